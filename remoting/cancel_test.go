@@ -207,7 +207,7 @@ func TestACommitThatHangsDoesNotKeepWhatComesAfterIt(t *testing.T) {
 		for _, tc := range []struct {
 			commit *Frame
 			takes  time.Duration
-		}{{commit, commitLimit}, {hasty, time.Second}} {
+		}{{commit, orderedLimit}, {hasty, time.Second}} {
 			conn := raw()
 			start := time.Now()
 			next := getMaxOffset().request(&protocol.GetMaxOffsetRequest{Topic: "T"})

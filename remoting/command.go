@@ -26,6 +26,7 @@ type command[S, Q, R any] struct {
 	onFailure func(*Frame)                // what an answer without a response carries; nil: nothing
 	body      bodyKind                    // of requests
 	lasts     bool                        // see lasting
+	ordered   bool                        // served in the connection's lane: callers send the next one without having its answer
 	bound     bool                        // what it says holds until the connection ends
 }
 
@@ -197,6 +198,7 @@ type row[S any] interface {
 	title() string
 	wire() []protocol.Code
 	isLasting() bool
+	isOrdered() bool
 	binds() bool
 	serve(ctx context.Context, srv S, at site, req *Frame) *Frame
 }
@@ -204,6 +206,7 @@ type row[S any] interface {
 func (c *command[S, Q, R]) title() string         { return c.name }
 func (c *command[S, Q, R]) wire() []protocol.Code { return c.codes }
 func (c *command[S, Q, R]) isLasting() bool       { return c.lasts }
+func (c *command[S, Q, R]) isOrdered() bool       { return c.ordered }
 func (c *command[S, Q, R]) binds() bool           { return c.bound }
 
 // table finds a row by code.

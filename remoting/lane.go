@@ -18,9 +18,9 @@ const (
 	laneBytes  = piece
 )
 
-// lane serves the oneway requests of a connection one by one, in the order in
-// which they came: nobody is told when one is done, so that nobody could keep
-// the order otherwise. For the same reason what comes after one waits for it:
+// lane serves the oneway and the ordered requests of a connection one by one, in the
+// order in which they came: their callers do not know when one is done, so that nobody
+// could keep the order otherwise. For the same reason what comes after one waits for it:
 // see last. Its goroutine ends at close.
 type lane struct {
 	work  chan func()

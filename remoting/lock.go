@@ -9,9 +9,10 @@ import (
 // LockBatchRequestBody, LockBatchResponseBody.
 func lockQueues() *command[protocol.BrokerConn, protocol.LockQueuesRequest, protocol.LockQueuesResponse] {
 	return &command[protocol.BrokerConn, protocol.LockQueuesRequest, protocol.LockQueuesResponse]{
-		name:   "LockQueues",
-		codes:  []protocol.Code{protocol.CodeLockQueues},
-		method: protocol.BrokerConn.LockQueues,
+		name:    "LockQueues",
+		codes:   []protocol.Code{protocol.CodeLockQueues},
+		method:  protocol.BrokerConn.LockQueues,
+		ordered: true,
 		encodeRequest: func(q *protocol.LockQueuesRequest, f *Frame) {
 			f.Body = lockBody(q.Group, q.ClientID, q.Queues)
 		},

@@ -48,9 +48,10 @@ func queryConsumerOffset() *command[protocol.BrokerConn, protocol.QueryConsumerO
 // UpdateConsumerOffsetRequestHeader.
 func updateConsumerOffset() *command[protocol.BrokerConn, protocol.UpdateConsumerOffsetRequest, protocol.UpdateConsumerOffsetResponse] {
 	return &command[protocol.BrokerConn, protocol.UpdateConsumerOffsetRequest, protocol.UpdateConsumerOffsetResponse]{
-		name:   "UpdateConsumerOffset",
-		codes:  []protocol.Code{protocol.CodeUpdateConsumerOffset},
-		method: protocol.BrokerConn.UpdateConsumerOffset,
+		name:    "UpdateConsumerOffset",
+		codes:   []protocol.Code{protocol.CodeUpdateConsumerOffset},
+		method:  protocol.BrokerConn.UpdateConsumerOffset,
+		ordered: true,
 		encodeRequest: func(q *protocol.UpdateConsumerOffsetRequest, f *Frame) {
 			f.put("consumerGroup", q.Group)
 			f.putQueue(q.Topic, q.QueueID)

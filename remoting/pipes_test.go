@@ -24,7 +24,22 @@ type fakeBroker struct {
 	maximum    func(context.Context, *protocol.GetMaxOffsetRequest) (*protocol.GetMaxOffsetResponse, error)
 	offsets    func() *protocol.GetAllConsumerOffsetResponse
 	beat       func(context.Context, *protocol.HeartbeatRequest) (*protocol.HeartbeatResponse, error)
+	lock       func(locked bool)
 	close      func()
+}
+
+func (b *fakeBroker) LockQueues(ctx context.Context, q *protocol.LockQueuesRequest) (*protocol.LockQueuesResponse, error) {
+	if b.lock != nil {
+		b.lock(true)
+	}
+	return b.recordedBroker.LockQueues(ctx, q)
+}
+
+func (b *fakeBroker) UnlockQueues(ctx context.Context, q *protocol.UnlockQueuesRequest) (*protocol.UnlockQueuesResponse, error) {
+	if b.lock != nil {
+		b.lock(false)
+	}
+	return b.recordedBroker.UnlockQueues(ctx, q)
 }
 
 func (b *fakeBroker) SendMessage(ctx context.Context, q *protocol.SendMessageRequest) (*protocol.SendMessageResponse, error) {

@@ -287,10 +287,10 @@ func (l *listener[S]) evict() bool {
 	return true
 }
 
-// commitLimit is how long a commit may take whose caller does not say how long it
-// waits: what comes after it on the connection has to wait for it. Official clients
-// wait as long at most.
-const commitLimit = 5 * time.Second
+// orderedLimit is how long an ordered command may take whose caller does not say how
+// long it waits: what comes after it on the connection has to wait for it. Official
+// clients wait as long at most.
+const orderedLimit = 5 * time.Second
 
 // errEvicted is the end of a connection that did nothing when there were too many.
 var errEvicted = errors.New("too many connections")
@@ -417,13 +417,13 @@ func (s *session[S]) request(f *Frame, taken *lease) bool {
 	// What a client has asked for before it went is done: unlike a pull it is not
 	// only for the client. An official Go client marks nothing as oneway, waits for
 	// no answer to a commit, and closes the connection right behind its last ones.
-	if f.Oneway() || f.Code == int32(protocol.CodeUpdateConsumerOffset) {
+	if f.Oneway() || row.isOrdered() {
 		var own *cancellable
 		ctx := s.l.ctx
 		if !f.Oneway() {
 			until := f.until()
 			if until.IsZero() {
-				until = time.Now().Add(commitLimit)
+				until = time.Now().Add(orderedLimit)
 			}
 			own = s.serving.begin(s.l.ctx, f.Opaque, until)
 			ctx = &own.Context
@@ -469,7 +469,9 @@ func (s *session[S]) reserving() (context.Context, *reservation) {
 }
 
 // only reports whether a command would only answer, and nobody reads answers any more.
-func (s *session[S]) only(row row[S]) bool { return !row.isLasting() && s.link.reader.Err() != nil }
+func (s *session[S]) only(row row[S]) bool {
+	return !row.isLasting() && s.link.reader.Err() != nil
+}
 
 // busy reports whether something of the session is under way. It may be asked for a
 // session of which a whole frame has come.

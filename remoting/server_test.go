@@ -357,3 +357,23 @@ func TestWhatLiesUnreadWhenAClientClosesIsDone(t *testing.T) {
 		}
 	}
 }
+
+// A consumer that closes gives back what it has asked for without waiting for that answer.
+func TestAnUnlockDoesNotOvertakeALock(t *testing.T) {
+	for _, oneway := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			served := make(chan bool, 2)
+			lis, raw := limited(t, &fakeBroker{lock: func(locked bool) {
+				if locked {
+					time.Sleep(time.Millisecond)
+				}
+				served <- locked
+			}}, func(*limits) {})
+			write(t, raw(),
+				lockQueues().request(&protocol.LockQueuesRequest{Group: "G", ClientID: "c"}),
+				unlockQueues().request(&protocol.UnlockQueuesRequest{Group: "G", ClientID: "c", Oneway: oneway}))
+			assert.Equal(t, []bool{true, false}, []bool{<-served, <-served}, "oneway: %v", oneway)
+			require.NoError(t, lis.Close())
+		})
+	}
+}
