@@ -205,7 +205,7 @@ var goroutineOwners = map[string]string{
 	"remoting/lane.go":            "requests of a connection: whoever ends the connection joins them",
 	"remoting/link.go":            "who finds the end of a connection that nobody reads: whoever ended it joins them",
 	"remoting/reading.go":         "reading and writing a connection: whoever ends it joins them",
-	"remoting/right.go":           "who goes on reading a connection: whoever ends it joins them",
+	"remoting/readright.go":       "who goes on reading a connection: whoever ends it joins them",
 	"remoting/server.go":          "accepting connections: Close joins it",
 	"remoting/workers.go":         "the workers of a server or client: its Close joins them",
 	"store/diskguard.go":          "a call of FreeBytes, the user's: Close, Kill, PowerOff and Discard wait 10 s for it",

@@ -39,7 +39,7 @@ const (
 var errLinkEnded = errors.New("connection over")
 
 // link is one connection: frames in both directions, each side with ids of its
-// own. One goroutine reads, see right, one writes what others do not write
+// own. One goroutine reads, see readRight, one writes what others do not write
 // themselves; end ends them, wait joins them.
 type link struct {
 	conn    net.Conn
@@ -53,15 +53,15 @@ type link struct {
 	coming  atomic.Bool // some of a large one has
 
 	// Of who has the right to read.
-	right   right
-	in      *bufio.Reader
-	hurried bool          // a deadline is one, however short the link was idle
-	large   *lease        // of the large frame that is being read
-	unsaid  int           // frames added to be written later: that is before more is read
-	only    bool          // nobody waited for another answer than the last one that came
-	onlyAt  time.Duration // when that came, since begun
-	inTurn  int           // frames since others had their turn
-	soon    int           // answers in a row that came soon after the one before, and nobody else waited
+	right      readRight
+	in         *bufio.Reader
+	hurried    bool          // a deadline is one, however short the link was idle
+	large      *lease        // of the large frame that is being read
+	unsaid     int           // frames added to be written later: that is before more is read
+	loneCall   bool          // nobody waited for another answer than the last one that came
+	answeredAt time.Duration // when that came, since begun
+	inTurn     int           // frames since others had their turn
+	loneStreak int           // answers in a row that came soon after the one before, and nobody else waited
 
 	ctx    context.Context // ended by end
 	cancel context.CancelFunc
@@ -275,15 +275,15 @@ func (l *link) answered(f *Frame) {
 	answer := l.waiting[f.Opaque]
 	delete(l.waiting, f.Opaque)
 	l.unanswered--
-	l.only = len(l.waiting) == 0
+	l.loneCall = len(l.waiting) == 0
 	l.mu.Unlock()
 	now := time.Duration(l.active.Load())
-	if l.backlog == nil && l.only && now-l.onlyAt < overdue {
-		l.soon++
+	if l.backlog == nil && l.loneCall && now-l.answeredAt < overdue {
+		l.loneStreak++
 	} else {
-		l.soon = 0
+		l.loneStreak = 0
 	}
-	l.onlyAt = now
+	l.answeredAt = now
 	if answer != nil {
 		answer <- f
 	}

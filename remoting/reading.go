@@ -48,7 +48,7 @@ func (l *link) begin() error {
 func (l *link) read(f *Frame, err error) {
 	var taken *lease
 	if l.right.lost {
-		l.right.lost, l.soon = false, 0
+		l.right.lost, l.loneStreak = false, 0
 		if l.service.late != nil {
 			l.service.late()
 		}
@@ -72,7 +72,7 @@ func (l *link) read(f *Frame, err error) {
 			}
 			taken.release()
 			l.answered(f)
-			if l.soon >= readAlone && l.in.Buffered() == 0 {
+			if l.loneStreak >= readAlone && l.in.Buffered() == 0 {
 				l.right.free() // who asks next reads the answer
 				return
 			}

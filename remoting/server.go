@@ -231,7 +231,7 @@ func (l *listener[S]) open(conn net.Conn) {
 	s.at = site{broker: l.at.broker, frames: &s.link.frames}
 	s.calls = newCalls(l.ctx, s.link, l.workers, l.limits.connServed, l.limits.ownServed, l.served)
 	s.pulls = newCalls(s.link.reader, s.link, l.workers, l.limits.connHeld, l.limits.ownHeld, l.held)
-	s.here = newHere()
+	s.inline = newInlinePolicy()
 	if !refused { // from now on Drain may find it
 		l.mu.Lock()
 		if refused = l.closed; !refused {
@@ -244,7 +244,7 @@ func (l *listener[S]) open(conn net.Conn) {
 		return
 	}
 	s.lane = newLane()
-	s.link.start(service{begin: s.begin, charge: s.charge, request: s.request, late: func() { s.here.took(overdue) }, done: s.end})
+	s.link.start(service{begin: s.begin, charge: s.charge, request: s.request, late: func() { s.inline.took(overdue) }, done: s.end})
 }
 
 // evictRest is how long a session that has said something must have been idle
@@ -338,8 +338,8 @@ type session[S serverConn] struct {
 	lane      *lane
 	calls     *calls
 	pulls     *calls
-	serving   serving // of calls and pulls, of a client that is ours
-	here      here    // of who has the right to read
+	serving   serving      // of calls and pulls, of a client that is ours
+	inline    inlinePolicy // of who has the right to read
 }
 
 // begin finds out where the session comes from.
@@ -397,7 +397,7 @@ func (s *session[S]) request(f *Frame, taken *lease) bool {
 		refuse(s.link, f, protocol.RequestCodeNotSupported, " request type %d not supported", f.Code)
 		return true
 	}
-	if s.only(row) {
+	if s.pointless(row) {
 		taken.release()
 		s.link.frames.put(f)
 		return true
@@ -455,8 +455,8 @@ func (s *session[S]) request(f *Frame, taken *lease) bool {
 		return true
 	}
 	t := task{place: p, after: s.lane.last, lease: taken, made: made, serve: serve}
-	if s.here.may() && s.calls.served.Load() == 1 && t.ready() {
-		return s.serveHere(t)
+	if s.inline.may() && s.calls.served.Load() == 1 && t.ready() {
+		return s.serveInline(t)
 	}
 	s.calls.run(t)
 	return true
@@ -468,8 +468,8 @@ func (s *session[S]) reserving() (context.Context, *reservation) {
 	return protocol.WithAnswers(s.link.reader, r), r
 }
 
-// only reports whether a command would only answer, and nobody reads answers any more.
-func (s *session[S]) only(row row[S]) bool {
+// pointless reports whether a command would only answer, and nobody reads answers any more.
+func (s *session[S]) pointless(row row[S]) bool {
 	return !row.isLasting() && s.link.reader.Err() != nil
 }
 
@@ -502,7 +502,7 @@ func (s *session[S]) serve(ctx context.Context, row row[S], f *Frame) func(conte
 // pull serves a pull, which may be held for long.
 func (s *session[S]) pull(row row[S], f *Frame) {
 	_ = s.link.awaitRoom(s.link.ctx) // nothing is made ready for a client that does not read
-	if s.only(row) {
+	if s.pointless(row) {
 		s.link.frames.put(f)
 		return
 	}

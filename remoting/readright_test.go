@@ -19,7 +19,7 @@ import (
 // who reads.
 func prompt(t *testing.T, conn net.Conn) {
 	t.Helper()
-	for range hereRest {
+	for range inlineRest {
 		answerOf(t, conn, getMinOffset().request(&protocol.GetMinOffsetRequest{Topic: "T"}))
 	}
 }
@@ -131,7 +131,7 @@ func TestQuickRequestsAreServedByWhoReadsAndSlowOnesSideBySide(t *testing.T) {
 
 		takes.Store(int64(400 * time.Microsecond)) // a flush, say
 		took, _ := many()
-		slow := int(hereMost/(400*time.Microsecond-hereUsual)) + 1
+		slow := int(inlineMost/(400*time.Microsecond-inlineUsual)) + 1
 		assert.Equal(t, time.Duration(slow+1)*400*time.Microsecond, took, "the first ones in turn, the others side by side")
 		took, goroutines = many()
 		assert.Equal(t, 400*time.Microsecond, took)
@@ -141,7 +141,7 @@ func TestQuickRequestsAreServedByWhoReadsAndSlowOnesSideBySide(t *testing.T) {
 }
 
 func TestWhoWasSlowIsTriedAgainEachTimeLater(t *testing.T) {
-	h := newHere()
+	h := newInlinePolicy()
 	var gaps []int
 	gap := 0
 	for len(gaps) < 4 {
@@ -152,18 +152,18 @@ func TestWhoWasSlowIsTriedAgainEachTimeLater(t *testing.T) {
 			}
 		}
 	}
-	assert.Equal(t, []int{hereRest - 1, 2*hereRest - 1, 4*hereRest - 1, 8*hereRest - 1}, gaps)
-	for range 4 * 16 * hereRest {
+	assert.Equal(t, []int{inlineRest - 1, 2*inlineRest - 1, 4*inlineRest - 1, 8*inlineRest - 1}, gaps)
+	for range 4 * 16 * inlineRest {
 		h.rest = 0
-		h.took(hereUsual)
+		h.took(inlineUsual)
 	}
-	assert.Equal(t, hereRest, h.again, "what was long ago does not count")
+	assert.Equal(t, inlineRest, h.again, "what was long ago does not count")
 	for range 100 {
 		for h.rest = 0; h.rest == 0; {
 			h.took(time.Hour)
 		}
 	}
-	assert.Equal(t, hereLongest, h.rest)
+	assert.Equal(t, inlineLongest, h.rest)
 }
 
 // soonAsked is a client that reads by itself: its caller was alone, and was answered

@@ -17,7 +17,7 @@ const (
 // overdue is how long the right to read may be free, or lent.
 const overdue = time.Millisecond
 
-// right is the right to read a link. Whoever has it may do something else for a
+// readRight is the right to read a link. Whoever has it may do something else for a
 // moment: it lets go of the right, does it, and takes the right again. One that
 // has not come back in time loses it to another goroutine, so that a connection
 // is read, and its end noticed, whatever becomes of a single request. That is
@@ -25,24 +25,24 @@ const overdue = time.Millisecond
 // another goroutine.
 //
 // While the right is free or lent the timer runs, or its function does.
-type right struct {
+type readRight struct {
 	state atomic.Int32
 	timer *time.Timer
 	lost  bool // by who had it before, who was late; of who has it
 }
 
 // free lets go of the right.
-func (r *right) free() {
+func (r *readRight) free() {
 	r.state.Store(rightFree)
 	r.timer.Reset(overdue)
 }
 
 // again takes the right that free has let go. It is false when another one has
 // it.
-func (r *right) again() bool { return r.state.CompareAndSwap(rightFree, rightHeld) }
+func (r *readRight) again() bool { return r.state.CompareAndSwap(rightFree, rightHeld) }
 
 // borrow takes the right for a caller if it is free.
-func (r *right) borrow() bool {
+func (r *readRight) borrow() bool {
 	if r.state.Load() != rightFree || !r.state.CompareAndSwap(rightFree, rightLent) {
 		return false
 	}
@@ -52,10 +52,10 @@ func (r *right) borrow() bool {
 
 // giveBack is free for a caller. It is false when the caller still has the
 // right and has to give it to the link.
-func (r *right) giveBack() bool { return r.state.CompareAndSwap(rightLent, rightFree) }
+func (r *readRight) giveBack() bool { return r.state.CompareAndSwap(rightLent, rightFree) }
 
 // asked reports whether who reads is a caller that is not to go on.
-func (r *right) asked() bool { return r.state.Load() == rightAsked }
+func (r *readRight) asked() bool { return r.state.Load() == rightAsked }
 
 // late runs when the right was free, or lent, for too long.
 func (l *link) late() {
@@ -99,7 +99,7 @@ func (l *link) lead(answer chan *Frame) {
 		l.noteFrame()
 		l.answered(f)
 	}
-	if !l.only || l.in.Buffered() > 0 || !l.right.giveBack() {
+	if !l.loneCall || l.in.Buffered() > 0 || !l.right.giveBack() {
 		l.handOver(nil, nil)
 	}
 }
