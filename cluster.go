@@ -608,7 +608,8 @@ func (c *Cluster) startClient(ctx context.Context, start func(context.Context) e
 }
 
 // AddGroup starts another broker group. It returns when the group is routable
-// at every name server. A name that is taken is ErrInvalidConfig.
+// at every name server. A name that is taken is ErrInvalidConfig. After an error no
+// member of it runs, and the call may be repeated.
 func (c *Cluster) AddGroup(ctx context.Context, g BrokerGroup) error {
 	p := problems{what: "BrokerGroup"}
 	c.cfg.checkGroup(&p, g)
@@ -622,19 +623,26 @@ func (c *Cluster) AddGroup(ctx context.Context, g BrokerGroup) error {
 		if c.hasGroup(g.Name) {
 			return fmt.Errorf("%w: the cluster has a group %q already", ErrInvalidConfig, g.Name)
 		}
-		err := c.startGroups(ctx, []BrokerGroup{g})
-		if err != nil {
-			c.mu.Lock()
-			c.members = slices.DeleteFunc(c.members, func(m *member) bool { return m.group == g.Name })
-			ctl := c.controllers[g.Name]
-			delete(c.controllers, g.Name)
-			c.mu.Unlock()
-			if ctl != nil {
-				ctl.stop()
-			}
+		if err := c.startGroups(ctx, []BrokerGroup{g}); err != nil {
+			return errors.Join(err, c.dropGroup(g.Name))
 		}
-		return err
+		return nil
 	})
+}
+
+// dropGroup takes back a group that has not started as a whole. Folders stay: a member
+// may have acknowledged messages meanwhile.
+func (c *Cluster) dropGroup(name string) error {
+	started := slices.DeleteFunc(slices.Collect(c.Brokers()), func(b *Broker) bool { return b.Name() != name })
+	c.mu.Lock()
+	c.members = slices.DeleteFunc(c.members, func(m *member) bool { return m.group == name })
+	ctl := c.controllers[name]
+	delete(c.controllers, name)
+	c.mu.Unlock()
+	if ctl != nil {
+		ctl.stop()
+	}
+	return each(started, (*Broker).Close)
 }
 
 // AddNameServer starts another name server. It returns when every running

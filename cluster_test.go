@@ -261,6 +261,24 @@ func TestBrokersCanBeRestartedWhileANameServerIsDown(t *testing.T) {
 	})
 }
 
+func TestAGroupThatCannotBeAddedLeavesNoMemberRunning(t *testing.T) {
+	for name, failover := range map[string]bool{"plain": false, "failover": true} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
+				inTheWay := filepath.Join(filepath.Dir(c.Broker("broker-a", 0).Dir()), "broker-b-2")
+				require.NoError(t, os.WriteFile(inTheWay, nil, 0o644))
+				g := pocketmq.BrokerGroup{Name: "broker-b", Slaves: 2, Config: pocketmq.BrokerConfig{Failover: failover}}
+				require.Error(t, c.AddGroup(t.Context(), g))
+				synctest.Wait()
+				assert.Len(t, c.NameServer(0).Status().Brokers, 1)
+				require.NoError(t, os.Remove(inTheWay))
+				require.NoError(t, c.AddGroup(t.Context(), g))
+			})
+		})
+	}
+}
+
 func TestAddGroup(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{NameServers: 2, Topics: map[string]int{"T": 2}})
