@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -34,7 +35,7 @@ var (
 	failoverFor   = flag.Duration("failover.for", 5*time.Second, "how long TestFailoverInRealTime goes on")
 	failoverKeep  = flag.String("failover.keep", "", "folder for the histories of failures [testdata/failover]; with it all of them are kept")
 	failoverLog   = flag.Bool("failover.log", false, "show what the brokers log")
-	failoverBreak = flag.Int("failover.break", 0, "number of a rule in ha/guard.go to take away, with the build tag mutate")
+	failoverBreak = flag.String("failover.break", "", "numbers of rules in ha/guard.go to take away, such as 8,20; with the build tag mutate")
 	historyFile   = flag.String("history.file", "", "judge this history again")
 )
 
@@ -100,8 +101,10 @@ func TestFailoverHistories(t *testing.T) {
 	if first == 0 {
 		first = rand.Uint64N(1 << 40)
 	}
-	if *failoverBreak != 0 {
-		require.NoError(t, breakRule(*failoverBreak))
+	for _, text := range strings.FieldsFunc(*failoverBreak, func(r rune) bool { return r == ',' }) {
+		rule, err := strconv.Atoi(text)
+		require.NoError(t, err, "-failover.break")
+		require.NoError(t, breakRule(rule))
 	}
 	var sum historySum
 	t.Run("seeds", func(t *testing.T) {
@@ -324,6 +327,9 @@ func (r *historyRun) work() {
 		require.NoError(r.t, err, r.what())
 		r.senders.Go(func() { r.send(ctx, p, fmt.Sprint("p", i), rnd) })
 	}
+	for _, id := range r.members {
+		r.senders.Go(func() { r.insist(ctx, id) })
+	}
 	for _, group := range []string{"shared", "shared", "ordered"} {
 		_, err := r.cluster.StartConsumer(ctx, pocketmq.ConsumerConfig{
 			Group: group, Subscriptions: all(historyTopic), From: pocketmq.FromFirstOffset, Orderly: group == "ordered",
@@ -404,36 +410,50 @@ func (r *historyRun) slack(d time.Duration) time.Duration {
 // probe sends a message to whoever is master, past routes and producers.
 func (r *historyRun) probe(n int) bool {
 	for b := range r.cluster.Brokers() {
-		st := b.Status()
-		if st.Role != pocketmq.RoleMaster || !st.Writable {
-			continue
-		}
-		ctx, cancel := context.WithTimeout(r.t.Context(), r.tm.LeaseRenew)
-		conn, err := r.cluster.Transport().DialBroker(ctx, protocol.Dial{Node: "probe", Addr: b.Addr()})
-		if err == nil {
-			body := fmt.Sprint("probe-", n)
-			e := history.Entry{Kind: history.Send, At: r.now(), Who: "probe", Body: body, Outcome: history.Failed, Broker: b.ID()}
-			var resp *protocol.SendMessageResponse
-			resp, err = conn.SendMessage(ctx, &protocol.SendMessageRequest{ProducerGroup: "probe", Topic: historyTopic, Body: []byte(body), BornTime: time.Now()})
-			e.Until = r.now()
-			if resp != nil {
-				e.Outcome, e.Offset = history.Stored, resp.QueueOffset
-				_, e.Position, _ = message.ParseOffsetMsgID(resp.MsgID)
-			}
-			if err == nil {
-				e.Outcome = history.Acknowledged
-			} else {
-				e.Text = err.Error()
-			}
-			r.add(e)
-			_ = conn.Close()
-		}
-		cancel()
-		if err == nil {
+		if b.Status().Writable && r.sendStraight(b, "probe", n, false) {
 			return true
 		}
 	}
 	return false
+}
+
+// insist sends to one member until ctx ends, whatever its role, as a client with stale
+// routes does. Producers leave a former master too soon to see what it would answer.
+func (r *historyRun) insist(ctx context.Context, id int64) {
+	for n := 0; ctx.Err() == nil; n++ {
+		r.sendStraight(r.cluster.Broker(historyGroup, id), fmt.Sprint("stale", id), n, n%2 == 0)
+		select {
+		case <-time.After(r.pace(500 * time.Millisecond)):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// sendStraight sends a message to a member, and tells whether it was acknowledged.
+func (r *historyRun) sendStraight(b *pocketmq.Broker, who string, n int, noWait bool) bool {
+	ctx, cancel := context.WithTimeout(r.t.Context(), r.tm.LeaseRenew)
+	defer cancel()
+	conn, err := r.cluster.Transport().DialBroker(ctx, protocol.Dial{Node: who, Addr: b.Addr()})
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	e := history.Entry{Kind: history.Send, At: r.now(), Who: who, Body: fmt.Sprint(who, "-", n), NoWait: noWait, Outcome: history.Failed, Broker: b.ID()}
+	resp, err := conn.SendMessage(ctx, &protocol.SendMessageRequest{
+		ProducerGroup: who, Topic: historyTopic, Body: []byte(e.Body), BornTime: time.Now(), Properties: fmt.Sprintf("WAIT\x01%t\x02", !noWait),
+	})
+	e.Until = r.now()
+	if resp != nil {
+		e.Outcome, e.Offset = history.Stored, resp.QueueOffset
+		_, e.Position, _ = message.ParseOffsetMsgID(resp.MsgID)
+	}
+	if err == nil {
+		e.Outcome = history.Acknowledged
+	} else {
+		e.Text = err.Error()
+	}
+	r.add(e)
+	return err == nil
 }
 
 // settle waits until all members have the same log, and consumers have come to its end.

@@ -320,7 +320,7 @@ func (r *historyRun) doLink(s scheduled, id int64) string {
 	case faultCut:
 		n.Cut(a, b)
 	case faultOneWay:
-		if s.duration%2 == 0 {
+		if s.duration.Milliseconds()%2 == 0 {
 			a, b = b, a
 		}
 		n.CutOneWay(a, b)

@@ -129,6 +129,9 @@ func (p *Participant) MayAnswer(epoch int64) error {
 // zero time: it is not master under that epoch, or never had one.
 func (p *Participant) LeaseEnd(epoch int64) time.Time {
 	if at := p.tenure.Load(); at != nil && at.epoch == epoch {
+		if (guards{}).lacks(guardLease) { // who waits for its end would find it running, again and again
+			return time.Now().Add(time.Hour)
+		}
 		return at.lease
 	}
 	return time.Time{}
