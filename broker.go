@@ -67,8 +67,10 @@ type BrokerConfig struct {
 	// should say the same.
 	Replication ReplicationMode
 	// Failover lets the members of the group elect their master: when one is lost,
-	// another that has all that was acknowledged takes its place, and the lost one
-	// comes back as a slave. It needs a Cluster, whose controller sees to it, and
+	// another takes its place, and the lost one comes back as a slave. The new master has
+	// all that was acknowledged only with SyncReplication; with the default,
+	// AsyncReplication, the last messages may be lost.
+	// It needs a Cluster, whose controller sees to it, and
 	// slaves. A folder that was used without it goes on with it: the broker with id 0 is
 	// elected first, unless it lacks what another one has, which is an error of
 	// StartCluster. It is not turned off again. See docs/replication.md
@@ -98,6 +100,7 @@ type BrokerConfig struct {
 	HATransferBytes   int // bytes of the log that a slave is sent at a time [32 KiB], 1 KiB to 64 MiB (haTransferBatchSize)
 	// SyncFromLastFile makes a new slave begin with the last file of the master's log,
 	// as RocketMQ's do (syncFromLastFile). Otherwise it begins with the oldest one.
+	// It is refused with Failover: whoever may be elected has to have everything.
 	SyncFromLastFile bool
 	// SlaveReadBytes is how many bytes of the log a consumer may be behind before the
 	// master advises it to read from a slave, until it has caught up [never]
@@ -370,8 +373,10 @@ func (b *Broker) open(ctx context.Context) (err error) {
 	}); err != nil {
 		return err
 	}
-	if err = r.ensureTopics(); err != nil {
-		return err
+	if b.cfg.ID == protocol.MasterID && !b.cfg.Failover {
+		if err = r.ensureTopics(); err != nil {
+			return err
+		}
 	}
 	if r.offsets, err = offsets.Open(offsets.Options{File: config("consumerOffset.json"), NoSync: b.throwaway, Disk: b.wire.disk, Logger: b.log}); err != nil {
 		return err

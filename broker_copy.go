@@ -24,7 +24,7 @@ func (r *brokerRun) copyLoop(ctx context.Context) {
 	defer hangUp()
 	t := time.NewTimer(r.cfg.Timings.SlaveSync)
 	defer t.Stop()
-	said := ""
+	failing := false
 	again := time.Duration(0)
 	for {
 		round, whole := c.round, true
@@ -67,13 +67,10 @@ func (r *brokerRun) copyLoop(ctx context.Context) {
 			again = 0
 			t.Reset(r.cfg.Timings.SlaveSync)
 		}
-		switch {
-		case err == nil:
-			said = ""
-		case ctx.Err() == nil && err.Error() != said: // once, until it works again
-			said = err.Error()
+		if err != nil && !failing && ctx.Err() == nil { // once, until it works again
 			r.log.Warn("what the master has beside its log was not copied", "err", err)
 		}
+		failing = err != nil
 	}
 }
 
@@ -101,13 +98,10 @@ func (r *brokerRun) findMaster(ctx context.Context) (*masterAt, error) {
 	if at := known(); at != nil {
 		return at, nil
 	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, fmt.Errorf("where the master of %s is, nobody says: %w", r.cfg.Name, err)
-	case r.reg.master.Load() != nil:
-		return nil, fmt.Errorf("the name servers know a former master of %s only: %w", r.cfg.Name, ErrNoRoute)
 	}
-	return nil, fmt.Errorf("no name server knows a master of %s: %w", r.cfg.Name, ErrNoRoute)
+	return nil, fmt.Errorf("no name server knows the master of %s: %w", r.cfg.Name, ErrNoRoute)
 }
 
 // noteMoved tells copyLoop that the log of the slave has grown, and delayLog.Sync that

@@ -35,7 +35,7 @@ func (r *brokerRun) takePart(fresh bool) error {
 		Replica: ha.ReplicaConfig{ID: r.cfg.ID, Addr: r.haAddr(), ClientAddr: r.addr.String(), Lease: r.cfg.Timings.LeaseExpire, Renew: r.cfg.Timings.LeaseRenew, Unelected: ownPromises{r.replica}.Highest()},
 		State:   life, Unstored: !stored, LastEpoch: lastEpoch, End: end, Duties: elector{r},
 		Dial: func(ctx context.Context) (net.Conn, error) {
-			return r.cfg.Transport.DialStream(ctx, protocol.Dial{Node: r.node, Addr: r.wire.controller()})
+			return r.cfg.Transport.DialStream(ctx, protocol.Dial{Node: r.node, Addr: r.wire.controller.where()})
 		},
 		Unsaved: func(err error) {
 			r.log.Error("takes no part in elections for now", "err", err)
@@ -52,13 +52,13 @@ func (r *brokerRun) takePart(fresh bool) error {
 	return nil
 }
 
-// slaveID is the id under which a slave is registered: the master is 0, and its own id
-// is free for the slave whose id is 0.
-func (r *brokerRun) slaveID(master int64) int64 {
-	if r.cfg.ID == protocol.MasterID {
+// slaveID is the id under which a member is in the routes as a slave: the master is 0
+// there, and its own id is free for the slave whose id is 0.
+func slaveID(member, master int64) int64 {
+	if member == protocol.MasterID {
 		return master
 	}
-	return r.cfg.ID
+	return member
 }
 
 // takesMessages tells whether the broker is a master with as many slaves in sync as it
@@ -191,7 +191,7 @@ func (r *brokerRun) follow(epoch, master int64, addr string, lossEpoch int64) er
 	first, end := replicaLog{r}.Bounds()
 	f, err := ha.NewReceiver(ha.ReceiverConfig{
 		Cluster: r.cfg.Cluster, Group: r.cfg.Name, ID: r.cfg.ID, Incarnation: r.replica.incarnation(),
-		Log: replicaLog{r}, Promises: toldPromises{r.elections}, FromLastFile: r.cfg.SyncFromLastFile,
+		Log: replicaLog{r}, Promises: toldPromises{r.elections},
 		// A log that was acknowledged is given up only by a life that does not have it.
 		KeepOld: end >= first && !r.renounced.Load(), LossEpoch: lossEpoch,
 		Dial: func(ctx context.Context) (net.Conn, error) {
@@ -203,7 +203,7 @@ func (r *brokerRun) follow(epoch, master int64, addr string, lossEpoch int64) er
 	if err != nil {
 		return err
 	}
-	r.standing.Store(&standing{role: RoleSlave, epoch: epoch, id: r.slaveID(master), ha: addr})
+	r.standing.Store(&standing{role: RoleSlave, epoch: epoch, id: slaveID(r.cfg.ID, master), ha: addr})
 	r.receiver.Store(f)
 	r.followMetadata()
 	d := r.newDuty()
@@ -245,8 +245,13 @@ func (r *brokerRun) serve(epoch int64, set []ha.Member, setEpoch int64) error {
 	if err := r.takeHeritage(); err != nil {
 		r.log.Warn("what the former master had beside its log was not taken over", "err", err)
 	}
-	if err := errors.Join(r.leadMetadata(epoch), r.ensureTopics()); err != nil {
+	if err := r.leadMetadata(epoch); err != nil {
 		return err
+	}
+	if !r.wire.controller.groupStarted.Load() { // later it would undo what an Admin did
+		if err := r.ensureTopics(); err != nil {
+			return err
+		}
 	}
 	in := ha.InSyncConfig{
 		Set: set, SetEpoch: setEpoch, Controlled: true, MinInSync: r.cfg.MinInSyncReplicas, InSyncReplicas: r.cfg.InSyncReplicas,

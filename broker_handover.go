@@ -140,6 +140,9 @@ func (r *brokerRun) takeHeritage() error {
 	var errs []error
 	if h.topics != nil {
 		_, _, err := r.topics.Replace(h.topics.Topics, h.topics.Version)
+		if err == nil {
+			raise(&r.topicsAt, r.written())
+		}
 		errs = append(errs, err)
 	}
 	if h.groups != nil {

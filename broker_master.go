@@ -15,6 +15,7 @@ import (
 
 // mastery is what a broker has as the master of its group. Java: HAService.
 type mastery struct {
+	id     int64 // its own, as a member
 	epoch  int64 // of its log
 	slaves *ha.Slaves
 }
@@ -142,7 +143,7 @@ func (r *brokerRun) nextEpoch(ctx context.Context) (*mastery, error) {
 // newMastery begins to give the log to slaves, under an epoch that has begun.
 func (r *brokerRun) newMastery(epoch int64, in ha.InSyncConfig) (*mastery, error) {
 	in.ID, in.Epoch, in.End, in.MaxLag = r.cfg.ID, epoch, r.store().Positions().Written, maxSlaveLag
-	m := &mastery{epoch: epoch}
+	m := &mastery{id: r.cfg.ID, epoch: epoch}
 	var err error
 	m.slaves, err = ha.NewSlaves(ha.SlavesConfig{
 		Cluster: r.cfg.Cluster, Group: r.cfg.Name, Log: replicaLog{r}, InSync: in, SyncFlush: r.cfg.Flush == SyncFlush && !r.throwaway,
@@ -193,8 +194,8 @@ func (l *resumedListener) Accept() (net.Conn, error) {
 func (m *mastery) readable(wanted, position int64) int64 {
 	found := int64(protocol.MasterID)
 	for _, s := range m.slaves.Status().Slaves {
-		if s.Connected && s.Acked > position && (found == protocol.MasterID || s.ID == wanted) {
-			found = s.ID
+		if id := slaveID(s.ID, m.id); s.Connected && s.Acked > position && (found == protocol.MasterID || id == wanted) {
+			found = id
 		}
 	}
 	return found

@@ -166,7 +166,7 @@ func (r *brokerRun) leadMetadata(epoch int64) error {
 	if n > 0 {
 		r.log.Warn("the progress of delayed messages lay beyond its queues and was lowered", "offsets", n)
 	}
-	made, terr := r.topics.EnsureQueues(now, filledQueues(st), r.shapeOf)
+	made, terr := r.topics.EnsureQueues(now, filledQueues(st, r.topicsAt.Load()), r.shapeOf)
 	for _, topic := range made {
 		r.log.Warn("a topic that was not copied in time is there because its messages are", "topic", topic.Name, "read", topic.ReadQueues, "write", topic.WriteQueues)
 	}
@@ -174,11 +174,14 @@ func (r *brokerRun) leadMetadata(epoch int64) error {
 		r.progress.SetStateVersion(now, epoch), r.topics.SetStateVersion(now, epoch), r.settings.SetStateVersion(now, epoch))
 }
 
-// filledQueues iterates over the queues that hold messages.
-func filledQueues(st *store.Store) iter.Seq2[string, int] {
+// filledQueues iterates over the queues that hold messages behind a position. Topics that
+// were copied at that position know of the others, and may have given them up.
+func filledQueues(st *store.Store, behind int64) iter.Seq2[string, int] {
 	return func(yield func(string, int) bool) {
 		for q, held := range st.Queues() {
-			if held.Min < held.Max && !yield(q.Topic, q.ID) {
+			last, err := st.Units(q.Topic, q.ID, held.Max-1, 1)
+			filled := err != nil || len(last) > 0 && last[0].Position > behind // in doubt nothing is hidden
+			if filled && !yield(q.Topic, q.ID) {
 				return
 			}
 		}

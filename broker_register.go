@@ -28,7 +28,7 @@ type registrar struct {
 	closed bool  // no sessions are opened any more; guarded by turn
 	known  int64 // counter of the newest table that every name server has; guarded by turn
 
-	master atomic.Pointer[masterAt] // of a slave: its master, as the name servers know it; nil when none does
+	master atomic.Pointer[masterAt] // of a slave: its master, see noteMaster; nil: it is not known
 }
 
 // masterAt says where the master of a group serves its clients and its slaves.
@@ -174,16 +174,18 @@ func (g *registrar) send(ctx context.Context, links []*nameServerLink, timeout t
 	return err
 }
 
-// noteMaster notes where the master is. The caller holds turn.
+// noteMaster notes where the master is: the one that the controller has named, or without
+// one what a name server says that still answers. When none tells, what was known stays,
+// until it fails. The caller holds turn.
 func (g *registrar) noteMaster() {
+	named := g.r.standing.Load().ha
 	for _, l := range g.links {
-		if l.conn != nil && l.master.ha != "" {
-			at := l.master
+		at := l.master
+		if at.ha != "" && (at.ha == named || named == "" && l.has != hasNothing) {
 			g.master.Store(&at)
 			return
 		}
 	}
-	g.master.Store(nil)
 }
 
 // unregister says goodbye to every name server that can be reached.

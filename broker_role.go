@@ -72,6 +72,9 @@ func (cfg *BrokerConfig) checkReplication(p *problems) {
 	} else if cfg.Failover && cfg.InSyncReplicas > 0 {
 		p.add("InSyncReplicas is %d with Failover, where all that are in sync have to have a message: leave it 0; MinInSyncReplicas says how many are enough", cfg.InSyncReplicas)
 	}
+	if cfg.SyncFromLastFile && cfg.Failover {
+		p.add("SyncFromLastFile is set with Failover: a slave without the older messages could be elected, and consumers would never get them; leave it false")
+	}
 	if cfg.ElectUncleanMaster && !cfg.Failover {
 		p.add("ElectUncleanMaster is set without Failover: nobody is elected")
 	}
@@ -140,12 +143,9 @@ func (cfg *BrokerConfig) checkMembers(p *problems, members int) {
 	}
 }
 
-// ensureTopics makes the topics of the config. A slave gets those of its master. Queues
+// ensureTopics makes the topics of the config at a master; slaves copy them. Queues
 // are never taken away: a topic that has more of them keeps them.
 func (r *brokerRun) ensureTopics() error {
-	if r.cfg.ID != protocol.MasterID {
-		return nil
-	}
 	configured := make([]protocol.TopicConfig, 0, len(r.cfg.Topics))
 	for _, name := range slices.Sorted(maps.Keys(r.cfg.Topics)) {
 		n := r.cfg.Topics[name]

@@ -342,6 +342,7 @@ func (c *Cluster) startGroups(ctx context.Context, gs []BrokerGroup) error {
 				if err := each(members, start); err != nil {
 					return err
 				}
+				defer c.controllerOf(g.Name).groupStarted.Store(true)
 				return c.awaitGroup(ctx, g)
 			}
 			if err := start(members[0]); err != nil {
@@ -385,9 +386,7 @@ func (c *Cluster) startMember(ctx context.Context, m *member, everywhere bool) e
 	m.disk.Release() // the last life may have ended paused
 	w := c.wire
 	w.alone, w.disk = m.alone, &m.disk
-	if ctl := c.controllerOf(m.group); ctl != nil {
-		w.controller = ctl.where
-	}
+	w.controller = c.controllerOf(m.group)
 	b, err := newBroker(m.cfg, w, c.throwaway)
 	if err != nil {
 		return err

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/pocketmq/pocketmq/ha"
 	"github.com/pocketmq/pocketmq/internal/statefile"
@@ -38,6 +39,8 @@ type controller struct {
 	events    *emitter
 	watch     *groupWatch
 	log       *slog.Logger
+
+	groupStarted atomic.Bool // the group has had a master in this life of the cluster
 
 	mu   sync.Mutex // guards what follows
 	addr string     // where it listens, or did

@@ -183,7 +183,7 @@ func (c *Cluster) awaitGroup(ctx context.Context, g BrokerGroup) error {
 	if err != nil {
 		return fmt.Errorf("no broker of %s has become a master that takes messages: %w", g.Name, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.Timings.LeaseExpire)
+	ctx, cancel := context.WithTimeout(ctx, c.controllerOf(g.Name).config.Lease)
 	defer cancel()
 	_ = c.awaitRole(ctx, func() bool { return c.joined(g.Name) }) // who takes longer is not waited for
 	return nil

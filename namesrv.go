@@ -65,11 +65,11 @@ type NameServer struct {
 type wiring struct {
 	events     *emitter // nil = no OnEvent, or not made yet
 	faults     *faults
-	watch      *groupWatch   // nil = nobody can
-	shared     bool          // events belongs to the cluster
-	alone      bool          // the broker has no slaves, and never gets any
-	controller func() string // where the controller of the broker's group is; nil without failover
-	disk       *store.Disk   // of a broker that the cluster can pause and harm; nil = nobody can
+	watch      *groupWatch // nil = nobody can
+	shared     bool        // events belongs to the cluster
+	alone      bool        // the broker has no slaves, and never gets any
+	controller *controller // of the broker's group; nil without failover
+	disk       *store.Disk // of a broker that the cluster can pause and harm; nil = nobody can
 }
 
 // nameServerRun is what lives from Start to Close.

@@ -272,6 +272,7 @@ func TestWhatAGroupCouldNeverDoIsRefused(t *testing.T) {
 		"the same when it elects":      {2, with(electing, func(c *pocketmq.BrokerConfig) { c.MaxMessageSize = 80 << 20 }), []string{"MaxMessageSize is 83886080", "66977792"}},
 		"only the master is to have":   {1, with(sync, func(c *pocketmq.BrokerConfig) { c.InSyncReplicas = 1 }), []string{"InSyncReplicas is 1", "wait for nobody"}},
 		"pieces for nobody":            {0, pocketmq.BrokerConfig{HATransferBytes: 1 << 20}, []string{"HATransferBytes", "no slaves"}},
+		"a master without a beginning": {2, pocketmq.BrokerConfig{SyncFromLastFile: true, Failover: true}, []string{"SyncFromLastFile", "Failover"}},
 		"a beginning for nobody":       {0, pocketmq.BrokerConfig{SyncFromLastFile: true}, []string{"SyncFromLastFile", "no slaves"}},
 		"reads of nobody":              {0, pocketmq.BrokerConfig{SlaveReadBytes: 1 << 20}, []string{"SlaveReadBytes", "no slaves"}},
 		"a lease of one renewal": {2, with(electing, func(c *pocketmq.BrokerConfig) {

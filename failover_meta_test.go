@@ -1,0 +1,85 @@
+package pocketmq_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+func TestSlavesCopyFromANewMasterThatTheFirstNameServerDoesNotKnow(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{NameServers: 3, Groups: trio(), Topics: map[string]int{"T": 1}})
+		time.Sleep(time.Minute)
+		require.NoError(t, c.PauseNameServer(0))
+		require.NoError(t, c.Kill("broker-a", 0))
+		time.Sleep(time.Minute)
+		replicated(t, producer(t, c, pocketmq.ProducerConfig{SendTimeout: time.Minute}), 0, 5)
+		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: new(inbox).handler("c")})
+		time.Sleep(time.Minute)
+		for id := int64(1); id <= 2; id++ {
+			g, _ := c.Broker("broker-a", id).Group("g")
+			require.NotEmpty(t, g.Queues)
+			assert.Equal(t, int64(5), g.Queues[0].Committed, "member %d", id)
+		}
+	})
+}
+
+func TestConfiguredTopicsAreMadeByWhoeverIsMasterAtTheStart(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cfg := pocketmq.ClusterConfig{Groups: trio(), Topics: map[string]int{"T": 1}, Dir: t.TempDir()}
+		c := run(t, cfg)
+		require.NoError(t, c.Kill("broker-a", 0))
+		time.Sleep(20 * time.Second)
+		stop(t, c)
+		cfg.Topics = map[string]int{"T": 4, "U": 2}
+		c = run(t, cfg)
+		require.Positive(t, masterOf(c))
+		for topic, queues := range cfg.Topics {
+			stats, err := c.Admin().TopicStats(t.Context(), topic)
+			require.NoError(t, err)
+			assert.Len(t, stats, queues)
+		}
+	})
+}
+
+func TestElectionsUndoNoChangeOfATopic(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Groups: trio(), Topics: map[string]int{"T": 8, "deleted": 1}})
+		_, err := producer(t, c, pocketmq.ProducerConfig{}).SendTo(t.Context(), queue("T", "broker-a", 7), text("T", "x"))
+		require.NoError(t, err)
+		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 2}))
+		require.NoError(t, c.Admin().DeleteTopic(t.Context(), "deleted"))
+		for _, id := range []int64{1, 0} { // the first one before slaves have copied it
+			require.NoError(t, c.Elect(t.Context(), "broker-a", id))
+			time.Sleep(time.Minute)
+		}
+		require.NoError(t, c.Kill("broker-a", 0))
+		time.Sleep(time.Minute)
+		stats, err := c.Admin().TopicStats(t.Context(), "T")
+		require.NoError(t, err)
+		assert.Len(t, stats, 2)
+		topics, err := c.Admin().Topics(t.Context())
+		require.NoError(t, err)
+		assert.NotContains(t, topics, "deleted")
+	})
+}
+
+func TestAMasterAdvisesTheSlaveWhoseIDIs0(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Groups: duo(pocketmq.BrokerConfig{SlaveReadBytes: 1000}), Topics: map[string]int{"T": 1}})
+		require.NoError(t, c.Elect(t.Context(), "broker-a", 1))
+		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 100)
+		time.Sleep(10 * time.Second)
+		atSlave := c.Inject(pocketmq.Fault{Code: protocol.CodePullMessage, Node: "broker-a/0"})
+		var in inbox
+		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c")})
+		time.Sleep(10 * time.Second)
+		assert.Positive(t, atSlave.Hits())
+		assert.ElementsMatch(t, counted(100), in.bodies())
+	})
+}
