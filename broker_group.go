@@ -128,7 +128,11 @@ func (s *brokerSession) UpdateConsumerOffset(ctx context.Context, q *protocol.Up
 		case q.Offset < 0:
 			return nil, protocol.Errorf(protocol.InvalidParameter, "offset %d of topic %s queue %d is negative", q.Offset, q.Topic, q.QueueID)
 		}
-		taken, err := s.commit(q.Group, q.Topic, q.QueueID, q.Offset)
+		end, err := epochEnd(s.store(), q.Topic, q.QueueID, q.Epoch)
+		if err != nil {
+			return nil, s.storeError(err)
+		}
+		taken, err := s.commit(q.Group, q.Topic, q.QueueID, min(q.Offset, end))
 		if err != nil {
 			return nil, err
 		}

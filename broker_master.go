@@ -169,10 +169,7 @@ func (r *brokerRun) serveSlaves(ctx context.Context, m *mastery, l net.Listener)
 }
 
 // lastEpoch is the last one of the log.
-func (r *brokerRun) lastEpoch() int64 {
-	epochs := r.store().Epochs()
-	return epochs[len(epochs)-1].Number
-}
+func (r *brokerRun) lastEpoch() int64 { return r.store().LastEpoch() }
 
 // resumedListener is a listener that has accepted a connection already.
 type resumedListener struct {

@@ -20,7 +20,7 @@ import (
 // Differs: RocketMQ's slaves replace their own by their master's, older ones too.
 func (s *brokerSession) GetAllConsumerOffset(ctx context.Context, q *protocol.GetAllConsumerOffsetRequest) (*protocol.GetAllConsumerOffsetResponse, error) {
 	return serveBroker(ctx, s, protocol.CodeGetAllConsumerOffset, "", "", q, func(s *brokerSession, _ context.Context, q *protocol.GetAllConsumerOffsetRequest) (*protocol.GetAllConsumerOffsetResponse, error) {
-		if err := s.takeOwn(q.Own); err != nil {
+		if err := s.takeOwn(q.Own, q.Epoch); err != nil {
 			return nil, err
 		}
 		all, err := s.offsets.Export()
@@ -32,8 +32,8 @@ func (s *brokerSession) GetAllConsumerOffset(ctx context.Context, q *protocol.Ge
 }
 
 // takeOwn merges a slave's own offsets into the broker's. They are in the file when
-// it returns: the slave forgets then that they were its own.
-func (r *brokerRun) takeOwn(own []protocol.OwnOffset) error {
+// it returns: the slave forgets then that they were its own. epoch is that of its log.
+func (r *brokerRun) takeOwn(own []protocol.OwnOffset, epoch int64) error {
 	if len(own) == 0 {
 		return nil
 	}
@@ -41,7 +41,12 @@ func (r *brokerRun) takeOwn(own []protocol.OwnOffset) error {
 		if config, ok := r.topics.Get(topic); !ok || queue >= config.ReadQueues {
 			return -1
 		}
-		return r.store().MaxOffset(topic, queue)
+		end, err := epochEnd(r.store(), topic, queue, epoch)
+		if err != nil {
+			r.log.Warn("an offset of a slave is passed over", "topic", topic, "queue", queue, "err", err)
+			return -1
+		}
+		return min(end, r.store().MaxOffset(topic, queue))
 	})
 	if errors.Is(err, offsets.ErrFollowing) {
 		return protocol.Errorf(protocol.SystemError, "%s is a slave: offsets committed at another one are for the master", r.node)

@@ -80,8 +80,9 @@ func (c *metadataCopy) copyGroups(ctx context.Context) error {
 // ask asks for offsets and progress, unless some wait.
 func (c *metadataCopy) ask(ctx context.Context) (err error) {
 	if c.offsets == nil {
+		epoch := c.r.lastEpoch() // first: they are lowered before it grows, see replicaLog.Append
 		own := c.r.offsets.Own(protocol.MaxPage)
-		resp, aerr := c.conn.GetAllConsumerOffset(ctx, &protocol.GetAllConsumerOffsetRequest{Own: own})
+		resp, aerr := c.conn.GetAllConsumerOffset(ctx, &protocol.GetAllConsumerOffsetRequest{Own: own, Epoch: epoch})
 		if aerr != nil {
 			err = fmt.Errorf("offsets of the master: %w", aerr)
 		} else {

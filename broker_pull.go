@@ -2,6 +2,7 @@ package pocketmq
 
 import (
 	"context"
+	"math"
 	"runtime"
 	"slices"
 	"time"
@@ -39,7 +40,11 @@ func (s *brokerSession) pullMessage(ctx context.Context, q *protocol.PullMessage
 	}
 	was := s.standing.Load()
 	if q.Commit && was.role == RoleMaster { // Java: a slave takes none with a pull
-		if err := s.advance(q.Group, q.Topic, q.QueueID, q.CommitOffset); err != nil {
+		end, err := epochEnd(s.store(), q.Topic, q.QueueID, q.Epoch)
+		if err != nil {
+			return nil, s.storeError(err)
+		}
+		if err := s.advance(q.Group, q.Topic, q.QueueID, min(q.CommitOffset, end)); err != nil {
 			return nil, err
 		}
 	}
@@ -207,12 +212,23 @@ func (s *brokerSession) read(ctx context.Context, q *protocol.PullMessageRequest
 	if err := protocol.ReserveAnswer(ctx, maxPullBytes+s.maxRecord()); err != nil {
 		return nil, err
 	}
-	got, err := s.store().Get(store.GetRequest{
+	st := s.store()
+	got, err := st.Get(store.GetRequest{
 		Topic: q.Topic, QueueID: q.QueueID, Offset: q.Offset,
 		MaxMessages: min(q.MaxMessages, maxPullMessages), MaxBytes: maxPullBytes, Match: match,
 	})
 	if err != nil {
 		return nil, s.storeError(err)
+	}
+	epoch := st.LastEpoch() // after the read: no record is of a later one
+	end, err := epochEnd(st, q.Topic, q.QueueID, q.Epoch)
+	switch {
+	case err != nil:
+		return nil, s.storeError(err)
+	case q.Offset > end:
+		return &protocol.PullMessageResponse{Code: protocol.PullOffsetMoved, NextBeginOffset: end, MinOffset: got.Min, MaxOffset: end, Epoch: epoch}, nil
+	case q.Offset > got.Max:
+		epoch = 0 // the caller has read in another log
 	}
 	if len(got.Records) > 0 {
 		s.gets.count.Add(int64(len(got.Records)))
@@ -242,7 +258,18 @@ func (s *brokerSession) read(ctx context.Context, q *protocol.PullMessageRequest
 		MinOffset:       got.Min,
 		MaxOffset:       got.Max,
 		Records:         got.Records,
+		Epoch:           epoch,
 	}, nil
+}
+
+// epochEnd is the highest offset of a queue that means here what it meant to somebody who
+// has read a log of an epoch. A master that has lost the end of its log gives the offsets
+// behind it to other messages. Who names no epoch is believed.
+func epochEnd(st *store.Store, topic string, queue int, epoch int64) (int64, error) {
+	if epoch <= 0 {
+		return math.MaxInt64, nil
+	}
+	return st.EpochEnd(topic, queue, epoch)
 }
 
 // suggest is the id of the member to read from next: the master, or, for who is so far

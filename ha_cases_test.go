@@ -251,7 +251,6 @@ func TestHA03_OffsetsBeyondTheLogOfTheNewMasterAreLowered(t *testing.T) {
 				g, _ := c.Broker("broker-a", 1).Group("g")
 				assert.LessOrEqual(t, g.Queues[0].Committed, int64(90))
 				assert.Equal(t, int64(90), g.Queues[0].Max)
-				time.Sleep(31 * time.Second)
 				replicated(t, p, 100, 20)
 				if !live {
 					start()

@@ -108,6 +108,7 @@ type PullMessageRequest struct {
 	Expression     string        // tag expression
 	ExpressionType string        // "TAG" or "" = TAG
 	SubVersion     int64         // version of the subscription the client has in mind; 0 = any
+	Epoch          int64         // the PullMessageResponse.Epoch that Offset and CommitOffset stem from; 0 = unknown
 }
 
 // PullMessageResponse is the answer to a pull, whatever it found.
@@ -118,6 +119,12 @@ type PullMessageResponse struct {
 	MaxOffset       int64
 	SuggestBrokerID int64
 	Records         [][]byte // stored records, read-only
+
+	// Epoch is that of the log in which NextBeginOffset counts; 0 when the broker cannot
+	// tell, as RocketMQ's. Who names it in later requests is sent back, with
+	// PullOffsetMoved, by a broker that has lost what was read and has given the offsets
+	// to other messages. MaxOffset is the end of the queue in the named epoch then.
+	Epoch int64
 }
 
 // HeartbeatRequest registers a client's groups with a broker.
@@ -236,6 +243,7 @@ type UpdateConsumerOffsetRequest struct {
 	QueueID int
 	Offset  int64
 	Oneway  bool
+	Epoch   int64 // the PullMessageResponse.Epoch that Offset stems from; 0 = unknown
 }
 
 // UpdateConsumerOffsetResponse acknowledges an UpdateConsumerOffsetRequest.

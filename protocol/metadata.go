@@ -63,6 +63,8 @@ type GetAllConsumerOffsetRequest struct {
 	// Own are offsets for a master to take in before it answers, for which it must be
 	// one. RocketMQ's brokers pass over them.
 	Own []OwnOffset
+	// Epoch is the last one of the log in which they count; 0 = unknown.
+	Epoch int64
 }
 
 // GetAllConsumerOffsetResponse carries them. Java: ConsumerOffsetSerializeWrapper.

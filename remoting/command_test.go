@@ -59,9 +59,9 @@ func examplesOf() []example {
 			Properties: "TAGS\x01A\x02", ReconsumeTimes: 2, MaxReconsumeTimes: &max, Batch: true, Body: []byte("body"), Oneway: true,
 		}, protocol.SendMessageResponse{MsgID: "C0A8", QueueID: 1, QueueOffset: 2, TransactionID: "X", Region: "R", TraceOn: true}),
 		exchange(pullMessage(), protocol.PullMessageRequest{
-			Group: "G", Topic: "T", QueueID: 1, Offset: 2, MaxMessages: 3, Commit: true, CommitOffset: 4, Suspend: 15 * time.Second,
+			Epoch: 3, Group: "G", Topic: "T", QueueID: 1, Offset: 2, MaxMessages: 3, Commit: true, CommitOffset: 4, Suspend: 15 * time.Second,
 			HasExpression: true, Expression: "A || B", ExpressionType: "TAG", SubVersion: 5,
-		}, protocol.PullMessageResponse{Code: protocol.PullRetryImmediately, NextBeginOffset: 1, MinOffset: 2, MaxOffset: 3, SuggestBrokerID: 4, Records: records}),
+		}, protocol.PullMessageResponse{Epoch: 3, Code: protocol.PullRetryImmediately, NextBeginOffset: 1, MinOffset: 2, MaxOffset: 3, SuggestBrokerID: 4, Records: records}),
 		exchange(heartbeat(), protocol.HeartbeatRequest{
 			ClientID: "id", Language: "CPP", Version: 317, Producers: []string{"P", "Q"}, Fingerprint: -7, WithoutSubscriptions: true,
 			Consumers: []protocol.ConsumerData{{Group: "G", Model: protocol.Broadcasting, From: protocol.ConsumeFromTime, Passive: true, UnitMode: true, Subscriptions: []protocol.Subscription{sub}}},
@@ -69,7 +69,7 @@ func examplesOf() []example {
 		exchange(unregisterClient(), protocol.UnregisterClientRequest{ClientID: "id", ProducerGroup: "P", ConsumerGroup: "G"}, protocol.UnregisterClientResponse{}),
 		exchange(getConsumerList(), protocol.GetConsumerListRequest{Group: "G"}, protocol.GetConsumerListResponse{ClientIDs: []string{"b", "a"}}),
 		exchange(queryConsumerOffset(), protocol.QueryConsumerOffsetRequest{Group: "G", Topic: "T", QueueID: 1, CommittedOnly: true}, protocol.QueryConsumerOffsetResponse{Offset: 7}),
-		exchange(updateConsumerOffset(), protocol.UpdateConsumerOffsetRequest{Group: "G", Topic: "T", QueueID: 1, Offset: 12345678901, Oneway: true}, protocol.UpdateConsumerOffsetResponse{Ignored: true}),
+		exchange(updateConsumerOffset(), protocol.UpdateConsumerOffsetRequest{Epoch: 3, Group: "G", Topic: "T", QueueID: 1, Offset: 12345678901, Oneway: true}, protocol.UpdateConsumerOffsetResponse{Ignored: true}),
 		exchange(getMaxOffset(), protocol.GetMaxOffsetRequest{Topic: "T", QueueID: 1}, protocol.GetMaxOffsetResponse{Offset: 7}),
 		exchange(getMinOffset(), protocol.GetMinOffsetRequest{Topic: "T", QueueID: 1}, protocol.GetMinOffsetResponse{Offset: 7}),
 		exchange(searchOffset(), protocol.SearchOffsetRequest{Topic: "T", QueueID: 1, Time: at, Boundary: protocol.BoundaryUpper}, protocol.SearchOffsetResponse{Offset: 7}),
@@ -100,7 +100,7 @@ func examplesOf() []example {
 		exchange(getAllTopicConfig(), protocol.GetAllTopicConfigRequest{Page: page}, protocol.GetAllTopicConfigResponse{Topics: []protocol.TopicConfig{topic, {Name: "U"}}, Version: version, Total: 7}),
 		exchange(updateGroupList(), protocol.UpdateGroupListRequest{Configs: []protocol.GroupConfig{group, protocol.DefaultGroupConfig("H")}}, protocol.UpdateGroupListResponse{}),
 		exchange(getAllGroupConfig(), protocol.GetAllGroupConfigRequest{Page: page}, protocol.GetAllGroupConfigResponse{Groups: []protocol.GroupConfig{group, protocol.DefaultGroupConfig("H")}, Version: version, Total: 7}),
-		exchange(getAllConsumerOffset(), protocol.GetAllConsumerOffsetRequest{Own: []protocol.OwnOffset{{GroupOffset: protocol.GroupOffset{Group: "G", Topic: "T", QueueID: 1, Offset: 12345678901}, Moved: 3}, {GroupOffset: protocol.GroupOffset{Group: "G", Topic: "T", QueueID: 2}}}},
+		exchange(getAllConsumerOffset(), protocol.GetAllConsumerOffsetRequest{Epoch: 3, Own: []protocol.OwnOffset{{GroupOffset: protocol.GroupOffset{Group: "G", Topic: "T", QueueID: 1, Offset: 12345678901}, Moved: 3}, {GroupOffset: protocol.GroupOffset{Group: "G", Topic: "T", QueueID: 2}}}},
 			protocol.GetAllConsumerOffsetResponse{OffsetTable: exampleOffsets(version), Position: 9}),
 		exchange(notifyMinBrokerID(), protocol.NotifyMinBrokerIDRequest{BrokerName: "b", MinBrokerID: 1, MinBrokerAddr: "127.0.0.1:1", OfflineAddr: "127.0.0.1:2", HAAddr: "127.0.0.1:3", Oneway: true}, protocol.NotifyMinBrokerIDResponse{}),
 		exchange(getHAStatus(), protocol.GetHAStatusRequest{}, protocol.GetHAStatusResponse{

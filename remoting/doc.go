@@ -22,6 +22,8 @@
 //	          request of a connection only
 //	pmq.left  how many milliseconds longer the caller waits for the answer; in
 //	          requests whose ctx has a deadline. The handler's ctx ends then
+//	pmq.epoch the epoch of a replicated log in which offsets count; in pulls, their
+//	          answers, and commits
 //
 // A server says to whoever has named itself that it knows the following command,
 // oneway, with code 31001. From then on either side says with code 31002, oneway,

@@ -11,9 +11,20 @@ import (
 // Fields of requests between members of this library; see the package's
 // documentation. Servers of RocketMQ pass over what they do not know.
 const (
-	fieldNode = "pmq.node"
-	fieldLeft = "pmq.left"
+	fieldNode  = "pmq.node"
+	fieldLeft  = "pmq.left"
+	fieldEpoch = "pmq.epoch"
 )
+
+// putEpoch says in which epoch of a log the offsets of a frame count, if that is known.
+func (f *Frame) putEpoch(epoch int64) {
+	if epoch > 0 {
+		f.putLong(fieldEpoch, epoch)
+	}
+}
+
+// epoch is what putEpoch has said, 0 when that is nothing.
+func (h *header) epoch() int64 { return max(h.longOr(fieldEpoch, 0), 0) }
 
 // maxNode is how long a node's name may be; a longer one is none.
 const maxNode = 255

@@ -76,6 +76,7 @@ func getAllConsumerOffset() *command[protocol.BrokerConn, protocol.GetAllConsume
 		codes:  []protocol.Code{protocol.CodeGetAllConsumerOffset},
 		method: protocol.BrokerConn.GetAllConsumerOffset,
 		encodeRequest: func(q *protocol.GetAllConsumerOffsetRequest, f *Frame) {
+			f.putEpoch(q.Epoch)
 			if len(q.Own) == 0 {
 				return
 			}
@@ -97,9 +98,10 @@ func getAllConsumerOffset() *command[protocol.BrokerConn, protocol.GetAllConsume
 			f.Body = w.b
 		},
 		decodeRequest: func(f *Frame) (*protocol.GetAllConsumerOffsetRequest, error) {
-			q := &protocol.GetAllConsumerOffsetRequest{}
-			if len(f.Body) == 0 {
-				return q, nil
+			h := f.header()
+			q := &protocol.GetAllConsumerOffsetRequest{Epoch: h.epoch()}
+			if len(f.Body) == 0 || h.err != nil {
+				return q, h.err
 			}
 			v, err := f.object()
 			for _, o := range v.Get("ownOffsets").List() {

@@ -56,6 +56,7 @@ func updateConsumerOffset() *command[protocol.BrokerConn, protocol.UpdateConsume
 			f.put("consumerGroup", q.Group)
 			f.putQueue(q.Topic, q.QueueID)
 			f.putLong("commitOffset", q.Offset)
+			f.putEpoch(q.Epoch)
 		},
 		decodeRequest: func(f *Frame) (*protocol.UpdateConsumerOffsetRequest, error) {
 			h := f.header()
@@ -63,7 +64,7 @@ func updateConsumerOffset() *command[protocol.BrokerConn, protocol.UpdateConsume
 				return nil, protocol.Errorf(protocol.InvalidParameter, "QueueId and offset can't be null, topic=%s", clip(h.text("topic")))
 			}
 			q := &protocol.UpdateConsumerOffsetRequest{
-				Group: h.must("consumerGroup"), Topic: h.must("topic"), QueueID: h.int("queueId"), Offset: h.long("commitOffset"), Oneway: f.Oneway(),
+				Group: h.must("consumerGroup"), Topic: h.must("topic"), QueueID: h.int("queueId"), Offset: h.long("commitOffset"), Oneway: f.Oneway(), Epoch: h.epoch(),
 			}
 			return q, h.err
 		},

@@ -62,6 +62,7 @@ func encodePull(q *protocol.PullMessageRequest, f *Frame) {
 	f.putIfAny("subscription", q.Expression)
 	f.putLong("subVersion", q.SubVersion)
 	f.putIfAny("expressionType", q.ExpressionType)
+	f.putEpoch(q.Epoch)
 }
 
 func decodePull(f *Frame) (*protocol.PullMessageRequest, error) {
@@ -79,6 +80,7 @@ func decodePull(f *Frame) (*protocol.PullMessageRequest, error) {
 		Expression:     h.text("subscription"),
 		ExpressionType: h.text("expressionType"),
 		SubVersion:     h.long("subVersion"),
+		Epoch:          h.epoch(),
 	}
 	if wait := duration(h.long("suspendTimeoutMillis")); flag&pullSuspend != 0 {
 		q.Suspend = wait
@@ -88,11 +90,12 @@ func decodePull(f *Frame) (*protocol.PullMessageRequest, error) {
 
 func encodePulled(_ site, _ *protocol.PullMessageRequest, r *protocol.PullMessageResponse, f *Frame) {
 	f.Code = int32(r.Code)
-	f.Ext = slices.Grow(f.Ext, 4)
+	f.Ext = slices.Grow(f.Ext, 5)
 	f.putLong("suggestWhichBrokerId", r.SuggestBrokerID)
 	f.putLong("nextBeginOffset", r.NextBeginOffset)
 	f.putLong("minOffset", r.MinOffset)
 	f.putLong("maxOffset", r.MaxOffset)
+	f.putEpoch(r.Epoch)
 	f.parts = r.Records
 }
 
@@ -106,6 +109,7 @@ func decodePulled(f *Frame) (*protocol.PullMessageResponse, error) {
 		MinOffset:       h.long("minOffset"),
 		MaxOffset:       h.long("maxOffset"),
 		SuggestBrokerID: h.long("suggestWhichBrokerId"),
+		Epoch:           h.epoch(),
 	}
 	var err error
 	if r.Records, err = splitRecords(f.Body); h.err == nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 )
 
@@ -129,4 +130,45 @@ func (c *commitLog) replaceEmpty(now int64) error {
 	}
 	c.active = f
 	return nil
+}
+
+// LastEpoch is the number of the last of [Store.Epochs]. It does not block, and is safe for
+// concurrent use.
+func (s *Store) LastEpoch() int64 {
+	if files := *s.log.files.Load(); len(files) > 0 {
+		return files[len(files)-1].header.epoch
+	}
+	return s.log.origin.epoch
+}
+
+// EpochEnd is the offset at which a queue goes on after an epoch, its Min at least. Whoever
+// has read further in another copy of the log, under that epoch, has read what this one has
+// lost. It is math.MaxInt64 while no later epoch has begun, or what lies before that is not
+// dispatched.
+//
+// Errors: those of [Store.Units]. It may block for some reads from disk, and is safe for
+// concurrent use.
+func (s *Store) EpochEnd(topic string, queueID int, epoch int64) (int64, error) {
+	if s.LastEpoch() <= epoch {
+		return math.MaxInt64, nil
+	}
+	epochs := s.Epochs()
+	next := slices.IndexFunc(epochs, func(e Epoch) bool { return e.Number > epoch })
+	if next < 0 || s.dispatched.Load() < epochs[next].First-1 {
+		return math.MaxInt64, nil
+	}
+	lo, hi := s.MinOffset(topic, queueID), s.MaxOffset(topic, queueID)
+	for lo < hi {
+		mid := lo + (hi-lo)/2
+		units, err := s.Units(topic, queueID, mid, 1)
+		switch {
+		case err != nil:
+			return 0, err
+		case len(units) == 0 || units[0].Position < epochs[next].First: // none: deleted meanwhile
+			lo = mid + 1
+		default:
+			hi = mid
+		}
+	}
+	return lo, nil
 }

@@ -73,7 +73,7 @@ func (r *run) startOffset(ctx context.Context, q message.Queue, sub subscription
 			}
 		}
 		if !found && !(r.cfg.ManualCommit && sub.queues != nil) { // what is assigned changes hands by its user only
-			if _, err := conn.UpdateConsumerOffset(ctx, r.commitRequest(q, start)); err != nil {
+			if _, err := conn.UpdateConsumerOffset(ctx, r.commitRequest(q, start, 0)); err != nil {
 				return fmt.Errorf("commit of the start offset: %w", err)
 			}
 		}
@@ -167,8 +167,8 @@ func (r *run) committedOffset(ctx context.Context, conn protocol.BrokerConn, q m
 	return resp.Offset, true, nil
 }
 
-func (r *run) commitRequest(q message.Queue, offset int64) *protocol.UpdateConsumerOffsetRequest {
-	return &protocol.UpdateConsumerOffsetRequest{Group: r.cfg.Group, Topic: q.Topic, QueueID: q.QueueID, Offset: offset}
+func (r *run) commitRequest(q message.Queue, offset, epoch int64) *protocol.UpdateConsumerOffsetRequest {
+	return &protocol.UpdateConsumerOffsetRequest{Group: r.cfg.Group, Topic: q.Topic, QueueID: q.QueueID, Offset: offset, Epoch: epoch}
 }
 
 // commitLoop commits the offsets that changed, every OffsetPersist from the
@@ -438,7 +438,7 @@ func (r *run) commit(ctx context.Context, h *heldQueue) error {
 	defer func() { <-h.committing }()
 
 	r.mu.Lock()
-	offset := h.commitLocked()
+	offset, epoch := h.commitLocked(), h.pq.epoch
 	known := offset == h.committed
 	r.mu.Unlock()
 	if !known {
@@ -446,7 +446,7 @@ func (r *run) commit(ctx context.Context, h *heldQueue) error {
 			return fmt.Errorf("%v: no offset is committed: %w", h.queue, errNotLocked)
 		}
 		err := r.call(ctx, h.queue.BrokerName, offsetTimeout, func(ctx context.Context, conn protocol.BrokerConn) error {
-			_, err := conn.UpdateConsumerOffset(ctx, r.commitRequest(h.queue, offset))
+			_, err := conn.UpdateConsumerOffset(ctx, r.commitRequest(h.queue, offset, epoch))
 			return err
 		})
 		if err != nil {

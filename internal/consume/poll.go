@@ -352,13 +352,14 @@ func (r *run) polledMoved(ctx context.Context, h *heldQueue, offset int64, resp 
 		h.poll.turn = h.poll.seeks
 	} else {
 		r.cached -= h.pq.jump(next)
+		h.pq.epoch = resp.Epoch
 		if p := &h.poll; p.taken >= 0 && (p.taken == offset || p.taken > next) {
 			p.taken = next
 			if p.decoding == 0 {
 				p.position = next
 			}
 		}
-		if !r.cfg.ManualCommit && h.poll.due > next {
+		if (!r.cfg.ManualCommit || resp.Epoch > 0) && h.poll.due > next { // or it would count in the new epoch
 			h.poll.due = next
 		}
 	}

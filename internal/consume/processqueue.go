@@ -31,6 +31,7 @@ type processQueue struct {
 	tail   uint64
 	again  []uint64 // failed and due, first come first taken
 	end    int64    // everything below was received or needs no delivery
+	epoch  int64    // of the broker's log in which end counts; 0 = unknown
 	count  int
 	bytes  int64
 	gone   bool // dropped: nothing is put or taken any more
@@ -249,7 +250,9 @@ func (p *processQueue) pass(offset int64) (freed int64) {
 	}
 	p.cursor = max(p.cursor, p.head)
 	p.bytes -= freed
-	p.end = max(p.end, offset)
+	if offset > p.end {
+		p.end, p.epoch = offset, 0
+	}
 	return freed
 }
 
@@ -261,7 +264,7 @@ func (p *processQueue) reset(offset int64) (freed int64) {
 	p.head, p.cursor = p.tail, p.tail
 	p.again = nil
 	p.count, p.bytes = 0, 0
-	p.end = offset
+	p.end, p.epoch = offset, 0
 	return freed
 }
 
@@ -330,8 +333,9 @@ func (p *processQueue) jump(offset int64) (freed int64) {
 // drop ends the window. The commit offset stays what it is: what is acknowledged
 // later does not count. It returns the bytes set free.
 func (p *processQueue) drop() (freed int64) {
+	epoch := p.epoch // for the last commit
 	freed = p.reset(p.commit())
-	p.slots = nil
+	p.slots, p.epoch = nil, epoch
 	p.gone = true
 	return freed
 }

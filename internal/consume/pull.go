@@ -135,7 +135,7 @@ func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 	}
 
 	r.mu.Lock()
-	offset, commit := h.pq.end, h.commitLocked()
+	offset, commit, epoch := h.pq.end, h.commitLocked(), h.pq.epoch
 	begun := time.Now()
 	owned := r.ownsLocked(h, begun)
 	h.lastPull, h.pulling = begun, true
@@ -161,6 +161,7 @@ func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 		Expression:     expression,
 		ExpressionType: protocol.ExpressionTag,
 		SubVersion:     h.version,
+		Epoch:          epoch,
 	})
 	stale := r.pullEnded(h, carries, commit, err)
 	if ctx.Err() != nil || stale {
@@ -206,6 +207,9 @@ func (r *run) pulled(ctx context.Context, h *heldQueue, resp *protocol.PullMessa
 	}
 	before := h.pq.bytes
 	n := h.pq.put(records, resp.NextBeginOffset)
+	if resp.Epoch > 0 && h.pq.end == resp.NextBeginOffset {
+		h.pq.epoch = resp.Epoch
+	}
 	r.cached += h.pq.bytes - before
 	r.counters.Received += int64(n)
 	moved := h.pq.end > offset
@@ -280,6 +284,7 @@ func (r *run) offsetMoved(ctx context.Context, h *heldQueue, offset int64, resp 
 		r.retries.forget(h)
 	} else {
 		r.cached -= h.pq.unread(next)
+		h.pq.epoch = resp.Epoch
 	}
 	wake := r.roomLocked(nil, h)
 	r.mu.Unlock()

@@ -1,0 +1,87 @@
+package pocketmq_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+)
+
+// pairWithLostTail starts a pair whose slave has messages 0 to 99, and whose master is down and
+// has lost the last ten with its power.
+func pairWithLostTail(t *testing.T, over pocketmq.Transport) *pocketmq.Cluster {
+	c := run(t, pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}, Dir: t.TempDir(), Transport: over})
+	p := producer(t, c, pocketmq.ProducerConfig{})
+	replicated(t, p, 0, 90)
+	time.Sleep(10100 * time.Millisecond) // just behind a flush
+	replicated(t, p, 90, 10)
+	time.Sleep(10 * time.Millisecond)
+	require.NoError(t, c.PowerOff("broker-a", 0))
+	return c
+}
+
+// refill brings the master back, and has it store messages 100 to 119 at offsets 90 to 109.
+func refill(t *testing.T, c *pocketmq.Cluster) {
+	require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+	require.Equal(t, int64(90), c.Broker("broker-a", 0).Status().WrittenPosition)
+	replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 100, 20)
+}
+
+func TestHA03_AConsumerThatHasReadALostTailGetsWhatTakesItsPlace(t *testing.T) {
+	for name, cfg := range map[string]pocketmq.ConsumerConfig{"clustering": {}, "broadcasting": {Model: pocketmq.Broadcasting}} {
+		t.Run(name, func(t *testing.T) {
+			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+				c, cfg := pairWithLostTail(t, over), cfg
+				var in inbox
+				cfg.Group, cfg.Subscriptions, cfg.From, cfg.Handler = "g", all("T"), pocketmq.FromFirstOffset, in.handler("c")
+				consumer(t, c, cfg)
+				time.Sleep(time.Minute)
+				refill(t, c)
+				time.Sleep(time.Minute)
+				assert.ElementsMatch(t, counted(120), in.bodies())
+			})
+		})
+	}
+}
+
+func TestHA03_APollerThatHasReadALostTailGetsWhatTakesItsPlace(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := pairWithLostTail(t, over)
+		co, err := c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset})
+		require.NoError(t, err)
+		var got []string
+		for m, err := range co.Messages(t.Context()) {
+			require.NoError(t, err)
+			got = append(got, string(m.Body))
+			if len(got) == 100 {
+				refill(t, c)
+			}
+			if string(m.Body) == "119" {
+				break
+			}
+		}
+		assert.Equal(t, counted(120), got)
+	})
+}
+
+func TestHA03_AnOffsetCommittedInALostTailPassesOverNothing(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := pairWithLostTail(t, pocketmq.InMemory())
+		var in inbox
+		cfg := pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c")}
+		co := consumer(t, c, cfg)
+		time.Sleep(time.Minute)
+		require.NoError(t, co.Close())
+		c.Network().Cut("broker-a/0", "broker-a/1")
+		refill(t, c)
+		time.Sleep(10 * time.Second) // the slave's offsets come to the master before its log does
+		c.Network().HealAll()
+		time.Sleep(time.Minute)
+		consumer(t, c, cfg)
+		time.Sleep(time.Minute)
+		assert.ElementsMatch(t, counted(120), in.bodies())
+	})
+}
