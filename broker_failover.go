@@ -287,7 +287,10 @@ func (r *brokerRun) announceRole(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		r.announced.Store(true) // as far as it can be: the next registrations do the rest
+		first := !r.announced.Swap(true) // as far as it can be: the next registrations do the rest
+		if (first || err == nil) && r.master.Load() != nil {
+			r.tellElected()
+		}
 		r.wire.watch.changed(rolesChanged)
 		if err == nil {
 			return
@@ -298,6 +301,16 @@ func (r *brokerRun) announceRole(ctx context.Context) {
 		case <-ctx.Done():
 			t.Stop()
 			return
+		}
+	}
+}
+
+// tellElected has consumers look at their routes. They have sessions with slaves, too, and
+// hear nothing from a former master that hangs.
+func (r *brokerRun) tellElected() {
+	for _, group := range r.groups.Names() {
+		for _, p := range r.groups.Peers(group) {
+			p.NotifyConsumerIDsChanged(&protocol.NotifyConsumerIDsChangedRequest{Group: group, Elected: true})
 		}
 	}
 }

@@ -70,9 +70,10 @@ func (m *groupMember) offsetFile(clientID string, log *slog.Logger) string {
 // client makes the connections and routes of a member; engine returns what it is
 // for, from the client's Start on.
 func (m *groupMember) client(clientID string, t *Timings, log *slog.Logger, engine func() *consume.Engine) *client.Client {
-	return client.New(client.Config{
+	peer := &consumerPeer{group: m.group, engine: engine}
+	peer.client = client.New(client.Config{
 		Node: clientID, NameServers: m.nameServers, Transport: m.transport,
-		Peer:         &consumerPeer{group: m.group, engine: engine},
+		Peer:         peer,
 		RouteRefresh: t.RouteRefresh, RouteRetry: t.RouteRetry, Heartbeat: t.ClientHeartbeat, Logger: log,
 		HeartbeatData: func() *protocol.HeartbeatRequest {
 			if !engine().Member() {
@@ -82,6 +83,7 @@ func (m *groupMember) client(clientID string, t *Timings, log *slog.Logger, engi
 		},
 		RoutesChanged: func(topics []string) { engine().RoutesChanged(topics) },
 	})
+	return peer.client
 }
 
 // tell has what happens to an engine emitted as events.

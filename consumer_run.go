@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/filter"
+	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/consume"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -117,10 +118,15 @@ func (c *Consumer) Queues() []QueueStatus {
 type consumerPeer struct {
 	group  string
 	engine func() *consume.Engine
+	client *client.Client
 }
 
 // NotifyConsumerIDsChanged means a rebalance, whatever has changed.
-func (p *consumerPeer) NotifyConsumerIDsChanged(*protocol.NotifyConsumerIDsChangedRequest) {
+func (p *consumerPeer) NotifyConsumerIDsChanged(q *protocol.NotifyConsumerIDsChangedRequest) {
+	if q.Elected {
+		p.client.Suspect() // the new route brings a rebalance
+		return
+	}
 	p.engine().MembersChanged()
 }
 

@@ -297,7 +297,12 @@ type Peer interface {
 }
 
 // NotifyConsumerIDsChangedRequest names the group that changed.
-type NotifyConsumerIDsChangedRequest struct{ Group string }
+type NotifyConsumerIDsChangedRequest struct {
+	Group string
+	// Elected: the broker has become the master of its group, so routes have changed.
+	// RocketMQ's clients pass over it, and rebalance.
+	Elected bool
+}
 
 // SubscriptionOf makes a tag subscription.
 func SubscriptionOf(topic, expression string, tags []string, codes []int32, version int64) Subscription {

@@ -142,7 +142,7 @@ func examplesOf() []example {
 		exchange(updateNameServerConfig(), protocol.UpdateNameServerConfigRequest{}, protocol.UpdateNameServerConfigResponse{}),
 		exchange(getNameServerConfig(), protocol.GetNameServerConfigRequest{}, protocol.GetNameServerConfigResponse{Settings: map[string]string{"orderMessageEnable": "true", "x": "a=b"}}),
 
-		exchange(notifyConsumerIDsChanged(), protocol.NotifyConsumerIDsChangedRequest{Group: "G"}, nothing{}),
+		exchange(notifyConsumerIDsChanged(), protocol.NotifyConsumerIDsChangedRequest{Elected: true, Group: "G"}, nothing{}),
 		exchange(resetConsumerOffset(), protocol.ResetConsumerOffsetRequest{Group: "G", Topic: "T", Time: at, Offsets: places}, nothing{}),
 		exchange(peerGetConsumerStatus(), protocol.PeerConsumerStatusRequest{Group: "G", Topic: "T"}, protocol.PeerConsumerStatusResponse{Offsets: places}),
 		exchange(peerConsumeMessageDirectly(), directly, consumed),

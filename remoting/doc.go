@@ -18,12 +18,13 @@
 // for. RocketMQ's servers pass over fields that they do not know, and ours over
 // those that are absent:
 //
-//	pmq.node  the caller's node name, a client id or a broker's name; in the first
-//	          request of a connection only
-//	pmq.left  how many milliseconds longer the caller waits for the answer; in
-//	          requests whose ctx has a deadline. The handler's ctx ends then
-//	pmq.epoch the epoch of a replicated log in which offsets count; in pulls, their
-//	          answers, and commits
+//	pmq.node     the caller's node name, a client id or a broker's name; in the first
+//	             request of a connection only
+//	pmq.left     how many milliseconds longer the caller waits for the answer; in
+//	             requests whose ctx has a deadline. The handler's ctx ends then
+//	pmq.epoch    the epoch of a replicated log in which offsets count; in pulls, their
+//	             answers, and commits
+//	pmq.elected  in a notice to consumers: the broker has become master
 //
 // A server says to whoever has named itself that it knows the following command,
 // oneway, with code 31001. From then on either side says with code 31002, oneway,

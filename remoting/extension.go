@@ -11,9 +11,10 @@ import (
 // Fields of requests between members of this library; see the package's
 // documentation. Servers of RocketMQ pass over what they do not know.
 const (
-	fieldNode  = "pmq.node"
-	fieldLeft  = "pmq.left"
-	fieldEpoch = "pmq.epoch"
+	fieldNode    = "pmq.node"
+	fieldLeft    = "pmq.left"
+	fieldEpoch   = "pmq.epoch"
+	fieldElected = "pmq.elected"
 )
 
 // putEpoch says in which epoch of a log the offsets of a frame count, if that is known.

@@ -155,10 +155,15 @@ func notifyConsumerIDsChanged() *command[protocol.Peer, protocol.NotifyConsumerI
 			p.NotifyConsumerIDsChanged(q)
 			return &nothing{}, nil
 		},
-		encodeRequest: func(q *protocol.NotifyConsumerIDsChangedRequest, f *Frame) { f.put("consumerGroup", q.Group) },
+		encodeRequest: func(q *protocol.NotifyConsumerIDsChangedRequest, f *Frame) {
+			f.put("consumerGroup", q.Group)
+			if q.Elected {
+				f.putBool(fieldElected, true)
+			}
+		},
 		decodeRequest: func(f *Frame) (*protocol.NotifyConsumerIDsChangedRequest, error) {
 			h := f.header()
-			return &protocol.NotifyConsumerIDsChangedRequest{Group: h.must("consumerGroup")}, h.err
+			return &protocol.NotifyConsumerIDsChangedRequest{Group: h.must("consumerGroup"), Elected: h.bool(fieldElected)}, h.err
 		},
 		oneway: always[protocol.NotifyConsumerIDsChangedRequest],
 	}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -36,7 +37,29 @@ func (c *Client) Current(addr string, conn protocol.BrokerConn) bool {
 // conn is ignored.
 func (c *Client) Lost(addr string, conn protocol.BrokerConn) { c.brokers.drop(addr, conn) }
 
-func (c *Client) dialBroker(ctx context.Context, addr string) (protocol.BrokerConn, error) {
+// noteDial keeps track of the brokers that MemberAddr goes around.
+func (c *Client) noteDial(addr string, err error) {
+	switch {
+	case err == nil:
+		c.silent.remove(addr)
+	case !errors.Is(err, context.Canceled):
+		c.silent.change(func(m map[string]time.Time) bool {
+			maps.DeleteFunc(m, func(other string, _ time.Time) bool { return !c.isSilent(other) })
+			m[addr] = time.Now()
+			return true
+		})
+	}
+}
+
+// isSilent reports whether the last dial of a broker has failed, so lately that the next
+// heartbeat has yet to tell whether it is back.
+func (c *Client) isSilent(addr string) bool {
+	at, ok := c.silent.get(addr)
+	return ok && time.Since(at) <= c.cfg.Heartbeat+connectTimeout
+}
+
+func (c *Client) dialBroker(ctx context.Context, addr string) (_ protocol.BrokerConn, err error) {
+	defer func() { c.noteDial(addr, err) }()
 	conn, err := c.cfg.Transport.DialBroker(ctx, protocol.Dial{Node: c.cfg.Node, Addr: addr, Peer: c.cfg.Peer})
 	if err != nil {
 		return nil, err

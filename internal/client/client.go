@@ -74,6 +74,7 @@ type Client struct {
 	lookupSeq atomic.Uint64
 	routes    table[*cachedRoute]
 	addresses table[protocol.BrokerData] // by broker name, as the latest route has it
+	silent    table[time.Time]           // by address: brokers whose last dial failed, and when
 	watched   table[struct{}]            // topics the loop asks for although they may have no route yet
 }
 

@@ -140,15 +140,18 @@ func (c *Client) TopicOn(brokerName string) (topic string, ok bool) {
 
 // MemberAddr returns the member of a broker group that has an id, else its master, else
 // the slave with the lowest id. Java: MQClientInstance.findBrokerAddressInSubscribe.
+//
+// Differs: members that could not be dialled lately come last.
 func (c *Client) MemberAddr(brokerName string, want int64) (addr string, id int64, ok bool) {
 	b, ok := c.addresses.get(brokerName)
 	if !ok || len(b.Addrs) == 0 {
 		return "", 0, false
 	}
-	if addr, ok := b.Addrs[want]; ok {
+	if addr, ok := b.Addrs[want]; ok && !c.isSilent(addr) {
 		return addr, want, true
 	}
-	id = slices.Min(slices.Collect(maps.Keys(b.Addrs)))
+	ids := slices.Sorted(maps.Keys(b.Addrs))
+	id = ids[max(0, slices.IndexFunc(ids, func(id int64) bool { return !c.isSilent(b.Addrs[id]) }))]
 	return b.Addrs[id], id, true
 }
 
@@ -218,6 +221,9 @@ func (c *Client) knowsAddresses(r *Route) bool {
 func (c *Client) keepAddresses(r *Route) {
 	c.addresses.change(func(m map[string]protocol.BrokerData) bool {
 		for _, b := range r.Brokers {
+			if master := b.Addrs[protocol.MasterID]; master != m[b.BrokerName].Addrs[protocol.MasterID] {
+				c.silent.remove(master) // it is new, or back
+			}
 			m[b.BrokerName] = b
 		}
 		return true

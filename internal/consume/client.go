@@ -28,7 +28,7 @@ type Client interface {
 	// MasterAddr returns the address of a broker group's master.
 	MasterAddr(broker string) (addr string, ok bool)
 	// MemberAddr returns the member of a broker group with an id, else its master,
-	// else another one.
+	// else another one; those that could not be dialled lately come last.
 	MemberAddr(broker string, want int64) (addr string, id int64, ok bool)
 	// Broker returns the connection to addr, dialling if there is none.
 	Broker(ctx context.Context, addr string) (protocol.BrokerConn, error)

@@ -442,7 +442,7 @@ func (r *run) unlockAt(ctx context.Context, broker string, queues []message.Queu
 		r.unlocks[q] = now
 	}
 	r.mu.Unlock()
-	err := r.call(ctx, broker, lockTimeout, func(ctx context.Context, conn protocol.BrokerConn) error {
+	err := r.callMaster(ctx, broker, lockTimeout, func(ctx context.Context, conn protocol.BrokerConn) error {
 		_, err := conn.UnlockQueues(ctx, &protocol.UnlockQueuesRequest{Group: r.cfg.Group, ClientID: r.cfg.ClientID, Queues: queues, Oneway: oneway})
 		return err
 	})

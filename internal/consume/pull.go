@@ -138,7 +138,10 @@ func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 	offset, commit, epoch := h.pq.end, h.commitLocked(), h.pq.epoch
 	begun := time.Now()
 	owned := r.ownsLocked(h, begun)
-	h.lastPull, h.pulling = begun, true
+	h.lastPull, h.pulling, h.atMaster = begun, true, ""
+	if id == protocol.MasterID {
+		h.atMaster = addr
+	}
 	if !h.poll.on {
 		h.poll.turn, h.poll.endTurn = h.poll.seeks, cancel
 	}
@@ -358,6 +361,23 @@ func (r *run) pullElsewhere(ctx context.Context, h *heldQueue, err error) time.D
 	}
 	h.elsewhere = true
 	return 0
+}
+
+// leaveFormerMasters ends the pulls that wait at a master which has a successor: one that
+// hangs would keep them until their time is up.
+func (r *run) leaveFormerMasters() {
+	var ends []context.CancelFunc
+	r.mu.Lock()
+	for q, h := range r.held {
+		if now, ok := r.cfg.Client.MasterAddr(q.BrokerName); ok && h.pulling && h.atMaster != "" && h.atMaster != now {
+			h.poll.seeks++ // the pull does not count, nor does its error
+			ends = append(ends, h.poll.endTurn)
+		}
+	}
+	r.mu.Unlock()
+	for _, end := range ends {
+		end()
+	}
 }
 
 // slaveOf is the slave of a queue's broker group with the lowest id.

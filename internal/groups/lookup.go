@@ -1,6 +1,11 @@
 package groups
 
-import "github.com/pocketmq/pocketmq/protocol"
+import (
+	"maps"
+	"slices"
+
+	"github.com/pocketmq/pocketmq/protocol"
+)
 
 // IsMember reports whether a session has registered in a consumer group.
 func (g *Registry) IsMember(name string, sessionID uint64) bool {
@@ -25,6 +30,13 @@ func (g *Registry) Peer(name, clientID string) (protocol.Peer, bool) {
 	}
 	peer := gr.registrations[at].peer
 	return peer, peer != nil
+}
+
+// Names lists the consumer groups that have members, sorted.
+func (g *Registry) Names() []string {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	return slices.Sorted(maps.Keys(g.consumers))
 }
 
 // Peers maps the members of a consumer group to the way back to each, by its

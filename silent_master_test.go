@@ -1,0 +1,61 @@
+package pocketmq_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+func TestAConsumerGoesToTheSlaveWhileRoutesNameAMasterThatItCannotReach(t *testing.T) {
+	for name, hangs := range map[string]bool{"cut": false, "paused": true} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := run(t, pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication}), Topics: map[string]int{"T": 1}})
+				var in inbox
+				co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c")})
+				links(t, c).Cut(co.ClientID(), "broker-a/0")
+				replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 500)
+				if hangs {
+					require.NoError(t, c.Pause("broker-a", 0))
+					links(t, c).HealAll()
+				}
+				time.Sleep(10 * time.Second)
+				assert.Len(t, in.bodies(), 500)
+
+				links(t, c).HealAll()
+				if hangs {
+					require.NoError(t, c.Resume("broker-a", 0))
+				}
+				time.Sleep(time.Minute)
+				atSlave := c.Inject(pocketmq.Fault{Code: protocol.CodePullMessage, Node: "broker-a/1"})
+				time.Sleep(time.Minute)
+				assert.Zero(t, atSlave.Hits(), "it is back at the master")
+				assert.ElementsMatch(t, counted(500), in.bodies())
+				g, _ := c.Broker("broker-a", 0).Group("g")
+				assert.Equal(t, int64(500), g.Queues[0].Committed)
+			})
+		})
+	}
+}
+
+func TestConsumersLeaveASilentMasterOnceAnotherIsElected(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := run(t, pocketmq.ClusterConfig{Groups: trio(), Topics: map[string]int{"T": 1}, Transport: over})
+		var in inbox
+		for group, orderly := range map[string]bool{"shared": false, "ordered": true} {
+			consumer(t, c, pocketmq.ConsumerConfig{Group: group, Orderly: orderly, Subscriptions: all("T"), Handler: in.handler(group)})
+		}
+		time.Sleep(time.Second)
+		require.NoError(t, c.Pause("broker-a", 0))
+		time.Sleep(7 * time.Second)
+		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 1)
+		time.Sleep(time.Second)
+		assert.Equal(t, []string{"0", "0"}, in.bodies())
+		require.NoError(t, c.Resume("broker-a", 0))
+	})
+}
