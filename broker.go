@@ -171,6 +171,7 @@ type brokerRun struct {
 	uniqKeys  *message.UniqKeys  // for messages that come without a unique key
 	creating  singleflight.Group // auto-creation, by topic
 	unrouted  atomic.Int64       // topics that are being created by a send and may not be routable yet
+	directs   atomic.Int64       // messages that wait to be consumed directly
 	reg       *registrar
 	listener  protocol.Listener
 	events    *emitter
@@ -591,7 +592,7 @@ func (r *brokerRun) persistLoop(ctx context.Context) {
 	})
 }
 
-// memberLoop drops clients that fell silent. Java: ClientHousekeepingService.
+// memberLoop drops clients that fell silent, and expired locks. Java: ClientHousekeepingService.
 func (r *brokerRun) memberLoop(ctx context.Context) {
 	every(ctx, r.cfg.Timings.ClientScan, func(now time.Time) {
 		if r.gate.isShut() {
@@ -599,6 +600,9 @@ func (r *brokerRun) memberLoop(ctx context.Context) {
 			return
 		}
 		r.membersChanged(r.groups.Expire(now, r.cfg.Timings.ClientExpire))
+		if r.locks.Sweep(now) == queuelock.MaxLocks {
+			r.log.Warn("no more queues can be locked: new orderly consumers wait until others end", "locks", queuelock.MaxLocks)
+		}
 	})
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/queuelock"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -12,7 +13,7 @@ import (
 // have, are left out of the answer. Java: AdminBrokerProcessor.lockBatchMQ.
 //
 // Differs: RocketMQ locks queues that do not exist, too; here the queues of a
-// broker bound what is remembered.
+// broker, and queuelock.MaxLocks, bound what is remembered.
 func (s *brokerSession) LockQueues(ctx context.Context, q *protocol.LockQueuesRequest) (*protocol.LockQueuesResponse, error) {
 	return serveBroker(ctx, s, protocol.CodeLockQueues, topicOf(q.Queues), q.Group, q, func(s *brokerSession, _ context.Context, q *protocol.LockQueuesRequest) (*protocol.LockQueuesResponse, error) {
 		if err := s.checkLock(q.Group, q.ClientID); err != nil {
@@ -48,6 +49,9 @@ func (s *brokerSession) UnlockQueues(ctx context.Context, q *protocol.UnlockQueu
 func (s *brokerSession) checkLock(group, clientID string) error {
 	if clientID == "" {
 		return protocol.Errorf(protocol.InvalidParameter, "queue locks of group %s: the client id is empty", clip(group))
+	}
+	if len(clientID) > queuelock.MaxClientID {
+		return protocol.Errorf(protocol.InvalidParameter, "queue locks of group %s: the client id has %d bytes, at most %d are allowed; choose a shorter instance name", clip(group), len(clientID), queuelock.MaxClientID)
 	}
 	return s.checkGroup(group)
 }

@@ -180,10 +180,7 @@ func (s *brokerSession) checkPull(q *protocol.PullMessageRequest) (func(int64) b
 		if err != nil {
 			return nil, protocol.Errorf(protocol.SubscriptionParseFailed, "parse the consumer's subscription failed: %v", err)
 		}
-		if tags.All() {
-			return nil, nil
-		}
-		return tags.MatchCode, nil
+		return matching(tags.Codes()), nil // a held pull keeps no more of them
 	}
 	if !s.groups.Known(q.Group) {
 		return nil, protocol.Errorf(protocol.SubscriptionNotExist, "group %s has no members at %s: send a heartbeat first", q.Group, s.cfg.Name)
@@ -198,10 +195,15 @@ func (s *brokerSession) checkPull(q *protocol.PullMessageRequest) (func(int64) b
 	if !filter.IsTagType(sub.ExpressionType) {
 		return nil, noFilter(sub.ExpressionType)
 	}
-	if len(sub.Codes) == 0 {
-		return nil, nil
+	return matching(sub.Codes), nil
+}
+
+// matching tests a message's tags code against those of a subscription; nil without any.
+func matching(codes []int32) func(int64) bool {
+	if len(codes) == 0 {
+		return nil
 	}
-	return func(code int64) bool { return slices.Contains(sub.Codes, int32(code)) }, nil
+	return func(code int64) bool { return slices.Contains(codes, int32(code)) }
 }
 
 // maxRecord is about how large a stored message may be.

@@ -19,6 +19,9 @@ const (
 	statusTimeout = 5 * time.Second
 )
 
+// maxDirects bounds the messages that are held while members consume them directly.
+const maxDirects = 16
+
 // askMember passes a request on to a member of a group, and its answer back. Java:
 // AdminBrokerProcessor.callConsumer.
 func askMember[Q, R any](ctx context.Context, s *brokerSession, group, clientID string, timeout time.Duration, q *Q,
@@ -62,6 +65,10 @@ func (s *brokerSession) consumeDirectly(ctx context.Context, q *protocol.Consume
 	_, position, err := message.ParseOffsetMsgID(q.MsgID)
 	if err != nil {
 		return nil, protocol.Errorf(protocol.SystemError, "message %q: %v; the id is the one that names where the message is stored", clip(q.MsgID), err)
+	}
+	defer s.directs.Add(-1)
+	if s.directs.Add(1) > maxDirects {
+		return nil, protocol.Errorf(protocol.SystemBusy, "%d messages are being consumed directly on %s; try again when their members have answered", maxDirects, s.cfg.Name)
 	}
 	record, err := s.store().Record(position)
 	switch {

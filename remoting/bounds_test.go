@@ -12,6 +12,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"unsafe"
 
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/stretchr/testify/assert"
@@ -176,6 +177,50 @@ func TestOnewayRequestsThatWaitAreBoundedByTheirBytes(t *testing.T) {
 	})
 }
 
+func TestThoseWhoClaimMuchAndFallSilentKeepNobodyOut(t *testing.T) {
+	for size, waits := range map[int]time.Duration{100 << 10: 0, 4 << 20: 0, 15 << 20: 3 * paceGrace} {
+		synctest.Test(t, func(t *testing.T) {
+			lis, raw := limited(t, &fakeBroker{}, func(*limits) {})
+			claim := append([]byte{0, 0xFF, 0xFF, 0xFC}, make([]byte, 2<<20)...)
+			for range 16 {
+				conn := raw()
+				go func() { _, _ = conn.Write(claim) }()
+			}
+			synctest.Wait()
+			conn, start := raw(), time.Now()
+			write(t, conn, sendMessage().request(&protocol.SendMessageRequest{ProducerGroup: "P", Topic: "T", Body: make([]byte, size)}))
+			_, err := Read(conn)
+			require.NoError(t, err)
+			assert.LessOrEqual(t, time.Since(start), waits, "%d bytes", size)
+			require.NoError(t, lis.Close())
+		})
+	}
+}
+
+func TestAClientThatDoesNotAnswerLeavesQuestionsForOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := &fakeBroker{}
+		lis, raw := limited(t, b, func(*limits) {})
+		write(t, raw(), getMaxOffset().request(&protocol.GetMaxOffsetRequest{Topic: "T"}))
+		synctest.Wait()
+		for range 2 * cap(lis.asks) {
+			go func() {
+				_, _ = b.session.Peer.GetConsumerRunningInfo(t.Context(), &protocol.GetConsumerRunningInfoRequest{})
+			}()
+		}
+		synctest.Wait()
+		assert.LessOrEqual(t, len(lis.asks), cap(lis.asks)/8)
+		require.NoError(t, lis.Close())
+	})
+}
+
+func TestARegisteredTopicDoesNotKeepItsAttributes(t *testing.T) {
+	text := "T 1 1 6 SINGLE_TAG megabytes"
+	topic, err := topicOf(text)
+	require.NoError(t, err)
+	assert.NotSame(t, unsafe.StringData(text), unsafe.StringData(topic.Name))
+}
+
 func TestALargeRequestThatComesSlowlyGivesWay(t *testing.T) {
 	large := sendMessage().request(&protocol.SendMessageRequest{ProducerGroup: "P", Topic: "T", Body: make([]byte, 1<<20)})
 	wire, err := large.Append(nil)
@@ -213,7 +258,7 @@ func TestALargeRequestThatComesSlowlyGivesWay(t *testing.T) {
 		assert.LessOrEqual(t, time.Since(start), paceGrace)
 		assert.Error(t, <-gone)
 		require.NoError(t, errors.Join(conn.Close(), slow.Close(), lis.Close()))
-		require.True(t, lis.large.bytes.TryAcquire(1<<20), "all is given back")
+		require.True(t, isWhole(lis.large), "all is given back")
 	})
 	synctest.Test(t, func(t *testing.T) { // a claim alone holds nothing
 		lis, raw := limited(t, &fakeBroker{}, func(l *limits) { l.large = 1 << 20 })
@@ -225,8 +270,7 @@ func TestALargeRequestThatComesSlowlyGivesWay(t *testing.T) {
 			conns = append(conns, conn)
 		}
 		synctest.Wait()
-		require.True(t, lis.large.bytes.TryAcquire(1<<20))
-		lis.large.bytes.Release(1 << 20)
+		require.True(t, isWhole(lis.large))
 		for _, conn := range conns {
 			require.NoError(t, conn.Close())
 		}
@@ -398,7 +442,7 @@ func TestOnlySoManyLargeBodiesAreReadAtATime(t *testing.T) {
 func TestLargePullsHoldLittleTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var running atomic.Int64
-		lis, raw := limited(t, blocking(&running), func(l *limits) { l.heldBytes = 50 << 10 })
+		lis, raw := limited(t, blocking(&running), func(l *limits) { l.heldBytes = 150 << 10 })
 		conn := raw()
 		long := pullMessage().request(&protocol.PullMessageRequest{Group: "G", Topic: "T", HasExpression: true, Expression: strings.Repeat("x || ", 4<<10)})
 		write(t, conn, manyOf(long, 3)...)
@@ -504,7 +548,8 @@ func TestAClientAnswersSoManyQuestionsAtATime(t *testing.T) {
 			return nil, ctx.Err()
 		}})
 		require.NoError(t, ask(t, p.conn))
-		peer := p.broker.session.Peer
+		peer := p.broker.session.Peer.(*peer)
+		peer.ownAsks = make(chan struct{}, 2*maxPeerCalls) // a server that asks more than ours
 		answers := make(chan error, 2*maxPeerCalls)
 		for range maxPeerCalls + 3 {
 			go func() {
@@ -561,4 +606,15 @@ func TestNoPullIsBegunForAClientThatDoesNotRead(t *testing.T) {
 		assert.Empty(t, lis.openSessions(), "the end is noticed by the write")
 		require.NoError(t, lis.Close())
 	})
+}
+
+// isWhole tells whether nobody holds anything of a budget.
+func isWhole(b *budget) bool {
+	for _, s := range b.shares {
+		if !s.bytes.TryAcquire(s.most) {
+			return false
+		}
+		s.bytes.Release(s.most)
+	}
+	return true
 }

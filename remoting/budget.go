@@ -9,10 +9,12 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// At what pace a large request has to come while others wait for its place:
-// looked at every paceGrace, it has brought so many bytes per second.
+// At what pace a large request has to come while others wait for a place: one that
+// brings all of it in paceWhole, and paceRate bytes per second at least. It may fall
+// behind by paceGrace, and gains no more than that by having been faster.
 const (
 	paceGrace = time.Second
+	paceWhole = 16 * time.Second
 	paceRate  = 64 << 10
 )
 
@@ -22,30 +24,56 @@ var errSlow = errors.New("a large request came too slowly")
 // budget is how many bytes of large requests a server holds. Whoever wants more
 // than there are waits, in turn. A request holds its bytes from when a piece of
 // it has arrived until it was served.
+//
+// A request claims its size before it has come, so the larger ones get a part only: those
+// that claim most, and wait for each other, are in nobody else's way.
 type budget struct {
-	most    int64
-	bytes   *semaphore.Weighted
+	shares  []share      // a request needs each that is for its size, in this order
 	waiting atomic.Int64 // requests that wait
 }
 
-func newBudget(most int64) *budget {
-	return &budget{most: most, bytes: semaphore.NewWeighted(most)}
+// share is what all requests of more than a size may hold together.
+type share struct {
+	above, most int64
+	bytes       *semaphore.Weighted
 }
+
+func newBudget(most int64) *budget {
+	of := func(above, most int64) share { return share{above, most, semaphore.NewWeighted(most)} }
+	return &budget{shares: []share{of(5<<20, most/2), of(1<<20, most/4*3), of(0, most)}}
+}
+
+// part is what a request of a size takes of the share.
+func (s share) part(size int64) int64 { return min(size, s.most) }
 
 // take waits until there are size bytes, or all where that is less, at most as
 // long as ctx and the limit last.
 func (b *budget) take(ctx context.Context, size int, limit time.Duration) (*lease, error) {
-	n := min(int64(size), b.most)
-	if !b.bytes.TryAcquire(n) {
-		ctx, cancel := context.WithTimeout(ctx, limit)
-		defer cancel()
-		b.waiting.Add(1)
-		defer b.waiting.Add(-1)
-		if err := b.bytes.Acquire(ctx, n); err != nil {
+	l := &lease{budget: b, size: int64(size)}
+	until := time.Now().Add(limit)
+	for _, s := range b.shares {
+		if l.size <= s.above {
+			continue
+		}
+		if err := b.acquire(ctx, s, l.size, until); err != nil {
+			l.release()
 			return nil, err
 		}
+		l.shares = append(l.shares, s)
 	}
-	return &lease{budget: b, size: n, begun: time.Now()}, nil
+	l.due = time.Now().Add(paceGrace)
+	return l, nil
+}
+
+func (b *budget) acquire(ctx context.Context, s share, size int64, until time.Time) error {
+	if s.bytes.TryAcquire(s.part(size)) {
+		return nil
+	}
+	ctx, cancel := context.WithDeadline(ctx, until)
+	defer cancel()
+	b.waiting.Add(1)
+	defer b.waiting.Add(-1)
+	return s.bytes.Acquire(ctx, s.part(size))
 }
 
 // lease is what one request holds of a budget. The methods of a nil one do
@@ -53,14 +81,17 @@ func (b *budget) take(ctx context.Context, size int, limit time.Duration) (*leas
 type lease struct {
 	budget *budget
 	size   int64
-	begun  time.Time
-	come   int64 // bytes that have arrived since
+	shares []share
+	due    time.Time // from then on it is too slow, unless more has arrived
 }
 
 // release gives the bytes back.
 func (l *lease) release() {
-	if l != nil {
-		l.budget.bytes.Release(l.size)
+	if l == nil {
+		return
+	}
+	for _, s := range l.shares {
+		s.bytes.Release(s.part(l.size))
 	}
 }
 
@@ -70,9 +101,10 @@ func (l *lease) arrived(n int) error {
 	if l == nil {
 		return nil
 	}
-	l.come += int64(n)
-	took := time.Since(l.begun)
-	if took < paceGrace || l.budget.waiting.Load() == 0 || l.come >= int64(took.Seconds()*paceRate) {
+	now := time.Now()
+	earned := time.Duration(n) * min(paceWhole/time.Duration(l.size), time.Second/paceRate)
+	l.due = now.Add(min(l.due.Sub(now)+earned, paceGrace))
+	if now.Before(l.due) || l.budget.waiting.Load() == 0 {
 		return nil
 	}
 	return errSlow

@@ -240,7 +240,7 @@ func (l *link) rearm() bool {
 	if !now.Before(at) {
 		return false
 	}
-	if again := now.Add(paceGrace); l.large != nil && again.Before(at) {
+	if again := now.Add(paceGrace / 4); l.large != nil && again.Before(at) {
 		at = again
 	}
 	return l.conn.SetReadDeadline(at) == nil

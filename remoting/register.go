@@ -179,7 +179,7 @@ func topicOf(text string) (t protocol.TopicConfig, err error) {
 	if len(part) < 5 {
 		return t, fmt.Errorf("%w: a topic is written %q", errBadHeader, clip(text))
 	}
-	t.Name = part[0]
+	t.Name = strings.Clone(part[0]) // a name server keeps it, and the attributes may be megabytes
 	var perm int
 	for i, to := range []*int{&t.ReadQueues, &t.WriteQueues, &perm} {
 		n, err := strconv.ParseInt(part[i+1], 10, 32)

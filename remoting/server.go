@@ -27,6 +27,7 @@ import (
 //	decoders * mostMade                                         bytes of bodies that are being read,
 //	made + (conns + served) * smallMade                         bytes of what has become of them, as long as handlers have it,
 //	conns * registeredOwn + registeredShared                    bytes of groups that clients have registered, see internal/groups,
+//	brokerHeld                                                  bytes of locks and of messages for members,
 //	asks * 2 * maxBodyText                                      bytes of what clients have answered,
 //	answers + 2 * making                                        bytes of answers, those that are being made twice,
 //
@@ -64,6 +65,10 @@ const (
 	registeredShared = 256 << 20 // beyond
 )
 
+// brokerHeld is what a broker bounds by itself: locks of queues (internal/queuelock), and
+// messages of 4 MiB that wait to be consumed directly.
+const brokerHeld = (256 + 64) << 20
+
 // goroutineBytes is about what a goroutine of a connection or a request takes.
 const goroutineBytes = 8 << 10
 
@@ -74,7 +79,7 @@ func (l limits) worst() (each, shared int64) {
 	each = 3*piece + readBuffer + 2*maxSpare + freeBacklog + int64(l.ownHeld)*smallFrame + int64(3+1+l.ownHeld)*goroutineBytes +
 		int64(l.ownServed)*smallMade + registeredOwn
 	shared = int64(l.served)*(piece+smallMade) + l.large + int64(l.held)*smallFrame + l.heldBytes + int64(l.decoders)*mostMade + l.made +
-		int64(l.asks)*2*maxBodyText + l.answers + 2*l.making + int64(l.served+l.held)*goroutineBytes + registeredShared
+		int64(l.asks)*2*maxBodyText + l.answers + 2*l.making + int64(l.served+l.held)*goroutineBytes + registeredShared + brokerHeld
 	return each, shared
 }
 
@@ -352,7 +357,7 @@ func (s *session[S]) begin() error {
 		from = remoteOf(s.link.conn)
 	}
 	s.remote = from
-	s.peer = &peer{link: s.link, remote: from.String(), closing: &s.l.closing, asks: s.l.asks, reading: s.l.bodies.reading}
+	s.peer = &peer{link: s.link, remote: from.String(), closing: &s.l.closing, ownAsks: make(chan struct{}, asksPerConn), asks: s.l.asks, reading: s.l.bodies.reading}
 	return nil
 }
 
@@ -507,7 +512,8 @@ func (s *session[S]) pull(row row[S], f *Frame) {
 		return
 	}
 	var held func()
-	if size := int64(f.size()); size > smallFrame {
+	tags, _ := f.Ext.Get("subscription") // their hashes are held, too: 4 bytes for 3 of text at most
+	if size := int64(f.size() + 2*len(tags)); size > smallFrame {
 		if !s.l.heldBytes.TryAcquire(size) {
 			refuse(s.link, f, protocol.SystemBusy, "[OVERLOAD] the server holds %d bytes of large pulls", s.l.limits.heldBytes)
 			return
@@ -589,8 +595,12 @@ type peer struct {
 	closing  *atomic.Bool
 	language atomic.Int32 // of the client's last request
 
+	ownAsks       chan struct{} // a place for each question to this client
 	asks, reading chan struct{} // the listener's
 }
+
+// asksPerConn is how many of limits.asks one client can keep by not answering.
+const asksPerConn = 2
 
 var _ protocol.Peer = (*peer)(nil)
 
@@ -629,11 +639,13 @@ func (p *peer) GetConsumerRunningInfo(ctx context.Context, q *protocol.GetConsum
 // askPeer carries a request to the client and its answer back. A client that is
 // not there any more is an *Error, as RocketMQ's brokers answer.
 func askPeer[Q, R any](p *peer, ctx context.Context, cmd *command[protocol.Peer, Q, R], q *Q) (*R, error) {
-	select {
-	case p.asks <- struct{}{}:
-		defer func() { <-p.asks }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	for _, places := range []chan struct{}{p.ownAsks, p.asks} {
+		select {
+		case places <- struct{}{}:
+			defer func() { <-places }()
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
 	}
 	f := cmd.request(q)
 	if at, ok := ctx.Deadline(); ok && p.ours {

@@ -229,7 +229,7 @@ func TestLargeRequestsShareWhatThereIsForThem(t *testing.T) {
 		}
 		assert.Less(t, time.Since(start), 2*idleLimit+time.Second)
 		require.NoError(t, lis.Close())
-		require.True(t, lis.large.bytes.TryAcquire(3<<20), "all is given back")
+		require.True(t, isWhole(lis.large), "all is given back")
 	})
 }
 

@@ -2,6 +2,7 @@ package queuelock
 
 import (
 	"maps"
+	"strings"
 	"sync"
 	"time"
 
@@ -24,6 +25,12 @@ type lock struct {
 	updated time.Time
 }
 
+// Bounds of a table, with which it holds less than 256 MiB.
+const (
+	MaxLocks    = 1 << 17 // of all groups; beyond, locks are renewed and change hands only
+	MaxClientID = 512     // bytes; callers of Lock see to it
+)
+
 // minSweep is the size below which nobody minds expired locks.
 const minSweep = 1024
 
@@ -39,12 +46,14 @@ func New(expire time.Duration) *Table {
 func (t *Table) Lock(group, client string, queues []message.Queue, now time.Time) []message.Queue {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	group, client = strings.Clone(group), strings.Clone(client) // they may be parts of a whole request
 	locked := make([]message.Queue, 0, len(queues))
 	for _, q := range queues {
 		held, ok := t.groups[group][q]
-		if ok && held.client != client && t.aliveLocked(held, now) {
+		if ok && held.client != client && t.aliveLocked(held, now) || !ok && t.size == MaxLocks {
 			continue
 		}
+		q.Topic, q.BrokerName = strings.Clone(q.Topic), strings.Clone(q.BrokerName)
 		if t.groups[group] == nil {
 			t.groups[group] = make(map[message.Queue]lock)
 		}
@@ -70,6 +79,14 @@ func (t *Table) Unlock(group, client string, queues []message.Queue) {
 			t.removeLocked(group, q)
 		}
 	}
+}
+
+// Sweep forgets expired locks, and returns how many others there are.
+func (t *Table) Sweep(now time.Time) int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.sweepLocked(now)
+	return t.size
 }
 
 // Clear frees all queues.

@@ -150,3 +150,14 @@ func TestConcurrentLocksHaveOneHolder(t *testing.T) {
 	}
 	assert.Equal(t, 100, total)
 }
+
+func TestAFullTableRenewsAndTakesNoMoreUntilLocksExpire(t *testing.T) {
+	table := New(expire)
+	for id := range MaxLocks {
+		table.Lock("g", "a", queues(id), start)
+	}
+	assert.Empty(t, table.Lock("h", "b", queues(0), start))
+	assert.Equal(t, queues(0), table.Lock("g", "a", queues(0), at(expire)))
+	assert.Equal(t, 1, table.Sweep(at(expire+time.Second)))
+	assert.Equal(t, queues(0), table.Lock("h", "b", queues(0), at(expire+time.Second)))
+}
