@@ -20,6 +20,7 @@ const (
 	maxQueryMessages    = 64
 	uniqueQueryMessages = 32
 	maxQueryBytes       = 8 << 20
+	maxAnswerBytes      = 15 << 20 // with that last record: a frame has 16 MiB
 )
 
 // SearchOffset answers where in a queue an instant lies.
@@ -77,6 +78,9 @@ func (s *brokerSession) queryMessage(ctx context.Context, q *protocol.QueryMessa
 			bytes += len(rec)
 		}
 		resp.More = len(records) == most || bytes >= maxQueryBytes
+		if bytes > maxAnswerBytes && len(records) > 1 {
+			records = records[:len(records)-1]
+		}
 		slices.Reverse(records) // RocketMQ's order: by position
 		resp.Records = records
 	}

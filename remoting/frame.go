@@ -15,8 +15,9 @@ import (
 // Java: com.rocketmq.remoting.frameMaxLength.
 const MaxFrame = 16 << 20
 
-// maxHeader is the most bytes of a header; that of a message is hardly larger
-// than its properties, 32 KiB.
+// maxHeader is the most bytes of a header that a server takes; that of a message is hardly
+// larger than its properties, 32 KiB. Clients take more: the answer to a batch has an id for
+// each message.
 //
 // Differs: in RocketMQ a header may be as large as a frame.
 const maxHeader = 1 << 20
@@ -164,8 +165,6 @@ func splitHead(b []byte, size int) (form Serialize, head int, err error) {
 	switch {
 	case head > size-4:
 		err = badFrame("a header of %d bytes in a frame of %d", head, size)
-	case head > maxHeader:
-		err = badFrame("a header of %d bytes, at most %d are allowed", head, maxHeader)
 	case form != JSON && form != Binary:
 		err = badFrame("unknown form of header %d", form)
 	}

@@ -161,8 +161,12 @@ func (l *link) head() (n int, err error) {
 	if n, err = Length([4]byte(b)); err != nil {
 		return 0, err
 	}
-	if b, err = l.peek(8); err == nil {
-		_, _, err = splitHead(b[4:], n)
+	if b, err = l.peek(8); err != nil {
+		return 0, err
+	}
+	_, head, err := splitHead(b[4:], n)
+	if err == nil && head > maxHeader && l.backlog != nil {
+		err = badFrame("a header of %d bytes, at most %d are allowed", head, maxHeader)
 	}
 	return n, err
 }
