@@ -46,7 +46,7 @@ func parseDelay(field string) (time.Duration, error) {
 	}
 	n, err := strconv.ParseInt(field[:len(field)-1], 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("%q is no whole number and unit", field)
+		return 0, fmt.Errorf("%q is no whole number with one of the units s, m, h, d", field)
 	}
 	if n > math.MaxInt64/int64(unit) || n < math.MinInt64/int64(unit) {
 		return 0, fmt.Errorf("%q is over 292 years", field)

@@ -18,6 +18,7 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 )
 
 // Exit codes of inspect and version; serve has others.
@@ -56,13 +57,17 @@ func main() {
 	os.Exit(code)
 }
 
+// signalEcho is for how long more signals count as the first one: timeout(1) and others
+// signal a process, and then its group.
+const signalEcho = 250 * time.Millisecond
+
 // untilSignal returns a context that ends with the first SIGINT, SIGTERM or SIGHUP,
-// the last one unless whoever started the program had it ignored, as nohup does. The
-// second one ends the process, as does the first after stop. Whoever sees the end of
-// the context can rely on that: signals are let go before it. stop waits for the
-// goroutine that does so.
+// the last one unless whoever started the program had it ignored, as nohup does. A
+// second one, signalEcho later or more, ends the process, as does the first after stop.
+// stop waits for the goroutine that listens.
 func untilSignal() (ctx context.Context, stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
+	listening, deafen := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(listening)
 	signals, over := make(chan os.Signal, 1), make(chan struct{}) // 1: none is lost before it is looked at
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
 	if !signal.Ignored(syscall.SIGHUP) {
@@ -74,10 +79,14 @@ func untilSignal() (ctx context.Context, stop func()) {
 		case <-signals:
 		case <-ctx.Done():
 		}
-		signal.Stop(signals)
 		cancel()
+		select {
+		case <-time.After(signalEcho):
+		case <-listening.Done():
+		}
+		signal.Stop(signals)
 	}()
-	return ctx, func() { cancel(); <-over }
+	return ctx, func() { deafen(); <-over }
 }
 
 func isTerminal(f *os.File) bool {

@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/pocketmq/pocketmq"
@@ -183,6 +184,9 @@ func (s *settings) tell(w io.Writer, c *pocketmq.Cluster) error {
 func (s *settings) explain(err error) error {
 	var op *net.OpError
 	if errors.As(err, &op) && op.Op == "listen" && op.Addr != nil {
+		if errors.Is(err, syscall.EADDRNOTAVAIL) {
+			return fmt.Errorf("%s: %v; listen on an address of this machine, and name another one for clients with -advertise", s.flagOf(op.Addr.String()), op)
+		}
 		return fmt.Errorf("%s: %v; end what listens there, or choose another address or port 0", s.flagOf(op.Addr.String()), op)
 	}
 	var path *fs.PathError

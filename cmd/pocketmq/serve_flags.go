@@ -17,7 +17,6 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
-	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // settings are what the flags of serve say.
@@ -208,7 +207,7 @@ func (s *settings) reachable(what string, at netip.Addr) error {
 func (s *settings) cluster(log *slog.Logger) pocketmq.ClusterConfig {
 	cfg := pocketmq.ClusterConfig{
 		Topics: s.topics, Dir: s.dir, Logger: log, Timings: pocketmq.Timings{DelayLevels: s.levels},
-		Transport: throughLoopback{pocketmq.TCP("127.0.0.1")},
+		Transport: &throughLoopback{Transport: pocketmq.TCP("127.0.0.1")},
 	}
 	for _, addr := range s.nameServers {
 		cfg.NameServerAddrs = append(cfg.NameServerAddrs, addr.String())
@@ -236,29 +235,6 @@ func (s *settings) told(addr string) string {
 		return addr
 	}
 	return netip.AddrPortFrom(s.advertise, at.Port()).String()
-}
-
-// throughLoopback is a Transport over which the members of this process find each
-// other on this machine, whatever clients elsewhere are told.
-type throughLoopback struct{ pocketmq.Transport }
-
-// ListenNameServer implements Transport. Those who dial the address that it
-// gives away are the brokers of this process: they need no way around.
-func (t throughLoopback) ListenNameServer(ctx context.Context, l protocol.Listen, s protocol.NameServer) (protocol.Listener, error) {
-	if at, err := netip.ParseAddrPort(l.Addr); err == nil && at.Addr().IsUnspecified() {
-		loopback := netip.AddrFrom4([4]byte{127, 0, 0, 1})
-		if at.Addr().Is6() {
-			loopback = netip.IPv6Loopback()
-		}
-		l.Advertise = netip.AddrPortFrom(loopback, 0).String()
-	}
-	return t.Transport.ListenNameServer(ctx, l, s)
-}
-
-// ListenStream implements Transport. Those who dial are the slaves of this process.
-func (t throughLoopback) ListenStream(ctx context.Context, l protocol.Listen) (net.Listener, error) {
-	l.Advertise = ""
-	return t.Transport.ListenStream(ctx, l)
 }
 
 // maxSlaves bounds the slaves of a group, as the library does.

@@ -22,6 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
 
@@ -246,12 +247,33 @@ func TestSlavesFindTheirMasterWhateverClientsAreTold(t *testing.T) {
 	}
 }
 
-func TestASecondSignalEndsAtOnce(t *testing.T) {
+func TestASecondSignalEndsTheProcessUnlessItEchoesTheFirst(t *testing.T) {
 	p := start(t, "hang")
 	require.Equal(t, "ready", p.line())
+	first := time.Now()
 	require.NoError(t, p.cmd.Process.Signal(syscall.SIGTERM))
 	require.Equal(t, "closing", p.line())
+	go func() {
+		for p.cmd.Process.Signal(syscall.SIGTERM) == nil {
+			<-time.After(signalEcho / 10)
+		}
+	}()
 	assert.Equal(t, -1, p.end(syscall.SIGTERM))
+	assert.GreaterOrEqual(t, time.Since(first), signalEcho)
+}
+
+func TestMembersReachEachOtherWhateverIsAdvertised(t *testing.T) {
+	c, err := pocketmq.StartCluster(t.Context(), pocketmq.ClusterConfig{
+		Transport: &throughLoopback{Transport: pocketmq.TCP("127.0.0.1")}, Topics: map[string]int{"T": 1},
+		Groups: []pocketmq.BrokerGroup{{Name: "a", Slaves: 1, Addrs: []string{"0.0.0.0:0", "0.0.0.0:0"}, Config: pocketmq.BrokerConfig{AdvertiseAddr: "203.0.113.7"}}},
+	})
+	require.NoError(t, err)
+	defer c.Close()
+	slave, err := c.Transport().DialBroker(t.Context(), protocol.Dial{Addr: c.Broker("a", 1).Addr()})
+	require.NoError(t, err)
+	defer slave.Close()
+	_, err = slave.GetTopicConfig(t.Context(), &protocol.GetTopicConfigRequest{Topic: "T"})
+	assert.NoError(t, err, "it has copied the topics of its master")
 }
 
 // TestServeWithADirKeepsMessagesOverAKill: nothing that was acknowledged is
