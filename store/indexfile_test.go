@@ -28,6 +28,9 @@ func indexedFolder(t *testing.T, cfg Config) *keyedLog {
 		settle(t, s)
 	}
 	l.append(s, 150)
+	for s.index.view().table.entries < 20 { // by chance it has just been sealed
+		l.append(s, 1)
+	}
 	require.Greater(t, len(s.index.files), 2)
 	require.NoError(t, s.Close())
 	return l
