@@ -521,6 +521,7 @@ func (b *Broker) stop(closeStore func(*store.Store) error, persist bool) error {
 		if !b.wire.shared {
 			errs = append(errs, r.events.close())
 		}
+		b.wire.watch.changed(rolesChanged)
 		b.log.Info("broker closed")
 		return errors.Join(errs...)
 	}, func() error {

@@ -142,13 +142,14 @@ func (r *brokerRun) nextEpoch(ctx context.Context) (*mastery, error) {
 
 // newMastery begins to give the log to slaves, under an epoch that has begun.
 func (r *brokerRun) newMastery(epoch int64, in ha.InSyncConfig) (*mastery, error) {
-	in.ID, in.Epoch, in.End, in.MaxLag = r.cfg.ID, epoch, r.store().Positions().Written, maxSlaveLag
+	in.ID, in.Epoch, in.End, in.MaxLag = r.cfg.ID, epoch, r.store().Positions().Written, r.cfg.Timings.HAMaxLag
 	m := &mastery{id: r.cfg.ID, epoch: epoch}
 	var err error
 	m.slaves, err = ha.NewSlaves(ha.SlavesConfig{
 		Cluster: r.cfg.Cluster, Group: r.cfg.Name, Log: replicaLog{r}, InSync: in, SyncFlush: r.cfg.Flush == SyncFlush && !r.throwaway,
 		Heartbeat: r.cfg.Timings.HAHeartbeat, Housekeeping: r.cfg.Timings.HAHousekeeping, TransferBytes: r.cfg.HATransferBytes,
 		OnEvent: r.replicated, OnConfirmed: r.confirmed, OnAsk: func(ha.Change) { r.elections.Ask() },
+		OnAck: func() { r.wire.watch.changed(rolesChanged) },
 	})
 	if err != nil {
 		return nil, err
@@ -157,10 +158,6 @@ func (r *brokerRun) newMastery(epoch int64, in ha.InSyncConfig) (*mastery, error
 	m.slaves.Written(r.store().Positions().Written) // what was written before anybody was told
 	return m, nil
 }
-
-// maxSlaveLag is for how long a slave may lack something and still count as in sync.
-// Java: haMaxTimeSlaveNotCatchup.
-const maxSlaveLag = 15 * time.Second
 
 func (r *brokerRun) serveSlaves(ctx context.Context, m *mastery, l net.Listener) {
 	if err := m.slaves.Serve(ctx, l); err != nil {
@@ -258,6 +255,7 @@ func (r *brokerRun) replicated(e ha.Event) {
 		r.log.Info("follows the master", "master", e.ID, "addr", e.Addr, "epoch", e.Epoch, "position", e.Position)
 		r.events.emit(r.node, func(b EventBase) Event { return MasterFollowed{b, e.ID, e.Addr, e.Epoch, e.Position} })
 		r.following()
+		r.wire.watch.changed(rolesChanged)
 	case ha.MasterDisconnected:
 		r.leftBehind(e.Err)
 		r.log.Warn("does not follow the master", "addr", e.Addr, "err", e.Err, "retry", e.Retry)

@@ -404,6 +404,7 @@ func (c *Cluster) startMember(ctx context.Context, m *member, everywhere bool) e
 		_ = b.Close() // the start has failed: say why
 		return fmt.Errorf("%s did not get through to %s: %w", b.life.what, strings.Join(missing, ", "), ErrUnreachable)
 	}
+	defer c.wire.watch.changed(rolesChanged)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	m.broker = b

@@ -251,8 +251,8 @@ func (c *Cluster) startController(ctx context.Context, g BrokerGroup) error {
 	return nil
 }
 
-// awaitRole waits until done: it looks again whenever a broker of the cluster has got
-// another role.
+// awaitRole waits until done: it looks again whenever a broker of the cluster has come, gone
+// or got another role, and when a slave has acknowledged something.
 func (c *Cluster) awaitRole(ctx context.Context, done func() bool) error {
 	w := c.wire.watch.watch(rolesChanged)
 	defer c.wire.watch.end(w)
@@ -280,7 +280,7 @@ func (c *Cluster) awaitFollowers(ctx context.Context, g BrokerGroup) error {
 	err := c.awaitRole(ctx, func() bool {
 		_, follow := c.Broker(g.Name, protocol.MasterID).run.Load().slaveStatus()
 		for id := range int64(g.Slaves) {
-			connected := slices.ContainsFunc(follow, func(s SlaveStatus) bool { return s.ID == id+1 && s.Addr != "" })
+			connected := slices.ContainsFunc(follow, func(s SlaveStatus) bool { return s.ID == id+1 && s.Connected && (s.InSync || s.LagMessages > 0) })
 			if r := c.Broker(g.Name, id+1).run.Load(); !(connected && r.copied.Load()) && r.receiver.Load().Status().Err == nil {
 				return false
 			}

@@ -84,17 +84,11 @@ func (c *Cluster) elect(ctx context.Context, group string, id int64, unclean boo
 // retireMaster prepares the master of a group for the election of another member. goOn
 // is for when there is none.
 func (c *Cluster) retireMaster(ctx context.Context, group string, id int64) (goOn func()) {
-	var master *brokerRun // there may be a former one, too, that does not know it yet
-	var epoch int64
-	for r := range c.runsOf(group) {
-		if at := r.standing.Load(); at.role == RoleMaster && at.epoch > epoch {
-			master, epoch = r, at.epoch
-		}
-	}
+	master := c.Master(group)
 	if master == nil || master.cfg.ID == id {
 		return func() {}
 	}
-	return master.retire(ctx)
+	return master.run.Load().retire(ctx)
 }
 
 // cannotElect says of which member, and what can be done, when an election has not begun.

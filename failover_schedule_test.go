@@ -272,12 +272,7 @@ func (r *historyRun) end(kind faultKind, id int64) error {
 // lose what it has not synced. The newest master knows; a former one may not know that it
 // is that.
 func (r *historyRun) allInSync() bool {
-	var master *pocketmq.Broker
-	for b := range r.cluster.Brokers() {
-		if !r.state.down[b.ID()] && b.Role() == pocketmq.RoleMaster && (master == nil || b.Epoch() > master.Epoch()) {
-			master = b
-		}
-	}
+	master := r.cluster.Master(historyGroup)
 	if master == nil {
 		return false
 	}

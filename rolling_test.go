@@ -61,7 +61,8 @@ func TestARollingRestartIsNoticedByNobody(t *testing.T) {
 				require.NoError(t, c.Broker("broker-a", id).Shutdown(t.Context()))
 				time.Sleep(time.Second)
 				require.NoError(t, c.Restart(t.Context(), "broker-a", id))
-				inSync(t, c, 2)
+				_, err := c.WaitInSync(t.Context(), "broker-a")
+				require.NoError(t, err)
 			}
 		}
 		close(stop)

@@ -50,7 +50,7 @@ type SlaveStatus struct {
 	LagMessages, LagBytes int64
 	Lag                   time.Duration
 	// InSync: answers rest on it. Without failover it is connected and has lacked
-	// something for 15 s at most, measured from when it had last acknowledged all, so
+	// something for HAMaxLag at most, measured from when it had last acknowledged all, so
 	// that a slow link counts, too. With failover that is what the controller has
 	// stored: one that is gone stays in it for LeaseExpire, and for longer when the set
 	// would get smaller than MinInSyncReplicas.

@@ -44,6 +44,7 @@ type Timings struct {
 	HAHeartbeat        time.Duration // master and slave say something this often [5 s] (haSendHeartbeatInterval)
 	HAHousekeeping     time.Duration // a link between them on which nothing came for longer is closed; more than HAHeartbeat [20 s] (haHousekeepingInterval)
 	HARedial           time.Duration // a slave tries to reach its master this often at least; it begins with 100 ms and doubles [5 s] (waitForRunning of HAClient)
+	HAMaxLag           time.Duration // a slave that has lacked something for longer is out of sync [15 s] (haMaxTimeSlaveNotCatchup)
 	LeaseRenew         time.Duration // Failover: members renew at the controller this often [1 s] (brokerHeartbeatInterval)
 	LeaseExpire        time.Duration // Failover: a master that the controller has not heard of for longer serves no more, and another one does within this and two LeaseRenew of its loss; at least two LeaseRenew [5 s] (controllerHeartBeatTimeoutMills)
 	SlaveSync          time.Duration // a slave copies topics, groups and offsets of its master [3 s] (SlaveSynchronize)
@@ -87,6 +88,7 @@ func DefaultTimings() Timings {
 		HAHeartbeat:        5 * time.Second,
 		HAHousekeeping:     20 * time.Second,
 		HARedial:           5 * time.Second,
+		HAMaxLag:           15 * time.Second,
 		LeaseRenew:         time.Second,
 		LeaseExpire:        5 * time.Second,
 		SlaveSync:          3 * time.Second,
@@ -113,7 +115,7 @@ func (t *Timings) fields() []timing {
 		{"LockExpire", &t.LockExpire}, {"LockRenew", &t.LockRenew}, {"LockClientLife", &t.LockClientLife}, {"OrderlySuspend", &t.OrderlySuspend},
 		{"FlushInterval", &t.FlushInterval}, {"FlushTimeout", &t.FlushTimeout},
 		{"ReplicationTimeout", &t.ReplicationTimeout}, {"SlaveSync", &t.SlaveSync},
-		{"HAHeartbeat", &t.HAHeartbeat}, {"HAHousekeeping", &t.HAHousekeeping}, {"HARedial", &t.HARedial},
+		{"HAHeartbeat", &t.HAHeartbeat}, {"HAHousekeeping", &t.HAHousekeeping}, {"HARedial", &t.HARedial}, {"HAMaxLag", &t.HAMaxLag},
 		{"LeaseRenew", &t.LeaseRenew}, {"LeaseExpire", &t.LeaseExpire},
 	}
 }

@@ -305,6 +305,9 @@ func (p *sender) readAcks() error {
 func (p *sender) acked(a ackBody) error {
 	var err error
 	p.s.change(func(now time.Time) { err = p.s.core.Ack(now, p.conn, a.epoch, a.position) })
+	if err == nil && p.s.cfg.OnAck != nil {
+		p.s.cfg.OnAck()
+	}
 	return err
 }
 

@@ -55,6 +55,9 @@ type SlavesConfig struct {
 	// OnConfirmed, when not nil, is told what is confirmed, as it grows: not each
 	// value, but the last one always. It is called by one goroutine and may block.
 	OnConfirmed func(position int64)
+	// OnAck, when not nil, is called after each acknowledgement that counted, by the
+	// goroutine of its connection. It must not block.
+	OnAck func()
 	// OnAsk, when not nil, is given each change of the set that the controller is to
 	// be asked for, once; see Asked. It is called by one goroutine and must not block
 	// for long.

@@ -95,15 +95,8 @@ func run(ctx context.Context, names []string, w io.Writer) error {
 func (l layout) show(ctx context.Context, w io.Writer) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	news := make(chan struct{}, 1) // something has happened
 	c, err := pocketmq.StartCluster(ctx, pocketmq.ClusterConfig{
 		Groups: l.groups, Topics: map[string]int{topic: 4}, Timings: pocketmq.DefaultTimings().Scaled(0.1),
-		OnEvent: func(pocketmq.Event) {
-			select {
-			case news <- struct{}{}:
-			default:
-			}
-		},
 	})
 	if err != nil {
 		return err
@@ -122,9 +115,9 @@ func (l layout) show(ctx context.Context, w io.Writer) error {
 				return err
 			}
 		}
-	}
-	if err := await(ctx, news, func() bool { return l.caughtUp(c) }); err != nil {
-		return fmt.Errorf("the slaves do not have everything: %w", err)
+		if _, err := c.WaitInSync(ctx, g.Name); err != nil {
+			return err
+		}
 	}
 	if err := l.print(ctx, w, c); err != nil {
 		return err
@@ -138,47 +131,6 @@ func (l layout) show(ctx context.Context, w io.Writer) error {
 
 func message(i int) *pocketmq.Message {
 	return &pocketmq.Message{Topic: topic, Body: fmt.Appendf(nil, "order %d", i)}
-}
-
-// await returns once done says so; it asks after every event, and every 10 ms, since not
-// everything is one.
-func await(ctx context.Context, news <-chan struct{}, done func() bool) error {
-	ticker := time.NewTicker(10 * time.Millisecond)
-	defer ticker.Stop()
-	for !done() {
-		select {
-		case <-news:
-		case <-ticker.C:
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-	return nil
-}
-
-// master returns who takes messages for a group.
-func master(c *pocketmq.Cluster, group string) *pocketmq.Broker {
-	for b := range c.Brokers() {
-		if st := b.Status(); b.Name() == group && st.Role == pocketmq.RoleMaster && st.Writable {
-			return b
-		}
-	}
-	return nil
-}
-
-// caughtUp tells whether everybody has what his master has.
-func (l layout) caughtUp(c *pocketmq.Cluster) bool {
-	for _, g := range l.groups {
-		m := master(c, g.Name)
-		if m == nil {
-			return false
-		}
-		st := m.Status()
-		if len(st.Slaves) != g.Slaves || slices.ContainsFunc(st.Slaves, func(s pocketmq.SlaveStatus) bool { return s.Acked != st.WrittenPosition }) {
-			return false
-		}
-	}
-	return true
 }
 
 // print prints roles and routes.
@@ -213,7 +165,7 @@ func ids(b pocketmq.BrokerData) (list []int64) {
 // had.
 func (l layout) withoutMaster(ctx context.Context, w io.Writer, c *pocketmq.Cluster, p *pocketmq.Producer) error {
 	group := l.groups[0].Name
-	old := master(c, group).ID()
+	old := c.Master(group).ID()
 	if err := c.Kill(group, old); err != nil {
 		return err
 	}
@@ -231,7 +183,7 @@ func (l layout) withoutMaster(ctx context.Context, w io.Writer, c *pocketmq.Clus
 	}
 	fmt.Fprintf(w, "  without %s/%d sends %s: the next one went to %s", group, old, l.without, result.Queue.BrokerName)
 	if l.elects {
-		m := master(c, group)
+		m := c.Master(group)
 		if m == nil || m.ID() == old {
 			return fmt.Errorf("%s has elected nobody", group)
 		}

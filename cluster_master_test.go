@@ -1,0 +1,78 @@
+package pocketmq_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+)
+
+func TestAGroupThatIsInSyncSurvivesItsMasterAgainAndAgain(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := run(t, pocketmq.ClusterConfig{Groups: duo(pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}, Transport: over})
+		p := producer(t, c, pocketmq.ProducerConfig{})
+		wait := func(limit time.Duration) *pocketmq.Broker {
+			ctx, cancel := context.WithTimeout(t.Context(), limit)
+			defer cancel()
+			master, err := c.WaitInSync(ctx, "broker-a")
+			require.NoError(t, err)
+			return master
+		}
+		for round := range 4 {
+			replicated(t, p, 10*round, 10)
+			old := wait(time.Second)
+			require.NoError(t, c.Kill("broker-a", old.ID()))
+			assert.Nil(t, c.Master("broker-a"))
+			master := wait(7 * time.Second)
+			assert.Equal(t, counted(10*round+10), contentAt(t, c, master.ID()), "though no send has waited for it")
+			require.NoError(t, c.Restart(t.Context(), "broker-a", old.ID()))
+		}
+	})
+}
+
+func TestWaitInSyncNamesWhoIsMissing(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}})
+		_, err := c.WaitInSync(t.Context(), "nobody")
+		assert.ErrorIs(t, err, pocketmq.ErrNotFound)
+		require.NoError(t, c.Pause("broker-a", 1))
+		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 3)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		_, err = c.WaitInSync(ctx, "broker-a")
+		assert.ErrorIs(t, err, context.DeadlineExceeded)
+		assert.ErrorContains(t, err, "broker-a/1")
+
+		time.AfterFunc(time.Second, func() { assert.NoError(t, c.Kill("broker-a", 1)) })
+		ctx, cancel = context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		_, err = c.WaitInSync(ctx, "broker-a")
+		assert.NoError(t, err, "nobody waits for the dead")
+	})
+}
+
+func TestOfTwoMastersTheLaterOneCounts(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Groups: trio()})
+		links(t, c).Drop("broker-a/0", "*")
+		time.Sleep(10 * time.Second)
+		require.Equal(t, pocketmq.RoleMaster, c.Broker("broker-a", 0).Role())
+		assert.Equal(t, int64(2), c.Master("broker-a").Epoch())
+	})
+}
+
+func TestHAMaxLagSaysWhenASlaveIsOutOfSync(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}, Timings: pocketmq.Timings{HAMaxLag: 2 * time.Second}})
+		links(t, c).Drop("broker-a/0", "broker-a/1")
+		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 1)
+		time.Sleep(time.Second)
+		assert.True(t, inSyncAt(c, 0, 1))
+		time.Sleep(2 * time.Second)
+		assert.False(t, inSyncAt(c, 0, 1))
+	})
+}
