@@ -75,6 +75,8 @@ func attacks(tb testing.TB) map[string]func(addr string, stop <-chan struct{}) {
 		{Name: "consumerGroup", Value: "h"}, {Name: "topic", Value: "T"}, {Name: "queueId", Value: "0"}, {Name: "queueOffset", Value: "0"}, {Name: "maxMsgNums", Value: "32"},
 		{Name: "sysFlag", Value: "4"}, {Name: "subscription", Value: "*"}, {Name: "commitOffset", Value: "0"}, {Name: "suspendTimeoutMillis", Value: "0"}, {Name: "subVersion", Value: "0"},
 	}})
+	small := frame(tb, &remoting.Frame{Code: int32(protocol.CodeGetMaxOffset), Ext: remoting.Fields{{Name: "topic", Value: "T"}, {Name: "queueId", Value: "0"}}})
+	deep := frame(tb, &remoting.Frame{Code: int32(protocol.CodeHeartbeat), Body: bytes.Repeat([]byte(`{"a":`), 100_000)})
 	answer := make([]byte, 1<<10)
 	return map[string]func(string, <-chan struct{}){
 		"500 silent":            crowd(500, []byte{0, 0}, time.Minute, nil),
@@ -82,6 +84,8 @@ func attacks(tb testing.TB) map[string]func(addr string, stop <-chan struct{}) {
 		"100 claims of 16 MiB":  crowd(100, append([]byte{0, 0xff, 0xff, 0xfc, 0, 0, 0, 0x10}, make([]byte, 4<<10)...), 10*time.Millisecond, []byte(" ")),
 		"20 large and slow":     crowd(20, append([]byte{0, 0xff, 0xff, 0xfc, 0, 0, 0, 0x10}, make([]byte, 70<<10)...), 10*time.Millisecond, []byte(" ")),
 		"20 that never read":    crowd(20, bytes.Repeat(pull, 1000), time.Minute, nil),
+		"50 that pipeline":      crowd(50, bytes.Repeat(small, 2000), time.Minute, nil),
+		"deep JSON":             again(func(conn net.Conn) { _, _ = conn.Write(deep); _, _ = conn.Read(answer) }),
 		"connect and leave":     again(func(net.Conn) {}),
 		"web client":            again(func(conn net.Conn) { _, _ = conn.Write([]byte("GET / HTTP/1.1\r\n\r\n")); _, _ = conn.Read(answer) }),
 		"ask and leave":         again(func(conn net.Conn) { _, _ = conn.Write(bytes.Repeat(pull, 20)) }),
