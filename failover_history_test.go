@@ -276,9 +276,7 @@ func (r *historyRun) start() {
 	r.begin = time.Now()
 	promise := r.promise
 	promise.Ordered = []string{"ordered"}
-	if promise.Firm { // or a place that a consumer has passed may be given out again
-		promise.Consumed = []string{"shared", "ordered"}
-	}
+	promise.Consumed = []string{"shared", "ordered"}
 	if r.failover() && r.virtual {
 		promise.Master = r.tm.LeaseExpire + 2*r.tm.LeaseRenew
 	}
@@ -286,6 +284,7 @@ func (r *historyRun) start() {
 	cfg := pocketmq.ClusterConfig{
 		Groups: pair(r.slaves, r.config), Topics: map[string]int{historyTopic: historyQueues}, Timings: r.tm, OnEvent: r.happened,
 	}
+	cfg.NameServers = 1 + int(r.seed%3) // faults hit the first one
 	cfg.Groups[0].Config.CommitLogFileSize = 64 << 10
 	if r.dir {
 		cfg.Dir = r.t.TempDir()

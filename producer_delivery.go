@@ -28,10 +28,11 @@ type delivery struct {
 	queue  MessageQueue   // of the last attempt
 	master string         // its broker's address at that time
 
-	tried  []attempt
-	none   error         // why no queue could be chosen, the last time
-	absent []string      // broker groups between two masters, since the last pause
-	pause  time.Duration // the next one
+	tried   []attempt
+	none    error         // why no queue could be chosen, the last time
+	absent  []string      // broker groups between two masters, since the last pause
+	pause   time.Duration // the next one
+	hurried bool          // the last one was left out
 }
 
 type attempt struct {
@@ -67,9 +68,7 @@ func (p *Producer) deliver(ctx context.Context, out *outgoing) (*SendResult, err
 			return nil, err
 		case errors.Is(err, errNoMaster) && !out.req.Oneway:
 			d.none = err
-			if !p.renewRoute(&out.budget, out.req.Topic) {
-				d.wait(d.pause)
-			}
+			d.pauseUnless(p.renewRoute(&out.budget, out.req.Topic))
 		default:
 			d.none = err
 			return nil, d.failure()
@@ -181,7 +180,13 @@ func (d *delivery) leave() {
 		return
 	}
 	d.absent = nil
-	if !d.successor() {
+	d.pauseUnless(d.successor())
+}
+
+// pauseUnless waits before the next attempt unless there is news, but every other time at
+// least: name servers that disagree have news each time they are asked in turn.
+func (d *delivery) pauseUnless(news bool) {
+	if d.hurried = news && !d.hurried; !d.hurried {
 		d.wait(d.pause)
 	}
 }

@@ -59,3 +59,16 @@ func TestConsumersLeaveASilentMasterOnceAnotherIsElected(t *testing.T) {
 		require.NoError(t, c.Resume("broker-a", 0))
 	})
 }
+
+func TestASendWithoutAMasterDoesNotSpinBetweenNameServersThatDisagree(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{NameServers: 2, Groups: pair(2, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}})
+		links(t, c).Cut("ns-0", "broker-a/2")
+		require.NoError(t, c.Kill("broker-a", 0))
+		time.Sleep(time.Second)
+		lookups := c.Inject(pocketmq.Fault{Code: protocol.CodeGetRoute, Delay: time.Millisecond})
+		_, err := producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), text("T", "x"))
+		assert.ErrorIs(t, err, pocketmq.ErrTimeout)
+		assert.Less(t, lookups.Hits(), 50)
+	})
+}
