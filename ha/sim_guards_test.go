@@ -132,13 +132,9 @@ func scriptAlterEpoch(g guard) error {
 	if !ok {
 		return errors.New("the old master has heard of the election")
 	}
-	out := s.ctl.c.Step(s.ctl.clock(), alter)
-	if out.Send[0].Refusal != "" {
-		return s.violated
+	if out := s.ctl.c.Step(s.ctl.clock(), alter); out.Send[0].Refusal == "" {
+		return errors.New("the former master drops the elected from the set, and can answer without it")
 	}
-	s.ctl.output(out)
-	m.in.Stored(m.clock(), change.Set, change.Base+1) // by a way that the cut left open
-	s.runFor(2 * time.Second)
 	return s.violated
 }
 
