@@ -618,3 +618,17 @@ func isWhole(b *budget) bool {
 	}
 	return true
 }
+
+func TestASlowRequestThatIsInNobodysWayGoesOn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBudget(256 << 20)
+		for range 9 { // the last one waits for the others
+			go func() { _, _ = b.take(t.Context(), MaxFrame, time.Hour) }()
+		}
+		synctest.Wait()
+		slow, err := b.take(t.Context(), 4<<20, time.Hour)
+		require.NoError(t, err)
+		time.Sleep(time.Minute)
+		assert.NoError(t, slow.arrived(1))
+	})
+}

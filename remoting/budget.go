@@ -3,6 +3,7 @@ package remoting
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -28,34 +29,36 @@ var errSlow = errors.New("a large request came too slowly")
 // A request claims its size before it has come, so the larger ones get a part only: those
 // that claim most, and wait for each other, are in nobody else's way.
 type budget struct {
-	shares  []share      // a request needs each that is for its size, in this order
-	waiting atomic.Int64 // requests that wait
+	shares []*share // a request needs each that is for its size, in this order
 }
 
 // share is what all requests of more than a size may hold together.
 type share struct {
 	above, most int64
 	bytes       *semaphore.Weighted
+	waiting     atomic.Int64 // requests that wait
 }
 
 func newBudget(most int64) *budget {
-	of := func(above, most int64) share { return share{above, most, semaphore.NewWeighted(most)} }
-	return &budget{shares: []share{of(5<<20, most/2), of(1<<20, most/4*3), of(0, most)}}
+	of := func(above, most int64) *share {
+		return &share{above: above, most: most, bytes: semaphore.NewWeighted(most)}
+	}
+	return &budget{shares: []*share{of(5<<20, most/2), of(1<<20, most/4*3), of(0, most)}}
 }
 
 // part is what a request of a size takes of the share.
-func (s share) part(size int64) int64 { return min(size, s.most) }
+func (s *share) part(size int64) int64 { return min(size, s.most) }
 
 // take waits until there are size bytes, or all where that is less, at most as
 // long as ctx and the limit last.
 func (b *budget) take(ctx context.Context, size int, limit time.Duration) (*lease, error) {
-	l := &lease{budget: b, size: int64(size)}
+	l := &lease{size: int64(size)}
 	until := time.Now().Add(limit)
 	for _, s := range b.shares {
 		if l.size <= s.above {
 			continue
 		}
-		if err := b.acquire(ctx, s, l.size, until); err != nil {
+		if err := s.acquire(ctx, l.size, until); err != nil {
 			l.release()
 			return nil, err
 		}
@@ -65,23 +68,22 @@ func (b *budget) take(ctx context.Context, size int, limit time.Duration) (*leas
 	return l, nil
 }
 
-func (b *budget) acquire(ctx context.Context, s share, size int64, until time.Time) error {
+func (s *share) acquire(ctx context.Context, size int64, until time.Time) error {
 	if s.bytes.TryAcquire(s.part(size)) {
 		return nil
 	}
 	ctx, cancel := context.WithDeadline(ctx, until)
 	defer cancel()
-	b.waiting.Add(1)
-	defer b.waiting.Add(-1)
+	s.waiting.Add(1)
+	defer s.waiting.Add(-1)
 	return s.bytes.Acquire(ctx, s.part(size))
 }
 
 // lease is what one request holds of a budget. The methods of a nil one do
 // nothing.
 type lease struct {
-	budget *budget
 	size   int64
-	shares []share
+	shares []*share
 	due    time.Time // from then on it is too slow, unless more has arrived
 }
 
@@ -95,19 +97,22 @@ func (l *lease) release() {
 	}
 }
 
-// arrived notes bytes. It is errSlow when somebody waits and they come too
-// slowly.
+// arrived notes bytes. It is errSlow when somebody waits for a share that it holds, and
+// they come too slowly.
 func (l *lease) arrived(n int) error {
 	if l == nil {
 		return nil
 	}
 	now := time.Now()
 	earned := time.Duration(n) * min(paceWhole/time.Duration(l.size), time.Second/paceRate)
-	l.due = now.Add(min(l.due.Sub(now)+earned, paceGrace))
-	if now.Before(l.due) || l.budget.waiting.Load() == 0 {
-		return nil
+	ahead := min(l.due.Sub(now)+earned, paceGrace)
+	if !slices.ContainsFunc(l.shares, func(s *share) bool { return s.waiting.Load() > 0 }) {
+		ahead = max(ahead, paceGrace/2) // to be late has harmed nobody
 	}
-	return errSlow
+	if l.due = now.Add(ahead); ahead <= 0 {
+		return errSlow
+	}
+	return nil
 }
 
 // freeBacklog is how many bytes of a connection may wait to be written without
