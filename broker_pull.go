@@ -49,7 +49,7 @@ func (s *brokerSession) pullMessage(ctx context.Context, q *protocol.PullMessage
 		}
 	}
 	resp, err := s.read(ctx, q, match)
-	if err != nil || resp.Code != protocol.PullNotFound || q.Suspend <= 0 {
+	if err != nil || resp.Code != protocol.PullNotFound || q.Suspend <= 0 || q.Epoch == protocol.AskEpoch && resp.Epoch > 0 {
 		return resp, err
 	}
 	now := time.Now()

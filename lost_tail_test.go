@@ -85,3 +85,19 @@ func TestHA03_AnOffsetCommittedInALostTailPassesOverNothing(t *testing.T) {
 		assert.ElementsMatch(t, counted(120), in.bodies())
 	})
 }
+
+func TestHA03_AConsumerThatHasJustStartedBehindALostTailGetsWhatTakesItsPlace(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := pairWithLostTail(t, over)
+		var in inbox
+		cfg := pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c")}
+		co := consumer(t, c, cfg)
+		time.Sleep(time.Minute)
+		require.NoError(t, co.Close())
+		consumer(t, c, cfg)
+		time.Sleep(time.Second)
+		refill(t, c)
+		time.Sleep(time.Minute)
+		assert.ElementsMatch(t, counted(120), in.bodies())
+	})
+}

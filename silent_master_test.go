@@ -72,3 +72,22 @@ func TestASendWithoutAMasterDoesNotSpinBetweenNameServersThatDisagree(t *testing
 		assert.Less(t, lookups.Hits(), 50)
 	})
 }
+
+func TestAConsumerIsBackAtItsMasterSoonAfterACut(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}})
+		var in inbox
+		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c")})
+		time.Sleep(6 * time.Second)
+		links(t, c).Cut(co.ClientID(), "broker-a/0")
+		time.Sleep(7 * time.Second)
+		links(t, c).HealAll()
+		links(t, c).Cut("broker-a/0", "broker-a/1") // its pull waits at a slave that gets nothing
+		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 1)
+		time.Sleep(4 * time.Second)
+		assert.Equal(t, counted(1), in.bodies())
+		require.NoError(t, co.Close())
+		g, _ := c.Broker("broker-a", 0).Group("g")
+		assert.Equal(t, int64(1), g.Queues[0].Committed)
+	})
+}

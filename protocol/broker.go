@@ -108,8 +108,12 @@ type PullMessageRequest struct {
 	Expression     string        // tag expression
 	ExpressionType string        // "TAG" or "" = TAG
 	SubVersion     int64         // version of the subscription the client has in mind; 0 = any
-	Epoch          int64         // the PullMessageResponse.Epoch that Offset and CommitOffset stem from; 0 = unknown
+	Epoch          int64         // the PullMessageResponse.Epoch that Offset and CommitOffset stem from; 0 = unknown; or AskEpoch
 }
+
+// AskEpoch is the PullMessageRequest.Epoch of a caller that knows none and wants to: a broker
+// that can tell does so at once, and does not hold the pull.
+const AskEpoch = -1
 
 // PullMessageResponse is the answer to a pull, whatever it found.
 type PullMessageResponse struct {

@@ -23,7 +23,7 @@
 //	pmq.left     how many milliseconds longer the caller waits for the answer; in
 //	             requests whose ctx has a deadline. The handler's ctx ends then
 //	pmq.epoch    the epoch of a replicated log in which offsets count; in pulls, their
-//	             answers, and commits
+//	             answers, and commits. -1 in a pull asks for it
 //	pmq.elected  in a notice to consumers: the broker has become master
 //
 // A server says to whoever has named itself that it knows the following command,

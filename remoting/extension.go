@@ -19,13 +19,13 @@ const (
 
 // putEpoch says in which epoch of a log the offsets of a frame count, if that is known.
 func (f *Frame) putEpoch(epoch int64) {
-	if epoch > 0 {
+	if epoch != 0 {
 		f.putLong(fieldEpoch, epoch)
 	}
 }
 
 // epoch is what putEpoch has said, 0 when that is nothing.
-func (h *header) epoch() int64 { return max(h.longOr(fieldEpoch, 0), 0) }
+func (h *header) epoch() int64 { return h.longOr(fieldEpoch, 0) }
 
 // maxNode is how long a node's name may be; a longer one is none.
 const maxNode = 255

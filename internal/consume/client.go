@@ -63,17 +63,32 @@ const (
 	startLeaveTimeout = time.Second
 )
 
-// addr returns the master of a broker group, else any member.
-// id is 0 for a master.
+// addr returns the master of a broker group, or another member when there is none that
+// could be dialled lately. id is 0 for a master.
 func (r *run) addr(broker string) (addr string, id int64, ok bool) {
 	return r.cfg.Client.MemberAddr(broker, protocol.MasterID)
 }
 
-// call runs f on a connection to the broker group. A connection that broke is
-// given up; one whose answer is only late is kept, because giving it up would
-// end the client's registrations there.
+// call runs f on a connection to the broker group: to its master, or, when that cannot be
+// reached, to a slave.
 func (r *run) call(ctx context.Context, broker string, timeout time.Duration, f func(context.Context, protocol.BrokerConn) error) error {
-	addr, _, ok := r.addr(broker)
+	_, hasMaster := r.cfg.Client.MasterAddr(broker)
+	err := r.callRouted(ctx, broker, timeout, f)
+	if hasMaster && errors.Is(err, protocol.ErrUnreachable) && ctx.Err() == nil {
+		if addr, id, ok := r.addr(broker); ok && id != protocol.MasterID {
+			return r.callAt(ctx, broker, addr, timeout, f)
+		}
+	}
+	return err
+}
+
+// callRouted is call that takes a slave only when the routes name no master. It is for
+// commits: while there is a master, the rest of the group goes by its offsets.
+func (r *run) callRouted(ctx context.Context, broker string, timeout time.Duration, f func(context.Context, protocol.BrokerConn) error) error {
+	addr, ok := r.cfg.Client.MasterAddr(broker)
+	if !ok {
+		addr, _, ok = r.addr(broker)
+	}
 	if !ok {
 		return fmt.Errorf("broker %q has no address in any route: %w", broker, protocol.ErrUnreachable)
 	}
@@ -89,6 +104,8 @@ func (r *run) callMaster(ctx context.Context, broker string, timeout time.Durati
 	return r.callAt(ctx, broker, addr, timeout, f)
 }
 
+// callAt runs f on the connection to addr. One that broke is given up; one whose answer is
+// only late is kept, because giving it up would end the client's registrations there.
 func (r *run) callAt(ctx context.Context, broker, addr string, timeout time.Duration, f func(context.Context, protocol.BrokerConn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

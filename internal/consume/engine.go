@@ -331,7 +331,7 @@ func (e *Engine) RoutesChanged(topics []string) {
 	if r == nil {
 		return
 	}
-	r.leaveFormerMasters()
+	r.followMasters()
 	for _, topic := range topics {
 		if _, ok := e.subs.get(topic); ok {
 			r.trigger(routeChanged)

@@ -445,7 +445,7 @@ func (r *run) commit(ctx context.Context, h *heldQueue) error {
 		if !r.owns(h) { // another member may have it: its offset must not be replaced
 			return fmt.Errorf("%v: no offset is committed: %w", h.queue, errNotLocked)
 		}
-		err := r.call(ctx, h.queue.BrokerName, offsetTimeout, func(ctx context.Context, conn protocol.BrokerConn) error {
+		err := r.callRouted(ctx, h.queue.BrokerName, offsetTimeout, func(ctx context.Context, conn protocol.BrokerConn) error {
 			_, err := conn.UpdateConsumerOffset(ctx, r.commitRequest(h.queue, offset, epoch))
 			return err
 		})

@@ -1,6 +1,7 @@
 package consume
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -138,14 +139,17 @@ func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 	offset, commit, epoch := h.pq.end, h.commitLocked(), h.pq.epoch
 	begun := time.Now()
 	owned := r.ownsLocked(h, begun)
-	h.lastPull, h.pulling, h.atMaster = begun, true, ""
-	if id == protocol.MasterID {
-		h.atMaster = addr
+	h.lastPull, h.pulling, h.forMaster = begun, true, ""
+	if h.from == protocol.MasterID {
+		h.forMaster = addr
 	}
 	if !h.poll.on {
 		h.poll.turn, h.poll.endTurn = h.poll.seeks, cancel
 	}
 	r.mu.Unlock()
+	if h.from == protocol.MasterID && id != protocol.MasterID {
+		r.spawn(func() { r.lookForMaster(callCtx, broker) })
+	}
 	carries := commit > 0 && id == protocol.MasterID && owned && r.local == nil && !h.poll.on // a slave takes no commits
 	expression := ""
 	if h.poll.on { // it says itself what it wants: its group need have no members
@@ -164,7 +168,7 @@ func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 		Expression:     expression,
 		ExpressionType: protocol.ExpressionTag,
 		SubVersion:     h.version,
-		Epoch:          epoch,
+		Epoch:          cmp.Or(epoch, protocol.AskEpoch),
 	})
 	stale := r.pullEnded(h, carries, commit, err)
 	if ctx.Err() != nil || stale {
@@ -210,12 +214,13 @@ func (r *run) pulled(ctx context.Context, h *heldQueue, resp *protocol.PullMessa
 	}
 	before := h.pq.bytes
 	n := h.pq.put(records, resp.NextBeginOffset)
+	unknown := h.pq.epoch == 0
 	if resp.Epoch > 0 && h.pq.end == resp.NextBeginOffset {
 		h.pq.epoch = resp.Epoch
 	}
 	r.cached += h.pq.bytes - before
 	r.counters.Received += int64(n)
-	moved := h.pq.end > offset
+	moved := h.pq.end > offset || unknown && h.pq.epoch > 0
 	if n > 0 {
 		r.nextLocked(h)
 	}
@@ -363,13 +368,28 @@ func (r *run) pullElsewhere(ctx context.Context, h *heldQueue, err error) time.D
 	return 0
 }
 
-// leaveFormerMasters ends the pulls that wait at a master which has a successor: one that
-// hangs would keep them until their time is up.
-func (r *run) leaveFormerMasters() {
+// lookForMaster dials the master of a group while a pull waits at a slave in its place, which
+// may be cut off from it, too. It ends with that pull.
+func (r *run) lookForMaster(ctx context.Context, broker string) {
+	for {
+		if pause(ctx, r.cfg.PullErrorDelay); ctx.Err() != nil {
+			return
+		}
+		if addr, ok := r.cfg.Client.MasterAddr(broker); ok {
+			if _, err := r.cfg.Client.Broker(ctx, addr); err == nil {
+				r.followMasters()
+			}
+		}
+	}
+}
+
+// followMasters ends the pulls that are meant for a master and wait elsewhere: at a slave,
+// or at a former master. One that hangs would keep them until their time is up.
+func (r *run) followMasters() {
 	var ends []context.CancelFunc
 	r.mu.Lock()
 	for q, h := range r.held {
-		if now, ok := r.cfg.Client.MasterAddr(q.BrokerName); ok && h.pulling && h.atMaster != "" && h.atMaster != now {
+		if now, id, ok := r.addr(q.BrokerName); ok && id == protocol.MasterID && h.pulling && h.forMaster != "" && h.forMaster != now {
 			h.poll.seeks++ // the pull does not count, nor does its error
 			ends = append(ends, h.poll.endTurn)
 		}

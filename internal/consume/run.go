@@ -109,7 +109,7 @@ type heldQueue struct {
 	blocked   bool          // neither pulled nor handed out: paused, or retiring
 	lastPull  time.Time     // when the last pull was sent, or the queue taken
 	lastGiven time.Time     // when a handler got the last messages; zero = none yet
-	atMaster  string        // the address of the last pull, if that went to the master
+	forMaster string        // the address of the last pull, if that was meant for the master
 	pulling   bool          // a pull is under way
 	committed int64         // what the broker has, as far as known; -1 = unknown
 	waiting   bool          // the pull loop waits for room
