@@ -91,3 +91,24 @@ func TestAConsumerIsBackAtItsMasterSoonAfterACut(t *testing.T) {
 		assert.Equal(t, int64(1), g.Queues[0].Committed)
 	})
 }
+
+func TestSendsGetPastANameServerThatStillNamesADeadMaster(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{NameServers: 2, Groups: trio(), Topics: map[string]int{"T": 1}})
+		producers := make([]*pocketmq.Producer, 40) // each draws its name server
+		for i := range producers {
+			producers[i] = producer(t, c, pocketmq.ProducerConfig{})
+			replicated(t, producers[i], i, 1)
+		}
+		for _, node := range []string{"broker-a/0", "broker-a/1", "broker-a/2"} {
+			links(t, c).Drop("ns-0", node)
+		}
+		require.NoError(t, c.Kill("broker-a", 0))
+		time.Sleep(40 * time.Second)
+		c.Inject(pocketmq.Fault{Code: protocol.CodeGetRoute, Delay: time.Millisecond}) // those of a send and of the loop overlap
+		for i, p := range producers {
+			_, err := p.Send(t.Context(), text("T", "%d", i)) // SendTo would wait and ask again
+			require.NoError(t, err)
+		}
+	})
+}

@@ -208,11 +208,19 @@ func (n *nameServers) failed(s *nameServer, err error) {
 	s.err = err
 }
 
-// turn makes the next name server the chosen one.
-func (n *nameServers) turn() {
+// current tells which name server is the chosen one, for turn.
+func (n *nameServers) current() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if len(n.list) > 0 {
+	return n.chosen
+}
+
+// turn makes the next name server the chosen one, unless the one that was asked is that no
+// more: two who doubt the same one of two would be back at it.
+func (n *nameServers) turn(asked int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if len(n.list) > 0 && n.chosen == asked {
 		n.chosen = (n.chosen + 1) % len(n.list)
 	}
 }

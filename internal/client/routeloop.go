@@ -39,12 +39,13 @@ func (c *Client) routeLoop() {
 		case <-ticker.C:
 			suspected = false
 		}
+		asked := c.names.current()
 		changed := c.refreshRoutes(c.life)
 		last = time.Now()
 		early.Stop()
 		misses := c.missesMaster()
 		if misses || suspected && !changed {
-			c.names.turn() // it may be the name server that brokers do not reach
+			c.names.turn(asked) // it may be the name server that brokers do not reach
 		}
 		if !misses {
 			missed = time.Time{}

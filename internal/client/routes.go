@@ -77,9 +77,10 @@ func (c *Client) Refresh(ctx context.Context, topic string) (route *Route, chang
 // servers in back-off are not waited for. ctx bounds only this caller's wait.
 func (c *Client) Renew(ctx context.Context, topic string) (changed bool, err error) {
 	return c.renewals.do(c, ctx, topic, 0, func(ctx context.Context) (bool, error) {
+		asked := c.names.current()
 		route, changed, err := c.lookup(ctx, topic, lookupHow{})
 		if err == nil && (!changed || route.MissesMaster()) {
-			c.names.turn()
+			c.names.turn(asked)
 		}
 		if changed && c.cfg.RoutesChanged != nil {
 			c.cfg.RoutesChanged([]string{topic})
