@@ -14,8 +14,10 @@ import (
 // port, and nobody has to say who he is: choose a host that only friends reach,
 // such as 127.0.0.1. Clients listen nowhere, and need no host; brokers on a
 // wildcard host, 0.0.0.0 or ::, need BrokerConfig.AdvertiseAddr. Several
-// clusters may share one. It holds no resources: there is nothing to close. Safe
-// for concurrent use.
+// clusters may share one; but ports are remembered by the names of nodes, so a
+// cluster that starts while a namesake in another one is down takes its port: give
+// clusters that restart members a Transport each. It holds no resources: there is
+// nothing to close. Safe for concurrent use.
 func TCP(host string) Transport { return TCPWith(TCPConfig{Host: host}) }
 
 // TCPWith is TCP with more to say. What is wrong with cfg is ErrInvalidConfig
