@@ -344,6 +344,10 @@ func TestLK03_UseDuringCutAndClose(t *testing.T) {
 	for range rounds {
 		useDuringClose(t, rng.IntN(3), rng.IntN(200))
 	}
+	// The timers of the callers' contexts run on goroutines that nobody can join.
+	for limit := time.Now().Add(10 * time.Second); runtime.NumGoroutine() > before+1 && time.Now().Before(limit); {
+		runtime.Gosched()
+	}
 	assert.LessOrEqual(t, runtime.NumGoroutine(), before+1, "goroutines")
 }
 
