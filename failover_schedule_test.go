@@ -269,11 +269,11 @@ func (r *historyRun) end(kind faultKind, id int64) error {
 }
 
 // allInSync is whether every member has everything that was acknowledged: one of them may
-// lose what it has not synced. The newest master knows; a former one may not know that it
-// is that.
+// lose what it has not synced. A master with a lease knows; a former one may not know that
+// it is that, also while its successor is down.
 func (r *historyRun) allInSync() bool {
 	master := r.cluster.Master(historyGroup)
-	if master == nil {
+	if master == nil || !master.Status().Writable {
 		return false
 	}
 	n := 0
