@@ -50,6 +50,7 @@ func underAttack(t *testing.T, attack func(t *testing.T, targets []target)) {
 	}
 	require.True(t, send())
 	before := footprintNow(t)
+	before.running = c.Broker("broker-a", 0).Dir()
 	before.goroutines += 2*256 + 8 // workers that wait for the next request at each server, and a pull that is just being answered
 
 	over := make(chan struct{})
