@@ -32,7 +32,7 @@ func replicatedCluster(b *testing.B, slaves int, mode pocketmq.ReplicationMode) 
 		Groups: pair(slaves, pocketmq.BrokerConfig{Replication: mode, CommitLogFileSize: 64 << 20}),
 	})
 	benchSend(b, p, benchBody(128))
-	slavesHaveAll(b, c, slaves)
+	slavesHaveAll(b, c)
 	return c, p
 }
 
@@ -42,23 +42,13 @@ func benchSend(b *testing.B, p *pocketmq.Producer, body []byte) {
 	}
 }
 
-// slavesHaveAll waits until so many slaves have acknowledged all that the master wrote.
-func slavesHaveAll(b *testing.B, c *pocketmq.Cluster, slaves int) {
+// slavesHaveAll waits until the slaves have acknowledged all that the master wrote.
+func slavesHaveAll(b *testing.B, c *pocketmq.Cluster) {
 	b.Helper()
-	for until := time.Now().Add(time.Minute); ; time.Sleep(100 * time.Microsecond) {
-		st := c.Broker("broker-a", 0).Status()
-		have := 0
-		for _, s := range st.Slaves {
-			if s.Acked == st.WrittenPosition {
-				have++
-			}
-		}
-		if have == slaves {
-			return
-		}
-		if time.Now().After(until) {
-			b.Fatalf("%d of %d slaves have everything: %+v", have, slaves, st)
-		}
+	master, err := c.WaitInSync(b.Context(), "broker-a")
+	require.NoError(b, err)
+	for member := range c.Brokers() {
+		require.Equal(b, master.Status().WrittenPosition, member.Status().WrittenPosition, "member %d", member.ID())
 	}
 }
 
@@ -82,7 +72,7 @@ func BenchmarkReplicationThroughput(b *testing.B) {
 					_, err := p.Send(context.Background(), &pocketmq.Message{Topic: "T", Body: body})
 					return err
 				})
-				slavesHaveAll(b, c, slaves)
+				slavesHaveAll(b, c)
 				return float64(n) / time.Since(begin).Seconds()
 			}
 		}
@@ -177,14 +167,14 @@ func BenchmarkReplicationCatchUp(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
-	slavesHaveAll(b, c, 1)
+	slavesHaveAll(b, c)
 	var rates, raw, ratios []float64
 	for range benchRounds {
 		require.NoError(b, c.Kill("broker-a", 1))
 		require.NoError(b, os.RemoveAll(filepath.Join(dir, "broker-a-1")))
 		begin := time.Now()
 		require.NoError(b, c.Restart(b.Context(), "broker-a", 1))
-		slavesHaveAll(b, c, 1)
+		slavesHaveAll(b, c)
 		took := time.Since(begin)
 
 		begin = time.Now()
