@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -181,6 +182,7 @@ func TestFailoverIsNotTurnedOnWhenTheMasterLacksWhatASlaveHas(t *testing.T) {
 				p := producer(t, c, pocketmq.ProducerConfig{SendTimeout: 30 * time.Second})
 				replicated(t, p, 200, 1)
 				assert.Len(t, logsAgree(t, c, 10*time.Second), row.kept+1, "the longest log")
+				synctest.Wait() // events come on a goroutine of their own
 				assert.Len(t, eventsOf[pocketmq.UncleanElection](&events), 1)
 			})
 		})

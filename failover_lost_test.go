@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -69,6 +70,7 @@ func TestAGroupWithoutItsControllersStateGoesOnWhenItIsToldTo(t *testing.T) {
 				p := producer(t, c, pocketmq.ProducerConfig{SendTimeout: 30 * time.Second})
 				replicated(t, p, 20, 1)
 				assert.Equal(t, counted(21), logsAgree(t, c, 10*time.Second), "the longest log had everything")
+				synctest.Wait() // events come on a goroutine of their own
 				assert.Len(t, eventsOf[pocketmq.UncleanElection](&events), 1)
 				epoch := c.Broker("broker-a", masterOf(c)).Epoch()
 				assert.Greater(t, epoch, int64(1000))
@@ -113,6 +115,7 @@ func TestAControllerThatComesBackWithoutItsStateElectsWhomAnOperatorNames(t *tes
 
 		require.NoError(t, c.ElectUnclean(t.Context(), "broker-a", 1))
 		assert.Equal(t, pocketmq.RoleMaster, c.Broker("broker-a", 1).Role())
+		synctest.Wait() // events come on a goroutine of their own
 		assert.Len(t, eventsOf[pocketmq.UncleanElection](&events), 1)
 		inSync(t, c, 2)
 		replicated(t, p, 10, 1)

@@ -3,6 +3,7 @@ package pocketmq_test
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -47,6 +48,7 @@ func TestAGroupThatLostPowerStartsWhenItIsToldTo(t *testing.T) {
 		inSync(t, c, 2)
 		replicated(t, p, 20, 1)
 		assert.Equal(t, counted(21), logsAgree(t, c, time.Second), "everything was synced long before")
+		synctest.Wait() // events come on a goroutine of their own
 		assert.Len(t, eventsOf[pocketmq.UncleanElection](&events), 1)
 	})
 }

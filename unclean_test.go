@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/pocketmq/pocketmq"
@@ -96,6 +97,7 @@ func TestAfterAnUncleanElectionTheOthersFollow(t *testing.T) {
 				c, p := twoKnowMore(t, &x)
 				backAndBehind(t, c)
 				require.NoError(t, c.ElectUnclean(t.Context(), "broker-a", 2))
+				synctest.Wait() // events come on a goroutine of their own
 				require.Len(t, eventsOf[pocketmq.UncleanElection](&x), 1)
 				if others == "restarted" {
 					for _, id := range []int64{0, 1} {
