@@ -93,8 +93,9 @@ func (r *brokerRun) giveUp(behind int64) error {
 // Append implements ha.SlaveLog.
 func (l replicaLog) Append(ctx context.Context, b ha.Batch) error {
 	// What was committed beyond the end of an epoch is of messages that its master has lost.
-	if b.Epoch > l.r.lastEpoch() && l.r.offsets.Clamp(l.r.store().NextOffset) > 0 {
-		if err := l.r.offsets.Persist(); err != nil {
+	if b.Epoch > l.r.lastEpoch() {
+		l.r.offsets.Clamp(l.r.store().NextOffset)
+		if err := l.r.offsets.Persist(); err != nil { // also what an attempt before has lowered
 			return err
 		}
 	}

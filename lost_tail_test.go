@@ -1,13 +1,18 @@
 package pocketmq_test
 
 import (
+	"errors"
+	"os"
+	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // pairWithLostTail starts a pair whose slave has messages 0 to 99, and whose master is down and
@@ -99,5 +104,51 @@ func TestHA03_AConsumerThatHasJustStartedBehindALostTailGetsWhatTakesItsPlace(t 
 		refill(t, c)
 		time.Sleep(time.Minute)
 		assert.ElementsMatch(t, counted(120), in.bodies())
+	})
+}
+
+// commitInEpoch commits an offset of queue 0 for group g at a member, and returns what that has then.
+func commitInEpoch(t *testing.T, c *pocketmq.Cluster, id, offset, epoch int64) int64 {
+	conn := dialMember(t, c, "broker-a", id)
+	_, err := conn.PullMessage(t.Context(), &protocol.PullMessageRequest{Group: "g", Topic: "T", MaxMessages: 1, HasExpression: true}) // makes the group
+	require.NoError(t, err)
+	_, err = conn.UpdateConsumerOffset(t.Context(), &protocol.UpdateConsumerOffsetRequest{Group: "g", Topic: "T", Offset: offset, Epoch: epoch})
+	require.NoError(t, err)
+	g, _ := c.Broker("broker-a", id).Group("g")
+	return g.Queues[0].Committed
+}
+
+func TestACommitEndsWhereItsEpochDid(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := pairWithLostTail(t, over)
+		refill(t, c)
+		assert.Equal(t, int64(80), commitInEpoch(t, c, 0, 80, 1))
+		assert.Equal(t, int64(90), commitInEpoch(t, c, 0, 100, 1))
+		assert.Equal(t, int64(100), commitInEpoch(t, c, 0, 100, 2))
+	})
+}
+
+func TestASlaveBeginsNoEpochBeforeItsLoweredOffsetsAreSaved(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}, Dir: t.TempDir()})
+		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 90)
+		caughtUp(t, c, 1)
+		require.NoError(t, c.Kill("broker-a", 0))
+		require.Equal(t, int64(100), commitInEpoch(t, c, 1, 100, 1), "by one who has read ten that only the master had")
+		time.Sleep(11 * time.Second) // it is saved, and no save is under way
+		slave := c.Broker("broker-a", 1)
+		inTheWay := filepath.Join(slave.Dir(), "config", "consumerOffset.json.tmp")
+		require.NoError(t, os.MkdirAll(filepath.Join(inTheWay, "full"), 0o755))
+		c.Inject(pocketmq.Fault{Code: protocol.CodeGetAllConsumerOffset, Err: errors.New("the log comes first")})
+		refill(t, c)
+		time.Sleep(time.Minute)
+		assert.Equal(t, int64(90), slave.Status().WrittenPosition)
+
+		synctest.Wait()
+		require.NoError(t, os.RemoveAll(inTheWay))
+		time.Sleep(time.Minute)
+		caughtUp(t, c, 1)
+		g, _ := slave.Group("g")
+		assert.Equal(t, int64(90), g.Queues[0].Committed)
 	})
 }
