@@ -15,8 +15,8 @@ type Table struct {
 
 	mu     sync.Mutex // guards everything below; a leaf
 	groups map[string]map[message.Queue]lock
-	size   int // locks, expired ones included
-	sweep  int // size at which expired ones are looked for
+	size   int            // locks, expired ones included
+	peaks  map[string]int // by group: the most locks that its map has held, if that was more than smallMap
 }
 
 // lock is one queue of one group. Java: LockEntry.
@@ -31,13 +31,13 @@ const (
 	MaxClientID = 512     // bytes; callers of Lock see to it
 )
 
-// minSweep is the size below which nobody minds expired locks.
-const minSweep = 1024
+// smallMap is for how many locks the smallest map has room.
+const smallMap = 8
 
 // New makes an empty table. A lock that was not renewed for longer than expire
 // is free. Java: REBALANCE_LOCK_MAX_LIVE_TIME.
 func New(expire time.Duration) *Table {
-	return &Table{expire: expire, groups: make(map[string]map[message.Queue]lock), sweep: minSweep}
+	return &Table{expire: expire, groups: make(map[string]map[message.Queue]lock), peaks: make(map[string]int)}
 }
 
 // Lock gives client the queues that no other client of the group holds, and
@@ -63,8 +63,8 @@ func (t *Table) Lock(group, client string, queues []message.Queue, now time.Time
 		t.groups[group][q] = lock{client, now}
 		locked = append(locked, q)
 	}
-	if t.size > t.sweep {
-		t.sweepLocked(now)
+	if n := len(t.groups[group]); n > max(smallMap, t.peaks[group]) {
+		t.peaks[group] = n
 	}
 	return locked
 }
@@ -81,11 +81,18 @@ func (t *Table) Unlock(group, client string, queues []message.Queue) {
 	}
 }
 
-// Sweep forgets expired locks, and returns how many others there are.
+// Sweep forgets expired locks, and returns how many others there are. Until then they
+// count against MaxLocks.
 func (t *Table) Sweep(now time.Time) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.sweepLocked(now)
+	for group, locks := range t.groups {
+		for q, held := range locks {
+			if !t.aliveLocked(held, now) {
+				t.removeLocked(group, q)
+			}
+		}
+	}
 	return t.size
 }
 
@@ -94,6 +101,7 @@ func (t *Table) Clear() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	clear(t.groups)
+	clear(t.peaks)
 	t.size = 0
 }
 
@@ -145,25 +153,21 @@ func (t *Table) DropTopic(topic string) {
 // strict, as RocketMQ's is.
 func (t *Table) aliveLocked(l lock, now time.Time) bool { return now.Sub(l.updated) <= t.expire }
 
-// sweepLocked forgets expired locks. The next sweep comes when the table has
-// doubled, so that it holds at most twice what is alive and a Lock costs no
-// more for it.
-func (t *Table) sweepLocked(now time.Time) {
-	for group, locks := range t.groups {
-		before := len(locks)
-		maps.DeleteFunc(locks, func(_ message.Queue, l lock) bool { return !t.aliveLocked(l, now) })
-		t.size -= before - len(locks)
-		if len(locks) == 0 {
-			delete(t.groups, group)
-		}
-	}
-	t.sweep = max(minSweep, 2*t.size)
-}
-
+// removeLocked forgets a lock. A map never gives memory back, so one that is half empty is
+// replaced: or MaxLocks would bound nothing.
 func (t *Table) removeLocked(group string, q message.Queue) {
-	delete(t.groups[group], q)
+	locks := t.groups[group]
+	delete(locks, q)
 	t.size--
-	if len(t.groups[group]) == 0 {
+	switch n := len(locks); {
+	case n == 0:
 		delete(t.groups, group)
+	case n <= t.peaks[group]/2:
+		group = strings.Clone(group) // it replaces the key
+		t.groups[group] = maps.Collect(maps.All(locks))
+		delete(t.peaks, group)
+		if n > smallMap {
+			t.peaks[group] = n
+		}
 	}
 }

@@ -3,6 +3,8 @@ package queuelock
 import (
 	"fmt"
 	"math/rand/v2"
+	"runtime"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -84,11 +86,14 @@ func TestADroppedTopicHasNoLocks(t *testing.T) {
 func TestExpiredLocksDoNotPileUp(t *testing.T) {
 	l := New(expire)
 	now := at(0)
-	for i := range 100 * minSweep {
+	for i := range 100_000 {
 		l.Lock(fmt.Sprint("g", i), "c", queues(0), now)
 		now = now.Add(expire / 100) // 100 locks are alive at a time
+		if i%100 == 0 {
+			l.Sweep(now)
+		}
 	}
-	assert.LessOrEqual(t, l.size, minSweep+1)
+	assert.LessOrEqual(t, l.size, 200)
 	assert.Equal(t, l.size, len(l.groups))
 }
 
@@ -160,4 +165,42 @@ func TestAFullTableRenewsAndTakesNoMoreUntilLocksExpire(t *testing.T) {
 	assert.Equal(t, queues(0), table.Lock("g", "a", queues(0), at(expire)))
 	assert.Equal(t, 1, table.Sweep(at(expire+time.Second)))
 	assert.Equal(t, queues(0), table.Lock("h", "b", queues(0), at(expire+time.Second)))
+}
+
+func TestAFullTableHoldsLessThan256MiB(t *testing.T) {
+	heap := func() int64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	// The worst: a group for each lock, the longest names, and groups that have had more.
+	const groups = 2048
+	name, client := strings.Repeat("n", message.MaxTopicLength), strings.Repeat("c", MaxClientID)
+	many := make([]message.Queue, 100)
+	for id := range many {
+		many[id] = message.Queue{Topic: name, BrokerName: name, QueueID: id}
+	}
+	table, before := New(expire), heap()
+	for i := range groups {
+		group := fmt.Sprintf("%0255d", i)
+		table.Lock(group, client, many, start)
+		table.Unlock(group, client, many[1:])
+	}
+	full := (heap() - before) * (MaxLocks / groups) >> 20
+	t.Logf("%d MiB", full)
+	assert.Less(t, full, int64(256))
+	assert.Equal(t, groups, table.Sweep(start))
+}
+
+func TestLocksSurviveTheShrinkingOfTheirGroup(t *testing.T) {
+	table := New(expire)
+	for id := range 1000 {
+		table.Lock("g", "a", queues(id), start)
+	}
+	table.Lock("g", "a", queues(7, 700), at(expire))
+	later := at(expire + time.Second)
+	assert.Equal(t, 2, table.Sweep(later))
+	assert.Equal(t, queues(8), table.Lock("g", "b", queues(7, 8, 700), later))
+	assert.Empty(t, table.peaks)
 }
