@@ -50,7 +50,9 @@ func underAttack(t *testing.T, attack func(t *testing.T, targets []target)) {
 	}
 	require.True(t, send())
 	before := footprintNow(t)
-	before.running = c.Broker("broker-a", 0).Dir()
+	// The healthy client's messages may fill a block of a queue: its file gets two handles then.
+	extent := filepath.Join(c.Broker("broker-a", 0).Dir(), "consumequeue", "0000000000")
+	before.files = append(before.files, extent, extent)
 	before.goroutines += 2*256 + 8 // workers that wait for the next request at each server, and a pull that is just being answered
 
 	over := make(chan struct{})

@@ -37,14 +37,6 @@ type footprint struct {
 	goroutines int
 	files      []string // what its open descriptors are, sorted; nil where the system does not tell
 	temps      []string // entries of the folder for temporary files
-	running    string   // the folder of a broker that goes on: its store opens files as it grows
-}
-
-// opened are the files that f has beyond those before.
-func (f footprint) opened(before footprint) []string {
-	return slices.DeleteFunc(more(f.files, before.files), func(name string) bool {
-		return before.running != "" && strings.HasPrefix(name, before.running)
-	})
 }
 
 // ownTemp gives the test a folder of its own for temporary files.
@@ -99,12 +91,12 @@ func assertNothingLeft(t testing.TB, before footprint, what string) {
 	t.Helper()
 	now := footprintNow(t)
 	for end := time.Now().Add(20 * time.Second); time.Now().Before(end); now = footprintNow(t) {
-		if now.goroutines <= before.goroutines && len(now.opened(before)) == 0 && slices.Equal(now.temps, before.temps) {
+		if now.goroutines <= before.goroutines && more(now.files, before.files) == nil && slices.Equal(now.temps, before.temps) {
 			break
 		}
 		time.Sleep(time.Millisecond) // nobody tells
 	}
-	assert.Empty(t, now.opened(before), "%s: open files", what)
+	assert.Empty(t, more(now.files, before.files), "%s: open files", what)
 	assert.Equal(t, before.temps, now.temps, "%s: temporary files", what)
 	if now.goroutines > before.goroutines {
 		var stacks bytes.Buffer

@@ -112,3 +112,17 @@ func TestSendsGetPastANameServerThatStillNamesADeadMaster(t *testing.T) {
 		}
 	})
 }
+
+func TestAConsumerStartsAtTheSlaveOfAMasterThatHangs(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication}), Topics: map[string]int{"T": 1}})
+		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 5)
+		require.NoError(t, c.Pause("broker-a", 0))
+		paused := time.Now()
+		var in inbox
+		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c")})
+		sleepUntil(paused.Add(time.Minute)) // routes name it for two
+		assert.ElementsMatch(t, counted(5), in.bodies())
+		require.NoError(t, c.Resume("broker-a", 0))
+	})
+}
