@@ -673,17 +673,16 @@ func lostQueues(t *testing.T, over pocketmq.Transport, orderly bool) {
 		}
 	}
 	holds(10)
-	toggle := func() {
+	// Assignment leaves out the queue of %RETRY%g, and lists a queue before it is pulled.
+	// All goroutines are there only when the broker holds all eleven pulls.
+	require.Eventually(t, func() bool { return c.Broker("broker-a", 0).Status().HeldPulls == 11 }, time.Minute, time.Millisecond)
+	before := footprintNow(t)
+	lines.n.Store(0)
+	for range 20 {
 		b := consumer(t, c, cfg)
 		holds(5)
 		require.NoError(t, b.Close())
 		holds(10)
-	}
-	toggle()
-	before := footprintNow(t)
-	lines.n.Store(0)
-	for range 20 {
-		toggle()
 	}
 	assertNothingLeft(t, before, "20 toggles")
 	assert.Less(t, lines.n.Load(), int64(20*50), "log lines")
