@@ -11,6 +11,7 @@ import (
 
 	rocketmq "github.com/apache/rocketmq-client-go/v2"
 	"github.com/apache/rocketmq-client-go/v2/consumer"
+	"github.com/apache/rocketmq-client-go/v2/primitive"
 	"github.com/apache/rocketmq-client-go/v2/producer"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -68,8 +69,8 @@ func TestAMixedGroupSharesTheQueues(t *testing.T) {
 			in.more(t, 200)
 			sent := stream.end(t)
 			in.waitBodies(t, sent)
+			waitAgreed(t, c, owners)
 			onlyOwners(t, in, p, "T", owners, ids)
-			seenByAdmin(t, c, owners)
 
 			stream = sendingFrom(t, c, "T", len(sent))
 			in.more(t, 200)
@@ -89,27 +90,6 @@ func TestAMixedGroupSharesTheQueues(t *testing.T) {
 				len(sent)+len(more), in.repeats())
 		})
 	}
-}
-
-// seenByAdmin asserts that the members say themselves what they have, to an
-// Admin of ours. An official one cannot from 10 to 20 s after its start, when it
-// has one sample of its statistics and divides by zero.
-func seenByAdmin(t *testing.T, c *pocketmq.Cluster, owners map[string]string) {
-	t.Helper()
-	var st pocketmq.GroupStatus
-	require.Eventually(t, func() bool {
-		var err error
-		st, err = c.Admin().Group(t.Context(), "G")
-		return err == nil
-	}, patience, 100*time.Millisecond)
-	assert.Empty(t, st.Differ)
-	said := make(map[string]string)
-	for _, m := range st.Members {
-		for _, q := range m.Assigned {
-			said[nameOf(q)] = m.ClientID
-		}
-	}
-	assert.Equal(t, owners, said)
 }
 
 // orderlyMix is a group of orderly consumers of both kinds.
@@ -204,12 +184,20 @@ func TestWhatOneKindFailsTheGroupGetsAgain(t *testing.T) {
 	t.Parallel()
 	c := cluster(t, map[string]int{"T": 4}, "broker-a", "broker-b")
 	in := newInbox()
+	// The official member takes nothing while it is alone. So no queue changes hands,
+	// which may deliver a message twice, and the deliveries can be counted.
+	inCompany := func(group, self string, queues []*primitive.MessageQueue, members []string) []*primitive.MessageQueue {
+		if len(members) < 2 {
+			return nil
+		}
+		return consumer.AllocateByAveragelyCircle(group, self, queues, members)
+	}
 	push(t, c, "G", "T", everything, in.official("theirs", func(_ context.Context, a arrival) consumer.ConsumeResult {
 		if a.tries == 0 {
 			return consumer.ConsumeRetryLater
 		}
 		return consumer.ConsumeSuccess
-	}), consumer.WithStrategy(consumer.AllocateByAveragelyCircle)) // both have queues of both brokers, and one retry queue
+	}), consumer.WithStrategy(inCompany)) // both have queues of both brokers, and one retry queue
 	ourMember(t, c, pocketmq.ConsumerConfig{Strategy: rebalance.AveragelyByCircle, Handler: in.ours("ours", func(a arrival) error {
 		if a.tries == 0 {
 			return errors.New("the first time all fail")

@@ -134,8 +134,9 @@ func waitGroup(t *testing.T, c *pocketmq.Cluster, group, what string, pred func(
 }
 
 // waitShared returns when the group has as many members as said and each queue
-// of the topic is pulled by the member that the strategy gives it, and by no
-// other. It returns who has which, by the name of the queue.
+// of the topic was last pulled by the member that the strategy gives it. It returns
+// who has which, by the name of the queue. A former owner may not have let go yet:
+// see waitAgreed.
 func waitShared(t *testing.T, c *pocketmq.Cluster, group, topic string, members int, by rebalance.Strategy) map[string]string {
 	t.Helper()
 	queues := queuesOf(t, c, topic)
@@ -145,6 +146,26 @@ func waitShared(t *testing.T, c *pocketmq.Cluster, group, topic string, members 
 		return owners != nil
 	})
 	return owners
+}
+
+// waitAgreed returns when the members of G say themselves, to an Admin of ours, that
+// they have these queues and no others. An official member cannot answer from 10 to 20 s
+// after its start, when it has one sample of its statistics and divides by zero.
+func waitAgreed(t *testing.T, c *pocketmq.Cluster, owners map[string]string) {
+	t.Helper()
+	require.EventuallyWithT(t, func(try *assert.CollectT) {
+		st, err := c.Admin().Group(t.Context(), "G")
+		require.NoError(try, err)
+		assert.Empty(try, st.Differ)
+		said := make(map[string]string)
+		for _, m := range st.Members {
+			for _, q := range m.Assigned {
+				assert.NotContains(try, said, nameOf(q), "two members have it")
+				said[nameOf(q)] = m.ClientID
+			}
+		}
+		assert.Equal(try, owners, said)
+	}, patience, 100*time.Millisecond)
 }
 
 // shares returns who has which queue, nil unless everybody has exactly what the

@@ -39,6 +39,7 @@ func TestOfficialConsumersThatJoinAndLeaveLoseNothing(t *testing.T) {
 	in.more(t, 200)
 	first := s.end(t)
 	in.waitBodies(t, first)
+	waitAgreed(t, c, owners)
 	onlyOwners(t, in, rmqtest.Producer(t, c), "T", owners, ids)
 
 	s = sendingFrom(t, c, "T", len(first))
