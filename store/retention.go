@@ -90,9 +90,10 @@ const maxAhead = time.Minute
 // warnAhead tells of store times that are ahead of the clock, because that was put
 // back: records are not older than Config.Retention before it has caught up.
 func (s *Store) warnAhead() {
-	files := *s.log.files.Load()
-	last := files[len(files)-1]
-	ahead := time.Duration(last.newest.Load()-nowMillis()) * time.Millisecond
+	s.mu.Lock()
+	newest := s.mu.storeTime // the last file may have no record yet
+	s.mu.Unlock()
+	ahead := time.Duration(newest-nowMillis()) * time.Millisecond
 	if s.cfg.Retention <= 0 || ahead < maxAhead {
 		s.janitor.ahead = false
 		return

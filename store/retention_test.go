@@ -618,8 +618,11 @@ func TestAClockThatWasPutBackIsToldOf(t *testing.T) {
 		putMany(t, s, "T", 0, 100)
 		pass(3 * time.Hour)
 		assert.Equal(t, int64(1), s.Positions().Min)
+		s.rollIdle() // the janitor may look at a new file before its first record is there
+		pass(time.Minute)
+		putMany(t, s, "U", 0, 1)
 		pass(4 * time.Hour)
-		assert.Equal(t, int64(101), s.Positions().Min)
+		assert.Equal(t, int64(102), s.Positions().Min)
 		mustClose(t, s)
 		assert.Equal(t, 1, strings.Count(log.String(), "the clock was put back"), "once, and nobody writes to log any more")
 	})
