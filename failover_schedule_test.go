@@ -422,13 +422,23 @@ func (r *historyRun) goodDisk(id int64) error {
 }
 
 // controllerWrites makes the controller's writes fail, by a folder that is where it
-// writes to, or succeed again.
+// writes to, or succeed again. The folder comes and goes by a rename: the controller may
+// be writing, and would remove one that is empty for a moment.
 func (r *historyRun) controllerWrites(can bool) error {
-	in := filepath.Join(filepath.Dir(r.dirs[0]), "controller", historyGroup+".json.tmp")
+	root := filepath.Dir(r.dirs[0])
+	inTheWay, aside := filepath.Join(root, "controller", historyGroup+".json.tmp"), filepath.Join(root, "obstacle")
 	if can {
-		return os.RemoveAll(in)
+		return os.Rename(inTheWay, aside)
 	}
-	return os.MkdirAll(filepath.Join(in, "full"), 0o755)
+	if err := os.MkdirAll(filepath.Join(aside, "full"), 0o755); err != nil {
+		return err
+	}
+	err := os.Rename(aside, inTheWay)
+	for again := 0; err != nil && again < 100; again++ {
+		_ = os.Remove(inTheWay) // the file of a write under way, unless that has ended
+		err = os.Rename(aside, inTheWay)
+	}
+	return err
 }
 
 // mend ends all faults.
