@@ -13,6 +13,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -508,12 +509,12 @@ func TestExamplesOfHelpTextsWork(t *testing.T) {
 				assert.Equal(t, exitClean, got.code, got.err)
 				return
 			}
-			if args = args[1:]; len(args) == 0 {
-				args = freePorts // the defaults are a port that may be taken
-			} else if !strings.Contains(words, "-group") {
-				args = append(args, freePorts...)
+			for flag := range slices.Chunk(freePorts, 2) { // the defaults are ports that may be taken
+				if !slices.Contains(args, flag[0]) {
+					args = append(args, flag...)
+				}
 			}
-			p := start(t, "1", append([]string{"serve"}, args...)...)
+			p := start(t, "1", args...)
 			p.ready("namesrv")
 			p.ready(`broker broker-\w 0`)
 			if strings.Contains(words, "broker-a:2") {

@@ -1,6 +1,7 @@
 package groups_test
 
 import (
+	"crypto/rand"
 	"testing"
 
 	"github.com/apache/rocketmq-client-go/v2/consumer"
@@ -18,7 +19,7 @@ func TestEveryBroadcastingMemberGetsEverything(t *testing.T) {
 	c := cluster(t, map[string]int{"T": 2}, "broker-a", "broker-b")
 	broadcast := consumer.WithConsumerModel(consumer.BroadCasting)
 	a, b, ours := newInbox(), newInbox(), newInbox()
-	instance := consumer.WithInstance("broadcaster" + t.TempDir()[len(t.TempDir())-3:])
+	instance := consumer.WithInstance("broadcaster" + rand.Text()) // it names a file below $HOME, which other processes share
 	first := push(t, c, "G", "T", everything, a.official("a", nil), broadcast, instance)
 	push(t, c, "G", "T", everything, b.official("b", nil), broadcast)
 	_, err := c.StartConsumer(t.Context(), pocketmq.ConsumerConfig{

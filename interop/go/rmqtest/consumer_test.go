@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
@@ -208,9 +209,16 @@ func TestAFailedMessageOfANewGroupComesAgainAtOnce(t *testing.T) {
 }
 
 func TestABroadcastingConsumerLeavesNoFile(t *testing.T) {
+	// Tests of other packages use the same home, and the official client reads $HOME when
+	// the process starts: the test runs in a process with a home of its own.
+	if os.Getenv("RMQTEST_OWN_HOME") == "" {
+		child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=2m")
+		child.Env = append(os.Environ(), "RMQTEST_OWN_HOME=1", "HOME="+t.TempDir())
+		out, err := child.CombinedOutput()
+		require.NoError(t, err, "%s", out)
+		return
+	}
 	root := filepath.Join(os.Getenv("HOME"), ".rocketmq_client_go")
-	_, err := os.Stat(root)
-	there := err == nil
 	group := "rmqtest-broadcast"
 	t.Run("consumer", func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{})
@@ -228,10 +236,7 @@ func TestABroadcastingConsumerLeavesNoFile(t *testing.T) {
 		require.NoError(t, co.Shutdown())
 		assert.DirExists(t, filepath.Join(root, group), "the official client keeps it there: else this test sees nothing")
 	})
-	assert.NoDirExists(t, filepath.Join(root, group))
-	if !there {
-		assert.NoDirExists(t, root)
-	}
+	assert.NoDirExists(t, root)
 }
 
 func TestFoldersThatWereThereBeforeABroadcastingConsumerStay(t *testing.T) {
