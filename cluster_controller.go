@@ -98,6 +98,7 @@ func (c *controller) start(ctx context.Context) error {
 		}
 	})
 	c.run = run
+	c.watch.changed(rolesChanged)
 	c.log.Info("controller serves", "addr", c.addr)
 	return nil
 }

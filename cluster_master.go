@@ -24,8 +24,8 @@ func (c *Cluster) Master(group string) *Broker {
 // WaitInSync blocks until a broker group has a master, and each other member that runs is
 // in sync with it and has what its log held when the wait for it began. It returns that
 // master. After Kill it waits for the election; after Restart until the next member may be
-// stopped. A member that is paused or cut off counts as its master last knew it. Topics
-// and offsets may be Timings.SlaveSync behind.
+// stopped. With Failover the controller has to run and to agree. A member that is paused or
+// cut off counts as it was last known. Topics and offsets may be Timings.SlaveSync behind.
 //
 // Errors: ErrNotFound for a group that the cluster does not have; that of ctx, with what
 // was missing; ErrClosed.
@@ -75,6 +75,31 @@ func (c *Cluster) outOfSync(master *brokerRun, end int64) string {
 		}
 		if !slices.ContainsFunc(slaves, func(s SlaveStatus) bool { return s.ID == r.cfg.ID && s.Connected && s.InSync && s.Acked >= end }) {
 			return fmt.Sprintf("%s is not in sync with %s up to position %d", r.node, master.node, end)
+		}
+	}
+	return c.notElectable(master)
+}
+
+// notElectable says what would keep the controller from replacing a master by one of the
+// running members; "" when nothing would, or the group elects nobody. The master cannot
+// tell: it hears that it is deposed, or that a slave has lost its place in the set with its
+// power, only with its next lease.
+func (c *Cluster) notElectable(master *brokerRun) string {
+	ctl := c.controllerOf(master.cfg.Name)
+	if ctl == nil {
+		return ""
+	}
+	server := ctl.server()
+	if server == nil {
+		return "its controller does not run"
+	}
+	state := server.State()
+	if state.Epoch != master.standing.Load().epoch {
+		return "the epoch of " + master.node + " is over"
+	}
+	for r := range c.runsOf(master.cfg.Name) {
+		if !slices.Contains(state.Set, r.cfg.ID) {
+			return r.node + " is not in the controller's in-sync set"
 		}
 	}
 	return ""

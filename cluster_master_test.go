@@ -55,6 +55,48 @@ func TestWaitInSyncNamesWhoIsMissing(t *testing.T) {
 	})
 }
 
+// waitInSync is WaitInSync for broker-a, for a minute at most.
+func waitInSync(t *testing.T, c *pocketmq.Cluster) error {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	_, err := c.WaitInSync(ctx, "broker-a")
+	return err
+}
+
+func TestASlaveThatLostPowerCanBeElectedAfterWaitInSync(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := run(t, pocketmq.ClusterConfig{Groups: duo(pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}, Dir: t.TempDir(), Transport: over})
+		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 10)
+		time.Sleep(2100 * time.Millisecond) // the master has just heard from the controller
+		require.NoError(t, c.PowerOff("broker-a", 1))
+		require.NoError(t, c.Restart(t.Context(), "broker-a", 1))
+		require.NoError(t, waitInSync(t, c))
+		require.NoError(t, c.Kill("broker-a", 0))
+		require.NoError(t, waitInSync(t, c))
+		assert.Equal(t, counted(10), contentAt(t, c, 1))
+	})
+}
+
+func TestWaitInSyncTakesNoDeposedMaster(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Groups: duo(pocketmq.BrokerConfig{})})
+		links(t, c).Drop("broker-a/0", "*")
+		time.Sleep(10 * time.Second)
+		require.NoError(t, c.Kill("broker-a", 1))
+		assert.ErrorContains(t, waitInSync(t, c), "the epoch of broker-a/0 is over")
+	})
+}
+
+func TestWaitInSyncWaitsForTheController(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Groups: duo(pocketmq.BrokerConfig{})})
+		require.NoError(t, c.KillController("broker-a"))
+		assert.ErrorContains(t, waitInSync(t, c), "its controller does not run")
+		time.AfterFunc(time.Second, func() { assert.NoError(t, c.RestartController(t.Context(), "broker-a")) })
+		assert.NoError(t, waitInSync(t, c))
+	})
+}
+
 func TestOfTwoMastersTheLaterOneCounts(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Groups: trio()})

@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -151,13 +152,8 @@ func (r *historyRun) do(s scheduled) string {
 	var err error
 	switch s.kind {
 	case faultKill, faultKillMaster, faultStop, faultClose, faultPower, faultPowerMaster, faultPowerSpared:
-		if s.kind == faultPowerSpared {
-			for n := 0; n < 50 && !r.allInSync(); n++ {
-				time.Sleep(r.pace(100 * time.Millisecond))
-			}
-			if !r.allInSync() {
-				return ""
-			}
+		if s.kind == faultPowerSpared && !r.allInSync() {
+			return ""
 		}
 		if st.down[id] {
 			return ""
@@ -268,21 +264,16 @@ func (r *historyRun) end(kind faultKind, id int64) error {
 	return r.cluster.PowerOff(historyGroup, id)
 }
 
-// allInSync is whether every member has everything that was acknowledged: one of them may
-// lose what it has not synced. A master with a lease knows; a former one may not know that
-// it is that, also while its successor is down.
+// allInSync waits a while until every member has everything that was acknowledged: then one
+// of them may lose what it has not synced.
 func (r *historyRun) allInSync() bool {
-	master := r.cluster.Master(historyGroup)
-	if master == nil || !master.Status().Writable {
+	if slices.ContainsFunc(r.members, func(id int64) bool { return r.state.down[id] }) {
 		return false
 	}
-	n := 0
-	for _, s := range master.Status().Slaves {
-		if s.InSync && !r.state.down[s.ID] {
-			n++
-		}
-	}
-	return n == r.slaves
+	ctx, cancel := context.WithTimeout(r.t.Context(), r.pace(5*time.Second))
+	defer cancel()
+	master, err := r.cluster.WaitInSync(ctx, historyGroup)
+	return err == nil && master.Status().Writable
 }
 
 // doLink does something to a link.
