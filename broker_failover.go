@@ -224,6 +224,7 @@ func (r *brokerRun) prepare(ctx context.Context, step ha.Do, epoch int64) error 
 		r.early.closeWith(r.ctx)
 		return nil
 	case ha.DoBeginEpoch:
+		r.offsets.Clamp(r.store().NextOffset) // from now on they are given out as offsets of the new epoch
 		return r.store().BeginEpoch(ctx, epoch)
 	case ha.DoDispatch, ha.DoClamp:
 		// These wait for the confirmation, see serve: until then another one may be

@@ -96,8 +96,9 @@ func (s *brokerSession) QueryConsumerOffset(ctx context.Context, q *protocol.Que
 		if s.groups.IsMember(q.Group, s.id) {
 			s.offsets.Started(q.Group, q.Topic, q.QueueID)
 		}
+		epoch := s.store().LastEpoch() // before the offset: too early an epoch repeats messages, too late a one skips them
 		if at, ok := s.offsets.Query(q.Group, q.Topic, q.QueueID); ok {
-			return &protocol.QueryConsumerOffsetResponse{Offset: at}, nil
+			return &protocol.QueryConsumerOffsetResponse{Offset: at, Epoch: epoch}, nil
 		}
 		if topic, ok := s.topics.Get(q.Topic); ok && q.QueueID < topic.ReadQueues && !q.CommittedOnly && s.store().MinOffset(q.Topic, q.QueueID) == 0 {
 			return &protocol.QueryConsumerOffsetResponse{Offset: 0}, nil

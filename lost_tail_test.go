@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -107,6 +108,50 @@ func TestHA03_AConsumerThatHasJustStartedBehindALostTailGetsWhatTakesItsPlace(t 
 	})
 }
 
+func TestHA03_AConsumerThatStartsBeyondTheEndOfASlaveGetsWhatReplacesALostTail(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}, Dir: t.TempDir()})
+		var in inbox
+		cfg := pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c")}
+		co, p := consumer(t, c, cfg), producer(t, c, pocketmq.ProducerConfig{})
+		replicated(t, p, 0, 90)
+		time.Sleep(10100 * time.Millisecond) // just behind a flush
+		links(t, c).Cut("broker-a/0", "broker-a/1")
+		replicated(t, p, 90, 10)
+		time.Sleep(10 * time.Millisecond)
+		require.NoError(t, c.PowerOff("broker-a", 0))
+		links(t, c).HealAll()
+		time.Sleep(time.Minute)
+		require.NoError(t, co.Close()) // 100 is committed at a slave that has 90
+		consumer(t, c, cfg)
+		time.Sleep(time.Minute)
+		refill(t, c)
+		time.Sleep(time.Minute)
+		assert.ElementsMatch(t, counted(120), in.bodies())
+	})
+}
+
+func TestHA03_AMemberThatTakesAQueueWhilePausedGetsWhatReplacesALostTail(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := pairWithLostTail(t, over)
+		var in inbox
+		cfg := pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c")}
+		owner, heir := consumer(t, c, cfg), consumer(t, c, cfg)
+		time.Sleep(time.Minute)
+		if len(owner.Assignment()) == 0 {
+			owner, heir = heir, owner
+		}
+		heir.Pause()
+		require.NoError(t, owner.Close())
+		time.Sleep(time.Minute)
+		refill(t, c)
+		time.Sleep(time.Minute)
+		heir.Resume()
+		time.Sleep(time.Minute)
+		assert.Subset(t, in.bodies(), counted(120))
+	})
+}
+
 // commitInEpoch commits an offset of queue 0 for group g at a member, and returns what that has then.
 func commitInEpoch(t *testing.T, c *pocketmq.Cluster, id, offset, epoch int64) int64 {
 	conn := dialMember(t, c, "broker-a", id)
@@ -150,5 +195,26 @@ func TestASlaveBeginsNoEpochBeforeItsLoweredOffsetsAreSaved(t *testing.T) {
 		caughtUp(t, c, 1)
 		g, _ := slave.Group("g")
 		assert.Equal(t, int64(90), g.Queues[0].Committed)
+	})
+}
+
+func TestHA03_AnElectedSlaveNamesNoOldOffsetWithItsNewEpoch(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Groups: duo(pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}})
+		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 90)
+		caughtUp(t, c, 1)
+		links(t, c).Delay("controller/broker-a", "broker-a/1", 100*time.Millisecond) // between its epoch and its duty
+		require.NoError(t, c.Kill("broker-a", 0))
+		require.Equal(t, int64(100), commitInEpoch(t, c, 1, 100, 1))
+		conn := dialMember(t, c, "broker-a", 1)
+		var answers []protocol.QueryConsumerOffsetResponse
+		for range 200 {
+			if got, err := conn.QueryConsumerOffset(t.Context(), &protocol.QueryConsumerOffsetRequest{Group: "g", Topic: "T"}); err == nil {
+				answers = append(answers, *got)
+			}
+			time.Sleep(50 * time.Millisecond)
+			synctest.Wait()
+		}
+		assert.Equal(t, []protocol.QueryConsumerOffsetResponse{{Offset: 100, Epoch: 1}, {Offset: 90, Epoch: 2}}, slices.Compact(answers))
 	})
 }

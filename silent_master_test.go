@@ -126,3 +126,15 @@ func TestAConsumerStartsAtTheSlaveOfAMasterThatHangs(t *testing.T) {
 		require.NoError(t, c.Resume("broker-a", 0))
 	})
 }
+
+func TestAStartWaitsForASilentMasterOnceAndNotForEachQueue(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 32}})
+		links(t, c).Drop("broker-a/0", "*")
+		begin := time.Now()
+		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: new(inbox).handler("c")})
+		assert.LessOrEqual(t, time.Since(begin), 6*time.Second, "3 s for the heartbeat, 3 s for the round")
+		assert.Len(t, co.Assignment(), 32)
+		links(t, c).HealAll()
+	})
+}

@@ -42,7 +42,7 @@ func brokerExchanges() []exchange {
 		}, &protocol.HeartbeatResponse{SubscriptionsWanted: true}},
 		{"UnregisterClient", &protocol.UnregisterClientRequest{ClientID: "id", ProducerGroup: "P", ConsumerGroup: "G"}, &protocol.UnregisterClientResponse{}},
 		{"GetConsumerList", &protocol.GetConsumerListRequest{Group: "G"}, &protocol.GetConsumerListResponse{ClientIDs: []string{"b", "a"}}},
-		{"QueryConsumerOffset", &protocol.QueryConsumerOffsetRequest{Group: "G", Topic: "T", QueueID: 1, CommittedOnly: true}, &protocol.QueryConsumerOffsetResponse{Offset: 7}},
+		{"QueryConsumerOffset", &protocol.QueryConsumerOffsetRequest{Group: "G", Topic: "T", QueueID: 1, CommittedOnly: true}, &protocol.QueryConsumerOffsetResponse{Offset: 7, Epoch: 2}},
 		{"UpdateConsumerOffset", &protocol.UpdateConsumerOffsetRequest{Group: "G", Topic: "T", QueueID: 1, Offset: 12345678901}, &protocol.UpdateConsumerOffsetResponse{Ignored: true}},
 		{"GetMaxOffset", &protocol.GetMaxOffsetRequest{Topic: "T", QueueID: 1}, &protocol.GetMaxOffsetResponse{Offset: 7}},
 		{"GetMinOffset", &protocol.GetMinOffsetRequest{Topic: "T", QueueID: 1}, &protocol.GetMinOffsetResponse{Offset: 7}},

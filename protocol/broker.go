@@ -238,7 +238,10 @@ type QueryConsumerOffsetRequest struct {
 
 // QueryConsumerOffsetResponse carries the committed offset. A group without
 // one gets an *Error of code QueryNotFound instead.
-type QueryConsumerOffsetResponse struct{ Offset int64 }
+type QueryConsumerOffsetResponse struct {
+	Offset int64
+	Epoch  int64 // of the log in which Offset counts, as PullMessageResponse.Epoch; 0 = unknown
+}
 
 // UpdateConsumerOffsetRequest commits an offset; lower ones are accepted.
 type UpdateConsumerOffsetRequest struct {

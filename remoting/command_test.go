@@ -68,7 +68,7 @@ func examplesOf() []example {
 		}, protocol.HeartbeatResponse{SubscriptionsWanted: true}),
 		exchange(unregisterClient(), protocol.UnregisterClientRequest{ClientID: "id", ProducerGroup: "P", ConsumerGroup: "G"}, protocol.UnregisterClientResponse{}),
 		exchange(getConsumerList(), protocol.GetConsumerListRequest{Group: "G"}, protocol.GetConsumerListResponse{ClientIDs: []string{"b", "a"}}),
-		exchange(queryConsumerOffset(), protocol.QueryConsumerOffsetRequest{Group: "G", Topic: "T", QueueID: 1, CommittedOnly: true}, protocol.QueryConsumerOffsetResponse{Offset: 7}),
+		exchange(queryConsumerOffset(), protocol.QueryConsumerOffsetRequest{Group: "G", Topic: "T", QueueID: 1, CommittedOnly: true}, protocol.QueryConsumerOffsetResponse{Offset: 7, Epoch: 2}),
 		exchange(updateConsumerOffset(), protocol.UpdateConsumerOffsetRequest{Epoch: 3, Group: "G", Topic: "T", QueueID: 1, Offset: 12345678901, Oneway: true}, protocol.UpdateConsumerOffsetResponse{Ignored: true}),
 		exchange(getMaxOffset(), protocol.GetMaxOffsetRequest{Topic: "T", QueueID: 1}, protocol.GetMaxOffsetResponse{Offset: 7}),
 		exchange(getMinOffset(), protocol.GetMinOffsetRequest{Topic: "T", QueueID: 1}, protocol.GetMinOffsetResponse{Offset: 7}),

@@ -36,10 +36,11 @@ func queryConsumerOffset() *command[protocol.BrokerConn, protocol.QueryConsumerO
 		},
 		encodeResponse: func(_ site, _ *protocol.QueryConsumerOffsetRequest, r *protocol.QueryConsumerOffsetResponse, f *Frame) {
 			f.putLong("offset", r.Offset)
+			f.putEpoch(r.Epoch)
 		},
 		decodeResponse: func(f *Frame) (*protocol.QueryConsumerOffsetResponse, error) {
 			h := f.header()
-			return &protocol.QueryConsumerOffsetResponse{Offset: h.long("offset")}, h.err
+			return &protocol.QueryConsumerOffsetResponse{Offset: h.long("offset"), Epoch: h.epoch()}, h.err
 		},
 	}
 }

@@ -69,13 +69,21 @@ func (r *run) addr(broker string) (addr string, id int64, ok bool) {
 	return r.cfg.Client.MemberAddr(broker, protocol.MasterID)
 }
 
+// detours are the addresses of the slaves that a series of calls has turned to, by broker
+// group: the series waits for a silent master once.
+type detours map[string]string
+
 // call runs f on a connection to the broker group: to its master, or, when that cannot be
 // reached, to a slave.
-func (r *run) call(ctx context.Context, broker string, timeout time.Duration, f func(context.Context, protocol.BrokerConn) error) error {
+func (r *run) call(ctx context.Context, via detours, broker string, timeout time.Duration, f func(context.Context, protocol.BrokerConn) error) error {
+	if addr, ok := via[broker]; ok {
+		return r.callAt(ctx, broker, addr, timeout, f)
+	}
 	_, hasMaster := r.cfg.Client.MasterAddr(broker)
 	err := r.callRouted(ctx, broker, timeout, f)
 	if hasMaster && errors.Is(err, protocol.ErrUnreachable) && ctx.Err() == nil {
 		if addr, id, ok := r.addr(broker); ok && id != protocol.MasterID {
+			via[broker] = addr
 			return r.callAt(ctx, broker, addr, timeout, f)
 		}
 	}

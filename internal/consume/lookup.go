@@ -16,7 +16,7 @@ func (r *run) at(ctx context.Context, q message.Queue, timeout time.Duration, f 
 	if _, err := r.route(ctx, q.Topic, false, nil); err != nil {
 		return err
 	}
-	return r.call(ctx, q.BrokerName, timeout, f)
+	return r.call(ctx, detours{}, q.BrokerName, timeout, f)
 }
 
 // Committed returns the group's committed offset of a queue, -1 when there is

@@ -12,6 +12,15 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
+// queueStart is where a queue that is taken is consumed from.
+type queueStart struct {
+	offset int64
+	epoch  int64 // of the broker's log in which offset counts; 0 = unknown
+	// committed is what is known to be committed: -1 when that is nothing, or the
+	// broker's 0, which may be either. Of an internal topic 0 counts as committed.
+	committed int64
+}
+
 // startOffset decides where a queue is consumed from. Java:
 // RebalancePushImpl.computePullFromWhereWithException.
 //
@@ -30,69 +39,64 @@ import (
 // sent after its Start lie below our end.
 //
 // A broadcasting member looks into its own table, where 0 is an offset as any.
-//
-// It returns the offset and what is known to be committed, -1 when that is
-// nothing, or the broker's 0, which may be either. Of an internal topic 0
-// counts as committed.
-func (r *run) startOffset(ctx context.Context, q message.Queue, sub subscription) (start, committed int64, err error) {
+func (r *run) startOffset(ctx context.Context, rd *round, q message.Queue, sub subscription) (at queueStart, err error) {
 	if r.local != nil {
-		if start, err = r.localStart(ctx, q, sub); err != nil {
-			return 0, -1, fmt.Errorf("start offset of %v: %w", q, err)
-		}
-		return start, start, nil
-	}
-	from := r.startFrom(q, sub)
-	err = r.call(ctx, q.BrokerName, offsetTimeout, func(ctx context.Context, conn protocol.BrokerConn) error {
-		committed = -1
-		found := false
-		if start, found, err = r.committedOffset(ctx, conn, q); err != nil {
+		at.offset, err = r.localStart(ctx, rd, q, sub)
+		at.committed = at.offset
+	} else {
+		err = r.call(ctx, rd.detours, q.BrokerName, offsetTimeout, func(ctx context.Context, conn protocol.BrokerConn) (err error) {
+			at, err = r.sharedStart(ctx, conn, q, sub)
 			return err
-		}
-		if !found {
-			if start, err = r.offsetBy(ctx, conn, q, from); err != nil {
-				return err
-			}
-			if from.policy != protocol.ConsumeFromFirst {
-				decided := start
-				if start, found, err = r.committedOffset(ctx, conn, q); err != nil {
-					return err
-				}
-				if !found {
-					start = decided
-				}
-			}
-		}
-		if start <= 0 {
-			start = 0
-			if sub.internal { // every member begins there: nothing has to be committed
-				committed = 0
-				return nil
-			}
-			if found || from.policy != protocol.ConsumeFromTime {
-				return nil
-			}
-		}
-		if !found && !(r.cfg.ManualCommit && sub.queues != nil) { // what is assigned changes hands by its user only
-			if _, err := conn.UpdateConsumerOffset(ctx, r.commitRequest(q, start, 0)); err != nil {
-				return fmt.Errorf("commit of the start offset: %w", err)
-			}
-		}
-		committed = start
-		return nil
-	})
-	if err != nil {
-		return 0, -1, fmt.Errorf("start offset of %v: %w", q, err)
+		})
 	}
-	return start, committed, nil
+	if err != nil {
+		return queueStart{}, fmt.Errorf("start offset of %v: %w", q, err)
+	}
+	return at, nil
+}
+
+// sharedStart is startOffset for a group whose offsets the broker keeps.
+func (r *run) sharedStart(ctx context.Context, conn protocol.BrokerConn, q message.Queue, sub subscription) (queueStart, error) {
+	from, at := r.startFrom(q, sub), queueStart{committed: -1}
+	found, err := r.committedOffset(ctx, conn, q)
+	if err == nil && found == nil {
+		at.offset, err = r.offsetBy(ctx, conn, q, from)
+		if err == nil && from.policy != protocol.ConsumeFromFirst {
+			found, err = r.committedOffset(ctx, conn, q)
+		}
+	}
+	if err != nil {
+		return at, err
+	}
+	if found != nil {
+		at.offset, at.epoch = found.Offset, found.Epoch
+	}
+	if at.offset <= 0 {
+		at.offset = 0
+		if sub.internal { // every member begins there: nothing has to be committed
+			at.committed = 0
+			return at, nil
+		}
+		if found != nil || from.policy != protocol.ConsumeFromTime {
+			return at, nil
+		}
+	}
+	if found == nil && !(r.cfg.ManualCommit && sub.queues != nil) { // what is assigned changes hands by its user only
+		if _, err := conn.UpdateConsumerOffset(ctx, r.commitRequest(q, at.offset, 0)); err != nil {
+			return at, fmt.Errorf("commit of the start offset: %w", err)
+		}
+	}
+	at.committed = at.offset
+	return at, nil
 }
 
 // localStart is startOffset for a broadcasting member. The round saves what was
 // decided.
-func (r *run) localStart(ctx context.Context, q message.Queue, sub subscription) (start int64, err error) {
+func (r *run) localStart(ctx context.Context, rd *round, q message.Queue, sub subscription) (start int64, err error) {
 	if start, found := r.local.get(q); found {
 		return start, nil
 	}
-	err = r.call(ctx, q.BrokerName, offsetTimeout, func(ctx context.Context, conn protocol.BrokerConn) (err error) {
+	err = r.call(ctx, rd.detours, q.BrokerName, offsetTimeout, func(ctx context.Context, conn protocol.BrokerConn) (err error) {
 		start, err = r.offsetBy(ctx, conn, q, r.startFrom(q, sub))
 		return err
 	})
@@ -150,21 +154,21 @@ func (r *run) offsetBy(ctx context.Context, conn protocol.BrokerConn, q message.
 	return resp.Offset, nil
 }
 
-// committedOffset asks for the group's committed offset.
+// committedOffset asks for the group's committed offset; nil when there is none.
 //
 // Differs: with FromTime a young queue starts where the time says. RocketMQ's
 // consumers take the broker's 0 for it.
-func (r *run) committedOffset(ctx context.Context, conn protocol.BrokerConn, q message.Queue) (offset int64, found bool, err error) {
+func (r *run) committedOffset(ctx context.Context, conn protocol.BrokerConn, q message.Queue) (*protocol.QueryConsumerOffsetResponse, error) {
 	resp, err := conn.QueryConsumerOffset(ctx, &protocol.QueryConsumerOffsetRequest{
 		Group: r.cfg.Group, Topic: q.Topic, QueueID: q.QueueID, CommittedOnly: r.cfg.From == protocol.ConsumeFromTime,
 	})
 	switch {
 	case code(err) == protocol.QueryNotFound:
-		return 0, false, nil
+		return nil, nil
 	case err != nil:
-		return 0, false, fmt.Errorf("committed offset: %w", err)
+		return nil, fmt.Errorf("committed offset: %w", err)
 	}
-	return resp.Offset, true, nil
+	return resp, nil
 }
 
 func (r *run) commitRequest(q message.Queue, offset, epoch int64) *protocol.UpdateConsumerOffsetRequest {

@@ -67,6 +67,7 @@ type round struct {
 	changed bool                // of what is held; brokers were told anew
 	names   error               // no name server answered: none is asked again in this round
 	down    map[string]error    // broker groups that did not answer: not asked again in this round
+	detours detours             // around masters that could not be reached in this round
 	members map[string][]string // by the broker group that listed them
 	refused bool                // another member has the lock of a queue that is ours now
 }
@@ -225,7 +226,7 @@ func (r *run) report(topic string, before []message.Queue, why reasons) {
 // round lets go of topics that are not subscribed any more, tells brokers of
 // subscriptions that have changed, and rebalances every topic once.
 func (r *run) round(ctx context.Context, rd *round) outcome {
-	rd.down, rd.members = make(map[string]error), make(map[string][]string)
+	rd.down, rd.detours, rd.members = make(map[string]error), make(detours), make(map[string][]string)
 	out := outcome{topics: make(map[string]error)}
 	var errs []error
 	r.release(ctx)
@@ -483,7 +484,7 @@ func (r *run) askMembers(ctx context.Context, rd *round, broker string) ([]strin
 		return members, nil
 	}
 	var members []string
-	err := r.call(ctx, broker, membersTimeout, func(ctx context.Context, conn protocol.BrokerConn) error {
+	err := r.call(ctx, rd.detours, broker, membersTimeout, func(ctx context.Context, conn protocol.BrokerConn) error {
 		resp, err := conn.GetConsumerList(ctx, &protocol.GetConsumerListRequest{Group: r.cfg.Group})
 		if err != nil {
 			return err
@@ -521,10 +522,10 @@ func (r *run) take(ctx context.Context, rd *round, q message.Queue, sub subscrip
 		lock, err = r.acquire(ctx, q)
 	}
 	refused := errors.Is(err, errLockHeld)
-	var start, committed int64
+	var start queueStart
 	if err == nil || refused && (rd.start || rd.asked[q.Topic]) {
 		// Also without the lock: what is sent after Start, or Subscribe, is not skipped.
-		start, committed, err = r.startOffset(ctx, q, sub)
+		start, err = r.startOffset(ctx, rd, q, sub)
 	}
 	if err != nil && !refused {
 		if !answered(err) {
@@ -542,15 +543,16 @@ func (r *run) take(ctx context.Context, rd *round, q message.Queue, sub subscrip
 		queue:      q,
 		filter:     sub.filter,
 		version:    sub.version,
-		start:      start,
+		start:      start.offset,
 		room:       make(chan struct{}, 1),
 		committing: make(chan struct{}, 1),
-		pq:         newProcessQueue(start),
-		committed:  committed,
+		pq:         newProcessQueue(start.offset),
+		committed:  start.committed,
 		lastPull:   time.Now(),
 		lock:       lock,
-		poll:       newPolling(r.cfg.Polled, committed),
+		poll:       newPolling(r.cfg.Polled, start.committed),
 	}
+	h.pq.epoch = start.epoch
 	r.mu.Lock()
 	h.blocked = r.blockedLocked(q)
 	halted := r.halted
