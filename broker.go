@@ -435,7 +435,11 @@ func (b *Broker) open(ctx context.Context) (err error) {
 		return err
 	}
 	r.serving.Store(true)
-	if rerr := r.reg.register(ctx, registerTimeout); rerr != nil {
+	timeout := registerTimeout
+	if b.wire.patient {
+		timeout = patientTimeout
+	}
+	if rerr := r.reg.register(ctx, timeout); rerr != nil {
 		if err = ctx.Err(); err != nil {
 			return err
 		}

@@ -17,6 +17,10 @@ import (
 // server delays a topic's creation by this much; then it is in back-off.
 const registerTimeout = 500 * time.Millisecond
 
+// patientTimeout is registerTimeout for a start that fails without an answer: a busy
+// machine is no reason for that.
+const patientTimeout = 5 * time.Second
+
 // registrar keeps a broker registered with every name server. Name servers
 // know nothing of each other: each gets the whole topic table, again and again,
 // and in between, when topics have changed, those. Java: BrokerOuterAPI.

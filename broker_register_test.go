@@ -88,3 +88,17 @@ func TestARegistrationAfterAChangeCarriesTheChange(t *testing.T) {
 		assert.Equal(t, []string{"T", "U"}, knows(t, c, 0, "T", "U", "new"))
 	})
 }
+
+// On a busy machine, as one that runs many tests, an answer may take a second.
+func TestABrokerStartsThoughItsNameServerIsSlow(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		net := pocketmq.InMemory()
+		net.Delay("broker-a/0", "ns-0", 700*time.Millisecond)
+		c := run(t, pocketmq.ClusterConfig{Transport: net, Topics: map[string]int{"T": 1}})
+		assert.Equal(t, []string{"T"}, knows(t, c, 0, "T"))
+		require.NoError(t, c.Kill("broker-a", 0))
+		time.Sleep(time.Second)
+		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+		assert.Equal(t, []string{"T"}, knows(t, c, 0, "T"))
+	})
+}

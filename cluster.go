@@ -387,6 +387,7 @@ func (c *Cluster) startMember(ctx context.Context, m *member, everywhere bool) e
 	w := c.wire
 	w.alone, w.disk = m.alone, &m.disk
 	w.controller = c.controllerOf(m.group)
+	w.patient = !m.cfg.Failover && (everywhere || len(m.cfg.NameServers) == 1)
 	b, err := newBroker(m.cfg, w, c.throwaway)
 	if err != nil {
 		return err

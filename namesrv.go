@@ -68,6 +68,7 @@ type wiring struct {
 	watch      *groupWatch // nil = nobody can
 	shared     bool        // events belongs to the cluster
 	alone      bool        // the broker has no slaves, and never gets any
+	patient    bool        // the start fails unless every name server answers: see patientTimeout
 	controller *controller // of the broker's group; nil without failover
 	disk       *store.Disk // of a broker that the cluster can pause and harm; nil = nobody can
 }
