@@ -2,6 +2,7 @@ package interop_test
 
 import (
 	"context"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -43,7 +44,9 @@ func TestRelayReachesTheOfficialConsumer(t *testing.T) {
 	id := members[0].ClientID
 
 	tool := dial(t, c)
-	info, err := tool.GetConsumerRunningInfo(ctx, &protocol.GetConsumerRunningInfoRequest{Group: "g-relay", ClientID: id, Stacks: true})
+	// With -count, the goroutines that official clients leave behind outgrow the 1 MiB of an answer.
+	stacks := runtime.NumGoroutine() < 1000
+	info, err := tool.GetConsumerRunningInfo(ctx, &protocol.GetConsumerRunningInfoRequest{Group: "g-relay", ClientID: id, Stacks: stacks})
 	require.NoError(t, err)
 	var topics []string
 	for _, q := range info.Queues {

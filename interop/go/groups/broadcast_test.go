@@ -3,6 +3,7 @@ package groups_test
 import (
 	"crypto/rand"
 	"testing"
+	"time"
 
 	"github.com/apache/rocketmq-client-go/v2/consumer"
 	"github.com/stretchr/testify/assert"
@@ -33,6 +34,8 @@ func TestEveryBroadcastingMemberGetsEverything(t *testing.T) {
 	for _, in := range []*inbox{a, b, ours} {
 		in.waitBodies(t, before)
 	}
+	// What handlers have returned for is consumed a moment later.
+	require.Eventually(t, func() bool { return first.GetOffsetDiffMap()["T"] == 0 }, patience, time.Millisecond)
 	require.NoError(t, first.Shutdown())
 	after := numbered("after", 60)
 	sendAll(t, p, "T", after)

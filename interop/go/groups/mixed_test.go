@@ -79,10 +79,10 @@ func TestAMixedGroupSharesTheQueues(t *testing.T) {
 			ours("ours again")
 			waitShared(t, c, "G", "T", 3, s.ours)
 			in.more(t, 200)
-			require.NoError(t, theirs.Shutdown())
+			stream.inALull(t, in, theirs.Shutdown)
 			waitShared(t, c, "G", "T", 2, s.ours)
 			in.more(t, 200)
-			require.NoError(t, third.Shutdown())
+			stream.inALull(t, in, third.Shutdown)
 			waitShared(t, c, "G", "T", 1, s.ours)
 			more := stream.end(t)
 			in.waitBodies(t, more)
@@ -245,7 +245,7 @@ func TestOfficialConsumersReadWhatOursSend(t *testing.T) {
 	c := cluster(t, map[string]int{"T": 2})
 	in := newInbox()
 	push(t, c, "G", "T", everything, in.official("a", nil))
-	p, err := c.StartProducer(t.Context(), pocketmq.ProducerConfig{CompressOver: 4096})
+	p, err := c.StartProducer(t.Context(), pocketmq.ProducerConfig{CompressOver: 4096, SendTimeout: patience, Retries: pocketmq.NoRetries}) // a second attempt may store a second copy
 	require.NoError(t, err)
 	ctx := t.Context()
 	want := make(map[string]*pocketmq.Message) // by message id

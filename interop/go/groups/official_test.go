@@ -53,7 +53,8 @@ func push(t *testing.T, c *pocketmq.Cluster, group, topic string, selector consu
 // sent is a running official producer of numbered messages.
 type sent struct {
 	stop chan struct{}
-	done chan struct{} // closed when it has ended
+	lull chan chan struct{} // it sends nothing until what it gets here is closed
+	done chan struct{}      // closed when it has ended
 
 	mu     sync.Mutex // guards the rest
 	bodies []string
@@ -71,7 +72,7 @@ func sending(t *testing.T, c *pocketmq.Cluster, topic string) *sent {
 func sendingFrom(t *testing.T, c *pocketmq.Cluster, topic string, first int) *sent {
 	t.Helper()
 	p := rmqtest.Producer(t, c)
-	s := &sent{stop: make(chan struct{}), done: make(chan struct{})}
+	s := &sent{stop: make(chan struct{}), lull: make(chan chan struct{}), done: make(chan struct{})}
 	go func() {
 		defer close(s.done)
 		tick := time.NewTicker(time.Millisecond)
@@ -89,12 +90,25 @@ func sendingFrom(t *testing.T, c *pocketmq.Cluster, topic string, first int) *se
 			select {
 			case <-s.stop:
 				return
+			case over := <-s.lull:
+				<-over
 			case <-tick.C:
 			}
 		}
 	}()
 	t.Cleanup(func() { s.halt() })
 	return s
+}
+
+// inALull shuts an official consumer down while no message is on its way. Its Shutdown
+// closes a channel to which a pull that has just returned may still send, which panics.
+func (s *sent) inALull(t *testing.T, in *inbox, shutdown func() error) {
+	t.Helper()
+	over := make(chan struct{})
+	defer close(over)
+	s.lull <- over
+	in.waitBodies(t, s.bodies)
+	require.NoError(t, shutdown())
 }
 
 func (s *sent) halt() {

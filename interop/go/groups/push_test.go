@@ -132,15 +132,15 @@ func TestASuspendedOfficialConsumerRests(t *testing.T) {
 	})
 	require.NoError(t, err)
 	other.waitBodies(t, while)
+	for _, arrived := range in.arrivals() {
+		assert.NotContains(t, while, arrived.body, "delivered while suspended")
+	}
 
-	a.Resume()
+	a.Resume() // it gives the queue up and commits its old offset: those messages may come again
 	require.NoError(t, b.Close())
 	after := numbered("after", 5)
 	sendAll(t, p, "T", after)
 	in.waitBodies(t, after)
-	for _, arrived := range in.arrivals() {
-		assert.NotContains(t, while, arrived.body, "delivered while suspended")
-	}
 	summary(t, "consumer suspend and resume", "%d messages passed by a suspended consumer, %d consumed after Resume, lost 0", len(while), len(after))
 }
 

@@ -44,10 +44,10 @@ func TestOfficialConsumersThatJoinAndLeaveLoseNothing(t *testing.T) {
 
 	s = sendingFrom(t, c, "T", len(first))
 	in.more(t, 200)
-	require.NoError(t, a())
+	s.inALull(t, in, a)
 	waitShared(t, c, "G", "T", 2, rebalance.Averagely)
 	in.more(t, 200)
-	require.NoError(t, b())
+	s.inALull(t, in, b)
 	waitShared(t, c, "G", "T", 1, rebalance.Averagely)
 	in.more(t, 200)
 	second := s.end(t)
@@ -102,7 +102,9 @@ func TestOfficialStrategiesShareAsTheySay(t *testing.T) {
 				}
 				return len(taken) == len(all)
 			})
-			s.end(t)
+			if bodies := s.end(t); strategy.name != "config" { // which leaves queues to nobody
+				in.waitBodies(t, bodies)
+			}
 		})
 	}
 	t.Cleanup(func() {
