@@ -89,10 +89,11 @@ func TestOffsetsOutliveConsumersAndServers(t *testing.T) {
 		in.waitBodies(t, bodies)
 		// What handlers have returned for is consumed a moment later.
 		require.Eventually(t, func() bool { return co.GetOffsetDiffMap()["T"] == 0 }, patience, time.Millisecond)
+		rmqtest.Commit(t, co)
+		waitGroup(t, c, "G", what+": everything committed", lagless)
 		require.NoError(t, co.Shutdown())
 		assert.Len(t, in.arrivals(), len(bodies), "%s: what is new, and only that", what)
 		total += len(bodies)
-		waitGroup(t, c, "G", what+": everything committed", lagless)
 	}
 	round("first")
 	round("new consumer")

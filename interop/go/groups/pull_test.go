@@ -76,8 +76,9 @@ func TestPollInAGroup(t *testing.T) {
 		}
 		assert.Equal(t, want, m.tries, m.body)
 	}
-	require.NoError(t, a.Shutdown())
+	require.NoError(t, a.PersistOffset(t.Context(), "T")) // the commits of Shutdown may be lost
 	waitGroup(t, c, "G", "everything committed", lagless)
+	require.NoError(t, a.Shutdown())
 
 	b := rmqtest.PullConsumer(t, c, "G", consumer.WithPullBatchSize(10))
 	require.NoError(t, b.Subscribe("T", everything))

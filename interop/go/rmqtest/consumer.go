@@ -79,6 +79,27 @@ func PullConsumer(t testing.TB, c *pocketmq.Cluster, group string, opts ...consu
 	return p
 }
 
+// Commit has a started consumer of [Consumer] send its offsets to the brokers now; on
+// its own it does so 10 s after its start, and every 5 s from then on. It does not wait
+// for them to arrive: Cluster.WaitGroup does. A test that relies on the offsets needs both
+// before Shutdown, whose own commits may be lost. A pull consumer has PersistOffset for
+// it. What goes wrong in here ends the test.
+func Commit(t testing.TB, co rocketmq.PushConsumer) {
+	t.Helper()
+	p, ok := co.(*pushConsumer)
+	if !ok {
+		t.Fatalf("rmqtest: Commit takes a consumer of rmqtest.Consumer, not a %T", co)
+	}
+	defer p.take()()
+	committer, ok := p.current.(interface{ PersistConsumerOffset() error })
+	if !ok {
+		t.Fatalf("rmqtest: this version of the official client cannot be told to commit")
+	}
+	if err := committer.PersistConsumerOffset(); err != nil {
+		t.Fatalf("rmqtest: commit the offsets of group %s, whose consumer has to run: %v", p.set.group, err)
+	}
+}
+
 // official is what both kinds of official consumers can do.
 type official interface {
 	Start() error
