@@ -406,6 +406,7 @@ func TestHeldPullIsNotAnsweredForAForeignTag(t *testing.T) {
 			}()
 		}
 		resp := <-done
+		synctest.Wait() // the pull may be answered before the send is
 		require.NotNil(t, resp)
 		assert.Equal(t, protocol.Success, resp.Code)
 		assert.Len(t, resp.Records, 1)
