@@ -313,3 +313,17 @@ func TestABroadcastingConsumerGetsWhatIsSentRightAfterItsStart(t *testing.T) {
 		}
 	}
 }
+
+func TestCommitSaysWhyItCannot(t *testing.T) {
+	c := run(t, pocketmq.ClusterConfig{})
+	assert.Contains(t, fake(t, func(t *fakeT) { rmqtest.Commit(t, nil) }).fatal, "takes a consumer of rmqtest.Consumer")
+
+	co := rmqtest.Consumer(t, c, "G")
+	commit := func(t *fakeT) { rmqtest.Commit(t, co) }
+	assert.Contains(t, fake(t, commit).fatal, "group G, whose consumer has to run")
+	require.NoError(t, co.Subscribe(rmqtest.Topic(t, c, 1), all, accept))
+	require.NoError(t, co.Start())
+	assert.False(t, fake(t, commit).failed)
+	require.NoError(t, co.Shutdown())
+	assert.Contains(t, fake(t, commit).fatal, "group G, whose consumer has to run")
+}
