@@ -17,8 +17,8 @@ import (
 // server delays a topic's creation by this much; then it is in back-off.
 const registerTimeout = 500 * time.Millisecond
 
-// patientTimeout is registerTimeout for a start that fails without an answer: a busy
-// machine is no reason for that.
+// patientTimeout bounds the first registration of a broker whose start depends on it.
+// On a busy machine a healthy name server may need longer than registerTimeout.
 const patientTimeout = 5 * time.Second
 
 // registrar keeps a broker registered with every name server. Name servers
