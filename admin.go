@@ -92,6 +92,12 @@ type TopicConfig struct {
 	// messages until CreateTopic is called again. RocketMQ: updateTopic -o.
 	Order bool
 
+	// Compacted keeps the latest message of each key in each queue beyond retention, and
+	// removes the older ones. Every message needs Message.Keys. It can be set only when the
+	// topic is created; an update without it leaves the topic compacted. RocketMQ:
+	// cleanup.policy=COMPACTION.
+	Compacted bool
+
 	Brokers []string // broker groups; nil = every master
 }
 
@@ -156,6 +162,9 @@ func (a *Admin) CreateTopic(ctx context.Context, t TopicConfig) error {
 		return fmt.Errorf("create topic %s: %w", t.Name, err)
 	}
 	config := protocol.TopicConfig{Name: t.Name, ReadQueues: t.ReadQueues, WriteQueues: t.WriteQueues, Perm: t.Perm, Order: t.Order}
+	if t.Compacted {
+		config.Attributes = topics.Compaction
+	}
 	if !t.Order {
 		// Before the brokers: they mark a topic as ordered if a name server says so.
 		if err := a.removeOrder(ctx, t.Name, scope); err != nil {

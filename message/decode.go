@@ -97,6 +97,8 @@ func (e *Ext) fill(one *[1]string) {
 			e.ShardingKey = value
 		case PropShardingKeyGo:
 			goShardingKey = value
+		case PropTombstone:
+			e.Tombstone = value == "true"
 		case PropRetryTopic:
 			retryTopic = value
 		case PropTransactionPrepared:

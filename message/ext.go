@@ -56,6 +56,11 @@ func (e *Ext) Property(name string) string {
 			return "false"
 		}
 		return ""
+	case PropTombstone:
+		if e.Tombstone {
+			return "true"
+		}
+		return ""
 	case PropDelay:
 		if e.DelayLevel > 0 {
 			return strconv.Itoa(e.DelayLevel)

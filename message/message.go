@@ -54,6 +54,11 @@ type Message struct {
 	// NoWait asks the broker to acknowledge after its own append, whatever it
 	// is configured to wait for: property WAIT with the value "false".
 	NoWait bool
+
+	// Tombstone deletes the message's key from a compacted topic: property
+	// __TOMBSTONE with the value "true". Body may then be empty. Consumers receive
+	// it like any other message.
+	Tombstone bool
 }
 
 // AppendProperties appends the properties text that travels with m: the
@@ -92,6 +97,9 @@ func (m *Message) AppendProperties(dst []byte, uniqKey string) []byte {
 	if m.NoWait {
 		dst = AppendProperty(dst, PropWait, "false")
 	}
+	if m.Tombstone {
+		dst = AppendProperty(dst, PropTombstone, "true")
+	}
 	switch {
 	case m.DelayLevel > 0:
 		dst = appendNumber(dst, PropDelay, int64(m.DelayLevel))
@@ -125,6 +133,9 @@ func (m *Message) fieldsSize() int {
 	}
 	if m.NoWait {
 		n += propertySize(PropWait, "false")
+	}
+	if m.Tombstone {
+		n += propertySize(PropTombstone, "true")
 	}
 	switch {
 	case m.DelayLevel > 0:

@@ -14,6 +14,7 @@ const (
 	PropTimerDelaySec  = "TIMER_DELAY_SEC"  // seconds from the broker's now
 	PropTimerDelayMs   = "TIMER_DELAY_MS"   // Message.Delay
 	PropTimerDeliverMs = "TIMER_DELIVER_MS" // Message.DeliverAt, milliseconds since 1970
+	PropTombstone      = "__TOMBSTONE"      // "true": Message.Tombstone; PocketMQ's own
 
 	PropUniqKey           = "UNIQ_KEY" // the producer's id of the message, Ext.MsgID
 	PropExtendUniqInfo    = "EXTEND_UNIQ_INFO"
@@ -90,7 +91,7 @@ const (
 func IsReserved(name string) bool {
 	switch name {
 	case PropKeys, PropTags, PropShardingKey, PropShardingKeyGo, PropWait, PropDelay,
-		PropTimerDelaySec, PropTimerDelayMs, PropTimerDeliverMs,
+		PropTimerDelaySec, PropTimerDelayMs, PropTimerDeliverMs, PropTombstone,
 		PropUniqKey, PropExtendUniqInfo, PropDupInfo, PropOriginMessageID, PropRetryTopic,
 		PropRealTopic, PropRealQueueID, PropReconsumeTime, PropMaxReconsumeTimes,
 		PropDLQOriginTopic, PropDLQOriginMessage,
@@ -128,6 +129,8 @@ func reservedRemedy(name string) string {
 		return "use Message.Delay"
 	case PropTimerDeliverMs:
 		return "use Message.DeliverAt"
+	case PropTombstone:
+		return "use Message.Tombstone"
 	}
 	return "choose another name"
 }

@@ -89,7 +89,7 @@ func (p *Producer) checkMessage(m *message.Message) error {
 	if message.IsNotSendable(m.Topic) {
 		return fmt.Errorf("%w: topic %s is reserved, it takes no messages from producers", protocol.ErrNoPermission, m.Topic)
 	}
-	if len(m.Body) == 0 {
+	if len(m.Body) == 0 && !m.Tombstone {
 		return fmt.Errorf("%w: the body is empty", protocol.ErrIllegalMessage)
 	}
 	if len(m.Body) > p.cfg.MaxMessageSize {

@@ -22,7 +22,7 @@ const delayOverhead = 1 << 10
 // encode validates a send and adds its records to b. rec holds the common fields.
 func (h *Handlers) encode(b *store.Batch, rec *message.Record, q *protocol.SendMessageRequest, writeQueues int, deadLetter bool) (options, error) {
 	switch {
-	case len(q.Body) == 0:
+	case len(q.Body) == 0 && (q.Batch || !isTombstone(q.Properties)):
 		return options{}, protocol.Errorf(protocol.MessageIllegal, "the body is empty")
 	case len(q.Body) > h.MaxMessageSize:
 		return options{}, h.bodyTooBig(q)

@@ -143,3 +143,8 @@ func priorityQueue(props, priority string, writeQueues int) (int32, error) {
 	}
 	return int32(min(int(n), max(writeQueues-1, 0))), nil
 }
+
+func isTombstone(props string) bool {
+	value, _ := message.Property(props, message.PropTombstone)
+	return value == "true"
+}

@@ -14,10 +14,18 @@ const (
 	attrReserve     = "reserve.time"
 )
 
-// checkAttribute reports whether an attribute is known and its value allowed.
-// Unimplemented attributes allow only their default: there is one queue type, and messages
-// are deleted with their files. The message type is information for producers. The broker
-// ignores it, as in RocketMQ.
+// Compaction is the attribute change that creates a compacted topic.
+const Compaction protocol.Attributes = `{"+` + attrCleanup + `":"COMPACTION"}`
+
+// IsCompacted reports whether a topic's stored attributes make it a compacted one. It does
+// not allocate: protocol.Attributes has one encoding.
+func IsCompacted(a protocol.Attributes) bool {
+	return strings.Contains(string(a), `"`+attrCleanup+`":"COMPACTION"`)
+}
+
+// checkAttribute reports whether an attribute is known and its value allowed. Retention is
+// the same for all topics. The message type is information for producers; the broker ignores
+// it, as in RocketMQ. Both queue types store each message of a batch as a record of its own.
 func checkAttribute(name, value string) (known, ok bool) {
 	switch name {
 	case attrMessageType:
@@ -27,9 +35,9 @@ func checkAttribute(name, value string) (known, ok bool) {
 		}
 		return true, false
 	case attrQueueType:
-		return true, value == "SimpleCQ"
+		return true, value == "SimpleCQ" || value == "BatchCQ"
 	case attrCleanup:
-		return true, value == "DELETE"
+		return true, value == "DELETE" || value == "COMPACTION"
 	case attrReserve:
 		return true, value == "-1"
 	}
@@ -64,5 +72,9 @@ func alter(topic string, have, changes protocol.Attributes, create bool) (protoc
 		}
 		all[name] = value
 	}
-	return protocol.AttributesOf(all), nil
+	altered := protocol.AttributesOf(all)
+	if !create && IsCompacted(altered) != IsCompacted(have) {
+		return "", protocol.Errorf(protocol.SystemError, "topic[%s]: attribute %s cannot be changed; delete the topic and create it again", topic, attrCleanup)
+	}
+	return altered, nil
 }

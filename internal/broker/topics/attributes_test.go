@@ -28,8 +28,8 @@ func TestAttributesOfATopicAreChanged(t *testing.T) {
 	}
 	for code, changes := range map[protocol.Code][]map[string]string{
 		protocol.SystemError: {
-			{"-message.type": ""}, {"message.type": "FIFO"}, {"+unknown": "1"}, {"+message.type": "fifo"}, {"+queue.type": "BatchCQ"},
-			{"+cleanup.policy": "COMPACTION"}, {"+reserve.time": "5"}, {"++message.type": "FIFO"}, {"+": ""},
+			{"-message.type": ""}, {"message.type": "FIFO"}, {"+unknown": "1"}, {"+message.type": "fifo"}, {"+queue.type": "batch"},
+			{"+cleanup.policy": "compact"}, {"+reserve.time": "5"}, {"++message.type": "FIFO"}, {"+": ""},
 		},
 		protocol.InvalidParameter: {{"+message.type": "MIXED"}},
 	} {
@@ -72,4 +72,25 @@ func TestATopicOfSeveralTagsStaysOne(t *testing.T) {
 	require.NoError(t, err)
 	got, _ := open(t, file(path)).Get("T")
 	assert.Equal(t, c, got)
+}
+
+func TestTheCleanupPolicyIsFixedAtCreation(t *testing.T) {
+	table := open(t, file(filepath.Join(t.TempDir(), "topics.json")))
+	put := func(name string, changes protocol.Attributes) error {
+		c := config(name, 4)
+		c.Attributes = changes
+		_, err := table.Put(t0, c)
+		return err
+	}
+	require.NoError(t, put("plain", ""))
+	requireCode(t, protocol.SystemError, put("plain", Compaction))
+	require.NoError(t, put("table", Compaction))
+	require.NoError(t, put("table", Compaction))
+	require.NoError(t, put("table", ""))
+	requireCode(t, protocol.SystemError, put("table", `{"+cleanup.policy":"DELETE"}`))
+	requireCode(t, protocol.SystemError, put("table", `{"-cleanup.policy":""}`))
+	for name, want := range map[string]bool{"plain": false, "table": true} {
+		c, _ := table.Get(name)
+		assert.Equal(t, want, IsCompacted(c.Attributes), name)
+	}
 }
