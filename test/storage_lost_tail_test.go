@@ -139,3 +139,121 @@ func TestAGroupsStartOffsetSurvivesAKill(t *testing.T) {
 		assert.Equal(t, numbers(10), in.bodies())
 	})
 }
+
+func TestALostTailIsRememberedAcrossRestarts(t *testing.T) {
+	for name, cfg := range map[string]pocketmq.BrokerConfig{"kept": {}, "deleted": {Retention: time.Minute, CommitLogFileSize: 4 << 10}} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := run(t, pocketmq.ClusterConfig{Groups: pair(0, cfg), Topics: map[string]int{"T": 1, "filler": 1}, Dir: t.TempDir()})
+				for _, group := range []string{"away", "back"} {
+					pullAt(t, dial(t, c, "broker-a"), group, 0)
+				}
+				loseTail(t, c, func() {})
+				pullAt(t, dial(t, c, "broker-a"), "back", 10)
+				fillLog(t, c)
+				time.Sleep(3 * time.Minute)
+				require.NoError(t, c.Kill("broker-a", 0))
+				require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+				replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 40, 10)
+				if cfg.Retention > 0 {
+					assert.Len(t, pullAt(t, dial(t, c, "broker-a"), "away", 35).Records, 5)
+					return
+				}
+				assert.Equal(t, int64(10), pullAt(t, dial(t, c, "broker-a"), "away", 20).NextBeginOffset)
+				assert.Len(t, pullAt(t, dial(t, c, "broker-a"), "back", 30).Records, 10, "it was served this far")
+				assert.Len(t, pullAt(t, dial(t, c, "broker-a"), "new", 35).Records, 5)
+			})
+		})
+	}
+}
+
+func TestABroadcastingMemberThatWasAwayGetsWhatReplacesALostTail(t *testing.T) {
+	for name, slaves := range map[string]int{"lone broker": 0, "pair": 1} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := durable(t, pair(slaves, pocketmq.BrokerConfig{}))
+				var away, stays inbox
+				dir := t.TempDir()
+				member := func(name string, in *inbox) *pocketmq.Consumer {
+					return consumer(t, c, pocketmq.ConsumerConfig{Group: "b", InstanceName: name, Model: pocketmq.Broadcasting, OffsetDir: dir, Subscriptions: all("T"), Handler: in.handler("")})
+				}
+				first, second := member("away", &away), member("stays", &stays)
+				loseTail(t, c, func() { require.NoError(t, first.Close()) })
+				time.Sleep(3 * time.Minute)
+				require.NoError(t, second.Close())
+				require.NoError(t, c.Broker("broker-a", 0).Close())
+				require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+				member("stays", &stays)
+				member("away", &away)
+				time.Sleep(time.Minute)
+				assert.Equal(t, numbers(40), away.bodies())
+				assert.Equal(t, numbers(40), stays.bodies())
+			})
+		})
+	}
+}
+
+func TestABroadcastingMemberWithoutANameIsCheckedAfterItsHeartbeat(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := durable(t, nil)
+		consumer(t, c, pocketmq.ConsumerConfig{Group: "b", Model: pocketmq.Broadcasting, Subscriptions: all("T"), Handler: new(inbox).handler("")})
+		loseTail(t, c, func() {})
+		time.Sleep(3 * time.Minute)
+		// pull is that of an official client on a new connection.
+		pull := func(clientID string, offset int64) (*protocol.PullMessageResponse, error) {
+			conn, err := c.Transport().DialBroker(t.Context(), protocol.Dial{Addr: c.Master("broker-a").Addr()})
+			require.NoError(t, err)
+			defer conn.Close()
+			if clientID != "" {
+				_, err := conn.Heartbeat(t.Context(), &protocol.HeartbeatRequest{ClientID: clientID, Consumers: []protocol.ConsumerData{
+					{Group: "b", Model: protocol.Broadcasting, Subscriptions: []protocol.Subscription{{Topic: "T", Expression: "*"}}},
+				}})
+				require.NoError(t, err)
+			}
+			return conn.PullMessage(t.Context(), &protocol.PullMessageRequest{Group: "b", Topic: "T", Offset: offset, MaxMessages: 32, Suspend: time.Millisecond})
+		}
+		_, err := pull("", 20)
+		assert.ErrorContains(t, err, "send a heartbeat first")
+		for _, step := range [][2]int64{{20, 10}, {10, 30}, {20, 30}} {
+			resp, err := pull("official", step[0])
+			require.NoError(t, err)
+			assert.Equal(t, step[1], resp.NextBeginOffset)
+		}
+	})
+}
+
+func TestALaterMasterKnowsOfAnUncleanElection(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := durable(t, duo(pocketmq.BrokerConfig{}))
+		var away, stays inbox
+		dir := t.TempDir()
+		member := func(name string, in *inbox) *pocketmq.Consumer {
+			return consumer(t, c, pocketmq.ConsumerConfig{Group: name, InstanceName: name, Model: pocketmq.Broadcasting, OffsetDir: dir, Subscriptions: all("T"), Handler: in.handler("")})
+		}
+		first, second := member("away", &away), member("stays", &stays)
+		p := producer(t, c, pocketmq.ProducerConfig{})
+		replicated(t, p, 0, 10)
+		pullAt(t, dial(t, c, "broker-a"), "official", 0)
+		time.Sleep(10 * time.Second)
+		require.NoError(t, c.Broker("broker-a", 1).Close())
+		replicated(t, p, 10, 10)
+		time.Sleep(time.Second)
+		require.NoError(t, first.Close())
+		require.NoError(t, c.Kill("broker-a", 0))
+		require.NoError(t, c.Restart(t.Context(), "broker-a", 1))
+		time.Sleep(time.Second)
+		require.NoError(t, c.ElectUnclean(t.Context(), "broker-a", 1))
+		replicated(t, p, 20, 20)
+		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+		time.Sleep(3 * time.Minute)
+		require.NoError(t, second.Close())
+		require.NoError(t, c.Elect(t.Context(), "broker-a", 0))
+
+		assert.Equal(t, int64(10), pullAt(t, dialMember(t, c, "broker-a", 0), "official", 20).NextBeginOffset)
+		member("away", &away)
+		member("stays", &stays)
+		time.Sleep(time.Second)
+		assert.Equal(t, numbers(40), away.bodies())
+		assert.Equal(t, numbers(40), stays.bodies(), "its file names the epoch, so it is not moved")
+	})
+}

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strings"
 	"sync"
 
 	"github.com/pocketmq/pocketmq/internal/statefile"
@@ -26,14 +27,17 @@ type localOffsets struct {
 	saving sync.Mutex // serialises saves; held over file calls only
 
 	mu      sync.Mutex // guards everything below; a leaf
-	offsets map[message.Queue]int64
+	offsets map[message.Queue]localOffset
 	changed bool // since the last save
 }
+
+// localOffset is an offset and the epoch of the broker's log in which it counts; 0 = unknown.
+type localOffset struct{ offset, epoch int64 }
 
 // openLocalOffsets reads the file at path, "" = there is none. One that is not
 // there is empty.
 func openLocalOffsets(path string) (*localOffsets, error) {
-	l := &localOffsets{path: path, offsets: make(map[message.Queue]int64)}
+	l := &localOffsets{path: path, offsets: make(map[message.Queue]localOffset)}
 	if path == "" {
 		return l, nil
 	}
@@ -73,11 +77,11 @@ func (l *localOffsets) adopt(path string) error {
 }
 
 // get returns how far the member has come in q.
-func (l *localOffsets) get(q message.Queue) (offset int64, found bool) {
+func (l *localOffsets) get(q message.Queue) (at localOffset, found bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	offset, found = l.offsets[q]
-	return offset, found
+	at, found = l.offsets[q]
+	return at, found
 }
 
 // has reports whether a queue that matches has an offset.
@@ -88,13 +92,13 @@ func (l *localOffsets) has(match func(message.Queue) bool) bool {
 }
 
 // put notes how far the member has come in q; save makes it last.
-func (l *localOffsets) put(q message.Queue, offset int64) {
+func (l *localOffsets) put(q message.Queue, at localOffset) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if old, known := l.offsets[q]; known && old == offset {
+	if old, known := l.offsets[q]; known && old == at {
 		return
 	}
-	l.offsets[q] = offset
+	l.offsets[q] = at
 	l.changed = true
 }
 
@@ -131,19 +135,21 @@ type wireQueue struct {
 
 // encodeOffsets returns {"offsetTable":{"{\"brokerName\":...}":12}}, sorted:
 // what RocketMQ's Go client writes. Java's has the keys as bare objects, which
-// is no JSON.
-func encodeOffsets(offsets map[message.Queue]int64) []byte {
-	var b bytes.Buffer
-	b.WriteString(`{"offsetTable":{`)
-	for i, q := range slices.SortedFunc(maps.Keys(offsets), message.Queue.Compare) {
-		if i > 0 {
-			b.WriteByte(',')
+// is no JSON. Known epochs follow in an "epochTable" of the same form.
+func encodeOffsets(offsets map[message.Queue]localOffset) []byte {
+	var table, epochs []string
+	for _, q := range slices.SortedFunc(maps.Keys(offsets), message.Queue.Compare) {
+		key := quoted(fmt.Sprintf(`{"brokerName":%s,"queueId":%d,"topic":%s}`, quoted(q.BrokerName), q.QueueID, quoted(q.Topic)))
+		table = append(table, fmt.Sprintf("\n%s:%d", key, offsets[q].offset))
+		if epoch := offsets[q].epoch; epoch > 0 {
+			epochs = append(epochs, fmt.Sprintf("\n%s:%d", key, epoch))
 		}
-		key := fmt.Sprintf(`{"brokerName":%s,"queueId":%d,"topic":%s}`, quoted(q.BrokerName), q.QueueID, quoted(q.Topic))
-		fmt.Fprintf(&b, "\n%s:%d", quoted(key), offsets[q])
 	}
-	b.WriteString("\n}}\n")
-	return b.Bytes()
+	text := `{"offsetTable":{` + strings.Join(table, ",") + "\n}"
+	if len(epochs) > 0 {
+		text += `,"epochTable":{` + strings.Join(epochs, ",") + "\n}"
+	}
+	return []byte(text + "}\n")
 }
 
 // quoted returns s as a JSON string.
@@ -153,39 +159,28 @@ func quoted(s string) []byte {
 }
 
 // decodeOffsets reads what encodeOffsets, or RocketMQ's Java client, wrote.
-func decodeOffsets(data []byte) (map[message.Queue]int64, error) {
+func decodeOffsets(data []byte) (map[message.Queue]localOffset, error) {
 	s := scanner{rest: data}
-	offsets := make(map[message.Queue]int64)
-	for _, want := range []string{"{", `"offsetTable"`, ":", "{"} {
-		if !s.skip(want) {
-			return nil, s.unexpected(want)
-		}
+	if !s.skip("{") {
+		return nil, s.unexpected("{")
 	}
-	for !s.skip("}") {
-		if len(offsets) > 0 && !s.skip(",") {
-			return nil, s.unexpected(",")
-		}
-		q, err := s.queue()
-		if err != nil {
-			return nil, err
-		}
-		if !s.skip(":") {
-			return nil, s.unexpected(":")
-		}
-		var offset int64
-		if err := s.value(&offset); err != nil {
-			return nil, err
-		}
-		if _, twice := offsets[q]; twice || offset < 0 {
-			return nil, fmt.Errorf("%v has offset %d, or two of them", q, offset)
-		}
-		offsets[q] = offset
+	table, err := s.table(`"offsetTable"`)
+	var epochs map[message.Queue]int64
+	if err == nil && s.skip(",") {
+		epochs, err = s.table(`"epochTable"`)
+	}
+	if err != nil {
+		return nil, err
 	}
 	if !s.skip("}") {
 		return nil, s.unexpected("}")
 	}
 	if s.blanks(); len(s.rest) > 0 {
 		return nil, s.unexpected("the end")
+	}
+	offsets := make(map[message.Queue]localOffset, len(table))
+	for q, offset := range table {
+		offsets[q] = localOffset{offset, epochs[q]}
 	}
 	return offsets, nil
 }
@@ -213,6 +208,37 @@ func (s *scanner) value(v any) error {
 	}
 	s.rest = s.rest[d.InputOffset():]
 	return nil
+}
+
+// table decodes a named object that has a number for each queue.
+func (s *scanner) table(name string) (map[message.Queue]int64, error) {
+	for _, want := range []string{name, ":", "{"} {
+		if !s.skip(want) {
+			return nil, s.unexpected(want)
+		}
+	}
+	table := make(map[message.Queue]int64)
+	for !s.skip("}") {
+		if len(table) > 0 && !s.skip(",") {
+			return nil, s.unexpected(",")
+		}
+		q, err := s.queue()
+		if err != nil {
+			return nil, err
+		}
+		if !s.skip(":") {
+			return nil, s.unexpected(":")
+		}
+		var n int64
+		if err := s.value(&n); err != nil {
+			return nil, err
+		}
+		if _, twice := table[q]; twice || n < 0 {
+			return nil, fmt.Errorf("%v has offset %d, or two of them", q, n)
+		}
+		table[q] = n
+	}
+	return table, nil
 }
 
 // queue decodes a key: an object, or one within a string.

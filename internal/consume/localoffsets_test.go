@@ -17,7 +17,7 @@ import (
 )
 
 func TestOffsetsAreReadInEachOfRocketMQsForms(t *testing.T) {
-	want := map[message.Queue]int64{queueOf("a", 0): 12, queueOf("b", 3): 0}
+	want := map[message.Queue]localOffset{queueOf("a", 0): {offset: 12}, queueOf("b", 3): {}}
 	for name, text := range map[string]string{
 		"ours":         string(encodeOffsets(want)),
 		"Java":         `{"offsetTable":{{"brokerName":"a","queueId":0,"topic":"orders"}:12,{"brokerName":"b","queueId":3,"topic":"orders"}:0}}`,
@@ -39,7 +39,7 @@ func TestOffsetsAreReadInEachOfRocketMQsForms(t *testing.T) {
 }
 
 func FuzzDecodeOffsets(f *testing.F) {
-	f.Add(encodeOffsets(map[message.Queue]int64{{Topic: "t", BrokerName: "b", QueueID: 1}: 7}))
+	f.Add(encodeOffsets(map[message.Queue]localOffset{{Topic: "t", BrokerName: "b", QueueID: 1}: {7, 2}}))
 	f.Add([]byte(`{"offsetTable":{{"brokerName":"a","queueId":0,"topic":"t"}:12}}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		offsets, err := decodeOffsets(data)
@@ -58,19 +58,19 @@ func TestLocalOffsetsSurviveAndADamagedFileIsNamed(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, l.save())
 	assert.NoFileExists(t, path, "nothing to save")
-	l.put(queueOf("a", 0), 5)
+	l.put(queueOf("a", 0), localOffset{5, 3})
 	require.NoError(t, l.save())
 	l, err = openLocalOffsets(path)
 	require.NoError(t, err)
 	offset, found := l.get(queueOf("a", 0))
 	assert.True(t, found)
-	assert.EqualValues(t, 5, offset)
+	assert.Equal(t, localOffset{5, 3}, offset)
 
 	require.NoError(t, os.WriteFile(path, []byte(`{"offsetTable":{{"brokerName":"a","queueId":0,"topic":"orders"}:9}}`), 0o644))
 	l, err = openLocalOffsets(path)
 	require.NoError(t, err)
 	offset, _ = l.get(queueOf("a", 0))
-	assert.EqualValues(t, 9, offset, "RocketMQ's own file")
+	assert.EqualValues(t, 9, offset.offset, "RocketMQ's own file")
 
 	require.NoError(t, os.WriteFile(path, []byte(`{"offsetTable":{{"broker`), 0o644))
 	_, err = openLocalOffsets(path)
@@ -137,7 +137,7 @@ func TestABroadcastersStartOffsetSurvivesACrash(t *testing.T) {
 		require.NoError(t, err)
 		offset, found := l.get(queueOf("a", 0))
 		assert.True(t, found)
-		assert.EqualValues(t, 1, offset)
+		assert.EqualValues(t, 1, offset.offset)
 		require.NoError(t, e.Close())
 	})
 }
@@ -185,7 +185,7 @@ func TestWhereABroadcasterBegins(t *testing.T) {
 				if c.local >= 0 {
 					l, err := openLocalOffsets(path)
 					require.NoError(t, err)
-					l.put(q, c.local)
+					l.put(q, localOffset{offset: c.local})
 					require.NoError(t, l.save())
 				}
 				in := new(inbox)
@@ -243,7 +243,7 @@ func TestCP05ABroadcasterKeepsTheOffsetsOfABrokerThatIsAway(t *testing.T) {
 		require.NoError(t, err)
 		offset, found := l.get(away)
 		assert.True(t, found)
-		assert.EqualValues(t, 2, offset, "kept while its broker is away")
+		assert.EqualValues(t, 2, offset.offset, "kept while its broker is away")
 		time.Sleep(time.Hour)
 		w.send(away, "second") // before the queue is taken again
 		gone(false)

@@ -29,8 +29,8 @@ func (e *Engine) Committed(ctx context.Context, q message.Queue) (offset int64, 
 		return -1, fmt.Errorf("consume: group %q: %w", e.cfg.Group, protocol.ErrClosed)
 	}
 	if r.local != nil {
-		if offset, found := r.local.get(q); found {
-			return offset, nil
+		if at, found := r.local.get(q); found {
+			return at.offset, nil
 		}
 		return -1, nil
 	}

@@ -39,8 +39,9 @@ type queueStart struct {
 // A broadcasting member looks into its own table, where 0 is an offset as any.
 func (r *run) startOffset(ctx context.Context, rd *round, q message.Queue, sub subscription) (at queueStart, err error) {
 	if r.local != nil {
-		at.offset, err = r.localStart(ctx, rd, q, sub)
-		at.committed = at.offset
+		var own localOffset
+		own, err = r.localStart(ctx, rd, q, sub)
+		at = queueStart{offset: own.offset, epoch: own.epoch, committed: own.offset}
 	} else {
 		err = r.callInRound(ctx, rd, q.BrokerName, func(ctx context.Context, conn protocol.Conn) (err error) {
 			at, err = r.sharedStart(ctx, conn, q, sub)
@@ -107,18 +108,18 @@ func (r *run) commitStart(ctx context.Context, conn protocol.Conn, q message.Que
 
 // localStart is startOffset for a broadcasting member. The round saves what was
 // decided.
-func (r *run) localStart(ctx context.Context, rd *round, q message.Queue, sub subscription) (start int64, err error) {
+func (r *run) localStart(ctx context.Context, rd *round, q message.Queue, sub subscription) (start localOffset, err error) {
 	if start, found := r.local.get(q); found {
 		return start, nil
 	}
 	err = r.callInRound(ctx, rd, q.BrokerName, func(ctx context.Context, conn protocol.Conn) (err error) {
-		start, err = r.offsetBy(ctx, conn, q, r.startFrom(q, sub))
+		start.offset, err = r.offsetBy(ctx, conn, q, r.startFrom(q, sub))
 		return err
 	})
 	if err != nil {
-		return 0, err
+		return start, err
 	}
-	start = max(start, 0)
+	start.offset = max(start.offset, 0)
 	r.local.put(q, start)
 	return start, nil
 }
@@ -188,7 +189,7 @@ func (r *run) commitLoop() {
 		now := time.Now()
 		for _, h := range r.held {
 			switch {
-			case h.commitLocked() == h.committed:
+			case h.commitLocked() == h.committed && r.local == nil: // a local commit also saves a new epoch
 				h.noTopic, h.noted = false, false // a pull may have carried it
 			case r.ownsLocked(h, now):
 				queues = append(queues, h)
@@ -472,7 +473,7 @@ func (r *run) commitLocal(queues []*heldQueue) error {
 	r.mu.Lock()
 	for i, h := range queues {
 		offsets[i] = h.commitLocked()
-		r.local.put(h.queue, offsets[i]) // under the lock: the newest is put last
+		r.local.put(h.queue, localOffset{offsets[i], h.pq.epoch}) // under the lock: the newest is put last
 	}
 	r.mu.Unlock()
 	if err := r.local.save(); err != nil {

@@ -15,6 +15,16 @@ func (g *Registry) IsMember(name string, sessionID uint64) bool {
 	return gr != nil && gr.registrations[sessionID] != nil
 }
 
+// ClientID returns the ID under which a session has registered in a consumer group, or "".
+func (g *Registry) ClientID(name string, sessionID uint64) string {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	if gr := g.consumers[name]; gr != nil && gr.registrations[sessionID] != nil {
+		return gr.registrations[sessionID].clientID
+	}
+	return ""
+}
+
 // Peer returns the peer of a consumer's newest session, if it has one.
 // Java: ConsumerManager.findChannel.
 func (g *Registry) Peer(name, clientID string) (protocol.Handler, bool) {

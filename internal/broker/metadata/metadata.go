@@ -83,8 +83,11 @@ type Metadata struct {
 	unrouted atomic.Int64       // auto-created topics that may not be routable yet
 
 	slave    atomic.Bool
-	topicsAt node.HighWater           // a slave's topics reflect the master's log up to this position
-	lostTail atomic.Pointer[lostTail] // nil unless this master may have lost records
+	topicsAt node.HighWater // a slave's topics reflect the master's log up to this position
+
+	lostTail       atomic.Pointer[lostTail] // nil unless the log may have lost records
+	lostTailFile   *statefile.File
+	savingLostTail statefile.Turn
 
 	unlogged     unlogged
 	unregistered atomic.Bool      // a slave has applied topic changes since its last sync
@@ -99,6 +102,11 @@ type Metadata struct {
 // New returns the metadata over open tables.
 func New(env node.Env, cfg Config, t Tables, s *storage.Storage, r *registrar.Registrar, hooks Hooks) *Metadata {
 	m := &Metadata{Tables: t, env: env, cfg: cfg, storage: s, registrar: r, hooks: hooks, changing: statefile.NewTurn(), configAt: make(map[string]int64)}
+	m.lostTailFile, m.savingLostTail = statefile.New(filepath.Join(cfg.Dir, "lostTail.json"), cfg.NoSync), statefile.NewTurn()
+	m.lostTailFile.On(cfg.Disk)
+	if err := m.loadLostTail(); err != nil {
+		env.Log.Error("the record of a lost tail is unreadable: consumers that have been away since may skip messages", "err", err)
+	}
 	// A corrupt log ends early until it is salvaged, so offsets beyond it are kept.
 	if !s.ReadOnly() {
 		m.OffsetsLowered = m.ClampOffsets()
@@ -106,6 +114,8 @@ func New(env node.Env, cfg Config, t Tables, s *storage.Storage, r *registrar.Re
 	return m
 }
 
-// Persist saves the offsets and the groups created on first use. Topics are saved
-// when they change, and delay progress by the delay service.
-func (m *Metadata) Persist() error { return errors.Join(m.Offsets.Persist(), m.Groups.Persist()) }
+// Persist saves the offsets, the groups created on first use and the readers of a lost
+// tail. Topics are saved when they change, and delay progress by the delay service.
+func (m *Metadata) Persist() error {
+	return errors.Join(m.Offsets.Persist(), m.Groups.Persist(), m.persistLostTail())
+}

@@ -19,7 +19,6 @@ func (m *Metadata) Demote() {
 	clear(m.configAt)
 	m.changing.Unlock()
 	m.unlogged.take()
-	m.lostTail.Store(nil)
 	m.Offsets.Follow()
 }
 

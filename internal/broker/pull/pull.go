@@ -73,7 +73,7 @@ func (h *Handlers) pull(ctx context.Context, session *node.Session, q *protocol.
 	if q.Commit && role.Master { // as in RocketMQ, a slave ignores the commit
 		// Differs: the offset never goes back. This pull may be served after a later
 		// commit of the same client or of the queue's next owner.
-		commit := offsetOf(session, q)
+		commit := h.offsetOf(session, q)
 		commit.Offset = q.CommitOffset
 		if _, err := h.Meta.Advance(commit); err != nil {
 			return nil, err

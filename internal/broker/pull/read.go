@@ -1,6 +1,7 @@
 package pull
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,10 +32,12 @@ func (h *Handlers) read(ctx context.Context, session *node.Session, q *protocol.
 		return nil, h.readError(err)
 	}
 	epoch := st.LastEpoch() // after the read, so no record has a later epoch
-	at := offsetOf(session, q)
+	at := h.offsetOf(session, q)
 	switch end, err := h.Meta.OffsetLimit(at, false); {
 	case err != nil:
 		return nil, h.Storage.ReadError(err)
+	case q.Offset > end && at.Broadcast && at.Member == "" && !q.HasExpression: // it may have been served this far
+		return nil, protocol.Errorf(protocol.SubscriptionNotExist, "this connection is no known member of group %s: send a heartbeat first", q.Group)
 	case q.Offset > end:
 		if q.Suspend <= 0 { // consumers that follow a queue long-poll
 			h.Meta.Warned(at)
@@ -69,8 +72,12 @@ func (h *Handlers) read(ctx context.Context, session *node.Session, q *protocol.
 	}, nil
 }
 
-func offsetOf(session *node.Session, q *protocol.PullMessageRequest) metadata.Offset {
-	return metadata.Offset{Session: session.ID, Group: q.Group, Topic: q.Topic, Queue: q.QueueID, Offset: q.Offset, Epoch: q.Epoch}
+func (h *Handlers) offsetOf(session *node.Session, q *protocol.PullMessageRequest) metadata.Offset {
+	at := metadata.Offset{Session: session.ID, Group: q.Group, Topic: q.Topic, Queue: q.QueueID, Offset: q.Offset, Epoch: q.Epoch}
+	if h.Meta.ChecksReaders() && h.Members.Broadcasts(q.Group) {
+		at.Broadcast, at.Member = true, cmp.Or(h.Members.ClientID(q.Group, session.ID), session.Node)
+	}
+	return at
 }
 
 // readError converts the error of a read. A consumer that meets corruption waits for an

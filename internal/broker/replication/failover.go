@@ -148,8 +148,7 @@ func (r *Replica) promote(epoch int64, set []ha.Member, setEpoch int64) (*ha.Sla
 	if err := r.meta.Promote(epoch); err != nil {
 		return nil, err
 	}
-	// A clean election loses nothing that was readable.
-	if err := r.suspectLostTail(r.elections.LossEpoch() == epoch, epoch-1); err != nil {
+	if err := r.suspectUncleanElection(); err != nil {
 		return nil, err
 	}
 	if !r.cfg.Controller.GroupStarted() { // later this would undo an administrator's changes
@@ -162,6 +161,24 @@ func (r *Replica) promote(epoch int64, set []ha.Member, setEpoch int64) (*ha.Sla
 		in.Acks, in.AckWithin = ha.AckAll, r.cfg.AckTimeout/2
 	}
 	return r.trackSlaves(in)
+}
+
+// suspectUncleanElection guards readers against the last unclean election, unless retention
+// has passed it. A clean election loses nothing that was readable.
+func (r *Replica) suspectUncleanElection() error {
+	loss := r.elections.LossEpoch()
+	if loss == 0 || loss < r.lastEpoch() && r.meta.SuspectsEpoch(loss-1) {
+		return nil
+	}
+	for i, e := range r.store().Epochs() {
+		if e.Number >= loss {
+			if i == 0 && e.First > 1 && e.Number < r.lastEpoch() {
+				return nil
+			}
+			return r.meta.SuspectLostTail(e.First, loss-1)
+		}
+	}
+	return nil
 }
 
 func (r transitions) Inherit(ctx context.Context, _ int64, addr string) {

@@ -91,27 +91,16 @@ func (r *Replica) beginStaticRun() {
 		return
 	}
 	r.runBegun = true
-	err := r.suspectLostTail(r.state.tailLost || r.meta.OffsetsLowered, r.lastEpoch())
+	var err error
+	if r.state.tailLost || r.meta.OffsetsLowered {
+		err = r.meta.SuspectLostTail(r.storage.Written()+1, r.lastEpoch())
+	}
 	if err == nil {
 		err = r.state.beginStaticRun(r.cfg.SyncFlush)
 	}
 	if err != nil { // a full disk must not prevent reads
 		r.env.Log.Error("replication state not persisted", "err", err)
 	}
-}
-
-// suspectLostTail guards readers against a loss at this start, or at a recent one. epoch is
-// the last one in which they may have read.
-func (r *Replica) suspectLostTail(lost bool, epoch int64) error {
-	var position int64
-	if lost {
-		position = r.storage.Written() + 1
-	}
-	first, err := r.state.markReused(position)
-	if first > 0 {
-		r.meta.SuspectLostTail(first, epoch)
-	}
-	return err
 }
 
 // serveReplicasLater begins an epoch when the first slave connects. If sends are waiting for

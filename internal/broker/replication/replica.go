@@ -161,7 +161,7 @@ func (r *Replica) Stop() {
 
 // Persist saves the confirmed position and what else changes while the broker runs.
 func (r *Replica) Persist() error {
-	return r.state.persist(r.dispatchedSinceElection, r.meta.Saved(), r.meta.AwaitsReaders())
+	return r.state.persist(r.dispatchedSinceElection, r.meta.Saved())
 }
 
 // Standalone reports whether the group is known to have no other member.

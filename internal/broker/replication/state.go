@@ -1,7 +1,6 @@
 package replication
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"log/slog"
@@ -50,9 +49,6 @@ type savedState struct {
 	// applied to the metadata. It is used with failover only.
 	DropsApplied int64 `json:"dropsApplied,omitempty"`
 
-	// ReusedFrom is the first position that a master may have reused after losing the
-	// tail of its log. It is 0 once the readers have had time to reconnect.
-	ReusedFrom int64 `json:"reusedFrom,omitempty"`
 	// Tables have had a file. LostTables have lost it, or their latest version, and have
 	// not been restored from a replica.
 	Tables     metadata.TableSet `json:"tables,omitempty"`
@@ -158,18 +154,6 @@ func (s *State) beginStaticRun(syncs bool) error {
 	})
 }
 
-// markReused lowers ReusedFrom to a position, unless that is 0, and returns it.
-func (s *State) markReused(position int64) (first int64, err error) {
-	err = s.update(func(next *savedState) bool {
-		if position > 0 {
-			next.ReusedFrom = min(cmp.Or(next.ReusedFrom, position), position)
-		}
-		first = next.ReusedFrom
-		return position > 0
-	})
-	return first, err
-}
-
 // nextIncarnation begins an incarnation over a log that ends at end. syncs says
 // whether it will sync before acknowledging. On a full disk it begins unstored and
 // cannot take part in elections until saveElection succeeds.
@@ -211,15 +195,12 @@ func (s *State) saveElection(election ha.ReplicaState) error {
 
 // persist raises the confirmed position to dispatched and saves it. dispatched is
 // read under the turn, so a stale value cannot undo lowerConfirmed.
-func (s *State) persist(dispatched func() int64, tables metadata.TableSet, awaitsReaders bool) error {
+func (s *State) persist(dispatched func() int64, tables metadata.TableSet) error {
 	return s.update(func(next *savedState) bool {
 		s.confirmed.Raise(dispatched())
 		old := *next
 		next.Confirmed, next.PreElection = s.confirmed.Load(), s.preElection.Load()
 		next.Tables |= tables
-		if !awaitsReaders {
-			next.ReusedFrom = 0
-		}
 		return *next != old
 	})
 }
