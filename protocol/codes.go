@@ -32,6 +32,9 @@ const (
 	NotInCurrentUnit          Code = 205 // likewise
 	ConsumerNotOnline         Code = 206
 	ConsumeMsgTimeout         Code = 207
+	NoMessage                 Code = 208 // a receipt names no invisible message
+	PollingFull               Code = 209 // a RocketMQ broker holds too many pops
+	PollingTimeout            Code = 210 // a pop found no message
 	FlowControl               Code = 215 // a RocketMQ broker throttles pulls
 	IllegalOperation          Code = 604
 	GoAway                    Code = 1500 // a RocketMQ server is shutting down and did not run the request

@@ -37,6 +37,7 @@ var (
 	ErrDuplicateClient   = errors.New("duplicate client")
 	ErrNotSupported      = errors.New("not supported")
 	ErrIllegalOperation  = errors.New("illegal operation")
+	ErrInvalidReceipt    = errors.New("invalid or expired receipt")
 )
 
 // Remark prefixes that refine a code, because there are fewer codes than sentinels.
@@ -107,7 +108,9 @@ func (e *Error) Sentinel() error {
 		case strings.HasPrefix(e.Remark, RemarkInSync), strings.HasPrefix(e.Remark, remarkInSyncJava):
 			return ErrNotEnoughReplicas
 		}
-	case SystemBusy, FlowControl:
+	case NoMessage:
+		return ErrInvalidReceipt
+	case SystemBusy, FlowControl, PollingFull:
 		return ErrBrokerBusy
 	case RequestCodeNotSupported:
 		return ErrNotSupported

@@ -254,7 +254,7 @@ func allCommands() []codec {
 		sendCommands(), pullCommands(), clientCommands(), lockCommands(), offsetCommands(), queryCommands(),
 		topicCommands(), groupCommands(), relayCommands(), haCommands(), metadataCommands(),
 		registerCommands(), routeCommands(), topicListCommands(), kvConfigCommands(), replyCommands(),
-		transactionCommands(), brokerConfigCommands(),
+		transactionCommands(), brokerConfigCommands(), popCommands(), assignmentCommands(),
 	)
 }
 

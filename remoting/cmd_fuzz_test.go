@@ -24,6 +24,9 @@ func fuzzCommands(f *testing.F, of func(*example) func(*testing.T, *Frame)) {
 	for i := range examples {
 		for _, frame := range []*Frame{examples[i].frame, examples[i].answer} {
 			for _, form := range []Serialize{JSON, Binary} {
+				if form == Binary && !frame.fitsBinary() {
+					continue
+				}
 				own := *frame
 				own.Serialize = form
 				b, err := own.Append(nil)

@@ -66,7 +66,30 @@ func examplesOf() []example {
 	page := &protocol.Page{First: 1, Most: 2, Version: version}
 	group := protocol.DefaultGroupConfig("G")
 	group.ConsumeMessageOrderly, group.BrokerID, group.GroupSysFlag, group.Attributes = true, 1, 2, map[string]string{"a": "b"}
+	ack := func(source protocol.PopSource, offset int64) protocol.Ack {
+		return protocol.Ack{Group: "G", Topic: "T", Receipt: protocol.Receipt{
+			StartOffset: 3, PopTime: at, Invisible: time.Minute, ReviveQueueID: 7, Source: source, BrokerName: "b", QueueID: 1, Offset: offset,
+		}}
+	}
+	mode := protocol.RequestMode{Pop: true, ShareQueues: 2}
 	return []example{
+		exchange(protocol.PopMessageRequest{
+			Group: "G", Topic: "T", QueueID: -1, MaxMessages: 2, Invisible: time.Minute, Poll: time.Second, FromLast: true, Expression: "A", ExpressionType: "TAG", Order: true, AttemptID: "X",
+		}, protocol.PopMessageResponse{PopTime: at, Invisible: time.Minute, ReviveQueueID: 999, Remaining: 5, Records: records, Queues: []protocol.PoppedQueue{
+			{QueueID: 1, StartOffset: 2, Offsets: []int64{3, 5}, Redeliveries: []int{0, 2}}, {Source: protocol.FromRetry, QueueID: 1, Offsets: []int64{0}, Redeliveries: []int{1}},
+		}}),
+		exchange(protocol.AckMessageRequest{Ack: ack(protocol.FromRetry, 4)}, protocol.AckMessageResponse{}),
+		exchange(protocol.BatchAckRequest{Acks: []protocol.Ack{ack(0, 3), ack(0, 20), ack(0, 4), ack(0, 4), ack(protocol.FromRetryV2, 5)}}, protocol.BatchAckResponse{Refused: []int{1, 4}}),
+		exchange(protocol.ChangeInvisibleTimeRequest{Ack: ack(protocol.FromRetryV2, 4), Invisible: time.Second}, protocol.ChangeInvisibleTimeResponse{PopTime: at, Invisible: time.Second, ReviveQueueID: 1}),
+		exchange(protocol.PeekMessageRequest{Group: "G", Topic: "T", QueueID: 1, MaxMessages: 2}, protocol.PeekMessageResponse{Remaining: 3, Records: records}),
+		exchange(protocol.NotificationRequest{Group: "G", Topic: "T", QueueID: 1, Poll: time.Second, Order: true, AttemptID: "X"}, protocol.NotificationResponse{HasMessages: true}),
+		exchange(protocol.PollingInfoRequest{Group: "G", Topic: "T", QueueID: 1}, protocol.PollingInfoResponse{Waiting: 2}),
+		exchange(protocol.QueryAssignmentRequest{Group: "G", Topic: "T", ClientID: "id", Strategy: "AVG", Model: protocol.Broadcasting},
+			protocol.QueryAssignmentResponse{Decided: true, Assignments: []protocol.Assignment{{Queue: queues[0], Pop: true}, {Queue: queues[1]}}}),
+		exchange(protocol.SetRequestModeRequest{GroupRequestMode: protocol.GroupRequestMode{Group: "G", Topic: "T", RequestMode: mode}}, protocol.SetRequestModeResponse{}),
+		exchange(protocol.GetAllRequestModesRequest{}, protocol.GetAllRequestModesResponse{Modes: []protocol.GroupRequestMode{
+			{Group: "G", Topic: "T", RequestMode: mode}, {Group: "H", Topic: "T"}, {Group: "G", Topic: "U", RequestMode: mode},
+		}}),
 		exchange(protocol.SendMessageRequest{
 			ProducerGroup: "P", Topic: "主题", DefaultTopic: "TBW102", DefaultTopicQueues: 4, QueueID: 1, SysFlag: 4, BornTime: at, Flag: 9,
 			Properties: "TAGS\x01A\x02", ReconsumeTimes: 2, MaxReconsumeTimes: &max, Batch: true, Body: []byte("body"), Oneway: true,
@@ -276,6 +299,9 @@ func zeroFields(v reflect.Value) (names []string) {
 func TestEveryCommandSurvivesTheWire(t *testing.T) {
 	for _, e := range examplesOf() {
 		for form, name := range map[Serialize]string{JSON: "JSON", Binary: "binary"} {
+			if form == Binary && !e.frame.fitsBinary() {
+				continue
+			}
 			t.Run(e.name+" "+name, func(t *testing.T) { e.both(t, form) })
 		}
 	}

@@ -123,7 +123,9 @@ func (c *client) Handle(ctx context.Context, q protocol.Request) (any, error) {
 		return nil, errNotSent(c.addr, err)
 	}
 	f := cmd.encode(c.link.frames.get(), q, LanguageUnknown)
-	f.Serialize = Binary // every server reads it, and it is half the work of JSON
+	if f.fitsBinary() {
+		f.Serialize = Binary // every server reads it, and it is half the work of JSON
+	}
 	if f.Oneway() {
 		err := c.link.send(ctx, f)
 		c.link.frames.put(f)

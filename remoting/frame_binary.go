@@ -96,3 +96,8 @@ func (r *binaryReader) text(size uint32) string {
 	r.b = r.b[size:]
 	return text
 }
+
+// fitsBinary reports whether the code and the version fit the 16 bits of a binary header.
+func (f *Frame) fitsBinary() bool {
+	return f.Code == int32(int16(f.Code)) && f.Version == int32(int16(f.Version))
+}

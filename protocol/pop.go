@@ -1,0 +1,191 @@
+package protocol
+
+import "time"
+
+// Request codes for POP consumption, where the broker tracks each delivered message.
+const (
+	CodePopMessage          Code = 200050
+	CodeAckMessage          Code = 200051
+	CodePeekMessage         Code = 200052
+	CodeChangeInvisibleTime Code = 200053
+	CodeNotification        Code = 200054
+	CodePollingInfo         Code = 200055
+	CodeBatchAck            Code = 200151
+)
+
+const (
+	// AllQueues, as a queue ID, stands for every readable queue of a topic on one broker.
+	AllQueues = -1
+	// MaxPopMessages is the largest MaxMessages of a pop or peek.
+	MaxPopMessages = 32
+	// MaxBatchAcks is the largest number of receipts in a BatchAckRequest.
+	MaxBatchAcks = 4096
+)
+
+// PopMessageRequest receives messages and hides them from the rest of the group until
+// they are acknowledged or Invisible has passed. Java: PopMessageRequestHeader.
+//
+// Differs: Poll counts from the request's arrival, so the client's clock is irrelevant.
+type PopMessageRequest struct {
+	Group          string
+	Topic          string
+	QueueID        int // or AllQueues
+	MaxMessages    int // 1 to MaxPopMessages
+	Invisible      time.Duration
+	Poll           time.Duration // long poll timeout; 0 = respond immediately
+	FromLast       bool          // initMode 1: a group without an offset starts at the end of a queue that is not young
+	Expression     string        // tags or an SQL92 condition; "" = all messages
+	ExpressionType string        // "TAG" or "SQL92"; "" = "TAG"
+	Order          bool          // deliver nothing from a queue while one of its messages is invisible
+	AttemptID      string        // with Order: a repeated request with this ID receives the same messages
+}
+
+func (*PopMessageRequest) response(*PopMessageResponse) {}
+func (q *PopMessageRequest) Info() Info {
+	return Info{Code: CodePopMessage, Topic: q.Topic, Group: q.Group}
+}
+
+// PopMessageResponse is the result of a pop, with or without messages. Call Resolve for
+// each decoded record. Java: PopMessageResponseHeader.
+type PopMessageResponse struct {
+	PopTime       time.Time
+	Invisible     time.Duration
+	ReviveQueueID int
+	Remaining     int64 // an estimate of the messages that another pop could receive
+	Queues        []PoppedQueue
+	Records       [][]byte // stored records, read-only
+}
+
+// PoppedQueue lists what a pop took from one queue. Java: startOffsetInfo, msgOffsetInfo
+// and orderCountInfo.
+type PoppedQueue struct {
+	Source       PopSource
+	QueueID      int
+	StartOffset  int64
+	Offsets      []int64 // in the order of the records
+	Redeliveries []int   // of an ordered pop, for each offset; nil if the records hold the counts
+}
+
+// Ack names one delivery of a message.
+type Ack struct {
+	Group   string
+	Topic   string // of the pop, also if the message came from a retry topic
+	Receipt Receipt
+}
+
+// AckMessageRequest acknowledges a popped message. It fails with ErrInvalidReceipt if the
+// receipt has expired or was replaced. Repeating it before the receipt expires succeeds.
+// RocketMQ's broker accepts expired receipts. Java: AckMessageRequestHeader.
+type AckMessageRequest struct{ Ack }
+
+func (*AckMessageRequest) response(*AckMessageResponse) {}
+func (q *AckMessageRequest) Info() Info {
+	return Info{Code: CodeAckMessage, Topic: q.Topic, Group: q.Group}
+}
+
+// AckMessageResponse confirms an AckMessageRequest.
+type AckMessageResponse struct{}
+
+// BatchAckRequest is AckMessageRequest for 1 to MaxBatchAcks receipts of one broker. It is
+// shortest on the wire if the receipts of a pop are adjacent and in order. Java:
+// BatchAckMessageRequestBody.
+type BatchAckRequest struct{ Acks []Ack }
+
+func (*BatchAckRequest) response(*BatchAckResponse) {}
+func (q *BatchAckRequest) Info() Info {
+	info := Info{Code: CodeBatchAck}
+	for i := range q.Acks {
+		a := &q.Acks[i]
+		if i == 0 {
+			info.Topic, info.Group = a.Topic, a.Group
+		}
+		if a.Topic != info.Topic {
+			info.Topic = ""
+		}
+		if a.Group != info.Group {
+			info.Group = ""
+		}
+	}
+	return info
+}
+
+// BatchAckResponse confirms a BatchAckRequest. If some receipts are invalid, the others
+// are acknowledged, and the response comes with an error that matches ErrInvalidReceipt.
+type BatchAckResponse struct {
+	Refused []int // indexes in Acks, ascending
+}
+
+// ChangeInvisibleTimeRequest makes a popped message visible again after Invisible, counted
+// from now. It replaces the receipt: see Receipt.Changed. It fails like an
+// AckMessageRequest. Java: ChangeInvisibleTimeRequestHeader.
+type ChangeInvisibleTimeRequest struct {
+	Ack
+	Invisible time.Duration
+}
+
+func (*ChangeInvisibleTimeRequest) response(*ChangeInvisibleTimeResponse) {}
+func (q *ChangeInvisibleTimeRequest) Info() Info {
+	return Info{Code: CodeChangeInvisibleTime, Topic: q.Topic, Group: q.Group}
+}
+
+// ChangeInvisibleTimeResponse holds the new fields of the receipt.
+type ChangeInvisibleTimeResponse struct {
+	PopTime       time.Time
+	Invisible     time.Duration
+	ReviveQueueID int
+}
+
+// PeekMessageRequest reads the messages that a pop would receive, and changes nothing.
+// Java: PeekMessageRequestHeader.
+type PeekMessageRequest struct {
+	Group       string
+	Topic       string
+	QueueID     int // or AllQueues
+	MaxMessages int // 1 to MaxPopMessages
+}
+
+func (*PeekMessageRequest) response(*PeekMessageResponse) {}
+func (q *PeekMessageRequest) Info() Info {
+	return Info{Code: CodePeekMessage, Topic: q.Topic, Group: q.Group}
+}
+
+// PeekMessageResponse is the result of a peek, with or without messages.
+type PeekMessageResponse struct {
+	Remaining int64    // as in PopMessageResponse
+	Records   [][]byte // stored records, read-only
+}
+
+// NotificationRequest waits until a pop without a filter would receive a message. Java:
+// NotificationRequestHeader.
+type NotificationRequest struct {
+	Group     string
+	Topic     string
+	QueueID   int           // or AllQueues
+	Poll      time.Duration // 0 = respond immediately
+	Order     bool
+	AttemptID string
+}
+
+func (*NotificationRequest) response(*NotificationResponse) {}
+func (q *NotificationRequest) Info() Info {
+	return Info{Code: CodeNotification, Topic: q.Topic, Group: q.Group}
+}
+
+// NotificationResponse says whether there is a message.
+type NotificationResponse struct{ HasMessages bool }
+
+// PollingInfoRequest counts the waiting pops with exactly this group, topic and queue ID.
+// Java: PollingInfoRequestHeader.
+type PollingInfoRequest struct {
+	Group   string
+	Topic   string
+	QueueID int // or AllQueues
+}
+
+func (*PollingInfoRequest) response(*PollingInfoResponse) {}
+func (q *PollingInfoRequest) Info() Info {
+	return Info{Code: CodePollingInfo, Topic: q.Topic, Group: q.Group}
+}
+
+// PollingInfoResponse holds the number of waiting pops.
+type PollingInfoResponse struct{ Waiting int }

@@ -1,0 +1,140 @@
+package protocol
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pocketmq/pocketmq/message"
+)
+
+// PopSource says which topic holds a popped message. PocketMQ's broker redelivers from the
+// original queue, so it only uses FromTopic.
+type PopSource int
+
+// The sources, numbered as on the wire.
+const (
+	FromTopic   PopSource = iota
+	FromRetry             // %RETRY%<group>_<topic>
+	FromRetryV2           // %RETRY%<group>+<topic>
+)
+
+// TopicPrefix returns what precedes a popped topic in the name of the source.
+func (s PopSource) TopicPrefix(group string) string {
+	switch s {
+	case FromRetry:
+		return message.RetryTopic(group) + "_"
+	case FromRetryV2:
+		return message.RetryTopic(group) + "+"
+	}
+	return ""
+}
+
+// OrderedReviveQueueID is the ReviveQueueID of an ordered pop.
+const OrderedReviveQueueID = 999
+
+// Receipt identifies one delivery of a popped message. Java: ExtraInfoUtil, POP_CK.
+type Receipt struct {
+	StartOffset   int64     // where the pop began to read the queue
+	PopTime       time.Time // on the broker's clock
+	Invisible     time.Duration
+	ReviveQueueID int
+	Source        PopSource
+	BrokerName    string
+	QueueID       int
+	Offset        int64
+}
+
+// ParseReceipt parses the text of Receipt.String. The error matches ErrInvalidReceipt.
+func ParseReceipt(text string) (Receipt, error) {
+	const brokerField = 5
+	var (
+		r       Receipt
+		numbers [8]int64
+		limits  = [8]int64{1<<63 - 1, 1<<63 - 1, int64((1<<63 - 1) / time.Millisecond), 1<<31 - 1, int64(FromRetryV2), 0, 1<<31 - 1, 1<<63 - 1}
+	)
+	rest := text // RocketMQ's proxy appends a ninth field
+	for i := range numbers {
+		var field string
+		field, rest, _ = strings.Cut(rest, " ")
+		if i == brokerField {
+			r.BrokerName = field
+			continue
+		}
+		n, err := strconv.ParseInt(field, 10, 64)
+		if err != nil || n < 0 || n > limits[i] {
+			return Receipt{}, Errorf(NoMessage, "malformed receipt %.128q: field %d is missing or out of range; pass the receipt as it was received", text, i+1)
+		}
+		numbers[i] = n
+	}
+	r.StartOffset, r.PopTime, r.Invisible = numbers[0], time.UnixMilli(numbers[1]), time.Duration(numbers[2])*time.Millisecond
+	r.ReviveQueueID, r.Source, r.QueueID, r.Offset = int(numbers[3]), PopSource(numbers[4]), int(numbers[6]), numbers[7]
+	return r, nil
+}
+
+// String returns RocketMQ's text form: eight fields separated by spaces.
+func (r Receipt) String() string {
+	b := make([]byte, 0, 96)
+	for _, n := range [...]int64{r.StartOffset, r.PopTime.UnixMilli(), r.Invisible.Milliseconds(), int64(r.ReviveQueueID), int64(r.Source)} {
+		b = append(strconv.AppendInt(b, n, 10), ' ')
+	}
+	b = append(append(b, r.BrokerName...), ' ')
+	b = append(strconv.AppendInt(b, int64(r.QueueID), 10), ' ')
+	return string(strconv.AppendInt(b, r.Offset, 10))
+}
+
+// Changed returns the receipt that replaces r after a ChangeInvisibleTimeRequest.
+func (r Receipt) Changed(c *ChangeInvisibleTimeResponse) Receipt {
+	r.StartOffset, r.PopTime, r.Invisible, r.ReviveQueueID = r.Offset, c.PopTime, c.Invisible, c.ReviveQueueID
+	return r
+}
+
+// Resolve returns the receipt of m, which was decoded from one of r.Records. topic is the
+// popped topic. It also sets m.Topic to topic, and m.ReconsumeTimes if r holds the count.
+// Java: MQClientAPIImpl.processPopResponse.
+func (r *PopMessageResponse) Resolve(topic string, m *message.Ext) (Receipt, error) {
+	m.Topic = topic
+	if text := m.Property(message.PropPopCK); text != "" {
+		return ParseReceipt(text)
+	}
+	receipt := Receipt{
+		PopTime: r.PopTime, Invisible: r.Invisible, ReviveQueueID: r.ReviveQueueID,
+		BrokerName: m.Queue.BrokerName, QueueID: m.Queue.QueueID, Offset: m.QueueOffset,
+	}
+	if offset, ok := lightQueueOffset(topic, m); ok && m.ReconsumeTimes == 0 {
+		receipt.QueueID, receipt.Offset = 0, offset
+	} else if stored := m.Queue.Topic; message.IsRetryTopic(stored) {
+		if receipt.Source = FromRetry; strings.Contains(stored, "+") {
+			receipt.Source = FromRetryV2
+		}
+	}
+	for _, q := range r.Queues {
+		i := slices.Index(q.Offsets, receipt.Offset)
+		if i < 0 || q.Source != receipt.Source || q.QueueID != receipt.QueueID {
+			continue
+		}
+		if i < len(q.Redeliveries) && q.Redeliveries[i] > 0 {
+			m.ReconsumeTimes = q.Redeliveries[i]
+		}
+		receipt.StartOffset = q.StartOffset
+		return receipt, nil
+	}
+	return Receipt{}, fmt.Errorf("%w: the pop response does not list offset %d of queue %d of topic %q", ErrInvalidReceipt, receipt.Offset, receipt.QueueID, topic)
+}
+
+// lightQueueOffset returns the offset of m in the light queue of that name.
+func lightQueueOffset(name string, m *message.Ext) (int64, bool) {
+	names := m.Property(message.PropInnerMultiDispatch)
+	if names == "" {
+		return 0, false
+	}
+	i := slices.Index(strings.Split(names, ","), name)
+	offsets := strings.Split(m.Property(message.PropInnerMultiQueueOffset), ",")
+	if i < 0 || i >= len(offsets) {
+		return 0, false
+	}
+	offset, err := strconv.ParseInt(offsets[i], 10, 64)
+	return offset, err == nil
+}
