@@ -214,7 +214,7 @@ var serverLayers = [][]string{
 	{"internal/broker/storage", "internal/broker/registrar"},
 	{
 		"internal/broker/topics", "internal/broker/offsets", "internal/broker/groups",
-		"internal/broker/queuelock", "internal/broker/longpoll", "internal/broker/delay",
+		"internal/broker/queuelock", "internal/broker/longpoll", "internal/broker/delay", "internal/broker/scan",
 		"internal/namesrv", "internal/controller",
 	},
 	{"internal/inject", "internal/broker/mark", "internal/namesrv/routetable", "internal/namesrv/kvconfig"},

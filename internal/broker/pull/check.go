@@ -2,45 +2,43 @@ package pull
 
 import (
 	"context"
-	"slices"
 
 	"github.com/pocketmq/pocketmq/filter"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/broker/scan"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/sql92"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // check validates a pull against its topic and group, and returns its filter.
-func (h *Handlers) check(session *node.Session, q *protocol.PullMessageRequest) (selector, error) {
+func (h *Handlers) check(session *node.Session, q *protocol.PullMessageRequest) (scan.Filter, error) {
 	if err := h.Meta.CheckGroupName(q.Group); err != nil {
-		return selector{}, err
+		return scan.Filter{}, err
 	}
 	topic, ok := h.Meta.Topics.Get(q.Topic)
 	if !ok && message.ValidateTopic(q.Topic) != nil {
-		return selector{}, metadata.NoTopic(q.Topic) // before the group is created
+		return scan.Filter{}, metadata.NoTopic(q.Topic) // before the group is created
 	}
 	switch group, err := h.Meta.UseGroup(q.Group); {
 	case err != nil:
-		return selector{}, err
+		return scan.Filter{}, err
 	case !group.ConsumeEnable:
-		return selector{}, protocol.Errorf(protocol.NoPermission, "subscription group no permission, %s: its consumption is disabled on %s", q.Group, h.env.Name)
+		return scan.Filter{}, protocol.Errorf(protocol.NoPermission, "subscription group no permission, %s: its consumption is disabled on %s", q.Group, h.env.Name)
 	case !group.ConsumeBroadcastEnable && h.Members.Broadcasts(q.Group):
-		return selector{}, protocol.Errorf(protocol.NoPermission, "the consumer group[%s] can not consume by broadcast way on %s", q.Group, h.env.Name)
+		return scan.Filter{}, protocol.Errorf(protocol.NoPermission, "the consumer group[%s] can not consume by broadcast way on %s", q.Group, h.env.Name)
 	case !ok:
-		return selector{}, metadata.NoTopic(q.Topic)
+		return scan.Filter{}, metadata.NoTopic(q.Topic)
 	case topic.Perm&protocol.PermRead == 0:
-		return selector{}, protocol.Errorf(protocol.NoPermission, "topic %s is not readable on %s", q.Topic, h.env.Name)
+		return scan.Filter{}, protocol.Errorf(protocol.NoPermission, "topic %s is not readable on %s", q.Topic, h.env.Name)
 	case q.QueueID < 0 || q.QueueID >= topic.ReadQueues:
-		return selector{}, h.Meta.NoQueue(topic.Name, q.QueueID, topic.ReadQueues)
+		return scan.Filter{}, h.Meta.NoQueue(topic.Name, q.QueueID, topic.ReadQueues)
 	}
 	sub, err := h.subscription(session, q)
 	if err != nil {
-		return selector{}, err
+		return scan.Filter{}, err
 	}
-	return h.selectorOf(sub)
+	return h.Scanner.Filter(sub)
 }
 
 // subscription returns the pull's own filter, or else that of the session's heartbeats.
@@ -52,7 +50,7 @@ func (h *Handlers) subscription(session *node.Session, q *protocol.PullMessageRe
 		if filter.IsTagType(q.ExpressionType) {
 			tags, err := filter.ParseTags(q.Expression)
 			if err != nil {
-				return sub, parseFailed(err)
+				return sub, scan.ParseFailed(err)
 			}
 			sub.Codes = tags.Codes()
 		}
@@ -85,28 +83,8 @@ func (h *Handlers) subscription(session *node.Session, q *protocol.PullMessageRe
 
 // checkClientConfig tells a client whether the broker can apply its filter.
 func (h *Handlers) checkClientConfig(_ context.Context, _ *node.Session, q *protocol.CheckClientConfigRequest) (*protocol.CheckClientConfigResponse, error) {
-	if _, err := h.selectorOf(q.Subscription); err != nil {
+	if _, err := h.Scanner.Filter(q.Subscription); err != nil {
 		return nil, err
 	}
 	return &protocol.CheckClientConfigResponse{}, nil
-}
-
-// selectorOf validates the filter of a subscription.
-func (h *Handlers) selectorOf(sub protocol.Subscription) (selector, error) {
-	switch codes := sub.Codes; {
-	case sub.ExpressionType == sql92.Type:
-		if _, err := h.sql.compile(sub.Expression); err != nil {
-			return selector{}, parseFailed(err)
-		}
-		return selector{sql: sub.Expression}, nil
-	case !filter.IsTagType(sub.ExpressionType):
-		return selector{}, protocol.Errorf(protocol.SystemError, "The broker does not support consumer to filter message by %s", clip.Name(sub.ExpressionType))
-	case len(codes) > 0:
-		return selector{tags: func(code int64) bool { return slices.Contains(codes, int32(code)) }}, nil
-	}
-	return selector{}, nil
-}
-
-func parseFailed(err error) error {
-	return protocol.Errorf(protocol.SubscriptionParseFailed, "parse the consumer's subscription failed: %v", err)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/longpoll"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
+	"github.com/pocketmq/pocketmq/internal/broker/scan"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -25,19 +26,19 @@ type Config struct {
 	Members *groups.Registry
 	Pullers *groups.Pullers
 	Waiters *longpoll.Waiters
+	Scanner *scan.Scanner
 }
 
 // Handlers serves pulls.
 type Handlers struct {
 	Config
 	env       node.Env
-	sql       *sqlCache
 	delivered atomic.Int64
 }
 
 // New registers the handlers with mux.
 func New(env node.Env, mux node.Mux, cfg Config) *Handlers {
-	h := &Handlers{Config: cfg, env: env, sql: newSQLCache(env.Log)}
+	h := &Handlers{Config: cfg, env: env}
 	node.Handle(mux, h.pull)
 	node.Handle(mux, h.checkClientConfig, node.NoLease)
 	return h
@@ -89,22 +90,22 @@ func (h *Handlers) pull(ctx context.Context, session *node.Session, q *protocol.
 // longPoll waits for messages. It returns an empty response only after q.Suspend, or to
 // move the client past messages that do not match.
 // Java: PullRequestHoldService.
-func (h *Handlers) longPoll(ctx context.Context, session *node.Session, q *protocol.PullMessageRequest, sel selector, role *replication.Role) (resp *protocol.PullMessageResponse, err error) {
+func (h *Handlers) longPoll(ctx context.Context, session *node.Session, q *protocol.PullMessageRequest, sel scan.Filter, role *replication.Role) (resp *protocol.PullMessageResponse, err error) {
 	now := time.Now()
 	deadline := now.Add(q.Suspend)
 	deleted := func() bool {
 		_, ok := h.Meta.Topics.Get(q.Topic)
 		return !ok
 	}
-	seen := cursorAt(q.Offset) // only an SQL filter advances it
+	seen := scan.CursorAt(q.Offset) // only an SQL filter advances it
 	ready := func() bool {
-		return h.Storage.Store().MaxOffset(q.Topic, q.QueueID) > seen.next || h.Meta.Offsets.ResetWaits(q.Group, q.Topic, q.QueueID) || deleted()
+		return h.Storage.Store().MaxOffset(q.Topic, q.QueueID) > seen.Next || h.Meta.Offsets.ResetWaits(q.Group, q.Topic, q.QueueID) || deleted()
 	}
 	skipWait := now.UnixNano()-session.LastDelivery.Load() < int64(spinWindow) && spin(ready)
 	for {
 		outcome, until := longpoll.Arrived, h.Replica.WithinLease(deadline)
 		if !skipWait {
-			outcome = h.Waiters.Wait(ctx, q.Topic, q.QueueID, seen.next, sel.tags, time.Until(until), ready)
+			outcome = h.Waiters.Wait(ctx, q.Topic, q.QueueID, seen.Next, sel.Tags, time.Until(until), ready)
 		}
 		skipWait = false
 		if err := h.Replica.CheckLease(role); err != nil {
@@ -126,10 +127,11 @@ func (h *Handlers) longPoll(ctx context.Context, session *node.Session, q *proto
 		if resp := h.pendingReset(q); resp != nil {
 			return resp, nil
 		}
-		if sel.sql != "" && outcome == longpoll.Arrived && h.skipUnmatched(q, sel.sql, &seen) {
+		// The response is still read from the pull's own offset, to which its epoch applies.
+		if sel.SQL != "" && outcome == longpoll.Arrived && h.Scanner.SkipUnmatched(h.Storage.Store(), q.Topic, q.QueueID, sel.SQL, &seen) {
 			continue
 		}
-		seen = cursorAt(q.Offset)
+		seen = scan.CursorAt(q.Offset)
 		resp, err = h.read(ctx, session, q, sel)
 		if err != nil || resp.Code != protocol.PullNotFound || outcome == longpoll.Timeout && until.Equal(deadline) {
 			return resp, err

@@ -8,26 +8,25 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
+	"github.com/pocketmq/pocketmq/internal/broker/scan"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
 
-// Limits of one response. Java: maxTransferCountOnMessageInMemory,
-// maxTransferBytesOnMessageInMemory.
-const (
-	MaxMessages = 32
-	maxBytes    = 256 << 10
-)
+// MaxMessages limits one response. Java: maxTransferCountOnMessageInMemory.
+const MaxMessages = 32
 
 // read reads from the store once, without waiting for messages.
-func (h *Handlers) read(ctx context.Context, session *node.Session, q *protocol.PullMessageRequest, sel selector) (*protocol.PullMessageResponse, error) {
-	if err := protocol.ReserveAnswer(ctx, maxBytes+h.Storage.MaxRecord()); err != nil {
+func (h *Handlers) read(ctx context.Context, session *node.Session, q *protocol.PullMessageRequest, sel scan.Filter) (*protocol.PullMessageResponse, error) {
+	if err := protocol.ReserveAnswer(ctx, scan.MaxBytes+h.Storage.MaxRecord()); err != nil {
 		return nil, err
 	}
 	st := h.Storage.Store()
-	got, err := h.get(st, q, sel)
+	got, err := h.Scanner.Get(st, store.GetRequest{
+		Topic: q.Topic, QueueID: q.QueueID, Offset: q.Offset, MaxMessages: max(1, min(q.MaxMessages, MaxMessages)), MaxBytes: scan.MaxBytes,
+	}, sel)
 	if err != nil {
 		return nil, h.readError(err)
 	}

@@ -1,4 +1,4 @@
-package pull
+package scan
 
 import (
 	"log/slog"

@@ -1,0 +1,134 @@
+package scan
+
+import (
+	"log/slog"
+	"slices"
+
+	"github.com/pocketmq/pocketmq/filter"
+	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/sql92"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
+)
+
+const (
+	// MaxBytes limits the records of one response, except the first. Java:
+	// maxTransferBytesOnMessageInMemory.
+	MaxBytes = 256 << 10
+	// maxScan limits the messages that an SQL filter examines for one response, as the
+	// store does for tags. MaxBytes limits their size.
+	maxScan = 800
+)
+
+// Filter selects messages. The zero value matches everything.
+type Filter struct {
+	Tags func(tagsCode int64) bool
+	// SQL is source text, so that waiting requests hold no compiled expressions beyond
+	// the cache's limit.
+	SQL string
+}
+
+// Cursor is the progress of an SQL filter through a queue.
+type Cursor struct {
+	Next  int64 // the first offset not examined
+	stop  int64
+	bytes int // left to examine
+}
+
+// CursorAt returns a cursor that has examined nothing.
+func CursorAt(offset int64) Cursor {
+	return Cursor{Next: offset, stop: offset + maxScan, bytes: MaxBytes}
+}
+
+func (c *Cursor) exhausted() bool { return c.Next >= c.stop || c.bytes <= 0 }
+
+// Scanner applies filters. It is safe for concurrent use.
+type Scanner struct{ sql *sqlCache }
+
+// New returns a Scanner with an empty cache of expressions.
+func New(log *slog.Logger) *Scanner { return &Scanner{newSQLCache(log)} }
+
+// Filter validates the filter of a subscription. Its errors are wire errors.
+func (s *Scanner) Filter(sub protocol.Subscription) (Filter, error) {
+	switch codes := sub.Codes; {
+	case sub.ExpressionType == sql92.Type:
+		if _, err := s.sql.compile(sub.Expression); err != nil {
+			return Filter{}, ParseFailed(err)
+		}
+		return Filter{SQL: sub.Expression}, nil
+	case !filter.IsTagType(sub.ExpressionType):
+		return Filter{}, protocol.Errorf(protocol.SystemError, "The broker does not support consumer to filter message by %s", clip.Name(sub.ExpressionType))
+	case len(codes) > 0:
+		return Filter{Tags: func(code int64) bool { return slices.Contains(codes, int32(code)) }}, nil
+	}
+	return Filter{}, nil
+}
+
+// ParseFailed is the wire error for a malformed expression.
+func ParseFailed(err error) error {
+	return protocol.Errorf(protocol.SubscriptionParseFailed, "parse the consumer's subscription failed: %v", err)
+}
+
+// Get is Store.Get with a filter in place of r.Match.
+func (s *Scanner) Get(st *store.Store, r store.GetRequest, f Filter) (store.GetResult, error) {
+	if f.SQL != "" {
+		c := CursorAt(r.Offset)
+		c.bytes = r.MaxBytes
+		return s.scan(st, r.Topic, r.QueueID, f.SQL, &c, r.MaxMessages)
+	}
+	r.Match = f.Tags
+	return st.Get(r)
+}
+
+// MatchSQL reports whether a record passes the SQL condition of f, if it has one.
+func (s *Scanner) MatchSQL(f Filter, v message.View) bool {
+	if f.SQL == "" {
+		return true
+	}
+	expr, err := s.sql.compile(f.SQL)
+	return err == nil && expr.Match(v.Properties())
+}
+
+// SkipUnmatched advances a long poll's cursor over new messages, and reports whether the
+// poll should keep waiting. Otherwise the caller reads again, which also reports any error.
+func (s *Scanner) SkipUnmatched(st *store.Store, topic string, queueID int, sql string, c *Cursor) bool {
+	got, err := s.scan(st, topic, queueID, sql, c, 1)
+	return err == nil && got.Status == store.GetNoMatch && !c.exhausted()
+}
+
+// scan is Store.Get with an SQL filter. It advances c until want records match, the queue
+// ends or c is exhausted. It never reads ahead, so successive pulls read the log in
+// sequence. Java: ExpressionMessageFilter.isMatchedByCommitLog.
+func (s *Scanner) scan(st *store.Store, topic string, queueID int, sql string, c *Cursor, want int) (store.GetResult, error) {
+	expr, err := s.sql.compile(sql)
+	if err != nil {
+		return store.GetResult{}, err
+	}
+	res := store.GetResult{Status: store.GetNoMatch}
+	for first := true; ; first = false {
+		got, err := st.Get(store.GetRequest{
+			Topic: topic, QueueID: queueID, Offset: c.Next,
+			MaxMessages: min(want-len(res.Records), int(c.stop-c.Next)), MaxBytes: c.bytes,
+		})
+		if err != nil || got.Status != store.GetFound && got.Status != store.GetNoMatch {
+			if first {
+				return got, err
+			}
+			return res, nil // the next read starts here and reports it
+		}
+		if first {
+			res.Records = got.Records[:0]
+		}
+		for _, record := range got.Records {
+			c.bytes -= len(record)
+			if expr.Match(message.View(record).Properties()) {
+				res.Status, res.Records = store.GetFound, append(res.Records, record)
+			}
+		}
+		c.Next, res.Next, res.Min, res.Max = got.Next, got.Next, got.Min, got.Max
+		if len(res.Records) == want || got.Next == got.Max || c.exhausted() {
+			return res, nil
+		}
+	}
+}
