@@ -98,6 +98,11 @@ type TopicConfig struct {
 	// cleanup.policy=COMPACTION.
 	Compacted bool
 
+	// Priority makes consumers that pop read each broker's queues from the highest ID down.
+	// The property _SYS_MSG_PRIORITY_ of a message selects its queue. An update without it
+	// keeps the order. RocketMQ: message.type=PRIORITY.
+	Priority bool
+
 	Brokers []string // broker groups; nil = every master
 }
 
@@ -162,9 +167,14 @@ func (a *Admin) CreateTopic(ctx context.Context, t TopicConfig) error {
 		return fmt.Errorf("create topic %s: %w", t.Name, err)
 	}
 	config := protocol.TopicConfig{Name: t.Name, ReadQueues: t.ReadQueues, WriteQueues: t.WriteQueues, Perm: t.Perm, Order: t.Order}
+	attributes := map[string]string{}
 	if t.Compacted {
-		config.Attributes = topics.Compaction
+		maps.Copy(attributes, topics.Compaction.Map())
 	}
+	if t.Priority {
+		maps.Copy(attributes, topics.Priorities.Map())
+	}
+	config.Attributes = protocol.AttributesOf(attributes)
 	if !t.Order {
 		// Before the brokers: they mark a topic as ordered if a name server says so.
 		if err := a.removeOrder(ctx, t.Name, scope); err != nil {

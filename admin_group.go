@@ -85,6 +85,43 @@ func (a *Admin) DeleteGroup(ctx context.Context, group string) error {
 	})
 }
 
+// ConsumeMode says how consumers with broker-side assignment read a topic. The zero value
+// is the default: each member pulls its own queues.
+type ConsumeMode struct {
+	// Pop lets the members share queues. Brokers then track each delivered message.
+	Pop bool
+	// ShareQueues, with Pop, is the number of other members whose queues a member pops
+	// besides its own; 0 = every member pops all queues (popShareQueueNum).
+	ShareQueues int
+}
+
+// SetConsumeMode sets a group's mode for a topic on the topic's masters, and creates the
+// group if necessary. Running members switch at once. Messages in flight may be delivered
+// again, and none is lost. Consumers that allocate their own queues are unaffected.
+//
+// Errors: ErrNoRoute, ErrIllegalName, ErrInvalidConfig, ErrNoPermission for a retry topic,
+// ErrUnreachable; at RocketMQ's broker ErrNotFound for an unknown group. A partial change
+// is not rolled back. Java: setMessageRequestMode.
+func (a *Admin) SetConsumeMode(ctx context.Context, group, topic string, mode ConsumeMode) error {
+	if err := a.checkGroup(group); err != nil {
+		return err
+	}
+	p := configErrors{what: "ConsumeMode"}
+	if n := mode.ShareQueues; n < 0 || n > 1<<31-1 || n > 0 && !mode.Pop {
+		p.add("ShareQueues is %d, must be 0, or a number of members with Pop", n)
+	}
+	if err := p.err(); err != nil {
+		return err
+	}
+	q := &protocol.SetRequestModeRequest{GroupRequestMode: protocol.GroupRequestMode{Group: group, Topic: topic, RequestMode: protocol.RequestMode(mode)}}
+	return a.withTimeout(ctx, fmt.Sprintf("set consume mode of group %s in topic %s", group, topic), func(ctx context.Context) error {
+		_, err := changeTopicMasters(ctx, a, topic, func(ctx context.Context, m master) (*protocol.SetRequestModeResponse, error) {
+			return callMaster(ctx, a, m, q)
+		})
+		return err
+	})
+}
+
 // checkGroup requires a running Admin and a valid group name.
 func (a *Admin) checkGroup(group string) error {
 	if err := a.life.Check(); err != nil {
@@ -414,8 +451,8 @@ func (a *Admin) lagAt(ctx context.Context, m master, group string, topics []stri
 			if err != nil {
 				return lags, err
 			}
-			lag := QueueLag{Queue: MessageQueue{Topic: q.Topic, BrokerName: m.name, QueueID: q.QueueID}, Committed: at, Max: q.BrokerOffset, LastConsumed: q.LastTime}
-			lag.fill(bounds.Queues[q.QueueID].MinOffset)
+			lag := QueueLag{Queue: MessageQueue{Topic: q.Topic, BrokerName: m.name, QueueID: q.QueueID}, Committed: at, Max: q.BrokerOffset, InFlight: q.InFlight, LastConsumed: q.LastTime}
+			lag.fill(bounds.Queues[q.QueueID].MinOffset, q.Finished)
 			lags = append(lags, lag)
 		}
 	}

@@ -207,7 +207,7 @@ var allowedImports = map[string]map[string]string{
 // allowedImports may import any package of a lower layer, and no other.
 var serverLayers = [][]string{
 	{"internal/broker"},
-	{"internal/broker/send", "internal/broker/pull", "internal/broker/clients", "internal/broker/admin", "internal/broker/txn", "internal/broker/timer"},
+	{"internal/broker/send", "internal/broker/pull", "internal/broker/clients", "internal/broker/admin", "internal/broker/txn", "internal/broker/timer", "internal/broker/pop", "internal/broker/assign"},
 	{"internal/broker/logstate"},
 	{"internal/broker/replication"},
 	{"internal/broker/metadata"},
@@ -218,7 +218,7 @@ var serverLayers = [][]string{
 		"internal/namesrv", "internal/controller",
 	},
 	{"internal/inject", "internal/broker/mark", "internal/namesrv/routetable", "internal/namesrv/kvconfig"},
-	{"internal/node", "internal/statefile", "internal/clip", "internal/recall", "store", "ha", "protocol", "filter", "internal/sql92", "message"},
+	{"internal/node", "internal/statefile", "internal/clip", "internal/recall", "store", "ha", "protocol", "rebalance", "filter", "internal/sql92", "message"},
 }
 
 // layerOf returns a package's index in serverLayers, or -1.
@@ -248,6 +248,7 @@ var allowedModules = map[string]map[string]string{
 var goroutineOwners = map[string]string{
 	"internal/broker/clients/relay.go":        "one request per member: joined before the handler returns",
 	"internal/broker/delay.go":                "delivery of delayed messages: joined when the master role ends",
+	"internal/broker/pop/service.go":          "dead letters and sweeps of POP: joined when the master role ends",
 	"internal/broker/timer/service.go":        "delivery of timers: joined when the master role ends",
 	"internal/broker/dispatch.go":             "requests deferred by a pause: joined when the broker stops",
 	"internal/broker/registrar/reconnect.go":  "one per name server: joined by Registrar.Close or Remove",

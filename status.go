@@ -132,6 +132,7 @@ type QueueLag struct {
 	Committed int64 // -1 = none
 	Max       int64 // the queue's end
 	Lag       int64 // messages not consumed; without a commit, all that the queue holds; never negative
+	InFlight  int64 // of Lag, the popped messages that are invisible now; 0 at RocketMQ's broker
 	// LastConsumed is the store time of the message before Committed. It is zero if that
 	// message does not exist or has expired.
 	LastConsumed time.Time
@@ -293,8 +294,9 @@ func compareLags(a, b QueueLag) int {
 	return a.Queue.Compare(b.Queue)
 }
 
-// fill computes Lag for a queue whose first offset is low.
-func (l *QueueLag) fill(low int64) { l.Lag = max(l.Max-max(l.Committed, low), 0) }
+// fill computes Lag for a queue whose first offset is low. finished counts the popped
+// messages that are done although an earlier one holds back the committed offset.
+func (l *QueueLag) fill(low, finished int64) { l.Lag = max(l.Max-max(l.Committed, low)-finished, 0) }
 
 // groupStatus converts one broker's snapshot of a consumer group.
 func groupStatus(name, brokerName string, g broker.Group) GroupStatus {
@@ -315,8 +317,8 @@ func groupStatus(name, brokerName string, g broker.Group) GroupStatus {
 		st.Members = append(st.Members, member)
 	}
 	for _, q := range g.Queues {
-		lag := QueueLag{Queue: q.Queue, Committed: q.Committed, Max: q.Max, LastConsumed: q.LastConsumed}
-		lag.fill(q.Min)
+		lag := QueueLag{Queue: q.Queue, Committed: q.Committed, Max: q.Max, InFlight: q.InFlight, LastConsumed: q.LastConsumed}
+		lag.fill(q.Min, q.Finished)
 		st.Queues = append(st.Queues, lag)
 	}
 	slices.SortFunc(st.Queues, compareLags)

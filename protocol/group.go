@@ -29,6 +29,10 @@ type GroupConfig struct {
 	GroupSysFlag                   int               `json:"groupSysFlag"`
 	ConsumeTimeoutMinute           int               `json:"consumeTimeoutMinute"`
 	Attributes                     map[string]string `json:"attributes"`
+
+	// RequestModes holds, by topic, what SetRequestModeRequest has set. An update with nil
+	// keeps them. It is our extension.
+	RequestModes map[string]RequestMode `json:"requestModes,omitempty"`
 }
 
 // DefaultGroupConfig returns the settings of an unconfigured group.
@@ -88,6 +92,10 @@ type ConsumeStats struct {
 	BrokerOffset   int64     // the queue's end
 	ConsumerOffset int64     // committed offset; -1 = none (on the wire: 0)
 	LastTime       time.Time // store time of the last message below ConsumerOffset; zero = unknown
+
+	// Of a group that pops, the messages from ConsumerOffset on that are invisible, and
+	// those that are finished. RocketMQ's broker reports neither.
+	InFlight, Finished int64
 }
 
 // GetConsumerConnectionRequest asks for the connected members of a consumer group.

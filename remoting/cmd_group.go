@@ -85,6 +85,16 @@ func (w *writer) group(g *protocol.GroupConfig) {
 	w.text("groupName", g.Name)
 	w.int("groupSysFlag", int64(g.GroupSysFlag))
 	w.bool("notifyConsumerIdsChangedEnable", g.NotifyConsumerIDsChangedEnable)
+	if g.RequestModes != nil {
+		w.object(memberRequestModes)
+		for _, topic := range sortedKeys(g.RequestModes) {
+			w.object(topic)
+			w.bool("pop", g.RequestModes[topic].Pop)
+			w.int("popShareQueueNum", int64(g.RequestModes[topic].ShareQueues))
+			w.close('}')
+		}
+		w.close('}')
+	}
 	w.int("retryMaxTimes", int64(g.RetryMaxTimes))
 	w.int("retryQueueNums", int64(g.RetryQueues))
 	w.int("whichBrokerWhenConsumeSlowly", g.WhichBrokerWhenConsumeSlowly)
@@ -117,12 +127,22 @@ func (m *members) group(v Value) protocol.GroupConfig {
 	g.GroupSysFlag = m.int(v, "groupSysFlag", g.GroupSysFlag)
 	g.ConsumeTimeoutMinute = m.int(v, "consumeTimeoutMinute", g.ConsumeTimeoutMinute)
 	v.Get("attributes").Each(func(name, value Value) { g.Attributes[name.Text()] = value.Text() })
+	if modes := v.Get(memberRequestModes); !modes.Null() {
+		g.RequestModes = make(map[string]protocol.RequestMode)
+		modes.Each(func(topic, mode Value) {
+			g.RequestModes[topic.Text()] = protocol.RequestMode{Pop: mode.Get("pop").Bool(false), ShareQueues: m.int(mode, "popShareQueueNum", 0)}
+		})
+	}
 	return g
 }
 
-// memberUncommitted marks a queue in ConsumeStats whose consumerOffset is 0 because
-// nothing is committed. RocketMQ ignores it.
-const memberUncommitted = "uncommitted"
+// Members that RocketMQ ignores.
+const (
+	memberRequestModes = "requestModes"
+	memberUncommitted  = "uncommitted" // the queue's consumerOffset is 0 because nothing is committed
+	memberInFlight     = "inFlight"
+	memberFinished     = "finished"
+)
 
 func consumeStatsResponse(b *binder, r *protocol.GetConsumeStatsResponse) {
 	b.object(func(w *writer) {
@@ -134,7 +154,11 @@ func consumeStatsResponse(b *binder, r *protocol.GetConsumeStatsResponse) {
 			w.int("brokerOffset", s.BrokerOffset)
 			w.int("consumerOffset", max(s.ConsumerOffset, 0))
 			w.int("lastTimestamp", toMillis(s.LastTime))
-			w.int("pullOffset", max(s.ConsumerOffset, 0))
+			w.int("pullOffset", max(s.ConsumerOffset, 0)+s.InFlight) // tools show the difference as in flight
+			if s.InFlight != 0 || s.Finished != 0 {
+				w.int(memberInFlight, s.InFlight)
+				w.int(memberFinished, s.Finished)
+			}
 			if s.ConsumerOffset < 0 {
 				w.bool(memberUncommitted, true)
 			}
@@ -147,6 +171,7 @@ func consumeStatsResponse(b *binder, r *protocol.GetConsumeStatsResponse) {
 			s := protocol.ConsumeStats{
 				Topic: q.Topic, QueueID: q.QueueID, BrokerOffset: value.Get("brokerOffset").Int(0),
 				ConsumerOffset: value.Get("consumerOffset").Int(0), LastTime: fromMillis(value.Get("lastTimestamp").Int(0)),
+				InFlight: value.Get(memberInFlight).Int(0), Finished: value.Get(memberFinished).Int(0),
 			}
 			if value.Get(memberUncommitted).Bool(false) {
 				s.ConsumerOffset = -1

@@ -72,6 +72,7 @@ func examplesOf() []example {
 		}}
 	}
 	mode := protocol.RequestMode{Pop: true, ShareQueues: 2}
+	group.RequestModes = map[string]protocol.RequestMode{"T": mode, "U": {}}
 	return []example{
 		exchange(protocol.PopMessageRequest{
 			Group: "G", Topic: "T", QueueID: -1, MaxMessages: 2, Invisible: time.Minute, Poll: time.Second, FromLast: true, Expression: "A", ExpressionType: "TAG", Order: true, AttemptID: "X",
@@ -149,7 +150,7 @@ func examplesOf() []example {
 		exchange(protocol.GetTopicConsumersRequest{Topic: "T"}, protocol.GetTopicConsumersResponse{Groups: []string{"G", "H"}}),
 		exchange(protocol.DeleteTopicRequest{Topic: "T"}, protocol.DeleteTopicResponse{}),
 		exchange(protocol.GetConsumeStatsRequest{Group: "G", Topic: "T", TopicList: "A;B"},
-			protocol.GetConsumeStatsResponse{Queues: []protocol.ConsumeStats{{Topic: "A", QueueID: 2, BrokerOffset: 9, ConsumerOffset: -1}, {Topic: "T", QueueID: 1, BrokerOffset: 9, ConsumerOffset: 8, LastTime: at}}}),
+			protocol.GetConsumeStatsResponse{Queues: []protocol.ConsumeStats{{Topic: "A", QueueID: 2, BrokerOffset: 9, ConsumerOffset: -1}, {Topic: "T", QueueID: 1, BrokerOffset: 9, ConsumerOffset: 8, LastTime: at, InFlight: 1, Finished: 2}}}),
 		exchange(protocol.GetConsumerConnectionRequest{Group: "G"}, protocol.GetConsumerConnectionResponse{
 			Model: protocol.Broadcasting, From: protocol.ConsumeFromFirst, Passive: true, Members: []protocol.Connection{{ClientID: "id", Addr: "1.2.3.4:5", Language: "JAVA", Version: 317}}, Subscriptions: []protocol.Subscription{sub},
 		}),

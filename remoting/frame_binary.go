@@ -15,7 +15,7 @@ const binaryFixed = 21
 // Differs: a code that does not fit into 16 bits is refused; Java cuts it off.
 func (f *Frame) appendBinary(dst []byte) ([]byte, error) {
 	be := binary.BigEndian
-	if f.Code != int32(int16(f.Code)) || f.Version != int32(int16(f.Version)) {
+	if !f.fitsBinary() {
 		return dst, badFrame("code %d or version %d does not fit into a binary header, send it as JSON", f.Code, f.Version)
 	}
 	dst = be.AppendUint16(dst, uint16(f.Code))

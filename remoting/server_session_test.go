@@ -35,8 +35,9 @@ func TestWhatIsLastingIsKnown(t *testing.T) {
 	slices.Sort(broker)
 	slices.Sort(names)
 	assert.Equal(t, []string{
+		"AckMessage", "BatchAck", "ChangeInvisibleTime",
 		"CloneGroupOffset", "ConsumerSendMsgBack", "CreateTopic", "CreateTopicList", "DeleteGroup", "DeleteTopic", "EndTransaction", "NotifyMinBrokerID",
-		"RecallMessage", "ResetOffset", "ResumeCheckHalfMessage", "SendMessage", "SendReply", "UnlockQueues", "UnregisterClient", "UpdateConsumerOffset", "UpdateGroup", "UpdateGroupList",
+		"RecallMessage", "ResetOffset", "ResumeCheckHalfMessage", "SendMessage", "SendReply", "SetRequestMode", "UnlockQueues", "UnregisterClient", "UpdateConsumerOffset", "UpdateGroup", "UpdateGroupList",
 	}, broker)
 	assert.Equal(t, []string{
 		"AddWritePerm", "DeleteKVConfig", "DeleteTopic", "PutKVConfig", "RegisterBroker", "RegisterTopic", "UnregisterBroker", "WipeWritePerm",

@@ -21,6 +21,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
+	"github.com/pocketmq/pocketmq/internal/broker/pop"
 	"github.com/pocketmq/pocketmq/internal/broker/timer"
 	"github.com/pocketmq/pocketmq/internal/broker/txn"
 	"github.com/pocketmq/pocketmq/message"
@@ -302,7 +303,7 @@ func loadState(t *testing.T, b *pocketmq.Broker, snapshot []byte) (states [][]by
 	cfg.Dir = t.TempDir()
 	require.NoError(t, os.Mkdir(filepath.Join(cfg.Dir, store.StateDir), 0o750))
 	require.NoError(t, os.WriteFile(snapshotPath(cfg.Dir), snapshot, 0o640))
-	machines := []logstate.Machine{new(txn.State), timer.NewState(), delay.NewState(nil, nil)}
+	machines := []logstate.Machine{new(txn.State), timer.NewState(), delay.NewState(nil, nil), pop.NewState()}
 	r := logstate.NewRunner(cfg, machines...)
 	r.Load(t.Context(), st)
 	require.NoError(t, r.Err())

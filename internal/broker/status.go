@@ -20,7 +20,8 @@ type Load struct {
 // Load returns the current traffic.
 func (b *Broker) Load() Load {
 	now := time.Now()
-	return Load{b.waiters.Held(), int(b.conns.Load()), b.puts.perSecond(now, b.send.Stored), b.gets.perSecond(now, b.pull.Delivered)}
+	delivered := func() int64 { return b.pull.Delivered() + b.pop.Delivered() }
+	return Load{b.waiters.Held() + b.pop.Waiting(), int(b.conns.Load()), b.puts.perSecond(now, b.send.Stored), b.gets.perSecond(now, delivered)}
 }
 
 // Pending describes the stored messages that are not delivered yet.
@@ -76,6 +77,8 @@ type QueueProgress struct {
 	Min, Max     int64
 	Committed    int64     // -1 = none
 	LastConsumed time.Time // store time of the message before Committed, if known
+
+	InFlight, Finished int64 // as in protocol.ConsumeStats
 }
 
 // Group returns a snapshot of a consumer group, or false if it is unknown.
@@ -113,6 +116,7 @@ func (b *Broker) Group(name string) (Group, bool) {
 		if offset > 0 {
 			p.LastConsumed, _ = b.storage.StoreTimeBefore(k.Topic, k.Queue, offset) // zero if unreadable
 		}
+		p.InFlight, p.Finished = b.popState.Progress(name, k.Topic, k.Queue, max(offset, p.Min))
 		g.Queues = append(g.Queues, p)
 	}
 	return g, true

@@ -4,12 +4,14 @@ import (
 	"fmt"
 
 	"github.com/pocketmq/pocketmq/internal/broker/admin"
+	"github.com/pocketmq/pocketmq/internal/broker/assign"
 	"github.com/pocketmq/pocketmq/internal/broker/clients"
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
 	"github.com/pocketmq/pocketmq/internal/broker/longpoll"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
+	"github.com/pocketmq/pocketmq/internal/broker/pop"
 	"github.com/pocketmq/pocketmq/internal/broker/pull"
 	"github.com/pocketmq/pocketmq/internal/broker/queuelock"
 	"github.com/pocketmq/pocketmq/internal/broker/registrar"
@@ -42,9 +44,11 @@ type parts struct {
 	timerState   *timer.State
 	timers       *timer.Service
 	delays       *delayService
+	popState     *pop.State
 
 	send    *send.Handlers
 	pull    *pull.Handlers
+	pop     *pop.Service
 	clients *clients.Handlers
 }
 
@@ -92,8 +96,14 @@ func (b *Broker) wireCore() error {
 		},
 	})
 	b.meta = metadata.New(b.env, cfg.Metadata, tables, b.storage, b.registrar, metadata.Hooks{
-		QueueChanged: b.waiters.Rouse,
-		GroupChanged: func(group string) { b.pull.GroupChanged(group) },
+		QueueChanged: func(topic string, queue int) {
+			b.waiters.Rouse(topic, queue)
+			b.pop.QueueChanged(topic, queue)
+		},
+		GroupChanged: func(group string) {
+			b.pull.GroupChanged(group)
+			b.pop.GroupChanged(group)
+		},
 		TopicDropped: func(topic string) {
 			b.locks.DropTopic(topic)
 			b.pullers.DeleteTopic(topic)
@@ -119,12 +129,15 @@ func (b *Broker) wireFeatures() {
 		SlaveReadBytes: cfg.SlaveReadBytes,
 		Storage:        b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Pullers: b.pullers, Waiters: b.waiters, Scanner: scanner,
 	})
+	b.pop = pop.New(b.mux, pop.Config{Log: log, State: b.popState, Scanner: scanner, DeadLetter: b.send.DeadLetter, AwaitResume: b.gate.Hold})
+	assign.Register(b.mux, assign.Handlers{Env: b.env, Meta: b.meta, Members: b.members, Registrar: b.registrar})
 	b.clients = clients.New(b.env, b.mux, clients.Config{
 		ClientExpire: cfg.ClientExpire, Events: cfg.Events, Resubscribed: b.pull.GroupChanged,
 		Storage: b.storage, Meta: b.meta, Members: b.members, Locks: b.locks,
 	})
 	admin.Register(b.mux, admin.Handlers{
 		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Delays: b.delays.current.Load,
+		ForgetPopped: b.pop.Forget, PopProgress: b.popState.Progress,
 	})
 	b.storage.SetHooks(storage.Hooks{
 		Written: b.replica.OnWritten, Synced: b.replica.OnSynced, Dropped: b.replica.OnTopicDropped,
@@ -143,6 +156,7 @@ func (b *Broker) wireFeatures() {
 				b.delays.arrived(queueID, offset, tagsCode)
 			}
 			b.waiters.Notify(topic, queueID, offset, tagsCode)
+			b.pop.QueueChanged(topic, queueID)
 			b.env.Watch.Changed(node.Everything)
 		},
 	})
@@ -163,19 +177,23 @@ func (b *Broker) wireLogState() *logstate.Log {
 		ScanInterval: cfg.TransactionScan, Immunity: cfg.TransactionImmunity, MaxChecks: cfg.TransactionMaxChecks,
 		Log: log, State: new(txn.State), Members: b.members, Events: cfg.Events, AwaitResume: b.gate.Pass,
 	})
-	b.runner = logstate.NewRunner(cfg.Store, b.transactions.State, b.timerState, b.delays.state)
+	b.popState = pop.NewState()
+	b.runner = logstate.NewRunner(cfg.Store, b.transactions.State, b.timerState, b.delays.state, b.popState)
 	log.Runner = b.runner
 	return log
 }
 
 func (b *Broker) roleHooks() replication.Hooks {
 	return replication.Hooks{
-		RoleChanged:     b.waiters.RouseAll, // long polls depend on the master's lease
+		RoleChanged: func() { // long polls depend on the master's lease
+			b.waiters.RouseAll()
+			b.pop.RoleChanged()
+		},
 		Demoted:         b.locks.Clear,
 		MasterAnnounced: b.clients.NotifyElected,
 		Pinned:          func() int64 { return b.runner.Pin().Position },
 		// The delays go last: their Freeze waits until the slaves have the whole log.
-		Services: []replication.MasterService{b.transactions, b.timers, b.delays},
+		Services: []replication.MasterService{b.transactions, b.timers, b.pop, b.delays},
 	}
 }
 

@@ -1,6 +1,8 @@
 package admin
 
 import (
+	"context"
+
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
@@ -17,6 +19,12 @@ type Handlers struct {
 	Replica *replication.Replica
 	Members *groups.Registry
 	Delays  func() *delay.Service // returns nil unless the broker delivers delayed messages
+
+	// ForgetPopped ends the POP state of the matching queues and then runs move, with no pop
+	// in between. Every administrative change of offsets goes through it.
+	ForgetPopped func(ctx context.Context, match func(group, topic string, queue int) bool, move func()) error
+	// PopProgress counts a group's invisible and finished messages from an offset on.
+	PopProgress func(group, topic string, queue int, from int64) (inFlight, finished int64)
 }
 
 // Register registers the handlers with mux.

@@ -40,7 +40,7 @@ func (h *Handlers) updateGroupList(_ context.Context, _ *node.Session, q *protoc
 
 // deleteGroup deletes a group's settings and optionally its offsets. Its next use
 // creates it again with the defaults.
-func (h *Handlers) deleteGroup(_ context.Context, _ *node.Session, q *protocol.DeleteGroupRequest) (*protocol.DeleteGroupResponse, error) {
+func (h *Handlers) deleteGroup(ctx context.Context, _ *node.Session, q *protocol.DeleteGroupRequest) (*protocol.DeleteGroupResponse, error) {
 	if err := h.Meta.CheckGroupName(q.Group); err != nil {
 		return nil, err
 	}
@@ -49,7 +49,10 @@ func (h *Handlers) deleteGroup(_ context.Context, _ *node.Session, q *protocol.D
 		return nil, err
 	}
 	if q.CleanOffsets {
-		h.Meta.Offsets.DeleteGroup(q.Group)
+		ofGroup := func(group, _ string, _ int) bool { return group == q.Group }
+		if err := h.ForgetPopped(ctx, ofGroup, func() { h.Meta.Offsets.DeleteGroup(q.Group) }); err != nil {
+			return nil, err
+		}
 	}
 	if deleted {
 		h.Env.Log.Info("consumer group deleted", "group", q.Group, "offsets too", q.CleanOffsets)

@@ -59,15 +59,26 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 		h.resetMembers(q, targets)
 		return &protocol.ResetOffsetResponse{Offsets: targets}, nil
 	}
+	moves := make(map[int]int64, len(targets))
 	for id, offset := range targets {
 		switch committed, ok := h.Meta.Offsets.Query(q.Group, q.Topic, id); {
 		case !backwardOnly || ok && offset <= committed:
-			h.Meta.ResetOffset(q.Group, q.Topic, id, offset)
+			moves[id] = offset
 		case ok:
 			targets[id] = committed
 		default:
 			delete(targets, id)
 		}
+	}
+	if err := h.ForgetPopped(ctx, func(group, topic string, id int) bool {
+		_, moved := moves[id]
+		return moved && group == q.Group && topic == q.Topic
+	}, func() {
+		for id, offset := range moves {
+			h.Meta.ResetOffset(q.Group, q.Topic, id, offset)
+		}
+	}); err != nil {
+		return nil, err
 	}
 	h.Env.Log.Info("consumer group reset", "group", q.Group, "topic", q.Topic, "offsets", targets)
 	h.Meta.OffsetsChanged(q.Group)
@@ -108,7 +119,7 @@ func (h *Handlers) resetMembers(q *protocol.ResetOffsetRequest, targets map[int]
 // cloneGroupOffset gives one group the offsets of another.
 //
 // Differs: connected members move at once. In RocketMQ they overwrite the clone.
-func (h *Handlers) cloneGroupOffset(_ context.Context, _ *node.Session, q *protocol.CloneGroupOffsetRequest) (*protocol.CloneGroupOffsetResponse, error) {
+func (h *Handlers) cloneGroupOffset(ctx context.Context, _ *node.Session, q *protocol.CloneGroupOffsetRequest) (*protocol.CloneGroupOffsetResponse, error) {
 	var topicErr error
 	if q.Topic != "" {
 		_, topicErr = h.Meta.Topic(q.Topic)
@@ -119,14 +130,23 @@ func (h *Handlers) cloneGroupOffset(_ context.Context, _ *node.Session, q *proto
 	if _, err := h.Meta.UseGroup(q.To); err != nil {
 		return nil, err
 	}
-	for k, offset := range h.Meta.Offsets.Group(q.From) {
-		switch {
-		case q.Topic != "" && k.Topic != q.Topic, q.From == q.To, k.Topic == message.RetryTopic(q.From):
-		case h.Members.Known(q.To):
-			h.Meta.ResetOffset(q.To, k.Topic, k.Queue, offset)
-		default:
-			h.Meta.Offsets.Set(q.To, k.Topic, k.Queue, offset)
+	moves := h.Meta.Offsets.Group(q.From)
+	maps.DeleteFunc(moves, func(k offsets.Key, _ int64) bool {
+		return q.Topic != "" && k.Topic != q.Topic || q.From == q.To || k.Topic == message.RetryTopic(q.From)
+	})
+	if err := h.ForgetPopped(ctx, func(group, topic string, id int) bool {
+		_, moved := moves[offsets.Key{Topic: topic, Queue: id}]
+		return moved && group == q.To
+	}, func() {
+		move := h.Meta.Offsets.Set
+		if h.Members.Known(q.To) {
+			move = h.Meta.ResetOffset
 		}
+		for k, offset := range moves {
+			move(q.To, k.Topic, k.Queue, offset)
+		}
+	}); err != nil {
+		return nil, err
 	}
 	h.Env.Log.Info("offsets of a consumer group cloned", "from", q.From, "to", q.To, "topic", q.Topic)
 	h.Meta.OffsetsChanged(q.To)
@@ -159,6 +179,7 @@ func (h *Handlers) getConsumeStats(ctx context.Context, _ *node.Session, q *prot
 					return nil, err
 				}
 				stats.ConsumerOffset, stats.LastTime = offset, stored
+				stats.InFlight, stats.Finished = h.PopProgress(q.Group, name, id, max(offset, h.Storage.Store().MinOffset(name, id)))
 			}
 			stats.BrokerOffset = h.Storage.Store().MaxOffset(name, id) // read last, so the commit is not beyond it
 			resp.Queues = append(resp.Queues, stats)

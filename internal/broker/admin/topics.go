@@ -106,6 +106,10 @@ func (h *Handlers) restartConsumers(topic string, queues int) {
 // gives up. It returns the number of queues that the topic had in the store.
 func (h *Handlers) dropMessages(delays *delay.Service, topic string) (queues int, err error) {
 	ctx, st := h.Env.Tasks.Context(), h.Storage.Store()
+	// A pop that has read the topic must be in the log before the deletion.
+	if err := h.ForgetPopped(ctx, func(_, popped string, _ int) bool { return popped == topic }, func() {}); err != nil {
+		return 0, err
+	}
 	if err := delays.Delete(ctx, topic); err != nil {
 		return 0, err
 	}

@@ -106,9 +106,12 @@ func (s *Settings) decode(data []byte) error {
 	return nil
 }
 
-// cloneConfig returns c with its own non-nil Attributes.
+// cloneConfig returns c with its own maps, in the form that they have after a save.
 func cloneConfig(c protocol.GroupConfig) protocol.GroupConfig {
-	c.Attributes = maps.Clone(c.Attributes)
+	c.Attributes, c.RequestModes = maps.Clone(c.Attributes), maps.Clone(c.RequestModes)
+	if len(c.RequestModes) == 0 {
+		c.RequestModes = nil
+	}
 	if c.Attributes == nil {
 		c.Attributes = map[string]string{}
 	}
@@ -164,8 +167,9 @@ func (s *Settings) Persist() error {
 	})
 }
 
-// Put creates a group or replaces all its settings. c is not retained. With RetryMaxTimes
-// <= 0, every failed message becomes a dead letter immediately.
+// Put creates a group or replaces its settings. It keeps the request modes if c has nil.
+// c is not retained. With RetryMaxTimes <= 0, every failed message becomes a dead letter
+// immediately.
 // Java: SubscriptionGroupManager.updateSubscriptionGroupConfig.
 //
 // Errors: InvalidParameter for an illegal name or retry queue count, or the save error.
@@ -174,11 +178,37 @@ func (s *Settings) Put(now time.Time, c protocol.GroupConfig) (changed bool, err
 	if err := checkConfig(c); err != nil {
 		return false, err
 	}
-	c = cloneConfig(c)
+	return s.update(now, c.Name, func(old protocol.GroupConfig) protocol.GroupConfig {
+		if c.RequestModes == nil {
+			c.RequestModes = old.RequestModes
+		}
+		return c
+	})
+}
+
+// SetRequestMode sets a group's mode for one topic, and creates the group if necessary.
+// The group's name must be legal.
+func (s *Settings) SetRequestMode(now time.Time, m protocol.GroupRequestMode) (changed bool, err error) {
+	return s.update(now, m.Group, func(c protocol.GroupConfig) protocol.GroupConfig {
+		modes := map[string]protocol.RequestMode{}
+		maps.Copy(modes, c.RequestModes)
+		modes[m.Topic], c.RequestModes = m.RequestMode, modes
+		return c
+	})
+}
+
+// update saves what edit makes of a group's settings, or of the defaults. edit must not
+// write to their maps.
+func (s *Settings) update(now time.Time, name string, edit func(protocol.GroupConfig) protocol.GroupConfig) (changed bool, err error) {
 	s.turn.Lock()
 	defer s.turn.Unlock()
 	err = s.save(func() *change {
-		if old, ok := s.Get(c.Name); ok && reflect.DeepEqual(old, c) {
+		old, ok := s.Get(name)
+		if !ok {
+			old = protocol.DefaultGroupConfig(name)
+		}
+		c := cloneConfig(edit(old))
+		if ok && reflect.DeepEqual(old, c) {
 			return nil
 		}
 		changed = true

@@ -1,5 +1,5 @@
 // Package logstate maintains state that is derived from the commit log: open
-// transactions, pending timers and delivered delay levels.
+// transactions, pending timers, delivered delay levels and popped messages.
 //
 // State changes only when a record is dispatched, and one record is one transition. The
 // state is therefore the same live, after a replay, after a restore and at a slave.

@@ -87,7 +87,7 @@ func (r *Runner) Load(ctx context.Context, st *store.Store) {
 		err = st.ReplayState(ctx, position, r.apply)
 	}
 	if err != nil && ctx.Err() == nil {
-		err = fmt.Errorf("transactions and timers are suspended until the log is restored or salvaged: %w", err)
+		err = fmt.Errorf("transactions, timers and POP are suspended until the log is restored or salvaged: %w", err)
 		r.log.Error("cannot replay the log", "err", err)
 	}
 

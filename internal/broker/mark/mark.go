@@ -14,6 +14,7 @@ const (
 	Timer       Kind = -1
 	DelayLevel  Kind = -2
 	Metadata    Kind = -3 // a change of topics, groups or offsets; it closes nothing
+	Pop         Kind = -4 // a change of popped messages, or the dead letter that closes one
 )
 
 const positionBits = 56

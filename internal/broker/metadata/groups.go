@@ -73,6 +73,19 @@ func (m *Metadata) PutGroup(c protocol.GroupConfig) error {
 	return nil
 }
 
+// SetRequestMode sets whether a group pulls or pops a topic.
+func (m *Metadata) SetRequestMode(mode protocol.GroupRequestMode) error {
+	changed, err := m.Groups.SetRequestMode(time.Now(), mode)
+	if err != nil {
+		return err
+	}
+	m.logGroup(mode.Group)
+	if changed {
+		m.env.Log.Info("request mode set", "group", mode.Group, "topic", mode.Topic, "pop", mode.Pop)
+	}
+	return nil
+}
+
 // DeleteGroup deletes a consumer group's settings.
 func (m *Metadata) DeleteGroup(name string) (deleted bool, err error) {
 	if deleted, err = m.Groups.Delete(time.Now(), name); err == nil {

@@ -87,6 +87,14 @@ func (h *Handlers) retryRecord(group protocol.GroupConfig, q *protocol.ConsumerS
 	return rec, err
 }
 
+// DeadLetter returns the copy of a message for a group's %DLQ% topic, which it creates.
+func (h *Handlers) DeadLetter(group string, v message.View) (message.Record, error) {
+	dlq, err := h.deadLetterTopic(group)
+	rec := h.copyRecord(v)
+	rec.Topic = dlq.Name
+	return rec, err
+}
+
 // failedMessage reads the record that a consumer sends back. After a power loss
 // another message may be at that position; the consumer then sends its own copy.
 //

@@ -23,14 +23,22 @@ func IsCompacted(a protocol.Attributes) bool {
 	return strings.Contains(string(a), `"`+attrCleanup+`":"COMPACTION"`)
 }
 
+// Priorities is the attribute change that makes POP read a topic's highest queue first.
+const Priorities protocol.Attributes = `{"+` + attrMessageType + `":"PRIORITY"}`
+
+// HasPriorities reports whether a topic's stored attributes make it a priority topic.
+func HasPriorities(a protocol.Attributes) bool {
+	return strings.Contains(string(a), `"`+attrMessageType+`":"PRIORITY"`)
+}
+
 // checkAttribute reports whether an attribute is known and its value allowed. Retention is
-// the same for all topics. The message type is information for producers; the broker ignores
-// it, as in RocketMQ. Both queue types store each message of a batch as a record of its own.
+// the same for all topics. The broker ignores the message type, as in RocketMQ, except for
+// PRIORITY. Both queue types store each message of a batch as a record of its own.
 func checkAttribute(name, value string) (known, ok bool) {
 	switch name {
 	case attrMessageType:
 		switch value {
-		case "NORMAL", "FIFO", "DELAY", "TRANSACTION", "UNSPECIFIED":
+		case "NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "UNSPECIFIED":
 			return true, true
 		}
 		return true, false

@@ -1,0 +1,3 @@
+// Package assign allocates queues to the members of a group at the broker, and holds the
+// handlers of the request modes, which say whether the members pull or pop.
+package assign

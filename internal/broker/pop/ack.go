@@ -1,0 +1,176 @@
+package pop
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// maxInvisible limits how long one request keeps retention from deleting a message.
+const maxInvisible = 24 * time.Hour
+
+// ack acknowledges one message. Java: AckMessageProcessor.
+func (s *Service) ack(ctx context.Context, _ *node.Session, q *protocol.AckMessageRequest) (*protocol.AckMessageResponse, error) {
+	if _, err := s.Log.Meta.Topic(q.Topic); err != nil {
+		return nil, err
+	}
+	if _, err := s.batchAck(ctx, nil, &protocol.BatchAckRequest{Acks: []protocol.Ack{q.Ack}}); err != nil {
+		return nil, err
+	}
+	return &protocol.AckMessageResponse{}, nil
+}
+
+// batchAck acknowledges the valid receipts, and reports the others.
+func (s *Service) batchAck(ctx context.Context, _ *node.Session, q *protocol.BatchAckRequest) (*protocol.BatchAckResponse, error) {
+	if n := len(q.Acks); n == 0 || n > protocol.MaxBatchAcks {
+		return nil, protocol.Errorf(protocol.InvalidParameter, "the batch has %d receipts, it must have 1 to %d", n, protocol.MaxBatchAcks)
+	}
+	if err := s.Log.Err(); err != nil {
+		return nil, err
+	}
+	var (
+		resp    protocol.BatchAckResponse
+		refusal error
+		written int64
+	)
+	for first, end := 0, 0; first < len(q.Acks); first = end {
+		group, topic := q.Acks[first].Group, q.Acks[first].Topic
+		for end < len(q.Acks) && q.Acks[end].Group == group && q.Acks[end].Topic == topic {
+			end++
+		}
+		position, err := s.closeAll(ctx, q.Acks[first:end], func(i int, err error) {
+			resp.Refused, refusal = append(resp.Refused, first+i), cmp.Or(refusal, err)
+		})
+		if err != nil {
+			return nil, err
+		}
+		written = max(written, position)
+	}
+	if err := s.awaitDispatched(ctx, written); err != nil {
+		return nil, err
+	}
+	return &resp, refusal
+}
+
+// closeAll closes entries of one group and topic. It need not wait for earlier records to
+// be dispatched: none of them has issued a receipt, and closing twice does no harm.
+func (s *Service) closeAll(ctx context.Context, acks []protocol.Ack, refuse func(int, error)) (written int64, _ error) {
+	lock := s.stripeOf(acks[0].Group, acks[0].Topic)
+	if err := lock.LockContext(ctx); err != nil {
+		return 0, err
+	}
+	defer lock.Unlock()
+	var changes []change
+	now := time.Now().UnixMilli()
+	for i := range acks {
+		a := &acks[i]
+		switch _, _, open, err := s.lookup(a, now); {
+		case open && err == nil:
+			at := slices.IndexFunc(changes, func(c change) bool { return c.Queue == a.Receipt.QueueID })
+			if at < 0 {
+				at, changes = len(changes), append(changes, change{Key: keyOf(a), closed: make([]int64, 0, min(len(acks), protocol.MaxPopMessages))})
+			}
+			changes[at].closed = append(changes[at].closed, a.Receipt.Offset)
+		case open || !s.isRepeated(a, now, lock):
+			refuse(i, err)
+		}
+	}
+	err := s.append(lock, changes...)
+	return lock.written, err
+}
+
+func keyOf(a *protocol.Ack) Key { return Key{a.Group, a.Topic, a.Receipt.QueueID} }
+
+// lookup returns the entry that a receipt names and the change that keeps its queue as it
+// is. It fails unless the receipt is valid.
+func (s *Service) lookup(a *protocol.Ack, now int64) (e entry, keep change, open bool, _ error) {
+	r := &a.Receipt
+	s.State.view(keyOf(a), func(q *queue) {
+		if found := q.find(r.Offset); found != nil {
+			e, keep, open = *found, change{Key: keyOf(a), next: q.next, attempt: q.attempt}, true
+		}
+	})
+	var why string
+	switch {
+	case !s.isOurs(r):
+		why = "was not issued by " + s.Log.Env.Name + "; pass it unchanged to the broker that it names"
+	case !open:
+		why = "names no unacknowledged message; it has expired, or the group was reset"
+	case e.popTime != r.PopTime.UnixMilli():
+		why = "was replaced by a later delivery or change of the invisible time; use the latest receipt"
+	case e.deadline <= now:
+		why = "expired at " + time.UnixMilli(e.deadline).UTC().Format(time.RFC3339Nano) + "; use a longer invisible time, or extend it"
+	default:
+		return e, keep, true, nil
+	}
+	return e, keep, open, protocol.Errorf(protocol.NoMessage, "the receipt of group %s for offset %d of topic %s queue %d %s", clip.Name(a.Group), r.Offset, clip.Name(a.Topic), r.QueueID, why)
+}
+
+// isOurs accepts an empty broker name, which Java's batches may have.
+func (s *Service) isOurs(r *protocol.Receipt) bool {
+	return r.Source == protocol.FromTopic && (r.BrokerName == s.Log.Env.Name || r.BrokerName == "")
+}
+
+// isRepeated reports whether a receipt without an entry is unexpired and names a finished
+// message, as after a lost response.
+func (s *Service) isRepeated(a *protocol.Ack, now int64, lock *stripe) bool {
+	r := &a.Receipt
+	next, _ := s.Log.Meta.Offsets.Query(a.Group, a.Topic, r.QueueID)
+	s.State.view(keyOf(a), func(q *queue) { next = max(next, q.next) })
+	popTime := r.PopTime.UnixMilli()
+	return s.isOurs(r) && r.Offset >= 0 && r.Offset < next && popTime <= max(now, lock.lastPopTime) && now < popTime+r.Invisible.Milliseconds()
+}
+
+// changeInvisibleTime gives an entry a new deadline and receipt. It does not count as a
+// delivery. Java: ChangeInvisibleTimeProcessor.
+func (s *Service) changeInvisibleTime(ctx context.Context, _ *node.Session, q *protocol.ChangeInvisibleTimeRequest) (*protocol.ChangeInvisibleTimeResponse, error) {
+	invisible, err := checkInvisible(q.Invisible, 0)
+	if err != nil {
+		return nil, err
+	}
+	resp := &protocol.ChangeInvisibleTimeResponse{Invisible: invisible, ReviveQueueID: q.Receipt.ReviveQueueID}
+	var written int64
+	if err := s.locked(ctx, q.Group, q.Topic, func(lock *stripe) error {
+		if _, err := s.Log.Meta.Topic(q.Topic); err != nil {
+			return err
+		}
+		now := time.Now()
+		e, c, _, err := s.lookup(&q.Ack, now.UnixMilli())
+		if err != nil {
+			return err
+		}
+		e.popTime, e.deadline = lock.popTime(now.UnixMilli(), e.popTime), deadlineAfter(now, invisible)
+		c.leased, resp.PopTime = []entry{e}, time.UnixMilli(e.popTime)
+		err = s.append(lock, c)
+		written = lock.written
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	if err := s.awaitDispatched(ctx, written); err != nil {
+		return nil, err
+	}
+	return resp, nil
+}
+
+// checkInvisible returns d rounded up to milliseconds, as on the wire.
+func checkInvisible(d, least time.Duration) (time.Duration, error) {
+	rounded := (d + time.Millisecond - 1).Truncate(time.Millisecond)
+	if d < 0 || d > maxInvisible || rounded < least {
+		return 0, protocol.Errorf(protocol.InvalidParameter, "the invisible time is %v, it must be %v to %v", d, least, maxInvisible)
+	}
+	return rounded, nil
+}
+
+// deadlineAfter rounds up, so that no message is visible early.
+func deadlineAfter(now time.Time, invisible time.Duration) int64 {
+	if invisible == 0 {
+		return now.UnixMilli()
+	}
+	return now.Add(invisible + time.Millisecond - 1).UnixMilli()
+}

@@ -1,0 +1,152 @@
+package pop
+
+import (
+	"encoding/binary"
+	"fmt"
+	"strings"
+
+	"github.com/pocketmq/pocketmq/internal/broker/logstate"
+	"github.com/pocketmq/pocketmq/message"
+)
+
+// Key names a group's progress in one queue.
+type Key struct {
+	Group, Topic string
+	Queue        int
+}
+
+// entry is a message that was popped and is not finished. It takes 40 bytes.
+type entry struct {
+	offset int64
+	// pin is the position of the message, or of the record that opened the entry if the
+	// message does not depend on the log. It ascends with offset. In a change, 0 stands
+	// for the position of the change.
+	pin        int64
+	popTime    int64 // identifies the valid receipt; it grows with each lease
+	deadline   int64 // when it becomes visible, in Unix milliseconds
+	deliveries int32
+	last       bool // it becomes a dead letter at the deadline
+	closed     bool
+}
+
+// change is a transition of one queue. It holds new values, so a replay may begin at any
+// change. docs/internals/file-formats.md has its encoding.
+type change struct {
+	Key
+	forget  bool   // the queue's state ends; the other fields are unused
+	next    int64  // the first offset never popped; 0 = unchanged, as is attempt
+	attempt string // the AttemptID of an ordered pop
+	floor   int64  // entries below it are closed
+	closed  []int64
+	leased  []entry // opened or replaced; needs next
+}
+
+func (c *change) append(b []byte) []byte {
+	b = binary.AppendVarint(appendText(appendText(b, c.Group), c.Topic), int64(c.Queue))
+	if c.forget {
+		return binary.AppendVarint(b, -1)
+	}
+	b = binary.AppendVarint(appendText(binary.AppendVarint(b, c.next), c.attempt), c.floor)
+	b = binary.AppendVarint(b, int64(len(c.closed)))
+	var offset int64
+	for _, o := range c.closed {
+		b, offset = binary.AppendVarint(b, o-offset), o
+	}
+	var previous entry
+	for _, e := range c.leased {
+		if e.closed {
+			continue
+		}
+		count := 2 * (1 + int64(e.deliveries))
+		if e.last {
+			count++
+		}
+		for _, n := range [...]int64{count, e.offset - previous.offset, e.pin - previous.pin, e.popTime - previous.popTime, e.deadline - previous.deadline} {
+			b = binary.AppendVarint(b, n)
+		}
+		previous = e
+	}
+	return binary.AppendVarint(b, 0)
+}
+
+func appendText(b []byte, s string) []byte {
+	return append(binary.AppendVarint(b, int64(len(s))), s...)
+}
+
+// decoder reads changes. After an error it reads zeros.
+type decoder struct {
+	rest []byte
+	err  error
+}
+
+func (d *decoder) fail() { d.rest, d.err = nil, logstate.ErrSnapshot }
+
+func (d *decoder) number() int64 {
+	n, size := binary.Varint(d.rest)
+	if size <= 0 {
+		d.fail()
+		return 0
+	}
+	d.rest = d.rest[size:]
+	return n
+}
+
+// length reads the length of a list whose items take at least one byte.
+func (d *decoder) length() int {
+	n := d.number()
+	if n < 0 || n > int64(len(d.rest)) {
+		d.fail()
+		return 0
+	}
+	return int(n)
+}
+
+// text returns like if the next string equals it, which saves an allocation.
+func (d *decoder) text(like string) string {
+	n := d.length()
+	text := d.rest[:n]
+	if d.rest = d.rest[n:]; string(text) == like {
+		return like
+	}
+	return string(text)
+}
+
+// change reads the next change into c and reuses its slices.
+func (d *decoder) change(c *change) {
+	*c = change{Key: Key{d.text(c.Group), d.text(c.Topic), int(d.number())}, closed: c.closed[:0], leased: c.leased[:0]}
+	if c.next = d.number(); c.next < 0 {
+		c.next, c.forget = 0, true
+		return
+	}
+	c.attempt, c.floor = d.text(""), d.number()
+	var offset int64
+	for range d.length() {
+		offset += d.number()
+		c.closed = append(c.closed, offset)
+	}
+	var e entry
+	for count := d.number(); count != 0; count = d.number() {
+		e = entry{
+			offset: e.offset + d.number(), pin: e.pin + d.number(), popTime: e.popTime + d.number(), deadline: e.deadline + d.number(),
+			deliveries: int32(count/2 - 1), last: count%2 != 0,
+		}
+		c.leased = append(c.leased, e)
+	}
+}
+
+// A dead letter closes its entry itself, because a crash may keep only the first of two
+// records. Its topic names the group, and the property POP_CK_OFFSET the message.
+
+// markDeadLetter makes rec close an entry.
+func markDeadLetter(rec *message.Record, k Key, offset int64) {
+	props := message.AppendWithout(nil, rec.Properties, message.PropPopCKOffset)
+	rec.Properties = string(message.AppendProperty(props, message.PropPopCKOffset, fmt.Sprintf("%s %d %d", k.Topic, k.Queue, offset)))
+}
+
+// deadLetterChange is the inverse of markDeadLetter.
+func deadLetterChange(v message.View) *change {
+	c := &change{Key: Key{Group: strings.TrimPrefix(string(v.Topic()), message.DLQPrefix)}, closed: make([]int64, 1)}
+	text, _ := message.PropertyBytes(v.Properties(), message.PropPopCKOffset)
+	_, _ = fmt.Sscan(string(text), &c.Topic, &c.Queue, &c.closed[0]) // the broker wrote it
+	return c
+}

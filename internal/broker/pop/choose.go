@@ -1,0 +1,258 @@
+package pop
+
+import (
+	"errors"
+	"iter"
+	"math/rand/v2"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/broker/scan"
+	"github.com/pocketmq/pocketmq/internal/broker/topics"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
+)
+
+// retryUnreadable is how long an entry is postponed when its message cannot be read or
+// made a dead letter.
+const retryUnreadable = 10 * time.Second
+
+// selection is what a pop would deliver.
+type selection struct {
+	queues      []*picked
+	room, bytes int   // left in the response; its last record may exceed bytes
+	lastPopTime int64 // of the entries to lease again
+	remaining   int64
+}
+
+func (sel *selection) full() bool { return sel.room == 0 || sel.bytes <= 0 }
+
+// picked is the part of a selection in one queue. Its change lacks the messages' leases.
+type picked struct {
+	change
+	start      int64 // the first offset never popped before
+	end        int64 // of the queue
+	hasEntries bool
+	due        []entry // not examined yet
+	blocked    bool    // entries keep an ordered pop from new messages
+	messages   []chosen
+}
+
+func (p *picked) changes() bool {
+	return len(p.messages)+len(p.leased)+len(p.closed) > 0 || p.next > p.start || p.floor > 0
+}
+
+// chosen is a message with its entry, in which the coming delivery is counted.
+type chosen struct {
+	entry
+	record message.View
+}
+
+// queueIDs yields the queues of a request, from the given one on downwards.
+func (r *request) queueIDs(first int) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		if r.Queue != protocol.AllQueues {
+			yield(r.Queue)
+			return
+		}
+		for i, n := 0, r.topic.ReadQueues; i < n && yield((first+n-i)%n); i++ {
+		}
+	}
+}
+
+// byPriority reports whether this pop reads the highest queue first. The group attribute
+// priority.factor is the percentage of pops that do.
+func (r *request) byPriority() bool {
+	if r.ordered || !topics.HasPriorities(r.topic.Attributes) {
+		return false
+	}
+	for _, name := range []string{"priority.factor", "+priority.factor"} {
+		if percent, err := strconv.Atoi(r.group.Attributes[name]); err == nil {
+			return rand.IntN(100) < percent
+		}
+	}
+	return true
+}
+
+// inspect returns what a request may take from a queue, and when more becomes visible
+// without a new message or change.
+func (s *Service) inspect(r *request, id int, now int64, limit int) (p picked, visibleAt int64) {
+	p.Key, visibleAt = Key{r.Group, r.Topic, id}, never
+	committed, _ := s.Log.Meta.Offsets.Query(r.Group, r.Topic, id)
+	p.start = committed
+	s.State.view(p.Key, func(q *queue) {
+		p.start, p.hasEntries = max(committed, q.next), q.open > 0
+		switch {
+		case p.hasEntries && q.committed() < committed: // a pull consumer has finished them
+			p.floor, p.blocked = committed, true
+		case r.ordered:
+			var until int64
+			if p.due, until = q.dueInOrder(now, r.attemptID); until > 0 {
+				visibleAt = until
+			}
+			// A repeated attempt gets no more than it had.
+			p.blocked = len(p.due) < q.open || slices.ContainsFunc(p.due, func(e entry) bool { return e.deadline > now })
+		default:
+			p.due, visibleAt = q.due(false, now, limit)
+		}
+	})
+	st := s.Log.Storage.Store()
+	p.next, p.end = p.start, st.MaxOffset(r.Topic, id)
+	if r.notification && p.start < p.end && st.MinOffset(r.Topic, id) == p.end {
+		p.end = p.start // retention has deleted the backlog
+	}
+	return p, visibleAt
+}
+
+func (p *picked) ready() bool { return len(p.due) > 0 || p.floor > 0 || !p.blocked && p.start < p.end }
+
+// visibleAt returns 0 if a request may find a message now, or else when it next may.
+func (s *Service) visibleAt(r *request, now int64) int64 {
+	next := int64(never)
+	for id := range r.queueIDs(0) {
+		p, at := s.inspect(r, id, now, 1)
+		if p.ready() {
+			return 0
+		}
+		next = min(next, at)
+	}
+	return next
+}
+
+// choose selects the messages of a pop and changes nothing. Expired messages go before new
+// ones, except those of a higher priority.
+//
+// Differs: RocketMQ reads all retries of a priority topic last.
+func (s *Service) choose(r *request, now int64) (*selection, error) {
+	sel := &selection{room: r.limit, bytes: scan.MaxBytes}
+	first, byPriority := int(s.rotation.Add(1)%(1<<30)), r.byPriority()
+	if byPriority {
+		first = r.topic.ReadQueues - 1
+	}
+	for id := range r.queueIDs(first) {
+		p, _ := s.inspect(r, id, now, max(sel.room, 1))
+		if !p.ready() {
+			continue
+		}
+		own := p // allocated only for a queue with work
+		sel.queues = append(sel.queues, &own)
+		s.chooseDue(r, sel, &own, now)
+		if byPriority {
+			if err := s.chooseNew(r, sel, &own, now); err != nil {
+				return nil, err
+			}
+		}
+	}
+	for _, p := range sel.queues {
+		if !byPriority {
+			if err := s.chooseNew(r, sel, p, now); err != nil {
+				return nil, err
+			}
+		}
+		sel.remaining += int64(len(p.due)) + max(p.end-p.next, 0)
+	}
+	sel.queues = slices.DeleteFunc(sel.queues, func(p *picked) bool { return !p.changes() })
+	return sel, nil
+}
+
+// chooseDue selects messages that were popped before.
+func (s *Service) chooseDue(r *request, sel *selection, p *picked, now int64) {
+	for ; len(p.due) > 0 && !sel.full(); p.due = p.due[1:] {
+		e := p.due[0]
+		switch v, err := s.reread(p.Key, e); {
+		case err != nil:
+			if p.leased = append(p.leased, s.postponed(p.Key, e, now, err)); r.ordered {
+				return
+			}
+		case v == nil || !r.matchesTag(v) || !s.Scanner.MatchSQL(r.filter, v):
+			p.closed = append(p.closed, e.offset)
+		default:
+			if e.deadline <= now { // else the attempt is repeated
+				e.deliveries++
+			}
+			sel.lastPopTime = max(sel.lastPopTime, e.popTime)
+			sel.add(p, e, v)
+		}
+	}
+}
+
+// chooseNew selects messages that were never popped.
+func (s *Service) chooseNew(r *request, sel *selection, p *picked, now int64) error {
+	if p.blocked || len(p.due) > 0 || p.start >= p.end || sel.full() {
+		return nil
+	}
+	st := s.Log.Storage.Store()
+	p.next = max(p.start, st.MinOffset(p.Topic, p.Queue))
+	got, err := s.Scanner.Get(st, store.GetRequest{Topic: p.Topic, QueueID: p.Queue, Offset: p.next, MaxMessages: sel.room, MaxBytes: sel.bytes}, r.filter)
+	if errors.Is(err, store.ErrDamaged) { // an entry without a delivery lets the queue go on
+		if units, _ := st.Units(p.Topic, p.Queue, p.next, 1); len(units) == 1 {
+			p.leased = append(p.leased, entry{offset: p.next, pin: units[0].Position, deadline: now})
+			p.next++
+			return nil
+		}
+	}
+	if err != nil {
+		return s.Log.Storage.ReadError(err)
+	}
+	p.next, p.messages = max(p.next, got.Next), slices.Grow(p.messages, len(got.Records))
+	for _, record := range got.Records {
+		if v := message.View(record); r.matchesTag(v) {
+			sel.add(p, entry{offset: offsetIn(p.Topic, v), pin: v.Position(), deliveries: 1}, v)
+		}
+	}
+	return nil
+}
+
+func (sel *selection) add(p *picked, e entry, v message.View) {
+	p.messages, sel.room, sel.bytes = append(p.messages, chosen{e, v}), sel.room-1, sel.bytes-len(v)
+}
+
+func (r *request) matchesTag(v message.View) bool {
+	if r.filter.Tags == nil {
+		return true
+	}
+	tag, _ := message.PropertyBytes(v.Properties(), message.PropTags)
+	return r.tags.MatchTag(string(tag))
+}
+
+// reread returns the message of an entry, or nil if retention or compaction has removed it.
+// A corrupt one is read from another replica.
+func (s *Service) reread(k Key, e entry) (message.View, error) {
+	got, err := s.Log.Storage.Store().Get(store.GetRequest{Topic: k.Topic, QueueID: k.Queue, Offset: e.offset})
+	if errors.Is(err, store.ErrDamaged) {
+		if v, intactErr := s.Log.Read(e.pin); intactErr == nil && offsetIn(k.Topic, v) == e.offset {
+			return v, nil
+		}
+	}
+	if err != nil || len(got.Records) == 0 || offsetIn(k.Topic, got.Records[0]) != e.offset {
+		return nil, err
+	}
+	return got.Records[0], nil
+}
+
+// postponed returns an entry that is tried again later. No receipt is valid for it.
+func (s *Service) postponed(k Key, e entry, now int64, cause error) entry {
+	s.Log.Env.Log.Warn("a popped message is postponed", "group", k.Group, "topic", k.Topic, "queue", k.Queue, "offset", e.offset, "err", cause)
+	e.popTime, e.deadline = e.popTime+1, now+retryUnreadable.Milliseconds()
+	return e
+}
+
+// offsetIn returns the offset of a record in the queue of a topic, or -1. The record of a
+// light queue has its parent's topic and offset.
+func offsetIn(topic string, v message.View) int64 {
+	if string(v.Topic()) == topic {
+		return v.QueueOffset()
+	}
+	names, _ := message.PropertyBytes(v.Properties(), message.PropInnerMultiDispatch)
+	text, _ := message.PropertyBytes(v.Properties(), message.PropInnerMultiQueueOffset)
+	offsets := strings.Split(string(text), ",")
+	if i := slices.Index(strings.Split(string(names), ","), topic); i >= 0 && i < len(offsets) {
+		if offset, err := strconv.ParseInt(offsets[i], 10, 64); err == nil {
+			return offset
+		}
+	}
+	return -1
+}

@@ -1,0 +1,258 @@
+package pop
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/pocketmq/pocketmq/filter"
+	"github.com/pocketmq/pocketmq/internal/broker/metadata"
+	"github.com/pocketmq/pocketmq/internal/broker/scan"
+	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+const (
+	maxAttemptID = 128
+	// maxOvertime limits the reads after a poll's timeout, while a filter skips a backlog.
+	maxOvertime = 16
+	// maxTurn is how long a poll whose client does not read may hold up its line.
+	maxTurn = 100 * time.Millisecond
+)
+
+// request is what pops, peeks and notifications have in common.
+type request struct {
+	lineKey
+	attemptID string
+	limit     int // of messages
+	fromLast  bool
+	filter    scan.Filter
+	tags      filter.Tags // exact, where filter compares hashes
+
+	// The settings as of the last check.
+	group protocol.GroupConfig
+	topic protocol.TopicConfig
+}
+
+// pop delivers messages, and long-polls if there are none. Java: PopMessageProcessor.
+func (s *Service) pop(ctx context.Context, _ *node.Session, q *protocol.PopMessageRequest) (resp *protocol.PopMessageResponse, err error) {
+	r := &request{lineKey: lineKey{Key: Key{q.Group, q.Topic, q.QueueID}, ordered: q.Order}, attemptID: q.AttemptID, limit: q.MaxMessages, fromLast: q.FromLast}
+	invisible, err := checkInvisible(q.Invisible, time.Millisecond)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.parseFilter(r, q.Expression, q.ExpressionType); err != nil {
+		return nil, err
+	}
+	err = s.poll(ctx, r, q.Poll, func() (found bool, err error) {
+		resp, err = s.take(ctx, r, invisible)
+		return err == nil && len(resp.Records) > 0, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	if resp == nil {
+		resp = &protocol.PopMessageResponse{}
+	}
+	s.delivered.Add(int64(len(resp.Records)))
+	return resp, nil
+}
+
+// notification waits until a pop may find a message. Java: NotificationProcessor.
+func (s *Service) notification(ctx context.Context, _ *node.Session, q *protocol.NotificationRequest) (*protocol.NotificationResponse, error) {
+	r := &request{lineKey: lineKey{Key{q.Group, q.Topic, q.QueueID}, q.Order, true}, attemptID: q.AttemptID, limit: 1}
+	resp := &protocol.NotificationResponse{}
+	if err := s.poll(ctx, r, q.Poll, func() (bool, error) {
+		resp.HasMessages = true
+		return true, nil
+	}); err != nil {
+		return nil, err
+	}
+	return resp, nil
+}
+
+// peek reads what a pop would deliver. Java: PeekMessageProcessor.
+func (s *Service) peek(ctx context.Context, _ *node.Session, q *protocol.PeekMessageRequest) (*protocol.PeekMessageResponse, error) {
+	r := &request{lineKey: lineKey{Key: Key{q.Group, q.Topic, q.QueueID}}, limit: q.MaxMessages}
+	if err := s.check(r); err != nil {
+		return nil, err
+	}
+	if err := protocol.ReserveAnswer(ctx, s.answerBytes()); err != nil {
+		return nil, err
+	}
+	sel, err := s.choose(r, time.Now().UnixMilli())
+	if err != nil {
+		return nil, err
+	}
+	resp := &protocol.PeekMessageResponse{Remaining: sel.remaining}
+	for _, p := range sel.queues {
+		for _, m := range p.messages {
+			resp.Records = append(resp.Records, m.record)
+		}
+	}
+	return resp, nil
+}
+
+// pollingInfo counts waiting pops. Java: PollingInfoProcessor.
+func (s *Service) pollingInfo(_ context.Context, _ *node.Session, q *protocol.PollingInfoRequest) (*protocol.PollingInfoResponse, error) {
+	r := &request{lineKey: lineKey{Key: Key{q.Group, q.Topic, q.QueueID}}, limit: 1}
+	if err := s.check(r); err != nil {
+		return nil, err
+	}
+	return &protocol.PollingInfoResponse{Waiting: s.waiters.pops(r.Key)}, nil
+}
+
+func (s *Service) parseFilter(r *request, expression, kind string) (err error) {
+	if expression == "" {
+		return nil
+	}
+	sub := protocol.Subscription{Expression: expression, ExpressionType: kind}
+	if filter.IsTagType(kind) {
+		if r.tags, err = filter.ParseTags(expression); err != nil {
+			return scan.ParseFailed(err)
+		}
+		sub.Codes = r.tags.Codes()
+	}
+	r.filter, err = s.Scanner.Filter(sub)
+	return err
+}
+
+// check validates a request against its topic and group, and notes their settings in it.
+func (s *Service) check(r *request) (err error) {
+	meta, name := s.Log.Meta, s.Log.Env.Name
+	if err := meta.CheckGroupName(r.Group); err != nil {
+		return err
+	}
+	var ok bool
+	switch r.topic, ok = meta.Topics.Get(r.Topic); {
+	case r.limit < 1 || r.limit > protocol.MaxPopMessages:
+		return protocol.Errorf(protocol.InvalidParameter, "the request is for %d messages, it must be for 1 to %d", r.limit, protocol.MaxPopMessages)
+	case len(r.attemptID) > maxAttemptID:
+		return protocol.Errorf(protocol.InvalidParameter, "the attempt ID has %d bytes, at most %d are allowed", len(r.attemptID), maxAttemptID)
+	case !ok:
+		return metadata.NoTopic(r.Topic)
+	case r.topic.Perm&protocol.PermRead == 0:
+		return protocol.Errorf(protocol.NoPermission, "topic %s is not readable on %s", r.Topic, name)
+	case r.Queue < protocol.AllQueues || r.Queue >= r.topic.ReadQueues:
+		return meta.NoQueue(r.Topic, r.Queue, r.topic.ReadQueues)
+	}
+	if r.group, err = meta.UseGroup(r.Group); err != nil {
+		return err
+	}
+	if !r.group.ConsumeEnable {
+		return protocol.Errorf(protocol.NoPermission, "subscription group no permission, %s: its consumption is disabled on %s", r.Group, name)
+	}
+	return s.Log.Err()
+}
+
+// poll calls read, within BeginWrite, whenever the request may find a message, until it has
+// found one or the timeout has passed.
+func (s *Service) poll(ctx context.Context, r *request, timeout time.Duration, read func() (found bool, _ error)) error {
+	replica, end := s.Log.Replica, time.Now().Add(timeout)
+	var place *waiter
+	defer func() { s.waiters.leave(place) }()
+	for overtime := 0; ; {
+		var visibleAt int64
+		if err := s.asMaster(ctx, func() (err error) {
+			if err := s.check(r); err != nil {
+				return err
+			}
+			if !r.notification {
+				err = s.start(ctx, r)
+			}
+			visibleAt = s.visibleAt(r, time.Now().UnixMilli())
+			return err
+		}); err != nil {
+			return err
+		}
+		if visibleAt == 0 {
+			found, err := s.read(ctx, r, place != nil, read)
+			switch {
+			case errors.Is(err, errSlowClient):
+				s.waiters.leave(place)
+				place = nil
+			case found || err != nil:
+				return err
+			}
+			if !time.Now().Before(end) {
+				overtime++
+			}
+			if overtime < maxOvertime {
+				continue // another pop was faster, or the filter has skipped messages
+			}
+		}
+		if !time.Now().Before(end) {
+			return nil
+		}
+		if place == nil {
+			place = s.waiters.join(r.lineKey)
+		}
+		until := replica.WithinLease(end)
+		if visibleAt < until.UnixMilli() && s.waiters.isFirst(place) {
+			until = time.UnixMilli(visibleAt)
+		}
+		if err := s.wait(ctx, place, until); err != nil {
+			return err
+		}
+	}
+}
+
+var errSlowClient = errors.New("the client does not read its responses")
+
+// read reserves the response's memory and calls f.
+func (s *Service) read(ctx context.Context, r *request, inLine bool, f func() (bool, error)) (found bool, err error) {
+	if r.notification {
+		return f()
+	}
+	reserveCtx := ctx
+	if inLine {
+		var cancel context.CancelFunc
+		reserveCtx, cancel = context.WithTimeout(ctx, maxTurn)
+		defer cancel()
+	}
+	if err := protocol.ReserveAnswer(reserveCtx, s.answerBytes()); err != nil {
+		if ctx.Err() == nil && reserveCtx.Err() != nil {
+			return false, errSlowClient
+		}
+		return false, err
+	}
+	err = s.asMaster(ctx, func() (err error) {
+		found, err = f()
+		return err
+	})
+	if !found {
+		protocol.ReleaseAnswer(ctx)
+	}
+	return found, err
+}
+
+func (s *Service) answerBytes() int { return scan.MaxBytes + s.Log.Storage.MaxRecord() }
+
+func (s *Service) wait(ctx context.Context, place *waiter, until time.Time) error {
+	timer := time.NewTimer(time.Until(until))
+	defer timer.Stop()
+	select {
+	case <-place.wake:
+	case <-timer.C:
+	case <-ctx.Done():
+	case <-s.Log.Env.Tasks.Context().Done():
+		return protocol.Errorf(protocol.ServiceNotAvailable, "%s is closed", s.Log.Env.Name)
+	}
+	return ctx.Err()
+}
+
+// asMaster runs f as the dispatcher runs a MasterOnly handler.
+func (s *Service) asMaster(ctx context.Context, f func() error) error {
+	if err := s.AwaitResume(ctx); err != nil {
+		return err
+	}
+	role, err := s.Log.Replica.BeginWrite(protocol.CodePopMessage)
+	if err != nil {
+		return err
+	}
+	defer s.Log.Replica.EndWrite()
+	if err := s.Log.Replica.CheckLease(role); err != nil {
+		return err
+	}
+	return f()
+}

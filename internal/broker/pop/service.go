@@ -1,0 +1,236 @@
+package pop
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/broker/logstate"
+	"github.com/pocketmq/pocketmq/internal/broker/mark"
+	"github.com/pocketmq/pocketmq/internal/broker/scan"
+	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/message"
+)
+
+// Config holds the broker parts that POP uses.
+type Config struct {
+	Log     *logstate.Log
+	State   *State
+	Scanner *scan.Scanner
+	// DeadLetter returns the copy of a message for a group's %DLQ% topic, which it creates.
+	DeadLetter func(group string, v message.View) (message.Record, error)
+	// AwaitResume blocks while the broker is paused.
+	AwaitResume func(context.Context) error
+}
+
+// Service serves POP requests. It is also the replication.MasterService that makes dead
+// letters and releases the log.
+type Service struct {
+	Config
+	waiters   waiters
+	stripes   [32]stripe
+	rotation  atomic.Uint32 // selects the queue that a pop reads first
+	delivered atomic.Int64
+}
+
+// stripe is the lock of the groups and topics that hash to it; see logstate.Log.
+type stripe struct {
+	statefile.Turn       // guards the rest
+	written        int64 // no record of the stripe lies beyond this position
+	// The highest pop time issued, and the lowest that may be issued next.
+	lastPopTime, minPopTime int64
+}
+
+// New registers the handlers with mux.
+func New(mux node.Mux, cfg Config) *Service {
+	s := &Service{Config: cfg, waiters: waiters{byTopic: make(map[string][]*line)}}
+	for i := range s.stripes {
+		s.stripes[i].Turn = statefile.NewTurn()
+	}
+	// A long poll is not MasterOnly, because a handover would wait for it.
+	node.Handle(mux, s.pop)
+	node.Handle(mux, s.notification)
+	node.Handle(mux, s.pollingInfo)
+	node.Handle(mux, s.peek, node.MasterOnly)
+	node.Handle(mux, s.ack, node.MasterOnly)
+	node.Handle(mux, s.batchAck, node.MasterOnly)
+	node.Handle(mux, s.changeInvisibleTime, node.MasterOnly)
+	return s
+}
+
+// Start implements replication.MasterService.
+func (s *Service) Start(tasks *node.Tasks) {
+	if s.Log.Storage.ReadOnly() || s.Log.Err() != nil {
+		return
+	}
+	s.State.observe(s.changed)
+	tasks.Go((&worker{Service: s, started: time.Now()}).run)
+}
+
+// Freeze implements replication.MasterService. Every append is within BeginWrite, for
+// which a handover has waited.
+func (s *Service) Freeze(context.Context) (thaw func(), err error) { return func() {}, nil }
+
+// Stop implements replication.MasterService.
+func (s *Service) Stop() { s.State.observe(nil) }
+
+// Delivered returns the number of messages returned to clients.
+func (s *Service) Delivered() int64 { return s.delivered.Load() }
+
+// Waiting returns the number of long polls.
+func (s *Service) Waiting() int { return int(s.waiters.count.Load()) }
+
+// QueueChanged wakes the long polls of a queue after a message, a reset or a change of
+// the topic. It does not block or allocate.
+func (s *Service) QueueChanged(topic string, queue int) {
+	s.waiters.wake(Key{Topic: topic, Queue: queue}, false)
+}
+
+// GroupChanged makes a group's long polls check their permissions again.
+func (s *Service) GroupChanged(group string) { s.waiters.wakeGroup(group) }
+
+// RoleChanged makes all long polls check the broker's role again.
+func (s *Service) RoleChanged() { s.waiters.wakeGroup("") }
+
+// Forget ends the state of the matching queues, and then runs move, which changes their
+// offsets. No pop runs in between. Call it within BeginWrite.
+func (s *Service) Forget(ctx context.Context, match func(group, topic string, queue int) bool, move func()) error {
+	return s.lockedAll(ctx, func() error {
+		var changes []change
+		s.State.each(func(k Key, _ *queue) {
+			if match(k.Group, k.Topic, k.Queue) {
+				changes = append(changes, change{Key: k, forget: true})
+			}
+		})
+		if len(changes) > 0 && s.Log.Err() == nil {
+			for i := range s.stripes {
+				s.stripes[i].minPopTime = s.stripes[i].lastPopTime + 1 // old receipts match no new entry
+			}
+			if err := s.appendAll(changes); err != nil {
+				return err
+			}
+			// The new offsets are saved at once. A state that outlived them would undo them.
+			if err := s.Log.Replica.Sync(ctx); err != nil {
+				return s.Log.Storage.WriteError(err)
+			}
+		}
+		move()
+		s.waiters.wakeGroup("")
+		return nil
+	})
+}
+
+// changed keeps the committed offset and the long polls in step with the state.
+func (s *Service) changed(c *change, committed int64) {
+	meta := s.Log.Meta
+	if _, ok := meta.Topics.Get(c.Topic); ok && committed >= 0 {
+		meta.Offsets.TakeReset(c.Group, c.Topic, c.Queue) // after a restart it may be pending again
+		meta.Offsets.Advance(c.Group, c.Topic, c.Queue, committed)
+	}
+	s.waiters.wake(c.Key, c.next == 0 && !c.forget)
+	s.Log.Env.Watch.Changed(c.Group)
+}
+
+func (s *Service) stripeOf(group, topic string) *stripe {
+	return &s.stripes[uint32(31*message.TagHash(group)+message.TagHash(topic))%uint32(len(s.stripes))]
+}
+
+// locked runs f with the lock of a group and topic held and their state up to date.
+func (s *Service) locked(ctx context.Context, group, topic string, f func(*stripe) error) error {
+	lock := s.stripeOf(group, topic)
+	if err := lock.LockContext(ctx); err != nil {
+		return err
+	}
+	defer lock.Unlock()
+	if err := s.Log.Err(); err != nil {
+		return err
+	}
+	if err := s.awaitDispatched(ctx, lock.written); err != nil {
+		return err
+	}
+	return f(lock)
+}
+
+// lockedAll is locked for all groups and topics.
+func (s *Service) lockedAll(ctx context.Context, f func() error) error {
+	for i := range s.stripes {
+		lock := &s.stripes[i]
+		if err := lock.LockContext(ctx); err != nil {
+			return err
+		}
+		defer lock.Unlock()
+		if err := s.awaitDispatched(ctx, lock.written); err != nil {
+			return err
+		}
+	}
+	return f()
+}
+
+// awaitDispatched is CatchUp, unless the log is dispatched up to a position already.
+func (s *Service) awaitDispatched(ctx context.Context, position int64) error {
+	if s.Log.Storage.Store().Positions().Dispatched >= position {
+		return nil
+	}
+	return s.Log.Replica.AwaitDispatched(ctx)
+}
+
+// Limits that keep a state record small.
+const (
+	recordBytes     = 16 << 10
+	closedPerChange = 1024
+)
+
+// append appends changes of the queues that lock covers.
+func (s *Service) append(lock *stripe, changes ...change) error {
+	if len(changes) == 0 {
+		return nil
+	}
+	var records []message.Record
+	body := make([]byte, 0, 512)
+	flush := func() {
+		records, body = append(records, message.Record{
+			Topic: s.Log.Env.Name, SysFlag: message.FlagTransactionRollback, PreparedTransactionOffset: mark.Pop.Closing(0),
+			BornTime: time.Now().UnixMilli(), BornHost: s.Log.Addr, Body: body,
+		}), nil
+	}
+	add := func(c *change) {
+		if len(body) >= recordBytes {
+			flush()
+		}
+		body = c.append(body)
+	}
+	for _, c := range changes {
+		for ; len(c.closed) > closedPerChange; c.closed = c.closed[closedPerChange:] {
+			add(&change{Key: c.Key, closed: c.closed[:closedPerChange]})
+		}
+		add(&c)
+	}
+	flush()
+	return s.appendRecords(lock, records...)
+}
+
+func (s *Service) appendRecords(lock *stripe, records ...message.Record) error {
+	err := s.Log.Append(records...)
+	lock.written = s.Log.Storage.Written()
+	return err
+}
+
+// appendAll appends changes within lockedAll.
+func (s *Service) appendAll(changes []change) error {
+	slices.SortFunc(changes, func(a, b change) int { return compareKeys(a.Key, b.Key) })
+	err := s.append(&s.stripes[0], changes...)
+	for _, c := range changes {
+		s.stripeOf(c.Group, c.Topic).written = s.stripes[0].written
+	}
+	return err
+}
+
+// popTime returns the time for new receipts. It differs from that of the receipts they
+// replace, whose latest pop time is previous.
+func (l *stripe) popTime(now, previous int64) int64 {
+	t := max(now, previous+1, l.minPopTime)
+	l.lastPopTime = max(l.lastPopTime, t)
+	return t
+}

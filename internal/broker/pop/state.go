@@ -1,0 +1,227 @@
+package pop
+
+import (
+	"cmp"
+	"encoding/binary"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/broker/mark"
+	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/store"
+)
+
+// State is the logstate.Machine of popped messages.
+type State struct {
+	wake        chan struct{} // capacity 1: the worker has work sooner than it planned
+	releaseUpTo atomic.Int64  // the last position that retention wants; 0 = none
+
+	mu      sync.Mutex // guards the rest; taken before the locks of changed
+	queues  map[Key]*queue
+	scratch change
+	planned int64 // the worker wakes by this deadline unasked
+	// changed is called after each change of a queue, while the broker is master.
+	// committed is -1 if the queue was forgotten.
+	changed func(c *change, committed int64)
+}
+
+// NewState returns a State without queues.
+func NewState() *State {
+	return &State{wake: make(chan struct{}, 1), queues: make(map[Key]*queue)}
+}
+
+// Kind implements logstate.Machine.
+func (*State) Kind() mark.Kind { return mark.Pop }
+
+// Name implements logstate.Machine.
+func (*State) Name() string { return "popped message" }
+
+// Apply implements logstate.Machine.
+func (s *State) Apply(v message.View) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if mark.Closes(v) != 0 {
+		s.apply(deadLetterChange(v), v.Position())
+		return
+	}
+	for d := (decoder{rest: v.Body()}); len(d.rest) > 0; {
+		if d.change(&s.scratch); d.err == nil { // the broker wrote it
+			s.apply(&s.scratch, v.Position())
+		}
+	}
+}
+
+func (s *State) apply(c *change, position int64) {
+	q, committed := s.queues[c.Key], int64(-1)
+	switch {
+	case c.forget:
+		delete(s.queues, c.Key)
+	case q == nil && c.next == 0:
+		return
+	default:
+		if q == nil {
+			if len(s.queues) == 0 {
+				node.Signal(s.wake) // the sweeps begin
+			}
+			q = new(queue)
+			s.queues[c.Key] = q
+		}
+		q.apply(c, position)
+		committed = q.committed()
+	}
+	for _, e := range c.leased {
+		if e.last && e.deadline < s.planned {
+			s.planned = e.deadline
+			node.Signal(s.wake)
+		}
+	}
+	if s.changed != nil {
+		s.changed(c, committed)
+	}
+}
+
+// DropTopic implements logstate.Machine.
+func (s *State) DropTopic(topic string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.queues, func(k Key, _ *queue) bool { return k.Topic == topic })
+}
+
+// Oldest implements logstate.Machine.
+func (s *State) Oldest() (position int64) {
+	s.each(func(_ Key, q *queue) { position = min(cmp.Or(position, never), q.oldest()) })
+	return position
+}
+
+// Snapshot implements logstate.Machine.
+func (s *State) Snapshot() (b []byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, k := range slices.SortedFunc(maps.Keys(s.queues), compareKeys) {
+		q := s.queues[k]
+		c := change{Key: k, next: q.next, attempt: q.attempt, leased: q.entries}
+		b = c.append(binary.AppendVarint(b, q.position))
+	}
+	return b
+}
+
+func compareKeys(a, b Key) int {
+	return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Queue, b.Queue))
+}
+
+// Restore implements logstate.Machine.
+func (s *State) Restore(snapshot []byte) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.queues = make(map[Key]*queue)
+	d, c := decoder{rest: snapshot}, change{}
+	for len(d.rest) > 0 {
+		position := d.number()
+		d.change(&c)
+		s.queues[c.Key] = new(queue)
+		s.queues[c.Key].apply(&c, position)
+	}
+	return d.err
+}
+
+// Release implements logstate.Releaser.
+func (s *State) Release(wanted store.Deletion) {
+	s.releaseUpTo.Store(wanted.Last)
+	node.Signal(s.wake)
+}
+
+// Advance moves every deadline earlier by d. Receipts stay valid until their deadlines.
+func (s *State) Advance(d time.Duration) {
+	s.each(func(k Key, q *queue) {
+		for i := range q.entries {
+			q.entries[i].deadline -= d.Milliseconds()
+		}
+		q.reindex()
+		if s.changed != nil {
+			s.changed(&change{Key: k, next: q.next}, q.committed())
+		}
+	})
+	node.Signal(s.wake)
+}
+
+// NextDeadline returns the earliest deadline after now, or false if no message is invisible.
+func (s *State) NextDeadline(now time.Time) (time.Time, bool) {
+	next := int64(never)
+	s.each(func(_ Key, q *queue) {
+		for e := range q.all() {
+			if e.deadline > now.UnixMilli() {
+				next = min(next, e.deadline)
+			}
+		}
+	})
+	return time.UnixMilli(next), next != never
+}
+
+// Progress counts a group's messages in a queue, from an offset on. inFlight are invisible.
+// finished were acknowledged, filtered out or made dead letters.
+func (s *State) Progress(group, topic string, queueID int, from int64) (inFlight, finished int64) {
+	now := time.Now().UnixMilli()
+	s.view(Key{group, topic, queueID}, func(q *queue) {
+		finished = max(q.next-from, 0)
+		for e := range q.all() {
+			if e.offset < from {
+				continue
+			}
+			if finished--; e.deadline > now && e.deliveries > 0 {
+				inFlight++
+			}
+		}
+	})
+	return inFlight, finished
+}
+
+// view calls f with the state of a queue, if it has any.
+func (s *State) view(k Key, f func(*queue)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if q := s.queues[k]; q != nil {
+		f(q)
+	}
+}
+
+// each calls f for all queues, with mu held.
+func (s *State) each(f func(Key, *queue)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for k, q := range s.queues {
+		f(k, q)
+	}
+}
+
+// observe sets the changed callback, and calls it for the present queues.
+func (s *State) observe(changed func(c *change, committed int64)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.changed = changed; changed != nil {
+		for k, q := range s.queues {
+			changed(&change{Key: k}, q.committed())
+		}
+	}
+}
+
+// exhausted returns the queues with an entry that is due to become a dead letter, and the
+// next such deadline of the others. idle reports that there are no queues.
+func (s *State) exhausted(now int64) (keys []Key, next int64, idle bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.planned = never
+	for k, q := range s.queues {
+		switch e := q.earliest(true); {
+		case e == nil:
+		case e.deadline <= now:
+			keys = append(keys, k)
+		default:
+			s.planned = min(s.planned, e.deadline)
+		}
+	}
+	return keys, s.planned, len(s.queues) == 0
+}

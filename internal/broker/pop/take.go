@@ -1,0 +1,151 @@
+package pop
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/broker/metadata"
+	"github.com/pocketmq/pocketmq/internal/broker/topics"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// start gives a group its first offsets in a topic. As for pulls, it commits them for all
+// queues at once, so a queue without one is new and is read from its start.
+func (s *Service) start(ctx context.Context, r *request) error {
+	meta, st := s.Log.Meta, s.Log.Storage.Store()
+	known := func(id int) bool {
+		_, ok := meta.Offsets.Query(r.Group, r.Topic, id)
+		return ok
+	}
+	if known(max(r.Queue, 0)) {
+		return nil
+	}
+	err := s.locked(ctx, r.Group, r.Topic, func(*stripe) error {
+		fromLast := r.fromLast && !message.IsRetryTopic(r.Topic)
+		for id := range r.topic.ReadQueues {
+			fromLast = fromLast && !known(id) && !meta.Offsets.ResetWaits(r.Group, r.Topic, id)
+		}
+		for id := range r.topic.ReadQueues {
+			if known(id) {
+				continue
+			}
+			offset := st.MinOffset(r.Topic, id)
+			if fromLast && offset > 0 { // a young queue is read from its start
+				offset = st.MaxOffset(r.Topic, id)
+			}
+			meta.Offsets.TakeReset(r.Group, r.Topic, id)
+			if _, err := meta.Commit(metadata.Offset{Group: r.Group, Topic: r.Topic, Queue: id, Offset: offset}); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	s.Log.Replica.ReplicateCommit(ctx, true)
+	return err
+}
+
+// take leases the messages that a pop finds now. It returns once that is dispatched.
+func (s *Service) take(ctx context.Context, r *request, invisible time.Duration) (resp *protocol.PopMessageResponse, _ error) {
+	var written int64
+	if err := s.locked(ctx, r.Group, r.Topic, func(lock *stripe) error {
+		if err := cmp.Or(ctx.Err(), s.check(r)); err != nil { // the topic may have been deleted meanwhile
+			return err
+		}
+		now := time.Now()
+		sel, err := s.choose(r, now.UnixMilli())
+		if err != nil {
+			return err
+		}
+		popTime := lock.popTime(now.UnixMilli(), sel.lastPopTime)
+		if resp, err = s.response(r, sel, popTime, invisible); err != nil {
+			return err
+		}
+		var changes []change
+		for _, p := range sel.queues {
+			s.Log.Meta.Offsets.TakeReset(p.Group, p.Topic, p.Queue) // Forget has applied it
+			p.lease(r, popTime, deadlineAfter(now, invisible))
+			if len(p.leased) > 0 || p.hasEntries {
+				changes = append(changes, p.change)
+			} else { // only skipped messages, which a crash may repeat
+				s.Log.Meta.Offsets.Advance(p.Group, p.Topic, p.Queue, p.next)
+				s.Log.Env.Watch.Changed(p.Group)
+			}
+		}
+		err = s.append(lock, changes...)
+		written = lock.written
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	return resp, s.awaitDispatched(ctx, written)
+}
+
+// lease completes the change with the chosen messages.
+func (p *picked) lease(r *request, popTime, deadline int64) {
+	if r.ordered && len(p.messages) > 0 {
+		p.attempt = r.attemptID
+	}
+	leased := make([]entry, 0, len(p.messages)+len(p.leased))
+	for _, m := range p.messages {
+		e := m.entry
+		e.popTime, e.deadline, e.last = popTime, deadline, int(e.deliveries) > r.group.RetryMaxTimes || r.group.RetryQueues <= 0
+		leased = append(leased, e)
+	}
+	p.leased = append(leased, p.leased...)
+	if topics.IsCompacted(r.topic.Attributes) {
+		for i := range p.leased {
+			if p.leased[i].offset >= p.start {
+				p.leased[i].pin = 0 // the message outlives the log
+			}
+		}
+	}
+}
+
+func (s *Service) response(r *request, sel *selection, popTime int64, invisible time.Duration) (*protocol.PopMessageResponse, error) {
+	resp := &protocol.PopMessageResponse{PopTime: time.UnixMilli(popTime), Invisible: invisible, Remaining: sel.remaining, Records: make([][]byte, 0, r.limit-sel.room)}
+	if r.ordered {
+		resp.ReviveQueueID = protocol.OrderedReviveQueueID
+	}
+	for _, p := range sel.queues {
+		if len(p.messages) == 0 {
+			continue
+		}
+		q := protocol.PoppedQueue{QueueID: p.Queue, StartOffset: p.start, Offsets: make([]int64, 0, len(p.messages))}
+		for _, m := range p.messages {
+			record := m.record
+			if m.offset < p.start || !clientDerivesReceipt(r.Topic, record) {
+				var err error
+				if record, err = withReceipt(record, max(m.deliveries-1, 0), protocol.Receipt{
+					StartOffset: m.offset, PopTime: resp.PopTime, Invisible: invisible, ReviveQueueID: resp.ReviveQueueID,
+					BrokerName: s.Log.Env.Name, QueueID: p.Queue, Offset: m.offset,
+				}); err != nil {
+					return nil, err
+				}
+			}
+			q.Offsets, resp.Records = append(q.Offsets, m.offset), append(resp.Records, record)
+		}
+		resp.Queues = append(resp.Queues, q)
+	}
+	return resp, nil
+}
+
+// clientDerivesReceipt reports whether Java's client builds the right receipt for a first
+// delivery. It misreads records of light queues and of a popped %RETRY% topic.
+func clientDerivesReceipt(topic string, v message.View) bool {
+	_, stale := message.PropertyBytes(v.Properties(), message.PropPopCK)
+	return string(v.Topic()) == topic && !message.IsRetryTopic(topic) && !stale
+}
+
+// withReceipt returns a copy of a record that carries its receipt and counts its failed
+// deliveries.
+func withReceipt(v message.View, failed int32, receipt protocol.Receipt) ([]byte, error) {
+	props := message.AppendWithout(nil, string(v.Properties()), message.PropPopCK)
+	return message.AppendRecord(nil, &message.Record{
+		Topic: string(v.Topic()), QueueID: v.QueueID(), QueueOffset: v.QueueOffset(), Position: v.Position(), Flag: v.Flag(), SysFlag: v.SysFlag(),
+		BornTime: v.BornTime(), BornHost: v.BornHost(), StoreTime: v.StoreTime(), StoreHost: v.StoreHost(),
+		ReconsumeTimes: v.ReconsumeTimes() + failed, PreparedTransactionOffset: v.PreparedTransactionOffset(),
+		Body: v.Body(), Properties: string(message.AppendProperty(props, message.PropPopCK, receipt.String())), Accepted: true,
+	})
+}

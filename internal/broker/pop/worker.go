@@ -1,0 +1,192 @@
+package pop
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/broker/mark"
+	"github.com/pocketmq/pocketmq/internal/broker/scan"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+const (
+	// sweepInterval is how long a queue without entries keeps its state, at least. It is
+	// also how long retention spares a message that is visible again.
+	sweepInterval = time.Minute
+	// maxRound limits the dead letters of one queue that are made under its lock.
+	maxRound = 256
+
+	firstBackoff = 100 * time.Millisecond
+	maxBackoff   = 10 * time.Second
+)
+
+// worker makes dead letters and sweeps, for one master role.
+type worker struct {
+	*Service
+	started   time.Time
+	sweepAt   time.Time // zero while there is no state
+	sweptUpTo int64     // the log's end at the last sweep
+}
+
+func (w *worker) run(ctx context.Context) {
+	var backoff time.Duration
+	for ctx.Err() == nil {
+		var timeout <-chan time.Time
+		switch next, err := w.round(ctx); {
+		case err != nil:
+			if backoff == 0 && ctx.Err() == nil {
+				w.Log.Env.Log.Warn("dead letters and the release of popped messages are delayed: retrying", "err", err)
+			}
+			backoff = min(max(2*backoff, firstBackoff), maxBackoff)
+			timeout = time.After(backoff)
+		case !next.IsZero():
+			backoff, timeout = 0, time.After(time.Until(next))
+		}
+		select {
+		case <-timeout:
+		case <-w.State.wake:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// round does the work that is due, and returns when there is more; zero = never.
+func (w *worker) round(ctx context.Context) (time.Time, error) {
+	now := time.Now()
+	keys, next, idle := w.State.exhausted(now.UnixMilli())
+	switch {
+	case idle:
+		w.sweepAt = time.Time{}
+		return w.sweepAt, nil
+	case w.sweepAt.IsZero():
+		w.sweepAt, w.sweptUpTo = now.Add(sweepInterval), w.Log.Storage.Written()
+	}
+	for _, k := range keys {
+		if err := w.asMaster(ctx, func() error {
+			return w.locked(ctx, k.Group, k.Topic, func(lock *stripe) error { return w.deadLetter(lock, k) })
+		}); err != nil {
+			return now, err
+		}
+		next = now.UnixMilli()
+	}
+	idleUpTo, releaseUpTo := int64(0), w.State.releaseUpTo.Swap(0)
+	if !now.Before(w.sweepAt) {
+		idleUpTo, w.sweptUpTo, w.sweepAt = w.sweptUpTo, w.Log.Storage.Written(), now.Add(sweepInterval)
+	}
+	if idleUpTo > 0 || releaseUpTo > 0 {
+		if err := w.asMaster(ctx, func() error {
+			return w.lockedAll(ctx, func() error { return w.sweep(max(idleUpTo, releaseUpTo), releaseUpTo) })
+		}); err != nil {
+			return now, err
+		}
+	}
+	if next <= w.sweepAt.UnixMilli() {
+		return time.UnixMilli(next), nil
+	}
+	return w.sweepAt, nil
+}
+
+// deadLetter closes entries whose last delivery has expired.
+func (w *worker) deadLetter(lock *stripe, k Key) error {
+	var due []entry
+	now, c := time.Now().UnixMilli(), change{Key: k}
+	w.State.view(k, func(q *queue) {
+		due, _ = q.due(true, now, maxRound)
+		c.next, c.attempt = q.next, q.attempt
+	})
+	committed, _ := w.Log.Meta.Offsets.Query(k.Group, k.Topic, k.Queue)
+	group, configured := w.Log.Meta.Groups.Get(k.Group)
+	_, hasTopic := w.Log.Meta.Topics.Get(k.Topic)
+	var records []message.Record
+	for bytes := 0; len(due) > 0 && bytes < scan.MaxBytes; due = due[1:] {
+		e := due[0]
+		v, err := w.reread(k, e)
+		if e.offset < committed || !hasTopic || configured && group.RetryQueues <= 0 || v == nil && err == nil {
+			c.closed = append(c.closed, e.offset)
+			continue
+		}
+		var rec message.Record
+		if err == nil {
+			rec, err = w.DeadLetter(k.Group, v)
+		}
+		if err != nil {
+			c.leased = append(c.leased, w.postponed(k, e, now, err))
+			continue
+		}
+		markDeadLetter(&rec, k, e.offset)
+		rec.ReconsumeTimes, rec.PreparedTransactionOffset = v.ReconsumeTimes()+e.deliveries, mark.Pop.Closing(e.pin)
+		records, bytes = append(records, rec), bytes+len(v)
+	}
+	if len(c.leased) == 0 {
+		c.next, c.attempt = 0, "" // it must not outlive a deletion of the topic
+	}
+	err := w.appendRecords(lock, records...)
+	if len(c.closed)+len(c.leased) > 0 {
+		err = errors.Join(err, w.append(lock, c))
+	}
+	return err
+}
+
+// sweep releases the log. It closes the entries that a pull consumer has finished, and
+// those up to releaseUpTo that nobody pops any more: like any unconsumed message they are
+// subject to retention. It forgets the queues without entries whose last pop is at or
+// before idleUpTo, once their offsets are safe in the offset table.
+func (w *worker) sweep(idleUpTo, releaseUpTo int64) error {
+	meta, abandoned := w.Log.Meta, time.Now().Add(-sweepInterval)
+	if abandoned.Before(w.started) {
+		releaseUpTo = 0 // consumers may still be reconnecting
+	}
+	var changes, idle []change
+	w.State.each(func(k Key, q *queue) {
+		c := change{Key: k}
+		if q.open == 0 {
+			if c.forget = true; q.position <= idleUpTo {
+				idle = append(idle, c)
+			}
+			return
+		}
+		if committed, _ := meta.Offsets.Query(k.Group, k.Topic, k.Queue); committed > q.committed() {
+			c.floor = committed
+		}
+		for e := range q.all() {
+			if e.pin > releaseUpTo {
+				break
+			}
+			if !e.last && e.deadline <= abandoned.UnixMilli() {
+				c.closed = append(c.closed, e.offset)
+			}
+		}
+		if c.floor > 0 || len(c.closed) > 0 {
+			changes = append(changes, c)
+		}
+	})
+	for _, c := range changes {
+		if len(c.closed) > 0 {
+			w.Log.Env.Log.Warn("retention deletes unacknowledged messages that nobody pops", "group", c.Group, "topic", c.Topic, "queue", c.Queue, "messages", len(c.closed))
+		}
+	}
+	if len(idle) > 0 {
+		if err := w.saveOffsets(idle); err != nil {
+			return errors.Join(err, w.appendAll(changes))
+		}
+	}
+	return w.appendAll(append(changes, idle...))
+}
+
+// saveOffsets makes the offsets of queues as durable as the records that follow.
+func (w *worker) saveOffsets(queues []change) error {
+	if w.Log.Replica.Failover() {
+		for _, c := range queues {
+			w.Log.Meta.Offsets.Decide(c.Group, c.Topic, c.Queue)
+		}
+	}
+	if _, err := w.Log.Replica.LogChanges(); err != nil {
+		return err
+	}
+	if err := w.Log.Meta.Offsets.Persist(); err != nil {
+		return protocol.Errorf(protocol.SystemError, "consumer offsets not saved: %v", err)
+	}
+	return nil
+}
