@@ -16,7 +16,8 @@ type keyedExt struct {
 // DecodeExt decodes the stored record at the start of rec into a message that
 // owns its memory; rec is not kept. A compressed body is inflated up to
 // c.InflateLimit. brokerName goes into Queue. topic is a hint: when the record
-// lies in that topic, this string is used instead of a new one.
+// lies in that topic, this string is used instead of a new one. If it is one of
+// the record's light queues, Queue and QueueOffset refer to that queue.
 //
 // A record that cannot be decoded or inflated is ErrBadRecord. The body's
 // checksum is not compared: View.CheckBody does that.
@@ -43,12 +44,17 @@ func (c *Codec) DecodeExt(rec []byte, brokerName, topic string) (*Ext, error) {
 		e.Body = append(make([]byte, 0, len(body)), body...)
 	}
 
-	if stored := v[at.topic:at.topicEnd]; string(stored) != topic {
-		topic = string(stored)
-	}
 	e.Topic = topic
-	e.Queue = Queue{Topic: topic, BrokerName: brokerName, QueueID: int(v.QueueID())}
+	if stored := v[at.topic:at.topicEnd]; string(stored) != topic {
+		e.Topic = string(stored)
+	}
+	e.Queue = Queue{Topic: e.Topic, BrokerName: brokerName, QueueID: int(v.QueueID())}
 	e.QueueOffset = v.QueueOffset()
+	if IsLightQueue(topic) {
+		if offset, ok := v.LightOffset(topic); ok {
+			e.Queue.Topic, e.Queue.QueueID, e.QueueOffset = topic, 0, offset
+		}
+	}
 	e.CommitLogOffset = v.Position()
 	e.Flag = v.Flag()
 	if offset := v.int64At(at.reconsume + 4); offset >= -1<<55 { // see View.PreparedTransactionOffset

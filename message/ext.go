@@ -13,12 +13,12 @@ import (
 type Ext struct {
 	// Message is the content. Topic is the original topic, also of a retried
 	// message. Properties holds the user's own only, nil if there is none;
-	// Property reads all. DelayLevel, Delay, DeliverAt and NoWait are zero:
-	// they were the sender's wishes.
+	// Property reads all. DelayLevel, Delay, DeliverAt, NoWait and LightQueues
+	// are zero: they were the sender's wishes.
 	Message
 
-	Queue           Queue  // where it lies: %RETRY%group for a retried message
-	QueueOffset     int64  // its place in Queue, dense from 0
+	Queue           Queue  // where it lies: %RETRY%group for a retried message, or the light queue that was read
+	QueueOffset     int64  // its place in Queue, from 0; a compacted queue has gaps
 	CommitLogOffset int64  // its place in the broker's log; opaque
 	MsgID           string // UNIQ_KEY, made by the producer; OffsetMsgID without one
 	OffsetMsgID     string // store host and CommitLogOffset, as tools show it

@@ -59,6 +59,10 @@ type Message struct {
 	// __TOMBSTONE with the value "true". Body may then be empty. Consumers receive
 	// it like any other message.
 	Tombstone bool
+
+	// LightQueues are further queues that the message enters on the broker that stores
+	// it, each named as by LightQueue: property INNER_MULTI_DISPATCH. It is stored once.
+	LightQueues []string
 }
 
 // AppendProperties appends the properties text that travels with m: the
@@ -78,16 +82,8 @@ func (m *Message) AppendProperties(dst []byte, uniqKey string) []byte {
 			dst = AppendProperty(dst, p.name, p.value)
 		}
 	}
-	if len(m.Keys) > 0 {
-		dst = append(dst, PropKeys...)
-		dst = append(dst, nameEnd)
-		dst = append(dst, m.Keys[0]...)
-		for _, key := range m.Keys[1:] {
-			dst = append(dst, ' ')
-			dst = append(dst, key...)
-		}
-		dst = append(dst, valueEnd)
-	}
+	dst = appendList(dst, PropKeys, m.Keys, ' ')
+	dst = appendList(dst, PropInnerMultiDispatch, m.LightQueues, ',')
 	if m.Tag != "" {
 		dst = AppendProperty(dst, PropTags, m.Tag)
 	}
@@ -118,13 +114,7 @@ type property struct{ name, value string }
 
 // fieldsSize is what AppendProperties adds for m without its Properties.
 func (m *Message) fieldsSize() int {
-	n := 0
-	if len(m.Keys) > 0 {
-		n += propertySize(PropKeys, "") + len(m.Keys) - 1
-		for _, key := range m.Keys {
-			n += len(key)
-		}
-	}
+	n := listSize(PropKeys, m.Keys) + listSize(PropInnerMultiDispatch, m.LightQueues)
 	if m.Tag != "" {
 		n += propertySize(PropTags, m.Tag)
 	}
@@ -144,6 +134,30 @@ func (m *Message) fieldsSize() int {
 		n += numberSize(PropTimerDelayMs, ceilMillis(m.Delay))
 	case !m.DeliverAt.IsZero():
 		n += numberSize(PropTimerDeliverMs, deliverMillis(m.DeliverAt))
+	}
+	return n
+}
+
+// appendList appends a property of separated values, unless there are none.
+func appendList(dst []byte, name string, values []string, separator byte) []byte {
+	if len(values) == 0 {
+		return dst
+	}
+	dst = append(append(dst, name...), nameEnd)
+	for _, value := range values {
+		dst = append(append(dst, value...), separator)
+	}
+	dst[len(dst)-1] = valueEnd
+	return dst
+}
+
+func listSize(name string, values []string) int {
+	if len(values) == 0 {
+		return 0
+	}
+	n := len(name) + 1
+	for _, value := range values {
+		n += len(value) + 1
 	}
 	return n
 }

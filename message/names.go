@@ -149,6 +149,13 @@ func IsNotSendable(name string) bool {
 	return false
 }
 
+// HoldsCopies reports whether brokers fill topic with messages that were sent to another one:
+// retries, dead letters and pending messages. It is never compacted, and its messages enter
+// no light queue.
+func HoldsCopies(topic string) bool {
+	return IsRetryTopic(topic) || IsDLQTopic(topic) || IsNotSendable(topic) || strings.HasPrefix(topic, SystemTopicPrefix)
+}
+
 // IsSystemGroup reports whether name is a consumer group of the system, which
 // exists without being created. Java: MixAll.isSysConsumerGroup.
 func IsSystemGroup(name string) bool { return strings.HasPrefix(name, systemGroupPrefix) }

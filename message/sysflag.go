@@ -16,4 +16,8 @@ const (
 	// FlagCompressionMask selects the kind of compression: 0 and 0x300 are
 	// zlib, 0x100 is LZ4, 0x200 is Zstandard. 0 is what old senders leave.
 	FlagCompressionMask int32 = 0x700
+
+	// PocketMQ's own bits, which only its brokers set.
+	FlagLightQueues int32 = 1 << 29 // the record is also in the light queues that it lists
+	FlagCompacted   int32 = 1 << 30 // the message was sent to a compacted topic
 )

@@ -18,7 +18,7 @@ const maxProblems = 5
 // Validate reports everything that is wrong with the properties of m: a
 // reserved name, an empty name, value or key, a key with a blank, a control
 // character 0x01 or 0x02, text that is not UTF-8, more than one kind of delay or a
-// negative one, and a properties text that with UNIQ_KEY takes more than
+// negative one, a bad or repeated light queue, and a properties text that with UNIQ_KEY takes more than
 // MaxPropertiesLength bytes. The error is of kind ErrIllegalMessage and names
 // each fault with its remedy. Topic and body are not looked at. A valid message
 // costs no allocation. Java: MessageAccessor, Message.putUserProperty.
@@ -64,6 +64,10 @@ func (m *Message) Validate() error {
 	}
 	if why := unfit(m.ShardingKey); why != "" {
 		add("sharding key %q %s", m.ShardingKey, why)
+	}
+
+	if problem := lightQueuesProblem(m.Topic, m.LightQueues); problem != "" {
+		add("%s", problem)
 	}
 
 	kinds := 0

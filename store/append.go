@@ -159,6 +159,11 @@ func (s *Store) appendBatch(ctx context.Context, b *Batch, wait, useReserve bool
 		}
 		return Appended{}, err
 	}
+	if b.compacts != nil && b.compacts.dropped {
+		s.mu.Unlock()
+		b.recycle()
+		return Appended{}, errQueueDropped
+	}
 	result := s.assignLocked(b, q, millis)
 	position := result.Position + int64(len(b.records)) - 1
 	g, role := s.joinLocked(b, wait)
@@ -269,6 +274,9 @@ func (s *Store) assignLocked(b *Batch, q *queue, millis int64) Appended {
 	}
 	b.queue, b.offset = q, q.next
 	q.next += int64(len(b.records) - b.silent)
+	if len(b.light) > 0 {
+		s.assignLightLocked(b)
+	}
 	result := Appended{QueueOffset: b.offset, Position: b.position, StoreTime: time.UnixMilli(b.storeTime)}
 	if b.counter != nil {
 		b.number = b.counter.Add(1) - 1
@@ -533,10 +541,13 @@ func (s *Store) write(g *group) error {
 				queueOffset = offset
 				offset++
 			}
-			if b.drop {
-				patchDrop(b.buf[r.at:r.at+r.size], position, b.storeTime)
-			} else {
-				message.PatchRecord(b.buf[r.at:r.at+r.size], queueOffset, position, b.storeTime)
+			switch rec := b.buf[r.at : r.at+r.size]; {
+			case b.drop:
+				patchDrop(rec, position, b.storeTime)
+			case b.compacts != nil:
+				patchCompaction(rec, position, b.storeTime)
+			default:
+				message.PatchRecord(rec, queueOffset, position, b.storeTime)
 			}
 			s.log.add(b.buf, r.at, r.size, position, synced)
 			position++

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"encoding/binary"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -16,18 +17,20 @@ const maxBatchKeep = 1 << 20
 // batch that is not appended needs no cleaning up. It must not be used by two
 // goroutines at once.
 type Batch struct {
-	pool    *sync.Pool
-	topic   string
-	queueID int32
-	buf     []byte // headroom and record, in turn
-	records []batchRecord
-	bytes   int
-	hashes  []uint32      // of the keys of all records
-	prefix  uint32        // topicHash of topic
-	silent  int           // records that get no queue offset
-	drop    bool          // its one record drops the topic
-	state   bool          // it holds a state record
-	counter *atomic.Int64 // see Number
+	pool     *sync.Pool
+	topic    string
+	queueID  int32
+	buf      []byte // headroom and record, in turn
+	records  []batchRecord
+	bytes    int
+	hashes   []uint32      // of the keys of all records
+	prefix   uint32        // topicHash of topic
+	silent   int           // records that get no queue offset
+	drop     bool          // its one record drops the topic
+	state    bool          // it holds a record that needs stateFormat
+	light    []lightTarget // of all records
+	compacts *queue        // its entries are those of a compaction of this queue
+	counter  *atomic.Int64 // see Number
 
 	// Set by Append, under Store.mu.
 	queue     *queue
@@ -39,11 +42,13 @@ type Batch struct {
 
 // batchRecord is a record inside the buffer of a batch.
 type batchRecord struct {
-	at, size int
-	tags     int64
-	keys     int // hashes
-	silent   bool
-	state    bool
+	at, size  int
+	tags      int64
+	keys      int // hashes
+	light     int // light queues; the buffer has room for their offsets after the record
+	silent    bool
+	state     bool
+	compacted bool
 }
 
 // NewBatch returns an empty batch. Its memory comes from appended ones.
@@ -57,7 +62,8 @@ func (s *Store) NewBatch() *Batch {
 // Add encodes r. QueueOffset, Position and StoreTime of r are ignored: they are
 // assigned by Append. Nothing of r is kept but its topic. A record that is
 // part of a transaction not yet committed, or rolled back, takes no queue
-// offset and does not show in its queue.
+// offset and does not show in its queue. Any other record also enters the light
+// queues that its properties list, unless its topic is one of [message.HoldsCopies].
 //
 // It fails with [ErrBadBatch] for a record of another queue than the first one,
 // and with the errors of [message.AppendRecord]; the batch is then as before.
@@ -71,26 +77,43 @@ func (b *Batch) Add(r *message.Record) error {
 		return fmt.Errorf("store: a record of topic %q queue %d in a batch of topic %q queue %d; use one batch per queue: %w",
 			r.Topic, r.QueueID, b.topic, b.queueID, ErrBadBatch)
 	}
-	at := len(b.buf) + headroom
-	if need := at + message.RecordSize(r); cap(b.buf) < need {
+	rec := batchRecord{at: len(b.buf) + headroom, silent: undispatched(r.SysFlag)}
+	var x indexed
+	if !rec.silent {
+		x = indexedOf(r.Properties)
+	}
+	var light []string
+	room := 0
+	if x.light != "" && !message.HoldsCopies(r.Topic) {
+		var err error
+		if r, light, err = withLightQueues(r, x.light); err != nil {
+			return err
+		}
+		rec.light, room = len(light), lightOffsetsRoom(len(light))
+	}
+	if need := rec.at + message.RecordSize(r) + room; cap(b.buf) < need {
 		b.buf = append(make([]byte, 0, max(need, 2*cap(b.buf))), b.buf...)
 	}
-	buf, err := message.AppendRecord(b.buf[:at], r)
+	buf, err := message.AppendRecord(b.buf[:rec.at], r)
 	if err != nil {
 		return err
 	}
-	b.buf = buf
-	rec := batchRecord{at: at, size: len(buf) - at, silent: undispatched(r.SysFlag)}
+	b.buf, rec.size = buf[:len(buf)+room], len(buf)-rec.at
+	if flags := message.View(buf[rec.at:]).SysFlag(); (flags&message.FlagLightQueues != 0) != (rec.light > 0) {
+		binary.BigEndian.PutUint32(buf[rec.at+recordSysFlagAt:], uint32(flags^message.FlagLightQueues))
+	}
+	for _, name := range light {
+		b.light = append(b.light, lightTarget{name: name})
+	}
 	rec.state = isStateRecord(r.SysFlag, r.PreparedTransactionOffset)
-	b.state = b.state || rec.state
 	if rec.silent {
 		b.silent++
 	} else {
-		x := indexedOf(r.Properties)
 		before := len(b.hashes)
 		b.hashes = x.appendHashes(b.hashes, b.prefix)
-		rec.tags, rec.keys = x.tags, len(b.hashes)-before
+		rec.tags, rec.keys, rec.compacted = x.tags, len(b.hashes)-before, isCompacted(r.SysFlag, r.Topic)
 	}
+	b.state = b.state || rec.state || rec.compacted || rec.light > 0
 	b.records = append(b.records, rec)
 	b.bytes += rec.size
 	return nil
@@ -101,6 +124,11 @@ func (b *Batch) Add(r *message.Record) error {
 func undispatched(sysFlag int32) bool {
 	t := sysFlag & message.FlagTransactionMask
 	return t == message.FlagTransactionPrepared || t == message.FlagTransactionRollback
+}
+
+// isCompacted reports whether a record makes its queue a compacted one.
+func isCompacted(sysFlag int32, topic string) bool {
+	return sysFlag&message.FlagCompacted != 0 && !message.HoldsCopies(topic) && !message.IsLightQueue(topic)
 }
 
 // Number makes Append take the next value of counter, in log order, and store it in the
@@ -119,6 +147,8 @@ func (b *Batch) Reset() {
 	b.buf, b.records, b.hashes = b.buf[:0], b.records[:0], b.hashes[:0]
 	b.bytes, b.silent, b.drop = 0, 0, false
 	b.state, b.counter, b.number = false, nil, 0
+	clear(b.light)
+	b.light, b.compacts = b.light[:0], nil
 }
 
 // recycle gives the memory to the next batch.

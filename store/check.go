@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,10 @@ type checker struct {
 	problems []error
 	queues   map[QueueID]*checkedQueue
 	keys     *indexWalk
+
+	// survivors are those that the log gives each queue, and held those that the queues
+	// have. held is nil if a compaction after end may have changed them.
+	survivors, held map[QueueID]*survivors
 
 	past    map[QueueID]pastQueue // queues of topics that the log will drop
 	orphans map[string][]error    // by topic: problems, unless the log drops it
@@ -73,6 +78,15 @@ func (s *Store) Check(ctx context.Context) error {
 		v := q.view()
 		c.queues[q.key] = &checkedQueue{view: v, next: v.min, at: v.min}
 	}
+	c.survivors, c.held = make(map[QueueID]*survivors), make(map[QueueID]*survivors)
+	for _, q := range s.queues.all() {
+		if kept := q.cloneSurvivors(); kept != nil {
+			c.held[q.key] = kept
+		}
+	}
+	if max(s.compactedAt.Load(), s.dropped.Load()) > c.end {
+		c.held = nil
+	}
 	err := s.log.scan(c.first, c.end, c.record)
 	if err == nil {
 		err = c.indexRest()
@@ -114,14 +128,16 @@ func (c *checker) record(e logEntry) error {
 	if err != nil {
 		return c.problem("position %d in %s: %v", e.position, e.file.path, err)
 	}
-	if !r.lost && !r.drop {
-		if err := message.View(e.record).CheckBody(); err != nil {
+	if r.isMessage() {
+		if err := messageOf(e.record).CheckBody(); err != nil {
 			return c.problem("position %d in %s: %v", e.position, e.file.path, err)
 		}
 	}
 	switch {
 	case r.drop:
 		return c.drop(r.key.Topic, e.position)
+	case r.compacts():
+		return c.compaction(e, r)
 	case r.silent:
 		if r.lost {
 			c.gone = e.position
@@ -131,19 +147,62 @@ func (c *checker) record(e logEntry) error {
 	if err := c.index(e, r); err != nil {
 		return err
 	}
-	key, offset := r.key, r.offset
-	q := c.queues[key]
-	if q == nil || q.view.first == 0 || e.position < q.view.first {
-		return c.pastRecord(e.position, r, q)
-	}
-	if past, ok := c.past[key]; ok && offset == 0 && past.last < c.gone {
-		// The entry between that dropped the topic is lost.
-		if err := c.drop(key.Topic, e.position); err != nil {
+	for _, at := range r.light {
+		if err := c.queued(e.position, r.inLightQueue(at)); err != nil {
 			return err
 		}
 	}
-	if offset != q.next {
-		err := c.problem("position %d: topic %q queue %d: queue offset %d follows %d", e.position, key.Topic, key.ID, offset, q.next-1)
+	return c.queued(e.position, r)
+}
+
+// compaction applies a copy or a sweep to the expected survivors.
+func (c *checker) compaction(e logEntry, r slot) error {
+	kept := c.survivors[r.key]
+	if kept == nil {
+		kept = new(survivors)
+		c.survivors[r.key] = kept
+	}
+	if r.sweep != nil {
+		kept.sweep(r.sweep, e.position)
+		return nil
+	}
+	kept.add(*r.copy)
+	return c.index(e, r)
+}
+
+// compareSurvivors reports the queues whose survivors are not those of the log.
+func (c *checker) compareSurvivors() error {
+	if c.held == nil {
+		return nil
+	}
+	for key := range c.queues {
+		want, got := cmp.Or(c.survivors[key], new(survivors)), cmp.Or(c.held[key], new(survivors))
+		if !slices.Equal(want.all(), got.all()) || want.sweptAt > 0 && got.floor > want.floor {
+			err := c.problem("topic %q queue %d: its %d compacted records below offset %d are not the log's %d below offset %d",
+				key.Topic, key.ID, len(got.list), got.floor, len(want.list), want.floor)
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// queued compares a record with its unit in the queue of r.
+func (c *checker) queued(position int64, r slot) error {
+	key, offset := r.key, r.offset
+	q := c.queues[key]
+	if q == nil || q.view.first == 0 || position < q.view.first {
+		return c.pastRecord(position, r, q)
+	}
+	if past, ok := c.past[key]; ok && offset == 0 && past.last < c.gone {
+		// The entry between that dropped the topic is lost.
+		if err := c.drop(key.Topic, position); err != nil {
+			return err
+		}
+	}
+	if !(place{key, offset}).follows(q.next) {
+		err := c.problem("position %d: topic %q queue %d: queue offset %d follows %d", position, key.Topic, key.ID, offset, q.next-1)
 		if err != nil {
 			return err
 		}
@@ -154,7 +213,7 @@ func (c *checker) record(e logEntry) error {
 	}
 	if offset < q.view.min || offset >= q.view.max() {
 		return c.problem("position %d: topic %q queue %d has no unit at offset %d; it holds %d up to %d",
-			e.position, key.Topic, key.ID, offset, q.view.min, q.view.max())
+			position, key.Topic, key.ID, offset, q.view.min, q.view.max())
 	}
 	got, err := q.unit(&c.s.extents, offset)
 	if err != nil {
@@ -188,7 +247,7 @@ func (c *checker) pastRecord(position int64, r slot, q *checkedQueue) error {
 		ok = false
 	}
 	c.past[key] = pastQueue{next: r.offset + 1, last: position}
-	if ok && r.offset != past.next {
+	if ok && !(place{key, r.offset}).follows(past.next) {
 		return c.problem("position %d: topic %q queue %d: queue offset %d follows %d", position, key.Topic, key.ID, r.offset, past.next-1)
 	}
 	if len(c.orphans[key.Topic]) >= maxProblems {
@@ -206,6 +265,7 @@ func (c *checker) pastRecord(position int64, r slot, q *checkedQueue) error {
 // drop takes note that the log drops a topic.
 func (c *checker) drop(topic string, position int64) error {
 	delete(c.orphans, topic)
+	maps.DeleteFunc(c.survivors, func(key QueueID, _ *survivors) bool { return key.Topic == topic })
 	for key := range c.past {
 		if key.Topic == topic {
 			delete(c.past, key)
@@ -236,6 +296,9 @@ func (q *checkedQueue) unit(x *extents, offset int64) (unit, error) {
 // rest looks at the units behind those of the records: they must belong to
 // records behind the end of the check.
 func (c *checker) rest() {
+	if c.compareSurvivors() != nil {
+		return
+	}
 	if c.s.dropped.Load() <= c.end { // else the entry that drops them may lie behind the end
 		for _, topic := range slices.Sorted(maps.Keys(c.orphans)) {
 			for _, err := range c.orphans[topic] {

@@ -45,6 +45,8 @@ type queueState struct {
 	first  int64 // position of its record, or 0
 	blocks []uint32
 	tail   []byte
+
+	survivors *survivors // nil unless it is compacted
 }
 
 func (st *queueState) max() int64 {
@@ -108,8 +110,9 @@ func (c *checkpointWriter) queue(q queueState) error {
 	return c.put(b)
 }
 
-// finish writes the extents, the key index and the checksum over everything.
-func (c *checkpointWriter) finish(extents []extentState, next uint32, index indexState) error {
+// finish writes the extents, the key index, the compacted ones of the queues and the
+// checksum over everything.
+func (c *checkpointWriter) finish(extents []extentState, next uint32, index indexState, queues ...*queue) error {
 	be := binary.BigEndian
 	b := be.AppendUint32(c.buf[:0], uint32(len(extents)))
 	for _, e := range extents {
@@ -123,6 +126,13 @@ func (c *checkpointWriter) finish(extents []extentState, next uint32, index inde
 	}
 	if err := c.index(index); err != nil {
 		return err
+	}
+	for _, q := range queues {
+		if kept := q.cloneSurvivors(); kept != nil {
+			if err := c.survivors(q.id, kept); err != nil {
+				return err
+			}
+		}
 	}
 	if err := c.w.Flush(); err != nil {
 		return err
@@ -228,6 +238,7 @@ func parseCheckpoint(b []byte) (cp *checkpoint, ok bool) {
 	}
 	cp.next = r.u32()
 	cp.index = r.index()
+	r.survivors(cp.queues)
 	return cp, !r.bad && len(r.b) == 0
 }
 
@@ -253,13 +264,10 @@ func loadCheckpoint(dir string) (*checkpoint, error) {
 // restore makes the queue of a checkpoint. The arrays are its own.
 func (st queueState) restore(id uint32) *queue {
 	q := &queue{key: st.key, id: id, base: st.base, blocks: st.blocks, min: st.min, first: st.first}
-	if n := len(st.tail); n > 0 {
-		size := firstTail
-		if n > firstTail {
-			size = unitBytes
-		}
-		q.tail = append(make([]byte, 0, size), st.tail...)
+	if len(st.tail) > 0 {
+		q.tail = grownTail(st.tail, false)
 	}
+	q.compacted.Store(st.survivors.clone())
 	return q
 }
 
@@ -376,8 +384,8 @@ func (s *Store) writeCheckpoint(clean bool) error {
 	if s.stale.Load() {
 		cp.position, cp.index, queues = 0, indexState{}, nil
 	}
-	if cp.position > 0 && s.dropped.Load() > cp.position { // looked at behind the queues
-		return errDropUnsynced
+	if cp.position > 0 && max(s.dropped.Load(), s.compactedAt.Load()) > cp.position { // looked at behind the queues
+		return errCheckpointEarly
 	}
 	err := s.replaceCheckpoint(func(f *os.File) error {
 		err := s.fillCheckpoint(f, &cp, queues)
@@ -447,7 +455,13 @@ func (s *Store) fillCheckpoint(f *os.File, cp *checkpoint, queues []*queue) erro
 	if err := s.index.sync(); err != nil {
 		return err
 	}
-	return w.finish(extents, next, cp.index)
+	if err := w.finish(extents, next, cp.index, queues...); err != nil {
+		return err
+	}
+	if cp.position > 0 && s.compactedAt.Load() > cp.position { // after the survivors were read
+		return errCheckpointEarly
+	}
+	return nil
 }
 
 // The key index in a checkpoint, behind the extents:

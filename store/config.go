@@ -128,6 +128,9 @@ type Config struct {
 	// KeepFrom, when not nil, is called before old records are deleted for any reason, by a
 	// goroutine of the store and without any lock. It returns the first position to keep.
 	KeepFrom func(wanted Deletion) int64
+	// CompactionDue, when not nil, is called like KeepFrom while records of compacted
+	// queues block a deletion. [Store.Compact] releases them. It must not block.
+	CompactionDue func(wanted Deletion)
 	// Synced, when not nil, is called after each sync of the log, with the last position
 	// that was synced, by the goroutine that syncs. It must not block. A throwaway store
 	// never calls it.
@@ -156,6 +159,7 @@ type Config struct {
 	// tableEntries and indexBlocks replace the constants of the key index if
 	// they are not 0, so that tests need not write millions of keys.
 	tableEntries, indexBlocks int
+	rollBlocks                uint32 // likewise
 }
 
 func (c Config) withDefaults() Config {

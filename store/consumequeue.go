@@ -8,6 +8,7 @@ import (
 	"sort"
 	"strings"
 	"sync"
+	"sync/atomic"
 )
 
 const (
@@ -18,7 +19,7 @@ const (
 	blockUnits = 204
 	unitBytes  = blockUnits * unitSize
 	// firstTail is the capacity of the tail of a queue with few records.
-	firstTail = 32 * unitSize
+	firstTail = 8 * unitSize
 )
 
 // unit says where the record at one offset of a queue lies in the commit log.
@@ -81,6 +82,8 @@ type queue struct {
 	tail   []byte   // the units behind them, fewer than blockUnits
 	min    int64    // first offset whose record is kept: base, or a little more
 	first  int64    // position of that record; 0 while there is none
+
+	compacted atomic.Pointer[survivors] // nil in other queues; set once, and may be tested without mu
 }
 
 func (q *queue) tailBaseLocked() int64 { return q.base + int64(len(q.blocks))*blockUnits }
@@ -109,11 +112,8 @@ func (q *queue) place(x *extents, offset int64, u unit, first bool) error {
 	if q.min == offset {
 		q.first = u.position
 	}
-	switch len(q.tail) {
-	case 0:
-		q.tail = make([]byte, 0, firstTail)
-	case firstTail:
-		q.tail = append(make([]byte, 0, unitBytes), q.tail...)
+	if len(q.tail) == cap(q.tail) {
+		q.tail = grownTail(q.tail, len(q.blocks) > 0)
 	}
 	q.tail = u.appendTo(q.tail)
 	if len(q.tail) < unitBytes {
@@ -123,6 +123,16 @@ func (q *queue) place(x *extents, offset int64, u unit, first bool) error {
 	q.blocks = append(q.blocks, n)
 	q.tail = nil // readers may still hold it
 	return err
+}
+
+// grownTail returns a copy of a tail with room for more. It doubles, so that many small
+// queues take little memory, unless the queue has filled a block before.
+func grownTail(tail []byte, busy bool) []byte {
+	size := min(max(firstTail, 2*len(tail)), unitBytes)
+	if busy {
+		size = unitBytes
+	}
+	return append(make([]byte, 0, size), tail...)
 }
 
 // view is what a reader took from a queue under its lock.
@@ -225,11 +235,11 @@ func (t *queueTable) replace(list []*queue) {
 	}
 }
 
-// MinOffset is the first stored offset of a queue; 0 for an unknown one. Safe
-// for concurrent use.
+// MinOffset is the first stored offset of a queue; 0 for an unknown one. In a
+// compacted queue it is that of the first surviving record. Safe for concurrent use.
 func (s *Store) MinOffset(topic string, queueID int) int64 {
 	if q := s.queues.get(QueueID{topic, queueID}); q != nil {
-		return q.bounds().Min
+		return q.readable().Min
 	}
 	return 0
 }
@@ -266,7 +276,7 @@ func (s *Store) NextOffset(topic string, queueID int) int64 {
 func (s *Store) Queues() iter.Seq2[QueueID, Range] {
 	return func(yield func(QueueID, Range) bool) {
 		for _, q := range s.queues.all() {
-			if !q.isVacant() && !yield(q.key, q.bounds()) {
+			if !q.isVacant() && !yield(q.key, q.readable()) {
 				return
 			}
 		}
@@ -376,7 +386,8 @@ type Unit struct {
 
 // Units returns up to limit units of a queue from an offset on, at least one if
 // there is one: fewer than limit do not mean that the queue ends behind them. An
-// unknown queue, and an offset outside of it, have none. It reads no record. Errors
+// unknown queue, and an offset outside of it, have none. A compacted queue has gaps,
+// and serves any offset below its end. It reads no record. Errors
 // are those of [Store.Get]. It may block for reads from disk. Safe for concurrent
 // use; the slice belongs to the caller.
 func (s *Store) Units(topic string, queueID int, offset int64, limit int) ([]Unit, error) {
@@ -387,6 +398,22 @@ func (s *Store) Units(topic string, queueID int, offset int64, limit int) ([]Uni
 	if q == nil {
 		return nil, nil
 	}
+	if q.compacted.Load() == nil {
+		return s.denseUnits(q, offset, limit)
+	}
+	part, _ := q.sparseFrom(offset, max(limit, 1))
+	if len(part.list) == 0 {
+		return s.denseUnits(q, max(offset, part.end), limit)
+	}
+	units := make([]Unit, len(part.list))
+	for i, e := range part.list {
+		units[i] = Unit{Offset: e.offset, Position: e.position, Size: int(e.size) - copyFixed, TagsCode: int64(e.tags)}
+	}
+	return units, nil
+}
+
+// denseUnits is Units without regard to compactions.
+func (s *Store) denseUnits(q *queue, offset int64, limit int) ([]Unit, error) {
 	v := q.view()
 	if offset < v.min || offset >= v.max() {
 		return nil, nil
@@ -396,7 +423,7 @@ func (s *Store) Units(topic string, queueID int, offset int64, limit int) ([]Uni
 		if offset < q.bounds().Min { // deleted meanwhile
 			return nil, nil
 		}
-		return nil, s.readError(GetRequest{Topic: topic, QueueID: queueID, Offset: offset}, fmt.Errorf("units: %w", err))
+		return nil, s.readError(GetRequest{Topic: q.key.Topic, QueueID: q.key.ID, Offset: offset}, fmt.Errorf("units: %w", err))
 	}
 	units := make([]Unit, min(max(limit, 1), len(raw)/unitSize))
 	for i := range units {

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
@@ -21,6 +22,9 @@ func (s *Store) dispatch(q *queue, r *slot, anyStart bool) error {
 	if s.cfg.StateChanged != nil && s.live {
 		r.report(s.cfg.StateChanged)
 	}
+	if r.compacts() || r.compacted && q.compacted.Load() == nil {
+		s.dispatchCompaction(q, r, anyStart)
+	}
 	if r.silent {
 		return nil
 	}
@@ -28,7 +32,11 @@ func (s *Store) dispatch(q *queue, r *slot, anyStart bool) error {
 	if r.key.Topic == message.ScheduleTopic && !r.lost {
 		u.tags = s.dueAt(r.key.ID, r.time)
 	}
-	err := q.place(&s.extents, r.offset, u, anyStart)
+	var skipErr error
+	if r.key.isLight() {
+		skipErr = q.skipTo(&s.extents, r.offset, u.position, anyStart)
+	}
+	err := cmp.Or(q.place(&s.extents, r.offset, u, anyStart), skipErr)
 	if s.cfg.Arrived != nil && !errors.Is(err, ErrDamaged) && s.live {
 		s.cfg.Arrived(q.key.Topic, q.key.ID, r.offset, u.tags)
 	}
@@ -57,15 +65,26 @@ func (s *Store) dispatchBatch(b *Batch) error {
 	}
 	var errs error
 	r := slot{key: QueueID{b.topic, int(b.queueID)}, offset: b.offset, time: b.storeTime, drop: b.drop}
+	light := b.light
 	for i, rec := range b.records {
+		if b.compacts != nil {
+			entry, err := compactionSlot(s.log.dir, b.position+int64(i), b.buf[rec.at:rec.at+rec.size])
+			errs = errors.Join(errs, err, s.dispatch(b.queue, &entry, false))
+			continue
+		}
 		r.unit = unit{position: b.position + int64(i), size: int32(rec.size), tags: rec.tags}
-		r.silent, r.state = rec.silent, nil
+		r.silent, r.state, r.compacted = rec.silent, nil, rec.compacted
 		if rec.state {
 			r.state = b.buf[rec.at : rec.at+rec.size]
 		}
 		if err := s.dispatch(b.queue, &r, false); err != nil {
 			errs = errors.Join(errs, err)
 		}
+		for _, t := range light[:rec.light] {
+			l := r.inLightQueue(place{t.queue.key, t.offset})
+			errs = errors.Join(errs, s.dispatch(t.queue, &l, false))
+		}
+		light = light[rec.light:]
 		if !r.silent {
 			r.offset++
 		}
@@ -83,14 +102,21 @@ func (s *Store) confirmRecord(r slot, position int64, rec []byte) error {
 		if s.cfg.Dropped != nil {
 			s.cfg.Dropped(r.key.Topic, position)
 		}
-	case !r.silent:
+	case r.sweep != nil:
+		q = s.queueBefore(r.key, position)
+	case r.isIndexed():
 		s.confirm.hashes = r.appendHashes(s.confirm.hashes[:0], rec)
 		if s.index.add(position, r.time, s.confirm.hashes) {
 			s.wakeJanitor()
 		}
 		q = s.queueBefore(r.key, position)
 	}
-	return s.dispatch(q, &r, s.log.min() > 1)
+	err := s.dispatch(q, &r, s.log.min() > 1)
+	for _, at := range r.light {
+		l := r.inLightQueue(at)
+		err = errors.Join(err, s.dispatch(s.queueBefore(at.key, position), &l, s.log.min() > 1))
+	}
+	return err
 }
 
 // dispatchRecord replays a log entry. It fails when the entry contradicts its position
@@ -105,19 +131,33 @@ func (s *Store) dispatchRecord(e logEntry) error {
 		s.replayDrop(r.key.Topic, e.position)
 	case r.silent && r.lost:
 		s.replayed.gone = e.position
-	case !r.silent:
+	case r.compacts():
 		q = s.queues.ensure(r.key.Topic, r.key.ID)
-		if r.offset == 0 && s.replayed.gone > 0 && s.endsBefore(q, s.replayed.gone) {
-			// The queue restarts, so the lost entry was the deletion of its topic.
-			s.replayDrop(r.key.Topic, s.replayed.gone)
-			q = s.queues.ensure(r.key.Topic, r.key.ID)
-		}
+	case !r.silent:
+		q = s.replayedQueue(r.key, r.offset)
 	}
-	if err := s.dispatch(q, &r, s.log.min() > 1); err != nil || r.silent {
+	if err := s.dispatch(q, &r, s.log.min() > 1); err != nil || !r.isIndexed() {
 		return err
+	}
+	for _, at := range r.light {
+		l := r.inLightQueue(at)
+		if err := s.dispatch(s.replayedQueue(at.key, at.offset), &l, s.log.min() > 1); err != nil {
+			return err
+		}
 	}
 	s.indexRecord(r, e.record)
 	return nil
+}
+
+// replayedQueue returns the queue for a replayed record of the given offset.
+func (s *Store) replayedQueue(key QueueID, offset int64) *queue {
+	q := s.queues.ensure(key.Topic, key.ID)
+	if offset == 0 && s.replayed.gone > 0 && s.endsBefore(q, s.replayed.gone) {
+		// The queue restarts, so the lost entry was the deletion of its topic.
+		s.replayDrop(key.Topic, s.replayed.gone)
+		q = s.queues.ensure(key.Topic, key.ID)
+	}
+	return q
 }
 
 // dueAt is when a delayed record is due, in milliseconds. Java:

@@ -216,6 +216,6 @@ func (t *queueTable) putBack(queues []*queue) {
 // isVacant reports whether q only keeps a number.
 func (q *queue) isVacant() bool { return q.key.Topic == "" }
 
-// errDropUnsynced keeps a checkpoint from being written that would miss the
-// queues of a topic that was not yet dropped at its position.
-var errDropUnsynced = errors.New("a topic was dropped behind the position of the checkpoint")
+// errCheckpointEarly refuses a checkpoint whose queues would reflect a topic deletion or a
+// compaction after its position.
+var errCheckpointEarly = errors.New("a topic was dropped or compacted after the position of the checkpoint")

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"sort"
 	"sync"
-
-	"github.com/pocketmq/pocketmq/message"
 )
 
 // The key index leads from a key to the positions of the records that have it.
@@ -252,7 +250,7 @@ func (r slot) appendHashes(dst []uint32, rec []byte) []uint32 {
 	if r.lost {
 		return dst
 	}
-	return indexedOf(string(message.View(rec).Properties())).appendHashes(dst, topicHash(r.key.Topic))
+	return indexedOf(string(messageOf(rec).Properties())).appendHashes(dst, topicHash(r.key.Topic))
 }
 
 // writeIndex turns sealed tables into runs: a job of the janitor, and of replay

@@ -60,6 +60,7 @@ func hashRunes(h uint32, s string) uint32 {
 type indexed struct {
 	tags       int64  // hash of the tag; see message.View.TagsCode
 	uniq, keys string // UNIQ_KEY and KEYS
+	light      string // INNER_MULTI_DISPATCH
 }
 
 // indexedOf reads the properties in one pass. The last of two properties of one
@@ -73,6 +74,8 @@ func indexedOf(properties string) (x indexed) {
 			x.uniq = value
 		case message.PropKeys:
 			x.keys = value
+		case message.PropInnerMultiDispatch:
+			x.light = value
 		}
 	}
 	return x

@@ -34,7 +34,8 @@ type KeyQuery struct {
 // QueryKey returns the records of a topic whose unique key is q.Key, or among
 // whose keys it is, the newest first. The records are read-only, stay valid and
 // may share memory with the store: keep copies of what is kept for long.
-// Records of prepared and rolled back transactions are not found.
+// Records of prepared and rolled back transactions are not found. A record that a
+// compaction has moved is found once.
 //
 // Errors: [ErrClosed], the error of ctx, [ErrDamaged] with file and position, and
 // those of the file system. Beside ErrDamaged it returns what can be read: a
@@ -67,7 +68,15 @@ func (s *Store) QueryKey(ctx context.Context, q KeyQuery) ([][]byte, error) {
 	if !q.To.IsZero() {
 		search.to = millisOf(q.To)
 	}
+	search.storedTo, search.first, search.dispatched = search.to, s.log.min(), s.dispatched.Load()
+	compacted := slices.ContainsFunc(s.compactedQueues(), func(c *queue) bool { return c.key.Topic == q.Topic })
+	if compacted {
+		search.to = math.MaxInt64 // the index has the times of the copies
+	}
 	err := search.run(s.index.view())
+	if err == nil && compacted && s.log.min() != search.first { // an original may be gone whose copy was skipped
+		return s.QueryKey(ctx, q)
+	}
 	if err == nil {
 		err = search.damage
 	}
@@ -92,16 +101,19 @@ func (s *Store) QueryKey(ctx context.Context, q KeyQuery) ([][]byte, error) {
 
 // keySearch is one QueryKey.
 type keySearch struct {
-	s          *Store
-	ctx        context.Context
-	topic, key string
-	hash       uint32
-	from, to   int64 // store times, milliseconds
-	max        int
-	bytes      int // what may still be added, and then one more
-	found      [][]byte
-	damage     error // of the first record that is damaged
-	below      int64 // positions from here on have been looked at, or are not asked for
+	s                 *Store
+	ctx               context.Context
+	topic, key        string
+	hash              uint32
+	from, to          int64 // store times of the log entries, milliseconds
+	storedTo          int64 // to, for the messages
+	max               int
+	bytes             int // what may still be added, and then one more
+	found             [][]byte
+	damage            error          // of the first record that is damaged
+	first, dispatched int64          // positions of the log when the search began
+	copies            map[int64]bool // found, by origin
+	below             int64          // positions from here on have been looked at, or are not asked for
 }
 
 // run looks at everything from the newest on.
@@ -190,13 +202,13 @@ func (q *keySearch) look(s keySpan, e keyEntry) error {
 	if err := q.ctx.Err(); err != nil {
 		return err
 	}
-	rec, err := q.s.Record(position)
+	rec, err := q.s.messageEntry(position)
 	if errors.Is(err, ErrNoRecord) {
 		return nil // deleted meanwhile
 	}
 	var v message.View
 	if err == nil {
-		if v, err = message.ParseView(rec); err != nil {
+		if v, err = message.ParseView(messageOf(rec)); err != nil {
 			err = q.s.recordError(position, damagef(q.s.log.dir, position, "%v", err))
 		}
 	}
@@ -207,9 +219,19 @@ func (q *keySearch) look(s keySpan, e keyEntry) error {
 	if err != nil {
 		return err
 	}
-	if string(v.Topic()) == q.topic && indexedOf(string(v.Properties())).has(q.key) {
-		q.found = append(q.found, rec)
-		q.bytes -= len(rec)
+	if isCopy(rec) {
+		key, origin := QueueID{q.topic, int(v.QueueID())}, copyOf(rec).origin
+		if origin >= q.first || q.copies[origin] || !q.s.holdsCopy(key, v.QueueOffset(), position, q.dispatched) {
+			return nil // the original or a later copy is found instead
+		}
+		if q.copies == nil {
+			q.copies = make(map[int64]bool)
+		}
+		q.copies[origin] = true
+	}
+	if at = v.StoreTime(); at >= q.from && at <= q.storedTo && string(v.Topic()) == q.topic && indexedOf(string(v.Properties())).has(q.key) {
+		q.found = append(q.found, v)
+		q.bytes -= len(v)
 	}
 	return nil
 }

@@ -20,6 +20,7 @@ type janitor struct {
 	done chan struct{} // closed when it has ended
 
 	prepare    atomic.Bool // the next file is wanted
+	roll       atomic.Bool // a compaction has begun: see rollDerived
 	checkpoint atomic.Bool // it knows of something for a checkpoint, and will write one within the interval
 
 	// Owned by the goroutine.
@@ -97,7 +98,7 @@ func (s *Store) watching() bool {
 	if s.damage != nil {
 		return false
 	}
-	if s.cfg.Retention > 0 || s.cfg.RetentionBytes > 0 || s.cfg.MinFreeBytes > 0 {
+	if s.cfg.Retention > 0 || s.cfg.RetentionBytes > 0 || s.cfg.MinFreeBytes > 0 || s.compactedAt.Load() > 0 {
 		return true
 	}
 	err := s.fenced.Load()
@@ -111,6 +112,7 @@ func (s *Store) watching() bool {
 func (s *Store) tidy(ticked, checkpointDue bool) {
 	s.prepareFile()
 	s.writeIndex()
+	s.rollDerived()
 	s.dropStale()
 	s.measureDisk()
 	s.retain()
@@ -141,7 +143,7 @@ func (s *Store) tidyCheckpoint() {
 		return
 	}
 	err := s.writeCheckpoint(false)
-	if errors.Is(err, errDropUnsynced) {
+	if errors.Is(err, errCheckpointEarly) {
 		s.janitor.checkpoint.Store(true) // it will be synced soon
 		return
 	}

@@ -19,7 +19,8 @@ type GetStatus int
 //
 // Differs: OFFSET_FOUND_NULL and MESSAGE_WAS_REMOVING do not occur, because a
 // queue has no holes and does not outlive its records. Offsets whose records are
-// lost, see [PlanSalvage], are passed over like records that do not match.
+// lost, see [PlanSalvage], are passed over like records that do not match. So are
+// the offsets that a compaction has removed, including those below min.
 const (
 	GetFound         GetStatus = iota // records; next is behind the last unit looked at. FOUND
 	GetNoQueue                        // the queue is unknown; next 0. NO_MATCHED_LOGIC_QUEUE
@@ -77,11 +78,15 @@ type GetResult struct {
 	Next int64
 	// Min and Max are the bounds of the queue.
 	Min, Max int64
+	// Partial means that the log lacks records of a compacted queue from this offset on:
+	// a replica has yet to receive them, or they are lost.
+	Partial bool
 }
 
 // Get reads records of one queue. A lack of records is a status, not an error;
 // errors are [ErrClosed], [ErrDamaged] with the queue, the file and the position, and those
 // of the file system. A corrupt record fails only the Get whose first record it is.
+// Records of a light queue have that queue's ID and offsets.
 // It may block for reads from disk. Safe for concurrent use.
 // Java: DefaultMessageStore.getMessage.
 func (s *Store) Get(r GetRequest) (GetResult, error) {
@@ -92,6 +97,24 @@ func (s *Store) Get(r GetRequest) (GetResult, error) {
 	if q == nil {
 		return GetResult{Status: GetNoQueue}, nil
 	}
+	if q.compacted.Load() != nil {
+		res, err := s.getCompacted(q, r)
+		for i, rec := range res.Records {
+			res.Records[i] = messageOf(rec)
+		}
+		return res, err
+	}
+	res, err := s.getDense(q, r)
+	if q.key.isLight() {
+		for i, rec := range res.Records {
+			res.Records[i] = asLightRecord(rec, r.Topic)
+		}
+	}
+	return res, err
+}
+
+// getDense is Get without regard to compactions.
+func (s *Store) getDense(q *queue, r GetRequest) (GetResult, error) {
 	v := q.view()
 	res := GetResult{Min: v.min, Max: v.max()}
 	switch {
@@ -123,7 +146,7 @@ func (s *Store) Get(r GetRequest) (GetResult, error) {
 	if errors.Is(err, ErrDamaged) && len(*chosen) > 1 {
 		// Intact records before the corrupt one are served, in ever smaller reads.
 		r.MaxMessages = len(*chosen) / 2
-		return s.Get(r)
+		return s.getDense(q, r)
 	}
 	if err != nil {
 		return s.readFailed(q, r, err)

@@ -19,6 +19,15 @@ import (
 // of a [Store.DropTopic]; [ErrDamaged] with file and position; [ErrClosed]; those of
 // the file system. It may block for reads from disk. Safe for concurrent use.
 func (s *Store) Record(position int64) ([]byte, error) {
+	rec, err := s.messageEntry(position)
+	if err != nil {
+		return nil, err
+	}
+	return messageOf(rec), nil
+}
+
+// messageEntry is Record, but returns a copy as a log entry.
+func (s *Store) messageEntry(position int64) ([]byte, error) {
 	if s.closed.Load() {
 		return nil, ErrClosed
 	}
@@ -34,6 +43,9 @@ func (s *Store) Record(position int64) ([]byte, error) {
 	}
 	if isDrop(rec) {
 		return nil, fmt.Errorf("store: position %d: %w: a topic was deleted there", position, ErrNoRecord)
+	}
+	if isSweep(rec) {
+		return nil, fmt.Errorf("store: position %d: %w: a compaction ended there", position, ErrNoRecord)
 	}
 	return rec, nil
 }
@@ -67,6 +79,9 @@ func (s *Store) StoreTime(topic string, queueID int, offset int64) (time.Time, e
 	if q == nil {
 		return time.Time{}, fmt.Errorf("store: topic %q queue %d offset %d: %w: the queue is unknown", topic, queueID, offset, ErrNoRecord)
 	}
+	if part, _ := q.sparseFrom(offset, 1); len(part.list) > 0 && part.list[0].offset == offset {
+		return time.UnixMilli(part.list[0].time), nil
+	}
 	v := q.view()
 	millis, err := s.storeTimeOf(q, &v, offset)
 	if err != nil {
@@ -83,9 +98,13 @@ func (s *Store) EarliestStoreTime(topic string, queueID int) (time.Time, error) 
 		return time.Time{}, ErrClosed
 	}
 	if q := s.queues.get(QueueID{topic, queueID}); q != nil {
+		part, _ := q.sparseFrom(0, 1)
+		if len(part.list) > 0 {
+			return time.UnixMilli(part.list[0].time), nil
+		}
 		v := q.view()
 		var skip skipper
-		for offset := q.bounds().Min; offset < v.max(); offset = max(offset+1, q.bounds().Min) {
+		for offset := max(part.end, q.bounds().Min); offset < v.max(); offset = max(offset+1, q.bounds().Min) {
 			next, err := s.nextRecord(q, &v, offset, v.max(), &skip)
 			if err != nil {
 				return time.Time{}, err

@@ -46,18 +46,26 @@ func (s *Store) OffsetByTime(topic string, queueID int, t time.Time, b Boundary)
 	millis := millisOf(t)
 	if b == UpperBoundary {
 		if millis == math.MaxInt64 {
-			return max(q.bounds().Max-1, q.bounds().Min), nil
+			return max(q.bounds().Max-1, q.readable().Min), nil
 		}
 		millis++ // the last one before the first that is newer
 	}
-	offset, err := s.firstNotBefore(q, millis)
-	if err != nil {
-		return 0, err
+	before, from, end := q.survivorsAround(millis)
+	offset := from
+	if from < 0 {
+		var err error
+		if offset, err = s.firstNotBefore(q, end, millis); err != nil {
+			return 0, err
+		}
 	}
-	if b == UpperBoundary {
+	switch {
+	case b != UpperBoundary:
+	case offset <= end:
+		offset = before
+	default:
 		offset--
 	}
-	return max(offset, q.bounds().Min), nil
+	return max(offset, q.readable().Min), nil
 }
 
 // millisOf is a time in milliseconds, or the nearest that there is.
@@ -71,12 +79,12 @@ func millisOf(t time.Time) int64 {
 	return t.UnixMilli()
 }
 
-// firstNotBefore is the first offset of a queue whose record was stored at a
+// firstNotBefore is the first offset of a queue, from one on, whose record was stored at a
 // time or later. A unit without a record counts as the one behind it, and one
 // whose record has been deleted meanwhile is before any time.
-func (s *Store) firstNotBefore(q *queue, millis int64) (int64, error) {
+func (s *Store) firstNotBefore(q *queue, from, millis int64) (int64, error) {
 	v := q.view()
-	lo, hi := max(v.base, q.bounds().Min), v.max()
+	lo, hi := max(from, v.base, q.bounds().Min), v.max()
 	var skip skipper
 	for lo < hi {
 		mid := lo + (hi-lo)/2

@@ -199,7 +199,7 @@ func TestATimeSearchPassesOverUnitsWithoutARecord(t *testing.T) {
 		v := q.view()
 		v.tail = v.tail[:len(v.tail)-lost*unitSize]
 		for millis := times[0] - 1; millis <= times[len(times)-1]+1; millis++ {
-			got, err := s.firstNotBefore(q, millis)
+			got, err := s.firstNotBefore(q, 0, millis)
 			require.NoError(t, err)
 			require.Equal(t, wantOffset(times, first, millis, LowerBoundary), got)
 		}

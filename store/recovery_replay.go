@@ -71,7 +71,12 @@ func (s *Store) takeOver(cp *checkpoint) (taken bool, err error) {
 			if st, err = list[i].stateAt(&s.extents, end); err != nil {
 				return false, err
 			}
+			st.survivors = cp.queues[i].survivors
 			list[i] = st.restore(uint32(i))
+		}
+		if st.survivors != nil {
+			s.compactedAt.Store(min(cp.position, end))
+			s.sweptAt.Store(max(s.sweptAt.Load(), min(st.survivors.sweptAt, end)))
 		}
 	}
 	s.queues.replace(list)
@@ -105,6 +110,8 @@ func (s *Store) startOver(cp *checkpoint, starts []queueStart) error {
 		list[i] = &queue{key: st.key, id: uint32(i), base: st.next, min: st.next}
 	}
 	s.queues.replace(list)
+	s.compactedAt.Store(0)
+	s.sweptAt.Store(0)
 	first := s.log.min()
 	s.dispatched.Store(first - 1)
 	s.noteCheckpoint(0, first, 0)

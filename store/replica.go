@@ -1,12 +1,11 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-
-	"github.com/pocketmq/pocketmq/message"
 )
 
 // Replicate writes records of another store's log, as [Store.ReadLog] gives them, to
@@ -62,8 +61,8 @@ func received(b LogBatch) (*receivedBatch, error) {
 		if err != nil {
 			return nil, err
 		}
-		if !place.lost && !place.drop {
-			if err := message.View(rec).CheckBody(); err != nil {
+		if place.isMessage() {
+			if err := messageOf(rec).CheckBody(); err != nil {
 				return nil, damagef("received", at, "%v", err)
 			}
 		}
@@ -83,6 +82,18 @@ func (s *Store) giveOutReceivedLocked(b *receivedBatch) error {
 	}
 	next := make(map[QueueID]int64)
 	anew := make(map[string]bool) // topics that are dropped by the batch
+	follow := func(at place, position int64) error {
+		want, ok := next[at.key]
+		if q := s.queues.get(at.key); !ok && q != nil && !anew[at.key.Topic] {
+			want = q.next
+		}
+		// The records of a log that does not begin at 1 may begin at any offset.
+		if !at.follows(want) && (want > 0 || s.log.min() == 1) {
+			return damagef("received", position, "it has offset %d in topic %q queue %d, which goes on at %d", at.offset, at.key.Topic, at.key.ID, want)
+		}
+		next[at.key] = at.offset + 1
+		return nil
+	}
 	for i, r := range b.slots {
 		switch {
 		case r.drop:
@@ -93,15 +104,13 @@ func (s *Store) giveOutReceivedLocked(b *receivedBatch) error {
 				}
 			}
 		case !r.silent:
-			want, ok := next[r.key]
-			if q := s.queues.get(r.key); !ok && q != nil && !anew[r.key.Topic] {
-				want = q.next
+			err := follow(place{r.key, r.offset}, b.First+int64(i))
+			for _, at := range r.light {
+				err = cmp.Or(err, follow(at, b.First+int64(i)))
 			}
-			// The records of a log that does not begin at 1 may begin at any offset.
-			if r.offset != want && (want > 0 || s.log.min() == 1) {
-				return damagef("received", b.First+int64(i), "it has offset %d in topic %q queue %d, which goes on at %d", r.offset, r.key.Topic, r.key.ID, want)
+			if err != nil {
+				return err
 			}
-			next[r.key] = r.offset + 1
 		}
 	}
 	for i, r := range b.slots {
@@ -117,7 +126,7 @@ func (s *Store) writeReceived(b *receivedBatch) error {
 	if err := s.fenced.Load(); err != nil {
 		return *err
 	}
-	if slices.ContainsFunc(b.slots, func(r slot) bool { return r.state != nil }) {
+	if slices.ContainsFunc(b.slots, slot.needsStateFormat) {
 		if err := s.raiseFormat(); err != nil {
 			return err
 		}

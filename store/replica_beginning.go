@@ -43,7 +43,7 @@ func (s *Store) Beginning() Beginning {
 }
 
 // BeginningOfLastFile is Beginning for a log that is to begin with what is the last file
-// now. It may block for reads from disk. Errors: those of [Store.Append] and
+// now, unless compacted queues need an earlier one. It may block for reads from disk. Errors: those of [Store.Append] and
 // [Store.ReadLog]. Safe for concurrent use. Java: the start of a slave with
 // isSyncFromLastFile.
 func (s *Store) BeginningOfLastFile(ctx context.Context) (Beginning, error) {
@@ -56,8 +56,13 @@ func (s *Store) BeginningOfLastFile(ctx context.Context) (Beginning, error) {
 		end = s.mu.next - 1
 		return nil
 	}
+	dispatched := s.dispatched.Load() // the pin does not cover later records
+	pin, err := s.CompactionPin()
+	if err != nil {
+		return Beginning{}, err
+	}
 	var b Beginning
-	err := s.alone(ctx, note, func() error {
+	err = s.alone(ctx, note, func() error {
 		files := *s.log.files.Load()
 		last := files[len(files)-1]
 		b = Beginning{Position: last.base, Bytes: last.header.bytes, Epoch: last.header.epoch}
@@ -65,6 +70,9 @@ func (s *Store) BeginningOfLastFile(ctx context.Context) (Beginning, error) {
 	})
 	if err != nil || b.Position == 1 {
 		return b, err
+	}
+	if pin > 0 && pin < b.Position || dispatched < b.Position-1 {
+		return s.Beginning(), nil
 	}
 	// Back to where the file begins: a queue that has records in it begins with the
 	// first of them.
@@ -81,6 +89,11 @@ func (s *Store) BeginningOfLastFile(ctx context.Context) (Beginning, error) {
 			}
 			if !r.drop && !r.silent && !seen[r.key] {
 				seen[r.key], next[r.key] = true, r.offset
+			}
+			for _, at := range r.light {
+				if !seen[at.key] {
+					seen[at.key], next[at.key] = true, at.offset
+				}
 			}
 		}
 		at = batch.Last() + 1

@@ -113,6 +113,11 @@ func (s *Store) giveOutLocked(r slot, position int64) {
 		s.dropLocked(r.key.Topic, position)
 	case !r.silent:
 		s.queues.ensure(r.key.Topic, r.key.ID).next = r.offset + 1
+		for _, at := range r.light {
+			s.queues.ensure(at.key.Topic, 0).next = at.offset + 1
+		}
+	case r.compacts(): // a later deletion must find the queue that the entry is dispatched to
+		s.queues.ensure(r.key.Topic, r.key.ID)
 	}
 }
 

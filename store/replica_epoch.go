@@ -161,12 +161,24 @@ func (s *Store) EpochEnd(topic string, queueID int, epoch int64) (int64, error) 
 }
 
 // OffsetAt is the offset of a queue's first record at or after a position, or the queue's
-// end. Errors, blocking and concurrency are as for [Store.EpochEnd].
+// end. Copies made by a compaction do not count. Errors, blocking and concurrency are as for [Store.EpochEnd].
 func (s *Store) OffsetAt(topic string, queueID int, position int64) (int64, error) {
-	lo, hi := s.MinOffset(topic, queueID), s.MaxOffset(topic, queueID)
+	if s.closed.Load() {
+		return 0, ErrClosed
+	}
+	q := s.queues.get(QueueID{topic, queueID})
+	if q == nil {
+		return 0, nil
+	}
+	return s.offsetAt(q, position)
+}
+
+func (s *Store) offsetAt(q *queue, position int64) (int64, error) {
+	bounds := q.bounds()
+	lo, hi := bounds.Min, bounds.Max
 	for lo < hi {
 		mid := lo + (hi-lo)/2
-		units, err := s.Units(topic, queueID, mid, 1)
+		units, err := s.denseUnits(q, mid, 1)
 		switch {
 		case err != nil:
 			return 0, err

@@ -10,7 +10,8 @@ import (
 // are all older than Config.Retention, those that make the log larger than
 // Config.RetentionBytes, and, with little space left on the disk, the oldest.
 // The file that is written to goes too when all its records are too old: it is
-// closed and an empty one begun, so an idle log shrinks to nothing.
+// closed and an empty one begun, so an idle log shrinks to nothing. Files that
+// compacted queues need stay, and files that a compaction has emptied go at once.
 //
 // A deletion up to position p goes like this, and a crash after any part of it
 // leaves a store that opens as one before or after the whole:
@@ -64,7 +65,10 @@ func (s *Store) retain() {
 	s.warnAhead()
 	files := *s.log.files.Load()
 	n, why, idle := s.expired(files)
-	if n = s.unpinned(files, n, why); n > 0 {
+	if n == 0 {
+		n, why = s.compactedAway(files), DeletedForCompaction
+	}
+	if n = s.unneededByCompacted(files, s.unpinned(files, n, why), why); n > 0 {
 		if err := s.trim(files[n], why); err != nil {
 			s.retainFailed(err)
 			return
@@ -170,9 +174,12 @@ func (s *Store) trim(file *logFile, why DeletionReason) error {
 	if why == DeletedForSpace {
 		say = s.cfg.Logger.Warn
 	}
-	say("store: deleted old commit-log files, with all messages in them", "dir", s.cfg.Dir,
-		"reason", d.Reason, "files", d.Files, "from", d.First, "to", d.Last)
-	if s.cfg.Deleted != nil {
+	text := "store: deleted old commit-log files, with all messages in them"
+	if why == DeletedForCompaction {
+		text = "store: deleted compacted commit-log files"
+	}
+	say(text, "dir", s.cfg.Dir, "reason", d.Reason, "files", d.Files, "from", d.First, "to", d.Last)
+	if s.cfg.Deleted != nil && why != DeletedForCompaction {
 		s.cfg.Deleted(d)
 	}
 	for _, f := range gone {
@@ -246,6 +253,7 @@ func (s *Store) keptUpTo() int64 {
 // trimQueues makes the queues forget all records before a position.
 func (s *Store) trimQueues(before int64) error {
 	for _, q := range s.queues.all() {
+		q.keepSurvivors(before, s.log.written.Load())
 		if err := q.trim(&s.extents, before); err != nil {
 			return err
 		}
@@ -295,6 +303,10 @@ const (
 	DeletedForAge   DeletionReason = "age"   // Config.Retention
 	DeletedForSize  DeletionReason = "size"  // Config.RetentionBytes
 	DeletedForSpace DeletionReason = "space" // Config.MinFreeBytes
+
+	// DeletedForCompaction means that no queue has a record in the files since a compaction.
+	// Config.KeepFrom sees it, Config.Deleted does not.
+	DeletedForCompaction DeletionReason = "compaction"
 )
 
 // Deletion tells of old records that were deleted, read or not.

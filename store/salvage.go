@@ -231,6 +231,9 @@ func (f *folder) hints(cp *checkpoint, lost []span) (hints []hint, exact int64) 
 	exact = cp.position
 	stamped := x.stamped(cp.extents)
 	for i, st := range cp.queues {
+		if st.key.isLight() {
+			continue
+		}
 		v := view{id: uint32(i), base: st.base, blocks: st.blocks, tail: st.tail, min: st.min}
 		if !stamped && len(v.blocks) > 0 {
 			v.base, v.blocks, exact = v.tailBase(), nil, 0

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"container/heap"
 	"fmt"
+	"maps"
 	"slices"
 	"sort"
 )
@@ -20,10 +21,11 @@ import (
 type queueTracker struct {
 	trimmed  bool // the log does not begin at 1: a queue may begin at any offset
 	queues   map[QueueID]*trackedQueue
-	order    []QueueID        // in the order in which they were first seen
-	dropped  map[string]int64 // topic -> where it was dropped
-	seen     int64            // position of the last entry
-	gone     int64            // last position before it that cannot be read, or whose queue is not known
+	order    []QueueID         // in the order in which they were first seen
+	dropped  map[string]int64  // topic -> where it was dropped
+	copies   map[QueueID]int64 // made by compactions
+	seen     int64             // position of the last entry
+	gone     int64             // last position before it that cannot be read, or whose queue is not known
 	gaps     []gap
 	conflict error // the first contradiction among readable records
 }
@@ -69,12 +71,26 @@ func (t *queueTracker) see(position int64, s slot) {
 	case s.drop:
 		t.drop(s.key.Topic, position)
 		return
+	case s.copy != nil:
+		if t.copies == nil {
+			t.copies = make(map[QueueID]int64)
+		}
+		t.copies[s.key]++
+		return
 	case s.silent:
 		if s.lost {
 			t.gone = position
 		}
 		return
 	}
+	t.follow(position, s)
+	for _, at := range s.light {
+		t.follow(position, s.inLightQueue(at))
+	}
+}
+
+// follow takes the next record of the queue of s.
+func (t *queueTracker) follow(position int64, s slot) {
 	q := t.queues[s.key]
 	if q != nil && s.offset == 0 && q.next > 0 && q.last < t.gone {
 		// The entry between that dropped the topic is lost.
@@ -97,6 +113,8 @@ func (t *queueTracker) see(position int64, s slot) {
 				ErrDamaged, s.key.Topic, s.key.ID, position, s.offset, q.next-1)
 		}
 		return
+	case s.offset > q.next && s.key.isLight(): // it needs no lost entries of its own
+		q.voids += s.offset - q.next
 	case s.offset > q.next:
 		t.gaps = append(t.gaps, gap{key: s.key, from: q.next, to: s.offset, after: q.last, before: position})
 		q.missing += s.offset - q.next
@@ -116,6 +134,7 @@ func (t *queueTracker) drop(topic string, position int64) {
 			delete(t.queues, key)
 		}
 	}
+	maps.DeleteFunc(t.copies, func(key QueueID, _ int64) bool { return key.Topic == topic })
 	t.order = slices.DeleteFunc(t.order, func(key QueueID) bool { return key.Topic == topic })
 	if t.dropped == nil {
 		t.dropped = make(map[string]int64)

@@ -78,6 +78,10 @@ type InspectedQueue struct {
 	Records int64  `json:"records"` // readable
 	Lost    int64  `json:"lost"`    // marked as lost by an earlier salvage
 	Bad     int64  `json:"bad"`     // offsets in between whose records cannot be read
+
+	// Copies counts the records of a compacted queue that compactions have written again,
+	// including replaced ones. Their offsets may lie below Min.
+	Copies int64 `json:"copies,omitempty"`
 }
 
 // InspectedCheckpoint is the checkpoint of a folder.
@@ -354,7 +358,7 @@ func (in *inspector) queues() {
 	for _, key := range t.order {
 		q := t.queues[key]
 		in.result.Queues = append(in.result.Queues, InspectedQueue{
-			Topic: key.Topic, ID: key.ID, Min: q.min, Max: q.next, Records: q.records, Lost: q.voids, Bad: q.missing,
+			Topic: key.Topic, ID: key.ID, Min: q.min, Max: q.next, Records: q.records, Lost: q.voids, Bad: q.missing, Copies: t.copies[key],
 		})
 	}
 }

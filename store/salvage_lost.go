@@ -121,6 +121,9 @@ func storeTimeOfEntry(rec []byte) (int64, error) {
 		}
 		return d.storeTime, nil
 	}
+	if isCopy(rec) || isSweep(rec) {
+		return compactionTime(rec), nil
+	}
 	v, err := message.ParseView(rec)
 	if err != nil {
 		return 0, err
@@ -138,6 +141,25 @@ type slot struct {
 	lost   bool
 	drop   bool         // it drops the topic of key, and is silent
 	state  message.View // the record, if it is a state record
+
+	light     []place      // in its light queues
+	compacted bool         // it makes its queue a compacted one
+	copy      *survivor    // of a compaction; it is silent
+	sweep     *sweepRecord // likewise
+}
+
+// isMessage reports whether the entry holds a message.
+func (r *slot) isMessage() bool { return !r.lost && !r.drop && r.sweep == nil }
+
+// isIndexed reports whether the keys of the entry are in the key index.
+func (r *slot) isIndexed() bool { return !r.silent || r.copy != nil }
+
+// compacts reports whether the entry was written by a compaction.
+func (r *slot) compacts() bool { return r.copy != nil || r.sweep != nil }
+
+// needsStateFormat reports whether a build for baseFormat would misread the entry.
+func (r slot) needsStateFormat() bool {
+	return r.state != nil || r.light != nil || r.compacted || r.compacts()
 }
 
 // slotOf reads a verified entry. It fails when the entry contradicts its place.
@@ -159,6 +181,9 @@ func slotOf(path string, position int64, rec []byte) (slot, error) {
 		}
 		return slot{key: QueueID{Topic: d.topic}, unit: unit{position: position}, time: d.storeTime, silent: true, drop: true}, nil
 	}
+	if isCopy(rec) || isSweep(rec) {
+		return compactionSlot(path, position, rec)
+	}
 	v, err := message.ParseView(rec)
 	switch {
 	case err != nil:
@@ -178,6 +203,10 @@ func slotOf(path string, position int64, rec []byte) (slot, error) {
 		s.key = QueueID{Topic: string(v.Topic()), ID: int(v.QueueID())}
 		s.offset = v.QueueOffset()
 		s.unit = unit{position: position, size: int32(len(rec)), tags: v.TagsCode()}
+		s.compacted = isCompacted(v.SysFlag(), s.key.Topic)
+		if v.SysFlag()&message.FlagLightQueues != 0 {
+			s.light = lightPlaces(v)
+		}
 	}
 	return s, nil
 }

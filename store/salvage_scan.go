@@ -168,7 +168,7 @@ func (f *scannedFile) count(place slot, rec []byte) {
 		}
 		return
 	}
-	if place.drop {
+	if !place.isMessage() {
 		return
 	}
 	f.records++

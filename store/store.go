@@ -45,6 +45,9 @@ type Store struct {
 	// dropped is the position of the last drop of a topic, or one behind all of
 	// them: no checkpoint is written for a position before.
 	dropped atomic.Int64
+	// compactedAt is the position of the last change to any queue's survivors, and sweptAt
+	// that of the last sweep; 0 = none. No checkpoint is written for an earlier position.
+	compactedAt, sweptAt atomic.Int64
 	// dispatched is the position up to which records are in their queues.
 	dispatched atomic.Int64
 	// fenced is why nothing can be written any more since an I/O error.
@@ -272,7 +275,7 @@ func (s *Store) Close() error {
 		var errs []error
 		s.markSynced()
 		if s.checkpointWanted() {
-			if err := s.writeCheckpoint(s.fenced.Load() == nil); !errors.Is(err, errDropUnsynced) {
+			if err := s.writeCheckpoint(s.fenced.Load() == nil); !errors.Is(err, errCheckpointEarly) {
 				errs = append(errs, err) // else the last one stands
 			}
 		}

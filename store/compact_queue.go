@@ -1,0 +1,257 @@
+package store
+
+import (
+	"cmp"
+	"encoding/binary"
+	"slices"
+	"sort"
+)
+
+// A compacted queue has two parts. From its floor on it is an ordinary consume queue.
+// Below the floor it holds only survivors: copies of the records that a compaction kept.
+// The units below the floor stay until their files are deleted, but are not read.
+
+// survivor is the consume-queue entry of a copy.
+type survivor struct {
+	offset, position int64
+	time             int64 // of the message, milliseconds
+	size, tags       int32 // size is that of the log entry
+}
+
+const survivorSize = 32 // in a checkpoint
+
+func (e survivor) unit() unit { return unit{position: e.position, size: e.size, tags: int64(e.tags)} }
+
+// survivors is the state that copies and sweeps give a queue.
+type survivors struct {
+	floor   int64
+	sweptAt int64 // position of the last sweep; 0 = none
+	oldest  int64 // no copy and no sweep that is needed lies before it; 0 = there is none
+	want    int64 // copies below the floor, as counted by the last sweep
+
+	// list may hold copies at or above the floor, from a compaction that has not ended.
+	// Only list[:sorted] is ordered by offset and free of duplicates: a replay meets copies
+	// in any order, and inserting each would take quadratic time.
+	list   []survivor
+	sorted int
+}
+
+func searchOffset(list []survivor, offset int64) (int, bool) {
+	return slices.BinarySearchFunc(list, offset, func(e survivor, offset int64) int { return cmp.Compare(e.offset, offset) })
+}
+
+// add adds a copy, which replaces an earlier one of its offset.
+func (c *survivors) add(e survivor) {
+	c.oldest = cmp.Or(c.oldest, e.position)
+	i, found := searchOffset(c.list[:c.sorted], e.offset)
+	if found {
+		c.list[i] = e
+		return
+	}
+	if i == len(c.list) {
+		c.sorted++
+	}
+	c.list = append(c.list, e)
+}
+
+// all returns the copies by offset.
+func (c *survivors) all() []survivor {
+	if c.sorted < len(c.list) {
+		slices.SortFunc(c.list, func(a, b survivor) int {
+			return cmp.Or(cmp.Compare(a.offset, b.offset), cmp.Compare(b.position, a.position))
+		})
+		c.list = slices.CompactFunc(c.list, func(a, b survivor) bool { return a.offset == b.offset })
+		c.sorted = len(c.list)
+	}
+	return c.list
+}
+
+// below returns the copies below an offset.
+func (c *survivors) below(offset int64) []survivor {
+	n, _ := searchOffset(c.all(), offset)
+	return c.list[:n]
+}
+
+// keep removes the copies outside the positions [first, last].
+func (c *survivors) keep(first, last int64) {
+	c.list = slices.DeleteFunc(c.all(), func(e survivor) bool { return e.position < first || e.position > last })
+	if len(c.list) < cap(c.list)/2 {
+		c.list = slices.Clone(c.list)
+	}
+	c.sorted, c.oldest = len(c.list), 0
+	if c.sweptAt >= first {
+		c.oldest = c.sweptAt
+	}
+	for _, e := range c.list {
+		c.oldest = min(cmp.Or(c.oldest, e.position), e.position)
+	}
+}
+
+// sweep applies the sweep at a position.
+func (c *survivors) sweep(w *sweepRecord, position int64) {
+	c.floor, c.sweptAt, c.want = max(c.floor, w.floor), position, w.survivors
+	c.keep(w.upTo+1, position)
+}
+
+// dispatchCompaction applies a copy, a sweep, or the flag of a compacted record. trimmed
+// means that the log may lack the beginning of the queue.
+func (s *Store) dispatchCompaction(q *queue, r *slot, trimmed bool) {
+	s.compactedAt.Store(r.unit.position) // first: see fillCheckpoint
+	if r.sweep != nil {
+		s.sweptAt.Store(r.unit.position) // first: see Store.unneededByCompacted
+		if s.live {
+			defer s.wakeJanitor()
+		}
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.compacted.CompareAndSwap(nil, new(survivors))
+	switch c, end := q.compacted.Load(), q.maxLocked(); {
+	case r.copy != nil:
+		c.add(*r.copy)
+	case r.sweep != nil:
+		c.sweep(r.sweep, r.unit.position)
+		if end > 0 || !trimmed { // after a salvage the last offsets may be given out again
+			c.floor = min(c.floor, end)
+		}
+	}
+}
+
+// sparsePart describes a compacted queue below its first ordinary record.
+type sparsePart struct {
+	list    []survivor // of the queue, valid under its lock only
+	end     int64      // offset of the first ordinary record
+	partial bool       // survivors are missing
+}
+
+// sparseLocked returns the sparse part, which is empty in a queue that is not compacted.
+func (q *queue) sparseLocked() sparsePart {
+	c := q.compacted.Load()
+	if c == nil {
+		return sparsePart{end: q.min}
+	}
+	end := min(max(c.floor, q.min), q.maxLocked())
+	list := c.below(end)
+	return sparsePart{list: list, end: end, partial: int64(len(list)) < c.want || c.floor < q.min}
+}
+
+func (p sparsePart) min() int64 {
+	if len(p.list) > 0 {
+		return p.list[0].offset
+	}
+	return p.end
+}
+
+// readable returns the offsets that Get serves.
+func (q *queue) readable() Range {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return Range{Min: q.sparseLocked().min(), Max: q.maxLocked()}
+}
+
+// sparseFrom returns the sparse part with a copy of up to limit survivors from an offset
+// on, and the bounds of the queue.
+func (q *queue) sparseFrom(offset int64, limit int) (sparsePart, Range) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	p := q.sparseLocked()
+	bounds := Range{Min: p.min(), Max: q.maxLocked()}
+	i, _ := searchOffset(p.list, offset)
+	p.list = slices.Clone(p.list[i : i+min(limit, len(p.list)-i)])
+	return p, bounds
+}
+
+// survivorsAround returns the offsets of the last survivor stored before a time and of the
+// first one stored then or later, or -1. end is that of the sparse part.
+func (q *queue) survivorsAround(millis int64) (before, from, end int64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	p := q.sparseLocked()
+	before, from = -1, -1
+	i := sort.Search(len(p.list), func(i int) bool { return p.list[i].time >= millis })
+	if i > 0 {
+		before = p.list[i-1].offset
+	}
+	if i < len(p.list) {
+		from = p.list[i].offset
+	}
+	return before, from, p.end
+}
+
+// holdsCopy reports whether the copy at a position is in its queue, or has been replaced
+// by one after position asOf.
+func (s *Store) holdsCopy(key QueueID, offset, position, asOf int64) bool {
+	q := s.queues.get(key)
+	if q == nil {
+		return false
+	}
+	p, _ := q.sparseFrom(offset, 1)
+	return len(p.list) > 0 && p.list[0].offset == offset && (p.list[0].position == position || p.list[0].position > asOf)
+}
+
+// keepSurvivors removes the copies outside the positions [first, last] from a queue that
+// was loaded from a checkpoint.
+func (q *queue) keepSurvivors(first, last int64) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	c := q.compacted.Load()
+	if c == nil {
+		return
+	}
+	if c.sweptAt > last { // the original records that are left take over
+		c.floor, c.sweptAt, c.want = 0, 0, 0
+	}
+	c.keep(first, last)
+}
+
+// cloneSurvivors returns a sorted copy of the queue's survivors, or nil.
+func (q *queue) cloneSurvivors() *survivors {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.compacted.Load().clone()
+}
+
+func (c *survivors) clone() *survivors {
+	if c == nil {
+		return nil
+	}
+	list := slices.Clone(c.all())
+	own := *c
+	own.list = list
+	return &own
+}
+
+// survivors writes the section of one compacted queue.
+func (w *checkpointWriter) survivors(id uint32, c *survivors) error {
+	be := binary.BigEndian
+	b := be.AppendUint32(w.buf[:0], id)
+	b = be.AppendUint64(b, uint64(c.floor))
+	b = be.AppendUint64(b, uint64(c.sweptAt))
+	b = be.AppendUint64(b, uint64(c.want))
+	b = be.AppendUint32(b, uint32(len(c.list)))
+	for _, e := range c.list {
+		if err := w.put(b); err != nil {
+			return err
+		}
+		b = be.AppendUint64(w.buf[:0], uint64(e.offset))
+		b = be.AppendUint64(b, uint64(e.position))
+		b = be.AppendUint64(b, uint64(e.time))
+		b = be.AppendUint32(b, uint32(e.size))
+		b = be.AppendUint32(b, uint32(e.tags))
+	}
+	return w.put(b)
+}
+
+// survivors reads the sections of the compacted queues, which end a checkpoint.
+func (r *checkpointReader) survivors(queues []queueState) {
+	for len(r.b) > 0 && !r.bad {
+		id := r.u32()
+		c := &survivors{floor: r.i64(), sweptAt: r.i64(), want: r.i64()}
+		for n := r.count(survivorSize); n > 0; n-- {
+			c.add(survivor{offset: r.i64(), position: r.i64(), time: r.i64(), size: int32(r.u32()), tags: int32(r.u32())})
+		}
+		if r.bad = r.bad || int64(id) >= int64(len(queues)); !r.bad {
+			queues[id].survivors = c
+		}
+	}
+}

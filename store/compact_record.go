@@ -1,0 +1,121 @@
+package store
+
+import (
+	"encoding/binary"
+	"math"
+
+	"github.com/pocketmq/pocketmq/message"
+)
+
+// A compaction writes two kinds of log entries; docs/internals/file-formats.md has their
+// layouts. Neither takes a queue offset.
+const (
+	magicCopy  = 0xDAA320F4
+	magicSweep = 0xDAA320F5
+
+	copyFixed  = 40 // bytes before the message record
+	sweepFixed = 54 // bytes before the topic
+)
+
+func isCopy(rec []byte) bool  { return binary.BigEndian.Uint32(rec[4:]) == magicCopy }
+func isSweep(rec []byte) bool { return binary.BigEndian.Uint32(rec[4:]) == magicSweep }
+
+// copyRecord is a surviving message at a new position. The message keeps its queue offset
+// and store time.
+type copyRecord struct {
+	origin int64 // the position at which the message was first stored
+	// graceFrom is, for a tombstone, when a compaction last saw an older record of its key
+	// or first saw the tombstone, in milliseconds. It is 0 in other records.
+	graceFrom int64
+	message   message.View
+}
+
+// copyOf reads a verified message record or copy.
+func copyOf(rec []byte) copyRecord {
+	if !isCopy(rec) {
+		return copyRecord{origin: message.View(rec).Position(), message: rec}
+	}
+	be := binary.BigEndian
+	return copyRecord{origin: int64(be.Uint64(rec[24:])), graceFrom: int64(be.Uint64(rec[32:])), message: rec[copyFixed:]}
+}
+
+// messageOf returns the message of a verified message record or copy.
+func messageOf(rec []byte) message.View {
+	if isCopy(rec) {
+		return rec[copyFixed:]
+	}
+	return rec
+}
+
+func (c copyRecord) appendTo(dst []byte) []byte {
+	be := binary.BigEndian
+	dst = appendEntryHead(dst, copyFixed+len(c.message), magicCopy)
+	dst = be.AppendUint64(dst, uint64(c.origin))
+	dst = be.AppendUint64(dst, uint64(c.graceFrom))
+	return append(dst, c.message...)
+}
+
+// sweepRecord ends a compaction of one queue.
+type sweepRecord struct {
+	key       QueueID
+	upTo      int64 // copies up to this position leave the queue
+	floor     int64 // so do the original records below this offset
+	survivors int64 // copies that must remain
+}
+
+func (w sweepRecord) appendTo(dst []byte) []byte {
+	be := binary.BigEndian
+	dst = appendEntryHead(dst, sweepFixed+len(w.key.Topic), magicSweep)
+	dst = be.AppendUint64(dst, uint64(w.upTo))
+	dst = be.AppendUint64(dst, uint64(w.floor))
+	dst = be.AppendUint64(dst, uint64(w.survivors))
+	dst = be.AppendUint32(dst, uint32(w.key.ID))
+	dst = be.AppendUint16(dst, uint16(len(w.key.Topic)))
+	return append(dst, w.key.Topic...)
+}
+
+// appendEntryHead leaves position and store time to patchCompaction.
+func appendEntryHead(dst []byte, size int, magic uint32) []byte {
+	dst = binary.BigEndian.AppendUint32(dst, uint32(size))
+	dst = binary.BigEndian.AppendUint32(dst, magic)
+	return append(dst, make([]byte, 16)...)
+}
+
+// patchCompaction fills in what an append assigns.
+func patchCompaction(rec []byte, position, storeTime int64) {
+	binary.BigEndian.PutUint64(rec[8:], uint64(position))
+	binary.BigEndian.PutUint64(rec[16:], uint64(storeTime))
+	if isCopy(rec) {
+		binary.BigEndian.PutUint64(rec[copyFixed+recordPositionAt:], uint64(position))
+	}
+}
+
+// compactionTime is the store time of a copy or sweep, in milliseconds.
+func compactionTime(rec []byte) int64 { return int64(binary.BigEndian.Uint64(rec[16:])) }
+
+// compactionSlot is slotOf for a copy or sweep.
+func compactionSlot(path string, position int64, rec []byte) (slot, error) {
+	be := binary.BigEndian
+	r := slot{unit: unit{position: position}, time: compactionTime(rec), silent: true}
+	if at := int64(be.Uint64(rec[8:])); at != position || r.time < 0 {
+		return slot{}, damagef(path, position, "the entry of a compaction says it is at position %d", at)
+	}
+	if isCopy(rec) {
+		v, err := message.ParseView(rec[copyFixed:])
+		if err != nil || v.Size() != len(rec)-copyFixed || v.Position() != position || v.QueueID() < 0 || v.QueueOffset() < 0 {
+			return slot{}, damagef(path, position, "the copy of a compacted message is malformed")
+		}
+		r.key = QueueID{string(v.Topic()), int(v.QueueID())}
+		r.copy = &survivor{offset: v.QueueOffset(), position: position, time: v.StoreTime(), size: int32(len(rec)), tags: int32(v.TagsCode())}
+		return r, nil
+	}
+	if len(rec) <= sweepFixed || int(be.Uint16(rec[52:])) != len(rec)-sweepFixed || be.Uint32(rec[48:]) > math.MaxInt32 {
+		return slot{}, damagef(path, position, "the end of a compaction is malformed")
+	}
+	r.key = QueueID{string(rec[sweepFixed:]), int(be.Uint32(rec[48:]))}
+	r.sweep = &sweepRecord{key: r.key, upTo: int64(be.Uint64(rec[24:])), floor: int64(be.Uint64(rec[32:])), survivors: int64(be.Uint64(rec[40:]))}
+	if r.sweep.upTo >= position || r.sweep.floor < 0 {
+		return slot{}, damagef(path, position, "the compaction covers position %d and offset %d", r.sweep.upTo, r.sweep.floor)
+	}
+	return r, nil
+}

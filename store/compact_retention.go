@@ -1,0 +1,174 @@
+package store
+
+import (
+	"cmp"
+	"math"
+)
+
+// pin returns the lowest position that a compacted queue needs, or 0. It includes the last
+// sweep, without which a replay would not know that the queue is compacted.
+func (q *queue) pin(x *extents) (int64, error) {
+	q.mu.Lock()
+	oldest, end := q.compacted.Load().oldest, q.sparseLocked().end
+	q.mu.Unlock()
+	v := q.view()
+	if end = max(end, v.min); end >= v.max() {
+		return oldest, nil
+	}
+	units, err := v.units(x, end)
+	if err != nil {
+		return 0, err
+	}
+	return min(cmp.Or(oldest, math.MaxInt64), unitAt(units, 0).position), nil
+}
+
+// CompactionPin returns the lowest position that compacted queues need, or 0. Errors are
+// those of [Store.Get]. Safe for concurrent use.
+func (s *Store) CompactionPin() (pin int64, _ error) {
+	for _, q := range s.compactedQueues() {
+		at, err := q.pin(&s.extents)
+		if err != nil {
+			return 0, s.readError(GetRequest{Topic: q.key.Topic, QueueID: q.key.ID}, err)
+		}
+		if at > 0 {
+			pin = min(cmp.Or(pin, at), at)
+		}
+	}
+	return pin, nil
+}
+
+// CompactedBytes returns the size of the records that earlier compactions have kept. Safe
+// for concurrent use.
+func (s *Store) CompactedBytes() (bytes int64) {
+	for _, q := range s.compactedQueues() {
+		q.mu.Lock()
+		for _, e := range q.sparseLocked().list {
+			bytes += int64(e.size)
+		}
+		q.mu.Unlock()
+	}
+	return bytes
+}
+
+// UncompactedBytes returns the size of the records of compacted queues, up to a position,
+// that no compaction has covered. It stops counting at limit. Errors are those of
+// [Store.Get]. Safe for concurrent use.
+func (s *Store) UncompactedBytes(upTo, limit int64) (bytes int64, _ error) {
+	for _, q := range s.compactedQueues() {
+		part, _ := q.sparseFrom(0, 0)
+		v := q.view()
+		for offset := max(part.end, v.min); offset < v.max() && bytes < limit; {
+			units, err := v.units(&s.extents, offset)
+			if err != nil {
+				return 0, s.readError(GetRequest{Topic: q.key.Topic, QueueID: q.key.ID, Offset: offset}, err)
+			}
+			n := unitsUpTo(units, upTo)
+			for i := range n {
+				bytes += int64(unitAt(units, i).size)
+			}
+			if offset += int64(n); n < len(units)/unitSize {
+				break
+			}
+		}
+	}
+	return bytes, nil
+}
+
+// compactedAway returns how many files hold no record of any queue since a compaction.
+func (s *Store) compactedAway(files []*logFile) int {
+	first := s.sweptAt.Load()
+	if first == 0 || first > s.indexUpTo() {
+		return 0
+	}
+	pin, err := s.CompactionPin()
+	if err != nil {
+		return 0
+	}
+	first = min(first, cmp.Or(pin, first))
+	for _, q := range s.queues.all() {
+		if q.compacted.Load() == nil {
+			first = min(first, cmp.Or(q.view().first, first))
+		}
+	}
+	n := 0
+	for n+1 < len(files) && files[n+1].base <= first && files[n].log.Load() == nil {
+		n++
+	}
+	return n
+}
+
+// unneededByCompacted returns how many of the first n files compacted queues allow to be
+// deleted, and asks for a compaction if that is fewer.
+func (s *Store) unneededByCompacted(files []*logFile, n int, why DeletionReason) int {
+	if n == 0 || s.compactedAt.Load() == 0 {
+		return n
+	}
+	pin, err := s.CompactionPin()
+	if err != nil {
+		s.retainFailed(err)
+		return 0
+	}
+	// After the pin was read: it may rest on a sweep or topic deletion that a crash would undo.
+	if max(s.sweptAt.Load(), s.dropped.Load()) > s.indexUpTo() {
+		return 0
+	}
+	if pin == 0 || pin >= files[n].base {
+		return n
+	}
+	if s.cfg.CompactionDue != nil {
+		s.cfg.CompactionDue(Deletion{Reason: why, Files: n, First: files[0].base, Last: files[n].base - 1})
+	}
+	return max(s.log.search(files, pin), 0)
+}
+
+// rollBlocks is the size from which a compaction closes the current extent or index file.
+const rollBlocks = 2048
+
+// rollDerived starts new extent and index files, so that the current ones can be deleted
+// with the records that a compaction removes. It is a job of the janitor.
+func (s *Store) rollDerived() {
+	if !s.janitor.roll.Swap(false) {
+		return
+	}
+	limit := cmp.Or(s.cfg.rollBlocks, rollBlocks)
+	if err := cmp.Or(s.extents.roll(limit), s.index.roll(limit)); err != nil {
+		s.cfg.Logger.Warn("store: cannot start new consume-queue and index files; the current ones are deleted later", "dir", s.cfg.Dir, "err", err)
+	}
+}
+
+// roll skips the rest of the last file if at least limit of its blocks are used. The skipped
+// blocks are a hole in the file.
+func (x *extents) roll(limit uint32) error {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.next%extentBlocks < limit {
+		return nil
+	}
+	if err := x.writeLocked(); err != nil {
+		return err
+	}
+	last := x.files[len(x.files)-1]
+	last.dirty = true
+	if err := x.disk.truncate(last.file, extentBlocks*blockSize); err != nil {
+		return err
+	}
+	e, err := x.extentLocked(last.number + 1)
+	if err != nil {
+		return err
+	}
+	e.dirty, x.next = true, e.number*extentBlocks+1
+	return nil
+}
+
+// roll starts a new file if the last one has at least limit blocks.
+func (x *keyIndex) roll(limit uint32) error {
+	x.mu.RLock()
+	n := len(x.files)
+	large := n > 0 && x.files[n-1].blocks >= limit
+	x.mu.RUnlock()
+	if !large {
+		return nil
+	}
+	_, _, err := x.fileFor(uint32(x.fileBlocks))
+	return err
+}
