@@ -8,7 +8,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/remoting"
 )
@@ -73,9 +72,7 @@ func TestUnsupportedOptionsAreRefused(t *testing.T) {
 			assert.EqualValues(t, protocol.RequestCodeNotSupported, f.Code, option)
 			assert.Contains(t, f.Remark, option)
 		}
-		for _, name := range []string{"__LITE_TOPIC", message.PropInnerMultiDispatch} {
-			refused(c.call(10, goSend("T", 0, name+"\x01x\x02"), "body"), name)
-		}
+		refused(c.call(10, goSend("T", 0, "__LITE_TOPIC\x01x\x02"), "body"), "__LITE_TOPIC")
 		assert.Empty(t, queueContent(t, w.Cluster, queue("T", "broker-a", 0)))
 
 		c.ok(10, goSend("T", 0, "KEYS\x01k\x02TAGS\x01k\x02UNIQ_KEY\x01U\x02"), "body")

@@ -20,6 +20,9 @@ type Config struct {
 	Transport   protocol.Transport // never nil
 	Peer        protocol.Handler   // calls from brokers; nil = none are wanted
 
+	// LightParent is the topic whose brokers serve light queues; "" = they have no route.
+	LightParent string
+
 	// PeerFor replaces Peer for a client that needs the calling broker's address.
 	PeerFor func(addr string) protocol.Handler
 

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -164,14 +166,22 @@ type lookupHow struct{ patient, suggest bool }
 // lookup asks the name servers for a route and keeps what they say.
 func (c *Client) lookup(ctx context.Context, topic string, how lookupHow) (*Route, bool, error) {
 	seq := c.lookupSeq.Add(1)
-	answer, attempts, err := ask(ctx, c.names, how.patient, &protocol.GetRouteRequest{Topic: topic})
+	routed := topic
+	if message.IsLightQueue(topic) {
+		routed = cmp.Or(c.cfg.LightParent, topic)
+	}
+	answer, attempts, err := ask(ctx, c.names, how.patient, &protocol.GetRouteRequest{Topic: routed})
 	switch {
 	case err == errAllFailed:
-		return nil, false, c.routeError(ctx, topic, attempts, how.suggest)
+		return nil, false, c.routeError(ctx, routed, attempts, how.suggest)
 	case err != nil:
 		return nil, false, err
 	}
-	route, err := newRoute(topic, answer.Route)
+	found := answer.Route
+	if routed != topic {
+		found = LightRoute(found.Brokers)
+	}
+	route, err := newRoute(topic, found)
 	if err != nil {
 		return nil, false, err
 	}
@@ -302,7 +312,9 @@ func (c *Client) routeError(ctx context.Context, topic string, attempts []attemp
 		return failure(attempts, fmt.Sprintf("no name server answered for the route of topic %q", topic), "")
 	}
 	create := "; create it with Admin.CreateTopic or ClusterConfig.Topics"
-	if suggest {
+	if message.IsLightQueue(topic) {
+		create = "; a light queue has no route of its own: send with Message.LightQueues, and set the consumer's LightParent"
+	} else if suggest {
 		if similar := c.similarTopic(ctx, topic, at); similar != "" {
 			create = fmt.Sprintf("; did you mean %q? Create it with Admin.CreateTopic or ClusterConfig.Topics", similar)
 		}

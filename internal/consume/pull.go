@@ -261,14 +261,20 @@ func (r *run) accept(q message.Queue, offset int64, tags filter.Tags, raw [][]by
 	records := make([]record, 0, len(raw))
 	size, next := 0, offset
 	add := func(view message.View) {
-		next = view.QueueOffset() + 1
+		at := view.QueueOffset()
+		if message.IsLightQueue(q.Topic) { // Apache's broker leaves the parent's offset in the record
+			if light, ok := view.LightOffset(q.Topic); ok {
+				at = light
+			}
+		}
+		next = at + 1
 		if !all && !isInnerBatch(view) {
 			tag, _ := message.PropertyBytes(view.Properties(), message.PropTags)
 			if !tags.MatchTag(string(tag)) {
 				return
 			}
 		}
-		records = append(records, record{offset: view.QueueOffset(), data: view})
+		records = append(records, record{offset: at, data: view})
 		size += len(view)
 	}
 	for _, b := range raw {

@@ -39,6 +39,9 @@ func (h *Handlers) encodeSingle(b *store.Batch, rec *message.Record, q *protocol
 	if err != nil {
 		return opts, err
 	}
+	if err := checkKey(rec, &opts); err != nil {
+		return opts, err
+	}
 	if opts.priority != "" && !message.IsRetryTopic(q.Topic) {
 		if rec.QueueID, err = priorityQueue(q.Properties, opts.priority, writeQueues); err != nil {
 			return opts, err
@@ -111,6 +114,8 @@ func (h *Handlers) encodeBatch(b *store.Batch, rec *message.Record, q *protocol.
 		return protocol.Errorf(protocol.MessageIllegal, "a batch can't be delayed")
 	case whole.priority != "":
 		return protocol.Errorf(protocol.MessageIllegal, "a batch can't have a priority")
+	case whole.lightQueues:
+		return protocol.Errorf(protocol.MessageIllegal, "a batch can't have light queues: name them in each of its messages")
 	}
 	if _, err := message.CountBatch(q.Body); err != nil {
 		return err
@@ -130,13 +135,26 @@ func (h *Handlers) encodeBatch(b *store.Batch, rec *message.Record, q *protocol.
 			return protocol.Errorf(protocol.MessageIllegal, "a message of a batch can't be part of a transaction")
 		case opts.priority != "":
 			return protocol.Errorf(protocol.MessageIllegal, "a message of a batch can't have a priority")
+		case checkKey(rec, &opts) != nil:
+			return checkKey(rec, &opts)
 		case opts.hasOrigin:
 			props = withoutOrigin(props)
+		}
+		if len(item.Body) == 0 && rec.SysFlag&message.FlagCompacted != 0 { // RocketMQ's way to delete a key
+			props = string(message.AppendProperty(message.AppendWithout(nil, props, message.PropTombstone), message.PropTombstone, "true"))
 		}
 		rec.Flag, rec.Body, rec.Properties = item.Flag, item.Body, terminated(props)
 		if err := h.origin.add(b, rec); err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// checkKey requires a key of a message to a compacted topic.
+func checkKey(rec *message.Record, opts *options) error {
+	if rec.SysFlag&message.FlagCompacted != 0 && !opts.hasKey {
+		return protocol.Errorf(protocol.MessageIllegal, "topic %s is compacted, so each message needs a key: set Message.Keys", rec.Topic)
 	}
 	return nil
 }

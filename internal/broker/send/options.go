@@ -23,6 +23,8 @@ const (
 // options are the properties of a single message that the broker acts on.
 type options struct {
 	uniqKey     string
+	hasKey      bool
+	lightQueues bool // it names some
 	wait        replication.Wait
 	delayLevel  int    // 0 = no delay
 	due         int64  // of a timer, in Unix milliseconds; 0 = none
@@ -43,6 +45,8 @@ func (h *Handlers) parseOptions(topic, props string) (opts options, err error) {
 		switch name {
 		case message.PropUniqKey:
 			opts.uniqKey = value
+		case message.PropKeys:
+			opts.hasKey = true
 		case message.PropWait:
 			if opts.wait = replication.WaitConfigured; value == "false" {
 				opts.wait = replication.NoWait
@@ -67,9 +71,14 @@ func (h *Handlers) parseOptions(topic, props string) (opts options, err error) {
 			return opts, protocol.Errorf(protocol.MessageIllegal, "property %s is not accepted in a send: recall the message by its handle", name)
 		case propPriority:
 			opts.priority = value
-		case propLiteTopic, message.PropInnerMultiDispatch:
+		case propLiteTopic:
 			if !message.IsRetryTopic(topic) { // a retry was accepted before
-				return opts, protocol.Errorf(protocol.RequestCodeNotSupported, "property %s is not supported: there are no light message queues; send to an ordinary topic", name)
+				return opts, protocol.Errorf(protocol.RequestCodeNotSupported, "property %s is not supported: there are no lite topics; use a light queue (Message.LightQueues)", name)
+			}
+		case message.PropInnerMultiDispatch:
+			opts.lightQueues = true
+			if err := checkLightQueues(topic, value, len(props)); err != nil {
+				return opts, err
 			}
 		case message.PropTransactionPrepared: // old consumers keep it in a message that they retry
 			opts.transaction = strings.EqualFold(value, "true") && !message.IsRetryTopic(topic)
@@ -107,6 +116,27 @@ func dueTime(props string, now time.Time, limit time.Duration) (int64, error) {
 		}
 	}
 	return 0, nil
+}
+
+// checkLightQueues validates the light queues of a message whose properties take size bytes.
+//
+// Differs: RocketMQ skips a bad name, and gives a repeated one the same offset twice.
+func checkLightQueues(topic, list string, size int) error {
+	switch {
+	case message.IsRetryTopic(topic): // it entered them when it was first stored
+		return nil
+	case message.HoldsCopies(topic):
+		return protocol.Errorf(protocol.MessageIllegal, "a message to topic %s can't have light queues: send it to an ordinary topic", topic)
+	}
+	names, err := message.ParseLightQueues(topic, list)
+	if err != nil {
+		return illegalMessage(err)
+	}
+	const offsetSize = len("9223372036854775807,")
+	if size += len(names)*offsetSize + delayOverhead; size > message.MaxPropertiesLength {
+		return protocol.Errorf(protocol.MessageIllegal, "with the offsets of its %d light queues the properties of a message may take %d bytes, maximum %d; name fewer", len(names), size, message.MaxPropertiesLength)
+	}
+	return nil
 }
 
 // checkTransaction validates the properties of a transactional message.

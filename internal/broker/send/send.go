@@ -16,6 +16,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/queuelock"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
+	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/recall"
 	"github.com/pocketmq/pocketmq/message"
@@ -103,11 +104,14 @@ func (h *Handlers) send(ctx context.Context, session *node.Session, q *protocol.
 	}
 	rec := message.Record{
 		Topic: topic.Name, QueueID: int32(queueID), Flag: q.Flag, ReconsumeTimes: q.ReconsumeTimes,
-		SysFlag:  q.SysFlag &^ message.FlagTransactionMask, // the properties decide
+		SysFlag:  q.SysFlag &^ (message.FlagTransactionMask | message.FlagCompacted), // the properties and the topic decide
 		BornTime: q.BornTime.UnixMilli(), BornHost: session.Remote, StoreHost: h.Addr,
 	}
 	if topic.MultiTag {
 		rec.SysFlag |= message.FlagMultiTags
+	}
+	if topics.IsCompacted(topic.Attributes) {
+		rec.SysFlag |= message.FlagCompacted
 	}
 	batch := h.Storage.Store().NewBatch()
 	opts, err := h.encode(batch, &rec, q, topic.WriteQueues, deadLetter)

@@ -30,6 +30,8 @@ type Hooks struct {
 	StateChanged func(store.StateChange)
 	KeepFrom     func(store.Deletion) int64
 	Reopened     func(*store.Store) // before its first write
+
+	CompactionDue func(store.Deletion) // may be nil
 }
 
 // recordOverhead is an upper bound of a record's size without its body, in bytes.
@@ -65,6 +67,11 @@ func Open(cfg store.Config, maxBody int, events Events) (*Storage, error) {
 			return 0 // the pins are those of the old log
 		}
 		return s.hooks.Load().KeepFrom(wanted)
+	}
+	cfg.CompactionDue = func(wanted store.Deletion) {
+		if due := s.hooks.Load().CompactionDue; due != nil {
+			due(wanted)
+		}
 	}
 	cfg.Deleted, cfg.Damaged = events.MessagesDeleted, events.DamageFound
 	cfg.Fenced = func(err error) {

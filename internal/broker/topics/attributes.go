@@ -3,6 +3,7 @@ package topics
 import (
 	"strings"
 
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -16,6 +17,12 @@ const (
 
 // Compaction is the attribute change that creates a compacted topic.
 const Compaction protocol.Attributes = `{"+` + attrCleanup + `":"COMPACTION"}`
+
+// Compacted is the stored form of Compaction.
+const Compacted protocol.Attributes = `{"` + attrCleanup + `":"COMPACTION"}`
+
+// MayCompact reports whether a topic of that name can be a compacted one.
+func MayCompact(name string) bool { return !message.HoldsCopies(name) && !message.IsLightQueue(name) }
 
 // IsCompacted reports whether a topic's stored attributes make it a compacted one. It does
 // not allocate: protocol.Attributes has one encoding.
@@ -83,6 +90,9 @@ func alter(topic string, have, changes protocol.Attributes, create bool) (protoc
 	altered := protocol.AttributesOf(all)
 	if !create && IsCompacted(altered) != IsCompacted(have) {
 		return "", protocol.Errorf(protocol.SystemError, "topic[%s]: attribute %s cannot be changed; delete the topic and create it again", topic, attrCleanup)
+	}
+	if IsCompacted(altered) && !MayCompact(topic) {
+		return "", protocol.Errorf(protocol.InvalidParameter, "topic[%s]: retry topics, dead-letter topics and light queues cannot be compacted", topic)
 	}
 	return altered, nil
 }

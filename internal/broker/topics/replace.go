@@ -121,6 +121,8 @@ func (t *Table) EnsureQueues(now time.Time, queues iter.Seq2[string, int], shape
 	for name, n := range need {
 		var c protocol.TopicConfig
 		switch old := s.find(name); {
+		case old == nil && message.IsLightQueue(name):
+			continue
 		case old == nil:
 			c = shape(name, n)
 			if c.Name != name {

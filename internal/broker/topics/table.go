@@ -143,8 +143,18 @@ func (t *Table) bootTopics() []protocol.TopicConfig {
 	return boot
 }
 
-// Get looks up a topic without locking. Java: TopicConfigManager.selectTopicConfig.
+// Get looks up a topic without locking. Every light queue is a topic of one queue.
+// Java: LmqTopicConfigManager.selectTopicConfig.
 func (t *Table) Get(name string) (protocol.TopicConfig, bool) {
+	c, ok := t.Stored(name)
+	if !ok && message.IsLightQueue(name) && message.ValidateTopic(name) == nil {
+		return protocol.TopicConfig{Name: name, ReadQueues: 1, WriteQueues: 1, Perm: readWrite}, true
+	}
+	return c, ok
+}
+
+// Stored is Get for the topics that are saved, replicated and routed.
+func (t *Table) Stored(name string) (protocol.TopicConfig, bool) {
 	v, ok := t.byName.Load(name)
 	if !ok {
 		return protocol.TopicConfig{}, false
@@ -182,7 +192,7 @@ func (t *Table) ChangedSince(counter int64) ([]protocol.TopicConfig, protocol.Da
 func (t *Table) MarkOrdered(now time.Time, names iter.Seq[string]) (marked []string, err error) {
 	unmarked := func(c protocol.TopicConfig, ok bool) bool { return ok && !c.Order }
 	for name := range names {
-		if unmarked(t.Get(name)) {
+		if unmarked(t.Stored(name)) {
 			marked = append(marked, name)
 		}
 	}
@@ -216,8 +226,8 @@ func (t *Table) MarkOrdered(now time.Time, names iter.Seq[string]) (marked []str
 // Ensure atomically creates configured topics or raises their queue counts. It never
 // lowers a count or changes another setting of an existing topic.
 //
-// Errors: InvalidParameter for an illegal name, a system topic other than the trace topic
-// or a config out of range, or the save error.
+// Errors: InvalidParameter for an illegal name, a system topic other than the trace topic,
+// a config out of range or a compacted topic that exists as an ordinary one, or the save error.
 func (t *Table) Ensure(now time.Time, configs ...protocol.TopicConfig) (changed bool, err error) {
 	for _, c := range configs {
 		check := t.check
@@ -234,6 +244,9 @@ func (t *Table) Ensure(now time.Time, configs ...protocol.TopicConfig) (changed 
 	var put []*topic
 	for _, c := range configs {
 		if old := s.find(c.Name); old != nil {
+			if IsCompacted(c.Attributes) && !IsCompacted(old.config.Attributes) {
+				return false, protocol.Errorf(protocol.InvalidParameter, "topic[%s] exists and is not compacted; delete it, or configure it as an ordinary topic", c.Name)
+			}
 			grown := old.config
 			grown.ReadQueues = max(grown.ReadQueues, c.ReadQueues)
 			grown.WriteQueues = max(grown.WriteQueues, c.WriteQueues)
