@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -245,6 +246,33 @@ func (a *Admin) deleteTopic(ctx context.Context, topic string) error {
 	return a.removeOrder(ctx, topic, scope)
 }
 
+// Compact compacts a topic on each of its masters, and returns when they are done. Of the
+// messages acknowledged before the call, consumers then receive only the latest one of each
+// key and queue. Tombstones stay for BrokerConfig.TombstoneRetention.
+//
+// It reads the whole topic, so AdminConfig.Timeout limits only the search for the masters.
+// If ctx ends first, the brokers go on.
+//
+// Errors: ErrNoRoute; ErrIllegalOperation if the topic is not compacted; ErrNotSupported
+// from Apache's broker; ErrUnreachable, ErrFenced, ErrDiskFull. The call may be repeated.
+func (a *Admin) Compact(ctx context.Context, topic string) error {
+	var groups []protocol.BrokerData
+	err := a.withTimeout(ctx, "compact topic "+topic, func(ctx context.Context) (err error) {
+		groups, err = a.topicGroups(ctx, topic)
+		return cmp.Or(err, oneCluster(groups))
+	})
+	if err != nil {
+		return err
+	}
+	_, err = onGroupMasters(ctx, groups, func(ctx context.Context, m master) (*protocol.CompactTopicResponse, error) {
+		return callMasterWithin(ctx, a, m, &protocol.CompactTopicRequest{Topic: topic}, a.cfg.Timeout)
+	})
+	if err != nil {
+		return fmt.Errorf("compact topic %s: %w", topic, err)
+	}
+	return nil
+}
+
 // Topics lists all topics that the name servers know, sorted, including system topics
 // and those of other clusters.
 func (a *Admin) Topics(ctx context.Context) ([]string, error) {
@@ -472,9 +500,14 @@ func (a *Admin) withTimeout(ctx context.Context, what string, f func(context.Con
 // callMaster sends an idempotent request to a master. After ErrNotMaster it retries on
 // the broker group's next master until ctx ends.
 func callMaster[R any](ctx context.Context, a *Admin, m master, q protocol.RequestOf[R]) (*R, error) {
+	return callMasterWithin(ctx, a, m, q, math.MaxInt64)
+}
+
+// callMasterWithin is callMaster with a limit on the pauses between attempts, in total.
+func callMasterWithin[R any](ctx context.Context, a *Admin, m master, q protocol.RequestOf[R], patience time.Duration) (*R, error) {
 	for wait := client.FirstMasterPause; ; wait = min(2*wait, client.MaxMasterPause) {
 		resp, err := client.Call(ctx, a.client, m.addr, q)
-		if !errors.Is(err, ErrNotMaster) || node.Sleep(ctx, wait) != nil {
+		if patience -= wait; !errors.Is(err, ErrNotMaster) || patience < 0 || node.Sleep(ctx, wait) != nil {
 			return resp, err
 		}
 		if next, merr := a.masters(ctx, []string{m.name}); merr == nil {

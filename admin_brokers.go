@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -67,6 +68,9 @@ func (a *Admin) route(ctx context.Context, topic string) (*client.Route, error) 
 // topicGroups returns a topic's broker groups in the Admin's cluster, sorted by name.
 func (a *Admin) topicGroups(ctx context.Context, topic string) ([]protocol.BrokerData, error) {
 	route, err := a.route(ctx, topic)
+	if errors.Is(err, ErrNoRoute) && message.IsLightQueue(topic) { // it exists on every broker
+		return a.brokerGroups(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}

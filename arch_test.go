@@ -207,7 +207,7 @@ var allowedImports = map[string]map[string]string{
 // allowedImports may import any package of a lower layer, and no other.
 var serverLayers = [][]string{
 	{"internal/broker"},
-	{"internal/broker/send", "internal/broker/pull", "internal/broker/clients", "internal/broker/admin", "internal/broker/txn", "internal/broker/timer", "internal/broker/pop", "internal/broker/assign"},
+	{"internal/broker/send", "internal/broker/pull", "internal/broker/clients", "internal/broker/admin", "internal/broker/txn", "internal/broker/compact", "internal/broker/timer", "internal/broker/pop", "internal/broker/assign"},
 	{"internal/broker/logstate"},
 	{"internal/broker/replication"},
 	{"internal/broker/metadata"},
@@ -247,6 +247,7 @@ var allowedModules = map[string]map[string]string{
 // Go method, with who ends them. Every goroutine has an owner that joins it.
 var goroutineOwners = map[string]string{
 	"internal/broker/clients/relay.go":        "one request per member: joined before the handler returns",
+	"internal/broker/compact/service.go":      "compaction: joined when the master role ends",
 	"internal/broker/delay.go":                "delivery of delayed messages: joined when the master role ends",
 	"internal/broker/pop/service.go":          "dead letters and sweeps of POP: joined when the master role ends",
 	"internal/broker/timer/service.go":        "delivery of timers: joined when the master role ends",

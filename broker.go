@@ -46,7 +46,11 @@ type BrokerConfig struct {
 	// registration; existing topics grow and never shrink. The only system topic
 	// allowed is RMQ_SYS_TRACE_TOPIC, for official clients with tracing [1 queue].
 	Topics map[string]int
-	Flush  FlushMode
+	// CompactedTopics is Topics for compacted topics; see TopicConfig.Compacted. Start
+	// fails if one of them exists as an ordinary topic.
+	CompactedTopics map[string]int
+
+	Flush FlushMode
 
 	// Replication selects whether sends wait for slaves. Use the same mode on all
 	// members of a group.
@@ -118,11 +122,15 @@ type BrokerConfig struct {
 	// Consumers resume at the oldest remaining message (fileReservedTime).
 	//
 	// No retention rule deletes a message that is delayed, waits for a retry or is in an
-	// open transaction. See BrokerStatus.PinnedPosition.
+	// open transaction, or the latest one of a key in a compacted topic. See BrokerStatus.PinnedPosition.
 	Retention time.Duration
 	// RetentionBytes deletes the oldest log files while the log is larger [no limit];
 	// -1 = no limit.
 	RetentionBytes int64
+	// TombstoneRetention is how long a compacted topic keeps a tombstone after it has
+	// removed the key's earlier messages [24 h]. A consumer that takes longer to read the
+	// topic may miss the deletion.
+	TombstoneRetention time.Duration
 	// MinFreeBytes refuses sends with ErrDiskFull while less disk space is free
 	// [256 MiB]; -1 = no guard. Reads continue. Below four times this value the oldest
 	// files are deleted, consumed or not (MessagesDeleted), but only if that frees
@@ -212,6 +220,7 @@ func (b *Broker) runConfig() broker.Config {
 		Addr: cfg.Addr, Advertise: cfg.AdvertiseAddr, NameServers: cfg.NameServers, MustRegister: w.mustRegister,
 		MaxMessageSize: cfg.MaxMessageSize, SlaveReadBytes: cfg.SlaveReadBytes, MaxDelay: cfg.MaxDelay,
 		TransactionScan: t.TransactionScan, TransactionImmunity: t.TransactionImmunity, TransactionMaxChecks: cfg.TransactionMaxChecks,
+		CompactionInterval: t.Compaction, TombstoneRetention: cfg.TombstoneRetention,
 		RegisterInterval: t.BrokerRegister, BrokerExpire: t.BrokerExpire, PersistInterval: t.OffsetPersist,
 		ClientScan: t.ClientScan, ClientExpire: t.ClientExpire, LockExpire: t.LockExpire,
 		Transport: cfg.Transport, Faults: w.faults, Watch: w.watch,
@@ -225,7 +234,7 @@ func (b *Broker) runConfig() broker.Config {
 		},
 		Metadata: metadata.Config{
 			Dir: filepath.Join(cfg.Dir, "config"), NoSync: w.ephemeral, Disk: w.disk, DelayLevels: len(t.DelayLevels),
-			Topics: cfg.Topics, AutoCreate: !cfg.DisableAutoCreateTopic, DefaultQueues: cfg.DefaultTopicQueues,
+			Topics: cfg.Topics, Compacted: cfg.CompactedTopics, AutoCreate: !cfg.DisableAutoCreateTopic, DefaultQueues: cfg.DefaultTopicQueues,
 		},
 		Replication: replication.Config{
 			HAAddr: cfg.HAAddr, GroupSize: w.groupSize, Ephemeral: w.ephemeral, Controller: w.controller,

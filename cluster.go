@@ -38,6 +38,8 @@ type ClusterConfig struct {
 	// Topics maps topic names to the queue count on each broker group. They exist
 	// when StartCluster returns; see BrokerConfig.Topics.
 	Topics map[string]int
+	// CompactedTopics is Topics for compacted topics; see TopicConfig.Compacted.
+	CompactedTopics map[string]int
 
 	// Dir is the data directory. Brokers use <Dir>/<group>-<id>, name servers
 	// <Dir>/namesrv/ns-<number>. StartCluster resolves a relative path. With "" the
@@ -312,14 +314,20 @@ func (c *Cluster) memberConfig(g BrokerGroup, id int64) BrokerConfig {
 	if cfg.Logger == nil {
 		cfg.Logger = c.cfg.Logger
 	}
-	topics := make(map[string]int, len(c.cfg.Topics)+len(cfg.Topics))
-	for _, m := range []map[string]int{c.cfg.Topics, cfg.Topics} {
+	cfg.Topics = mergeTopics(c.cfg.Topics, cfg.Topics)
+	cfg.CompactedTopics = mergeTopics(c.cfg.CompactedTopics, cfg.CompactedTopics)
+	return cfg
+}
+
+// mergeTopics returns the topics of both maps, each with the higher queue count.
+func mergeTopics(a, b map[string]int) map[string]int {
+	topics := make(map[string]int, len(a)+len(b))
+	for _, m := range []map[string]int{a, b} {
 		for name, n := range m {
 			topics[name] = max(topics[name], n)
 		}
 	}
-	cfg.Topics = topics
-	return cfg
+	return topics
 }
 
 // startMember starts a new instance of m. It must become routable at every running

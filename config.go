@@ -228,16 +228,29 @@ func checkName(p *configErrors, field, name string) {
 	}
 }
 
-func checkTopics(p *configErrors, in map[string]int, cluster, broker string) map[string]int {
+// checkTopics returns copies of the fields Topics and CompactedTopics.
+func checkTopics(p *configErrors, plain, compacted map[string]int, cluster, broker string) (_, _ map[string]int) {
+	for _, name := range slices.Sorted(maps.Keys(compacted)) {
+		if _, both := plain[name]; both {
+			p.add("CompactedTopics: %q is also in Topics", name)
+		}
+		if name == message.TraceTopic || !topics.MayCompact(name) {
+			p.add("CompactedTopics: %q cannot be compacted, choose another name", name)
+		}
+	}
+	return checkQueueCounts(p, "Topics", plain, cluster, broker), checkQueueCounts(p, "CompactedTopics", compacted, cluster, broker)
+}
+
+func checkQueueCounts(p *configErrors, field string, in map[string]int, cluster, broker string) map[string]int {
 	out := make(map[string]int, len(in))
 	for _, name := range slices.Sorted(maps.Keys(in)) {
-		p.check("Topics", message.ValidateTopic(name))
+		p.check(field, message.ValidateTopic(name))
 		if name != message.TraceTopic && message.IsSystemTopic(name, cluster, broker) {
-			p.add("Topics: %q is RocketMQ's own, choose another name", name)
+			p.add("%s: %q is RocketMQ's own, choose another name", field, name)
 			p.kinds = append(p.kinds, ErrIllegalName)
 		}
 		if in[name] <= 0 || in[name] > topics.MaxQueues {
-			p.add("Topics[%q] is %d queues, must be 1 to %d", name, in[name], topics.MaxQueues)
+			p.add("%s[%q] is %d queues, must be 1 to %d", field, name, in[name], topics.MaxQueues)
 		}
 		out[name] = in[name]
 	}
@@ -267,6 +280,7 @@ func (cfg BrokerConfig) withDefaults(p *configErrors) BrokerConfig {
 	cfg.checkReplication(p)
 	positive(p, "DefaultTopicQueues", &cfg.DefaultTopicQueues, topics.DefaultQueues)
 	positive(p, "MaxMessageSize", &cfg.MaxMessageSize, defaultMaxMessageSize)
+	positive(p, "TombstoneRetention", &cfg.TombstoneRetention, 24*time.Hour)
 	positive(p, "MaxDelay", &cfg.MaxDelay, 72*time.Hour)
 	positive(p, "TransactionMaxChecks", &cfg.TransactionMaxChecks, 15)
 	positive(p, "CommitLogFileSize", &cfg.CommitLogFileSize, defaultFileSize)
@@ -285,7 +299,7 @@ func (cfg BrokerConfig) withDefaults(p *configErrors) BrokerConfig {
 	if cfg.CacheBytes > store.MaxCacheBytes {
 		p.add("CacheBytes is %d, at most %d are allowed", cfg.CacheBytes, int64(store.MaxCacheBytes))
 	}
-	cfg.Topics = checkTopics(p, cfg.Topics, cfg.Cluster, cfg.Name)
+	cfg.Topics, cfg.CompactedTopics = checkTopics(p, cfg.Topics, cfg.CompactedTopics, cfg.Cluster, cfg.Name)
 	cfg.Timings.validate(p)
 	cfg.Timings = cfg.Timings.withDefaults()
 	return cfg
@@ -389,7 +403,7 @@ func (cfg ClusterConfig) withDefaults() (ClusterConfig, error) {
 		checkAddr(&p, fmt.Sprintf("NameServerAddrs[%d]", i), a)
 	}
 	cfg.NameServerAddrs = slices.Clone(cfg.NameServerAddrs)
-	cfg.Topics = checkTopics(&p, cfg.Topics, cfg.Name, "")
+	cfg.Topics, cfg.CompactedTopics = checkTopics(&p, cfg.Topics, cfg.CompactedTopics, cfg.Name, "")
 	cfg.Timings.validate(&p)
 	cfg.Timings = cfg.Timings.withDefaults()
 	if cfg.Transport == nil {
@@ -512,6 +526,8 @@ type Timings struct {
 	TransactionScan     time.Duration // between a master's checks of open transactions [60 s] (transactionCheckInterval; 30 s in 5.x)
 	TransactionImmunity time.Duration // minimum age of a transaction at its first check [60 s] (transactionTimeOut; 6 s in 5.x)
 
+	Compaction time.Duration // between a master's checks whether to compact; such a compaction spares newer messages [15 min] (compactionScheduleInternal)
+
 	// DelayLevels are the delays for Message.DelayLevel and for retries, which use level 3
 	// after the first failure and one level more after each further one
 	// [1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h] (messageDelayLevel).
@@ -558,6 +574,8 @@ func DefaultTimings() Timings {
 		TransactionScan:     time.Minute,
 		TransactionImmunity: time.Minute,
 
+		Compaction: 15 * time.Minute,
+
 		DelayLevels: []time.Duration{
 			time.Second, 5 * time.Second, 10 * time.Second, 30 * time.Second,
 			time.Minute, 2 * time.Minute, 3 * time.Minute, 4 * time.Minute, 5 * time.Minute,
@@ -583,6 +601,7 @@ func (t *Timings) fields() []timing {
 		{"HAHeartbeat", &t.HAHeartbeat}, {"HAHousekeeping", &t.HAHousekeeping}, {"HARedial", &t.HARedial}, {"HAMaxLag", &t.HAMaxLag},
 		{"LeaseRenew", &t.LeaseRenew}, {"LeaseExpire", &t.LeaseExpire},
 		{"TransactionScan", &t.TransactionScan}, {"TransactionImmunity", &t.TransactionImmunity},
+		{"Compaction", &t.Compaction},
 	}
 }
 

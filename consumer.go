@@ -57,6 +57,10 @@ type ConsumerConfig struct {
 
 	Subscriptions map[string]Filter // topic -> filter; must be equal for all members of the group; see Subscribe
 
+	// LightParent is a topic whose messages enter the light queues that the consumer reads;
+	// see Message.LightQueues. Light queues have no route, so they are read on its brokers.
+	LightParent string
+
 	// Model selects whether a message goes to one member of the group [Clustering] or to
 	// all (messageModel). A Broadcasting consumer holds every queue, stores its own offsets
 	// and does not retry: a failed message is logged and skipped, as in RocketMQ. With an
@@ -207,6 +211,9 @@ func (cfg *ConsumerConfig) checkShared(p *configErrors) {
 			p.add("Subscriptions[%q]: %v", topic, f.err)
 		}
 	}
+	if cfg.LightParent != "" {
+		p.check("LightParent", message.CheckTopic(cfg.LightParent))
+	}
 	switch {
 	case cfg.Model != Clustering && cfg.Model != Broadcasting:
 		p.add("Model is %d, must be Clustering or Broadcasting", int(cfg.Model))
@@ -249,7 +256,9 @@ func (cfg *ConsumerConfig) initShared(c *consume.Consumer, kind string, events *
 	e.OnUnreadable = func(u consume.Unreadable) {
 		events.emit(id, func(b EventBase) Event { return MessageUnreadable{b, group, u.Queue, u.Offset, u.DeadLetter, u.Err} })
 	}
-	c.Init(kind, e, clientConfig(id, cfg.NameServers, cfg.Transport, t, e.Logger))
+	connection := clientConfig(id, cfg.NameServers, cfg.Transport, t, e.Logger)
+	connection.LightParent = cfg.LightParent
+	c.Init(kind, e, connection)
 }
 
 // offsetFiles returns a broadcasting consumer's offset file, and another that is read

@@ -42,6 +42,8 @@ type PullConsumerConfig struct {
 	// Pull.
 	Subscriptions map[string]Filter
 
+	LightParent string // the topic whose brokers serve light queues; see ConsumerConfig.LightParent
+
 	Model MessageModel // Clustering, or Broadcasting: every member holds every queue (messageModel)
 	From  ConsumeFrom  // where a group first starts on a topic; see ConsumerConfig.From (consumeFromWhere, consumeTimestamp)
 	// Strategy assigns the queues; see ConsumerConfig.Strategy [rebalance.Averagely]
@@ -98,7 +100,7 @@ func newPullConsumer(cfg PullConsumerConfig, events *emitter) (*PullConsumer, er
 	shared := ConsumerConfig{
 		Group: cfg.Group, InstanceName: cfg.InstanceName, ClientIP: cfg.ClientIP, NameServers: cfg.NameServers, Transport: cfg.Transport,
 		Subscriptions: cfg.Subscriptions, Model: cfg.Model, OffsetDir: cfg.OffsetDir, From: cfg.From, Strategy: cfg.Strategy,
-		InflateLimit: cfg.InflateLimit, Timings: cfg.Timings, Logger: cfg.Logger,
+		LightParent: cfg.LightParent, InflateLimit: cfg.InflateLimit, Timings: cfg.Timings, Logger: cfg.Logger,
 	}
 	shared.checkShared(&p)
 	positive(&p, "PullBatchSize", &cfg.PullBatchSize, defaultPollBatchSize)

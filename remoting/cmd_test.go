@@ -148,6 +148,7 @@ func examplesOf() []example {
 		exchange(protocol.UpdateGroupRequest{Config: group}, protocol.UpdateGroupResponse{}),
 		exchange(protocol.DeleteGroupRequest{Group: "G", CleanOffsets: true}, protocol.DeleteGroupResponse{}),
 		exchange(protocol.GetTopicConsumersRequest{Topic: "T"}, protocol.GetTopicConsumersResponse{Groups: []string{"G", "H"}}),
+		exchange(protocol.CompactTopicRequest{Topic: "T"}, protocol.CompactTopicResponse{}),
 		exchange(protocol.DeleteTopicRequest{Topic: "T"}, protocol.DeleteTopicResponse{}),
 		exchange(protocol.GetConsumeStatsRequest{Group: "G", Topic: "T", TopicList: "A;B"},
 			protocol.GetConsumeStatsResponse{Queues: []protocol.ConsumeStats{{Topic: "A", QueueID: 2, BrokerOffset: 9, ConsumerOffset: -1}, {Topic: "T", QueueID: 1, BrokerOffset: 9, ConsumerOffset: 8, LastTime: at, InFlight: 1, Finished: 2}}}),

@@ -22,6 +22,9 @@ func topicCommands() []codec {
 		define(spec{to: toBroker, traits: lasting},
 			func(b *binder, q *protocol.DeleteTopicRequest) { b.text("topic", &q.Topic) }, nil),
 
+		define(spec{to: toBroker},
+			func(b *binder, q *protocol.CompactTopicRequest) { b.text("topic", &q.Topic) }, nil),
+
 		// Java: TopicStatsTable.
 		define(spec{to: toBroker},
 			func(b *binder, q *protocol.GetTopicStatsRequest) { b.text("topic", &q.Topic) },

@@ -40,6 +40,8 @@ type Config struct {
 	TransactionScan, TransactionImmunity time.Duration
 	TransactionMaxChecks                 int
 
+	CompactionInterval, TombstoneRetention time.Duration
+
 	RegisterInterval, BrokerExpire time.Duration
 	ClientScan, ClientExpire       time.Duration
 	PersistInterval, LockExpire    time.Duration

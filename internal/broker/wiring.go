@@ -6,6 +6,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/admin"
 	"github.com/pocketmq/pocketmq/internal/broker/assign"
 	"github.com/pocketmq/pocketmq/internal/broker/clients"
+	"github.com/pocketmq/pocketmq/internal/broker/compact"
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
@@ -50,6 +51,7 @@ type parts struct {
 	pull    *pull.Handlers
 	pop     *pop.Service
 	clients *clients.Handlers
+	compact *compact.Service
 }
 
 // openStorage opens the replication state and the store.
@@ -139,8 +141,12 @@ func (b *Broker) wireFeatures() {
 		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Delays: b.delays.current.Load,
 		ForgetPopped: b.pop.Forget, PopProgress: b.popState.Progress,
 	})
+	b.compact = compact.New(b.env, b.mux, compact.Config{
+		Interval: cfg.CompactionInterval, TombstoneRetention: cfg.TombstoneRetention, Storage: b.storage, Meta: b.meta, Replica: b.replica,
+	})
 	b.storage.SetHooks(storage.Hooks{
-		Written: b.replica.OnWritten, Synced: b.replica.OnSynced, Dropped: b.replica.OnTopicDropped,
+		CompactionDue: b.compact.Due,
+		Written:       b.replica.OnWritten, Synced: b.replica.OnSynced, Dropped: b.replica.OnTopicDropped,
 		KeepFrom: b.runner.KeepFrom,
 		StateChanged: func(c store.StateChange) {
 			b.runner.Apply(c)
@@ -193,7 +199,7 @@ func (b *Broker) roleHooks() replication.Hooks {
 		MasterAnnounced: b.clients.NotifyElected,
 		Pinned:          func() int64 { return b.runner.Pin().Position },
 		// The delays go last: their Freeze waits until the slaves have the whole log.
-		Services: []replication.MasterService{b.transactions, b.timers, b.pop, b.delays},
+		Services: []replication.MasterService{b.compact, b.transactions, b.timers, b.pop, b.delays},
 	}
 }
 

@@ -56,8 +56,8 @@ func newRoute(topic string, r protocol.TopicRoute) (*Route, error) {
 	return route, nil
 }
 
-// LightRoute returns the route of a light queue that the given broker groups hold.
-func LightRoute(brokers []protocol.BrokerData) protocol.TopicRoute {
+// lightRoute returns the route of a light queue that the given broker groups hold.
+func lightRoute(brokers []protocol.BrokerData) protocol.TopicRoute {
 	r := protocol.TopicRoute{Brokers: brokers}
 	for _, b := range brokers {
 		r.Queues = append(r.Queues, protocol.QueueData{BrokerName: b.BrokerName, ReadQueues: 1, WriteQueues: 1, Perm: protocol.PermRead | protocol.PermWrite})

@@ -179,7 +179,7 @@ func (c *Client) lookup(ctx context.Context, topic string, how lookupHow) (*Rout
 	}
 	found := answer.Route
 	if routed != topic {
-		found = LightRoute(found.Brokers)
+		found = lightRoute(found.Brokers)
 	}
 	route, err := newRoute(topic, found)
 	if err != nil {

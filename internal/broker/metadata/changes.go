@@ -73,7 +73,7 @@ func (m *Metadata) LogChanges(write func(*Change) error) error {
 		return nil
 	}
 	for _, name := range topics {
-		if config, ok := m.Topics.Get(name); ok {
+		if config, ok := m.Topics.Stored(name); ok {
 			c.Topics = append(c.Topics, config)
 		} else {
 			c.DeletedTopics = append(c.DeletedTopics, name)

@@ -28,6 +28,7 @@ type Config struct {
 	Failover bool // a master logs its changes
 
 	Topics        map[string]int // configured topics and their queue counts
+	Compacted     map[string]int // likewise
 	AutoCreate    bool
 	DefaultQueues int
 	DelayLevels   int // number of levels

@@ -3,12 +3,15 @@ package metadata
 import (
 	"errors"
 	"iter"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 // Demote prepares the metadata for following a master.
@@ -96,5 +99,9 @@ func (m *Metadata) inferTopic(topic string, n int) protocol.TopicConfig {
 			n = max(n, c.RetryQueues)
 		}
 	}
-	return PlainTopic(topic, n)
+	config := PlainTopic(topic, n)
+	if slices.ContainsFunc(m.storage.Store().CompactedQueues(), func(q store.QueueID) bool { return q.Topic == topic }) {
+		config.Attributes = topics.Compacted
+	}
+	return config
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/registrar"
+	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -24,16 +25,23 @@ func (m *Metadata) Topic(name string) (protocol.TopicConfig, error) {
 	return topic, nil
 }
 
-// CreateConfiguredTopics applies Config.Topics at a master. It never removes queues.
+// CreateConfiguredTopics applies Config.Topics and Config.Compacted at a master. It never removes queues.
 func (m *Metadata) CreateConfiguredTopics() error {
-	configs := make([]protocol.TopicConfig, 0, len(m.cfg.Topics))
+	var configs []protocol.TopicConfig
 	for _, name := range slices.Sorted(maps.Keys(m.cfg.Topics)) {
-		n := m.cfg.Topics[name]
+		configs = append(configs, PlainTopic(name, m.cfg.Topics[name]))
+	}
+	for _, name := range slices.Sorted(maps.Keys(m.cfg.Compacted)) {
+		c := PlainTopic(name, m.cfg.Compacted[name])
+		c.Attributes = topics.Compacted
+		configs = append(configs, c)
+	}
+	for _, c := range configs {
+		name, n := c.Name, c.WriteQueues
 		if had, ok := m.Topics.Get(name); ok && max(had.ReadQueues, had.WriteQueues) > n {
 			m.env.Log.Warn("a topic keeps more queues than are configured: use Admin.CreateTopic to reduce them",
 				"topic", name, "readQueues", had.ReadQueues, "writeQueues", had.WriteQueues, "configured", n)
 		}
-		configs = append(configs, PlainTopic(name, n))
 	}
 	_, err := m.Topics.Ensure(time.Now(), configs...)
 	return err

@@ -30,6 +30,9 @@ func (h *Handlers) read(ctx context.Context, session *node.Session, q *protocol.
 	if err != nil {
 		return nil, h.readError(err)
 	}
+	if got.Partial && !h.Replica.Role().Master { // the consumer would miss keys that the master has
+		got.Status, got.Records, got.Next = store.GetTooSmall, nil, q.Offset
+	}
 	epoch := st.LastEpoch() // after the read, so no record has a later epoch
 	at := h.offsetOf(session, q)
 	switch end, err := h.Meta.OffsetLimit(at, false); {

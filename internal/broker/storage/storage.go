@@ -27,11 +27,10 @@ type Hooks struct {
 	Dropped  func(topic string, position int64)
 	Repaired func()
 
-	StateChanged func(store.StateChange)
-	KeepFrom     func(store.Deletion) int64
-	Reopened     func(*store.Store) // before its first write
-
-	CompactionDue func(store.Deletion) // may be nil
+	StateChanged  func(store.StateChange)
+	KeepFrom      func(store.Deletion) int64
+	Reopened      func(*store.Store) // before its first write
+	CompactionDue func(store.Deletion)
 }
 
 // recordOverhead is an upper bound of a record's size without its body, in bytes.
@@ -52,7 +51,7 @@ func Open(cfg store.Config, maxBody int, events Events) (*Storage, error) {
 	s.SetHooks(Hooks{
 		Arrived: func(string, int, int64, int64) {}, Written: func(int64) {}, Synced: func(int64) {},
 		Dropped: func(string, int64) {}, Repaired: func() {},
-		StateChanged: func(store.StateChange) {}, Reopened: func(*store.Store) {},
+		StateChanged: func(store.StateChange) {}, Reopened: func(*store.Store) {}, CompactionDue: func(store.Deletion) {},
 		KeepFrom: func(store.Deletion) int64 { return 0 }, // the pins are not known yet
 	})
 	cfg.Arrived = func(topic string, queueID int, offset, tagsCode int64) {
@@ -68,11 +67,7 @@ func Open(cfg store.Config, maxBody int, events Events) (*Storage, error) {
 		}
 		return s.hooks.Load().KeepFrom(wanted)
 	}
-	cfg.CompactionDue = func(wanted store.Deletion) {
-		if due := s.hooks.Load().CompactionDue; due != nil {
-			due(wanted)
-		}
-	}
+	cfg.CompactionDue = func(wanted store.Deletion) { s.hooks.Load().CompactionDue(wanted) }
 	cfg.Deleted, cfg.Damaged = events.MessagesDeleted, events.DamageFound
 	cfg.Fenced = func(err error) {
 		cfg.Logger.Error("store fenced", "err", err)

@@ -1,0 +1,218 @@
+package compact
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/broker/metadata"
+	"github.com/pocketmq/pocketmq/internal/broker/replication"
+	"github.com/pocketmq/pocketmq/internal/broker/storage"
+	"github.com/pocketmq/pocketmq/internal/broker/topics"
+	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
+)
+
+// Config holds the settings and the broker parts that compaction uses.
+type Config struct {
+	Interval           time.Duration
+	TombstoneRetention time.Duration
+
+	Storage *storage.Storage
+	Meta    *metadata.Metadata
+	Replica *replication.Replica
+}
+
+// Service is the replication.MasterService that compacts.
+type Service struct {
+	Config
+	env      node.Env
+	due      chan store.Deletion // one slot: the store repeats it
+	requests chan request
+	writing  statefile.Turn                  // held during an append, and by Freeze
+	thaw     atomic.Pointer[func()]          // of the last Freeze; idempotent
+	role     atomic.Pointer[<-chan struct{}] // closed when the last worker's role ends
+}
+
+// request asks the worker to compact a topic.
+type request struct {
+	topic string
+	done  chan error // one slot: the caller may have left
+}
+
+// New registers the handler with mux.
+func New(env node.Env, mux node.Mux, cfg Config) *Service {
+	s := &Service{Config: cfg, env: env, due: make(chan store.Deletion, 1), requests: make(chan request), writing: statefile.NewTurn()}
+	node.Handle(mux, s.compactTopic) // not MasterOnly, or a handover would wait for the compaction
+	return s
+}
+
+// Start implements replication.MasterService.
+func (s *Service) Start(tasks *node.Tasks) {
+	if thaw := s.thaw.Swap(nil); thaw != nil { // a completed handover leaves the turn held
+		(*thaw)()
+	}
+	done := tasks.Context().Done()
+	s.role.Store(&done)
+	tasks.Go((&worker{Service: s, mark: s.Storage.Store().Positions().Dispatched}).run)
+}
+
+// Freeze implements replication.MasterService.
+func (s *Service) Freeze(ctx context.Context) (thaw func(), err error) {
+	if err := s.writing.LockContext(ctx); err != nil {
+		return func() {}, err
+	}
+	thaw = sync.OnceFunc(s.writing.Unlock)
+	s.thaw.Store(&thaw)
+	return thaw, nil
+}
+
+// Stop implements replication.MasterService.
+func (s *Service) Stop() {}
+
+// Due is the store's CompactionDue hook.
+func (s *Service) Due(wanted store.Deletion) {
+	if s.Replica.Role().Master {
+		select {
+		case s.due <- wanted:
+		default:
+		}
+	}
+}
+
+// compactTopic compacts everything that was acknowledged before. The compaction goes on
+// if the caller gives up.
+func (s *Service) compactTopic(ctx context.Context, _ *node.Session, q *protocol.CompactTopicRequest) (*protocol.CompactTopicResponse, error) {
+	notMaster := protocol.Errorf(protocol.ServiceNotAvailable, "%s %s is not the master of %s, which alone compacts", protocol.RemarkRole, s.env.Node(), s.env.Name)
+	ended := s.role.Load()
+	if ended == nil || !s.Replica.Role().Master {
+		return nil, notMaster
+	}
+	switch topic, err := s.Meta.Topic(q.Topic); {
+	case err != nil:
+		return nil, err
+	case !topics.IsCompacted(topic.Attributes):
+		return nil, protocol.Errorf(protocol.IllegalOperation, "topic %s is not compacted: that is chosen when it is created (TopicConfig.Compacted)", q.Topic)
+	}
+	r := request{q.Topic, make(chan error, 1)}
+	for requests := s.requests; ; requests = nil {
+		select {
+		case requests <- r:
+		case err := <-r.done:
+			switch {
+			case err == nil:
+				return &protocol.CompactTopicResponse{}, nil
+			case node.IsClosed(*ended):
+				return nil, notMaster
+			}
+			return nil, s.Storage.WriteError(err)
+		case <-*ended:
+			return nil, notMaster
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	}
+}
+
+// worker is the compaction loop of one master role.
+type worker struct {
+	*Service
+	// mark is the end of the log at the last periodic check, and aged the mark before it.
+	// Records up to aged have been readable for an interval.
+	mark, aged int64
+	complaint  string // the last error logged
+}
+
+func (w *worker) run(ctx context.Context) {
+	tick := time.NewTimer(w.Interval)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+			w.report(ctx, w.periodic(ctx))
+			tick.Reset(w.Interval)
+		case wanted := <-w.due:
+			w.report(ctx, w.release(ctx, wanted))
+		case r := <-w.requests:
+			r.done <- w.topic(ctx, r.topic)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (w *worker) report(ctx context.Context, err error) {
+	switch {
+	case err == nil:
+		w.complaint = ""
+	case ctx.Err() == nil && err.Error() != w.complaint:
+		w.complaint = err.Error()
+		w.env.Log.Warn("compaction failed: old log files stay until it succeeds", "err", err)
+	}
+}
+
+// periodic compacts once the new records take as much space as the survivors, which bounds
+// both the disk use and the copying. It covers all queues, because they share the files.
+func (w *worker) periodic(ctx context.Context) error {
+	st := w.Storage.Store()
+	w.aged = w.mark
+	defer func() { w.mark = st.Positions().Dispatched }() // afterwards: the next run must cover the copies
+	enough := max(st.CompactedBytes(), 1)
+	if bytes, err := st.UncompactedBytes(w.aged, enough); err != nil || bytes < enough {
+		return err
+	}
+	return w.compact(ctx, st.CompactedQueues(), w.aged, replication.NoWait)
+}
+
+// release moves the surviving records out of the files that retention wants to delete.
+func (w *worker) release(ctx context.Context, wanted store.Deletion) error {
+	st := w.Storage.Store()
+	if wanted.Reason != store.DeletedForAge && 2*st.CompactedBytes() > st.BytesBetween(0, st.Positions().Written) {
+		return nil // the log would not shrink by much
+	}
+	upTo := wanted.Last
+	if wanted.Reason != store.DeletedForSpace { // there is room to do the next files as well
+		upTo = max(upTo, w.aged)
+	}
+	return w.compact(ctx, st.CompactedQueues(), upTo, replication.Internal)
+}
+
+func (w *worker) topic(ctx context.Context, name string) error {
+	if err := w.Replica.AwaitDispatched(ctx); err != nil {
+		return err
+	}
+	st := w.Storage.Store()
+	queues := slices.DeleteFunc(st.CompactedQueues(), func(q store.QueueID) bool { return q.Topic != name })
+	return w.compact(ctx, queues, st.Positions().Dispatched, replication.NoWait)
+}
+
+// compact compacts queues up to a position. A queue that fails does not stop the others.
+func (w *worker) compact(ctx context.Context, queues []store.QueueID, upTo int64, wait replication.Wait) error {
+	var errs []error
+	for _, q := range queues {
+		errs = append(errs, w.Storage.Store().Compact(ctx, store.Compaction{
+			Queue: q, UpTo: upTo, TombstoneRetention: w.TombstoneRetention,
+			Append: func(ctx context.Context, b *store.Batch) error { return w.append(ctx, b, wait) },
+		}))
+	}
+	return errors.Join(errs...)
+}
+
+// append returns when the batch is dispatched, so a compaction does not outrun the slaves
+// that could be elected.
+func (w *worker) append(ctx context.Context, b *store.Batch, wait replication.Wait) error {
+	if err := w.writing.LockContext(ctx); err != nil {
+		return err
+	}
+	_, err := w.Replica.Append(w.env.Tasks.Context(), b, wait) // not ctx: it must not be written after the role has ended
+	w.writing.Unlock()
+	if err != nil {
+		return err
+	}
+	return w.Replica.AwaitDispatched(ctx)
+}
