@@ -1,38 +1,94 @@
 package admin
 
 import (
+	"context"
+	"errors"
+	"maps"
 	"slices"
+	"time"
 
+	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// checkRemovedQueues refuses to lower a topic's read queues while a consumer group has
-// a backlog in those that go. Messages without a known group only cause a warning.
+// memberTimeout limits the query of a broadcasting member's offsets.
+const memberTimeout = 2 * time.Second
+
+// removal is a change that lowers a topic's read queues.
+type removal struct {
+	topic    string
+	from, to int
+}
+
+func (r removal) refuse(format string, args ...any) error {
+	return protocol.Errorf(protocol.IllegalOperation, "topic %s can't go from %d to %d read queues: "+format, append([]any{r.topic, r.from, r.to}, args...)...)
+}
+
+// checkRemovedQueues refuses to lower a topic's read queues while a consumer has a backlog
+// in those that go. Messages without a known consumer only cause a warning.
 //
 // Differs: RocketMQ makes the backlog unreadable.
 func (h *Handlers) checkRemovedQueues(c protocol.TopicConfig) error {
 	old, _ := h.Meta.Topics.Get(c.Name)
-	if c.ReadQueues < 0 || c.ReadQueues >= old.ReadQueues {
+	r := removal{c.Name, old.ReadQueues, c.ReadQueues}
+	var stored int64
+	for id, st := r.to, h.Storage.Store(); r.to >= 0 && id < r.from; id++ {
+		stored += st.MaxOffset(c.Name, id) - st.MinOffset(c.Name, id)
+	}
+	if stored == 0 {
 		return nil
 	}
-	// The members of a broadcasting group store their own offsets.
-	groups := slices.DeleteFunc(h.consumersOf(c.Name), h.Members.Broadcasts)
-	st := h.Storage.Store()
-	var stored int64
-	for id := c.ReadQueues; id < old.ReadQueues; id++ {
-		first, end := st.MinOffset(c.Name, id), st.MaxOffset(c.Name, id)
-		stored += end - first
-		for _, group := range groups {
-			committed, _ := h.Meta.Offsets.Query(group, c.Name, id)
-			if backlog := end - max(committed, first); backlog > 0 {
-				return protocol.Errorf(protocol.IllegalOperation,
-					"topic %s can't go from %d to %d read queues: group %s has %d unconsumed messages in queue %d; lower only the write queues and wait, or skip the backlog",
-					c.Name, old.ReadQueues, c.ReadQueues, group, backlog, id)
-			}
+	groups := h.consumersOf(c.Name)
+	if len(groups) == 0 {
+		h.Env.Log.Warn("removed queues hold messages: raise the read queues to consume them", "topic", c.Name, "messages", stored, "readQueues", c.ReadQueues)
+	}
+	for _, group := range groups {
+		if err := h.checkGroupDone(r, group); err != nil {
+			return err
 		}
 	}
-	if stored > 0 && len(groups) == 0 {
-		h.Env.Log.Warn("removed queues hold messages: raise the read queues to consume them", "topic", c.Name, "messages", stored, "readQueues", c.ReadQueues)
+	return nil
+}
+
+func (h *Handlers) checkGroupDone(r removal, group string) error {
+	if !h.Members.Broadcasts(group) {
+		return h.checkBacklog(r, "group "+group, func(id int) int64 {
+			committed, _ := h.Meta.Offsets.Query(group, r.topic, id)
+			return committed
+		})
+	}
+	// The members of a broadcasting group store their own offsets.
+	ctx, cancel := context.WithTimeout(h.Env.Tasks.Context(), memberTimeout)
+	defer cancel()
+	peers := h.Members.Peers(group)
+	err := node.Each(slices.Sorted(maps.Keys(peers)), func(clientID string) error {
+		who := "consumer " + clientID + " of group " + group
+		status, err := protocol.Call(ctx, peers[clientID], &protocol.PeerConsumerStatusRequest{Group: group, Topic: r.topic})
+		switch {
+		case errors.Is(err, protocol.ErrNotSupported):
+			h.Env.Log.Warn("a consumer cannot report its offsets, and may have a backlog in removed queues", "topic", r.topic, "group", group, "client", clientID)
+			return nil
+		case err != nil:
+			return r.refuse("%s does not report its offsets: %v; try again, or stop it", who, err)
+		}
+		return h.checkBacklog(r, who, func(id int) int64 {
+			return status.Offsets[message.Queue{Topic: r.topic, BrokerName: h.Env.Name, QueueID: id}]
+		})
+	})
+	if first, ok := errors.AsType[*protocol.Error](err); ok { // a response has room for one
+		return first
+	}
+	return err
+}
+
+// checkBacklog refuses r if a reader's offset in a removed queue is below the queue's end.
+func (h *Handlers) checkBacklog(r removal, who string, offset func(queue int) int64) error {
+	st := h.Storage.Store()
+	for id := r.to; id < r.from; id++ {
+		if backlog := st.MaxOffset(r.topic, id) - max(offset(id), st.MinOffset(r.topic, id)); backlog > 0 {
+			return r.refuse("%s has %d unconsumed messages in queue %d; lower only the write queues and wait, or skip the backlog", who, backlog, id)
+		}
 	}
 	return nil
 }

@@ -63,6 +63,25 @@ func (m *Metadata) PutTopics(configs ...protocol.TopicConfig) error {
 	return nil
 }
 
+// OpenWriteQueues makes all write queues of a topic readable, ahead of a send to one that is
+// not. A topic without read queues is closed on purpose.
+//
+// Differs: RocketMQ stores the message where no consumer looks.
+func (m *Metadata) OpenWriteQueues(topic protocol.TopicConfig) error {
+	if topic.ReadQueues == 0 {
+		return nil
+	}
+	topic.ReadQueues = topic.WriteQueues
+	changed, err := m.Topics.Ensure(time.Now(), topic)
+	if changed {
+		m.env.Log.Warn("read queues raised, because a message was sent to a queue that consumers did not read", "topic", topic.Name, "readQueues", topic.ReadQueues)
+		m.logTopic(topic.Name)
+		m.hooks.TopicCreated()
+		m.RegisterTopics()
+	}
+	return err
+}
+
 // CreateSystemTopics creates the missing ones of the broker's own topics, such as
 // %RETRY% and %DLQ%, and makes them routable.
 func (m *Metadata) CreateSystemTopics(configs ...protocol.TopicConfig) error {

@@ -118,6 +118,11 @@ func (h *Handlers) send(ctx context.Context, session *node.Session, q *protocol.
 	if err != nil {
 		return nil, illegalMessage(err)
 	}
+	if opts.queueID >= topic.ReadQueues {
+		if err := h.Meta.OpenWriteQueues(topic); err != nil {
+			return nil, err
+		}
+	}
 	if opts.replyTo != "" && !opts.isReply && !opts.hasOrigin && !message.IsRetryTopic(q.Topic) {
 		h.requesters.add(session, opts.replyTo)
 	}
