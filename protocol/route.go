@@ -9,6 +9,7 @@ const (
 	CodeRegisterTopic           Code = 217
 	CodeAddWritePerm            Code = 327
 	CodeGetBrokerMemberGroup    Code = 901
+	CodeGetAbsentBrokers        Code = 31_020 // PocketMQ only
 )
 
 // GetRouteRequest asks for a topic's route.
@@ -132,3 +133,12 @@ func (*AddWritePermRequest) Info() Info                     { return Info{Code: 
 
 // AddWritePermResponse has the broker group's topic count, 0 for an unknown group.
 type AddWritePermResponse struct{ Topics int }
+
+// GetAbsentBrokersRequest asks which broker groups have recently left a topic's route.
+type GetAbsentBrokersRequest struct{ Topic string }
+
+func (*GetAbsentBrokersRequest) response(*GetAbsentBrokersResponse) {}
+func (*GetAbsentBrokersRequest) Info() Info                         { return Info{Code: CodeGetAbsentBrokers} }
+
+// GetAbsentBrokersResponse lists the broker groups, sorted.
+type GetAbsentBrokersResponse struct{ BrokerNames []string }

@@ -194,6 +194,7 @@ func examplesOf() []example {
 		exchange(protocol.GetAllTopicsRequest{}, protocol.GetAllTopicsResponse{Topics: []string{"A", "B"}}),
 		exchange(protocol.GetTopicsByClusterRequest{Cluster: "c"}, protocol.GetTopicsByClusterResponse{Topics: []string{"A", "B"}}),
 		exchange(protocol.GetSystemTopicsRequest{}, protocol.GetSystemTopicsResponse{Topics: []string{"a", "c"}, BrokerAddr: "127.0.0.1:1"}),
+		exchange(protocol.GetAbsentBrokersRequest{Topic: "T"}, protocol.GetAbsentBrokersResponse{BrokerNames: []string{"a", "b"}}),
 		exchange(protocol.GetUnitTopicsRequest{Which: protocol.UnitTopicsForeign}, protocol.GetUnitTopicsResponse{Topics: []string{"A", "B"}}),
 		exchange(protocol.GetBrokerMemberGroupRequest{Cluster: "c", BrokerName: "a"}, protocol.GetBrokerMemberGroupResponse{Cluster: "c", BrokerName: "a", Addrs: brokers[0].Addrs}),
 		exchange(protocol.RegisterTopicRequest{Topic: "T", Queues: []protocol.QueueData{{BrokerName: "a", ReadQueues: 1, WriteQueues: 2, Perm: 6, SysFlag: 3}}}, protocol.RegisterTopicResponse{}),

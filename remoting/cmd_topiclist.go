@@ -18,6 +18,12 @@ func topicListCommands() []codec {
 			func(b *binder, r *protocol.GetTopicsByClusterResponse) { b.topicList(&r.Topics, new(string)) }),
 
 		define(spec{to: toNameServer},
+			func(b *binder, q *protocol.GetAbsentBrokersRequest) { b.text("topic", &q.Topic) },
+			func(b *binder, r *protocol.GetAbsentBrokersResponse) {
+				b.object(func(w *writer) { w.texts("brokerNames", r.BrokerNames) }, func(v Value) { r.BrokerNames = textsOf(v.Get("brokerNames")) })
+			}),
+
+		define(spec{to: toNameServer},
 			noFields[protocol.GetSystemTopicsRequest],
 			func(b *binder, r *protocol.GetSystemTopicsResponse) { b.topicList(&r.Topics, &r.BrokerAddr) }),
 

@@ -176,3 +176,39 @@ func TestUnresponsiveBrokerDoesNotHoldUpSubscribeOrAssign(t *testing.T) {
 		})
 	}
 }
+
+func TestABrokerThatHasLeftTheRouteMayHoldTheGroupsOffsets(t *testing.T) {
+	for name, tc := range map[string]struct {
+		away  time.Duration
+		back  bool
+		skips bool
+	}{
+		"it is down":          {away: time.Minute},
+		"it is back":          {away: time.Minute, back: true, skips: true},
+		"it is gone for good": {away: 25 * time.Hour, skips: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: groups("a"), Dir: t.TempDir()})
+				var in inbox
+				cfg := pocketmq.ConsumerConfig{Group: "g", From: pocketmq.FromEnd, Subscriptions: all("T"), Handler: in.handler("")}
+				if !tc.skips {
+					require.NoError(t, consumer(t, c, cfg).Close())
+				}
+				require.NoError(t, c.Kill("a", 0))
+				time.Sleep(tc.away)
+				require.NoError(t, c.AddGroup(t.Context(), pocketmq.BrokerGroup{Name: "b"}))
+				want := sendLabelled(t, producer(t, c, pocketmq.ProducerConfig{}), "backlog", "b", 1)
+				if tc.back {
+					require.NoError(t, c.Restart(t.Context(), "a", 0))
+				}
+				if tc.skips {
+					want = nil
+				}
+				consumer(t, c, cfg)
+				time.Sleep(time.Second)
+				assert.ElementsMatch(t, want, in.bodies())
+			})
+		})
+	}
+}

@@ -347,6 +347,16 @@ func (c *Client) ClusterInfo(ctx context.Context) ([]protocol.BrokerData, error)
 	return r.Brokers, nil
 }
 
+// AbsentBrokers lists the broker groups that have recently left a topic's route. Only
+// PocketMQ's name servers know them. Errors and blocking are as for ClusterInfo.
+func (c *Client) AbsentBrokers(ctx context.Context, topic string) ([]string, error) {
+	r, err := askAny(ctx, c.names, "the absent brokers", &protocol.GetAbsentBrokersRequest{Topic: topic})
+	if err != nil {
+		return nil, err
+	}
+	return r.BrokerNames, nil
+}
+
 // AllTopics lists all topics that the chosen name server knows, sorted, system
 // topics included; errors and blocking as for ClusterInfo.
 // Java: getAllTopicListFromNameServer.

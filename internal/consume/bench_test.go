@@ -50,7 +50,9 @@ func (s *endless) Cached(string) *client.Route {
 	}
 	return r
 }
-func (s *endless) MasterAddr(string) (string, bool) { return "a", true }
+func (s *endless) MasterAddr(string) (string, bool)                        { return "a", true }
+func (s *endless) AbsentBrokers(context.Context, string) ([]string, error) { return nil, nil }
+
 func (s *endless) MemberAddr(string, int64) (string, int64, bool) {
 	return "a", protocol.MasterID, true
 }

@@ -24,6 +24,8 @@ type Client interface {
 	// Watch has the topic's route kept fresh until Unwatch.
 	Watch(topic string)
 	Unwatch(topic string)
+	// AbsentBrokers lists the broker groups that have recently left the topic's route.
+	AbsentBrokers(ctx context.Context, topic string) ([]string, error)
 
 	// MasterAddr returns the address of a broker group's master.
 	MasterAddr(broker string) (addr string, ok bool)

@@ -75,6 +75,14 @@ func (r *run) planStart(ctx context.Context, rd *round, route *client.Route, sub
 			r.starts[sub.topic] = plan
 			return nil
 		}
+		if !found.any && sub.queues == nil {
+			// After an error the route counts as complete: RocketMQ's name servers cannot tell.
+			if absent, _ := r.cfg.Client.AbsentBrokers(ctx, sub.topic); len(absent) > 0 {
+				r.log.Warn("a broker that has left the route may have offsets of this group, so From skips no message", "topic", sub.topic, "brokers", absent)
+				r.starts[sub.topic] = plan
+				return nil
+			}
+		}
 	}
 	if !plan.resumed {
 		plan.first = setOf(route.Subscribe)

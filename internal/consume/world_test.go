@@ -355,6 +355,8 @@ func (c *fakeClient) MasterAddr(broker string) (string, bool) {
 	return broker, c.w.brokers[broker] != nil && !c.w.slaves
 }
 
+func (c *fakeClient) AbsentBrokers(context.Context, string) ([]string, error) { return nil, nil }
+
 func (c *fakeClient) MemberAddr(broker string, want int64) (string, int64, bool) {
 	c.w.mu.Lock()
 	defer c.w.mu.Unlock()

@@ -2,6 +2,7 @@ package namesrv
 
 import (
 	"context"
+	"time"
 
 	"github.com/pocketmq/pocketmq/internal/namesrv/routetable"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -12,6 +13,7 @@ import (
 // handleTopics registers the commands about topics and their routes.
 func (s *Server) handleTopics() {
 	handleWhenReady(s, s.getRoute)
+	handleWhenReady(s, s.getAbsentBrokers)
 	handleWhenReady(s, s.getAllTopics)
 	handleWhenReady(s, s.getTopicsByCluster)
 	handleWhenReady(s, s.getSystemTopics)
@@ -32,6 +34,10 @@ func (s *Server) getRoute(_ context.Context, _ *node.Session, q *protocol.GetRou
 	}
 	route.OrderConf, _ = s.kv.Get(protocol.NamespaceOrderTopic, q.Topic)
 	return &protocol.GetRouteResponse{Route: route}, nil
+}
+
+func (s *Server) getAbsentBrokers(_ context.Context, _ *node.Session, q *protocol.GetAbsentBrokersRequest) (*protocol.GetAbsentBrokersResponse, error) {
+	return &protocol.GetAbsentBrokersResponse{BrokerNames: s.table.Absent(time.Now(), q.Topic)}, nil
 }
 
 func (s *Server) getAllTopics(_ context.Context, _ *node.Session, _ *protocol.GetAllTopicsRequest) (*protocol.GetAllTopicsResponse, error) {

@@ -116,6 +116,7 @@ func (t *Table) RegisterTopic(name string, queues []protocol.QueueData) Change {
 func (t *Table) DeleteTopic(name, cluster string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	t.forgetAbsentLocked(name, cluster)
 	shares := t.topics[name]
 	before := len(shares)
 	if cluster == "" {
