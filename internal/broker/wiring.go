@@ -121,7 +121,7 @@ func (b *Broker) wireCore() error {
 // broker's address, which is part of every record.
 func (b *Broker) wireFeatures() {
 	cfg := &b.cfg
-	log, scanner := b.wireLogState(), scan.New(b.env.Log)
+	log, scanner := b.wireLogState(), scan.New(b.env.Log, b.replica.Get)
 	b.send = send.New(b.env, b.mux, send.Config{
 		Addr: b.addr, MaxMessageSize: cfg.MaxMessageSize, DelayLevels: len(cfg.Store.DelayLevels), FlushTimeout: cfg.Store.FlushTimeout,
 		Storage: b.storage, Meta: b.meta, Replica: b.replica, Locks: b.locks, Members: b.members,

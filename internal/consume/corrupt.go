@@ -70,8 +70,11 @@ func (r *run) findCopy(ctx context.Context, q message.Queue, offset, epoch int64
 	addrs, size := r.replicasOf(q), 0
 	for _, id := range slices.Sorted(maps.Keys(addrs)) {
 		var resp *protocol.PullMessageResponse
+		var lost bool
 		err := r.callAt(ctx, q.BrokerName, addrs[id], offsetTimeout, func(ctx context.Context, conn protocol.Conn) (err error) {
-			resp, err = protocol.Call(ctx, conn, req)
+			if resp, err = protocol.Call(ctx, conn, req); err == nil && c.corrupt != nil {
+				lost, err = lacksRecord(ctx, conn, *req)
+			}
 			return err
 		})
 		remark := remarkOf(err)
@@ -83,6 +86,7 @@ func (r *run) findCopy(ctx context.Context, q message.Queue, offset, epoch int64
 			c.badIndex = err
 		case err != nil:
 			c.down = err
+		case lost:
 		case resp.Code == protocol.PullOffsetMoved && id == protocol.MasterID,
 			resp.Code != protocol.PullOffsetMoved && resp.NextBeginOffset > offset:
 			return copies{intact: resp}
@@ -95,6 +99,17 @@ func (r *run) findCopy(ctx context.Context, q message.Queue, offset, epoch int64
 		c.down = fmt.Errorf("a replica of %s is in no route: %w", q.BrokerName, protocol.ErrUnreachable)
 	}
 	return c
+}
+
+// lacksRecord reports whether a replica has the offset of a pull without its record, because
+// it has copied a log in which that was corrupt.
+func lacksRecord(ctx context.Context, conn protocol.Conn, req protocol.PullMessageRequest) (bool, error) {
+	req.Expression, req.ExpressionType = "*", protocol.ExpressionTag
+	resp, err := protocol.Call(ctx, conn, &req)
+	if err != nil || resp.Code == protocol.PullOffsetMoved {
+		return false, err
+	}
+	return resp.NextBeginOffset > req.Offset+int64(len(resp.Records)), nil
 }
 
 // replicasOf returns the addresses of a queue's broker group by broker ID. It is read-only.

@@ -221,7 +221,7 @@ func (r *request) matchesTag(v message.View) bool {
 // reread returns the message of an entry, or nil if retention or compaction has removed it.
 // A corrupt one is read from another replica.
 func (s *Service) reread(k Key, e entry) (message.View, error) {
-	got, err := s.Log.Storage.Store().Get(store.GetRequest{Topic: k.Topic, QueueID: k.Queue, Offset: e.offset})
+	got, err := s.Log.Replica.Get(s.Log.Storage.Store(), store.GetRequest{Topic: k.Topic, QueueID: k.Queue, Offset: e.offset})
 	if errors.Is(err, store.ErrDamaged) {
 		if v, intactErr := s.Log.Read(e.pin); intactErr == nil && offsetIn(k.Topic, v) == e.offset {
 			return v, nil

@@ -3,7 +3,6 @@ package replication
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 
 	"github.com/pocketmq/pocketmq/ha"
@@ -30,13 +29,7 @@ func (l replicaLog) Epochs() []ha.Epoch {
 }
 
 func (l replicaLog) Read(from int64, maxBytes int) (ha.Batch, error) {
-	b, err := l.store().ReadLog(from, maxBytes)
-	if errors.Is(err, store.ErrDamaged) {
-		if intact, ok := l.ReadIntact(from); ok {
-			return intact, nil
-		}
-	}
-	return ha.Batch(b), err
+	return l.readForSlave(from, maxBytes)
 }
 
 func (l replicaLog) BytesBetween(from, to int64) int64 { return l.store().BytesBetween(from, to) }

@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pocketmq/pocketmq/ha"
 	"github.com/pocketmq/pocketmq/internal/broker/registrar"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -91,36 +90,6 @@ func (r *Replica) peerAddrs(ctx context.Context) []string {
 	return slices.Collect(maps.Keys(addrs))
 }
 
-// ReadIntact returns, at a master, another replica's copy of the records from a position on.
-// Records of the same position and epoch are equal.
-func (r *Replica) ReadIntact(from int64) (b ha.Batch, ok bool) {
-	if !r.Role().Master || !r.HasCopies() {
-		return b, false
-	}
-	b.First = from
-	last := r.storage.Written()
-	for _, e := range r.store().Epochs() {
-		if e.First > from {
-			last = e.First - 1
-			break
-		}
-		b.Epoch = e.Number
-	}
-	_ = r.visitPeers(r.env.Tasks.Context(), protocol.ReadReplicaRequest{From: from}, func(peers []peer, _ error) error {
-		for _, p := range peers {
-			if n := min(int64(len(p.log.Records)), last-from+1); n > 0 && p.log.Epoch == b.Epoch {
-				b.Records, ok = p.log.Records[:n], true
-				break
-			}
-		}
-		return nil
-	})
-	return b, ok
-}
-
-// HasCopies reports whether another replica may hold records of this log.
-func (r *Replica) HasCopies() bool { return !r.Standalone() && r.lastEpoch() > 0 }
-
 // maxReadBytes limits the records of one ReadReplica response, apart from the last one.
 const maxReadBytes = 1 << 20
 
@@ -144,7 +113,7 @@ func (r *Replica) ReadReplica(ctx context.Context, _ *node.Session, q *protocol.
 		if err := protocol.ReserveAnswer(ctx, maxReadBytes+r.storage.MaxRecord()); err != nil {
 			return nil, err
 		}
-		b, err := r.store().ReadLog(q.From, maxReadBytes)
+		b, err := r.readLog(q.From, maxReadBytes)
 		if err != nil {
 			return nil, r.storage.ReadError(err)
 		}

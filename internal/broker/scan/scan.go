@@ -44,10 +44,16 @@ func CursorAt(offset int64) Cursor {
 func (c *Cursor) exhausted() bool { return c.Next >= c.stop || c.bytes <= 0 }
 
 // Scanner applies filters. It is safe for concurrent use.
-type Scanner struct{ sql *sqlCache }
+type Scanner struct {
+	sql *sqlCache
+	get GetFunc
+}
+
+// GetFunc reads as Store.Get does.
+type GetFunc func(*store.Store, store.GetRequest) (store.GetResult, error)
 
 // New returns a Scanner with an empty cache of expressions.
-func New(log *slog.Logger) *Scanner { return &Scanner{newSQLCache(log)} }
+func New(log *slog.Logger, get GetFunc) *Scanner { return &Scanner{newSQLCache(log), get} }
 
 // Filter validates the filter of a subscription. Its errors are wire errors.
 func (s *Scanner) Filter(sub protocol.Subscription) (Filter, error) {
@@ -78,7 +84,7 @@ func (s *Scanner) Get(st *store.Store, r store.GetRequest, f Filter) (store.GetR
 		return s.scan(st, r.Topic, r.QueueID, f.SQL, &c, r.MaxMessages)
 	}
 	r.Match = f.Tags
-	return st.Get(r)
+	return s.get(st, r)
 }
 
 // MatchSQL reports whether a record passes the SQL condition of f, if it has one.
@@ -107,7 +113,7 @@ func (s *Scanner) scan(st *store.Store, topic string, queueID int, sql string, c
 	}
 	res := store.GetResult{Status: store.GetNoMatch}
 	for first := true; ; first = false {
-		got, err := st.Get(store.GetRequest{
+		got, err := s.get(st, store.GetRequest{
 			Topic: topic, QueueID: queueID, Offset: c.Next,
 			MaxMessages: min(want-len(res.Records), int(c.stop-c.Next)), MaxBytes: c.bytes,
 		})

@@ -1,0 +1,144 @@
+package replication
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/pocketmq/pocketmq/ha"
+	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
+)
+
+// A master that meets a corrupt record takes another replica's copy. Records of the same
+// position and epoch are equal.
+
+// HasCopies reports whether another replica may hold records of this log.
+func (r *Replica) HasCopies() bool { return !r.Standalone() && r.lastEpoch() > 0 }
+
+// ReadIntact returns, at a master, another replica's copy of the records from a corrupt one
+// on, and repairs that record if it can.
+func (r *Replica) ReadIntact(from int64) (b ha.Batch, ok bool) {
+	b, _ = r.findCopy(from)
+	return b, len(b.Records) > 0
+}
+
+// Get is Store.Get that takes a corrupt record from another replica.
+func (r *Replica) Get(st *store.Store, q store.GetRequest) (store.GetResult, error) {
+	got, err := st.Get(q)
+	if !errors.Is(err, store.ErrDamaged) {
+		return got, err
+	}
+	u, found := firstMatch(st, q) // only its corruption fails a Get
+	if !found {
+		return got, err
+	}
+	intact, ok := r.ReadIntact(u.Position)
+	if !ok || len(intact.Records[0]) != u.Size {
+		return got, err
+	}
+	return store.GetResult{
+		Status: store.GetFound, Records: intact.Records[:1], Next: u.Offset + 1,
+		Min: st.MinOffset(q.Topic, q.QueueID), Max: st.MaxOffset(q.Topic, q.QueueID),
+	}, nil
+}
+
+// firstMatch returns the consume-queue entry of the first record that q selects.
+func firstMatch(st *store.Store, q store.GetRequest) (store.Unit, bool) {
+	for offset := q.Offset; ; offset++ {
+		units, err := st.Units(q.Topic, q.QueueID, offset, 1)
+		if err != nil || len(units) == 0 {
+			return store.Unit{}, false
+		}
+		if u := units[0]; u.Size > 0 && (q.Match == nil || q.Match(u.TagsCode)) {
+			return u, true
+		}
+	}
+}
+
+// readLog is Store.ReadLog that stops before a corrupt record, unless that is the first.
+func (r *Replica) readLog(from int64, maxBytes int) (ha.Batch, error) {
+	for ; ; maxBytes /= 2 {
+		if b, err := r.store().ReadLog(from, maxBytes); maxBytes <= 1 || !errors.Is(err, store.ErrDamaged) {
+			return ha.Batch(b), err
+		}
+	}
+}
+
+// readForSlave is readLog that passes a corrupt record: with another replica's copy, or with
+// a lost entry once every replica has responded without one.
+func (r *Replica) readForSlave(from int64, maxBytes int) (ha.Batch, error) {
+	b, err := r.readLog(from, maxBytes)
+	if !errors.Is(err, store.ErrDamaged) {
+		return b, err
+	}
+	b, none := r.findCopy(from)
+	if len(b.Records) > 0 {
+		return b, nil
+	}
+	if !none {
+		return ha.Batch{}, err
+	}
+	entry, lostErr := r.store().LostEntry(from)
+	if lostErr != nil {
+		return ha.Batch{}, errors.Join(err, lostErr)
+	}
+	r.env.Log.Error("a record is corrupt and no replica has a copy: a slave continues without it", "position", from)
+	b.Records = [][]byte{entry}
+	return b, nil
+}
+
+// findCopy returns no records if no replica has provided the first. none then reports that
+// every replica has responded.
+func (r *Replica) findCopy(from int64) (b ha.Batch, none bool) {
+	if !r.Role().Master || !r.HasCopies() {
+		return b, false
+	}
+	b.First = from
+	last := r.storage.Written()
+	for _, e := range r.store().Epochs() {
+		if e.First > from {
+			last = e.First - 1
+			break
+		}
+		b.Epoch = e.Number
+	}
+	ctx := r.env.Tasks.Context()
+	_ = r.visitPeers(ctx, protocol.ReadReplicaRequest{From: from}, func(peers []peer, absent error) error {
+		for _, p := range peers {
+			records := p.log.Records[:max(0, min(int64(len(p.log.Records)), last-from+1))]
+			if lost := slices.IndexFunc(records, store.IsLostEntry); lost >= 0 {
+				records = records[:lost]
+			}
+			if len(records) > 0 && p.log.Epoch == b.Epoch {
+				b.Records = records
+				return nil
+			}
+		}
+		corrupt, silent := countCorrupt(absent)
+		none = silent == 0 && len(peers)+corrupt >= max(1, r.cfg.GroupSize-1)
+		return nil
+	})
+	if len(b.Records) > 0 {
+		if err := r.store().RestoreRecord(ctx, from, b.Records[0]); err != nil {
+			r.env.Log.Warn("a corrupt record is read from another replica, but not repaired", "position", from, "err", err)
+		}
+	}
+	return b, none
+}
+
+// countCorrupt sorts the failures of visitPeers into corruption and the rest.
+func countCorrupt(absent error) (corrupt, other int) {
+	errs := []error{absent}
+	if joined, ok := absent.(interface{ Unwrap() []error }); ok {
+		errs = joined.Unwrap()
+	}
+	for _, err := range errs {
+		if e, ok := errors.AsType[*protocol.Error](err); ok && strings.Contains(e.Remark, store.ErrDamaged.Error()) {
+			corrupt++
+		} else if err != nil {
+			other++
+		}
+	}
+	return corrupt, other
+}

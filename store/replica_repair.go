@@ -1,0 +1,112 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+)
+
+// RestoreRecord overwrites a corrupt record with another replica's copy, and syncs it. It writes
+// only a copy that matches the stored checksum, so it cannot change what the log says, and a
+// crash leaves nothing worse than before. An intact record stays as it is.
+//
+// Errors: [ErrDamaged] if the copy differs, or the corruption is not confined to the record;
+// [ErrNoRecord]; those of [Store.Append]. Appends wait for it. Safe for concurrent use.
+func (s *Store) RestoreRecord(ctx context.Context, position int64, record []byte) error {
+	err := s.alone(ctx, nil, func() error { return s.log.restoreRecord(position, record) })
+	if err != nil {
+		return fmt.Errorf("store: repair position %d: %w", position, err)
+	}
+	return nil
+}
+
+func (c *commitLog) restoreRecord(position int64, record []byte) (err error) {
+	files := *c.files.Load()
+	i := c.search(files, position)
+	if i < 0 || position > c.written.Load() {
+		return ErrNoRecord
+	}
+	if files[i].log.Load() != nil {
+		return nil // it is read from memory
+	}
+	sealed, done, err := c.sealed(files, i)
+	if err != nil {
+		return err
+	}
+	defer done()
+	at, size, err := sealed.locate(position)
+	if err != nil {
+		return err
+	}
+	f, err := c.disk.open(sealed.path)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	entry := make([]byte, size)
+	if _, err := f.ReadAt(entry, at); err != nil {
+		return err
+	}
+	if _, _, intact := verify(entry, position); intact {
+		return nil
+	}
+	envelope := max(0, size-len(record))
+	copy(entry[envelope:], record)
+	if rec, _, ok := verify(entry, position); !ok || len(rec) != len(record) {
+		return sealed.damaged(position, at)
+	}
+	if err := c.disk.overwrite(f, record, at+int64(envelope)); err != nil {
+		return err
+	}
+	return c.disk.file(f)
+}
+
+// locate returns the byte offset and the size of the entry at a position.
+func (f *sealedFile) locate(position int64) (at int64, size int, err error) {
+	cur := f.cursorAt(position)
+	defer f.chain.cursors.drop(&cur)
+	for cur.position < position {
+		if err := cur.skip(f, 0); err != nil {
+			return 0, 0, err
+		}
+	}
+	size, err = cur.measure(f, 0)
+	return cur.off, size, err
+}
+
+// LostEntry returns an entry that stands for the record at a position in a replica's log,
+// like the one that salvage writes. It is for a corrupt record of which no copy exists.
+//
+// Errors: [ErrNoRecord] unless the position is in the log and dispatched; those of
+// [Store.Units]. It searches every queue. Safe for concurrent use.
+func (s *Store) LostEntry(position int64) ([]byte, error) {
+	at := s.Positions()
+	if position < at.Min || position > at.Dispatched {
+		return nil, s.recordError(position, ErrNoRecord)
+	}
+	l := lostRecord{position: position, salvaged: nowMillis()}
+	for before := position - 1; before >= at.Min; before-- {
+		if stored, ok := s.LoggedAt(before); ok {
+			l.storeTime = stored.UnixMilli()
+			break
+		}
+	}
+	for key := range s.Queues() {
+		offset, err := s.OffsetAt(key.Topic, key.ID, position)
+		if err != nil {
+			return nil, err
+		}
+		units, err := s.Units(key.Topic, key.ID, offset, 1)
+		if err != nil {
+			return nil, err
+		}
+		if len(units) > 0 && units[0].Position == position {
+			l.known, l.key, l.offset = true, key, offset
+			break
+		}
+	}
+	return l.appendTo(nil, l.size()), nil
+}
+
+// IsLostEntry reports whether an entry of a [LogBatch] stands for a lost record.
+func IsLostEntry(entry []byte) bool { return len(entry) >= lostFixed && isLost(entry) }
