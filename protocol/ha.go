@@ -87,6 +87,8 @@ type ReadReplicaRequest struct {
 	From      int64 // position of the first record wanted; outside the log = none
 	Beginning bool  // also return the state that precedes the log
 	ProbeDisk bool  // fail unless the replica can write
+
+	ProbeNameServers bool // fail unless the replica reaches a name server
 }
 
 func (*ReadReplicaRequest) response(*ReadReplicaResponse) {}

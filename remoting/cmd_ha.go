@@ -31,6 +31,7 @@ func haCommands() []codec {
 				b.long("from", &q.From, omitZero)
 				b.bool("beginning", &q.Beginning, omitZero)
 				b.bool("probeDisk", &q.ProbeDisk, omitZero)
+				b.bool("probeNameServers", &q.ProbeNameServers, omitZero)
 			}, readReplicaResponse),
 	}
 }

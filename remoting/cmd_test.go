@@ -110,7 +110,7 @@ func examplesOf() []example {
 		exchange(protocol.CheckTransactionStateRequest{
 			Topic: "T", BrokerName: "b", TableIndex: 1, Position: 2, MsgID: "K", TransactionID: "X", OffsetMsgID: "C0A8", Record: []byte("record"),
 		}, protocol.NoResponse{}),
-		exchange(protocol.ReadReplicaRequest{From: 1, Beginning: true, ProbeDisk: true}, protocol.ReadReplicaResponse{
+		exchange(protocol.ReadReplicaRequest{From: 1, Beginning: true, ProbeDisk: true, ProbeNameServers: true}, protocol.ReadReplicaResponse{
 			First: 1, End: 2, Confirmed: 3, LastEpoch: 4, Promised: 5, Epoch: 6, Beginning: []byte("{}"), Records: [][]byte{[]byte("a"), []byte("bc")},
 		}),
 		exchange(protocol.ResumeCheckHalfMessageRequest{Topic: "T", MsgID: "C0A8"}, protocol.ResumeCheckHalfMessageResponse{}),

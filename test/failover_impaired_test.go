@@ -98,3 +98,34 @@ func TestAMasterStaysWhenItsSlavesAreDown(t *testing.T) {
 		require.NoError(t, c.Resume("broker-a", 2))
 	})
 }
+
+func TestAMasterThatIsPartitionedFromTheNameServersResigns(t *testing.T) {
+	for name, partition := range map[string]func(*pocketmq.MemoryNetwork, string, string){
+		"cut": (*pocketmq.MemoryNetwork).Cut, "black hole": (*pocketmq.MemoryNetwork).Drop,
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := durable(t, trio())
+				p := producer(t, c, pocketmq.ProducerConfig{})
+				replicated(t, p, 0, 3)
+				partition(links(t, c), "broker-a/0", "ns-0")
+				failedSends(t, p, 5*time.Second, time.Minute)
+				assert.NotEqual(t, int64(0), masterOf(c))
+				assert.Zero(t, failedSends(t, producer(t, c, pocketmq.ProducerConfig{}), 10*time.Second, 2*time.Minute))
+				links(t, c).HealAll()
+				assert.Equal(t, counted(3), logsAgree(t, c, time.Minute)[:3])
+			})
+		})
+	}
+}
+
+func TestAMasterStaysWhenTheNameServersAreDown(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := durable(t, trio())
+		require.NoError(t, c.NameServer(0).Close())
+		time.Sleep(time.Minute)
+		require.NoError(t, c.RestartNameServer(t.Context(), 0))
+		time.Sleep(time.Minute)
+		assert.Equal(t, int64(1), c.Broker("broker-a", 0).Epoch())
+	})
+}

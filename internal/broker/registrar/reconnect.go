@@ -63,6 +63,7 @@ func (r *Registrar) keepRegistered(ctx context.Context, l *link) error {
 	for ctx.Err() == nil && r.turn.LockContext(ctx) == nil {
 		if l.lost == ended {
 			l.disconnect()
+			r.updateUnlisted()
 		}
 		due := func() bool { return l.conn != nil && l.returning && r.routable() }
 		if due() && r.send(ctx, []*link{l}, Timeout) == nil {

@@ -53,6 +53,7 @@ type Registrar struct {
 
 	master       atomic.Pointer[Addrs] // nil = unknown
 	unregistered atomic.Bool
+	unlisted     atomic.Bool
 	auto         autoTopics
 
 	turn   statefile.Turn // guards the fields below; keeps an older table from overtaking a newer one
@@ -191,7 +192,16 @@ func (r *Registrar) send(ctx context.Context, links []*link, timeout time.Durati
 		l.ordered = nil
 	}
 	r.updateMaster()
+	r.updateUnlisted()
 	return err
+}
+
+// Unlisted reports whether no name server is known to have the broker's registration.
+func (r *Registrar) Unlisted() bool { return r.unlisted.Load() }
+
+// updateUnlisted follows a change of the links. The caller holds turn.
+func (r *Registrar) updateUnlisted() {
+	r.unlisted.Store(!slices.ContainsFunc(r.links, func(l *link) bool { return l.conn != nil && l.acked != unknownVersion }))
 }
 
 func (r *Registrar) registerAt(ctx context.Context, l *link) error {

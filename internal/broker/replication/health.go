@@ -8,16 +8,17 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// watchHealth makes a master with failover resign when it has been unable to take messages
-// for LeaseExpire, and the other replicas would do better.
+// watchHealth makes a master with failover resign when it has been unable to take messages,
+// or to register, for LeaseExpire, and the other replicas would do better.
 func (r *Replica) watchHealth(ctx context.Context) {
 	ticker := time.NewTicker(r.cfg.LeaseRenew)
 	defer ticker.Stop()
 	var (
-		seen     int64     // how far the log was stored at the last tick
-		waiting  time.Time // since when appends have waited for more; zero = none do
-		impaired time.Time // of the first refusal or stall since a timely write
-		stalled  bool      // at the last tick
+		seen     int64        // how far the log was stored at the last tick
+		waiting  time.Time    // since when appends have waited for more; zero = none do
+		impaired time.Time    // of the first refusal or stall since a timely write
+		stalled  bool         // at the last tick
+		listed   = time.Now() // when a name server last had this master, or it was none
 	)
 	for {
 		select {
@@ -26,6 +27,13 @@ func (r *Replica) watchHealth(ctx context.Context) {
 		case <-ticker.C:
 		}
 		now := time.Now()
+		if !r.Role().Master || !r.registrar.Unlisted() {
+			listed = now
+		} else if now.Sub(listed) >= r.cfg.LeaseExpire {
+			r.resignIfReplaceable(ctx, errUnlisted)
+			listed = time.Now()
+			continue
+		}
 		stored, pending := r.progress()
 		if stored != seen && !stalled || !r.Role().Master {
 			impaired = time.Time{}
@@ -68,6 +76,7 @@ func (r *Replica) progress() (stored int64, pending bool) {
 var (
 	errSlowDisk = errors.New("writes to its disk take too long")
 	errNoSlaves = errors.New("too few slaves are connected to it")
+	errUnlisted = errors.New("it reaches no name server, so clients cannot find it")
 )
 
 func (r *Replica) resignIfReplaceable(ctx context.Context, cause error) {
@@ -75,15 +84,19 @@ func (r *Replica) resignIfReplaceable(ctx context.Context, cause error) {
 	if !electable {
 		return
 	}
-	partitioned := errors.Is(cause, errNoSlaves)
+	partitioned, unlisted := errors.Is(cause, errNoSlaves), errors.Is(cause, errUnlisted)
 	var responding int
-	_ = r.visitPeers(ctx, protocol.ReadReplicaRequest{ProbeDisk: !partitioned}, func(peers []peer, _ error) error {
+	_ = r.visitPeers(ctx, protocol.ReadReplicaRequest{ProbeDisk: !partitioned, ProbeNameServers: unlisted}, func(peers []peer, _ error) error {
 		responding = len(peers)
 		return nil
 	})
 	replaceable := responding > 0 // replicas often share a disk
 	if partitioned {
 		replaceable = responding == 0 && len(others) >= r.cfg.MinInSyncReplicas
+	}
+	if replaceable && unlisted { // after the peers, or a name server that has just returned would cost an election
+		_, reached := r.listedSlaves(ctx)
+		replaceable = !reached
 	}
 	// Without a lease the controller replaces it anyway, and as a slave it would serve stale reads.
 	if role := r.Role(); replaceable && role.Master && r.CheckLease(role) == nil {

@@ -64,9 +64,15 @@ func (r *Replica) peerAddrs(ctx context.Context) []string {
 		addrs, _ := r.cfg.Controller.Others(r.env.ID)
 		return addrs
 	}
+	addrs, _ := r.listedSlaves(ctx)
+	return addrs
+}
+
+// listedSlaves returns the other slaves that any name server lists, and whether one responded.
+func (r *Replica) listedSlaves(ctx context.Context) (_ []string, reached bool) {
 	ctx, cancel := context.WithTimeout(ctx, registrar.Timeout)
 	defer cancel()
-	var mu sync.Mutex // guards addrs
+	var mu sync.Mutex // guards addrs and reached
 	addrs := make(map[string]bool)
 	_ = node.Each(r.cfg.NameServers, func(server string) error { // the registrar reports unreachable ones
 		conn, err := r.cfg.Transport.DialNameServer(ctx, protocol.Dial{Node: r.env.Node(), Addr: server})
@@ -80,6 +86,7 @@ func (r *Replica) peerAddrs(ctx context.Context) []string {
 		}
 		mu.Lock()
 		defer mu.Unlock()
+		reached = true
 		for id, addr := range group.Addrs {
 			if id != protocol.MasterID && addr != r.addr.String() {
 				addrs[addr] = true
@@ -87,7 +94,7 @@ func (r *Replica) peerAddrs(ctx context.Context) []string {
 		}
 		return nil
 	})
-	return slices.Collect(maps.Keys(addrs))
+	return slices.Collect(maps.Keys(addrs)), reached
 }
 
 // maxReadBytes limits the records of one ReadReplica response, apart from the last one.
@@ -101,6 +108,11 @@ func (r *Replica) ReadReplica(ctx context.Context, _ *node.Session, q *protocol.
 	if q.ProbeDisk {
 		if err := errors.Join(r.storage.Err(), r.state.update(func(*savedState) bool { return true })); err != nil {
 			return nil, r.storage.WriteError(err)
+		}
+	}
+	if q.ProbeNameServers {
+		if _, reached := r.listedSlaves(ctx); !reached {
+			return nil, protocol.Errorf(protocol.ServiceNotAvailable, "%s reaches no name server", r.env.Node())
 		}
 	}
 	var err error
