@@ -13,6 +13,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/consume"
+	"github.com/pocketmq/pocketmq/internal/datadir"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -266,7 +267,9 @@ func (cfg *ConsumerConfig) initShared(c *consume.Consumer, kind string, events *
 // change between restarts.
 func (cfg *ConsumerConfig) offsetFiles(id string) (file, former string) {
 	_, instance, _ := strings.Cut(id, "@")
-	path := func(id string) string { return filepath.Join(cfg.OffsetDir, id, cfg.Group, "offsets.json") }
+	path := func(id string) string {
+		return filepath.Join(cfg.OffsetDir, datadir.FileName(id), datadir.FileName(cfg.Group), "offsets.json")
+	}
 	byID, byName := path(id), path(client.Loopback+"@"+instance)
 	if cfg.ClientIP != "" {
 		return byID, byName

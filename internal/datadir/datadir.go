@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,11 +18,13 @@ import (
 func NameServer(root, name string) string { return filepath.Join(root, "namesrv", name) }
 
 // Controller returns the state file of a broker group's controller.
-func Controller(root, group string) string { return filepath.Join(root, "controller", group+".json") }
+func Controller(root, group string) string {
+	return filepath.Join(root, "controller", FileName(group)+".json")
+}
 
 // Broker returns a broker's directory.
 func Broker(root, group string, id int64) string {
-	return filepath.Join(root, fmt.Sprintf("%s-%d", group, id))
+	return filepath.Join(root, fmt.Sprintf("%s-%d", FileName(group), id))
 }
 
 // Member identifies a broker's directory.
@@ -44,7 +47,7 @@ func Members(root string) ([]Member, error) {
 		if dash <= 0 || err != nil {
 			continue
 		}
-		m := Member{e.Name()[:dash], id, filepath.Join(root, e.Name())}
+		m := Member{nameOf(runtime.GOOS, e.Name()[:dash]), id, filepath.Join(root, e.Name())}
 		if _, err := os.Stat(filepath.Join(m.Dir, "commitlog")); err == nil && m.Dir == Broker(root, m.Group, m.ID) {
 			members = append(members, m)
 		}
