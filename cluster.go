@@ -97,6 +97,7 @@ type wiring struct {
 
 	// For brokers only.
 	groupSize    int                    // members of the broker group; 0 = unknown
+	slaveHasLog  bool                   // the directory of one of the group's slaves holds a log
 	mustRegister bool                   // the start fails unless the name servers respond
 	controller   replication.Controller // nil without failover
 	disk         *store.Disk
@@ -336,6 +337,9 @@ func (c *Cluster) startMember(ctx context.Context, m *member, everywhere bool) e
 	m.disk.Release() // the previous instance may have stopped while paused
 	w := c.wire
 	w.groupSize, w.disk = m.groupSize, &m.disk
+	for id := int64(1); id < int64(m.groupSize); id++ {
+		w.slaveHasLog = w.slaveHasLog || datadir.HasLog(datadir.Broker(c.dir, m.group, id))
+	}
 	if m.cfg.Failover {
 		w.controller = c.controllerOf(m.group)
 	}

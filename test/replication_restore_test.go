@@ -113,6 +113,15 @@ func TestASynchronousMasterRestoresItsTailBeforeItTakesWrites(t *testing.T) {
 	}
 }
 
+// unseenByTheMaster hides the stopped slave's directory during f, as if it were on another
+// machine.
+func unseenByTheMaster(t *testing.T, c *pocketmq.Cluster, f func()) {
+	dir := c.Broker("broker-a", 1).Dir()
+	require.NoError(t, os.Rename(dir, dir+".away"))
+	f()
+	require.NoError(t, os.Rename(dir+".away", dir))
+}
+
 func TestASlaveKeepsTheLastCopyAndItsAdviceWorks(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		var events eventLog
@@ -127,7 +136,7 @@ func TestASlaveKeepsTheLastCopyAndItsAdviceWorks(t *testing.T) {
 			require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		}
 		require.NoError(t, c.Kill("broker-a", 1))
-		replaceMaster()
+		unseenByTheMaster(t, c, replaceMaster)
 		replicated(t, p, 100, 3)
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 1))
 		time.Sleep(time.Minute)
@@ -201,7 +210,7 @@ func TestASlaveThatWasKilledEarlyKeepsTheLastCopy(t *testing.T) {
 				require.NoError(t, c.Kill("broker-a", 1))
 				require.NoError(t, c.Kill("broker-a", 0))
 				require.NoError(t, os.RemoveAll(c.Broker("broker-a", 0).Dir()))
-				require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+				unseenByTheMaster(t, c, func() { require.NoError(t, c.Restart(t.Context(), "broker-a", 0)) })
 				res, _ := p.Send(t.Context(), text("T", "other")) // stored, whatever the slaves say
 				require.NotNil(t, res)
 				require.NoError(t, c.Restart(t.Context(), "broker-a", 1))
@@ -228,4 +237,37 @@ func TestAMasterDoesNotRestoreItsTailFromAStaleSlaveAlone(t *testing.T) {
 		}
 		assert.Equal(t, counted(20), logsAgree(t, c, 10*time.Second))
 	})
+}
+
+func TestAnEmptyMasterWaitsForTheSlaveThatHasTheLog(t *testing.T) {
+	for name, cfg := range map[string]pocketmq.BrokerConfig{"async": {}, "sync": {Replication: pocketmq.SyncReplication}} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := durable(t, pair(2, cfg))
+				p := producer(t, c, pocketmq.ProducerConfig{})
+				replicated(t, p, 0, 10)
+				configure(t, c)
+				time.Sleep(10 * time.Second)
+				for _, id := range []int64{2, 1, 0} {
+					require.NoError(t, c.Kill("broker-a", id))
+				}
+				for _, id := range []int64{0, 1} {
+					require.NoError(t, os.RemoveAll(c.Broker("broker-a", id).Dir()))
+					require.NoError(t, c.Restart(t.Context(), "broker-a", id))
+				}
+				for range 2 { // it still waits after a restart
+					time.Sleep(10 * time.Second)
+					_, err := p.Send(t.Context(), text("T", "refused"))
+					assert.ErrorContains(t, err, "start its slaves")
+					require.NoError(t, c.Broker("broker-a", 0).Close())
+					require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+				}
+				require.NoError(t, c.Restart(t.Context(), "broker-a", 2))
+				awaitGroup(t, c)
+				replicated(t, p, 10, 1)
+				assert.Equal(t, counted(11), logsAgree(t, c, 10*time.Second))
+				requireConfigured(t, c)
+			})
+		})
+	}
 }

@@ -27,6 +27,12 @@ func Broker(root, group string, id int64) string {
 	return filepath.Join(root, fmt.Sprintf("%s-%d", FileName(group), id))
 }
 
+// HasLog reports whether a broker's directory holds a commit log.
+func HasLog(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, "commitlog"))
+	return err == nil
+}
+
 // Member identifies a broker's directory.
 type Member struct {
 	Group string
@@ -48,7 +54,7 @@ func Members(root string) ([]Member, error) {
 			continue
 		}
 		m := Member{nameOf(runtime.GOOS, e.Name()[:dash]), id, filepath.Join(root, e.Name())}
-		if _, err := os.Stat(filepath.Join(m.Dir, "commitlog")); err == nil && m.Dir == Broker(root, m.Group, m.ID) {
+		if HasLog(m.Dir) && m.Dir == Broker(root, m.Group, m.ID) {
 			members = append(members, m)
 		}
 	}

@@ -77,7 +77,7 @@ func (r *Replica) CheckAppend() (tooFewReplicas bool, err error) {
 	if err := r.CheckLease(role); err != nil {
 		return false, err
 	}
-	if cause := r.noEpoch.Load(); cause != nil && errors.Is(*cause, errAwaitsSlave) {
+	if cause := r.noEpoch.Load(); cause != nil && (errors.Is(*cause, errAwaitsSlave) || errors.Is(*cause, errAwaitsLog)) {
 		return false, r.writeError(store.ErrNoEpoch)
 	}
 	return r.checkReplicas(r.slaves.Load())

@@ -26,6 +26,9 @@ func (r *Replica) OnSynced(position int64) {
 
 // startStaticMaster begins the master role in a group without failover.
 func (r *Replica) startStaticMaster(ctx context.Context) error {
+	if r.cfg.SlaveHasLog && r.storage.Written() == 0 && r.lastEpoch() == 0 {
+		r.state.newLog = true // also if an earlier start has waited in vain
+	}
 	if r.state.topicsLost && !r.state.newLog {
 		if err := r.meta.InferTopicsAfter(0); err != nil {
 			r.env.Log.Error("topics were not restored from their messages: create them again", "err", err)
@@ -64,7 +67,10 @@ func (r *Replica) startStaticMaster(ctx context.Context) error {
 	return nil
 }
 
-var errAwaitsSlave = errors.New("it may have lost synchronously replicated messages and waits to restore them: start its slaves, or restart it with AsyncReplication to give them up")
+var (
+	errAwaitsSlave = errors.New("it may have lost synchronously replicated messages and waits to restore them: start its slaves, or restart it with AsyncReplication to give them up")
+	errAwaitsLog   = errors.New("its directory is empty and it waits to restore its log: start its slaves, with empty directories to give their messages up")
+)
 
 // prepareEpoch restores what the master has lost and begins an epoch, which costs a log
 // file. It begins none for a log that was never replicated, unless a slave has connected or
@@ -74,6 +80,8 @@ func (r *Replica) prepareEpoch(ctx context.Context, connected bool, beforeRestor
 	switch {
 	case err != nil:
 		return nil, err
+	case !asked && r.logLost():
+		return nil, errAwaitsLog
 	case !asked && r.mustAsk():
 		return nil, errAwaitsSlave
 	}

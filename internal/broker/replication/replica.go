@@ -24,6 +24,7 @@ type Config struct {
 	NameServers       []string
 	HAAddr, Advertise string
 	GroupSize         int        // members of the broker group; 0 = unknown
+	SlaveHasLog       bool       // the group is known to have run before
 	Ephemeral         bool       // nothing is ever synced
 	Controller        Controller // nil without failover
 

@@ -25,7 +25,7 @@ func (r *Replica) restoreFromSlaves(ctx context.Context, before func()) (asked b
 	q := protocol.ReadReplicaRequest{From: end, Beginning: end < first}
 	err := r.visitPeers(ctx, q, func(peers []peer, absent error) error {
 		// Waiting is pointless if the transport cannot carry the request.
-		asked = len(peers) >= r.slavesToAsk() || errors.Is(absent, protocol.ErrNotSupported)
+		asked = r.enoughSlaves(peers) || errors.Is(absent, protocol.ErrNotSupported)
 		if !asked || len(peers) == 0 {
 			return nil
 		}
@@ -69,12 +69,24 @@ func (r *Replica) restoreFromSlaves(ctx context.Context, before func()) (asked b
 // mustAsk reports whether slaves may hold acknowledged records that the master has lost.
 func (r *Replica) mustAsk() bool { return r.state.tailLost && r.cfg.Sync && r.cfg.InSyncReplicas > 1 }
 
-// slavesToAsk returns how many slaves are sure to include one with every acknowledged record.
-func (r *Replica) slavesToAsk() int {
-	if !r.mustAsk() {
-		return 1
+// logLost reports whether the master's directory is empty although a slave's is not.
+func (r *Replica) logLost() bool { return r.state.newLog && r.cfg.SlaveHasLog }
+
+// enoughSlaves reports whether peers are sure to include one with what the master must restore.
+func (r *Replica) enoughSlaves(peers []peer) bool {
+	needed := 1
+	if r.mustAsk() || r.logLost() && r.cfg.Sync {
+		needed = max(1, r.cfg.GroupSize-r.cfg.InSyncReplicas+1)
 	}
-	return max(1, r.cfg.GroupSize-r.cfg.InSyncReplicas+1)
+	if !r.logLost() {
+		return len(peers) >= needed
+	}
+	for _, p := range peers {
+		if p.log.Promised > 0 { // else its directory is new too
+			needed--
+		}
+	}
+	return needed <= 0 || len(peers) >= r.cfg.GroupSize-1
 }
 
 // copyLog appends the peer's records after end. It returns false if the logs diverge.
