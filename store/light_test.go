@@ -81,3 +81,14 @@ func TestLightQueuesSkipARecordThatWasLost(t *testing.T) {
 	assert.Empty(t, in.Findings)
 	assert.Contains(t, in.Queues, InspectedQueue{Topic: message.LightQueue("a"), Max: 3, Records: 2, Lost: 1})
 }
+
+func TestALostEntryNamesTheRecordsOwnQueue(t *testing.T) {
+	s := mustOpen(t, testConfig(t))
+	appendRecords(t, s, withLight(record("older", 0, "x", ""), "a"))
+	at := appendRecords(t, s, withLight(tableRecord("k", "1"), "a"), tableRecord("k", "2"))
+	compactAll(t, s)
+	entry, err := s.LostEntry(at.Position)
+	require.NoError(t, err)
+	l, _ := parseLost(entry)
+	assert.Equal(t, []any{true, table, int64(0)}, []any{l.known, l.key, l.offset})
+}

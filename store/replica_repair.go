@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+
+	"github.com/pocketmq/pocketmq/message"
 )
 
 // RestoreRecord overwrites a corrupt record with another replica's copy, and syncs it. It writes
@@ -91,17 +93,20 @@ func (s *Store) LostEntry(position int64) ([]byte, error) {
 			break
 		}
 	}
-	for key := range s.Queues() {
-		offset, err := s.OffsetAt(key.Topic, key.ID, position)
+	for _, q := range s.queues.all() {
+		if q.key.isLight() { // the entry must name the record's own queue
+			continue
+		}
+		offset, err := s.offsetAt(q, position)
 		if err != nil {
 			return nil, err
 		}
-		units, err := s.Units(key.Topic, key.ID, offset, 1)
+		units, err := s.denseUnits(q, offset, 1)
 		if err != nil {
 			return nil, err
 		}
 		if len(units) > 0 && units[0].Position == position {
-			l.known, l.key, l.offset = true, key, offset
+			l.known, l.key, l.offset = true, q.key, offset
 			break
 		}
 	}
@@ -110,3 +115,16 @@ func (s *Store) LostEntry(position int64) ([]byte, error) {
 
 // IsLostEntry reports whether an entry of a [LogBatch] stands for a lost record.
 func IsLostEntry(entry []byte) bool { return len(entry) >= lostFixed && isLost(entry) }
+
+// RecordIn returns a message's entry of a [LogBatch] as [Store.Get] would for a topic,
+// and nil for any other entry.
+func RecordIn(topic string, entry []byte) []byte {
+	if !plausible(entry) || isCopy(entry) && len(entry) < copyFixed+message.MinRecordSize {
+		return nil
+	}
+	v, err := message.ParseView(messageOf(entry))
+	if err != nil {
+		return nil
+	}
+	return asLightRecord(v, topic)
+}
