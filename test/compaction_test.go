@@ -1,0 +1,303 @@
+package pocketmq_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// compactedCluster has a compacted topic T and an ordinary topic filler, of one queue each.
+func compactedCluster(t *testing.T, cfg pocketmq.ClusterConfig, slaves int, broker pocketmq.BrokerConfig) *pocketmq.Cluster {
+	broker.CommitLogFileSize = 4 << 10
+	cfg.CompactedTopics, cfg.Topics, cfg.Groups = map[string]int{"T": 1}, map[string]int{"filler": 1}, pair(slaves, broker)
+	return run(t, cfg)
+}
+
+// keyedMessage turns "key=value" into a message to T whose tag is its key. "key=" is a tombstone.
+func keyedMessage(pair string) *pocketmq.Message {
+	key, value, _ := strings.Cut(pair, "=")
+	return &pocketmq.Message{Topic: "T", Keys: []string{key}, Tag: key, Body: []byte(value), Tombstone: value == ""}
+}
+
+func sendUpdates(t *testing.T, c *pocketmq.Cluster, pairs ...string) (last *pocketmq.SendResult) {
+	t.Helper()
+	p := producer(t, c, pocketmq.ProducerConfig{})
+	for _, pair := range pairs {
+		var err error
+		last, err = p.Send(t.Context(), keyedMessage(pair))
+		require.NoError(t, err)
+	}
+	require.NoError(t, p.Close())
+	return last
+}
+
+func describeUpdate(m *pocketmq.MessageExt) string {
+	return fmt.Sprintf("%d:%s=%s", m.QueueOffset, m.Property(message.PropKeys), m.Body)
+}
+
+func updatesIn(in *inbox) (list []string) {
+	for _, a := range in.arrivals() {
+		list = append(list, describeUpdate(a.msg))
+	}
+	return list
+}
+
+// readCompacted pulls a queue of T from offset 0 to its end.
+func readCompacted(t testing.TB, conn protocol.BrokerConn, queueID int) (list []*pocketmq.MessageExt) {
+	t.Helper()
+	var codec message.Codec
+	for offset := int64(0); ; {
+		resp, err := conn.PullMessage(t.Context(), &protocol.PullMessageRequest{Group: "probe", Topic: "T", QueueID: queueID, Offset: offset, MaxMessages: 32, HasExpression: true, Expression: "*"})
+		require.NoError(t, err)
+		if resp.Code == protocol.PullNotFound {
+			return list
+		}
+		require.Contains(t, []protocol.Code{protocol.Success, protocol.PullRetryImmediately}, resp.Code, "at offset %d", offset)
+		require.Greater(t, resp.NextBeginOffset, offset)
+		for _, rec := range resp.Records {
+			m, err := codec.DecodeExt(rec, "broker-a", "T")
+			require.NoError(t, err)
+			list = append(list, m)
+		}
+		offset = resp.NextBeginOffset
+	}
+}
+
+// updatesAt returns T at a member as "offset:key=value".
+func updatesAt(t *testing.T, c *pocketmq.Cluster, id int64) (list []string) {
+	t.Helper()
+	for _, m := range readCompacted(t, dialMember(t, c, "broker-a", id), 0) {
+		list = append(list, describeUpdate(m))
+	}
+	return list
+}
+
+func TestConsumersOfACompactedTopicGetTheLatestMessages(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := run(t, pocketmq.ClusterConfig{Transport: over})
+		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1, Compacted: true}))
+		sendUpdates(t, c, "a=1", "b=1", "a=2", "c=1", "b=", "c=2")
+		require.NoError(t, c.Admin().Compact(t.Context(), "T"))
+		sendUpdates(t, c, "c=3")
+
+		for i, test := range []struct {
+			filter pocketmq.Filter
+			want   []string
+		}{
+			{pocketmq.Filter{}, []string{"2:a=2", "4:b=", "5:c=2", "6:c=3"}},
+			{pocketmq.Tags("c"), []string{"5:c=2", "6:c=3"}},
+			{pocketmq.SQL("TAGS <> 'c'"), []string{"2:a=2", "4:b="}},
+		} {
+			in, group := new(inbox), fmt.Sprint("g", i)
+			consumer(t, c, pocketmq.ConsumerConfig{Group: group, Subscriptions: map[string]pocketmq.Filter{"T": test.filter}, From: pocketmq.FromFirstOffset, Orderly: true, Handler: in.handler("c")})
+			time.Sleep(30 * time.Second)
+			assert.Equal(t, test.want, updatesIn(in))
+			for _, a := range in.arrivals() {
+				assert.Equal(t, a.msg.Tag == "b", a.msg.Tombstone)
+			}
+			lag, err := c.Admin().Lag(t.Context(), group)
+			require.NoError(t, err)
+			for _, q := range lag {
+				assert.Zero(t, q.Lag)
+			}
+		}
+	})
+}
+
+func TestACompactedTopicRefusesAMessageWithoutAKey(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := compactedCluster(t, pocketmq.ClusterConfig{}, 0, pocketmq.BrokerConfig{})
+		p := producer(t, c, pocketmq.ProducerConfig{})
+		_, err := p.Send(t.Context(), text("T", "keyless"))
+		assert.ErrorIs(t, err, pocketmq.ErrIllegalMessage)
+		assert.ErrorContains(t, err, "Message.Keys")
+		_, err = p.SendBatch(t.Context(), []*pocketmq.Message{keyedMessage("a=1"), text("T", "keyless")})
+		assert.ErrorIs(t, err, pocketmq.ErrIllegalMessage)
+		assert.Empty(t, updatesAt(t, c, 0))
+
+		assert.ErrorIs(t, c.Admin().Compact(t.Context(), "filler"), pocketmq.ErrIllegalOperation)
+		assert.ErrorIs(t, c.Admin().Compact(t.Context(), "missing"), pocketmq.ErrNoRoute)
+		assert.ErrorContains(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "filler", Compacted: true}), "cannot be changed")
+		assert.ErrorContains(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "%DLQ%g", Compacted: true}), "cannot be compacted")
+	})
+}
+
+func TestAnEmptyMessageOfABatchIsATombstone(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := compactedCluster(t, pocketmq.ClusterConfig{}, 0, pocketmq.BrokerConfig{})
+		conn := dial(t, c, "broker-a")
+		_, err := conn.SendMessage(t.Context(), &protocol.SendMessageRequest{Topic: "T", Batch: true, Body: message.AppendBatch(nil, 0, nil, []byte("KEYS\x01a\x02"))})
+		require.NoError(t, err)
+		assert.True(t, readCompacted(t, conn, 0)[0].Tombstone)
+	})
+}
+
+func TestConfiguredCompactedTopicsAreChecked(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		one := map[string]int{"T": 1}
+		for _, cfg := range []pocketmq.ClusterConfig{
+			{Topics: one, CompactedTopics: one}, {CompactedTopics: map[string]int{"T": 0}}, {CompactedTopics: map[string]int{"%RETRY%g": 1}},
+			{Groups: pair(0, pocketmq.BrokerConfig{TombstoneRetention: -1})},
+		} {
+			_, err := pocketmq.StartCluster(t.Context(), cfg)
+			assert.ErrorIs(t, err, pocketmq.ErrInvalidConfig)
+		}
+		dir := t.TempDir()
+		stop(t, run(t, pocketmq.ClusterConfig{Dir: dir, Topics: one}))
+		_, err := pocketmq.StartCluster(t.Context(), pocketmq.ClusterConfig{Dir: dir, CompactedTopics: one})
+		assert.ErrorContains(t, err, "exists and is not compacted")
+	})
+}
+
+func TestTheLatestMessagesOutliveRetention(t *testing.T) {
+	t.Parallel()
+	for name, cfg := range map[string]pocketmq.BrokerConfig{"age": {Retention: time.Minute}, "size": {RetentionBytes: 12 << 10}} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				cfg.TombstoneRetention, cfg.SyncFromLastFile = time.Minute, true
+				c := compactedCluster(t, pocketmq.ClusterConfig{Dir: t.TempDir()}, 1, cfg)
+				require.NoError(t, c.Kill("broker-a", 1))
+				require.NoError(t, os.RemoveAll(c.Broker("broker-a", 1).Dir()))
+				sent := sendUpdates(t, c, "a=1", "b=1", "b=", "a=2")
+				for range 3 {
+					fillLog(t, c)
+					time.Sleep(2 * time.Minute)
+					require.NoError(t, c.PowerOff("broker-a", 0))
+					require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+				}
+				assert.Greater(t, c.Master("broker-a").Status().MinPosition, int64(30))
+				assert.Equal(t, []string{"3:a=2"}, updatesAt(t, c, 0))
+
+				byID, err := c.Admin().MessageByUniqueKey(t.Context(), "T", sent.MsgID)
+				require.NoError(t, err)
+				assert.Equal(t, "3:a=2", describeUpdate(byID))
+				moved, err := c.Admin().MessageByID(t.Context(), byID.OffsetMsgID)
+				require.NoError(t, err)
+				assert.Equal(t, byID, moved)
+
+				fillLog(t, c)
+				require.NoError(t, c.Restart(t.Context(), "broker-a", 1))
+				time.Sleep(10 * time.Second)
+				assert.Equal(t, []string{"3:a=2"}, updatesAt(t, c, 1), "at a new slave")
+			})
+		})
+	}
+}
+
+func TestPeriodicCompactionSparesRecentMessagesAndFreesTheLog(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		var events eventLog
+		c := compactedCluster(t, pocketmq.ClusterConfig{OnEvent: events.add, Timings: pocketmq.Timings{Compaction: time.Minute}}, 0, pocketmq.BrokerConfig{})
+		for range 4 {
+			sendUpdates(t, c, "a="+strings.Repeat("x", 3000))
+		}
+		sendUpdates(t, c, "a=1")
+		time.Sleep(90 * time.Second)
+		sendUpdates(t, c, "b=1", "b=2")
+		assert.Len(t, updatesAt(t, c, 0), 7)
+		time.Sleep(time.Minute)
+		assert.Equal(t, []string{"4:a=1", "5:b=1", "6:b=2"}, updatesAt(t, c, 0))
+		assert.EqualValues(t, 5, c.Master("broker-a").Status().MinPosition)
+		time.Sleep(time.Minute)
+		assert.Equal(t, []string{"4:a=1", "6:b=2"}, updatesAt(t, c, 0))
+		written := c.Master("broker-a").Status().WrittenPosition
+		time.Sleep(5 * time.Minute)
+		assert.Equal(t, written, c.Master("broker-a").Status().WrittenPosition, "an idle topic is not copied again")
+		assert.Empty(t, eventsOf[pocketmq.MessagesDeleted](&events))
+	})
+}
+
+func TestSurvivorsLargerThanRetentionBytesAreNotCopiedOverAndOver(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := compactedCluster(t, pocketmq.ClusterConfig{}, 0, pocketmq.BrokerConfig{RetentionBytes: 8 << 10})
+		for i := range 20 {
+			sendUpdates(t, c, fmt.Sprintf("%d=%s", i, strings.Repeat("x", 2000)))
+		}
+		time.Sleep(5 * time.Minute)
+		assert.Len(t, updatesAt(t, c, 0), 20)
+		assert.Less(t, c.Master("broker-a").Status().WrittenPosition, int64(60))
+	})
+}
+
+func TestAMessageIsRetriedAfterCompactionHasMovedIt(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := compactedCluster(t, pocketmq.ClusterConfig{}, 0, pocketmq.BrokerConfig{Retention: time.Minute})
+		sendUpdates(t, c, "a=1", "b=", "c=1")
+		require.NoError(t, c.Admin().Compact(t.Context(), "T"))
+		in, moved := new(inbox), make(chan struct{})
+		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+			switch m := msgs[0]; {
+			case m.ReconsumeTimes > 0:
+				in.put("c", msgs)
+				return nil
+			case m.Tag != "c": // its position is gone when it is sent back
+				<-moved
+			}
+			return errors.New("failed")
+		}})
+		time.Sleep(2 * time.Minute)
+		require.Greater(t, c.Master("broker-a").Status().MinPosition, int64(7))
+		close(moved)
+		time.Sleep(time.Minute)
+		assert.Equal(t, []string{"", "1", "1"}, in.bodies())
+	})
+}
+
+func TestPendingMessagesEnterACompactedTopicWhenDelivered(t *testing.T) {
+	eachPendingKind(t, func(t *testing.T, k pendingKind) {
+		c := compactedCluster(t, pocketmq.ClusterConfig{}, 0, pocketmq.BrokerConfig{Retention: time.Minute})
+		if k.pinnedBy == "transaction" {
+			answering(t, c, pocketmq.TransactionCommit)
+			prepareRaw(t, c, "T", "late", message.PropKeys, "a")
+		} else {
+			k.send(t, c, keyedMessage("a=late"))
+		}
+		sendUpdates(t, c, "a=early")
+		time.Sleep(35 * time.Minute)
+		assert.Equal(t, []string{"1:a=late"}, updatesAt(t, c, 0))
+		assert.Greater(t, c.Master("broker-a").Status().MinPosition, int64(3))
+	})
+}
+
+func TestPopOfACompactedTopic(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := compactedCluster(t, pocketmq.ClusterConfig{}, 0, pocketmq.BrokerConfig{})
+		sendUpdates(t, c, "a=1", "a=2", "b=3", "c=4")
+		require.NoError(t, c.Admin().Compact(t.Context(), "T"))
+		p := newRawPopper(t, c)
+		assert.Equal(t, []string{"2", "3", "4"}, poppedBodies(p.next(32)))
+		sendUpdates(t, c, "b=5")
+		require.NoError(t, c.Admin().Compact(t.Context(), "T"))
+		time.Sleep(2 * time.Minute)
+		again := p.next(32)
+		assert.ElementsMatch(t, []string{"2'", "4'", "5"}, poppedBodies(again))
+		p.ackAll(again...)
+	})
+}
+
+func TestACompactedTopicIsRestoredFromItsMessages(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir()})
+		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1, Compacted: true}))
+		sendUpdates(t, c, "a=1", "a=2")
+		require.NoError(t, c.Kill("broker-a", 0))
+		require.NoError(t, os.RemoveAll(filepath.Join(c.Broker("broker-a", 0).Dir(), "config")))
+		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+		synctest.Wait()
+		require.NoError(t, c.Admin().Compact(t.Context(), "T"))
+		assert.Equal(t, []string{"1:a=2"}, updatesAt(t, c, 0))
+	})
+}
