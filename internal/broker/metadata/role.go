@@ -25,22 +25,12 @@ func (m *Metadata) Demote() {
 	m.Offsets.Follow()
 }
 
-// ApplyTopicDrop applies at a slave a deletion that arrived in the log. Otherwise
-// the topic would return, empty, if the slave were elected before its next sync.
-func (m *Metadata) ApplyTopicDrop(topic string, position int64) {
-	m.DropTopic(topic)                // imported offsets predate this position
-	m.OffsetsChanged(node.Everything) // saves them before this position is saved as confirmed
-	if position > m.topicsAt.Load() { // else the table may hold a newer topic of that name
-		config, deleted, err := m.Topics.Delete(time.Now(), topic)
-		if err != nil {
-			m.env.Log.Warn("deleted topic remains until the next metadata sync", "topic", topic, "err", err)
-		}
-		if deleted {
-			m.env.Log.Info("topic deleted by the master", "topic", topic)
-		}
-		m.TopicChanged(topic, config.ReadQueues)
-	}
-	m.env.Watch.Changed(node.Everything)
+// ApplyTopicDrop applies at a slave a deletion that arrived in the log: the offsets of the
+// old queues must not apply to new ones. The topic's config goes with the logged Change, or
+// without failover with the next sync.
+func (m *Metadata) ApplyTopicDrop(topic string) {
+	m.DropTopic(topic)                // imported offsets predate the deletion
+	m.OffsetsChanged(node.Everything) // saves them before its position is saved as confirmed
 }
 
 // Promote fits the metadata to the log of a new master: no offset lies beyond its
