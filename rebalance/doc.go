@@ -16,6 +16,7 @@
 //	AVG                           Averagely           contiguous blocks; the default
 //	AVG_BY_CIRCLE                 AveragelyByCircle   one by one, as cards are dealt
 //	CONSISTENT_HASH               ConsistentHash      few queues move when members change; uneven
+//	STICKY                        Sticky              few queues move, and even; PocketMQ's own
 //	MACHINE_ROOM                  MachineRoom         queues of some rooms only, even
 //	MACHINE_ROOM_NEARBY-<inner>   MachineRoomNearby   each room's queues to its own members
 //	CONFIG                        ByConfig            what the member's own list says

@@ -36,6 +36,7 @@ func promises() []promise {
 	return []promise{
 		{name: "AVG", strategy: func() Strategy { return Averagely }, even: true},
 		{name: "AVG_BY_CIRCLE", strategy: func() Strategy { return AveragelyByCircle }, even: true},
+		{name: "STICKY", strategy: func() Strategy { return Sticky }, even: true},
 		{name: "CONSISTENT_HASH", strategy: func() Strategy { return ConsistentHash(DefaultVirtualNodes) }},
 		{name: "CONSISTENT_HASH with 1", strategy: func() Strategy { return ConsistentHash(1) }},
 		{name: "MACHINE_ROOM", strategy: func() Strategy { return MachineRoom("r1", "r9") }, covers: inRoom1, even: true},
@@ -151,7 +152,7 @@ func TestRB02_MembersBeyondTheQueuesHoldNoneUnderEveryStrategy(t *testing.T) {
 			}
 			members := []string{"r1@a", "r1@b", "r1@c", "r1@d", "r1@e", "r1@f"}
 			shares := checkPromise(t, p, queues, members)
-			if !strings.Contains(p.name, "HASH") {
+			if !strings.Contains(p.name, "HASH") && p.name != "STICKY" { // a hash decides who is idle
 				for i, m := range members {
 					assert.Len(t, shares[m], map[bool]int{true: 1, false: 0}[i < 4])
 				}

@@ -51,7 +51,7 @@ func check(group, self string, queues []message.Queue, members []string) error {
 // of this package if it has one: it needs no Verify. A nil s is not.
 func BuiltIn(s Strategy) bool {
 	switch s := s.(type) {
-	case averagely, averagelyByCircle, *consistentHash, machineRoom, byConfig:
+	case averagely, averagelyByCircle, sticky, *consistentHash, machineRoom, byConfig:
 		return true
 	case machineRoomNearby:
 		return BuiltIn(s.inner)
