@@ -124,6 +124,26 @@ type ConsumerConfig struct {
 	// its queues, or Start fails.
 	Strategy rebalance.Strategy
 
+	// Pop reads with POP instead of pulls. Members then own no queues: any number share
+	// them, and a member that hangs holds back only the messages that it is handling.
+	// Nothing is prefetched, so the MaxCached limits and MaxSpan do not apply. Assignment
+	// lists each broker once, with QueueID -1.
+	//
+	// A failed message stays in its queue, and is hidden for the retry delay of this
+	// consumer's Timings.DelayLevels. PocketMQ's broker also applies the group's maximum of
+	// retries, so a higher MaxReconsume needs a higher setting of the group.
+	Pop bool
+	// BrokerAssignment lets a broker assign the queues. It also decides between pull and
+	// POP, unless Pop is set: see [Admin.SetConsumeMode]. Strategy may be Averagely or
+	// AveragelyByCircle, and at PocketMQ's brokers also Sticky or ConsistentHash, there
+	// always with 10 virtual nodes (the opposite of clientRebalance).
+	//
+	// Pop and BrokerAssignment exclude Orderly and Broadcasting, and need RocketMQ 5.
+	BrokerAssignment bool
+	// InvisibleDuration replaces ConsumeTimeout for popped messages. One that is not finished
+	// within this time is redelivered to the group [60 s] (popInvisibleTime).
+	InvisibleDuration time.Duration
+
 	Concurrency    int   // handlers running at once [20] (consumeThreadMax)
 	BatchSize      int   // maximum messages per Handler call [1] (consumeMessageBatchMaxSize)
 	PullBatchSize  int   // maximum messages per pull [32]; brokers return at most 32 (pullBatchSize)
@@ -173,6 +193,7 @@ func newConsumer(cfg ConsumerConfig, events *emitter) (*Consumer, error) {
 	if cfg.Handler == nil {
 		p.add("Handler is nil")
 	}
+	cfg.checkPop(&p)
 	positive(&p, "Concurrency", &cfg.Concurrency, defaultConcurrency)
 	positive(&p, "BatchSize", &cfg.BatchSize, defaultBatchSize)
 	positive(&p, "PullBatchSize", &cfg.PullBatchSize, defaultPullBatchSize)
@@ -195,11 +216,28 @@ func newConsumer(cfg ConsumerConfig, events *emitter) (*Consumer, error) {
 		Handler: cfg.Handler, Orderly: cfg.Orderly, Concurrency: cfg.Concurrency, BatchSize: cfg.BatchSize, PullBatchSize: cfg.PullBatchSize,
 		MaxCached: cfg.MaxCached, MaxCachedBytes: cfg.MaxCachedBytes, MaxCachedTotal: cfg.MaxCachedTotal, MaxSpan: cfg.MaxSpan,
 		MaxReconsume: maxReconsume(cfg.MaxReconsume), ConsumeTimeout: cfg.ConsumeTimeout, CloseTimeout: cfg.CloseTimeout,
+		Pop: cfg.Pop, BrokerAssignment: cfg.BrokerAssignment, Invisible: cfg.InvisibleDuration,
 	})
 	return c, nil
 }
 
-// checkShared checks the group settings that PullConsumerConfig also has.
+func (cfg *ConsumerConfig) checkPop(p *configErrors) {
+	switch {
+	case !cfg.Pop && !cfg.BrokerAssignment:
+		if cfg.InvisibleDuration != 0 {
+			p.add("InvisibleDuration is for popped messages: set Pop or BrokerAssignment, or use ConsumeTimeout")
+		}
+	case cfg.Orderly:
+		p.add("Orderly excludes Pop and BrokerAssignment: for ordered POP, use SimpleConsumerConfig.Orderly")
+	case cfg.Model == Broadcasting:
+		p.add("Broadcasting excludes Pop and BrokerAssignment: every member reads every queue")
+	case cfg.BrokerAssignment && cfg.Strategy != nil && (!rebalance.BuiltIn(cfg.Strategy) || !slices.Contains([]string{"AVG", "AVG_BY_CIRCLE", "CONSISTENT_HASH", "STICKY"}, cfg.Strategy.Name())):
+		p.add("Strategy %q is unknown to brokers: with BrokerAssignment, use Averagely, AveragelyByCircle, ConsistentHash or Sticky", cfg.Strategy.Name())
+	}
+	checkInvisible(p, &cfg.InvisibleDuration)
+}
+
+// checkShared checks the group settings that all kinds of consumer have.
 func (cfg *ConsumerConfig) checkShared(p *configErrors) {
 	absolute(p, "OffsetDir", &cfg.OffsetDir)
 	checkIdentity(p, cfg.Group, cfg.ClientIP, cfg.InstanceName)
@@ -225,7 +263,7 @@ func (cfg *ConsumerConfig) checkShared(p *configErrors) {
 	}
 }
 
-// initShared adds the settings of both kinds of consumer to e and configures c with it.
+// initShared adds the settings of all kinds of consumer to e and configures c with it.
 func (cfg *ConsumerConfig) initShared(c *consume.Consumer, kind string, events *emitter, e consume.Config) {
 	group, id, t := cfg.Group, newIdentity(cfg.Transport, cfg.ClientIP, cfg.InstanceName).ID, cfg.Timings.withDefaults()
 	e.Group, e.ClientID, e.Model, e.Logger = group, id, cfg.Model, loggerOf(cfg.Logger, "client", id)
@@ -245,6 +283,7 @@ func (cfg *ConsumerConfig) initShared(c *consume.Consumer, kind string, events *
 	e.Rebalance, e.RebalanceRetry, e.RouteRetry, e.OffsetPersist = t.Rebalance, t.RebalanceRetry, t.RouteRetry, t.OffsetPersist
 	e.PullSuspend, e.PullErrorDelay, e.PullExpire = t.PullSuspend, t.PullErrorDelay, t.PullExpire
 	e.LockRenew, e.LockClientLife, e.OrderlySuspend = t.LockRenew, t.LockClientLife, t.OrderlySuspend
+	e.DelayLevels = t.DelayLevels
 	e.OnRebalanced = func(r consume.Rebalanced) {
 		events.emit(id, func(b EventBase) Event { return Rebalanced{b, group, id, r.Topic, r.Before, r.After, r.Reason} })
 	}

@@ -75,6 +75,7 @@ var (
 	ErrHandlersRunning   = protocol.ErrHandlersRunning   // closed, but user code has not returned yet
 	ErrDuplicateClient   = protocol.ErrDuplicateClient   // the group already has a client of this id on this Transport
 	ErrNotSupported      = protocol.ErrNotSupported      // the command or feature is not implemented (3)
+	ErrInvalidReceipt    = protocol.ErrInvalidReceipt    // the receipt of a popped message is malformed, has expired or was replaced (208)
 	ErrIllegalOperation  = protocol.ErrIllegalOperation  // too late to recall a message or to decide a transaction, or too early to remove queues (604)
 )
 

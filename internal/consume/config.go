@@ -60,6 +60,15 @@ type Config struct {
 	Polled       bool
 	ManualCommit bool
 
+	// BrokerAssignment lets a broker choose this member's queues, and whether each is pulled
+	// or popped. Pop pops whatever the member holds: without BrokerAssignment, all queues.
+	// Neither applies to internal topics. A polled engine with Pop serves Receive, not Poll.
+	BrokerAssignment bool
+	Pop              bool
+	PopInOrder       bool            // of a polled engine
+	Invisible        time.Duration   // of the messages that workers pop
+	DelayLevels      []time.Duration // how long a popped message stays invisible after a failure
+
 	Concurrency   int // workers; at least 1, 0 of a polled engine. Java: consumeThreadMax
 	BatchSize     int // messages per handler call; at least 1. Java: consumeMessageBatchMaxSize
 	PullBatchSize int // messages per pull; at least 1. Java: pullBatchSize

@@ -26,6 +26,9 @@
 // A polled engine has no workers: Poll takes the messages from the process queues,
 // and what is committed is how far its user has come.
 //
+// A queue may be popped instead of pulled; see pop.go. The broker then tracks each
+// message, and the engine commits no offset for that queue.
+//
 // # What is guaranteed
 //
 //   - A committed offset never passes an unfinished message: it is the lowest

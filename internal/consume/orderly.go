@@ -22,7 +22,7 @@ func (r *run) claimableLocked(h *heldQueue) bool {
 
 // nextLocked notes that h may have messages for a handler.
 func (r *run) nextLocked(h *heldQueue) {
-	if h.pq.ready() > 0 && r.claimableLocked(h) {
+	if h.pq.ready() > 0 && r.claimableLocked(h) || h.pop != nil && h.poppableLocked() {
 		r.readyLocked(h)
 	}
 }

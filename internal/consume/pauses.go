@@ -5,6 +5,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // Pauses says which queues are paused: some, all, or all but some. The zero
@@ -44,6 +45,13 @@ func (p *Pauses) set(paused bool, queues []message.Queue) {
 func (p *Pauses) Has(q message.Queue) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if q.QueueID == protocol.AllQueues && !p.all { // a pop cannot leave out one queue
+		for other := range p.except {
+			if other.Topic == q.Topic && other.BrokerName == q.BrokerName {
+				return true
+			}
+		}
+	}
 	return p.all != p.except[q]
 }
 

@@ -196,6 +196,14 @@ func (r *run) claimLocked(most int) (*heldQueue, []taken, error) {
 		if h.blocked {
 			continue // unblock lists it again
 		}
+		if h.pop != nil { // the caller of Receive pops it
+			if !h.poppableLocked() {
+				continue
+			}
+			r.ready.push(h)
+			r.goroutines++
+			return h, nil, nil
+		}
 		claimed := h.pq.take(make([]taken, 0, min(most, h.pq.ready())), most, 0)
 		if h.pq.ready() > 0 {
 			r.ready.push(h)

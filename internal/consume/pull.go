@@ -28,7 +28,11 @@ func (r *run) startPull(h *heldQueue) {
 	r.spawn(func() {
 		defer close(h.stopped)
 		defer cancel()
-		r.pullLoop(ctx, h)
+		if h.pop != nil {
+			r.popLoop(ctx, h)
+		} else {
+			r.pullLoop(ctx, h)
+		}
 	})
 }
 

@@ -64,16 +64,17 @@ type outcome struct {
 
 // round is the state of one round.
 type round struct {
-	start   bool                // Start runs
-	asked   map[string]bool     // topics that a caller waits for
-	changed bool                // of what is held; brokers were told anew
-	names   error               // no name server answered: none is asked again in this round
-	down    map[string]error    // broker groups that did not answer: not asked again in this round
-	detours detours             // around masters that could not be reached in this round
-	members map[string][]string // by the broker group that listed them
-	refused bool                // another member has the lock of a queue that is ours now
-	failed  map[string]bool     // broker groups with a queue that could not be settled
-	served  map[string]bool     // topics that are settled at one broker or more
+	start   bool                   // Start runs
+	asked   map[string]bool        // topics that a caller waits for
+	changed bool                   // of what is held; brokers were told anew
+	names   error                  // no name server answered: none is asked again in this round
+	down    map[string]error       // broker groups that did not answer: not asked again in this round
+	detours detours                // around masters that could not be reached in this round
+	members map[string][]string    // by the broker group that listed them
+	refused bool                   // another member has the lock of a queue that is ours now
+	failed  map[string]bool        // broker groups with a queue that could not be settled
+	popped  map[message.Queue]bool // queues that a broker has assigned for POP
+	served  map[string]bool        // topics that are settled at one broker or more
 }
 
 // fail notes that a queue of a broker group could not be settled.
@@ -250,7 +251,7 @@ func (r *run) report(topic string, before []message.Queue, why reasons) {
 func (r *run) round(ctx context.Context, rd *round) outcome {
 	rd.down, rd.detours, rd.members = make(map[string]error), make(detours), make(map[string][]string)
 	out := outcome{topics: make(map[string]error)}
-	rd.failed, rd.served = make(map[string]bool), make(map[string]bool)
+	rd.failed, rd.served, rd.popped = make(map[string]bool), make(map[string]bool), make(map[message.Queue]bool)
 	var errs []error
 	served, fatal := false, false // some topic of the user's; a failure that is no broker's
 	r.release(ctx)
@@ -354,6 +355,9 @@ func (r *run) rebalance(ctx context.Context, rd *round, route *client.Route, sub
 		r.log.Warn("queues whose pulls got no answer are taken anew", "queues", stuck, "limit", r.cfg.PullExpire)
 		r.warn(r.drop(stuck, true))
 	}
+	if changed := r.inOtherMode(rd, share, sub); len(changed) > 0 {
+		r.warn(r.drop(changed, false))
+	}
 	revoked, added := rebalance.Diff(r.assignment(route.Topic), share)
 	if len(revoked) > 0 {
 		r.warn(r.drop(revoked, false))
@@ -371,7 +375,7 @@ func (r *run) rebalance(ctx context.Context, rd *round, route *client.Route, sub
 		sub = now
 	}
 	for _, q := range added {
-		if err := r.take(ctx, rd, q, sub); err != nil {
+		if err := r.take(ctx, rd, route, q, sub); err != nil {
 			rd.fail(q.BrokerName, err)
 			errs = append(errs, err)
 		}
@@ -402,6 +406,12 @@ func (r *run) share(ctx context.Context, rd *round, route *client.Route, sub sub
 	// that does not expect it would leave failed messages to nobody.
 	if sub.internal && !rebalance.BuiltIn(r.cfg.Strategy) {
 		return rebalance.Averagely.Allocate(r.cfg.Group, r.cfg.ClientID, route.Subscribe, members)
+	}
+	switch {
+	case !sub.internal && r.cfg.BrokerAssignment:
+		return r.brokerShare(ctx, rd, route.Topic)
+	case !sub.internal && r.cfg.Pop:
+		return popQueues(route), nil
 	}
 	share, err := r.allocate(route.Subscribe, members)
 	if err != nil {
@@ -542,7 +552,7 @@ func (r *run) askMembers(ctx context.Context, rd *round, broker string) ([]strin
 }
 
 // take starts to consume a queue.
-func (r *run) take(ctx context.Context, rd *round, q message.Queue, sub subscription) error {
+func (r *run) take(ctx context.Context, rd *round, route *client.Route, q message.Queue, sub subscription) error {
 	if err := rd.down[q.BrokerName]; err != nil {
 		return fmt.Errorf("%v not taken: %w", q, err)
 	}
@@ -562,8 +572,10 @@ func (r *run) take(ctx context.Context, rd *round, q message.Queue, sub subscrip
 		lock, err = r.acquire(ctx, q)
 	}
 	refused := errors.Is(err, errLockHeld)
-	var start queueStart
-	if err == nil {
+	start, popped := queueStart{offset: -1, committed: -1}, r.pops(rd, q, sub)
+	if err == nil && popped {
+		err = r.preparePop(ctx, rd, route, q, sub)
+	} else if err == nil {
 		start, err = r.startOffset(ctx, rd, q, sub)
 	}
 	if err != nil && !refused {
@@ -586,7 +598,10 @@ func (r *run) take(ctx context.Context, rd *round, q message.Queue, sub subscrip
 		committed:  start.committed,
 		lastPull:   time.Now(),
 		lock:       lock,
-		poll:       newPolling(r.cfg.Polled, start.committed),
+		poll:       newPolling(r.cfg.Polled || popped, start.committed), // so a popped queue commits nothing
+	}
+	if popped {
+		h.pop = new(popState)
 	}
 	h.pq.epoch = start.epoch
 	r.mu.Lock()

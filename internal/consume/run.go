@@ -82,6 +82,9 @@ type run struct {
 	returned   []*heldQueue                 // polled: of which a Poll has returned messages since the last began
 	backs      map[string]*backList         // failed messages to be given back, by broker group
 	retries    retryHeap                    // messages that could not be given back, by due time
+	received   []popBatch                   // popped and not claimed by a worker, oldest first
+	expected   int                          // idle workers for which pops are in flight
+	deferred   []*heldQueue                 // popped queues that wait for a worker that is not expected
 	counters   Status
 }
 
@@ -89,8 +92,9 @@ type run struct {
 type heldQueue struct {
 	queue   message.Queue
 	filter  Filter
-	version int64 // of the subscription: its broker has this or a newer one
-	start   int64 // where this member began
+	version int64     // of the subscription: its broker has this or a newer one
+	start   int64     // where this member began
+	pop     *popState // nil if the queue is pulled
 
 	// Of the pull loop; set when it is started.
 	stop    context.CancelFunc

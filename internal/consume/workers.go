@@ -59,7 +59,7 @@ func (r *run) readyLocked(h *heldQueue) {
 // every idle worker at once when handlers take time, and only as many as the
 // processors can run when they do not.
 func (r *run) wakeLocked() {
-	if r.idle > 0 && !r.waking && r.ready.first != nil {
+	if r.idle > 0 && !r.waking && (r.ready.first != nil || len(r.received) > 0) {
 		r.waking = true
 		r.work.Signal()
 	}
@@ -72,6 +72,7 @@ type worker struct {
 	h         *heldQueue
 	claimed   []taken // of h; empty: nothing to settle
 	inHandler bool
+	task      func() // instead of claimed: a pop, or the delivery of popped messages
 
 	// What releaseLocked found to do once the lock is released.
 	wake     []*heldQueue  // pull loops that have room again
@@ -85,7 +86,12 @@ func (r *run) consume() {
 	w := worker{r: r}
 	defer w.exit()
 	for w.next(time.Now()) {
-		w.deliver()
+		if task := w.task; task != nil {
+			w.task = nil
+			task()
+		} else {
+			w.deliver()
+		}
 	}
 }
 
@@ -108,12 +114,27 @@ func (w *worker) next(now time.Time) bool {
 		w.releaseLocked()
 	}
 	for {
+		if len(r.received) > 0 { // also after halt: they are hidden from the group
+			w.task = w.claimReceivedLocked(now)
+		}
+		if w.task != nil {
+			r.wakeLocked()
+			r.mu.Unlock()
+			w.wakeLoops()
+			return true
+		}
 		if r.halted {
 			r.mu.Unlock()
 			w.wakeLoops()
 			return false
 		}
 		if h := r.ready.pop(); h != nil {
+			if h.pop != nil {
+				if h.poppableLocked() {
+					w.task = w.claimPopLocked(h)
+				}
+				continue
+			}
 			if h.blocked || r.cfg.Orderly && (!r.claimableLocked(h) || !w.ownsLocked(h)) {
 				continue // unblock, a lock, or the end of a handler lists it again
 			}
@@ -309,11 +330,12 @@ func (w *worker) setAside(bad []undecodable) (left []taken) {
 // call runs the handler. A panic is an error.
 func (w *worker) call(msgs []*message.Ext) (err error) {
 	w.inHandler = true
+	offset := msgs[0].QueueOffset
 	defer func() {
 		if v := recover(); v != nil {
 			w.inHandler = false
 			err = fmt.Errorf("the handler panicked: %v", v)
-			w.r.log.Error("consumer handler panicked", "queue", w.h.queue, "offset", w.claimed[0].offset, "panic", v, "stack", string(debug.Stack()))
+			w.r.log.Error("consumer handler panicked", "queue", w.h.queue, "offset", offset, "panic", v, "stack", string(debug.Stack()))
 		}
 	}()
 	err = w.r.cfg.Handler(w.r.handlerCtx, msgs)

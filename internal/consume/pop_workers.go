@@ -1,0 +1,143 @@
+package consume
+
+import (
+	"slices"
+	"time"
+
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// popBatch is popped messages for one handler call.
+type popBatch struct {
+	h       *heldQueue
+	msgs    []popped
+	expires time.Time // no later than the end of their invisible time
+}
+
+// claimPopLocked returns the task of popping h for this worker and the idle ones. If pops
+// in flight may occupy all of them, it returns nil and h waits for one of those to end.
+func (w *worker) claimPopLocked(h *heldQueue) func() {
+	r := w.r
+	if r.expected > r.idle {
+		r.deferred = append(r.deferred, h)
+		return nil
+	}
+	others := min(r.idle-r.expected, (r.cfg.PullBatchSize-1)/r.cfg.BatchSize)
+	r.expected += others
+	h.pop.busy = true
+	return func() {
+		expires := time.Now().Add(r.cfg.Invisible)
+		// Shutdown lets the pop finish: a cancelled one might hide messages that nobody has.
+		msgs, _ := r.popOnce(r.backCtx, h, min((others+1)*r.cfg.BatchSize, r.cfg.PullBatchSize), r.cfg.Invisible) // popOnce logs
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.expected -= others
+		for _, other := range r.deferred {
+			r.nextLocked(other)
+		}
+		r.deferred = nil
+		for batch := range slices.Chunk(msgs, r.cfg.BatchSize) {
+			r.received = append(r.received, popBatch{h, batch, expires})
+		}
+	}
+}
+
+// claimReceivedLocked returns the task of settling the oldest popped batch.
+func (w *worker) claimReceivedLocked(now time.Time) func() {
+	r, b := w.r, w.r.received[0]
+	r.received[0], r.received = popBatch{}, r.received[1:]
+	switch {
+	case !now.Before(b.expires):
+		return func() {} // the broker redelivers it
+	case r.halted || b.h.blocked || b.h.pq.gone:
+		return func() { r.reveal(b.msgs) }
+	}
+	w.h, b.h.lastGiven = b.h, now
+	b.h.running++
+	r.counters.Running++
+	return func() { w.deliverPopped(b) }
+}
+
+// deliverPopped calls the handler and settles b, even if the handler ends the goroutine.
+func (w *worker) deliverPopped(b popBatch) {
+	r, err := w.r, errGoexit
+	defer func() {
+		exited := w.inHandler
+		w.inHandler = false
+		consumed, failed := r.settlePopped(b, err)
+		r.mu.Lock()
+		r.counters.Consumed += consumed
+		r.counters.Failed += failed
+		w.releaseLocked()
+		r.mu.Unlock()
+		w.wakeLoops()
+		if exited {
+			r.spawn(r.consume)
+		}
+	}()
+	msgs := make([]*message.Ext, len(b.msgs))
+	for i, p := range b.msgs {
+		msgs[i] = p.msg
+	}
+	err = w.call(msgs)
+}
+
+// settlePopped acknowledges what the handler consumed. A failed message stays invisible
+// for its retry delay, or becomes a dead letter. If a request fails, the broker redelivers
+// the message after its invisible time.
+func (r *run) settlePopped(b popBatch, handlerErr error) (consumed, failed int64) {
+	v := judge(handlerErr, len(b.msgs))
+	acks := make([]protocol.Ack, v.done)
+	for i := range acks {
+		acks[i] = b.msgs[i].ack
+	}
+	if err := r.acknowledge(r.backCtx, acks); err != nil {
+		r.log.Warn("consumed messages were not acknowledged and may be redelivered", "queue", b.h.queue, "messages", len(acks), "error", err)
+	} else {
+		consumed = int64(len(acks))
+	}
+	rest := b.msgs[v.done:]
+	if len(rest) == 0 || r.handlerCtx.Err() != nil {
+		r.reveal(rest)
+		return consumed, 0
+	}
+	r.log.Warn("popped messages failed", "queue", rest[0].queue(), "offset", rest[0].ack.Receipt.Offset, "messages", len(rest), "level", v.level, "dead", v.dead, "error", handlerErr)
+	limit := r.retryLimit(r.backCtx, b.h)
+	for _, p := range rest {
+		var err error
+		if v.dead || p.retries >= limit {
+			if err = r.giveBack(r.backCtx, p.queue(), p.taken(), 0, true); err == nil {
+				err = r.acknowledge(r.backCtx, []protocol.Ack{p.ack})
+			}
+		} else {
+			_, err = r.changeInvisible(r.backCtx, p.ack, r.retryDelay(v.level, p.retries))
+		}
+		if err != nil {
+			r.log.Warn("a failed message is redelivered after its invisible time", "queue", p.queue(), "offset", p.ack.Receipt.Offset, "error", err)
+			continue
+		}
+		r.mu.Lock()
+		r.counters.SentBack++
+		r.mu.Unlock()
+	}
+	return consumed, int64(len(rest))
+}
+
+// retryDelay returns the delay of level or, for level 0, the one that a send-back would get.
+func (r *run) retryDelay(level, retries int) time.Duration {
+	if level == 0 {
+		level = 3 + retries
+	}
+	return r.cfg.DelayLevels[min(level, len(r.cfg.DelayLevels))-1]
+}
+
+// reveal ends the invisible time of messages that this member will not finish.
+func (r *run) reveal(msgs []popped) {
+	for _, p := range msgs {
+		if _, err := r.changeInvisible(r.backCtx, p.ack, time.Millisecond); err != nil {
+			r.log.Debug("unfinished messages are redelivered after their invisible time", "queue", p.queue(), "error", err)
+			return
+		}
+	}
+}

@@ -1,0 +1,345 @@
+package pocketmq_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+func simpleConsumer(t testing.TB, c *pocketmq.Cluster, cfg pocketmq.SimpleConsumerConfig) *pocketmq.SimpleConsumer {
+	t.Helper()
+	if cfg.Group = "G"; cfg.Subscriptions == nil {
+		cfg.Subscriptions = all("T")
+	}
+	co, err := c.StartSimpleConsumer(t.Context(), cfg)
+	require.NoError(t, err)
+	return co
+}
+
+// receiveFor returns what co receives within d, without acknowledging it.
+func receiveFor(t testing.TB, co *pocketmq.SimpleConsumer, d time.Duration) (got []*pocketmq.ReceivedMessage) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), d)
+	defer cancel()
+	for {
+		msgs, err := co.Receive(ctx, 32, 0)
+		if err != nil {
+			require.ErrorIs(t, err, context.DeadlineExceeded)
+			return got
+		}
+		got = append(got, msgs...)
+	}
+}
+
+func receivedBodies(msgs []*pocketmq.ReceivedMessage) []string {
+	var bodies []string
+	for _, m := range msgs {
+		bodies = append(bodies, string(m.Body))
+	}
+	slices.Sort(bodies)
+	return bodies
+}
+
+func sendCounted(t testing.TB, p *pocketmq.Producer, n int) {
+	t.Helper()
+	for i := range n {
+		_, err := p.Send(t.Context(), text("T", "%d", i))
+		require.NoError(t, err)
+	}
+}
+
+func TestSimpleConsumersShareQueuesAndAcknowledgeOnce(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 1}, Transport: over})
+		var got inbox
+		var wg sync.WaitGroup
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+		defer cancel()
+		for i := range 5 {
+			co := simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{})
+			wg.Go(func() {
+				for m, err := range co.Messages(ctx) {
+					if err != nil {
+						assert.ErrorIs(t, err, context.DeadlineExceeded)
+						return
+					}
+					got.put(fmt.Sprint(i), []*pocketmq.MessageExt{m.MessageExt})
+					time.Sleep(time.Second)
+					assert.NoError(t, co.Ack(ctx, m))
+				}
+			})
+		}
+		began := time.Now()
+		sendCounted(t, producer(t, c, pocketmq.ProducerConfig{}), 20)
+		wg.Wait()
+		assert.Equal(t, numbers(20), got.bodies())
+		assert.Less(t, got.arrivals()[19].at.Sub(began), 4*time.Second, "five members work on two queues")
+	})
+}
+
+func TestAReceivedMessageReturnsAfterItsInvisibleDuration(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 1}, Transport: over})
+		co, other := simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{}), simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{})
+		sendCounted(t, producer(t, c, pocketmq.ProducerConfig{}), 4)
+		began := time.Now()
+		msgs := receiveFor(t, co, time.Second)
+		require.Len(t, msgs, 4)
+		expired, extended := msgs[0], msgs[1]
+		before := *extended
+		require.NoError(t, co.ChangeInvisibleDuration(t.Context(), extended, time.Hour))
+		assert.ErrorIs(t, co.Ack(t.Context(), &before), pocketmq.ErrInvalidReceipt, "a replaced receipt")
+
+		again, err := other.Receive(t.Context(), 32, time.Hour)
+		require.NoError(t, err)
+		assert.Equal(t, time.Minute, time.Since(began))
+		assert.Equal(t, 1, again[0].ReconsumeTimes)
+		again = append(again, receiveFor(t, other, time.Second)...)
+		assert.Equal(t, receivedBodies([]*pocketmq.ReceivedMessage{msgs[0], msgs[2], msgs[3]}), receivedBodies(again))
+
+		assert.ErrorIs(t, co.Ack(t.Context(), expired, extended), pocketmq.ErrInvalidReceipt, "only the expired one fails")
+		for i, m := range again {
+			receipt, err := protocol.ParseReceipt(m.Receipt.String())
+			require.NoError(t, err)
+			again[i] = &pocketmq.ReceivedMessage{MessageExt: &pocketmq.MessageExt{Message: pocketmq.Message{Topic: "T"}}, Receipt: receipt}
+		}
+		require.NoError(t, co.Ack(t.Context(), again...), "by another member, at two brokers")
+		time.Sleep(time.Hour)
+		assert.Empty(t, receiveFor(t, co, time.Minute))
+	})
+}
+
+func TestSimpleConsumerRefusesBadInput(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		_, err := c.StartSimpleConsumer(t.Context(), pocketmq.SimpleConsumerConfig{Group: "G", InvisibleDuration: 30})
+		assert.ErrorIs(t, err, pocketmq.ErrInvalidConfig)
+		co := simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{})
+		_, err = co.Receive(t.Context(), 0, 0)
+		assert.ErrorIs(t, err, pocketmq.ErrInvalidConfig)
+		_, err = co.Receive(t.Context(), 1, -time.Second)
+		assert.ErrorIs(t, err, pocketmq.ErrInvalidConfig)
+		assert.ErrorIs(t, co.Ack(t.Context(), nil), pocketmq.ErrInvalidReceipt)
+		assert.ErrorIs(t, co.Ack(t.Context(), &pocketmq.ReceivedMessage{MessageExt: new(pocketmq.MessageExt)}), pocketmq.ErrInvalidReceipt)
+
+		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1, Perm: pocketmq.PermWrite}))
+		_, err = co.Receive(t.Context(), 1, 0)
+		assert.ErrorIs(t, err, pocketmq.ErrNoPermission)
+
+		require.NoError(t, co.Unsubscribe(t.Context(), "T"))
+		time.AfterFunc(time.Minute, func() { assert.NoError(t, co.Close()) })
+		_, err = co.Receive(t.Context(), 1, 0)
+		assert.ErrorIs(t, err, pocketmq.ErrClosed)
+	})
+}
+
+func TestSimpleConsumerHonoursFromAndFilters(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+		p := producer(t, c, pocketmq.ProducerConfig{})
+		send := func(tags ...string) {
+			for _, tag := range tags {
+				_, err := p.Send(t.Context(), &pocketmq.Message{Topic: "T", Tag: tag, Body: []byte(tag)})
+				require.NoError(t, err)
+			}
+		}
+		send("Aa", "Aa")
+		co := simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{From: pocketmq.FromEnd, Subscriptions: map[string]pocketmq.Filter{"T": pocketmq.Tags("Aa")}})
+		send("BB", "x", "Aa") // "BB" has the hash of "Aa"
+		msgs := receiveFor(t, co, time.Second)
+		assert.Equal(t, []string{"Aa"}, receivedBodies(msgs))
+		require.NoError(t, co.Ack(t.Context(), msgs...))
+
+		require.NoError(t, co.Subscribe(t.Context(), "T", pocketmq.SQL("TAGS = 'BB' OR TAGS = 'y'")))
+		send("x", "y")
+		assert.Equal(t, []string{"y"}, receivedBodies(receiveFor(t, co, time.Minute-time.Second)))
+	})
+}
+
+func TestAnOrderlySimpleConsumerWaitsForAcknowledgements(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		co := simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{Orderly: true})
+		sendCounted(t, producer(t, c, pocketmq.ProducerConfig{}), 3)
+		var got []string
+		began := time.Now()
+		for m, err := range co.Messages(t.Context()) {
+			require.NoError(t, err)
+			if got = append(got, fmt.Sprintf("%s at %v", m.Body, time.Since(began))); len(got) == 4 {
+				break
+			}
+			if len(got) != 2 {
+				require.NoError(t, co.Ack(t.Context(), m))
+			}
+		}
+		assert.Equal(t, []string{"0 at 0s", "1 at 0s", "1 at 1m0s", "2 at 1m0s"}, got)
+	})
+}
+
+func TestAReceiptOutlivesAFailover(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := durable(t, trio())
+		co, p := simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{}), producer(t, c, pocketmq.ProducerConfig{SendTimeout: time.Minute})
+		sendCounted(t, p, 2)
+		msgs := receiveFor(t, co, time.Second)
+		require.NoError(t, c.Kill("broker-a", masterOf(c)))
+		require.NoError(t, co.Ack(t.Context(), msgs[0]))
+		_, err := p.Send(t.Context(), text("T", "new"))
+		require.NoError(t, err)
+		assert.Equal(t, []string{"new"}, receivedBodies(receiveFor(t, co, 5*time.Second)))
+		assert.Equal(t, []string{"1"}, receivedBodies(receiveFor(t, co, 50*time.Second)))
+	})
+}
+
+func popConfig(handler func(context.Context, []*pocketmq.MessageExt) error) pocketmq.ConsumerConfig {
+	return pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Pop: true, Handler: handler}
+}
+
+func TestAHungPopConsumerHoldsBackOnlyWhatItHandles(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 2}, Transport: over})
+		cfg := popConfig(func(ctx context.Context, _ []*pocketmq.MessageExt) error { <-ctx.Done(); return ctx.Err() })
+		cfg.Concurrency = 3
+		hung := consumer(t, c, cfg)
+		assert.Equal(t, []pocketmq.MessageQueue{queue("T", "a", -1), queue("T", "b", -1)}, hung.Assignment())
+		sendCounted(t, producer(t, c, pocketmq.ProducerConfig{}), 50)
+		synctest.Wait()
+		require.Equal(t, 3, hung.Status().Running)
+
+		var got inbox
+		healthy := consumer(t, c, popConfig(got.handler("healthy")))
+		synctest.Wait()
+		assert.Len(t, got.bodies(), 47)
+		time.Sleep(3 * time.Minute)
+		assert.Equal(t, numbers(50), got.bodies())
+		assert.Equal(t, pocketmq.ConsumerStatus{Received: 50, Consumed: 50}, healthy.Status())
+	})
+}
+
+func TestAPopConsumerRetriesLikeAPullingOne(t *testing.T) {
+	failure := errors.New("failure")
+	for name, tc := range map[string]struct {
+		err          error
+		maxReconsume int
+		groupMaximum int
+		want         []time.Duration
+	}{
+		"own limit":   {err: failure, maxReconsume: 2, want: []time.Duration{0, 10 * time.Second, 40 * time.Second}},
+		"group limit": {err: failure, groupMaximum: 1, want: []time.Duration{0, 10 * time.Second}},
+		"RetryAfter":  {err: pocketmq.RetryAfter(failure, 1), maxReconsume: 1, want: []time.Duration{0, time.Second}},
+		"DeadLetter":  {err: pocketmq.DeadLetter(failure), want: []time.Duration{0}},
+		"panic":       {maxReconsume: pocketmq.NoRetries, want: []time.Duration{0}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+				if tc.groupMaximum > 0 {
+					require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "G", MaxReconsume: tc.groupMaximum}))
+				}
+				var got inbox
+				cfg := popConfig(func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+					if got.put("", msgs); tc.err == nil {
+						panic(failure)
+					}
+					return tc.err
+				})
+				cfg.MaxReconsume = tc.maxReconsume
+				consumer(t, c, cfg)
+				began := time.Now()
+				sendCounted(t, producer(t, c, pocketmq.ProducerConfig{}), 1)
+				time.Sleep(10 * time.Minute)
+				var times []time.Duration
+				for i, a := range got.arrivals() {
+					times = append(times, a.at.Sub(began))
+					assert.Equal(t, i, a.msg.ReconsumeTimes)
+				}
+				assert.Equal(t, tc.want, times)
+				assert.Equal(t, []string{"0"}, bodiesOf(queueContent(t, c, queue("%DLQ%G", "broker-a", 0))))
+			})
+		})
+	}
+}
+
+func TestAPopConsumerPausesAndLeavesNothingHidden(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+		var got inbox
+		cfg := popConfig(func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
+			select {
+			case <-time.After(time.Second):
+				got.put("", msgs)
+				return nil
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		})
+		cfg.Concurrency, cfg.BatchSize = 2, 2
+		first := consumer(t, c, cfg)
+		first.Pause(queue("T", "broker-a", 1))
+		sendCounted(t, producer(t, c, pocketmq.ProducerConfig{}), 20)
+		time.Sleep(time.Minute)
+		assert.Zero(t, first.Status().Received)
+		first.Resume()
+		time.Sleep(1500 * time.Millisecond)
+		require.NoError(t, first.Shutdown(t.Context()))
+		second := consumer(t, c, cfg)
+		time.Sleep(1500 * time.Millisecond)
+		require.NoError(t, second.Close())
+		consumer(t, c, cfg)
+		time.Sleep(20 * time.Second)
+		assert.Equal(t, numbers(20), got.bodies())
+	})
+}
+
+func TestABrokerAssignsQueuesAndSwitchesTheMode(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 2}, Transport: over})
+		var got inbox
+		start := func(name string) *pocketmq.Consumer {
+			return consumer(t, c, pocketmq.ConsumerConfig{Group: "G", InstanceName: name, Subscriptions: all("T"), BrokerAssignment: true, Handler: got.handler(name)})
+		}
+		x, _, p := start("x"), start("y"), producer(t, c, pocketmq.ProducerConfig{})
+		pulled := []pocketmq.MessageQueue{queue("T", "a", 0), queue("T", "a", 1)}
+		for round, pop := range []bool{false, true, false} {
+			require.NoError(t, c.Admin().SetConsumeMode(t.Context(), "G", "T", pocketmq.ConsumeMode{Pop: pop}))
+			time.Sleep(time.Minute)
+			if pop {
+				assert.Equal(t, []pocketmq.MessageQueue{queue("T", "a", -1), queue("T", "b", -1)}, x.Assignment())
+			} else {
+				assert.Equal(t, pulled, x.Assignment())
+			}
+			for i := range 8 {
+				_, err := p.Send(t.Context(), text("T", "%d", 8*round+i))
+				require.NoError(t, err)
+			}
+			time.Sleep(time.Minute)
+			assert.Equal(t, numbers(8*round+8), got.bodies())
+		}
+	})
+}
+
+func TestPopSettingsThatCannotBeHonouredAreRefused(t *testing.T) {
+	for name, change := range map[string]func(*pocketmq.ConsumerConfig){
+		"Orderly":           func(c *pocketmq.ConsumerConfig) { c.Orderly = true },
+		"Broadcasting":      func(c *pocketmq.ConsumerConfig) { c.Model = pocketmq.Broadcasting },
+		"InvisibleDuration": func(c *pocketmq.ConsumerConfig) { c.Pop, c.InvisibleDuration = false, time.Minute },
+	} {
+		cfg := popConfig(new(inbox).handler(""))
+		cfg.NameServers, cfg.Transport = []string{"ns:1"}, pocketmq.InMemory()
+		change(&cfg)
+		_, err := pocketmq.NewConsumer(cfg)
+		assert.ErrorIs(t, err, pocketmq.ErrInvalidConfig, name)
+		assert.ErrorContains(t, err, name)
+	}
+}
