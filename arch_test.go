@@ -130,7 +130,16 @@ var allowedImports = map[string]map[string]string{
 		"message":           "validation, encoding and compression",
 		"protocol":          "send requests and sentinel errors",
 	},
+	"internal/table": {
+		"internal/client":  "routes and sessions",
+		"internal/clip":    "keys in error texts",
+		"internal/node":    "lifecycle and background tasks",
+		"internal/produce": "a write is a send",
+		"message":          "records are decoded here",
+		"protocol":         "pulls and sentinel errors",
+	},
 	".": {
+		"internal/table":              "the running Table",
 		"internal/abspath":            "directories must survive os.Chdir",
 		"internal/node":               "lifecycle and event queue of the public types",
 		"internal/clip":               "untrusted strings in errors",
@@ -191,6 +200,9 @@ var allowedImports = map[string]map[string]string{
 		".": "the clock, events and timings of a cluster",
 	},
 	"examples/layouts": {
+		".": "an example uses what a user would",
+	},
+	"examples/table": {
 		".": "an example uses what a user would",
 	},
 	"examples/quickstart": {
@@ -260,6 +272,7 @@ var goroutineOwners = map[string]string{
 	"internal/broker/replication/slave.go":    "a slave's tasks: joined by Replica.Stop or Fence",
 	"internal/controller/controller.go":       "the controller: joined by Stop",
 	"internal/inject/faults.go":               "delayed one-way requests: joined when the server stops",
+	"internal/table/table.go":                 "one reader per queue: Close joins them",
 	"internal/namesrv/dispatch.go":            "sessions closed during a pause: joined by Close",
 	"internal/namesrv/minid.go":               "notices to brokers: joined by Close",
 	"internal/namesrv/server.go":              "the expiry scan: joined by Close",

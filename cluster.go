@@ -19,6 +19,8 @@ import (
 	"github.com/pocketmq/pocketmq/internal/abspath"
 	"github.com/pocketmq/pocketmq/internal/broker"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
+	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/consume"
 	"github.com/pocketmq/pocketmq/internal/controller"
 	"github.com/pocketmq/pocketmq/internal/datadir"
 	"github.com/pocketmq/pocketmq/internal/inject"
@@ -115,11 +117,11 @@ type member struct {
 
 // clusterClient is a client that was started through the cluster.
 type clusterClient struct {
-	life          *node.Lifecycle
-	consumer      bool
-	close         func() error
-	shutdown      func(context.Context) error
-	addNameServer func(addr string)
+	life     *node.Lifecycle
+	consumer bool
+	close    func() error
+	shutdown func(context.Context) error
+	client   func() *client.Client
 }
 
 // clusterLabel is the pprof label that all goroutines of a cluster, and of
@@ -484,7 +486,7 @@ func (c *Cluster) StartProducer(ctx context.Context, cfg ProducerConfig) (*Produ
 		return nil, err
 	}
 	if err := c.startClient(ctx, p.Start, clusterClient{
-		life: &p.impl.Life, close: p.Close, shutdown: p.Shutdown, addNameServer: func(a string) { p.impl.Client().AddNameServer(a) },
+		life: &p.impl.Life, close: p.Close, shutdown: p.Shutdown, client: p.impl.Client,
 	}); err != nil {
 		return nil, err
 	}
@@ -498,9 +500,7 @@ func (c *Cluster) StartConsumer(ctx context.Context, cfg ConsumerConfig) (*Consu
 	if err != nil {
 		return nil, err
 	}
-	if err := c.startClient(ctx, co.Start, clusterClient{
-		life: &co.impl.Life, consumer: true, close: co.Close, shutdown: co.Shutdown, addNameServer: func(a string) { co.impl.Client().AddNameServer(a) },
-	}); err != nil {
+	if err := c.startClient(ctx, co.Start, consumerClient(&co.impl)); err != nil {
 		return nil, err
 	}
 	return co, nil
@@ -513,12 +513,42 @@ func (c *Cluster) StartPullConsumer(ctx context.Context, cfg PullConsumerConfig)
 	if err != nil {
 		return nil, err
 	}
-	if err := c.startClient(ctx, co.Start, clusterClient{
-		life: &co.impl.Life, consumer: true, close: co.Close, shutdown: co.Shutdown, addNameServer: func(a string) { co.impl.Client().AddNameServer(a) },
-	}); err != nil {
+	if err := c.startClient(ctx, co.Start, consumerClient(&co.impl)); err != nil {
 		return nil, err
 	}
 	return co, nil
+}
+
+// StartSimpleConsumer starts a simple consumer of this cluster; see StartProducer.
+func (c *Cluster) StartSimpleConsumer(ctx context.Context, cfg SimpleConsumerConfig) (*SimpleConsumer, error) {
+	c.fillIn(&cfg.NameServers, &cfg.Transport, &cfg.Timings, &cfg.Logger)
+	co, err := newSimpleConsumer(cfg, c.wire.events)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.startClient(ctx, co.Start, consumerClient(&co.impl)); err != nil {
+		return nil, err
+	}
+	return co, nil
+}
+
+func consumerClient(c *consume.Consumer) clusterClient {
+	return clusterClient{life: &c.Life, consumer: true, close: c.Close, shutdown: c.Shutdown, client: c.Client}
+}
+
+// StartTable starts a table of this cluster; see StartProducer.
+func (c *Cluster) StartTable(ctx context.Context, cfg TableConfig) (*Table, error) {
+	c.fillIn(&cfg.NameServers, &cfg.Transport, &cfg.Timings, &cfg.Logger)
+	t, err := newTable(cfg, c.wire.events)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.startClient(ctx, t.Start, clusterClient{
+		life: &t.impl.Life, close: t.Close, shutdown: func(context.Context) error { return t.Close() }, client: t.impl.Client,
+	}); err != nil {
+		return nil, err
+	}
+	return t, nil
 }
 
 func (c *Cluster) fillIn(servers *[]string, tr *Transport, t *Timings, l **slog.Logger) {
@@ -550,7 +580,7 @@ func (c *Cluster) startClient(ctx context.Context, start func(context.Context) e
 		c.clients = append(c.clients, cl)
 		c.mu.Unlock()
 		for _, addr := range c.NameServerAddrs() { // those added while it started
-			cl.addNameServer(addr)
+			cl.client().AddNameServer(addr)
 		}
 		return nil
 	}
@@ -637,7 +667,7 @@ func (c *Cluster) publishNameServer(s *NameServer) {
 	c.mu.Unlock()
 	for _, cl := range clients {
 		if cl.life.Check() == nil {
-			cl.addNameServer(s.Addr())
+			cl.client().AddNameServer(s.Addr())
 		}
 	}
 	c.admin.client.AddNameServer(s.Addr())
