@@ -20,6 +20,7 @@ const (
 	group  = "billing"
 	orders = "orders" // 16 queues, 8 on each of two brokers
 	audit  = "audit"  // 4 queues
+	jobs   = "jobs"   // 4 queues
 )
 
 func main() { walk.Main(program()) }
@@ -52,7 +53,7 @@ func run(ctx context.Context, s *walk.Story, o walk.Options) error {
 	log := walk.NewLog()
 	cluster, err := pocketmq.StartCluster(ctx, pocketmq.ClusterConfig{
 		Groups:  []pocketmq.BrokerGroup{{Name: "broker-a"}, {Name: "broker-b"}},
-		Topics:  map[string]int{orders: 8, audit: 2}, // on each of the brokers
+		Topics:  map[string]int{orders: 8, audit: 2, jobs: 2}, // on each of the brokers
 		Timings: s.Clock.Timings(),
 		OnEvent: log.Record,
 	})
@@ -68,6 +69,7 @@ func run(ctx context.Context, s *walk.Story, o walk.Options) error {
 		members: make(map[string]*pocketmq.Consumer), told: make(map[string]bool),
 	}
 	history := &history{clock: s.Clock, silent: make(map[string]time.Duration)}
+	var drawn []pocketmq.Event // the chart ends before POP, where nobody holds a queue
 	for _, part := range []func() error{
 		func() error { return start(ctx, team, history) },
 		func() error { return join(ctx, team, history) },
@@ -75,6 +77,7 @@ func run(ctx context.Context, s *walk.Story, o walk.Options) error {
 		func() error { return die(ctx, team, history, mail) },
 		func() error { return tooMany(ctx, team, history) },
 		func() error { return autoCreated(ctx, team, history) },
+		func() error { drawn = log.Since(0); return hang(ctx, team) },
 		func() error { return sideBySide(s) },
 	} {
 		if err := part(); err != nil {
@@ -82,7 +85,7 @@ func run(ctx context.Context, s *walk.Story, o walk.Options) error {
 		}
 	}
 	if o.SVG != "" {
-		if err := history.chart("Who holds which queue, with "+o.Strategy, log.Since(0)).Write(o.SVG); err != nil {
+		if err := history.chart("Who holds which queue, with "+o.Strategy, drawn).Write(o.SVG); err != nil {
 			return err
 		}
 		s.Line("")

@@ -36,7 +36,8 @@ func TestTheStoryIsTrueWithEveryStrategy(t *testing.T) {
 				text := tell(t, "-speed", "1", "-strategy", name)
 				assert.Contains(t, text, "a message went to each queue")
 				assert.Contains(t, text, "ok: ivo holds nothing")
-				assert.Contains(t, text, "8. The strategies side by side")
+				assert.Contains(t, text, "ok: with POP it held back one job")
+				assert.Contains(t, text, "9. The strategies side by side")
 			})
 		})
 	}
@@ -103,7 +104,7 @@ func TestAChartTellsWhoIsCutOff(t *testing.T) {
 
 // Both strategies of our own, with all numbers of members and queues.
 func TestOurStrategiesLeaveNoQueueAndGiveNoneTwice(t *testing.T) {
-	for _, s := range []rebalance.Strategy{sticky{}, canary{"m3", rebalance.Averagely}, canary{"m0", sticky{}}} {
+	for _, s := range []rebalance.Strategy{rebalance.Sticky, canary{"m3", rebalance.Averagely}, canary{"m0", rebalance.Sticky}} {
 		for members := 1; members <= 9; members++ {
 			var ids []string
 			for i := range members {
@@ -126,7 +127,7 @@ func TestStickyIsEven(t *testing.T) {
 
 // Each of our strategies is to be read at a glance.
 func TestOurStrategiesHaveLessThan30Lines(t *testing.T) {
-	for _, file := range []string{"sticky.go", "canary.go"} {
+	for _, file := range []string{"canary.go"} {
 		text, err := os.ReadFile(file)
 		require.NoError(t, err)
 		_, from, found := strings.Cut(string(text), ") Allocate(")

@@ -24,7 +24,7 @@ type strategy struct {
 	rename bool
 }
 
-// strategies are the six of RocketMQ and two of our own.
+// strategies are the six of RocketMQ, PocketMQ's own and a custom one.
 func strategies() []strategy {
 	same := func(s rebalance.Strategy) func(string) rebalance.Strategy {
 		return func(string) rebalance.Strategy { return s }
@@ -36,8 +36,8 @@ func strategies() []strategy {
 		{name: "MACHINE_ROOM_NEARBY", about: "anna and carla are in the room of broker-a, bert and dora in that of broker-b", of: same(rebalance.MachineRoomNearby(rebalance.Averagely, rooms{}))},
 		{name: "MACHINE_ROOM", about: "the rooms are in the brokers' names, north@a and south@b here; brokers of PocketMQ have no @", of: same(rebalance.MachineRoom("north", "south")), rename: true},
 		{name: "CONFIG", about: "each member has a list of its own, and nobody stands in for it", of: listOf, gaps: true},
-		{name: "STICKY", about: "ours: even, and moves little (sticky.go)", of: same(sticky{})},
-		{name: "CANARY", about: "ours: dora tries a new version on one queue (canary.go)", of: same(canary{"dora", rebalance.Averagely})},
+		{name: "STICKY", about: "PocketMQ's own: even, and moves little", of: same(rebalance.Sticky)},
+		{name: "CANARY", about: "custom: dora tries a new version on one queue (canary.go)", of: same(canary{"dora", rebalance.Averagely})},
 	}
 }
 
