@@ -34,18 +34,22 @@ func (r *Replica) Get(st *store.Store, q store.GetRequest) (store.GetResult, err
 		return got, err
 	}
 	intact, ok := r.ReadIntact(u.Position)
-	if !ok || len(intact.Records[0]) != u.Size {
+	if !ok {
+		return got, err
+	}
+	record := store.RecordIn(q.Topic, intact.Records[0])
+	if len(record) != u.Size {
 		return got, err
 	}
 	return store.GetResult{
-		Status: store.GetFound, Records: intact.Records[:1], Next: u.Offset + 1,
+		Status: store.GetFound, Records: [][]byte{record}, Next: u.Offset + 1,
 		Min: st.MinOffset(q.Topic, q.QueueID), Max: st.MaxOffset(q.Topic, q.QueueID),
 	}, nil
 }
 
 // firstMatch returns the consume-queue entry of the first record that q selects.
 func firstMatch(st *store.Store, q store.GetRequest) (store.Unit, bool) {
-	for offset := q.Offset; ; offset++ {
+	for offset := q.Offset; ; {
 		units, err := st.Units(q.Topic, q.QueueID, offset, 1)
 		if err != nil || len(units) == 0 {
 			return store.Unit{}, false
@@ -53,6 +57,7 @@ func firstMatch(st *store.Store, q store.GetRequest) (store.Unit, bool) {
 		if u := units[0]; u.Size > 0 && (q.Match == nil || q.Match(u.TagsCode)) {
 			return u, true
 		}
+		offset = units[0].Offset + 1
 	}
 }
 
