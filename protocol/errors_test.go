@@ -13,7 +13,7 @@ var all = []error{
 	ErrClosed, ErrNotStarted, ErrInvalidConfig, ErrNoRoute, ErrNoPermission, ErrNotMaster, ErrNotEnoughReplicas, ErrBrokerBusy, ErrTimeout,
 	ErrUnreachable, ErrUnknownOutcome, ErrIllegalMessage, ErrIllegalName, ErrMessageTooLarge, ErrFlushDiskTimeout,
 	ErrFlushSlaveTimeout, ErrSlaveNotAvailable, ErrOffsetOutOfRange, ErrNotFound, ErrFenced, ErrDiskFull,
-	ErrHandlersRunning, ErrDuplicateClient, ErrNotSupported,
+	ErrHandlersRunning, ErrDuplicateClient, ErrNotSupported, ErrInvalidReceipt,
 }
 
 func TestEveryCodeMatchesItsSentinelAndNoOther(t *testing.T) {
@@ -27,6 +27,8 @@ func TestEveryCodeMatchesItsSentinelAndNoOther(t *testing.T) {
 		{SystemError, RemarkInSync + ": x", ErrNotEnoughReplicas},
 		{SystemError, "in-sync replicas not enough", ErrNotEnoughReplicas}, // RocketMQ's
 		{SystemBusy, "x", ErrBrokerBusy},
+		{PollingFull, "x", ErrBrokerBusy},
+		{NoMessage, "x", ErrInvalidReceipt},
 		{RequestCodeNotSupported, "x", ErrNotSupported},
 		{FlushDiskTimeout, "x", ErrFlushDiskTimeout},
 		{SlaveNotAvailable, "x", ErrSlaveNotAvailable},

@@ -74,8 +74,9 @@ type Ack struct {
 }
 
 // AckMessageRequest acknowledges a popped message. It fails with ErrInvalidReceipt if the
-// receipt has expired or was replaced. Repeating it before the receipt expires succeeds.
-// RocketMQ's broker accepts expired receipts. Java: AckMessageRequestHeader.
+// receipt has expired or was replaced. Repeating it succeeds while the master remembers it
+// among its last few thousand. RocketMQ's broker accepts expired receipts. Java:
+// AckMessageRequestHeader.
 type AckMessageRequest struct{ Ack }
 
 func (*AckMessageRequest) response(*AckMessageResponse) {}

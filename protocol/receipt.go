@@ -91,8 +91,8 @@ func (r Receipt) Changed(c *ChangeInvisibleTimeResponse) Receipt {
 	return r
 }
 
-// Resolve returns the receipt of m, which was decoded from one of r.Records. topic is the
-// popped topic. It also sets m.Topic to topic, and m.ReconsumeTimes if r holds the count.
+// Resolve returns the receipt of m, which was decoded from one of r.Records with the popped
+// topic. It also sets m.Topic to topic, and m.ReconsumeTimes if r holds the count.
 // Java: MQClientAPIImpl.processPopResponse.
 func (r *PopMessageResponse) Resolve(topic string, m *message.Ext) (Receipt, error) {
 	m.Topic = topic
@@ -103,9 +103,7 @@ func (r *PopMessageResponse) Resolve(topic string, m *message.Ext) (Receipt, err
 		PopTime: r.PopTime, Invisible: r.Invisible, ReviveQueueID: r.ReviveQueueID,
 		BrokerName: m.Queue.BrokerName, QueueID: m.Queue.QueueID, Offset: m.QueueOffset,
 	}
-	if offset, ok := lightQueueOffset(topic, m); ok && m.ReconsumeTimes == 0 {
-		receipt.QueueID, receipt.Offset = 0, offset
-	} else if stored := m.Queue.Topic; message.IsRetryTopic(stored) {
+	if stored := m.Queue.Topic; message.IsRetryTopic(stored) {
 		if receipt.Source = FromRetry; strings.Contains(stored, "+") {
 			receipt.Source = FromRetryV2
 		}
@@ -122,19 +120,4 @@ func (r *PopMessageResponse) Resolve(topic string, m *message.Ext) (Receipt, err
 		return receipt, nil
 	}
 	return Receipt{}, fmt.Errorf("%w: the pop response does not list offset %d of queue %d of topic %q", ErrInvalidReceipt, receipt.Offset, receipt.QueueID, topic)
-}
-
-// lightQueueOffset returns the offset of m in the light queue of that name.
-func lightQueueOffset(name string, m *message.Ext) (int64, bool) {
-	names := m.Property(message.PropInnerMultiDispatch)
-	if names == "" {
-		return 0, false
-	}
-	i := slices.Index(strings.Split(names, ","), name)
-	offsets := strings.Split(m.Property(message.PropInnerMultiQueueOffset), ",")
-	if i < 0 || i >= len(offsets) {
-		return 0, false
-	}
-	offset, err := strconv.ParseInt(offsets[i], 10, 64)
-	return offset, err == nil
 }

@@ -44,6 +44,7 @@ func TestBrokerAssignsQueues(t *testing.T) {
 		assert.Equal(t, []string{"a0a1", "b0b1"}, shares(2, "AVG", pocketmq.ConsumeMode{}))
 		assert.Equal(t, []string{"a0b0", "a1b1"}, shares(2, "AVG_BY_CIRCLE", pocketmq.ConsumeMode{}))
 		assert.Equal(t, "?", query(protocol.QueryAssignmentRequest{Group: "g", Topic: "missing", ClientID: "0", Strategy: "AVG"}))
+		assert.Equal(t, "a0", query(protocol.QueryAssignmentRequest{Group: "g", Topic: "%LMQ%x", ClientID: "0", Strategy: "AVG"}))
 		assert.Empty(t, query(protocol.QueryAssignmentRequest{Group: "g", Topic: "T", ClientID: "stranger", Strategy: "AVG"}))
 		_, err := protocol.Call(t.Context(), conn, &protocol.QueryAssignmentRequest{Group: "g", Topic: "T", ClientID: "0", Strategy: "CONFIG"})
 		assert.ErrorIs(t, err, pocketmq.ErrNotSupported)

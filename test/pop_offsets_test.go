@@ -2,6 +2,7 @@ package pocketmq_test
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -200,5 +201,29 @@ func TestPopGoesOnPastACorruptMessage(t *testing.T) {
 		undo()
 		crashAndRestart(t, c)
 		assert.Equal(t, []string{"corrupted"}, poppedBodies(newRawPopper(t, c).pop(protocol.PopMessageRequest{Poll: time.Minute})))
+	})
+}
+
+// Without the reserve, the pin would keep the disk full and the full disk would keep the pin.
+func TestPopGoesOnWhileTheDiskIsFull(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const minFree = 1 << 20
+		var tight atomic.Bool
+		c := loneBroker(t, t.TempDir(), pocketmq.BrokerConfig{MinFreeBytes: minFree, FreeBytes: func(dir string) (int64, error) {
+			if tight.Load() && len(logFiles(t, dir)) > 6 {
+				return minFree - 20<<10, nil
+			}
+			return 1 << 30, nil
+		}})
+		sendBodies(t, c, "a")
+		p := newRawPopper(t, c)
+		p.next(1)
+		fillLog(t, c)
+		tight.Store(true)
+		got := p.pop(protocol.PopMessageRequest{Poll: time.Hour})
+		assert.False(t, c.Master("broker-a").Status().Writable)
+		p.ackAll(got...)
+		time.Sleep(time.Minute)
+		assert.True(t, c.Master("broker-a").Status().Writable)
 	})
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// rawPopper is a POP consumer of group g on one connection.
+// rawPopper is a POP consumer of group g at one broker.
 type rawPopper struct {
 	t     testing.TB
 	conn  protocol.Handler
@@ -31,7 +31,22 @@ type poppedMessage struct {
 }
 
 func newRawPopper(t testing.TB, c *pocketmq.Cluster) rawPopper {
-	return rawPopper{t, protocol.FromBrokerConn(dialMember(t, c, "broker-a", c.Master("broker-a").ID())), "T"}
+	return rawPopper{t, redialing{c.Transport(), c.Master("broker-a").Addr()}, "T"}
+}
+
+// redialing makes a connection for each request, because the wire closes idle ones.
+type redialing struct {
+	over pocketmq.Transport
+	addr string
+}
+
+func (r redialing) Handle(ctx context.Context, q protocol.Request) (any, error) {
+	conn, err := r.over.DialBroker(ctx, protocol.Dial{Node: "probe", Addr: r.addr})
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	return protocol.FromBrokerConn(conn).Handle(ctx, q)
 }
 
 // tryPop reads all queues unless q names one other than 0. It defaults to 32 messages that
@@ -39,9 +54,15 @@ func newRawPopper(t testing.TB, c *pocketmq.Cluster) rawPopper {
 func (p rawPopper) tryPop(ctx context.Context, q protocol.PopMessageRequest) (msgs []poppedMessage, _ error) {
 	q.Group, q.Topic, q.QueueID = "g", p.topic, cmp.Or(q.QueueID, protocol.AllQueues)
 	q.MaxMessages, q.Invisible = cmp.Or(q.MaxMessages, 32), cmp.Or(q.Invisible, time.Minute)
+	const longestPoll = 95 * time.Second // within the idle timeout
+	rest := q
+	q.Poll, rest.Poll = min(q.Poll, longestPoll), q.Poll-longestPoll
 	resp, err := protocol.Call(ctx, p.conn, &q)
-	if err != nil {
+	switch {
+	case err != nil:
 		return nil, err
+	case len(resp.Records) == 0 && rest.Poll > 0:
+		return p.tryPop(ctx, rest)
 	}
 	var codec message.Codec
 	for _, record := range resp.Records {
@@ -191,9 +212,9 @@ func TestPopRefusesInvalidReceipts(t *testing.T) {
 
 		time.Sleep(time.Minute - time.Millisecond)
 		assert.NoError(t, p.ack(again[0]))
+		assert.ErrorIs(t, p.ack(got[0]), protocol.ErrInvalidReceipt, "another receipt has finished the message")
 		time.Sleep(time.Millisecond)
 		assert.ErrorIs(t, p.ack(got[2]), protocol.ErrInvalidReceipt)
-		assert.ErrorIs(t, p.ack(got[1]), protocol.ErrInvalidReceipt)
 		assert.Equal(t, [3]int64{2, 1, 0}, popProgress(t, c))
 		assert.Equal(t, []string{"c'"}, poppedBodies(p.next(32)))
 	})
@@ -468,5 +489,29 @@ func TestPopLimitsTheSizeOfAResponse(t *testing.T) {
 			assert.Len(t, p.next(32), 1)
 			time.Sleep(time.Minute)
 		}
+	})
+}
+
+// unreadAnswers is the response budget of a client that does not read.
+type unreadAnswers struct{}
+
+func (unreadAnswers) Release() {}
+func (unreadAnswers) Reserve(ctx context.Context, _ int) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func TestPopOfAClientThatDoesNotReadHoldsUpNoOther(t *testing.T) {
+	ofMemory(t, "the context of a call reaches the broker")
+	bubble(t, func(t *testing.T) {
+		c, p := popCluster(t)
+		ctx, cancel := context.WithCancel(protocol.WithAnswers(t.Context(), unreadAnswers{}))
+		defer cancel()
+		go func() { _, _ = p.tryPop(ctx, protocol.PopMessageRequest{Poll: time.Hour}) }()
+		synctest.Wait()
+		start := time.Now()
+		time.AfterFunc(time.Second, func() { sendBodies(t, c, "a") })
+		assert.Equal(t, []string{"a"}, poppedBodies(p.pop(protocol.PopMessageRequest{Poll: time.Minute})))
+		assert.Equal(t, 1100*time.Millisecond, time.Since(start))
 	})
 }

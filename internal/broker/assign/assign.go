@@ -32,8 +32,7 @@ func Register(mux node.Mux, h Handlers) {
 
 // queryAssignment returns a member's share of a topic. Java: QueryAssignmentProcessor.
 //
-// Differs: an unknown strategy is an error, upon which Java's client allocates by itself.
-// RocketMQ leaves that client without queues.
+// Differs: an unknown strategy is an error. RocketMQ responds without an assignment.
 func (h *Handlers) queryAssignment(ctx context.Context, _ *node.Session, q *protocol.QueryAssignmentRequest) (*protocol.QueryAssignmentResponse, error) {
 	if err := h.Meta.CheckGroupName(q.Group); err != nil {
 		return nil, err
@@ -87,6 +86,9 @@ func (h *Handlers) queryAssignment(ctx context.Context, _ *node.Session, q *prot
 // readableQueues returns the sorted queues of a topic in the whole cluster, or none if the
 // route is unknown.
 func (h *Handlers) readableQueues(ctx context.Context, topic string) (queues []message.Queue) {
+	if message.IsLightQueue(topic) { // it has no route, so the client has chosen this broker
+		return []message.Queue{{Topic: topic, BrokerName: h.Env.Name}}
+	}
 	route, err := h.Registrar.Route(ctx, topic)
 	if err != nil {
 		h.Env.Log.Debug("no assignment without a route", "topic", topic, "err", err)

@@ -3,6 +3,7 @@ package pop
 import (
 	"cmp"
 	"context"
+	"hash/maphash"
 	"slices"
 	"time"
 
@@ -66,22 +67,53 @@ func (s *Service) closeAll(ctx context.Context, acks []protocol.Ack, refuse func
 	}
 	defer lock.Unlock()
 	var changes []change
-	now := time.Now().UnixMilli()
+	now, epoch := time.Now().UnixMilli(), s.Log.Replica.Role().Epoch
+	accepted := make([]uint64, 0, len(acks))
 	for i := range acks {
 		a := &acks[i]
+		id := maphash.Comparable(s.seed, ackID{keyOf(a), a.Receipt.Offset, a.Receipt.PopTime.UnixMilli(), epoch})
 		switch _, _, open, err := s.lookup(a, now); {
-		case open && err == nil:
+		case err == nil:
+			accepted = append(accepted, id)
 			at := slices.IndexFunc(changes, func(c change) bool { return c.Queue == a.Receipt.QueueID })
 			if at < 0 {
 				at, changes = len(changes), append(changes, change{Key: keyOf(a), closed: make([]int64, 0, min(len(acks), protocol.MaxPopMessages))})
 			}
 			changes[at].closed = append(changes[at].closed, a.Receipt.Offset)
-		case open || !s.isRepeated(a, now, lock):
+		case open || !slices.Contains(lock.acked.ids, id):
 			refuse(i, err)
 		}
 	}
-	err := s.append(lock, changes...)
-	return lock.written, err
+	if err := s.append(lock, changes...); err != nil {
+		return 0, err
+	}
+	lock.acked.add(accepted)
+	return lock.written, nil
+}
+
+// ackID identifies an acknowledgement. That of a former epoch may have left the log.
+type ackID struct {
+	Key
+	offset, popTime, epoch int64
+}
+
+// recentAcks is a ring of hashed ackIDs. It lets a client repeat a request whose response
+// was lost.
+type recentAcks struct {
+	ids  []uint64
+	next int
+}
+
+const maxRecentAcks = 2 * protocol.MaxBatchAcks
+
+func (r *recentAcks) add(ids []uint64) {
+	for _, id := range ids {
+		if len(r.ids) < maxRecentAcks {
+			r.ids = append(r.ids, id)
+		} else {
+			r.ids[r.next], r.next = id, (r.next+1)%maxRecentAcks
+		}
+	}
 }
 
 func keyOf(a *protocol.Ack) Key { return Key{a.Group, a.Topic, a.Receipt.QueueID} }
@@ -97,10 +129,10 @@ func (s *Service) lookup(a *protocol.Ack, now int64) (e entry, keep change, open
 	})
 	var why string
 	switch {
-	case !s.isOurs(r):
+	case r.Source != protocol.FromTopic || r.BrokerName != s.Log.Env.Name && r.BrokerName != "": // a batch may name no broker
 		why = "was not issued by " + s.Log.Env.Name + "; pass it unchanged to the broker that it names"
 	case !open:
-		why = "names no unacknowledged message; it has expired, or the group was reset"
+		why = "names no unacknowledged message; it was used, it has expired, or the group was reset"
 	case e.popTime != r.PopTime.UnixMilli():
 		why = "was replaced by a later delivery or change of the invisible time; use the latest receipt"
 	case e.deadline <= now:
@@ -109,21 +141,6 @@ func (s *Service) lookup(a *protocol.Ack, now int64) (e entry, keep change, open
 		return e, keep, true, nil
 	}
 	return e, keep, open, protocol.Errorf(protocol.NoMessage, "the receipt of group %s for offset %d of topic %s queue %d %s", clip.Name(a.Group), r.Offset, clip.Name(a.Topic), r.QueueID, why)
-}
-
-// isOurs accepts an empty broker name, which Java's batches may have.
-func (s *Service) isOurs(r *protocol.Receipt) bool {
-	return r.Source == protocol.FromTopic && (r.BrokerName == s.Log.Env.Name || r.BrokerName == "")
-}
-
-// isRepeated reports whether a receipt without an entry is unexpired and names a finished
-// message, as after a lost response.
-func (s *Service) isRepeated(a *protocol.Ack, now int64, lock *stripe) bool {
-	r := &a.Receipt
-	next, _ := s.Log.Meta.Offsets.Query(a.Group, a.Topic, r.QueueID)
-	s.State.view(keyOf(a), func(q *queue) { next = max(next, q.next) })
-	popTime := r.PopTime.UnixMilli()
-	return s.isOurs(r) && r.Offset >= 0 && r.Offset < next && popTime <= max(now, lock.lastPopTime) && now < popTime+r.Invisible.Milliseconds()
 }
 
 // changeInvisibleTime gives an entry a new deadline and receipt. It does not count as a

@@ -18,9 +18,9 @@ type Key struct {
 // entry is a message that was popped and is not finished. It takes 40 bytes.
 type entry struct {
 	offset int64
-	// pin is the position of the message, or of the record that opened the entry if the
-	// message does not depend on the log. It ascends with offset. In a change, 0 stands
-	// for the position of the change.
+	// pin is the position of the message, or of a record with the whole entry if the
+	// message outlives the log. In a change, 0 stands for the position of the
+	// change.
 	pin        int64
 	popTime    int64 // identifies the valid receipt; it grows with each lease
 	deadline   int64 // when it becomes visible, in Unix milliseconds

@@ -6,7 +6,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
@@ -200,7 +199,7 @@ func (s *Service) chooseNew(r *request, sel *selection, p *picked, now int64) er
 	p.next, p.messages = max(p.next, got.Next), slices.Grow(p.messages, len(got.Records))
 	for _, record := range got.Records {
 		if v := message.View(record); r.matchesTag(v) {
-			sel.add(p, entry{offset: offsetIn(p.Topic, v), pin: v.Position(), deliveries: 1}, v)
+			sel.add(p, entry{offset: v.QueueOffset(), pin: v.Position(), deliveries: 1}, v)
 		}
 	}
 	return nil
@@ -222,12 +221,7 @@ func (r *request) matchesTag(v message.View) bool {
 // A corrupt one is read from another replica.
 func (s *Service) reread(k Key, e entry) (message.View, error) {
 	got, err := s.Log.Replica.Get(s.Log.Storage.Store(), store.GetRequest{Topic: k.Topic, QueueID: k.Queue, Offset: e.offset})
-	if errors.Is(err, store.ErrDamaged) {
-		if v, intactErr := s.Log.Read(e.pin); intactErr == nil && offsetIn(k.Topic, v) == e.offset {
-			return v, nil
-		}
-	}
-	if err != nil || len(got.Records) == 0 || offsetIn(k.Topic, got.Records[0]) != e.offset {
+	if err != nil || len(got.Records) == 0 || message.View(got.Records[0]).QueueOffset() != e.offset {
 		return nil, err
 	}
 	return got.Records[0], nil
@@ -238,21 +232,4 @@ func (s *Service) postponed(k Key, e entry, now int64, cause error) entry {
 	s.Log.Env.Log.Warn("a popped message is postponed", "group", k.Group, "topic", k.Topic, "queue", k.Queue, "offset", e.offset, "err", cause)
 	e.popTime, e.deadline = e.popTime+1, now+retryUnreadable.Milliseconds()
 	return e
-}
-
-// offsetIn returns the offset of a record in the queue of a topic, or -1. The record of a
-// light queue has its parent's topic and offset.
-func offsetIn(topic string, v message.View) int64 {
-	if string(v.Topic()) == topic {
-		return v.QueueOffset()
-	}
-	names, _ := message.PropertyBytes(v.Properties(), message.PropInnerMultiDispatch)
-	text, _ := message.PropertyBytes(v.Properties(), message.PropInnerMultiQueueOffset)
-	offsets := strings.Split(string(text), ",")
-	if i := slices.Index(strings.Split(string(names), ","), topic); i >= 0 && i < len(offsets) {
-		if offset, err := strconv.ParseInt(offsets[i], 10, 64); err == nil {
-			return offset
-		}
-	}
-	return -1
 }

@@ -38,10 +38,11 @@ func (q *queue) committed() int64 {
 
 // oldest returns the position from which a replay rebuilds the queue.
 func (q *queue) oldest() int64 {
-	if q.open > 0 {
-		return min(q.entries[0].pin, q.position)
+	position := q.position
+	for e := range q.all() {
+		position = min(position, e.pin)
 	}
-	return q.position
+	return position
 }
 
 func (q *queue) search(offset int64) (slot int, found bool) {

@@ -2,6 +2,7 @@ package pop
 
 import (
 	"context"
+	"hash/maphash"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -30,6 +31,7 @@ type Config struct {
 type Service struct {
 	Config
 	waiters   waiters
+	seed      maphash.Seed
 	stripes   [32]stripe
 	rotation  atomic.Uint32 // selects the queue that a pop reads first
 	delivered atomic.Int64
@@ -41,11 +43,12 @@ type stripe struct {
 	written        int64 // no record of the stripe lies beyond this position
 	// The highest pop time issued, and the lowest that may be issued next.
 	lastPopTime, minPopTime int64
+	acked                   recentAcks
 }
 
 // New registers the handlers with mux.
 func New(mux node.Mux, cfg Config) *Service {
-	s := &Service{Config: cfg, waiters: waiters{byTopic: make(map[string][]*line)}}
+	s := &Service{Config: cfg, seed: maphash.MakeSeed(), waiters: waiters{byTopic: make(map[string][]*line)}}
 	for i := range s.stripes {
 		s.stripes[i].Turn = statefile.NewTurn()
 	}
@@ -178,8 +181,8 @@ func (s *Service) awaitDispatched(ctx context.Context, position int64) error {
 
 // Limits that keep a state record small.
 const (
-	recordBytes     = 16 << 10
-	closedPerChange = 1024
+	recordBytes      = 16 << 10
+	entriesPerChange = 512
 )
 
 // append appends changes of the queues that lock covers.
@@ -202,8 +205,11 @@ func (s *Service) append(lock *stripe, changes ...change) error {
 		body = c.append(body)
 	}
 	for _, c := range changes {
-		for ; len(c.closed) > closedPerChange; c.closed = c.closed[closedPerChange:] {
-			add(&change{Key: c.Key, closed: c.closed[:closedPerChange]})
+		for ; len(c.closed) > entriesPerChange; c.closed = c.closed[entriesPerChange:] {
+			add(&change{Key: c.Key, closed: c.closed[:entriesPerChange]})
+		}
+		for ; len(c.leased) > entriesPerChange; c.leased = c.leased[entriesPerChange:] {
+			add(&change{Key: c.Key, next: c.next, attempt: c.attempt, leased: c.leased[:entriesPerChange]})
 		}
 		add(&c)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/mark"
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
+	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -131,13 +132,12 @@ func (w *worker) deadLetter(lock *stripe, k Key) error {
 
 // sweep releases the log. It closes the entries that a pull consumer has finished, and
 // those up to releaseUpTo that nobody pops any more: like any unconsumed message they are
-// subject to retention. It forgets the queues without entries whose last pop is at or
-// before idleUpTo, once their offsets are safe in the offset table.
+// subject to retention. Those of a compacted topic are written again instead. It forgets
+// the queues without entries whose last pop is at or before idleUpTo, once their offsets
+// are safe in the offset table.
 func (w *worker) sweep(idleUpTo, releaseUpTo int64) error {
 	meta, abandoned := w.Log.Meta, time.Now().Add(-sweepInterval)
-	if abandoned.Before(w.started) {
-		releaseUpTo = 0 // consumers may still be reconnecting
-	}
+	settled := !abandoned.Before(w.started) // consumers have had time to reconnect
 	var changes, idle []change
 	w.State.each(func(k Key, q *queue) {
 		c := change{Key: k}
@@ -150,15 +150,19 @@ func (w *worker) sweep(idleUpTo, releaseUpTo int64) error {
 		if committed, _ := meta.Offsets.Query(k.Group, k.Topic, k.Queue); committed > q.committed() {
 			c.floor = committed
 		}
+		topic, _ := meta.Topics.Get(k.Topic)
+		compacted := topics.IsCompacted(topic.Attributes)
 		for e := range q.all() {
-			if e.pin > releaseUpTo {
-				break
-			}
-			if !e.last && e.deadline <= abandoned.UnixMilli() {
+			switch {
+			case e.pin > releaseUpTo || e.offset < c.floor:
+			case compacted:
+				e.pin = 0
+				c.next, c.attempt, c.leased = q.next, q.attempt, append(c.leased, e)
+			case settled && !e.last && e.deadline <= abandoned.UnixMilli():
 				c.closed = append(c.closed, e.offset)
 			}
 		}
-		if c.floor > 0 || len(c.closed) > 0 {
+		if c.floor > 0 || len(c.closed)+len(c.leased) > 0 {
 			changes = append(changes, c)
 		}
 	})
