@@ -35,15 +35,15 @@ var (
 )
 
 // TestLogStateHistories is the suite of all state derived from the log. Each seed sends
-// transactions, timers and delay levels under kills, power loss, failover and retention.
-// It then checks the deliveries, and that live, replayed, restored and slave state agree.
+// transactions, timers and delay levels, and pops, under kills, power loss, failover and
+// retention. It then checks the deliveries, and that live, replayed, restored and slave state agree.
 func TestLogStateHistories(t *testing.T) {
 	t.Parallel()
 	for i := range uint64(*logStateCount) {
 		seed := *logStateSeed + i
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				h := newStateHistory(t, seed)
+				h := newStateHistory(t, seed, pocketmq.SyncFlush)
 				h.runWorkload(seed)
 				h.checkDeliveries()
 				h.checkStates()
@@ -65,6 +65,7 @@ type stateHistory struct {
 	p        *pocketmq.Producer
 	members  int64
 	failover bool
+	synced   bool // a power loss takes nothing back
 
 	next      int64 // offset up to which delivered is complete
 	delivered map[string][]time.Time
@@ -73,14 +74,14 @@ type stateHistory struct {
 	expected map[string]expectation
 }
 
-func newStateHistory(t *testing.T, seed uint64) *stateHistory {
-	h := &stateHistory{t: t, members: int64(seed%3) + 1, delivered: map[string][]time.Time{}, expected: map[string]expectation{}}
-	cfg := pocketmq.BrokerConfig{Flush: pocketmq.SyncFlush, CommitLogFileSize: 8 << 10, Retention: 40 * time.Second, MinFreeBytes: -1, TransactionMaxChecks: 1000}
+func newStateHistory(t *testing.T, seed uint64, flush pocketmq.FlushMode) *stateHistory {
+	h := &stateHistory{t: t, synced: flush == pocketmq.SyncFlush, members: int64(seed%3) + 1, delivered: map[string][]time.Time{}, expected: map[string]expectation{}}
+	cfg := pocketmq.BrokerConfig{Flush: flush, CommitLogFileSize: 8 << 10, Retention: 40 * time.Second, MinFreeBytes: -1, TransactionMaxChecks: 1000}
 	if h.failover = h.members == 3; h.failover {
 		cfg.Failover, cfg.Replication = true, pocketmq.SyncReplication
 	}
 	h.c = run(t, pocketmq.ClusterConfig{
-		Dir: t.TempDir(), Topics: map[string]int{"T": 1, "filler": 1}, Groups: pair(int(h.members-1), cfg),
+		Dir: t.TempDir(), Topics: map[string]int{"T": 1, "filler": 1, "popped": 2}, Groups: pair(int(h.members-1), cfg),
 		Timings: pocketmq.Timings{TransactionScan: 3 * time.Second, TransactionImmunity: 2 * time.Second, DelayLevels: []time.Duration{time.Second, 5 * time.Second, time.Minute, time.Hour}},
 	})
 	h.p = producer(t, h.c, pocketmq.ProducerConfig{Group: "shop", Retries: -1, CheckTransaction: func(_ context.Context, m *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
@@ -97,13 +98,16 @@ func (h *stateHistory) expect(id string, e expectation) {
 	h.expected[id] = e
 }
 
-// runWorkload acts on a common grid of instants, so that faults interrupt requests.
+const historyTick = 500 * time.Millisecond
+
+// pauseOnGrid makes all actors use the same instants, so that faults interrupt requests.
+func pauseOnGrid(rng *rand.Rand, most int) {
+	time.Sleep(time.Until(time.Now().Truncate(historyTick)) + time.Duration(1+rng.IntN(most))*historyTick)
+}
+
 func (h *stateHistory) runWorkload(seed uint64) {
-	const tick = 500 * time.Millisecond
-	pause := func(rng *rand.Rand, most int) {
-		time.Sleep(time.Until(time.Now().Truncate(tick)) + time.Duration(1+rng.IntN(most))*tick)
-	}
 	end := time.Now().Add(time.Minute)
+	defer startPopHistory(h, seed, end).check(false)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for w := range uint64(2) {
@@ -111,16 +115,16 @@ func (h *stateHistory) runWorkload(seed uint64) {
 			rng := rand.New(rand.NewPCG(seed, 1+w))
 			for i := 0; time.Now().Before(end); i++ {
 				h.send(rng, fmt.Sprintf("%d-%d", w, i), &wg)
-				pause(rng, 3)
+				pauseOnGrid(rng, 3)
 			}
 		})
 	}
 	for rng := rand.New(rand.NewPCG(seed, 0)); time.Now().Before(end); h.read() {
-		pause(rng, 16)
+		pauseOnGrid(rng, 16)
 		h.read()
 		h.fault(rng)
 	}
-	for range 12 {
+	for range 16 {
 		time.Sleep(10 * time.Second)
 		h.read()
 	}
@@ -191,15 +195,15 @@ func (h *stateHistory) fault(rng *rand.Rand) {
 	if master := c.Master("broker-a"); rng.IntN(2) == 0 && master != nil {
 		id = master.ID()
 	}
-	switch kind {
-	case 1:
+	switch {
+	case kind == 1:
 		require.NoError(t, c.Pause("broker-a", id))
 		time.Sleep(down)
 		require.NoError(t, c.Resume("broker-a", id))
 		return
-	case 2:
+	case kind == 2:
 		require.NoError(t, c.Broker("broker-a", id).Close())
-	case 3, 4:
+	case (kind == 3 || kind == 4) && h.synced:
 		require.NoError(t, c.PowerOff("broker-a", id))
 	default:
 		require.NoError(t, c.Kill("broker-a", id))
@@ -258,6 +262,15 @@ func (h *stateHistory) checkStates() {
 			_, err = h.p.SendInTransaction(t.Context(), text("T", "last"), func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionState(i % 3), nil })
 			require.NoError(t, err)
 		}
+		for range 6 {
+			_, err := h.p.Send(t.Context(), text("popped", "last"))
+			require.NoError(t, err)
+		}
+		p := rawPopper{t, newRawPopper(t, h.c).conn, "popped"}
+		popped := p.pop(protocol.PopMessageRequest{Invisible: time.Hour})
+		p.ackAll(popped[0], popped[4])
+		_, err := p.change(popped[2], 2*time.Hour)
+		require.NoError(t, err)
 		for id := range h.members * int64(1-round) {
 			time.Sleep(10 * time.Second)
 			require.NoError(t, h.c.Broker("broker-a", id).Close())

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
 
@@ -30,10 +31,16 @@ func sendPlain(t *testing.T, c *pocketmq.Cluster, m *pocketmq.Message) {
 	require.NoError(t, err)
 }
 
-// eachPendingKind runs f for every user of the state derived from the log.
-func eachPendingKind(t *testing.T, f func(t *testing.T, k pendingKind)) {
+// poppedKind is in its queue all along, so only tests of the pin apply to it.
+var poppedKind = pendingKind{"popped message", func(t *testing.T, c *pocketmq.Cluster, m *pocketmq.Message) {
+	sendPlain(t, c, m)
+	require.Len(t, newRawPopper(t, c).pop(protocol.PopMessageRequest{Invisible: 30 * time.Minute}), 1)
+}}
+
+// eachPendingKind runs f for the kinds that enter their queue later, and for the given ones.
+func eachPendingKind(t *testing.T, f func(t *testing.T, k pendingKind), more ...pendingKind) {
 	t.Parallel()
-	for _, k := range []pendingKind{
+	for _, k := range append([]pendingKind{
 		{"timer", func(t *testing.T, c *pocketmq.Cluster, m *pocketmq.Message) {
 			m.Delay = 30 * time.Minute
 			sendPlain(t, c, m)
@@ -46,7 +53,7 @@ func eachPendingKind(t *testing.T, f func(t *testing.T, k pendingKind)) {
 			answering(t, c, pocketmq.TransactionCommit)
 			prepareRaw(t, c, m.Topic, string(m.Body), message.PropCheckImmunityTime, "1800")
 		}},
-	} {
+	}, more...) {
 		t.Run(k.pinnedBy, func(t *testing.T) { bubble(t, func(t *testing.T) { f(t, k) }) })
 	}
 }
@@ -168,7 +175,7 @@ func TestTopicDeletionDropsPendingMessages(t *testing.T) {
 		crashAndRestart(t, c)
 		time.Sleep(32 * time.Minute)
 		assert.Equal(t, []string{"new"}, contentAt(t, c, 0))
-	})
+	}, poppedKind)
 }
 
 func TestPendingMessagesReachARemainingQueue(t *testing.T) {
@@ -195,7 +202,7 @@ func TestNewSlaveStartsAtOrBeforeThePin(t *testing.T) {
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 1))
 		time.Sleep(10 * time.Second)
 		assert.Equal(t, k.pinnedBy, c.Broker("broker-a", 1).Status().PinnedBy)
-	})
+	}, poppedKind)
 }
 
 func TestFormatRisesWithTheFirstStateRecord(t *testing.T) {

@@ -1,0 +1,118 @@
+package pocketmq_test
+
+import (
+	"context"
+	"fmt"
+	"runtime"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+func popBacklog(b *testing.B, over pocketmq.Transport, messages int) *pocketmq.Cluster {
+	c, p := benchProducer(b, over)
+	ms := benchMessages(benchBody(128))
+	for range messages / benchBatch {
+		_, err := p.SendBatch(b.Context(), ms)
+		require.NoError(b, err)
+	}
+	return c
+}
+
+// BenchmarkPopBesidePush reads a backlog of four queues. Four goroutines pop, decode and
+// acknowledge batches of 32; raw_msgs/s is a push consumer with its defaults.
+func BenchmarkPopBesidePush(b *testing.B) {
+	for name, over := range map[string]pocketmq.Transport{"memory": nil, "tcp": pocketmq.TCP("127.0.0.1")} {
+		b.Run(name, func(b *testing.B) {
+			const messages = 200 * benchBatch
+			c, round := popBacklog(b, over, messages), 0
+			conn := protocol.FromBrokerConn(dial(b, c, "broker-a"))
+			pop := func() (int, time.Duration) {
+				round++
+				got, begin := newCounter(), time.Now()
+				var wg sync.WaitGroup
+				for range 4 {
+					wg.Go(func() { assert.NoError(b, popAndAckAll(b.Context(), conn, fmt.Sprint("g", round), got.add)) })
+				}
+				wg.Wait()
+				got.wait(messages)
+				return messages, time.Since(begin)
+			}
+			push := func() (int, time.Duration) {
+				round++
+				got, begin := newCounter(), time.Now()
+				co := consumer(b, c, pocketmq.ConsumerConfig{
+					Group: fmt.Sprint("g", round), Subscriptions: all("T"), From: pocketmq.FromFirstOffset,
+					Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error { got.add(len(msgs)); return nil },
+				})
+				got.wait(messages)
+				took := time.Since(begin)
+				require.NoError(b, co.Close())
+				return messages, took
+			}
+			beside(b, pop, push)
+		})
+	}
+}
+
+func popAndAckAll(ctx context.Context, conn protocol.Handler, group string, count func(int)) error {
+	var codec message.Codec
+	var acks protocol.BatchAckRequest
+	for {
+		resp, err := protocol.Call(ctx, conn, &protocol.PopMessageRequest{Group: group, Topic: "T", QueueID: protocol.AllQueues, MaxMessages: 32, Invisible: time.Minute})
+		if err != nil || len(resp.Records) == 0 {
+			return err
+		}
+		acks.Acks = acks.Acks[:0]
+		for _, record := range resp.Records {
+			m, err := codec.DecodeExt(record, "broker-a", "T")
+			if err != nil {
+				return err
+			}
+			receipt, err := resp.Resolve("T", m)
+			if err != nil {
+				return err
+			}
+			acks.Acks = append(acks.Acks, protocol.Ack{Group: group, Topic: "T", Receipt: receipt})
+		}
+		if _, err := protocol.Call(ctx, conn, &acks); err != nil {
+			return err
+		}
+		count(len(acks.Acks))
+	}
+}
+
+// BenchmarkMillionUnacknowledged reports the growth of the process's live heap from the
+// first pop on. Run it with -benchtime 1x.
+func BenchmarkMillionUnacknowledged(b *testing.B) {
+	const messages = 1_000_000
+	heap := func() float64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return float64(m.HeapAlloc) / (1 << 20)
+	}
+	for b.Loop() {
+		c := popBacklog(b, nil, messages+benchBatch-1)
+		time.Sleep(6 * time.Second) // until the store has released its write buffers
+		p, before := newRawPopper(b, c), heap()
+		for len(p.pop(protocol.PopMessageRequest{Invisible: time.Hour})) > 0 {
+		}
+		time.Sleep(6 * time.Second) // until the log is flushed and the snapshot written
+		g, _ := c.Master("broker-a").Group("g")
+		var inFlight int64
+		for _, q := range g.Queues {
+			inFlight += q.InFlight
+		}
+		require.GreaterOrEqual(b, inFlight, int64(messages))
+		b.ReportMetric(heap()-before, "heap-MiB")
+	}
+}

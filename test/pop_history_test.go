@@ -1,0 +1,189 @@
+package pocketmq_test
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+var (
+	popSeed  = flag.Uint64("pop.seed", 1, "first seed of TestPopHistories")
+	popCount = flag.Int("pop.count", 4, "number of seeds of TestPopHistories")
+)
+
+// TestPopHistories runs the POP workload of TestLogStateHistories with asynchronous flush.
+// Every fourth seed has no faults, and the others have all but power loss. Every fifth pops
+// in order.
+func TestPopHistories(t *testing.T) {
+	t.Parallel()
+	for i := range uint64(*popCount) {
+		seed := *popSeed + i
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				h := newStateHistory(t, seed, pocketmq.AsyncFlush)
+				end := time.Now().Add(time.Minute)
+				pops := startPopHistory(h, seed, end)
+				for rng := rand.New(rand.NewPCG(seed, 0)); seed%4 != 0 && time.Now().Before(end); h.fault(rng) {
+					pauseOnGrid(rng, 16)
+				}
+				pops.check(seed%4 == 0)
+			})
+		})
+	}
+}
+
+const popHistoryRetries = 2
+
+// popDelivery is what a consumer knows about one delivery.
+type popDelivery struct {
+	failed          int
+	at, hiddenUntil time.Time
+	acked, mayBe    bool // mayBe: an acknowledgement had an unknown outcome
+}
+
+// popHistory is a sender and consumers that acknowledge, postpone or forget what they pop.
+type popHistory struct {
+	*stateHistory
+	ordered bool
+	wg      sync.WaitGroup
+
+	mu         sync.Mutex // guards the rest
+	sent       []string
+	deliveries map[string][]*popDelivery
+	dead       map[string][]int64 // offsets in the dead-letter queue
+}
+
+// startPopHistory sends until end, and consumes for another 100 s.
+func startPopHistory(s *stateHistory, seed uint64, end time.Time) *popHistory {
+	h := &popHistory{stateHistory: s, ordered: seed%5 == 0, deliveries: map[string][]*popDelivery{}, dead: map[string][]int64{}}
+	require.NoError(h.t, h.c.Admin().CreateGroup(h.t.Context(), pocketmq.GroupConfig{Name: "g", MaxReconsume: popHistoryRetries}))
+	h.wg.Go(func() {
+		rng := rand.New(rand.NewPCG(seed, 10))
+		for i := 0; time.Now().Before(end); i++ {
+			if _, err := h.p.Send(h.t.Context(), text("popped", "%d", i)); err == nil {
+				h.sent = append(h.sent, fmt.Sprint(i))
+			}
+			if h.ordered {
+				pauseOnGrid(rng, 6) // or retention would overtake the consumers
+			} else if rng.IntN(2) == 0 {
+				pauseOnGrid(rng, 3)
+			}
+		}
+	})
+	last := end.Add(100 * time.Second)
+	for w := range uint64(3) {
+		rng := rand.New(rand.NewPCG(seed, 11+w))
+		h.wg.Go(func() { h.atMaster("popped", last, func(p rawPopper) error { return h.consume(p, rng) }) })
+	}
+	h.wg.Go(func() { h.atMaster(message.DLQTopic("g"), last, h.collectDeadLetters) })
+	return h
+}
+
+// atMaster repeats f until a time, and reconnects after an error.
+func (h *popHistory) atMaster(topic string, until time.Time, f func(rawPopper) error) {
+	for ; time.Now().Before(until); time.Sleep(historyTick) {
+		master := h.c.Master("broker-a")
+		if master == nil {
+			continue
+		}
+		conn, err := h.c.Transport().DialBroker(h.t.Context(), protocol.Dial{Node: "probe", Addr: master.Addr()})
+		if err != nil {
+			continue
+		}
+		for time.Now().Before(until) && f(rawPopper{h.t, protocol.FromBrokerConn(conn), topic}) == nil {
+		}
+		assert.NoError(h.t, conn.Close())
+	}
+}
+
+func (h *popHistory) consume(p rawPopper, rng *rand.Rand) error {
+	ctx, cancel := context.WithTimeout(h.t.Context(), 15*time.Second)
+	defer cancel()
+	ticks := func(n int) time.Duration { return time.Duration(rng.IntN(n)) * historyTick }
+	msgs, err := p.tryPop(ctx, protocol.PopMessageRequest{MaxMessages: 1 + rng.IntN(4), Invisible: historyTick + ticks(6), Poll: 10 * time.Second, Order: h.ordered})
+	received := time.Now()
+	hiddenUntil := func(r protocol.Receipt, since time.Time) time.Time { // a pop time may be slightly ahead
+		return slices.MinFunc([]time.Time{r.PopTime, since}, time.Time.Compare).Add(r.Invisible)
+	}
+	for _, m := range msgs {
+		d := &popDelivery{failed: m.ReconsumeTimes, at: m.Receipt.PopTime, hiddenUntil: hiddenUntil(m.Receipt, received)}
+		h.mu.Lock()
+		h.deliveries[string(m.Body)] = append(h.deliveries[string(m.Body)], d)
+		h.mu.Unlock()
+		time.Sleep(ticks(2))
+		if invisible, asked := ticks(5), time.Now(); rng.IntN(3) == 0 {
+			switch m, err = p.change(m, invisible); {
+			case err == nil:
+				d.hiddenUntil = hiddenUntil(m.Receipt, time.Now())
+			case !errors.Is(err, protocol.ErrInvalidReceipt) && asked.Add(invisible).Before(d.hiddenUntil):
+				d.hiddenUntil = asked.Add(invisible)
+			}
+		}
+		if rng.IntN(3) > 0 {
+			err := p.ack(m)
+			d.acked, d.mayBe = err == nil, !errors.Is(err, protocol.ErrInvalidReceipt)
+		}
+	}
+	return err
+}
+
+func (h *popHistory) collectDeadLetters(p rawPopper) error {
+	msgs, err := p.tryPop(h.t.Context(), protocol.PopMessageRequest{Invisible: 5 * time.Second, Poll: 10 * time.Second})
+	for _, m := range msgs {
+		if id := string(m.Body); !slices.Contains(h.dead[id], m.QueueOffset) {
+			h.dead[id] = append(h.dead[id], m.QueueOffset)
+		}
+		err = cmp.Or(err, p.ack(m))
+	}
+	return err
+}
+
+// check waits for the workload. With everySeen, no response was lost.
+func (h *popHistory) check(everySeen bool) {
+	t := h.t
+	h.wg.Wait()
+	require.NotEmpty(t, h.sent)
+	for _, id := range h.sent {
+		all := h.deliveries[id]
+		slices.SortFunc(all, func(a, b *popDelivery) int { return a.at.Compare(b.at) })
+		var acked, mayBe bool
+		for i, d := range all {
+			assert.False(t, acked, "message %s came again after its acknowledgement", id)
+			assert.LessOrEqual(t, d.failed, popHistoryRetries, "message %s", id)
+			assert.True(t, !everySeen || d.failed == i, "delivery %d of message %s has the count %d", i, id, d.failed)
+			if i > 0 {
+				assert.Greater(t, d.failed, all[i-1].failed, "message %s", id)
+				assert.False(t, d.at.Before(all[i-1].hiddenUntil), "message %s came at %v while it was invisible until %v", id, d.at, all[i-1].hiddenUntil)
+			}
+			acked, mayBe = d.acked, mayBe || d.mayBe
+		}
+		switch dead := len(h.dead[id]); {
+		case acked:
+			assert.Zero(t, dead, "message %s was acknowledged and is a dead letter", id)
+		case mayBe:
+			assert.LessOrEqual(t, dead, 1, "dead letters of message %s", id)
+		default:
+			assert.Equal(t, 1, dead, "dead letters of unacknowledged message %s", id)
+			assert.True(t, !everySeen || len(all) == 1+popHistoryRetries, "message %s had %d deliveries", id, len(all))
+		}
+	}
+	lags, err := h.c.Admin().Lag(t.Context(), "g")
+	require.NoError(t, err)
+	for _, q := range lags {
+		assert.Equal(t, [3]int64{q.Max, 0, 0}, [3]int64{q.Committed, q.Lag, q.InFlight}, "%v", q.Queue)
+	}
+}
