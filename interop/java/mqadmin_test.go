@@ -60,7 +60,7 @@ var tools = []tool{
 	{"resetOffsetByTime", 0, []string{"resetOffsetByTime -g Reset -t Sent -s now", "resetOffsetByTime -g Reset -t Sent -s 0 -c DefaultCluster"}, []string{`broker-a +0 +0`}},
 	{"sendMessage", 0, []string{"sendMessage -t Sent -p body -k key -c tag"}, []string{`broker-a +\d +SEND_OK`}},
 	{"sendMsgStatus", 0, []string{"sendMsgStatus -b broker-a -s 10 -c 2"}, []string{`sendStatus=SEND_OK`}},
-	{"setConsumeMode", 401, []string{"setConsumeMode -c DefaultCluster -t T -g G_T -m PULL -q 0"}, nil},
+	{"setConsumeMode", 0, []string{"setConsumeMode -b BROKER -t T -g Popping -m POP -q 2"}, []string{`set consume mode to BROKER success`}},
 	{"skipAccumulatedMessage", 0, []string{"skipAccumulatedMessage -g Reset -t Sent"}, []string{`broker-a +0 +\d`}},
 	{"statsAll", 315, []string{"statsAll"}, []string{`#Topic`, `T +G_T +0 `}},
 	{"topicClusterList", 0, []string{"topicClusterList -t T"}, []string{`DefaultCluster`}},

@@ -39,6 +39,7 @@ public final class Main {
         new Deferring(clients).addTo(scenarios);
         new Replying(clients).addTo(scenarios);
         new Pushing(clients).addTo(scenarios);
+        new Popping(clients).addTo(scenarios);
         new Pulling(clients).addTo(scenarios);
         new Asking(clients).addTo(scenarios);
         ExecutorService pool = Executors.newCachedThreadPool();
