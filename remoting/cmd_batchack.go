@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"math/bits"
+	"slices"
 	"strconv"
 
 	"github.com/pocketmq/pocketmq/protocol"
@@ -121,6 +122,7 @@ func (b *binder) appendAcks(acks []protocol.Ack, batch Value, broker string) []p
 			QueueID:       b.strict.int(batch, name("q", "queueId"), 0),
 		},
 	}
+	acks = slices.Grow(acks, min(8*len(set), protocol.MaxPopMessages))
 	for i, octet := range set {
 		for ; octet != 0; octet &= octet - 1 {
 			if len(acks) == protocol.MaxBatchAcks {
