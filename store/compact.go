@@ -102,8 +102,6 @@ func (c *compactor) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.s.janitor.roll.Store(true)
-	c.s.wakeJanitor()
 	if err := c.scan(ctx); err != nil {
 		return err
 	}

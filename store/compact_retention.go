@@ -121,11 +121,27 @@ func (s *Store) unneededByCompacted(files []*logFile, n int, why DeletionReason)
 	return max(s.log.search(files, pin), 0)
 }
 
+// rollMillis is the least time between two log files that compactions start.
+const rollMillis = 1000
+
+// beginWrite prepares the log for a write at a store time. A compaction starts new files of
+// every kind, so that its copies do not keep the files of the records that it removes.
+func (s *Store) beginWrite(now int64, compacts bool) error {
+	if compacts && now-s.rolledAt >= rollMillis && s.log.active != nil && s.log.written.Load() >= s.log.active.base {
+		s.rolledAt = now
+		s.janitor.roll.Store(true)
+		s.wakeJanitor()
+		if err := s.log.roll(now); err != nil {
+			return err
+		}
+	}
+	return s.log.begin(now)
+}
+
 // rollBlocks is the size from which a compaction closes the current extent or index file.
 const rollBlocks = 2048
 
-// rollDerived starts new extent and index files, so that the current ones can be deleted
-// with the records that a compaction removes. It is a job of the janitor.
+// rollDerived starts new extent and index files after beginWrite. It is a job of the janitor.
 func (s *Store) rollDerived() {
 	if !s.janitor.roll.Swap(false) {
 		return
@@ -136,8 +152,7 @@ func (s *Store) rollDerived() {
 	}
 }
 
-// roll skips the rest of the last file if at least limit of its blocks are used. The skipped
-// blocks are a hole in the file.
+// roll skips the rest of the last file if at least limit of its blocks are used.
 func (x *extents) roll(limit uint32) error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -148,14 +163,11 @@ func (x *extents) roll(limit uint32) error {
 		return err
 	}
 	last := x.files[len(x.files)-1]
-	last.dirty = true
-	if err := x.disk.truncate(last.file, extentBlocks*blockSize); err != nil {
-		return err
-	}
 	e, err := x.extentLocked(last.number + 1)
 	if err != nil {
 		return err
 	}
+	last.skipped = extentBlocks - x.next%extentBlocks
 	e.dirty, x.next = true, e.number*extentBlocks+1
 	return nil
 }

@@ -307,7 +307,7 @@ func TestSalvageLosesOnlyTheCorruptEntryOfACompaction(t *testing.T) {
 			in, err := Inspect(t.Context(), cfg.Dir)
 			require.NoError(t, err)
 			assert.Empty(t, in.Findings)
-			assert.Equal(t, []InspectedQueue{{Topic: table.Topic, Min: 3, Max: 5, Records: 2, Copies: 3}}, in.Queues)
+			assert.Equal(t, []InspectedQueue{{Topic: table.Topic, Min: 4, Max: 5, Records: 1, Copies: 3}}, in.Queues)
 
 			corrupt(t, cfg.Dir, text)
 			salvage(t, cfg.Dir)
@@ -344,5 +344,31 @@ func TestAReplicaKnowsThatItLacksSurvivors(t *testing.T) {
 		assert.Equal(t, []bool{true, true, false, false}, partial, "two copies, the sweep and a record")
 		assert.Equal(t, pairs(t, master), pairs(t, slave))
 		assert.True(t, slave.HasState())
+	})
+}
+
+func FuzzEntriesOfCompactedAndLightQueues(f *testing.F) {
+	s := mustOpen(f, testConfig(f))
+	appendRecords(f, s, withLight(tableRecord("k", "v"), "a", "b"))
+	compactAll(f, s)
+	log, err := s.ReadLog(1, 1<<20)
+	require.NoError(f, err)
+	for i, rec := range log.Records {
+		f.Add(rec, int64(i+1))
+	}
+	f.Fuzz(func(t *testing.T, rec []byte, position int64) {
+		if served := RecordIn(message.LightQueue("a"), rec); served != nil {
+			_, err := message.ParseView(served)
+			require.NoError(t, err)
+		}
+		if !plausible(rec) {
+			return
+		}
+		if r, err := slotOf("log", position, rec); err == nil && r.isMessage() {
+			require.Equal(t, position, messageOf(rec).Position())
+			for _, at := range r.light {
+				require.True(t, at.key.isLight() && at.offset < position, "%+v", at)
+			}
+		}
 	})
 }

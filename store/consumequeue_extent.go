@@ -61,12 +61,13 @@ type readBlock struct {
 
 // extent is one file of blocks.
 type extent struct {
-	number uint32
-	stamp  stamp
-	path   string
-	file   *os.File // for writing; nil once it is full and synced
-	dirty  bool     // written to since the last sync
-	listed bool     // its entry in the folder is synced
+	number  uint32
+	stamp   stamp
+	path    string
+	file    *os.File // for writing; nil once it is full and synced
+	dirty   bool     // written to since the last sync
+	skipped uint32   // unused blocks at its end, unless it is the last file
+	listed  bool     // its entry in the folder is synced
 }
 
 func blockCRC(b []byte) uint32 {
@@ -232,7 +233,7 @@ func (x *extents) sync() (states []extentState, next uint32, err error) {
 	next = x.next
 	var dirty []*extent
 	for i, e := range x.files {
-		blocks := uint32(extentBlocks)
+		blocks := extentBlocks - e.skipped
 		if i == len(x.files)-1 {
 			blocks = next - e.number*extentBlocks
 		}
@@ -373,6 +374,9 @@ func (x *extents) load(states []extentState, next uint32) (ok bool, err error) {
 		if err := x.disk.truncate(e.file, int64(states[i].blocks)*blockSize); err != nil {
 			return false, err
 		}
+	}
+	for i, e := range files[:max(0, len(files)-1)] {
+		e.skipped = extentBlocks - states[i].blocks
 	}
 	x.mu.Lock()
 	x.files, x.gone, x.next, x.chunk, x.chunkAt = files, nil, next, nil, 0

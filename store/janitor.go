@@ -111,8 +111,8 @@ func (s *Store) watching() bool {
 // that it is time for a checkpoint.
 func (s *Store) tidy(ticked, checkpointDue bool) {
 	s.prepareFile()
-	s.writeIndex()
 	s.rollDerived()
+	s.writeIndex()
 	s.dropStale()
 	s.measureDisk()
 	s.retain()

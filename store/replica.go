@@ -132,7 +132,7 @@ func (s *Store) writeReceived(b *receivedBatch) error {
 		}
 	}
 	before := s.log.active
-	begin := s.log.begin
+	begin := func(now int64) error { return s.beginWrite(now, b.slots[0].compacts()) }
 	if b.Epoch > s.log.epoch.Load() {
 		begin = func(now int64) error { return s.log.beginEpoch(now, b.Epoch) }
 	}

@@ -76,6 +76,7 @@ type Store struct {
 	// Owned by the leader: how often in a row those whom an fsync released did
 	// not come back, and how many groups will not wait for them therefore.
 	missed, skip int
+	rolledAt     int64          // owned by the leader: see beginWrite
 	background   sync.WaitGroup // leaders in place of openers that left
 
 	confirm      confirming
