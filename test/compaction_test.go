@@ -1,11 +1,13 @@
 package pocketmq_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -222,13 +224,16 @@ func TestPeriodicCompactionSparesRecentMessagesAndFreesTheLog(t *testing.T) {
 
 func TestSurvivorsLargerThanRetentionBytesAreNotCopiedOverAndOver(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		c := compactedCluster(t, pocketmq.ClusterConfig{}, 0, pocketmq.BrokerConfig{RetentionBytes: 8 << 10})
+		c := compactedCluster(t, pocketmq.ClusterConfig{Dir: t.TempDir()}, 0, pocketmq.BrokerConfig{RetentionBytes: 8 << 10})
 		for i := range 20 {
 			sendUpdates(t, c, fmt.Sprintf("%d=%s", i, strings.Repeat("x", 2000)))
 		}
+		time.Sleep(2 * time.Minute)
+		written := c.Master("broker-a").Status().WrittenPosition
 		time.Sleep(5 * time.Minute)
+		assert.Equal(t, written, c.Master("broker-a").Status().WrittenPosition)
+		assert.Less(t, written, int64(200))
 		assert.Len(t, updatesAt(t, c, 0), 20)
-		assert.Less(t, c.Master("broker-a").Status().WrittenPosition, int64(60))
 	})
 }
 
@@ -281,7 +286,7 @@ func TestPopOfACompactedTopic(t *testing.T) {
 		assert.Equal(t, []string{"2", "3", "4"}, poppedBodies(p.next(32)))
 		sendUpdates(t, c, "b=5")
 		require.NoError(t, c.Admin().Compact(t.Context(), "T"))
-		time.Sleep(2 * time.Minute)
+		time.Sleep(70 * time.Second)
 		again := p.next(32)
 		assert.ElementsMatch(t, []string{"2'", "4'", "5"}, poppedBodies(again))
 		p.ackAll(again...)
@@ -299,5 +304,75 @@ func TestACompactedTopicIsRestoredFromItsMessages(t *testing.T) {
 		synctest.Wait()
 		require.NoError(t, c.Admin().Compact(t.Context(), "T"))
 		assert.Equal(t, []string{"1:a=2"}, updatesAt(t, c, 0))
+	})
+}
+
+func TestCorruptRecordsOfCompactedAndLightQueuesComeFromAReplica(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		// mqtest would report the corruption.
+		c, err := startCluster(t.Context(), t, pocketmq.ClusterConfig{
+			Dir: t.TempDir(), CompactedTopics: map[string]int{"T": 1}, Topics: map[string]int{"filler": 1},
+			Groups: pair(1, pocketmq.BrokerConfig{CommitLogFileSize: 4 << 10, CacheBytes: -1}),
+		})
+		require.NoError(t, err)
+		defer func() { assert.NoError(t, c.Close()) }()
+		corruptLast := func(text string) {
+			fillLog(t, c)
+			time.Sleep(time.Second)
+			for _, path := range slices.Backward(logFiles(t, c.Master("broker-a").Dir())) {
+				data, err := os.ReadFile(path)
+				require.NoError(t, err)
+				if at := bytes.LastIndex(data, []byte(text)); at >= 0 {
+					data[at] ^= 1
+					require.NoError(t, os.WriteFile(path, data, 0o600))
+					return
+				}
+			}
+			require.FailNow(t, "not in the log")
+		}
+		sendUpdates(t, c, "a=old")
+		m := keyedMessage("a=latest")
+		m.LightQueues = []string{lightA}
+		sendPlain(t, c, m)
+		corruptLast("latest")
+		resp, err := dial(t, c, "broker-a").PullMessage(t.Context(), &protocol.PullMessageRequest{Group: "g", Topic: lightA, HasExpression: true, Expression: "*"})
+		require.NoError(t, err)
+		assert.Zero(t, message.View(resp.Records[0]).QueueOffset())
+
+		corruptLast("latest")
+		require.NoError(t, c.Admin().Compact(t.Context(), "T"))
+		corruptLast("latest") // the copy
+		assert.Equal(t, []string{"1:a=latest"}, updatesAt(t, c, 0))
+	})
+}
+
+func TestCompactOutlastsTheAdminTimeoutAndTheIdleLimit(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := compactedCluster(t, pocketmq.ClusterConfig{Transport: over}, 0, pocketmq.BrokerConfig{})
+		c.Inject(pocketmq.Fault{Code: protocol.CodeCompactTopic, Delay: 5 * time.Minute})
+		assert.NoError(t, c.Admin().Compact(t.Context(), "T"))
+	})
+}
+
+func TestCompactionFreesAFullDisk(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const capacity, reserve = 100 << 10, 16 << 10
+		free := func(dir string) (int64, error) {
+			left := int64(capacity)
+			files, err := filepath.Glob(filepath.Join(dir, "commitlog", "0*", "*"))
+			for _, path := range files {
+				if info, err := os.Stat(path); err == nil {
+					left -= info.Size()
+				}
+			}
+			return left, err
+		}
+		c := compactedCluster(t, pocketmq.ClusterConfig{Dir: t.TempDir()}, 0, pocketmq.BrokerConfig{MinFreeBytes: reserve, FreeBytes: free})
+		sendUpdates(t, c, "cold=1")
+		for range 10 {
+			sendUpdates(t, c, slices.Repeat([]string{"hot=" + strings.Repeat("x", 3000)}, 8)...)
+			time.Sleep(30 * time.Second)
+		}
+		assert.Equal(t, "0:cold=1", updatesAt(t, c, 0)[0])
 	})
 }

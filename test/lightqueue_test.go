@@ -175,7 +175,7 @@ func TestPopOfALightQueue(t *testing.T) {
 		sendPlain(t, c, toLight("x", lightA))
 		sendPlain(t, c, toLight("y", lightA))
 		require.NoError(t, p.ack(p.next(32)[0]))
-		time.Sleep(2 * time.Minute)
+		time.Sleep(70 * time.Second)
 		assert.Equal(t, []string{"y'"}, poppedBodies(p.next(32)))
 	})
 }

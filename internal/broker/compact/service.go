@@ -156,13 +156,13 @@ func (w *worker) report(ctx context.Context, err error) {
 	}
 }
 
-// periodic compacts once the new records take as much space as the survivors, which bounds
-// both the disk use and the copying. It covers all queues, because they share the files.
+// periodic compacts once the new records take half as much space as the survivors, which
+// bounds both the disk use and the copying. It covers all queues: they share the files.
 func (w *worker) periodic(ctx context.Context) error {
 	st := w.Storage.Store()
 	w.aged = w.mark
 	defer func() { w.mark = st.Positions().Dispatched }() // afterwards: the next run must cover the copies
-	enough := max(st.CompactedBytes(), 1)
+	enough := max(st.CompactedBytes()/2, 1)
 	if bytes, err := st.UncompactedBytes(w.aged, enough); err != nil || bytes < enough {
 		return err
 	}
@@ -172,7 +172,11 @@ func (w *worker) periodic(ctx context.Context) error {
 // release moves the surviving records out of the files that retention wants to delete.
 func (w *worker) release(ctx context.Context, wanted store.Deletion) error {
 	st := w.Storage.Store()
-	if wanted.Reason != store.DeletedForAge && 2*st.CompactedBytes() > st.BytesBetween(0, st.Positions().Written) {
+	pin, err := st.CompactionPin() // files before it may still await their deletion
+	if err != nil {
+		return err
+	}
+	if wanted.Reason != store.DeletedForAge && 2*st.CompactedBytes() > st.BytesBetween(pin, st.Positions().Written) {
 		return nil // the log would not shrink by much
 	}
 	upTo := wanted.Last
@@ -195,12 +199,31 @@ func (w *worker) topic(ctx context.Context, name string) error {
 func (w *worker) compact(ctx context.Context, queues []store.QueueID, upTo int64, wait replication.Wait) error {
 	var errs []error
 	for _, q := range queues {
-		errs = append(errs, w.Storage.Store().Compact(ctx, store.Compaction{
+		c := store.Compaction{
 			Queue: q, UpTo: upTo, TombstoneRetention: w.TombstoneRetention,
 			Append: func(ctx context.Context, b *store.Batch) error { return w.append(ctx, b, wait) },
-		}))
+		}
+		err := w.Storage.Store().Compact(ctx, c)
+		if errors.Is(err, store.ErrDamaged) && w.repair(ctx, q) {
+			err = w.Storage.Store().Compact(ctx, c)
+		}
+		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
+}
+
+// repair reads a whole queue as consumers do, which restores corrupt records from other
+// replicas. It reports whether it got to the end.
+func (w *worker) repair(ctx context.Context, q store.QueueID) bool {
+	st, r := w.Storage.Store(), store.GetRequest{Topic: q.Topic, QueueID: q.ID, MaxMessages: 256, MaxBytes: 1 << 20}
+	for end := st.MaxOffset(q.Topic, q.ID); r.Offset < end; {
+		got, err := w.Replica.Get(st, r)
+		if err != nil || ctx.Err() != nil || got.Next <= r.Offset {
+			return false
+		}
+		r.Offset = got.Next
+	}
+	return true
 }
 
 // append returns when the batch is dispatched, so a compaction does not outrun the slaves
