@@ -265,12 +265,32 @@ func (a *Admin) Compact(ctx context.Context, topic string) error {
 		return err
 	}
 	_, err = onGroupMasters(ctx, groups, func(ctx context.Context, m master) (*protocol.CompactTopicResponse, error) {
+		defer a.keepAlive(ctx, m, topic)()
 		return callMasterWithin(ctx, a, m, &protocol.CompactTopicRequest{Topic: topic}, a.cfg.Timeout)
 	})
 	if err != nil {
 		return fmt.Errorf("compact topic %s: %w", topic, err)
 	}
 	return nil
+}
+
+// keepAlive queries a topic at its master until stop is called, because a connection that is
+// silent for two minutes is closed even while a call waits on it.
+func (a *Admin) keepAlive(ctx context.Context, m master, topic string) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for node.Sleep(ctx, 30*time.Second) == nil {
+			if now, err := a.masters(ctx, []string{m.name}); err == nil {
+				m = now[0]
+			}
+			_, _ = client.Call(ctx, a.client, m.addr, &protocol.GetTopicConfigRequest{Topic: topic}) // the waiting call reports a failure
+		}
+	})
+	return func() {
+		cancel()
+		wg.Wait()
+	}
 }
 
 // Topics lists all topics that the name servers know, sorted, including system topics

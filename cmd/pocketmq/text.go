@@ -82,7 +82,11 @@ func (t text) queues(in *store.Inspection) {
 	if len(in.Queues) > 0 {
 		t.table(len(in.Queues), func(tw io.Writer, i int) {
 			q := in.Queues[i]
-			fmt.Fprintf(tw, "  %s\t%d\t%d\t%d\t%d\t%s\n", printable(q.Topic), q.ID, q.Min, q.Max, q.Records, marks(q.Lost, q.Bad))
+			notes := marks(q.Lost, q.Bad)
+			if q.Copies > 0 {
+				notes = strings.TrimSuffix(fmt.Sprintf("%d copied by compaction, %s", q.Copies, notes), ", ")
+			}
+			fmt.Fprintf(tw, "  %s\t%d\t%d\t%d\t%d\t%s\n", printable(q.Topic), q.ID, q.Min, q.Max, q.Records, notes)
 		}, "TOPIC | QUEUE | MIN | MAX | RECORDS | ")
 	}
 	t.printf("\n")
