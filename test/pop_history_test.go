@@ -116,9 +116,6 @@ func (h *popHistory) consume(p rawPopper, rng *rand.Rand) error {
 	ticks := func(n int) time.Duration { return time.Duration(rng.IntN(n)) * historyTick }
 	msgs, err := p.tryPop(ctx, protocol.PopMessageRequest{MaxMessages: 1 + rng.IntN(4), Invisible: historyTick + ticks(6), Poll: 10 * time.Second, Order: h.ordered})
 	received := time.Now()
-	hiddenUntil := func(r protocol.Receipt, since time.Time) time.Time { // a pop time may be slightly ahead
-		return slices.MinFunc([]time.Time{r.PopTime, since}, time.Time.Compare).Add(r.Invisible)
-	}
 	for _, m := range msgs {
 		d := &popDelivery{failed: m.ReconsumeTimes, at: m.Receipt.PopTime, hiddenUntil: hiddenUntil(m.Receipt, received)}
 		h.mu.Lock()
@@ -139,6 +136,16 @@ func (h *popHistory) consume(p rawPopper, rng *rand.Rand) error {
 		}
 	}
 	return err
+}
+
+// hiddenUntil returns the earliest deadline that a receipt may have. Its pop time is a
+// millisecond ahead for each receipt that it has replaced at the same instant, so after a
+// delayed response the instant is known only roughly.
+func hiddenUntil(r protocol.Receipt, received time.Time) time.Time {
+	if received.After(r.PopTime) {
+		received = r.PopTime.Truncate(10 * time.Millisecond)
+	}
+	return received.Add(r.Invisible)
 }
 
 func (h *popHistory) collectDeadLetters(p rawPopper) error {
