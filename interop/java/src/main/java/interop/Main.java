@@ -37,6 +37,7 @@ public final class Main {
         Map<String, Scenario> scenarios = new TreeMap<>();
         new Producing(clients).addTo(scenarios);
         new Deferring(clients).addTo(scenarios);
+        new Streaming(clients).addTo(scenarios);
         new Replying(clients).addTo(scenarios);
         new Pushing(clients).addTo(scenarios);
         new Popping(clients).addTo(scenarios);
