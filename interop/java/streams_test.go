@@ -38,7 +38,7 @@ func (l *lab) createWithAttribute(t *testing.T, topic, name, value string) {
 	require.Equal(t, map[string]string{name: value}, resp.Config.Attributes.Map())
 }
 
-func (l *lab) awaitCommitted(t *testing.T, group, topic string, want int64) {
+func (l *lab) awaitGroupOffset(t *testing.T, group, topic string, want int64) {
 	t.Helper()
 	require.Eventually(t, func() bool {
 		lags, _ := l.Admin().Lag(t.Context(), group) // the group may not be known yet
@@ -57,7 +57,7 @@ func javaCompaction(t *testing.T, l *lab, topic string) {
 	l.jvm.run(t, "update-keys", topic, "200", "4")
 	require.NoError(t, l.Admin().Compact(t.Context(), topic))
 	assert.ElementsMatch(t, []string{"197:k1=197", "198:k2=198", "199:k3=199", "200:k0=deleted"}, strings.Fields(l.jvm.run(t, "read-compacted", topic, "4")))
-	l.awaitCommitted(t, "G_"+topic, topic, 201)
+	l.awaitGroupOffset(t, "G_"+topic, topic, 201)
 }
 
 // everyNth returns "offset=body" for a light queue that has every nth of total messages.
@@ -76,7 +76,7 @@ func javaLightQueues(t *testing.T, l *lab, topic string) {
 	assert.Equal(t, everyNth(1, n), strings.Fields(l.jvm.run(t, "light-pull", topic, message.LightQueue("all"))))
 	assert.Equal(t, everyNth(3, n), strings.Fields(l.jvm.run(t, "light-pull", topic, thirds)))
 	assert.ElementsMatch(t, everyNth(3, n), strings.Fields(l.jvm.run(t, "light-push", topic, thirds, strconv.Itoa(n/3))))
-	l.awaitCommitted(t, "%LMQ%push", thirds, n/3)
+	l.awaitGroupOffset(t, "%LMQ%push", thirds, n/3)
 }
 
 func javaAutoBatch(queueType string) func(*testing.T, *lab, string) {
