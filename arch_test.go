@@ -139,6 +139,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol":         "pulls and sentinel errors",
 	},
 	".": {
+		"internal/settle":             "Cluster.WaitConsumed and FastForward",
 		"internal/table":              "the running Table",
 		"internal/abspath":            "directories must survive os.Chdir",
 		"internal/node":               "lifecycle and event queue of the public types",
@@ -218,6 +219,7 @@ var allowedImports = map[string]map[string]string{
 // serverLayers orders the packages of the servers, top down. One that is not in
 // allowedImports may import any package of a lower layer, and no other.
 var serverLayers = [][]string{
+	{"internal/settle"},
 	{"internal/broker"},
 	{"internal/broker/send", "internal/broker/pull", "internal/broker/clients", "internal/broker/admin", "internal/broker/txn", "internal/broker/compact", "internal/broker/timer", "internal/broker/pop", "internal/broker/assign"},
 	{"internal/broker/logstate"},
@@ -226,7 +228,7 @@ var serverLayers = [][]string{
 	{"internal/broker/storage", "internal/broker/registrar"},
 	{
 		"internal/broker/topics", "internal/broker/offsets", "internal/broker/groups",
-		"internal/broker/queuelock", "internal/broker/longpoll", "internal/broker/delay", "internal/broker/scan",
+		"internal/broker/queuelock", "internal/broker/longpoll", "internal/broker/delay", "internal/broker/shift", "internal/broker/scan",
 		"internal/namesrv", "internal/controller",
 	},
 	{"internal/inject", "internal/broker/mark", "internal/namesrv/routetable", "internal/namesrv/kvconfig"},
@@ -262,6 +264,7 @@ var goroutineOwners = map[string]string{
 	"internal/broker/compact/service.go":      "compaction: joined when the master role ends",
 	"internal/broker/delay.go":                "delivery of delayed messages: joined when the master role ends",
 	"internal/broker/pop/service.go":          "dead letters and sweeps of POP: joined when the master role ends",
+	"internal/broker/txn/service.go":          "the transaction scan: joined when the master role ends",
 	"internal/broker/timer/service.go":        "delivery of timers: joined when the master role ends",
 	"internal/broker/dispatch.go":             "requests deferred by a pause: joined when the broker stops",
 	"internal/broker/registrar/reconnect.go":  "one per name server: joined by Registrar.Close or Remove",

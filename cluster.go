@@ -220,22 +220,18 @@ func (c *Cluster) do(ctx context.Context, f func(context.Context) error) (err er
 
 // change runs f exclusively of other membership changes. Close cancels it.
 func (c *Cluster) change(ctx context.Context, f func(context.Context) error) error {
-	if err := c.life.Check(); err != nil {
-		return err
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(c.ctx, cancel)()
-	select {
-	case c.turn <- struct{}{}:
-	case <-ctx.Done():
-		return c.closedOr(ctx.Err())
-	}
-	defer func() { <-c.turn }()
-	if err := c.life.Check(); err != nil {
-		return err
-	}
-	return c.closedOr(c.do(ctx, f))
+	return c.whileOpen(ctx, func(ctx context.Context) error {
+		select {
+		case c.turn <- struct{}{}:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		defer func() { <-c.turn }()
+		if err := c.life.Check(); err != nil {
+			return err
+		}
+		return c.do(ctx, f)
+	})
 }
 
 // closedOr is err, or ErrClosed when the cluster closed meanwhile.
@@ -565,14 +561,8 @@ func (c *Cluster) fillIn(servers *[]string, tr *Transport, t *Timings, l **slog.
 }
 
 func (c *Cluster) startClient(ctx context.Context, start func(context.Context) error, cl clusterClient) error {
-	if err := c.life.Check(); err != nil {
+	if err := c.whileOpen(ctx, func(ctx context.Context) error { return c.do(ctx, start) }); err != nil {
 		return err
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(c.ctx, cancel)()
-	if err := c.do(ctx, start); err != nil {
-		return c.closedOr(err)
 	}
 	c.mu.Lock()
 	if c.ctx.Err() == nil { // else Close has already copied the list

@@ -71,6 +71,9 @@ type ConsumerSendMsgBackRequest struct {
 	// MaxReconsumeTimes replaces the group's maximum unless it is nil.
 	MaxReconsumeTimes *int32
 	UnitMode          bool
+
+	// LastError is why the consumer failed; see message.Ext.LastError. RocketMQ ignores it.
+	LastError string
 }
 
 func (*ConsumerSendMsgBackRequest) response(*ConsumerSendMsgBackResponse) {}

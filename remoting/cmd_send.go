@@ -20,6 +20,7 @@ func sendCommands() []codec {
 				b.text("originMsgId", &q.MsgID, omitZero)
 				b.text("originTopic", &q.Topic, omitZero)
 				b.bool("unitMode", &q.UnitMode)
+				b.text("lastError", &q.LastError, omitZero)
 				if b.decoding {
 					q.MaxReconsumeTimes = b.f.maxReconsume(&b.h, "maxReconsumeTimes")
 				} else {

@@ -22,6 +22,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
 	"github.com/pocketmq/pocketmq/internal/broker/pop"
+	"github.com/pocketmq/pocketmq/internal/broker/shift"
 	"github.com/pocketmq/pocketmq/internal/broker/timer"
 	"github.com/pocketmq/pocketmq/internal/broker/txn"
 	"github.com/pocketmq/pocketmq/message"
@@ -316,7 +317,7 @@ func loadState(t *testing.T, b *pocketmq.Broker, snapshot []byte) (states [][]by
 	cfg.Dir = t.TempDir()
 	require.NoError(t, os.Mkdir(filepath.Join(cfg.Dir, store.StateDir), 0o750))
 	require.NoError(t, os.WriteFile(snapshotPath(cfg.Dir), snapshot, 0o640))
-	machines := []logstate.Machine{new(txn.State), timer.NewState(), delay.NewState(nil, nil), pop.NewState()}
+	machines := []logstate.Machine{new(txn.State), timer.NewState(), delay.NewState(nil, nil), pop.NewState(), new(shift.State)}
 	r := logstate.NewRunner(cfg, machines...)
 	r.Load(t.Context(), st)
 	require.NoError(t, r.Err())

@@ -207,6 +207,9 @@ func (b *Broker) stopServing() error {
 	return err
 }
 
+// Name returns the name of the broker group.
+func (b *Broker) Name() string { return b.env.Name }
+
 // Addr returns the address that clients dial.
 func (b *Broker) Addr() string { return b.addr.String() }
 

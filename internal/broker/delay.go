@@ -9,6 +9,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
+	"github.com/pocketmq/pocketmq/internal/broker/shift"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
@@ -79,6 +80,7 @@ func (d *delayService) close() error {
 type delayLog struct {
 	*logstate.Log
 	configured int // levels
+	shifts     *shift.State
 }
 
 func (l delayLog) Levels() int {
@@ -108,7 +110,7 @@ func (l delayLog) Due(level int, offset int64, limit int) ([]int64, error) {
 	units, err := l.Storage.Store().Units(message.ScheduleTopic, level, offset, limit)
 	due := make([]int64, len(units))
 	for i, u := range units {
-		due[i] = u.TagsCode
+		due[i] = u.TagsCode - l.shifts.Since(u.Position)
 	}
 	return due, err
 }

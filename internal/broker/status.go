@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"maps"
 	"sync"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
 	"github.com/pocketmq/pocketmq/internal/broker/offsets"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // Load is the traffic at a broker.
@@ -78,6 +80,7 @@ type QueueProgress struct {
 	Committed    int64     // -1 = none
 	LastConsumed time.Time // store time of the message before Committed, if known
 
+	Postponed          int64 // of InFlight, those whose invisible time was changed
 	InFlight, Finished int64 // as in protocol.ConsumeStats
 }
 
@@ -117,9 +120,40 @@ func (b *Broker) Group(name string) (Group, bool) {
 			p.LastConsumed, _ = b.storage.StoreTimeBefore(k.Topic, k.Queue, offset) // zero if unreadable
 		}
 		p.InFlight, p.Finished = b.popState.Progress(name, k.Topic, k.Queue, max(offset, p.Min))
+		p.Postponed = b.popState.Postponed(name, k.Topic, k.Queue)
 		g.Queues = append(g.Queues, p)
 	}
 	return g, true
+}
+
+// OnlineGroups returns the consumer groups that have members.
+func (b *Broker) OnlineGroups() []string { return b.members.Names() }
+
+// PromptCommits ends a group's long polls, so that its members pull and commit again.
+func (b *Broker) PromptCommits(group string) { b.pull.PromptCommits(group) }
+
+// BroadcastOffsets asks a broadcasting group's members for their offsets, and returns the
+// lowest in each queue of this broker. It is 0 where a member has none or does not respond.
+func (b *Broker) BroadcastOffsets(ctx context.Context, group string) map[message.Queue]int64 {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	lowest := make(map[message.Queue]int64)
+	for _, peer := range b.members.Peers(group) {
+		for _, topic := range b.members.Topics(group) {
+			var offsets map[message.Queue]int64
+			if resp, err := protocol.Call(ctx, peer, &protocol.PeerConsumerStatusRequest{Group: group, Topic: topic}); err == nil {
+				offsets = resp.Offsets
+			}
+			config, _ := b.meta.Topics.Get(topic)
+			for id := range config.ReadQueues {
+				q := message.Queue{Topic: topic, BrokerName: b.env.Name, QueueID: id}
+				if before, ok := lowest[q]; !ok || offsets[q] < before {
+					lowest[q] = offsets[q]
+				}
+			}
+		}
+	}
+	return lowest
 }
 
 // rate derives a per-second rate from a counter, over windows of a second or more.

@@ -19,6 +19,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
 	"github.com/pocketmq/pocketmq/internal/broker/send"
+	"github.com/pocketmq/pocketmq/internal/broker/shift"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/broker/timer"
 	"github.com/pocketmq/pocketmq/internal/broker/txn"
@@ -40,7 +41,9 @@ type parts struct {
 	state     *replication.State
 	replica   *replication.Replica
 
+	log          *logstate.Log
 	runner       *logstate.Runner
+	shifts       *shift.State
 	transactions *txn.Service
 	timerState   *timer.State
 	timers       *timer.Service
@@ -172,7 +175,8 @@ func (b *Broker) wireFeatures() {
 func (b *Broker) wireLogState() *logstate.Log {
 	cfg := &b.cfg
 	log := &logstate.Log{Env: b.env, Addr: b.addr, Storage: b.storage, Meta: b.meta, Replica: b.replica}
-	levels := delayLog{log, len(cfg.Store.DelayLevels)}
+	b.log, b.shifts = log, &shift.State{Applied: b.shifted, LogStart: func() int64 { return b.storage.Store().Positions().Min }}
+	levels := delayLog{log, len(cfg.Store.DelayLevels), b.shifts}
 	b.delays = &delayService{
 		env: b.env, levels: cfg.Store.DelayLevels, flushTimeout: cfg.Store.FlushTimeout,
 		log: levels, state: delay.NewState(levels, b.meta.Delays),
@@ -181,10 +185,10 @@ func (b *Broker) wireLogState() *logstate.Log {
 	b.timers = timer.New(b.mux, log, b.timerState)
 	b.transactions = txn.New(b.mux, txn.Config{
 		ScanInterval: cfg.TransactionScan, Immunity: cfg.TransactionImmunity, MaxChecks: cfg.TransactionMaxChecks,
-		Log: log, State: new(txn.State), Members: b.members, Events: cfg.Events, AwaitResume: b.gate.Pass,
+		Log: log, State: new(txn.State), Members: b.members, Events: cfg.Events, AwaitResume: b.gate.Pass, Shift: b.shifts.Since,
 	})
 	b.popState = pop.NewState()
-	b.runner = logstate.NewRunner(cfg.Store, b.transactions.State, b.timerState, b.delays.state, b.popState)
+	b.runner = logstate.NewRunner(cfg.Store, b.transactions.State, b.timerState, b.delays.state, b.popState, b.shifts)
 	log.Runner = b.runner
 	return log
 }

@@ -127,7 +127,7 @@ func (w *worker) failInOrder(err error) {
 		}
 		r.counters.Failed += int64(len(left))
 	}
-	w.claimed = left
+	w.claimed, h.lastFailure = left, err
 	r.mu.Unlock()
 	if !cancelled {
 		n := 0
@@ -162,7 +162,10 @@ func (w *worker) bury() {
 			if !r.owns(h) { // it may be another member's
 				return
 			}
-			if err := r.giveBack(r.backCtx, h.queue, t, 0, true); err != nil {
+			r.mu.Lock()
+			failure := h.lastFailure
+			r.mu.Unlock()
+			if err := r.giveBack(r.backCtx, h.queue, t, 0, true, failure); err != nil {
 				r.log.Warn("no broker took a dead letter, its queue waits", "queue", h.queue, "offset", t.offset, "delay", r.cfg.OrderlySuspend, "error", err)
 				return
 			}

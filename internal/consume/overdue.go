@@ -1,12 +1,15 @@
 package consume
 
 import (
+	"errors"
 	"time"
 )
 
 // lateLevel is the delay level of messages whose handler took too long.
 // Java: ProcessQueue.cleanExpiredMsg.
 const lateLevel = 3
+
+var errOverdue = errors.New("the handler did not return within ConsumeTimeout")
 
 // overdueLoop gives messages back that a handler has had for ConsumeTimeout. It
 // may consume them still, but its result does not count any more. Java:
@@ -48,7 +51,7 @@ func (r *run) endOverdue(now time.Time) (next time.Time) {
 		late, other := h.pq.overdue(limit.UnixNano())
 		for _, t := range late {
 			h.pq.giveBack(t)
-			r.backLocked(back{h: h, t: t, level: lateLevel})
+			r.backLocked(back{h: h, t: t, level: lateLevel, failure: errOverdue})
 		}
 		if len(late) > 0 {
 			r.counters.Failed += int64(len(late))

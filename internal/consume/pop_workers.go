@@ -107,7 +107,7 @@ func (r *run) settlePopped(b popBatch, handlerErr error) (consumed, failed int64
 	for _, p := range rest {
 		var err error
 		if v.dead || p.retries >= limit {
-			if err = r.giveBack(r.backCtx, p.queue(), p.taken(), 0, true); err == nil {
+			if err = r.giveBack(r.backCtx, p.queue(), p.taken(), 0, true, handlerErr); err == nil {
 				err = r.acknowledge(r.backCtx, []protocol.Ack{p.ack})
 			}
 		} else {

@@ -206,6 +206,9 @@ func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 	if _, next, _ := r.cfg.Client.MemberAddr(broker, h.from); resp.Code == protocol.PullRetryImmediately && next != id {
 		return 0 // a slave does not have it, and says who may
 	}
+	if resp.Code == protocol.PullRetryImmediately && id == protocol.MasterID && offset == resp.MaxOffset {
+		return 0 // PocketMQ's master has ended the long poll to get a commit
+	}
 	return wait
 }
 

@@ -111,26 +111,27 @@ type heldQueue struct {
 	committing chan struct{} // one slot, held while an offset is committed: the last call carries the newest one
 
 	// Guarded by run.mu.
-	pq        processQueue
-	blocked   bool          // neither pulled nor handed out: paused, or retiring
-	lastPull  time.Time     // when the last pull was sent, or the queue taken
-	lastGiven time.Time     // when a handler got the last messages; zero = none yet
-	forMaster string        // the address of the last pull, if that was meant for the master
-	pulling   bool          // a pull is under way
-	committed int64         // what the broker has, as far as known; -1 = unknown
-	waiting   bool          // the pull loop waits for room
-	running   int           // handler calls
-	rested    chan struct{} // closed when running gets 0; nil: nobody waits for that
-	wanted    bool          // refused while draining: rebalance when drained
-	noTopic   bool          // the last commit was refused: the broker has no such topic
-	noted     bool          // noTopic is reported
-	lock      queueLock     // orderly in a group
-	refused   bool          // the broker gives the lock to another member; reported
-	suspended bool          // orderly: failed messages wait in place, the redelivery loop wakes them
-	revoked   bool          // orderly: dropped while its handler runs, whose result counts
-	poll      polling       // of a polled engine
-	listed    bool          // in run.ready
-	next      *heldQueue    // in run.ready
+	pq          processQueue
+	blocked     bool          // neither pulled nor handed out: paused, or retiring
+	lastPull    time.Time     // when the last pull was sent, or the queue taken
+	lastGiven   time.Time     // when a handler got the last messages; zero = none yet
+	forMaster   string        // the address of the last pull, if that was meant for the master
+	pulling     bool          // a pull is under way
+	committed   int64         // what the broker has, as far as known; -1 = unknown
+	waiting     bool          // the pull loop waits for room
+	running     int           // handler calls
+	rested      chan struct{} // closed when running gets 0; nil: nobody waits for that
+	wanted      bool          // refused while draining: rebalance when drained
+	noTopic     bool          // the last commit was refused: the broker has no such topic
+	noted       bool          // noTopic is reported
+	lock        queueLock     // orderly in a group
+	refused     bool          // the broker gives the lock to another member; reported
+	suspended   bool          // orderly: failed messages wait in place, the redelivery loop wakes them
+	lastFailure error         // orderly: of the handler, for a dead letter
+	revoked     bool          // orderly: dropped while its handler runs, whose result counts
+	poll        polling       // of a polled engine
+	listed      bool          // in run.ready
+	next        *heldQueue    // in run.ready
 }
 
 func newRun(cfg *Config, subs *subscriptions, base context.Context, now time.Time) *run {

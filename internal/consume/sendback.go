@@ -2,6 +2,7 @@ package consume
 
 import (
 	"bytes"
+	"cmp"
 	"container/heap"
 	"context"
 	"errors"
@@ -38,6 +39,7 @@ type back struct {
 	level       int   // delay level wished for; 0 = what the attempts call for
 	dead        bool  // no further attempt
 	undecodable error // why no handler got it; nil if a handler failed
+	failure     error // of the handler
 }
 
 // backList is what is to be given back to one broker group. Each has its own, so
@@ -101,7 +103,7 @@ func (r *run) giveBacks(broker string) {
 		l.waiting[0] = back{}
 		l.waiting = l.waiting[1:]
 		r.mu.Unlock()
-		err := r.giveBack(r.backCtx, b.h.queue, b.t, b.level, b.dead)
+		err := r.giveBack(r.backCtx, b.h.queue, b.t, b.level, b.dead, cmp.Or(b.failure, b.undecodable))
 		r.settleBack(b, err)
 	}
 }
@@ -161,19 +163,24 @@ func (r *run) settleBack(b back, err error) {
 // twice: it is never lost. Java:
 // ConsumeMessageConcurrentlyService.sendMessageBack,
 // DefaultMQPushConsumerImpl.sendMessageBack.
-func (r *run) giveBack(ctx context.Context, q message.Queue, t taken, level int, dead bool) error {
-	rec := message.View(t.data)
+func (r *run) giveBack(ctx context.Context, q message.Queue, t taken, level int, dead bool, cause error) error {
+	rec, reason := message.View(t.data), reasonOf(cause)
 	if dead {
 		level = -1
 	}
-	if isBatchItem(rec) { // a send-back would repeat the whole batch
-		return r.sendToRetry(ctx, "", fallback(r.cfg, rec, int(t.attempts), level))
+	instead := func() *protocol.SendMessageRequest {
+		req := fallback(r.cfg, rec, int(t.attempts), level)
+		req.Properties = message.WithLastError(req.Properties, reason)
+		return req
 	}
-	first := r.sendBack(ctx, q.BrokerName, rec, level)
+	if isBatchItem(rec) { // a send-back would repeat the whole batch
+		return r.sendToRetry(ctx, "", instead())
+	}
+	first := r.sendBack(ctx, q.BrokerName, rec, level, reason)
 	if first == nil || ctx.Err() != nil {
 		return first
 	}
-	second := r.sendToRetry(ctx, q.BrokerName, fallback(r.cfg, rec, int(t.attempts), level))
+	second := r.sendToRetry(ctx, q.BrokerName, instead())
 	if second == nil {
 		r.log.Warn("a broker did not take a failed message back, sent to the retry topic instead", "queue", q, "offset", t.offset, "error", first)
 		return nil
@@ -182,7 +189,7 @@ func (r *run) giveBack(ctx context.Context, q message.Queue, t taken, level int,
 }
 
 // sendBack asks the master of the broker group that has the message.
-func (r *run) sendBack(ctx context.Context, broker string, rec message.View, level int) error {
+func (r *run) sendBack(ctx context.Context, broker string, rec message.View, level int, reason string) error {
 	props := rec.Properties()
 	id, _ := message.PropertyBytes(props, message.PropUniqKey)
 	topic, _ := message.PropertyBytes(props, message.PropRetryTopic)
@@ -192,6 +199,7 @@ func (r *run) sendBack(ctx context.Context, broker string, rec message.View, lev
 		DelayLevel: level,
 		MsgID:      string(id),
 		Topic:      string(topic),
+		LastError:  reason,
 	}
 	if len(id) == 0 {
 		req.MsgID = message.OffsetMsgID(rec.StoreHost(), rec.Position())

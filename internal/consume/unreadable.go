@@ -47,7 +47,7 @@ func (r *run) keepsDeadLetters(q message.Queue) bool {
 func (r *run) setAside(ctx context.Context, q message.Queue, t taken, cause error) error {
 	dead := r.keepsDeadLetters(q)
 	if dead {
-		if err := r.giveBack(ctx, q, t, 0, true); err != nil {
+		if err := r.giveBack(ctx, q, t, 0, true, cause); err != nil {
 			return unreadableError(q, t.offset, fmt.Errorf("%w; no broker took it as a dead letter: %w", cause, err))
 		}
 	}

@@ -90,3 +90,23 @@ func judge(err error, n int) verdict {
 	}
 	return v
 }
+
+// reasonOf returns the text of a handler's error, without what this file's wrappers add.
+func reasonOf(err error) string {
+	for {
+		switch e := err.(type) {
+		case nil:
+			return ""
+		case *retryAfter:
+			err = e.err
+		case *deadLetter:
+			err = e.err
+		case *done:
+			if err = e.err; err == nil {
+				return e.Error()
+			}
+		default:
+			return fmt.Sprintf("%.1024v", err) // also survives a nil pointer's Error method
+		}
+	}
+}

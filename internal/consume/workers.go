@@ -385,7 +385,7 @@ func (w *worker) fail(err error) {
 		for _, t := range w.claimed[v.done:] {
 			if w.h.pq.giveBack(t) {
 				failed++
-				r.backLocked(back{h: w.h, t: t, level: v.level, dead: v.dead})
+				r.backLocked(back{h: w.h, t: t, level: v.level, dead: v.dead, failure: err})
 			}
 		}
 		r.counters.Failed += int64(failed)

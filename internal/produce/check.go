@@ -1,6 +1,7 @@
 package produce
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -83,7 +84,7 @@ func (p *Producer) serveCheck(ctx context.Context, c *check) {
 	}
 }
 
-// resolve sends the outcome, if there is one, to the broker that asked. It does not
+// resolve sends the outcome, even an unknown one, to the broker that asked. It does not
 // retry: the broker checks again. Java: DefaultMQProducerImpl.checkTransactionState.
 func (p *Producer) resolve(ctx context.Context, c *check) error {
 	q := c.req
@@ -105,13 +106,10 @@ func (p *Producer) resolve(ctx context.Context, c *check) error {
 			return p.cfg.CheckTransaction(ctx, m)
 		})
 	}
-	if end.State == protocol.TransactionUnknown {
-		return err
-	}
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.SendTimeout)
 	defer cancel()
-	_, err = client.Call(ctx, p.client, c.addr, end)
-	return err
+	_, sendErr := client.Call(ctx, p.client, c.addr, end)
+	return cmp.Or(err, sendErr)
 }
 
 // checkQueue holds each check once, so that one slow transaction cannot occupy all workers.

@@ -113,12 +113,12 @@ func assignments(queues []message.Queue, pop bool) *protocol.QueryAssignmentResp
 
 // strategyNamed returns one of the strategies that need no arguments from the client.
 func strategyNamed(name string) (rebalance.Strategy, error) {
-	for _, s := range []rebalance.Strategy{rebalance.Averagely, rebalance.AveragelyByCircle, rebalance.ConsistentHash(10)} {
+	for _, s := range []rebalance.Strategy{rebalance.Averagely, rebalance.AveragelyByCircle, rebalance.ConsistentHash(10), rebalance.Sticky} {
 		if s.Name() == name {
 			return s, nil
 		}
 	}
-	return nil, protocol.Errorf(protocol.RequestCodeNotSupported, "the broker can't allocate with strategy %q: use AVG, AVG_BY_CIRCLE or CONSISTENT_HASH, or allocate at the client", clip.Name(name))
+	return nil, protocol.Errorf(protocol.RequestCodeNotSupported, "the broker can't allocate with strategy %q: use AVG, AVG_BY_CIRCLE, CONSISTENT_HASH or STICKY, or allocate at the client", clip.Name(name))
 }
 
 // setRequestMode stores a mode and tells the members to query their assignments.

@@ -15,6 +15,7 @@ const (
 	DelayLevel  Kind = -2
 	Metadata    Kind = -3 // a change of topics, groups or offsets; it closes nothing
 	Pop         Kind = -4 // a change of popped messages, or the dead letter that closes one
+	Shift       Kind = -5 // a fast-forward; it closes nothing
 )
 
 const positionBits = 56

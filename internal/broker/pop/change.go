@@ -27,6 +27,7 @@ type entry struct {
 	deliveries int32
 	last       bool // it becomes a dead letter at the deadline
 	closed     bool
+	changed    bool // its invisible time was changed since the delivery; not stored
 }
 
 // change is a transition of one queue. It holds new values, so a replay may begin at any

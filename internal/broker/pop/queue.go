@@ -114,6 +114,7 @@ func (q *queue) lease(e entry) {
 	if q.entries[slot].closed {
 		q.open++
 	}
+	e.changed = !q.entries[slot].closed && q.entries[slot].deliveries == e.deliveries
 	q.entries[slot] = e
 	q.heap(e.last).push(deadline{e.deadline, e.offset})
 }

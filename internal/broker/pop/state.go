@@ -148,17 +148,31 @@ func (s *State) Advance(d time.Duration) {
 	node.Signal(s.wake)
 }
 
-// NextDeadline returns the earliest deadline after now, or false if no message is invisible.
-func (s *State) NextDeadline(now time.Time) (time.Time, bool) {
-	next := int64(never)
+// NextDue returns the earliest deadline after now, or the zero time. It is an earlier one
+// while a dead letter is due.
+func (s *State) NextDue(now time.Time) (next time.Time) {
 	s.each(func(_ Key, q *queue) {
 		for e := range q.all() {
-			if e.deadline > now.UnixMilli() {
-				next = min(next, e.deadline)
+			if (e.last || e.deadline > now.UnixMilli()) && (next.IsZero() || e.deadline < next.UnixMilli()) {
+				next = time.UnixMilli(e.deadline)
 			}
 		}
 	})
-	return time.UnixMilli(next), next != never
+	return next
+}
+
+// Postponed counts the invisible messages of a queue whose invisible time was changed
+// since their delivery.
+func (s *State) Postponed(group, topic string, queueID int) (n int64) {
+	now := time.Now().UnixMilli()
+	s.view(Key{group, topic, queueID}, func(q *queue) {
+		for e := range q.all() {
+			if e.changed && e.deadline > now {
+				n++
+			}
+		}
+	})
+	return n
 }
 
 // Progress counts a group's messages in a queue, from an offset on. inFlight are invisible.

@@ -34,6 +34,7 @@ type Handlers struct {
 	Config
 	env       node.Env
 	delivered atomic.Int64
+	prompted  atomic.Pointer[string] // the group of the last PromptCommits; a new pointer each time
 }
 
 // New registers the handlers with mux.
@@ -55,6 +56,13 @@ func (h *Handlers) GroupChanged(group string) {
 			h.Waiters.Rouse(name, id)
 		}
 	}
+}
+
+// PromptCommits ends the long polls of a group's members. Clients then pull again at once,
+// and each pull carries a commit.
+func (h *Handlers) PromptCommits(group string) {
+	h.prompted.Store(&group)
+	h.GroupChanged(group)
 }
 
 // pull reads from a queue, and long-polls if there is nothing new.
@@ -97,6 +105,7 @@ func (h *Handlers) longPoll(ctx context.Context, session *node.Session, q *proto
 		_, ok := h.Meta.Topics.Get(q.Topic)
 		return !ok
 	}
+	prompted := h.prompted.Load()
 	seen := scan.CursorAt(q.Offset) // only an SQL filter advances it
 	ready := func() bool {
 		return h.Storage.Store().MaxOffset(q.Topic, q.QueueID) > seen.Next || h.Meta.Offsets.ResetWaits(q.Group, q.Topic, q.QueueID) || deleted()
@@ -135,6 +144,10 @@ func (h *Handlers) longPoll(ctx context.Context, session *node.Session, q *proto
 		resp, err = h.read(ctx, session, q, sel)
 		if err != nil || resp.Code != protocol.PullNotFound || outcome == longpoll.Timeout && until.Equal(deadline) {
 			return resp, err
+		}
+		if group := h.prompted.Load(); group != prompted && *group == q.Group {
+			resp.Code = protocol.PullRetryImmediately
+			return resp, nil
 		}
 	}
 }

@@ -76,6 +76,7 @@ func (h *Handlers) retryRecord(group protocol.GroupConfig, q *protocol.ConsumerS
 		return rec, protocol.Errorf(protocol.SystemError, "look message by offset failed, %d: %v", q.Position, err)
 	}
 	rec = h.copyRecord(v)
+	rec.Properties = message.WithLastError(rec.Properties, q.LastError)
 	retries := int(v.ReconsumeTimes())
 	if q.DelayLevel < 0 || retries >= retryLimit(group, q.MaxReconsumeTimes) {
 		dlq, err := h.deadLetterTopic(q.Group)

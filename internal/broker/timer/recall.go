@@ -27,7 +27,7 @@ func (s *Service) recall(ctx context.Context, _ *node.Session, q *protocol.Recal
 	case h.Topic != q.Topic || h.Broker != s.log.Env.Name:
 		return nil, protocol.Errorf(protocol.IllegalOperation, "recall failed: the handle is for topic %q on %q, not %s on %s", clip.Name(h.Topic), clip.Name(h.Broker), q.Topic, s.log.Env.Name)
 	}
-	if err := s.locked(ctx, func() error { return s.cancel(h) }); err != nil {
+	if err := s.Exclusively(ctx, func() error { return s.cancel(h) }); err != nil {
 		return nil, err
 	}
 	if err := s.log.Replica.AwaitDurable(ctx); err != nil {
@@ -51,6 +51,9 @@ func (s *Service) cancel(h recall.Handle) error {
 		if key, _ := message.PropertyBytes(v.Properties(), message.PropUniqKey); string(key) == h.UniqKey && string(v.Topic()) == h.Topic {
 			records = append(records, mark.Timer.Cancel(v))
 		}
+	}
+	if len(records) == 0 && h.Due-s.state.advancedBy() <= time.Now().UnixMilli() {
+		return protocol.Errorf(protocol.IllegalOperation, "recall failed: the message is not pending, and a fast-forward may have delivered it")
 	}
 	return s.log.Append(records...)
 }

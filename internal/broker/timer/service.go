@@ -2,6 +2,7 @@ package timer
 
 import (
 	"context"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -66,8 +67,8 @@ func (s *Service) Stop() { s.state.requeue() }
 // RetryNow ends the backoff after a failed write.
 func (s *Service) RetryNow() { node.Signal(s.state.wake) }
 
-// locked runs f with the lock held and the state up to date.
-func (s *Service) locked(ctx context.Context, f func() error) error {
+// Exclusively runs f with the lock held and the state up to date.
+func (s *Service) Exclusively(ctx context.Context, f func() error) error {
 	if err := s.lock.LockContext(ctx); err != nil {
 		return err
 	}
@@ -117,7 +118,7 @@ func (w *worker) round(ctx context.Context) (sleep time.Duration, err error) {
 		w.state.requeue()
 	}
 	var next int64
-	if err := w.locked(ctx, func() error {
+	if err := w.Exclusively(ctx, func() error {
 		var records []message.Record
 		records, next = w.takeDue()
 		return w.log.Append(records...)
@@ -129,7 +130,7 @@ func (w *worker) round(ctx context.Context) (sleep time.Duration, err error) {
 	}
 	switch {
 	case w.moveUpTo > 0:
-		return 0, w.locked(ctx, w.move)
+		return 0, w.Exclusively(ctx, w.move)
 	case next == 0:
 		return maxSleep, nil
 	}
@@ -192,7 +193,12 @@ func (w *worker) move() error {
 		if _, ok := w.log.Meta.Topics.Get(string(v.Topic())); !ok {
 			break // a copy after the topic's deletion would reopen the timer
 		}
-		records, bytes = append(records, mark.Timer.Copy(v, message.FlagTransactionPrepared)), bytes+len(v)
+		rec := mark.Timer.Copy(v, message.FlagTransactionPrepared)
+		if stored, _ := message.Property(rec.Properties, message.PropTimerOutMs); stored != strconv.FormatInt(e.Due, 10) { // fast-forwarded
+			others := message.AppendWithout(nil, rec.Properties, message.PropTimerOutMs)
+			rec.Properties = string(message.AppendProperty(others, message.PropTimerOutMs, strconv.FormatInt(e.Due, 10)))
+		}
+		records, bytes = append(records, rec), bytes+len(v)
 	}
 	if len(records) == 0 {
 		w.moveUpTo = 0

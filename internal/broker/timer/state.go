@@ -26,6 +26,8 @@ type State struct {
 	byDue  dueHeap
 	taken  []int32 // removed from byDue by take
 	byHash hashIndex
+
+	advanced int64 // milliseconds of all Advance calls
 }
 
 // NewState returns a State without timers.

@@ -16,6 +16,9 @@ import (
 // end commits or rolls back a transaction. The first decision is final: repeating it
 // succeeds without effect, and the opposite one fails.
 func (s *Service) end(ctx context.Context, _ *node.Session, q *protocol.EndTransactionRequest) (*protocol.EndTransactionResponse, error) {
+	if q.FromCheck {
+		defer s.answered.Add(1)
+	}
 	switch q.State {
 	case protocol.TransactionUnknown:
 		return &protocol.EndTransactionResponse{}, nil

@@ -74,14 +74,17 @@ type pass struct {
 }
 
 // scan checks or discards each transaction that is past its immunity. A failure affects
-// only its own entry.
-func (s *Service) scan(ctx context.Context, _ time.Time) {
+// only its own entry. With firstChecks, it leaves out those that were checked before.
+func (s *Service) scan(ctx context.Context, firstChecks bool) {
 	// A broker that cannot store the answers must not use up the checks.
 	if s.AwaitResume(ctx) != nil || s.Log.CatchUp(ctx) != nil || s.Log.Replica.CheckLease(s.Log.Replica.Role()) != nil {
 		return
 	}
-	s.scans++
-	p := pass{s, time.Now(), s.State.discardUpTo.Swap(0), make(map[string]*producers)}
+	p := pass{s, time.Now(), 0, make(map[string]*producers)}
+	if !firstChecks {
+		s.scans++
+		p.discardUpTo = s.State.discardUpTo.Swap(0)
+	}
 	last, before := s.Log.Storage.Written(), *s.checks.Load()
 	var after checkCounts
 	var failed int
@@ -91,6 +94,10 @@ func (s *Service) scan(ctx context.Context, _ time.Time) {
 			break
 		}
 		n := before.of(e.Position)
+		if firstChecks && n > 0 {
+			after = append(after, checkCount{e.Position, n})
+			continue
+		}
 		asked, err := p.visit(ctx, e, n)
 		if err != nil {
 			failed, firstErr = failed+1, cmp.Or(firstErr, fmt.Errorf("position %d: %w", e.Position, err))
@@ -110,14 +117,15 @@ func (s *Service) scan(ctx context.Context, _ time.Time) {
 
 // visit handles a transaction that has been checked n times.
 func (p *pass) visit(ctx context.Context, e logstate.Entry, n int) (asked bool, _ error) {
-	if e.Due > p.now.UnixMilli() {
+	due := time.UnixMilli(e.Due - p.Shift(e.Position))
+	if due.After(p.now) {
 		return false, nil
 	}
 	v, err := p.Log.Read(e.Position)
 	if err != nil {
 		return false, err
 	}
-	if p.now.Sub(time.UnixMilli(v.StoreTime())) < p.Immunity {
+	if p.immuneUntil(e, v).After(p.now) {
 		return false, nil
 	}
 	name := property(v, message.PropProducerGroup)
@@ -131,7 +139,7 @@ func (p *pass) visit(ctx context.Context, e logstate.Entry, n int) (asked bool, 
 		return false, p.discard(ctx, v, "checks")
 	case e.Position <= p.discardUpTo && (offline || n > 0):
 		return false, p.discard(ctx, v, "space")
-	case offline && p.now.Sub(time.UnixMilli(e.Due)) > maxAge && p.scans > p.MaxChecks:
+	case offline && p.now.Sub(due) > maxAge && p.scans > p.MaxChecks:
 		return false, p.discard(ctx, v, "age")
 	case offline || !p.awaitWindow(ctx, group):
 		return false, nil
@@ -144,6 +152,7 @@ func (p *pass) visit(ctx context.Context, e logstate.Entry, n int) (asked bool, 
 	if err != nil {
 		return false, err
 	}
+	p.sent.Add(1)
 	group.asked = append(group.asked, e.Position)
 	return true, nil
 }

@@ -28,6 +28,8 @@ type Config struct {
 	Events  Events
 	// AwaitResume blocks while the broker is paused.
 	AwaitResume func(context.Context) error
+	// Shift returns by how many milliseconds the record at a position was fast-forwarded.
+	Shift func(position int64) int64
 }
 
 // Service serves transaction requests, and is the replication.MasterService that scans
@@ -37,11 +39,17 @@ type Service struct {
 	locks  [61]statefile.Turn // by position; see logstate.Log
 	checks atomic.Pointer[checkCounts]
 	scans  int // since Start; owned by the scan
+
+	advance        chan advanceRequest             // unbuffered; received by run
+	stopped        atomic.Pointer[<-chan struct{}] // closed when the role ends
+	nextScan       atomic.Pointer[time.Time]
+	sent, answered atomic.Int64 // checks
 }
 
 // New registers the handlers with mux.
 func New(mux node.Mux, cfg Config) *Service {
-	s := &Service{Config: cfg}
+	s := &Service{Config: cfg, advance: make(chan advanceRequest)}
+	s.nextScan.Store(new(time.Time))
 	for i := range s.locks {
 		s.locks[i] = statefile.NewTurn()
 	}
@@ -54,13 +62,16 @@ func New(mux node.Mux, cfg Config) *Service {
 
 // Start implements replication.MasterService.
 func (s *Service) Start(tasks *node.Tasks) {
+	s.stopped.Store(new(tasks.Context().Done()))
 	if s.Log.Storage.ReadOnly() || s.Log.Err() != nil {
 		return
 	}
 	s.scans = 0
 	s.State.discardUpTo.Store(0)
 	s.Log.RestoreTopics(s.State.topics())
-	tasks.Every(s.ScanInterval, s.scan)
+	next := time.Now().Add(s.ScanInterval)
+	s.nextScan.Store(&next)
+	tasks.Go(s.run)
 }
 
 // Freeze implements replication.MasterService. There is nothing to do: a scan writes

@@ -1,0 +1,126 @@
+package pocketmq
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/broker"
+	"github.com/pocketmq/pocketmq/internal/settle"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// WaitConsumed returns when a consumer group has finished every message of its topics and
+// has no pending retry. A message is finished if it was consumed, filtered out or made a
+// dead letter. Messages that producers have scheduled for later do not count. It works with
+// any client, and does not wait for a push consumer's periodic commit.
+//
+// A group that is unknown, or a broker group without a master, is waited for. If ctx ends,
+// the error lists the members, their queues, the lag and the pending retries. Other
+// errors: ErrIllegalName, ErrClosed.
+func (c *Cluster) WaitConsumed(ctx context.Context, group string) error {
+	if err := message.ValidateGroup(group); err != nil {
+		return err
+	}
+	return c.whileOpen(ctx, func(ctx context.Context) error { return settle.WaitConsumed(ctx, c.masters, group) })
+}
+
+// FastForward lets d pass for everything that brokers have scheduled: delay levels, timers,
+// retries, transaction checks and the invisible times of popped messages. What falls due
+// within d happens now, in order, and the rest is due d earlier, also after a restart.
+// Clocks do not change, so leases, heartbeats, retention and the timers of clients are
+// unaffected. It works in real and in virtual time, with any client.
+//
+// Before each step it waits for running consumers to finish what they have received, so a
+// retry that they cause is skipped to as well. A group that makes no progress for 1 s is no
+// longer waited for, and a group without a handler after 100 ms. That waiting counts
+// towards d. When FastForward returns, the due messages are in their queues, but may not be
+// consumed yet: see WaitConsumed.
+//
+// Errors: ErrNotMaster if a broker group has no running master, ErrInvalidConfig for a
+// negative d, ErrClosed, and that of ctx. Part of d may have passed then.
+func (c *Cluster) FastForward(ctx context.Context, d time.Duration) error {
+	if d < 0 {
+		return protocol.Tagged(fmt.Sprintf("fast-forward by %v: the duration must not be negative", d), ErrInvalidConfig)
+	}
+	return c.whileOpen(ctx, func(ctx context.Context) error {
+		if err := settle.FastForward(ctx, c.masters, min(d, maxInterval)); err != nil {
+			return fmt.Errorf("fast-forward by %v: %w", d, err)
+		}
+		return nil
+	})
+}
+
+// ScheduledMessage is a message that waits for a delay level, a timer or a retry.
+type ScheduledMessage struct {
+	// MessageExt has the Queue that the message will enter, but no QueueOffset yet.
+	*MessageExt
+	Due        time.Time
+	RetryGroup string // the consumer group that has failed on it; "" if a producer scheduled it
+}
+
+// Scheduled yields the scheduled messages by due time, as of its start. Popped messages
+// that are invisible are not among them; see QueueLag.InFlight. An error ends the
+// sequence; it is one of FastForward's.
+func (c *Cluster) Scheduled(ctx context.Context) iter.Seq2[ScheduledMessage, error] {
+	return func(yield func(ScheduledMessage, error) bool) {
+		codec := message.NewCodec()
+		defer codec.Close()
+		if err := c.whileOpen(ctx, func(ctx context.Context) error {
+			masters, err := c.masters()
+			if err != nil {
+				return err
+			}
+			for s, err := range settle.Scheduled(ctx, masters) {
+				m := ScheduledMessage{Due: s.Due}
+				if err == nil {
+					m.MessageExt, err = codec.DecodeExt(s.Record, s.Broker, "")
+				}
+				if err != nil {
+					return err
+				}
+				if group, ok := strings.CutPrefix(m.Queue.Topic, message.RetryTopic("")); ok {
+					m.RetryGroup = group
+				}
+				if m.QueueOffset = 0; !yield(m, nil) {
+					break
+				}
+			}
+			return nil
+		}); err != nil {
+			yield(ScheduledMessage{}, err)
+		}
+	}
+}
+
+// whileOpen runs f with a context that Close ends.
+func (c *Cluster) whileOpen(ctx context.Context, f func(context.Context) error) error {
+	if err := c.life.Check(); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(c.ctx, cancel)()
+	return c.closedOr(f(ctx))
+}
+
+// masters returns the master of each broker group.
+func (c *Cluster) masters() (masters []*broker.Broker, _ error) {
+	var seen []string
+	for b := range c.Brokers() {
+		if slices.Contains(seen, b.Name()) {
+			continue
+		}
+		seen = append(seen, b.Name())
+		master := c.Master(b.Name())
+		if master == nil {
+			return nil, protocol.Tagged(fmt.Sprintf("broker group %s has no master: restart it, or wait for an election", b.Name()), ErrNotMaster)
+		}
+		masters = append(masters, master.run.Load())
+	}
+	return masters, nil
+}

@@ -1,0 +1,95 @@
+package txn
+
+import (
+	"context"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/broker/logstate"
+	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// run scans every ScanInterval, and when Advance asks.
+func (s *Service) run(ctx context.Context) {
+	next := *s.nextScan.Load()
+	timer := time.NewTimer(s.ScanInterval)
+	defer timer.Stop()
+	for {
+		select {
+		case <-timer.C:
+			next = next.Add(s.ScanInterval)
+			s.scan(ctx, false)
+		case step := <-s.advance:
+			if next = next.Add(-step.by); time.Until(next) > 0 {
+				s.scan(ctx, true)
+			} else {
+				next = time.Now().Add(s.ScanInterval)
+				s.scan(ctx, false)
+			}
+			s.nextScan.Store(new(next))
+			close(step.done)
+		case <-ctx.Done():
+			return
+		}
+		if time.Until(next) <= 0 { // the scan took longer than the interval
+			next = time.Now().Add(s.ScanInterval)
+		}
+		s.nextScan.Store(new(next))
+		timer.Reset(time.Until(next))
+	}
+}
+
+// advanceRequest asks run to move the next scan earlier.
+type advanceRequest struct {
+	by   time.Duration
+	done chan struct{} // closed after the checks are sent
+}
+
+// Advance moves the next scan d earlier, and sends the checks that are due then. A first
+// check does not wait for a scan. It returns once the checks are answered, or after 1 s.
+func (s *Service) Advance(ctx context.Context, d time.Duration) error {
+	s.answered.Store(s.sent.Load()) // earlier checks may never be answered
+	step := advanceRequest{d, make(chan struct{})}
+	select {
+	case s.advance <- step:
+	case <-*s.stopped.Load():
+		return protocol.Errorf(protocol.ServiceNotAvailable, "%s is no longer master", s.Log.Env.Name)
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	<-step.done
+	const patience, poll = time.Second, time.Millisecond
+	for waited := time.Duration(0); s.answered.Load() < s.sent.Load() && waited < patience; waited += poll {
+		if err := node.Sleep(ctx, poll); err != nil {
+			return err
+		}
+	}
+	return s.Log.CatchUp(ctx)
+}
+
+// NextDue returns when an open transaction is checked next, or the zero time.
+func (s *Service) NextDue() (next time.Time) {
+	now := time.Now()
+	for e := range s.State.after(0) {
+		at := *s.nextScan.Load()
+		if v, err := s.Log.Read(e.Position); err == nil {
+			if end := s.immuneUntil(e, v); end.After(now) {
+				at = end
+			}
+		}
+		if next.IsZero() || at.Before(next) {
+			next = at
+		}
+	}
+	return next
+}
+
+// immuneUntil returns the earliest time of a transaction's first check.
+func (s *Service) immuneUntil(e logstate.Entry, v message.View) time.Time {
+	own, general := time.UnixMilli(e.Due), time.UnixMilli(v.StoreTime()).Add(s.Immunity)
+	if own.After(general) {
+		general = own
+	}
+	return general.Add(-time.Duration(s.Shift(e.Position)) * time.Millisecond)
+}

@@ -1,0 +1,172 @@
+package settle
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/broker"
+	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// Masters returns the master of each broker group, or an error if one has none.
+type Masters func() ([]*broker.Broker, error)
+
+// poller paces the checks of one wait: quick at first, and then slower.
+type poller struct{ delay time.Duration }
+
+func (p *poller) sleep(ctx context.Context, atMost time.Duration) error {
+	p.delay = min(max(2*p.delay, time.Millisecond), atMost)
+	return node.Sleep(ctx, p.delay)
+}
+
+// progress is how far a group is in one queue. It is finished if done reaches end.
+type progress struct {
+	done, end int64
+	inFlight  int64 // popped, and not acknowledged
+	postponed int64 // of those, the ones whose invisible time was changed
+}
+
+// groupProgress is a group's progress in the queues that it subscribes to or, without
+// members, has committed in.
+func groupProgress(ctx context.Context, masters []*broker.Broker, group string) map[message.Queue]progress {
+	queues := make(map[message.Queue]progress)
+	for _, b := range masters {
+		g, _ := b.Group(group)
+		var own map[message.Queue]int64
+		if g.Model == protocol.Broadcasting {
+			own = b.BroadcastOffsets(ctx, group)
+		}
+		for _, q := range g.Queues {
+			if !subscribes(g, q.Queue.Topic) {
+				continue
+			}
+			if g.Model == protocol.Broadcasting {
+				q.Committed = own[q.Queue]
+			}
+			queues[q.Queue] = progress{max(q.Committed, q.Min) + q.Finished, q.Max, q.InFlight, q.Postponed}
+		}
+	}
+	return queues
+}
+
+func subscribes(g broker.Group, topic string) bool {
+	for _, m := range g.Members {
+		if slices.ContainsFunc(m.Subscriptions, func(s protocol.Subscription) bool { return s.Topic == topic }) {
+			return true
+		}
+	}
+	return len(g.Members) == 0
+}
+
+// WaitConsumed returns once a group has finished all its messages and has no pending retry.
+// If ctx ends first, the error describes the group.
+func WaitConsumed(ctx context.Context, current Masters, group string) error {
+	for p := new(poller); ; {
+		masters, err := current()
+		if err == nil {
+			var done bool
+			if done, err = consumed(ctx, masters, group); done {
+				return nil
+			}
+		}
+		for _, b := range masters {
+			b.PromptCommits(group)
+		}
+		if p.sleep(ctx, 100*time.Millisecond) == nil {
+			continue
+		}
+		state := fmt.Sprintf("\n  %v", err)
+		if err == nil {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+			defer cancel()
+			state = describe(ctx, masters, group)
+		}
+		return fmt.Errorf("group %s has not consumed everything: %w%s", group, ctx.Err(), state)
+	}
+}
+
+func consumed(ctx context.Context, masters []*broker.Broker, group string) (bool, error) {
+	before := groupProgress(ctx, masters, group)
+	for _, p := range before {
+		if p.done < p.end {
+			return false, nil
+		}
+	}
+	retries, err := pendingRetries(ctx, masters, group)
+	if err != nil || len(retries) > 0 || len(before) == 0 {
+		return false, err
+	}
+	return maps.Equal(before, groupProgress(ctx, masters, group)), nil // a retry may have become due in between
+}
+
+// pendingRetries returns the due times of a group's retries, sorted.
+func pendingRetries(ctx context.Context, masters []*broker.Broker, group string) (due []time.Time, _ error) {
+	for s, err := range Scheduled(ctx, masters) {
+		if err != nil {
+			return nil, err
+		}
+		if string(s.Record.Topic()) == message.RetryTopic(group) {
+			due = append(due, s.Due)
+		}
+	}
+	return due, nil
+}
+
+// describe lists a group's members, their queues, its lag and its pending retries.
+func describe(ctx context.Context, masters []*broker.Broker, group string) string {
+	const maxQueues = 20
+	var text strings.Builder
+	members := make(map[string][]string)
+	for _, b := range masters {
+		g, _ := b.Group(group)
+		for _, m := range g.Members {
+			queues := members[m.ClientID]
+			for _, q := range g.Pulled[m.Session] {
+				queues = append(queues, message.Queue{Topic: q.Topic, BrokerName: b.Name(), QueueID: q.Queue}.String())
+			}
+			members[m.ClientID] = queues
+		}
+	}
+	if len(members) == 0 {
+		text.WriteString("\n  members: none")
+		var others []string
+		for _, b := range masters {
+			others = append(others, b.OnlineGroups()...)
+		}
+		if slices.Sort(others); len(others) > 0 {
+			fmt.Fprintf(&text, "; other groups are online: %s", strings.Join(slices.Compact(others), ", "))
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(members)) {
+		slices.Sort(members[id])
+		fmt.Fprintf(&text, "\n  member %q pulls %v", id, members[id])
+	}
+
+	queues, lagging := groupProgress(ctx, masters, group), 0
+	for _, q := range slices.SortedFunc(maps.Keys(queues), message.Queue.Compare) {
+		if p := queues[q]; p.done < p.end {
+			if lagging++; lagging <= maxQueues {
+				fmt.Fprintf(&text, "\n  queue %v: lag %d of %d messages", q, p.end-p.done, p.end)
+				if p.inFlight > 0 {
+					fmt.Fprintf(&text, ", %d popped and not acknowledged", p.inFlight)
+				}
+			}
+		}
+	}
+	fmt.Fprintf(&text, "\n  queues with lag: %d of %d", lagging, len(queues))
+	switch retries, err := pendingRetries(ctx, masters, group); {
+	case err != nil:
+		fmt.Fprintf(&text, "\n  pending retries: unknown: %v", err)
+	case len(retries) > 0:
+		fmt.Fprintf(&text, "\n  pending retries: %d, the next in %v; Cluster.FastForward skips the wait", len(retries), time.Until(retries[0]).Round(time.Millisecond))
+	default:
+		text.WriteString("\n  pending retries: 0")
+	}
+	return text.String()
+}

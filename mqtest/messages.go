@@ -1,0 +1,234 @@
+package mqtest
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/message"
+)
+
+// How long the helpers wait. Official clients take up to 30 s to notice a change.
+const (
+	realTimeout    = 45 * time.Second
+	virtualTimeout = 6 * time.Hour // outlasts 16 retries at the default delay levels
+)
+
+// readerGroup exists at every broker. The helpers commit no offsets.
+const readerGroup = "TOOLS_CONSUMER"
+
+// waitContext limits a helper, and leaves the test time to print a failure.
+func waitContext(t testing.TB) (context.Context, context.CancelFunc) {
+	ctx := context.WithoutCancel(t.Context()) // helpers also work in a Cleanup
+	if inBubble() {
+		return context.WithTimeout(ctx, virtualTimeout)
+	}
+	limit := realTimeout
+	if t, ok := t.(interface{ Deadline() (time.Time, bool) }); ok {
+		if end, ok := t.Deadline(); ok {
+			limit = min(limit, time.Until(end)*3/4)
+		}
+	}
+	return context.WithTimeout(ctx, limit)
+}
+
+// Publish sends messages in order, as an application's peer would, and returns their
+// results. A failure ends the test.
+func Publish(t testing.TB, c *pocketmq.Cluster, msgs ...*pocketmq.Message) []*pocketmq.SendResult {
+	t.Helper()
+	ctx, cancel := waitContext(t)
+	defer cancel()
+	p, err := c.StartProducer(ctx, pocketmq.ProducerConfig{SendTimeout: 10 * time.Second})
+	if err != nil {
+		t.Fatalf("mqtest: publish: %v", err)
+	}
+	defer p.Close()
+	results := make([]*pocketmq.SendResult, len(msgs))
+	for i, m := range msgs {
+		if results[i], err = p.Send(ctx, m); err != nil {
+			t.Fatalf("mqtest: publish message %d of %d: %v", i+1, len(msgs), err)
+		}
+	}
+	return results
+}
+
+// Messages returns what a topic holds now, in the order in which each broker stored it.
+// It affects no consumer group. Scheduled messages and open transactions are not yet in
+// their topic. A topic that does not exist has no messages. A broker that cannot be read
+// ends the test.
+func Messages(t testing.TB, c *pocketmq.Cluster, topic string) []*pocketmq.MessageExt {
+	t.Helper()
+	ctx, cancel := waitContext(t)
+	defer cancel()
+	r := newReader(ctx, t, c, topic)
+	defer r.consumer.Close()
+	if err := r.readNew(ctx); err != nil {
+		t.Fatalf("mqtest: messages of topic %s: %v", topic, err)
+	}
+	return r.sorted()
+}
+
+// WaitMessages waits until a topic holds at least n messages, and returns all of them like
+// [Messages]. After 45 s, or 6 h in a synctest bubble, it ends the test with the state of
+// the topic.
+func WaitMessages(t testing.TB, c *pocketmq.Cluster, topic string, n int) []*pocketmq.MessageExt {
+	t.Helper()
+	ctx, cancel := waitContext(t)
+	defer cancel()
+	r := newReader(ctx, t, c, topic)
+	defer r.consumer.Close()
+	var err error
+	for began := time.Now(); ; {
+		if readErr := r.readNew(ctx); ctx.Err() == nil {
+			err = readErr
+		}
+		if len(r.msgs) >= n && err == nil {
+			return r.sorted()
+		}
+		select {
+		case <-time.After(max(time.Millisecond, time.Since(began)/1000)):
+		case <-ctx.Done():
+			t.Fatalf("mqtest: topic %s has %d of %d messages after %v%s", topic, len(r.msgs), n, time.Since(began).Round(time.Second), r.explain(ctx, c, err))
+		}
+	}
+}
+
+// WaitConsumed waits until a consumer group has finished every message, retries included;
+// see [pocketmq.Cluster.WaitConsumed]. After 45 s, or 6 h in a synctest bubble, it ends the
+// test with the group's members, their queues, its lag and its pending retries.
+func WaitConsumed(t testing.TB, c *pocketmq.Cluster, group string) {
+	t.Helper()
+	ctx, cancel := waitContext(t)
+	defer cancel()
+	if err := c.WaitConsumed(ctx, group); err != nil {
+		t.Fatalf("mqtest: %v", err)
+	}
+}
+
+// DeadLetters returns the dead letters of a consumer group, or nil if it has none. It does
+// not wait: call [WaitConsumed] first. Those of PocketMQ's push consumer have the handler's
+// last error in [pocketmq.MessageExt.LastError].
+func DeadLetters(t testing.TB, c *pocketmq.Cluster, group string) []*pocketmq.MessageExt {
+	t.Helper()
+	if err := message.ValidateGroup(group); err != nil {
+		t.Fatalf("mqtest: dead letters: %v", err)
+	}
+	return Messages(t, c, message.DLQTopic(group))
+}
+
+// Scheduled returns the messages that wait for a delay, a timer or a retry, by due time.
+func Scheduled(t testing.TB, c *pocketmq.Cluster) (list []pocketmq.ScheduledMessage) {
+	t.Helper()
+	ctx, cancel := waitContext(t)
+	defer cancel()
+	for m, err := range c.Scheduled(ctx) {
+		if err != nil {
+			t.Fatalf("mqtest: scheduled messages: %v", err)
+		}
+		list = append(list, m)
+	}
+	return list
+}
+
+// FastForward is [pocketmq.Cluster.FastForward]. A failure ends the test.
+func FastForward(t testing.TB, c *pocketmq.Cluster, d time.Duration) {
+	t.Helper()
+	ctx, cancel := waitContext(t)
+	defer cancel()
+	if err := c.FastForward(ctx, d); err != nil {
+		t.Fatalf("mqtest: %v", err)
+	}
+}
+
+// reader collects the messages of a topic.
+type reader struct {
+	topic    string
+	admin    *pocketmq.Admin
+	consumer *pocketmq.PullConsumer
+	next     map[pocketmq.MessageQueue]int64
+	msgs     []*pocketmq.MessageExt
+}
+
+func newReader(ctx context.Context, t testing.TB, c *pocketmq.Cluster, topic string) *reader {
+	t.Helper()
+	if err := message.ValidateTopic(topic); err != nil {
+		t.Fatalf("mqtest: %v", err)
+	}
+	co, err := c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: readerGroup})
+	if err != nil {
+		t.Fatalf("mqtest: read topic %s: %v", topic, err)
+	}
+	return &reader{topic: topic, admin: c.Admin(), consumer: co, next: make(map[pocketmq.MessageQueue]int64)}
+}
+
+// readNew reads what was stored since the last call.
+func (r *reader) readNew(ctx context.Context) error {
+	stats, err := r.admin.TopicStats(ctx, r.topic)
+	if errors.Is(err, pocketmq.ErrNoRoute) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	for q, s := range stats {
+		for r.next[q] = max(r.next[q], s.MinOffset); r.next[q] < s.MaxOffset; {
+			res, err := r.consumer.Pull(ctx, q, r.next[q], 32)
+			if err != nil {
+				return err
+			}
+			if res.NextOffset <= r.next[q] { // the queue was truncated meanwhile
+				break
+			}
+			r.msgs, r.next[q] = append(r.msgs, res.Messages...), res.NextOffset
+		}
+	}
+	return nil
+}
+
+// sorted merges the brokers' messages by store time.
+func (r *reader) sorted() []*pocketmq.MessageExt {
+	slices.SortFunc(r.msgs, func(a, b *pocketmq.MessageExt) int {
+		return cmp.Or(a.StoreTime.Compare(b.StoreTime), cmp.Compare(a.Queue.BrokerName, b.Queue.BrokerName), cmp.Compare(a.CommitLogOffset, b.CommitLogOffset))
+	})
+	return r.msgs
+}
+
+// explain describes where else the topic's messages may be.
+func (r *reader) explain(ctx context.Context, c *pocketmq.Cluster, readErr error) string {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
+	defer cancel()
+	var text strings.Builder
+	if readErr != nil {
+		fmt.Fprintf(&text, "\n  the last read failed: %v", readErr)
+	}
+	if topics, err := r.admin.Topics(ctx); err == nil && !slices.Contains(topics, r.topic) {
+		fmt.Fprintf(&text, "\n  the topic does not exist; there are: %s", strings.Join(topics, ", "))
+	}
+	var due []time.Time
+	for m, err := range c.Scheduled(ctx) {
+		if err == nil && m.Queue.Topic == r.topic {
+			due = append(due, m.Due)
+		}
+	}
+	if len(due) > 0 {
+		fmt.Fprintf(&text, "\n  scheduled messages: %d, the next in %v; Cluster.FastForward skips the wait", len(due), time.Until(due[0]).Round(time.Millisecond))
+	}
+	if open, _ := r.admin.OpenTransactions(ctx, r.topic, ""); len(open) > 0 { // an error only shortens the report
+		fmt.Fprintf(&text, "\n  open transactions: %d, the oldest of producer group %s", len(open), open[0].ProducerGroup)
+	}
+	if group, ok := strings.CutPrefix(r.topic, message.DLQTopic("")); ok {
+		expired, cancel := context.WithCancel(ctx)
+		cancel()
+		if err := c.WaitConsumed(expired, group); err != nil {
+			_, state, _ := strings.Cut(err.Error(), "\n")
+			text.WriteString("\n" + state)
+		}
+	}
+	return text.String()
+}
