@@ -389,6 +389,7 @@ var allowedVars = map[string]map[string]string{
 		"FromFirstOffset": "a value of an opaque type, part of the API",
 	},
 	"rebalance/averagely.go":   {"Averagely": "a strategy without fields, part of the API"},
+	"rebalance/sticky.go":      {"Sticky": "a strategy without fields, part of the API"},
 	"rebalance/circle.go":      {"AveragelyByCircle": "a strategy without fields, part of the API"},
 	"remoting/cmd_send.go":     {"longSendNames": "field names, never written", "shortSendNames": "field names, never written"},
 	"ha/frame.go":              {"castagnoli": "the table of a polynomial, written nowhere"},

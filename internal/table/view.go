@@ -23,10 +23,9 @@ func newestFirst(a, b entry) int {
 	return cmp.Or(cmp.Compare(b.stored, a.stored), a.queue.id.Compare(b.queue.id))
 }
 
-// view is the content of a table. Its mutex is a leaf, and also guards the positions of
-// the readers and the backlogs of the watchers.
+// view is the content of a table.
 type view struct {
-	mu       sync.RWMutex
+	mu       sync.RWMutex       // guards the rest, the readers' positions and the watchers' backlogs; a leaf
 	entries  map[string][]entry // one per queue that holds the key, newest first
 	watchers map[*watcher]bool
 }

@@ -73,15 +73,14 @@ func twoEntries() *State {
 
 func TestAdvanceMovesDeadlinesAndKeepsReceipts(t *testing.T) {
 	s, now := twoEntries(), time.UnixMilli(500)
-	next, _ := s.NextDeadline(now)
+	next := s.NextDue(now)
 	assert.Equal(t, time.UnixMilli(1000), next)
 	s.Advance(time.Second)
 	due, _ := s.queues[Key{"g", "T", 0}].due(false, now.UnixMilli(), 32)
 	assert.Equal(t, []entry{{offset: 1, pin: 1, popTime: 7}}, due)
-	next, _ = s.NextDeadline(now)
+	next = s.NextDue(now)
 	assert.Equal(t, time.UnixMilli(2000), next)
-	_, ok := s.NextDeadline(next)
-	assert.False(t, ok)
+	assert.Zero(t, s.NextDue(next))
 }
 
 func FuzzSnapshot(f *testing.F) {
