@@ -46,11 +46,13 @@ var allowedImports = map[string]map[string]string{
 		"message":          "the log holds message's stored records and assigns their offsets",
 	},
 	"remoting": {
-		"internal/neterr":   "resets on every operating system",
-		"internal/clip":     "untrusted strings in errors",
-		"internal/deadline": "a request whose caller has said how long it waits",
-		"message":           "queues, and the hash of tags",
-		"protocol":          "each command is a method of a service",
+		"internal/linkfault": "link faults act on accepted connections and on dials",
+		"internal/target":    "listeners are named for link faults",
+		"internal/neterr":    "resets on every operating system",
+		"internal/clip":      "untrusted strings in errors",
+		"internal/deadline":  "a request whose caller has said how long it waits",
+		"message":            "queues, and the hash of tags",
+		"protocol":           "each command is a method of a service",
 	},
 	"ha":                 {},
 	"internal/abspath":   {},
@@ -68,8 +70,14 @@ var allowedImports = map[string]map[string]string{
 	"internal/listen": {
 		"protocol": "it wraps a protocol.Transport",
 	},
+	"internal/target": {},
+	"internal/linkfault": {
+		"internal/target": "rules name nodes",
+	},
 	"internal/memnet": {
-		"protocol": "it is a protocol.Transport",
+		"internal/linkfault": "the rules of its links",
+		"internal/target":    "rules name nodes",
+		"protocol":           "it is a protocol.Transport",
 	},
 	"internal/namesrv/routetable": {
 		"protocol": "registrations come in, routes go out",
@@ -153,6 +161,8 @@ var allowedImports = map[string]map[string]string{
 		"internal/produce":            "the running Producer",
 		"internal/datadir":            "the layout of ClusterConfig.Dir",
 		"internal/listen":             "a Cluster's servers keep their addresses",
+		"internal/linkfault":          "the rules behind Cluster.Network",
+		"internal/target":             "faults that name no node",
 		"internal/memnet":             "wiring: the in-memory Transport",
 		"message":                     "the vocabulary is passed on under the root's names",
 		"protocol":                    "servers implement it, clients call it",
@@ -203,6 +213,9 @@ var allowedImports = map[string]map[string]string{
 	"examples/layouts": {
 		".": "an example uses what a user would",
 	},
+	"examples/service": {
+		".": "an example uses what a user would",
+	},
 	"examples/table": {
 		".": "an example uses what a user would",
 	},
@@ -232,7 +245,7 @@ var serverLayers = [][]string{
 		"internal/namesrv", "internal/controller",
 	},
 	{"internal/inject", "internal/broker/mark", "internal/namesrv/routetable", "internal/namesrv/kvconfig"},
-	{"internal/node", "internal/statefile", "internal/clip", "internal/recall", "store", "ha", "protocol", "rebalance", "filter", "internal/sql92", "message"},
+	{"internal/node", "internal/statefile", "internal/clip", "internal/target", "internal/neterr", "internal/recall", "store", "ha", "protocol", "rebalance", "filter", "internal/sql92", "message"},
 }
 
 // layerOf returns a package's index in serverLayers, or -1.
@@ -275,6 +288,7 @@ var goroutineOwners = map[string]string{
 	"internal/broker/replication/slave.go":    "a slave's tasks: joined by Replica.Stop or Fence",
 	"internal/controller/controller.go":       "the controller: joined by Stop",
 	"internal/inject/faults.go":               "delayed one-way requests: joined when the server stops",
+	"internal/linkfault/conn.go":              "delayed writes: joined by Close or, if a rule defers that, by Table.Release",
 	"internal/table/table.go":                 "one reader per queue: Close joins them",
 	"internal/namesrv/dispatch.go":            "sessions closed during a pause: joined by Close",
 	"internal/namesrv/minid.go":               "notices to brokers: joined by Close",

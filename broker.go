@@ -237,7 +237,7 @@ func (b *Broker) runConfig() broker.Config {
 			Topics: cfg.Topics, Compacted: cfg.CompactedTopics, AutoCreate: !cfg.DisableAutoCreateTopic, DefaultQueues: cfg.DefaultTopicQueues,
 		},
 		Replication: replication.Config{
-			HAAddr: cfg.HAAddr, GroupSize: w.groupSize, SlaveHasLog: w.slaveHasLog, Ephemeral: w.ephemeral, Controller: w.controller,
+			HAAddr: cfg.HAAddr, GroupSize: w.groupSize, SlaveHasLog: w.slaveHasLog, Ephemeral: w.ephemeral, Controller: w.controller, Closing: w.closing,
 			Sync: cfg.Replication == SyncReplication, SyncFlush: cfg.Flush == SyncFlush && !w.ephemeral,
 			InSyncReplicas: cfg.InSyncReplicas, MinInSyncReplicas: cfg.MinInSyncReplicas,
 			AckTimeout: t.ReplicationTimeout, FlushTimeout: t.FlushTimeout,

@@ -69,7 +69,8 @@ type BrokerGroup struct {
 // Cluster is a whole cluster in one process. Safe for concurrent use.
 type Cluster struct {
 	cfg       ClusterConfig
-	transport Transport // of the servers; reserves their addresses
+	transport Transport      // of the servers; reserves their addresses
+	network   *MemoryNetwork // nil with a custom Transport
 	dir       string
 	stored    []datadir.Member // found in dir at the start
 	wire      wiring
@@ -87,6 +88,7 @@ type Cluster struct {
 	controllers map[string]*controller.Controller // of groups with failover
 	members     []*member
 	clients     []clusterClient
+	unmatched   error // of CheckFaults, as Close found it
 }
 
 // wiring is what a Cluster gives its servers. It is zero for a server started alone.
@@ -94,8 +96,9 @@ type wiring struct {
 	events    *emitter
 	faults    *inject.Faults
 	watch     *node.Watch
-	ephemeral bool // the directory is temporary, so nothing is synced
-	inCluster bool // a name server serves routes once the cluster declares it ready
+	closing   <-chan struct{} // closed when the cluster begins to close
+	ephemeral bool            // the directory is temporary, so nothing is synced
+	inCluster bool            // a name server serves routes once the cluster declares it ready
 
 	// For brokers only.
 	groupSize    int                    // members of the broker group; 0 = unknown
@@ -141,6 +144,7 @@ func StartCluster(ctx context.Context, cfg ClusterConfig) (*Cluster, error) {
 		return nil, fmt.Errorf("start cluster %s: %w", cfg.Name, err)
 	}
 	c := &Cluster{controllers: make(map[string]*controller.Controller), cfg: cfg, dir: cfg.Dir, log: loggerOf(cfg.Logger), turn: make(chan struct{}, 1)}
+	c.network = networkOf(cfg.Transport)
 	c.life.Name, c.wire.inCluster = "cluster "+cfg.Name, true
 	if l, ok := pprof.Label(ctx, clusterLabel); ok {
 		c.label = l
@@ -155,7 +159,8 @@ func StartCluster(ctx context.Context, cfg ClusterConfig) (*Cluster, error) {
 
 func (c *Cluster) open(ctx context.Context) (err error) {
 	c.ctx, c.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	c.transport = listen.New(c.cfg.Transport, c.ctx.Done())
+	c.wire.closing = c.ctx.Done()
+	c.transport = listen.New(c.cfg.Transport, c.wire.closing)
 	defer func() {
 		if err != nil {
 			_ = c.closeAll() // the start's error matters more
@@ -407,13 +412,6 @@ func (c *Cluster) NameServerAddrs() []string {
 
 // Transport returns the Transport that the members use.
 func (c *Cluster) Transport() Transport { return c.cfg.Transport }
-
-// Network returns the in-memory network, nil when the cluster has another
-// Transport.
-func (c *Cluster) Network() *MemoryNetwork {
-	n, _ := c.cfg.Transport.(*MemoryNetwork)
-	return n
-}
 
 // NameServer returns name server i, counted from 0; nil when there is none.
 // After a restart it is the new instance.
@@ -712,6 +710,7 @@ func (c *Cluster) Close() error {
 		c.cancel()
 		c.turn <- struct{}{} // a change in progress was cancelled
 		defer func() { <-c.turn }()
+		defer c.reportUnmatched()
 		return c.closeAll()
 	}, func() error { return errors.Join(c.closeClients(), c.wire.events.close()) })
 }
@@ -755,6 +754,9 @@ func (c *Cluster) closeAll() error {
 	errs = append(errs, node.Each(masters, c.closeBroker), node.Each(slaves, c.closeBroker))
 	for _, s := range servers {
 		errs = append(errs, s.Close())
+	}
+	if c.network != nil {
+		c.network.release()
 	}
 	errs = append(errs, c.wire.events.close())
 	if c.wire.ephemeral {

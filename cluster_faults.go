@@ -11,9 +11,84 @@ import (
 	"github.com/pocketmq/pocketmq/internal/controller"
 	"github.com/pocketmq/pocketmq/internal/inject"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/target"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
+
+// Network returns the links between the cluster's nodes and their clients, in memory or
+// over TCP. It is nil with a custom Transport. Clusters that share a Transport share
+// its rules.
+//
+// Over TCP, "*" also matches official clients. Their client ID matches a connection to
+// a broker from its first heartbeat on.
+func (c *Cluster) Network() *MemoryNetwork { return c.network }
+
+// CheckFaults returns ErrNotFound, with the names of the cluster's nodes, if a link rule
+// or a Fault has a name that never matched a node. Close logs the same as a warning,
+// and mqtest.Run fails the test. It also works after Close.
+func (c *Cluster) CheckFaults() error {
+	if c.life.State() == node.Closed {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return c.unmatched
+	}
+	return c.findUnmatched(false)
+}
+
+// reportUnmatched logs and keeps the result of CheckFaults. The next cluster on the same
+// Transport does not report these names again.
+func (c *Cluster) reportUnmatched() {
+	err := c.findUnmatched(true)
+	if err != nil {
+		c.log.Warn("a fault had no effect", "err", err)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.unmatched = err
+}
+
+func (c *Cluster) findUnmatched(forget bool) error {
+	servers, all := c.nodeNames()
+	var found []string
+	add := func(what string, targets, nodes []string) {
+		for _, t := range targets {
+			if !slices.ContainsFunc(nodes, func(n string) bool { return target.Matches(t, n) }) {
+				found = append(found, fmt.Sprintf(what, t))
+			}
+		}
+	}
+	if c.network != nil {
+		add("%q matched no node", c.network.rules.Unmatched(forget), all)
+	}
+	add("Fault.Node %q matched no name server or broker", c.wire.faults.Nodes(), servers)
+	if len(found) == 0 {
+		return nil
+	}
+	return protocol.Tagged(fmt.Sprintf("%s: name a broker group or one of %s", strings.Join(found, ", "), strings.Join(all, ", ")), ErrNotFound)
+}
+
+// nodeNames returns the name servers and brokers, and those with the controllers and
+// the cluster's clients.
+func (c *Cluster) nodeNames() (servers, all []string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, s := range c.servers {
+		servers = append(servers, s.Name())
+	}
+	for _, m := range c.members {
+		servers = append(servers, node.BrokerName(m.group, m.id))
+	}
+	var others []string
+	for group := range c.controllers {
+		others = append(others, controller.NodeName(group))
+	}
+	for _, cl := range c.clients {
+		others = append(others, cl.client().Node())
+	}
+	slices.Sort(others)
+	return servers, slices.Concat(servers, slices.Compact(others))
+}
 
 // Kill stops a broker as a process crash would. Written data stays, and nothing more
 // is flushed or sent. Its sessions are reset, requests in flight fail with
@@ -263,7 +338,11 @@ func (c *Cluster) withController(group string, do func(*controller.Controller)) 
 }
 
 // Inject applies a Fault to the requests of all name servers and brokers.
+// CheckFaults reports a Node or From that matches no node.
 func (c *Cluster) Inject(f Fault) *FaultHandle {
+	if f.From != "" && c.network != nil {
+		c.network.rules.Track(f.From) // the network sees all callers
+	}
 	return &FaultHandle{c.wire.faults.Add(inject.Fault(f))}
 }
 
@@ -273,8 +352,8 @@ func (c *Cluster) Inject(f Fault) *FaultHandle {
 // acts and counts.
 type Fault struct {
 	Code  Code   // request code, such as protocol.CodeSendMessage
-	Node  string // the server: "ns-0", "broker-a/0"
-	From  string // the caller: a client ID or a broker's node name; official clients have none
+	Node  string // the server: "ns-0", "broker-a/0", or a broker group
+	From  string // the caller: a client ID, a broker or a broker group; official clients have none
 	Topic string
 	Group string // producer or consumer group; of a heartbeat, the first one in it
 	Times int    // how many requests it acts on; 0 = all until Remove

@@ -128,7 +128,7 @@ func isWildcard(addr string) bool {
 }
 
 // checkNameServers requires at least one host:port. It returns a copy in which lists
-// such as "a:9876;b:9876" are split.
+// such as "a:9876;b:9876" or "a:9876,b:9876" are split.
 func checkNameServers(p *configErrors, addrs []string) []string {
 	if len(addrs) == 0 {
 		p.add("NameServers is empty: give the address of at least one name server")
@@ -136,14 +136,14 @@ func checkNameServers(p *configErrors, addrs []string) []string {
 	out := make([]string, 0, len(addrs))
 	for _, list := range addrs {
 		some := false
-		for a := range strings.SplitSeq(list, ";") {
+		for a := range strings.FieldsFuncSeq(list, func(r rune) bool { return r == ';' || r == ',' }) {
 			if a = strings.TrimSpace(a); a == "" {
 				continue
 			}
 			some = true
 			host, port, err := net.SplitHostPort(a)
 			n, bad := strconv.ParseUint(port, 10, 16)
-			if err != nil || bad != nil || n == 0 || host == "" || strings.ContainsAny(host, " /,@") {
+			if err != nil || bad != nil || n == 0 || host == "" || strings.ContainsAny(host, " /@") {
 				p.add("NameServers %q is not host:port", clip.Name(a))
 				continue
 			}
@@ -633,6 +633,10 @@ func (t Timings) Scaled(f float64) Timings {
 	}
 	return t
 }
+
+// With returns t with defaults filled in and the non-zero fields of changes. Intervals
+// that depend on a changed one are adjusted to fit it.
+func (t Timings) With(changes Timings) Timings { return changes.over(t.withDefaults()) }
 
 // maxInterval is the longest interval: two of them can be added.
 const maxInterval = 100 * 365 * 24 * time.Hour

@@ -89,7 +89,7 @@ func (s *NameServer) Start(ctx context.Context) error {
 		run, err := namesrv.Start(ctx, namesrv.Config{
 			Name: s.cfg.Name, Addr: s.cfg.Addr, Dir: s.cfg.Dir, NoSync: s.wire.ephemeral,
 			NotifyMinBrokerID: s.cfg.NotifyMinBrokerID, ScanDelay: s.cfg.Timings.BrokerScanDelay, Scan: s.cfg.Timings.BrokerScan,
-			AwaitReady: s.wire.inCluster, Transport: s.cfg.Transport, Faults: s.wire.faults, Log: s.log,
+			AwaitReady: s.wire.inCluster, Transport: s.cfg.Transport, Faults: s.wire.faults, Log: s.log, Closing: s.wire.closing,
 			Events: serverEvents{cmp.Or(s.wire.events, s.ownEvents), s.cfg.Name},
 		})
 		if err != nil {

@@ -6,6 +6,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/linkfault"
 	"github.com/pocketmq/pocketmq/internal/memnet"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/remoting"
@@ -16,32 +17,61 @@ import (
 // Safe for concurrent use.
 //
 // The fault methods take a node name ("ns-0", "broker-a/0" for broker group and ID, or
-// a ClientID), an address, or "*" for all nodes. A rule applies to existing and future
-// connections until Heal.
-type MemoryNetwork struct{ net *memnet.Network }
+// a ClientID), a broker group ("broker-a"), an address, or "*" for all nodes outside the
+// other argument. A rule applies to existing and future connections until Heal.
+// Cluster.CheckFaults reports names that match no node.
+//
+// Cluster.Network of a TCP cluster also has this type. Its rules act on the TCP
+// connections, and as a Transport it is the cluster's.
+type MemoryNetwork struct {
+	net   Transport
+	rules *linkfault.Rules
+}
 
 // InMemory returns an empty network.
-func InMemory() *MemoryNetwork { return &MemoryNetwork{memnet.New()} }
+func InMemory() *MemoryNetwork {
+	n := memnet.New()
+	return &MemoryNetwork{n, n.Rules}
+}
+
+// networkOf returns the links of t, or nil for a custom Transport.
+func networkOf(t Transport) *MemoryNetwork {
+	switch t := t.(type) {
+	case *MemoryNetwork:
+		return t
+	case *remoting.Transport:
+		return &MemoryNetwork{t, t.Links().Rules}
+	}
+	return nil
+}
+
+// release closes the sockets of closed clusters that a rule has kept open.
+func (n *MemoryNetwork) release() {
+	if tcp, ok := n.net.(*remoting.Transport); ok {
+		tcp.Links().Release()
+	}
+}
 
 // Cut breaks the link in both directions. Connections, calls in flight and dials fail
 // immediately.
-func (n *MemoryNetwork) Cut(a, b string) { n.net.Cut(a, b) }
+func (n *MemoryNetwork) Cut(a, b string) { n.rules.Cut(a, b) }
 
 // CutOneWay silently discards the requests and responses that from sends to to.
-func (n *MemoryNetwork) CutOneWay(from, to string) { n.net.CutOneWay(from, to) }
+func (n *MemoryNetwork) CutOneWay(from, to string) { n.rules.CutOneWay(from, to) }
 
 // Drop silently discards all traffic between a and b. Connections stay open, and calls
 // time out.
-func (n *MemoryNetwork) Drop(a, b string) { n.net.Drop(a, b) }
+func (n *MemoryNetwork) Drop(a, b string) { n.rules.Drop(a, b) }
 
 // Delay adds latency d in each direction between a and b. 0 removes it.
-func (n *MemoryNetwork) Delay(a, b string, d time.Duration) { n.net.Delay(a, b, d) }
+func (n *MemoryNetwork) Delay(a, b string, d time.Duration) { n.rules.Delay(a, b, d) }
 
-// Heal removes every rule between a and b, in both directions.
-func (n *MemoryNetwork) Heal(a, b string) { n.net.Heal(a, b) }
+// Heal removes every rule between a and b, in both directions. A group includes its
+// members. A rule for "*" or for a group is removed only by naming that.
+func (n *MemoryNetwork) Heal(a, b string) { n.rules.Heal(a, b) }
 
 // HealAll removes every rule.
-func (n *MemoryNetwork) HealAll() { n.net.HealAll() }
+func (n *MemoryNetwork) HealAll() { n.rules.HealAll() }
 
 // ListenNameServer implements Transport.
 func (n *MemoryNetwork) ListenNameServer(ctx context.Context, l protocol.Listen, s protocol.NameServer) (protocol.Listener, error) {

@@ -17,7 +17,9 @@ import (
 // clients rely on it and a slow test machine is not a crash: brokers and
 // clients expire after 120 s, locks after 60 s, a pull is held for 15 s.
 //
-// The result is the caller's.
+// The result is the caller's. To change one timing and keep the rest:
+//
+//	mqtest.Fast().With(pocketmq.Timings{ClientExpire: time.Second})
 func Fast() pocketmq.Timings {
 	t := pocketmq.DefaultTimings()
 	t.BrokerRegister = 300 * time.Millisecond

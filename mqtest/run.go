@@ -27,6 +27,7 @@ const clusterLabel = "pocketmq-cluster"
 //     opened again for that, unless its folder is gone. A test that damages a
 //     store on purpose starts its cluster with pocketmq.StartCluster;
 //   - closes the cluster, if the test has not done so;
+//   - reports link rules and faults that name no node (Cluster.CheckFaults);
 //   - looks for goroutines of the cluster that still run. They are told by a
 //     pprof label and by having been started in this module, so neither other
 //     clusters nor goroutines of the test or of other libraries count.
@@ -36,7 +37,8 @@ const clusterLabel = "pocketmq-cluster"
 // cluster's log, debug level included.
 //
 // Without cfg.Timings it uses Fast(), in a testing/synctest bubble RocketMQ's
-// defaults. cfg.Logger, if set, gets the log as well. Run may be called several
+// defaults. Timings that are partly set get RocketMQ's defaults too; see Fast to
+// change only one of its values. cfg.Logger, if set, gets the log as well. Run may be called several
 // times, by parallel tests, and by benchmarks; in a bubble, with the bubble's
 // own t.
 func Run(t testing.TB, cfg pocketmq.ClusterConfig) *pocketmq.Cluster {
@@ -85,6 +87,9 @@ func (r *run) finish(t testing.TB) {
 	}
 	if err := r.cluster.Close(); err != nil {
 		t.Errorf("mqtest: close: %v", err)
+	}
+	if err := r.cluster.CheckFaults(); err != nil {
+		t.Errorf("mqtest: a fault had no effect: %v", err)
 	}
 	r.checkGoroutines(t)
 	r.showLog(t)

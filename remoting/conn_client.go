@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/linkfault"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -21,7 +22,8 @@ const maxPeerCalls = 16
 type client struct {
 	addr     string
 	link     *link
-	peer     protocol.Handler // nil: requests of the server are refused
+	caller   *linkfault.Caller // nil unless a Transport dialled it
+	peer     protocol.Handler  // nil: requests of the server are refused
 	commands table
 
 	serial  *serialQueue
@@ -74,7 +76,7 @@ const restLimit = idleLimit - 20*time.Second
 // Alive is false once the connection is over, and ends one that the server may
 // be about to end. It never comes back: dial again.
 func (c *client) Alive() bool {
-	if c.link.alive() && c.link.quiet(restLimit) {
+	if c.link.alive() && (c.caller.Reset() || c.link.quiet(restLimit)) {
 		c.link.end(nil)
 	}
 	return c.link.alive()

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/pocketmq/pocketmq/internal/linkfault"
 )
 
 // Bounds of one connection.
@@ -43,7 +45,8 @@ var errLinkEnded = errors.New("connection over")
 // themselves; end ends them, wait joins them.
 type link struct {
 	conn    net.Conn
-	stream  net.Conn // conn, or TLS over it; fixed before the first frame
+	stream  net.Conn        // conn, or TLS over it; fixed before the first frame
+	faults  *linkfault.Conn // conn, if a Transport accepted it; else nil
 	idle    time.Duration
 	leaving atomic.Bool  // last is set
 	deaf    atomic.Bool  // the other side takes nothing more: nothing is written; set with mu
@@ -108,6 +111,9 @@ func newLink(conn net.Conn, idle time.Duration) *link {
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	l.reader, l.deafen = context.WithCancel(l.ctx)
 	l.direct = directOf(conn)
+	if l.faults, _ = conn.(*linkfault.Conn); l.faults != nil {
+		l.direct = directUnlessFaulty(l.faults)
+	}
 	l.in = bufio.NewReaderSize(idleReader{l}, firstBuffer)
 	return l
 }

@@ -65,7 +65,9 @@ func (l *link) read(f *Frame, err error) {
 		}
 		l.noteFrame()
 		more := true
-		if f.Response() {
+		if f.Response() && l.faults.LosesIncoming() {
+			taken.release()
+		} else if f.Response() {
 			if l.backlog != nil && len(f.Body) > maxBodyText { // a server has slots for requests, not for answers
 				f.Code, f.Ext, f.Body = int32(protocol.SystemError), nil, nil
 				f.Remark = fmt.Sprintf("the client's answer is larger than the %d bytes that are allowed", maxBodyText)
@@ -215,6 +217,9 @@ func (r idleReader) Read(b []byte) (int, error) {
 	}
 	for {
 		n, err := r.l.stream.Read(b)
+		if n == 0 && err == io.EOF && r.l.faults.LosesIncoming() {
+			_, err = r.l.conn.Read(b) // TLS has announced the end, which a silent link holds back
+		}
 		if slow := r.l.large.arrived(n); slow != nil {
 			return n, slow
 		}

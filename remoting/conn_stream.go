@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/pocketmq/pocketmq/internal/linkfault"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -36,7 +37,7 @@ func (t *Transport) ListenStream(ctx context.Context, at protocol.Listen) (net.L
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("listen for %s: %w", at.Node, err), b.net.Close())
 	}
-	return &streamListener{Listener: b.net, t: t, at: b.at, told: told}, nil
+	return &streamListener{Listener: t.withFaults(b, at, linkfault.Stream), t: t, at: b.at, told: told}, nil
 }
 
 // streamsOf is what the listener for the streams of a node is remembered by. No
@@ -52,7 +53,7 @@ func streamsOf(node string) string {
 // waits for the accepting side to answer the hello. Its errors are those of
 // DialBroker.
 func (t *Transport) DialStream(ctx context.Context, d protocol.Dial) (net.Conn, error) {
-	conn, err := t.connect(ctx, d)
+	conn, err := t.connect(ctx, &linkfault.Caller{Name: d.Node}, d)
 	if err != nil {
 		return nil, err
 	}

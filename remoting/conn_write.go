@@ -88,6 +88,9 @@ func (l *link) addLocked(f *Frame, size int, later bool) (err error) {
 	switch {
 	case l.over || l.last || l.deaf.Load():
 		err = errLinkEnded
+	case l.faults.LosesOutgoing() && (f.Response() || f.Code != int32(codeOurs)): // codeOurs is never repeated
+		l.mu.Unlock()
+		return nil
 	case l.greeting != nil && !f.Response():
 		f.Ext = append(f.Ext, l.greeting...)
 		if l.out, err = f.Append(slices.Grow(l.out, size)); err == nil {
@@ -227,7 +230,7 @@ func (l *link) write() error {
 // farewell says over TLS that nothing follows; elsewhere the end of the
 // connection says so.
 func (l *link) farewell(err error) error {
-	if secured, ok := l.stream.(*tls.Conn); ok && err == nil {
+	if secured, ok := l.stream.(*tls.Conn); ok && err == nil && !l.faults.LosesOutgoing() {
 		err = secured.CloseWrite()
 	}
 	return err

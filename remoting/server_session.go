@@ -67,6 +67,7 @@ func (s *session) connect(first *Frame) {
 	node := strings.Clone(first.node()) // it outlives the frame
 	s.peer.ours = node != ""
 	s.srv = s.l.connect(protocol.Session{Node: node, Remote: s.remote, Peer: protocol.AsPeer(s.peer)})
+	s.nameCaller(node)
 	if s.peer.ours {
 		_ = s.link.trySend(ownCommand(codeOurs)) // nothing waits to be written before it
 	}
@@ -105,6 +106,11 @@ func (s *session) request(f *Frame, taken *lease) bool {
 		return true
 	}
 	s.connect(f)
+	if s.link.faults.LosesIncoming() {
+		taken.release()
+		s.link.frames.put(f)
+		return true
+	}
 	if cmd.has(pinsConn) {
 		s.bound.Store(true)
 	}

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/linkfault"
+	"github.com/pocketmq/pocketmq/internal/target"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -34,6 +36,7 @@ type Transport struct {
 	commands table
 	closed   closedAddrs
 	files    *fileBudget // nil unless connections are files
+	links    *linkfault.Table
 
 	mu     sync.Mutex // guards claims
 	claims map[claim]*claim
@@ -51,7 +54,7 @@ func NewTransport(host string, n Network) *Transport { return NewTransportWith(h
 // NewTransportWith is NewTransport with options. What is wrong with them is
 // protocol.ErrInvalidConfig of whoever listens or dials.
 func NewTransportWith(host string, n Network, o Options) *Transport {
-	t := &Transport{host: host, net: n, secure: newSecurity(o), commands: tableOf(allCommands()), files: newFileBudget(n), claims: make(map[claim]*claim)}
+	t := &Transport{host: host, net: n, secure: newSecurity(o), commands: tableOf(allCommands()), files: newFileBudget(n), links: linkfault.NewTable(), claims: make(map[claim]*claim)}
 	if _, _, err := net.SplitHostPort(host); t.secure.err == nil && (err == nil || strings.HasPrefix(host, "[")) {
 		t.secure.err = fmt.Errorf("%w: the host of a TCP transport is %q: want a host alone, without a port or brackets, such as 127.0.0.1 or ::1", protocol.ErrInvalidConfig, host)
 	}
@@ -63,6 +66,10 @@ func (t *Transport) OverTCP() bool {
 	_, ok := t.net.(TCP)
 	return ok
 }
+
+// Links returns the link faults of the Transport's servers. It is for package pocketmq:
+// use Cluster.Network.
+func (t *Transport) Links() *linkfault.Table { return t.links }
 
 // TCP is the Network of the operating system.
 type TCP struct{}
@@ -121,15 +128,18 @@ func (t *Transport) DialBroker(ctx context.Context, d protocol.Dial) (protocol.B
 }
 
 func (t *Transport) dial(ctx context.Context, d protocol.Dial) (*client, error) {
-	conn, err := t.connect(ctx, d)
+	caller := &linkfault.Caller{Name: d.Node}
+	conn, err := t.connect(ctx, caller, d)
 	if err != nil {
 		return nil, err
 	}
-	return newClient(conn, d, t.commands), nil
+	c := newClient(conn, d, t.commands)
+	c.caller = caller
+	return c, nil
 }
 
 // connect dials d.Addr, over TLS if the options say so.
-func (t *Transport) connect(ctx context.Context, d protocol.Dial) (net.Conn, error) {
+func (t *Transport) connect(ctx context.Context, caller *linkfault.Caller, d protocol.Dial) (net.Conn, error) {
 	if _, _, err := net.SplitHostPort(d.Addr); err != nil {
 		return nil, protocol.Tagged(fmt.Sprintf("%v: address to dial %q: want host:port", protocol.ErrInvalidConfig, d.Addr),
 			protocol.ErrUnreachable, protocol.ErrInvalidConfig)
@@ -141,7 +151,7 @@ func (t *Transport) connect(ctx context.Context, d protocol.Dial) (net.Conn, err
 	if err := ctx.Err(); err != nil {
 		return nil, errDialEnded(d.Addr, 0, err)
 	}
-	conn, err := t.net.Dial(ctx, d.Addr)
+	conn, err := t.links.Dial(ctx, caller, d.Addr, t.net.Dial)
 	if err != nil {
 		if ended := pastDeadline(ctx); ended != nil {
 			return nil, errDialEnded(d.Addr, time.Since(start), ended)
@@ -178,8 +188,14 @@ func (t *Transport) listen(ctx context.Context, at protocol.Listen, e endpoint) 
 	}
 	lim := defaultLimits()
 	lim.files = t.files
-	l := serve(b.net, b.told, e, t.commands, t.secure, lim)
+	l := serve(t.withFaults(b, at, linkfault.Requests), b.told, e, t.commands, t.secure, lim)
 	return &remembered{l, t, b.at}, nil
+}
+
+// withFaults returns the listener of b, subject to link faults.
+func (t *Transport) withFaults(b bound, at protocol.Listen, traffic linkfault.Traffic) net.Listener {
+	node := target.Node{Name: at.Node, Addrs: []string{b.told, b.net.Addr().String()}}
+	return t.links.Listen(b.net, node, traffic, at.Owner)
 }
 
 // bound is a listener of the network, with where it listens and what peers dial.

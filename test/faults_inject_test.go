@@ -203,6 +203,7 @@ func TestACutLinkAsTheCallerSeesIt(t *testing.T) {
 		var answered *pocketmq.Error
 		assert.False(t, errors.As(err, &answered))
 		assert.Equal(t, begin.Add(2*time.Second), time.Now(), "both at once")
+		synctest.Wait() // over frames the server cancels on its own goroutines
 		assert.Zero(t, b.Status().HeldPulls, "a closed session cancels what it held")
 
 		p := producer(t, c, oneTry)

@@ -91,22 +91,14 @@ func ofMemory(t testing.TB, why string) {
 // startCluster is pocketmq.StartCluster over the transport of the flag.
 func startCluster(ctx context.Context, t testing.TB, cfg pocketmq.ClusterConfig) (*pocketmq.Cluster, error) {
 	t.Helper()
-	c, err := pocketmq.StartCluster(ctx, over(t, cfg))
-	if err == nil && c.Network() == nil {
-		t.Cleanup(func() { _ = c.Close() }) // the test may end at links; it looks at the error of its own Close
-	}
-	return c, err
+	return pocketmq.StartCluster(ctx, over(t, cfg))
 }
 
-// links are what can be broken between the members of c. Over other transports than
-// memory there are none, and the test ends here.
+// links are what can be broken between the members of c.
 func links(t testing.TB, c *pocketmq.Cluster) *pocketmq.MemoryNetwork {
 	t.Helper()
-	n := c.Network()
-	if n == nil {
-		t.Skip("only a MemoryNetwork has links that can be broken")
-	}
-	return n
+	require.NotNil(t, c.Network(), "a custom transport has no links")
+	return c.Network()
 }
 
 // stop checks the brokers of c that still run, then closes it.

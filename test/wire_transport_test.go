@@ -32,7 +32,7 @@ func carries(t *testing.T, over pocketmq.Transport) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	c := mqtest.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 4}})
-	assert.Nil(t, c.Network())
+	assert.NotNil(t, c.Network())
 	var mu sync.Mutex // guards got
 	got := make(map[string]int)
 	all := make(chan struct{})

@@ -145,6 +145,9 @@ func (c *Client) Close() error {
 // is not added again, but leaves its back-off.
 func (c *Client) AddNameServer(addr string) { c.names.add(addr) }
 
+// Node returns the name under which the client dials.
+func (c *Client) Node() string { return c.cfg.Node }
+
 // beatLoop, like routeLoop, runs until Close. They are two, so that a slow name
 // server does not make brokers believe that the client has died.
 func (c *Client) beatLoop() {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/target"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -26,15 +27,28 @@ type Fault struct {
 
 // Faults are the injected faults of one cluster.
 type Faults struct {
-	list atomic.Pointer[[]*Handle] // copied on write, so that Match takes no lock
-	mu   sync.Mutex                // serialises changes of list
+	list  atomic.Pointer[[]*Handle] // copied on write, so that Match takes no lock
+	mu    sync.Mutex                // serialises changes of list, and guards nodes
+	nodes []string                  // see Nodes
 }
 
 // Add injects a fault. Faults added earlier take precedence.
 func (s *Faults) Add(f Fault) *Handle {
 	h := &Handle{fault: f, set: s, changed: make(chan struct{})}
-	s.update(func(list []*Handle) []*Handle { return append(list, h) })
+	s.update(func(list []*Handle) []*Handle {
+		if f.Node != "" && !slices.Contains(s.nodes, f.Node) {
+			s.nodes = append(s.nodes, f.Node)
+		}
+		return append(list, h)
+	})
 	return h
+}
+
+// Nodes returns the Node selectors of all faults, including removed ones.
+func (s *Faults) Nodes() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.nodes)
 }
 
 func (s *Faults) update(change func([]*Handle) []*Handle) {
@@ -59,7 +73,7 @@ func (s *Faults) Match(server, caller string, q protocol.Info) *Fault {
 	}
 	for _, h := range s.handles() {
 		f := &h.fault
-		if selects(f.Code, q.Code) && selects(f.Node, server) && selects(f.From, caller) &&
+		if selects(f.Code, q.Code) && selectsNode(f.Node, server) && selectsNode(f.From, caller) &&
 			selects(f.Topic, q.Topic) && selects(f.Group, q.Group) && h.claim() {
 			return f
 		}
@@ -72,6 +86,8 @@ func selects[T comparable](selector, v T) bool {
 	var unset T
 	return selector == unset || selector == v
 }
+
+func selectsNode(selector, name string) bool { return selector == "" || target.Matches(selector, name) }
 
 // ServeFunc serves a request that a fault lets through.
 type ServeFunc func(context.Context, protocol.Request) (any, error)

@@ -37,16 +37,16 @@ func (c *conn) Handle(ctx context.Context, req protocol.Request) (any, error) {
 		return nil, errNotSent(&s.server, err)
 	}
 	var start time.Time // stays zero on the fast path, where nobody may need it
-	if s.net.rules.Load() != nil {
+	if s.net.Current() != nil {
 		l := s.rules()
-		if oneway && (l.silentTo || l.delayTo > 0) {
-			if !l.silentTo {
-				c.postpone(ctx, l.delayTo, req)
+		if oneway && (l.SilentTo || l.Delay > 0) {
+			if !l.SilentTo {
+				c.postpone(ctx, l.Delay, req)
 			}
 			return nil, nil
 		}
 		start = time.Now()
-		if err := s.travel(ctx, l.silentTo, l.delayTo); err != nil {
+		if err := s.travel(ctx, l.SilentTo, l.Delay); err != nil {
 			return nil, s.unanswered(start, err)
 		}
 	}
@@ -60,9 +60,9 @@ func (c *conn) Handle(ctx context.Context, req protocol.Request) (any, error) {
 	if !served {
 		return nil, s.undelivered(ctx, start)
 	}
-	if s.net.rules.Load() != nil {
+	if s.net.Current() != nil {
 		l := s.rules()
-		if err := s.travel(ctx, l.silentBack, l.delayBack); err != nil {
+		if err := s.travel(ctx, l.SilentBack, l.Delay); err != nil {
 			return nil, s.unanswered(start, err)
 		}
 	}
@@ -155,14 +155,14 @@ func (s *session) notify(ctx context.Context, notice protocol.Request) {
 	if s.peer == nil || s.dead.Load() || s.over() {
 		return
 	}
-	if s.net.rules.Load() != nil {
+	if s.net.Current() != nil {
 		l := s.rules()
-		if l.silentBack {
+		if l.SilentBack {
 			return
 		}
-		if l.delayBack > 0 {
+		if l.Delay > 0 {
 			ctx, later := context.WithoutCancel(ctx), protocol.DetachRequest(notice)
-			s.toClient.post(l.delayBack, func() { _, _ = s.peer.Handle(ctx, later) })
+			s.toClient.post(l.Delay, func() { _, _ = s.peer.Handle(ctx, later) })
 			return
 		}
 	}
@@ -179,26 +179,26 @@ func (s *session) ask(ctx context.Context, req protocol.Request) (any, error) {
 	if s.peer == nil || s.dead.Load() || s.over() {
 		return nil, gone()
 	}
-	cross := func(silent func(*link) bool, delay func(*link) time.Duration) error {
-		if s.net.rules.Load() == nil {
+	cross := func(silent func(*link) bool) error {
+		if s.net.Current() == nil {
 			return nil
 		}
 		l := s.rules()
-		if err := s.travel(ctx, silent(l), delay(l)); err == errDead {
+		if err := s.travel(ctx, silent(l), l.Delay); err == errDead {
 			return gone()
 		} else if err != nil {
 			return err
 		}
 		return nil
 	}
-	if err := cross(func(l *link) bool { return l.silentBack }, func(l *link) time.Duration { return l.delayBack }); err != nil {
+	if err := cross(func(l *link) bool { return l.SilentBack }); err != nil {
 		return nil, err
 	}
 	resp, err := s.peer.Handle(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	if err := cross(func(l *link) bool { return l.silentTo }, func(l *link) time.Duration { return l.delayTo }); err != nil {
+	if err := cross(func(l *link) bool { return l.SilentTo }); err != nil {
 		return nil, err
 	}
 	return resp, nil

@@ -26,7 +26,7 @@
 // A rule that loses what goes one way also loses the news that a side is gone:
 // while a link is dropped, a killed server looks alive to its callers and a
 // closed client looks alive to its server. The news arrives when the link is
-// healed, as TCP's retransmission would bring it. [Network.Cut] is different:
+// healed, as TCP's retransmission would bring it. A cut is different:
 // it resets, so both sides know at once.
 //
 // # Streams
@@ -36,7 +36,7 @@
 // again what is not acknowledged: what leaves while the link is silent, news of
 // the end included, is held by its sender and arrives after Heal. Where only the
 // way back is silent bytes arrive, but their sender does not learn of it, and
-// waits behind 64 KiB. [Network.Cut] resets: what is under way is lost.
+// waits behind 64 KiB. A cut resets: what is under way is lost.
 //
 // # What is not modelled
 //

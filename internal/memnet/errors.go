@@ -13,8 +13,14 @@ import (
 // the package.
 var errDead = errors.New("session over")
 
+// notTCP explains an address that the network does not know.
+const notTCP = "the transport is in memory and reaches only servers started on the same InMemory(): for a TCP address use pocketmq.TCP"
+
 // errRefused is a dial that nobody accepts.
 func errRefused(server *end) error {
+	if server.node == nil {
+		return protocol.Tagged(fmt.Sprintf("%v: connection refused; %s", server, notTCP), protocol.ErrUnreachable)
+	}
 	return protocol.Tagged(fmt.Sprintf("%v: connection refused", server), protocol.ErrUnreachable)
 }
 

@@ -131,8 +131,9 @@ func (n *Network) listenLocked(at protocol.Listen, addr, advertised netip.AddrPo
 	}
 	nd.listening = append(nd.listening, l)
 	// Rules may name the address that has just found its node.
-	if old := n.rules.Load(); old != nil {
-		n.publishLocked(old.rules)
+	n.Observe(nd.target())
+	if n.Current() != nil {
+		n.Renew()
 		return n.reviewLocked(), nil
 	}
 	return nil, nil

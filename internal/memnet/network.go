@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"net/netip"
 	"sync"
-	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/linkfault"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -16,8 +16,8 @@ import (
 // several clusters. Safe for concurrent use. It has no goroutines and needs no
 // Close: all it holds belongs to listeners and sessions.
 type Network struct {
-	rules    atomic.Pointer[ruleSet] // nil: no rules, the hot path is this one load
-	finished *wait                   // marks a callCtx whose call has returned
+	*linkfault.Rules       // without any, the hot path is one atomic load
+	finished         *wait // marks a callCtx whose call has returned
 
 	// mu guards what follows and the fields of node, listener and session that
 	// say so. It is never held while code of a server or a peer runs.
@@ -39,7 +39,7 @@ type claim struct{ group, clientID string }
 func New() *Network {
 	ended, cancel := context.WithCancel(context.Background())
 	cancel()
-	return &Network{
+	n := &Network{
 		finished:  &wait{ctx: ended, cancel: cancel},
 		book:      newBook(),
 		listeners: make(map[string]*listener),
@@ -47,6 +47,8 @@ func New() *Network {
 		sessions:  make(map[*session]struct{}),
 		claims:    make(map[claim]*claim),
 	}
+	n.Rules = linkfault.NewRules(n)
+	return n
 }
 
 // ListenNameServer serves s for the node l.Node until the listener is closed.
@@ -139,7 +141,7 @@ func (n *Network) dial(ctx context.Context, d protocol.Dial, want serverKind) (p
 func (n *Network) reach(ctx context.Context, d protocol.Dial, stream bool, welcome func(*session, *listener) error) (*session, error) {
 	addr, err := netip.ParseAddrPort(d.Addr)
 	if err != nil {
-		return nil, protocol.Tagged(errAddress("address to dial", d.Addr).Error(), protocol.ErrUnreachable, protocol.ErrInvalidConfig)
+		return nil, protocol.Tagged(errAddress("address to dial", d.Addr).Error()+"; "+notTCP, protocol.ErrUnreachable, protocol.ErrInvalidConfig)
 	}
 	start := time.Now()
 	s, l := n.open(d, addr.String(), stream)
@@ -150,14 +152,14 @@ func (n *Network) reach(ctx context.Context, d protocol.Dial, stream bool, welco
 		}
 		return nil, err
 	}
-	if l.cut {
+	if l.Cut {
 		return fail(errRefused(&s.server))
 	}
 	if err := ctx.Err(); err != nil {
 		return fail(err)
 	}
 	// A handshake needs both ways: one that is silent leaves it open for ever.
-	if err := s.travel(ctx, l.silentTo || l.silentBack, l.delayTo); err != nil {
+	if err := s.travel(ctx, l.SilentTo || l.SilentBack, l.Delay); err != nil {
 		return fail(s.dialError(err))
 	}
 	var refusal error
@@ -166,7 +168,7 @@ func (n *Network) reach(ctx context.Context, d protocol.Dial, stream bool, welco
 		refusal = welcome(s, lis)
 	}
 	l = s.rules()
-	if err := s.travel(ctx, l.silentTo || l.silentBack, l.delayBack); err != nil {
+	if err := s.travel(ctx, l.SilentTo || l.SilentBack, l.Delay); err != nil {
 		return fail(s.dialError(err))
 	}
 	if refusal == nil && (lis == nil || s.dead.Load()) {
@@ -220,6 +222,9 @@ func (n *Network) open(d protocol.Dial, addr string, stream bool) (*session, *li
 		s.stream = newStream(s)
 	}
 	n.sessions[s] = struct{}{}
+	if n.Waiting() {
+		n.Observe(s.caller())
+	}
 	return s, n.linkLocked(s)
 }
 

@@ -57,7 +57,7 @@ func TestDialRefused(t *testing.T) {
 	_, err = n.DialNameServer(ctx, protocol.Dial{Node: "c", Addr: a.Addr()})
 	assert.EqualError(t, err, "broker-a/0 (127.1.0.2:10911): a broker listens there")
 	_, err = n.DialBroker(ctx, protocol.Dial{Node: "c", Addr: "10.0.0.9:10911"})
-	assert.EqualError(t, err, "10.0.0.9:10911: connection refused")
+	assert.EqualError(t, err, "10.0.0.9:10911: connection refused; "+notTCP)
 	assert.ErrorIs(t, err, protocol.ErrUnreachable)
 	require.NoError(t, a.Close())
 	_, err = n.DialBroker(ctx, protocol.Dial{Node: "c", Addr: a.Addr()})

@@ -137,15 +137,6 @@ func (b *book) bind(nd *node, addr netip.AddrPort) {
 	nd.addrs[addr.String()] = struct{}{}
 }
 
-// has tells whether pattern names nd: by its name or by an address of its own.
-func (nd *node) has(pattern string) bool {
-	if nd == nil || pattern == "" {
-		return false
-	}
-	_, ok := nd.addrs[pattern]
-	return ok || nd.name == pattern
-}
-
 // unlisten takes l out of nd's live listeners.
 func (nd *node) unlisten(l *listener) {
 	nd.listening = slices.DeleteFunc(nd.listening, func(o *listener) bool { return o == l })

@@ -56,14 +56,14 @@ func (p *pipe) init(s *session, up bool) {
 // way is what the rules are for bytes that leave now, and for the news that they
 // were read.
 func (p *pipe) way() (silent, unheard bool, d time.Duration) {
-	if p.s.net.rules.Load() == nil {
+	if p.s.net.Current() == nil {
 		return false, false, 0
 	}
 	l := p.s.rules()
 	if p.up {
-		return l.silentTo, l.silentBack, l.delayTo
+		return l.SilentTo, l.SilentBack, l.Delay
 	}
-	return l.silentBack, l.silentTo, l.delayBack
+	return l.SilentBack, l.SilentTo, l.Delay
 }
 
 // moveLocked has leave, arrive and become known what may.

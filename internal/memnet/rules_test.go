@@ -164,12 +164,7 @@ func TestFaultRules(t *testing.T) {
 
 func TestHealRemovesOnlyWhatItNames(t *testing.T) {
 	w := newWorld(t)
-	count := func() int {
-		if set := w.Network.rules.Load(); set != nil {
-			return len(set.rules)
-		}
-		return 0
-	}
+	count := func() int { return w.Current().Len() }
 	w.Drop("c", "broker-a/0")
 	w.Drop("broker-a/0", "c") // the same rule
 	w.CutOneWay("c", w.listener.Addr())
@@ -186,7 +181,7 @@ func TestHealRemovesOnlyWhatItNames(t *testing.T) {
 	w.Heal("broker-a/0", "*")
 	assert.Equal(t, 1, count())
 	w.Heal("c", "broker-b/0")
-	assert.Nil(t, w.Network.rules.Load(), "the fast path is back")
+	assert.Nil(t, w.Network.Current(), "the fast path is back")
 }
 
 func TestRulesHoldForNodesToCome(t *testing.T) {

@@ -73,8 +73,8 @@ func (n *Network) verdictLocked(s *session) ending {
 	l := n.linkLocked(s)
 	e := ending{
 		s:      s,
-		client: s.clientGone || s.serverGone && !l.silentBack,
-		server: s.serverGone || s.clientGone && !l.silentTo,
+		client: s.clientGone || s.serverGone && !l.SilentBack,
+		server: s.serverGone || s.clientGone && !l.SilentTo,
 		reset:  s.reset,
 	}
 	if e.client && e.server && !s.forgotten {
@@ -193,7 +193,7 @@ func (s *session) over() bool { return s.state.Load()&ended != 0 }
 
 // rules returns the link as the present rules have it.
 func (s *session) rules() *link {
-	if l := s.link.Load(); l != nil && l.set == s.net.rules.Load() {
+	if l := s.link.Load(); l != nil && l.set == s.net.Current() {
 		return l
 	}
 	s.net.mu.Lock()

@@ -97,7 +97,7 @@ func (s *Server) expireLoop(ctx context.Context) {
 
 func (s *Server) reportExpired(expired []routetable.Expired, reason string) {
 	for _, e := range expired {
-		s.cfg.Log.Warn("broker dropped", "broker", e.BrokerName, "id", e.ID, "addr", e.Addr, "reason", reason)
+		s.cfg.Log.Log(s.tasks.Context(), node.LostPeerLevel(s.cfg.Closing), "broker dropped", "broker", e.BrokerName, "id", e.ID, "addr", e.Addr, "reason", reason)
 		s.cfg.Events.BrokerExpired(e.BrokerName, e.ID, e.Addr, reason)
 		s.routesChanged(e.Topics)
 		s.minIDChanged(e.Min)

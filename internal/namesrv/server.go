@@ -26,6 +26,7 @@ type Config struct {
 	Faults    *inject.Faults // may be nil
 	Log       *slog.Logger
 	Events    Events
+	Closing   <-chan struct{} // closed when its cluster begins to close; may be nil
 }
 
 // Events receives the name server's events. Its methods must not block.

@@ -2,9 +2,11 @@ package replication
 
 import (
 	"errors"
+	"io"
 	"log/slog"
 
 	"github.com/pocketmq/pocketmq/ha"
+	"github.com/pocketmq/pocketmq/internal/neterr"
 	"github.com/pocketmq/pocketmq/internal/node"
 )
 
@@ -22,7 +24,7 @@ func (r *Replica) onLinkEvent(event ha.Event) {
 	case ha.SlaveConnected:
 		log.Info("slave connected", "slave", e.ID, "addr", e.Addr, "position", e.Position, "anew", e.Anew)
 	case ha.SlaveDisconnected:
-		level := slog.LevelWarn
+		level := node.LostPeerLevel(r.cfg.Closing)
 		if r.stopping() || r.slaves.Load() == nil {
 			level = slog.LevelInfo // the master ended the link
 		}
@@ -45,7 +47,11 @@ func (r *Replica) onLinkEvent(event ha.Event) {
 			r.renounced.Store(true)
 			r.elections.Renounce(newIncarnation())
 		}
-		log.Warn("does not follow the master", "addr", e.Addr, "err", e.Err, "retry", e.Retry)
+		if r.groupStarting() && (errors.Is(e.Err, io.EOF) || neterr.IsReset(e.Err)) {
+			log.Info("waits for the master", "addr", e.Addr, "retry", e.Retry)
+		} else {
+			r.logLostPeer("does not follow the master", "addr", e.Addr, "err", e.Err, "retry", e.Retry)
+		}
 	case ha.Truncated:
 		if e.Confirmed > 0 {
 			log.Warn("confirmed messages truncated after an unclean election", "from", e.From, "to", e.To, "epoch", e.Epoch, "confirmed", e.Confirmed)

@@ -39,7 +39,7 @@ func (r *Replica) joinElections() error {
 		},
 		Connected: func(err error) {
 			if err != nil {
-				r.env.Log.Warn("controller unreachable", "err", err)
+				r.logLostPeer("controller unreachable", "err", err)
 			}
 		},
 	})

@@ -50,6 +50,7 @@ func (r *Replica) syncMetadata(ctx context.Context) {
 		case <-r.syncNow:
 		case <-timer.C:
 		}
+		starting := r.groupStarting()
 		err := r.syncOnce(ctx, &link, full)
 		if _, responded := errors.AsType[*protocol.Error](err); err != nil && !responded {
 			link.close()
@@ -66,8 +67,11 @@ func (r *Replica) syncMetadata(ctx context.Context) {
 			backoff = 0
 			timer.Reset(r.cfg.SyncInterval)
 		}
+		if starting && errors.Is(err, protocol.ErrNoRoute) {
+			continue
+		}
 		if err != nil && !failing && ctx.Err() == nil {
-			r.env.Log.Warn("metadata sync from master failed", "err", err)
+			r.logLostPeer("metadata sync from master failed", "err", err)
 		}
 		failing = err != nil
 	}

@@ -23,10 +23,11 @@ type Config struct {
 	Transport         protocol.Transport
 	NameServers       []string
 	HAAddr, Advertise string
-	GroupSize         int        // members of the broker group; 0 = unknown
-	SlaveHasLog       bool       // the group is known to have run before
-	Ephemeral         bool       // nothing is ever synced
-	Controller        Controller // nil without failover
+	GroupSize         int             // members of the broker group; 0 = unknown
+	SlaveHasLog       bool            // the group is known to have run before
+	Ephemeral         bool            // nothing is ever synced
+	Controller        Controller      // nil without failover
+	Closing           <-chan struct{} // closed when the cluster begins to close; may be nil
 
 	Sync                              bool // sends wait for replicas
 	SyncFlush                         bool // acknowledged records are fsynced
@@ -190,6 +191,15 @@ func (r *Replica) store() *store.Store { return r.storage.Store() }
 func (r *Replica) lastEpoch() int64 { return r.store().LastEpoch() }
 
 func (r *Replica) stopping() bool { return r.env.Tasks.Context().Err() != nil }
+
+// groupStarting reports whether the cluster is still starting a group with failover. A
+// slave may then learn of a master that does not serve or is not registered yet.
+func (r *Replica) groupStarting() bool { return r.Failover() && !r.cfg.Controller.GroupStarted() }
+
+// logLostPeer logs that a link to another member or the controller has failed.
+func (r *Replica) logLostPeer(msg string, args ...any) {
+	r.env.Log.Log(r.env.Tasks.Context(), node.LostPeerLevel(r.cfg.Closing), msg, args...)
+}
 
 // newRoleTasks returns the tasks of a role that begins.
 func (r *Replica) newRoleTasks() *node.Tasks {

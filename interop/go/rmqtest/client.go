@@ -62,7 +62,7 @@ func Topic(t testing.TB, c *pocketmq.Cluster, queues int) string {
 // log of the clients.
 func ready(t testing.TB, c *pocketmq.Cluster) {
 	t.Helper()
-	if c.Network() != nil {
+	if _, inMemory := c.Transport().(*pocketmq.MemoryNetwork); inMemory {
 		t.Fatalf(`rmqtest: the cluster is in memory, where official clients can't reach it: start it with ClusterConfig{Transport: pocketmq.TCP("127.0.0.1")}`)
 	}
 	logs.open(t)
