@@ -40,6 +40,7 @@ func TestTheStoryIsTrue(t *testing.T) {
 		for _, fact := range facts() {
 			assert.Contains(t, out.String(), fact)
 		}
+		assert.Contains(t, strings.Join(strings.Fields(out.String()), " "), "its lease of 5s", "quoted errors are in cluster time")
 		assert.NotContains(t, out.String(), "too busy", "virtual time is as exact as it gets")
 		drawn(t, file)
 	})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -35,6 +36,12 @@ type stage struct {
 func senders() []string     { return []string{"anna", "bert", "dora"} }
 func accountants() []string { return []string{"ivo", "jana"} }
 
+// list joins two or more names for a sentence.
+func list(names []string) string {
+	last := len(names) - 1
+	return strings.Join(names[:last], ", ") + " and " + names[last]
+}
+
 // stop ends whoever still acts.
 func (t *stage) stop() {
 	if t.closing != nil {
@@ -52,8 +59,8 @@ func (t *stage) open(ctx context.Context) error {
 	t.story.Step("Two groups of three")
 	t.story.Say(`Each message of a group is kept by a master and two slaves, which follow the master's log. A send is
 		answered when all that are in sync have it. A controller keeps who is master, under which epoch, and who is
-		in sync; the master renews its lease there every second, and has none when 5 s have passed. %d producers
-		send twenty messages a second each, to both groups; two consumers take them.`, len(senders()))
+		in sync; the master renews its lease there every second, and has none when 5 s have passed. The producers
+		%s send twenty messages a second each, to both groups. The consumers %s take them.`, list(senders()), list(accountants()))
 	watch, blind := context.WithCancel(ctx)
 	t.blind = blind
 	t.watching.Go(func() { t.roles.watch(watch) })
@@ -165,7 +172,7 @@ func (t *stage) comeBack(ctx context.Context) error {
 // cutInTwo: the master of b keeps one customer, and loses everybody else.
 func (t *stage) cutInTwo(ctx context.Context) error {
 	t.story.Step("The network is cut in two")
-	t.story.Say(`On one side the master of broker-b and dora; on the other side everybody else: its slaves, the controller,
+	t.story.Say(`On one side the master of broker-b and the producer dora; on the other side everybody else: its slaves, the controller,
 		the name server, the other clients. Nothing is reset, everything between the two vanishes (Network().Drop;
 		Network().Cut would reset connections, and be noticed at once). Now two brokers take themselves for the
 		master of broker-b. That does no harm if only one of them answers. Whoever sends to broker-b meanwhile waits
@@ -202,7 +209,7 @@ func (t *stage) cutInTwo(ctx context.Context) error {
 		return fmt.Errorf("dora has not sent anything")
 	}
 	t.story.Checked("dora sent %d messages, and none was acknowledged; the last time she heard:", len(hers))
-	t.story.Say("%v", hers[len(hers)-1].err)
+	t.story.Say("%s", t.story.Clock.InClusterTime(hers[len(hers)-1].err.Error()))
 	t.story.Line("")
 	others := t.account.acknowledged(groupB, t.struck, t.story.Clock.Now())
 	t.story.Checked("the others had %d sends acknowledged by broker-b", others)

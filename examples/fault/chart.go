@@ -48,7 +48,7 @@ func (s *street) chart(until time.Duration) *walk.Chart {
 		})
 	}
 	for _, shop := range s.shops {
-		for _, w := range shop.windows(s.log.Since(0)) {
+		for _, w := range shop.avoided(s.log.Since(0)) {
 			c.Windows = append(c.Windows, walk.Window{
 				Lane: lane[shop.preset.name+" "+w.broker], From: w.from, Till: min(w.till, until), Style: walk.Style{Colour: colourAvoided},
 				Text: fmt.Sprintf("%s avoids %s from %s to %s", shop.preset.name, w.broker, walk.Seconds(w.from), walk.Seconds(w.till)),
@@ -103,7 +103,7 @@ func (s *street) timeline(until time.Duration) {
 		})
 	}
 	for _, shop := range s.shops {
-		windows := shop.windows(s.log.Since(0))
+		windows := shop.avoided(s.log.Since(0))
 		for _, broker := range brokers() {
 			row(fmt.Sprintf("%-9s %s", first(broker, shop.preset.name), letter(broker)), func(from, till time.Duration) byte {
 				if shop.between(from, till).ranInto(broker) > 0 {

@@ -188,6 +188,29 @@ func (s *shop) windows(events []pocketmq.Event) []window {
 	return out
 }
 
+// avoided returns the windows in which the producer keeps away from a broker. With
+// MaxIsolated, that is one of the three at a time: the one whose isolation began or was
+// extended last.
+func (s *shop) avoided(events []pocketmq.Event) []window {
+	if s.preset.config.MaxIsolated == 0 {
+		return s.windows(events)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var out []window
+	for _, g := range s.sighted { // all last equally long, so none outlasts a later one
+		if n := len(out) - 1; n >= 0 && out[n].till > g.at {
+			if out[n].broker == g.broker {
+				out[n].till = g.until
+				continue
+			}
+			out[n].till = g.at
+		}
+		out = append(out, window{g.broker, g.at, g.until})
+	}
+	return out
+}
+
 // isolated lists the brokers that the fault table avoids now.
 func (s *shop) isolated() []string {
 	var out []string

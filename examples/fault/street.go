@@ -143,7 +143,7 @@ func (s *street) tell(from time.Duration) {
 	s.story.Line("")
 	for _, shop := range s.shops {
 		windows := make(map[string][]window)
-		for _, w := range shop.windows(s.log.Since(0)) {
+		for _, w := range shop.avoided(s.log.Since(0)) {
 			if w.from >= from {
 				windows[w.broker] = append(windows[w.broker], w)
 			}
@@ -154,10 +154,11 @@ func (s *street) tell(from time.Duration) {
 				for _, w := range all[:min(len(all), 5)] {
 					spans = append(spans, fmt.Sprintf("%.1f-%.1f", w.from.Seconds(), w.till.Seconds()))
 				}
+				more := ""
 				if len(all) > 5 {
-					spans = append(spans, fmt.Sprintf("and %d times more", len(all)-5))
+					more = fmt.Sprintf(", and %d more", len(all)-5)
 				}
-				s.story.Line("%-8s isolates %s  %s s", shop.preset.name, letter(broker), strings.Join(spans, "  "))
+				s.story.Line("%-8s isolates %s  %s s%s", shop.preset.name, letter(broker), strings.Join(spans, "  "), more)
 			}
 		}
 	}

@@ -1,6 +1,6 @@
 // Layouts starts the ways in which RocketMQ clusters are laid out, one after the other,
-// and prints for each who is what, where a topic lies, and what becomes of sends and
-// reads when a master is gone.
+// and prints for each who is what, where a topic lies, and what is lost when a master
+// dies while its slaves are behind.
 //
 //	go run ./examples/layouts
 //	go run ./examples/layouts 2m-2s-sync
@@ -30,6 +30,7 @@ type layout struct {
 
 	answered string // what an answer to a send rests on
 	without  string // what becomes of sends to a group without its master
+	price    string // what its replication mode costs
 	elects   bool
 }
 
@@ -45,16 +46,19 @@ func layouts() []layout {
 			name: "2m-2s-async", about: "two masters, each with a slave that copies behind it",
 			groups:   []pocketmq.BrokerGroup{group("broker-a", 1, pocketmq.BrokerConfig{}), group("broker-b", 1, pocketmq.BrokerConfig{})},
 			answered: "the master has it", without: "go to the other group",
+			price: "only the dead master's disk has them",
 		},
 		{
 			name: "2m-2s-sync", about: "two masters, each with a slave that is waited for",
 			groups:   []pocketmq.BrokerGroup{group("broker-a", 1, sync), group("broker-b", 1, sync)},
 			answered: "the master and a slave have it", without: "go to the other group",
+			price: "instead, sends fail while the slave is away",
 		},
 		{
 			name: "1m-2s-failover", about: "one master and two slaves, of which one takes its place",
 			groups:   []pocketmq.BrokerGroup{group("broker-a", 2, electing)},
 			answered: "all that are in sync have it, two at least", without: "fail until another one is elected", elects: true,
+			price: "instead, sends fail while both slaves are away, and until the election",
 		},
 	}
 }
@@ -161,11 +165,29 @@ func ids(b pocketmq.BrokerData) (list []int64) {
 	return list
 }
 
-// withoutMaster kills the master of the first group, sends, and reads what that group
-// had.
+// sendUnreplicated cuts a master off from its slaves, and sends three messages or until one
+// fails. It returns the acknowledged bodies.
+func sendUnreplicated(ctx context.Context, w io.Writer, c *pocketmq.Cluster, p *pocketmq.Producer, master *pocketmq.Broker) (acked []string) {
+	name, then := fmt.Sprintf("%s/%d", master.Name(), master.ID()), ""
+	c.Network().Cut(name, master.Name())
+	for i := range 3 {
+		m := message(100 + i)
+		if _, err := p.SendTo(ctx, pocketmq.MessageQueue{Topic: topic, BrokerName: master.Name()}, m); err != nil {
+			then = " and one fails"
+			break
+		}
+		acked = append(acked, string(m.Body))
+	}
+	fmt.Fprintf(w, "  %s is cut off from its slaves: %d sends are acknowledged%s; then it dies\n", name, len(acked), then)
+	return acked
+}
+
+// withoutMaster kills the master of the first group while its slaves are behind, sends,
+// and reads what is left of that group.
 func (l layout) withoutMaster(ctx context.Context, w io.Writer, c *pocketmq.Cluster, p *pocketmq.Producer) error {
 	group := l.groups[0].Name
 	old := c.Master(group).ID()
+	lost := sendUnreplicated(ctx, w, c, p, c.Master(group)) // until they are read
 	if err := c.Kill(group, old); err != nil {
 		return err
 	}
@@ -202,10 +224,17 @@ func (l layout) withoutMaster(ctx context.Context, w io.Writer, c *pocketmq.Clus
 			return err
 		}
 		n += len(got.Messages)
+		for _, m := range got.Messages {
+			lost = slices.DeleteFunc(lost, func(body string) bool { return body == string(m.Body) })
+		}
 	}
 	if n < 8 {
 		return fmt.Errorf("%d of 8 messages of %s can be read", n, group)
 	}
-	fmt.Fprintf(w, "  what %s had is read all the same\n", group)
+	fmt.Fprintf(w, "  what %s had replicated is read all the same\n", group)
+	if async := l.groups[0].Config.Replication == pocketmq.AsyncReplication; async != (len(lost) > 0) {
+		return fmt.Errorf("%d acknowledged messages are lost, which does not fit the replication mode", len(lost))
+	}
+	fmt.Fprintf(w, "  acknowledged messages lost: %d (%s)\n", len(lost), l.price)
 	return nil
 }

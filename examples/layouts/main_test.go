@@ -26,7 +26,14 @@ func TestEveryLayoutIsAsItSays(t *testing.T) {
 				} else {
 					assert.Contains(t, text, "the next one went to broker-b")
 				}
-				assert.Contains(t, text, "what broker-a had is read all the same")
+				assert.Contains(t, text, "what broker-a had replicated is read all the same")
+				if l.name == "2m-2s-async" {
+					assert.Contains(t, text, "3 sends are acknowledged; then it dies")
+					assert.Contains(t, text, "acknowledged messages lost: 3")
+				} else {
+					assert.Contains(t, text, "0 sends are acknowledged and one fails")
+					assert.Contains(t, text, "acknowledged messages lost: 0")
+				}
 			})
 		})
 	}

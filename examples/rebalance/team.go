@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -149,27 +150,40 @@ func (t *team) idles(ctx context.Context, since int, name string) error {
 
 // change is how the share of one member changed in a step.
 type change struct {
-	at            time.Duration // the first part of it
+	at            time.Duration // when it was complete
 	name, reason  string
 	before, after []pocketmq.MessageQueue
 }
 
-// tell prints the events from number since on: who came and went, then what
-// that did to the shares, one line per member.
+// line is something to print for a moment.
+type line struct {
+	at   time.Duration
+	text string
+}
+
+// tell prints the events from number since on, in the order of time: who came and
+// went, and what that did to the shares, one line per member.
 func (t *team) tell(since int) {
+	var lines []line
+	once := func(group string, at time.Duration, text string) {
+		if group == t.group && !t.told[text] {
+			t.told[text] = true
+			lines = append(lines, line{at, text})
+		}
+	}
 	var changes []*change
 	for _, e := range t.log.Since(since) {
 		at := t.story.Clock.At(e.Base().Time)
 		switch e := e.(type) {
 		case pocketmq.MemberJoined:
-			t.tellOnce(e.Group, at, nameOf(e.Client)+" joined; the brokers told the other members")
+			once(e.Group, at, nameOf(e.Client)+" joined; the brokers told the other members")
 		case pocketmq.MemberLeft:
-			t.tellOnce(e.Group, at, nameOf(e.Client)+" is out ("+e.Reason+"); the brokers told the others")
+			once(e.Group, at, nameOf(e.Client)+" is out ("+e.Reason+"); the brokers told the others")
 		case pocketmq.ConsumerIdle:
-			t.tellOnce(e.Group, at, fmt.Sprintf("%s is idle: %d members, %d queues", nameOf(e.Client), e.Members, e.Queues))
+			once(e.Group, at, fmt.Sprintf("%s is idle: %d members, %d queues", nameOf(e.Client), e.Members, e.Queues))
 		case pocketmq.RouteChanged:
 			if slices.Contains(e.Topics, t.topic) && len(t.told) > 0 {
-				t.tellOnce(t.group, at, "the name server has another route of "+t.topic)
+				once(t.group, at, "the name server has another route of "+t.topic)
 			}
 		case pocketmq.Rebalanced:
 			if e.Group != t.group {
@@ -178,21 +192,18 @@ func (t *team) tell(since int) {
 			i := slices.IndexFunc(changes, func(c *change) bool { return c.name == nameOf(e.Client) })
 			if i < 0 {
 				i = len(changes)
-				changes = append(changes, &change{at: at, name: nameOf(e.Client), before: e.Before, reason: e.Reason})
+				changes = append(changes, &change{name: nameOf(e.Client), before: e.Before, reason: e.Reason})
 			}
-			changes[i].after = e.After
+			changes[i].at, changes[i].after = at, e.After
 		}
 	}
 	slices.SortFunc(changes, func(a, b *change) int { return strings.Compare(a.name, b.name) })
 	for _, c := range changes {
-		t.story.At(c.at, "%-6s had %-16s has %-16s (%s)", c.name, short(c.before), short(c.after), c.reason)
+		lines = append(lines, line{c.at, fmt.Sprintf("%-6s had %-16s has %-16s (%s)", c.name, short(c.before), short(c.after), c.reason)})
 	}
-}
-
-func (t *team) tellOnce(group string, at time.Duration, text string) {
-	if group == t.group && !t.told[text] {
-		t.told[text] = true
-		t.story.At(at, "%s", text)
+	slices.SortStableFunc(lines, func(a, b line) int { return cmp.Compare(a.at, b.at) })
+	for _, l := range lines {
+		t.story.At(l.at, "%s", l.text)
 	}
 }
 

@@ -85,6 +85,7 @@ const (
 	right      = 28
 	top        = 74 // of the first line of moments
 	laneHeight = 17
+	rowHeight  = 14 // of the moments
 	groupGap   = 14
 	charWidth  = 6.3 // of a small letter, on average
 )
@@ -104,7 +105,7 @@ func (c *Chart) Write(file string) error {
 func (c *Chart) WriteSVG(to io.Writer) error {
 	w := bufio.NewWriter(to)
 	labels, labelRows := c.placeMoments()
-	lanesTop := top + labelRows*14 + 10
+	lanesTop := top + labelRows*rowHeight + 10
 	bottom := c.laneTop(lanesTop, len(c.Lanes))
 	legend, legendRows := c.placeLegend(bottom + 58)
 	height := bottom + 58 + legendRows*20 + 6
@@ -139,7 +140,7 @@ func (c *Chart) WriteSVG(to io.Writer) error {
 	for _, l := range labels {
 		fmt.Fprintf(w, `<line class="moment" x1="%.1f" y1="%d" x2="%.1f" y2="%d" stroke="#555555" stroke-dasharray="2 3"/>`+"\n", l.line, l.y+3, l.line, bottom)
 	}
-	for _, l := range labels { // after all lines: that of a moment in a row above may cross a text
+	for _, l := range labels { // after all lines: one may cross a text that the right edge has turned around
 		from, till := l.span()
 		fmt.Fprintf(w, `<rect class="behind" x="%.1f" y="%d" width="%.1f" height="13" fill="#ffffff"/>`+"\n", from-2, l.y-10, till-from+4)
 		fmt.Fprintf(w, `<text class="label" x="%.1f" y="%d" text-anchor="%s">%s</text>`+"\n", l.x, l.y, l.anchor, escape(l.text))
@@ -225,33 +226,27 @@ func (l label) span() (from, till float64) {
 	return l.x, l.x + size
 }
 
-// placeMoments gives each moment a row above the lanes in which its text is
-// beside, not above, the texts of others.
+// placeMoments gives each moment a row above the lanes. Its line runs down from there, so
+// it goes below every text that reaches it.
 func (c *Chart) placeMoments() (labels []label, rows int) {
 	moments := slices.Clone(c.Moments)
 	slices.SortStableFunc(moments, func(a, b Moment) int { return cmp.Compare(a.At, b.At) })
-	var ends []float64 // of the last text of each row
 	for _, m := range moments {
-		l := label{line: c.x(m.At), anchor: "start", text: m.Text}
+		l := label{line: c.x(m.At), y: top, anchor: "start", text: m.Text}
 		l.x = l.line - 3
-		from, till := l.span()
-		if till > chartWidth-10 {
+		if _, till := l.span(); till > chartWidth-10 {
 			l.x, l.anchor = l.line+3, "end"
-			from, till = l.span()
 		}
-		row := slices.IndexFunc(ends, func(end float64) bool { return end+12 < from })
-		if row < 0 {
-			row = len(ends)
-			ends = append(ends, 0)
+		from, _ := l.span()
+		for _, earlier := range labels {
+			if _, till := earlier.span(); till+12 > from {
+				l.y = max(l.y, earlier.y+rowHeight)
+			}
 		}
-		ends[row] = till
-		l.y = row
 		labels = append(labels, l)
+		rows = max(rows, (l.y-top)/rowHeight+1)
 	}
-	for i := range labels {
-		labels[i].y = top + labels[i].y*14
-	}
-	return labels, len(ends)
+	return labels, rows
 }
 
 // placeLegend puts the keys beside each other, in as many rows as it takes.

@@ -63,13 +63,16 @@ func TestMomentsDoNotCoverEachOther(t *testing.T) {
 	}
 	labels, rows := c.placeMoments()
 	require.Len(t, labels, 12)
-	assert.LessOrEqual(t, rows, 8)
+	assert.LessOrEqual(t, rows, len(labels))
 	ends := make(map[int]float64)
 	for _, l := range labels {
 		from, till := l.span()
 		assert.GreaterOrEqual(t, from, ends[l.y], "row at %d", l.y)
 		ends[l.y] = till
 		assert.LessOrEqual(t, ends[l.y], float64(chartWidth))
+		for _, o := range labels {
+			assert.False(t, o.y < l.y && from < o.line && o.line < till, "the line at %v crosses the text at %v", o.line, l.line)
+		}
 	}
 }
 
@@ -78,7 +81,7 @@ func TestMomentsDoNotCoverEachOther(t *testing.T) {
 func TestNoLineCrossesTheTextOfAMoment(t *testing.T) {
 	c := &Chart{
 		Until: 60 * time.Second, Lanes: []Lane{{"g", "1"}},
-		Moments: []Moment{{At: 18 * time.Second, Text: "back"}, {At: 20 * time.Second, Text: "a text that reaches far"}, {At: 25 * time.Second, Text: "x"}, {At: 59 * time.Second, Text: "near the right edge"}},
+		Moments: []Moment{{At: 18 * time.Second, Text: "back"}, {At: 20 * time.Second, Text: "a text that reaches far"}, {At: 25 * time.Second, Text: "x"}, {At: 56 * time.Second, Text: "y"}, {At: 59 * time.Second, Text: "near the right edge"}},
 	}
 	var out bytes.Buffer
 	require.NoError(t, c.WriteSVG(&out))

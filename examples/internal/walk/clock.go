@@ -3,6 +3,7 @@ package walk
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"time"
 
 	"github.com/pocketmq/pocketmq"
@@ -27,6 +28,14 @@ func (c Clock) Real(d time.Duration) time.Duration { return time.Duration(float6
 
 // Cluster returns how much cluster time passes in d.
 func (c Clock) Cluster(d time.Duration) time.Duration { return time.Duration(float64(d) * c.Speed) }
+
+// InClusterTime converts the durations in a text of the cluster, such as an error.
+func (c Clock) InClusterTime(text string) string {
+	return regexp.MustCompile(`\b(\d+(\.\d+)?(µs|ms|s|m))+\b`).ReplaceAllStringFunc(text, func(real string) string {
+		d, _ := time.ParseDuration(real) // the pattern matches only durations
+		return c.Cluster(d).Round(time.Millisecond).String()
+	})
+}
 
 // Timings returns RocketMQ's intervals for this clock.
 func (c Clock) Timings() pocketmq.Timings { return pocketmq.DefaultTimings().Scaled(1 / c.Speed) }
