@@ -105,6 +105,7 @@ func startService(ctx context.Context, cluster *pocketmq.Cluster) (*service, err
 		Subscriptions: map[string]pocketmq.Filter{orders: {}},
 		From:          pocketmq.FromFirstOffset,
 		Handler:       s.bill,
+		MaxReconsume:  3,
 	})
 	return s, err
 }

@@ -46,7 +46,7 @@ func TestAMalformedOrderIsRefused(t *testing.T) {
 }
 
 func TestAnUnbillableOrderBecomesADeadLetter(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // the retries take hours of virtual time
+	synctest.Test(t, func(t *testing.T) { // the retries take 100 s of virtual time
 		s, c := start(t)
 		mqtest.Publish(t, c, &pocketmq.Message{Topic: orders, Body: []byte("-3")})
 		require.Equal(t, http.StatusAccepted, post(s, "A-2", "7"))
