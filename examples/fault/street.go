@@ -144,7 +144,7 @@ func (s *street) tell(from time.Duration) {
 	for _, shop := range s.shops {
 		windows := make(map[string][]window)
 		for _, w := range shop.avoided(s.log.Since(0)) {
-			if w.from >= from {
+			if w.from >= from && w.till-w.from >= pace { // a shorter one turns no message away
 				windows[w.broker] = append(windows[w.broker], w)
 			}
 		}
