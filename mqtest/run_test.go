@@ -330,3 +330,9 @@ func TestAClusterThatDoesNotStartEndsTheTest(t *testing.T) {
 	require.Len(t, r.errors, 1)
 	assert.Contains(t, r.errors[0], "NameServers is -1")
 }
+
+func TestAFaultThatNamesNoNodeFailsTheTest(t *testing.T) {
+	r := record(t, func(t testing.TB) { mqtest.Run(t, pocketmq.ClusterConfig{}).Network().Cut("broker-x", "*") })
+	require.Len(t, r.errors, 1)
+	assert.Contains(t, r.errors[0], `"broker-x" matched no node: name a broker group or one of ns-0, broker-a/0`)
+}

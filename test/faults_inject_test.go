@@ -99,7 +99,7 @@ func TestFaultSelectors(t *testing.T) {
 		count(pocketmq.Fault{Code: send}, "code", 9)
 		count(pocketmq.Fault{Code: protocol.CodePullMessage}, "another code", 0)
 		count(pocketmq.Fault{Node: "broker-a/0"}, "node", 5)
-		count(pocketmq.Fault{Node: "broker-a"}, "not a node", 0)
+		count(pocketmq.Fault{Node: "broker-a"}, "broker group", 5)
 		count(pocketmq.Fault{From: p.ClientID()}, "from", 8)
 		count(pocketmq.Fault{Topic: "U"}, "topic", 4)
 		count(pocketmq.Fault{Group: "other"}, "group", 1)
