@@ -161,7 +161,8 @@ func (s *Store) EpochEnd(topic string, queueID int, epoch int64) (int64, error) 
 }
 
 // OffsetAt is the offset of a queue's first record at or after a position, or the queue's
-// end. Copies made by a compaction do not count. Errors, blocking and concurrency are as for [Store.EpochEnd].
+// end. A compaction forgets where records were, so its copy of an earlier record counts too.
+// Errors, blocking and concurrency are as for [Store.EpochEnd].
 func (s *Store) OffsetAt(topic string, queueID int, position int64) (int64, error) {
 	if s.closed.Load() {
 		return 0, ErrClosed
@@ -170,9 +171,22 @@ func (s *Store) OffsetAt(topic string, queueID int, position int64) (int64, erro
 	if q == nil {
 		return 0, nil
 	}
-	return s.offsetAt(q, position)
+	offset, err := s.offsetAt(q, position)
+	if err != nil || q.compacted.Load() == nil {
+		return offset, err
+	}
+	if part, _ := q.sparseFrom(0, 1); offset <= part.end { // else an uncompacted record is before position, and so are all copied ones
+		part, _ = q.sparseFrom(0, math.MaxInt)
+		for _, e := range part.list {
+			if e.position >= position {
+				return e.offset, nil
+			}
+		}
+	}
+	return offset, nil
 }
 
+// offsetAt is OffsetAt without the copies made by a compaction.
 func (s *Store) offsetAt(q *queue, position int64) (int64, error) {
 	bounds := q.bounds()
 	lo, hi := bounds.Min, bounds.Max

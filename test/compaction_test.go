@@ -18,6 +18,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -375,4 +376,45 @@ func TestCompactionFreesAFullDisk(t *testing.T) {
 		}
 		assert.Equal(t, "0:cold=1", updatesAt(t, c, 0)[0])
 	})
+}
+
+func TestAReaderOfALostTailIsRewoundAfterCompactionDeletedTheEpochBoundary(t *testing.T) {
+	for slaves := range 2 { // only a pair has epochs
+		t.Run(fmt.Sprint(slaves, " slaves"), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := tableCluster(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: pair(slaves, pocketmq.BrokerConfig{})}, 1)
+				require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "G"}))
+				put := func(from, to int) {
+					for i := from; i < to; i++ {
+						mqtest.Publish(t, c, &pocketmq.Message{Topic: "KV", Keys: []string{fmt.Sprint(i)}, Body: []byte("v")})
+					}
+				}
+				pull := func(offset, epoch int64) *protocol.PullMessageResponse {
+					resp, err := dial(t, c, "broker-a").PullMessage(t.Context(), &protocol.PullMessageRequest{
+						Group: "G", Topic: "KV", Offset: offset, Epoch: epoch, MaxMessages: 32, HasExpression: true, Expression: "*",
+					})
+					require.NoError(t, err)
+					return resp
+				}
+				put(0, 5)
+				time.Sleep(10100 * time.Millisecond) // just after a flush
+				put(5, 10)
+				read := pull(0, protocol.AskEpoch)
+				for id := range int64(slaves + 1) {
+					require.NoError(t, c.PowerOff("broker-a", id))
+				}
+				for id := range int64(slaves + 1) {
+					require.NoError(t, c.Restart(t.Context(), "broker-a", id))
+				}
+				put(10, 20)
+				put(19, 20)
+				require.NoError(t, c.Admin().Compact(t.Context(), "KV"))
+				time.Sleep(time.Hour)
+
+				resp := pull(read.NextBeginOffset, read.Epoch)
+				assert.Equal(t, protocol.PullOffsetMoved, resp.Code)
+				assert.LessOrEqual(t, resp.NextBeginOffset, int64(5))
+			})
+		})
+	}
 }

@@ -4,7 +4,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
+
+	"github.com/pocketmq/pocketmq/internal/broker/topics"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // savedLostTail is the content of config/lostTail.json. First is 0 without a loss.
@@ -52,7 +56,7 @@ func (m *Metadata) persistLostTail() error {
 		return nil
 	}
 	var saved savedLostTail
-	expired := t.expired(m.storage.Store().Positions().Min)
+	expired := t.expired(m.storage.Store().Positions().Min) && !m.hasCompactedTopic()
 	if !expired {
 		if !t.setUnsaved(false) {
 			return nil
@@ -95,4 +99,10 @@ func (t *lostTail) snapshot() savedLostTail {
 		saved.Served = append(saved.Served, savedReader{at, next})
 	}
 	return saved
+}
+
+// hasCompactedTopic reports whether records may outlive their part of the log.
+func (m *Metadata) hasCompactedTopic() bool {
+	configs, _ := m.Topics.Snapshot()
+	return slices.ContainsFunc(configs, func(c protocol.TopicConfig) bool { return topics.IsCompacted(c.Attributes) })
 }
