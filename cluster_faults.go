@@ -16,13 +16,20 @@ import (
 	"github.com/pocketmq/pocketmq/store"
 )
 
-// Network returns the links between the cluster's nodes and their clients, in memory or
-// over TCP. It is nil with a custom Transport. Clusters that share a Transport share
-// its rules.
+// Network returns the in-memory network, or nil if the cluster has another Transport.
+// Links also works over TCP.
+func (c *Cluster) Network() *MemoryNetwork {
+	n, _ := c.cfg.Transport.(*MemoryNetwork)
+	return n
+}
+
+// Links returns the links between the cluster's nodes and their clients, for injecting
+// faults in memory or over TCP. It is nil with a custom Transport. Clusters that share a
+// Transport share its rules.
 //
 // Over TCP, "*" also matches official clients. Their client ID matches a connection to
 // a broker from its first heartbeat on.
-func (c *Cluster) Network() *MemoryNetwork { return c.network }
+func (c *Cluster) Links() *MemoryNetwork { return c.network }
 
 // CheckFaults returns ErrNotFound, with the names of the cluster's nodes, if a link rule
 // or a Fault has a name that never matched a node. Close logs the same as a warning,

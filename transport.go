@@ -21,7 +21,7 @@ import (
 // other argument. A rule applies to existing and future connections until Heal.
 // Cluster.CheckFaults reports names that match no node.
 //
-// Cluster.Network of a TCP cluster also has this type. Its rules act on the TCP
+// Cluster.Links of a TCP cluster also has this type. Its rules act on the TCP
 // connections, and as a Transport it is the cluster's.
 type MemoryNetwork struct {
 	net   Transport
@@ -52,26 +52,33 @@ func (n *MemoryNetwork) release() {
 	}
 }
 
+func (n *MemoryNetwork) linkRules() *linkfault.Rules {
+	if n == nil {
+		panic("pocketmq: Cluster.Network is nil unless the cluster is in memory: use Cluster.Links, which also works over TCP; a custom Transport has neither")
+	}
+	return n.rules
+}
+
 // Cut breaks the link in both directions. Connections, calls in flight and dials fail
 // immediately.
-func (n *MemoryNetwork) Cut(a, b string) { n.rules.Cut(a, b) }
+func (n *MemoryNetwork) Cut(a, b string) { n.linkRules().Cut(a, b) }
 
 // CutOneWay silently discards the requests and responses that from sends to to.
-func (n *MemoryNetwork) CutOneWay(from, to string) { n.rules.CutOneWay(from, to) }
+func (n *MemoryNetwork) CutOneWay(from, to string) { n.linkRules().CutOneWay(from, to) }
 
 // Drop silently discards all traffic between a and b. Connections stay open, and calls
 // time out.
-func (n *MemoryNetwork) Drop(a, b string) { n.rules.Drop(a, b) }
+func (n *MemoryNetwork) Drop(a, b string) { n.linkRules().Drop(a, b) }
 
 // Delay adds latency d in each direction between a and b. 0 removes it.
-func (n *MemoryNetwork) Delay(a, b string, d time.Duration) { n.rules.Delay(a, b, d) }
+func (n *MemoryNetwork) Delay(a, b string, d time.Duration) { n.linkRules().Delay(a, b, d) }
 
 // Heal removes every rule between a and b, in both directions. A group includes its
 // members. A rule for "*" or for a group is removed only by naming that.
-func (n *MemoryNetwork) Heal(a, b string) { n.rules.Heal(a, b) }
+func (n *MemoryNetwork) Heal(a, b string) { n.linkRules().Heal(a, b) }
 
 // HealAll removes every rule.
-func (n *MemoryNetwork) HealAll() { n.rules.HealAll() }
+func (n *MemoryNetwork) HealAll() { n.linkRules().HealAll() }
 
 // ListenNameServer implements Transport.
 func (n *MemoryNetwork) ListenNameServer(ctx context.Context, l protocol.Listen, s protocol.NameServer) (protocol.Listener, error) {

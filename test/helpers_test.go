@@ -97,8 +97,8 @@ func startCluster(ctx context.Context, t testing.TB, cfg pocketmq.ClusterConfig)
 // links are what can be broken between the members of c.
 func links(t testing.TB, c *pocketmq.Cluster) *pocketmq.MemoryNetwork {
 	t.Helper()
-	require.NotNil(t, c.Network(), "a custom transport has no links")
-	return c.Network()
+	require.NotNil(t, c.Links(), "a custom transport has no links")
+	return c.Links()
 }
 
 // stop checks the brokers of c that still run, then closes it.

@@ -50,10 +50,10 @@ func TestACutResetsAndRefusesOnEveryTransport(t *testing.T) {
 	onEveryLink(t, func(t *testing.T, over pocketmq.Transport) {
 		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
 		conn, start := dial(t, c, "broker-a"), time.Now()
-		c.Network().Cut("probe", "broker-a")
+		c.Links().Cut("probe", "broker-a")
 		assert.False(t, conn.(interface{ Alive() bool }).Alive())
 		assert.ErrorIs(t, probeDial(c), pocketmq.ErrUnreachable)
-		c.Network().Heal("broker-a", "probe")
+		c.Links().Heal("broker-a", "probe")
 		assert.NoError(t, probeSend(dial(t, c, "broker-a"), "healed"))
 		assert.Zero(t, time.Since(start))
 	})
@@ -63,13 +63,13 @@ func TestDroppedRequestsStayLostOnEveryTransport(t *testing.T) {
 	onEveryLink(t, func(t *testing.T, over pocketmq.Transport) {
 		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
 		conn := dial(t, c, "broker-a")
-		c.Network().Drop("probe", c.Broker("broker-a", 0).Addr())
+		c.Links().Drop("probe", c.Broker("broker-a", 0).Addr())
 		assert.ErrorIs(t, probeSend(conn, "dropped"), context.DeadlineExceeded)
 		assert.ErrorIs(t, probeDial(c), context.DeadlineExceeded)
-		c.Network().Heal("probe", "broker-a/0")
-		c.Network().CutOneWay("broker-a/0", "probe")
+		c.Links().Heal("probe", "broker-a/0")
+		c.Links().CutOneWay("broker-a/0", "probe")
 		assert.ErrorIs(t, probeSend(conn, "unanswered"), context.DeadlineExceeded)
-		c.Network().HealAll()
+		c.Links().HealAll()
 		assert.NoError(t, probeSend(conn, "healed"))
 		assert.Equal(t, []string{"unanswered", "healed"}, contentAt(t, c, 0))
 	})
@@ -80,12 +80,12 @@ func TestADropHidesTheEndOfEitherSideOnEveryTransport(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
 		conn := dial(t, c, "broker-a")
 		require.NoError(t, probeSend(conn, "first"))
-		c.Network().Drop("broker-a/0", "*")
+		c.Links().Drop("broker-a/0", "*")
 		require.NoError(t, c.Kill("broker-a", 0))
 		time.Sleep(5 * time.Second)
 		assert.True(t, conn.(interface{ Alive() bool }).Alive(), "the server's end")
 		assert.Len(t, c.NameServer(0).Status().Brokers, 1, "the caller's end")
-		c.Network().HealAll()
+		c.Links().HealAll()
 		synctest.Wait()
 		assert.False(t, conn.(interface{ Alive() bool }).Alive())
 		assert.Empty(t, c.NameServer(0).Status().Brokers)
@@ -96,7 +96,7 @@ func TestDelaysOfConcurrentRequestsOverlapOnEveryTransport(t *testing.T) {
 	onEveryLink(t, func(t *testing.T, over pocketmq.Transport) {
 		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
 		conn := dial(t, c, "broker-a")
-		c.Network().Delay("probe", "*", 100*time.Millisecond)
+		c.Links().Delay("probe", "*", 100*time.Millisecond)
 		took := make(chan time.Duration)
 		for _, size := range []int{1, 200 << 10, 1} {
 			time.Sleep(30 * time.Millisecond)
@@ -109,7 +109,7 @@ func TestDelaysOfConcurrentRequestsOverlapOnEveryTransport(t *testing.T) {
 		for range 3 {
 			assert.Equal(t, 200*time.Millisecond, <-took)
 		}
-		c.Network().Delay("probe", "*", 0)
+		c.Links().Delay("probe", "*", 0)
 		start := time.Now()
 		assert.NoError(t, probeSend(conn, "at once"))
 		assert.Zero(t, time.Since(start))
@@ -119,11 +119,11 @@ func TestDelaysOfConcurrentRequestsOverlapOnEveryTransport(t *testing.T) {
 func TestADroppedStreamArrivesAfterHealOnEveryTransport(t *testing.T) {
 	onEveryLink(t, func(t *testing.T, over pocketmq.Transport) {
 		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}, Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1}}})
-		c.Network().Drop("broker-a/0", "broker-a/1")
+		c.Links().Drop("broker-a/0", "broker-a/1")
 		require.NoError(t, probeSend(dial(t, c, "broker-a"), "held"))
 		time.Sleep(time.Second)
 		assert.Empty(t, contentAt(t, c, 1))
-		c.Network().Heal("broker-a", "broker-a")
+		c.Links().Heal("broker-a", "broker-a")
 		synctest.Wait()
 		assert.Equal(t, []string{"held"}, contentAt(t, c, 1))
 	})
@@ -132,7 +132,7 @@ func TestADroppedStreamArrivesAfterHealOnEveryTransport(t *testing.T) {
 func TestAnIsolatedGroupKeepsReplicating(t *testing.T) {
 	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c := run(t, pocketmq.ClusterConfig{Transport: over, Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1}, {Name: "broker-ab"}}})
-		c.Network().Cut("broker-a", "*")
+		c.Links().Cut("broker-a", "*")
 		synctest.Wait()
 		live := c.NameServer(0).Status().Brokers
 		require.Len(t, live, 1)
@@ -149,7 +149,7 @@ func TestAnOutsideClientIsMatchedByItsHeartbeat(t *testing.T) {
 		conn, err := remoting.NewTransport("", pipes).DialBroker(t.Context(), protocol.Dial{Addr: c.Broker("broker-a", 0).Addr()})
 		require.NoError(t, err)
 		defer conn.Close()
-		c.Network().Cut("outside@1", "broker-a")
+		c.Links().Cut("outside@1", "broker-a")
 		require.NoError(t, probeSend(conn, "unnamed"))
 		_, err = protocol.FromBrokerConn(conn).Handle(t.Context(), &protocol.HeartbeatRequest{ClientID: "outside@1"})
 		assert.ErrorIs(t, err, pocketmq.ErrUnknownOutcome)
@@ -163,7 +163,7 @@ func TestCloseReleasesSocketsThatADropKeptOpen(t *testing.T) {
 	require.NoError(t, err)
 	defer conn.Close()
 	require.Error(t, probeSend(dial(t, c, "broker-a"), "")) // the earlier connection has been accepted
-	c.Network().Drop(conn.LocalAddr().String(), "broker-a")
+	c.Links().Drop(conn.LocalAddr().String(), "broker-a")
 	require.NoError(t, c.Kill("broker-a", 0))
 	require.NoError(t, c.Close())
 	require.NoError(t, conn.SetReadDeadline(time.Now().Add(time.Minute)))

@@ -48,8 +48,8 @@ func TestANameThatMatchesNoNodeIsReported(t *testing.T) {
 		c, err := pocketmq.StartCluster(t.Context(), pocketmq.ClusterConfig{Transport: over, Logger: log.logger()})
 		require.NoError(t, err)
 		p := producer(t, c, pocketmq.ProducerConfig{})
-		c.Network().Cut("broker-b", p.ClientID())
-		c.Network().Delay("probe", "broker-a/1", time.Second)
+		c.Links().Cut("broker-b", p.ClientID())
+		c.Links().Delay("probe", "broker-a/1", time.Second)
 		c.Inject(pocketmq.Fault{Node: "ns-1", From: "nobody"}).Remove()
 		assert.ErrorContains(t, c.CheckFaults(), `"broker-b" matched no node`)
 

@@ -32,7 +32,10 @@ func carries(t *testing.T, over pocketmq.Transport) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	c := mqtest.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 4}})
-	assert.NotNil(t, c.Network())
+	assert.Nil(t, c.Network())
+	assert.NotNil(t, c.Links())
+	assert.PanicsWithValue(t, "pocketmq: Cluster.Network is nil unless the cluster is in memory: use Cluster.Links, which also works over TCP; a custom Transport has neither",
+		func() { c.Network().Cut("broker-a", "*") })
 	var mu sync.Mutex // guards got
 	got := make(map[string]int)
 	all := make(chan struct{})

@@ -59,7 +59,7 @@ func TestAnUnbillableOrderBecomesADeadLetter(t *testing.T) {
 func TestAnOutageIsReportedToTheCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, c := start(t)
-		c.Network().Cut("broker-a", "*")
+		c.Links().Cut("broker-a", "*")
 		assert.Equal(t, http.StatusServiceUnavailable, post(s, "A-1", "25"))
 	})
 }

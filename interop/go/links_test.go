@@ -22,9 +22,9 @@ func TestLinkCut(t *testing.T) {
 		return err
 	}
 	require.NoError(t, send())
-	c.Network().Cut("broker-a", "*")
+	c.Links().Cut("broker-a", "*")
 	require.Error(t, send())
-	c.Network().HealAll()
+	c.Links().HealAll()
 	require.Eventually(t, func() bool { return send() == nil }, patience, patience/1000)
 	done("links/cut", "a send fails during a cut and succeeds after it")
 }
