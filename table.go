@@ -75,7 +75,7 @@ func newTable(cfg TableConfig, events *emitter) (*Table, error) {
 
 // Start loads the topic and returns when the table is up to date. ctx limits only the
 // start. Errors: ErrNoRoute if the topic does not exist, ErrInvalidConfig if it is not
-// compacted, and those of Sync.
+// compacted, ErrUnreachable if one of its broker groups is down, and those of Sync.
 func (t *Table) Start(ctx context.Context) error { return t.impl.Start(ctx) }
 
 // Close stops following the topic. Running calls and watches end with ErrClosed. Get, Len
@@ -95,8 +95,8 @@ func (t *Table) Put(ctx context.Context, key string, value []byte) error {
 	return t.impl.Put(ctx, key, value)
 }
 
-// Delete removes key by sending a [Message.Tombstone]. A missing key is no error.
-// Otherwise it behaves like Put.
+// Delete removes key by sending a [Message.Tombstone]. It calls Sync first, to find the
+// key's queue. A missing key is no error. Otherwise it behaves like Put.
 func (t *Table) Delete(ctx context.Context, key string) error { return t.impl.Delete(ctx, key) }
 
 // Get returns a copy of key's value. It reads memory only and does not block.

@@ -2,6 +2,7 @@ package pocketmq_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"strings"
@@ -180,7 +181,7 @@ func TestAKeyInSeveralQueuesHasItsNewestValue(t *testing.T) {
 func TestATableKeepsItsKeysWhenTheTopicGrows(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := tableCluster(t, pocketmq.ClusterConfig{}, 1)
-		table, reader := startTable(t, c), startTable(t, c)
+		table, reader, deleter := startTable(t, c), startTable(t, c), startTable(t, c)
 		for _, key := range numbers(20) {
 			tablePut(t, table, key, "old")
 		}
@@ -190,6 +191,10 @@ func TestATableKeepsItsKeysWhenTheTopicGrows(t *testing.T) {
 		for _, key := range numbers(40) {
 			tablePut(t, table, key, "new")
 			want[key] = "new"
+		}
+		for _, key := range numbers(40)[:20] {
+			require.NoError(t, deleter.Delete(t.Context(), key), "with the old route")
+			delete(want, key)
 		}
 		time.Sleep(time.Minute)
 		assert.Equal(t, want, tableContent(reader), "without Sync")
@@ -246,5 +251,51 @@ func TestATableNoticesADeletionThatWasCompactedBeforeItReadIt(t *testing.T) {
 		network.HealAll()
 		time.Sleep(time.Minute)
 		assert.Equal(t, map[string]string{"kept": "1"}, tableContent(table))
+	})
+}
+
+func TestATableFailsRatherThanMissABrokerGroup(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := tableCluster(t, pocketmq.ClusterConfig{Groups: groups("a", "b")}, 1)
+		table := startTable(t, c)
+		for _, key := range numbers(6) {
+			tablePut(t, table, key, "old")
+		}
+		require.NoError(t, c.Kill("a", 0))
+		time.Sleep(200 * time.Second)
+		_, err := c.StartTable(t.Context(), pocketmq.TableConfig{Topic: "KV"})
+		assert.ErrorIs(t, err, pocketmq.ErrUnreachable)
+		var errs []error
+		for _, key := range numbers(6) {
+			errs = append(errs, table.Put(t.Context(), key, []byte("new")))
+			assert.ErrorIs(t, table.Delete(t.Context(), key), pocketmq.ErrUnreachable)
+		}
+		assert.ErrorIs(t, errors.Join(errs...), pocketmq.ErrUnreachable)
+		assert.NotErrorIs(t, errors.Join(errs...), pocketmq.ErrIllegalMessage)
+		require.NoError(t, c.Restart(t.Context(), "a", 0))
+		assert.Len(t, tableContent(table), 6)
+		assert.Equal(t, tableContent(table), tableContent(startTable(t, c)))
+	})
+}
+
+func TestATablesTopicNeitherShrinksNorIsCreatedByAWrite(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := tableCluster(t, pocketmq.ClusterConfig{}, 5)
+		table, p := startTable(t, c), producer(t, c, pocketmq.ProducerConfig{})
+		for range 5 {
+			_, err := p.Send(t.Context(), &pocketmq.Message{Topic: "KV", Keys: []string{"k"}, Body: []byte("scattered")})
+			require.NoError(t, err)
+		}
+		tablePut(t, table, "k", "mine")
+		require.NoError(t, table.Sync(t.Context()))
+		assert.Equal(t, map[string]string{"k": "mine"}, tableContent(table), "within one millisecond")
+
+		smaller := pocketmq.TopicConfig{Name: "KV", ReadQueues: 1, Compacted: true}
+		assert.ErrorIs(t, c.Admin().CreateTopic(t.Context(), smaller), pocketmq.ErrIllegalOperation)
+		require.NoError(t, c.Admin().DeleteTopic(t.Context(), "KV"))
+		assert.ErrorIs(t, table.Put(t.Context(), "other", nil), pocketmq.ErrNoRoute)
+		require.NoError(t, c.Admin().CreateTopic(t.Context(), smaller))
+		require.NoError(t, table.Sync(t.Context()))
+		assert.Empty(t, tableContent(table))
 	})
 }

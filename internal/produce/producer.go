@@ -31,7 +31,7 @@ type Config struct {
 	CompressOver       int           // bytes; -1 = never
 	Compression        message.Compression
 	MaxMessageSize     int
-	DefaultTopicQueues int
+	DefaultTopicQueues int // 0 = sends create no topic
 	MaxInFlight        int
 	Fault              fault.Config
 

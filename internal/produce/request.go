@@ -89,6 +89,9 @@ func (p *Producer) checkMessage(m *message.Message) error {
 	if message.IsNotSendable(m.Topic) {
 		return fmt.Errorf("%w: topic %s is reserved, it takes no messages from producers", protocol.ErrNoPermission, m.Topic)
 	}
+	if message.IsLightQueue(m.Topic) {
+		return fmt.Errorf("%w: %s is a light queue: send to an ordinary topic, and name it in Message.LightQueues", protocol.ErrIllegalMessage, m.Topic)
+	}
 	if len(m.Body) == 0 && !m.Tombstone {
 		return fmt.Errorf("%w: the body is empty", protocol.ErrIllegalMessage)
 	}
@@ -158,6 +161,6 @@ func (p *Producer) prepareBatch(ms []*message.Message) (*outgoing, error) {
 func (p *Producer) request(topic string, body []byte, now time.Time) protocol.SendMessageRequest {
 	return protocol.SendMessageRequest{
 		ProducerGroup: p.cfg.Group, Topic: topic, BornTime: now, Body: body,
-		DefaultTopic: message.AutoCreateTopic, DefaultTopicQueues: p.cfg.DefaultTopicQueues,
+		DefaultTopic: p.template(topic), DefaultTopicQueues: p.cfg.DefaultTopicQueues,
 	}
 }

@@ -168,3 +168,15 @@ func (p *Producer) masterless(q message.Queue) bool {
 	route := p.client.Cached(q.Topic)
 	return route != nil && route.Masterless(q)
 }
+
+// DisableAutoCreate keeps sends from creating topics. Call it before Start.
+func (p *Producer) DisableAutoCreate() { p.cfg.DefaultTopicQueues = 0 }
+
+// template returns the topic from which a broker may create a missing one. A missing
+// topic cannot be its own template.
+func (p *Producer) template(topic string) string {
+	if p.cfg.DefaultTopicQueues == 0 {
+		return topic
+	}
+	return message.AutoCreateTopic
+}

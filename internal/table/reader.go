@@ -24,7 +24,8 @@ const (
 
 // reader applies one queue to the view. Any goroutine may pull for it, also concurrently.
 type reader struct {
-	id message.Queue
+	id   message.Queue
+	stop context.CancelFunc // ends follow
 
 	// Guarded by view.mu.
 	position
@@ -176,7 +177,7 @@ func (t *Table) applyLocked(q *reader, msgs []*message.Ext, resp *protocol.PullM
 		if q.anchorOffset, q.anchorID = m.QueueOffset, m.MsgID; m.StoreSize > maxAnchor {
 			q.anchorID = ""
 		}
-		e := entry{queue: q, offset: m.QueueOffset, stored: m.StoreTime.UnixMilli(), value: value}
+		e := entry{queue: q, offset: m.QueueOffset, rank: rankOf(m), value: value}
 		switch {
 		case key == "":
 		case q.loading != nil && deleted:

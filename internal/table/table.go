@@ -59,6 +59,7 @@ func (t *Table) Start(ctx context.Context) error {
 		if t.producer, err = t.cfg.NewProducer(); err != nil {
 			return err
 		}
+		t.producer.DisableAutoCreate() // the new topic would not be compacted
 		if err := t.producer.Start(ctx); err != nil {
 			return err
 		}
@@ -95,7 +96,10 @@ func (t *Table) stop() error {
 // checkTopic refuses a topic whose old keys retention would delete.
 func (t *Table) checkTopic(ctx context.Context) error {
 	const fix = "create it with TopicConfig.Compacted"
-	route, err := t.Client().Route(ctx, t.cfg.Topic)
+	if err := t.retry(ctx, func() error { return t.checkComplete(ctx) }); err != nil {
+		return err
+	}
+	route, _, err := t.Client().Refresh(ctx, t.cfg.Topic)
 	if errors.Is(err, protocol.ErrNoRoute) {
 		return protocol.Tagged(fmt.Sprintf("topic %q has no route: %s, or start its brokers", t.cfg.Topic, fix), err)
 	}
@@ -123,15 +127,39 @@ func (t *Table) reader(id message.Queue) *reader {
 		q = &reader{id: id}
 		q.reloadLocked()
 		t.readers[id] = q
-		t.tasks.Go(func(ctx context.Context) { t.follow(ctx, q) })
+		ctx, stop := context.WithCancel(t.tasks.Context())
+		q.stop = stop
+		t.tasks.Go(func(context.Context) { t.follow(ctx, q) })
 	}
 	return q
 }
 
+// followRoute starts the readers of new queues, and empties those of queues that their
+// broker no longer has.
 func (t *Table) followRoute(route *client.Route) {
 	for _, id := range route.Subscribe {
 		t.reader(id)
 	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for id, q := range t.readers {
+		if slices.ContainsFunc(route.Queues, func(d protocol.QueueData) bool { return d.BrokerName == id.BrokerName && d.ReadQueues <= id.QueueID }) {
+			q.stop()
+			q.reloadLocked() // discards the pulls in flight
+			t.replaceLocked(q, nil)
+			delete(t.readers, id)
+		}
+	}
+}
+
+// checkComplete fails while a broker group has left the topic's route. Without its keys, a
+// deletion could go to another queue than the value.
+func (t *Table) checkComplete(ctx context.Context) error {
+	absent, _ := t.Client().AbsentBrokers(ctx, t.cfg.Topic) // RocketMQ's name servers cannot tell
+	if len(absent) > 0 {
+		return fmt.Errorf("%w: broker groups %v hold a part of topic %q and are down; start them, or restart the name servers if they are gone for good", protocol.ErrUnreachable, absent, t.cfg.Topic)
+	}
+	return nil
 }
 
 // Sync returns once the view holds everything that was readable at the call.

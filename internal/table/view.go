@@ -15,12 +15,18 @@ import (
 type entry struct {
 	queue  *reader
 	offset int64
-	stored int64  // Unix ms
+	rank   int64  // see rankOf
 	value  []byte // never modified
 }
 
+// rankOf orders a key's records in different queues by store time. Within a millisecond,
+// one with a sharding key ranks higher, so that a table's write beats a scattered one.
+func rankOf(m *message.Ext) int64 {
+	return 2*m.StoreTime.UnixMilli() + int64(min(len(m.ShardingKey), 1))
+}
+
 func newestFirst(a, b entry) int {
-	return cmp.Or(cmp.Compare(b.stored, a.stored), a.queue.id.Compare(b.queue.id))
+	return cmp.Or(cmp.Compare(b.rank, a.rank), a.queue.id.Compare(b.queue.id))
 }
 
 // view is the content of a table.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/produce"
 	"github.com/pocketmq/pocketmq/message"
@@ -65,10 +66,10 @@ func (t *Table) Delete(ctx context.Context, key string) error {
 		if err != nil {
 			return err
 		}
-		queues := t.holders(key)
-		if len(queues) == 0 { // the view may lag behind another table's write
-			return t.write(ctx, m, produce.Target{})
+		if err := t.sync(ctx); err != nil { // a tombstone affects only its own queue
+			return err
 		}
+		queues := t.holders(key)
 		for _, q := range slices.Backward(queues) { // the current value last, so that no older one reappears
 			if err := t.write(ctx, m, produce.Target{Queue: &q}); err != nil {
 				return err
@@ -80,6 +81,11 @@ func (t *Table) Delete(ctx context.Context, key string) error {
 
 // write sends m and reads its queue up to it.
 func (t *Table) write(ctx context.Context, m *message.Message, to produce.Target) error {
+	if to.Queue != nil {
+		if err := t.retry(ctx, func() error { return t.checkRouted(ctx, *to.Queue) }); err != nil {
+			return err
+		}
+	}
 	res, err := t.producer.Send(ctx, m, to)
 	if err != nil {
 		return err
@@ -98,4 +104,18 @@ func (t *Table) write(ctx context.Context, m *message.Message, to produce.Target
 			return fmt.Errorf("%w: the change was acknowledged, but is not readable in %v after %v", protocol.ErrUnknownOutcome, res.Queue, t.cfg.Timeout)
 		}
 	}
+}
+
+// checkRouted fails while q's broker group is not in the topic's route.
+func (t *Table) checkRouted(ctx context.Context, q message.Queue) error {
+	has := func(route *client.Route) bool {
+		return route != nil && slices.ContainsFunc(route.Brokers, func(b protocol.BrokerData) bool { return b.BrokerName == q.BrokerName })
+	}
+	if has(t.Client().Cached(q.Topic)) {
+		return nil
+	}
+	if route, _, err := t.Client().Refresh(ctx, q.Topic); err != nil || has(route) {
+		return err
+	}
+	return fmt.Errorf("%w: broker group %s holds the key and is down", protocol.ErrUnreachable, q.BrokerName)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -38,6 +39,9 @@ func (h *Handlers) checkRemovedQueues(c protocol.TopicConfig) error {
 	}
 	if stored == 0 {
 		return nil
+	}
+	if topics.IsCompacted(old.Attributes) {
+		return r.refuse("it is compacted, so those queues hold current values; delete their keys and compact it first")
 	}
 	groups := h.consumersOf(c.Name)
 	if len(groups) == 0 {
