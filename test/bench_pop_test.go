@@ -12,7 +12,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -26,24 +25,27 @@ func popBacklog(b *testing.B, over pocketmq.Transport, messages int) *pocketmq.C
 	return c
 }
 
-// BenchmarkPopBesidePush reads a backlog of four queues. Four goroutines pop, decode and
-// acknowledge batches of 32; raw_msgs/s is a push consumer with its defaults.
+// BenchmarkPopBesidePush reads a backlog of four queues. Four goroutines of a
+// SimpleConsumer receive and acknowledge batches of 32; raw_msgs/s is a push consumer with its defaults.
 func BenchmarkPopBesidePush(b *testing.B) {
 	for name, over := range map[string]pocketmq.Transport{"memory": nil, "tcp": pocketmq.TCP("127.0.0.1")} {
 		b.Run(name, func(b *testing.B) {
 			const messages = 200 * benchBatch
 			c, round := popBacklog(b, over, messages), 0
-			conn := protocol.FromBrokerConn(dial(b, c, "broker-a"))
 			pop := func() (int, time.Duration) {
 				round++
 				got, begin := newCounter(), time.Now()
+				co, err := c.StartSimpleConsumer(b.Context(), pocketmq.SimpleConsumerConfig{Group: fmt.Sprint("g", round), Subscriptions: all("T"), From: pocketmq.FromFirstOffset})
+				require.NoError(b, err)
 				var wg sync.WaitGroup
 				for range 4 {
-					wg.Go(func() { assert.NoError(b, popAndAckAll(b.Context(), conn, fmt.Sprint("g", round), got.add)) })
+					wg.Go(func() { assert.ErrorIs(b, receiveAndAckAll(b.Context(), co, got.add), pocketmq.ErrClosed) })
 				}
-				wg.Wait()
 				got.wait(messages)
-				return messages, time.Since(begin)
+				took := time.Since(begin)
+				require.NoError(b, co.Close())
+				wg.Wait()
+				return messages, took
 			}
 			push := func() (int, time.Duration) {
 				round++
@@ -62,30 +64,16 @@ func BenchmarkPopBesidePush(b *testing.B) {
 	}
 }
 
-func popAndAckAll(ctx context.Context, conn protocol.Handler, group string, count func(int)) error {
-	var codec message.Codec
-	var acks protocol.BatchAckRequest
+func receiveAndAckAll(ctx context.Context, co *pocketmq.SimpleConsumer, count func(int)) error {
 	for {
-		resp, err := protocol.Call(ctx, conn, &protocol.PopMessageRequest{Group: group, Topic: "T", QueueID: protocol.AllQueues, MaxMessages: 32, Invisible: time.Minute})
-		if err != nil || len(resp.Records) == 0 {
+		msgs, err := co.Receive(ctx, 32, 0)
+		if err == nil {
+			err = co.Ack(ctx, msgs...)
+		}
+		if err != nil {
 			return err
 		}
-		acks.Acks = acks.Acks[:0]
-		for _, record := range resp.Records {
-			m, err := codec.DecodeExt(record, "broker-a", "T")
-			if err != nil {
-				return err
-			}
-			receipt, err := resp.Resolve("T", m)
-			if err != nil {
-				return err
-			}
-			acks.Acks = append(acks.Acks, protocol.Ack{Group: group, Topic: "T", Receipt: receipt})
-		}
-		if _, err := protocol.Call(ctx, conn, &acks); err != nil {
-			return err
-		}
-		count(len(acks.Acks))
+		count(len(msgs))
 	}
 }
 
