@@ -127,7 +127,8 @@ type ConsumerConfig struct {
 	// Pop reads with POP instead of pulls. Members then own no queues: any number share
 	// them, and a member that hangs holds back only the messages that it is handling.
 	// Nothing is prefetched, so the MaxCached limits and MaxSpan do not apply. Assignment
-	// lists each broker once, with QueueID -1.
+	// lists each broker once, with QueueID -1. Pausing one queue pauses its whole broker, and
+	// after a Pause of all queues, Resume takes those of Assignment.
 	//
 	// A failed message stays in its queue, and is hidden for the retry delay of this
 	// consumer's Timings.DelayLevels. PocketMQ's broker also applies the group's maximum of
@@ -234,6 +235,9 @@ func (cfg *ConsumerConfig) checkPop(p *configErrors) {
 	case cfg.BrokerAssignment && cfg.Strategy != nil && (!rebalance.BuiltIn(cfg.Strategy) || !slices.Contains([]string{"AVG", "AVG_BY_CIRCLE", "CONSISTENT_HASH", "STICKY"}, cfg.Strategy.Name())):
 		p.add("Strategy %q is unknown to brokers: with BrokerAssignment, use Averagely, AveragelyByCircle, ConsistentHash or Sticky", cfg.Strategy.Name())
 	}
+	if cfg.Pop && !cfg.BrokerAssignment && cfg.Strategy != nil {
+		p.add("Strategy has no effect with Pop, where every member reads every queue")
+	}
 	checkInvisible(p, &cfg.InvisibleDuration)
 }
 
@@ -245,6 +249,7 @@ func (cfg *ConsumerConfig) checkShared(p *configErrors) {
 	cfg.NameServers = checkConnection(p, cfg.NameServers, cfg.Transport)
 	for _, topic := range slices.Sorted(maps.Keys(cfg.Subscriptions)) {
 		p.check("Subscriptions", message.CheckTopic(topic))
+		p.check("Subscriptions", consume.CheckLightParent(topic, cfg.LightParent))
 		f := cfg.Subscriptions[topic]
 		if f.err != nil {
 			p.add("Subscriptions[%q]: %v", topic, f.err)

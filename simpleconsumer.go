@@ -60,7 +60,8 @@ type SimpleConsumer struct {
 type ReceivedMessage struct {
 	*MessageExt
 	// Receipt identifies the delivery. Any member of the group can acknowledge with it and
-	// the Topic. To pass it on as text, use its String and [protocol.ParseReceipt].
+	// the subscribed name as Topic. To pass it on as text, use its String and
+	// [protocol.ParseReceipt].
 	Receipt protocol.Receipt
 }
 
@@ -90,8 +91,8 @@ func newSimpleConsumer(cfg SimpleConsumerConfig, events *emitter) (*SimpleConsum
 }
 
 func checkInvisible(p *configErrors, d *time.Duration) {
-	if positive(p, "InvisibleDuration", d, defaultInvisibleDuration); *d > 0 && *d < time.Millisecond {
-		p.add("InvisibleDuration is %v, must be at least 1ms", *d)
+	if positive(p, "InvisibleDuration", d, defaultInvisibleDuration); *d > 0 && (*d < time.Millisecond || *d > protocol.MaxInvisible) {
+		p.add("InvisibleDuration is %v, must be between 1ms and %v", *d, protocol.MaxInvisible)
 	}
 }
 
@@ -172,11 +173,11 @@ func (c *SimpleConsumer) Messages(ctx context.Context) iter.Seq2[*ReceivedMessag
 	}
 }
 
-// Ack marks messages as consumed, with one request per broker. It may be repeated. It
+// Ack marks messages as consumed, with one request per broker. It
 // waits up to 10 s for a broker group that has no master.
 //
 // ErrInvalidReceipt means that a receipt is malformed, has expired or was replaced. That
-// message is or was redelivered, and the others are acknowledged. RocketMQ's broker does
+// message is redelivered unless an earlier call has acknowledged it, and the others are acknowledged. RocketMQ's broker does
 // not report expired receipts.
 func (c *SimpleConsumer) Ack(ctx context.Context, msgs ...*ReceivedMessage) error {
 	acks := make([]protocol.Ack, len(msgs))
@@ -211,5 +212,9 @@ func (c *SimpleConsumer) ackOf(m *ReceivedMessage) (protocol.Ack, error) {
 	if m == nil || m.MessageExt == nil || m.Receipt.BrokerName == "" {
 		return protocol.Ack{}, fmt.Errorf("%w: the message or its receipt is missing; pass the message as it was received", ErrInvalidReceipt)
 	}
-	return protocol.Ack{Group: c.group, Topic: m.Topic, Receipt: m.Receipt}, nil
+	ack := protocol.Ack{Group: c.group, Topic: m.Topic, Receipt: m.Receipt}
+	if message.IsLightQueue(m.Queue.Topic) {
+		ack.Topic = m.Queue.Topic
+	}
+	return ack, nil
 }

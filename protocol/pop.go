@@ -18,6 +18,8 @@ const (
 	AllQueues = -1
 	// MaxPopMessages is the largest MaxMessages of a pop or peek.
 	MaxPopMessages = 32
+	// MaxInvisible is the longest invisible time at PocketMQ's brokers.
+	MaxInvisible = 24 * time.Hour
 	// MaxBatchAcks is the largest number of receipts in a BatchAckRequest.
 	MaxBatchAcks = 4096
 )

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -265,7 +266,10 @@ func TestAPopConsumerRetriesLikeAPullingOne(t *testing.T) {
 					assert.Equal(t, i, a.msg.ReconsumeTimes)
 				}
 				assert.Equal(t, tc.want, times)
-				assert.Equal(t, []string{"0"}, bodiesOf(queueContent(t, c, queue("%DLQ%G", "broker-a", 0))))
+				dead := mqtest.DeadLetters(t, c, "G")
+				require.Len(t, dead, 1)
+				assert.Equal(t, "T", dead[0].Property("RETRY_TOPIC"))
+				assert.Equal(t, len(tc.want), dead[0].ReconsumeTimes)
 			})
 		})
 	}
@@ -332,6 +336,8 @@ func TestABrokerAssignsQueuesAndSwitchesTheMode(t *testing.T) {
 func TestPopSettingsThatCannotBeHonouredAreRefused(t *testing.T) {
 	for name, change := range map[string]func(*pocketmq.ConsumerConfig){
 		"Orderly":           func(c *pocketmq.ConsumerConfig) { c.Orderly = true },
+		"24h":               func(c *pocketmq.ConsumerConfig) { c.InvisibleDuration = 48 * time.Hour },
+		"LightParent":       func(c *pocketmq.ConsumerConfig) { c.Subscriptions = all("%LMQ%u") },
 		"Broadcasting":      func(c *pocketmq.ConsumerConfig) { c.Model = pocketmq.Broadcasting },
 		"InvisibleDuration": func(c *pocketmq.ConsumerConfig) { c.Pop, c.InvisibleDuration = false, time.Minute },
 	} {
@@ -342,4 +348,56 @@ func TestPopSettingsThatCannotBeHonouredAreRefused(t *testing.T) {
 		assert.ErrorIs(t, err, pocketmq.ErrInvalidConfig, name)
 		assert.ErrorContains(t, err, name)
 	}
+}
+
+func TestExpiredDeliveriesCountTowardsMaxReconsume(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		var got inbox
+		cfg := popConfig(func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+			got.put("", msgs)
+			time.Sleep(70 * time.Second)
+			return nil
+		})
+		cfg.MaxReconsume = 2
+		consumer(t, c, cfg)
+		mqtest.Publish(t, c, text("T", "slow"))
+		time.Sleep(10 * time.Minute)
+		assert.Len(t, got.bodies(), 3)
+		dead := mqtest.DeadLetters(t, c, "G")
+		require.Len(t, dead, 1)
+		assert.Equal(t, 3, dead[0].ReconsumeTimes)
+		assert.Contains(t, dead[0].LastError(), "InvisibleDuration")
+	})
+}
+
+func TestPopConsumersReadLightQueuesLikePullingOnes(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+		co := simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{Subscriptions: all("%LMQ%u"), LightParent: "T"})
+		consumer(t, c, pocketmq.ConsumerConfig{Group: "push", Subscriptions: all("%LMQ%u"), LightParent: "T", Pop: true, MaxReconsume: 1, Handler: func(context.Context, []*pocketmq.MessageExt) error {
+			return errors.New("failure")
+		}})
+		mqtest.Publish(t, c, &pocketmq.Message{Topic: "T", LightQueues: []string{"%LMQ%u"}, Body: []byte("m")})
+		msgs := receiveFor(t, co, time.Second)
+		require.Len(t, msgs, 1)
+		assert.Equal(t, "T", msgs[0].Topic)
+		assert.Equal(t, queue("%LMQ%u", "broker-a", 0), msgs[0].Queue)
+		require.NoError(t, co.Ack(t.Context(), msgs...))
+		assert.Empty(t, receiveFor(t, co, 2*time.Minute))
+		assert.Equal(t, []string{"m"}, messageBodies(mqtest.DeadLetters(t, c, "push")))
+
+		_, err := producer(t, c, pocketmq.ProducerConfig{}).Send(t.Context(), text("%LMQ%u", "m"))
+		assert.ErrorContains(t, err, "Message.LightQueues")
+	})
+}
+
+func TestAGroupKeepsItsModeWhenABrokerIsAdded(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Groups: groups("b"), Topics: map[string]int{"T": 2}})
+		require.NoError(t, c.Admin().SetConsumeMode(t.Context(), "G", "T", pocketmq.ConsumeMode{Pop: true}))
+		require.NoError(t, c.AddGroup(t.Context(), pocketmq.BrokerGroup{Name: "a"}))
+		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), BrokerAssignment: true, Handler: new(inbox).handler("")})
+		assert.Equal(t, []pocketmq.MessageQueue{queue("T", "a", -1), queue("T", "b", -1)}, co.Assignment())
+	})
 }

@@ -162,8 +162,19 @@ func (c *Consumer) update(change func() error) (*Engine, error) {
 	return c.Engine(), nil
 }
 
+// CheckLightParent refuses a light queue that could never be found.
+func CheckLightParent(topic, parent string) error {
+	if message.IsLightQueue(topic) && parent == "" {
+		return protocol.Tagged(fmt.Sprintf("%s is a light queue and has no route: set LightParent to the topic that its messages are sent to", topic), protocol.ErrInvalidConfig)
+	}
+	return nil
+}
+
 // Subscribe adds a topic or changes its filter. It is refused after Assign.
 func (c *Consumer) Subscribe(ctx context.Context, topic string, f Filter) error {
+	if err := CheckLightParent(topic, c.clientCfg.LightParent); err != nil {
+		return err
+	}
 	if engine := c.Engine(); engine != nil {
 		if err := engine.checkFilter(ctx, topic, f); err != nil {
 			return err

@@ -249,7 +249,11 @@ func (r *run) decodePopped(q message.Queue, resp *protocol.PopMessageResponse, r
 			return p, nil, undecodable
 		}
 	}
+	parent := m.Topic
 	receipt, err := resp.Resolve(q.Topic, m)
+	if message.IsLightQueue(m.Queue.Topic) {
+		m.Topic = parent // as with a pull
+	}
 	ack := protocol.Ack{Group: r.cfg.Group, Topic: q.Topic, Receipt: receipt}
 	return popped{msg: m, ack: ack, record: record, retries: m.ReconsumeTimes}, undecodable, err
 }

@@ -1,12 +1,15 @@
 package consume
 
 import (
+	"errors"
 	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
+
+var errExpired = errors.New("the message was not finished within InvisibleDuration")
 
 // popBatch is popped messages for one handler call.
 type popBatch struct {
@@ -76,6 +79,9 @@ func (w *worker) deliverPopped(b popBatch) {
 			r.spawn(r.consume)
 		}
 	}()
+	if b.msgs = r.withinRetryLimit(b); len(b.msgs) == 0 {
+		return
+	}
 	msgs := make([]*message.Ext, len(b.msgs))
 	for i, p := range b.msgs {
 		msgs[i] = p.msg
@@ -107,9 +113,7 @@ func (r *run) settlePopped(b popBatch, handlerErr error) (consumed, failed int64
 	for _, p := range rest {
 		var err error
 		if v.dead || p.retries >= limit {
-			if err = r.giveBack(r.backCtx, p.queue(), p.taken(), 0, true, handlerErr); err == nil {
-				err = r.acknowledge(r.backCtx, []protocol.Ack{p.ack})
-			}
+			err = r.deadLetterPopped(p, p.retries+1, handlerErr)
 		} else {
 			_, err = r.changeInvisible(r.backCtx, p.ack, r.retryDelay(v.level, p.retries))
 		}
@@ -122,6 +126,34 @@ func (r *run) settlePopped(b popBatch, handlerErr error) (consumed, failed int64
 		r.mu.Unlock()
 	}
 	return consumed, int64(len(rest))
+}
+
+// deadLetterPopped makes p a dead letter and acknowledges it. It prefers a send to a
+// send-back, which would take the count of failures from the stored record.
+func (r *run) deadLetterPopped(p popped, failures int, cause error) error {
+	record := message.View(p.record)
+	req := fallback(r.cfg, record, failures-1-int(record.ReconsumeTimes()), -1)
+	req.Properties = message.WithLastError(req.Properties, reasonOf(cause))
+	if err := r.sendToRetry(r.backCtx, "", req); err != nil {
+		if err := r.giveBack(r.backCtx, p.queue(), p.taken(), 0, true, cause); err != nil {
+			return err
+		}
+	}
+	return r.acknowledge(r.backCtx, []protocol.Ack{p.ack})
+}
+
+// withinRetryLimit returns the messages of b that may be delivered again. The others have
+// used up their retries by expiring, and become dead letters.
+func (r *run) withinRetryLimit(b popBatch) []popped {
+	return slices.DeleteFunc(b.msgs, func(p popped) bool {
+		if p.retries == 0 || p.retries <= r.retryLimit(r.backCtx, b.h) {
+			return false
+		}
+		if err := r.deadLetterPopped(p, p.retries, errExpired); err != nil {
+			r.log.Warn("no broker took a dead letter, it is popped again", "queue", p.queue(), "offset", p.ack.Receipt.Offset, "error", err)
+		}
+		return true
+	})
 }
 
 // retryDelay returns the delay of level or, for level 0, the one that a send-back would get.

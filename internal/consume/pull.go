@@ -19,6 +19,11 @@ const (
 	flowControl protocol.Code = 215
 	// flowControlDelay follows such a pull. Java: PULL_TIME_DELAY_MILLS_WHEN_BROKER_FLOW_CONTROL.
 	flowControlDelay = 20 * time.Millisecond
+
+	// A pull that a master asks to repeat is repeated at once, unless maxUnheld in a row
+	// took less than minHeld.
+	minHeld   = 500 * time.Microsecond
+	maxUnheld = 4
 )
 
 // startPull starts the pull loop of a queue that was just taken.
@@ -206,7 +211,11 @@ func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 	if _, next, _ := r.cfg.Client.MemberAddr(broker, h.from); resp.Code == protocol.PullRetryImmediately && next != id {
 		return 0 // a slave does not have it, and says who may
 	}
-	if resp.Code == protocol.PullRetryImmediately && id == protocol.MasterID && offset == resp.MaxOffset {
+	if time.Since(begun) >= minHeld {
+		h.unheld = 0
+	}
+	if resp.Code == protocol.PullRetryImmediately && id == protocol.MasterID && offset == resp.MaxOffset && h.unheld < maxUnheld {
+		h.unheld++
 		return 0 // PocketMQ's master has ended the long poll to get a commit
 	}
 	return wait

@@ -409,7 +409,7 @@ func (r *run) share(ctx context.Context, rd *round, route *client.Route, sub sub
 	}
 	switch {
 	case !sub.internal && r.cfg.BrokerAssignment:
-		return r.brokerShare(ctx, rd, route.Topic)
+		return r.brokerShare(ctx, rd, route)
 	case !sub.internal && r.cfg.Pop:
 		return popQueues(route), nil
 	}

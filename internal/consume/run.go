@@ -100,6 +100,7 @@ type heldQueue struct {
 	stop    context.CancelFunc
 	stopped chan struct{}
 	failing bool // the last pull failed: only the first of a series is a warning
+	unheld  int  // see maxUnheld
 	stayed  bool // the last pull was told to go on where it was
 	// elsewhere: a master without a lease was asked since a pull brought something or was held.
 	elsewhere bool

@@ -242,6 +242,7 @@ func fallback(cfg *Config, rec message.View, attempts, level int) *protocol.Send
 		message.PropProducerGroup, message.PropTransactionID, message.PropTransactionPreparedQueueOffset,
 		message.PropTransactionCheckTimes, message.PropCheckImmunityTime,
 		message.PropReconsumeTime, message.PropMaxReconsumeTimes, message.PropDelay, message.PropCRC32,
+		message.PropPopCK, message.PropInnerMultiDispatch, message.PropInnerMultiQueueOffset,
 	} {
 		delete(props, name)
 	}

@@ -4,31 +4,46 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// brokerShare asks the broker that has just listed this member for its share of a topic.
-// It notes in rd which of the queues are popped. Java: RebalanceImpl.getRebalanceResultFromBroker.
-func (r *run) brokerShare(ctx context.Context, rd *round, topic string) ([]message.Queue, error) {
+// brokerShare asks the topic's brokers for this member's share, and notes in rd which of
+// the queues are popped. Java: RebalanceImpl.getRebalanceResultFromBroker.
+//
+// Differs: Java asks one broker. A broker added after the mode was set does not know it,
+// so here all are asked and POP wins, which keeps the members in one mode.
+func (r *run) brokerShare(ctx context.Context, rd *round, route *client.Route) ([]message.Queue, error) {
 	var resp *protocol.QueryAssignmentResponse
-	err := r.callInRound(ctx, rd, r.lister, func(ctx context.Context, conn protocol.Conn) (err error) {
-		resp, err = protocol.Call(ctx, conn, &protocol.QueryAssignmentRequest{
-			Group: r.cfg.Group, Topic: topic, ClientID: r.cfg.ClientID, Strategy: r.cfg.Strategy.Name(), Model: r.cfg.Model,
-		})
-		return err
-	})
-	switch {
-	case err != nil:
-		return nil, fmt.Errorf("assignment from %s: %w", r.lister, err)
-	case !resp.Decided:
-		return nil, fmt.Errorf("%s gives no assignment: it lacks the route or the strategy %s", r.lister, r.cfg.Strategy.Name())
+	var errs []error
+	for _, b := range route.Brokers {
+		errs = append(errs, r.callInRound(ctx, rd, b.BrokerName, func(ctx context.Context, conn protocol.Conn) error {
+			one, err := protocol.Call(ctx, conn, &protocol.QueryAssignmentRequest{
+				Group: r.cfg.Group, Topic: route.Topic, ClientID: r.cfg.ClientID, Strategy: r.cfg.Strategy.Name(), Model: r.cfg.Model,
+			})
+			switch {
+			case err != nil:
+			case !one.Decided:
+				return protocol.Errorf(protocol.SystemError, "%s lacks the route or the strategy %s", b.BrokerName, r.cfg.Strategy.Name())
+			case assignsPop(one) && !assignsPop(resp), !assignsPop(resp) && (resp == nil || b.BrokerName == r.lister):
+				resp = one
+			}
+			return err
+		}))
+	}
+	if resp == nil {
+		return nil, fmt.Errorf("no assignment from a broker: %w", joined(errs))
 	}
 	share := make([]message.Queue, len(resp.Assignments))
 	for i, a := range resp.Assignments {
 		share[i], rd.popped[a.Queue] = a.Queue, a.Pop
 	}
 	return share, nil
+}
+
+func assignsPop(resp *protocol.QueryAssignmentResponse) bool {
+	return resp != nil && len(resp.Assignments) > 0 && resp.Assignments[0].Pop
 }
 
 // pops reports whether q of this round's share is read with POP.

@@ -13,7 +13,7 @@ import (
 )
 
 // maxInvisible limits how long one request keeps retention from deleting a message.
-const maxInvisible = 24 * time.Hour
+const maxInvisible = protocol.MaxInvisible
 
 // ack acknowledges one message. Java: AckMessageProcessor.
 func (s *Service) ack(ctx context.Context, _ *node.Session, q *protocol.AckMessageRequest) (*protocol.AckMessageResponse, error) {

@@ -54,6 +54,9 @@ func TestQueueMatchesAModel(t *testing.T) {
 			})
 			q := s.queues[key]
 			got, _ := q.due(last, now, 32)
+			for i := range got {
+				got[i].changed = false // not part of the model
+			}
 			require.True(t, slices.Equal(want[:min(len(want), 32)], got), "seed %d, position %d", seed, position)
 			require.Equal(t, slices.Min(append(slices.Collect(maps.Keys(model)), next)), q.committed())
 			require.LessOrEqual(t, max(len(q.entries), len(q.retries)+len(q.lasts)), 2*len(model)+minStale)
