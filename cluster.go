@@ -121,7 +121,7 @@ type member struct {
 // clusterClient is a client that was started through the cluster.
 type clusterClient struct {
 	life     *node.Lifecycle
-	consumer bool
+	consumer *consume.Consumer // nil for other clients
 	close    func() error
 	shutdown func(context.Context) error
 	client   func() *client.Client
@@ -527,7 +527,7 @@ func (c *Cluster) StartSimpleConsumer(ctx context.Context, cfg SimpleConsumerCon
 }
 
 func consumerClient(c *consume.Consumer) clusterClient {
-	return clusterClient{life: &c.Life, consumer: true, close: c.Close, shutdown: c.Shutdown, client: c.Client}
+	return clusterClient{life: &c.Life, consumer: c, close: c.Close, shutdown: c.Shutdown, client: c.Client}
 }
 
 // StartTable starts a table of this cluster; see StartProducer.
@@ -688,7 +688,7 @@ func (c *Cluster) Shutdown(ctx context.Context) error {
 	c.mu.Unlock()
 	drain := func(consumers bool) error {
 		return node.Each(clients, func(cl clusterClient) error {
-			if cl.consumer != consumers {
+			if (cl.consumer != nil) != consumers {
 				return nil
 			}
 			return cl.shutdown(ctx)

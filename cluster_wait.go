@@ -26,7 +26,10 @@ func (c *Cluster) WaitConsumed(ctx context.Context, group string) error {
 	if err := message.ValidateGroup(group); err != nil {
 		return err
 	}
-	return c.whileOpen(ctx, func(ctx context.Context) error { return settle.WaitConsumed(ctx, c.masters, group) })
+	return c.whileOpen(ctx, func(ctx context.Context) error {
+		c.announceConsumers(ctx)
+		return settle.WaitConsumed(ctx, c.masters, group)
+	})
 }
 
 // FastForward lets d pass for everything that brokers have scheduled: delay levels, timers,
@@ -36,7 +39,7 @@ func (c *Cluster) WaitConsumed(ctx context.Context, group string) error {
 // unaffected. It works in real and in virtual time, with any client.
 //
 // Before each step it waits for running consumers to finish what they have received, so a
-// retry that they cause is skipped to as well. A group that makes no progress for 1 s is no
+// retry that they cause is skipped to as well. A group that makes no progress for 5 s is no
 // longer waited for, and a group without a handler after 100 ms. That waiting counts
 // towards d. When FastForward returns, the due messages are in their queues, but may not be
 // consumed yet: see WaitConsumed.
@@ -48,6 +51,7 @@ func (c *Cluster) FastForward(ctx context.Context, d time.Duration) error {
 		return protocol.Tagged(fmt.Sprintf("fast-forward by %v: the duration must not be negative", d), ErrInvalidConfig)
 	}
 	return c.whileOpen(ctx, func(ctx context.Context) error {
+		c.announceConsumers(ctx)
 		if err := settle.FastForward(ctx, c.masters, min(d, maxInterval)); err != nil {
 			return fmt.Errorf("fast-forward by %v: %w", d, err)
 		}
@@ -106,6 +110,21 @@ func (c *Cluster) whileOpen(ctx context.Context, f func(context.Context) error) 
 	defer cancel()
 	defer context.AfterFunc(c.ctx, cancel)()
 	return c.closedOr(f(ctx))
+}
+
+// announceConsumers makes the cluster's consumers known to brokers that have just restarted
+// or created their topic. Those would otherwise not see that somebody is about to consume.
+func (c *Cluster) announceConsumers(ctx context.Context) {
+	c.mu.Lock()
+	clients := slices.Clone(c.clients)
+	c.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, time.Second) // a link fault may drop the requests
+	defer cancel()
+	for _, cl := range clients {
+		if cl.consumer != nil {
+			cl.consumer.Announce(ctx)
+		}
+	}
 }
 
 // masters returns the master of each broker group.

@@ -51,7 +51,13 @@ func Publish(t testing.TB, c *pocketmq.Cluster, msgs ...*pocketmq.Message) []*po
 	defer p.Close()
 	results := make([]*pocketmq.SendResult, len(msgs))
 	for i, m := range msgs {
+		if m != nil && checkRoutes(c) != nil {
+			if _, err := c.Admin().Route(ctx, m.Topic); err != nil { // else other brokers take it
+				awaitRoutes(ctx, c)
+			}
+		}
 		if results[i], err = p.Send(ctx, m); err != nil {
+			err = errors.Join(err, checkRoutes(c))
 			t.Fatalf("mqtest: publish message %d of %d: %v", i+1, len(msgs), err)
 		}
 	}
@@ -68,6 +74,7 @@ func Messages(t testing.TB, c *pocketmq.Cluster, topic string) []*pocketmq.Messa
 	defer cancel()
 	r := newReader(ctx, t, c, topic)
 	defer r.consumer.Close()
+	awaitRoutes(ctx, c)
 	if err := r.readNew(ctx); err != nil {
 		t.Fatalf("mqtest: messages of topic %s: %v", topic, err)
 	}
@@ -92,7 +99,7 @@ func WaitMessages(t testing.TB, c *pocketmq.Cluster, topic string, n int) []*poc
 			return r.sorted()
 		}
 		select {
-		case <-time.After(max(time.Millisecond, time.Since(began)/1000)):
+		case <-time.After(max(time.Millisecond, time.Since(began)/50)):
 		case <-ctx.Done():
 			t.Fatalf("mqtest: topic %s has %d of %d messages after %v%s", topic, len(r.msgs), n, time.Since(began).Round(time.Second), r.explain(ctx, c, err))
 		}
@@ -107,7 +114,7 @@ func WaitConsumed(t testing.TB, c *pocketmq.Cluster, group string) {
 	ctx, cancel := waitContext(t)
 	defer cancel()
 	if err := c.WaitConsumed(ctx, group); err != nil {
-		t.Fatalf("mqtest: %v", err)
+		t.Fatalf("mqtest: %v", errors.Join(err, checkRoutes(c)))
 	}
 }
 
@@ -149,7 +156,7 @@ func FastForward(t testing.TB, c *pocketmq.Cluster, d time.Duration) {
 // reader collects the messages of a topic.
 type reader struct {
 	topic    string
-	admin    *pocketmq.Admin
+	cluster  *pocketmq.Cluster
 	consumer *pocketmq.PullConsumer
 	next     map[pocketmq.MessageQueue]int64
 	msgs     []*pocketmq.MessageExt
@@ -164,12 +171,15 @@ func newReader(ctx context.Context, t testing.TB, c *pocketmq.Cluster, topic str
 	if err != nil {
 		t.Fatalf("mqtest: read topic %s: %v", topic, err)
 	}
-	return &reader{topic: topic, admin: c.Admin(), consumer: co, next: make(map[pocketmq.MessageQueue]int64)}
+	return &reader{topic: topic, cluster: c, consumer: co, next: make(map[pocketmq.MessageQueue]int64)}
 }
 
 // readNew reads what was stored since the last call.
 func (r *reader) readNew(ctx context.Context) error {
-	stats, err := r.admin.TopicStats(ctx, r.topic)
+	if err := checkRoutes(r.cluster); err != nil {
+		return err
+	}
+	stats, err := r.cluster.Admin().TopicStats(ctx, r.topic)
 	if errors.Is(err, pocketmq.ErrNoRoute) {
 		return nil
 	}
@@ -191,6 +201,34 @@ func (r *reader) readNew(ctx context.Context) error {
 	return nil
 }
 
+// checkRoutes fails if a broker group is in no route, which would hide its messages.
+func checkRoutes(c *pocketmq.Cluster) error {
+	routed := make(map[string]bool)
+	for i := range c.NameServerAddrs() {
+		for _, b := range c.NameServer(i).Status().Brokers {
+			routed[b.Name] = true
+		}
+	}
+	for b := range c.Brokers() {
+		if !routed[b.Name()] {
+			return fmt.Errorf("broker group %s is down or cut off, and may hold messages: restart it or heal its links first", b.Name())
+		}
+	}
+	return nil
+}
+
+// awaitRoutes gives brokers that are back a few seconds to register again.
+func awaitRoutes(ctx context.Context, c *pocketmq.Cluster) {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	for checkRoutes(c) != nil && ctx.Err() == nil {
+		select {
+		case <-time.After(10 * time.Millisecond):
+		case <-ctx.Done():
+		}
+	}
+}
+
 // sorted merges the brokers' messages by store time.
 func (r *reader) sorted() []*pocketmq.MessageExt {
 	slices.SortFunc(r.msgs, func(a, b *pocketmq.MessageExt) int {
@@ -207,7 +245,7 @@ func (r *reader) explain(ctx context.Context, c *pocketmq.Cluster, readErr error
 	if readErr != nil {
 		fmt.Fprintf(&text, "\n  the last read failed: %v", readErr)
 	}
-	if topics, err := r.admin.Topics(ctx); err == nil && !slices.Contains(topics, r.topic) {
+	if topics, err := r.cluster.Admin().Topics(ctx); err == nil && !slices.Contains(topics, r.topic) {
 		fmt.Fprintf(&text, "\n  the topic does not exist; there are: %s", strings.Join(topics, ", "))
 	}
 	var due []time.Time
@@ -219,7 +257,7 @@ func (r *reader) explain(ctx context.Context, c *pocketmq.Cluster, readErr error
 	if len(due) > 0 {
 		fmt.Fprintf(&text, "\n  scheduled messages: %d, the next in %v; Cluster.FastForward skips the wait", len(due), time.Until(due[0]).Round(time.Millisecond))
 	}
-	if open, _ := r.admin.OpenTransactions(ctx, r.topic, ""); len(open) > 0 { // an error only shortens the report
+	if open, _ := r.cluster.Admin().OpenTransactions(ctx, r.topic, ""); len(open) > 0 { // an error only shortens the report
 		fmt.Fprintf(&text, "\n  open transactions: %d, the oldest of producer group %s", len(open), open[0].ProducerGroup)
 	}
 	if group, ok := strings.CutPrefix(r.topic, message.DLQTopic("")); ok {

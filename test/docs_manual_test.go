@@ -102,7 +102,7 @@ func TestREADMEProgramAndTestRun(t *testing.T) {
 	require.Len(t, blocks, 2, "a program and a test")
 	files := map[string]string{"main.go": blocks[0], "main_test.go": blocks[1]}
 	assert.Equal(t, "hello\n", runSnippets(t, files, "build"))
-	assert.Contains(t, testSnippets(t, files), "--- PASS: TestSend ")
+	assert.Contains(t, testSnippets(t, files), "--- PASS: TestReminder ")
 }
 
 // headingAnchors returns the anchors that GitHub gives the headings of a page.

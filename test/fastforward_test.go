@@ -244,3 +244,46 @@ func TestWaitConsumedExplainsATimeout(t *testing.T) {
 		assert.ErrorContains(t, wait("g"), "members: none; other groups are online: G")
 	})
 }
+
+func TestFastForwardWaitsForTheConsumerOfATopicThatWasJustCreated(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := run(t, pocketmq.ClusterConfig{Transport: over})
+		consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error {
+			return errors.New("failure")
+		}})
+		began := time.Now()
+		mqtest.Publish(t, c, text("T", "m"))
+		mqtest.FastForward(t, c, 5*time.Hour)
+		mqtest.WaitConsumed(t, c, "G")
+		assert.Len(t, mqtest.DeadLetters(t, c, "G"), 1)
+		assert.Less(t, time.Since(began), 3*time.Second)
+	})
+}
+
+func TestFastForwardWaitsForSlowHandlersAndReconnectingConsumers(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Transport: over})
+		var got inbox
+		consumer(t, c, popConfig(func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+			time.Sleep(1200 * time.Millisecond)
+			got.put("", msgs)
+			return nil
+		}))
+		consumer(t, c, pocketmq.ConsumerConfig{Group: "failing", Subscriptions: all("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error {
+			return errors.New("failure")
+		}})
+		require.NoError(t, c.Kill("broker-a", 0))
+		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+		mqtest.Publish(t, c, text("T", "m"))
+		mqtest.FastForward(t, c, 5*time.Hour)
+		time.Sleep(10 * time.Second)
+		assert.Equal(t, []string{"m"}, got.bodies())
+		assert.Len(t, mqtest.DeadLetters(t, c, "failing"), 1)
+
+		c.Links().Cut("broker-a", "*")
+		time.Sleep(time.Second)
+		c.Links().HealAll()
+		mqtest.Publish(t, c, text("T", "after a cut"))
+		assert.Len(t, mqtest.Messages(t, c, "T"), 2)
+	})
+}

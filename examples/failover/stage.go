@@ -173,8 +173,8 @@ func (t *stage) comeBack(ctx context.Context) error {
 func (t *stage) cutInTwo(ctx context.Context) error {
 	t.story.Step("The network is cut in two")
 	t.story.Say(`On one side the master of broker-b and the producer dora; on the other side everybody else: its slaves, the controller,
-		the name server, the other clients. Nothing is reset, everything between the two vanishes (Network().Drop;
-		Network().Cut would reset connections, and be noticed at once). Now two brokers take themselves for the
+		the name server, the other clients. Nothing is reset, everything between the two vanishes (Links().Drop;
+		Links().Cut would reset connections, and be noticed at once). Now two brokers take themselves for the
 		master of broker-b. That does no harm if only one of them answers. Whoever sends to broker-b meanwhile waits
 		for an answer before the next message, so broker-a gets less to do, too.`)
 	t.story.Line("")
@@ -246,7 +246,7 @@ func (t *stage) split(m member) {
 	}
 	for _, a := range few {
 		for _, b := range rest {
-			t.cluster.Network().Drop(a, b)
+			t.cluster.Links().Drop(a, b)
 		}
 	}
 }
@@ -260,7 +260,7 @@ func (t *stage) heal(ctx context.Context) error {
 	t.story.Line("")
 	t.since = t.log.Len()
 	begin := t.story.Clock.Now()
-	t.cluster.Network().HealAll()
+	t.cluster.Links().HealAll()
 	t.roles.mark(t.old, false, false)
 	t.moment(begin, "healed")
 	t.story.At(begin, "the network is whole")

@@ -146,7 +146,7 @@ func oneFails(ctx context.Context, s *street) error {
 	s.story.Say(`c refuses every message from now on. A failed attempt is repeated on another broker, so nothing is lost;
 		it costs an attempt. A failure isolates, too, and marks the broker as one that can't be reached. Breaker has
 		a limit: of three brokers it keeps away from one at most, so that they don't all end up on the last one.
-		The one that is isolated longest gets its share again, and so b and c take turns.`)
+		The one that is isolated longest gets its share again: here that is b.`)
 	s.strike("broker-c", "failing", (*shop).fail)
 	sold, begin, err := s.phase(ctx, 20*time.Second)
 	if err != nil {

@@ -257,3 +257,17 @@ func (c *Consumer) pausesChanged() {
 		engine.PausesChanged()
 	}
 }
+
+// Announce looks up the subscribed topics that have no route yet, and sends every broker a
+// heartbeat. The background work would do so a little later, so errors are left to it.
+func (c *Consumer) Announce(ctx context.Context) {
+	if c.Life.Check() != nil {
+		return
+	}
+	for _, sub := range c.Engine().subs.all() {
+		if !sub.internal && c.client.Cached(sub.topic) == nil {
+			_, _, _ = c.client.Refresh(ctx, sub.topic)
+		}
+	}
+	_ = c.client.HeartbeatAll(ctx)
+}

@@ -214,7 +214,7 @@ func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 	if time.Since(begun) >= minHeld {
 		h.unheld = 0
 	}
-	if resp.Code == protocol.PullRetryImmediately && id == protocol.MasterID && offset == resp.MaxOffset && h.unheld < maxUnheld {
+	if resp.Code == protocol.PullRetryImmediately && id == protocol.MasterID && offset > 0 && offset == resp.MaxOffset && h.unheld < maxUnheld {
 		h.unheld++
 		return 0 // PocketMQ's master has ended the long poll to get a commit
 	}

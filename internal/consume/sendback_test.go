@@ -115,6 +115,7 @@ func TestWhatASendBackSays(t *testing.T) {
 				time.Sleep(time.Minute)
 				want := tc.want
 				want.Group, want.Position, want.MsgID, want.Topic = testGroup, 2, "K1", testTopic
+				want.LastError = errBoom.Error()
 				var of []protocol.ConsumerSendMsgBackRequest
 				for _, b := range w.backs("a") {
 					if b.req.MsgID == "K1" {

@@ -73,20 +73,21 @@ func (p *Producer) enqueueCheck(addr string, q *protocol.CheckTransactionStateRe
 
 // serveCheck counts as a send, so that Shutdown and Close wait for it.
 func (p *Producer) serveCheck(ctx context.Context, c *check) {
-	defer p.checks.done(c)
+	done := sync.OnceFunc(func() { p.checks.done(c) })
+	defer done()
 	p.sends.Enter()
 	defer p.sends.Leave()
 	if ctx.Err() != nil || p.draining.Load() {
 		return
 	}
-	if err := p.resolve(ctx, c); err != nil && ctx.Err() == nil {
+	if err := p.resolve(ctx, c, done); err != nil && ctx.Err() == nil {
 		p.log.Warn("transaction check failed", "broker", c.addr, "transaction", clip.Name(c.req.MsgID), "err", err)
 	}
 }
 
 // resolve sends the outcome, even an unknown one, to the broker that asked. It does not
 // retry: the broker checks again. Java: DefaultMQProducerImpl.checkTransactionState.
-func (p *Producer) resolve(ctx context.Context, c *check) error {
+func (p *Producer) resolve(ctx context.Context, c *check, done func()) error {
 	q := c.req
 	m, err := p.codec.DecodeExt(q.Record, q.BrokerName, q.Topic)
 	if err != nil {
@@ -105,6 +106,9 @@ func (p *Producer) resolve(ctx context.Context, c *check) error {
 			defer cancel()
 			return p.cfg.CheckTransaction(ctx, m)
 		})
+	}
+	if end.State == protocol.TransactionUnknown {
+		done() // the next check may arrive before the response
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.SendTimeout)
 	defer cancel()

@@ -67,7 +67,7 @@ func subscribes(g broker.Group, topic string) bool {
 // WaitConsumed returns once a group has finished all its messages and has no pending retry.
 // If ctx ends first, the error describes the group.
 func WaitConsumed(ctx context.Context, current Masters, group string) error {
-	for p := new(poller); ; {
+	for p, began := new(poller), time.Now(); ; {
 		masters, err := current()
 		if err == nil {
 			var done bool
@@ -78,7 +78,7 @@ func WaitConsumed(ctx context.Context, current Masters, group string) error {
 		for _, b := range masters {
 			b.PromptCommits(group)
 		}
-		if p.sleep(ctx, 100*time.Millisecond) == nil {
+		if p.sleep(ctx, max(20*time.Millisecond, time.Since(began)/50)) == nil { // hours of virtual time stay cheap
 			continue
 		}
 		state := fmt.Sprintf("\n  %v", err)

@@ -15,7 +15,7 @@ import (
 const (
 	// How long a group may make no progress before a fast-forward goes on without it. Pull
 	// and simple consumers get less, since the caller itself is often the one who polls.
-	handlerPatience = time.Second
+	handlerPatience = 5 * time.Second // outlasts the default PullErrorDelay
 	pollerPatience  = 100 * time.Millisecond
 	// deliveryPatience is how long a message that is due may stay undelivered.
 	deliveryPatience = 10 * time.Second

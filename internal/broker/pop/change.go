@@ -27,7 +27,7 @@ type entry struct {
 	deliveries int32
 	last       bool // it becomes a dead letter at the deadline
 	closed     bool
-	changed    bool // its invisible time was changed since the delivery; not stored
+	changed    bool // its invisible time was changed since the delivery
 }
 
 // change is a transition of one queue. It holds new values, so a replay may begin at any
@@ -58,9 +58,12 @@ func (c *change) append(b []byte) []byte {
 		if e.closed {
 			continue
 		}
-		count := 2 * (1 + int64(e.deliveries))
+		count := 4 * (1 + int64(e.deliveries))
 		if e.last {
 			count++
+		}
+		if e.changed {
+			count += 2
 		}
 		for _, n := range [...]int64{count, e.offset - previous.offset, e.pin - previous.pin, e.popTime - previous.popTime, e.deadline - previous.deadline} {
 			b = binary.AppendVarint(b, n)
@@ -129,7 +132,7 @@ func (d *decoder) change(c *change) {
 	for count := d.number(); count != 0; count = d.number() {
 		e = entry{
 			offset: e.offset + d.number(), pin: e.pin + d.number(), popTime: e.popTime + d.number(), deadline: e.deadline + d.number(),
-			deliveries: int32(count/2 - 1), last: count%2 != 0,
+			deliveries: int32(count/4 - 1), last: count&1 != 0, changed: count&2 != 0,
 		}
 		c.leased = append(c.leased, e)
 	}

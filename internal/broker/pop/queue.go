@@ -113,8 +113,9 @@ func (q *queue) lease(e entry) {
 	}
 	if q.entries[slot].closed {
 		q.open++
+	} else {
+		e.changed = q.entries[slot].deliveries == e.deliveries
 	}
-	e.changed = !q.entries[slot].closed && q.entries[slot].deliveries == e.deliveries
 	q.entries[slot] = e
 	q.heap(e.last).push(deadline{e.deadline, e.offset})
 }

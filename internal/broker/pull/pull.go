@@ -145,7 +145,7 @@ func (h *Handlers) longPoll(ctx context.Context, session *node.Session, q *proto
 		if err != nil || resp.Code != protocol.PullNotFound || outcome == longpoll.Timeout && until.Equal(deadline) {
 			return resp, err
 		}
-		if group := h.prompted.Load(); group != prompted && *group == q.Group {
+		if group := h.prompted.Load(); group != prompted && *group == q.Group && q.Offset > 0 { // at 0 there is nothing to commit
 			resp.Code = protocol.PullRetryImmediately
 			return resp, nil
 		}
