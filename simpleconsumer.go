@@ -141,7 +141,7 @@ func (c *SimpleConsumer) Receive(ctx context.Context, max int, invisible time.Du
 	}
 	values, msgs := make([]ReceivedMessage, len(received)), make([]*ReceivedMessage, len(received))
 	for i, m := range received {
-		values[i], msgs[i] = ReceivedMessage{m.Ext, m.Receipt}, &values[i]
+		values[i], msgs[i] = ReceivedMessage{m.Msg, m.Receipt}, &values[i]
 	}
 	return msgs, nil
 }

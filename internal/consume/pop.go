@@ -36,16 +36,10 @@ type popState struct {
 	retryLimitAt time.Time
 }
 
-// Received is a popped message.
-type Received struct {
-	*message.Ext
+// Popped is a popped message. It keeps what settling it needs, since a handler may modify Msg.
+type Popped struct {
+	Msg     *message.Ext
 	Receipt protocol.Receipt
-}
-
-// popped is a Received that keeps what settling it needs, since a handler may modify Ext.
-type popped struct {
-	msg     *message.Ext
-	ack     protocol.Ack
 	record  []byte // read-only
 	retries int
 }
@@ -175,7 +169,7 @@ func (h *heldQueue) poppableLocked() bool {
 
 // popOnce receives up to most messages of h without waiting for any. Messages that the
 // exact tag filter rejects are acknowledged, and undecodable ones become dead letters.
-func (r *run) popOnce(ctx context.Context, h *heldQueue, most int, invisible time.Duration) ([]popped, error) {
+func (r *run) popOnce(ctx context.Context, h *heldQueue, most int, invisible time.Duration) ([]Popped, error) {
 	r.mu.Lock()
 	f := h.filter
 	r.mu.Unlock()
@@ -195,7 +189,7 @@ func (r *run) popOnce(ctx context.Context, h *heldQueue, most int, invisible tim
 		return nil, err
 	}
 
-	msgs := make([]popped, 0, len(resp.Records))
+	msgs := make([]Popped, 0, len(resp.Records))
 	var finished []protocol.Ack
 	for _, record := range resp.Records {
 		p, undecodable, err := r.decodePopped(h.queue, resp, record)
@@ -203,11 +197,11 @@ func (r *run) popOnce(ctx context.Context, h *heldQueue, most int, invisible tim
 		case err != nil: // without a receipt it returns after its invisible time
 			r.log.Error("a popped message cannot be read", "queue", h.queue, "error", err)
 		case undecodable != nil:
-			if r.setAside(ctx, p.queue(), p.taken(), undecodable) == nil {
-				finished = append(finished, p.ack)
+			if r.setAside(ctx, p.queue(h.queue.Topic), p.taken(), undecodable) == nil {
+				finished = append(finished, r.ackOf(h, p))
 			}
-		case !f.Tags.MatchTag(p.msg.Tag):
-			finished = append(finished, p.ack)
+		case !f.Tags.MatchTag(p.Msg.Tag):
+			finished = append(finished, r.ackOf(h, p))
 		default:
 			msgs = append(msgs, p)
 		}
@@ -242,7 +236,7 @@ func (r *run) popEnded(h *heldQueue, resp *protocol.PopMessageResponse, err erro
 
 // decodePopped decodes a record of resp. If only its body does not decode, the result has
 // a receipt and undecodable is the reason.
-func (r *run) decodePopped(q message.Queue, resp *protocol.PopMessageResponse, record []byte) (p popped, undecodable, err error) {
+func (r *run) decodePopped(q message.Queue, resp *protocol.PopMessageResponse, record []byte) (p Popped, undecodable, err error) {
 	m, undecodable := r.cfg.Codec.DecodeExt(record, q.BrokerName, q.Topic)
 	if undecodable != nil {
 		if m, err = r.decodeWithoutBody(q, record); err != nil {
@@ -254,8 +248,7 @@ func (r *run) decodePopped(q message.Queue, resp *protocol.PopMessageResponse, r
 	if message.IsLightQueue(m.Queue.Topic) {
 		m.Topic = parent // as with a pull
 	}
-	ack := protocol.Ack{Group: r.cfg.Group, Topic: q.Topic, Receipt: receipt}
-	return popped{msg: m, ack: ack, record: record, retries: m.ReconsumeTimes}, undecodable, err
+	return Popped{Msg: m, Receipt: receipt, record: record, retries: m.ReconsumeTimes}, undecodable, err
 }
 
 func (r *run) decodeWithoutBody(q message.Queue, record []byte) (*message.Ext, error) {
@@ -273,16 +266,21 @@ func (r *run) decodeWithoutBody(q message.Queue, record []byte) (*message.Ext, e
 	return r.cfg.Codec.DecodeExt(header, q.BrokerName, q.Topic)
 }
 
-func (p *popped) queue() message.Queue {
-	return message.Queue{Topic: p.ack.Topic, BrokerName: p.ack.Receipt.BrokerName, QueueID: p.ack.Receipt.QueueID}
+// queue returns the queue of p, which was popped from topic.
+func (p *Popped) queue(topic string) message.Queue {
+	return message.Queue{Topic: topic, BrokerName: p.Receipt.BrokerName, QueueID: p.Receipt.QueueID}
 }
 
-func (p *popped) taken() taken { return taken{offset: p.ack.Receipt.Offset, data: p.record} }
+func (p *Popped) taken() taken { return taken{offset: p.Receipt.Offset, data: p.record} }
+
+func (r *run) ackOf(h *heldQueue, p Popped) protocol.Ack {
+	return protocol.Ack{Group: r.cfg.Group, Topic: h.queue.Topic, Receipt: p.Receipt}
+}
 
 // Receive waits for messages and returns up to most of one broker and topic. They are
 // hidden from the group for invisible. Failing brokers are waited for, but a refusal that
 // repeating cannot change is returned.
-func (e *Engine) Receive(ctx context.Context, most int, invisible time.Duration) ([]Received, error) {
+func (e *Engine) Receive(ctx context.Context, most int, invisible time.Duration) ([]Popped, error) {
 	r := e.current()
 	if r == nil {
 		return nil, fmt.Errorf("consume: receive of group %q: %w", e.cfg.Group, protocol.ErrClosed)
@@ -297,17 +295,13 @@ func (e *Engine) Receive(ctx context.Context, most int, invisible time.Duration)
 		case final(err):
 			return nil, r.cut("receive", err)
 		case len(msgs) > 0:
-			received := make([]Received, len(msgs))
-			for i, p := range msgs {
-				received[i] = Received{p.msg, p.ack.Receipt}
-			}
-			return received, nil
+			return msgs, nil
 		}
 	}
 }
 
 // popFor is popOnce for a caller that claim has counted as a goroutine of the run.
-func (r *run) popFor(ctx context.Context, h *heldQueue, most int, invisible time.Duration) ([]popped, error) {
+func (r *run) popFor(ctx context.Context, h *heldQueue, most int, invisible time.Duration) ([]Popped, error) {
 	defer r.gone()
 	ctx, cancel := r.within(ctx)
 	defer cancel()

@@ -14,7 +14,7 @@ var errExpired = errors.New("the message was not finished within InvisibleDurati
 // popBatch is popped messages for one handler call.
 type popBatch struct {
 	h       *heldQueue
-	msgs    []popped
+	msgs    []Popped
 	expires time.Time // no later than the end of their invisible time
 }
 
@@ -54,7 +54,7 @@ func (w *worker) claimReceivedLocked(now time.Time) func() {
 	case !now.Before(b.expires):
 		return func() {} // the broker redelivers it
 	case r.halted || b.h.blocked || b.h.pq.gone:
-		return func() { r.reveal(b.msgs) }
+		return func() { r.reveal(b.h, b.msgs) }
 	}
 	w.h, b.h.lastGiven = b.h, now
 	b.h.running++
@@ -84,7 +84,7 @@ func (w *worker) deliverPopped(b popBatch) {
 	}
 	msgs := make([]*message.Ext, len(b.msgs))
 	for i, p := range b.msgs {
-		msgs[i] = p.msg
+		msgs[i] = p.Msg
 	}
 	err = w.call(msgs)
 }
@@ -96,7 +96,7 @@ func (r *run) settlePopped(b popBatch, handlerErr error) (consumed, failed int64
 	v := judge(handlerErr, len(b.msgs))
 	acks := make([]protocol.Ack, v.done)
 	for i := range acks {
-		acks[i] = b.msgs[i].ack
+		acks[i] = r.ackOf(b.h, b.msgs[i])
 	}
 	if err := r.acknowledge(r.backCtx, acks); err != nil {
 		r.log.Warn("consumed messages were not acknowledged and may be redelivered", "queue", b.h.queue, "messages", len(acks), "error", err)
@@ -105,20 +105,20 @@ func (r *run) settlePopped(b popBatch, handlerErr error) (consumed, failed int64
 	}
 	rest := b.msgs[v.done:]
 	if len(rest) == 0 || r.handlerCtx.Err() != nil {
-		r.reveal(rest)
+		r.reveal(b.h, rest)
 		return consumed, 0
 	}
-	r.log.Warn("popped messages failed", "queue", rest[0].queue(), "offset", rest[0].ack.Receipt.Offset, "messages", len(rest), "level", v.level, "dead", v.dead, "error", handlerErr)
+	r.log.Warn("popped messages failed", "queue", rest[0].queue(b.h.queue.Topic), "offset", rest[0].Receipt.Offset, "messages", len(rest), "level", v.level, "dead", v.dead, "error", handlerErr)
 	limit := r.retryLimit(r.backCtx, b.h)
 	for _, p := range rest {
 		var err error
 		if v.dead || p.retries >= limit {
-			err = r.deadLetterPopped(p, p.retries+1, handlerErr)
+			err = r.deadLetterPopped(b.h, p, p.retries+1, handlerErr)
 		} else {
-			_, err = r.changeInvisible(r.backCtx, p.ack, r.retryDelay(v.level, p.retries))
+			_, err = r.changeInvisible(r.backCtx, r.ackOf(b.h, p), r.retryDelay(v.level, p.retries))
 		}
 		if err != nil {
-			r.log.Warn("a failed message is redelivered after its invisible time", "queue", p.queue(), "offset", p.ack.Receipt.Offset, "error", err)
+			r.log.Warn("a failed message is redelivered after its invisible time", "queue", p.queue(b.h.queue.Topic), "offset", p.Receipt.Offset, "error", err)
 			continue
 		}
 		r.mu.Lock()
@@ -130,27 +130,27 @@ func (r *run) settlePopped(b popBatch, handlerErr error) (consumed, failed int64
 
 // deadLetterPopped makes p a dead letter and acknowledges it. It prefers a send to a
 // send-back, which would take the count of failures from the stored record.
-func (r *run) deadLetterPopped(p popped, failures int, cause error) error {
+func (r *run) deadLetterPopped(h *heldQueue, p Popped, failures int, cause error) error {
 	record := message.View(p.record)
 	req := fallback(r.cfg, record, failures-1-int(record.ReconsumeTimes()), -1)
 	req.Properties = message.WithLastError(req.Properties, reasonOf(cause))
 	if err := r.sendToRetry(r.backCtx, "", req); err != nil {
-		if err := r.giveBack(r.backCtx, p.queue(), p.taken(), 0, true, cause); err != nil {
+		if err := r.giveBack(r.backCtx, p.queue(h.queue.Topic), p.taken(), 0, true, cause); err != nil {
 			return err
 		}
 	}
-	return r.acknowledge(r.backCtx, []protocol.Ack{p.ack})
+	return r.acknowledge(r.backCtx, []protocol.Ack{r.ackOf(h, p)})
 }
 
 // withinRetryLimit returns the messages of b that may be delivered again. The others have
 // used up their retries by expiring, and become dead letters.
-func (r *run) withinRetryLimit(b popBatch) []popped {
-	return slices.DeleteFunc(b.msgs, func(p popped) bool {
+func (r *run) withinRetryLimit(b popBatch) []Popped {
+	return slices.DeleteFunc(b.msgs, func(p Popped) bool {
 		if p.retries == 0 || p.retries <= r.retryLimit(r.backCtx, b.h) {
 			return false
 		}
-		if err := r.deadLetterPopped(p, p.retries, errExpired); err != nil {
-			r.log.Warn("no broker took a dead letter, it is popped again", "queue", p.queue(), "offset", p.ack.Receipt.Offset, "error", err)
+		if err := r.deadLetterPopped(b.h, p, p.retries, errExpired); err != nil {
+			r.log.Warn("no broker took a dead letter, it is popped again", "queue", p.queue(b.h.queue.Topic), "offset", p.Receipt.Offset, "error", err)
 		}
 		return true
 	})
@@ -165,10 +165,10 @@ func (r *run) retryDelay(level, retries int) time.Duration {
 }
 
 // reveal ends the invisible time of messages that this member will not finish.
-func (r *run) reveal(msgs []popped) {
+func (r *run) reveal(h *heldQueue, msgs []Popped) {
 	for _, p := range msgs {
-		if _, err := r.changeInvisible(r.backCtx, p.ack, time.Millisecond); err != nil {
-			r.log.Debug("unfinished messages are redelivered after their invisible time", "queue", p.queue(), "error", err)
+		if _, err := r.changeInvisible(r.backCtx, r.ackOf(h, p), time.Millisecond); err != nil {
+			r.log.Debug("unfinished messages are redelivered after their invisible time", "queue", h.queue, "error", err)
 			return
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
@@ -18,14 +19,16 @@ const (
 	pullSize    = 32
 	maxAnchor   = 32 << 10 // bytes; leaves room for other records in a response
 	maxStalls   = 3        // pulls in a row that make no progress
+	writerPause = time.Millisecond
 	// requestTimeout limits a request, in addition to the time of its long poll.
 	requestTimeout = 5 * time.Second
 )
 
 // reader applies one queue to the view. Any goroutine may pull for it, also concurrently.
 type reader struct {
-	id   message.Queue
-	stop context.CancelFunc // ends follow
+	id      message.Queue
+	stop    context.CancelFunc // ends follow
+	written atomic.Bool        // by this table, since follow last looked
 
 	// Guarded by view.mu.
 	position
@@ -69,6 +72,9 @@ func (t *Table) follow(ctx context.Context, q *reader) {
 			t.cfg.Logger.Warn("the table cannot read a queue and may be out of date", "queue", q.id, "error", err)
 		}
 		failing = err != nil
+		if q.written.Swap(false) { // writers read the queue themselves, and a long poll would slow each of them
+			_ = node.Sleep(ctx, writerPause)
+		}
 		if after, _ := t.progress(q); failing || after == before && time.Since(began) < t.cfg.PullSuspend/2 {
 			_ = node.Sleep(ctx, t.cfg.RouteRetry)
 		}

@@ -91,6 +91,7 @@ func (t *Table) write(ctx context.Context, m *message.Message, to produce.Target
 		return err
 	}
 	q := t.reader(res.Queue)
+	q.written.Store(true)
 	deadline := time.Now().Add(t.cfg.Timeout)
 	// At least one pull follows the send, so a reader of a lost tail notices that.
 	for ; ; t.awaitNews(ctx, q, t.cfg.RouteRetry) {
