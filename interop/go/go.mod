@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/apache/rocketmq-client-go/v2 v2.1.3-0.20251226070945-2173d070fd1b
-	github.com/pocketmq/pocketmq v0.0.0-20261225201331-3e15d8c44fc7
+	github.com/pocketmq/pocketmq v0.0.0-20261225231819-7d20aef05fc8
 	github.com/stretchr/testify v1.12.1
 )
 
