@@ -82,6 +82,7 @@ func TestResetByTimeSkipAndCloneWithMembersAndWithout(t *testing.T) {
 
 			// What g has, h gets; then g itself is moved and h is not.
 			require.NoError(t, admin.SetOffset(t.Context(), "g", b, 12))
+			synctest.Wait() // a live member consumes from there, and may commit again
 			require.NoError(t, admin.CloneOffsets(t.Context(), "g", "h", ""))
 			want := offsets("g")
 			assert.Equal(t, want, offsets("h"))
