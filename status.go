@@ -1,17 +1,11 @@
 package pocketmq
 
 import (
-	"context"
-	"fmt"
-	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker"
-	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/message"
-	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // ClusterStatus is a snapshot of a cluster.
@@ -177,110 +171,6 @@ type ProducerStatus struct {
 
 	// LateReplies counts replies dropped because their Request had ended or already had one.
 	LateReplies int64
-}
-
-// WaitGroup returns when pred holds for the merged view that the running brokers
-// have of a consumer group; see Broker.Group. An unknown group has no members and no
-// queues.
-//
-// pred runs on the caller's goroutine without locks: at once, and then when members,
-// pulls, offsets, locks, topics or messages change. Changes during a call are
-// coalesced. The expiry of a lock is not a change.
-//
-// Errors: that of ctx, with the last state seen; ErrClosed; ErrIllegalName;
-// ErrInvalidConfig for a nil pred.
-func (c *Cluster) WaitGroup(ctx context.Context, group string, pred func(GroupStatus) bool) error {
-	if err := c.life.Check(); err != nil {
-		return err
-	}
-	if err := message.ValidateGroup(group); err != nil {
-		return err
-	}
-	if pred == nil {
-		return protocol.Tagged(fmt.Sprintf("wait for group %s: pred is nil, say what to wait for", group), ErrInvalidConfig)
-	}
-	changed, unsubscribe := c.wire.watch.Subscribe(group)
-	defer unsubscribe()
-	for {
-		st := c.group(group)
-		if pred(st) {
-			return nil
-		}
-		select {
-		case <-changed:
-		case <-c.ctx.Done():
-			return c.life.ErrClosed()
-		case <-ctx.Done():
-			return fmt.Errorf("wait for group %s: %w; last seen: %s", group, ctx.Err(), describeGroup(st))
-		}
-	}
-}
-
-// group merges the running brokers' views of a consumer group.
-func (c *Cluster) group(name string) GroupStatus {
-	st := GroupStatus{Name: name}
-	members := make(map[string]*MemberStatus)
-	latest := make(map[string]groups.Member) // by heartbeat time
-	for b := range c.Brokers() {
-		g, ok := b.group(name)
-		if !ok {
-			continue
-		}
-		at := groupStatus(name, b.Name(), g)
-		for _, m := range g.Members {
-			if m.LastHeartbeat.After(latest[m.ClientID].LastHeartbeat) {
-				latest[m.ClientID] = m
-			}
-		}
-		if len(at.Members) > 0 {
-			st.Model = at.Model
-		}
-		st.Orderly = st.Orderly || at.Orderly
-		st.Queues = append(st.Queues, at.Queues...)
-		if len(at.Locks) > 0 && st.Locks == nil {
-			st.Locks = make(map[MessageQueue]string)
-		}
-		maps.Copy(st.Locks, at.Locks)
-		for _, m := range at.Members {
-			known := members[m.ClientID]
-			if known == nil {
-				members[m.ClientID] = &m
-				continue
-			}
-			maps.Copy(known.Subscriptions, m.Subscriptions)
-			known.Assigned = append(known.Assigned, m.Assigned...)
-			if m.LastHeartbeat.After(known.LastHeartbeat) {
-				known.LastHeartbeat = m.LastHeartbeat
-			}
-		}
-	}
-	for _, id := range slices.Sorted(maps.Keys(members)) {
-		slices.SortFunc(members[id].Assigned, MessageQueue.Compare)
-		st.Members = append(st.Members, *members[id])
-	}
-	slices.SortFunc(st.Queues, compareLags)
-	all := make([]groups.Member, 0, len(latest))
-	for _, id := range slices.Sorted(maps.Keys(latest)) {
-		all = append(all, latest[id])
-	}
-	st.Differ = groups.Differ(name, all)
-	return st
-}
-
-// describeGroup summarises a group in one line.
-func describeGroup(st GroupStatus) string {
-	lag := int64(0)
-	for _, q := range st.Queues {
-		lag += q.Lag
-	}
-	texts := make([]string, 0, len(st.Members))
-	for _, m := range st.Members {
-		texts = append(texts, fmt.Sprintf("%s with %d queues", m.ClientID, len(m.Assigned)))
-	}
-	if len(texts) == 0 {
-		texts = append(texts, "no members")
-	}
-	return fmt.Sprintf("%s; %d queues, lag %d", strings.Join(texts, ", "), len(st.Queues), lag)
 }
 
 // compareLags orders the queues of a group, those of %RETRY% last.
