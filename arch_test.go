@@ -259,6 +259,8 @@ var allowedModules = map[string]map[string]string{
 	"github.com/dgraph-io/ristretto/v2": {"store": "the cache of blocks for random reads of old files"},
 	"github.com/klauspost/compress":     {"message": "zlib and zstd bodies"},
 	"github.com/pierrec/lz4":            {"message": "lz4 bodies"},
+	"github.com/spf13/cobra":            {"cmd/pocketmq": "commands, help and shell completion"},
+	"github.com/spf13/pflag":            {"cmd/pocketmq": "cobra's flags"},
 	"github.com/tidwall/wal":            {"store": "the files of the commit log"},
 	"golang.org/x/sys":                  {"internal/broker/replication": "the boot ID of Windows"},
 	"golang.org/x/sync": {

@@ -5,18 +5,16 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
-	"fmt"
 	"io"
 	"slices"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/pocketmq/pocketmq/store"
 )
 
-const inspectHelp = `usage: pocketmq inspect [--json] [--all] [--salvage [--yes]] DIR
-
-Verifies every record in a broker's data directory. Prints the broker's identity,
+const inspectHelp = `Verifies every record in a broker's data directory. Prints the broker's identity,
 commit-log files, queues and checkpoint, and each problem with its remedy.
 A queue's MIN is its first offset, and MAX is the offset of its next message.
 
@@ -26,26 +24,12 @@ refused. Only --salvage changes anything.
 --salvage prints a repair plan and asks for confirmation. Readable records keep
 their positions. Lost records are marked, and consumers skip them. The original
 files and a report are saved in DIR/salvage-TIME. An interrupted salvage can be
-repeated.
+repeated.`
 
-Flags:
-  --json     print one JSON object: the fields of store.Inspection and, after a
-             salvage, "applied" with "folder" and "after"
-  --all      do not shorten the lists of files, queues and gaps
-  --salvage  make a corrupt log writable again
-  --yes      salvage without asking; required without a terminal
-
-Examples:
-  pocketmq inspect ./data/broker-a-0
-  pocketmq inspect --json ./data/broker-a-0
-  pocketmq inspect --salvage --yes ./data/broker-a-0
-
-Exit codes:
-  0  no action needed: the store is intact, was salvaged, or has only a torn
+const inspectExitCodes = `  0  no action needed: the store is intact, was salvaged, or has only a torn
      write that the next start truncates
   1  action needed
-  2  usage error, or the directory is in use or inaccessible
-`
+  2  usage error, or the directory is in use or inaccessible`
 
 // options are the flags of inspect.
 type options struct {
@@ -64,39 +48,39 @@ type applied struct {
 	After  *store.Inspection `json:"after"`  // the folder inspected again
 }
 
-func inspect(ctx context.Context, env *environment, args []string) int {
+func inspectCommand(env *environment) *cobra.Command {
 	var opt options
-	flags := flag.NewFlagSet("inspect", flag.ContinueOnError)
-	flags.Usage = func() { fmt.Fprint(flags.Output(), inspectHelp) }
-	flags.BoolVar(&opt.json, "json", false, "")
-	flags.BoolVar(&opt.all, "all", false, "")
-	flags.BoolVar(&opt.salvage, "salvage", false, "")
-	flags.BoolVar(&opt.yes, "yes", false, "")
-	dirs, code, ok := parse(flags, env, args)
-	if !ok {
-		return code
+	cmd := &cobra.Command{
+		Use: "inspect DIR", Short: "verify or repair a data directory", Long: inspectHelp,
+		Example: `  pocketmq inspect ./data/broker-a-0
+  pocketmq inspect --json ./data/broker-a-0
+  pocketmq inspect --salvage --yes ./data/broker-a-0`,
+		Annotations: map[string]string{exitCodes: inspectExitCodes},
+		RunE: func(cmd *cobra.Command, dirs []string) error {
+			switch {
+			case len(dirs) == 0:
+				return usagef("missing data directory")
+			case len(dirs) > 1:
+				return usagef("want one data directory, got %d", len(dirs))
+			case opt.yes && !opt.salvage:
+				return usagef("--yes requires --salvage")
+			case opt.json && opt.salvage && !opt.yes:
+				return usagef("--json cannot prompt for confirmation: add --yes")
+			}
+			code, err := opt.inspect(cmd.Context(), env, dirs[0])
+			if err != nil {
+				code = exitError
+			}
+			return exitStatus{code, err}
+		},
 	}
-	wrong := ""
-	switch {
-	case len(dirs) == 0:
-		wrong = "missing data directory"
-	case len(dirs) > 1:
-		wrong = fmt.Sprintf("want one data directory, got %d", len(dirs))
-	case opt.yes && !opt.salvage:
-		wrong = "--yes requires --salvage"
-	case opt.json && opt.salvage && !opt.yes:
-		wrong = "--json cannot prompt for confirmation: add --yes"
-	}
-	if wrong != "" {
-		fmt.Fprintf(env.err, "pocketmq inspect: %s\n\n%s", wrong, inspectHelp)
-		return exitError
-	}
-	code, err := opt.inspect(ctx, env, dirs[0])
-	if err != nil {
-		fmt.Fprintf(env.err, "pocketmq inspect: %v\n", err)
-		return exitError
-	}
-	return code
+	flags := cmd.Flags()
+	flags.SortFlags = false
+	flags.BoolVar(&opt.json, "json", false, `print one JSON object: the fields of store.Inspection and, after a salvage, "applied" with "folder" and "after"`)
+	flags.BoolVar(&opt.all, "all", false, "do not shorten the lists of files, queues and gaps")
+	flags.BoolVar(&opt.salvage, "salvage", false, "make a corrupt log writable again")
+	flags.BoolVar(&opt.yes, "yes", false, "salvage without asking; required without a terminal")
+	return cmd
 }
 
 func (opt options) inspect(ctx context.Context, env *environment, dir string) (int, error) {

@@ -10,36 +10,12 @@ package main
 
 import (
 	"context"
-	"errors"
-	"flag"
-	"fmt"
 	"io"
 	"os"
 	"os/signal"
 	"syscall"
 	"time"
 )
-
-// Exit codes of inspect and version; serve has others.
-const (
-	exitClean    = 0
-	exitFindings = 1 // something is to be done about the folder
-	exitError    = 2 // wrong usage, or a folder that cannot be read or written
-)
-
-// command is one of the words that may follow the name of the program.
-type command struct {
-	name, summary string
-	run           func(ctx context.Context, env *environment, args []string) int
-}
-
-func commands() []command {
-	return []command{
-		{"serve", "run name servers and brokers for RocketMQ clients", serve},
-		{"inspect", "verify or repair a broker's data directory", inspect},
-		{"version", "print the program, Go and protocol versions", version},
-	}
-}
 
 // environment is what a command sees of the world.
 type environment struct {
@@ -91,70 +67,4 @@ func untilSignal() (ctx context.Context, stop func()) {
 func isTerminal(f *os.File) bool {
 	info, err := f.Stat()
 	return err == nil && info.Mode()&os.ModeCharDevice != 0
-}
-
-// run is the program without its process.
-func run(ctx context.Context, env *environment, args []string) int {
-	if len(args) == 0 {
-		usage(env.err)
-		return exitError
-	}
-	name := args[0]
-	if name == "help" || name == "-h" || name == "-help" || name == "--help" {
-		if len(args) > 1 && name == "help" {
-			return run(ctx, env, []string{args[1], "-h"})
-		}
-		usage(env.out)
-		return exitClean
-	}
-	if name == "-version" || name == "--version" {
-		name = "version"
-	}
-	for _, c := range commands() {
-		if c.name == name {
-			return c.run(ctx, env, args[1:])
-		}
-	}
-	fmt.Fprintf(env.err, "pocketmq: unknown command %q\n", name)
-	usage(env.err)
-	return exitError
-}
-
-func usage(w io.Writer) {
-	fmt.Fprintln(w, "usage: pocketmq COMMAND [ARGUMENTS]")
-	fmt.Fprintln(w)
-	for _, c := range commands() {
-		fmt.Fprintf(w, "  %-8s  %s\n", c.name, c.summary)
-	}
-	fmt.Fprintf(w, "  %-8s  %s\n", "help", "show help for a command")
-	fmt.Fprint(w, `
-Examples:
-  pocketmq serve
-  pocketmq inspect ./data/broker-a-0
-  pocketmq help serve
-`)
-}
-
-// parse reads flags before, between and behind the other arguments, which it
-// returns. ok is false when the command is to end with code.
-func parse(flags *flag.FlagSet, env *environment, args []string) (rest []string, code int, ok bool) {
-	flags.SetOutput(env.err)
-	for _, a := range args {
-		if a == "-h" || a == "-help" || a == "--help" {
-			flags.SetOutput(env.out)
-		}
-	}
-	for {
-		err := flags.Parse(args)
-		if errors.Is(err, flag.ErrHelp) {
-			return nil, exitClean, false
-		}
-		if err != nil {
-			return nil, exitError, false
-		}
-		if args = flags.Args(); len(args) == 0 {
-			return rest, 0, true
-		}
-		rest, args = append(rest, args[0]), args[1:]
-	}
 }

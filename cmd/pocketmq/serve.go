@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"io/fs"
@@ -14,14 +13,14 @@ import (
 	"sync"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/neterr"
 	"github.com/pocketmq/pocketmq/store"
 )
 
-const serveHelp = `usage: pocketmq serve [flags]
-
-Runs name servers and brokers over TCP for RocketMQ clients.
+const serveHelp = `Runs name servers and brokers over TCP for RocketMQ clients.
 
 When all servers are ready, it prints one line for each to standard output:
 name servers first, then brokers by group. Broker 0 is the initial master.
@@ -32,38 +31,10 @@ name servers first, then brokers by group. Broker 0 is the initial master.
 Give clients a name server's address. SIGINT, SIGTERM or SIGHUP shuts the
 servers down. A second signal exits without waiting for files to close.
 
-Flags (... marks those that can be repeated):
-  -namesrv ADDR ...     name server address (default: 127.0.0.1:9876)
-  -group NAME[:SLAVES][@ADDR[,ADDR...]] ...
-                        broker group with a master and up to 15 slaves, and
-                        their addresses in ID order. Brokers without an ADDR
-                        use free ports on 127.0.0.1
-                        (default: broker-a@127.0.0.1:10911)
-  -replication MODE     sync: acknowledge a send after a slave has it
-                        async: do not wait for slaves (default)
-  -failover             elect a new master when a group's master fails. With
-                        async replication, acknowledged messages can be lost
-  -elect-unclean        with -failover: if no replica is known to have every
-                        acknowledged message at startup, elect the one with
-                        the longest log instead of failing
-  -topic NAME:QUEUES ...
-                        create a topic with QUEUES queues on each group.
-                        Other topics are created by their first send
-  -dir DIR              data directory (default: temporary, removed on exit;
-                        SIGKILL leaves pocketmq-* in the temporary directory)
-  -levels "TIME ..."    delay levels for delayed messages and retries
-                        (default: "1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m
-                        10m 20m 30m 1h 2h")
-  -advertise HOST       host that clients connect to. Required when a server
-                        listens on all interfaces
-  -log LEVEL            log level for standard error: debug, info, warn or
-                        error (default: warn)
-
 ADDR is HOST:PORT. Port 0 picks a free port. An empty HOST means all interfaces.
-There is no authentication. Listen only on a trusted interface.
+There is no authentication. Listen only on a trusted interface.`
 
-Examples:
-  pocketmq serve
+const serveExamples = `  pocketmq serve
   pocketmq serve -dir ./data -topic orders:8
   pocketmq serve -namesrv 127.0.0.1:0 -group broker-a -group broker-b
   pocketmq serve -levels "1s 2s 3s"
@@ -71,48 +42,32 @@ Examples:
   pocketmq serve -namesrv :9876 -group broker-a@:10911 -advertise 127.0.0.1
 
 The first suits most tests. The third uses free ports, shown in the ready lines.
-The fifth keeps three copies of each message. The last is for a container that
-publishes ports 9876 and 10911 under the same numbers.
+The fifth keeps three copies of each message. The sixth is for a container that
+publishes ports 9876 and 10911 under the same numbers.`
 
-Exit codes:
-  0  stopped by a signal
+const serveExitCodes = `  0  stopped by a signal
   1  failed to start or to close its files
-  2  usage error
-`
+  2  usage error`
 
-// Exit codes of serve.
-const (
-	exitFailure = 1
-	exitUsage   = 2
-)
-
-func serve(ctx context.Context, env *environment, args []string) int {
+func serveCommand(env *environment) *cobra.Command {
 	var s settings
-	flags := flag.NewFlagSet("serve", flag.ContinueOnError)
-	flags.SetOutput(io.Discard) // errors are told below, in one line
-	s.define(ctx, flags)
-	err := flags.Parse(args)
-	switch {
-	case errors.Is(err, flag.ErrHelp):
-		fmt.Fprint(env.out, serveHelp)
-		return exitClean
-	case err == nil && flags.NArg() > 0:
-		err = fmt.Errorf("unexpected argument %q", flags.Arg(0))
-	case err == nil:
-		err = s.check()
+	cmd := &cobra.Command{
+		Use: "serve", Short: "run name servers and brokers for RocketMQ clients", Long: serveHelp, Example: serveExamples,
+		Annotations: map[string]string{exitCodes: serveExitCodes},
+		Args:        wantArgs(), ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := s.check(); err != nil {
+				return usageError{err}
+			}
+			err := s.serve(cmd.Context(), env)
+			if errors.Is(err, pocketmq.ErrInvalidConfig) {
+				return exitStatus{exitUsage, err}
+			}
+			return err
+		},
 	}
-	if err != nil {
-		fmt.Fprintf(env.err, "pocketmq serve: %v (see pocketmq serve -h)\n", err)
-		return exitUsage
-	}
-	if err := s.serve(ctx, env); err != nil {
-		fmt.Fprintf(env.err, "pocketmq serve: %v\n", err)
-		if errors.Is(err, pocketmq.ErrInvalidConfig) {
-			return exitUsage
-		}
-		return exitFailure
-	}
-	return exitClean
+	s.define(cmd)
+	return cmd
 }
 
 // serve runs the cluster until ctx ends.

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -14,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/spf13/cobra"
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
@@ -48,20 +49,22 @@ type listen struct {
 	addr netip.AddrPort
 }
 
-// define adds the flags. ctx bounds the look-up of host names.
-func (s *settings) define(ctx context.Context, flags *flag.FlagSet) {
+// define adds the flags. The command's context limits the lookup of host names.
+func (s *settings) define(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.SortFlags = false
 	s.topics = make(map[string]int)
 	s.log = slog.LevelWarn
-	flags.Func("namesrv", "", func(text string) error {
-		addr, err := parseAddr(ctx, text)
+	flags.Func("namesrv", "run a name server at `ADDR`; repeatable (default: 127.0.0.1:9876)", func(text string) error {
+		addr, err := parseAddr(cmd.Context(), text)
 		if err != nil {
 			return err
 		}
 		s.nameServers = append(s.nameServers, addr)
 		return s.listen("-namesrv "+text, addr)
 	})
-	flags.Func("group", "", func(text string) error {
-		g, err := parseGroup(ctx, text)
+	flags.Func("group", "run a broker group; repeatable. `GROUP` is NAME[:SLAVES][@ADDR[,ADDR...]]: a master, up to 15 slaves, and their addresses in ID order. Brokers without an ADDR use free ports on 127.0.0.1 (default: broker-a@127.0.0.1:10911)", func(text string) error {
+		g, err := parseGroup(cmd.Context(), text)
 		if err != nil {
 			return err
 		}
@@ -76,7 +79,7 @@ func (s *settings) define(ctx context.Context, flags *flag.FlagSet) {
 		}
 		return nil
 	})
-	flags.Func("replication", "", func(text string) error {
+	flags.Func("replication", "`MODE` sync acknowledges a send after a slave has it; async does not wait (default: async)", func(text string) error {
 		switch text {
 		case "async":
 			s.replication = pocketmq.AsyncReplication
@@ -87,9 +90,9 @@ func (s *settings) define(ctx context.Context, flags *flag.FlagSet) {
 		}
 		return nil
 	})
-	flags.BoolVar(&s.failover, "failover", false, "")
-	flags.BoolVar(&s.unclean, "elect-unclean", false, "")
-	flags.Func("topic", "", func(text string) error {
+	flags.BoolVar(&s.failover, "failover", false, "elect a new master when a group's master fails. With async replication, acknowledged messages can be lost")
+	flags.BoolVar(&s.unclean, "elect-unclean", false, "with -failover: if no replica is known to have every acknowledged message at startup, elect the one with the longest log instead of failing")
+	flags.Func("topic", "create a topic on each group, as `NAME:QUEUES`; repeatable. Other topics are created by their first send", func(text string) error {
 		name, queues, err := parseTopic(text)
 		if err != nil {
 			return err
@@ -100,25 +103,25 @@ func (s *settings) define(ctx context.Context, flags *flag.FlagSet) {
 		s.topics[name] = queues
 		return nil
 	})
-	flags.Func("dir", "", func(text string) error {
+	flags.Func("dir", "keep data in `DIR` (default: temporary, removed on exit)", func(text string) error {
 		if s.dir = text; text == "" {
 			return errors.New("empty path: omit the flag to use a temporary directory")
 		}
 		return nil
 	})
-	flags.Func("levels", "", func(text string) (err error) {
+	flags.Func("levels", "delay `LEVELS` for delayed messages and retries (default: \"1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h\")", func(text string) (err error) {
 		if s.levels, err = message.ParseDelayLevels(text); err == nil && slices.Min(s.levels) <= 0 {
 			err = errors.New("want positive durations, such as 1s")
 		}
 		return err
 	})
-	flags.Func("advertise", "", func(text string) (err error) {
-		if s.advertise, err = parseHost(ctx, text); err == nil && s.advertise.IsUnspecified() {
+	flags.Func("advertise", "`HOST` that clients connect to; required when a server listens on all interfaces", func(text string) (err error) {
+		if s.advertise, err = parseHost(cmd.Context(), text); err == nil && s.advertise.IsUnspecified() {
 			err = errors.New("clients cannot dial a wildcard address: use an address of this machine")
 		}
 		return err
 	})
-	flags.Func("log", "", func(text string) error {
+	flags.Func("log", "log `LEVEL` for standard error: debug, info, warn or error (default: warn)", func(text string) error {
 		if s.log.UnmarshalText([]byte(text)) != nil {
 			return errors.New("want debug, info, warn or error")
 		}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
-	"flag"
 	"fmt"
 	"net"
 	"os"
@@ -19,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -228,9 +228,9 @@ func TestServeReplicates(t *testing.T) {
 // on this machine.
 func TestSlavesFindTheirMasterWhateverClientsAreTold(t *testing.T) {
 	var s settings
-	flags := flag.NewFlagSet("serve", flag.ContinueOnError)
-	s.define(t.Context(), flags)
-	require.NoError(t, flags.Parse([]string{"-namesrv", ":0", "-group", "broker-a:1@:0,:0", "-replication", "sync", "-advertise", "192.0.2.7"}))
+	cmd := new(cobra.Command)
+	s.define(cmd)
+	require.NoError(t, cmd.ParseFlags([]string{"--namesrv", ":0", "--group", "broker-a:1@:0,:0", "--replication", "sync", "--advertise", "192.0.2.7"}))
 	require.NoError(t, s.check())
 	followed := make(chan pocketmq.MasterFollowed, 1)
 	cfg := s.cluster(nil)
@@ -505,9 +505,9 @@ func TestServeThatCannotTellIsAnError(t *testing.T) {
 // ports become free ones, and their folders those of the test.
 func TestExamplesOfHelpTextsWork(t *testing.T) {
 	help := call(t, "", "help").out
-	for _, c := range commands() {
-		text := call(t, "", "help", c.name).out
-		assert.Contains(t, text, "\nExamples:\n  pocketmq "+c.name, "help %s has examples", c.name)
+	for _, c := range visibleCommands(rootCommand(new(environment))) {
+		text := call(t, "", "help", c.Name()).out
+		assert.Contains(t, text, "\nExamples:\n  pocketmq "+c.Name(), "help %s has examples", c.Name())
 		help += text
 	}
 	dir := t.TempDir()
@@ -571,7 +571,7 @@ func split(line string) (words []string) {
 // broker, which may be taken on this machine.
 func TestDefaultsAreThoseOfRocketMQ(t *testing.T) {
 	var s settings
-	s.define(t.Context(), flag.NewFlagSet("serve", flag.ContinueOnError))
+	s.define(new(cobra.Command))
 	require.NoError(t, s.check())
 	cfg := s.cluster(nil)
 	assert.Equal(t, []string{"127.0.0.1:9876"}, cfg.NameServerAddrs)

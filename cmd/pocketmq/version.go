@@ -1,19 +1,23 @@
 package main
 
 import (
-	"context"
-	"flag"
 	"fmt"
 	"runtime"
 	"runtime/debug"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-const versionHelp = `usage: pocketmq version
+// release names protocol.ClientVersion. Java: MQVersion.V5_3_3.
+const release = "5.3.3"
 
-Prints three lines, such as:
+func versionCommand(env *environment) *cobra.Command {
+	return &cobra.Command{
+		Use: "version", Short: "print the program, Go and protocol versions",
+		Long: `Prints three lines, such as:
 
   version v1.2.3 (revision 1f2e3d)
   go 1.26.8 linux/amd64
@@ -21,38 +25,18 @@ Prints three lines, such as:
 
 These are the module version, the Go version and platform, and the RocketMQ
 version reported to peers. A build without a version shows (devel). The revision
-appears if the build recorded it.
-
-Examples:
-  pocketmq version
-  pocketmq --version
-
-Exit codes:
-  0  success
-  2  usage or output error
-`
-
-// release names protocol.ClientVersion. Java: MQVersion.V5_3_3.
-const release = "5.3.3"
-
-// version prints what this program is.
-func version(_ context.Context, env *environment, args []string) int {
-	flags := flag.NewFlagSet("version", flag.ContinueOnError)
-	flags.Usage = func() { fmt.Fprint(flags.Output(), versionHelp) }
-	rest, code, ok := parse(flags, env, args)
-	if !ok {
-		return code
+appears if the build recorded it.`,
+		Example:     "  pocketmq version\n  pocketmq --version",
+		Annotations: map[string]string{exitCodes: "  0  success\n  2  usage or output error"},
+		Args:        wantArgs(), ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(*cobra.Command, []string) error {
+			info, _ := debug.ReadBuildInfo()
+			if _, err := fmt.Fprint(env.out, versionText(info)); err != nil {
+				return exitStatus{exitError, err}
+			}
+			return nil
+		},
 	}
-	if len(rest) > 0 {
-		fmt.Fprintf(env.err, "pocketmq version: unexpected argument %q\n%s", rest[0], versionHelp)
-		return exitError
-	}
-	info, _ := debug.ReadBuildInfo()
-	if _, err := fmt.Fprint(env.out, versionText(info)); err != nil {
-		fmt.Fprintf(env.err, "pocketmq version: %v\n", err)
-		return exitError
-	}
-	return exitClean
 }
 
 // versionText is what version prints of a build; info is nil for one without
