@@ -59,6 +59,7 @@ var allowedImports = map[string]map[string]string{
 	"internal/clip":      {},
 	"internal/datadir":   {},
 	"internal/deadline":  {},
+	"internal/metrics":   {},
 	"internal/neterr":    {},
 	"internal/statefile": {},
 	"internal/pipenet":   {},
@@ -118,6 +119,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol":      "sessions, routes and heartbeats",
 	},
 	"internal/consume": {
+		"internal/metrics":   "handler times and rates",
 		"internal/clip":      "untrusted strings in errors",
 		"internal/node":      "cancellable waits",
 		"filter":             "the exact tag test is the client's",
@@ -129,6 +131,7 @@ var allowedImports = map[string]map[string]string{
 		"rebalance":          "the strategy is asked here",
 	},
 	"internal/produce": {
+		"internal/metrics":  "send times",
 		"fault":             "queue selection and broker avoidance",
 		"internal/client":   "routes and sessions",
 		"internal/clip":     "names in error texts",
@@ -241,11 +244,11 @@ var serverLayers = [][]string{
 	{"internal/broker/storage", "internal/broker/registrar"},
 	{
 		"internal/broker/topics", "internal/broker/offsets", "internal/broker/groups",
-		"internal/broker/queuelock", "internal/broker/longpoll", "internal/broker/delay", "internal/broker/shift", "internal/broker/scan",
+		"internal/broker/queuelock", "internal/broker/longpoll", "internal/broker/delay", "internal/broker/shift", "internal/broker/scan", "internal/broker/stats",
 		"internal/namesrv", "internal/controller",
 	},
-	{"internal/inject", "internal/broker/mark", "internal/namesrv/routetable", "internal/namesrv/kvconfig"},
-	{"internal/node", "internal/statefile", "internal/clip", "internal/target", "internal/neterr", "internal/recall", "store", "ha", "protocol", "rebalance", "filter", "internal/sql92", "message"},
+	{"internal/inject", "internal/settings", "internal/broker/mark", "internal/namesrv/routetable", "internal/namesrv/kvconfig"},
+	{"internal/node", "internal/metrics", "internal/statefile", "internal/clip", "internal/target", "internal/neterr", "internal/recall", "store", "ha", "protocol", "rebalance", "filter", "internal/sql92", "message"},
 }
 
 // layerOf returns a package's index in serverLayers, or -1.
@@ -393,11 +396,12 @@ var clocks = []string{"Now", "Since", "Until", "After", "AfterFunc", "NewTimer",
 
 // purePackages are told the time by their callers: the same input gives the
 // same answer, and their tests need no bubble.
-var purePackages = []string{"message", "protocol", "rebalance", "fault", "filter", "internal/sql92", "internal/namesrv/routetable", "internal/broker/offsets", "internal/broker/groups", "internal/broker/queuelock", "internal/namesrv/kvconfig"}
+var purePackages = []string{"internal/metrics", "message", "protocol", "rebalance", "fault", "filter", "internal/sql92", "internal/namesrv/routetable", "internal/broker/offsets", "internal/broker/groups", "internal/broker/queuelock", "internal/namesrv/kvconfig"}
 
 // allowedVars lists package-level variables that are neither sentinel errors
 // nor interface checks, with why each is not state: file -> name -> why.
 var allowedVars = map[string]map[string]string{
+	"internal/metrics/histogram.go":       {"bounds": "bucket bounds, never written"},
 	"internal/broker/replication/boot.go": {"processID": "identifies the process, never written"},
 	"types.go": {
 		"FromLastOffset":  "a value of an opaque type, part of the API",

@@ -39,7 +39,8 @@ type GetConsumerRunningInfoResponse struct {
 	Start         time.Time
 	Concurrency   int
 	Subscriptions []Subscription
-	Queues        []ProcessQueueInfo // sorted; %RETRY% queues too
+	Queues        []ProcessQueueInfo       // sorted; %RETRY% queues too
+	Status        map[string]ConsumeStatus // by topic; nil if the client reports none
 
 	// Verbatim is the raw body of a response received over the wire, otherwise nil. A
 	// broker forwards it unchanged, including fields that this type lacks.
@@ -61,6 +62,22 @@ type ProcessQueueInfo struct {
 	LastLock     time.Time
 	LastPull     time.Time
 	LastConsume  time.Time
+	InOrder      OffsetRange // the messages in an orderly handler (transactionMsgCount)
+}
+
+// OffsetRange describes some messages of a queue. Min and Max are 0 without any.
+type OffsetRange struct {
+	Count    int
+	Min, Max int64
+}
+
+// ConsumeStatus is a consumer's work on a topic. Rates are messages per second and times
+// are means, both over the last minute. Java: ConsumeStatus.
+type ConsumeStatus struct {
+	PullRate, ConsumeRate, FailRate float64
+	PullTime                        time.Duration // of pulls that brought messages, including their long poll
+	ConsumeTime                     time.Duration // of a handler call
+	FailedLastHour                  int64
 }
 
 // ResetConsumerOffsetRequest makes a consumer resume at new offsets.

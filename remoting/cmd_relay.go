@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -208,10 +209,9 @@ func runningInfoResponse(b *binder, r *protocol.GetConsumerRunningInfoResponse) 
 			w.int("lastLockTimestamp", toMillis(q.LastLock))
 			w.int("lastPullTimestamp", toMillis(q.LastPull))
 			w.bool("locked", q.Locked)
-			w.int("transactionMsgCount", 0)
-			w.int("transactionMsgMaxOffset", 0)
-			w.int("transactionMsgMinOffset", 0)
-			w.int("tryUnlockTimes", 0)
+			w.int("transactionMsgCount", int64(q.InOrder.Count))
+			w.int("transactionMsgMaxOffset", q.InOrder.Max)
+			w.int("transactionMsgMinOffset", q.InOrder.Min)
 			w.close('}')
 		}
 		w.close('}')
@@ -221,7 +221,7 @@ func runningInfoResponse(b *binder, r *protocol.GetConsumerRunningInfoResponse) 
 		w.text(propType, nameOfType(r.Passive))
 		w.text(propThreads, strconv.Itoa(r.Concurrency))
 		w.close('}')
-		w.emptyObject("statusTable")
+		w.statusTable(r.Status)
 		w.subscriptions("subscriptionSet", r.Subscriptions)
 	}, func(v Value) {
 		props := v.Get("properties")
@@ -230,6 +230,7 @@ func runningInfoResponse(b *binder, r *protocol.GetConsumerRunningInfoResponse) 
 		r.Start = fromMillis(props.Get(propStart).Int(0))
 		r.Concurrency = props.Get(propThreads).int32(0)
 		r.Subscriptions = subscriptionsOf(v.Get("subscriptionSet"))
+		r.Status = statusTableOf(v.Get("statusTable"))
 		v.Get("mqTable").Each(func(name, value Value) {
 			q := queueOf(name)
 			r.Queues = append(r.Queues, protocol.ProcessQueueInfo{
@@ -244,6 +245,10 @@ func runningInfoResponse(b *binder, r *protocol.GetConsumerRunningInfoResponse) 
 				LastLock:     fromMillis(value.Get("lastLockTimestamp").Int(0)),
 				LastPull:     fromMillis(value.Get("lastPullTimestamp").Int(0)),
 				LastConsume:  fromMillis(value.Get("lastConsumeTimestamp").Int(0)),
+				InOrder: protocol.OffsetRange{
+					Count: value.Get("transactionMsgCount").int32(0),
+					Min:   value.Get("transactionMsgMinOffset").Int(0), Max: value.Get("transactionMsgMaxOffset").Int(0),
+				},
 			})
 		})
 		slices.SortFunc(r.Queues, func(a, b protocol.ProcessQueueInfo) int {
@@ -256,4 +261,38 @@ func runningInfoResponse(b *binder, r *protocol.GetConsumerRunningInfoResponse) 
 		// fails from 10 to 20 s after it starts, while its statistics have one sample.
 		b.h.err = fmt.Errorf("%w, %s", b.h.err, b.f.Remark)
 	}
+}
+
+// statusTable writes times as milliseconds. Java: ConsumeStatus.
+func (w *writer) statusTable(table map[string]protocol.ConsumeStatus) {
+	w.object("statusTable")
+	for _, topic := range sortedKeys(table) {
+		s := table[topic]
+		w.object(topic)
+		w.int("consumeFailedMsgs", s.FailedLastHour)
+		w.float("consumeFailedTPS", s.FailRate)
+		w.float("consumeOKTPS", s.ConsumeRate)
+		w.float("consumeRT", float64(s.ConsumeTime)/float64(time.Millisecond))
+		w.float("pullRT", float64(s.PullTime)/float64(time.Millisecond))
+		w.float("pullTPS", s.PullRate)
+		w.close('}')
+	}
+	w.close('}')
+}
+
+func statusTableOf(v Value) map[string]protocol.ConsumeStatus {
+	if v.Len() == 0 {
+		return nil
+	}
+	table := make(map[string]protocol.ConsumeStatus)
+	v.Each(func(topic, s Value) {
+		millis := func(name string) time.Duration {
+			return time.Duration(math.Round(max(min(s.Get(name).float(), 1e12), 0) * float64(time.Millisecond)))
+		}
+		table[topic.Text()] = protocol.ConsumeStatus{
+			PullRate: s.Get("pullTPS").float(), ConsumeRate: s.Get("consumeOKTPS").float(), FailRate: s.Get("consumeFailedTPS").float(),
+			PullTime: millis("pullRT"), ConsumeTime: millis("consumeRT"), FailedLastHour: s.Get("consumeFailedMsgs").Int(0),
+		}
+	})
+	return table
 }

@@ -281,6 +281,7 @@ func TestTheRunningInfoOfAnOfficialGoClientIsUnderstood(t *testing.T) {
 	r, err := commandOf[*protocol.GetConsumerRunningInfoRequest]().read(&Frame{Flag: FlagResponse, Body: []byte(goRunningInfo)})
 	require.NoError(t, err)
 	assert.Equal(t, &protocol.GetConsumerRunningInfoResponse{
+		Status:  map[string]protocol.ConsumeStatus{"T": {}},
 		Orderly: true, Passive: true, Concurrency: -1, Start: time.UnixMilli(1796040821997),
 		Subscriptions: []protocol.Subscription{{Topic: "T", Expression: "*", ExpressionType: "TAG", Version: 1796040822017412507}},
 		Queues: []protocol.ProcessQueueInfo{

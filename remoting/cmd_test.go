@@ -51,7 +51,8 @@ func examplesOf() []example {
 	version := protocol.DataVersion{StateVersion: 1, Timestamp: 2, Counter: 3}
 	running := protocol.GetConsumerRunningInfoResponse{
 		Orderly: true, Passive: true, Start: at, Concurrency: 20, Subscriptions: []protocol.Subscription{sub},
-		Queues: []protocol.ProcessQueueInfo{{Topic: "T", BrokerName: "broker-a", QueueID: 1, CommitOffset: 2, CachedMin: 3, CachedMax: 4, CachedCount: 5, CachedBytes: 6, Locked: true, Dropped: true, LastLock: at, LastPull: at, LastConsume: at}},
+		Queues: []protocol.ProcessQueueInfo{{Topic: "T", BrokerName: "broker-a", QueueID: 1, CommitOffset: 2, CachedMin: 3, CachedMax: 4, CachedCount: 5, CachedBytes: 6, Locked: true, Dropped: true, LastLock: at, LastPull: at, LastConsume: at, InOrder: protocol.OffsetRange{Count: 2, Min: 3, Max: 4}}},
+		Status: map[string]protocol.ConsumeStatus{"T": {PullRate: 1.5, ConsumeRate: 2, FailRate: 0.25, PullTime: 1500 * time.Microsecond, ConsumeTime: time.Second, FailedLastHour: 3}},
 	}
 	directly := protocol.ConsumeMessageDirectlyRequest{Group: "G", ClientID: "id", MsgID: "0A", Topic: "T", BrokerName: "b", TopicSysFlag: 1, GroupSysFlag: 2, Record: records[0]}
 	running.Verbatim = bodyOf(commandOf[*protocol.GetConsumerRunningInfoRequest](), running)

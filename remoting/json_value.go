@@ -5,6 +5,7 @@ import (
 	"math"
 	"runtime"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/pocketmq/pocketmq/internal/clip"
@@ -153,6 +154,15 @@ func (v Value) int32(def int) int {
 		return def
 	}
 	return int(n)
+}
+
+// float returns a finite number, or 0.
+func (v Value) float() float64 {
+	f, err := strconv.ParseFloat(v.text, 64)
+	if err != nil || math.IsNaN(f) || math.IsInf(f, 0) {
+		return 0
+	}
+	return f
 }
 
 // Bool returns true for true in any case, also in quotes; def when there is

@@ -60,6 +60,12 @@ func (w *writer) int(name string, n int64) {
 	w.number(n)
 }
 
+// float writes a finite number.
+func (w *writer) float(name string, f float64) {
+	w.name(name)
+	w.b = strconv.AppendFloat(w.b, f, 'f', -1, 64)
+}
+
 func (w *writer) bool(name string, v bool) {
 	w.name(name)
 	w.b = strconv.AppendBool(w.b, v)

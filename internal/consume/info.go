@@ -59,13 +59,18 @@ func (e *Engine) RunningInfo() *protocol.GetConsumerRunningInfoResponse {
 	}
 	info.Start = r.began
 	now := time.Now()
+	info.Status = r.statusTable(now)
 	r.mu.Lock()
 	for q, h := range r.held {
 		first, last := h.pq.bounds()
+		var inOrder protocol.OffsetRange
+		if r.cfg.Orderly {
+			inOrder = h.pq.inHandlers()
+		}
 		info.Queues = append(info.Queues, protocol.ProcessQueueInfo{
 			Topic: q.Topic, BrokerName: q.BrokerName, QueueID: q.QueueID,
 			CommitOffset: h.commitLocked(), CachedMin: first, CachedMax: last, CachedCount: h.pq.count, CachedBytes: h.pq.bytes,
-			Locked: r.hasLockLocked(h, now), LastLock: h.lock.at, LastPull: h.lastPull, LastConsume: h.lastGiven,
+			Locked: r.hasLockLocked(h, now), LastLock: h.lock.at, LastPull: h.lastPull, LastConsume: h.lastGiven, InOrder: inOrder,
 		})
 	}
 	r.mu.Unlock()

@@ -42,6 +42,7 @@ func TestAnEngineTellsWhatItDoesWithEachQueue(t *testing.T) {
 				{Topic: testTopic, BrokerName: "a", CommitOffset: 3, CachedMin: 3, CachedMax: 9, CachedCount: 7, CachedBytes: list[0].CachedBytes, LastPull: list[0].LastPull, LastConsume: began},
 				{Topic: testTopic, BrokerName: "a", QueueID: 1, LastPull: list[1].LastPull},
 			},
+			Status: map[string]protocol.ConsumeStatus{testTopic: {PullRate: 7 / time.Since(began).Seconds()}, "%RETRY%g": {}},
 		}, e.RunningInfo())
 		close(release)
 	})

@@ -256,6 +256,7 @@ func (r *run) handOver(ctx context.Context, h *heldQueue, claimed []taken) (msgs
 			break
 		}
 	}
+	r.countConsumed(h.queue.Topic, len(msgs))
 	r.mu.Lock()
 	r.counters.Consumed += int64(len(msgs))
 	h.poll.decoding--

@@ -174,6 +174,7 @@ func (r *run) popOnce(ctx context.Context, h *heldQueue, most int, invisible tim
 	f := h.filter
 	r.mu.Unlock()
 	var resp *protocol.PopMessageResponse
+	began := time.Now()
 	err := r.callMaster(ctx, h.queue.BrokerName, popTimeout, func(ctx context.Context, conn protocol.Conn) (err error) {
 		resp, err = protocol.Call(ctx, conn, &protocol.PopMessageRequest{
 			Group: r.cfg.Group, Topic: h.queue.Topic, QueueID: h.queue.QueueID, MaxMessages: min(most, protocol.MaxPopMessages),
@@ -209,6 +210,7 @@ func (r *run) popOnce(ctx context.Context, h *heldQueue, most int, invisible tim
 	if err := r.acknowledge(ctx, finished); err != nil {
 		r.log.Warn("skipped messages were not acknowledged and are popped again", "queue", h.queue, "error", err)
 	}
+	r.countPull(h.queue.Topic, len(msgs), time.Since(began))
 	r.mu.Lock()
 	r.counters.Received += int64(len(msgs))
 	r.mu.Unlock()

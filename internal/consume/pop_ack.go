@@ -19,6 +19,9 @@ func (e *Engine) Ack(ctx context.Context, acks []protocol.Ack) error {
 	if err := r.acknowledge(ctx, acks); err != nil {
 		return r.cut("ack", err)
 	}
+	for i := range acks {
+		r.countConsumed(acks[i].Topic, 1)
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.counters.Consumed += int64(len(acks))

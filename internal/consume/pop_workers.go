@@ -56,7 +56,7 @@ func (w *worker) claimReceivedLocked(now time.Time) func() {
 	case r.halted || b.h.blocked || b.h.pq.gone:
 		return func() { r.reveal(b.h, b.msgs) }
 	}
-	w.h, b.h.lastGiven = b.h, now
+	w.h, w.claimedAt, b.h.lastGiven = b.h, now, now
 	b.h.running++
 	r.counters.Running++
 	return func() { w.deliverPopped(b) }

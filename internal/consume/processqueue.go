@@ -1,6 +1,10 @@
 package consume
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/pocketmq/pocketmq/protocol"
+)
 
 // processQueue is the window of one queue between its lowest unfinished message
 // and the next pull. It is a plain value: no clock, no goroutine, no lock; its
@@ -369,6 +373,19 @@ func (p *processQueue) bounds() (first, last int64) {
 		at-- // not below head, which is unfinished
 	}
 	return p.at(p.head).offset, p.at(at).offset
+}
+
+// inHandlers describes the messages that handlers have.
+func (p *processQueue) inHandlers() (r protocol.OffsetRange) {
+	for seq := p.head; seq < p.cursor; seq++ {
+		if s := p.at(seq); s.state == slotTaken {
+			if r.Count++; r.Count == 1 {
+				r.Min = s.offset
+			}
+			r.Max = s.offset
+		}
+	}
+	return r
 }
 
 // ready returns how many messages could be taken.

@@ -257,6 +257,7 @@ func (r *run) pulled(ctx context.Context, h *heldQueue, resp *protocol.PullMessa
 		r.nextLocked(h)
 	}
 	r.mu.Unlock()
+	r.countPull(h.queue.Topic, n, held)
 	if moved || held >= r.cfg.PullSuspend/2 {
 		h.elsewhere = false
 	}

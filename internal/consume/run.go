@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/metrics"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -24,10 +25,11 @@ import (
 type run struct {
 	cfg        *Config
 	log        *slog.Logger
-	subs       *subscriptions  // the engine's
-	retryTopic string          // the group's
-	began      time.Time       // when Start was called
-	local      *localOffsets   // of a broadcasting member; nil when brokers keep the offsets
+	subs       *subscriptions // the engine's
+	retryTopic string         // the group's
+	began      time.Time      // when Start was called
+	local      *localOffsets  // of a broadcasting member; nil when brokers keep the offsets
+	meters     metrics.Series[topicMeters]
 	base       context.Context // Start's ctx without its end: for what is done after ctx
 
 	ctx            context.Context // of the loops

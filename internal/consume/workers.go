@@ -71,6 +71,7 @@ type worker struct {
 	r         *run
 	h         *heldQueue
 	claimed   []taken // of h; empty: nothing to settle
+	claimedAt time.Time
 	inHandler bool
 	task      func() // instead of claimed: a pop, or the delivery of popped messages
 
@@ -145,7 +146,7 @@ func (w *worker) next(now time.Time) bool {
 			if len(w.claimed) == 0 { // dropped or reset meanwhile
 				continue
 			}
-			w.h = h
+			w.h, w.claimedAt = h, now
 			h.running++
 			h.lastGiven = now
 			r.counters.Running++
@@ -329,7 +330,7 @@ func (w *worker) setAside(bad []undecodable) (left []taken) {
 
 // call runs the handler. A panic is an error.
 func (w *worker) call(msgs []*message.Ext) (err error) {
-	w.inHandler = true
+	w.inHandler, err = true, errGoexit
 	offset := msgs[0].QueueOffset
 	defer func() {
 		if v := recover(); v != nil {
@@ -337,6 +338,7 @@ func (w *worker) call(msgs []*message.Ext) (err error) {
 			err = fmt.Errorf("the handler panicked: %v", v)
 			w.r.log.Error("consumer handler panicked", "queue", w.h.queue, "offset", offset, "panic", v, "stack", string(debug.Stack()))
 		}
+		w.r.countCall(w.h.queue.Topic, len(msgs), w.claimedAt, err)
 	}()
 	err = w.r.cfg.Handler(w.r.handlerCtx, msgs)
 	w.inHandler = false

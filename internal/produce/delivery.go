@@ -43,9 +43,12 @@ type attempt struct {
 
 // deliver tries brokers until one has stored the message, within SendTimeout.
 // Java: DefaultMQProducerImpl.sendDefaultImpl.
-func (p *Producer) deliver(ctx context.Context, out *outgoing) (*Result, error) {
+func (p *Producer) deliver(ctx context.Context, out *outgoing) (res *Result, err error) {
 	p.inFlight.Add(1)
-	defer p.inFlight.Add(-1)
+	defer func() {
+		p.Metrics.observe(out.req.BornTime, res != nil || err == nil)
+		p.inFlight.Add(-1)
+	}()
 	out.budget.Set(ctx, out.req.BornTime.Add(p.cfg.SendTimeout))
 	defer out.budget.End()
 	if err := ctx.Err(); err != nil {

@@ -83,6 +83,7 @@ type Producer struct {
 	checkers     *node.Tasks
 
 	sent, failed, retried, inFlight atomic.Int64
+	Metrics                         Metrics
 }
 
 // Init configures a zero Producer.

@@ -1,0 +1,121 @@
+package consume
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/metrics"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// topicMeters are a run's instruments for one topic. Java: ConsumerStatsManager.
+type topicMeters struct {
+	pulls            metrics.Meter // that brought messages; Sum is their time
+	consumed, failed metrics.Meter // Sum is the time of the handler calls
+	handlerTime      metrics.Histogram
+}
+
+// metersOf counts all light queues as one topic.
+func (r *run) metersOf(topic string) *topicMeters { return r.meters.At(meterKey(topic)) }
+
+func meterKey(topic string) metrics.Key {
+	if message.IsLightQueue(topic) {
+		topic = message.LightQueuePrefix
+	}
+	return metrics.Key{Topic: topic}
+}
+
+// countPull counts a pull or pop that brought n messages.
+func (r *run) countPull(topic string, n int, took time.Duration) {
+	if n > 0 {
+		r.metersOf(topic).pulls.Add(time.Now(), int64(n), int64(took))
+	}
+}
+
+// countCall counts a handler call for n messages that has just ended.
+func (r *run) countCall(topic string, n int, began time.Time, err error) {
+	m, took, done := r.metersOf(topic), time.Since(began), judge(err, n).done
+	m.handlerTime.Observe(took)
+	if done == n {
+		m.consumed.Add(began.Add(took), int64(n), int64(took))
+		return
+	}
+	m.failed.Add(began.Add(took), int64(n-done), int64(took))
+	if done > 0 {
+		m.consumed.Add(began.Add(took), int64(done), 0)
+	}
+}
+
+// countConsumed counts messages that were consumed without a handler.
+func (r *run) countConsumed(topic string, n int) {
+	if n > 0 {
+		r.metersOf(topic).consumed.Add(time.Now(), int64(n), 0)
+	}
+}
+
+// TopicMetrics is an engine's work on one topic. pocketmq.ConsumerTopicMetrics documents the fields.
+type TopicMetrics struct {
+	Topic                      string
+	Received, Consumed, Failed int64
+	ConsumeRate                float64
+	ConsumeTime                metrics.Distribution
+	Cached                     int
+	CachedBytes                int64
+}
+
+// Metrics returns the figures of the topics that are subscribed or held, sorted.
+func (e *Engine) Metrics() (list []TopicMetrics) {
+	r, now := e.current(), time.Now()
+	if r == nil {
+		return nil
+	}
+	topics := r.meteredTopics()
+	for _, k := range slices.SortedFunc(maps.Keys(topics), metrics.Key.Compare) {
+		t, m := topics[k], r.meters.At(k)
+		consumed := m.consumed.Traffic(r.began, now)
+		t.Topic, t.Received, t.Consumed, t.Failed = k.Topic, m.pulls.Total().Count, consumed.Messages, m.failed.Total().Count
+		t.ConsumeRate, t.ConsumeTime = consumed.Rate, m.handlerTime.Snapshot()
+		list = append(list, t)
+	}
+	return list
+}
+
+// meteredTopics returns the current topics with their cached messages, and forgets all others.
+func (r *run) meteredTopics() map[metrics.Key]TopicMetrics {
+	topics := make(map[metrics.Key]TopicMetrics)
+	for _, s := range r.subs.tell() {
+		topics[meterKey(s.Topic)] = TopicMetrics{}
+	}
+	r.mu.Lock()
+	for q, h := range r.held {
+		t := topics[meterKey(q.Topic)]
+		t.Cached, t.CachedBytes = t.Cached+h.pq.count, t.CachedBytes+h.pq.bytes
+		topics[meterKey(q.Topic)] = t
+	}
+	r.mu.Unlock()
+	r.meters.DeleteFunc(func(k metrics.Key) bool {
+		_, current := topics[k]
+		return !current
+	})
+	return topics
+}
+
+// statusTable returns the figures of a consumer's running info. Java: ConsumerStatsManager.consumeStatus.
+func (r *run) statusTable(now time.Time) map[string]protocol.ConsumeStatus {
+	table := make(map[string]protocol.ConsumeStatus)
+	for k := range r.meteredTopics() {
+		m := r.meters.At(k)
+		pulls, ok, failed := m.pulls.Window(metrics.Minute, r.began, now), m.consumed.Window(metrics.Minute, r.began, now), m.failed.Window(metrics.Minute, r.began, now)
+		table[k.Topic] = protocol.ConsumeStatus{
+			PullRate: pulls.PerSecond(pulls.Count), PullTime: time.Duration(pulls.Sum / max(pulls.Calls, 1)),
+			ConsumeRate: ok.PerSecond(ok.Count), ConsumeTime: time.Duration((ok.Sum + failed.Sum) / max(ok.Calls+failed.Calls, 1)),
+			FailRate: failed.PerSecond(failed.Count), FailedLastHour: m.failed.Window(metrics.Hour, r.began, now).Count,
+		}
+	}
+	return table
+}
+
+// Group returns the consumer group.
+func (c *Consumer) Group() string { return c.cfg.Group }
