@@ -92,6 +92,9 @@ type ConsumerConfig struct {
 	// committed nor sent back.
 	Handler func(ctx context.Context, msgs []*MessageExt) error
 
+	// Interceptors wrap every Handler call, the first one outermost (ConsumeMessageHook).
+	Interceptors []ConsumeInterceptor
+
 	// Orderly delivers each queue in offset order, with one Handler call per queue at a
 	// time and up to Concurrency calls in total (MessageListenerOrderly). Messages with the
 	// same ShardingKey share a queue.
@@ -174,6 +177,30 @@ type ConsumerConfig struct {
 	Logger  *slog.Logger // nil = silent
 }
 
+// ConsumeInterceptor wraps a Handler call. It calls next, possibly with another context,
+// and returns next's error or one of its own, which counts as the Handler's. Returning nil
+// without calling next marks the messages consumed.
+type ConsumeInterceptor func(ctx context.Context, c ConsumeInfo, next func(context.Context) error) error
+
+// ConsumeInfo describes a Handler call to a ConsumeInterceptor.
+type ConsumeInfo struct {
+	Group, ClientID string
+	Messages        []*MessageExt // those that the Handler gets
+}
+
+// intercepted returns the Handler inside its interceptors.
+func (cfg *ConsumerConfig) intercepted(clientID func() string) func(context.Context, []*MessageExt) error {
+	handler, group := cfg.Handler, cfg.Group
+	for _, intercept := range slices.Backward(cfg.Interceptors) {
+		inner := handler
+		handler = func(ctx context.Context, msgs []*MessageExt) error {
+			info := ConsumeInfo{Group: group, ClientID: clientID(), Messages: msgs}
+			return intercept(ctx, info, func(ctx context.Context) error { return inner(ctx, msgs) })
+		}
+	}
+	return handler
+}
+
 // Consumer pushes messages to a Handler. It divides the subscribed queues with the
 // other members of its group, pulls its own and commits their offsets. Safe for
 // concurrent use. Java: DefaultMQPushConsumer.
@@ -193,6 +220,9 @@ func newConsumer(cfg ConsumerConfig, events *emitter) (*Consumer, error) {
 	cfg.checkShared(&p)
 	if cfg.Handler == nil {
 		p.add("Handler is nil")
+	}
+	if i := slices.IndexFunc(cfg.Interceptors, func(f ConsumeInterceptor) bool { return f == nil }); i >= 0 {
+		p.add("Interceptors[%d] is nil", i)
 	}
 	cfg.checkPop(&p)
 	positive(&p, "Concurrency", &cfg.Concurrency, defaultConcurrency)
@@ -214,7 +244,7 @@ func newConsumer(cfg ConsumerConfig, events *emitter) (*Consumer, error) {
 	}
 	c := new(Consumer)
 	cfg.initShared(&c.impl, "consumer", events, consume.Config{
-		Handler: cfg.Handler, Orderly: cfg.Orderly, Concurrency: cfg.Concurrency, BatchSize: cfg.BatchSize, PullBatchSize: cfg.PullBatchSize,
+		Handler: cfg.intercepted(c.ClientID), Orderly: cfg.Orderly, Concurrency: cfg.Concurrency, BatchSize: cfg.BatchSize, PullBatchSize: cfg.PullBatchSize,
 		MaxCached: cfg.MaxCached, MaxCachedBytes: cfg.MaxCachedBytes, MaxCachedTotal: cfg.MaxCachedTotal, MaxSpan: cfg.MaxSpan,
 		MaxReconsume: maxReconsume(cfg.MaxReconsume), ConsumeTimeout: cfg.ConsumeTimeout, CloseTimeout: cfg.CloseTimeout,
 		Pop: cfg.Pop, BrokerAssignment: cfg.BrokerAssignment, Invisible: cfg.InvisibleDuration,

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/fault"
@@ -20,12 +21,13 @@ const (
 	// Brokers send checks to any producer of the group, and a plain one cannot answer them.
 	defaultTransactionGroup = "DEFAULT_TRANSACTION_PRODUCER"
 
-	defaultSendTimeout  = 3 * time.Second
-	defaultRetries      = 2
-	defaultCompressOver = 4096
-	defaultClientQueues = 4
-	defaultMaxInFlight  = 1000
-	maxRetries          = 100
+	defaultSendTimeout      = 3 * time.Second
+	defaultRetries          = 2
+	defaultCompressOver     = 4096
+	defaultClientQueues     = 4
+	defaultMaxInFlight      = 1000
+	defaultMaxInFlightBytes = 64 << 20
+	maxRetries              = 100
 )
 
 // ProducerConfig configures a Producer. NewProducer copies it. Defaults are in square
@@ -44,7 +46,8 @@ type ProducerConfig struct {
 	Compression        Compression   // [Zlib] (compressType)
 	MaxMessageSize     int           // bytes of an uncompressed body, or of a whole batch [4 MiB] (maxMessageSize)
 	DefaultTopicQueues int           // queues requested for an auto-created topic [4] (defaultTopicQueueNums)
-	MaxInFlight        int           // asynchronous sends running at once [1000]
+	MaxInFlight        int           // unfinished asynchronous sends [1000]
+	MaxInFlightBytes   int64         // their bodies together; each counts as at least MaxInFlightBytes/MaxInFlight, and a larger one is sent alone [64 MiB]
 
 	// Fault controls when slow or failing brokers are avoided. With the zero value, a retry
 	// avoids only the broker that just failed. fault.V5() is RocketMQ's latency fault
@@ -58,8 +61,69 @@ type ProducerConfig struct {
 	// ctx ends after 30 s or with Close (TransactionListener.checkLocalTransaction).
 	CheckTransaction func(ctx context.Context, m *MessageExt) (TransactionState, error)
 
+	// Interceptors run in order before every send, and get its outcome in reverse order
+	// (SendMessageHook).
+	Interceptors []SendInterceptor
+
 	Timings Timings
 	Logger  *slog.Logger // nil = silent
+}
+
+// SendInterceptor runs on the caller's goroutine, once for all attempts of a send. An
+// error cancels the send and is returned to the caller. Otherwise done, unless it is nil,
+// runs once with the outcome: before the call returns, or before SendAsync's callback.
+type SendInterceptor func(ctx context.Context, s SendInfo) (done func(SendOutcome), err error)
+
+// SendInfo describes a send to a SendInterceptor.
+type SendInfo struct {
+	Group, ClientID string
+	// Messages are copies that the interceptor may change; Properties is never nil. The
+	// bytes of Body are the caller's: replace it rather than change it, and do not read it
+	// in done. There are several only in SendBatch. A reply has no Topic.
+	Messages      []*Message
+	Transactional bool // done runs after the local transaction and its decision
+}
+
+// SendOutcome is how a send ended. For a Request it is that of storing the message.
+type SendOutcome struct {
+	Result *SendResult // nil after a failure or a one-way send
+	Err    error
+	// The broker reports these with a Result. Without TraceOn it wants no message trace.
+	Region  string
+	TraceOn bool
+}
+
+// chainSend combines interceptors. It returns nil for none.
+func chainSend(list []SendInterceptor, group, clientID string) produce.Interceptor {
+	if len(list) == 0 {
+		return nil
+	}
+	return func(ctx context.Context, ms []*Message, transactional bool) (produce.Observer, error) {
+		var dones []func(SendOutcome)
+		observer := func(r *produce.Result, err error) {
+			var o SendOutcome
+			if o.Result, o.Err = sendResult(r, err); r != nil {
+				o.Region, o.TraceOn = r.Region, r.TraceOn
+				if transactional {
+					o.Result.TransactionID, o.Result.TransactionState = r.MsgID, r.State
+				}
+			}
+			for _, done := range slices.Backward(dones) {
+				done(o)
+			}
+		}
+		for _, intercept := range list {
+			done, err := intercept(ctx, SendInfo{Group: group, ClientID: clientID, Messages: ms, Transactional: transactional})
+			if err != nil {
+				observer(nil, err)
+				return nil, err
+			}
+			if done != nil {
+				dones = append(dones, done)
+			}
+		}
+		return observer, nil
+	}
 }
 
 // Producer sends messages. Safe for concurrent use. Java: DefaultMQProducer.
@@ -98,6 +162,10 @@ func newProducer(cfg ProducerConfig, events *emitter) (*Producer, error) {
 	positive(&p, "MaxMessageSize", &cfg.MaxMessageSize, defaultMaxMessageSize)
 	positive(&p, "DefaultTopicQueues", &cfg.DefaultTopicQueues, defaultClientQueues)
 	positive(&p, "MaxInFlight", &cfg.MaxInFlight, defaultMaxInFlight)
+	positive(&p, "MaxInFlightBytes", &cfg.MaxInFlightBytes, defaultMaxInFlightBytes)
+	if i := slices.IndexFunc(cfg.Interceptors, func(f SendInterceptor) bool { return f == nil }); i >= 0 {
+		p.add("Interceptors[%d] is nil", i)
+	}
 	p.check("Fault", cfg.Fault.Validate())
 	cfg.Timings.validate(&p)
 	if err := p.err(); err != nil {
@@ -110,8 +178,8 @@ func newProducer(cfg ProducerConfig, events *emitter) (*Producer, error) {
 		Group: cfg.Group, Keys: id.UniqKeys(), Client: clientConfig(id.ID, cfg.NameServers, cfg.Transport, cfg.Timings.withDefaults(), log),
 		SendTimeout: cfg.SendTimeout, AttemptTimeout: cfg.AttemptTimeout, Retries: cfg.Retries,
 		CompressOver: cfg.CompressOver, Compression: cfg.Compression, MaxMessageSize: cfg.MaxMessageSize,
-		DefaultTopicQueues: cfg.DefaultTopicQueues, MaxInFlight: cfg.MaxInFlight, Fault: cfg.Fault,
-		CheckTransaction: cfg.CheckTransaction,
+		DefaultTopicQueues: cfg.DefaultTopicQueues, MaxInFlight: cfg.MaxInFlight, MaxInFlightBytes: cfg.MaxInFlightBytes, Fault: cfg.Fault,
+		CheckTransaction: cfg.CheckTransaction, Intercept: chainSend(slices.Clone(cfg.Interceptors), cfg.Group, id.ID),
 		OnAvoided: func(broker string, latency time.Duration, until time.Time) {
 			events.emit(id.ID, func(b EventBase) Event { return BrokerAvoided{b, broker, latency, until} })
 		},
@@ -214,9 +282,14 @@ func (p *Producer) SendOneway(ctx context.Context, m *Message) error {
 // another goroutine with Send's results. Otherwise done never runs. A panic in done is
 // recovered and logged.
 //
-// While MaxInFlight sends are running, SendAsync blocks until one finishes or ctx ends.
-// ctx also limits the send itself. Asynchronous sends are unordered. m may be reused
-// once SendAsync returns.
+// Each queue has one request in flight, and the messages that wait behind it go out as
+// one batch. Successful sends with the same ShardingKey are stored in call order, also
+// before a later Send. Callbacks run in any order, and may block.
+//
+// While MaxInFlight or MaxInFlightBytes is reached, SendAsync blocks until there is room
+// or ctx ends. ctx also limits the send itself. SendTimeout starts anew for a waiting
+// message when the request ahead of it succeeds, and a batch has the time of its newest
+// message. m may be reused once SendAsync returns.
 func (p *Producer) SendAsync(ctx context.Context, m *Message, done func(*SendResult, error)) error {
 	if done == nil {
 		return p.impl.SendAsync(ctx, m, nil) // refused

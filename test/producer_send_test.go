@@ -545,7 +545,7 @@ func TestSendAsyncBlocksAtMaxInFlight(t *testing.T) {
 		assert.Equal(t, 500*time.Millisecond, time.Since(begin), "as soon as one of them has ended")
 		require.NoError(t, p.Shutdown(t.Context()))
 		assert.Equal(t, int64(3), done.Load(), "Shutdown lets them end")
-		assert.Equal(t, time.Second, time.Since(begin))
+		assert.Contains(t, []time.Duration{time.Second, 1500 * time.Millisecond}, time.Since(begin), "the queue takes two or three requests")
 	})
 }
 

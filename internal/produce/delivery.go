@@ -41,18 +41,25 @@ type attempt struct {
 	err    error
 }
 
-// deliver tries brokers until one has stored the message, within SendTimeout.
-// Java: DefaultMQProducerImpl.sendDefaultImpl.
-func (p *Producer) deliver(ctx context.Context, out *outgoing) (res *Result, err error) {
+// deliver performs a synchronous send within SendTimeout.
+func (p *Producer) deliver(ctx context.Context, out *outgoing) (*Result, error) {
 	p.inFlight.Add(1)
-	defer func() {
-		p.Metrics.observe(out.req.BornTime, res != nil || err == nil)
-		p.inFlight.Add(-1)
-	}()
-	out.budget.Set(ctx, out.req.BornTime.Add(p.cfg.SendTimeout))
+	defer p.inFlight.Add(-1)
+	res, err := p.deliverUntil(ctx, out, out.req.BornTime.Add(p.cfg.SendTimeout))
+	p.Metrics.observe(time.Since(out.req.BornTime), res != nil || err == nil)
+	return res, err
+}
+
+// deliverUntil tries brokers until one has stored the message.
+// Java: DefaultMQProducerImpl.sendDefaultImpl.
+func (p *Producer) deliverUntil(ctx context.Context, out *outgoing, until time.Time) (*Result, error) {
+	out.budget.Set(ctx, until)
 	defer out.budget.End()
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("nothing was sent: %w", err)
+	}
+	if key := out.target.key; key != "" && !out.async && !p.pipeline.awaitStream(&out.budget, stream{out.req.Topic, key}) {
+		return nil, p.withCause(ctx, &out.budget, "nothing was sent: earlier asynchronous sends with the same sharding key have not ended")
 	}
 	d := delivery{p: p, ctx: ctx, out: out, attempts: 1, pause: client.FirstMasterPause}
 	if !out.req.Oneway {
@@ -121,6 +128,10 @@ func (d *delivery) choose() (err error) {
 	}
 	if d.out.reply != nil && len(d.tried) == 0 {
 		from = d.out.reply.prefer(from)
+	}
+	if q := d.out.target.first; q.BrokerName != "" && len(d.tried) == 0 && (fixed || slices.Contains(from, q)) {
+		d.queue = q
+		return nil
 	}
 	d.queue, err = p.choose(d.out, from, d.queue.BrokerName)
 	return err
@@ -352,7 +363,7 @@ func (d *delivery) sendOnce(ctx context.Context) (*Result, error) {
 		return nil, nil
 	}
 	out.result = Result{
-		MsgID: out.msgID, MsgIDs: out.msgIDs, OffsetMsgID: resp.MsgID, RecallHandle: resp.RecallHandle,
+		MsgID: out.msgID, MsgIDs: out.msgIDs, OffsetMsgID: resp.MsgID, RecallHandle: resp.RecallHandle, Region: resp.Region, TraceOn: resp.TraceOn,
 		Queue: message.Queue{Topic: queue.Topic, BrokerName: queue.BrokerName, QueueID: resp.QueueID}, QueueOffset: resp.QueueOffset,
 	}
 	return &out.result, err

@@ -9,11 +9,11 @@ import (
 // Metrics holds a producer's instruments.
 type Metrics struct{ SendTime, FailedTime metrics.Histogram }
 
-func (m *Metrics) observe(began time.Time, sent bool) {
+func (m *Metrics) observe(took time.Duration, sent bool) {
 	if sent {
-		m.SendTime.Observe(time.Since(began))
+		m.SendTime.Observe(took)
 	} else {
-		m.FailedTime.Observe(time.Since(began))
+		m.FailedTime.Observe(took)
 	}
 }
 

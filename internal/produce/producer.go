@@ -4,10 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"log/slog"
-	"runtime/debug"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -33,8 +30,10 @@ type Config struct {
 	MaxMessageSize     int
 	DefaultTopicQueues int // 0 = sends create no topic
 	MaxInFlight        int
+	MaxInFlightBytes   int64
 	Fault              fault.Config
 
+	Intercept        Interceptor // nil = none
 	CheckTransaction func(context.Context, *message.Ext) (protocol.TransactionState, error)
 
 	// OnAvoided reports that the producer begins to avoid a broker. It must not block.
@@ -48,6 +47,9 @@ type Result struct {
 	Queue              message.Queue
 	QueueOffset        int64
 	RecallHandle       string
+	Region             string
+	TraceOn            bool
+	State              protocol.TransactionState // of a transaction
 }
 
 // Status holds a producer's counters.
@@ -69,9 +71,11 @@ type Producer struct {
 
 	requests     requests
 	faults       faultStrategy
-	cursors      sync.Map        // topic -> *fault.Counter
-	timerBrokers sync.Map        // addresses of brokers known to have timers
-	slots        chan struct{}   // one per asynchronous send
+	cursors      sync.Map // topic -> *fault.Counter
+	timerBrokers sync.Map // addresses of brokers known to have timers
+	window       window
+	pipeline     pipeline
+	asyncSends   sync.Pool       // of *asyncSend
 	ctx          context.Context // ends with Close
 	cancel       context.CancelFunc
 	sends        node.InFlight // an asynchronous send counts until its callback returns
@@ -93,6 +97,9 @@ func (p *Producer) Init(cfg Config) {
 	cfg.Client.PeerFor = func(addr string) protocol.Handler { return peer{p, addr} }
 	p.requests.prefix = rand.Text() + "-"
 	p.cfg, p.log = cfg, cfg.Client.Logger
+	p.window = newWindow(cfg.MaxInFlight, cfg.MaxInFlightBytes)
+	p.pipeline = pipeline{p: p, lanes: make(map[laneID]*lane), streams: make(map[stream]streamTail)}
+	p.asyncSends.New = func() any { return new(asyncSend) }
 	p.Life.Name = "producer " + cfg.Client.Node
 	p.SetFault(cfg.Fault)
 }
@@ -112,7 +119,6 @@ func (p *Producer) Start(ctx context.Context) error {
 		}
 		p.release = release
 		p.codec = message.NewCodec()
-		p.slots = make(chan struct{}, p.cfg.MaxInFlight)
 		p.ctx, p.cancel = context.WithCancel(context.WithoutCancel(ctx))
 		p.client = client.New(p.cfg.Client)
 		if p.cfg.CheckTransaction != nil {
@@ -179,23 +185,35 @@ func (p *Producer) begin() error {
 
 // Send delivers one message.
 func (p *Producer) Send(ctx context.Context, m *message.Message, to Target) (*Result, error) {
-	return p.send(ctx, func() (*outgoing, error) { return p.prepare(m, to) })
+	m, observer, err := p.interceptOne(ctx, m, false)
+	if err != nil {
+		return nil, err
+	}
+	return observer.notify(p.send(ctx, func() (*outgoing, error) { return p.prepare(m, to) }))
 }
 
 // SendBatch delivers messages to one queue in one request.
 func (p *Producer) SendBatch(ctx context.Context, ms []*message.Message) (*Result, error) {
-	return p.send(ctx, func() (*outgoing, error) { return p.prepareBatch(ms) })
+	ms, observer, err := p.intercept(ctx, ms, false)
+	if err != nil {
+		return nil, err
+	}
+	return observer.notify(p.send(ctx, func() (*outgoing, error) { return p.prepareBatch(ms) }))
 }
 
 // SendOneway makes one attempt and does not wait for a response.
 func (p *Producer) SendOneway(ctx context.Context, m *message.Message) error {
-	_, err := p.send(ctx, func() (*outgoing, error) {
+	m, observer, err := p.interceptOne(ctx, m, false)
+	if err != nil {
+		return err
+	}
+	_, err = observer.notify(p.send(ctx, func() (*outgoing, error) {
 		out, err := p.prepare(m, Target{})
 		if err == nil {
 			out.req.Oneway = true
 		}
 		return out, err
-	})
+	}))
 	return err
 }
 
@@ -219,64 +237,4 @@ func (p *Producer) count(res *Result, err error) (*Result, error) {
 		p.failed.Add(1)
 	}
 	return res, err
-}
-
-// Callback receives the outcome of an asynchronous send.
-type Callback interface{ Done(*Result, error) }
-
-// SendAsync delivers m on a new goroutine and calls done there.
-func (p *Producer) SendAsync(ctx context.Context, m *message.Message, done Callback) error {
-	if err := p.begin(); err != nil {
-		return err
-	}
-	out, err := p.reserve(ctx, m, done)
-	if err != nil {
-		p.sends.Leave()
-		return err
-	}
-	go func() {
-		defer p.sends.Leave()
-		sendCtx, cancel := context.WithCancel(ctx)
-		stop := context.AfterFunc(p.ctx, cancel)
-		res, err := p.count(p.deliver(sendCtx, out))
-		stop()
-		cancel()
-		<-p.slots // before done: it may send the next one
-		defer func() {
-			if r := recover(); r != nil {
-				p.log.Error("SendAsync callback panicked", "panic", r, "stack", string(debug.Stack()))
-			}
-		}()
-		done.Done(res, err)
-	}()
-	return nil
-}
-
-// reserve prepares an asynchronous send and takes one of MaxInFlight slots.
-func (p *Producer) reserve(ctx context.Context, m *message.Message, done Callback) (*outgoing, error) {
-	if done == nil {
-		return nil, fmt.Errorf("%w: SendAsync without a callback; use SendOneway", protocol.ErrIllegalMessage)
-	}
-	out, err := p.prepare(m, Target{})
-	if err != nil {
-		p.failed.Add(1)
-		return nil, err
-	}
-	select {
-	case p.slots <- struct{}{}:
-	case <-ctx.Done():
-		return nil, fmt.Errorf("waiting for one of %d asynchronous sends to end (ProducerConfig.MaxInFlight): %w", p.cfg.MaxInFlight, ctx.Err())
-	case <-p.ctx.Done():
-		return nil, p.Life.NotRunning()
-	}
-	if p.ctx.Err() != nil {
-		<-p.slots
-		return nil, p.Life.NotRunning()
-	}
-	out.async = true
-	out.req.BornTime = time.Now() // SendTimeout does not count the wait for a slot
-	if out.req.SysFlag&message.FlagCompressed == 0 {
-		out.req.Body = slices.Clone(out.req.Body)
-	}
-	return out, nil
 }

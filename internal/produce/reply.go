@@ -24,7 +24,11 @@ type replyTarget struct {
 
 // Reply sends reply to the producer of request. Java: MessageUtil.createReplyMessage.
 func (p *Producer) Reply(ctx context.Context, request *message.Ext, reply *message.Message) (*Result, error) {
-	return p.send(ctx, func() (*outgoing, error) { return p.prepareReply(request, reply) })
+	reply, observer, err := p.interceptOne(ctx, reply, false)
+	if err != nil {
+		return nil, err
+	}
+	return observer.notify(p.send(ctx, func() (*outgoing, error) { return p.prepareReply(request, reply) }))
 }
 
 func (p *Producer) prepareReply(request *message.Ext, reply *message.Message) (*outgoing, error) {

@@ -53,8 +53,7 @@ func (p *Producer) prepare(m *message.Message, to Target) (*outgoing, error) {
 	// The unique key is the last property: its text serves as the id too.
 	end := len(out.req.Properties) - 1
 	out.msgID = out.req.Properties[end-len(key) : end]
-	// Consumers inflate up to a limit: a larger body is sent uncompressed.
-	if p.cfg.CompressOver > 0 && len(m.Body) >= p.cfg.CompressOver && len(m.Body) <= message.DefaultInflateLimit {
+	if p.compresses(m.Body) {
 		body, flag, err := p.codec.Compress(nil, m.Body, p.cfg.Compression)
 		if err != nil {
 			return nil, fmt.Errorf("compress %d bytes: %w", len(m.Body), err)
@@ -64,6 +63,12 @@ func (p *Producer) prepare(m *message.Message, to Target) (*outgoing, error) {
 		}
 	}
 	return out, nil
+}
+
+// compresses reports whether a body is to be compressed. Consumers inflate up to a limit,
+// so a larger body is not.
+func (p *Producer) compresses(body []byte) bool {
+	return p.cfg.CompressOver > 0 && len(body) >= p.cfg.CompressOver && len(body) <= message.DefaultInflateLimit
 }
 
 // prepareWith is prepare with encoded reserved properties, leaving room bytes for more.

@@ -52,15 +52,20 @@ func (p *Producer) Request(ctx context.Context, m *message.Message) (*message.Ex
 
 // exchange sends a request and keeps the producer's sessions open until its reply arrives.
 func (p *Producer) exchange(ctx context.Context, m *message.Message, id string, ttl time.Duration, arrived replySlot) (*protocol.PushReplyRequest, error) {
-	out, err := p.prepareWith(m, brokerRoom, message.EncodeProperties(map[string]string{
-		message.PropCorrelationID: id, message.PropReplyToClient: p.ID(), message.PropTTL: strconv.FormatInt(ttl.Milliseconds(), 10),
-	}))
+	m, observer, err := p.interceptOne(ctx, m, false)
 	if err != nil {
-		p.failed.Add(1)
 		return nil, err
 	}
-	out.isRequest = true
-	if stored, err := p.count(p.deliver(ctx, out)); stored == nil {
+	stored, err := observer.notify(p.send(ctx, func() (*outgoing, error) {
+		out, err := p.prepareWith(m, brokerRoom, message.EncodeProperties(map[string]string{
+			message.PropCorrelationID: id, message.PropReplyToClient: p.ID(), message.PropTTL: strconv.FormatInt(ttl.Milliseconds(), 10),
+		}))
+		if err == nil {
+			out.isRequest = true
+		}
+		return out, err
+	}))
+	if stored == nil {
 		return nil, err
 	}
 	redial := time.NewTicker(client.RedialPause)
@@ -72,13 +77,13 @@ func (p *Producer) exchange(ctx context.Context, m *message.Message, id string, 
 		case <-redial.C:
 			p.client.RedialMasters()
 		case <-p.ctx.Done():
-			return nil, fmt.Errorf("waiting for the reply to request %s: %w", out.msgID, p.Life.ErrClosed())
+			return nil, fmt.Errorf("waiting for the reply to request %s: %w", stored.MsgID, p.Life.ErrClosed())
 		case <-ctx.Done():
 			if !errors.Is(ctx.Err(), context.DeadlineExceeded) {
-				return nil, fmt.Errorf("waiting for the reply to request %s: %w", out.msgID, ctx.Err())
+				return nil, fmt.Errorf("waiting for the reply to request %s: %w", stored.MsgID, ctx.Err())
 			}
 			return nil, protocol.Tagged(fmt.Sprintf("request %s is stored, but got no reply within %v; check that a consumer of topic %q replies, or give the context a later deadline",
-				out.msgID, ttl.Round(time.Millisecond), m.Topic), protocol.ErrTimeout, ctx.Err())
+				stored.MsgID, ttl.Round(time.Millisecond), m.Topic), protocol.ErrTimeout, ctx.Err())
 		}
 	}
 }

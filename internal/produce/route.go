@@ -26,6 +26,7 @@ type Target struct {
 	Selector Selector
 	key      string // sharding key
 	message  *message.Message
+	first    message.Queue // chosen by the pipeline for the first attempt; zero = none
 }
 
 // fixed reports whether retries must use the same queue.
@@ -120,17 +121,26 @@ func (p *Producer) choose(out *outgoing, queues []message.Queue, failed string) 
 		}
 		return q, nil
 	case c.key != "":
-		h := fnv.New32a()
-		h.Write([]byte(c.key)) // never fails
-		return queues[h.Sum32()%uint32(len(queues))], nil
+		return queueOfKey(c.key, queues), nil
 	}
+	return p.nextQueue(out.req.Topic, queues, failed), nil
+}
+
+func queueOfKey(key string, queues []message.Queue) message.Queue {
+	h := fnv.New32a()
+	h.Write([]byte(key)) // never fails
+	return queues[h.Sum32()%uint32(len(queues))]
+}
+
+// nextQueue chooses round robin among the healthy brokers. queues is not empty.
+func (p *Producer) nextQueue(topic string, queues []message.Queue, failed string) message.Queue {
 	table := p.faults.table.Load()
 	var now time.Time
 	if table.cfg.Enabled { // otherwise Select ignores the time
 		now = time.Now()
 	}
-	q, _ := table.Select(queues, failed, p.cursor(out.req.Topic), now) // queues is not empty
-	return q, nil
+	q, _ := table.Select(queues, failed, p.cursor(topic), now)
+	return q
 }
 
 func callSelector(s Selector, m *message.Message, queues []message.Queue) (q message.Queue, err error) {

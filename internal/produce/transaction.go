@@ -27,7 +27,20 @@ type Transaction struct {
 
 // SendInTransaction prepares m, runs local and sends its decision.
 // Java: DefaultMQProducerImpl.sendMessageInTransaction.
-func (p *Producer) SendInTransaction(ctx context.Context, m *message.Message, local LocalFunc) (tx Transaction, err error) {
+func (p *Producer) SendInTransaction(ctx context.Context, m *message.Message, local LocalFunc) (Transaction, error) {
+	m, observer, err := p.interceptOne(ctx, m, true)
+	if err != nil {
+		return Transaction{}, err
+	}
+	tx, err := p.transact(ctx, m, local)
+	if tx.Prepared != nil {
+		tx.Prepared.State = tx.State
+	}
+	observer.notify(tx.Prepared, err)
+	return tx, err
+}
+
+func (p *Producer) transact(ctx context.Context, m *message.Message, local LocalFunc) (tx Transaction, err error) {
 	if err := p.begin(); err != nil {
 		return tx, err
 	}
