@@ -93,7 +93,7 @@ func TestConsumeInterceptorsWrapTheHandler(t *testing.T) {
 		mqtest.WaitConsumed(t, c, "g")
 		dead := mqtest.DeadLetters(t, c, "g")
 		require.Len(t, dead, 1)
-		assert.Equal(t, "a of g: b of g: inside ab", dead[0].LastError())
+		assert.Equal(t, "a of g: b of g: inside ab (dead letter)", dead[0].LastError())
 	})
 }
 
