@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/clip"
@@ -26,6 +27,9 @@ import (
 type AdminConfig struct {
 	NameServers []string // host:port, with a host name or IP literal; an entry may be a list, "a:9876;b:9876" (namesrvAddr)
 	Transport   Transport
+
+	Credentials acl.Credentials // sign every request; zero = unsigned (AclClientRPCHook)
+	Namespace   string          // prefix of topics and groups at the servers, "<Namespace>%<name>"; calls and results omit it (namespace)
 
 	// Cluster limits the Admin to the brokers of one cluster. With "", queries cover all
 	// clusters, and a change that would reach several fails with ErrInvalidConfig.
@@ -51,6 +55,7 @@ type Admin struct {
 func NewAdmin(cfg AdminConfig) (*Admin, error) {
 	p := configErrors{what: "AdminConfig"}
 	cfg.NameServers = checkConnection(&p, cfg.NameServers, cfg.Transport)
+	checkTenant(&p, cfg.Credentials, cfg.Namespace)
 	positive(&p, "Timeout", &cfg.Timeout, 5*time.Second)
 	if err := p.err(); err != nil {
 		return nil, err
@@ -64,7 +69,7 @@ func NewAdmin(cfg AdminConfig) (*Admin, error) {
 // Start makes the Admin usable. It contacts no server.
 func (a *Admin) Start(ctx context.Context) error {
 	return a.life.Start(ctx, func(context.Context) error {
-		a.client = client.New(clientConfig(a.id, a.cfg.NameServers, a.cfg.Transport, DefaultTimings(), a.log))
+		a.client = client.New(clientConfig(a.id, a.cfg.NameServers, clientTransport(a.cfg.Transport, a.cfg.Credentials, a.cfg.Namespace), DefaultTimings(), a.log))
 		a.client.Start()
 		a.codec = message.NewCodec()
 		return nil

@@ -27,7 +27,20 @@ const modulePath = "github.com/pocketmq/pocketmq"
 // any more has to go.
 var allowedImports = map[string]map[string]string{
 	"message": {},
+	"acl": {
+		"internal/addrpattern": "trusted addresses are validated",
+		"message":              "the names in permissions are validated",
+	},
+	"internal/addrpattern": {},
+	"internal/access": {
+		"acl":                  "the config that it enforces",
+		"internal/addrpattern": "trusted addresses",
+		"internal/clip":        "untrusted strings in errors",
+		"message":              "retry topics, light queues and stored records",
+		"protocol":             "the requests that it checks",
+	},
 	"protocol": {
+		"acl":     "a dial has credentials",
 		"message": "a locked queue is a message.Queue; what a message or a name is refused for is one sentinel, whoever finds it",
 	},
 	"rebalance": {
@@ -46,6 +59,7 @@ var allowedImports = map[string]map[string]string{
 		"message":          "the log holds message's stored records and assigns their offsets",
 	},
 	"remoting": {
+		"acl":                "requests are signed",
 		"internal/linkfault": "link faults act on accepted connections and on dials",
 		"internal/target":    "listeners are named for link faults",
 		"internal/neterr":    "resets on every operating system",
@@ -66,7 +80,9 @@ var allowedImports = map[string]map[string]string{
 	"internal/recall":    {},
 	"internal/history":   {}, // of tests only
 	"internal/node": {
-		"protocol": "sentinel errors, sessions and requests",
+		"acl":             "the credentials of a session",
+		"internal/access": "every handler has an access rule",
+		"protocol":        "sentinel errors, sessions and requests",
 	},
 	"internal/listen": {
 		"protocol": "it wraps a protocol.Transport",
@@ -76,6 +92,7 @@ var allowedImports = map[string]map[string]string{
 		"internal/target": "rules name nodes",
 	},
 	"internal/memnet": {
+		"acl":                "a session has the credentials of its dial",
 		"internal/linkfault": "the rules of its links",
 		"internal/target":    "rules name nodes",
 		"protocol":           "it is a protocol.Transport",
@@ -150,6 +167,8 @@ var allowedImports = map[string]map[string]string{
 		"protocol":         "pulls and sentinel errors",
 	},
 	".": {
+		"acl":                         "accounts and credentials in the configs",
+		"internal/access":             "wiring: policies and signing transports",
 		"internal/settle":             "Cluster.WaitConsumed and FastForward",
 		"internal/table":              "the running Table",
 		"internal/abspath":            "directories must survive os.Chdir",
@@ -248,7 +267,7 @@ var serverLayers = [][]string{
 		"internal/namesrv", "internal/controller",
 	},
 	{"internal/inject", "internal/settings", "internal/broker/mark", "internal/namesrv/routetable", "internal/namesrv/kvconfig"},
-	{"internal/node", "internal/metrics", "internal/statefile", "internal/clip", "internal/target", "internal/neterr", "internal/recall", "store", "ha", "protocol", "rebalance", "filter", "internal/sql92", "message"},
+	{"internal/node", "internal/metrics", "internal/statefile", "internal/clip", "internal/target", "internal/neterr", "internal/recall", "internal/access", "acl", "store", "ha", "protocol", "rebalance", "filter", "internal/sql92", "message"},
 }
 
 // layerOf returns a package's index in serverLayers, or -1.
@@ -265,6 +284,7 @@ var allowedModules = map[string]map[string]string{
 	"github.com/spf13/cobra":            {"cmd/pocketmq": "commands, help and shell completion"},
 	"github.com/spf13/pflag":            {"cmd/pocketmq": "cobra's flags"},
 	"github.com/tidwall/wal":            {"store": "the files of the commit log"},
+	"go.yaml.in/yaml/v3":                {"acl": "plain_acl.yml"},
 	"golang.org/x/sys":                  {"internal/broker/replication": "the boot ID of Windows"},
 	"golang.org/x/sync": {
 		".":                        "errgroup: members start, and are asked, at the same time",
@@ -279,6 +299,7 @@ var allowedModules = map[string]map[string]string{
 // goroutineOwners lists the files that start goroutines, by a go statement or a
 // Go method, with who ends them. Every goroutine has an owner that joins it.
 var goroutineOwners = map[string]string{
+	"internal/access/stream.go":               "the handshakes of streams: joined by the listener's Close",
 	"internal/broker/clients/relay.go":        "one request per member: joined before the handler returns",
 	"internal/broker/compact/service.go":      "compaction: joined when the master role ends",
 	"internal/broker/delay.go":                "delivery of delayed messages: joined when the master role ends",

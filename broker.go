@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
@@ -41,6 +43,14 @@ type BrokerConfig struct {
 	// hold several addresses: "a:9876;b:9876" (namesrvAddr).
 	NameServers []string
 	Transport   Transport
+
+	// ACL turns on access control: a request is denied unless an account may make it. Give
+	// it to all members of a group (aclEnable, authenticationEnabled).
+	ACL *acl.Config
+	// Credentials are what the broker signs with at name servers and other brokers. They
+	// must be those of an admin account there [the first admin account of ACL]
+	// (innerClientAuthenticationCredentials).
+	Credentials acl.Credentials
 
 	// Topics maps topic names to queue counts. They are created before the first
 	// registration; existing topics grow and never shrink. The only system topic
@@ -174,6 +184,7 @@ func newBroker(cfg BrokerConfig, w wiring) (*Broker, error) {
 		p.add("Dir is empty: a broker needs a data folder")
 	}
 	absolute(&p, "Dir", &cfg.Dir)
+	cfg.ACL = checkAccess(&p, cfg.ACL, &cfg.Credentials, true)
 	if w.groupSize != 1 {
 		cfg.checkReplicable(&p, "MaxMessageSize")
 	}
@@ -216,6 +227,7 @@ func (b *Broker) Start(ctx context.Context) error {
 // runConfig distributes the config over the broker's parts.
 func (b *Broker) runConfig() broker.Config {
 	cfg, t, w := &b.cfg, &b.cfg.Timings, &b.wire
+	policy := access.NewPolicy(cfg.ACL)
 	return broker.Config{
 		Addr: cfg.Addr, Advertise: cfg.AdvertiseAddr, NameServers: cfg.NameServers, MustRegister: w.mustRegister,
 		MaxMessageSize: cfg.MaxMessageSize, SlaveReadBytes: cfg.SlaveReadBytes, MaxDelay: cfg.MaxDelay,
@@ -223,7 +235,7 @@ func (b *Broker) runConfig() broker.Config {
 		CompactionInterval: t.Compaction, TombstoneRetention: cfg.TombstoneRetention,
 		RegisterInterval: t.BrokerRegister, BrokerExpire: t.BrokerExpire, PersistInterval: t.OffsetPersist,
 		ClientScan: t.ClientScan, ClientExpire: t.ClientExpire, LockExpire: t.LockExpire,
-		Transport: cfg.Transport, Faults: w.faults, Watch: w.watch,
+		Transport: access.Transport(cfg.Transport, cfg.Credentials, policy), Access: policy, Faults: w.faults, Watch: w.watch,
 		Events: serverEvents{cmp.Or(w.events, b.ownEvents), node.BrokerName(cfg.Name, cfg.ID)},
 		Store: store.Config{
 			Dir: cfg.Dir, Cluster: cfg.Cluster, Broker: cfg.Name, ID: cfg.ID,

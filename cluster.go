@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/abspath"
 	"github.com/pocketmq/pocketmq/internal/broker"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
@@ -48,6 +49,13 @@ type ClusterConfig struct {
 	// cluster is ephemeral: it never syncs, and Close removes its temporary directory.
 	Dir string
 
+	// ACL turns on access control at every server: a request is denied unless an account
+	// may make it. Clients need Credentials, also those started through the cluster.
+	ACL *acl.Config
+	// Credentials are what the members and Cluster.Admin sign with. They are added to ACL as
+	// an admin account [a random one]. Set them if servers outside the cluster join it.
+	Credentials acl.Credentials
+
 	Transport Transport    // nil = a new InMemory(); the cluster does not close it
 	Timings   Timings      // of all servers, and of clients started through the cluster
 	Logger    *slog.Logger // nil = silent
@@ -60,9 +68,9 @@ type BrokerGroup struct {
 	Slaves int      // how many [0]; their ids count from 1
 	Addrs  []string // by broker id; those that are missing are chosen by the Transport
 	// Config is what every member shares. Name, ID, Cluster, Addr, HAAddr, Dir,
-	// NameServers, Transport and OnEvent belong to the cluster and are refused. Fields of
-	// Timings and Logger, when set, replace the cluster's. Topics are added to the
-	// cluster's. AdvertiseAddr is a host without a port: each member has its own.
+	// NameServers, Transport, ACL, Credentials and OnEvent belong to the cluster and are
+	// refused. Fields of Timings and Logger, when set, replace the cluster's. Topics are added
+	// to the cluster's. AdvertiseAddr is a host without a port: each member has its own.
 	Config BrokerConfig
 }
 
@@ -200,7 +208,7 @@ func (c *Cluster) open(ctx context.Context) (err error) {
 			c.NameServer(i).run.Load().Ready()
 		}
 		c.reportUnconfigured()
-		admin, err := NewAdmin(AdminConfig{Cluster: c.cfg.Name, NameServers: c.NameServerAddrs(), Transport: c.cfg.Transport, Logger: c.cfg.Logger})
+		admin, err := NewAdmin(AdminConfig{Cluster: c.cfg.Name, NameServers: c.NameServerAddrs(), Transport: c.cfg.Transport, Credentials: c.cfg.Credentials, Logger: c.cfg.Logger})
 		if err != nil {
 			return err
 		}
@@ -251,7 +259,7 @@ func (c *Cluster) startNameServer(ctx context.Context, i int, addr string) (*Nam
 	name := fmt.Sprintf("ns-%d", i)
 	s, err := newNameServer(NameServerConfig{
 		Name: name, Addr: addr, Dir: datadir.NameServer(c.dir, name), NotifyMinBrokerID: true,
-		Transport: c.transport, Timings: c.cfg.Timings, Logger: c.cfg.Logger,
+		Transport: c.transport, ACL: c.cfg.ACL, Credentials: c.cfg.Credentials, Timings: c.cfg.Timings, Logger: c.cfg.Logger,
 	}, c.wire)
 	if err != nil {
 		return nil, err
@@ -313,7 +321,7 @@ func (c *Cluster) memberConfig(g BrokerGroup, id int64) BrokerConfig {
 	}
 	cfg.Dir = datadir.Broker(c.dir, g.Name, id)
 	cfg.NameServers = c.NameServerAddrs()
-	cfg.Transport = c.transport
+	cfg.Transport, cfg.ACL, cfg.Credentials = c.transport, c.cfg.ACL, c.cfg.Credentials
 	cfg.Timings = cfg.Timings.over(c.cfg.Timings)
 	if cfg.Logger == nil {
 		cfg.Logger = c.cfg.Logger

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/ha"
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/controller"
 	"github.com/pocketmq/pocketmq/internal/datadir"
@@ -495,7 +496,8 @@ func (c *Cluster) startController(ctx context.Context, g BrokerGroup) error {
 	}
 	ctl := controller.New(controller.Config{
 		Group: g.Name, Path: datadir.Controller(c.dir, g.Name), NoSync: c.wire.ephemeral,
-		Election: election, Transport: c.transport, Watch: c.wire.watch, Log: c.log.With("node", name),
+		Transport: access.Transport(c.transport, c.cfg.Credentials, access.NewPolicy(c.cfg.ACL)),
+		Election:  election, Watch: c.wire.watch, Log: c.log.With("node", name),
 		UncleanElection: func(id, epoch int64) {
 			c.wire.events.emit(name, func(b EventBase) Event { return UncleanElection{b, g.Name, id, epoch} })
 		},

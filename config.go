@@ -392,6 +392,7 @@ func (cfg ClusterConfig) withDefaults() (ClusterConfig, error) {
 	}
 	checkName(&p, "Name", cfg.Name)
 	absolute(&p, "Dir", &cfg.Dir)
+	cfg.checkAccess(&p)
 	if cfg.NameServers == 0 {
 		cfg.NameServers = max(len(cfg.NameServerAddrs), 1)
 	}
@@ -434,7 +435,7 @@ func (cfg ClusterConfig) checkGroup(p *configErrors, g BrokerGroup) {
 	}{
 		{"Name", g.Config.Name != ""}, {"ID", g.Config.ID != 0}, {"HAAddr", g.Config.HAAddr != ""}, {"Cluster", g.Config.Cluster != ""}, {"Addr", g.Config.Addr != ""},
 		{"Dir", g.Config.Dir != ""}, {"NameServers", g.Config.NameServers != nil}, {"Transport", g.Config.Transport != nil},
-		{"OnEvent", g.Config.OnEvent != nil},
+		{"OnEvent", g.Config.OnEvent != nil}, {"ACL", g.Config.ACL != nil}, {"Credentials", !g.Config.Credentials.IsZero()},
 	} {
 		if f.set {
 			own.add("Config.%s belongs to the cluster, leave it empty", f.name)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/consume"
 	"github.com/pocketmq/pocketmq/internal/datadir"
@@ -55,6 +56,9 @@ type ConsumerConfig struct {
 	ClientIP     string   // the other part: an IP literal [over TCP an address of this host, else 127.0.0.1] (clientIP)
 	NameServers  []string // host:port, with a host name or IP literal; an entry may be a list, "a:9876;b:9876" (namesrvAddr)
 	Transport    Transport
+
+	Credentials acl.Credentials // sign every request; zero = unsigned (AclClientRPCHook)
+	Namespace   string          // prefix of topics and groups at the servers, "<Namespace>%<name>"; calls and results omit it (namespace)
 
 	Subscriptions map[string]Filter // topic -> filter; must be equal for all members of the group; see Subscribe
 
@@ -277,6 +281,7 @@ func (cfg *ConsumerConfig) checkShared(p *configErrors) {
 	checkIdentity(p, cfg.Group, cfg.ClientIP, cfg.InstanceName)
 	nonNegative(p, "InflateLimit", cfg.InflateLimit)
 	cfg.NameServers = checkConnection(p, cfg.NameServers, cfg.Transport)
+	checkTenant(p, cfg.Credentials, cfg.Namespace)
 	for _, topic := range slices.Sorted(maps.Keys(cfg.Subscriptions)) {
 		p.check("Subscriptions", message.CheckTopic(topic))
 		p.check("Subscriptions", consume.CheckLightParent(topic, cfg.LightParent))
@@ -331,7 +336,7 @@ func (cfg *ConsumerConfig) initShared(c *consume.Consumer, kind string, events *
 	e.OnUnreadable = func(u consume.Unreadable) {
 		events.emit(id, func(b EventBase) Event { return MessageUnreadable{b, group, u.Queue, u.Offset, u.DeadLetter, u.Err} })
 	}
-	connection := clientConfig(id, cfg.NameServers, cfg.Transport, t, e.Logger)
+	connection := clientConfig(id, cfg.NameServers, clientTransport(cfg.Transport, cfg.Credentials, cfg.Namespace), t, e.Logger)
 	connection.LightParent = cfg.LightParent
 	c.Init(kind, e, connection)
 }

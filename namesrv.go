@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/namesrv"
 	"github.com/pocketmq/pocketmq/internal/node"
 )
@@ -29,6 +31,12 @@ type NameServerConfig struct {
 	// reconnects at once instead of within Timings.HARedial. RocketMQ's brokers with an
 	// acting master understand it too. A Cluster enables it (notifyMinBrokerIdChanged).
 	NotifyMinBrokerID bool
+
+	// ACL turns on access control. Anyone may then look up a route, and only admin accounts
+	// may register brokers or change anything.
+	ACL *acl.Config
+	// Credentials sign the notices of NotifyMinBrokerID [the first admin account of ACL].
+	Credentials acl.Credentials
 
 	Transport Transport
 	Timings   Timings
@@ -68,6 +76,7 @@ func newNameServer(cfg NameServerConfig, w wiring) (*NameServer, error) {
 	cfg.Timings.validate(&p)
 	checkAddr(&p, "Addr", cfg.Addr)
 	absolute(&p, "Dir", &cfg.Dir)
+	cfg.ACL = checkAccess(&p, cfg.ACL, &cfg.Credentials, cfg.NotifyMinBrokerID)
 	if cfg.Transport == nil {
 		p.add("Transport is nil: use pocketmq.InMemory() or pocketmq.TCP(host)")
 	}
@@ -86,10 +95,12 @@ func newNameServer(cfg NameServerConfig, w wiring) (*NameServer, error) {
 func (s *NameServer) Start(ctx context.Context) error {
 	return s.life.Start(ctx, func(ctx context.Context) error {
 		s.ownEvents = newEmitter(s.cfg.OnEvent)
+		policy := access.NewPolicy(s.cfg.ACL)
 		run, err := namesrv.Start(ctx, namesrv.Config{
 			Name: s.cfg.Name, Addr: s.cfg.Addr, Dir: s.cfg.Dir, NoSync: s.wire.ephemeral,
 			NotifyMinBrokerID: s.cfg.NotifyMinBrokerID, ScanDelay: s.cfg.Timings.BrokerScanDelay, Scan: s.cfg.Timings.BrokerScan,
-			AwaitReady: s.wire.inCluster, Transport: s.cfg.Transport, Faults: s.wire.faults, Log: s.log, Closing: s.wire.closing,
+			AwaitReady: s.wire.inCluster, Faults: s.wire.faults, Log: s.log, Closing: s.wire.closing,
+			Transport: access.Transport(s.cfg.Transport, s.cfg.Credentials, policy), Access: policy,
 			Events: serverEvents{cmp.Or(s.wire.events, s.ownEvents), s.cfg.Name},
 		})
 		if err != nil {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/fault"
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/clip"
@@ -38,6 +39,9 @@ type ProducerConfig struct {
 	ClientIP     string   // the other part: an IP literal [over TCP an address of this host, else 127.0.0.1] (clientIP)
 	NameServers  []string // host:port, with a host name or IP literal; an entry may be a list, "a:9876;b:9876" (namesrvAddr)
 	Transport    Transport
+
+	Credentials acl.Credentials // sign every request; zero = unsigned (AclClientRPCHook)
+	Namespace   string          // prefix of topics and groups at the servers, "<Namespace>%<name>"; calls and results omit it (namespace)
 
 	SendTimeout        time.Duration // for a send including all attempts [3 s] (sendMsgTimeout)
 	AttemptTimeout     time.Duration // for one attempt; 0 = remaining time / remaining attempts (sendMsgMaxTimeoutPerRequest)
@@ -149,6 +153,7 @@ func newProducer(cfg ProducerConfig, events *emitter) (*Producer, error) {
 	}
 	checkIdentity(&p, cfg.Group, cfg.ClientIP, cfg.InstanceName)
 	cfg.NameServers = checkConnection(&p, cfg.NameServers, cfg.Transport)
+	checkTenant(&p, cfg.Credentials, cfg.Namespace)
 	positive(&p, "SendTimeout", &cfg.SendTimeout, defaultSendTimeout)
 	nonNegative(&p, "AttemptTimeout", cfg.AttemptTimeout)
 	orNone(&p, "Retries", &cfg.Retries, defaultRetries)
@@ -175,7 +180,7 @@ func newProducer(cfg ProducerConfig, events *emitter) (*Producer, error) {
 	log := loggerOf(cfg.Logger, "client", id.ID, "group", cfg.Group)
 	pr := new(Producer)
 	pr.impl.Init(produce.Config{
-		Group: cfg.Group, Keys: id.UniqKeys(), Client: clientConfig(id.ID, cfg.NameServers, cfg.Transport, cfg.Timings.withDefaults(), log),
+		Group: cfg.Group, Keys: id.UniqKeys(), Client: clientConfig(id.ID, cfg.NameServers, clientTransport(cfg.Transport, cfg.Credentials, cfg.Namespace), cfg.Timings.withDefaults(), log),
 		SendTimeout: cfg.SendTimeout, AttemptTimeout: cfg.AttemptTimeout, Retries: cfg.Retries,
 		CompressOver: cfg.CompressOver, Compression: cfg.Compression, MaxMessageSize: cfg.MaxMessageSize,
 		DefaultTopicQueues: cfg.DefaultTopicQueues, MaxInFlight: cfg.MaxInFlight, MaxInFlightBytes: cfg.MaxInFlightBytes, Fault: cfg.Fault,

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/consume"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -36,6 +37,9 @@ type PullConsumerConfig struct {
 	ClientIP     string   // the other part: an IP literal [over TCP an address of this host, else 127.0.0.1] (clientIP)
 	NameServers  []string // host:port, with a host name or IP literal; an entry may be a list, "a:9876;b:9876" (namesrvAddr)
 	Transport    Transport
+
+	Credentials acl.Credentials // sign every request; zero = unsigned (AclClientRPCHook)
+	Namespace   string          // prefix of topics and groups at the servers, "<Namespace>%<name>"; calls and results omit it (namespace)
 
 	// Subscriptions maps topics to filters and makes the consumer a member of its group. It
 	// must be equal for all members; see Subscribe. Leave it empty to use Assign, or only
@@ -99,6 +103,7 @@ func newPullConsumer(cfg PullConsumerConfig, events *emitter) (*PullConsumer, er
 	p := configErrors{what: "PullConsumerConfig"}
 	shared := ConsumerConfig{
 		Group: cfg.Group, InstanceName: cfg.InstanceName, ClientIP: cfg.ClientIP, NameServers: cfg.NameServers, Transport: cfg.Transport,
+		Credentials: cfg.Credentials, Namespace: cfg.Namespace,
 		Subscriptions: cfg.Subscriptions, Model: cfg.Model, OffsetDir: cfg.OffsetDir, From: cfg.From, Strategy: cfg.Strategy,
 		LightParent: cfg.LightParent, InflateLimit: cfg.InflateLimit, Timings: cfg.Timings, Logger: cfg.Logger,
 	}

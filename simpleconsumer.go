@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/consume"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
@@ -24,6 +25,8 @@ type SimpleConsumerConfig struct {
 	ClientIP      string
 	NameServers   []string
 	Transport     Transport
+	Credentials   acl.Credentials
+	Namespace     string
 	Subscriptions map[string]Filter
 	From          ConsumeFrom
 	LightParent   string
@@ -74,6 +77,7 @@ func newSimpleConsumer(cfg SimpleConsumerConfig, events *emitter) (*SimpleConsum
 	p := configErrors{what: "SimpleConsumerConfig"}
 	shared := ConsumerConfig{
 		Group: cfg.Group, InstanceName: cfg.InstanceName, ClientIP: cfg.ClientIP, NameServers: cfg.NameServers, Transport: cfg.Transport,
+		Credentials: cfg.Credentials, Namespace: cfg.Namespace,
 		Subscriptions: cfg.Subscriptions, From: cfg.From, LightParent: cfg.LightParent,
 		InflateLimit: cfg.InflateLimit, Timings: cfg.Timings, Logger: cfg.Logger,
 	}

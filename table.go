@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/produce"
 	"github.com/pocketmq/pocketmq/internal/table"
 	"github.com/pocketmq/pocketmq/message"
@@ -18,6 +19,9 @@ type TableConfig struct {
 	Topic       string   // required; it must exist and be compacted, see TopicConfig.Compacted
 	NameServers []string // as in ProducerConfig
 	Transport   Transport
+
+	Credentials acl.Credentials // sign every request; zero = unsigned (AclClientRPCHook)
+	Namespace   string          // prefix of topics and groups at the servers, "<Namespace>%<name>"; calls and results omit it (namespace)
 
 	// Timeout is how long a send, and then a read, waits for a broker group without a
 	// master [10 s].
@@ -51,6 +55,7 @@ func newTable(cfg TableConfig, events *emitter) (*Table, error) {
 	p := configErrors{what: "TableConfig"}
 	p.check("Topic", message.CheckTopic(cfg.Topic))
 	cfg.NameServers = checkConnection(&p, cfg.NameServers, cfg.Transport)
+	checkTenant(&p, cfg.Credentials, cfg.Namespace)
 	positive(&p, "Timeout", &cfg.Timeout, defaultTableTimeout)
 	cfg.Timings.validate(&p)
 	if err := p.err(); err != nil {
@@ -63,6 +68,7 @@ func newTable(cfg TableConfig, events *emitter) (*Table, error) {
 		NewProducer: func() (*produce.Producer, error) {
 			pr, err := newProducer(ProducerConfig{
 				NameServers: cfg.NameServers, Transport: cfg.Transport, SendTimeout: cfg.Timeout, Timings: timings, Logger: cfg.Logger,
+				Credentials: cfg.Credentials, Namespace: cfg.Namespace,
 			}, events)
 			if err != nil {
 				return nil, err

@@ -56,6 +56,7 @@ var (
 	ErrInvalidConfig     = protocol.ErrInvalidConfig     // an invalid config or argument; lists all violations
 	ErrNoRoute           = protocol.ErrNoRoute           // no name server knows the topic (17)
 	ErrNoPermission      = protocol.ErrNoPermission      // the topic, group or broker does not allow the operation (16)
+	ErrAccessDenied      = protocol.ErrAccessDenied      // the credentials are missing or wrong, or the account lacks a permission; also matches ErrNoPermission
 	ErrNotMaster         = protocol.ErrNotMaster         // the broker cannot serve the request in its current role or state (11, 14, 1500)
 	ErrNotEnoughReplicas = protocol.ErrNotEnoughReplicas // fewer replicas are in sync than BrokerConfig.MinInSyncReplicas: nothing is stored (1)
 	ErrBrokerBusy        = protocol.ErrBrokerBusy        // the broker is overloaded (2, 215)

@@ -44,7 +44,7 @@ func Publish(t testing.TB, c *pocketmq.Cluster, msgs ...*pocketmq.Message) []*po
 	t.Helper()
 	ctx, cancel := waitContext(t)
 	defer cancel()
-	p, err := c.StartProducer(ctx, pocketmq.ProducerConfig{SendTimeout: 10 * time.Second})
+	p, err := c.StartProducer(ctx, pocketmq.ProducerConfig{SendTimeout: 10 * time.Second, Credentials: c.Credentials()})
 	if err != nil {
 		t.Fatalf("mqtest: publish: %v", err)
 	}
@@ -167,7 +167,7 @@ func newReader(ctx context.Context, t testing.TB, c *pocketmq.Cluster, topic str
 	if err := message.ValidateTopic(topic); err != nil {
 		t.Fatalf("mqtest: %v", err)
 	}
-	co, err := c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: readerGroup})
+	co, err := c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: readerGroup, Credentials: c.Credentials()})
 	if err != nil {
 		t.Fatalf("mqtest: read topic %s: %v", topic, err)
 	}

@@ -3,6 +3,7 @@ package protocol
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -17,6 +18,7 @@ var (
 	ErrInvalidConfig     = errors.New("invalid config")
 	ErrNoRoute           = errors.New("no route")
 	ErrNoPermission      = errors.New("no permission")
+	ErrAccessDenied      = errors.New("access denied")
 	ErrNotMaster         = errors.New("not the master")
 	ErrNotEnoughReplicas = errors.New("not enough in-sync replicas")
 	ErrBrokerBusy        = errors.New("broker busy")
@@ -50,7 +52,8 @@ const (
 	RemarkRole       = "[NOT_MASTER]"                        // with ServiceNotAvailable: nothing is stored; with SlaveNotAvailable outside sends
 	RemarkNoMessage  = "can not find message by the offset," // with SystemError, for ViewMessage; RocketMQ's text
 
-	RemarkNoRequester = "push reply message fail, channel of" // with SystemError, for SendReply; RocketMQ's text
+	RemarkAccessDenied = "[ACCESS_DENIED]"                     // with NoPermission
+	RemarkNoRequester  = "push reply message fail, channel of" // with SystemError, for SendReply; RocketMQ's text
 )
 
 // remarkInSyncJava is a RocketMQ broker's text for RemarkInSync.
@@ -72,6 +75,17 @@ func diskFullJava(remark string) bool {
 	return false
 }
 
+// accessDenied reports whether access control has refused the request, rather than the
+// settings of a topic or group. RocketMQ 4 responds with the text of an exception.
+// Java: AuthenticationException, AuthorizationException, AclException.
+func (e *Error) accessDenied() bool {
+	if e.Code == SystemError {
+		return strings.HasPrefix(e.Remark, "org.apache.rocketmq.acl.common.AclException")
+	}
+	prefixes := [...]string{RemarkAccessDenied, "User:", "check signature failed", "username cannot be null", "Authentication failed", "Authorization failed"}
+	return e.Code == NoPermission && slices.ContainsFunc(prefixes[:], func(p string) bool { return strings.HasPrefix(e.Remark, p) })
+}
+
 // Error is an unsuccessful response. On every transport, an error wraps an *Error if and
 // only if a server responded with it.
 type Error struct {
@@ -90,12 +104,13 @@ func (e *Error) Error() string {
 }
 
 // Is reports whether target is the sentinel of e's code, or an *Error with the
-// same code. IllegalOperation also matches the more specific ErrIllegalOperation.
+// same code. IllegalOperation also matches the more specific ErrIllegalOperation, and
+// a refusal by access control ErrAccessDenied.
 func (e *Error) Is(target error) bool {
 	if t, ok := target.(*Error); ok {
 		return t.Code == e.Code
 	}
-	return target == e.Sentinel() || target == ErrIllegalOperation && e.Code == IllegalOperation
+	return target == e.Sentinel() || target == ErrIllegalOperation && e.Code == IllegalOperation || target == ErrAccessDenied && e.accessDenied()
 }
 
 // Sentinel returns the sentinel for e's code and remark, or nil.
@@ -107,6 +122,8 @@ func (e *Error) Sentinel() error {
 			return ErrNotFound
 		case strings.HasPrefix(e.Remark, RemarkInSync), strings.HasPrefix(e.Remark, remarkInSyncJava):
 			return ErrNotEnoughReplicas
+		case e.accessDenied():
+			return ErrNoPermission
 		}
 	case NoMessage:
 		return ErrInvalidReceipt

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+
+	"github.com/pocketmq/pocketmq/acl"
 )
 
 // Transport carries all traffic between the nodes of a cluster, through the services of
@@ -58,6 +60,9 @@ type Listen struct {
 	// the transport does not choose the address for another owner's node, even after
 	// the Listener is closed. nil = no reservation.
 	Owner <-chan struct{}
+	// Signatures asks a transport that receives signed requests to pass each signature to
+	// the handler; see WithSignature.
+	Signatures bool
 }
 
 // Dial configures an outgoing session.
@@ -73,6 +78,9 @@ type Dial struct {
 	// session has ended. It may be nil. Without a transport's support, callers notice the
 	// end at their next call.
 	Lost chan<- struct{}
+	// Credentials authenticate the session's requests. A transport signs each request, or
+	// passes them on as Session.Credentials. DialStream does not use them.
+	Credentials acl.Credentials
 }
 
 // Session describes a caller to a server.
@@ -80,6 +88,9 @@ type Session struct {
 	Node   string         // the caller's node name; "" if unknown, as for official clients
 	Remote netip.AddrPort // the born host of the caller's messages
 	Peer   Peer           // never nil
+
+	// Credentials are those of the Dial if the transport stays within the process.
+	Credentials acl.Credentials
 }
 
 // Listener is a served address.

@@ -94,6 +94,8 @@ type site struct {
 	broker string     // the broker group's name; "" for other servers
 	frames *framePool // for the response
 
+	signatures bool // the server checks them
+
 	request *Frame // the one being served; set by serve
 }
 
@@ -182,6 +184,8 @@ func (c *command[Q, R]) serve(ctx context.Context, srv protocol.Handler, at site
 	case errors.As(err, &refused), err != nil && err == ctx.Err():
 	case err != nil:
 		err = protocol.Errorf(protocol.SystemError, "%s: %v", c.name, err)
+	case at.signatures:
+		r, err = protocol.Call[R](protocol.WithSignature(ctx, req.signature()), srv, q)
 	default:
 		r, err = protocol.Call[R](ctx, srv, q)
 	}

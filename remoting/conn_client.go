@@ -8,6 +8,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/linkfault"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -26,6 +27,10 @@ type client struct {
 	peer     protocol.Handler  // nil: requests of the server are refused
 	commands table
 
+	broker      string // the expected broker group, which every request names; may be ""
+	credentials acl.Credentials
+	greeting    Fields // with credentials; otherwise the link adds it
+
 	serial  *serialQueue
 	calls   *calls
 	cancels cancels
@@ -34,7 +39,7 @@ type client struct {
 
 // newClient serves conn, which was dialled for d, until it ends or Close.
 func newClient(conn net.Conn, d protocol.Dial, commands table) *client {
-	c := &client{addr: d.Addr, link: newLink(conn, idleLimit), peer: protocol.FromPeer(d.Peer), commands: commands}
+	c := &client{addr: d.Addr, link: newLink(conn, idleLimit), peer: protocol.FromPeer(d.Peer), commands: commands, broker: d.Broker, credentials: d.Credentials}
 	c.cancels.link = c.link
 	c.serial = newSerialQueue()
 	c.calls = newCalls(c.link.ctx, c.link, newWorkers(0), maxPeerCalls, maxPeerCalls, nil)
@@ -42,6 +47,9 @@ func newClient(conn net.Conn, d protocol.Dial, commands table) *client {
 		if f.Value != "" && len(f.Value) <= maxNode {
 			c.link.greeting = append(c.link.greeting, f)
 		}
+	}
+	if !c.credentials.IsZero() {
+		c.greeting, c.link.greeting = c.link.greeting, nil
 	}
 	c.link.start(service{request: c.request, done: func() {
 		c.serial.close()
@@ -125,10 +133,8 @@ func (c *client) Handle(ctx context.Context, q protocol.Request) (any, error) {
 		return nil, errNotSent(c.addr, err)
 	}
 	f := cmd.encode(c.link.frames.get(), q, LanguageUnknown)
-	if f.fitsBinary() {
-		f.Serialize = Binary // every server reads it, and it is half the work of JSON
-	}
 	if f.Oneway() {
+		c.complete(f)
 		err := c.link.send(ctx, f)
 		c.link.frames.put(f)
 		if err != nil {
@@ -140,6 +146,7 @@ func (c *client) Handle(ctx context.Context, q protocol.Request) (any, error) {
 	if at, ok := ctx.Deadline(); ok {
 		f.putLeft(at.Sub(start))
 	}
+	c.complete(f)
 	answer, err := c.link.ask(ctx, f)
 	opaque := f.Opaque
 	c.link.frames.put(f)
@@ -177,6 +184,23 @@ func (c *client) Handle(ctx context.Context, q protocol.Request) (any, error) {
 		}
 	}
 	return r, err
+}
+
+// complete adds the broker's name and the signature to a request, and selects its header
+// format. No field may be added afterwards.
+func (c *client) complete(f *Frame) {
+	f.putIfAny(f.brokerField(), c.broker)
+	binary := f.fitsBinary() // every server reads it, and it is half the work of JSON
+	if !c.credentials.IsZero() {
+		if !c.link.heard.Load() { // any of these requests may be the first to arrive
+			f.Ext = append(f.Ext, c.greeting...)
+		}
+		f.sign(c.credentials)
+		binary = binary && !f.hasEmptyField()
+	}
+	if binary {
+		f.Serialize = Binary
+	}
 }
 
 // deadlined is a context that is its parent with a deadline, and whose Done

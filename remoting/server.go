@@ -21,6 +21,8 @@ type endpoint struct {
 	broker  string // name of the broker group; "" for a name server
 	cluster string // of a broker; "" = requests are not checked against its names
 	connect func(protocol.Session) protocol.Conn
+
+	signatures bool // protocol.Listen.Signatures
 }
 
 func brokerEndpoint(node string, b protocol.Broker) endpoint {
@@ -179,7 +181,7 @@ func (l *listener) open(conn net.Conn) {
 	refused := l.conns() >= l.limits.conns && !l.evict() || !l.limits.files.admit()
 	s := &session{l: l, link: newLink(conn, l.limits.idle)}
 	s.link.backlog, s.link.reads = &l.answers, make(chan struct{}, readsPerConn)
-	s.at = site{broker: l.broker, frames: &s.link.frames}
+	s.at = site{broker: l.broker, frames: &s.link.frames, signatures: l.signatures}
 	s.calls = newCalls(l.ctx, s.link, l.workers, l.limits.connServed, l.limits.ownServed, l.served)
 	s.pulls = newCalls(s.link.reader, s.link, l.workers, l.limits.connHeld, l.limits.ownHeld, l.held)
 	s.inline = newInlinePolicy()

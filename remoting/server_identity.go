@@ -10,9 +10,17 @@ import (
 // fieldShortBroker is fieldBroker in a send with short names.
 const fieldShortBroker = "n"
 
+// brokerField returns the field in which a request names its broker group.
+func (f *Frame) brokerField() string {
+	if f.Code == codeSendMessageV2 || f.Code == codeSendBatchMessage || f.Code == codeSendReplyV2 {
+		return fieldShortBroker
+	}
+	return fieldBroker
+}
+
 // refuseMisdirected refuses a request that is meant for another broker, and reports
-// whether it did. PocketMQ's clients name the broker once for the connection, and official
-// clients name its group in requests about a queue.
+// whether it did. PocketMQ's clients name the cluster once for the connection and the group
+// in every request. Official clients name the group in requests about a queue.
 //
 // Differs: RocketMQ's broker ignores the name.
 func (s *session) refuseMisdirected(f *Frame) bool {
@@ -29,11 +37,7 @@ func (s *session) refuseMisdirected(f *Frame) bool {
 			return true
 		}
 	}
-	field := fieldBroker
-	if f.Code == codeSendMessageV2 || f.Code == codeSendBatchMessage {
-		field = fieldShortBroker
-	}
-	if group, _ := f.Ext.Get(field); differs(group, s.l.broker) {
+	if group, _ := f.Ext.Get(f.brokerField()); differs(group, s.l.broker) {
 		refuse(s.link, f, protocol.SystemError, "the request is for broker group %q, but %s; refresh the route", clip.Name(group), s.l.identity())
 		return true
 	}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/clients"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/registrar"
@@ -47,6 +48,7 @@ type Config struct {
 	PersistInterval, LockExpire    time.Duration
 
 	Transport protocol.Transport
+	Access    *access.Policy // nil = no access control
 	Faults    *inject.Faults // may be nil
 	Watch     *node.Watch    // may be nil
 	Events    Events

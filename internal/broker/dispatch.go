@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/inject"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -22,26 +23,26 @@ type conn struct {
 // Connect implements protocol.Broker.
 func (b *Broker) Connect(peer protocol.Session) protocol.BrokerConn {
 	b.conns.Add(1)
-	return protocol.AsBrokerConn(&conn{broker: b, session: node.NewSession(b.lastSession.Add(1), peer)})
+	return protocol.AsBrokerConn(&conn{broker: b, session: node.NewSession(b.lastSession.Add(1), peer, b.cfg.Access)})
 }
 
-// Handle is the path of every request: pause, role, injected faults, lease,
-// handler, lease again. A pause also holds back the response.
+// Handle is the path of every request: pause, access rule, role, injected faults,
+// lease, handler, lease again. A pause also holds back the response.
 func (c *conn) Handle(ctx context.Context, q protocol.Request) (any, error) {
 	b := c.broker
 	if !b.serving.Load() {
 		return nil, &protocol.Error{Code: protocol.SystemError, Remark: "the broker is starting, try again", Broker: b.env.Name}
 	}
 	info := q.Info()
-	route := b.mux.Route(info.Code)
+	route, caller := b.mux.Route(info.Code), c.session.Identify(ctx)
 	if info.Oneway && c.mustDefer() {
-		c.deferOneway(route, protocol.DetachRequest(q))
+		c.deferOneway(caller, route, protocol.DetachRequest(q))
 		return nil, nil
 	}
 	if err := b.gate.Hold(ctx); err != nil {
 		return nil, err
 	}
-	resp, role, err := c.admit(ctx, route, info, q)
+	resp, role, err := c.admit(ctx, caller, route, info, q)
 	if b.gate.Paused() {
 		if err := b.gate.Hold(ctx); err != nil {
 			return nil, err
@@ -51,11 +52,14 @@ func (c *conn) Handle(ctx context.Context, q protocol.Request) (any, error) {
 	return resp, node.WireError(ctx, b.env.Name, err)
 }
 
-// admit checks the role and applies injected faults around serve. It returns the
-// role under which the request ran.
-func (c *conn) admit(ctx context.Context, route node.Route, info protocol.Info, q protocol.Request) (resp any, role *replication.Role, err error) {
+// admit checks the access rule and the role, and applies injected faults around serve.
+// It returns the role under which the request ran.
+func (c *conn) admit(ctx context.Context, caller *access.Caller, route node.Route, info protocol.Info, q protocol.Request) (resp any, role *replication.Role, err error) {
 	b := c.broker
 	role = b.replica.Role()
+	if err := c.session.Authorize(caller, route, q, b.env.Log); err != nil {
+		return nil, role, err
+	}
 	if route.Traits&node.MasterOnly != 0 || route.Traits&node.MasterOnlyAtShutdown != 0 && b.replica.Failover() && b.draining.Load() {
 		if role, err = b.replica.BeginWrite(info.Code); err != nil {
 			return nil, nil, err
@@ -157,10 +161,10 @@ func (c *conn) mustDefer() bool {
 	return last != nil && !node.IsClosed(*last)
 }
 
-func (c *conn) deferOneway(route node.Route, q protocol.Request) {
+func (c *conn) deferOneway(caller *access.Caller, route node.Route, q protocol.Request) {
 	c.afterPause(func(ctx context.Context) {
 		if ctx.Err() == nil {
-			_, _, _ = c.admit(ctx, route, q.Info(), q) // one-way: there is no response
+			_, _, _ = c.admit(ctx, caller, route, q.Info(), q) // one-way: there is no response
 		}
 	})
 }

@@ -144,7 +144,7 @@ func final(err error) bool {
 	case protocol.NoPermission, protocol.RequestCodeNotSupported, protocol.InvalidParameter, protocol.MessageIllegal, protocol.IllegalOperation:
 		return true
 	}
-	return errors.Is(err, errStrategy) || errors.Is(err, errOffsetFile)
+	return errors.Is(err, errStrategy) || errors.Is(err, errOffsetFile) || errors.Is(err, protocol.ErrAccessDenied)
 }
 
 // startError tells why a join ended with its context.

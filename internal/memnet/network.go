@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/linkfault"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -126,7 +127,7 @@ func (n *Network) dial(ctx context.Context, d protocol.Dial, want serverKind) (p
 			return errOtherBroker(s.server.addr, lis)
 		}
 		var accepted bool
-		if srv, accepted = accept(s, lis.connect); !accepted {
+		if srv, accepted = accept(s, d.Credentials, lis.connect); !accepted {
 			return errRefused(&s.server)
 		}
 		return nil
@@ -182,12 +183,12 @@ func (n *Network) reach(ctx context.Context, d protocol.Dial, stream bool, welco
 
 // accept makes the server's side of s. It is false when the server went away
 // meanwhile.
-func accept(s *session, connect func(protocol.Session) protocol.Conn) (srv protocol.Conn, ok bool) {
+func accept(s *session, credentials acl.Credentials, connect func(protocol.Session) protocol.Conn) (srv protocol.Conn, ok bool) {
 	if !s.enter() {
 		return srv, false
 	}
 	defer s.exit()
-	srv = connect(protocol.Session{Node: s.client.node.name, Remote: s.born, Peer: protocol.AsPeer(peer{s})})
+	srv = connect(protocol.Session{Node: s.client.node.name, Remote: s.born, Peer: protocol.AsPeer(peer{s}), Credentials: credentials})
 	if !s.attach(srv.Close) {
 		_ = srv.Close() // The session is over: nobody is left who could be told.
 		return srv, false

@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/namesrv/routetable"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -12,12 +13,12 @@ import (
 
 // handleBrokers registers the commands about brokers.
 func (s *Server) handleBrokers() {
-	node.Handle(s.mux, s.registerBroker)
-	node.Handle(s.mux, s.unregisterBroker)
-	node.Handle(s.mux, s.brokerHeartbeat)
-	node.Handle(s.mux, s.queryDataVersion)
-	handleWhenReady(s, s.getClusterInfo)
-	node.Handle(s.mux, s.getBrokerMemberGroup) // a starting master looks for its slaves
+	node.Handle(s.mux, s.registerBroker, access.Admin)
+	node.Handle(s.mux, s.unregisterBroker, access.Admin)
+	node.Handle(s.mux, s.brokerHeartbeat, access.Admin)
+	node.Handle(s.mux, s.queryDataVersion, access.Admin)
+	handleWhenReady(s, s.getClusterInfo, access.Account)
+	node.Handle(s.mux, s.getBrokerMemberGroup, access.Admin) // a starting master looks for its slaves
 }
 
 func (s *Server) registerBroker(_ context.Context, session *node.Session, q *protocol.RegisterBrokerRequest) (*protocol.RegisterBrokerResponse, error) {

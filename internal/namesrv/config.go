@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strconv"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/namesrv/kvconfig"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -26,12 +27,12 @@ func openKV(cfg Config) (*kvconfig.Table, error) {
 
 // handleConfig registers the commands about the KV configuration and the settings.
 func (s *Server) handleConfig() {
-	node.Handle(s.mux, s.putKVConfig)
-	node.Handle(s.mux, s.getKVConfig)
-	node.Handle(s.mux, s.deleteKVConfig)
-	node.Handle(s.mux, s.listKVConfig)
-	node.Handle(s.mux, s.updateNameServerConfig)
-	node.Handle(s.mux, s.getNameServerConfig)
+	node.Handle(s.mux, s.putKVConfig, access.Admin)
+	node.Handle(s.mux, s.getKVConfig, access.Admin)
+	node.Handle(s.mux, s.deleteKVConfig, access.Admin)
+	node.Handle(s.mux, s.listKVConfig, access.Admin)
+	node.Handle(s.mux, s.updateNameServerConfig, access.Admin)
+	node.Handle(s.mux, s.getNameServerConfig, access.Admin)
 }
 
 func (s *Server) putKVConfig(_ context.Context, _ *node.Session, q *protocol.PutKVConfigRequest) (*protocol.PutKVConfigResponse, error) {

@@ -15,16 +15,19 @@ type conn struct {
 
 // Connect implements protocol.NameServer.
 func (s *Server) Connect(peer protocol.Session) protocol.NameServerConn {
-	return protocol.AsNameServerConn(&conn{s, node.NewSession(s.lastSession.Add(1), peer)})
+	return protocol.AsNameServerConn(&conn{s, node.NewSession(s.lastSession.Add(1), peer, s.cfg.Access)})
 }
 
-// Handle is the path of every request: pause, injected faults, handler.
+// Handle is the path of every request: pause, access rule, injected faults, handler.
 func (c *conn) Handle(ctx context.Context, q protocol.Request) (resp any, err error) {
 	s := c.server
 	if err := s.gate.Hold(ctx); err != nil {
 		return nil, err
 	}
 	s.requests.Add(1)
+	if err := c.session.Authorize(c.session.Identify(ctx), s.mux.Route(q.Info().Code), q, s.cfg.Log); err != nil {
+		return nil, node.WireError(ctx, s.cfg.Name, err)
+	}
 	if fault := s.cfg.Faults.Match(s.cfg.Name, c.session.Node, q.Info()); fault != nil {
 		resp, err = fault.Apply(ctx, q, s.tasks, c.serve)
 	} else {

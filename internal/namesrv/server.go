@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/inject"
 	"github.com/pocketmq/pocketmq/internal/namesrv/kvconfig"
 	"github.com/pocketmq/pocketmq/internal/namesrv/routetable"
@@ -23,6 +24,7 @@ type Config struct {
 	AwaitReady        bool          // requests about routes wait until Ready is called
 
 	Transport protocol.Transport
+	Access    *access.Policy // nil = no access control
 	Faults    *inject.Faults // may be nil
 	Log       *slog.Logger
 	Events    Events

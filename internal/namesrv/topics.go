@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/namesrv/routetable"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
@@ -12,16 +13,26 @@ import (
 
 // handleTopics registers the commands about topics and their routes.
 func (s *Server) handleTopics() {
-	handleWhenReady(s, s.getRoute)
-	handleWhenReady(s, s.getAbsentBrokers)
-	handleWhenReady(s, s.getAllTopics)
-	handleWhenReady(s, s.getTopicsByCluster)
-	handleWhenReady(s, s.getSystemTopics)
-	handleWhenReady(s, s.getUnitTopics)
-	handleWhenReady(s, s.registerTopic)
-	handleWhenReady(s, s.deleteTopic)
-	handleWhenReady(s, s.wipeWritePerm)
-	handleWhenReady(s, s.addWritePerm)
+	handleWhenReady(s, s.getRoute, s.mayLookUp)
+	handleWhenReady(s, s.getAbsentBrokers, access.Account)
+	handleWhenReady(s, s.getAllTopics, access.Admin)
+	handleWhenReady(s, s.getTopicsByCluster, access.Admin)
+	handleWhenReady(s, s.getSystemTopics, access.Admin)
+	handleWhenReady(s, s.getUnitTopics, access.Admin)
+	handleWhenReady(s, s.registerTopic, access.Admin)
+	handleWhenReady(s, s.deleteTopic, access.Admin)
+	handleWhenReady(s, s.wipeWritePerm, access.Admin)
+	handleWhenReady(s, s.addWritePerm, access.Admin)
+}
+
+// mayLookUp gives an existing route to anyone, as RocketMQ does. Official clients report
+// every failed lookup as a missing topic, but show a broker's denial. Without a route no
+// broker would tell a client that its key is wrong, so the name server does.
+func (s *Server) mayLookUp(c *access.Caller, q protocol.Request) error {
+	if c.Known() || s.table.HasTopic(q.Info().Topic) {
+		return access.ErrAllowAnyone
+	}
+	return access.DescribeTopic(c, q)
 }
 
 func (s *Server) getRoute(_ context.Context, _ *node.Session, q *protocol.GetRouteRequest) (*protocol.GetRouteResponse, error) {

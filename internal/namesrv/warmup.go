@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -105,11 +106,11 @@ func (w *warmup) wait(ctx context.Context) error {
 func handleWhenReady[Q, R any, P interface {
 	*Q
 	protocol.RequestOf[R]
-}](s *Server, serve func(context.Context, *node.Session, P) (*R, error)) {
+}](s *Server, serve func(context.Context, *node.Session, P) (*R, error), rule access.Rule) {
 	node.Handle(s.mux, func(ctx context.Context, session *node.Session, q P) (*R, error) {
 		if err := s.warmup.wait(ctx); err != nil {
 			return nil, err
 		}
 		return serve(ctx, session, q)
-	})
+	}, rule)
 }

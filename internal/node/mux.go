@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -30,6 +31,7 @@ const (
 
 // Route is the handler of one command.
 type Route struct {
+	Access access.Rule
 	Traits Traits
 	Serve  func(context.Context, *Session, protocol.Request) (any, error)
 }
@@ -38,16 +40,20 @@ type Route struct {
 // is read-only afterwards.
 type Mux map[protocol.Code]Route
 
-// Handle registers the handler of the request type that it takes.
+// Handle registers the handler of the request type that it takes, with the rule that says
+// who may call it.
 func Handle[Q, R any, P interface {
 	*Q
 	protocol.RequestOf[R]
-}](m Mux, handler func(context.Context, *Session, P) (*R, error), traits ...Traits) {
+}](m Mux, handler func(context.Context, *Session, P) (*R, error), rule access.Rule, traits ...Traits) {
 	code := P(new(Q)).Info().Code
 	if _, taken := m[code]; taken {
 		panic(fmt.Sprintf("two handlers for request code %d", code))
 	}
-	route := Route{Serve: func(ctx context.Context, s *Session, q protocol.Request) (any, error) {
+	if rule == nil {
+		panic(fmt.Sprintf("no access rule for request code %d", code))
+	}
+	route := Route{Access: rule, Serve: func(ctx context.Context, s *Session, q protocol.Request) (any, error) {
 		typed, ok := q.(P)
 		if !ok {
 			return notSupported(ctx, s, q)
@@ -69,7 +75,7 @@ func (m Mux) Route(code protocol.Code) Route {
 	if route, ok := m[code]; ok {
 		return route
 	}
-	return Route{Traits: NoLease, Serve: notSupported}
+	return Route{Access: access.Account, Traits: NoLease, Serve: notSupported}
 }
 
 func notSupported(_ context.Context, _ *Session, q protocol.Request) (any, error) {

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -20,8 +21,9 @@ func TestMuxRoutesByRequestType(t *testing.T) {
 		return &protocol.GetMaxOffsetResponse{Offset: int64(s.ID)}, failed
 	}
 	mux := Mux{}
-	Handle(mux, handler, MasterOnly, NoLease)
-	assert.Panics(t, func() { Handle(mux, handler) }, "a second handler")
+	Handle(mux, handler, access.Account, MasterOnly, NoLease)
+	assert.Panics(t, func() { Handle(mux, handler, access.Account) }, "a second handler")
+	assert.Panics(t, func() { Handle(Mux{}, handler, nil) }, "no access rule")
 	route := mux.Route(protocol.CodeGetMaxOffset)
 	assert.Equal(t, MasterOnly|NoLease, route.Traits)
 

@@ -1,10 +1,16 @@
 package node
 
 import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
 	"net/netip"
 	"sync"
 	"sync/atomic"
 
+	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -18,13 +24,60 @@ type Session struct {
 	// LastDelivery is when the client last received messages, in Unix nanoseconds.
 	LastDelivery atomic.Int64
 
+	policy      *access.Policy // nil without access control
+	credentials acl.Credentials
+	caller      atomic.Pointer[access.Caller] // of the latest request with an account
+	denied      atomic.Bool                   // a denial has been logged
+
 	mu    sync.Mutex // guards ended; held during Register
 	ended bool
 }
 
 // NewSession returns the session of a connection that a transport has accepted.
-func NewSession(id uint64, s protocol.Session) *Session {
-	return &Session{ID: id, Node: s.Node, Remote: s.Remote, Peer: protocol.FromPeer(s.Peer)}
+func NewSession(id uint64, from protocol.Session, policy *access.Policy) *Session {
+	s := &Session{ID: id, Node: from.Node, Remote: from.Remote, Peer: protocol.FromPeer(from.Peer), policy: policy, credentials: from.Credentials}
+	if policy != nil && s.Peer != nil {
+		s.Peer = &guardedPeer{s.Peer, s}
+	}
+	return s
+}
+
+// Identify returns the sender of ctx's request, or nil without access control.
+func (s *Session) Identify(ctx context.Context) *access.Caller {
+	if s.policy == nil {
+		return nil
+	}
+	c := s.policy.Identify(ctx, s.Remote.Addr(), s.credentials)
+	if c.Known() {
+		s.caller.Store(c)
+	}
+	return c
+}
+
+// Authorize applies a route's access rule. It logs the session's first denial, because the
+// sender of a one-way request never sees one.
+func (s *Session) Authorize(c *access.Caller, route Route, q protocol.Request, log *slog.Logger) error {
+	err := c.Authorize(route.Access, q)
+	if err != nil && errors.Is(err, protocol.ErrAccessDenied) && !s.denied.Swap(true) {
+		log.Warn("request denied; further denials on this connection are not logged", "remote", s.Remote, "err", err)
+	}
+	return err
+}
+
+// guardedPeer sends a transaction check, which contains the message, only to a client that
+// may publish to its topic. Any account can join a producer group.
+type guardedPeer struct {
+	protocol.Handler
+	session *Session
+}
+
+func (p *guardedPeer) Handle(ctx context.Context, q protocol.Request) (any, error) {
+	if q.Info().Code == protocol.CodeCheckTransactionState {
+		if err := cmp.Or(p.session.caller.Load(), new(access.Caller)).Authorize(access.Publish, q); err != nil {
+			return nil, err
+		}
+	}
+	return p.Handler.Handle(ctx, q)
 }
 
 // Register runs f, which records state for the session, unless the session has

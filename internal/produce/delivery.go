@@ -389,8 +389,11 @@ func (d *delivery) mayHave(broker string) bool {
 	return slices.ContainsFunc(d.tried, func(a attempt) bool { return a.broker == broker && errors.Is(a.err, protocol.ErrUnknownOutcome) })
 }
 
-// retriable is true for transport failures and Java's retryResponseCodes.
+// retriable is true for transport failures and Java's retryResponseCodes, except a denial.
 func retriable(err error) bool {
+	if errors.Is(err, protocol.ErrAccessDenied) {
+		return false
+	}
 	switch client.ErrorCode(err) {
 	case protocol.TopicNotExist, protocol.SystemBusy, protocol.NoPermission, protocol.NoBuyerID, protocol.NotInCurrentUnit:
 		return true
@@ -401,5 +404,6 @@ func retriable(err error) bool {
 // routeSuspect reports whether err may be due to a change of master.
 func routeSuspect(err error) bool {
 	code := client.ErrorCode(err)
-	return !client.IsServerError(err) || code == protocol.ServiceNotAvailable || code == protocol.SystemError || code == protocol.GoAway
+	return !client.IsServerError(err) || code == protocol.ServiceNotAvailable || code == protocol.GoAway ||
+		code == protocol.SystemError && !errors.Is(err, protocol.ErrAccessDenied)
 }

@@ -18,6 +18,7 @@ func (p *Producer) requireTimers(ctx context.Context, addr string) error {
 	resp, err := client.Call(ctx, p.client, addr, &protocol.GetBrokerConfigRequest{})
 	switch {
 	case errors.Is(err, protocol.ErrNotSupported): // PocketMQ behind a transport without Handle; it honours or refuses a timer
+	case errors.Is(err, protocol.ErrAccessDenied) && client.ErrorCode(err) == protocol.NoPermission: // not RocketMQ 4, which denies with another code
 	case client.IsServerError(err):
 		return err
 	case err != nil: // not ErrUnknownOutcome: the message has not left

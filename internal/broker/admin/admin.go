@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
@@ -29,7 +30,7 @@ type Handlers struct {
 
 // Register registers the handlers with mux.
 func Register(mux node.Mux, h Handlers) {
-	node.Handle(mux, h.getBrokerConfig, node.NoLease)
+	node.Handle(mux, h.getBrokerConfig, access.Account, node.NoLease)
 	h.handleTopics(mux)
 	h.handleGroups(mux)
 	h.handleOffsets(mux)

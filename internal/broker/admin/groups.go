@@ -4,16 +4,17 @@ import (
 	"context"
 	"slices"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
 func (h *Handlers) handleGroups(mux node.Mux) {
-	node.Handle(mux, h.updateGroup, node.MasterOnly, node.Replicated)
-	node.Handle(mux, h.updateGroupList, node.MasterOnly, node.Replicated)
-	node.Handle(mux, h.deleteGroup, node.MasterOnly, node.Replicated)
-	node.Handle(mux, h.getAllGroupConfig, node.ExportsTables)
-	node.Handle(mux, h.getTopicConsumers)
+	node.Handle(mux, h.updateGroup, access.Admin, node.MasterOnly, node.Replicated)
+	node.Handle(mux, h.updateGroupList, access.Admin, node.MasterOnly, node.Replicated)
+	node.Handle(mux, h.deleteGroup, access.Admin, node.MasterOnly, node.Replicated)
+	node.Handle(mux, h.getAllGroupConfig, access.Admin, node.ExportsTables)
+	node.Handle(mux, h.getTopicConsumers, access.Admin)
 }
 
 func (h *Handlers) updateGroup(_ context.Context, _ *node.Session, q *protocol.UpdateGroupRequest) (*protocol.UpdateGroupResponse, error) {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/offsets"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
@@ -15,9 +16,9 @@ import (
 )
 
 func (h *Handlers) handleOffsets(mux node.Mux) {
-	node.Handle(mux, h.resetOffset, node.MasterOnly, node.Replicated)
-	node.Handle(mux, h.cloneGroupOffset, node.MasterOnly, node.Replicated)
-	node.Handle(mux, h.getConsumeStats)
+	node.Handle(mux, h.resetOffset, access.Admin, node.MasterOnly, node.Replicated)
+	node.Handle(mux, h.cloneGroupOffset, access.Admin, node.MasterOnly, node.Replicated)
+	node.Handle(mux, h.getConsumeStats, access.DescribeGroup)
 }
 
 // resetOffset moves a consumer group within a topic. Java: resetOffset with

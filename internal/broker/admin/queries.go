@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -24,12 +25,12 @@ const (
 )
 
 func (h *Handlers) handleQueries(mux node.Mux) {
-	node.Handle(mux, h.getMaxOffset)
-	node.Handle(mux, h.getMinOffset)
-	node.Handle(mux, h.searchOffset)
-	node.Handle(mux, h.getEarliestStoreTime)
-	node.Handle(mux, h.queryMessage)
-	node.Handle(mux, h.viewMessage)
+	node.Handle(mux, h.getMaxOffset, access.DescribeTopic)
+	node.Handle(mux, h.getMinOffset, access.DescribeTopic)
+	node.Handle(mux, h.searchOffset, access.DescribeTopic)
+	node.Handle(mux, h.getEarliestStoreTime, access.DescribeTopic)
+	node.Handle(mux, h.queryMessage, access.Read)
+	node.Handle(mux, h.viewMessage, access.Typed(h.mayView))
 }
 
 func (h *Handlers) getMaxOffset(_ context.Context, session *node.Session, q *protocol.GetMaxOffsetRequest) (*protocol.GetMaxOffsetResponse, error) {
@@ -107,6 +108,11 @@ func (h *Handlers) recordsByKey(ctx context.Context, q *protocol.QueryMessageReq
 	}
 	slices.Reverse(records)
 	return records, more, nil
+}
+
+// mayView needs the permission to read the message at the requested position.
+func (h *Handlers) mayView(c *access.Caller, q *protocol.ViewMessageRequest) error {
+	return c.RecordAt(q.Position, h.Storage.Record)
 }
 
 func (h *Handlers) viewMessage(ctx context.Context, _ *node.Session, q *protocol.ViewMessageRequest) (*protocol.ViewMessageResponse, error) {

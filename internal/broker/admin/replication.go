@@ -3,17 +3,18 @@ package admin
 import (
 	"context"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
 func (h *Handlers) handleReplication(mux node.Mux) {
-	node.Handle(mux, h.getAllConsumerOffset, node.ExportsTables)
-	node.Handle(mux, h.getAllDelayOffset)
-	node.Handle(mux, h.notifyMinBrokerID, node.NoLease)
-	node.Handle(mux, h.getHAStatus, node.NoLease)
-	node.Handle(mux, h.getEpochCache, node.NoLease)
-	node.Handle(mux, h.Replica.ReadReplica, node.NoLease)
+	node.Handle(mux, h.getAllConsumerOffset, access.Admin, node.ExportsTables)
+	node.Handle(mux, h.getAllDelayOffset, access.Admin)
+	node.Handle(mux, h.notifyMinBrokerID, access.Admin, node.NoLease)
+	node.Handle(mux, h.getHAStatus, access.Admin, node.NoLease)
+	node.Handle(mux, h.getEpochCache, access.Admin, node.NoLease)
+	node.Handle(mux, h.Replica.ReadReplica, access.Admin, node.NoLease)
 }
 
 // getAllConsumerOffset merges the offsets committed at the calling slave and

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -12,12 +13,12 @@ import (
 )
 
 func (h *Handlers) handleTopics(mux node.Mux) {
-	node.Handle(mux, h.createTopic, node.MasterOnly, node.Replicated)
-	node.Handle(mux, h.createTopicList, node.MasterOnly, node.Replicated)
-	node.Handle(mux, h.deleteTopic, node.MasterOnly, node.Replicated)
-	node.Handle(mux, h.getTopicConfig)
-	node.Handle(mux, h.getAllTopicConfig, node.ExportsTables)
-	node.Handle(mux, h.getTopicStats)
+	node.Handle(mux, h.createTopic, access.Admin, node.MasterOnly, node.Replicated)
+	node.Handle(mux, h.createTopicList, access.Admin, node.MasterOnly, node.Replicated)
+	node.Handle(mux, h.deleteTopic, access.Admin, node.MasterOnly, node.Replicated)
+	node.Handle(mux, h.getTopicConfig, access.DescribeTopic)
+	node.Handle(mux, h.getAllTopicConfig, access.Admin, node.ExportsTables)
+	node.Handle(mux, h.getTopicStats, access.DescribeTopic)
 }
 
 func (h *Handlers) createTopic(_ context.Context, _ *node.Session, q *protocol.CreateTopicRequest) (_ *protocol.CreateTopicResponse, err error) {

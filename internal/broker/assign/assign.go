@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/registrar"
@@ -25,9 +26,9 @@ type Handlers struct {
 
 // Register registers the handlers with mux.
 func Register(mux node.Mux, h Handlers) {
-	node.Handle(mux, h.queryAssignment)
-	node.Handle(mux, h.setRequestMode, node.MasterOnly, node.Replicated)
-	node.Handle(mux, h.getAllRequestModes)
+	node.Handle(mux, h.queryAssignment, access.Consume)
+	node.Handle(mux, h.setRequestMode, access.Admin, node.MasterOnly, node.Replicated)
+	node.Handle(mux, h.getAllRequestModes, access.Admin)
 }
 
 // queryAssignment returns a member's share of a topic. Java: QueryAssignmentProcessor.

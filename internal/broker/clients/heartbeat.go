@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/clip"
@@ -28,7 +29,9 @@ var (
 	errLongGroup  = fmt.Errorf("the group is longer than %d", maxProducerGroup)
 )
 
-func (h *Handlers) handleHeartbeats(mux node.Mux) { node.Handle(mux, h.heartbeat, node.NoLease) }
+func (h *Handlers) handleHeartbeats(mux node.Mux) {
+	node.Handle(mux, h.heartbeat, access.Typed(access.Heartbeat), node.NoLease)
+}
 
 // heartbeat registers a client's groups and notifies their members before it
 // responds. Java: ClientManageProcessor.heartBeat.

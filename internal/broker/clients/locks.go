@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/queuelock"
 	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -12,8 +13,8 @@ import (
 )
 
 func (h *Handlers) handleLocks(mux node.Mux) {
-	node.Handle(mux, h.lockQueues, node.MasterOnly)
-	node.Handle(mux, h.unlockQueues, node.MasterOnly)
+	node.Handle(mux, h.lockQueues, access.Lock, node.MasterOnly)
+	node.Handle(mux, h.unlockQueues, access.Lock, node.MasterOnly)
 }
 
 // lockQueues grants or renews an orderly consumer's locks. The response omits

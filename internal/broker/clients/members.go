@@ -5,6 +5,7 @@ import (
 	"hash/maphash"
 	"sync"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -12,9 +13,9 @@ import (
 )
 
 func (h *Handlers) handleMembers(mux node.Mux) {
-	node.Handle(mux, h.unregisterClient, node.NoLease)
-	node.Handle(mux, h.getConsumerList, node.NoLease)
-	node.Handle(mux, h.getConsumerConnection, node.NoLease)
+	node.Handle(mux, h.unregisterClient, access.Typed(access.Unregister), node.NoLease)
+	node.Handle(mux, h.getConsumerList, access.DescribeGroup, node.NoLease)
+	node.Handle(mux, h.getConsumerConnection, access.DescribeGroup, node.NoLease)
 }
 
 func (h *Handlers) unregisterClient(_ context.Context, session *node.Session, q *protocol.UnregisterClientRequest) (*protocol.UnregisterClientResponse, error) {

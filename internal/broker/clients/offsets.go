@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
@@ -11,8 +12,8 @@ import (
 )
 
 func (h *Handlers) handleOffsets(mux node.Mux) {
-	node.Handle(mux, h.queryConsumerOffset)
-	node.Handle(mux, h.updateConsumerOffset, node.MasterOnlyAtShutdown, node.Replicated)
+	node.Handle(mux, h.queryConsumerOffset, access.DescribeGroup)
+	node.Handle(mux, h.updateConsumerOffset, access.Consume, node.MasterOnlyAtShutdown, node.Replicated)
 }
 
 // queryConsumerOffset returns a committed offset. Unless q.CommittedOnly is set, a

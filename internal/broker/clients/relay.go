@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -21,9 +22,9 @@ const (
 )
 
 func (h *Handlers) handleRelays(mux node.Mux) {
-	node.Handle(mux, h.getConsumerRunningInfo, node.NoLease)
-	node.Handle(mux, h.getConsumerStatus, node.NoLease)
-	node.Handle(mux, h.consumeDirectly)
+	node.Handle(mux, h.getConsumerRunningInfo, access.Admin, node.NoLease)
+	node.Handle(mux, h.getConsumerStatus, access.DescribeGroup, node.NoLease)
+	node.Handle(mux, h.consumeDirectly, access.Admin)
 }
 
 // callMember sends a request to a consumer. Java: AdminBrokerProcessor.callConsumer.

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
@@ -48,7 +49,7 @@ type request struct {
 // New registers the handler with mux.
 func New(env node.Env, mux node.Mux, cfg Config) *Service {
 	s := &Service{Config: cfg, env: env, due: make(chan store.Deletion, 1), requests: make(chan request), writing: statefile.NewTurn()}
-	node.Handle(mux, s.compactTopic) // not MasterOnly, or a handover would wait for the compaction
+	node.Handle(mux, s.compactTopic, access.Admin) // not MasterOnly, or a handover would wait for the compaction
 	return s
 }
 

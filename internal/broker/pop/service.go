@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
 	"github.com/pocketmq/pocketmq/internal/broker/mark"
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
@@ -53,13 +54,13 @@ func New(mux node.Mux, cfg Config) *Service {
 		s.stripes[i].Turn = statefile.NewTurn()
 	}
 	// A long poll is not MasterOnly, because a handover would wait for it.
-	node.Handle(mux, s.pop)
-	node.Handle(mux, s.notification)
-	node.Handle(mux, s.pollingInfo)
-	node.Handle(mux, s.peek, node.MasterOnly)
-	node.Handle(mux, s.ack, node.MasterOnly)
-	node.Handle(mux, s.batchAck, node.MasterOnly)
-	node.Handle(mux, s.changeInvisibleTime, node.MasterOnly)
+	node.Handle(mux, s.pop, access.Consume)
+	node.Handle(mux, s.notification, access.Consume)
+	node.Handle(mux, s.pollingInfo, access.Consume)
+	node.Handle(mux, s.peek, access.Consume, node.MasterOnly)
+	node.Handle(mux, s.ack, access.Consume, node.MasterOnly)
+	node.Handle(mux, s.batchAck, access.Typed(access.BatchAck), node.MasterOnly)
+	node.Handle(mux, s.changeInvisibleTime, access.Consume, node.MasterOnly)
 	return s
 }
 

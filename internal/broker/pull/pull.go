@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/longpoll"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
@@ -40,8 +41,8 @@ type Handlers struct {
 // New registers the handlers with mux.
 func New(env node.Env, mux node.Mux, cfg Config) *Handlers {
 	h := &Handlers{Config: cfg, env: env}
-	node.Handle(mux, h.pull)
-	node.Handle(mux, h.checkClientConfig, node.NoLease)
+	node.Handle(mux, h.pull, access.Consume)
+	node.Handle(mux, h.checkClientConfig, access.Consume, node.NoLease)
 	return h
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -22,6 +23,15 @@ const firstRetryLevel = 3
 
 // errDropped means that a message is acknowledged without being stored.
 var errDropped = errors.New("the group drops what fails")
+
+// maySendBack checks the stored message, not the topic that the request names: the group
+// could otherwise read any message through its %RETRY% topic.
+func (h *Handlers) maySendBack(c *access.Caller, q *protocol.ConsumerSendMsgBackRequest) error {
+	if err := c.Group(q.Group); err != nil {
+		return err
+	}
+	return c.RecordAt(q.Position, h.Storage.Record)
+}
 
 // sendBack stores a copy of a message that a consumer failed to handle: in the
 // group's %RETRY% topic after a delay, or in its %DLQ% topic after the last retry.

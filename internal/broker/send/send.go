@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
@@ -57,9 +58,9 @@ type Handlers struct {
 // New registers the handlers with mux.
 func New(env node.Env, mux node.Mux, cfg Config) *Handlers {
 	h := &Handlers{Config: cfg, env: env, origin: newOrigin(env.Cluster), uniqKeys: message.NewUniqKeys(cfg.Addr.Addr(), uint16(os.Getpid()), rand.Uint32())}
-	node.Handle(mux, h.send, node.MasterOnly)
-	node.Handle(mux, h.sendBack, node.MasterOnly)
-	node.Handle(mux, h.reply, node.NoLease)
+	node.Handle(mux, h.send, access.Send, node.MasterOnly)
+	node.Handle(mux, h.sendBack, access.Typed(h.maySendBack), node.MasterOnly)
+	node.Handle(mux, h.reply, access.Send, node.NoLease)
 	return h
 }
 

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
 	"github.com/pocketmq/pocketmq/internal/broker/mark"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -35,7 +36,7 @@ type Service struct {
 // New registers the recall handler with mux.
 func New(mux node.Mux, log *logstate.Log, state *State) *Service {
 	s := &Service{log: log, state: state, lock: statefile.NewTurn()}
-	node.Handle(mux, s.recall, node.MasterOnly)
+	node.Handle(mux, s.recall, access.Publish, node.MasterOnly)
 	return s
 }
 

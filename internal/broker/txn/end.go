@@ -5,6 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/mark"
 	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -12,6 +14,23 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
+
+// mayEnd needs PUB on the topic of the prepared message. Older clients name no topic.
+func (s *Service) mayEnd(c *access.Caller, q *protocol.EndTransactionRequest) error {
+	if !c.Known() || q.Topic != "" {
+		if err := access.Publish(c, q); err != nil {
+			return err
+		}
+	}
+	if q.State == protocol.TransactionUnknown {
+		return nil // it has no effect
+	}
+	v, err := s.prepared(q)
+	if err != nil {
+		return err
+	}
+	return c.Topic(string(v.Topic()), acl.Pub)
+}
 
 // end commits or rolls back a transaction. The first decision is final: repeating it
 // succeeds without effect, and the opposite one fails.

@@ -3,6 +3,7 @@ package txn
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -55,14 +56,25 @@ type producers struct {
 // a connection's write queue.
 func (g *producers) send(ctx context.Context, q *protocol.CheckTransactionStateRequest) error {
 	for ; ; g.stalled += windowPoll {
-		_, err := g.peers[rand.IntN(len(g.peers))].Handle(ctx, q)
+		err := g.offer(ctx, q)
 		if err == nil {
 			g.stalled = 0
 		}
-		if err == nil || g.stalled >= windowWait || node.Sleep(ctx, windowPoll) != nil {
+		if err == nil || errors.Is(err, protocol.ErrAccessDenied) || g.stalled >= windowWait || node.Sleep(ctx, windowPoll) != nil {
 			return err
 		}
 	}
+}
+
+// offer tries one random producer among those that may publish to the topic.
+func (g *producers) offer(ctx context.Context, q *protocol.CheckTransactionStateRequest) (err error) {
+	first := rand.IntN(len(g.peers))
+	for i := range g.peers {
+		if _, err = g.peers[(first+i)%len(g.peers)].Handle(ctx, q); !errors.Is(err, protocol.ErrAccessDenied) {
+			break
+		}
+	}
+	return err
 }
 
 // pass is one scan of the table.
@@ -134,12 +146,13 @@ func (p *pass) visit(ctx context.Context, e logstate.Entry, n int) (asked bool, 
 		group = &producers{peers: p.Members.ProducerGroupPeers(string(name))}
 		p.groups[string(name)] = group
 	}
+	overdue := p.now.Sub(due) > maxAge && p.scans > p.MaxChecks
 	switch offline := len(group.peers) == 0; {
 	case n >= p.MaxChecks:
 		return false, p.discard(ctx, v, "checks")
 	case e.Position <= p.discardUpTo && (offline || n > 0):
 		return false, p.discard(ctx, v, "space")
-	case offline && p.now.Sub(due) > maxAge && p.scans > p.MaxChecks:
+	case offline && overdue:
 		return false, p.discard(ctx, v, "age")
 	case offline || !p.awaitWindow(ctx, group):
 		return false, nil
@@ -149,6 +162,15 @@ func (p *pass) visit(ctx context.Context, e logstate.Entry, n int) (asked bool, 
 		Topic: t.Topic, BrokerName: p.Log.Env.Name, TableIndex: t.TableIndex, Position: t.Position,
 		MsgID: t.TransactionID, TransactionID: t.TransactionID, OffsetMsgID: t.OffsetMsgID, Record: v,
 	})
+	if errors.Is(err, protocol.ErrAccessDenied) { // for this topic, the group is offline
+		switch {
+		case e.Position <= p.discardUpTo:
+			return false, p.discard(ctx, v, "space")
+		case overdue:
+			return false, p.discard(ctx, v, "age")
+		}
+		return false, nil
+	}
 	if err != nil {
 		return false, err
 	}

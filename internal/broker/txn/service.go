@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -54,9 +55,9 @@ func New(mux node.Mux, cfg Config) *Service {
 		s.locks[i] = statefile.NewTurn()
 	}
 	s.checks.Store(new(checkCounts))
-	node.Handle(mux, s.end, node.MasterOnly)
-	node.Handle(mux, s.resume, node.MasterOnly)
-	node.Handle(mux, s.list, node.MasterOnly)
+	node.Handle(mux, s.end, access.Typed(s.mayEnd), node.MasterOnly)
+	node.Handle(mux, s.resume, access.Admin, node.MasterOnly)
+	node.Handle(mux, s.list, access.Admin, node.MasterOnly)
 	return s
 }
 

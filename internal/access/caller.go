@@ -1,0 +1,151 @@
+package access
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// Caller is the sender of a request. Its checks return nil or an error that matches
+// protocol.ErrAccessDenied. It is immutable.
+type Caller struct {
+	name    string   // the access key that it has claimed
+	account *account // nil unless it has proved the claim
+}
+
+// Authorize applies a request's rule. Only ErrAllowAnyone admits a caller without an account,
+// so a rule cannot do so by omission. A nil Caller is allowed: access control is off.
+func (c *Caller) Authorize(rule Rule, q protocol.Request) error {
+	if c == nil {
+		return nil
+	}
+	switch err := rule(c, q); {
+	case err == ErrAllowAnyone:
+		return nil
+	case c.account == nil && !errors.Is(err, protocol.ErrAccessDenied):
+		return c.deny("permission for request code %d", q.Info().Code)
+	default:
+		return err
+	}
+}
+
+// Known reports whether the caller has an account.
+func (c *Caller) Known() bool { return c.account != nil }
+
+// IsAdmin reports whether the caller may administer the server.
+func (c *Caller) IsAdmin() bool { return c.account != nil && c.account.admin }
+
+// Topic requires one of the permissions in need on a topic.
+//
+// A group's %RETRY% and %DLQ% topics belong to the group. The broker's own topics hold
+// messages of all others, so they need an exact entry.
+func (c *Caller) Topic(topic string, need acl.Perm) error {
+	var perm acl.Perm
+	switch group, prefix := groupOf(topic); {
+	case c.account == nil:
+	case prefix != "":
+		if perm = c.account.topics.listed(topic, len(prefix)); perm == 0 {
+			return c.Group(group)
+		}
+	case topic == "" || isInternal(topic):
+		perm = c.account.topics.entries[topic]
+	default:
+		perm = c.account.topics.of(topic)
+	}
+	if c.grants(perm, need) {
+		return nil
+	}
+	return c.deny("%s on topic %q", strings.ReplaceAll(need.String(), "|", " or "), clip.Name(topic))
+}
+
+// Group requires the permission to consume as a group.
+func (c *Caller) Group(group string) error {
+	if c.account != nil && (group != "" || c.account.admin) && c.grants(c.account.groups.of(group), acl.Sub) {
+		return nil
+	}
+	return c.deny("SUB on group %q", clip.Name(group))
+}
+
+// Consume requires the permission to read a topic as a group.
+func (c *Caller) Consume(group, topic string) error {
+	if err := c.Topic(topic, acl.Sub); err != nil {
+		return err
+	}
+	return c.Group(group)
+}
+
+// RecordAt requires the permission to read a stored message, through its topic or one of
+// its light queues. The denial does not name the topic, because the caller may be guessing
+// positions. An error of read is returned too: the record could exist a moment later.
+func (c *Caller) RecordAt(position int64, read func(int64) ([]byte, error)) error {
+	denial := func() error { return c.deny("SUB on the topic of the message at position %d", position) }
+	if c.account == nil {
+		return denial()
+	}
+	record, err := read(position)
+	if err != nil {
+		return err
+	}
+	v, err := message.ParseView(record)
+	if err != nil {
+		return err
+	}
+	topic := string(v.Topic())
+	if c.Topic(topic, acl.Sub) == nil {
+		return nil
+	}
+	if topic == message.ScheduleTopic || topic == message.DiscardedTransactionTopic {
+		if target, _ := message.PropertyBytes(v.Properties(), message.PropRealTopic); c.Topic(string(target), acl.Sub) == nil {
+			return nil
+		}
+	}
+	if list, ok := message.PropertyBytes(v.Properties(), message.PropInnerMultiDispatch); ok && !message.HoldsCopies(topic) {
+		for queue := range strings.SplitSeq(string(list), ",") {
+			if c.Topic(queue, acl.Sub) == nil {
+				return nil
+			}
+		}
+	}
+	return denial()
+}
+
+func (c *Caller) grants(perm, need acl.Perm) bool {
+	return perm&need != 0 || perm == 0 && c.IsAdmin()
+}
+
+// deny returns the error for a missing permission. An unknown account looks like a wrong
+// key, so that account names cannot be probed.
+func (c *Caller) deny(format string, args ...any) error {
+	missing, name := fmt.Sprintf(format, args...), clip.Name(c.name)
+	switch {
+	case c.account != nil:
+		return denied("account %q lacks %s: grant it in the server's ACL", name, missing)
+	case name == "":
+		return denied("an unsigned request lacks %s: give the client an access key and a secret key", missing)
+	}
+	return denied("account %q is unknown or its secret key is wrong, so it lacks %s: check the client's credentials", name, missing)
+}
+
+func denied(format string, args ...any) error {
+	return protocol.Errorf(protocol.NoPermission, protocol.RemarkAccessDenied+" "+format, args...)
+}
+
+// groupOf splits a %RETRY% or %DLQ% topic. prefix is "" for any other.
+func groupOf(topic string) (group, prefix string) {
+	for _, prefix := range [...]string{message.RetryPrefix, message.DLQPrefix} {
+		if group, ok := strings.CutPrefix(topic, prefix); ok {
+			return group, prefix
+		}
+	}
+	return "", ""
+}
+
+// isInternal reports whether a topic holds the broker's state or pending messages.
+func isInternal(topic string) bool {
+	return message.IsNotSendable(topic) || strings.HasPrefix(topic, message.SystemTopicPrefix)
+}

@@ -1,0 +1,174 @@
+package access
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// Rule returns nil if the caller may make a request. It changes nothing. The rules of
+// this file take the topic and the group from the request's Info.
+type Rule func(*Caller, protocol.Request) error
+
+// ErrAllowAnyone is a Rule's result for a request that needs no account.
+var ErrAllowAnyone = errors.New("allowed without an account")
+
+// Typed returns a Rule for one request type.
+func Typed[Q protocol.Request](rule func(*Caller, Q) error) Rule {
+	return func(c *Caller, q protocol.Request) error {
+		typed, ok := q.(Q)
+		if !ok {
+			return Admin(c, q)
+		}
+		return rule(c, typed)
+	}
+}
+
+// Account allows every account. Use it for requests that touch no topic or group.
+func Account(*Caller, protocol.Request) error { return nil } // Authorize denies other callers
+
+// Admin allows administrators and servers. Use it for changes of settings, and for
+// queries that span topics or groups.
+func Admin(c *Caller, q protocol.Request) error {
+	switch info := q.Info(); {
+	case c.IsAdmin():
+		return nil
+	case info.Topic != "":
+		return c.deny("admin permission for request code %d on topic %.127q", info.Code, info.Topic)
+	case info.Group != "":
+		return c.deny("admin permission for request code %d on group %.127q", info.Code, info.Group)
+	default:
+		return c.deny("admin permission for request code %d", info.Code)
+	}
+}
+
+// Publish needs PUB on the topic.
+func Publish(c *Caller, q protocol.Request) error { return c.Topic(q.Info().Topic, acl.Pub) }
+
+// Read needs SUB on the topic.
+func Read(c *Caller, q protocol.Request) error { return c.Topic(q.Info().Topic, acl.Sub) }
+
+// Consume needs SUB on the topic and on the group.
+func Consume(c *Caller, q protocol.Request) error {
+	info := q.Info()
+	return c.Consume(info.Group, info.Topic)
+}
+
+// DescribeTopic allows administrators, and accounts with any permission on the topic. Use
+// it for queries that return no message.
+func DescribeTopic(c *Caller, q protocol.Request) error {
+	if c.IsAdmin() {
+		return nil
+	}
+	return c.Topic(q.Info().Topic, acl.Pub|acl.Sub)
+}
+
+// DescribeGroup allows administrators, and accounts with SUB on the group and on the
+// topic, if the request names one. Use it for queries that return no message.
+func DescribeGroup(c *Caller, q protocol.Request) error {
+	switch info := q.Info(); {
+	case c.IsAdmin():
+		return nil
+	case info.Topic == "":
+		return c.Group(info.Group)
+	default:
+		return c.Consume(info.Group, info.Topic)
+	}
+}
+
+// Send needs PUB on the topic and on every light queue of a send or a reply.
+func Send(c *Caller, request protocol.Request) error {
+	var q *protocol.SendMessageRequest
+	switch r := request.(type) {
+	case *protocol.SendMessageRequest:
+		q = r
+	case *protocol.SendReplyRequest:
+		q = &r.Message
+	default:
+		return Admin(c, request)
+	}
+	if err := c.Topic(q.Topic, acl.Pub); err != nil || message.HoldsCopies(q.Topic) { // copies enter no light queue
+		return err
+	}
+	if err := c.lightQueues(q.Properties); err != nil || !q.Batch {
+		return err
+	}
+	for item, err := range message.BatchItems(q.Body) {
+		if err != nil {
+			return protocol.Errorf(protocol.MessageIllegal, "%v", err)
+		}
+		if err := c.lightQueues(string(item.Properties)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *Caller) lightQueues(properties string) error {
+	for name, list := range message.Properties(properties) {
+		if name != message.PropInnerMultiDispatch {
+			continue
+		}
+		for queue := range strings.SplitSeq(list, ",") {
+			if err := c.Topic(queue, acl.Pub); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// Heartbeat needs SUB on every consumer group and subscribed topic.
+func Heartbeat(c *Caller, q *protocol.HeartbeatRequest) error {
+	for _, consumer := range q.Consumers {
+		if err := c.Group(consumer.Group); err != nil {
+			return err
+		}
+		for _, sub := range consumer.Subscriptions {
+			if err := c.Topic(sub.Topic, acl.Sub); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// Unregister needs SUB on the consumer group, if there is one.
+func Unregister(c *Caller, q *protocol.UnregisterClientRequest) error {
+	if q.ConsumerGroup == "" {
+		return nil
+	}
+	return c.Group(q.ConsumerGroup)
+}
+
+// Lock needs SUB on the group and on the topic of every queue to lock or unlock.
+func Lock(c *Caller, request protocol.Request) error {
+	var queues []message.Queue
+	switch q := request.(type) {
+	case *protocol.LockQueuesRequest:
+		queues = q.Queues
+	case *protocol.UnlockQueuesRequest:
+		queues = q.Queues
+	default:
+		return Admin(c, request)
+	}
+	for _, queue := range queues {
+		if err := c.Topic(queue.Topic, acl.Sub); err != nil {
+			return err
+		}
+	}
+	return c.Group(request.Info().Group)
+}
+
+// BatchAck needs SUB on the topic and the group of every acknowledgement.
+func BatchAck(c *Caller, q *protocol.BatchAckRequest) error {
+	for i := range q.Acks {
+		if err := c.Consume(q.Acks[i].Group, q.Acks[i].Topic); err != nil {
+			return err
+		}
+	}
+	return nil
+}

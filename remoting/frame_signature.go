@@ -1,0 +1,61 @@
+package remoting
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// Fields of a signed request. Java: SessionCredentials.
+const (
+	fieldAccessKey     = "AccessKey"
+	fieldSignature     = "Signature"
+	fieldSecurityToken = "SecurityToken"
+)
+
+// version493 is RocketMQ 4.9.3, the last whose Java client does not sign _UNIQUE_KEY_QUERY.
+const version493 = 399
+
+// sign adds the signature of a complete request. Java: AclClientRPCHook.
+func (f *Frame) sign(c acl.Credentials) {
+	f.put(fieldAccessKey, c.AccessKey)
+	f.putIfAny(fieldSecurityToken, c.SecurityToken.Reveal())
+	f.put(fieldSignature, c.SecretKey.Sign(f.signedFields(), f.Body))
+}
+
+// signature returns the signature of a request, or nil if it names no account.
+func (f *Frame) signature() *protocol.Signature {
+	key, _ := f.Ext.Get(fieldAccessKey)
+	if key == "" {
+		return nil
+	}
+	value, _ := f.Ext.Get(fieldSignature)
+	return &protocol.Signature{AccessKey: key, Value: value, Fields: f.signedFields(), Body: f.Body}
+}
+
+// signedFields concatenates the values that a signature covers, in the order of their
+// names. Java: AclUtils.combineRequestContent.
+func (f *Frame) signedFields() []byte {
+	var room [32]Field
+	fields, size := room[:0], 0
+	oldJava := f.Language == LanguageJava && f.Version <= version493
+	for _, x := range f.Ext {
+		if x.Name != fieldSignature && !(oldJava && x.Name == "_UNIQUE_KEY_QUERY") {
+			fields, size = append(fields, x), size+len(x.Value)
+		}
+	}
+	slices.SortStableFunc(fields, func(a, b Field) int { return strings.Compare(a.Name, b.Name) })
+	content := make([]byte, 0, size)
+	for _, x := range fields {
+		content = append(content, x.Value...)
+	}
+	return content
+}
+
+// hasEmptyField reports whether a field has no value. RocketMQ decodes that as null from
+// a binary header, and then verifies the signature against the text "null".
+func (f *Frame) hasEmptyField() bool {
+	return slices.ContainsFunc(f.Ext, func(x Field) bool { return x.Value == "" })
+}
