@@ -61,6 +61,11 @@ var errEnough = errors.New("too many problems")
 // [ErrClosed], or, when a file cannot be read for the moment, why. Safe for
 // concurrent use, also with appends; while it runs no old file is deleted.
 func (s *Store) Check(ctx context.Context) error {
+	return s.checkWithProgress(ctx, func(_, _ int64) {})
+}
+
+// checkWithProgress is Check that reports the records read.
+func (s *Store) checkWithProgress(ctx context.Context, progress func(done, total int64)) error {
 	if s.closed.Load() {
 		return ErrClosed
 	}
@@ -87,7 +92,10 @@ func (s *Store) Check(ctx context.Context) error {
 	if max(s.compactedAt.Load(), s.dropped.Load()) > c.end {
 		c.held = nil
 	}
-	err := s.log.scan(c.first, c.end, c.record)
+	err := s.log.scan(c.first, c.end, func(e logEntry) error {
+		progress(e.position-c.first+1, c.end-c.first+1)
+		return c.record(e)
+	})
 	if err == nil {
 		err = c.indexRest()
 	}

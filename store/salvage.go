@@ -124,7 +124,7 @@ func PlanSalvage(ctx context.Context, dir string) (_ *SalvagePlan, err error) {
 	if err != nil {
 		return nil, err
 	}
-	s, err := f.scanLog(ctx)
+	s, err := f.scanLog(ctx, func(InspectProgress) {})
 	if err != nil {
 		return nil, err
 	}

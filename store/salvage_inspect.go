@@ -37,6 +37,7 @@ const (
 	FindingBeginning     FindingKind = "beginning"     // nothing tells where the log begins
 	FindingQueues        FindingKind = "queues"        // consume queues, or a key index, that do not fit the log, from which they can be rebuilt
 	FindingIndex         FindingKind = "index"         // a file of the key index that is damaged; as above
+	FindingState         FindingKind = "state"         // a corrupt state file of a server; reported by the pocketmq command, not by Inspect
 )
 
 // Finding is one thing that is not as it should be, in words for people.
@@ -135,7 +136,24 @@ type Inspection struct {
 // [ErrNotAStore] and [ErrNewerFormat]; the error of ctx; those of the file
 // system. It takes as long as reading the log twice, or three times when the next
 // open has to read it all, and memory for one file and for what is lost.
-func Inspect(ctx context.Context, dir string) (_ *Inspection, err error) {
+func Inspect(ctx context.Context, dir string) (*Inspection, error) {
+	return InspectWithProgress(ctx, dir, nil)
+}
+
+// InspectProgress is how far an inspection has come.
+type InspectProgress struct {
+	// Pass names the current pass over the log: "records", "recovery" or "queues". A pass
+	// with nothing to read is skipped.
+	Pass        string
+	Done, Total int64 // in files or records
+}
+
+// InspectWithProgress is [Inspect] that calls progress, if not nil, on the caller's
+// goroutine after each file or record.
+func InspectWithProgress(ctx context.Context, dir string, progress func(InspectProgress)) (_ *Inspection, err error) {
+	if progress == nil {
+		progress = func(InspectProgress) {}
+	}
 	release, err := borrow(filepath.Clean(dir))
 	if err != nil {
 		return nil, err
@@ -145,11 +163,11 @@ func Inspect(ctx context.Context, dir string) (_ *Inspection, err error) {
 	if err != nil {
 		return nil, err
 	}
-	s, err := f.scanLog(ctx)
+	s, err := f.scanLog(ctx, progress)
 	if err != nil {
 		return nil, err
 	}
-	in := inspector{folder: f, scan: s, result: &Inspection{
+	in := inspector{folder: f, scan: s, progress: progress, result: &Inspection{
 		Dir: f.dir, Format: f.identity.Format, Cluster: f.identity.Cluster, Broker: f.identity.Broker, ID: f.identity.ID,
 		Opens: OpensClean, Files: []InspectedFile{}, Queues: []InspectedQueue{}, Findings: []Finding{},
 	}}
@@ -158,9 +176,10 @@ func Inspect(ctx context.Context, dir string) (_ *Inspection, err error) {
 
 // inspector puts together what an Inspect found.
 type inspector struct {
-	folder *folder
-	scan   *logScan
-	result *Inspection
+	folder   *folder
+	scan     *logScan
+	result   *Inspection
+	progress func(InspectProgress)
 	// good is the position up to which every record can be read.
 	good int64
 	// usable tells that the next open takes the queues of the checkpoint over, and
@@ -386,6 +405,7 @@ func (in *inspector) foresee() error {
 		}
 	}
 	in.damage = s.log.scan(after+1, s.log.written.Load(), func(e logEntry) error {
+		in.progress(InspectProgress{"recovery", e.position - after, s.log.written.Load() - after})
 		_, err := slotOf(e.file.path, e.position, e.record)
 		return err
 	})
@@ -452,7 +472,7 @@ func (in *inspector) check(ctx context.Context) error {
 	}
 	err := s.trimQueues(s.log.min()) // files may have been deleted since
 	if err == nil {
-		err = s.Check(ctx)
+		err = s.checkWithProgress(ctx, func(done, total int64) { in.progress(InspectProgress{"queues", done, total}) })
 	}
 	if !errors.Is(err, ErrDamaged) {
 		return err

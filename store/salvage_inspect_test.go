@@ -410,3 +410,22 @@ func TestReadOnlyStoreKeepsWhatTheCheckpointKnowsUpToTheDamage(t *testing.T) {
 	require.NoError(t, err)
 	assert.True(t, in.Checkpoint.Usable)
 }
+
+func TestInspectReportsEachPassToItsEnd(t *testing.T) {
+	cfg := testConfig(t)
+	n := int64(len(someQueues(t, cfg, 4, closeStore)))
+	last := make(map[string]InspectProgress)
+	note := func(p InspectProgress) {
+		assert.Equal(t, last[p.Pass].Done+1, p.Done, p.Pass)
+		last[p.Pass] = p
+	}
+	_, err := InspectWithProgress(t.Context(), cfg.Dir, note)
+	require.NoError(t, err)
+	assert.Equal(t, map[string]InspectProgress{"records": {"records", 4, 4}, "queues": {"queues", n, n}}, last)
+
+	clear(last)
+	require.NoError(t, os.Remove(filepath.Join(cfg.Dir, "checkpoint")))
+	_, err = InspectWithProgress(t.Context(), cfg.Dir, note)
+	require.NoError(t, err)
+	assert.Equal(t, map[string]InspectProgress{"records": {"records", 4, 4}, "recovery": {"recovery", n, n}}, last)
+}

@@ -70,7 +70,7 @@ func (s *logScan) end(i int) int64 {
 }
 
 // read reads the files of the log.
-func (s *logScan) read(ctx context.Context, files []foundFile) error {
+func (s *logScan) read(ctx context.Context, files []foundFile, progress func(InspectProgress)) error {
 	for i := range files {
 		f := &files[i]
 		if err := ctx.Err(); err != nil {
@@ -87,6 +87,7 @@ func (s *logScan) read(ctx context.Context, files []foundFile) error {
 		found := scanLogFile(data, f.path, f.base, limit, s)
 		found.size, found.unread = f.size, unread
 		s.files = append(s.files, found)
+		progress(InspectProgress{"records", int64(i + 1), int64(len(files))})
 	}
 	return nil
 }
@@ -269,7 +270,7 @@ func (f *folder) examine() error {
 
 // scanLog reads the log. When it is not known where the log begins, it begins
 // with the first file there is.
-func (f *folder) scanLog(ctx context.Context) (*logScan, error) {
+func (f *folder) scanLog(ctx context.Context, progress func(InspectProgress)) (*logScan, error) {
 	r := f.recovery
 	s := &logScan{dir: f.log.dir, first: r.first, synced: r.synced, bytes: f.log.origin.bytes, epoch: f.log.origin.epoch}
 	if r.lost != "" && len(r.files) > 0 && r.files[0].base > r.first {
@@ -279,7 +280,7 @@ func (f *folder) scanLog(ctx context.Context) (*logScan, error) {
 	s.queues.trimmed = s.first > 1
 	s.queues.seen = s.first - 1
 	s.queues.start(f.beginning.queues)
-	return s, s.read(ctx, r.files)
+	return s, s.read(ctx, r.files, progress)
 }
 
 // borrow takes the lock of a folder if it has a lock file, so that no store
