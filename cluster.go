@@ -67,6 +67,9 @@ type BrokerGroup struct {
 	Name   string
 	Slaves int      // how many [0]; their ids count from 1
 	Addrs  []string // by broker id; those that are missing are chosen by the Transport
+	// Dirs and HAAddrs set BrokerConfig.Dir and HAAddr by broker ID; missing and empty
+	// entries take the default. Dirs needs ClusterConfig.Dir, and HAAddrs needs Slaves.
+	Dirs, HAAddrs []string
 	// Config is what every member shares. Name, ID, Cluster, Addr, HAAddr, Dir,
 	// NameServers, Transport, ACL, Credentials and OnEvent belong to the cluster and are
 	// refused. Fields of Timings and Logger, when set, replace the cluster's. Topics are added
@@ -316,10 +319,8 @@ func (c *Cluster) startGroups(ctx context.Context, gs []BrokerGroup) error {
 func (c *Cluster) memberConfig(g BrokerGroup, id int64) BrokerConfig {
 	cfg := g.Config
 	cfg.Cluster, cfg.Name, cfg.ID = c.cfg.Name, g.Name, id
-	if id < int64(len(g.Addrs)) {
-		cfg.Addr = g.Addrs[id]
-	}
-	cfg.Dir = datadir.Broker(c.dir, g.Name, id)
+	cfg.Addr, cfg.HAAddr = entryOr(g.Addrs, id, ""), entryOr(g.HAAddrs, id, "")
+	cfg.Dir = entryOr(g.Dirs, id, datadir.Broker(c.dir, g.Name, id))
 	cfg.NameServers = c.NameServerAddrs()
 	cfg.Transport, cfg.ACL, cfg.Credentials = c.transport, c.cfg.ACL, c.cfg.Credentials
 	cfg.Timings = cfg.Timings.over(c.cfg.Timings)
@@ -349,7 +350,7 @@ func (c *Cluster) startMember(ctx context.Context, m *member, everywhere bool) e
 	w := c.wire
 	w.groupSize, w.disk = m.groupSize, &m.disk
 	for id := int64(1); id < int64(m.groupSize); id++ {
-		w.slaveHasLog = w.slaveHasLog || datadir.HasLog(datadir.Broker(c.dir, m.group, id))
+		w.slaveHasLog = w.slaveHasLog || datadir.HasLog(c.member(m.group, id).cfg.Dir)
 	}
 	if m.cfg.Failover {
 		w.controller = c.controllerOf(m.group)
@@ -590,7 +591,7 @@ func (c *Cluster) startClient(ctx context.Context, start func(context.Context) e
 // member of it runs, and the call may be repeated.
 func (c *Cluster) AddGroup(ctx context.Context, g BrokerGroup) error {
 	p := configErrors{what: "BrokerGroup"}
-	c.cfg.checkGroup(&p, g)
+	g = c.cfg.checkGroup(&p, g)
 	if c.hasGroup(g.Name) {
 		p.add("the cluster has a group %q already", g.Name)
 	}

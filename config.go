@@ -420,15 +420,38 @@ func (cfg ClusterConfig) withDefaults() (ClusterConfig, error) {
 			p.add("Groups: two groups are named %q", g.Name)
 		}
 		seen[g.Name] = true
-		cfg.Groups[i].Addrs = slices.Clone(g.Addrs)
-		cfg.checkGroup(&p, g)
+		cfg.Groups[i] = cfg.checkGroup(&p, g)
 	}
 	return cfg, p.err()
 }
 
-// checkGroup checks one broker group.
-func (cfg ClusterConfig) checkGroup(p *configErrors, g BrokerGroup) {
+// entryOr returns a broker's entry in list, or def if that is missing or empty.
+func entryOr(list []string, id int64, def string) string {
+	if id >= int64(len(list)) {
+		return def
+	}
+	return cmp.Or(list[id], def)
+}
+
+// checkGroup checks one broker group, and returns a copy with absolute directories.
+func (cfg ClusterConfig) checkGroup(p *configErrors, g BrokerGroup) BrokerGroup {
 	own := configErrors{}
+	g.Addrs, g.Dirs, g.HAAddrs = slices.Clone(g.Addrs), slices.Clone(g.Dirs), slices.Clone(g.HAAddrs)
+	for i := range g.Dirs {
+		absolute(&own, "Dirs", &g.Dirs[i])
+	}
+	for _, a := range g.HAAddrs {
+		checkAddr(&own, "HAAddrs", a)
+	}
+	if len(g.Dirs) > 0 && cfg.Dir == "" {
+		own.add("Dirs needs ClusterConfig.Dir: an ephemeral cluster never syncs")
+	}
+	if len(g.HAAddrs) > 0 && g.Slaves == 0 {
+		own.add("HAAddrs is set, but the group has no slaves: set Slaves, or leave it")
+	}
+	if n := max(len(g.Dirs), len(g.HAAddrs)); n > 1+max(g.Slaves, 0) {
+		own.add("Dirs or HAAddrs has %d entries for 1 master and %d slaves", n, g.Slaves)
+	}
 	for _, f := range []struct {
 		name string
 		set  bool
@@ -475,6 +498,7 @@ func (cfg ClusterConfig) checkGroup(p *configErrors, g BrokerGroup) {
 		p.add("Groups[%q]: %s", g.Name, text)
 	}
 	p.kinds = append(p.kinds, own.kinds...)
+	return g
 }
 
 // Timings holds all intervals of a cluster and its clients. RocketMQ's defaults are in
