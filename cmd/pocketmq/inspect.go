@@ -2,20 +2,25 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
-	"slices"
+	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/pocketmq/pocketmq/internal/datadir"
 	"github.com/pocketmq/pocketmq/store"
 )
 
-const inspectHelp = `Verifies every record in a broker's data directory. Prints the broker's identity,
-commit-log files, queues and checkpoint, and each problem with its remedy.
+const inspectHelp = `Verifies every record and state file in the data directory of a broker, or of a
+whole cluster (serve -dir). Prints each broker's identity, commit-log files, queues
+and checkpoint, and each problem with its remedy. A long run reports its progress
+to standard error.
 A queue's MIN is its first offset, and MAX is the offset of its next message.
 
 Stop the broker first, or inspect a consistent copy. A directory in use is
@@ -36,16 +41,35 @@ type options struct {
 	json, all, salvage, yes bool
 }
 
-// report is what --json prints.
+// report is what --json prints for a broker.
 type report struct {
 	*store.Inspection
 	Applied *applied `json:"applied,omitempty"`
 }
 
-// applied tells of a salvage that has been done.
+// applied describes a finished salvage.
 type applied struct {
 	Folder string            `json:"folder"` // with the copies and the report
-	After  *store.Inspection `json:"after"`  // the folder inspected again
+	After  *store.Inspection `json:"after"`  // the directory inspected again
+}
+
+// exitCode is that of the directory as it is now.
+func (r *report) exitCode() int {
+	last := r.Inspection
+	if r.Applied != nil {
+		last = r.Applied.After
+	}
+	if needsAction(last.Findings) {
+		return exitFindings
+	}
+	return exitClean
+}
+
+// clusterReport is what --json prints for a cluster.
+type clusterReport struct {
+	Dir      string          `json:"dir"`
+	Brokers  []*report       `json:"brokers"`
+	Findings []store.Finding `json:"findings"` // of name servers and controllers
 }
 
 func inspectCommand(env *environment) *cobra.Command {
@@ -67,7 +91,7 @@ func inspectCommand(env *environment) *cobra.Command {
 			case opt.json && opt.salvage && !opt.yes:
 				return usagef("--json cannot prompt for confirmation: add --yes")
 			}
-			code, err := opt.inspect(cmd.Context(), env, dirs[0])
+			code, err := opt.inspect(cmd.Context(), env, expandHome(dirs[0]))
 			if err != nil {
 				code = exitError
 			}
@@ -76,57 +100,118 @@ func inspectCommand(env *environment) *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.SortFlags = false
-	flags.BoolVar(&opt.json, "json", false, `print one JSON object: the fields of store.Inspection and, after a salvage, "applied" with "folder" and "after"`)
+	flags.BoolVar(&opt.json, "json", false, `print one JSON object: the fields of store.Inspection and, after a salvage, "applied" with "folder" and "after". For a cluster: "dir", those objects as "brokers", and "findings"`)
 	flags.BoolVar(&opt.all, "all", false, "do not shorten the lists of files, queues and gaps")
 	flags.BoolVar(&opt.salvage, "salvage", false, "make a corrupt log writable again")
 	flags.BoolVar(&opt.yes, "yes", false, "salvage without asking; required without a terminal")
 	return cmd
 }
 
-func (opt options) inspect(ctx context.Context, env *environment, dir string) (int, error) {
-	found, err := store.Inspect(ctx, dir)
+func (opt options) inspect(ctx context.Context, env *environment, dir string) (code int, err error) {
+	out := bufio.NewWriter(env.out)
+	defer func() { err = cmp.Or(err, out.Flush()) }()
+	if members, _ := datadir.Members(dir); len(members) > 0 && !datadir.HasLog(dir) { // else store.Inspect explains
+		return opt.inspectCluster(ctx, env, out, dir, members)
+	}
+	r, err := opt.inspectBroker(ctx, env, out, dir)
 	if err != nil {
 		return 0, err
 	}
-	out := bufio.NewWriter(env.out)
-	t := text{w: out, all: opt.all}
-	if !opt.json {
-		t.inspection(found)
-	}
-	result := report{Inspection: found}
-	last := found
-	if opt.salvage {
-		if !opt.json {
-			t.plan(found)
-		}
-		if err := out.Flush(); err != nil {
-			return 0, err
-		}
-		done, err := opt.apply(ctx, env, found)
-		if err != nil {
-			return 0, err
-		}
-		if done != nil {
-			result.Applied, last = done, done.After
-			if !opt.json {
-				t.applied(found.Salvage, done)
-			}
-		}
-	}
 	if opt.json {
-		enc := json.NewEncoder(out)
-		enc.SetIndent("", "  ")
-		if err := enc.Encode(result); err != nil {
-			return 0, err
-		}
+		err = writeJSON(out, r)
 	}
-	if err := out.Flush(); err != nil {
+	return r.exitCode(), err
+}
+
+// inspectCluster goes on after a broker that cannot be inspected, and returns its error.
+func (opt options) inspectCluster(ctx context.Context, env *environment, out *bufio.Writer, dir string, members []datadir.Member) (code int, _ error) {
+	findings, err := checkClusterState(dir)
+	if err != nil {
 		return 0, err
 	}
-	if slices.ContainsFunc(last.Findings, func(f store.Finding) bool { return !f.Harmless }) {
-		return exitFindings, nil
+	if needsAction(findings) {
+		code = exitFindings
 	}
-	return exitClean, nil
+	all := clusterReport{Dir: dir, Brokers: []*report{}, Findings: append([]store.Finding{}, findings...)}
+	t := text{w: out, all: opt.all}
+	var errs []error
+	var summary strings.Builder
+	for _, m := range members {
+		verdict := "not inspected"
+		if r, err := opt.inspectBroker(ctx, env, out, m.Dir); ctx.Err() != nil {
+			return 0, ctx.Err()
+		} else if err != nil {
+			errs = append(errs, err)
+		} else {
+			all.Brokers, code = append(all.Brokers, r), max(code, r.exitCode())
+			verdict = map[int]string{exitClean: "no action needed", exitFindings: "action needed"}[r.exitCode()]
+			if !opt.json {
+				t.printf("\n")
+			}
+		}
+		fmt.Fprintf(&summary, "  %s: %s\n", printable(filepath.Base(m.Dir)), verdict)
+	}
+	if opt.json {
+		return code, errors.Join(append(errs, writeJSON(out, all))...)
+	}
+	t.printf("cluster      %s\n%s\nstate files of name servers and controllers\n", dir, &summary)
+	t.findings(findings)
+	return code, errors.Join(errs...)
+}
+
+// inspectBroker inspects one broker and salvages it on request. It prints all but JSON.
+func (opt options) inspectBroker(ctx context.Context, env *environment, out *bufio.Writer, dir string) (*report, error) {
+	if err := out.Flush(); err != nil {
+		return nil, err
+	}
+	found, err := examine(ctx, env, dir)
+	if err != nil {
+		return nil, err
+	}
+	t := text{w: out, all: opt.all}
+	if opt.json {
+		t.w = io.Discard
+	}
+	t.inspection(found)
+	r := &report{Inspection: found}
+	if !opt.salvage {
+		return r, nil
+	}
+	t.plan(found)
+	if err := out.Flush(); err != nil {
+		return nil, err
+	}
+	if r.Applied, err = opt.apply(ctx, env, found); r.Applied != nil {
+		t.applied(found.Salvage, r.Applied)
+	}
+	return r, err
+}
+
+// examine checks a broker's store and state files.
+func examine(ctx context.Context, env *environment, dir string) (*store.Inspection, error) {
+	found, err := store.InspectWithProgress(ctx, dir, progressPrinter(env.err, dir))
+	if err != nil {
+		return nil, err
+	}
+	state, err := checkStateFiles(filepath.Join(found.Dir, "config"), true)
+	found.Findings = append(found.Findings, state...)
+	if needsAction(state) {
+		found.Opens = store.OpensRefused
+	}
+	return found, err
+}
+
+// progressInterval is the time before the first progress line, and between two.
+const progressInterval = 2 * time.Second
+
+func progressPrinter(w io.Writer, dir string) func(store.InspectProgress) {
+	last := time.Now()
+	return func(p store.InspectProgress) {
+		if time.Since(last) >= progressInterval {
+			last = time.Now()
+			fmt.Fprintf(w, "%s: checking %s, %d%%\n", dir, p.Pass, 100*p.Done/p.Total)
+		}
+	}
 }
 
 // apply carries out the plan of a salvage when somebody has agreed. nil means
@@ -147,7 +232,7 @@ func (opt options) apply(ctx context.Context, env *environment, found *store.Ins
 	if err != nil {
 		return nil, err
 	}
-	after, err := store.Inspect(ctx, found.Dir)
+	after, err := examine(ctx, env, found.Dir)
 	if err != nil {
 		return nil, err
 	}

@@ -12,10 +12,12 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -227,4 +229,79 @@ func TestNamesCannotForgeWhatInspectPrints(t *testing.T) {
 	assert.Equal(t, 1, strings.Count(got.out, "\nfound        nothing wrong"), "its own")
 	assert.Equal(t, "name-1%|", printable("name-1%|"))
 	assert.Equal(t, "a\ufffd\nb", plain("a\x1b\nb"))
+}
+
+// stoppedCluster returns the directory of a cluster with every kind of state file.
+func stoppedCluster(t *testing.T) (cfg pocketmq.ClusterConfig) {
+	t.Helper()
+	cfg = pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: []pocketmq.BrokerGroup{{Name: "a", Slaves: 1, Config: pocketmq.BrokerConfig{Failover: true}}}}
+	synctest.Test(t, func(t *testing.T) {
+		c, err := pocketmq.StartCluster(t.Context(), cfg)
+		require.NoError(t, err)
+		for _, topic := range []string{"T", "U"} {
+			assert.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: topic, Order: true}))
+			assert.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: topic}))
+		}
+		require.NoError(t, c.Close())
+	})
+	return cfg
+}
+
+func TestInspectFailsForTheStateFilesThatStopAStart(t *testing.T) {
+	cfg := stoppedCluster(t)
+	intact := cfg.Dir
+	for _, file := range []string{"a-0/config/topics.json", "a-1/config/replication.json", "controller/a.json", "namesrv/ns-0/kvConfig.json"} {
+		for _, suffixes := range [][]string{{""}, {"", ".bak"}} {
+			cfg.Dir = t.TempDir()
+			require.NoError(t, os.CopyFS(cfg.Dir, os.DirFS(intact)))
+			path := filepath.Join(cfg.Dir, file)
+			for _, suffix := range suffixes {
+				require.NoError(t, os.Truncate(path+suffix, 0))
+			}
+			got := call(t, "", "inspect", cfg.Dir)
+			assert.Contains(t, got.out, "state: "+path)
+			want := exitFindings
+			synctest.Test(t, func(t *testing.T) {
+				if c, err := pocketmq.StartCluster(t.Context(), cfg); err == nil {
+					want = exitClean
+					assert.NoError(t, c.Close())
+				}
+			})
+			assert.Equal(t, want, got.code, "%s%q", file, suffixes)
+		}
+	}
+}
+
+func TestInspectOfAClusterReportsEveryBroker(t *testing.T) {
+	dir := stoppedCluster(t).Dir
+	got := call(t, "", "inspect", "-json", dir)
+	require.Equal(t, exitClean, got.code, got.err)
+	var all struct{ Brokers []struct{ ID int } }
+	require.NoError(t, json.Unmarshal([]byte(got.out), &all))
+	assert.Equal(t, []struct{ ID int }{{0}, {1}}, all.Brokers)
+
+	for _, name := range []string{"topics.json", "topics.json.bak"} {
+		require.NoError(t, os.WriteFile(filepath.Join(dir, "a-1", "config", name), nil, 0o600))
+	}
+	got = call(t, "", "inspect", filepath.Join(dir, "a-1"))
+	assert.Equal(t, exitFindings, got.code)
+	assert.Contains(t, got.out, "the broker refuses to start")
+
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "a-0", "FORMAT"), nil, 0o600))
+	got = call(t, "", "inspect", dir)
+	assert.Equal(t, exitError, got.code)
+	assert.Contains(t, got.out, "  a-0: not inspected\n  a-1: action needed\n")
+	assert.Contains(t, got.err, "FORMAT")
+}
+
+func TestOnlyALongInspectionShowsProgress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out strings.Builder
+		progress := progressPrinter(&out, "data")
+		for done := range int64(5) {
+			progress(store.InspectProgress{Pass: "records", Done: done, Total: 4})
+			time.Sleep(progressInterval / 2)
+		}
+		assert.Equal(t, "data: checking records, 50%\ndata: checking records, 100%\n", out.String())
+	})
 }

@@ -52,7 +52,7 @@ func (t text) inspection(in *store.Inspection) {
 	t.files(in)
 	t.queues(in)
 	t.checkpoint(in)
-	t.findings(in)
+	t.findings(in.Findings)
 	t.printf("next start   %s\n", nextStart(in))
 }
 
@@ -114,15 +114,15 @@ func (t text) checkpoint(in *store.Inspection) {
 	}
 }
 
-func (t text) findings(in *store.Inspection) {
-	if len(in.Findings) == 0 {
+func (t text) findings(list []store.Finding) {
+	if len(list) == 0 {
 		t.printf("found        nothing wrong\n")
 		return
 	}
-	t.printf("found        %s\n", count(int64(len(in.Findings)), "thing"))
-	for i, f := range in.Findings {
+	t.printf("found        %s\n", count(int64(len(list)), "thing"))
+	for i, f := range list {
 		if i == maxRows && !t.all {
-			t.printf("  ... %d more; --all shows them\n", len(in.Findings)-i)
+			t.printf("  ... %d more; --all shows them\n", len(list)-i)
 			break
 		}
 		t.printf("  %s: %s\n", f.Kind, strings.ReplaceAll(plain(f.Text), "\n", "\n    "))
@@ -215,7 +215,7 @@ func (t text) applied(p *store.SalvagePlan, done *applied) {
 	t.summary(p, "kept", "lost")
 	t.printf("  copies and report: %s; remove it when you do not need it any more\n\n", done.Folder)
 	t.printf("inspected again\n")
-	t.findings(done.After)
+	t.findings(done.After.Findings)
 	t.printf("next start   %s; it reads the whole log once, to rebuild what is derived from it\n", nextStart(done.After))
 }
 
