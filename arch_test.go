@@ -80,9 +80,10 @@ var allowedImports = map[string]map[string]string{
 	"internal/recall":    {},
 	"internal/history":   {}, // of tests only
 	"internal/node": {
-		"acl":             "the credentials of a session",
-		"internal/access": "every handler has an access rule",
-		"protocol":        "sentinel errors, sessions and requests",
+		"acl":              "the credentials of a session",
+		"internal/access":  "every handler has an access rule",
+		"protocol":         "sentinel errors, sessions and requests",
+		"internal/metrics": "request times",
 	},
 	"internal/listen": {
 		"protocol": "it wraps a protocol.Transport",
@@ -197,6 +198,8 @@ var allowedImports = map[string]map[string]string{
 		"internal/broker/metadata":    "its part of BrokerConfig",
 		"internal/broker/pull":        "the limit of a pull",
 		"internal/broker/replication": "its part of BrokerConfig; a Cluster watches roles",
+		"internal/broker/stats":       "Broker.Metrics",
+		"internal/metrics":            "histograms and rates of the snapshots",
 		"internal/broker/topics":      "the limits of queue counts",
 		"internal/controller":         "a Cluster runs one per group with failover",
 		"internal/inject":             "Cluster.Inject",
@@ -208,6 +211,11 @@ var allowedImports = map[string]map[string]string{
 		"message":         "a locked queue is a message.Queue, in the suite of transports",
 		"protocol":        "the suite of transports has servers and clients of its own",
 		"store":           "the folder of a killed broker is opened again for Check",
+	},
+	"contrib/prometheus": {
+		".":        "it exports the snapshots",
+		"message":  "system, retry and dead-letter topics",
+		"protocol": "long polls among the request codes",
 	},
 	"cmd/pocketmq": {
 		"internal/neterr":     "listen errors on every operating system",
@@ -281,14 +289,15 @@ func layerOf(pkg string) int {
 // allowedModules is the same for other modules: each lies behind types of ours,
 // so that it can be replaced in one place.
 var allowedModules = map[string]map[string]string{
-	"github.com/dgraph-io/ristretto/v2": {"store": "the cache of blocks for random reads of old files"},
-	"github.com/klauspost/compress":     {"message": "zlib and zstd bodies"},
-	"github.com/pierrec/lz4":            {"message": "lz4 bodies"},
-	"github.com/spf13/cobra":            {"cmd/pocketmq": "commands, help and shell completion"},
-	"github.com/spf13/pflag":            {"cmd/pocketmq": "cobra's flags"},
-	"github.com/tidwall/wal":            {"store": "the files of the commit log"},
-	"go.yaml.in/yaml/v3":                {"acl": "plain_acl.yml"},
-	"golang.org/x/sys":                  {"internal/broker/replication": "the boot ID of Windows"},
+	"github.com/dgraph-io/ristretto/v2":   {"store": "the cache of blocks for random reads of old files"},
+	"github.com/klauspost/compress":       {"message": "zlib and zstd bodies"},
+	"github.com/pierrec/lz4":              {"message": "lz4 bodies"},
+	"github.com/prometheus/client_golang": {"contrib/prometheus": "collectors and the exposition format"},
+	"github.com/spf13/cobra":              {"cmd/pocketmq": "commands, help and shell completion"},
+	"github.com/spf13/pflag":              {"cmd/pocketmq": "cobra's flags"},
+	"github.com/tidwall/wal":              {"store": "the files of the commit log"},
+	"go.yaml.in/yaml/v3":                  {"acl": "plain_acl.yml"},
+	"golang.org/x/sys":                    {"internal/broker/replication": "the boot ID of Windows"},
 	"golang.org/x/sync": {
 		".":                        "errgroup: members start, and are asked, at the same time",
 		"internal/broker/clients":  "errgroup: members are queried concurrently",

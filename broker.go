@@ -354,17 +354,24 @@ func (b *Broker) Status() BrokerStatus {
 	if run == nil {
 		return BrokerStatus{Reason: ErrNotStarted.Error()}
 	}
-	s, replica, load := run.Storage().Store(), run.Replica(), run.Load()
+	st := b.status(run)
+	st.PutRate, st.GetRate = run.Rates()
+	return st
+}
+
+// status is Status without the rates.
+func (b *Broker) status(run *broker.Broker) BrokerStatus {
+	s, replica := run.Storage().Store(), run.Replica()
 	pos, pending := s.Positions(), run.Pending()
 	confirmed, slaves := replica.Slaves()
 	st := BrokerStatus{
 		Role: b.Role(), Epoch: b.Epoch(), Cut: s.Cut(), Err: run.Storage().Err(), Damage: s.Damage(),
 		MinPosition: pos.Min, WrittenPosition: pos.Written, SyncedPosition: pos.Synced,
 		DispatchedPosition: pos.Dispatched, ConfirmedPosition: confirmed,
-		HeldPulls: load.LongPolls, Connections: load.Connections, PutRate: load.PutRate, GetRate: load.GetRate,
 		OpenTransactions: pending.Transactions, PendingTimers: pending.Timers,
 		PinnedPosition: pending.Pin.Position, PinnedBy: pending.Pin.Holder,
 	}
+	st.HeldPulls, st.Connections = run.Load()
 	for _, s := range slaves {
 		st.Slaves = append(st.Slaves, SlaveStatus{
 			ID: s.ID, Connected: s.Connected, Addr: s.Addr, Acked: s.Acked, InSync: s.InSync,

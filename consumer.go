@@ -416,8 +416,7 @@ func (c *Consumer) Status() ConsumerStatus {
 	if engine == nil {
 		return ConsumerStatus{}
 	}
-	s := engine.Status()
-	return ConsumerStatus{Received: s.Received, Consumed: s.Consumed, Failed: s.Failed, SentBack: s.SentBack, Running: s.Running, Idle: s.Idle, Undecodable: s.Undecodable}
+	return consumerStatus(engine.Status())
 }
 
 // Subscribe adds a topic or changes its filter. Before Start it only records the

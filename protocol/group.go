@@ -116,12 +116,18 @@ type GetConsumerConnectionResponse struct {
 	Subscriptions []Subscription // sorted by topic
 }
 
-// Connection is a connected consumer. Java: Connection.
+// Connection is a connected client. Java: Connection.
 type Connection struct {
 	ClientID string
 	Addr     string // the client's ip:port
 	Language string // "GO", "JAVA", ...; "" if unknown
 	Version  int
+}
+
+// ProducerConnection is a connected producer. Java: ProducerInfo.
+type ProducerConnection struct {
+	Connection
+	LastHeartbeat time.Time
 }
 
 // UpdateGroupListRequest is UpdateGroupRequest for several groups. Names are

@@ -63,6 +63,8 @@ type blockCache struct {
 	loads   singleflight.Group
 	waiting atomic.Int64 // bytes of blocks that the cache has not looked at yet
 
+	hits, misses atomic.Int64
+
 	// mu guards the fields below: they are made by the first read, and the cache
 	// is closed only while nobody is in it, because a use of it that meets its
 	// end panics. Nothing in it waits for anybody.
@@ -76,13 +78,21 @@ type blockCache struct {
 func (c *blockCache) get(f *logFile, first int64) *recordBlock {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	if c.cache == nil {
-		return nil
+	if c.cache != nil {
+		if b, ok := c.cache.Get(first); ok && b.file == f {
+			c.hits.Add(1)
+			return b
+		}
 	}
-	if b, ok := c.cache.Get(first); ok && b.file == f {
-		return b
-	}
+	c.misses.Add(1)
 	return nil
+}
+
+// size returns the bytes of the cached blocks.
+func (c *blockCache) size() int64 {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.cache.MaxCost() - c.cache.RemainingCost() // nil is fine
 }
 
 // again reports whether a block was missed before, not too long ago.

@@ -8,10 +8,10 @@ import (
 	"syscall"
 )
 
-// freeBytes is not known how to ask here, so nothing is refused for a lack of
+// diskSpace is not known how to ask here, so nothing is refused for a lack of
 // space before a write fails.
-func freeBytes(dir string) (int64, error) {
-	return 0, fmt.Errorf("free bytes of %s: %w", dir, errors.ErrUnsupported)
+func diskSpace(dir string) (free, total int64, _ error) {
+	return 0, 0, fmt.Errorf("free bytes of %s: %w", dir, errors.ErrUnsupported)
 }
 
 // errNoSpace is what a full disk says.

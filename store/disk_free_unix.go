@@ -8,9 +8,9 @@ import (
 	"syscall"
 )
 
-// freeBytes is how much an ordinary user may still write to the disk of a
-// folder.
-func freeBytes(dir string) (int64, error) {
+// diskSpace returns the bytes that an ordinary user may still write to the disk of a
+// directory, and the disk's size.
+func diskSpace(dir string) (free, total int64, _ error) {
 	var st syscall.Statfs_t
 	for {
 		err := syscall.Statfs(dir, &st)
@@ -18,9 +18,9 @@ func freeBytes(dir string) (int64, error) {
 			continue
 		}
 		if err != nil {
-			return 0, fmt.Errorf("free bytes of %s: %w", dir, err)
+			return 0, 0, fmt.Errorf("free bytes of %s: %w", dir, err)
 		}
-		return int64(st.Bavail) * int64(st.Bsize), nil
+		return int64(st.Bavail) * int64(st.Bsize), int64(st.Blocks) * int64(st.Bsize), nil
 	}
 }
 

@@ -14,19 +14,18 @@ const (
 	errorDiskQuota      syscall.Errno = 1295 // ERROR_DISK_QUOTA_EXCEEDED
 )
 
-// freeBytes is how much the user of this process may still write to the disk of
-// a folder.
-func freeBytes(dir string) (int64, error) {
+// diskSpace returns the bytes that the user of this process may still write to the disk
+// of a directory, and the disk's size.
+func diskSpace(dir string) (free, total int64, _ error) {
 	name, err := syscall.UTF16PtrFromString(dir)
 	if err != nil {
-		return 0, fmt.Errorf("free bytes of %s: %w", dir, err)
+		return 0, 0, fmt.Errorf("free bytes of %s: %w", dir, err)
 	}
 	ask := syscall.NewLazyDLL("kernel32.dll").NewProc("GetDiskFreeSpaceExW")
-	var free uint64
-	if ok, _, err := ask.Call(uintptr(unsafe.Pointer(name)), uintptr(unsafe.Pointer(&free)), 0, 0); ok == 0 {
-		return 0, fmt.Errorf("free bytes of %s: %w", dir, err)
+	if ok, _, err := ask.Call(uintptr(unsafe.Pointer(name)), uintptr(unsafe.Pointer(&free)), uintptr(unsafe.Pointer(&total)), 0); ok == 0 {
+		return 0, 0, fmt.Errorf("free bytes of %s: %w", dir, err)
 	}
-	return int64(free), nil
+	return free, total, nil
 }
 
 // errNoSpace is what a full disk says.

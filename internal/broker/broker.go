@@ -13,6 +13,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/registrar"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
+	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/broker/txn"
 	"github.com/pocketmq/pocketmq/internal/inject"
@@ -88,7 +89,8 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 		Log: cfg.Store.Logger, Watch: cfg.Watch, Tasks: node.NewTasks(context.WithoutCancel(ctx)),
 	}
 	b := &Broker{cfg: cfg, env: env, name: env.Node(), gate: inject.Gate{Disk: cfg.Store.Disk}, mux: node.Mux{}}
-	b.puts.start, b.gets.start = time.Now(), time.Now()
+	b.stats = &stats.Stats{Began: time.Now()}
+	b.puts.start, b.gets.start = b.stats.Began, b.stats.Began
 	var undo node.Undo
 	defer func() {
 		if err != nil {

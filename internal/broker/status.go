@@ -2,28 +2,25 @@ package broker
 
 import (
 	"context"
-	"maps"
 	"sync"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
-	"github.com/pocketmq/pocketmq/internal/broker/offsets"
+	"github.com/pocketmq/pocketmq/internal/metrics"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Load is the traffic at a broker.
-type Load struct {
-	LongPolls, Connections int
-	PutRate, GetRate       float64 // messages per second
+// Load returns the numbers of long polls and of connections.
+func (b *Broker) Load() (longPolls, connections int) {
+	return b.waiters.Held() + b.pop.Waiting(), int(b.conns.Load())
 }
 
-// Load returns the current traffic.
-func (b *Broker) Load() Load {
+// Rates returns the messages stored and delivered per second since the previous call.
+func (b *Broker) Rates() (put, get float64) {
 	now := time.Now()
-	delivered := func() int64 { return b.pull.Delivered() + b.pop.Delivered() }
-	return Load{b.waiters.Held() + b.pop.Waiting(), int(b.conns.Load()), b.puts.perSecond(now, b.send.Stored), b.gets.perSecond(now, delivered)}
+	return b.puts.perSecond(now, &b.stats.In), b.gets.perSecond(now, &b.stats.Out)
 }
 
 // Pending describes the stored messages that are not delivered yet.
@@ -87,30 +84,14 @@ type QueueProgress struct {
 // Group returns a snapshot of a consumer group, or false if it is unknown.
 func (b *Broker) Group(name string) (Group, bool) {
 	members, online := b.members.Snapshot(name)
-	committed := b.meta.Offsets.Group(name)
-	if _, known := b.meta.Groups.Get(name); !online && !known && len(committed) == 0 {
+	if _, known := b.meta.Groups.Get(name); !online && !known && len(b.meta.Offsets.Group(name)) == 0 {
 		return Group{}, false
 	}
 	g := Group{Group: members, Pulled: b.pullers.Of(name), Locks: b.locks.Locks(name, time.Now())}
 	_, g.Conflict = b.members.Differ(name)
 
-	queues := make(map[offsets.Key]int64)
-	addTopic := func(topic string) {
-		config, _ := b.meta.Topics.Get(topic)
-		for id := range config.ReadQueues {
-			queues[offsets.Key{Topic: topic, Queue: id}] = -1
-		}
-	}
-	addTopic(message.RetryTopic(name))
-	for _, m := range members.Members {
-		for _, sub := range m.Subscriptions {
-			addTopic(sub.Topic)
-		}
-	}
-	maps.Copy(queues, committed)
-
 	st := b.storage.Store()
-	for k, offset := range queues {
+	for k, offset := range b.queuesOf(name, members) {
 		p := QueueProgress{Queue: message.Queue{Topic: k.Topic, BrokerName: b.env.Name, QueueID: k.Queue}, Committed: offset}
 		p.Max, p.Min = st.MaxOffset(k.Topic, k.Queue), st.MinOffset(k.Topic, k.Queue)
 		if p.Max == 0 && message.IsRetryTopic(k.Topic) {
@@ -165,10 +146,10 @@ type rate struct {
 	known bool
 }
 
-func (r *rate) perSecond(now time.Time, counter func() int64) float64 {
+func (r *rate) perSecond(now time.Time, counter *metrics.Meter) float64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	n, d := counter(), now.Sub(r.start)
+	n, d := counter.Total().Count, now.Sub(r.start)
 	if d < time.Second {
 		if r.known || d <= 0 {
 			return r.value

@@ -20,6 +20,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
 	"github.com/pocketmq/pocketmq/internal/broker/send"
 	"github.com/pocketmq/pocketmq/internal/broker/shift"
+	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/broker/timer"
 	"github.com/pocketmq/pocketmq/internal/broker/txn"
@@ -34,6 +35,7 @@ type parts struct {
 	pullers *groups.Pullers
 	locks   *queuelock.Table
 	waiters *longpoll.Waiters
+	stats   *stats.Stats
 
 	storage   *storage.Storage
 	registrar *registrar.Registrar
@@ -112,6 +114,7 @@ func (b *Broker) wireCore() error {
 		TopicDropped: func(topic string) {
 			b.locks.DropTopic(topic)
 			b.pullers.DeleteTopic(topic)
+			b.stats.DropTopic(topic)
 		},
 		TopicCreated: func() { _, _ = b.replica.LogChanges() }, // the send's own append meets the same error
 	})
@@ -128,11 +131,12 @@ func (b *Broker) wireFeatures() {
 	b.send = send.New(b.env, b.mux, send.Config{
 		Addr: b.addr, MaxMessageSize: cfg.MaxMessageSize, DelayLevels: len(cfg.Store.DelayLevels), FlushTimeout: cfg.Store.FlushTimeout,
 		Storage: b.storage, Meta: b.meta, Replica: b.replica, Locks: b.locks, Members: b.members,
-		MaxDelay: cfg.MaxDelay, State: log, TransactionIndex: &b.transactions.State.NextIndex,
+		MaxDelay: cfg.MaxDelay, State: log, Stats: b.stats, TransactionIndex: &b.transactions.State.NextIndex,
 	})
 	b.pull = pull.New(b.env, b.mux, pull.Config{
 		SlaveReadBytes: cfg.SlaveReadBytes,
 		Storage:        b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Pullers: b.pullers, Waiters: b.waiters, Scanner: scanner,
+		Stats: b.stats,
 	})
 	b.pop = pop.New(b.mux, pop.Config{Log: log, State: b.popState, Scanner: scanner, DeadLetter: b.send.DeadLetter, AwaitResume: b.gate.Hold})
 	assign.Register(b.mux, assign.Handlers{Env: b.env, Meta: b.meta, Members: b.members, Registrar: b.registrar})
@@ -142,11 +146,12 @@ func (b *Broker) wireFeatures() {
 	})
 	admin.Register(b.mux, admin.Handlers{
 		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Delays: b.delays.current.Load,
-		ForgetPopped: b.pop.Forget, PopProgress: b.popState.Progress,
+		ForgetPopped: b.pop.Forget, PopProgress: b.popState.Progress, Stats: b.stats,
 	})
 	b.compact = compact.New(b.env, b.mux, compact.Config{
 		Interval: cfg.CompactionInterval, TombstoneRetention: cfg.TombstoneRetention, Storage: b.storage, Meta: b.meta, Replica: b.replica,
 	})
+	b.stats.Requests = b.mux.Measure()
 	b.storage.SetHooks(storage.Hooks{
 		CompactionDue: b.compact.Due,
 		Written:       b.replica.OnWritten, Synced: b.replica.OnSynced, Dropped: b.replica.OnTopicDropped,
@@ -174,7 +179,7 @@ func (b *Broker) wireFeatures() {
 // wireLogState builds the features whose state is derived from the log.
 func (b *Broker) wireLogState() *logstate.Log {
 	cfg := &b.cfg
-	log := &logstate.Log{Env: b.env, Addr: b.addr, Storage: b.storage, Meta: b.meta, Replica: b.replica}
+	log := &logstate.Log{Env: b.env, Addr: b.addr, Storage: b.storage, Meta: b.meta, Replica: b.replica, Stats: b.stats}
 	b.log, b.shifts = log, &shift.State{Applied: b.shifted, LogStart: func() int64 { return b.storage.Store().Positions().Min }}
 	levels := delayLog{log, len(cfg.Store.DelayLevels), b.shifts}
 	b.delays = &delayService{

@@ -28,13 +28,14 @@ const (
 	TenMinutes
 	Hour
 	Day
+	TwoDays // from yesterday's midnight in UTC
 	spans
 )
 
 // seconds returns a window's length and the step by which its start advances. Each step
 // is a multiple of the previous span's.
 func (s Span) seconds() (length, step int64) {
-	return [spans]int64{10, 60, 600, 3600, 86400}[s], [spans]int64{1, 10, 60, 600, 3600}[s]
+	return [spans]int64{10, 60, 600, 3600, 86400, 86400}[s], [spans]int64{1, 10, 60, 600, 3600, 86400}[s]
 }
 
 // start returns the Unix second at which the window that ends in second now begins.
@@ -103,23 +104,31 @@ type Window struct {
 // the Meter's owner started, which shortens the period.
 func (m *Meter) Window(s Span, began, now time.Time) Window {
 	start := s.start(now.Unix())
-	w := Window{Elapsed: max(min(now.Sub(time.Unix(start, 0)), now.Sub(began)), time.Second)}
-	w.Amount = m.since(s, start)
-	return w
-}
-
-// SinceHour returns the increase since a full hour within the last day.
-func (m *Meter) SinceHour(hour time.Time) Amount { return m.since(Day, hour.Unix()) }
-
-func (m *Meter) since(s Span, second int64) Amount {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	then := m.totalAt(s, start)
+	return Window{
+		Amount{m.total.Calls - then.Calls, m.total.Count - then.Count, m.total.Sum - then.Sum},
+		max(min(now.Sub(time.Unix(start, 0)), now.Sub(began)), time.Second),
+	}
+}
+
+// Midnights returns the total Count as of the last two midnights in UTC, and now.
+func (m *Meter) Midnights(now time.Time) (yesterday, today, total int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	start := TwoDays.start(now.Unix())
+	return m.totalAt(TwoDays, start).Count, m.totalAt(TwoDays, start+86400).Count, m.total.Count
+}
+
+// totalAt returns the total at the start of a step. The caller holds mu.
+func (m *Meter) totalAt(s Span, second int64) Amount {
 	for _, x := range m.samples[s] {
 		if x.second >= second {
-			return Amount{m.total.Calls - x.total.Calls, m.total.Count - x.total.Count, m.total.Sum - x.total.Sum}
+			return x.total
 		}
 	}
-	return Amount{}
+	return m.total
 }
 
 // PerSecond returns the rate of n, one of the window's figures.

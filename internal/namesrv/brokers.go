@@ -41,6 +41,7 @@ func (s *Server) registerBroker(_ context.Context, session *node.Session, q *pro
 	}
 	if change.Registered {
 		s.warmup.brokerRegistered()
+		s.joined.Add(1)
 		s.cfg.Log.Info("broker registered", "broker", q.BrokerName, "id", q.BrokerID, "addr", q.Addr, "topics", len(q.Topics))
 		s.cfg.Events.BrokerRegistered(q.BrokerName, q.BrokerID, q.Addr)
 	}
@@ -98,6 +99,7 @@ func (s *Server) expireLoop(ctx context.Context) {
 
 func (s *Server) reportExpired(expired []routetable.Expired, reason string) {
 	for _, e := range expired {
+		s.lost.Add(1)
 		s.cfg.Log.Log(s.tasks.Context(), node.LostPeerLevel(s.cfg.Closing), "broker dropped", "broker", e.BrokerName, "id", e.ID, "addr", e.Addr, "reason", reason)
 		s.cfg.Events.BrokerExpired(e.BrokerName, e.ID, e.Addr, reason)
 		s.routesChanged(e.Topics)

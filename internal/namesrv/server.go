@@ -44,6 +44,7 @@ type Server struct {
 	table    *routetable.Table
 	kv       *kvconfig.Table
 	mux      node.Mux
+	measured node.Requests
 	gate     inject.Gate
 	tasks    *node.Tasks
 	listener protocol.Listener
@@ -53,7 +54,8 @@ type Server struct {
 	lastSession  atomic.Uint64
 	requests     atomic.Int64
 	routeChanges atomic.Int64
-	stopping     atomic.Bool // sessions that end from now on do not expire their brokers
+	joined, lost atomic.Int64 // brokers
+	stopping     atomic.Bool  // sessions that end from now on do not expire their brokers
 }
 
 // Start loads the KV configuration and listens. ctx limits the start only.
@@ -66,6 +68,7 @@ func Start(ctx context.Context, cfg Config) (_ *Server, err error) {
 	s.handleBrokers()
 	s.handleTopics()
 	s.handleConfig()
+	s.measured = s.mux.Measure()
 	s.tasks = node.NewTasks(context.WithoutCancel(ctx))
 	if s.listener, err = cfg.Transport.ListenNameServer(ctx, protocol.Listen{Node: cfg.Name, Addr: cfg.Addr}, s); err != nil {
 		s.tasks.Stop(nil)
@@ -104,6 +107,12 @@ func (s *Server) Routes() *routetable.Table { return s.table }
 func (s *Server) Counts() (requests, routeChanges int64) {
 	return s.requests.Load(), s.routeChanges.Load()
 }
+
+// BrokerChanges returns how often a broker has entered the routes, and has been dropped.
+func (s *Server) BrokerChanges() (joined, lost int64) { return s.joined.Load(), s.lost.Load() }
+
+// Requests returns the instruments of the commands.
+func (s *Server) Requests() node.Requests { return s.measured }
 
 func (s *Server) routesChanged(topics []string) {
 	if len(topics) > 0 {

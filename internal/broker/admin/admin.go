@@ -8,6 +8,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
+	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/node"
 )
@@ -19,6 +20,7 @@ type Handlers struct {
 	Meta    *metadata.Metadata
 	Replica *replication.Replica
 	Members *groups.Registry
+	Stats   *stats.Stats
 	Delays  func() *delay.Service // returns nil unless the broker delivers delayed messages
 
 	// ForgetPopped ends the POP state of the matching queues and then runs move, with no pop

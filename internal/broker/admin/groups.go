@@ -56,6 +56,7 @@ func (h *Handlers) deleteGroup(ctx context.Context, _ *node.Session, q *protocol
 		}
 	}
 	if deleted {
+		h.Stats.DropGroup(q.Group)
 		h.Env.Log.Info("consumer group deleted", "group", q.Group, "offsets too", q.CleanOffsets)
 	}
 	h.Meta.OffsetsChanged(q.Group)

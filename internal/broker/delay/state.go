@@ -64,6 +64,13 @@ func (s *State) Oldest() (oldest int64) {
 	return oldest
 }
 
+// Pending returns the range of a level's offsets that are not delivered yet.
+func (s *State) Pending(level int) (next, end int64) {
+	next = s.next(level)
+	first, end := s.log.Bounds(level)
+	return min(max(next, first), end), end
+}
+
 // next returns a level's first undelivered offset. It may be outside the level's queue.
 func (s *State) next(level int) int64 {
 	s.mu.Lock()

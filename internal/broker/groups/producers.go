@@ -41,3 +41,25 @@ func (g *Registry) ProducerGroupPeers(group string) []protocol.Handler {
 	}
 	return peers
 }
+
+// AllProducers lists the connections of each producer group, sorted by client ID and
+// address. Java: ProducerManager.getProducerTable.
+func (g *Registry) AllProducers() map[string][]protocol.ProducerConnection {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	all := make(map[string][]protocol.ProducerConnection)
+	for _, s := range g.sessions {
+		for group, id := range s.producers {
+			all[group] = append(all[group], protocol.ProducerConnection{
+				Connection:    protocol.Connection{ClientID: id, Addr: s.remote.String(), Language: s.language, Version: s.version},
+				LastHeartbeat: s.last,
+			})
+		}
+	}
+	for _, list := range all {
+		slices.SortFunc(list, func(a, b protocol.ProducerConnection) int {
+			return cmp.Or(cmp.Compare(a.ClientID, b.ClientID), cmp.Compare(a.Addr, b.Addr))
+		})
+	}
+	return all
+}

@@ -5,15 +5,16 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 )
 
 // Pullers tracks which open sessions pull each queue for a group: the last to pull in a
 // clustering group, and all in a broadcasting group. It is safe for concurrent use and
 // does not block. RocketMQ has no equivalent.
 type Pullers struct {
-	mu       sync.RWMutex // guards what follows; a leaf
-	byQueue  map[pulled]map[uint64]struct{}
-	sessions map[uint64]map[pulled]struct{} // the reverse index
+	mu       sync.RWMutex                        // guards what follows; a leaf
+	byQueue  map[pulled]map[uint64]*atomic.Int64 // by session: the offset of its next pull; -1 = unknown
+	sessions map[uint64]map[pulled]struct{}      // the reverse index
 }
 
 // maxSessionQueues limits the queues tracked per session, over all its groups. Further
@@ -33,7 +34,7 @@ type Pulled struct {
 }
 
 func NewPullers() *Pullers {
-	return &Pullers{byQueue: make(map[pulled]map[uint64]struct{}), sessions: make(map[uint64]map[pulled]struct{})}
+	return &Pullers{byQueue: make(map[pulled]map[uint64]*atomic.Int64), sessions: make(map[uint64]map[pulled]struct{})}
 }
 
 // Note records a pull and reports whether the table changed. If not, it does not allocate.
@@ -59,14 +60,37 @@ func (p *Pullers) Note(group, topic string, queue int, session uint64, broadcast
 		}
 	}
 	if p.byQueue[at] == nil {
-		p.byQueue[at] = make(map[uint64]struct{}, 1)
+		p.byQueue[at] = make(map[uint64]*atomic.Int64, 1)
 	}
 	if p.sessions[session] == nil {
 		p.sessions[session] = make(map[pulled]struct{})
 	}
-	p.byQueue[at][session] = struct{}{}
+	p.byQueue[at][session] = new(atomic.Int64)
+	p.byQueue[at][session].Store(-1)
 	p.sessions[session][at] = struct{}{}
 	return true
+}
+
+// Served records the offset at which a noted session pulls next. It does not allocate.
+func (p *Pullers) Served(group, topic string, queue int, session uint64, next int64) {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	if offset := p.byQueue[pulled{group, topic, queue}][session]; offset != nil {
+		offset.Store(next)
+	}
+}
+
+// Offset returns the lowest offset at which a session pulls a queue next, or -1.
+func (p *Pullers) Offset(group, topic string, queue int) int64 {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	lowest := int64(-1)
+	for _, offset := range p.byQueue[pulled{group, topic, queue}] {
+		if next := offset.Load(); next >= 0 && (lowest < 0 || next < lowest) {
+			lowest = next
+		}
+	}
+	return lowest
 }
 
 // Forget undoes Note for a canceled pull, and reports whether the table changed.

@@ -85,10 +85,13 @@ type Registry struct {
 
 // session is a connection that has sent a heartbeat.
 type session struct {
-	order uint64 // higher is newer
-	peer  protocol.Handler
-	last  time.Time
-	bytes int // charged for its registrations
+	order    uint64 // higher is newer
+	peer     protocol.Handler
+	last     time.Time
+	remote   netip.AddrPort
+	language string
+	version  int
+	bytes    int // charged for its registrations
 	// The session is removed when both maps are empty.
 	consumers map[string]struct{}
 	producers map[string]string // group -> client id
@@ -165,6 +168,7 @@ func (g *Registry) Heartbeat(now time.Time, sessionID uint64, peer protocol.Hand
 	} else {
 		return nil, false, 0
 	}
+	s.remote, s.language, s.version = remote, strings.Clone(r.Language), r.Version
 	clientID := strings.Clone(r.ClientID)
 	for _, name := range r.Producers {
 		old, known := s.producers[name]

@@ -9,6 +9,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/mark"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
+	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
@@ -25,6 +26,7 @@ type Log struct {
 	Storage *storage.Storage
 	Meta    *metadata.Metadata
 	Replica *replication.Replica
+	Stats   *stats.Stats
 }
 
 // Err returns a wire error if the state is incomplete.

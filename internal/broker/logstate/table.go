@@ -114,6 +114,29 @@ func (t *Table) Topics() []string {
 	return topics
 }
 
+// Summary counts open entries.
+type Summary struct {
+	ByTopic  map[string]int
+	Due      int   // those that are due
+	Earliest int64 // their earliest due time
+}
+
+// Summary scans the entries. now is in Unix milliseconds.
+func (t *Table) Summary(now int64) Summary {
+	s, counts := Summary{ByTopic: make(map[string]int), Earliest: now}, make([]int, len(t.topics)+1)
+	for _, e := range t.entries[t.first:] {
+		if counts[e.topic]++; e.Open() && e.Due <= now {
+			s.Due, s.Earliest = s.Due+1, min(s.Earliest, e.Due)
+		}
+	}
+	for i, topic := range t.topics {
+		if n := counts[i+1]; n > 0 {
+			s.ByTopic[topic] = n
+		}
+	}
+	return s
+}
+
 // renumber lists the topics in the order of their first open entries, and maps their
 // IDs to those in the list.
 func (t *Table) renumber() (topics []string, ids []uint32) {

@@ -88,6 +88,9 @@ func (s *Service) closeAll(ctx context.Context, acks []protocol.Ack, refuse func
 		return 0, err
 	}
 	lock.acked.add(accepted)
+	if len(accepted) > 0 {
+		s.Log.Stats.Acknowledged(time.UnixMilli(now), acks[0].Group, acks[0].Topic, len(accepted))
+	}
 	return lock.written, nil
 }
 

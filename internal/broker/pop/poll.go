@@ -54,7 +54,9 @@ func (s *Service) pop(ctx context.Context, _ *node.Session, q *protocol.PopMessa
 	if resp == nil {
 		resp = &protocol.PopMessageResponse{}
 	}
-	s.delivered.Add(int64(len(resp.Records)))
+	if len(resp.Records) > 0 {
+		s.Log.Stats.Delivered(time.Now(), q.Group, q.Topic, resp.Records)
+	}
 	return resp, nil
 }
 

@@ -31,11 +31,10 @@ type Config struct {
 // letters and releases the log.
 type Service struct {
 	Config
-	waiters   waiters
-	seed      maphash.Seed
-	stripes   [32]stripe
-	rotation  atomic.Uint32 // selects the queue that a pop reads first
-	delivered atomic.Int64
+	waiters  waiters
+	seed     maphash.Seed
+	stripes  [32]stripe
+	rotation atomic.Uint32 // selects the queue that a pop reads first
 }
 
 // stripe is the lock of the groups and topics that hash to it; see logstate.Log.
@@ -79,9 +78,6 @@ func (s *Service) Freeze(context.Context) (thaw func(), err error) { return func
 
 // Stop implements replication.MasterService.
 func (s *Service) Stop() { s.State.observe(nil) }
-
-// Delivered returns the number of messages returned to clients.
-func (s *Service) Delivered() int64 { return s.delivered.Load() }
 
 // Waiting returns the number of long polls.
 func (s *Service) Waiting() int { return int(s.waiters.count.Load()) }

@@ -63,7 +63,13 @@ func (s *Service) take(ctx context.Context, r *request, invisible time.Duration)
 			return err
 		}
 		var changes []change
+		var retries int64
 		for _, p := range sel.queues {
+			for _, m := range p.messages {
+				if m.deliveries > 1 {
+					retries++
+				}
+			}
 			s.Log.Meta.Offsets.TakeReset(p.Group, p.Topic, p.Queue) // Forget has applied it
 			p.lease(r, popTime, deadlineAfter(now, invisible))
 			if len(p.leased) > 0 || p.hasEntries {
@@ -73,7 +79,9 @@ func (s *Service) take(ctx context.Context, r *request, invisible time.Duration)
 				s.Log.Env.Watch.Changed(p.Group)
 			}
 		}
-		err = s.append(lock, changes...)
+		if err = s.append(lock, changes...); err == nil && retries > 0 {
+			s.Log.Stats.Group(r.Group, r.Topic).Retries.Add(retries)
+		}
 		written = lock.written
 		return err
 	}); err != nil {

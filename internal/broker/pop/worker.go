@@ -124,6 +124,9 @@ func (w *worker) deadLetter(lock *stripe, k Key) error {
 		c.next, c.attempt = 0, "" // it must not outlive a deletion of the topic
 	}
 	err := w.appendRecords(lock, records...)
+	if err == nil && len(records) > 0 {
+		w.Log.Stats.Group(k.Group, k.Topic).DeadLetters.Add(int64(len(records)))
+	}
 	if len(c.closed)+len(c.leased) > 0 {
 		err = errors.Join(err, w.append(lock, c))
 	}

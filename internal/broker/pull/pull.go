@@ -12,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
+	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -28,14 +29,14 @@ type Config struct {
 	Pullers *groups.Pullers
 	Waiters *longpoll.Waiters
 	Scanner *scan.Scanner
+	Stats   *stats.Stats
 }
 
 // Handlers serves pulls.
 type Handlers struct {
 	Config
-	env       node.Env
-	delivered atomic.Int64
-	prompted  atomic.Pointer[string] // the group of the last PromptCommits; a new pointer each time
+	env      node.Env
+	prompted atomic.Pointer[string] // the group of the last PromptCommits; a new pointer each time
 }
 
 // New registers the handlers with mux.
@@ -46,8 +47,14 @@ func New(env node.Env, mux node.Mux, cfg Config) *Handlers {
 	return h
 }
 
-// Delivered returns the number of messages returned to clients.
-func (h *Handlers) Delivered() int64 { return h.delivered.Load() }
+// Offset returns how far a group's connected members have pulled a queue, or -1.
+// Java: ConsumerOffsetManager.queryPullOffset.
+func (h *Handlers) Offset(group, topic string, queue int) int64 {
+	if h.Meta.Offsets.ResetWaits(group, topic, queue) {
+		return -1
+	}
+	return h.Pullers.Offset(group, topic, queue)
+}
 
 // GroupChanged makes a group's long polls check their permissions and filters again.
 func (h *Handlers) GroupChanged(group string) {
@@ -76,7 +83,7 @@ func (h *Handlers) pull(ctx context.Context, session *node.Session, q *protocol.
 	if h.Pullers.Note(q.Group, q.Topic, q.QueueID, session.ID, h.Members.Broadcasts(q.Group)) {
 		h.env.Watch.Changed(q.Group)
 	}
-	if resp := h.pendingReset(q); resp != nil {
+	if resp := h.pendingReset(session, q); resp != nil {
 		return resp, nil
 	}
 	role := h.Replica.Role()
@@ -134,7 +141,7 @@ func (h *Handlers) longPoll(ctx context.Context, session *node.Session, q *proto
 				return nil, err
 			}
 		}
-		if resp := h.pendingReset(q); resp != nil {
+		if resp := h.pendingReset(session, q); resp != nil {
 			return resp, nil
 		}
 		// The response is still read from the pull's own offset, to which its epoch applies.
@@ -173,7 +180,7 @@ func spin(ready func() bool) bool {
 }
 
 // pendingReset returns the response that delivers a pending offset reset, or nil.
-func (h *Handlers) pendingReset(q *protocol.PullMessageRequest) *protocol.PullMessageResponse {
+func (h *Handlers) pendingReset(session *node.Session, q *protocol.PullMessageRequest) *protocol.PullMessageResponse {
 	next, toStart, ok := h.Meta.Offsets.TakeReset(q.Group, q.Topic, q.QueueID)
 	if !ok {
 		return nil
@@ -185,5 +192,6 @@ func (h *Handlers) pendingReset(q *protocol.PullMessageRequest) *protocol.PullMe
 			return nil // the consumer is already there
 		}
 	}
+	h.Pullers.Served(q.Group, q.Topic, q.QueueID, session.ID, next)
 	return &protocol.PullMessageResponse{Code: protocol.PullOffsetMoved, NextBeginOffset: next, MinOffset: first, MaxOffset: st.MaxOffset(q.Topic, q.QueueID)}
 }

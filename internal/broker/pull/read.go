@@ -23,10 +23,12 @@ func (h *Handlers) read(ctx context.Context, session *node.Session, q *protocol.
 	if err := protocol.ReserveAnswer(ctx, scan.MaxBytes+h.Storage.MaxRecord()); err != nil {
 		return nil, err
 	}
-	st := h.Storage.Store()
+	st, began := h.Storage.Store(), time.Now()
 	got, err := h.Scanner.Get(st, store.GetRequest{
 		Topic: q.Topic, QueueID: q.QueueID, Offset: q.Offset, MaxMessages: max(1, min(q.MaxMessages, MaxMessages)), MaxBytes: scan.MaxBytes,
 	}, sel)
+	took := time.Since(began)
+	h.Stats.ReadTime.Observe(took)
 	if err != nil {
 		return nil, h.readError(err)
 	}
@@ -51,9 +53,10 @@ func (h *Handlers) read(ctx context.Context, session *node.Session, q *protocol.
 		h.Meta.Served(at, got.Next)
 	}
 	if len(got.Records) > 0 {
-		h.delivered.Add(int64(len(got.Records)))
-		session.LastDelivery.Store(time.Now().UnixNano())
+		h.Stats.Delivered(began, q.Group, q.Topic, got.Records)
+		session.LastDelivery.Store(began.UnixNano() + int64(took))
 	} else {
+		h.Stats.Misses.Add(began, 1, 0)
 		protocol.ReleaseAnswer(ctx)
 	}
 	code := responseCode(got.Status, q.Offset)
@@ -68,6 +71,7 @@ func (h *Handlers) read(ctx context.Context, session *node.Session, q *protocol.
 			got.Next, code = q.Offset, protocol.PullRetryImmediately
 		}
 	}
+	h.Pullers.Served(q.Group, q.Topic, q.QueueID, session.ID, got.Next)
 	return &protocol.PullMessageResponse{
 		Code: code, NextBeginOffset: got.Next, MinOffset: got.Min, MaxOffset: got.Max,
 		Records: got.Records, Epoch: epoch, SuggestBrokerID: h.suggestBroker(q.Group, got.Records),

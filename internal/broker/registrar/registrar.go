@@ -54,11 +54,13 @@ type Registrar struct {
 	master       atomic.Pointer[Addrs] // nil = unknown
 	unregistered atomic.Bool
 	unlisted     atomic.Bool
+	denied       atomic.Int32 // the protocol.Perm that no topic has
 	auto         autoTopics
 
 	turn   statefile.Turn // guards the fields below; keeps an older table from overtaking a newer one
 	links  []*link
 	closed bool
+	permAt int64 // when denied last changed, in Unix milliseconds
 	acked  int64 // version counter of the newest table that every name server has
 }
 
@@ -116,10 +118,32 @@ func (r *Registrar) ResetVersions(ctx context.Context) {
 		return
 	}
 	defer r.turn.Unlock()
+	r.resetVersionsLocked()
+}
+
+func (r *Registrar) resetVersionsLocked() {
 	r.acked = unknownVersion
 	for _, l := range r.links {
 		l.acked = unknownVersion
 	}
+}
+
+// Perm returns the broker's permission, which limits that of every topic.
+func (r *Registrar) Perm() protocol.Perm {
+	return (protocol.PermRead | protocol.PermWrite) &^ protocol.Perm(r.denied.Load())
+}
+
+// SetPerm changes the broker's permission. The next registration carries all topics.
+func (r *Registrar) SetPerm(perm protocol.Perm) {
+	r.turn.Lock()
+	defer r.turn.Unlock()
+	if perm == r.Perm() {
+		return
+	}
+	_, version := r.cfg.Topics.Snapshot()
+	r.denied.Store(int32((protocol.PermRead | protocol.PermWrite) &^ perm))
+	r.permAt = max(time.Now().UnixMilli(), version.Timestamp+1, r.permAt+1)
+	r.resetVersionsLocked()
 }
 
 // Add adds a name server and registers there.
@@ -211,6 +235,13 @@ func (r *Registrar) registerAt(ctx context.Context, l *link) error {
 	configs, version := r.cfg.Topics.ChangedSince(l.acked)
 	if version.Counter <= l.acked {
 		configs, version = r.cfg.Topics.Snapshot() // the name server may have lost some
+	}
+	version.Timestamp = max(version.Timestamp, r.permAt) // a name server updates topics only for a new version
+	if denied := protocol.Perm(r.denied.Load()); denied != 0 {
+		configs = slices.Clone(configs)
+		for i := range configs {
+			configs[i].Perm &^= denied
+		}
 	}
 	l.acked = unknownVersion
 	if err := r.announceTopics(ctx, l, configs); err != nil {

@@ -30,6 +30,7 @@ const (
 // Appended describes a stored batch.
 type Appended struct {
 	Position, QueueOffset int64 // of its first record
+	StoreTime             time.Time
 	FlushTimedOut         bool
 	ReplicaErr            error // why too few slaves have acknowledged it
 }
@@ -48,7 +49,7 @@ func (r *Replica) Append(ctx context.Context, batch *store.Batch, wait Wait) (_ 
 	if err != nil && !errors.Is(err, store.ErrFlushTimeout) {
 		return Appended{}, r.writeError(err)
 	}
-	a := Appended{Position: at.Position, QueueOffset: at.QueueOffset, FlushTimedOut: err != nil}
+	a := Appended{Position: at.Position, QueueOffset: at.QueueOffset, StoreTime: at.StoreTime, FlushTimedOut: err != nil}
 	switch {
 	case !r.cfg.Sync, noWait, wait == WaitIfFailover && (!r.Failover() || a.FlushTimedOut):
 	case wait == WaitConfigured && tooFewReplicas:

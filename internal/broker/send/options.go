@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
+	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -24,6 +25,7 @@ const (
 type options struct {
 	uniqKey     string
 	hasKey      bool
+	ordered     bool // it has a sharding key
 	lightQueues bool // it names some
 	wait        replication.Wait
 	delayLevel  int    // 0 = no delay
@@ -39,6 +41,18 @@ type options struct {
 
 func (o *options) delayed() bool { return o.delayLevel > 0 || o.due > 0 }
 
+func (o *options) messageType() stats.Type {
+	switch {
+	case o.transaction:
+		return stats.Transactional
+	case o.delayed():
+		return stats.Delayed
+	case o.ordered:
+		return stats.Ordered
+	}
+	return stats.Normal
+}
+
 func (h *Handlers) parseOptions(topic, props string) (opts options, err error) {
 	var timer, fired bool
 	for name, value := range message.Properties(props) {
@@ -47,6 +61,8 @@ func (h *Handlers) parseOptions(topic, props string) (opts options, err error) {
 			opts.uniqKey = value
 		case message.PropKeys:
 			opts.hasKey = true
+		case message.PropShardingKey, message.PropShardingKeyGo:
+			opts.ordered = true
 		case message.PropWait:
 			if opts.wait = replication.WaitConfigured; value == "false" {
 				opts.wait = replication.NoWait

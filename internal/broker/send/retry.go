@@ -12,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
+	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -59,6 +60,7 @@ func (h *Handlers) sendBack(ctx context.Context, _ *node.Session, q *protocol.Co
 	if err := batch.Add(&rec); err != nil {
 		return nil, illegalMessage(err)
 	}
+	bytes, dead := batch.Bytes(), message.IsDLQTopic(rec.Topic)
 	// RocketMQ reports every failure here as code 1 with the name of a status.
 	at, err := h.Replica.Append(ctx, batch, replication.WaitIfFailover)
 	switch refusal, refused := errors.AsType[*protocol.Error](err); {
@@ -71,8 +73,22 @@ func (h *Handlers) sendBack(ctx context.Context, _ *node.Session, q *protocol.Co
 	case at.ReplicaErr != nil:
 		return nil, protocol.Errorf(protocol.SystemError, "FLUSH_SLAVE_TIMEOUT: %v", at.ReplicaErr)
 	}
-	h.stored.Add(1)
+	topic := rec.Topic
+	if !dead {
+		topic = message.RetryTopic(q.Group)
+	}
+	h.Stats.Stored(at.StoreTime, topic, stats.Normal, 1, bytes)
+	h.countSentBack(at.StoreTime, q.Group, rec.Properties, dead)
 	return &protocol.ConsumerSendMsgBackResponse{}, nil
+}
+
+// countSentBack counts a failed message under the topic that it was first sent to.
+func (h *Handlers) countSentBack(now time.Time, group, props string, dead bool) {
+	topic, _ := message.Property(props, message.PropRetryTopic)
+	if _, ok := h.Meta.Topics.Get(topic); !ok {
+		topic = message.RetryTopic(group)
+	}
+	h.Stats.SentBack(now, group, topic, dead)
 }
 
 // retryRecord returns the next copy of a failed message, with its destination.

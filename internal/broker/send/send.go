@@ -16,6 +16,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/queuelock"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
+	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -38,6 +39,7 @@ type Config struct {
 	Locks   *queuelock.Table
 	Members *groups.Registry
 	State   *logstate.Log
+	Stats   *stats.Stats
 
 	TransactionIndex *atomic.Int64 // of the next prepared transaction
 }
@@ -49,7 +51,6 @@ type Handlers struct {
 	uniqKeys *message.UniqKeys // for messages that arrive without a unique key
 	inFlight node.InFlight
 	refusing atomic.Bool
-	stored   atomic.Int64
 
 	origin     *origin
 	requesters requesters
@@ -63,9 +64,6 @@ func New(env node.Env, mux node.Mux, cfg Config) *Handlers {
 	node.Handle(mux, h.reply, access.Send, node.NoLease)
 	return h
 }
-
-// Stored returns the number of messages stored.
-func (h *Handlers) Stored() int64 { return h.stored.Load() }
 
 // Refuse makes new sends fail, for a shutdown.
 func (h *Handlers) Refuse() { h.refusing.Store(true) }
@@ -127,12 +125,18 @@ func (h *Handlers) send(ctx context.Context, session *node.Session, q *protocol.
 	if opts.replyTo != "" && !opts.isReply && !opts.hasOrigin && !message.IsRetryTopic(q.Topic) {
 		h.requesters.add(session, opts.replyTo)
 	}
-	n := batch.Len()
+	n, bytes := batch.Len(), batch.Bytes()
 	at, err := h.Replica.Append(ctx, batch, opts.wait)
 	if err != nil {
 		return nil, err
 	}
-	h.stored.Add(int64(n))
+	h.Stats.Stored(at.StoreTime, topic.Name, opts.messageType(), n, bytes)
+	if opts.due > 0 {
+		h.Stats.TimersSet.Add(at.StoreTime, 1, 0)
+	}
+	if message.IsRetryTopic(q.Topic) {
+		h.countSentBack(at.StoreTime, strings.TrimPrefix(q.Topic, message.RetryPrefix), q.Properties, deadLetter)
+	}
 	resp := &protocol.SendMessageResponse{
 		MsgID: h.offsetMsgIDs(at.Position, n), QueueID: opts.queueID, QueueOffset: at.QueueOffset,
 		TransactionID: opts.uniqKey, Region: protocol.DefaultRegion, TraceOn: true,

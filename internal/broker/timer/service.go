@@ -122,7 +122,14 @@ func (w *worker) round(ctx context.Context) (sleep time.Duration, err error) {
 	if err := w.Exclusively(ctx, func() error {
 		var records []message.Record
 		records, next = w.takeDue()
-		return w.log.Append(records...)
+		if err := w.log.Append(records...); err != nil || len(records) == 0 {
+			return err
+		}
+		w.log.Stats.TimersFired.Add(time.Now(), int64(len(records)), 0)
+		for i := range records {
+			w.log.Stats.Topic(records[i].Topic).TimersFired.Add(1)
+		}
+		return nil
 	}); err != nil {
 		return 0, err
 	}

@@ -108,6 +108,13 @@ func (s *State) Len() int {
 	return s.table.Len()
 }
 
+// Summary counts the pending timers. now is in Unix milliseconds.
+func (s *State) Summary(now int64) logstate.Summary {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.table.Summary(now)
+}
+
 func (s *State) compact() {
 	if s.table.Compact() {
 		s.reindex()

@@ -67,13 +67,19 @@ func (s *Service) decide(ctx context.Context, q *protocol.EndTransactionRequest)
 	case !s.State.isOpen(q.Position):
 		return s.checkRepeated(ctx, v, commit)
 	case !commit:
-		return s.Log.Append(mark.Transaction.Cancel(v))
+		if err = s.Log.Append(mark.Transaction.Cancel(v)); err == nil {
+			s.Log.Stats.Topic(string(v.Topic())).RolledBack.Add(1)
+		}
+		return err
 	}
 	rec, err := s.Log.Delivery(v, message.FlagTransactionCommit)
 	if err != nil {
 		return err
 	}
-	return s.Log.Append(rec)
+	if err = s.Log.Append(rec); err == nil {
+		s.Log.Stats.Topic(rec.Topic).Committed.Add(1)
+	}
+	return err
 }
 
 // prepared returns the record that a request names. The remarks begin like RocketMQ's.

@@ -107,6 +107,13 @@ func (s *State) Len() int {
 	return s.table.Len()
 }
 
+// Summary counts the open transactions. now is in Unix milliseconds.
+func (s *State) Summary(now int64) logstate.Summary {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.table.Summary(now)
+}
+
 func (s *State) isOpen(position int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -1,0 +1,42 @@
+package store
+
+import "time"
+
+// Usage describes the resources of a store.
+type Usage struct {
+	LogBytes int64 // of the commit log's records
+	// Estimates of the bytes that are written and not yet synced, or not yet in their queues.
+	UnsyncedBytes, UndispatchedBytes int64
+	Oldest                           time.Time // store time of the first record; zero without one
+	DiskBytes, FreeBytes             int64     // of the file system; 0 = unknown
+
+	// The block cache serves random reads of sealed files. The counts are since Open.
+	CacheBytes, CacheLimit, CacheHits, CacheMisses int64
+}
+
+// Usage returns a snapshot. It may block for the disk. FreeBytes is the last result of
+// Config.FreeBytes while the store watches the disk.
+func (s *Store) Usage() Usage {
+	at, cache := s.Positions(), &s.log.blocks
+	u := Usage{
+		LogBytes: s.log.size(), CacheBytes: cache.size(), CacheLimit: max(cache.budget, 0),
+		CacheHits: cache.hits.Load(), CacheMisses: cache.misses.Load(),
+	}
+	if at.Written >= at.Min && len(*s.log.files.Load()) > 0 {
+		u.UnsyncedBytes, u.UndispatchedBytes = s.BytesBetween(at.Synced, at.Written), s.BytesBetween(at.Dispatched, at.Written)
+		if stored, ok := s.LoggedAt(at.Min); ok {
+			u.Oldest = stored
+		}
+	}
+	u.FreeBytes, u.DiskBytes, _ = diskSpace(s.cfg.Dir) // zero if unknown
+	if free := s.guard.free.Load(); free > 0 {
+		u.FreeBytes = free
+	}
+	return u
+}
+
+// freeBytes is the default of Config.FreeBytes.
+func freeBytes(dir string) (int64, error) {
+	free, _, err := diskSpace(dir)
+	return free, err
+}
