@@ -32,6 +32,11 @@ var allowedImports = map[string]map[string]string{
 		"message":              "the names in permissions are validated",
 	},
 	"internal/addrpattern": {},
+	"internal/namespace": {
+		"message":   "system names, properties and stored records",
+		"protocol":  "it wraps a protocol.Transport",
+		"rebalance": "strategies that hash names get the wrapped ones",
+	},
 	"internal/access": {
 		"acl":                  "the config that it enforces",
 		"internal/addrpattern": "trusted addresses",
@@ -137,6 +142,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol":      "sessions, routes and heartbeats",
 	},
 	"internal/consume": {
+		"internal/namespace": "allocation by wrapped names",
 		"internal/metrics":   "handler times and rates",
 		"internal/clip":      "untrusted strings in errors",
 		"internal/node":      "cancellable waits",
@@ -168,6 +174,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol":         "pulls and sentinel errors",
 	},
 	".": {
+		"internal/namespace":          "wiring: the Namespace of a client",
 		"acl":                         "accounts and credentials in the configs",
 		"internal/access":             "wiring: policies and signing transports",
 		"internal/settle":             "Cluster.WaitConsumed and FastForward",

@@ -15,6 +15,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/consume"
 	"github.com/pocketmq/pocketmq/internal/datadir"
+	"github.com/pocketmq/pocketmq/internal/namespace"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -308,7 +309,7 @@ func (cfg *ConsumerConfig) initShared(c *consume.Consumer, kind string, events *
 	group, id, t := cfg.Group, newIdentity(cfg.Transport, cfg.ClientIP, cfg.InstanceName).ID, cfg.Timings.withDefaults()
 	e.Group, e.ClientID, e.Model, e.Logger = group, id, cfg.Model, loggerOf(cfg.Logger, "client", id)
 	e.From, e.FromTime, e.FromEnd, e.Strategy = cfg.From.from, cfg.From.at, cfg.From.end, cfg.Strategy
-	e.InflateLimit = cfg.InflateLimit
+	e.InflateLimit, e.Namespace = cfg.InflateLimit, namespace.Name(cfg.Namespace)
 	if e.Strategy == nil {
 		e.Strategy = rebalance.Averagely
 	}
@@ -347,7 +348,7 @@ func (cfg *ConsumerConfig) initShared(c *consume.Consumer, kind string, events *
 func (cfg *ConsumerConfig) offsetFiles(id string) (file, former string) {
 	_, instance, _ := strings.Cut(id, "@")
 	path := func(id string) string {
-		return filepath.Join(cfg.OffsetDir, datadir.FileName(id), datadir.FileName(cfg.Group), "offsets.json")
+		return filepath.Join(cfg.OffsetDir, datadir.FileName(id), datadir.FileName(namespace.Name(cfg.Namespace).Wrap(cfg.Group)), "offsets.json")
 	}
 	byID, byName := path(id), path(client.Loopback+"@"+instance)
 	if cfg.ClientIP != "" {

@@ -12,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/linkfault"
 	"github.com/pocketmq/pocketmq/internal/memnet"
+	"github.com/pocketmq/pocketmq/internal/namespace"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/remoting"
 )
@@ -187,14 +188,12 @@ const (
 // checkTenant checks a client's credentials and namespace.
 func checkTenant(p *configErrors, credentials acl.Credentials, ns string) {
 	p.check("Credentials", credentials.Validate())
-	if ns != "" {
-		p.add("Namespace is not supported")
-	}
+	p.check("Namespace", namespace.Name(ns).Validate())
 }
 
 // clientTransport returns t for a client with these credentials, in a namespace.
 func clientTransport(t Transport, credentials acl.Credentials, ns string) Transport {
-	return access.Transport(t, credentials, nil)
+	return namespace.Name(ns).Transport(access.Transport(t, credentials, nil))
 }
 
 // checkAccess checks a server's ACL and own credentials, and returns a copy of the ACL. The

@@ -94,6 +94,9 @@ func (c *Client) dialBroker(ctx context.Context, addr string) (_ *session, err e
 	case IsServerError(err):
 		// The broker lives; whoever uses the session will hear the same.
 		c.cfg.Logger.Warn("first heartbeat of a session refused", "broker", addr, "err", err)
+		if errors.Is(err, protocol.ErrAccessDenied) {
+			conn.denial = err
+		}
 	default:
 		_ = conn.Close() // It has failed already.
 		return nil, unreachable(err, "%s: first heartbeat: %v", addr, err)
@@ -165,7 +168,11 @@ func (c *Client) HeartbeatTo(ctx context.Context, addr string) error {
 		}
 	}
 	// A session that is dialled now begins with a heartbeat.
-	if _, err := c.Broker(ctx, addr); err != nil {
+	conn, err := c.Broker(ctx, addr)
+	if err == nil {
+		err = conn.(*session).denial
+	}
+	if err != nil {
 		return fmt.Errorf("heartbeat to %s: %w", addr, err)
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/namespace"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/rebalance"
@@ -43,10 +44,11 @@ type Config struct {
 	// and the slice belong to the handler.
 	Handler func(ctx context.Context, msgs []*message.Ext) error
 
-	From     protocol.ConsumeFrom // where a group starts on a topic that it has not consumed yet
-	FromEnd  bool                 // with ConsumeFromLast: also in a queue that still has message 0
-	FromTime time.Time            // with ConsumeFromTime; brokers look at whole milliseconds
-	Strategy rebalance.Strategy   // shares queues among members; called by one goroutine at a time, for other members too, see allocate
+	From      protocol.ConsumeFrom // where a group starts on a topic that it has not consumed yet
+	FromEnd   bool                 // with ConsumeFromLast: also in a queue that still has message 0
+	FromTime  time.Time            // with ConsumeFromTime; brokers look at whole milliseconds
+	Strategy  rebalance.Strategy   // shares queues among members; called by one goroutine at a time, for other members too, see allocate
+	Namespace namespace.Name       // of Client; only built-in strategies see it
 
 	// Orderly calls one handler per queue at a time, with messages in the order
 	// of their offsets. A failed call is repeated, the same messages first, and

@@ -190,7 +190,10 @@ func (c *Consumer) Subscribe(ctx context.Context, topic string, f Filter) error 
 	if engine == nil {
 		return err
 	}
-	return engine.Subscribe(ctx, topic, f)
+	if err = engine.Subscribe(ctx, topic, f); errors.Is(err, protocol.ErrAccessDenied) {
+		_ = c.Unsubscribe(ctx, topic) // or brokers would deny every heartbeat; the denial matters more
+	}
+	return err
 }
 
 // Unsubscribe removes a topic.

@@ -114,7 +114,9 @@ func (r *run) join(ctx context.Context) (outcome, error) {
 			}
 		}
 		if first {
-			r.announce(ctx)
+			if err := r.announce(ctx); err != nil {
+				return outcome{}, fmt.Errorf("consume: start of group %q: %w", r.cfg.Group, err)
+			}
 		}
 		out := r.round(ctx, &round{start: true})
 		if (out.err == nil || out.partial) && ctx.Err() == nil {
@@ -257,7 +259,7 @@ func (r *run) round(ctx context.Context, rd *round) outcome {
 	r.release(ctx)
 	out.lost = r.dropUnsubscribed()
 	r.watch()
-	r.announce(ctx)
+	_ = r.announce(ctx) // the requests of this round meet the same denial
 	for _, sub := range r.subs.all() {
 		topic := sub.topic
 		if rd.asked[topic] { // its queues may rest since an Unsubscribe
@@ -366,7 +368,7 @@ func (r *run) rebalance(ctx context.Context, rd *round, route *client.Route, sub
 		if !rd.changed {
 			rd.changed = true
 			r.subs.renew(time.Now())
-			r.announce(ctx)
+			_ = r.announce(ctx) // the requests of this round meet the same denial
 		}
 		now, subscribed := r.subs.get(route.Topic)
 		if !subscribed || !now.filter.equal(sub.filter) {
@@ -681,18 +683,21 @@ func (r *run) greet(ctx context.Context, broker string) error {
 
 // announce tells every broker the latest subscriptions, once for each change. One
 // that fails hears of them before one of its queues is taken, or with the next
-// heartbeat.
-func (r *run) announce(ctx context.Context) {
+// heartbeat. It logs a failure, and returns it only if access is denied.
+func (r *run) announce(ctx context.Context) error {
 	latest := r.subs.latest()
 	if r.told >= latest {
-		return
+		return nil
 	}
 	r.told = latest
 	if err := r.cfg.Client.HeartbeatAll(ctx); err != nil {
 		if ctx.Err() == nil {
 			r.log.Warn("not every broker took the heartbeat", "error", err)
 		}
-		return
+		if errors.Is(err, protocol.ErrAccessDenied) {
+			return err
+		}
+		return nil
 	}
 	for _, topic := range r.subs.topics() {
 		if route := r.cfg.Client.Cached(topic); route != nil {
@@ -701,6 +706,7 @@ func (r *run) announce(ctx context.Context) {
 			}
 		}
 	}
+	return nil
 }
 
 // joined joins errors in one line; nil for none.

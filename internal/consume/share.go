@@ -35,8 +35,7 @@ func (r *run) allocate(queues []message.Queue, members []string) (share []messag
 			err = fmt.Errorf("%w %T panicked: %v", errStrategy, strategy, v)
 		}
 	}()
-	// Clones: a strategy that reorders its arguments must not reorder the route.
-	share, err = strategy.Allocate(r.cfg.Group, r.cfg.ClientID, slices.Clone(queues), slices.Clone(members))
+	share, err = r.cfg.Namespace.Allocate(strategy, r.cfg.Group, r.cfg.ClientID, queues, members) // on copies, so the route keeps its order
 	if err != nil {
 		return nil, fmt.Errorf("%w %s: %w", errStrategy, strategy.Name(), err)
 	}

@@ -27,9 +27,9 @@ func (s *Server) handleTopics() {
 
 // mayLookUp gives an existing route to anyone, as RocketMQ does. Official clients report
 // every failed lookup as a missing topic, but show a broker's denial. Without a route no
-// broker would tell a client that its key is wrong, so the name server does.
+// broker would tell a client that it lacks access, so the name server does.
 func (s *Server) mayLookUp(c *access.Caller, q protocol.Request) error {
-	if c.Known() || s.table.HasTopic(q.Info().Topic) {
+	if topic := q.Info().Topic; s.table.HasTopic(topic) || c.Known() && topic == message.AutoCreateTopic {
 		return access.ErrAllowAnyone
 	}
 	return access.DescribeTopic(c, q)

@@ -3,6 +3,7 @@ package produce
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/clip"
@@ -23,26 +24,26 @@ func (p *Producer) Recall(ctx context.Context, topic, handle string) (msgID stri
 	switch {
 	case err != nil:
 		return "", fmt.Errorf("%w: %w", protocol.ErrIllegalMessage, err)
-	case handles[0].Topic != topic:
+	case handles[0].Topic != topic && !strings.HasSuffix(handles[0].Topic, "%"+topic): // the broker compares the namespace
 		return "", fmt.Errorf("%w: the recall handle belongs to topic %q, not %q", protocol.ErrIllegalMessage, clip.Name(handles[0].Topic), topic)
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.SendTimeout)
 	defer cancel()
 	for _, h := range handles {
-		if err := p.recallAt(ctx, h); err != nil {
+		if err := p.recallAt(ctx, topic, h); err != nil {
 			return "", fmt.Errorf("recall message %q: %w", clip.Name(h.UniqKey), err)
 		}
 	}
 	return handles[0].UniqKey, nil
 }
 
-func (p *Producer) recallAt(ctx context.Context, h recall.Handle) error {
+func (p *Producer) recallAt(ctx context.Context, topic string, h recall.Handle) error {
 	if _, known := p.client.MasterAddr(h.Broker); !known {
-		if _, err := p.client.Route(ctx, h.Topic); err != nil {
+		if _, err := p.client.Route(ctx, topic); err != nil {
 			return err
 		}
 	}
-	_, err := callMaster(ctx, p, h.Broker, &protocol.RecallMessageRequest{ProducerGroup: p.cfg.Group, Topic: h.Topic, Handle: h.String()})
+	_, err := callMaster(ctx, p, h.Broker, &protocol.RecallMessageRequest{ProducerGroup: p.cfg.Group, Topic: topic, Handle: h.String()})
 	return err
 }
 

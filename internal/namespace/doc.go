@@ -1,0 +1,5 @@
+// Package namespace puts a client into one of RocketMQ's namespaces.
+//
+// Servers know a topic or group as "<namespace>%<name>". [Name.Transport] converts every
+// request and response, so the rest of a client sees only plain names.
+package namespace
