@@ -68,7 +68,7 @@ func document(data []byte) (*yaml.Node, error) {
 		case err == io.EOF:
 			return root, nil
 		case err != nil:
-			return nil, syntaxError(err)
+			return nil, syntaxError(err, string(data))
 		case isNull(doc.Content[0]):
 		case root != nil:
 			return nil, lineError(&doc, "a second YAML document begins: merge it into the first")
@@ -79,11 +79,20 @@ func document(data []byte) (*yaml.Node, error) {
 }
 
 // syntaxError keeps the parser's text unless it quotes the input, which may be a secret.
-func syntaxError(err error) error {
+func syntaxError(err error, data string) error {
 	if text := err.Error(); strings.Contains(text, "anchor") || strings.Contains(text, "alias") {
 		return errors.New("invalid YAML anchor or alias: put a value that starts with * or & in quotes")
 	}
-	return fmt.Errorf("invalid YAML: %s", strings.TrimPrefix(err.Error(), "yaml: "))
+	hint := ""
+	switch data = "\n" + data; {
+	case strings.Contains(data, "\n```"):
+		hint = "; remove the lines with ```"
+	case strings.Contains(data, "\n\t"), strings.Contains(data, " \t"):
+		hint = "; indent with spaces, not tabs"
+	case strings.ContainsAny(data, "\u00a0\u3000\uff1a"):
+		hint = "; replace no-break and full-width spaces and colons with plain ones"
+	}
+	return fmt.Errorf("invalid YAML: %s%s", strings.TrimPrefix(err.Error(), "yaml: "), hint)
 }
 
 func account(n *yaml.Node) (a Account, err error) {

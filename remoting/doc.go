@@ -41,4 +41,7 @@
 //	pmq.opaque  the id of the request that nobody waits for
 //
 // So servers and clients of RocketMQ get neither.
+//
+// A signature covers all fields, including these. A signed client therefore repeats those
+// of the first request until the server has responded.
 package remoting

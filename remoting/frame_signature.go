@@ -36,7 +36,8 @@ func (f *Frame) signature() *protocol.Signature {
 }
 
 // signedFields concatenates the values that a signature covers, in the order of their
-// names. Java: AclUtils.combineRequestContent.
+// names. Of a repeated field the last counts, as everywhere: Java's binary headers have each
+// field of a signed send twice. Java: AclUtils.combineRequestContent.
 func (f *Frame) signedFields() []byte {
 	var room [32]Field
 	fields, size := room[:0], 0
@@ -48,8 +49,10 @@ func (f *Frame) signedFields() []byte {
 	}
 	slices.SortStableFunc(fields, func(a, b Field) int { return strings.Compare(a.Name, b.Name) })
 	content := make([]byte, 0, size)
-	for _, x := range fields {
-		content = append(content, x.Value...)
+	for i, x := range fields {
+		if i+1 == len(fields) || fields[i+1].Name != x.Name {
+			content = append(content, x.Value...)
+		}
 	}
 	return content
 }

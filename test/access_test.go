@@ -151,6 +151,7 @@ func TestAccessLeastPrivilegeSufficesForEveryWayToConsume(t *testing.T) {
 		p := producer(t, c, pocketmq.ProducerConfig{Credentials: keyOf("writer")})
 		for i, cfg := range []pocketmq.ConsumerConfig{
 			{}, {Orderly: true}, {Pop: true},
+			{Group: "billing", Credentials: keyOf("reader"), Subscriptions: map[string]pocketmq.Filter{"orders": pocketmq.SQL(`a IS NULL OR a = 'é"\'`)}}, // escaped in JSON
 			{Group: "devices", Credentials: keyOf("device"), Subscriptions: all("%LMQ%mine"), LightParent: "orders"},
 		} {
 			if cfg.Group == "" {
