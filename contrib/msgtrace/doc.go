@@ -1,0 +1,11 @@
+// Package msgtrace writes and reads RocketMQ's message traces: records of who sent and who
+// consumed a message, stored in a topic. mqadmin queryMsgTraceById reads them too.
+//
+//	t, err := msgtrace.New(plainProducer, msgtrace.Config{})
+//	defer t.Shutdown(ctx)
+//	producerConfig.Interceptors = []pocketmq.SendInterceptor{t.Send}
+//	consumerConfig.Interceptors = []pocketmq.ConsumeInterceptor{t.Consume}
+//
+// Tracing is best effort and never delays or fails a message. One-way sends, failed sends,
+// transaction checks and recalls are not traced.
+package msgtrace
