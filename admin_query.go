@@ -19,6 +19,9 @@ import (
 // defaultQueryMessages is the default max of MessagesByKey: one full response.
 const defaultQueryMessages = maxQueryMessages
 
+// toolsGroup is a consumer group that every broker has. Java: MixAll.TOOLS_CONSUMER_GROUP.
+const toolsGroup = "TOOLS_CONSUMER"
+
 // QueueStats are the bounds of a queue. Java: TopicOffset.
 type QueueStats struct {
 	MinOffset     int64     // of the first message kept
@@ -199,18 +202,8 @@ func (a *Admin) MessageByUniqueKey(ctx context.Context, topic, msgID string) (*M
 // Differs: RocketMQ returns at most 64 messages per broker, whatever max is.
 func (a *Admin) MessagesByKey(ctx context.Context, topic, key string, from, to time.Time, max int) ([]*MessageExt, error) {
 	p := configErrors{what: "query of topic " + topic}
-	switch {
-	case max == 0:
-		max = defaultQueryMessages
-	case max == -1:
-		max = math.MaxInt
-	case max < 0:
-		p.add("max is %d, must be positive, 0 (= %d) or -1 (all)", max, defaultQueryMessages)
-	}
+	checkQuery(&p, from, to, &max)
 	checkKey(&p, key)
-	if !from.IsZero() && !to.IsZero() && to.Before(from) {
-		p.add("from %v is after to %v", from, to)
-	}
 	var found []*MessageExt
 	err := a.withTimeout(ctx, fmt.Sprintf("messages with key %s of topic %s", key, topic), func(ctx context.Context) (err error) {
 		if err := p.err(); err != nil {
@@ -221,6 +214,141 @@ func (a *Admin) MessagesByKey(ctx context.Context, topic, key string, from, to t
 		return err
 	})
 	return found, err
+}
+
+// checkQuery validates the range of a query and resolves its max.
+func checkQuery(p *configErrors, from, to time.Time, max *int) {
+	switch {
+	case *max == 0:
+		*max = defaultQueryMessages
+	case *max == -1:
+		*max = math.MaxInt
+	case *max < 0:
+		p.add("max is %d, must be positive, 0 (= %d) or -1 (all)", *max, defaultQueryMessages)
+	}
+	if !from.IsZero() && !to.IsZero() && to.Before(from) {
+		p.add("from %v is after to %v", from, to)
+	}
+}
+
+// MessagesByTime is MessagesByKey for all messages of a topic's readable queues. It reads
+// at the masters and moves no group's offsets.
+func (a *Admin) MessagesByTime(ctx context.Context, topic string, from, to time.Time, max int) ([]*MessageExt, error) {
+	p := configErrors{what: "query of topic " + topic}
+	checkQuery(&p, from, to, &max)
+	var found []*MessageExt
+	keep := func(list, more []*MessageExt) []*MessageExt {
+		list = append(list, more...)
+		slices.SortFunc(list, newestFirst)
+		return list[:min(len(list), max)]
+	}
+	err := a.withTimeout(ctx, "messages of topic "+topic, func(ctx context.Context) error {
+		if err := p.err(); err != nil {
+			return err
+		}
+		results, err := onTopicMasters(ctx, a, topic, func(ctx context.Context, m master) (list []*MessageExt, err error) {
+			stats, err := client.Call(ctx, a.client, m.addr, &protocol.GetTopicStatsRequest{Topic: topic})
+			if err != nil {
+				return nil, err
+			}
+			for id, bounds := range stats.Queues {
+				more, err := a.readBackwards(ctx, m, MessageQueue{Topic: topic, BrokerName: m.name, QueueID: id}, QueueStats(bounds), from, to, max)
+				if list = keep(list, more); err != nil {
+					return list, err
+				}
+			}
+			return list, nil
+		})
+		for _, result := range results {
+			found = keep(found, result.value)
+		}
+		return err
+	})
+	return found, err
+}
+
+// readBackwards returns at least the newest limit messages of q that were stored between
+// from and to, or all of them.
+func (a *Admin) readBackwards(ctx context.Context, m master, q MessageQueue, bounds QueueStats, from, to time.Time, limit int) (found []*MessageExt, err error) {
+	first, end := bounds.MinOffset, bounds.MaxOffset
+	search := func(t time.Time, offset *int64) error {
+		if t.IsZero() || first >= end {
+			return nil
+		}
+		resp, err := client.Call(ctx, a.client, m.addr, &protocol.SearchOffsetRequest{Topic: q.Topic, QueueID: q.QueueID, Time: t})
+		if err == nil {
+			*offset = resp.Offset
+		}
+		return err
+	}
+	if !to.IsZero() {
+		to = to.Add(time.Millisecond)
+	}
+	if err := cmp.Or(search(from, &first), search(to, &end)); err != nil {
+		return nil, err
+	}
+	// The window grows, because a compacted queue has gaps.
+	for window := int64(min(limit, 1024)); first < end && len(found) < limit; window *= 2 {
+		begin := max(first, end-window)
+		for next := begin; next < end; {
+			resp, err := client.Call(ctx, a.client, m.addr, &protocol.PullMessageRequest{
+				Group: toolsGroup, Topic: q.Topic, QueueID: q.QueueID, Offset: next, MaxMessages: int(min(end-next, 32)), HasExpression: true, Expression: "*",
+			})
+			if err != nil {
+				return found, err
+			}
+			for _, rec := range resp.Records {
+				msg, err := a.codec.DecodeExt(rec, m.name, q.Topic)
+				if err != nil {
+					return found, err
+				}
+				if msg.QueueOffset < end {
+					found = append(found, msg)
+				}
+			}
+			if resp.NextBeginOffset <= next {
+				break
+			}
+			next = resp.NextBeginOffset
+		}
+		end = begin
+	}
+	return found, nil
+}
+
+// ResendDeadLetter gives a message of %DLQ%group to that group once more, through its
+// retry topic and after the first delay level. No other group gets it. The dead letter
+// stays in its queue, and another failure adds a new one.
+//
+// Errors: ErrInvalidConfig for any other message; ErrIllegalOperation while the group is
+// orderly or has only members that read no retries, such as a SimpleConsumer; ErrNotFound,
+// ErrUnreachable, ErrTimeout.
+func (a *Admin) ResendDeadLetter(ctx context.Context, m *MessageExt) error {
+	return a.withTimeout(ctx, "resend dead letter", func(ctx context.Context) error {
+		if m == nil || !strings.HasPrefix(m.Queue.Topic, message.DLQPrefix) {
+			return fmt.Errorf("%w: ResendDeadLetter needs a message of a %s topic", ErrInvalidConfig, message.DLQPrefix)
+		}
+		group := strings.TrimPrefix(m.Queue.Topic, message.DLQPrefix)
+		masters, err := a.masters(ctx, []string{m.Queue.BrokerName})
+		if err != nil {
+			return err
+		}
+		online, err := callMaster(ctx, a, masters[0], &protocol.GetConsumerConnectionRequest{Group: group})
+		if err != nil && client.ErrorCode(err) != protocol.ConsumerNotOnline {
+			return err
+		}
+		if err == nil {
+			locks, _ := a.Locks(ctx, group) // members that do not respond say nothing
+			retries := slices.ContainsFunc(online.Subscriptions, func(s protocol.Subscription) bool { return s.Topic == message.RetryTopic(group) })
+			if len(locks) > 0 || !retries {
+				return fmt.Errorf("%w: group %s is orderly or reads no retry topic; send the message to topic %s again", protocol.ErrIllegalOperation, group, m.Topic)
+			}
+		}
+		_, err = callMaster(ctx, a, masters[0], &protocol.ConsumerSendMsgBackRequest{
+			Group: group, Position: m.CommitLogOffset, MsgID: m.MsgID, DelayLevel: 1, MaxReconsumeTimes: new(int32(math.MaxInt32)), LastError: m.LastError(),
+		})
+		return err
+	})
 }
 
 // OpenTransaction is a prepared message that is neither committed nor rolled back.

@@ -1,0 +1,90 @@
+package pocketmq_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+func TestMessagesByTimeAreTheNewestOfARange(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 2}, Transport: over})
+		p, begin := producer(t, c, pocketmq.ProducerConfig{}), time.Now()
+		at := func(i int) time.Time { return begin.Add(time.Duration(i) * time.Millisecond) }
+		for i := range 300 {
+			_, err := p.Send(t.Context(), text("T", "%d", i))
+			require.NoError(t, err)
+			time.Sleep(time.Millisecond)
+		}
+		for _, tc := range []struct {
+			from, to            time.Time
+			max, newest, oldest int
+		}{
+			{max: 0, newest: 299, oldest: 236},
+			{max: -1, newest: 299, oldest: 0},
+			{from: at(10), to: at(20), newest: 20, oldest: 10},
+			{to: at(200), max: 3, newest: 200, oldest: 198},
+			{from: at(298), to: at(5000), newest: 299, oldest: 298},
+			{from: at(300), newest: -1},
+		} {
+			var want, got []string
+			for i := tc.newest; i >= tc.oldest; i-- {
+				want = append(want, fmt.Sprint(i))
+			}
+			msgs, err := c.Admin().MessagesByTime(t.Context(), "T", tc.from, tc.to, tc.max)
+			require.NoError(t, err)
+			for _, m := range msgs {
+				got = append(got, string(m.Body))
+			}
+			assert.Equal(t, want, got, "%+v", tc)
+		}
+		_, err := c.Admin().MessagesByTime(t.Context(), "T", at(2), at(1), 0)
+		assert.ErrorIs(t, err, pocketmq.ErrInvalidConfig)
+		_, err = c.Admin().MessagesByTime(t.Context(), "missing", time.Time{}, time.Time{}, 0)
+		assert.ErrorIs(t, err, pocketmq.ErrNoRoute)
+	})
+}
+
+func TestADeadLetterIsResentToItsGroupOnly(t *testing.T) {
+	for name, cfg := range map[string]pocketmq.ConsumerConfig{"pull": {}, "pop": {Pop: true}, "orderly": {Orderly: true}} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+				var other inbox
+				consumer(t, c, pocketmq.ConsumerConfig{Group: "other", Subscriptions: all("T"), Handler: other.handler("")})
+				got := make(chan *pocketmq.MessageExt, 2)
+				cfg.Group, cfg.Subscriptions = "g", all("T")
+				cfg.Handler = func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+					if got <- msgs[0]; msgs[0].ReconsumeTimes == 0 {
+						return pocketmq.DeadLetter(errors.New("not now"))
+					}
+					return nil
+				}
+				consumer(t, c, cfg)
+				mqtest.Publish(t, c, &pocketmq.Message{Topic: "T", Body: []byte("x"), Tag: "a"})
+				mqtest.WaitConsumed(t, c, "g")
+				first := <-got
+				assert.ErrorIs(t, c.Admin().ResendDeadLetter(t.Context(), first), pocketmq.ErrInvalidConfig)
+
+				err := c.Admin().ResendDeadLetter(t.Context(), mqtest.DeadLetters(t, c, "g")[0])
+				if cfg.Orderly {
+					assert.ErrorIs(t, err, pocketmq.ErrIllegalOperation)
+					return
+				}
+				require.NoError(t, err)
+				time.Sleep(time.Minute)
+				require.Len(t, got, 1)
+				again := <-got
+				assert.Equal(t, []any{first.Message, first.MsgID}, []any{again.Message, again.MsgID})
+				assert.Len(t, other.list, 1)
+			})
+		})
+	}
+}
