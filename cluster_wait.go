@@ -187,6 +187,7 @@ func (c *Cluster) WaitGroup(ctx context.Context, group string, pred func(GroupSt
 func (c *Cluster) group(name string) GroupStatus {
 	st := GroupStatus{Name: name}
 	members := make(map[string]*MemberStatus)
+	queues := make(map[string][]QueueLag)    // by broker group, from its master if it has one
 	latest := make(map[string]groups.Member) // by heartbeat time
 	for b := range c.Brokers() {
 		g, ok := b.group(name)
@@ -203,7 +204,9 @@ func (c *Cluster) group(name string) GroupStatus {
 			st.Model = at.Model
 		}
 		st.Orderly = st.Orderly || at.Orderly
-		st.Queues = append(st.Queues, at.Queues...)
+		if _, seen := queues[b.Name()]; !seen || b == c.Master(b.Name()) {
+			queues[b.Name()] = at.Queues
+		}
 		if len(at.Locks) > 0 && st.Locks == nil {
 			st.Locks = make(map[MessageQueue]string)
 		}
@@ -223,8 +226,10 @@ func (c *Cluster) group(name string) GroupStatus {
 	}
 	for _, id := range slices.Sorted(maps.Keys(members)) {
 		slices.SortFunc(members[id].Assigned, MessageQueue.Compare)
+		members[id].Assigned = slices.Compact(members[id].Assigned)
 		st.Members = append(st.Members, *members[id])
 	}
+	st.Queues = slices.Concat(slices.Collect(maps.Values(queues))...)
 	slices.SortFunc(st.Queues, compareLags)
 	all := make([]groups.Member, 0, len(latest))
 	for _, id := range slices.Sorted(maps.Keys(latest)) {
