@@ -212,6 +212,17 @@ var allowedImports = map[string]map[string]string{
 		"internal/inject":             "Cluster.Inject",
 		"internal/namesrv":            "the running NameServer",
 	},
+	"contrib/console": {
+		".":        "it shows and changes a Cluster",
+		"fault":    "the demo's producer avoids slow brokers",
+		"message":  "system topics and dead letters",
+		"protocol": "the code of the requests that it delays",
+	},
+	"contrib/msgtrace": {
+		".":       "interceptors and queries",
+		"message": "message IDs and properties",
+	},
+	"contrib/otel": {".": "interceptors"},
 	"mqtest": {
 		"internal/neterr": "resets on every operating system",
 		".":               "it runs clusters",
@@ -298,6 +309,7 @@ func layerOf(pkg string) int {
 var allowedModules = map[string]map[string]string{
 	"github.com/dgraph-io/ristretto/v2":   {"store": "the cache of blocks for random reads of old files"},
 	"github.com/klauspost/compress":       {"message": "zlib and zstd bodies"},
+	"go.opentelemetry.io/otel":            {"contrib/otel": "spans and their propagation"},
 	"github.com/pierrec/lz4":              {"message": "lz4 bodies"},
 	"github.com/prometheus/client_golang": {"contrib/prometheus": "collectors and the exposition format"},
 	"github.com/spf13/cobra":              {"cmd/pocketmq": "commands, help and shell completion"},
@@ -345,6 +357,8 @@ var goroutineOwners = map[string]string{
 	"internal/node/tasks.go":                  "Tasks.Stop joins them; Each joins them before it returns",
 	"internal/node/events.go":                 "the goroutine of OnEvent: EventQueue.Close joins it",
 	"internal/client/replies.go":              "redials for a requester: Client.Close joins them",
+	"contrib/console/demo.go":                 "the demo's traffic: Demo.Close joins it",
+	"contrib/msgtrace/tracer.go":              "sending traces: Tracer.Shutdown joins it",
 	"internal/produce/check.go":               "transaction check workers and heartbeats to all masters: Producer.Close joins them",
 	"internal/produce/fault.go":               "the reachability detector and its probes: Producer.Close joins them",
 	"internal/produce/async.go":               "callbacks of asynchronous sends: Producer.Close waits for them",
@@ -376,6 +390,9 @@ var goroutineOwners = map[string]string{
 var allowedCalls = map[string]map[string]string{
 	"cluster_faults.go": {
 		"context.Background": "Kill, PowerOff and KillNameServer take no ctx: they wait for nothing but the end of another change",
+	},
+	"contrib/msgtrace/tracer.go": {
+		"context.Background": "a Tracer lives until Shutdown",
 	},
 	"internal/memnet/network.go": {
 		"context.Background": "sessions live until they are closed, longer than the call that dialled them",
@@ -450,13 +467,14 @@ var allowedVars = map[string]map[string]string{
 		"FromEnd":         "a value of an opaque type, part of the API",
 		"FromFirstOffset": "a value of an opaque type, part of the API",
 	},
-	"rebalance/averagely.go":   {"Averagely": "a strategy without fields, part of the API"},
-	"rebalance/sticky.go":      {"Sticky": "a strategy without fields, part of the API"},
-	"rebalance/circle.go":      {"AveragelyByCircle": "a strategy without fields, part of the API"},
-	"remoting/cmd_send.go":     {"longSendNames": "field names, never written", "shortSendNames": "field names, never written"},
-	"ha/frame.go":              {"castagnoli": "the table of a polynomial, written nowhere"},
-	"ha/guard_mutate.go":       {"broken": "of a build for tests only, which takes rules away"},
-	"store/commitlog_entry.go": {"castagnoli": "the table of a polynomial, written nowhere"},
+	"rebalance/averagely.go":     {"Averagely": "a strategy without fields, part of the API"},
+	"rebalance/sticky.go":        {"Sticky": "a strategy without fields, part of the API"},
+	"rebalance/circle.go":        {"AveragelyByCircle": "a strategy without fields, part of the API"},
+	"remoting/cmd_send.go":       {"longSendNames": "field names, never written", "shortSendNames": "field names, never written"},
+	"contrib/console/console.go": {"assets": "embedded files, read-only"},
+	"ha/frame.go":                {"castagnoli": "the table of a polynomial, written nowhere"},
+	"ha/guard_mutate.go":         {"broken": "of a build for tests only, which takes rules away"},
+	"store/commitlog_entry.go":   {"castagnoli": "the table of a polynomial, written nowhere"},
 }
 
 // undocumented are methods that the standard library gives a meaning to.

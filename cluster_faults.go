@@ -278,6 +278,12 @@ func (c *Cluster) ResumeNameServer(i int) error {
 	})
 }
 
+// Paused reports whether Cluster.Pause has suspended the broker.
+func (b *Broker) Paused() bool { return b.life.Check() == nil && b.run.Load().Gate().Paused() }
+
+// Paused reports whether Cluster.PauseNameServer has suspended the name server.
+func (s *NameServer) Paused() bool { return s.life.Check() == nil && s.run.Load().Gate().Paused() }
+
 // withNameServer applies do to a running name server.
 func (c *Cluster) withNameServer(i int, do func(*NameServer) error) error {
 	return c.change(context.Background(), func(context.Context) error {

@@ -1,0 +1,209 @@
+package console
+
+import (
+	"context"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+type sendRequest struct {
+	content
+	Delay duration `json:"delay"`
+}
+
+type sendResponse struct {
+	ID          string `json:"id"`
+	OffsetID    string `json:"offsetId"`
+	Queue       queue  `json:"location"`
+	QueueOffset int64  `json:"offset"`
+	partial            // stored, but not yet flushed or replicated
+}
+
+func (c *Console) send(ctx context.Context, r *http.Request, q sendRequest) (sendResponse, error) {
+	if q.Body != "" && q.BodyBase64 != nil {
+		return sendResponse{}, refuse(http.StatusBadRequest, "give body or bodyBase64, not both")
+	}
+	p, err := pocketmq.NewProducer(pocketmq.ProducerConfig{
+		Group: "POCKETMQ_CONSOLE", NameServers: c.cluster.NameServerAddrs(), Transport: c.cluster.Transport(), Credentials: c.cluster.Credentials(),
+	})
+	if err != nil {
+		return sendResponse{}, err
+	}
+	defer p.Close()
+	if err := p.Start(ctx); err != nil {
+		return sendResponse{}, err
+	}
+	res, err := p.Send(ctx, &pocketmq.Message{
+		Topic: r.PathValue("topic"), Tag: q.Tag, Keys: q.Keys, ShardingKey: q.ShardingKey, Properties: q.Properties,
+		Body: append(q.BodyBase64, q.Body...), Delay: time.Duration(q.Delay),
+	})
+	if res == nil {
+		return sendResponse{}, err
+	}
+	resp := sendResponse{ID: res.MsgID, OffsetID: res.OffsetMsgID, Queue: queueOf(res.Queue), QueueOffset: res.QueueOffset}
+	err = resp.accept(1, err)
+	return resp, err
+}
+
+func (c *Console) resend(ctx context.Context, r *http.Request, _ none) (none, error) {
+	m, err := c.cluster.Admin().MessageByID(ctx, r.PathValue("id"))
+	if err != nil {
+		return none{}, err
+	}
+	return none{}, c.cluster.Admin().ResendDeadLetter(ctx, m)
+}
+
+type resetRequest struct {
+	Topic string `json:"topic"`
+	To    string `json:"to"`
+}
+
+type resetResponse struct {
+	Offsets []queueOffset `json:"offsets"`
+}
+
+type queueOffset struct {
+	queue
+	Offset int64 `json:"offset"`
+}
+
+func (c *Console) reset(ctx context.Context, r *http.Request, q resetRequest) (resp resetResponse, err error) {
+	var to time.Time
+	switch q.To {
+	case "start":
+	case "end":
+		to = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
+	default:
+		if to, err = time.Parse(time.RFC3339, q.To); err != nil {
+			return resp, refuse(http.StatusBadRequest, `to is %q, must be "start", "end" or a time such as 2030-01-31T12:00:00Z`, q.To)
+		}
+	}
+	offsets, err := c.cluster.Admin().ResetOffsets(ctx, r.PathValue("group"), q.Topic, to)
+	for _, queue := range slices.SortedFunc(maps.Keys(offsets), pocketmq.MessageQueue.Compare) {
+		resp.Offsets = append(resp.Offsets, queueOffset{queueOf(queue), offsets[queue]})
+	}
+	return resp, err
+}
+
+type durationRequest struct {
+	Duration *duration `json:"duration"`
+}
+
+func (q durationRequest) value() (time.Duration, error) {
+	if q.Duration == nil || *q.Duration < 0 {
+		return 0, refuse(http.StatusBadRequest, `give a duration that is not negative, such as {"duration": "1m30s"}`)
+	}
+	return time.Duration(*q.Duration), nil
+}
+
+func (c *Console) fastForward(ctx context.Context, _ *http.Request, q durationRequest) (none, error) {
+	d, err := q.value()
+	if err != nil {
+		return none{}, err
+	}
+	return none{}, c.cluster.FastForward(ctx, d)
+}
+
+func (c *Console) brokerOf(r *http.Request) (*pocketmq.Broker, error) {
+	if id, err := strconv.ParseInt(r.PathValue("id"), 10, 64); err == nil {
+		if b := c.cluster.Broker(r.PathValue("group"), id); b != nil {
+			return b, nil
+		}
+	}
+	return nil, refuse(http.StatusNotFound, "the cluster has no broker %q with ID %q", r.PathValue("group"), r.PathValue("id"))
+}
+
+func (c *Console) controlBroker(ctx context.Context, r *http.Request, _ none) (none, error) {
+	b, err := c.brokerOf(r)
+	if err != nil {
+		return none{}, err
+	}
+	switch r.PathValue("action") {
+	case "kill":
+		return none{}, c.cluster.Kill(b.Name(), b.ID())
+	case "pause":
+		return none{}, c.cluster.Pause(b.Name(), b.ID())
+	case "resume":
+		return none{}, c.cluster.Resume(b.Name(), b.ID())
+	case "restart":
+		return none{}, c.cluster.Restart(ctx, b.Name(), b.ID())
+	}
+	return none{}, unknownAction(r)
+}
+
+func (c *Console) controlNameServer(ctx context.Context, r *http.Request, _ none) (none, error) {
+	i, err := strconv.Atoi(r.PathValue("index"))
+	if err != nil {
+		return none{}, refuse(http.StatusNotFound, "name servers are numbered from 0, not %q", r.PathValue("index"))
+	}
+	switch r.PathValue("action") {
+	case "kill":
+		return none{}, c.cluster.KillNameServer(i)
+	case "pause":
+		return none{}, c.cluster.PauseNameServer(i)
+	case "resume":
+		return none{}, c.cluster.ResumeNameServer(i)
+	case "restart":
+		return none{}, c.cluster.RestartNameServer(ctx, i)
+	}
+	return none{}, unknownAction(r)
+}
+
+func unknownAction(r *http.Request) error {
+	return refuse(http.StatusNotFound, "unknown action %q: use kill, pause, resume or restart", r.PathValue("action"))
+}
+
+// delay is a fault that holds back a broker's sends.
+type delay struct {
+	by    time.Duration
+	fault *pocketmq.FaultHandle
+}
+
+// delayBroker replaces the delay of a broker's sends. 0 removes it.
+func (c *Console) delayBroker(_ context.Context, r *http.Request, q durationRequest) (none, error) {
+	b, err := c.brokerOf(r)
+	if err != nil {
+		return none{}, err
+	}
+	by, err := q.value()
+	if err != nil {
+		return none{}, err
+	}
+	node := nodeName(b)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if old, ok := c.delays[node]; ok {
+		old.fault.Remove()
+		delete(c.delays, node)
+	}
+	if by > 0 {
+		c.delays[node] = delay{by, c.cluster.Inject(pocketmq.Fault{Node: node, Code: protocol.CodeSendMessage, Delay: by})}
+	}
+	return none{}, nil
+}
+
+func (c *Console) delayOf(node string) time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.delays[node].by
+}
+
+type consumerResponse struct {
+	ClientID string `json:"clientId"`
+}
+
+func (c *Console) addConsumer(ctx context.Context, r *http.Request, _ none) (consumerResponse, error) {
+	id, err := c.cfg.Demo.addConsumer(ctx, r.PathValue("group"))
+	return consumerResponse{id}, err
+}
+
+func (c *Console) removeConsumer(ctx context.Context, r *http.Request, _ none) (consumerResponse, error) {
+	id, err := c.cfg.Demo.removeConsumer(ctx, r.PathValue("group"))
+	return consumerResponse{id}, err
+}

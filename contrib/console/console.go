@@ -1,0 +1,208 @@
+package console
+
+import (
+	"context"
+	"embed"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pocketmq/pocketmq"
+)
+
+//go:embed assets
+var assets embed.FS
+
+// Limits of API requests.
+const (
+	maxRequestBytes = 8 << 20
+	queryTimeout    = 3 * time.Second // after which a query returns what the responding brokers have
+	changeTimeout   = time.Minute
+)
+
+// Config configures a Console. The zero value is read-only and serves loopback only.
+type Config struct {
+	// AllowChanges enables the requests that send messages, move offsets and stop members.
+	AllowChanges bool
+	// Token must accompany each request for data as "Authorization: Bearer <Token>". Without
+	// one, connections to a non-loopback address are refused. The console acts with
+	// Cluster.Credentials, so the token opens everything.
+	Token string
+	// Hosts are further names or addresses, without a port, under which browsers reach the
+	// console. Localhost, loopback addresses and the connection's own address always work.
+	Hosts []string
+
+	Events  *Events      // nil = the page shows no events
+	Metrics http.Handler // served at /metrics; nil = none
+	Demo    *Demo        // lets the page add and remove consumers; see StartDemo
+}
+
+// Console is an http.Handler. It starts no goroutine and needs no closing. Safe for
+// concurrent use.
+type Console struct {
+	cluster *pocketmq.Cluster
+	cfg     Config
+	mux     *http.ServeMux
+	origins http.CrossOriginProtection
+
+	mu     sync.Mutex       // guards delays
+	delays map[string]delay // by node name
+}
+
+// New returns the console of a running cluster.
+func New(cluster *pocketmq.Cluster, cfg Config) (*Console, error) {
+	cfg.Hosts = slices.Clone(cfg.Hosts)
+	if err := cfg.validate(cluster); err != nil {
+		return nil, fmt.Errorf("%w: console.Config: %w", pocketmq.ErrInvalidConfig, err)
+	}
+	c := &Console{cluster: cluster, cfg: cfg, mux: http.NewServeMux(), delays: make(map[string]delay)}
+	files, err := fs.Sub(assets, "assets")
+	if err != nil {
+		return nil, err
+	}
+	for _, path := range []string{"/{$}", "/console.css", "/console.js", "/dom.js", "/icon.svg", "/views.js"} {
+		c.mux.Handle("GET "+path, http.FileServerFS(files))
+	}
+	c.mux.HandleFunc("GET /healthz", c.health)
+	if cfg.Metrics != nil {
+		c.mux.Handle("GET /metrics", c.authorized(cfg.Metrics.ServeHTTP))
+	}
+	query(c, "overview", c.overview)
+	query(c, "events", c.events)
+	query(c, "topics/{topic}", c.topic)
+	query(c, "topics/{topic}/messages", c.messages)
+	query(c, "messages/{id}", c.message)
+	query(c, "groups/{group}", c.group)
+	query(c, "groups/{group}/dead-letters", c.deadLetters)
+	query(c, "scheduled", c.scheduled)
+	change(c, "topics/{topic}/messages", c.send)
+	change(c, "dead-letters/{id}/resend", c.resend)
+	change(c, "groups/{group}/reset", c.reset)
+	change(c, "fast-forward", c.fastForward)
+	change(c, "brokers/{group}/{id}/delay", c.delayBroker)
+	change(c, "brokers/{group}/{id}/{action}", c.controlBroker)
+	change(c, "nameservers/{index}/{action}", c.controlNameServer)
+	if cfg.Demo != nil {
+		change(c, "groups/{group}/add-consumer", c.addConsumer)
+		change(c, "groups/{group}/remove-consumer", c.removeConsumer)
+	}
+	return c, nil
+}
+
+// ServeHTTP serves the page at the root path and the API under /api/.
+func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	h := w.Header()
+	h.Set("Content-Security-Policy", "default-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'")
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("Referrer-Policy", "no-referrer")
+	h.Set("Cache-Control", "no-store")
+	if err := c.admit(r); err != nil {
+		fail(w, err)
+		return
+	}
+	c.mux.ServeHTTP(w, r)
+}
+
+// query registers GET /api/<path>.
+func query[R any](c *Console, path string, serve func(context.Context, *http.Request) (R, error)) {
+	c.mux.Handle("GET /api/"+path, c.authorized(func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), queryTimeout)
+		defer cancel()
+		resp, err := serve(ctx, r)
+		respond(w, resp, err)
+	}))
+}
+
+// change registers POST /api/<path>. An empty request body is the zero Q.
+func change[Q, R any](c *Console, path string, serve func(context.Context, *http.Request, Q) (R, error)) {
+	c.mux.Handle("POST /api/"+path, c.authorized(func(w http.ResponseWriter, r *http.Request) {
+		if !c.cfg.AllowChanges {
+			fail(w, refuse(http.StatusForbidden, "the console is read-only: set Config.AllowChanges, or run pocketmq serve with -http-write"))
+			return
+		}
+		var q Q
+		if err := decode(http.MaxBytesReader(w, r.Body, maxRequestBytes), &q); err != nil {
+			fail(w, err)
+			return
+		}
+		ctx, cancel := context.WithTimeout(r.Context(), changeTimeout)
+		defer cancel()
+		resp, err := serve(ctx, r, q)
+		respond(w, resp, err)
+	}))
+}
+
+// none is the request or response of a change that has no data.
+type none struct{}
+
+func decode[Q any](body io.Reader, q *Q) error {
+	d := json.NewDecoder(body)
+	d.DisallowUnknownFields()
+	err := d.Decode(q)
+	if err == nil {
+		if _, err = d.Token(); err == nil {
+			err = errors.New("more follows the first value")
+		}
+	}
+	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		return refuse(http.StatusRequestEntityTooLarge, "the request exceeds %d MiB", maxRequestBytes>>20)
+	}
+	if err != io.EOF {
+		return refuse(http.StatusBadRequest, "the request must be one JSON object: %v", err)
+	}
+	return nil
+}
+
+func respond[R any](w http.ResponseWriter, resp R, err error) {
+	if err != nil {
+		fail(w, err)
+		return
+	}
+	write(w, http.StatusOK, resp)
+}
+
+func write[R any](w http.ResponseWriter, status int, body R) {
+	w.Header().Set("Content-Type", "application/json")
+	w.WriteHeader(status)
+	_ = json.NewEncoder(w).Encode(body) // the client is gone
+}
+
+// refusal is an error with its HTTP status.
+type refusal struct {
+	status int
+	text   string
+}
+
+func (r refusal) Error() string { return r.text }
+
+func refuse(status int, format string, args ...any) error {
+	return refusal{status, fmt.Sprintf(format, args...)}
+}
+
+func fail(w http.ResponseWriter, err error) {
+	write(w, statusOf(err), map[string]string{"error": err.Error()})
+}
+
+func statusOf(err error) int {
+	is := func(kinds ...error) bool {
+		return slices.ContainsFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
+	}
+	r, refused := errors.AsType[refusal](err)
+	switch {
+	case refused:
+		return r.status
+	case is(pocketmq.ErrInvalidConfig, pocketmq.ErrIllegalName, pocketmq.ErrIllegalMessage, pocketmq.ErrMessageTooLarge):
+		return http.StatusBadRequest
+	case is(pocketmq.ErrUnreachable, pocketmq.ErrTimeout, pocketmq.ErrNotMaster, pocketmq.ErrNotEnoughReplicas, pocketmq.ErrClosed, context.DeadlineExceeded):
+		return http.StatusServiceUnavailable
+	case is(pocketmq.ErrNotFound, pocketmq.ErrNoRoute):
+		return http.StatusNotFound
+	}
+	return http.StatusConflict
+}

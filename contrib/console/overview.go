@@ -1,0 +1,179 @@
+package console
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/message"
+)
+
+// overview is read from the members directly, so it stays quick while some are down.
+// Its counters restart with their broker.
+type overview struct {
+	Time         time.Time      `json:"time"`
+	Cluster      string         `json:"cluster"`
+	AllowChanges bool           `json:"allowChanges"`
+	Demo         bool           `json:"demo"`
+	NameServers  []nameServer   `json:"nameServers"`
+	Brokers      []broker       `json:"brokers"`
+	Topics       []topicSummary `json:"topics"`
+	Groups       []groupSummary `json:"groups"`
+}
+
+type nameServer struct {
+	Name    string `json:"name"`
+	Addr    string `json:"addr"`
+	State   string `json:"state"`
+	Brokers int    `json:"brokers"`
+}
+
+type broker struct {
+	Group     string       `json:"group"`
+	ID        int64        `json:"id"`
+	Addr      string       `json:"addr"`
+	State     string       `json:"state"`
+	Role      string       `json:"role,omitempty"`
+	Epoch     int64        `json:"epoch"`
+	Writable  bool         `json:"writable"`
+	Problem   string       `json:"problem,omitempty"`
+	DelayMs   int64        `json:"delayMs"`
+	In        int64        `json:"in"`
+	Out       int64        `json:"out"`
+	Scheduled int64        `json:"scheduled"`
+	Replica   *replication `json:"replication,omitempty"` // as the group's master sees it
+}
+
+type replication struct {
+	Connected   bool  `json:"connected"`
+	InSync      bool  `json:"inSync"`
+	LagMessages int64 `json:"lagMessages"`
+	LagMs       int64 `json:"lagMs"`
+}
+
+type topicSummary struct {
+	Name   string `json:"name"`
+	System bool   `json:"system"`
+	In     int64  `json:"in"`
+}
+
+type groupSummary struct {
+	Name        string `json:"name"`
+	Out         int64  `json:"out"`
+	Lag         int64  `json:"lag"`
+	InFlight    int64  `json:"inFlight"`
+	Retries     int64  `json:"retries"`
+	DeadLetters int64  `json:"deadLetters"`
+}
+
+// toolsGroup reads for queries, also those of the console.
+const toolsGroup = "TOOLS_CONSUMER"
+
+func state(running, paused bool) string {
+	switch {
+	case !running:
+		return "stopped"
+	case paused:
+		return "paused"
+	}
+	return "running"
+}
+
+func nodeName(b *pocketmq.Broker) string { return fmt.Sprintf("%s/%d", b.Name(), b.ID()) }
+
+func (c *Console) overview(ctx context.Context, _ *http.Request) (overview, error) {
+	o := overview{Time: time.Now(), AllowChanges: c.cfg.AllowChanges, Demo: c.cfg.Demo != nil}
+	for i, addr := range c.cluster.NameServerAddrs() {
+		s := c.cluster.NameServer(i)
+		m := s.Metrics()
+		o.NameServers = append(o.NameServers, nameServer{m.Name, addr, state(m.Running, s.Paused()), len(m.Status.Brokers)})
+	}
+	topics, groups := make(map[string]topicSummary), make(map[string]groupSummary)
+	addTopic := func(name string, in int64) {
+		topics[name] = topicSummary{name, message.IsSystemTopic(name, o.Cluster, "") || strings.HasPrefix(name, "%"), topics[name].In + in}
+	}
+	slaves := make(map[string][]pocketmq.SlaveStatus) // by broker group
+	for b := range c.cluster.Brokers() {
+		m := b.Metrics()
+		o.Cluster, o.Brokers = m.Cluster, append(o.Brokers, c.describe(b, m))
+		if b == c.cluster.Master(b.Name()) {
+			slaves[b.Name()] = m.Status.Slaves
+		}
+		for _, t := range m.Topics {
+			addTopic(t.Topic, t.In.Messages)
+		}
+		for _, g := range m.Groups {
+			s := groups[g.Group]
+			groups[g.Group] = groupSummary{g.Group, s.Out + g.Out.Messages, s.Lag + g.Lag, s.InFlight + g.InFlight, s.Retries + g.Retries, s.DeadLetters + g.DeadLetters}
+		}
+	}
+	for i, b := range o.Brokers {
+		for _, s := range slaves[b.Group] {
+			if s.ID == b.ID {
+				o.Brokers[i].Replica = &replication{s.Connected, s.InSync, s.LagMessages, s.Lag.Milliseconds()}
+			}
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
+	defer cancel()
+	names, _ := c.cluster.Admin().Topics(ctx) // without name servers, only topics with traffic are listed
+	for _, name := range names {
+		if c.cluster.Broker(name, 0) == nil { // each broker group has a topic of its own name
+			addTopic(name, 0)
+		}
+	}
+	delete(groups, toolsGroup)
+	o.Topics, o.Groups = sortedValues(topics), sortedValues(groups)
+	return o, nil
+}
+
+func (c *Console) describe(b *pocketmq.Broker, m pocketmq.BrokerMetrics) broker {
+	st := m.Status
+	d := broker{
+		Group: b.Name(), ID: b.ID(), Addr: b.Addr(), State: state(m.Running, b.Paused()), Epoch: st.Epoch, Writable: st.Writable,
+		DelayMs: c.delayOf(nodeName(b)).Milliseconds(), In: m.In.Messages, Out: m.Out.Messages,
+	}
+	switch {
+	case !m.Running:
+	case st.Role == pocketmq.RoleMaster:
+		d.Role, d.Problem, d.Scheduled = "master", st.Reason, m.PendingDelayed+int64(st.PendingTimers)
+	case st.Master.Err != nil:
+		d.Role, d.Problem = "slave", st.Master.Err.Error()
+	default:
+		d.Role = "slave"
+	}
+	return d
+}
+
+func sortedValues[V any](m map[string]V) []V {
+	list := make([]V, 0, len(m))
+	for _, key := range slices.Sorted(maps.Keys(m)) {
+		list = append(list, m[key])
+	}
+	return list
+}
+
+// health reports whether a name server runs and every broker group accepts sends.
+func (c *Console) health(w http.ResponseWriter, _ *http.Request) {
+	problems := []string{"no name server is running"}
+	for i := range c.cluster.NameServerAddrs() {
+		if s := c.cluster.NameServer(i); s.Metrics().Running && !s.Paused() {
+			problems = nil
+		}
+	}
+	for b := range c.cluster.Brokers() {
+		if m := c.cluster.Master(b.Name()); b.ID() == 0 && (m == nil || m.Paused() || !m.Status().Writable) {
+			problems = append(problems, "broker group "+b.Name()+" accepts no sends")
+		}
+	}
+	if problems != nil {
+		http.Error(w, strings.Join(problems, "\n"), http.StatusServiceUnavailable)
+		return
+	}
+	fmt.Fprintln(w, "ok")
+}

@@ -1,0 +1,111 @@
+package console_test
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"testing"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/contrib/console"
+	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// serve mounts a console below a path and returns its URL.
+func serve(t *testing.T, c *pocketmq.Cluster, cfg console.Config) string {
+	h, err := console.New(c, cfg)
+	require.NoError(t, err)
+	mux := http.NewServeMux()
+	mux.Handle("/mq/", http.StripPrefix("/mq", h))
+	server := httptest.NewServer(mux)
+	t.Cleanup(server.Close)
+	return server.URL + "/mq"
+}
+
+func TestBrowserOperatesTheDemo(t *testing.T) {
+	b := openBrowser(t)
+	d, err := console.StartDemo(t.Context(), console.DemoConfig{})
+	require.NoError(t, err)
+	t.Cleanup(func() { assert.NoError(t, d.Close()) })
+	b.open(serve(t, d.Cluster(), console.Config{AllowChanges: true, Demo: d, Events: d.Events(), Token: "a+b"}) + "/#token=a+b")
+
+	b.see(`[data-key="broker-a/1"]`, "in sync")
+	b.until(`document.querySelector('svg path').getAttribute('d').includes('L')`)
+	if *screenshots != "" { // fill the charts
+		b.until(`document.querySelector('svg path').getAttribute('d').split('L').length > 18`)
+	}
+	b.click(`[data-key=shipping]`, "Add consumer")
+	b.see(`[data-key=shipping] .owner`, "shipping-2")
+
+	b.click("nav", "Scheduled")
+	b.see("#view", "reminders")
+	b.screenshot("scheduled")
+	b.click("#fast-forward", "Fast-forward")
+	b.see("#notice", "Skipped 10m")
+
+	b.click("nav", "Groups")
+	b.click("#view", "billing")
+	b.see("#view", "was declined")
+	b.click("#view", "Resend")
+	b.see("#notice", "Resend: done")
+	b.screenshot("group")
+	b.fill("reset", "topic", "orders")
+	b.fill("reset", "to", "end")
+	b.click("#reset", "Reset")
+	b.see("#notice", "Reset 6 queues")
+
+	b.click("nav", "Overview")
+	b.click(`[data-key="broker-b/0"]`, "Slow down")
+	b.click(`[data-key="broker-b/0"]`, "Speed up")
+	b.click(`[data-key="broker-a/0"]`, "Kill")
+	b.see(`[data-key="broker-a/0"]`, "stopped")
+	b.see(`[data-key^="broker-a/"]`, "epoch 2")
+	b.until(`document.querySelector('#notice').hidden`)
+	b.screenshot("overview")
+	b.click(`[data-key="broker-a/0"]`, "Restart")
+	b.see(`[data-key="broker-a/0"]`, "slave")
+	b.resize(390, 900)
+	b.screenshot("narrow")
+	assert.Equal(t, "390", b.eval("Math.max(390, document.documentElement.scrollWidth)"), "nothing is wider than a phone")
+	b.resize(1280, 900)
+	b.click("nav", "Events")
+	b.see("#view", "Elected")
+	b.screenshot("events")
+
+	b.click("nav", "Topics")
+	b.click("#view", "reminders")
+	b.fill("send", "body", "from the page")
+	b.click("#send", "Send")
+	b.see("#notice", "Sent ")
+	b.screenshot("topic")
+	b.click("#view", "Browse its messages")
+	b.see("summary", "from the page")
+}
+
+func TestBrowserShowsContentAsTextAndAsksForTheToken(t *testing.T) {
+	b := openBrowser(t)
+	c := mqtest.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+	const markup = `<img src=x onerror="document.title='ran'"><b>bold</b>`
+	mqtest.Publish(t, c, &pocketmq.Message{Topic: "T", Body: []byte(markup), Tag: markup, Keys: []string{"<i>k</i>"}, Properties: map[string]string{markup: markup}})
+	b.open(serve(t, c, console.Config{Token: "secret"}))
+
+	b.fill("login", "token", "wrong")
+	b.click("#login", "Sign in")
+	b.see("#problem", "The token is wrong")
+	b.fill("login", "token", "secret")
+	b.click("#login", "Sign in")
+	b.see(`[data-key="broker-a/0"]`, "master")
+	assert.Equal(t, "0", b.eval(`document.querySelectorAll('#view button').length`), "read-only")
+
+	b.click("nav", "Messages")
+	b.fill("search", "topic", "T")
+	b.fill("search", "key", "<i>k</i>")
+	b.click("#search", "Search")
+	b.until(`document.querySelector('details').open = true`)
+	for _, place := range []string{"td > span", "pre", "dt", "dd"} {
+		b.see(place, markup)
+	}
+	b.screenshot("messages")
+	assert.Equal(t, `["PocketMQ",0]`, b.eval(`[document.title, document.querySelectorAll('#view :is(img, b, i)').length]`))
+}

@@ -1,0 +1,99 @@
+package console
+
+import (
+	"context"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/pocketmq/pocketmq"
+)
+
+type queue struct {
+	Topic  string `json:"topic"`
+	Broker string `json:"broker"`
+	ID     int    `json:"queue"`
+}
+
+func queueOf(q pocketmq.MessageQueue) queue { return queue{q.Topic, q.BrokerName, q.QueueID} }
+
+// partial accompanies a result that lacks the brokers that failed.
+type partial struct {
+	Warning string `json:"warning,omitempty"`
+}
+
+// accept turns err into a warning if some results came with it.
+func (p *partial) accept(results int, err error) error {
+	if err != nil && results > 0 {
+		p.Warning, err = err.Error(), nil
+	}
+	return err
+}
+
+type topicDetail struct {
+	Queues []topicQueue `json:"queues"`
+	partial
+}
+
+type topicQueue struct {
+	queue
+	MinOffset int64     `json:"minOffset"`
+	MaxOffset int64     `json:"maxOffset"`
+	LastStore time.Time `json:"lastStoreTime,omitzero"`
+}
+
+func (c *Console) topic(ctx context.Context, r *http.Request) (topicDetail, error) {
+	stats, err := c.cluster.Admin().TopicStats(ctx, r.PathValue("topic"))
+	t := topicDetail{Queues: []topicQueue{}}
+	for _, q := range slices.SortedFunc(maps.Keys(stats), pocketmq.MessageQueue.Compare) {
+		t.Queues = append(t.Queues, topicQueue{queueOf(q), stats[q].MinOffset, stats[q].MaxOffset, stats[q].LastStoreTime})
+	}
+	err = t.accept(len(stats), err)
+	return t, err
+}
+
+type groupDetail struct {
+	Name         string        `json:"name"`
+	Broadcasting bool          `json:"broadcasting"`
+	Orderly      bool          `json:"orderly"`
+	Conflict     string        `json:"conflict,omitempty"`
+	Members      []groupMember `json:"members"`
+	Queues       []groupQueue  `json:"queues"`
+}
+
+type groupMember struct {
+	ClientID      string            `json:"clientId"`
+	Addr          string            `json:"addr"`
+	Subscriptions map[string]string `json:"subscriptions"`
+}
+
+type groupQueue struct {
+	queue
+	Owners    []string `json:"owners"`
+	Committed int64    `json:"committed"`
+	MaxOffset int64    `json:"maxOffset"`
+	Lag       int64    `json:"lag"`
+}
+
+func (c *Console) group(ctx context.Context, r *http.Request) (groupDetail, error) {
+	var st pocketmq.GroupStatus
+	if err := c.cluster.WaitGroup(ctx, r.PathValue("group"), func(s pocketmq.GroupStatus) bool { st = s; return true }); err != nil {
+		return groupDetail{}, err
+	}
+	if len(st.Members)+len(st.Queues) == 0 {
+		return groupDetail{}, refuse(http.StatusNotFound, "group %s has no members and no offsets", st.Name)
+	}
+	g := groupDetail{st.Name, st.Model == pocketmq.Broadcasting, st.Orderly, st.Differ, []groupMember{}, []groupQueue{}}
+	owners := make(map[pocketmq.MessageQueue][]string)
+	for _, m := range st.Members {
+		g.Members = append(g.Members, groupMember{m.ClientID, m.Addr, m.Subscriptions})
+		for _, q := range m.Assigned {
+			owners[q] = append(owners[q], m.ClientID)
+		}
+	}
+	for _, q := range st.Queues {
+		g.Queues = append(g.Queues, groupQueue{queueOf(q.Queue), append([]string{}, slices.Compact(owners[q.Queue])...), q.Committed, q.Max, q.Lag})
+	}
+	return g, nil
+}
