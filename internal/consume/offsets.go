@@ -2,6 +2,7 @@ package consume
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -129,6 +130,10 @@ func (r *run) offsetBy(ctx context.Context, conn protocol.Conn, q message.Queue,
 	switch from.policy {
 	case protocol.ConsumeFromLast:
 		resp, err := protocol.Call(ctx, conn, &protocol.GetMaxOffsetRequest{Topic: q.Topic, QueueID: q.QueueID})
+		if errors.Is(err, protocol.ErrAccessDenied) {
+			_, end, err := r.boundsByPull(ctx, conn, q)
+			return end, err
+		}
 		if err != nil {
 			return 0, fmt.Errorf("end of the queue: %w", err)
 		}
@@ -141,10 +146,26 @@ func (r *run) offsetBy(ctx context.Context, conn protocol.Conn, q message.Queue,
 		return resp.Offset, nil
 	}
 	resp, err := protocol.Call(ctx, conn, &protocol.GetMinOffsetRequest{Topic: q.Topic, QueueID: q.QueueID})
+	if errors.Is(err, protocol.ErrAccessDenied) {
+		first, _, err := r.boundsByPull(ctx, conn, q)
+		return first, err
+	}
 	if err != nil {
 		return 0, fmt.Errorf("minimum of the queue: %w", err)
 	}
 	return resp.Offset, nil
+}
+
+// boundsByPull returns the first and the end offset of a queue to an account that may only
+// consume. RocketMQ 5 requires a further permission, Get, for the direct queries.
+func (r *run) boundsByPull(ctx context.Context, conn protocol.Conn, q message.Queue) (first, end int64, _ error) {
+	resp, err := protocol.Call(ctx, conn, &protocol.PullMessageRequest{
+		Group: r.cfg.Group, Topic: q.Topic, QueueID: q.QueueID, MaxMessages: 1, HasExpression: true, Expression: "*", ExpressionType: protocol.ExpressionTag,
+	})
+	if err != nil {
+		return 0, 0, fmt.Errorf("bounds of the queue: %w", err)
+	}
+	return resp.MinOffset, resp.MaxOffset, nil
 }
 
 // exactStart reports whether From also holds for a young queue, one that still has
