@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/mqtest"
 )
 
@@ -29,6 +30,8 @@ type rocketmq struct {
 	transport pocketmq.Transport
 	timings   pocketmq.Timings
 	admin     *pocketmq.Admin
+
+	credentials acl.Credentials // of the admin and of all clients
 }
 
 // delayLevels of the broker, whose unit is the second.
@@ -41,6 +44,12 @@ const (
 
 // startRocketMQ starts both, which the end of the test ends.
 func startRocketMQ(t *testing.T, brokerSettings ...string) *rocketmq {
+	t.Helper()
+	return startRocketMQWith(t, "", acl.Credentials{}, brokerSettings...)
+}
+
+// startRocketMQWith also gives the broker a conf/plain_acl.yml, and the clients credentials.
+func startRocketMQWith(t *testing.T, accounts string, credentials acl.Credentials, brokerSettings ...string) *rocketmq {
 	t.Helper()
 	k := needKit(t)
 	home := t.TempDir()
@@ -61,6 +70,9 @@ func startRocketMQ(t *testing.T, brokerSettings ...string) *rocketmq {
 		},
 	}
 	config["broker.conf"] = append(config["broker.conf"], brokerSettings...)
+	if accounts != "" {
+		config["conf/plain_acl.yml"] = []string{accounts}
+	}
 	for _, server := range []string{"namesrv", "broker"} { // version 4 needs these files
 		config["conf/logback_"+server+".xml"] = []string{`<configuration><root level="OFF"/></configuration>`}
 	}
@@ -71,9 +83,9 @@ func startRocketMQ(t *testing.T, brokerSettings ...string) *rocketmq {
 	startServer(t, k, home, "org.apache.rocketmq.namesrv.NamesrvStartup", "namesrv.conf")
 	startServer(t, k, home, "org.apache.rocketmq.broker.BrokerStartup", "broker.conf")
 
-	r := &rocketmq{servers: []string{addr}, transport: pocketmq.TCP("127.0.0.1"), timings: mqtest.Fast()}
+	r := &rocketmq{servers: []string{addr}, transport: pocketmq.TCP("127.0.0.1"), timings: mqtest.Fast(), credentials: credentials}
 	var err error
-	r.admin, err = pocketmq.NewAdmin(pocketmq.AdminConfig{NameServers: r.servers, Transport: r.transport, Timeout: time.Minute})
+	r.admin, err = pocketmq.NewAdmin(pocketmq.AdminConfig{NameServers: r.servers, Transport: r.transport, Credentials: credentials, Timeout: time.Minute})
 	require.NoError(t, err)
 	require.NoError(t, r.admin.Start(t.Context()))
 	t.Cleanup(func() { assert.NoError(t, r.admin.Close()) })
@@ -157,7 +169,7 @@ func freePorts(t *testing.T, n int) int {
 
 func (r *rocketmq) producer(t *testing.T, cfg pocketmq.ProducerConfig) *pocketmq.Producer {
 	t.Helper()
-	cfg.NameServers, cfg.Transport, cfg.Timings = r.servers, r.transport, r.timings
+	cfg.NameServers, cfg.Transport, cfg.Timings, cfg.Credentials = r.servers, r.transport, r.timings, r.credentials
 	cfg.SendTimeout = time.Minute // the virtual machine is cold, and a retry would be a message more
 	p, err := pocketmq.NewProducer(cfg)
 	require.NoError(t, err)
@@ -168,7 +180,7 @@ func (r *rocketmq) producer(t *testing.T, cfg pocketmq.ProducerConfig) *pocketmq
 
 func (r *rocketmq) consumer(t *testing.T, cfg pocketmq.ConsumerConfig) *pocketmq.Consumer {
 	t.Helper()
-	cfg.NameServers, cfg.Transport, cfg.Timings = r.servers, r.transport, r.timings
+	cfg.NameServers, cfg.Transport, cfg.Timings, cfg.Credentials = r.servers, r.transport, r.timings, r.credentials
 	c, err := pocketmq.NewConsumer(cfg)
 	require.NoError(t, err)
 	require.NoError(t, c.Start(t.Context()))
@@ -178,7 +190,7 @@ func (r *rocketmq) consumer(t *testing.T, cfg pocketmq.ConsumerConfig) *pocketmq
 
 func (r *rocketmq) pullConsumer(t *testing.T, cfg pocketmq.PullConsumerConfig) *pocketmq.PullConsumer {
 	t.Helper()
-	cfg.NameServers, cfg.Transport, cfg.Timings = r.servers, r.transport, r.timings
+	cfg.NameServers, cfg.Transport, cfg.Timings, cfg.Credentials = r.servers, r.transport, r.timings, r.credentials
 	c, err := pocketmq.NewPullConsumer(cfg)
 	require.NoError(t, err)
 	require.NoError(t, c.Start(t.Context()))

@@ -29,7 +29,7 @@ final class Clients {
         this.nameServers = nameServers;
     }
 
-    private <C extends ClientConfig> C configure(C client) {
+    <C extends ClientConfig> C configure(C client) {
         client.setNamesrvAddr(nameServers);
         client.setInstanceName("java" + instances.incrementAndGet());
         client.setPollNameServerInterval(500);

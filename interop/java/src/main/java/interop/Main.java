@@ -42,6 +42,7 @@ public final class Main {
         new Pushing(clients).addTo(scenarios);
         new Popping(clients).addTo(scenarios);
         new Pulling(clients).addTo(scenarios);
+        new Signing(clients).addTo(scenarios);
         new Asking(clients).addTo(scenarios);
         ExecutorService pool = Executors.newCachedThreadPool();
         BufferedReader in = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
