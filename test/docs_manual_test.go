@@ -151,6 +151,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/stretchr/testify/require"
