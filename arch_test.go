@@ -237,6 +237,7 @@ var allowedImports = map[string]map[string]string{
 	},
 	"cmd/pocketmq": {
 		"internal/neterr":     "listen errors on every operating system",
+		"ha":                  "a default of the config files",
 		"internal/controller": "the remedy for a controller's lost state",
 		"internal/datadir":    "the layout of a cluster's directory",
 		"internal/statefile":  "inspect verifies state files",
@@ -317,6 +318,7 @@ var allowedModules = map[string]map[string]string{
 	"github.com/tidwall/wal":              {"store": "the files of the commit log"},
 	"go.yaml.in/yaml/v3":                  {"acl": "plain_acl.yml"},
 	"golang.org/x/sys":                    {"internal/broker/replication": "the boot ID of Windows"},
+	"github.com/magiconair/properties":    {"cmd/pocketmq": "RocketMQ's config files"},
 	"golang.org/x/sync": {
 		".":                        "errgroup: members start, and are asked, at the same time",
 		"internal/broker/clients":  "errgroup: members are queried concurrently",

@@ -213,3 +213,10 @@ func printHelp(w io.Writer, cmd *cobra.Command) {
 		}
 	}
 }
+
+// completeFlag registers the shell completion of a flag's values.
+func completeFlag(cmd *cobra.Command, name string, complete cobra.CompletionFunc) {
+	if err := cmd.RegisterFlagCompletionFunc(name, complete); err != nil {
+		panic(err) // the flag is not defined
+	}
+}

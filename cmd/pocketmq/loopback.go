@@ -15,7 +15,8 @@ import (
 // other on this machine, whatever clients elsewhere are told.
 type throughLoopback struct {
 	pocketmq.Transport
-	brokers sync.Map // the address that clients are told -> that on this machine
+	remoteSlaves bool     // slaves of other processes need the advertised replication address
+	local        sync.Map // advertised address -> address on this machine
 }
 
 // localHost is where this machine reaches what listens as l says.
@@ -34,22 +35,42 @@ func (t *throughLoopback) ListenBroker(ctx context.Context, l protocol.Listen, b
 	if err != nil {
 		return nil, err
 	}
-	if told, err := netip.ParseAddrPort(listener.Addr()); err == nil { // else the broker does not start
-		t.brokers.Store(listener.Addr(), netip.AddrPortFrom(localHost(l), told.Port()).String())
-	}
+	t.note(l, listener.Addr())
 	return listener, nil
+}
+
+func (t *throughLoopback) note(l protocol.Listen, advertised string) {
+	if at, err := netip.ParseAddrPort(advertised); err == nil { // else the broker does not start
+		t.local.Store(advertised, netip.AddrPortFrom(localHost(l), at.Port()).String())
+	}
+}
+
+func (t *throughLoopback) redirect(d protocol.Dial) protocol.Dial {
+	if local, ok := t.local.Load(d.Addr); ok {
+		d.Addr = local.(string)
+	}
+	return d
 }
 
 // DialBroker implements Transport. Slaves dial their master for topics and offsets.
 func (t *throughLoopback) DialBroker(ctx context.Context, d protocol.Dial) (protocol.BrokerConn, error) {
-	if local, ok := t.brokers.Load(d.Addr); ok {
-		d.Addr = local.(string)
-	}
-	return t.Transport.DialBroker(ctx, d)
+	return t.Transport.DialBroker(ctx, t.redirect(d))
 }
 
-// ListenStream implements Transport. Those who dial are the slaves of this process.
+// ListenStream implements Transport.
 func (t *throughLoopback) ListenStream(ctx context.Context, l protocol.Listen) (net.Listener, error) {
-	l.Advertise = ""
-	return t.Transport.ListenStream(ctx, l)
+	if !t.remoteSlaves {
+		l.Advertise = ""
+	}
+	listener, err := t.Transport.ListenStream(ctx, l)
+	if err != nil {
+		return nil, err
+	}
+	t.note(l, listener.Addr().String())
+	return listener, nil
+}
+
+// DialStream implements Transport. Slaves dial their master for its log.
+func (t *throughLoopback) DialStream(ctx context.Context, d protocol.Dial) (net.Conn, error) {
+	return t.Transport.DialStream(ctx, t.redirect(d))
 }

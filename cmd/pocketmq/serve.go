@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,9 +10,9 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"path/filepath"
 	"slices"
-	"sync"
-	"time"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -31,6 +32,10 @@ name servers first, then brokers by group. Broker 0 is the initial master.
 Give clients a name server's address. SIGINT, SIGTERM or SIGHUP shuts the
 servers down. A second signal exits without waiting for files to close.
 
+Each -c file describes one name server or broker in RocketMQ's properties format.
+-namesrv and -group add servers to those of the files. Other flags override the
+files' keys, except that -dir holds only the servers without a path of their own.
+
 ADDR is HOST:PORT. Port 0 picks a free port. An empty HOST means all interfaces.
 There is no authentication. Listen only on a trusted interface.`
 
@@ -40,6 +45,7 @@ const serveExamples = `  pocketmq serve
   pocketmq serve -levels "1s 2s 3s"
   pocketmq serve -group broker-a:2@127.0.0.1:10911 -replication sync -failover
   pocketmq serve -namesrv :9876 -group broker-a@:10911 -advertise 127.0.0.1
+  pocketmq serve -c examples/conf/2m-2s-sync -print-config
 
 The first suits most tests. The third uses free ports, shown in the ready lines.
 The fifth keeps three copies of each message. The sixth is for a container that
@@ -47,131 +53,139 @@ publishes ports 9876 and 10911 under the same numbers.`
 
 const serveExitCodes = `  0  stopped by a signal
   1  failed to start or to close its files
-  2  usage error`
+  2  usage error, or an invalid config file`
 
 func serveCommand(env *environment) *cobra.Command {
-	var s settings
+	var f serveFlags
 	cmd := &cobra.Command{
 		Use: "serve", Short: "run name servers and brokers for RocketMQ clients", Long: serveHelp, Example: serveExamples,
 		Annotations: map[string]string{exitCodes: serveExitCodes},
 		Args:        wantArgs(), ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			if err := s.check(); err != nil {
-				return usageError{err}
-			}
-			err := s.serve(cmd.Context(), env)
-			if errors.Is(err, pocketmq.ErrInvalidConfig) {
-				return exitStatus{exitUsage, err}
-			}
-			return err
-		},
+		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd.Context(), env) },
 	}
-	s.define(cmd)
+	f.define(cmd)
 	return cmd
 }
 
-// serve runs the cluster until ctx ends.
-func (s *settings) serve(ctx context.Context, env *environment) error {
+// run serves until ctx ends.
+func (f *serveFlags) run(ctx context.Context, env *environment) error {
+	s, err := f.resolve(ctx)
+	if err != nil {
+		return usageError{err}
+	}
+	note := func(format string, args ...any) {
+		fmt.Fprintf(env.err, "pocketmq serve: %s\n", plain(fmt.Sprintf(format, args...)))
+	}
+	if len(s.ignored) > 0 {
+		note("ignoring keys that PocketMQ does not have: %s", strings.Join(s.ignored, ", "))
+	}
+	if f.printConfig {
+		return s.printConfig(ctx, env.out)
+	}
 	level := new(slog.LevelVar)
-	level.Set(s.log)
-	c, err := pocketmq.StartCluster(ctx, s.cluster(slog.New(slog.NewTextHandler(env.err, &slog.HandlerOptions{Level: level}))))
+	level.Set(f.log)
+	run, err := s.start(ctx, slog.New(slog.NewTextHandler(env.err, &slog.HandlerOptions{Level: level})))
 	if err != nil {
 		if ctx.Err() != nil { // the signal came early, and nothing is left
 			return nil
 		}
 		return s.explain(err)
 	}
-	if s.log > slog.LevelWarn { // otherwise the log has them
-		for _, u := range c.Status().Unconfigured {
-			fmt.Fprintf(env.err, "pocketmq serve: %s holds broker %d of group %s, which is not served: name it with -group, or remove the directory\n", u.Dir, u.ID, u.Group)
+	if f.log > slog.LevelWarn && run.cluster != nil { // otherwise the log has them
+		for _, u := range run.cluster.Status().Unconfigured {
+			note("%s holds broker %d of group %s, which is not served: name it with -group, or remove the directory", u.Dir, u.ID, u.Group)
 		}
 	}
-	if err := s.tell(env.out, c); err != nil {
-		return errors.Join(err, end(ctx, c))
+	s.warn(run, note)
+	if err = s.printReady(env.out, run); err == nil {
+		<-ctx.Done()
 	}
-	<-ctx.Done()
-	if s.log == slog.LevelWarn { // that members miss each other now is no news
+	if f.log == slog.LevelWarn { // servers losing each other is expected now
 		level.Set(slog.LevelError)
 	}
-	return end(context.WithoutCancel(ctx), c)
+	return errors.Join(err, run.stop(context.WithoutCancel(ctx)))
 }
 
-// endLimit bounds how long brokers finish sends in flight and say goodbye to
-// the name servers.
-const endLimit = 3 * time.Second
-
-// end closes the cluster: brokers first, each in good order. Masters go before their
-// slaves, for whom sends in flight may wait; a group that elects has another master then,
-// which is the next one to go.
-func end(ctx context.Context, c *pocketmq.Cluster) error {
-	ctx, cancel := context.WithTimeout(ctx, endLimit)
-	defer cancel()
-	left := slices.Collect(c.Brokers())
-	var errs []error
-	for len(left) > 0 {
-		next := slices.DeleteFunc(slices.Clone(left), func(b *pocketmq.Broker) bool { return b.Role() != pocketmq.RoleMaster })
-		if len(next) == 0 {
-			next = left
+// warn reports what the ready lines would hide.
+func (s *settings) warn(run *servers, note func(format string, args ...any)) {
+	var temporary, remote []string
+	for i, b := range run.allBrokers() {
+		spec := s.brokers[i]
+		if status := b.Status(); errors.Is(status.Err, pocketmq.ErrDiskFull) {
+			note("broker %s %d stores nothing while the disk of %s has less than %s free: %s", b.Name(), b.ID(), b.Dir(), size(cmp.Or(spec.cfg.MinFreeBytes, defaultMinFree)), diskRemedy)
 		}
-		left = slices.DeleteFunc(slices.Clone(left), func(b *pocketmq.Broker) bool { return slices.Contains(next, b) })
-		each := make([]error, len(next))
-		var ending sync.WaitGroup
-		for i, b := range next {
-			ending.Go(func() { each[i] = b.Shutdown(ctx) })
+		if spec.fromFile && spec.cfg.Dir == "" && s.process.dir == "" {
+			temporary = append(temporary, spec.origin)
 		}
-		ending.Wait()
-		errs = append(errs, each...)
+		if len(s.nameServers) == 0 {
+			remote = append(remote, spec.cfg.NameServers...)
+		}
 	}
-	return errors.Join(append(errs, c.Close())...)
+	if temporary != nil {
+		note("data is deleted on exit: add -dir, or set storePathRootDir in %s", strings.Join(temporary, ", "))
+	}
+	if slices.Sort(remote); remote != nil {
+		note("no name server runs in this process; the brokers register with %s", strings.Join(slices.Compact(remote), ";"))
+	}
 }
 
-// tell says that everything serves, and where.
-func (s *settings) tell(w io.Writer, c *pocketmq.Cluster) error {
+const diskRemedy = "free some space, or lower -min-free"
+
+func (s *settings) printReady(w io.Writer, run *servers) error {
 	var lines []byte
-	for _, addr := range c.NameServerAddrs() {
-		lines = fmt.Appendf(lines, "namesrv %s ready\n", s.told(addr))
+	for i, addr := range run.nameServerAddrs() {
+		if at, err := netip.ParseAddrPort(addr); err == nil && s.advertise.IsValid() && s.nameServers[i].host.IsUnspecified() {
+			addr = netip.AddrPortFrom(s.advertise, at.Port()).String()
+		}
+		lines = fmt.Appendf(lines, "namesrv %s ready\n", addr)
 	}
-	for b := range c.Brokers() {
+	for _, b := range run.allBrokers() {
 		lines = fmt.Appendf(lines, "broker %s %d %s ready\n", b.Name(), b.ID(), b.Addr())
 	}
 	_, err := w.Write(lines)
 	return err
 }
 
-// explain names the flag behind an error of the start, and the remedy.
+// explain names the flag or key behind an error of the start, and the remedy.
 func (s *settings) explain(err error) error {
-	var op *net.OpError
-	if errors.As(err, &op) && op.Op == "listen" && op.Addr != nil {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "listen" && op.Addr != nil {
+		origin := s.listens.originOf(op.Addr.String())
 		if neterr.IsForeignAddr(err) {
-			return fmt.Errorf("%s: %v; listen on an address of this machine, and set the address for clients with -advertise", s.flagOf(op.Addr.String()), op)
+			return fmt.Errorf("%s: %v; listen on an address of this machine, and set the address for clients with -advertise", origin, op)
 		}
-		return fmt.Errorf("%s: %v; stop the process that uses it, or choose another address or port 0", s.flagOf(op.Addr.String()), op)
+		return fmt.Errorf("%s: %v; stop the process that uses it, or choose another address or port 0", origin, op)
 	}
-	var path *fs.PathError
+	origin := s.dirOrigin(err)
 	for _, kind := range []error{store.ErrInUse, store.ErrForeign, store.ErrNewerFormat, store.ErrNotAStore} {
-		if s.dir != "" && errors.Is(err, kind) {
-			return fmt.Errorf("-dir %s: %w", s.dir, err)
+		if origin != "" && errors.Is(err, kind) {
+			return fmt.Errorf("%s: %w", origin, err)
 		}
 	}
-	if errors.Is(err, pocketmq.ErrDiskFull) || errors.Is(err, pocketmq.ErrFenced) { // it names the remedy
-		return err
-	}
-	if s.dir != "" && errors.As(err, &path) {
-		return fmt.Errorf("-dir %s: %w; choose a writable directory", s.dir, path)
+	switch path, ok := errors.AsType[*fs.PathError](err); {
+	case errors.Is(err, pocketmq.ErrInvalidConfig):
+		return exitStatus{exitUsage, err}
+	case errors.Is(err, pocketmq.ErrDiskFull):
+		return fmt.Errorf("%w; %s", err, diskRemedy)
+	case errors.Is(err, pocketmq.ErrFenced): // it names the remedy
+	case ok && origin != "":
+		return fmt.Errorf("%s: %w; choose a writable directory", origin, path)
 	}
 	return err
 }
 
-// flagOf returns the flag that made the cluster listen on addr.
-func (s *settings) flagOf(addr string) string {
-	at, err := netip.ParseAddrPort(addr)
-	if err != nil {
-		return "listen"
-	}
-	for _, l := range s.listens {
-		if l.addr == at {
-			return l.flag
+// dirOrigin returns the key or flag that chose the directory which err is about, or "".
+func (s *settings) dirOrigin(err error) string {
+	var best *brokerSpec // the longest match: one path may begin with another
+	for _, b := range s.brokers {
+		if dir := b.cfg.Dir; dir != "" && strings.Contains(err.Error(), filepath.Clean(dir)) && (best == nil || len(dir) > len(best.cfg.Dir)) {
+			best = b
 		}
 	}
-	return "listen"
+	switch {
+	case best != nil:
+		return fmt.Sprintf("%s: storePathRootDir=%s", best.origin, best.cfg.Dir)
+	case s.process.dir != "":
+		return "-dir " + s.process.dir
+	}
+	return ""
 }

@@ -227,13 +227,9 @@ func TestServeReplicates(t *testing.T) {
 // TestSlavesFindTheirMasterWhateverClientsAreTold: members of a process find each other
 // on this machine.
 func TestSlavesFindTheirMasterWhateverClientsAreTold(t *testing.T) {
-	var s settings
-	cmd := new(cobra.Command)
-	s.define(cmd)
-	require.NoError(t, cmd.ParseFlags([]string{"--namesrv", ":0", "--group", "broker-a:1@:0,:0", "--replication", "sync", "--advertise", "192.0.2.7"}))
-	require.NoError(t, s.check())
+	s := resolved(t, "-namesrv", ":0", "-group", "broker-a:1@:0,:0", "-replication", "sync", "-advertise", "192.0.2.7")
 	followed := make(chan pocketmq.MasterFollowed, 1)
-	cfg := s.cluster(nil)
+	cfg := s.clusterConfig("", &throughLoopback{Transport: pocketmq.TCPWith(s.tcp)})
 	cfg.OnEvent = func(e pocketmq.Event) {
 		if e, ok := e.(pocketmq.MasterFollowed); ok {
 			select {
@@ -392,7 +388,6 @@ func TestServeRefusesWhatCannotWork(t *testing.T) {
 		{"-group", "a@127.0.0.1:9876"},
 		{"-group", "a@0.0.0.0:7000"},
 		{"-group", "a@[::]:0"},
-		{"-topic", "orders"},
 		{"-topic", "orders:none"},
 		{"-topic", "orders:0"},
 		{"-topic", "orders:1000000"},
@@ -401,7 +396,8 @@ func TestServeRefusesWhatCannotWork(t *testing.T) {
 		{"-topic", "broker-a:1"},
 		{"-topic", "orders:1", "-topic", "orders:2"},
 		{"-levels", "soon"},
-		{"-levels", "1s  5s"},
+		{"-levels", "1s 5"},
+		{"-levels", "10us"},
 		{"-levels", "0s"},
 		{"-levels", ""},
 		{"-advertise", "0.0.0.0"},
@@ -410,6 +406,20 @@ func TestServeRefusesWhatCannotWork(t *testing.T) {
 		{"-log", "loud"},
 		{"-dir"},
 		{"-dir", ""},
+		{"-elect-unclean"},
+		{"-failover=maybe"},
+		{"-flush", "often"},
+		{"-retention", "0"},
+		{"-retention-size", "1.5G"},
+		{"-min-free", "9999999999T"},
+		{"-tls", "on"},
+		{"-tls-cert", "a.pem"},
+		{"-tls-cert", "none.pem", "-tls-key", "none.key"},
+		{"-tls-ca", "ca.pem"},
+		{"-tls-client-auth", "require"},
+		{"-n", "9876"},
+		{"-n", "127.0.0.1:1", "-group", "a:1", "-failover"},
+		{"-c", "none.conf"},
 	} {
 		got := call(t, "", append([]string{"serve"}, args...)...)
 		assert.Equal(t, exitUsage, got.code, args)
@@ -523,8 +533,8 @@ func TestExamplesOfHelpTextsWork(t *testing.T) {
 		t.Run(words, func(t *testing.T) {
 			words := strings.ReplaceAll(port.ReplaceAllString(words, ":0"), "./data/broker-a-0", data)
 			words = strings.ReplaceAll(words, "./data", filepath.Join(dir, fmt.Sprint(n)))
-			args := split(words)
-			if args[0] != "serve" {
+			args := split(strings.ReplaceAll(words, "examples/", "../../examples/"))
+			if args[0] != "serve" || slices.Contains(args, "-print-config") {
 				got := call(t, "", args...)
 				assert.Equal(t, exitClean, got.code, got.err)
 				return
@@ -570,13 +580,23 @@ func split(line string) (words []string) {
 // TestDefaultsAreThoseOfRocketMQ: 9876 for the name server and 10911 for the
 // broker, which may be taken on this machine.
 func TestDefaultsAreThoseOfRocketMQ(t *testing.T) {
-	var s settings
-	s.define(new(cobra.Command))
-	require.NoError(t, s.check())
-	cfg := s.cluster(nil)
-	assert.Equal(t, []string{"127.0.0.1:9876"}, cfg.NameServerAddrs)
-	assert.Equal(t, []pocketmq.BrokerGroup{{Name: "broker-a", Addrs: []string{"127.0.0.1:10911"}}}, cfg.Groups)
-	assert.Empty(t, cfg.Dir)
-	assert.Empty(t, cfg.Topics)
-	assert.Empty(t, cfg.Timings.DelayLevels)
+	s := resolved(t)
+	assert.True(t, s.canBeEphemeral())
+	assert.Equal(t, pocketmq.ClusterConfig{
+		Name: "DefaultCluster", NameServerAddrs: []string{"127.0.0.1:9876"},
+		Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Addrs: []string{"127.0.0.1:10911"}, Config: pocketmq.BrokerConfig{MinFreeBytes: -1}}},
+	}, s.clusterConfig("", nil))
+}
+
+// resolved returns the settings of a command line of serve.
+func resolved(t *testing.T, args ...string) *settings {
+	t.Helper()
+	var f serveFlags
+	cmd := new(cobra.Command)
+	cmd.SetContext(t.Context())
+	f.define(cmd)
+	require.NoError(t, cmd.ParseFlags(normalizeFlags(cmd, args)))
+	s, err := f.resolve(t.Context())
+	require.NoError(t, err)
+	return s
 }

@@ -1,0 +1,259 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf16"
+	"unicode/utf8"
+
+	"github.com/magiconair/properties"
+)
+
+// separator is the line between two servers in one file.
+const separator = "#---"
+
+// maxConfigBytes keeps a mistyped path, such as that of a log, from being read whole.
+const maxConfigBytes = 1 << 20
+
+// section is the part of a config file that describes one server.
+type section struct {
+	origin   string // the file, with the section's number if it has several
+	settings []assignment
+}
+
+// assignment is a key with its value as text.
+type assignment struct{ key, value string }
+
+// configFiles returns path, or the config files in it if it is a directory.
+func configFiles(path string) ([]string, error) {
+	if info, err := os.Stat(path); err != nil || !info.IsDir() {
+		return []string{path}, nil // readConfig reports the error
+	}
+	entries, err := os.ReadDir(path)
+	var files []string
+	for _, e := range entries {
+		if ext := filepath.Ext(e.Name()); !e.IsDir() && e.Name()[0] != '.' && (ext == ".properties" || ext == ".conf") {
+			files = append(files, filepath.Join(path, e.Name()))
+		}
+	}
+	if err == nil && files == nil {
+		err = fmt.Errorf("%s holds no file named *.properties or *.conf", path)
+	}
+	return files, err
+}
+
+func readConfig(path string) ([]section, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	data, err := io.ReadAll(io.LimitReader(f, maxConfigBytes+1))
+	if err != nil {
+		return nil, err
+	}
+	if len(data) > maxConfigBytes {
+		return nil, fmt.Errorf("%s is larger than %s: want a properties file", path, size(maxConfigBytes))
+	}
+	return parseConfig(path, data)
+}
+
+// strayBackslash stands for a backslash that Java's format would drop or turn into a
+// control character, as in C:\data.
+const strayBackslash = '\x01'
+
+// parseConfig reads Java's properties format, without ${} expansion. Keys without a value
+// count as not set.
+func parseConfig(name string, data []byte) ([]section, error) {
+	text := strings.NewReplacer("\r\n", "\n", "\r", "\n", "\ufeff", "").Replace(decodeUTF16(data))
+	if strings.ContainsRune(text, 0) {
+		return nil, fmt.Errorf("%s is not a text file in UTF-8, GBK or UTF-16 with a byte order mark", name)
+	}
+	text = regexp.MustCompile(`\\(\\|u[[:xdigit:]]{4}|[\pL\pN])`).ReplaceAllStringFunc(text, func(escape string) string {
+		if escape == `\\` || len(escape) == len(`\u0000`) {
+			return escape
+		}
+		return string(strayBackslash) + escape[1:]
+	})
+	parts := []string{""}
+	for line := range strings.Lines(text) {
+		if line = strings.TrimFunc(line, isBlank); line == separator {
+			parts = append(parts, "")
+		} else {
+			parts[len(parts)-1] += line + "\n"
+		}
+	}
+	var sections []section
+	for _, part := range parts {
+		loader := properties.Loader{Encoding: properties.UTF8, DisableExpansion: true}
+		p, err := loader.LoadBytes([]byte(part))
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", name, err)
+		}
+		s := section{origin: name}
+		for _, key := range p.Keys() {
+			value, _ := p.Get(key)
+			s.settings = append(s.settings, assignment{strings.TrimFunc(key, isBlank), strings.TrimFunc(value, isBlank)})
+		}
+		if s.settings != nil {
+			sections = append(sections, s)
+		}
+	}
+	if sections == nil {
+		return nil, fmt.Errorf("%s sets no key", name)
+	}
+	for i := range sections {
+		if len(sections) > 1 {
+			sections[i].origin = fmt.Sprintf("%s (section %d)", name, i+1)
+		}
+	}
+	return sections, nil
+}
+
+func isBlank(r rune) bool { return unicode.IsSpace(r) || r == '\u200b' }
+
+// decodeUTF16 converts data if it starts with a UTF-16 byte order mark, as PowerShell writes.
+func decodeUTF16(data []byte) string {
+	var order binary.ByteOrder
+	switch {
+	case bytes.HasPrefix(data, []byte{0xff, 0xfe}):
+		order = binary.LittleEndian
+	case bytes.HasPrefix(data, []byte{0xfe, 0xff}):
+		order = binary.BigEndian
+	default:
+		return string(data)
+	}
+	units := make([]uint16, len(data)/2)
+	for i := range units {
+		units[i] = order.Uint16(data[2*i:])
+	}
+	return string(utf16.Decode(units))
+}
+
+// checkText refuses a value that would be used with another meaning than its author's.
+func checkText(value string) error {
+	switch {
+	case strings.ContainsRune(value, strayBackslash):
+		return errors.New(`a backslash starts an escape: write \\ or /`)
+	case strings.ContainsRune(value, utf8.RuneError):
+		return errors.New("not UTF-8: save the file as UTF-8")
+	case strings.Contains(value, "${"):
+		return errors.New("variables are not expanded: write the value")
+	case strings.Contains(value, " #") || strings.Contains(value, "\t#"):
+		return errors.New("a comment needs a line of its own")
+	case strings.ContainsAny(value[:1], `"'`):
+		return errors.New("quotes would be part of the value: remove them")
+	}
+	return nil
+}
+
+// sharedValue is the value of a process-wide key, with the section that gave it.
+type sharedValue struct{ origin, value string }
+
+// load adds the servers of one section to s, and applies its process-wide keys. A section
+// with a key that only brokers have is a broker.
+func (s *settings) load(ctx context.Context, sec section, shared map[string]sharedValue) error {
+	b, n := newBrokerSpec(sec.origin), newNameServerSpec(sec.origin)
+	b.fromFile, n.fromFile = true, true
+	brokerKeys, nameServerKeys, processKeys := b.keys(ctx), n.keys(ctx), s.process.keys()
+	var ofBroker, ofNameServer, ofEither, ofProcess string // a key of each kind
+	for _, a := range sec.settings {
+		bk, isBroker := findKey(brokerKeys, a.key)
+		nk, isNameServer := findKey(nameServerKeys, a.key)
+		pk, isProcess := findKey(processKeys, a.key)
+		var targets []key
+		switch {
+		case isProcess:
+			if other, ok := shared[pk.name]; ok && a.value != "" && !strings.EqualFold(other.value, a.value) {
+				return fmt.Errorf("%s: %s applies to the whole process, but %s gives it another value", sec.origin, a.key, other.origin)
+			} else if a.value != "" {
+				shared[pk.name] = sharedValue{sec.origin, a.value}
+			}
+			targets, ofProcess = []key{pk}, a.key
+		case isBroker && isNameServer:
+			targets, ofEither = []key{bk, nk}, a.key
+		case isBroker:
+			targets, ofBroker = []key{bk}, a.key
+		case isNameServer:
+			targets, ofNameServer = []key{nk}, a.key
+		case !slices.Contains(s.ignored, a.key):
+			s.ignored = append(s.ignored, a.key)
+		}
+		for _, k := range targets {
+			if err := k.setFromFile(a.value); err != nil {
+				return fmt.Errorf("%s: %s=%s: %w", sec.origin, a.key, printable(strings.ReplaceAll(a.value, string(strayBackslash), `\`)), err)
+			}
+		}
+	}
+	switch {
+	case ofBroker != "" && ofNameServer != "":
+		return fmt.Errorf("%s: %s is a broker's key and %s a name server's: use two files, or a line %s between the servers", sec.origin, ofBroker, ofNameServer, separator)
+	case ofBroker != "":
+		s.brokers = append(s.brokers, b)
+	case ofNameServer != "" || ofEither != "":
+		s.nameServers = append(s.nameServers, n)
+	case ofProcess == "":
+		return fmt.Errorf("%s has no known key: a broker needs at least brokerName, and a name server listenPort", sec.origin)
+	}
+	return nil
+}
+
+func (k key) setFromFile(value string) error {
+	if value == "" {
+		return nil
+	}
+	if err := checkText(value); err != nil {
+		return err
+	}
+	return k.set(value)
+}
+
+// printConfig writes the effective settings as a config file.
+func (s *settings) printConfig(ctx context.Context, w io.Writer) error {
+	var out bytes.Buffer
+	write := func(title string, keys []key) {
+		if out.Len() > 0 {
+			fmt.Fprintf(&out, "\n%s\n", separator)
+		}
+		fmt.Fprintf(&out, "# %s\n", title)
+		for _, k := range keys {
+			if k.get != nil && k.get() != "" {
+				fmt.Fprintf(&out, "%s=%s\n", k.name, escapeValue(k.get()))
+			}
+		}
+	}
+	write("process", s.process.keys())
+	for _, n := range s.nameServers {
+		write("name server", n.keys(ctx))
+	}
+	for _, b := range s.brokers {
+		write(fmt.Sprintf("broker %s %d", b.cfg.Name, b.cfg.ID), b.keys(ctx))
+	}
+	_, err := w.Write(out.Bytes())
+	return err
+}
+
+func escapeValue(value string) string {
+	var out strings.Builder
+	for _, r := range value {
+		switch {
+		case r == '\\':
+			out.WriteString(`\\`)
+		case unicode.IsControl(r):
+			fmt.Fprintf(&out, `\u%04x`, r)
+		default:
+			out.WriteRune(r)
+		}
+	}
+	return out.String()
+}

@@ -1,0 +1,166 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/netip"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// key is a setting of a config file, bound to the variable that holds it.
+type key struct {
+	name  string
+	field string // what the library's errors call it, if they can name it
+	set   func(text string) error
+	get   func() string // the effective value; nil or "" = not printed
+}
+
+// findKey ignores case.
+func findKey(keys []key, name string) (key, bool) {
+	i := slices.IndexFunc(keys, func(k key) bool { return strings.EqualFold(k.name, name) })
+	if i < 0 {
+		return key{}, false
+	}
+	return keys[i], true
+}
+
+// printedIf hides k from -print-config where it has no effect.
+func (k key) printedIf(applies bool) key {
+	if !applies {
+		k.get = nil
+	}
+	return k
+}
+
+func boolKey(name, field string, v *bool) key {
+	return key{name, field,
+		func(text string) (err error) { *v, err = parseBool(text); return err },
+		func() string { return strconv.FormatBool(*v) }}
+}
+
+// fixedKey accepts only the value that describes what PocketMQ always does.
+func fixedKey(name, value, remedy string) key {
+	return key{name: name, set: func(text string) error {
+		if !strings.EqualFold(text, value) {
+			return fmt.Errorf("only %s is supported: %s", value, remedy)
+		}
+		return nil
+	}}
+}
+
+// refusedKey accepts no value.
+func refusedKey(name, remedy string) key {
+	return key{name: name, set: func(string) error { return errors.New("not supported: " + remedy) }}
+}
+
+// choiceKey stores the index of the choice.
+func choiceKey[T ~int | ~uint8](name string, v *T, choices ...string) key {
+	return key{name: name, get: func() string { return choices[*v] }, set: func(text string) error {
+		i, err := oneOf(text, choices...)
+		*v = T(i)
+		return err
+	}}
+}
+
+func nameKey(name, field string, v *string, example string) key {
+	return key{name, field,
+		func(text string) error { *v = text; return checkName(text, example) },
+		func() string { return *v }}
+}
+
+func pathKey(name string, v *string) key {
+	return key{name: name, get: func() string { return *v }, set: func(text string) error {
+		if *v = expandHome(text); text == "" {
+			return errors.New("empty path")
+		}
+		return nil
+	}}
+}
+
+func hostKey(ctx context.Context, name string, v *netip.Addr) key {
+	return key{name: name,
+		set: func(text string) (err error) { *v, err = parseHost(ctx, text); return err },
+		get: func() string {
+			if !v.IsValid() {
+				return ""
+			}
+			return v.String()
+		}}
+}
+
+// portKey holds none until it is set.
+func portKey(name string, v *int) key {
+	return key{name: name, get: func() string { return strconv.Itoa(max(*v, 0)) }, set: func(text string) error {
+		port, err := parsePort(text)
+		*v = int(port)
+		return err
+	}}
+}
+
+// countKey holds a positive number, or 0 for def.
+func countKey(name, field string, v *int, def int) key {
+	return key{name, field,
+		func(text string) error {
+			n, err := strconv.ParseInt(text, 10, 32)
+			if *v = int(n); err != nil || n <= 0 {
+				return errors.New("want a positive whole number")
+			}
+			return nil
+		},
+		func() string { return strconv.Itoa(cmp.Or(*v, def)) }}
+}
+
+// sizeKey holds a number of bytes, or 0 for def.
+func sizeKey[N int | int64](name, field string, v *N, def N) key {
+	return key{name, field,
+		func(text string) error {
+			n, err := parseSize(text)
+			if *v = N(n); int64(*v) != n {
+				return errors.New("too large for this platform")
+			}
+			return err
+		},
+		func() string { return strconv.FormatInt(int64(cmp.Or(*v, def)), 10) }}
+}
+
+// limitKey is sizeKey that 0 and none disable.
+func limitKey(name, field string, v *int64, def int64) key {
+	k := sizeKey(name, field, v, def)
+	set := k.set
+	k.set = func(text string) error {
+		if text == "0" || isNone(text) {
+			*v = none
+			return nil
+		}
+		return set(text)
+	}
+	return k
+}
+
+// durationKey holds a duration, or 0 for def. Plain numbers count in unit.
+func durationKey(name, field string, v *time.Duration, def, unit time.Duration) key {
+	return key{name, field,
+		func(text string) (err error) { *v, err = parseDuration(text, unit); return err },
+		func() string { return formatDuration(cmp.Or(*v, def), unit) }}
+}
+
+func topicsKey(name, field string, v *map[string]int) key {
+	return key{name, field,
+		func(text string) error {
+			*v = make(map[string]int)
+			return parseTopics(text, *v)
+		},
+		func() string {
+			var list []string
+			for _, topic := range slices.Sorted(maps.Keys(*v)) {
+				list = append(list, fmt.Sprintf("%s:%d", topic, (*v)[topic]))
+			}
+			return strings.Join(list, ";")
+		}}
+}

@@ -1,0 +1,406 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/ha"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/store"
+)
+
+// RocketMQ's defaults, where the command needs them before the library applies them.
+const (
+	defaultCluster        = "DefaultCluster"
+	defaultGroup          = "broker-a"
+	defaultNameServerPort = 9876
+	defaultBrokerPort     = 10911
+)
+
+const (
+	defaultMinFree        = 256 << 20
+	defaultSlaveReadBytes = 1 << 30
+	kvConfigName          = "kvConfig.json"
+)
+
+func loopback() netip.Addr { return netip.AddrFrom4([4]byte{127, 0, 0, 1}) }
+
+// endpoint is where a server listens, and what asked for the server.
+type endpoint struct {
+	origin   string // a flag with its value, or a file
+	fromFile bool
+	host     netip.Addr // invalid until set or resolved
+	port     int        // none until set or resolved; 0 = a free one
+}
+
+func (e *endpoint) addr() netip.AddrPort { return netip.AddrPortFrom(e.host, uint16(e.port)) }
+
+// nameServerSpec holds the settings of one name server.
+type nameServerSpec struct {
+	endpoint
+	kvConfig string // "" = in the data directory
+	scan     time.Duration
+	notify   bool
+}
+
+func newNameServerSpec(origin string) *nameServerSpec {
+	return &nameServerSpec{endpoint: endpoint{origin: origin, port: none}, notify: true}
+}
+
+func (n *nameServerSpec) keys(ctx context.Context) []key {
+	kvConfig := pathKey("kvConfigPath", &n.kvConfig)
+	setPath := kvConfig.set
+	kvConfig.set = func(text string) error {
+		if filepath.Base(text) != kvConfigName {
+			return fmt.Errorf("want a path that ends in %s", kvConfigName)
+		}
+		return setPath(text)
+	}
+	return []key{
+		hostKey(ctx, "bindAddress", &n.host),
+		portKey("listenPort", &n.port),
+		kvConfig,
+		durationKey("scanNotActiveBrokerInterval", "", &n.scan, pocketmq.DefaultTimings().BrokerScan, time.Millisecond),
+		boolKey("notifyMinBrokerIdChanged", "", &n.notify),
+
+		fixedKey("orderMessageEnable", "true", "routes always carry their order configuration; remove the key"),
+		fixedKey("clusterTest", "false", "remove the key"),
+		fixedKey("enableControllerInNamesrv", "false", "the controller runs with the brokers; set enableControllerMode there"),
+	}
+}
+
+// brokerRole is the key of that name.
+type brokerRole int
+
+const (
+	roleByID brokerRole = iota // not set
+	roleAsyncMaster
+	roleSyncMaster
+	roleSlave
+)
+
+// brokerSpec holds the settings of one broker. cfg lacks addresses, transport and logger.
+type brokerSpec struct {
+	endpoint
+	cfg       pocketmq.BrokerConfig
+	advertise netip.Addr // invalid = host
+	haPort    int
+
+	// resolve checks these and folds them into cfg.
+	role             brokerRole
+	haHost           netip.Addr
+	commitLog        string
+	slaveRead, trace bool
+}
+
+func newBrokerSpec(origin string) *brokerSpec {
+	return &brokerSpec{endpoint: endpoint{origin: origin, port: none}, cfg: pocketmq.BrokerConfig{Cluster: defaultCluster, Name: defaultGroup}}
+}
+
+func (b *brokerSpec) isMaster() bool { return b.cfg.ID == 0 }
+
+func (b *brokerSpec) keys(ctx context.Context) []key {
+	c := &b.cfg
+	keys := []key{
+		nameKey("brokerClusterName", "Cluster", &c.Cluster, defaultCluster),
+		nameKey("brokerName", "Name", &c.Name, defaultGroup),
+		b.idKey(), b.roleKey(), b.nameServersKey(),
+		hostKey(ctx, "bindAddress", &b.host),
+		portKey("listenPort", &b.port),
+		portKey("haListenPort", &b.haPort),
+		b.advertiseKey(ctx),
+		hostKey(ctx, "brokerIP2", &b.haHost).printedIf(false),
+
+		pathKey("storePathRootDir", &c.Dir),
+		pathKey("storePathCommitLog", &b.commitLog).printedIf(false),
+		b.flushKey(), b.retentionKey(),
+		limitKey("pocketmq.retentionBytes", "RetentionBytes", &c.RetentionBytes, none),
+		limitKey("pocketmq.minFreeBytes", "MinFreeBytes", &c.MinFreeBytes, defaultMinFree),
+		limitKey("pocketmq.cacheBytes", "CacheBytes", &c.CacheBytes, store.DefaultCacheBytes),
+		sizeKey("mappedFileSizeCommitLog", "CommitLogFileSize", &c.CommitLogFileSize, 4<<20),
+		sizeKey("maxMessageSize", "MaxMessageSize", &c.MaxMessageSize, 4<<20),
+
+		b.autoCreateKey(),
+		countKey("defaultTopicQueueNums", "DefaultTopicQueues", &c.DefaultTopicQueues, defaultQueues),
+		boolKey("traceTopicEnable", "", &b.trace).printedIf(false),
+		topicsKey("pocketmq.topics", "Topics", &c.Topics),
+		topicsKey("pocketmq.compactedTopics", "CompactedTopics", &c.CompactedTopics),
+		durationKey("pocketmq.tombstoneRetention", "", &c.TombstoneRetention, day, time.Hour),
+
+		b.levelsKey(),
+		durationKey("timerMaxDelaySec", "", &c.MaxDelay, 3*day, time.Second),
+		countKey("transactionCheckMax", "", &c.TransactionMaxChecks, 15),
+	}
+	keys = append(keys, b.replicationKeys()...)
+	keys = append(keys, timingKeys(&c.Timings)...)
+	return append(keys, unsupportedBrokerKeys()...)
+}
+
+func (b *brokerSpec) replicationKeys() []key {
+	c := &b.cfg
+	waits, least := b.isMaster() && c.Replication == pocketmq.SyncReplication, 1
+	if c.Failover {
+		least = 2
+	}
+	return []key{
+		boolKey("enableControllerMode", "Failover", &c.Failover),
+		boolKey("enableElectUncleanMaster", "ElectUncleanMaster", &c.ElectUncleanMaster),
+		countKey("inSyncReplicas", "InSyncReplicas", &c.InSyncReplicas, 2).printedIf(waits && !c.Failover),
+		countKey("minInSyncReplicas", "MinInSyncReplicas", &c.MinInSyncReplicas, least).printedIf(waits),
+		sizeKey("haTransferBatchSize", "HATransferBytes", &c.HATransferBytes, ha.DefaultTransferBytes),
+		boolKey("syncFromLastFile", "SyncFromLastFile", &c.SyncFromLastFile),
+		boolKey("slaveReadEnable", "", &b.slaveRead),
+		sizeKey("pocketmq.slaveReadBytes", "SlaveReadBytes", &c.SlaveReadBytes, defaultSlaveReadBytes).printedIf(b.slaveRead),
+	}
+}
+
+func timingKeys(t *pocketmq.Timings) []key {
+	all := pocketmq.DefaultTimings().With(*t)
+	ms := func(name, field string, v *time.Duration, effective time.Duration) key {
+		return durationKey(name, "Timings."+field, v, effective, time.Millisecond)
+	}
+	return []key{
+		ms("registerNameServerPeriod", "BrokerRegister", &t.BrokerRegister, all.BrokerRegister),
+		ms("heartbeatTimeoutMillis", "BrokerExpire", &t.BrokerExpire, all.BrokerExpire),
+		ms("channelExpiredTimeout", "ClientExpire", &t.ClientExpire, all.ClientExpire),
+		ms("rocketmq.broker.rebalance.lockMaxLiveTime", "LockExpire", &t.LockExpire, all.LockExpire),
+		ms("flushConsumerOffsetInterval", "OffsetPersist", &t.OffsetPersist, all.OffsetPersist),
+		ms("flushIntervalCommitLog", "FlushInterval", &t.FlushInterval, all.FlushInterval),
+		ms("syncFlushTimeout", "FlushTimeout", &t.FlushTimeout, all.FlushTimeout),
+		ms("slaveTimeout", "ReplicationTimeout", &t.ReplicationTimeout, all.ReplicationTimeout),
+		ms("haSendHeartbeatInterval", "HAHeartbeat", &t.HAHeartbeat, all.HAHeartbeat),
+		ms("haHousekeepingInterval", "HAHousekeeping", &t.HAHousekeeping, all.HAHousekeeping),
+		ms("haMaxTimeSlaveNotCatchup", "HAMaxLag", &t.HAMaxLag, all.HAMaxLag),
+		ms("brokerHeartbeatInterval", "LeaseRenew", &t.LeaseRenew, all.LeaseRenew),
+		ms("controllerHeartBeatTimeoutMills", "LeaseExpire", &t.LeaseExpire, all.LeaseExpire),
+		ms("transactionCheckInterval", "TransactionScan", &t.TransactionScan, all.TransactionScan),
+		ms("transactionTimeOut", "TransactionImmunity", &t.TransactionImmunity, all.TransactionImmunity),
+		ms("compactionScheduleInternal", "Compaction", &t.Compaction, all.Compaction),
+	}
+}
+
+// unsupportedBrokerKeys are RocketMQ's switches that clients or operators would miss if
+// they were ignored.
+func unsupportedBrokerKeys() []key {
+	const (
+		always   = "the feature is always on; remove the key"
+		absent   = "PocketMQ lacks the feature; remove the key"
+		failover = "for failover, set enableControllerMode=true and run all members of the group in one process"
+	)
+	keys := []key{
+		fixedKey("enableDLegerCommitLog", "false", failover),
+		fixedKey("enableSlaveActingMaster", "false", failover),
+		refusedKey("controllerAddr", failover),
+		fixedKey("brokerPermission", "6", "set permissions on topics, or use mqadmin wipeWritePerm"),
+		fixedKey("enableAutoInSyncReplicas", "false", "use minInSyncReplicas with enableControllerMode"),
+		fixedKey("allAckInSyncStateSet", "true", "with enableControllerMode, brokerRole=SYNC_MASTER waits for the whole in-sync set; remove the key"),
+		refusedKey("haMasterAddress", "slaves find their master through the name server; remove the key"),
+		fixedKey("msgTraceTopicName", message.TraceTopic, "create another trace topic with pocketmq.topics"),
+		fixedKey("aclEnable", "false", absent),
+		fixedKey("authenticationEnabled", "false", absent),
+		fixedKey("authorizationEnabled", "false", absent),
+	}
+	for _, name := range []string{
+		"autoCreateSubscriptionGroup", "enablePropertyFilter", "longPollingEnable", "messageIndexEnable", "timerWheelEnable",
+		"recallMessageEnable", "useServerSideResetOffset", "enableCompaction", "enableLmq", "enableMultiDispatch",
+	} {
+		keys = append(keys, fixedKey(name, "true", always))
+	}
+	for _, name := range []string{"rejectTransactionMessage", "enableRemoteEscape", "duplicationEnable", "asyncLearner", "fetchNamesrvAddrByAddressServer"} {
+		keys = append(keys, fixedKey(name, "false", absent))
+	}
+	return keys
+}
+
+func (b *brokerSpec) idKey() key {
+	return key{"brokerId", "ID",
+		func(text string) (err error) {
+			if b.cfg.ID, err = strconv.ParseInt(text, 10, 64); err != nil || b.cfg.ID < 0 {
+				return errors.New("want 0 for a master, or 1 and up for a slave")
+			}
+			return nil
+		},
+		func() string { return strconv.FormatInt(b.cfg.ID, 10) }}
+}
+
+func (b *brokerSpec) roleKey() key {
+	return key{"brokerRole", "Replication",
+		func(text string) error {
+			i, err := oneOf(text, "ASYNC_MASTER", "SYNC_MASTER", "SLAVE")
+			b.role = roleAsyncMaster + brokerRole(i)
+			return err
+		},
+		func() string {
+			switch {
+			case !b.isMaster():
+				return "SLAVE"
+			case b.cfg.Replication == pocketmq.SyncReplication:
+				return "SYNC_MASTER"
+			}
+			return "ASYNC_MASTER"
+		}}
+}
+
+func (b *brokerSpec) nameServersKey() key {
+	return key{"namesrvAddr", "NameServers",
+		func(text string) (err error) { b.cfg.NameServers, err = parseNameServers(text); return err },
+		func() string { return strings.Join(b.cfg.NameServers, ";") }}
+}
+
+func (b *brokerSpec) advertiseKey(ctx context.Context) key {
+	k := hostKey(ctx, "brokerIP1", &b.advertise)
+	k.set = func(text string) (err error) { b.advertise, err = parseAdvertised(ctx, text); return err }
+	return k
+}
+
+func parseAdvertised(ctx context.Context, text string) (netip.Addr, error) {
+	host, err := parseHost(ctx, text)
+	if err == nil && host.IsUnspecified() {
+		err = errors.New("clients cannot dial a wildcard address: use an address of this machine")
+	}
+	return host, err
+}
+
+func (b *brokerSpec) flushKey() key {
+	k := choiceKey("flushDiskType", &b.cfg.Flush, "ASYNC_FLUSH", "SYNC_FLUSH")
+	set := k.set
+	k.set = func(text string) error {
+		if _, err := oneOf(text, "async", "sync"); err == nil {
+			text += "_FLUSH"
+		}
+		return set(text)
+	}
+	return k
+}
+
+func (b *brokerSpec) retentionKey() key {
+	k := durationKey("fileReservedTime", "", &b.cfg.Retention, 3*day, time.Hour)
+	set, get := k.set, k.get
+	k.set = func(text string) error {
+		if b.cfg.Retention = none; isNone(text) {
+			return nil
+		}
+		return set(text)
+	}
+	k.get = func() string {
+		if b.cfg.Retention == none {
+			return "never"
+		}
+		return get()
+	}
+	return k
+}
+
+func (b *brokerSpec) autoCreateKey() key {
+	return key{name: "autoCreateTopicEnable",
+		set: func(text string) error {
+			on, err := parseBool(text)
+			b.cfg.DisableAutoCreateTopic = !on
+			return err
+		},
+		get: func() string { return strconv.FormatBool(!b.cfg.DisableAutoCreateTopic) }}
+}
+
+func (b *brokerSpec) levelsKey() key {
+	return key{name: "messageDelayLevel",
+		set: func(text string) (err error) { b.cfg.Timings.DelayLevels, err = parseLevels(text); return err },
+		get: func() string {
+			var levels []string
+			for _, d := range pocketmq.DefaultTimings().With(b.cfg.Timings).DelayLevels {
+				levels = append(levels, formatDuration(d, 0))
+			}
+			return strings.Join(levels, " ")
+		}}
+}
+
+// resolve checks the keys that depend on each other, and fills in the host.
+func (b *brokerSpec) resolve() error {
+	c := &b.cfg
+	switch {
+	case b.role == roleSlave && b.isMaster():
+		return errors.New("brokerRole=SLAVE needs a brokerId of 1 or more")
+	case b.role != roleSlave && b.role != roleByID && !b.isMaster():
+		return fmt.Errorf("brokerId=%d is a slave's: set brokerRole=SLAVE, or brokerId=0", c.ID)
+	case b.commitLog != "" && (c.Dir == "" || filepath.Clean(b.commitLog) != filepath.Join(c.Dir, "commitlog")):
+		return errors.New("storePathCommitLog must be the directory commitlog in storePathRootDir: remove the key")
+	case c.SlaveReadBytes > 0 && !b.slaveRead:
+		return errors.New("pocketmq.slaveReadBytes needs slaveReadEnable=true")
+	}
+	if !b.host.IsValid() {
+		b.host = hostFor(b.advertise)
+	}
+	switch {
+	case b.haHost.IsValid() && b.haHost != cmp.Or(b.advertise, b.host):
+		return errors.New("brokerIP2 must equal brokerIP1, which slaves dial too: remove the key")
+	case !b.fromFile: // settings.checkListens names the flags
+	case b.host.IsUnspecified() && !b.advertise.IsValid():
+		return fmt.Errorf("bindAddress=%v listens on all interfaces: set the host for clients with brokerIP1 or -advertise", b.host)
+	case b.host.IsLoopback() && b.advertise.IsValid() && b.advertise != b.host:
+		return fmt.Errorf("bindAddress=%v cannot be reached at brokerIP1=%v: remove bindAddress", b.host, b.advertise)
+	}
+	if b.role == roleSyncMaster {
+		c.Replication = pocketmq.SyncReplication
+	}
+	if b.slaveRead {
+		c.SlaveReadBytes = cmp.Or(c.SlaveReadBytes, defaultSlaveReadBytes)
+	}
+	if b.trace {
+		b.addTopics(map[string]int{message.TraceTopic: max(c.Topics[message.TraceTopic], 1)})
+	}
+	return nil
+}
+
+// hostFor is where a server without a bindAddress listens: on the loopback interface,
+// unless clients are told another host.
+func hostFor(advertise netip.Addr) netip.Addr {
+	switch {
+	case !advertise.IsValid():
+		return loopback()
+	case advertise.IsLoopback():
+		return advertise
+	case advertise.Is6():
+		return netip.IPv6Unspecified()
+	}
+	return netip.IPv4Unspecified()
+}
+
+func (b *brokerSpec) addTopics(topics map[string]int) {
+	for name, queues := range topics {
+		if b.cfg.Topics == nil {
+			b.cfg.Topics = make(map[string]int)
+		}
+		b.cfg.Topics[name] = queues
+	}
+}
+
+// haAddr is where the broker listens for slaves.
+func (b *brokerSpec) haAddr() string { return netip.AddrPortFrom(b.host, uint16(b.haPort)).String() }
+
+// sharedConfig returns the settings that a Cluster takes for a whole group.
+func (b *brokerSpec) sharedConfig() pocketmq.BrokerConfig {
+	c := b.cfg
+	c.Cluster, c.Name, c.ID, c.Dir, c.NameServers = "", "", 0, "", nil
+	if b.advertise.IsValid() {
+		c.AdvertiseAddr = b.advertise.String()
+	}
+	return c
+}
+
+// ownConfig returns the config of a broker that runs outside a Cluster.
+func (b *brokerSpec) ownConfig(dir string, nameServers []string, t pocketmq.Transport) pocketmq.BrokerConfig {
+	c := b.sharedConfig()
+	c.Cluster, c.Name, c.ID, c.Dir = b.cfg.Cluster, b.cfg.Name, b.cfg.ID, cmp.Or(b.cfg.Dir, dir)
+	c.Addr, c.HAAddr, c.NameServers, c.Transport = b.addr().String(), b.haAddr(), b.cfg.NameServers, t
+	if c.NameServers == nil {
+		c.NameServers = nameServers
+	}
+	return c
+}
