@@ -238,6 +238,11 @@ var allowedImports = map[string]map[string]string{
 	"cmd/pocketmq": {
 		"internal/neterr":     "listen errors on every operating system",
 		"ha":                  "a default of the config files",
+		"acl":                 "credentials, and the servers' accounts",
+		"filter":              "consume evaluates --sql",
+		"internal/access":     "signs the queries that Admin lacks",
+		"internal/client":     "the queries that Admin lacks",
+		"internal/namespace":  "prefixes the queries that Admin lacks",
 		"internal/controller": "the remedy for a controller's lost state",
 		"internal/datadir":    "the layout of a cluster's directory",
 		"internal/statefile":  "inspect verifies state files",

@@ -41,9 +41,12 @@ func usagef(format string, args ...any) error { return usageError{fmt.Errorf(for
 
 func rootCommand(env *environment) *cobra.Command {
 	root := parentCommand("pocketmq", "",
-		serveCommand(env), inspectCommand(env), versionCommand(env))
+		serveCommand(env), inspectCommand(env), versionCommand(env),
+		topicCommand(env), groupCommand(env), brokerCommand(env), sendCommand(env), consumeCommand(env), queryCommand(env))
 	root.Long = "Flags take one dash or two: -dir and --dir are the same."
 	root.Example = `  pocketmq serve
+  pocketmq send orders hello
+  pocketmq consume orders
   pocketmq inspect ./data/broker-a-0
   pocketmq help serve`
 	root.SilenceErrors, root.SilenceUsage = true, true
@@ -200,10 +203,18 @@ func printHelp(w io.Writer, cmd *cobra.Command) {
 	fmt.Fprintf(w, "\n%s\n", strings.TrimSpace(text))
 	var commands strings.Builder
 	for _, c := range visibleCommands(cmd) {
-		fmt.Fprintf(&commands, "  %-12s  %s\n", c.Name(), c.Short)
+		fmt.Fprintf(&commands, "  %-14s  %s\n", c.Name(), c.Short)
 	}
-	own, shared := cmd.LocalFlags(), cmd.InheritedFlags()
-	own.SortFlags = false
+	own, shared := pflag.NewFlagSet("", pflag.ContinueOnError), pflag.NewFlagSet("", pflag.ContinueOnError)
+	own.SortFlags, shared.SortFlags = false, false
+	for c := cmd; c != nil; c = c.Parent() {
+		shared.AddFlagSet(c.PersistentFlags())
+	}
+	cmd.Flags().VisitAll(func(f *pflag.Flag) {
+		if shared.Lookup(f.Name) == nil {
+			own.AddFlag(f)
+		}
+	})
 	for _, section := range [][2]string{
 		{"Commands", commands.String()}, {"Flags", own.FlagUsagesWrapped(90)}, {"Common flags", shared.FlagUsagesWrapped(90)},
 		{"Examples", cmd.Example}, {"Exit codes", cmd.Annotations[exitCodes]},

@@ -162,7 +162,7 @@ type sharedValue struct{ origin, value string }
 
 // load adds the servers of one section to s, and applies its process-wide keys. A section
 // with a key that only brokers have is a broker.
-func (s *settings) load(ctx context.Context, sec section, shared map[string]sharedValue) error {
+func (s *settings) load(ctx context.Context, sec section) error {
 	b, n := newBrokerSpec(sec.origin), newNameServerSpec(sec.origin)
 	b.fromFile, n.fromFile = true, true
 	brokerKeys, nameServerKeys, processKeys := b.keys(ctx), n.keys(ctx), s.process.keys()
@@ -174,10 +174,10 @@ func (s *settings) load(ctx context.Context, sec section, shared map[string]shar
 		var targets []key
 		switch {
 		case isProcess:
-			if other, ok := shared[pk.name]; ok && a.value != "" && !strings.EqualFold(other.value, a.value) {
+			if other, ok := s.shared[pk.name]; ok && a.value != "" && other.value != a.value && (isSecretKey(a.key) || !strings.EqualFold(other.value, a.value)) {
 				return fmt.Errorf("%s: %s applies to the whole process, but %s gives it another value", sec.origin, a.key, other.origin)
 			} else if a.value != "" {
-				shared[pk.name] = sharedValue{sec.origin, a.value}
+				s.shared[pk.name] = sharedValue{sec.origin, a.value}
 			}
 			targets, ofProcess = []key{pk}, a.key
 		case isBroker && isNameServer:
@@ -190,7 +190,9 @@ func (s *settings) load(ctx context.Context, sec section, shared map[string]shar
 			s.ignored = append(s.ignored, a.key)
 		}
 		for _, k := range targets {
-			if err := k.setFromFile(a.value); err != nil {
+			if err := k.setFromFile(a.value); err != nil && isSecretKey(a.key) {
+				return fmt.Errorf("%s: %s: %w", sec.origin, a.key, err)
+			} else if err != nil {
 				return fmt.Errorf("%s: %s=%s: %w", sec.origin, a.key, printable(strings.ReplaceAll(a.value, string(strayBackslash), `\`)), err)
 			}
 		}
@@ -233,6 +235,9 @@ func (s *settings) printConfig(ctx context.Context, w io.Writer) error {
 		}
 	}
 	write("process", s.process.keys())
+	if !s.process.credentials.IsZero() {
+		fmt.Fprintln(&out, "# innerClientAuthenticationCredentials is set, and not printed")
+	}
 	for _, n := range s.nameServers {
 		write("name server", n.keys(ctx))
 	}

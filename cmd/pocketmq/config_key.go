@@ -164,3 +164,10 @@ func topicsKey(name, field string, v *map[string]int) key {
 			return strings.Join(list, ";")
 		}}
 }
+
+// isSecretKey reports whether a key's value may hold a secret, which is never printed.
+func isSecretKey(name string) bool {
+	return slices.ContainsFunc([]string{"secret", "password", "credential", "token", "authenticationuser", "accesskey"}, func(part string) bool {
+		return strings.Contains(strings.ToLower(name), part)
+	})
+}

@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/acl"
 )
 
 // clientAuth is the key tls.server.need.client.auth.
@@ -27,6 +29,10 @@ type processSpec struct {
 	tlsMode                   pocketmq.TLSMode
 	certFile, keyFile, caFile string
 	clientAuth                clientAuth
+
+	aclFile     string
+	aclSwitches [3]*bool // RocketMQ's keys that ask for access control; nil = not set
+	credentials acl.Credentials
 }
 
 func (p *processSpec) keys() []key {
@@ -37,7 +43,49 @@ func (p *processSpec) keys() []key {
 		pathKey("tls.server.keyPath", &p.keyFile),
 		pathKey("tls.server.trustCertPath", &p.caFile),
 		choiceKey("tls.server.need.client.auth", &p.clientAuth, "none", "optional", "require"),
+		pathKey("pocketmq.aclFile", &p.aclFile),
+		p.aclSwitch(0), p.aclSwitch(1), p.aclSwitch(2),
+		{name: "innerClientAuthenticationCredentials", set: p.setCredentials},
 	}
+}
+
+func aclSwitchName(i int) string {
+	return []string{"aclEnable", "authenticationEnabled", "authorizationEnabled"}[i]
+}
+
+func (p *processSpec) aclSwitch(i int) key {
+	return key{name: aclSwitchName(i), set: func(text string) error {
+		on, err := parseBool(text)
+		p.aclSwitches[i] = &on
+		return err
+	}}
+}
+
+func (p *processSpec) setCredentials(text string) error {
+	var pair struct{ AccessKey, SecretKey string }
+	err := json.Unmarshal([]byte(text), &pair)
+	if p.credentials = acl.NewCredentials(pair.AccessKey, pair.SecretKey); err != nil || p.credentials.IsZero() || p.credentials.Validate() != nil {
+		return errors.New(`want {"accessKey":"NAME","secretKey":"SECRET"}`) // the other errors could quote the secret
+	}
+	return nil
+}
+
+// loadACL returns nil if access control is off.
+func (p *processSpec) loadACL(shared map[string]sharedValue) (*acl.Config, error) {
+	for i, on := range p.aclSwitches {
+		name := aclSwitchName(i)
+		switch origin := shared[name].origin; {
+		case on == nil:
+		case *on && p.aclFile == "":
+			return nil, fmt.Errorf("%s: %s=true needs accounts: name a plain_acl.yml with -acl or pocketmq.aclFile", origin, name)
+		case !*on && p.aclFile != "":
+			return nil, fmt.Errorf("%s: %s=false contradicts -acl or pocketmq.aclFile: remove one of them", origin, name)
+		}
+	}
+	if p.aclFile == "" {
+		return nil, nil
+	}
+	return acl.Load(p.aclFile)
 }
 
 // tcpConfig loads the certificates.

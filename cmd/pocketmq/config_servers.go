@@ -204,9 +204,6 @@ func unsupportedBrokerKeys() []key {
 		fixedKey("allAckInSyncStateSet", "true", "with enableControllerMode, brokerRole=SYNC_MASTER waits for the whole in-sync set; remove the key"),
 		refusedKey("haMasterAddress", "slaves find their master through the name server; remove the key"),
 		fixedKey("msgTraceTopicName", message.TraceTopic, "create another trace topic with pocketmq.topics"),
-		fixedKey("aclEnable", "false", absent),
-		fixedKey("authenticationEnabled", "false", absent),
-		fixedKey("authorizationEnabled", "false", absent),
 	}
 	for _, name := range []string{
 		"autoCreateSubscriptionGroup", "enablePropertyFilter", "longPollingEnable", "messageIndexEnable", "timerWheelEnable",
@@ -273,10 +270,10 @@ func (b *brokerSpec) flushKey() key {
 	k := choiceKey("flushDiskType", &b.cfg.Flush, "ASYNC_FLUSH", "SYNC_FLUSH")
 	set := k.set
 	k.set = func(text string) error {
-		if _, err := oneOf(text, "async", "sync"); err == nil {
-			text += "_FLUSH"
+		if set(text) != nil && set(text+"_FLUSH") != nil {
+			return errors.New("want ASYNC_FLUSH or SYNC_FLUSH, or for short async or sync")
 		}
-		return set(text)
+		return nil
 	}
 	return k
 }

@@ -1,10 +1,11 @@
-// Command pocketmq runs name servers and brokers for RocketMQ clients, and
-// inspects and repairs the data directories of brokers.
+// Command pocketmq runs name servers and brokers for RocketMQ clients, operates
+// PocketMQ and RocketMQ clusters, and inspects and repairs data directories.
 //
-//	pocketmq serve                  run a name server and a broker over TCP
-//	pocketmq inspect DIR            verify the data directory of a stopped broker
-//	pocketmq inspect --salvage DIR  repair a corrupt one
-//	pocketmq version                print the program and protocol versions
+//	pocketmq serve [-c FILE]         run name servers and brokers over TCP
+//	pocketmq topic|group|broker ...  inspect and manage a running cluster
+//	pocketmq send|consume|query ...  send, read and find messages
+//	pocketmq inspect DIR             verify or repair the data of stopped servers
+//	pocketmq version                 print the program and protocol versions
 //	pocketmq help [COMMAND]
 package main
 
@@ -13,20 +14,30 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
+
+	"github.com/pocketmq/pocketmq"
 )
 
 // environment is what a command sees of the world.
 type environment struct {
-	in       io.Reader
-	out, err io.Writer
-	terminal bool // somebody can answer a question
+	in          io.Reader
+	out, err    io.Writer
+	terminal    bool               // in is one, so a question can be answered
+	outTerminal bool               // out is one
+	vars        map[string]string  // the environment variables
+	transport   pocketmq.Transport // of the client commands; nil = TCP
 }
 
 func main() {
 	ctx, stop := untilSignal()
-	env := &environment{in: os.Stdin, out: os.Stdout, err: os.Stderr, terminal: isTerminal(os.Stdin)}
+	env := &environment{in: os.Stdin, out: os.Stdout, err: os.Stderr, terminal: isTerminal(os.Stdin), outTerminal: isTerminal(os.Stdout), vars: make(map[string]string)}
+	for _, entry := range os.Environ() {
+		name, value, _ := strings.Cut(entry, "=")
+		env.vars[name] = value
+	}
 	code := run(ctx, env, os.Args[1:])
 	stop()
 	os.Exit(code)

@@ -37,7 +37,7 @@ Each -c file describes one name server or broker in RocketMQ's properties format
 files' keys, except that -dir holds only the servers without a path of their own.
 
 ADDR is HOST:PORT. Port 0 picks a free port. An empty HOST means all interfaces.
-There is no authentication. Listen only on a trusted interface.`
+Without -acl there is no authentication: listen only on a trusted interface.`
 
 const serveExamples = `  pocketmq serve
   pocketmq serve -dir ./data -topic orders:8

@@ -81,6 +81,7 @@ func differingKey(ctx context.Context, a, b *brokerSpec) string {
 // clusterConfig expresses settings that fit a Cluster.
 func (s *settings) clusterConfig(dir string, t pocketmq.Transport) pocketmq.ClusterConfig {
 	cfg := pocketmq.ClusterConfig{Name: s.brokers[0].cfg.Cluster, Dir: dir, Transport: t, Timings: pocketmq.Timings{BrokerScan: s.nameServers[0].scan}}
+	cfg.ACL, cfg.Credentials = s.acl, s.process.credentials
 	for _, n := range s.nameServers {
 		cfg.NameServerAddrs = append(cfg.NameServerAddrs, n.addr().String())
 	}

@@ -73,7 +73,7 @@ func (run *servers) startEach(ctx context.Context, s *settings, dir string, t po
 		name := fmt.Sprintf("ns-%d", i)
 		cfg := pocketmq.NameServerConfig{
 			Name: name, Addr: n.addr().String(), Dir: datadir.NameServer(dir, name), NotifyMinBrokerID: n.notify,
-			Transport: t, Timings: pocketmq.Timings{BrokerScan: n.scan}, Logger: log,
+			Transport: t, ACL: s.acl, Credentials: s.process.credentials, Timings: pocketmq.Timings{BrokerScan: n.scan}, Logger: log,
 		}
 		if n.kvConfig != "" {
 			cfg.Dir = filepath.Dir(n.kvConfig)
@@ -89,7 +89,7 @@ func (run *servers) startEach(ctx context.Context, s *settings, dir string, t po
 	}
 	for _, b := range s.brokers {
 		cfg := b.ownConfig(datadir.Broker(dir, b.cfg.Name, b.cfg.ID), run.nameServerAddrs(), t)
-		cfg.Logger = log
+		cfg.ACL, cfg.Credentials, cfg.Logger = s.acl, s.process.credentials, log
 		broker, err := pocketmq.NewBroker(cfg)
 		if err == nil {
 			err = broker.Start(ctx)

@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -23,18 +24,20 @@ type settings struct {
 	brokers     []*brokerSpec // by group, then by ID
 	advertise   netip.Addr    // for name servers that listen on all interfaces; invalid = none
 	tcp         pocketmq.TCPConfig
+	acl         *acl.Config // nil = no access control
 
 	// asCluster runs the servers as a pocketmq.Cluster. Otherwise each starts on its own,
 	// and can work with the servers of other processes.
 	asCluster bool
 
 	listens listens
-	ignored []string // unknown keys of the files
+	shared  map[string]sharedValue // the process-wide keys of the files
+	ignored []string               // unknown keys of the files
 }
 
 // resolve combines the files and flags, and checks the result. It starts nothing.
 func (f *serveFlags) resolve(ctx context.Context) (*settings, error) {
-	s := &settings{listens: f.listens, advertise: f.advertise}
+	s := &settings{listens: f.listens, advertise: f.advertise, shared: make(map[string]sharedValue)}
 	if err := s.loadFiles(ctx, f.files); err != nil {
 		return nil, err
 	}
@@ -56,6 +59,7 @@ func (f *serveFlags) resolve(ctx context.Context) (*settings, error) {
 		func() error { return f.checkListens(s) },
 		func() error { return f.checkTopics(s) },
 		func() (err error) { s.tcp, err = s.process.tcpConfig(); return err },
+		func() (err error) { s.acl, err = s.process.loadACL(s.shared); return err },
 		func() error { return s.chooseMode(ctx, inFiles > 0, "") },
 		func() error { return s.validate(ctx) },
 	} {
@@ -67,7 +71,6 @@ func (f *serveFlags) resolve(ctx context.Context) (*settings, error) {
 }
 
 func (s *settings) loadFiles(ctx context.Context, paths []string) error {
-	shared := make(map[string]sharedValue)
 	for _, path := range paths {
 		files, err := configFiles(expandHome(path))
 		if err != nil {
@@ -79,7 +82,7 @@ func (s *settings) loadFiles(ctx context.Context, paths []string) error {
 				return err
 			}
 			for _, sec := range sections {
-				if err := s.load(ctx, sec, shared); err != nil {
+				if err := s.load(ctx, sec); err != nil {
 					return err
 				}
 			}
@@ -342,6 +345,9 @@ func (s *settings) chooseMode(ctx context.Context, hasFiles bool, needsCluster s
 func (s *settings) validate(ctx context.Context) error {
 	transport := pocketmq.TCPWith(s.tcp)
 	if !s.asCluster {
+		if s.acl != nil && s.process.credentials.IsZero() && !slices.ContainsFunc(s.acl.Accounts, func(a acl.Account) bool { return a.Admin }) {
+			return fmt.Errorf("the servers sign their requests with the first admin account, but %s has none: add one, or set innerClientAuthenticationCredentials", s.process.aclFile)
+		}
 		for _, b := range s.brokers {
 			if _, err := pocketmq.NewBroker(b.ownConfig(".", []string{"127.0.0.1:9876"}, transport)); err != nil {
 				return b.inKeys(ctx, err)
@@ -368,7 +374,7 @@ func (b *brokerSpec) inKeys(ctx context.Context, err error) error {
 	for _, k := range b.keys(ctx) {
 		names[k.field] = k.name
 	}
-	text := regexp.MustCompile(`invalid \w+Config: |Groups\["[^"]*"\]: |\bConfig\.`).ReplaceAllString(err.Error(), "")
+	text := regexp.MustCompile(`invalid \w+Config: |Groups\["[^"]*"\]: |\bConfig\.|,? (or 0 )?\(= \d+\)`).ReplaceAllString(err.Error(), "")
 	text = strings.NewReplacer("leave it 0", "remove the key", "leave it false", "remove the key").Replace(text)
 	text = regexp.MustCompile(`"[^"]*"|[A-Z][\w.]*\w`).ReplaceAllStringFunc(text, func(word string) string { return cmp.Or(names[word], word) })
 	return fmt.Errorf("%s: %s", b.origin, text)

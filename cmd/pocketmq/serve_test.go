@@ -511,24 +511,38 @@ func TestServeThatCannotTellIsAnError(t *testing.T) {
 	assert.Contains(t, errs.String(), "no space left")
 }
 
-// TestExamplesOfHelpTextsWork runs every example of every help text. Their
-// ports become free ones, and their folders those of the test.
-func TestExamplesOfHelpTextsWork(t *testing.T) {
-	help := call(t, "", "help").out
-	for _, c := range visibleCommands(rootCommand(new(environment))) {
-		text := call(t, "", "help", c.Name()).out
-		assert.Contains(t, text, "\nExamples:\n  pocketmq "+c.Name(), "help %s has examples", c.Name())
-		help += text
+// helpExamples returns the examples of all help texts, without the program's name.
+func helpExamples(t *testing.T) (examples []string) {
+	var visit func(cmd *cobra.Command)
+	visit = func(cmd *cobra.Command) {
+		assert.Contains(t, cmd.Example, "  "+cmd.CommandPath(), "%s has examples", cmd.CommandPath())
+		for line := range strings.Lines(cmd.Example) {
+			if words, ok := strings.CutPrefix(strings.TrimSpace(line), "pocketmq "); ok && !slices.Contains(examples, words) {
+				examples = append(examples, words)
+			}
+		}
+		for _, c := range visibleCommands(cmd) {
+			if cmd.Name() != "completion" {
+				visit(c)
+			}
+		}
 	}
+	visit(rootCommand(new(environment)))
+	return examples
+}
+
+func isClientExample(line string) bool {
+	return slices.Contains([]string{"topic", "group", "broker", "send", "consume", "query"}, split(line)[0])
+}
+
+// TestExamplesOfHelpTextsWork runs the examples that need no cluster. Their ports become
+// free ones, and their directories those of the test.
+func TestExamplesOfHelpTextsWork(t *testing.T) {
 	dir := t.TempDir()
 	data := folder(t, func(s *store.Store) error { return s.Close() })
 	port := regexp.MustCompile(`:\d{4,5}\b`)
 	n := 0
-	for line := range strings.Lines(help) {
-		words, ok := strings.CutPrefix(strings.TrimSpace(line), "pocketmq ")
-		if !ok || strings.HasPrefix(words, "COMMAND") {
-			continue
-		}
+	for _, words := range slices.DeleteFunc(helpExamples(t), isClientExample) {
 		n++
 		t.Run(words, func(t *testing.T) {
 			words := strings.ReplaceAll(port.ReplaceAllString(words, ":0"), "./data/broker-a-0", data)

@@ -229,3 +229,34 @@ func parseTopics(text string, topics map[string]int) error {
 	}
 	return nil
 }
+
+// positiveFlag parses a flag's value into v.
+func positiveFlag(v *int) func(string) error {
+	return func(text string) error { return countKey("", "", v, 0).set(strings.TrimSpace(text)) }
+}
+
+// parseTime reads a time, in the local zone if it has none. A duration counts from now, into
+// the past if sign is -1 and into the future if it is +1.
+func parseTime(text string, sign time.Duration) (time.Time, error) {
+	text = strings.TrimSpace(text)
+	if strings.EqualFold(text, "now") {
+		return time.Now(), nil
+	}
+	if ms, err := strconv.ParseInt(text, 10, 64); err == nil && len(text) == len("1767225600000") && ms > 0 {
+		return time.UnixMilli(ms), nil
+	}
+	age := text
+	if sign < 0 {
+		age = strings.TrimSuffix(strings.TrimPrefix(text, "-"), " ago")
+	}
+	if d, err := parseDuration(age, 0); err == nil {
+		return time.Now().Add(sign * d), nil
+	}
+	text = strings.NewReplacer("T", " ", "#", " ", "/", "-").Replace(text) // mqadmin writes 2026-01-31#14:30:00
+	for _, layout := range []string{"2006-01-02 15:04:05Z07:00", time.DateTime, "2006-01-02 15:04", "2006-01-02 15", time.DateOnly} {
+		if t, err := time.ParseInLocation(layout, text, time.Local); err == nil {
+			return t, nil
+		}
+	}
+	return time.Time{}, errors.New(`want a time such as "2026-01-31 14:30", 2026-01-31T14:30:00Z, 1769869800000 or 10m`)
+}

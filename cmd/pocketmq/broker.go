@@ -1,0 +1,165 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+func brokerCommand(env *environment) *cobra.Command {
+	f := &clientFlags{env: env}
+	ofGroup := func(name, short string, act action) *cobra.Command {
+		return f.command(&cobra.Command{
+			Use: name + " NAME", Short: short, Args: wantArgs("broker group"), Example: "  pocketmq broker " + name + " broker-a",
+		}, act, (*session).brokerNames)
+	}
+	writes := func(result string, change func(*pocketmq.Admin, context.Context, string) error) action {
+		return func(ctx context.Context, s *session, args []string) error {
+			if err := change(s.admin, ctx, args[0]); err != nil {
+				return err
+			}
+			return s.show(map[string]string{"broker": args[0], "writes": result}, newTable("").add(result+" writes to "+args[0]))
+		}
+	}
+	cmd := parentCommand("broker", "inspect brokers and take them out of the write routes",
+		f.command(&cobra.Command{Use: "list", Short: "list the registered brokers", Args: wantArgs(), Example: "  pocketmq broker list"}, listBrokers),
+		ofGroup("describe", "show a broker group's members and replication", describeBroker),
+		brokerTableCommand(f, "config", "show a broker's settings", func(ctx context.Context, s *session, addr string) (map[string]string, error) {
+			r, err := request(ctx, s, addr, &protocol.GetBrokerConfigRequest{})
+			if err != nil {
+				return nil, err
+			}
+			return r.Settings, nil
+		}),
+		ofGroup("disable-writes", "make producers avoid a broker group until it registers anew", writes("disabled", (*pocketmq.Admin).WipeWritePerm)),
+		ofGroup("enable-writes", "undo disable-writes", writes("enabled", (*pocketmq.Admin).AddWritePerm)))
+	cmd.Example = "  pocketmq broker list\n  pocketmq broker describe broker-a"
+	return f.define(cmd)
+}
+
+func (s *session) brokerNames(ctx context.Context) (names []string, err error) {
+	groups, err := s.brokerGroups(ctx)
+	for _, g := range groups {
+		names = append(names, g.BrokerName)
+	}
+	return names, err
+}
+
+func (s *session) brokerGroup(ctx context.Context, name string) (protocol.BrokerData, error) {
+	groups, err := s.brokerGroups(ctx)
+	if i := slices.IndexFunc(groups, func(g protocol.BrokerData) bool { return g.BrokerName == name }); i >= 0 {
+		return groups[i], nil
+	}
+	if err == nil {
+		err = fmt.Errorf("no broker group %s is registered: see pocketmq broker list", name)
+	}
+	return protocol.BrokerData{}, err
+}
+
+type brokerView struct {
+	Cluster string `json:"cluster"`
+	Name    string `json:"name"`
+	ID      int64  `json:"id"` // in the routes, where every master has 0
+	Role    string `json:"role"`
+	Addr    string `json:"addr"`
+}
+
+func brokerViews(groups ...protocol.BrokerData) ([]brokerView, *table) {
+	views, t := []brokerView{}, newTable("CLUSTER | BROKER | ID | ROLE | ADDRESS")
+	for _, g := range groups {
+		for _, id := range slices.Sorted(maps.Keys(g.Addrs)) {
+			v := brokerView{g.Cluster, g.BrokerName, id, "slave", g.Addrs[id]}
+			if id == protocol.MasterID {
+				v.Role = "master"
+			}
+			views = append(views, v)
+			t.add(v.Cluster, v.Name, v.ID, v.Role, v.Addr)
+		}
+	}
+	return views, t
+}
+
+func listBrokers(ctx context.Context, s *session, _ []string) error {
+	groups, err := s.brokerGroups(ctx)
+	if err != nil {
+		return err
+	}
+	return s.show(brokerViews(groups...))
+}
+
+// replicaView is a slave as its master sees it. Positions count records at PocketMQ, and
+// bytes at RocketMQ.
+type replicaView struct {
+	Addr   string `json:"addr"` // of its replication connection
+	Acked  int64  `json:"acked"`
+	Lag    int64  `json:"lag"`
+	InSync bool   `json:"inSync"`
+}
+
+func describeBroker(ctx context.Context, s *session, args []string) error {
+	g, err := s.brokerGroup(ctx, args[0])
+	if err != nil {
+		return err
+	}
+	members, memberTable := brokerViews(g)
+	view := struct {
+		Members []brokerView  `json:"members"`
+		LogEnd  *int64        `json:"logEnd,omitempty"` // of the master
+		Slaves  []replicaView `json:"slaves"`
+	}{Members: members, Slaves: []replicaView{}}
+	master, ok := g.Addrs[protocol.MasterID]
+	if !ok {
+		return errors.Join(fmt.Errorf("%s has no master", g.BrokerName), s.show(view, memberTable))
+	}
+	status, err := request(ctx, s, master, &protocol.GetHAStatusRequest{})
+	if errors.Is(err, pocketmq.ErrNotSupported) { // RocketMQ 4
+		return s.show(view, memberTable)
+	} else if err != nil {
+		return errors.Join(err, s.show(view, memberTable))
+	}
+	view.LogEnd = &status.End
+	tables, slaves := []*table{memberTable, newTable("").add("log end", status.End)}, newTable("SLAVE CONNECTION | ACKED | LAG | IN SYNC")
+	for _, slave := range status.Slaves {
+		view.Slaves = append(view.Slaves, replicaView{slave.Addr, slave.Acked, slave.Lag, slave.InSync})
+		slaves.add(slave.Addr, slave.Acked, slave.Lag, slave.InSync)
+	}
+	if len(status.Slaves) > 0 {
+		tables = append(tables, slaves)
+	}
+	return s.show(view, tables...)
+}
+
+// brokerTableCommand returns a command that prints the names and values that one broker reports.
+func brokerTableCommand(f *clientFlags, name, short string, fetch func(ctx context.Context, s *session, addr string) (map[string]string, error)) *cobra.Command {
+	cmd := &cobra.Command{Use: name + " NAME", Short: short, Args: wantArgs("broker group"), Example: "  pocketmq broker " + name + " broker-a"}
+	id := cmd.Flags().Int64("id", 0, "the member with this `ID` in pocketmq broker list (default: the master)")
+	return f.command(cmd, func(ctx context.Context, s *session, args []string) error {
+		g, err := s.brokerGroup(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		addr, ok := g.Addrs[*id]
+		if !ok {
+			return fmt.Errorf("%s has no member %d: see pocketmq broker list", g.BrokerName, *id)
+		}
+		values, err := fetch(ctx, s, addr)
+		if err != nil {
+			return err
+		}
+		t := newTable("")
+		for _, key := range slices.Sorted(maps.Keys(values)) {
+			if isSecretKey(key) && values[key] != "" { // RocketMQ reports its credentials
+				values[key] = "[redacted]"
+			}
+			t.add(key, values[key])
+		}
+		return s.show(values, t)
+	}, (*session).brokerNames)
+}

@@ -1,0 +1,382 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+func groupCommand(env *environment) *cobra.Command {
+	f := &clientFlags{env: env}
+	ofGroup := func(name, short string, act action) *cobra.Command {
+		return f.command(&cobra.Command{
+			Use: name + " GROUP", Short: short, Args: wantArgs("group"), Example: "  pocketmq group " + name + " billing",
+		}, act, (*session).groupNames)
+	}
+	cmd := parentCommand("group", "inspect and manage consumer groups",
+		groupListCommand(f), groupSettingsCommand(f, true), groupSettingsCommand(f, false), groupResetCommand(f), deadLettersCommand(f),
+		ofGroup("describe", "show a group's settings, members and lag", describeGroup),
+		ofGroup("lag", "show a group's offset and lag in each queue", showLag),
+		ofGroup("members", "show a group's members and their queues", showMembers),
+		ofGroup("delete", "delete a group with its offsets and pending retries", deleteGroup))
+	cmd.Example = "  pocketmq group list\n  pocketmq group lag billing"
+	return f.define(cmd)
+}
+
+// isSystemGroup reports whether brokers create the group themselves.
+// Java: SubscriptionGroupManager.init.
+func isSystemGroup(name string) bool {
+	return message.IsSystemGroup(name) || strings.HasPrefix(name, "CID_ONS") ||
+		slices.Contains([]string{readerGroup, "FILTERSRV_CONSUMER", "SELF_TEST_C_GROUP"}, name)
+}
+
+// groupConfigs returns the groups of all brokers. If they disagree, the first broker wins.
+// After an error the result lacks the groups of some brokers.
+func (s *session) groupConfigs(ctx context.Context) (map[string]protocol.GroupConfig, error) {
+	brokers, err := s.brokerGroups(ctx)
+	configs, errs := make(map[string]protocol.GroupConfig), []error{err}
+	for _, b := range slices.Backward(brokers) {
+		r, err := request(ctx, s, readableAddr(b.Addrs), &protocol.GetAllGroupConfigRequest{})
+		if errs = append(errs, err); err == nil {
+			for _, g := range r.Groups {
+				configs[g.Name] = g
+			}
+		}
+	}
+	return configs, errors.Join(errs...)
+}
+
+func (s *session) groupNames(ctx context.Context) ([]string, error) {
+	configs, err := s.groupConfigs(ctx)
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(configs)), isSystemGroup), err
+}
+
+// groupSettings fails for a group that no broker has. It returns nil if the settings cannot
+// be read, as without an admin account; the caller's own requests report other errors.
+func (s *session) groupSettings(ctx context.Context, group string) (*groupSettingsView, error) {
+	if err := message.ValidateGroup(group); err != nil {
+		return nil, err
+	}
+	configs, err := s.groupConfigs(ctx)
+	if c, ok := configs[group]; ok {
+		return settingsViewOf(c), nil
+	}
+	if err == nil {
+		return nil, fmt.Errorf("no broker has a group %s: see pocketmq group list", group)
+	}
+	return nil, nil
+}
+
+type groupSettingsView struct {
+	Group        string `json:"group"`
+	Consume      bool   `json:"consume"`
+	Broadcast    bool   `json:"broadcast"`
+	MaxReconsume int    `json:"maxReconsume"`
+	RetryQueues  int    `json:"retryQueues"`
+}
+
+func settingsViewOf(c protocol.GroupConfig) *groupSettingsView {
+	return &groupSettingsView{c.Name, c.ConsumeEnable, c.ConsumeBroadcastEnable, c.RetryMaxTimes, c.RetryQueues}
+}
+
+func settingsTable(views ...*groupSettingsView) *table {
+	t := newTable("GROUP | CONSUME | BROADCAST | MAX RECONSUME | RETRY QUEUES")
+	for _, v := range views {
+		t.add(v.Group, v.Consume, v.Broadcast, v.MaxReconsume, v.RetryQueues)
+	}
+	return t
+}
+
+func groupListCommand(f *clientFlags) *cobra.Command {
+	var all bool
+	cmd := &cobra.Command{Use: "list", Short: "list consumer groups with their settings", Args: wantArgs(), Example: "  pocketmq group list --json"}
+	cmd.Flags().BoolVar(&all, "all", false, "include system groups")
+	return f.command(cmd, func(ctx context.Context, s *session, _ []string) error {
+		configs, err := s.groupConfigs(ctx)
+		if err != nil && len(configs) == 0 {
+			return err
+		}
+		views := []*groupSettingsView{}
+		for _, name := range slices.Sorted(maps.Keys(configs)) {
+			if all || !isSystemGroup(name) {
+				views = append(views, settingsViewOf(configs[name]))
+			}
+		}
+		return errors.Join(err, s.show(views, settingsTable(views...)))
+	})
+}
+
+// groupSettingsCommand returns create or update.
+func groupSettingsCommand(f *clientFlags, create bool) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "update GROUP", Short: "change the given settings of a group", Args: wantArgs("group"),
+		Example: "  pocketmq group update billing --consume=false",
+	}
+	flags := cmd.Flags()
+	flags.SortFlags = false
+	consume := flags.Bool("consume", true, "allow the group to consume")
+	broadcast := flags.Bool("broadcast", true, "allow broadcasting members")
+	maxReconsume := flags.Uint("max-reconsume", 16, "retry a message `N` times before it becomes a dead letter")
+	retryQueues := flags.Uint("retry-queues", 1, "`N` queues of the retry topic; 0 drops failed messages")
+	ifMissing, complete := false, []lister{(*session).groupNames}
+	if create {
+		cmd.Use, cmd.Short, cmd.Example = "create GROUP", "create a consumer group on every master", "  pocketmq group create shipping --max-reconsume 3"
+		flags.BoolVar(&ifMissing, "if-missing", false, "succeed without a change if the group exists")
+		complete = nil
+	}
+	return f.command(cmd, func(ctx context.Context, s *session, args []string) error {
+		name := args[0]
+		configs, err := s.groupConfigs(ctx)
+		old, exists := configs[name]
+		switch {
+		case err != nil:
+			return err
+		case exists && ifMissing:
+			return s.done("kept", "group", name)
+		case exists && create:
+			return fmt.Errorf("group %s exists: change it with pocketmq group update", name)
+		case !exists && !create:
+			return fmt.Errorf("no broker has a group %s: see pocketmq group list", name)
+		}
+		keeps := func(flag string) bool { return exists && !flags.Changed(flag) }
+		if keeps("consume") {
+			*consume = old.ConsumeEnable
+		}
+		if keeps("broadcast") {
+			*broadcast = old.ConsumeBroadcastEnable
+		}
+		if keeps("max-reconsume") {
+			*maxReconsume = uint(max(old.RetryMaxTimes, 0))
+		}
+		if keeps("retry-queues") {
+			*retryQueues = uint(max(old.RetryQueues, 0))
+		}
+		if err := s.admin.CreateGroup(ctx, pocketmq.GroupConfig{
+			Name: name, ConsumeDisabled: !*consume, BroadcastDisabled: !*broadcast,
+			MaxReconsume: cmp.Or(int(*maxReconsume), none), RetryQueues: cmp.Or(int(*retryQueues), none),
+		}); err != nil {
+			return err
+		}
+		return s.done(map[bool]string{true: "created", false: "updated"}[create], "group", name)
+	}, complete...)
+}
+
+func deleteGroup(ctx context.Context, s *session, args []string) error {
+	group := args[0]
+	if _, err := s.groupSettings(ctx, group); err != nil {
+		return err
+	}
+	members, err := s.admin.Members(ctx, group)
+	if err == nil && len(members) > 0 {
+		err = fmt.Errorf("group %s has %s, which would create it again: stop them first", group, count(int64(len(members)), "member"))
+	}
+	if err == nil {
+		err = s.admin.DeleteGroup(ctx, group)
+	}
+	if err != nil {
+		return err
+	}
+	return s.done("deleted", "group", group)
+}
+
+type lagView struct {
+	Lag    int64          `json:"lag"`
+	Queues []queueLagView `json:"queues"`
+}
+
+type queueLagView struct {
+	Topic        string    `json:"topic"`
+	Broker       string    `json:"broker"`
+	Queue        int       `json:"queue"`
+	Committed    int64     `json:"committed"` // -1 = none
+	MaxOffset    int64     `json:"maxOffset"`
+	Lag          int64     `json:"lag"`
+	InFlight     int64     `json:"inFlight"`
+	LastConsumed time.Time `json:"lastConsumed,omitzero"`
+}
+
+func lagOf(queues []pocketmq.QueueLag) (lagView, []*table) {
+	view, t := lagView{Queues: []queueLagView{}}, newTable("TOPIC | BROKER | QUEUE | COMMITTED | MAX | LAG | IN FLIGHT | LAST CONSUMED")
+	for _, q := range queues {
+		view.Lag += q.Lag
+		view.Queues = append(view.Queues, queueLagView{q.Queue.Topic, q.Queue.BrokerName, q.Queue.QueueID, q.Committed, q.Max, q.Lag, q.InFlight, q.LastConsumed.UTC()})
+		t.add(q.Queue.Topic, q.Queue.BrokerName, q.Queue.QueueID, offsetCell(q.Committed), q.Max, q.Lag, q.InFlight, q.LastConsumed)
+	}
+	return view, []*table{t, newTable("").add("total lag", view.Lag)}
+}
+
+func offsetCell(offset int64) string {
+	if offset < 0 {
+		return ""
+	}
+	return fmt.Sprint(offset)
+}
+
+func showLag(ctx context.Context, s *session, args []string) error {
+	queues, err := s.admin.Lag(ctx, args[0])
+	if len(queues) == 0 && err == nil {
+		_, err = s.groupSettings(ctx, args[0])
+	}
+	if len(queues) == 0 && err != nil {
+		return err
+	}
+	view, tables := lagOf(queues)
+	return errors.Join(err, s.show(view, tables...))
+}
+
+type memberView struct {
+	ClientID      string            `json:"clientId"`
+	Addr          string            `json:"addr"`
+	Subscriptions map[string]string `json:"subscriptions"`
+	Queues        []string          `json:"queues"` // TOPIC/BROKER/ID
+}
+
+func membersOf(g pocketmq.GroupStatus) ([]memberView, *table) {
+	views, t := []memberView{}, newTable("CLIENT | ADDRESS | SUBSCRIPTIONS | QUEUES")
+	for _, m := range g.Members {
+		v := memberView{m.ClientID, m.Addr, m.Subscriptions, []string{}}
+		for _, q := range m.Assigned {
+			v.Queues = append(v.Queues, fmt.Sprintf("%s/%s/%d", q.Topic, q.BrokerName, q.QueueID))
+		}
+		views = append(views, v)
+		t.add(v.ClientID, v.Addr, pairs(v.Subscriptions), v.Queues)
+	}
+	return views, t
+}
+
+// groupStatus returns nil if there is nothing to show, and may return a part with an error.
+func (s *session) groupStatus(ctx context.Context, group string) (*pocketmq.GroupStatus, *groupSettingsView, error) {
+	g, err := s.admin.Group(ctx, group)
+	empty := len(g.Members)+len(g.Queues) == 0
+	if err != nil && empty {
+		return nil, nil, err
+	}
+	settings, unknown := s.groupSettings(ctx, group)
+	if unknown != nil && empty {
+		return nil, nil, unknown
+	}
+	return &g, settings, err
+}
+
+func showMembers(ctx context.Context, s *session, args []string) error {
+	g, _, err := s.groupStatus(ctx, args[0])
+	if g == nil {
+		return err
+	}
+	return errors.Join(err, s.show(membersOf(*g)))
+}
+
+func describeGroup(ctx context.Context, s *session, args []string) error {
+	g, settings, err := s.groupStatus(ctx, args[0])
+	if g == nil {
+		return err
+	}
+	members, memberTable := membersOf(*g)
+	lag, lagTables := lagOf(g.Queues)
+	view := struct {
+		Group    string             `json:"group"`
+		Model    string             `json:"model"`
+		Orderly  bool               `json:"orderly"`
+		Conflict string             `json:"conflict,omitempty"` // between the members' subscriptions
+		Settings *groupSettingsView `json:"settings,omitempty"`
+		Members  []memberView       `json:"members"`
+		lagView
+	}{args[0], strings.ToLower(fmt.Sprint(g.Model)), g.Orderly, g.Differ, settings, members, lag}
+	summary := newTable("").add("group", view.Group).add("model", view.Model).add("orderly", view.Orderly)
+	if settings != nil {
+		summary.add("consume", settings.Consume).add("broadcast", settings.Broadcast).add("max reconsume", settings.MaxReconsume).add("retry queues", settings.RetryQueues)
+	}
+	if g.Differ != "" {
+		summary.add("conflict", g.Differ)
+	}
+	return errors.Join(err, s.show(view, append([]*table{summary, memberTable}, lagTables...)...))
+}
+
+type resetView struct {
+	Broker string `json:"broker"`
+	Queue  int    `json:"queue"`
+	From   int64  `json:"from"` // -1 = no commit
+	To     int64  `json:"to"`
+}
+
+func groupResetCommand(f *clientFlags) *cobra.Command {
+	var to position
+	var dryRun bool
+	cmd := &cobra.Command{
+		Use: "reset GROUP TOPIC --to POSITION", Short: "move a group's offsets in a topic", Args: wantArgs("group", "topic"),
+		Long:    "Moves a group's offsets in all queues of a topic. Running members follow at once.\n\n" + positionHelp,
+		Example: "  pocketmq group reset billing orders --to first\n  pocketmq group reset billing orders --to 2h --dry-run",
+	}
+	to.define(cmd, "to", "the new `POSITION`; required")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "print the new offsets without moving the group")
+	return f.command(cmd, func(ctx context.Context, s *session, args []string) error {
+		group, topic := args[0], args[1]
+		if !cmd.Flags().Changed("to") {
+			return usagef("missing --to: first, last or a time")
+		}
+		if _, err := s.groupSettings(ctx, group); err != nil {
+			return err
+		}
+		before, err := s.admin.Offsets(ctx, group, topic)
+		if err != nil {
+			return err
+		}
+		var after map[pocketmq.MessageQueue]int64
+		switch {
+		case dryRun:
+			after, _, err = s.offsetsAt(ctx, topic, to)
+		case to.last:
+			if err = s.admin.SkipBacklog(ctx, group, topic); err == nil {
+				after, err = s.admin.Offsets(ctx, group, topic)
+			}
+		default:
+			after, err = s.admin.ResetOffsets(ctx, group, topic, to.time)
+		}
+		if err != nil && len(after) == 0 {
+			return err
+		}
+		views, t := []resetView{}, newTable("BROKER | QUEUE | FROM | TO")
+		for _, q := range sortedQueues(after) {
+			from, ok := before[q]
+			if !ok {
+				from = none
+			}
+			views = append(views, resetView{q.BrokerName, q.QueueID, from, after[q]})
+			t.add(q.BrokerName, q.QueueID, offsetCell(from), after[q])
+		}
+		return errors.Join(err, s.show(views, t))
+	}, (*session).groupNames, (*session).topicNames)
+}
+
+func deadLettersCommand(f *clientFlags) *cobra.Command {
+	var list listFlags
+	cmd := &cobra.Command{
+		Use: "dead-letters GROUP", Short: "list the messages that a group has given up on", Args: wantArgs("group"),
+		Example: "  pocketmq group dead-letters billing --count 10",
+	}
+	list.define(cmd, "oldest")
+	return f.command(cmd, func(ctx context.Context, s *session, args []string) error {
+		found, err := s.deadLetters(ctx, args[0], list.limit()+1)
+		return list.show(s, found, err)
+	}, (*session).groupNames)
+}
+
+// deadLetters returns a group's oldest dead letters, up to limit.
+func (s *session) deadLetters(ctx context.Context, group string, limit int) ([]*pocketmq.MessageExt, error) {
+	found, err := s.collect(ctx, message.DLQTopic(group), position{}, time.Time{}, limit)
+	if errors.Is(err, pocketmq.ErrNoRoute) && len(found) == 0 { // the first dead letter creates the topic
+		_, err = s.groupSettings(ctx, group)
+	}
+	return found, err
+}

@@ -1,0 +1,153 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pocketmq/pocketmq"
+)
+
+// messageView is a message in JSON. It has Body if that is UTF-8, and otherwise BodyBase64.
+type messageView struct {
+	Topic          string            `json:"topic"`
+	Broker         string            `json:"broker"`
+	Queue          int               `json:"queue"`
+	Offset         int64             `json:"offset"`
+	ID             string            `json:"id"`
+	OffsetID       string            `json:"offsetId"`
+	Tag            string            `json:"tag,omitempty"`
+	Keys           []string          `json:"keys,omitempty"`
+	ShardingKey    string            `json:"shardingKey,omitempty"`
+	Properties     map[string]string `json:"properties,omitempty"`
+	Born           time.Time         `json:"born"`
+	BornHost       string            `json:"bornHost"`
+	Stored         time.Time         `json:"stored"`
+	ReconsumeTimes int               `json:"reconsumeTimes,omitempty"`
+	LastError      string            `json:"lastError,omitempty"`
+	Tombstone      bool              `json:"tombstone,omitempty"`
+	Body           *string           `json:"body,omitempty"`
+	BodyBase64     []byte            `json:"bodyBase64,omitempty"`
+}
+
+func viewOf(m *pocketmq.MessageExt) messageView {
+	v := messageView{
+		Topic: m.Topic, Broker: m.Queue.BrokerName, Queue: m.Queue.QueueID, Offset: m.QueueOffset, ID: m.MsgID, OffsetID: m.OffsetMsgID,
+		Tag: m.Tag, Keys: m.Keys, ShardingKey: m.ShardingKey, Properties: m.Properties,
+		Born: m.BornTime.UTC(), BornHost: m.BornHost.String(), Stored: m.StoreTime.UTC(),
+		ReconsumeTimes: m.ReconsumeTimes, LastError: m.LastError(), Tombstone: m.Tombstone,
+	}
+	if utf8.Valid(m.Body) {
+		v.Body = new(string(m.Body))
+	} else {
+		v.BodyBase64 = m.Body
+	}
+	return v
+}
+
+// place returns BROKER/QUEUE@OFFSET.
+func place(q pocketmq.MessageQueue, offset int64) string {
+	return fmt.Sprintf("%s/%d@%d", q.BrokerName, q.QueueID, offset)
+}
+
+// detailsOf shows everything about one message.
+func detailsOf(m *pocketmq.MessageExt) *table {
+	t := newTable("").add("topic", m.Topic).add("place", place(m.Queue, m.QueueOffset)).add("id", m.MsgID).add("offset id", m.OffsetMsgID).
+		add("tag", m.Tag).add("keys", m.Keys).add("sharding key", m.ShardingKey).
+		add("born", m.BornTime).add("born host", m.BornHost).add("stored", m.StoreTime).add("reconsumed", m.ReconsumeTimes)
+	if reason := m.LastError(); reason != "" {
+		t.add("last error", reason)
+	}
+	for _, p := range pairs(m.Properties) {
+		t.add("property", p)
+	}
+	return t.add("body", string(m.Body))
+}
+
+// maxCellRunes limits a body in a table.
+const maxCellRunes = 60
+
+func shortened(text string) string {
+	n := 0
+	for i := range text {
+		if n++; n > maxCellRunes {
+			return text[:i] + "..."
+		}
+	}
+	return text
+}
+
+// listFlags limits and prints a list of messages.
+type listFlags struct {
+	count int
+	all   bool
+}
+
+// define adds the flags. which says which messages a limited list has.
+func (l *listFlags) define(cmd *cobra.Command, which string) {
+	l.count = 100
+	cmd.Flags().Func("count", "list the "+which+" `N` messages (default: 100)", positiveFlag(&l.count))
+	cmd.Flags().BoolVar(&l.all, "all", false, "list all messages")
+}
+
+// limit leaves room to ask for one more, which tells show that the list is cut.
+func (l *listFlags) limit() int {
+	if l.all {
+		return math.MaxInt32 - 1
+	}
+	return min(l.count, math.MaxInt32-1)
+}
+
+// show prints the result of a search, which may be partial if err is set.
+func (l *listFlags) show(s *session, found []*pocketmq.MessageExt, err error) error {
+	if err != nil && len(found) == 0 {
+		return err
+	}
+	if len(found) > l.limit() {
+		found = found[:l.limit()]
+		defer fmt.Fprintf(s.env.err, "more than %s: raise --count, or use --all\n", count(int64(l.limit()), "message"))
+	}
+	failed := slices.ContainsFunc(found, func(m *pocketmq.MessageExt) bool { return m.LastError() != "" })
+	views, t := []messageView{}, newTable("STORED | PLACE | ID | TAG | KEYS | BODY"+map[bool]string{true: " | LAST ERROR"}[failed])
+	for _, m := range found {
+		views = append(views, viewOf(m))
+		row := []any{m.StoreTime, place(m.Queue, m.QueueOffset), m.MsgID, m.Tag, m.Keys, shortened(string(m.Body))}
+		if failed {
+			row = append(row, shortened(m.LastError()))
+		}
+		t.add(row...)
+	}
+	return errors.Join(err, s.show(views, t))
+}
+
+const timeHelp = `A time is "2026-01-31 14:30:00" or a prefix of it in local time, RFC 3339, Unix
+milliseconds, now, or an age such as 10m or 2d.`
+
+const positionHelp = "POSITION is first, last or a time.\n" + timeHelp
+
+// position is a place in all queues of a topic. The zero value is their beginning.
+type position struct {
+	last bool
+	time time.Time
+}
+
+func (p *position) define(cmd *cobra.Command, name, usage string) {
+	cmd.Flags().Func(name, usage, func(text string) (err error) {
+		*p = position{}
+		switch strings.ToLower(strings.TrimSpace(text)) {
+		case "first", "earliest", "beginning":
+		case "last", "latest", "end":
+			p.last = true
+		default:
+			p.time, err = parseTime(text, -1)
+		}
+		return err
+	})
+	completeFlag(cmd, name, cobra.FixedCompletions([]string{"first", "last"}, cobra.ShellCompDirectiveNoFileComp))
+}

@@ -1,0 +1,281 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+func topicCommand(env *environment) *cobra.Command {
+	f := &clientFlags{env: env}
+	cmd := parentCommand("topic", "list, create, describe and delete topics",
+		topicListCommand(f), topicCreateCommand(f), topicUpdateCommand(f),
+		f.command(&cobra.Command{
+			Use: "describe TOPIC", Short: "show a topic's settings, queues and consumer groups", Args: wantArgs("topic"),
+			Long:    "Shows a topic's settings, queues and consumer groups. A queue's MIN is its first\noffset, and MAX is the offset of its next message.",
+			Example: "  pocketmq topic describe orders",
+		}, describeTopic, (*session).topicNames),
+		f.command(&cobra.Command{
+			Use: "delete TOPIC", Short: "delete a topic with its messages and offsets", Args: wantArgs("topic"),
+			Example: "  pocketmq topic delete orders",
+		}, deleteTopic, (*session).topicNames))
+	cmd.Example = "  pocketmq topic list\n  pocketmq topic create payments --queues 4"
+	return f.define(cmd)
+}
+
+func topicListCommand(f *clientFlags) *cobra.Command {
+	var all bool
+	cmd := &cobra.Command{Use: "list", Short: "list topics", Args: wantArgs(), Example: "  pocketmq topic list --all"}
+	cmd.Flags().BoolVar(&all, "all", false, "include system, retry and dead-letter topics")
+	return f.command(cmd, func(ctx context.Context, s *session, _ []string) error {
+		names, err := s.topics(ctx, all)
+		if err != nil {
+			return err
+		}
+		t := newTable("")
+		for _, name := range names {
+			t.add(name)
+		}
+		return s.show(orEmpty(names), t)
+	})
+}
+
+func (s *session) topicNames(ctx context.Context) ([]string, error) { return s.topics(ctx, false) }
+
+func (s *session) topics(ctx context.Context, all bool) ([]string, error) {
+	groups, err := s.brokerGroups(ctx)
+	if err != nil {
+		return nil, err
+	}
+	names, err := s.admin.Topics(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var errs []error
+	return slices.DeleteFunc(names, func(name string) bool {
+		if !all && (message.IsRetryTopic(name) || message.IsDLQTopic(name) || slices.ContainsFunc(groups, func(g protocol.BrokerData) bool {
+			return message.IsSystemTopic(name, g.Cluster, g.BrokerName)
+		})) {
+			return true
+		}
+		if s.cluster == "" {
+			return false
+		}
+		_, err := s.route(ctx, name)
+		if !errors.Is(err, pocketmq.ErrNoRoute) {
+			errs = append(errs, err)
+		}
+		return err != nil
+	}), errors.Join(errs...)
+}
+
+// route returns a topic's route within the chosen cluster.
+func (s *session) route(ctx context.Context, topic string) (*pocketmq.TopicRoute, error) {
+	route, err := s.admin.Route(ctx, topic)
+	if err != nil || s.cluster == "" {
+		return route, err
+	}
+	route.Brokers = slices.DeleteFunc(route.Brokers, func(b pocketmq.BrokerData) bool { return b.Cluster != s.cluster })
+	route.Queues = slices.DeleteFunc(route.Queues, func(q pocketmq.QueueData) bool { return brokerAddr(route, q.BrokerName) == "" })
+	if len(route.Queues) == 0 {
+		return nil, fmt.Errorf("topic %s is not in cluster %s: %w", topic, s.cluster, pocketmq.ErrNoRoute)
+	}
+	return route, nil
+}
+
+// brokerAddr returns where to query a broker group of a route, or "".
+func brokerAddr(route *pocketmq.TopicRoute, name string) string {
+	if i := slices.IndexFunc(route.Brokers, func(b pocketmq.BrokerData) bool { return b.BrokerName == name }); i >= 0 {
+		return readableAddr(route.Brokers[i].Addrs)
+	}
+	return ""
+}
+
+// defineTopicFlags adds the settings that create and update share.
+func defineTopicFlags(f *clientFlags, cmd *cobra.Command, t *pocketmq.TopicConfig) {
+	flags := cmd.Flags()
+	flags.SortFlags = false
+	flags.Func("queues", "`N` queues on each broker group (new topics: 8)", positiveFlag(&t.ReadQueues))
+	flags.Func("write-queues", "send to only the first `N` queues (default: --queues)", positiveFlag(&t.WriteQueues))
+	flags.Func("perm", "`PERM`: rw, r or w (new topics: rw)", func(text string) error {
+		if _, err := oneOf(text, "2", "4", "6"); err == nil { // mqadmin's form
+			text = map[string]string{"2": "w", "4": "r", "6": "rw"}[strings.TrimSpace(text)]
+		}
+		i, err := oneOf(text, "rw", "r", "w")
+		t.Perm = []pocketmq.Perm{pocketmq.PermRead | pocketmq.PermWrite, pocketmq.PermRead, pocketmq.PermWrite}[i]
+		return err
+	})
+	flags.BoolVar(&t.Order, "order", false, "keep each sharding key on its queue even while the broker is down")
+	flags.Func("broker", "use only the broker group `NAME`; repeatable", func(text string) error {
+		t.Brokers = append(t.Brokers, splitList(text)...)
+		return nil
+	})
+	completeFlag(cmd, "broker", f.completion((*session).brokerNames))
+}
+
+func topicCreateCommand(f *clientFlags) *cobra.Command {
+	var t pocketmq.TopicConfig
+	var ifMissing bool
+	cmd := &cobra.Command{
+		Use: "create TOPIC", Short: "create a topic on every master", Args: wantArgs("topic"),
+		Example: "  pocketmq topic create payments --queues 4\n  pocketmq topic create orders --if-missing",
+	}
+	defineTopicFlags(f, cmd, &t)
+	cmd.Flags().BoolVar(&t.Compacted, "compacted", false, "keep only the latest message of each key")
+	cmd.Flags().BoolVar(&ifMissing, "if-missing", false, "succeed without a change if the topic exists")
+	return f.command(cmd, func(ctx context.Context, s *session, args []string) error {
+		t.Name = args[0]
+		switch _, err := s.route(ctx, t.Name); {
+		case err == nil && ifMissing:
+			return s.done("kept", "topic", t.Name)
+		case err == nil:
+			return fmt.Errorf("topic %s exists: change it with pocketmq topic update", t.Name)
+		case !errors.Is(err, pocketmq.ErrNoRoute):
+			return err
+		}
+		if err := s.admin.CreateTopic(ctx, t); err != nil {
+			return err
+		}
+		return s.done("created", "topic", t.Name)
+	})
+}
+
+func topicUpdateCommand(f *clientFlags) *cobra.Command {
+	var change pocketmq.TopicConfig
+	cmd := &cobra.Command{
+		Use: "update TOPIC", Short: "change a topic's queues or permissions", Args: wantArgs("topic"),
+		Long:    "Changes the given settings and keeps the others. --broker may name a broker group\nthat does not have the topic yet.",
+		Example: "  pocketmq topic update orders --queues 16",
+	}
+	defineTopicFlags(f, cmd, &change)
+	return f.command(cmd, func(ctx context.Context, s *session, args []string) error {
+		route, err := s.route(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		brokers := change.Brokers
+		for _, q := range route.Queues {
+			if change.Brokers == nil {
+				brokers = append(brokers, q.BrokerName)
+			}
+		}
+		for _, name := range brokers {
+			model := route.Queues[max(0, slices.IndexFunc(route.Queues, func(q pocketmq.QueueData) bool { return q.BrokerName == name }))]
+			// The route's permissions would include those of broker disable-writes.
+			old, err := request(ctx, s, brokerAddr(route, model.BrokerName), &protocol.GetTopicConfigRequest{Topic: args[0]})
+			if err != nil {
+				return err
+			}
+			t := pocketmq.TopicConfig{
+				Name: args[0], Brokers: []string{name}, Perm: cmp.Or(change.Perm, old.Config.Perm), Order: old.Config.Order,
+				ReadQueues: cmp.Or(change.ReadQueues, old.Config.ReadQueues), WriteQueues: cmp.Or(change.WriteQueues, change.ReadQueues, old.Config.WriteQueues),
+				Compacted: old.Config.Attributes.Map()["cleanup.policy"] == "COMPACTION", Priority: old.Config.Attributes.Map()["message.type"] == "PRIORITY",
+			}
+			if cmd.Flags().Changed("order") {
+				t.Order = change.Order
+			}
+			if err := s.admin.CreateTopic(ctx, t); err != nil {
+				return err
+			}
+		}
+		return s.done("updated", "topic", args[0])
+	}, (*session).topicNames)
+}
+
+func deleteTopic(ctx context.Context, s *session, args []string) error {
+	_, err := s.route(ctx, args[0])
+	if err == nil {
+		err = s.admin.DeleteTopic(ctx, args[0])
+	}
+	if err != nil {
+		return err
+	}
+	return s.done("deleted", "topic", args[0])
+}
+
+type topicView struct {
+	Topic   string            `json:"topic"`
+	Ordered bool              `json:"ordered"`
+	Groups  []string          `json:"groups"` // empty without an admin account
+	Brokers []topicBrokerView `json:"brokers"`
+	Queues  []queueView       `json:"queues"`
+}
+
+type topicBrokerView struct {
+	Broker      string            `json:"broker"`
+	ReadQueues  int               `json:"readQueues"`
+	WriteQueues int               `json:"writeQueues"`
+	Perm        string            `json:"perm"`
+	Attributes  map[string]string `json:"attributes,omitempty"`
+}
+
+type queueView struct {
+	Broker     string    `json:"broker"`
+	Queue      int       `json:"queue"`
+	MinOffset  int64     `json:"minOffset"`
+	MaxOffset  int64     `json:"maxOffset"`
+	LastStored time.Time `json:"lastStored,omitzero"`
+}
+
+func describeTopic(ctx context.Context, s *session, args []string) error {
+	topic := args[0]
+	route, err := s.route(ctx, topic)
+	if err != nil {
+		return err
+	}
+	stats, err := s.admin.TopicStats(ctx, topic)
+	errs := []error{err}
+	view := topicView{Topic: topic, Ordered: route.OrderConf != "", Groups: []string{}, Queues: []queueView{}}
+	brokers, queues := newTable("BROKER | READ QUEUES | WRITE QUEUES | PERM | ATTRIBUTES"), newTable("BROKER | QUEUE | MIN | MAX | LAST STORED")
+	for _, q := range route.Queues {
+		b := topicBrokerView{Broker: q.BrokerName, ReadQueues: q.ReadQueues, WriteQueues: q.WriteQueues, Perm: q.Perm.String()}
+		addr := brokerAddr(route, q.BrokerName)
+		config, err := request(ctx, s, addr, &protocol.GetTopicConfigRequest{Topic: topic})
+		if err == nil {
+			b.Attributes = config.Config.Attributes.Map()
+		}
+		if err == nil || errors.Is(err, pocketmq.ErrNotSupported) { // RocketMQ 4 has no attributes
+			var consumers *protocol.GetTopicConsumersResponse
+			if consumers, err = request(ctx, s, addr, &protocol.GetTopicConsumersRequest{Topic: topic}); err == nil {
+				view.Groups = append(view.Groups, consumers.Groups...)
+			}
+		}
+		if !errors.Is(err, pocketmq.ErrAccessDenied) {
+			errs = append(errs, err)
+		}
+		view.Brokers = append(view.Brokers, b)
+		brokers.add(b.Broker, b.ReadQueues, b.WriteQueues, b.Perm, pairs(b.Attributes))
+	}
+	slices.Sort(view.Groups)
+	view.Groups = slices.Compact(view.Groups)
+	for _, q := range sortedQueues(stats) {
+		st := stats[q]
+		view.Queues = append(view.Queues, queueView{q.BrokerName, q.QueueID, st.MinOffset, st.MaxOffset, st.LastStoreTime.UTC()})
+		queues.add(q.BrokerName, q.QueueID, st.MinOffset, st.MaxOffset, st.LastStoreTime)
+	}
+	summary := newTable("").add("topic", topic).add("ordered", view.Ordered).add("groups", view.Groups)
+	return errors.Join(append(errs, s.show(view, summary, brokers, queues))...)
+}
+
+func sortedQueues[V any](m map[pocketmq.MessageQueue]V) []pocketmq.MessageQueue {
+	return slices.SortedFunc(maps.Keys(m), pocketmq.MessageQueue.Compare)
+}
+
+// pairs returns NAME=VALUE, sorted.
+func pairs(m map[string]string) (list []string) {
+	for _, name := range slices.Sorted(maps.Keys(m)) {
+		list = append(list, name+"="+m[name])
+	}
+	return list
+}
