@@ -40,7 +40,7 @@ func openBrowser(t *testing.T) *browser {
 	require.NoError(t, err)
 	profile, err := os.MkdirTemp("", "chromium") // not t.TempDir: child processes may outlive the browser
 	require.NoError(t, err)
-	cmd := exec.Command(*chromium, "--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--no-first-run", "--no-proxy-server",
+	cmd := exec.Command(*chromium, "--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage", "--no-first-run", "--hide-scrollbars", "--no-proxy-server",
 		"--disable-background-networking", "--disable-component-update", "--disable-sync", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 		"--remote-debugging-pipe", "--user-data-dir="+profile)
 	cmd.ExtraFiles = []*os.File{theirIn, theirOut}

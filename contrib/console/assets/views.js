@@ -67,7 +67,7 @@ function ownership(s, g) {
   const oneTopic = new Set(queues.map(q => q.topic)).size === 1;
   const row = (name, kind, held) => el('div', {class: 'owner'}, el('span', {class: `legend ${kind}`}, name),
     el('div', {class: 'row'}, held.length === 0 ? el('span', {class: 'muted'}, 'no queue') : held.slice(0, 64).map(q =>
-      el('span', {class: `queue ${kind}`, title: `${q.topic}, lag ${count(q.lag)}`}, oneTopic ? '' : `${q.topic} `, queueName(q), ' ', el('b', {}, count(q.lag)))),
+      el('span', {class: `queue ${kind}`, title: `${q.topic}, lag ${count(q.lag)}`}, oneTopic ? '' : `${q.topic} `, queueName(q), ' · lag ', el('b', {}, count(q.lag)))),
     held.length > 64 && `and ${count(held.length - 64)} more`));
   const unowned = queues.filter(q => q.owners.length === 0), path = `groups/${escape(g.name)}`;
   return el('div', {class: 'card', 'data-key': g.name},
