@@ -1,0 +1,185 @@
+// Command bench measures PocketMQ beside embedded NATS JetStream and franz-go's kfake, and
+// prints a Markdown table. It is a module of its own, so the library depends on neither.
+//
+//	go -C bench run .
+//	go -C bench run . -only 'batch|async' -sizes 128 -runs 1
+//	go -C bench run . -cell batch/pocketmq/128 -cpuprofile /tmp/cpu.prof
+//
+// Every measurement runs in a new process with a new directory.
+package main
+
+import (
+	"cmp"
+	"errors"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"regexp"
+	"runtime/pprof"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// comparison is one row of the table.
+type comparison struct {
+	workload, ours, peer string
+	target               float64 // ratio of ours to the peer's figure, at 128 bytes
+}
+
+var comparisons = []comparison{
+	{"send", "pocketmq", "nats", 7}, {"send", "pocketmq-tcp", "nats-tcp", 2.5},
+	{"send64", "pocketmq", "kfake", 3}, {"send64", "pocketmq-tcp", "kfake", 1.2},
+	{"batch", "pocketmq", "kfake", 1}, {"batch", "pocketmq-tcp", "kfake", 0.7},
+	{"async", "pocketmq", "nats", 4}, {"async", "pocketmq-tcp", "nats-tcp", 2.5},
+	{"consume", "pocketmq", "kfake", 1.3}, {"consume", "pocketmq-tcp", "kfake", 0.8},
+	{"latency", "pocketmq", "nats", 0.3}, {"latency", "pocketmq-tcp", "nats-tcp", 1},
+	{"groups", "pocketmq", "kfake", 1.2}, {"groups", "pocketmq-tcp", "kfake", 0.6},
+	{"fsync", "pocketmq", "kfake", 3},
+	{"memory", "pocketmq", "nats", 1.2},
+	{"catchup", "pocketmq", "kfake", 2}, {"catchup", "pocketmq-tcp", "kfake", 1},
+}
+
+// cell is one measurement.
+type cell struct {
+	workload, system string
+	size             int // bytes of a body
+}
+
+func (c cell) String() string { return fmt.Sprintf("%s/%s/%d", c.workload, c.system, c.size) }
+
+// results holds the figure of each run.
+type results map[cell][]float64
+
+func (r results) median(c cell) float64 { return slices.Sorted(slices.Values(r[c]))[len(r[c])/2] }
+
+func (r results) ratio(c comparison, size int) float64 {
+	return r.median(cell{c.workload, c.ours, size}) / r.median(cell{c.workload, c.peer, size})
+}
+
+func main() {
+	only := flag.String("only", "", "run the workloads that match this `regexp`")
+	sizes := flag.String("sizes", "128,1024", "body sizes in bytes, at least 8")
+	runs := flag.Int("runs", 3, "measurements per figure")
+	chart := flag.String("svg", "", "write a chart of the first size to this `file`")
+	one := flag.String("cell", "", "measure one `workload/system/size` in this process")
+	profile := flag.String("cpuprofile", "", "with -cell, write a CPU profile to this `file`")
+	flag.Parse()
+	var err error
+	switch {
+	case flag.NArg() > 0 || *runs < 1 || *profile != "" && *one == "":
+		err = errors.New("bad arguments: see -h")
+	case *one != "":
+		err = measureHere(*one, *profile)
+	default:
+		err = compare(*only, *sizes, *runs, *chart)
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "bench:", err)
+		os.Exit(1)
+	}
+}
+
+func compare(only, sizeList string, runs int, chart string) error {
+	pattern, err := regexp.Compile(only)
+	if err != nil {
+		return err
+	}
+	rows := slices.DeleteFunc(slices.Clone(comparisons), func(c comparison) bool { return !pattern.MatchString(c.workload) })
+	if len(rows) == 0 {
+		return fmt.Errorf("no workload matches %q: there are %s", only, names(workloads))
+	}
+	var sizes []int
+	for text := range strings.SplitSeq(sizeList, ",") {
+		size, err := parseSize(text)
+		if err != nil {
+			return err
+		}
+		sizes = append(sizes, size)
+	}
+	r := make(results)
+	for run := range runs { // outermost, so that a drift of the machine hits all systems
+		for _, size := range sizes {
+			for _, row := range rows {
+				for _, c := range []cell{{row.workload, row.ours, size}, {row.workload, row.peer, size}} {
+					if len(r[c]) > run {
+						continue
+					}
+					figure, err := measureApart(c)
+					if err != nil {
+						return fmt.Errorf("%v: %w", c, err)
+					}
+					fmt.Fprintf(os.Stderr, "run %d %v %.0f\n", run+1, c, figure)
+					r[c] = append(r[c], figure)
+				}
+			}
+		}
+	}
+	fmt.Print(table(rows, sizes, r))
+	if chart == "" {
+		return nil
+	}
+	return os.WriteFile(chart, []byte(barChart(rows, sizes[0], r)), 0o644)
+}
+
+func parseSize(text string) (int, error) {
+	size, err := strconv.Atoi(strings.TrimSpace(text))
+	if err != nil || size < 8 || size > 4096 {
+		return 0, fmt.Errorf("size %q must be from 8 to 4096", text)
+	}
+	return size, nil
+}
+
+func measureApart(c cell) (float64, error) {
+	self, err := os.Executable()
+	if err != nil {
+		return 0, err
+	}
+	cmd := exec.Command(self, "-cell", c.String())
+	cmd.Stderr = os.Stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return 0, err
+	}
+	return strconv.ParseFloat(strings.TrimSpace(string(out)), 64)
+}
+
+func measureHere(name, profile string) error {
+	parts := append(strings.Split(name, "/"), "", "")
+	w, open := workloads[parts[0]], systems[parts[1]]
+	size, err := parseSize(cmp.Or(parts[2], "128"))
+	if err != nil || w.run == nil || open == nil {
+		return fmt.Errorf("cell %q must be WORKLOAD/SYSTEM/SIZE, with one of %s and one of %s", name, names(workloads), names(systems))
+	}
+	dir, err := os.MkdirTemp("", "bench")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(dir)
+	baseline, err := residentMiB()
+	if err != nil && parts[0] == "memory" {
+		return err
+	}
+	b, err := open(dir, parts[0] == "fsync")
+	if err != nil {
+		return err
+	}
+	defer b.close()
+	if profile != "" {
+		f, err := os.Create(profile)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		if err := pprof.StartCPUProfile(f); err != nil {
+			return err
+		}
+		defer pprof.StopCPUProfile()
+	}
+	figure, err := w.run(trial{b, size, baseline})
+	if err == nil {
+		fmt.Printf("%.1f\n", figure)
+	}
+	return err
+}

@@ -1,0 +1,89 @@
+package main
+
+import (
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+)
+
+func (c comparison) title() string {
+	if strings.HasSuffix(c.ours, "-tcp") {
+		return workloads[c.workload].title + ", TCP"
+	}
+	return workloads[c.workload].title
+}
+
+// advantage turns a ratio into one where higher is better.
+func (c comparison) advantage(ratio float64) float64 {
+	if workloads[c.workload].unit != "" {
+		return 1 / ratio
+	}
+	return ratio
+}
+
+// figure rounds to three digits.
+func figure(v float64, unit string) string {
+	rounded, _ := strconv.ParseFloat(fmt.Sprintf("%.3g", v), 64)
+	if unit != "" {
+		return fmt.Sprint(rounded, " ", unit)
+	}
+	digits := fmt.Sprintf("%.0f", rounded)
+	for i := len(digits) - 3; i > 0; i -= 3 {
+		digits = digits[:i] + "," + digits[i:]
+	}
+	return digits
+}
+
+// table marks in bold the ratios at 128 bytes that miss their target.
+func table(rows []comparison, sizes []int, r results) string {
+	var b strings.Builder
+	b.WriteString("| Workload | Peer | Target |")
+	for _, size := range sizes {
+		fmt.Fprintf(&b, " %d B | Ratio |", size)
+	}
+	fmt.Fprintf(&b, "\n|%s\n", strings.Repeat("---|", 3+2*len(sizes)))
+	for _, c := range rows {
+		unit, bound := workloads[c.workload].unit, "≥"
+		if unit != "" {
+			bound = "≤"
+		}
+		fmt.Fprintf(&b, "| %s | %s | %s %v |", c.title(), c.peer, bound, c.target)
+		for _, size := range sizes {
+			ratio := fmt.Sprintf("%.2f", r.ratio(c, size))
+			if size == 128 && c.advantage(r.ratio(c, size)) < c.advantage(c.target) {
+				ratio = "**" + ratio + "**"
+			}
+			fmt.Fprintf(&b, " %s | %s |", figure(r.median(cell{c.workload, c.ours, size}), unit), ratio)
+		}
+		b.WriteString("\n")
+	}
+	return b.String()
+}
+
+// barChart draws each advantage from 1, on a logarithmic axis.
+func barChart(rows []comparison, size int, r results) string {
+	const top, step, parity, perDoubling = 58, 22, 420, 70
+	x := func(advantage float64) float64 { return parity + perDoubling*min(max(math.Log2(advantage), -2), 4) }
+	bottom := top + step*len(rows)
+	var b strings.Builder
+	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 760 %d" font-family="sans-serif" font-size="12" fill="#1b2430">
+<rect width="100%%" height="100%%" fill="#fff"/>
+<text x="12" y="22" font-size="14" font-weight="bold">PocketMQ's advantage over its peer, with %d-byte messages</text>
+<text x="12" y="40" fill="#5c6878">To the right of 1× PocketMQ is ahead. The black mark is the target.</text>
+`, bottom+28, size)
+	for v := 0.25; v <= 16; v *= 2 {
+		fmt.Fprintf(&b, `<path d="M%.0f %dV%d" stroke="#dbe0e8"/><text x="%.0[1]f" y="%[4]d" text-anchor="middle">%v×</text>`+"\n", x(v), top-4, bottom, bottom+16, v)
+	}
+	for i, c := range rows {
+		v, y, color := c.advantage(r.ratio(c, size)), top+i*step, "#1f62d0"
+		if v < 1 {
+			color = "#c9701a"
+		}
+		fmt.Fprintf(&b, `<text x="12" y="%d">%s <tspan fill="#5c6878">vs %s</tspan></text>`, y+12, c.title(), c.peer)
+		fmt.Fprintf(&b, `<rect x="%.0f" y="%d" width="%.0f" height="15" fill="%s"/>`, min(x(v), parity), y, math.Abs(x(v)-parity), color)
+		fmt.Fprintf(&b, `<path d="M%.0f %dv19" stroke="#000" stroke-width="2"/>`, x(c.advantage(c.target)), y-2)
+		fmt.Fprintf(&b, `<text x="750" y="%d" text-anchor="end">%.2f×</text>`+"\n", y+12, v)
+	}
+	return b.String() + "</svg>\n"
+}

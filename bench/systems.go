@@ -1,0 +1,203 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+	"github.com/pocketmq/pocketmq"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+const (
+	benchTopic = "bench"
+	peerWindow = 4096 // unacknowledged asynchronous sends of the peers
+)
+
+// broker is one system with one queue on disk, and its client.
+type broker struct {
+	send    func(body []byte) error
+	async   func(body []byte) error
+	flush   func() error                // waits for the asynchronous sends
+	batch   func(bodies [][]byte) error // nil if the client batches by itself
+	consume func(group string, handle func(body []byte)) error
+	close   func()
+}
+
+// systems open a broker in dir. With fsync it syncs before it acknowledges.
+var systems = map[string]func(dir string, fsync bool) (*broker, error){
+	"pocketmq": func(dir string, fsync bool) (*broker, error) { return openPocketMQ(dir, fsync, pocketmq.InMemory()) },
+	"pocketmq-tcp": func(dir string, fsync bool) (*broker, error) {
+		return openPocketMQ(dir, fsync, pocketmq.TCP("127.0.0.1"))
+	},
+	"nats":     func(dir string, fsync bool) (*broker, error) { return openJetStream(dir, fsync, false) },
+	"nats-tcp": func(dir string, fsync bool) (*broker, error) { return openJetStream(dir, fsync, true) },
+	"kfake":    openKfake, // always over TCP
+}
+
+func names[V any](m map[string]V) string { return strings.Join(slices.Sorted(maps.Keys(m)), ", ") }
+
+// acks waits for asynchronous sends and keeps their first error.
+type acks struct {
+	pending sync.WaitGroup
+	first   sync.Once
+	err     error
+}
+
+func (a *acks) done(err error) {
+	if err != nil {
+		a.first.Do(func() { a.err = err })
+	}
+	a.pending.Done()
+}
+
+func (a *acks) wait() error {
+	a.pending.Wait()
+	return a.err
+}
+
+func openPocketMQ(dir string, fsync bool, transport pocketmq.Transport) (*broker, error) {
+	ctx, group := context.Background(), pocketmq.BrokerGroup{Name: "broker-a"}
+	if fsync {
+		group.Config.Flush = pocketmq.SyncFlush
+	}
+	c, err := pocketmq.StartCluster(ctx, pocketmq.ClusterConfig{Dir: dir, Transport: transport, Groups: []pocketmq.BrokerGroup{group}, Topics: map[string]int{benchTopic: 1}})
+	if err != nil {
+		return nil, err
+	}
+	p, err := c.StartProducer(ctx, pocketmq.ProducerConfig{})
+	if err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
+	var a acks
+	acked := func(_ *pocketmq.SendResult, err error) { a.done(err) }
+	return &broker{
+		send: func(body []byte) error {
+			_, err := p.Send(ctx, &pocketmq.Message{Topic: benchTopic, Body: body})
+			return err
+		},
+		async: func(body []byte) error {
+			a.pending.Add(1)
+			return p.SendAsync(ctx, &pocketmq.Message{Topic: benchTopic, Body: body}, acked)
+		},
+		flush: a.wait,
+		batch: func(bodies [][]byte) error {
+			values, msgs := make([]pocketmq.Message, len(bodies)), make([]*pocketmq.Message, len(bodies))
+			for i := range values {
+				values[i].Topic, values[i].Body, msgs[i] = benchTopic, bodies[i], &values[i]
+			}
+			_, err := p.SendBatch(ctx, msgs)
+			return err
+		},
+		consume: func(group string, handle func([]byte)) error {
+			_, err := c.StartConsumer(ctx, pocketmq.ConsumerConfig{
+				Group: group, Subscriptions: map[string]pocketmq.Filter{benchTopic: {}}, From: pocketmq.FromFirstOffset, Concurrency: 1, BatchSize: 32,
+				Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+					for _, m := range msgs {
+						handle(m.Body)
+					}
+					return nil
+				},
+			})
+			return err
+		},
+		close: func() { _ = c.Close() }, // the directory is deleted next
+	}, nil
+}
+
+func openJetStream(dir string, fsync, tcp bool) (*broker, error) {
+	s, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT, DontListen: !tcp, JetStream: true, StoreDir: dir, SyncAlways: fsync, NoLog: true, NoSigs: true})
+	if err != nil {
+		return nil, err
+	}
+	s.Start()
+	if !s.ReadyForConnections(10 * time.Second) {
+		return nil, errors.New("NATS did not start")
+	}
+	url, options := "", []nats.Option{nats.InProcessServer(s)}
+	if tcp {
+		url, options = s.ClientURL(), nil
+	}
+	conn, err := nats.Connect(url, options...)
+	if err != nil {
+		return nil, err
+	}
+	js, err := jetstream.New(conn, jetstream.WithPublishAsyncMaxPending(peerWindow))
+	if err != nil {
+		return nil, err
+	}
+	ctx := context.Background()
+	stream, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: benchTopic})
+	return &broker{
+		send: func(body []byte) error {
+			_, err := js.Publish(ctx, benchTopic, body)
+			return err
+		},
+		async: func(body []byte) error {
+			_, err := js.PublishAsync(benchTopic, body, jetstream.WithStallWait(time.Minute))
+			return err
+		},
+		flush: func() error { <-js.PublishAsyncComplete(); return nil },
+		consume: func(group string, handle func([]byte)) error {
+			c, err := stream.CreateConsumer(ctx, jetstream.ConsumerConfig{Durable: group})
+			if err == nil {
+				_, err = c.Consume(func(m jetstream.Msg) { handle(m.Data()); _ = m.Ack() }) // a lost ack only repeats it
+			}
+			return err
+		},
+		close: func() { conn.Close(); s.Shutdown(); s.WaitForShutdown() },
+	}, err
+}
+
+func openKfake(dir string, fsync bool) (*broker, error) {
+	options := []kfake.Opt{kfake.NumBrokers(1), kfake.DataDir(dir), kfake.SeedTopics(1, benchTopic)}
+	if fsync {
+		options = append(options, kfake.SyncWrites())
+	}
+	c, err := kfake.NewCluster(options...)
+	if err != nil {
+		return nil, err
+	}
+	seeds := kgo.SeedBrokers(c.ListenAddrs()...)
+	p, err := kgo.NewClient(seeds, kgo.ProducerLinger(0), kgo.MaxBufferedRecords(peerWindow), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	if err != nil {
+		return nil, err
+	}
+	var a acks
+	var readers sync.WaitGroup
+	ctx, stop := context.WithCancel(context.Background())
+	acked := func(_ *kgo.Record, err error) { a.done(err) }
+	return &broker{
+		send: func(body []byte) error {
+			return p.ProduceSync(context.Background(), &kgo.Record{Topic: benchTopic, Value: body}).FirstErr()
+		},
+		async: func(body []byte) error {
+			a.pending.Add(1)
+			p.Produce(context.Background(), &kgo.Record{Topic: benchTopic, Value: body}, acked)
+			return nil
+		},
+		flush: a.wait,
+		consume: func(group string, handle func([]byte)) error {
+			reader, err := kgo.NewClient(seeds, kgo.ConsumerGroup(group), kgo.ConsumeTopics(benchTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+			if err != nil {
+				return err
+			}
+			readers.Go(func() {
+				defer reader.Close()
+				for ctx.Err() == nil {
+					reader.PollFetches(ctx).EachRecord(func(r *kgo.Record) { handle(r.Value) })
+				}
+			})
+			return nil
+		},
+		close: func() { stop(); readers.Wait(); p.Close(); c.Close() },
+	}, nil
+}
