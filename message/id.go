@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"net/netip"
+	"strings"
 )
 
 // appendUpperHex appends b as upper-case hex digits. len(b) must be even.
@@ -37,6 +38,21 @@ func upperHex(n uint32) uint64 {
 func OffsetMsgID(host netip.AddrPort, position int64) string {
 	var text [2 * (hostV6 + 8)]byte
 	return string(appendOffsetMsgID(text[:0], host, position))
+}
+
+// OffsetMsgIDs returns the comma-separated IDs of n records from a position on. n is at least 1.
+func OffsetMsgIDs(host netip.AddrPort, position int64, n int) string {
+	var text [2*(hostV6+8) + 1]byte
+	id := appendOffsetMsgID(append(text[:0], ','), host, position)
+	var b strings.Builder
+	b.Grow(n*len(id) - 1)
+	b.Write(id[1:])
+	for next := uint64(position) + 1; next < uint64(position)+uint64(n); next++ {
+		binary.BigEndian.PutUint64(id[len(id)-16:], upperHex(uint32(next>>32)))
+		binary.BigEndian.PutUint64(id[len(id)-8:], upperHex(uint32(next)))
+		b.Write(id)
+	}
+	return b.String()
 }
 
 func appendOffsetMsgID(dst []byte, host netip.AddrPort, position int64) []byte {

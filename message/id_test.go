@@ -53,3 +53,13 @@ func TestABadOffsetMsgIDIsNamed(t *testing.T) {
 		assert.ErrorIs(t, err, ErrBadID)
 	}
 }
+
+func TestOffsetMsgIDsAreThoseOfConsecutivePositions(t *testing.T) {
+	for _, addr := range []string{"10.0.0.1:10911", "[2001:db8::1]:1"} {
+		host, want := netip.MustParseAddrPort(addr), ""
+		for n := range 3 {
+			want += "," + OffsetMsgID(host, 1<<32-2+int64(n))
+			assert.Equal(t, want[1:], OffsetMsgIDs(host, 1<<32-2, n+1))
+		}
+	}
+}

@@ -138,7 +138,10 @@ func (u *UniqKeys) Next(now time.Time) string {
 }
 
 // AppendNext is Next that appends the key to dst.
-func (u *UniqKeys) AppendNext(dst []byte, now time.Time) []byte {
+func (u *UniqKeys) AppendNext(dst []byte, now time.Time) []byte { return u.AppendMany(dst, now, 1) }
+
+// AppendMany appends the next count keys, which all have the same length.
+func (u *UniqKeys) AppendMany(dst []byte, now time.Time, count int) []byte {
 	ms := now.UnixMilli()
 	m := u.month.Load()
 	if m == nil || ms < m.start || ms >= m.end || m.location != now.Location() {
@@ -146,16 +149,19 @@ func (u *UniqKeys) AppendNext(dst []byte, now time.Time) []byte {
 		m = &month{location: now.Location(), start: start.UnixMilli(), end: start.AddDate(0, 1, 0).UnixMilli()}
 		u.month.Store(m)
 	}
-	n := u.advance(uint64(ms-m.start) << 16)
-	return appendUniqSuffix(append(dst, u.prefix...), n)
+	first := u.advance(uint64(ms-m.start)<<16, uint64(max(count, 0)))
+	for i := range count {
+		dst = appendUniqSuffix(append(dst, u.prefix...), first+uint64(i))
+	}
+	return dst
 }
 
-// advance takes the next number, at least want.
-func (u *UniqKeys) advance(want uint64) uint64 {
+// advance takes the next count numbers and returns the first, which is at least want.
+func (u *UniqKeys) advance(want, count uint64) uint64 {
 	for {
 		last := u.last.Load()
 		next := max(last+1, want)
-		if u.last.CompareAndSwap(last, next) {
+		if u.last.CompareAndSwap(last, next+count-1) {
 			return next
 		}
 	}

@@ -67,7 +67,14 @@ func (s *Store) NewBatch() *Batch {
 //
 // It fails with [ErrBadBatch] for a record of another queue than the first one,
 // and with the errors of [message.AppendRecord]; the batch is then as before.
-func (b *Batch) Add(r *message.Record) error {
+func (b *Batch) Add(r *message.Record) error { return b.AddWith(r, "") }
+
+// AddWith is Add for a record whose properties continue with extra, which is not searched
+// for keys, tags or light queues. Together they may take message.MaxPropertiesLength bytes.
+func (b *Batch) AddWith(r *message.Record, extra string) error {
+	if extra != "" && len(r.Properties)+len(extra) > message.MaxPropertiesLength {
+		return fmt.Errorf("store: properties of %d and %d bytes are too long together: %w", len(r.Properties), len(extra), ErrBadBatch)
+	}
 	switch {
 	case r.QueueID < 0:
 		return fmt.Errorf("store: queue id %d of topic %q is negative: %w", r.QueueID, r.Topic, ErrBadBatch)
@@ -91,12 +98,18 @@ func (b *Batch) Add(r *message.Record) error {
 		}
 		rec.light, room = len(light), lightOffsetsRoom(len(light))
 	}
-	if need := rec.at + message.RecordSize(r) + room; cap(b.buf) < need {
+	if need := rec.at + message.RecordSize(r) + len(extra) + room; cap(b.buf) < need {
 		b.buf = append(make([]byte, 0, max(need, 2*cap(b.buf))), b.buf...)
 	}
 	buf, err := message.AppendRecord(b.buf[:rec.at], r)
 	if err != nil {
 		return err
+	}
+	if extra != "" {
+		size := len(r.Properties) + len(extra)
+		buf = append(buf, extra...)
+		binary.BigEndian.PutUint16(buf[len(buf)-size-2:], uint16(size))
+		binary.BigEndian.PutUint32(buf[rec.at:], uint32(len(buf)-rec.at))
 	}
 	b.buf, rec.size = buf[:len(buf)+room], len(buf)-rec.at
 	if flags := message.View(buf[rec.at:]).SysFlag(); (flags&message.FlagLightQueues != 0) != (rec.light > 0) {

@@ -259,3 +259,16 @@ func TestMaxInFlightBytesLimitsAsyncSends(t *testing.T) {
 		}
 	})
 }
+
+func TestABatchWithNoWaitDoesNotWaitForSlaves(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		group := pocketmq.BrokerGroup{Name: "a", Slaves: 1, Config: pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication}}
+		c := run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{group}, Topics: map[string]int{"T": 1}})
+		p, begin := producer(t, c, pocketmq.ProducerConfig{}), time.Now()
+		require.NoError(t, c.Pause("a", 1))
+		m := &pocketmq.Message{Topic: "T", Body: []byte("x"), NoWait: true}
+		_, err := p.SendBatch(t.Context(), []*pocketmq.Message{m, m})
+		require.NoError(t, err)
+		assert.Zero(t, time.Since(begin))
+	})
+}

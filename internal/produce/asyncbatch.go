@@ -77,9 +77,11 @@ func (b *asyncBatch) send(p *Producer) {
 // request delivers sends. A broker refuses a batch as a whole and stores nothing of it,
 // so a refused batch is halved until the invalid messages are alone.
 func (b *asyncBatch) request(p *Producer, sends []*asyncSend, deadline time.Time) {
-	out := p.outgoingOf(sends)
+	buf := p.bodies.get()
+	out := p.outgoingOf(sends, buf)
 	out.async, out.target.first = true, b.queue
 	res, err := p.deliverUntil(b.ctx, out, deadline)
+	p.bodies.put(buf)
 	if len(sends) == 1 || res != nil || !refused(err) {
 		b.outcomes = append(b.outcomes, outcome{len(sends), res, err})
 		return
@@ -94,8 +96,8 @@ func refused(err error) bool {
 	return errors.Is(err, protocol.ErrIllegalMessage) || errors.Is(err, protocol.ErrMessageTooLarge) || errors.Is(err, protocol.ErrNotSupported)
 }
 
-// outgoingOf builds the request for consecutive sends of a lane.
-func (p *Producer) outgoingOf(sends []*asyncSend) *outgoing {
+// outgoingOf builds the request for consecutive sends of a lane, with a batch body in buf.
+func (p *Producer) outgoingOf(sends []*asyncSend, buf *[]byte) *outgoing {
 	first := sends[0]
 	if first.out != nil {
 		first.out.req.BornTime = first.born
@@ -104,19 +106,15 @@ func (p *Producer) outgoingOf(sends []*asyncSend) *outgoing {
 	out := &outgoing{msgID: first.msgID, target: Target{key: first.stream.key}, req: p.request(first.stream.topic, nil, first.born)}
 	if len(sends) == 1 {
 		for item := range message.BatchItems(first.item) {
-			// The body is copied because the item is reused, and a transport may outlast the call.
-			out.req.Flag, out.req.Body, out.req.Properties = item.Flag, append([]byte(nil), item.Body...), string(item.Properties)
+			out.req.Flag, out.req.Body, out.req.Properties = item.Flag, item.Body, string(item.Properties)
 		}
 		return out
 	}
-	size := 0
+	*buf = (*buf)[:0]
 	for _, s := range sends {
-		size += len(s.item)
+		*buf = append(*buf, s.item...)
 	}
-	out.req.Batch, out.req.Body = true, make([]byte, 0, size)
-	for _, s := range sends {
-		out.req.Body = append(out.req.Body, s.item...)
-	}
+	out.req.Batch, out.req.Body = true, *buf
 	return out
 }
 

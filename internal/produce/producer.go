@@ -75,6 +75,7 @@ type Producer struct {
 	timerBrokers sync.Map // addresses of brokers known to have timers
 	window       window
 	pipeline     pipeline
+	bodies       bodyBuffers
 	asyncSends   sync.Pool       // of *asyncSend
 	ctx          context.Context // ends with Close
 	cancel       context.CancelFunc
@@ -198,7 +199,9 @@ func (p *Producer) SendBatch(ctx context.Context, ms []*message.Message) (*Resul
 	if err != nil {
 		return nil, err
 	}
-	return observer.notify(p.send(ctx, func() (*outgoing, error) { return p.prepareBatch(ms) }))
+	buf := p.bodies.get()
+	defer p.bodies.put(buf)
+	return observer.notify(p.send(ctx, func() (*outgoing, error) { return p.prepareBatch(ms, buf) }))
 }
 
 // SendOneway makes one attempt and does not wait for a response.

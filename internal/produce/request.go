@@ -2,6 +2,7 @@ package produce
 
 import (
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
@@ -97,6 +98,11 @@ func (p *Producer) checkMessage(m *message.Message) error {
 	if message.IsLightQueue(m.Topic) {
 		return fmt.Errorf("%w: %s is a light queue: send to an ordinary topic, and name it in Message.LightQueues", protocol.ErrIllegalMessage, m.Topic)
 	}
+	return p.checkContent(m)
+}
+
+// checkContent is checkMessage without the topic.
+func (p *Producer) checkContent(m *message.Message) error {
 	if len(m.Body) == 0 && !m.Tombstone {
 		return fmt.Errorf("%w: the body is empty", protocol.ErrIllegalMessage)
 	}
@@ -110,15 +116,21 @@ func delayed(m *message.Message) bool {
 	return m.DelayLevel != 0 || m.Delay != 0 || !m.DeliverAt.IsZero()
 }
 
-func (p *Producer) prepareBatch(ms []*message.Message) (*outgoing, error) {
+// prepareBatch validates ms and encodes them into buf.
+func (p *Producer) prepareBatch(ms []*message.Message, buf *[]byte) (*outgoing, error) {
 	if len(ms) == 0 {
 		return nil, fmt.Errorf("%w: the batch is empty", protocol.ErrIllegalMessage)
 	}
 	now := time.Now()
 	out := &outgoing{msgIDs: make([]string, len(ms))}
-	size := 0
 	for i, m := range ms {
-		if err := p.checkMessage(m); err != nil {
+		var err error
+		if i > 0 && m != nil && m.Topic == ms[0].Topic {
+			err = p.checkContent(m)
+		} else {
+			err = p.checkMessage(m)
+		}
+		if err != nil {
 			return nil, fmt.Errorf("message %d of the batch: %w", i, err)
 		}
 		switch {
@@ -133,24 +145,20 @@ func (p *Producer) prepareBatch(ms []*message.Message) (*outgoing, error) {
 		case m.NoWait != ms[0].NoWait:
 			return nil, fmt.Errorf("%w: message %d of the batch differs from message 0 in NoWait", protocol.ErrIllegalMessage, i)
 		}
-		size += len(m.Body) + 160
 	}
 	if message.IsRetryTopic(ms[0].Topic) {
 		return nil, fmt.Errorf("%w: a batch to a retry topic is not allowed", protocol.ErrIllegalMessage)
 	}
-	keys := make([]byte, 0, idLen*len(ms))
-	for range ms {
-		keys = p.cfg.Keys.AppendNext(keys, now)
-	}
-	ids := string(keys) // one string, cut into ids
-	body := make([]byte, 0, size)
+	body := p.cfg.Keys.AppendMany((*buf)[:0], now, len(ms))
+	ids := string(body) // one string, cut into ids
+	body = body[:0]
 	var scratch [512]byte
 	for i, m := range ms {
 		out.msgIDs[i] = ids[i*idLen : (i+1)*idLen]
 		props := m.AppendProperties(scratch[:0], out.msgIDs[i])
 		body = message.AppendBatch(body, m.Flag, m.Body, props)
 	}
-	if len(body) > p.cfg.MaxMessageSize {
+	if *buf = body; len(body) > p.cfg.MaxMessageSize {
 		return nil, fmt.Errorf("%w: the batch has %d bytes, at most %d are allowed (ProducerConfig.MaxMessageSize)", protocol.ErrMessageTooLarge, len(body), p.cfg.MaxMessageSize)
 	}
 	out.msgID = out.msgIDs[0]
@@ -167,5 +175,21 @@ func (p *Producer) request(topic string, body []byte, now time.Time) protocol.Se
 	return protocol.SendMessageRequest{
 		ProducerGroup: p.cfg.Group, Topic: topic, BornTime: now, Body: body,
 		DefaultTopic: p.template(topic), DefaultTopicQueues: p.cfg.DefaultTopicQueues,
+	}
+}
+
+// bodyBuffers reuses the memory of batch bodies. A transport keeps no body after its call.
+type bodyBuffers struct{ pool sync.Pool }
+
+func (b *bodyBuffers) get() *[]byte {
+	if buf, ok := b.pool.Get().(*[]byte); ok {
+		return buf
+	}
+	return new([]byte)
+}
+
+func (b *bodyBuffers) put(buf *[]byte) {
+	if cap(*buf) <= 4*maxBatchBytes {
+		b.pool.Put(buf)
 	}
 }

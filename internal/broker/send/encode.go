@@ -27,7 +27,11 @@ func (h *Handlers) encode(b *store.Batch, rec *message.Record, q *protocol.SendM
 	case len(q.Body) > h.MaxMessageSize:
 		return options{}, h.bodyTooBig(q)
 	case q.Batch:
-		return options{queueID: int(rec.QueueID)}, h.encodeBatch(b, rec, q)
+		whole, err := h.parseOptions(q.Topic, q.Properties)
+		if err != nil {
+			return options{}, err
+		}
+		return options{queueID: int(rec.QueueID), wait: whole.wait}, h.encodeBatch(b, rec, q, &whole)
 	}
 	return h.encodeSingle(b, rec, q, writeQueues, deadLetter)
 }
@@ -99,11 +103,8 @@ func (h *Handlers) encodeSingle(b *store.Batch, rec *message.Record, q *protocol
 }
 
 // encodeBatch adds each message of a batch body as a record of its own.
-func (h *Handlers) encodeBatch(b *store.Batch, rec *message.Record, q *protocol.SendMessageRequest) error {
-	whole, err := h.parseOptions(q.Topic, q.Properties)
+func (h *Handlers) encodeBatch(b *store.Batch, rec *message.Record, q *protocol.SendMessageRequest, whole *options) error {
 	switch _, delayed := message.Property(q.Properties, message.PropDelay); {
-	case err != nil:
-		return err
 	case message.IsRetryTopic(q.Topic):
 		return protocol.Errorf(protocol.MessageIllegal, "a batch to a retry topic is not allowed")
 	case len(q.Topic) > message.MaxTopicLength:
@@ -116,9 +117,6 @@ func (h *Handlers) encodeBatch(b *store.Batch, rec *message.Record, q *protocol.
 		return protocol.Errorf(protocol.MessageIllegal, "a batch can't have a priority")
 	case whole.lightQueues:
 		return protocol.Errorf(protocol.MessageIllegal, "a batch can't have light queues: name them in each of its messages")
-	}
-	if _, err := message.CountBatch(q.Body); err != nil {
-		return err
 	}
 	for item, err := range message.BatchItems(q.Body) {
 		if err != nil {

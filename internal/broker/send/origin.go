@@ -1,9 +1,6 @@
 package send
 
 import (
-	"sync"
-	"unsafe"
-
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -11,18 +8,12 @@ import (
 
 // origin adds the properties that say where a message was stored. Official clients
 // need CLUSTER to reply, and MSG_REGION and TRACE_ON to trace.
-type origin struct {
-	text    string
-	buffers sync.Pool // of *[]byte
-}
+type origin struct{ text string }
 
 func newOrigin(cluster string) *origin {
-	return &origin{
-		text: message.EncodeProperties(map[string]string{
-			message.PropCluster: cluster, message.PropMsgRegion: protocol.DefaultRegion, message.PropTraceOn: "true",
-		}),
-		buffers: sync.Pool{New: func() any { return new([]byte) }},
-	}
+	return &origin{message.EncodeProperties(map[string]string{
+		message.PropCluster: cluster, message.PropMsgRegion: protocol.DefaultRegion, message.PropTraceOn: "true",
+	})}
 }
 
 // fits reports whether Java, which reads their length as signed, could still decode
@@ -41,17 +32,10 @@ func (o *origin) after(props string) string {
 
 // add adds rec to b with the properties that after returns, without allocating.
 func (o *origin) add(b *store.Batch, rec *message.Record) error {
-	props := rec.Properties
-	if !o.fits(props) {
+	if !o.fits(rec.Properties) {
 		return b.Add(rec)
 	}
-	buf := o.buffers.Get().(*[]byte)
-	*buf = append(append((*buf)[:0], props...), o.text...)
-	rec.Properties = unsafe.String(unsafe.SliceData(*buf), len(*buf)) // Add copies it
-	err := b.Add(rec)
-	rec.Properties = props
-	o.buffers.Put(buf)
-	return err
+	return b.AddWith(rec, o.text)
 }
 
 func isOrigin(name string) bool {

@@ -138,7 +138,7 @@ func (h *Handlers) send(ctx context.Context, session *node.Session, q *protocol.
 		h.countSentBack(at.StoreTime, strings.TrimPrefix(q.Topic, message.RetryPrefix), q.Properties, deadLetter)
 	}
 	resp := &protocol.SendMessageResponse{
-		MsgID: h.offsetMsgIDs(at.Position, n), QueueID: opts.queueID, QueueOffset: at.QueueOffset,
+		MsgID: message.OffsetMsgIDs(h.Addr, at.Position, n), QueueID: opts.queueID, QueueOffset: at.QueueOffset,
 		TransactionID: opts.uniqKey, Region: protocol.DefaultRegion, TraceOn: true,
 	}
 	if opts.due > 0 && !message.IsRetryTopic(q.Topic) {
@@ -180,20 +180,4 @@ func (h *Handlers) queueOf(q *protocol.SendMessageRequest, topic *protocol.Topic
 		return rand.IntN(topic.WriteQueues), nil
 	}
 	return id, nil
-}
-
-// offsetMsgIDs returns the comma-separated IDs of n records from position on.
-func (h *Handlers) offsetMsgIDs(position int64, n int) string {
-	if n == 1 {
-		return message.OffsetMsgID(h.Addr, position)
-	}
-	var b strings.Builder
-	b.Grow(n * 33) // an IPv4 ID and a comma
-	for i := range int64(n) {
-		if i > 0 {
-			b.WriteByte(',')
-		}
-		b.WriteString(message.OffsetMsgID(h.Addr, position+i))
-	}
-	return b.String()
 }
