@@ -14,6 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/produce"
+	"github.com/pocketmq/pocketmq/remoting"
 )
 
 // Defaults of ProducerConfig.
@@ -178,12 +179,13 @@ func newProducer(cfg ProducerConfig, events *emitter) (*Producer, error) {
 	}
 	id := newIdentity(cfg.Transport, cfg.ClientIP, cfg.InstanceName)
 	log := loggerOf(cfg.Logger, "client", id.ID, "group", cfg.Group)
+	_, overWire := cfg.Transport.(*remoting.Transport)
 	pr := new(Producer)
 	pr.impl.Init(produce.Config{
 		Group: cfg.Group, Keys: id.UniqKeys(), Client: clientConfig(id.ID, cfg.NameServers, clientTransport(cfg.Transport, cfg.Credentials, cfg.Namespace), cfg.Timings.withDefaults(), log),
 		SendTimeout: cfg.SendTimeout, AttemptTimeout: cfg.AttemptTimeout, Retries: cfg.Retries,
 		CompressOver: cfg.CompressOver, Compression: cfg.Compression, MaxMessageSize: cfg.MaxMessageSize,
-		DefaultTopicQueues: cfg.DefaultTopicQueues, MaxInFlight: cfg.MaxInFlight, MaxInFlightBytes: cfg.MaxInFlightBytes, Fault: cfg.Fault,
+		DefaultTopicQueues: cfg.DefaultTopicQueues, MaxInFlight: cfg.MaxInFlight, MaxInFlightBytes: cfg.MaxInFlightBytes, Fault: cfg.Fault, ShareRequests: overWire,
 		CheckTransaction: cfg.CheckTransaction, Intercept: chainSend(slices.Clone(cfg.Interceptors), cfg.Group, id.ID),
 		OnAvoided: func(broker string, latency time.Duration, until time.Time) {
 			events.emit(id.ID, func(b EventBase) Event { return BrokerAvoided{b, broker, latency, until} })

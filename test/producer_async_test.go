@@ -12,8 +12,10 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/pipenet"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/remoting"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
@@ -270,5 +272,45 @@ func TestABatchWithNoWaitDoesNotWaitForSlaves(t *testing.T) {
 		_, err := p.SendBatch(t.Context(), []*pocketmq.Message{m, m})
 		require.NoError(t, err)
 		assert.Zero(t, time.Since(begin))
+	})
+}
+
+func TestConcurrentSendsOverTheWireShareRequests(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		gs := groups("broker-a")
+		gs[0].Config.MaxMessageSize = 3500
+		c := run(t, pocketmq.ClusterConfig{Groups: gs, Topics: map[string]int{"T": 1}, Transport: remoting.NewTransport("127.0.0.1", pipenet.New())})
+		p := producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
+		requests := c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Delay: time.Second})
+		send := func(odd func(ctx context.Context)) time.Duration {
+			begin := time.Now()
+			var all sync.WaitGroup
+			for i := range 30 {
+				all.Go(func() {
+					if i == 15 {
+						odd(t.Context())
+					} else if res, err := p.Send(t.Context(), text("T", "%d", i)); assert.NoError(t, err) {
+						got, err := c.Admin().MessageByID(t.Context(), res.OffsetMsgID)
+						require.NoError(t, err)
+						assert.Equal(t, []any{fmt.Sprint(i), res.MsgID, res.QueueOffset}, []any{string(got.Body), got.MsgID, got.QueueOffset})
+					}
+				})
+				synctest.Wait()
+			}
+			all.Wait()
+			return time.Since(begin)
+		}
+		assert.Equal(t, time.Second+time.Millisecond, send(func(ctx context.Context) {
+			ctx, cancel := context.WithTimeout(ctx, 10*time.Millisecond)
+			defer cancel()
+			_, err := p.Send(ctx, text("T", "impatient"))
+			assert.ErrorIs(t, err, context.DeadlineExceeded)
+			assert.ErrorIs(t, err, pocketmq.ErrUnknownOutcome)
+		}))
+		assert.Equal(t, 9, requests.Hits(), "seven alone, one that finds no request to wait for, and the rest together")
+		send(func(ctx context.Context) {
+			_, err := p.Send(ctx, &pocketmq.Message{Topic: "T", Body: make([]byte, 4000)})
+			assert.ErrorIs(t, err, pocketmq.ErrMessageTooLarge)
+		})
 	})
 }

@@ -351,11 +351,15 @@ func (d *delivery) sendOnce(ctx context.Context) (*Result, error) {
 	if p.cfg.AttemptTimeout == 0 && d.waitsToTheEnd(conn) {
 		ctx = &out.budget // the attempt's share limits only the dial
 	}
-	var q protocol.RequestOf[protocol.SendMessageResponse] = &out.req
-	if out.reply != nil {
-		q = &protocol.SendReplyRequest{Message: out.req}
+	var resp *protocol.SendMessageResponse
+	switch {
+	case out.reply != nil:
+		resp, err = client.Call(ctx, p.client, addr, &protocol.SendReplyRequest{Message: out.req})
+	case out.shareable && p.inFlight.Load() >= shareFrom:
+		resp, err = p.sendShared(ctx, addr, &out.req)
+	default:
+		resp, err = client.Call(ctx, p.client, addr, &out.req)
 	}
-	resp, err := client.Call(ctx, p.client, addr, q)
 	if err != nil && resp == nil {
 		return nil, err
 	}

@@ -31,6 +31,7 @@ type Config struct {
 	DefaultTopicQueues int // 0 = sends create no topic
 	MaxInFlight        int
 	MaxInFlightBytes   int64
+	ShareRequests      bool // concurrent sends may share batches, because requests are costly
 	Fault              fault.Config
 
 	Intercept        Interceptor // nil = none
@@ -75,6 +76,7 @@ type Producer struct {
 	timerBrokers sync.Map // addresses of brokers known to have timers
 	window       window
 	pipeline     pipeline
+	shared       sharedRequests
 	bodies       bodyBuffers
 	asyncSends   sync.Pool       // of *asyncSend
 	ctx          context.Context // ends with Close
@@ -100,6 +102,7 @@ func (p *Producer) Init(cfg Config) {
 	p.cfg, p.log = cfg, cfg.Client.Logger
 	p.window = newWindow(cfg.MaxInFlight, cfg.MaxInFlightBytes)
 	p.pipeline = pipeline{p: p, lanes: make(map[laneID]*lane), streams: make(map[stream]streamTail)}
+	p.shared.latest = make(map[destination]*sharedRequest)
 	p.asyncSends.New = func() any { return new(asyncSend) }
 	p.Life.Name = "producer " + cfg.Client.Node
 	p.SetFault(cfg.Fault)
@@ -190,7 +193,13 @@ func (p *Producer) Send(ctx context.Context, m *message.Message, to Target) (*Re
 	if err != nil {
 		return nil, err
 	}
-	return observer.notify(p.send(ctx, func() (*outgoing, error) { return p.prepare(m, to) }))
+	return observer.notify(p.send(ctx, func() (*outgoing, error) {
+		out, err := p.prepare(m, to)
+		if err == nil {
+			out.shareable = p.cfg.ShareRequests && p.mayShareBatch(m)
+		}
+		return out, err
+	}))
 }
 
 // SendBatch delivers messages to one queue in one request.

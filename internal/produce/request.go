@@ -23,6 +23,7 @@ type outgoing struct {
 	timer  bool     // it has Delay or DeliverAt
 	async  bool     // sent by SendAsync
 
+	shareable   bool         // it may share a request with concurrent sends
 	maybeStored bool         // a transactional send failed with an unknown outcome
 	isRequest   bool         // sent by Request
 	reply       *replyTarget // nil unless sent by Reply

@@ -1,0 +1,114 @@
+package produce
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+const (
+	// shareFrom is the number of concurrent sends from which they share requests.
+	shareFrom = 8
+	// maxShareWait limits how long a shared request waits for the one before it.
+	maxShareWait = time.Millisecond
+)
+
+// sharedRequests lets concurrent synchronous sends to one queue share a batch. They share
+// one attempt only: each keeps its own context, timeout and retries.
+type sharedRequests struct {
+	mu     sync.Mutex // guards latest, and the open requests in it
+	latest map[destination]*sharedRequest
+}
+
+type destination struct {
+	addr, topic string
+	queueID     int
+}
+
+type sharedRequest struct {
+	req      protocol.SendMessageRequest
+	buf      *[]byte // its body
+	n        int
+	deadline time.Time // the latest of its attempts
+	closed   bool      // to further messages
+
+	done chan struct{} // closed when the fields below are set
+	resp *protocol.SendMessageResponse
+	ids  []string
+	err  error
+}
+
+// sendShared makes an attempt as part of a batch. ctx has a deadline.
+func (p *Producer) sendShared(ctx context.Context, addr string, q *protocol.SendMessageRequest) (*protocol.SendMessageResponse, error) {
+	r, i := p.joinShared(ctx, addr, q)
+	select {
+	case <-r.done:
+	case <-ctx.Done():
+		return nil, fmt.Errorf("no response from %s: %w: %w", addr, ctx.Err(), protocol.ErrUnknownOutcome)
+	}
+	switch {
+	case r.resp == nil && refused(r.err): // perhaps for another message
+		return client.Call(ctx, p.client, addr, q)
+	case r.resp == nil:
+		return nil, r.err
+	}
+	resp := *r.resp
+	resp.MsgID, resp.QueueOffset = r.ids[min(i, len(r.ids)-1)], resp.QueueOffset+int64(i)
+	return &resp, r.err
+}
+
+// joinShared adds a message to the open request of its queue, and returns its index there.
+func (p *Producer) joinShared(ctx context.Context, addr string, q *protocol.SendMessageRequest) (*sharedRequest, int) {
+	deadline, _ := ctx.Deadline()
+	to := destination{addr, q.Topic, q.QueueID}
+	p.shared.mu.Lock()
+	defer p.shared.mu.Unlock()
+	r := p.shared.latest[to]
+	if r == nil || r.closed || len(*r.buf)+len(q.Body)+len(q.Properties) > min(maxBatchBytes, p.cfg.MaxMessageSize) {
+		before := r
+		r = &sharedRequest{req: p.request(q.Topic, nil, q.BornTime), buf: p.bodies.get(), done: make(chan struct{})}
+		r.req.Batch, r.req.QueueID, *r.buf = true, q.QueueID, (*r.buf)[:0]
+		p.shared.latest[to] = r
+		p.sends.Enter()
+		go p.runShared(to, r, before)
+	}
+	*r.buf = message.AppendBatch(*r.buf, q.Flag, q.Body, q.Properties)
+	r.n, r.deadline = r.n+1, later(r.deadline, deadline)
+	return r, r.n - 1
+}
+
+// runShared sends r when the request before it, if any, has ended or is slow.
+func (p *Producer) runShared(to destination, r, before *sharedRequest) {
+	defer p.sends.Leave()
+	if before != nil {
+		timer := time.NewTimer(maxShareWait)
+		select {
+		case <-before.done:
+		case <-timer.C:
+		}
+		timer.Stop()
+	}
+	p.shared.mu.Lock()
+	r.closed, r.req.Body = true, *r.buf
+	p.shared.mu.Unlock()
+
+	ctx, cancel := context.WithDeadline(p.ctx, r.deadline)
+	if r.resp, r.err = client.Call(ctx, p.client, to.addr, &r.req); r.resp != nil {
+		r.ids = strings.Split(r.resp.MsgID, ",")
+	}
+	cancel()
+	p.bodies.put(r.buf)
+
+	p.shared.mu.Lock()
+	if p.shared.latest[to] == r {
+		delete(p.shared.latest, to)
+	}
+	p.shared.mu.Unlock()
+	close(r.done)
+}
