@@ -15,11 +15,15 @@ const (
 	fieldSecurityToken = "SecurityToken"
 )
 
-// version493 is RocketMQ 4.9.3, the last whose Java client does not sign _UNIQUE_KEY_QUERY.
+// version493 is RocketMQ 4.9.3, the last whose clients do not sign fieldUnique. RocketMQ 5
+// leaves that field out for them, and RocketMQ 4 for every client.
 const version493 = 399
 
 // sign adds the signature of a complete request. Java: AclClientRPCHook.
 func (f *Frame) sign(c acl.Credentials) {
+	if _, ok := f.Ext.Get(fieldUnique); ok {
+		f.Version = version493 // the one signature that all servers accept
+	}
 	f.put(fieldAccessKey, c.AccessKey)
 	f.putIfAny(fieldSecurityToken, c.SecurityToken.Reveal())
 	f.put(fieldSignature, c.SecretKey.Sign(f.signedFields(), f.Body))
@@ -41,9 +45,8 @@ func (f *Frame) signature() *protocol.Signature {
 func (f *Frame) signedFields() []byte {
 	var room [32]Field
 	fields, size := room[:0], 0
-	oldJava := f.Language == LanguageJava && f.Version <= version493
 	for _, x := range f.Ext {
-		if x.Name != fieldSignature && !(oldJava && x.Name == "_UNIQUE_KEY_QUERY") {
+		if x.Name != fieldSignature && (x.Name != fieldUnique || f.Version > version493) {
 			fields, size = append(fields, x), size+len(x.Value)
 		}
 	}

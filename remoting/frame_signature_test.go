@@ -33,6 +33,11 @@ func TestASignatureCoversTheValuesInTheOrderOfTheirNamesAndTheBody(t *testing.T)
 	assert.False(t, valid(func(f *Frame) { f.put("topic", "U") }), "the last of a name is the one that is served")
 	assert.False(t, valid(func(f *Frame) { f.Body = []byte("other") }))
 	assert.Nil(t, new(Frame).signature())
+
+	query := Frame{Version: Version, Ext: Fields{{fieldUnique, "true"}}}
+	query.sign(key)
+	assert.Equal(t, key.SecretKey.Sign([]byte("keytoken")), query.signature().Value, "RocketMQ 4 leaves the field out")
+	assert.Equal(t, "keytoken", string(query.signature().Fields))
 }
 
 func TestARequestNamesItsBrokerAndIsSignedLast(t *testing.T) {

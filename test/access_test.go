@@ -251,6 +251,8 @@ func TestAccessIsCheckedWhereARequestReachesAResourceIndirectly(t *testing.T) {
 
 		_, err = app.Handle(ctx, &protocol.ViewMessageRequest{Position: order})
 		assert.NoError(t, err)
+		_, err = app.Handle(ctx, &protocol.QueryMessageRequest{Topic: "orders", Key: sent[0].MsgID, Unique: true})
+		assert.NoError(t, err)
 		_, err = sessionAs(t, c, keyOf("root")).Handle(ctx, commit(""))
 		assert.NoError(t, err)
 	})
