@@ -8,10 +8,12 @@ import (
 	"math"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -516,4 +518,71 @@ func (a *Admin) queryOne(ctx context.Context, from *replicas, q protocol.QueryMe
 		q.Below, q.To = below, oldest
 	}
 	return found[:min(len(found), limit)], nil, nil
+}
+
+// BrokerStats is a running broker's own report. It has the figures of mqadmin brokerStatus.
+type BrokerStats struct {
+	Name string // of the broker group
+	ID   int64  // in the routes: 0 for the master
+	Addr string
+	Err  error // why the broker gave no report; the fields below are then zero
+
+	Version          string // of RocketMQ's protocol, such as "V5_3_3"
+	Started          time.Time
+	PutRate, GetRate float64           // messages per second, over the last minute
+	DiskUsed         float64           // share of the file system, 0 to 1; negative if unknown
+	Oldest           time.Time         // store time of the first message; zero without one
+	Values           map[string]string // all figures, by RocketMQ's names
+}
+
+// BrokerStats queries every master and slave in the routes, and sorts them by name and ID.
+// It fails only if it cannot list the brokers. With an ACL it needs an administrator.
+func (a *Admin) BrokerStats(ctx context.Context) ([]BrokerStats, error) {
+	var brokers []*BrokerStats
+	if err := a.withTimeout(ctx, "broker statistics", func(ctx context.Context) error {
+		groups, err := a.brokerGroups(ctx)
+		for _, g := range groups {
+			for id, addr := range g.Addrs {
+				brokers = append(brokers, &BrokerStats{Name: g.BrokerName, ID: id, Addr: addr})
+			}
+		}
+		return errors.Join(err, node.Each(brokers, func(s *BrokerStats) error {
+			resp, err := client.Call(ctx, a.client, s.Addr, &protocol.GetRuntimeInfoRequest{})
+			if s.Err = err; err == nil {
+				s.parse(resp.Values)
+			}
+			return nil
+		}))
+	}); err != nil {
+		return nil, err
+	}
+	list := make([]BrokerStats, len(brokers))
+	for i, s := range brokers {
+		list[i] = *s
+	}
+	slices.SortFunc(list, func(a, b BrokerStats) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
+	return list, nil
+}
+
+// parse leaves a field zero if its figure is missing or malformed.
+func (s *BrokerStats) parse(values map[string]string) {
+	number := func(text string, field int) (f float64) {
+		if fields := strings.Fields(text); field < len(fields) {
+			f, _ = strconv.ParseFloat(fields[field], 64)
+		}
+		if math.IsNaN(f) || math.IsInf(f, 0) {
+			return 0
+		}
+		return f
+	}
+	instant := func(key string) (t time.Time) {
+		if ms := number(values[key], 0); ms > 0 {
+			t = time.UnixMilli(int64(ms))
+		}
+		return t
+	}
+	s.Values, s.Version, s.DiskUsed = values, values["brokerVersionDesc"], number(values["commitLogDiskRatio"], 0)
+	s.Started, s.Oldest = instant("bootTimestamp"), instant("earliestMessageTimeStamp")
+	const minute = 1 // of the rates over 10 s, 1 min and 10 min
+	s.PutRate, s.GetRate = number(values["putTps"], minute), number(cmp.Or(values["getTransferredTps"], values["getTransferedTps"]), minute)
 }

@@ -152,6 +152,12 @@ type BrokerConfig struct {
 	// returns ErrHandlersRunning. In a Cluster it needs ClusterConfig.Dir.
 	FreeBytes func(dir string) (int64, error)
 
+	// UpdatableKeys lists the settings that mqadmin updateBrokerConfig may change [none]:
+	// any of brokerPermission, fileReservedTime, maxMessageSize, timerMaxDelaySec,
+	// transactionCheckMax and transactionTimeOut. A change lasts until the broker stops.
+	// Without an ACL, every client may make it. See docs/admin.md.
+	UpdatableKeys []string
+
 	Timings Timings
 	Logger  *slog.Logger // nil = silent
 	OnEvent func(Event)  // nil = none
@@ -188,6 +194,7 @@ func newBroker(cfg BrokerConfig, w wiring) (*Broker, error) {
 	if w.groupSize != 1 {
 		cfg.checkReplicable(&p, "MaxMessageSize")
 	}
+	cfg.UpdatableKeys = checkUpdatable(&p, cfg.UpdatableKeys, broker.UpdatableKeys())
 	if cfg.Failover && w.controller == nil {
 		p.add("Failover needs a controller: start the group with StartCluster or Cluster.AddGroup")
 	}
@@ -230,7 +237,7 @@ func (b *Broker) runConfig() broker.Config {
 	policy := access.NewPolicy(cfg.ACL)
 	return broker.Config{
 		Addr: cfg.Addr, Advertise: cfg.AdvertiseAddr, NameServers: cfg.NameServers, MustRegister: w.mustRegister,
-		MaxMessageSize: cfg.MaxMessageSize, SlaveReadBytes: cfg.SlaveReadBytes, MaxDelay: cfg.MaxDelay,
+		MaxMessageSize: cfg.MaxMessageSize, SlaveReadBytes: cfg.SlaveReadBytes, MaxDelay: cfg.MaxDelay, UpdatableKeys: cfg.UpdatableKeys,
 		TransactionScan: t.TransactionScan, TransactionImmunity: t.TransactionImmunity, TransactionMaxChecks: cfg.TransactionMaxChecks,
 		CompactionInterval: t.Compaction, TombstoneRetention: cfg.TombstoneRetention,
 		RegisterInterval: t.BrokerRegister, BrokerExpire: t.BrokerExpire, PersistInterval: t.OffsetPersist,

@@ -34,10 +34,12 @@ import (
 // ClusterConfig configures a Cluster. The zero value is one name server and one
 // broker, connected in memory, with a temporary directory. StartCluster copies it.
 type ClusterConfig struct {
-	Name            string        // ["DefaultCluster"]
-	NameServers     int           // how many [1]
-	NameServerAddrs []string      // their addresses; nil = chosen by the Transport
-	Groups          []BrokerGroup // nil = one group "broker-a"
+	Name            string   // ["DefaultCluster"]
+	NameServers     int      // how many [1]
+	NameServerAddrs []string // their addresses; nil = chosen by the Transport
+	// NameServerUpdatableKeys is NameServerConfig.UpdatableKeys of every name server.
+	NameServerUpdatableKeys []string
+	Groups                  []BrokerGroup // nil = one group "broker-a"
 	// Topics maps topic names to the queue count on each broker group. They exist
 	// when StartCluster returns; see BrokerConfig.Topics.
 	Topics map[string]int
@@ -261,7 +263,7 @@ func (c *Cluster) closedOr(err error) error {
 func (c *Cluster) startNameServer(ctx context.Context, i int, addr string) (*NameServer, error) {
 	name := fmt.Sprintf("ns-%d", i)
 	s, err := newNameServer(NameServerConfig{
-		Name: name, Addr: addr, Dir: datadir.NameServer(c.dir, name), NotifyMinBrokerID: true,
+		Name: name, Addr: addr, Dir: datadir.NameServer(c.dir, name), NotifyMinBrokerID: true, UpdatableKeys: c.cfg.NameServerUpdatableKeys,
 		Transport: c.transport, ACL: c.cfg.ACL, Credentials: c.cfg.Credentials, Timings: c.cfg.Timings, Logger: c.cfg.Logger,
 	}, c.wire)
 	if err != nil {

@@ -397,6 +397,7 @@ func (cfg ClusterConfig) withDefaults() (ClusterConfig, error) {
 		cfg.NameServers = max(len(cfg.NameServerAddrs), 1)
 	}
 	nonNegative(&p, "NameServers", cfg.NameServers)
+	cfg.NameServerUpdatableKeys = slices.Clone(cfg.NameServerUpdatableKeys) // each name server checks them
 	if n := len(cfg.NameServerAddrs); n > 0 && n != cfg.NameServers {
 		p.add("NameServers is %d, but NameServerAddrs has %d addresses", cfg.NameServers, n)
 	}

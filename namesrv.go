@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -32,6 +34,11 @@ type NameServerConfig struct {
 	// acting master understand it too. A Cluster enables it (notifyMinBrokerIdChanged).
 	NotifyMinBrokerID bool
 
+	// UpdatableKeys lists the settings that mqadmin updateNamesrvConfig may change [none]:
+	// any of enableAllTopicList, enableTopicList, notifyMinBrokerIdChanged,
+	// orderMessageEnable and scanNotActiveBrokerInterval. See BrokerConfig.UpdatableKeys.
+	UpdatableKeys []string
+
 	// ACL turns on access control. Anyone may then look up a route, and only admin accounts
 	// may register brokers or change anything.
 	ACL *acl.Config
@@ -52,8 +59,8 @@ type NameServerConfig struct {
 // After Start it holds back requests about routes for 1.5 s, in which running brokers
 // register again. The first broker of a new cluster ends that wait.
 //
-// Differs: its settings cannot be changed remotely, and routes always carry their
-// topic's order configuration (orderMessageEnable is off by default in RocketMQ).
+// Differs: routes carry their topic's order configuration (orderMessageEnable is off by
+// default in RocketMQ).
 type NameServer struct {
 	cfg       NameServerConfig
 	wire      wiring
@@ -76,6 +83,7 @@ func newNameServer(cfg NameServerConfig, w wiring) (*NameServer, error) {
 	cfg.Timings.validate(&p)
 	checkAddr(&p, "Addr", cfg.Addr)
 	absolute(&p, "Dir", &cfg.Dir)
+	cfg.UpdatableKeys = checkUpdatable(&p, cfg.UpdatableKeys, namesrv.UpdatableKeys())
 	cfg.ACL = checkAccess(&p, cfg.ACL, &cfg.Credentials, cfg.NotifyMinBrokerID)
 	if cfg.Transport == nil {
 		p.add("Transport is nil: use pocketmq.InMemory() or pocketmq.TCP(host)")
@@ -89,6 +97,16 @@ func newNameServer(cfg NameServerConfig, w wiring) (*NameServer, error) {
 	return s, nil
 }
 
+// checkUpdatable validates a server's UpdatableKeys and returns a copy.
+func checkUpdatable(p *configErrors, keys, known []string) []string {
+	for _, key := range keys {
+		if !slices.Contains(known, key) {
+			p.add("UpdatableKeys has %q, which cannot change at run time: use %s", key, strings.Join(known, ", "))
+		}
+	}
+	return slices.Clone(keys)
+}
+
 // Start loads the KV configuration, listens, and returns when the name server
 // serves. ctx limits the start only. If kvConfig.json and its backup are both
 // corrupt, the error names the files and the remedy.
@@ -97,7 +115,7 @@ func (s *NameServer) Start(ctx context.Context) error {
 		s.ownEvents = newEmitter(s.cfg.OnEvent)
 		policy := access.NewPolicy(s.cfg.ACL)
 		run, err := namesrv.Start(ctx, namesrv.Config{
-			Name: s.cfg.Name, Addr: s.cfg.Addr, Dir: s.cfg.Dir, NoSync: s.wire.ephemeral,
+			Name: s.cfg.Name, Addr: s.cfg.Addr, Dir: s.cfg.Dir, NoSync: s.wire.ephemeral, UpdatableKeys: s.cfg.UpdatableKeys,
 			NotifyMinBrokerID: s.cfg.NotifyMinBrokerID, ScanDelay: s.cfg.Timings.BrokerScanDelay, Scan: s.cfg.Timings.BrokerScan,
 			AwaitReady: s.wire.inCluster, Faults: s.wire.faults, Log: s.log, Closing: s.wire.closing,
 			Transport: access.Transport(s.cfg.Transport, s.cfg.Credentials, policy), Access: policy,

@@ -94,6 +94,8 @@ type ReceiverStatus struct {
 	Position  int64     // end of the log
 	MasterEnd int64     // of the master's log, as it last said
 	Confirmed int64     // as the master last said, at most Position
+	// When data or a heartbeat last came, and an acknowledgement last left; zero = never.
+	LastRead, LastWrite time.Time
 	// BytesPerSecond came in the last second or two.
 	BytesPerSecond float64
 	Err            error // why it does not follow
@@ -462,7 +464,13 @@ func (f *follower) ack() error {
 	}
 	f.out = appendAck(f.out[:0], ackBody{position: f.end, epoch: f.master.epoch})
 	// A master that has been silent is not waited for longer because it takes no acks.
-	return f.wire.write(f.out, f.wire.silence-f.wire.quiet)
+	if err := f.wire.write(f.out, f.wire.silence-f.wire.quiet); err != nil {
+		return err
+	}
+	f.r.mu.Lock()
+	defer f.r.mu.Unlock()
+	f.r.status.LastWrite = f.wire.lastWrite
+	return nil
 }
 
 // receive takes in what there is, all at once, or says that it is alive.
@@ -518,8 +526,10 @@ func (f *follower) receive(ctx context.Context) error {
 			return err
 		}
 	}
-	r.rate.add(time.Now(), int64(bytes))
+	now := time.Now()
+	r.rate.add(now, int64(bytes))
 	r.mu.Lock()
+	r.status.LastRead = now
 	r.status.MasterEnd, r.status.Confirmed = head.end, max(r.status.Confirmed, head.confirmed)
 	r.mu.Unlock()
 	if up := min(head.confirmed, f.end); up > f.known {

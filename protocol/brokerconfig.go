@@ -1,7 +1,10 @@
 package protocol
 
-// CodeGetBrokerConfig is the request code of GetBrokerConfigRequest.
-const CodeGetBrokerConfig Code = 26
+// Request codes for a broker's settings.
+const (
+	CodeUpdateBrokerConfig Code = 25
+	CodeGetBrokerConfig    Code = 26
+)
 
 // Broker settings that decide what a client may request. RocketMQ 4 has neither.
 const (
@@ -16,5 +19,18 @@ func (*GetBrokerConfigRequest) response(*GetBrokerConfigResponse) {}
 func (*GetBrokerConfigRequest) Info() Info                        { return Info{Code: CodeGetBrokerConfig} }
 
 // GetBrokerConfigResponse has the settings by RocketMQ name. PocketMQ reports its
-// identity and features. Java: BrokerConfig, MessageStoreConfig.
+// identity, features and main settings. Java: BrokerConfig, MessageStoreConfig.
 type GetBrokerConfigResponse struct{ Settings map[string]string }
+
+// UpdateBrokerConfigRequest changes settings of one broker, all or none. PocketMQ refuses a
+// key that the broker's config does not allow with NoPermission, and a bad value with
+// InvalidParameter. Java: UPDATE_BROKER_CONFIG.
+type UpdateBrokerConfigRequest struct {
+	Settings string // lines of name=value
+}
+
+func (*UpdateBrokerConfigRequest) response(*UpdateBrokerConfigResponse) {}
+func (*UpdateBrokerConfigRequest) Info() Info                           { return Info{Code: CodeUpdateBrokerConfig} }
+
+// UpdateBrokerConfigResponse acknowledges an UpdateBrokerConfigRequest.
+type UpdateBrokerConfigResponse struct{}

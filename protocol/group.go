@@ -83,7 +83,10 @@ func (q *GetConsumeStatsRequest) Info() Info {
 
 // GetConsumeStatsResponse has one entry per readable queue, sorted. An unknown
 // group has none. Java: ConsumeStats.
-type GetConsumeStatsResponse struct{ Queues []ConsumeStats }
+type GetConsumeStatsResponse struct {
+	Queues []ConsumeStats
+	Rate   float64 // messages delivered per second, over the last minute (consumeTps)
+}
 
 // ConsumeStats is a consumer group's progress in one queue. Java: OffsetWrapper.
 type ConsumeStats struct {
@@ -96,6 +99,9 @@ type ConsumeStats struct {
 	// Of a group that pops, the messages from ConsumerOffset on that are invisible, and
 	// those that are finished. RocketMQ's broker reports neither.
 	InFlight, Finished int64
+	// Pulled counts the messages from ConsumerOffset on that were delivered, without InFlight.
+	// On the wire, pullOffset is the sum of the three.
+	Pulled int64
 }
 
 // GetConsumerConnectionRequest asks for the connected members of a consumer group.

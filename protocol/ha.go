@@ -1,5 +1,9 @@
 package protocol
 
+import (
+	"time"
+)
+
 // Request codes for replication status.
 const (
 	CodeNotifyMinBrokerID Code = 905
@@ -60,6 +64,8 @@ type HAClient struct {
 	End            int64 // end of the slave's log
 	MasterEnd      int64 // end of the master's log, as last reported
 	Active         bool
+
+	LastRead, LastWrite time.Time // of a frame from the master, and of an acknowledgement to it; zero = none
 }
 
 // GetEpochCacheRequest asks a broker for the epochs of its log. Java:

@@ -10,14 +10,15 @@ const (
 	CodeGetNameServerConfig    Code = 319
 )
 
-// UpdateNameServerConfigRequest asks to change settings. It is always refused, unread,
-// with NoPermission: only the embedding program configures a server.
-type UpdateNameServerConfigRequest struct{}
+// UpdateNameServerConfigRequest is UpdateBrokerConfigRequest for a name server.
+type UpdateNameServerConfigRequest struct {
+	Settings string // lines of name=value
+}
 
 func (*UpdateNameServerConfigRequest) response(*UpdateNameServerConfigResponse) {}
 func (*UpdateNameServerConfigRequest) Info() Info                               { return Info{Code: CodeUpdateNameServerConfig} }
 
-// UpdateNameServerConfigResponse is never returned.
+// UpdateNameServerConfigResponse acknowledges an UpdateNameServerConfigRequest.
 type UpdateNameServerConfigResponse struct{}
 
 // GetNameServerConfigRequest asks for the settings of a name server.

@@ -77,7 +77,10 @@ func (q *GetTopicStatsRequest) Info() Info                    { return Info{Code
 
 // GetTopicStatsResponse describes each readable or writable queue, indexed by queue ID. An
 // unknown topic is an *Error of code TopicNotExist. Java: TopicStatsTable.
-type GetTopicStatsResponse struct{ Queues []QueueStats }
+type GetTopicStatsResponse struct {
+	Queues []QueueStats
+	Rate   float64 // messages stored per second, over the last minute (topicPutTps)
+}
 
 // QueueStats is the offset range of a queue. Java: TopicOffset.
 type QueueStats struct {

@@ -145,57 +145,56 @@ const (
 )
 
 func consumeStatsResponse(b *binder, r *protocol.GetConsumeStatsResponse) {
-	b.object(func(w *writer) {
-		w.int("consumeTps", 0)
-		w.object("offsetTable")
-		for _, s := range r.Queues {
-			w.queueName(b.broker, s.Topic, s.QueueID)
-			w.open('{')
-			w.int("brokerOffset", s.BrokerOffset)
-			w.int("consumerOffset", max(s.ConsumerOffset, 0))
-			w.int("lastTimestamp", toMillis(s.LastTime))
-			w.int("pullOffset", max(s.ConsumerOffset, 0)+s.InFlight) // tools show the difference as in flight
-			if s.InFlight != 0 || s.Finished != 0 {
-				w.int(memberInFlight, s.InFlight)
-				w.int(memberFinished, s.Finished)
-			}
-			if s.ConsumerOffset < 0 {
-				w.bool(memberUncommitted, true)
-			}
-			w.close('}')
+	b.object(func(w *writer) { w.consumeStats(b.broker, r) }, func(v Value) { *r = consumeStatsOf(v) })
+}
+
+// consumeStats writes the members of Java's ConsumeStats.
+func (w *writer) consumeStats(broker string, r *protocol.GetConsumeStatsResponse) {
+	w.float("consumeTps", r.Rate)
+	w.object("offsetTable")
+	for _, s := range r.Queues {
+		w.queueName(broker, s.Topic, s.QueueID)
+		w.open('{')
+		w.int("brokerOffset", s.BrokerOffset)
+		w.int("consumerOffset", max(s.ConsumerOffset, 0))
+		w.int("lastTimestamp", toMillis(s.LastTime))
+		w.int("pullOffset", max(s.ConsumerOffset, 0)+s.InFlight+s.Pulled) // tools show the difference as in flight
+		if s.InFlight != 0 || s.Finished != 0 {
+			w.int(memberInFlight, s.InFlight)
+			w.int(memberFinished, s.Finished)
+		}
+		if s.ConsumerOffset < 0 {
+			w.bool(memberUncommitted, true)
 		}
 		w.close('}')
-	}, func(v Value) {
-		v.Get("offsetTable").Each(func(name, value Value) {
-			q := queueOf(name)
-			s := protocol.ConsumeStats{
-				Topic: q.Topic, QueueID: q.QueueID, BrokerOffset: value.Get("brokerOffset").Int(0),
-				ConsumerOffset: value.Get("consumerOffset").Int(0), LastTime: fromMillis(value.Get("lastTimestamp").Int(0)),
-				InFlight: value.Get(memberInFlight).Int(0), Finished: value.Get(memberFinished).Int(0),
-			}
-			if value.Get(memberUncommitted).Bool(false) {
-				s.ConsumerOffset = -1
-			}
-			r.Queues = append(r.Queues, s)
-		})
-		slices.SortFunc(r.Queues, func(a, b protocol.ConsumeStats) int {
-			return message.Queue{Topic: a.Topic, QueueID: a.QueueID}.Compare(message.Queue{Topic: b.Topic, QueueID: b.QueueID})
-		})
+	}
+	w.close('}')
+}
+
+func consumeStatsOf(v Value) protocol.GetConsumeStatsResponse {
+	r := protocol.GetConsumeStatsResponse{Rate: v.Get("consumeTps").float()}
+	v.Get("offsetTable").Each(func(name, value Value) {
+		q := queueOf(name)
+		s := protocol.ConsumeStats{
+			Topic: q.Topic, QueueID: q.QueueID, BrokerOffset: value.Get("brokerOffset").Int(0),
+			ConsumerOffset: value.Get("consumerOffset").Int(0), LastTime: fromMillis(value.Get("lastTimestamp").Int(0)),
+			InFlight: value.Get(memberInFlight).Int(0), Finished: value.Get(memberFinished).Int(0),
+		}
+		s.Pulled = max(value.Get("pullOffset").Int(0)-s.ConsumerOffset-s.InFlight, 0)
+		if value.Get(memberUncommitted).Bool(false) {
+			s.ConsumerOffset = -1
+		}
+		r.Queues = append(r.Queues, s)
 	})
+	slices.SortFunc(r.Queues, func(a, b protocol.ConsumeStats) int {
+		return message.Queue{Topic: a.Topic, QueueID: a.QueueID}.Compare(message.Queue{Topic: b.Topic, QueueID: b.QueueID})
+	})
+	return r
 }
 
 func connectionsResponse(b *binder, r *protocol.GetConsumerConnectionResponse) {
 	b.object(func(w *writer) {
-		w.list("connectionSet")
-		for _, m := range r.Members {
-			w.open('{')
-			w.text("clientAddr", m.Addr)
-			w.text("clientId", m.ClientID)
-			w.text("language", m.Language)
-			w.int("version", int64(m.Version))
-			w.close('}')
-		}
-		w.close(']')
+		w.connections(r.Members)
 		w.text("consumeFromWhere", nameOfFrom(r.From))
 		w.text("consumeType", nameOfType(r.Passive))
 		w.text("messageModel", r.Model.String())
@@ -209,19 +208,38 @@ func connectionsResponse(b *binder, r *protocol.GetConsumerConnectionResponse) {
 		r.Model = modelOf(v.Get("messageModel").Text())
 		r.From = fromOf(v.Get("consumeFromWhere").Text())
 		r.Passive = isPassive(v.Get("consumeType").Text())
-		for _, m := range v.Get("connectionSet").List() {
-			r.Members = append(r.Members, protocol.Connection{
-				ClientID: m.Get("clientId").Text(), Addr: m.Get("clientAddr").Text(), Language: m.Get("language").Text(), Version: m.Get("version").int32(0),
-			})
-		}
+		r.Members = connectionsOf(v)
 		v.Get("subscriptionTable").Each(func(topic, value Value) {
 			s := subscriptionOf(value)
 			s.Topic = topic.Text()
 			r.Subscriptions = append(r.Subscriptions, s)
 		})
-		slices.SortFunc(r.Members, func(a, b protocol.Connection) int { return cmp.Compare(a.ClientID, b.ClientID) })
 		slices.SortFunc(r.Subscriptions, func(a, b protocol.Subscription) int { return cmp.Compare(a.Topic, b.Topic) })
 	})
+}
+
+func (w *writer) connections(members []protocol.Connection) {
+	w.list("connectionSet")
+	for _, m := range members {
+		w.open('{')
+		w.text("clientAddr", m.Addr)
+		w.text("clientId", m.ClientID)
+		w.text("language", m.Language)
+		w.int("version", int64(m.Version))
+		w.close('}')
+	}
+	w.close(']')
+}
+
+// connectionsOf returns the connectionSet of v, sorted by client ID.
+func connectionsOf(v Value) (members []protocol.Connection) {
+	for _, m := range v.Get("connectionSet").List() {
+		members = append(members, protocol.Connection{
+			ClientID: m.Get("clientId").Text(), Addr: m.Get("clientAddr").Text(), Language: m.Get("language").Text(), Version: m.Get("version").int32(0),
+		})
+	}
+	slices.SortFunc(members, func(a, b protocol.Connection) int { return cmp.Compare(a.ClientID, b.ClientID) })
+	return members
 }
 
 func allGroupsResponse(b *binder, r *protocol.GetAllGroupConfigResponse) {

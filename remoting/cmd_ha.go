@@ -69,8 +69,8 @@ func haStatusResponse(b *binder, r *protocol.GetHAStatusResponse) {
 	b.object(func(w *writer) {
 		w.object("haClientRuntimeInfo")
 		w.bool("activated", r.Client.Active)
-		w.int("lastReadTimestamp", 0)
-		w.int("lastWriteTimestamp", 0)
+		w.int("lastReadTimestamp", toMillis(r.Client.LastRead))
+		w.int("lastWriteTimestamp", toMillis(r.Client.LastWrite))
 		w.text("masterAddr", r.Client.MasterAddr)
 		w.int("masterFlushOffset", r.Client.MasterEnd)
 		w.int("maxOffset", r.Client.End)
@@ -98,6 +98,7 @@ func haStatusResponse(b *binder, r *protocol.GetHAStatusResponse) {
 			Client: protocol.HAClient{
 				MasterAddr: c.Get("masterAddr").Text(), BytesPerSecond: c.Get("transferredByteInSecond").Int(0),
 				End: c.Get("maxOffset").Int(0), MasterEnd: c.Get("masterFlushOffset").Int(0), Active: c.Get("activated").Bool(false),
+				LastRead: fromMillis(c.Get("lastReadTimestamp").Int(0)), LastWrite: fromMillis(c.Get("lastWriteTimestamp").Int(0)),
 			},
 		}
 		for _, s := range v.Get("haConnectionInfo").List() {

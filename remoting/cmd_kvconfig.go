@@ -37,8 +37,8 @@ func kvConfigCommands() []codec {
 			func(b *binder, q *protocol.ListKVConfigRequest) { b.text("namespace", &q.Namespace) },
 			func(b *binder, r *protocol.ListKVConfigResponse) { b.kvTable(b.f.object, &r.Table) }),
 
-		// The body is not read, because the request is always refused.
-		define(spec{to: toNameServer}, noFields[protocol.UpdateNameServerConfigRequest], nil),
+		define(spec{to: toNameServer, traits: lasting},
+			func(b *binder, q *protocol.UpdateNameServerConfigRequest) { b.properties(&q.Settings) }, nil),
 
 		define(spec{to: toNameServer}, noFields[protocol.GetNameServerConfigRequest],
 			func(b *binder, r *protocol.GetNameServerConfigResponse) { b.settings(&r.Settings) }),
@@ -75,4 +75,11 @@ func (b *binder) settings(v *map[string]string) {
 			(*v)[strings.TrimSpace(name)] = strings.TrimSpace(value)
 		}
 	}
+}
+
+// properties binds a body of text.
+func (b *binder) properties(v *string) {
+	body := []byte(*v)
+	b.bytes(&body)
+	decoded(b, v, string(body))
 }

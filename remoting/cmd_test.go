@@ -54,6 +54,7 @@ func examplesOf() []example {
 		Queues: []protocol.ProcessQueueInfo{{Topic: "T", BrokerName: "broker-a", QueueID: 1, CommitOffset: 2, CachedMin: 3, CachedMax: 4, CachedCount: 5, CachedBytes: 6, Locked: true, Dropped: true, LastLock: at, LastPull: at, LastConsume: at, InOrder: protocol.OffsetRange{Count: 2, Min: 3, Max: 4}}},
 		Status: map[string]protocol.ConsumeStatus{"T": {PullRate: 1.5, ConsumeRate: 2, FailRate: 0.25, PullTime: 1500 * time.Microsecond, ConsumeTime: time.Second, FailedLastHour: 3}},
 	}
+	producer := protocol.Connection{ClientID: "id", Addr: "127.0.0.1:5", Language: "GO", Version: 479}
 	directly := protocol.ConsumeMessageDirectlyRequest{Group: "G", ClientID: "id", MsgID: "0A", Topic: "T", BrokerName: "b", TopicSysFlag: 1, GroupSysFlag: 2, Record: records[0]}
 	running.Verbatim = bodyOf(commandOf[*protocol.GetConsumerRunningInfoRequest](), running)
 	consumed := protocol.ConsumeMessageDirectlyResponse{Result: protocol.ConsumeException, Remark: "broken", Orderly: true, AutoCommit: true, Spent: 3 * time.Millisecond}
@@ -140,7 +141,7 @@ func examplesOf() []example {
 		exchange(protocol.QueryMessageRequest{Topic: "T", Key: "k", MaxMessages: 3, From: at, To: at.Add(time.Hour), Unique: true, Below: 9},
 			protocol.QueryMessageResponse{Records: records, More: true, IndexTime: at, IndexPosition: 5}),
 		exchange(protocol.ViewMessageRequest{Position: 5}, protocol.ViewMessageResponse{Record: records[0]}),
-		exchange(protocol.GetTopicStatsRequest{Topic: "T"}, protocol.GetTopicStatsResponse{Queues: []protocol.QueueStats{{MinOffset: 1, MaxOffset: 2, LastStoreTime: at}, {MinOffset: 3, MaxOffset: 3}}}),
+		exchange(protocol.GetTopicStatsRequest{Topic: "T"}, protocol.GetTopicStatsResponse{Rate: 2.5, Queues: []protocol.QueueStats{{MinOffset: 1, MaxOffset: 2, LastStoreTime: at}, {MinOffset: 3, MaxOffset: 3}}}),
 		exchange(protocol.CreateTopicRequest{Config: changed, Template: "TBW102"}, protocol.CreateTopicResponse{}),
 		exchange(protocol.ConsumerSendMsgBackRequest{Group: "G", Position: 1024, DelayLevel: -1, MsgID: "M", Topic: "T", MaxReconsumeTimes: &max, UnitMode: true, LastError: "bad order"}, protocol.ConsumerSendMsgBackResponse{}),
 		exchange(protocol.LockQueuesRequest{Group: "G", ClientID: "id", Queues: queues}, protocol.LockQueuesResponse{Locked: queues[:1]}),
@@ -152,7 +153,7 @@ func examplesOf() []example {
 		exchange(protocol.CompactTopicRequest{Topic: "T"}, protocol.CompactTopicResponse{}),
 		exchange(protocol.DeleteTopicRequest{Topic: "T"}, protocol.DeleteTopicResponse{}),
 		exchange(protocol.GetConsumeStatsRequest{Group: "G", Topic: "T", TopicList: "A;B"},
-			protocol.GetConsumeStatsResponse{Queues: []protocol.ConsumeStats{{Topic: "A", QueueID: 2, BrokerOffset: 9, ConsumerOffset: -1}, {Topic: "T", QueueID: 1, BrokerOffset: 9, ConsumerOffset: 8, LastTime: at, InFlight: 1, Finished: 2}}}),
+			protocol.GetConsumeStatsResponse{Rate: 2.5, Queues: []protocol.ConsumeStats{{Topic: "A", QueueID: 2, BrokerOffset: 9, ConsumerOffset: -1}, {Topic: "T", QueueID: 1, BrokerOffset: 9, ConsumerOffset: 8, LastTime: at, InFlight: 1, Finished: 2}}}),
 		exchange(protocol.GetConsumerConnectionRequest{Group: "G"}, protocol.GetConsumerConnectionResponse{
 			Model: protocol.Broadcasting, From: protocol.ConsumeFromFirst, Passive: true, Members: []protocol.Connection{{ClientID: "id", Addr: "1.2.3.4:5", Language: "JAVA", Version: 317}}, Subscriptions: []protocol.Subscription{sub},
 		}),
@@ -171,7 +172,7 @@ func examplesOf() []example {
 		exchange(protocol.GetBrokerConfigRequest{}, protocol.GetBrokerConfigResponse{Settings: map[string]string{"brokerName": "b", "x": "a=b"}}),
 		exchange(protocol.GetHAStatusRequest{}, protocol.GetHAStatusResponse{
 			Master: true, End: 9, InSync: 1, Slaves: []protocol.HASlave{{Addr: "127.0.0.1:1", Acked: 7, Lag: 2, InSync: true, BytesPerSecond: 5, Sent: 8}, {Addr: "127.0.0.1:3"}},
-			Client: protocol.HAClient{MasterAddr: "127.0.0.1:2", BytesPerSecond: 3, End: 4, MasterEnd: 5, Active: true},
+			Client: protocol.HAClient{LastRead: at, LastWrite: at.Add(time.Second), MasterAddr: "127.0.0.1:2", BytesPerSecond: 3, End: 4, MasterEnd: 5, Active: true},
 		}),
 		exchange(protocol.GetEpochCacheRequest{}, protocol.GetEpochCacheResponse{
 			Cluster: "c", BrokerName: "b", BrokerID: 1, Epochs: []protocol.EpochEntry{{Epoch: 1, First: 1, End: 7}, {Epoch: 3, First: 8, End: 9}}, End: 9,
@@ -206,7 +207,28 @@ func examplesOf() []example {
 		exchange(protocol.GetKVConfigRequest{Namespace: "N", Key: "k"}, protocol.GetKVConfigResponse{Value: "a:4;b:4"}),
 		exchange(protocol.DeleteKVConfigRequest{Namespace: "N", Key: "k"}, protocol.DeleteKVConfigResponse{}),
 		exchange(protocol.ListKVConfigRequest{Namespace: "N"}, protocol.ListKVConfigResponse{Table: map[string]string{"k": "v", "主题": `"x"`}}),
-		exchange(protocol.UpdateNameServerConfigRequest{}, protocol.UpdateNameServerConfigResponse{}),
+		exchange(protocol.UpdateBrokerConfigRequest{Settings: "a=b\n"}, protocol.UpdateBrokerConfigResponse{}),
+		exchange(protocol.GetRuntimeInfoRequest{}, protocol.GetRuntimeInfoResponse{Values: map[string]string{"putTps": "1 2 3"}}),
+		exchange(protocol.GetStatsRequest{Name: "GROUP_GET_NUMS", Key: "T@G"}, protocol.GetStatsResponse{
+			Minute: protocol.StatsItem{Sum: 1, Rate: 0.5, PerRequest: 2}, Hour: protocol.StatsItem{Sum: 3, Rate: 1e-7, PerRequest: 4}, Day: protocol.StatsItem{Sum: 5, Rate: 6, PerRequest: 7},
+		}),
+		exchange(protocol.GetBrokerConsumeStatsRequest{OrderedOnly: true}, protocol.GetBrokerConsumeStatsResponse{BrokerAddr: "127.0.0.1:1", Groups: map[string][]protocol.GetConsumeStatsResponse{
+			"G": {{Rate: 1.5, Queues: []protocol.ConsumeStats{{Topic: "T", QueueID: 1, BrokerOffset: 9, ConsumerOffset: 2, LastTime: at, InFlight: 1, Finished: 2, Pulled: 3}}}},
+		}}),
+		exchange(protocol.GetConsumeTimeSpanRequest{Group: "G", Topic: "T"}, protocol.GetConsumeTimeSpanResponse{Queues: []protocol.TimeSpan{
+			{QueueID: 1, First: at, Last: at.Add(time.Hour), Consumed: at.Add(time.Second), Delay: time.Minute},
+		}}),
+		exchange(protocol.GetProducerConnectionRequest{Group: "P"}, protocol.GetProducerConnectionResponse{Members: []protocol.Connection{producer}}),
+		exchange(protocol.GetProducersRequest{}, protocol.GetProducersResponse{Groups: map[string][]protocol.ProducerConnection{"P": {{Connection: producer, LastHeartbeat: at}}}}),
+		exchange(protocol.GetBrokerSystemTopicsRequest{}, protocol.GetBrokerSystemTopicsResponse{Topics: []string{"A", "B"}}),
+		exchange(protocol.GetGroupTopicsRequest{Group: "G"}, protocol.GetGroupTopicsResponse{Topics: []string{"A", "B"}, BrokerAddr: "127.0.0.1:1"}),
+		exchange(protocol.GetSubscriptionRequest{Group: "G", Topic: "T"}, protocol.GetSubscriptionResponse{Subscription: &sub}),
+		exchange(protocol.QueryConsumeQueueRequest{Topic: "T", QueueID: 1, Offset: 2, Count: 3, Group: "G"}, protocol.QueryConsumeQueueResponse{
+			MinOffset: 1, MaxOffset: 9, Subscription: &sub, Entries: []protocol.QueueEntry{{Position: 4, Size: 5, TagsCode: -6, Matches: true}},
+		}),
+		exchange(protocol.DeleteExpiredRequest{}, protocol.DeleteExpiredResponse{}),
+		exchange(protocol.CleanUnusedTopicsRequest{}, protocol.CleanUnusedTopicsResponse{}),
+		exchange(protocol.UpdateNameServerConfigRequest{Settings: "a=b\n"}, protocol.UpdateNameServerConfigResponse{}),
 		exchange(protocol.GetNameServerConfigRequest{}, protocol.GetNameServerConfigResponse{Settings: map[string]string{"orderMessageEnable": "true", "x": "a=b"}}),
 
 		exchange(protocol.NotifyConsumerIDsChangedRequest{Elected: true, Group: "G"}, protocol.NoResponse{}),

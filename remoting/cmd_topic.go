@@ -179,7 +179,9 @@ func topicStatsResponse(b *binder, r *protocol.GetTopicStatsResponse) {
 			w.close('}')
 		}
 		w.close('}')
+		w.float("topicPutTps", r.Rate)
 	}, func(v Value) {
+		r.Rate = v.Get("topicPutTps").float()
 		entries := v.Get("offsetTable").Len()
 		r.Queues = make([]protocol.QueueStats, entries)
 		seen := make([]bool, entries)

@@ -72,9 +72,6 @@ func codesTable(t *testing.T, to string, known []requestCode, rows []codec) stri
 		if served[c.code] != nil {
 			answer = "yes"
 		}
-		if c.code == protocol.CodeUpdateNameServerConfig {
-			answer = "always refused" // that is what its row is for
-		}
 		fmt.Fprintf(&b, "| %d | %s | %s | %s |\n", c.code, c.name, to, answer)
 		delete(served, c.code)
 	}

@@ -36,11 +36,11 @@ func TestWhatIsLastingIsKnown(t *testing.T) {
 	slices.Sort(names)
 	assert.Equal(t, []string{
 		"AckMessage", "BatchAck", "ChangeInvisibleTime",
-		"CloneGroupOffset", "ConsumerSendMsgBack", "CreateTopic", "CreateTopicList", "DeleteGroup", "DeleteTopic", "EndTransaction", "NotifyMinBrokerID",
-		"RecallMessage", "ResetOffset", "ResumeCheckHalfMessage", "SendMessage", "SendReply", "SetRequestMode", "UnlockQueues", "UnregisterClient", "UpdateConsumerOffset", "UpdateGroup", "UpdateGroupList",
+		"CleanUnusedTopics", "CloneGroupOffset", "ConsumerSendMsgBack", "CreateTopic", "CreateTopicList", "DeleteExpired", "DeleteGroup", "DeleteTopic", "EndTransaction", "NotifyMinBrokerID",
+		"RecallMessage", "ResetOffset", "ResumeCheckHalfMessage", "SendMessage", "SendReply", "SetRequestMode", "UnlockQueues", "UnregisterClient", "UpdateBrokerConfig", "UpdateConsumerOffset", "UpdateGroup", "UpdateGroupList",
 	}, broker)
 	assert.Equal(t, []string{
-		"AddWritePerm", "DeleteKVConfig", "DeleteTopic", "PutKVConfig", "RegisterBroker", "RegisterTopic", "UnregisterBroker", "WipeWritePerm",
+		"AddWritePerm", "DeleteKVConfig", "DeleteTopic", "PutKVConfig", "RegisterBroker", "RegisterTopic", "UnregisterBroker", "UpdateNameServerConfig", "WipeWritePerm",
 	}, names)
 }
 

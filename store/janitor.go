@@ -98,7 +98,7 @@ func (s *Store) watching() bool {
 	if s.damage != nil {
 		return false
 	}
-	if s.cfg.Retention > 0 || s.cfg.RetentionBytes > 0 || s.cfg.MinFreeBytes > 0 || s.compactedAt.Load() > 0 {
+	if s.retention() > 0 || s.cfg.RetentionBytes > 0 || s.cfg.MinFreeBytes > 0 || s.compactedAt.Load() > 0 {
 		return true
 	}
 	err := s.fenced.Load()

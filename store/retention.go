@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"fmt"
 	"sync"
 	"time"
@@ -56,6 +57,21 @@ func (s *Store) unpin() {
 	s.wakeJanitor()
 }
 
+// SetRetention replaces Config.Retention until the store closes, and applies it as
+// DeleteExpired does. 0 restores Config.Retention. Safe for concurrent use.
+func (s *Store) SetRetention(d time.Duration) {
+	s.newRetention.Store(int64(d))
+	s.wakeJanitor()
+}
+
+// DeleteExpired starts the deletion of expired files now, instead of within
+// Config.CleanInterval. It does not wait. Safe for concurrent use.
+func (s *Store) DeleteExpired() { s.wakeJanitor() }
+
+func (s *Store) retention() time.Duration {
+	return cmp.Or(time.Duration(s.newRetention.Load()), s.cfg.Retention)
+}
+
 // retain deletes what is not to be kept any longer.
 func (s *Store) retain() {
 	if s.damage != nil {
@@ -98,7 +114,7 @@ func (s *Store) warnAhead() {
 	newest := s.mu.storeTime // the last file may have no record yet
 	s.mu.Unlock()
 	ahead := time.Duration(newest-nowMillis()) * time.Millisecond
-	if s.cfg.Retention <= 0 || ahead < maxAhead {
+	if s.retention() <= 0 || ahead < maxAhead {
 		s.janitor.ahead = false
 		return
 	}
@@ -119,14 +135,15 @@ func (s *Store) expired(files []*logFile) (n int, why DeletionReason, idle bool)
 		size = s.log.size() - limit
 	}
 	synced := s.indexUpTo() // of a log that has to be confirmed, what is in the queues
-	cutoff := nowMillis() - s.cfg.Retention.Milliseconds()
+	retention := s.retention()
+	cutoff := nowMillis() - retention.Milliseconds()
 	for ; n < len(files)-1; n++ {
 		f, next := files[n], files[n+1]
 		if f.log.Load() != nil || next.base-1 > synced {
 			return n, why, false // the flusher is not done with it
 		}
 		switch {
-		case s.cfg.Retention > 0 && s.newestIn(f, files[n+1:]) < cutoff:
+		case retention > 0 && s.newestIn(f, files[n+1:]) < cutoff:
 			why = DeletedForAge
 		case size > 0:
 			why = DeletedForSize
@@ -139,7 +156,7 @@ func (s *Store) expired(files []*logFile) (n int, why DeletionReason, idle bool)
 		space -= f.size.Load()
 	}
 	last := files[n]
-	return n, why, s.cfg.Retention > 0 && s.log.written.Load() >= last.base && last.newest.Load() < cutoff
+	return n, why, retention > 0 && s.log.written.Load() >= last.base && last.newest.Load() < cutoff
 }
 
 // newestIn is the store time of the last record of a full file. When that cannot

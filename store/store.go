@@ -33,7 +33,8 @@ type Store struct {
 	index   keyIndex
 	cut     int
 
-	hasState atomic.Bool // the directory has stateFormat
+	newRetention atomic.Int64 // see SetRetention
+	hasState     atomic.Bool  // the directory has stateFormat
 
 	// live is false while Open replays: nobody is told then.
 	live bool

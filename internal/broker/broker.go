@@ -35,6 +35,7 @@ type Config struct {
 	Metadata    metadata.Config
 	Replication replication.Config
 
+	UpdatableKeys  []string // a subset of the function's
 	MaxMessageSize int
 	SlaveReadBytes int64
 	MaxDelay       time.Duration

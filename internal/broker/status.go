@@ -54,6 +54,9 @@ func (b *Broker) NotWritable(master bool, storeErr error) string {
 	case behind != nil:
 		return b.storage.Refusal(behind)
 	}
+	if err := b.meta.CheckPerm(protocol.PermWrite); err != nil {
+		return protocol.AsError(err).Remark
+	}
 	if _, err := b.replica.CheckAppend(); err != nil {
 		return err.Error()
 	}

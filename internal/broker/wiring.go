@@ -25,6 +25,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/timer"
 	"github.com/pocketmq/pocketmq/internal/broker/txn"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/settings"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -129,9 +130,9 @@ func (b *Broker) wireFeatures() {
 	cfg := &b.cfg
 	log, scanner := b.wireLogState(), scan.New(b.env.Log, b.replica.Get)
 	b.send = send.New(b.env, b.mux, send.Config{
-		Addr: b.addr, MaxMessageSize: cfg.MaxMessageSize, DelayLevels: len(cfg.Store.DelayLevels), FlushTimeout: cfg.Store.FlushTimeout,
+		Addr: b.addr, MaxMessageSize: settings.NewValue(cfg.MaxMessageSize), DelayLevels: len(cfg.Store.DelayLevels), FlushTimeout: cfg.Store.FlushTimeout,
 		Storage: b.storage, Meta: b.meta, Replica: b.replica, Locks: b.locks, Members: b.members,
-		MaxDelay: cfg.MaxDelay, State: log, Stats: b.stats, TransactionIndex: &b.transactions.State.NextIndex,
+		MaxDelay: settings.NewValue(cfg.MaxDelay), State: log, Stats: b.stats, TransactionIndex: &b.transactions.State.NextIndex,
 	})
 	b.pull = pull.New(b.env, b.mux, pull.Config{
 		SlaveReadBytes: cfg.SlaveReadBytes,
@@ -147,6 +148,7 @@ func (b *Broker) wireFeatures() {
 	admin.Register(b.mux, admin.Handlers{
 		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Delays: b.delays.current.Load,
 		ForgetPopped: b.pop.Forget, PopProgress: b.popState.Progress, Stats: b.stats,
+		Addr: b.Addr(), Settings: b.settings(), Scanner: scanner, PullOffset: b.pull.Offset, Backlog: b.Backlog,
 	})
 	b.compact = compact.New(b.env, b.mux, compact.Config{
 		Interval: cfg.CompactionInterval, TombstoneRetention: cfg.TombstoneRetention, Storage: b.storage, Meta: b.meta, Replica: b.replica,
@@ -189,7 +191,7 @@ func (b *Broker) wireLogState() *logstate.Log {
 	b.timerState = timer.NewState()
 	b.timers = timer.New(b.mux, log, b.timerState)
 	b.transactions = txn.New(b.mux, txn.Config{
-		ScanInterval: cfg.TransactionScan, Immunity: cfg.TransactionImmunity, MaxChecks: cfg.TransactionMaxChecks,
+		ScanInterval: cfg.TransactionScan, Immunity: settings.NewValue(cfg.TransactionImmunity), MaxChecks: settings.NewValue(cfg.TransactionMaxChecks),
 		Log: log, State: new(txn.State), Members: b.members, Events: cfg.Events, AwaitResume: b.gate.Pass, Shift: b.shifts.Since,
 	})
 	b.popState = pop.NewState()
@@ -200,16 +202,19 @@ func (b *Broker) wireLogState() *logstate.Log {
 
 func (b *Broker) roleHooks() replication.Hooks {
 	return replication.Hooks{
-		RoleChanged: func() { // long polls depend on the master's lease
-			b.waiters.RouseAll()
-			b.pop.RoleChanged()
-		},
+		RoleChanged:     b.recheckLongPolls, // they depend on the master's lease
 		Demoted:         b.locks.Clear,
 		MasterAnnounced: b.clients.NotifyElected,
 		Pinned:          func() int64 { return b.runner.Pin().Position },
 		// The delays go last: their Freeze waits until the slaves have the whole log.
 		Services: []replication.MasterService{b.compact, b.transactions, b.timers, b.pop, b.delays},
 	}
+}
+
+// recheckLongPolls makes all long polls check the broker's role and permission again.
+func (b *Broker) recheckLongPolls() {
+	b.waiters.RouseAll()
+	b.pop.RoleChanged()
 }
 
 // sessionClosed removes a connection's state from the parts.

@@ -102,15 +102,19 @@ type Window struct {
 
 // Window returns the increase within a span and up to one step before it. began is when
 // the Meter's owner started, which shortens the period.
-func (m *Meter) Window(s Span, began, now time.Time) Window {
+func (m *Meter) Window(s Span, began, now time.Time) Window { return Sum([]*Meter{m}, s, began, now) }
+
+// Sum returns the Window of several meters together.
+func Sum(meters []*Meter, s Span, began, now time.Time) Window {
 	start := s.start(now.Unix())
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	then := m.totalAt(s, start)
-	return Window{
-		Amount{m.total.Calls - then.Calls, m.total.Count - then.Count, m.total.Sum - then.Sum},
-		max(min(now.Sub(time.Unix(start, 0)), now.Sub(began)), time.Second),
+	w := Window{Elapsed: max(min(now.Sub(time.Unix(start, 0)), now.Sub(began)), time.Second)}
+	for _, m := range meters {
+		m.mu.Lock()
+		then := m.totalAt(s, start)
+		w.Amount = w.Plus(Amount{m.total.Calls - then.Calls, m.total.Count - then.Count, m.total.Sum - then.Sum})
+		m.mu.Unlock()
 	}
+	return w
 }
 
 // Midnights returns the total Count as of the last two midnights in UTC, and now.

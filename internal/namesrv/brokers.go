@@ -86,8 +86,10 @@ func (s *Server) expireLoop(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
+		case <-s.settings.scanChanged:
+			t.Reset(s.settings.scan.Get())
 		case now := <-t.C:
-			t.Reset(s.cfg.Scan)
+			t.Reset(s.settings.scan.Get())
 			if s.gate.Paused() {
 				_ = s.gate.Pass(ctx) // skip this scan: waiting heartbeats go first
 				continue

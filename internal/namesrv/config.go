@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strconv"
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/clip"
@@ -75,27 +74,21 @@ func (s *Server) listKVConfig(_ context.Context, _ *node.Session, q *protocol.Li
 	return &protocol.ListKVConfigResponse{Table: table}, nil
 }
 
-// updateNameServerConfig always refuses: the embedding program owns the settings.
-func (s *Server) updateNameServerConfig(_ context.Context, session *node.Session, _ *protocol.UpdateNameServerConfigRequest) (*protocol.UpdateNameServerConfigResponse, error) {
-	s.cfg.Log.Warn("a change of the settings from outside was refused", "by", session.Remote)
-	return nil, protocol.Errorf(protocol.NoPermission,
-		"the settings of %s cannot be changed from outside, nothing was changed; set them where the name server is started (NameServerConfig)", s.cfg.Name)
+// updateNameServerConfig changes settings of this name server only.
+//
+// Differs: RocketMQ accepts any key, also one without effect, and rewrites its file.
+func (s *Server) updateNameServerConfig(ctx context.Context, session *node.Session, q *protocol.UpdateNameServerConfigRequest) (*protocol.UpdateNameServerConfigResponse, error) {
+	changed, err := s.settings.table.Update(ctx, q.Settings)
+	if err != nil {
+		s.cfg.Log.Warn("a change of the settings from outside was refused", "by", session.Remote)
+		return nil, err
+	}
+	s.cfg.Log.Warn("settings changed until the next start", "settings", changed, "by", session.Remote)
+	return &protocol.UpdateNameServerConfigResponse{}, nil
 }
 
-// getNameServerConfig returns the settings that have a RocketMQ name, except paths.
 func (s *Server) getNameServerConfig(_ context.Context, _ *node.Session, _ *protocol.GetNameServerConfigRequest) (*protocol.GetNameServerConfigResponse, error) {
-	settings := map[string]string{
-		"deleteTopicWithBrokerRegistration": "false",
-		"enableAllTopicList":                "true",
-		"enableTopicList":                   "true",
-		"needWaitForService":                "false",
-		"notifyMinBrokerIdChanged":          strconv.FormatBool(s.cfg.NotifyMinBrokerID),
-		"orderMessageEnable":                "true",
-		"returnOrderTopicConfigToBroker":    "true",
-		"scanNotActiveBrokerInterval":       strconv.FormatInt(s.cfg.Scan.Milliseconds(), 10),
-		"supportActingMaster":               "false",
-	}
-	return &protocol.GetNameServerConfigResponse{Settings: settings}, nil
+	return &protocol.GetNameServerConfigResponse{Settings: s.settings.table.Values()}, nil
 }
 
 // orderChanged reports a route change if the entry is a topic's order configuration.

@@ -31,7 +31,7 @@ func (n *minIDNotices) stop() {
 
 // minIDChanged queues a notice. It does not block.
 func (s *Server) minIDChanged(m *routetable.MinID) {
-	if m == nil || !s.cfg.NotifyMinBrokerID {
+	if m == nil || !s.settings.notifyMinID.Load() {
 		return
 	}
 	n := &s.minIDs

@@ -21,6 +21,7 @@ type Config struct {
 	NoSync            bool
 	NotifyMinBrokerID bool
 	ScanDelay, Scan   time.Duration // before the first expiry scan, and between scans
+	UpdatableKeys     []string      // a subset of the function's
 	AwaitReady        bool          // requests about routes wait until Ready is called
 
 	Transport protocol.Transport
@@ -45,6 +46,7 @@ type Server struct {
 	kv       *kvconfig.Table
 	mux      node.Mux
 	measured node.Requests
+	settings *liveSettings
 	gate     inject.Gate
 	tasks    *node.Tasks
 	listener protocol.Listener
@@ -60,7 +62,7 @@ type Server struct {
 
 // Start loads the KV configuration and listens. ctx limits the start only.
 func Start(ctx context.Context, cfg Config) (_ *Server, err error) {
-	s := &Server{cfg: cfg, table: routetable.New(), mux: node.Mux{}}
+	s := &Server{cfg: cfg, table: routetable.New(), mux: node.Mux{}, settings: newSettings(cfg)}
 	if s.kv, err = openKV(cfg); err != nil {
 		return nil, err
 	}

@@ -43,7 +43,9 @@ func (s *Server) getRoute(_ context.Context, _ *node.Session, q *protocol.GetRou
 	if q.Zone != "" {
 		route = routetable.InZone(route, q.Zone)
 	}
-	route.OrderConf, _ = s.kv.Get(protocol.NamespaceOrderTopic, q.Topic)
+	if s.settings.orderConf.Load() {
+		route.OrderConf, _ = s.kv.Get(protocol.NamespaceOrderTopic, q.Topic)
+	}
 	return &protocol.GetRouteResponse{Route: route}, nil
 }
 
@@ -52,19 +54,31 @@ func (s *Server) getAbsentBrokers(_ context.Context, _ *node.Session, q *protoco
 }
 
 func (s *Server) getAllTopics(_ context.Context, _ *node.Session, _ *protocol.GetAllTopicsRequest) (*protocol.GetAllTopicsResponse, error) {
+	if !s.settings.allTopicList.Load() {
+		return nil, disabled("enableAllTopicList")
+	}
 	return &protocol.GetAllTopicsResponse{Topics: s.table.Topics()}, nil
 }
 
 func (s *Server) getTopicsByCluster(_ context.Context, _ *node.Session, q *protocol.GetTopicsByClusterRequest) (*protocol.GetTopicsByClusterResponse, error) {
+	if !s.settings.topicLists.Load() {
+		return nil, disabled("enableTopicList")
+	}
 	return &protocol.GetTopicsByClusterResponse{Topics: s.table.TopicsOf(q.Cluster)}, nil
 }
 
 func (s *Server) getSystemTopics(_ context.Context, _ *node.Session, _ *protocol.GetSystemTopicsRequest) (*protocol.GetSystemTopicsResponse, error) {
+	if !s.settings.topicLists.Load() {
+		return nil, disabled("enableTopicList")
+	}
 	topics, broker := s.table.SystemTopics()
 	return &protocol.GetSystemTopicsResponse{Topics: topics, BrokerAddr: broker}, nil
 }
 
 func (s *Server) getUnitTopics(_ context.Context, _ *node.Session, q *protocol.GetUnitTopicsRequest) (*protocol.GetUnitTopicsResponse, error) {
+	if !s.settings.topicLists.Load() {
+		return nil, disabled("enableTopicList")
+	}
 	return &protocol.GetUnitTopicsResponse{Topics: s.table.UnitTopics(q.Which)}, nil
 }
 

@@ -94,3 +94,17 @@ func (r *rocketmq) awaitCommitted(t *testing.T, group, topic string, n int64) {
 		assert.Equal(c, n, sum)
 	}, 30*time.Second, 50*time.Millisecond)
 }
+
+func realBrokerStats(t *testing.T, r *rocketmq, topic string) {
+	r.send(t, topic, 0, 4)
+	r.awaitStored(t, topic, 4)
+	brokers, err := r.admin.BrokerStats(t.Context())
+	require.NoError(t, err)
+	require.Len(t, brokers, 1)
+	b := brokers[0]
+	require.NoError(t, b.Err)
+	assert.Regexp(t, `^V\d_`, b.Version)
+	assert.WithinRange(t, b.Started, time.Now().Add(-time.Hour), time.Now())
+	assert.WithinRange(t, b.Oldest, b.Started, time.Now())
+	assert.InDelta(t, 0.5, b.DiskUsed, 0.5)
+}

@@ -221,6 +221,7 @@ func TestOurClientsAtRocketMQ(t *testing.T) {
 		{"broadcast", realBroadcast}, {"tags", realTags}, {"sql-disabled", realSQLDisabled}, {"poll", realPoll}, {"assign", realAssign}, {"pull", realPull},
 		{"query", realQuery}, {"offsets", realOffsets}, {"reset", realReset}, {"groups", realGroups}, {"topics", realTopics},
 		{"from-time", realFromTime}, {"live-set-offset", realLiveSetOffset}, {"clone-all", realCloneAll}, {"order", realOrder},
+		{"broker-stats", realBrokerStats},
 	} {
 		t.Run(s.name, func(t *testing.T) {
 			if s.name != "sql-disabled" { // Start skips the check if a busy broker takes 3 s

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"maps"
-	"slices"
-	"strings"
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/offsets"
@@ -18,7 +16,6 @@ import (
 func (h *Handlers) handleOffsets(mux node.Mux) {
 	node.Handle(mux, h.resetOffset, access.Admin, node.MasterOnly, node.Replicated)
 	node.Handle(mux, h.cloneGroupOffset, access.Admin, node.MasterOnly, node.Replicated)
-	node.Handle(mux, h.getConsumeStats, access.DescribeGroup)
 }
 
 // resetOffset moves a consumer group within a topic. Java: resetOffset with
@@ -152,52 +149,4 @@ func (h *Handlers) cloneGroupOffset(ctx context.Context, _ *node.Session, q *pro
 	h.Env.Log.Info("offsets of a consumer group cloned", "from", q.From, "to", q.To, "topic", q.Topic)
 	h.Meta.OffsetsChanged(q.To)
 	return &protocol.CloneGroupOffsetResponse{}, nil
-}
-
-// getConsumeStats returns a group's offsets. An unknown topic yields no queues.
-func (h *Handlers) getConsumeStats(ctx context.Context, _ *node.Session, q *protocol.GetConsumeStatsRequest) (*protocol.GetConsumeStatsResponse, error) {
-	if err := h.Meta.CheckGroupName(q.Group); err != nil {
-		return nil, err
-	}
-	committed := h.Meta.Offsets.Group(q.Group)
-	names := []string{q.Topic}
-	if list := strings.FieldsFunc(q.TopicList, func(r rune) bool { return r == ';' }); len(list) > 0 {
-		names = slices.Compact(slices.Sorted(slices.Values(list)))
-	} else if q.Topic == "" {
-		names = h.consumedTopics(q.Group, committed)
-	}
-	resp := &protocol.GetConsumeStatsResponse{}
-	for _, name := range names {
-		topic, _ := h.Meta.Topics.Get(name)
-		for id := range topic.ReadQueues {
-			if err := ctx.Err(); err != nil {
-				return nil, err
-			}
-			stats := protocol.ConsumeStats{Topic: name, QueueID: id, ConsumerOffset: -1}
-			if offset, ok := committed[offsets.Key{Topic: name, Queue: id}]; ok {
-				stored, err := h.Storage.StoreTimeBefore(name, id, offset)
-				if err != nil {
-					return nil, err
-				}
-				stats.ConsumerOffset, stats.LastTime = offset, stored
-				stats.InFlight, stats.Finished = h.PopProgress(q.Group, name, id, max(offset, h.Storage.Store().MinOffset(name, id)))
-			}
-			stats.BrokerOffset = h.Storage.Store().MaxOffset(name, id) // read last, so the commit is not beyond it
-			resp.Queues = append(resp.Queues, stats)
-		}
-	}
-	return resp, nil
-}
-
-// consumedTopics returns, sorted, the topics in which a group has committed and,
-// if it is online, to which it still subscribes.
-func (h *Handlers) consumedTopics(group string, committed map[offsets.Key]int64) []string {
-	names := make(map[string]bool)
-	for k := range committed {
-		names[k.Topic] = true
-	}
-	online, subscribed := h.Members.Known(group), h.Members.Topics(group)
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(names)), func(name string) bool {
-		return online && !slices.Contains(subscribed, name) && name != message.RetryTopic(group)
-	})
 }

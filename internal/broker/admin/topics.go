@@ -7,6 +7,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
+	"github.com/pocketmq/pocketmq/internal/metrics"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -160,5 +161,6 @@ func (h *Handlers) getTopicStats(ctx context.Context, _ *node.Session, q *protoc
 			return nil, err
 		}
 	}
-	return &protocol.GetTopicStatsResponse{Queues: stats}, nil
+	in := metrics.Sum(h.topicMeters(q.Topic), metrics.Minute, h.Stats.Began, time.Now())
+	return &protocol.GetTopicStatsResponse{Queues: stats, Rate: in.PerSecond(in.Count)}, nil
 }

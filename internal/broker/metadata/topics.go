@@ -25,6 +25,19 @@ func (m *Metadata) Topic(name string) (protocol.TopicConfig, error) {
 	return topic, nil
 }
 
+// CheckPerm refuses an operation that the broker's permission excludes for all topics.
+func (m *Metadata) CheckPerm(need protocol.Perm) error {
+	perm := m.registrar.Perm()
+	if perm&need != 0 {
+		return nil
+	}
+	what := "readable"
+	if need == protocol.PermWrite {
+		what = "writable"
+	}
+	return protocol.Errorf(protocol.NoPermission, "%s is not %s: its brokerPermission was set to %d", m.env.Name, what, perm)
+}
+
 // CreateConfiguredTopics applies Config.Topics and Config.Compacted at a master. It never removes queues.
 func (m *Metadata) CreateConfiguredTopics() error {
 	var configs []protocol.TopicConfig

@@ -1,6 +1,7 @@
 package pop
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -122,7 +123,7 @@ func (s *Service) parseFilter(r *request, expression, kind string) (err error) {
 // check validates a request against its topic and group, and notes their settings in it.
 func (s *Service) check(r *request) (err error) {
 	meta, name := s.Log.Meta, s.Log.Env.Name
-	if err := meta.CheckGroupName(r.Group); err != nil {
+	if err := cmp.Or(meta.CheckPerm(protocol.PermRead), meta.CheckGroupName(r.Group)); err != nil {
 		return err
 	}
 	var ok bool

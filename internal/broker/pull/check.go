@@ -1,6 +1,7 @@
 package pull
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/pocketmq/pocketmq/filter"
@@ -13,7 +14,7 @@ import (
 
 // check validates a pull against its topic and group, and returns its filter.
 func (h *Handlers) check(session *node.Session, q *protocol.PullMessageRequest) (scan.Filter, error) {
-	if err := h.Meta.CheckGroupName(q.Group); err != nil {
+	if err := cmp.Or(h.Meta.CheckPerm(protocol.PermRead), h.Meta.CheckGroupName(q.Group)); err != nil {
 		return scan.Filter{}, err
 	}
 	topic, ok := h.Meta.Topics.Get(q.Topic)

@@ -24,7 +24,7 @@ func (h *Handlers) encode(b *store.Batch, rec *message.Record, q *protocol.SendM
 	switch {
 	case len(q.Body) == 0 && (q.Batch || !isTombstone(q.Properties)):
 		return options{}, protocol.Errorf(protocol.MessageIllegal, "the body is empty")
-	case len(q.Body) > h.MaxMessageSize:
+	case len(q.Body) > h.MaxMessageSize.Get():
 		return options{}, h.bodyTooBig(q)
 	case q.Batch:
 		whole, err := h.parseOptions(q.Topic, q.Properties)
@@ -176,7 +176,7 @@ func terminated(props string) string {
 }
 
 func (h *Handlers) bodyTooBig(q *protocol.SendMessageRequest) error {
-	return protocol.Errorf(protocol.MessageIllegal, "%s body of %d bytes, %s takes at most %d (BrokerConfig.MaxMessageSize)", protocol.RemarkBodyTooBig, len(q.Body), h.env.Name, h.MaxMessageSize)
+	return protocol.Errorf(protocol.MessageIllegal, "%s body of %d bytes, %s takes at most %d (BrokerConfig.MaxMessageSize)", protocol.RemarkBodyTooBig, len(q.Body), h.env.Name, h.MaxMessageSize.Get())
 }
 
 func propertiesTooLong(topic string, size, limit int) error {

@@ -103,7 +103,7 @@ func (h *Handlers) parseOptions(topic, props string) (opts options, err error) {
 		}
 	}
 	if timer && !fired && opts.delayLevel == 0 { // a level overrides the timer properties
-		opts.due, err = dueTime(props, time.Now(), h.MaxDelay)
+		opts.due, err = dueTime(props, time.Now(), h.MaxDelay.Get())
 	}
 	return opts, err
 }

@@ -52,7 +52,7 @@ func (h *Handlers) checkReply(m *protocol.SendMessageRequest) (clientID string, 
 		return "", err
 	case m.Batch || opts.delayed() || opts.transaction || m.SysFlag&message.FlagTransactionMask != 0:
 		return "", protocol.Errorf(protocol.MessageIllegal, "a reply can't be a batch, delayed or part of a transaction")
-	case len(m.Body) > h.MaxMessageSize:
+	case len(m.Body) > h.MaxMessageSize.Get():
 		return "", h.bodyTooBig(m)
 	case len(m.Properties) > message.MaxPropertiesLength:
 		return "", propertiesTooLong(m.Topic, len(m.Properties), message.MaxPropertiesLength)

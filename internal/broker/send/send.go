@@ -21,16 +21,17 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/recall"
+	"github.com/pocketmq/pocketmq/internal/settings"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // Config holds the settings and the broker parts that sends use.
 type Config struct {
-	Addr           netip.AddrPort // store host of the records
-	MaxMessageSize int            // bytes
-	DelayLevels    int            // number of levels
-	MaxDelay       time.Duration  // of a timer
+	Addr           netip.AddrPort                 // store host of the records
+	MaxMessageSize *settings.Value[int]           // bytes
+	DelayLevels    int                            // number of levels
+	MaxDelay       *settings.Value[time.Duration] // of a timer
 	FlushTimeout   time.Duration
 
 	Storage *storage.Storage
@@ -73,6 +74,9 @@ func (h *Handlers) Wait(ctx context.Context) { h.inFlight.Wait(ctx) }
 
 // enter admits a send. Unless it fails, inFlight.Leave must follow.
 func (h *Handlers) enter() error {
+	if err := h.Meta.CheckPerm(protocol.PermWrite); err != nil {
+		return err
+	}
 	h.inFlight.Enter()
 	if h.refusing.Load() {
 		h.inFlight.Leave()

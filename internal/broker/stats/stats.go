@@ -121,13 +121,12 @@ func (s *Stats) DropGroup(group string) {
 	s.Groups.DeleteFunc(func(k metrics.Key) bool { return k.Group == group })
 }
 
-// Window returns the sends of all types.
-func (t *Topic) Window(span metrics.Span, began, now time.Time) (w metrics.Window) {
+// Meters returns the meters of all types.
+func (t *Topic) Meters() (meters []*metrics.Meter) {
 	for i := range t.In {
-		part := t.In[i].Window(span, began, now)
-		w.Amount, w.Elapsed = w.Plus(part.Amount), part.Elapsed
+		meters = append(meters, &t.In[i])
 	}
-	return w
+	return meters
 }
 
 // Backlog is what a broker has stored and not yet made consumable.

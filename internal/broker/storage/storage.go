@@ -1,10 +1,12 @@
 package storage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -40,6 +42,7 @@ const recordOverhead = 64 << 10
 type Storage struct {
 	cfg       store.Config
 	maxRecord int
+	retention atomic.Int64 // a time.Duration that replaces that of cfg; 0 = none
 	hooks     atomic.Pointer[Hooks]
 	current   atomic.Pointer[store.Store]
 	reopened  atomic.Pointer[chan struct{}] // closed when the latest Reopen returns; nil before the first
@@ -117,6 +120,17 @@ func (s *Storage) ReadOnly() bool { return errors.Is(s.Store().Err(), store.ErrR
 // MaxRecord returns an upper bound of a stored record's size, in bytes.
 func (s *Storage) MaxRecord() int { return s.maxRecord }
 
+// Retention returns how long messages are kept; negative = forever.
+func (s *Storage) Retention() time.Duration {
+	return cmp.Or(time.Duration(s.retention.Load()), s.cfg.Retention, store.DefaultRetention)
+}
+
+// SetRetention changes the retention of this store and of those that Reopen opens.
+func (s *Storage) SetRetention(d time.Duration) {
+	s.retention.Store(int64(d))
+	s.Store().SetRetention(d)
+}
+
 // Reopen closes the store, lets change modify its directory, and opens it again.
 // Calls must not overlap. After an error the store stays closed until the next
 // Reopen.
@@ -135,6 +149,7 @@ func (s *Storage) Reopen(ctx context.Context, change func(*store.Config) error) 
 		s.cfg.Logger.Warn("store did not close cleanly before reopening", "err", err)
 	}
 	cfg := s.cfg
+	cfg.Retention = s.Retention()
 	if err := change(&cfg); err != nil {
 		return err
 	}
@@ -143,6 +158,9 @@ func (s *Storage) Reopen(ctx context.Context, change func(*store.Config) error) 
 		return fmt.Errorf("open the store that was changed: %w", err)
 	}
 	s.current.Store(st)
+	if d := s.Retention(); d != cfg.Retention { // changed meanwhile
+		st.SetRetention(d)
+	}
 	s.hooks.Load().Reopened(st)
 	return nil
 }

@@ -87,7 +87,7 @@ func (s *Service) NextDue() (next time.Time) {
 
 // immuneUntil returns the earliest time of a transaction's first check.
 func (s *Service) immuneUntil(e logstate.Entry, v message.View) time.Time {
-	own, general := time.UnixMilli(e.Due), time.UnixMilli(v.StoreTime()).Add(s.Immunity)
+	own, general := time.UnixMilli(e.Due), time.UnixMilli(v.StoreTime()).Add(s.Immunity.Get())
 	if own.After(general) {
 		general = own
 	}

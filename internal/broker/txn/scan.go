@@ -146,9 +146,9 @@ func (p *pass) visit(ctx context.Context, e logstate.Entry, n int) (asked bool, 
 		group = &producers{peers: p.Members.ProducerGroupPeers(string(name))}
 		p.groups[string(name)] = group
 	}
-	overdue := p.now.Sub(due) > maxAge && p.scans > p.MaxChecks
+	overdue := p.now.Sub(due) > maxAge && p.scans > p.MaxChecks.Get()
 	switch offline := len(group.peers) == 0; {
-	case n >= p.MaxChecks:
+	case n >= p.MaxChecks.Get():
 		return false, p.discard(ctx, v, "checks")
 	case e.Position <= p.discardUpTo && (offline || n > 0):
 		return false, p.discard(ctx, v, "space")

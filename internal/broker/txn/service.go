@@ -9,6 +9,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/settings"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -20,8 +21,9 @@ type Events interface {
 
 // Config holds the settings and the broker parts that transactions use.
 type Config struct {
-	ScanInterval, Immunity time.Duration
-	MaxChecks              int
+	ScanInterval time.Duration
+	Immunity     *settings.Value[time.Duration]
+	MaxChecks    *settings.Value[int]
 
 	Log     *logstate.Log
 	State   *State
