@@ -259,6 +259,11 @@ func describeTopic(ctx context.Context, s *session, args []string) error {
 	}
 	slices.Sort(view.Groups)
 	view.Groups = slices.Compact(view.Groups)
+	if i := slices.Index(view.Groups, topic); i >= 0 { // RocketMQ 5.3 lists a subscribed topic among its own groups
+		if _, unknown := s.groupSettings(ctx, topic); unknown != nil {
+			view.Groups = slices.Delete(view.Groups, i, i+1)
+		}
+	}
 	for _, q := range sortedQueues(stats) {
 		st := stats[q]
 		view.Queues = append(view.Queues, queueView{q.BrokerName, q.QueueID, st.MinOffset, st.MaxOffset, st.LastStoreTime.UTC()})
