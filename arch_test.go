@@ -236,6 +236,8 @@ var allowedImports = map[string]map[string]string{
 		"protocol": "long polls among the request codes",
 	},
 	"cmd/pocketmq": {
+		"contrib/console":     "serve -http and demo",
+		"contrib/prometheus":  "/metrics of serve -http",
 		"internal/neterr":     "listen errors on every operating system",
 		"ha":                  "a default of the config files",
 		"acl":                 "credentials, and the servers' accounts",

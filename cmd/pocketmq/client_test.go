@@ -184,6 +184,12 @@ func TestDeadLettersAreListedWithTheirError(t *testing.T) {
 		assert.Regexp(o, `LAST ERROR\n.*funds"?\n$`, got.out)
 		assert.NotContains(o, got.out, "\x1b")
 		assert.Equal(o, "more than 1 message: raise --count, or use --all\n", got.err)
+
+		letter := decoded[[]messageView](o, "group dead-letters billing")[0]
+		o.fails("group resend billing", exitUsage, "IDs or --all")
+		o.fails("group resend billing "+letter.ID+" 00", exitFailure, "no dead letter 00")
+		assert.Equal(o, "resent "+letter.ID+"\n", o.ok("group resend billing "+letter.ID))
+		assert.Equal(o, *letter.Body+"\n", o.ok("consume %RETRY%billing --body --wait 5s"))
 	})
 }
 

@@ -41,10 +41,11 @@ func usagef(format string, args ...any) error { return usageError{fmt.Errorf(for
 
 func rootCommand(env *environment) *cobra.Command {
 	root := parentCommand("pocketmq", "",
-		serveCommand(env), inspectCommand(env), versionCommand(env),
+		serveCommand(env), demoCommand(env), inspectCommand(env), versionCommand(env),
 		topicCommand(env), groupCommand(env), brokerCommand(env), sendCommand(env), consumeCommand(env), queryCommand(env))
 	root.Long = "Flags take one dash or two: -dir and --dir are the same."
 	root.Example = `  pocketmq serve
+  pocketmq demo
   pocketmq send orders hello
   pocketmq consume orders
   pocketmq inspect ./data/broker-a-0
@@ -55,7 +56,11 @@ func rootCommand(env *environment) *cobra.Command {
 	root.SetErr(env.err)
 	root.PersistentFlags().BoolP("help", "h", false, "show this help")
 	root.SetFlagErrorFunc(flagError)
-	root.SetHelpFunc(func(cmd *cobra.Command, _ []string) { printHelp(env.out, cmd) })
+	root.SetHelpFunc(func(cmd *cobra.Command, _ []string) {
+		if !isMistyped(cmd) {
+			printHelp(env.out, cmd)
+		}
+	})
 	root.SetHelpCommand(helpCommand(env))
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
@@ -75,6 +80,9 @@ func parentCommand(name, short string, children ...*cobra.Command) *cobra.Comman
 	cmd.AddCommand(children...)
 	return cmd
 }
+
+// isMistyped reports whether an unknown subcommand follows cmd. With -h, cobra accepts that.
+func isMistyped(cmd *cobra.Command) bool { return cmd.HasSubCommands() && cmd.Flags().NArg() > 0 }
 
 func missingCommand(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
@@ -121,6 +129,9 @@ func run(ctx context.Context, env *environment, args []string) int {
 	}
 	root.SetArgs(normalizeFlags(root, args))
 	cmd, err := root.ExecuteContextC(ctx)
+	if err == nil && isMistyped(cmd) {
+		err = missingCommand(cmd, cmd.Flags().Args())
+	}
 	if err == nil {
 		return exitClean
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -25,7 +26,7 @@ func groupCommand(env *environment) *cobra.Command {
 		}, act, (*session).groupNames)
 	}
 	cmd := parentCommand("group", "inspect and manage consumer groups",
-		groupListCommand(f), groupSettingsCommand(f, true), groupSettingsCommand(f, false), groupResetCommand(f), deadLettersCommand(f),
+		groupListCommand(f), groupSettingsCommand(f, true), groupSettingsCommand(f, false), groupResetCommand(f), deadLettersCommand(f), resendCommand(f),
 		ofGroup("describe", "show a group's settings, members and lag", describeGroup),
 		ofGroup("lag", "show a group's offset and lag in each queue", showLag),
 		ofGroup("members", "show a group's members and their queues", showMembers),
@@ -379,4 +380,43 @@ func (s *session) deadLetters(ctx context.Context, group string, limit int) ([]*
 		_, err = s.groupSettings(ctx, group)
 	}
 	return found, err
+}
+
+func resendCommand(f *clientFlags) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "resend GROUP [ID...]", Short: "deliver dead letters to their group once more",
+		Long: `Delivers the dead letters with the given IDs, or all, to their group once more. No
+other group gets them. They stay in the list of dead letters, so a second resend
+delivers them again.`,
+		Example: "  pocketmq group resend billing --all",
+		Args:    func(cmd *cobra.Command, args []string) error { return wantArgs("group")(cmd, args[:min(len(args), 1)]) },
+	}
+	all := cmd.Flags().Bool("all", false, "resend all dead letters")
+	return f.command(cmd, func(ctx context.Context, s *session, args []string) error {
+		group, ids := args[0], args[1:]
+		if *all == (len(ids) > 0) {
+			return usagef("want either message IDs or --all")
+		}
+		letters, err := s.deadLetters(ctx, group, math.MaxInt)
+		if err != nil {
+			return err
+		}
+		for _, id := range ids {
+			if !slices.ContainsFunc(letters, func(m *pocketmq.MessageExt) bool { return m.MsgID == id }) {
+				return fmt.Errorf("group %s has no dead letter %s", group, id)
+			}
+		}
+		resent, seen, t := []string{}, make(map[string]bool), newTable("")
+		for _, m := range letters {
+			if seen[m.MsgID] || !*all && !slices.Contains(ids, m.MsgID) { // a message that failed again is listed twice
+				continue
+			}
+			if err = s.admin.ResendDeadLetter(ctx, m); err != nil {
+				break
+			}
+			resent, seen[m.MsgID] = append(resent, m.MsgID), true
+			t.add("resent " + m.MsgID)
+		}
+		return errors.Join(err, s.show(resent, t))
+	}, (*session).groupNames)
 }

@@ -2,6 +2,7 @@
 // PocketMQ and RocketMQ clusters, and inspects and repairs data directories.
 //
 //	pocketmq serve [-c FILE]         run name servers and brokers over TCP
+//	pocketmq demo                    run a cluster with traffic and the web console
 //	pocketmq topic|group|broker ...  inspect and manage a running cluster
 //	pocketmq send|consume|query ...  send, read and find messages
 //	pocketmq inspect DIR             verify or repair the data of stopped servers

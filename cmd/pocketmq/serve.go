@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/contrib/console"
 	"github.com/pocketmq/pocketmq/internal/neterr"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -28,6 +29,7 @@ name servers first, then brokers by group. Broker 0 is the initial master.
 
   namesrv ADDR ready
   broker NAME ID ADDR ready
+  http ADDR ready             (with -http)
 
 Give clients a name server's address. SIGINT, SIGTERM or SIGHUP shuts the
 servers down. A second signal exits without waiting for files to close.
@@ -69,6 +71,9 @@ func serveCommand(env *environment) *cobra.Command {
 
 // run serves until ctx ends.
 func (f *serveFlags) run(ctx context.Context, env *environment) error {
+	if err := f.http.resolve(env); err != nil {
+		return usageError{err}
+	}
 	s, err := f.resolve(ctx)
 	if err != nil {
 		return usageError{err}
@@ -84,7 +89,12 @@ func (f *serveFlags) run(ctx context.Context, env *environment) error {
 	}
 	level := new(slog.LevelVar)
 	level.Set(f.log)
-	run, err := s.start(ctx, slog.New(slog.NewTextHandler(env.err, &slog.HandlerOptions{Level: level})))
+	log := slog.New(slog.NewTextHandler(env.err, &slog.HandlerOptions{Level: level}))
+	var events console.Events
+	if f.http.addr.IsValid() {
+		s.onEvent = events.Record
+	}
+	run, err := s.start(ctx, log)
 	if err != nil {
 		if ctx.Err() != nil { // the signal came early, and nothing is left
 			return nil
@@ -97,9 +107,17 @@ func (f *serveFlags) run(ctx context.Context, env *environment) error {
 		}
 	}
 	s.warn(run, note)
-	if err = s.printReady(env.out, run); err == nil {
-		<-ctx.Done()
+	var web *webServer
+	if f.http.addr.IsValid() {
+		web, err = f.http.start(run.cluster, console.Config{Events: &events}, log)
 	}
+	if err == nil {
+		_, err = io.WriteString(env.out, readyLines(s.advertised(run.nameServerAddrs()), run.allBrokers(), web))
+	}
+	if err == nil {
+		err = web.wait(ctx)
+	}
+	web.close()
 	if f.log == slog.LevelWarn { // servers losing each other is expected now
 		level.Set(slog.LevelError)
 	}
@@ -131,19 +149,25 @@ func (s *settings) warn(run *servers, note func(format string, args ...any)) {
 
 const diskRemedy = "free some space, or lower -min-free"
 
-func (s *settings) printReady(w io.Writer, run *servers) error {
-	var lines []byte
-	for i, addr := range run.nameServerAddrs() {
+// advertised changes the name servers' addresses to those that clients dial.
+func (s *settings) advertised(addrs []string) []string {
+	for i, addr := range addrs {
 		if at, err := netip.ParseAddrPort(addr); err == nil && s.advertise.IsValid() && s.nameServers[i].host.IsUnspecified() {
-			addr = netip.AddrPortFrom(s.advertise, at.Port()).String()
+			addrs[i] = netip.AddrPortFrom(s.advertise, at.Port()).String()
 		}
-		lines = fmt.Appendf(lines, "namesrv %s ready\n", addr)
 	}
-	for _, b := range run.allBrokers() {
-		lines = fmt.Appendf(lines, "broker %s %d %s ready\n", b.Name(), b.ID(), b.Addr())
+	return addrs
+}
+
+func readyLines(nameServers []string, brokers []*pocketmq.Broker, web *webServer) string {
+	var lines strings.Builder
+	for _, addr := range nameServers {
+		fmt.Fprintf(&lines, "namesrv %s ready\n", addr)
 	}
-	_, err := w.Write(lines)
-	return err
+	for _, b := range brokers {
+		fmt.Fprintf(&lines, "broker %s %d %s ready\n", b.Name(), b.ID(), b.Addr())
+	}
+	return lines.String() + web.readyLine()
 }
 
 // explain names the flag or key behind an error of the start, and the remedy.

@@ -38,8 +38,8 @@ func (s *settings) fitsCluster(ctx context.Context) error {
 				return fmt.Errorf("%s has no broker %d: add its file, or number the members from 0", b.cfg.Name, id)
 			case b.cfg.NameServers != nil && !s.namesOwnServers(ctx, b.cfg.NameServers):
 				return fmt.Errorf("%s: namesrvAddr=%s is not the list of this process's name servers", b.origin, strings.Join(b.cfg.NameServers, ";"))
-			case len(g) == 1 && (b.cfg.Failover || b.cfg.Replication == pocketmq.SyncReplication):
-				return fmt.Errorf("%s needs a slave: add its file", b.origin)
+			case len(g) == 1 && (b.haPort > 0 || b.cfg.Failover || b.cfg.Replication == pocketmq.SyncReplication):
+				return fmt.Errorf("%s expects a slave (brokerRole, haListenPort or enableControllerMode): add its file", b.origin)
 			}
 			if name := differingKey(ctx, g[0], b); name != "" {
 				return fmt.Errorf("%s and %s differ in %s, which the members of a group must share", g[0].origin, b.origin, name)

@@ -34,6 +34,7 @@ type serveFlags struct {
 
 	log         slog.Level
 	printConfig bool
+	http        httpFlags
 }
 
 // define adds the flags. The command's context limits the lookup of host names.
@@ -108,6 +109,9 @@ func (f *serveFlags) define(cmd *cobra.Command) {
 	keyFlag("tls-key", "", "tls.server.keyPath", "the PEM key `FILE` of -tls-cert")
 	keyFlag("tls-ca", "", "tls.server.trustCertPath", "PEM `FILE` of the CAs that sign clients and the servers of other processes")
 	keyFlag("tls-client-auth", "", "tls.server.need.client.auth", "client certificate `MODE`: none, optional or require (default: none)")
+
+	f.http.define(cmd, "serve the web console, /metrics and /healthz at `ADDR`")
+	flags.BoolVar(&f.http.write, "http-write", false, "let the console send messages, move offsets and stop members")
 
 	flags.Func("log", "log `LEVEL` for standard error: debug, info, warn or error (default: warn)", func(text string) error {
 		if f.log.UnmarshalText([]byte(strings.Replace(strings.ToLower(strings.TrimSpace(text)), "warning", "warn", 1))) != nil {

@@ -54,7 +54,7 @@ func (s *settings) start(ctx context.Context, log *slog.Logger) (_ *servers, err
 		return run, run.startEach(ctx, s, dir, transport, log)
 	}
 	cfg := s.clusterConfig(dir, transport)
-	cfg.Logger = log
+	cfg.Logger, cfg.OnEvent = log, s.onEvent
 	run.cluster, err = pocketmq.StartCluster(ctx, cfg)
 	return run, err
 }

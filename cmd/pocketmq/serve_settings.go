@@ -29,6 +29,7 @@ type settings struct {
 	// asCluster runs the servers as a pocketmq.Cluster. Otherwise each starts on its own,
 	// and can work with the servers of other processes.
 	asCluster bool
+	onEvent   func(pocketmq.Event) // of the Cluster
 
 	listens listens
 	shared  map[string]sharedValue // the process-wide keys of the files
@@ -60,7 +61,7 @@ func (f *serveFlags) resolve(ctx context.Context) (*settings, error) {
 		func() error { return f.checkTopics(s) },
 		func() (err error) { s.tcp, err = s.process.tcpConfig(); return err },
 		func() (err error) { s.acl, err = s.process.loadACL(s.shared); return err },
-		func() error { return s.chooseMode(ctx, inFiles > 0, "") },
+		func() error { return s.chooseMode(ctx, inFiles > 0, f.http.addr.IsValid()) },
 		func() error { return s.validate(ctx) },
 	} {
 		if err := step(); err != nil {
@@ -323,9 +324,13 @@ func (f *serveFlags) checkTopics(s *settings) error {
 	return nil
 }
 
-// chooseMode sets asCluster. Failover needs a Cluster, and so does the flag needsCluster,
-// if not "". Otherwise files and -n mean that other processes may take part.
-func (s *settings) chooseMode(ctx context.Context, hasFiles bool, needsCluster string) error {
+// chooseMode sets asCluster. Failover and the console need a Cluster.
+// Otherwise files and -n mean that other processes may take part.
+func (s *settings) chooseMode(ctx context.Context, hasFiles, console bool) error {
+	needsCluster := ""
+	if console {
+		needsCluster = "-http"
+	}
 	for _, b := range s.brokers {
 		if b.cfg.Failover {
 			needsCluster = cmp.Or(needsCluster, "failover")

@@ -420,6 +420,9 @@ func TestServeRefusesWhatCannotWork(t *testing.T) {
 		{"-n", "9876"},
 		{"-n", "127.0.0.1:1", "-group", "a:1", "-failover"},
 		{"-c", "none.conf"},
+		{"-print-config", "-http-write"},
+		{"-print-config", "-http", ":0"},
+		{"-print-config", "-http", "127.0.0.1:0", "-n", "127.0.0.1:1"},
 	} {
 		got := call(t, "", append([]string{"serve"}, args...)...)
 		assert.Equal(t, exitUsage, got.code, args)
@@ -547,6 +550,9 @@ func TestExamplesOfHelpTextsWork(t *testing.T) {
 		t.Run(words, func(t *testing.T) {
 			words := strings.ReplaceAll(port.ReplaceAllString(words, ":0"), "./data/broker-a-0", data)
 			words = strings.ReplaceAll(words, "./data", filepath.Join(dir, fmt.Sprint(n)))
+			if strings.HasPrefix(words, "demo") { // its default port may be taken; see TestDemoServesItsConsoleAndClients
+				words += " -h"
+			}
 			args := split(strings.ReplaceAll(words, "examples/", "../../examples/"))
 			if args[0] != "serve" || slices.Contains(args, "-print-config") {
 				got := call(t, "", args...)

@@ -1,0 +1,62 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/netip"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/contrib/console"
+)
+
+const demoHelp = `Runs a temporary cluster with steady traffic, and the web console with changes
+allowed. Open the printed address to add a consumer, slow a broker or kill a
+master, and watch the result.
+
+The servers listen on free ports of 127.0.0.1, shown in ready lines as with serve,
+so the other commands and RocketMQ clients can connect.`
+
+func demoCommand(env *environment) *cobra.Command {
+	h := httpFlags{addr: netip.AddrPortFrom(loopback(), 8080), write: true}
+	cmd := &cobra.Command{
+		Use: "demo", Short: "run a cluster with traffic and the web console", Long: demoHelp,
+		Example:     "  pocketmq demo\n  pocketmq demo -http 127.0.0.1:0",
+		Annotations: map[string]string{exitCodes: "  0  stopped by a signal\n  1  failed to start\n  2  usage error"},
+		Args:        wantArgs(), ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, _ []string) error { return runDemo(cmd.Context(), env, &h) },
+	}
+	cmd.Flags().SortFlags = false
+	h.define(cmd, "serve the console at `ADDR` (default: 127.0.0.1:8080)")
+	return cmd
+}
+
+func runDemo(ctx context.Context, env *environment, h *httpFlags) (err error) {
+	if err := h.resolve(env); err != nil {
+		return usageError{err}
+	}
+	demo, err := console.StartDemo(ctx, console.DemoConfig{Transport: pocketmq.TCP(loopback().String())})
+	if err != nil {
+		if ctx.Err() != nil { // the signal came early, and nothing is left
+			return nil
+		}
+		return err
+	}
+	defer func() { err = errors.Join(err, demo.Close()) }()
+	c := demo.Cluster()
+	web, err := h.start(c, console.Config{Demo: demo, Events: demo.Events()}, slog.New(slog.NewTextHandler(env.err, nil)))
+	if err != nil {
+		return err
+	}
+	defer web.close()
+	if _, err := io.WriteString(env.out, readyLines(c.NameServerAddrs(), slices.Collect(c.Brokers()), web)); err != nil {
+		return err
+	}
+	fmt.Fprintf(env.err, "Open http://%s/ in a browser. Ctrl-C stops the demo.\n", web.addr)
+	return web.wait(ctx)
+}
