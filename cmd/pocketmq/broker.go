@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -31,13 +32,8 @@ func brokerCommand(env *environment) *cobra.Command {
 	cmd := parentCommand("broker", "inspect brokers and take them out of the write routes",
 		f.command(&cobra.Command{Use: "list", Short: "list the registered brokers", Args: wantArgs(), Example: "  pocketmq broker list"}, listBrokers),
 		ofGroup("describe", "show a broker group's members and replication", describeBroker),
-		brokerTableCommand(f, "config", "show a broker's settings", func(ctx context.Context, s *session, addr string) (map[string]string, error) {
-			r, err := request(ctx, s, addr, &protocol.GetBrokerConfigRequest{})
-			if err != nil {
-				return nil, err
-			}
-			return r.Settings, nil
-		}),
+		brokerConfigCommand(f),
+		brokerStatsCommand(f),
 		ofGroup("disable-writes", "make producers avoid a broker group until it registers anew", writes("disabled", (*pocketmq.Admin).WipeWritePerm)),
 		ofGroup("enable-writes", "undo disable-writes", writes("enabled", (*pocketmq.Admin).AddWritePerm)))
 	cmd.Example = "  pocketmq broker list\n  pocketmq broker describe broker-a"
@@ -136,9 +132,8 @@ func describeBroker(ctx context.Context, s *session, args []string) error {
 	return s.show(view, tables...)
 }
 
-// brokerTableCommand returns a command that prints the names and values that one broker reports.
-func brokerTableCommand(f *clientFlags, name, short string, fetch func(ctx context.Context, s *session, addr string) (map[string]string, error)) *cobra.Command {
-	cmd := &cobra.Command{Use: name + " NAME", Short: short, Args: wantArgs("broker group"), Example: "  pocketmq broker " + name + " broker-a"}
+func brokerConfigCommand(f *clientFlags) *cobra.Command {
+	cmd := &cobra.Command{Use: "config NAME", Short: "show a broker's settings", Args: wantArgs("broker group"), Example: "  pocketmq broker config broker-a"}
 	id := cmd.Flags().Int64("id", 0, "the member with this `ID` in pocketmq broker list (default: the master)")
 	return f.command(cmd, func(ctx context.Context, s *session, args []string) error {
 		g, err := s.brokerGroup(ctx, args[0])
@@ -149,11 +144,11 @@ func brokerTableCommand(f *clientFlags, name, short string, fetch func(ctx conte
 		if !ok {
 			return fmt.Errorf("%s has no member %d: see pocketmq broker list", g.BrokerName, *id)
 		}
-		values, err := fetch(ctx, s, addr)
+		r, err := request(ctx, s, addr, &protocol.GetBrokerConfigRequest{})
 		if err != nil {
 			return err
 		}
-		t := newTable("")
+		values, t := maps.Clone(r.Settings), newTable("")
 		for _, key := range slices.Sorted(maps.Keys(values)) {
 			if isSecretKey(key) && values[key] != "" { // RocketMQ reports its credentials
 				values[key] = "[redacted]"
@@ -162,4 +157,44 @@ func brokerTableCommand(f *clientFlags, name, short string, fetch func(ctx conte
 		}
 		return s.show(values, t)
 	}, (*session).brokerNames)
+}
+
+type brokerStatsView struct {
+	Name     string            `json:"name"`
+	ID       int64             `json:"id"`
+	Addr     string            `json:"addr"`
+	Version  string            `json:"version"`
+	Started  time.Time         `json:"started,omitzero"`
+	PutRate  float64           `json:"putRate"` // messages per second
+	GetRate  float64           `json:"getRate"`
+	DiskUsed float64           `json:"diskUsed"` // 0 to 1; negative if unknown
+	Oldest   time.Time         `json:"oldest,omitzero"`
+	Values   map[string]string `json:"values"`
+}
+
+func brokerStatsCommand(f *clientFlags) *cobra.Command {
+	return f.command(&cobra.Command{
+		Use: "stats", Short: "show each broker's rates and disk use", Args: wantArgs(), Example: "  pocketmq broker stats",
+		Long: "Shows each broker's messages per second, disk use and oldest message. --json adds\nall figures of mqadmin brokerStatus.",
+	}, func(ctx context.Context, s *session, _ []string) error {
+		all, err := s.admin.BrokerStats(ctx)
+		if err != nil {
+			return err
+		}
+		var errs []error
+		views, t := []brokerStatsView{}, newTable("BROKER | ID | VERSION | STARTED | IN/S | OUT/S | DISK | OLDEST MESSAGE")
+		for _, b := range all {
+			if b.Err != nil {
+				errs = append(errs, fmt.Errorf("broker %s %d: %w", b.Name, b.ID, b.Err))
+				continue
+			}
+			disk := ""
+			if b.DiskUsed >= 0 {
+				disk = fmt.Sprintf("%.0f%%", 100*b.DiskUsed)
+			}
+			views = append(views, brokerStatsView{b.Name, b.ID, b.Addr, b.Version, b.Started.UTC(), b.PutRate, b.GetRate, b.DiskUsed, b.Oldest.UTC(), b.Values})
+			t.add(b.Name, b.ID, b.Version, b.Started, fmt.Sprintf("%.1f", b.PutRate), fmt.Sprintf("%.1f", b.GetRate), disk, b.Oldest)
+		}
+		return errors.Join(append(errs, s.show(views, t))...)
+	})
 }

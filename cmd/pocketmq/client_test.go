@@ -203,6 +203,11 @@ func TestBrokerCommands(t *testing.T) {
 		}, decoded[[]brokerView](o, "broker list"))
 		assert.Regexp(o, `log end  1\n\nSLAVE CONNECTION +ACKED +LAG +IN SYNC\n\S+ +1 +0 +yes\n$`, o.ok("broker describe broker-a"))
 		assert.Equal(o, "1", decoded[map[string]string](o, "broker config broker-a --id 1")["brokerId"])
+		stats := decoded[[]brokerStatsView](o, "broker stats")
+		require.Len(o, stats, 3)
+		assert.Equal(o, time.Now().Add(-time.Second).UTC(), stats[0].Oldest)
+		assert.Positive(o, stats[0].PutRate)
+		assert.Zero(o, stats[2].PutRate)
 		o.fails("broker config broker-b --id 1", exitFailure, "no member 1")
 		o.fails("broker describe broker-c", exitFailure, "no broker group broker-c")
 

@@ -138,6 +138,9 @@ func (b *brokerSpec) keys(ctx context.Context) []key {
 		b.levelsKey(),
 		durationKey("timerMaxDelaySec", "", &c.MaxDelay, 3*day, time.Second),
 		countKey("transactionCheckMax", "", &c.TransactionMaxChecks, 15),
+		{"pocketmq.updatableKeys", "UpdatableKeys",
+			func(text string) error { c.UpdatableKeys = splitList(text); return nil },
+			func() string { return strings.Join(c.UpdatableKeys, ";") }},
 	}
 	keys = append(keys, b.replicationKeys()...)
 	keys = append(keys, timingKeys(&c.Timings)...)

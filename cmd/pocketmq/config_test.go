@@ -127,7 +127,7 @@ func TestBadConfigFilesAreRefusedWithFileAndKey(t *testing.T) {
 		"autoCreateTopicEnable=yes", "fileReservedTime=-48", "fileReservedTime=48 # hours", "maxMessageSize=1024*1024", "mappedFileSizeCommitLog=100", "messageDelayLevel=1s 5x",
 		"storePathRootDir=${HOME}/store", `storePathRootDir=D:\data\store`, `storePathRootDir="/data"`, "storePathRootDir=/\xca\xfd", "storePathRootDir=/a\nstorePathCommitLog=/b",
 		"inSyncReplicas=2", "brokerRole=SYNC_MASTER\ninSyncReplicas=1", "haTransferBatchSize=10", "haSendHeartbeatInterval=2000\nhaHousekeepingInterval=1000", "pocketmq.slaveReadBytes=1M",
-		"pocketmq.topics=TBW102", "enableDLegerCommitLog=true", "controllerAddr=127.0.0.1:9878", "autoCreateSubscriptionGroup=false", "brokerName=a\naclEnable=true",
+		"pocketmq.topics=TBW102", "pocketmq.updatableKeys=brokerName", "enableDLegerCommitLog=true", "controllerAddr=127.0.0.1:9878", "autoCreateSubscriptionGroup=false", "brokerName=a\naclEnable=true",
 		`innerClientAuthenticationCredentials={"secretKey":"hunter2"}`, "kvConfigPath=/a/kv.txt", "brokerName=a\nkvConfigPath=kvConfig.json", "enableControllerMode=true",
 		"brokerName=a\n#---\nbrokerName=a", "brokerName=a\nlistenPort=7000\n#---\nbrokerName=b\nhaListenPort=7000", "pocketmq.dir=a\n#---\npocketmq.dir=b",
 		"storePathRootDir=a\n#---\nbrokerName=b\nstorePathRootDir=a", "enableControllerMode=true\n#---\nbrokerId=1", "enableControllerMode=true\n#---\nbrokerId=2\nenableControllerMode=true",
@@ -162,6 +162,7 @@ func TestEveryBrokerKeyReachesTheLibrary(t *testing.T) {
 		Flush: pocketmq.SyncFlush, Replication: pocketmq.SyncReplication, InSyncReplicas: 3, MinInSyncReplicas: 2, HATransferBytes: 2048, SyncFromLastFile: true, SlaveReadBytes: 3 << 20,
 		DisableAutoCreateTopic: true, DefaultTopicQueues: 4, MaxMessageSize: 65536, CommitLogFileSize: 8 << 20, CacheBytes: -1, MaxDelay: time.Minute, TransactionMaxChecks: 5,
 		Retention: 48 * time.Hour, RetentionBytes: 10 << 30, TombstoneRetention: 90 * time.Minute, MinFreeBytes: 1 << 30,
+		UpdatableKeys: []string{"fileReservedTime", "maxMessageSize"},
 		Timings: pocketmq.Timings{
 			BrokerRegister: 1 * ms, BrokerExpire: 2 * ms, ClientExpire: 3 * ms, LockExpire: 40 * ms, OffsetPersist: 5 * ms, FlushInterval: 6 * ms, FlushTimeout: 7 * ms, ReplicationTimeout: 8 * ms,
 			HAHeartbeat: 9 * ms, HAHousekeeping: 10 * ms, HAMaxLag: 11 * ms, LeaseRenew: 12 * ms, LeaseExpire: 130 * ms, TransactionScan: 14 * ms, TransactionImmunity: 15 * ms, Compaction: 16 * ms,

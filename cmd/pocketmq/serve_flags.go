@@ -104,6 +104,7 @@ func (f *serveFlags) define(cmd *cobra.Command) {
 	keyFlag("min-free", "", "pocketmq.minFreeBytes", "refuse sends while the disk has less than `SIZE` free; 0 disables the check (default: 256M with -dir)")
 
 	keyFlag("acl", "", "pocketmq.aclFile", "allow only the accounts of `FILE`, in the format of RocketMQ's plain_acl.yml")
+	keyFlag("updatable-keys", "", "pocketmq.updatableKeys", "let mqadmin updateBrokerConfig change these `KEYS`, such as fileReservedTime,maxMessageSize (default: none)")
 	keyFlag("tls", "", "tls.server.mode", "TLS `MODE`: permissive accepts TLS and plain connections, enforcing only TLS, disabled only plain (default: permissive)")
 	keyFlag("tls-cert", "", "tls.server.certPath", "the servers' PEM certificate `FILE` (default: self-signed)")
 	keyFlag("tls-key", "", "tls.server.keyPath", "the PEM key `FILE` of -tls-cert")

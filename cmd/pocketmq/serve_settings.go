@@ -348,13 +348,14 @@ func (s *settings) chooseMode(ctx context.Context, hasFiles, console bool) error
 
 // validate lets the library check the settings, and words its errors with the keys.
 func (s *settings) validate(ctx context.Context) error {
+	const anyNameServer = "127.0.0.1:9876" // never dialled
 	transport := pocketmq.TCPWith(s.tcp)
 	if !s.asCluster {
 		if s.acl != nil && s.process.credentials.IsZero() && !slices.ContainsFunc(s.acl.Accounts, func(a acl.Account) bool { return a.Admin }) {
 			return fmt.Errorf("the servers sign their requests with the first admin account, but %s has none: add one, or set innerClientAuthenticationCredentials", s.process.aclFile)
 		}
 		for _, b := range s.brokers {
-			if _, err := pocketmq.NewBroker(b.ownConfig(".", []string{"127.0.0.1:9876"}, transport)); err != nil {
+			if _, err := pocketmq.NewBroker(b.ownConfig(".", []string{anyNameServer}, transport)); err != nil {
 				return b.inKeys(ctx, err)
 			}
 		}
@@ -367,6 +368,12 @@ func (s *settings) validate(ctx context.Context) error {
 	for i, g := range s.groups() {
 		cfg.Groups = groups[i : i+1]
 		if _, err := pocketmq.StartCluster(checkOnly, cfg); errors.Is(err, pocketmq.ErrInvalidConfig) {
+			return g[0].inKeys(ctx, err)
+		}
+		// A Cluster checks these only when it starts a member.
+		if _, err := pocketmq.NewBroker(pocketmq.BrokerConfig{
+			Name: defaultGroup, Dir: ".", NameServers: []string{anyNameServer}, Transport: transport, UpdatableKeys: g[0].cfg.UpdatableKeys,
+		}); err != nil {
 			return g[0].inKeys(ctx, err)
 		}
 	}

@@ -420,6 +420,7 @@ func TestServeRefusesWhatCannotWork(t *testing.T) {
 		{"-n", "9876"},
 		{"-n", "127.0.0.1:1", "-group", "a:1", "-failover"},
 		{"-c", "none.conf"},
+		{"-print-config", "-updatable-keys", "brokerName"},
 		{"-print-config", "-http-write"},
 		{"-print-config", "-http", ":0"},
 		{"-print-config", "-http", "127.0.0.1:0", "-n", "127.0.0.1:1"},
