@@ -365,13 +365,14 @@ func TestSettingsOfANameServerTakeEffect(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{
 			NameServerUpdatableKeys: []string{"enableAllTopicList", "enableTopicList", "notifyMinBrokerIdChanged", "orderMessageEnable", "scanNotActiveBrokerInterval"},
 			Groups:                  []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1}},
+			Timings:                 pocketmq.Timings{BrokerRegister: 5 * time.Second, BrokerExpire: 20 * time.Second},
 		})
 		ctx, conn := t.Context(), dialNameServer(t, c, 0)
 		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "orders", Order: true}))
 		_, err := conn.UpdateNameServerConfig(ctx, &protocol.UpdateNameServerConfigRequest{Settings: "enableTopicList=no"})
 		assert.ErrorContains(t, err, "must be true or false")
 		_, err = conn.UpdateNameServerConfig(ctx, &protocol.UpdateNameServerConfigRequest{
-			Settings: "enableAllTopicList=false\nenableTopicList=FALSE\nnotifyMinBrokerIdChanged=false\norderMessageEnable=false\nscanNotActiveBrokerInterval=600000\n",
+			Settings: "enableAllTopicList=false\nenableTopicList=FALSE\nnotifyMinBrokerIdChanged=false\norderMessageEnable=false\nscanNotActiveBrokerInterval=60000\n",
 		})
 		require.NoError(t, err)
 		_, err = conn.GetAllTopics(ctx, &protocol.GetAllTopicsRequest{})
@@ -388,7 +389,7 @@ func TestSettingsOfANameServerTakeEffect(t *testing.T) {
 		synctest.Wait()
 		before := notices()
 		require.NoError(t, c.Pause("broker-a", 0))
-		time.Sleep(599 * time.Second)
+		time.Sleep(59 * time.Second)
 		assert.Len(t, c.NameServer(0).Status().Brokers, 2)
 		time.Sleep(2 * time.Second)
 		assert.Len(t, c.NameServer(0).Status().Brokers, 1)
