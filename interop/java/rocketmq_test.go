@@ -98,13 +98,13 @@ func startRocketMQWith(t *testing.T, accounts string, credentials acl.Credential
 }
 
 // startServer starts a server and waits until it says that it has.
-func startServer(t *testing.T, k kit, home, class, config string) {
+func startServer(t *testing.T, k kit, home, class, config string, options ...string) (pid int) {
 	t.Helper()
 	k.classpath = k.servers
-	cmd := k.command(t, home, class, []string{
+	cmd := k.command(t, home, class, append([]string{
 		"-Xmx512m", "-XX:MaxDirectMemorySize=512m", "-Drocketmq.home.dir=" + home,
 		"--add-opens=java.base/java.nio=ALL-UNNAMED", "--add-opens=java.base/jdk.internal.ref=ALL-UNNAMED", // version 4 unmaps files by reflection
-	}, "-c", config)
+	}, options...), "-c", config)
 	out, err := cmd.StdoutPipe()
 	require.NoError(t, err)
 	cmd.Stderr = cmd.Stdout
@@ -138,6 +138,7 @@ func startServer(t *testing.T, k kit, home, class, config string) {
 	case <-time.After(60 * time.Second):
 		require.Fail(t, class+" does not come up")
 	}
+	return cmd.Process.Pid
 }
 
 // freePorts finds n ports in a row that nobody listens on, and returns the first.
@@ -321,12 +322,18 @@ func realSend(t *testing.T, r *rocketmq, topic string) {
 func realAsync(t *testing.T, r *rocketmq, topic string) {
 	p := r.producer(t, pocketmq.ProducerConfig{})
 	const n = 100
-	results := make(chan error, n)
+	results, errs := make([]*pocketmq.SendResult, n), make(chan error, n)
 	for i := range n {
-		require.NoError(t, p.SendAsync(t.Context(), &pocketmq.Message{Topic: topic, Body: []byte(strconv.Itoa(i))}, func(_ *pocketmq.SendResult, err error) { results <- err }))
+		m := &pocketmq.Message{Topic: topic, Body: []byte(strconv.Itoa(i)), ShardingKey: "key"}
+		require.NoError(t, p.SendAsync(t.Context(), m, func(res *pocketmq.SendResult, err error) { results[i] = res; errs <- err }))
 	}
 	for range n {
-		require.NoError(t, <-results)
+		require.NoError(t, <-errs)
+	}
+	for i, res := range results { // most went in a batch
+		m, err := r.admin.MessageByID(t.Context(), res.OffsetMsgID)
+		require.NoError(t, err)
+		assert.Equal(t, []any{strconv.Itoa(i), res.MsgID, int64(i), int64(i)}, []any{string(m.Body), m.MsgID, m.QueueOffset, res.QueueOffset})
 	}
 	require.NoError(t, p.SendOneway(t.Context(), &pocketmq.Message{Topic: topic, Body: []byte(strconv.Itoa(n))}))
 	var in inbox
@@ -432,6 +439,9 @@ func realRetry(t *testing.T, r *rocketmq, topic string) {
 	assert.Equal(t, []int{0, 1, 2}, times)
 	r.consumer(t, pocketmq.ConsumerConfig{Group: "D_" + topic, Subscriptions: everything("%DLQ%G_" + topic), From: pocketmq.FromFirstOffset, Handler: dead.add})
 	assert.Equal(t, []string{"0"}, bodies(dead.await(t, 1)))
+	require.NoError(t, r.admin.ResendDeadLetter(t.Context(), dead.await(t, 1)[0]))
+	again := tries.await(t, 6)[5]
+	assert.Equal(t, []string{topic, "0"}, []string{again.Topic, string(again.Body)})
 }
 
 func realOrderly(t *testing.T, r *rocketmq, topic string) {
@@ -589,6 +599,9 @@ func realQuery(t *testing.T, r *rocketmq, topic string) {
 	require.NoError(t, err)
 	assert.Equal(t, "4", string(m.Body))
 	found, err := r.admin.MessagesByKey(t.Context(), topic, "all", time.Now().Add(-time.Hour), time.Now().Add(time.Hour), 10)
+	require.NoError(t, err)
+	assert.ElementsMatch(t, numbers(5), bodies(found))
+	found, err = r.admin.MessagesByTime(t.Context(), topic, time.Now().Add(-time.Hour), time.Now(), 10)
 	require.NoError(t, err)
 	assert.ElementsMatch(t, numbers(5), bodies(found))
 	found, err = r.admin.MessagesByKey(t.Context(), topic, "one3", time.Time{}, time.Time{}, 10)

@@ -44,6 +44,7 @@ public final class Main {
         new Pulling(clients).addTo(scenarios);
         new Signing(clients).addTo(scenarios);
         new Asking(clients).addTo(scenarios);
+        new Measuring(clients).addTo(scenarios);
         ExecutorService pool = Executors.newCachedThreadPool();
         BufferedReader in = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
         for (String line = in.readLine(); line != null; line = in.readLine()) {
