@@ -204,8 +204,9 @@ func (a *Admin) MessageByUniqueKey(ctx context.Context, topic, msgID string) (*M
 // Differs: RocketMQ returns at most 64 messages per broker, whatever max is.
 func (a *Admin) MessagesByKey(ctx context.Context, topic, key string, from, to time.Time, max int) ([]*MessageExt, error) {
 	p := configErrors{what: "query of topic " + topic}
-	checkQuery(&p, from, to, &max)
+	checkMax(&p, &max)
 	checkKey(&p, key)
+	checkRange(&p, from, to)
 	var found []*MessageExt
 	err := a.withTimeout(ctx, fmt.Sprintf("messages with key %s of topic %s", key, topic), func(ctx context.Context) (err error) {
 		if err := p.err(); err != nil {
@@ -218,8 +219,8 @@ func (a *Admin) MessagesByKey(ctx context.Context, topic, key string, from, to t
 	return found, err
 }
 
-// checkQuery validates the range of a query and resolves its max.
-func checkQuery(p *configErrors, from, to time.Time, max *int) {
+// checkMax validates and resolves the limit of a query.
+func checkMax(p *configErrors, max *int) {
 	switch {
 	case *max == 0:
 		*max = defaultQueryMessages
@@ -228,6 +229,9 @@ func checkQuery(p *configErrors, from, to time.Time, max *int) {
 	case *max < 0:
 		p.add("max is %d, must be positive, 0 (= %d) or -1 (all)", *max, defaultQueryMessages)
 	}
+}
+
+func checkRange(p *configErrors, from, to time.Time) {
 	if !from.IsZero() && !to.IsZero() && to.Before(from) {
 		p.add("from %v is after to %v", from, to)
 	}
@@ -237,7 +241,8 @@ func checkQuery(p *configErrors, from, to time.Time, max *int) {
 // at the masters and moves no group's offsets.
 func (a *Admin) MessagesByTime(ctx context.Context, topic string, from, to time.Time, max int) ([]*MessageExt, error) {
 	p := configErrors{what: "query of topic " + topic}
-	checkQuery(&p, from, to, &max)
+	checkMax(&p, &max)
+	checkRange(&p, from, to)
 	var found []*MessageExt
 	keep := func(list, more []*MessageExt) []*MessageExt {
 		list = append(list, more...)

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/contrib/msgtrace"
 	"github.com/pocketmq/pocketmq/mqtest"
 )
 
@@ -59,6 +60,7 @@ var tools = []tool{
 	{"queryMsgByKey", []string{"queryMsgByKey -t T -k key"}, []string{`UNIQUE +\d +1`}},
 	{"queryMsgByOffset", []string{"queryMsgByOffset -t T -b broker-a -i 0 -o 0"}, []string{`Queue Offset: +0`, `Keys: +\[key\]`, `consumerGroup=G_T, trackType=CONSUMED`}},
 	{"queryMsgByUniqueKey", []string{"queryMsgByUniqueKey -t T -i UNIQUE"}, []string{`UNIQ_KEY=UNIQUE`, `Keys: +\[key\]`, `consumerGroup=G_T, trackType=CONSUMED`}},
+	{"queryMsgTraceById", []string{"queryMsgTraceById -i UNIQUE"}, []string{`Pub +P +`, `Sub +Traced +.*success`}},
 	{"resetOffsetByTime", []string{"resetOffsetByTime -g Reset -t Sent -s now", "resetOffsetByTime -g Reset -t Sent -s 0 -c DefaultCluster"}, []string{`broker-a +0 +0`}},
 	{"sendMessage", []string{"sendMessage -t Sent -p body -k key -c tag"}, []string{`broker-a +\d +SEND_OK`}},
 	{"sendMsgStatus", []string{"sendMsgStatus -b broker-a -s 10 -c 2"}, []string{`sendStatus=SEND_OK`}},
@@ -97,13 +99,24 @@ func TestMqadmin(t *testing.T) {
 		require.NoError(t, c.Admin().CreateTopic(t.Context(), topic))
 	}
 	l := &lab{c, startJVM(t, c.NameServerAddrs(), "-Xmx512m")}
-	p, err := c.StartProducer(t.Context(), pocketmq.ProducerConfig{Group: "P", Timings: pocketmq.Timings{ClientHeartbeat: 100 * time.Millisecond}})
+	plain, err := c.StartProducer(t.Context(), pocketmq.ProducerConfig{})
+	require.NoError(t, err)
+	tracer, err := msgtrace.New(plain, msgtrace.Config{})
+	require.NoError(t, err)
+	p, err := c.StartProducer(t.Context(), pocketmq.ProducerConfig{Group: "P", Interceptors: []pocketmq.SendInterceptor{tracer.Send}, Timings: pocketmq.Timings{ClientHeartbeat: 100 * time.Millisecond}})
 	require.NoError(t, err)
 	var last *pocketmq.SendResult
 	for range 8 {
 		last, err = p.Send(t.Context(), &pocketmq.Message{Topic: "T", Keys: []string{"key"}, Tag: "tag", Body: []byte("body")})
 		require.NoError(t, err)
 	}
+	_, err = c.StartConsumer(t.Context(), pocketmq.ConsumerConfig{
+		Group: "Traced", Subscriptions: everything("T"), From: pocketmq.FromFirstOffset,
+		Interceptors: []pocketmq.ConsumeInterceptor{tracer.Consume}, Handler: new(inbox).add,
+	})
+	require.NoError(t, err)
+	mqtest.WaitConsumed(t, c, "Traced")
+	require.NoError(t, tracer.Shutdown(t.Context()))
 	blocked, err := c.StartConsumer(t.Context(), pocketmq.ConsumerConfig{
 		Group: "Blocked", Subscriptions: map[string]pocketmq.Filter{"Backlog": {}},
 		Handler: func(context.Context, []*pocketmq.MessageExt) error {
