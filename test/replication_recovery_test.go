@@ -461,7 +461,7 @@ func TestFO10_ProgressThatTravelsFasterThanTheLogLosesNothing(t *testing.T) {
 			require.NoError(t, err)
 			return resp.Offsets[2]
 		}
-		time.Sleep(5500 * time.Millisecond) // the consumer's first commit, at 5 s, adds a record to the log
+		time.Sleep(5500 * time.Millisecond)                                                                  // the consumer's first commit, at 5 s, adds a record to the log
 		_, err := p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("delayed"), DelayLevel: 2}) // 5 s
 		require.NoError(t, err)
 		written := c.Broker("broker-a", 0).Status().WrittenPosition
