@@ -94,7 +94,7 @@ func (c *Context) Err() error {
 	if c.cancelled.Load() {
 		return context.Canceled
 	}
-	if !c.deadline.IsZero() && !time.Now().Before(c.deadline) {
+	if !c.deadline.IsZero() && time.Until(c.deadline) <= 0 { // reads one clock, where time.Now reads two
 		return context.DeadlineExceeded // the timer may be the second one of this instant
 	}
 	if w := c.waited.Load(); w != nil {

@@ -147,7 +147,8 @@ func (d *delivery) attempt() (*Result, error) {
 	if d.out.isRequest {
 		p.client.ExpectReplies(&d.out.budget, d.queue.BrokerName, min(connectWait, d.left(time.Now())/4))
 	}
-	now, try := time.Now(), &d.out.first
+	born := d.out.req.BornTime
+	now, try := born.Add(time.Since(born)), &d.out.first // one clock reading less than time.Now
 	if len(d.tried) > 0 {
 		try = new(deadline.Context)
 	}
