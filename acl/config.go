@@ -86,13 +86,19 @@ func (c *Config) Validate() error {
 		}
 		seen[a.AccessKey] = true
 		for _, err := range errs {
-			problems = append(problems, fmt.Sprintf("account %d (%.64q): %v", i+1, a.AccessKey, err))
+			problems = append(problems, fmt.Sprintf("account %d (%.64q): %v", i+1, a.label(), err))
 		}
 	}
 	if problems == nil {
 		return nil
 	}
 	return errors.New(strings.Join(problems, "; "))
+}
+
+// label is the access key up to its first space: in a misindented file, the secret follows.
+func (a Account) label() string {
+	name, _, _ := strings.Cut(a.AccessKey, " ")
+	return name
 }
 
 func (a Account) violations() []error {

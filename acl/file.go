@@ -97,8 +97,13 @@ func syntaxError(err error, data string) error {
 
 func account(n *yaml.Node) (a Account, err error) {
 	err = mapping(n, readers{
-		"accessKey":          scalar(func(text string) error { a.AccessKey = text; return nil }),
-		"secretKey":          scalar(func(text string) error { return a.SecretKey.UnmarshalText([]byte(text)) }),
+		"accessKey": scalar(func(text string) error { a.AccessKey = text; return nil }),
+		"secretKey": scalar(func(text string) error {
+			if strings.HasPrefix(text, "${") && strings.HasSuffix(text, "}") {
+				return errors.New("variables are not expanded: write the secret key")
+			}
+			return a.SecretKey.UnmarshalText([]byte(text))
+		}),
 		"whiteRemoteAddress": addrs(&a.TrustedAddrs),
 		"defaultTopicPerm":   scalar(func(text string) error { return a.DefaultTopic.UnmarshalText([]byte(text)) }),
 		"defaultGroupPerm":   scalar(func(text string) error { return a.DefaultGroup.UnmarshalText([]byte(text)) }),
@@ -116,7 +121,7 @@ func account(n *yaml.Node) (a Account, err error) {
 		}),
 	})
 	if violations := a.violations(); err == nil && len(violations) > 0 {
-		err = lineError(n, "account %.64q: %v", a.AccessKey, violations[0])
+		err = lineError(n, "account %.64q: %v", a.label(), violations[0])
 	}
 	return a, err
 }

@@ -49,6 +49,8 @@ func TestParseRefusesWhatItCannotHonourWithoutQuotingASecret(t *testing.T) {
 	const secret = `secretKey: "s3cr3t: #1"`
 	for _, tc := range [][3]string{
 		{"accounts:", "dataVersion: 1\naccounts:", `line 4: unknown key "dataVersion"`},
+		{secret, "  secretKey=s3cr3t", `account "billing": the access key holds a space`},
+		{secret, "secretKey: ${s3cr3t}", "variables are not expanded"},
 		{"topicPerms", "topicperms", `line 14: unknown key "topicperms"`},
 		{"admin: false", "admin: false\n    admin: true", "line 12: key admin is repeated"},
 		{"admin: false", "admin: 1", "line 11: admin must be true or false"},
