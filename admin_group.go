@@ -205,10 +205,12 @@ func (a *Admin) Group(ctx context.Context, group string) (GroupStatus, error) {
 	}
 	st := GroupStatus{Name: group}
 	err := a.withTimeout(ctx, "group "+group, func(ctx context.Context) error {
-		found, err := a.connections(ctx, group)
+		found, err := inShare(ctx, 4, func(ctx context.Context) (groupConnections, error) { return a.connections(ctx, group) })
 		errs := []error{err}
 		st.Model = found.model
-		infos, err := a.runningInfo(ctx, group, found.members)
+		infos, err := inShare(ctx, 2, func(ctx context.Context) ([]*protocol.GetConsumerRunningInfoResponse, error) {
+			return a.runningInfo(ctx, group, found.members)
+		})
 		errs = append(errs, err)
 		var reported []groups.Member
 		for i, m := range found.members {
@@ -276,7 +278,7 @@ func (a *Admin) Locks(ctx context.Context, group string) (map[MessageQueue]strin
 	}
 	var locks map[MessageQueue]string
 	err := a.withTimeout(ctx, "locks of group "+group, func(ctx context.Context) error {
-		found, err := a.connections(ctx, group)
+		found, err := inShare(ctx, 2, func(ctx context.Context) (groupConnections, error) { return a.connections(ctx, group) })
 		infos, infoErr := a.runningInfo(ctx, group, found.members)
 		locks = locksOf(found.members, infos)
 		return errors.Join(err, infoErr)
@@ -381,7 +383,7 @@ func (a *Admin) Lag(ctx context.Context, group string) ([]QueueLag, error) {
 	}
 	var lags []QueueLag
 	err := a.withTimeout(ctx, "lag of group "+group, func(ctx context.Context) error {
-		found, err := a.connections(ctx, group)
+		found, err := inShare(ctx, 3, func(ctx context.Context) (groupConnections, error) { return a.connections(ctx, group) })
 		all, lagErr := a.lag(ctx, group, found.subscriptions)
 		lags = all
 		if lagErr != nil { // names the same masters as err
@@ -392,6 +394,15 @@ func (a *Admin) Lag(ctx context.Context, group string) ([]QueueLag, error) {
 	return lags, err
 }
 
+// inShare gives a step 1/n of the time that ctx has left, so that one unresponsive server
+// leaves time for the next steps at the others.
+func inShare[R any](ctx context.Context, n time.Duration, step func(context.Context) (R, error)) (R, error) {
+	deadline, _ := ctx.Deadline() // withTimeout has set one
+	ctx, cancel := context.WithTimeout(ctx, time.Until(deadline)/n)
+	defer cancel()
+	return step(ctx)
+}
+
 // lag asks every master about a group that has these subscriptions.
 func (a *Admin) lag(ctx context.Context, group string, subs []protocol.Subscription) ([]QueueLag, error) {
 	topics := []string{message.RetryTopic(group)}
@@ -399,7 +410,9 @@ func (a *Admin) lag(ctx context.Context, group string, subs []protocol.Subscript
 		topics = append(topics, sub.Topic)
 	}
 	known, err := onAllMasters(ctx, a, func(ctx context.Context, m master) (*protocol.GetConsumeStatsResponse, error) {
-		return client.Call(ctx, a.client, m.addr, &protocol.GetConsumeStatsRequest{Group: group})
+		return inShare(ctx, 2, func(ctx context.Context) (*protocol.GetConsumeStatsResponse, error) {
+			return client.Call(ctx, a.client, m.addr, &protocol.GetConsumeStatsRequest{Group: group})
+		})
 	})
 	if err != nil && len(known) == 0 {
 		return nil, err // no master is known

@@ -88,3 +88,20 @@ func TestADeadLetterIsResentToItsGroupOnly(t *testing.T) {
 		})
 	}
 }
+
+func TestGroupQueriesReturnTheOtherBrokersWhileOneHangs(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Groups: groups("hung", "well"), Topics: map[string]int{"T": 1}})
+		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: new(inbox).handler("")})
+		require.NoError(t, c.Pause("hung", 0))
+		lags, err := c.Admin().Lag(t.Context(), "g")
+		assert.ErrorContains(t, err, "hung")
+		st, err := c.Admin().Group(t.Context(), "g")
+		assert.ErrorContains(t, err, "hung")
+		assert.Len(t, st.Members, 1)
+		assert.Equal(t, lags, st.Queues)
+		require.Len(t, lags, 1)
+		assert.Equal(t, queue("T", "well", 0), lags[0].Queue)
+		require.NoError(t, c.Resume("hung", 0))
+	})
+}
