@@ -66,6 +66,7 @@ type resetRequest struct {
 
 type resetResponse struct {
 	Offsets []queueOffset `json:"offsets"`
+	partial
 }
 
 type queueOffset struct {
@@ -76,18 +77,19 @@ type queueOffset struct {
 func (c *Console) reset(ctx context.Context, r *http.Request, q resetRequest) (resp resetResponse, err error) {
 	var to time.Time
 	switch q.To {
-	case "start":
-	case "end":
+	case "first":
+	case "last":
 		to = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
 	default:
 		if to, err = time.Parse(time.RFC3339, q.To); err != nil {
-			return resp, refuse(http.StatusBadRequest, `to is %q, must be "start", "end" or a time such as 2030-01-31T12:00:00Z`, q.To)
+			return resp, refuse(http.StatusBadRequest, `to is %q, must be "first", "last" or a time such as 2030-01-31T12:00:00Z`, q.To)
 		}
 	}
 	offsets, err := c.cluster.Admin().ResetOffsets(ctx, r.PathValue("group"), q.Topic, to)
 	for _, queue := range slices.SortedFunc(maps.Keys(offsets), pocketmq.MessageQueue.Compare) {
 		resp.Offsets = append(resp.Offsets, queueOffset{queueOf(queue), offsets[queue]})
 	}
+	resp.partial = c.missing()
 	return resp, err
 }
 

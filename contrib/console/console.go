@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -106,6 +107,10 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fail(w, err)
 		return
 	}
+	if _, pattern := c.mux.Handler(r); pattern == "" && strings.HasPrefix(r.URL.Path, "/api/") {
+		fail(w, refuse(http.StatusNotFound, "the API has no %s %s: queries use GET and changes POST", r.Method, r.URL.Path))
+		return
+	}
 	c.mux.ServeHTTP(w, r)
 }
 
@@ -152,6 +157,12 @@ func decode[Q any](body io.Reader, q *Q) error {
 	}
 	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return refuse(http.StatusRequestEntityTooLarge, "the request exceeds %d MiB", maxRequestBytes>>20)
+	}
+	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && e.Field != "" {
+		return refuse(http.StatusBadRequest, "field %s cannot be a JSON %s", strings.TrimPrefix(e.Field, "content."), e.Value)
+	}
+	if _, ok := errors.AsType[refusal](err); ok {
+		return err
 	}
 	if err != io.EOF {
 		return refuse(http.StatusBadRequest, "the request must be one JSON object: %v", err)

@@ -46,8 +46,8 @@ func (a api) do(method, path, body string, edit ...func(*http.Request)) *httptes
 
 // reply has the fields of all responses that the tests read.
 type reply struct {
-	Error, ID, OffsetID, Body string
-	Brokers                   []struct {
+	Error, Warning, ID, OffsetID, Body string
+	Brokers                            []struct {
 		State, Role string
 		In, DelayMs int
 		Replication *struct {
@@ -152,7 +152,7 @@ func TestGroupsAreShownResetAndGivenTheirDeadLetters(t *testing.T) {
 		a.post("dead-letters/"+dead[0].OffsetID+"/resend", "")
 		assert.Equal(t, []string{"T", "%RETRY%g"}, []string{<-got, <-got})
 		require.NoError(t, co.Shutdown(t.Context()))
-		for to, lag := range map[string]int{"start": 1, "end": 0, "2000-01-01T00:00:00Z": 1} {
+		for to, lag := range map[string]int{"first": 1, "last": 0, "2000-01-01T00:00:00Z": 1} {
 			a.post("groups/g/reset", fmt.Sprintf(`{"topic": "T", "to": %q}`, to))
 			assert.Equal(t, lag, a.get("groups/g").Queues[0].Lag, to)
 		}
@@ -200,6 +200,21 @@ func TestMembersAreStoppedAndTheOverviewFollows(t *testing.T) {
 	})
 }
 
+func TestResultsWarnOfABrokerGroupThatIsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cluster := pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "a"}, {Name: "b"}}, Topics: map[string]int{"T": 1}}
+		c, a := start(t, cluster, console.Config{AllowChanges: true})
+		require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g"}))
+		const reset = `{"topic": "T", "to": "last"}`
+		assert.Empty(t, a.post("groups/g/reset", reset).Warning)
+		a.post("brokers/a/0/kill", "")
+		synctest.Wait()
+		for _, r := range []reply{a.get("topics/T"), a.get("topics/T/messages"), a.get("groups/g"), a.get("groups/g/dead-letters"), a.post("groups/g/reset", reset)} {
+			assert.Contains(t, r.Warning, "no master is running in a")
+		}
+	})
+}
+
 func TestBadRequestsNameTheirCause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, a := start(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}, console.Config{AllowChanges: true})
@@ -210,6 +225,9 @@ func TestBadRequestsNameTheirCause(t *testing.T) {
 		}{
 			{404, "GET", "topics/missing", "", "missing"},
 			{400, "GET", "topics/a%20b", "", "a b"},
+			{404, "GET", "groups/missing/dead-letters", "", "no members"},
+			{404, "GET", "nope", "", "no GET /api/nope"},
+			{400, "POST", "topics/T/messages", `{"keys": "k"}`, "field keys cannot be a JSON string"},
 			{404, "GET", "groups/missing", "", "no members"},
 			{400, "GET", "topics/T/messages?limit=0", "", "from 1 to 1000"},
 			{400, "GET", "topics/T/messages?from=today", "", "such as"},
@@ -221,7 +239,7 @@ func TestBadRequestsNameTheirCause(t *testing.T) {
 			{400, "POST", "topics/T/messages", `{}`, "body is empty"},
 			{413, "POST", "topics/T/messages", `{"body": "` + strings.Repeat("x", 8<<20), "8 MiB"},
 			{400, "POST", "fast-forward", "", "duration"},
-			{400, "POST", "groups/g/reset", `{"topic": "T"}`, `"start"`},
+			{400, "POST", "groups/g/reset", `{"topic": "T"}`, `"first"`},
 			{404, "POST", "brokers/broker-a/7/kill", "", "no broker"},
 			{404, "POST", "brokers/broker-a/0/stop", "", "use kill"},
 			{404, "POST", "nameservers/7/kill", "", "7"},
@@ -271,7 +289,7 @@ func TestRequestsAreRefusedUnlessAllowed(t *testing.T) {
 			"another origin":          {guarded, "POST /api/nameservers/0/resume", edits{token, header("Origin", "http://localhost:9999")}, 403},
 			"another site":            {guarded, "POST /api/nameservers/0/resume", edits{token, header("Sec-Fetch-Site", "same-site")}, 403},
 			"its own origin":          {guarded, "POST /api/nameservers/0/resume", edits{token, header("Origin", "http://localhost:8080")}, 200},
-			"a change by GET":         {guarded, "GET /api/nameservers/0/kill", edits{token}, 405},
+			"a change by GET":         {guarded, "GET /api/nameservers/0/kill", edits{token}, 404},
 		} {
 			method, path, _ := strings.Cut(tc.request, " ")
 			assert.Equal(t, tc.status, tc.api.do(method, path, "", tc.edits...).Code, name)

@@ -64,8 +64,8 @@ type messageList struct {
 	partial
 }
 
-func listOf(msgs []*pocketmq.MessageExt, err error) (messageList, error) {
-	list := messageList{Messages: []storedMessage{}}
+func (c *Console) listOf(msgs []*pocketmq.MessageExt, err error) (messageList, error) {
+	list := messageList{[]storedMessage{}, c.missing()}
 	for _, m := range msgs {
 		list.Messages = append(list.Messages, stored(m, maxListedBody))
 	}
@@ -84,20 +84,20 @@ func (c *Console) messages(ctx context.Context, r *http.Request) (messageList, e
 	case id != "" && (key != "" || !from.IsZero() || !to.IsZero()):
 		return messageList{}, refuse(http.StatusBadRequest, "id excludes key, from and to")
 	case key != "":
-		return listOf(admin.MessagesByKey(ctx, topic, key, from, to, limit))
+		return c.listOf(admin.MessagesByKey(ctx, topic, key, from, to, limit))
 	case id == "":
-		return listOf(admin.MessagesByTime(ctx, topic, from, to, limit))
+		return c.listOf(admin.MessagesByTime(ctx, topic, from, to, limit))
 	}
 	m, err := admin.MessageByUniqueKey(ctx, topic, id)
 	if errors.Is(err, pocketmq.ErrNotFound) { // both kinds of ID look alike
 		if m, err = admin.MessageByID(ctx, id); err != nil || m.Queue.Topic != topic && m.Topic != topic {
-			return listOf(nil, nil)
+			return c.listOf(nil, nil)
 		}
 	}
 	if err != nil {
 		return messageList{}, err
 	}
-	return listOf([]*pocketmq.MessageExt{m}, nil)
+	return c.listOf([]*pocketmq.MessageExt{m}, nil)
 }
 
 // message returns the message with an offset ID, with its whole body.
@@ -117,9 +117,9 @@ func (c *Console) deadLetters(ctx context.Context, r *http.Request) (messageList
 	}
 	msgs, err := c.cluster.Admin().MessagesByTime(ctx, message.DLQTopic(group), from, to, limit)
 	if errors.Is(err, pocketmq.ErrNoRoute) { // the first dead letter creates the topic
-		err = nil
+		_, err = c.group(ctx, r)
 	}
-	return listOf(msgs, err)
+	return c.listOf(msgs, err)
 }
 
 // scheduled lists the messages that are due first.

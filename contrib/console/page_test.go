@@ -51,7 +51,7 @@ func TestBrowserOperatesTheDemo(t *testing.T) {
 	b.see("#notice", "Resend: done")
 	b.screenshot("group")
 	b.fill("reset", "topic", "orders")
-	b.fill("reset", "to", "end")
+	b.fill("reset", "to", "last")
 	b.click("#reset", "Reset")
 	b.see("#notice", "Reset 6 queues")
 

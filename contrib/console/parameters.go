@@ -64,6 +64,9 @@ type duration time.Duration
 
 func (d *duration) UnmarshalText(text []byte) error {
 	parsed, err := time.ParseDuration(string(text))
+	if err != nil {
+		return refuse(http.StatusBadRequest, "duration %q must look like 500ms, 1m30s or 48h", text)
+	}
 	*d = duration(parsed)
-	return err
+	return nil
 }

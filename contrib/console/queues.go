@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pocketmq/pocketmq"
@@ -21,6 +22,21 @@ func queueOf(q pocketmq.MessageQueue) queue { return queue{q.Topic, q.BrokerName
 // partial accompanies a result that lacks the brokers that failed.
 type partial struct {
 	Warning string `json:"warning,omitempty"`
+}
+
+// missing names the broker groups without a master. Name servers forget those, so that a
+// query would not notice them.
+func (c *Console) missing() (p partial) {
+	var down []string
+	for b := range c.cluster.Brokers() {
+		if b.ID() == 0 && c.cluster.Master(b.Name()) == nil {
+			down = append(down, b.Name())
+		}
+	}
+	if down != nil {
+		p.Warning = "the result may be incomplete: no master is running in " + strings.Join(down, ", ")
+	}
+	return p
 }
 
 // accept turns err into a warning if some results came with it.
@@ -45,7 +61,7 @@ type topicQueue struct {
 
 func (c *Console) topic(ctx context.Context, r *http.Request) (topicDetail, error) {
 	stats, err := c.cluster.Admin().TopicStats(ctx, r.PathValue("topic"))
-	t := topicDetail{Queues: []topicQueue{}}
+	t := topicDetail{[]topicQueue{}, c.missing()}
 	for _, q := range slices.SortedFunc(maps.Keys(stats), pocketmq.MessageQueue.Compare) {
 		t.Queues = append(t.Queues, topicQueue{queueOf(q), stats[q].MinOffset, stats[q].MaxOffset, stats[q].LastStoreTime})
 	}
@@ -60,6 +76,7 @@ type groupDetail struct {
 	Conflict     string        `json:"conflict,omitempty"`
 	Members      []groupMember `json:"members"`
 	Queues       []groupQueue  `json:"queues"`
+	partial
 }
 
 type groupMember struct {
@@ -84,7 +101,7 @@ func (c *Console) group(ctx context.Context, r *http.Request) (groupDetail, erro
 	if len(st.Members)+len(st.Queues) == 0 {
 		return groupDetail{}, refuse(http.StatusNotFound, "group %s has no members and no offsets", st.Name)
 	}
-	g := groupDetail{st.Name, st.Model == pocketmq.Broadcasting, st.Orderly, st.Differ, []groupMember{}, []groupQueue{}}
+	g := groupDetail{st.Name, st.Model == pocketmq.Broadcasting, st.Orderly, st.Differ, []groupMember{}, []groupQueue{}, c.missing()}
 	owners := make(map[pocketmq.MessageQueue][]string)
 	for _, m := range st.Members {
 		g.Members = append(g.Members, groupMember{m.ClientID, m.Addr, m.Subscriptions})

@@ -97,8 +97,8 @@ const forms = {
   },
   async reset({topic, to, time}) {
     if (!time === !to) throw new Error('Choose "this time" and enter one, or leave the time empty.');
-    const {offsets} = await call(`${named('groups')}/reset`, {topic: topic.trim(), to: to || instant(time)});
-    return `Reset ${offsets.length} queues.`;
+    const {offsets, warning = ''} = await call(`${named('groups')}/reset`, {topic: topic.trim(), to: to || instant(time)});
+    return `Reset ${offsets.length} queues. ${warning}`;
   },
   async 'fast-forward'({duration}) {
     await call('fast-forward', {duration: duration.trim()});

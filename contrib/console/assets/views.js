@@ -74,7 +74,7 @@ function ownership(s, g) {
     el('div', {class: 'row'}, el('b', {}, link('groups', g.name)), oneTopic && el('span', {class: 'muted'}, 'reads ', queues[0].topic),
       g.broadcasting && badge('broadcasting'), g.orderly && badge('orderly'), el('span', {class: 'grow'}),
       s.now.demo && [action(s, 'Add consumer', `${path}/add-consumer`), action(s, 'Remove consumer', `${path}/remove-consumer`)]),
-    warning(g.conflict),
+    warning(g.conflict), warning(g.warning),
     g.members.map((m, i) => row(m.clientId, `c${i % colors}`, queues.filter(q => q.owners.includes(m.clientId)))),
     unowned.length > 0 && row('no owner', 'none', unowned));
 }
