@@ -195,6 +195,13 @@ func (s *session) close() {
 
 // explain adds the flag that remedies err, and marks mistakes in the arguments.
 func (s *session) explain(err error) error {
+	if err != nil { // the library names its own remedies
+		err = protocol.Tagged(strings.NewReplacer(
+			"create it with Admin.CreateTopic or ClusterConfig.Topics", "see pocketmq topic list",
+			"Create it with Admin.CreateTopic or ClusterConfig.Topics", "See pocketmq topic list",
+			"ProducerConfig.SendTimeout", "--timeout", "AdminConfig.Timeout", "--timeout",
+		).Replace(err.Error()), err)
+	}
 	switch {
 	case err == nil:
 	case strings.Contains(err.Error(), "tls: failed to verify certificate"): // route lookups keep only the text

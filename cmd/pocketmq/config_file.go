@@ -86,8 +86,14 @@ func parseConfig(name string, data []byte) ([]section, error) {
 		return string(strayBackslash) + escape[1:]
 	})
 	parts := []string{""}
-	for line := range strings.Lines(text) {
-		if line = strings.TrimFunc(line, isBlank); line == separator {
+	continued, startsKey := false, regexp.MustCompile(`^[\w.]+\s*=`)
+	for number, line := range strings.Split(text, "\n") {
+		line = strings.TrimFunc(line, isBlank)
+		if continued && (line == separator || startsKey.MatchString(line)) {
+			return nil, fmt.Errorf(`%s: line %d ends with a backslash, which makes the next line a part of its value: write \\ or /`, name, number)
+		}
+		continued = (len(line)-len(strings.TrimRight(line, `\`)))%2 == 1 && !strings.ContainsAny(line[:1], "#!")
+		if line == separator {
 			parts = append(parts, "")
 		} else {
 			parts[len(parts)-1] += line + "\n"
@@ -147,7 +153,7 @@ func checkText(value string) error {
 		return errors.New(`a backslash starts an escape: write \\ or /`)
 	case strings.ContainsRune(value, utf8.RuneError):
 		return errors.New("not UTF-8: save the file as UTF-8")
-	case strings.Contains(value, "${"):
+	case strings.Contains(value, "${") || value[0] == '$':
 		return errors.New("variables are not expanded: write the value")
 	case strings.Contains(value, " #") || strings.Contains(value, "\t#"):
 		return errors.New("a comment needs a line of its own")
@@ -186,8 +192,13 @@ func (s *settings) load(ctx context.Context, sec section) error {
 			targets, ofBroker = []key{bk}, a.key
 		case isNameServer:
 			targets, ofNameServer = []key{nk}, a.key
-		case !slices.Contains(s.ignored, a.key):
-			s.ignored = append(s.ignored, a.key)
+		default:
+			if !slices.Contains(s.ignored, a.key) {
+				s.ignored = append(s.ignored, a.key)
+			}
+			if a.key == "deleteWhen" || strings.HasPrefix(a.key, "storePath") || strings.HasPrefix(a.key, "broker") { // of RocketMQ's broker
+				ofBroker = a.key
+			}
 		}
 		for _, k := range targets {
 			if err := k.setFromFile(a.value); err != nil && isSecretKey(a.key) {

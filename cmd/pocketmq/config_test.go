@@ -126,6 +126,7 @@ func TestBadConfigFilesAreRefusedWithFileAndKey(t *testing.T) {
 		"listenPort=70000", "namesrvAddr=9876", "brokerIP1=0.0.0.0", "brokerName=a\nbindAddress=0.0.0.0", "brokerIP1=192.0.2.7\nbindAddress=127.0.0.1", "brokerIP2=192.0.2.7",
 		"autoCreateTopicEnable=yes", "fileReservedTime=-48", "fileReservedTime=48 # hours", "maxMessageSize=1024*1024", "mappedFileSizeCommitLog=100", "messageDelayLevel=1s 5x",
 		"storePathRootDir=${HOME}/store", `storePathRootDir=D:\data\store`, `storePathRootDir="/data"`, "storePathRootDir=/\xca\xfd", "storePathRootDir=/a\nstorePathCommitLog=/b",
+		"storePathIndex=D:\\index\\\nflushDiskType=SYNC_FLUSH", "storePathRootDir=$HOME/store",
 		"inSyncReplicas=2", "brokerRole=SYNC_MASTER\ninSyncReplicas=1", "haTransferBatchSize=10", "haSendHeartbeatInterval=2000\nhaHousekeepingInterval=1000", "pocketmq.slaveReadBytes=1M",
 		"pocketmq.topics=TBW102", "pocketmq.updatableKeys=brokerName", "enableDLegerCommitLog=true", "controllerAddr=127.0.0.1:9878", "autoCreateSubscriptionGroup=false", "brokerName=a\naclEnable=true",
 		`innerClientAuthenticationCredentials={"secretKey":"hunter2"}`, "kvConfigPath=/a/kv.txt", "brokerName=a\nkvConfigPath=kvConfig.json", "enableControllerMode=true",

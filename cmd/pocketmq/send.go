@@ -10,6 +10,7 @@ import (
 	"iter"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -49,7 +50,12 @@ func sendCommand(env *environment) *cobra.Command {
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	flags.StringVar(&file, "file", "", "send the content of `FILE` as one message; - is standard input")
-	flags.StringVar(&m.Tag, "tag", "", "the messages' `TAG`")
+	flags.Func("tag", "the messages' `TAG`", func(text string) error {
+		if m.Tag = strings.TrimSpace(text); strings.Contains(text, "||") {
+			return errors.New("a message has one tag: || is for filters")
+		}
+		return nil
+	})
 	flags.Func("key", "a `KEY` by which to find the messages; repeatable", func(text string) error {
 		m.Keys = append(m.Keys, strings.Fields(text)...)
 		return nil
@@ -71,7 +77,9 @@ func sendCommand(env *environment) *cobra.Command {
 		return err
 	})
 	flags.Func("at", `deliver at `+"`TIME`"+`, such as "2026-01-31 14:30" in local time, or RFC 3339`, func(text string) (err error) {
-		m.DeliverAt, err = parseTime(text, +1)
+		if m.DeliverAt, err = parseTime(text, +1); err == nil && time.Since(m.DeliverAt) > time.Minute {
+			return errors.New("that time has passed")
+		}
 		return err
 	})
 	flags.Func("delay-level", "deliver after the broker's delay level `N`", positiveFlag(&m.DelayLevel))

@@ -235,7 +235,7 @@ func describeTopic(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 	stats, err := s.admin.TopicStats(ctx, topic)
-	errs := []error{err}
+	errs, denied := []error{err}, false
 	view := topicView{Topic: topic, Ordered: route.OrderConf != "", Groups: []string{}, Queues: []queueView{}}
 	brokers, queues := newTable("BROKER | READ QUEUES | WRITE QUEUES | PERM | ATTRIBUTES"), newTable("BROKER | QUEUE | MIN | MAX | LAST STORED")
 	for _, q := range route.Queues {
@@ -253,6 +253,8 @@ func describeTopic(ctx context.Context, s *session, args []string) error {
 		}
 		if !errors.Is(err, pocketmq.ErrAccessDenied) {
 			errs = append(errs, err)
+		} else {
+			denied = true
 		}
 		view.Brokers = append(view.Brokers, b)
 		brokers.add(b.Broker, b.ReadQueues, b.WriteQueues, b.Perm, pairs(b.Attributes))
@@ -269,7 +271,11 @@ func describeTopic(ctx context.Context, s *session, args []string) error {
 		view.Queues = append(view.Queues, queueView{q.BrokerName, q.QueueID, st.MinOffset, st.MaxOffset, st.LastStoreTime.UTC()})
 		queues.add(q.BrokerName, q.QueueID, st.MinOffset, st.MaxOffset, st.LastStoreTime)
 	}
-	summary := newTable("").add("topic", topic).add("ordered", view.Ordered).add("groups", view.Groups)
+	groups := view.Groups
+	if denied {
+		view.Groups, groups = nil, []string{"(needs an admin account)"}
+	}
+	summary := newTable("").add("topic", topic).add("ordered", view.Ordered).add("groups", groups)
 	return errors.Join(append(errs, s.show(view, summary, brokers, queues))...)
 }
 
