@@ -93,6 +93,7 @@ func TestGroupQueriesReturnTheOtherBrokersWhileOneHangs(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Groups: groups("hung", "well"), Topics: map[string]int{"T": 1}})
 		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: new(inbox).handler("")})
+		time.Sleep(7 * time.Second) // for the first commit
 		require.NoError(t, c.Pause("hung", 0))
 		lags, err := c.Admin().Lag(t.Context(), "g")
 		assert.ErrorContains(t, err, "hung")
