@@ -252,7 +252,7 @@ func (in *inspector) files() {
 		}
 		file := InspectedFile{
 			Path: f.path, First: f.base, Last: end - 1, Bytes: f.size, Records: f.records, Lost: f.lost,
-			FirstStored: millis(f.firstTime), LastStored: millis(f.lastTime), Bad: end - f.base - f.records - f.lost,
+			FirstStored: millis(f.firstTime), LastStored: millis(f.lastTime), Bad: end - f.base - f.records - f.lost - f.others,
 		}
 		if f.headerSize > 0 {
 			file.Epoch, file.Created = f.header.epoch, millis(f.header.created)

@@ -49,6 +49,7 @@ type scannedFile struct {
 	firstTime, lastTime int64 // store times of its records, milliseconds; 0 without one
 	salvaged            int64 // time of its newest lost entry, milliseconds
 	endTime             int64 // store time of the last entry up to its end
+	others              int64 // entries that are no messages, such as the deletion of a topic
 }
 
 // hole is a piece of a file that cannot be read: bytes [from, to), the entries
@@ -170,6 +171,7 @@ func (f *scannedFile) count(place slot, rec []byte) {
 		return
 	}
 	if !place.isMessage() {
+		f.others++
 		return
 	}
 	f.records++
