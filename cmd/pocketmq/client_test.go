@@ -305,6 +305,31 @@ func TestConsumeAsAGroupCommitsExactlyWhatItPrints(t *testing.T) {
 		assert.Equal(o, exitFailure, run(o.Context(), &env, split("consume orders -g g")))
 		assert.Equal(o, "3\n4\n5\n", o.ok("consume orders -g g --body"))
 		assert.Empty(o, o.ok("consume orders -g g --body"))
+		o.ok("group update g --consume=false")
+		o.fails("consume orders -g g", exitFailure, "permission")
+	})
+}
+
+func TestGroupLagCountsPulledMessagesAsInFlight(t *testing.T) {
+	operate(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}}}, func(o *operator) {
+		o.ok("group create g")
+		assert.Contains(o, o.ok("group lag g"), "no offsets")
+		_, err := o.c.StartConsumer(o.Context(), pocketmq.ConsumerConfig{
+			Group: "g", Subscriptions: map[string]pocketmq.Filter{"orders": {}},
+			Handler: func(ctx context.Context, _ []*pocketmq.MessageExt) error { <-ctx.Done(); return ctx.Err() },
+		})
+		require.NoError(o, err)
+		o.ok("send orders 1 2 3")
+		time.Sleep(7 * time.Second)
+		assert.EqualValues(o, 3, decoded[lagView](o, "group lag g").Queues[0].InFlight)
+	})
+}
+
+func TestSendRefusesFlagsThatItCannotHonour(t *testing.T) {
+	operate(t, pocketmq.ClusterConfig{}, func(o *operator) {
+		for flags, want := range map[string]string{"--tag a --tag b": "one tag", "--tag a||b": "one tag", "-p a=1 -p a=2": "already", "--at 1999-01-01": "has passed"} {
+			o.fails("send orders x "+flags, exitUsage, want)
+		}
 	})
 }
 

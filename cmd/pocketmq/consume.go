@@ -196,7 +196,7 @@ func (c *consumeFlags) consume(ctx context.Context, s *session, topic string) (e
 		batch, err := consumer.Poll(pollCtx)
 		cancel()
 		if errors.Is(err, context.DeadlineExceeded) {
-			return nil
+			return refusal(ctx, consumer)
 		} else if err != nil {
 			return err
 		}
@@ -210,6 +210,23 @@ func (c *consumeFlags) consume(ctx context.Context, s *session, topic string) (e
 			return err
 		}
 		left -= n
+	}
+	return nil
+}
+
+// refusal returns why a broker does not serve a consumer's queues. Poll only keeps trying.
+func refusal(ctx context.Context, consumer *pocketmq.PullConsumer) error {
+	asked := make(map[string]bool)
+	for _, q := range consumer.Assignment() {
+		if asked[q.BrokerName] || ctx.Err() != nil {
+			continue
+		}
+		asked[q.BrokerName] = true
+		if offset, err := consumer.Committed(ctx, q); err == nil {
+			if _, err := consumer.Pull(ctx, q, max(offset, 0), 1); errors.Is(err, pocketmq.ErrNoPermission) {
+				return err
+			}
+		}
 	}
 	return nil
 }

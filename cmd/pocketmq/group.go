@@ -207,12 +207,35 @@ type queueLagView struct {
 	LastConsumed time.Time `json:"lastConsumed,omitzero"`
 }
 
-func lagOf(queues []pocketmq.QueueLag) (lagView, []*table) {
+// pulled returns how many messages of each queue a group has pulled and not committed.
+// Admin.Lag counts only popped ones as in flight, and reports the brokers that fail.
+func (s *session) pulled(ctx context.Context, group string, queues []pocketmq.QueueLag) map[pocketmq.MessageQueue]int64 {
+	pulled := make(map[pocketmq.MessageQueue]int64)
+	brokers, _ := s.brokerGroups(ctx)
+	for _, b := range brokers {
+		if !slices.ContainsFunc(queues, func(q pocketmq.QueueLag) bool { return q.Queue.BrokerName == b.BrokerName && q.Lag > 0 }) {
+			continue
+		}
+		if stats, err := request(ctx, s, readableAddr(b.Addrs), &protocol.GetConsumeStatsRequest{Group: group}); err == nil {
+			for _, q := range stats.Queues {
+				pulled[pocketmq.MessageQueue{Topic: q.Topic, BrokerName: b.BrokerName, QueueID: q.QueueID}] = q.Pulled
+			}
+		}
+	}
+	return pulled
+}
+
+func (s *session) lagOf(ctx context.Context, group string, queues []pocketmq.QueueLag) (lagView, []*table) {
+	pulled := s.pulled(ctx, group, queues)
 	view, t := lagView{Queues: []queueLagView{}}, newTable("TOPIC | BROKER | QUEUE | COMMITTED | MAX | LAG | IN FLIGHT | LAST CONSUMED")
 	for _, q := range queues {
 		view.Lag += q.Lag
+		q.InFlight = min(q.InFlight+pulled[q.Queue], q.Lag)
 		view.Queues = append(view.Queues, queueLagView{q.Queue.Topic, q.Queue.BrokerName, q.Queue.QueueID, q.Committed, q.Max, q.Lag, q.InFlight, q.LastConsumed.UTC()})
 		t.add(q.Queue.Topic, q.Queue.BrokerName, q.Queue.QueueID, offsetCell(q.Committed), q.Max, q.Lag, q.InFlight, q.LastConsumed)
+	}
+	if len(queues) == 0 {
+		return view, []*table{newTable("").add("the group has no offsets and no subscriptions, so its lag is unknown")}
 	}
 	return view, []*table{t, newTable("").add("total lag", view.Lag)}
 }
@@ -232,7 +255,7 @@ func showLag(ctx context.Context, s *session, args []string) error {
 	if len(queues) == 0 && err != nil {
 		return err
 	}
-	view, tables := lagOf(queues)
+	view, tables := s.lagOf(ctx, args[0], queues)
 	return errors.Join(err, s.show(view, tables...))
 }
 
@@ -284,7 +307,7 @@ func describeGroup(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 	members, memberTable := membersOf(*g)
-	lag, lagTables := lagOf(g.Queues)
+	lag, lagTables := s.lagOf(ctx, args[0], g.Queues)
 	view := struct {
 		Group    string             `json:"group"`
 		Model    string             `json:"model"`
@@ -401,10 +424,12 @@ delivers them again.`,
 		if err != nil {
 			return err
 		}
-		for _, id := range ids {
-			if !slices.ContainsFunc(letters, func(m *pocketmq.MessageExt) bool { return m.MsgID == id }) {
+		for i, id := range ids {
+			at := slices.IndexFunc(letters, func(m *pocketmq.MessageExt) bool { return m.MsgID == id || m.OffsetMsgID == id })
+			if at < 0 {
 				return fmt.Errorf("group %s has no dead letter %s", group, id)
 			}
+			ids[i] = letters[at].MsgID
 		}
 		resent, seen, t := []string{}, make(map[string]bool), newTable("")
 		for _, m := range letters {

@@ -19,6 +19,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/store"
 )
 
@@ -304,4 +305,16 @@ func TestOnlyALongInspectionShowsProgress(t *testing.T) {
 		}
 		assert.Equal(t, "data: checking records, 50%\ndata: checking records, 100%\n", out.String())
 	})
+}
+
+func TestInspectDoesNotCountADeletedTopicAsDamage(t *testing.T) {
+	dir := t.TempDir()
+	c, err := pocketmq.StartCluster(t.Context(), pocketmq.ClusterConfig{Dir: dir, Topics: map[string]int{"T": 1}})
+	require.NoError(t, err)
+	mqtest.Publish(t, c, &pocketmq.Message{Topic: "T", Body: []byte("x")})
+	require.NoError(t, c.Admin().DeleteTopic(t.Context(), "T"))
+	require.NoError(t, c.Close())
+	got := call(t, "", "inspect", dir)
+	assert.Equal(t, exitClean, got.code)
+	assert.NotContains(t, got.out, "unreadable")
 }

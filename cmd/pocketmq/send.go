@@ -51,9 +51,10 @@ func sendCommand(env *environment) *cobra.Command {
 	flags.SortFlags = false
 	flags.StringVar(&file, "file", "", "send the content of `FILE` as one message; - is standard input")
 	flags.Func("tag", "the messages' `TAG`", func(text string) error {
-		if m.Tag = strings.TrimSpace(text); strings.Contains(text, "||") {
-			return errors.New("a message has one tag: || is for filters")
+		if m.Tag != "" || strings.Contains(text, "||") {
+			return errors.New("a message has one tag: several are for filters")
 		}
+		m.Tag = strings.TrimSpace(text)
 		return nil
 	})
 	flags.Func("key", "a `KEY` by which to find the messages; repeatable", func(text string) error {
@@ -69,7 +70,11 @@ func sendCommand(env *environment) *cobra.Command {
 		if m.Properties == nil {
 			m.Properties = make(map[string]string)
 		}
-		m.Properties[strings.TrimSpace(name)] = value
+		name = strings.TrimSpace(name)
+		if _, repeated := m.Properties[name]; repeated {
+			return errors.New("the property has a value already")
+		}
+		m.Properties[name] = value
 		return nil
 	})
 	flags.Func("delay", "deliver after `TIME`, such as 90s or 2h", func(text string) (err error) {
