@@ -486,7 +486,7 @@ func (c *Cluster) Admin() *Admin { return c.admin }
 // are not set.
 func (c *Cluster) StartProducer(ctx context.Context, cfg ProducerConfig) (*Producer, error) {
 	c.fillIn(&cfg.NameServers, &cfg.Transport, &cfg.Timings, &cfg.Logger)
-	p, err := newProducer(cfg, c.wire.events)
+	p, err := newProducer(cfg, c.wire.events, c.wire.faults)
 	if err != nil {
 		return nil, err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/pocketmq/pocketmq/fault"
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/inject"
 	"github.com/pocketmq/pocketmq/internal/produce"
 	"github.com/pocketmq/pocketmq/remoting"
 )
@@ -141,9 +142,9 @@ type Producer struct{ impl produce.Producer }
 
 // NewProducer validates cfg and starts nothing. ErrInvalidConfig lists all violations.
 // An illegal group also matches ErrIllegalName.
-func NewProducer(cfg ProducerConfig) (*Producer, error) { return newProducer(cfg, nil) }
+func NewProducer(cfg ProducerConfig) (*Producer, error) { return newProducer(cfg, nil, nil) }
 
-func newProducer(cfg ProducerConfig, events *emitter) (*Producer, error) {
+func newProducer(cfg ProducerConfig, events *emitter, faults *inject.Faults) (*Producer, error) {
 	p := configErrors{what: "ProducerConfig"}
 	switch {
 	case cfg.Group != "":
@@ -185,7 +186,9 @@ func newProducer(cfg ProducerConfig, events *emitter) (*Producer, error) {
 		Group: cfg.Group, Keys: id.UniqKeys(), Client: clientConfig(id.ID, cfg.NameServers, clientTransport(cfg.Transport, cfg.Credentials, cfg.Namespace), cfg.Timings.withDefaults(), log),
 		SendTimeout: cfg.SendTimeout, AttemptTimeout: cfg.AttemptTimeout, Retries: cfg.Retries,
 		CompressOver: cfg.CompressOver, Compression: cfg.Compression, MaxMessageSize: cfg.MaxMessageSize,
-		DefaultTopicQueues: cfg.DefaultTopicQueues, MaxInFlight: cfg.MaxInFlight, MaxInFlightBytes: cfg.MaxInFlightBytes, Fault: cfg.Fault, ShareRequests: overWire,
+		DefaultTopicQueues: cfg.DefaultTopicQueues, MaxInFlight: cfg.MaxInFlight, MaxInFlightBytes: cfg.MaxInFlightBytes, Fault: cfg.Fault,
+		// Tests count on a fault that acts on one send per request.
+		MayShare:         func() bool { return overWire && !faults.Any() },
 		CheckTransaction: cfg.CheckTransaction, Intercept: chainSend(slices.Clone(cfg.Interceptors), cfg.Group, id.ID),
 		OnAvoided: func(broker string, latency time.Duration, until time.Time) {
 			events.emit(id.ID, func(b EventBase) Event { return BrokerAvoided{b, broker, latency, until} })

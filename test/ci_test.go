@@ -55,13 +55,13 @@ func TestCIPatternsMatchTests(t *testing.T) {
 	assert.Positive(t, checked)
 }
 
-// declaredTests maps "./dir" and "./..." to the test functions of the main module and of test/peers,
+// declaredTests maps "./dir" and "./..." to the test functions of the main module and of bench,
 // whatever their build tags.
 func declaredTests(t *testing.T, repo fs.FS) map[string][]string {
 	declared := map[string][]string{}
 	function := regexp.MustCompile(`(?m)^func ((?:Test|Benchmark|Fuzz|Example)\w*)\(`)
 	require.NoError(t, fs.WalkDir(repo, ".", func(name string, d fs.DirEntry, err error) error {
-		if err == nil && d.IsDir() && name != "." && name != "test/peers" {
+		if err == nil && d.IsDir() && name != "." && name != "bench" {
 			if _, err := fs.Stat(repo, name+"/go.mod"); err == nil || d.Name()[0] == '.' {
 				return fs.SkipDir
 			}

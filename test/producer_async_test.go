@@ -280,7 +280,11 @@ func TestConcurrentSendsOverTheWireShareRequests(t *testing.T) {
 		gs := groups("broker-a")
 		gs[0].Config.MaxMessageSize = 3500
 		c := run(t, pocketmq.ClusterConfig{Groups: gs, Topics: map[string]int{"T": 1}, Transport: remoting.NewTransport("127.0.0.1", pipenet.New())})
-		p := producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
+		// A producer of the cluster shares no request while a fault is injected.
+		p, err := pocketmq.NewProducer(pocketmq.ProducerConfig{NameServers: c.NameServerAddrs(), Transport: c.Transport(), Retries: pocketmq.NoRetries})
+		require.NoError(t, err)
+		require.NoError(t, p.Start(t.Context()))
+		defer p.Close()
 		requests := c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Delay: time.Second})
 		send := func(odd func(ctx context.Context)) time.Duration {
 			begin := time.Now()

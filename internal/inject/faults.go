@@ -32,6 +32,15 @@ type Faults struct {
 	nodes []string                  // see Nodes
 }
 
+// Any reports whether a fault is injected. s may be nil.
+func (s *Faults) Any() bool {
+	if s == nil {
+		return false
+	}
+	list := s.list.Load()
+	return list != nil && len(*list) > 0
+}
+
 // Add injects a fault. Faults added earlier take precedence.
 func (s *Faults) Add(f Fault) *Handle {
 	h := &Handle{fault: f, set: s, changed: make(chan struct{})}

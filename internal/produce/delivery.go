@@ -356,7 +356,7 @@ func (d *delivery) sendOnce(ctx context.Context) (*Result, error) {
 	switch {
 	case out.reply != nil:
 		resp, err = client.Call(ctx, p.client, addr, &protocol.SendReplyRequest{Message: out.req})
-	case out.shareable && p.inFlight.Load() >= shareFrom:
+	case out.shareable:
 		resp, err = p.sendShared(ctx, addr, &out.req)
 	default:
 		resp, err = client.Call(ctx, p.client, addr, &out.req)

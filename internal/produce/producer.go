@@ -31,7 +31,7 @@ type Config struct {
 	DefaultTopicQueues int // 0 = sends create no topic
 	MaxInFlight        int
 	MaxInFlightBytes   int64
-	ShareRequests      bool // concurrent sends may share batches, because requests are costly
+	MayShare           func() bool // reports whether concurrent sends may share a batch now
 	Fault              fault.Config
 
 	Intercept        Interceptor // nil = none
@@ -196,7 +196,7 @@ func (p *Producer) Send(ctx context.Context, m *message.Message, to Target) (*Re
 	return observer.notify(p.send(ctx, func() (*outgoing, error) {
 		out, err := p.prepare(m, to)
 		if err == nil {
-			out.shareable = p.cfg.ShareRequests && p.mayShareBatch(m)
+			out.shareable = p.inFlight.Load() >= shareFrom-1 && p.cfg.MayShare() && p.mayShareBatch(m)
 		}
 		return out, err
 	}))
