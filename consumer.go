@@ -155,10 +155,10 @@ type ConsumerConfig struct {
 
 	Concurrency    int   // handlers running at once [20] (consumeThreadMax)
 	BatchSize      int   // maximum messages per Handler call [1] (consumeMessageBatchMaxSize)
-	PullBatchSize  int   // maximum messages per pull [32]; brokers return at most 32 (pullBatchSize)
+	PullBatchSize  int   // maximum messages per pull [32; up to half of MaxCached while a queue is behind] (pullBatchSize)
 	MaxCached      int   // messages waiting or being handled, per queue [1000] (pullThresholdForQueue)
 	MaxCachedBytes int64 // the same in bytes, per queue [100 MiB] (pullThresholdSizeForQueue)
-	MaxCachedTotal int64 // the same in bytes, per consumer [256 MiB] (none)
+	MaxCachedTotal int64 // the same in bytes, per consumer; with pulls in flight, at most 1.5 times this [256 MiB] (none)
 	MaxSpan        int64 // maximum offset distance from a queue's oldest unfinished message to its newest [2000] (consumeConcurrentlyMaxSpan)
 
 	// InflateLimit is the maximum size of a decompressed body, in bytes [16 MiB]. Setting
@@ -232,6 +232,7 @@ func newConsumer(cfg ConsumerConfig, events *emitter) (*Consumer, error) {
 	cfg.checkPop(&p)
 	positive(&p, "Concurrency", &cfg.Concurrency, defaultConcurrency)
 	positive(&p, "BatchSize", &cfg.BatchSize, defaultBatchSize)
+	growPulls := cfg.PullBatchSize == 0
 	positive(&p, "PullBatchSize", &cfg.PullBatchSize, defaultPullBatchSize)
 	positive(&p, "MaxCached", &cfg.MaxCached, defaultMaxCached)
 	positive(&p, "MaxCachedBytes", &cfg.MaxCachedBytes, defaultMaxCachedBytes)
@@ -249,7 +250,7 @@ func newConsumer(cfg ConsumerConfig, events *emitter) (*Consumer, error) {
 	}
 	c := new(Consumer)
 	cfg.initShared(&c.impl, "consumer", events, consume.Config{
-		Handler: cfg.intercepted(c.ClientID), Orderly: cfg.Orderly, Concurrency: cfg.Concurrency, BatchSize: cfg.BatchSize, PullBatchSize: cfg.PullBatchSize,
+		Handler: cfg.intercepted(c.ClientID), Orderly: cfg.Orderly, Concurrency: cfg.Concurrency, BatchSize: cfg.BatchSize, PullBatchSize: cfg.PullBatchSize, GrowPulls: growPulls,
 		MaxCached: cfg.MaxCached, MaxCachedBytes: cfg.MaxCachedBytes, MaxCachedTotal: cfg.MaxCachedTotal, MaxSpan: cfg.MaxSpan,
 		MaxReconsume: maxReconsume(cfg.MaxReconsume), ConsumeTimeout: cfg.ConsumeTimeout, CloseTimeout: cfg.CloseTimeout,
 		Pop: cfg.Pop, BrokerAssignment: cfg.BrokerAssignment, Invisible: cfg.InvisibleDuration,

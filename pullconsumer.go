@@ -54,7 +54,9 @@ type PullConsumerConfig struct {
 	// (allocateMessageQueueStrategy).
 	Strategy rebalance.Strategy
 
-	PullBatchSize int // maximum messages per Poll and, up to 32, per fetch [10] (pullBatchSize)
+	// PullBatchSize is the maximum number of messages per Poll and, up to 500, per fetch
+	// [10; fetches grow while a queue is behind] (pullBatchSize).
+	PullBatchSize int
 
 	InflateLimit int // maximum size of a decompressed body; see ConsumerConfig.InflateLimit [16 MiB]
 
@@ -108,6 +110,7 @@ func newPullConsumer(cfg PullConsumerConfig, events *emitter) (*PullConsumer, er
 		LightParent: cfg.LightParent, InflateLimit: cfg.InflateLimit, Timings: cfg.Timings, Logger: cfg.Logger,
 	}
 	shared.checkShared(&p)
+	growPulls := cfg.PullBatchSize == 0
 	positive(&p, "PullBatchSize", &cfg.PullBatchSize, defaultPollBatchSize)
 	cfg.Timings.validate(&p)
 	if err := p.err(); err != nil {
@@ -115,7 +118,7 @@ func newPullConsumer(cfg PullConsumerConfig, events *emitter) (*PullConsumer, er
 	}
 	c := &PullConsumer{batchSize: cfg.PullBatchSize}
 	shared.initShared(&c.impl, "pull consumer", events, consume.Config{
-		Polled: true, ManualCommit: cfg.ManualCommit, PullBatchSize: min(cfg.PullBatchSize, maxPullMessages),
+		Polled: true, ManualCommit: cfg.ManualCommit, PullBatchSize: min(cfg.PullBatchSize, defaultMaxCached/2), GrowPulls: growPulls,
 		MaxCached: defaultMaxCached, MaxCachedBytes: defaultMaxCachedBytes, MaxCachedTotal: defaultMaxCachedTotal,
 		MaxCachedAll: maxFetchedAhead, MaxSpan: defaultMaxSpan, CloseTimeout: node.CloseTimeout,
 	})
@@ -348,8 +351,9 @@ type PullResult struct {
 
 // Pull reads up to max messages (0 = PullBatchSize) of any queue, starting at offset.
 // It does not wait, commit or affect Poll, and needs no Assign. One call returns at
-// most 32 messages, or 256 KiB plus one message. It reads from the master, or from a
-// slave if the master is down. The filter of a subscribed topic applies.
+// most 256 KiB or one message, and no more messages than the broker allows: by default
+// 1,024, and 32 at RocketMQ. It reads from the master, or from a slave if the master is
+// down. The filter of a subscribed topic applies.
 //
 // An offset out of range, even a negative one, gives PullOffsetIllegal and no error. An
 // unknown topic is ErrNoRoute, a negative max ErrInvalidConfig.

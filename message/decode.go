@@ -1,6 +1,7 @@
 package message
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
 	"time"
@@ -28,20 +29,115 @@ func (c *Codec) DecodeExt(rec []byte, brokerName, topic string) (*Ext, error) {
 		return nil, err
 	}
 	keyed := new(keyedExt)
-	e := &keyed.Ext
+	if sharesBody(v, &at) {
+		keyed.Body = ownBytes(v[at.body:at.bodyEnd])
+	}
+	d := decoder{codec: c, brokerName: brokerName, topic: topic}
+	d.text.Grow(textSize(v, &at))
+	if err := d.decode(keyed, v, &at); err != nil {
+		return nil, err
+	}
+	return &keyed.Ext, nil
+}
 
+const (
+	maxShared     = 32      // messages that share allocations
+	maxSharedBody = 2 << 10 // a larger body has an allocation of its own
+)
+
+// AppendExts appends to dst what DecodeExt returns for each record, with three
+// allocations for up to 32 small messages. No two messages overlap, but one that is
+// kept also keeps the memory of up to 31 others of the same call, except for their
+// bodies above 2 KiB. After an error the result has the messages before the bad record.
+func (c *Codec) AppendExts(dst []*Ext, records [][]byte, brokerName, topic string) ([]*Ext, error) {
+	d := decoder{codec: c, brokerName: brokerName, topic: topic}
+	for len(records) > 0 {
+		n := min(len(records), maxShared)
+		var err error
+		if dst, err = d.appendShared(dst, records[:n]); err != nil {
+			return dst, err
+		}
+		records = records[n:]
+	}
+	return dst, nil
+}
+
+// decoder decodes records of one queue.
+type decoder struct {
+	codec             *Codec
+	brokerName, topic string
+	text              strings.Builder // the messages' properties and IDs
+	// ignored is the end of the previous message's properties from which no field is
+	// set. Brokers end those of every message alike.
+	ignored string
+}
+
+// appendShared decodes up to maxShared records.
+func (d *decoder) appendShared(dst []*Ext, records [][]byte) (_ []*Ext, bad error) {
+	var (
+		at     [maxShared]places
+		bodies [maxShared][]byte
+		text   int
+	)
+	for i, rec := range records {
+		var v View
+		if v, at[i], bad = parse(rec); bad != nil {
+			records = records[:i]
+			break
+		}
+		if sharesBody(v, &at[i]) {
+			bodies[i] = v[at[i].body:at[i].bodyEnd]
+		}
+		text += textSize(v, &at[i])
+	}
+	exts, joined := make([]keyedExt, len(records)), bytes.Join(bodies[:len(records)], nil)
+	d.text.Reset()
+	d.text.Grow(text)
+	for i, rec := range records {
+		if n := len(bodies[i]); n > 0 {
+			exts[i].Body, joined = joined[:n:n], joined[n:]
+		}
+		if err := d.decode(&exts[i], View(rec[:View(rec).int32At(0)]), &at[i]); err != nil {
+			return dst, err
+		}
+		dst = append(dst, &exts[i].Ext)
+	}
+	return dst, bad
+}
+
+// sharesBody reports whether a record's body is small and stored as it is delivered.
+func sharesBody(v View, at *places) bool {
+	return at.bodyEnd-at.body <= maxSharedBody && v.SysFlag()&FlagCompressed == 0
+}
+
+// ownBytes returns a copy of b, nil if it is empty.
+func ownBytes(b []byte) []byte {
+	if len(b) == 0 {
+		return nil
+	}
+	return bytes.Clone(b)[:len(b):len(b)]
+}
+
+// textSize is the most that decode adds to decoder.text.
+func textSize(v View, at *places) int {
+	return len(v) - at.props + 2*(at.reconsume-at.storeTime)
+}
+
+// decode fills keyed from a parsed record. The caller sets the body if sharesBody holds.
+func (d *decoder) decode(keyed *keyedExt, v View, at *places) (err error) {
+	e, brokerName, topic := &keyed.Ext, d.brokerName, d.topic
 	e.SysFlag = v.SysFlag()
 	body := v[at.body:at.bodyEnd]
 	if e.SysFlag&FlagCompressed != 0 {
-		if e.Body, err = c.Inflate(body, e.SysFlag, c.InflateLimit); err != nil {
-			return nil, fmt.Errorf("position %d, topic %q: %w", v.Position(), v[at.topic:at.topicEnd], err)
+		if e.Body, err = d.codec.Inflate(body, e.SysFlag, d.codec.InflateLimit); err != nil {
+			return fmt.Errorf("position %d, topic %q: %w", v.Position(), v[at.topic:at.topicEnd], err)
 		}
 		e.SysFlag &^= FlagCompressed
 		if len(e.Body) == 0 {
 			e.Body = nil
 		}
-	} else if len(body) > 0 {
-		e.Body = append(make([]byte, 0, len(body)), body...)
+	} else if !sharesBody(v, at) {
+		e.Body = ownBytes(body)
 	}
 
 	e.Topic = topic
@@ -67,26 +163,24 @@ func (c *Codec) DecodeExt(rec []byte, brokerName, topic string) (*Ext, error) {
 	e.StoreSize = v.Size()
 	e.BodyCRC = v.BodyCRC()
 
-	// One string holds the properties text and the id.
-	props := v[at.props:]
+	props, from := v[at.props:], d.text.Len()
 	var id [2 * (hostV6 + 8)]byte
-	idText := appendOffsetMsgID(id[:0], e.StoreHost, e.CommitLogOffset)
-	var b strings.Builder
-	b.Grow(len(props) + len(idText))
-	b.Write(props)
-	b.Write(idText)
-	text := b.String()
+	d.text.Write(props)
+	d.text.Write(appendOffsetMsgID(id[:0], e.StoreHost, e.CommitLogOffset))
+	text := d.text.String()[from:]
 	e.properties, e.OffsetMsgID = text[:len(props)], text[len(props):]
-	e.fill(&keyed.key)
-	return e, nil
+	d.ignored = e.fill(&keyed.key, d.ignored)
+	return nil
 }
 
-// fill sets the fields that come from properties. one is where a single key
-// is kept.
-func (e *Ext) fill(one *[1]string) {
+// fill sets the fields that come from properties. one is where a single key is kept.
+// It returns the end of the properties that sets no field, and does not parse an end
+// that equals ignored, an earlier result.
+func (e *Ext) fill(one *[1]string, ignored string) (unused string) {
 	var keys, goShardingKey, retryTopic, uniqKey, transactionID string
 	prepared := false
-	for text := e.properties; len(text) > 0; {
+	unused = e.properties
+	for text := e.properties; len(text) > 0 && text != ignored; {
 		var name, value string
 		name, value, text = cutProperty(text)
 		if value == "" {
@@ -120,6 +214,7 @@ func (e *Ext) fill(one *[1]string) {
 			}
 			e.Properties[name] = value
 		}
+		unused = text
 	}
 
 	if keys != "" {
@@ -139,6 +234,7 @@ func (e *Ext) fill(one *[1]string) {
 	if prepared && uniqKey != "" {
 		e.TransactionID = uniqKey
 	}
+	return unused
 }
 
 // splitKeys parts the value of KEYS at its blanks; nil if it has only blanks.

@@ -105,12 +105,18 @@ func (l *link) noteFrame() {
 // errGiveBack ends the read of a caller that is to give back the right to read.
 var errGiveBack = errors.New("the right to read is asked back")
 
+// responsePiece is a client's first piece. It holds a full pull response.
+const responsePiece = 5 * piece
+
 // next reads a frame. Of a large one no more than the first piece is read
 // before charge allows it.
 func (l *link) next(charge func(int) (*lease, error)) (f *Frame, taken *lease, err error) {
 	first := firstPiece
 	if l.heard.Load() {
 		first = piece
+		if l.backlog == nil {
+			first = responsePiece
+		}
 		if l.in.Size() < readBuffer && l.in.Buffered() == 0 {
 			l.in = bufio.NewReaderSize(idleReader{l}, readBuffer)
 		}

@@ -71,14 +71,15 @@ type Config struct {
 	Invisible        time.Duration   // of the messages that workers pop
 	DelayLevels      []time.Duration // how long a popped message stays invisible after a failure
 
-	Concurrency   int // workers; at least 1, 0 of a polled engine. Java: consumeThreadMax
-	BatchSize     int // messages per handler call; at least 1. Java: consumeMessageBatchMaxSize
-	PullBatchSize int // messages per pull; at least 1. Java: pullBatchSize
+	Concurrency   int  // workers; at least 1, 0 of a polled engine. Java: consumeThreadMax
+	BatchSize     int  // messages per handler call; at least 1. Java: consumeMessageBatchMaxSize
+	PullBatchSize int  // messages per pull; at least 1. Java: pullBatchSize
+	GrowPulls     bool // a queue that is behind asks for more than PullBatchSize
 
 	// Flow control: a queue is pulled while a whole batch fits below MaxCached
 	// messages and the three other limits are not reached. Records count with
-	// their stored size. The byte limits are looked at before a pull, so what
-	// the pulls in flight bring comes on top.
+	// their stored size. A byte limit can be exceeded by one response, and
+	// MaxCachedTotal by a quarter more: see flow.go.
 	MaxCached      int   // unfinished messages per queue. Java: pullThresholdForQueue
 	MaxCachedBytes int64 // per queue. Java: pullThresholdSizeForQueue
 	MaxCachedTotal int64 // bytes of all queues

@@ -241,8 +241,8 @@ func (r *run) failPoll(h *heldQueue, err error) {
 // queue resumes at that message.
 func (r *run) handOver(ctx context.Context, h *heldQueue, claimed []taken) (msgs []*message.Ext, err error) {
 	defer r.gone()
-	msgs = make([]*message.Ext, 0, len(claimed))
-	for _, t := range claimed {
+	msgs = r.decodeLeading(h.queue, claimed)
+	for _, t := range claimed[len(msgs):] {
 		m, cause := r.decodeRecord(h.queue, t.data)
 		if cause == nil {
 			msgs = append(msgs, m)

@@ -1,6 +1,7 @@
 package consume
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -46,95 +47,13 @@ func (r *run) startPull(h *heldQueue) {
 func (r *run) pullLoop(ctx context.Context, h *heldQueue) {
 	for r.awaitRoom(ctx, h) {
 		turn, end := r.turn(ctx, h)
-		if wait := r.pull(turn, h); wait > 0 {
+		wait := r.pull(turn, h)
+		r.unreserve(h)
+		if wait > 0 {
 			_ = node.Sleep(turn, wait)
 		}
 		end()
 	}
-}
-
-// awaitRoom waits until flow control allows a pull; false when ctx ended.
-func (r *run) awaitRoom(ctx context.Context, h *heldQueue) bool {
-	for {
-		r.mu.Lock()
-		h.waiting = true
-		owned := r.ownsLocked(h, time.Now())
-		room := owned && r.lookForRoomLocked(h)
-		r.mu.Unlock()
-		if room {
-			return ctx.Err() == nil
-		}
-		if !owned {
-			node.Signal(r.unlocked)
-		}
-		select {
-		case <-h.room:
-		case <-ctx.Done():
-			return false
-		}
-	}
-}
-
-// hasRoomLocked reports whether flow control allows a pull.
-func (r *run) hasRoomLocked(h *heldQueue) bool {
-	cfg, p := r.cfg, &h.pq
-	return !h.blocked && p.count+min(cfg.PullBatchSize, cfg.MaxCached) <= cfg.MaxCached &&
-		p.bytes < cfg.MaxCachedBytes &&
-		(cfg.Orderly || p.span() <= cfg.MaxSpan) &&
-		!r.fullLocked()
-}
-
-// fullLocked reports whether the limits of all queues together are reached.
-func (r *run) fullLocked() bool {
-	cfg := r.cfg
-	if r.cached >= cfg.MaxCachedTotal {
-		return true
-	}
-	if cfg.MaxCachedAll == 0 || len(r.held)*cfg.MaxCached <= cfg.MaxCachedAll {
-		return false
-	}
-	count := 0
-	for _, h := range r.held {
-		count += h.pq.count
-	}
-	return count+cfg.PullBatchSize > cfg.MaxCachedAll
-}
-
-// lookForRoomLocked reports whether the pull loop of h, which waits, may pull,
-// and then notes that it does not wait any more. A queue that goes on waiting is
-// looked at again when something of itself is set free, and, if the total is
-// reached, when that has room again.
-func (r *run) lookForRoomLocked(h *heldQueue) bool {
-	room := r.hasRoomLocked(h)
-	h.waiting = !room
-	if !room && r.fullLocked() {
-		r.full[h] = true
-	} else {
-		delete(r.full, h)
-	}
-	return room
-}
-
-// roomLocked appends to dst the queues that may be pulled again now that
-// something of h was set free. They are to be signalled outside the lock.
-func (r *run) roomLocked(dst []*heldQueue, h *heldQueue) []*heldQueue {
-	if h.waiting && r.lookForRoomLocked(h) {
-		dst = append(dst, h)
-	}
-	return r.totalRoomLocked(dst)
-}
-
-// totalRoomLocked is roomLocked for the queues that wait for MaxCachedTotal.
-func (r *run) totalRoomLocked(dst []*heldQueue) []*heldQueue {
-	if r.fullLocked() {
-		return dst
-	}
-	for h := range r.full {
-		if r.lookForRoomLocked(h) {
-			dst = append(dst, h)
-		}
-	}
-	return dst
 }
 
 // pull sends one pull and puts what it brings. It returns how long to wait
@@ -158,6 +77,11 @@ func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 	begun := time.Now()
 	owned := r.ownsLocked(h, begun)
 	h.lastPull, h.pulling, h.forMaster = begun, true, ""
+	size, suspend := r.pullSizeLocked(h), r.cfg.PullSuspend
+	if h.reserved > 0 { // a long poll would keep the reservation from other queues
+		suspend = 0
+	}
+	h.caughtUp = false
 	if h.from == protocol.MasterID {
 		h.forMaster = addr
 	}
@@ -178,10 +102,10 @@ func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 		Topic:          h.queue.Topic,
 		QueueID:        h.queue.QueueID,
 		Offset:         offset,
-		MaxMessages:    min(r.cfg.PullBatchSize, r.cfg.MaxCached),
+		MaxMessages:    size,
 		Commit:         carries,
 		CommitOffset:   commit,
-		Suspend:        r.cfg.PullSuspend,
+		Suspend:        suspend,
 		HasExpression:  h.poll.on,
 		Expression:     expression,
 		ExpressionType: h.filter.expressionType(),
@@ -193,6 +117,7 @@ func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 		return 0
 	}
 	if err != nil {
+		r.unreserve(h) // what follows may take long
 		h.from = protocol.MasterID
 		if id == protocol.MasterID && errors.Is(err, protocol.ErrNotMaster) {
 			return r.pullElsewhere(ctx, h, err)
@@ -224,8 +149,15 @@ func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 // pulled puts what a pull brought.
 func (r *run) pulled(ctx context.Context, h *heldQueue, resp *protocol.PullMessageResponse, offset int64, held time.Duration) time.Duration {
 	var records []record
+	size := 0
 	switch resp.Code {
 	case protocol.Success:
+		for _, rec := range resp.Records {
+			size += len(rec)
+		}
+		if size > 0 && !r.admitResponse(h, int64(size)) {
+			return 0
+		}
 		records = r.accept(h.queue, offset, h.filter.Tags, resp.Records)
 	case protocol.PullNotFound, protocol.PullRetryImmediately:
 	case protocol.PullOffsetMoved:
@@ -252,16 +184,20 @@ func (r *run) pulled(ctx context.Context, h *heldQueue, resp *protocol.PullMessa
 	}
 	r.cached += h.pq.bytes - before
 	r.counters.Received += int64(n)
+	reserved := h.reserved > 0
+	r.notePullLocked(h, resp, size)
+	wake := r.unreserveLocked(h)
 	moved := h.pq.end > offset || unknown && h.pq.epoch > 0
 	if n > 0 {
 		r.nextLocked(h)
 	}
 	r.mu.Unlock()
+	signalRoom(wake)
 	r.countPull(h.queue.Topic, n, held)
 	if moved || held >= r.cfg.PullSuspend/2 {
 		h.elsewhere = false
 	}
-	if !moved && held < r.cfg.PullSuspend/2 {
+	if !moved && held < r.cfg.PullSuspend/2 && !(reserved && resp.Code == protocol.PullNotFound) {
 		// Neither held nor moved on, as by a slave that has not come this far:
 		// asking again at once would spin.
 		return r.cfg.PullErrorDelay
@@ -276,7 +212,7 @@ func (r *run) pulled(ctx context.Context, h *heldQueue, resp *protocol.PullMessa
 func (r *run) accept(q message.Queue, offset int64, tags filter.Tags, raw [][]byte) []record {
 	all := tags.All()
 	records := make([]record, 0, len(raw))
-	size, next := 0, offset
+	parts, next := make([][]byte, 0, len(raw)), offset
 	add := func(view message.View) {
 		at := view.QueueOffset()
 		if message.IsLightQueue(q.Topic) { // Apache's broker leaves the parent's offset in the record
@@ -291,8 +227,7 @@ func (r *run) accept(q message.Queue, offset int64, tags filter.Tags, raw [][]by
 				return
 			}
 		}
-		records = append(records, record{offset: at, data: view})
-		size += len(view)
+		records, parts = append(records, record{offset: at}), append(parts, view)
 	}
 	for _, b := range raw {
 		view, err := message.ParseView(b)
@@ -313,11 +248,9 @@ func (r *run) accept(q message.Queue, offset int64, tags filter.Tags, raw [][]by
 		}
 		add(view)
 	}
-	buf := make([]byte, 0, size)
-	for i := range records {
-		from := len(buf)
-		buf = append(buf, records[i].data...)
-		records[i].data = buf[from:len(buf):len(buf)]
+	buf := bytes.Join(parts, nil)
+	for i, part := range parts {
+		records[i].data, buf = buf[:len(part):len(part)], buf[len(part):]
 	}
 	return records
 }

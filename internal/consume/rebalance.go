@@ -635,7 +635,6 @@ func (r *run) drop(queues []message.Queue, stuck bool) []unstored {
 			continue
 		}
 		delete(r.held, q)
-		delete(r.full, h)
 		r.leaving[h] = true
 		dropped = append(dropped, h)
 		if h.running > 0 && r.locking {

@@ -79,7 +79,7 @@ type run struct {
 	ready      readyList                    // held queues with ready messages
 	idle       int                          // workers that wait
 	waking     bool                         // a worker was woken and has not looked yet
-	full       map[*heldQueue]bool          // pull loops that wait until MaxCachedTotal is met
+	budget     budget                       // pulls in flight, and those that wait for MaxCachedTotal
 	cached     int64                        // bytes of all process queues
 	returned   []*heldQueue                 // polled: of which a Poll has returned messages since the last began
 	backs      map[string]*backList         // failed messages to be given back, by broker group
@@ -114,14 +114,14 @@ type heldQueue struct {
 	committing chan struct{} // one slot, held while an offset is committed: the last call carries the newest one
 
 	// Guarded by run.mu.
-	pq          processQueue
-	blocked     bool          // neither pulled nor handed out: paused, or retiring
-	lastPull    time.Time     // when the last pull was sent, or the queue taken
-	lastGiven   time.Time     // when a handler got the last messages; zero = none yet
-	forMaster   string        // the address of the last pull, if that was meant for the master
-	pulling     bool          // a pull is under way
-	committed   int64         // what the broker has, as far as known; -1 = unknown
-	waiting     bool          // the pull loop waits for room
+	pq        processQueue
+	blocked   bool      // neither pulled nor handed out: paused, or retiring
+	lastPull  time.Time // when the last pull was sent, or the queue taken
+	lastGiven time.Time // when a handler got the last messages; zero = none yet
+	forMaster string    // the address of the last pull, if that was meant for the master
+	pulling   bool      // a pull is under way
+	committed int64     // what the broker has, as far as known; -1 = unknown
+	flow
 	running     int           // handler calls
 	rested      chan struct{} // closed when running gets 0; nil: nobody waits for that
 	wanted      bool          // refused while draining: rebalance when drained
@@ -164,7 +164,7 @@ func newRun(cfg *Config, subs *subscriptions, base context.Context, now time.Tim
 		draining:   make(map[message.Queue]*heldQueue),
 		asked:      make(map[message.Queue]bool),
 		unlocks:    make(map[message.Queue]time.Time),
-		full:       make(map[*heldQueue]bool),
+		budget:     newBudget(),
 		backs:      make(map[string]*backList),
 		retryTopic: message.RetryTopic(cfg.Group),
 

@@ -35,6 +35,24 @@ func (r *run) decodeRecord(q message.Queue, data []byte) (*message.Ext, error) {
 	return r.cfg.Codec.DecodeExt(data, q.BrokerName, q.Topic)
 }
 
+// decodeLeading returns the messages of the first claimed records, which share
+// allocations. decodeRecord has to look at the rest.
+func (r *run) decodeLeading(q message.Queue, claimed []taken) []*message.Ext {
+	msgs := make([]*message.Ext, 0, len(claimed))
+	if len(claimed) == 1 {
+		return msgs
+	}
+	records := make([][]byte, 0, 32) // on the stack
+	for _, t := range claimed {
+		if isInnerBatch(t.data) {
+			break
+		}
+		records = append(records, t.data)
+	}
+	msgs, _ = r.cfg.Codec.AppendExts(msgs, records, q.BrokerName, q.Topic) // decodeRecord meets the error again
+	return msgs
+}
+
 // keepsDeadLetters reports whether undecodable messages of q become dead letters. A
 // broadcasting group has none, and those of the group's own dead-letter topic would
 // return forever.

@@ -265,10 +265,13 @@ type undecodable struct {
 // decode makes a fresh message of every claimed record, and takes those that do not
 // decode out of the claim. Without messages the claim has ended.
 func (w *worker) decode() []*message.Ext {
-	msgs := make([]*message.Ext, 0, len(w.claimed))
-	good := w.claimed[:0]
+	msgs := w.r.decodeLeading(w.h.queue, w.claimed)
+	for i, m := range msgs {
+		m.ReconsumeTimes += int(w.claimed[i].attempts)
+	}
+	good := w.claimed[:len(msgs)]
 	var bad []undecodable
-	for _, t := range w.claimed {
+	for _, t := range w.claimed[len(msgs):] {
 		m, err := w.r.decodeRecord(w.h.queue, t.data)
 		if err != nil {
 			bad = append(bad, undecodable{t, err})

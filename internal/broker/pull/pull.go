@@ -1,6 +1,7 @@
 package pull
 
 import (
+	"cmp"
 	"context"
 	"runtime"
 	"sync/atomic"
@@ -21,6 +22,7 @@ import (
 // Config holds the settings and the broker parts that pulls use.
 type Config struct {
 	SlaveReadBytes int64 // lag beyond which a consumer is sent to a slave; 0 = never
+	MaxMessages    int   // of one response; 0 = the default. Java: maxTransferCountOnMessageInMemory
 
 	Storage *storage.Storage
 	Meta    *metadata.Metadata
@@ -41,6 +43,7 @@ type Handlers struct {
 
 // New registers the handlers with mux.
 func New(env node.Env, mux node.Mux, cfg Config) *Handlers {
+	cfg.MaxMessages = cmp.Or(cfg.MaxMessages, MaxMessages)
 	h := &Handlers{Config: cfg, env: env}
 	node.Handle(mux, h.pull, access.Consume)
 	node.Handle(mux, h.checkClientConfig, access.Consume, node.NoLease)

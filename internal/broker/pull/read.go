@@ -15,8 +15,8 @@ import (
 	"github.com/pocketmq/pocketmq/store"
 )
 
-// MaxMessages limits one response. Java: maxTransferCountOnMessageInMemory.
-const MaxMessages = 32
+// MaxMessages is the default of Config.MaxMessages.
+const MaxMessages = 1024
 
 // read reads from the store once, without waiting for messages.
 func (h *Handlers) read(ctx context.Context, session *node.Session, q *protocol.PullMessageRequest, sel scan.Filter) (*protocol.PullMessageResponse, error) {
@@ -25,7 +25,7 @@ func (h *Handlers) read(ctx context.Context, session *node.Session, q *protocol.
 	}
 	st, began := h.Storage.Store(), time.Now()
 	got, err := h.Scanner.Get(st, store.GetRequest{
-		Topic: q.Topic, QueueID: q.QueueID, Offset: q.Offset, MaxMessages: max(1, min(q.MaxMessages, MaxMessages)), MaxBytes: scan.MaxBytes,
+		Topic: q.Topic, QueueID: q.QueueID, Offset: q.Offset, MaxMessages: max(1, min(q.MaxMessages, h.MaxMessages)), MaxBytes: scan.MaxBytes,
 	}, sel)
 	took := time.Since(began)
 	h.Stats.ReadTime.Observe(took)
@@ -43,7 +43,7 @@ func (h *Handlers) read(ctx context.Context, session *node.Session, q *protocol.
 	case q.Offset > end && at.Broadcast && at.Member == "" && !q.HasExpression: // it may have been served this far
 		return nil, protocol.Errorf(protocol.SubscriptionNotExist, "this connection is no known member of group %s: send a heartbeat first", q.Group)
 	case q.Offset > end:
-		if q.Suspend <= 0 { // consumers that follow a queue long-poll
+		if q.Suspend <= 0 && q.Epoch == 0 { // consumers that follow a queue long-poll or track epochs
 			h.Meta.Warned(at)
 		}
 		return &protocol.PullMessageResponse{Code: protocol.PullOffsetMoved, NextBeginOffset: end, MinOffset: got.Min, MaxOffset: end, Epoch: epoch}, nil
