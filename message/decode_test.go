@@ -158,3 +158,25 @@ func TestDecodeExtInflatesUpToItsLimit(t *testing.T) {
 	assert.ErrorIs(t, err, ErrBadRecord)
 	assert.ErrorContains(t, err, "inflates to more than 4999 bytes, the limit of this reader")
 }
+
+func TestAppendExtsEqualsDecodeExtWithFewerAllocations(t *testing.T) {
+	c := NewCodec()
+	var records [][]byte
+	var want []*Ext
+	for i := range 70 {
+		r := sampleRecord()
+		r.Body = make([]byte, []int{0, 5, 128, maxSharedBody}[i%4]+i/maxShared)
+		r.Properties = []string{"", "KEYS\x01k\x02CLUSTER\x01c\x02", "CLUSTER\x01c\x02", "CLUSTER\x01c\x02TAGS\x01a\x02", "TAGS\x01a\x02"}[i%5]
+		rec, err := AppendRecord(nil, r)
+		require.NoError(t, err)
+		records, want = append(records, rec), append(want, decode(t, r, r.Topic))
+	}
+	topic := want[0].Topic
+	got, err := c.AppendExts(nil, append(records, []byte("bad"), records[0]), "broker-a", topic)
+	require.ErrorIs(t, err, ErrBadRecord)
+	for _, e := range got {
+		_ = append(e.Body, 1) // must not reach the next body
+	}
+	assert.Equal(t, want, got)
+	assert.EqualValues(t, 3, testing.AllocsPerRun(10, func() { got, _ = c.AppendExts(got[:0], records[:maxShared], "broker-a", topic) }))
+}

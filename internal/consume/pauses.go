@@ -77,10 +77,7 @@ func (r *run) blockedLocked(q message.Queue) bool {
 func (r *run) unblock(topic string) {
 	var wake []*heldQueue
 	r.mu.Lock()
-	for q, h := range r.held {
-		if topic != "" && q.Topic != topic {
-			continue
-		}
+	for q, h := range r.heldOfLocked(topic) {
 		was := h.blocked
 		if h.blocked = r.blockedLocked(q); h.blocked || !was {
 			continue

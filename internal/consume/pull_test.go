@@ -451,3 +451,21 @@ func TestUndecodableRecordIsReportedAndPassedOver(t *testing.T) {
 		assert.Equal(t, 1, countLines(log, "offset=3 deadLetter=true"))
 	})
 }
+
+func TestPullsGrowWhileAQueueIsBehind(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, "a")
+		w.topic(testTopic, "a", 1)
+		q := queueOf("a", 0)
+		w.send(q, numbered(0, 3000)...)
+		e, _ := w.member("c1", &inbox{work: time.Millisecond}, func(c *Config) { c.GrowPulls, c.Concurrency = true, 1 })
+		start(t, e)
+		synctest.Wait()
+		assert.EqualValues(t, 1000, e.Status().Received, "MaxCached")
+		time.Sleep(4 * time.Second)
+		assert.EqualValues(t, 3000, e.Status().Consumed)
+		pulls := w.pulls(q)
+		assert.Equal(t, []int{32, 500}, []int{pulls[0].req.MaxMessages, pulls[1].req.MaxMessages})
+		assert.Less(t, len(pulls), 12)
+	})
+}

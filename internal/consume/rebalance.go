@@ -458,8 +458,8 @@ func (r *run) noteSpare(idle Idle, spare bool) {
 func (r *run) expired(topic string, now time.Time) []message.Queue {
 	var queues []message.Queue
 	r.mu.Lock()
-	for q, h := range r.held {
-		if q.Topic == topic && h.pulling && now.Sub(h.lastPull) > r.cfg.PullExpire {
+	for q, h := range r.byTopic[topic] {
+		if h.pulling && now.Sub(h.lastPull) > r.cfg.PullExpire {
 			queues = append(queues, q)
 		}
 	}
@@ -611,7 +611,7 @@ func (r *run) take(ctx context.Context, rd *round, route *client.Route, q messag
 	halted := r.halted
 	pulling := r.active && !halted
 	if !halted {
-		r.held[q] = h
+		r.holdLocked(h)
 	}
 	r.mu.Unlock()
 	if halted {
@@ -634,7 +634,7 @@ func (r *run) drop(queues []message.Queue, stuck bool) []unstored {
 		if h == nil { // the run has left already
 			continue
 		}
-		delete(r.held, q)
+		r.unholdLocked(q)
 		r.leaving[h] = true
 		dropped = append(dropped, h)
 		if h.running > 0 && r.locking {

@@ -59,34 +59,35 @@ type run struct {
 	checked map[string]checkedShares // by topic: the latest look at a strategy's shares
 	absent  map[string]string        // by topic: assigned queues that no route shows, reported
 
-	mu         sync.Mutex                   // guards everything below
-	active     bool                         // Start is done: queues are pulled as soon as they are taken
-	halted     bool                         // nothing new is started
-	inside     int                          // calls of the strategy and of OnRebalanced that have not returned
-	ended      []chan struct{}              // one slot each: a goroutine has ended since halt. For commitFinished
-	goroutines int                          // of this run
-	reasons    reasons                      // for the next round
-	asks       []*ask                       // callers that wait for a round to settle a topic
-	watched    map[string]bool              // topics whose routes the client keeps fresh for this run
-	retiring   map[string]int               // topics whose queues rest until their last handler ends: callers that wait for that
-	spare      map[string]bool              // topics of which this member got no queue
-	lockless   map[string]bool              // broker groups that did not answer for locks; reported
-	held       map[message.Queue]*heldQueue // what is consumed
-	leaving    map[*heldQueue]bool          // dropped, last offset not committed yet, or still locked
-	draining   map[message.Queue]*heldQueue // dropped, handlers still run
-	asked      map[message.Queue]bool       // wanted locks of which no answer tells whether they are granted
-	unlocks    map[message.Queue]time.Time  // when unlocks were sent that no answer has ended
-	ready      readyList                    // held queues with ready messages
-	idle       int                          // workers that wait
-	waking     bool                         // a worker was woken and has not looked yet
-	budget     budget                       // pulls in flight, and those that wait for MaxCachedTotal
-	cached     int64                        // bytes of all process queues
-	returned   []*heldQueue                 // polled: of which a Poll has returned messages since the last began
-	backs      map[string]*backList         // failed messages to be given back, by broker group
-	retries    retryHeap                    // messages that could not be given back, by due time
-	received   []popBatch                   // popped and not claimed by a worker, oldest first
-	expected   int                          // idle workers for which pops are in flight
-	deferred   []*heldQueue                 // popped queues that wait for a worker that is not expected
+	mu         sync.Mutex                              // guards everything below
+	active     bool                                    // Start is done: queues are pulled as soon as they are taken
+	halted     bool                                    // nothing new is started
+	inside     int                                     // calls of the strategy and of OnRebalanced that have not returned
+	ended      []chan struct{}                         // one slot each: a goroutine has ended since halt. For commitFinished
+	goroutines int                                     // of this run
+	reasons    reasons                                 // for the next round
+	asks       []*ask                                  // callers that wait for a round to settle a topic
+	watched    map[string]bool                         // topics whose routes the client keeps fresh for this run
+	retiring   map[string]int                          // topics whose queues rest until their last handler ends: callers that wait for that
+	spare      map[string]bool                         // topics of which this member got no queue
+	lockless   map[string]bool                         // broker groups that did not answer for locks; reported
+	held       map[message.Queue]*heldQueue            // what is consumed
+	byTopic    map[string]map[message.Queue]*heldQueue // held, by topic
+	leaving    map[*heldQueue]bool                     // dropped, last offset not committed yet, or still locked
+	draining   map[message.Queue]*heldQueue            // dropped, handlers still run
+	asked      map[message.Queue]bool                  // wanted locks of which no answer tells whether they are granted
+	unlocks    map[message.Queue]time.Time             // when unlocks were sent that no answer has ended
+	ready      readyList                               // held queues with ready messages
+	idle       int                                     // workers that wait
+	waking     bool                                    // a worker was woken and has not looked yet
+	budget     budget                                  // pulls in flight, and those that wait for MaxCachedTotal
+	cached     int64                                   // bytes of all process queues
+	returned   []*heldQueue                            // polled: of which a Poll has returned messages since the last began
+	backs      map[string]*backList                    // failed messages to be given back, by broker group
+	retries    retryHeap                               // messages that could not be given back, by due time
+	received   []popBatch                              // popped and not claimed by a worker, oldest first
+	expected   int                                     // idle workers for which pops are in flight
+	deferred   []*heldQueue                            // popped queues that wait for a worker that is not expected
 	counters   Status
 }
 
@@ -160,6 +161,7 @@ func newRun(cfg *Config, subs *subscriptions, base context.Context, now time.Tim
 		checked:    make(map[string]checkedShares),
 		absent:     make(map[string]string),
 		held:       make(map[message.Queue]*heldQueue),
+		byTopic:    make(map[string]map[message.Queue]*heldQueue),
 		leaving:    make(map[*heldQueue]bool),
 		draining:   make(map[message.Queue]*heldQueue),
 		asked:      make(map[message.Queue]bool),
@@ -326,7 +328,7 @@ func (r *run) leave(ctx context.Context) []unstored {
 	}
 	for q, h := range r.held {
 		r.cached -= h.pq.drop()
-		delete(r.held, q)
+		r.unholdLocked(q)
 		queues = append(queues, h)
 	}
 	for _, h := range queues {
@@ -374,6 +376,31 @@ func (r *run) left() (running, inside, unfinished int) {
 	return r.counters.Running, r.inside, unfinished
 }
 
+// holdLocked adds h to the held queues.
+func (r *run) holdLocked(h *heldQueue) {
+	q := h.queue
+	if r.byTopic[q.Topic] == nil {
+		r.byTopic[q.Topic] = make(map[message.Queue]*heldQueue)
+	}
+	r.held[q], r.byTopic[q.Topic][q] = h, h
+}
+
+// unholdLocked undoes holdLocked.
+func (r *run) unholdLocked(q message.Queue) {
+	delete(r.held, q)
+	if delete(r.byTopic[q.Topic], q); len(r.byTopic[q.Topic]) == 0 {
+		delete(r.byTopic, q.Topic)
+	}
+}
+
+// heldOfLocked returns the held queues of a topic, "" = of all. The map is the run's.
+func (r *run) heldOfLocked(topic string) map[message.Queue]*heldQueue {
+	if topic == "" {
+		return r.held
+	}
+	return r.byTopic[topic]
+}
+
 // assignment returns the queues held of a topic, "" = of all that users see,
 // sorted.
 func (r *run) assignment(topic string) []message.Queue {
@@ -382,9 +409,10 @@ func (r *run) assignment(topic string) []message.Queue {
 		hidden = r.subs.hidden()
 	}
 	r.mu.Lock()
-	queues := make([]message.Queue, 0, len(r.held))
-	for q := range r.held {
-		if topic == "" && !hidden[q.Topic] || q.Topic == topic {
+	held := r.heldOfLocked(topic)
+	queues := make([]message.Queue, 0, len(held))
+	for q := range held {
+		if !hidden[q.Topic] {
 			queues = append(queues, q)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 // errStrategy marks what a strategy did wrong.
 var errStrategy = errors.New("allocation strategy")
 
-// allocate asks the strategy for this member's share of a topic's queues. A
+// allocate asks the strategy for this member's share of a topic's sorted queues. A
 // share that is not part of the queues, or names one twice, is refused, and a
 // panic is an error. A strategy that is not of package rebalance is then asked
 // for the other members' shares too, when they have changed; see verify.
@@ -43,12 +43,13 @@ func (r *run) allocate(queues []message.Queue, members []string) (share []messag
 	if builtIn && strategy.Name() == rebalance.ByConfig().Name() {
 		return r.listed(share, queues, members)
 	}
-	known := setOf(queues)
+	taken := make([]bool, len(queues))
 	for _, q := range share {
-		if !known[q] {
+		i, known := slices.BinarySearchFunc(queues, q, message.Queue.Compare)
+		if !known || taken[i] {
 			return nil, fmt.Errorf("%w %s: its share has %v twice, or it is no queue of the topic", errStrategy, strategy.Name(), q)
 		}
-		delete(known, q)
+		taken[i] = true
 	}
 	if !builtIn {
 		r.verify(share, queues, members)

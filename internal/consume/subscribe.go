@@ -210,7 +210,7 @@ func (r *run) watch() {
 			}
 		}
 		for topic := range r.watched {
-			if !slices.Contains(topics, topic) && r.retiring[topic] == 0 {
+			if _, subscribed := slices.BinarySearch(topics, topic); !subscribed && r.retiring[topic] == 0 {
 				delete(r.watched, topic)
 				less = append(less, topic)
 			}
@@ -244,8 +244,8 @@ func (r *run) rest(ctx context.Context, topic string) (running int) {
 		var rested chan struct{}
 		running = 0
 		r.mu.Lock()
-		for q, h := range r.held {
-			if q.Topic != topic || h.running == 0 {
+		for _, h := range r.byTopic[topic] {
+			if h.running == 0 {
 				continue
 			}
 			running += h.running
@@ -324,8 +324,8 @@ func (r *run) dropUnsubscribed() (lost map[string]error) {
 func (r *run) refilter(ctx context.Context, rd *round, sub subscription) error {
 	var stale []*heldQueue
 	r.mu.Lock()
-	for q, h := range r.held {
-		if q.Topic == sub.topic && !h.filter.equal(sub.filter) {
+	for _, h := range r.byTopic[sub.topic] {
+		if !h.filter.equal(sub.filter) {
 			stale = append(stale, h)
 		}
 	}
