@@ -572,7 +572,7 @@ func TestPullReadsOnce(t *testing.T) {
 		assert.Equal(t, int64(47), res.NextOffset)
 		assert.Equal(t, int64(100), res.MaxOffset)
 		assert.Len(t, pull(0, 0).Messages, 10)
-		assert.Len(t, pull(0, 1000).Messages, 32)
+		assert.Len(t, pull(0, 1000).Messages, 100)
 
 		none := pull(100, 5)
 		assert.Equal(t, pocketmq.PullNoNewMessage, none.Status)
