@@ -115,6 +115,9 @@ type BrokerConfig struct {
 	// is at most 64 MiB less 128 KiB, except in a Cluster's group without slaves. A
 	// request over TCP is limited to 16 MiB (maxMessageSize).
 	MaxMessageSize int
+	// MaxPullMessages limits the messages of one pull response, which also ends at 256 KiB
+	// [1024] (maxTransferCountOnMessageInMemory; 32).
+	MaxPullMessages int
 	// CommitLogFileSize is the soft limit of a log file in bytes, at least 4 KiB
 	// [4 MiB] (mappedFileSizeCommitLog).
 	CommitLogFileSize int64
@@ -237,7 +240,7 @@ func (b *Broker) runConfig() broker.Config {
 	policy := access.NewPolicy(cfg.ACL)
 	return broker.Config{
 		Addr: cfg.Addr, Advertise: cfg.AdvertiseAddr, NameServers: cfg.NameServers, MustRegister: w.mustRegister,
-		MaxMessageSize: cfg.MaxMessageSize, SlaveReadBytes: cfg.SlaveReadBytes, MaxDelay: cfg.MaxDelay, UpdatableKeys: cfg.UpdatableKeys,
+		MaxMessageSize: cfg.MaxMessageSize, MaxPullMessages: cfg.MaxPullMessages, SlaveReadBytes: cfg.SlaveReadBytes, MaxDelay: cfg.MaxDelay, UpdatableKeys: cfg.UpdatableKeys,
 		TransactionScan: t.TransactionScan, TransactionImmunity: t.TransactionImmunity, TransactionMaxChecks: cfg.TransactionMaxChecks,
 		CompactionInterval: t.Compaction, TombstoneRetention: cfg.TombstoneRetention,
 		RegisterInterval: t.BrokerRegister, BrokerExpire: t.BrokerExpire, PersistInterval: t.OffsetPersist,

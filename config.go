@@ -40,7 +40,6 @@ const (
 	// A replicated record must fit one frame, with its properties and headers.
 	maxReplicatedBytes = ha.DefaultMaxFrameBytes - 128<<10
 
-	maxPullMessages  = pull.MaxMessages
 	maxQueryMessages = admin.MaxQueryMessages
 )
 
@@ -280,6 +279,7 @@ func (cfg BrokerConfig) withDefaults(p *configErrors) BrokerConfig {
 	cfg.checkReplication(p)
 	positive(p, "DefaultTopicQueues", &cfg.DefaultTopicQueues, topics.DefaultQueues)
 	positive(p, "MaxMessageSize", &cfg.MaxMessageSize, defaultMaxMessageSize)
+	positive(p, "MaxPullMessages", &cfg.MaxPullMessages, pull.MaxMessages)
 	positive(p, "TombstoneRetention", &cfg.TombstoneRetention, 24*time.Hour)
 	positive(p, "MaxDelay", &cfg.MaxDelay, 72*time.Hour)
 	positive(p, "TransactionMaxChecks", &cfg.TransactionMaxChecks, 15)

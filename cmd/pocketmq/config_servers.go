@@ -127,6 +127,7 @@ func (b *brokerSpec) keys(ctx context.Context) []key {
 		limitKey("pocketmq.cacheBytes", "CacheBytes", &c.CacheBytes, store.DefaultCacheBytes),
 		sizeKey("mappedFileSizeCommitLog", "CommitLogFileSize", &c.CommitLogFileSize, 4<<20),
 		sizeKey("maxMessageSize", "MaxMessageSize", &c.MaxMessageSize, 4<<20),
+		countKey("maxTransferCountOnMessageInMemory", "MaxPullMessages", &c.MaxPullMessages, 1024).printedIf(c.MaxPullMessages != 0),
 
 		b.autoCreateKey(),
 		countKey("defaultTopicQueueNums", "DefaultTopicQueues", &c.DefaultTopicQueues, defaultQueues),

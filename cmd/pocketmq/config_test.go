@@ -161,7 +161,7 @@ func TestEveryBrokerKeyReachesTheLibrary(t *testing.T) {
 		Cluster: "C", Name: "b", Addr: "0.0.0.0:7001", HAAddr: "0.0.0.0:7002", AdvertiseAddr: "192.0.2.7", Dir: "store", NameServers: []string{"a:1", "b:2"},
 		Topics: map[string]int{"T": 2, "U": 8, "RMQ_SYS_TRACE_TOPIC": 1}, CompactedTopics: map[string]int{"K": 1},
 		Flush: pocketmq.SyncFlush, Replication: pocketmq.SyncReplication, InSyncReplicas: 3, MinInSyncReplicas: 2, HATransferBytes: 2048, SyncFromLastFile: true, SlaveReadBytes: 3 << 20,
-		DisableAutoCreateTopic: true, DefaultTopicQueues: 4, MaxMessageSize: 65536, CommitLogFileSize: 8 << 20, CacheBytes: -1, MaxDelay: time.Minute, TransactionMaxChecks: 5,
+		DisableAutoCreateTopic: true, DefaultTopicQueues: 4, MaxMessageSize: 65536, MaxPullMessages: 64, CommitLogFileSize: 8 << 20, CacheBytes: -1, MaxDelay: time.Minute, TransactionMaxChecks: 5,
 		Retention: 48 * time.Hour, RetentionBytes: 10 << 30, TombstoneRetention: 90 * time.Minute, MinFreeBytes: 1 << 30,
 		UpdatableKeys: []string{"fileReservedTime", "maxMessageSize"},
 		Timings: pocketmq.Timings{

@@ -35,10 +35,11 @@ type Config struct {
 	Metadata    metadata.Config
 	Replication replication.Config
 
-	UpdatableKeys  []string // a subset of the function's
-	MaxMessageSize int
-	SlaveReadBytes int64
-	MaxDelay       time.Duration
+	UpdatableKeys   []string // a subset of the function's
+	MaxMessageSize  int
+	MaxPullMessages int
+	SlaveReadBytes  int64
+	MaxDelay        time.Duration
 
 	TransactionScan, TransactionImmunity time.Duration
 	TransactionMaxChecks                 int
