@@ -90,7 +90,7 @@ func TestGrowthOfAConsumerWithItsTopics(t *testing.T) {
 	start10, idle10, end10 := measure(10 * n)
 	assertLinear(t, "bytes allocated by the start", start, start10)
 	assertLinear(t, "bytes allocated in 30 idle seconds", idle, idle10)
-	t.Logf("bytes allocated by the close: %d, and %d at ten times the load", end, end10)
+	assertLinear(t, "bytes allocated by the close", end, end10)
 }
 
 // Every member rebalances at each change, so the test counts the cost of one change.
