@@ -79,11 +79,12 @@ type Client struct {
 	beats     turns    // of heartbeats to brokers
 	redials   sync.Map // addresses that RedialMasters is dialling
 	lookupSeq atomic.Uint64
-	routes    table[*cachedRoute]
+	routing   sync.Mutex // serializes new routes and forgetBrokers; taken before the locks of the tables
+	routes    topicTable[*cachedRoute]
 	addresses table[protocol.BrokerData] // by broker name, as the latest route has it
 	owners    table[owner]               // by address; changed only within a change of addresses
 	silent    table[time.Time]           // by address: brokers whose last dial failed, and when
-	watched   table[struct{}]            // topics the loop asks for although they may have no route yet
+	watched   topicTable[struct{}]       // topics the loop asks for although they may have no route yet
 }
 
 // New makes a client and starts nothing. It works before Start, only without

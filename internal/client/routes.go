@@ -101,13 +101,7 @@ func (c *Client) Cached(topic string) *Route {
 }
 
 // Watch makes the loop ask for topic although it may have no route yet.
-func (c *Client) Watch(topic string) {
-	c.watched.change(func(m map[string]struct{}) bool {
-		_, was := m[topic]
-		m[topic] = struct{}{}
-		return !was
-	})
-}
+func (c *Client) Watch(topic string) { c.watched.put(topic, struct{}{}) }
 
 // Unwatch undoes Watch and forgets the route of topic, so that the loop asks
 // for it no more.
@@ -202,20 +196,17 @@ func (c *Client) keepRoute(route *Route, seq uint64) (_ *Route, changed bool) {
 		old.advance(seq)
 		return old.route, false
 	}
-	c.routes.change(func(m map[string]*cachedRoute) bool {
-		if old := m[route.Topic]; old != nil && (old.seq.Load() > seq || old.route.equal(route)) {
-			old.advance(seq)
-			route = old.route
-			return false
-		}
-		c.keepAddresses(route) // first: whoever sees the route may ask for them
-		next := &cachedRoute{route: route}
-		next.seq.Store(seq)
-		m[route.Topic] = next
-		changed = true
-		return true
-	})
-	return route, changed
+	c.routing.Lock()
+	defer c.routing.Unlock()
+	if old, ok := c.routes.get(route.Topic); ok && (old.seq.Load() > seq || old.route.equal(route)) {
+		old.advance(seq)
+		return old.route, false
+	}
+	c.keepAddresses(route) // first: whoever sees the route may ask for them
+	next := &cachedRoute{route: route}
+	next.seq.Store(seq)
+	c.routes.put(route.Topic, next)
+	return route, true
 }
 
 // knowsAddresses tells whether the brokers of a route are where they are known to be.
@@ -244,8 +235,7 @@ func (c *Client) keepAddresses(r *Route) {
 // tells of those that have changed, and returns whether there were any. It stops when
 // no name server answers: for the others that would be the same.
 func (c *Client) refreshRoutes(ctx context.Context) (changed bool) {
-	topics := slices.Collect(maps.Keys(c.routes.all()))
-	topics = slices.AppendSeq(topics, maps.Keys(c.watched.all()))
+	topics := append(c.routes.topics(), c.watched.topics()...)
 	slices.Sort(topics)
 	var changes []string
 	for _, topic := range slices.Compact(topics) {
@@ -275,20 +265,18 @@ func (c *Client) refreshRoutes(ctx context.Context) (changed bool) {
 // forgetBrokers drops the addresses that no route mentions any more.
 // Java: MQClientInstance.cleanOfflineBroker.
 func (c *Client) forgetBrokers() {
-	// As a change of the routes, so that none comes between.
-	c.routes.change(func(routes map[string]*cachedRoute) bool {
-		mentioned := make(map[string]bool)
-		for _, e := range routes {
-			for _, b := range e.route.Brokers {
-				mentioned[b.BrokerName] = true
-			}
+	c.routing.Lock()
+	defer c.routing.Unlock()
+	mentioned := make(map[string]bool)
+	for _, e := range c.routes.all() {
+		for _, b := range e.route.Brokers {
+			mentioned[b.BrokerName] = true
 		}
-		c.addresses.change(func(m map[string]protocol.BrokerData) bool {
-			before := len(m)
-			maps.DeleteFunc(m, func(name string, _ protocol.BrokerData) bool { return !mentioned[name] })
-			return len(m) != before
-		})
-		return false
+	}
+	c.addresses.change(func(m map[string]protocol.BrokerData) bool {
+		before := len(m)
+		maps.DeleteFunc(m, func(name string, _ protocol.BrokerData) bool { return !mentioned[name] })
+		return len(m) != before
 	})
 }
 
@@ -326,7 +314,7 @@ func (c *Client) routeError(ctx context.Context, topic string, attempts []attemp
 // answered, or the cache knows and that topic may be a slip of; "" if there is
 // none.
 func (c *Client) similarTopic(ctx context.Context, topic, addr string) string {
-	known := slices.Collect(maps.Keys(c.routes.all()))
+	known := c.routes.topics()
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	if conn, ok := c.names.pool.held(addr); ok && ctx.Err() == nil {
