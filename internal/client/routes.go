@@ -39,6 +39,33 @@ func (e *cachedRoute) advance(seq uint64) {
 // doubling to 5 s if it timed out; when that goes for all, Route waits for the first
 // of them if ctx leaves the time.
 func (c *Client) Route(ctx context.Context, topic string) (*Route, error) {
+	route, err := c.route(ctx, topic, true)
+	return route, Explain(ctx, err) // it may have shared a lookup with Probe
+}
+
+// Probe is Route for a topic that need not exist. Its error names no similar topic,
+// because finding one costs a list of all topics.
+func (c *Client) Probe(ctx context.Context, topic string) (*Route, error) {
+	return c.route(ctx, topic, false)
+}
+
+// Explain turns an error of Probe into that of Route. It may ask a name server.
+func Explain(ctx context.Context, err error) error {
+	if e, ok := err.(*unexplained); ok {
+		return e.explain(ctx)
+	}
+	return err
+}
+
+// unexplained is the error for an unknown topic before the search for a similar one.
+type unexplained struct {
+	error
+	explain func(context.Context) error
+}
+
+func (e *unexplained) Unwrap() error { return e.error }
+
+func (c *Client) route(ctx context.Context, topic string, suggest bool) (*Route, error) {
 	if r := c.Cached(topic); r != nil {
 		return r, nil
 	}
@@ -46,7 +73,7 @@ func (c *Client) Route(ctx context.Context, topic string) (*Route, error) {
 		if r := c.Cached(topic); r != nil {
 			return r, nil // by a lookup that ended just before
 		}
-		route, _, err := c.lookup(ctx, topic, lookupHow{patient: true, suggest: true})
+		route, _, err := c.lookup(ctx, topic, lookupHow{patient: true, suggest: suggest})
 		return route, err
 	})
 	if err != nil && err == ctx.Err() {
@@ -307,7 +334,11 @@ func (c *Client) routeError(ctx context.Context, topic string, attempts []attemp
 			create = fmt.Sprintf("; did you mean %q? Create it with Admin.CreateTopic or ClusterConfig.Topics", similar)
 		}
 	}
-	return protocol.Tagged(fmt.Sprintf("no route for topic %q: %s%s", topic, describe(attempts), create), protocol.ErrNoRoute, unknown)
+	err := protocol.Tagged(fmt.Sprintf("no route for topic %q: %s%s", topic, describe(attempts), create), protocol.ErrNoRoute, unknown)
+	if suggest {
+		return err
+	}
+	return &unexplained{err, func(ctx context.Context) error { return c.routeError(ctx, topic, attempts, true) }}
 }
 
 // similarTopic returns a topic that addr, a name server that has just
