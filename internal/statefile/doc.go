@@ -18,5 +18,10 @@
 //	offsets.json.tmp      being written; ignored and replaced after a crash
 //	offsets.json.bak.tmp  the same, for the backup
 //
+// A large [Journaled] file also has these, until it is compacted:
+//
+//	offsets.json.journal      the changes since the file was written
+//	offsets.json.journal.bak  a second copy of them
+//
 // It does no locking between processes and knows nothing of what it stores.
 package statefile

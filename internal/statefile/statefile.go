@@ -83,7 +83,11 @@ func (f *File) backup() string { return f.path + ".bak" }
 func (f *File) Save(data []byte) error {
 	f.turn.Lock()
 	defer f.turn.Unlock()
-	for _, s := range f.stepsLocked(data) {
+	return f.run(f.stepsLocked(data))
+}
+
+func (f *File) run(steps []step) error {
+	for _, s := range steps {
 		if err := s.do(); err != nil {
 			return fmt.Errorf("state file %s: %s: %w", f.path, s.what, err)
 		}
@@ -163,7 +167,13 @@ func remove(path string) error {
 }
 
 // write makes a new file of data and its trailer, synced unless nosync.
-func (f *File) write(path string, data []byte) (err error) {
+func (f *File) write(path string, data []byte) error {
+	buf := make([]byte, 0, len(data)+trailerSize)
+	buf = append(buf, data...)
+	return f.writeRaw(path, fmt.Appendf(buf, trailerFormat, checksum(data)))
+}
+
+func (f *File) writeRaw(path string, raw []byte) error {
 	if err := f.disk.BeforeWrite(path); err != nil {
 		return err
 	}
@@ -171,15 +181,17 @@ func (f *File) write(path string, data []byte) (err error) {
 	if err != nil {
 		return err
 	}
+	return f.finish(file, raw)
+}
+
+// finish writes raw to file, syncs it unless nosync, and closes it.
+func (f *File) finish(file *os.File, raw []byte) (err error) {
 	defer func() {
 		if err2 := file.Close(); err == nil {
 			err = err2
 		}
 	}()
-	buf := make([]byte, 0, len(data)+trailerSize)
-	buf = append(buf, data...)
-	buf = fmt.Appendf(buf, trailerFormat, checksum(data))
-	if _, err := file.Write(buf); err != nil {
+	if _, err := file.Write(raw); err != nil {
 		return err
 	}
 	if f.nosync {

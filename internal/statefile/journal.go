@@ -1,0 +1,239 @@
+package statefile
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+const (
+	// minJournaled is the default of Journaled.MinSize.
+	minJournaled = 16 << 10
+	// maxChangeShare: a change larger than this part of the file is not worth a record.
+	maxChangeShare = 8
+	// recordPrefix starts a record with the checksum of its content.
+	recordPrefix = "%08x "
+	prefixSize   = len("00000000 ")
+)
+
+// ErrJournalDamaged is the ErrDamaged of a journal without an intact copy.
+var ErrJournalDamaged = fmt.Errorf("%w: journal", ErrDamaged)
+
+// Journaled is a state file whose changes are appended to a journal once the file is
+// large, so that a change costs its own size. The journal is kept twice, and the backup
+// equals the file while there is one, so damage to any one file loses no journaled change.
+// Safe for concurrent use; one per path and process.
+type Journaled struct {
+	// MinSize is the size below which the file is rewritten for every change. Set it
+	// before the first Commit.
+	MinSize int
+
+	file *File // its turn guards the rest
+
+	// base identifies the content of the file. It is nil if the next change must rewrite
+	// the file: after Load, after an error, and while the file is small.
+	base     []byte
+	size     int  // of the file's content
+	appended int  // bytes of the changes since the file was written
+	backedUp bool // the backup equals the file
+	exists   bool // a journal may be on the disk
+}
+
+// NewJournaled is New for a file with a journal. disk may be nil. Call Load first.
+func NewJournaled(path string, nosync bool, disk Disk) *Journaled {
+	j := &Journaled{MinSize: minJournaled, file: New(path, nosync)}
+	j.file.On(disk)
+	return j
+}
+
+func (j *Journaled) copies() [2]string {
+	return [2]string{j.file.path + ".journal", j.file.path + ".journal.bak"}
+}
+
+// Load is File.Load, and also returns the changes committed since, in order. A journal
+// that belongs to other content is obsolete and ignored. The error may also be
+// ErrJournalDamaged.
+func (j *Journaled) Load() (data []byte, changes [][]byte, found bool, err error) {
+	if data, found, err = j.file.Load(); err != nil {
+		return nil, nil, false, err
+	}
+	j.file.turn.Lock()
+	defer j.file.turn.Unlock()
+	j.base, j.exists = nil, false
+	intact, base, paths := false, baseOf(data), j.copies()
+	for _, path := range paths {
+		raw, err := os.ReadFile(path)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err != nil {
+			return nil, nil, false, fmt.Errorf("state file %s: read its journal: %w", j.file.path, err)
+		}
+		j.exists = true
+		records, ok := decodeJournal(raw)
+		intact = intact || ok
+		if len(records) > 1+len(changes) && bytes.Equal(records[0], base) {
+			changes = records[1:]
+		}
+	}
+	if !found {
+		return nil, nil, false, nil
+	}
+	if j.exists && !intact {
+		return nil, nil, false, fmt.Errorf("%w %s and its copy %s are both corrupt or missing; put a good copy in place of the first, or move both away to start without the latest changes",
+			ErrJournalDamaged, paths[0], paths[1])
+	}
+	return data, changes, true, nil
+}
+
+// Damaged is File.Damaged.
+func (j *Journaled) Damaged() error { return j.file.Damaged() }
+
+// Commit saves a change with the guarantees of File.Save. It calls change for its record,
+// which must not contain a newline, or whole for the complete content including the
+// change, or both in that order. After an error the next Commit calls whole.
+func (j *Journaled) Commit(change, whole func() []byte) error {
+	j.file.turn.Lock()
+	defer j.file.turn.Unlock()
+	if j.base != nil {
+		c := change()
+		// The rewrite replaces a journal that could not be extended, or fails likewise.
+		if len(c) <= j.size/maxChangeShare && j.appended+len(c) <= j.size && j.appendLocked(c) == nil {
+			return nil
+		}
+	}
+	return j.rewriteLocked(whole())
+}
+
+// Compact replaces the file and its journal, if it has one, by the complete content.
+func (j *Journaled) Compact(whole func() []byte) error {
+	j.file.turn.Lock()
+	defer j.file.turn.Unlock()
+	if !j.exists {
+		return nil
+	}
+	return j.rewriteLocked(whole())
+}
+
+// rewriteLocked removes the journal last: until then the former backup needs it.
+func (j *Journaled) rewriteLocked(data []byte) error {
+	j.base, j.backedUp = nil, false
+	steps := j.file.stepsLocked(data)
+	if j.exists {
+		steps = append(steps, step{"renew its backup", j.backUpLocked}, step{"remove its journal", j.removeLocked})
+	}
+	if err := j.file.run(steps); err != nil {
+		return err
+	}
+	if j.size, j.appended = len(data), 0; j.size >= j.MinSize {
+		j.base = baseOf(data)
+	}
+	return nil
+}
+
+// backUpLocked makes the backup a separate copy of the file.
+func (j *Journaled) backUpLocked() error {
+	f := j.file
+	data, err := read(f.path)
+	if err != nil {
+		return err
+	}
+	if err := f.write(f.backup()+".tmp", data); err != nil {
+		return err
+	}
+	if err := rename(f.backup()+".tmp", f.backup()); err != nil {
+		return err
+	}
+	err = j.syncFolder()
+	j.backedUp = err == nil
+	return err
+}
+
+func (j *Journaled) removeLocked() error {
+	paths := j.copies()
+	if err := errors.Join(remove(paths[0]), remove(paths[1]), j.syncFolder()); err != nil {
+		return err
+	}
+	j.exists = false
+	return nil
+}
+
+func (j *Journaled) appendLocked(change []byte) error {
+	if !j.exists {
+		if err := j.startLocked(); err != nil {
+			return err
+		}
+	}
+	record := appendRecord(nil, change)
+	for _, path := range j.copies() { // one after the other, so a crash tears at most one
+		if err := j.extend(path, record); err != nil {
+			return err
+		}
+	}
+	j.appended += len(record)
+	return nil
+}
+
+// startLocked creates a journal without changes. No copy ever lacks its first record.
+func (j *Journaled) startLocked() error {
+	if !j.backedUp {
+		if err := j.backUpLocked(); err != nil {
+			return err
+		}
+	}
+	j.exists = true
+	tmp := j.file.path + ".tmp"
+	for _, path := range j.copies() {
+		if err := j.file.writeRaw(tmp, appendRecord(nil, j.base)); err != nil {
+			return err
+		}
+		if err := rename(tmp, path); err != nil {
+			return err
+		}
+	}
+	return j.syncFolder()
+}
+
+func (j *Journaled) extend(path string, record []byte) error {
+	if err := j.file.disk.BeforeWrite(path); err != nil {
+		return err
+	}
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
+	if err != nil {
+		return err
+	}
+	return j.file.finish(file, record)
+}
+
+func (j *Journaled) syncFolder() error {
+	if j.file.nosync {
+		return nil
+	}
+	return j.file.syncFolder(filepath.Dir(j.file.path))
+}
+
+// baseOf is the first record of a journal that continues data.
+func baseOf(data []byte) []byte {
+	return fmt.Appendf(nil, `{"size":%d,"crc32c":"%08x"}`, len(data), checksum(data))
+}
+
+func appendRecord(out, content []byte) []byte {
+	out = fmt.Appendf(out, recordPrefix, checksum(content))
+	return append(append(out, content...), '\n')
+}
+
+// decodeJournal returns the records before the first invalid line. intact is false unless
+// there is a first record and at most the last line is invalid, as after a torn write.
+func decodeJournal(raw []byte) (records [][]byte, intact bool) {
+	for len(raw) > 0 {
+		line, rest, complete := bytes.Cut(raw, []byte{'\n'})
+		if !complete || len(line) < prefixSize || string(line[:prefixSize]) != fmt.Sprintf(recordPrefix, checksum(line[prefixSize:])) {
+			return records, len(records) > 0 && len(rest) == 0
+		}
+		records, raw = append(records, line[prefixSize:]), rest
+	}
+	return records, len(records) > 0
+}

@@ -1,0 +1,184 @@
+package statefile
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// growing is a state to which each change adds text.
+type growing struct {
+	*Journaled
+	path, content string
+}
+
+func newGrowing(t *testing.T, size int, disk Disk) *growing {
+	path := filepath.Join(t.TempDir(), "s.json")
+	g := &growing{Journaled: NewJournaled(path, false, disk), path: path}
+	require.NoError(t, g.add(strings.Repeat("x", size)))
+	return g
+}
+
+func (g *growing) add(text string) error {
+	err := g.Commit(func() []byte { return []byte(text) }, func() []byte { return []byte(g.content + text) })
+	if err == nil {
+		g.content += text
+	}
+	return err
+}
+
+func (g *growing) compact() error { return g.Compact(func() []byte { return []byte(g.content) }) }
+
+func loadGrowing(t *testing.T, path string) *growing {
+	g := &growing{Journaled: NewJournaled(path, true, nil), path: path}
+	data, changes, _, err := g.Load()
+	require.NoError(t, err)
+	g.content = string(data) + string(bytes.Join(changes, nil))
+	return g
+}
+
+func journalsOf(t *testing.T, path string) []string {
+	names, err := filepath.Glob(path + ".journal*")
+	require.NoError(t, err)
+	return names
+}
+
+// hookedDisk runs a function before each write and sync. A write returns its error.
+type hookedDisk struct{ hook func() error }
+
+func (d *hookedDisk) BeforeWrite(string) error {
+	if d.hook == nil {
+		return nil
+	}
+	return d.hook()
+}
+
+func (d *hookedDisk) BeforeSync() { _ = d.BeforeWrite("") }
+
+func TestASmallFileHasNoJournal(t *testing.T) {
+	g := newGrowing(t, 100, nil)
+	require.NoError(t, g.add("a"))
+	assert.Empty(t, journalsOf(t, g.path))
+}
+
+func TestCompactionAfterACrashLeavesAPlainFile(t *testing.T) {
+	g := newGrowing(t, minJournaled, nil)
+	require.NoError(t, g.add("a"))
+	require.Len(t, journalsOf(t, g.path), 2)
+	require.NoError(t, loadGrowing(t, g.path).compact())
+	assert.Empty(t, journalsOf(t, g.path))
+	data, _, err := New(g.path, true).Load()
+	require.NoError(t, err)
+	assert.Equal(t, g.content, string(data))
+}
+
+func TestAKillAtAnyStepLeavesTheFormerOrTheNewState(t *testing.T) {
+	disk := &hookedDisk{}
+	g := newGrowing(t, minJournaled, disk)
+	journals := map[int]int{}
+	for i := range 12 {
+		text := fmt.Sprintf("%02000d", i)
+		disk.hook = func() error {
+			assert.Contains(t, []string{g.content, g.content + text}, loadGrowing(t, g.path).content)
+			return nil
+		}
+		require.NoError(t, g.add(text))
+		require.Equal(t, g.content, loadGrowing(t, g.path).content)
+		journals[len(journalsOf(t, g.path))]++
+	}
+	assert.Equal(t, map[int]int{0: 1, 2: 11}, journals, "compacted once, when the journal outgrew the file")
+}
+
+func TestADiskThatFillsAtAnyStepLosesNoCommittedChange(t *testing.T) {
+	for room := range 26 {
+		disk := &hookedDisk{}
+		g := newGrowing(t, minJournaled, disk)
+		disk.hook = func() error {
+			if room--; room < 0 {
+				return syscall.ENOSPC
+			}
+			return nil
+		}
+		for _, text := range []string{"a", "b", strings.Repeat("c", minJournaled)} {
+			before := g.content
+			if err := g.add(text); err != nil {
+				assert.ErrorIs(t, err, syscall.ENOSPC)
+				assert.Contains(t, []string{before, before + text}, loadGrowing(t, g.path).content)
+				break
+			}
+		}
+		disk.hook = nil
+		require.NoError(t, g.add("d"))
+		assert.Equal(t, g.content, loadGrowing(t, g.path).content)
+	}
+}
+
+func TestATornRecordIsDroppedAndNotContinued(t *testing.T) {
+	g := newGrowing(t, minJournaled, nil)
+	require.NoError(t, g.add("a"))
+	record := appendRecord(nil, []byte("torn"))
+	for n := range record {
+		require.NoError(t, g.extend(g.copies()[0], record[n:min(n+1, len(record)-1)]))
+		assert.Equal(t, g.content, loadGrowing(t, g.path).content)
+	}
+	g = loadGrowing(t, g.path)
+	require.NoError(t, g.add("b"))
+	assert.Equal(t, g.content, loadGrowing(t, g.path).content)
+}
+
+func TestDamageToOneFileLosesNoJournaledChange(t *testing.T) {
+	g := newGrowing(t, minJournaled, nil)
+	for _, text := range []string{"a", "b", "c"} {
+		require.NoError(t, g.add(text))
+	}
+	for _, suffix := range []string{"", ".bak", ".journal", ".journal.bak"} {
+		path := g.path + suffix
+		good, err := os.ReadFile(path)
+		require.NoError(t, err)
+		flipped := bytes.Clone(good)
+		flipped[len(good)-15] ^= 1
+		for _, bad := range [][]byte{nil, good[:len(good)/2], flipped} {
+			require.NoError(t, os.WriteFile(path, bad, 0o644))
+			assert.Equal(t, g.content, loadGrowing(t, g.path).content, suffix)
+		}
+		require.NoError(t, os.Remove(path))
+		assert.Equal(t, g.content, loadGrowing(t, g.path).content, suffix)
+		require.NoError(t, os.WriteFile(path, good, 0o644))
+	}
+	for _, path := range g.copies() {
+		require.NoError(t, os.WriteFile(path, nil, 0o644))
+	}
+	_, _, _, err := g.Load()
+	assert.ErrorIs(t, err, ErrDamaged)
+	assert.ErrorContains(t, err, g.copies()[1])
+}
+
+// A release without journals saves the file and leaves the journal.
+func TestAJournalOfOtherContentIsIgnored(t *testing.T) {
+	g := newGrowing(t, minJournaled, nil)
+	require.NoError(t, g.add("a"))
+	require.NoError(t, New(g.path, true).Save([]byte("other")))
+	assert.Equal(t, "other", loadGrowing(t, g.path).content)
+}
+
+func FuzzJournal(f *testing.F) {
+	f.Add(appendRecord(appendRecord(nil, baseOf(nil)), []byte("{}")))
+	f.Add([]byte("00000000 \n0"))
+	f.Fuzz(func(t *testing.T, raw []byte) {
+		records, intact := decodeJournal(raw)
+		var again []byte
+		for _, r := range records {
+			again = appendRecord(again, r)
+		}
+		rest, ok := bytes.CutPrefix(raw, again)
+		require.True(t, ok)
+		require.True(t, !intact || bytes.Count(rest, []byte{'\n'}) <= 1)
+	})
+}
