@@ -30,8 +30,11 @@ func checkStateFiles(dir string, backupServes bool) ([]store.Finding, error) {
 	var findings []store.Finding
 	for _, name := range names {
 		f := store.Finding{Kind: store.FindingState, Path: filepath.Join(dir, name)}
-		file := statefile.New(f.Path, true)
-		switch _, _, err := file.Load(); {
+		file := statefile.NewJournaled(f.Path, true, nil)
+		switch _, _, _, err := file.Load(); {
+		case errors.Is(err, statefile.ErrJournalDamaged):
+			f.Text = f.Path + ".journal and its copy are both corrupt or missing"
+			f.Remedy = "restore the journal from a copy, or move both away to start without the latest changes"
 		case errors.Is(err, statefile.ErrDamaged):
 			f.Text = f.Path + " and its backup are both corrupt or missing"
 			f.Remedy = "restore the file from a copy, or move both away to start without this state"

@@ -2,7 +2,6 @@ package groups
 
 import (
 	"cmp"
-	"maps"
 	"reflect"
 	"slices"
 	"time"
@@ -34,26 +33,51 @@ func (s *Settings) Replace(configs []protocol.GroupConfig, version protocol.Data
 			return nil
 		}
 		changed = s.diff(want)
-		if len(changed) == 0 && version == s.version && !s.dirty {
+		if len(changed) == 0 && version == s.version && len(s.unsaved) == 0 {
 			return nil
 		}
-		all := make([]protocol.GroupConfig, 0, len(want))
-		for _, name := range slices.Sorted(maps.Keys(want)) {
-			all = append(all, want[name])
-		}
-		return &change{version, all, func() {
-			for _, name := range changed {
-				if c, ok := want[name]; ok {
-					s.byName.Store(name, c)
-				} else {
-					s.byName.Delete(name)
-				}
+		edits := make(map[string]*protocol.GroupConfig, len(changed))
+		for _, name := range changed {
+			edits[name] = nil
+			if c, ok := want[name]; ok {
+				edits[name] = &c
 			}
-		}}
+		}
+		return &change{version, edits}
 	})
 	if err = cmp.Or(stale, err); err != nil {
 		return nil, err
 	}
+	return changed, nil
+}
+
+// Edit is Replace for some groups: it stores configs as they are, then deletes groups, and
+// takes the next version.
+func (s *Settings) Edit(now time.Time, configs []protocol.GroupConfig, deleted []string) (changed []string, err error) {
+	edits := make(map[string]*protocol.GroupConfig)
+	for _, c := range configs {
+		if err := checkConfig(c); err != nil {
+			return nil, err
+		}
+		c = cloneConfig(c)
+		edits[c.Name] = &c
+	}
+	for _, name := range deleted {
+		edits[name] = nil
+	}
+	s.turn.Lock()
+	defer s.turn.Unlock()
+	if err := s.save(func() *change {
+		for name, c := range edits {
+			if old, ok := s.Get(name); ok != (c != nil) || ok && !reflect.DeepEqual(old, *c) {
+				changed = append(changed, name)
+			}
+		}
+		return &change{next(s.version, now), edits}
+	}); err != nil {
+		return nil, err
+	}
+	slices.Sort(changed)
 	return changed, nil
 }
 
@@ -86,7 +110,7 @@ func (s *Settings) SetStateVersion(now time.Time, state int64) error {
 		}
 		version := next(s.version, now)
 		version.StateVersion = state
-		return &change{version, s.Snapshot(), func() {}}
+		return &change{version: version}
 	})
 }
 

@@ -27,7 +27,7 @@ type SettingsOptions struct {
 // Settings holds the consumer group configs of one broker. A group is created on first
 // use. It is safe for concurrent use. Java: SubscriptionGroupManager.
 type Settings struct {
-	file *statefile.File // nil = memory only
+	file *statefile.Journaled // nil = memory only
 
 	byName sync.Map // name -> protocol.GroupConfig; written under mu
 
@@ -35,13 +35,14 @@ type Settings struct {
 
 	mu      sync.Mutex // guards the rest; a leaf, so a group's first use never waits for file I/O
 	version protocol.DataVersion
-	dirty   bool // groups were created since the last save began
+	unsaved []string // groups created since the last save began
 }
 
-// settingsFile is the file format.
+// settingsFile is the format of the file and of a record in its journal.
 type settingsFile struct {
 	DataVersion            protocol.DataVersion       `json:"dataVersion"`
 	SubscriptionGroupTable map[string]json.RawMessage `json:"subscriptionGroupTable"`
+	Deleted                []string                   `json:"deleted,omitempty"` // in the journal only
 }
 
 // bootGroups exist from the start, with default settings.
@@ -64,9 +65,8 @@ func OpenSettings(o SettingsOptions) (*Settings, error) {
 	if o.File == "" {
 		return s, nil
 	}
-	s.file = statefile.New(o.File, o.NoSync)
-	s.file.On(o.Disk)
-	data, found, err := s.file.Load()
+	s.file = statefile.NewJournaled(o.File, o.NoSync, o.Disk)
+	data, changes, found, err := s.file.Load()
 	if err != nil {
 		return nil, fmt.Errorf("group settings: %w", err)
 	}
@@ -76,7 +76,7 @@ func OpenSettings(o SettingsOptions) (*Settings, error) {
 	if !found {
 		return s, nil
 	}
-	if err := s.decode(data); err != nil {
+	if err := s.decode(data, changes...); err != nil {
 		return nil, fmt.Errorf("group settings: %s: %w; put a good copy in its place, or move it away to start with default settings", o.File, err)
 	}
 	return s, nil
@@ -84,10 +84,19 @@ func OpenSettings(o SettingsOptions) (*Settings, error) {
 
 // decode reads our file or RocketMQ's. Missing fields get defaults, and unknown ones are
 // ignored.
-func (s *Settings) decode(data []byte) error {
+func (s *Settings) decode(data []byte, changes ...[]byte) error {
 	var f settingsFile
 	if err := json.Unmarshal(data, &f); err != nil {
 		return err
+	}
+	for _, record := range changes {
+		f.Deleted = nil
+		if err := json.Unmarshal(record, &f); err != nil { // adds to the table
+			return fmt.Errorf("journal: %w", err)
+		}
+		for _, name := range f.Deleted {
+			delete(f.SubscriptionGroupTable, name)
+		}
 	}
 	s.version = f.DataVersion
 	for name, text := range f.SubscriptionGroupTable {
@@ -151,7 +160,7 @@ func (s *Settings) Ensure(now time.Time, name string) (c protocol.GroupConfig, c
 	c = protocol.DefaultGroupConfig(name)
 	s.version = next(s.version, now)
 	s.byName.Store(name, c)
-	s.dirty = true
+	s.unsaved = append(s.unsaved, name)
 	return c, true, nil
 }
 
@@ -160,11 +169,27 @@ func (s *Settings) Persist() error {
 	s.turn.Lock()
 	defer s.turn.Unlock()
 	return s.save(func() *change {
-		if !s.dirty {
+		if len(s.unsaved) == 0 {
 			return nil
 		}
-		return &change{s.version, s.Snapshot(), func() {}}
+		return &change{version: s.version}
 	})
+}
+
+// Compact leaves all settings in their file, without a journal.
+func (s *Settings) Compact() error {
+	if s.file == nil {
+		return nil
+	}
+	s.turn.Lock()
+	defer s.turn.Unlock()
+	if err := s.file.Compact(func() []byte {
+		all, version := s.Table()
+		return encodeSettings(version, all)
+	}); err != nil {
+		return fmt.Errorf("group settings: %w", err)
+	}
+	return nil
 }
 
 // Put creates a group or replaces its settings. It keeps the request modes if c has nil.
@@ -212,9 +237,7 @@ func (s *Settings) update(now time.Time, name string, edit func(protocol.GroupCo
 			return nil
 		}
 		changed = true
-		all := slices.DeleteFunc(s.Snapshot(), func(x protocol.GroupConfig) bool { return x.Name == c.Name })
-		i, _ := slices.BinarySearchFunc(all, c.Name, func(x protocol.GroupConfig, name string) int { return strings.Compare(x.Name, name) })
-		return &change{next(s.version, now), slices.Insert(all, i, c), func() { s.byName.Store(c.Name, c) }}
+		return &change{next(s.version, now), map[string]*protocol.GroupConfig{name: &c}}
 	})
 	return changed && err == nil, err
 }
@@ -232,8 +255,7 @@ func (s *Settings) Delete(now time.Time, name string) (deleted bool, err error) 
 		if _, deleted = s.Get(name); !deleted {
 			return nil
 		}
-		all := slices.DeleteFunc(s.Snapshot(), func(x protocol.GroupConfig) bool { return x.Name == name })
-		return &change{next(s.version, now), all, func() { s.byName.Delete(name) }}
+		return &change{next(s.version, now), map[string]*protocol.GroupConfig{name: nil}}
 	})
 	return deleted && err == nil, err
 }
@@ -246,7 +268,7 @@ func (s *Settings) Snapshot() []protocol.GroupConfig {
 		all = append(all, v.(protocol.GroupConfig))
 		return true
 	})
-	slices.SortFunc(all, func(a, b protocol.GroupConfig) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(all, compareNames)
 	return all
 }
 
@@ -257,15 +279,46 @@ func (s *Settings) Table() ([]protocol.GroupConfig, protocol.DataVersion) {
 	return s.Snapshot(), s.version
 }
 
-// change is a table to save, and the function that publishes it afterwards.
+// change is a new version and the groups that differ in it.
 type change struct {
 	version protocol.DataVersion
-	all     []protocol.GroupConfig
-	publish func()
+	edits   map[string]*protocol.GroupConfig // nil = deleted
 }
 
-// save saves plan's change, if any, and then publishes it. The caller holds turn. plan and
-// publish run under mu. File I/O does not, so groups created meanwhile are visible
+// encodeWhole returns the file's content after c.
+func (s *Settings) encodeWhole(c *change) []byte {
+	all := slices.DeleteFunc(s.Snapshot(), func(g protocol.GroupConfig) bool { _, edited := c.edits[g.Name]; return edited })
+	for _, g := range c.edits {
+		if g != nil {
+			all = append(all, *g)
+		}
+	}
+	slices.SortFunc(all, compareNames)
+	return encodeSettings(c.version, all)
+}
+
+// encodeChange returns the journal's record of c and of the groups created before it.
+func (s *Settings) encodeChange(c *change, created []string) []byte {
+	f := settingsFile{DataVersion: c.version, SubscriptionGroupTable: make(map[string]json.RawMessage)}
+	for _, name := range created {
+		if g, ok := s.Get(name); ok {
+			f.SubscriptionGroupTable[name] = marshal(g)
+		}
+	}
+	for name, g := range c.edits {
+		if g == nil {
+			f.Deleted = append(f.Deleted, name)
+		} else {
+			f.SubscriptionGroupTable[name] = marshal(g)
+		}
+	}
+	return marshal(f)
+}
+
+func compareNames(a, b protocol.GroupConfig) int { return strings.Compare(a.Name, b.Name) }
+
+// save saves plan's change, if any, and then publishes it. The caller holds turn. plan
+// runs under mu. File I/O does not, so groups created meanwhile are visible
 // immediately and go into the next save.
 func (s *Settings) save(plan func() *change) error {
 	s.mu.Lock()
@@ -274,24 +327,30 @@ func (s *Settings) save(plan func() *change) error {
 		s.mu.Unlock()
 		return nil
 	}
-	base, dirty := s.version, s.dirty
-	s.dirty = false
+	base, created := s.version, s.unsaved
+	s.unsaved = nil
 	s.mu.Unlock()
 	var err error
 	if s.file != nil {
-		err = s.file.Save(encodeSettings(c.version, c.all))
+		err = s.file.Commit(func() []byte { return s.encodeChange(c, created) }, func() []byte { return s.encodeWhole(c) })
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err != nil {
-		s.dirty = s.dirty || dirty
+		s.unsaved = append(created, s.unsaved...)
 		return fmt.Errorf("group settings: %w", err)
 	}
 	if s.version != base { // groups were created during the save
 		c.version.Counter = max(c.version.Counter, s.version.Counter) + 1
 	}
 	s.version = c.version
-	c.publish()
+	for name, g := range c.edits {
+		if g == nil {
+			s.byName.Delete(name)
+		} else {
+			s.byName.Store(name, *g)
+		}
+	}
 	return nil
 }
 
@@ -302,14 +361,7 @@ func next(v protocol.DataVersion, now time.Time) protocol.DataVersion {
 
 // encodeSettings writes one line per group, sorted, for readable diffs.
 func encodeSettings(version protocol.DataVersion, all []protocol.GroupConfig) []byte {
-	line := func(v any) []byte {
-		text, err := json.Marshal(v)
-		if err != nil {
-			panic(fmt.Sprintf("group settings: %+v does not encode: %v", v, err)) // strings, numbers and a map of strings
-		}
-		return text
-	}
-	out := append([]byte("{\n\"dataVersion\":"), line(version)...)
+	out := append([]byte("{\n\"dataVersion\":"), marshal(version)...)
 	out = append(out, ",\n\"forbiddenTable\":{},\n\"subscriptionGroupTable\":{"...)
 	for i, c := range all {
 		if i > 0 {
@@ -318,7 +370,15 @@ func encodeSettings(version protocol.DataVersion, all []protocol.GroupConfig) []
 		out = append(out, "\n\""...)
 		out = append(out, c.Name...) // a legal name needs no escape
 		out = append(out, "\":"...)
-		out = append(out, line(c)...)
+		out = append(out, marshal(c)...)
 	}
 	return append(out, "\n}}\n"...)
+}
+
+func marshal(v any) []byte {
+	text, err := json.Marshal(v)
+	if err != nil {
+		panic(fmt.Sprintf("group settings: %+v does not encode: %v", v, err)) // strings, numbers and a map of strings
+	}
+	return text
 }

@@ -2,7 +2,6 @@ package metadata
 
 import (
 	"errors"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -139,9 +138,7 @@ func (m *Metadata) unlessApplied(before int64, replace func() error) error {
 
 // editTopics stores configs as they are, and deletes topics.
 func (m *Metadata) editTopics(put []protocol.TopicConfig, deleted []string) error {
-	all, version := m.Topics.Snapshot()
-	all = edited(all, put, deleted, func(c protocol.TopicConfig) string { return c.Name })
-	changed, gone, err := m.Topics.Replace(all, nextVersion(version))
+	changed, gone, err := m.Topics.Edit(time.Now(), put, deleted)
 	for _, topic := range slices.Concat(changed, gone) {
 		m.TopicChanged(topic.Name, topic.ReadQueues)
 	}
@@ -149,26 +146,9 @@ func (m *Metadata) editTopics(put []protocol.TopicConfig, deleted []string) erro
 }
 
 func (m *Metadata) editGroups(put []protocol.GroupConfig, deleted []string) error {
-	all, version := m.Groups.Table()
-	all = edited(all, put, deleted, func(c protocol.GroupConfig) string { return c.Name })
-	changed, err := m.Groups.Replace(all, nextVersion(version))
+	changed, err := m.Groups.Edit(time.Now(), put, deleted)
 	for _, group := range changed {
 		m.groupChanged(group)
 	}
 	return err
-}
-
-func edited[T any](all, put []T, deleted []string, name func(T) string) []T {
-	byName := make(map[string]T, len(all))
-	for _, entry := range slices.Concat(all, put) {
-		byName[name(entry)] = entry
-	}
-	for _, name := range deleted {
-		delete(byName, name)
-	}
-	return slices.Collect(maps.Values(byName))
-}
-
-func nextVersion(v protocol.DataVersion) protocol.DataVersion {
-	return protocol.DataVersion{StateVersion: v.StateVersion, Timestamp: time.Now().UnixMilli(), Counter: v.Counter + 1}
 }

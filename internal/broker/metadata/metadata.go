@@ -120,3 +120,8 @@ func New(env node.Env, cfg Config, t Tables, s *storage.Storage, r *registrar.Re
 func (m *Metadata) Persist() error {
 	return errors.Join(m.Offsets.Persist(), m.Groups.Persist(), m.persistLostTail())
 }
+
+// Compact is Persist for a clean close: it also leaves each table whole in its file.
+func (m *Metadata) Compact() error {
+	return errors.Join(m.Persist(), m.Topics.Compact(), m.Groups.Compact(), m.Offsets.Compact())
+}

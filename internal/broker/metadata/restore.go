@@ -32,8 +32,8 @@ func (cfg *Config) file(t TableSet) string {
 // Call it before OpenTables, which reports any other problem.
 func (cfg *Config) Inspect() (intact, damaged TableSet) {
 	for t := TopicTable; t <= OffsetTable; t <<= 1 {
-		f := statefile.New(cfg.file(t), cfg.NoSync)
-		switch _, found, _ := f.Load(); {
+		f := statefile.NewJournaled(cfg.file(t), cfg.NoSync, nil)
+		switch _, _, found, _ := f.Load(); {
 		case f.Damaged() != nil:
 			damaged |= t
 		case found:

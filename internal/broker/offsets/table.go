@@ -34,7 +34,7 @@ type Options struct {
 
 // Table is the committed offsets of one broker. Safe for concurrent use.
 type Table struct {
-	file *statefile.File // nil = memory only
+	file *statefile.Journaled // nil = memory only
 
 	mu        sync.RWMutex                 // guards the fields up to state; commits update the atomic cells under it
 	cells     map[groupQueue]*atomic.Int64 // a removed cell gets no more commits
@@ -49,6 +49,7 @@ type Table struct {
 	dirty   atomic.Bool    // changed since the last Persist began
 	saved   atomic.Int64   // the last persisted move
 	saving  statefile.Turn // serializes Persist; held during file I/O, taken before mu
+	written written        // guarded by saving
 }
 
 // groupQueue is the key of an offset. The map is flat because every pull and commit looks
@@ -65,15 +66,18 @@ const separator = "@"
 // none is the value of a new cell before its first store.
 const none = -1
 
+// fileTable maps topic@group and a queue to a number.
+type fileTable map[string]map[int]int64
+
 // contents is the file format. RocketMQ ignores all but OffsetTable.
 type contents struct {
-	OffsetTable  map[string]map[int]int64 `json:"offsetTable"`      // topic@group -> queue -> offset
-	Resets       map[string]map[int]int64 `json:"resetOffsetTable"` // same keys; -1 = restart
-	Moves        map[string]map[int]int64 `json:"movedTable"`       // same keys -> move number
-	Own          map[string]map[int]int64 `json:"ownTable"`         // same keys -> last known move
-	Moved        int64                    `json:"moved"`
-	MovedBefore  int64                    `json:"movedBefore"`
-	StateVersion int64                    `json:"stateVersion"`
+	OffsetTable  fileTable `json:"offsetTable,omitempty"`      // offsets
+	Resets       fileTable `json:"resetOffsetTable,omitempty"` // -1 = restart
+	Moves        fileTable `json:"movedTable,omitempty"`       // move numbers
+	Own          fileTable `json:"ownTable,omitempty"`         // last known moves
+	Moved        int64     `json:"moved,omitempty"`
+	MovedBefore  int64     `json:"movedBefore,omitempty"`
+	StateVersion int64     `json:"stateVersion,omitempty"`
 }
 
 // Open loads the table, which is empty if it was never persisted. If the file is corrupt,
@@ -87,9 +91,9 @@ func Open(o Options) (*Table, error) {
 	if o.File == "" {
 		return t, nil
 	}
-	t.file = statefile.New(o.File, o.NoSync)
-	t.file.On(o.Disk)
-	data, found, err := t.file.Load()
+	t.file = statefile.NewJournaled(o.File, o.NoSync, o.Disk)
+	t.file.MinSize = minJournaled
+	data, changes, found, err := t.file.Load()
 	if err != nil {
 		return nil, fmt.Errorf("consumer offsets: %w", err)
 	}
@@ -99,21 +103,26 @@ func Open(o Options) (*Table, error) {
 	if !found {
 		return t, nil
 	}
-	if err := t.decode(data); err != nil {
+	if err := t.decode(data, changes...); err != nil {
 		return nil, fmt.Errorf("consumer offsets: %s: %w; put a good copy in its place, or move it away to start without offsets", o.File, err)
 	}
 	return t, nil
 }
 
-func (t *Table) decode(data []byte) error {
+func (t *Table) decode(data []byte, changes ...[]byte) error {
 	var c contents
 	if err := json.Unmarshal(data, &c); err != nil {
 		return err
 	}
+	for _, record := range changes {
+		if err := c.apply(record); err != nil {
+			return fmt.Errorf("journal: %w", err)
+		}
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, part := range []struct {
-		table map[string]map[int]int64
+		table fileTable
 		load  func(at groupQueue, n int64)
 	}{
 		{c.OffsetTable, func(at groupQueue, offset int64) {
@@ -144,7 +153,7 @@ func (t *Table) decode(data []byte) error {
 }
 
 // each visits the entries of a table in file format.
-func each(table map[string]map[int]int64, visit func(at groupQueue, offset int64)) error {
+func each(table fileTable, visit func(at groupQueue, offset int64)) error {
 	for name, queues := range table {
 		topic, group, ok := strings.Cut(name, separator)
 		if !ok {
@@ -286,6 +295,12 @@ func (t *Table) all() iter.Seq2[groupQueue, int64] {
 	return func(yield func(groupQueue, int64) bool) {
 		t.mu.RLock()
 		defer t.mu.RUnlock()
+		t.allLocked()(yield)
+	}
+}
+
+func (t *Table) allLocked() iter.Seq2[groupQueue, int64] {
+	return func(yield func(groupQueue, int64) bool) {
 		for at, cell := range t.cells {
 			if offset := cell.Load(); offset != none && !yield(at, offset) {
 				return
@@ -336,12 +351,24 @@ func (t *Table) Persist() error {
 	if !t.dirty.Swap(false) || t.file == nil {
 		return nil
 	}
-	all, own := t.snapshot()
-	if err := t.file.Save(encode(all, own)); err != nil {
+	if err := t.file.Commit(t.encodeChange, t.encodeWhole); err != nil {
 		t.dirty.Store(true)
 		return fmt.Errorf("consumer offsets: %w", err)
 	}
-	t.saved.Store(all.Moved)
+	t.saved.Store(t.written.moved)
+	return nil
+}
+
+// Compact leaves the whole table in its file, without a journal.
+func (t *Table) Compact() error {
+	if t.file == nil {
+		return nil
+	}
+	t.saving.Lock()
+	defer t.saving.Unlock()
+	if err := t.file.Compact(t.encodeWhole); err != nil {
+		return fmt.Errorf("consumer offsets: %w", err)
+	}
 	return nil
 }
 

@@ -90,7 +90,7 @@ func (r *Registrar) RegisterChanges(ctx context.Context) error {
 		return err
 	}
 	defer r.turn.Unlock()
-	if _, version := r.cfg.Topics.Snapshot(); version.Counter <= r.acked {
+	if r.cfg.Topics.Version().Counter <= r.acked {
 		return nil
 	}
 	return r.registerLocked(ctx, Timeout)
@@ -103,7 +103,7 @@ func (r *Registrar) registerLocked(ctx context.Context, timeout time.Duration) e
 	if !r.routable() {
 		return nil
 	}
-	_, version := r.cfg.Topics.Snapshot()
+	version := r.cfg.Topics.Version()
 	err := r.send(ctx, r.links, timeout)
 	if err == nil {
 		r.acked = version.Counter
@@ -140,7 +140,7 @@ func (r *Registrar) SetPerm(perm protocol.Perm) {
 	if perm == r.Perm() {
 		return
 	}
-	_, version := r.cfg.Topics.Snapshot()
+	version := r.cfg.Topics.Version()
 	r.denied.Store(int32((protocol.PermRead | protocol.PermWrite) &^ perm))
 	r.permAt = max(time.Now().UnixMilli(), version.Timestamp+1, r.permAt+1)
 	r.resetVersionsLocked()

@@ -22,67 +22,93 @@ import (
 // Errors: protocol.ErrStaleVersion for a former master's topics, InvalidParameter for an
 // illegal name or queue count, or the save error.
 func (t *Table) Replace(configs []protocol.TopicConfig, version protocol.DataVersion) (changed, gone []protocol.TopicConfig, err error) {
-	want := make(map[string]protocol.TopicConfig, len(configs))
-	for _, c := range configs {
-		if err := checkName(c.Name); err != nil {
-			return nil, nil, err
-		}
-		if c.ReadQueues < 0 || c.WriteQueues < 0 || c.ReadQueues > MaxQueues || c.WriteQueues > MaxQueues {
-			return nil, nil, protocol.Errorf(protocol.InvalidParameter, "topic[%s]: %d read and %d write queues; each must be 0 to %d", c.Name, c.ReadQueues, c.WriteQueues, MaxQueues)
-		}
-		want[c.Name] = c
-	}
-	delete(want, message.AutoCreateTopic) // Options.AutoCreate decides whether it exists
-	t.turn.Lock()
-	defer t.turn.Unlock()
-	old := t.state.Load()
-	if err := version.Follows(old.version, "topics"); err != nil {
+	if err := checkCopies(configs); err != nil {
 		return nil, nil, err
 	}
-	s := old.clone()
-	for _, c := range t.bootTopics() {
-		if have := s.find(c.Name); have != nil {
-			c = have.config
-		}
-		if _, ok := want[c.Name]; !ok || c.Name != message.TraceTopic {
-			want[c.Name] = c
-		}
+	t.turn.Lock()
+	defer t.turn.Unlock()
+	if err := version.Follows(t.state.version, "topics"); err != nil {
+		return nil, nil, err
 	}
-	for i, topic := range s.topics {
-		if topic.changed > version.Counter { // another master's counter
-			same := *topic
-			same.changed = version.Counter
-			s.topics[i] = &same
-		}
-	}
-	for _, topic := range old.topics {
+	want := byName(configs)
+	var deleted []string
+	for _, topic := range t.state.topics {
 		if _, ok := want[topic.config.Name]; !ok {
-			s.remove(topic.config.Name)
-			gone = append(gone, topic.config)
+			deleted = append(deleted, topic.config.Name)
 		}
 	}
-	var put []*topic
+	return t.editLocked(want, deleted, version)
+}
+
+// Edit is Replace for some topics: it stores configs as they are, then deletes topics, and
+// takes the next version.
+func (t *Table) Edit(now time.Time, configs []protocol.TopicConfig, deleted []string) (changed, gone []protocol.TopicConfig, err error) {
+	if err := checkCopies(configs); err != nil {
+		return nil, nil, err
+	}
+	t.turn.Lock()
+	defer t.turn.Unlock()
+	want := byName(configs)
+	for _, name := range deleted {
+		delete(want, name)
+	}
+	return t.editLocked(want, deleted, next(t.state.version, now))
+}
+
+func (t *Table) editLocked(want map[string]protocol.TopicConfig, deleted []string, version protocol.DataVersion) (changed, gone []protocol.TopicConfig, err error) {
+	boot := byName(t.bootTopics())
+	d := t.state.draft()
+	for _, name := range deleted {
+		_, kept := boot[name]
+		if old := d.find(name); old != nil && !kept {
+			d.remove(name)
+			gone = append(gone, old.config)
+		}
+	}
 	for name, c := range want {
-		if have := s.find(name); have == nil || have.config != c {
-			topic := s.put(c)
-			topic.changed = version.Counter
-			put = append(put, topic)
+		// Options.AutoCreate decides whether the template exists.
+		if _, kept := boot[name]; kept && name != message.TraceTopic || name == message.AutoCreateTopic {
+			continue
+		}
+		if have := d.find(name); have == nil || have.config != c {
+			d.put(c)
 			changed = append(changed, c)
 		}
 	}
-	if len(put) == 0 && len(gone) == 0 && version == old.version {
+	if len(d.edits) == 0 && version == d.version {
 		return nil, nil, nil
 	}
-	s.version = version
-	if err := t.saveLocked(s, put...); err != nil {
+	d.version = version
+	if err := t.saveLocked(d); err != nil {
 		return nil, nil, err
 	}
-	for _, c := range gone {
-		t.byName.Delete(c.Name)
-	}
-	slices.SortFunc(changed, func(a, b protocol.TopicConfig) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(changed, compareNames)
+	slices.SortFunc(gone, compareNames)
 	return changed, gone, nil
 }
+
+// checkCopies validates topics that come from another broker.
+func checkCopies(configs []protocol.TopicConfig) error {
+	for _, c := range configs {
+		if err := checkName(c.Name); err != nil {
+			return err
+		}
+		if c.ReadQueues < 0 || c.WriteQueues < 0 || c.ReadQueues > MaxQueues || c.WriteQueues > MaxQueues {
+			return protocol.Errorf(protocol.InvalidParameter, "topic[%s]: %d read and %d write queues; each must be 0 to %d", c.Name, c.ReadQueues, c.WriteQueues, MaxQueues)
+		}
+	}
+	return nil
+}
+
+func byName(configs []protocol.TopicConfig) map[string]protocol.TopicConfig {
+	m := make(map[string]protocol.TopicConfig, len(configs))
+	for _, c := range configs {
+		m[c.Name] = c
+	}
+	return m
+}
+
+func compareNames(a, b protocol.TopicConfig) int { return strings.Compare(a.Name, b.Name) }
 
 // SetStateVersion raises the state version to the broker group's epoch and saves the
 // table, which makes it newer than any former master's. It ignores an older epoch. The
@@ -90,14 +116,13 @@ func (t *Table) Replace(configs []protocol.TopicConfig, version protocol.DataVer
 func (t *Table) SetStateVersion(now time.Time, state int64) error {
 	t.turn.Lock()
 	defer t.turn.Unlock()
-	old := t.state.Load()
-	if state <= old.version.StateVersion {
+	if state <= t.state.version.StateVersion {
 		return nil
 	}
-	s := old.clone()
-	s.version = next(old.version, now)
-	s.version.StateVersion = state
-	return t.saveLocked(s)
+	d := t.state.draft()
+	d.version = next(d.version, now)
+	d.version.StateVersion = state
+	return t.saveLocked(d)
 }
 
 // EnsureQueues atomically creates or extends topics to cover the given (topic, queue ID)
@@ -116,11 +141,10 @@ func (t *Table) EnsureQueues(now time.Time, queues iter.Seq2[string, int], shape
 	}
 	t.turn.Lock()
 	defer t.turn.Unlock()
-	s := t.state.Load().clone()
-	var put []*topic
+	d := t.state.draft()
 	for name, n := range need {
 		var c protocol.TopicConfig
-		switch old := s.find(name); {
+		switch old := d.find(name); {
 		case old == nil && message.IsLightQueue(name):
 			continue
 		case old == nil:
@@ -134,15 +158,15 @@ func (t *Table) EnsureQueues(now time.Time, queues iter.Seq2[string, int], shape
 		default:
 			continue
 		}
-		put = append(put, s.put(c))
+		d.put(c)
 		made = append(made, c)
 	}
-	if len(put) == 0 {
+	if len(d.edits) == 0 {
 		return nil, nil
 	}
-	if err := t.commitLocked(now, s, put...); err != nil {
+	if err := t.commitLocked(now, d); err != nil {
 		return nil, err
 	}
-	slices.SortFunc(made, func(a, b protocol.TopicConfig) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(made, compareNames)
 	return made, nil
 }

@@ -22,48 +22,16 @@ func (s *state) find(name string) *topic {
 	return nil
 }
 
-// clone returns a copy that may be changed until it is published.
-func (s *state) clone() *state {
-	return &state{version: s.version, topics: slices.Clone(s.topics)}
-}
-
-// put creates or replaces a topic.
-func (s *state) put(c protocol.TopicConfig) *topic {
-	line, err := json.Marshal(c)
-	if err != nil {
-		panic(fmt.Sprintf("topics: %+v does not encode: %v", c, err)) // strings and numbers only
-	}
-	t := &topic{config: c, line: line}
-	if i, found := s.search(c.Name); found {
-		s.topics[i] = t
-	} else {
-		s.topics = slices.Insert(s.topics, i, t)
-	}
-	return t
-}
-
-// remove reports whether the topic existed.
-func (s *state) remove(name string) bool {
-	i, found := s.search(name)
-	if found {
-		s.topics = slices.Delete(s.topics, i, i+1)
-	}
-	return found
-}
-
-// contents is the file format.
+// contents is the format of the file and of a record in its journal.
 type contents struct {
 	DataVersion      protocol.DataVersion            `json:"dataVersion"`
 	TopicConfigTable map[string]protocol.TopicConfig `json:"topicConfigTable"`
+	Deleted          []string                        `json:"deleted,omitempty"` // in the journal only
 }
 
-// encode writes one line per topic. The lines are cached, because every change rewrites
-// all topics, and there may be thousands.
+// encode writes one line per topic. The lines are cached, because there may be thousands.
 func (s *state) encode() []byte {
-	version, err := json.Marshal(s.version)
-	if err != nil {
-		panic(fmt.Sprintf("topics: %+v does not encode: %v", s.version, err)) // numbers only
-	}
+	version := marshal(s.version)
 	size := 64 + len(version)
 	for _, t := range s.topics {
 		size += len(t.config.Name) + len(t.line) + 5
@@ -84,10 +52,19 @@ func (s *state) encode() []byte {
 	return append(out, "\n}}"...)
 }
 
-func decode(data []byte) (*state, error) {
+func decode(data []byte, changes ...[]byte) (*state, error) {
 	var c contents
 	if err := json.Unmarshal(data, &c); err != nil {
 		return nil, err
+	}
+	for _, change := range changes {
+		c.Deleted = nil
+		if err := json.Unmarshal(change, &c); err != nil { // adds to the table
+			return nil, fmt.Errorf("journal: %w", err)
+		}
+		for _, name := range c.Deleted {
+			delete(c.TopicConfigTable, name)
+		}
 	}
 	s := &state{version: c.DataVersion}
 	for name, config := range c.TopicConfigTable {
@@ -97,11 +74,7 @@ func decode(data []byte) (*state, error) {
 		if err := checkName(name); err != nil {
 			return nil, err
 		}
-		line, err := json.Marshal(config)
-		if err != nil {
-			return nil, err
-		}
-		s.topics = append(s.topics, &topic{config: config, line: line})
+		s.topics = append(s.topics, &topic{config: config, line: marshal(config)})
 	}
 	slices.SortFunc(s.topics, func(a, b *topic) int { return strings.Compare(a.config.Name, b.config.Name) })
 	return s, nil

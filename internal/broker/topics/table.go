@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/statefile"
@@ -35,28 +34,30 @@ type Options struct {
 }
 
 // Table is the topics of one broker. Safe for concurrent use. Get and Snapshot
-// never wait for a change.
+// never wait for file I/O.
 type Table struct {
 	o    Options
-	file *statefile.File // nil = memory only
+	file *statefile.Journaled // nil = memory only
 
-	byName sync.Map              // name -> *topic; written under turn
-	state  atomic.Pointer[state] // written under turn
+	byName sync.Map // name -> *topic; written under turn
+
+	mu    sync.RWMutex // a leaf
+	state *state       // changed under both turn and mu
 
 	turn statefile.Turn // serializes changes; held during file I/O; readers do not take it
 }
 
-// state is all topics at one version. It is immutable once published.
+// state is all topics at one version.
 type state struct {
 	version protocol.DataVersion
 	topics  []*topic // sorted by name
 }
 
-// topic is a config and its line in the file. It is immutable once published.
+// topic is a config and its line in the file, which are immutable.
 type topic struct {
 	config  protocol.TopicConfig
 	line    []byte
-	changed int64 // version counter of its last change; 0 = before Open
+	changed int64 // version counter of its last change; 0 = before Open; guarded by Table.mu
 }
 
 // Open loads the table and adds the boot topics. It writes nothing. If the file is
@@ -80,9 +81,8 @@ func Open(now time.Time, o Options) (*Table, error) {
 	// incarnation of this broker reloads its topics.
 	s := &state{version: protocol.DataVersion{Timestamp: now.UnixMilli()}}
 	if o.File != "" {
-		t.file = statefile.New(o.File, o.NoSync)
-		t.file.On(o.Disk)
-		data, found, err := t.file.Load()
+		t.file = statefile.NewJournaled(o.File, o.NoSync, o.Disk)
+		data, changes, found, err := t.file.Load()
 		if err != nil {
 			return nil, fmt.Errorf("topics: %w", err)
 		}
@@ -90,25 +90,31 @@ func Open(now time.Time, o Options) (*Table, error) {
 			o.Logger.Warn("topics restored from the backup: the last change of a topic is lost", "err", err)
 		}
 		if found {
-			if s, err = decode(data); err != nil {
+			if s, err = decode(data, changes...); err != nil {
 				return nil, fmt.Errorf("topics: %s: %w; put a good copy in its place, or move it away to start without topics", o.File, err)
 			}
 		}
 	}
 	// Differs: RocketMQ keeps a template once it is saved.
-	changed := !o.AutoCreate && s.remove(message.AutoCreateTopic)
+	d := s.draft()
+	if !o.AutoCreate {
+		d.remove(message.AutoCreateTopic)
+	}
 	for _, c := range t.bootTopics() {
 		old := s.find(c.Name)
 		if old != nil && (old.config == c || c.Name == message.TraceTopic) { // the configuration may have added trace queues
 			continue
 		}
-		s.put(c)
-		changed = true
+		d.put(c)
 	}
-	if changed && s.version.Counter > 0 {
-		s.version = next(s.version, now)
+	if len(d.edits) > 0 && s.version.Counter > 0 {
+		d.version = next(s.version, now)
 	}
-	t.publish(s, s.topics...)
+	d.applyTo(s)
+	t.state = s
+	for _, topic := range s.topics {
+		t.byName.Store(topic.config.Name, topic)
+	}
 	return t, nil
 }
 
@@ -165,7 +171,9 @@ func (t *Table) Stored(name string) (protocol.TopicConfig, bool) {
 // Snapshot returns all topics, sorted by name, and their data version. The
 // slice belongs to the caller.
 func (t *Table) Snapshot() ([]protocol.TopicConfig, protocol.DataVersion) {
-	s := t.state.Load()
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	s := t.state
 	configs := make([]protocol.TopicConfig, len(s.topics))
 	for i, topic := range s.topics {
 		configs[i] = topic.config
@@ -173,10 +181,19 @@ func (t *Table) Snapshot() ([]protocol.TopicConfig, protocol.DataVersion) {
 	return configs, s.version
 }
 
+// Version returns the data version.
+func (t *Table) Version() protocol.DataVersion {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.state.version
+}
+
 // ChangedSince is Snapshot for the topics changed after a version counter of this Table.
 // All changes before Open count as one.
 func (t *Table) ChangedSince(counter int64) ([]protocol.TopicConfig, protocol.DataVersion) {
-	s := t.state.Load()
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	s := t.state
 	var configs []protocol.TopicConfig
 	for _, topic := range s.topics {
 		if topic.changed > counter {
@@ -202,22 +219,21 @@ func (t *Table) MarkOrdered(now time.Time, names iter.Seq[string]) (marked []str
 	slices.Sort(marked)
 	t.turn.Lock()
 	defer t.turn.Unlock()
-	s := t.state.Load().clone()
-	var put []*topic
+	d := t.state.draft()
 	marked = slices.DeleteFunc(slices.Compact(marked), func(name string) bool {
-		old := s.find(name)
+		old := d.find(name)
 		if old == nil || old.config.Order {
 			return true
 		}
 		c := old.config
 		c.Order = true
-		put = append(put, s.put(c))
+		d.put(c)
 		return false
 	})
-	if len(put) == 0 {
+	if len(d.edits) == 0 {
 		return nil, nil
 	}
-	if err := t.commitLocked(now, s, put...); err != nil {
+	if err := t.commitLocked(now, d); err != nil {
 		return nil, err
 	}
 	return marked, nil
@@ -240,10 +256,9 @@ func (t *Table) Ensure(now time.Time, configs ...protocol.TopicConfig) (changed 
 	}
 	t.turn.Lock()
 	defer t.turn.Unlock()
-	s := t.state.Load().clone()
-	var put []*topic
+	d := t.state.draft()
 	for _, c := range configs {
-		if old := s.find(c.Name); old != nil {
+		if old := d.find(c.Name); old != nil {
 			if IsCompacted(c.Attributes) && !IsCompacted(old.config.Attributes) {
 				return false, protocol.Errorf(protocol.InvalidParameter, "topic[%s] exists and is not compacted; delete it, or configure it as an ordinary topic", c.Name)
 			}
@@ -255,12 +270,12 @@ func (t *Table) Ensure(now time.Time, configs ...protocol.TopicConfig) (changed 
 			}
 			c = grown
 		}
-		put = append(put, s.put(c))
+		d.put(c)
 	}
-	if len(put) == 0 {
+	if len(d.edits) == 0 {
 		return false, nil
 	}
-	if err := t.commitLocked(now, s, put...); err != nil {
+	if err := t.commitLocked(now, d); err != nil {
 		return false, err
 	}
 	return true, nil
@@ -280,10 +295,9 @@ func (t *Table) Put(now time.Time, configs ...protocol.TopicConfig) (changed boo
 	}
 	t.turn.Lock()
 	defer t.turn.Unlock()
-	s := t.state.Load().clone()
-	var put []*topic
+	d := t.state.draft()
 	for _, c := range configs {
-		old := s.find(c.Name)
+		old := d.find(c.Name)
 		var have protocol.Attributes
 		if old != nil {
 			have = old.config.Attributes
@@ -292,13 +306,13 @@ func (t *Table) Put(now time.Time, configs ...protocol.TopicConfig) (changed boo
 			return false, err
 		}
 		if old == nil || old.config != c {
-			put = append(put, s.put(c))
+			d.put(c)
 		}
 	}
-	if len(put) == 0 {
+	if len(d.edits) == 0 {
 		return false, nil
 	}
-	if err := t.commitLocked(now, s, put...); err != nil {
+	if err := t.commitLocked(now, d); err != nil {
 		return false, err
 	}
 	return true, nil
@@ -326,12 +340,12 @@ func (t *Table) AutoCreate(now time.Time, name, defaultTopic string, clientQueue
 	}
 	t.turn.Lock()
 	defer t.turn.Unlock()
-	s := t.state.Load()
-	if old := s.find(name); old != nil {
+	d := t.state.draft()
+	if old := d.find(name); old != nil {
 		return old.config, false, nil
 	}
 	c := protocol.TopicConfig{Name: name, ReadQueues: 1, WriteQueues: 1, Perm: readWrite}
-	if template := s.find(defaultTopic); template != nil && template.config.Perm&protocol.PermInherit != 0 {
+	if template := d.find(defaultTopic); template != nil && template.config.Perm&protocol.PermInherit != 0 {
 		n := min(clientQueues, template.config.WriteQueues)
 		if n <= 0 {
 			return protocol.TopicConfig{}, false, protocol.Errorf(protocol.InvalidParameter,
@@ -350,8 +364,8 @@ func (t *Table) AutoCreate(now time.Time, name, defaultTopic string, clientQueue
 		return protocol.TopicConfig{}, false, protocol.Errorf(protocol.TopicNotExist,
 			"topic[%s] not exist, apply first please! %s: create it with Admin.CreateTopic or ClusterConfig.Topics", name, why)
 	}
-	s = s.clone()
-	if err := t.commitLocked(now, s, s.put(c)); err != nil {
+	d.put(c)
+	if err := t.commitLocked(now, d); err != nil {
 		return protocol.TopicConfig{}, false, err
 	}
 	return c, true, nil
@@ -378,17 +392,16 @@ func (t *Table) Make(now time.Time, configs ...protocol.TopicConfig) (created bo
 	}
 	t.turn.Lock()
 	defer t.turn.Unlock()
-	s := t.state.Load().clone()
-	var put []*topic
+	d := t.state.draft()
 	for _, c := range configs {
-		if s.find(c.Name) == nil {
-			put = append(put, s.put(c))
+		if d.find(c.Name) == nil {
+			d.put(c)
 		}
 	}
-	if len(put) == 0 {
+	if len(d.edits) == 0 {
 		return false, nil
 	}
-	if err := t.commitLocked(now, s, put...); err != nil {
+	if err := t.commitLocked(now, d); err != nil {
 		return false, err
 	}
 	return true, nil
@@ -408,45 +421,61 @@ func (t *Table) Delete(now time.Time, name string) (config protocol.TopicConfig,
 	}
 	t.turn.Lock()
 	defer t.turn.Unlock()
-	s := t.state.Load()
-	old := s.find(name)
+	d := t.state.draft()
+	old := d.find(name)
 	if old == nil {
 		return protocol.TopicConfig{}, false, nil
 	}
-	s = s.clone()
-	s.remove(name)
-	if err := t.commitLocked(now, s); err != nil {
+	d.remove(name)
+	if err := t.commitLocked(now, d); err != nil {
 		return protocol.TopicConfig{}, false, err
 	}
-	t.byName.Delete(name)
 	return old.config, true, nil
 }
 
-// commitLocked gives s a new version, saves it, and then publishes it.
-func (t *Table) commitLocked(now time.Time, s *state, put ...*topic) error {
-	s.version = next(t.state.Load().version, now)
-	for _, topic := range put {
-		topic.changed = s.version.Counter
+// Compact leaves the whole table in its file, without a journal.
+func (t *Table) Compact() error {
+	if t.file == nil {
+		return nil
 	}
-	return t.saveLocked(s, put...)
-}
-
-// saveLocked publishes s only after it is saved.
-func (t *Table) saveLocked(s *state, put ...*topic) error {
-	if t.file != nil {
-		if err := t.file.Save(s.encode()); err != nil {
-			return fmt.Errorf("topics: %w", err)
-		}
+	t.turn.Lock()
+	defer t.turn.Unlock()
+	if err := t.file.Compact(t.state.encode); err != nil {
+		return fmt.Errorf("topics: %w", err)
 	}
-	t.publish(s, put...)
 	return nil
 }
 
-func (t *Table) publish(s *state, put ...*topic) {
-	t.state.Store(s)
-	for _, topic := range put {
-		t.byName.Store(topic.config.Name, topic)
+// commitLocked gives d a new version, saves it, and then publishes it.
+func (t *Table) commitLocked(now time.Time, d *draft) error {
+	d.version = next(t.state.version, now)
+	return t.saveLocked(d)
+}
+
+// saveLocked publishes d only after it is saved.
+func (t *Table) saveLocked(d *draft) error {
+	if t.file != nil {
+		if err := t.file.Commit(d.encodeChange, d.encodeWhole); err != nil {
+			return fmt.Errorf("topics: %w", err)
+		}
 	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if d.version.Counter < t.state.version.Counter { // another master's counter
+		for _, topic := range t.state.topics {
+			topic.changed = min(topic.changed, d.version.Counter)
+		}
+	}
+	d.applyTo(t.state)
+	for name, topic := range d.edits {
+		if topic == nil {
+			t.byName.Delete(name)
+			continue
+		}
+		topic.changed = d.version.Counter
+		t.byName.Store(name, topic)
+	}
+	return nil
 }
 
 // next is the version after v. Java: DataVersion.nextVersion.

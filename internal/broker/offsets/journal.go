@@ -1,0 +1,112 @@
+package offsets
+
+import (
+	"encoding/json"
+	"iter"
+	"maps"
+
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// minJournaled is lower than for other tables, because an entry has only some 25 bytes.
+const minJournaled = 4 << 10
+
+// change is a record of the journal: the entries that are new or differ, the counters,
+// and the entries that are gone.
+type change struct {
+	contents
+	Deleted contents `json:"deleted,omitzero"`
+}
+
+// tables returns the offsets, resets, moves and own offsets.
+func (c *contents) tables() [4]*fileTable {
+	return [4]*fileTable{&c.OffsetTable, &c.Resets, &c.Moves, &c.Own}
+}
+
+func (f *fileTable) set(name string, queue int, n int64) {
+	if *f == nil {
+		*f = make(fileTable)
+	}
+	if (*f)[name] == nil {
+		(*f)[name] = make(map[int]int64)
+	}
+	(*f)[name][queue] = n
+}
+
+// apply applies a record of the journal.
+func (c *contents) apply(record []byte) error {
+	var ch change
+	if err := json.Unmarshal(record, &ch); err != nil {
+		return err
+	}
+	for i, table := range c.tables() {
+		for name, queues := range *ch.Deleted.tables()[i] {
+			for queue := range queues {
+				delete((*table)[name], queue)
+			}
+		}
+		for name, queues := range *ch.tables()[i] {
+			for queue, n := range queues {
+				table.set(name, queue, n)
+			}
+		}
+	}
+	c.Moved, c.MovedBefore, c.StateVersion = ch.Moved, ch.MovedBefore, ch.StateVersion
+	return nil
+}
+
+// written is what the file and its journal hold, unless the last save failed.
+type written struct {
+	tables [4]map[groupQueue]int64 // in the order of contents.tables
+	moved  int64
+}
+
+// encodeWhole returns the file's content. The caller holds saving.
+func (t *Table) encodeWhole() []byte {
+	all, own := t.snapshot()
+	t.written.moved = all.Moved
+	for i, entries := range [][]protocol.GroupOffset{all.Offsets, all.Resets, all.Moves, own} {
+		t.written.tables[i] = make(map[groupQueue]int64, len(entries))
+		for _, e := range entries {
+			t.written.tables[i][groupQueueOf(e)] = e.Offset
+		}
+	}
+	return encode(all, own)
+}
+
+// encodeChange returns the difference from what is written. Comparing the tables keeps
+// bookkeeping out of commits. The caller holds saving.
+func (t *Table) encodeChange() []byte {
+	var c change
+	t.mu.RLock()
+	c.Moved, c.MovedBefore, c.StateVersion = t.moves.count, t.moves.floor, t.state
+	c.diff(0, t.written.tables[0], t.allLocked(), func(at groupQueue) bool { return t.cells[at] != nil })
+	for i, m := range []map[groupQueue]int64{t.resets, t.moves.last, t.own} {
+		c.diff(i+1, t.written.tables[i+1], maps.All(m), func(at groupQueue) bool { _, ok := m[at]; return ok })
+	}
+	t.mu.RUnlock()
+	t.written.moved = c.Moved
+	record, _ := json.Marshal(c) // strings and numbers always encode
+	return record
+}
+
+// diff records how one table differs from old, and brings old up to date.
+func (c *change) diff(table int, old map[groupQueue]int64, now iter.Seq2[groupQueue, int64], has func(groupQueue) bool) {
+	count := 0
+	for at, n := range now {
+		count++
+		if was, ok := old[at]; !ok || was != n {
+			old[at] = n
+			c.tables()[table].set(at.topic+separator+at.group, at.queue, n)
+		}
+	}
+	if count == len(old) {
+		return
+	}
+	for at := range old {
+		if !has(at) {
+			delete(old, at)
+			c.Deleted.tables()[table].set(at.topic+separator+at.group, at.queue, 0)
+		}
+	}
+}
