@@ -39,7 +39,7 @@ var errNoMaster = fmt.Errorf("no known master: %w", protocol.ErrUnreachable)
 // of the auto-creation template. That result is not cached, so the next send sees the
 // real route. Java: tryToFindTopicPublishInfo.
 func (p *Producer) publishRoute(ctx context.Context, topic string) ([]message.Queue, error) {
-	route, err := p.client.Route(ctx, topic)
+	route, err := p.client.Probe(ctx, topic)
 	if err == nil {
 		if len(route.Publish) == 0 {
 			is := []error{protocol.ErrNoRoute}
@@ -58,7 +58,7 @@ func (p *Producer) publishRoute(ctx context.Context, topic string) ([]message.Qu
 	}
 	template, terr := p.client.Route(ctx, message.AutoCreateTopic)
 	if terr != nil {
-		return nil, err
+		return nil, client.Explain(ctx, err)
 	}
 	var queues []message.Queue
 	for _, q := range template.Publish {
@@ -66,10 +66,11 @@ func (p *Producer) publishRoute(ctx context.Context, topic string) ([]message.Qu
 			queues = append(queues, message.Queue{Topic: topic, BrokerName: q.BrokerName, QueueID: q.QueueID})
 		}
 	}
-	switch {
-	case len(queues) > 0:
+	if len(queues) > 0 {
 		return queues, nil
-	case template.MissesMaster():
+	}
+	err = client.Explain(ctx, err)
+	if template.MissesMaster() {
 		return nil, protocol.Tagged(err.Error()+"; nor has any broker that could create it a master now", err, errNoMaster)
 	}
 	return nil, err
