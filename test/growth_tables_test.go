@@ -1,0 +1,124 @@
+package pocketmq_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+)
+
+// bytesWritten is what the process has passed to write calls so far; 0 except on Linux.
+func bytesWritten() (n uint64) {
+	text, _ := os.ReadFile("/proc/self/io")
+	_, rest, _ := strings.Cut(string(text), "wchar:")
+	_, _ = fmt.Sscan(rest, &n)
+	return n
+}
+
+// assertStepsAreLinear compares n steps with 10n. start prepares a cluster for that many
+// and returns the step.
+func assertStepsAreLinear(t *testing.T, n int, start func(t *testing.T, n int) (step func(name string))) {
+	var allocated, written [2]uint64
+	for i, n := range []int{n, 10 * n} {
+		synctest.Test(t, func(t *testing.T) {
+			step := start(t, n)
+			synctest.Wait()
+			before := bytesWritten()
+			allocated[i] = bytesAllocatedBy(func() {
+				for i := range n {
+					step(growthName(i))
+					synctest.Wait()
+				}
+			})
+			written[i] = bytesWritten() - before
+		})
+	}
+	assertLinear(t, "bytes allocated", allocated[0], allocated[1])
+	assertLinear(t, "bytes written", written[0], written[1])
+}
+
+// growthName is long, so that a few entries make a large table.
+func growthName(i int) string {
+	return fmt.Sprintf("name-%0*d", growthSize(100, 5), i)
+}
+
+func growthTopics(n int) map[string]int {
+	topics := make(map[string]int, n)
+	for i := range n {
+		topics[growthName(i)] = 4
+	}
+	return topics
+}
+
+func sendStep(t *testing.T, c *pocketmq.Cluster) func(topic string) {
+	p := producer(t, c, pocketmq.ProducerConfig{})
+	return func(topic string) {
+		_, err := p.Send(t.Context(), text(topic, "first"))
+		require.NoError(t, err)
+	}
+}
+
+// inEachLayout runs f for a lone broker and, with -growth.large, for a group with failover.
+func inEachLayout(t *testing.T, f func(t *testing.T, groups []pocketmq.BrokerGroup)) {
+	t.Run("lone", func(t *testing.T) { f(t, nil) })
+	if *growthLarge {
+		t.Run("failover", func(t *testing.T) {
+			f(t, []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 2, Config: pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication, Failover: true}}})
+		})
+	}
+}
+
+func TestGrowthOfFirstSends(t *testing.T) {
+	assertStepsAreLinear(t, growthSize(50, 500), func(t *testing.T, n int) func(string) {
+		return sendStep(t, run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: growthTopics(n)}))
+	})
+}
+
+func TestGrowthOfCreatedTopics(t *testing.T) {
+	inEachLayout(t, func(t *testing.T, groups []pocketmq.BrokerGroup) {
+		assertStepsAreLinear(t, growthSize(30, 500), func(t *testing.T, _ int) func(string) {
+			c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups})
+			return func(topic string) {
+				require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: topic, ReadQueues: 4}))
+			}
+		})
+	})
+}
+
+func TestGrowthOfAutoCreatedTopics(t *testing.T) {
+	inEachLayout(t, func(t *testing.T, groups []pocketmq.BrokerGroup) {
+		assertStepsAreLinear(t, growthSize(30, 100), func(t *testing.T, _ int) func(string) {
+			return sendStep(t, run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups}))
+		})
+	})
+}
+
+func TestGrowthOfDeletedTopics(t *testing.T) {
+	inEachLayout(t, func(t *testing.T, groups []pocketmq.BrokerGroup) {
+		assertStepsAreLinear(t, growthSize(30, 100), func(t *testing.T, n int) func(string) {
+			c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups, Topics: growthTopics(n)})
+			send := sendStep(t, c)
+			for i := range n {
+				send(growthName(i))
+			}
+			return func(topic string) { require.NoError(t, c.Admin().DeleteTopic(t.Context(), topic)) }
+		})
+	})
+}
+
+func TestGrowthOfStartedGroups(t *testing.T) {
+	inEachLayout(t, func(t *testing.T, groups []pocketmq.BrokerGroup) {
+		assertStepsAreLinear(t, growthSize(20, 100), func(t *testing.T, _ int) func(string) {
+			c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups, Topics: map[string]int{"T": 4}})
+			return func(group string) {
+				consumer(t, c, pocketmq.ConsumerConfig{Group: group, Subscriptions: all("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil }})
+			}
+		})
+	})
+}
