@@ -182,10 +182,6 @@ func (t trial) latency() (float64, error) {
 	if err != nil {
 		return 0, err
 	}
-	send := t.async
-	if t.batch != nil { // PocketMQ's ordinary way
-		send = t.send
-	}
 	first, overslept := time.Since(origin), time.Duration(0)
 	for i := range time.Duration(n) {
 		due := first + i*time.Second/pacedRate
@@ -195,7 +191,7 @@ func (t trial) latency() (float64, error) {
 		}
 		body := make([]byte, t.size)
 		binary.BigEndian.PutUint64(body, uint64(min(time.Since(origin), due+overslept)))
-		if err := send(body); err != nil {
+		if err := t.async(body); err != nil {
 			return 0, err
 		}
 	}

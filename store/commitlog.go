@@ -47,6 +47,8 @@ type commitLog struct {
 	// epoch is that of the next file. Set while the log opens, and by the leader.
 	epoch atomic.Int64
 
+	readers atomic.Bool // records were read since the last roll
+
 	written atomic.Int64
 	synced  atomic.Int64
 	// proven is what new entries claim to be synced. It stays behind for a
@@ -485,6 +487,7 @@ func (c *commitLog) search(files []*logFile, pos int64) int {
 // Those from the memory of a wal alias it and are not verified again; those
 // from disk are.
 func (c *commitLog) read(units []unit, out [][]byte) ([][]byte, error) {
+	c.noteReader()
 	files := *c.files.Load()
 	for goesOn := false; len(units) > 0; goesOn = true {
 		i := c.search(files, units[0].position)
@@ -512,6 +515,12 @@ func (c *commitLog) read(units []unit, out [][]byte) ([][]byte, error) {
 		units = units[n:]
 	}
 	return out, nil
+}
+
+func (c *commitLog) noteReader() {
+	if !c.readers.Load() {
+		c.readers.Store(true)
+	}
 }
 
 // readMemory appends records to out for as long as the wal of the file is

@@ -45,9 +45,12 @@ type flusher struct {
 	reported bool // Config.Fenced has been called; owned by the goroutine
 }
 
-// maxUnsynced is how many bytes may be unsynced before the interval is over: the
-// files that hold them are open, and in memory, until they have been synced.
-const maxUnsynced = 32 << 20
+// A sync starts before the interval is over when this many bytes are unsynced, because files
+// stay open and in memory until they are synced. Readers of the tail gain from that memory.
+const (
+	maxUnsynced       = 32 << 20
+	maxUnsyncedUnread = 4 << 20
+)
 
 // noteWritten tells the flusher and the janitor what a write left to do. Only
 // the leader calls it. rolled means that the write began a file.
@@ -59,7 +62,11 @@ func (s *Store) noteWritten(rolled bool) {
 	}
 	if rolled && !s.cfg.Throwaway {
 		s.startBackpressure() // before the flusher is woken, who takes it back
-		if bytes, _ := s.log.unsynced(); bytes > maxUnsynced || s.backpressure.on.Load() {
+		limit := int64(maxUnsyncedUnread)
+		if s.log.readers.Swap(false) {
+			limit = maxUnsynced
+		}
+		if bytes, _ := s.log.unsynced(); bytes > limit || s.backpressure.on.Load() {
 			f.pressed.Store(true)
 			s.wakeFlusher()
 		}
