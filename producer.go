@@ -15,7 +15,6 @@ import (
 	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/inject"
 	"github.com/pocketmq/pocketmq/internal/produce"
-	"github.com/pocketmq/pocketmq/remoting"
 )
 
 // Defaults of ProducerConfig.
@@ -180,7 +179,7 @@ func newProducer(cfg ProducerConfig, events *emitter, faults *inject.Faults) (*P
 	}
 	id := newIdentity(cfg.Transport, cfg.ClientIP, cfg.InstanceName)
 	log := loggerOf(cfg.Logger, "client", id.ID, "group", cfg.Group)
-	_, overWire := cfg.Transport.(*remoting.Transport)
+	wire := overWire(cfg.Transport)
 	pr := new(Producer)
 	pr.impl.Init(produce.Config{
 		Group: cfg.Group, Keys: id.UniqKeys(), Client: clientConfig(id.ID, cfg.NameServers, clientTransport(cfg.Transport, cfg.Credentials, cfg.Namespace), cfg.Timings.withDefaults(), log),
@@ -188,7 +187,7 @@ func newProducer(cfg ProducerConfig, events *emitter, faults *inject.Faults) (*P
 		CompressOver: cfg.CompressOver, Compression: cfg.Compression, MaxMessageSize: cfg.MaxMessageSize,
 		DefaultTopicQueues: cfg.DefaultTopicQueues, MaxInFlight: cfg.MaxInFlight, MaxInFlightBytes: cfg.MaxInFlightBytes, Fault: cfg.Fault,
 		// Tests count on a fault that acts on one send per request.
-		MayShare:         func() bool { return overWire && !faults.Any() },
+		MayShare:         func() bool { return wire && !faults.Any() },
 		CheckTransaction: cfg.CheckTransaction, Intercept: chainSend(slices.Clone(cfg.Interceptors), cfg.Group, id.ID),
 		OnAvoided: func(broker string, latency time.Duration, until time.Time) {
 			events.emit(id.ID, func(b EventBase) Event { return BrokerAvoided{b, broker, latency, until} })

@@ -144,6 +144,12 @@ func TCPWith(cfg TCPConfig) Transport {
 	})
 }
 
+// overWire reports whether t encodes requests and responses as frames.
+func overWire(t Transport) bool {
+	_, ok := t.(*remoting.Transport)
+	return ok
+}
+
 // TCPConfig configures how a TCP Transport listens and dials.
 type TCPConfig struct {
 	// Host is where servers listen, as in TCP. Required for servers without an Addr.

@@ -35,6 +35,8 @@ const (
 	// maxSpare is how large a buffer of written bytes may be to be kept for the
 	// next ones.
 	maxSpare = 64 << 10
+	// maxPooled is the largest buffer that is reused until the next collections.
+	maxPooled = 512 << 10
 )
 
 // errLinkEnded is a frame that was not written because the connection is over.
@@ -101,6 +103,8 @@ type link struct {
 	answers sync.Pool // of chan *Frame: empty, and nobody has them
 	timers  sync.Pool // of *time.Timer: stopped
 	loops   sync.WaitGroup
+
+	largeBuffers sync.Pool // of *[]byte, between maxSpare and maxPooled
 }
 
 func newLink(conn net.Conn, idle time.Duration) *link {

@@ -85,6 +85,11 @@ func (l *link) trySend(f *Frame) error {
 
 // addLocked adds a frame of about a size, and unlocks.
 func (l *link) addLocked(f *Frame, size int, later bool) (err error) {
+	if len(l.out) == 0 && size > maxSpare && size <= maxPooled {
+		if b, ok := l.largeBuffers.Get().(*[]byte); ok {
+			l.out = *b
+		}
+	}
 	switch {
 	case l.over || l.last || l.deaf.Load():
 		err = errLinkEnded
@@ -181,6 +186,8 @@ func (l *link) wroteLocked(b []byte, n int) (more bool) {
 		l.added++
 	} else if cap(b) <= maxSpare {
 		l.spare = b[:0]
+	} else if cap(b) <= maxPooled {
+		l.largeBuffers.Put(new(b[:0]))
 	}
 	l.countLocked()
 	return len(l.out) > 0 || l.last

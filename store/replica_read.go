@@ -53,6 +53,7 @@ func (s *Store) LoggedAt(position int64) (time.Time, bool) {
 }
 
 func (c *commitLog) readFrom(from int64, maxBytes int) (LogBatch, error) {
+	c.noteReader()
 	written := c.written.Load()
 	files := *c.files.Load()
 	i := c.search(files, from)

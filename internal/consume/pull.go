@@ -207,7 +207,7 @@ func (r *run) pulled(ctx context.Context, h *heldQueue, resp *protocol.PullMessa
 
 // accept parses the response to a pull at offset, splits inner batches, applies the
 // exact tag filter (the broker compares hashes only), and copies what is left into one
-// buffer: the response may belong to a far larger piece of memory, such as a broker's
+// buffer if the response may belong to a far larger piece of memory, such as a broker's
 // log file. A batch that cannot be split stays whole, for decodeRecord to refuse.
 func (r *run) accept(q message.Queue, offset int64, tags filter.Tags, raw [][]byte) []record {
 	all := tags.All()
@@ -247,6 +247,12 @@ func (r *run) accept(q message.Queue, offset int64, tags filter.Tags, raw [][]by
 			}
 		}
 		add(view)
+	}
+	if r.cfg.PrivateResponses && len(parts) == len(raw) && len(raw) > 1 {
+		for i, part := range parts {
+			records[i].data = part
+		}
+		return records
 	}
 	buf := bytes.Join(parts, nil)
 	for i, part := range parts {
