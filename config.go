@@ -528,7 +528,7 @@ type Timings struct {
 
 	OffsetPersist time.Duration // between offset commits to the broker, and between its writes of them to disk [5 s] (persistConsumerOffsetInterval, flushConsumerOffsetInterval)
 
-	PullSuspend    time.Duration // duration of a long poll [15 s] (brokerSuspendMaxTimeMillis)
+	PullSuspend    time.Duration // duration of a long poll; a consumer adds it once more per 2,048 queues, up to half of PullExpire [15 s] (brokerSuspendMaxTimeMillis)
 	PullErrorDelay time.Duration // before a failed pull is retried [3 s] (pullTimeDelayMillsWhenException)
 	PullExpire     time.Duration // the next rebalance restarts a queue after this long without a pull response; more than PullSuspend [120 s] (rocketmq.client.pull.pullMaxIdleTime)
 

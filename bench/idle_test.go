@@ -35,7 +35,7 @@ func BenchmarkIdleConsumer(b *testing.B) {
 	}
 	before := used()
 	for b.Loop() {
-		time.Sleep(30 * time.Second) // the longest period of the default timings
+		time.Sleep(time.Minute) // the longest period of the default timings
 	}
 	b.ReportMetric(100*float64(used()-before)/float64(b.Elapsed()), "%core")
 }

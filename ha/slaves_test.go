@@ -394,7 +394,7 @@ func TestStatusTellsHowFarEachSlaveIs(t *testing.T) {
 		own := s.Status()
 		assert.Equal(t, ReceiverStatus{
 			Connected: true, Addr: "master", Since: since, Position: 10, MasterEnd: 10, Confirmed: 10,
-			BytesPerSecond: own.BytesPerSecond,
+			BytesPerSecond: own.BytesPerSecond, LastRead: since.Add(5 * time.Second), LastWrite: since.Add(10 * time.Second),
 		}, own)
 		time.Sleep(time.Minute)
 		assert.Zero(t, m.Status().Slaves[0].Lag)

@@ -64,7 +64,8 @@ func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 	if !ok {
 		return r.pullFailed(ctx, h, fmt.Errorf("broker %q has no address in any route: %w", broker, protocol.ErrUnreachable))
 	}
-	callCtx, cancel := context.WithTimeout(ctx, r.cfg.PullSuspend+pullSlack)
+	suspend := r.longPollTime()
+	callCtx, cancel := context.WithTimeout(ctx, suspend+pullSlack)
 	defer cancel()
 	conn, err := r.cfg.Client.Broker(callCtx, addr)
 	if err != nil {
@@ -77,7 +78,7 @@ func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 	begun := time.Now()
 	owned := r.ownsLocked(h, begun)
 	h.lastPull, h.pulling, h.forMaster = begun, true, ""
-	size, suspend := r.pullSizeLocked(h), r.cfg.PullSuspend
+	size := r.pullSizeLocked(h)
 	if h.reserved > 0 { // a long poll would keep the reservation from other queues
 		suspend = 0
 	}
@@ -144,6 +145,15 @@ func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 		return 0 // PocketMQ's master has ended the long poll to get a commit
 	}
 	return wait
+}
+
+// longPollTime is PullSuspend, and once more for each 2,048 queues, because renewing the
+// polls is what an idle consumer costs.
+func (r *run) longPollTime() time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	periods := min(1+len(r.held)/2048, int(r.cfg.PullExpire/2/r.cfg.PullSuspend))
+	return r.cfg.PullSuspend * time.Duration(max(periods, 1))
 }
 
 // pulled puts what a pull brought.
