@@ -83,6 +83,8 @@ func TestADeadLetterIsResentToItsGroupOnly(t *testing.T) {
 				require.Len(t, got, 1)
 				again := <-got
 				assert.Equal(t, []any{first.Message, first.MsgID}, []any{again.Message, again.MsgID})
+				other.mu.Lock()
+				defer other.mu.Unlock()
 				assert.Len(t, other.list, 1)
 			})
 		})

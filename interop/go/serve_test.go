@@ -57,7 +57,7 @@ func BenchmarkServe(b *testing.B) {
 func buildServe(t testing.TB) (program string) {
 	t.Helper()
 	program = filepath.Join(t.TempDir(), "pocketmq.exe") // Windows wants the ending, others do not mind
-	out, err := exec.CommandContext(t.Context(), "go", "build", "-o", program, "github.com/pocketmq/pocketmq/cmd/pocketmq").CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), "go", "build", "-C", "../..", "-o", program, "./cmd/pocketmq").CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	return program
 }
