@@ -46,7 +46,7 @@ final class Measuring {
             while (sent == null) {
                 try {
                     sent = p.send(new Message(topic, new byte[128]));
-                } catch (MQClientException notUpYet) {
+                } catch (MQClientException | IllegalStateException notUpYet) {
                     Thread.sleep(20);
                 }
             }
@@ -55,7 +55,7 @@ final class Measuring {
                     if (c.pull(sent.getMessageQueue(), "*", sent.getQueueOffset(), 1).getPullStatus() == PullStatus.FOUND) {
                         return Long.toString(System.currentTimeMillis());
                     }
-                } catch (MQClientException noRouteYet) {
+                } catch (MQClientException | IllegalStateException noRouteYet) {
                     Thread.sleep(1);
                 }
             }
