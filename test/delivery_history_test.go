@@ -35,7 +35,11 @@ func TestDeliveryHistories(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				groups := layouts[seed%uint64(len(layouts))]
-				h := &deliveryHistory{t: t, c: durable(t, groups), group: groups[0], queues: make(map[string]int)}
+				cfg := pocketmq.ClusterConfig{Groups: groups, Topics: map[string]int{"T": 1}, Dir: t.TempDir()}
+				if seed%3 == 1 {
+					cfg.Topics = journaledTopics(cfg.Topics)
+				}
+				h := &deliveryHistory{t: t, c: run(t, cfg), group: groups[0], queues: make(map[string]int)}
 				h.run(seed)
 				h.check()
 			})

@@ -285,6 +285,9 @@ func (r *historyRun) start() {
 		Groups: pair(r.slaves, r.config), Topics: map[string]int{historyTopic: historyQueues}, Timings: r.tm, OnEvent: r.happened,
 	}
 	cfg.NameServers = 1 + int(r.seed%3) // faults hit the first one
+	if r.seed%4 == 0 {
+		cfg.Topics = journaledTopics(cfg.Topics)
+	}
 	cfg.Groups[0].Config.CommitLogFileSize = 64 << 10
 	if r.dir {
 		cfg.Dir = r.t.TempDir()

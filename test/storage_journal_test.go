@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -51,5 +52,34 @@ func TestChangesOfLargeTablesSurviveALossOfPowerAndAreCompactedOnClose(t *testin
 			assert.Contains(t, string(data), `"kept"`)
 			assert.NotContains(t, string(data), `"deleted"`)
 		}
+	})
+}
+
+// journaledTopics adds topics until a broker journals its changes of topics.
+func journaledTopics(topics map[string]int) map[string]int {
+	for i := range 50 {
+		topics[fmt.Sprintf("%0120d", i)] = 1
+	}
+	return topics
+}
+
+func TestTheChangesOfALostJournalAreRestoredFromTheSlave(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{}), Topics: journaledTopics(map[string]int{"T": 1}), Dir: t.TempDir()})
+		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 10)
+		configure(t, c)
+		time.Sleep(10 * time.Second)
+		file := filepath.Join(c.Broker("broker-a", 0).Dir(), "config", "topics.json")
+		require.NoError(t, c.Kill("broker-a", 0))
+		require.NoError(t, os.Truncate(file+".journal", 0))
+		require.NoError(t, os.Truncate(file+".journal.bak", 0))
+		require.ErrorContains(t, c.Restart(t.Context(), "broker-a", 0), "move both and topics.json away")
+		for _, suffix := range []string{".journal", ".journal.bak", ""} {
+			require.NoError(t, os.Remove(file+suffix))
+		}
+		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+		awaitGroup(t, c)
+		time.Sleep(10 * time.Second)
+		requireConfigured(t, c)
 	})
 }

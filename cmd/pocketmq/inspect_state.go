@@ -34,17 +34,20 @@ func checkStateFiles(dir string, backupServes bool) ([]store.Finding, error) {
 		switch _, _, _, err := file.Load(); {
 		case errors.Is(err, statefile.ErrJournalDamaged):
 			f.Text = f.Path + ".journal and its copy are both corrupt or missing"
-			f.Remedy = "restore the journal from a copy, or move both away to start without the latest changes"
+			f.Remedy = file.JournalRemedy()
 		case errors.Is(err, statefile.ErrDamaged):
 			f.Text = f.Path + " and its backup are both corrupt or missing"
 			f.Remedy = "restore the file from a copy, or move both away to start without this state"
 		case err != nil:
 			return nil, err
-		case file.Damaged() == nil:
-			continue
-		default:
-			f.Text, f.Harmless = f.Path+" is corrupt or missing, and its backup lacks the last change", backupServes
+		case file.Damaged() != nil:
+			f.Text, f.Harmless = f.Path+" is corrupt or missing, and its backup may lack the last change", backupServes
 			f.Remedy = "nothing, or restore the file from a copy: the next start uses the backup"
+		case len(file.CorruptCopies()) > 0:
+			f.Text, f.Harmless = file.CorruptCopies()[0]+" is corrupt, but no change is lost", true
+			f.Remedy = "nothing: the broker removes it at the next change or clean close"
+		default:
+			continue
 		}
 		if !backupServes {
 			f.Remedy = "restore the newest copy of the file; without one, " + controller.LostStateRemedy

@@ -1,7 +1,6 @@
 package statefile
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -14,12 +13,9 @@ const (
 	minJournaled = 16 << 10
 	// maxChangeShare: a change larger than this part of the file is not worth a record.
 	maxChangeShare = 8
-	// recordPrefix starts a record with the checksum of its content.
-	recordPrefix = "%08x "
-	prefixSize   = len("00000000 ")
 )
 
-// ErrJournalDamaged is the ErrDamaged of a journal without an intact copy.
+// ErrJournalDamaged is the ErrDamaged of a journal of which no copy has all changes.
 var ErrJournalDamaged = fmt.Errorf("%w: journal", ErrDamaged)
 
 // Journaled is a state file whose changes are appended to a journal once the file is
@@ -40,6 +36,8 @@ type Journaled struct {
 	appended int  // bytes of the changes since the file was written
 	backedUp bool // the backup equals the file
 	exists   bool // a journal may be on the disk
+
+	corruptCopies []string // found by the last Load
 }
 
 // NewJournaled is New for a file with a journal. disk may be nil. Call Load first.
@@ -62,8 +60,9 @@ func (j *Journaled) Load() (data []byte, changes [][]byte, found bool, err error
 	}
 	j.file.turn.Lock()
 	defer j.file.turn.Unlock()
-	j.base, j.exists = nil, false
-	intact, base, paths := false, baseOf(data), j.copies()
+	j.base, j.exists, j.corruptCopies = nil, false, nil
+	var copies []journalCopy
+	paths := j.copies()
 	for _, path := range paths {
 		raw, err := os.ReadFile(path)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -73,24 +72,37 @@ func (j *Journaled) Load() (data []byte, changes [][]byte, found bool, err error
 			return nil, nil, false, fmt.Errorf("state file %s: read its journal: %w", j.file.path, err)
 		}
 		j.exists = true
-		records, ok := decodeJournal(raw)
-		intact = intact || ok
-		if len(records) > 1+len(changes) && bytes.Equal(records[0], base) {
-			changes = records[1:]
+		c := decodeJournal(raw)
+		if copies = append(copies, c); c.corrupt() {
+			j.corruptCopies = append(j.corruptCopies, path)
 		}
 	}
 	if !found {
 		return nil, nil, false, nil
 	}
-	if j.exists && !intact {
-		return nil, nil, false, fmt.Errorf("%w %s and its copy %s are both corrupt or missing; put a good copy in place of the first, or move both away to start without the latest changes",
-			ErrJournalDamaged, paths[0], paths[1])
+	changes, ok := changesOf(baseOf(data), copies)
+	if !ok {
+		return nil, nil, false, fmt.Errorf("%w %s and its copy %s are both corrupt or missing; %s", ErrJournalDamaged, paths[0], paths[1], j.JournalRemedy())
 	}
 	return data, changes, true, nil
 }
 
 // Damaged is File.Damaged.
 func (j *Journaled) Damaged() error { return j.file.Damaged() }
+
+// CorruptCopies returns the corrupt files of the journal that the last Load did without.
+func (j *Journaled) CorruptCopies() []string {
+	j.file.turn.Lock()
+	defer j.file.turn.Unlock()
+	return j.corruptCopies
+}
+
+// JournalRemedy says what to do after ErrJournalDamaged. The file has to go as well: alone
+// it would pass for the latest version, whereas the use of its backup is reported by Damaged.
+func (j *Journaled) JournalRemedy() string {
+	name := filepath.Base(j.file.path)
+	return fmt.Sprintf("restore both from a copy, or move both and %s away to start from %s.bak, without the latest changes", name, name)
+}
 
 // Commit saves a change with the guarantees of File.Save. It calls change for its record,
 // which must not contain a newline, or whole for the complete content including the
@@ -213,27 +225,4 @@ func (j *Journaled) syncFolder() error {
 		return nil
 	}
 	return j.file.syncFolder(filepath.Dir(j.file.path))
-}
-
-// baseOf is the first record of a journal that continues data.
-func baseOf(data []byte) []byte {
-	return fmt.Appendf(nil, `{"size":%d,"crc32c":"%08x"}`, len(data), checksum(data))
-}
-
-func appendRecord(out, content []byte) []byte {
-	out = fmt.Appendf(out, recordPrefix, checksum(content))
-	return append(append(out, content...), '\n')
-}
-
-// decodeJournal returns the records before the first invalid line. intact is false unless
-// there is a first record and at most the last line is invalid, as after a torn write.
-func decodeJournal(raw []byte) (records [][]byte, intact bool) {
-	for len(raw) > 0 {
-		line, rest, complete := bytes.Cut(raw, []byte{'\n'})
-		if !complete || len(line) < prefixSize || string(line[:prefixSize]) != fmt.Sprintf(recordPrefix, checksum(line[prefixSize:])) {
-			return records, len(records) > 0 && len(rest) == 0
-		}
-		records, raw = append(records, line[prefixSize:]), rest
-	}
-	return records, len(records) > 0
 }

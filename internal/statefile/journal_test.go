@@ -2,12 +2,14 @@ package statefile
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
+	"unicode"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -168,17 +170,103 @@ func TestAJournalOfOtherContentIsIgnored(t *testing.T) {
 	assert.Equal(t, "other", loadGrowing(t, g.path).content)
 }
 
-func FuzzJournal(f *testing.F) {
-	f.Add(appendRecord(appendRecord(nil, baseOf(nil)), []byte("{}")))
-	f.Add([]byte("00000000 \n0"))
-	f.Fuzz(func(t *testing.T, raw []byte) {
-		records, intact := decodeJournal(raw)
-		var again []byte
-		for _, r := range records {
-			again = appendRecord(again, r)
+func TestDamageToBothCopiesIsRefusedIfItShowsALostChange(t *testing.T) {
+	for _, tc := range []struct{ first, second, want string }{
+		{"habc~", "habc", "abc"},
+		{"habc", "hab~", "abc"},
+		{"hAbc", "hab", "ab"}, // the last change never reached the copy, so it was not committed
+		{"hab~", "hAb", "ab"},
+		{"hab~", "", "ab"},
+		{"oa", "Oa", ""},
+		{"oAb", "oaBc", ""},
+		{"oabc", "hab", "ab"},
+		{"hab~", "hab~", "refused"}, // a crash tears only one
+		{"habC", "habC", "refused"},
+		{"ha", "hAbc", "refused"},
+		{"hab~", "hAbc", "refused"},
+		{"h", "Habc", "refused"},
+		{"oabc", "haBc", "refused"},
+		{"hAbc", "haBc", "refused"},
+	} {
+		for _, copies := range [][2]string{{tc.first, tc.second}, {tc.second, tc.first}} {
+			j := NewJournaled(filepath.Join(t.TempDir(), "s.json"), true, nil)
+			require.NoError(t, j.file.Save([]byte("data")))
+			for i, path := range j.copies() {
+				require.NoError(t, os.WriteFile(path, journalOf(copies[i]), 0o644))
+			}
+			_, changes, _, err := j.Load()
+			got := string(bytes.Join(changes, nil))
+			if errors.Is(err, ErrJournalDamaged) {
+				got = "refused"
+			} else {
+				require.NoError(t, err)
+			}
+			assert.Equal(t, tc.want, got, copies)
 		}
-		rest, ok := bytes.CutPrefix(raw, again)
-		require.True(t, ok)
-		require.True(t, !intact || bytes.Count(rest, []byte{'\n'}) <= 1)
+	}
+}
+
+// journalOf has a line for each letter: h is the first record for "data", o that for other
+// content, and any other a change. Upper case is corrupt, and ~ is torn.
+func journalOf(lines string) (raw []byte) {
+	for _, letter := range lines {
+		content := []byte{byte(unicode.ToLower(letter))}
+		switch content[0] {
+		case 'h':
+			content = baseOf([]byte("data"))
+		case 'o':
+			content = baseOf([]byte("other"))
+		}
+		line := appendRecord(nil, content)
+		if unicode.IsUpper(letter) {
+			line[0] = '?'
+		} else if letter == '~' {
+			line = line[:4]
+		}
+		raw = append(raw, line...)
+	}
+	return raw
+}
+
+func FuzzJournal(f *testing.F) {
+	f.Add(journalOf("hab"), journalOf("hab~"))
+	f.Add(journalOf("hAb"), journalOf("oa"))
+	f.Add([]byte("00000000 \n0"), []byte{})
+	base := baseOf([]byte("data"))
+	f.Fuzz(func(t *testing.T, first, second []byte) {
+		copies := []journalCopy{decodeJournal(first), decodeJournal(second)}
+		for i, raw := range [][]byte{first, second} {
+			var again []byte
+			for _, r := range copies[i].records {
+				again = appendRecord(again, r)
+			}
+			rest, ok := bytes.CutPrefix(raw, again)
+			require.True(t, ok)
+			require.True(t, copies[i].corrupt() || bytes.Count(rest, []byte{'\n'}) <= 1)
+		}
+		changes, ok := changesOf(base, copies)
+		for _, c := range copies {
+			if ok && len(c.records) > 0 && bytes.Equal(c.records[0], base) {
+				require.GreaterOrEqual(t, 1+len(changes), c.valid, "a valid record was dropped")
+			}
+		}
+	})
+}
+
+func FuzzDamageToOneJournalCopy(f *testing.F) {
+	f.Add(uint8(50), []byte{1}, uint8(0))
+	f.Add(uint8(0), []byte("\n\n"), uint8(7))
+	good := journalOf("habcdef")
+	f.Fuzz(func(t *testing.T, at uint8, flips []byte, cut uint8) {
+		bad := bytes.Clone(good)
+		for i, bits := range flips {
+			bad[(int(at)+i)%len(bad)] ^= bits
+		}
+		a, b := decodeJournal(good), decodeJournal(bad[:max(0, len(bad)-int(cut))])
+		for _, copies := range [][]journalCopy{{a, b}, {b, a}} {
+			changes, ok := changesOf(baseOf([]byte("data")), copies)
+			require.True(t, ok)
+			require.Equal(t, "abcdef", string(bytes.Join(changes, nil)))
+		}
 	})
 }
