@@ -87,7 +87,7 @@ type InspectedQueue struct {
 
 // InspectedCheckpoint is the checkpoint of a folder.
 type InspectedCheckpoint struct {
-	Clean    bool  `json:"clean"`    // written by a Close
+	Clean    bool  `json:"clean"`    // written by a Close, which may also keep an earlier one
 	Synced   int64 `json:"synced"`   // the log was synced up to here
 	Position int64 `json:"position"` // its queues and its index hold the records up to here; 0: it holds none
 	Min      int64 `json:"min"`      // first position of the log

@@ -318,3 +318,46 @@ func TestInspectDoesNotCountADeletedTopicAsDamage(t *testing.T) {
 	assert.Equal(t, exitClean, got.code)
 	assert.NotContains(t, got.out, "unreadable")
 }
+
+func TestInspectDoesNotCallAClosedStoreRunning(t *testing.T) {
+	dir := folder(t, func(s *store.Store) error {
+		time.Sleep(10 * time.Minute) // the periodic checkpoint leaves Close nothing to write
+		return s.Close()
+	})
+	assert.Contains(t, call(t, "", "inspect", dir).out, "\ncheckpoint   synced up to 120, 3 queues")
+}
+
+func TestInspectReportsDamagedJournalsAsAStartFindsThem(t *testing.T) {
+	cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{}}
+	for i := range 60 {
+		cfg.Topics[fmt.Sprintf("%0100d", i)] = 1
+	}
+	synctest.Test(t, func(t *testing.T) {
+		c, err := pocketmq.StartCluster(t.Context(), cfg)
+		require.NoError(t, err)
+		for _, topic := range []string{"T", "U", "V"} {
+			assert.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: topic}))
+		}
+		assert.NoError(t, c.Kill("broker-a", 0))
+		require.NoError(t, c.Close())
+	})
+	dir := filepath.Join(cfg.Dir, "broker-a-0")
+	journal := filepath.Join(dir, "config", "topics.json.journal")
+	assert.NotContains(t, call(t, "", "inspect", dir).out, "journal")
+
+	spoil(t, journal, 60, 1)
+	got := call(t, "", "inspect", dir)
+	assert.Equal(t, exitClean, got.code)
+	assert.Contains(t, got.out, journal+" is corrupt, but no change is lost")
+
+	spoil(t, journal+".bak", 60, 1)
+	got = call(t, "", "inspect", dir)
+	assert.Equal(t, exitFindings, got.code)
+	for _, want := range []string{journal + " and its copy are both corrupt", "move both and topics.json away", "the broker refuses to start"} {
+		assert.Contains(t, got.out, want)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		_, err := pocketmq.StartCluster(t.Context(), cfg)
+		assert.ErrorContains(t, err, journal)
+	})
+}

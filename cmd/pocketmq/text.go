@@ -94,16 +94,15 @@ func (t text) queues(in *store.Inspection) {
 
 func (t text) checkpoint(in *store.Inspection) {
 	cp := in.Checkpoint
-	switch {
-	case cp == nil:
+	if cp == nil {
 		t.printf("checkpoint   none: the next start reads the whole log\n\n")
 		return
-	case cp.Clean:
-		t.printf("checkpoint   of a clean close")
-	default:
-		t.printf("checkpoint   of a running store")
 	}
-	t.printf(": synced up to %d, ", cp.Synced)
+	t.printf("checkpoint   ")
+	if cp.Clean { // false says nothing: a close keeps a recent checkpoint, and a salvage rewrites it
+		t.printf("of a clean close: ")
+	}
+	t.printf("synced up to %d, ", cp.Synced)
 	switch {
 	case cp.Position == 0:
 		t.printf("without queues: the next start reads the whole log\n\n")
