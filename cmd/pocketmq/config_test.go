@@ -316,6 +316,26 @@ func TestServeChecksTheAccountsOfItsACL(t *testing.T) {
 	assert.Contains(t, call(t, "", "serve", "-print-config", "-c", "broker", "-acl", "noadmin.yml").err, "noadmin.yml has none")
 }
 
+func TestABrokerThatEveryNameServerRefusesIsNotReady(t *testing.T) {
+	const broker = "brokerName=a\nlistenPort=0\nbrokerIP1=127.0.0.1\npocketmq.minFreeBytes=0\n"
+	const signed = broker + `innerClientAuthenticationCredentials={"accessKey":"root","secretKey":"%s"}`
+	inDir(t, map[string]string{
+		"acl.yml": "accounts:\n- accessKey: root\n  secretKey: hunter2\n  admin: true\n",
+		"ns":      "listenPort=0", "unsigned": broker, "wrong": fmt.Sprintf(signed, "hunter3"), "right": fmt.Sprintf(signed, "hunter2"),
+	})
+	secured, open := served(t, "-c", "ns", "-acl", "acl.yml").addr(0), served(t, "-c", "ns").addr(0)
+	for file, cause := range map[string]string{"unsigned": "an unsigned request", "wrong": "secret key is wrong"} {
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		var out, errs syncBuffer
+		assert.Equal(t, exitFailure, run(ctx, &environment{out: &out, err: &errs}, []string{"serve", "-c", file, "-n", secured}))
+		cancel()
+		assert.Empty(t, out.text.String())
+		assert.Regexp(t, "broker a 0 cannot register: name server "+secured+".*"+cause+".*set innerClientAuthenticationCredentials", errs.text.String())
+	}
+	assert.Contains(t, served(t, "-c", "unsigned", "-n", secured+";"+open).stop(), "not registered everywhere")
+	assert.NotContains(t, served(t, "-c", "right", "-n", secured).stop(), "not registered")
+}
+
 // selfSigned returns a PEM certificate for 127.0.0.1 and its key.
 func selfSigned(t *testing.T) (cert, key string) {
 	t.Helper()

@@ -88,7 +88,8 @@ func (run *servers) startEach(ctx context.Context, s *settings, dir string, t po
 		run.nameServers = append(run.nameServers, server)
 	}
 	for _, b := range s.brokers {
-		cfg := b.ownConfig(datadir.Broker(dir, b.cfg.Name, b.cfg.ID), run.nameServerAddrs(), t)
+		registration := &registrationWatch{Transport: t}
+		cfg := b.ownConfig(datadir.Broker(dir, b.cfg.Name, b.cfg.ID), run.nameServerAddrs(), registration)
 		cfg.ACL, cfg.Credentials, cfg.Logger = s.acl, s.process.credentials, log
 		broker, err := pocketmq.NewBroker(cfg)
 		if err == nil {
@@ -98,6 +99,9 @@ func (run *servers) startEach(ctx context.Context, s *settings, dir string, t po
 			return err
 		}
 		run.brokers = append(run.brokers, broker)
+		if err := registration.refusal(); err != nil {
+			return fmt.Errorf("broker %s %d cannot register: %w; %s", broker.Name(), broker.ID(), err, registrationRemedy)
+		}
 	}
 	for limit := time.Now().Add(joinLimit); !run.slavesJoined() && time.Now().Before(limit); {
 		select {

@@ -1,0 +1,56 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+const registrationRemedy = `in the broker's -c file, set innerClientAuthenticationCredentials={"accessKey":"...","secretKey":"..."} to an admin account of the name server`
+
+// registrationWatch is one broker's Transport. It notes how name servers respond, because
+// Broker.Start only logs a failed registration.
+type registrationWatch struct {
+	pocketmq.Transport
+	accepted atomic.Bool
+	denied   atomic.Pointer[error]
+}
+
+// DialNameServer implements Transport.
+func (w *registrationWatch) DialNameServer(ctx context.Context, d protocol.Dial) (protocol.NameServerConn, error) {
+	conn, err := w.Transport.DialNameServer(ctx, d)
+	if err != nil {
+		return nil, err
+	}
+	return protocol.AsNameServerConn(&watchedConn{protocol.FromNameServerConn(conn), w, d.Addr}), nil
+}
+
+// refusal returns a name server's denial of access, unless one has accepted the broker.
+// A name server that is down may return, so it is no refusal.
+func (w *registrationWatch) refusal() error {
+	if err := w.denied.Load(); err != nil && !w.accepted.Load() {
+		return *err
+	}
+	return nil
+}
+
+type watchedConn struct {
+	protocol.Conn
+	watch *registrationWatch
+	addr  string
+}
+
+// Handle implements protocol.Conn.
+func (c *watchedConn) Handle(ctx context.Context, q protocol.Request) (any, error) {
+	resp, err := c.Conn.Handle(ctx, q)
+	if _, registers := q.(*protocol.RegisterBrokerRequest); registers && err == nil {
+		c.watch.accepted.Store(true)
+	} else if errors.Is(err, protocol.ErrAccessDenied) {
+		c.watch.denied.Store(new(fmt.Errorf("name server %s: %w", c.addr, err)))
+	}
+	return resp, err
+}
