@@ -21,9 +21,6 @@ import (
 // defaultQueryMessages is the default max of MessagesByKey: one full response.
 const defaultQueryMessages = maxQueryMessages
 
-// toolsGroup is a consumer group that every broker has. Java: MixAll.TOOLS_CONSUMER_GROUP.
-const toolsGroup = "TOOLS_CONSUMER"
-
 // QueueStats are the bounds of a queue. Java: TopicOffset.
 type QueueStats struct {
 	MinOffset     int64     // of the first message kept
@@ -299,7 +296,7 @@ func (a *Admin) readBackwards(ctx context.Context, m master, q MessageQueue, bou
 		begin := max(first, end-window)
 		for next := begin; next < end; {
 			resp, err := client.Call(ctx, a.client, m.addr, &protocol.PullMessageRequest{
-				Group: toolsGroup, Topic: q.Topic, QueueID: q.QueueID, Offset: next, MaxMessages: int(min(end-next, 32)), HasExpression: true, Expression: "*",
+				Group: message.ToolsGroup, Topic: q.Topic, QueueID: q.QueueID, Offset: next, MaxMessages: int(min(end-next, 32)), HasExpression: true, Expression: "*",
 			})
 			if err != nil {
 				return found, err

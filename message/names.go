@@ -41,6 +41,10 @@ const (
 	systemGroupPrefix = "CID_RMQ_SYS_"
 )
 
+// ToolsGroup is a consumer group that every broker has, so reading as it creates nothing.
+// Java: MixAll.TOOLS_CONSUMER_GROUP.
+const ToolsGroup = "TOOLS_CONSUMER"
+
 // Limits of names, in bytes.
 const (
 	MaxTopicLength = 127

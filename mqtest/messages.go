@@ -20,9 +20,6 @@ const (
 	virtualTimeout = 6 * time.Hour // outlasts 16 retries at the default delay levels
 )
 
-// readerGroup exists at every broker. The helpers commit no offsets.
-const readerGroup = "TOOLS_CONSUMER"
-
 // waitContext limits a helper, and leaves the test time to print a failure.
 func waitContext(t testing.TB) (context.Context, context.CancelFunc) {
 	ctx := context.WithoutCancel(t.Context()) // helpers also work in a Cleanup
@@ -167,7 +164,7 @@ func newReader(ctx context.Context, t testing.TB, c *pocketmq.Cluster, topic str
 	if err := message.ValidateTopic(topic); err != nil {
 		t.Fatalf("mqtest: %v", err)
 	}
-	co, err := c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: readerGroup, Credentials: c.Credentials()})
+	co, err := c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: message.ToolsGroup, Credentials: c.Credentials()})
 	if err != nil {
 		t.Fatalf("mqtest: read topic %s: %v", topic, err)
 	}

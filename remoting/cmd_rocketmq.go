@@ -12,9 +12,6 @@ import (
 // version5 is RocketMQ 5.0.0. Java: MQVersion.Version.V5_0_0.
 const version5 = 413
 
-// toolsGroup is a consumer group that every broker has. Java: MixAll.TOOLS_CONSUMER_GROUP.
-const toolsGroup = "TOOLS_CONSUMER"
-
 // fromRocketMQ4 reports whether a response comes from a server before RocketMQ 5.
 func (f *Frame) fromRocketMQ4() bool { return f.Language == LanguageJava && f.Version < version5 }
 
@@ -72,7 +69,7 @@ func correctSearch(ctx context.Context, h protocol.Handler, q *protocol.SearchOf
 	}
 	for r.Offset = before.Offset; ; {
 		pulled, err := protocol.Call(ctx, h, &protocol.PullMessageRequest{
-			Group: toolsGroup, Topic: q.Topic, QueueID: q.QueueID, Offset: r.Offset, MaxMessages: 8,
+			Group: message.ToolsGroup, Topic: q.Topic, QueueID: q.QueueID, Offset: r.Offset, MaxMessages: 8,
 			HasExpression: true, Expression: "*", ExpressionType: protocol.ExpressionTag,
 		})
 		if err != nil {

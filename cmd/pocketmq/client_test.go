@@ -18,6 +18,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/message"
 )
 
 // operator runs client commands against a cluster in memory.
@@ -339,7 +340,7 @@ func TestCommandsThatLookChangeNothing(t *testing.T) {
 		o.ok("consume orders -g billing -c 1")
 		state := func() string {
 			time.Sleep(time.Minute) // for registrations and commits
-			offsets, err := o.c.Admin().Offsets(o.Context(), readerGroup, "orders")
+			offsets, err := o.c.Admin().Offsets(o.Context(), message.ToolsGroup, "orders")
 			require.NoError(o, err)
 			return o.ok("topic list --all") + o.ok("group list --all") + o.ok("group lag billing") + fmt.Sprint(offsets)
 		}

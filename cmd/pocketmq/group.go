@@ -39,7 +39,7 @@ func groupCommand(env *environment) *cobra.Command {
 // Java: SubscriptionGroupManager.init.
 func isSystemGroup(name string) bool {
 	return message.IsSystemGroup(name) || strings.HasPrefix(name, "CID_ONS") ||
-		slices.Contains([]string{readerGroup, "FILTERSRV_CONSUMER", "SELF_TEST_C_GROUP"}, name)
+		slices.Contains([]string{message.ToolsGroup, "FILTERSRV_CONSUMER", "SELF_TEST_C_GROUP"}, name)
 }
 
 // groupConfigs returns the groups of all brokers. If they disagree, the first broker wins.

@@ -8,12 +8,9 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
-
-// readerGroup exists on every broker, so reading as it creates nothing.
-// Java: MixAll.TOOLS_CONSUMER_GROUP.
-const readerGroup = "TOOLS_CONSUMER"
 
 // pullBatch is the most that a broker serves in one pull.
 const pullBatch = 32
@@ -75,7 +72,7 @@ func (s *session) openReader(ctx context.Context, topic string, p position) (*re
 	if partial != nil && len(at) == 0 {
 		return nil, partial
 	}
-	puller, err := s.startPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: readerGroup})
+	puller, err := s.startPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: message.ToolsGroup})
 	if err != nil {
 		return nil, err
 	}

@@ -71,9 +71,6 @@ type groupSummary struct {
 	DeadLetters int64  `json:"deadLetters"`
 }
 
-// toolsGroup reads for queries, also those of the console.
-const toolsGroup = "TOOLS_CONSUMER"
-
 func state(running, paused bool) string {
 	switch {
 	case !running:
@@ -127,7 +124,7 @@ func (c *Console) overview(ctx context.Context, _ *http.Request) (overview, erro
 			addTopic(name, 0)
 		}
 	}
-	delete(groups, toolsGroup)
+	delete(groups, message.ToolsGroup)
 	o.Topics, o.Groups = sortedValues(topics), sortedValues(groups)
 	return o, nil
 }

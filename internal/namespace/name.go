@@ -80,5 +80,5 @@ func cutKind(name string) (kind, rest string) {
 
 func isSystem(name string) bool {
 	isReply := strings.HasSuffix(name, message.ReplyTopic("")) && !strings.Contains(name, separator)
-	return name == "" || name == "TOOLS_CONSUMER" || isReply || message.IsSystemTopic(name, "", "") || message.IsSystemGroup(name)
+	return name == "" || name == message.ToolsGroup || isReply || message.IsSystemTopic(name, "", "") || message.IsSystemGroup(name)
 }

@@ -14,8 +14,6 @@ import (
 )
 
 const (
-	// readerGroup exists at every broker. Tables commit no offsets. Java: MixAll.TOOLS_CONSUMER_GROUP.
-	readerGroup = "TOOLS_CONSUMER"
 	pullSize    = 32
 	maxAnchor   = 32 << 10 // bytes; leaves room for other records in a response
 	maxStalls   = 3        // pulls in a row that make no progress
@@ -93,7 +91,7 @@ func (t *Table) awaitNews(ctx context.Context, q *reader, suspend time.Duration)
 // request pulls at the master. Slaves are not read, because one that lags would take the view back.
 func (t *Table) request(ctx context.Context, q *reader, offset, epoch int64, most int, suspend time.Duration) (*protocol.PullMessageResponse, error) {
 	return callMaster(ctx, t, q.id.BrokerName, suspend+requestTimeout, &protocol.PullMessageRequest{
-		Group: readerGroup, Topic: q.id.Topic, QueueID: q.id.QueueID, Offset: offset, MaxMessages: most, Suspend: suspend,
+		Group: message.ToolsGroup, Topic: q.id.Topic, QueueID: q.id.QueueID, Offset: offset, MaxMessages: most, Suspend: suspend,
 		HasExpression: true, Expression: "*", Epoch: cmp.Or(epoch, protocol.AskEpoch),
 	})
 }
