@@ -1,8 +1,8 @@
 // Package offsets holds a broker's consumer offsets: the first unconsumed message by
 // group, topic and queue. Java: ConsumerOffsetManager.
 //
-// Commits only change memory. Persist writes the whole table atomically, in RocketMQ's
-// format:
+// Commits only change memory. Persist writes the table atomically, in RocketMQ's format, or
+// appends the changed entries of a large table to a journal:
 //
 //	{"offsetTable":{"orders@billing":{"0":12,"1":7}}}
 //

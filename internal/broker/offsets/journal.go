@@ -2,8 +2,6 @@ package offsets
 
 import (
 	"encoding/json"
-	"iter"
-	"maps"
 
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -63,6 +61,9 @@ type written struct {
 
 // encodeWhole returns the file's content. The caller holds saving.
 func (t *Table) encodeWhole() []byte {
+	t.mu.RLock()
+	t.takeUnsavedLocked()
+	t.mu.RUnlock()
 	all, own := t.snapshot()
 	t.written.moved = all.Moved
 	for i, entries := range [][]protocol.GroupOffset{all.Offsets, all.Resets, all.Moves, own} {
@@ -74,15 +75,22 @@ func (t *Table) encodeWhole() []byte {
 	return encode(all, own)
 }
 
-// encodeChange returns the difference from what is written. Comparing the tables keeps
-// bookkeeping out of commits. The caller holds saving.
+// encodeChange returns the difference from what is written, and brings that up to date.
+// The caller holds saving.
 func (t *Table) encodeChange() []byte {
 	var c change
 	t.mu.RLock()
 	c.Moved, c.MovedBefore, c.StateVersion = t.moves.count, t.moves.floor, t.state
-	c.diff(0, t.written.tables[0], t.allLocked(), func(at groupQueue) bool { return t.cells[at] != nil })
-	for i, m := range []map[groupQueue]int64{t.resets, t.moves.last, t.own} {
-		c.diff(i+1, t.written.tables[i+1], maps.All(m), func(at groupQueue) bool { _, ok := m[at]; return ok })
+	for at := range t.takeUnsavedLocked() {
+		offset := int64(none)
+		if cell := t.cells[at]; cell != nil {
+			offset = cell.Load()
+		}
+		c.diff(&t.written, 0, at, offset, offset != none)
+		for i, m := range [...]map[groupQueue]int64{t.resets, t.moves.last, t.own} {
+			n, exists := m[at]
+			c.diff(&t.written, i+1, at, n, exists)
+		}
 	}
 	t.mu.RUnlock()
 	t.written.moved = c.Moved
@@ -90,23 +98,14 @@ func (t *Table) encodeChange() []byte {
 	return record
 }
 
-// diff records how one table differs from old, and brings old up to date.
-func (c *change) diff(table int, old map[groupQueue]int64, now iter.Seq2[groupQueue, int64], has func(groupQueue) bool) {
-	count := 0
-	for at, n := range now {
-		count++
-		if was, ok := old[at]; !ok || was != n {
-			old[at] = n
-			c.tables()[table].set(at.topic+separator+at.group, at.queue, n)
-		}
-	}
-	if count == len(old) {
-		return
-	}
-	for at := range old {
-		if !has(at) {
-			delete(old, at)
-			c.Deleted.tables()[table].set(at.topic+separator+at.group, at.queue, 0)
-		}
+// diff records how one entry of a table differs from w, and updates w.
+func (c *change) diff(w *written, table int, at groupQueue, n int64, exists bool) {
+	switch was, existed := w.tables[table][at]; {
+	case exists && (!existed || was != n):
+		w.tables[table][at] = n
+		c.tables()[table].set(at.topic+separator+at.group, at.queue, n)
+	case existed && !exists:
+		delete(w.tables[table], at)
+		c.Deleted.tables()[table].set(at.topic+separator+at.group, at.queue, 0)
 	}
 }

@@ -71,7 +71,7 @@ func (t *Table) Apply(moves []Move) {
 			t.resets[at] = *m.Reset
 		}
 		t.moves.count = m.Number - 1
-		t.moves.add(at)
+		t.addMoveLocked(at)
+		t.changedLocked(at)
 	}
-	t.changedLocked()
 }

@@ -31,15 +31,22 @@ func (all groupQueue) covers(at groupQueue) bool {
 	return at.group == all.group
 }
 
-func (m *moves) add(at groupQueue) {
+// add numbers a move. It returns the keys that it removed from a full history.
+func (m *moves) add(at groupQueue) (removed []groupQueue) {
 	m.count++
 	m.last[at] = m.count
 	if len(m.last) <= maxMoves {
-		return
+		return nil
 	}
 	numbers := slices.Sorted(maps.Values(m.last))
 	m.floor = max(m.floor, numbers[len(numbers)/2])
-	maps.DeleteFunc(m.last, func(_ groupQueue, number int64) bool { return number <= m.floor })
+	for old, number := range m.last {
+		if number <= m.floor {
+			delete(m.last, old)
+			removed = append(removed, old)
+		}
+	}
+	return removed
 }
 
 // since reports whether a queue may have been moved after move number known.
@@ -50,10 +57,16 @@ func (m *moves) since(at groupQueue, known int64) bool {
 // movedLocked records a local move.
 func (t *Table) movedLocked(at groupQueue) {
 	if !t.following {
-		t.moves.add(at)
+		t.addMoveLocked(at)
 		if t.unlogged != nil {
 			t.unlogged[at] = t.moves.count
 		}
 	}
-	t.changedLocked()
+	t.changedLocked(at)
+}
+
+func (t *Table) addMoveLocked(at groupQueue) {
+	for _, removed := range t.moves.add(at) {
+		t.changedLocked(removed)
+	}
 }

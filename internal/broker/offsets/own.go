@@ -45,9 +45,9 @@ func (t *Table) Lead(state int64) {
 	defer t.mu.Unlock()
 	t.following = false
 	clear(t.unlogged) // of deletions replayed at the start
-	if len(t.own) > 0 {
-		clear(t.own)
-		t.dirty.Store(true)
+	for at := range t.own {
+		delete(t.own, at)
+		t.changedLocked(at)
 	}
 	if state > t.state {
 		t.state, t.moves.count = state, max(t.moves.count, state<<stateShift)
@@ -62,7 +62,7 @@ func (t *Table) ownLocked(at groupQueue) {
 	}
 	if known, own := t.own[at]; !own || known != t.moves.count {
 		t.own[at] = t.moves.count
-		t.dirty.Store(true)
+		t.changedLocked(at)
 	}
 }
 
@@ -94,7 +94,7 @@ func (t *Table) Given(own []protocol.OwnOffset) {
 		known, ok := t.own[at]
 		if cell := t.cells[at]; ok && known == o.Moved && cell != nil && cell.Load() == o.Offset {
 			delete(t.own, at)
-			t.dirty.Store(true)
+			t.changedLocked(at)
 		}
 	}
 }
@@ -125,10 +125,10 @@ func (t *Table) Merge(own []protocol.OwnOffset, limit func(topic string, queue i
 		_, waits := t.resets[at]
 		cell := t.cellLocked(at)
 		before := cell.Load()
-		t.raiseLocked(cell, min(o.Offset, ends[i]))
+		t.raiseLocked(at, cell, min(o.Offset, ends[i]))
 		if waits {
 			delete(t.resets, at)
-			t.changedLocked()
+			t.changedLocked(at)
 		}
 		if now := cell.Load(); waits || now != before {
 			taken = append(taken, at.with(now))

@@ -1,10 +1,5 @@
 package offsets
 
-import (
-	"maps"
-	"sync/atomic"
-)
-
 // A reset changes a group's offset while its consumers run. Their commits refer to the old
 // position, so the queue ignores commits until the next pull response has given the
 // consumer the new offset. Java: ConsumerOffsetManager.resetOffsetTable.
@@ -67,14 +62,8 @@ func (t *Table) lowerReset(at groupQueue, from, to int64) bool {
 		return false
 	}
 	t.resets[at] = to
-	t.changedLocked()
+	t.changedLocked(at)
 	return true
-}
-
-// changedLocked must follow each change of resets.
-func (t *Table) changedLocked() {
-	t.waiting.Store(int64(len(t.resets)))
-	t.dirty.Store(true)
 }
 
 // ResetWaits reports whether the queue has a pending reset. It takes no lock if the table
@@ -107,7 +96,7 @@ func (t *Table) TakeReset(group, topic string, queue int) (offset int64, first, 
 	if offset != restart {
 		t.ownLocked(at) // so the master does not repeat the reset
 	}
-	t.changedLocked()
+	t.changedLocked(at)
 	return max(offset, 0), offset == restart, true
 }
 
@@ -122,7 +111,7 @@ func (t *Table) Started(group, topic string, queue int) {
 	defer t.mu.Unlock()
 	if offset, ok := t.resets[at]; ok && offset == restart {
 		delete(t.resets, at)
-		t.changedLocked()
+		t.changedLocked(at)
 	}
 }
 
@@ -133,7 +122,7 @@ func (t *Table) Drop(group, topic string, queue int) {
 	at := groupQueue{group, topic, queue}
 	delete(t.cells, at)
 	delete(t.own, at)
-	t.dirty.Store(true)
+	t.changedLocked(at)
 }
 
 // DeleteTopic removes a topic's offsets and pending resets.
@@ -151,21 +140,24 @@ func (t *Table) delete(what groupQueue) {
 	defer t.mu.Unlock()
 	t.removeLocked(what)
 	if !t.following { // a slave keeps its master's moves
-		maps.DeleteFunc(t.moves.last, func(at groupQueue, _ int64) bool { return what.covers(at) }) // the new move supersedes them
+		for _, at := range t.coveredLocked(what) {
+			delete(t.moves.last, at) // the new move supersedes it
+			t.changedLocked(at)
+		}
 	}
 	t.movedLocked(what)
 }
 
 // removeLocked removes the offsets and resets of one key, or of all that an allOf key covers.
 func (t *Table) removeLocked(what groupQueue) {
-	if what.queue >= 0 {
-		delete(t.cells, what)
-		delete(t.resets, what)
-		delete(t.own, what)
-		return
+	keys := []groupQueue{what}
+	if what.queue < 0 {
+		keys = t.coveredLocked(what)
 	}
-	covered := func(at groupQueue, _ int64) bool { return what.covers(at) }
-	maps.DeleteFunc(t.cells, func(at groupQueue, _ *atomic.Int64) bool { return what.covers(at) })
-	maps.DeleteFunc(t.resets, covered)
-	maps.DeleteFunc(t.own, covered)
+	for _, at := range keys {
+		delete(t.cells, at)
+		delete(t.resets, at)
+		delete(t.own, at)
+		t.changedLocked(at)
+	}
 }

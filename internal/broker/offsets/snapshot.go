@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"slices"
-	"sync/atomic"
 
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -81,11 +80,13 @@ func (t *Table) Replace(all protocol.OffsetTable) error {
 		return nil // it predates a move that was applied from the log
 	}
 	t.state = all.Version.StateVersion
-	t.moves = moves{last: make(map[groupQueue]int64, len(all.Moves)), count: all.Moved, floor: all.MovedBefore}
+	t.moves.count, t.moves.floor = all.Moved, all.MovedBefore
 	t.saved.Store(0)
+	last := make(map[groupQueue]int64, len(all.Moves))
 	for _, m := range all.Moves {
-		t.moves.last[groupQueueOf(m)] = m.Offset
+		last[groupQueueOf(m)] = m.Offset
 	}
+	t.replaceLocked(&t.moves.last, last)
 	theirs := make(map[groupQueue]int64, len(all.Offsets))
 	for _, o := range all.Offsets {
 		if o.QueueID >= 0 && o.Offset >= 0 {
@@ -106,10 +107,10 @@ func (t *Table) Replace(all protocol.OffsetTable) error {
 		}
 		if cell == nil || t.moves.since(at, known) || their >= cell.Load() && !untold {
 			delete(t.own, at)
-			continue
+		} else {
+			t.own[at] = min(known, t.moves.count) // a master that started empty restarts its move numbers
 		}
-		// A master that started empty restarts its move numbers.
-		t.own[at] = min(known, t.moves.count)
+		t.changedLocked(at)
 	}
 	for at := range t.cells {
 		if _, own := t.own[at]; own {
@@ -117,25 +118,20 @@ func (t *Table) Replace(all protocol.OffsetTable) error {
 		}
 		if _, ok := theirs[at]; !ok {
 			delete(t.cells, at)
+			t.changedLocked(at)
 		}
 	}
 	for at, offset := range theirs {
 		if _, own := t.own[at]; own {
 			continue
 		}
-		if cell := t.cells[at]; cell != nil {
-			cell.Store(offset)
-			continue
-		}
-		cell := new(atomic.Int64)
-		cell.Store(offset)
-		t.cells[at] = cell
+		t.setLocked(at, t.cellLocked(at), offset)
 	}
 	maps.DeleteFunc(waits, func(at groupQueue, _ int64) bool {
 		_, own := t.own[at]
 		return own // the consumer that committed it has seen the reset
 	})
-	t.resets = waits
-	t.changedLocked()
+	t.replaceLocked(&t.resets, waits)
+	t.dirty.Store(true)
 	return nil
 }

@@ -36,15 +36,17 @@ type Options struct {
 type Table struct {
 	file *statefile.Journaled // nil = memory only
 
-	mu        sync.RWMutex                 // guards the fields up to state; commits update the atomic cells under it
-	cells     map[groupQueue]*atomic.Int64 // a removed cell gets no more commits
-	resets    map[groupQueue]int64         // pending resets: an offset, or restart
+	mu        sync.RWMutex         // guards the fields up to state; commits update the atomic cells under it
+	cells     map[groupQueue]*cell // a removed cell gets no more commits
+	resets    map[groupQueue]int64 // pending resets: an offset, or restart
 	moves     moves
-	own       map[groupQueue]int64 // offsets that the master lacks -> the last move known at commit
-	unlogged  map[groupQueue]int64 // numbers of moves that the log lacks; nil without Options.LogMoves
-	following bool                 // slave role
-	state     int64                // the broker group's epoch; 0 without failover
+	byTopic   map[string]map[groupQueue]struct{} // the keys of cells, resets, moves and own
+	own       map[groupQueue]int64               // offsets that the master lacks -> the last move known at commit
+	unlogged  map[groupQueue]int64               // numbers of moves that the log lacks; nil without Options.LogMoves
+	following bool                               // slave role
+	state     int64                              // the broker group's epoch; 0 without failover
 
+	unsaved unsaved
 	waiting atomic.Int64   // len(resets)
 	dirty   atomic.Bool    // changed since the last Persist began
 	saved   atomic.Int64   // the last persisted move
@@ -84,7 +86,7 @@ type contents struct {
 // it logs that and loads the backup, so some messages are redelivered. If both are
 // corrupt, the error is statefile.ErrDamaged and names the files.
 func Open(o Options) (*Table, error) {
-	t := &Table{cells: make(map[groupQueue]*atomic.Int64), resets: make(map[groupQueue]int64), own: make(map[groupQueue]int64), moves: newMoves(), saving: statefile.NewTurn()}
+	t := &Table{cells: make(map[groupQueue]*cell), resets: make(map[groupQueue]int64), own: make(map[groupQueue]int64), moves: newMoves(), byTopic: make(map[string]map[groupQueue]struct{}), saving: statefile.NewTurn()}
 	if o.LogMoves {
 		t.unlogged = make(map[groupQueue]int64)
 	}
@@ -142,7 +144,10 @@ func (t *Table) decode(data []byte, changes ...[]byte) error {
 			}
 		}},
 	} {
-		if err := each(part.table, part.load); err != nil {
+		if err := each(part.table, func(at groupQueue, n int64) {
+			part.load(at, n)
+			t.indexLocked(at)
+		}); err != nil {
 			return err
 		}
 	}
@@ -178,7 +183,7 @@ func (t *Table) Advance(group, topic string, queue int, offset int64) bool {
 	return t.put(groupQueue{group, topic, queue}, offset, (*Table).raiseLocked)
 }
 
-func (t *Table) put(at groupQueue, offset int64, store func(*Table, *atomic.Int64, int64) bool) bool {
+func (t *Table) put(at groupQueue, offset int64, store func(*Table, groupQueue, *cell, int64) bool) bool {
 	if at.queue < 0 || offset < 0 {
 		return false
 	}
@@ -190,7 +195,7 @@ func (t *Table) put(at groupQueue, offset int64, store func(*Table, *atomic.Int6
 	if _, waits := t.resets[at]; waits {
 		return false
 	}
-	if !store(t, t.cellLocked(at), offset) {
+	if !store(t, at, t.cellLocked(at), offset) {
 		return false
 	}
 	t.ownLocked(at)
@@ -198,7 +203,7 @@ func (t *Table) put(at groupQueue, offset int64, store func(*Table, *atomic.Int6
 }
 
 // putKnown stores the offset if that needs no new entry.
-func (t *Table) putKnown(at groupQueue, offset int64, store func(*Table, *atomic.Int64, int64) bool) (done, taken bool) {
+func (t *Table) putKnown(at groupQueue, offset int64, store func(*Table, groupQueue, *cell, int64) bool) (done, taken bool) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
 	if len(t.resets) > 0 {
@@ -215,44 +220,42 @@ func (t *Table) putKnown(at groupQueue, offset int64, store func(*Table, *atomic
 			return false, false
 		}
 	}
-	return true, store(t, cell, offset)
+	return true, store(t, at, cell, offset)
 }
 
-// setLocked stores the offset before it sets dirty, so a Persist that misses the offset
-// leaves dirty set.
-func (t *Table) setLocked(cell *atomic.Int64, offset int64) bool {
-	if cell.Swap(offset) != offset && !t.dirty.Load() {
-		t.dirty.Store(true)
+// setLocked stores an offset. The read lock suffices.
+func (t *Table) setLocked(at groupQueue, c *cell, offset int64) bool {
+	if c.Swap(offset) != offset {
+		t.markUnsaved(at, c)
 	}
 	return true
 }
 
 // raiseLocked is setLocked unless a higher offset is stored. It allows concurrent stores.
-func (t *Table) raiseLocked(cell *atomic.Int64, offset int64) bool {
+func (t *Table) raiseLocked(at groupQueue, c *cell, offset int64) bool {
 	for {
-		at := cell.Load()
+		was := c.Load()
 		switch {
-		case at > offset:
+		case was > offset:
 			return false
-		case at == offset:
+		case was == offset:
 			return true
-		case cell.CompareAndSwap(at, offset):
-			if !t.dirty.Load() {
-				t.dirty.Store(true)
-			}
+		case c.CompareAndSwap(was, offset):
+			t.markUnsaved(at, c)
 			return true
 		}
 	}
 }
 
-func (t *Table) cellLocked(at groupQueue) *atomic.Int64 {
-	cell := t.cells[at]
-	if cell == nil {
-		cell = new(atomic.Int64)
-		cell.Store(none)
-		t.cells[at] = cell
+func (t *Table) cellLocked(at groupQueue) *cell {
+	c := t.cells[at]
+	if c == nil {
+		c = new(cell)
+		c.Store(none)
+		t.cells[at] = c
+		t.indexLocked(at)
 	}
-	return cell
+	return c
 }
 
 // Query returns a group's committed offset of a queue, false without one.
@@ -282,11 +285,13 @@ func (t *Table) Group(group string) map[Key]int64 {
 // GroupsOf returns the groups that have an offset in a topic, sorted.
 func (t *Table) GroupsOf(topic string) []string {
 	groups := make(map[string]bool)
-	for at := range t.all() {
-		if at.topic == topic {
+	t.mu.RLock()
+	for at := range t.byTopic[topic] {
+		if c := t.cells[at]; c != nil && c.Load() != none {
 			groups[at.group] = true
 		}
 	}
+	t.mu.RUnlock()
 	return slices.Sorted(maps.Keys(groups))
 }
 
@@ -295,12 +300,6 @@ func (t *Table) all() iter.Seq2[groupQueue, int64] {
 	return func(yield func(groupQueue, int64) bool) {
 		t.mu.RLock()
 		defer t.mu.RUnlock()
-		t.allLocked()(yield)
-	}
-}
-
-func (t *Table) allLocked() iter.Seq2[groupQueue, int64] {
-	return func(yield func(groupQueue, int64) bool) {
 		for at, cell := range t.cells {
 			if offset := cell.Load(); offset != none && !yield(at, offset) {
 				return
@@ -313,11 +312,15 @@ func (t *Table) allLocked() iter.Seq2[groupQueue, int64] {
 // queue. It returns how many it lowered. limit runs without a lock. Without Clamp, new
 // messages would count as consumed after a crash or failover that lost the log's tail.
 func (t *Table) Clamp(limit func(topic string, queue int) int64) (n int) {
-	cells := make(map[Key][]*atomic.Int64)
+	type groupCell struct {
+		group string
+		*cell
+	}
+	cells := make(map[Key][]groupCell)
 	t.mu.RLock()
 	for at, cell := range t.cells {
 		k := Key{at.topic, at.queue}
-		cells[k] = append(cells[k], cell)
+		cells[k] = append(cells[k], groupCell{at.group, cell})
 	}
 	t.mu.RUnlock()
 	for k, group := range cells {
@@ -325,7 +328,7 @@ func (t *Table) Clamp(limit func(topic string, queue int) int64) (n int) {
 		for _, cell := range group {
 			for at := cell.Load(); at > end; at = cell.Load() {
 				if cell.CompareAndSwap(at, end) {
-					t.dirty.Store(true)
+					t.markUnsaved(groupQueue{cell.group, k.Topic, k.Queue}, nil)
 					n++
 					break
 				}

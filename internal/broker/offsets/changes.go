@@ -1,0 +1,113 @@
+package offsets
+
+import (
+	"sync"
+	"sync/atomic"
+)
+
+// cell holds a committed offset.
+type cell struct {
+	atomic.Int64
+	unsaved atomic.Bool // its key is in Table.unsaved, so further commits need not add it
+}
+
+// unsaved is the set of keys whose entries may differ from the file.
+type unsaved struct {
+	mu   sync.Mutex // guards keys; a leaf
+	keys map[groupQueue]struct{}
+}
+
+// markUnsaved follows a change of a key's entries. c is its cell, or nil. It sets dirty
+// last, so a Persist that misses the key leaves dirty set.
+func (t *Table) markUnsaved(at groupQueue, c *cell) {
+	if t.file != nil && (c == nil || !c.unsaved.Load()) {
+		t.unsaved.mu.Lock()
+		if t.unsaved.keys == nil {
+			t.unsaved.keys = make(map[groupQueue]struct{})
+		}
+		t.unsaved.keys[at] = struct{}{}
+		if c != nil {
+			c.unsaved.Store(true)
+		}
+		t.unsaved.mu.Unlock()
+	}
+	if !t.dirty.Load() {
+		t.dirty.Store(true)
+	}
+}
+
+// takeUnsavedLocked empties the set. The caller reads the keys' entries afterwards.
+func (t *Table) takeUnsavedLocked() map[groupQueue]struct{} {
+	t.unsaved.mu.Lock()
+	keys := t.unsaved.keys
+	t.unsaved.keys = nil
+	t.unsaved.mu.Unlock()
+	for at := range keys {
+		if c := t.cells[at]; c != nil {
+			c.unsaved.Store(false)
+		}
+	}
+	return keys
+}
+
+// changedLocked must follow each change of a key's entries under the write lock.
+func (t *Table) changedLocked(at groupQueue) {
+	t.indexLocked(at)
+	t.waiting.Store(int64(len(t.resets)))
+	t.markUnsaved(at, nil)
+}
+
+// indexLocked updates byTopic for one key.
+func (t *Table) indexLocked(at groupQueue) {
+	_, reset := t.resets[at]
+	_, moved := t.moves.last[at]
+	_, own := t.own[at]
+	keys := t.byTopic[at.topic]
+	if t.cells[at] == nil && !reset && !moved && !own {
+		if delete(keys, at); len(keys) == 0 {
+			delete(t.byTopic, at.topic)
+		}
+		return
+	}
+	if keys == nil {
+		keys = make(map[groupQueue]struct{})
+		t.byTopic[at.topic] = keys
+	}
+	keys[at] = struct{}{}
+}
+
+// coveredLocked returns the keys with entries that an allOf key covers. For a group it
+// scans the table.
+func (t *Table) coveredLocked(all groupQueue) (covered []groupQueue) {
+	add := func(keys map[groupQueue]struct{}) {
+		for at := range keys {
+			if all.covers(at) {
+				covered = append(covered, at)
+			}
+		}
+	}
+	if all.group == "" {
+		add(t.byTopic[all.topic])
+		return covered
+	}
+	for _, keys := range t.byTopic {
+		add(keys)
+	}
+	return covered
+}
+
+// replaceLocked replaces the resets or the moves.
+func (t *Table) replaceLocked(table *map[groupQueue]int64, next map[groupQueue]int64) {
+	old := *table
+	*table = next
+	for at, n := range next {
+		if was, ok := old[at]; !ok || was != n {
+			t.changedLocked(at)
+		}
+	}
+	for at := range old {
+		if _, ok := next[at]; !ok {
+			t.changedLocked(at)
+		}
+	}
+}
