@@ -17,8 +17,9 @@ type Key struct{ Topic, Group string }
 
 // Series holds the instruments V of each Key. The zero value is empty.
 type Series[V any] struct {
-	mu     sync.RWMutex // guards values; a leaf
+	mu     sync.RWMutex // guards the maps; a leaf
 	values map[Key]*V
+	groups map[string]map[string]struct{} // by topic: the groups of its keys, except ""
 }
 
 // At returns the instruments of a key, which it creates if necessary. Beyond MaxSeries,
@@ -35,10 +36,17 @@ func (s *Series[V]) At(k Key) *V {
 	v := s.values[k]
 	if v == nil {
 		if s.values == nil {
-			s.values = make(map[Key]*V)
+			s.values, s.groups = make(map[Key]*V), make(map[string]map[string]struct{})
 		}
 		v = new(V)
-		s.values[Key{strings.Clone(k.Topic), strings.Clone(k.Group)}] = v // do not retain a request
+		k = Key{strings.Clone(k.Topic), strings.Clone(k.Group)} // do not retain a request
+		s.values[k] = v
+		if k.Group != "" {
+			if s.groups[k.Topic] == nil {
+				s.groups[k.Topic] = make(map[string]struct{})
+			}
+			s.groups[k.Topic][k.Group] = struct{}{}
+		}
 	}
 	return v
 }
@@ -82,9 +90,26 @@ func (s *Series[V]) DeleteFunc(gone func(Key) bool) {
 		if k.Topic != Overflow && gone(k) {
 			s.mu.Lock()
 			delete(s.values, k)
+			if delete(s.groups[k.Topic], k.Group); len(s.groups[k.Topic]) == 0 {
+				delete(s.groups, k.Topic)
+			}
 			s.mu.Unlock()
 		}
 	}
+}
+
+// DeleteTopic removes the series of a topic, except that of Overflow. It visits no others.
+func (s *Series[V]) DeleteTopic(topic string) {
+	if topic == Overflow {
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.values, Key{Topic: topic})
+	for group := range s.groups[topic] {
+		delete(s.values, Key{topic, group})
+	}
+	delete(s.groups, topic)
 }
 
 // Compare orders keys by group and topic.

@@ -111,9 +111,8 @@ func (s *Stats) Acknowledged(now time.Time, group, topic string, n int) {
 
 // DropTopic removes the series of a deleted topic.
 func (s *Stats) DropTopic(topic string) {
-	gone := func(k metrics.Key) bool { return k.Topic == topic }
-	s.Topics.DeleteFunc(gone)
-	s.Groups.DeleteFunc(gone)
+	s.Topics.DeleteTopic(topic)
+	s.Groups.DeleteTopic(topic)
 }
 
 // DropGroup removes the series of a deleted group.
