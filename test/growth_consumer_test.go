@@ -47,11 +47,8 @@ func TestGrowthOfCachedBytesEndsAtTheLimit(t *testing.T) {
 					fill()
 				}
 				time.Sleep(time.Second)
-				var mem runtime.MemStats
-				runtime.GC()
-				runtime.ReadMemStats(&mem)
 				cached := co.Status().Received * int64(size)
-				t.Logf("cached %d KiB of %d KiB; heap of the process %d KiB", cached>>10, limit>>10, mem.HeapAlloc>>10)
+				t.Logf("cached %d KiB of %d KiB; heap of the process %d KiB", cached>>10, limit>>10, liveHeap()>>10)
 				assert.LessOrEqual(t, cached, limit*3/2)
 				assert.GreaterOrEqual(t, cached, limit/2)
 
@@ -63,6 +60,72 @@ func TestGrowthOfCachedBytesEndsAtTheLimit(t *testing.T) {
 				assert.EqualValues(t, 2*queues, consumed.Load(), "nor does a long poll")
 			})
 		})
+	}
+}
+
+// liveHeap returns the bytes that the process can reach.
+func liveHeap() int64 {
+	var mem runtime.MemStats
+	runtime.GC()
+	runtime.ReadMemStats(&mem)
+	return int64(mem.HeapAlloc)
+}
+
+// A PullConsumer's limit is fixed, so this test has no small size. It runs in real time
+// because of the sockets.
+func TestGrowthOfTheHeapOfAStalledConsumer(t *testing.T) {
+	if !*growthLarge {
+		t.Skip("needs -growth.large")
+	}
+	const queues, size, limit = 500, 2 << 20, 256 << 20
+	kinds := []struct {
+		name  string
+		start func(t *testing.T, c *pocketmq.Cluster, group string)
+	}{
+		{"push", func(t *testing.T, c *pocketmq.Cluster, group string) {
+			release := make(chan struct{})
+			co := consumer(t, c, pocketmq.ConsumerConfig{
+				Group: group, Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Concurrency: 1,
+				Handler: func(context.Context, []*pocketmq.MessageExt) error { <-release; return nil },
+			})
+			t.Cleanup(func() { close(release); assert.NoError(t, co.Close()) })
+		}},
+		{"pull", func(t *testing.T, c *pocketmq.Cluster, group string) {
+			co := puller(t, c, pocketmq.PullConsumerConfig{Group: group, Subscriptions: all("T"), From: pocketmq.FromFirstOffset})
+			t.Cleanup(func() { assert.NoError(t, co.Close()) })
+		}},
+	}
+	body := make([]byte, size)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(body) // never fails
+	for name, transport := range map[string]func() pocketmq.Transport{"memory": func() pocketmq.Transport { return pocketmq.InMemory() }, "tcp": overTCP} {
+		for _, kind := range kinds {
+			t.Run(name+"/"+kind.name, func(t *testing.T) {
+				c := run(t, pocketmq.ClusterConfig{Transport: transport(), Topics: map[string]int{"T": queues}})
+				p := producer(t, c, pocketmq.ProducerConfig{CompressOver: -1})
+				before := liveHeap()
+				assertHeap := func(t *testing.T) {
+					require.Eventually(t, func() bool { return liveHeap()-before >= limit/2 }, time.Minute, 10*time.Millisecond)
+					var peak int64
+					for end := time.Now().Add(2 * time.Second); time.Now().Before(end); {
+						peak = max(peak, liveHeap()-before)
+					}
+					t.Logf("the heap grew by %d MiB", peak>>20)
+					assert.LessOrEqual(t, peak, int64(limit*3/2))
+				}
+				t.Run("sent during long polls", func(t *testing.T) {
+					kind.start(t, c, "early")
+					for range queues {
+						_, err := p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: body})
+						require.NoError(t, err)
+					}
+					assertHeap(t)
+				})
+				t.Run("sent before the start", func(t *testing.T) {
+					kind.start(t, c, "late")
+					assertHeap(t)
+				})
+			})
+		}
 	}
 }
 
@@ -93,11 +156,10 @@ func TestGrowthOfAConsumerWithItsTopics(t *testing.T) {
 	assertLinear(t, "bytes allocated by the close", end, end10)
 }
 
-// Every member rebalances at each change, so the test counts the cost of one change.
-func TestGrowthOfAMembershipChangeWithTheGroup(t *testing.T) {
+func TestGrowthOfJoinsAndDepartures(t *testing.T) {
 	measure := func(n int) (join, leave uint64) {
 		synctest.Test(t, func(t *testing.T) {
-			c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": growthSize(32, 256)}})
+			c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": growthSize(64, 256)}})
 			members := make([]*pocketmq.Consumer, n)
 			join = bytesAllocatedBy(func() {
 				for i := range members {
@@ -111,13 +173,12 @@ func TestGrowthOfAMembershipChangeWithTheGroup(t *testing.T) {
 					synctest.Wait()
 				}
 			})
-			t.Logf("%d members: %d bytes to join, %d to leave", n, join, leave)
 		})
-		return join / uint64(n), leave / uint64(n)
+		return join, leave
 	}
 	n := growthSize(3, 20)
 	join, leave := measure(n)
 	join10, leave10 := measure(10 * n)
-	assertLinear(t, "bytes allocated per join", join, join10)
-	assertLinear(t, "bytes allocated per departure", leave, leave10)
+	assertLinear(t, "bytes allocated by the joins", join, join10)
+	assertLinear(t, "bytes allocated by the departures", leave, leave10)
 }

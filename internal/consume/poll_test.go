@@ -3,6 +3,7 @@ package consume
 import (
 	"context"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -239,4 +240,20 @@ func TestProcessQueueJumps(t *testing.T) {
 	p.put(records(0, 2), 2)
 	assert.Equal(t, offsetsBetween(0, 2), take(&p, 100))
 	assert.Equal(t, int64(2), p.commit())
+}
+
+func TestAnEngineThatIsNeverPolledStaysWithinMaxCachedTotal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const queues, size, limit = 40, 16 << 10, 128 << 10
+		w := newWorld(t, "a")
+		w.topic(testTopic, "a", queues)
+		for id := range queues {
+			w.send(queueOf("a", id), strings.Repeat("x", size))
+		}
+		e, _ := w.poller("c1", func(c *Config) { c.MaxCachedTotal = limit })
+		start(t, e)
+		time.Sleep(time.Minute)
+		assert.InDelta(t, limit, e.Status().Received*size, limit/2)
+		assert.Len(t, pollAll(t, e, 10), queues)
+	})
 }

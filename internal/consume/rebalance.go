@@ -174,6 +174,7 @@ func (r *run) rebalanceLoop(last outcome) {
 	defer ticker.Stop()
 	retry := time.NewTimer(0)
 	defer retry.Stop()
+	var held heldSnapshot
 	for {
 		if wait, any := r.retryAfter(last); any {
 			retry.Reset(wait)
@@ -195,7 +196,7 @@ func (r *run) rebalanceLoop(last outcome) {
 			why = retried
 		case <-ticker.C:
 		}
-		before := r.heldByTopic()
+		before := r.snapshotHeld(held)
 		asks := r.openAsks()
 		next := r.round(r.ctx, &round{asked: topicsOf(asks)})
 		if r.ctx.Err() != nil {
@@ -205,14 +206,12 @@ func (r *run) rebalanceLoop(last outcome) {
 			r.log.Warn("rebalance not settled, trying again", "delay", r.cfg.RebalanceRetry, "error", next.err)
 		}
 		last = next
-		after := r.heldByTopic()
-		for topic := range before {
-			if _, held := after[topic]; !held {
-				after[topic] = nil
+		if held = r.snapshotHeld(before); held.changes != before.changes {
+			topics := slices.AppendSeq(slices.Collect(maps.Keys(before.byTopic)), maps.Keys(held.byTopic))
+			slices.Sort(topics)
+			for _, topic := range slices.Compact(topics) {
+				r.report(topic, before.byTopic[topic], why)
 			}
-		}
-		for _, topic := range slices.Sorted(maps.Keys(after)) {
-			r.report(topic, before[topic], why)
 		}
 		r.settle(asks, next)
 	}
@@ -251,9 +250,11 @@ func (r *run) report(topic string, before []message.Queue, why reasons) {
 // round lets go of topics that are not subscribed any more, tells brokers of
 // subscriptions that have changed, and rebalances every topic once.
 func (r *run) round(ctx context.Context, rd *round) outcome {
-	rd.down, rd.detours, rd.members = make(map[string]error), make(detours), make(map[string][]string)
+	rd.down, rd.detours, rd.members = make(map[string]error), make(detours), r.lists
+	clear(rd.members)
 	out := outcome{topics: make(map[string]error)}
-	rd.failed, rd.served, rd.popped = make(map[string]bool), make(map[string]bool), make(map[message.Queue]bool)
+	rd.failed, rd.served, rd.popped = make(map[string]bool), r.served, make(map[message.Queue]bool)
+	clear(rd.served)
 	var errs []error
 	served, fatal := false, false // some topic of the user's; a failure that is no broker's
 	r.release(ctx)
@@ -318,6 +319,9 @@ func (r *run) round(ctx context.Context, rd *round) outcome {
 // route returns the cached route, or looks it up unless that is known to fail;
 // fresh looks it up anyway.
 func (r *run) route(ctx context.Context, topic string, fresh bool, fails error) (*client.Route, error) {
+	if route := r.cfg.Client.Cached(topic); route != nil && !fresh {
+		return route, nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, routeTimeout)
 	defer cancel()
 	if fresh {
@@ -541,16 +545,27 @@ func (r *run) askMembers(ctx context.Context, rd *round, broker string) ([]strin
 		if err != nil {
 			return err
 		}
-		members = slices.Clone(resp.ClientIDs)
+		members = resp.ClientIDs
 		return nil
 	})
 	if err != nil && !client.IsServerError(err) {
 		return nil, err
 	}
-	rebalance.SortMembers(members)
-	members = slices.Compact(members)
-	rd.members[broker] = members
-	return members, nil
+	rd.members[broker] = sortedMembers(members)
+	return rd.members[broker], nil
+}
+
+// sortedMembers returns ids in the order of rebalance.SortMembers, each once. It does not
+// copy a list that is like that already, as those of PocketMQ's brokers are.
+func sortedMembers(ids []string) []string {
+	for i := 1; i < len(ids); i++ {
+		if (message.Queue{Topic: ids[i-1]}).Compare(message.Queue{Topic: ids[i]}) >= 0 {
+			ids = slices.Clone(ids)
+			rebalance.SortMembers(ids)
+			return slices.Compact(ids)
+		}
+	}
+	return ids
 }
 
 // take starts to consume a queue.

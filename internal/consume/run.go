@@ -55,6 +55,8 @@ type run struct {
 	greeted map[string]int64         // broker group -> the latest change of the subscriptions that it was told
 	told    int64                    // the latest change that all were told, those that failed aside
 	lister  string                   // the broker group that listed the members last
+	lists   map[string][]string      // round.members, reused because every change of members causes a round
+	served  map[string]bool          // round.served, likewise
 	unknown map[string]bool          // topics without a route, reported
 	checked map[string]checkedShares // by topic: the latest look at a strategy's shares
 	absent  map[string]string        // by topic: assigned queues that no route shows, reported
@@ -73,6 +75,7 @@ type run struct {
 	lockless   map[string]bool                         // broker groups that did not answer for locks; reported
 	held       map[message.Queue]*heldQueue            // what is consumed
 	byTopic    map[string]map[message.Queue]*heldQueue // held, by topic
+	changes    uint64                                  // counts the changes of held
 	leaving    map[*heldQueue]bool                     // dropped, last offset not committed yet, or still locked
 	draining   map[message.Queue]*heldQueue            // dropped, handlers still run
 	asked      map[message.Queue]bool                  // wanted locks of which no answer tells whether they are granted
@@ -157,6 +160,8 @@ func newRun(cfg *Config, subs *subscriptions, base context.Context, now time.Tim
 		retiring:   make(map[string]int),
 		spare:      make(map[string]bool),
 		lockless:   make(map[string]bool),
+		lists:      make(map[string][]string),
+		served:     make(map[string]bool),
 		unknown:    make(map[string]bool),
 		checked:    make(map[string]checkedShares),
 		absent:     make(map[string]string),
@@ -383,11 +388,13 @@ func (r *run) holdLocked(h *heldQueue) {
 		r.byTopic[q.Topic] = make(map[message.Queue]*heldQueue)
 	}
 	r.held[q], r.byTopic[q.Topic][q] = h, h
+	r.changes++
 }
 
 // unholdLocked undoes holdLocked.
 func (r *run) unholdLocked(q message.Queue) {
 	delete(r.held, q)
+	r.changes++
 	if delete(r.byTopic[q.Topic], q); len(r.byTopic[q.Topic]) == 0 {
 		delete(r.byTopic, q.Topic)
 	}

@@ -25,6 +25,10 @@ var errStrategy = errors.New("allocation strategy")
 // nobody consumes %RETRY% queues that no list names; see listed.
 func (r *run) allocate(queues []message.Queue, members []string) (share []message.Queue, err error) {
 	strategy := r.cfg.Strategy
+	if strategy == rebalance.Averagely || strategy == rebalance.AveragelyByCircle {
+		// These go by position alone, so they need no copies, namespace or checks.
+		return strategy.Allocate(r.cfg.Group, r.cfg.ClientID, queues, members)
+	}
 	if !r.enter() {
 		return nil, protocol.ErrClosed
 	}

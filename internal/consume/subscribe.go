@@ -268,18 +268,28 @@ func (r *run) rest(ctx context.Context, topic string) (running int) {
 	}
 }
 
-// heldByTopic returns the queues held, by topic, sorted.
-func (r *run) heldByTopic() map[string][]message.Queue {
-	byTopic := make(map[string][]message.Queue)
+// heldSnapshot is the held queues at one time.
+type heldSnapshot struct {
+	changes uint64                     // run.changes at that time
+	byTopic map[string][]message.Queue // sorted
+}
+
+// snapshotHeld returns the held queues. That is last if they have not changed since.
+func (r *run) snapshotHeld(last heldSnapshot) heldSnapshot {
 	r.mu.Lock()
-	for q := range r.held {
-		byTopic[q.Topic] = append(byTopic[q.Topic], q)
+	if r.changes == last.changes {
+		r.mu.Unlock()
+		return last
+	}
+	now := heldSnapshot{r.changes, make(map[string][]message.Queue, len(r.byTopic))}
+	for topic, held := range r.byTopic {
+		now.byTopic[topic] = slices.AppendSeq(make([]message.Queue, 0, len(held)), maps.Keys(held))
 	}
 	r.mu.Unlock()
-	for _, queues := range byTopic {
+	for _, queues := range now.byTopic {
 		slices.SortFunc(queues, message.Queue.Compare)
 	}
-	return byTopic
+	return now
 }
 
 // dropUnsubscribed lets go of the queues of topics that are not subscribed any

@@ -126,7 +126,8 @@ func (s *subscriptions) get(topic string) (subscription, bool) {
 func (s *subscriptions) all() []subscription {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.SortedFunc(maps.Values(s.byTopic), func(a, b subscription) int {
+	all := slices.AppendSeq(make([]subscription, 0, len(s.byTopic)), maps.Values(s.byTopic))
+	slices.SortFunc(all, func(a, b subscription) int {
 		switch {
 		case a.internal == b.internal:
 			return cmp.Compare(a.topic, b.topic)
@@ -135,13 +136,16 @@ func (s *subscriptions) all() []subscription {
 		}
 		return 1
 	})
+	return all
 }
 
 // topics returns the topics of every subscription, sorted.
 func (s *subscriptions) topics() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.Sorted(maps.Keys(s.byTopic))
+	topics := slices.AppendSeq(make([]string, 0, len(s.byTopic)), maps.Keys(s.byTopic))
+	slices.Sort(topics)
+	return topics
 }
 
 // hidden returns the internal topics.

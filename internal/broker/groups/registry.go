@@ -104,6 +104,8 @@ type group struct {
 	passive         bool
 	registrations   map[uint64]*registration // by session
 	clients         map[string]int           // client id -> its registrations, at least 1
+	ids             []string                 // the keys of clients, sorted
+	byAge           []*registration          // the values of registrations, oldest session first
 	subscribedBytes int                      // bytes of the subscriptions of all registrations
 	view            *view                    // never nil
 }
@@ -263,8 +265,7 @@ func (g *Registry) joinLocked(now time.Time, sessionID uint64, s *session, clien
 			change.Joined = []string{clientID}
 		}
 		reg = &registration{clientID: clientID, order: s.order, joined: now}
-		gr.registrations[sessionID] = reg
-		gr.clients[clientID]++
+		gr.add(sessionID, reg)
 		s.consumers[name] = struct{}{}
 	}
 	known := len(change.Joined)+len(change.Replaced) == 0
@@ -430,7 +431,7 @@ func (g *Registry) Members(name string) []string {
 	if gr == nil {
 		return nil
 	}
-	return slices.Sorted(maps.Keys(gr.clients))
+	return slices.Clone(gr.ids)
 }
 
 // Producers scans all sessions for a producer group's distinct client ids, sorted.
@@ -457,7 +458,7 @@ func (g *Registry) Snapshot(name string) (Group, bool) {
 	}
 	snap := Group{Name: name, Model: gr.view.model, From: gr.from, Passive: gr.passive}
 	members := gr.members()
-	for _, id := range slices.Sorted(maps.Keys(members)) {
+	for _, id := range gr.ids {
 		at := members[id]
 		reg := gr.registrations[at]
 		snap.Members = append(snap.Members, Member{
@@ -505,16 +506,30 @@ func (gr *group) newDuplicate(now time.Time, reg *registration) *Duplicate {
 	return &Duplicate{ClientID: reg.clientID, Older: reg.remote, Newer: newest.remote}
 }
 
+// add enters a session's new registration.
+func (gr *group) add(sessionID uint64, reg *registration) {
+	gr.registrations[sessionID] = reg
+	at, _ := slices.BinarySearchFunc(gr.byAge, reg, func(a, b *registration) int { return cmp.Compare(a.order, b.order) })
+	gr.byAge = slices.Insert(gr.byAge, at, reg)
+	if gr.clients[reg.clientID]++; gr.clients[reg.clientID] == 1 {
+		at, _ := slices.BinarySearch(gr.ids, reg.clientID)
+		gr.ids = slices.Insert(gr.ids, at, reg.clientID)
+	}
+}
+
 // remove deletes a session's registration and reports whether it was its client's last.
 func (gr *group) remove(sessionID uint64) bool {
 	reg := gr.registrations[sessionID]
 	clientID := reg.clientID
 	gr.subscribedBytes -= reg.bytes
 	delete(gr.registrations, sessionID)
+	gr.byAge = slices.DeleteFunc(gr.byAge, func(r *registration) bool { return r == reg })
 	if gr.clients[clientID]--; gr.clients[clientID] > 0 {
 		return false
 	}
 	delete(gr.clients, clientID)
+	at, _ := slices.BinarySearch(gr.ids, clientID)
+	gr.ids = slices.Delete(gr.ids, at, at+1)
 	return true
 }
 
@@ -523,10 +538,8 @@ func (gr *group) peers() []protocol.Handler {
 	if gr.view.model == protocol.Broadcasting {
 		return nil
 	}
-	regs := slices.Collect(maps.Values(gr.registrations))
-	slices.SortFunc(regs, func(a, b *registration) int { return cmp.Compare(a.order, b.order) })
-	peers := make([]protocol.Handler, 0, len(regs))
-	for _, reg := range regs {
+	peers := make([]protocol.Handler, 0, len(gr.byAge))
+	for _, reg := range gr.byAge {
 		if reg.peer != nil {
 			peers = append(peers, reg.peer)
 		}

@@ -27,9 +27,23 @@ func sameFilter(a, b protocol.Subscription) bool {
 // agree, because each member reads only its own queues, with its own filter. The
 // text gives an example of each variant, or is "".
 func (g *Registry) Differ(name string) (bool, string) {
+	if g.agree(name) {
+		return false, ""
+	}
 	snap, _ := g.Snapshot(name)
 	how := Differ(name, snap.Members)
 	return how != "", how
+}
+
+// agree reports whether all of a group's sessions are of one kind. That usual case needs
+// no snapshot.
+func (g *Registry) agree(name string) bool {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	gr := g.consumers[name]
+	return gr == nil || !slices.ContainsFunc(gr.byAge, func(reg *registration) bool {
+		return !reg.kind.known || reg.kind != gr.byAge[0].kind
+	})
 }
 
 // Limits on the client data in Differ's text.
