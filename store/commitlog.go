@@ -48,6 +48,7 @@ type commitLog struct {
 	epoch atomic.Int64
 
 	readers atomic.Bool // records were read since the last roll
+	buffers sync.Pool   // of *[]byte: see recycle
 
 	written atomic.Int64
 	synced  atomic.Int64
@@ -83,19 +84,15 @@ func (c *commitLog) startFile(now int64) error {
 	return c.commit()
 }
 
-// Memory reserved for a file: its size, up to a limit, and room for the group
-// that fills it.
-const (
-	maxReserve    = 16 << 20
-	reserveBeyond = 128 << 10
-)
-
 // begin starts a batch of entries, in a new file when the last one is full.
 func (c *commitLog) begin(now int64) error {
 	if c.active == nil || c.active.size.Load() > c.fileSize {
 		if err := c.roll(now); err != nil {
 			return err
 		}
+	}
+	if f := c.active; f.buffer == nil && f.size.Load() > reserveFrom {
+		c.reserve(f, f)
 	}
 	c.beginFile()
 	return nil
@@ -173,10 +170,7 @@ func (c *commitLog) roll(now int64) error {
 	}
 	if old != nil {
 		old.index.Store(&sparseIndex{offsets: old.offsets, size: old.size.Load()})
-		// Where one file was filled, another will be. The last group may go
-		// beyond the limit.
-		entries := int(c.written.Load() - old.base + 2)
-		reserveWal(f.log.Load(), int(min(c.fileSize, maxReserve)+reserveBeyond), entries+entries/8)
+		c.reserve(f, old) // where one file was filled, another will be
 	}
 	c.addFile(f)
 	return nil
@@ -307,6 +301,7 @@ func (c *commitLog) retire() error {
 			return err
 		}
 		c.disk.finished(f.path)
+		c.recycle(f)
 	}
 	return nil
 }
@@ -325,6 +320,7 @@ func (c *commitLog) closeFiles(how func(*logFile) error) error {
 	if files := c.files.Load(); files != nil {
 		for _, f := range *files {
 			errs = append(errs, how(f))
+			f.buffer = nil
 		}
 	}
 	c.blocks.close()
@@ -372,7 +368,7 @@ func (c *commitLog) scan(from, to int64, yield func(logEntry) error) error {
 // readOne reads one record, from memory if it is in the file being written.
 func (c *commitLog) readOne(pos int64) (rec []byte, err error) {
 	if f := c.active; f != nil && pos >= f.base {
-		entry, err := f.log.Load().Read(uint64(pos - f.base + 2))
+		entry, err := f.memory().Read(uint64(pos - f.base + 2))
 		return recordOf(entry), err
 	}
 	err = c.scan(pos, pos, func(e logEntry) error {
@@ -526,7 +522,7 @@ func (c *commitLog) noteReader() {
 // readMemory appends records to out for as long as the wal of the file is
 // open, and returns for how many units it did.
 func (f *logFile) readMemory(units []unit, out *[][]byte) (int, error) {
-	log := f.log.Load()
+	log := f.memory()
 	if log == nil {
 		return 0, nil
 	}

@@ -58,6 +58,10 @@ type logFile struct {
 	// log serves reads from memory. It is there for the file that is being
 	// written, and for older ones until they are synced.
 	log atomic.Pointer[wal.Log]
+	// buffer is the memory reserved for log; nil while there is none. The leader sets it, and
+	// the flusher takes it when the file is full. lent means that readers may refer to it.
+	buffer *[]byte
+	lent   atomic.Bool
 	// rw is our own handle: fsync through it does not lock the wal, and the
 	// segment is cut through it. It lives as long as log. Replaced only by the
 	// flusher, or by whoever closes the store.

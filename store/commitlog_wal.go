@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"reflect"
+	"sync"
 
 	"github.com/tidwall/wal"
 )
@@ -49,26 +50,41 @@ func closeWalUnsynced(log *wal.Log) error {
 	return (*f).Close()
 }
 
-// reserveWal preallocates the buffers of an empty wal and reports whether it could. Call it
-// before the wal is shared.
-//
-// The wal has no option for this. Its buffers grow by 25% at a time, which allocates five to
-// six bytes per byte written and pauses for milliseconds at 4 MiB.
-func reserveWal(log *wal.Log, bytes, entries int) bool {
-	segments := reflect.ValueOf(log).Elem().FieldByName("segments")
-	if segments.Kind() != reflect.Slice || segments.Len() != 1 || segments.Index(0).Kind() != reflect.Pointer {
-		return false
+// walBuffers returns the fields that hold the entries of a wal and their positions, and
+// the lock that guards them. ok is false if the wal's layout changed.
+func walBuffers(log *wal.Log) (data *[]byte, ends reflect.Value, mu *sync.RWMutex, ok bool) {
+	fields := reflect.ValueOf(log).Elem()
+	segments, lock := fields.FieldByName("segments"), fields.FieldByName("mu")
+	if !lock.IsValid() || lock.Type() != reflect.TypeFor[sync.RWMutex]() ||
+		segments.Kind() != reflect.Slice || segments.Len() != 1 || segments.Index(0).Kind() != reflect.Pointer {
+		return nil, ends, nil, false
 	}
 	segment := segments.Index(0).Elem()
 	if segment.Kind() != reflect.Struct {
+		return nil, ends, nil, false
+	}
+	bytes, ends := segment.FieldByName("ebuf"), segment.FieldByName("epos")
+	if !bytes.IsValid() || bytes.Type() != reflect.TypeFor[[]byte]() || ends.Kind() != reflect.Slice {
+		return nil, ends, nil, false
+	}
+	ends = reflect.NewAt(ends.Type(), ends.Addr().UnsafePointer()).Elem()
+	return (*[]byte)(bytes.Addr().UnsafePointer()), ends, (*sync.RWMutex)(lock.Addr().UnsafePointer()), true
+}
+
+// reserveWal moves the entries of a wal into buf, makes room for the positions of more
+// entries, and reports whether it could. Only the wal's writer may call it.
+//
+// The wal has no option for this. Its buffers grow by 25% at a time, which allocates five to
+// six bytes per byte written and pauses for milliseconds at 4 MiB.
+func reserveWal(log *wal.Log, buf []byte, more int) bool {
+	data, ends, mu, ok := walBuffers(log)
+	if !ok || len(*data) > cap(buf) {
 		return false
 	}
-	data, ends := segment.FieldByName("ebuf"), segment.FieldByName("epos")
-	if !data.IsValid() || data.Type() != reflect.TypeFor[[]byte]() || data.Len() != 0 ||
-		!ends.IsValid() || ends.Kind() != reflect.Slice || ends.Len() != 0 {
-		return false
-	}
-	*(*[]byte)(data.Addr().UnsafePointer()) = make([]byte, 0, bytes)
-	reflect.NewAt(ends.Type(), ends.Addr().UnsafePointer()).Elem().Set(reflect.MakeSlice(ends.Type(), 0, entries))
+	buf = append(buf[:0], *data...)
+	mu.Lock()
+	defer mu.Unlock()
+	*data = buf
+	ends.Grow(more)
 	return true
 }

@@ -33,7 +33,7 @@ func TestWalWritesIntoReservedMemory(t *testing.T) {
 	log, err := wal.Open(t.TempDir(), walOptions())
 	require.NoError(t, err)
 	defer func() { require.NoError(t, log.Close()) }()
-	require.True(t, reserveWal(log, 1<<20, 1000), "this version of the wal is another one: see reserveWal")
+	require.True(t, reserveWal(log, make([]byte, 1<<20), 1000), "this version of the wal is another one: see reserveWal")
 	var batch wal.Batch
 	next := uint64(1)
 	write := func() {
@@ -58,7 +58,7 @@ func TestWalWritesIntoReservedMemory(t *testing.T) {
 		require.NoError(t, err)
 		assert.Equal(t, fmt.Sprintf("entry %d", i), string(entry))
 	}
-	assert.False(t, reserveWal(log, 1, 1), "a wal with entries is left alone")
+	assert.False(t, reserveWal(log, make([]byte, 1), 1), "the entries do not fit")
 }
 
 // Without it the memory of the file being written is copied again and again.

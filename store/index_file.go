@@ -70,7 +70,7 @@ func (x *keyIndex) writeRun(t *keyTable) (*keyRun, error) {
 		m = new(runScratch)
 	}
 	defer x.scratch.Put(m)
-	m.entries = m.entries[:0]
+	m.entries = slices.Grow(m.entries[:0], t.entries)
 	for _, piece := range t.pieces() {
 		m.entries = append(m.entries, piece...)
 	}

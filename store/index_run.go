@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"io"
 	"math"
+	"slices"
 	"sort"
 	"sync/atomic"
 )
@@ -70,6 +71,7 @@ func (r *keyRun) fits(blocks uint32) bool {
 func appendRun(dst []byte, s keySpan, sorted []keyEntry) (blocks []byte, fences []uint32) {
 	be := binary.BigEndian
 	start := len(dst)
+	dst = slices.Grow(dst, (1+int(dataBlocks(len(sorted))))*blockSize)
 	dst = be.AppendUint32(dst, runMagic)
 	dst = be.AppendUint32(dst, runVersion)
 	dst = be.AppendUint32(dst, uint32(s.entries))

@@ -168,7 +168,7 @@ func (c *commitLog) record(position int64) ([]byte, error) {
 		return nil, ErrNoRecord
 	}
 	f := files[i]
-	if log := f.log.Load(); log != nil {
+	if log := f.memory(); log != nil {
 		entry, err := log.Read(uint64(position - f.base + 2))
 		if err == nil {
 			if rec := recordOf(entry); rec != nil {

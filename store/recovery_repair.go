@@ -236,7 +236,7 @@ func (c *commitLog) repair(probe bool) error {
 // restore writes the entries of a file from a position on once more, from the
 // memory of its wal, and the header with the first of them.
 func (c *commitLog) restore(f *logFile, from int64) error {
-	log := f.log.Load()
+	log := f.memory()
 	if log == nil || f.size.Load() == 0 {
 		return nil // synced, or nothing is in it
 	}

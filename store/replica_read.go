@@ -83,7 +83,7 @@ func (c *commitLog) readFrom(from int64, maxBytes int) (LogBatch, error) {
 // readMemoryFrom reads records as long as the wal of the file is open; done is
 // whether that was enough.
 func (f *logFile) readMemoryFrom(b *LogBatch, end int64, maxBytes int) (done bool, err error) {
-	log := f.log.Load()
+	log := f.memory()
 	if log == nil {
 		return false, nil
 	}
