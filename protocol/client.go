@@ -113,13 +113,23 @@ func (q *UnregisterClientRequest) Info() Info {
 type UnregisterClientResponse struct{}
 
 // GetConsumerListRequest asks for the members of a consumer group.
-type GetConsumerListRequest struct{ Group string }
+type GetConsumerListRequest struct {
+	Group string
+	// RankOf is a client id. If it is a member's, PocketMQ's broker responds with its rank
+	// instead of the list. RocketMQ ignores the field.
+	RankOf string
+}
 
 func (*GetConsumerListRequest) response(*GetConsumerListResponse) {}
 func (q *GetConsumerListRequest) Info() Info                      { return Info{Code: CodeGetConsumerList, Group: q.Group} }
 
 // GetConsumerListResponse lists each member's client id once, in no order.
-type GetConsumerListResponse struct{ ClientIDs []string }
+type GetConsumerListResponse struct {
+	ClientIDs []string
+	// If Members is positive, ClientIDs is empty. The group has that many members, and Rank
+	// is the index of the request's RankOf in the order of rebalance.SortMembers.
+	Rank, Members int
+}
 
 // NotifyConsumerIDsChangedRequest names the group that changed.
 type NotifyConsumerIDsChangedRequest struct {

@@ -19,18 +19,22 @@ type averagely struct{}
 
 func (averagely) Name() string { return "AVG" }
 
-func (averagely) Allocate(group, self string, queues []message.Queue, members []string) ([]message.Queue, error) {
+func (s averagely) Allocate(group, self string, queues []message.Queue, members []string) ([]message.Queue, error) {
 	if err := check(group, self, queues, members); err != nil {
 		return nil, err
 	}
-	i := slices.Index(members, self)
-	if i < 0 {
-		return nil, nil
+	return s.ShareAt(slices.Index(members, self), len(members), queues), nil
+}
+
+// ShareAt is Allocate for the member with index i. Consumers use it to do without the list.
+func (averagely) ShareAt(i, members int, queues []message.Queue) []message.Queue {
+	if i < 0 || i >= members {
+		return nil
 	}
-	size, extra := len(queues)/len(members), len(queues)%len(members)
+	size, extra := len(queues)/members, len(queues)%members
 	start := i*size + min(i, extra)
 	if i < extra {
 		size++
 	}
-	return slices.Clone(queues[start : start+size : start+size]), nil
+	return slices.Clone(queues[start : start+size : start+size])
 }

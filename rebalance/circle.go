@@ -19,17 +19,21 @@ type averagelyByCircle struct{}
 
 func (averagelyByCircle) Name() string { return "AVG_BY_CIRCLE" }
 
-func (averagelyByCircle) Allocate(group, self string, queues []message.Queue, members []string) ([]message.Queue, error) {
+func (s averagelyByCircle) Allocate(group, self string, queues []message.Queue, members []string) ([]message.Queue, error) {
 	if err := check(group, self, queues, members); err != nil {
 		return nil, err
 	}
-	i := slices.Index(members, self)
-	if i < 0 || i >= len(queues) {
-		return nil, nil
+	return s.ShareAt(slices.Index(members, self), len(members), queues), nil
+}
+
+// ShareAt is Allocate for the member with index i. Consumers use it to do without the list.
+func (averagelyByCircle) ShareAt(i, members int, queues []message.Queue) []message.Queue {
+	if i < 0 || i >= min(members, len(queues)) {
+		return nil
 	}
-	share := make([]message.Queue, 0, (len(queues)-i-1)/len(members)+1)
-	for ; i < len(queues); i += len(members) {
-		share = append(share, queues[i])
+	share := make([]message.Queue, (len(queues)-i-1)/members+1)
+	for n := range share {
+		share[n] = queues[i+n*members]
 	}
-	return share, nil
+	return share
 }

@@ -27,8 +27,13 @@ func clientCommands() []codec {
 
 		// Java: ConsumerManageProcessor.getConsumerListByGroup.
 		define(spec{to: toBroker},
-			func(b *binder, q *protocol.GetConsumerListRequest) { b.text("consumerGroup", &q.Group) },
+			func(b *binder, q *protocol.GetConsumerListRequest) {
+				b.text("consumerGroup", &q.Group)
+				b.text(fieldRankOf, &q.RankOf, omitZero)
+			},
 			func(b *binder, r *protocol.GetConsumerListResponse) {
+				b.int(fieldRank, &r.Rank, omitZero)
+				b.int(fieldMembers, &r.Members, omitZero)
 				b.object(
 					func(w *writer) { w.texts("consumerIdList", r.ClientIDs) },
 					func(v Value) { r.ClientIDs = textsOf(v.Get("consumerIdList")) })

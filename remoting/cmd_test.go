@@ -131,7 +131,7 @@ func examplesOf() []example {
 			Consumers: []protocol.ConsumerData{{Group: "G", Model: protocol.Broadcasting, From: protocol.ConsumeFromTime, Passive: true, UnitMode: true, Subscriptions: []protocol.Subscription{sub}}},
 		}, protocol.HeartbeatResponse{SubscriptionsWanted: true}),
 		exchange(protocol.UnregisterClientRequest{ClientID: "id", ProducerGroup: "P", ConsumerGroup: "G"}, protocol.UnregisterClientResponse{}),
-		exchange(protocol.GetConsumerListRequest{Group: "G"}, protocol.GetConsumerListResponse{ClientIDs: []string{"b", "a"}}),
+		exchange(protocol.GetConsumerListRequest{Group: "G", RankOf: "b"}, protocol.GetConsumerListResponse{ClientIDs: []string{"b", "a"}, Rank: 1, Members: 2}),
 		exchange(protocol.QueryConsumerOffsetRequest{Group: "G", Topic: "T", QueueID: 1, CommittedOnly: true}, protocol.QueryConsumerOffsetResponse{Offset: 7, Epoch: 2}),
 		exchange(protocol.UpdateConsumerOffsetRequest{Epoch: 3, Group: "G", Topic: "T", QueueID: 1, Offset: 12345678901, Oneway: true}, protocol.UpdateConsumerOffsetResponse{Ignored: true}),
 		exchange(protocol.GetMaxOffsetRequest{Topic: "T", QueueID: 1}, protocol.GetMaxOffsetResponse{Offset: 7}),

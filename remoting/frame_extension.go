@@ -12,6 +12,9 @@ const (
 	fieldLeft    = "pmq.left"
 	fieldEpoch   = "pmq.epoch"
 	fieldElected = "pmq.elected"
+	fieldRankOf  = "pmq.rankOf"
+	fieldRank    = "pmq.rank"
+	fieldMembers = "pmq.members"
 
 	fieldToCluster = "pmq.cluster"
 	fieldToBroker  = "pmq.broker"

@@ -70,7 +70,7 @@ type round struct {
 	names   error                  // no name server answered: none is asked again in this round
 	down    map[string]error       // broker groups that did not answer: not asked again in this round
 	detours detours                // around masters that could not be reached in this round
-	members map[string][]string    // by the broker group that listed them
+	members map[string]membership  // by the broker group that listed them
 	refused bool                   // another member has the lock of a queue that is ours now
 	failed  map[string]bool        // broker groups with a queue that could not be settled
 	popped  map[message.Queue]bool // queues that a broker has assigned for POP
@@ -411,7 +411,7 @@ func (r *run) share(ctx context.Context, rd *round, route *client.Route, sub sub
 	// Differs: Java asks every strategy about the retry topic. One of the user's
 	// that does not expect it would leave failed messages to nobody.
 	if sub.internal && !rebalance.BuiltIn(r.cfg.Strategy) {
-		return rebalance.Averagely.Allocate(r.cfg.Group, r.cfg.ClientID, route.Subscribe, members)
+		return rebalance.Averagely.Allocate(r.cfg.Group, r.cfg.ClientID, route.Subscribe, members.ids)
 	}
 	switch {
 	case !sub.internal && r.cfg.BrokerAssignment:
@@ -419,12 +419,14 @@ func (r *run) share(ctx context.Context, rd *round, route *client.Route, sub sub
 	case !sub.internal && r.cfg.Pop:
 		return popQueues(route), nil
 	}
-	share, err := r.allocate(route.Subscribe, members)
-	if err != nil {
+	var share []message.Queue
+	if ranked := r.ranked(); ranked != nil {
+		share = ranked.ShareAt(members.rank, members.count, route.Subscribe)
+	} else if share, err = r.allocate(route.Subscribe, members.ids); err != nil {
 		return nil, err
 	}
 	if !sub.internal {
-		r.noteSpare(Idle{Topic: sub.topic, Members: len(members), Queues: len(route.Subscribe), Strategy: r.cfg.Strategy.Name()}, len(share) == 0)
+		r.noteSpare(Idle{Topic: sub.topic, Members: members.count, Queues: len(route.Subscribe), Strategy: r.cfg.Strategy.Name()}, len(share) == 0)
 	}
 	return share, nil
 }
@@ -472,13 +474,13 @@ func (r *run) expired(topic string, now time.Time) []message.Queue {
 	return queues
 }
 
-// memberList asks a broker of the topic who is in the group, sorted. The broker
+// memberList asks a broker of the topic who is in the group. The broker
 // that answered last is asked first, then the others by name. A list without
 // this member comes from a broker that restarted, or that missed the heartbeat:
 // it gets one, and another broker's list is better. If there is none, all get a
 // heartbeat and are asked again. Differs: Java draws one broker at random and
 // takes what it says.
-func (r *run) memberList(ctx context.Context, rd *round, route *client.Route) ([]string, error) {
+func (r *run) memberList(ctx context.Context, rd *round, route *client.Route) (membership, error) {
 	var brokers []string
 	for _, b := range route.TopicRoute.Brokers {
 		if b.BrokerName == r.lister {
@@ -488,7 +490,7 @@ func (r *run) memberList(ctx context.Context, rd *round, route *client.Route) ([
 		}
 	}
 	if len(brokers) == 0 {
-		return nil, fmt.Errorf("no broker in the route: %w", protocol.ErrNoRoute)
+		return membership{}, fmt.Errorf("no broker in the route: %w", protocol.ErrNoRoute)
 	}
 	for range 2 {
 		var forgot []string
@@ -501,7 +503,7 @@ func (r *run) memberList(ctx context.Context, rd *round, route *client.Route) ([
 				rd.down[broker] = err
 				continue
 			}
-			if slices.Contains(members, r.cfg.ClientID) {
+			if members.rank >= 0 {
 				r.lister = broker
 				r.remind(ctx, rd, forgot)
 				return members, nil
@@ -518,7 +520,7 @@ func (r *run) memberList(ctx context.Context, rd *round, route *client.Route) ([
 			errs = append(errs, fmt.Errorf("%s does not list %q as a member", broker, r.cfg.ClientID))
 		}
 	}
-	return nil, fmt.Errorf("members of group %q: %w", r.cfg.Group, joined(errs))
+	return membership{}, fmt.Errorf("members of group %q: %w", r.cfg.Group, joined(errs))
 }
 
 // remind sends a heartbeat to brokers that do not list this member. What they
@@ -532,40 +534,49 @@ func (r *run) remind(ctx context.Context, rd *round, brokers []string) {
 	}
 }
 
-// askMembers returns the members that a broker lists, sorted, each once. A
-// broker that answers with an error, as RocketMQ does for an unknown group, lists
-// nobody.
-func (r *run) askMembers(ctx context.Context, rd *round, broker string) ([]string, error) {
+// membership is what a broker knows of the group.
+type membership struct {
+	rank  int      // this member's index in ids; -1 if the broker does not list it
+	count int      // of members
+	ids   []string // sorted, each once; may be nil with a rankedStrategy
+}
+
+// askMembers returns the members that a broker lists. A broker that answers with an
+// error, as RocketMQ does for an unknown group, lists nobody. Every member asks at every
+// change, so it requests only its rank if that is all the strategy needs.
+func (r *run) askMembers(ctx context.Context, rd *round, broker string) (membership, error) {
 	if members, ok := rd.members[broker]; ok {
 		return members, nil
 	}
-	var members []string
+	members := membership{rank: -1}
 	err := r.call(ctx, rd.detours, broker, membersTimeout, func(ctx context.Context, conn protocol.Conn) error {
-		resp, err := protocol.Call(ctx, conn, &protocol.GetConsumerListRequest{Group: r.cfg.Group})
+		q := &protocol.GetConsumerListRequest{Group: r.cfg.Group}
+		if r.ranked() != nil {
+			q.RankOf = r.cfg.ClientID
+		}
+		resp, err := protocol.Call(ctx, conn, q)
+		if err == nil && q.RankOf != "" && len(resp.ClientIDs) == 0 {
+			if resp.Rank >= 0 && resp.Rank < resp.Members {
+				members = membership{rank: resp.Rank, count: resp.Members}
+				return nil
+			}
+			q.RankOf = "" // a custom transport may pass on the list only
+			resp, err = protocol.Call(ctx, conn, q)
+		}
 		if err != nil {
 			return err
 		}
-		members = resp.ClientIDs
+		ids := slices.Clone(resp.ClientIDs)
+		rebalance.SortMembers(ids)
+		ids = slices.Compact(ids)
+		members = membership{rank: slices.Index(ids, r.cfg.ClientID), count: len(ids), ids: ids}
 		return nil
 	})
 	if err != nil && !client.IsServerError(err) {
-		return nil, err
+		return membership{}, err
 	}
-	rd.members[broker] = sortedMembers(members)
-	return rd.members[broker], nil
-}
-
-// sortedMembers returns ids in the order of rebalance.SortMembers, each once. It does not
-// copy a list that is like that already, as those of PocketMQ's brokers are.
-func sortedMembers(ids []string) []string {
-	for i := 1; i < len(ids); i++ {
-		if (message.Queue{Topic: ids[i-1]}).Compare(message.Queue{Topic: ids[i]}) >= 0 {
-			ids = slices.Clone(ids)
-			rebalance.SortMembers(ids)
-			return slices.Compact(ids)
-		}
-	}
-	return ids
+	rd.members[broker] = members
+	return members, nil
 }
 
 // take starts to consume a queue.

@@ -55,7 +55,7 @@ type run struct {
 	greeted map[string]int64         // broker group -> the latest change of the subscriptions that it was told
 	told    int64                    // the latest change that all were told, those that failed aside
 	lister  string                   // the broker group that listed the members last
-	lists   map[string][]string      // round.members, reused because every change of members causes a round
+	lists   map[string]membership    // round.members, reused because every change of members causes a round
 	served  map[string]bool          // round.served, likewise
 	unknown map[string]bool          // topics without a route, reported
 	checked map[string]checkedShares // by topic: the latest look at a strategy's shares
@@ -160,7 +160,7 @@ func newRun(cfg *Config, subs *subscriptions, base context.Context, now time.Tim
 		retiring:   make(map[string]int),
 		spare:      make(map[string]bool),
 		lockless:   make(map[string]bool),
-		lists:      make(map[string][]string),
+		lists:      make(map[string]membership),
 		served:     make(map[string]bool),
 		unknown:    make(map[string]bool),
 		checked:    make(map[string]checkedShares),

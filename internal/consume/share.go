@@ -15,6 +15,19 @@ import (
 // errStrategy marks what a strategy did wrong.
 var errStrategy = errors.New("allocation strategy")
 
+// rankedStrategy is a built-in strategy that needs only a member's rank, not the member list.
+type rankedStrategy interface {
+	ShareAt(rank, members int, queues []message.Queue) []message.Queue
+}
+
+// ranked returns the strategy as a rankedStrategy, or nil.
+func (r *run) ranked() rankedStrategy {
+	if s, ok := r.cfg.Strategy.(rankedStrategy); ok && rebalance.BuiltIn(r.cfg.Strategy) {
+		return s
+	}
+	return nil
+}
+
 // allocate asks the strategy for this member's share of a topic's sorted queues. A
 // share that is not part of the queues, or names one twice, is refused, and a
 // panic is an error. A strategy that is not of package rebalance is then asked
@@ -25,10 +38,6 @@ var errStrategy = errors.New("allocation strategy")
 // nobody consumes %RETRY% queues that no list names; see listed.
 func (r *run) allocate(queues []message.Queue, members []string) (share []message.Queue, err error) {
 	strategy := r.cfg.Strategy
-	if strategy == rebalance.Averagely || strategy == rebalance.AveragelyByCircle {
-		// These go by position alone, so they need no copies, namespace or checks.
-		return strategy.Allocate(r.cfg.Group, r.cfg.ClientID, queues, members)
-	}
 	if !r.enter() {
 		return nil, protocol.ErrClosed
 	}

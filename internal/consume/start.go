@@ -63,7 +63,7 @@ func (r *run) planStart(ctx context.Context, rd *round, route *client.Route, sub
 		plan.resumed = r.local.has(func(q message.Queue) bool { return q.Topic == sub.topic && (sub.queues == nil || sub.queues[q]) })
 	default:
 		found := r.findCommits(ctx, rd, queues)
-		if found.any && sub.queues == nil && len(rd.members[r.lister]) > 1 {
+		if found.any && sub.queues == nil && rd.members[r.lister].count > 1 {
 			r.awaitFirstStart(ctx, rd, found.without)
 		}
 		plan.resumed = found.any

@@ -24,6 +24,9 @@ func (h *Handlers) unregisterClient(_ context.Context, session *node.Session, q 
 }
 
 func (h *Handlers) getConsumerList(_ context.Context, _ *node.Session, q *protocol.GetConsumerListRequest) (*protocol.GetConsumerListResponse, error) {
+	if rank, members, ok := h.Members.Rank(q.Group, q.RankOf); ok {
+		return &protocol.GetConsumerListResponse{Rank: rank, Members: members}, nil
+	}
 	ids := h.Members.Members(q.Group)
 	if len(ids) == 0 {
 		return nil, protocol.Errorf(protocol.SystemError, "no consumer for this group, %s", q.Group)

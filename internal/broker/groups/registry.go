@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -104,7 +105,7 @@ type group struct {
 	passive         bool
 	registrations   map[uint64]*registration // by session
 	clients         map[string]int           // client id -> its registrations, at least 1
-	ids             []string                 // the keys of clients, sorted
+	ids             []string                 // the keys of clients, in the order of rebalance.SortMembers
 	byAge           []*registration          // the values of registrations, oldest session first
 	subscribedBytes int                      // bytes of the subscriptions of all registrations
 	view            *view                    // never nil
@@ -434,6 +435,18 @@ func (g *Registry) Members(name string) []string {
 	return slices.Clone(gr.ids)
 }
 
+// Rank returns a client's index in Members and their number, or false if it is no member.
+func (g *Registry) Rank(name, clientID string) (rank, members int, ok bool) {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	gr := g.consumers[name]
+	if gr == nil || gr.clients[clientID] == 0 {
+		return 0, 0, false
+	}
+	rank, _ = gr.find(clientID)
+	return rank, len(gr.ids), true
+}
+
 // Producers scans all sessions for a producer group's distinct client ids, sorted.
 func (g *Registry) Producers(name string) []string {
 	g.mu.RLock()
@@ -506,13 +519,20 @@ func (gr *group) newDuplicate(now time.Time, reg *registration) *Duplicate {
 	return &Duplicate{ClientID: reg.clientID, Older: reg.remote, Newer: newest.remote}
 }
 
+// find is a binary search in ids.
+func (gr *group) find(clientID string) (at int, found bool) {
+	return slices.BinarySearchFunc(gr.ids, clientID, func(a, b string) int {
+		return message.Queue{Topic: a}.Compare(message.Queue{Topic: b})
+	})
+}
+
 // add enters a session's new registration.
 func (gr *group) add(sessionID uint64, reg *registration) {
 	gr.registrations[sessionID] = reg
 	at, _ := slices.BinarySearchFunc(gr.byAge, reg, func(a, b *registration) int { return cmp.Compare(a.order, b.order) })
 	gr.byAge = slices.Insert(gr.byAge, at, reg)
 	if gr.clients[reg.clientID]++; gr.clients[reg.clientID] == 1 {
-		at, _ := slices.BinarySearch(gr.ids, reg.clientID)
+		at, _ := gr.find(reg.clientID)
 		gr.ids = slices.Insert(gr.ids, at, reg.clientID)
 	}
 }
@@ -528,7 +548,7 @@ func (gr *group) remove(sessionID uint64) bool {
 		return false
 	}
 	delete(gr.clients, clientID)
-	at, _ := slices.BinarySearch(gr.ids, clientID)
+	at, _ := gr.find(clientID)
 	gr.ids = slices.Delete(gr.ids, at, at+1)
 	return true
 }
