@@ -173,10 +173,12 @@ func (v *view) units(x *extents, offset int64) ([]byte, error) {
 type queueTable struct {
 	// mu guards all fields. Queues come and go by the holder of Store.mu, or while
 	// the store opens.
-	mu     sync.RWMutex
-	byKey  map[QueueID]*queue
-	list   []*queue // by id; an element is only replaced in a copy
-	vacant []uint32 // ids that the next queues may have
+	mu      sync.RWMutex
+	byKey   map[QueueID]*queue
+	byTopic map[string][]*queue
+	list    []*queue    // by id; see setLocked
+	shared  atomic.Bool // all has returned list; set under the read lock
+	vacant  []uint32    // ids that the next queues may have
 }
 
 func (t *queueTable) get(key QueueID) *queue {
@@ -196,8 +198,8 @@ func (t *queueTable) ensure(topic string, id int) *queue {
 	if n := len(t.vacant); n > 0 {
 		q := &queue{key: key, id: t.vacant[n-1]}
 		t.vacant = t.vacant[:n-1]
-		t.list = slices.Clone(t.list)
-		t.byKey[key], t.list[q.id] = q, q
+		t.setLocked(q)
+		t.nameLocked(q)
 		return q
 	}
 	q := &queue{key: key, id: uint32(len(t.list))}
@@ -206,15 +208,29 @@ func (t *queueTable) ensure(topic string, id int) *queue {
 }
 
 func (t *queueTable) addLocked(q *queue) {
-	if t.byKey == nil {
-		t.byKey = make(map[QueueID]*queue)
-	}
 	if q.isVacant() {
 		t.vacant = append(t.vacant, q.id)
 	} else {
-		t.byKey[q.key] = q
+		t.nameLocked(q)
 	}
 	t.list = append(t.list, q)
+}
+
+// nameLocked enters q in the maps.
+func (t *queueTable) nameLocked(q *queue) {
+	if t.byKey == nil {
+		t.byKey, t.byTopic = make(map[QueueID]*queue), make(map[string][]*queue)
+	}
+	t.byKey[q.key] = q
+	t.byTopic[q.key.Topic] = append(t.byTopic[q.key.Topic], q)
+}
+
+// setLocked replaces an element of the list, in a copy if a snapshot refers to the list.
+func (t *queueTable) setLocked(q *queue) {
+	if t.shared.Swap(false) {
+		t.list = slices.Clone(t.list)
+	}
+	t.list[q.id] = q
 }
 
 // all is a snapshot, by their numbers. In the place of a queue whose topic was
@@ -222,6 +238,7 @@ func (t *queueTable) addLocked(q *queue) {
 func (t *queueTable) all() []*queue {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
+	t.shared.Store(true)
 	return slices.Clip(t.list)
 }
 
@@ -229,7 +246,7 @@ func (t *queueTable) all() []*queue {
 func (t *queueTable) replace(list []*queue) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.byKey, t.list, t.vacant = nil, nil, nil
+	t.byKey, t.byTopic, t.list, t.vacant = nil, nil, nil, nil
 	for _, q := range list {
 		t.addLocked(q)
 	}
@@ -281,6 +298,17 @@ func (s *Store) Queues() iter.Seq2[QueueID, Range] {
 			}
 		}
 	}
+}
+
+// QueueCount is one more than the highest ID of a topic's queues; 0 if it has none. Safe
+// for concurrent use.
+func (s *Store) QueueCount(topic string) (n int) {
+	s.queues.mu.RLock()
+	defer s.queues.mu.RUnlock()
+	for _, q := range s.queues.byTopic[topic] {
+		n = max(n, q.key.ID+1)
+	}
+	return n
 }
 
 // queueTrim describes a queue without the records before some position. It is computed

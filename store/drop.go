@@ -1,12 +1,12 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 )
 
 // A topic is dropped by an entry in the log. From its position on the queues of
@@ -167,7 +167,7 @@ func (s *Store) replayDrop(topic string, position int64) {
 func (t *queueTable) has(topic string) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return slices.ContainsFunc(t.list, func(q *queue) bool { return q.key.Topic == topic })
+	return len(t.byTopic[topic]) > 0
 }
 
 // drop takes the queues of a topic out and returns them. Their numbers are not
@@ -175,15 +175,13 @@ func (t *queueTable) has(topic string) bool {
 func (t *queueTable) drop(topic string) (gone []*queue) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	list := slices.Clone(t.list) // readers have the old one
-	for i, q := range list {
-		if q.key.Topic == topic {
-			gone = append(gone, q)
-			delete(t.byKey, q.key)
-			list[i] = &queue{id: q.id}
-		}
+	gone = t.byTopic[topic]
+	delete(t.byTopic, topic)
+	slices.SortFunc(gone, func(a, b *queue) int { return cmp.Compare(a.id, b.id) })
+	for _, q := range gone {
+		delete(t.byKey, q.key)
+		t.setLocked(&queue{id: q.id})
 	}
-	t.list = list
 	return gone
 }
 
@@ -200,17 +198,15 @@ func (t *queueTable) free(queues []*queue) {
 func (t *queueTable) putBack(queues []*queue) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	list := slices.Clone(t.list)
 	for _, q := range queues {
 		if other := t.byKey[q.key]; other != nil { // made behind the drop
-			list[other.id] = &queue{id: other.id}
+			t.setLocked(&queue{id: other.id})
+			t.byTopic[q.key.Topic] = slices.DeleteFunc(t.byTopic[q.key.Topic], func(o *queue) bool { return o == other })
 			t.vacant = append(t.vacant, other.id)
 		}
-		key := QueueID{strings.Clone(q.key.Topic), q.key.ID}
-		t.byKey[key] = q
-		list[q.id] = q
+		t.nameLocked(q)
+		t.setLocked(q)
 	}
-	t.list = list
 }
 
 // isVacant reports whether q only keeps a number.

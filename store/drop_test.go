@@ -365,3 +365,20 @@ func TestDeletionBesideAnUnsyncedDropKeepsTheOffsetsOfItsQueues(t *testing.T) {
 		assert.Equal(t, int64(20), s.MaxOffset("U", 0))
 	})
 }
+
+func TestADropCopiesTheQueueListOnlyForASnapshot(t *testing.T) {
+	var s Store
+	table := &s.queues
+	a, b := table.ensure("A", 3), table.ensure("B", 0)
+	snapshot := table.all()
+	gone := table.drop("A")
+	assert.Equal(t, []*queue{a, b}, snapshot)
+	assert.Equal(t, 0, s.QueueCount("A"))
+
+	first := &table.list[0]
+	table.putBack(gone)
+	table.drop("B")
+	assert.Same(t, first, &table.list[0])
+	assert.Equal(t, 4, s.QueueCount("A"))
+	assert.False(t, table.has("B"))
+}

@@ -115,11 +115,7 @@ func (h *Handlers) dropMessages(delays *delay.Service, topic string) (queues int
 	if err := delays.Delete(ctx, topic); err != nil {
 		return 0, err
 	}
-	for key := range st.Queues() {
-		if key.Topic == topic {
-			queues = max(queues, key.ID+1)
-		}
-	}
+	queues = st.QueueCount(topic)
 	if err = st.DropTopic(ctx, topic); errors.Is(err, store.ErrFlushTimeout) {
 		h.Env.Log.Warn("the deletion of a topic is not synced yet", "topic", topic, "err", err)
 		return queues, nil
