@@ -33,6 +33,8 @@
 //	pmq.epoch    the epoch of a replicated log in which offsets count; in pulls, their
 //	             answers, and commits. -1 in a pull asks for it
 //	pmq.elected  in a notice to consumers: the broker has become master
+//	pmq.rankOf   in a request for a group's members: a client id. If it is a member's, the
+//	             response has its index in pmq.rank and the count in pmq.members, and no ids
 //
 // A server says to whoever has named itself that it knows the following command,
 // oneway, with code 31001. From then on either side says with code 31002, oneway,

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/pipenet"
+	"github.com/pocketmq/pocketmq/remoting"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
@@ -157,9 +159,18 @@ func TestGrowthOfAConsumerWithItsTopics(t *testing.T) {
 }
 
 func TestGrowthOfJoinsAndDepartures(t *testing.T) {
+	assertJoinsAndDeparturesAreLinear(t, func() pocketmq.Transport { return nil })
+	if *growthLarge {
+		t.Run("frames", func(t *testing.T) {
+			assertJoinsAndDeparturesAreLinear(t, func() pocketmq.Transport { return remoting.NewTransport("127.0.0.1", pipenet.New()) })
+		})
+	}
+}
+
+func assertJoinsAndDeparturesAreLinear(t *testing.T, transport func() pocketmq.Transport) {
 	measure := func(n int) (join, leave uint64) {
 		synctest.Test(t, func(t *testing.T) {
-			c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": growthSize(64, 256)}})
+			c := run(t, pocketmq.ClusterConfig{Transport: transport(), Topics: map[string]int{"T": growthSize(64, 256)}})
 			members := make([]*pocketmq.Consumer, n)
 			join = bytesAllocatedBy(func() {
 				for i := range members {
