@@ -397,6 +397,7 @@ func sendResult(r *produce.Result, err error) (*SendResult, error) {
 	}
 	res := &SendResult{MsgID: r.MsgID, MsgIDs: r.MsgIDs, OffsetMsgID: r.OffsetMsgID, Queue: r.Queue, QueueOffset: r.QueueOffset, RecallHandle: r.RecallHandle}
 	switch {
+	case err == nil:
 	case errors.Is(err, ErrFlushDiskTimeout):
 		res.Status = SendFlushDiskTimeout
 	case errors.Is(err, ErrFlushSlaveTimeout):

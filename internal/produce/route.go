@@ -135,6 +135,9 @@ func queueOfKey(key string, queues []message.Queue) message.Queue {
 
 // nextQueue chooses round robin among the healthy brokers. queues is not empty.
 func (p *Producer) nextQueue(topic string, queues []message.Queue, failed string) message.Queue {
+	if len(queues) == 1 {
+		return queues[0]
+	}
 	table := p.faults.table.Load()
 	var now time.Time
 	if table.cfg.Enabled { // otherwise Select ignores the time

@@ -3,11 +3,13 @@ package produce
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -15,8 +17,13 @@ import (
 const (
 	// shareFrom is the number of concurrent sends from which they share requests.
 	shareFrom = 8
+	// maxGather limits how often a shared request yields to the senders.
+	maxGather = 4
 	// maxShareWait limits how long a shared request waits for the one before it.
 	maxShareWait = time.Millisecond
+	// usualShared is how long a send waits for its shared request before it watches its own
+	// context, whose Done costs a fifth of the send.
+	usualShared = 5 * time.Millisecond
 )
 
 // sharedRequests lets concurrent synchronous sends to one queue share a batch. They share
@@ -38,6 +45,9 @@ type sharedRequest struct {
 	deadline time.Time // the latest of its attempts
 	closed   bool      // to further messages
 
+	unwatched    context.Context // ends after usualShared, or when done is closed
+	endUnwatched context.CancelFunc
+
 	done chan struct{} // closed when the fields below are set
 	resp *protocol.SendMessageResponse
 	ids  []string
@@ -47,10 +57,12 @@ type sharedRequest struct {
 // sendShared makes an attempt as part of a batch. ctx has a deadline.
 func (p *Producer) sendShared(ctx context.Context, addr string, q *protocol.SendMessageRequest) (*protocol.SendMessageResponse, error) {
 	r, i := p.joinShared(ctx, addr, q)
-	select {
-	case <-r.done:
-	case <-ctx.Done():
-		return nil, fmt.Errorf("no response from %s: %w: %w", addr, ctx.Err(), protocol.ErrUnknownOutcome)
+	if <-r.unwatched.Done(); !node.IsClosed(r.done) {
+		select {
+		case <-r.done:
+		case <-ctx.Done():
+			return nil, fmt.Errorf("no response from %s: %w: %w", addr, ctx.Err(), protocol.ErrUnknownOutcome)
+		}
 	}
 	switch {
 	case r.resp == nil && refused(r.err): // perhaps for another message
@@ -74,6 +86,7 @@ func (p *Producer) joinShared(ctx context.Context, addr string, q *protocol.Send
 		before := r
 		r = &sharedRequest{req: p.request(q.Topic, nil, q.BornTime), buf: p.bodies.get(), done: make(chan struct{})}
 		r.req.Batch, r.req.QueueID, *r.buf = true, q.QueueID, (*r.buf)[:0]
+		r.unwatched, r.endUnwatched = context.WithTimeout(p.ctx, usualShared)
 		p.shared.latest[to] = r
 		p.sends.Enter()
 		go p.runShared(to, r, before)
@@ -94,9 +107,7 @@ func (p *Producer) runShared(to destination, r, before *sharedRequest) {
 		}
 		timer.Stop()
 	}
-	p.shared.mu.Lock()
-	r.closed, r.req.Body = true, *r.buf
-	p.shared.mu.Unlock()
+	p.shared.gather(r)
 
 	ctx, cancel := context.WithDeadline(p.ctx, r.deadline)
 	if r.resp, r.err = client.Call(ctx, p.client, to.addr, &r.req); r.resp != nil {
@@ -111,4 +122,20 @@ func (p *Producer) runShared(to destination, r, before *sharedRequest) {
 	}
 	p.shared.mu.Unlock()
 	close(r.done)
+	r.endUnwatched()
+}
+
+// gather yields while that makes more senders join r, and then closes r. A new goroutine
+// runs before the runnable senders, so r would otherwise leave with few messages.
+func (s *sharedRequests) gather(r *sharedRequest) {
+	for turn, joined := 0, 0; ; turn++ {
+		s.mu.Lock()
+		closed := r.n == joined || turn == maxGather
+		joined, r.closed, r.req.Body = r.n, closed, *r.buf
+		s.mu.Unlock()
+		if closed {
+			return
+		}
+		runtime.Gosched()
+	}
 }
