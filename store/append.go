@@ -41,9 +41,7 @@ const (
 	// maxGather bounds how often a leader lets others run so that they join;
 	// gatherPatience, how often in vain. Once is not enough: an idle processor
 	// may bring the leader back before anybody else has run.
-	maxGather = 16
-	// soonTurns bounds how often a waiting caller lets others run before it parks.
-	soonTurns      = 64
+	maxGather      = 16
 	gatherPatience = 3
 	// flushPatience bounds how long the leader of a group that waits for fsync
 	// anyway leaves it open because the flusher is busy with the one before.
@@ -123,7 +121,8 @@ type Appended struct {
 // they may not be synced yet; [ErrBehind]: they are not, since so much waits to be
 // synced that for Config.FlushTimeout there was no room for more; the error of ctx.
 // An append that was under way
-// when it got the error of ctx, ErrFenced or ErrClosed may still be stored.
+// when it got the error of ctx, ErrFenced or ErrClosed may still be stored. It may notice
+// the end of ctx 5 ms late.
 //
 // It blocks for a write, and for an fsync as above. Safe for concurrent use;
 // records of appends that do not overlap in time are in their order.
@@ -192,23 +191,23 @@ func (s *Store) appendBatch(ctx context.Context, b *Batch, wait, useReserve bool
 func (s *Store) awaitWrite(ctx context.Context, g *group, r role, sync bool) error {
 	switch r {
 	case leader:
-		return s.leadWhile(ctx, func(context.Context) error { return s.lead(g) })
+		return s.leadWhile(ctx, g, func(s *Store, _ context.Context, g *group) error { return s.lead(g) })
 	case gatherer:
-		return s.leadWhile(ctx, func(ctx context.Context) error { return s.leadPending(ctx, g) })
+		return s.leadWhile(ctx, g, (*Store).leadPending)
 	case opener:
-		if err := await(ctx, g.turn); err != nil {
+		if err := s.await(ctx, g.turn); err != nil {
 			if s.leave(g) {
 				return err
 			}
 			<-g.turn // given already: the group waits for us
 		}
 		s.turns.Put(g.turn)
-		return s.leadWhile(ctx, func(ctx context.Context) error { return s.leadPending(ctx, g) })
+		return s.leadWhile(ctx, g, (*Store).leadPending)
 	}
 	if sync {
 		return nil
 	}
-	if err := await(ctx, g.done); err != nil {
+	if err := s.await(ctx, g.done); err != nil {
 		return err
 	}
 	return g.err
@@ -216,12 +215,12 @@ func (s *Store) awaitWrite(ctx context.Context, g *group, r role, sync bool) err
 
 // leadWhile leads. A disk that a test has made bad may keep a write for long: then a
 // caller that has to go does, and another goroutine leads in its place.
-func (s *Store) leadWhile(ctx context.Context, lead func(context.Context) error) error {
+func (s *Store) leadWhile(ctx context.Context, g *group, lead func(*Store, context.Context, *group) error) error {
 	if s.cfg.Disk.load() == nil {
-		return lead(ctx)
+		return lead(s, ctx, g)
 	}
 	led := make(chan error, 1) // the caller may have left
-	s.background.Go(func() { led <- lead(context.Background()) })
+	s.background.Go(func() { led <- lead(s, context.Background(), g) })
 	select {
 	case err := <-led:
 		return err
@@ -231,8 +230,8 @@ func (s *Store) leadWhile(ctx context.Context, lead func(context.Context) error)
 }
 
 // await receives from c, or returns the error of ctx.
-func await(ctx context.Context, c <-chan struct{}) error {
-	if soon(c) {
+func (s *Store) await(ctx context.Context, c <-chan struct{}) error {
+	if s.soon(c) {
 		return nil
 	}
 	select {
@@ -243,20 +242,27 @@ func await(ctx context.Context, c <-chan struct{}) error {
 	}
 }
 
-// soon lets other goroutines run for a few turns, as long as c has nothing to
-// receive. A write takes about as long as that, and a caller that does not park
-// needs neither to be woken nor the Done of its context, which may be dear to
-// make.
-func soon(c <-chan struct{}) bool {
-	for range soonTurns {
-		select {
-		case <-c:
-			return true
-		default:
-			runtime.Gosched()
-		}
+// unwatched is how long an append waits for a write or a sync before it watches its context.
+// Most need no longer, and Done of a request's context costs a quarter of a send. With disk
+// faults it is 0, so that tests see exact times.
+func (s *Store) unwatched() time.Duration {
+	const usual = 5 * time.Millisecond
+	if s.cfg.Disk.load() != nil || s.cfg.FlushTimeout <= usual {
+		return 0
 	}
-	return false
+	return usual
+}
+
+// soon reports whether it received from c within the unwatched time.
+func (s *Store) soon(c <-chan struct{}) bool {
+	timer := s.newTimer(s.unwatched())
+	defer s.putTimer(timer)
+	select {
+	case <-c:
+		return true
+	case <-timer.C:
+		return false
+	}
 }
 
 // assignLocked gives the batch its place in the log and in its queue; q is nil

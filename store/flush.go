@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -107,15 +108,15 @@ func (s *Store) enqueueSync(g *group) {
 
 // awaitSync waits until the group is synced. position is the caller's last.
 func (s *Store) awaitSync(ctx context.Context, g *group, position int64) error {
-	timer := s.newTimer(s.cfg.FlushTimeout)
+	if s.soon(g.synced) {
+		return cmp.Or(g.err, g.flushErr)
+	}
+	timer := s.newTimer(s.cfg.FlushTimeout - s.unwatched())
 	defer s.putTimer(timer)
 	for {
 		select {
 		case <-g.synced:
-			if g.err != nil {
-				return g.err
-			}
-			return g.flushErr
+			return cmp.Or(g.err, g.flushErr)
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-timer.C:
