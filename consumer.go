@@ -311,7 +311,6 @@ func (cfg *ConsumerConfig) initShared(c *consume.Consumer, kind string, events *
 	e.Group, e.ClientID, e.Model, e.Logger = group, id, cfg.Model, loggerOf(cfg.Logger, "client", id)
 	e.From, e.FromTime, e.FromEnd, e.Strategy = cfg.From.from, cfg.From.at, cfg.From.end, cfg.Strategy
 	e.InflateLimit, e.Namespace = cfg.InflateLimit, namespace.Name(cfg.Namespace)
-	e.PrivateResponses = overWire(cfg.Transport)
 	if e.Strategy == nil {
 		e.Strategy = rebalance.Averagely
 	}

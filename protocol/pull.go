@@ -41,6 +41,7 @@ type PullMessageResponse struct {
 	MaxOffset       int64
 	SuggestBrokerID int64
 	Records         [][]byte // stored records, read-only
+	Private         bool     // Records share memory only with each other, so keeping them keeps no more
 
 	// Epoch is the log epoch of NextBeginOffset, or 0 if unknown, as with RocketMQ's
 	// brokers. Pass it in later requests. A broker that has lost the messages read and

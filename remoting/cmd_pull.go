@@ -122,6 +122,7 @@ func decodePullResponse(f *Frame) (*protocol.PullMessageResponse, error) {
 	if r.Records, err = splitRecords(f.Body); h.err == nil {
 		h.err = err
 	}
+	r.Private = len(r.Records) > 1 // a single one may be smaller than its frame's header
 	return r, h.err
 }
 

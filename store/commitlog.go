@@ -481,14 +481,14 @@ func (c *commitLog) search(files []*logFile, pos int64) int {
 
 // read appends the records of units, which are in ascending order, to out.
 // Those from the memory of a wal alias it and are not verified again; those
-// from disk are.
-func (c *commitLog) read(units []unit, out [][]byte) ([][]byte, error) {
+// from disk are, and are copies. private means that all came from disk.
+func (c *commitLog) read(units []unit, out [][]byte) (_ [][]byte, private bool, err error) {
 	c.noteReader()
-	files := *c.files.Load()
+	files, private := *c.files.Load(), true
 	for goesOn := false; len(units) > 0; goesOn = true {
 		i := c.search(files, units[0].position)
 		if i < 0 {
-			return out, contradictf(c.dir, units[0].position, "it points before the first file")
+			return out, false, contradictf(c.dir, units[0].position, "it points before the first file")
 		}
 		f := files[i]
 		end := c.written.Load() + 1
@@ -499,18 +499,18 @@ func (c *commitLog) read(units []unit, out [][]byte) ([][]byte, error) {
 			}
 		}
 		if units[n-1].position >= end {
-			return out, contradictf(f.path, units[n-1].position, "it points behind the end of the log at %d", end-1)
+			return out, false, contradictf(f.path, units[n-1].position, "it points behind the end of the log at %d", end-1)
 		}
 		done, err := f.readMemory(units[:n], &out)
 		if err == nil && done < n {
 			out, err = c.readSealed(files, i, units[done:n], goesOn, out)
 		}
 		if err != nil {
-			return out, err
+			return out, false, err
 		}
-		units = units[n:]
+		units, private = units[n:], private && done == 0
 	}
-	return out, nil
+	return out, private, nil
 }
 
 func (c *commitLog) noteReader() {

@@ -2,6 +2,7 @@ package store
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -220,7 +221,7 @@ func (f *sealedFile) readSpan(units []unit, goesOn bool, out [][]byte) ([][]byte
 	case cur.position == first && last-first == int64(len(units)-1):
 		to = min(to, cur.off+wanted) // nothing but what is wanted
 	}
-	out, err := f.readWith(&cur, units, few, to, out)
+	out, err := f.readWith(&cur, units, to, out)
 	if err != nil {
 		f.chain.cursors.drop(&cur)
 		return out, err
@@ -239,8 +240,8 @@ func (f *sealedFile) leave(cur cursor) {
 }
 
 // readWith reads units with a cursor, from disk up to byte offset to or as far
-// as is needed. few tells that they are few among many.
-func (f *sealedFile) readWith(cur *cursor, units []unit, few bool, to int64, out [][]byte) ([][]byte, error) {
+// as is needed.
+func (f *sealedFile) readWith(cur *cursor, units []unit, to int64, out [][]byte) ([][]byte, error) {
 	kept := len(out) // those from here on are to be taken out of the buffer
 	for _, u := range units {
 		for cur.position < u.position {
@@ -248,7 +249,7 @@ func (f *sealedFile) readWith(cur *cursor, units []unit, few bool, to int64, out
 				cur.step(n)
 				continue
 			}
-			takeOut(out[kept:], cur.buf)
+			takeOut(out[kept:])
 			kept = len(out)
 			if err := cur.skip(f, to); err != nil {
 				return out, err
@@ -257,7 +258,7 @@ func (f *sealedFile) readWith(cur *cursor, units []unit, few bool, to int64, out
 		own := false
 		rec, n, ok := verify(cur.buf[cur.at:], u.position)
 		if !ok {
-			takeOut(out[kept:], cur.buf)
+			takeOut(out[kept:])
 			kept = len(out)
 			entry, large, err := cur.fetch(f, to)
 			if err != nil {
@@ -269,23 +270,16 @@ func (f *sealedFile) readWith(cur *cursor, units []unit, few bool, to int64, out
 			own = large
 		}
 		if len(rec) != int(u.size) {
-			takeOut(out[kept:], cur.buf)
+			takeOut(out[kept:])
 			return out, contradictf(f.path, u.position, "the record has %d bytes, the queue says %d", len(rec), u.size)
 		}
-		switch {
-		case own:
+		if own {
 			kept++
-		case few:
-			rec = ownCopy(rec)
-			kept++
-		default:
-			end := cur.at + n
-			rec = cur.buf[end-len(rec) : end] // up to the end of the buffer, for takeOut
 		}
 		cur.step(n)
 		out = append(out, rec)
 	}
-	takeOut(out[kept:], cur.buf)
+	takeOut(out[kept:])
 	return out, nil
 }
 
@@ -294,20 +288,11 @@ func ownCopy(rec []byte) []byte {
 	return rec[:len(rec):len(rec)]
 }
 
-// takeOut moves records that lie one behind the other in a buffer into memory
-// of their own, all together. Their capacities reach to the end of the buffer.
-// A copy that is appended to nothing is the only new memory that the runtime
-// does not clear first.
-func takeOut(records [][]byte, buf []byte) {
-	if len(records) == 0 {
-		return
-	}
-	last := records[len(records)-1]
-	from, to := cap(buf)-cap(records[0]), cap(buf)-cap(last)+len(last)
-	piece := append([]byte(nil), buf[from:to]...)
+// takeOut moves records into one allocation of their own.
+func takeOut(records [][]byte) {
+	joined := bytes.Join(records, nil)
 	for i, rec := range records {
-		at := cap(buf) - cap(rec) - from
-		records[i] = piece[at : at+len(rec) : at+len(rec)]
+		records[i], joined = joined[:len(rec):len(rec)], joined[len(rec):]
 	}
 }
 

@@ -74,6 +74,8 @@ type GetResult struct {
 	// read-only, stay valid and may share memory with the store: keep copies
 	// of what is kept for long.
 	Records [][]byte
+	// Private means that Records share memory only with each other.
+	Private bool
 	// Next is the offset to go on with; see [GetStatus].
 	Next int64
 	// Min and Max are the bounds of the queue.
@@ -142,7 +144,7 @@ func (s *Store) getDense(q *queue, r GetRequest) (GetResult, error) {
 		res.Status = GetNoMatch
 		return res, nil
 	}
-	res.Records, err = s.log.read(*chosen, make([][]byte, 0, len(*chosen)))
+	res.Records, res.Private, err = s.log.read(*chosen, make([][]byte, 0, len(*chosen)))
 	if errors.Is(err, ErrDamaged) && len(*chosen) > 1 {
 		// Intact records before the corrupt one are served, in ever smaller reads.
 		r.MaxMessages = len(*chosen) / 2

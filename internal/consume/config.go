@@ -71,11 +71,11 @@ type Config struct {
 	Invisible        time.Duration   // of the messages that workers pop
 	DelayLevels      []time.Duration // how long a popped message stays invisible after a failure
 
-	Concurrency      int  // workers; at least 1, 0 of a polled engine. Java: consumeThreadMax
-	BatchSize        int  // messages per handler call; at least 1. Java: consumeMessageBatchMaxSize
-	PullBatchSize    int  // messages per pull; at least 1. Java: pullBatchSize
-	PrivateResponses bool // the records of a pull share memory only with each other
-	GrowPulls        bool // a queue that is behind asks for more than PullBatchSize
+	Concurrency   int // workers; at least 1, 0 of a polled engine. Java: consumeThreadMax
+	BatchSize     int // messages per handler call; at least 1. Java: consumeMessageBatchMaxSize
+	PullBatchSize int // messages per pull; at least 1. Java: pullBatchSize
+
+	GrowPulls bool // a queue that is behind asks for more than PullBatchSize
 
 	// Flow control: a queue is pulled while a whole batch fits below MaxCached
 	// messages and the three other limits are not reached. Records count with

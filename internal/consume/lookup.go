@@ -135,7 +135,7 @@ func (e *Engine) Pull(ctx context.Context, q message.Queue, offset int64, most i
 			out.Next = min(max(offset, out.Min), out.Max)
 		}
 	}
-	for _, rec := range r.accept(q, offset, sub.filter.Tags, resp.Records) {
+	for _, rec := range r.accept(q, offset, sub.filter.Tags, resp) {
 		m, err := r.decodeRecord(q, rec.data)
 		if err != nil && rec.offset <= offset {
 			return nil, r.cut("pull", unreadableError(q, offset, err))

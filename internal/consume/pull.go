@@ -168,7 +168,7 @@ func (r *run) pulled(ctx context.Context, h *heldQueue, resp *protocol.PullMessa
 		if size > 0 && !r.admitResponse(h, int64(size)) {
 			return 0
 		}
-		records = r.accept(h.queue, offset, h.filter.Tags, resp.Records)
+		records = r.accept(h.queue, offset, h.filter.Tags, resp)
 	case protocol.PullNotFound, protocol.PullRetryImmediately:
 	case protocol.PullOffsetMoved:
 		return r.offsetMoved(ctx, h, offset, resp)
@@ -219,10 +219,10 @@ func (r *run) pulled(ctx context.Context, h *heldQueue, resp *protocol.PullMessa
 // exact tag filter (the broker compares hashes only), and copies what is left into one
 // buffer if the response may belong to a far larger piece of memory, such as a broker's
 // log file. A batch that cannot be split stays whole, for decodeRecord to refuse.
-func (r *run) accept(q message.Queue, offset int64, tags filter.Tags, raw [][]byte) []record {
-	all := tags.All()
+func (r *run) accept(q message.Queue, offset int64, tags filter.Tags, resp *protocol.PullMessageResponse) []record {
+	all, raw := tags.All(), resp.Records
 	records := make([]record, 0, len(raw))
-	parts, next := make([][]byte, 0, len(raw)), offset
+	next := offset
 	add := func(view message.View) {
 		at := view.QueueOffset()
 		if message.IsLightQueue(q.Topic) { // Apache's broker leaves the parent's offset in the record
@@ -237,7 +237,7 @@ func (r *run) accept(q message.Queue, offset int64, tags filter.Tags, raw [][]by
 				return
 			}
 		}
-		records, parts = append(records, record{offset: at}), append(parts, view)
+		records = append(records, record{at, view})
 	}
 	for _, b := range raw {
 		view, err := message.ParseView(b)
@@ -258,11 +258,12 @@ func (r *run) accept(q message.Queue, offset int64, tags filter.Tags, raw [][]by
 		}
 		add(view)
 	}
-	if r.cfg.PrivateResponses && len(parts) == len(raw) && len(raw) > 1 {
-		for i, part := range parts {
-			records[i].data = part
-		}
+	if resp.Private && len(records) == len(raw) {
 		return records
+	}
+	parts := make([][]byte, len(records))
+	for i := range records {
+		parts[i] = records[i].data
 	}
 	buf := bytes.Join(parts, nil)
 	for i, part := range parts {

@@ -21,9 +21,6 @@ type Session struct {
 	Remote netip.AddrPort
 	Peer   protocol.Handler // carries requests to the client
 
-	// LastDelivery is when the client last received messages, in Unix nanoseconds.
-	LastDelivery atomic.Int64
-
 	policy      *access.Policy // nil without access control
 	credentials acl.Credentials
 	caller      atomic.Pointer[access.Caller] // of the latest request with an account

@@ -3,7 +3,6 @@ package pull
 import (
 	"cmp"
 	"context"
-	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -110,8 +109,7 @@ func (h *Handlers) pull(ctx context.Context, session *node.Session, q *protocol.
 // move the client past messages that do not match.
 // Java: PullRequestHoldService.
 func (h *Handlers) longPoll(ctx context.Context, session *node.Session, q *protocol.PullMessageRequest, sel scan.Filter, role *replication.Role) (resp *protocol.PullMessageResponse, err error) {
-	now := time.Now()
-	deadline := now.Add(q.Suspend)
+	deadline := time.Now().Add(q.Suspend)
 	deleted := func() bool {
 		_, ok := h.Meta.Topics.Get(q.Topic)
 		return !ok
@@ -121,13 +119,9 @@ func (h *Handlers) longPoll(ctx context.Context, session *node.Session, q *proto
 	ready := func() bool {
 		return h.Storage.Store().MaxOffset(q.Topic, q.QueueID) > seen.Next || h.Meta.Offsets.ResetWaits(q.Group, q.Topic, q.QueueID) || deleted()
 	}
-	skipWait := now.UnixNano()-session.LastDelivery.Load() < int64(spinWindow) && spin(ready)
 	for {
-		outcome, until := longpoll.Arrived, h.Replica.WithinLease(deadline)
-		if !skipWait {
-			outcome = h.Waiters.Wait(ctx, q.Topic, q.QueueID, seen.Next, sel.Tags, time.Until(until), ready)
-		}
-		skipWait = false
+		until := h.Replica.WithinLease(deadline)
+		outcome := h.Waiters.Wait(ctx, q.Topic, q.QueueID, seen.Next, sel.Tags, time.Until(until), ready)
 		if err := h.Replica.CheckLease(role); err != nil {
 			return nil, err
 		}
@@ -161,25 +155,6 @@ func (h *Handlers) longPoll(ctx context.Context, session *node.Session, q *proto
 			return resp, nil
 		}
 	}
-}
-
-// A client that has just received messages is likely to get more at once. Parking
-// its pull would make the next send wake an idle processor, which costs many times
-// the send itself. So within spinWindow of a delivery a pull yields a few times
-// before it parks.
-const (
-	spinWindow = time.Millisecond
-	maxSpins   = 200
-)
-
-func spin(ready func() bool) bool {
-	for range maxSpins {
-		runtime.Gosched()
-		if ready() {
-			return true
-		}
-	}
-	return false
 }
 
 // pendingReset returns the response that delivers a pending offset reset, or nil.

@@ -27,8 +27,7 @@ func (h *Handlers) read(ctx context.Context, session *node.Session, q *protocol.
 	got, err := h.Scanner.Get(st, store.GetRequest{
 		Topic: q.Topic, QueueID: q.QueueID, Offset: q.Offset, MaxMessages: max(1, min(q.MaxMessages, h.MaxMessages)), MaxBytes: scan.MaxBytes,
 	}, sel)
-	took := time.Since(began)
-	h.Stats.ReadTime.Observe(took)
+	h.Stats.ReadTime.Observe(time.Since(began))
 	if err != nil {
 		return nil, h.readError(err)
 	}
@@ -54,7 +53,6 @@ func (h *Handlers) read(ctx context.Context, session *node.Session, q *protocol.
 	}
 	if len(got.Records) > 0 {
 		h.Stats.Delivered(began, q.Group, q.Topic, got.Records)
-		session.LastDelivery.Store(began.UnixNano() + int64(took))
 	} else {
 		h.Stats.Misses.Add(began, 1, 0)
 		protocol.ReleaseAnswer(ctx)
@@ -74,7 +72,7 @@ func (h *Handlers) read(ctx context.Context, session *node.Session, q *protocol.
 	h.Pullers.Served(q.Group, q.Topic, q.QueueID, session.ID, got.Next)
 	return &protocol.PullMessageResponse{
 		Code: code, NextBeginOffset: got.Next, MinOffset: got.Min, MaxOffset: got.Max,
-		Records: got.Records, Epoch: epoch, SuggestBrokerID: h.suggestBroker(q.Group, got.Records),
+		Records: got.Records, Private: got.Private, Epoch: epoch, SuggestBrokerID: h.suggestBroker(q.Group, got.Records),
 	}, nil
 }
 
