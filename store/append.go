@@ -243,7 +243,7 @@ func (s *Store) await(ctx context.Context, c <-chan struct{}) error {
 }
 
 // unwatched is how long an append waits for a write or a sync before it watches its context.
-// Most need no longer, and Done of a request's context costs a quarter of a send. With disk
+// Most need no longer, and Done of a request's context costs a fifth of a send. With disk
 // faults it is 0, so that tests see exact times.
 func (s *Store) unwatched() time.Duration {
 	const usual = 5 * time.Millisecond

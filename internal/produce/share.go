@@ -22,7 +22,7 @@ const (
 	// maxShareWait limits how long a shared request waits for the one before it.
 	maxShareWait = time.Millisecond
 	// usualShared is how long a send waits for its shared request before it watches its own
-	// context, whose Done costs a fifth of the send.
+	// context, whose Done costs a sixth of the send.
 	usualShared = 5 * time.Millisecond
 )
 
