@@ -222,7 +222,7 @@ func TestOurClientsAtRocketMQ(t *testing.T) {
 		{"broadcast", realBroadcast}, {"tags", realTags}, {"sql-disabled", realSQLDisabled}, {"poll", realPoll}, {"assign", realAssign}, {"pull", realPull},
 		{"query", realQuery}, {"offsets", realOffsets}, {"reset", realReset}, {"groups", realGroups}, {"topics", realTopics},
 		{"from-time", realFromTime}, {"live-set-offset", realLiveSetOffset}, {"clone-all", realCloneAll}, {"order", realOrder},
-		{"broker-stats", realBrokerStats},
+		{"broker-stats", realBrokerStats}, {"backlog", realBacklog},
 	} {
 		t.Run(s.name, func(t *testing.T) {
 			if s.name != "sql-disabled" { // Start skips the check if a busy broker takes 3 s
@@ -339,6 +339,32 @@ func realAsync(t *testing.T, r *rocketmq, topic string) {
 	var in inbox
 	r.consumer(t, pocketmq.ConsumerConfig{Group: "G_" + topic, Subscriptions: everything(topic), From: pocketmq.FromFirstOffset, Handler: in.add})
 	assert.ElementsMatch(t, numbers(n+1), bodies(in.await(t, n+1)))
+}
+
+// realBacklog has enough senders to share batches, and enough messages for pulls to grow.
+func realBacklog(t *testing.T, r *rocketmq, topic string) {
+	const senders, each = 32, 100
+	p, results := r.producer(t, pocketmq.ProducerConfig{}), make([]*pocketmq.SendResult, senders*each)
+	var all sync.WaitGroup
+	for s := range senders {
+		all.Go(func() {
+			for i := s * each; i < (s+1)*each; i++ {
+				var err error
+				results[i], err = p.Send(t.Context(), &pocketmq.Message{Topic: topic, Body: []byte(strconv.Itoa(i))})
+				assert.NoError(t, err)
+			}
+		})
+	}
+	all.Wait()
+	require.NotContains(t, results, (*pocketmq.SendResult)(nil))
+	var in inbox
+	r.consumer(t, pocketmq.ConsumerConfig{Group: "G_" + topic, Subscriptions: everything(topic), From: pocketmq.FromFirstOffset, BatchSize: 32, Handler: in.add})
+	got := in.await(t, len(results))
+	require.ElementsMatch(t, numbers(len(results)), bodies(got))
+	for _, m := range got {
+		i, _ := strconv.Atoi(string(m.Body)) // checked above
+		require.Equal(t, &pocketmq.SendResult{MsgID: m.MsgID, OffsetMsgID: m.OffsetMsgID, Queue: m.Queue, QueueOffset: m.QueueOffset}, results[i])
+	}
 }
 
 func realBatch(t *testing.T, r *rocketmq, topic string) {
