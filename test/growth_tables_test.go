@@ -122,3 +122,22 @@ func TestGrowthOfStartedGroups(t *testing.T) {
 		})
 	})
 }
+
+func TestGrowthOfDeletedGroups(t *testing.T) {
+	if !*growthLarge {
+		t.Skip("needs -growth.large")
+	}
+	assertStepsAreLinear(t, 300, func(t *testing.T, n int) func(string) {
+		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
+		sendStep(t, c)("T")
+		for i := range n {
+			co := consumer(t, c, pocketmq.ConsumerConfig{
+				Group: growthName(i), Subscriptions: all("T"), From: pocketmq.FromFirstOffset,
+				Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil },
+			})
+			synctest.Wait()
+			require.NoError(t, co.Shutdown(t.Context()))
+		}
+		return func(group string) { require.NoError(t, c.Admin().DeleteGroup(t.Context(), group)) }
+	})
+}

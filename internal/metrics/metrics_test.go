@@ -100,13 +100,15 @@ func TestCountingDoesNotAllocate(t *testing.T) {
 	assert.Zero(t, testing.AllocsPerRun(1000, count))
 }
 
-func TestDeleteTopicRemovesItsSeriesOnly(t *testing.T) {
+func TestDeletingRemovesTheNamedSeriesOnly(t *testing.T) {
 	var s Series[int]
-	for _, k := range []Key{{"A", ""}, {"A", "g"}, {"A", "h"}, {"B", "g"}, {"C", "g"}, {Overflow, Overflow}} {
+	for _, k := range []Key{{"A", ""}, {"A", "g"}, {"A", "h"}, {"B", "g"}, {"B", "h"}, {"C", "g"}, {"D", "h"}, {Overflow, Overflow}} {
 		s.At(k)
 	}
 	s.DeleteTopic("A")
 	s.DeleteTopic(Overflow)
+	s.DeleteGroup("h")
+	s.DeleteGroup(Overflow)
 	s.DeleteFunc(func(k Key) bool { return k.Topic == "C" })
 	assert.Equal(t, map[Key]*int{{"B", "g"}: new(int), {Overflow, Overflow}: new(int)}, s.values)
 	assert.Equal(t, map[string]map[string]struct{}{"B": {"g": {}}, Overflow: {Overflow: {}}}, s.groups)

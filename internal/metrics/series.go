@@ -89,11 +89,26 @@ func (s *Series[V]) DeleteFunc(gone func(Key) bool) {
 	for k := range s.All() {
 		if k.Topic != Overflow && gone(k) {
 			s.mu.Lock()
-			delete(s.values, k)
-			if delete(s.groups[k.Topic], k.Group); len(s.groups[k.Topic]) == 0 {
-				delete(s.groups, k.Topic)
-			}
+			s.deleteLocked(k)
 			s.mu.Unlock()
+		}
+	}
+}
+
+func (s *Series[V]) deleteLocked(k Key) {
+	delete(s.values, k)
+	if delete(s.groups[k.Topic], k.Group); len(s.groups[k.Topic]) == 0 {
+		delete(s.groups, k.Topic)
+	}
+}
+
+// DeleteGroup removes the series of a group, except that of Overflow. It visits each topic once.
+func (s *Series[V]) DeleteGroup(group string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for topic := range s.groups {
+		if topic != Overflow {
+			s.deleteLocked(Key{topic, group})
 		}
 	}
 }

@@ -1,6 +1,8 @@
 package offsets
 
 import (
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 )
@@ -57,43 +59,31 @@ func (t *Table) changedLocked(at groupQueue) {
 	t.markUnsaved(at, nil)
 }
 
-// indexLocked updates byTopic for one key.
+// indexLocked updates the index for one key.
 func (t *Table) indexLocked(at groupQueue) {
 	_, reset := t.resets[at]
 	_, moved := t.moves.last[at]
 	_, own := t.own[at]
-	keys := t.byTopic[at.topic]
-	if t.cells[at] == nil && !reset && !moved && !own {
-		if delete(keys, at); len(keys) == 0 {
-			delete(t.byTopic, at.topic)
+	used := t.cells[at] != nil || reset || moved || own
+	for _, all := range [...]groupQueue{allOf("", at.topic), allOf(at.group, "")} {
+		keys := t.index[all]
+		if !used {
+			if delete(keys, at); len(keys) == 0 {
+				delete(t.index, all)
+			}
+			continue
 		}
-		return
+		if keys == nil {
+			keys = make(map[groupQueue]struct{})
+			t.index[all] = keys
+		}
+		keys[at] = struct{}{}
 	}
-	if keys == nil {
-		keys = make(map[groupQueue]struct{})
-		t.byTopic[at.topic] = keys
-	}
-	keys[at] = struct{}{}
 }
 
-// coveredLocked returns the keys with entries that an allOf key covers. For a group it
-// scans the table.
-func (t *Table) coveredLocked(all groupQueue) (covered []groupQueue) {
-	add := func(keys map[groupQueue]struct{}) {
-		for at := range keys {
-			if all.covers(at) {
-				covered = append(covered, at)
-			}
-		}
-	}
-	if all.group == "" {
-		add(t.byTopic[all.topic])
-		return covered
-	}
-	for _, keys := range t.byTopic {
-		add(keys)
-	}
-	return covered
+// coveredLocked returns the keys with entries that an allOf key covers.
+func (t *Table) coveredLocked(all groupQueue) []groupQueue {
+	return slices.Collect(maps.Keys(t.index[all]))
 }
 
 // replaceLocked replaces the resets or the moves.

@@ -99,7 +99,7 @@ func TestTheJournalAndTheIndexFollowEveryOperation(t *testing.T) {
 			again, err := Open(files[i])
 			require.NoError(t, err)
 			require.Equal(t, string(encode(table.snapshot())), string(encode(again.snapshot())), "step %d", step)
-			require.True(t, reflect.DeepEqual(again.byTopic, table.byTopic), "index at step %d", step)
+			require.True(t, reflect.DeepEqual(again.index, table.index), "index at step %d", step)
 		}
 	}
 }

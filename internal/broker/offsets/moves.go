@@ -23,14 +23,6 @@ func newMoves() moves { return moves{last: make(map[groupQueue]int64)} }
 // allOf is the key of a whole topic or a whole group. The other argument is "".
 func allOf(group, topic string) groupQueue { return groupQueue{group, topic, -1} }
 
-// covers reports whether at belongs to the topic or group of an allOf key.
-func (all groupQueue) covers(at groupQueue) bool {
-	if all.group == "" {
-		return at.topic == all.topic
-	}
-	return at.group == all.group
-}
-
 // add numbers a move. It returns the keys that it removed from a full history.
 func (m *moves) add(at groupQueue) (removed []groupQueue) {
 	m.count++

@@ -40,11 +40,11 @@ type Table struct {
 	cells     map[groupQueue]*cell // a removed cell gets no more commits
 	resets    map[groupQueue]int64 // pending resets: an offset, or restart
 	moves     moves
-	byTopic   map[string]map[groupQueue]struct{} // the keys of cells, resets, moves and own
-	own       map[groupQueue]int64               // offsets that the master lacks -> the last move known at commit
-	unlogged  map[groupQueue]int64               // numbers of moves that the log lacks; nil without Options.LogMoves
-	following bool                               // slave role
-	state     int64                              // the broker group's epoch; 0 without failover
+	index     map[groupQueue]map[groupQueue]struct{} // by allOf key: the keys of cells, resets, moves and own
+	own       map[groupQueue]int64                   // offsets that the master lacks -> the last move known at commit
+	unlogged  map[groupQueue]int64                   // numbers of moves that the log lacks; nil without Options.LogMoves
+	following bool                                   // slave role
+	state     int64                                  // the broker group's epoch; 0 without failover
 
 	unsaved unsaved
 	waiting atomic.Int64   // len(resets)
@@ -86,7 +86,7 @@ type contents struct {
 // it logs that and loads the backup, so some messages are redelivered. If both are
 // corrupt, the error is statefile.ErrDamaged and names the files.
 func Open(o Options) (*Table, error) {
-	t := &Table{cells: make(map[groupQueue]*cell), resets: make(map[groupQueue]int64), own: make(map[groupQueue]int64), moves: newMoves(), byTopic: make(map[string]map[groupQueue]struct{}), saving: statefile.NewTurn()}
+	t := &Table{cells: make(map[groupQueue]*cell), resets: make(map[groupQueue]int64), own: make(map[groupQueue]int64), moves: newMoves(), index: make(map[groupQueue]map[groupQueue]struct{}), saving: statefile.NewTurn()}
 	if o.LogMoves {
 		t.unlogged = make(map[groupQueue]int64)
 	}
@@ -286,7 +286,7 @@ func (t *Table) Group(group string) map[Key]int64 {
 func (t *Table) GroupsOf(topic string) []string {
 	groups := make(map[string]bool)
 	t.mu.RLock()
-	for at := range t.byTopic[topic] {
+	for at := range t.index[allOf("", topic)] {
 		if c := t.cells[at]; c != nil && c.Load() != none {
 			groups[at.group] = true
 		}

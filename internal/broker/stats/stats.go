@@ -116,9 +116,7 @@ func (s *Stats) DropTopic(topic string) {
 }
 
 // DropGroup removes the series of a deleted group.
-func (s *Stats) DropGroup(group string) {
-	s.Groups.DeleteFunc(func(k metrics.Key) bool { return k.Group == group })
-}
+func (s *Stats) DropGroup(group string) { s.Groups.DeleteGroup(group) }
 
 // Meters returns the meters of all types.
 func (t *Topic) Meters() (meters []*metrics.Meter) {
