@@ -5,12 +5,18 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/pipenet"
+	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/remoting"
 )
 
 // bytesWritten is what the process has passed to write calls so far; 0 except on Linux.
@@ -140,4 +146,36 @@ func TestGrowthOfDeletedGroups(t *testing.T) {
 		}
 		return func(group string) { require.NoError(t, c.Admin().DeleteGroup(t.Context(), group)) }
 	})
+}
+
+// All creations wait for one registration at a time, which must serve them together.
+func TestGrowthOfConcurrentlyCreatedTopics(t *testing.T) {
+	for _, how := range []string{"by sends", "by an admin"} {
+		t.Run(how, func(t *testing.T) {
+			var allocated [2]uint64
+			for i, n := range []int{growthSize(20, 100), growthSize(200, 1000)} {
+				synctest.Test(t, func(t *testing.T) {
+					c := run(t, pocketmq.ClusterConfig{Transport: remoting.NewTransport("127.0.0.1", pipenet.New())})
+					p := producer(t, c, pocketmq.ProducerConfig{})
+					c.Inject(pocketmq.Fault{Code: protocol.CodeGetRoute, Delay: time.Millisecond})
+					c.Inject(pocketmq.Fault{Code: protocol.CodeRegisterBroker, Delay: 10 * time.Millisecond})
+					allocated[i] = bytesAllocatedBy(func() {
+						var all sync.WaitGroup
+						for i := range n {
+							all.Go(func() {
+								if how == "by sends" {
+									assert.NoError(t, startSend(t, t.Context(), p, text(growthName(i), "first")).wait().err)
+								} else {
+									assert.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: growthName(i), ReadQueues: 4}))
+								}
+							})
+						}
+						all.Wait()
+					})
+					assert.Zero(t, p.Status().Retried)
+				})
+			}
+			assertLinear(t, "bytes allocated", allocated[0], allocated[1])
+		})
+	}
 }

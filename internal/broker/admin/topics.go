@@ -82,7 +82,7 @@ func (h *Handlers) deleteTopic(_ context.Context, _ *node.Session, q *protocol.D
 	if deleted {
 		h.Env.Log.Info("topic deleted", "topic", q.Topic)
 	}
-	h.Meta.RegisterTopics() // afterwards no registration with the topic is in flight
+	h.Meta.RegisterChanges() // afterwards no registration with the topic is in flight
 	return &protocol.DeleteTopicResponse{}, nil
 }
 

@@ -67,7 +67,7 @@ func (m *Metadata) PutGroup(c protocol.GroupConfig) error {
 			return err
 		}
 		m.logTopic(retry.Name)
-		m.warnUnregistered(m.registrar.RegisterChanges(m.env.Tasks.Context()))
+		m.RegisterChanges()
 	}
 	m.groupChanged(c.Name)
 	return nil

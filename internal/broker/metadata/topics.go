@@ -72,7 +72,11 @@ func (m *Metadata) PutTopics(configs ...protocol.TopicConfig) error {
 			m.env.Log.Info("topic created or updated", "topic", c.Name, "read", c.ReadQueues, "write", c.WriteQueues, "perm", c.Perm)
 		}
 	}
-	m.RegisterTopics() // even if unchanged: the last registration may have failed
+	if changed {
+		m.RegisterChanges()
+	} else {
+		m.RegisterTopics() // a name server may have lost the route
+	}
 	return nil
 }
 
@@ -90,7 +94,7 @@ func (m *Metadata) OpenWriteQueues(topic protocol.TopicConfig) error {
 		m.env.Log.Warn("read queues raised, because a message was sent to a queue that consumers did not read", "topic", topic.Name, "readQueues", topic.ReadQueues)
 		m.logTopic(topic.Name)
 		m.hooks.TopicCreated()
-		m.RegisterTopics()
+		m.RegisterChanges()
 	}
 	return err
 }
@@ -108,7 +112,7 @@ func (m *Metadata) CreateSystemTopics(configs ...protocol.TopicConfig) error {
 	for _, c := range configs {
 		m.env.Log.Info("topic created", "topic", c.Name, "queues", c.WriteQueues)
 	}
-	m.warnUnregistered(m.registrar.RegisterChanges(m.env.Tasks.Context()))
+	m.RegisterChanges()
 	return nil
 }
 
@@ -124,7 +128,7 @@ func (m *Metadata) TopicFromTemplate(name, template string, queues int) (protoco
 			m.env.Log.Info("topic created by a send", "topic", name, "queues", topic.WriteQueues)
 			m.logTopic(name)
 			m.hooks.TopicCreated()
-			m.RegisterTopics()
+			m.RegisterChanges()
 		}
 		return topic, err
 	})
@@ -135,6 +139,11 @@ func (m *Metadata) TopicFromTemplate(name, template string, queues int) (protoco
 // because other clients need the routes even if the caller gives up.
 func (m *Metadata) RegisterTopics() {
 	m.warnUnregistered(m.registrar.Register(m.env.Tasks.Context(), registrar.Timeout))
+}
+
+// RegisterChanges is RegisterTopics after a change. Concurrent callers share one registration.
+func (m *Metadata) RegisterChanges() {
+	m.warnUnregistered(m.registrar.RegisterChanges(m.env.Tasks.Context()))
 }
 
 // warnUnregistered only logs: the periodic registration tries again.

@@ -61,7 +61,6 @@ type Registrar struct {
 	links  []*link
 	closed bool
 	permAt int64 // when denied last changed, in Unix milliseconds
-	acked  int64 // version counter of the newest table that every name server has
 }
 
 // New returns a Registrar that has not dialled yet.
@@ -80,35 +79,29 @@ func (r *Registrar) Register(ctx context.Context, timeout time.Duration) error {
 		return err
 	}
 	defer r.turn.Unlock()
-	return r.registerLocked(ctx, timeout)
+	return r.registerLocked(ctx, r.links, timeout)
 }
 
-// RegisterChanges registers unless every name server has the current table, so
+// RegisterChanges registers with the name servers that lack the current table, so
 // concurrent changes share one registration.
 func (r *Registrar) RegisterChanges(ctx context.Context) error {
 	if err := r.turn.LockContext(ctx); err != nil {
 		return err
 	}
 	defer r.turn.Unlock()
-	if r.cfg.Topics.Version().Counter <= r.acked {
-		return nil
-	}
-	return r.registerLocked(ctx, Timeout)
+	current := r.cfg.Topics.Version().Counter
+	behind := slices.DeleteFunc(slices.Clone(r.links), func(l *link) bool { return l.acked >= current })
+	return r.registerLocked(ctx, behind, Timeout)
 }
 
 // routable reports whether the broker belongs in the routes.
 func (r *Registrar) routable() bool { return !r.unregistered.Load() && r.cfg.Self().ID >= 0 }
 
-func (r *Registrar) registerLocked(ctx context.Context, timeout time.Duration) error {
+func (r *Registrar) registerLocked(ctx context.Context, links []*link, timeout time.Duration) error {
 	if !r.routable() {
 		return nil
 	}
-	version := r.cfg.Topics.Version()
-	err := r.send(ctx, r.links, timeout)
-	if err == nil {
-		r.acked = version.Counter
-	}
-	return err
+	return r.send(ctx, links, timeout)
 }
 
 // ResetVersions makes the next registration carry all topics. After a role change
@@ -122,7 +115,6 @@ func (r *Registrar) ResetVersions(ctx context.Context) {
 }
 
 func (r *Registrar) resetVersionsLocked() {
-	r.acked = unknownVersion
 	for _, l := range r.links {
 		l.acked = unknownVersion
 	}

@@ -110,8 +110,14 @@ func (r *Registrar) announceTopics(ctx context.Context, l *link, configs []proto
 	if l.returning { // it serves no routes until its brokers have registered
 		return nil
 	}
+	byTemplate := make(map[string]map[string]master)
 	for _, t := range r.auto.pendingAmong(configs) {
-		masters, err := mastersOf(ctx, l, t.template)
+		var err error
+		masters, known := byTemplate[t.template]
+		if !known {
+			masters, err = mastersOf(ctx, l, t.template)
+			byTemplate[t.template] = masters
+		}
 		r.auto.addMasters(masters, t)
 		if len(masters) > 1 {
 			q := &protocol.RegisterTopicRequest{Topic: t.name}
