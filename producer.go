@@ -293,7 +293,8 @@ func (p *Producer) SendOneway(ctx context.Context, m *Message) error {
 //
 // Each queue has one request in flight, and the messages that wait behind it go out as
 // one batch. Successful sends with the same ShardingKey are stored in call order, also
-// before a later Send. Callbacks run in any order, and may block.
+// before a later Send. Callbacks run in any order, and may block. One that blocks holds
+// a goroutine, and no longer counts against MaxInFlight.
 //
 // While MaxInFlight or MaxInFlightBytes is reached, SendAsync blocks until there is room
 // or ctx ends. ctx also limits the send itself. SendTimeout starts anew for a waiting

@@ -222,6 +222,48 @@ func TestAsyncSendsWaitAsLongAsTheirQueueMakesProgress(t *testing.T) {
 	})
 }
 
+func TestCancelledAsyncSendsDoNotSplitTheBatchOfTheOthers(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p, requests := busyLane(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries}, "key")
+		doomed, cancel := context.WithCancel(t.Context())
+		var sends []*asyncOutcome
+		for i := range 40 { // the last one is cancelled
+			ctx := []context.Context{t.Context(), doomed}[i%2]
+			sends = append(sends, startSend(t, ctx, p, &pocketmq.Message{Topic: "T", Body: []byte("x"), ShardingKey: "key"}))
+		}
+		cancel()
+		time.Sleep(time.Second) // the batch is in flight
+		last, err := p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("x"), ShardingKey: "key"})
+		require.NoError(t, err)
+		assert.EqualValues(t, 21, last.QueueOffset, "it waits for the batch")
+		for i, s := range sends {
+			if s.wait(); i%2 == 1 {
+				assert.ErrorIs(t, s.err, context.Canceled)
+			} else if assert.NoError(t, s.err) {
+				assert.EqualValues(t, 1+i/2, s.res.QueueOffset)
+			}
+		}
+		assert.Equal(t, 3, requests.Hits())
+	})
+}
+
+func TestBlockedCallbacksDoNotKeepTheirBodies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		p := producer(t, c, pocketmq.ProducerConfig{MaxInFlight: 4, CompressOver: -1, Retries: pocketmq.NoRetries})
+		c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Err: errors.New("no")}) // so the broker keeps none
+		release, before := make(chan struct{}), liveHeap()
+		defer close(release)
+		for i := range 400 {
+			m := &pocketmq.Message{Topic: "T", Body: make([]byte, 60<<10), NoWait: i%2 == 0} // 24 MiB
+			require.NoError(t, p.SendAsync(t.Context(), m, func(*pocketmq.SendResult, error) { <-release }))
+		}
+		time.Sleep(time.Minute)
+		assert.Less(t, liveHeap()-before, int64(6<<20))
+	})
+}
+
 func TestABlockedCallbackDelaysNoOtherSendOrCallback(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})

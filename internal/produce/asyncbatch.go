@@ -12,9 +12,10 @@ import (
 
 // asyncBatch is what a lane sends at once: one message, or several as a standard batch.
 type asyncBatch struct {
-	sends []*asyncSend
-	size  int           // bytes of their items
-	queue message.Queue // for the first attempt; zero = choose one
+	sends   []*asyncSend
+	skipped []*asyncSend  // cancelled ones that waited among them
+	size    int           // bytes of their items
+	queue   message.Queue // for the first attempt; zero = choose one
 
 	ctx      context.Context
 	cancel   context.CancelFunc // nil if no send can be abandoned

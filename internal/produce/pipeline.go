@@ -13,8 +13,12 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// maxBatchBytes limits a batch of asynchronous sends.
-const maxBatchBytes = 256 << 10
+const (
+	// maxBatchBytes limits a batch of asynchronous sends.
+	maxBatchBytes = 256 << 10
+	// maxPooledItem is the largest encoded message whose memory serves a later one.
+	maxPooledItem = 4 << 10
+)
 
 // pipeline accumulates asynchronous sends in one lane per queue. A lane has one request
 // in flight, including its retries, and then sends what has accumulated as a batch.
@@ -135,8 +139,10 @@ func (pl *pipeline) serve(l *lane) {
 		l.progress = time.Now()
 	}
 	finished = b.finish()
-	for _, s := range b.sends {
-		pl.pass(s)
+	for _, sends := range [...][]*asyncSend{b.sends, b.skipped} {
+		for _, s := range sends {
+			pl.pass(s)
+		}
 	}
 	pl.proceed(l)
 	pl.mu.Unlock()
@@ -171,8 +177,12 @@ func (pl *pipeline) take(l *lane) (b *asyncBatch, failed []*asyncSend) {
 			b.add(s, len(l.waiting))
 			continue
 		}
-		if len(b.sends) > 0 {
-			break // messages pass in order
+		if len(b.sends) > 0 { // messages pass in order
+			if s.ctx.Err() == nil {
+				break
+			}
+			b.skipped = append(b.skipped, s) // abandon finishes it
+			continue
 		}
 		if !s.finished {
 			s.finished, s.err = true, pl.p.unsentError(s.ctx, l.failure)
@@ -217,8 +227,12 @@ func (pl *pipeline) reroute(l *lane, route *client.Route) {
 	}
 }
 
-// pass notes that s can no longer be sent.
+// pass notes that s can no longer be sent. It drops the body, which a blocked callback
+// would otherwise keep.
 func (pl *pipeline) pass(s *asyncSend) {
+	if s.out, s.batch = nil, nil; cap(s.item) > maxPooledItem {
+		s.item = nil
+	}
 	if s.stream.key != "" && pl.streams[s.stream].last == s {
 		delete(pl.streams, s.stream)
 	}
