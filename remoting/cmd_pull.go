@@ -3,6 +3,7 @@ package remoting
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -62,7 +63,7 @@ func encodePull(q *protocol.PullMessageRequest, f *Frame) {
 	f.put("topic", q.Topic)
 	f.putInt("queueId", q.QueueID)
 	f.putLong("queueOffset", q.Offset)
-	f.putInt("maxMsgNums", q.MaxMessages)
+	f.putInt("maxMsgNums", min(q.MaxMessages, math.MaxInt32))
 	f.putInt("sysFlag", flag)
 	f.putLong("commitOffset", q.CommitOffset)
 	f.putLong("suspendTimeoutMillis", (q.Suspend + time.Millisecond - 1).Milliseconds())

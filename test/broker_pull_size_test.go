@@ -1,6 +1,7 @@
 package pocketmq_test
 
 import (
+	"math"
 	"testing"
 
 	"github.com/pocketmq/pocketmq"
@@ -9,16 +10,16 @@ import (
 )
 
 func TestAPullGetsWhatItAsksForUpToMaxPullMessages(t *testing.T) {
-	bubble(t, func(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		group := pocketmq.BrokerGroup{Name: "a", Config: pocketmq.BrokerConfig{MaxPullMessages: 50}}
-		c := run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{group}, Topics: map[string]int{"T": 1}})
+		c := run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{group}, Topics: map[string]int{"T": 1}, Transport: over})
 		p := producer(t, c, pocketmq.ProducerConfig{})
 		for i := range 60 {
 			_, err := p.Send(t.Context(), text("T", "%d", i))
 			require.NoError(t, err)
 		}
 		co := puller(t, c, pocketmq.PullConsumerConfig{})
-		for asked, want := range map[int]int{32: 32, 40: 40, 60: 50} {
+		for asked, want := range map[int]int{32: 32, 40: 40, 60: 50, math.MaxInt: 50} {
 			res, err := co.Pull(t.Context(), queue("T", "a", 0), 0, asked)
 			require.NoError(t, err)
 			assert.Len(t, res.Messages, want)

@@ -156,6 +156,7 @@ func TestAPausedConsumerKeepsItsQueuesAndGoesOnWhenResumed(t *testing.T) {
 			require.NoError(t, err)
 		}
 		time.Sleep(10 * time.Minute)
+		synctest.Wait() // a long poll is renewed at this instant
 		assert.Equal(t, []string{"1"}, in.bodies())
 		held := co.Queues()
 		require.Len(t, held, 2)

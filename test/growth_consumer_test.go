@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"runtime"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -192,4 +193,26 @@ func assertJoinsAndDeparturesAreLinear(t *testing.T, transport func() pocketmq.T
 	join10, leave10 := measure(10 * n)
 	assertLinear(t, "bytes allocated by the joins", join, join10)
 	assertLinear(t, "bytes allocated by the departures", leave, leave10)
+}
+
+func TestGrowthOfTheHeapWithTinyCachedMessages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const queues, limit = 100, 8 << 20
+		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": queues}})
+		p, batch := producer(t, c, pocketmq.ProducerConfig{}), slices.Repeat([]*pocketmq.Message{text("T", "x")}, 600)
+		for range queues {
+			_, err := p.SendBatch(t.Context(), batch)
+			require.NoError(t, err)
+		}
+		co := consumer(t, c, pocketmq.ConsumerConfig{
+			Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, MaxCachedTotal: limit,
+			Handler: func(ctx context.Context, _ []*pocketmq.MessageExt) error { <-ctx.Done(); return ctx.Err() },
+		})
+		time.Sleep(time.Second)
+		stalled := liveHeap()
+		require.NoError(t, co.Close())
+		held := stalled - liveHeap()
+		t.Logf("%.2f times the limit", float64(held)/limit)
+		assert.InDelta(t, limit, held, limit/2)
+	})
 }

@@ -3,6 +3,7 @@ package consume
 import (
 	"context"
 	"time"
+	"unsafe"
 
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
@@ -21,6 +22,8 @@ const (
 	usualLargestResponse = 4 << 20
 	// maxGrownPull limits the messages of a pull that has grown.
 	maxGrownPull = 1024
+	// slotBytes is what a cached message takes besides its record.
+	slotBytes = int64(unsafe.Sizeof(slot{}))
 )
 
 // flow is the flow control state of a queue. Guarded by run.mu.
@@ -35,10 +38,11 @@ type flow struct {
 
 // budget shares MaxCachedTotal among pulls. Guarded by run.mu.
 type budget struct {
-	reserved int64                // sum of flow.reserved
-	largest  int64                // bytes that a pull reserves
-	inLine   int                  // queues in all lines
-	lines    map[string]*pullLine // by broker group, so that an unresponsive one stops no other
+	reserved   int64                // sum of flow.reserved
+	largest    int64                // bytes that a pull reserves
+	recordSize int64                // average of the last response with records
+	inLine     int                  // queues in all lines
+	lines      map[string]*pullLine // by broker group, so that an unresponsive one stops no other
 }
 
 // pullLine holds the queues of one broker group that wait for the budget.
@@ -126,7 +130,7 @@ func (r *run) hasRoomLocked(h *heldQueue) bool {
 // fullLocked reports whether the limits of all queues together are reached.
 func (r *run) fullLocked() bool {
 	cfg := r.cfg
-	if r.cached >= cfg.MaxCachedTotal {
+	if r.cached+r.cached*slotBytes/max(r.budget.recordSize, message.MinRecordSize) >= cfg.MaxCachedTotal {
 		return true
 	}
 	if !r.countLimitedLocked() || r.cached/message.MinRecordSize+int64(cfg.PullBatchSize) <= int64(cfg.MaxCachedAll) {
@@ -244,6 +248,7 @@ func (r *run) notePullLocked(h *heldQueue, resp *protocol.PullMessageResponse, s
 	h.behind = !h.caughtUp || len(resp.Records) > r.cfg.PullBatchSize
 	if len(resp.Records) > 0 {
 		h.recordSize = int64(size / len(resp.Records))
+		r.budget.recordSize = h.recordSize
 	}
 }
 
