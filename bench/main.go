@@ -15,6 +15,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"runtime/pprof"
 	"slices"
@@ -60,7 +61,7 @@ func (r results) ratio(c comparison, size int) float64 {
 
 func main() {
 	only := flag.String("only", "", "run the workloads that match this `regexp`")
-	sizes := flag.String("sizes", "128,1024", "body sizes in bytes, at least 8")
+	sizes := flag.String("sizes", "128,1024", "body sizes in bytes, from 8 to 4096")
 	runs := flag.Int("runs", 3, "measurements per figure")
 	chart := flag.String("svg", "", "write a chart of the first size to this `file`")
 	one := flag.String("cell", "", "measure one `workload/system/size` in this process")
@@ -97,6 +98,9 @@ func compare(only, sizeList string, runs int, chart string) error {
 			return err
 		}
 		sizes = append(sizes, size)
+	}
+	if _, err := os.Stat(filepath.Dir(chart)); err != nil { // before minutes of measuring
+		return fmt.Errorf("-svg: %w", err)
 	}
 	r := make(results)
 	for run := range runs { // outermost, so that a drift of the machine hits all systems
