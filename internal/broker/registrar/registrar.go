@@ -85,11 +85,11 @@ func (r *Registrar) Register(ctx context.Context, timeout time.Duration) error {
 // RegisterChanges registers with the name servers that lack the current table, so
 // concurrent changes share one registration.
 func (r *Registrar) RegisterChanges(ctx context.Context) error {
+	current := r.cfg.Topics.Version().Counter // before the wait: later changes have their own callers
 	if err := r.turn.LockContext(ctx); err != nil {
 		return err
 	}
 	defer r.turn.Unlock()
-	current := r.cfg.Topics.Version().Counter
 	behind := slices.DeleteFunc(slices.Clone(r.links), func(l *link) bool { return l.acked >= current })
 	return r.registerLocked(ctx, behind, Timeout)
 }
