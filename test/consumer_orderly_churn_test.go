@@ -161,13 +161,17 @@ func orderlyChurn(t *testing.T, seed uint64) {
 		}
 	}
 	join()
+	var settled time.Time // dials that began while a link was bad have ended
 	for range 60 {
 		send(rnd.IntN(60))
 		switch op := rnd.IntN(10); {
 		case op < 4 && len(members) < 6:
 			join()
 		case op < 6 && len(members) > 1:
-			require.NoError(t, pick().Shutdown(t.Context()))
+			connected := time.Now().After(settled) // otherwise the last commit may fail
+			if err := pick().Shutdown(t.Context()); connected {
+				require.NoError(t, err, "seed %d", seed)
+			}
 		case op < 7 && len(members) > 1:
 			assert.NoError(t, pick().Close())
 		case op < 8 && len(members) > 1:
@@ -182,6 +186,7 @@ func orderlyChurn(t *testing.T, seed uint64) {
 			}
 			time.Sleep(time.Duration(rnd.IntN(20_000)) * time.Millisecond)
 			links(t, c).HealAll()
+			settled = time.Now().Add(3 * time.Second)
 		}
 		time.Sleep(time.Duration(rnd.IntN(15_000)) * time.Millisecond)
 	}
