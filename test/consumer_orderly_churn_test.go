@@ -168,10 +168,8 @@ func orderlyChurn(t *testing.T, seed uint64) {
 		case op < 4 && len(members) < 6:
 			join()
 		case op < 6 && len(members) > 1:
-			connected := time.Now().After(settled) // otherwise the last commit may fail
-			if err := pick().Shutdown(t.Context()); connected {
-				require.NoError(t, err, "seed %d", seed)
-			}
+			time.Sleep(time.Until(settled)) // the last commit could join such a dial
+			require.NoError(t, pick().Shutdown(t.Context()), "seed %d", seed)
 		case op < 7 && len(members) > 1:
 			assert.NoError(t, pick().Close())
 		case op < 8 && len(members) > 1:
@@ -186,7 +184,7 @@ func orderlyChurn(t *testing.T, seed uint64) {
 			}
 			time.Sleep(time.Duration(rnd.IntN(20_000)) * time.Millisecond)
 			links(t, c).HealAll()
-			settled = time.Now().Add(3 * time.Second)
+			settled = time.Now().Add(4 * time.Second)
 		}
 		time.Sleep(time.Duration(rnd.IntN(15_000)) * time.Millisecond)
 	}
