@@ -1,4 +1,4 @@
-package mqtest
+package conformance
 
 import (
 	"context"
@@ -63,7 +63,7 @@ func sessionCases() []transportCase {
 			w := t.stubWorld()
 			s := w.ping(w.conn)
 			pause := time.Millisecond
-			if inBubble() {
+			if t.env.InBubble {
 				pause = time.Minute
 			}
 			for range 10 {
@@ -77,7 +77,7 @@ func sessionCases() []transportCase {
 		{"a session that has rested fails no call with an unknown outcome", func(t *transportTest) {
 			w := t.stubWorld()
 			w.ping(w.conn)
-			if !inBubble() {
+			if !t.env.InBubble {
 				return // it would take minutes
 			}
 			for rest := 90 * time.Second; rest <= 3*time.Minute; rest += 5 * time.Second {

@@ -1,4 +1,4 @@
-package mqtest
+package conformance
 
 import (
 	"context"
@@ -230,7 +230,7 @@ func pollCases() []transportCase {
 			}
 		}},
 		{"a pull that nobody waits for any more is not held any longer", func(t *transportTest) {
-			timings := Fast()
+			timings := t.env.Fast()
 			timings.PullSuspend, timings.PullExpire = time.Hour, 2*time.Hour
 			c := t.cluster(pocketmq.ClusterConfig{Topics: map[string]int{"T": 4, "U": 2}, Timings: timings})
 			var in inbox

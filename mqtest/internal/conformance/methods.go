@@ -1,4 +1,4 @@
-package mqtest
+package conformance
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package mqtest
+package conformance
 
 import (
 	"context"
@@ -16,7 +16,7 @@ import (
 func (t *transportTest) cluster(cfg pocketmq.ClusterConfig) *pocketmq.Cluster {
 	t.Helper()
 	cfg.Transport = t.Transport
-	return Run(t.T, cfg)
+	return t.env.Run(t.T, cfg)
 }
 
 // twoGroups is a cluster of two broker groups and two name servers with the topic

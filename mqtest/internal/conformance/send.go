@@ -1,4 +1,4 @@
-package mqtest
+package conformance
 
 import (
 	"errors"
@@ -114,8 +114,8 @@ func sendCases() []transportCase {
 			var in inbox
 			t.consumer(c, pocketmq.ConsumerConfig{Group: "G", From: pocketmq.FromFirstOffset, Handler: in.handler("c")})
 			p := t.producer(c, pocketmq.ProducerConfig{})
-			level, timings := 3, Fast()
-			if inBubble() {
+			level, timings := 3, t.env.Fast()
+			if t.env.InBubble {
 				timings = pocketmq.DefaultTimings()
 			}
 			begin := time.Now()

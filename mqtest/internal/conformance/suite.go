@@ -1,0 +1,173 @@
+package conformance
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/pocketmq/pocketmq"
+)
+
+// Env is what the cases need from package mqtest, which imports this one.
+type Env struct {
+	Run      func(testing.TB, pocketmq.ClusterConfig) *pocketmq.Cluster // mqtest.Run
+	Fast     func() pocketmq.Timings                                    // mqtest.Fast
+	InBubble bool                                                       // each case runs in its own testing/synctest bubble
+}
+
+// Test runs each case as a subtest of t, over a new transport.
+func Test(t *testing.T, env Env, newTransport func(*testing.T) pocketmq.Transport) {
+	for _, c := range transportCases() {
+		run := func(t *testing.T) { c.test(&transportTest{T: t, Transport: newTransport(t), env: env}) }
+		t.Run(c.name, func(t *testing.T) {
+			if env.InBubble {
+				synctest.Test(t, run)
+			} else {
+				run(t)
+			}
+		})
+	}
+}
+
+// transportCase is a rule that every transport keeps.
+type transportCase struct {
+	name string
+	test func(t *transportTest)
+}
+
+// transportCases lists all cases. No two have one name.
+func transportCases() []transportCase {
+	return slices.Concat(
+		dialCases(), methodCases(), callCases(), onewayCases(), sessionCases(), peerCases(), listenCases(), claimCases(), streamCases(),
+		startCases(), sendCases(), consumeCases(), failureCases(), pollCases(), adminCases(), groupCases(), crashCases(),
+	)
+}
+
+// transportTest is one case over one transport. Methods that report a failure
+// end the case, so that they are for its own goroutine.
+type transportTest struct {
+	*testing.T
+	pocketmq.Transport
+	env Env
+}
+
+// patience is how long a case waits for what has to happen, before it gives up.
+// Virtual time costs nothing, and RocketMQ's intervals are long.
+func (t *transportTest) patience() time.Duration {
+	if t.env.InBubble {
+		return 10 * time.Minute
+	}
+	return 30 * time.Second
+}
+
+// ok ends the case on an error.
+func (t *transportTest) ok(err error, what string) {
+	t.Helper()
+	if err != nil {
+		t.Fatalf("%s: %v", what, err)
+	}
+}
+
+// is demands that err matches all of want.
+func (t *transportTest) is(err error, what string, want ...error) {
+	t.Helper()
+	if err == nil {
+		t.Fatalf("%s: no error, want one that matches %q", what, want)
+	}
+	for _, w := range want {
+		if !errors.Is(err, w) {
+			t.Fatalf("%s: the error %q does not match %q", what, err, w)
+		}
+	}
+}
+
+// not demands that err matches none of unwanted.
+func (t *transportTest) not(err error, what string, unwanted ...error) {
+	t.Helper()
+	for _, u := range unwanted {
+		if errors.Is(err, u) {
+			t.Fatalf("%s: the error %q matches %q, which it must not", what, err, u)
+		}
+	}
+}
+
+// unknownOutcome demands the error of a request that may have been served.
+func (t *transportTest) unknownOutcome(err error, what string, want ...error) {
+	t.Helper()
+	t.is(err, what, append(want, pocketmq.ErrUnknownOutcome)...)
+	t.not(err, what, pocketmq.ErrUnreachable)
+	t.unanswered(err, what)
+}
+
+// notSent demands the error of a request that nobody has got.
+func (t *transportTest) notSent(err error, what string, want ...error) {
+	t.Helper()
+	t.is(err, what, append(want, pocketmq.ErrUnreachable)...)
+	t.not(err, what, pocketmq.ErrUnknownOutcome)
+	t.unanswered(err, what)
+}
+
+// unanswered demands that err is not one that a server answered.
+func (t *transportTest) unanswered(err error, what string) {
+	t.Helper()
+	if e := (*pocketmq.Error)(nil); errors.As(err, &e) {
+		t.Fatalf("%s: the error %q holds an *Error, which only an answer of a server does", what, err)
+	}
+}
+
+// equal demands that two values are the same to whoever uses them.
+func (t *transportTest) equal(what string, want, got any) {
+	t.Helper()
+	if d := difference(want, got); d != "" {
+		t.Fatalf("%s: %s", what, d)
+	}
+}
+
+// within is the ctx of something that has to be done soon.
+func (t *transportTest) within(d time.Duration) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(t.Context(), d)
+}
+
+// await waits for a value.
+func await[V any](t *transportTest, c <-chan V, what string) V {
+	t.Helper()
+	timer := time.NewTimer(t.patience())
+	defer timer.Stop()
+	select {
+	case v := <-c:
+		return v
+	case <-timer.C:
+		t.Fatalf("%s: not within %v", what, t.patience())
+		panic("unreachable")
+	}
+}
+
+// together calls f for 0 to below n, all at the same time. done returns when all
+// calls have.
+func together(n int, f func(i int)) (done func()) {
+	var all sync.WaitGroup
+	for i := range n {
+		all.Go(func() { f(i) })
+	}
+	return all.Wait
+}
+
+// result is what a call on another goroutine came to.
+type result[V any] struct {
+	v   V
+	err error
+}
+
+// beside calls f on a goroutine of its own.
+func beside[V any](f func() (V, error)) <-chan result[V] {
+	c := make(chan result[V], 1) // nobody has to wait for it
+	go func() {
+		v, err := f()
+		c <- result[V]{v, err}
+	}()
+	return c
+}
