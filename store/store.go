@@ -248,25 +248,6 @@ func (s *Store) Err() error {
 	return s.damage
 }
 
-// fence stops all writing because of an I/O error and returns the error to give
-// to those who wait. The first cause stays.
-func (s *Store) fence(cause error) error {
-	err := fmt.Errorf("store: %s: %w: %w", s.cfg.Dir, ErrFenced, cause)
-	if isDiskFull(cause) {
-		err = fmt.Errorf("store: %s: %w: %w: %w", s.cfg.Dir, ErrFenced, ErrDiskFull, cause)
-	}
-	if !s.fenced.CompareAndSwap(nil, &err) {
-		return *s.fenced.Load()
-	}
-	s.mu.Lock()
-	s.refuseLocked()
-	s.mu.Unlock()
-	s.cfg.Logger.Error("store: fenced; appends fail until it is repaired or opened anew", "dir", s.cfg.Dir, "err", cause)
-	s.wakeFlusher()
-	s.wakeJanitor()
-	return err
-}
-
 // Close ends the store: appends under way finish, everything is synced, a
 // checkpoint is written, and all handles and the lock are given back. It
 // returns what went wrong; the store is closed all the same. Calls after the

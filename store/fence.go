@@ -10,6 +10,25 @@ import (
 	"github.com/tidwall/wal"
 )
 
+// fence stops all writing because of an I/O error and returns the error to give
+// to those who wait. The first cause stays.
+func (s *Store) fence(cause error) error {
+	err := fmt.Errorf("store: %s: %w: %w", s.cfg.Dir, ErrFenced, cause)
+	if isDiskFull(cause) {
+		err = fmt.Errorf("store: %s: %w: %w: %w", s.cfg.Dir, ErrFenced, ErrDiskFull, cause)
+	}
+	if !s.fenced.CompareAndSwap(nil, &err) {
+		return *s.fenced.Load()
+	}
+	s.mu.Lock()
+	s.refuseLocked()
+	s.mu.Unlock()
+	s.cfg.Logger.Error("store: fenced; appends fail until it is repaired or opened anew", "dir", s.cfg.Dir, "err", cause)
+	s.wakeFlusher()
+	s.wakeJanitor()
+	return err
+}
+
 // Repair makes a fenced store one that can be written again, in place, and
 // readers never notice. It is what opening anew does, without the scan: all that
 // was acknowledged is known, and the memory of the wals has it.

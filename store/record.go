@@ -1,0 +1,110 @@
+package store
+
+import "github.com/pocketmq/pocketmq/message"
+
+// storeTimeOfEntry is the store time of a verified record, in milliseconds; that
+// of a lost one does not exceed those behind it and is not below those before.
+func storeTimeOfEntry(rec []byte) (int64, error) {
+	if isLost(rec) {
+		l, ok := parseLost(rec)
+		if !ok {
+			return 0, message.ErrBadRecord
+		}
+		return l.storeTime, nil
+	}
+	if isDrop(rec) {
+		d, ok := parseDrop(rec)
+		if !ok {
+			return 0, message.ErrBadRecord
+		}
+		return d.storeTime, nil
+	}
+	if isCopy(rec) || isSweep(rec) {
+		return compactionTime(rec), nil
+	}
+	v, err := message.ParseView(rec)
+	if err != nil {
+		return 0, err
+	}
+	return v.StoreTime(), nil
+}
+
+// slot is what a verified entry of the log says about its place.
+type slot struct {
+	key    QueueID
+	offset int64
+	unit   unit
+	time   int64 // store time, milliseconds
+	silent bool  // it is in no queue
+	lost   bool
+	drop   bool         // it drops the topic of key, and is silent
+	state  message.View // the record, if it is a state record
+
+	light     []place      // in its light queues
+	compacted bool         // it makes its queue a compacted one
+	copy      *survivor    // of a compaction; it is silent
+	sweep     *sweepRecord // likewise
+}
+
+// isMessage reports whether the entry holds a message.
+func (r *slot) isMessage() bool { return !r.lost && !r.drop && r.sweep == nil }
+
+// isIndexed reports whether the keys of the entry are in the key index.
+func (r *slot) isIndexed() bool { return !r.silent || r.copy != nil }
+
+// compacts reports whether the entry was written by a compaction.
+func (r *slot) compacts() bool { return r.copy != nil || r.sweep != nil }
+
+// needsStateFormat reports whether a build for baseFormat would misread the entry.
+func (r slot) needsStateFormat() bool {
+	return r.state != nil || r.light != nil || r.compacted || r.compacts()
+}
+
+// slotOf reads a verified entry. It fails when the entry contradicts its place.
+func slotOf(path string, position int64, rec []byte) (slot, error) {
+	if isLost(rec) {
+		l, ok := parseLost(rec)
+		if !ok || l.position != position {
+			return slot{}, damagef(path, position, "the lost entry says it is at position %d", l.position)
+		}
+		return slot{
+			key: l.key, offset: l.offset, unit: unit{position: position}, time: l.storeTime,
+			silent: !l.known, lost: true,
+		}, nil
+	}
+	if isDrop(rec) {
+		d, ok := parseDrop(rec)
+		if !ok || d.position != position {
+			return slot{}, damagef(path, position, "the entry that drops a topic says it is at position %d", d.position)
+		}
+		return slot{key: QueueID{Topic: d.topic}, unit: unit{position: position}, time: d.storeTime, silent: true, drop: true}, nil
+	}
+	if isCopy(rec) || isSweep(rec) {
+		return compactionSlot(path, position, rec)
+	}
+	v, err := message.ParseView(rec)
+	switch {
+	case err != nil:
+		return slot{}, damagef(path, position, "%v", err)
+	case v.Size() != len(rec):
+		return slot{}, damagef(path, position, "the record has %d bytes and says %d", len(rec), v.Size())
+	case v.Position() != position:
+		return slot{}, damagef(path, position, "the record says it is at position %d", v.Position())
+	case v.QueueID() < 0:
+		return slot{}, damagef(path, position, "the record has queue id %d", v.QueueID())
+	}
+	s := slot{time: v.StoreTime(), silent: undispatched(v.SysFlag())}
+	if isStateRecord(v.SysFlag(), v.PreparedTransactionOffset()) {
+		s.state, s.unit.position = v, position
+	}
+	if !s.silent {
+		s.key = QueueID{Topic: string(v.Topic()), ID: int(v.QueueID())}
+		s.offset = v.QueueOffset()
+		s.unit = unit{position: position, size: int32(len(rec)), tags: v.TagsCode()}
+		s.compacted = isCompacted(v.SysFlag(), s.key.Topic)
+		if v.SysFlag()&message.FlagLightQueues != 0 {
+			s.light = lightPlaces(v)
+		}
+	}
+	return s, nil
+}
