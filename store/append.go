@@ -216,7 +216,7 @@ func (s *Store) awaitWrite(ctx context.Context, g *group, r role, sync bool) err
 // leadWhile leads. A disk that a test has made bad may keep a write for long: then a
 // caller that has to go does, and another goroutine leads in its place.
 func (s *Store) leadWhile(ctx context.Context, g *group, lead func(*Store, context.Context, *group) error) error {
-	if s.cfg.Disk.load() == nil {
+	if !s.log.faults.Active() {
 		return lead(s, ctx, g)
 	}
 	led := make(chan error, 1) // the caller may have left
@@ -247,7 +247,7 @@ func (s *Store) await(ctx context.Context, c <-chan struct{}) error {
 // faults it is 0, so that tests see exact times.
 func (s *Store) unwatched() time.Duration {
 	const usual = 5 * time.Millisecond
-	if s.cfg.Disk.load() != nil || s.cfg.FlushTimeout <= usual {
+	if s.log.faults.Active() || s.cfg.FlushTimeout <= usual {
 		return 0
 	}
 	return usual
@@ -468,7 +468,7 @@ func (s *Store) leaveOpen(ctx context.Context, g *group, c <-chan struct{}, pati
 
 // lead writes the group, passes the lead on and wakes the callers.
 func (s *Store) lead(g *group) error {
-	s.cfg.Disk.admit()
+	s.log.faults.AwaitWrite()
 	err := s.write(g)
 	g.err = err
 	done, synced := g.done, g.synced

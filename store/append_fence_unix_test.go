@@ -13,6 +13,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 // inChild runs the calling test once more in a process of its own and returns
@@ -122,7 +124,7 @@ func TestFilesAreNotLeaked(t *testing.T) {
 		return len(list)
 	}
 	cfg := testConfig(t)
-	use := func(end func(*Store) error, cfg Config, disk syncer) {
+	use := func(end func(*Store) error, cfg Config, disk vfs.FS) {
 		s, err := open(cfg, disk)
 		require.NoError(t, err)
 		for range 3 {
@@ -140,14 +142,14 @@ func TestFilesAreNotLeaked(t *testing.T) {
 	throwaway.Dir = t.TempDir() + "/throwaway"
 	var broken faultyDisk
 	cause := error(syscall.EIO)
-	use((*Store).Close, cfg, durable())
+	use((*Store).Close, cfg, vfs.Durable())
 	before := entries()
 	for range 3 {
-		use((*Store).Close, cfg, durable())
-		use((*Store).Kill, cfg, durable())
-		use((*Store).Close, throwaway, durable())
-		use((*Store).Kill, throwaway, durable())
-		use((*Store).Discard, throwaway, durable())
+		use((*Store).Close, cfg, vfs.Durable())
+		use((*Store).Kill, cfg, vfs.Durable())
+		use((*Store).Close, throwaway, vfs.Durable())
+		use((*Store).Kill, throwaway, vfs.Durable())
+		use((*Store).Discard, throwaway, vfs.Durable())
 		require.NoDirExists(t, throwaway.Dir)
 
 		s, err := open(cfg, broken.syncer())

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -75,10 +76,10 @@ func benchTable(entries int, first int64) *keyTable {
 // benchIndex has so many runs of so many entries.
 func benchIndex(b *testing.B, entries, runs int) *keyIndex {
 	x := &keyIndex{limit: entries}
-	x.dir, x.disk, x.handles, x.fileBlocks = filepath.Join(b.TempDir(), indexName), volatile(), &handles{}, indexBlocks
+	x.dir, x.disk, x.handles, x.fileBlocks = filepath.Join(b.TempDir(), indexName), vfs.Volatile(), &vfs.Handles{}, indexBlocks
 	b.Cleanup(func() {
 		require.NoError(b, x.close())
-		x.handles.close()
+		x.handles.Close()
 	})
 	for i := range runs {
 		x.sealed = append(x.sealed, benchTable(entries, int64(1+i*entries)))

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 var largeFlag = flag.Bool("store.large", false, "4 GB instead of 1 in benchmarks, 100 million units instead of one in tests")
@@ -113,7 +115,7 @@ func BenchmarkRecoverTorn(b *testing.B) {
 			crc32.Checksum(data, castagnoli)
 		}))
 		scan = append(scan, timeOf(func() {
-			c := commitLog{dir: dir, disk: volatile()}
+			c := commitLog{dir: dir, disk: vfs.Volatile()}
 			r := recovery{first: 1}
 			require.NoError(b, c.list(&r))
 			r.files = r.files[len(r.files)-1:] // the others are proven by the checkpoint

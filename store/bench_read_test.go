@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 // filledStore is a store with n records in one queue, in files of a size, all
@@ -108,7 +110,7 @@ func BenchmarkTailReadBesideSync(b *testing.B) {
 
 // placer puts units into queues of their own, n in turn.
 func placer(b *testing.B, queues int) func() int {
-	x := &extents{dir: filepath.Join(b.TempDir(), queuesName), disk: volatile(), handles: &handles{}}
+	x := &extents{dir: filepath.Join(b.TempDir(), queuesName), disk: vfs.Volatile(), handles: &vfs.Handles{}}
 	b.Cleanup(func() { require.NoError(b, x.close()) })
 	list := make([]*queue, queues)
 	for i := range list {
@@ -139,10 +141,10 @@ func BenchmarkDispatch(b *testing.B) {
 // bytes at the same places. 2 us are the most for a pull.
 func BenchmarkQueuePull32(b *testing.B) {
 	const blocks = 4096
-	x := &extents{dir: filepath.Join(b.TempDir(), queuesName), disk: volatile(), handles: &handles{}}
+	x := &extents{dir: filepath.Join(b.TempDir(), queuesName), disk: vfs.Volatile(), handles: &vfs.Handles{}}
 	b.Cleanup(func() {
 		require.NoError(b, x.close())
-		x.handles.close()
+		x.handles.Close()
 	})
 	q := &queue{}
 	for i := range int64(blocks * blockUnits) {

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/tidwall/wal"
 
+	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -327,15 +328,15 @@ func BenchmarkAppendSync(b *testing.B) {
 		b.Run(fmt.Sprint(n.goroutines), func(b *testing.B) {
 			bothAppends(b, func(b *testing.B, put appender) {
 				var syncs atomic.Int64
-				disk := durable()
-				disk.file = func(f *os.File) error { syncs.Add(1); return f.Sync() }
-				open := func(disk syncer) *Store {
+				disk := vfs.Durable()
+				disk.SyncFile = func(f *os.File) error { syncs.Add(1); return f.Sync() }
+				open := func(disk vfs.FS) *Store {
 					s, err := open(Config{Dir: b.TempDir(), Broker: "broker-a", SyncFlush: true}, disk)
 					require.NoError(b, err)
 					b.Cleanup(func() { require.NoError(b, s.Close()) })
 					return s
 				}
-				s, alone, raw := open(disk), open(durable()), benchRaw(b)
+				s, alone, raw := open(disk), open(vfs.Durable()), benchRaw(b)
 				var each, eachRaw latencies
 				count := 0
 				rates := alternate(b,

@@ -13,6 +13,8 @@ import (
 	"os"
 	"path/filepath"
 	"sync/atomic"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 const (
@@ -230,7 +232,7 @@ func parseCheckpoint(b []byte) (cp *checkpoint, ok bool) {
 		}
 		cp.queues = append(cp.queues, q)
 	}
-	extents := r.count(4 + 4 + len(stamp{}))
+	extents := r.count(4 + 4 + len(vfs.Stamp{}))
 	for i := 0; i < extents && !r.bad; i++ {
 		e := extentState{number: r.u32(), blocks: r.u32()}
 		copy(e.stamp[:], r.bytes(len(e.stamp)))
@@ -410,19 +412,19 @@ func (s *Store) writeCheckpoint(clean bool) error {
 // one there is.
 func (s *Store) replaceCheckpoint(fill func(*os.File) error) error {
 	path := filepath.Join(s.cfg.Dir, checkpointName)
-	f, err := s.log.disk.create(path + tempSuffix)
+	f, err := s.log.disk.Create(path + tempSuffix)
 	if err != nil {
 		return fmt.Errorf("store: write checkpoint: %w", err)
 	}
 	err = fill(f)
 	if err == nil {
-		err = s.log.disk.file(f)
+		err = s.log.disk.SyncFile(f)
 	}
 	if err = errors.Join(err, f.Close()); err == nil {
-		err = s.log.disk.rename(path+tempSuffix, path)
+		err = s.log.disk.Rename(path+tempSuffix, path)
 	}
 	if err == nil {
-		err = s.log.disk.dir(s.cfg.Dir)
+		err = s.log.disk.SyncDir(s.cfg.Dir)
 	}
 	if err != nil {
 		return fmt.Errorf("store: write checkpoint: %w", err)
@@ -511,7 +513,7 @@ func (c *checkpointWriter) index(st indexState) error {
 }
 
 func (r *checkpointReader) index() (st indexState) {
-	for n := r.count(4 + 4 + len(stamp{})); n > 0; n-- {
+	for n := r.count(4 + 4 + len(vfs.Stamp{})); n > 0; n-- {
 		f := indexFileState{number: r.u32(), blocks: r.u32()}
 		copy(f.stamp[:], r.bytes(len(f.stamp)))
 		st.files = append(st.files, f)

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -109,11 +110,15 @@ func TestST04_EmptyExtentFilesDoNotStopOpen(t *testing.T) {
 	want := manyUnits(t, original)
 	zeros := make([]byte, 1<<20)
 	for name, change := range map[string]func(t *testing.T, dir string){
-		"zero-filled next":  func(t *testing.T, dir string) { writeFile(t, filepath.Join(dir, queuesName, numberedName(1)), zeros) },
-		"zero-length next":  func(t *testing.T, dir string) { writeFile(t, filepath.Join(dir, queuesName, numberedName(1)), nil) },
-		"zero-filled only":  func(t *testing.T, dir string) { writeFile(t, filepath.Join(dir, queuesName, numberedName(0)), zeros) },
-		"zero-length only":  func(t *testing.T, dir string) { writeFile(t, filepath.Join(dir, queuesName, numberedName(0)), nil) },
-		"of another making": func(t *testing.T, dir string) { flip(t, filepath.Join(dir, queuesName, numberedName(0)), 10) },
+		"zero-filled next": func(t *testing.T, dir string) {
+			writeFile(t, filepath.Join(dir, queuesName, vfs.NumberedName(1)), zeros)
+		},
+		"zero-length next": func(t *testing.T, dir string) { writeFile(t, filepath.Join(dir, queuesName, vfs.NumberedName(1)), nil) },
+		"zero-filled only": func(t *testing.T, dir string) {
+			writeFile(t, filepath.Join(dir, queuesName, vfs.NumberedName(0)), zeros)
+		},
+		"zero-length only":  func(t *testing.T, dir string) { writeFile(t, filepath.Join(dir, queuesName, vfs.NumberedName(0)), nil) },
+		"of another making": func(t *testing.T, dir string) { flip(t, filepath.Join(dir, queuesName, vfs.NumberedName(0)), 10) },
 		"zero-filled checkpoint": func(t *testing.T, dir string) {
 			writeFile(t, filepath.Join(dir, checkpointName), zeros)
 		},
@@ -145,7 +150,7 @@ func TestST06_DeletedQueueFilesAreRebuiltAtTheRecordedOffsets(t *testing.T) {
 	t.Parallel()
 	original := testConfig(t)
 	want := manyUnits(t, original)
-	for name, remove := range map[string]string{"extent": filepath.Join(queuesName, numberedName(0)), "folder": queuesName, "checkpoint": checkpointName} {
+	for name, remove := range map[string]string{"extent": filepath.Join(queuesName, vfs.NumberedName(0)), "folder": queuesName, "checkpoint": checkpointName} {
 		cfg := original
 		cfg.Dir = copyDir(t, original.Dir)
 		require.NoError(t, os.RemoveAll(filepath.Join(cfg.Dir, remove)), name)
@@ -334,10 +339,10 @@ func TestParsedCheckpointIsWhatWasWritten(t *testing.T) {
 		}
 		cp.queues = append(cp.queues, st)
 	}
-	cp.extents = []extentState{{number: 4, blocks: 16384, stamp: stamp{1}}, {number: 5, blocks: 3, stamp: stamp{2}}}
+	cp.extents = []extentState{{number: 4, blocks: 16384, stamp: vfs.Stamp{1}}, {number: 5, blocks: 3, stamp: vfs.Stamp{2}}}
 
 	cp.index = indexState{
-		files: []indexFileState{{number: 2, blocks: 16, stamp: stamp{3}}, {number: 3, blocks: 1, stamp: stamp{4}}},
+		files: []indexFileState{{number: 2, blocks: 16, stamp: vfs.Stamp{3}}, {number: 3, blocks: 1, stamp: vfs.Stamp{4}}},
 		runs: []indexRunState{
 			{file: 2, at: 1, keySpan: keySpan{entries: 7, first: 2, last: 9, firstTime: 11, lastTime: 13}},
 			{file: 2, at: 3, keySpan: keySpan{entries: 1, first: 10, last: 10, firstTime: 14, lastTime: 14}},

@@ -2,14 +2,14 @@ package store
 
 import (
 	"errors"
-	"io"
-	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/tidwall/wal"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 // commitLog is the chain of log files.
@@ -27,8 +27,9 @@ type commitLog struct {
 	dir       string
 	fileSize  int64
 	throwaway bool
-	disk      syncer
-	handles   handles
+	disk      vfs.FS
+	faults    *vfs.Faults // may be nil
+	handles   vfs.Handles
 	cursors   cursors
 	blocks    blockCache
 
@@ -125,8 +126,8 @@ func (c *commitLog) add(buf []byte, at, size int, pos, synced int64) {
 // segment is cut back to that: the log must not be written again.
 func (c *commitLog) commit() error {
 	f := c.active
-	c.disk.faults.delay()
-	err := c.disk.faults.space("write", f.path)
+	c.faults.Delay()
+	err := c.faults.CheckSpace("write", f.path)
 	if err == nil {
 		err = f.log.Load().WriteBatch(&c.batch)
 	}
@@ -134,7 +135,7 @@ func (c *commitLog) commit() error {
 		c.batch = wal.Batch{} // it would keep its buffers for ever
 	}
 	if err != nil {
-		return errors.Join(err, c.disk.truncate(f.rw, f.size.Load()))
+		return errors.Join(err, c.disk.Truncate(f.rw, f.size.Load()))
 	}
 	f.headerDue = false
 	f.size.Add(c.pending)
@@ -162,8 +163,8 @@ func (c *commitLog) roll(now int64) error {
 		return err
 	}
 	if !f.listed { // the wal makes them
-		c.disk.madeDir(f.dir)
-		c.disk.madeFile(f.path)
+		c.disk.TrackEntry(f.dir)
+		c.disk.Track(f.path)
 	}
 	if err := f.open(c.disk, 0); err != nil {
 		return err
@@ -200,14 +201,14 @@ func (c *commitLog) prepareNext() error {
 		return nil
 	}
 	dir := filepath.Join(c.dir, nextName)
-	if err := errors.Join(c.disk.remove(dir), c.disk.makeDir(dir)); err != nil {
+	if err := errors.Join(c.disk.Remove(dir), c.disk.Mkdir(dir)); err != nil {
 		return err
 	}
-	f, err := c.disk.create(filepath.Join(dir, segmentName))
+	f, err := c.disk.Create(filepath.Join(dir, segmentName))
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(c.disk.file(f), f.Close(), c.disk.dir(dir)); err != nil {
+	if err := errors.Join(c.disk.SyncFile(f), f.Close(), c.disk.SyncDir(dir)); err != nil {
 		return err
 	}
 	c.prepared = true
@@ -226,7 +227,7 @@ func (c *commitLog) takePrepared(dir string) (bool, error) {
 		return false, nil
 	}
 	c.prepared = false
-	return true, c.disk.rename(filepath.Join(c.dir, nextName), dir)
+	return true, c.disk.Rename(filepath.Join(c.dir, nextName), dir)
 }
 
 // dropPrepared removes the prepared folder.
@@ -234,7 +235,7 @@ func (c *commitLog) dropPrepared() error {
 	c.prepare.Lock()
 	defer c.prepare.Unlock()
 	c.prepared = false
-	return c.disk.remove(filepath.Join(c.dir, nextName))
+	return c.disk.Remove(filepath.Join(c.dir, nextName))
 }
 
 // sync makes everything written so far durable, file after file, and publishes
@@ -253,21 +254,21 @@ func (c *commitLog) sync() error {
 		}
 		if !f.durable {
 			if !f.listed {
-				c.disk.faults.delay()
-				if err := c.disk.dir(f.dir); err != nil {
+				c.faults.Delay()
+				if err := c.disk.SyncDir(f.dir); err != nil {
 					return err
 				}
 			}
-			c.disk.faults.delay()
-			if err := c.disk.dir(c.dir); err != nil {
+			c.faults.Delay()
+			if err := c.disk.SyncDir(c.dir); err != nil {
 				return err
 			}
 			f.durable = true
 		}
-		if c.disk.faults.delay(); c.poweredOff.Load() {
+		if c.faults.Delay(); c.poweredOff.Load() {
 			return ErrClosed
 		}
-		if err := c.disk.file(f.rw); err != nil {
+		if err := c.disk.SyncFile(f.rw); err != nil {
 			return err
 		}
 		c.publishSynced(end)
@@ -300,7 +301,7 @@ func (c *commitLog) retire() error {
 		if err := c.closing()(f); err != nil {
 			return err
 		}
-		c.disk.finished(f.path)
+		c.disk.Untrack(f.path)
 		c.recycle(f)
 	}
 	return nil
@@ -324,7 +325,7 @@ func (c *commitLog) closeFiles(how func(*logFile) error) error {
 		}
 	}
 	c.blocks.close()
-	c.handles.close()
+	c.handles.Close()
 	return errors.Join(errs...)
 }
 
@@ -379,7 +380,7 @@ func (c *commitLog) readOne(pos int64) (rec []byte, err error) {
 }
 
 func (c *commitLog) scanFile(f *logFile, from, to int64, yield func(logEntry) error) error {
-	data, err := readStart(f.path, f.size.Load())
+	data, err := vfs.ReadStart(f.path, f.size.Load())
 	if err != nil {
 		return err
 	}
@@ -405,21 +406,6 @@ func (c *commitLog) scanFile(f *logFile, from, to int64, yield func(logEntry) er
 		}
 	}
 	return nil
-}
-
-// readStart reads the first size bytes of a file, or all when it is shorter.
-func readStart(path string, size int64) ([]byte, error) {
-	f, err := os.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close() // only read
-	data := make([]byte, size)
-	n, err := io.ReadFull(f, data)
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
-		err = nil
-	}
-	return data[:n], err
 }
 
 // min is the first position of the log.

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 
 	"github.com/tidwall/wal"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 // segmentName is the only file in the folder of a log file: the wal's name for
@@ -123,12 +125,12 @@ func (f *logFile) openLog(records int64) (*wal.Log, error) {
 }
 
 // open opens the wal, and our own handle, as openLog does.
-func (f *logFile) open(disk syncer, records int64) error {
+func (f *logFile) open(disk vfs.FS, records int64) error {
 	log, err := f.openLog(records)
 	if err != nil {
 		return err
 	}
-	rw, err := disk.open(f.path)
+	rw, err := disk.Open(f.path)
 	if err != nil {
 		return errors.Join(err, closeWalUnsynced(log)) // nothing was written by it
 	}

@@ -8,6 +8,8 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 const (
@@ -100,6 +102,6 @@ func loadFirst(dir string) (m *firstMark, bad bool, err error) {
 }
 
 // save replaces the mark of a commit log.
-func (m *firstMark) save(dir string, disk syncer) error {
+func (m *firstMark) save(dir string, disk vfs.FS) error {
 	return replaceFile(filepath.Join(dir, firstName), m.encode(), disk)
 }

@@ -140,17 +140,17 @@ func (c *commitLog) sealed(files []*logFile, i int) (f *sealedFile, done func(),
 }
 
 func (c *commitLog) openSealed(lf *logFile, end int64, final bool) (_ *sealedFile, done func(), err error) {
-	fd, err := c.handles.acquire(lf.path)
+	fd, err := c.handles.Acquire(lf.path)
 	if err != nil {
 		return nil, nil, err
 	}
 	x, err := lf.sparse(fd, end, final)
 	if err != nil {
-		c.handles.release(fd)
+		c.handles.Release(fd)
 		return nil, nil, err
 	}
 	f := &sealedFile{logFile: lf, chain: c, fd: fd, index: x, end: end, final: final}
-	return f, func() { c.handles.release(fd) }, nil
+	return f, func() { c.handles.Release(fd) }, nil
 }
 
 // readSealed appends the records of units, which lie in file i of the log in

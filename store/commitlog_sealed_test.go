@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -40,7 +41,7 @@ func TestH1_SealedFilesAreReadAtAnyOffsetByManyAtOnce(t *testing.T) {
 	s := mustOpen(t, cfg)
 	const each = 400
 	fill(t, s, each)
-	require.Greater(t, len(segments(t, cfg.Dir)), maxHandles+1)
+	require.Greater(t, len(segments(t, cfg.Dir)), vfs.MaxHandles+1)
 	for range 2 { // with the index kept from writing, and with one made by readers
 		var wg sync.WaitGroup
 		for reader := range 8 {

@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"sync/atomic"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 const (
@@ -33,7 +35,7 @@ const (
 //	CRC-32C of all before 4
 type syncedMark struct {
 	path string
-	disk syncer
+	disk vfs.FS
 
 	// position is what the file says; 0 when there is none. Only the janitor
 	// writes, or who opens or closes the store.
@@ -44,7 +46,7 @@ type syncedMark struct {
 
 // load reads the mark of a commit log. A file that is missing, or not one of this
 // version, says nothing.
-func (m *syncedMark) load(dir string, disk syncer) error {
+func (m *syncedMark) load(dir string, disk vfs.FS) error {
 	m.path, m.disk = filepath.Join(dir, syncedName), disk
 	b, err := os.ReadFile(m.path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -94,16 +96,16 @@ func (m *syncedMark) create(position int64) error {
 func (m *syncedMark) next() int64 { return int64((m.sequence + 1) % 2 * syncedStride) }
 
 func (m *syncedMark) overwrite(position int64) error {
-	f, err := m.disk.open(m.path)
+	f, err := m.disk.Open(m.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return m.create(position) // somebody has removed it
 	}
 	if err != nil {
 		return err
 	}
-	err = m.disk.overwrite(f, syncedSlotOf(position, m.sequence+1), m.next())
+	err = m.disk.Overwrite(f, syncedSlotOf(position, m.sequence+1), m.next())
 	if err == nil {
-		err = m.disk.file(f)
+		err = m.disk.SyncFile(f)
 	}
 	return errors.Join(err, f.Close())
 }
@@ -143,8 +145,8 @@ func (m *syncedMark) lower(position int64) error {
 		return nil
 	}
 	if position < 1 {
-		err := m.disk.remove(m.path)
-		return errors.Join(err, m.disk.dir(filepath.Dir(m.path)))
+		err := m.disk.Remove(m.path)
+		return errors.Join(err, m.disk.SyncDir(filepath.Dir(m.path)))
 	}
 	for range 2 {
 		if err := m.overwrite(position); err != nil {

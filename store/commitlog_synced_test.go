@@ -8,6 +8,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 func syncedPath(cfg Config) string { return filepath.Join(cfg.Dir, commitLogName, syncedName) }
@@ -16,7 +18,7 @@ func syncedPath(cfg Config) string { return filepath.Join(cfg.Dir, commitLogName
 func marked(t *testing.T, cfg Config) int64 {
 	t.Helper()
 	var m syncedMark
-	require.NoError(t, m.load(filepath.Join(cfg.Dir, commitLogName), durable()))
+	require.NoError(t, m.load(filepath.Join(cfg.Dir, commitLogName), vfs.Durable()))
 	return m.position.Load()
 }
 
@@ -25,7 +27,7 @@ func TestSyncedMarkSaysWhatItWasRaisedToLast(t *testing.T) {
 	dir := t.TempDir()
 	load := func() *syncedMark {
 		m := new(syncedMark)
-		require.NoError(t, m.load(dir, durable()))
+		require.NoError(t, m.load(dir, vfs.Durable()))
 		return m
 	}
 	assert.Zero(t, load().position.Load())
@@ -46,7 +48,7 @@ func TestTornOrFlippedSlotOfTheSyncedMarkLeavesTheOther(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	var m syncedMark
-	require.NoError(t, m.load(dir, durable()))
+	require.NoError(t, m.load(dir, vfs.Durable()))
 	require.NoError(t, m.raise(100))
 	before, err := os.ReadFile(m.path)
 	require.NoError(t, err)
@@ -57,7 +59,7 @@ func TestTornOrFlippedSlotOfTheSyncedMarkLeavesTheOther(t *testing.T) {
 	loaded := func(data []byte) int64 {
 		require.NoError(t, os.WriteFile(m.path, data, 0o640))
 		var got syncedMark
-		require.NoError(t, got.load(dir, durable()))
+		require.NoError(t, got.load(dir, vfs.Durable()))
 		return got.position.Load()
 	}
 	for n := range int64(syncedSlot) {
@@ -182,27 +184,27 @@ func TestSyncedMarkFollowsWithinACheckpointInterval(t *testing.T) {
 func TestPowerOffTakesAnUnsyncedSlotOfTheMark(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	l := newSyncTracker()
+	l := vfs.NewTracker()
 	broken := false
-	disk := durable()
-	file := disk.file
-	disk.file = func(f *os.File) error {
+	disk := vfs.Durable()
+	file := disk.SyncFile
+	disk.SyncFile = func(f *os.File) error {
 		if broken {
 			return errFaulty
 		}
 		return file(f)
 	}
-	disk.tracker = l
+	disk.Tracker = l
 	var m syncedMark
-	require.NoError(t, m.load(dir, disk.recorded()))
+	require.NoError(t, m.load(dir, disk.Tracked()))
 	require.NoError(t, m.raise(100))
 	require.NoError(t, m.raise(200))
 	broken = true
 	require.ErrorIs(t, m.raise(300), errFaulty)
 	require.ErrorIs(t, m.raise(301), errFaulty, "over the slot that failed")
-	require.NoError(t, l.cut())
+	require.NoError(t, l.PowerOff())
 	var got syncedMark
-	require.NoError(t, got.load(dir, durable()))
+	require.NoError(t, got.load(dir, vfs.Durable()))
 	assert.Equal(t, int64(200), got.position.Load())
 }
 

@@ -11,6 +11,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 // recordingDisk remembers what was synced, in order.
@@ -33,10 +35,10 @@ func (d *recordingDisk) take() []string {
 	return paths
 }
 
-func (d *recordingDisk) syncer() syncer {
-	return syncer{
-		file: func(f *os.File) error { d.add(f.Name()); return nil },
-		dir:  func(path string) error { d.add(path); return nil },
+func (d *recordingDisk) syncer() vfs.FS {
+	return vfs.FS{
+		SyncFile: func(f *os.File) error { d.add(f.Name()); return nil },
+		SyncDir:  func(path string) error { d.add(path); return nil },
 	}
 }
 
@@ -99,8 +101,8 @@ func TestSyncedIsAPrefixWhenALaterFileCannotBeSynced(t *testing.T) {
 		var base recordingDisk
 		broken := ""
 		disk := base.syncer()
-		plain := disk.file
-		disk.file = func(f *os.File) error {
+		plain := disk.SyncFile
+		disk.SyncFile = func(f *os.File) error {
 			if f.Name() == broken {
 				return os.ErrInvalid
 			}

@@ -18,6 +18,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/tidwall/wal"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 // What tidwall/wal v1.2.1 does that a store must not suffer from. Each hazard has
@@ -185,7 +187,7 @@ func TestH4_MoreReadersThanHandlesReadNoWholeFiles(t *testing.T) {
 	cfg := testConfig(t)
 	cfg.FileSize = 256 << 10
 	s := mustOpen(t, cfg)
-	const readers = maxHandles + 8
+	const readers = vfs.MaxHandles + 8
 	body := strings.Repeat("x", 100) // a step of the sparse index has some 14,000 bytes
 	for len(s.segmentsNow()) <= readers {
 		b := s.NewBatch()

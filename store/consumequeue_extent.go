@@ -11,10 +11,12 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 const (
-	blockSize   = 4096
+	blockSize   = vfs.BlockSize
 	blockHeader = blockSize - unitBytes // queue id 4, base offset 8, CRC 4 bytes
 	// extentBlocks is the number of blocks of an extent file of 64 MiB. The
 	// first holds the file's stamp, the others one block of a queue each.
@@ -29,8 +31,8 @@ const (
 // only before a checkpoint refers to them.
 type extents struct {
 	dir     string
-	disk    syncer
-	handles *handles // for reading
+	disk    vfs.FS
+	handles *vfs.Handles // for reading
 
 	// mu guards all below.
 	mu    sync.RWMutex
@@ -62,7 +64,7 @@ type readBlock struct {
 // extent is one file of blocks.
 type extent struct {
 	number  uint32
-	stamp   stamp
+	stamp   vfs.Stamp
 	path    string
 	file    *os.File // for writing; nil once it is full and synced
 	dirty   bool     // written to since the last sync
@@ -125,9 +127,9 @@ func (x *extents) writeLocked() error {
 		}
 		e.dirty = true
 		if index == 0 {
-			err = x.disk.write(e.file, piece[blockSize:], blockSize)
+			err = x.disk.WriteAt(e.file, piece[blockSize:], blockSize)
 		} else {
-			err = x.disk.write(e.file, piece, int64(index)*blockSize)
+			err = x.disk.WriteAt(e.file, piece, int64(index)*blockSize)
 		}
 		if err == nil {
 			done += len(piece)
@@ -147,18 +149,18 @@ func (x *extents) extentLocked(number uint32) (*extent, error) {
 	if n := len(x.files); n > 0 && x.files[n-1].number == number {
 		return x.files[n-1], nil
 	}
-	if err := x.disk.makeDir(x.dir); err != nil {
+	if err := x.disk.Mkdir(x.dir); err != nil {
 		return nil, err
 	}
-	e := &extent{number: number, path: filepath.Join(x.dir, numberedName(number))}
+	e := &extent{number: number, path: filepath.Join(x.dir, vfs.NumberedName(number))}
 	if _, err := rand.Read(e.stamp[:]); err != nil {
 		return nil, err
 	}
-	f, err := x.disk.create(e.path)
+	f, err := x.disk.Create(e.path)
 	if err != nil {
 		return nil, err
 	}
-	if err := x.disk.write(f, e.stampBlock(), 0); err != nil {
+	if err := x.disk.WriteAt(f, e.stampBlock(), 0); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
 	e.file = f
@@ -166,7 +168,7 @@ func (x *extents) extentLocked(number uint32) (*extent, error) {
 	return e, nil
 }
 
-func (e *extent) stampBlock() []byte { return stampBlock(extentMagic, e.number, e.stamp) }
+func (e *extent) stampBlock() []byte { return vfs.StampBlock(extentMagic, e.number, e.stamp) }
 
 // read returns the units of a block, verified to be the one of queue whose
 // first offset is base. They are read-only.
@@ -178,12 +180,12 @@ func (x *extents) read(n, queue uint32, base int64) ([]byte, error) {
 	b := make([]byte, blockSize)
 	path, done := x.readChunk(n, b)
 	if !done {
-		f, err := x.handles.acquire(path)
+		f, err := x.handles.Acquire(path)
 		if err != nil {
 			return nil, err
 		}
 		_, err = f.ReadAt(b, int64(n%extentBlocks)*blockSize)
-		x.handles.release(f)
+		x.handles.Release(f)
 		if err != nil {
 			return nil, fmt.Errorf("%w file %s, block %d: %v; it is rebuilt from the commit log when the store is opened next", errQueueDamaged, path, n%extentBlocks, err)
 		}
@@ -212,14 +214,14 @@ func (x *extents) readChunk(n uint32, b []byte) (path string, done bool) {
 			return x.files[i].path, done
 		}
 	}
-	return filepath.Join(x.dir, numberedName(number)), done
+	return filepath.Join(x.dir, vfs.NumberedName(number)), done
 }
 
 // extentState is what a checkpoint says about an extent file.
 type extentState struct {
 	number uint32
 	blocks uint32 // length
-	stamp  stamp
+	stamp  vfs.Stamp
 }
 
 // sync writes and syncs all blocks appended so far, and describes the files
@@ -248,8 +250,8 @@ func (x *extents) sync() (states []extentState, next uint32, err error) {
 		if err != nil {
 			break
 		}
-		if err = x.disk.file(e.file); err == nil && !e.listed {
-			err = x.disk.dir(x.dir)
+		if err = x.disk.SyncFile(e.file); err == nil && !e.listed {
+			err = x.disk.SyncDir(x.dir)
 			e.listed = err == nil
 		}
 		if err != nil {
@@ -280,7 +282,7 @@ func (x *extents) closeFull() error {
 		if err != nil {
 			return err
 		}
-		x.disk.finished(e.path)
+		x.disk.Untrack(e.path)
 	}
 	return nil
 }
@@ -320,7 +322,7 @@ func (x *extents) remove() error {
 	var kept []*extent
 	var errs []error
 	for _, e := range gone {
-		if err := removeRead(x.handles, x.disk, e.path, e.path); err != nil {
+		if err := x.handles.Remove(x.disk, e.path, e.path); err != nil {
 			kept, errs = append(kept, e), append(errs, err)
 		}
 	}
@@ -331,7 +333,7 @@ func (x *extents) remove() error {
 }
 
 func (x *extents) extentOf(st extentState) *extent {
-	return &extent{number: st.number, stamp: st.stamp, listed: true, path: filepath.Join(x.dir, numberedName(st.number))}
+	return &extent{number: st.number, stamp: st.stamp, listed: true, path: filepath.Join(x.dir, vfs.NumberedName(st.number))}
 }
 
 // match reports whether the files are those that a checkpoint describes.
@@ -341,7 +343,7 @@ func (x *extents) match(states []extentState, next uint32) bool {
 			return false
 		}
 		e := x.extentOf(st)
-		if !isStamped(e.path, e.stampBlock(), int64(st.blocks)*blockSize) {
+		if !vfs.IsStamped(e.path, e.stampBlock(), int64(st.blocks)*blockSize) {
 			return false
 		}
 	}
@@ -365,13 +367,13 @@ func (x *extents) load(states []extentState, next uint32) (ok bool, err error) {
 	}
 	for _, st := range states {
 		e := x.extentOf(st)
-		if e.file, err = x.disk.open(e.path); err != nil {
+		if e.file, err = x.disk.Open(e.path); err != nil {
 			return false, nil // rebuilt
 		}
 		files = append(files, e)
 	}
 	for i, e := range files {
-		if err := x.disk.truncate(e.file, int64(states[i].blocks)*blockSize); err != nil {
+		if err := x.disk.Truncate(e.file, int64(states[i].blocks)*blockSize); err != nil {
 			return false, err
 		}
 	}
@@ -400,7 +402,7 @@ func (x *extents) reset() error {
 }
 
 // removeOthers removes files with the name of an extent that are not in use.
-func (x *extents) removeOthers() error { return removeNumbered(x.disk, x.dir, x.has) }
+func (x *extents) removeOthers() error { return vfs.RemoveNumbered(x.disk, x.dir, x.has) }
 
 func (x *extents) has(number uint32) bool {
 	x.mu.RLock()

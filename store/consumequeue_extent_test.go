@@ -9,13 +9,15 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 func testExtents(t *testing.T) *extents {
-	x := &extents{dir: filepath.Join(t.TempDir(), queuesName), disk: durable(), handles: &handles{}}
+	x := &extents{dir: filepath.Join(t.TempDir(), queuesName), disk: vfs.Durable(), handles: &vfs.Handles{}}
 	t.Cleanup(func() {
 		assert.NoError(t, x.close())
-		x.handles.close()
+		x.handles.Close()
 	})
 	return x
 }
@@ -77,9 +79,9 @@ func TestExtentsGoOnInTheNextFileAndAreLoadedAgain(t *testing.T) {
 	require.NoError(t, err)
 	_, _, err = x.sync()
 	require.NoError(t, err)
-	y := &extents{dir: x.dir, disk: durable(), handles: &handles{}}
+	y := &extents{dir: x.dir, disk: vfs.Durable(), handles: &vfs.Handles{}}
 	defer y.close()
-	stray := filepath.Join(x.dir, numberedName(2))
+	stray := filepath.Join(x.dir, vfs.NumberedName(2))
 	require.NoError(t, os.WriteFile(stray, nil, 0o640))
 	ok, err := y.load(states, next)
 	require.NoError(t, err)
@@ -112,12 +114,12 @@ func TestExtentsThatDoNotFitTheCheckpointAreNotLoaded(t *testing.T) {
 	} {
 		st, n := states[0], next
 		change(&st, &n)
-		y := &extents{dir: x.dir, disk: durable(), handles: &handles{}}
+		y := &extents{dir: x.dir, disk: vfs.Durable(), handles: &vfs.Handles{}}
 		ok, err := y.load([]extentState{st}, n)
 		require.NoError(t, err, name)
 		assert.False(t, ok, name)
 	}
-	y := &extents{dir: x.dir, disk: durable(), handles: &handles{}}
+	y := &extents{dir: x.dir, disk: vfs.Durable(), handles: &vfs.Handles{}}
 	require.NoError(t, y.reset())
 	assert.Empty(t, extentFiles(t, filepath.Dir(x.dir)))
 }

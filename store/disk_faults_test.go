@@ -9,6 +9,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 // onDisk is a store in a bubble on a disk that the test can make worse.
@@ -78,7 +80,7 @@ func TestAFullDiskFencesUntilThereIsSpace(t *testing.T) {
 			err := tryPut(t, s, "refused")
 			require.ErrorIs(t, err, ErrDiskFull)
 			require.ErrorIs(t, err, ErrFenced)
-			require.ErrorIs(t, err, errNoSpace)
+			require.ErrorIs(t, err, vfs.ErrNoSpace)
 			var at *fs.PathError
 			require.ErrorAs(t, err, &at)
 			require.ErrorIs(t, tryPut(t, s, "refused"), ErrFenced)
@@ -107,9 +109,9 @@ func TestTheGuardSeesAFullDisk(t *testing.T) {
 		err := tryPut(t, s, "refused")
 		require.ErrorIs(t, err, ErrDiskFull)
 		require.NotErrorIs(t, err, ErrFenced, "it was seen before a write could fail")
-		require.ErrorIs(t, s.Close(), errNoSpace, "there is no space for a checkpoint")
+		require.ErrorIs(t, s.Close(), vfs.ErrNoSpace, "there is no space for a checkpoint")
 
-		s, err = open(cfg, durable())
+		s, err = open(cfg, vfs.Durable())
 		require.NoError(t, err)
 		require.ErrorIs(t, s.Err(), ErrDiskFull)
 		assertBodies(t, s, "T", 0, []string{"a"})
@@ -125,10 +127,10 @@ func TestAFullDiskHitsEverythingThatNeedsSpace(t *testing.T) {
 		s, disk := onDisk(t, nil)
 		put(t, s, "T", 0, "a")
 		disk.Full(true)
-		assert.ErrorIs(t, s.writeCheckpoint(false), errNoSpace)
-		assert.ErrorIs(t, s.log.prepareNext(), errNoSpace)
+		assert.ErrorIs(t, s.writeCheckpoint(false), vfs.ErrNoSpace)
+		assert.ErrorIs(t, s.log.prepareNext(), vfs.ErrNoSpace)
 		require.NoError(t, s.Sync(t.Context()), "what is written has its space")
-		require.NoError(t, s.log.disk.makeDir(s.log.dir), "it is there")
+		require.NoError(t, s.log.disk.Mkdir(s.log.dir), "it is there")
 		disk.Full(false)
 		mustClose(t, s)
 	})

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"sync/atomic"
 	"time"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 // The disk guard looks how much space is left, and refuses appends before the
@@ -104,7 +106,7 @@ func (s *Store) measureDisk() {
 			}
 		}()
 		look.err = errNoAnswer // should it end the goroutine
-		if s.cfg.Disk.space("statfs", s.cfg.Dir) != nil {
+		if s.log.faults.CheckSpace("statfs", s.cfg.Dir) != nil {
 			look.free, look.err = 0, nil
 			return
 		}
@@ -243,8 +245,8 @@ func (s *Store) reserveLeftLocked() bool {
 
 // lacksSpace reports whether an error of the file system goes away when there is
 // space again, or a larger limit.
-func lacksSpace(err error) bool { return errors.Is(err, ErrDiskFull) || isTooLarge(err) }
+func lacksSpace(err error) bool { return errors.Is(err, ErrDiskFull) || vfs.IsTooLarge(err) }
 
 // IsDiskFull reports whether something failed for a lack of space: [ErrDiskFull], or what
 // the operating system says of a full disk or a quota that is used up.
-func IsDiskFull(err error) bool { return errors.Is(err, ErrDiskFull) || isDiskFull(err) }
+func IsDiskFull(err error) bool { return errors.Is(err, ErrDiskFull) || vfs.IsDiskFull(err) }

@@ -3,6 +3,9 @@ package store
 import (
 	"errors"
 	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
 	"os"
 	"path/filepath"
 	"strings"
@@ -12,13 +15,15 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 var errFaulty = errors.New("injected fault")
 
 // nthSyncFails is a disk whose n-th sync fails, counted from 1, and no other. It
 // reports of what that sync was.
-func nthSyncFails(n int64) (disk syncer, count *atomic.Int64, failed *atomic.Pointer[string]) {
+func nthSyncFails(n int64) (disk vfs.FS, count *atomic.Int64, failed *atomic.Pointer[string]) {
 	count, failed = new(atomic.Int64), new(atomic.Pointer[string])
 	fails := func(path string) bool {
 		if count.Add(1) != n {
@@ -27,19 +32,19 @@ func nthSyncFails(n int64) (disk syncer, count *atomic.Int64, failed *atomic.Poi
 		failed.Store(&path)
 		return true
 	}
-	under := durable()
-	return syncer{
-		file: func(f *os.File) error {
+	under := vfs.Durable()
+	return vfs.FS{
+		SyncFile: func(f *os.File) error {
 			if fails(f.Name()) {
 				return errFaulty
 			}
-			return under.file(f)
+			return under.SyncFile(f)
 		},
-		dir: func(path string) error {
+		SyncDir: func(path string) error {
 			if fails(path) {
 				return errFaulty
 			}
-			return under.dir(path)
+			return under.SyncDir(path)
 		},
 	}, count, failed
 }
@@ -119,20 +124,20 @@ func TestFailedSyncsOfDerivedFilesDoNotFence(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{nextName, queuesName, checkpointName + tempSuffix, filepath.Join(commitLogName, syncedName)} {
 		synctest.Test(t, func(t *testing.T) {
-			under := durable()
+			under := vfs.Durable()
 			fails := func(path string) bool { return strings.Contains(path, string(filepath.Separator)+name) }
-			r := newScripted(t, func(c *Config) { c.SyncFlush = true }, syncer{
-				file: func(f *os.File) error {
+			r := newScripted(t, func(c *Config) { c.SyncFlush = true }, vfs.FS{
+				SyncFile: func(f *os.File) error {
 					if fails(f.Name()) {
 						return errFaulty
 					}
-					return under.file(f)
+					return under.SyncFile(f)
 				},
-				dir: func(path string) error {
+				SyncDir: func(path string) error {
 					if fails(path) {
 						return errFaulty
 					}
-					return under.dir(path)
+					return under.SyncDir(path)
 				},
 			})
 			r.open()
@@ -147,6 +152,42 @@ func TestFailedSyncsOfDerivedFilesDoNotFence(t *testing.T) {
 			require.NoError(t, r.s.PowerOff())
 			p := crashPoint{what: name, promised: len(r.order), order: r.order}
 			p.verify(t, r.cfg, r.cfg.Dir, "power off")
+		})
+	}
+}
+
+// The tracker is right only about what it is told of.
+func TestFilesAreMadeMovedAndRemovedThroughVFSOnly(t *testing.T) {
+	t.Parallel()
+	allowed := map[string]bool{
+		"recovery.go Mkdir":  true, // reported to the tracker
+		"store.go RemoveAll": true, // of a throwaway store
+		"salvage.go Link":    true, // of a file that cannot be copied; reported to the tracker
+	}
+	calls := map[string]bool{
+		"OpenFile": true, "Create": true, "CreateTemp": true, "WriteFile": true, "Mkdir": true, "MkdirAll": true, "MkdirTemp": true,
+		"Rename": true, "Remove": true, "RemoveAll": true, "Truncate": true, "Link": true, "Symlink": true, "CopyFS": true,
+	}
+	files, err := filepath.Glob("*.go")
+	require.NoError(t, err)
+	index, err := filepath.Glob("../internal/keyindex/*.go")
+	require.NoError(t, err)
+	for _, name := range append(files, index...) {
+		if strings.HasSuffix(name, "_test.go") || allowed[name] {
+			continue
+		}
+		fset := token.NewFileSet()
+		file, err := parser.ParseFile(fset, name, nil, 0)
+		require.NoError(t, err)
+		ast.Inspect(file, func(n ast.Node) bool {
+			s, ok := n.(*ast.SelectorExpr)
+			if !ok || !calls[s.Sel.Name] {
+				return true
+			}
+			if pkg, ok := s.X.(*ast.Ident); ok && pkg.Name == "os" && !allowed[name+" "+s.Sel.Name] {
+				t.Errorf("%v: os.%s: use the method of vfs.FS that does it, so that PowerOff knows of it", fset.Position(n.Pos()), s.Sel.Name)
+			}
+			return true
 		})
 	}
 }

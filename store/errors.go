@@ -3,6 +3,8 @@ package store
 import (
 	"errors"
 	"fmt"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 // Errors of Open. Each text names the folder and the remedy.
@@ -45,9 +47,9 @@ var (
 	ErrNoEpoch = errors.New("no epoch has begun yet")
 	// ErrDamaged means that stored bytes do not match their checksum or
 	// contradict each other.
-	ErrDamaged = errors.New("stored data is damaged")
+	ErrDamaged = vfs.ErrCorrupt
 	// ErrClosed means that the store is closed, or was while the call waited.
-	ErrClosed = errors.New("store closed")
+	ErrClosed = vfs.ErrClosed
 	// ErrNoRecord means that there is no record where one was asked for: the
 	// place is not filled yet, or what was there has been deleted.
 	ErrNoRecord = errors.New("no such record")

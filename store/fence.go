@@ -8,13 +8,15 @@ import (
 	"syscall"
 
 	"github.com/tidwall/wal"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 // fence stops all writing because of an I/O error and returns the error to give
 // to those who wait. The first cause stays.
 func (s *Store) fence(cause error) error {
 	err := fmt.Errorf("store: %s: %w: %w", s.cfg.Dir, ErrFenced, cause)
-	if isDiskFull(cause) {
+	if vfs.IsDiskFull(cause) {
 		err = fmt.Errorf("store: %s: %w: %w: %w", s.cfg.Dir, ErrFenced, ErrDiskFull, cause)
 	}
 	if !s.fenced.CompareAndSwap(nil, &err) {
@@ -209,7 +211,7 @@ func (c *commitLog) repair(probe bool) error {
 		return fmt.Errorf("file %s could not be begun; open the store anew", active.path)
 	}
 	if next := newLogFile(c.dir, fileHeader{base: written + 1}); active.base != next.base {
-		if err := c.disk.remove(next.dir); err != nil { // begun in vain
+		if err := c.disk.Remove(next.dir); err != nil { // begun in vain
 			return err
 		}
 	}
@@ -220,16 +222,16 @@ func (c *commitLog) repair(probe bool) error {
 		}
 	}
 	if probe {
-		if err := c.disk.write(active.rw, make([]byte, probeBytes), active.size.Load()); err != nil {
-			return errors.Join(err, c.disk.truncate(active.rw, active.size.Load()))
+		if err := c.disk.WriteAt(active.rw, make([]byte, probeBytes), active.size.Load()); err != nil {
+			return errors.Join(err, c.disk.Truncate(active.rw, active.size.Load()))
 		}
 	}
-	if err := c.disk.truncate(active.rw, active.size.Load()); err != nil {
+	if err := c.disk.Truncate(active.rw, active.size.Load()); err != nil {
 		return err
 	}
 	if !c.throwaway {
 		for i := max(0, c.search(files, c.synced.Load()+1)); i < len(files); i++ {
-			if err := errors.Join(c.disk.file(files[i].rw), c.disk.dir(files[i].dir), c.disk.dir(c.dir)); err != nil {
+			if err := errors.Join(c.disk.SyncFile(files[i].rw), c.disk.SyncDir(files[i].dir), c.disk.SyncDir(c.dir)); err != nil {
 				return err
 			}
 			files[i].listed, files[i].durable = true, true
@@ -270,7 +272,7 @@ func (c *commitLog) restore(f *logFile, from int64) error {
 	size := f.size.Load()
 	var buf []byte
 	flush := func() error {
-		err := c.disk.write(f.rw, buf, off)
+		err := c.disk.WriteAt(f.rw, buf, off)
 		off += int64(len(buf))
 		buf = buf[:0]
 		return err

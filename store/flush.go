@@ -180,7 +180,7 @@ func (s *Store) runFlusher() {
 			s.endFlusher()
 			return
 		}
-		if !s.cfg.Disk.ready(f.stop) {
+		if !s.log.faults.AwaitRelease(f.stop) {
 			s.endFlusher()
 			return
 		}

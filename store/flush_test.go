@@ -11,6 +11,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 // faultyDisk is a disk whose fsync can be made to fail or to hang.
@@ -20,9 +22,9 @@ type faultyDisk struct {
 	hang  atomic.Pointer[chan struct{}]
 }
 
-func (d *faultyDisk) syncer() syncer {
-	return syncer{
-		file: func(f *os.File) error {
+func (d *faultyDisk) syncer() vfs.FS {
+	return vfs.FS{
+		SyncFile: func(f *os.File) error {
 			d.syncs.Add(1)
 			if c := d.hang.Load(); c != nil {
 				<-*c
@@ -32,7 +34,7 @@ func (d *faultyDisk) syncer() syncer {
 			}
 			return nil
 		},
-		dir: func(string) error { return nil },
+		SyncDir: func(string) error { return nil },
 	}
 }
 
@@ -138,7 +140,7 @@ func TestManySyncedAppendersShareFsyncs(t *testing.T) {
 	cfg.Dir = t.TempDir() // on a disk, where an fsync takes its time
 	cfg.SyncFlush = true
 	real := disk.syncer()
-	slow := syncer{file: func(f *os.File) error { return errors.Join(real.file(f), f.Sync()) }, dir: real.dir}
+	slow := vfs.FS{SyncFile: func(f *os.File) error { return errors.Join(real.SyncFile(f), f.Sync()) }, SyncDir: real.SyncDir}
 	s := mustOpenOn(t, cfg, slow)
 	var wg sync.WaitGroup
 	for range 32 {

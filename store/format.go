@@ -8,7 +8,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 // Versions in the FORMAT file. A change that an older build cannot read adds one.
@@ -31,8 +32,6 @@ const (
 	checkpointName = "checkpoint"
 	tempSuffix     = ".tmp"
 )
-
-var errLocked = errors.New("locked")
 
 // identity is the content of the FORMAT file.
 type identity struct {
@@ -57,7 +56,7 @@ func (c Config) identity(format int) identity {
 	return identity{Format: format, Cluster: c.Cluster, Broker: c.Broker, ID: c.ID}
 }
 
-func (i identity) save(dir string, sync syncer) error {
+func (i identity) save(dir string, sync vfs.FS) error {
 	text, _ := json.Marshal(i.sealed()) // strings and integers
 	if err := replaceFile(filepath.Join(dir, formatName), append(text, '\n'), sync); err != nil {
 		return fmt.Errorf("store: write %s: %w", formatName, err)
@@ -71,8 +70,8 @@ func (i identity) String() string {
 
 // claimDir makes or verifies the data folder of cfg and takes its lock. It
 // changes nothing in a folder that it refuses. unlockFile gives the lock back.
-func claimDir(cfg Config, sync syncer) (*os.File, error) {
-	if err := makeDirs(filepath.Clean(cfg.Dir), sync); err != nil {
+func claimDir(cfg Config, sync vfs.FS) (*os.File, error) {
+	if err := sync.MkdirAll(filepath.Clean(cfg.Dir), 0o750); err != nil {
 		return nil, fmt.Errorf("store: make folder %s: %w", cfg.Dir, err)
 	}
 	// The folder is looked at before the lock file is made in it, and again
@@ -80,15 +79,15 @@ func claimDir(cfg Config, sync syncer) (*os.File, error) {
 	if _, err := readIdentity(cfg.Dir); err != nil {
 		return nil, err
 	}
-	lock, err := lockFile(filepath.Join(cfg.Dir, lockName))
-	if errors.Is(err, errLocked) {
+	lock, err := vfs.Lock(filepath.Join(cfg.Dir, lockName))
+	if errors.Is(err, vfs.ErrLocked) {
 		return nil, fmt.Errorf("store: folder %s is in use by another open store; close that one or choose another folder: %w", cfg.Dir, ErrInUse)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("store: lock folder %s: %w", cfg.Dir, err)
 	}
 	if err := cfg.identify(sync); err != nil {
-		return nil, errors.Join(err, unlockFile(lock))
+		return nil, errors.Join(err, vfs.Unlock(lock))
 	}
 	return lock, nil
 }
@@ -122,34 +121,9 @@ func checkFolders(dir string) error {
 	return err
 }
 
-// makeDirs makes a folder and those above it that are missing, from the top, and
-// makes the entry of each in its parent durable. dir is a clean path.
-func makeDirs(dir string, sync syncer) error {
-	var missing []string
-	for at := dir; ; at = filepath.Dir(at) {
-		if _, err := os.Stat(at); !errors.Is(err, fs.ErrNotExist) {
-			break // there, or MkdirAll knows better what is wrong
-		}
-		missing = append(missing, at)
-		if filepath.Dir(at) == at {
-			break // a drive that is not there
-		}
-	}
-	if err := os.MkdirAll(dir, 0o750); err != nil {
-		return err
-	}
-	for _, made := range slices.Backward(missing) {
-		sync.madeDir(made)
-		if err := sync.dir(filepath.Dir(made)); err != nil {
-			return fmt.Errorf("sync parent of %s: %w", made, err)
-		}
-	}
-	return nil
-}
-
 // identify compares the identity in the folder with the configured one, or
 // writes it when the folder is new.
-func (c Config) identify(sync syncer) error {
+func (c Config) identify(sync vfs.FS) error {
 	mine := c.identity(baseFormat)
 	theirs, err := readIdentity(c.Dir)
 	if err != nil {
@@ -160,7 +134,7 @@ func (c Config) identify(sync syncer) error {
 			return err
 		}
 		// The folder's own entry in its parent.
-		if err := sync.dir(filepath.Dir(filepath.Clean(c.Dir))); err != nil {
+		if err := sync.SyncDir(filepath.Dir(filepath.Clean(c.Dir))); err != nil {
 			return fmt.Errorf("store: sync parent of %s: %w", c.Dir, err)
 		}
 		return nil
@@ -215,21 +189,21 @@ func checkNew(dir string) error {
 
 // replaceFile writes a file whole or not at all: under another name first, then
 // renamed.
-func replaceFile(path string, data []byte, sync syncer) error {
+func replaceFile(path string, data []byte, sync vfs.FS) error {
 	temp := path + tempSuffix
-	f, err := sync.create(temp)
+	f, err := sync.Create(temp)
 	if err != nil {
 		return err
 	}
 	_, err = f.Write(data)
 	if err == nil {
-		err = sync.file(f)
+		err = sync.SyncFile(f)
 	}
 	if err := errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	if err := sync.rename(temp, path); err != nil {
+	if err := sync.Rename(temp, path); err != nil {
 		return err
 	}
-	return sync.dir(filepath.Dir(path))
+	return sync.SyncDir(filepath.Dir(path))
 }

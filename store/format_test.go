@@ -8,6 +8,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 func TestH14_FolderIsLockedWhileOpen(t *testing.T) {
@@ -89,10 +91,10 @@ func TestConfigViolationsAreListedAtOnce(t *testing.T) {
 func TestEveryFolderThatOpenMakesIsMadeDurable(t *testing.T) {
 	root := quickDir(t)
 	synced := map[string]bool{}
-	disk := durable()
-	disk.dir = func(path string) error {
+	disk := vfs.Durable()
+	disk.SyncDir = func(path string) error {
 		synced[path] = true
-		return syncDir(path)
+		return vfs.SyncDir(path)
 	}
 	cfg := testConfig(t)
 	cfg.Dir = filepath.Join(root, "a", "b", "broker")

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -39,10 +40,10 @@ func quickDir(t testing.TB) string {
 // the test has ended it before.
 func mustOpen(t testing.TB, cfg Config) *Store {
 	t.Helper()
-	return mustOpenOn(t, cfg, durable())
+	return mustOpenOn(t, cfg, vfs.Durable())
 }
 
-func mustOpenOn(t testing.TB, cfg Config, disk syncer) *Store {
+func mustOpenOn(t testing.TB, cfg Config, disk vfs.FS) *Store {
 	t.Helper()
 	s, err := open(cfg, disk)
 	require.NoError(t, err)

@@ -55,14 +55,14 @@ func (w *indexWalk) peek() (position, time int64, ok bool, err error) {
 
 // readRun reads a whole run and verifies it.
 func (x *keyIndex) readRun(r *keyRun) ([]keyEntry, error) {
-	fd, err := x.handles.acquire(r.file.path)
+	fd, err := x.handles.Acquire(r.file.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, r.damaged(0, "the file is missing")
 	}
 	if err != nil {
 		return nil, err
 	}
-	defer x.handles.release(fd)
+	defer x.handles.Release(fd)
 	b := make([]byte, blockSize)
 	if err := r.read(fd, 0, b); err != nil {
 		return nil, err

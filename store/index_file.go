@@ -10,6 +10,8 @@ import (
 	"slices"
 	"sort"
 	"sync"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 const (
@@ -25,8 +27,8 @@ const (
 // by the janitor; when there is none, by whoever opens or closes the store.
 type runFiles struct {
 	dir        string
-	disk       syncer
-	handles    *handles // for reading
+	disk       vfs.FS
+	handles    *vfs.Handles // for reading
 	fileBlocks int
 
 	// files are in the order of their numbers, which have no gap. Guarded by
@@ -49,7 +51,7 @@ type runScratch struct {
 // indexFile is one file of runs.
 type indexFile struct {
 	number uint32
-	stamp  stamp
+	stamp  vfs.Stamp
 	path   string
 
 	// Guarded by keyIndex.mu.
@@ -60,7 +62,7 @@ type indexFile struct {
 	listed bool // its entry in the folder is synced. Owned by the janitor
 }
 
-func (f *indexFile) stampBlock() []byte { return stampBlock(indexMagic, f.number, f.stamp) }
+func (f *indexFile) stampBlock() []byte { return vfs.StampBlock(indexMagic, f.number, f.stamp) }
 
 // writeRun sorts a table and writes it behind the last run. It does not publish
 // it.
@@ -79,7 +81,7 @@ func (x *keyIndex) writeRun(t *keyTable) (*keyRun, error) {
 	m.bytes, fences = appendRun(m.bytes[:0], t.keySpan, sortByHash(m.entries, m.spare))
 	f, at, err := x.fileFor(uint32(len(m.bytes) / blockSize))
 	if err == nil {
-		err = x.disk.write(f.file, m.bytes, int64(at)*blockSize)
+		err = x.disk.WriteAt(f.file, m.bytes, int64(at)*blockSize)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("store: write key index: %w", err)
@@ -114,18 +116,18 @@ func (x *keyIndex) fileFor(blocks uint32) (*indexFile, uint32, error) {
 }
 
 func (x *keyIndex) create(number uint32) (*indexFile, error) {
-	if err := x.disk.makeDir(x.dir); err != nil {
+	if err := x.disk.Mkdir(x.dir); err != nil {
 		return nil, err
 	}
-	f := &indexFile{number: number, path: filepath.Join(x.dir, numberedName(number)), blocks: 1, dirty: true}
+	f := &indexFile{number: number, path: filepath.Join(x.dir, vfs.NumberedName(number)), blocks: 1, dirty: true}
 	if _, err := rand.Read(f.stamp[:]); err != nil {
 		return nil, err
 	}
-	file, err := x.disk.create(f.path)
+	file, err := x.disk.Create(f.path)
 	if err != nil {
 		return nil, err
 	}
-	if err := x.disk.write(file, f.stampBlock(), 0); err != nil {
+	if err := x.disk.WriteAt(file, f.stampBlock(), 0); err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
 	f.file = file
@@ -147,8 +149,8 @@ func (x *keyIndex) sync() error {
 	}
 	x.mu.Unlock()
 	for _, f := range dirty {
-		if err = x.disk.file(f.file); err == nil && !f.listed {
-			err = x.disk.dir(x.dir)
+		if err = x.disk.SyncFile(f.file); err == nil && !f.listed {
+			err = x.disk.SyncDir(x.dir)
 			f.listed = err == nil
 		}
 		if err != nil {
@@ -177,7 +179,7 @@ func (x *keyIndex) closeFull() error {
 		if err != nil {
 			return err
 		}
-		x.disk.finished(f.path)
+		x.disk.Untrack(f.path)
 	}
 	return nil
 }
@@ -210,7 +212,7 @@ func (x *keyIndex) trim(first int64) error {
 	x.mu.Unlock()
 	var kept []*indexFile
 	for _, f := range x.gone {
-		if err := removeRead(x.handles, x.disk, f.path, f.path); err != nil {
+		if err := x.handles.Remove(x.disk, f.path, f.path); err != nil {
 			kept, errs = append(kept, f), append(errs, err)
 		}
 	}
@@ -228,7 +230,7 @@ type indexState struct {
 // indexFileState is what a checkpoint says about an index file.
 type indexFileState struct {
 	number, blocks uint32
-	stamp          stamp
+	stamp          vfs.Stamp
 }
 
 // indexRunState is what a checkpoint says about a run.
@@ -320,7 +322,7 @@ func (x *keyIndex) load(st indexState, first int64) (ok bool, err error) {
 		files = append(files, f)
 	}
 	for _, f := range files {
-		if err := x.disk.truncate(f.file, int64(f.blocks)*blockSize); err != nil {
+		if err := x.disk.Truncate(f.file, int64(f.blocks)*blockSize); err != nil {
 			return false, err
 		}
 	}
@@ -366,7 +368,7 @@ func (x *keyIndex) adopt(st indexState, files []*indexFile) {
 }
 
 func (x *keyIndex) fileOf(st indexFileState) *indexFile {
-	return &indexFile{number: st.number, stamp: st.stamp, blocks: st.blocks, listed: true, path: filepath.Join(x.dir, numberedName(st.number))}
+	return &indexFile{number: st.number, stamp: st.stamp, blocks: st.blocks, listed: true, path: filepath.Join(x.dir, vfs.NumberedName(st.number))}
 }
 
 // openFile opens a file and compares it with what a checkpoint says.
@@ -376,13 +378,13 @@ func (x *keyIndex) openFile(st indexFileState) (*indexFile, bool) {
 		return nil, false // rebuilt
 	}
 	var err error
-	f.file, err = x.disk.open(f.path)
+	f.file, err = x.disk.Open(f.path)
 	return f, err == nil
 }
 
 // matches reports whether the file is there, as a checkpoint describes it.
 func (f *indexFile) matches() bool {
-	return f.blocks >= 1 && isStamped(f.path, f.stampBlock(), int64(f.blocks)*blockSize)
+	return f.blocks >= 1 && vfs.IsStamped(f.path, f.stampBlock(), int64(f.blocks)*blockSize)
 }
 
 // reset forgets everything and removes the files.
@@ -395,7 +397,7 @@ func (x *keyIndex) reset() error {
 }
 
 // removeOthers removes files with the name of an index file that are not in use.
-func (x *keyIndex) removeOthers() error { return removeNumbered(x.disk, x.dir, x.has) }
+func (x *keyIndex) removeOthers() error { return vfs.RemoveNumbered(x.disk, x.dir, x.has) }
 
 func (x *keyIndex) has(number uint32) bool {
 	x.mu.RLock()

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -126,11 +127,11 @@ func (q *keySearch) run(v keyView) error {
 			return err
 		}
 	}
-	var fd *handle
+	var fd *vfs.Handle
 	var path string
 	defer func() {
 		if fd != nil {
-			q.s.index.handles.release(fd)
+			q.s.index.handles.Release(fd)
 		}
 	}()
 	b := make([]byte, blockSize)
@@ -143,10 +144,10 @@ func (q *keySearch) run(v keyView) error {
 		}
 		if fd == nil || path != r.file.path {
 			if fd != nil {
-				q.s.index.handles.release(fd)
+				q.s.index.handles.Release(fd)
 			}
 			var err error
-			if fd, err = q.s.index.handles.acquire(r.file.path); err != nil {
+			if fd, err = q.s.index.handles.Acquire(r.file.path); err != nil {
 				fd = nil
 				if r.last < q.s.log.min() {
 					return nil // it went with the records that it and all before it lead to

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -28,7 +29,7 @@ func indexConfig(t testing.TB) Config {
 }
 
 func indexPath(cfg Config, number uint32) string {
-	return filepath.Join(cfg.Dir, indexName, numberedName(number))
+	return filepath.Join(cfg.Dir, indexName, vfs.NumberedName(number))
 }
 
 func indexFiles(t testing.TB, dir string) []string {

@@ -84,7 +84,7 @@ func (s *Store) runJanitor() {
 			s.dropStale()
 			return
 		}
-		if !s.cfg.Disk.ready(j.stop) {
+		if !s.log.faults.AwaitRelease(j.stop) {
 			s.dropStale()
 			return
 		}

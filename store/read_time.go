@@ -211,11 +211,11 @@ func (c *commitLog) firstStoreTime(files []*logFile, i int) (millis int64, ok bo
 
 // firstRecord reads the first record of a sealed file without its index.
 func (c *commitLog) firstRecord(f *logFile) ([]byte, error) {
-	fd, err := c.handles.acquire(f.path)
+	fd, err := c.handles.Acquire(f.path)
 	if err != nil {
 		return nil, err
 	}
-	defer c.handles.release(fd)
+	defer c.handles.Release(fd)
 	sealed := &sealedFile{logFile: f, chain: c, fd: fd, index: &sparseIndex{size: f.size.Load()}}
 	cur := cursor{file: f, position: f.base - 1}
 	defer c.cursors.drop(&cur)

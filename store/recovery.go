@@ -12,6 +12,8 @@ import (
 	"strconv"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 // Recovery brings the log into a state from which it can be written again, or
@@ -118,7 +120,7 @@ func (s *Store) settle(r *recovery, keep int, again bool) error {
 		}
 	}
 	for _, dir := range r.leftovers {
-		if err := s.log.disk.remove(dir); err != nil {
+		if err := s.log.disk.Remove(dir); err != nil {
 			s.cfg.Logger.Warn("store: cannot remove a deleted commit-log file; it is ignored, and tried again at the next open", "dir", dir, "err", err)
 		}
 	}
@@ -242,8 +244,8 @@ func (c *commitLog) finish(r *recovery, keep int) error {
 func (c *commitLog) find(r *recovery) error {
 	err := os.Mkdir(c.dir, 0o750)
 	if err == nil {
-		c.disk.madeDir(c.dir)
-		return c.disk.dir(filepath.Dir(c.dir))
+		c.disk.TrackEntry(c.dir)
+		return c.disk.SyncDir(filepath.Dir(c.dir))
 	}
 	if !errors.Is(err, fs.ErrExist) {
 		return err
@@ -372,7 +374,7 @@ func (r *recovery) follow() error {
 			r.stop(i, 0, "the file has no valid header")
 			return r.weigh(nil)
 		}
-		data, err := readStart(f.path, f.size)
+		data, err := vfs.ReadStart(f.path, f.size)
 		if err != nil {
 			return err
 		}
@@ -442,7 +444,7 @@ func (r *recovery) weigh(rest []byte) error {
 		searchEntries(rest, 1, r.bad.position, visit)
 	}
 	for _, f := range later {
-		data, err := readStart(f.path, f.size)
+		data, err := vfs.ReadStart(f.path, f.size)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -475,7 +477,7 @@ func (r *recovery) path(c *commitLog, b *badEntry) string {
 // so that the log is a chain at any moment, then the rest of the last one kept.
 func (c *commitLog) cutTorn(r *recovery, keep int) error {
 	for i := len(r.files) - 1; i >= keep; i-- {
-		if err := errors.Join(c.disk.remove(r.files[i].dir), c.disk.dir(c.dir)); err != nil {
+		if err := errors.Join(c.disk.Remove(r.files[i].dir), c.disk.SyncDir(c.dir)); err != nil {
 			return err
 		}
 	}
@@ -486,14 +488,14 @@ func (c *commitLog) cutTorn(r *recovery, keep int) error {
 }
 
 // cutFile cuts a log file to a size, and makes that durable.
-func cutFile(disk syncer, path string, size int64) error {
-	f, err := disk.open(path)
+func cutFile(disk vfs.FS, path string, size int64) error {
+	f, err := disk.Open(path)
 	if err != nil {
 		return err
 	}
-	err = disk.truncate(f, size)
+	err = disk.Truncate(f, size)
 	if err == nil {
-		err = disk.file(f)
+		err = disk.SyncFile(f)
 	}
 	return errors.Join(err, f.Close())
 }
@@ -516,7 +518,7 @@ func (c *commitLog) settle(r *recovery, files []*logFile) error {
 		if err := c.rewrite(f, off); err != nil {
 			return err
 		}
-		if err := errors.Join(c.disk.dir(f.dir), c.disk.dir(c.dir)); err != nil {
+		if err := errors.Join(c.disk.SyncDir(f.dir), c.disk.SyncDir(c.dir)); err != nil {
 			return err
 		}
 	}
@@ -525,7 +527,7 @@ func (c *commitLog) settle(r *recovery, files []*logFile) error {
 }
 
 func (c *commitLog) rewrite(f *logFile, off int64) error {
-	file, err := c.disk.open(f.path)
+	file, err := c.disk.Open(f.path)
 	if err != nil {
 		return err
 	}
@@ -534,7 +536,7 @@ func (c *commitLog) rewrite(f *logFile, off int64) error {
 		_, err = file.WriteAt(data, off)
 	}
 	if err == nil {
-		err = c.disk.file(file)
+		err = c.disk.SyncFile(file)
 	}
 	return errors.Join(err, file.Close())
 }

@@ -101,7 +101,7 @@ func (s *Store) startOver(cp *checkpoint, starts []queueStart) error {
 		// checkpoint covers, and would grow into it with other records. In any
 		// other store the checkpoint stays below the cut, and is kept for what
 		// it proves.
-		if err := s.log.disk.remove(filepath.Join(s.cfg.Dir, checkpointName)); err != nil {
+		if err := s.log.disk.Remove(filepath.Join(s.cfg.Dir, checkpointName)); err != nil {
 			return err
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -28,7 +29,7 @@ import (
 type scripted struct {
 	t    *testing.T
 	cfg  Config
-	disk syncer
+	disk vfs.FS
 	s    *Store
 
 	mu       sync.Mutex // guards the rest; syncs are seen on goroutines of the store
@@ -93,7 +94,7 @@ func (e entry) record(n int) *message.Record {
 	return rec
 }
 
-func newScripted(t *testing.T, change func(*Config), disk syncer) *scripted {
+func newScripted(t *testing.T, change func(*Config), disk vfs.FS) *scripted {
 	r := &scripted{t: t, cfg: sweepConfig(t), disk: disk}
 	change(&r.cfg)
 	return r
@@ -253,11 +254,11 @@ type crashPoint struct {
 	dir      string // of a copy
 	promised int
 	order    []entry
-	min      int64                    // first position, at the latest
-	bytes    map[string]int64         // as in a tracker, relative
-	names    map[string][]string      // as in a tracker, relative
-	former   map[string][]formerBytes // as above
-	earlier  map[string]string        // folder, relative -> copy made at its last sync
+	min      int64                  // first position, at the latest
+	bytes    map[string]int64       // as in a tracker, relative
+	names    map[string][]string    // as in a tracker, relative
+	former   map[string][]vfs.Range // as above
+	earlier  map[string]string      // folder, relative -> copy made at its last sync
 }
 
 // pointAt copies what there is now. The copies of a folder's files are in an
@@ -267,27 +268,22 @@ func (r *scripted) pointAt(what string, earlier map[string]string) crashPoint {
 	defer r.mu.Unlock()
 	p := crashPoint{
 		what: what, dir: copyChanging(r.t, r.cfg.Dir), promised: r.promised, order: slices.Clone(r.order),
-		bytes: make(map[string]int64), names: make(map[string][]string), former: make(map[string][]formerBytes), earlier: make(map[string]string),
+		bytes: make(map[string]int64), names: make(map[string][]string), former: make(map[string][]vfs.Range), earlier: make(map[string]string),
 	}
 	relative := func(path string) string {
 		name, err := filepath.Rel(r.cfg.Dir, path)
 		require.NoError(r.t, err)
 		return name
 	}
-	l := r.disk.tracker
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for path, n := range l.bytes {
+	l := r.disk.Tracker.Unsynced()
+	for path, n := range l.Sizes {
 		p.bytes[relative(path)] = n
 	}
-	for path, pieces := range l.former {
+	for path, pieces := range l.Overwritten {
 		p.former[relative(path)] = slices.Clone(pieces)
 	}
-	for dir, names := range l.names {
-		for name := range names {
-			p.names[relative(dir)] = append(p.names[relative(dir)], name)
-		}
-		slices.Sort(p.names[relative(dir)])
+	for dir, names := range l.Names {
+		p.names[relative(dir)] = names
 	}
 	for dir, copied := range earlier {
 		p.earlier[relative(dir)] = copied
@@ -344,11 +340,11 @@ func (p *crashPoint) lose(t *testing.T, rng *rand.Rand) string {
 		if _, err := os.Stat(path); err != nil || !gone() {
 			continue
 		}
-		require.NoError(t, putBack(path, pieces))
+		require.NoError(t, vfs.RestoreRanges(path, pieces))
 		for _, piece := range pieces {
 			if rng != nil && rng.IntN(2) == 0 { // half of the write
-				overwrite(t, path, int(piece.at), piece.data[:rng.IntN(len(piece.data))])
-				overwrite(t, path, int(piece.at)+rng.IntN(len(piece.data)), []byte{byte(rng.Uint32())})
+				overwrite(t, path, int(piece.At), piece.Data[:rng.IntN(len(piece.Data))])
+				overwrite(t, path, int(piece.At)+rng.IntN(len(piece.Data)), []byte{byte(rng.Uint32())})
 			}
 		}
 	}
@@ -534,8 +530,8 @@ func TestACrashAtAnySyncLosesNothingThatWasPromised(t *testing.T) {
 // syncPoints runs the workload and returns a point before and after every sync.
 func syncPoints(t *testing.T, change func(*Config)) (points []crashPoint) {
 	synctest.Test(t, func(inner *testing.T) {
-		disk := durable()
-		disk.tracker = newSyncTracker()
+		disk := vfs.Durable()
+		disk.Tracker = vfs.NewTracker()
 		r := newScripted(inner, change, disk)
 		earlier := make(map[string]string)
 		var mu sync.Mutex // guards points and earlier: syncs may overlap
@@ -553,15 +549,15 @@ func syncPoints(t *testing.T, change func(*Config)) (points []crashPoint) {
 				earlier[path] = p.dir
 			}
 		}
-		r.disk.file = func(f *os.File) error {
+		r.disk.SyncFile = func(f *os.File) error {
 			note("before sync of", f.Name(), false)
 			err := f.Sync()
 			note("after sync of", f.Name(), false)
 			return err
 		}
-		r.disk.dir = func(path string) error {
+		r.disk.SyncDir = func(path string) error {
 			note("before sync of", path, false)
-			err := syncDir(path)
+			err := vfs.SyncDir(path)
 			note("after sync of", path, true)
 			return err
 		}
@@ -586,7 +582,7 @@ func TestALossOfPowerAtAnyStepLosesNothingThatWasPromised(t *testing.T) {
 			n := 2
 			for i := 1; i < n; i++ {
 				synctest.Test(t, func(t *testing.T) {
-					r := newScripted(t, life.change, durable())
+					r := newScripted(t, life.change, vfs.Durable())
 					n = len(r.workload())
 					r.run(i)
 					if r.s.closed.Load() {

@@ -13,6 +13,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 // entryEnds lists where the entries of a segment end, the header's first.
@@ -190,7 +192,7 @@ func derivedStore(t *testing.T, change func(*Config)) (cfg Config, older string,
 	cfg = testConfig(t)
 	cfg.tableEntries, cfg.indexBlocks = 300, 5 // two runs in a file
 	synctest.Test(t, func(inner *testing.T) {
-		r := &scripted{t: inner, cfg: cfg, disk: durable()}
+		r := &scripted{t: inner, cfg: cfg, disk: vfs.Durable()}
 		change(&r.cfg)
 		r.open()
 		for range 2 {
@@ -216,7 +218,7 @@ func derivedStore(t *testing.T, change func(*Config)) (cfg Config, older string,
 func unclean(t *testing.T, cfg Config, p crashPoint) (Config, crashPoint) {
 	t.Helper()
 	cfg.Dir = copyDir(t, cfg.Dir)
-	r := &scripted{t: t, cfg: cfg, disk: durable(), order: slices.Clip(p.order)}
+	r := &scripted{t: t, cfg: cfg, disk: vfs.Durable(), order: slices.Clip(p.order)}
 	r.open()
 	r.put("V", 0, 3, 10)
 	mustKill(t, r.s)
@@ -251,7 +253,7 @@ func TestST06_EveryDerivedFileMayBeDeletedOrOld(t *testing.T) {
 	derivedLives(t, func(t *testing.T, original Config, older string, all crashPoint) {
 		names := derivedFiles(t, original.Dir)
 		require.Contains(t, names, checkpointName)
-		require.Contains(t, names, filepath.Join(queuesName, numberedName(0)))
+		require.Contains(t, names, filepath.Join(queuesName, vfs.NumberedName(0)))
 		indexed := slices.ContainsFunc(names, func(name string) bool { return filepath.Dir(name) == indexName })
 		require.True(t, indexed, "%v", names)
 		old := func(t *testing.T, dir, name string) {
@@ -338,7 +340,7 @@ func TestST04_EveryFlippedByteOfADerivedFileIsSeenOrHarmless(t *testing.T) {
 	t.Parallel()
 	original := testConfig(t)
 	original.tableEntries = 500
-	r := &scripted{t: t, cfg: original, disk: durable()}
+	r := &scripted{t: t, cfg: original, disk: vfs.Durable()}
 	r.open()
 	r.put("T", 0, 206, 0) // a block and a tail, a run and a table
 	mustClose(t, r.s)

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 // Beginning is where a log begins whose older files have been deleted, with all that
@@ -144,34 +146,34 @@ func Clear(cfg Config) error {
 	return errors.Join(clearFolder(cfg.Dir, disk), unlock())
 }
 
-func clearFolder(dir string, disk syncer) error {
+func clearFolder(dir string, disk vfs.FS) error {
 	log := filepath.Join(dir, commitLogName)
 	gone := log + tempSuffix
 	// First what would prove that there was more: then the log, at once.
-	if err := errors.Join(disk.remove(gone), disk.remove(filepath.Join(dir, checkpointName)), disk.remove(filepath.Join(dir, StateDir)), disk.dir(dir)); err != nil {
+	if err := errors.Join(disk.Remove(gone), disk.Remove(filepath.Join(dir, checkpointName)), disk.Remove(filepath.Join(dir, StateDir)), disk.SyncDir(dir)); err != nil {
 		return err
 	}
-	if err := disk.rename(log, gone); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := disk.Rename(log, gone); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := disk.dir(dir); err != nil {
+	if err := disk.SyncDir(dir); err != nil {
 		return err
 	}
-	return errors.Join(disk.remove(gone), disk.remove(filepath.Join(dir, queuesName)), disk.remove(filepath.Join(dir, indexName)))
+	return errors.Join(disk.Remove(gone), disk.Remove(filepath.Join(dir, queuesName)), disk.Remove(filepath.Join(dir, indexName)))
 }
 
 // borrowToChange locks a folder that belongs to the broker of cfg.
-func borrowToChange(cfg Config) (syncer, func() error, error) {
+func borrowToChange(cfg Config) (vfs.FS, func() error, error) {
 	if err := cfg.validate(); err != nil {
-		return syncer{}, nil, err
+		return vfs.FS{}, nil, err
 	}
-	disk := durable()
+	disk := vfs.Durable()
 	if cfg.Throwaway {
-		disk = volatile()
+		disk = vfs.Volatile()
 	}
 	lock, err := claimDir(cfg, disk)
 	if err != nil {
-		return syncer{}, nil, err
+		return vfs.FS{}, nil, err
 	}
-	return disk, func() error { return unlockFile(lock) }, nil
+	return disk, func() error { return vfs.Unlock(lock) }, nil
 }

@@ -100,7 +100,7 @@ func (c *commitLog) beginEpoch(now, number int64) error {
 		return nil
 	}
 	f := c.active
-	err := errors.Join(c.disk.file(f.rw), c.disk.dir(f.dir), c.disk.dir(c.dir))
+	err := errors.Join(c.disk.SyncFile(f.rw), c.disk.SyncDir(f.dir), c.disk.SyncDir(c.dir))
 	f.listed, f.durable = err == nil, err == nil
 	return err
 }
@@ -110,15 +110,15 @@ func (c *commitLog) beginEpoch(now, number int64) error {
 // opening the log anew helps.
 func (c *commitLog) replaceEmpty(now int64) error {
 	old := c.active
-	if err := errors.Join(old.closeUnsynced(), c.disk.remove(old.dir)); err != nil {
+	if err := errors.Join(old.closeUnsynced(), c.disk.Remove(old.dir)); err != nil {
 		return err
 	}
 	h := old.header
 	h.created, h.epoch = now, c.epoch.Load()
 	f := newLogFile(c.dir, h)
 	f.headerDue = true
-	c.disk.madeDir(f.dir)
-	c.disk.madeFile(f.path)
+	c.disk.TrackEntry(f.dir)
+	c.disk.Track(f.path)
 	if err := f.open(c.disk, 0); err != nil {
 		return err
 	}

@@ -40,7 +40,7 @@ func (c *commitLog) restoreRecord(position int64, record []byte) (err error) {
 	if err != nil {
 		return err
 	}
-	f, err := c.disk.open(sealed.path)
+	f, err := c.disk.Open(sealed.path)
 	if err != nil {
 		return err
 	}
@@ -57,10 +57,10 @@ func (c *commitLog) restoreRecord(position int64, record []byte) (err error) {
 	if rec, _, ok := verify(entry, position); !ok || len(rec) != len(record) {
 		return sealed.damaged(position, at)
 	}
-	if err := c.disk.overwrite(f, record, at+int64(envelope)); err != nil {
+	if err := c.disk.Overwrite(f, record, at+int64(envelope)); err != nil {
 		return err
 	}
-	return c.disk.file(f)
+	return c.disk.SyncFile(f)
 }
 
 // locate returns the byte offset and the size of the entry at a position.

@@ -8,6 +8,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 // Cutting off the end of a log is for one that holds what its master does not: what
@@ -62,7 +64,7 @@ const checkpointSyncedAt = 12
 // cutter cuts the end off one log.
 type cutter struct {
 	dir  string
-	disk syncer
+	disk vfs.FS
 	last int64
 }
 
@@ -79,7 +81,7 @@ func (c *cutter) run(f *folder) error {
 	}
 	files := f.recovery.files
 	for ; len(files) > 0 && files[len(files)-1].base > c.last; files = files[:len(files)-1] {
-		if err := errors.Join(c.disk.remove(files[len(files)-1].dir), c.disk.dir(f.log.dir)); err != nil {
+		if err := errors.Join(c.disk.Remove(files[len(files)-1].dir), c.disk.SyncDir(f.log.dir)); err != nil {
 			return err
 		}
 	}
@@ -96,7 +98,7 @@ func (c *cutter) checkpoint(cp *checkpoint) error {
 	case cp == nil || cp.position <= c.last && cp.synced <= c.last:
 		return nil
 	case cp.position > c.last:
-		return errors.Join(c.disk.remove(path), c.disk.dir(c.dir))
+		return errors.Join(c.disk.Remove(path), c.disk.SyncDir(c.dir))
 	}
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -113,7 +115,7 @@ func (c *cutter) checkpoint(cp *checkpoint) error {
 
 // file cuts the file that holds the last position that stays.
 func (c *cutter) file(f *foundFile) error {
-	data, err := readStart(f.path, f.size)
+	data, err := vfs.ReadStart(f.path, f.size)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}

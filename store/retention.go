@@ -304,7 +304,7 @@ func (s *Store) removeLeftovers() {
 			break
 		}
 		s.prepareFile()
-		if err := removeRead(&s.log.handles, s.log.disk, f.path, f.dir); err != nil {
+		if err := s.log.handles.Remove(s.log.disk, f.path, f.dir); err != nil {
 			s.retainFailed(err)
 			kept = append(kept, f)
 		}
@@ -331,16 +331,6 @@ type Deletion struct {
 	Reason      DeletionReason // the strongest: age, then size, then space
 	Files       int            // of the commit log
 	First, Last int64          // positions of the records
-}
-
-// removeRead removes a path, all of it, after the handles through which file,
-// which is or lies in it, is read have been let go: Windows would not remove it
-// before, and others would not free its space.
-func removeRead(h *handles, disk syncer, file, path string) error {
-	h.forget(file)
-	err := disk.remove(path)
-	h.forget(file) // a reader may have come meanwhile
-	return err
 }
 
 // rollIdle begins an empty file, so that the last one can be deleted. It does

@@ -15,6 +15,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 // retainConfig keeps records for an hour.
@@ -358,10 +360,10 @@ func TestACrashAtAnyPointOfADeletionLosesNothing(t *testing.T) {
 				copies = append(copies, copyDir(t, cfg.Dir))
 			}
 		}
-		real := durable()
-		disk := syncer{
-			file: func(f *os.File) error { defer shot(); return real.file(f) },
-			dir:  func(path string) error { defer shot(); return real.dir(path) },
+		real := vfs.Durable()
+		disk := vfs.FS{
+			SyncFile: func(f *os.File) error { defer shot(); return real.SyncFile(f) },
+			SyncDir:  func(path string) error { defer shot(); return real.SyncDir(path) },
 		}
 		s := mustOpenOn(t, cfg, disk)
 		putMany(t, s, "Q", 0, 5)
@@ -434,7 +436,7 @@ func TestQueueFilesGoWithTheLogAfterACheckpoint(t *testing.T) {
 		assert.Equal(t, min, s.MinOffset("T", 0))
 		put(t, s, "T", 0, "one more")
 		pass(10 * time.Second)
-		assert.Equal(t, []string{numberedName(1)}, func() (names []string) {
+		assert.Equal(t, []string{vfs.NumberedName(1)}, func() (names []string) {
 			for _, path := range extentFiles(t, cfg.Dir) {
 				names = append(names, filepath.Base(path))
 			}

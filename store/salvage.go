@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/abspath"
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 // PositionRange is a range of positions of the log, both ends included.
@@ -226,8 +227,8 @@ func (f *folder) hinting() *checkpoint {
 // the position up to which they say all there is to say; 0 when a block of a
 // queue cannot be read.
 func (f *folder) hints(cp *checkpoint, lost []span) (hints []hint, exact int64) {
-	x := extents{dir: filepath.Join(f.dir, queuesName), handles: &handles{}}
-	defer x.handles.close()
+	x := extents{dir: filepath.Join(f.dir, queuesName), handles: &vfs.Handles{}}
+	defer x.handles.Close()
 	exact = cp.position
 	stamped := x.stamped(cp.extents)
 	for i, st := range cp.queues {
@@ -253,7 +254,7 @@ func (f *folder) hints(cp *checkpoint, lost []span) (hints []hint, exact int64) 
 func (x *extents) stamped(states []extentState) bool {
 	for _, st := range states {
 		e := extent{number: st.number, stamp: st.stamp}
-		head, err := readStart(filepath.Join(x.dir, numberedName(st.number)), blockSize)
+		head, err := vfs.ReadStart(filepath.Join(x.dir, vfs.NumberedName(st.number)), blockSize)
 		if err != nil || string(head) != string(e.stampBlock()) {
 			return false
 		}
@@ -432,21 +433,21 @@ const (
 // changed since this one was made; the error of ctx; those of the file system.
 // An empty plan does nothing.
 func (p *SalvagePlan) Apply(ctx context.Context) (folder string, err error) {
-	return p.apply(ctx, durable())
+	return p.apply(ctx, vfs.Durable())
 }
 
-func (p *SalvagePlan) apply(ctx context.Context, disk syncer) (_ string, err error) {
+func (p *SalvagePlan) apply(ctx context.Context, disk vfs.FS) (_ string, err error) {
 	if p.Empty() {
 		return "", nil
 	}
-	lock, err := lockFile(filepath.Join(p.Dir, lockName))
-	if errors.Is(err, errLocked) {
+	lock, err := vfs.Lock(filepath.Join(p.Dir, lockName))
+	if errors.Is(err, vfs.ErrLocked) {
 		return "", inUse(p.Dir)
 	}
 	if err != nil {
 		return "", fmt.Errorf("store: lock folder %s: %w", p.Dir, err)
 	}
-	defer func() { err = errors.Join(err, unlockFile(lock)) }()
+	defer func() { err = errors.Join(err, vfs.Unlock(lock)) }()
 	seen, err := seeFiles(p.Dir, p.scan)
 	if err != nil {
 		return "", err
@@ -472,7 +473,7 @@ func (p *SalvagePlan) apply(ctx context.Context, disk syncer) (_ string, err err
 //  4. write the report, which marks the salvage as finished.
 type salvager struct {
 	plan    *SalvagePlan
-	disk    syncer
+	disk    vfs.FS
 	dir     string
 	changes []fileChange
 }
@@ -482,14 +483,14 @@ func (w *salvager) run(ctx context.Context) error {
 		return err
 	}
 	if err := w.prepare(ctx); err != nil {
-		return errors.Join(err, w.disk.remove(w.dir)) // nothing has been changed
+		return errors.Join(err, w.disk.Remove(w.dir)) // nothing has been changed
 	}
 	if m := w.plan.mark; m != nil {
-		if err := errors.Join(w.disk.makeDir(w.plan.scan.dir), m.save(w.plan.scan.dir, w.disk)); err != nil {
+		if err := errors.Join(w.disk.Mkdir(w.plan.scan.dir), m.save(w.plan.scan.dir, w.disk)); err != nil {
 			return err
 		}
 	}
-	if err := errors.Join(w.disk.remove(filepath.Join(w.plan.Dir, StateDir)), w.keepProof(), w.dropQueues()); err != nil {
+	if err := errors.Join(w.disk.Remove(filepath.Join(w.plan.Dir, StateDir)), w.keepProof(), w.dropQueues()); err != nil {
 		return err
 	}
 	for _, c := range w.changes {
@@ -497,7 +498,7 @@ func (w *salvager) run(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := w.disk.remove(filepath.Join(w.dir, stagedName)); err != nil {
+	if err := w.disk.Remove(filepath.Join(w.dir, stagedName)); err != nil {
 		return err
 	}
 	text, err := json.MarshalIndent(w.plan, "", "  ")
@@ -533,7 +534,7 @@ func (w *salvager) makeDir() error {
 		if _, err := os.Lstat(w.dir); err == nil {
 			continue
 		}
-		return errors.Join(w.disk.makeDir(w.dir), w.disk.dir(w.plan.Dir))
+		return errors.Join(w.disk.Mkdir(w.dir), w.disk.SyncDir(w.plan.Dir))
 	}
 }
 
@@ -547,23 +548,23 @@ func (w *salvager) stage(c fileChange, content []byte) error {
 		return nil
 	}
 	path := w.stagedPath(c)
-	if err := w.disk.makeDir(filepath.Dir(path)); err != nil {
+	if err := w.disk.Mkdir(filepath.Dir(path)); err != nil {
 		return err
 	}
 	return w.write(path, content)
 }
 
 func (w *salvager) write(path string, content []byte) error {
-	f, err := w.disk.create(path)
+	f, err := w.disk.Create(path)
 	if err != nil {
 		return err
 	}
 	_, err = f.Write(content)
 	if err == nil {
-		err = w.disk.file(f)
+		err = w.disk.SyncFile(f)
 	}
 	if err = errors.Join(err, f.Close()); err == nil {
-		w.disk.finished(path)
+		w.disk.Untrack(path)
 	}
 	return err
 }
@@ -572,13 +573,13 @@ func (w *salvager) write(path string, content []byte) error {
 func (w *salvager) backUp() error {
 	copies := filepath.Join(w.dir, commitLogName)
 	if w.plan.mark != nil {
-		if err := w.disk.makeDir(copies); err != nil {
+		if err := w.disk.Mkdir(copies); err != nil {
 			return err
 		}
 		if err := w.copyFile(filepath.Join(w.plan.scan.dir, firstName), filepath.Join(copies, firstName)); err != nil {
 			return err
 		}
-		if err := w.disk.dir(copies); err != nil {
+		if err := w.disk.SyncDir(copies); err != nil {
 			return err
 		}
 	}
@@ -587,20 +588,20 @@ func (w *salvager) backUp() error {
 			continue
 		}
 		to := filepath.Join(copies, fileName(c.base))
-		if err := errors.Join(w.disk.makeDir(copies), w.disk.makeDir(to)); err != nil {
+		if err := errors.Join(w.disk.Mkdir(copies), w.disk.Mkdir(to)); err != nil {
 			return err
 		}
 		if err := w.copyFile(c.from.path, filepath.Join(to, segmentName)); err != nil {
 			return err
 		}
-		if err := errors.Join(w.disk.dir(to), w.disk.dir(copies)); err != nil {
+		if err := errors.Join(w.disk.SyncDir(to), w.disk.SyncDir(copies)); err != nil {
 			return err
 		}
 	}
 	if err := w.copyFile(filepath.Join(w.plan.Dir, checkpointName), filepath.Join(w.dir, checkpointName)); err != nil {
 		return err
 	}
-	return w.disk.dir(w.dir)
+	return w.disk.SyncDir(w.dir)
 }
 
 // copyFile copies a file, if it is there. One that the disk does not give back
@@ -611,7 +612,7 @@ func (w *salvager) copyFile(from, to string) error {
 		return nil
 	}
 	if err != nil {
-		w.disk.madeDir(to) // its name; its bytes are those that are there
+		w.disk.TrackEntry(to) // its name; its bytes are those that are there
 		return os.Link(from, to)
 	}
 	return w.write(to, content)
@@ -623,7 +624,7 @@ func (w *salvager) keepProof() error {
 		return nil
 	}
 	var m syncedMark
-	return errors.Join(w.disk.makeDir(w.plan.scan.dir), m.load(w.plan.scan.dir, w.disk), m.raise(w.plan.scan.synced))
+	return errors.Join(w.disk.Mkdir(w.plan.scan.dir), m.load(w.plan.scan.dir, w.disk), m.raise(w.plan.scan.synced))
 }
 
 // dropQueues replaces the checkpoint by one that holds no queues.
@@ -644,12 +645,12 @@ func (w *salvager) replace(c fileChange) error {
 	staged := w.stagedPath(c)
 	if _, err := os.Stat(staged); errors.Is(err, fs.ErrNotExist) {
 		// Nothing of it stays; its copy has been made.
-		return errors.Join(w.disk.remove(filepath.Dir(path)), w.disk.dir(root))
+		return errors.Join(w.disk.Remove(filepath.Dir(path)), w.disk.SyncDir(root))
 	}
 	for _, dir := range []string{root, filepath.Dir(path)} {
-		if err := errors.Join(w.disk.makeDir(dir), w.disk.dir(filepath.Dir(dir))); err != nil {
+		if err := errors.Join(w.disk.Mkdir(dir), w.disk.SyncDir(filepath.Dir(dir))); err != nil {
 			return err
 		}
 	}
-	return errors.Join(w.disk.rename(staged, path), w.disk.dir(filepath.Dir(path)))
+	return errors.Join(w.disk.Rename(staged, path), w.disk.SyncDir(filepath.Dir(path)))
 }

@@ -392,7 +392,7 @@ func (in *inspector) foresee() error {
 		r.Opens, r.Cut = OpensCut, in.folder.recovery.cut
 	}
 	s := in.folder.found()
-	defer s.log.handles.close()
+	defer s.log.handles.Close()
 	after := s.log.min() - 1
 	if cp := in.folder.checkpoint; s.covers(cp) && s.extents.match(cp.extents, cp.next) && s.index.show(cp.index, s.log.min()) {
 		s.queues.replace(cp.restored())
@@ -466,7 +466,7 @@ func (in *inspector) check(ctx context.Context) error {
 	}
 	in.result.Checkpoint = r
 	s := in.folder.readOnly(cp, in.good)
-	defer s.log.handles.close()
+	defer s.log.handles.Close()
 	if !in.usable || !s.index.show(cp.index, s.log.min()) || s.dispatched.Load() < s.log.min() {
 		return nil
 	}

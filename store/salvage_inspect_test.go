@@ -13,6 +13,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 func kinds(in *Inspection) (list []FindingKind) {
@@ -139,7 +141,7 @@ func TestInspectNamesEveryKindOfDamage(t *testing.T) {
 				cp, err := loadCheckpoint(dir)
 				require.NoError(t, err)
 				s := &Store{cfg: Config{Dir: dir}}
-				s.log.disk = durable()
+				s.log.disk = vfs.Durable()
 				clear(cp.queues[0].tail[:unitSize])
 				require.NoError(t, s.replaceCheckpoint(func(f *os.File) error {
 					w := newCheckpointWriter(f)

@@ -10,6 +10,8 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 // logScan is the result of reading a whole log without changing it. Unlike recovery, a
@@ -243,7 +245,7 @@ func lookAt(dir string) (*folder, error) {
 		return nil, cmp.Or(err, fmt.Errorf("store: %s is a file, where a store has a folder; %s: %w", path, remedy, ErrNotAStore))
 	}
 	f := &folder{dir: dir, identity: *id}
-	f.log.dir, f.log.disk = filepath.Join(dir, commitLogName), durable()
+	f.log.dir, f.log.disk = filepath.Join(dir, commitLogName), vfs.Durable()
 	if f.checkpoint, err = loadCheckpoint(dir); err != nil {
 		return nil, err
 	}
@@ -296,16 +298,16 @@ func borrow(dir string) (release func() error, err error) {
 	if !info.IsDir() {
 		return nil, fmt.Errorf("store: %s is a file; name a broker's data folder: %w", dir, ErrNotAStore)
 	}
-	lock, err := lockExisting(filepath.Join(dir, lockName))
+	lock, err := vfs.LockExisting(filepath.Join(dir, lockName))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return func() error { return nil }, nil
-	case errors.Is(err, errLocked):
+	case errors.Is(err, vfs.ErrLocked):
 		return nil, inUse(dir)
 	case err != nil:
 		return nil, fmt.Errorf("store: lock folder %s: %w", dir, err)
 	}
-	return func() error { return unlockFile(lock) }, nil
+	return func() error { return vfs.Unlock(lock) }, nil
 }
 
 func inUse(dir string) error {

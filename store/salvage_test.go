@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -322,12 +323,12 @@ func TestSalvageOfSeveralFilesStoppedAnywhereIsCompletedByTheNext(t *testing.T) 
 			}
 			return nil
 		}
-		disk := syncer{file: func(*os.File) error { return step() }, dir: func(string) error { return step() }}.recorded()
+		disk := vfs.FS{SyncFile: func(*os.File) error { return step() }, SyncDir: func(string) error { return step() }}.Tracked()
 		_, err = p.apply(t.Context(), disk)
 		if err != nil {
 			require.ErrorIs(t, err, errStop)
 			if power {
-				require.NoError(t, disk.tracker.cut())
+				require.NoError(t, disk.Tracker.PowerOff())
 			}
 			if stop%3 == 0 { // somebody starts the broker in between
 				s := mustOpen(t, cfg)
@@ -521,7 +522,7 @@ func TestSalvageThatCannotBePreparedLeavesNothingBehind(t *testing.T) {
 	_, err = p.Apply(ctx)
 	require.ErrorIs(t, err, context.Canceled)
 	full := errors.New("no space left on device")
-	_, err = p.apply(t.Context(), syncer{file: func(*os.File) error { return full }, dir: syncDir})
+	_, err = p.apply(t.Context(), vfs.FS{SyncFile: func(*os.File) error { return full }, SyncDir: vfs.SyncDir})
 	require.ErrorIs(t, err, full)
 	assert.Contains(t, err.Error(), "nothing readable is lost")
 	left, err := filepath.Glob(filepath.Join(cfg.Dir, salvagePrefix+"*"))

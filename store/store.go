@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/pocketmq/pocketmq/internal/abspath"
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 // Store is an open data folder: one commit log and the consume queues derived
@@ -20,8 +21,8 @@ import (
 // record that says the same.
 //
 // Locks, in the order in which they are taken: Store.mu, queueTable.mu;
-// trimmer.mu, queue.mu, extents.mu; logFile.indexMu, handles.mu. flusher.mu,
-// keyIndex.mu, blockCache.mu and damages.mu are taken alone. syncTracker.mu is the last
+// trimmer.mu, queue.mu, extents.mu; logFile.indexMu, that of vfs.Handles. flusher.mu,
+// the key index's, blockCache.mu and damages.mu are taken alone. That of vfs.Tracker is the last
 // one whatever is held, also commitLog.prepare.
 // Nobody waits for a channel, a timer or user code under any of them.
 type Store struct {
@@ -112,11 +113,11 @@ type Store struct {
 // Errors: [ErrInUse], [ErrForeign], [ErrNewerFormat], [ErrNotAStore]; every
 // violation of cfg at once; errors of the file system.
 func Open(cfg Config) (*Store, error) {
-	return open(cfg, durable())
+	return open(cfg, vfs.Durable())
 }
 
 // open is Open with another way to make things durable.
-func open(cfg Config, disk syncer) (_ *Store, err error) {
+func open(cfg Config, disk vfs.FS) (_ *Store, err error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
 		return nil, err
@@ -124,20 +125,20 @@ func open(cfg Config, disk syncer) (_ *Store, err error) {
 	if cfg.Dir, err = abspath.Resolve(cfg.Dir); err != nil {
 		return nil, fmt.Errorf("store: %w", err)
 	}
-	disk.faults = cfg.Disk
 	if cfg.Throwaway {
-		disk = volatile()
-		disk.faults = cfg.Disk
+		disk = vfs.Volatile()
 	} else {
-		disk = disk.recorded()
+		disk = disk.Tracked()
 	}
+	disk.BeforeWrite = cfg.Disk.faults().CheckSpace
 	lock, err := claimDir(cfg, disk)
 	if err != nil {
 		return nil, err
 	}
 	s := &Store{cfg: cfg, lock: lock, closeDone: make(chan struct{})}
 	s.log.dir = filepath.Join(cfg.Dir, commitLogName)
-	s.log.fileSize, s.log.throwaway, s.log.disk = cfg.FileSize, cfg.Throwaway, disk
+	s.log.fileSize, s.log.throwaway = cfg.FileSize, cfg.Throwaway
+	s.log.disk, s.log.faults = disk, cfg.Disk.faults()
 	s.log.blocks.budget = cfg.CacheBytes
 	s.extents.dir = filepath.Join(cfg.Dir, queuesName)
 	s.extents.disk, s.extents.handles = disk, &s.log.handles
@@ -146,7 +147,7 @@ func open(cfg Config, disk syncer) (_ *Store, err error) {
 	s.index.limit, s.index.fileBlocks = cfg.tableEntries, cfg.indexBlocks
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, s.log.closeFiles(s.log.closing()), s.extents.close(), s.index.close(), unlockFile(lock))
+			err = errors.Join(err, s.log.closeFiles(s.log.closing()), s.extents.close(), s.index.close(), vfs.Unlock(lock))
 		}
 	}()
 	if err := checkFolders(cfg.Dir); err != nil {
@@ -303,7 +304,7 @@ func (s *Store) PowerOff() error {
 	return s.end(func() error {
 		s.endAppends(false)
 		closed := s.log.closeFiles((*logFile).closeUnsynced)
-		return errors.Join(closed, s.extents.close(), s.index.close(), s.log.disk.tracker.cut())
+		return errors.Join(closed, s.extents.close(), s.index.close(), s.log.disk.Tracker.PowerOff())
 	})
 }
 
@@ -320,7 +321,7 @@ func (s *Store) Discard() error {
 	}
 	return s.end(func() error {
 		s.endAppends(false)
-		err := errors.Join(s.log.closeFiles(s.log.closing()), s.extents.close(), s.index.close(), unlockFile(s.lock))
+		err := errors.Join(s.log.closeFiles(s.log.closing()), s.extents.close(), s.index.close(), vfs.Unlock(s.lock))
 		s.lock = nil // the folder could not be removed on Windows
 		return errors.Join(err, os.RemoveAll(s.cfg.Dir))
 	})
@@ -334,7 +335,7 @@ func (s *Store) end(how func() error) error {
 	}
 	s.closeErr = how()
 	if s.lock != nil {
-		s.closeErr = errors.Join(s.closeErr, unlockFile(s.lock))
+		s.closeErr = errors.Join(s.closeErr, vfs.Unlock(s.lock))
 	}
 	close(s.closeDone)
 	return s.ended()

@@ -16,6 +16,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 // What a store takes of the machine does not grow with what it holds, or so
@@ -79,10 +81,10 @@ func TestMemoryOfAQueueGrowsByFourBytesForABlock(t *testing.T) {
 	if *largeFlag {
 		queues, each, dir = 10_000, 10_000, t.TempDir()
 	}
-	x := &extents{dir: filepath.Join(dir, queuesName), disk: durable(), handles: &handles{}}
+	x := &extents{dir: filepath.Join(dir, queuesName), disk: vfs.Durable(), handles: &vfs.Handles{}}
 	t.Cleanup(func() {
 		require.NoError(t, x.close())
-		x.handles.close()
+		x.handles.Close()
 	})
 	list := make([]*queue, queues)
 	for i := range list {
@@ -113,7 +115,7 @@ func TestMemoryOfAQueueGrowsByFourBytesForABlock(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, int64(n)+1, unitAt(units, 0).position)
 	}
-	assert.LessOrEqual(t, len(openBelow(t, dir)), 1+maxHandles, "files open")
+	assert.LessOrEqual(t, len(openBelow(t, dir)), 1+vfs.MaxHandles, "files open")
 }
 
 // openBelow lists the files below a folder that this process has open.
@@ -157,7 +159,7 @@ func TestOpenFilesDoNotGrowWithTheStore(t *testing.T) {
 	// moment: a checkpoint, the next file, full files before they are synced.
 	const always = 1 + 2 + 1 + 1 + 5
 	const readers = 4
-	most := always + maxHandles + readers // a handle that has left the list is open while it is read
+	most := always + vfs.MaxHandles + readers // a handle that has left the list is open while it is read
 	var wg sync.WaitGroup
 	for range readers {
 		wg.Go(func() {

@@ -45,7 +45,7 @@ func TestThrowawayStoreNeverSyncs(t *testing.T) {
 		var disk faultyDisk
 		sync := disk.syncer()
 		var n atomic.Int64
-		sync.dir = func(string) error { n.Add(1); return nil }
+		sync.SyncDir = func(string) error { n.Add(1); return nil }
 		for range 2 {
 			s := mustOpenOn(t, cfg, sync)
 			for range 50 {

@@ -1,6 +1,10 @@
 package store
 
-import "time"
+import (
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
+)
 
 // Usage describes the resources of a store.
 type Usage struct {
@@ -28,7 +32,7 @@ func (s *Store) Usage() Usage {
 			u.Oldest = stored
 		}
 	}
-	u.FreeBytes, u.DiskBytes, _ = diskSpace(s.cfg.Dir) // zero if unknown
+	u.FreeBytes, u.DiskBytes, _ = vfs.DiskSpace(s.cfg.Dir) // zero if unknown
 	if free := s.guard.free.Load(); free > 0 {
 		u.FreeBytes = free
 	}
@@ -37,6 +41,6 @@ func (s *Store) Usage() Usage {
 
 // freeBytes is the default of Config.FreeBytes.
 func freeBytes(dir string) (int64, error) {
-	free, _, err := diskSpace(dir)
+	free, _, err := vfs.DiskSpace(dir)
 	return free, err
 }

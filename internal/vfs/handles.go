@@ -1,4 +1,4 @@
-package store
+package vfs
 
 import (
 	"os"
@@ -6,19 +6,19 @@ import (
 )
 
 // maxHandles bounds the files kept open for reading.
-const maxHandles = 16
+const MaxHandles = 16
 
 // handles keeps the most recently read files open.
-type handles struct {
+type Handles struct {
 	// mu guards all fields, also those of the handles. Opening and closing a
 	// file happens under it.
 	mu     sync.Mutex
-	open   []*handle // most recently used last
+	open   []*Handle // most recently used last
 	closed bool
 }
 
 // handle is an open file with a count of its users.
-type handle struct {
+type Handle struct {
 	*os.File
 	path    string
 	users   int
@@ -26,7 +26,7 @@ type handle struct {
 }
 
 // acquire returns the file, opened for reading. The caller releases it.
-func (h *handles) acquire(path string) (*handle, error) {
+func (h *Handles) Acquire(path string) (*Handle, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.closed {
@@ -44,16 +44,16 @@ func (h *handles) acquire(path string) (*handle, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(h.open) >= maxHandles {
+	if len(h.open) >= MaxHandles {
 		h.dropLocked(0)
 	}
-	f := &handle{File: file, path: path, users: 1}
+	f := &Handle{File: file, path: path, users: 1}
 	h.open = append(h.open, f)
 	return f, nil
 }
 
 // release ends one use of a handle.
-func (h *handles) release(f *handle) {
+func (h *Handles) Release(f *Handle) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	f.users--
@@ -62,7 +62,7 @@ func (h *handles) release(f *handle) {
 	}
 }
 
-func (h *handles) dropLocked(i int) {
+func (h *Handles) dropLocked(i int) {
 	f := h.open[i]
 	h.open = append(h.open[:i], h.open[i+1:]...)
 	f.dropped = true
@@ -73,7 +73,7 @@ func (h *handles) dropLocked(i int) {
 
 // forget closes a file that is about to be deleted; its last user does, if it is
 // being read.
-func (h *handles) forget(path string) {
+func (h *Handles) evict(path string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for i, f := range h.open {
@@ -84,8 +84,17 @@ func (h *handles) forget(path string) {
 	}
 }
 
+// Remove removes path, which is file or a directory that contains it. It closes the handle of
+// file first: Windows cannot remove an open file, and other systems would not free its space.
+func (h *Handles) Remove(disk FS, file, path string) error {
+	h.evict(file)
+	err := disk.Remove(path)
+	h.evict(file) // a reader may have opened it meanwhile
+	return err
+}
+
 // close closes every file that nobody uses; the last user closes the others.
-func (h *handles) close() {
+func (h *Handles) Close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.closed = true

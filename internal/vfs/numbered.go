@@ -1,9 +1,10 @@
-package store
+package vfs
 
 import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -13,12 +14,15 @@ import (
 // Extents and index files are series of files with a number for a name. They are
 // derived from the log: those that no checkpoint lists are removed.
 
+// BlockSize is the size of a block of a numbered file, in bytes.
+const BlockSize = 4096
+
 // stamp tells one making of a file from another of the same name.
-type stamp [16]byte
+type Stamp [16]byte
 
 // stampBlock is the first block of a file.
-func stampBlock(magic, number uint32, s stamp) []byte {
-	b := make([]byte, blockSize)
+func StampBlock(magic, number uint32, s Stamp) []byte {
+	b := make([]byte, BlockSize)
 	binary.BigEndian.PutUint32(b, magic)
 	binary.BigEndian.PutUint32(b[4:], number)
 	copy(b[8:], s[:])
@@ -26,8 +30,8 @@ func stampBlock(magic, number uint32, s stamp) []byte {
 }
 
 // isStamped reports whether a file begins with a block and has a size at least.
-func isStamped(path string, block []byte, size int64) bool {
-	head, err := readStart(path, blockSize)
+func IsStamped(path string, block []byte, size int64) bool {
+	head, err := ReadStart(path, BlockSize)
 	if err != nil || string(head) != string(block) {
 		return false
 	}
@@ -35,16 +39,16 @@ func isStamped(path string, block []byte, size int64) bool {
 	return err == nil && info.Size() >= size
 }
 
-func numberedName(number uint32) string { return fmt.Sprintf("%010d", number) }
+func NumberedName(number uint32) string { return fmt.Sprintf("%010d", number) }
 
 // parseNumberedName is the reverse of numberedName.
 func parseNumberedName(name string) (number uint32, ok bool) {
 	n, err := strconv.ParseUint(name, 10, 32)
-	return uint32(n), err == nil && numberedName(uint32(n)) == name
+	return uint32(n), err == nil && NumberedName(uint32(n)) == name
 }
 
 // removeNumbered removes the files of a folder whose numbers are not in use.
-func removeNumbered(disk syncer, dir string, used func(number uint32) bool) error {
+func RemoveNumbered(disk FS, dir string, used func(number uint32) bool) error {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -57,9 +61,24 @@ func removeNumbered(disk syncer, dir string, used func(number uint32) bool) erro
 		if !ok || used(number) {
 			continue
 		}
-		if err := disk.remove(filepath.Join(dir, entry.Name())); err != nil {
+		if err := disk.Remove(filepath.Join(dir, entry.Name())); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// readStart reads the first size bytes of a file, or all when it is shorter.
+func ReadStart(path string, size int64) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close() // only read
+	data := make([]byte, size)
+	n, err := io.ReadFull(f, data)
+	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+		err = nil
+	}
+	return data[:n], err
 }

@@ -1,8 +1,9 @@
-package store
+package vfs
 
 import (
 	"errors"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,25 +18,25 @@ import (
 // survive too. Either version of a replaced file may survive, and it assumes the newer.
 //
 // All paths are clean.
-type syncTracker struct {
+type Tracker struct {
 	mu     sync.Mutex                     // guards all below
 	bytes  map[string]int64               // file -> bytes covered, for files that are written to
 	names  map[string]map[string]struct{} // folder -> names in it that are not covered
-	former map[string][]formerBytes       // file -> what was overwritten since its last fsync, oldest first
+	former map[string][]Range             // file -> what was overwritten since its last fsync, oldest first
 }
 
 // formerBytes is a file range before it was overwritten.
-type formerBytes struct {
-	at   int64
-	data []byte
+type Range struct {
+	At   int64
+	Data []byte
 }
 
-func newSyncTracker() *syncTracker {
-	return &syncTracker{bytes: make(map[string]int64), names: make(map[string]map[string]struct{}), former: make(map[string][]formerBytes)}
+func NewTracker() *Tracker {
+	return &Tracker{bytes: make(map[string]int64), names: make(map[string]map[string]struct{}), former: make(map[string][]Range)}
 }
 
 // covered records the durable length of a file.
-func (t *syncTracker) covered(path string, bytes int64) {
+func (t *Tracker) fileSynced(path string, bytes int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	path = filepath.Clean(path)
@@ -44,15 +45,15 @@ func (t *syncTracker) covered(path string, bytes int64) {
 }
 
 // overwritten records the old content of a range that the caller will overwrite and sync.
-func (t *syncTracker) overwritten(path string, at int64, data []byte) {
+func (t *Tracker) overwritten(path string, at int64, data []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	path = filepath.Clean(path)
-	t.former[path] = append(t.former[path], formerBytes{at, data})
+	t.former[path] = append(t.former[path], Range{at, data})
 }
 
 // found notes the length of a file that is opened, unless it is known.
-func (t *syncTracker) found(path string, bytes int64) {
+func (t *Tracker) opened(path string, bytes int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	path = filepath.Clean(path)
@@ -62,7 +63,7 @@ func (t *syncTracker) found(path string, bytes int64) {
 }
 
 // cutOff notes that a file is cut to a length.
-func (t *syncTracker) cutOff(path string, bytes int64) {
+func (t *Tracker) truncated(path string, bytes int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	path = filepath.Clean(path)
@@ -72,7 +73,7 @@ func (t *syncTracker) cutOff(path string, bytes int64) {
 }
 
 // finished forgets a file that is wholly durable.
-func (t *syncTracker) finished(path string) {
+func (t *Tracker) untrack(path string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.bytes, filepath.Clean(path))
@@ -80,13 +81,13 @@ func (t *syncTracker) finished(path string) {
 }
 
 // made notes a name that its folder's last fsync did not cover.
-func (t *syncTracker) made(path string) {
+func (t *Tracker) created(path string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.madeLocked(filepath.Clean(path))
+	t.createdLocked(filepath.Clean(path))
 }
 
-func (t *syncTracker) madeLocked(path string) {
+func (t *Tracker) createdLocked(path string) {
 	dir, name := filepath.Split(path)
 	dir = filepath.Clean(dir)
 	if t.names[dir] == nil {
@@ -96,7 +97,7 @@ func (t *syncTracker) madeLocked(path string) {
 }
 
 // forgetLocked takes a name out of those that are not covered.
-func (t *syncTracker) forgetLocked(path string) {
+func (t *Tracker) forgetLocked(path string) {
 	dir, name := filepath.Split(path)
 	dir = filepath.Clean(dir)
 	if names := t.names[dir]; names != nil {
@@ -107,7 +108,7 @@ func (t *syncTracker) forgetLocked(path string) {
 }
 
 // uncovered lists the names of a folder that an fsync that begins now will cover.
-func (t *syncTracker) uncovered(dir string) []string {
+func (t *Tracker) unsyncedNames(dir string) []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	names := make([]string, 0, len(t.names[filepath.Clean(dir)]))
@@ -118,7 +119,7 @@ func (t *syncTracker) uncovered(dir string) []string {
 }
 
 // listed notes that an fsync of a folder covered names.
-func (t *syncTracker) listed(dir string, names []string) {
+func (t *Tracker) dirSynced(dir string, names []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, name := range names {
@@ -128,7 +129,7 @@ func (t *syncTracker) listed(dir string, names []string) {
 
 // renamed moves what is known of a file or folder to its new name. replaced
 // means that there was another of that name, which stays as durable as it was.
-func (t *syncTracker) renamed(from, to string, replaced bool) {
+func (t *Tracker) renamed(from, to string, replaced bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	from, to = filepath.Clean(from), filepath.Clean(to)
@@ -137,7 +138,7 @@ func (t *syncTracker) renamed(from, to string, replaced bool) {
 	moveLocked(t.names, from, to)
 	moveLocked(t.former, from, to)
 	if !replaced {
-		t.madeLocked(to)
+		t.createdLocked(to)
 	}
 }
 
@@ -167,7 +168,7 @@ func below(path, dir string) bool {
 }
 
 // removed forgets a file or folder.
-func (t *syncTracker) removed(path string) {
+func (t *Tracker) removed(path string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	path = filepath.Clean(path)
@@ -177,8 +178,26 @@ func (t *syncTracker) removed(path string) {
 	deleteBelow(t.former, path)
 }
 
+// Unsynced lists what a power loss would discard.
+type Unsynced struct {
+	Sizes       map[string]int64    // durable length by file
+	Names       map[string][]string // sorted entries by directory
+	Overwritten map[string][]Range  // former content by file, oldest first
+}
+
+// Unsynced returns a copy of the tracker's state.
+func (t *Tracker) Unsynced() Unsynced {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	u := Unsynced{maps.Clone(t.bytes), make(map[string][]string), maps.Clone(t.former)} // ranges are only appended
+	for dir, names := range t.names {
+		u.Names[dir] = slices.Sorted(maps.Keys(names))
+	}
+	return u
+}
+
 // cut discards everything unsynced, as a power loss may. No file may be open.
-func (t *syncTracker) cut() error {
+func (t *Tracker) PowerOff() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var errs []error
@@ -188,7 +207,7 @@ func (t *syncTracker) cut() error {
 		}
 	}
 	for path, pieces := range t.former {
-		if err := putBack(path, pieces); !errors.Is(err, fs.ErrNotExist) {
+		if err := RestoreRanges(path, pieces); !errors.Is(err, fs.ErrNotExist) {
 			errs = append(errs, err)
 		}
 	}
@@ -205,13 +224,13 @@ func (t *syncTracker) cut() error {
 }
 
 // putBack restores overwritten ranges.
-func putBack(path string, pieces []formerBytes) error {
+func RestoreRanges(path string, pieces []Range) error {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
 	for _, p := range slices.Backward(pieces) {
-		if _, e := f.WriteAt(p.data, p.at); err == nil {
+		if _, e := f.WriteAt(p.Data, p.At); err == nil {
 			err = e
 		}
 	}

@@ -1,6 +1,6 @@
 //go:build darwin || dragonfly || freebsd || illumos || linux || netbsd || openbsd
 
-package store
+package vfs
 
 import (
 	"errors"
@@ -12,7 +12,7 @@ import (
 // lockFile opens path, making it when missing, and takes an exclusive lock on
 // it without waiting. The lock ends when the file is closed, also by the end of
 // the process. errLocked means that somebody else holds it.
-func lockFile(path string) (*os.File, error) {
+func Lock(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o640)
 	if err != nil {
 		return nil, err
@@ -21,7 +21,7 @@ func lockFile(path string) (*os.File, error) {
 }
 
 // lockExisting is lockFile for a file that must be there and may be read-only.
-func lockExisting(path string) (*os.File, error) {
+func LockExisting(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) {
 		f, err = os.Open(path)
@@ -43,7 +43,7 @@ func takeLock(f *os.File) (*os.File, error) {
 		}
 		f.Close()
 		if errors.Is(err, syscall.EWOULDBLOCK) {
-			return nil, errLocked
+			return nil, ErrLocked
 		}
 		return nil, &os.PathError{Op: "flock", Path: f.Name(), Err: err}
 	}
@@ -52,7 +52,7 @@ func takeLock(f *os.File) (*os.File, error) {
 // unlockFile lets the lock go and closes the file. Closing alone is not enough:
 // a process that is being started right now holds copies of all open files for
 // a moment, and the lock with them.
-func unlockFile(f *os.File) error {
+func Unlock(f *os.File) error {
 	err := syscall.Flock(int(f.Fd()), syscall.LOCK_UN)
 	if err != nil {
 		err = &os.PathError{Op: "flock", Path: f.Name(), Err: err}
@@ -61,7 +61,7 @@ func unlockFile(f *os.File) error {
 }
 
 // syncDir makes the entries of a folder durable.
-func syncDir(path string) error {
+func SyncDir(path string) error {
 	d, err := os.Open(path)
 	if err != nil {
 		return err

@@ -1,4 +1,4 @@
-package store
+package vfs
 
 import (
 	"errors"
@@ -14,9 +14,9 @@ const (
 	errorDiskQuota      syscall.Errno = 1295 // ERROR_DISK_QUOTA_EXCEEDED
 )
 
-// diskSpace returns the bytes that the user of this process may still write to the disk
+// DiskSpace returns the bytes that the user of this process may still write to the disk
 // of a directory, and the disk's size.
-func diskSpace(dir string) (free, total int64, _ error) {
+func DiskSpace(dir string) (free, total int64, _ error) {
 	name, err := syscall.UTF16PtrFromString(dir)
 	if err != nil {
 		return 0, 0, fmt.Errorf("free bytes of %s: %w", dir, err)
@@ -28,14 +28,14 @@ func diskSpace(dir string) (free, total int64, _ error) {
 	return free, total, nil
 }
 
-// errNoSpace is what a full disk says.
-const errNoSpace = errorDiskFull
+// ErrNoSpace is what a full disk says.
+const ErrNoSpace = errorDiskFull
 
-// isDiskFull reports whether a write failed because there is no space for it.
-func isDiskFull(err error) bool {
+// IsDiskFull reports whether a write failed because there is no space for it.
+func IsDiskFull(err error) bool {
 	return errors.Is(err, errorDiskFull) || errors.Is(err, errorHandleDiskFull) || errors.Is(err, errorDiskQuota)
 }
 
-// isTooLarge reports whether a write failed because of a limit on the size of a
+// IsTooLarge reports whether a write failed because of a limit on the size of a
 // file.
-func isTooLarge(err error) bool { return errors.Is(err, errorFileTooLarge) }
+func IsTooLarge(err error) bool { return errors.Is(err, errorFileTooLarge) }

@@ -1,6 +1,6 @@
 //go:build darwin || dragonfly || freebsd || linux
 
-package store
+package vfs
 
 import (
 	"errors"
@@ -10,7 +10,7 @@ import (
 
 // diskSpace returns the bytes that an ordinary user may still write to the disk of a
 // directory, and the disk's size.
-func diskSpace(dir string) (free, total int64, _ error) {
+func DiskSpace(dir string) (free, total int64, _ error) {
 	var st syscall.Statfs_t
 	for {
 		err := syscall.Statfs(dir, &st)
@@ -25,13 +25,13 @@ func diskSpace(dir string) (free, total int64, _ error) {
 }
 
 // errNoSpace is what a full disk says.
-const errNoSpace = syscall.ENOSPC
+const ErrNoSpace = syscall.ENOSPC
 
 // isDiskFull reports whether a write failed because there is no space for it.
-func isDiskFull(err error) bool {
+func IsDiskFull(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
 // isTooLarge reports whether a write failed because of a limit on the size of a
 // file.
-func isTooLarge(err error) bool { return errors.Is(err, syscall.EFBIG) }
+func IsTooLarge(err error) bool { return errors.Is(err, syscall.EFBIG) }

@@ -1,4 +1,4 @@
-package store
+package vfs
 
 import (
 	"errors"
@@ -10,13 +10,13 @@ import (
 // and does not share it.
 const errorSharingViolation syscall.Errno = 32
 
-// lockFile opens path, making it when missing, in share mode 0: while it is
+// Lock opens path, making it when missing, in share mode 0: while it is
 // open nobody else can open it. The lock ends when the file is closed, also by
-// the end of the process. errLocked means that somebody else holds it.
-func lockFile(path string) (*os.File, error) { return openAlone(path, syscall.OPEN_ALWAYS) }
+// the end of the process. ErrLocked means that somebody else holds it.
+func Lock(path string) (*os.File, error) { return openAlone(path, syscall.OPEN_ALWAYS) }
 
-// lockExisting is lockFile for a file that must be there.
-func lockExisting(path string) (*os.File, error) { return openAlone(path, syscall.OPEN_EXISTING) }
+// LockExisting is Lock for a file that must be there.
+func LockExisting(path string) (*os.File, error) { return openAlone(path, syscall.OPEN_EXISTING) }
 
 func openAlone(path string, how uint32) (*os.File, error) {
 	name, err := syscall.UTF16PtrFromString(path)
@@ -26,7 +26,7 @@ func openAlone(path string, how uint32) (*os.File, error) {
 	h, err := syscall.CreateFile(name, syscall.GENERIC_READ|syscall.GENERIC_WRITE, 0, nil,
 		how, syscall.FILE_ATTRIBUTE_NORMAL, 0)
 	if errors.Is(err, errorSharingViolation) {
-		return nil, errLocked
+		return nil, ErrLocked
 	}
 	if err != nil {
 		return nil, &os.PathError{Op: "open", Path: path, Err: err}
@@ -34,8 +34,8 @@ func openAlone(path string, how uint32) (*os.File, error) {
 	return os.NewFile(uintptr(h), path), nil
 }
 
-// unlockFile lets the lock go.
-func unlockFile(f *os.File) error { return f.Close() }
+// Unlock lets the lock go.
+func Unlock(f *os.File) error { return f.Close() }
 
-// syncDir does nothing: Windows has no fsync of folders; NTFS journals them.
-func syncDir(string) error { return nil }
+// SyncDir does nothing: Windows has no fsync of folders; NTFS journals them.
+func SyncDir(string) error { return nil }

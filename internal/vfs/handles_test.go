@@ -1,4 +1,4 @@
-package store
+package vfs
 
 import (
 	"fmt"
@@ -12,34 +12,34 @@ import (
 
 func TestHandlesKeepTheLastUsedFilesOpen(t *testing.T) {
 	dir := t.TempDir()
-	var h handles
+	var h Handles
 	path := func(i int) string { return filepath.Join(dir, fmt.Sprint(i)) }
-	for i := range maxHandles + 5 {
+	for i := range MaxHandles + 5 {
 		require.NoError(t, os.WriteFile(path(i), []byte{byte(i)}, 0o640))
 	}
-	first, err := h.acquire(path(0))
+	first, err := h.Acquire(path(0))
 	require.NoError(t, err)
-	for i := 1; i < maxHandles+5; i++ {
-		f, err := h.acquire(path(i))
+	for i := 1; i < MaxHandles+5; i++ {
+		f, err := h.Acquire(path(i))
 		require.NoError(t, err)
-		h.release(f)
+		h.Release(f)
 	}
-	assert.Len(t, h.open, maxHandles)
+	assert.Len(t, h.open, MaxHandles)
 	b := make([]byte, 1)
 	_, err = first.ReadAt(b, 0)
 	require.NoError(t, err, "in use, so not closed")
-	h.release(first)
+	h.Release(first)
 	_, err = first.ReadAt(b, 0)
 	require.ErrorIs(t, err, os.ErrClosed, "the last user closes it")
 
-	again, err := h.acquire(path(maxHandles))
+	again, err := h.Acquire(path(MaxHandles))
 	require.NoError(t, err)
-	h.close()
+	h.Close()
 	_, err = again.ReadAt(b, 0)
 	require.NoError(t, err)
-	h.release(again)
+	h.Release(again)
 	_, err = again.ReadAt(b, 0)
 	require.ErrorIs(t, err, os.ErrClosed)
-	_, err = h.acquire(path(1))
+	_, err = h.Acquire(path(1))
 	require.ErrorIs(t, err, ErrClosed)
 }

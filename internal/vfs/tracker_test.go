@@ -1,0 +1,138 @@
+package vfs
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// tree lists the paths in a folder with the lengths of files.
+func tree(t *testing.T, dir string) map[string]int64 {
+	t.Helper()
+	list := make(map[string]int64)
+	require.NoError(t, filepath.WalkDir(dir, func(path string, e os.DirEntry, err error) error {
+		if err != nil || path == dir {
+			return err
+		}
+		name, err := filepath.Rel(dir, path)
+		if err != nil {
+			return err
+		}
+		list[filepath.ToSlash(name)] = -1
+		if !e.IsDir() {
+			info, err := e.Info()
+			if err != nil {
+				return err
+			}
+			list[filepath.ToSlash(name)] = info.Size()
+		}
+		return nil
+	}))
+	return list
+}
+
+func TestPowerOffLeavesWhatSyncsCovered(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	at := func(name string) string { return filepath.Join(dir, name) }
+	require.NoError(t, os.WriteFile(at("before"), make([]byte, 10), 0o640))
+	disk := Durable().Tracked()
+	make3 := func(name string) *os.File {
+		f, err := disk.Create(at(name))
+		require.NoError(t, err)
+		_, err = f.WriteString("abc")
+		require.NoError(t, err)
+		return f
+	}
+	grow := func(f *os.File) {
+		_, err := f.WriteAt([]byte("def"), 3)
+		require.NoError(t, err)
+	}
+
+	whole, part, unnamed, done := make3("whole"), make3("part"), make3("unnamed"), make3("done")
+	unsynced := make3("unsynced")
+	for _, f := range []*os.File{whole, part, unnamed, done} {
+		require.NoError(t, disk.SyncFile(f))
+	}
+	grow(part)
+	require.NoError(t, disk.Mkdir(at("dir")))
+	inDir := make3("dir/file")
+	require.NoError(t, disk.SyncFile(inDir))
+	require.NoError(t, disk.Rename(at("unnamed"), at("late")))
+	require.NoError(t, disk.Rename(at("late"), at("unnamed")))
+	require.NoError(t, disk.Remove(at("unnamed")))
+	require.NoError(t, disk.SyncDir(dir))
+	require.NoError(t, disk.Mkdir(at("dir")), "is there")
+	disk.Untrack(at("done"))
+
+	unnamed2 := make3("unnamed")
+	require.NoError(t, disk.SyncFile(unnamed2), "its folder is not synced")
+	require.NoError(t, disk.Mkdir(at("newdir")))
+	require.NoError(t, disk.SyncDir(at("newdir")))
+	moved := make3("tmp")
+	require.NoError(t, disk.SyncFile(moved))
+	grow(moved)
+	require.NoError(t, disk.Rename(at("tmp"), at("whole")), "either may be left, but no byte of it that was not synced")
+	found, err := disk.Open(at("before"))
+	require.NoError(t, err)
+	_, err = found.WriteAt(make([]byte, 10), 10)
+	require.NoError(t, err)
+	require.NoError(t, disk.Truncate(found, 7))
+	_, err = found.WriteAt(make([]byte, 10), 7)
+	require.NoError(t, err)
+	for _, f := range []*os.File{whole, part, unnamed, done, unsynced, inDir, unnamed2, moved, found} {
+		require.NoError(t, f.Close())
+	}
+
+	require.NoError(t, disk.Tracker.PowerOff())
+	assert.Equal(t, map[string]int64{
+		"before": 7, "whole": 3, "part": 3, "done": 3, "unsynced": 0, "dir": -1,
+	}, tree(t, dir))
+}
+
+func TestTrackerFollowsRenamedFolders(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	disk := Durable().Tracked()
+	from, to := filepath.Join(dir, "a"), filepath.Join(dir, "b")
+	require.NoError(t, disk.Mkdir(from))
+	f, err := disk.Create(filepath.Join(from, "file"))
+	require.NoError(t, err)
+	require.NoError(t, disk.SyncFile(f))
+	require.NoError(t, disk.SyncDir(from))
+	_, err = f.WriteString("lost")
+	require.NoError(t, err)
+	require.NoError(t, f.Close())
+	g, err := disk.Create(filepath.Join(from, "unnamed"))
+	require.NoError(t, err)
+	require.NoError(t, g.Close())
+	require.NoError(t, disk.Rename(from, to))
+	require.NoError(t, disk.SyncDir(dir))
+	require.NoError(t, disk.Tracker.PowerOff())
+	assert.Equal(t, map[string]int64{"b": -1, "b/file": 0}, tree(t, dir))
+	require.NoError(t, disk.Remove(to))
+	assert.Empty(t, disk.Tracker.bytes)
+	assert.Empty(t, disk.Tracker.names)
+}
+
+func TestFailedSyncCoversNothing(t *testing.T) {
+	t.Parallel()
+	var fail error
+	cause := os.ErrInvalid
+	dir := t.TempDir()
+	disk := FS{SyncFile: func(*os.File) error { return fail }, SyncDir: SyncDir}.Tracked()
+	f, err := disk.Create(filepath.Join(dir, "file"))
+	require.NoError(t, err)
+	require.NoError(t, disk.SyncFile(f))
+	require.NoError(t, disk.SyncDir(dir))
+	_, err = f.WriteString("abc")
+	require.NoError(t, err)
+	fail = cause
+	require.ErrorIs(t, disk.SyncFile(f), cause)
+	require.NoError(t, f.Close())
+	require.NoError(t, disk.Tracker.PowerOff())
+	assert.Equal(t, map[string]int64{"file": 0}, tree(t, dir))
+}
