@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/pocketmq/pocketmq/internal/keyindex"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -79,7 +80,7 @@ func (b *Batch) AddWith(r *message.Record, extra string) error {
 	case r.QueueID < 0:
 		return fmt.Errorf("store: queue id %d of topic %q is negative: %w", r.QueueID, r.Topic, ErrBadBatch)
 	case len(b.records) == 0:
-		b.topic, b.queueID, b.prefix = r.Topic, r.QueueID, topicHash(r.Topic)
+		b.topic, b.queueID, b.prefix = r.Topic, r.QueueID, keyindex.TopicHash(r.Topic)
 	case b.queueID != r.QueueID || b.topic != r.Topic:
 		return fmt.Errorf("store: a record of topic %q queue %d in a batch of topic %q queue %d; use one batch per queue: %w",
 			r.Topic, r.QueueID, b.topic, b.queueID, ErrBadBatch)

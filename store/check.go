@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/pocketmq/pocketmq/internal/keyindex"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -17,13 +18,15 @@ const maxProblems = 20
 
 // checker compares the log with the consume queues and the key index.
 type checker struct {
-	s        *Store
-	ctx      context.Context
-	first    int64 // first and last position looked at
-	end      int64
-	problems []error
-	queues   map[QueueID]*checkedQueue
-	keys     *indexWalk
+	s           *Store
+	ctx         context.Context
+	first       int64 // first and last position looked at
+	end         int64
+	problems    []error
+	queues      map[QueueID]*checkedQueue
+	keys        *keyindex.Walker
+	keysCorrupt bool     // a run cannot be read; already reported
+	hashes      []uint32 // of one record
 
 	// survivors are those that the log gives each queue, and held those that the queues
 	// have. held is nil if a compaction after end may have changed them.
@@ -78,7 +81,7 @@ func (s *Store) checkWithProgress(ctx context.Context, progress func(done, total
 	c.first = s.log.min()
 	// After end was read, so that every record up to it has its unit and its
 	// entries in them.
-	c.keys = newIndexWalk(s)
+	c.keys = s.index.Walk(s.log.min)
 	for _, q := range s.queues.all() {
 		v := q.view()
 		c.queues[q.key] = &checkedQueue{view: v, next: v.min, at: v.min}

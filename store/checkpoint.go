@@ -14,6 +14,7 @@ import (
 	"path/filepath"
 	"sync/atomic"
 
+	"github.com/pocketmq/pocketmq/internal/keyindex"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
@@ -34,7 +35,7 @@ type checkpoint struct {
 	queues   []queueState
 	extents  []extentState
 	next     uint32 // number of the next block
-	index    indexState
+	index    keyindex.State
 	size     int64 // bytes of the file that it was read from
 }
 
@@ -114,7 +115,7 @@ func (c *checkpointWriter) queue(q queueState) error {
 
 // finish writes the extents, the key index, the compacted ones of the queues and the
 // checksum over everything.
-func (c *checkpointWriter) finish(extents []extentState, next uint32, index indexState, queues ...*queue) error {
+func (c *checkpointWriter) finish(extents []extentState, next uint32, index keyindex.State, queues ...*queue) error {
 	be := binary.BigEndian
 	b := be.AppendUint32(c.buf[:0], uint32(len(extents)))
 	for _, e := range extents {
@@ -340,7 +341,7 @@ func (s *Store) proofWanted() bool {
 // noteStale makes the next open rebuild queues and key index, however this store
 // ends, if err says that one of them is damaged.
 func (s *Store) noteStale(err error) {
-	if (errors.Is(err, errQueueDamaged) || errors.Is(err, errIndexDamaged)) && !s.stale.Swap(true) {
+	if (errors.Is(err, errQueueDamaged) || errors.Is(err, keyindex.ErrCorrupt)) && !s.stale.Swap(true) {
 		s.wakeJanitor()
 	}
 }
@@ -371,7 +372,7 @@ func writeProof(f *os.File, cp checkpoint) error {
 	if err := w.start(&cp, 0); err != nil {
 		return err
 	}
-	return w.finish(nil, 0, indexState{})
+	return w.finish(nil, 0, keyindex.State{})
 }
 
 // writeCheckpoint replaces the checkpoint file. It covers what is dispatched
@@ -379,12 +380,12 @@ func writeProof(f *os.File, cp checkpoint) error {
 // the janitor has ended.
 func (s *Store) writeCheckpoint(clean bool) error {
 	cp := checkpoint{clean: clean, min: s.log.min()}
-	cp.index, cp.position = s.index.stateAt(s.indexUpTo)
+	cp.index, cp.position = s.index.StateAt(s.indexUpTo)
 	cp.synced = s.log.proven.Load()
 	covered := cp.position
 	queues := s.queues.all()
 	if s.stale.Load() {
-		cp.position, cp.index, queues = 0, indexState{}, nil
+		cp.position, cp.index, queues = 0, keyindex.State{}, nil
 	}
 	if cp.position > 0 && max(s.dropped.Load(), s.compactedAt.Load()) > cp.position { // looked at behind the queues
 		return errCheckpointEarly
@@ -454,7 +455,7 @@ func (s *Store) fillCheckpoint(f *os.File, cp *checkpoint, queues []*queue) erro
 	if err != nil {
 		return err
 	}
-	if err := s.index.sync(); err != nil {
+	if err := s.index.Sync(); err != nil {
 		return err
 	}
 	if err := w.finish(extents, next, cp.index, queues...); err != nil {
@@ -474,72 +475,68 @@ func (s *Store) fillCheckpoint(f *os.File, cp *checkpoint, queues []*queue) erro
 //	tables  count 4, and for each: first position 8, first time 8, entries 4,
 //	        and each entry as in a run, in the order of the log
 
-func (c *checkpointWriter) index(st indexState) error {
+func (c *checkpointWriter) index(st keyindex.State) error {
 	be := binary.BigEndian
-	b := be.AppendUint32(c.buf[:0], uint32(len(st.files)))
-	for _, f := range st.files {
-		b = be.AppendUint32(b, f.number)
-		b = be.AppendUint32(b, f.blocks)
-		b = append(b, f.stamp[:]...)
+	b := be.AppendUint32(c.buf[:0], uint32(len(st.Files)))
+	for _, f := range st.Files {
+		b = be.AppendUint32(b, f.Number)
+		b = be.AppendUint32(b, f.Blocks)
+		b = append(b, f.Stamp[:]...)
 	}
-	b = be.AppendUint32(b, uint32(len(st.runs)))
-	for _, r := range st.runs {
-		b = be.AppendUint32(b, r.file)
-		b = be.AppendUint32(b, r.at)
-		b = be.AppendUint32(b, uint32(r.keySpan.entries))
-		for _, v := range []int64{r.keySpan.first, r.keySpan.last, r.keySpan.firstTime, r.keySpan.lastTime} {
+	b = be.AppendUint32(b, uint32(len(st.Runs)))
+	for _, r := range st.Runs {
+		b = be.AppendUint32(b, r.File)
+		b = be.AppendUint32(b, r.At)
+		b = be.AppendUint32(b, uint32(r.Span.Entries))
+		for _, v := range []int64{r.Span.First, r.Span.Last, r.Span.FirstTime, r.Span.LastTime} {
 			b = be.AppendUint64(b, uint64(v))
 		}
 	}
-	b = be.AppendUint32(b, uint32(len(st.tables)))
-	for i := range st.tables {
-		t := &st.tables[i]
-		b = be.AppendUint64(b, uint64(t.first))
-		b = be.AppendUint64(b, uint64(t.firstTime))
-		b = be.AppendUint32(b, uint32(t.entries))
-		for _, piece := range t.pieces() {
+	b = be.AppendUint32(b, uint32(len(st.Tables)))
+	for i := range st.Tables {
+		t := &st.Tables[i]
+		b = be.AppendUint64(b, uint64(t.First))
+		b = be.AppendUint64(b, uint64(t.FirstTime))
+		b = be.AppendUint32(b, uint32(t.Entries))
+		for _, piece := range t.Chunks() {
 			if err := c.put(b); err != nil {
 				return err
 			}
 			b = c.buf[:0]
 			for _, e := range piece {
-				b = be.AppendUint32(b, e.hash)
-				b = be.AppendUint32(b, e.position)
-				b = be.AppendUint32(b, e.time)
+				b = be.AppendUint32(b, e.Hash)
+				b = be.AppendUint32(b, e.Position)
+				b = be.AppendUint32(b, e.Time)
 			}
 		}
 	}
 	return c.put(b)
 }
 
-func (r *checkpointReader) index() (st indexState) {
+func (r *checkpointReader) index() (st keyindex.State) {
 	for n := r.count(4 + 4 + len(vfs.Stamp{})); n > 0; n-- {
-		f := indexFileState{number: r.u32(), blocks: r.u32()}
-		copy(f.stamp[:], r.bytes(len(f.stamp)))
-		st.files = append(st.files, f)
+		f := keyindex.FileState{Number: r.u32(), Blocks: r.u32()}
+		copy(f.Stamp[:], r.bytes(len(f.Stamp)))
+		st.Files = append(st.Files, f)
 	}
 	for n := r.count(4 + 4 + 4 + 4*8); n > 0; n-- {
-		run := indexRunState{file: r.u32(), at: r.u32()}
-		run.keySpan = keySpan{entries: int(r.u32()), first: r.i64(), last: r.i64(), firstTime: r.i64(), lastTime: r.i64()}
-		st.runs = append(st.runs, run)
+		run := keyindex.RunState{File: r.u32(), At: r.u32()}
+		run.Span = keyindex.Span{Entries: int(r.u32()), First: r.i64(), Last: r.i64(), FirstTime: r.i64(), LastTime: r.i64()}
+		st.Runs = append(st.Runs, run)
 	}
-	for n := r.count(8 + 8 + 4 + keyEntrySize); n > 0; n-- {
-		t := keyTable{keySpan: keySpan{first: r.i64(), firstTime: r.i64()}}
-		t.entries = r.count(keyEntrySize)
-		if r.bad = r.bad || t.entries == 0; r.bad {
+	for n := r.count(8 + 8 + 4 + keyindex.EntrySize); n > 0; n-- {
+		first, firstTime := r.i64(), r.i64()
+		entries := make([]keyindex.Entry, r.count(keyindex.EntrySize))
+		if r.bad = r.bad || len(entries) == 0; r.bad {
 			break
 		}
-		entries := make([]keyEntry, t.entries)
 		be := binary.BigEndian
-		b := r.bytes(t.entries * keyEntrySize) // of which there are enough, as counted
+		b := r.bytes(len(entries) * keyindex.EntrySize) // count has checked the length
 		for i := range entries {
-			e := b[i*keyEntrySize:]
-			entries[i] = keyEntry{hash: be.Uint32(e), position: be.Uint32(e[4:]), time: be.Uint32(e[8:])}
+			e := b[i*keyindex.EntrySize:]
+			entries[i] = keyindex.Entry{Hash: be.Uint32(e), Position: be.Uint32(e[4:]), Time: be.Uint32(e[8:])}
 		}
-		top := entries[len(entries)-1]
-		t.last, t.lastTime = t.first+int64(top.position), t.firstTime+int64(top.time)
-		t.chunks = [][]keyEntry{entries}
-		st.tables = append(st.tables, t)
+		st.Tables = append(st.Tables, keyindex.NewTable(first, firstTime, entries))
 	}
 	return st
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/keyindex"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
 )
@@ -341,19 +342,16 @@ func TestParsedCheckpointIsWhatWasWritten(t *testing.T) {
 	}
 	cp.extents = []extentState{{number: 4, blocks: 16384, stamp: vfs.Stamp{1}}, {number: 5, blocks: 3, stamp: vfs.Stamp{2}}}
 
-	cp.index = indexState{
-		files: []indexFileState{{number: 2, blocks: 16, stamp: vfs.Stamp{3}}, {number: 3, blocks: 1, stamp: vfs.Stamp{4}}},
-		runs: []indexRunState{
-			{file: 2, at: 1, keySpan: keySpan{entries: 7, first: 2, last: 9, firstTime: 11, lastTime: 13}},
-			{file: 2, at: 3, keySpan: keySpan{entries: 1, first: 10, last: 10, firstTime: 14, lastTime: 14}},
+	cp.index = keyindex.State{
+		Files: []keyindex.FileState{{Number: 2, Blocks: 16, Stamp: vfs.Stamp{3}}, {Number: 3, Blocks: 1, Stamp: vfs.Stamp{4}}},
+		Runs: []keyindex.RunState{
+			{File: 2, At: 1, Span: keyindex.Span{Entries: 7, First: 2, Last: 9, FirstTime: 11, LastTime: 13}},
+			{File: 2, At: 3, Span: keyindex.Span{Entries: 1, First: 10, Last: 10, FirstTime: 14, LastTime: 14}},
 		},
 	}
 	for i := range 3 {
-		entries := []keyEntry{{hash: 8, position: 0, time: 0}, {hash: rng.Uint32(), position: 5, time: 6}}
-		cp.index.tables = append(cp.index.tables, keyTable{
-			keySpan: keySpan{entries: 2, first: int64(100 * i), last: int64(100*i + 5), firstTime: 50, lastTime: 56},
-			chunks:  [][]keyEntry{entries},
-		})
+		entries := []keyindex.Entry{{Hash: 8, Position: 0, Time: 0}, {Hash: rng.Uint32(), Position: 5, Time: 6}}
+		cp.index.Tables = append(cp.index.Tables, keyindex.NewTable(int64(100*i), 50, entries))
 	}
 
 	data := writeCheckpointTo(t, &cp)

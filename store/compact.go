@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/keyindex"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -196,7 +197,7 @@ func (c *compactor) copy(ctx context.Context, kept []candidate) (int, error) {
 		stored := copyOf(rec)
 		stored.graceFrom = kept[i].graceFrom
 		before := len(b.hashes)
-		b.hashes = indexedOf(string(stored.message.Properties())).appendHashes(b.hashes, topicHash(c.Queue.Topic))
+		b.hashes = indexedOf(string(stored.message.Properties())).appendHashes(b.hashes, keyindex.TopicHash(c.Queue.Topic))
 		b.addCompaction(stored.appendTo, len(b.hashes)-before)
 	}
 	return len(records), c.Append(ctx, b)

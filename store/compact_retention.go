@@ -147,7 +147,7 @@ func (s *Store) rollDerived() {
 		return
 	}
 	limit := cmp.Or(s.cfg.rollBlocks, rollBlocks)
-	if err := cmp.Or(s.extents.roll(limit), s.index.roll(limit)); err != nil {
+	if err := cmp.Or(s.extents.roll(limit), s.index.Roll(limit)); err != nil {
 		s.cfg.Logger.Warn("store: cannot start new consume-queue and index files; the current ones are deleted later", "dir", s.cfg.Dir, "err", err)
 	}
 }
@@ -170,17 +170,4 @@ func (x *extents) roll(limit uint32) error {
 	last.skipped = extentBlocks - x.next%extentBlocks
 	e.dirty, x.next = true, e.number*extentBlocks+1
 	return nil
-}
-
-// roll starts a new file if the last one has at least limit blocks.
-func (x *keyIndex) roll(limit uint32) error {
-	x.mu.RLock()
-	n := len(x.files)
-	large := n > 0 && x.files[n-1].blocks >= limit
-	x.mu.RUnlock()
-	if !large {
-		return nil
-	}
-	_, _, err := x.fileFor(uint32(x.fileBlocks))
-	return err
 }

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"log/slog"
 	"time"
+
+	"github.com/pocketmq/pocketmq/internal/keyindex"
 )
 
 // Defaults of [Config], and the smallest sizes.
@@ -191,10 +193,10 @@ func (c Config) withDefaults() Config {
 		c.CleanInterval = DefaultCleanInterval
 	}
 	if c.tableEntries == 0 {
-		c.tableEntries = tableEntries
+		c.tableEntries = keyindex.DefaultTableEntries
 	}
 	if c.indexBlocks == 0 {
-		c.indexBlocks = indexBlocks
+		c.indexBlocks = keyindex.DefaultFileBlocks
 	}
 	if c.CacheBytes == 0 {
 		c.CacheBytes = DefaultCacheBytes

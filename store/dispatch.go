@@ -60,7 +60,7 @@ func (s *Store) dispatchBatch(b *Batch) error {
 	if b.drop {
 		s.dropWritten(b.position)
 	}
-	if s.index.addBatch(b) { // first, so that an announced record can be found by key
+	if s.indexBatch(b) { // first, so that an announced record can be found by key
 		s.wakeJanitor()
 	}
 	var errs error
@@ -106,7 +106,7 @@ func (s *Store) confirmRecord(r slot, position int64, rec []byte) error {
 		q = s.queueBefore(r.key, position)
 	case r.isIndexed():
 		s.confirm.hashes = r.appendHashes(s.confirm.hashes[:0], rec)
-		if s.index.add(position, r.time, s.confirm.hashes) {
+		if s.index.Add(position, r.time, s.confirm.hashes) {
 			s.wakeJanitor()
 		}
 		q = s.queueBefore(r.key, position)

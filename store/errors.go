@@ -68,9 +68,6 @@ var (
 // ends at the first damaged record.
 var errQueueDamaged = fmt.Errorf("%w: consume queue", ErrDamaged)
 
-// errIndexDamaged is the same of the key index.
-var errIndexDamaged = fmt.Errorf("%w: key index", ErrDamaged)
-
 // errLogDamaged is the ErrDamaged of an entry of the log.
 var errLogDamaged = fmt.Errorf("%w: commit log", ErrDamaged)
 

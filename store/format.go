@@ -29,6 +29,7 @@ const (
 	configName     = "config" // the broker's, not ours
 	commitLogName  = "commitlog"
 	queuesName     = "consumequeue"
+	indexName      = "index"
 	checkpointName = "checkpoint"
 	tempSuffix     = ".tmp"
 )

@@ -1,11 +1,9 @@
 package store
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,6 +13,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/keyindex"
 )
 
 // indexedFolder fills a store with several index files of several runs, sealed
@@ -28,10 +28,10 @@ func indexedFolder(t *testing.T, cfg Config) *keyedLog {
 		settle(t, s)
 	}
 	l.append(s, 150)
-	for s.index.view().table.entries < 20 { // by chance it has just been sealed
+	for unsealedEntries(s) < 20 { // by chance it has just been sealed
 		l.append(s, 1)
 	}
-	require.Greater(t, len(s.index.files), 2)
+	require.Greater(t, len(indexState(s).Files), 2)
 	require.NoError(t, s.Close())
 	return l
 }
@@ -165,9 +165,9 @@ func TestIndexFileThatGoesWhileTheStoreIsOpenIsNamed(t *testing.T) {
 		s := mustOpen(t, cfg)
 		require.NoError(t, os.Rename(indexPath(cfg, 0), indexPath(cfg, 0)+"-"))
 		_, err := s.QueryKey(t.Context(), KeyQuery{Topic: "T", Key: "missing"})
-		require.ErrorIs(t, err, errIndexDamaged)
+		require.ErrorIs(t, err, keyindex.ErrCorrupt)
 		assert.Contains(t, err.Error(), indexPath(cfg, 0))
-		require.ErrorIs(t, s.Check(t.Context()), errIndexDamaged)
+		require.ErrorIs(t, s.Check(t.Context()), keyindex.ErrCorrupt)
 		require.NoError(t, s.Kill())
 		s = mustOpen(t, cfg)
 		l.compare(s)
@@ -211,28 +211,31 @@ func TestCheckFindsEveryKindOfWrongIndex(t *testing.T) {
 		cfg := indexConfig(t)
 		indexedFolder(t, cfg)
 		for name, row := range map[string]struct {
-			spoil func(x *keyIndex)
+			spoil func(st *keyindex.State, x *keyindex.Table)
 			says  string
 		}{
-			"another hash":        {func(x *keyIndex) { x.table.chunks[0][3].hash++ }, "of the keys, not"},
-			"another position":    {func(x *keyIndex) { x.table.chunks[0][0].position += 2 }, "of the keys, not"},
-			"another time":        {func(x *keyIndex) { x.table.chunks[0][3].time++ }, "store time"},
-			"entry missing":       {func(x *keyIndex) { x.table.chunks[0] = x.table.chunks[0][1:] }, "of the keys, not"},
-			"entry too many":      {func(x *keyIndex) { x.table.add(x.table.last, x.table.lastTime, []uint32{7}) }, "of the keys, not"},
-			"run missing":         {func(x *keyIndex) { x.runs = slices.Delete(slices.Clone(x.runs), 1, 2) }, "of the keys, not"},
-			"table missing":       {func(x *keyIndex) { x.table = keyTable{} }, "of the keys, not"},
-			"run of other bounds": {func(x *keyIndex) { x.runs[2].last++ }, "it is not the header"},
-			"run of another file": {func(x *keyIndex) { x.runs[0].file = x.files[1] }, "it is not the header"},
+			"another hash":     {func(st *keyindex.State, x *keyindex.Table) { x.Chunks()[0][3].Hash++ }, "of the keys, not"},
+			"another position": {func(st *keyindex.State, x *keyindex.Table) { x.Chunks()[0][0].Position += 2 }, "of the keys, not"},
+			"another time":     {func(st *keyindex.State, x *keyindex.Table) { x.Chunks()[0][3].Time++ }, "store time"},
+			"entry missing": {func(st *keyindex.State, x *keyindex.Table) {
+				*x = keyindex.NewTable(x.First, x.FirstTime, x.Chunks()[0][1:])
+			}, "of the keys, not"},
+			"entry too many":      {func(st *keyindex.State, x *keyindex.Table) { x.Add(x.Last, x.LastTime, []uint32{7}) }, "of the keys, not"},
+			"run missing":         {func(st *keyindex.State, x *keyindex.Table) { st.Runs = slices.Delete(st.Runs, 1, 2) }, "of the keys, not"},
+			"table missing":       {func(st *keyindex.State, x *keyindex.Table) { *x = keyindex.Table{} }, "of the keys, not"},
+			"run of other bounds": {func(st *keyindex.State, x *keyindex.Table) { st.Runs[len(st.Runs)-1].Span.Last++ }, "it is not the header"},
+			"run of another file": {func(st *keyindex.State, x *keyindex.Table) { st.Runs[0].File = st.Files[1].Number }, "it is not the header"},
 		} {
 			copied := cfg
 			copied.Dir = copyDir(t, cfg.Dir)
 			s := mustOpen(t, copied)
-			require.NotZero(t, s.index.table.entries)
+			require.NotZero(t, unsealedEntries(s))
 			require.NoError(t, s.Check(t.Context()))
 			synctest.Wait() // the janitor is idle
-			s.index.mu.Lock()
-			row.spoil(&s.index)
-			s.index.mu.Unlock()
+			st := indexState(s)
+			row.spoil(&st, &st.Tables[len(st.Tables)-1])
+			require.NoError(t, s.index.Close())
+			require.True(t, s.index.LoadReadOnly(st, 1), name)
 			err := s.Check(t.Context())
 			require.ErrorIs(t, err, ErrDamaged, name)
 			assert.Contains(t, err.Error(), row.says, name)
@@ -259,8 +262,8 @@ func TestIndexFollowsTheDeletionOfOldFiles(t *testing.T) {
 		kept.compare(s)
 		require.NoError(t, s.Check(t.Context()))
 		assert.Less(t, len(indexFiles(t, cfg.Dir)), before)
-		for _, r := range s.index.view().runs {
-			assert.GreaterOrEqual(t, r.last, first)
+		for _, r := range indexState(s).Runs {
+			assert.GreaterOrEqual(t, r.Span.Last, first)
 		}
 		copied := cfg // before a checkpoint that does not name the removed files
 		copied.Dir = copyDir(t, cfg.Dir)
@@ -277,8 +280,8 @@ func TestIndexFollowsTheDeletionOfOldFiles(t *testing.T) {
 		s = mustOpen(t, cfg)
 		time.Sleep(2 * time.Hour)
 		synctest.Wait()
-		assert.Empty(t, s.index.view().runs)
-		assert.Zero(t, s.index.view().table.entries)
+		assert.Empty(t, indexState(s).Runs)
+		assert.Zero(t, unsealedEntries(s))
 		assert.LessOrEqual(t, len(indexFiles(t, cfg.Dir)), 1)
 		rest := &keyedLog{t: t, rng: l.rng}
 		rest.append(s, 300)
@@ -302,104 +305,10 @@ func TestFailedSyncOfTheIndexStaysAFailure(t *testing.T) {
 		settle(t, s)
 		cause := errors.New("no medium found")
 		disk.fail.Store(&cause)
-		require.ErrorIs(t, s.index.sync(), cause)
+		require.ErrorIs(t, s.index.Sync(), cause)
 		disk.fail.Store(nil)
-		require.ErrorIs(t, s.index.sync(), cause, "the kernel may have dropped the run")
+		require.ErrorIs(t, s.index.Sync(), cause, "the kernel may have dropped the run")
 		require.ErrorIs(t, s.Close(), cause)
 		l.compare(mustOpen(t, cfg))
 	})
-}
-
-func TestRunIsReadBackAsItWasWritten(t *testing.T) {
-	rng := newSeed(t)
-	for _, n := range []int{1, runBlockEntries - 1, runBlockEntries, runBlockEntries + 1, 5000} {
-		var table keyTable
-		want := map[uint32][]keyEntry{}
-		for i := range n {
-			h := rng.Uint32N(uint32(n)/3 + 2)
-			if i%4 == 0 {
-				h = 1 // fills several blocks
-			}
-			table.add(int64(i+7), int64(i+9), []uint32{h})
-			want[h] = append(want[h], keyEntry{hash: h, position: uint32(i), time: uint32(i)})
-		}
-		entries := slices.Concat(table.pieces()...)
-		data, fences := appendRun(nil, table.keySpan, sortByHash(entries, make([]keyEntry, n)))
-		s, parsed, ok := parseRunHeader(data[:blockSize])
-		require.True(t, ok)
-		assert.Equal(t, table.keySpan, s)
-		assert.Equal(t, fences, parsed)
-		r := &keyRun{keySpan: s, file: &indexFile{path: "f"}}
-		require.Equal(t, int(r.blocks())*blockSize, len(data))
-		b := make([]byte, blockSize)
-		for h := range uint32(n)/3 + 4 {
-			var got []keyEntry
-			require.NoError(t, r.find(bytes.NewReader(data), h, b, func(e keyEntry) bool { got = append(got, e); return true }))
-			slices.Reverse(got)
-			require.Equal(t, want[h], got, "hash %d", h)
-		}
-		for range 200 { // any flipped bit is found
-			at := rng.IntN(len(data))
-			data[at] ^= 1 << rng.IntN(8)
-			r := &keyRun{keySpan: s, file: &indexFile{path: "f"}}
-			_, err := r.fencesOf(bytes.NewReader(data), b)
-			for i := range dataBlocks(n) {
-				_, bad := r.block(bytes.NewReader(data), i, b)
-				err = errors.Join(err, bad)
-			}
-			require.ErrorIs(t, err, errIndexDamaged, "byte %d", at)
-			data, _ = appendRun(data[:0], table.keySpan, sortByHash(slices.Concat(table.pieces()...), make([]keyEntry, n)))
-		}
-	}
-}
-
-func FuzzParseRunHeaderNeverPanics(f *testing.F) {
-	data, _ := appendRun(nil, keySpan{entries: 2, first: 1, last: 2}, []keyEntry{{hash: 1}, {hash: 2, position: 1}})
-	f.Add(data[:blockSize])
-	f.Fuzz(func(t *testing.T, b []byte) {
-		if s, fences, ok := parseRunHeader(b); ok && len(fences) != dataBlocks(s.entries) {
-			t.Error("a header with other fences than blocks")
-		}
-	})
-}
-
-func TestIndexStateThatIsNoneIsRefused(t *testing.T) {
-	good := func() indexState {
-		run := func(file, at uint32, first int64) indexRunState {
-			return indexRunState{file: file, at: at, keySpan: keySpan{entries: 400, first: first, last: first + 9, lastTime: 5}}
-		}
-		return indexState{
-			files: []indexFileState{{number: 3, blocks: 7}, {number: 4, blocks: 4}},
-			runs:  []indexRunState{run(3, 1, 10), run(3, 4, 20), run(4, 1, 30)},
-		}
-	}
-	st, ok := good().from(1)
-	require.True(t, ok)
-	assert.Equal(t, good(), st)
-	st, ok = good().from(35)
-	require.True(t, ok)
-	assert.Equal(t, good().runs[2:], st.runs)
-	assert.Equal(t, good().files[1:], st.files)
-	st, ok = good().from(1000)
-	require.True(t, ok)
-	assert.Empty(t, st.runs)
-	assert.Equal(t, good().files[1:], st.files, "the last one is written to")
-	changes := map[string]func(st *indexState){
-		"gap in the files":       func(st *indexState) { st.files[1].number++ },
-		"file without its stamp": func(st *indexState) { st.files[0].blocks = 0 },
-		"file too short":         func(st *indexState) { st.files[0].blocks = 6 },
-		"unknown file":           func(st *indexState) { st.runs[1].file = 9 },
-		"runs out of order":      func(st *indexState) { st.runs[1].keySpan.first = 19 },
-		"run without entries":    func(st *indexState) { st.runs[1].keySpan.entries = 0 },
-		"run too large":          func(st *indexState) { st.runs[1].keySpan.entries = 1 << 30 },
-		"run that ends early":    func(st *indexState) { st.runs[1].keySpan.last = 19 },
-		"run at the stamp":       func(st *indexState) { st.runs[0].at = 0 },
-		"times out of order":     func(st *indexState) { st.runs[0].keySpan.lastTime = -1 },
-	}
-	for _, name := range slices.Sorted(maps.Keys(changes)) {
-		st := good()
-		changes[name](&st)
-		_, ok := st.from(1)
-		assert.False(t, ok, name)
-	}
 }

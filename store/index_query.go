@@ -5,12 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"math"
 	"slices"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/internal/keyindex"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -51,14 +50,11 @@ func (s *Store) QueryKey(ctx context.Context, q KeyQuery) ([][]byte, error) {
 		return nil, ErrClosed
 	}
 	search := keySearch{
-		s: s, ctx: ctx, topic: q.Topic, key: q.Key, hash: keyHash(topicHash(q.Topic), q.Key),
-		from: math.MinInt64, to: math.MaxInt64, max: max(1, q.Max), bytes: math.MaxInt, below: math.MaxInt64,
+		s: s, ctx: ctx, topic: q.Topic, key: q.Key,
+		from: math.MinInt64, to: math.MaxInt64, max: max(1, q.Max), bytes: math.MaxInt,
 	}
 	if q.MaxBytes > 0 {
 		search.bytes = q.MaxBytes
-	}
-	if q.Below > 0 {
-		search.below = q.Below
 	}
 	if !q.From.IsZero() {
 		search.from = millisOf(q.From)
@@ -69,12 +65,24 @@ func (s *Store) QueryKey(ctx context.Context, q KeyQuery) ([][]byte, error) {
 	if !q.To.IsZero() {
 		search.to = millisOf(q.To)
 	}
-	search.storedTo, search.first, search.dispatched = search.to, s.log.min(), s.dispatched.Load()
+	search.first, search.dispatched = s.log.min(), s.dispatched.Load()
+	entries := keyindex.Query{
+		Hash: keyindex.KeyHash(keyindex.TopicHash(q.Topic), q.Key), From: search.from, To: search.to,
+		Below: math.MaxInt64, LogStart: s.log.min,
+	}
+	if q.Below > 0 {
+		entries.Below = q.Below
+	}
 	compacted := slices.ContainsFunc(s.compactedQueues(), func(c *queue) bool { return c.key.Topic == q.Topic })
 	if compacted {
-		search.to = math.MaxInt64 // the index has the times of the copies
+		entries.To = math.MaxInt64 // the index has the times of the copies
 	}
-	err := search.run(s.index.view())
+	var failed error
+	err := s.index.Search(ctx, entries, func(position int64) bool {
+		failed = search.look(position)
+		return failed == nil && !search.done()
+	})
+	err = cmp.Or(failed, err)
 	if err == nil && compacted && s.log.min() != search.first { // an original may be gone whose copy was skipped
 		return s.QueryKey(ctx, q)
 	}
@@ -90,7 +98,7 @@ func (s *Store) QueryKey(ctx context.Context, q KeyQuery) ([][]byte, error) {
 		return nil, ErrClosed
 	}
 	err = fmt.Errorf("store: query topic %q for key %q: %w", q.Topic, q.Key, err)
-	if errors.Is(err, errIndexDamaged) {
+	if errors.Is(err, keyindex.ErrCorrupt) {
 		s.noteStale(err)
 		s.noteDamage(err)
 	}
@@ -105,101 +113,19 @@ type keySearch struct {
 	s                 *Store
 	ctx               context.Context
 	topic, key        string
-	hash              uint32
-	from, to          int64 // store times of the log entries, milliseconds
-	storedTo          int64 // to, for the messages
+	from, to          int64 // store times of the messages, milliseconds
 	max               int
 	bytes             int // what may still be added, and then one more
 	found             [][]byte
 	damage            error          // of the first record that is damaged
 	first, dispatched int64          // positions of the log when the search began
 	copies            map[int64]bool // found, by origin
-	below             int64          // positions from here on have been looked at, or are not asked for
-}
-
-// run looks at everything from the newest on.
-func (q *keySearch) run(v keyView) error {
-	for _, t := range slices.Backward(v.tables()) {
-		if q.misses(t.keySpan) {
-			continue
-		}
-		if err := q.table(t); err != nil || q.done() {
-			return err
-		}
-	}
-	var fd *vfs.Handle
-	var path string
-	defer func() {
-		if fd != nil {
-			q.s.index.handles.Release(fd)
-		}
-	}()
-	b := make([]byte, blockSize)
-	for _, r := range slices.Backward(v.runs) {
-		if q.misses(r.keySpan) {
-			continue
-		}
-		if err := q.ctx.Err(); err != nil {
-			return err
-		}
-		if fd == nil || path != r.file.path {
-			if fd != nil {
-				q.s.index.handles.Release(fd)
-			}
-			var err error
-			if fd, err = q.s.index.handles.Acquire(r.file.path); err != nil {
-				fd = nil
-				if r.last < q.s.log.min() {
-					return nil // it went with the records that it and all before it lead to
-				}
-				if errors.Is(err, fs.ErrNotExist) {
-					err = r.damaged(0, "the file is missing")
-				}
-				return err
-			}
-			path = r.file.path
-		}
-		var failed error
-		err := r.find(fd, q.hash, b, func(e keyEntry) bool {
-			failed = q.look(r.keySpan, e)
-			return failed == nil && !q.done()
-		})
-		if err = errors.Join(failed, err); err != nil || q.done() {
-			return err
-		}
-	}
-	return nil
 }
 
 func (q *keySearch) done() bool { return len(q.found) >= q.max || q.bytes <= 0 }
 
-// misses reports whether nothing of what a table or run covers is asked for, or there.
-func (q *keySearch) misses(s keySpan) bool {
-	return s.lastTime < q.from || s.firstTime > q.to || s.last < q.s.log.min() || s.first >= q.below
-}
-
-// table looks at the entries of a table.
-func (q *keySearch) table(t *keyTable) error {
-	for _, piece := range slices.Backward(t.pieces()) {
-		for i := len(piece) - 1; i >= 0; i-- {
-			if piece[i].hash != q.hash {
-				continue
-			}
-			if err := q.look(t.keySpan, piece[i]); err != nil || q.done() {
-				return err
-			}
-		}
-	}
-	return nil
-}
-
-// look takes the record of an entry if it is one of those asked for.
-func (q *keySearch) look(s keySpan, e keyEntry) error {
-	position, at := s.first+int64(e.position), s.firstTime+int64(e.time)
-	if at < q.from || at > q.to || position >= q.below {
-		return nil // the same again is another key of the same hash
-	}
-	q.below = position
+// look adds the record at a position if it matches the query.
+func (q *keySearch) look(position int64) error {
 	if err := q.ctx.Err(); err != nil {
 		return err
 	}
@@ -230,7 +156,7 @@ func (q *keySearch) look(s keySpan, e keyEntry) error {
 		}
 		q.copies[origin] = true
 	}
-	if at = v.StoreTime(); at >= q.from && at <= q.storedTo && string(v.Topic()) == q.topic && indexedOf(string(v.Properties())).has(q.key) {
+	if at := v.StoreTime(); at >= q.from && at <= q.to && string(v.Topic()) == q.topic && indexedOf(string(v.Properties())).has(q.key) {
 		q.found = append(q.found, v)
 		q.bytes -= len(v)
 	}

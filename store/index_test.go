@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -16,6 +17,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/keyindex"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
 )
@@ -284,7 +286,7 @@ func TestQueryKeyTakesStoreTimesToTheMillisecondBothBoundsIncluded(t *testing.T)
 				assert.Len(t, queried(t, s, KeyQuery{Topic: "T", Key: "k", To: at(millis, 0), Max: 1000}), millis/2+1)
 			}
 			settle(t, s) // once more, with runs
-			require.NotEmpty(t, s.index.view().runs)
+			require.NotEmpty(t, indexState(s).Runs)
 		}
 	})
 }
@@ -310,10 +312,10 @@ func TestKeysAreFoundInTablesRunsAndAfterAnyEnd(t *testing.T) {
 					l.compare(s)
 					require.NoError(t, s.Check(t.Context()))
 				}
-				v := s.index.view()
-				assert.Empty(t, v.sealed)
-				assert.Greater(t, len(v.runs), 4)
-				assert.Greater(t, len(s.index.files), 1)
+				v := indexState(s)
+				assert.Zero(t, s.index.Unwritten())
+				assert.Greater(t, len(v.Runs), 4)
+				assert.Greater(t, len(v.Files), 1)
 				require.NoError(t, end(s))
 			}
 		})
@@ -328,14 +330,14 @@ func TestOpenReadsNoKeysFromTheLogThatItsCheckpointCovers(t *testing.T) {
 		l.append(s, 500)
 		settle(t, s)
 		l.append(s, 300) // sealed tables that are not runs yet, too
-		before := s.index.view()
+		before := indexState(s)
 		require.NoError(t, s.Close())
 		s = mustOpen(t, cfg)
-		after := s.index.view()
+		after := indexState(s)
 		assert.Equal(t, s.Positions().Written, s.checkpointed.position.Load())
-		require.GreaterOrEqual(t, len(after.runs), len(before.runs))
-		for i, r := range before.runs {
-			assert.Equal(t, r.keySpan, after.runs[i].keySpan)
+		require.GreaterOrEqual(t, len(after.Runs), len(before.Runs))
+		for i, r := range before.Runs {
+			assert.Equal(t, r.Span, after.Runs[i].Span)
 		}
 		l.compare(s)
 	})
@@ -348,64 +350,14 @@ func TestIndexOfAnIdleStoreCostsNothing(t *testing.T) {
 	require.NoError(t, b.Add(keyedRecord("T", "no key", "", "")))
 	_, err := s.Append(t.Context(), b, AppendOptions{})
 	require.NoError(t, err)
-	assert.Nil(t, s.index.table.tail)
+	assert.Empty(t, indexState(s).Tables)
 	assert.NoDirExists(t, filepath.Join(cfg.Dir, indexName))
 	b = s.NewBatch()
 	require.NoError(t, b.Add(keyedRecord("T", "a", "u", "k")))
 	_, err = s.Append(t.Context(), b, AppendOptions{})
 	require.NoError(t, err)
-	assert.Equal(t, firstChunk, cap(s.index.table.tail))
+	assert.Equal(t, 32, cap(indexState(s).Tables[0].Chunks()[0]))
 	assert.NoDirExists(t, filepath.Join(cfg.Dir, indexName))
-}
-
-func TestTableIsSealedBeforeItsCountsWouldOverflow(t *testing.T) {
-	var x keyIndex
-	x.limit = 1000
-	add := func(position, time int64, n int) {
-		x.add(position, time, make([]uint32, n))
-	}
-	add(1, 1000, 1)
-	add(1<<32, 1000, 1)
-	require.Empty(t, x.sealed)
-	add(1<<32+1, 1000, 1)
-	require.Len(t, x.sealed, 1)
-	add(1<<32+2, 1000+1<<32-1, 1)
-	require.Len(t, x.sealed, 1)
-	add(1<<32+3, 1000+1<<32, 1)
-	require.Len(t, x.sealed, 2)
-	add(1<<32+4, 5, 1) // a log whose times go back
-	require.Len(t, x.sealed, 3)
-	add(1<<32+5, 5, 5000) // all keys of a record in one table
-	require.Len(t, x.sealed, 4)
-	assert.Equal(t, 5001, x.sealed[3].entries)
-	assert.Zero(t, x.table.entries)
-}
-
-func TestTableIsCutAtAnyPosition(t *testing.T) {
-	var table keyTable
-	for i := range 3000 {
-		table.add(int64(10+i/3*2), int64(100+i/3), []uint32{uint32(i)})
-	}
-	for _, position := range []int64{0, 9, 10, 11, 12, 500, 2007, 2008, 2009, 3000} {
-		cut := table.upTo(position)
-		n := 0
-		for _, piece := range cut.pieces() {
-			for _, e := range piece {
-				require.Equal(t, uint32(n), e.hash)
-				n++
-			}
-		}
-		want := min(3000, 3*int(max(0, (position-10)/2+1)))
-		if position < 10 {
-			want = 0
-		}
-		assert.Equal(t, want, n)
-		assert.Equal(t, n, cut.entries)
-		if n > 0 {
-			assert.Equal(t, int64(10+(n-1)/3*2), cut.last)
-			assert.Equal(t, int64(100+(n-1)/3), cut.lastTime)
-		}
-	}
 }
 
 func TestQueriesBesideAppendsSeeWhatWasAppendedBefore(t *testing.T) {
@@ -472,14 +424,14 @@ func TestIndexThatCannotBeWrittenStaysInMemoryAndIsWrittenLater(t *testing.T) {
 		l.append(s, 500)
 		settle(t, s)
 		require.NoError(t, s.Err())
-		waiting := s.index.unwritten()
+		waiting := s.index.Unwritten()
 		require.Positive(t, waiting)
 		l.compare(s)
 		require.NoError(t, s.Check(t.Context()))
 		require.NoError(t, os.Remove(blocker))
 		settle(t, s)
-		assert.Len(t, s.index.view().runs, waiting)
-		assert.Zero(t, s.index.unwritten())
+		assert.Len(t, indexState(s).Runs, waiting)
+		assert.Zero(t, s.index.Unwritten())
 		l.compare(s)
 	})
 }
@@ -490,7 +442,7 @@ func TestTooMuchIndexInMemoryFencesTheStore(t *testing.T) {
 		s := mustOpen(t, cfg)
 		require.NoError(t, os.WriteFile(filepath.Join(cfg.Dir, indexName), nil, 0o640))
 		l := &keyedLog{t: t, rng: newSeed(t)}
-		for s.index.unwritten() <= maxUnwritten {
+		for s.index.Unwritten() <= maxUnwritten {
 			require.NoError(t, s.Err())
 			l.append(s, 50)
 		}
@@ -502,4 +454,44 @@ func TestTooMuchIndexInMemoryFencesTheStore(t *testing.T) {
 		s = mustOpen(t, cfg)
 		l.compare(s)
 	})
+}
+
+func TestKeysOfARecordAreThoseOfItsProperties(t *testing.T) {
+	text := func(pairs ...string) string {
+		var b []byte
+		for i := 0; i < len(pairs); i += 2 {
+			b = message.AppendProperty(b, pairs[i], pairs[i+1])
+		}
+		return string(b)
+	}
+	for _, properties := range []string{
+		"", text("a", "b"), text("TAGS", "t", "KEYS", "a b", "UNIQ_KEY", "u"), text("KEYS", "a", "KEYS", "b c"),
+		text("UNIQ_KEY", "u", "UNIQ_KEY", "", "TAGS", "x", "TAGS", "y"), "KEYS\x01unfinished", "\x02\x02KEYS\x02\x01\x02",
+	} {
+		x := indexedOf(properties)
+		rec, err := message.AppendRecord(nil, &message.Record{Properties: properties, BornHost: testHost, StoreHost: testHost})
+		require.NoError(t, err)
+		assert.Equal(t, message.View(rec).TagsCode(), x.tags, "%q", properties)
+		uniq, _ := message.Property(properties, message.PropUniqKey)
+		keys, _ := message.Property(properties, message.PropKeys)
+		assert.Equal(t, uniq, x.uniq, "%q", properties)
+		assert.Equal(t, keys, x.keys, "%q", properties)
+	}
+	prefix := keyindex.TopicHash("T")
+	assert.Equal(t, []uint32{keyindex.KeyHash(prefix, "u"), keyindex.KeyHash(prefix, "a"), keyindex.KeyHash(prefix, "b")},
+		indexed{uniq: "u", keys: " a  b "}.appendHashes(nil, prefix))
+}
+
+// indexState returns the whole key index. Its tables share memory with the store.
+func indexState(s *Store) keyindex.State {
+	st, _ := s.index.StateAt(func() int64 { return math.MaxInt64 })
+	return st
+}
+
+// unsealedEntries counts the entries of the current table of an idle store.
+func unsealedEntries(s *Store) int {
+	if tables := indexState(s).Tables[s.index.Unwritten():]; len(tables) > 0 {
+		return tables[0].Entries
+	}
+	return 0
 }

@@ -59,7 +59,7 @@ func (s *Store) takeOver(cp *checkpoint) (taken bool, err error) {
 	} else if !ok {
 		return false, nil
 	}
-	if ok, err := s.index.load(cp.index, first); err != nil {
+	if ok, err := s.index.Load(cp.index, first); err != nil {
 		return false, fmt.Errorf("load key index: %w", err)
 	} else if !ok {
 		return false, nil
@@ -93,7 +93,7 @@ func (s *Store) startOver(cp *checkpoint, starts []queueStart) error {
 	if err := s.extents.reset(); err != nil {
 		return fmt.Errorf("reset consume queues: %w", err)
 	}
-	if err := s.index.reset(); err != nil {
+	if err := s.index.Reset(); err != nil {
 		return fmt.Errorf("reset key index: %w", err)
 	}
 	if cp != nil && s.cfg.Throwaway {

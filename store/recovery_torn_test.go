@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/keyindex"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
@@ -331,7 +332,7 @@ func mend(t *testing.T, cfg Config) {
 	s := mustOpen(t, cfg)
 	require.NoError(t, s.Err())
 	if err := s.Check(t.Context()); err != nil {
-		require.True(t, errors.Is(err, errQueueDamaged) || errors.Is(err, errIndexDamaged), "%v", err)
+		require.True(t, errors.Is(err, errQueueDamaged) || errors.Is(err, keyindex.ErrCorrupt), "%v", err)
 	}
 	require.NoError(t, s.Close())
 }

@@ -206,7 +206,7 @@ func (s *Store) trim(file *logFile, why DeletionReason) error {
 	if err := s.extents.retire(s.queues.lowestBlock(s.extents.nextBlock())); err != nil {
 		return err
 	}
-	if err := s.index.trim(file.base); err != nil {
+	if err := s.index.Trim(file.base); err != nil {
 		return err
 	}
 	if s.cfg.Throwaway {

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/pocketmq/pocketmq/internal/keyindex"
 )
 
 // OpenOutcome is what will become of a folder when a store opens it.
@@ -394,7 +396,7 @@ func (in *inspector) foresee() error {
 	s := in.folder.found()
 	defer s.log.handles.Close()
 	after := s.log.min() - 1
-	if cp := in.folder.checkpoint; s.covers(cp) && s.extents.match(cp.extents, cp.next) && s.index.show(cp.index, s.log.min()) {
+	if cp := in.folder.checkpoint; s.covers(cp) && s.extents.match(cp.extents, cp.next) && s.index.LoadReadOnly(cp.index, s.log.min()) {
 		s.queues.replace(cp.restored())
 		err := s.trimQueues(s.log.min())
 		if err != nil && !errors.Is(err, ErrDamaged) {
@@ -451,23 +453,23 @@ func (in *inspector) check(ctx context.Context) error {
 		return nil
 	}
 	r := &InspectedCheckpoint{
-		Clean: cp.clean, Synced: cp.synced, Position: cp.position, Min: cp.min, Runs: len(cp.index.runs), Usable: in.usable,
+		Clean: cp.clean, Synced: cp.synced, Position: cp.position, Min: cp.min, Runs: len(cp.index.Runs), Usable: in.usable,
 	}
 	for i := range cp.queues {
 		if cp.queues[i].key.Topic != "" {
 			r.Queues++
 		}
 	}
-	for _, run := range cp.index.runs {
-		r.Keys += int64(run.keySpan.entries)
+	for _, run := range cp.index.Runs {
+		r.Keys += int64(run.Span.Entries)
 	}
-	for i := range cp.index.tables {
-		r.Keys += int64(cp.index.tables[i].entries)
+	for i := range cp.index.Tables {
+		r.Keys += int64(cp.index.Tables[i].Entries)
 	}
 	in.result.Checkpoint = r
 	s := in.folder.readOnly(cp, in.good)
 	defer s.log.handles.Close()
-	if !in.usable || !s.index.show(cp.index, s.log.min()) || s.dispatched.Load() < s.log.min() {
+	if !in.usable || !s.index.LoadReadOnly(cp.index, s.log.min()) || s.dispatched.Load() < s.log.min() {
 		return nil
 	}
 	err := s.trimQueues(s.log.min()) // files may have been deleted since
@@ -481,8 +483,8 @@ func (in *inspector) check(ctx context.Context) error {
 		Kind: FindingQueues, Path: s.extents.dir,
 		Text: fmt.Sprintf("consume queues or key index do not fit the log: %v", err), Remedy: rebuildRemedy,
 	}
-	if errors.Is(err, errIndexDamaged) {
-		f.Kind, f.Path, f.Text = FindingIndex, s.index.dir, fmt.Sprintf("the key index does not fit the log: %v", err)
+	if errors.Is(err, keyindex.ErrCorrupt) {
+		f.Kind, f.Path, f.Text = FindingIndex, s.index.Dir, fmt.Sprintf("the key index does not fit the log: %v", err)
 	}
 	if in.folder.marked < cp.synced {
 		f.Remedy = proofRemedy
@@ -497,7 +499,7 @@ func (f *folder) reader() *Store {
 	s := &Store{cfg: Config{Dir: f.dir, Logger: slog.New(slog.DiscardHandler)}}
 	s.log.dir, s.log.disk, s.log.origin = f.log.dir, f.log.disk, f.log.origin
 	s.extents.dir, s.extents.handles = filepath.Join(f.dir, queuesName), &s.log.handles
-	s.index.dir, s.index.handles, s.index.limit = filepath.Join(f.dir, indexName), &s.log.handles, tableEntries
+	s.index.Config = keyindex.Config{Dir: filepath.Join(f.dir, indexName), Handles: &s.log.handles, TableEntries: keyindex.DefaultTableEntries}
 	return s
 }
 

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/pocketmq/pocketmq/internal/abspath"
+	"github.com/pocketmq/pocketmq/internal/keyindex"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
@@ -31,7 +32,7 @@ type Store struct {
 	log     commitLog
 	queues  queueTable
 	extents extents
-	index   keyIndex
+	index   keyindex.Index
 	cut     int
 
 	newRetention atomic.Int64 // see SetRetention
@@ -142,12 +143,13 @@ func open(cfg Config, disk vfs.FS) (_ *Store, err error) {
 	s.log.blocks.budget = cfg.CacheBytes
 	s.extents.dir = filepath.Join(cfg.Dir, queuesName)
 	s.extents.disk, s.extents.handles = disk, &s.log.handles
-	s.index.dir = filepath.Join(cfg.Dir, indexName)
-	s.index.disk, s.index.handles = disk, &s.log.handles
-	s.index.limit, s.index.fileBlocks = cfg.tableEntries, cfg.indexBlocks
+	s.index.Config = keyindex.Config{
+		Dir: filepath.Join(cfg.Dir, indexName), FS: disk, Handles: &s.log.handles,
+		TableEntries: cfg.tableEntries, FileBlocks: cfg.indexBlocks,
+	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, s.log.closeFiles(s.log.closing()), s.extents.close(), s.index.close(), vfs.Unlock(lock))
+			err = errors.Join(err, s.log.closeFiles(s.log.closing()), s.extents.close(), s.index.Close(), vfs.Unlock(lock))
 		}
 	}()
 	if err := checkFolders(cfg.Dir); err != nil {
@@ -270,7 +272,7 @@ func (s *Store) Close() error {
 		if s.fenced.Load() != nil {
 			closed = nil // known to be broken
 		}
-		return errors.Join(append(errs, closed, s.extents.close(), s.index.close())...)
+		return errors.Join(append(errs, closed, s.extents.close(), s.index.Close())...)
 	})
 }
 
@@ -285,7 +287,7 @@ func (s *Store) Kill() error {
 		if s.fenced.Load() != nil {
 			closed = nil // known to be broken
 		}
-		return errors.Join(closed, s.extents.close(), s.index.close())
+		return errors.Join(closed, s.extents.close(), s.index.Close())
 	})
 }
 
@@ -304,7 +306,7 @@ func (s *Store) PowerOff() error {
 	return s.end(func() error {
 		s.endAppends(false)
 		closed := s.log.closeFiles((*logFile).closeUnsynced)
-		return errors.Join(closed, s.extents.close(), s.index.close(), s.log.disk.Tracker.PowerOff())
+		return errors.Join(closed, s.extents.close(), s.index.Close(), s.log.disk.Tracker.PowerOff())
 	})
 }
 
@@ -321,7 +323,7 @@ func (s *Store) Discard() error {
 	}
 	return s.end(func() error {
 		s.endAppends(false)
-		err := errors.Join(s.log.closeFiles(s.log.closing()), s.extents.close(), s.index.close(), vfs.Unlock(s.lock))
+		err := errors.Join(s.log.closeFiles(s.log.closing()), s.extents.close(), s.index.Close(), vfs.Unlock(s.lock))
 		s.lock = nil // the folder could not be removed on Windows
 		return errors.Join(err, os.RemoveAll(s.cfg.Dir))
 	})

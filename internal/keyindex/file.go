@@ -1,4 +1,4 @@
-package store
+package keyindex
 
 import (
 	"crypto/rand"
@@ -9,42 +9,20 @@ import (
 	"path/filepath"
 	"slices"
 	"sort"
-	"sync"
 
 	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 const (
-	indexName  = "index"
 	indexMagic = 0x504D514B // "PMQK"
 	// indexBlocks is the number of blocks that an index file of 64 MiB holds.
 	// The first is its stamp: magic 4, number 4, stamp 16 bytes, zeros.
-	indexBlocks = 16384
+	DefaultFileBlocks = 16384
 )
-
-// runFiles are the files of a key index. A run lies in one file. Runs are only
-// appended to the last file, and synced before a checkpoint refers to them, all
-// by the janitor; when there is none, by whoever opens or closes the store.
-type runFiles struct {
-	dir        string
-	disk       vfs.FS
-	handles    *vfs.Handles // for reading
-	fileBlocks int
-
-	// files are in the order of their numbers, which have no gap. Guarded by
-	// keyIndex.mu.
-	files []*indexFile
-	// gone are files that were not removed yet. Owned by the janitor.
-	gone []*indexFile
-	// broken is the error of a failed sync; see extents. Owned by the janitor.
-	broken error
-	// scratch keeps what writing a run needs: *runScratch.
-	scratch sync.Pool
-}
 
 // runScratch is the memory in which a run is made.
 type runScratch struct {
-	entries, spare []keyEntry
+	entries, spare []Entry
 	bytes          []byte
 }
 
@@ -66,34 +44,34 @@ func (f *indexFile) stampBlock() []byte { return vfs.StampBlock(indexMagic, f.nu
 
 // writeRun sorts a table and writes it behind the last run. It does not publish
 // it.
-func (x *keyIndex) writeRun(t *keyTable) (*keyRun, error) {
+func (x *Index) writeRun(t *Table) (*run, error) {
 	m, ok := x.scratch.Get().(*runScratch)
 	if !ok {
 		m = new(runScratch)
 	}
 	defer x.scratch.Put(m)
-	m.entries = slices.Grow(m.entries[:0], t.entries)
-	for _, piece := range t.pieces() {
+	m.entries = slices.Grow(m.entries[:0], t.Entries)
+	for _, piece := range t.Chunks() {
 		m.entries = append(m.entries, piece...)
 	}
 	m.spare = slices.Grow(m.spare[:0], len(m.entries))[:len(m.entries)]
-	var fences []uint32
-	m.bytes, fences = appendRun(m.bytes[:0], t.keySpan, sortByHash(m.entries, m.spare))
-	f, at, err := x.fileFor(uint32(len(m.bytes) / blockSize))
+	var firstHashes []uint32
+	m.bytes, firstHashes = appendRun(m.bytes[:0], t.Span, sortByHash(m.entries, m.spare))
+	f, at, err := x.fileFor(uint32(len(m.bytes) / vfs.BlockSize))
 	if err == nil {
-		err = x.disk.WriteAt(f.file, m.bytes, int64(at)*blockSize)
+		err = x.FS.WriteAt(f.file, m.bytes, int64(at)*vfs.BlockSize)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("store: write key index: %w", err)
 	}
-	r := &keyRun{keySpan: t.keySpan, file: f, at: at}
-	r.fences.Store(&fences)
+	r := &run{Span: t.Span, file: f, at: at}
+	r.firstHashes.Store(&firstHashes)
 	return r, nil
 }
 
 // fileFor returns the file for a run of so many blocks, and where it begins. It
 // makes the next file when the last one has no room.
-func (x *keyIndex) fileFor(blocks uint32) (*indexFile, uint32, error) {
+func (x *Index) fileFor(blocks uint32) (*indexFile, uint32, error) {
 	x.mu.RLock()
 	var f *indexFile
 	number, at := uint32(0), uint32(1)
@@ -102,7 +80,7 @@ func (x *keyIndex) fileFor(blocks uint32) (*indexFile, uint32, error) {
 		number, at = f.number+1, f.blocks
 	}
 	x.mu.RUnlock()
-	if f != nil && (at == 1 || int(at+blocks) <= x.fileBlocks) {
+	if f != nil && (at == 1 || int(at+blocks) <= x.FileBlocks) {
 		return f, at, nil
 	}
 	f, err := x.create(number)
@@ -115,19 +93,19 @@ func (x *keyIndex) fileFor(blocks uint32) (*indexFile, uint32, error) {
 	return f, 1, nil
 }
 
-func (x *keyIndex) create(number uint32) (*indexFile, error) {
-	if err := x.disk.Mkdir(x.dir); err != nil {
+func (x *Index) create(number uint32) (*indexFile, error) {
+	if err := x.FS.Mkdir(x.Dir); err != nil {
 		return nil, err
 	}
-	f := &indexFile{number: number, path: filepath.Join(x.dir, vfs.NumberedName(number)), blocks: 1, dirty: true}
+	f := &indexFile{number: number, path: filepath.Join(x.Dir, vfs.NumberedName(number)), blocks: 1, dirty: true}
 	if _, err := rand.Read(f.stamp[:]); err != nil {
 		return nil, err
 	}
-	file, err := x.disk.Create(f.path)
+	file, err := x.FS.Create(f.path)
 	if err != nil {
 		return nil, err
 	}
-	if err := x.disk.WriteAt(file, f.stampBlock(), 0); err != nil {
+	if err := x.FS.WriteAt(file, f.stampBlock(), 0); err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
 	f.file = file
@@ -137,8 +115,8 @@ func (x *keyIndex) create(number uint32) (*indexFile, error) {
 // sync makes all runs written so far durable, and closes the write handles of
 // files that are full. Only the janitor calls it, or whoever closes the store
 // after the janitor has ended.
-func (x *keyIndex) sync() error {
-	err := x.broken
+func (x *Index) Sync() error {
+	err := x.syncErr
 	x.mu.Lock()
 	var dirty []*indexFile
 	for _, f := range x.files {
@@ -149,12 +127,12 @@ func (x *keyIndex) sync() error {
 	}
 	x.mu.Unlock()
 	for _, f := range dirty {
-		if err = x.disk.SyncFile(f.file); err == nil && !f.listed {
-			err = x.disk.SyncDir(x.dir)
+		if err = x.FS.SyncFile(f.file); err == nil && !f.listed {
+			err = x.FS.SyncDir(x.Dir)
 			f.listed = err == nil
 		}
 		if err != nil {
-			x.broken = err
+			x.syncErr = err
 			break
 		}
 	}
@@ -167,7 +145,7 @@ func (x *keyIndex) sync() error {
 	return nil
 }
 
-func (x *keyIndex) closeFull() error {
+func (x *Index) closeFull() error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	for _, f := range x.files[:max(0, len(x.files)-1)] {
@@ -179,7 +157,7 @@ func (x *keyIndex) closeFull() error {
 		if err != nil {
 			return err
 		}
-		x.disk.Untrack(f.path)
+		x.FS.Untrack(f.path)
 	}
 	return nil
 }
@@ -187,23 +165,23 @@ func (x *keyIndex) closeFull() error {
 // trim forgets what lies below the first position of the log and removes the
 // files that hold nothing else. A checkpoint may still name them: load expects
 // no file of what the log does not hold.
-func (x *keyIndex) trim(first int64) error {
+func (x *Index) Trim(first int64) error {
 	x.mu.Lock()
-	n := sort.Search(len(x.runs), func(i int) bool { return x.runs[i].last >= first })
+	n := sort.Search(len(x.runs), func(i int) bool { return x.runs[i].Last >= first })
 	x.runs = slices.Clone(x.runs[n:])
-	n = sort.Search(len(x.sealed), func(i int) bool { return x.sealed[i].last >= first })
+	n = sort.Search(len(x.sealed), func(i int) bool { return x.sealed[i].Last >= first })
 	x.sealed = slices.Clone(x.sealed[n:])
-	if x.table.last < first {
-		x.table = keyTable{}
+	if x.table.Last < first {
+		x.table = Table{}
 	}
 	n = max(0, len(x.files)-1) // the last one is written to
 	if len(x.runs) > 0 {
 		n = slices.Index(x.files, x.runs[0].file)
 	}
-	x.gone = append(x.gone, x.files[:n]...)
+	x.obsolete = append(x.obsolete, x.files[:n]...)
 	x.files = slices.Clone(x.files[n:])
 	var errs []error
-	for _, f := range x.gone {
+	for _, f := range x.obsolete {
 		if f.file != nil {
 			errs = append(errs, f.file.Close())
 			f.file = nil
@@ -211,50 +189,50 @@ func (x *keyIndex) trim(first int64) error {
 	}
 	x.mu.Unlock()
 	var kept []*indexFile
-	for _, f := range x.gone {
-		if err := x.handles.Remove(x.disk, f.path, f.path); err != nil {
+	for _, f := range x.obsolete {
+		if err := x.Handles.Remove(x.FS, f.path, f.path); err != nil {
 			kept, errs = append(kept, f), append(errs, err)
 		}
 	}
-	x.gone = kept
+	x.obsolete = kept
 	return errors.Join(errs...)
 }
 
 // indexState is the key index as of one position.
-type indexState struct {
-	files  []indexFileState
-	runs   []indexRunState
-	tables []keyTable // in the order of their positions; the last is not full
+type State struct {
+	Files  []FileState
+	Runs   []RunState
+	Tables []Table // in the order of their positions; the last is not full
 }
 
 // indexFileState is what a checkpoint says about an index file.
-type indexFileState struct {
-	number, blocks uint32
-	stamp          vfs.Stamp
+type FileState struct {
+	Number, Blocks uint32
+	Stamp          vfs.Stamp
 }
 
 // indexRunState is what a checkpoint says about a run.
-type indexRunState struct {
-	file, at uint32 // numbers of the file and of the header block
-	keySpan  keySpan
+type RunState struct {
+	File, At uint32 // numbers of the file and of the header block
+	Span     Span
 }
 
 // stateAt describes the index as of the position that the function gives, which
 // is called under the lock: all runs lie below it, all above it is in tables.
-func (x *keyIndex) stateAt(upTo func() int64) (st indexState, position int64) {
+func (x *Index) StateAt(upTo func() int64) (st State, position int64) {
 	x.mu.RLock()
 	position = upTo()
 	for _, f := range x.files {
-		st.files = append(st.files, indexFileState{number: f.number, blocks: f.blocks, stamp: f.stamp})
+		st.Files = append(st.Files, FileState{Number: f.number, Blocks: f.blocks, Stamp: f.stamp})
 	}
-	v := keyView{runs: x.runs, sealed: x.sealed, table: x.table}
+	v := view{runs: x.runs, sealed: x.sealed, table: x.table}
 	x.mu.RUnlock()
 	for _, r := range v.runs {
-		st.runs = append(st.runs, indexRunState{file: r.file.number, at: r.at, keySpan: r.keySpan})
+		st.Runs = append(st.Runs, RunState{File: r.file.number, At: r.at, Span: r.Span})
 	}
 	for _, t := range v.tables() {
-		if cut := t.upTo(position); cut.entries > 0 {
-			st.tables = append(st.tables, cut)
+		if cut := t.upTo(position); cut.Entries > 0 {
+			st.Tables = append(st.Tables, cut)
 		}
 	}
 	return st, position
@@ -262,37 +240,37 @@ func (x *keyIndex) stateAt(upTo func() int64) (st indexState, position int64) {
 
 // from leaves out what lies below the first position of the log. ok is false for
 // what no index can be.
-func (st indexState) from(first int64) (kept indexState, ok bool) {
+func (st State) from(first int64) (kept State, ok bool) {
 	blocks := make(map[uint32]uint32) // of each file
-	for i, f := range st.files {
-		if i > 0 && st.files[i-1].number+1 != f.number || f.blocks < 1 {
+	for i, f := range st.Files {
+		if i > 0 && st.Files[i-1].Number+1 != f.Number || f.Blocks < 1 {
 			return kept, false
 		}
-		blocks[f.number] = f.blocks
+		blocks[f.Number] = f.Blocks
 	}
 	last, lowest := int64(0), uint32(math.MaxUint32)
-	for _, r := range st.runs {
-		if r.keySpan.first <= last {
+	for _, r := range st.Runs {
+		if r.Span.First <= last {
 			return kept, false
 		}
-		last = r.keySpan.last
+		last = r.Span.Last
 		if last < first {
 			continue
 		}
-		if run := (keyRun{keySpan: r.keySpan, at: r.at}); !run.fits(blocks[r.file]) {
+		if run := (run{Span: r.Span, at: r.At}); !run.fits(blocks[r.File]) {
 			return kept, false
 		}
-		lowest = min(lowest, r.file)
-		kept.runs = append(kept.runs, r)
+		lowest = min(lowest, r.File)
+		kept.Runs = append(kept.Runs, r)
 	}
-	for i, f := range st.files {
-		if f.number >= lowest || i == len(st.files)-1 {
-			kept.files = append(kept.files, f)
+	for i, f := range st.Files {
+		if f.Number >= lowest || i == len(st.Files)-1 {
+			kept.Files = append(kept.Files, f)
 		}
 	}
-	for _, t := range st.tables {
-		if t.last >= first {
-			kept.tables = append(kept.tables, t)
+	for _, t := range st.Tables {
+		if t.Last >= first {
+			kept.Tables = append(kept.Tables, t)
 		}
 	}
 	return kept, true
@@ -301,7 +279,7 @@ func (st indexState) from(first int64) (kept indexState, ok bool) {
 // load takes over what a checkpoint describes, as far as it does not lie below
 // the first position of the log. ok is false when it is not all there; nothing
 // is changed then.
-func (x *keyIndex) load(st indexState, first int64) (ok bool, err error) {
+func (x *Index) Load(st State, first int64) (ok bool, err error) {
 	var files []*indexFile
 	defer func() {
 		if !ok {
@@ -314,7 +292,7 @@ func (x *keyIndex) load(st indexState, first int64) (ok bool, err error) {
 		return false, nil
 	}
 	ok = false
-	for _, fs := range st.files {
+	for _, fs := range st.Files {
 		f, there := x.openFile(fs)
 		if !there {
 			return false, nil
@@ -322,7 +300,7 @@ func (x *keyIndex) load(st indexState, first int64) (ok bool, err error) {
 		files = append(files, f)
 	}
 	for _, f := range files {
-		if err := x.disk.Truncate(f.file, int64(f.blocks)*blockSize); err != nil {
+		if err := x.FS.Truncate(f.file, int64(f.blocks)*vfs.BlockSize); err != nil {
 			return false, err
 		}
 	}
@@ -333,13 +311,13 @@ func (x *keyIndex) load(st indexState, first int64) (ok bool, err error) {
 
 // show takes over what a checkpoint describes for reading only. It reports
 // whether the files are those it was made with.
-func (x *keyIndex) show(st indexState, first int64) bool {
+func (x *Index) LoadReadOnly(st State, first int64) bool {
 	st, ok := st.from(first)
 	if !ok {
 		return false
 	}
 	var files []*indexFile
-	for _, fs := range st.files {
+	for _, fs := range st.Files {
 		f := x.fileOf(fs)
 		if !f.matches() {
 			return false
@@ -351,15 +329,15 @@ func (x *keyIndex) show(st indexState, first int64) bool {
 }
 
 // adopt makes the index what st says. files are those of st.
-func (x *keyIndex) adopt(st indexState, files []*indexFile) {
-	var runs []*keyRun
-	for _, r := range st.runs {
-		runs = append(runs, &keyRun{keySpan: r.keySpan, file: files[r.file-files[0].number], at: r.at})
+func (x *Index) adopt(st State, files []*indexFile) {
+	var runs []*run
+	for _, r := range st.Runs {
+		runs = append(runs, &run{Span: r.Span, file: files[r.File-files[0].number], at: r.At})
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.files, x.runs, x.sealed, x.table = files, runs, nil, keyTable{}
-	for i, t := range st.tables {
+	x.files, x.runs, x.sealed, x.table = files, runs, nil, Table{}
+	for i, t := range st.Tables {
 		if i > 0 {
 			x.sealLocked()
 		}
@@ -367,39 +345,39 @@ func (x *keyIndex) adopt(st indexState, files []*indexFile) {
 	}
 }
 
-func (x *keyIndex) fileOf(st indexFileState) *indexFile {
-	return &indexFile{number: st.number, stamp: st.stamp, blocks: st.blocks, listed: true, path: filepath.Join(x.dir, vfs.NumberedName(st.number))}
+func (x *Index) fileOf(st FileState) *indexFile {
+	return &indexFile{number: st.Number, stamp: st.Stamp, blocks: st.Blocks, listed: true, path: filepath.Join(x.Dir, vfs.NumberedName(st.Number))}
 }
 
 // openFile opens a file and compares it with what a checkpoint says.
-func (x *keyIndex) openFile(st indexFileState) (*indexFile, bool) {
+func (x *Index) openFile(st FileState) (*indexFile, bool) {
 	f := x.fileOf(st)
 	if !f.matches() {
 		return nil, false // rebuilt
 	}
 	var err error
-	f.file, err = x.disk.Open(f.path)
+	f.file, err = x.FS.Open(f.path)
 	return f, err == nil
 }
 
 // matches reports whether the file is there, as a checkpoint describes it.
 func (f *indexFile) matches() bool {
-	return f.blocks >= 1 && vfs.IsStamped(f.path, f.stampBlock(), int64(f.blocks)*blockSize)
+	return f.blocks >= 1 && vfs.IsStamped(f.path, f.stampBlock(), int64(f.blocks)*vfs.BlockSize)
 }
 
 // reset forgets everything and removes the files.
-func (x *keyIndex) reset() error {
-	err := x.close()
+func (x *Index) Reset() error {
+	err := x.Close()
 	x.mu.Lock()
-	x.files, x.runs, x.sealed, x.table = nil, nil, nil, keyTable{}
+	x.files, x.runs, x.sealed, x.table = nil, nil, nil, Table{}
 	x.mu.Unlock()
 	return errors.Join(err, x.removeOthers())
 }
 
 // removeOthers removes files with the name of an index file that are not in use.
-func (x *keyIndex) removeOthers() error { return vfs.RemoveNumbered(x.disk, x.dir, x.has) }
+func (x *Index) removeOthers() error { return vfs.RemoveNumbered(x.FS, x.Dir, x.has) }
 
-func (x *keyIndex) has(number uint32) bool {
+func (x *Index) has(number uint32) bool {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
 	n := len(x.files)
@@ -407,7 +385,7 @@ func (x *keyIndex) has(number uint32) bool {
 }
 
 // close lets the write handles go.
-func (x *keyIndex) close() error {
+func (x *Index) Close() error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	var errs []error
@@ -418,4 +396,17 @@ func (x *keyIndex) close() error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// roll starts a new file if the last one has at least limit blocks.
+func (x *Index) Roll(limit uint32) error {
+	x.mu.RLock()
+	n := len(x.files)
+	large := n > 0 && x.files[n-1].blocks >= limit
+	x.mu.RUnlock()
+	if !large {
+		return nil
+	}
+	_, _, err := x.fileFor(uint32(x.FileBlocks))
+	return err
 }
