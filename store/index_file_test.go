@@ -223,8 +223,8 @@ func TestCheckFindsEveryKindOfWrongIndex(t *testing.T) {
 			"entry too many":      {func(st *keyindex.State, x *keyindex.Table) { x.Add(x.Last, x.LastTime, []uint32{7}) }, "of the keys, not"},
 			"run missing":         {func(st *keyindex.State, x *keyindex.Table) { st.Runs = slices.Delete(st.Runs, 1, 2) }, "of the keys, not"},
 			"table missing":       {func(st *keyindex.State, x *keyindex.Table) { *x = keyindex.Table{} }, "of the keys, not"},
-			"run of other bounds": {func(st *keyindex.State, x *keyindex.Table) { st.Runs[len(st.Runs)-1].Span.Last++ }, "it is not the header"},
-			"run of another file": {func(st *keyindex.State, x *keyindex.Table) { st.Runs[0].File = st.Files[1].Number }, "it is not the header"},
+			"run of other bounds": {func(st *keyindex.State, x *keyindex.Table) { st.Runs[len(st.Runs)-1].Span.Last++ }, "not the header"},
+			"run of another file": {func(st *keyindex.State, x *keyindex.Table) { st.Runs[0].File = st.Files[1].Number }, "not the header"},
 		} {
 			copied := cfg
 			copied.Dir = copyDir(t, cfg.Dir)

@@ -15,12 +15,11 @@ import (
 
 const (
 	indexMagic = 0x504D514B // "PMQK"
-	// indexBlocks is the number of blocks that an index file of 64 MiB holds.
-	// The first is its stamp: magic 4, number 4, stamp 16 bytes, zeros.
+	// DefaultFileBlocks is the number of blocks in a file of 64 MiB. The first holds its stamp.
 	DefaultFileBlocks = 16384
 )
 
-// runScratch is the memory in which a run is made.
+// runScratch holds the buffers for encoding a run.
 type runScratch struct {
 	entries, spare []Entry
 	bytes          []byte
@@ -32,18 +31,17 @@ type indexFile struct {
 	stamp  vfs.Stamp
 	path   string
 
-	// Guarded by keyIndex.mu.
-	blocks uint32   // length: what is behind is not in use
+	// Guarded by Index.mu.
+	blocks uint32   // blocks in use
 	dirty  bool     // written to since the last sync
 	file   *os.File // for writing; nil once the file is full and synced
 
-	listed bool // its entry in the folder is synced. Owned by the janitor
+	listed bool // its directory entry is synced; used by Sync only
 }
 
 func (f *indexFile) stampBlock() []byte { return vfs.StampBlock(indexMagic, f.number, f.stamp) }
 
-// writeRun sorts a table and writes it behind the last run. It does not publish
-// it.
+// writeRun sorts a table and writes it after the last run. It does not publish the run.
 func (x *Index) writeRun(t *Table) (*run, error) {
 	m, ok := x.scratch.Get().(*runScratch)
 	if !ok {
@@ -51,8 +49,8 @@ func (x *Index) writeRun(t *Table) (*run, error) {
 	}
 	defer x.scratch.Put(m)
 	m.entries = slices.Grow(m.entries[:0], t.Entries)
-	for _, piece := range t.Chunks() {
-		m.entries = append(m.entries, piece...)
+	for _, chunk := range t.Chunks() {
+		m.entries = append(m.entries, chunk...)
 	}
 	m.spare = slices.Grow(m.spare[:0], len(m.entries))[:len(m.entries)]
 	var firstHashes []uint32
@@ -69,8 +67,8 @@ func (x *Index) writeRun(t *Table) (*run, error) {
 	return r, nil
 }
 
-// fileFor returns the file for a run of so many blocks, and where it begins. It
-// makes the next file when the last one has no room.
+// fileFor returns the file and first block for a new run. It creates the next file if the last
+// one has no room.
 func (x *Index) fileFor(blocks uint32) (*indexFile, uint32, error) {
 	x.mu.RLock()
 	var f *indexFile
@@ -112,9 +110,8 @@ func (x *Index) create(number uint32) (*indexFile, error) {
 	return f, nil
 }
 
-// sync makes all runs written so far durable, and closes the write handles of
-// files that are full. Only the janitor calls it, or whoever closes the store
-// after the janitor has ended.
+// Sync makes all written runs durable, and closes the write handles of full files. After a
+// failed fsync every call fails.
 func (x *Index) Sync() error {
 	err := x.syncErr
 	x.mu.Lock()
@@ -162,9 +159,9 @@ func (x *Index) closeFull() error {
 	return nil
 }
 
-// trim forgets what lies below the first position of the log and removes the
-// files that hold nothing else. A checkpoint may still name them: load expects
-// no file of what the log does not hold.
+// Trim drops the runs and tables that end before first, the first position of the log, and
+// removes the files that hold nothing else. A checkpoint may still list those files; Load does
+// not need them.
 func (x *Index) Trim(first int64) error {
 	x.mu.Lock()
 	n := sort.Search(len(x.runs), func(i int) bool { return x.runs[i].Last >= first })
@@ -198,27 +195,27 @@ func (x *Index) Trim(first int64) error {
 	return errors.Join(errs...)
 }
 
-// indexState is the key index as of one position.
+// State describes the index as of one position, for a checkpoint.
 type State struct {
 	Files  []FileState
 	Runs   []RunState
-	Tables []Table // in the order of their positions; the last is not full
+	Tables []Table // in order of position; all but the last are sealed
 }
 
-// indexFileState is what a checkpoint says about an index file.
+// FileState describes an index file.
 type FileState struct {
 	Number, Blocks uint32
 	Stamp          vfs.Stamp
 }
 
-// indexRunState is what a checkpoint says about a run.
+// RunState describes a run.
 type RunState struct {
 	File, At uint32 // numbers of the file and of the header block
 	Span     Span
 }
 
-// stateAt describes the index as of the position that the function gives, which
-// is called under the lock: all runs lie below it, all above it is in tables.
+// StateAt returns the state as of the position that upTo returns. It calls upTo under the lock,
+// so that no run extends beyond the position.
 func (x *Index) StateAt(upTo func() int64) (st State, position int64) {
 	x.mu.RLock()
 	position = upTo()
@@ -238,8 +235,7 @@ func (x *Index) StateAt(upTo func() int64) (st State, position int64) {
 	return st, position
 }
 
-// from leaves out what lies below the first position of the log. ok is false for
-// what no index can be.
+// from returns the state without what ends before first. ok is false if the state is invalid.
 func (st State) from(first int64) (kept State, ok bool) {
 	blocks := make(map[uint32]uint32) // of each file
 	for i, f := range st.Files {
@@ -276,9 +272,9 @@ func (st State) from(first int64) (kept State, ok bool) {
 	return kept, true
 }
 
-// load takes over what a checkpoint describes, as far as it does not lie below
-// the first position of the log. ok is false when it is not all there; nothing
-// is changed then.
+// Load restores the index from a checkpoint, without what ends before first, the first position
+// of the log. It truncates or removes file content that the state does not list. If the state is
+// invalid or does not match the files, it returns false and changes nothing.
 func (x *Index) Load(st State, first int64) (ok bool, err error) {
 	var files []*indexFile
 	defer func() {
@@ -293,8 +289,8 @@ func (x *Index) Load(st State, first int64) (ok bool, err error) {
 	}
 	ok = false
 	for _, fs := range st.Files {
-		f, there := x.openFile(fs)
-		if !there {
+		f, found := x.openFile(fs)
+		if !found {
 			return false, nil
 		}
 		files = append(files, f)
@@ -305,12 +301,11 @@ func (x *Index) Load(st State, first int64) (ok bool, err error) {
 		}
 	}
 	x.adopt(st, files)
-	ok = true // close lets the handles go
+	ok = true // from here on Close releases the handles
 	return ok, errors.Join(x.removeOthers(), x.closeFull())
 }
 
-// show takes over what a checkpoint describes for reading only. It reports
-// whether the files are those it was made with.
+// LoadReadOnly is Load without changes to the files. The index must not be written afterwards.
 func (x *Index) LoadReadOnly(st State, first int64) bool {
 	st, ok := st.from(first)
 	if !ok {
@@ -328,7 +323,7 @@ func (x *Index) LoadReadOnly(st State, first int64) bool {
 	return true
 }
 
-// adopt makes the index what st says. files are those of st.
+// adopt replaces the content of the index by st, whose files are given.
 func (x *Index) adopt(st State, files []*indexFile) {
 	var runs []*run
 	for _, r := range st.Runs {
@@ -349,23 +344,23 @@ func (x *Index) fileOf(st FileState) *indexFile {
 	return &indexFile{number: st.Number, stamp: st.Stamp, blocks: st.Blocks, listed: true, path: filepath.Join(x.Dir, vfs.NumberedName(st.Number))}
 }
 
-// openFile opens a file and compares it with what a checkpoint says.
+// openFile opens a file for writing if it matches the checkpoint.
 func (x *Index) openFile(st FileState) (*indexFile, bool) {
 	f := x.fileOf(st)
 	if !f.matches() {
-		return nil, false // rebuilt
+		return nil, false // the store rebuilds the index
 	}
 	var err error
 	f.file, err = x.FS.Open(f.path)
 	return f, err == nil
 }
 
-// matches reports whether the file is there, as a checkpoint describes it.
+// matches reports whether the file exists with the expected stamp and at least its size.
 func (f *indexFile) matches() bool {
 	return f.blocks >= 1 && vfs.IsStamped(f.path, f.stampBlock(), int64(f.blocks)*vfs.BlockSize)
 }
 
-// reset forgets everything and removes the files.
+// Reset empties the index and removes its files.
 func (x *Index) Reset() error {
 	err := x.Close()
 	x.mu.Lock()
@@ -374,7 +369,7 @@ func (x *Index) Reset() error {
 	return errors.Join(err, x.removeOthers())
 }
 
-// removeOthers removes files with the name of an index file that are not in use.
+// removeOthers removes the numbered files that are not in use.
 func (x *Index) removeOthers() error { return vfs.RemoveNumbered(x.FS, x.Dir, x.has) }
 
 func (x *Index) has(number uint32) bool {
@@ -384,7 +379,7 @@ func (x *Index) has(number uint32) bool {
 	return n > 0 && number >= x.files[0].number && number <= x.files[n-1].number
 }
 
-// close lets the write handles go.
+// Close closes the write handles.
 func (x *Index) Close() error {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -398,7 +393,7 @@ func (x *Index) Close() error {
 	return errors.Join(errs...)
 }
 
-// roll starts a new file if the last one has at least limit blocks.
+// Roll starts a new file if the last one has at least limit blocks.
 func (x *Index) Roll(limit uint32) error {
 	x.mu.RLock()
 	n := len(x.files)

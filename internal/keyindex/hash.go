@@ -2,24 +2,22 @@ package keyindex
 
 import "unicode/utf8"
 
-// topicHash is the hash of "topic#", with which the hash of each key begins.
-func TopicHash(topic string) uint32 { return hashOn(hashOn(0, topic), "#") }
+// TopicHash returns the hash of "topic#", the prefix for [KeyHash].
+func TopicHash(topic string) uint32 { return extendHash(extendHash(0, topic), "#") }
 
-// keyHash goes on from a topicHash and returns what a key is indexed by, which
-// is never negative as a signed number. Java: IndexService.buildKey and
-// IndexFile.indexKeyHashMethod.
+// KeyHash returns the hash of "topic#key", which has 31 bits. topic is a [TopicHash]. Java:
+// IndexService.buildKey and IndexFile.indexKeyHashMethod.
 func KeyHash(topic uint32, key string) uint32 {
-	h := int32(hashOn(topic, key))
+	h := int32(extendHash(topic, key))
 	if h < 0 {
 		h = -h
 	}
-	return uint32(max(h, 0)) // the smallest number has no absolute value
+	return uint32(max(h, 0)) // math.MinInt32 has no absolute value
 }
 
-// hashOn goes on with Java's String.hashCode over a text: 31-based over its
-// UTF-16 code units.
-func hashOn(h uint32, s string) uint32 {
-	// Four at a time: one multiplication would have to wait for the other.
+// extendHash continues Java's String.hashCode over s: base 31, over UTF-16 code units.
+func extendHash(h uint32, s string) uint32 {
+	// Four bytes per step, so that the multiplications do not depend on each other.
 	for len(s) >= 4 && (s[0]|s[1]|s[2]|s[3]) < utf8.RuneSelf {
 		h = h*(31*31*31*31) + uint32(s[0])*(31*31*31) + uint32(s[1])*(31*31) + uint32(s[2])*31 + uint32(s[3])
 		s = s[4:]
@@ -45,9 +43,8 @@ func hashRunes(h uint32, s string) uint32 {
 	return h
 }
 
-// sortByHash sorts entries by hash and keeps the order of those of one hash. It
-// uses spare, which is as long, and returns the one of both that holds the
-// result.
+// sortByHash is a stable radix sort. spare is a buffer of the same length. The result is in one
+// of the two slices, which it returns.
 func sortByHash(entries, spare []Entry) []Entry {
 	const digit = 11 // bits; a hash has 31
 	for shift := 0; shift < 32; shift += digit {

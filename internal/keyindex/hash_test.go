@@ -43,9 +43,9 @@ func TestKeyHashGoesOnFromAnyPrefix(t *testing.T) {
 		}
 		cut := rng.IntN(len(text) + 1)
 		a, b := string(text[:cut]), string(text[cut:])
-		require.Equal(t, uint32(message.TagHash(a+b)), hashOn(hashOn(0, a), b), "%q and %q", a, b)
+		require.Equal(t, uint32(message.TagHash(a+b)), extendHash(extendHash(0, a), b), "%q and %q", a, b)
 	}
-	assert.Equal(t, uint32(message.TagHash("abcd\xffe")), hashOn(0, "abcd\xffe"), "no UTF-8")
+	assert.Equal(t, uint32(message.TagHash("abcd\xffe")), extendHash(0, "abcd\xffe"), "no UTF-8")
 }
 
 func TestSortByHashKeepsTheOrderOfEqualHashes(t *testing.T) {

@@ -11,33 +11,31 @@ import (
 )
 
 const (
-	// tableEntries is the number of entries that fills a table.
+	// DefaultTableEntries is the number of entries that fills a table.
 	DefaultTableEntries = 64 << 10
-	// firstChunk and maxChunk are the entries of the first piece of a table's
-	// memory and of the largest; each is eight times the one before.
+	// A table's memory grows in chunks from firstChunk to maxChunk entries, by a factor of eight.
 	firstChunk = 32
 	maxChunk   = 4096
 )
 
-// keyEntry is an entry of a table or run. Position and time count from those of
-// the first entry, in milliseconds.
+// Entry is one key of a record. Position and Time (milliseconds) are relative to the start of
+// the [Span] that contains it.
 type Entry struct {
 	Hash, Position, Time uint32
 }
 
-// Span is what a table or run covers. It holds something if entries is not 0.
+// Span is the range of the log that a table or run covers. It is empty if Entries is 0.
 type Span struct {
 	Entries             int
 	First, Last         int64 // positions
 	FirstTime, LastTime int64 // store times, milliseconds
 }
 
-// keyTable is a table of the index. Its entries are in the order of their
-// positions. The arrays behind chunks and tail only grow: a copy of the struct
-// stays as it is.
+// Table holds entries in memory, in order of position. Its arrays are only appended to, so a
+// copy of the struct is an immutable snapshot.
 type Table struct {
 	Span
-	chunks [][]Entry // full ones
+	chunks [][]Entry // full
 	tail   []Entry
 }
 
@@ -48,12 +46,12 @@ func NewTable(first, firstTime int64, entries []Entry) Table {
 	return Table{Span: span, chunks: [][]Entry{entries}}
 }
 
-// fits reports whether the entries of a record can be told from the first.
+// fits reports whether a position and time can be stored relative to the table's first ones.
 func (t *Table) fits(position, time int64) bool {
 	return t.Entries == 0 || time >= t.FirstTime && time-t.FirstTime <= math.MaxUint32 && position-t.First <= math.MaxUint32
 }
 
-// add appends the entries of a record.
+// Add appends the entries of a record.
 func (t *Table) Add(position, time int64, hashes []uint32) {
 	if t.Entries == 0 {
 		t.First, t.FirstTime = position, time
@@ -73,7 +71,7 @@ func (t *Table) Add(position, time int64, hashes []uint32) {
 	}
 }
 
-// pieces are the entries in order.
+// Chunks returns the entries in order. They share memory with the table.
 func (t *Table) Chunks() [][]Entry {
 	if len(t.tail) == 0 {
 		return t.chunks
@@ -81,20 +79,20 @@ func (t *Table) Chunks() [][]Entry {
 	return append(slices.Clip(t.chunks), t.tail)
 }
 
-// upTo cuts the table behind a position.
+// upTo returns the table without the entries after a position.
 func (t Table) upTo(position int64) Table {
 	if t.Entries == 0 || position >= t.Last {
 		return t
 	}
 	cut := Table{Span: Span{First: t.First, FirstTime: t.FirstTime}}
-	for _, piece := range t.Chunks() {
-		n := sort.Search(len(piece), func(i int) bool { return t.First+int64(piece[i].Position) > position })
+	for _, chunk := range t.Chunks() {
+		n := sort.Search(len(chunk), func(i int) bool { return t.First+int64(chunk[i].Position) > position })
 		if n == 0 {
 			break
 		}
 		cut.Entries += n
-		cut.Last, cut.LastTime = t.First+int64(piece[n-1].Position), t.FirstTime+int64(piece[n-1].Time)
-		cut.chunks = append(cut.chunks, piece[:n])
+		cut.Last, cut.LastTime = t.First+int64(chunk[n-1].Position), t.FirstTime+int64(chunk[n-1].Time)
+		cut.chunks = append(cut.chunks, chunk[:n])
 	}
 	return cut
 }
@@ -145,7 +143,7 @@ func (x *Index) AddBatch(first, time int64, hashes []uint32, n int, keys func(i 
 	return sealed
 }
 
-// add indexes one record.
+// Add indexes one record. It reports whether it sealed a table.
 func (x *Index) Add(position, time int64, hashes []uint32) (sealed bool) {
 	if len(hashes) == 0 {
 		return false
@@ -174,12 +172,11 @@ func (x *Index) sealLocked() {
 	x.sealed = append(x.sealed, &full)
 	x.table = Table{}
 	if len(full.chunks) > 0 {
-		x.table.tail = make([]Entry, 0, min(maxChunk, x.TableEntries)) // it will fill up, too
+		x.table.tail = make([]Entry, 0, min(maxChunk, x.TableEntries)) // the next table is likely to fill too
 	}
 }
 
-// keyView is what a reader took from the index under its lock. Positions ascend
-// from runs over sealed to table.
+// view is a snapshot of the index for a reader.
 type view struct {
 	runs   []*run
 	sealed []*Table
@@ -192,7 +189,7 @@ func (x *Index) view() view {
 	return view{runs: x.runs, sealed: x.sealed, table: x.table}
 }
 
-// tables are the tables of the view, oldest first.
+// tables returns the tables that have entries, oldest first.
 func (v *view) tables() []*Table {
 	if v.table.Entries == 0 {
 		return v.sealed
@@ -200,7 +197,7 @@ func (v *view) tables() []*Table {
 	return append(slices.Clip(v.sealed), &v.table)
 }
 
-// writable is the oldest sealed table if it ends at or below a position.
+// writable returns the oldest sealed table if it ends at or before limit, and otherwise nil.
 func (x *Index) writable(limit int64) *Table {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
@@ -210,10 +207,10 @@ func (x *Index) writable(limit int64) *Table {
 	return nil
 }
 
-// flush writes the sealed tables up to a position as runs, unless ending tells
-// it to give up. Only one goroutine at a time calls it.
-func (x *Index) Flush(limit int64, ending func() bool) error {
-	for !ending() {
+// Flush writes the sealed tables that end at or before limit as runs, without syncing them.
+// It returns early when stop returns true.
+func (x *Index) Flush(limit int64, stop func() bool) error {
+	for !stop() {
 		t := x.writable(limit)
 		if t == nil {
 			return nil
@@ -226,13 +223,13 @@ func (x *Index) Flush(limit int64, ending func() bool) error {
 		r.file.blocks += r.blocks()
 		r.file.dirty = true
 		x.runs = append(x.runs, r)
-		x.sealed = slices.Clone(x.sealed[1:]) // the array would keep the table
+		x.sealed = slices.Clone(x.sealed[1:]) // reslicing would keep the table in memory
 		x.mu.Unlock()
 	}
 	return nil
 }
 
-// unwritten is the number of sealed tables.
+// Unwritten returns the number of sealed tables in memory.
 func (x *Index) Unwritten() int {
 	x.mu.RLock()
 	defer x.mu.RUnlock()

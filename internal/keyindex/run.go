@@ -14,54 +14,53 @@ import (
 	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
-// A run is a table on disk, sorted by hash, then position. All numbers are big
-// endian; what is not used is zero.
+// A run is a table on disk, sorted by hash, then position. Numbers are big-endian, sizes are
+// in bytes, and unused bytes are zero.
 //
 //	header block   magic 4, version 4, entries 4, 0 4, first position 8, last
 //	               position 8, first time 8, last time 8, the first hash of each
 //	               data block 4 each, CRC 4 at the end of the block
 //	data block     CRC 4, number in the run from 0 4, first position of the run 8,
-//	               340 entries: hash 4, position 4, time 4; the latter two count
-//	               from the first of the run, times in milliseconds
+//	               340 entries: hash 4, position 4, time 4; position and time
+//	               (milliseconds) are relative to the first of the run
 //
-// A checksum is the CRC-32C of all other bytes of the block. The data blocks say
-// which run they are of, so an old block in place of a new one is found out.
+// A checksum is the CRC-32C of all other bytes of the block. Each data block identifies its
+// run, so a stale block is detected.
 const (
 	runMagic   = 0x504D5152 // "PMQR"
 	runVersion = 1
 	runFixed   = 48 // bytes before the hashes
 
+	// EntrySize is the size of an encoded Entry, in bytes.
 	EntrySize       = 12
 	runBlockHeader  = 16
 	runBlockEntries = (vfs.BlockSize - runBlockHeader) / EntrySize
-	// maxRunBlocks is the most data blocks whose first hashes a header holds.
+	// maxRunBlocks is the number of hashes that fit in a header block.
 	maxRunBlocks = (vfs.BlockSize - runFixed - 4) / 4
 )
 
-// keyRun is a run of the index. It is not changed, but for firstHashes.
+// run describes a run in a file. Only firstHashes changes.
 type run struct {
 	Span
 	file *indexFile
 	at   uint32 // number of its header block in the file
 
-	// firstHashes are the first hashes of its data blocks: set when it is written,
-	// or by its first reader.
+	// firstHashes has the first hash of each data block. The writer or the first reader sets it.
 	firstHashes atomic.Pointer[[]uint32]
 }
 
-// dataBlocks is the number of data blocks of so many entries.
+// dataBlocks returns the number of data blocks for a number of entries.
 func dataBlocks(entries int) int { return (entries + runBlockEntries - 1) / runBlockEntries }
 
-// blocks is the number of blocks, with the header.
+// blocks returns the number of blocks, including the header.
 func (r *run) blocks() uint32 { return uint32(1 + dataBlocks(r.Entries)) }
 
-// inBlock is the number of entries in a data block.
+// inBlock returns the number of entries in a data block.
 func (r *run) inBlock(block int) int {
 	return min(runBlockEntries, r.Entries-block*runBlockEntries)
 }
 
-// fits reports whether what a checkpoint says of a run can be one that lies
-// within so many blocks.
+// fits reports whether the run is valid and ends within a file of the given length.
 func (r *run) fits(blocks uint32) bool {
 	return r.Entries > 0 && r.Entries <= maxRunBlocks*runBlockEntries &&
 		0 < r.First && r.First <= r.Last && r.Last-r.First <= math.MaxUint32 &&
@@ -69,7 +68,7 @@ func (r *run) fits(blocks uint32) bool {
 		r.at >= 1 && uint64(r.at)+uint64(r.blocks()) <= uint64(blocks)
 }
 
-// appendRun appends the blocks of a run and returns the first hashes, too.
+// appendRun appends the blocks of a run. It also returns the first hash of each data block.
 func appendRun(dst []byte, s Span, sorted []Entry) (blocks []byte, firstHashes []uint32) {
 	be := binary.BigEndian
 	start := len(dst)
@@ -94,9 +93,9 @@ func appendRun(dst []byte, s Span, sorted []Entry) (blocks []byte, firstHashes [
 		dst = be.AppendUint32(dst, 0)
 		dst = be.AppendUint32(dst, n)
 		dst = be.AppendUint64(dst, uint64(s.First))
-		some := sorted[:min(len(sorted), runBlockEntries)]
-		sorted = sorted[len(some):]
-		for _, e := range some {
+		entries := sorted[:min(len(sorted), runBlockEntries)]
+		sorted = sorted[len(entries):]
+		for _, e := range entries {
 			dst = be.AppendUint32(dst, e.Hash)
 			dst = be.AppendUint32(dst, e.Position)
 			dst = be.AppendUint32(dst, e.Time)
@@ -107,7 +106,7 @@ func appendRun(dst []byte, s Span, sorted []Entry) (blocks []byte, firstHashes [
 	return dst, firstHashes
 }
 
-// parseRunHeader reads a header block. ok is false when it is not one.
+// parseRunHeader decodes a header block. ok is false if it is invalid.
 func parseRunHeader(b []byte) (s Span, firstHashes []uint32, ok bool) {
 	be := binary.BigEndian
 	if len(b) != vfs.BlockSize || be.Uint32(b) != runMagic || be.Uint32(b[4:]) != runVersion ||
@@ -139,25 +138,25 @@ func (b runBlock) entry(i int) Entry {
 	return Entry{Hash: be.Uint32(at), Position: be.Uint32(at[4:]), Time: be.Uint32(at[8:])}
 }
 
-// read fills b with a block of the run: 0 is its header.
+// read fills b with a block of the run. Block 0 is the header.
 func (r *run) read(fd io.ReaderAt, block uint32, b []byte) error {
 	if _, err := fd.ReadAt(b, int64(r.at+block)*vfs.BlockSize); err != nil {
 		if errors.Is(err, io.EOF) {
-			return r.corrupt(block, "the file ends before it")
+			return r.corrupt(block, "the file is too short")
 		}
 		return fmt.Errorf("store: read key index %s: %w", r.file.path, err)
 	}
 	return nil
 }
 
-// damaged makes an error for a block of the run that is not what was written.
-func (r *run) corrupt(block uint32, what string) error {
-	return fmt.Errorf("%w file %s, block %d: %s; it is rebuilt from the commit log when the store is opened next",
-		ErrCorrupt, r.file.path, r.at+block, what)
+// corrupt returns the [ErrCorrupt] for a block of the run.
+func (r *run) corrupt(block uint32, reason string) error {
+	return fmt.Errorf("%w file %s, block %d: %s; the next start rebuilds the index from the commit log",
+		ErrCorrupt, r.file.path, r.at+block, reason)
 }
 
-// firstHashesOf returns the first hashes of the data blocks. It reads the header with
-// the help of b when they are not known.
+// loadFirstHashes returns the first hash of each data block. If they are not cached, it reads
+// the header into b.
 func (r *run) loadFirstHashes(fd io.ReaderAt, b []byte) ([]uint32, error) {
 	if f := r.firstHashes.Load(); f != nil {
 		return *f, nil
@@ -167,7 +166,7 @@ func (r *run) loadFirstHashes(fd io.ReaderAt, b []byte) ([]uint32, error) {
 	}
 	s, firstHashes, ok := parseRunHeader(b)
 	if !ok || s != r.Span {
-		return nil, r.corrupt(0, fmt.Sprintf("it is not the header of the run of positions %d to %d", r.First, r.Last))
+		return nil, r.corrupt(0, fmt.Sprintf("not the header of the run of positions %d to %d", r.First, r.Last))
 	}
 	r.firstHashes.Store(&firstHashes)
 	return firstHashes, nil
@@ -181,20 +180,20 @@ func (r *run) block(fd io.ReaderAt, block int, b []byte) (runBlock, error) {
 	}
 	be := binary.BigEndian
 	if be.Uint32(b) != checksum(b[4:]) || be.Uint32(b[4:]) != uint32(block) || int64(be.Uint64(b[8:])) != r.First {
-		return nil, r.corrupt(at, fmt.Sprintf("it is not the one written for the run of positions %d to %d", r.First, r.Last))
+		return nil, r.corrupt(at, fmt.Sprintf("not a data block of the run of positions %d to %d", r.First, r.Last))
 	}
 	return b, nil
 }
 
-// find calls yield for each entry of a hash, newest first, until it returns
-// false. b is room for one block.
+// find calls yield for each entry with a hash, newest first, until yield returns false. b is a
+// buffer of one block.
 func (r *run) find(fd io.ReaderAt, hash uint32, b []byte, yield func(Entry) bool) error {
 	firstHashes, err := r.loadFirstHashes(fd, b)
 	if err != nil {
 		return err
 	}
-	// The last block that begins with the hash or a smaller one has the newest
-	// entry. Others lie in those before as long as they begin with it.
+	// The newest entry is in the last block that begins with the hash or a smaller one. Older
+	// entries continue in the previous block as long as a block begins with the hash.
 	for i := sort.Search(len(firstHashes), func(i int) bool { return firstHashes[i] > hash }) - 1; i >= 0; i-- {
 		block, err := r.block(fd, i, b)
 		if err != nil {

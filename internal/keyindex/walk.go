@@ -32,8 +32,7 @@ func (w *Walker) Next() uint32 {
 	return hash
 }
 
-// peek returns the position and store time of the next entry; ok is false
-// behind the last one.
+// Peek returns the position and store time of the next entry. ok is false after the last one.
 func (w *Walker) Peek() (position, time int64, ok bool, err error) {
 	for len(w.rest) == 0 {
 		switch {
@@ -74,10 +73,10 @@ func (x *Index) readRun(r *run) ([]Entry, error) {
 	}
 	s, firstHashes, ok := parseRunHeader(b)
 	if !ok || s != r.Span {
-		return nil, r.corrupt(0, "it is not the header that was written")
+		return nil, r.corrupt(0, "not the header that was written")
 	}
 	entries := make([]Entry, 0, r.Entries)
-	top := uint32(0) // position of the last record from the first one
+	top := uint32(0) // highest relative position
 	for i := range firstHashes {
 		block, err := r.block(fd, i, b)
 		if err != nil {
@@ -87,14 +86,14 @@ func (x *Index) readRun(r *run) ([]Entry, error) {
 			e := block.entry(j)
 			if n := len(entries); j == 0 && e.Hash != firstHashes[i] ||
 				n > 0 && (e.Hash < entries[n-1].Hash || e.Hash == entries[n-1].Hash && e.Position < entries[n-1].Position) {
-				return nil, r.corrupt(uint32(i)+1, "its entries are not in order")
+				return nil, r.corrupt(uint32(i)+1, "the entries are not sorted")
 			}
 			entries = append(entries, e)
 			top = max(top, e.Position)
 		}
 	}
 	if r.First+int64(top) != r.Last {
-		return nil, r.corrupt(0, "it covers other positions than its entries")
+		return nil, r.corrupt(0, "the positions in the header differ from those of the entries")
 	}
 	return entries, nil
 }

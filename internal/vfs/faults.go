@@ -7,62 +7,54 @@ import (
 	"time"
 )
 
-// Disk does to a store, and to other files, what a bad disk does, for tests of what depends on it: it
-// is slow, or full, or holds still as for a process that is stopped. The zero value
-// does nothing. Put it into [Config].Disk; it may serve one store after the other.
-// Safe for concurrent use. A nil *Disk is a good disk, too.
+// Faults makes a disk slow, full or paused. The zero value has no faults. So has a nil pointer,
+// on which none can be set. Safe for concurrent use.
 type Faults struct {
-	state atomic.Pointer[faultState] // nil: nothing is wrong
+	state atomic.Pointer[faultState] // nil = no fault
 
 	mu sync.Mutex // serialises changes of state
 }
 
-// faultState is what is wrong. Immutable.
+// faultState is an immutable set of faults.
 type faultState struct {
-	slow       time.Duration
-	full       bool
-	held, left bool
-	changed    chan struct{} // closed when another state has taken its place
+	slow            time.Duration
+	full            bool
+	held, abandoned bool
+	changed         chan struct{} // closed when the state is replaced
 }
 
-// Slow makes each write to the log, and each fsync of it, take that much longer.
-// One write carries what many appends had to say, as always. 0 ends it, for what is
-// under way, too.
+// Slow sets the duration of Delay. 0 also ends the delays in progress.
 func (d *Faults) Slow(perOperation time.Duration) {
 	d.change(func(s *faultState) { s.slow = max(perOperation, 0) })
 }
 
-// Full makes whatever needs space fail as a full disk does, and Config.FreeBytes
-// count as 0. What is stored can be read and synced. With false there is space
-// again; the store finds out as it always does.
+// Full sets whether CheckSpace fails.
 func (d *Faults) Full(full bool) { d.change(func(s *faultState) { s.full = full }) }
 
-// Hold keeps a store from writing and syncing until Release. What waits for either
-// waits, as long as it may: an append with SyncFlush for Config.FlushTimeout.
-func (d *Faults) Hold() { d.change(func(s *faultState) { s.held, s.left = true, false }) }
+// Hold blocks writes and syncs until Release.
+func (d *Faults) Hold() { d.change(func(s *faultState) { s.held, s.abandoned = true, false }) }
 
 // Release ends Hold and Abandon.
-func (d *Faults) Release() { d.change(func(s *faultState) { s.held, s.left = false, false }) }
+func (d *Faults) Release() { d.change(func(s *faultState) { s.held, s.abandoned = false, false }) }
 
-// Abandon is for who is about to end the store: what waits to be written is, and
-// no write or fsync is slow any more, so that nobody has to be waited for; but after
-// Hold nothing is synced before Close does.
-func (d *Faults) Abandon() { d.change(func(s *faultState) { s.left = true }) }
+// Abandon prepares a shutdown: it ends all delays and lets AwaitWrite return. AwaitRelease
+// still blocks after Hold.
+func (d *Faults) Abandon() { d.change(func(s *faultState) { s.abandoned = true }) }
 
 func (d *Faults) change(edit func(*faultState)) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	old := d.state.Load()
-	var now faultState
+	var next faultState
 	if old != nil {
-		now = *old
+		next = *old
 	}
-	edit(&now)
-	now.changed = make(chan struct{})
-	if now.slow == 0 && !now.full && !now.held && !now.left {
+	edit(&next)
+	next.changed = make(chan struct{})
+	if next.slow == 0 && !next.full && !next.held && !next.abandoned {
 		d.state.Store(nil)
 	} else {
-		d.state.Store(&now)
+		d.state.Store(&next)
 	}
 	if old != nil {
 		close(old.changed)
@@ -76,15 +68,15 @@ func (d *Faults) load() *faultState {
 	return d.state.Load()
 }
 
-// admit waits until something may be written.
+// AwaitWrite blocks after Hold, until Release or Abandon.
 func (d *Faults) AwaitWrite() {
-	for s := d.load(); s != nil && s.held && !s.left; s = d.load() {
+	for s := d.load(); s != nil && s.held && !s.abandoned; s = d.load() {
 		<-s.changed
 	}
 }
 
-// ready waits until something may be done that nobody waits for. It is false when
-// stop was closed meanwhile.
+// AwaitRelease blocks background work after Hold, until Release. It returns false if stop is
+// closed first.
 func (d *Faults) AwaitRelease(stop <-chan struct{}) bool {
 	for s := d.load(); s != nil && s.held; s = d.load() {
 		select {
@@ -96,13 +88,13 @@ func (d *Faults) AwaitRelease(stop <-chan struct{}) bool {
 	return true
 }
 
-// delay takes as long as one operation takes longer.
+// Delay sleeps for the time that Slow has set.
 func (d *Faults) Delay() {
 	s := d.load()
 	if s == nil {
 		return
 	}
-	for begin := time.Now(); s != nil && !s.left; s = d.load() {
+	for begin := time.Now(); s != nil && !s.abandoned; s = d.load() {
 		rest := s.slow - time.Since(begin)
 		if rest <= 0 {
 			return
@@ -116,22 +108,20 @@ func (d *Faults) Delay() {
 	}
 }
 
-// BeforeWrite is for files on the disk that are not the store's: it takes what a write
-// takes longer, and says what one says, nil while the disk is not full. After Hold it
-// waits for Release or Abandon.
+// BeforeWrite applies all faults to a write of a file.
 func (d *Faults) BeforeWrite(path string) error {
 	d.AwaitWrite()
 	d.Delay()
 	return d.CheckSpace("write", path)
 }
 
-// BeforeSync is the same for a sync, which is never short of space.
+// BeforeSync applies all faults to a sync, which needs no space.
 func (d *Faults) BeforeSync() {
 	d.AwaitWrite()
 	d.Delay()
 }
 
-// space is the error of an operation that needs space, when there is none.
+// CheckSpace returns an error that wraps [ErrNoSpace] while the disk is full.
 func (d *Faults) CheckSpace(op, path string) error {
 	if s := d.load(); s != nil && s.full {
 		return &fs.PathError{Op: op, Path: path, Err: ErrNoSpace}

@@ -9,6 +9,9 @@ import (
 	"slices"
 )
 
+// FS creates, replaces, removes and syncs files. Every change to a server's directory must go
+// through it, or be reported with Track, so that its Tracker is complete. Copies share the
+// Tracker. Safe for concurrent use.
 type FS struct {
 	// SyncFile makes the content of a file durable, and SyncDir the entries of a directory.
 	SyncFile func(*os.File) error
@@ -20,26 +23,26 @@ type FS struct {
 	Tracker *Tracker
 }
 
-// durable asks the operating system.
+// Durable returns an FS that calls fsync.
 func Durable() FS { return FS{SyncFile: (*os.File).Sync, SyncDir: SyncDir} }
 
-// volatile does nothing, for throwaway stores.
+// Volatile returns an FS that never calls fsync, for ephemeral data.
 func Volatile() FS {
 	return FS{SyncFile: func(*os.File) error { return nil }, SyncDir: func(string) error { return nil }}
 }
 
-// recorded is d with a tracker of what it has made durable. Its price is a look
-// at the length of a file for each fsync.
+// Tracked returns a copy of d that records its syncs in d.Tracker, or in a new Tracker if d
+// has none. Each sync of a file then also costs a stat.
 func (d FS) Tracked() FS {
-	l := d.Tracker
-	if l == nil {
-		l = NewTracker()
+	tracker := d.Tracker
+	if tracker == nil {
+		tracker = NewTracker()
 	}
 	return FS{
-		Tracker:     l,
+		Tracker:     tracker,
 		BeforeWrite: d.BeforeWrite,
 		SyncFile: func(f *os.File) error {
-			// Before the fsync: what is written meanwhile may not be covered.
+			// The size is read first, because fsync may not cover concurrent writes.
 			info, err := f.Stat()
 			if err != nil {
 				return err
@@ -47,22 +50,22 @@ func (d FS) Tracked() FS {
 			if err := d.SyncFile(f); err != nil {
 				return err
 			}
-			l.fileSynced(f.Name(), info.Size())
+			tracker.fileSynced(f.Name(), info.Size())
 			return nil
 		},
 		SyncDir: func(path string) error {
-			names := l.unsyncedNames(path)
+			names := tracker.unsyncedNames(path)
 			if err := d.SyncDir(path); err != nil {
 				return err
 			}
-			l.dirSynced(path, names)
+			tracker.dirSynced(path, names)
 			return nil
 		},
 	}
 }
 
-// create makes an empty file, or empties the one there is, for reading and
-// writing. Neither its bytes nor its name are durable.
+// Create creates or truncates a file and opens it for reading and writing. Neither its content
+// nor its name is durable.
 func (d FS) Create(path string) (*os.File, error) {
 	if err := d.beforeWrite("open", path); err != nil {
 		return nil, err
@@ -74,8 +77,8 @@ func (d FS) Create(path string) (*os.File, error) {
 	return f, err
 }
 
-// open opens a file that is there for reading and writing. What it holds now is
-// taken for durable, unless its last fsync has said otherwise.
+// Open opens an existing file for reading and writing. Its content counts as durable unless the
+// Tracker already knows the file.
 func (d FS) Open(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil || d.Tracker == nil {
@@ -89,7 +92,7 @@ func (d FS) Open(path string) (*os.File, error) {
 	return f, nil
 }
 
-// truncate cuts a file. What is written behind its new end is not durable.
+// Truncate sets the size of a file. Later writes after the new end are not durable until synced.
 func (d FS) Truncate(f *os.File, size int64) error {
 	if d.Tracker != nil {
 		d.Tracker.truncated(f.Name(), size)
@@ -100,8 +103,7 @@ func (d FS) Truncate(f *os.File, size int64) error {
 	return f.Truncate(size)
 }
 
-// overwrite writes a piece of a file in place of what is there. The caller syncs
-// the file before anybody else does.
+// Overwrite replaces existing bytes of a file. The caller must perform the file's next sync.
 func (d FS) Overwrite(f *os.File, b []byte, at int64) error {
 	if d.Tracker != nil {
 		old := make([]byte, len(b))
@@ -113,7 +115,7 @@ func (d FS) Overwrite(f *os.File, b []byte, at int64) error {
 	return d.WriteAt(f, b, at)
 }
 
-// write writes to a file.
+// WriteAt writes to a file. The Tracker does not restore bytes that it replaces; see Overwrite.
 func (d FS) WriteAt(f *os.File, b []byte, at int64) error {
 	if err := d.beforeWrite("write", f.Name()); err != nil {
 		return err
@@ -122,7 +124,7 @@ func (d FS) WriteAt(f *os.File, b []byte, at int64) error {
 	return err
 }
 
-// makeDir makes a folder, unless it is there. Its name is not durable.
+// Mkdir creates a directory unless it exists. Its name is not durable.
 func (d FS) Mkdir(path string) error {
 	if err := d.beforeWrite("mkdir", path); err != nil {
 		if _, missing := os.Stat(path); missing != nil {
@@ -139,32 +141,32 @@ func (d FS) Mkdir(path string) error {
 	return err
 }
 
-// makeDirs makes a folder and those above it that are missing, from the top, and
-// makes the entry of each in its parent durable. dir is a clean path.
+// MkdirAll creates a directory and its missing parents, and makes their names durable. dir must
+// be a clean path.
 func (d FS) MkdirAll(dir string, perm fs.FileMode) error {
 	var missing []string
 	for at := dir; ; at = filepath.Dir(at) {
 		if _, err := os.Stat(at); !errors.Is(err, fs.ErrNotExist) {
-			break // there, or MkdirAll knows better what is wrong
+			break // it exists, or MkdirAll reports a better error
 		}
 		missing = append(missing, at)
 		if filepath.Dir(at) == at {
-			break // a drive that is not there
+			break // a missing drive
 		}
 	}
 	if err := os.MkdirAll(dir, perm); err != nil {
 		return err
 	}
-	for _, made := range slices.Backward(missing) {
-		d.TrackEntry(made)
-		if err := d.SyncDir(filepath.Dir(made)); err != nil {
-			return fmt.Errorf("sync parent of %s: %w", made, err)
+	for _, created := range slices.Backward(missing) {
+		d.TrackEntry(created)
+		if err := d.SyncDir(filepath.Dir(created)); err != nil {
+			return fmt.Errorf("sync parent of %s: %w", created, err)
 		}
 	}
 	return nil
 }
 
-// rename moves a file or a folder to another name, over what is there.
+// Rename moves a file or directory, and replaces an existing one.
 func (d FS) Rename(from, to string) error {
 	replaced := false
 	if d.Tracker != nil {
@@ -178,7 +180,7 @@ func (d FS) Rename(from, to string) error {
 	return err
 }
 
-// remove removes a file, or a folder with all that is in it.
+// Remove removes a file, or a directory with its content. A missing path is not an error.
 func (d FS) Remove(path string) error {
 	err := os.RemoveAll(path)
 	if err == nil && d.Tracker != nil {
@@ -187,7 +189,7 @@ func (d FS) Remove(path string) error {
 	return err
 }
 
-// madeFile tells of a new file that was made by somebody else, or will be.
+// Track registers a file that another library creates. It is not durable until synced.
 func (d FS) Track(path string) {
 	if d.Tracker != nil {
 		d.Tracker.created(path)
@@ -195,14 +197,15 @@ func (d FS) Track(path string) {
 	}
 }
 
-// madeDir is madeFile for a folder.
+// TrackEntry registers a new directory or hard link. Its name is not durable until its parent
+// is synced.
 func (d FS) TrackEntry(path string) {
 	if d.Tracker != nil {
 		d.Tracker.created(path)
 	}
 }
 
-// finished tells that all of a file is synced and that nobody will write to it.
+// Untrack reports that a file is completely synced and will not be written again.
 func (d FS) Untrack(path string) {
 	if d.Tracker != nil {
 		d.Tracker.untrack(path)

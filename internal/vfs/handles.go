@@ -5,19 +5,19 @@ import (
 	"sync"
 )
 
-// maxHandles bounds the files kept open for reading.
+// MaxHandles is the number of files that stay open for reading.
 const MaxHandles = 16
 
-// handles keeps the most recently read files open.
+// Handles keeps the most recently read files open. The zero value is ready for concurrent use.
 type Handles struct {
-	// mu guards all fields, also those of the handles. Opening and closing a
-	// file happens under it.
+	// mu guards all fields, including those of the handles. It is held while a
+	// file is opened or closed.
 	mu     sync.Mutex
 	open   []*Handle // most recently used last
 	closed bool
 }
 
-// handle is an open file with a count of its users.
+// Handle is a file that is open for reading.
 type Handle struct {
 	*os.File
 	path    string
@@ -25,7 +25,8 @@ type Handle struct {
 	dropped bool // no longer in the list: the last user closes it
 }
 
-// acquire returns the file, opened for reading. The caller releases it.
+// Acquire opens a file, or returns its open handle. The caller must Release it. After Close it
+// returns [ErrClosed].
 func (h *Handles) Acquire(path string) (*Handle, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -52,13 +53,13 @@ func (h *Handles) Acquire(path string) (*Handle, error) {
 	return f, nil
 }
 
-// release ends one use of a handle.
+// Release ends one use of a handle.
 func (h *Handles) Release(f *Handle) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	f.users--
 	if f.users == 0 && f.dropped {
-		_ = f.Close() // was only read
+		_ = f.Close() // read-only, so nothing can be lost
 	}
 }
 
@@ -67,12 +68,11 @@ func (h *Handles) dropLocked(i int) {
 	h.open = append(h.open[:i], h.open[i+1:]...)
 	f.dropped = true
 	if f.users == 0 {
-		_ = f.Close() // was only read
+		_ = f.Close() // read-only, so nothing can be lost
 	}
 }
 
-// forget closes a file that is about to be deleted; its last user does, if it is
-// being read.
+// evict closes a file. If it is in use, its last user closes it.
 func (h *Handles) evict(path string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -93,7 +93,7 @@ func (h *Handles) Remove(disk FS, file, path string) error {
 	return err
 }
 
-// close closes every file that nobody uses; the last user closes the others.
+// Close closes the unused files. Each of the others is closed by its last user.
 func (h *Handles) Close() {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -9,9 +9,8 @@ import (
 	"syscall"
 )
 
-// lockFile opens path, making it when missing, and takes an exclusive lock on
-// it without waiting. The lock ends when the file is closed, also by the end of
-// the process. errLocked means that somebody else holds it.
+// Lock opens or creates a file and locks it exclusively, without waiting. The lock ends when the
+// file is closed or the process exits. It returns [ErrLocked] if the lock is held.
 func Lock(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o640)
 	if err != nil {
@@ -20,7 +19,7 @@ func Lock(path string) (*os.File, error) {
 	return takeLock(f)
 }
 
-// lockExisting is lockFile for a file that must be there and may be read-only.
+// LockExisting is Lock for a file that must exist and may be read-only.
 func LockExisting(path string) (*os.File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS) {
@@ -49,9 +48,8 @@ func takeLock(f *os.File) (*os.File, error) {
 	}
 }
 
-// unlockFile lets the lock go and closes the file. Closing alone is not enough:
-// a process that is being started right now holds copies of all open files for
-// a moment, and the lock with them.
+// Unlock releases the lock and closes the file. Closing alone is not enough: a child process
+// that is starting briefly holds copies of all open files, and with them the lock.
 func Unlock(f *os.File) error {
 	err := syscall.Flock(int(f.Fd()), syscall.LOCK_UN)
 	if err != nil {
@@ -60,7 +58,7 @@ func Unlock(f *os.File) error {
 	return errors.Join(err, f.Close())
 }
 
-// syncDir makes the entries of a folder durable.
+// SyncDir makes the entries of a directory durable.
 func SyncDir(path string) error {
 	d, err := os.Open(path)
 	if err != nil {

@@ -11,16 +11,16 @@ import (
 	"strconv"
 )
 
-// Extents and index files are series of files with a number for a name. They are
-// derived from the log: those that no checkpoint lists are removed.
+// Consume-queue extents and index files are series of numbered files. They are derived from
+// the log, so the store removes those that no checkpoint lists.
 
 // BlockSize is the size of a block of a numbered file, in bytes.
 const BlockSize = 4096
 
-// stamp tells one making of a file from another of the same name.
+// Stamp is a random value that distinguishes a file from an earlier one with the same name.
 type Stamp [16]byte
 
-// stampBlock is the first block of a file.
+// StampBlock returns the first block of a numbered file: magic 4, number 4, stamp 16 bytes, zeros.
 func StampBlock(magic, number uint32, s Stamp) []byte {
 	b := make([]byte, BlockSize)
 	binary.BigEndian.PutUint32(b, magic)
@@ -29,7 +29,7 @@ func StampBlock(magic, number uint32, s Stamp) []byte {
 	return b
 }
 
-// isStamped reports whether a file begins with a block and has a size at least.
+// IsStamped reports whether a file begins with block and has at least size bytes.
 func IsStamped(path string, block []byte, size int64) bool {
 	head, err := ReadStart(path, BlockSize)
 	if err != nil || string(head) != string(block) {
@@ -39,15 +39,16 @@ func IsStamped(path string, block []byte, size int64) bool {
 	return err == nil && info.Size() >= size
 }
 
+// NumberedName returns the name of the file with a number.
 func NumberedName(number uint32) string { return fmt.Sprintf("%010d", number) }
 
-// parseNumberedName is the reverse of numberedName.
+// parseNumberedName is the inverse of NumberedName.
 func parseNumberedName(name string) (number uint32, ok bool) {
 	n, err := strconv.ParseUint(name, 10, 32)
 	return uint32(n), err == nil && NumberedName(uint32(n)) == name
 }
 
-// removeNumbered removes the files of a folder whose numbers are not in use.
+// RemoveNumbered removes the numbered files in dir that are not in use.
 func RemoveNumbered(disk FS, dir string, used func(number uint32) bool) error {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -68,13 +69,13 @@ func RemoveNumbered(disk FS, dir string, used func(number uint32) bool) error {
 	return nil
 }
 
-// readStart reads the first size bytes of a file, or all when it is shorter.
+// ReadStart returns the first size bytes of a file, or all of a shorter file.
 func ReadStart(path string, size int64) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close() // only read
+	defer f.Close() // read-only, so nothing can be lost
 	data := make([]byte, size)
 	n, err := io.ReadFull(f, data)
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {

@@ -8,20 +8,18 @@ import (
 	"syscall"
 )
 
-// DiskSpace is not known how to ask here, so nothing is refused for a lack of
-// space before a write fails.
+// DiskSpace is not supported on this system, so a full disk is noticed only when a write fails.
 func DiskSpace(dir string) (free, total int64, _ error) {
 	return 0, 0, fmt.Errorf("free bytes of %s: %w", dir, errors.ErrUnsupported)
 }
 
-// ErrNoSpace is what a full disk says.
+// ErrNoSpace is the error of a full disk.
 const ErrNoSpace = syscall.ENOSPC
 
-// IsDiskFull reports whether a write failed because there is no space for it.
+// IsDiskFull reports whether a write failed for lack of space or quota.
 func IsDiskFull(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-// IsTooLarge reports whether a write failed because of a limit on the size of a
-// file.
+// IsTooLarge reports whether a write exceeded the limit on a file's size.
 func IsTooLarge(err error) bool { return errors.Is(err, syscall.EFBIG) }

@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// diskSpace returns the bytes that an ordinary user may still write to the disk of a
-// directory, and the disk's size.
+// DiskSpace returns the bytes available to an ordinary user on the disk of a directory, and the
+// size of that disk.
 func DiskSpace(dir string) (free, total int64, _ error) {
 	var st syscall.Statfs_t
 	for {
@@ -24,14 +24,13 @@ func DiskSpace(dir string) (free, total int64, _ error) {
 	}
 }
 
-// errNoSpace is what a full disk says.
+// ErrNoSpace is the error of a full disk.
 const ErrNoSpace = syscall.ENOSPC
 
-// isDiskFull reports whether a write failed because there is no space for it.
+// IsDiskFull reports whether a write failed for lack of space or quota.
 func IsDiskFull(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
-// isTooLarge reports whether a write failed because of a limit on the size of a
-// file.
+// IsTooLarge reports whether a write exceeded the limit on a file's size.
 func IsTooLarge(err error) bool { return errors.Is(err, syscall.EFBIG) }

@@ -11,31 +11,30 @@ import (
 	"sync"
 )
 
-// syncTracker records what fsync has not covered yet: file tails, directory entries and
-// overwritten bytes. Anything it does not list is durable.
+// Tracker records what fsync has not covered yet: file tails, directory entries and overwritten
+// bytes. Anything that it does not list is durable. Safe for concurrent use.
 //
 // It describes the least that survives a power loss; later writes and removed names may
 // survive too. Either version of a replaced file may survive, and it assumes the newer.
-//
-// All paths are clean.
 type Tracker struct {
-	mu     sync.Mutex                     // guards all below
-	bytes  map[string]int64               // file -> bytes covered, for files that are written to
-	names  map[string]map[string]struct{} // folder -> names in it that are not covered
-	former map[string][]Range             // file -> what was overwritten since its last fsync, oldest first
+	mu     sync.Mutex                     // guards the maps, whose keys are clean paths
+	bytes  map[string]int64               // durable length of each file that is being written
+	names  map[string]map[string]struct{} // unsynced entries of each directory
+	former map[string][]Range             // ranges overwritten since the file's last sync, oldest first
 }
 
-// formerBytes is a file range before it was overwritten.
+// Range is the content of a file range before it was overwritten.
 type Range struct {
 	At   int64
 	Data []byte
 }
 
+// NewTracker returns a Tracker for which everything is durable.
 func NewTracker() *Tracker {
 	return &Tracker{bytes: make(map[string]int64), names: make(map[string]map[string]struct{}), former: make(map[string][]Range)}
 }
 
-// covered records the durable length of a file.
+// fileSynced records the durable length of a file.
 func (t *Tracker) fileSynced(path string, bytes int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -52,7 +51,7 @@ func (t *Tracker) overwritten(path string, at int64, data []byte) {
 	t.former[path] = append(t.former[path], Range{at, data})
 }
 
-// found notes the length of a file that is opened, unless it is known.
+// opened records the length of a file as durable, unless the file is known.
 func (t *Tracker) opened(path string, bytes int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -62,7 +61,7 @@ func (t *Tracker) opened(path string, bytes int64) {
 	}
 }
 
-// cutOff notes that a file is cut to a length.
+// truncated limits the durable length of a file.
 func (t *Tracker) truncated(path string, bytes int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -72,7 +71,7 @@ func (t *Tracker) truncated(path string, bytes int64) {
 	}
 }
 
-// finished forgets a file that is wholly durable.
+// untrack forgets a file that is completely durable.
 func (t *Tracker) untrack(path string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -80,7 +79,7 @@ func (t *Tracker) untrack(path string) {
 	delete(t.former, filepath.Clean(path))
 }
 
-// made notes a name that its folder's last fsync did not cover.
+// created records a directory entry that is not durable.
 func (t *Tracker) created(path string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -96,7 +95,7 @@ func (t *Tracker) createdLocked(path string) {
 	t.names[dir][name] = struct{}{}
 }
 
-// forgetLocked takes a name out of those that are not covered.
+// forgetLocked removes a directory entry from the unsynced ones.
 func (t *Tracker) forgetLocked(path string) {
 	dir, name := filepath.Split(path)
 	dir = filepath.Clean(dir)
@@ -107,7 +106,7 @@ func (t *Tracker) forgetLocked(path string) {
 	}
 }
 
-// uncovered lists the names of a folder that an fsync that begins now will cover.
+// unsyncedNames returns the entries that a sync of dir will cover if it begins now.
 func (t *Tracker) unsyncedNames(dir string) []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -118,7 +117,7 @@ func (t *Tracker) unsyncedNames(dir string) []string {
 	return names
 }
 
-// listed notes that an fsync of a folder covered names.
+// dirSynced records that a sync of dir has covered names.
 func (t *Tracker) dirSynced(dir string, names []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -127,8 +126,8 @@ func (t *Tracker) dirSynced(dir string, names []string) {
 	}
 }
 
-// renamed moves what is known of a file or folder to its new name. replaced
-// means that there was another of that name, which stays as durable as it was.
+// renamed moves the records of a file or directory to its new name. If it replaced another
+// one, the name stays as durable as it was.
 func (t *Tracker) renamed(from, to string, replaced bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -161,13 +160,13 @@ func deleteBelow[V any](m map[string]V, dir string) {
 	}
 }
 
-// below reports whether path is dir or lies in it.
+// below reports whether path is dir or is inside it.
 func below(path, dir string) bool {
 	rest, ok := strings.CutPrefix(path, dir)
 	return ok && (rest == "" || os.IsPathSeparator(rest[0]))
 }
 
-// removed forgets a file or folder.
+// removed forgets a file or directory.
 func (t *Tracker) removed(path string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -196,7 +195,7 @@ func (t *Tracker) Unsynced() Unsynced {
 	return u
 }
 
-// cut discards everything unsynced, as a power loss may. No file may be open.
+// PowerOff discards everything unsynced, as a power loss may. No file may be open.
 func (t *Tracker) PowerOff() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -206,8 +205,8 @@ func (t *Tracker) PowerOff() error {
 			errs = append(errs, os.RemoveAll(filepath.Join(dir, name)))
 		}
 	}
-	for path, pieces := range t.former {
-		if err := RestoreRanges(path, pieces); !errors.Is(err, fs.ErrNotExist) {
+	for path, ranges := range t.former {
+		if err := RestoreRanges(path, ranges); !errors.Is(err, fs.ErrNotExist) {
 			errs = append(errs, err)
 		}
 	}
@@ -223,13 +222,13 @@ func (t *Tracker) PowerOff() error {
 	return errors.Join(errs...)
 }
 
-// putBack restores overwritten ranges.
-func RestoreRanges(path string, pieces []Range) error {
+// RestoreRanges writes overwritten ranges back, newest first.
+func RestoreRanges(path string, ranges []Range) error {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
-	for _, p := range slices.Backward(pieces) {
+	for _, p := range slices.Backward(ranges) {
 		if _, e := f.WriteAt(p.Data, p.At); err == nil {
 			err = e
 		}
