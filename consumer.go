@@ -413,13 +413,7 @@ func (c *Consumer) ClientID() string { return c.impl.ID() }
 func (c *Consumer) Assignment() []MessageQueue { return c.impl.Assignment() }
 
 // Status returns a snapshot; the zero value before Start.
-func (c *Consumer) Status() ConsumerStatus {
-	engine := c.impl.Engine()
-	if engine == nil {
-		return ConsumerStatus{}
-	}
-	return consumerStatus(engine.Status())
-}
+func (c *Consumer) Status() ConsumerStatus { return consumerStatus(c.impl.Status()) }
 
 // Subscribe adds a topic or changes its filter. Before Start it only records the
 // change. Afterwards it returns like Start: the brokers know the subscription, queues
@@ -486,7 +480,7 @@ func (c *Consumer) Queues() []QueueStatus {
 		return nil
 	}
 	var list []QueueStatus
-	for _, q := range c.impl.Engine().Queues() {
+	for _, q := range c.impl.Queues() {
 		list = append(list, QueueStatus(q))
 	}
 	return list

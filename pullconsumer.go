@@ -168,7 +168,7 @@ func (c *PullConsumer) poll(ctx context.Context, most int) ([]*MessageExt, error
 	if err := c.impl.Life.Check(); err != nil {
 		return nil, err
 	}
-	return c.impl.Engine().Poll(ctx, most)
+	return c.impl.Poll(ctx, most)
 }
 
 // Messages polls one message at a time. Each iteration marks the previous message as
@@ -243,7 +243,7 @@ func (c *PullConsumer) Seek(ctx context.Context, q MessageQueue, offset int64) e
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("%s: seek in %v: %w", c.impl.Life.Name, q, err)
 	}
-	return notHeld(c.impl.Engine().Seek(q, offset))
+	return notHeld(c.impl.Seek(q, offset))
 }
 
 // SeekTime is Seek to the first message stored at or after t, in whole milliseconds, or
@@ -253,15 +253,14 @@ func (c *PullConsumer) SeekTime(ctx context.Context, q MessageQueue, t time.Time
 	if err := c.impl.Life.Check(); err != nil {
 		return err
 	}
-	engine := c.impl.Engine()
-	if err := engine.Holds(q); err != nil {
+	if err := c.impl.Holds(q); err != nil {
 		return notHeld(err)
 	}
-	offset, err := engine.OffsetAt(ctx, q, t)
+	offset, err := c.impl.OffsetAt(ctx, q, t)
 	if err != nil {
 		return err
 	}
-	return notHeld(engine.Seek(q, offset))
+	return notHeld(c.impl.Seek(q, offset))
 }
 
 // notHeld converts consume.ErrNotHeld to a public error.
@@ -280,7 +279,7 @@ func (c *PullConsumer) Commit(ctx context.Context) error {
 	if err := c.impl.Life.Check(); err != nil {
 		return err
 	}
-	return c.impl.Engine().Commit(ctx)
+	return c.impl.Commit(ctx)
 }
 
 // Committed returns the group's committed offset in any queue, or -1 if there is none.
@@ -290,7 +289,7 @@ func (c *PullConsumer) Committed(ctx context.Context, q MessageQueue) (int64, er
 	if err := cmp.Or(c.impl.Life.Check(), client.CheckTopic(q.Topic)); err != nil {
 		return -1, err
 	}
-	return c.impl.Engine().Committed(ctx, q)
+	return c.impl.Committed(ctx, q)
 }
 
 // Pause stops fetching and returning messages of the given queues. Without arguments it
@@ -372,7 +371,7 @@ func (c *PullConsumer) Pull(ctx context.Context, q MessageQueue, offset int64, m
 	case max == 0:
 		max = c.batchSize
 	}
-	read, err := c.impl.Engine().Pull(ctx, q, offset, max)
+	read, err := c.impl.Pull(ctx, q, offset, max)
 	if err != nil {
 		return nil, err
 	}

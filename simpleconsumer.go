@@ -139,7 +139,7 @@ func (c *SimpleConsumer) Receive(ctx context.Context, max int, invisible time.Du
 	if invisible = cmp.Or(invisible, c.invisible); max < 1 || invisible < time.Millisecond {
 		return nil, protocol.Tagged(fmt.Sprintf("receive of %d messages, invisible for %v: ask for at least 1 message and 1ms", max, invisible), ErrInvalidConfig)
 	}
-	received, err := c.impl.Engine().Receive(ctx, max, invisible)
+	received, err := c.impl.Receive(ctx, max, invisible)
 	if err != nil {
 		return nil, err
 	}
@@ -194,7 +194,7 @@ func (c *SimpleConsumer) Ack(ctx context.Context, msgs ...*ReceivedMessage) erro
 	if err := c.impl.Life.Check(); err != nil {
 		return err
 	}
-	return c.impl.Engine().Ack(ctx, acks)
+	return c.impl.Ack(ctx, acks)
 }
 
 // ChangeInvisibleDuration hides m for d, counted from now: longer to keep working on it,
@@ -208,7 +208,7 @@ func (c *SimpleConsumer) ChangeInvisibleDuration(ctx context.Context, m *Receive
 	if d < 0 {
 		return protocol.Tagged(fmt.Sprintf("invisible duration %v: it must not be negative", d), ErrInvalidConfig)
 	}
-	m.Receipt, err = c.impl.Engine().ChangeInvisible(ctx, ack, max(d, time.Millisecond))
+	m.Receipt, err = c.impl.ChangeInvisible(ctx, ack, max(d, time.Millisecond))
 	return err
 }
 

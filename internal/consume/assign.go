@@ -1,7 +1,6 @@
 package consume
 
 import (
-	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,7 +8,6 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/message"
-	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // An engine may be told its queues in place of sharing them with the members of
@@ -20,9 +18,12 @@ import (
 
 // assign replaces what the user has assigned, by topic. It returns the topics
 // concerned, sorted.
-func (s *subscriptions) assign(queues []message.Queue, now time.Time) []string {
+func (s *subscriptions) assign(queues []message.Queue, now time.Time) (topics []string, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if !s.assigned && len(s.byTopic) > 0 {
+		return nil, false
+	}
 	s.assigned = true
 	touched := make(map[string]bool)
 	for topic := range s.byTopic {
@@ -43,7 +44,22 @@ func (s *subscriptions) assign(queues []message.Queue, now time.Time) []string {
 		sub.queues[q] = true
 	}
 	s.byTopic = byTopic
-	return slices.Sorted(maps.Keys(touched))
+	return slices.Sorted(maps.Keys(touched)), true
+}
+
+// assignedQueues returns the assigned queues, sorted. It is nil only before the first assign.
+func (s *subscriptions) assignedQueues() []message.Queue {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.assigned {
+		return nil
+	}
+	queues := []message.Queue{}
+	for _, sub := range s.byTopic {
+		queues = slices.AppendSeq(queues, maps.Keys(sub.queues))
+	}
+	slices.SortFunc(queues, message.Queue.Compare)
+	return queues
 }
 
 // member reports whether the engine is a member of its group: not when it is told
@@ -52,55 +68,6 @@ func (s *subscriptions) member() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return !s.assigned && (!s.polled || len(s.byTopic) > 0)
-}
-
-// Member reports whether brokers are to know the engine as a member of its group:
-// whether heartbeats tell ConsumerData.
-func (e *Engine) Member() bool { return e.subs.member() }
-
-// Assign replaces the queues of a polled engine that has no Subscriptions, and
-// never Subscribes: it consumes these, whatever other members do. A queue of the
-// former set goes on where it is; those that go are committed as far as Poll has
-// finished them. It returns when the start offsets of new queues are resolved. A
-// queue that no route shows is no error; it is consumed once one does, and then
-// kept, whatever routes say. Before Start it only takes a note.
-//
-// While something fails it tries again, as long as ctx lasts, and goes on in the
-// background afterwards. protocol.ErrClosed after or during Close. Java: assign.
-func (e *Engine) Assign(ctx context.Context, queues []message.Queue) error {
-	if err := ctx.Err(); err != nil {
-		return fmt.Errorf("consume: assignment of group %q: %w", e.cfg.Group, err)
-	}
-	topics := e.subs.assign(queues, time.Now())
-	r, err := e.running(ctx)
-	if r == nil || err != nil {
-		return err
-	}
-	asks := make([]*ask, len(topics))
-	for i, topic := range topics {
-		asks[i] = r.ask(topic)
-		defer r.unask(asks[i])
-	}
-	var errs []error
-	for _, a := range asks {
-		select {
-		case <-a.done:
-			if a.err != nil {
-				errs = append(errs, a.err)
-			}
-		case <-ctx.Done():
-			r.mu.Lock()
-			err := a.err
-			r.mu.Unlock()
-			return fmt.Errorf("consume: assignment of group %q did not settle before its context ended, it goes on in the background: %w", e.cfg.Group, joined([]error{ctx.Err(), err}))
-		case <-r.ctx.Done():
-			return fmt.Errorf("consume: assignment of group %q: %w", e.cfg.Group, protocol.ErrClosed)
-		}
-	}
-	if len(errs) > 0 {
-		return fmt.Errorf("consume: assignment of group %q: %w", e.cfg.Group, joined(errs))
-	}
-	return nil
 }
 
 // assignedShare returns the assigned queues of a topic that its route shows, or

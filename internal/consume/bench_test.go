@@ -108,7 +108,7 @@ func benchConsume(b *testing.B, queues, size, batch int) {
 	done := make(chan struct{})
 	w := newWorld(nil)
 	e, _ := w.member("c1", nil, func(c *Config) {
-		c.Client = s
+		c.client = s
 		c.Subscriptions = map[string]Filter{testTopic: {}}
 		c.Strategy = rebalance.Averagely
 		c.BatchSize = batch

@@ -68,7 +68,7 @@ const (
 // addr returns the master of a broker group, or another member when there is none that
 // could be dialled lately. id is 0 for a master.
 func (r *run) addr(broker string) (addr string, id int64, ok bool) {
-	return r.cfg.Client.MemberAddr(broker, protocol.MasterID)
+	return r.cfg.client.MemberAddr(broker, protocol.MasterID)
 }
 
 // detours are the addresses of the slaves that a series of calls has turned to, by broker
@@ -81,7 +81,7 @@ func (r *run) call(ctx context.Context, via detours, broker string, timeout time
 	if addr, ok := via[broker]; ok {
 		return r.callAt(ctx, broker, addr, timeout, f)
 	}
-	_, hasMaster := r.cfg.Client.MasterAddr(broker)
+	_, hasMaster := r.cfg.client.MasterAddr(broker)
 	err := r.callRouted(ctx, broker, timeout, f)
 	if hasMaster && errors.Is(err, protocol.ErrUnreachable) && ctx.Err() == nil {
 		if addr, id, ok := r.addr(broker); ok && id != protocol.MasterID {
@@ -95,7 +95,7 @@ func (r *run) call(ctx context.Context, via detours, broker string, timeout time
 // callRouted is call that takes a slave only when the routes name no master. It is for
 // commits: while there is a master, the rest of the group goes by its offsets.
 func (r *run) callRouted(ctx context.Context, broker string, timeout time.Duration, f func(context.Context, protocol.Conn) error) error {
-	addr, ok := r.cfg.Client.MasterAddr(broker)
+	addr, ok := r.cfg.client.MasterAddr(broker)
 	if !ok {
 		addr, _, ok = r.addr(broker)
 	}
@@ -107,7 +107,7 @@ func (r *run) callRouted(ctx context.Context, broker string, timeout time.Durati
 
 // callMaster is call for what only a master does.
 func (r *run) callMaster(ctx context.Context, broker string, timeout time.Duration, f func(context.Context, protocol.Conn) error) error {
-	addr, ok := r.cfg.Client.MasterAddr(broker)
+	addr, ok := r.cfg.client.MasterAddr(broker)
 	if !ok {
 		return fmt.Errorf("broker %q has no master in any route: %w", broker, protocol.ErrUnreachable)
 	}
@@ -119,7 +119,7 @@ func (r *run) callMaster(ctx context.Context, broker string, timeout time.Durati
 func (r *run) callAt(ctx context.Context, broker, addr string, timeout time.Duration, f func(context.Context, protocol.Conn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	conn, err := r.cfg.Client.Broker(ctx, addr)
+	conn, err := r.cfg.client.Broker(ctx, addr)
 	if err != nil {
 		return fmt.Errorf("%s at %s: %w", broker, addr, err)
 	}
@@ -127,7 +127,7 @@ func (r *run) callAt(ctx context.Context, broker, addr string, timeout time.Dura
 		return err
 	}
 	if ctx.Err() == nil {
-		r.cfg.Client.Lost(addr, conn)
+		r.cfg.client.Lost(addr, conn)
 	}
 	return fmt.Errorf("%s at %s: %w", broker, addr, err)
 }
@@ -140,7 +140,7 @@ func (r *run) heartbeat(ctx context.Context, broker string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
-	if err := r.cfg.Client.HeartbeatTo(ctx, addr); err != nil {
+	if err := r.cfg.client.HeartbeatTo(ctx, addr); err != nil {
 		return fmt.Errorf("heartbeat to %s at %s: %w", broker, addr, err)
 	}
 	return nil
@@ -151,7 +151,7 @@ func (r *run) heartbeat(ctx context.Context, broker string) error {
 func (r *run) refresh(ctx context.Context, topic string) {
 	ctx, cancel := context.WithTimeout(ctx, routeTimeout)
 	defer cancel()
-	if _, _, err := r.cfg.Client.Refresh(ctx, topic); err != nil {
+	if _, _, err := r.cfg.client.Refresh(ctx, topic); err != nil {
 		r.log.Debug("route not refreshed", "topic", topic, "error", err)
 	}
 }

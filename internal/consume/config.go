@@ -2,6 +2,7 @@ package consume
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"time"
 
@@ -24,18 +25,11 @@ type Config struct {
 	FormerOffsetFile string // read while OffsetFile has no offsets; "" = none
 	RandomID         bool   // ClientID changes with each consumer, so none finds OffsetFile again
 
-	Client Client         // routes and connections
-	Codec  *message.Codec // decodes what is delivered; outlives the engine
-
-	InflateLimit int // of the Codec that a Consumer creates
+	InflateLimit int // of the codec that decodes messages
 
 	// Subscriptions maps each topic to its filter; the zero filter is
 	// everything. Empty is legal.
 	Subscriptions map[string]Filter
-
-	// Pauses are the queues that are neither pulled nor handed out. Whoever
-	// changes it calls PausesChanged. nil: none, for ever.
-	Pauses *Pauses
 
 	// Handler consumes 1 to BatchSize messages of one queue. nil: consumed. An
 	// error or a panic: every message of the call goes back to its broker, for the
@@ -129,6 +123,15 @@ type Config struct {
 	// OnUnreadable, when not nil, is told of each message that cannot be delivered,
 	// before the commit offset passes it and outside all locks. It must not block.
 	OnUnreadable func(Unreadable)
+
+	// Set by Start, in the copy that a run uses.
+	client Client
+	codec  *message.Codec
+}
+
+// opError adds the operation and the consumer group to err.
+func (c *Config) opError(op string, err error) error {
+	return fmt.Errorf("consume: %s of group %q: %w", op, c.Group, err)
 }
 
 // Rebalanced tells that the queues held of one topic changed.

@@ -1,12 +1,13 @@
 package consume
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -14,251 +15,165 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Consumer implements the common part of pocketmq.Consumer and PullConsumer. Each
-// Start creates a client and an Engine. Subscriptions, assignments and pauses made
-// before it are kept for that engine.
+// Consumer implements the common part of pocketmq.Consumer, PullConsumer and SimpleConsumer.
+// Each Start creates a client and a run. Subscriptions, assignments and pauses belong to the
+// Consumer, so they may be set before Start and survive a failed one. All methods are safe for
+// concurrent use. Java: DefaultMQPushConsumerImpl.
 type Consumer struct {
 	Life      node.Lifecycle
+	cfg       Config
 	clientCfg client.Config
-	pauses    Pauses
+	subs      *subscriptions
+	pauses    pauseSet
 
-	// mu guards cfg.Subscriptions and assigned. Start holds it while it creates the
-	// engine, so that no change is missed.
-	mu       sync.Mutex
-	cfg      Config
-	assigned []message.Queue // sorted; not nil after Assign
-
-	client  *client.Client
-	engine  atomic.Pointer[Engine]
-	codec   *message.Codec
-	release func() // frees the claimed client ID
+	// connect returns a started client and the function that closes it. Tests replace it.
+	connect    func() (Client, func() error, error)
+	disconnect func() error
+	client     *client.Client
+	run        atomic.Pointer[run] // nil before Start and after a failed one
 }
 
-// Init configures a zero Consumer. Start supplies the Client, Codec and Pauses of cfg,
-// and the Peer and callbacks of clientCfg.
+// Init configures a zero Consumer. Start supplies the Peer and the callbacks of clientCfg.
 func (c *Consumer) Init(kind string, cfg Config, clientCfg client.Config) {
 	c.Life.Name, c.cfg, c.clientCfg = kind+" "+cfg.ClientID, cfg, clientCfg
+	c.subs, c.connect = newSubscriptions(&cfg), c.newClient
 }
 
 // ID returns the client ID.
 func (c *Consumer) ID() string { return c.cfg.ClientID }
 
+// Group returns the consumer group.
+func (c *Consumer) Group() string { return c.cfg.Group }
+
 // Client returns the routes and sessions of a started consumer.
 func (c *Consumer) Client() *client.Client { return c.client }
 
-// Engine returns the engine of the last Start, or nil before the first.
-func (c *Consumer) Engine() *Engine { return c.engine.Load() }
+// Engine returns c.
+func (c *Consumer) Engine() *Consumer { return c }
 
-// Start claims the client ID and starts a new engine. A failed Start may be repeated.
+// Start claims the client ID and joins the consumer group. It returns after the first rebalance
+// of every subscribed topic with a route, with start offsets resolved, so no message sent
+// afterwards is skipped. A topic without a route is looked up every RouteRetry.
+//
+// While a broker fails, Start retries every RebalanceRetry. After brokerPatience it returns if
+// another broker serves. The remaining queues are taken later, and nothing in them is skipped.
+// Otherwise it retries until ctx ends, and the error names the last failure. It fails at once if
+// no name server responds, a broker refuses permanently, or the strategy fails.
+//
+// ctx limits only the start, but its values reach the handlers. A failed Start has called no
+// handler, leaves nothing running and may be repeated. It may take startLeaveTimeout to leave
+// the group.
 func (c *Consumer) Start(ctx context.Context) error {
-	return c.Life.Start(ctx, func(ctx context.Context) (err error) {
+	var r *run
+	var first outcome
+	returned := make(chan struct{})
+	defer close(returned)
+	err := c.Life.Start(ctx, func(ctx context.Context) error {
 		var u node.Undo
-		started := false
-		defer func() {
-			if !started { // failed, or a Strategy called runtime.Goexit
-				u.Run()
-			}
-		}()
-		if c.release, err = c.clientCfg.Transport.Claim(c.cfg.Group, c.ID()); err != nil {
+		defer func() { u.Run() }() // also if a Strategy calls runtime.Goexit
+		conn, disconnect, err := c.connect()
+		if err != nil {
 			return err
 		}
-		u.Add(c.release)
-		c.codec = &message.Codec{InflateLimit: c.cfg.InflateLimit}
-		u.Add(c.codec.Close)
-		if c.cfg.OffsetFile != "" && c.cfg.RandomID {
-			c.cfg.Logger.Warn("the offsets of this consumer are not found again, since its client id is new each time: give it an InstanceName", "file", c.cfg.OffsetFile)
+		u.Add(func() { _ = disconnect() }) // the error of the start matters more
+		cfg, now := c.cfg, time.Now()
+		cfg.client, cfg.codec = conn, &message.Codec{InflateLimit: cfg.InflateLimit}
+		u.Add(cfg.codec.Close)
+		c.subs.start(now)
+		r = newRun(context.WithoutCancel(ctx), &cfg, c.subs, &c.pauses, now)
+		r.started = returned
+		c.run.Store(r)
+		u.Add(func() {
+			c.run.Store(nil)
+			r.abandon()
+		})
+		if first, err = r.join(ctx); err != nil {
+			return fmt.Errorf("join consumer group %q: %w", cfg.Group, err)
 		}
-		p := new(peer)
-		c.client = c.newClient(p)
-		c.mu.Lock()
-		cfg := c.cfg
-		cfg.Client, cfg.Codec, cfg.Pauses = c.client, c.codec, &c.pauses
-		engine := New(cfg)
-		p.engine, p.client = engine, c.client
-		if c.assigned != nil {
-			err = engine.Assign(ctx, c.assigned) // does not block before Start
-		}
-		c.engine.Store(engine)
-		c.mu.Unlock()
-		c.client.Start()
-		u.Add(func() { _ = c.client.Close() })
-		if err == nil {
-			err = engine.Start(ctx)
-		}
-		started = err == nil
-		return err
+		c.disconnect, u = disconnect, nil
+		return nil
 	})
+	if err == nil {
+		r.activate(first)
+	}
+	return err
 }
 
-// newClient creates the client for p, whose engine must be set before the client starts.
-func (c *Consumer) newClient(p *peer) *client.Client {
-	cfg := c.clientCfg
-	cfg.Peer = p
-	cfg.RoutesChanged = func(topics []string) { p.engine.RoutesChanged(topics) }
+// newClient is the default of Consumer.connect.
+func (c *Consumer) newClient() (Client, func() error, error) {
+	release, err := c.clientCfg.Transport.Claim(c.cfg.Group, c.ID())
+	if err != nil {
+		return nil, nil, err
+	}
+	if c.cfg.OffsetFile != "" && c.cfg.RandomID {
+		c.cfg.Logger.Warn("the next consumer will not find this offset file because the client ID is random; set InstanceName", "file", c.cfg.OffsetFile)
+	}
+	cfg, p := c.clientCfg, &peer{consumer: c}
+	cfg.Peer, cfg.RoutesChanged = p, c.routesChanged
 	cfg.HeartbeatData = func() *protocol.HeartbeatRequest {
-		if !p.engine.Member() {
+		if !c.subs.member() {
 			return nil
 		}
-		return &protocol.HeartbeatRequest{ClientID: c.ID(), Consumers: []protocol.ConsumerData{p.engine.ConsumerData()}}
+		return &protocol.HeartbeatRequest{ClientID: c.ID(), Consumers: []protocol.ConsumerData{c.consumerData()}}
 	}
-	return client.New(cfg)
+	p.client = client.New(cfg)
+	c.client = p.client
+	p.client.Start()
+	return p.client, func() error {
+		defer release()
+		return p.client.Close()
+	}, nil
 }
 
-// Shutdown is Engine.Shutdown, and then releases the client.
+// Shutdown stops pulling, waits for running handlers, commits their results as they finish, and
+// leaves the group. Messages that no handler has, including failed ones that wait for a local
+// retry, are left to the group. Unless the consumer is running, Shutdown is Close.
+//
+// It returns as soon as ctx ends, and cancels the handlers. If user code is still running, the
+// error matches protocol.ErrHandlersRunning and ctx's error. An unresponsive broker costs
+// leaveTimeout if ctx has no deadline, and otherwise up to 5 s for a commit and 3 s to unregister.
+//
+// If the last offset of a queue may not be stored, the error names the queue and matches the
+// cause. Nothing is stored if ctx has already ended.
+//
+// A concurrent Close takes over with its own time limits. A second Shutdown waits for the first
+// until its own ctx ends.
 func (c *Consumer) Shutdown(ctx context.Context) error {
 	if c.Life.Check() != nil {
 		return c.Close()
 	}
-	engine := c.engine.Load()
-	err := engine.Shutdown(ctx)
-	if errors.Is(err, ErrUnderWay) {
-		return err // the other call closes
+	err := c.run.Load().shutdown(ctx)
+	if errors.Is(err, errStopping) {
+		return err // the other call closes the client
 	}
-	cerr := c.close(func() error {
+	return cmp.Or(err, c.close(func(*run) error {
 		if errors.Is(err, protocol.ErrHandlersRunning) {
-			return err // no time is left to wait for user code
+			return err // makes a later Close wait for them
 		}
-		return engine.Close()
-	})
-	if err == nil {
-		err = cerr
-	}
-	return err
+		return nil
+	}))
 }
 
-// Close is Engine.Close, and then releases the client.
-func (c *Consumer) Close() error {
-	return c.close(func() error { return c.engine.Load().Close() })
-}
+// Close cancels the handlers' context, waits up to CloseTimeout for them, commits finished
+// messages and leaves the group. Unresponsive brokers get leaveTimeout. Messages whose handler
+// fails after the cancellation, or returns after the wait, stay unfinished. Failed commits are
+// only logged, because the brokers may already be closed.
+//
+// It returns protocol.ErrHandlersRunning while handlers are running, and so always when a handler
+// calls it. A later Close waits again. Concurrent calls wait for the first.
+func (c *Consumer) Close() error { return c.close((*run).close) }
 
-// close runs stop once. The codec stays open until all user code has returned.
-func (c *Consumer) close(stop func() error) error {
-	return c.Life.Close(func() error {
-		err := errors.Join(stop(), c.client.Close())
-		c.release()
+// close calls stop once and closes the client. The codec stays open until all user code has returned.
+func (c *Consumer) close(stop func(*run) error) error {
+	closeCodec := func(err error) error {
 		if err == nil {
-			c.codec.Close()
+			c.run.Load().cfg.codec.Close()
 		}
 		return err
-	}, func() error {
-		err := c.engine.Load().Close()
-		if err == nil {
-			c.codec.Close()
-		}
-		return err
-	})
-}
-
-// update runs change under the lock and returns the engine that must follow it, if any.
-func (c *Consumer) update(change func() error) (*Engine, error) {
-	if c.Life.State() >= node.Closing {
-		return nil, c.Life.ErrClosed()
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if err := change(); err != nil {
-		return nil, err
-	}
-	return c.Engine(), nil
-}
-
-// CheckLightParent refuses a light queue that could never be found.
-func CheckLightParent(topic, parent string) error {
-	if message.IsLightQueue(topic) && parent == "" {
-		return protocol.Tagged(fmt.Sprintf("%s is a light queue and has no route: set LightParent to the topic that its messages are sent to", topic), protocol.ErrInvalidConfig)
-	}
-	return nil
-}
-
-// Subscribe adds a topic or changes its filter. It is refused after Assign.
-func (c *Consumer) Subscribe(ctx context.Context, topic string, f Filter) error {
-	if err := CheckLightParent(topic, c.clientCfg.LightParent); err != nil {
-		return err
-	}
-	if engine := c.Engine(); engine != nil {
-		if err := engine.checkFilter(ctx, topic, f); err != nil {
-			return err
-		}
-	}
-	engine, err := c.update(func() error {
-		if c.assigned != nil {
-			return protocol.Tagged(fmt.Sprintf("%s: subscription to topic %q: queues were assigned to it, and it can't share queues with its group too: use another PullConsumer", c.Life.Name, topic), protocol.ErrInvalidConfig)
-		}
-		c.cfg.Subscriptions[topic] = f
-		return nil
-	})
-	if engine == nil {
-		return err
-	}
-	if err = engine.Subscribe(ctx, topic, f); errors.Is(err, protocol.ErrAccessDenied) {
-		_ = c.Unsubscribe(ctx, topic) // or brokers would deny every heartbeat; the denial matters more
-	}
-	return err
-}
-
-// Unsubscribe removes a topic.
-func (c *Consumer) Unsubscribe(ctx context.Context, topic string) error {
-	engine, err := c.update(func() error {
-		delete(c.cfg.Subscriptions, topic)
-		return nil
-	})
-	if engine == nil {
-		return err
-	}
-	return engine.Unsubscribe(ctx, topic)
-}
-
-// Assign replaces the assigned queues. It is refused if there are subscriptions.
-func (c *Consumer) Assign(ctx context.Context, queues []message.Queue) error {
-	queues = append([]message.Queue{}, queues...)
-	slices.SortFunc(queues, message.Queue.Compare)
-	queues = slices.Compact(queues)
-	engine, err := c.update(func() error {
-		if len(c.cfg.Subscriptions) > 0 {
-			return protocol.Tagged(fmt.Sprintf("%s: assignment of queues: it shares those of its Subscriptions with its group, and can't be assigned others too: use another PullConsumer", c.Life.Name), protocol.ErrInvalidConfig)
-		}
-		c.assigned = queues
-		return nil
-	})
-	if engine == nil {
-		return err
-	}
-	return engine.Assign(ctx, queues)
-}
-
-// Assignment returns the assigned queues, or else those that the engine holds.
-func (c *Consumer) Assignment() []message.Queue {
-	if c.Life.State() >= node.Closing {
-		return nil
-	}
-	c.mu.Lock()
-	assigned := slices.Clone(c.assigned)
-	c.mu.Unlock()
-	if assigned != nil {
-		return assigned
-	}
-	if c.Life.Check() != nil {
-		return nil
-	}
-	return c.engine.Load().Assignment()
-}
-
-// Pause pauses the given queues, or all if none is given.
-func (c *Consumer) Pause(queues ...message.Queue) {
-	c.pauses.Pause(queues...)
-	c.pausesChanged()
-}
-
-// Resume undoes Pause.
-func (c *Consumer) Resume(queues ...message.Queue) {
-	c.pauses.Resume(queues...)
-	c.pausesChanged()
-}
-
-func (c *Consumer) pausesChanged() {
-	if engine := c.engine.Load(); engine != nil {
-		engine.PausesChanged()
-	}
+	return c.Life.Close(
+		func() error { return closeCodec(errors.Join(stop(c.run.Load()), c.disconnect())) },
+		func() error { return closeCodec(c.run.Load().awaitCancelled()) })
 }
 
 // Announce looks up the subscribed topics that have no route yet, and sends every broker a
@@ -267,10 +182,65 @@ func (c *Consumer) Announce(ctx context.Context) {
 	if c.Life.Check() != nil {
 		return
 	}
-	for _, sub := range c.Engine().subs.all() {
+	for _, sub := range c.subs.all() {
 		if !sub.internal && c.client.Cached(sub.topic) == nil {
 			_, _, _ = c.client.Refresh(ctx, sub.topic)
 		}
 	}
 	_ = c.client.HeartbeatAll(ctx)
+}
+
+// running returns the run of a consumer that has started and is not closed.
+func (c *Consumer) running() (*run, error) {
+	if err := c.Life.Check(); err != nil {
+		return nil, err
+	}
+	return c.run.Load(), nil
+}
+
+// awaitStart waits for a Start in progress and returns the run, or nil if the consumer has not
+// started. It fails if ctx ends, or once Shutdown or Close has been called.
+func (c *Consumer) awaitStart(ctx context.Context) (*run, error) {
+	for r := c.run.Load(); r != nil; r = c.run.Load() {
+		if c.Life.State() < node.Running {
+			select {
+			case <-r.started:
+			case <-ctx.Done():
+				return nil, fmt.Errorf("%s: wait for Start: %w", c.Life.Name, ctx.Err())
+			}
+		}
+		if c.run.Load() != r { // that Start failed
+			continue
+		}
+		if r.ctx.Err() != nil {
+			return nil, c.Life.ErrClosed()
+		}
+		return r, nil
+	}
+	return nil, nil
+}
+
+// membersChanged triggers a rebalance. It does not block.
+func (c *Consumer) membersChanged() {
+	if r := c.run.Load(); r != nil {
+		r.trigger(membersChanged)
+	}
+}
+
+// routesChanged redirects pulls to new masters, and triggers a rebalance if one of the topics is
+// subscribed. It does not block.
+func (c *Consumer) routesChanged(topics []string) {
+	r := c.run.Load()
+	if r == nil {
+		return
+	}
+	r.followMasters()
+	if slices.ContainsFunc(topics, c.subs.has) {
+		r.trigger(routeChanged)
+	}
+}
+
+// consumerData returns the consumer group's part of a heartbeat. The caller owns the result.
+func (c *Consumer) consumerData() protocol.ConsumerData {
+	return protocol.ConsumerData{Group: c.cfg.Group, Model: c.cfg.Model, From: c.cfg.From, Passive: !c.cfg.Polled, Subscriptions: c.subs.tell()}
 }

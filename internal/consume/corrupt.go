@@ -114,7 +114,7 @@ func lacksRecord(ctx context.Context, conn protocol.Conn, req protocol.PullMessa
 
 // replicasOf returns the addresses of a queue's broker group by broker ID. It is read-only.
 func (r *run) replicasOf(q message.Queue) map[int64]string {
-	if route := r.cfg.Client.Cached(q.Topic); route != nil {
+	if route := r.cfg.client.Cached(q.Topic); route != nil {
 		for _, b := range route.Brokers {
 			if b.BrokerName == q.BrokerName {
 				return b.Addrs
@@ -158,7 +158,7 @@ func (r *run) pullCorrupt(ctx context.Context, h *heldQueue, offset, epoch int64
 		r.failPoll(h, unreadableError(h.queue, offset, c.badIndex))
 	}
 	r.refresh(ctx, h.queue.Topic) // a replica may have returned
-	return r.pullFailed(ctx, h, joined([]error{err, c.down}))
+	return r.pullFailed(ctx, h, joinErrors(err, c.down))
 }
 
 // readCorrupt is pullCorrupt for Engine.Pull, whose caller decides what to skip.

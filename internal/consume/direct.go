@@ -15,8 +15,8 @@ import (
 // committed by the next OffsetPersist. Queues of other topics, and such as are not
 // held, are passed over. It does not block. Java: MQClientInstance.resetOffset,
 // which suspends the consumer for 10 s.
-func (e *Engine) Reset(topic string, offsets map[message.Queue]int64) {
-	r := e.current()
+func (c *Consumer) Reset(topic string, offsets map[message.Queue]int64) {
+	r := c.run.Load()
 	if r == nil {
 		return
 	}
@@ -45,17 +45,17 @@ func (e *Engine) Reset(topic string, offsets map[message.Queue]int64) {
 // Errors: ctx's; an *Error of code SystemError for a record that does not decode,
 // for a polled engine, which has no handler, and for one that is not running. Java:
 // ConsumeMessageService.consumeMessageDirectly.
-func (e *Engine) ConsumeDirectly(ctx context.Context, record []byte, broker string) (*protocol.ConsumeMessageDirectlyResponse, error) {
-	r := e.current()
+func (c *Consumer) ConsumeDirectly(ctx context.Context, record []byte, broker string) (*protocol.ConsumeMessageDirectlyResponse, error) {
+	r := c.run.Load()
 	switch {
-	case e.cfg.Polled:
-		return nil, protocol.Errorf(protocol.SystemError, "consumer %s of group %s has no handler: it is asked for messages by its user", e.cfg.ClientID, e.cfg.Group)
+	case c.cfg.Polled:
+		return nil, protocol.Errorf(protocol.SystemError, "consumer %s of group %s has no handler: it is asked for messages by its user", c.cfg.ClientID, c.cfg.Group)
 	case r == nil:
-		return nil, e.notRunning()
+		return nil, c.notRunning()
 	}
 	done := make(chan directly, 1) // it is not waited for when ctx has ended
 	if !r.spawnHandler(func() { r.consumeDirectly(record, broker, done) }) {
-		return nil, e.notRunning()
+		return nil, c.notRunning()
 	}
 	select {
 	case d := <-done:
@@ -65,8 +65,8 @@ func (e *Engine) ConsumeDirectly(ctx context.Context, record []byte, broker stri
 	}
 }
 
-func (e *Engine) notRunning() error {
-	return protocol.Errorf(protocol.SystemError, "consumer %s of group %s is not running", e.cfg.ClientID, e.cfg.Group)
+func (c *Consumer) notRunning() error {
+	return protocol.Errorf(protocol.SystemError, "consumer %s of group %s is not running", c.cfg.ClientID, c.cfg.Group)
 }
 
 // directly is the end of a consumeDirectly.
@@ -81,7 +81,7 @@ func (r *run) consumeDirectly(record []byte, broker string, done chan<- directly
 	var m *message.Ext
 	view, err := message.ParseView(record)
 	if err == nil {
-		m, err = r.cfg.Codec.DecodeExt(record, broker, string(view.Topic()))
+		m, err = r.cfg.codec.DecodeExt(record, broker, string(view.Topic()))
 	}
 	if err != nil {
 		done <- directly{err: protocol.Errorf(protocol.SystemError, "the stored record does not decode: %v", err)}

@@ -1,6 +1,7 @@
 package consume
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -47,21 +48,18 @@ func (f Filter) subscription(topic string, version int64) protocol.Subscription 
 	}
 }
 
-// checkFilter is run.checkFilter if the engine is running. Otherwise Start checks.
-func (e *Engine) checkFilter(ctx context.Context, topic string, f Filter) error {
+// checkFilter checks an SQL filter with the brokers if the consumer has started. Otherwise Start does.
+func (c *Consumer) checkFilter(ctx context.Context, topic string, f Filter) error {
 	if f.SQL == "" {
 		return nil
 	}
-	r, err := e.running(ctx)
+	r, err := c.awaitStart(ctx)
 	if r == nil {
 		return err
 	}
 	ctx, cancel := r.within(ctx)
 	defer cancel()
-	if err := r.checkFilter(ctx, topic, f); err != nil {
-		return fmt.Errorf("consume: subscription of group %q: %w", e.cfg.Group, err)
-	}
-	return nil
+	return r.cut("filter check", cmp.Or(r.checkFilter(ctx, topic, f), ctx.Err()))
 }
 
 // checkFilter fails if a broker of the topic refuses an SQL filter. It runs before the

@@ -22,9 +22,17 @@ type QueueStatus struct {
 	LastPull       time.Time // when it, or the one before, was sent
 }
 
+// Status returns the counters, which are zero before Start.
+func (c *Consumer) Status() Status {
+	if r := c.run.Load(); r != nil {
+		return r.status()
+	}
+	return Status{}
+}
+
 // Queues returns the queues held, as Assignment does. The caller owns the result.
-func (e *Engine) Queues() []QueueStatus {
-	r := e.current()
+func (c *Consumer) Queues() []QueueStatus {
+	r := c.run.Load()
 	if r == nil {
 		return nil
 	}
@@ -38,7 +46,7 @@ func (e *Engine) Queues() []QueueStatus {
 		}
 		list = append(list, QueueStatus{
 			Queue: q, Cached: h.pq.count, CachedBytes: h.pq.bytes, CommitOffset: h.commitLocked(), NextPullOffset: h.pq.end,
-			Locked: r.hasLockLocked(h, now), Paused: r.cfg.Pauses.Has(q), Pulling: h.pulling, LastPull: h.lastPull,
+			Locked: r.hasLockLocked(h, now), Paused: r.pauses.has(q), Pulling: h.pulling, LastPull: h.lastPull,
 		})
 	}
 	r.mu.Unlock()
@@ -49,11 +57,11 @@ func (e *Engine) Queues() []QueueStatus {
 // RunningInfo returns what the engine tells of itself when somebody asks its
 // client; internal topics are part of it. The caller owns the result. Java:
 // DefaultMQPushConsumerImpl.consumerRunningInfo.
-func (e *Engine) RunningInfo() *protocol.GetConsumerRunningInfoResponse {
+func (c *Consumer) RunningInfo() *protocol.GetConsumerRunningInfoResponse {
 	info := &protocol.GetConsumerRunningInfoResponse{
-		Orderly: e.cfg.Orderly, Passive: !e.cfg.Polled, Concurrency: e.cfg.Concurrency, Subscriptions: e.subs.tell(),
+		Orderly: c.cfg.Orderly, Passive: !c.cfg.Polled, Concurrency: c.cfg.Concurrency, Subscriptions: c.subs.tell(),
 	}
-	r := e.current()
+	r := c.run.Load()
 	if r == nil {
 		return info
 	}
@@ -81,9 +89,9 @@ func (e *Engine) RunningInfo() *protocol.GetConsumerRunningInfoResponse {
 // Offsets returns, of each queue held of a topic, the offset to consume next by
 // what is finished here. A polled engine leaves out queues of which it has nothing
 // to commit. The caller owns the result. Java: OffsetStore.cloneOffsetTable.
-func (e *Engine) Offsets(topic string) map[message.Queue]int64 {
+func (c *Consumer) Offsets(topic string) map[message.Queue]int64 {
 	offsets := make(map[message.Queue]int64)
-	r := e.current()
+	r := c.run.Load()
 	if r == nil {
 		return offsets
 	}

@@ -22,7 +22,7 @@ func TestAnEngineTellsWhatItDoesWithEachQueue(t *testing.T) {
 		release := make(chan struct{})
 		e, _ := w.member("c1", nil, func(c *Config) { c.Concurrency, c.Handler = 2, stubborn(release) })
 		assert.Nil(t, e.Queues())
-		assert.Equal(t, &protocol.GetConsumerRunningInfoResponse{Passive: true, Concurrency: 2, Subscriptions: e.ConsumerData().Subscriptions}, e.RunningInfo())
+		assert.Equal(t, &protocol.GetConsumerRunningInfoResponse{Passive: true, Concurrency: 2, Subscriptions: e.consumerData().Subscriptions}, e.RunningInfo())
 
 		w.change(func() { w.brokers["a"].commits[busy] = 3 })
 		w.send(busy, numbered(0, 10)...)
@@ -37,7 +37,7 @@ func TestAnEngineTellsWhatItDoesWithEachQueue(t *testing.T) {
 		assert.LessOrEqual(t, time.Since(list[1].LastPull), e.cfg.PullSuspend)
 
 		assert.Equal(t, &protocol.GetConsumerRunningInfoResponse{
-			Passive: true, Start: began, Concurrency: 2, Subscriptions: e.ConsumerData().Subscriptions,
+			Passive: true, Start: began, Concurrency: 2, Subscriptions: e.consumerData().Subscriptions,
 			Queues: []protocol.ProcessQueueInfo{
 				{Topic: testTopic, BrokerName: "a", CommitOffset: 3, CachedMin: 3, CachedMax: 9, CachedCount: 7, CachedBytes: list[0].CachedBytes, LastPull: list[0].LastPull, LastConsume: began},
 				{Topic: testTopic, BrokerName: "a", QueueID: 1, LastPull: list[1].LastPull},
@@ -116,7 +116,7 @@ func TestACommitWhoseOutcomeIsOpenIsRepeated(t *testing.T) {
 		time.Sleep(time.Minute)
 		assert.EqualValues(t, 4, w.committed(q))
 		w.change(func() { w.brokers["a"].silent = true })
-		r := e.current()
+		r := e.run.Load()
 		r.mu.Lock()
 		h := r.held[q]
 		h.committed = 3 // something to commit

@@ -89,7 +89,7 @@ func TestABroadcastingMemberGetsEveryQueueAndKeepsItsOffsets(t *testing.T) {
 		w.send(queueOf("a", 0), "before")
 		dir := t.TempDir()
 		in := map[string]*inbox{"c1": {}, "c2": {fail: func(m *message.Ext) error { return errors.New("always") }}}
-		engines := make(map[string]*Engine)
+		engines := make(map[string]*Consumer)
 		for id := range in {
 			e, _ := w.member(id, in[id], broadcasting(filepath.Join(dir, id)))
 			engines[id] = e
@@ -102,7 +102,7 @@ func TestABroadcastingMemberGetsEveryQueueAndKeepsItsOffsets(t *testing.T) {
 		for id, e := range engines {
 			assert.Len(t, e.Assignment(), 3, id)
 			assert.Equal(t, []string{"x", "x", "x"}, in[id].bodies(), "%s: once each, also those that failed; what was before is not of the group", id)
-			assert.Equal(t, protocol.Broadcasting, e.ConsumerData().Model)
+			assert.Equal(t, protocol.Broadcasting, e.consumerData().Model)
 			assert.Empty(t, e.Status().Idle)
 		}
 		assert.EqualValues(t, 3, engines["c2"].Status().Failed)

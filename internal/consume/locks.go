@@ -49,8 +49,8 @@ func (r *run) hasLockLocked(h *heldQueue, now time.Time) bool {
 	if l.conn == nil || now.Sub(l.at) > r.cfg.LockClientLife {
 		return false
 	}
-	addr, ok := r.cfg.Client.MasterAddr(h.queue.BrokerName)
-	return ok && addr == l.addr && r.cfg.Client.Current(addr, l.conn)
+	addr, ok := r.cfg.client.MasterAddr(h.queue.BrokerName)
+	return ok && addr == l.addr && r.cfg.client.Current(addr, l.conn)
 }
 
 // ownsLocked reports whether this member may consume h: it has the lock, or
@@ -231,13 +231,13 @@ func (r *run) lock(ctx context.Context, broker string, queues []*heldQueue) erro
 
 // askLocks sends one request for locks to the master of a broker group.
 func (r *run) askLocks(ctx context.Context, broker string, queues []message.Queue) (got queueLock, locked map[message.Queue]bool, err error) {
-	addr, ok := r.cfg.Client.MasterAddr(broker)
+	addr, ok := r.cfg.client.MasterAddr(broker)
 	if !ok {
 		return got, nil, fmt.Errorf("broker %q has no master in any route: %w", broker, protocol.ErrUnreachable)
 	}
 	ctx, cancel := context.WithTimeout(ctx, lockTimeout)
 	defer cancel()
-	conn, err := r.cfg.Client.Broker(ctx, addr)
+	conn, err := r.cfg.client.Broker(ctx, addr)
 	if err != nil {
 		return got, nil, fmt.Errorf("%s at %s: %w", broker, addr, err)
 	}
@@ -245,7 +245,7 @@ func (r *run) askLocks(ctx context.Context, broker string, queues []message.Queu
 	resp, err := protocol.Call(ctx, conn, &protocol.LockQueuesRequest{Group: r.cfg.Group, ClientID: r.cfg.ClientID, Queues: queues})
 	if err != nil {
 		if !client.IsServerError(err) && ctx.Err() == nil {
-			r.cfg.Client.Lost(addr, conn)
+			r.cfg.client.Lost(addr, conn)
 		}
 		return got, nil, fmt.Errorf("lock at %s: %w", broker, err)
 	}

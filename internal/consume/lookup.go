@@ -23,10 +23,10 @@ func (r *run) at(ctx context.Context, q message.Queue, timeout time.Duration, f 
 // Committed returns the group's committed offset of a queue, -1 when there is
 // none. The queue need not be held. Of a broadcasting member it is its own.
 // Java: committed.
-func (e *Engine) Committed(ctx context.Context, q message.Queue) (offset int64, err error) {
-	r := e.current()
-	if r == nil {
-		return -1, fmt.Errorf("consume: group %q: %w", e.cfg.Group, protocol.ErrClosed)
+func (c *Consumer) Committed(ctx context.Context, q message.Queue) (offset int64, err error) {
+	r, err := c.running()
+	if err != nil {
+		return -1, err
 	}
 	if r.local != nil {
 		if at, found := r.local.get(q); found {
@@ -55,10 +55,10 @@ func (e *Engine) Committed(ctx context.Context, q message.Queue) (offset int64, 
 
 // OffsetAt returns the offset of the first message of a queue that was stored at t
 // or later, its end without one. Java: offsetForTimestamp.
-func (e *Engine) OffsetAt(ctx context.Context, q message.Queue, t time.Time) (offset int64, err error) {
-	r := e.current()
-	if r == nil {
-		return 0, fmt.Errorf("consume: group %q: %w", e.cfg.Group, protocol.ErrClosed)
+func (c *Consumer) OffsetAt(ctx context.Context, q message.Queue, t time.Time) (offset int64, err error) {
+	r, err := c.running()
+	if err != nil {
+		return 0, err
 	}
 	ctx, cancel := r.within(ctx)
 	defer cancel()
@@ -89,10 +89,10 @@ const pullReadTimeout = 10 * time.Second
 // the topic's subscription applies, if there is one. It stops before a message that is
 // corrupt on all replicas or does not decode: at offset, that is ErrUnreadable.
 // Java: DefaultMQPullConsumer.pull.
-func (e *Engine) Pull(ctx context.Context, q message.Queue, offset int64, most int) (*Read, error) {
-	r := e.current()
-	if r == nil {
-		return nil, fmt.Errorf("consume: group %q: %w", e.cfg.Group, protocol.ErrClosed)
+func (c *Consumer) Pull(ctx context.Context, q message.Queue, offset int64, most int) (*Read, error) {
+	r, err := c.running()
+	if err != nil {
+		return nil, err
 	}
 	ctx, cancel := r.within(ctx)
 	defer cancel()
@@ -105,7 +105,7 @@ func (e *Engine) Pull(ctx context.Context, q message.Queue, offset int64, most i
 		})
 		return err
 	}
-	err := r.at(ctx, q, pullReadTimeout, read)
+	err = r.at(ctx, q, pullReadTimeout, read)
 	if err != nil && !client.IsServerError(err) && ctx.Err() == nil && !errors.Is(err, protocol.ErrNoRoute) {
 		// Routes may know of another member by now.
 		r.refresh(ctx, q.Topic)
@@ -116,7 +116,7 @@ func (e *Engine) Pull(ctx context.Context, q message.Queue, offset int64, most i
 	}
 	if err == nil && resp.Code == protocol.PullOffsetMoved && offset >= resp.MinOffset && offset <= resp.MaxOffset {
 		// News of a reset, which is not this reader's; a broker tells it once.
-		if e.Holds(q) == nil {
+		if c.Holds(q) == nil {
 			r.resetTo(q, resp.NextBeginOffset)
 		}
 		err = r.at(ctx, q, pullReadTimeout, read)

@@ -66,8 +66,8 @@ type TopicMetrics struct {
 }
 
 // Metrics returns the figures of the topics that are subscribed or held, sorted.
-func (e *Engine) Metrics() (list []TopicMetrics) {
-	r, now := e.current(), time.Now()
+func (c *Consumer) Metrics() (list []TopicMetrics) {
+	r, now := c.run.Load(), time.Now()
 	if r == nil {
 		return nil
 	}
@@ -116,6 +116,3 @@ func (r *run) statusTable(now time.Time) map[string]protocol.ConsumeStatus {
 	}
 	return table
 }
-
-// Group returns the consumer group.
-func (c *Consumer) Group() string { return c.cfg.Group }

@@ -119,7 +119,7 @@ func TestNothingSentAfterStartIsSkippedWhileMembersWithAFutureTimeJoin(t *testin
 		w := newWorld(t, "a")
 		w.topic(testTopic, "a", 4)
 		in := new(inbox)
-		var engines []*Engine
+		var engines []*Consumer
 		var sent []string
 		future := time.Now().Add(time.Hour)
 		for i := range 4 {
@@ -277,7 +277,7 @@ func TestNothingSentAfterStartIsSkippedWhileMembersJoin(t *testing.T) {
 			w.brokers["a"].queues[queueOf("a", i)].min = 100
 			w.send(queueOf("a", i), "before the group")
 		}
-		var engines []*Engine
+		var engines []*Consumer
 		var sent []string
 		for i := range 4 {
 			e, _ := w.member(string(rune('z'-i)), in, nil) // each new one sorts first

@@ -8,21 +8,15 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Pauses says which queues are paused: some, all, or all but some. The zero
-// value pauses none. Safe for concurrent use; it does not block.
-type Pauses struct {
+// pauseSet is the paused queues: some, all, or all but some. The zero value pauses none.
+type pauseSet struct {
 	mu     sync.Mutex // guards everything below; a leaf
 	all    bool
 	except map[message.Queue]bool // of what all says
 }
 
-// Pause pauses queues; none given: every queue, also one that comes later.
-func (p *Pauses) Pause(queues ...message.Queue) { p.set(true, queues) }
-
-// Resume undoes Pause for queues; none given: for every queue.
-func (p *Pauses) Resume(queues ...message.Queue) { p.set(false, queues) }
-
-func (p *Pauses) set(paused bool, queues []message.Queue) {
+// set pauses or resumes queues. Without queues it applies to all, including future ones.
+func (p *pauseSet) set(paused bool, queues []message.Queue) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(queues) == 0 {
@@ -41,8 +35,8 @@ func (p *Pauses) set(paused bool, queues []message.Queue) {
 	}
 }
 
-// Has reports whether q is paused.
-func (p *Pauses) Has(q message.Queue) bool {
+// has reports whether q is paused.
+func (p *pauseSet) has(q message.Queue) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if q.QueueID == protocol.AllQueues && !p.all { // a pop cannot leave out one queue
@@ -55,12 +49,17 @@ func (p *Pauses) Has(q message.Queue) bool {
 	return p.all != p.except[q]
 }
 
-// PausesChanged tells that Config.Pauses was changed. A queue paused is neither
-// pulled nor handed out from then on; handlers that run go on, and a pull that a
-// broker holds may still bring messages, which wait. The queue stays this
-// member's. It never blocks. Java: suspend, resume.
-func (e *Engine) PausesChanged() {
-	if r := e.current(); r != nil {
+// Pause stops pulling and delivering the given queues, or all if none is given. The consumer
+// keeps the queues. Running handlers continue, and messages from a long poll in flight wait in
+// the cache. It does not block. Java: suspend.
+func (c *Consumer) Pause(queues ...message.Queue) { c.setPaused(true, queues) }
+
+// Resume undoes Pause. Java: resume.
+func (c *Consumer) Resume(queues ...message.Queue) { c.setPaused(false, queues) }
+
+func (c *Consumer) setPaused(paused bool, queues []message.Queue) {
+	c.pauses.set(paused, queues)
+	if r := c.run.Load(); r != nil {
 		r.unblock("")
 	}
 }
@@ -68,8 +67,7 @@ func (e *Engine) PausesChanged() {
 // blockedLocked reports whether a queue is to rest: it is paused, or its topic is
 // not subscribed any more, or about to be so.
 func (r *run) blockedLocked(q message.Queue) bool {
-	_, subscribed := r.subs.get(q.Topic)
-	return !subscribed || r.retiring[q.Topic] > 0 || r.cfg.Pauses.Has(q)
+	return !r.subs.has(q.Topic) || r.retiring[q.Topic] > 0 || r.pauses.has(q)
 }
 
 // unblock looks again which queues of a topic, "" = of all, have to rest. Those

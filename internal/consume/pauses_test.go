@@ -10,18 +10,18 @@ import (
 
 func TestPausesAreSomeQueuesOrAllButSome(t *testing.T) {
 	a, b := queueOf("a", 0), queueOf("a", 1)
-	var p Pauses
-	has := func() [2]bool { return [2]bool{p.Has(a), p.Has(b)} }
+	var c Consumer
+	has := func() [2]bool { return [2]bool{c.pauses.has(a), c.pauses.has(b)} }
 	assert.Equal(t, [2]bool{false, false}, has())
-	p.Pause(a)
+	c.Pause(a)
 	assert.Equal(t, [2]bool{true, false}, has())
-	p.Pause()
+	c.Pause()
 	assert.Equal(t, [2]bool{true, true}, has())
-	p.Resume(b)
+	c.Resume(b)
 	assert.Equal(t, [2]bool{true, false}, has())
-	p.Pause(b)
+	c.Pause(b)
 	assert.Equal(t, [2]bool{true, true}, has())
-	p.Resume()
+	c.Resume()
 	assert.Equal(t, [2]bool{false, false}, has())
 }
 
@@ -31,13 +31,11 @@ func TestAPausedQueueIsNeitherPulledNorHandedOut(t *testing.T) {
 		w.topic(testTopic, "a", 2)
 		q, other := queueOf("a", 0), queueOf("a", 1)
 		in := &inbox{work: time.Second}
-		p := new(Pauses)
-		e, _ := w.member("c1", in, func(c *Config) { c.Concurrency, c.Pauses = 1, p })
+		e, _ := w.member("c1", in, func(c *Config) { c.Concurrency = 1 })
 		start(t, e)
 		w.send(q, numbered(0, 3)...)
 		time.Sleep(1500 * time.Millisecond) // m0 is done, m1 runs, m2 waits
-		p.Pause(q)
-		e.PausesChanged()
+		e.Pause(q)
 		before := len(w.pulls(q))
 		w.send(other, "o")
 		time.Sleep(time.Hour)
@@ -52,8 +50,7 @@ func TestAPausedQueueIsNeitherPulledNorHandedOut(t *testing.T) {
 		assert.False(t, list[0].Pulling)
 		assert.EqualValues(t, 2, list[0].CommitOffset)
 		assert.Len(t, e.Assignment(), 2, "it stays this member's")
-		p.Resume()
-		e.PausesChanged()
+		e.Resume()
 		time.Sleep(3 * time.Second)
 		assert.Equal(t, []string{"m0", "m1", "m2", "m3", "o"}, in.bodies())
 		assert.True(t, e.Queues()[0].Pulling)

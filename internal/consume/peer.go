@@ -14,43 +14,43 @@ const directTimeout = 11 * time.Second
 
 // peer serves the requests that brokers send to a consumer.
 type peer struct {
-	engine *Engine
-	client *client.Client
+	consumer *Consumer
+	client   *client.Client
 }
 
 // Handle implements protocol.Handler. One-way requests must not block.
 func (p *peer) Handle(ctx context.Context, q protocol.Request) (any, error) {
-	e := p.engine
+	c := p.consumer
 	switch q := q.(type) {
 	case *protocol.NotifyConsumerIDsChangedRequest:
 		if q.Elected {
 			p.client.Suspect() // the new route triggers a rebalance
 		} else {
-			e.MembersChanged()
+			c.membersChanged()
 		}
 		return nil, nil
 	case *protocol.ResetConsumerOffsetRequest:
-		if q.Group == e.cfg.Group {
-			e.Reset(q.Topic, q.Offsets)
+		if q.Group == c.cfg.Group {
+			c.Reset(q.Topic, q.Offsets)
 		}
 		return nil, nil
 	case *protocol.GetConsumerRunningInfoRequest:
 		if err := p.checkGroup(q.Group); err != nil {
 			return nil, err
 		}
-		return e.RunningInfo(), nil
+		return c.RunningInfo(), nil
 	case *protocol.PeerConsumerStatusRequest:
 		if err := p.checkGroup(q.Group); err != nil {
 			return nil, err
 		}
-		return &protocol.PeerConsumerStatusResponse{Offsets: e.Offsets(q.Topic)}, nil
+		return &protocol.PeerConsumerStatusResponse{Offsets: c.Offsets(q.Topic)}, nil
 	case *protocol.ConsumeMessageDirectlyRequest:
 		if err := p.checkGroup(q.Group); err != nil {
 			return nil, err
 		}
 		ctx, cancel := context.WithTimeout(ctx, directTimeout)
 		defer cancel()
-		resp, err := e.ConsumeDirectly(ctx, q.Record, q.BrokerName)
+		resp, err := c.ConsumeDirectly(ctx, q.Record, q.BrokerName)
 		if resp == nil {
 			return nil, err
 		}
@@ -60,7 +60,7 @@ func (p *peer) Handle(ctx context.Context, q protocol.Request) (any, error) {
 }
 
 func (p *peer) checkGroup(group string) error {
-	if own := p.engine.cfg.Group; group != own {
+	if own := p.consumer.cfg.Group; group != own {
 		return protocol.Errorf(protocol.SystemError, "this client is no member of group %s, but of %s", clip.Name(group), own)
 	}
 	return nil

@@ -97,10 +97,10 @@ func (r *run) turn(ctx context.Context, h *heldQueue) (context.Context, context.
 // until then. ctx's error when ctx ends first; protocol.ErrClosed before Start,
 // and as soon as Shutdown or Close is called. ErrUnreadable for a message that the
 // engine can neither deliver nor move past. Java: poll.
-func (e *Engine) Poll(ctx context.Context, most int) ([]*message.Ext, error) {
-	r := e.current()
-	if r == nil {
-		return nil, fmt.Errorf("consume: poll of group %q: %w", e.cfg.Group, protocol.ErrClosed)
+func (c *Consumer) Poll(ctx context.Context, most int) ([]*message.Ext, error) {
+	r, err := c.running()
+	if err != nil {
+		return nil, err
 	}
 	r.pass()
 	for {
@@ -294,28 +294,24 @@ var ErrNotHeld = errors.New("this consumer does not hold it")
 
 // Holds reports whether the engine holds q: nil, or an error that matches
 // ErrNotHeld.
-func (e *Engine) Holds(q message.Queue) error {
-	if r := e.current(); r != nil {
+func (c *Consumer) Holds(q message.Queue) error {
+	if r := c.run.Load(); r != nil {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if r.held[q] != nil {
 			return nil
 		}
 	}
-	return fmt.Errorf("consume: %v in group %q: %w", q, e.cfg.Group, ErrNotHeld)
+	return fmt.Errorf("consume: %v in group %q: %w", q, c.cfg.Group, ErrNotHeld)
 }
 
 // Seek has the next Poll of a queue that is held go on at offset, whatever that
 // is. What was fetched and not returned is forgotten. Without ManualCommit the
 // offset gets committed. ErrNotHeld if the engine does not hold q. It does not
 // block. Java: seek.
-func (e *Engine) Seek(q message.Queue, offset int64) error {
-	r := e.current()
-	if r == nil {
-		return e.Holds(q)
-	}
-	if !r.seek(q, offset, !r.cfg.ManualCommit) {
-		return e.Holds(q)
+func (c *Consumer) Seek(q message.Queue, offset int64) error {
+	if r := c.run.Load(); r == nil || !r.seek(q, offset, !r.cfg.ManualCommit) {
+		return c.Holds(q)
 	}
 	return nil
 }
@@ -347,10 +343,10 @@ func (r *run) seek(q message.Queue, offset int64, commit bool) bool {
 // Poll returned or the filter skipped, or that Seek set. Other queues are left alone.
 // What could not be stored is named by the error, and tried again every
 // OffsetPersist. Java: commit.
-func (e *Engine) Commit(ctx context.Context) error {
-	r := e.current()
-	if r == nil {
-		return fmt.Errorf("consume: commit of group %q: %w", e.cfg.Group, protocol.ErrClosed)
+func (c *Consumer) Commit(ctx context.Context) error {
+	r, err := c.running()
+	if err != nil {
+		return err
 	}
 	ctx, cancel := r.within(ctx)
 	defer cancel()
@@ -373,7 +369,7 @@ func (e *Engine) Commit(ctx context.Context) error {
 		errs = append(errs, fmt.Errorf("%s: %w", nameQueues(u.queues), u.err))
 	}
 	if len(errs) > 0 {
-		return r.cut("commit", joined(errs))
+		return r.cut("commit", joinErrors(errs...))
 	}
 	return nil
 }
@@ -385,12 +381,15 @@ func (r *run) within(ctx context.Context) (context.Context, context.CancelFunc) 
 	return ctx, func() { stop(); cancel() }
 }
 
-// cut tells what failed, and that it was the end of the engine if so.
-func (r *run) cut(what string, err error) error {
+// cut returns err with its operation, or nil for nil. After halt it also matches protocol.ErrClosed.
+func (r *run) cut(op string, err error) error {
+	if err == nil {
+		return nil
+	}
 	if r.ctx.Err() != nil && !errors.Is(err, protocol.ErrClosed) {
 		err = fmt.Errorf("%w: %w", protocol.ErrClosed, err)
 	}
-	return fmt.Errorf("consume: %s of group %q: %w", what, r.cfg.Group, err)
+	return r.cfg.opError(op, err)
 }
 
 // Jumped tells that a queue goes on elsewhere than it was: a broker said that the

@@ -17,7 +17,7 @@ import (
 )
 
 // poller is a member of a world that is polled.
-func (w *world) poller(id string, edit func(*Config)) (*Engine, *fakeClient) {
+func (w *world) poller(id string, edit func(*Config)) (*Consumer, *fakeClient) {
 	return w.member(id, nil, func(c *Config) {
 		c.Polled, c.Concurrency, c.Handler = true, 0, nil
 		if edit != nil {
@@ -28,7 +28,7 @@ func (w *world) poller(id string, edit func(*Config)) (*Engine, *fakeClient) {
 
 // pollAll returns the offsets that Poll returns until there is nothing for a
 // second.
-func pollAll(t *testing.T, e *Engine, most int) (offsets []int64) {
+func pollAll(t *testing.T, e *Consumer, most int) (offsets []int64) {
 	t.Helper()
 	for {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -68,8 +68,8 @@ func TestAPolledPullSaysItselfWhatItWants(t *testing.T) {
 			assert.Equal(t, "x || y", p.req.Expression)
 			assert.False(t, p.req.Commit, "commits go by themselves")
 		}
-		assert.False(t, e.ConsumerData().Passive, "CONSUME_ACTIVELY")
-		assert.True(t, e.Member())
+		assert.False(t, e.consumerData().Passive, "CONSUME_ACTIVELY")
+		assert.True(t, e.subs.member())
 	})
 }
 
@@ -255,5 +255,21 @@ func TestAnEngineThatIsNeverPolledStaysWithinMaxCachedTotal(t *testing.T) {
 		time.Sleep(time.Minute)
 		assert.InDelta(t, limit, e.Status().Received*size, limit/2)
 		assert.Len(t, pollAll(t, e, 10), queues)
+	})
+}
+
+func TestAssignWithAnEndedContextChangesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, "a")
+		w.topic(testTopic, "a", 2)
+		q := queueOf("a", 0)
+		e, _ := w.poller("c1", func(c *Config) { c.Subscriptions = nil })
+		require.NoError(t, e.Assign(t.Context(), []message.Queue{q}))
+		start(t, e)
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		assert.ErrorIs(t, e.Assign(ctx, []message.Queue{queueOf("a", 1)}), context.Canceled)
+		assert.Equal(t, []message.Queue{q}, e.Assignment())
+		assert.NoError(t, e.Holds(q))
 	})
 }

@@ -110,7 +110,7 @@ func (r *run) awaitMessages(ctx context.Context, h *heldQueue) time.Duration {
 	turn, cancel := context.WithCancel(ctx)
 	defer cancel()
 	began := time.Now()
-	addr, _ := r.cfg.Client.MasterAddr(h.queue.BrokerName)
+	addr, _ := r.cfg.client.MasterAddr(h.queue.BrokerName)
 	r.mu.Lock()
 	h.lastPull, h.pulling, h.forMaster, h.poll.endTurn = began, true, addr, cancel // for followMasters
 	r.mu.Unlock()
@@ -137,7 +137,7 @@ func (r *run) awaitMessages(ctx context.Context, h *heldQueue) time.Duration {
 }
 
 func (r *run) masterChanged(broker, former string) bool {
-	now, ok := r.cfg.Client.MasterAddr(broker)
+	now, ok := r.cfg.client.MasterAddr(broker)
 	return ok && now != former
 }
 
@@ -239,7 +239,7 @@ func (r *run) popEnded(h *heldQueue, resp *protocol.PopMessageResponse, err erro
 // decodePopped decodes a record of resp. If only its body does not decode, the result has
 // a receipt and undecodable is the reason.
 func (r *run) decodePopped(q message.Queue, resp *protocol.PopMessageResponse, record []byte) (p Popped, undecodable, err error) {
-	m, undecodable := r.cfg.Codec.DecodeExt(record, q.BrokerName, q.Topic)
+	m, undecodable := r.cfg.codec.DecodeExt(record, q.BrokerName, q.Topic)
 	if undecodable != nil {
 		if m, err = r.decodeWithoutBody(q, record); err != nil {
 			return p, nil, undecodable
@@ -265,7 +265,7 @@ func (r *run) decodeWithoutBody(q message.Queue, record []byte) (*message.Ext, e
 	if err != nil {
 		return nil, err
 	}
-	return r.cfg.Codec.DecodeExt(header, q.BrokerName, q.Topic)
+	return r.cfg.codec.DecodeExt(header, q.BrokerName, q.Topic)
 }
 
 // queue returns the queue of p, which was popped from topic.
@@ -282,10 +282,10 @@ func (r *run) ackOf(h *heldQueue, p Popped) protocol.Ack {
 // Receive waits for messages and returns up to most of one broker and topic. They are
 // hidden from the group for invisible. Failing brokers are waited for, but a refusal that
 // repeating cannot change is returned.
-func (e *Engine) Receive(ctx context.Context, most int, invisible time.Duration) ([]Popped, error) {
-	r := e.current()
-	if r == nil {
-		return nil, fmt.Errorf("consume: receive of group %q: %w", e.cfg.Group, protocol.ErrClosed)
+func (c *Consumer) Receive(ctx context.Context, most int, invisible time.Duration) ([]Popped, error) {
+	r, err := c.running()
+	if err != nil {
+		return nil, err
 	}
 	for {
 		h, _, err := r.claim(ctx, most)

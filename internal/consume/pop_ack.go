@@ -12,8 +12,8 @@ import (
 )
 
 // Ack acknowledges popped messages. An invalid receipt does not affect the others.
-func (e *Engine) Ack(ctx context.Context, acks []protocol.Ack) error {
-	r := e.current()
+func (c *Consumer) Ack(ctx context.Context, acks []protocol.Ack) error {
+	r := c.run.Load()
 	ctx, cancel := r.within(ctx)
 	defer cancel()
 	if err := r.acknowledge(ctx, acks); err != nil {
@@ -29,8 +29,8 @@ func (e *Engine) Ack(ctx context.Context, acks []protocol.Ack) error {
 }
 
 // ChangeInvisible hides a popped message for d from now on, and returns its new receipt.
-func (e *Engine) ChangeInvisible(ctx context.Context, ack protocol.Ack, d time.Duration) (protocol.Receipt, error) {
-	r := e.current()
+func (c *Consumer) ChangeInvisible(ctx context.Context, ack protocol.Ack, d time.Duration) (protocol.Receipt, error) {
+	r := c.run.Load()
 	ctx, cancel := r.within(ctx)
 	defer cancel()
 	receipt, err := r.changeInvisible(ctx, ack, d)
@@ -79,13 +79,13 @@ func (r *run) changeInvisible(ctx context.Context, ack protocol.Ack, d time.Dura
 func (r *run) callForReceipt(ctx context.Context, ack protocol.Ack, f func(context.Context, protocol.Conn) error) error {
 	const ackPatience = 10 * time.Second
 	broker := ack.Receipt.BrokerName
-	if _, known := r.cfg.Client.MasterAddr(broker); !known {
+	if _, known := r.cfg.client.MasterAddr(broker); !known {
 		if _, err := r.route(ctx, ack.Topic, true, nil); err != nil {
 			return err
 		}
 	}
 	for began := time.Now(); ; {
-		addr, _ := r.cfg.Client.MasterAddr(broker)
+		addr, _ := r.cfg.client.MasterAddr(broker)
 		err := r.callMaster(ctx, broker, popTimeout, f)
 		if !movedAway(err) || ctx.Err() != nil || time.Since(began) >= ackPatience {
 			return err

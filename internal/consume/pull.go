@@ -60,14 +60,14 @@ func (r *run) pullLoop(ctx context.Context, h *heldQueue) {
 // before the next one.
 func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 	broker := h.queue.BrokerName
-	addr, id, ok := r.cfg.Client.MemberAddr(broker, h.from)
+	addr, id, ok := r.cfg.client.MemberAddr(broker, h.from)
 	if !ok {
 		return r.pullFailed(ctx, h, fmt.Errorf("broker %q has no address in any route: %w", broker, protocol.ErrUnreachable))
 	}
 	suspend := r.longPollTime()
 	callCtx, cancel := context.WithTimeout(ctx, suspend+pullSlack)
 	defer cancel()
-	conn, err := r.cfg.Client.Broker(callCtx, addr)
+	conn, err := r.cfg.client.Broker(callCtx, addr)
 	if err != nil {
 		h.from = protocol.MasterID
 		return r.pullFailed(ctx, h, fmt.Errorf("%s at %s: %w", broker, addr, err))
@@ -134,7 +134,7 @@ func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 		r.log.Info("pulls work again", "queue", h.queue)
 	}
 	wait := r.pulled(ctx, h, resp, offset, time.Since(begun))
-	if _, next, _ := r.cfg.Client.MemberAddr(broker, h.from); resp.Code == protocol.PullRetryImmediately && next != id {
+	if _, next, _ := r.cfg.client.MemberAddr(broker, h.from); resp.Code == protocol.PullRetryImmediately && next != id {
 		return 0 // a slave does not have it, and says who may
 	}
 	if time.Since(begun) >= minHeld {
@@ -247,7 +247,7 @@ func (r *run) accept(q message.Queue, offset int64, tags filter.Tags, resp *prot
 			continue
 		}
 		if isInnerBatch(view) {
-			if items, err := splitBatch(r.cfg.Codec, view); err == nil {
+			if items, err := splitBatch(r.cfg.codec, view); err == nil {
 				for _, item := range items {
 					if item.QueueOffset() >= offset { // a pull may begin inside the batch
 						add(item)
@@ -330,7 +330,7 @@ func (r *run) toldToMove(q message.Queue, offset int64, resp *protocol.PullMessa
 // pullRefused treats a pull that failed with a broker's answer, or without one.
 func (r *run) pullRefused(ctx context.Context, h *heldQueue, addr string, conn protocol.Conn, err error) time.Duration {
 	if !client.IsServerError(err) {
-		r.cfg.Client.Lost(addr, conn)
+		r.cfg.client.Lost(addr, conn)
 		return r.pullFailed(ctx, h, fmt.Errorf("%s at %s: %w", h.queue.BrokerName, addr, err))
 	}
 	switch client.ErrorCode(err) {
@@ -352,9 +352,9 @@ func (r *run) pullRefused(ctx context.Context, h *heldQueue, addr string, conn p
 // pullElsewhere goes on at the new master, when a master says that it is none any more,
 // or at a slave, for once, when there is no other one yet.
 func (r *run) pullElsewhere(ctx context.Context, h *heldQueue, err error) time.Duration {
-	former, _ := r.cfg.Client.MasterAddr(h.queue.BrokerName)
+	former, _ := r.cfg.client.MasterAddr(h.queue.BrokerName)
 	r.refresh(ctx, h.queue.Topic)
-	if now, ok := r.cfg.Client.MasterAddr(h.queue.BrokerName); ok && now != former {
+	if now, ok := r.cfg.client.MasterAddr(h.queue.BrokerName); ok && now != former {
 		return 0
 	}
 	slave, ok := r.slaveOf(h.queue)
@@ -376,8 +376,8 @@ func (r *run) lookForMaster(ctx context.Context, broker string) {
 		if node.Sleep(ctx, r.cfg.PullErrorDelay) != nil || ctx.Err() != nil {
 			return
 		}
-		if addr, ok := r.cfg.Client.MasterAddr(broker); ok {
-			if _, err := r.cfg.Client.Broker(ctx, addr); err == nil {
+		if addr, ok := r.cfg.client.MasterAddr(broker); ok {
+			if _, err := r.cfg.client.Broker(ctx, addr); err == nil {
 				r.followMasters()
 			}
 		}

@@ -95,7 +95,7 @@ func (r *run) join(ctx context.Context) (outcome, error) {
 			err = local.adopt(r.cfg.FormerOffsetFile)
 		}
 		if err != nil {
-			return outcome{}, fmt.Errorf("consume: start of group %q: %w", r.cfg.Group, err)
+			return outcome{}, err
 		}
 		r.local = local
 	}
@@ -110,12 +110,12 @@ func (r *run) join(ctx context.Context) (outcome, error) {
 				err = r.checkFilter(ctx, sub.topic, sub.filter)
 			}
 			if err != nil && !errors.Is(err, protocol.ErrNoRoute) {
-				return outcome{}, fmt.Errorf("consume: start of group %q: %w", r.cfg.Group, err)
+				return outcome{}, err
 			}
 		}
 		if first {
 			if err := r.announce(ctx); err != nil {
-				return outcome{}, fmt.Errorf("consume: start of group %q: %w", r.cfg.Group, err)
+				return outcome{}, err
 			}
 		}
 		out := r.round(ctx, &round{start: true})
@@ -127,12 +127,12 @@ func (r *run) join(ctx context.Context) (outcome, error) {
 		}
 		if ctx.Err() == nil {
 			if final(out.err) {
-				return out, fmt.Errorf("consume: start of group %q: %w", r.cfg.Group, out.err)
+				return out, out.err
 			}
 			r.log.Warn("start: not settled, trying again", "delay", r.cfg.RebalanceRetry, "error", out.err)
 		}
 		if node.Sleep(ctx, r.cfg.RebalanceRetry) != nil {
-			return out, startError(ctx, r.cfg.Group, out.err)
+			return out, startError(ctx, out.err)
 		}
 	}
 }
@@ -149,13 +149,13 @@ func final(err error) bool {
 	return errors.Is(err, errStrategy) || errors.Is(err, errOffsetFile) || errors.Is(err, protocol.ErrAccessDenied)
 }
 
-// startError tells why a join ended with its context.
-func startError(ctx context.Context, group string, last error) error {
-	errs := []error{ctx.Err(), last}
+// startError returns the error of a join whose ctx ended after the failure last.
+func startError(ctx context.Context, last error) error {
+	err := joinErrors(ctx.Err(), last)
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		errs = append([]error{protocol.ErrTimeout}, errs...)
+		err = joinErrors(protocol.ErrTimeout, err)
 	}
-	return fmt.Errorf("consume: start of group %q did not settle before its context ended: %w", group, joined(errs))
+	return fmt.Errorf("the first rebalance did not finish: %w", err)
 }
 
 // rebalanceLoop runs the rounds, one at a time: every Rebalance; at once when
@@ -312,30 +312,30 @@ func (r *run) round(ctx context.Context, rd *round) outcome {
 			r.deferStart(rd, topic)
 		}
 	}
-	out.err, out.refused = joined(errs), rd.refused
+	out.err, out.refused = joinErrors(errs...), rd.refused
 	return out
 }
 
 // route returns the cached route, or looks it up unless that is known to fail;
 // fresh looks it up anyway.
 func (r *run) route(ctx context.Context, topic string, fresh bool, fails error) (*client.Route, error) {
-	if route := r.cfg.Client.Cached(topic); route != nil && !fresh {
+	if route := r.cfg.client.Cached(topic); route != nil && !fresh {
 		return route, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, routeTimeout)
 	defer cancel()
 	if fresh {
-		if route, _, err := r.cfg.Client.Refresh(ctx, topic); err == nil {
+		if route, _, err := r.cfg.client.Refresh(ctx, topic); err == nil {
 			return route, nil
 		}
 	}
-	if route := r.cfg.Client.Cached(topic); route != nil {
+	if route := r.cfg.client.Cached(topic); route != nil {
 		return route, nil
 	}
 	if fails != nil {
 		return nil, fails
 	}
-	return r.cfg.Client.Route(ctx, topic)
+	return r.cfg.client.Route(ctx, topic)
 }
 
 // rebalance computes this member's share of a topic and takes it. On an error
@@ -376,7 +376,7 @@ func (r *run) rebalance(ctx context.Context, rd *round, route *client.Route, sub
 		}
 		now, subscribed := r.subs.get(route.Topic)
 		if !subscribed || !now.filter.equal(sub.filter) {
-			return joined(errs) // changed meanwhile: there is another round
+			return joinErrors(errs...) // changed meanwhile: there is another round
 		}
 		sub = now
 	}
@@ -392,7 +392,7 @@ func (r *run) rebalance(ctx context.Context, rd *round, route *client.Route, sub
 		wanted = share
 	}
 	rd.served[sub.topic] = slices.ContainsFunc(wanted, func(q message.Queue) bool { return !rd.failed[q.BrokerName] && rd.down[q.BrokerName] == nil })
-	return joined(errs)
+	return joinErrors(errs...)
 }
 
 // share computes this member's share of a topic: everything in a broadcasting
@@ -520,7 +520,7 @@ func (r *run) memberList(ctx context.Context, rd *round, route *client.Route) (m
 			errs = append(errs, fmt.Errorf("%s does not list %q as a member", broker, r.cfg.ClientID))
 		}
 	}
-	return membership{}, fmt.Errorf("members of group %q: %w", r.cfg.Group, joined(errs))
+	return membership{}, fmt.Errorf("members of group %q: %w", r.cfg.Group, joinErrors(errs...))
 }
 
 // remind sends a heartbeat to brokers that do not list this member. What they
@@ -715,7 +715,7 @@ func (r *run) announce(ctx context.Context) error {
 		return nil
 	}
 	r.told = latest
-	if err := r.cfg.Client.HeartbeatAll(ctx); err != nil {
+	if err := r.cfg.client.HeartbeatAll(ctx); err != nil {
 		if ctx.Err() == nil {
 			r.log.Warn("not every broker took the heartbeat", "error", err)
 		}
@@ -725,7 +725,7 @@ func (r *run) announce(ctx context.Context) error {
 		return nil
 	}
 	for _, topic := range r.subs.topics() {
-		if route := r.cfg.Client.Cached(topic); route != nil {
+		if route := r.cfg.client.Cached(topic); route != nil {
 			for _, b := range route.TopicRoute.Brokers {
 				r.greeted[b.BrokerName] = latest
 			}
@@ -734,8 +734,8 @@ func (r *run) announce(ctx context.Context) error {
 	return nil
 }
 
-// joined joins errors in one line; nil for none.
-func joined(errs []error) error {
+// joinErrors is errors.Join with a text of one line.
+func joinErrors(errs ...error) error {
 	errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil })
 	if len(errs) == 0 {
 		return nil

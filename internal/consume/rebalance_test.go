@@ -115,14 +115,14 @@ func TestTriggersAreServedOneAtATime(t *testing.T) {
 			wg.Go(func() {
 				time.Sleep(time.Duration(i%5) * time.Millisecond)
 				if i%2 == 0 {
-					e.MembersChanged()
+					e.membersChanged()
 				} else {
-					e.RoutesChanged([]string{"other", testTopic})
+					e.routesChanged([]string{"other", testTopic})
 				}
 			})
 		}
 		wg.Wait()
-		e.RoutesChanged([]string{"other"})
+		e.routesChanged([]string{"other"})
 		time.Sleep(time.Second)
 		assert.EqualValues(t, 1, most.Load())
 		assert.EqualValues(t, 3, rounds.Load(), "the start, the first trigger, and one for all that came meanwhile")
@@ -194,7 +194,7 @@ func TestRB02MoreConsumersThanQueues(t *testing.T) {
 		w := newWorld(t, "a")
 		w.topic(testTopic, "a", 4)
 		in := new(inbox)
-		var engines []*Engine
+		var engines []*Consumer
 		for i := range 6 {
 			e, _ := w.member(fmt.Sprintf("c%d", i), in, nil)
 			require.NoError(t, e.Start(t.Context()))
@@ -353,7 +353,7 @@ func TestRevokedQueueIsCommittedForItsNextOwner(t *testing.T) {
 			synctest.Wait()
 		}
 		assert.Len(t, e1.Assignment(), 1)
-		r := e1.current()
+		r := e1.run.Load()
 		r.mu.Lock()
 		goroutines := r.goroutines
 		r.mu.Unlock()
@@ -387,12 +387,12 @@ func TestForgetfulBrokerIsAskedLastAndGetsAHeartbeat(t *testing.T) {
 		synctest.Wait()
 		require.Equal(t, []message.Queue{queueOf("b", 0)}, e2.Assignment())
 		w.change(func() { clear(w.brokers["a"].members) }) // as after a restart
-		e2.MembersChanged()
+		e2.membersChanged()
 		synctest.Wait()
 		assert.Equal(t, []message.Queue{queueOf("b", 0)}, e2.Assignment(), "b knows both")
 		w.change(func() { clear(w.brokers["a"].members); clear(w.brokers["b"].members) })
-		e2.MembersChanged()
-		e1.MembersChanged()
+		e2.membersChanged()
+		e1.membersChanged()
 		time.Sleep(20 * time.Second)
 		synctest.Wait()
 		assert.Equal(t, []message.Queue{queueOf("a", 0)}, e1.Assignment())
@@ -408,12 +408,12 @@ func TestUnreachableBrokersKeepWhatIsHeld(t *testing.T) {
 		e, _ := w.member("c1", new(inbox), nil)
 		start(t, e)
 		w.change(func() { w.brokers["a"].silent = true })
-		e.MembersChanged()
+		e.membersChanged()
 		time.Sleep(3 * time.Second)
 		synctest.Wait()
 		assert.Len(t, e.Assignment(), 2, "b was asked instead")
 		w.change(func() { w.brokers["b"].silent = true })
-		e.MembersChanged()
+		e.membersChanged()
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		assert.Len(t, e.Assignment(), 2)
@@ -469,6 +469,6 @@ func TestEachTopicIsSharedForItself(t *testing.T) {
 				{Topic: "other", Expression: "A || B", ExpressionType: "TAG", Tags: []string{"A", "B"}, Codes: []int32{65, 66}, Version: version + 1},
 				{Topic: "%RETRY%g", Expression: "*", ExpressionType: "TAG", Version: version + 1},
 			},
-		}, e1.ConsumerData(), "told anew when the share changed")
+		}, e1.consumerData(), "told anew when the share changed")
 	})
 }

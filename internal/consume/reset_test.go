@@ -96,14 +96,12 @@ func TestCP03TheResetPositionIsCommittedUntilItIsConsumed(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		seen("while the batch is in flight")
-		e.cfg.Pauses.Pause() // nothing is consumed again
-		e.PausesChanged()
+		e.Pause() // nothing is consumed again
 		close(release)
 		time.Sleep(time.Minute)
 		seen("after it")
 		stuck.Store(false)
-		e.cfg.Pauses.Resume()
-		e.PausesChanged()
+		e.Resume()
 		time.Sleep(time.Minute)
 		assert.EqualValues(t, 100, w.committed(q))
 	})

@@ -26,9 +26,10 @@ type run struct {
 	cfg        *Config
 	log        *slog.Logger
 	subs       *subscriptions // the engine's
-	retryTopic string         // the group's
-	began      time.Time      // when Start was called
-	local      *localOffsets  // of a broadcasting member; nil when brokers keep the offsets
+	pauses     *pauseSet
+	retryTopic string        // the group's
+	began      time.Time     // when Start was called
+	local      *localOffsets // of a broadcasting member; nil when brokers keep the offsets
 	meters     metrics.Series[topicMeters]
 	base       context.Context // Start's ctx without its end: for what is done after ctx
 
@@ -38,6 +39,11 @@ type run struct {
 	cancelHandlers context.CancelCauseFunc
 	backCtx        context.Context // of giving failed messages back
 	cancelBacks    context.CancelFunc
+
+	started <-chan struct{} // closed when Start has returned
+	closing chan struct{}   // closed by Close
+	stopped chan struct{}   // closed when result is set
+	result  stopResult
 
 	poke   chan struct{} // one slot: reasons is not empty
 	sooner chan struct{} // one slot: the redelivery loop has to look at its heap
@@ -141,12 +147,15 @@ type heldQueue struct {
 	next        *heldQueue    // in run.ready
 }
 
-func newRun(cfg *Config, subs *subscriptions, base context.Context, now time.Time) *run {
+func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *pauseSet, now time.Time) *run {
 	r := &run{
 		cfg:        cfg,
 		log:        cfg.Logger.With("group", cfg.Group),
 		subs:       subs,
 		began:      now,
+		pauses:     pauses,
+		closing:    make(chan struct{}),
+		stopped:    make(chan struct{}),
 		base:       base,
 		poke:       make(chan struct{}, 1),
 		sooner:     make(chan struct{}, 1),
@@ -174,8 +183,6 @@ func newRun(cfg *Config, subs *subscriptions, base context.Context, now time.Tim
 		budget:     newBudget(),
 		backs:      make(map[string]*backList),
 		retryTopic: message.RetryTopic(cfg.Group),
-
-		goroutines: 1, // Start's own, until activate is done
 	}
 	r.work = sync.NewCond(&r.mu)
 	r.ctx, r.cancel = context.WithCancel(base)
@@ -187,6 +194,9 @@ func newRun(cfg *Config, subs *subscriptions, base context.Context, now time.Tim
 
 // activate starts everything after a successful join.
 func (r *run) activate(joined outcome) {
+	if !r.begin() {
+		return
+	}
 	defer r.gone()
 	r.mu.Lock()
 	r.active = true
@@ -289,18 +299,19 @@ func (r *run) exit() {
 	r.inside--
 }
 
-// halt stops the loops and lets workers end. It does not wait. From then on user
-// code only returns: no call begins.
-func (r *run) halt() {
+// halt stops the loops and lets idle workers exit. No call of user code begins afterwards. It does
+// not wait, and reports whether this was the first call.
+func (r *run) halt() (first bool) {
 	r.cancel()
 	r.mu.Lock()
-	r.halted = true
+	first, r.halted = !r.halted, true
 	none := r.goroutines == 0
 	r.work.Broadcast()
 	r.mu.Unlock()
-	if none {
+	if first && none {
 		close(r.quiet)
 	}
+	return first
 }
 
 // abandon undoes a join that failed. Nothing was pulled and nothing runs.
@@ -359,14 +370,14 @@ func (r *run) leave(ctx context.Context) []unstored {
 
 func (r *run) farewell(ctx context.Context) {
 	if r.subs.member() {
-		r.cfg.Client.Unregister(ctx, "", r.cfg.Group)
+		r.cfg.client.Unregister(ctx, "", r.cfg.Group)
 	}
 	r.mu.Lock()
 	watched := r.watched
 	r.watched = nil // a round that user code holds up adds none
 	r.mu.Unlock()
 	for topic := range watched {
-		r.cfg.Client.Unwatch(topic)
+		r.cfg.client.Unwatch(topic)
 	}
 }
 

@@ -150,7 +150,7 @@ func (r *run) settleBack(b back, err error) {
 	if kept {
 		r.log.Warn("a failed message could not be given back to a broker and is handed out again here", "queue", b.h.queue, "offset", b.t.offset, "delay", keepDelay, "error", err)
 	}
-	if err == nil && r.cfg.Client.Cached(r.retryTopic) == nil {
+	if err == nil && r.cfg.client.Cached(r.retryTopic) == nil {
 		r.trigger(retried) // the broker has made the topic by now
 	}
 }
@@ -278,7 +278,7 @@ func fallback(cfg *Config, rec message.View, attempts, level int) *protocol.Send
 func (r *run) sendToRetry(ctx context.Context, last string, req *protocol.SendMessageRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, fallbackTimeout)
 	defer cancel()
-	route, err := r.cfg.Client.Route(ctx, req.Topic)
+	route, err := r.cfg.client.Route(ctx, req.Topic)
 	if err != nil {
 		return err
 	}
@@ -310,7 +310,7 @@ func (r *run) sendToRetry(ctx context.Context, last string, req *protocol.SendMe
 			break
 		}
 	}
-	return joined(errs)
+	return joinErrors(errs...)
 }
 
 // stored reports whether a send that failed has stored its message all the same:

@@ -288,17 +288,17 @@ func TestNothingIsGivenBackAfterTheHandlersWereCancelled(t *testing.T) {
 
 func TestWhatIsBeingGivenBackIsWaitedForAtTheEnd(t *testing.T) {
 	for name, tc := range map[string]struct {
-		stop func(t *testing.T, e *Engine) error
+		stop func(t *testing.T, e *Consumer) error
 		want time.Duration // until it has returned
 		kept bool          // the message was not given back
 	}{
-		"Shutdown": {func(t *testing.T, e *Engine) error { return e.Shutdown(t.Context()) }, 2 * time.Second, false},
-		"Shutdown with a deadline": {func(t *testing.T, e *Engine) error {
+		"Shutdown": {func(t *testing.T, e *Consumer) error { return e.Shutdown(t.Context()) }, 2 * time.Second, false},
+		"Shutdown with a deadline": {func(t *testing.T, e *Consumer) error {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
 			return e.Shutdown(ctx)
 		}, time.Second, true},
-		"Close": {func(_ *testing.T, e *Engine) error { return e.Close() }, 2 * time.Second, false},
+		"Close": {func(_ *testing.T, e *Consumer) error { return e.Close() }, 2 * time.Second, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

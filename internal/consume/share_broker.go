@@ -33,7 +33,7 @@ func (r *run) brokerShare(ctx context.Context, rd *round, route *client.Route) (
 		}))
 	}
 	if resp == nil {
-		return nil, fmt.Errorf("no assignment from a broker: %w", joined(errs))
+		return nil, fmt.Errorf("no assignment from a broker: %w", joinErrors(errs...))
 	}
 	share := make([]message.Queue, len(resp.Assignments))
 	for i, a := range resp.Assignments {

@@ -69,14 +69,14 @@ func TestAStrategyThatLeavesGapsOrOverlapsIsReportedByNameOncePerChange(t *testi
 
 		w.topic(testTopic, "a", 4)
 		w.join("a", "c4")
-		e.MembersChanged()
+		e.membersChanged()
 		synctest.Wait()
 		assert.EqualValues(t, 5, others.Load(), "the new list is looked at")
 		assert.Equal(t, 1, strings.Count(log.String(), "level=WARN"), "the same findings are not said again")
 
 		good.Store(true)
 		w.join("a", "c5")
-		e.MembersChanged()
+		e.membersChanged()
 		synctest.Wait()
 		assert.Equal(t, 1, strings.Count(log.String(), "level=WARN"))
 		assert.Equal(t, 1, strings.Count(log.String(), "shares out queues well again"))
@@ -129,7 +129,7 @@ func TestStrategiesOfOursAreNotAskedForOtherMembers(t *testing.T) {
 		synctest.Wait()
 		before := asked.Load()
 		w.join("a", "c5")
-		e.MembersChanged()
+		e.membersChanged()
 		synctest.Wait()
 		assert.EqualValues(t, 2*5, asked.Load()-before, "the rooms of the members, for a share of the topic and one of the retry topic")
 		assert.NotContains(t, log.String(), "level=WARN")
@@ -187,7 +187,7 @@ func TestByConfigSharesRetryQueuesThatNoListNames(t *testing.T) {
 	q := []message.Queue{{Topic: retry, BrokerName: "a"}, {Topic: retry, BrokerName: "b"}}
 	share := func(id string, list ...message.Queue) []message.Queue {
 		cfg := Config{Group: testGroup, ClientID: id, Strategy: rebalance.ByConfig(list...), Logger: new(lines).logger()}
-		r := newRun(&cfg, newSubscriptions(&cfg), t.Context(), time.Now())
+		r := newRun(t.Context(), &cfg, newSubscriptions(&cfg), new(pauseSet), time.Now())
 		got, err := r.allocate(q, []string{"c1", "c2"})
 		require.NoError(t, err)
 		return got

@@ -77,7 +77,7 @@ func (r *run) planStart(ctx context.Context, rd *round, route *client.Route, sub
 		}
 		if !found.any && sub.queues == nil {
 			// After an error the route counts as complete: RocketMQ's name servers cannot tell.
-			if absent, _ := r.cfg.Client.AbsentBrokers(ctx, sub.topic); len(absent) > 0 {
+			if absent, _ := r.cfg.client.AbsentBrokers(ctx, sub.topic); len(absent) > 0 {
 				r.log.Warn("a broker that has left the route may have offsets of this group, so From skips no message", "topic", sub.topic, "brokers", absent)
 				r.starts[sub.topic] = plan
 				return nil
@@ -175,7 +175,7 @@ func (r *run) commitFirstStart(ctx context.Context, rd *round, sub subscription)
 		}
 		delete(first, q)
 	}
-	return joined(errs)
+	return joinErrors(errs...)
 }
 
 // deferStart is for a topic whose caller returns before all start offsets are resolved.

@@ -1,7 +1,9 @@
 package consume
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -22,141 +24,175 @@ type ask struct {
 	err     error // of the last round that tried
 }
 
-// Subscribe adds a topic, or changes the filter of one. While the engine runs it
-// returns after a rebalance that has settled the topic: brokers know the
-// subscription, this member's share is taken, start offsets are resolved, so that
-// what is sent after Subscribe returned is never skipped. From counts, and a failing
-// broker is left for later, as at Start. A topic without a route is no error;
-// it is looked for every RouteRetry. Before Start it only takes a note.
-//
-// With another filter the messages that wait here are fetched again and seen by
-// the new one; handlers that run, and messages that failed and wait for their
-// next delivery, are not affected. What was passed over before stays passed over.
-//
-// While something fails it tries again, as long as ctx lasts, and then returns an
-// error that matches ctx's and names the last failure; the subscription is there
-// all the same and is settled in the background: Unsubscribe undoes it.
-// protocol.ErrClosed after or during Close. Not to be called by a strategy, which
-// it would wait for.
-func (e *Engine) Subscribe(ctx context.Context, topic string, f Filter) error {
-	if err := ctx.Err(); err != nil {
-		return fmt.Errorf("consume: subscription of group %q to topic %q: %w", e.cfg.Group, topic, err)
+// CheckLightParent refuses a light queue that could never be found.
+func CheckLightParent(topic, parent string) error {
+	if message.IsLightQueue(topic) && parent == "" {
+		return protocol.Tagged(fmt.Sprintf("%s is a light queue and has no route: set LightParent to the topic that its messages are sent to", topic), protocol.ErrInvalidConfig)
 	}
-	e.subs.set(topic, f, time.Now())
-	r, err := e.running(ctx)
-	if r == nil || err != nil {
-		return err
-	}
-	a := r.ask(topic)
-	defer r.unask(a)
-	select {
-	case <-a.done:
-		if a.err != nil {
-			return fmt.Errorf("consume: subscription of group %q: %w", e.cfg.Group, a.err)
-		}
-		return nil
-	case <-ctx.Done():
-		r.mu.Lock()
-		err := a.err
-		r.mu.Unlock()
-		return fmt.Errorf("consume: subscription of group %q to topic %q did not settle before its context ended, it goes on in the background: %w",
-			e.cfg.Group, topic, joined([]error{ctx.Err(), err}))
-	case <-r.ctx.Done():
-		return fmt.Errorf("consume: subscription of group %q to topic %q: %w", e.cfg.Group, topic, protocol.ErrClosed)
-	}
+	return nil
 }
 
-// Unsubscribe gives a topic up. From the call on no handler starts for it. It
-// returns when the handlers that run have returned, what is finished is committed
-// and the brokers know. A topic that is not subscribed is no error. Before Start
-// it only takes a note.
+// Subscribe adds a topic or changes its filter. Before Start it only records the change.
+// Afterwards it returns like Start: the brokers know the subscription, queues are taken and start
+// offsets are resolved by From. It is refused after Assign. A strategy must not call it.
 //
-// When ctx ends while handlers run, the queues are let go without them: what they
-// finish does not count, and the error matches protocol.ErrHandlersRunning and
-// ctx's. An error that names queues tells that their last offsets are not known
-// to be stored. The topic is given up in either case. protocol.ErrClosed after or
-// during Close. Not to be called by a strategy, nor without a deadline by a
-// handler of the topic: it would wait for itself.
-func (e *Engine) Unsubscribe(ctx context.Context, topic string) error {
-	if err := ctx.Err(); err != nil {
-		return fmt.Errorf("consume: end of the subscription of group %q to topic %q: %w", e.cfg.Group, topic, err)
+// With a new filter, cached messages that no handler has had are pulled again. Messages that the
+// old filter skipped stay skipped.
+//
+// It retries until ctx ends. The error then names the last failure, and the subscription
+// continues in the background until Unsubscribe.
+func (c *Consumer) Subscribe(ctx context.Context, topic string, f Filter) error {
+	op := fmt.Sprintf("subscription to topic %q", topic)
+	if err := cmp.Or(CheckLightParent(topic, c.clientCfg.LightParent), c.checkChange(ctx, op)); err != nil {
+		return err
 	}
-	if sub, known := e.subs.get(topic); known && sub.internal {
+	if err := c.checkFilter(ctx, topic, f); err != nil {
+		return err
+	}
+	if !c.subs.set(topic, f, time.Now()) {
+		return protocol.Tagged(fmt.Sprintf("%s: %s: the consumer has assigned queues and cannot also subscribe; use another PullConsumer", c.Life.Name, op), protocol.ErrInvalidConfig)
+	}
+	err := c.awaitTopics(ctx, op, topic)
+	if errors.Is(err, protocol.ErrAccessDenied) {
+		_ = c.Unsubscribe(ctx, topic) // or brokers would deny every heartbeat; the denial matters more
+	}
+	return err
+}
+
+// Unsubscribe removes a topic and starts no more handlers for it. It returns once its running
+// handlers have returned, the offsets are committed and the brokers are notified. Before Start it
+// only records the change. It ignores a topic that the user has not subscribed to.
+//
+// If ctx ends while handlers run, the queues are released anyway, the handlers' results are
+// ignored, and the error matches protocol.ErrHandlersRunning. An error that names queues means
+// that their last offsets may not be stored. A strategy must not call it. A handler of the topic
+// waits for itself until ctx ends.
+func (c *Consumer) Unsubscribe(ctx context.Context, topic string) error {
+	op := fmt.Sprintf("unsubscription from topic %q", topic)
+	if err := c.checkChange(ctx, op); err != nil {
+		return err
+	}
+	if sub, _ := c.subs.get(topic); sub.internal {
 		return nil
 	}
-	// First: a round that comes between must not let go without waiting.
-	r := e.current()
+	// Retire first, or a rebalance could release the queues without waiting for their handlers.
+	early := c.run.Load()
+	if early != nil {
+		early.retire(topic, 1)
+	}
+	c.subs.remove(topic, time.Now())
+	r, err := c.awaitStart(ctx)
 	if r != nil {
 		r.retire(topic, 1)
 	}
-	e.subs.remove(topic, time.Now())
-	now, err := e.running(ctx)
-	if now != r && now != nil { // started meanwhile
-		now.retire(topic, 1)
+	if early != nil {
+		early.retire(topic, -1)
 	}
-	if now == nil || err != nil {
-		if r != nil {
-			r.retire(topic, -1)
-		}
+	if r == nil {
 		return err
 	}
-	r = now
 	left := r.rest(ctx, topic)
 	r.retire(topic, -1)
-	a := r.ask(topic)
-	defer r.unask(a)
 	if left > 0 {
-		return fmt.Errorf("consume: end of the subscription of group %q to topic %q: %d handlers still run, the group gets their messages again: %w: %w",
-			e.cfg.Group, topic, left, protocol.ErrHandlersRunning, ctx.Err())
+		r.trigger(subscribed)
+		return c.cfg.opError(op, fmt.Errorf("%d handlers still run, their messages will be redelivered: %w: %w", left, protocol.ErrHandlersRunning, ctx.Err()))
 	}
-	select {
-	case <-a.done:
-		return a.err
-	case <-ctx.Done():
-		return fmt.Errorf("consume: end of the subscription of group %q to topic %q: its offsets are not known to be stored: %w", e.cfg.Group, topic, ctx.Err())
-	case <-r.ctx.Done():
-		return fmt.Errorf("consume: end of the subscription of group %q to topic %q: %w", e.cfg.Group, topic, protocol.ErrClosed)
+	if err := r.await(ctx, "its last offsets may not be stored", topic); err != nil {
+		return c.cfg.opError(op, err)
 	}
+	return nil
 }
 
-// running returns the run once a Start under way is over; nil without one. It
-// waits as long as ctx lasts.
-func (e *Engine) running(ctx context.Context) (*run, error) {
-	for {
-		e.mu.Lock()
-		state, r, started := e.mu.state, e.mu.run, e.mu.started
-		e.mu.Unlock()
-		switch state {
-		case stateNew:
-			return nil, nil
-		case stateRunning:
-			return r, nil
-		case stateStopped:
-			return nil, fmt.Errorf("consume: group %q: %w", e.cfg.Group, protocol.ErrClosed)
-		}
-		select {
-		case <-started:
-		case <-ctx.Done():
-			return nil, fmt.Errorf("consume: group %q has not started yet: %w", e.cfg.Group, ctx.Err())
-		}
+// Assign replaces the queues of a polled consumer, which then consumes them regardless of the
+// group's members. It is refused if there are subscriptions. Queues that stay keep their
+// position, and the others are committed as far as Poll has finished them. A queue that is in no
+// route is consumed once it is, and is then kept. Before Start, Assign only records the change.
+//
+// It returns when the start offsets of new queues are resolved. It retries until ctx ends, and
+// then continues in the background. Java: assign.
+func (c *Consumer) Assign(ctx context.Context, queues []message.Queue) error {
+	const op = "queue assignment"
+	if err := c.checkChange(ctx, op); err != nil {
+		return err
 	}
+	topics, ok := c.subs.assign(queues, time.Now())
+	if !ok {
+		return protocol.Tagged(fmt.Sprintf("%s: %s: the consumer has Subscriptions and cannot also be assigned queues; use another PullConsumer", c.Life.Name, op), protocol.ErrInvalidConfig)
+	}
+	return c.awaitTopics(ctx, op, topics...)
 }
 
-// ask has a round settle a topic.
-func (r *run) ask(topic string) *ask {
-	a := &ask{topic: topic, done: make(chan struct{})}
+// Assignment returns the assigned queues, or else the held ones, sorted. The caller owns the result.
+func (c *Consumer) Assignment() []message.Queue {
+	if c.Life.State() >= node.Closing {
+		return nil
+	}
+	if queues := c.subs.assignedQueues(); queues != nil {
+		return queues
+	}
+	if r, err := c.running(); err == nil {
+		return r.assignment("")
+	}
+	return nil
+}
+
+// checkChange refuses a change of the subscriptions after Close, or if it would have to wait and
+// ctx has ended.
+func (c *Consumer) checkChange(ctx context.Context, op string) error {
+	switch {
+	case c.Life.State() >= node.Closing:
+		return c.Life.ErrClosed()
+	case ctx.Err() != nil && c.run.Load() != nil:
+		return c.cfg.opError(op, ctx.Err())
+	}
+	return nil
+}
+
+// awaitTopics waits until a started consumer has rebalanced topics.
+func (c *Consumer) awaitTopics(ctx context.Context, op string, topics ...string) error {
+	r, err := c.awaitStart(ctx)
+	if r == nil {
+		return err
+	}
+	if err := r.await(ctx, "the rebalance continues in the background", topics...); err != nil {
+		return c.cfg.opError(op, err)
+	}
+	return nil
+}
+
+// await triggers a round and waits until topics are settled. If ctx ends first, the error begins
+// with consequence and names the last failure.
+func (r *run) await(ctx context.Context, consequence string, topics ...string) error {
+	asks := make([]*ask, len(topics))
+	for i, topic := range topics {
+		asks[i] = &ask{topic: topic, done: make(chan struct{})}
+	}
 	r.mu.Lock()
-	r.asks = append(r.asks, a)
+	r.asks = append(r.asks, asks...)
 	r.mu.Unlock()
-	r.trigger(subscribed)
-	return a
-}
-
-// unask forgets a caller that does not wait any more.
-func (r *run) unask(a *ask) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.asks = slices.DeleteFunc(r.asks, func(other *ask) bool { return other == a })
+	defer func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.asks = slices.DeleteFunc(r.asks, func(a *ask) bool { return slices.Contains(asks, a) })
+	}()
+	if len(asks) > 0 {
+		r.trigger(subscribed)
+	}
+	var failed error
+	for _, a := range asks {
+		select {
+		case <-a.done:
+			failed = joinErrors(failed, a.err)
+		case <-ctx.Done():
+			r.mu.Lock()
+			last := a.err
+			r.mu.Unlock()
+			return fmt.Errorf("%s: %w", consequence, joinErrors(ctx.Err(), last))
+		case <-r.ctx.Done():
+			return protocol.ErrClosed
+		}
+	}
+	return failed
 }
 
 // openAsks returns who waits: what they ask for is known to a round that begins
@@ -218,10 +254,10 @@ func (r *run) watch() {
 	}
 	r.mu.Unlock()
 	for _, topic := range more {
-		r.cfg.Client.Watch(topic)
+		r.cfg.client.Watch(topic)
 	}
 	for _, topic := range less {
-		r.cfg.Client.Unwatch(topic)
+		r.cfg.client.Unwatch(topic)
 	}
 }
 
@@ -322,7 +358,7 @@ func (r *run) dropUnsubscribed() (lost map[string]error) {
 	for _, u := range failed {
 		for _, h := range u.queues {
 			topic := h.queue.Topic
-			lost[topic] = joined([]error{lost[topic], fmt.Errorf("consume: the last offset of %v is not known to be stored, the group gets again what was finished there since the commit before: %w", h.queue, u.err)})
+			lost[topic] = joinErrors(lost[topic], fmt.Errorf("the last offset of %v is not known to be stored, the group gets again what was finished there since the commit before: %w", h.queue, u.err))
 		}
 	}
 	return lost
@@ -369,5 +405,5 @@ func (r *run) refilter(ctx context.Context, rd *round, sub subscription) error {
 			r.startPull(h)
 		}
 	}
-	return joined(errs)
+	return joinErrors(errs...)
 }

@@ -42,7 +42,7 @@ func TestSubscribeReturnsWhenTheTopicIsConsumed(t *testing.T) {
 		synctest.Wait()
 		assert.Equal(t, []string{"late"}, in.bodies(), "From counts as at a Start")
 		assert.Equal(t, Rebalanced{Topic: "other", After: []message.Queue{topicQueue("other", "b", 0), topicQueue("other", "b", 1)}, Reason: "subscriptions changed"}, seen.last())
-		version := e.ConsumerData().Subscriptions[1].Version
+		version := e.consumerData().Subscriptions[1].Version
 		assert.LessOrEqual(t, w.pulls(topicQueue("other", "b", 0))[0].req.SubVersion, version)
 		assert.Positive(t, w.calls("b", "Heartbeat"))
 
@@ -178,7 +178,7 @@ func TestANewFilterAppliesToWhatNoHandlerHasGot(t *testing.T) {
 		assert.Equal(t, []string{"a0", "a1", "b2", "b3", "b4"}, in.bodies(), "b0 and b1 were passed over before, b1 behind a1 is passed over with it")
 		assert.EqualValues(t, 9, w.committed(q))
 		assert.Zero(t, e.Status().Failed)
-		assert.Equal(t, "B", e.ConsumerData().Subscriptions[0].Expression)
+		assert.Equal(t, "B", e.consumerData().Subscriptions[0].Expression)
 	})
 }
 
@@ -233,7 +233,7 @@ func TestSubscribeWaitsForAStartUnderWay(t *testing.T) {
 }
 
 // held returns who holds each queue; a queue that two hold fails the test.
-func held(t *testing.T, engines map[string]*Engine) map[message.Queue]string {
+func held(t *testing.T, engines map[string]*Consumer) map[message.Queue]string {
 	t.Helper()
 	owners := make(map[message.Queue]string)
 	for id, e := range engines {
@@ -257,7 +257,7 @@ func TestConcurrentTriggersLeaveEveryQueueOneOwner(t *testing.T) {
 				w.topic(testTopic, "a", 4)
 				w.topic("other", "b", 4)
 				in := &inbox{work: 3 * time.Millisecond}
-				engines := make(map[string]*Engine)
+				engines := make(map[string]*Consumer)
 				for _, id := range []string{"c1", "c2", "c3"} {
 					e, _ := w.member(id, in, func(c *Config) { c.PullExpire = 200 * time.Millisecond })
 					engines[id] = e
@@ -277,19 +277,17 @@ func TestConcurrentTriggersLeaveEveryQueueOneOwner(t *testing.T) {
 							ctx, cancel := context.WithTimeout(t.Context(), time.Duration(rng.IntN(50))*time.Millisecond)
 							switch rng.IntN(7) {
 							case 0:
-								e.MembersChanged()
+								e.membersChanged()
 							case 1:
-								e.RoutesChanged([]string{testTopic, "other"})
+								e.routesChanged([]string{testTopic, "other"})
 							case 2:
 								_ = e.Subscribe(ctx, "other", Filter{}) // ctx may end first
 							case 3:
 								_ = e.Unsubscribe(ctx, "other")
 							case 4:
-								e.cfg.Pauses.Pause(queueOf("a", rng.IntN(4)))
-								e.PausesChanged()
+								e.Pause(queueOf("a", rng.IntN(4)))
 							case 5:
-								e.cfg.Pauses.Resume()
-								e.PausesChanged()
+								e.Resume()
 							case 6:
 								w.change(func() { w.brokers["ab"[rng.IntN(2):][:1]].epoch++ }) // every connection breaks
 							}
@@ -306,8 +304,7 @@ func TestConcurrentTriggersLeaveEveryQueueOneOwner(t *testing.T) {
 				}
 				wg.Wait()
 				for _, id := range ids {
-					engines[id].cfg.Pauses.Resume()
-					engines[id].PausesChanged()
+					engines[id].Resume()
 					require.NoError(t, engines[id].Subscribe(t.Context(), "other", Filter{}))
 				}
 				time.Sleep(2 * engines["c1"].cfg.Rebalance)

@@ -59,21 +59,20 @@ func (c *Config) internalTopics() map[string]Filter {
 func (s *subscriptions) start(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	version := s.nextLocked(now)
+	s.version = max(now.UnixMilli(), s.version+1)
 	for topic, sub := range s.byTopic {
-		sub.version, sub.since = version, now
+		sub.version, sub.since = s.version, now
 		s.byTopic[topic] = sub
 	}
 }
 
-// set subscribes to a topic, or changes its filter. It reports whether that
-// changed anything.
-func (s *subscriptions) set(topic string, f Filter, now time.Time) bool {
+// set subscribes to a topic or changes its filter. It returns false if queues are assigned.
+func (s *subscriptions) set(topic string, f Filter, now time.Time) (ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	sub, known := s.byTopic[topic]
-	if known && (sub.internal || sub.filter.equal(f)) {
-		return false
+	if s.assigned || known && (sub.internal || sub.filter.equal(f)) {
+		return !s.assigned
 	}
 	if !known {
 		sub = subscription{topic: topic, since: now}
@@ -107,9 +106,11 @@ func (s *subscriptions) remove(topic string, now time.Time) bool {
 	return true
 }
 
-// nextLocked returns a version that is larger than all before.
+// nextLocked returns a version that is larger than all before, or 0 before the first start.
 func (s *subscriptions) nextLocked(now time.Time) int64 {
-	s.version = max(now.UnixMilli(), s.version+1)
+	if s.version > 0 {
+		s.version = max(now.UnixMilli(), s.version+1)
+	}
 	return s.version
 }
 
@@ -119,6 +120,12 @@ func (s *subscriptions) get(topic string) (subscription, bool) {
 	defer s.mu.Unlock()
 	sub, known := s.byTopic[topic]
 	return sub, known
+}
+
+// has reports whether a topic is subscribed or has assigned queues.
+func (s *subscriptions) has(topic string) bool {
+	_, known := s.get(topic)
+	return known
 }
 
 // all returns every subscription, sorted by topic, internal ones last: what users

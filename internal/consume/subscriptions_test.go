@@ -28,8 +28,8 @@ func TestEveryChangeOfSubscriptionsHasALargerVersion(t *testing.T) {
 		protocol.SubscriptionOf("b", "A || B", []string{"A", "B"}, []int32{65, 66}, 1000),
 	}, s.tell())
 
-	assert.False(t, s.set("b", tagsOf(t, "A||B"), now), "the same filter is no change")
-	assert.EqualValues(t, 1000, s.latest())
+	assert.True(t, s.set("b", tagsOf(t, "A||B"), now))
+	assert.EqualValues(t, 1000, s.latest(), "the same filter is no change")
 	assert.True(t, s.set("b", tagsOf(t, "A"), now))
 	assert.EqualValues(t, 1001, s.latest(), "two changes within a millisecond are told apart")
 	assert.True(t, s.set("c", tagsOf(t, "*"), now.Add(time.Second)))

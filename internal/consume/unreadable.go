@@ -28,11 +28,11 @@ func unreadableError(q message.Queue, offset int64, cause error) error {
 // decodeRecord returns the message of a record that accept returned.
 func (r *run) decodeRecord(q message.Queue, data []byte) (*message.Ext, error) {
 	if isInnerBatch(data) { // accept could not split it
-		if _, err := splitBatch(r.cfg.Codec, data); err != nil {
+		if _, err := splitBatch(r.cfg.codec, data); err != nil {
 			return nil, err
 		}
 	}
-	return r.cfg.Codec.DecodeExt(data, q.BrokerName, q.Topic)
+	return r.cfg.codec.DecodeExt(data, q.BrokerName, q.Topic)
 }
 
 // decodeLeading returns the messages of the first claimed records, which share
@@ -49,7 +49,7 @@ func (r *run) decodeLeading(q message.Queue, claimed []taken) []*message.Ext {
 		}
 		records = append(records, t.data)
 	}
-	msgs, _ = r.cfg.Codec.AppendExts(msgs, records, q.BrokerName, q.Topic) // decodeRecord meets the error again
+	msgs, _ = r.cfg.codec.AppendExts(msgs, records, q.BrokerName, q.Topic) // decodeRecord meets the error again
 	return msgs
 }
 

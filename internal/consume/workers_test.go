@@ -330,7 +330,7 @@ func commitModel(t *testing.T, seed uint64) {
 	first, _ := w.member("c1", nil, edit)
 	start(t, first)
 	total := make(map[message.Queue]int)
-	var second *Engine
+	var second *Consumer
 	for step := range 60 {
 		q := queues[rnd.IntN(len(queues))]
 		n := rnd.IntN(30)
@@ -353,11 +353,11 @@ func commitModel(t *testing.T, seed uint64) {
 		time.Sleep(time.Duration(rnd.IntN(2000)) * time.Millisecond)
 		synctest.Wait()
 		check()
-		for _, e := range []*Engine{first, second} {
+		for _, e := range []*Consumer{first, second} {
 			if e == nil {
 				continue
 			}
-			r := e.current()
+			r := e.run.Load()
 			r.mu.Lock()
 			cached := int64(0)
 			for _, h := range r.held {

@@ -264,7 +264,7 @@ func (b *fakeBroker) registerLocked(id string, member bool) (notify []*fakeClien
 func tell(clients []*fakeClient) {
 	for _, c := range clients {
 		if c.engine != nil {
-			c.engine.MembersChanged()
+			c.engine.membersChanged()
 		}
 	}
 }
@@ -273,7 +273,7 @@ func tell(clients []*fakeClient) {
 type fakeClient struct {
 	w      *world
 	id     string
-	engine *Engine
+	engine *Consumer
 
 	mu      sync.Mutex
 	routes  map[string]*client.Route
@@ -300,7 +300,7 @@ func (c *fakeClient) Route(ctx context.Context, topic string) (*client.Route, er
 func (c *fakeClient) Refresh(ctx context.Context, topic string) (*client.Route, bool, error) {
 	r, changed, err := c.lookup(topic)
 	if changed {
-		c.engine.RoutesChanged([]string{topic})
+		c.engine.routesChanged([]string{topic})
 	}
 	return r, changed, err
 }
@@ -882,10 +882,10 @@ func (l *lines) String() string {
 func (l *lines) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, nil)) }
 
 // member makes an engine with RocketMQ's defaults, but for ConsumeTimeout.
-func (w *world) member(id string, in *inbox, edit func(*Config)) (*Engine, *fakeClient) {
+func (w *world) member(id string, in *inbox, edit func(*Config)) (*Consumer, *fakeClient) {
 	c := w.client(id)
 	cfg := Config{
-		Group: testGroup, ClientID: id, Client: c, Codec: message.NewCodec(),
+		Group: testGroup, ClientID: id, client: c,
 		Subscriptions: map[string]Filter{testTopic: {}},
 		Strategy:      rebalance.Averagely,
 		Concurrency:   20, BatchSize: 1, PullBatchSize: 32,
@@ -903,7 +903,9 @@ func (w *world) member(id string, in *inbox, edit func(*Config)) (*Engine, *fake
 	if edit != nil {
 		edit(&cfg)
 	}
-	e := New(cfg)
+	e := new(Consumer)
+	e.Init("consumer", cfg, client.Config{})
+	e.connect = func() (Client, func() error, error) { return cfg.client, func() error { return nil }, nil }
 	w.mu.Lock()
 	c.engine = e
 	w.mu.Unlock()
@@ -911,7 +913,7 @@ func (w *world) member(id string, in *inbox, edit func(*Config)) (*Engine, *fake
 }
 
 // start starts an engine and closes it when the test ends.
-func start(t *testing.T, e *Engine) {
+func start(t *testing.T, e *Consumer) {
 	t.Helper()
 	require.NoError(t, e.Start(t.Context()))
 	t.Cleanup(func() { require.NoError(t, e.Close()) })

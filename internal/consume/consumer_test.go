@@ -157,7 +157,7 @@ func refusePulls(*protocol.PullMessageRequest) (*protocol.PullMessageResponse, e
 // finishedAtShutdown starts a member of 8 queues on each of 5 brokers whose
 // handler is busy for a second with a message of each, so that nothing is
 // committed yet.
-func finishedAtShutdown(t *testing.T, edit func(*Config)) (*world, *Engine) {
+func finishedAtShutdown(t *testing.T, edit func(*Config)) (*world, *Consumer) {
 	t.Helper()
 	w := newWorld(t, "a", "b", "c", "d", "e")
 	e, _ := w.member("c1", &inbox{work: time.Second}, func(c *Config) {
@@ -330,7 +330,7 @@ func TestShutdownEndsWithItsContextWhileUserCodeHangs(t *testing.T) {
 				synctest.Wait()
 				w.change(func() { w.brokers["a"].members["c0"] = true })
 				w.topic(testTopic, "a", 3)
-				e.RoutesChanged([]string{testTopic})
+				e.routesChanged([]string{testTopic})
 				synctest.Wait()
 				began := time.Now()
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -457,7 +457,7 @@ func TestCloseFromInsideAHandler(t *testing.T) {
 		w := newWorld(t, "a")
 		w.topic(testTopic, "a", 1)
 		w.send(queueOf("a", 0), "x")
-		var e *Engine
+		var e *Consumer
 		result := make(chan error, 1)
 		e, _ = w.member("c1", nil, func(c *Config) {
 			c.Handler = func(context.Context, []*message.Ext) error {
@@ -479,7 +479,7 @@ func TestCloseFromOnRebalancedAndFromAStrategyDoesNotDeadlock(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t, "a")
 				w.topic(testTopic, "a", 2)
-				var e *Engine
+				var e *Consumer
 				result := make(chan error, 1)
 				e, _ = w.member("c1", new(inbox), func(c *Config) {
 					c.OnRebalanced = func(r Rebalanced) {
@@ -501,7 +501,7 @@ func TestCloseFromOnRebalancedAndFromAStrategyDoesNotDeadlock(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t, "a")
 			w.topic(testTopic, "a", 2)
-			var e *Engine
+			var e *Consumer
 			result := make(chan error, 10)
 			rounds := 0
 			e, _ = w.member("c1", new(inbox), func(c *Config) {
@@ -520,7 +520,7 @@ func TestCloseFromOnRebalancedAndFromAStrategyDoesNotDeadlock(t *testing.T) {
 			} else {
 				require.NoError(t, err)
 			}
-			e.MembersChanged()
+			e.membersChanged()
 			assert.ErrorIs(t, <-result, protocol.ErrHandlersRunning)
 			synctest.Wait()
 			assert.Empty(t, e.Assignment())
@@ -561,7 +561,7 @@ func TestSecondShutdownWaitsForTheFirst(t *testing.T) {
 			defer cancel()
 			err := e.Shutdown(ctx)
 			assert.ErrorIs(t, err, context.DeadlineExceeded)
-			assert.ErrorIs(t, err, ErrUnderWay)
+			assert.ErrorIs(t, err, errStopping)
 			assert.Equal(t, 2*time.Second, time.Since(began))
 			assert.NoError(t, e.Shutdown(t.Context()))
 			assert.Equal(t, 10*time.Second, time.Since(began))
@@ -574,11 +574,11 @@ func TestLifeBeforeStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, "a")
 		e, _ := w.member("c1", new(inbox), nil)
-		e.MembersChanged()
-		e.RoutesChanged([]string{testTopic})
+		e.membersChanged()
+		e.routesChanged([]string{testTopic})
 		assert.Empty(t, e.Assignment())
 		assert.Equal(t, Status{}, e.Status())
-		assert.Len(t, e.ConsumerData().Subscriptions, 2, "the group's retry topic is one of them")
+		assert.Len(t, e.consumerData().Subscriptions, 2, "the group's retry topic is one of them")
 		require.NoError(t, e.Close())
 		require.NoError(t, e.Shutdown(t.Context()))
 		assert.ErrorIs(t, e.Start(t.Context()), protocol.ErrClosed)
@@ -587,7 +587,7 @@ func TestLifeBeforeStart(t *testing.T) {
 		w := newWorld(t, "a")
 		e, _ := w.member("c1", new(inbox), nil)
 		start(t, e)
-		assert.ErrorContains(t, e.Start(t.Context()), "started already")
+		assert.ErrorContains(t, e.Start(t.Context()), "already started")
 	})
 }
 
@@ -687,11 +687,11 @@ func TestLK03EveryCallIsSafeWhileTheEngineCloses(t *testing.T) {
 						default:
 						}
 						w.send(queueOf("a", i%4), "x")
-						e.MembersChanged()
-						e.RoutesChanged([]string{testTopic})
+						e.membersChanged()
+						e.routesChanged([]string{testTopic})
 						e.Assignment()
 						e.Status()
-						e.ConsumerData()
+						e.consumerData()
 						time.Sleep(time.Millisecond)
 					}
 				})
