@@ -8,24 +8,25 @@ import (
 	"time"
 )
 
-// ErrBadState means that stored state of a controller or of a replica is none.
-var ErrBadState = errors.New("not the state of a controller or of a replica")
+// ErrBadState reports that the stored state of a controller or replica is invalid.
+var ErrBadState = errors.New("invalid controller or replica state")
 
-// ControllerConfig is what a [Controller] begins with. All replicas of the group need
-// the same Lease.
+// ControllerConfig configures a [Controller]. All replicas of the group must use the same
+// Lease.
 type ControllerConfig struct {
-	Lease time.Duration // how long a master may serve after it has sent a renewal [5 s]
-	Renew time.Duration // how often replicas renew [1 s]
-	// Drift is how much longer the controller waits than a lease is long: more than
-	// two clocks can differ over one [Lease / 10].
+	Lease time.Duration // how long a master may serve after sending a renewal; default 5 s
+	Renew time.Duration // interval between a replica's renewals; default 1 s
+	// Drift is the extra time that the controller waits after a lease expires. It must
+	// exceed the drift between two clocks over one lease. The default is Lease / 10.
 	Drift time.Duration
-	// First is the replica that becomes the first master of a group [0]: if the group has
-	// replicated without elections, the one that was its master.
+	// First is the id of the group's first master. If the group has replicated without
+	// failover, it must be the replica that was master. The default is 0.
 	First int64
-	// Members are all replicas that the group has [First]. Before the first election, and
-	// when the state is lost, all of them are waited for.
+	// Members lists all replicas of the group. The controller waits for all of them before
+	// the first election, and after its state is lost. The default is First alone.
 	Members []int64
-	// Life names this life of the controller: no other one of the group has the same.
+	// Life identifies this incarnation of the controller. It must differ from that of every
+	// other incarnation for the group.
 	Life int64
 }
 
@@ -45,103 +46,107 @@ func (c ControllerConfig) withDefaults() ControllerConfig {
 	return c
 }
 
-// ControllerState is what a controller knows of one group for good. Phases:
+// ControllerState is a controller's durable state for one group. It is in one of four
+// phases:
 //
-//	Epoch == 0                       nobody was ever elected
-//	Epoch == MasterEpoch             Master is master
-//	Epoch > MasterEpoch, no Pending  an election: replicas are asked for promises
-//	Epoch > MasterEpoch, Pending     Pending is elected and has not confirmed
+//	Epoch == 0                       no election has taken place
+//	Epoch == MasterEpoch             Master is the master
+//	Epoch > MasterEpoch, no Pending  an election is collecting promises
+//	Epoch > MasterEpoch, Pending     Pending is elected but has not confirmed
 type ControllerState struct {
-	Epoch       int64 `json:"epoch"`       // the highest that any replica was ever told
-	MasterEpoch int64 `json:"masterEpoch"` // of the last confirmation
-	Master      int64 `json:"master"`      // who has confirmed last; its lease may run still
-	Pending     int64 `json:"pending"`
-	// PendingUnclean: Pending may lack what was answered; an operator wants it so.
+	Epoch       int64 `json:"epoch"`       // highest epoch announced to any replica
+	MasterEpoch int64 `json:"masterEpoch"` // epoch of the last confirmed master
+	Master      int64 `json:"master"`      // last confirmed master; its lease may still be valid
+	Pending     int64 `json:"pending"`     // elected candidate, or NoReplica
+	// PendingUnclean means that an operator chose Pending although it may lack acknowledged
+	// appends.
 	PendingUnclean bool `json:"pendingUnclean,omitempty"`
-	// Set is the in-sync set: all that was ever answered is on each of its members,
-	// but those that are unclean.
+	// Set is the in-sync set. Each replica in it has every acknowledged append, unless it
+	// is unclean.
 	Set      []int64        `json:"set"`
-	SetEpoch int64          `json:"setEpoch"` // grows with each change of Set
+	SetEpoch int64          `json:"setEpoch"` // version of Set
 	Replicas []ReplicaEntry `json:"replicas"` // sorted by id
-	// Losses are the elections by which an operator gave up answered messages: those
-	// that were confirmed.
+	// Losses lists the unclean elections whose candidate confirmed.
 	Losses []Loss `json:"losses,omitempty"`
 }
 
-// ReplicaEntry is what a controller knows of one replica for good.
+// ReplicaEntry is a controller's durable state for one replica.
 type ReplicaEntry struct {
 	ID          int64   `json:"id"`
 	Incarnation int64   `json:"incarnation"`
-	Former      []int64 `json:"former,omitempty"` // earlier lives, the latest last
-	// Unclean: it may have lost what it acknowledged, and has not joined the set since.
+	Former      []int64 `json:"former,omitempty"` // earlier incarnations, oldest first
+	// Unclean means that the replica may have lost acknowledged records, and has not
+	// rejoined the in-sync set since.
 	Unclean bool   `json:"unclean,omitempty"`
-	Addr    string `json:"addr,omitempty"`
-	// ClientAddr is where it serves clients.
+	Addr    string `json:"addr,omitempty"` // replication address
+	// ClientAddr is the address at which it serves clients.
 	ClientAddr string `json:"clientAddr,omitempty"`
 }
 
-// Loss is an election outside of the rules.
+// Loss records an unclean election, which may have lost acknowledged appends.
 type Loss struct {
 	Epoch int64 `json:"epoch"`
 	ID    int64 `json:"id"`
 }
 
-// maxFormer is how many earlier lives of a replica are remembered, to tell what they
-// have sent from what its present one sends.
+// maxFormer is the number of earlier incarnations remembered per replica, so that their
+// delayed messages can be recognized.
 const maxFormer = maxBefore + 8
 
-// Output is what has to be done after a step of a [Controller], in this order.
+// Output is the work that a [Controller] step leaves to its caller: first store State, then
+// send the messages.
 type Output struct {
-	// State, if there is one, has to be durable before anything is sent. When that
-	// fails the controller is of no use any more: whoever runs it makes a new one of
-	// what is stored, and stores that again first, for it may be the failed one.
+	// State, if not nil, must be durable before any message is sent. If storing it fails,
+	// the caller must discard the Controller and create a new one from the stored state. It
+	// must store that state again first, because the failed write may be visible without
+	// being durable.
 	State *ControllerState
 	Send  []Message
 }
 
-// Controller elects the master of one group. It is a state machine without goroutines
-// and clocks; its caller serialises the calls. Nothing blocks.
+// Controller elects the master of one group. It is a state machine without goroutines or
+// clocks. The caller serializes the calls. No method blocks.
 //
-// What must hold: (1) no epoch is given to two; (2) who is elected has all that was
-// answered; (3) nobody is master while the lease of another one runs.
+// It maintains three invariants:
 //
-//   - (1) Epoch is stored before it is told to anyone, and grows by each election.
-//   - (2) Only members of Set are elected, of which a master has answered nothing that
-//     they do not have. The promises come first: who has promised acknowledges nothing
-//     to a former master any more, and Set does not change once Epoch is above the
-//     former master's. So there is nothing that a former master could answer between
-//     the reports and the confirmation that the elected, a member, does not have. Set
-//     becomes {elected} only then.
-//   - (3) A master counts its lease from before it sends a renewal, the controller from
-//     when it has come, and longer.
+//   - No two masters have the same epoch. Each election raises Epoch, which is stored
+//     before it is announced.
+//   - An elected replica has every acknowledged append (rules 2 and 3). Only replicas in
+//     Set are elected. A candidate first promises the new epoch, and then sends no more
+//     acknowledgements to the old master. That master still requires them, because it
+//     cannot change Set once Epoch is above its own. So it cannot acknowledge an append
+//     that the candidate lacks. Set becomes the candidate alone only when the candidate
+//     confirms.
+//   - Leases do not overlap (rule 5). A master counts its lease from before it sends a
+//     renewal. The controller counts from when the renewal arrives, and adds Drift.
 type Controller struct {
 	guards
 	cfg   ControllerConfig
 	state ControllerState
 
-	// leaseFrom is when the last renewal of Master has come, or when the controller
-	// began: it does not know what it granted in a former life.
+	// leaseFrom is when Master's last renewal arrived. It starts as the controller's start
+	// time, because an earlier incarnation may have granted a lease just before.
 	leaseFrom time.Time
-	leaseOver bool // Master has said so itself
-	serving   bool // the present life of Master is the one that is, or was, master
-	left      bool // it is alive and has given up a lease that ran: what it has beside its log stays as it is
+	leaseOver bool // Master has given up its lease
+	serving   bool // Master's current incarnation is the one that has served
+	left      bool // Master is alive and gave up a valid lease, so its broker metadata is final
 
-	heard    map[int64]time.Time // when a replica was last heard of in its present life
-	promised map[int64]Message   // under Epoch
-	since    time.Time           // of the phase
-	asked    time.Time           // when promises were last asked for, or Pending told
-	wanted   int64               // whom an operator wants elected under Epoch
-	unclean  bool                // even if it lacks what was answered
-	failed   map[int64]bool      // who resigned, or could not be promoted, in its present life
+	heard    map[int64]time.Time // last message from each replica's current incarnation
+	promised map[int64]Message   // promises for Epoch
+	since    time.Time           // start of the phase
+	asked    time.Time           // when promises were last requested, or Pending notified
+	wanted   int64               // replica that an operator requested for Epoch
+	unclean  bool                // the request allows an unclean election
+	failed   map[int64]bool      // resigned or failed promotion in the current incarnation
 	begun    time.Time
-	lost     int64             // the highest epoch above Epoch that a replica knows of; 0: none
-	behind   bool              // lost, but nobody was ever elected: First lacks what another one has
-	roll     map[int64]Message // of a roll call: registrations that have answered it
+	lost     int64             // highest epoch above Epoch that a replica reported, or 0
+	behind   bool              // lost is set because First lacks records at the first election
+	roll     map[int64]Message // registrations collected by the roll call
 }
 
-// NewController begins a life of a controller; the state is what it has stored, and
-// nil if it never has. The state is to be stored again before anything else is done.
-// Error: [ErrBadState].
+// NewController returns a new incarnation of a controller. state is its stored state, or
+// nil if it has none. The caller must store [Controller.State] before doing anything else.
+// An invalid state gives [ErrBadState].
 func NewController(now time.Time, cfg ControllerConfig, state *ControllerState) (*Controller, error) {
 	c := &Controller{
 		cfg: cfg.withDefaults(), state: ControllerState{Master: NoReplica, Pending: NoReplica},
@@ -155,7 +160,8 @@ func NewController(now time.Time, cfg ControllerConfig, state *ControllerState) 
 		}
 		c.state = state.clone()
 		if c.state.PendingUnclean {
-			// Who ordered that asked a former life, and cannot withdraw it any more.
+			// The operator's request went to an earlier incarnation and can no longer be
+			// withdrawn, so it lapses.
 			c.state.Epoch++
 			c.state.Pending, c.state.PendingUnclean = NoReplica, false
 		}
@@ -163,15 +169,16 @@ func NewController(now time.Time, cfg ControllerConfig, state *ControllerState) 
 	return c, nil
 }
 
-// State is what the controller knows for good. It is the caller's.
+// State returns a copy of the durable state.
 func (c *Controller) State() ControllerState { return c.state.clone() }
 
-// Lost is the epoch that a replica knows of and the controller does not: its state was
-// lost, or is an old copy, or was never made and the first master lacks what another
-// replica has. It does nothing until an operator designates a master. 0: it is not so.
+// Lost returns the highest epoch that a replica knows and the controller does not, or 0. A
+// non-zero result means that the controller's state is missing or outdated, or that the
+// first master lacks records that another replica has. The controller then elects no master
+// until an operator requests an unclean election.
 func (c *Controller) Lost() int64 { return c.lost }
 
-// Step takes in a message.
+// Step processes a message from a replica or an operator.
 func (c *Controller) Step(now time.Time, m Message) Output {
 	var out Output
 	switch m.Kind {
@@ -185,7 +192,7 @@ func (c *Controller) Step(now time.Time, m Message) Output {
 	default:
 		return out
 	}
-	// Rule 8: a replica that knows more than the controller: its state was lost.
+	// Rule 8: if a replica knows a higher epoch, the controller's state was lost.
 	if known := m.known(); c.state.Epoch > 0 && known > c.state.Epoch {
 		c.lost = max(c.lost, known)
 	}
@@ -195,7 +202,7 @@ func (c *Controller) Step(now time.Time, m Message) Output {
 	}
 	if m.Kind == MessageRegister {
 		c.register(now, m, &out)
-		c.goOn(now, &out)
+		c.advance(now, &out)
 		return out
 	}
 	if e := c.entry(m.From); e == nil || e.Incarnation != m.Incarnation && !c.lacks(guardIncarnation) {
@@ -215,7 +222,7 @@ func (c *Controller) Step(now time.Time, m Message) Output {
 	case MessagePromised:
 		if m.Epoch == c.state.Epoch && c.voting() {
 			c.promised[m.From] = m
-			// Who has promised does not serve under a lower epoch any more.
+			// A replica that has promised no longer serves under a lower epoch.
 			c.leaving(now, m)
 			c.leaseOver = c.leaseOver || m.From == c.state.Master
 		}
@@ -224,20 +231,19 @@ func (c *Controller) Step(now time.Time, m Message) Output {
 	case MessageResigned:
 		c.resigned(now, m, &out)
 	}
-	c.goOn(now, &out)
+	c.advance(now, &out)
 	return out
 }
 
-// Tick looks at the time. It is to be called when [Controller.Deadline] has come, and
-// may be called whenever.
+// Tick handles timeouts. Call it at [Controller.Deadline]. Extra calls are harmless.
 func (c *Controller) Tick(now time.Time) Output {
 	var out Output
-	c.goOn(now, &out)
+	c.advance(now, &out)
 	return out
 }
 
-// Deadline is when Tick has something to do if nothing else happens. The zero time:
-// never.
+// Deadline returns when [Controller.Tick] should next be called, or the zero time if no
+// timeout is pending.
 func (c *Controller) Deadline() time.Time {
 	switch {
 	case c.lost > 0 || c.state.Epoch == 0:
@@ -250,11 +256,11 @@ func (c *Controller) Deadline() time.Time {
 	return c.asked.Add(c.cfg.Renew / 4)
 }
 
-// register begins a life of a replica.
+// register handles the registration of a replica's incarnation.
 func (c *Controller) register(now time.Time, m Message, out *Output) {
 	e := c.entry(m.From)
 	switch {
-	case e != nil && e.Incarnation == m.Incarnation: // a copy
+	case e != nil && e.Incarnation == m.Incarnation: // a duplicate
 		c.heard[m.From] = now
 		if e.Addr != m.Addr || e.ClientAddr != m.ClientAddr {
 			e.Addr, e.ClientAddr = m.Addr, m.ClientAddr
@@ -269,17 +275,17 @@ func (c *Controller) register(now time.Time, m Message, out *Output) {
 	c.enrol(m)
 	c.heard[m.From] = now
 	if c.state.Master == m.From {
-		c.serving, c.left = false, false // its files may be older than what others have copied
+		c.serving, c.left = false, false // its metadata may be older than the slaves' copies
 	}
 	delete(c.promised, m.From)
 	delete(c.failed, m.From)
 	c.store(out)
 	switch {
 	case c.state.Pending == m.From:
-		c.elect(now, out) // rule 4: it has answered nothing, another one can be chosen
+		c.elect(now, out) // rule 3: it has acknowledged nothing, so another replica can replace it
 	case c.state.Master == m.From && c.state.Epoch == c.state.MasterEpoch:
-		// Rule 3: a restart ends mastership. Its folder is locked by its process: the
-		// former one is gone, and its lease with it.
+		// Rule 4: a restart ends a master's term. A process locks its directory, so the
+		// previous one has exited and its lease is unused.
 		if c.lacks(guardResume) {
 			break
 		}
@@ -291,20 +297,20 @@ func (c *Controller) register(now time.Time, m Message, out *Output) {
 	c.answer(out, m, "")
 }
 
-// enrol notes a new life of a replica, and what it has kept of the one before.
+// enrol records a replica's new incarnation, and whether it is unclean.
 func (c *Controller) enrol(m Message) {
 	switch e := c.entry(m.From); {
 	case e == nil:
 		c.state.Replicas = append(c.state.Replicas, ReplicaEntry{ID: m.From, Incarnation: m.Incarnation, Addr: m.Addr, ClientAddr: m.ClientAddr})
 		slices.SortFunc(c.state.Replicas, func(a, b ReplicaEntry) int { return cmp.Compare(a.ID, b.ID) })
 	default:
-		// Rule 3: it has what it acknowledged only if it says so, and goes on from the
-		// very life that is known here: not from an empty folder, or an old copy.
+		// Rule 4: the replica is clean only if it reports so and descends from the
+		// incarnation known here. An empty directory or an old copy does not.
 		if !m.Clean || !slices.Contains(m.Before, e.Incarnation) {
 			e.Unclean = !c.lacks(guardClean)
 		}
-		// Lives that never got to register are former ones, too: what they have sent
-		// may still come.
+		// Also remember incarnations that never registered: their messages may still
+		// arrive.
 		for _, incarnation := range append([]int64{e.Incarnation}, m.Before...) {
 			if !slices.Contains(e.Former, incarnation) {
 				e.Former = append(e.Former, incarnation)
@@ -313,15 +319,15 @@ func (c *Controller) enrol(m Message) {
 		e.Former = e.Former[max(0, len(e.Former)-maxFormer):]
 		e.Incarnation, e.Addr, e.ClientAddr = m.Incarnation, m.Addr, m.ClientAddr
 		if e.Unclean && len(c.state.Set) > 1 && slices.Contains(c.state.Set, m.From) {
-			// A smaller set is always safe; the master will take it in again. It is
-			// kept when it is the last one: an operator will want to know.
+			// A smaller set is always safe, and the master will add the replica again. The
+			// last replica stays in the set, to show an operator which one it was.
 			c.state.Set = without(c.state.Set, m.From)
 			c.state.SetEpoch++
 		}
 	}
 }
 
-// renew grants a lease if the sender is the master, and tells everybody how things are.
+// renew responds with the current state, and grants a lease if the sender is the master.
 func (c *Controller) renew(now time.Time, m Message, out *Output) {
 	a := c.answer(out, m, "")
 	if c.isMaster(m.From, m.MasterEpoch) {
@@ -330,18 +336,18 @@ func (c *Controller) renew(now time.Time, m Message, out *Output) {
 	}
 }
 
-// alter changes the set as the master asks for.
+// alter applies the master's request to change the in-sync set.
 func (c *Controller) alter(m Message, out *Output) {
 	refuse := func(why Refusal) {
 		a := c.answer(out, m, why)
 		a.Base = m.SetEpoch
 	}
 	switch {
-	// Rules 4 and 6: once promises are asked for, the set stays.
+	// Rule 3: the set is frozen once an election has started.
 	case !c.isMaster(m.From, m.Epoch) && !(c.lacks(guardAlterEpoch) && m.From == c.state.Master):
 		refuse(RefusedEpoch)
 		return
-	case m.SetEpoch != c.state.SetEpoch && !c.lacks(guardSetEpoch): // rule 2
+	case m.SetEpoch != c.state.SetEpoch && !c.lacks(guardSetEpoch): // rule 1
 		refuse(RefusedSetEpoch)
 		return
 	case !has(m.Set, m.From):
@@ -351,7 +357,7 @@ func (c *Controller) alter(m Message, out *Output) {
 	for _, one := range m.Set {
 		e := c.entry(one.ID)
 		joins := !slices.Contains(c.state.Set, one.ID)
-		// Rule 3: what a joiner has acknowledged counts for the life in which it did.
+		// Rule 4: a joining replica's acks count only for the incarnation that sent them.
 		if e == nil || joins && e.Incarnation != one.Incarnation && !c.lacks(guardIncarnation) {
 			refuse(RefusedMember)
 			return
@@ -360,7 +366,7 @@ func (c *Controller) alter(m Message, out *Output) {
 	var set []int64
 	for _, one := range m.Set {
 		if !slices.Contains(c.state.Set, one.ID) {
-			c.entry(one.ID).Unclean = false // it has joined by rule 2
+			c.entry(one.ID).Unclean = false // rule 1: it caught up before it joined
 		}
 		set = append(set, one.ID)
 	}
@@ -370,18 +376,18 @@ func (c *Controller) alter(m Message, out *Output) {
 	c.answer(out, m, "")
 }
 
-// confirmed makes the elected replica the master.
+// confirmed handles a candidate's confirmation, which makes it the master.
 func (c *Controller) confirmed(now time.Time, m Message, out *Output) {
 	switch {
-	case c.isMaster(m.From, m.Epoch): // a copy
+	case c.isMaster(m.From, m.Epoch): // a duplicate
 	case m.Epoch == c.state.Epoch && m.From == c.state.Pending:
 		if c.state.PendingUnclean {
-			// The operator's word against rule 4. That it happened stays for good.
+			// The operator has overridden rule 2. Record that permanently.
 			c.state.Losses = append(c.state.Losses, Loss{Epoch: m.Epoch, ID: m.From})
 			c.state.PendingUnclean = false
 			c.entry(m.From).Unclean = false
 		}
-		// Rule 4: only now the set is the new master alone.
+		// Rule 3: only now does the set become the new master alone.
 		c.state.Master, c.state.MasterEpoch, c.state.Pending = m.From, m.Epoch, NoReplica
 		c.state.Set = []int64{m.From}
 		c.state.SetEpoch++
@@ -400,7 +406,7 @@ func (c *Controller) confirmed(now time.Time, m Message, out *Output) {
 	c.answer(out, m, "").Leased = true
 }
 
-// resigned ends the time of a master, or of one that was elected.
+// resigned ends the term of a master or an elected candidate.
 func (c *Controller) resigned(now time.Time, m Message, out *Output) {
 	if m.Epoch != c.state.Epoch || m.From != c.state.Pending && !c.isMaster(m.From, m.Epoch) {
 		return
@@ -411,13 +417,13 @@ func (c *Controller) resigned(now time.Time, m Message, out *Output) {
 	c.elect(now, out)
 }
 
-// leaving takes in that the sender serves no more: whether that is the master, which had
-// a lease still.
+// leaving handles a sender that has stopped serving. It sets left if that is the master and
+// its lease was still valid.
 func (c *Controller) leaving(now time.Time, m Message) {
 	c.left = c.left || m.From == c.state.Master && c.serving && !c.isLeaseOver(now)
 }
 
-// elect begins an election under a new epoch, which is stored before anyone is told.
+// elect starts an election under a new epoch, which is stored before it is announced.
 func (c *Controller) elect(now time.Time, out *Output) {
 	c.state.Epoch++
 	c.state.Pending = NoReplica
@@ -428,8 +434,8 @@ func (c *Controller) elect(now time.Time, out *Output) {
 	c.store(out)
 }
 
-// goOn does what is due in the phase.
-func (c *Controller) goOn(now time.Time, out *Output) {
+// advance does the work that is due in the current phase.
+func (c *Controller) advance(now time.Time, out *Output) {
 	switch {
 	case c.state.Epoch == 0 || c.lost > 0:
 	case c.state.Epoch == c.state.MasterEpoch:
@@ -444,16 +450,16 @@ func (c *Controller) goOn(now time.Time, out *Output) {
 	}
 }
 
-// vote asks for promises, and decides when there are enough.
+// vote requests promises, and chooses a candidate once it has enough.
 func (c *Controller) vote(now time.Time, out *Output) {
-	if c.unclean && !c.lives(now, c.wanted) {
-		c.elect(now, out) // the order is over: by the rules again
+	if c.unclean && !c.responsive(now, c.wanted) {
+		c.elect(now, out) // the request lapses; start a normal election
 	}
 	best, waiting := c.best(now)
 	over := now.Sub(c.since) >= c.cfg.Renew
 	switch {
 	case best == NoReplica, waiting && !over, !c.isLeaseOver(now):
-	case c.failed[best] && now.Sub(c.since) < c.cfg.Lease: // nobody else; not at once again
+	case c.failed[best] && now.Sub(c.since) < c.cfg.Lease: // the only candidate has just failed; pause first
 	default:
 		c.state.Pending, c.state.PendingUnclean = best, c.unclean
 		c.since, c.asked = now, time.Time{}
@@ -475,8 +481,8 @@ func (c *Controller) vote(now time.Time, out *Output) {
 	}
 }
 
-// best is the candidate to elect among those that have promised, and whether another
-// one that lives is waited for.
+// best returns the best candidate that has promised, and whether a promise from another
+// responsive replica is outstanding.
 func (c *Controller) best(now time.Time) (best int64, waiting bool) {
 	best = NoReplica
 	if c.unclean {
@@ -492,7 +498,7 @@ func (c *Controller) best(now time.Time) (best int64, waiting bool) {
 		m, done := c.promised[e.ID]
 		switch {
 		case !done:
-			waiting = waiting || !c.failed[e.ID] && c.lives(now, e.ID)
+			waiting = waiting || !c.failed[e.ID] && c.responsive(now, e.ID)
 		case best == NoReplica || c.better(m, c.promised[best]):
 			best = e.ID
 		}
@@ -503,8 +509,8 @@ func (c *Controller) best(now time.Time) (best int64, waiting bool) {
 	return best, waiting
 }
 
-// better orders by the log, as it was after the promise (rule 4): what was known
-// before may have grown since.
+// better reports whether a is the better candidate. It compares the logs as reported after
+// the promise (rule 3), because an earlier report may be outdated.
 func (c *Controller) better(a, b Message) bool {
 	if c.failed[a.From] != c.failed[b.From] {
 		return !c.failed[a.From]
@@ -515,8 +521,8 @@ func (c *Controller) better(a, b Message) bool {
 	return cmp.Or(cmp.Compare(a.LastEpoch, b.LastEpoch), cmp.Compare(a.End, b.End)) > 0
 }
 
-// await tells the elected replica, again and again, and gives up on one that is not
-// heard of any more.
+// await notifies the elected candidate repeatedly. It starts a new election if the
+// candidate is unresponsive.
 func (c *Controller) await(now time.Time, out *Output) {
 	e := c.entry(c.state.Pending)
 	if now.Sub(c.since) > c.cfg.Renew && now.Sub(c.lastHeard(e.ID)) > c.silence() {
@@ -534,13 +540,13 @@ func (c *Controller) await(now time.Time, out *Output) {
 	}
 }
 
-// canBeElected: rules 3 and 4, a clean member of the set.
+// canBeElected reports whether a replica is clean and in the in-sync set (rules 2 and 4).
 func (c *Controller) canBeElected(id int64) bool {
 	e := c.entry(id)
 	return e != nil && !e.Unclean && (slices.Contains(c.state.Set, id) || c.lacks(guardMembers))
 }
 
-// isMaster tells whether a replica is master under an epoch, and no election has begun.
+// isMaster reports whether id is the master under epoch and no election has started.
 func (c *Controller) isMaster(id, epoch int64) bool {
 	return id == c.state.Master && epoch == c.state.MasterEpoch && c.state.Epoch == c.state.MasterEpoch && epoch > 0
 }
@@ -549,10 +555,10 @@ func (c *Controller) voting() bool {
 	return c.state.Epoch > c.state.MasterEpoch && c.state.Pending == NoReplica
 }
 
-// leaseEnd is when no lease runs any more, whatever was granted.
+// leaseEnd returns the time by which every granted lease has expired.
 func (c *Controller) leaseEnd() time.Time {
 	if c.lacks(guardLeaseWait) {
-		return c.leaseFrom.Add(c.silence()) // it is silent: as if it were dead
+		return c.leaseFrom.Add(c.silence()) // mutation: treat an unresponsive master as dead
 	}
 	return c.leaseFrom.Add(c.cfg.Lease + c.cfg.Drift)
 }
@@ -561,10 +567,10 @@ func (c *Controller) isLeaseOver(now time.Time) bool {
 	return c.leaseOver || !now.Before(c.leaseEnd()) || c.leaseFrom.Equal(c.begun) && c.lacks(guardRestartWait)
 }
 
-// silence is how long a replica that lives is not heard of at most.
+// silence returns how long a replica may send nothing before it counts as unresponsive.
 func (c *Controller) silence() time.Duration { return 2*c.cfg.Renew + c.cfg.Renew/2 }
 
-func (c *Controller) lives(now time.Time, id int64) bool {
+func (c *Controller) responsive(now time.Time, id int64) bool {
 	return now.Sub(c.lastHeard(id)) <= c.silence()
 }
 
@@ -575,7 +581,7 @@ func (c *Controller) lastHeard(id int64) time.Time {
 	return c.begun
 }
 
-// answer appends the answer to a message.
+// answer appends the response to m.
 func (c *Controller) answer(out *Output, m Message, why Refusal) *Message {
 	a := c.view(m.From)
 	a.Answers, a.Refusal, a.Incarnation, a.Stamp = m.Kind, why, m.Incarnation, m.Stamp
@@ -583,7 +589,7 @@ func (c *Controller) answer(out *Output, m Message, why Refusal) *Message {
 	return &out.Send[len(out.Send)-1]
 }
 
-// view is what is stored, for a replica.
+// view returns a message that reports the stored state to a replica.
 func (c *Controller) view(to int64) Message {
 	v := Message{
 		Kind: MessageState, From: NoReplica, To: to, Epoch: c.state.Epoch,
@@ -601,7 +607,7 @@ func (c *Controller) view(to int64) Message {
 	return v
 }
 
-// store makes the state part of the output.
+// store adds the current state to the output, for the caller to store.
 func (c *Controller) store(out *Output) {
 	s := c.state.clone()
 	out.State = &s
@@ -624,7 +630,7 @@ func (s ControllerState) clone() ControllerState {
 	return s
 }
 
-// check refuses a state that no controller has stored.
+// check returns an error for a state that no controller could have stored.
 func (s *ControllerState) check() error {
 	known := func(id int64) bool {
 		return slices.ContainsFunc(s.Replicas, func(e ReplicaEntry) bool { return e.ID == id })
@@ -634,19 +640,19 @@ func (s *ControllerState) check() error {
 	}
 	switch {
 	case s.Epoch < 0 || s.MasterEpoch < 0 || s.MasterEpoch > s.Epoch || s.SetEpoch < 0:
-		return fail("epochs that do not grow")
+		return fail("negative or inconsistent epochs")
 	case s.Pending != NoReplica && (!known(s.Pending) || s.Epoch == s.MasterEpoch):
-		return fail("an elected replica without an election")
+		return fail("the pending replica is unknown, or no election is in progress")
 	case s.PendingUnclean && s.Pending == NoReplica:
-		return fail("an unclean election of nobody")
+		return fail("an unclean election has no candidate")
 	case s.MasterEpoch > 0 != (s.Master != NoReplica) || s.Master != NoReplica && !known(s.Master):
-		return fail("a master nobody knows")
+		return fail("the master is unknown or inconsistent with its epoch")
 	case s.Epoch > 0 && len(s.Set) == 0:
-		return fail("nobody is in the set")
+		return fail("the in-sync set is empty")
 	}
 	for k, id := range s.Set {
 		if !known(id) || k > 0 && id <= s.Set[k-1] {
-			return fail("a set of unknown replicas, or not sorted")
+			return fail("the in-sync set is unsorted or has an unknown replica")
 		}
 	}
 	for k, e := range s.Replicas {

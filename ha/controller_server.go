@@ -12,69 +12,69 @@ import (
 	"time"
 )
 
-// ControllerStore keeps the state of a controller. One goroutine uses it.
+// ControllerStore persists the state of a controller. One goroutine calls its methods.
 type ControllerStore interface {
-	// Load returns what was saved last, nil when nothing ever was.
+	// Load returns the last saved state, or nil if there is none.
 	Load() (*ControllerState, error)
-	// Save stores a state, durably and as a whole, before it returns. After an error
-	// Load returns that state, or the one before.
+	// Save stores s durably and atomically before it returns. After an error, Load returns
+	// either s or the previous state.
 	Save(s ControllerState) error
 }
 
-// ControllerServerConfig is what a [ControllerServer] begins with.
+// ControllerServerConfig configures a [ControllerServer].
 type ControllerServerConfig struct {
 	Controller ControllerConfig
 	Store      ControllerStore
-	// OnEvent, when not nil, is told what happens, by the goroutine of Serve. It must
+	// OnEvent, if not nil, is called for each event, from one goroutine of Serve. It must
 	// not block.
 	OnEvent func(ControllerEvent)
 }
 
-// ControllerEvent is something that a controller has done, or cannot do.
+// ControllerEvent reports a change in a controller's state, or a failure to store it.
 type ControllerEvent struct {
-	State ControllerState // that is stored now
+	State ControllerState // the stored state
 	Lost  int64           // see Controller.Lost
 	Stuck Refusal         // see Controller.Stuck
-	Err   error           // why nothing can be stored: nobody is elected meanwhile
+	Err   error           // why the state cannot be stored; no master is elected meanwhile
 }
 
-// ControllerServer serves a [Controller] to the replicas of its group. Safe for
-// concurrent use.
+// ControllerServer runs a [Controller] and serves it to the replicas of its group. It is
+// safe for concurrent use.
 type ControllerServer struct {
-	cfg     ControllerServerConfig
-	inbox   chan Message
-	orders  chan order
-	stopped chan struct{}                   // closed when Serve has ended
-	state   atomic.Pointer[ControllerState] // that is stored
-	stuck   atomic.Value                    // Refusal, of Controller.Stuck
-	conns   atomic.Int64
+	cfg      ControllerServerConfig
+	inbox    chan Message
+	requests chan electionRequest
+	stopped  chan struct{}                   // closed when Serve has ended
+	state    atomic.Pointer[ControllerState] // the stored state
+	stuck    atomic.Value                    // the Refusal from Controller.Stuck
+	conns    atomic.Int64
 
 	mu    sync.Mutex               // guards what follows
-	peers map[int64]*controllerEnd // the newest connection on which a replica has spoken
+	peers map[int64]*controllerEnd // each replica's newest connection that has carried a message
 }
 
-// order is what an operator wants.
-type order struct {
+// electionRequest is an operator's MessageDesignate or MessageWithdraw.
+type electionRequest struct {
 	message Message
-	done    chan orderDone // capacity 1
+	done    chan electionResult // capacity 1
 }
 
-type orderDone struct {
+type electionResult struct {
 	epoch int64
 	err   error
 }
 
 // controllerEnd is the controller's end of a connection to a replica.
 type controllerEnd struct {
-	number int64        // connections count in the order in which they came
-	out    chan Message // what does not fit is lost, as on any network
+	number int64        // increases in accept order
+	out    chan Message // drops messages when full, which the protocol tolerates
 }
 
-// NewControllerServer loads what was stored. Nothing runs before Serve. Errors:
-// [ErrBadState], those of the store.
+// NewControllerServer loads the stored state and returns a server. Nothing runs until Serve
+// is called. It returns [ErrBadState] or the store's error.
 func NewControllerServer(cfg ControllerServerConfig) (*ControllerServer, error) {
 	s := &ControllerServer{
-		cfg: cfg, inbox: make(chan Message), orders: make(chan order), stopped: make(chan struct{}), peers: make(map[int64]*controllerEnd),
+		cfg: cfg, inbox: make(chan Message), requests: make(chan electionRequest), stopped: make(chan struct{}), peers: make(map[int64]*controllerEnd),
 	}
 	state, err := cfg.Store.Load()
 	if err != nil {
@@ -90,33 +90,36 @@ func NewControllerServer(cfg ControllerServerConfig) (*ControllerServer, error) 
 
 func (s *ControllerServer) publish(state ControllerState) { s.state.Store(&state) }
 
-// State is what is stored. It is not to be changed.
+// State returns the stored state. The caller must not modify it.
 func (s *ControllerServer) State() *ControllerState { return s.state.Load() }
 
-// Stuck says why nobody is elected before an operator has ordered that: see
+// Stuck returns the reason why the controller needs an operator, or "". See
 // [Controller.Stuck].
 func (s *ControllerServer) Stuck() Refusal {
 	why, _ := s.stuck.Load().(Refusal)
 	return why
 }
 
-// Designate has a replica elected, if the rules allow it; unclean: even if answered
-// messages are lost by it. It returns when the election has begun, and under which epoch,
-// not when it has ended. The order is over when a later epoch begins, with the life of
-// the controller, and by Withdraw. Errors: ErrNotDesignated with the reason, a
-// [NotDesignatedError]; that of ctx, after which an election by the rules may still begin
-// when the store, which may take long, has the order already; [ErrStopped]; those of the
-// store. An unclean order that the store has is waited for, even beyond ctx.
+// Designate requests the election of replica id. If unclean is set, the election may lose
+// acknowledged appends. Designate returns the election's epoch once the election has
+// started, and does not wait for its end. The request lapses when a later epoch starts, the
+// controller restarts, or Withdraw is called.
+//
+// It returns a [*NotDesignatedError] if the controller refuses, [ErrStopped], the store's
+// error, or the error of ctx. A clean election may still start after ctx has ended, if the
+// request was already being stored. Once the controller has an unclean request, Designate
+// waits for the result even if ctx ends.
 func (s *ControllerServer) Designate(ctx context.Context, id int64, unclean bool) (epoch int64, err error) {
-	return s.order(ctx, Message{Kind: MessageDesignate, From: NoReplica, To: NoReplica, ID: id, Unclean: unclean})
+	return s.request(ctx, Message{Kind: MessageDesignate, From: NoReplica, To: NoReplica, ID: id, Unclean: unclean})
 }
 
-// Withdraw takes an order back that Designate has given under an epoch. taken: it was
-// carried out before, and the replica is master. Otherwise it never will be. Errors:
-// [ErrStopped], with whose life the order is over, too; that of ctx, and the order stands;
-// those of the store.
+// Withdraw cancels the request for which Designate returned epoch. If taken is true, it was
+// too late and the replica is master. Otherwise the request will never be carried out.
+//
+// It returns the store's error, the error of ctx, or [ErrStopped]. After an error of ctx
+// the request is still active. After ErrStopped it has lapsed.
 func (s *ControllerServer) Withdraw(ctx context.Context, id, epoch int64) (taken bool, err error) {
-	_, err = s.order(ctx, Message{Kind: MessageWithdraw, From: NoReplica, To: NoReplica, ID: id, Epoch: epoch})
+	_, err = s.request(ctx, Message{Kind: MessageWithdraw, From: NoReplica, To: NoReplica, ID: id, Epoch: epoch})
 	var why *NotDesignatedError
 	if errors.As(err, &why) && why.Why == RefusedTaken {
 		return true, nil
@@ -124,12 +127,12 @@ func (s *ControllerServer) Withdraw(ctx context.Context, id, epoch int64) (taken
 	return false, err
 }
 
-// order carries out what an operator wants. Once it is with the controller it is waited
-// for when answered messages may be lost by it: what becomes of it is to be known.
-func (s *ControllerServer) order(ctx context.Context, m Message) (int64, error) {
-	o := order{message: m, done: make(chan orderDone, 1)}
+// request passes an operator's request to the controller. Once the controller has an
+// unclean request or a withdrawal, it ignores ctx: the caller must learn the outcome.
+func (s *ControllerServer) request(ctx context.Context, m Message) (int64, error) {
+	o := electionRequest{message: m, done: make(chan electionResult, 1)}
 	select {
-	case s.orders <- o:
+	case s.requests <- o:
 	case <-s.stopped:
 		return 0, fmt.Errorf("ha: the controller: %w", ErrStopped)
 	case <-ctx.Done():
@@ -147,11 +150,11 @@ func (s *ControllerServer) order(ctx context.Context, m Message) (int64, error) 
 	}
 }
 
-// Stopped is closed when Serve has ended.
+// Stopped returns a channel that is closed when Serve has returned.
 func (s *ControllerServer) Stopped() <-chan struct{} { return s.stopped }
 
-// Serve takes the connections of replicas until ctx ends, or the listener fails, which
-// it returns. It closes the listener, and returns when all connections have ended. It is called once.
+// Serve accepts connections from replicas until ctx ends or l fails, and returns the error
+// of l in that case. It closes l and waits for all connections to close. Call it only once.
 func (s *ControllerServer) Serve(ctx context.Context, l net.Listener) error {
 	defer close(s.stopped)
 	ctx, cancel := context.WithCancel(ctx)
@@ -177,13 +180,13 @@ func (s *ControllerServer) accept(ctx context.Context, l net.Listener, all *sync
 			s.conns.Add(1)
 			all.Go(func() { s.serve(ctx, conn, number) })
 		case err == nil:
-			_ = conn.Close() // nothing was said on it
+			_ = conn.Close() // unused
 		case ctx.Err() != nil:
 			return net.ErrClosed
 		default:
 			var passing interface{ Temporary() bool }
 			if !errors.As(err, &passing) || !passing.Temporary() {
-				return fmt.Errorf("ha: accepting replicas at %v: %w", l.Addr(), err)
+				return fmt.Errorf("ha: accept replicas at %v: %w", l.Addr(), err)
 			}
 			if !sleep(ctx, 10*time.Millisecond) {
 				return net.ErrClosed
@@ -192,12 +195,12 @@ func (s *ControllerServer) accept(ctx context.Context, l net.Listener, all *sync
 	}
 }
 
-// serve serves one connection to its end.
+// serve handles one connection until it closes.
 func (s *ControllerServer) serve(ctx context.Context, conn net.Conn, number int64) {
 	defer s.conns.Add(-1)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // nobody is to be told
+	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // nothing to report the error to
 	defer stop()
 	end := &controllerEnd{number: number, out: make(chan Message, outbox)}
 	var writer sync.WaitGroup
@@ -207,7 +210,7 @@ func (s *ControllerServer) serve(ctx context.Context, conn net.Conn, number int6
 	})
 	s.read(ctx, conn, end)
 	cancel()
-	_ = conn.Close() // nobody is to be told
+	_ = conn.Close() // nothing to report the error to
 	writer.Wait()
 	s.mu.Lock()
 	for id, e := range s.peers {
@@ -238,7 +241,7 @@ func (s *ControllerServer) write(ctx context.Context, conn net.Conn, end *contro
 
 func (s *ControllerServer) lease() time.Duration { return s.cfg.Controller.withDefaults().Lease }
 
-// read reads the messages of one replica until the connection ends, or falls silent.
+// read reads the messages of one replica until the connection closes or times out.
 func (s *ControllerServer) read(ctx context.Context, conn net.Conn, end *controllerEnd) {
 	in := bufio.NewReader(conn)
 	id := int64(NoReplica)
@@ -253,8 +256,8 @@ func (s *ControllerServer) read(ctx context.Context, conn net.Conn, end *control
 		}
 		id = m.From
 		s.mu.Lock()
-		// A controller that hung finds connections that were given up meanwhile, and what
-		// was said on them: they may be read in any order.
+		// After a stall, the controller reads abandoned connections in any order. They must
+		// not replace a newer one.
 		if p := s.peers[id]; p == nil || p.number < end.number {
 			s.peers[id] = end
 		}
@@ -267,17 +270,17 @@ func (s *ControllerServer) read(ctx context.Context, conn net.Conn, end *control
 	}
 }
 
-// control runs the controller. When its state cannot be stored it begins a new life of
-// it, as after a crash: what it had in mind is not to be known to anybody.
+// control runs the controller. If the state cannot be stored, it starts a new incarnation,
+// as after a crash, so that unstored state is never announced.
 func (s *ControllerServer) control(ctx context.Context) {
 	pause := time.Duration(0)
 	for ctx.Err() == nil {
 		begun := time.Now()
-		err := s.live(ctx)
+		err := s.runIncarnation(ctx)
 		if ctx.Err() != nil {
 			return
 		}
-		s.tell(ControllerEvent{State: *s.state.Load(), Err: err})
+		s.emit(ControllerEvent{State: *s.state.Load(), Err: err})
 		if time.Since(begun) > s.lease() {
 			pause = 0
 		}
@@ -288,14 +291,15 @@ func (s *ControllerServer) control(ctx context.Context) {
 	}
 }
 
-func (s *ControllerServer) tell(e ControllerEvent) {
+func (s *ControllerServer) emit(e ControllerEvent) {
 	if s.cfg.OnEvent != nil {
 		s.cfg.OnEvent(e)
 	}
 }
 
-// live is one life of the controller. It ends with an error when nothing can be stored.
-func (s *ControllerServer) live(ctx context.Context) error {
+// runIncarnation runs one incarnation of the controller. It returns an error if the state
+// cannot be loaded or stored.
+func (s *ControllerServer) runIncarnation(ctx context.Context) error {
 	state, err := s.cfg.Store.Load()
 	if err != nil {
 		return err
@@ -306,7 +310,7 @@ func (s *ControllerServer) live(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := s.cfg.Store.Save(c.State()); err != nil { // a save that failed may have stored it
+	if err := s.cfg.Store.Save(c.State()); err != nil { // a failed save may have left it readable but not durable
 		return err
 	}
 	s.publish(c.State())
@@ -321,15 +325,15 @@ func (s *ControllerServer) live(ctx context.Context) error {
 			due = timer.C
 		}
 		var out Output
-		var call *order
+		var call *electionRequest
 		select {
 		case <-ctx.Done():
 			return nil
 		case m := <-s.inbox:
 			out = c.Step(time.Now(), m)
-		case o := <-s.orders:
+		case o := <-s.requests:
 			if o.message.Kind == MessageDesignate && c.knows(o.message.ID) && s.isGone(o.message.ID) {
-				o.done <- orderDone{err: &NotDesignatedError{o.message.ID, RefusedAbsent}}
+				o.done <- electionResult{err: &NotDesignatedError{o.message.ID, RefusedAbsent}}
 				continue
 			}
 			call = &o
@@ -342,7 +346,7 @@ func (s *ControllerServer) live(ctx context.Context) error {
 		if out.State != nil {
 			if err := s.cfg.Store.Save(*out.State); err != nil {
 				if call != nil {
-					call.done <- orderDone{err: err}
+					call.done <- electionResult{err: err}
 				}
 				return err
 			}
@@ -350,7 +354,7 @@ func (s *ControllerServer) live(ctx context.Context) error {
 		}
 		s.stuck.Store(stuck)
 		if out.State != nil || news {
-			s.tell(ControllerEvent{State: *s.state.Load(), Lost: c.Lost(), Stuck: stuck})
+			s.emit(ControllerEvent{State: *s.state.Load(), Lost: c.Lost(), Stuck: stuck})
 		}
 		lost = c.Lost()
 		s.send(out.Send, call)
@@ -360,20 +364,19 @@ func (s *ControllerServer) live(ctx context.Context) error {
 // Connected reports whether a replica has a connection to the controller.
 func (s *ControllerServer) Connected(id int64) bool { return !s.isGone(id) }
 
-// isGone tells whether a replica that the controller has heard of in this life is not
-// connected.
+// isGone reports whether a replica has no connection to the controller.
 func (s *ControllerServer) isGone(id int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.peers[id] == nil
 }
 
-// send gives messages to whom they are for.
-func (s *ControllerServer) send(list []Message, call *order) {
+// send delivers messages to their replicas, and the response to call.
+func (s *ControllerServer) send(list []Message, call *electionRequest) {
 	for _, m := range list {
 		if m.To == NoReplica {
 			if call != nil {
-				done := orderDone{epoch: m.Epoch}
+				done := electionResult{epoch: m.Epoch}
 				if m.Refusal != "" {
 					done.err = &NotDesignatedError{call.message.ID, m.Refusal}
 				}

@@ -1,42 +1,77 @@
-// Package ha replicates a log from its master to slaves, and elects a master when
-// there is none. It knows no messages and no files: a log is positions, epochs and
-// records of bytes behind a small interface, a network is connections.
+// Package ha replicates a log from a master to its slaves, and elects a new master when the
+// old one fails. It treats records as opaque bytes, reaches the log through [MasterLog] and
+// [SlaveLog], and runs over any net.Conn. Programs that start brokers with package pocketmq
+// do not need to import it.
 //
 // # Terms
 //
-// A position counts the records of a log from 1, without gaps; the end of a log is
-// its last position, 0 when it never had one. An epoch is the time of one master:
-// each election begins the next, and every record belongs to the one in which it was
-// written. Where two logs have parted is told by their histories of epochs, never by
-// positions alone (see [Diverge]).
+//   - A group is a broker group: the replicas of one log. One is the master and the others
+//     are slaves.
+//   - A position numbers the records of a log from 1, without gaps. The end of a log is its
+//     last position, or 0 if it never had a record.
+//   - An epoch is the term of one master. Each election starts a higher epoch, and each
+//     record belongs to the epoch in which it was written.
+//   - The in-sync set holds the replicas that have every acknowledged append. The
+//     controller stores it with a version, called SetEpoch in the API.
+//   - A record is confirmed once every replica in the in-sync set has it.
+//   - A replica promises an epoch by durably committing to reject all lower ones.
+//   - An incarnation is one run of a process. Some exported names call it a life.
+//   - A replica is unclean if it may have lost acknowledged records. An unclean election
+//     lets an operator choose a master that may lack such records.
 //
-// # The log on its way
+// In exported names, "answer" is the master's response to a client, and "ask" is its
+// request to the controller to change the in-sync set.
 //
-//	master                                             slave
-//	Slaves.Serve   one goroutine per connection  <---  Receiver.Run  dials, follows
-//	  hello: whose log is it, where did they part        one goroutine: reads,
-//	  reads acks, tells InSync                           writes all that came, acks
-//	  and one that writes: batches of whole records
-//	Slaves.Written   wakes who waits for records
-//	Slaves.Wait      until an answer rests on enough
-//	                 acks; OnConfirmed as that grows
+// # Structure
 //
-// A slave that connects tells the epochs of its log, and both sides find out by
-// themselves what of it is also the master's. The rest is cut off; a log that is older
-// than all that the master keeps begins anew. What was confirmed to a slave is never cut:
-// it refuses, and says so. The master learns of the slave only what it has acknowledged,
-// and it acknowledges what is as durable as it promised, never under an epoch lower than
-// one that it has promised to follow.
+// State machines make the decisions. They have no clocks, goroutines or I/O, so a simulator
+// can test them. A thin driver runs each one:
 //
-// Silence of a side, in whichever way, ends a connection, and the slave dials again.
-// Nothing polls. Reasons to end a connection are told to the other side, and are errors
-// with names on both.
+//	state machine  driver            job
+//	InSync         Slaves            tracks acknowledgements and the in-sync set
+//	Replica        Participant       keeps a replica's role, promises and lease
+//	Controller     ControllerServer  elects masters and stores the in-sync set
 //
-// Differs from RocketMQ: frames hold whole records with checksums; a slave is known by
-// its id, and two connections of it are one slave; a slave that is ahead, behind or
-// diverged is cut to its master's log, or refused with the numbers of both. Java:
-// DefaultHAService, AutoSwitchHAService.
+// # Replication
 //
-// Decisions are pure functions and state machines without clocks, goroutines and
-// connections; what performs them is thin.
+// The master runs [Slaves.Serve] and each slave runs [Receiver.Run]:
+//
+//  1. The slave connects and the two exchange their epoch histories. Each side compares
+//     them to find where the logs diverge (see [Diverge]). Positions alone cannot show
+//     that.
+//  2. The slave truncates its log at that point. If its log ends before the master's oldest
+//     record, it discards the log and starts again. If the master lacks confirmed records,
+//     the slave keeps its log and reports [ErrConfirmedMissing].
+//  3. The master reports each append with [Slaves.Written], which sends the new records in
+//     batches.
+//  4. The slave acknowledges records once they are as durable as configured. It never
+//     acknowledges under an epoch lower than one that it has promised.
+//  5. [Slaves.Wait] returns once enough replicas have acknowledged the append.
+//
+// Nothing polls. Either side closes a connection whose peer is unresponsive, and the slave
+// redials. A side that closes for a protocol reason sends that reason, so both report the
+// same sentinel error.
+//
+// # Failover safety
+//
+// With [AckAll], every later master has every acknowledged append, unless an operator
+// forces an unclean election. Only one master serves at a time. The argument is in
+// docs/internals/failover-safety.md, and comments here cite its rules by number:
+//
+//  1. The replicas that a master waits for always include the stored in-sync set.
+//  2. Every replica in that set therefore has every acknowledged append, and can be
+//     elected.
+//  3. The old master cannot acknowledge an append after an election.
+//  4. Acknowledgements stay valid across restarts, or the replica becomes unclean.
+//  5. Leases do not overlap.
+//  6. Diverged logs are truncated where their epoch histories differ.
+//  7. The first election is safe.
+//  8. Lost controller state is detected.
+//
+// # Differences from RocketMQ
+//
+// Frames hold whole records and have checksums. A slave is identified by its id, so two
+// connections from it count as one replica. A slave whose log does not match the master's
+// is truncated, or refused with an error that describes both logs. Java: DefaultHAService,
+// AutoSwitchHAService.
 package ha

@@ -6,46 +6,48 @@ import (
 	"strings"
 )
 
-// ErrDiverged means that what a slave holds is not a part of its master's log, and
-// not such that cutting its end makes it one.
+// ErrDiverged reports that a slave's log does not match its master's, and that truncating
+// it cannot fix that.
 var ErrDiverged = errors.New("the logs have diverged")
 
-// ErrTooFarBehind means that a slave needs positions that its master does not keep
-// any more. It can only begin anew, where the master's log begins now.
-var ErrTooFarBehind = errors.New("too far behind")
+// ErrTooFarBehind reports that a slave needs records that its master has deleted. The slave
+// can only discard its log and start again at the master's oldest record.
+var ErrTooFarBehind = errors.New("the slave is too far behind")
 
-// ErrBadEpochs means that a history of epochs is none: its numbers do not grow, its
-// positions descend, or lie outside of the log.
-var ErrBadEpochs = errors.New("no history of epochs")
+// ErrBadEpochs reports an invalid epoch history: the numbers do not increase, or the
+// positions decrease or lie outside the log.
+var ErrBadEpochs = errors.New("invalid epoch history")
 
-// Epoch is a part of a log that was written under one master. It ends before the next
-// one's First, the last one at the end of the log.
+// Epoch is the part of a log that one master wrote. It ends just before the next epoch's
+// First. The newest epoch ends at the end of the log.
 type Epoch struct {
-	Number int64 // grows by one per election, from 1; 0: nobody was ever elected
-	// First is the first position written under it, or that will be. That of the
-	// oldest epoch of a log is where the log begins now: older records of it may have
-	// been deleted.
+	Number int64 // increases with each election; 0 before the first
+	// First is the position of the epoch's first record, which may not be written yet. For
+	// the oldest epoch of a log it is the log's first position, because earlier records may
+	// have been deleted.
 	First int64
 }
 
-// Diverge tells the position up to which a slave keeps its log: all up to there is in
-// its master's log too, and what follows is to be cut off, and to be replaced by what
-// the master has. 0 means that it keeps nothing: its log begins anew where that of the
-// master does. The epochs are those of both logs, oldest first; masterFirst is the
-// first position that the master keeps.
+// Diverge returns the last position that a slave's log has in common with its master's. The
+// slave truncates its log there and copies the rest from the master. If keep is 0, the
+// slave keeps nothing and starts where the master's log starts. master and slave are the
+// epoch histories, oldest first. masterFirst is the master's oldest position.
 //
-// The histories are walked from the newest epoch to the oldest: the first that both
-// have, begun at the same position, is common to both up to where it ends first. The
-// oldest epoch of a log may have lost its beginning to retention: it is the same as
-// another one of its number that began no later. Logs that begin at position 1 have
-// nothing before it in common.
+// Diverge looks for the newest epoch that starts at the same position in both histories.
+// The logs match up to the point where that epoch ends in either of them. Retention may
+// have deleted the start of a log's oldest epoch, so that epoch also matches one with the
+// same number and an earlier start. If both logs start at position 1 and share no epoch, a
+// slave with older epochs keeps nothing.
 //
-// Errors: [ErrTooFarBehind] when the position to go on at is older than the master's
-// log; [ErrDiverged] when nothing shows that the logs have a part in common, and when
-// without any election nothing would be left of the slave's; [ErrBadEpochs]. Their
-// texts name both sides' numbers. Java: AutoSwitchHAClient.doTruncate,
-// EpochFileCache.findConsistentPoint. Differs: a slave that has records but no epoch
-// is refused; there nothing of it is cut.
+// It returns these errors. The first two describe both logs.
+//
+//   - [ErrTooFarBehind] if the master has deleted the next record that the slave needs.
+//   - [ErrDiverged] if the histories show no common part, or if the slave would lose its
+//     whole log although no election has taken place.
+//   - [ErrBadEpochs] if a history is invalid.
+//
+// Java: AutoSwitchHAClient.doTruncate, EpochFileCache.findConsistentPoint. Differs: a slave
+// with records but no epoch is refused. RocketMQ accepts it without truncating.
 func Diverge(master []Epoch, masterFirst, masterEnd int64, slave []Epoch, slaveEnd int64) (keep int64, err error) {
 	if err := checkEpochs(master, masterFirst, masterEnd); err != nil {
 		return 0, fmt.Errorf("ha: master: %w", err)
@@ -55,7 +57,7 @@ func Diverge(master []Epoch, masterFirst, masterEnd int64, slave []Epoch, slaveE
 		slaveFirst = slave[0].First
 	}
 	if slaveEnd == 0 || slaveEnd < slaveFirst {
-		return 0, nil // it has no records
+		return 0, nil // the slave has no records
 	}
 	refuse := func(reason error, why string) (int64, error) {
 		return 0, fmt.Errorf("ha: slave at %d..%d (epochs %s), master at %d..%d (epochs %s): %s: %w",
@@ -71,22 +73,22 @@ func Diverge(master []Epoch, masterFirst, masterEnd int64, slave []Epoch, slaveE
 	newestMaster, newestSlave := master[len(master)-1].Number, slave[len(slave)-1].Number
 	switch {
 	case common && keep < slaveFirst && newestMaster == 0:
-		return refuse(ErrDiverged, "nothing of the slave's log would be left")
+		return refuse(ErrDiverged, "truncation would remove the slave's whole log")
 	case common && keep < slaveFirst:
 		return 0, nil
 	case common && keep < masterFirst-1:
-		return refuse(ErrTooFarBehind, fmt.Sprintf("the slave goes on at %d, the master's oldest is %d", keep+1, masterFirst))
+		return refuse(ErrTooFarBehind, fmt.Sprintf("the slave needs position %d, but the master's oldest is %d", keep+1, masterFirst))
 	case common:
 		return keep, nil
 	case newestSlave < master[0].Number && masterFirst > 1:
-		return refuse(ErrTooFarBehind, "the master does not keep the epochs of the slave any more")
+		return refuse(ErrTooFarBehind, "the master has deleted the records of the slave's epochs")
 	case masterFirst == 1 && slaveFirst == 1 && newestSlave < newestMaster:
-		return 0, nil // both have their beginnings: the first record is another one
+		return 0, nil // both logs are complete, and differ from the first record on
 	}
 	return refuse(ErrDiverged, "they have no epoch in common")
 }
 
-// commonEnd is the end of the newest part that two histories have in common.
+// commonEnd returns the end of the newest epoch that two histories share.
 func commonEnd(master []Epoch, masterEnd int64, slave []Epoch, slaveEnd int64) (keep int64, found bool) {
 	i, j := len(master)-1, len(slave)-1
 	for i >= 0 && j >= 0 {
@@ -109,8 +111,8 @@ func commonEnd(master []Epoch, masterEnd int64, slave []Epoch, slaveEnd int64) (
 	return 0, false
 }
 
-// sameBeginning tells whether an epoch can have begun at one position for two logs;
-// one that is the oldest of its log may have begun earlier than it says.
+// sameBeginning reports whether an epoch may have started at the same position in two logs.
+// The oldest epoch of a log may have started before its First.
 func sameBeginning(a int64, aOldest bool, b int64, bOldest bool) bool {
 	switch {
 	case a == b:
@@ -121,7 +123,7 @@ func sameBeginning(a int64, aOldest bool, b int64, bOldest bool) bool {
 	return bOldest
 }
 
-// checkEpochs refuses what is no history of a log from first to end.
+// checkEpochs returns an error unless list is a valid history for a log from first to end.
 func checkEpochs(list []Epoch, first, end int64) error {
 	if len(list) == 0 {
 		return fmt.Errorf("%w: it is empty", ErrBadEpochs)
@@ -132,7 +134,7 @@ func checkEpochs(list []Epoch, first, end int64) error {
 	for k, e := range list {
 		switch {
 		case e.Number < 0 || k > 0 && e.Number <= list[k-1].Number:
-			return fmt.Errorf("%w: epoch %d is number %d of %s", ErrBadEpochs, e.Number, k+1, epochsText(list))
+			return fmt.Errorf("%w: epoch %d at entry %d of %s is negative or does not increase", ErrBadEpochs, e.Number, k+1, epochsText(list))
 		case k == 0 && e.First != first || k > 0 && e.First < list[k-1].First || e.First > end+1:
 			return fmt.Errorf("%w: epoch %d begins at %d in a log from %d to %d", ErrBadEpochs, e.Number, e.First, first, end)
 		}
@@ -140,7 +142,7 @@ func checkEpochs(list []Epoch, first, end int64) error {
 	return nil
 }
 
-// epochsText is the history of a log for an error: its ends, when it is long.
+// epochsText formats a history for an error message. It omits the middle of a long one.
 func epochsText(list []Epoch) string {
 	const most = 8
 	var b strings.Builder
@@ -162,10 +164,13 @@ func epochsText(list []Epoch) string {
 	return b.String()
 }
 
-// GivenUp tells whether a slave may cut off records that were confirmed to it, the last
-// of them at a position: whether they are older than the last election by which an
-// operator gave up what the elected did not have, of epoch lossEpoch, and that one is not
-// later than its master's epoch. What was confirmed since then has to be there.
+// GivenUp reports whether an unclean election allows a slave to truncate confirmed records.
+// mine is the slave's epoch history, confirmed its confirmed position, and lossEpoch the
+// epoch of the last unclean election.
+//
+// The result is true if the last confirmed record is from an epoch before lossEpoch, and
+// lossEpoch is not above masterEpoch. Records confirmed since that election must be kept
+// (rule 6).
 func GivenUp(mine []Epoch, confirmed, lossEpoch, masterEpoch int64) bool {
 	of := int64(0)
 	for _, e := range mine {

@@ -64,7 +64,7 @@ func TestASlaveKeepsWhatItsMasterHasToo(t *testing.T) {
 func TestARefusalNamesTheNumbersOfBothSides(t *testing.T) {
 	_, err := Diverge([]Epoch{{1, 10}, {2, 15}}, 10, 20, []Epoch{{1, 1}}, 8)
 	require.ErrorIs(t, err, ErrTooFarBehind)
-	assert.EqualError(t, err, "ha: slave at 1..8 (epochs 1@1), master at 10..20 (epochs 1@10 2@15): the slave goes on at 9, the master's oldest is 10: too far behind")
+	assert.EqualError(t, err, "ha: slave at 1..8 (epochs 1@1), master at 10..20 (epochs 1@10 2@15): the slave needs position 9, but the master's oldest is 10: the slave is too far behind")
 
 	var long []Epoch
 	for k := range int64(20) {

@@ -2,62 +2,65 @@ package ha
 
 import "time"
 
-// Event is something that happened in replication: one of the types below.
+// Event is a replication event: [SlaveConnected], [SlaveDisconnected] or [HigherEpoch] on a
+// master, and [MasterConnected], [MasterDisconnected], [Truncated] or [Restarted] on a
+// slave.
 type Event interface{ event() }
 
-// SlaveConnected: a slave follows this master.
+// SlaveConnected reports that a slave has started to follow this master.
 type SlaveConnected struct {
 	ID       int64
 	Addr     string
-	Position int64 // that its log has in common with the master's
-	Anew     bool  // its log begins anew
+	Position int64 // the slave's log matches the master's up to here
+	Anew     bool  // the slave has discarded its log and starts again
 }
 
-// SlaveDisconnected: a slave follows no more, or was refused.
+// SlaveDisconnected reports that a slave has disconnected or was refused.
 type SlaveDisconnected struct {
-	ID   int64 // -1: it has not said who it is
+	ID   int64 // -1 if the peer did not identify itself
 	Addr string
 	Err  error
 }
 
-// HigherEpoch: a slave says that it knows of an epoch after this master's, so another
-// master was elected, or is about to be. It is no more than what a peer says: ask the
-// controller.
+// HigherEpoch reports that a slave knows an epoch above this master's, so another master
+// has been or is being elected. This is only a peer's claim: check it with the controller.
 type HigherEpoch struct {
-	Epoch int64 // the higher one
-	ID    int64 // of the slave
+	Epoch int64 // the slave's epoch
+	ID    int64 // the slave's id
 }
 
-// MasterConnected: this slave follows a master.
+// MasterConnected reports that this slave has started to follow a master.
 type MasterConnected struct {
 	ID       int64
 	Addr     string
 	Epoch    int64
-	Position int64 // that its log has in common with the master's
+	Position int64 // the slave's log matches the master's up to here
 }
 
-// MasterDisconnected: this slave follows no more, or was refused. It is told once, until
-// the slave follows again or the reason is another one.
+// MasterDisconnected reports that this slave has lost its master or was refused. It is not
+// repeated until the slave has followed again or the error changes.
 type MasterDisconnected struct {
-	Addr  string // "" when no connection was made
+	Addr  string // "" if the dial failed
 	Err   error
 	Retry time.Duration // until the next attempt
 }
 
-// Truncated: this slave has cut off the end of its log, which its master does not have.
+// Truncated reports that this slave has removed records that its master does not have from
+// the end of its log.
 type Truncated struct {
-	From, To int64 // last position before, and after
-	Epoch    int64 // of the master
-	// Confirmed is how many of the records were confirmed: an operator has given them up.
+	From, To int64 // last position before and after the truncation
+	Epoch    int64 // the master's epoch
+	// Confirmed is the number of removed records that had been confirmed. It is 0 except
+	// after an unclean election.
 	Confirmed int64
 }
 
-// Restarted: this slave's log was dropped and begins anew at a position.
+// Restarted reports that this slave has discarded its log and restarted it at Position.
 type Restarted struct {
-	From     int64 // last position before
-	Position int64 // first position after
-	Epoch    int64 // of the master
-	Err      error // why nothing could be kept; nil: it held nothing
+	From     int64 // last position of the discarded log
+	Position int64 // first position of the new log
+	Epoch    int64 // the master's epoch
+	Err      error // why the old records were unusable; nil if there was nothing to keep
 }
 
 func (SlaveConnected) event()     {}

@@ -8,40 +8,40 @@ import (
 	"math"
 )
 
-// A replication connection carries frames, big endian:
+// A replication connection carries big-endian frames:
 //
 //	0  u16  0x7048
 //	2  u8   version
 //	3  u8   kind
 //	4  u32  size of the body
-//	8  u32  CRC-32C of the 8 bytes before: nobody waits for a body of a wrong size
+//	8  u32  CRC-32C of the first 8 bytes, so that a corrupt size is detected early
 //	12 u32  CRC-32C of the body
 //	16      the body
 //
-// The slave speaks first:
+// The slave sends first:
 //
 //	slave                                  master
-//	  hello {who, epochs, bounds}  ------>
-//	                               <------  hello {who, epochs, bounds, what to keep}
-//	                               <------  state, when the slave begins anew
-//	  cuts its log, keeps the epoch
-//	  ack {its end}                ------>
-//	                               <------  data {records}, or none: a heartbeat
-//	  ack {its end}                ------>
-//	  goodbye {why}                <----->  at any time: nothing follows
+//	  hello {id, epochs, bounds}   ------>
+//	                               <------  hello {id, epochs, bounds, position to keep}
+//	                               <------  state, if the slave restarts its log
+//	  promises the epoch, truncates
+//	  ack {log end}                ------>
+//	                               <------  data {records}; a heartbeat has none
+//	  ack {log end}                ------>
+//	  goodbye {reason}             <----->  at any time, as the last frame
 //
-// A text is a u16 and as many bytes; a history a u32 and as many pairs of i64. Nothing
-// may follow the last field of a body.
+// A string is a u16 length and the bytes. An epoch history is a u32 count and that many
+// pairs of i64. Nothing may follow the last field of a body.
 const (
 	frameMagic   = 0x7048
 	frameVersion = 1
 	headerBytes  = 16
 
-	// maxHelloBytes bounds a hello: 64 Ki epochs.
+	// maxHelloBytes limits a hello to about 64 Ki epochs.
 	maxHelloBytes   = 64<<10*16 + 4096
 	maxGoodbyeBytes = 4096
 	maxNameBytes    = 255
-	// maxReasonBytes bounds the text of a refusal; a longer one is cut.
+	// maxReasonBytes limits the message in a goodbye. A longer one is truncated.
 	maxReasonBytes = 2048
 	ackBytes       = 16
 	dataHeadBytes  = 36
@@ -76,37 +76,37 @@ func (k frameKind) String() string {
 	return fmt.Sprintf("kind %d", uint8(k))
 }
 
-// ErrBadFrame means that a peer sent what is no frame, or not one that was due. The
-// connection is closed.
-var ErrBadFrame = errors.New("not a replication frame")
+// ErrBadFrame reports that a peer sent a malformed or unexpected frame. The connection is
+// closed.
+var ErrBadFrame = errors.New("invalid replication frame")
 
-// ErrVersion means that a peer speaks another version of the replication protocol:
-// upgrade the older one.
+// ErrVersion reports that a peer uses another version of the replication protocol. Upgrade
+// the older side.
 var ErrVersion = errors.New("unknown version of the replication protocol")
 
-// ErrFrameTooLarge means that a frame, or a record that was to go into one, is larger
-// than MaxFrameBytes.
+// ErrFrameTooLarge reports that a frame, or a record to be sent in one, exceeds
+// MaxFrameBytes.
 var ErrFrameTooLarge = errors.New("replication frame too large")
 
-// slaveHello is what a slave says of itself.
+// slaveHello is the slave's first frame.
 type slaveHello struct {
 	cluster, group string
 	id             int64
 	incarnation    int64
-	highest        int64 // epoch that it knows of
+	highest        int64 // highest promised epoch
 	first, end     int64
-	fromLast       bool // an empty log is to begin with the master's last file
+	fromLast       bool // an empty log should start at the master's last file
 	epochs         []Epoch
 }
 
-// masterHello is what a master answers.
+// masterHello is the master's response to a slaveHello.
 type masterHello struct {
 	id         int64
 	epoch      int64
 	first, end int64
 	confirmed  int64
 	keep       int64       // position up to which the slave keeps its log
-	begin      int64       // 0, or the position at which its log begins anew: a state frame follows
+	begin      int64       // if not 0, the slave restarts its log here, and a state frame follows
 	sums       []recordSum // of the master's records at keep and before, newest first
 	epochs     []Epoch
 }
@@ -117,8 +117,7 @@ type recordSum struct {
 	sum      uint32
 }
 
-// dataHead begins a data frame. Then come the sizes of the records, u32 each, then
-// the records.
+// dataHead starts a data frame. The record sizes follow, as u32 each, and then the records.
 type dataHead struct {
 	first     int64 // position of the first record, or of the next one to be sent
 	count     int   // 0: a heartbeat
@@ -127,7 +126,7 @@ type dataHead struct {
 	end       int64 // of the master's log
 }
 
-// ackBody is what a slave has.
+// ackBody is the end of the slave's log and the epoch that it follows.
 type ackBody struct{ position, epoch int64 }
 
 // goodbye ends a connection.
@@ -152,23 +151,23 @@ func endFrame(b []byte, start int) []byte {
 	return b
 }
 
-// bodyIntact tells whether the body of a frame is what its header says.
+// bodyIntact reports whether a frame's body matches the checksum in its header.
 func bodyIntact(frame []byte) bool {
 	return crc32.Checksum(frame[headerBytes:], castagnoli) == binary.BigEndian.Uint32(frame[12:])
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// parseHeader reads the header of a frame. Its body may have up to max bytes.
+// parseHeader parses a frame header. max returns the largest body allowed for a kind.
 func parseHeader(h []byte, max func(frameKind) int) (kind frameKind, size int, err error) {
 	if m := binary.BigEndian.Uint16(h); m != frameMagic {
-		return 0, 0, fmt.Errorf("%w: it begins with %#04x", ErrBadFrame, m)
+		return 0, 0, fmt.Errorf("%w: it starts with %#04x", ErrBadFrame, m)
 	}
 	if h[2] != frameVersion {
-		return 0, 0, fmt.Errorf("%w: %d, this side speaks %d", ErrVersion, h[2], frameVersion)
+		return 0, 0, fmt.Errorf("%w: got %d, want %d", ErrVersion, h[2], frameVersion)
 	}
 	if crc32.Checksum(h[:8], castagnoli) != binary.BigEndian.Uint32(h[8:]) {
-		return 0, 0, fmt.Errorf("%w: the checksum of its header is wrong", ErrBadFrame)
+		return 0, 0, fmt.Errorf("%w: wrong header checksum", ErrBadFrame)
 	}
 	kind = frameKind(h[3])
 	if kind < kindSlaveHello || kind > kindGoodbye {
@@ -176,10 +175,10 @@ func parseHeader(h []byte, max func(frameKind) int) (kind frameKind, size int, e
 	}
 	n, most := binary.BigEndian.Uint32(h[4:]), max(kind)
 	if most == 0 {
-		return 0, 0, fmt.Errorf("%w: a %v is not due", ErrBadFrame, kind)
+		return 0, 0, fmt.Errorf("%w: unexpected %v frame", ErrBadFrame, kind)
 	}
 	if int64(n) > int64(most) {
-		return 0, 0, fmt.Errorf("%w: %v of %d bytes, at most %d", ErrFrameTooLarge, kind, n, most)
+		return 0, 0, fmt.Errorf("%w: %v frame of %d bytes exceeds the limit of %d", ErrFrameTooLarge, kind, n, most)
 	}
 	return kind, int(n), nil
 }
@@ -238,8 +237,8 @@ func appendState(b, state []byte) []byte {
 	return endFrame(append(beginFrame(b, kindState), state...), start)
 }
 
-// appendData appends a data frame. It copies the records: at the sizes of a batch one
-// write costs less than the pieces of a vectored one.
+// appendData appends a data frame. It copies the records, because at batch sizes one plain
+// write is cheaper than a vectored one.
 func appendData(b []byte, h dataHead, records [][]byte) []byte {
 	start := len(b)
 	b = beginFrame(b, kindData)
@@ -255,7 +254,7 @@ func appendData(b []byte, h dataHead, records [][]byte) []byte {
 	return endFrame(b, start)
 }
 
-// dataSize is the size of the body of a data frame.
+// dataSize returns the body size of a data frame with these records.
 func dataSize(records [][]byte) int {
 	n := dataHeadBytes
 	for _, rec := range records {
@@ -264,14 +263,14 @@ func dataSize(records [][]byte) int {
 	return n
 }
 
-// parseData appends the records of a data frame to those given. They lie in body.
+// parseData appends the records of a data frame to records. They point into body.
 func parseData(body []byte, records [][]byte) (dataHead, [][]byte, error) {
 	r := reader{b: body}
 	var h dataHead
 	r.ints(&h.first)
 	count := r.u32()
 	r.ints(&h.epoch, &h.confirmed, &h.end)
-	if r.short || uint64(count) > uint64(len(r.b)/5) { // a record has a byte at least
+	if r.short || uint64(count) > uint64(len(r.b)/5) { // a record has a size and at least one byte
 		return h, records, r.bad(kindData)
 	}
 	h.count = int(count)
@@ -314,7 +313,7 @@ func parseGoodbye(body []byte) (goodbye, error) {
 	return g, r.done(kindGoodbye)
 }
 
-// cutText cuts the text of an error to what a frame may carry.
+// cutText truncates an error message to maxReasonBytes.
 func cutText(s string) string { return s[:min(len(s), maxReasonBytes)] }
 
 func flag(on bool) byte {
@@ -343,8 +342,8 @@ func appendEpochs(b []byte, list []Epoch) []byte {
 	return b
 }
 
-// reader takes the fields of a body one after the other. Once it was short, or a field
-// was not what it may be, all fields are zero.
+// reader reads the fields of a body in order. After a truncated or invalid field, all
+// further fields are zero.
 type reader struct {
 	b     []byte
 	short bool
@@ -417,7 +416,7 @@ func (r *reader) epochs() []Epoch {
 }
 
 func (r *reader) bad(kind frameKind) error {
-	return fmt.Errorf("%w: a %v is not what it should be", ErrBadFrame, kind)
+	return fmt.Errorf("%w: malformed %v frame", ErrBadFrame, kind)
 }
 
 func (r *reader) done(kind frameKind) error {

@@ -1,38 +1,38 @@
 package ha
 
-// A guard is a rule whose loss must be noticed: the test build (tag "mutate") can
-// take one away at a time, to see that the simulator catches what then happens.
+// A guard is a safety check that mutation tests can disable. A build with the tag "mutate"
+// disables one at a time, to verify that the simulator detects the resulting violation.
 type guard int
 
 const (
 	guardNone         guard = iota
-	guardAckBound           // an ack beyond what was sent is refused
+	guardAckBound           // an ack beyond the sent position is refused
 	guardAckEpoch           // an ack under another epoch is refused
-	guardDistinct           // two connections of one replica are one replica
-	guardUnion              // a member that leaves counts until the smaller set is stored
-	guardUnknown            // a request whose outcome is unknown keeps the union
-	guardJoinOrder          // a joiner counts before the last answer is read
-	guardSecondMin          // the smallest number of copies is checked at the answer too
-	guardFence              // a replica that has promised an epoch follows no lower one, its receiver neither
-	guardPersist            // a promise is durable before it is given
-	guardReport             // a log is reported after its receiver has stopped
-	guardIncarnation        // what a former incarnation has said does not count
-	guardClean              // a member that may have lost records cannot be elected
-	guardResume             // a restart ends mastership
-	guardMembers            // only members of the set can be elected
-	guardLongest            // the longest log of those that answered is elected
-	guardPending            // the set stays the old one until the elected confirms
-	guardStored             // nothing is said before the state that it stands on is stored
-	guardAlterEpoch         // a set change of a former master is refused
-	guardSetEpoch           // a set change stands on the set that is stored
-	guardLease              // the lease is tested right before each answer
-	guardLeaseSent          // a lease runs from before its renewal was sent
-	guardLeaseWait          // nobody is elected while a lease may run
-	guardRestartWait        // a restarted controller waits for leases it does not know
-	guardConfirmFirst       // an elected replica serves after its confirmation was stored
-	guardRollCall           // without a state all replicas are heard before anybody is elected
-	guardLife               // a registration counts for the life of the controller that has asked for it
-	guardBehind             // the first master has at least what the others have
-	guardAdopt              // epochs after a state that is lost are above all that was promised
-	guardCount              // how many there are
+	guardDistinct           // two connections from one replica count once
+	guardUnion              // a leaving replica is required until the smaller set is stored
+	guardUnknown            // a requested set is required until the outcome is known
+	guardJoinOrder          // a joining replica is required before its target position is read
+	guardSecondMin          // MinInSync is checked again before the response
+	guardFence              // a replica and its receiver follow no epoch below the promised one
+	guardPersist            // a promise is durable before it is sent
+	guardReport             // the log is reported after the receiver has stopped
+	guardIncarnation        // messages from an earlier incarnation are ignored
+	guardClean              // an unclean replica cannot be elected
+	guardResume             // a restart ends a master's term
+	guardMembers            // only replicas in the in-sync set can be elected
+	guardLongest            // the respondent with the longest log is elected
+	guardPending            // the old set stays until the candidate confirms
+	guardStored             // the controller stores its state before it announces it
+	guardAlterEpoch         // a set change from a former master is refused
+	guardSetEpoch           // a set change must name the stored version
+	guardLease              // the lease is checked just before each response
+	guardLeaseSent          // a lease counts from before its renewal was sent
+	guardLeaseWait          // no master is elected while a lease may be valid
+	guardRestartWait        // a restarted controller waits for leases that it may have granted
+	guardConfirmFirst       // a candidate serves only after its confirmation is stored
+	guardRollCall           // a controller without state waits for all replicas to register
+	guardLife               // a registration counts only for the controller incarnation that requested it
+	guardBehind             // the first master's log is at least as long as the others
+	guardAdopt              // after state loss, new epochs exceed every promised one
+	guardCount              // number of guards
 )

@@ -2,7 +2,8 @@
 
 package ha
 
-// guards says which guard is taken away: none, and the compiler knows.
+// guards is the set of disabled guards. It is empty in this build, so the compiler removes
+// the checks.
 type guards struct{}
 
 func (guards) lacks(guard) bool { return false }

@@ -8,92 +8,96 @@ import (
 	"time"
 )
 
-// ErrImpossibleAck means that a slave has acknowledged, or claims to keep, what it
-// cannot have: its connection is to be closed.
+// ErrImpossibleAck reports that a slave has acknowledged, or claims to have, records that
+// it cannot have. The caller must close its connection.
 var ErrImpossibleAck = errors.New("impossible acknowledgement")
 
-// ErrStaleConnection means that a connection is not the newest one of its slave: it
-// is to be closed, and what it says does not count.
+// ErrStaleConnection reports that a slave has opened a newer connection. Acknowledgements
+// on the old one are ignored, and the caller must close it.
 var ErrStaleConnection = errors.New("stale connection")
 
-// ErrOldEpoch means that something belongs to an epoch that is over, or not to this
-// one.
-var ErrOldEpoch = errors.New("not of this epoch")
+// ErrOldEpoch reports that a request, an acknowledgement or a master does not belong to the
+// current epoch.
+var ErrOldEpoch = errors.New("not the current epoch")
 
-// ErrNotAcknowledged means that not all whom an answer waits for have the record.
-// Whether it stays is unknown.
-var ErrNotAcknowledged = errors.New("not acknowledged by those who are waited for")
+// ErrNotAcknowledged reports that not all required replicas have acknowledged a record. The
+// record may or may not survive.
+var ErrNotAcknowledged = errors.New("not acknowledged by all required replicas")
 
-// ErrNoLease means that a master has not heard from the controller for too long:
-// another one may have been elected.
-var ErrNoLease = errors.New("the lease has ended")
+// ErrNoLease reports that a master's lease has expired because it has not heard from the
+// controller. Another master may have been elected.
+var ErrNoLease = errors.New("the master's lease has expired")
 
-// ErrTooFewReplicas means that fewer replicas are in sync than an answer has to rest
-// on.
+// ErrTooFewReplicas reports that too few replicas are in sync to acknowledge an append.
 var ErrTooFewReplicas = errors.New("too few replicas are in sync")
 
-// TooFewError tells how many replicas, the master counted, are in sync and connected,
-// and how many an answer has to rest on. It matches [ErrTooFewReplicas].
+// TooFewError gives the replica counts behind [ErrTooFewReplicas], which it matches.
 type TooFewError struct {
+	// There is the number of replicas that are in sync and connected, and Need the
+	// number that an append requires. Both include the master.
 	There, Need int
-	// Enough: they are no fewer than InSyncConfig.MinInSync.
+	// Enough is true if There reaches [InSyncConfig.MinInSync] but not InSyncReplicas. The
+	// master may then store the append, but cannot report success.
 	Enough bool
 }
 
 // Error implements error.
 func (e *TooFewError) Error() string {
-	return fmt.Sprintf("%d of the %d replicas that an answer needs are in sync and connected", e.There, e.Need)
+	return fmt.Sprintf("only %d of the %d required replicas are in sync and connected", e.There, e.Need)
 }
 
-// Is implements errors.Is.
+// Is reports whether target is [ErrTooFewReplicas].
 func (e *TooFewError) Is(target error) bool { return target == ErrTooFewReplicas }
 
-// Acks says what the answer to an append rests on.
+// Acks selects the replicas that must have an append before the master acknowledges it.
 type Acks int
 
-// What an answer can rest on.
+// The acknowledgement modes.
 const (
-	// AckNone: on the master alone. Java: ASYNC_MASTER.
+	// AckNone waits for no slave. Java: ASYNC_MASTER.
 	AckNone Acks = iota
-	// AckCount: on InSyncReplicas different replicas, the master one of them. Java:
-	// SYNC_MASTER with inSyncReplicas. Differs: two connections of a slave are one
-	// replica. Not safe with failover, where each member of the set may be elected.
+	// AckCount waits for InSyncReplicas distinct replicas, including the master. It is not
+	// safe with failover, which may elect any replica in the in-sync set. Java: SYNC_MASTER
+	// with inSyncReplicas. Differs: two connections from one slave count once.
 	AckCount
-	// AckAll: on every replica that is in sync. Java: allAckInSyncStateSet. Differs:
-	// what is asked of the controller counts as well, until its answer is known.
+	// AckAll waits for every replica in the in-sync set. Java: allAckInSyncStateSet.
+	// Differs: it also waits for the replicas of a requested set, until the outcome of the
+	// request is known.
 	AckAll
 )
 
-// InSyncConfig is what an [InSync] begins with.
+// InSyncConfig configures an [InSync].
 type InSyncConfig struct {
-	ID    int64 // of this replica, the master
-	Epoch int64 // under which it is master; 0 without failover
-	End   int64 // of its log when the epoch began
-	// Set is the stored in-sync set, and SetEpoch its version: what the controller
-	// answered to the confirmation. No set means this replica alone.
+	ID    int64 // the master's replica id
+	Epoch int64 // the master's epoch; 0 without failover
+	End   int64 // last position of its log at the start of the epoch
+	// Set is the stored in-sync set and SetEpoch its version, from the controller's
+	// response to the master's confirmation. An empty Set means only the master.
 	Set      []Member
 	SetEpoch int64
-	// Controlled: the set is stored by a controller, who is asked for each change.
-	// Otherwise it changes here, at once.
+	// Controlled means that a controller stores the set and must approve each change.
+	// Otherwise changes take effect immediately.
 	Controlled bool
 	Acks       Acks
-	// InSyncReplicas is how many replicas AckCount waits for, this one counted: 1 or
-	// more (Java: inSyncReplicas).
+	// InSyncReplicas is the number of replicas that AckCount waits for, including the
+	// master. It is at least 1. Java: inSyncReplicas.
 	InSyncReplicas int
-	// MinInSync is how many replicas have to be in sync for an answer, this one
-	// counted; 2 or more with failover, or the loss of this replica loses what it has
-	// answered (Java: minInSyncReplicas). With a controller no smaller set is asked
-	// for: nobody could be answered on it, and its former member, who has all that
-	// was answered, could not be elected any more.
+	// MinInSync is the number of replicas, including the master, that must be in sync to
+	// acknowledge an append. With failover it must be at least 2, or losing the master
+	// loses acknowledged appends. Java: minInSyncReplicas.
+	//
+	// A Controlled set never shrinks below MinInSync. A smaller set could acknowledge
+	// nothing, and the removed replica, which has every acknowledged append, could no
+	// longer be elected.
 	MinInSync int
-	// MaxLag is for how long a member may lack something before it leaves the set
-	// (Java: haMaxTimeSlaveNotCatchup, 15 s).
+	// MaxLag is how long a slave may lag behind the master before it leaves the set. Java:
+	// haMaxTimeSlaveNotCatchup (15 s).
 	MaxLag time.Duration
-	// MaxGone is the same for a member that has lost its connection, and has not had
-	// everything since; 0: it leaves at once.
+	// MaxGone is how long a slave stays in the set after it loses its connection, unless it
+	// reconnects and catches up. With 0 it leaves immediately.
 	MaxGone time.Duration
-	// JoinWithin is how far behind a slave may be, as time, to begin to join, and how
-	// long that may take: answers wait for a slave that joins. 0 means 500 ms.
+	// JoinWithin is the largest lag at which a slave starts to join the set. Appends wait
+	// for a joining slave, so the join is abandoned after twice this time. 0 means 500 ms.
 	JoinWithin time.Duration
 	// AckWithin is how long an acknowledgement may take. A slave whose acknowledgements
 	// have all taken longer for MaxLag leaves the set, even if it catches up in between.
@@ -101,105 +105,108 @@ type InSyncConfig struct {
 	AckWithin time.Duration
 }
 
-// Member is a replica in an in-sync set.
+// Member identifies a replica in an in-sync set.
 type Member struct {
 	ID int64
-	// Incarnation is the life of its process whose log is meant.
+	// Incarnation identifies one run of the replica's process.
 	Incarnation int64
 }
 
-// Change is a set that is asked of the controller.
+// Change is a master's request to the controller to replace the in-sync set.
 type Change struct {
 	Base int64 // version of the stored set that it replaces
 	Set  []Member
 }
 
-// ConnID names one connection of a slave for as long as there is an [InSync].
+// ConnID identifies one connection from a slave. It is unique within an [InSync].
 type ConnID int64
 
-// InSync is a master's view of who has what, for one epoch: what its answers rest on,
-// and whom it wants in the set. It is a value without goroutines and clocks: its
-// caller guards it with one mutex, and tells it what happens. Nothing blocks.
+// InSync is a master's view of its slaves' progress during one epoch. It decides when an
+// append may be acknowledged, and which replicas belong in the in-sync set. It is a state
+// machine without goroutines or clocks. The caller reports each event to it under one
+// mutex. No method blocks.
 //
-//	required  = the stored set + the set being asked for + who is joining
-//	confirmed = what every one of required has acknowledged; it never goes back
+//	required  = the stored set + the requested set + a joining replica
+//	confirmed = the position that all required replicas have; it never decreases
 //
-// What must hold: an answer given stands on every replica that can be elected next.
-// Who is elected is in the stored set. So required must contain the stored set at
-// each moment, though the controller's answers come late, twice, or not at all:
+// Every replica that can be elected must have every acknowledged append. The controller
+// elects from the stored set, so the required set must always contain the stored set (rule
+// 1). This holds although the controller's responses may be delayed, duplicated or lost:
 //
-//   - it changes only by what InSync has asked for, or gets smaller;
-//   - what was asked for counts from before it is sent, until a set of a higher
-//     version is known, which proves that the request was carried out or never will
-//     be. A refusal proves nothing: another copy of the request may be on its way;
-//   - a joiner has all that was answered before it counted, and is waited for in all
-//     that is answered after, from before the set that contains it is asked for.
+//   - The stored set grows only at the request of InSync.
+//   - A requested set is required from before the request is sent until InSync sees a
+//     higher version. That proves that the request was applied or never will be. A refusal
+//     proves nothing, because a duplicate may still be in flight.
+//   - A joining replica becomes required first, so all later appends wait for it. InSync
+//     requests its addition once it also has all earlier acknowledged appends.
 type InSync struct {
 	guards
 	cfg InSyncConfig
 
 	set      []Member // as stored, sorted by id
 	setEpoch int64
-	asked    *Change // sent, or about to be; its outcome is not known
-	refused  bool    // the controller has refused it
+	asked    *Change // sent or about to be sent, with unknown outcome
+	refused  bool    // the controller has refused asked
 	joining  *join
-	required []int64 // of set, asked and joining, sorted by id
+	required []int64 // union of set, asked and joining, sorted
 
-	end       int64 // of the log
-	own       int64 // what this replica has, as durable as an ack means
+	end       int64 // last position of the log
+	own       int64 // position up to which the master's own copy is durable enough
 	confirmed int64
 	slaves    []*slave  // sorted by id
-	looked    time.Time // the last time there was
+	looked    time.Time // time of the last review
 	conns     ConnID
 }
 
-// join is a slave on its way into the set, before the set is asked for.
+// join is a slave that is already required, but whose addition is not yet requested.
 type join struct {
 	member Member
-	// has is what it has to have: all that was answered before it counted.
+	// has is the position that it must reach. It covers every append acknowledged before
+	// the slave became required.
 	has   int64
 	since time.Time
 }
 
-// slave is what is known of a replica that is, or was, connected.
+// slave is the state of a replica that is or was connected.
 type slave struct {
 	id, incarnation int64
-	conn            ConnID // 0: none now
+	conn            ConnID // 0 while disconnected
 	since           time.Time
-	kept            int64 // of its log, when it connected
+	kept            int64 // end of its log when it connected
 	sent, acked     int64
-	// mark is an end that the log had at a time: who acknowledges it had everything
-	// then.
+	// mark was the end of the log at markAt. A slave that acknowledges it was caught up as
+	// of that time.
 	mark     int64
 	markAt   time.Time
-	caughtUp time.Time // when it last had everything
-	// goneAt is when its connection was lost, until it has everything again that the
-	// log had when it came back. A slave that comes again and again and cannot write
-	// is gone all the while.
+	caughtUp time.Time // when it last had the whole log
+	// goneAt is when it lost its connection. It is cleared only when the slave reaches the
+	// log end as of its reconnection, so a slave that keeps reconnecting but cannot write
+	// still counts as gone.
 	goneAt time.Time
-	left   bool // it has said that it goes, and has not come back
-	near   bool // following, so that a join will not take long
-	// notBefore is when it may be asked for again after a refusal, or after being slow.
+	left   bool // it announced that it is stopping, and has not reconnected
+	near   bool // it lags little enough to join quickly
+	// notBefore is the earliest time to rejoin after a refusal or after being slow.
 	notBefore time.Time
-	lateSince time.Time // of the records of its first late ack since a timely one
-	slow      bool      // it is to leave the set for its late acks
+	lateSince time.Time // markAt of its first late ack since the last timely one
+	slow      bool      // it must leave the set because of late acks
 }
 
-// SlaveState is what is known of one slave.
+// SlaveState is what an [InSync] knows about one slave.
 type SlaveState struct {
 	ID, Incarnation int64
 	Connected       bool
-	Since           time.Time // of the connection; or without one, since when it has been away
+	Since           time.Time // when it connected or disconnected
 	Sent, Acked     int64     // positions; Acked is 0 before the first ack of a connection
-	Kept            int64     // what it kept of its log when it connected
-	CaughtUp        time.Time // when it last had everything
-	InSync          bool      // a member of the stored set
+	Kept            int64     // last position that it kept when it connected
+	CaughtUp        time.Time // when it last had the whole log
+	InSync          bool      // it is in the stored in-sync set
 }
 
-// maxKnown is how many slaves are remembered that are neither connected nor count.
+// maxKnown limits the remembered slaves that are neither connected nor required.
 const maxKnown = 64
 
-// NewInSync begins an epoch, or the life of a master without failover.
+// NewInSync returns the state for a new epoch, or for a master without failover that has
+// just started.
 func NewInSync(now time.Time, cfg InSyncConfig) *InSync {
 	if len(cfg.Set) == 0 {
 		cfg.Set = []Member{{ID: cfg.ID}}
@@ -218,15 +225,15 @@ func NewInSync(now time.Time, cfg InSyncConfig) *InSync {
 	return s
 }
 
-// Connect takes in a slave that keeps its log up to a position, and has nothing
-// acknowledged yet. It replaces another connection of the same id. Errors:
-// [ErrImpossibleAck] for the master's own id, or a position outside of its log.
+// Connect registers a connection from a slave that keeps its log up to position keep and
+// has acknowledged nothing yet. It replaces any other connection with the same id. It
+// returns [ErrImpossibleAck] if id is the master's or keep is outside the master's log.
 func (s *InSync) Connect(now time.Time, id, incarnation, keep int64) (ConnID, error) {
 	switch {
 	case id == s.cfg.ID:
-		return 0, fmt.Errorf("ha: a slave connects as replica %d, which is the master; give each member of a group an id of its own: %w", id, ErrImpossibleAck)
+		return 0, fmt.Errorf("ha: a slave connects as replica %d, which is the master; give each replica its own id: %w", id, ErrImpossibleAck)
 	case keep < 0 || keep > s.end:
-		return 0, fmt.Errorf("ha: replica %d keeps its log up to %d, that of the master ends at %d: %w", id, keep, s.end, ErrImpossibleAck)
+		return 0, fmt.Errorf("ha: replica %d claims the log up to %d, but the master's log ends at %d: %w", id, keep, s.end, ErrImpossibleAck)
 	}
 	f := s.slave(id)
 	if f == nil || s.lacks(guardDistinct) {
@@ -238,23 +245,22 @@ func (s *InSync) Connect(now time.Time, id, incarnation, keep int64) (ConnID, er
 	s.conns++
 	gone := f.goneAt
 	if f.conn != 0 && gone.IsZero() {
-		gone = now // the other connection is lost
+		gone = now // the replaced connection counts as lost
 	}
-	// Of a former connection nothing counts: the slave may have lost since what it
-	// acknowledged there.
+	// Forget the previous connection's acks: the slave may have lost those records since.
 	*f = slave{
 		id: id, incarnation: incarnation, conn: s.conns, since: now, sent: keep, kept: keep,
 		mark: s.end, markAt: now, caughtUp: f.caughtUp, goneAt: gone,
 	}
 	if f.caughtUp.IsZero() {
-		f.caughtUp = now // MaxLag from here on
+		f.caughtUp = now // MaxLag counts from now
 	}
 	s.review(now)
 	return f.conn, nil
 }
 
-// Disconnect tells that a connection has ended. One that was replaced has ended
-// before.
+// Disconnect records that a connection has closed. It ignores a connection that was already
+// replaced.
 func (s *InSync) Disconnect(now time.Time, conn ConnID) {
 	if f := s.connected(conn); f != nil {
 		f.conn, f.near = 0, false
@@ -262,15 +268,15 @@ func (s *InSync) Disconnect(now time.Time, conn ConnID) {
 			f.goneAt = now
 		}
 		if s.lacks(guardUnknown) && s.asked != nil && has(s.asked.Set, f.id) && !has(s.set, f.id) {
-			s.asked = nil // it is gone: as if the request were
+			s.asked = nil // mutation: forget the request when its joiner disconnects
 			s.recount()
 		}
 		s.review(now)
 	}
 }
 
-// Leave tells that a connection has ended because the slave stops: it leaves the set at
-// once, if enough stay.
+// Leave records that a connection has closed because the slave is stopping. The slave
+// leaves the set immediately, if enough replicas remain.
 func (s *InSync) Leave(now time.Time, conn ConnID) {
 	if f := s.connected(conn); f != nil {
 		f.left = true
@@ -278,28 +284,29 @@ func (s *InSync) Leave(now time.Time, conn ConnID) {
 	}
 }
 
-// Sent tells, before it is written to a connection, up to which position a slave will
-// have been sent the log.
+// Sent records that the log up to position is being sent on conn. Call it before writing to
+// the connection.
 func (s *InSync) Sent(conn ConnID, position int64) {
 	if f := s.connected(conn); f != nil {
 		f.sent = max(f.sent, position)
 	}
 }
 
-// Ack takes in that a slave has everything up to a position, under an epoch. An error
-// means that its connection has to be closed: [ErrStaleConnection]; [ErrOldEpoch];
-// [ErrImpossibleAck] for a position that was never sent, is below 0, or goes back.
+// Ack records that a slave has the log up to position, under epoch. On an error the caller
+// must close the connection. The errors are [ErrStaleConnection], [ErrOldEpoch], and
+// [ErrImpossibleAck] for a position that is negative, was never sent, or is below the
+// previous one.
 func (s *InSync) Ack(now time.Time, conn ConnID, epoch, position int64) error {
 	f := s.connected(conn)
 	switch {
 	case f == nil:
-		return fmt.Errorf("ha: an ack of %d on connection %d: %w", position, conn, ErrStaleConnection)
+		return fmt.Errorf("ha: acknowledgement of position %d on connection %d: %w", position, conn, ErrStaleConnection)
 	case epoch != s.cfg.Epoch && !s.lacks(guardAckEpoch):
-		return fmt.Errorf("ha: replica %d acknowledges %d under epoch %d, this is epoch %d: %w", f.id, position, epoch, s.cfg.Epoch, ErrOldEpoch)
+		return fmt.Errorf("ha: replica %d acknowledges position %d under epoch %d, but the master's epoch is %d: %w", f.id, position, epoch, s.cfg.Epoch, ErrOldEpoch)
 	case (position < 0 || position > f.sent || position > s.end) && !s.lacks(guardAckBound):
-		return fmt.Errorf("ha: replica %d acknowledges %d, it was sent the log up to %d: %w", f.id, position, f.sent, ErrImpossibleAck)
+		return fmt.Errorf("ha: replica %d acknowledges position %d, but was sent the log only up to %d: %w", f.id, position, f.sent, ErrImpossibleAck)
 	case position < f.acked && !s.lacks(guardAckBound):
-		return fmt.Errorf("ha: replica %d acknowledges %d after %d: %w", f.id, position, f.acked, ErrImpossibleAck)
+		return fmt.Errorf("ha: replica %d acknowledges position %d, below its earlier %d: %w", f.id, position, f.acked, ErrImpossibleAck)
 	}
 	if s.cfg.AckWithin > 0 && position >= f.mark && position > max(f.acked, f.kept) {
 		s.timeAck(now, f)
@@ -317,10 +324,11 @@ func (s *InSync) Ack(now time.Time, conn ConnID, epoch, position int64) error {
 	return nil
 }
 
-// slowPause is for how many MaxLag a slow slave stays out of the set without a timely ack.
+// slowPause is how long a slow slave stays out of the set without a timely ack, in
+// multiples of MaxLag.
 const slowPause = 4
 
-// timeAck notes whether the ack of a slave's mark is late.
+// timeAck records whether the ack of a slave's mark is late.
 func (s *InSync) timeAck(now time.Time, f *slave) {
 	switch {
 	case now.Sub(f.markAt) <= s.cfg.AckWithin:
@@ -334,7 +342,7 @@ func (s *InSync) timeAck(now time.Time, f *slave) {
 	}
 }
 
-// Appended tells how far the log of the master reaches, whether durable or not.
+// Appended records the new end of the master's log, which need not be durable yet.
 func (s *InSync) Appended(now time.Time, end int64) {
 	if end <= s.end {
 		return
@@ -348,18 +356,19 @@ func (s *InSync) Appended(now time.Time, end int64) {
 	s.end = end
 }
 
-// Durable tells up to which position the master itself has the log, as durable as an
-// ack means: written, or synced.
+// Durable records that the master's own log is durable enough to acknowledge up to
+// position. Depending on the flush mode, that means written or synced.
 func (s *InSync) Durable(now time.Time, position int64) {
 	s.own = max(s.own, position)
 	s.review(now)
 }
 
-// Tick looks at the time: who has been away or behind for too long, and who can join.
+// Tick applies the time limits: it removes slaves that have been disconnected or lagging
+// for too long, and lets others join.
 func (s *InSync) Tick(now time.Time) { s.review(now) }
 
-// Deadline is when Tick has something to do at the earliest if nothing else happens;
-// the zero time: never.
+// Deadline returns when [InSync.Tick] should next be called, or the zero time if no time
+// limit is pending.
 func (s *InSync) Deadline() time.Time {
 	var at time.Time
 	sooner := func(t time.Time) {
@@ -394,38 +403,37 @@ func (s *InSync) Deadline() time.Time {
 	return at
 }
 
-// Asked is the change to be asked of the controller, again and again until
-// [InSync.Stored] has told its outcome. The set is the caller's to keep, not to
-// change.
+// Asked returns the pending request to change the in-sync set, if there is one. The caller
+// resends it to the controller until [InSync.Stored] reports a higher version. The caller
+// may keep the set but must not modify it.
 func (s *InSync) Asked() (Change, bool) {
 	if s.asked == nil || !s.cfg.Controlled {
 		return Change{}, false
 	}
 	if s.refused {
-		// What is stored, once more, makes its version grow: then the request that
-		// was refused can never be carried out, whoever still carries a copy of it.
+		// Rule 1: request the stored set again to use up its version. A duplicate of the
+		// refused request can then never be applied.
 		return Change{Base: s.asked.Base, Set: s.set}, true
 	}
 	return *s.asked, true
 }
 
-// Stored takes in the set that the controller has stored, with its version, as any of
-// its answers tells it. It may come late, or twice.
+// Stored records the stored in-sync set and its version, from any response of the
+// controller. Delayed and duplicate responses are harmless.
 func (s *InSync) Stored(now time.Time, set []Member, setEpoch int64) {
 	if setEpoch <= s.setEpoch {
-		// Rule 2: an answer of an older version, or the same, says nothing about what
-		// is still under way.
+		// Rule 1: only a higher version settles a request that is in flight.
 		return
 	}
 	s.set, s.setEpoch = sorted(set), setEpoch
-	// A version above its base: the request has been carried out, or never will be.
+	// The version is above the request's base, so it was applied or never will be.
 	s.asked, s.refused = nil, false
 	s.recount()
 	s.review(now)
 }
 
-// Refused takes in that the controller has refused the change with this base. Who was
-// to join by it is not asked for again at once.
+// Refused records that the controller has refused the change based on version base. A slave
+// that the change would have added waits before it tries to join again.
 func (s *InSync) Refused(base int64) {
 	if s.asked == nil || s.asked.Base != base || s.refused {
 		return
@@ -438,24 +446,23 @@ func (s *InSync) Refused(base int64) {
 	}
 }
 
-// Required are the ids that an answer of AckAll rests on, sorted, this one among them.
-// It is not to be changed.
+// Required returns the sorted ids of the replicas that AckAll waits for, including the
+// master. The caller must not modify the slice.
 func (s *InSync) Required() []int64 { return s.required }
 
-// Set is the stored in-sync set, sorted by id, and its version. It is not to be
-// changed.
+// Set returns the stored in-sync set, sorted by id, and its version. The caller must not
+// modify the slice.
 func (s *InSync) Set() ([]Member, int64) { return s.set, s.setEpoch }
 
-// Confirmed is the position up to which every one of the in-sync set has the log: no
-// election takes it back.
+// Confirmed returns the position that every replica in the in-sync set has reached. Only an
+// unclean election can lose records up to it.
 func (s *InSync) Confirmed() int64 { return s.confirmed }
 
-// End is the end of the master's log, as told by [InSync.Appended].
+// End returns the end of the master's log, as reported to [InSync.Appended].
 func (s *InSync) End() int64 { return s.end }
 
-// MayAppend tells before an append whether its answer could be a good one:
-// [ErrTooFewReplicas] when too few are connected to acknowledge it. A [TooFewError] that
-// is Enough tells of one that may be stored and not be answered well.
+// MayAppend reports, before an append, whether enough replicas are connected to acknowledge
+// it. If not, it returns a [*TooFewError], which matches [ErrTooFewReplicas].
 func (s *InSync) MayAppend() error {
 	need, there := s.cfg.MinInSync, 1
 	switch s.cfg.Acks {
@@ -483,25 +490,26 @@ func (s *InSync) MayAppend() error {
 	return nil
 }
 
-// Answer tells whether an append up to a position may be answered now: nil,
-// [ErrNotAcknowledged] or [ErrTooFewReplicas]. The lease is another matter.
+// Answer returns nil if the master may now acknowledge an append that ends at position.
+// Otherwise it returns [ErrNotAcknowledged] or [ErrTooFewReplicas]. It does not check the
+// lease; see [Replica.MayAnswer].
 func (s *InSync) Answer(position int64) error {
 	if position <= s.Answerable() {
 		return nil
 	}
-	// Rule 1: the set may have shrunk since the append.
+	// The set may have shrunk since MayAppend, so check MinInSync again.
 	if s.tooFew() {
-		return fmt.Errorf("ha: %d is acknowledged by the set, which has %d replicas, and an answer needs %d: %w", position, len(s.required), s.cfg.MinInSync, ErrTooFewReplicas)
+		return fmt.Errorf("ha: acknowledge position %d: the in-sync set has %d replicas, but %d are required: %w", position, len(s.required), s.cfg.MinInSync, ErrTooFewReplicas)
 	}
-	who := fmt.Sprintf("all %d that are in sync", len(s.required))
+	who := fmt.Sprintf("the %d in-sync replicas", len(s.required))
 	if s.cfg.Acks == AckCount {
-		who = fmt.Sprintf("%d replicas, the master counted,", max(s.cfg.InSyncReplicas, 1))
+		who = fmt.Sprintf("%d replicas, including the master,", max(s.cfg.InSyncReplicas, 1))
 	}
-	return fmt.Errorf("ha: %s have up to %d, not up to %d: %w", who, s.Answerable(), position, ErrNotAcknowledged)
+	return fmt.Errorf("ha: %s have reached position %d, not %d: %w", who, s.Answerable(), position, ErrNotAcknowledged)
 }
 
-// Answerable is the highest position that may be answered now. It goes back when a
-// slave joins or connects anew: what was answered stays answered.
+// Answerable returns the highest position that the master may acknowledge now. It can
+// decrease when a slave joins or reconnects. Earlier acknowledgements stay valid.
 func (s *InSync) Answerable() int64 {
 	switch {
 	case s.cfg.Acks == AckNone:
@@ -526,8 +534,8 @@ func (s *InSync) Answerable() int64 {
 	return acked[need-1]
 }
 
-// forget drops the slave that has been away for longest, when too many have; not one that
-// counts, or has just come.
+// forget drops the slave that has been disconnected longest, if there are more than
+// maxKnown. It keeps required slaves and fresh.
 func (s *InSync) forget(fresh *slave) {
 	gone, at := 0, -1
 	for i, f := range s.slaves {
@@ -544,8 +552,8 @@ func (s *InSync) forget(fresh *slave) {
 	}
 }
 
-// Slaves is what is known of each slave that is, or was, connected, or is in the set, by
-// id. Of those that are neither, the last 64.
+// Slaves returns the state of the slaves, sorted by id: all that are connected or in the
+// in-sync set, and the 64 others that disconnected most recently.
 func (s *InSync) Slaves() []SlaveState {
 	out := make([]SlaveState, 0, len(s.slaves))
 	for _, f := range s.slaves {
@@ -562,16 +570,16 @@ func (s *InSync) Slaves() []SlaveState {
 	return out
 }
 
-// review is done after everything that happens: who is to leave, who can join, and
-// what is confirmed by it.
+// review runs after every event. It decides which slaves leave or join, and advances the
+// confirmed position.
 func (s *InSync) review(now time.Time) {
 	s.looked = now
 	s.note()
 	if s.joining != nil {
-		s.goOnJoining(now)
+		s.advanceJoin(now)
 	}
 	for {
-		// Rule 2: at most one change at a time.
+		// Rule 1: at most one change is in flight.
 		if s.asked == nil {
 			s.shrink(now)
 		}
@@ -587,7 +595,7 @@ func (s *InSync) review(now time.Time) {
 	s.note()
 }
 
-// recount is done after each change of whom an answer rests on.
+// recount rebuilds required. It must follow every change to set, asked or joining.
 func (s *InSync) recount() {
 	ids := make([]int64, 0, len(s.set)+2)
 	add := func(id int64) {
@@ -613,8 +621,8 @@ func (s *InSync) recount() {
 	s.required = ids
 }
 
-// shrink asks for a set without those that are away or behind for too long. They stay
-// required until it is stored.
+// shrink requests a set without the slaves that have been disconnected or lagging for too
+// long. They stay required until the controller has stored it.
 func (s *InSync) shrink(now time.Time) {
 	var stay, leave []Member
 	for _, m := range s.set {
@@ -626,7 +634,7 @@ func (s *InSync) shrink(now time.Time) {
 			(f.conn == 0 || f.acked < s.end && !f.goneAt.IsZero()) && now.Sub(f.goneAt) >= s.cfg.MaxGone,
 			f.conn != 0 && f.acked < s.end && now.Sub(f.caughtUp) > s.cfg.MaxLag:
 			leave = append(leave, m)
-			f.near = false // or it would join again at once
+			f.near = false // otherwise it would rejoin immediately
 		default:
 			stay = append(stay, m)
 		}
@@ -644,44 +652,45 @@ func (s *InSync) canShrink(by int) bool {
 	return !s.cfg.Controlled || len(s.set)-by >= s.cfg.MinInSync
 }
 
-// beginJoin makes a slave count that is not in the set, and follows closely.
+// beginJoin starts the join of a slave that is outside the set and lags little.
 func (s *InSync) beginJoin(now time.Time) {
 	for _, f := range s.slaves {
 		if f.conn == 0 || !f.near || now.Before(f.notBefore) || has(s.set, f.id) {
 			continue
 		}
-		// Rule 2: (a) it counts from here on, (b) then the last answer is read. What
-		// is confirmed is no less than what was answered.
+		// Rule 1: the slave becomes required in the same step that reads its target
+		// position. The confirmed position covers every acknowledged append.
 		s.joining = &join{member: Member{f.id, f.incarnation}, has: max(s.confirmed, s.cfg.End), since: now}
 		s.recount()
-		s.goOnJoining(now)
+		s.advanceJoin(now)
 		return
 	}
 }
 
-// goOnJoining asks for the set with the joiner once it has all that was answered.
-func (s *InSync) goOnJoining(now time.Time) {
+// advanceJoin requests the set with the joining slave once that has every acknowledged
+// append. It abandons a join that has failed or timed out.
+func (s *InSync) advanceJoin(now time.Time) {
 	j := s.joining
 	f := s.slave(j.member.ID)
 	switch {
 	case f == nil || f.conn == 0 || f.incarnation != j.member.Incarnation || now.Sub(j.since) >= 2*s.cfg.JoinWithin:
-		// Nobody was asked yet: nobody can have stored it, it need not count.
+		// No request was sent, so no stored set can contain the slave.
 		s.joining = nil
 		s.recount()
 		if f != nil {
 			f.near = false
 		}
-	case f.acked >= j.has && s.asked == nil: // rule 2 (c), and one change at a time
-		s.asked = &Change{Base: s.setEpoch, Set: sorted(append(slices.Clone(s.set), j.member))} // (d)
+	case f.acked >= j.has && s.asked == nil: // rule 1: it has caught up, and no change is in flight
+		s.asked = &Change{Base: s.setEpoch, Set: sorted(append(slices.Clone(s.set), j.member))}
 		s.joining = nil
 		s.recount()
 	}
 }
 
-// note raises what is confirmed.
+// note advances the confirmed position.
 func (s *InSync) note() { s.confirmed = max(s.confirmed, s.allHave()) }
 
-// allHave is what every one of required has.
+// allHave returns the position that every required replica has reached.
 func (s *InSync) allHave() int64 {
 	low := min(s.own, s.end)
 	for _, id := range s.required {
@@ -697,12 +706,12 @@ func (s *InSync) allHave() int64 {
 	return low
 }
 
-// tooFew tells whether fewer replicas are in sync than an answer has to rest on.
+// tooFew reports whether fewer than MinInSync replicas are required.
 func (s *InSync) tooFew() bool {
 	return s.cfg.Acks != AckNone && len(s.required) < s.cfg.MinInSync && !s.lacks(guardSecondMin)
 }
 
-// slave is what is known of a replica; nil: nothing.
+// slave returns the state of a replica, or nil if it is unknown.
 func (s *InSync) slave(id int64) *slave {
 	for _, f := range s.slaves {
 		if f.id == id {
@@ -712,7 +721,7 @@ func (s *InSync) slave(id int64) *slave {
 	return nil
 }
 
-// connected is the slave of a connection that is its newest; nil: there is none.
+// connected returns the slave whose current connection is conn, or nil.
 func (s *InSync) connected(conn ConnID) *slave {
 	for _, f := range s.slaves {
 		if f.conn == conn && conn != 0 {
@@ -726,7 +735,7 @@ func has(set []Member, id int64) bool {
 	return slices.ContainsFunc(set, func(m Member) bool { return m.ID == id })
 }
 
-// sorted is a copy of a set, by id.
+// sorted returns a copy of set, sorted by id.
 func sorted(set []Member) []Member {
 	set = slices.Clone(set)
 	slices.SortFunc(set, func(a, b Member) int { return cmp.Compare(a.ID, b.ID) })

@@ -11,139 +11,138 @@ import (
 	"time"
 )
 
-// ErrBadMessage means that bytes are no message between replicas and a controller:
-// the connection they came on is to be closed.
-var ErrBadMessage = errors.New("not a message of a controller or a replica")
+// ErrBadMessage reports an invalid [Message] or encoding. The caller must close the
+// connection on which it arrived.
+var ErrBadMessage = errors.New("invalid controller message")
 
-// NoReplica stands for nobody where an id is expected: 0 is a replica.
+// NoReplica is the id that means no replica. 0 is a valid replica id.
 const NoReplica = -1
 
-// MessageKind says what a [Message] is about, and thereby which fields count.
+// MessageKind is the type of a [Message]. It determines which fields apply.
 type MessageKind string
 
-// What replicas, an operator and a controller tell each other. Of each message a
-// copy may come late, twice, or not at all.
+// The kinds of message. Any message may be delayed, duplicated or lost. The controller
+// sends the last three and receives the others.
 const (
-	// MessageRegister: From is there, in a new life: Incarnation, Before, Clean, Seen,
-	// Unelected, LastEpoch, End, Addr, ClientAddr; Life as the controller has told it last. Answered by
-	// MessageState.
+	// MessageRegister announces a new incarnation of From. It carries Incarnation, Before,
+	// Clean, Seen, Unelected, LastEpoch, End, Addr, ClientAddr, and the Life that the
+	// controller last sent. The response is MessageState.
 	MessageRegister MessageKind = "register"
-	// MessageRenew: From lives, Seen; MasterEpoch is its own epoch when it is master,
-	// whose lease this is to renew from Stamp on. Answered by MessageState.
+	// MessageRenew is a replica's heartbeat, and carries Seen. A master sets MasterEpoch to
+	// its epoch, to renew its lease from Stamp. The response is MessageState.
 	MessageRenew MessageKind = "renew"
-	// MessageAlter: the master asks for Set in place of the one of version SetEpoch.
-	// Epoch is its own. Answered by MessageState.
+	// MessageAlter is a request from the master of Epoch to replace version SetEpoch of the
+	// in-sync set with Set. The response is MessageState.
 	MessageAlter MessageKind = "alter"
-	// MessagePromised: From follows nobody of an epoch below Epoch any more, and what
-	// it holds ends at End, written last under LastEpoch.
+	// MessagePromised states that From rejects all epochs below Epoch. Its log ends at End,
+	// in LastEpoch.
 	MessagePromised MessageKind = "promised"
-	// MessageConfirmed: From, elected under Epoch, is ready to serve, and wants a
-	// lease from Stamp on. Answered by MessageState.
+	// MessageConfirmed states that From, elected under Epoch, is ready to serve. It
+	// requests a lease from Stamp. The response is MessageState.
 	MessageConfirmed MessageKind = "confirmed"
-	// MessageResigned: From does not serve under Epoch any more, or never will.
+	// MessageResigned states that From has stopped serving under Epoch, or will not start.
 	MessageResigned MessageKind = "resigned"
-	// MessageDesignate: an operator wants ID to become master; Unclean: even if
-	// answered messages are lost by it. Answered by MessageState, with the epoch of
-	// the order.
+	// MessageDesignate is an operator's request to elect replica ID. Unclean allows an
+	// election that loses acknowledged appends. The response is MessageState, with the
+	// epoch of the election.
 	MessageDesignate MessageKind = "designate"
-	// MessageWithdraw: an operator wants ID no more, as ordered under Epoch. Answered by
-	// MessageState; RefusedTaken: it is master already.
+	// MessageWithdraw cancels the request to elect ID under Epoch. The response is
+	// MessageState, with RefusedTaken if ID is already master.
 	MessageWithdraw MessageKind = "withdraw"
 
-	// MessageState: what the controller has stored. It says what it answers, Refusal
-	// tells why not, and Leased that a lease runs from Stamp on.
+	// MessageState reports the controller's stored state. In a response, Answers is the
+	// kind of the request and Refusal the reason for refusing it. Leased grants a lease
+	// from Stamp.
 	MessageState MessageKind = "state"
-	// MessagePromise: To is asked for MessagePromised.
+	// MessagePromise requests a MessagePromised for Epoch from To.
 	MessagePromise MessageKind = "promise"
-	// MessageElected: To, in the life of Incarnation, is to become master under Epoch.
-	// ClientAddr, unless empty, is that of the former master, which serves no more, and has
-	// said so: what it has beside its log does not change any more.
+	// MessageElected instructs the given Incarnation of To to become master under Epoch. In
+	// a planned handover, ClientAddr is the address of the old master, which has stopped
+	// serving and no longer changes its broker metadata.
 	MessageElected MessageKind = "elected"
 )
 
-// Refusal says why a controller has refused something.
+// Refusal is the reason why a controller refused a request.
 type Refusal string
 
-// Why a controller refuses. What is not said here is carried out.
+// The reasons for a refusal. An empty Refusal means that the request was carried out.
 const (
-	// RefusedUnknown: a replica has to register first, or once more, with the Life that
-	// comes with this.
+	// RefusedUnknown means that the replica must register, or register again, with the Life
+	// in this response.
 	RefusedUnknown Refusal = "unknown"
-	// RefusedFormer: another life of this replica has registered since. Two processes
-	// have the same id.
+	// RefusedFormer means that a later incarnation of the replica has registered. Two
+	// processes have the same id.
 	RefusedFormer Refusal = "former"
-	// RefusedLost: a replica knows of a later epoch than the controller, whose state
-	// is lost. Nothing is done until an operator has chosen a master.
+	// RefusedLost means that a replica knows a higher epoch than the controller, whose
+	// state is therefore missing or outdated. An operator must choose a master.
 	RefusedLost Refusal = "lost"
-	// RefusedBehind: the group has never elected anybody, and the replica that was its
-	// master, or is to be, lacks what another one has.
+	// RefusedBehind means that the group has had no election, and that
+	// [ControllerConfig.First] lacks records that another replica has.
 	RefusedBehind Refusal = "behind"
-	// RefusedEarly: not all replicas of the group have registered yet.
+	// RefusedEarly means that not all replicas of the group have registered yet.
 	RefusedEarly Refusal = "early"
-	// RefusedEpoch: the sender is not the master, or its epoch is over.
+	// RefusedEpoch means that the sender is not the master, or that its epoch has ended.
 	RefusedEpoch Refusal = "epoch"
-	// RefusedSetEpoch: the set has changed since.
+	// RefusedSetEpoch means that the request is based on an old version of the in-sync set.
 	RefusedSetEpoch Refusal = "set epoch"
-	// RefusedMember: a set without the master, or with replicas that are not known in
-	// this life.
+	// RefusedMember means that the requested set lacks the master, or has an unknown
+	// replica or incarnation.
 	RefusedMember Refusal = "member"
-	// RefusedAbsent: a designated replica was not heard of, or not for long.
+	// RefusedAbsent means that the replica to elect is disconnected or unresponsive.
 	RefusedAbsent Refusal = "absent"
-	// RefusedUnclean: a designated replica may have lost what it had acknowledged.
+	// RefusedUnclean means that the replica to elect may have lost acknowledged records.
 	RefusedUnclean Refusal = "unclean"
-	// RefusedOutside: a designated replica is not in the in-sync set.
+	// RefusedOutside means that the replica to elect is not in the in-sync set.
 	RefusedOutside Refusal = "outside"
-	// RefusedTaken: what is to be withdrawn has happened.
+	// RefusedTaken means that the election to withdraw has already completed.
 	RefusedTaken Refusal = "taken"
 )
 
-// Message is what replicas and their controller tell each other. Fields that a kind
+// Message is a message between a controller and a replica or operator. Fields that its Kind
 // does not use are zero.
 type Message struct {
 	Kind MessageKind `json:"kind"`
-	// From and To are replica ids; NoReplica is the controller, or an operator.
+	// From and To are replica ids. NoReplica stands for the controller or an operator.
 	From int64 `json:"from"`
 	To   int64 `json:"to"`
-	// Incarnation is the life of the replica that sends the message, or that it is
-	// meant for.
+	// Incarnation is that of the replica that sends or receives the message.
 	Incarnation int64 `json:"incarnation,omitempty"`
-	// Stamp is a moment of the replica's clock, as time since it began. The controller
-	// returns it as it came.
+	// Stamp is the time on the replica's clock since the replica started. The controller
+	// returns it unchanged.
 	Stamp time.Duration `json:"stamp,omitempty"`
 
 	Epoch       int64    `json:"epoch,omitempty"`
-	Seen        int64    `json:"seen,omitempty"` // the highest epoch a replica knows of
+	Seen        int64    `json:"seen,omitempty"` // the highest epoch that the replica knows
 	LastEpoch   int64    `json:"lastEpoch,omitempty"`
 	End         int64    `json:"end,omitempty"`
 	Master      int64    `json:"master,omitempty"`
 	MasterEpoch int64    `json:"masterEpoch,omitempty"`
 	SetEpoch    int64    `json:"setEpoch,omitempty"`
 	Set         []Member `json:"set,omitempty"`
-	Addr        string   `json:"addr,omitempty"`       // where From, or the master, has its log
-	ClientAddr  string   `json:"clientAddr,omitempty"` // where From, or the former master, serves clients
-	// Before are former lives whose log this one has whole, if Clean.
+	Addr        string   `json:"addr,omitempty"`       // replication address of From, or of the master
+	ClientAddr  string   `json:"clientAddr,omitempty"` // client address of From, or of the old master
+	// Before lists the sender's earlier incarnations. If Clean is set, its log has every
+	// record that they acknowledged.
 	Before []int64 `json:"before,omitempty"`
 	Clean  bool    `json:"clean,omitempty"`
-	// Unelected is the highest epoch of masters that nobody elected that From knows of,
-	// beside its log.
+	// Unelected is [ReplicaConfig.Unelected] of the sender.
 	Unelected int64 `json:"unelected,omitempty"`
-	// Life is that of the controller for which a registration is made.
+	// Life is the controller incarnation that a registration is for.
 	Life int64 `json:"life,omitempty"`
 
-	ID      int64 `json:"id,omitempty"`
-	Unclean bool  `json:"unclean,omitempty"`
+	ID      int64 `json:"id,omitempty"`      // the replica that an operator wants to elect
+	Unclean bool  `json:"unclean,omitempty"` // the operator allows an unclean election
 
-	Answers MessageKind `json:"answers,omitempty"`
+	Answers MessageKind `json:"answers,omitempty"` // kind of the request that this responds to
 	Refusal Refusal     `json:"refusal,omitempty"`
-	Leased  bool        `json:"leased,omitempty"`
-	// LossEpoch is the epoch of the last election by which an operator gave up answered
-	// messages; 0: there was none.
+	Leased  bool        `json:"leased,omitempty"` // the controller grants a lease from Stamp
+	// LossEpoch is the epoch of the last unclean election, or 0.
 	LossEpoch int64 `json:"lossEpoch,omitempty"`
-	// Base is the version of the set that a refused change stands on.
+	// Base is the set version that a refused change was based on.
 	Base int64 `json:"base,omitempty"`
 }
 
-// A message on a connection is a head of 12 bytes and a body of JSON:
+// A message is encoded as a 12-byte header and a JSON body:
 //
 //	4 magic and version   4 size of the body   4 CRC-32C of the body
 const (
@@ -151,13 +150,13 @@ const (
 	messageHead    = 12
 	maxMessageBody = 64 << 10
 	maxMembers     = 256
-	maxNumber      = 1 << 60 // there is room to count on
+	maxNumber      = 1 << 60 // leaves room to increment without overflow
 	maxBefore      = 64
 	maxAddr        = 512
 )
 
-// AppendMessage appends the bytes of a message to b. It fails, with [ErrBadMessage],
-// for a message that [ReadMessage] would refuse.
+// AppendMessage appends the encoding of m to b. It returns [ErrBadMessage] for a message
+// that [ReadMessage] would refuse.
 func AppendMessage(b []byte, m Message) ([]byte, error) {
 	if err := m.check(); err != nil {
 		return b, err
@@ -167,7 +166,7 @@ func AppendMessage(b []byte, m Message) ([]byte, error) {
 		return b, fmt.Errorf("ha: %w", err)
 	}
 	if len(body) > maxMessageBody {
-		return b, fmt.Errorf("ha: a message of %d bytes, at most %d: %w", len(body), maxMessageBody, ErrBadMessage)
+		return b, fmt.Errorf("ha: message of %d bytes exceeds the limit of %d: %w", len(body), maxMessageBody, ErrBadMessage)
 	}
 	b = binary.BigEndian.AppendUint32(b, messageMagic)
 	b = binary.BigEndian.AppendUint32(b, uint32(len(body)))
@@ -175,19 +174,19 @@ func AppendMessage(b []byte, m Message) ([]byte, error) {
 	return append(b, body...), nil
 }
 
-// ReadMessage reads one message. It blocks as r does. Errors: [ErrBadMessage];
-// io.EOF when r ends before a message; those of r.
+// ReadMessage reads one message, and blocks while r does. It returns [ErrBadMessage] for
+// invalid data, io.EOF if r ends before a message starts, or the error from r.
 func ReadMessage(r io.Reader) (Message, error) {
 	var head [messageHead]byte
 	if _, err := io.ReadFull(r, head[:]); err != nil {
 		return Message{}, err
 	}
 	if magic := binary.BigEndian.Uint32(head[:]); magic != messageMagic {
-		return Message{}, fmt.Errorf("ha: it begins with %08x, want %08x; both sides need the same version of pocketmq: %w", magic, messageMagic, ErrBadMessage)
+		return Message{}, fmt.Errorf("ha: message starts with %08x, want %08x; both sides need the same version of pocketmq: %w", magic, messageMagic, ErrBadMessage)
 	}
 	size := binary.BigEndian.Uint32(head[4:])
 	if size > maxMessageBody {
-		return Message{}, fmt.Errorf("ha: a message of %d bytes, at most %d: %w", size, maxMessageBody, ErrBadMessage)
+		return Message{}, fmt.Errorf("ha: message of %d bytes exceeds the limit of %d: %w", size, maxMessageBody, ErrBadMessage)
 	}
 	body := make([]byte, size)
 	if _, err := io.ReadFull(r, body); err != nil {
@@ -197,7 +196,7 @@ func ReadMessage(r io.Reader) (Message, error) {
 		return Message{}, err
 	}
 	if sum := binary.BigEndian.Uint32(head[8:]); sum != checksumOf(body) {
-		return Message{}, fmt.Errorf("ha: the checksum of a message is %08x, not %08x: %w", checksumOf(body), sum, ErrBadMessage)
+		return Message{}, fmt.Errorf("ha: message checksum is %08x, want %08x: %w", checksumOf(body), sum, ErrBadMessage)
 	}
 	var m Message
 	if err := decodeStrictly(body, &m); err != nil {
@@ -206,7 +205,7 @@ func ReadMessage(r io.Reader) (Message, error) {
 	return m, m.check()
 }
 
-// check refuses what no replica and no controller says.
+// check returns an error for a message that no replica or controller would send.
 func (m *Message) check() error {
 	fail := func(what string) error {
 		return fmt.Errorf("ha: message %q from %d to %d: %s: %w", m.Kind, m.From, m.To, what, ErrBadMessage)
@@ -215,51 +214,51 @@ func (m *Message) check() error {
 	switch m.Kind {
 	case MessageRegister, MessageRenew, MessageAlter, MessagePromised, MessageConfirmed, MessageResigned:
 		if !fromReplica || toReplica || m.Incarnation == 0 {
-			return fail("it goes from a replica, in one life of it, to the controller")
+			return fail("must go from a replica to the controller and name an incarnation")
 		}
 	case MessageDesignate, MessageWithdraw:
 		if fromReplica || toReplica || m.ID < 0 {
-			return fail("it goes from an operator to the controller and names a replica")
+			return fail("must go from an operator to the controller and name a replica")
 		}
 	case MessageState:
 		if fromReplica {
-			return fail("it comes from the controller")
+			return fail("must come from the controller")
 		}
 	case MessagePromise, MessageElected:
 		if fromReplica || !toReplica || m.Incarnation == 0 {
-			return fail("it goes from the controller to one life of a replica")
+			return fail("must go from the controller to a replica and name an incarnation")
 		}
 	default:
-		return fail("there is no such kind")
+		return fail("unknown kind")
 	}
 	for _, n := range []int64{m.Epoch, m.Seen, m.LastEpoch, m.End, m.MasterEpoch, m.SetEpoch, m.Base, m.LossEpoch, m.Unelected, int64(m.Stamp)} {
 		if n < 0 || n > maxNumber {
-			return fail("an epoch, a version, a position or a time that cannot be")
+			return fail("an epoch, version, position or time is out of range")
 		}
 	}
 	if m.From < NoReplica || m.To < NoReplica || m.Master < NoReplica {
-		return fail("a replica below 0")
+		return fail("a replica id is negative")
 	}
 	if len(m.Before) > maxBefore || len(m.Addr) > maxAddr || len(m.ClientAddr) > maxAddr {
-		return fail("too many former lives, or a long address")
+		return fail("too many earlier incarnations, or an address is too long")
 	}
 	return checkSet(m.Set, fail)
 }
 
-// checkSet wants members sorted, each once.
+// checkSet requires a set that is sorted and has no duplicates.
 func checkSet(set []Member, fail func(string) error) error {
 	if len(set) > maxMembers {
-		return fail("too many members")
+		return fail("too many replicas in the set")
 	}
 	for k, one := range set {
 		if one.ID < 0 || k > 0 && one.ID <= set[k-1].ID {
-			return fail("the members of a set are not sorted")
+			return fail("the set is unsorted or has a duplicate or negative id")
 		}
 	}
 	return nil
 }
 
-// decodeStrictly refuses fields nobody knows, and anything behind the value.
+// decodeStrictly refuses unknown fields and data after the value.
 func decodeStrictly(data []byte, into any) error {
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.DisallowUnknownFields()
@@ -267,7 +266,7 @@ func decodeStrictly(data []byte, into any) error {
 		return err
 	}
 	if _, err := d.Token(); !errors.Is(err, io.EOF) {
-		return errors.New("something follows")
+		return errors.New("unexpected data after the JSON value")
 	}
 	return nil
 }

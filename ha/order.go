@@ -6,15 +6,18 @@ import (
 	"time"
 )
 
-// ErrNotDesignated means that a replica was not made master as an operator has asked.
-var ErrNotDesignated = errors.New("not designated")
+// ErrNotDesignated reports that the controller refused an operator's request to elect a
+// replica.
+var ErrNotDesignated = errors.New("election request refused")
 
-// A NotDesignatedError says why a replica was not made master. It is [ErrNotDesignated].
+// NotDesignatedError gives the reason why the controller refused to elect a replica. It
+// matches [ErrNotDesignated].
 type NotDesignatedError struct {
 	ID  int64
 	Why Refusal
 }
 
+// Error implements error.
 func (e *NotDesignatedError) Error() string {
 	return fmt.Sprintf("ha: replica %d %s: %v", e.ID, e.Why.Reason(), ErrNotDesignated)
 }
@@ -22,26 +25,27 @@ func (e *NotDesignatedError) Error() string {
 // Unwrap returns ErrNotDesignated.
 func (e *NotDesignatedError) Unwrap() error { return ErrNotDesignated }
 
-// Reason says why a replica cannot become master, with the replica as the subject.
+// Reason explains why a replica cannot become master. The phrase is meant to follow the
+// replica's name, as in "is not connected to the controller".
 func (r Refusal) Reason() string {
 	switch r {
 	case RefusedAbsent:
 		return "is not connected to the controller"
 	case RefusedUnclean:
-		return "may have lost what it had acknowledged: it lost power since, or its folder is another or an older one"
+		return "may have lost acknowledged messages: it lost power, or its directory was replaced or restored from an older copy"
 	case RefusedOutside:
-		return "is not in the in-sync set: it may lack what was acknowledged"
+		return "is not in the in-sync set: it may lack acknowledged messages"
 	case RefusedLost:
-		return "cannot be judged: the controller's state is lost"
+		return "cannot be elected safely: the controller's state is missing or outdated"
 	case RefusedBehind:
-		return "cannot be judged: nobody was ever elected, and the first master lacks what another one has"
+		return "cannot be elected safely: this is the first election, and the initial master lacks records that another replica has"
 	case RefusedEarly:
-		return "cannot be elected yet: the controller knows nothing of epochs, and has not heard of all members"
+		return "cannot be elected yet: the controller is waiting for all replicas to register"
 	}
 	return "cannot be elected: " + string(r)
 }
 
-// designate begins an election for an operator. Nothing of the order is stored before
+// designate starts an election at an operator's request. The request stays in memory until
 // the replica is elected, so that it can be withdrawn.
 func (c *Controller) designate(now time.Time, m Message, out *Output) {
 	clean := c.canBeElected(m.ID)
@@ -49,7 +53,7 @@ func (c *Controller) designate(now time.Time, m Message, out *Output) {
 	case c.lost > 0 || c.state.Epoch == 0:
 		c.adopt(now, m, out)
 		return
-	case e == nil || !c.lives(now, m.ID):
+	case e == nil || !c.responsive(now, m.ID):
 		c.answer(out, m, RefusedAbsent)
 		return
 	case !clean && !m.Unclean && e.Unclean:
@@ -66,27 +70,27 @@ func (c *Controller) designate(now time.Time, m Message, out *Output) {
 	c.elect(now, out)
 	c.wanted, c.unclean = m.ID, !clean
 	c.answer(out, m, "")
-	c.goOn(now, out)
+	c.advance(now, out)
 }
 
-// withdraw ends an order. Once the replica has confirmed it is too late; before, it has
-// answered nothing.
+// withdraw cancels an election request. That is safe until the replica confirms, because it
+// has acknowledged nothing. Afterwards it is too late.
 func (c *Controller) withdraw(now time.Time, m Message, out *Output) {
 	switch {
 	case c.state.Master == m.ID && c.state.MasterEpoch == m.Epoch:
 		c.answer(out, m, RefusedTaken)
 		return
-	case c.state.Epoch != m.Epoch: // it is over
+	case c.state.Epoch != m.Epoch: // the request has lapsed
 	case c.state.PendingUnclean && c.state.Pending == m.ID:
 		c.elect(now, out)
 	case c.wanted == m.ID:
 		c.wanted, c.unclean = NoReplica, false
 	}
 	c.answer(out, m, "")
-	c.goOn(now, out)
+	c.advance(now, out)
 }
 
-// knows tells whether a replica was heard of in this life of the controller.
+// knows reports whether this controller incarnation has heard from a replica.
 func (c *Controller) knows(id int64) bool {
 	_, ok := c.heard[id]
 	return ok

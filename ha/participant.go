@@ -10,81 +10,81 @@ import (
 	"time"
 )
 
-// Duties are what a replica does in its roles. One goroutine, that of
-// [Participant.Run], calls the functions, one after the other.
+// Duties is what a broker implements to carry out the actions of a [Replica]. The goroutine
+// of [Participant.Run] calls the methods one at a time.
 type Duties interface {
-	// Save stores a state, durably, before it returns.
+	// Save stores s durably before it returns.
 	Save(s ReplicaState) error
-	// Fence ends what the replica does, whatever that is: see DoFence.
+	// Fence stops all activity of the current role; see [DoFence].
 	Fence()
-	// Report is the last epoch and the end of the log.
+	// Report returns the last epoch and the end of the log.
 	Report() (lastEpoch, end int64)
-	// Follow makes it a slave, of the master at addr. Whatever is in the way is tried
-	// again by itself. lossEpoch is as in ReceiverConfig.
+	// Follow makes the replica a slave of the master at addr. It must retry failures by
+	// itself. lossEpoch is as in [ReceiverConfig].
 	Follow(epoch, master int64, addr string, lossEpoch int64)
-	// Inherit copies, at the first step of a promotion, what the former master has beside
-	// its log, from where it serves clients. It gives up within about ReplicaConfig.Renew,
-	// so that the controller goes on hearing of the replica.
+	// Inherit copies the broker metadata from the old master at client address addr; see
+	// [DoInherit]. It must return within about [ReplicaConfig.Renew], so that the
+	// controller keeps hearing from the replica.
 	Inherit(ctx context.Context, epoch int64, addr string)
-	// Prepare carries out a step of a promotion: see DoCutTail and the following.
+	// Prepare performs one promotion step; see [DoCutTail].
 	Prepare(ctx context.Context, step Do, epoch int64) error
-	// Serve makes it master.
+	// Serve makes the replica the master; see [DoServe].
 	Serve(epoch int64, set []Member, setEpoch int64) error
-	// Stored and Refused tell the in-sync set of a master what became of it.
+	// Stored and Refused pass the controller's response to the master's [InSync].
 	Stored(set []Member, setEpoch int64)
 	Refused(base int64)
-	// Asked is the change of the set that a master wants, until it is told that it was
-	// stored or refused.
+	// Asked returns the master's pending request to change the in-sync set; see
+	// [InSync.Asked].
 	Asked() (Change, bool)
 }
 
-// ParticipantConfig is what a [Participant] begins with.
+// ParticipantConfig configures a [Participant].
 type ParticipantConfig struct {
 	Replica        ReplicaConfig
 	State          ReplicaState // see NextLife
-	Unstored       bool         // State could not be stored: nothing is said or done before it is
-	LastEpoch, End int64        // of the log
+	Unstored       bool         // State is not yet stored; Run stores it before anything else
+	LastEpoch, End int64        // last epoch and last position of the log
 	Duties         Duties
-	// Dial connects to the controller, wherever it is now. Its ctx ends when Dial has
-	// returned, or after a lease.
+	// Dial connects to the controller at its current address. Its ctx ends when Dial
+	// returns, or after one lease.
 	Dial func(ctx context.Context) (net.Conn, error)
-	// Connected, when not nil, is told when the controller is reached, and when it is
-	// not any more, with the reason. It must not block.
+	// Connected, if not nil, is called with nil when the controller is reached, and with
+	// the cause when a dial or connection fails. It must not block.
 	Connected func(err error)
-	// Unsaved, when not nil, is told when the state cannot be stored: the replica has no
-	// role until it can. It must not block.
+	// Unsaved, if not nil, is called when the state cannot be stored. The replica has no
+	// role until storing succeeds. It must not block.
 	Unsaved func(err error)
 }
 
-// Participant is a replica's part in the elections of its group: the shell of a
-// [Replica]. Safe for concurrent use.
+// Participant drives a [Replica]: it exchanges messages with the controller and calls
+// [Duties] for each action. It is safe for concurrent use.
 type Participant struct {
 	cfg   ParticipantConfig
 	inbox chan Message
-	wake  chan struct{} // capacity 1: there is something in todo, or asked
-	out   chan Message  // to the controller; what does not fit is lost, as on any network
+	wake  chan struct{} // capacity 1: todo or ask has changed
+	out   chan Message  // to the controller; drops the oldest when full, which the protocol tolerates
 
-	tenure    atomic.Pointer[tenure] // of core, as of its last step; nil: it is not master
-	lossEpoch atomic.Int64           // the highest that the controller has named
+	tenure    atomic.Pointer[tenure] // as of core's last step; nil unless master
+	lossEpoch atomic.Int64           // highest that the controller has announced
 
 	mu   sync.Mutex // guards what follows
 	core *Replica
-	todo []Ready // of calls from outside
-	ask  bool    // a change of the set is wanted
+	todo []Ready // work for Run, in step order
+	ask  bool    // a set change should be sent
 
-	unsaved bool // the state could not be stored; of the goroutine of Run
+	unsaved bool // the last Save failed; only Run's goroutine uses it
 }
 
-// tenure is the time of a master, as its answers need it. Immutable.
+// tenure is an immutable copy of a master's epoch and lease, for lock-free checks.
 type tenure struct {
 	epoch int64
 	lease time.Time
 }
 
-// outbox is how many messages wait while the controller cannot be reached.
+// outbox is the number of messages queued while the peer is unreachable.
 const outbox = 64
 
-// NewParticipant starts nothing: Run does.
+// NewParticipant returns a Participant. Nothing runs until Run is called.
 func NewParticipant(cfg ParticipantConfig) *Participant {
 	return &Participant{
 		cfg: cfg, inbox: make(chan Message), wake: make(chan struct{}, 1), out: make(chan Message, outbox),
@@ -92,36 +92,37 @@ func NewParticipant(cfg ParticipantConfig) *Participant {
 	}
 }
 
-// Role is what the replica is now, and under which epoch.
+// Role returns the current role and its epoch.
 func (p *Participant) Role() (Role, int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.core.Role()
 }
 
-// Seen is the highest epoch that the replica knows of.
+// Seen returns the highest epoch that the replica knows.
 func (p *Participant) Seen() int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.core.Seen()
 }
 
-// LossEpoch is the epoch of the last unclean election that the controller has named, or 0.
+// LossEpoch returns the epoch of the last unclean election that the controller has
+// announced, or 0.
 func (p *Participant) LossEpoch() int64 { return p.lossEpoch.Load() }
 
-// Registered tells whether the controller knows of this life.
+// Registered reports whether the controller knows this incarnation.
 func (p *Participant) Registered() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.core.Registered()
 }
 
-// MayAnswer tells, right before an answer, whether the replica is master under an epoch
-// and its lease runs: nil, [ErrOldEpoch] or [ErrNoLease]. See [Replica.MayAnswer]. It
-// takes no lock to say yes, and does not allocate then.
+// MayAnswer returns nil if the replica is master under epoch and its lease is valid.
+// Otherwise it returns [ErrOldEpoch] or [ErrNoLease]. On success it neither locks nor
+// allocates. See [Replica.MayAnswer].
 func (p *Participant) MayAnswer(epoch int64) error {
 	now := time.Now()
-	if at := p.tenure.Load(); at != nil && at.epoch == epoch && runs(at.lease, now) {
+	if at := p.tenure.Load(); at != nil && at.epoch == epoch && leaseValid(at.lease, now) {
 		return nil
 	}
 	p.mu.Lock()
@@ -129,11 +130,11 @@ func (p *Participant) MayAnswer(epoch int64) error {
 	return p.core.MayAnswer(now, epoch)
 }
 
-// LeaseEnd is when the lease of the master of an epoch ends if it is not renewed; the
-// zero time: it is not master under that epoch, or never had one.
+// LeaseEnd returns when the lease for epoch expires unless it is renewed. It returns the
+// zero time if the replica is not master under epoch, or has not had a lease.
 func (p *Participant) LeaseEnd(epoch int64) time.Time {
 	if at := p.tenure.Load(); at != nil && at.epoch == epoch {
-		if (guards{}).lacks(guardLease) { // who waits for its end would find it running, again and again
+		if (guards{}).lacks(guardLease) { // mutation: keeps callers that wait for the expiry from spinning
 			return time.Now().Add(time.Hour)
 		}
 		return at.lease
@@ -141,8 +142,8 @@ func (p *Participant) LeaseEnd(epoch int64) time.Time {
 	return time.Time{}
 }
 
-// publishLocked makes what the core knows of its lease that of MayAnswer. It follows each
-// step of the core, before anything that comes of the step is done.
+// publishLocked updates tenure from core. It must follow each step of core, before the
+// step's output is carried out.
 func (p *Participant) publishLocked() {
 	at := tenure{lease: p.core.LeaseEnd()}
 	var role Role
@@ -155,23 +156,22 @@ func (p *Participant) publishLocked() {
 	}
 }
 
-// Observe takes in an epoch that a peer knows of. It does not block.
+// Observe takes an epoch that a peer reports; see [Replica.Observe]. It does not block.
 func (p *Participant) Observe(epoch int64) {
 	p.step(func(r *Replica) Ready { return r.Observe(epoch) })
 }
 
-// Resign gives up being master, or being elected. It does not block.
+// Resign gives up the role of master or elected candidate. It does not block.
 func (p *Participant) Resign() {
 	p.step(func(r *Replica) Ready { return r.Resign(time.Now()) })
 }
 
-// Renounce begins a new life without the log; see [Replica.Renounce]. It does not
-// block.
+// Renounce starts a new, unclean incarnation; see [Replica.Renounce]. It does not block.
 func (p *Participant) Renounce(incarnation int64) {
 	p.step(func(r *Replica) Ready { return r.Renounce(incarnation) })
 }
 
-// Ask tells that Duties.Asked has something new. It does not block.
+// Ask signals that [Duties.Asked] has a new request for the controller. It does not block.
 func (p *Participant) Ask() {
 	p.mu.Lock()
 	p.ask = true
@@ -179,8 +179,7 @@ func (p *Participant) Ask() {
 	signal(p.wake)
 }
 
-// step does something to the core. What comes of it is carried out in the order of the
-// steps.
+// step applies f to core and queues its output. Outputs are carried out in step order.
 func (p *Participant) step(f func(*Replica) Ready) {
 	p.mu.Lock()
 	p.todo = append(p.todo, f(p.core))
@@ -189,7 +188,7 @@ func (p *Participant) step(f func(*Replica) Ready) {
 	signal(p.wake)
 }
 
-// Run takes part until ctx ends.
+// Run takes part in the group's elections until ctx ends.
 func (p *Participant) Run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	if p.cfg.Unstored {
@@ -221,7 +220,7 @@ func (p *Participant) Run(ctx context.Context) {
 	}
 }
 
-// tick sends what is due; a change of the set is asked for until its outcome is known.
+// tick sends the messages that are due, and resends a pending set change with them.
 func (p *Participant) tick() {
 	p.step(func(r *Replica) Ready {
 		ready := r.Tick(time.Now())
@@ -230,7 +229,7 @@ func (p *Participant) tick() {
 	})
 }
 
-// carryOut does what has to be done, and what comes of that.
+// carryOut performs the queued work, including any that it causes.
 func (p *Participant) carryOut(ctx context.Context) {
 	for ctx.Err() == nil {
 		p.mu.Lock()
@@ -262,8 +261,8 @@ func (p *Participant) carryOut(ctx context.Context) {
 	}
 }
 
-// halt is what follows a state that could not be stored: nothing goes on until it is.
-// The disk may be full, and have space again later.
+// halt fences the replica after a failed Save, pauses, and queues another attempt. A full
+// disk may have space again later.
 func (p *Participant) halt(ctx context.Context, err error) {
 	p.cfg.Duties.Fence()
 	if !p.unsaved && p.cfg.Unsaved != nil {
@@ -307,7 +306,7 @@ func (p *Participant) do(ctx context.Context, a Action) {
 	}
 }
 
-// askFor asks the controller for the change of the set that is wanted.
+// askFor sends the pending set change to the controller.
 func (p *Participant) askFor() {
 	change, ok := p.cfg.Duties.Asked()
 	if !ok {
@@ -321,7 +320,7 @@ func (p *Participant) askFor() {
 	}
 }
 
-// send puts a message into the outbox, in place of the oldest one when it is full.
+// send queues a message, and drops the oldest one if the queue is full.
 func (p *Participant) send(m Message) {
 	for {
 		select {
@@ -340,7 +339,7 @@ func (p *Participant) send(m Message) {
 func (p *Participant) link(ctx context.Context) {
 	pause := time.Duration(0)
 	for ctx.Err() == nil {
-		dialling, cancel := context.WithTimeout(ctx, p.cfg.Replica.Lease) // what was said longer ago is worth nothing
+		dialling, cancel := context.WithTimeout(ctx, p.cfg.Replica.Lease) // queued messages are useless after one lease
 		conn, err := p.cfg.Dial(dialling)
 		cancel()
 		if err == nil {
@@ -365,7 +364,7 @@ func (p *Participant) connected(err error) {
 	}
 }
 
-// talk sends and receives on one connection to its end.
+// talk sends and receives on one connection until it fails.
 func (p *Participant) talk(ctx context.Context, conn net.Conn) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // the reason is in ctx
@@ -374,7 +373,8 @@ func (p *Participant) talk(ctx context.Context, conn net.Conn) error {
 	reader.Go(func() {
 		in := bufio.NewReader(conn)
 		for {
-			// Each renewal is answered: who is silent for this long is gone.
+			// The controller responds to each renewal, so this timeout means that it is
+			// unreachable.
 			err := conn.SetReadDeadline(time.Now().Add(2 * p.cfg.Replica.Lease))
 			var m Message
 			if err == nil {
@@ -410,7 +410,7 @@ func (p *Participant) talk(ctx context.Context, conn net.Conn) error {
 	return context.Cause(ctx)
 }
 
-// writeMessage writes within a time: a message that took longer is worth nothing.
+// writeMessage writes b with a timeout, after which the message would be useless.
 func writeMessage(conn net.Conn, b []byte, limit time.Duration) error {
 	err := conn.SetWriteDeadline(time.Now().Add(limit))
 	if err == nil {

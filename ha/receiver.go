@@ -13,36 +13,36 @@ import (
 // DefaultRedial is the longest time between two attempts to reach the master.
 const DefaultRedial = 5 * time.Second
 
-// firstRedial is the shortest; it doubles with each attempt that fails.
+// firstRedial is the first pause between attempts. It doubles with each failure.
 const firstRedial = 100 * time.Millisecond
 
-// ReceiverConfig is what a slave tells of itself. Zero values are the defaults.
+// ReceiverConfig configures a [Receiver]. Zero durations and sizes select the defaults.
 type ReceiverConfig struct {
-	Cluster, Group  string // as the master's; up to 255 bytes each
+	Cluster, Group  string // must match the master's; up to 255 bytes each
 	ID, Incarnation int64  // of this replica
 	Log             SlaveLog
 	Promises        Promises
-	// Dial connects to the master, wherever it is now. Its ctx ends when Dial has
-	// returned, or after Redial.
+	// Dial connects to the master at its current address. Its ctx ends when Dial returns,
+	// or after Redial.
 	Dial func(ctx context.Context) (net.Conn, error)
-	// FromLastFile: an empty log begins with the master's last file, not with the
-	// oldest one (Java: isSyncFromLastFile).
+	// FromLastFile makes an empty log start at the master's last file instead of its
+	// oldest. Java: isSyncFromLastFile.
 	FromLastFile bool
-	// KeepOld: a log that is too far behind is kept as it is, and the slave refuses to
-	// follow, instead of beginning anew where the master's log begins.
+	// KeepOld makes a slave that is too far behind keep its log and refuse to follow. By
+	// default it discards the log and starts again from the master's.
 	KeepOld bool
-	// LossEpoch is the epoch of the last election by which an operator gave up what the
-	// elected did not have, as the group's controller says; 0: there was none. What is
-	// older may be cut off although it was confirmed, see [GivenUp].
+	// LossEpoch is the epoch of the last unclean election that the controller has
+	// announced, or 0. Confirmed records from earlier epochs may be truncated; see
+	// [GivenUp].
 	LossEpoch int64
 
 	Heartbeat     time.Duration // DefaultHeartbeat; Java: haSendHeartbeatInterval
 	Housekeeping  time.Duration // DefaultHousekeeping; Java: haHousekeepingInterval
-	Redial        time.Duration // DefaultRedial: the longest time between two attempts, and for one
+	Redial        time.Duration // DefaultRedial; limits both a dial and the pause between dials
 	MaxFrameBytes int           // DefaultMaxFrameBytes
 
-	// OnEvent, when not nil, is told what happens, by the goroutine of Run and without
-	// any lock; it delays it, and must not wait for its end.
+	// OnEvent, if not nil, is called for each event, from the goroutine of Run with no lock
+	// held. It delays replication, and must not wait for Run to return.
 	OnEvent func(Event)
 }
 
@@ -63,45 +63,46 @@ func (c *ReceiverConfig) validate() error {
 			errs = append(errs, fmt.Errorf("ha: "+format, args...))
 		}
 	}
-	check(len(c.Cluster) <= maxNameBytes && len(c.Group) <= maxNameBytes, "Cluster and Group have up to %d bytes, not %d and %d", maxNameBytes, len(c.Cluster), len(c.Group))
-	check(c.ID >= 0, "a replica's id is 0 or more, not %d", c.ID)
+	check(len(c.Cluster) <= maxNameBytes && len(c.Group) <= maxNameBytes, "Cluster and Group must have at most %d bytes, not %d and %d", maxNameBytes, len(c.Cluster), len(c.Group))
+	check(c.ID >= 0, "ID must be 0 or more, not %d", c.ID)
 	check(c.Log != nil && c.Promises != nil && c.Dial != nil, "Log, Promises or Dial is missing")
-	check(c.Heartbeat > 0 && c.Redial > 0, "Heartbeat and Redial are longer than nothing, not %v and %v", c.Heartbeat, c.Redial)
-	check(c.Housekeeping > c.Heartbeat, "Housekeeping (%v) is longer than Heartbeat (%v)", c.Housekeeping, c.Heartbeat)
-	check(c.MaxFrameBytes > 0, "MaxFrameBytes is more than nothing, not %d", c.MaxFrameBytes)
+	check(c.Heartbeat > 0 && c.Redial > 0, "Heartbeat and Redial must be positive, not %v and %v", c.Heartbeat, c.Redial)
+	check(c.Housekeeping > c.Heartbeat, "Housekeeping (%v) must be longer than Heartbeat (%v)", c.Housekeeping, c.Heartbeat)
+	check(c.MaxFrameBytes > 0, "MaxFrameBytes must be positive, not %d", c.MaxFrameBytes)
 	return errors.Join(errs...)
 }
 
-// Receiver is a slave's side of replication: it follows its master, whoever that is,
-// and whenever it can be reached. Safe for concurrent use. Java: HAClient.
+// Receiver is the slave's side of replication. It connects to the current master and copies
+// its log. It is safe for concurrent use. Java: HAClient.
 type Receiver struct {
 	guards
 	cfg   ReceiverConfig
 	rate  rate
-	hurry chan struct{} // capacity 1: the master may be reached now
+	hurry chan struct{} // capacity 1: skips the pause before the next dial
 
 	mu     sync.Mutex // guards what follows
 	status ReceiverStatus
 }
 
-// ReceiverStatus is how far a slave is.
+// ReceiverStatus is a slave's snapshot of replication progress.
 type ReceiverStatus struct {
 	Connected bool
-	Addr      string    // of the master, or of the last one there was
+	Addr      string    // address of the current or last master
 	MasterID  int64     // -1 before the first connection
-	Epoch     int64     // of the master
-	Since     time.Time // of the connection, or of its end
-	Position  int64     // end of the log
-	MasterEnd int64     // of the master's log, as it last said
-	Confirmed int64     // as the master last said, at most Position
-	// When data or a heartbeat last came, and an acknowledgement last left; zero = never.
+	Epoch     int64     // the master's epoch
+	Since     time.Time // when it connected or disconnected
+	Position  int64     // end of the slave's log
+	MasterEnd int64     // end of the master's log, as last reported
+	Confirmed int64     // as last reported by the master, at most Position
+	// LastRead is when data or a heartbeat last arrived, and LastWrite when an
+	// acknowledgement was last sent. The zero time means never.
 	LastRead, LastWrite time.Time
-	// BytesPerSecond came in the last second or two.
+	// BytesPerSecond is the receive rate over the last one or two seconds.
 	BytesPerSecond float64
-	Err            error // why it does not follow
+	Err            error // why the slave is not following
 }
 
-// NewReceiver checks a config and starts nothing: Run follows.
+// NewReceiver validates cfg and returns a Receiver. Nothing runs until Run is called.
 func NewReceiver(cfg ReceiverConfig) (*Receiver, error) {
 	cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
@@ -112,7 +113,7 @@ func NewReceiver(cfg ReceiverConfig) (*Receiver, error) {
 	return r, nil
 }
 
-// Status is how far the slave is.
+// Status returns the slave's progress.
 func (r *Receiver) Status() ReceiverStatus {
 	_, end := r.cfg.Log.Bounds()
 	r.mu.Lock()
@@ -124,10 +125,12 @@ func (r *Receiver) Status() ReceiverStatus {
 	return s
 }
 
-// Run follows the master until ctx ends, and returns when the log is not used any more.
-// It dials again whatever went wrong, at longer and longer intervals: what it was
-// refused for may be repaired on the other side. The master is told of the end, unless
-// ctx ends with a cause of its own: then the connection breaks off, as in a crash.
+// Run follows the master until ctx ends, and does not use the log after it returns. It
+// redials with exponential backoff after every error, because even a refusal may be fixed
+// on the master's side.
+//
+// Run notifies the master that it is stopping. If ctx is cancelled with a custom cause, it
+// drops the connection without notice, as in a crash.
 func (r *Receiver) Run(ctx context.Context) {
 	pause := time.Duration(0)
 	said := ""
@@ -154,7 +157,7 @@ func (r *Receiver) Run(ctx context.Context) {
 	}
 }
 
-// pause waits before the next attempt. It is true when there is a reason to hurry.
+// pause waits before the next attempt. It returns true if Hurry ended the wait.
 func (r *Receiver) pause(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -167,8 +170,8 @@ func (r *Receiver) pause(ctx context.Context, d time.Duration) bool {
 	return false
 }
 
-// Hurry makes a slave that does not follow try at once: there is a reason to believe that
-// its master can be reached. It does not block.
+// Hurry makes a disconnected slave redial immediately. Call it when the master is likely to
+// be reachable again. It does not block.
 func (r *Receiver) Hurry() {
 	r.mu.Lock()
 	following := r.status.Connected
@@ -182,13 +185,13 @@ func (r *Receiver) Hurry() {
 	}
 }
 
-// connect follows on one connection to its end, which is always an error.
+// connect follows the master until the connection ends. err is never nil.
 func (r *Receiver) connect(ctx context.Context) (followed bool, addr string, err error) {
 	dialling, cancel := context.WithTimeout(ctx, r.cfg.Redial)
 	conn, err := r.cfg.Dial(dialling)
 	cancel()
 	if err != nil {
-		err = fmt.Errorf("ha: the master cannot be reached: %w", err)
+		err = fmt.Errorf("ha: dial the master: %w", err)
 		r.lost(err)
 		return false, "", err
 	}
@@ -206,7 +209,7 @@ func (r *Receiver) connect(ctx context.Context) (followed bool, addr string, err
 	err = f.run(ctx)
 	detach()
 	if ctx.Err() != nil {
-		err = endOf(ctx) // whatever found it first: the log, or the connection
+		err = endOf(ctx) // the same error whether the log or the connection noticed first
 	}
 	if errors.Is(err, ErrConfirmedMissing) || errors.Is(err, ErrDiverged) {
 		err = fmt.Errorf("%w; to keep the slave's log, stop the master, move its directory away and start it again; to keep the master's, do that with the slave", err)
@@ -216,7 +219,7 @@ func (r *Receiver) connect(ctx context.Context) (followed bool, addr string, err
 	return f.followed, w.peer(), err
 }
 
-// lost notes that, and why, the slave does not follow.
+// lost records that the slave is disconnected, and why.
 func (r *Receiver) lost(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -226,15 +229,15 @@ func (r *Receiver) lost(err error) {
 	r.status.Err = err
 }
 
-// follower is the slave's side of one connection. One goroutine does it all: while it
-// writes to the log, what comes next waits in the buffers of the connection, and is
-// written at once afterwards.
+// follower is the slave's side of one connection, and runs on one goroutine. While it
+// writes to the log, new frames wait in the connection's buffers. It then writes them as
+// one batch.
 type follower struct {
 	r        *Receiver
 	wire     *wire
 	master   *masterHello
-	first    int64 // of the own log
-	end      int64 // of the own log
+	first    int64 // first position of the slave's log
+	end      int64 // last position of the slave's log
 	known    int64 // last position passed to Log.Confirm; starts at 0 because a reopened log needs it again
 	followed bool
 	records  [][]byte
@@ -275,7 +278,8 @@ func (f *follower) run(ctx context.Context) error {
 	}
 }
 
-// next is the next frame of a kind; a goodbye is an error.
+// next returns the body of the next frame, which must be of kind want. A goodbye becomes an
+// error.
 func (f *follower) next(want frameKind, until time.Time) ([]byte, error) {
 	kind, body, err := f.wire.next(until)
 	switch {
@@ -284,7 +288,7 @@ func (f *follower) next(want frameKind, until time.Time) ([]byte, error) {
 	case kind == want:
 		return body, nil
 	case kind != kindGoodbye:
-		return nil, fmt.Errorf("ha: from %s: %w: a %v is due, it is a %v", f.wire.peer(), ErrBadFrame, want, kind)
+		return nil, fmt.Errorf("ha: from %s: %w: want %v, got %v", f.wire.peer(), ErrBadFrame, want, kind)
 	}
 	g, err := parseGoodbye(body)
 	if err == nil {
@@ -300,7 +304,7 @@ func (f *follower) handshake() (mine *slaveHello, err error) {
 		cluster: cfg.Cluster, group: cfg.Group, id: cfg.ID, incarnation: cfg.Incarnation,
 		highest: cfg.Promises.Highest(), fromLast: cfg.FromLastFile,
 	}
-	// Older files may be deleted at any time: the epochs tell where the log begins.
+	// Retention may delete files at any time, so take the first position from the epochs.
 	mine.epochs = cfg.Log.Epochs()
 	mine.first, mine.end = cfg.Log.Bounds()
 	if len(mine.epochs) > 0 {
@@ -317,12 +321,12 @@ func (f *follower) handshake() (mine *slaveHello, err error) {
 	return mine, err
 }
 
-// agree makes the log a part of the master's. It relies on nothing but the epochs that
-// the master has named.
+// agree truncates or resets the log so that it matches the master's (rule 6). It computes
+// the divergence itself from the master's epochs, rather than trust the master's result.
 func (f *follower) agree(ctx context.Context, mine *slaveHello) error {
 	cfg, m := &f.r.cfg, f.master
 	if m.id == cfg.ID || m.id < 0 {
-		return fmt.Errorf("ha: the master at %s has the id %d, this slave %d; each replica has one of its own, 0 or more: %w", f.wire.peer(), m.id, cfg.ID, ErrWrongGroup)
+		return fmt.Errorf("ha: the master at %s has id %d and this slave has id %d; give each replica its own id, 0 or more: %w", f.wire.peer(), m.id, cfg.ID, ErrWrongGroup)
 	}
 	if m.epoch < cfg.Promises.Highest() {
 		return f.oldEpoch()
@@ -330,16 +334,16 @@ func (f *follower) agree(ctx context.Context, mine *slaveHello) error {
 	if len(m.epochs) > 0 && m.epochs[len(m.epochs)-1].Number > m.epoch {
 		return fmt.Errorf("ha: master of epoch %d: %w: its log has epoch %d", m.epoch, ErrBadEpochs, m.epochs[len(m.epochs)-1].Number)
 	}
-	keep, parted := Diverge(m.epochs, m.first, m.end, mine.epochs, mine.end)
+	keep, divergeErr := Diverge(m.epochs, m.first, m.end, mine.epochs, mine.end)
 	confirmed := cfg.Log.Confirmed()
 	givenUp := GivenUp(mine.epochs, confirmed, cfg.LossEpoch, m.epoch)
 	switch {
-	case errors.Is(parted, ErrTooFarBehind) && !cfg.KeepOld && m.begin > mine.first && (confirmed < m.begin || givenUp):
+	case errors.Is(divergeErr, ErrTooFarBehind) && !cfg.KeepOld && m.begin > mine.first && (confirmed < m.begin || givenUp):
 		keep = 0
-	case parted != nil:
-		return parted
+	case divergeErr != nil:
+		return divergeErr
 	case keep != m.keep || keep == 0 && m.begin == 0 && (mine.end > 0 || mine.first > 1) || keep > 0 && m.begin > 0:
-		return fmt.Errorf("ha: the master at %s lets this log end at %d and begin at %d, by its epochs it ends at %d: %w", f.wire.peer(), m.keep, m.begin, keep, ErrBadEpochs)
+		return fmt.Errorf("ha: the master at %s expects this log to end at %d and restart at %d, but the epoch histories match up to %d: %w", f.wire.peer(), m.keep, m.begin, keep, ErrBadEpochs)
 	}
 	if keep > 0 {
 		common, err := f.compare(keep)
@@ -347,31 +351,32 @@ func (f *follower) agree(ctx context.Context, mine *slaveHello) error {
 			return err
 		}
 		if common < keep && (m.epoch > 0 || common < mine.first) {
-			return fmt.Errorf("ha: by their epochs the logs of this slave (%s) and of the master at %s (%s) agree up to %d, but their records there differ; if one of them is of another group, or was salvaged, clear it: %w",
+			return fmt.Errorf("ha: the epoch histories of this slave (%s) and the master at %s (%s) match up to position %d, but the records differ; if one log is from another group or was salvaged, clear it: %w",
 				epochsText(mine.epochs), f.wire.peer(), epochsText(m.epochs), keep, ErrDiverged)
 		}
 		keep = common
 	}
 	lost := int64(0)
-	if parted == nil && (keep < confirmed && keep > 0 || keep == 0 && confirmed >= max(mine.first, 1)) {
+	if divergeErr == nil && (keep < confirmed && keep > 0 || keep == 0 && confirmed >= max(mine.first, 1)) {
 		lost = confirmed - keep
 	}
 	if lost > 0 && !givenUp {
-		return fmt.Errorf("ha: the log of the master at %s, of epoch %d, has records up to %d in common with this one, whose first %d are confirmed: %w", f.wire.peer(), m.epoch, keep, confirmed, ErrConfirmedMissing)
+		return fmt.Errorf("ha: the log of the master at %s (epoch %d) matches this slave's only up to position %d, but records up to %d are confirmed: %w", f.wire.peer(), m.epoch, keep, confirmed, ErrConfirmedMissing)
 	}
-	// Before the first ack under it. From here on no other master is followed.
+	// Rule 3: promise the epoch before the first ack under it, so that no older master is
+	// followed afterwards.
 	if m.epoch > cfg.Promises.Highest() {
 		if err := cfg.Promises.Promise(ctx, m.epoch); err != nil {
-			return fmt.Errorf("ha: promising epoch %d: %w", m.epoch, err)
+			return fmt.Errorf("ha: promise epoch %d: %w", m.epoch, err)
 		}
 	}
 	f.first, f.end = mine.first, mine.end
 	switch {
 	case keep == 0 && m.begin > 0:
-		return f.beginAnew(ctx, mine, parted)
-	case keep < mine.end || begunInVain(mine.epochs, m.epochs, keep):
+		return f.resetLog(ctx, mine, divergeErr)
+	case keep < mine.end || hasUnusedEpoch(mine.epochs, m.epochs, keep):
 		if err := cfg.Log.Cut(ctx, keep); err != nil {
-			return fmt.Errorf("ha: cutting the log behind %d: %w", keep, err)
+			return fmt.Errorf("ha: truncate the log after position %d: %w", keep, err)
 		}
 		f.end = keep
 		if keep < mine.end {
@@ -381,10 +386,10 @@ func (f *follower) agree(ctx context.Context, mine *slaveHello) error {
 	return f.checkEnd()
 }
 
-// begunInVain tells whether a log that ends at a position has begun an epoch behind it
-// that its master does not have: it was elected, and then another one was. What follows
-// may be of an older epoch.
-func begunInVain(mine, masters []Epoch, end int64) bool {
+// hasUnusedEpoch reports whether the slave has an epoch that starts after end and that the
+// master lacks. That happens when the slave was elected and then replaced. The epoch must
+// be removed, because the next records may belong to an older one.
+func hasUnusedEpoch(mine, masters []Epoch, end int64) bool {
 	for _, e := range mine {
 		if e.First > end && !slices.Contains(masters, e) {
 			return true
@@ -393,13 +398,13 @@ func begunInVain(mine, masters []Epoch, end int64) bool {
 	return false
 }
 
-// compare is the last position up to keep at which the records of both logs are known to
-// be the same; 0: they differ everywhere; keep itself when the master told of none.
+// compare returns the last position up to keep at which the master's checksums show that
+// the records match. It returns 0 if none matches, and keep if the master sent none.
 func (f *follower) compare(keep int64) (int64, error) {
 	common := keep
 	for _, s := range f.master.sums {
 		if s.position > common || s.position < 1 {
-			return 0, fmt.Errorf("ha: from %s: %w: the sum of a record at %d, after %d", f.wire.peer(), ErrBadFrame, s.position, common)
+			return 0, fmt.Errorf("ha: from %s: %w: record checksum at position %d is outside 1..%d", f.wire.peer(), ErrBadFrame, s.position, common)
 		}
 		sum, ok, err := sumOf(f.r.cfg.Log, s.position)
 		if err != nil {
@@ -416,8 +421,8 @@ func (f *follower) compare(keep int64) (int64, error) {
 	return keep, nil
 }
 
-// beginAnew drops the log and makes it begin where the master says.
-func (f *follower) beginAnew(ctx context.Context, mine *slaveHello, parted error) error {
+// resetLog discards the log and restarts it at the position that the master sent.
+func (f *follower) resetLog(ctx context.Context, mine *slaveHello, divergeErr error) error {
 	cfg, m := &f.r.cfg, f.master
 	f.wire.limit = func(k frameKind) int {
 		switch k {
@@ -433,37 +438,38 @@ func (f *follower) beginAnew(ctx context.Context, mine *slaveHello, parted error
 		return err
 	}
 	if err := cfg.Log.Begin(ctx, m.begin, state); err != nil {
-		return fmt.Errorf("ha: beginning the log at %d: %w", m.begin, err)
+		return fmt.Errorf("ha: restart the log at position %d: %w", m.begin, err)
 	}
 	f.first, f.end = m.begin, m.begin-1
-	cfg.OnEvent(Restarted{From: mine.end, Position: m.begin, Epoch: m.epoch, Err: parted})
+	cfg.OnEvent(Restarted{From: mine.end, Position: m.begin, Epoch: m.epoch, Err: divergeErr})
 	return f.checkEnd()
 }
 
-// checkEnd finds out whether the log ends where it was made to.
+// checkEnd verifies that the log ends at the expected position.
 func (f *follower) checkEnd() error {
 	if _, end := f.r.cfg.Log.Bounds(); end != f.end {
-		return fmt.Errorf("ha: the log ends at %d, it was to end at %d", end, f.end)
+		return fmt.Errorf("ha: the log ends at position %d, want %d", end, f.end)
 	}
 	return nil
 }
 
-// oldEpoch is the error of one who was promised away; nil: the master is followed.
+// oldEpoch returns an error if the replica has promised an epoch above the master's.
 func (f *follower) oldEpoch() error {
 	if highest := f.r.cfg.Promises.Highest(); highest > f.master.epoch && !f.r.lacks(guardFence) {
-		return fmt.Errorf("ha: the master at %s is of epoch %d, this replica has promised epoch %d: %w", f.wire.peer(), f.master.epoch, highest, ErrOldEpoch)
+		return fmt.Errorf("ha: the master at %s has epoch %d, but this replica has promised epoch %d: %w", f.wire.peer(), f.master.epoch, highest, ErrOldEpoch)
 	}
 	return nil
 }
 
-// ack tells what the log has. An epoch promised meanwhile was promised with less: who
-// made the promise reads the end of the log after it.
+// ack acknowledges the end of the log. Rule 3: it checks the promise after the records are
+// written. A later promise reads the end of the log afterwards, so its report covers this
+// ack.
 func (f *follower) ack() error {
 	if err := f.oldEpoch(); err != nil {
 		return err
 	}
 	f.out = appendAck(f.out[:0], ackBody{position: f.end, epoch: f.master.epoch})
-	// A master that has been silent is not waited for longer because it takes no acks.
+	// Time already spent waiting for the master counts against the write timeout.
 	if err := f.wire.write(f.out, f.wire.silence-f.wire.quiet); err != nil {
 		return err
 	}
@@ -473,7 +479,8 @@ func (f *follower) ack() error {
 	return nil
 }
 
-// receive takes in what there is, all at once, or says that it is alive.
+// receive writes and acknowledges all buffered data frames together. If none arrives in
+// time, it sends an ack as a heartbeat.
 func (f *follower) receive(ctx context.Context) error {
 	r := f.r
 	body, err := f.next(kindData, f.wire.lastWrite.Add(r.cfg.Heartbeat))
@@ -500,7 +507,7 @@ func (f *follower) receive(ctx context.Context) error {
 		}
 		bytes += headerBytes + len(body)
 		if head.count > 0 && had > 0 && head.epoch != b.Epoch {
-			// What came before is of another epoch, and is written first.
+			// A batch has one epoch, so write the earlier records first.
 			b.Records = f.records[:had]
 			if err := f.append(ctx, b); err != nil {
 				return err
@@ -534,22 +541,22 @@ func (f *follower) receive(ctx context.Context) error {
 	r.mu.Unlock()
 	if up := min(head.confirmed, f.end); up > f.known {
 		if err := r.cfg.Log.Confirm(up); err != nil {
-			return fmt.Errorf("ha: confirming up to %d: %w", up, err)
+			return fmt.Errorf("ha: confirm position %d: %w", up, err)
 		}
 		f.known = up
 	}
 	return nil
 }
 
-// check refuses data that does not follow what came before, or is not of the epochs
-// that the master has named.
+// check refuses a data frame that does not continue the log, or does not fit the master's
+// epoch history.
 func (f *follower) check(h dataHead, next int64) error {
 	m := f.master
 	if h.first != next {
-		return fmt.Errorf("%w: the records go on at %d, this log at %d", ErrBadFrame, h.first, next)
+		return fmt.Errorf("%w: the records start at position %d, want %d", ErrBadFrame, h.first, next)
 	}
 	if h.confirmed > h.end || h.end < m.end {
-		return fmt.Errorf("%w: confirmed up to %d in a log that ends at %d, and at %d before", ErrBadFrame, h.confirmed, h.end, m.end)
+		return fmt.Errorf("%w: confirmed position %d and log end %d are inconsistent; the previous end was %d", ErrBadFrame, h.confirmed, h.end, m.end)
 	}
 	m.end = h.end
 	if h.count == 0 {
@@ -564,7 +571,7 @@ func (f *follower) check(h dataHead, next int64) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%w: records %d..%d of epoch %d, the master's epochs are %s", ErrBadFrame, h.first, last, h.epoch, epochsText(m.epochs))
+	return fmt.Errorf("%w: records %d..%d of epoch %d do not fit the master's epochs %s", ErrBadFrame, h.first, last, h.epoch, epochsText(m.epochs))
 }
 
 // append writes records to the log.
@@ -573,7 +580,7 @@ func (f *follower) append(ctx context.Context, b Batch) error {
 		return err
 	}
 	if err := f.r.cfg.Log.Append(ctx, b); err != nil {
-		return fmt.Errorf("ha: writing %d..%d to the log: %w", b.First, b.Last(), err)
+		return fmt.Errorf("ha: write records %d..%d to the log: %w", b.First, b.Last(), err)
 	}
 	f.end = b.Last()
 	return nil

@@ -83,7 +83,7 @@ func TestHA02_ASlaveBehindTheMastersLogBeginsAnew(t *testing.T) {
 		assert.EqualValues(t, 20, s.log.end())
 		for _, err := range []error{s.Status().Err, lastOf[SlaveDisconnected](&m.rec).Err} {
 			assert.ErrorIs(t, err, ErrTooFarBehind)
-			assert.ErrorContains(t, err, "the slave goes on at 21, the master's oldest is 41")
+			assert.ErrorContains(t, err, "the slave needs position 21, but the master's oldest is 41")
 		}
 		assert.Len(t, eventsOf[MasterDisconnected](&s.rec), 1, "told once")
 	})
@@ -377,7 +377,7 @@ func TestASlaveWhoseLogFailsTriesAgain(t *testing.T) {
 		s.log.set(0, errors.New("disk full"))
 		m.log.writeMany(0, 3)
 		time.Sleep(time.Minute)
-		assert.ErrorContains(t, s.Status().Err, "ha: writing 1..3 to the log: disk full")
+		assert.ErrorContains(t, s.Status().Err, "ha: write records 1..3 to the log: disk full")
 		s.log.set(0, nil)
 		time.Sleep(10 * time.Second)
 		requireSame(t, m.log, s.log)

@@ -5,23 +5,25 @@ import (
 	"fmt"
 )
 
-// ErrWrongGroup means that a slave and a master belong to different groups, or are one
-// and the same replica.
-var ErrWrongGroup = errors.New("another replication group")
+// ErrWrongGroup reports that a slave and a master belong to different groups, or have the
+// same id.
+var ErrWrongGroup = errors.New("wrong replication group")
 
-// ErrStopped means that a side ends its part: the broker closes, or changes its role.
+// ErrStopped reports that replication has stopped on one side, because the broker is
+// closing or changing its role.
 var ErrStopped = errors.New("replication was stopped")
 
-// ErrSilent means that nothing came from the other side for the housekeeping time, or
-// that it did not take what was sent to it.
-var ErrSilent = errors.New("the other side is silent")
+// ErrSilent reports an unresponsive peer: it sent nothing, or read nothing, for the
+// Housekeeping timeout.
+var ErrSilent = errors.New("the peer is unresponsive")
 
-// ErrConfirmedMissing means that records are missing on the master, or are others there,
-// that were confirmed to the slave: somebody may have been told that they are safe. The
-// slave keeps its log; an operator has to decide whose is the right one.
+// ErrConfirmedMissing reports that the master lacks records that were confirmed to the
+// slave, or has different ones at their positions. Producers may have received
+// acknowledgements for them. The slave keeps its log, and an operator must choose between
+// the two logs.
 var ErrConfirmedMissing = errors.New("confirmed records are missing on the master")
 
-// reason is a sentinel on the wire.
+// reason is the wire code of a sentinel error.
 type reason uint8
 
 const (
@@ -42,7 +44,7 @@ const (
 	reasonOther
 )
 
-// errOther is what a peer refused for that has no name on the wire.
+// errOther stands for a peer's reason that has no wire code.
 var errOther = errors.New("refused")
 
 func (r reason) sentinel() error {
@@ -77,7 +79,7 @@ func (r reason) sentinel() error {
 	return errOther
 }
 
-// reasonOf finds the sentinel of an error.
+// reasonOf returns the wire code of the sentinel that err matches.
 func reasonOf(err error) reason {
 	for r := reasonDiverged; r < reasonOther; r++ {
 		if errors.Is(err, r.sentinel()) {
@@ -87,22 +89,24 @@ func reasonOf(err error) reason {
 	return reasonOther
 }
 
-// A RefusedError is what the other side said before it closed the connection. It is the
-// sentinel of its reason too: errors.Is(err, ErrDiverged).
+// RefusedError is the reason that a peer sent before it closed the connection. It wraps the
+// sentinel for that reason, so errors.Is(err, ErrDiverged) works on both sides.
 type RefusedError struct {
-	Peer string // its address
-	Text string // its words
+	Peer string // the peer's address
+	Text string // the peer's error message
 	err  error
 }
 
+// Error implements error.
 func (e *RefusedError) Error() string {
-	return fmt.Sprintf("ha: %s refuses: %s", e.Peer, e.Text)
+	return fmt.Sprintf("ha: %s closed the connection: %s", e.Peer, e.Text)
 }
 
+// Unwrap returns the sentinel for the peer's reason.
 func (e *RefusedError) Unwrap() error { return e.err }
 
-// refusedBy is the error for a goodbye; one without a reason says that the other side
-// stops.
+// refusedBy converts a goodbye frame to an error. A goodbye without a reason means that the
+// peer is stopping.
 func refusedBy(peer string, g goodbye) error {
 	if g.reason == reasonNone {
 		g.reason = reasonStopped

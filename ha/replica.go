@@ -6,45 +6,49 @@ import (
 	"time"
 )
 
-// ReplicaConfig is what a [Replica] begins with.
+// ReplicaConfig configures a [Replica].
 type ReplicaConfig struct {
 	ID   int64
-	Addr string // where slaves reach its log while it is master
-	// ClientAddr is where clients reach it, and who is elected after it what it has
-	// beside its log: see DoInherit.
+	Addr string // address at which it serves replication while it is master
+	// ClientAddr is the address at which it serves clients. Its successor copies the broker
+	// metadata from there; see [DoInherit].
 	ClientAddr string
 	// Lease and Renew are as in [ControllerConfig].
 	Lease, Renew time.Duration
-	// Unelected is the highest epoch that it knows of from before its group elected.
+	// Unelected is the highest epoch that the replica knows from before its group had
+	// failover.
 	Unelected int64
 }
 
-// ReplicaState is what a replica knows for good, beside its log.
+// ReplicaState is a replica's durable election state, which is stored outside its log.
 type ReplicaState struct {
-	// Seen is the highest epoch it knows of: it follows nobody of a lower one.
+	// Seen is the highest epoch that the replica knows. It follows no master of a lower
+	// one.
 	Seen int64 `json:"seen"`
-	// Incarnation names this life of its process: no other replica, and no other life,
-	// has ever had it. Not 0.
+	// Incarnation identifies this run of the replica's process. It is non-zero, and unique
+	// among all runs of all replicas.
 	Incarnation int64 `json:"incarnation"`
-	// Before are its lives since the last one whose registration is known to have come,
-	// which is the first of them. Of many the first and the latest are kept: see NextLife.
+	// Before lists the earlier incarnations, starting with the last one that is known to
+	// have registered. A long list keeps only the first and the most recent; see
+	// [NextLife].
 	Before []int64 `json:"before,omitempty"`
-	// Clean: in none of these has it lost anything that it had acknowledged.
+	// Clean means that none of those incarnations lost acknowledged records.
 	Clean bool `json:"clean"`
 }
 
-// NextLife is the state of a replica for a new life of its process: former is what it
-// has stored, nil when there is nothing. Clean says whether everything is there that
-// was acknowledged in the life before: after a kill that is so if acknowledged records
-// had been handed to the system, after a loss of power if they had been synced. It is
-// to be stored before anything that the [Replica] says is sent or done.
+// NextLife returns the state for a new incarnation of a replica. former is the stored
+// state, or nil if there is none. The caller must store the result before it carries out
+// any output of the [Replica].
 //
-// What must hold: a life goes on from the one that the controller knows only if nothing
-// was lost since. Clean is about all lives since the first of Before, whether they are
-// listed or not, so a list that leaves some out cannot make a replica clean that is not.
-// The first is never left out: it is what the controller knows, however many lives have
-// gone by without it. If it knows one of those between, whose registration came while the
-// answer was lost, and that one is left out, the replica counts as unclean, which is safe.
+// clean states that the log still has every record that the previous incarnation
+// acknowledged. After a process crash, that holds if records were written before they were
+// acknowledged. After a power failure, it holds if they were synced.
+//
+// The controller treats a replica as clean only if Clean is set and Before contains the
+// incarnation that it knows (rule 4). Shortening Before is safe. Clean covers the omitted
+// incarnations too, and the first entry, which the controller normally knows, is always
+// kept. If the controller knows an omitted one, because the response to its registration
+// was lost, the replica merely counts as unclean.
 func NextLife(former *ReplicaState, incarnation int64, clean bool) ReplicaState {
 	if former == nil {
 		return ReplicaState{Incarnation: incarnation, Clean: true}
@@ -56,22 +60,22 @@ func NextLife(former *ReplicaState, incarnation int64, clean bool) ReplicaState 
 	return ReplicaState{Seen: former.Seen, Incarnation: incarnation, Before: before, Clean: former.Clean && clean}
 }
 
-// Role is what a replica is.
+// Role is a replica's current function in its group.
 type Role int
 
-// What a replica can be.
+// The roles of a replica.
 const (
-	// RoleNone: fenced. It serves nobody, follows nobody, and acknowledges nothing.
+	// RoleNone is a fenced replica. It does not serve, follow or acknowledge.
 	RoleNone Role = iota
-	// RoleSlave: it follows a master.
+	// RoleSlave follows a master.
 	RoleSlave
-	// RolePromoting: it is elected, and not ready. It serves nobody.
+	// RolePromoting is elected but not yet serving.
 	RolePromoting
-	// RoleMaster: it serves, while it has a lease.
+	// RoleMaster serves while its lease is valid.
 	RoleMaster
 )
 
-// String is the name of the role.
+// String returns the name of the role.
 func (r Role) String() string {
 	switch r {
 	case RoleNone:
@@ -86,43 +90,50 @@ func (r Role) String() string {
 	return fmt.Sprintf("role %d", int(r))
 }
 
-// Do says what an [Action] is.
+// Do is the kind of an [Action].
 type Do int
 
-// What a replica's shell does for it, one after the other, in the order given.
+// The actions that a [Replica] requests. Its driver performs them one at a time, in the
+// order of [Ready.Do].
 const (
-	// DoFence: stop serving, stop the receiver, close the connections of slaves. When
-	// it returns nothing of it goes on: no record is written, none acknowledged.
+	// DoFence stops serving, stops the receiver and closes the slaves' connections. Once it
+	// is done, no record may be written or acknowledged.
 	DoFence Do = iota
-	// DoReport: read the last epoch and the end of the log, and call [Replica.Reported].
+	// DoReport reads the last epoch and the end of the log, and passes them to
+	// [Replica.Reported].
 	DoReport
-	// DoFollow: be the slave of Master at Addr, under Epoch; LossEpoch is as in
+	// DoFollow starts following Master at Addr, under Epoch. LossEpoch is as in
 	// [ReceiverConfig].
 	DoFollow
-	// DoInherit: the first step of a promotion that the former master, at Addr, has made
-	// room for: copy what it has beside its log, which does not change any more. It is
-	// given up soon, within about Renew, and never a reason not to become master. It is
-	// followed by [Replica.Done].
+	// DoInherit is the first step of a promotion in a planned handover. It copies the
+	// broker metadata from the old master at Addr, which no longer changes it. It times out
+	// after about Renew, and a failure does not stop the promotion. The driver then calls
+	// [Replica.Done].
 	DoInherit
-	// DoCutTail, DoBeginEpoch, DoDispatch, DoClamp: the steps of a promotion, each
-	// durable, each followed by [Replica.Done]: cut an incomplete record off the end
-	// of the log; make Epoch begin at its end; dispatch to its end; move positions
-	// that lie outside of their queues into them. The last two may wait for DoServe: a
-	// replica that is not confirmed in the end has to take back what they did.
+	// DoCutTail, DoBeginEpoch, DoDispatch and DoClamp are the steps of a promotion. Each
+	// must be durable before the driver calls [Replica.Done].
+	//
+	//   - DoCutTail removes an incomplete record from the end of the log.
+	//   - DoBeginEpoch starts Epoch at the end of the log.
+	//   - DoDispatch dispatches the log to the consume queues, up to its end.
+	//   - DoClamp moves offsets that lie outside their queues into range.
+	//
+	// The driver may defer the last two until DoServe. Otherwise it must undo them if the
+	// confirmation fails.
 	DoCutTail
 	DoBeginEpoch
 	DoDispatch
 	DoClamp
-	// DoServe: begin an [InSync] with Set and SetEpoch, take slaves in, register at
-	// the name servers, serve.
+	// DoServe starts an [InSync] with Set and SetEpoch, accepts slaves, registers with the
+	// name servers and serves clients.
 	DoServe
-	// DoSet: tell the InSync that Set of SetEpoch is stored.
+	// DoSet passes Set and SetEpoch to [InSync.Stored].
 	DoSet
-	// DoRefused: tell the InSync that the change of SetEpoch was refused.
+	// DoRefused passes SetEpoch to [InSync.Refused].
 	DoRefused
 )
 
-// Action is something that a replica's shell does for it.
+// Action is one task that a [Replica] gives its driver. Do determines which fields apply.
 type Action struct {
 	Do       Do
 	Epoch    int64
@@ -130,31 +141,32 @@ type Action struct {
 	Addr     string
 	Set      []Member
 	SetEpoch int64
-	// LossEpoch is not above Epoch.
+	// LossEpoch is the epoch of the last unclean election. It is at most Epoch.
 	LossEpoch int64
 }
 
-// Ready is what has to be done after a step of a [Replica], in this order.
+// Ready is the work that a [Replica] step leaves to its driver: store State, perform the
+// actions, then send the messages.
 type Ready struct {
-	// State, if there is one, has to be durable before anything else is done. When
-	// that fails nothing else is done, see [Replica.Halt], and the state is stored later.
+	// State, if not nil, must be durable before the rest is done. If storing it fails, the
+	// driver skips the rest, calls [Replica.Halt] and stores the state later.
 	State *ReplicaState
 	Do    []Action
 	Send  []Message
 }
 
-// Replica is what one replica of a group knows of its own role. It is a state machine
-// without goroutines and clocks; its caller serialises the calls. Nothing blocks.
+// Replica tracks one replica's role in its group. It is a state machine without goroutines
+// or clocks. The caller serializes the calls. No method blocks.
 //
 //	        promise              elected             confirmed
 //	any  ------------>  none  ------------> promoting ---------> master
 //	                     |  a master of an epoch not below Seen
 //	                     +------------> slave
 //
-// What must hold: after a promise under an epoch nothing is acknowledged and nothing
-// answered under a lower one, by this life and all that follow; and what is reported is
-// what the log holds then. So: Seen is durable first, then the shell stops all that
-// goes on, then the log is read, then the promise is sent.
+// After a replica promises an epoch, neither this incarnation nor a later one acknowledges
+// or serves under a lower epoch. The promise also reports the log as it is at that point.
+// Both depend on this order (rule 3): store Seen, stop all activity, read the end of the
+// log, send the promise.
 type Replica struct {
 	guards
 	cfg   ReplicaConfig
@@ -162,22 +174,22 @@ type Replica struct {
 	begun time.Time
 
 	registered            bool
-	controllerIncarnation int64 // of the controller that has asked for a registration last
+	controllerIncarnation int64 // of the controller that last requested a registration
 	role                  Role
-	epoch                 int64  // of the role; that of the last promise for RoleNone
-	master                int64  // whom a slave follows
-	addr                  string // where
-	reported              bool   // under epoch, as RoleNone
-	resigned              int64  // the epoch that was given up last
-	step                  Do     // of a promotion; DoServe: it waits for the confirmation
-	former                string // of a promotion: where the former master is, if it has left by itself
+	epoch                 int64  // of the role; for RoleNone, of the last promise
+	master                int64  // the master that a slave follows
+	addr                  string // that master's address
+	reported              bool   // as RoleNone, it has reported its log for epoch
+	resigned              int64  // the last epoch that it resigned from
+	step                  Do     // current promotion step; DoServe while the confirmation is in flight
+	former                string // the old master's address, in a planned handover
 	lease                 time.Time
-	last                  Message // what was reported last: for the registration
+	last                  Message // the last log report, for registrations
 	sent                  time.Time
 }
 
-// NewReplica begins a life, with a state of [NextLife] and a log whose last epoch and end
-// are given. It has no role before the controller has told it one.
+// NewReplica returns a new incarnation of a replica. state comes from [NextLife], and
+// lastEpoch and end describe its log. It has RoleNone until the controller assigns a role.
 func NewReplica(now time.Time, cfg ReplicaConfig, state ReplicaState, lastEpoch, end int64) *Replica {
 	if cfg.Lease <= 0 {
 		cfg.Lease = 5 * time.Second
@@ -191,10 +203,11 @@ func NewReplica(now time.Time, cfg ReplicaConfig, state ReplicaState, lastEpoch,
 	}
 }
 
-// Role is what the replica is now, and under which epoch.
+// Role returns the current role and its epoch.
 func (r *Replica) Role() (Role, int64) { return r.role, r.epoch }
 
-// Master is whom a slave follows, or the replica itself as a master; else NoReplica.
+// Master returns the id of the master that a slave follows, or a master's own id. In other
+// roles it returns [NoReplica].
 func (r *Replica) Master() int64 {
 	switch r.role {
 	case RoleMaster:
@@ -205,40 +218,42 @@ func (r *Replica) Master() int64 {
 	return NoReplica
 }
 
-// Seen is the highest epoch the replica knows of. What belongs to a lower one is to be
-// refused, and its connection closed.
+// Seen returns the highest epoch that the replica knows. The caller must refuse traffic
+// from a lower epoch and close its connection.
 func (r *Replica) Seen() int64 { return r.state.Seen }
 
-// State is what is stored. It is not to be changed.
+// State returns the durable state. The caller must not modify it.
 func (r *Replica) State() ReplicaState { return r.state }
 
-// MayAnswer tells, right before an answer, whether the replica is master under an epoch
-// and its lease runs. Answers that rest on acknowledgements are safe without the lease,
-// others are not: reads, appends that nobody waits for, locks, progress. Rule 6: what
-// was done before the lease was tested is not answered when it has ended meanwhile.
+// MayAnswer returns nil if the replica is master under epoch and its lease is valid.
+// Otherwise it returns [ErrOldEpoch] or [ErrNoLease]. Call it just before responding to a
+// client, because the lease may expire during an operation (rule 5).
+//
+// Appends that wait for the in-sync set are safe without the lease. Reads, asynchronous
+// appends, locks and offset commits are not.
 func (r *Replica) MayAnswer(now time.Time, epoch int64) error {
 	switch {
 	case r.role != RoleMaster || r.epoch != epoch:
-		return fmt.Errorf("ha: replica %d is %v of epoch %d, not master of epoch %d: %w", r.cfg.ID, r.role, r.epoch, epoch, ErrOldEpoch)
+		return fmt.Errorf("ha: replica %d has role %v in epoch %d, and is not the master of epoch %d: %w", r.cfg.ID, r.role, r.epoch, epoch, ErrOldEpoch)
 	case !r.leased(now) && !r.lacks(guardLease):
 		return fmt.Errorf("ha: replica %d has not heard from the controller for longer than its lease of %v: %w", r.cfg.ID, r.cfg.Lease, ErrNoLease)
 	}
 	return nil
 }
 
-// LeaseEnd is when the lease of a master ends if it is not renewed; the zero time: it
-// has none.
+// LeaseEnd returns when the master's lease expires unless it is renewed, or the zero time
+// if the replica has no lease.
 func (r *Replica) LeaseEnd() time.Time { return r.lease }
 
-// Step takes in a message of the controller.
+// Step processes a message from the controller.
 func (r *Replica) Step(now time.Time, m Message) Ready {
 	var out Ready
 	if m.Incarnation != 0 && m.Incarnation != r.state.Incarnation && !r.lacks(guardIncarnation) {
-		return out // for a former life, or for a later one
+		return out // addressed to another incarnation
 	}
 	switch m.Kind {
 	case MessageState:
-		r.told(now, m, &out)
+		r.onState(now, m, &out)
 	case MessagePromise:
 		r.promise(m, &out)
 	case MessageElected:
@@ -247,7 +262,7 @@ func (r *Replica) Step(now time.Time, m Message) Ready {
 	return out
 }
 
-// Tick sends what is due. It is to be called when [Replica.Deadline] has come.
+// Tick returns the messages that are due. Call it at [Replica.Deadline].
 func (r *Replica) Tick(now time.Time) Ready {
 	var out Ready
 	if now.Before(r.Deadline()) {
@@ -261,14 +276,14 @@ func (r *Replica) Tick(now time.Time) Ready {
 		out.Send = append(out.Send, r.confirmation(now))
 	default:
 		if r.role == RoleNone && r.resigned > 0 && r.resigned == r.epoch {
-			out.Send = append(out.Send, r.resignation()) // the first one may be lost
+			out.Send = append(out.Send, r.resignation()) // the first one may have been lost
 		}
 		out.Send = append(out.Send, r.renewal(now))
 	}
 	return out
 }
 
-// Deadline is when Tick has something to send.
+// Deadline returns when [Replica.Tick] should next be called.
 func (r *Replica) Deadline() time.Time {
 	if r.sent.IsZero() {
 		return r.begun
@@ -276,11 +291,11 @@ func (r *Replica) Deadline() time.Time {
 	return r.sent.Add(r.cfg.Renew)
 }
 
-// Reported takes in what DoReport has found.
+// Reported takes the result of [DoReport] and returns the promise to send.
 func (r *Replica) Reported(epoch, lastEpoch, end int64) Ready {
 	var out Ready
 	if r.role != RoleNone || r.epoch != epoch {
-		return out // a later promise has come
+		return out // superseded by a later promise
 	}
 	r.reported = true
 	r.last = Message{LastEpoch: lastEpoch, End: end}
@@ -290,8 +305,7 @@ func (r *Replica) Reported(epoch, lastEpoch, end int64) Ready {
 	return out
 }
 
-// Done takes in that a step of a promotion was carried out, or was not: then the
-// replica gives up being elected.
+// Done takes the result of a promotion step. If err is not nil, the replica resigns.
 func (r *Replica) Done(now time.Time, epoch int64, step Do, err error) Ready {
 	var out Ready
 	if r.role != RolePromoting || r.epoch != epoch || r.step != step {
@@ -300,12 +314,12 @@ func (r *Replica) Done(now time.Time, epoch int64, step Do, err error) Ready {
 	if err != nil {
 		return r.Resign(now)
 	}
-	r.goOnPromoting(now, &out)
+	r.advancePromotion(now, &out)
 	return out
 }
 
-// Resign gives up being master, or being elected: because the log fails, or to hand
-// over before the process ends. Nothing is answered from here on.
+// Resign gives up the role of master or elected candidate, for example because the log has
+// failed or the process is about to exit. [Replica.MayAnswer] fails from then on.
 func (r *Replica) Resign(time.Time) Ready {
 	var out Ready
 	if r.role != RoleMaster && r.role != RolePromoting {
@@ -317,10 +331,10 @@ func (r *Replica) Resign(time.Time) Ready {
 	return out
 }
 
-// Halt gives up every role: the shell could not do what it was told, so what it does is
-// not what is known here. What it had still to do and to send is void. The next answer
-// of the controller gives a role again, and a promise that was asked for is given when it
-// is asked for again.
+// Halt drops the current role after the driver has failed to carry out a [Ready]. The
+// driver must discard its outstanding actions and messages. The controller's next response
+// assigns a role again, and an outstanding promise is given when the controller repeats its
+// request.
 func (r *Replica) Halt() Ready {
 	var out Ready
 	if r.role == RoleMaster || r.role == RolePromoting {
@@ -332,8 +346,8 @@ func (r *Replica) Halt() Ready {
 	return out
 }
 
-// Observe takes in an epoch that a peer knows of. One that is above a master's own
-// shows that it is none any more, or will not be for long.
+// Observe takes an epoch that a peer reports. A master steps down if that epoch is above
+// its own, because it has been or is being replaced.
 func (r *Replica) Observe(epoch int64) Ready {
 	var out Ready
 	if r.role == RoleMaster && epoch > r.epoch {
@@ -342,11 +356,11 @@ func (r *Replica) Observe(epoch int64) Ready {
 	return out
 }
 
-// Renounce begins a new life without the log: its present end may be cut off or
-// cleared once the replica is registered again, as one that may have lost what it had
-// acknowledged, and that nobody elects before it has joined the set anew. It is what a
-// slave does that has to begin its log where its master's begins now. The incarnation
-// must be new, as for [NextLife].
+// Renounce starts a new, unclean incarnation, so that the replica may discard its log. A
+// slave calls it when it must restart its log at the master's oldest record. The caller may
+// truncate or clear the log once [Replica.Registered] is true again. The replica cannot be
+// elected until it has rejoined the in-sync set. incarnation must be new, as for
+// [NextLife].
 func (r *Replica) Renounce(incarnation int64) Ready {
 	var out Ready
 	r.drop(&out)
@@ -357,11 +371,11 @@ func (r *Replica) Renounce(incarnation int64) Ready {
 	return out
 }
 
-// Registered tells whether the controller knows of this life.
+// Registered reports whether the controller knows this incarnation.
 func (r *Replica) Registered() bool { return r.registered }
 
-// Alter is the message that asks for a change of the set; nothing while the replica is
-// not master.
+// Alter returns the message that requests the change c to the in-sync set. It returns false
+// if the replica is not the master.
 func (r *Replica) Alter(c Change) (Message, bool) {
 	if r.role != RoleMaster {
 		return Message{}, false
@@ -371,24 +385,25 @@ func (r *Replica) Alter(c Change) (Message, bool) {
 	return m, true
 }
 
-// promise is given once per epoch: again only by another life, which reports anew.
+// promise handles a request for a promise. An incarnation fences itself once per epoch. A
+// later incarnation promises again, with a new report.
 func (r *Replica) promise(m Message, out *Ready) {
 	switch {
 	case m.Epoch < r.state.Seen:
-		return // rule 6
+		return // rule 3: a higher epoch is promised
 	case m.Epoch > r.state.Seen, r.role != RoleNone && r.epoch < m.Epoch:
 	case r.role != RoleNone:
-		return // it is promised, and more has happened since
+		return // it has promised, and taken a role since
 	case r.epoch == m.Epoch && r.reported:
-		// A copy: the answer may have been lost.
+		// A repeated request: the response may have been lost.
 		out.Do = append(out.Do, Action{Do: DoReport, Epoch: m.Epoch})
 		return
 	case r.epoch == m.Epoch:
-		return // it is being reported
+		return // the report is in progress
 	}
 	r.see(m.Epoch, out)
 	if r.lacks(guardReport) {
-		// The log is read first, then what goes on is stopped.
+		// Mutation: read the log before fencing.
 		out.Do = append(out.Do, Action{Do: DoReport, Epoch: m.Epoch})
 		r.role, r.epoch, r.reported, r.lease = RoleNone, m.Epoch, false, time.Time{}
 		out.Do = append(out.Do, Action{Do: DoFence})
@@ -404,18 +419,18 @@ func (r *Replica) promise(m Message, out *Ready) {
 	out.Do = append(out.Do, Action{Do: DoReport, Epoch: m.Epoch})
 }
 
-// elected begins a promotion, if it is for what this life has promised.
+// elected starts a promotion, if this incarnation has promised the epoch.
 func (r *Replica) elected(now time.Time, m Message, out *Ready) {
 	if r.role != RoleNone || !r.reported || m.Epoch != r.epoch || m.Epoch != r.state.Seen {
 		return
 	}
 	r.role, r.step, r.former = RolePromoting, DoFence, m.ClientAddr
-	r.goOnPromoting(now, out)
+	r.advancePromotion(now, out)
 }
 
-// goOnPromoting: rule 5. The epoch is durable since the promise, the receiver has
-// stopped; what is left happens in this order, each step when the one before is done.
-func (r *Replica) goOnPromoting(now time.Time, out *Ready) {
+// advancePromotion starts the next promotion step. The promise has already stored the epoch
+// and stopped the receiver. Each step starts only when the previous one is done.
+func (r *Replica) advancePromotion(now time.Time, out *Ready) {
 	switch r.step {
 	case DoFence:
 		r.step = DoCutTail
@@ -443,8 +458,8 @@ func (r *Replica) goOnPromoting(now time.Time, out *Ready) {
 	out.Do = append(out.Do, Action{Do: r.step, Epoch: r.epoch, Addr: r.former})
 }
 
-// told takes in what the controller has stored, and what it answers.
-func (r *Replica) told(now time.Time, m Message, out *Ready) {
+// onState handles a MessageState: the controller's stored state and its response.
+func (r *Replica) onState(now time.Time, m Message, out *Ready) {
 	switch m.Refusal {
 	case RefusedUnknown:
 		r.registered = false
@@ -455,24 +470,24 @@ func (r *Replica) told(now time.Time, m Message, out *Ready) {
 		return
 	case RefusedFormer:
 		if r.role != RoleNone {
-			r.drop(out) // another process has taken the name
+			r.drop(out) // another process has registered with this id
 		}
 		return
 	case RefusedLost, RefusedBehind, RefusedEarly:
-		return // no lease; it registers again, and maybe an operator has to look after it
+		return // no lease; the controller is waiting for registrations or an operator
 	}
 	if m.Answers == MessageRegister && !r.registered {
 		r.registered = true
-		r.state.Before, r.state.Clean = nil, true // what was to be said is stored there
+		r.state.Before, r.state.Clean = nil, true // the controller has stored them
 		r.store(out)
 	}
 	mine := m.Master == r.cfg.ID && m.MasterEpoch > 0 && m.MasterEpoch == r.epoch
 	switch {
 	case mine && r.role == RolePromoting && r.step == DoServe:
-		// The confirmation is stored: this replica is the set.
+		// The confirmation is stored, and this replica alone is the in-sync set.
 		r.serve(out, m.Set, m.SetEpoch)
 	case r.lacks(guardResume) && r.role == RoleNone && r.epoch == 0 && m.Master == r.cfg.ID && m.MasterEpoch == r.state.Seen:
-		r.epoch = m.MasterEpoch // it was master before it was killed
+		r.epoch = m.MasterEpoch // mutation: resume the term after a restart
 		r.serve(out, m.Set, m.SetEpoch)
 		mine = true
 	case mine && r.role == RoleMaster:
@@ -484,7 +499,8 @@ func (r *Replica) told(now time.Time, m Message, out *Ready) {
 		r.follow(m, out)
 	}
 	if mine && r.role == RoleMaster && m.Leased {
-		// Rule 6: from before the renewal was sent, whenever its answer comes.
+		// Rule 5: the lease counts from before the renewal was sent, however late the
+		// response is.
 		from := r.begun.Add(m.Stamp)
 		if r.lacks(guardLeaseSent) {
 			from = now
@@ -495,18 +511,17 @@ func (r *Replica) told(now time.Time, m Message, out *Ready) {
 	}
 }
 
-// follow makes the replica the slave of a master whose epoch is not below any that it
-// knows of.
+// follow makes the replica a slave of the master in m, unless it knows a higher epoch.
 func (r *Replica) follow(m Message, out *Ready) {
 	switch {
-	case m.MasterEpoch < r.state.Seen: // rule 6
+	case m.MasterEpoch < r.state.Seen: // rule 3
 		return
 	case r.role == RoleSlave && r.epoch == m.MasterEpoch && r.addr == m.Addr:
 		return
 	case r.role != RoleNone && r.epoch >= m.MasterEpoch && r.role != RoleSlave:
 		return
 	}
-	r.see(m.MasterEpoch, out) // before the first ack under it
+	r.see(m.MasterEpoch, out) // stored before the first ack under this epoch
 	r.drop(out)
 	r.role, r.epoch, r.master, r.addr = RoleSlave, m.MasterEpoch, m.Master, m.Addr
 	out.Do = append(out.Do, Action{Do: DoFollow, Epoch: m.MasterEpoch, Master: m.Master, Addr: m.Addr, LossEpoch: m.LossEpoch})
@@ -517,13 +532,13 @@ func (r *Replica) serve(out *Ready, set []Member, setEpoch int64) {
 	out.Do = append(out.Do, Action{Do: DoServe, Epoch: r.epoch, Set: set, SetEpoch: setEpoch})
 }
 
-// drop takes the role away.
+// drop gives up the role and fences the replica.
 func (r *Replica) drop(out *Ready) {
 	r.role, r.master, r.addr, r.reported, r.lease = RoleNone, NoReplica, "", false, time.Time{}
 	out.Do = append(out.Do, Action{Do: DoFence})
 }
 
-// see makes an epoch the highest that is known.
+// see raises Seen to epoch.
 func (r *Replica) see(epoch int64, out *Ready) {
 	if epoch > r.state.Seen {
 		r.state.Seen = epoch
@@ -539,12 +554,12 @@ func (r *Replica) store(out *Ready) {
 	out.State = &s
 }
 
-// leased tells whether the lease runs.
-func (r *Replica) leased(now time.Time) bool { return runs(r.lease, now) }
+// leased reports whether the lease is valid.
+func (r *Replica) leased(now time.Time) bool { return leaseValid(r.lease, now) }
 
-// runs tells whether a lease that ends at end runs, by the monotonic clock and by the
-// other one: a machine that was asleep has stopped one of them.
-func runs(end, now time.Time) bool {
+// leaseValid reports whether now is before end on both the monotonic and the wall clock.
+// The monotonic clock may stop while a machine is suspended.
+func leaseValid(end, now time.Time) bool {
 	return !end.IsZero() && now.Before(end) && now.Round(0).Before(end.Round(0))
 }
 

@@ -7,17 +7,18 @@ import (
 	"time"
 )
 
-// A roll call is what a controller does as long as it knows of no epoch, or of fewer than
-// its replicas do: it elects nobody, and waits for the registrations of all Members.
+// The controller runs a roll call while it knows no epoch, or a lower one than its
+// replicas. It elects no master and waits for all Members to register (rules 7 and 8).
 //
-// What must hold: what a registration says of Seen is the highest epoch its replica has
-// promised, and stays so. So only those count that name this Life, which a replica learns
-// from its first answer: what a former life has told it came before that.
+// The Seen of a registration must be, and remain, the highest epoch that the replica has
+// promised. A registration therefore counts only if it names this controller incarnation,
+// which the replica learns from the first response. That orders it after every instruction
+// from an earlier incarnation.
 //
-// When all are there, either nobody was ever elected, and First, whose log is the longest,
-// begins; or only an operator can go on.
+// Once all have registered, First becomes master if no election has ever taken place and no
+// other log is longer. Otherwise only an unclean election can proceed.
 
-// rollCall takes in a message.
+// rollCall handles a message during a roll call.
 func (c *Controller) rollCall(now time.Time, m Message, out *Output) {
 	c.lost = max(c.lost, c.lostBy(m))
 	switch was, came := c.roll[m.From]; {
@@ -35,7 +36,7 @@ func (c *Controller) rollCall(now time.Time, m Message, out *Output) {
 	}
 	c.heard[m.From] = now
 	c.roll[m.From] = m
-	if c.lost == 0 && c.allCame() {
+	if c.lost == 0 && c.allRegistered() {
 		c.begin(now, out)
 	}
 	if c.lost > 0 || c.state.Epoch == 0 {
@@ -43,8 +44,8 @@ func (c *Controller) rollCall(now time.Time, m Message, out *Output) {
 	}
 }
 
-// lostBy is the epoch by which a message shows that the state is lost; 0: it does not.
-// Epochs that a replica has not promised may be of a time without elections.
+// lostBy returns the epoch in m that shows that the state is lost, or 0. Epochs that the
+// replica has not promised may date from before failover was enabled.
 func (c *Controller) lostBy(m Message) int64 {
 	known := m.known()
 	if known <= c.state.Epoch || c.state.Epoch == 0 && c.lost == 0 && m.Seen == 0 {
@@ -53,12 +54,11 @@ func (c *Controller) lostBy(m Message) int64 {
 	return known
 }
 
-// begin makes First the first master, if it has all that was answered.
+// begin elects First as the first master, if it has every acknowledged append (rule 7).
 //
-// Without elections First was master, and what it answered is in its log, unless that is
-// not the log that it had. Others copy it: each of theirs is a part of what it once was,
-// so a log that is older than another one, or shorter in the same epoch, has lost
-// something, or lies in another folder.
+// Before failover, First was the master and the other logs were copies of its log. If its
+// log is now older than another, or shorter in the same epoch, it has lost records or uses
+// the wrong directory.
 func (c *Controller) begin(now time.Time, out *Output) {
 	first, known := c.roll[c.cfg.First], int64(0)
 	for _, m := range c.roll {
@@ -76,24 +76,24 @@ func (c *Controller) begin(now time.Time, out *Output) {
 		c.answer(out, m, "")
 	}
 	c.state.Set, c.state.SetEpoch = []int64{c.cfg.First}, 1
-	c.leaseOver = true // nobody ever had one
+	c.leaseOver = true // no lease was ever granted
 	c.elect(now, out)
-	c.goOn(now, out)
+	c.advance(now, out)
 }
 
-// epochsForgotten are left out after a state that was lost: those that only a disk knew
-// of that was lost, too, or a member that the group had once.
+// epochsForgotten is the number of epochs skipped after the state is lost. They may be
+// known only to a lost disk or a removed replica.
 const epochsForgotten = 1000
 
-// adopt goes on, as an operator has ordered, without the state that is lost. Each replica
-// may lack what was answered. The epochs from here on are above all that any has promised.
+// adopt carries out an unclean election after the state is lost (rule 8). Any replica may
+// lack acknowledged appends. The new epoch is above every promised one.
 func (c *Controller) adopt(now time.Time, m Message, out *Output) {
 	_, came := c.roll[m.ID]
 	switch {
-	case !came || !c.lives(now, m.ID):
+	case !came || !c.responsive(now, m.ID):
 		c.answer(out, m, RefusedAbsent)
 		return
-	case c.lost == 0 || !c.allCame():
+	case c.lost == 0 || !c.allRegistered():
 		c.answer(out, m, RefusedEarly)
 		return
 	case !m.Unclean:
@@ -117,21 +117,21 @@ func (c *Controller) adopt(now time.Time, m Message, out *Output) {
 		c.state.Set = append(c.state.Set, r.From)
 	}
 	c.state.SetEpoch++
-	c.leaseFrom, c.leaseOver = now, false // of whoever is master by the state that is lost
+	c.leaseFrom, c.leaseOver = now, false // a master from the lost state may hold a lease
 	c.elect(now, out)
 	c.wanted, c.unclean = m.ID, true
 	c.answer(out, m, "")
-	c.goOn(now, out)
+	c.advance(now, out)
 }
 
-// takeRoll ends the roll call: who has come, by id.
+// takeRoll ends the roll call and returns the registrations, sorted by id.
 func (c *Controller) takeRoll() []Message {
 	list := slices.SortedFunc(maps.Values(c.roll), func(a, b Message) int { return cmp.Compare(a.From, b.From) })
 	clear(c.roll)
 	return list
 }
 
-func (c *Controller) allCame() bool {
+func (c *Controller) allRegistered() bool {
 	if c.lacks(guardRollCall) {
 		_, ok := c.roll[c.cfg.First]
 		return ok
@@ -139,12 +139,12 @@ func (c *Controller) allCame() bool {
 	return !slices.ContainsFunc(c.cfg.Members, func(id int64) bool { _, ok := c.roll[id]; return !ok })
 }
 
-// Stuck says why nobody is elected before an operator designates a replica as unclean,
-// once all Members have registered: [RefusedLost] or [RefusedBehind]. "": it is not so, or
-// not known yet.
+// Stuck returns [RefusedLost] or [RefusedBehind] if the controller can elect no master
+// until an operator requests an unclean election. It returns "" otherwise, and until all
+// Members have registered.
 func (c *Controller) Stuck() Refusal {
 	switch {
-	case c.lost == 0 || !c.allCame():
+	case c.lost == 0 || !c.allRegistered():
 		return ""
 	case c.behind:
 		return RefusedBehind
@@ -152,5 +152,5 @@ func (c *Controller) Stuck() Refusal {
 	return RefusedLost
 }
 
-// known is the highest epoch of which the sender of a message has told.
+// known returns the highest epoch that the sender reports.
 func (m *Message) known() int64 { return max(m.Seen, m.LastEpoch, m.Unelected) }

@@ -66,7 +66,7 @@ func (s *sim) isolate(n *simNode) {
 // Rows of the table in docs/internals/replication-tests.md: FO01 is its row 1, and so on. FO10 needs whole
 // brokers, and is with the tests of clusters. Each has the rule that keeps it.
 
-func TestFO01_SlaveAcksThenLosesPowerAndIsNotElected(t *testing.T) { // rule 3
+func TestFO01_SlaveAcksThenLosesPowerAndIsNotElected(t *testing.T) { // rule 4
 	s := script(t, 3, false, guardNone)
 	require.Equal(t, 5, s.sends(s.nodes[0], 5))
 	require.Equal(t, int64(5), s.nodes[1].disk.end())
@@ -84,7 +84,7 @@ func TestFO01_SlaveAcksThenLosesPowerAndIsNotElected(t *testing.T) { // rule 3
 	assert.NoError(t, s.violated)
 }
 
-func TestFO02_MasterThatLosesPowerAndComesRightBackEndsItsTime(t *testing.T) { // rule 3
+func TestFO02_MasterThatLosesPowerAndComesRightBackEndsItsTime(t *testing.T) { // rule 4
 	s := script(t, 3, true, guardNone)
 	require.Equal(t, 5, s.sends(s.nodes[0], 5))
 	s.nodes[0].slow = int64(time.Hour)
@@ -104,7 +104,7 @@ func TestFO02_MasterThatLosesPowerAndComesRightBackEndsItsTime(t *testing.T) { /
 	assert.Equal(t, m.disk.log, s.nodes[0].disk.log)
 }
 
-func TestFO03_ChangeThatIsStoredAndNotAnsweredCounts(t *testing.T) { // rule 2
+func TestFO03_ChangeThatIsStoredAndNotAnsweredCounts(t *testing.T) { // rule 1
 	s := script(t, 3, true, guardNone)
 	s.kill(s.nodes[2])
 	require.True(t, s.until(20*time.Second, func() bool { return s.inSync(2) }))
@@ -131,7 +131,7 @@ func TestFO03_ChangeThatIsStoredAndNotAnsweredCounts(t *testing.T) { // rule 2
 	assert.Nil(t, s.master(), "replica 2 has left the set")
 }
 
-func TestFO04_JoinerHasWhatIsAnsweredWhileItJoins(t *testing.T) { // rule 2
+func TestFO04_JoinerHasWhatIsAnsweredWhileItJoins(t *testing.T) { // rule 1
 	for delay := range 40 {
 		s := script(t, 3, true, guardNone)
 		s.kill(s.nodes[2])
@@ -149,7 +149,7 @@ func TestFO04_JoinerHasWhatIsAnsweredWhileItJoins(t *testing.T) { // rule 2
 	}
 }
 
-func TestFO05_SlaveWithTwoConnectionsIsOne(t *testing.T) { // rule 1
+func TestFO05_SlaveWithTwoConnectionsIsOne(t *testing.T) { // rule 2
 	s := script(t, 3, true, guardNone)
 	s.isolate(s.nodes[2])
 	m := s.nodes[0]
@@ -165,7 +165,7 @@ func TestFO05_SlaveWithTwoConnectionsIsOne(t *testing.T) { // rule 1
 	assert.Zero(t, s.oks, "replica 2 has not acknowledged")
 }
 
-func TestFO06_SetThatShrinksDuringAWaitIsTooSmallForAnAnswer(t *testing.T) { // rule 1
+func TestFO06_SetThatShrinksDuringAWaitIsTooSmallForAnAnswer(t *testing.T) { // rule 2
 	s := script(t, 2, false, guardNone)
 	s.isolate(s.nodes[1])
 	require.NotNil(t, s.write(s.nodes[0], true), "two are in sync when it is appended")
@@ -179,7 +179,7 @@ func TestFO06_SetThatShrinksDuringAWaitIsTooSmallForAnAnswer(t *testing.T) { // 
 	assert.Zero(t, s.oks)
 }
 
-func TestFO07_MasterThatPausesBeforeItsAnswerIsSafe(t *testing.T) { // rule 6
+func TestFO07_MasterThatPausesBeforeItsAnswerIsSafe(t *testing.T) { // rule 5
 	s := script(t, 3, true, guardNone)
 	old := s.nodes[0]
 	s.write(old, true)
@@ -196,7 +196,7 @@ func TestFO07_MasterThatPausesBeforeItsAnswerIsSafe(t *testing.T) { // rule 6
 	assert.Equal(t, RoleSlave, role)
 }
 
-func TestFO08_DelayedFrameOfTheOldMasterIsRefused(t *testing.T) { // rule 6
+func TestFO08_DelayedFrameOfTheOldMasterIsRefused(t *testing.T) { // rule 3
 	s := script(t, 3, true, guardNone)
 	old, slave := s.nodes[0], s.nodes[1]
 	require.Equal(t, 3, s.sends(old, 3))
@@ -213,7 +213,7 @@ func TestFO08_DelayedFrameOfTheOldMasterIsRefused(t *testing.T) { // rule 6
 	assert.Equal(t, 2, s.sends(m, 2))
 }
 
-func TestFO09_OldMasterReturnsWithAnExtraTail(t *testing.T) { // rule 7
+func TestFO09_OldMasterReturnsWithAnExtraTail(t *testing.T) { // rule 6
 	s := script(t, 3, true, guardNone)
 	old := s.nodes[0]
 	require.Equal(t, 3, s.sends(old, 3))
@@ -231,7 +231,7 @@ func TestFO09_OldMasterReturnsWithAnExtraTail(t *testing.T) { // rule 7
 	assert.Equal(t, m.disk.epochs[len(m.disk.epochs)-1], old.disk.epochs[len(old.disk.epochs)-1])
 }
 
-func TestFO11_ElectedNodeThatDiesBeforeItKnowsIsReplaced(t *testing.T) { // rule 4
+func TestFO11_ElectedNodeThatDiesBeforeItKnowsIsReplaced(t *testing.T) { // rule 3
 	s := script(t, 3, true, guardNone)
 	require.Equal(t, 3, s.sends(s.nodes[0], 3))
 	s.kill(s.nodes[0])
@@ -244,7 +244,7 @@ func TestFO11_ElectedNodeThatDiesBeforeItKnowsIsReplaced(t *testing.T) { // rule
 	assert.Equal(t, int64(3), m.epoch, "under a further epoch")
 }
 
-func TestFO12_ControllerThatRestartsInsideALeaseWaits(t *testing.T) { // rule 6
+func TestFO12_ControllerThatRestartsInsideALeaseWaits(t *testing.T) { // rule 5
 	s := script(t, 3, true, guardNone)
 	old := s.nodes[0]
 	s.runFor(10 * time.Second)
@@ -262,7 +262,7 @@ func TestFO12_ControllerThatRestartsInsideALeaseWaits(t *testing.T) { // rule 6
 	assert.Positive(t, s.oksAsync)
 }
 
-func TestMasterThatIsCutOffIsReplacedInTime(t *testing.T) { // rule 6
+func TestMasterThatIsCutOffIsReplacedInTime(t *testing.T) { // rule 5
 	s := script(t, 3, true, guardNone)
 	old := s.nodes[0]
 	require.Equal(t, 3, s.sends(old, 3))
@@ -274,7 +274,7 @@ func TestMasterThatIsCutOffIsReplacedInTime(t *testing.T) { // rule 6
 	assert.Equal(t, 3, s.sends(m, 3))
 }
 
-func TestHandOverOfALivingMasterTakesNoLease(t *testing.T) { // rule 4
+func TestHandOverOfALivingMasterTakesNoLease(t *testing.T) { // rule 5
 	s := script(t, 3, true, guardNone)
 	require.Equal(t, 3, s.sends(s.nodes[0], 3))
 	s.ctl.output(s.ctl.c.Step(s.ctl.clock(), Message{Kind: MessageDesignate, From: NoReplica, To: NoReplica, ID: 2}))
@@ -355,7 +355,7 @@ func TestControllerThatLostItsStateDoesNothing(t *testing.T) { // rule 8
 	assert.Nil(t, s.master(), "an operator has to say that answers may be lost")
 }
 
-func TestUncleanElectionIsAnOperatorsAndStaysOnRecord(t *testing.T) { // rule 4
+func TestUncleanElectionIsAnOperatorsAndStaysOnRecord(t *testing.T) { // rule 2
 	s := script(t, 3, false, guardNone)
 	require.Equal(t, 3, s.sends(s.nodes[0], 3))
 	s.isolate(s.nodes[1])
@@ -371,7 +371,7 @@ func TestUncleanElectionIsAnOperatorsAndStaysOnRecord(t *testing.T) { // rule 4
 	assert.Equal(t, []Loss{{Epoch: epoch, ID: 1}}, s.ctl.stored.Losses)
 }
 
-func TestOthersFollowTheOneThatWasElectedUnclean(t *testing.T) { // rules 4 and 7
+func TestOthersFollowTheOneThatWasElectedUnclean(t *testing.T) { // rules 2 and 6
 	s := script(t, 3, true, guardNone)
 	require.Equal(t, 3, s.sends(s.nodes[0], 3))
 	s.isolate(s.nodes[2])
@@ -397,7 +397,7 @@ func TestOthersFollowTheOneThatWasElectedUnclean(t *testing.T) { // rules 4 and 
 	assert.False(t, GivenUp([]Epoch{{1, 1}}, 6, 0, epoch), "nobody was elected unclean")
 }
 
-func TestOrderThatIsWithdrawnIsNeverCarriedOut(t *testing.T) { // rule 4
+func TestOrderThatIsWithdrawnIsNeverCarriedOut(t *testing.T) { // rule 2
 	for _, when := range []string{"asked", "pending", "restarted"} {
 		s := script(t, 3, true, guardNone)
 		s.isolate(s.nodes[2])
@@ -474,7 +474,7 @@ func asUnled(t *testing.T, records ...int) *sim {
 	return s
 }
 
-func TestFirstMasterHasWhatWasAnsweredWithoutElections(t *testing.T) { // rule 8
+func TestFirstMasterHasWhatWasAnsweredWithoutElections(t *testing.T) { // rule 7
 	s := asUnled(t, 9, 4, 0)
 	require.True(t, s.until(5*time.Second, func() bool { return s.inSync(3) }))
 	assert.Equal(t, s.nodes[0], s.master())

@@ -12,31 +12,31 @@ import (
 	"time"
 )
 
-// sender is the master's side of one connection. Two goroutines: the one that serves
-// it reads, the other one writes.
+// sender is the master's side of one connection. The goroutine that serves it reads, and a
+// second one writes.
 type sender struct {
 	s     *Slaves
 	wire  *wire
 	hello *slaveHello
 	conn  ConnID
-	anew  bool        // its log begins anew
-	sums  []recordSum // that it was told
+	anew  bool        // the slave restarts its log
+	sums  []recordSum // checksums sent in the hello
 	since time.Time
 
-	wake  chan struct{} // capacity 1: one of these is not true any more
+	wake  chan struct{} // capacity 1: what idle or wants waits for has happened
 	idle  atomic.Bool   // the writer waits for records
-	wants atomic.Bool   // it waits for more to be confirmed
+	wants atomic.Bool   // the writer waits for the confirmed position to grow
 
-	// The writer's.
-	next int64 // position to be sent next
-	told int64 // what was said to be confirmed
-	buf  []byte
+	// Writer state.
+	next          int64 // position to be sent next
+	sentConfirmed int64 // last confirmed position sent
+	buf           []byte
 
-	bytes, records atomic.Int64 // sent so far, of data frames
+	bytes, records atomic.Int64 // totals of the data frames sent
 	rate           rate
 }
 
-// serve serves a connection to its end.
+// serve handles one connection until it closes.
 func (s *Slaves) serve(ctx context.Context, conn net.Conn) {
 	w := newWire(conn, ackReadBytes, s.cfg.Housekeeping, func(k frameKind) int {
 		switch k {
@@ -76,13 +76,13 @@ func (p *sender) run() error {
 		}
 		return 0
 	}
-	// The slave cuts its log, and keeps the epoch, before it says anything.
+	// The slave truncates its log and promises the epoch before its first ack.
 	a, err := p.readAck()
 	switch {
 	case err != nil:
 		return err
 	case a.position != p.next-1 && !slices.ContainsFunc(p.sums, func(s recordSum) bool { return s.position == a.position }):
-		return fmt.Errorf("ha: replica %d acknowledges %d, its log was to end at %d: %w", p.hello.id, a.position, p.next-1, ErrImpossibleAck)
+		return fmt.Errorf("ha: replica %d acknowledges position %d, but its log should end at %d: %w", p.hello.id, a.position, p.next-1, ErrImpossibleAck)
 	}
 	p.next = a.position + 1
 	if err := p.acked(a); err != nil {
@@ -103,11 +103,11 @@ func (p *sender) run() error {
 
 // handshake reads the slave's hello and replies with where its log must continue.
 func (p *sender) handshake() error {
-	// However slowly its bytes come.
+	// One deadline covers the whole hello, however slowly its bytes arrive.
 	kind, body, err := p.wire.next(time.Now().Add(p.s.cfg.Housekeeping))
 	switch {
 	case errors.Is(err, errIdle):
-		return fmt.Errorf("ha: no hello came from %s within %v: %w", p.wire.peer(), p.s.cfg.Housekeeping, ErrSilent)
+		return fmt.Errorf("ha: received no hello from %s within %v: %w", p.wire.peer(), p.s.cfg.Housekeeping, ErrSilent)
 	case err != nil:
 		return err
 	case kind == kindGoodbye:
@@ -135,20 +135,19 @@ func (p *sender) handshake() error {
 	return p.wire.write(b, p.s.cfg.Housekeeping)
 }
 
-// judge decides what is to become of the log of a slave.
+// judge validates a slave's hello, and decides where its log is truncated or restarted.
 func (s *Slaves) judge(h *slaveHello) (*masterHello, []byte, error) {
 	switch epoch := s.cfg.InSync.Epoch; {
 	case h.cluster != s.cfg.Cluster || h.group != s.cfg.Group:
-		return nil, nil, fmt.Errorf("ha: replica %d is of group %q in cluster %q, this is %q in %q: %w", h.id, h.group, h.cluster, s.cfg.Group, s.cfg.Cluster, ErrWrongGroup)
+		return nil, nil, fmt.Errorf("ha: replica %d belongs to group %q in cluster %q, but the master to %q in %q: %w", h.id, h.group, h.cluster, s.cfg.Group, s.cfg.Cluster, ErrWrongGroup)
 	case h.id == s.id || h.id < 0:
-		return nil, nil, fmt.Errorf("ha: a slave has the id %d, the master %d; each replica has one of its own, 0 or more: %w", h.id, s.id, ErrWrongGroup)
+		return nil, nil, fmt.Errorf("ha: the slave has id %d and the master has id %d; give each replica its own id, 0 or more: %w", h.id, s.id, ErrWrongGroup)
 	case h.highest > epoch:
-		return nil, nil, fmt.Errorf("ha: replica %d knows of epoch %d, this is the master of epoch %d: %w", h.id, h.highest, epoch, ErrOldEpoch)
+		return nil, nil, fmt.Errorf("ha: replica %d knows epoch %d, but the master's epoch is %d: %w", h.id, h.highest, epoch, ErrOldEpoch)
 	case h.first < 1 || h.end < h.first-1 || len(h.epochs) > 0 && h.epochs[0].First != h.first:
 		return nil, nil, fmt.Errorf("ha: replica %d: %w: the log begins at %d and ends at %d, its epochs are %s", h.id, ErrBadEpochs, h.first, h.end, epochsText(h.epochs))
 	}
-	// What was deleted meanwhile is in none of the two: so first of all the epochs, of
-	// which one tells where the log begins.
+	// Retention may delete files at any time, so take the first position from the epochs.
 	epochs := s.cfg.Log.Epochs()
 	if len(epochs) == 0 {
 		return nil, nil, fmt.Errorf("ha: master: %w: it is empty", ErrBadEpochs)
@@ -164,27 +163,29 @@ func (s *Slaves) judge(h *slaveHello) (*masterHello, []byte, error) {
 	case err != nil && !errors.Is(err, ErrTooFarBehind):
 		return nil, nil, err
 	}
-	// It begins anew, unless it thinks better of it.
+	// Offer a position to restart the log at. The slave may still refuse.
 	begin, state, err := s.cfg.Log.Beginning(h.fromLast)
 	switch {
 	case err != nil:
-		return nil, nil, fmt.Errorf("ha: where the log of a slave begins: %w", err)
+		return nil, nil, fmt.Errorf("ha: find the start position for a new slave: %w", err)
 	case begin == 1 && h.first == 1 && h.end == 0:
-		return a, nil, nil // it is empty
+		return a, nil, nil // the slave's log is already empty
 	case begin < 1 || begin > end+1:
-		return nil, nil, fmt.Errorf("ha: a log of positions up to %d can't begin at %d", end, begin)
+		return nil, nil, fmt.Errorf("ha: the log ends at position %d, so a slave cannot start at %d", end, begin)
 	case len(state) > s.cfg.MaxFrameBytes:
-		return nil, nil, fmt.Errorf("ha: the state at position %d has %d bytes, a frame at most %d: %w", begin, len(state), s.cfg.MaxFrameBytes, ErrFrameTooLarge)
+		return nil, nil, fmt.Errorf("ha: the state at position %d has %d bytes, but MaxFrameBytes is %d: %w", begin, len(state), s.cfg.MaxFrameBytes, ErrFrameTooLarge)
 	}
 	a.begin = begin
 	return a, state, nil
 }
 
-// sums are what the slave compares its own records with. Epochs tell logs apart whose
-// masters were elected. Without elections there is one epoch, whatever happens: a master
-// that has lost its tail to a power failure, and has written since, has others in its
-// place. What two logs have in common is a beginning of both, so a few records, further
-// and further from the end, tell about where it ends; what is cut too much comes again.
+// sums returns checksums for the slave to compare its records with.
+//
+// With failover, epochs identify the records, and one checksum is enough. Without it the
+// epoch never changes, so a master that lost its tail in a power failure may have written
+// different records at the same positions. The common part is a prefix of both logs, so
+// samples at doubling distances from keep find its approximate end. Records that the slave
+// truncates needlessly are sent again.
 func (s *Slaves) sums(first, keep int64) ([]recordSum, error) {
 	var sums []recordSum
 	if keep < first {
@@ -205,7 +206,7 @@ func (s *Slaves) sums(first, keep int64) ([]recordSum, error) {
 	}
 }
 
-// sumOf is the CRC-32C of a record, if the log has it still.
+// sumOf returns the CRC-32C of the record at position, if the log still has it.
 func sumOf(l Log, position int64) (sum uint32, ok bool, err error) {
 	first, end := l.Bounds()
 	if position < first || position > end {
@@ -216,7 +217,7 @@ func sumOf(l Log, position int64) (sum uint32, ok bool, err error) {
 		if first, _ = l.Bounds(); position < first {
 			return 0, false, nil
 		}
-		return 0, false, fmt.Errorf("ha: reading the record at %d: %w", position, err)
+		return 0, false, fmt.Errorf("ha: read the record at position %d: %w", position, err)
 	}
 	if len(b.Records) == 0 {
 		return 0, false, nil
@@ -224,8 +225,8 @@ func sumOf(l Log, position int64) (sum uint32, ok bool, err error) {
 	return crc32.Checksum(b.Records[0], castagnoli), true, nil
 }
 
-// join makes the slave count: from its next ack on, and nothing of its former
-// connection, which is ended.
+// join registers the connection, whose acks count from now on. It stops the slave's
+// previous connection.
 func (p *sender) join(a *masterHello) error {
 	s := p.s
 	p.next, p.anew, p.sums = max(a.keep+1, a.begin), a.begin > 0, a.sums
@@ -248,12 +249,12 @@ func (p *sender) join(a *masterHello) error {
 	s.mu.Unlock()
 	s.notify(n)
 	if older != nil {
-		older.wire.stop(fmt.Errorf("ha: replica %d connects from %s: %w", p.hello.id, p.wire.peer(), ErrStaleConnection))
+		older.wire.stop(fmt.Errorf("ha: replica %d has reconnected from %s: %w", p.hello.id, p.wire.peer(), ErrStaleConnection))
 	}
 	return err
 }
 
-// leave undoes join. A slave that has said that it stops is not waited for.
+// leave undoes join. A slave that announced that it is stopping leaves the set immediately.
 func (p *sender) leave(err error) {
 	if p.conn == 0 {
 		return
@@ -311,7 +312,7 @@ func (p *sender) acked(a ackBody) error {
 	return err
 }
 
-// wakeUp wakes the writer if it waits for something.
+// wakeUp wakes the writer if the flag waits is set.
 func (p *sender) wakeUp(waits *atomic.Bool) {
 	if waits.Load() && waits.CompareAndSwap(true, false) {
 		signal(p.wake)
@@ -351,10 +352,9 @@ func (p *sender) send() error {
 	}
 }
 
-// wait says for how long the writer, who has no records to send, may wait; or that a
-// heartbeat is due, because of the time or because more is confirmed than the slave
-// knows. Whatever could end the waiting is asked for before it is looked at for the
-// last time, so that nothing is missed.
+// wait returns how long an idle writer may sleep, or that a heartbeat is due. One is due
+// after the Heartbeat interval, or when the slave needs a newer confirmed position. wait
+// sets each flag before it last checks the condition, so no wake-up is lost.
 func (p *sender) wait() (due time.Duration, beat bool) {
 	s := p.s
 	quiet := time.Since(p.wire.lastWrite)
@@ -366,19 +366,19 @@ func (p *sender) wait() (due time.Duration, beat bool) {
 	if s.end.Load() >= p.next {
 		return 0, false
 	}
-	if p.told >= p.next-1 {
+	if p.sentConfirmed >= p.next-1 {
 		return due, false
 	}
-	// A busy master says it with the next records: only one that has been quiet for a
-	// moment sends what is confirmed alone.
+	// A busy master sends the confirmed position with the next records. It sends it
+	// separately only after ConfirmDelay without a write.
 	if late := s.cfg.ConfirmDelay - quiet; late > 0 {
 		return min(due, late), false
 	}
 	p.wants.Store(true)
-	return due, s.confirmed.Load() > p.told
+	return due, s.confirmed.Load() > p.sentConfirmed
 }
 
-// sendBatch sends the next records; false: there are none.
+// sendBatch sends the next records. It returns false if there are none.
 func (p *sender) sendBatch() (sent bool, err error) {
 	s := p.s
 	end := s.end.Load()
@@ -388,9 +388,9 @@ func (p *sender) sendBatch() (sent bool, err error) {
 	b, err := s.cfg.Log.Read(p.next, s.cfg.TransferBytes)
 	if err != nil {
 		if first, _ := s.cfg.Log.Bounds(); p.next < first {
-			return false, fmt.Errorf("ha: replica %d is at %d, the master's oldest is %d: %w", p.hello.id, p.next-1, first, ErrTooFarBehind)
+			return false, fmt.Errorf("ha: replica %d is at position %d, but the master's oldest is %d: %w", p.hello.id, p.next-1, first, ErrTooFarBehind)
 		}
-		return false, fmt.Errorf("ha: reading the log from %d on: %w", p.next, err)
+		return false, fmt.Errorf("ha: read the log from position %d: %w", p.next, err)
 	}
 	records := b.Records[:min(int64(len(b.Records)), end-p.next+1)]
 	for n := dataSize(records); n > s.cfg.MaxFrameBytes && len(records) > 0; {
@@ -399,13 +399,13 @@ func (p *sender) sendBatch() (sent bool, err error) {
 	}
 	if len(records) == 0 {
 		if len(b.Records) == 0 {
-			return false, fmt.Errorf("ha: the log ends before %d, it was to end at %d", p.next, end)
+			return false, fmt.Errorf("ha: the log has no record at position %d, but should end at %d", p.next, end)
 		}
-		return false, fmt.Errorf("ha: the record at %d has %d bytes, a frame at most %d: %w", p.next, len(b.Records[0]), s.cfg.MaxFrameBytes, ErrFrameTooLarge)
+		return false, fmt.Errorf("ha: the record at position %d has %d bytes, but MaxFrameBytes is %d: %w", p.next, len(b.Records[0]), s.cfg.MaxFrameBytes, ErrFrameTooLarge)
 	}
 	last := p.next + int64(len(records)) - 1
-	p.told = min(s.confirmed.Load(), end)
-	p.buf = appendData(p.buf[:0], dataHead{first: p.next, epoch: b.Epoch, confirmed: p.told, end: end}, records)
+	p.sentConfirmed = min(s.confirmed.Load(), end)
+	p.buf = appendData(p.buf[:0], dataHead{first: p.next, epoch: b.Epoch, confirmed: p.sentConfirmed, end: end}, records)
 	s.mu.Lock()
 	s.core.Sent(p.conn, last)
 	s.mu.Unlock()
@@ -423,12 +423,12 @@ func (p *sender) sendHeartbeat() error {
 	if cap(p.buf) > keepBytes {
 		p.buf = nil
 	}
-	p.told = p.s.confirmed.Load()
-	p.buf = appendData(p.buf[:0], dataHead{first: p.next, epoch: p.s.cfg.InSync.Epoch, confirmed: p.told, end: p.s.end.Load()}, nil)
+	p.sentConfirmed = p.s.confirmed.Load()
+	p.buf = appendData(p.buf[:0], dataHead{first: p.next, epoch: p.s.cfg.InSync.Epoch, confirmed: p.sentConfirmed, end: p.s.end.Load()}, nil)
 	return p.wire.write(p.buf, p.s.cfg.Housekeeping)
 }
 
-// rate is what happens per second, over the last second or more. Safe for concurrent
+// rate measures a per-second rate over the last second or more. It is safe for concurrent
 // use.
 type rate struct {
 	mu    sync.Mutex // guards what follows
@@ -437,7 +437,7 @@ type rate struct {
 	value float64
 }
 
-// add counts something that happened.
+// add counts n units at time now.
 func (r *rate) add(now time.Time, n int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -274,7 +274,7 @@ func TestARecordLargerThanAFrameIsNamed(t *testing.T) {
 		synctest.Wait()
 		assert.EqualValues(t, 4, s.log.end(), "two at a time are too many, one is not")
 		assert.ErrorIs(t, s.Status().Err, ErrFrameTooLarge)
-		assert.ErrorContains(t, s.Status().Err, "the record at 5 has 2000 bytes, a frame at most 1000")
+		assert.ErrorContains(t, s.Status().Err, "the record at position 5 has 2000 bytes, but MaxFrameBytes is 1000")
 	})
 }
 

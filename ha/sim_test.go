@@ -854,7 +854,7 @@ func (n *simNode) data(from, epoch int64, conn ConnID, first int64, batch []*sim
 		return
 	}
 	if epoch < n.r.Seen() && !n.r.lacks(guardFence) {
-		return // rule 6
+		return // rule 3
 	}
 	rcv.heard = s.now
 	if first != n.disk.end()+1 {

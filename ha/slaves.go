@@ -12,34 +12,34 @@ import (
 )
 
 const (
-	// DefaultHeartbeat is how long a side writes nothing at most (Java:
-	// haSendHeartbeatInterval).
+	// DefaultHeartbeat is the longest time that a side goes without writing. Java:
+	// haSendHeartbeatInterval.
 	DefaultHeartbeat = 5 * time.Second
-	// DefaultHousekeeping is how long nothing comes before a connection is closed
-	// (Java: haHousekeepingInterval).
+	// DefaultHousekeeping is the timeout after which a connection to an unresponsive peer
+	// is closed. Java: haHousekeepingInterval.
 	DefaultHousekeeping = 20 * time.Second
-	// DefaultTransferBytes is what is sent at a time (Java: haTransferBatchSize).
+	// DefaultTransferBytes is the target size of a batch. Java: haTransferBatchSize.
 	DefaultTransferBytes = 32 << 10
-	// DefaultMaxFrameBytes bounds a frame, and with it a record.
+	// DefaultMaxFrameBytes limits the size of a frame, and therefore of a record.
 	DefaultMaxFrameBytes = 64 << 20
-	// DefaultConfirmDelay is how late a slave without new records learns what is
-	// confirmed.
+	// DefaultConfirmDelay is how long a master waits for new records before it sends the
+	// confirmed position in a frame of its own.
 	DefaultConfirmDelay = 10 * time.Millisecond
 
-	// maxConns is how many connections a master has at a time: hellos are read before
-	// it is known who speaks.
+	// maxConns limits a server's connections. It reads from them before it knows who the
+	// peer is.
 	maxConns = 256
 )
 
-// SlavesConfig is what a master tells of itself. Zero values are the defaults.
+// SlavesConfig configures [Slaves]. Zero durations and sizes select the defaults.
 type SlavesConfig struct {
-	Cluster, Group string // slaves of others are refused; up to 255 bytes each
-	// InSync is the beginning of the in-sync set; its ID and Epoch are the master's, and
-	// its End is where the log ends: Written is told of all that comes after.
+	Cluster, Group string // must match the slaves'; up to 255 bytes each
+	// InSync gives the master's id and epoch, and the initial in-sync set. Its End is the
+	// current end of the log. Report all later writes to [Slaves.Written].
 	InSync InSyncConfig
 	Log    MasterLog
-	// SyncFlush: what the master itself has counts as Durable tells it, not as Written
-	// does.
+	// SyncFlush makes the master's own copy of a record count only after [Slaves.Durable].
+	// Otherwise it counts after [Slaves.Written].
 	SyncFlush bool
 
 	Heartbeat     time.Duration // DefaultHeartbeat; Java: haSendHeartbeatInterval
@@ -48,19 +48,17 @@ type SlavesConfig struct {
 	TransferBytes int           // DefaultTransferBytes; Java: haTransferBatchSize
 	MaxFrameBytes int           // DefaultMaxFrameBytes
 
-	// OnEvent, when not nil, is told what happens, by the goroutine of a connection
-	// and without any lock. It delays that connection only, and must not wait for the
-	// end of Serve.
+	// OnEvent, if not nil, is called for each event, from the connection's goroutine with
+	// no lock held. It delays only that connection. It must not wait for Serve to return.
 	OnEvent func(Event)
-	// OnConfirmed, when not nil, is told what is confirmed, as it grows: not each
-	// value, but the last one always. It is called by one goroutine and may block.
+	// OnConfirmed, if not nil, is called as the confirmed position grows. It may skip
+	// values, but always gets the latest. One goroutine calls it, and it may block.
 	OnConfirmed func(position int64)
-	// OnAck, when not nil, is called after each acknowledgement that counted, by the
-	// goroutine of its connection. It must not block.
+	// OnAck, if not nil, is called after each valid acknowledgement, from the connection's
+	// goroutine. It must not block.
 	OnAck func()
-	// OnAsk, when not nil, is given each change of the set that the controller is to
-	// be asked for, once; see Asked. It is called by one goroutine and must not block
-	// for long.
+	// OnAsk, if not nil, is called once for each new request to change the in-sync set; see
+	// [Slaves.Asked]. One goroutine calls it, and it must not block for long.
 	OnAsk func(Change)
 }
 
@@ -90,41 +88,41 @@ func (c *SlavesConfig) validate() error {
 			errs = append(errs, fmt.Errorf("ha: "+format, args...))
 		}
 	}
-	check(len(c.Cluster) <= maxNameBytes && len(c.Group) <= maxNameBytes, "Cluster and Group have up to %d bytes, not %d and %d", maxNameBytes, len(c.Cluster), len(c.Group))
-	check(c.InSync.ID >= 0, "a replica's id is 0 or more, not %d", c.InSync.ID)
-	check(c.InSync.Epoch >= 0, "an epoch is 0 or more, not %d", c.InSync.Epoch)
+	check(len(c.Cluster) <= maxNameBytes && len(c.Group) <= maxNameBytes, "Cluster and Group must have at most %d bytes, not %d and %d", maxNameBytes, len(c.Cluster), len(c.Group))
+	check(c.InSync.ID >= 0, "InSync.ID must be 0 or more, not %d", c.InSync.ID)
+	check(c.InSync.Epoch >= 0, "InSync.Epoch must be 0 or more, not %d", c.InSync.Epoch)
 	check(c.Log != nil, "Log is missing")
-	check(c.Heartbeat > 0 && c.ConfirmDelay > 0, "Heartbeat and ConfirmDelay are longer than nothing, not %v and %v", c.Heartbeat, c.ConfirmDelay)
-	check(c.Housekeeping > c.Heartbeat, "Housekeeping (%v) is longer than Heartbeat (%v)", c.Housekeeping, c.Heartbeat)
-	check(c.TransferBytes > 0, "TransferBytes is more than nothing, not %d", c.TransferBytes)
-	check(c.MaxFrameBytes >= c.TransferBytes, "MaxFrameBytes (%d) is no less than TransferBytes (%d)", c.MaxFrameBytes, c.TransferBytes)
+	check(c.Heartbeat > 0 && c.ConfirmDelay > 0, "Heartbeat and ConfirmDelay must be positive, not %v and %v", c.Heartbeat, c.ConfirmDelay)
+	check(c.Housekeeping > c.Heartbeat, "Housekeeping (%v) must be longer than Heartbeat (%v)", c.Housekeeping, c.Heartbeat)
+	check(c.TransferBytes > 0, "TransferBytes must be positive, not %d", c.TransferBytes)
+	check(c.MaxFrameBytes >= c.TransferBytes, "MaxFrameBytes (%d) must be at least TransferBytes (%d)", c.MaxFrameBytes, c.TransferBytes)
 	return errors.Join(errs...)
 }
 
-// Slaves is a master's side of replication for one epoch: it sends its log to all
-// slaves that connect, and knows what they have. Its end is the end of Serve. Safe for
-// concurrent use. Java: HAService, HAConnection.
+// Slaves is the master's side of replication for one epoch. It sends the log to every slave
+// that connects, and tracks their acknowledgements. It cannot be reused after Serve
+// returns. It is safe for concurrent use. Java: HAService, HAConnection.
 type Slaves struct {
 	cfg SlavesConfig
 	id  int64
 
-	end       atomic.Int64              // of the log, up to which records are sent; written under mu
+	end       atomic.Int64              // last position that may be sent; written under mu
 	confirmed atomic.Int64              // written under mu
-	senders   atomic.Pointer[[]*sender] // replaced under mu, never changed
-	look      chan struct{}             // capacity 1: something new for the loop of the set
-	tell      chan struct{}             // capacity 1: something new for OnConfirmed
+	senders   atomic.Pointer[[]*sender] // copied on write, under mu
+	look      chan struct{}             // capacity 1: wakes watch
+	tell      chan struct{}             // capacity 1: wakes notifyConfirmed
 
 	mu      sync.Mutex // guards what follows
 	core    *InSync
 	waiters waiters
-	asked   Change    // given to OnAsk last
-	ask     bool      // asked is still what is asked
-	lookAt  time.Time // when the loop looks again; zero: never
+	asked   Change    // the last change passed to OnAsk
+	ask     bool      // asked is still pending
+	lookAt  time.Time // when watch wakes next; zero for never
 	conns   int
 	closed  bool
 }
 
-// NewSlaves checks a config and starts nothing: connections are taken by Serve.
+// NewSlaves validates cfg and returns a Slaves. Nothing runs until Serve is called.
 func NewSlaves(cfg SlavesConfig) (*Slaves, error) {
 	cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
@@ -140,11 +138,12 @@ func NewSlaves(cfg SlavesConfig) (*Slaves, error) {
 	return s, nil
 }
 
-// Serve takes the connections of slaves until ctx ends, or the listener fails, which it
-// returns. It closes the listener, and returns when all connections have ended and
-// nobody waits any more: whoever waits, or would, gets [ErrStopped]. Slaves are told of
-// the end, which may take a second, unless ctx ends with a cause of its own: then their
-// connections break off, as in a crash.
+// Serve accepts connections from slaves until ctx ends or l fails, and returns the error of
+// l in that case. It closes l and waits for all connections to close. Current and later
+// calls of Wait return [ErrStopped].
+//
+// Serve notifies the slaves that it is stopping, which may take a second. If ctx is
+// cancelled with a custom cause, it drops the connections without notice, as in a crash.
 func (s *Slaves) Serve(ctx context.Context, l net.Listener) error {
 	asked := ctx
 	ctx, cancel := context.WithCancel(ctx)
@@ -152,7 +151,7 @@ func (s *Slaves) Serve(ctx context.Context, l net.Listener) error {
 	closeListener := context.AfterFunc(ctx, func() { _ = l.Close() }) // Accept returns its error
 	defer closeListener()
 	all.Go(func() { s.watch(ctx) })
-	all.Go(func() { s.tellConfirmed(ctx) })
+	all.Go(func() { s.notifyConfirmed(ctx) })
 	err := s.accept(ctx, l, &all)
 	cancel()
 	_ = l.Close() // it has failed, or is closed already
@@ -173,7 +172,7 @@ func (s *Slaves) accept(ctx context.Context, l net.Listener, all *sync.WaitGroup
 		case err == nil:
 			pause = 0
 			if !s.admit() {
-				_ = conn.Close() // nothing was said on it
+				_ = conn.Close() // unused
 				continue
 			}
 			all.Go(func() { s.serve(ctx, conn) })
@@ -185,12 +184,12 @@ func (s *Slaves) accept(ctx context.Context, l net.Listener, all *sync.WaitGroup
 				return net.ErrClosed
 			}
 		default:
-			return fmt.Errorf("ha: accepting slaves at %v: %w", l.Addr(), err)
+			return fmt.Errorf("ha: accept slaves at %v: %w", l.Addr(), err)
 		}
 	}
 }
 
-// sleep waits, unless ctx ends.
+// sleep waits for d. It returns false if ctx ends first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -212,7 +211,7 @@ func (s *Slaves) admit() bool {
 	return true
 }
 
-// close ends all waiting.
+// close fails all current and later waits.
 func (s *Slaves) close() {
 	s.mu.Lock()
 	s.closed = true
@@ -220,13 +219,13 @@ func (s *Slaves) close() {
 	s.waiters = nil
 	s.mu.Unlock()
 	for _, w := range rest {
-		w.done <- fmt.Errorf("ha: waiting for %d to be acknowledged: %w", w.position, ErrStopped)
+		w.done <- fmt.Errorf("ha: wait for acknowledgement of position %d: %w", w.position, ErrStopped)
 	}
 }
 
-// Written tells that the log has been written up to a position: it can be read, and is
-// sent from now on. To be called after each write, in order; it does not block. It fits
-// the store's Config.Written.
+// Written reports that the log is readable up to position, and starts sending the new
+// records. Call it after each write, in order. It does not block, and can be used as
+// store.Config.Written.
 func (s *Slaves) Written(position int64) {
 	now := time.Now()
 	s.mu.Lock()
@@ -243,8 +242,8 @@ func (s *Slaves) Written(position int64) {
 	}
 }
 
-// Durable tells that the master itself has the log up to a position on its disk. It
-// counts with SyncFlush, and does not block.
+// Durable reports that the master has synced its log up to position. It has no effect
+// without SyncFlush, and does not block.
 func (s *Slaves) Durable(position int64) {
 	if !s.cfg.SyncFlush {
 		return
@@ -257,8 +256,8 @@ func (s *Slaves) Durable(position int64) {
 	s.notify(n)
 }
 
-// MayAppend tells before an append whether enough replicas follow to answer it. Errors:
-// [ErrTooFewReplicas], [ErrStopped].
+// MayAppend reports, before an append, whether enough replicas are connected to acknowledge
+// it. It returns nil, [ErrTooFewReplicas] or [ErrStopped].
 func (s *Slaves) MayAppend() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -268,10 +267,10 @@ func (s *Slaves) MayAppend() error {
 	return s.core.MayAppend()
 }
 
-// Wait returns nil when an append up to a position may be answered with success.
-// Otherwise the record may survive or not: [ErrNotAcknowledged] or
-// [ErrTooFewReplicas] when ctx ends before, with its cause; [ErrStopped]. Java:
-// GroupTransferService.
+// Wait blocks until enough replicas have the log up to position, and then returns nil. If
+// ctx ends first, the error matches its cause and either [ErrNotAcknowledged] or
+// [ErrTooFewReplicas]. Once Serve has stopped, the error is [ErrStopped]. After an error
+// the record may or may not survive. Java: GroupTransferService.
 func (s *Slaves) Wait(ctx context.Context, position int64) error {
 	s.mu.Lock()
 	if s.closed {
@@ -282,7 +281,7 @@ func (s *Slaves) Wait(ctx context.Context, position int64) error {
 		s.mu.Unlock()
 		return nil
 	}
-	w := &waiter{position: position, done: make(chan error, 1)} // one answer
+	w := &waiter{position: position, done: make(chan error, 1)} // one result
 	heap.Push(&s.waiters, w)
 	s.mu.Unlock()
 	select {
@@ -291,7 +290,7 @@ func (s *Slaves) Wait(ctx context.Context, position int64) error {
 	case <-ctx.Done():
 	}
 	s.mu.Lock()
-	if w.index < 0 || s.closed { // it was answered meanwhile
+	if w.index < 0 || s.closed { // a result is already on its way
 		s.mu.Unlock()
 		return <-w.done
 	}
@@ -304,29 +303,28 @@ func (s *Slaves) Wait(ctx context.Context, position int64) error {
 	return nil
 }
 
-// Confirmed is the position up to which every replica of the in-sync set has the log.
+// Confirmed returns the position that every replica in the in-sync set has reached.
 func (s *Slaves) Confirmed() int64 { return s.confirmed.Load() }
 
-// Asked is the change of the set that the controller is to be asked for, until its
-// answer was given to Stored.
+// Asked returns the pending request to change the in-sync set; see [InSync.Asked].
 func (s *Slaves) Asked() (Change, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.core.Asked()
 }
 
-// Stored takes in the set that the controller has stored, and its version, as any of
-// its answers tells them.
+// Stored records the stored in-sync set and its version, from any response of the
+// controller.
 func (s *Slaves) Stored(set []Member, setEpoch int64) {
 	s.change(func(now time.Time) { s.core.Stored(now, set, setEpoch) })
 }
 
-// Refused takes in that the controller has refused the change with this base.
+// Refused records that the controller has refused the change based on version base.
 func (s *Slaves) Refused(base int64) {
 	s.change(func(time.Time) { s.core.Refused(base) })
 }
 
-// change does something to the core and looks at what comes of it.
+// change runs do under mu, then wakes the goroutines that the change affects.
 func (s *Slaves) change(do func(now time.Time)) {
 	now := time.Now()
 	s.mu.Lock()
@@ -336,13 +334,13 @@ func (s *Slaves) change(do func(now time.Time)) {
 	s.notify(n)
 }
 
-// notice is whom to wake when the mutex is free again.
+// notice lists the goroutines to wake once mu is released.
 type notice struct {
 	answered        []*waiter
 	confirmed, look bool
 }
 
-// reviewLocked looks at what has become of the core. It holds mu.
+// reviewLocked publishes the state of core and returns the goroutines to wake.
 func (s *Slaves) reviewLocked() notice {
 	var n notice
 	if c := s.core.Confirmed(); c > s.confirmed.Load() {
@@ -396,11 +394,11 @@ func (s *Slaves) notify(n notice) {
 func signal(ch chan struct{}) {
 	select {
 	case ch <- struct{}{}:
-	default: // one signal says it all
+	default: // a signal is already pending
 	}
 }
 
-// watch looks after the set: at the time, and at what is to be asked for.
+// watch runs the timeouts of core and passes new set changes to OnAsk.
 func (s *Slaves) watch(ctx context.Context) {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
@@ -436,7 +434,7 @@ func (s *Slaves) watch(ctx context.Context) {
 	}
 }
 
-func (s *Slaves) tellConfirmed(ctx context.Context) {
+func (s *Slaves) notifyConfirmed(ctx context.Context) {
 	if s.cfg.OnConfirmed == nil {
 		return
 	}
@@ -454,11 +452,11 @@ func (s *Slaves) tellConfirmed(ctx context.Context) {
 	}
 }
 
-// waiter waits for a position to be answerable.
+// waiter is a blocked call of Wait.
 type waiter struct {
 	position int64
-	done     chan error // capacity 1: its one answer
-	index    int        // in the heap; -1: it is out of it
+	done     chan error // capacity 1: the result
+	index    int        // in the heap; -1 once removed
 }
 
 // waiters is a heap by position.

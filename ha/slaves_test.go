@@ -219,7 +219,7 @@ func TestANewerConnectionReplacesTheOlderOne(t *testing.T) {
 		second := startSlave(t, newMemLog(), n, 1, func(c *ReceiverConfig) { c.Incarnation = 9 })
 		synctest.Wait()
 		assert.ErrorIs(t, first.Status().Err, ErrStaleConnection)
-		assert.Contains(t, first.Status().Err.Error(), "replica 1 connects from slave:2")
+		assert.Contains(t, first.Status().Err.Error(), "replica 1 has reconnected from slave:2")
 		assert.True(t, second.Status().Connected)
 		require.Len(t, m.Status().Slaves, 1)
 		assert.Equal(t, "slave:2", m.Status().Slaves[0].Addr)
@@ -444,11 +444,11 @@ func TestConfigsNameAllThatIsWrongWithThem(t *testing.T) {
 		InSync: InSyncConfig{ID: -1, Epoch: -1}, Group: string(make([]byte, 300)), Heartbeat: -1, Housekeeping: -2,
 		ConfirmDelay: -1, TransferBytes: -1, MaxFrameBytes: -2,
 	})
-	for _, word := range []string{"300", "id", "epoch", "Log", "Heartbeat and ConfirmDelay", "Housekeeping", "TransferBytes", "MaxFrameBytes"} {
+	for _, word := range []string{"300", "InSync.ID", "InSync.Epoch", "Log", "Heartbeat and ConfirmDelay", "Housekeeping", "TransferBytes", "MaxFrameBytes"} {
 		assert.ErrorContains(t, err, word)
 	}
 	_, err = NewReceiver(ReceiverConfig{ID: -1, Group: string(make([]byte, 300)), Heartbeat: -1, Housekeeping: -2, Redial: -1, MaxFrameBytes: -2})
-	for _, word := range []string{"300", "id", "Dial", "Heartbeat and Redial", "Housekeeping", "MaxFrameBytes"} {
+	for _, word := range []string{"300", "ID", "Dial", "Heartbeat and Redial", "Housekeeping", "MaxFrameBytes"} {
 		assert.ErrorContains(t, err, word)
 	}
 }

@@ -2,39 +2,38 @@ package ha
 
 import "time"
 
-// SlavesStatus is how far a master's slaves are.
+// SlavesStatus is a master's snapshot of replication progress.
 type SlavesStatus struct {
 	Epoch     int64
-	End       int64    // of the log
-	Confirmed int64    // what every replica of the in-sync set has
-	Set       []Member // the stored in-sync set, by id
-	SetEpoch  int64    // its version
+	End       int64    // last position of the master's log
+	Confirmed int64    // position that every replica in the in-sync set has reached
+	Set       []Member // the stored in-sync set, sorted by id
+	SetEpoch  int64    // version of Set
 	Slaves    []SlaveStatus
 }
 
-// SlaveStatus is how far one slave is: one that is or was connected, or is in the in-sync
-// set.
-// Java: HAConnectionRuntimeInfo.
+// SlaveStatus is the progress of one slave that is or was connected, or is in the in-sync
+// set. Java: HAConnectionRuntimeInfo.
 type SlaveStatus struct {
 	ID, Incarnation int64
-	Addr            string // "" when it is not connected
+	Addr            string // "" if not connected
 	Connected       bool
-	Since           time.Time // of the connection, or of its end
-	Sent, Acked     int64     // positions
-	Lacks           int64     // the first position that it is not known to have
-	LagRecords      int64     // from there on
-	LagBytes        int64     // about
-	// Lag is for how long it has not had everything, at most: what MaxLag is compared
-	// with. 0: it has.
+	Since           time.Time // when it connected or disconnected
+	Sent, Acked     int64     // last positions sent and acknowledged
+	Lacks           int64     // first position that it is not known to have
+	LagRecords      int64     // records from Lacks to the end of the master's log
+	LagBytes        int64     // estimated size of those records
+	// Lag is an upper bound on the time since the slave last had the whole log, or 0 if it
+	// has it now. It is compared with [InSyncConfig.MaxLag].
 	Lag    time.Duration
-	InSync bool // a member of the stored set
+	InSync bool // it is in the stored in-sync set
 
 	SentRecords, SentBytes int64 // on this connection
-	// BytesPerSecond went to it in the last second or two.
+	// BytesPerSecond is the send rate over the last one or two seconds.
 	BytesPerSecond float64
 }
 
-// Status is how far the slaves are.
+// Status returns the progress of all slaves.
 func (s *Slaves) Status() SlavesStatus {
 	now := time.Now()
 	st := SlavesStatus{Epoch: s.cfg.InSync.Epoch}

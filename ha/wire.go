@@ -12,51 +12,50 @@ import (
 )
 
 const (
-	// readBytes is the buffer of a slave, and what it writes to its log at a time when
-	// more is there than one frame.
+	// readBytes is the size of a slave's read buffer. It also limits how many bytes of
+	// several frames go into one log write.
 	readBytes = 256 << 10
-	// ackReadBytes is the buffer of a master: anybody may connect, and hellos and acks
-	// are small.
+	// ackReadBytes is the size of a master's read buffer. It is small because untrusted
+	// clients may connect, and hellos and acks are small.
 	ackReadBytes = 4 << 10
-	// writeBytes is what is written to a connection at a time: each such piece has the
-	// housekeeping time to go.
+	// writeBytes is the size of one write to a connection. Each write has its own timeout.
 	writeBytes = 64 << 10
-	// keepBytes is how large a buffer may be that is kept after a large frame.
+	// keepBytes is the largest buffer that an idle connection keeps.
 	keepBytes = 1 << 20
-	// goodbyeTime is how long the other side may take to take in why a connection ends.
+	// goodbyeTime is how long the peer has to read a goodbye frame.
 	goodbyeTime = time.Second
 )
 
-// errIdle means that nothing came until the time asked for.
+// errIdle reports that no frame arrived before the caller's deadline.
 var errIdle = errors.New("idle")
 
-// wire is one end of a replication connection. One goroutine reads, one writes, and
-// any may stop them.
+// wire is one end of a replication connection. One goroutine reads, one writes, and any may
+// call stop.
 type wire struct {
 	conn    net.Conn
-	silence time.Duration // housekeeping
+	silence time.Duration // the Housekeeping timeout
 	limit   func(frameKind) int
-	why     atomic.Pointer[error] // it is to end; nil: not yet
+	why     atomic.Pointer[error] // the first error passed to stop, or nil
 	done    chan struct{}         // closed by stop
 
-	// What the reader has: bodies of frames lie in buf, unread is buf[r:w].
-	size  int // of buf to begin with
+	// Reader state. Frame bodies point into buf, and buf[r:w] is unread.
+	size  int // initial size of buf
 	buf   []byte
 	r, w  int
-	quiet time.Duration // that was waited in vain since the last byte
+	quiet time.Duration // time spent waiting since the last byte
 
-	// The writer's.
+	// Writer state.
 	lastWrite time.Time
-	torn      bool // a frame was begun and not ended
+	torn      bool // a frame is partly written
 }
 
-// newWire begins to use a connection, with a buffer of a size, whose frames may have up to
-// limit bytes, 0 where a kind is not due. Its end is the caller's: close.
+// newWire wraps conn with a read buffer of the given size. limit returns the largest body
+// for a kind of frame, or 0 if that kind is not expected. The caller must call close.
 func newWire(conn net.Conn, size int, silence time.Duration, limit func(frameKind) int) *wire {
 	return &wire{conn: conn, size: size, silence: silence, limit: limit, done: make(chan struct{}), lastWrite: time.Now()}
 }
 
-// stop makes whoever reads or writes return an error: the first one given to stop.
+// stop makes current and later reads and writes fail with the first error passed to it.
 func (w *wire) stop(why error) {
 	if w.why.CompareAndSwap(nil, &why) {
 		close(w.done)
@@ -64,8 +63,8 @@ func (w *wire) stop(why error) {
 	}
 }
 
-// endOf is what a connection is stopped for when ctx ends: a cause of its own is none that
-// the other side is told.
+// endOf returns the error to stop a connection with when ctx ends. The peer is notified of
+// ErrStopped, but not of a custom cause.
 func endOf(ctx context.Context) error {
 	if cause := context.Cause(ctx); !errors.Is(cause, ctx.Err()) {
 		return cause
@@ -73,7 +72,7 @@ func endOf(ctx context.Context) error {
 	return ErrStopped
 }
 
-// stopped is what it was stopped for; nil: it was not.
+// stopped returns the error passed to stop, or nil.
 func (w *wire) stopped() error {
 	if why := w.why.Load(); why != nil {
 		return *why
@@ -81,13 +80,12 @@ func (w *wire) stopped() error {
 	return nil
 }
 
-// peer is the address of the other side.
+// peer returns the remote address.
 func (w *wire) peer() string { return w.conn.RemoteAddr().String() }
 
-// next is the next frame: its body is valid until the call after that which finds no
-// whole frame in the buffer (see ready). Errors: errIdle when none came until the time given;
-// [ErrSilent] when no byte came for the housekeeping time; what it was
-// stopped for.
+// next returns the next frame. Its body stays valid until a later call finds no whole frame
+// in the buffer (see ready). It returns errIdle if no frame arrives before until,
+// [ErrSilent] if no byte arrives for the Housekeeping timeout, or the error passed to stop.
 func (w *wire) next(until time.Time) (frameKind, []byte, error) {
 	for {
 		kind, body, whole, err := w.take()
@@ -100,7 +98,7 @@ func (w *wire) next(until time.Time) (frameKind, []byte, error) {
 	}
 }
 
-// ready tells whether a whole frame of a kind is in the buffer.
+// ready reports whether a whole frame of the given kind is buffered.
 func (w *wire) ready(kind frameKind) bool {
 	if w.w-w.r < headerBytes {
 		return false
@@ -109,7 +107,7 @@ func (w *wire) ready(kind frameKind) bool {
 	return err == nil && k == kind && w.w-w.r >= headerBytes+size
 }
 
-// take takes a whole frame out of the buffer.
+// take removes the next frame from the buffer, if it is complete.
 func (w *wire) take() (kind frameKind, body []byte, whole bool, err error) {
 	frame := w.buf[w.r:w.w]
 	if len(frame) < headerBytes {
@@ -124,19 +122,19 @@ func (w *wire) take() (kind frameKind, body []byte, whole bool, err error) {
 	}
 	frame = frame[: headerBytes+size : headerBytes+size]
 	if !bodyIntact(frame) {
-		return 0, nil, false, fmt.Errorf("ha: from %s: %w: the checksum of a %v is wrong", w.peer(), ErrBadFrame, kind)
+		return 0, nil, false, fmt.Errorf("ha: from %s: %w: wrong checksum in %v frame", w.peer(), ErrBadFrame, kind)
 	}
 	w.r += len(frame)
 	return kind, frame[headerBytes:], true, nil
 }
 
-// fill reads once. The buffer grows only as far as it was filled: the size of a frame
-// is a claim.
+// fill reads once. The buffer grows only when it is full, because the size in a frame
+// header is untrusted.
 func (w *wire) fill(until time.Time) error {
 	switch free := len(w.buf) - w.w; {
 	case w.buf == nil:
 		w.buf = make([]byte, w.size)
-	case w.r > 0 && free < len(w.buf)/2: // what is unread is a part of one frame
+	case w.r > 0 && free < len(w.buf)/2: // the unread bytes are part of one frame
 		w.w = copy(w.buf, w.buf[w.r:w.w])
 		w.r = 0
 	case free == 0:
@@ -144,7 +142,8 @@ func (w *wire) fill(until time.Time) error {
 		copy(larger, w.buf)
 		w.buf = larger
 	}
-	// Only waiting counts as silence: what came meanwhile is still to be read.
+	// Only time spent in Read counts towards the timeout: data may have arrived while the
+	// caller was busy.
 	start := time.Now()
 	dead := start.Add(w.silence - w.quiet)
 	if until.IsZero() || dead.Before(until) {
@@ -153,7 +152,7 @@ func (w *wire) fill(until time.Time) error {
 	if err := w.conn.SetReadDeadline(until); err != nil {
 		return w.lost(err)
 	}
-	if err := w.stopped(); err != nil { // stop's deadline may be the one before
+	if err := w.stopped(); err != nil { // SetReadDeadline may have overwritten stop's deadline
 		return err
 	}
 	n, err := w.conn.Read(w.buf[w.w:])
@@ -169,7 +168,7 @@ func (w *wire) fill(until time.Time) error {
 	}
 	w.quiet += time.Since(start)
 	if w.quiet >= w.silence {
-		return fmt.Errorf("ha: nothing came from %s for %v: %w", w.peer(), w.silence, ErrSilent)
+		return fmt.Errorf("ha: received nothing from %s for %v: %w", w.peer(), w.silence, ErrSilent)
 	}
 	if w.r == w.w && len(w.buf) > keepBytes {
 		w.buf, w.r, w.w = nil, 0, 0
@@ -177,7 +176,8 @@ func (w *wire) fill(until time.Time) error {
 	return errIdle
 }
 
-// write writes frames. The other side takes each piece within a time, or is silent.
+// write writes frames in pieces. It returns [ErrSilent] if a piece takes longer than
+// patience.
 func (w *wire) write(b []byte, patience time.Duration) error {
 	for len(b) > 0 {
 		piece := b[:min(len(b), writeBytes)]
@@ -193,7 +193,7 @@ func (w *wire) write(b []byte, patience time.Duration) error {
 				return why
 			}
 			if errors.Is(err, os.ErrDeadlineExceeded) {
-				return fmt.Errorf("ha: %s takes nothing for %v: %w", w.peer(), patience, ErrSilent)
+				return fmt.Errorf("ha: %s has read nothing for %v: %w", w.peer(), patience, ErrSilent)
 			}
 			return w.lost(err)
 		}
@@ -207,10 +207,11 @@ func (w *wire) lost(err error) error {
 	return fmt.Errorf("ha: the connection to %s was lost: %w", w.peer(), err)
 }
 
-// close ends the connection. The other side is told why, unless it has said so itself,
-// or was lost, or would take it for the rest of a frame. Nobody reads or writes any more.
+// close closes the connection. It first sends the reason, unless the peer gave that reason,
+// the reason has no wire code, or a frame is partly written. The reader and writer must
+// have stopped.
 func (w *wire) close(why error) {
-	defer func() { _ = w.conn.Close() }() // it has ended, however it closes
+	defer func() { _ = w.conn.Close() }() // the connection is finished either way
 	var refused *RefusedError
 	if why == nil || w.torn || errors.As(why, &refused) || reasonOf(why) == reasonOther {
 		return
@@ -218,9 +219,9 @@ func (w *wire) close(why error) {
 	if w.conn.SetDeadline(time.Now().Add(goodbyeTime)) != nil {
 		return
 	}
-	// Meanwhile the rest is read: a peer that waits for that would not read what it is
-	// told, and closed with something unread, TCP resets. The other side closes when it
-	// has read it.
+	// Drain the connection meanwhile. A peer that is blocked in a write would not read the
+	// goodbye, and TCP resets a connection that is closed with unread data. The peer closes
+	// its end after reading the goodbye.
 	var rest sync.WaitGroup
 	rest.Go(func() {
 		b := make([]byte, 4<<10)
@@ -235,7 +236,7 @@ func (w *wire) close(why error) {
 		err = half.CloseWrite()
 	}
 	if err != nil {
-		_ = w.conn.Close() // ends the reading
+		_ = w.conn.Close() // stops the drain
 	}
 	rest.Wait()
 }
