@@ -6,19 +6,18 @@
 //		...
 //	}
 //
-// [Run] costs about a millisecond. When the test ends it verifies what every
-// test of a messaging system should: the stores are sound, also those of
-// brokers that were killed, closing went well, and nothing of the cluster is
-// left running. Tests may run in parallel, several clusters may run in one
-// test, and goroutines that the test itself or other libraries leak do not
-// matter.
+// [Run] takes about a millisecond. When the test ends, it checks that every broker's store
+// is consistent, that the cluster closes without error, and that the cluster has leaked no
+// goroutines. Tests may run in parallel, and one test may run several clusters.
+//
+// [Publish], [Messages], [WaitMessages], [WaitConsumed] and [DeadLetters] send and inspect
+// messages. [TestTransport] is a conformance suite for custom transports.
 //
 // # Real time and virtual time
 //
-// RocketMQ's intervals are long: 20 s between rebalances, 30 s between route
-// look-ups. Outside a testing/synctest bubble Run shortens them (see [Fast]).
-// In a bubble time costs nothing, so there it keeps RocketMQ's defaults, and a
-// test sees them exact to the nanosecond.
+// RocketMQ's intervals are long: 20 s between rebalances and 30 s between route lookups. In
+// real time, Run shortens them (see [Fast]). In a testing/synctest bubble waiting is free,
+// so Run keeps RocketMQ's defaults and a test can assert exact times.
 //
-// The package imports testing: it is for test files only.
+// The package imports testing, so use it only in test files.
 package mqtest

@@ -6,18 +6,23 @@ import (
 	"github.com/pocketmq/pocketmq"
 )
 
-// Fast returns the timings that Run uses in real time: what tests wait for
-// happens within a fraction of a second. Rebalance 200 ms and its retry 20 ms,
-// routes 100 ms, registration and heartbeats 300 ms, offsets 50 ms, repeated
-// pulls 100 ms, locks of orderly consumers 200 ms, their failed messages 20 ms,
-// delay levels, the scans for silent nodes, and the scan and immunity of
-// transactions at 1/100.
+// Fast returns the timings that [Run] uses in real time. They make most events happen
+// within a fraction of a second:
 //
-// What decides that somebody is dead keeps its default, because official
-// clients rely on it and a slow test machine is not a crash: brokers and
-// clients expire after 120 s, locks after 60 s, a pull is held for 15 s.
+//	BrokerRegister, ClientHeartbeat             300 ms
+//	Rebalance, LockRenew                        200 ms
+//	RouteRefresh, PullErrorDelay                100 ms
+//	OffsetPersist                               50 ms
+//	RouteRetry, RebalanceRetry, OrderlySuspend  20 ms
+//	BrokerScanDelay, BrokerScan, ClientScan     1/100 of the default
+//	TransactionScan, TransactionImmunity        1/100 of the default
+//	DelayLevels                                 1/100 of the default
 //
-// The result is the caller's. To change one timing and keep the rest:
+// Timeouts that detect failures keep their defaults, because official clients rely on them
+// and a slow test machine must not look like a crash. Brokers and clients expire after 120
+// s and locks after 60 s. A long poll lasts 15 s.
+//
+// The caller owns the result. To change one timing and keep the rest:
 //
 //	mqtest.Fast().With(pocketmq.Timings{ClientExpire: time.Second})
 func Fast() pocketmq.Timings {

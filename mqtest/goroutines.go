@@ -37,7 +37,7 @@ func goroutinesLeft(label string) []goroutines {
 	return left
 }
 
-// inBubble tells whether the calling goroutine is in a testing/synctest
+// inBubble reports whether the calling goroutine is in a testing/synctest
 // bubble. Only the header of its stack says so:
 // "goroutine 22 [running, synctest bubble 21]:".
 func inBubble() bool {
@@ -88,7 +88,7 @@ func labelled(profile, label string) []goroutines {
 	return out
 }
 
-// startedHere tells whether the outermost function of a goroutine is this
+// startedHere reports whether the outermost function of a goroutine is this
 // module's and not a test's. A goroutine that a handler started inherits the
 // label, but its outermost function is the user's.
 func startedHere(stack []string) bool {
@@ -104,7 +104,7 @@ func startedHere(stack []string) bool {
 	return false
 }
 
-// startsForOthers tells whether a function is one of a package that starts
+// startsForOthers reports whether a function is one of a package that starts
 // goroutines for its callers: what was started stands inside it.
 func startsForOthers(name string) bool {
 	for _, pkg := range []string{"sync.", "golang.org/x/sync/", "context.", "time.", "runtime.", "runtime/pprof."} {

@@ -35,8 +35,8 @@ func waitContext(t testing.TB) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, limit)
 }
 
-// Publish sends messages in order, as an application's peer would, and returns their
-// results. A failure ends the test.
+// Publish sends msgs in order through a temporary producer, and returns the results. An
+// error fails the test immediately.
 func Publish(t testing.TB, c *pocketmq.Cluster, msgs ...*pocketmq.Message) []*pocketmq.SendResult {
 	t.Helper()
 	ctx, cancel := waitContext(t)
@@ -61,10 +61,10 @@ func Publish(t testing.TB, c *pocketmq.Cluster, msgs ...*pocketmq.Message) []*po
 	return results
 }
 
-// Messages returns what a topic holds now, in the order in which each broker stored it.
-// It affects no consumer group. Scheduled messages and open transactions are not yet in
-// their topic. A topic that does not exist has no messages. A broker that cannot be read
-// ends the test.
+// Messages returns the messages now in a topic, in the order in which each broker stored
+// them. It affects no consumer group. Scheduled messages and open transactions are not yet
+// in their topic. A topic that does not exist has no messages. If a broker cannot be read,
+// Messages fails the test immediately.
 func Messages(t testing.TB, c *pocketmq.Cluster, topic string) []*pocketmq.MessageExt {
 	t.Helper()
 	ctx, cancel := waitContext(t)
@@ -78,9 +78,9 @@ func Messages(t testing.TB, c *pocketmq.Cluster, topic string) []*pocketmq.Messa
 	return r.sorted()
 }
 
-// WaitMessages waits until a topic holds at least n messages, and returns all of them like
-// [Messages]. After 45 s, or 6 h in a synctest bubble, it ends the test with the state of
-// the topic.
+// WaitMessages waits until a topic has at least n messages, and returns all of them like
+// [Messages]. After 45 s, or 6 h in a synctest bubble, it fails the test and prints the
+// state of the topic.
 func WaitMessages(t testing.TB, c *pocketmq.Cluster, topic string, n int) []*pocketmq.MessageExt {
 	t.Helper()
 	ctx, cancel := waitContext(t)
@@ -103,9 +103,9 @@ func WaitMessages(t testing.TB, c *pocketmq.Cluster, topic string, n int) []*poc
 	}
 }
 
-// WaitConsumed waits until a consumer group has finished every message, retries included;
-// see [pocketmq.Cluster.WaitConsumed]. After 45 s, or 6 h in a synctest bubble, it ends the
-// test with the group's members, their queues, its lag and its pending retries.
+// WaitConsumed waits until a consumer group has finished every message, including retries;
+// see [pocketmq.Cluster.WaitConsumed]. After 45 s, or 6 h in a synctest bubble, it fails
+// the test and prints the group's members, their queues, its lag and its pending retries.
 func WaitConsumed(t testing.TB, c *pocketmq.Cluster, group string) {
 	t.Helper()
 	ctx, cancel := waitContext(t)
@@ -116,8 +116,8 @@ func WaitConsumed(t testing.TB, c *pocketmq.Cluster, group string) {
 }
 
 // DeadLetters returns the dead letters of a consumer group, or nil if it has none. It does
-// not wait: call [WaitConsumed] first. Those of PocketMQ's push consumer have the handler's
-// last error in [pocketmq.MessageExt.LastError].
+// not wait, so call [WaitConsumed] first. Dead letters from PocketMQ's push consumer have
+// the handler's last error in [pocketmq.MessageExt.LastError].
 func DeadLetters(t testing.TB, c *pocketmq.Cluster, group string) []*pocketmq.MessageExt {
 	t.Helper()
 	if err := message.ValidateGroup(group); err != nil {
@@ -126,7 +126,8 @@ func DeadLetters(t testing.TB, c *pocketmq.Cluster, group string) []*pocketmq.Me
 	return Messages(t, c, message.DLQTopic(group))
 }
 
-// Scheduled returns the messages that wait for a delay, a timer or a retry, by due time.
+// Scheduled returns the messages that are waiting for a delay, a timer or a retry, sorted
+// by due time.
 func Scheduled(t testing.TB, c *pocketmq.Cluster) (list []pocketmq.ScheduledMessage) {
 	t.Helper()
 	ctx, cancel := waitContext(t)
@@ -140,7 +141,7 @@ func Scheduled(t testing.TB, c *pocketmq.Cluster) (list []pocketmq.ScheduledMess
 	return list
 }
 
-// FastForward is [pocketmq.Cluster.FastForward]. A failure ends the test.
+// FastForward calls [pocketmq.Cluster.FastForward]. An error fails the test immediately.
 func FastForward(t testing.TB, c *pocketmq.Cluster, d time.Duration) {
 	t.Helper()
 	ctx, cancel := waitContext(t)
@@ -208,7 +209,7 @@ func checkRoutes(c *pocketmq.Cluster) error {
 	}
 	for b := range c.Brokers() {
 		if !routed[b.Name()] {
-			return fmt.Errorf("broker group %s is down or cut off, and may hold messages: restart it or heal its links first", b.Name())
+			return fmt.Errorf("broker group %s is down or partitioned, and may hold messages: restart it or heal its links first", b.Name())
 		}
 	}
 	return nil

@@ -56,6 +56,6 @@ func TestHelpersExplainWhyTheyFail(t *testing.T) {
 
 		c.Links().Cut("broker-a", "*")
 		synctest.Wait()
-		assert.Contains(t, fatalOf(t, func(t testing.TB) { mqtest.Messages(t, c, "orders") }), "broker-a is down or cut off")
+		assert.Contains(t, fatalOf(t, func(t testing.TB) { mqtest.Messages(t, c, "orders") }), "broker-a is down or partitioned")
 	})
 }

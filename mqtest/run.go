@@ -14,33 +14,35 @@ import (
 	"github.com/pocketmq/pocketmq/store"
 )
 
-// clusterLabel is the pprof label that a cluster puts on its goroutines. It
-// takes over the value that it finds in StartCluster's ctx.
+// clusterLabel is the pprof label that a cluster puts on its goroutines. The cluster takes
+// its value from StartCluster's ctx.
 const clusterLabel = "pocketmq-cluster"
 
-// Run starts a cluster for t, which ends with it. A cluster that does not start
-// ends the test.
+// Run starts a cluster that is closed when the test ends. If the cluster does not start,
+// Run fails the test immediately.
 //
-// When the test and its other clean-ups have ended, Run
+// After the test and its later-registered cleanups have finished, Run does the following:
 //
-//   - verifies the store of every broker. One that was killed or closed is
-//     opened again for that, unless its folder is gone. A test that damages a
-//     store on purpose starts its cluster with pocketmq.StartCluster;
-//   - closes the cluster, if the test has not done so;
-//   - reports link rules and faults that name no node (Cluster.CheckFaults);
-//   - looks for goroutines of the cluster that still run. They are told by a
-//     pprof label and by having been started in this module, so neither other
-//     clusters nor goroutines of the test or of other libraries count.
+//   - It verifies each broker's store. It reopens the store of a killed or closed broker,
+//     unless its directory was deleted. A test that corrupts a store on purpose should use
+//     [pocketmq.StartCluster] instead.
+//   - It closes the cluster, if the test has not.
+//   - It reports link rules and faults that match no node (see
+//     [pocketmq.Cluster.CheckFaults]).
+//   - It reports goroutines that the cluster has leaked. It recognizes them by a pprof
+//     label and by their start in this module. Goroutines of other clusters, the test or
+//     other libraries do not count.
 //
-// Whatever goes wrong in there fails the test; so does an error of Close,
-// ErrHandlersRunning too. A failed test shows the last 1,000 lines of the
-// cluster's log, debug level included.
+// Any problem fails the test, including ErrHandlersRunning or another error from Close. A
+// failed test prints the last 1,000 lines of the cluster's log, at debug level. cfg.Logger,
+// if set, also gets the log.
 //
-// Without cfg.Timings it uses Fast(), in a testing/synctest bubble RocketMQ's
-// defaults. Timings that are partly set get RocketMQ's defaults too; see Fast to
-// change only one of its values. cfg.Logger, if set, gets the log as well. Run may be called several
-// times, by parallel tests, and by benchmarks; in a bubble, with the bubble's
-// own t.
+// If cfg.Timings is zero, Run uses [Fast], or RocketMQ's defaults in a testing/synctest
+// bubble. If it is partly set, the other fields get RocketMQ's defaults. See Fast for how
+// to change a single timing.
+//
+// Run may be called several times, from parallel tests and from benchmarks. In a bubble,
+// pass the bubble's own t.
 func Run(t testing.TB, cfg pocketmq.ClusterConfig) *pocketmq.Cluster {
 	t.Helper()
 	if reflect.ValueOf(cfg.Timings).IsZero() && !inBubble() {
@@ -51,8 +53,7 @@ func Run(t testing.TB, cfg pocketmq.ClusterConfig) *pocketmq.Cluster {
 	r := &run{cfg: cfg, log: log, label: rand.Text()}
 
 	var err error
-	// Around StartCluster, not only in its ctx: afterwards the test's own
-	// goroutine is without the label again.
+	// pprof.Do removes the label from the test's goroutine when StartCluster returns.
 	pprof.Do(t.Context(), pprof.Labels(clusterLabel, r.label), func(ctx context.Context) {
 		r.cluster, err = pocketmq.StartCluster(ctx, cfg)
 	})
@@ -79,10 +80,10 @@ type run struct {
 
 func (r *run) finish(t testing.TB) {
 	t.Helper()
-	ctx := context.WithoutCancel(t.Context()) // it has ended: this is a clean-up
+	ctx := context.WithoutCancel(t.Context()) // t.Context is cancelled before cleanups run
 	for b := range r.cluster.Brokers() {
 		if err := r.checkStore(ctx, b); err != nil {
-			t.Errorf("mqtest: store of broker %s, folder %s: %v", b.Name(), b.Dir(), err)
+			t.Errorf("mqtest: check the store of broker %s in directory %s: %v", b.Name(), b.Dir(), err)
 		}
 	}
 	if err := r.cluster.Close(); err != nil {
@@ -102,7 +103,7 @@ func (r *run) checkStore(ctx context.Context, b *pocketmq.Broker) error {
 		return err
 	}
 	if _, err := os.Stat(b.Dir()); errors.Is(err, os.ErrNotExist) {
-		return nil // a throwaway folder that the test's own Close removed
+		return nil // the test's own Close has removed an ephemeral directory
 	}
 	name := r.cfg.Name
 	if name == "" {
@@ -113,10 +114,10 @@ func (r *run) checkStore(ctx context.Context, b *pocketmq.Broker) error {
 		Retention: -1, MinFreeBytes: -1, // a check deletes nothing
 	})
 	if err != nil {
-		return fmt.Errorf("open after the broker's end: %w", err)
+		return fmt.Errorf("reopen after the broker stopped: %w", err)
 	}
-	// Kill, because the test has not asked for a clean shutdown: recovery may
-	// have something to do again when the folder is used once more.
+	// Kill rather than Close, so that the directory still needs recovery if the test uses
+	// it again.
 	return errors.Join(s.Check(ctx), s.Kill())
 }
 

@@ -7,32 +7,31 @@ import (
 	"github.com/pocketmq/pocketmq/mqtest/internal/conformance"
 )
 
-// TestTransport is the conformance suite of transports: whoever writes a
-// pocketmq.Transport runs it, and learns whether clusters work over it as they
-// do in memory and over TCP, with the same results and the same errors.
+// TestTransport runs the conformance suite for a custom [pocketmq.Transport]. It checks
+// that clusters give the same results and errors over that transport as in memory and over
+// TCP.
 //
 //	func TestMyTransport(t *testing.T) {
 //		mqtest.TestTransport(t, func(t *testing.T) pocketmq.Transport { return mine.New() })
 //	}
 //
-// make is called once for each case, with the case's t; what the transport holds
-// is given back by t.Cleanup. Cases run one after the other, in real time, each
-// as a subtest whose name states the rule that it tests: half of them talk to
-// servers of the suite, which shows what a transport does wrong, the others to
-// whole clusters. The suite waits for events, never for a time to pass, so that it
-// takes seconds. It needs a transport within one process, whose addresses are IP
-// literals with ports; 127.0.0.1 has to be one that can be listened on.
+// make is called once per case with that case's t, and should release resources with
+// t.Cleanup. The cases run sequentially in real time, as subtests whose names state the
+// rule that they check. About half use stub servers, which isolates faults in the
+// transport. The rest run whole clusters. The suite waits for events rather than for fixed
+// times, so it takes seconds.
 //
-// The suite uses only the commands that have a method in protocol.BrokerConn,
-// NameServerConn or Peer, so a transport passes without a Handle method.
+// The transport must work within one process, use IP literals with ports as addresses, and
+// be able to listen on 127.0.0.1. It needs no Handle method: the suite uses only the
+// commands that have a method in protocol.BrokerConn, NameServerConn or Peer.
 func TestTransport(t *testing.T, make func(t *testing.T) pocketmq.Transport) {
 	conformance.Test(t, conformance.Env{Run: Run, Fast: Fast}, make)
 }
 
-// TestTransportInBubble is TestTransport with each case in a testing/synctest
-// bubble of its own: with RocketMQ's timings, in virtual time. It is for
-// transports of which everything that waits is durably blocked, as it is in
-// memory and on a net.Pipe, but not on a socket. make is called in the bubble.
+// TestTransportInBubble is like [TestTransport], but runs each case in its own
+// testing/synctest bubble, in virtual time and with RocketMQ's timings. make is called
+// inside the bubble. Every wait in the transport must be durably blocking, as channels and
+// net.Pipe are and sockets are not.
 func TestTransportInBubble(t *testing.T, make func(t *testing.T) pocketmq.Transport) {
 	conformance.Test(t, conformance.Env{Run: Run, Fast: Fast, InBubble: true}, make)
 }

@@ -10,7 +10,7 @@ import (
 
 func adminCases() []transportCase {
 	return []transportCase{
-		{"topics are made, changed, listed and deleted", func(t *transportTest) {
+		{"topics are created, changed, listed and deleted", func(t *transportTest) {
 			c := t.twoGroups()
 			admin := c.Admin()
 			t.ok(admin.CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "New", ReadQueues: 3}), "create")
@@ -65,13 +65,13 @@ func adminCases() []transportCase {
 
 func groupCases() []transportCase {
 	return []transportCase{
-		{"a group's members, progress and locks are told alike", func(t *transportTest) {
+		{"a group's members, offsets and locks are reported correctly", func(t *transportTest) {
 			c := t.twoGroups()
 			var in inbox
 			co := t.consumer(c, pocketmq.ConsumerConfig{Group: "G", From: pocketmq.FromFirstOffset, Handler: in.handler("c")})
 			t.send(t.producer(c, pocketmq.ProducerConfig{}), 0, 20)
 			in.bodies(t, 0, 20)
-			t.group(c, "G", "all is committed", consumed("T", 20))
+			t.group(c, "G", "all offsets are committed", consumed("T", 20))
 			members, err := c.Admin().Members(t.Context(), "G")
 			t.ok(err, "members")
 			if len(members) != 1 || members[0].ClientID != co.ClientID() || members[0].Addr == "" {
@@ -101,12 +101,12 @@ func groupCases() []transportCase {
 			cfg := pocketmq.ConsumerConfig{Group: "G", From: pocketmq.FromFirstOffset, Handler: in.handler("c")}
 			co := t.consumer(c, cfg)
 			in.bodies(t, 0, 20)
-			t.group(c, "G", "all is committed", consumed("T", 20))
+			t.group(c, "G", "all offsets are committed", consumed("T", 20))
 			offsets, err := admin.ResetOffsets(t.Context(), "G", "T", time.Unix(0, 0))
 			t.ok(err, "reset of a running group")
 			t.equal("queues that were reset", 4, len(offsets))
 			in.until(t, "all messages once more", func(list []got) bool { return len(list) >= 40 })
-			t.group(c, "G", "all is committed again", consumed("T", 20))
+			t.group(c, "G", "all offsets are committed again", consumed("T", 20))
 			t.ok(co.Close(), "close")
 
 			t.ok(admin.CloneOffsets(t.Context(), "G", "H", "T"), "clone")
@@ -120,7 +120,7 @@ func groupCases() []transportCase {
 			cfg.Group, cfg.Handler = "H", in.handler("h")
 			t.consumer(c, cfg)
 			in.until(t, "two messages", func(list []got) bool { return len(list) >= 42 })
-			t.equal("what the other group gets", 2, len(in.of("h")))
+			t.equal("messages received by the other group", 2, len(in.of("h")))
 
 			t.ok(admin.CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "I"}), "create")
 			_, err = admin.ResetOffsets(t.Context(), "I", "T", time.Unix(0, 0))
@@ -128,9 +128,9 @@ func groupCases() []transportCase {
 			t.ok(admin.SkipBacklog(t.Context(), "I", "T"), "skip")
 			cfg.Group, cfg.Handler = "I", in.handler("i")
 			t.consumer(c, cfg)
-			t.group(c, "I", "the member has all", shared(1, 4))
+			t.group(c, "I", "the member has all queues", shared(1, 4))
 			t.send(t.producer(c, pocketmq.ProducerConfig{}), 20, 24)
-			in.until(t, "what is new", func(list []got) bool {
+			in.until(t, "the new message", func(list []got) bool {
 				n := 0
 				for _, g := range list {
 					if g.who == "i" {
@@ -141,7 +141,7 @@ func groupCases() []transportCase {
 			})
 			t.onceEach(in.of("i"), 20, 24)
 		}},
-		{"settings of groups count for their members", func(t *transportTest) {
+		{"a group's settings apply to its members", func(t *transportTest) {
 			c := t.cluster(pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 			t.ok(c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "G", ConsumeDisabled: true}), "a group that may not consume")
 			co, err := c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "G"})

@@ -15,7 +15,7 @@ import (
 
 func callCases() []transportCase {
 	return []transportCase{
-		{"an error has the code, the remark and the server of who refused", func(t *transportTest) {
+		{"an error response has the code, remark and server address", func(t *transportTest) {
 			w := t.stubWorld()
 			refusal := &pocketmq.Error{Code: protocol.NoPermission, Remark: "no: größe\nand \"more\"", Broker: "broker-a"}
 			for what, given := range map[string]error{"as it is": refusal, "wrapped": fmt.Errorf("more: %w", refusal)} {
@@ -24,11 +24,11 @@ func callCases() []transportCase {
 				t.refused(what, refusal, err)
 				t.is(err, what, pocketmq.ErrNoPermission)
 				if r != nil {
-					t.Errorf("%s: a refused request has a response, %+v", what, r)
+					t.Errorf("%s: a refused request returned the response %+v, want none", what, r)
 				}
 			}
 		}},
-		{"any other error of a server is a system error with its text", func(t *transportTest) {
+		{"any other server error becomes a system error with the same message", func(t *transportTest) {
 			w := t.stubWorld()
 			for _, given := range []error{errors.New("broken"), pocketmq.ErrNoRoute, context.DeadlineExceeded} {
 				w.serve = func(context.Context, *stubSession, string, any) (any, error) { return nil, given }
@@ -37,10 +37,10 @@ func callCases() []transportCase {
 				if !errors.As(err, &e) || e.Code != protocol.SystemError || e.Remark != given.Error() || e.Broker == "" {
 					t.Errorf("%q became %#v", given, err)
 				}
-				t.not(err, "an error of the server's own", pocketmq.ErrNoRoute, context.DeadlineExceeded, pocketmq.ErrUnknownOutcome)
+				t.not(err, "an internal server error", pocketmq.ErrNoRoute, context.DeadlineExceeded, pocketmq.ErrUnknownOutcome)
 			}
 		}},
-		{"a message that was stored, but not as asked, comes beside its error", func(t *transportTest) {
+		{"a send that is stored with a warning returns both a response and an error", func(t *transportTest) {
 			w := t.stubWorld()
 			stored := &protocol.SendMessageResponse{MsgID: "id", QueueID: 1, QueueOffset: 2}
 			for code, sentinel := range map[protocol.Code]error{
@@ -54,7 +54,7 @@ func callCases() []transportCase {
 				t.equal("the response", stored, r)
 			}
 		}},
-		{"a deadline ends the call with an unknown outcome, and what serves it", func(t *transportTest) {
+		{"a deadline fails the call with an unknown outcome and cancels the handler", func(t *transportTest) {
 			w := t.stubWorld()
 			begun, ended := w.hold("PullMessage")
 			ctx, cancel := t.within(300 * time.Millisecond)
@@ -62,10 +62,10 @@ func callCases() []transportCase {
 			_, err := pull(ctx, w.conn)
 			t.unknownOutcome(err, "after the deadline", context.DeadlineExceeded)
 			await(t, begun, "the request at the server")
-			t.is(await(t, ended, "the end of the handler's ctx"), "the handler's ctx", context.DeadlineExceeded)
+			t.is(await(t, ended, "cancellation of the handler's ctx"), "the handler's ctx", context.DeadlineExceeded)
 			w.ping(w.conn) // the connection is none the worse for it
 		}},
-		{"a cancelled call has an unknown outcome, and what serves it ends", func(t *transportTest) {
+		{"a cancelled call has an unknown outcome and cancels the handler", func(t *transportTest) {
 			w := t.stubWorld()
 			begun, ended := w.hold("PullMessage", "SendMessage", "GetMaxOffset", "UpdateConsumerOffset")
 			calls := []func(context.Context) error{
@@ -89,12 +89,12 @@ func callCases() []transportCase {
 				called := beside(func() (struct{}, error) { return struct{}{}, call(ctx) })
 				await(t, begun, "the request at the server")
 				cancel()
-				t.unknownOutcome(await(t, called, "the end of the call").err, "after the cancel", context.Canceled)
-				t.is(await(t, ended, "the end of the handler's ctx"), "the handler's ctx", context.Canceled)
+				t.unknownOutcome(await(t, called, "return of the call").err, "after the cancel", context.Canceled)
+				t.is(await(t, ended, "cancellation of the handler's ctx"), "the handler's ctx", context.Canceled)
 			}
 			w.ping(w.conn)
 		}},
-		{"a cancelled call ends nothing else", func(t *transportTest) {
+		{"a cancelled call affects no other call", func(t *transportTest) {
 			w := t.stubWorld()
 			begun, ended := w.hold("PullMessage")
 			const calls = 20
@@ -112,20 +112,20 @@ func callCases() []transportCase {
 			await(t, begun, "a pull of another client at the server")
 			for i := 0; i < calls; i += 2 {
 				cancels[i]()
-				t.unknownOutcome(await(t, pulls[i], "the end of a call").err, "after the cancel", context.Canceled)
-				await(t, ended, "the end of its handler's ctx")
+				t.unknownOutcome(await(t, pulls[i], "return of a call").err, "after the cancel", context.Canceled)
+				await(t, ended, "cancellation of its handler's ctx")
 				w.ping(w.conn)
 			}
 			if n := len(ended); n > 0 {
-				t.Errorf("%d handlers ended without a cancel", n)
+				t.Errorf("%d handlers were cancelled although their calls were not", n)
 			}
 			t.ok(w.conn.Close(), "close")
 			for i := 1; i < calls; i += 2 {
-				t.unknownOutcome(await(t, pulls[i], "the end of a call").err, "after the close")
-				await(t, ended, "the end of its handler's ctx")
+				t.unknownOutcome(await(t, pulls[i], "return of a call").err, "after the close")
+				await(t, ended, "cancellation of its handler's ctx")
 			}
 			t.ok(other.Close(), "close")
-			await(t, kept, "the end of the other client's call")
+			await(t, kept, "return of the other client's call")
 		}},
 		{"a call whose ctx has ended is not sent", func(t *transportTest) {
 			w := t.stubWorld()
@@ -137,7 +137,7 @@ func callCases() []transportCase {
 			t.notSent(err, "cancelled, oneway", context.Canceled)
 			t.equal("methods served", []string{"GetMinOffset"}, w.ping(w.conn).methods())
 		}},
-		{"an answer that is late for its caller does not reach the next one", func(t *transportTest) {
+		{"a late response is not delivered to the next call", func(t *transportTest) {
 			w := t.stubWorld()
 			release := make(chan struct{})
 			w.serve = func(_ context.Context, _ *stubSession, method string, q any) (any, error) {
@@ -159,11 +159,11 @@ func callCases() []transportCase {
 			for i := range 100 {
 				r, err := w.conn.GetMaxOffset(t.Context(), &protocol.GetMaxOffsetRequest{Topic: "T", QueueID: i + 1})
 				t.ok(err, "a later call")
-				t.equal("its answer", int64(i+1), r.Offset)
+				t.equal("its response", int64(i+1), r.Offset)
 			}
-			await(t, late, "the end of the late call") // an answer beside a deadline that has just passed may count
+			await(t, late, "return of the late call") // an answer beside a deadline that has just passed may count
 		}},
-		{"calls on one connection run side by side", func(t *transportTest) {
+		{"calls on one connection run concurrently", func(t *transportTest) {
 			w := t.stubWorld()
 			held, release := make(chan struct{}, 64), make(chan struct{})
 			w.serve = func(ctx context.Context, _ *stubSession, method string, q any) (any, error) {
@@ -203,7 +203,7 @@ func callCases() []transportCase {
 			close(release)
 			pulled()
 		}},
-		{"bodies of megabytes arrive whole, both ways", func(t *transportTest) {
+		{"bodies of several megabytes arrive intact in both directions", func(t *transportTest) {
 			w := t.stubWorld()
 			body := bytes.Repeat([]byte("0123456789abcdef"), 4<<20/16)
 			records := make([][]byte, 8)
@@ -222,12 +222,12 @@ func callCases() []transportCase {
 				_, err := w.conn.SendMessage(t.Context(), &protocol.SendMessageRequest{ProducerGroup: "P", Topic: "T", BornTime: time.UnixMilli(1), Properties: strings.Repeat("p", 32767), Body: body})
 				t.ok(err, "send")
 				if !bytes.Equal(body, got) {
-					t.Fatalf("a body of %d bytes arrived with %d, or others", len(body), len(got))
+					t.Fatalf("sent a body of %d bytes, received %d bytes that differ", len(body), len(got))
 				}
 				r, err := pull(t.Context(), w.conn)
 				t.ok(err, "pull")
 				if len(r.Records) != len(records) || !bytes.Equal(bytes.Join(records, nil), bytes.Join(r.Records, nil)) {
-					t.Fatalf("%d records of 1 MiB arrived as %d, or others", len(records), len(r.Records))
+					t.Fatalf("sent %d records of 1 MiB, received %d records that differ", len(records), len(r.Records))
 				}
 			}
 		}},
@@ -236,7 +236,7 @@ func callCases() []transportCase {
 
 func onewayCases() []transportCase {
 	return []transportCase{
-		{"a oneway request has no answer, not even an error", func(t *transportTest) {
+		{"a oneway request returns neither a response nor the server's error", func(t *transportTest) {
 			w := t.stubWorld()
 			served := make(chan any, 3)
 			w.serve = func(_ context.Context, _ *stubSession, _ string, q any) (any, error) {
@@ -246,24 +246,24 @@ func onewayCases() []transportCase {
 			send := &protocol.SendMessageRequest{ProducerGroup: "P", Topic: "T", BornTime: time.UnixMilli(1), Body: []byte("x"), Oneway: true}
 			s, err := w.conn.SendMessage(t.Context(), send)
 			t.ok(err, "send")
-			t.equal("what is served", any(send), await(t, served, "the send"))
+			t.equal("the request at the server", any(send), await(t, served, "the send"))
 			commit := &protocol.UpdateConsumerOffsetRequest{Group: "G", Topic: "T", Offset: 7, Oneway: true}
 			u, err := w.conn.UpdateConsumerOffset(t.Context(), commit)
 			t.ok(err, "commit")
-			t.equal("what is served", any(commit), await(t, served, "the commit"))
+			t.equal("the request at the server", any(commit), await(t, served, "the commit"))
 			unlock := &protocol.UnlockQueuesRequest{Group: "G", ClientID: "id", Queues: []pocketmq.MessageQueue{{Topic: "T", BrokerName: "broker-a"}}, Oneway: true}
 			l, err := w.conn.UnlockQueues(t.Context(), unlock)
 			t.ok(err, "unlock")
-			t.equal("what is served", any(unlock), await(t, served, "the unlock"))
+			t.equal("the request at the server", any(unlock), await(t, served, "the unlock"))
 			notice := &protocol.NotifyMinBrokerIDRequest{BrokerName: "broker-a", MinBrokerID: 1, MinBrokerAddr: "127.0.0.1:1", OfflineAddr: "127.0.0.1:2", HAAddr: "127.0.0.1:3", Oneway: true}
 			n, err := w.conn.NotifyMinBrokerID(t.Context(), notice)
 			t.ok(err, "notice")
-			t.equal("what is served", any(notice), await(t, served, "the notice"))
+			t.equal("the request at the server", any(notice), await(t, served, "the notification"))
 			if s != nil || u != nil || l != nil || n != nil {
-				t.Errorf("there are responses: %v, %v, %v, %v", s, u, l, n)
+				t.Errorf("oneway requests returned responses: %v, %v, %v, %v; want none", s, u, l, n)
 			}
 		}},
-		{"oneway requests are served in their order, and what comes after them later", func(t *transportTest) {
+		{"oneway requests are served in order, and before later calls", func(t *transportTest) {
 			w := t.stubWorld()
 			var last int64
 			w.serve = func(_ context.Context, _ *stubSession, _ string, q any) (any, error) {
@@ -284,11 +284,11 @@ func onewayCases() []transportCase {
 				if i%10 == 0 {
 					r, err := w.conn.GetMaxOffset(t.Context(), &protocol.GetMaxOffsetRequest{Topic: "T"})
 					t.ok(err, "a call")
-					t.equal("commits served before a call that was made after them", i+1, r.Offset)
+					t.equal("commits served before a later call", i+1, r.Offset)
 				}
 			}
 		}},
-		{"the memory of a request is its caller's again once the call has returned", func(t *transportTest) {
+		{"the caller may reuse a request's memory after the call returns", func(t *transportTest) {
 			w := t.stubWorld()
 			served := make(chan string, 100)
 			w.serve = func(_ context.Context, _ *stubSession, _ string, q any) (any, error) {
@@ -306,7 +306,7 @@ func onewayCases() []transportCase {
 				t.equal("a body", fmt.Sprintf("%03d", i), await(t, served, "a send"))
 			}
 		}},
-		{"what a client sends oneway before it closes is served", func(t *transportTest) {
+		{"oneway requests sent before Close are served", func(t *transportTest) {
 			w := t.stubWorld()
 			s := w.ping(w.conn)
 			for range 200 {

@@ -62,7 +62,7 @@ func (t *transportTest) group(c *pocketmq.Cluster, group, what string, pred func
 	t.ok(c.WaitGroup(ctx, group, pred), what)
 }
 
-// shared tells whether n members have all of some queues, each one owner.
+// shared reports whether n members have all of some queues, each one owner.
 func shared(members, queues int) func(pocketmq.GroupStatus) bool {
 	return func(st pocketmq.GroupStatus) bool {
 		owned := make(map[pocketmq.MessageQueue]int)
@@ -96,7 +96,7 @@ func (t *transportTest) settled(queues int, members ...*pocketmq.Consumer) {
 	})
 }
 
-// consumed tells whether a group has committed all that there is of a topic.
+// consumed reports whether a group has committed all that there is of a topic.
 func consumed(topic string, most int64) func(pocketmq.GroupStatus) bool {
 	return func(st pocketmq.GroupStatus) bool {
 		sum := int64(0)
@@ -176,7 +176,7 @@ func (b *inbox) until(t *transportTest, what string, pred func([]got) bool) []go
 		select {
 		case <-changed:
 		case <-timer.C:
-			t.Fatalf("%s: not within %v; %d messages came", what, t.patience(), len(list))
+			t.Fatalf("%s: timed out after %v with %d messages received", what, t.patience(), len(list))
 		}
 	}
 }
@@ -205,16 +205,16 @@ func (t *transportTest) onceEach(counts map[string]int, from, to int) {
 	for i := from; i < to; i++ {
 		want[fmt.Sprint(i)] = 1
 	}
-	t.equal("how often each message came", want, counts)
+	t.equal("deliveries per message", want, counts)
 }
 
 func startCases() []transportCase {
 	return []transportCase{
-		{"a cluster starts, and everybody can be dialled", func(t *transportTest) {
+		{"a cluster starts and every node can be dialled", func(t *transportTest) {
 			c := t.twoGroups()
 			for _, addr := range c.NameServerAddrs() {
 				if _, err := netip.ParseAddrPort(addr); err != nil {
-					t.Errorf("name server at %q", addr)
+					t.Errorf("name server address %q is not an IP literal with a port", addr)
 				}
 			}
 			for i := range 2 {
@@ -251,11 +251,11 @@ func startCases() []transportCase {
 			}
 			live := names.Status().Brokers
 			if len(live) != 1 || live[0].Addr != b.Addr() {
-				t.Errorf("registered is %+v, the address is %s", live, b.Addr())
+				t.Errorf("registered brokers are %+v, want one at %s", live, b.Addr())
 			}
 			t.ok(errors.Join(b.Close(), names.Close()), "close")
 		}},
-		{"two clients of a group with one name are one too many", func(t *transportTest) {
+		{"a second client with the same name in a group is refused", func(t *transportTest) {
 			c := t.cluster(pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 			var in inbox
 			cfg := pocketmq.ConsumerConfig{Group: "G", InstanceName: "one", Subscriptions: map[string]pocketmq.Filter{"T": {}}, Handler: in.handler("c")}
@@ -265,7 +265,7 @@ func startCases() []transportCase {
 			t.ok(first.Close(), "close")
 			t.consumer(c, cfg)
 		}},
-		{"a cluster closes at once, whatever is held", func(t *transportTest) {
+		{"a cluster closes promptly with long polls in flight", func(t *transportTest) {
 			c := t.twoGroups()
 			var in inbox
 			for i := range 4 {
@@ -275,13 +275,13 @@ func startCases() []transportCase {
 				t.group(c, fmt.Sprintf("G%d", i), "the consumer pulls", shared(1, 4))
 			}
 			closed := beside(func() (time.Duration, error) { start := time.Now(); err := c.Close(); return time.Since(start), err })
-			r := await(t, closed, "the end of Close")
+			r := await(t, closed, "return of Close")
 			t.ok(r.err, "close")
 			if r.v > 5*time.Second {
 				t.Errorf("Close took %v", r.v)
 			}
 		}},
-		{"a cluster on a folder is there again", func(t *transportTest) {
+		{"a cluster restarts from its directory", func(t *transportTest) {
 			cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 2}}
 			c := t.cluster(cfg)
 			addr, names := c.Broker("broker-a", 0).Addr(), c.NameServerAddrs()

@@ -21,7 +21,7 @@ func consumeCases() []transportCase {
 			cfg.Handler = in.handler("second")
 			second := t.consumer(c, cfg)
 			t.settled(4, first, second)
-			t.group(c, "G", "two members share", shared(2, 4))
+			t.group(c, "G", "two members share the queues", shared(2, 4))
 			p := t.producer(c, pocketmq.ProducerConfig{})
 			t.send(p, 0, 40)
 			in.bodies(t, 0, 40)
@@ -30,12 +30,12 @@ func consumeCases() []transportCase {
 				t.Errorf("of 40 messages in 4 queues the members got %d and %d", a, b)
 			}
 			t.ok(second.Close(), "close of a member")
-			t.group(c, "G", "one member has all", shared(1, 4))
+			t.group(c, "G", "one member has all queues", shared(1, 4))
 			t.send(p, 40, 60)
 			in.bodies(t, 40, 60)
 			t.equal("members", 20, len(in.of("second")))
 		}},
-		{"a filter lets through what it names", func(t *transportTest) {
+		{"a filter delivers only matching messages", func(t *transportTest) {
 			c := t.cluster(pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 			var in inbox
 			t.consumer(c, pocketmq.ConsumerConfig{Group: "G", From: pocketmq.FromFirstOffset, Handler: in.handler("c"), Subscriptions: map[string]pocketmq.Filter{"T": pocketmq.Tags("AaAa", "B")}})
@@ -44,8 +44,8 @@ func consumeCases() []transportCase {
 				_, err := p.Send(t.Context(), &pocketmq.Message{Topic: "T", Tag: tag, Body: fmt.Append(nil, i)})
 				t.ok(err, "send")
 			}
-			t.group(c, "G", "all are passed", consumed("T", 6))
-			t.equal("what came", map[string]int{"0": 1, "2": 1, "5": 1}, in.of(""))
+			t.group(c, "G", "the consumer offset passes all messages", consumed("T", 6))
+			t.equal("the messages received", map[string]int{"0": 1, "2": 1, "5": 1}, in.of(""))
 		}},
 		{"every member of a broadcasting group gets every message", func(t *transportTest) {
 			c := t.twoGroups()
@@ -116,7 +116,7 @@ func consumeCases() []transportCase {
 func failureCases() []transportCase {
 	fails := errors.New("the handler fails")
 	return []transportCase{
-		{"a failed message comes again after growing delays and is a dead letter in the end", func(t *transportTest) {
+		{"a failed message is redelivered after growing delays, then becomes a dead letter", func(t *transportTest) {
 			c := t.twoGroups()
 			var in inbox
 			co := t.consumer(c, pocketmq.ConsumerConfig{Group: "G", From: pocketmq.FromFirstOffset, MaxReconsume: 2, Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
@@ -137,7 +137,7 @@ func failureCases() []transportCase {
 				if string(g.msg.Body) != "bad" {
 					continue
 				}
-				t.equal("attempts before", attempt, g.msg.ReconsumeTimes)
+				t.equal("earlier attempts", attempt, g.msg.ReconsumeTimes)
 				t.equal("the topic", "T", g.msg.Topic)
 				t.equal("the id", r.MsgID, g.msg.MsgID)
 				t.equal("the properties", map[string]string{"p": "v"}, g.msg.Properties)
@@ -150,10 +150,10 @@ func failureCases() []transportCase {
 			in.until(t, "the dead letter", func(list []got) bool { return len(list) >= 5 })
 			t.equal("dead letters", map[string]int{"bad": 1}, in.of("undertaker"))
 			t.equal("attempts", map[string]int{"bad": 3, "good": 1}, in.of("c"))
-			t.poll("what was sent back", func() bool { return co.Status().SentBack == 3 }) // the letter may be consumed before its sender has the answer
+			t.poll("messages sent back", func() bool { return co.Status().SentBack == 3 }) // the letter may be consumed before its sender has the answer
 			t.ok(letters.Close(), "close")
 		}},
-		{"a handler says when, or that it is of no use", func(t *transportTest) {
+		{"a handler can set the retry delay or skip the retries", func(t *transportTest) {
 			c := t.cluster(pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 			var in inbox
 			t.consumer(c, pocketmq.ConsumerConfig{Group: "G", From: pocketmq.FromFirstOffset, Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
@@ -171,7 +171,7 @@ func failureCases() []transportCase {
 				_, err := p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte(body)})
 				t.ok(err, "send")
 			}
-			in.until(t, "what comes again", func(list []got) bool { return len(list) >= 3 })
+			in.until(t, "the redelivered message", func(list []got) bool { return len(list) >= 3 })
 			t.equal("attempts", map[string]int{"dead": 1, "later": 2}, in.of(""))
 			t.consumer(c, pocketmq.ConsumerConfig{Group: "undertaker", From: pocketmq.FromFirstOffset, Subscriptions: map[string]pocketmq.Filter{"%DLQ%G": {}}, Handler: in.handler("undertaker")})
 			in.until(t, "the dead letter", func(list []got) bool { return len(list) >= 4 })
@@ -182,7 +182,7 @@ func failureCases() []transportCase {
 
 func pollCases() []transportCase {
 	return []transportCase{
-		{"a pull consumer polls, seeks, commits and goes on where it was", func(t *transportTest) {
+		{"a pull consumer polls, seeks, commits and resumes", func(t *transportTest) {
 			c := t.cluster(pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 			t.send(t.producer(c, pocketmq.ProducerConfig{}), 0, 20)
 			q := pocketmq.MessageQueue{Topic: "T", BrokerName: "broker-a"}
@@ -217,7 +217,7 @@ func pollCases() []transportCase {
 			ended, cancel := context.WithCancel(t.Context())
 			polled := beside(func() ([]*pocketmq.MessageExt, error) { return co.Poll(ended) })
 			cancel()
-			t.is(await(t, polled, "the end of Poll").err, "a Poll of nothing", context.Canceled)
+			t.is(await(t, polled, "return of Poll").err, "a Poll without messages", context.Canceled)
 			t.ok(co.Close(), "close")
 			co = start()
 			poll(co, 10, 10)
@@ -229,7 +229,7 @@ func pollCases() []transportCase {
 				t.equal("the bounds", []int64{0, 20}, []int64{r.MinOffset, r.MaxOffset})
 			}
 		}},
-		{"a pull that nobody waits for any more is not held any longer", func(t *transportTest) {
+		{"the broker drops a cancelled long poll", func(t *transportTest) {
 			timings := t.env.Fast()
 			timings.PullSuspend, timings.PullExpire = time.Hour, 2*time.Hour
 			c := t.cluster(pocketmq.ClusterConfig{Topics: map[string]int{"T": 4, "U": 2}, Timings: timings})
@@ -238,11 +238,11 @@ func pollCases() []transportCase {
 			held := func(n int) func() bool {
 				return func() bool { return c.Broker("broker-a", 0).Status().HeldPulls == n }
 			}
-			t.poll("a pull of each queue, and of that of the retry topic", held(7))
+			t.poll("a long poll on each queue, including the retry queue", held(7))
 			t.ok(co.Unsubscribe(t.Context(), "T"), "unsubscribe")
 			t.poll("pulls of the other queues only", held(3))
 		}},
-		{"a held pull is answered by the next message", func(t *transportTest) {
+		{"a long poll returns with the next message", func(t *transportTest) {
 			c := t.cluster(pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 			p := t.producer(c, pocketmq.ProducerConfig{})
 			var in inbox

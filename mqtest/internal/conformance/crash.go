@@ -9,7 +9,7 @@ import (
 
 func crashCases() []transportCase {
 	return []transportCase{
-		{"a broker that is killed is noticed at once, and comes back at its address", func(t *transportTest) {
+		{"a killed broker is detected immediately and restarts at the same address", func(t *transportTest) {
 			c := t.cluster(pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
 			p := t.producer(c, pocketmq.ProducerConfig{})
 			var in inbox
@@ -22,7 +22,7 @@ func crashCases() []transportCase {
 				t.gone(c, "broker-a")
 				begin := time.Now()
 				_, err := p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("nobody")})
-				t.is(err, "a send to nobody")
+				t.is(err, "a send while the broker is down")
 				if d := time.Since(begin); d > 10*time.Second {
 					t.Errorf("the send took %v", d)
 				}
@@ -33,7 +33,7 @@ func crashCases() []transportCase {
 				in.bodies(t, from, from+10)
 			}
 		}},
-		{"with another broker there nothing fails while one is down", func(t *transportTest) {
+		{"sends succeed while one of two brokers is down", func(t *transportTest) {
 			c := t.twoGroups()
 			p := t.producer(c, pocketmq.ProducerConfig{})
 			var in inbox
@@ -45,7 +45,7 @@ func crashCases() []transportCase {
 			t.send(p, 40, 50)
 			in.bodies(t, 0, 50)
 		}},
-		{"a name server that is killed is missed by nobody, and comes back at its address", func(t *transportTest) {
+		{"a killed name server causes no errors and restarts at the same address", func(t *transportTest) {
 			c := t.twoGroups()
 			addrs := c.NameServerAddrs()
 			p := t.producer(c, pocketmq.ProducerConfig{})
@@ -59,7 +59,7 @@ func crashCases() []transportCase {
 				t.registered(c, i, 2)
 			}
 		}},
-		{"a member that dies is gone at once, and what it held goes to the others", func(t *transportTest) {
+		{"a killed consumer is removed immediately and its queues are reassigned", func(t *transportTest) {
 			c := t.cluster(pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}})
 			var in inbox
 			cfg := pocketmq.ConsumerConfig{Group: "G", From: pocketmq.FromFirstOffset}
@@ -67,10 +67,10 @@ func crashCases() []transportCase {
 			stays := t.consumer(c, cfg)
 			cfg.Handler = in.handler("goes")
 			goes := t.consumer(c, cfg)
-			t.group(c, "G", "two members share", shared(2, 4))
+			t.group(c, "G", "two members share the queues", shared(2, 4))
 			t.ok(goes.Close(), "close")
 			t.settled(4, stays)
-			t.group(c, "G", "one member has all", shared(1, 4))
+			t.group(c, "G", "one member has all queues", shared(1, 4))
 			t.send(t.producer(c, pocketmq.ProducerConfig{}), 0, 8)
 			in.bodies(t, 0, 8)
 			t.onceEach(in.of("stays"), 0, 8)
@@ -115,7 +115,7 @@ func (t *transportTest) poll(what string, done func() bool) {
 	const pause = 5 * time.Millisecond
 	for end := time.Now().Add(t.patience()); !done(); {
 		if time.Now().After(end) {
-			t.Fatalf("%s: not within %v", what, t.patience())
+			t.Fatalf("%s: timed out after %v", what, t.patience())
 		}
 		timer := time.NewTimer(pause)
 		<-timer.C

@@ -10,7 +10,7 @@ import (
 
 func dialCases() []transportCase {
 	return []transportCase{
-		{"a dial to where nobody listens is refused", func(t *transportTest) {
+		{"a dial to an address without a listener is refused", func(t *transportTest) {
 			l, err := t.ListenBroker(t.Context(), protocol.Listen{Node: "broker-a/0"}, stubBroker{newStub()})
 			t.ok(err, "listen")
 			t.ok(l.Close(), "close")
@@ -26,7 +26,7 @@ func dialCases() []transportCase {
 				t.Errorf("the refusals took %v", d)
 			}
 		}},
-		{"a dial whose ctx has ended is not made", func(t *transportTest) {
+		{"a dial fails if its ctx has ended", func(t *transportTest) {
 			w := t.stubWorld()
 			ended, cancel := context.WithCancel(t.Context())
 			cancel()
@@ -35,15 +35,15 @@ func dialCases() []transportCase {
 			late, cancel := context.WithDeadline(t.Context(), time.Now().Add(-time.Second))
 			defer cancel()
 			_, err = t.DialNameServer(late, protocol.Dial{Node: "other", Addr: w.listener.Addr()})
-			t.notSent(err, "too late", context.DeadlineExceeded)
+			t.notSent(err, "after the deadline", context.DeadlineExceeded)
 		}},
-		{"an address that is none is refused by name", func(t *transportTest) {
+		{"a dial to an invalid address is refused", func(t *transportTest) {
 			_, err := t.DialBroker(t.Context(), protocol.Dial{Node: "client", Addr: "nowhere"})
 			t.is(err, "dial of a broker", pocketmq.ErrUnreachable, pocketmq.ErrInvalidConfig)
 			_, err = t.DialNameServer(t.Context(), protocol.Dial{Node: "client", Addr: ""})
 			t.is(err, "dial of a name server", pocketmq.ErrUnreachable, pocketmq.ErrInvalidConfig)
 		}},
-		{"a broker is no name server", func(t *transportTest) {
+		{"a name server request to a broker fails", func(t *transportTest) {
 			w := t.stubWorld()
 			conn, err := t.DialNameServer(t.Context(), protocol.Dial{Node: "client", Addr: w.listener.Addr()})
 			if err != nil {
@@ -59,18 +59,18 @@ func dialCases() []transportCase {
 				s := w.ping(w.dial(node))
 				t.equal("the caller's node", node, s.Node)
 				if !s.Remote.IsValid() || s.Remote.Port() == 0 || s.Remote.Addr().IsUnspecified() {
-					t.Errorf("the caller %q comes from %v, which is no address", node, s.Remote)
+					t.Errorf("the caller %q has the invalid address %v", node, s.Remote)
 				}
 				if s.Peer == nil {
 					t.Errorf("the session of %q has no Peer", node)
 				}
 			}
 		}},
-		{"each dial is a session of its own", func(t *transportTest) {
+		{"each dial creates its own session", func(t *transportTest) {
 			w := t.stubWorld()
 			first, second := w.ping(w.conn), w.ping(w.dial("client"))
 			if first == second || first.Remote == second.Remote {
-				t.Errorf("two sessions are one: %v, %v", first.Remote, second.Remote)
+				t.Errorf("two dials share one session: %v, %v", first.Remote, second.Remote)
 			}
 		}},
 	}

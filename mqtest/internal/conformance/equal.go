@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// difference tells in which way two values differ to whoever uses them, "" when
-// they do not: times are compared as instants, no list is as good as an empty one,
-// and Verbatim, the bytes that an answer came as, is for relays only.
+// difference describes how two values differ, or returns "". Times are compared as
+// instants, and nil equals an empty list. Verbatim, a response's raw bytes for relays, is
+// ignored.
 func difference(want, got any) string {
 	return differ("", reflect.ValueOf(want), reflect.ValueOf(got))
 }
@@ -45,7 +45,7 @@ func differ(at string, want, got reflect.Value) string {
 		}
 	case reflect.Slice:
 		if want.Len() != got.Len() {
-			return fmt.Sprintf("%swant %d of them, %.200v, got %d, %.200v", at, want.Len(), want, got.Len(), got)
+			return fmt.Sprintf("%swant %d elements %.200v, got %d elements %.200v", at, want.Len(), want, got.Len(), got)
 		}
 		for i := range want.Len() {
 			if d := differ(fmt.Sprintf("%s[%d]: ", at, i), want.Index(i), got.Index(i)); d != "" {

@@ -23,7 +23,7 @@ func listenCases() []transportCase {
 				seen[addr] = true
 			}
 		}},
-		{"a node that listens again has its address again", func(t *transportTest) {
+		{"a node that listens again gets the same address", func(t *transportTest) {
 			for _, addr := range []string{"", "127.0.0.1:0"} {
 				s := newStub()
 				l, err := t.ListenBroker(t.Context(), protocol.Listen{Node: "broker-a/0", Addr: addr}, stubBroker{s})
@@ -41,12 +41,12 @@ func listenCases() []transportCase {
 				w := &stubWorld{stub: s, transportTest: t, peer: &stubPeer{}, listener: l}
 				w.ping(w.dial("client"))
 				_, err = pull(t.Context(), conn)
-				t.is(err, "a call on the connection of before")
+				t.is(err, "a call on the old connection")
 				t.ok(conn.Close(), "close of the connection")
 				t.ok(l.Close(), "close")
 			}
 		}},
-		{"an address that is taken is refused by name", func(t *transportTest) {
+		{"listening on an address in use fails with an error that names it", func(t *transportTest) {
 			w := t.stubWorld()
 			_, err := t.ListenBroker(t.Context(), protocol.Listen{Node: "broker-b/0", Addr: w.listener.Addr()}, stubBroker{newStub()})
 			t.is(err, "listen")
@@ -55,7 +55,7 @@ func listenCases() []transportCase {
 			}
 			w.ping(w.conn)
 		}},
-		{"an address that is none is refused", func(t *transportTest) {
+		{"listening on an invalid address fails", func(t *transportTest) {
 			for _, l := range []protocol.Listen{{Addr: "x:1"}, {Addr: "127.0.0.1"}, {Advertise: "host:1"}} {
 				l.Node = "broker-a/0"
 				_, err := t.ListenBroker(t.Context(), l, stubBroker{newStub()})
@@ -67,7 +67,7 @@ func listenCases() []transportCase {
 			t.is(err, "a start that was cancelled", context.Canceled)
 			t.listen("broker-a/0", newStub()) // nothing of all that is left
 		}},
-		{"peers are told the advertised address", func(t *transportTest) {
+		{"a listener reports the advertised address", func(t *transportTest) {
 			for advertise, want := range map[string]string{"192.0.2.7:4711": "192.0.2.7:4711", "[2001:db8::7]:4711": "[2001:db8::7]:4711"} {
 				l, err := t.ListenBroker(t.Context(), protocol.Listen{Node: "broker-a/0", Advertise: advertise}, stubBroker{newStub()})
 				t.ok(err, "listen")
@@ -109,7 +109,7 @@ func listenCases() []transportCase {
 			t.ok(conn.Close(), "close")
 			t.ok(l.Close(), "close of the listener")
 		}},
-		{"a listener that closes ends what is in flight, and returns when nothing runs", func(t *transportTest) {
+		{"closing a listener cancels requests in flight and waits for their handlers", func(t *transportTest) {
 			w := t.stubWorld()
 			begun, ended, release := make(chan *stubSession, 1), make(chan struct{}), make(chan struct{})
 			var returned atomic.Bool
@@ -124,18 +124,18 @@ func listenCases() []transportCase {
 			called := beside(func() (*protocol.PullMessageResponse, error) { return pull(t.Context(), w.conn) })
 			s := await(t, begun, "the request at the server")
 			closed := beside(func() (bool, error) { err := w.listener.Close(); return returned.Load(), err })
-			await(t, ended, "the end of the handler's ctx")
+			await(t, ended, "cancellation of the handler's ctx")
 			again := beside(func() (bool, error) { err := w.listener.Close(); return returned.Load(), err })
 			close(release)
 			for _, c := range []<-chan result[bool]{closed, again} {
-				r := await(t, c, "the end of Close")
+				r := await(t, c, "return of Close")
 				t.ok(r.err, "close")
 				if !r.v {
-					t.Error("Close has returned before the last handler")
+					t.Error("Close returned before the last handler did")
 				}
 			}
-			t.unknownOutcome(await(t, called, "the end of the call").err, "the call in flight")
-			t.equal("how often the session was closed", 1, s.timesClosed())
+			t.unknownOutcome(await(t, called, "return of the call").err, "the call in flight")
+			t.equal("number of times the session was closed", 1, s.timesClosed())
 			_, err := pull(t.Context(), w.conn)
 			t.is(err, "a call on a lost connection")
 			t.notSent(err, "a call on a lost connection")
@@ -174,7 +174,7 @@ func listenCases() []transportCase {
 				called()
 			}
 		}},
-		{"a server that closes tells its clients nothing about each other", func(t *transportTest) {
+		{"a closing server sends no notifications", func(t *transportTest) {
 			w := t.stubWorld()
 			others := []*stubSession{w.ping(w.dial("b")), w.ping(w.dial("c")), w.ping(w.conn)}
 			told := together(len(others), func(i int) { // as a broker does when a member leaves
@@ -189,7 +189,7 @@ func listenCases() []transportCase {
 			}
 			told()
 			if n := len(w.peer.notices); n > 0 {
-				t.Errorf("%d notices arrived", n)
+				t.Errorf("%d notifications arrived, want none", n)
 			}
 		}},
 	}
@@ -197,7 +197,7 @@ func listenCases() []transportCase {
 
 func claimCases() []transportCase {
 	return []transportCase{
-		{"a client of a group is there once", func(t *transportTest) {
+		{"a client id can be claimed once per group", func(t *transportTest) {
 			release, err := t.Claim("G", "id")
 			t.ok(err, "the first claim")
 			_, err = t.Claim("G", "id")

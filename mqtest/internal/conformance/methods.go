@@ -156,11 +156,11 @@ func exampleRunningInfo() *protocol.GetConsumerRunningInfoResponse {
 
 func methodCases() []transportCase {
 	return []transportCase{
-		{"every request to a broker arrives as it was made, and so does its answer", func(t *transportTest) {
+		{"every broker request and response arrives unchanged", func(t *transportTest) {
 			w := t.stubWorld()
 			w.exchange(brokerExchanges, w.conn)
 		}},
-		{"every request to a name server arrives as it was made, and so does its answer", func(t *transportTest) {
+		{"every name server request and response arrives unchanged", func(t *transportTest) {
 			s := newStub()
 			l, err := t.ListenNameServer(t.Context(), protocol.Listen{Node: "ns-0"}, stubNameServer{s})
 			t.ok(err, "listen")

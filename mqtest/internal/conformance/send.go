@@ -18,7 +18,7 @@ type sent struct {
 
 func sendCases() []transportCase {
 	return []transportCase{
-		{"every kind of send stores its messages where it says", func(t *transportTest) {
+		{"every kind of send stores its messages where its result reports", func(t *transportTest) {
 			c := t.twoGroups()
 			p := t.producer(c, pocketmq.ProducerConfig{})
 			queues, err := p.Queues(t.Context(), "T")
@@ -42,9 +42,9 @@ func sendCases() []transportCase {
 			t.ok(err, "look up by id")
 			t.equal("the message", *full, got.Message)
 			t.equal("its id", r.MsgID, got.MsgID)
-			t.equal("where it lies", c.Broker(r.Queue.BrokerName, 0).Addr(), got.StoreHost.String())
+			t.equal("its location", c.Broker(r.Queue.BrokerName, 0).Addr(), got.StoreHost.String())
 			if !got.BornHost.IsValid() || got.BornHost.Port() == 0 {
-				t.Errorf("the message comes from %v", got.BornHost)
+				t.Errorf("the message has the unexpected born host %v", got.BornHost)
 			}
 
 			r, err = p.SendTo(t.Context(), queues[2], &pocketmq.Message{Topic: "T", Body: []byte("x")})
@@ -68,7 +68,7 @@ func sendCases() []transportCase {
 			t.equal("ids of the batch", 5, len(r.MsgIDs))
 			done := make(chan sent, 1)
 			t.ok(p.SendAsync(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("x")}, func(r *pocketmq.SendResult, err error) { done <- sent{r, err} }), "SendAsync")
-			a := await(t, done, "the end of SendAsync")
+			a := await(t, done, "completion of SendAsync")
 			stored("SendAsync", 1, a.res, a.err)
 			r, err = p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte(strings.Repeat("compress me ", 20_000))})
 			stored("Send of a large message", 1, r, err)
@@ -82,7 +82,7 @@ func sendCases() []transportCase {
 				t.equal(fmt.Sprintf("messages of %v", q), perQueue[q], stats[q].MaxOffset)
 			}
 		}},
-		{"what is sent oneway arrives", func(t *transportTest) {
+		{"oneway messages arrive", func(t *transportTest) {
 			c := t.cluster(pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 			var in inbox
 			t.consumer(c, pocketmq.ConsumerConfig{Group: "G", From: pocketmq.FromFirstOffset, Handler: in.handler("c")})
@@ -92,7 +92,7 @@ func sendCases() []transportCase {
 			}
 			in.bodies(t, 0, 100)
 		}},
-		{"many senders at a time store each message once", func(t *transportTest) {
+		{"concurrent senders store each message once", func(t *transportTest) {
 			c := t.twoGroups()
 			p := t.producer(c, pocketmq.ProducerConfig{})
 			const senders, each = 16, 25
@@ -109,7 +109,7 @@ func sendCases() []transportCase {
 			in.bodies(t, 0, senders*each)
 			t.onceEach(in.of(""), 0, senders*each)
 		}},
-		{"a delayed message comes when it is due, and not before", func(t *transportTest) {
+		{"a delayed message is delivered when it is due, and not before", func(t *transportTest) {
 			c := t.cluster(pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 			var in inbox
 			t.consumer(c, pocketmq.ConsumerConfig{Group: "G", From: pocketmq.FromFirstOffset, Handler: in.handler("c")})
@@ -123,10 +123,10 @@ func sendCases() []transportCase {
 			t.ok(err, "send")
 			in.bodies(t, 0, 1)
 			if d := time.Since(begin); d <= timings.DelayLevels[level-1]-time.Millisecond { // brokers count whole ones
-				t.Errorf("a message of level %d came after %v", level, d)
+				t.Errorf("a message of delay level %d was delivered after %v", level, d)
 			}
 		}},
-		{"what a broker refuses is refused everywhere alike", func(t *transportTest) {
+		{"a broker's refusals give the standard errors", func(t *transportTest) {
 			c := t.cluster(pocketmq.ClusterConfig{
 				Topics: map[string]int{"T": 1}, Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{DisableAutoCreateTopic: true, MaxMessageSize: 1000}}},
 			})
@@ -134,34 +134,34 @@ func sendCases() []transportCase {
 			_, err := p.Send(t.Context(), &pocketmq.Message{Topic: "Unknown", Body: []byte("x")})
 			t.is(err, "send to an unknown topic", pocketmq.ErrNoRoute)
 			_, err = p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, 1001)})
-			t.is(err, "send of what is too large for the broker", pocketmq.ErrMessageTooLarge)
+			t.is(err, "send of a message too large for the broker", pocketmq.ErrMessageTooLarge)
 			var e *pocketmq.Error
 			if !errors.As(err, &e) || e.Code != protocol.MessageIllegal || e.Broker != "broker-a" {
-				t.Errorf("the error does not say who answered what: %#v", e)
+				t.Errorf("the error lacks the expected server or response code: %#v", e)
 			}
 			// More than a frame of RocketMQ's holds does not even leave.
 			large := t.producer(c, pocketmq.ProducerConfig{Group: "large", CompressOver: -1, MaxMessageSize: 20 << 20})
 			_, err = large.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, 17<<20)})
-			t.is(err, "send of what is too large for a frame", pocketmq.ErrMessageTooLarge)
+			t.is(err, "send of a message too large for a frame", pocketmq.ErrMessageTooLarge)
 			if e = nil; !errors.As(err, &e) || e.Code != protocol.MessageIllegal {
-				t.Errorf("the error is none of a refusal: %#v", err)
+				t.Errorf("the error is not a refusal: %#v", err)
 			}
 			if n := large.Status().Retried; n > 0 {
-				t.Errorf("what is too large for a frame was sent again %d times", n)
+				t.Errorf("a message too large for a frame was retried %d times", n)
 			}
 			_, err = p.Send(t.Context(), &pocketmq.Message{Topic: "a b", Body: []byte("x")})
 			t.is(err, "send to an illegal name", pocketmq.ErrIllegalName)
-			t.ok(c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "R", ReadQueues: 1, Perm: pocketmq.PermRead}), "a topic that is for reading")
+			t.ok(c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "R", ReadQueues: 1, Perm: pocketmq.PermRead}), "create a read-only topic")
 			_, err = p.Send(t.Context(), &pocketmq.Message{Topic: "R", Body: []byte("x")})
-			t.is(err, "send to a topic that is for reading")
+			t.is(err, "send to a read-only topic")
 			_, err = c.Admin().Route(t.Context(), "Unknown")
 			t.is(err, "the route of an unknown topic", pocketmq.ErrNoRoute)
 			_, err = c.Admin().MessageByUniqueKey(t.Context(), "T", "7F000001000000000000000000000000")
-			t.is(err, "a message that is not there", pocketmq.ErrNotFound)
+			t.is(err, "lookup of a missing message", pocketmq.ErrNotFound)
 			t.ok(c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "G"}), "a group")
 			t.is(c.Admin().SetOffset(t.Context(), "G", pocketmq.MessageQueue{Topic: "T", BrokerName: "broker-a"}, 99), "an offset beyond the end", pocketmq.ErrOffsetOutOfRange)
 		}},
-		{"faults find the caller that they are for", func(t *transportTest) {
+		{"injected faults affect only the caller that they name", func(t *transportTest) {
 			c := t.cluster(pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 			cfg := pocketmq.ProducerConfig{SendTimeout: t.patience(), Retries: pocketmq.NoRetries}
 			p, other := t.producer(c, cfg), t.producer(c, cfg)
@@ -174,9 +174,9 @@ func sendCases() []transportCase {
 			}
 			f := c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Node: "broker-a/0", From: p.ClientID(), Err: &pocketmq.Error{Code: protocol.NoPermission, Remark: "not you"}})
 			_, err := p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("x")})
-			t.is(err, "a send of the one", pocketmq.ErrNoPermission)
+			t.is(err, "a send from the affected producer", pocketmq.ErrNoPermission)
 			_, err = other.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("x")})
-			t.ok(err, "a send of the other")
+			t.ok(err, "a send from the other producer")
 			t.equal("hits", 1, f.Hits())
 			f.Remove()
 
@@ -192,7 +192,7 @@ func sendCases() []transportCase {
 			t.ok(err, "the next send")
 			f.Remove()
 			f = c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, From: p.ClientID(), DropReply: true, Times: 1})
-			t.is(lose("lost answer"), "a send whose answer is lost", pocketmq.ErrTimeout, pocketmq.ErrUnknownOutcome)
+			t.is(lose("lost answer"), "a send whose response is lost", pocketmq.ErrTimeout, pocketmq.ErrUnknownOutcome)
 			f.Remove()
 			stats, err := c.Admin().TopicStats(t.Context(), "T")
 			t.ok(err, "statistics")

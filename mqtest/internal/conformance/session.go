@@ -9,16 +9,16 @@ import (
 
 func sessionCases() []transportCase {
 	return []transportCase{
-		{"a client that closes is gone at once, with what it waited for", func(t *transportTest) {
+		{"closing a connection ends its session and its calls immediately", func(t *transportTest) {
 			w := t.stubWorld()
 			begun, ended := w.hold("PullMessage")
 			called := beside(func() (*protocol.PullMessageResponse, error) { return pull(t.Context(), w.conn) })
 			s := await(t, begun, "the request at the server")
 			t.ok(w.conn.Close(), "close")
-			t.unknownOutcome(await(t, called, "the end of the call").err, "the call in flight")
+			t.unknownOutcome(await(t, called, "return of the call").err, "the call in flight")
 			await(t, s.closed, "the end of the session at the server")
-			t.is(await(t, ended, "the end of the handler's ctx"), "the handler's ctx", context.Canceled)
-			t.equal("how often the session was closed", 1, s.timesClosed())
+			t.is(await(t, ended, "cancellation of the handler's ctx"), "the handler's ctx", context.Canceled)
+			t.equal("number of times the session was closed", 1, s.timesClosed())
 
 			_, err := pull(t.Context(), w.conn)
 			t.notSent(err, "a call on a closed connection")
@@ -28,12 +28,12 @@ func sessionCases() []transportCase {
 			// AsBrokerConn has Alive even if the Conn inside it does not.
 			_, inner := protocol.FromBrokerConn(w.conn).(interface{ Alive() bool })
 			if a, tells := w.conn.(interface{ Alive() bool }); tells && inner && a.Alive() {
-				t.Error("a closed connection says that it is alive")
+				t.Error("a closed connection reports that it is alive")
 			}
 			t.equal("methods served", []string{"PullMessage"}, s.methods())
 			w.ping(w.dial("client"))
 		}},
-		{"a connection that is closed by many is closed once at the server", func(t *transportTest) {
+		{"concurrent closes end the server's session once", func(t *transportTest) {
 			w := t.stubWorld()
 			s := w.ping(w.conn)
 			closed := together(8, func(int) {
@@ -44,9 +44,9 @@ func sessionCases() []transportCase {
 			closed()
 			await(t, s.closed, "the end of the session")
 			t.ok(w.listener.Close(), "close of the listener")
-			t.equal("how often the session was closed", 1, s.timesClosed())
+			t.equal("number of times the session was closed", 1, s.timesClosed())
 		}},
-		{"one session that ends leaves the others alone", func(t *transportTest) {
+		{"closing one session does not affect the others", func(t *transportTest) {
 			w := t.stubWorld()
 			other := w.dial("other")
 			s := w.ping(other)
@@ -54,11 +54,11 @@ func sessionCases() []transportCase {
 			t.ok(w.conn.Close(), "close")
 			await(t, gone.closed, "the end of the session")
 			if w.ping(other) != s {
-				t.Error("the other session is a new one")
+				t.Error("the other session was replaced by a new one")
 			}
-			t.equal("how often the other session was closed", 0, s.timesClosed())
+			t.equal("number of times the other session was closed", 0, s.timesClosed())
 		}},
-		{"a session lives as long as requests cross it", func(t *transportTest) {
+		{"a session stays open while it carries requests", func(t *transportTest) {
 			// In real time this says little, in virtual time a lot.
 			w := t.stubWorld()
 			s := w.ping(w.conn)
@@ -70,11 +70,11 @@ func sessionCases() []transportCase {
 				timer := time.NewTimer(pause)
 				<-timer.C
 				if w.ping(w.conn) != s {
-					t.Fatal("the session is a new one")
+					t.Fatal("the session was replaced by a new one")
 				}
 			}
 		}},
-		{"a session that has rested fails no call with an unknown outcome", func(t *transportTest) {
+		{"a call on an idle session never fails with an unknown outcome", func(t *transportTest) {
 			w := t.stubWorld()
 			w.ping(w.conn)
 			if !t.env.InBubble {
@@ -85,7 +85,7 @@ func sessionCases() []transportCase {
 				<-timer.C
 				_, err := w.conn.GetMaxOffset(t.Context(), &protocol.GetMaxOffsetRequest{Topic: "T"})
 				if err != nil {
-					t.notSent(err, "a call after a rest of "+rest.String())
+					t.notSent(err, "a call after being idle for "+rest.String())
 					w.conn = w.dial("client") // as whoever holds it does
 					w.ping(w.conn)
 				}

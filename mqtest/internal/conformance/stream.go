@@ -39,8 +39,8 @@ func (t *transportTest) stream(l net.Listener) (dialled, accepted net.Conn) {
 	r := await(t, taken, "the stream that was dialled")
 	t.ok(r.err, "accept")
 	t.Cleanup(func() { _ = r.v.Close() })
-	t.equal("what was said first", "hi", t.read(r.v, 2))
-	o := await(t, opened, "the end of the dial")
+	t.equal("the first bytes", "hi", t.read(r.v, 2))
+	o := await(t, opened, "return of the dial")
 	t.ok(o.err, "dial and write")
 	t.Cleanup(func() { _ = o.v.Close() })
 	return o.v, r.v
@@ -80,23 +80,23 @@ func streamCases() []transportCase {
 			var ends [][2]net.Conn
 			for range each {
 				dialled, accepted := t.stream(l)
-				t.equal("who was dialled", l.Addr().String(), dialled.RemoteAddr().String())
-				t.equal("whom the other side sees", dialled.LocalAddr().String(), accepted.RemoteAddr().String())
+				t.equal("the address of the listening side", l.Addr().String(), dialled.RemoteAddr().String())
+				t.equal("the address of the dialling side", dialled.LocalAddr().String(), accepted.RemoteAddr().String())
 				ends = append(ends, [2]net.Conn{dialled, accepted}, [2]net.Conn{accepted, dialled})
 			}
 			done := together(len(ends), func(i int) {
 				written := beside(func() (int, error) { return ends[i][0].Write(pattern(size + i)) })
 				got := make([]byte, size+i)
 				if _, err := io.ReadFull(ends[i][1], got); err != nil || !bytes.Equal(got, pattern(size+i)) {
-					t.Errorf("way %d: %v, or something else was read than was written", i, err)
+					t.Errorf("direction %d: the read failed or its data differs from what was written (error: %v)", i, err)
 				}
 				if w := <-written; w.err != nil || w.v != size+i {
-					t.Errorf("way %d: wrote %d: %v", i, w.v, w.err)
+					t.Errorf("direction %d: wrote %d bytes: %v", i, w.v, w.err)
 				}
 			})
 			done()
 		}},
-		{"what was written before a close arrives, and then the end", func(t *transportTest) {
+		{"data written before Close arrives, followed by EOF", func(t *transportTest) {
 			l := t.listenStream("broker-a/0")
 			dialled, accepted := t.stream(l)
 			read := beside(func() ([]byte, error) { return io.ReadAll(dialled) })
@@ -105,8 +105,8 @@ func streamCases() []transportCase {
 			t.ok(accepted.Close(), "close")
 			r := await(t, read, "the end of the stream")
 			t.ok(r.err, "read to the end")
-			t.equal("what arrived", string(pattern(10_000)), string(r.v))
-			t.ok(dialled.SetDeadline(time.Now().Add(t.patience())), "a deadline after the end of the other side")
+			t.equal("the data received", string(pattern(10_000)), string(r.v))
+			t.ok(dialled.SetDeadline(time.Now().Add(t.patience())), "a deadline after the peer has closed")
 			for err = nil; err == nil; { // the first ones may be on their way yet
 				_, err = dialled.Write([]byte("x"))
 			}
@@ -117,7 +117,7 @@ func streamCases() []transportCase {
 			t.is(err, "a write after Close", net.ErrClosed)
 			t.is(accepted.SetDeadline(time.Time{}), "a deadline after Close", net.ErrClosed)
 		}},
-		{"Close ends a read and a write that wait", func(t *transportTest) {
+		{"Close unblocks a read and a write", func(t *transportTest) {
 			l := t.listenStream("broker-a/0")
 			for _, closer := range []int{0, 1} {
 				var ends [2]net.Conn
@@ -125,7 +125,7 @@ func streamCases() []transportCase {
 				read := beside(func() (int, error) { return ends[0].Read(make([]byte, 1)) })
 				written := beside(func() (int, error) { return ends[0].Write(make([]byte, 64<<20)) })
 				t.ok(ends[closer].Close(), "close")
-				r, w := await(t, read, "the end of the read"), await(t, written, "the end of the write")
+				r, w := await(t, read, "return of the read"), await(t, written, "return of the write")
 				if closer == 0 {
 					t.is(r.err, "the read", net.ErrClosed)
 					t.is(w.err, "the write", net.ErrClosed)
@@ -137,22 +137,22 @@ func streamCases() []transportCase {
 				t.lost(w.err, "the write")
 			}
 		}},
-		{"deadlines end a read and a write, and not the stream", func(t *transportTest) {
+		{"a deadline fails a read or write but keeps the stream open", func(t *transportTest) {
 			l := t.listenStream("broker-a/0")
 			dialled, accepted := t.stream(l)
 			t.ok(accepted.SetReadDeadline(time.Now().Add(-time.Second)), "a deadline that has passed")
 			_, err := accepted.Read(make([]byte, 1))
 			t.is(err, "a read after its deadline", os.ErrDeadlineExceeded)
 			if timeout, ok := err.(net.Error); !ok || !timeout.Timeout() {
-				t.Errorf("%v is no timeout", err)
+				t.Errorf("error %v is not a timeout", err)
 			}
-			t.ok(accepted.SetReadDeadline(time.Now().Add(20*time.Millisecond)), "a deadline to come")
+			t.ok(accepted.SetReadDeadline(time.Now().Add(20*time.Millisecond)), "a future deadline")
 			_, err = accepted.Read(make([]byte, 1))
 			t.is(err, "a read until its deadline", os.ErrDeadlineExceeded)
 			t.ok(accepted.SetReadDeadline(time.Time{}), "no deadline")
 			waiting := beside(func() (int, error) { return dialled.Read(make([]byte, 1)) })
-			t.ok(dialled.SetDeadline(time.Now()), "a deadline for who waits")
-			t.is(await(t, waiting, "the end of the read").err, "a read that waited", os.ErrDeadlineExceeded)
+			t.ok(dialled.SetDeadline(time.Now()), "a deadline for a blocked read")
+			t.is(await(t, waiting, "return of the read").err, "a blocked read", os.ErrDeadlineExceeded)
 			t.ok(dialled.SetDeadline(time.Time{}), "no deadline")
 
 			// Nobody reads: the writer waits, and nothing of what it was told is lost.
@@ -163,34 +163,34 @@ func streamCases() []transportCase {
 				n, err = dialled.Write(piece)
 				taken += n
 			}
-			t.is(err, "a write that nobody reads: nothing makes a writer wait", os.ErrDeadlineExceeded)
+			t.is(err, "a write must block when the peer does not read", os.ErrDeadlineExceeded)
 			t.ok(dialled.SetWriteDeadline(time.Time{}), "no deadline")
 			rest := beside(func() (int, error) { return dialled.Write([]byte("more")) })
 			for left := taken; left > 0; {
 				n := min(left, len(piece))
 				if t.read(accepted, n) != string(piece[:n]) {
-					t.Fatal("something else was read than was written")
+					t.Fatal("the data read differs from the data written")
 				}
 				left -= n
 			}
-			t.equal("what came behind it", "more", t.read(accepted, 4))
-			t.ok(await(t, rest, "the end of a write").err, "write")
+			t.equal("the data that followed", "more", t.read(accepted, 4))
+			t.ok(await(t, rest, "return of a write").err, "write")
 		}},
-		{"a stream to where nobody listens is refused", func(t *transportTest) {
+		{"a stream to an address without a listener is refused", func(t *transportTest) {
 			l := t.listenStream("broker-a/0")
 			ended, cancel := context.WithCancel(t.Context())
 			cancel()
 			_, err := t.DialStream(ended, protocol.Dial{Node: "broker-a/1", Addr: l.Addr().String()})
 			t.notSent(err, "a dial that was cancelled", context.Canceled)
 			_, err = t.DialStream(t.Context(), protocol.Dial{Node: "broker-a/1", Addr: "nowhere"})
-			t.notSent(err, "a dial of no address", pocketmq.ErrInvalidConfig)
+			t.notSent(err, "a dial to an invalid address", pocketmq.ErrInvalidConfig)
 			t.ok(l.Close(), "close")
 			_, err = t.DialStream(t.Context(), protocol.Dial{Node: "broker-a/1", Addr: l.Addr().String()})
 			t.notSent(err, "a dial")
 			_, err = l.Accept()
 			t.is(err, "accept after Close", net.ErrClosed)
 		}},
-		{"a listener for streams leaves to their owners what was accepted, and ends the rest", func(t *transportTest) {
+		{"closing a stream listener keeps accepted streams open and closes the rest", func(t *transportTest) {
 			l := t.listenStream("broker-a/0")
 			dialled, accepted := t.stream(l)
 			waiting := beside(func() (string, error) {
@@ -202,17 +202,17 @@ func streamCases() []transportCase {
 				return "opened", errors.Join(err, c.Close())
 			})
 			t.ok(l.Close(), "close of the listener")
-			r := await(t, waiting, "the end of a stream that nobody accepted")
+			r := await(t, waiting, "close of an unaccepted stream")
 			if r.v == "refused" {
-				t.notSent(r.err, "a dial that nobody accepted")
+				t.notSent(r.err, "an unaccepted dial")
 			} else if r.err == nil {
-				t.Error("a stream that nobody accepted could be read")
+				t.Error("a read from an unaccepted stream succeeded")
 			}
 			written := beside(func() (int, error) { return accepted.Write([]byte("still here")) })
-			t.equal("what arrived on what was accepted", "still here", t.read(dialled, 10))
-			t.ok(await(t, written, "the end of the write").err, "the write")
+			t.equal("the data received on the accepted stream", "still here", t.read(dialled, 10))
+			t.ok(await(t, written, "return of the write").err, "the write")
 		}},
-		{"a node has a broker and streams at addresses of their own, the same ones again", func(t *transportTest) {
+		{"a node's broker and streams have distinct, stable addresses", func(t *transportTest) {
 			for _, addr := range []string{"", "127.0.0.1:0"} {
 				again := addr
 				var first string
@@ -230,7 +230,7 @@ func streamCases() []transportCase {
 					}
 					t.equal("the address", first, l.Addr().String())
 					_, err = t.ListenStream(t.Context(), protocol.Listen{Node: "broker-b/0", Addr: first})
-					t.is(err, "an address that is taken")
+					t.is(err, "an address in use")
 					if !strings.Contains(err.Error(), first) {
 						t.Errorf("the error does not name the address: %v", err)
 					}
@@ -248,7 +248,7 @@ func streamCases() []transportCase {
 			_, err := t.ListenStream(t.Context(), protocol.Listen{Node: "broker-a/0", Addr: "0.0.0.0:0"})
 			t.is(err, "listen", pocketmq.ErrInvalidConfig)
 			_, err = t.ListenStream(t.Context(), protocol.Listen{Node: "broker-a/0", Addr: "x:1"})
-			t.is(err, "listen on no address", pocketmq.ErrInvalidConfig)
+			t.is(err, "listen on an invalid address", pocketmq.ErrInvalidConfig)
 			l, err := t.ListenStream(t.Context(), protocol.Listen{Node: "broker-a/0", Addr: "0.0.0.0:0", Advertise: "127.0.0.1:0"})
 			t.ok(err, "listen")
 			if !strings.HasPrefix(l.Addr().String(), "127.0.0.1:") {
@@ -257,7 +257,7 @@ func streamCases() []transportCase {
 			t.stream(l)
 			t.ok(l.Close(), "close")
 		}},
-		{"a broker is no server of streams", func(t *transportTest) {
+		{"a stream to a broker's address fails", func(t *transportTest) {
 			w := t.stubWorld()
 			c, err := t.DialStream(t.Context(), protocol.Dial{Node: "broker-a/1", Addr: w.listener.Addr()})
 			if err != nil {

@@ -33,13 +33,13 @@ func Test(t *testing.T, env Env, newTransport func(*testing.T) pocketmq.Transpor
 	}
 }
 
-// transportCase is a rule that every transport keeps.
+// transportCase checks one rule that every transport must follow.
 type transportCase struct {
 	name string
 	test func(t *transportTest)
 }
 
-// transportCases lists all cases. No two have one name.
+// transportCases returns all cases. Their names are unique.
 func transportCases() []transportCase {
 	return slices.Concat(
 		dialCases(), methodCases(), callCases(), onewayCases(), sessionCases(), peerCases(), listenCases(), claimCases(), streamCases(),
@@ -47,16 +47,16 @@ func transportCases() []transportCase {
 	)
 }
 
-// transportTest is one case over one transport. Methods that report a failure
-// end the case, so that they are for its own goroutine.
+// transportTest is one case over one transport. Its assertions call Fatalf, so only the
+// case's own goroutine may use them.
 type transportTest struct {
 	*testing.T
 	pocketmq.Transport
 	env Env
 }
 
-// patience is how long a case waits for what has to happen, before it gives up.
-// Virtual time costs nothing, and RocketMQ's intervals are long.
+// patience returns the timeout for an expected event. It is long in virtual time, which
+// uses RocketMQ's intervals.
 func (t *transportTest) patience() time.Duration {
 	if t.env.InBubble {
 		return 10 * time.Minute
@@ -64,7 +64,7 @@ func (t *transportTest) patience() time.Duration {
 	return 30 * time.Second
 }
 
-// ok ends the case on an error.
+// ok requires that err is nil.
 func (t *transportTest) ok(err error, what string) {
 	t.Helper()
 	if err != nil {
@@ -72,11 +72,11 @@ func (t *transportTest) ok(err error, what string) {
 	}
 }
 
-// is demands that err matches all of want.
+// is requires that err matches all of want.
 func (t *transportTest) is(err error, what string, want ...error) {
 	t.Helper()
 	if err == nil {
-		t.Fatalf("%s: no error, want one that matches %q", what, want)
+		t.Fatalf("%s: got no error, want one that matches %q", what, want)
 	}
 	for _, w := range want {
 		if !errors.Is(err, w) {
@@ -85,7 +85,7 @@ func (t *transportTest) is(err error, what string, want ...error) {
 	}
 }
 
-// not demands that err matches none of unwanted.
+// not requires that err matches none of unwanted.
 func (t *transportTest) not(err error, what string, unwanted ...error) {
 	t.Helper()
 	for _, u := range unwanted {
@@ -95,7 +95,7 @@ func (t *transportTest) not(err error, what string, unwanted ...error) {
 	}
 }
 
-// unknownOutcome demands the error of a request that may have been served.
+// unknownOutcome requires the error of a request that may have been served.
 func (t *transportTest) unknownOutcome(err error, what string, want ...error) {
 	t.Helper()
 	t.is(err, what, append(want, pocketmq.ErrUnknownOutcome)...)
@@ -103,7 +103,7 @@ func (t *transportTest) unknownOutcome(err error, what string, want ...error) {
 	t.unanswered(err, what)
 }
 
-// notSent demands the error of a request that nobody has got.
+// notSent requires the error of a request that reached no server.
 func (t *transportTest) notSent(err error, what string, want ...error) {
 	t.Helper()
 	t.is(err, what, append(want, pocketmq.ErrUnreachable)...)
@@ -111,15 +111,15 @@ func (t *transportTest) notSent(err error, what string, want ...error) {
 	t.unanswered(err, what)
 }
 
-// unanswered demands that err is not one that a server answered.
+// unanswered requires that err is not a server's response.
 func (t *transportTest) unanswered(err error, what string) {
 	t.Helper()
 	if e := (*pocketmq.Error)(nil); errors.As(err, &e) {
-		t.Fatalf("%s: the error %q holds an *Error, which only an answer of a server does", what, err)
+		t.Fatalf("%s: the error %q wraps a *pocketmq.Error, which is reserved for a server's response", what, err)
 	}
 }
 
-// equal demands that two values are the same to whoever uses them.
+// equal requires that two values are equivalent; see difference.
 func (t *transportTest) equal(what string, want, got any) {
 	t.Helper()
 	if d := difference(want, got); d != "" {
@@ -127,7 +127,7 @@ func (t *transportTest) equal(what string, want, got any) {
 	}
 }
 
-// within is the ctx of something that has to be done soon.
+// within returns a context that times out after d.
 func (t *transportTest) within(d time.Duration) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(t.Context(), d)
 }
@@ -141,13 +141,12 @@ func await[V any](t *transportTest, c <-chan V, what string) V {
 	case v := <-c:
 		return v
 	case <-timer.C:
-		t.Fatalf("%s: not within %v", what, t.patience())
+		t.Fatalf("%s: timed out after %v", what, t.patience())
 		panic("unreachable")
 	}
 }
 
-// together calls f for 0 to below n, all at the same time. done returns when all
-// calls have.
+// together calls f concurrently for 0 to n-1. done waits for all calls.
 func together(n int, f func(i int)) (done func()) {
 	var all sync.WaitGroup
 	for i := range n {
@@ -156,15 +155,15 @@ func together(n int, f func(i int)) (done func()) {
 	return all.Wait
 }
 
-// result is what a call on another goroutine came to.
+// result is the outcome of a call on another goroutine.
 type result[V any] struct {
 	v   V
 	err error
 }
 
-// beside calls f on a goroutine of its own.
+// beside calls f on a new goroutine.
 func beside[V any](f func() (V, error)) <-chan result[V] {
-	c := make(chan result[V], 1) // nobody has to wait for it
+	c := make(chan result[V], 1) // the goroutine exits even without a receiver
 	go func() {
 		v, err := f()
 		c <- result[V]{v, err}
