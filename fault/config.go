@@ -8,55 +8,56 @@ import (
 	"time"
 )
 
-// Config says when a producer avoids a broker, and for how long. The zero value
-// avoids nobody. It is copied by whoever takes it. The names in brackets are
-// Java's.
+// Config determines when a producer avoids a broker, and for how long. Such a broker is
+// called isolated. The zero value isolates no broker.
 //
-// An attempt of latency l isolates its broker for NotAvailable[i], where i is
-// the last index with l >= LatencyMax[i]. One that failed counts as if it had
-// taken IsolationLatency. An isolation never gets shorter, only longer.
+// A send attempt with latency l isolates its broker for NotAvailable[i], where i is the
+// last index with l >= LatencyMax[i]. A failed attempt counts as if it had taken
+// IsolationLatency. A later attempt can extend an isolation, but never shortens it.
 type Config struct {
-	// Enabled makes a Tracker keep the table. Without it nothing is recorded,
-	// and only the broker of a send's last attempt is avoided, by its next one
-	// (sendLatencyFaultEnable).
+	// Enabled turns on latency tracking. Without it a [Tracker] records nothing, and a
+	// retry only avoids the broker of the previous attempt. Java: sendLatencyFaultEnable.
 	Enabled bool
 
-	// LatencyMax are the latencies from which on a broker is isolated, ascending
-	// [50 100 550 1800 3000 5000 15000 ms] (latencyMax). NotAvailable says for
-	// each for how long, 0 = not at all [0 0 2 5 6 10 30 s]
-	// (notAvailableDuration). Both have the same length.
+	// LatencyMax lists latency thresholds in ascending order. NotAvailable gives the
+	// isolation time for each, where 0 means none. Both must have the same length. The
+	// defaults are:
+	//
+	//	LatencyMax    50ms  100ms  550ms  1.8s  3s  5s   15s
+	//	NotAvailable  0     0      2s     5s    6s  10s  30s
+	//
+	// Java: latencyMax, notAvailableDuration.
 	LatencyMax, NotAvailable []time.Duration
 
-	IsolationLatency time.Duration // the latency that counts for a failed attempt [10 s] (10000L in MQFaultStrategy.updateFaultItem)
+	// IsolationLatency is the latency that a failed attempt counts as. The default is 10 s.
+	// Java: 10000L in MQFaultStrategy.updateFaultItem.
+	IsolationLatency time.Duration
 
-	// MaxIsolated is the most of a route's brokers that are avoided at once, as
-	// a share from 0 to 1: max(1, floor(MaxIsolated x brokers)) of them. Beyond
-	// that, those isolated longest get their share of calls again; counted from
-	// the report that last made an isolation longer, so those that stay bad take
-	// turns. 0 = no limit. RocketMQ has none.
+	// MaxIsolated limits the fraction of a route's brokers that are avoided at once, from 0
+	// to 1. At most max(1, floor(MaxIsolated × brokers)) are avoided. If more are isolated,
+	// those whose isolation was last extended longest ago get traffic again, so brokers
+	// that stay unhealthy take turns. 0 means no limit, as in RocketMQ.
 	MaxIsolated float64
 
-	// Detect makes a producer ask brokers whether they can be reached again,
-	// instead of finding out with a message (startDetectorEnable). It has no
-	// effect without Enabled.
+	// Detect makes a producer probe brokers to learn when they are reachable again, instead
+	// of finding out with a message. It has no effect without Enabled. Java:
+	// startDetectorEnable.
 	Detect bool
 }
 
-// longest bounds every duration of a Config, so that it can be added to any
-// point in time.
+// longest limits every duration in a Config, so that adding it to a time cannot overflow.
 const longest = 100 * 365 * 24 * time.Hour
 
-// V5 returns the settings of RocketMQ 5: 550 ms isolate a broker for 2 s, more
-// latency for longer, up to 30 s, and a failure for 10 s.
-// Java: MQFaultStrategy.
+// V5 returns the settings of RocketMQ 5. A latency of 550 ms isolates a broker for 2 s,
+// higher latencies for up to 30 s, and a failure for 10 s. Java: MQFaultStrategy.
 func V5() Config { return Config{Enabled: true}.withDefaults() }
 
-// V4 returns the settings of RocketMQ 4, which isolates for longer: 550 ms for
-// 30 s, 1 s for 60 s, more latency for up to 10 min, and a failure for 30 s.
+// V4 returns the settings of RocketMQ 4, which isolates for longer. A latency of 550 ms
+// isolates a broker for 30 s, 1 s for 60 s, higher latencies for up to 10 min, and a
+// failure for 30 s.
 //
-// Differs: there a failure isolates for 10 min, and a broker that was only
-// restarted gets nothing for that long. And only the settings are those of 4:
-// Select chooses as RocketMQ 5 does.
+// Differs: in RocketMQ 4 a failure isolates for 10 min, even if the broker only restarted.
+// [Tracker.Select] uses RocketMQ 5's algorithm with any settings.
 func V4() Config {
 	return Config{
 		Enabled: true,
@@ -72,9 +73,9 @@ func V4() Config {
 	}
 }
 
-// Breaker returns the settings of a circuit breaker: a broker that takes 550 ms,
-// or fails, gets nothing for a minute, but never more than three brokers in ten
-// at once (one of them if there are fewer).
+// Breaker returns the settings of a circuit breaker. A failure or a latency of 550 ms
+// isolates a broker for a minute. At most 30% of the brokers are avoided at once, or one
+// broker if that is more.
 func Breaker() Config {
 	return Config{
 		Enabled:          true,
@@ -87,8 +88,7 @@ func Breaker() Config {
 
 const defaultIsolation = 10 * time.Second
 
-// withDefaults returns c with its zero fields filled in; it shares no slice
-// with c.
+// withDefaults returns a deep copy of c with its zero fields set to the defaults.
 func (c Config) withDefaults() Config {
 	if len(c.LatencyMax) == 0 {
 		c.LatencyMax = []time.Duration{
@@ -109,8 +109,8 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Validate returns an error that lists everything that is wrong with c, nil
-// when nothing is. Defaults are filled in first.
+// Validate applies the defaults and returns an error that lists every invalid field, or
+// nil.
 func (c Config) Validate() error {
 	c = c.withDefaults()
 	var bad []string
@@ -144,8 +144,8 @@ func (c Config) Validate() error {
 	return errors.New(strings.Join(bad, "; "))
 }
 
-// isolation tells for how long an attempt of this latency isolates its broker.
-// Java: MQFaultStrategy.computeNotAvailableDuration.
+// isolation returns how long an attempt with this latency isolates its broker. Java:
+// MQFaultStrategy.computeNotAvailableDuration.
 func (c *Config) isolation(latency time.Duration) time.Duration {
 	for i := min(len(c.LatencyMax), len(c.NotAvailable)) - 1; i >= 0; i-- {
 		if latency >= c.LatencyMax[i] {
@@ -155,7 +155,7 @@ func (c *Config) isolation(latency time.Duration) time.Duration {
 	return 0
 }
 
-// limit is how many of so many brokers are avoided at once.
+// limit returns how many of a route's brokers may be avoided at once.
 func (c *Config) limit(brokers int) int {
 	if !(c.MaxIsolated > 0) {
 		return brokers

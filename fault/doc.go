@@ -1,15 +1,15 @@
-// Package fault decides which queue a producer sends to next: in turn, not to
-// the broker that has just failed, and not to brokers that were slow or failed
-// a moment ago.
+// Package fault selects the queue for a producer's next send. It picks queues round-robin,
+// and avoids brokers that recently failed or were slow. RocketMQ calls this latency fault
+// tolerance.
 //
 //	table := fault.NewTracker(fault.V5())  // one per producer
 //	next := fault.NewCounter(rand.Int32()) // one per producer and topic
 //	q, ok := table.Select(queues, lastBroker, next, now)
 //	table.Report(q.BrokerName, latency, failed, reachable, now)
 //
-// A [Tracker] keeps the table of brokers, a [Config] says what isolates one and
-// for how long ([V5], [V4], [Breaker]). A pocketmq.Producer has both built in:
-// see ProducerConfig.Fault.
+// A [Tracker] records the state of each broker. Its [Config] determines when a broker is
+// isolated, and for how long. [V5], [V4] and [Breaker] are presets. A pocketmq.Producer has
+// a Tracker built in; see ProducerConfig.Fault.
 //
-// Everything here is pure: no clock, no network, no goroutine.
+// The package uses no clock, network or goroutines.
 package fault

@@ -9,22 +9,21 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
-// Select returns the queue to send to, false only when there are no queues:
+// Select returns the queue for the next send attempt, or false if queues is empty.
+// lastBroker is the broker at which the previous attempt failed, or "". In order of
+// preference, the result is:
 //
-//  1. the next one on a broker that is available and not lastBroker, the one
-//     that the send has just failed at ("" = none);
-//  2. else the next one on a broker that can be reached and is not lastBroker;
-//  3. else the next one.
+//  1. the next queue on a broker that is not isolated and is not lastBroker;
+//  2. the next queue on a broker that is reachable and is not lastBroker;
+//  3. the next queue.
 //
-// next is the turn of the topic. queues, the topic's route, is neither changed
-// nor kept, whatever its order is. Where more of its brokers are isolated than
-// Config.MaxIsolated allows, those isolated longest count as available. Without
-// Config.Enabled it is next.Pick. Select does not allocate, for routes of up to
-// 32 brokers.
+// next is the topic's counter. queues is the topic's route, in any order. Select neither
+// modifies nor retains it. If more brokers are isolated than [Config.MaxIsolated] allows,
+// those isolated longest count as available. Without [Config.Enabled], Select is next.Pick.
+// It does not allocate for routes of up to 32 brokers.
 //
-// Java: MQFaultStrategy.selectOneMessageQueue. Differs: there a retry continues
-// from an index drawn at random, which is its thread's own; here the turn is
-// shared and goes on.
+// Java: MQFaultStrategy.selectOneMessageQueue. Differs: a retry continues from the shared
+// counter, whereas Java resets the thread's index to a random value.
 func (t *Tracker) Select(queues []message.Queue, lastBroker string, next *Counter, now time.Time) (message.Queue, bool) {
 	if !t.cfg.Enabled {
 		return next.Pick(queues, lastBroker)
@@ -45,7 +44,7 @@ func (t *Tracker) Select(queues []message.Queue, lastBroker string, next *Counte
 
 // firstChoice is step 1 of Select.
 func (t *Tracker) firstChoice(queues []message.Queue, lastBroker string, next *Counter, table map[string]*record, now time.Time) (message.Queue, bool) {
-	if from := t.calm.Load(); from == nil || !now.Before(*from) { // nobody is isolated
+	if from := t.calm.Load(); from == nil || !now.Before(*from) { // no broker is isolated
 		return next.next(queues, func(broker string) bool { return broker != lastBroker })
 	}
 	if t.cfg.MaxIsolated > 0 {
@@ -58,24 +57,24 @@ func (t *Tracker) firstChoice(queues []message.Queue, lastBroker string, next *C
 	return next.next(queues, func(broker string) bool { return broker != lastBroker && table[broker].available(now) })
 }
 
-// roomFor is how many brokers of a route are looked at without an allocation.
+// roomFor is the number of brokers in a route that Select handles without allocating.
 const roomFor = 32
 
-// isolation is a broker that is isolated, and since when.
+// isolation is an isolated broker and the time of its last extension.
 type isolation struct {
 	broker string
 	since  time.Time
 }
 
-// beyondLimit appends to room the isolated brokers of queues and returns those
-// that Config.MaxIsolated does not let be avoided: the ones isolated longest.
+// beyondLimit returns the isolated brokers of queues that exceed Config.MaxIsolated, which
+// are those isolated longest. room is scratch space.
 func (t *Tracker) beyondLimit(room []isolation, table map[string]*record, queues []message.Queue, now time.Time) []isolation {
 	var names [roomFor]string
 	brokers := names[:0]
 	for i := range queues {
 		b := queues[i].BrokerName
 		if i > 0 && b == queues[i-1].BrokerName || slices.Contains(brokers, b) {
-			continue // routes are sorted: mostly the first test is enough
+			continue // routes are sorted, so the first test usually decides
 		}
 		brokers = append(brokers, b)
 		if r := table[b]; r != nil {

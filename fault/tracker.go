@@ -10,63 +10,62 @@ import (
 	"time"
 )
 
-// detectInterval is how long a broker that was due for a check is not due
-// again. Java: LatencyFaultToleranceImpl.detectInterval.
+// detectInterval is the minimum time between two probes of a broker. Java:
+// LatencyFaultToleranceImpl.detectInterval.
 const detectInterval = 2 * time.Second
 
-// Tracker is the latency fault table of one producer: for each broker how long
-// the last attempt took, until when it is avoided, and whether it can be
-// reached. Safe for concurrent use; no method blocks. Whoever calls it says
-// what time it is. Java: LatencyFaultToleranceImpl with MQFaultStrategy.
+// Tracker is a producer's latency fault table. For each broker it records the latency of
+// the last attempt, the end of its isolation, and whether it is reachable. The caller
+// supplies the current time. It is safe for concurrent use, and no method blocks. Java:
+// LatencyFaultToleranceImpl with MQFaultStrategy.
 type Tracker struct {
 	cfg   Config
-	table atomic.Pointer[map[string]*record] // never written again: changes copy it
-	calm  atomic.Pointer[time.Time]          // from then on nobody is isolated; nil = nobody ever was
-	turn  atomic.Uint32                      // of PickAtLeastOne
+	table atomic.Pointer[map[string]*record] // copied on write
+	calm  atomic.Pointer[time.Time]          // end of the last isolation; nil if there was none
+	turn  atomic.Uint32                      // round-robin position of PickAtLeastOne
 
 	mu sync.Mutex // serialises changes of table, and guards record.check; a leaf
 }
 
-// record is what is known of one broker.
+// record is the state of one broker.
 type record struct {
 	broker      string
 	latency     atomic.Int64
 	unreachable atomic.Bool
 	isolated    atomic.Pointer[window] // nil = never
-	check       time.Time              // not due before; guarded by Tracker.mu
+	check       time.Time              // time of the next probe; guarded by Tracker.mu
 }
 
-// window is one isolation. It is never written again.
+// window is one isolation. It is immutable.
 type window struct{ since, until time.Time }
 
-// Item is a row of the table.
+// Item is one broker's row in a [Tracker].
 type Item struct {
 	Broker        string
-	Latency       time.Duration // of the last attempt, also of one that failed
-	AvailableFrom time.Time     // the broker is avoided before; zero = it never was
-	Reachable     bool          // false: used only when nothing else is left
+	Latency       time.Duration // of the last attempt, even if it failed
+	AvailableFrom time.Time     // end of the isolation; zero if it was never isolated
+	Reachable     bool          // as last reported; see Tracker.Select
 }
 
-// NewTracker returns a Tracker with an empty table. cfg is copied; of one that
-// Validate refuses it uses what can be used.
+// NewTracker returns a Tracker with an empty table and a copy of cfg. If cfg fails
+// [Config.Validate], the Tracker uses its valid parts.
 func NewTracker(cfg Config) *Tracker {
 	t := &Tracker{cfg: cfg.withDefaults()}
 	t.table.Store(new(map[string]*record))
 	return t
 }
 
-// Report notes how an attempt to send to broker went. latency is how long it
-// took; isolate says that it failed, and isolates the broker for as long as
-// Config.IsolationLatency does, whatever latency is; reachable whether the
-// broker can be reached. It is ignored unless Config.Enabled.
-// Java: MQFaultStrategy.updateFaultItem.
+// Report records the outcome of a send attempt to broker: its latency, and whether the
+// broker is reachable. Set isolate if the attempt failed. The isolation time then follows
+// from [Config.IsolationLatency] instead of latency. Report does nothing without
+// [Config.Enabled]. Java: MQFaultStrategy.updateFaultItem.
 func (t *Tracker) Report(broker string, latency time.Duration, isolate, reachable bool, now time.Time) {
 	t.Observe(broker, latency, isolate, reachable, now)
 }
 
-// Observe is Report, and tells whether it began an isolation, which is over at
-// until; one that it only made longer is none. Of concurrent reports one begins
-// it.
+// Observe is like [Tracker.Report], and also reports whether the attempt began an
+// isolation, which ends at until. Extending an isolation does not count as beginning one.
+// Among concurrent calls, only one begins it.
 func (t *Tracker) Observe(broker string, latency time.Duration, isolate, reachable bool, now time.Time) (until time.Time, began bool) {
 	if !t.cfg.Enabled {
 		return time.Time{}, false
@@ -97,7 +96,7 @@ func (t *Tracker) Observe(broker string, latency time.Duration, isolate, reachab
 	}
 }
 
-// busyUntil notes that somebody is isolated until then.
+// busyUntil records that some broker is isolated until the given time.
 func (t *Tracker) busyUntil(until time.Time) {
 	for {
 		old := t.calm.Load()
@@ -107,7 +106,7 @@ func (t *Tracker) busyUntil(until time.Time) {
 	}
 }
 
-// record returns the broker's row, made if there is none.
+// record returns the broker's row, and creates it if necessary.
 func (t *Tracker) record(broker string) *record {
 	if r := (*t.table.Load())[broker]; r != nil {
 		return r
@@ -126,16 +125,15 @@ func (t *Tracker) record(broker string) *record {
 	return r
 }
 
-// SetReachable notes whether broker can be reached; how long it is isolated
-// does not change. It is ignored unless Config.Enabled.
+// SetReachable records whether broker is reachable, without changing its isolation. It does
+// nothing without [Config.Enabled].
 func (t *Tracker) SetReachable(broker string, reachable bool) {
 	if t.cfg.Enabled {
 		t.record(broker).unreachable.Store(!reachable)
 	}
 }
 
-// Remove forgets broker: it is available and reachable, as one of which nothing
-// was ever reported.
+// Remove deletes the row of broker, which then counts as available and reachable.
 func (t *Tracker) Remove(broker string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -148,18 +146,19 @@ func (t *Tracker) Remove(broker string) {
 	t.table.Store(&next)
 }
 
-// Available tells whether broker is not isolated at now. The limit of
-// Config.MaxIsolated is no matter: that takes a route.
+// Available reports whether broker is not isolated at now. It ignores [Config.MaxIsolated],
+// which applies to a route.
 func (t *Tracker) Available(broker string, now time.Time) bool {
 	return (*t.table.Load())[broker].available(now)
 }
 
-// Reachable tells whether broker can be reached, as far as is known.
+// Reachable reports whether broker was reachable at the last report. It is true for an
+// unknown broker.
 func (t *Tracker) Reachable(broker string) bool {
 	return (*t.table.Load())[broker].reachable()
 }
 
-// available and reachable of no record: nothing is known against the broker.
+// A nil record is an unknown broker, which is available and reachable.
 func (r *record) available(now time.Time) bool {
 	if r == nil {
 		return true
@@ -170,12 +169,11 @@ func (r *record) available(now time.Time) bool {
 
 func (r *record) reachable() bool { return r == nil || !r.unreachable.Load() }
 
-// PickAtLeastOne returns a broker of the table that can be reached, isolated or
-// not; false when there is none. Calls go round all of them, in the order of
-// who is best at now: those that are available, of these the fastest.
+// PickAtLeastOne returns a reachable broker from the table, even if it is isolated, or
+// false if there is none. Successive calls cycle through all of them: available brokers
+// first, in order of latency.
 //
-// Java: LatencyFaultToleranceImpl.pickOneAtLeast. Differs: there it is any of
-// them, at random.
+// Java: LatencyFaultToleranceImpl.pickOneAtLeast. Differs: Java picks at random.
 func (t *Tracker) PickAtLeastOne(now time.Time) (string, bool) {
 	items := slices.DeleteFunc(t.Items(), func(i Item) bool { return !i.Reachable })
 	if len(items) == 0 {
@@ -185,9 +183,8 @@ func (t *Tracker) PickAtLeastOne(now time.Time) (string, bool) {
 	return items[int(t.turn.Add(1)-1)%len(items)].Broker, true
 }
 
-// compare orders items by who is better at now: available ones first, then by
-// latency, then those that are available sooner.
-// Java: LatencyFaultToleranceImpl.FaultItem.compareTo.
+// compare orders items from best to worst at now: available ones first, then by latency,
+// then by the end of the isolation. Java: LatencyFaultToleranceImpl.FaultItem.compareTo.
 func (i Item) compare(o Item, now time.Time) int {
 	if a, b := now.Before(i.AvailableFrom), now.Before(o.AvailableFrom); a != b {
 		if b {
@@ -198,7 +195,7 @@ func (i Item) compare(o Item, now time.Time) int {
 	return cmp.Or(cmp.Compare(i.Latency, o.Latency), i.AvailableFrom.Compare(o.AvailableFrom))
 }
 
-// Items returns the table, sorted by broker. It is the caller's.
+// Items returns a copy of the table, sorted by broker.
 func (t *Tracker) Items() []Item {
 	table := *t.table.Load()
 	items := make([]Item, 0, len(table))
@@ -213,10 +210,10 @@ func (t *Tracker) Items() []Item {
 	return items
 }
 
-// Due returns the brokers whose reachability is to be checked at now, sorted:
-// all of the table, but none again before 2 s have passed. Whoever asks then
-// says what came out with SetReachable, or Remove for a broker that is gone.
-// Java: LatencyFaultToleranceImpl.detectByOneRound.
+// Due returns the sorted brokers that should be probed at now. It returns each broker in
+// the table at most once every 2 s. The caller reports the result with
+// [Tracker.SetReachable], or calls [Tracker.Remove] if the broker no longer exists. Java:
+// LatencyFaultToleranceImpl.detectByOneRound.
 func (t *Tracker) Due(now time.Time) []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -6,13 +6,12 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
-// Averagely gives each member one contiguous block of the sorted queues; the
-// first members of the sorted list get one queue more when the numbers do not
-// divide: 8 queues among 3 members are 3, 3 and 2. It is the default.
+// Averagely assigns each member one contiguous block of the sorted queues. If the queues do
+// not divide evenly, the first members get one more: 8 queues among 3 members gives 3, 3
+// and 2. It is the default strategy.
 //
-// A member that joins or leaves moves the blocks of all members after it.
-// Members beyond the number of queues hold none. Name is "AVG".
-// Java: AllocateMessageQueueAveragely.
+// When a member joins or leaves, the blocks of all later members move. Members beyond the
+// number of queues get none. Its Name is "AVG". Java: AllocateMessageQueueAveragely.
 var Averagely Strategy = averagely{}
 
 type averagely struct{}
@@ -26,7 +25,8 @@ func (s averagely) Allocate(group, self string, queues []message.Queue, members 
 	return s.ShareAt(slices.Index(members, self), len(members), queues), nil
 }
 
-// ShareAt is Allocate for the member with index i. Consumers use it to do without the list.
+// ShareAt is Allocate for the member at index i. Consumers use it to avoid building the
+// member list.
 func (averagely) ShareAt(i, members int, queues []message.Queue) []message.Queue {
 	if i < 0 || i >= members {
 		return nil

@@ -6,21 +6,20 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
-// ByConfig gives the member that uses it exactly these queues, whoever else is
-// there: every member is made with its own list, and that the lists fit together
-// is the business of who writes them. When a member dies, nobody takes its
-// queues.
+// ByConfig returns a strategy that assigns exactly these queues, regardless of the other
+// members. Each member has its own list, and the caller must avoid gaps and overlaps
+// between the lists. The queues of a member that fails are not reassigned.
 //
-// Allocate looks at none of its arguments and always returns the whole list, in
-// the order given, nil for an empty one, never an error. A consumer with several
-// topics lists the queues of all; it takes those of the topic in question that
-// exist. Name is "CONFIG". Java: AllocateMessageQueueByConfig.
+// Allocate ignores its arguments and never fails. It returns the whole list in the order
+// given, or nil if it is empty. A consumer of several topics lists the queues of all of
+// them, and for each topic uses those that exist. Its Name is "CONFIG". Java:
+// AllocateMessageQueueByConfig.
 func ByConfig(queues ...message.Queue) Strategy {
 	return byConfig{slices.Clone(queues)}
 }
 
 type byConfig struct {
-	queues []message.Queue // never changed
+	queues []message.Queue // immutable
 }
 
 func (byConfig) Name() string { return "CONFIG" }

@@ -6,13 +6,13 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
-// AveragelyByCircle deals the sorted queues out to the sorted members one by
-// one, as cards: 8 queues among 3 members are 0 3 6, 1 4 7 and 2 5. The numbers
-// are those of Averagely; each member's queues are spread over the brokers.
+// AveragelyByCircle assigns the sorted queues to the sorted members round-robin: 8 queues
+// among 3 members gives 0 3 6, 1 4 7 and 2 5. Each member gets as many queues as with
+// [Averagely], but spread over the brokers.
 //
-// A member that joins or leaves changes nearly everybody's share. Members
-// beyond the number of queues hold none. Name is "AVG_BY_CIRCLE".
-// Java: AllocateMessageQueueAveragelyByCircle.
+// When a member joins or leaves, nearly every assignment changes. Members beyond the number
+// of queues get none. Its Name is "AVG_BY_CIRCLE". Java:
+// AllocateMessageQueueAveragelyByCircle.
 var AveragelyByCircle Strategy = averagelyByCircle{}
 
 type averagelyByCircle struct{}
@@ -26,7 +26,8 @@ func (s averagelyByCircle) Allocate(group, self string, queues []message.Queue, 
 	return s.ShareAt(slices.Index(members, self), len(members), queues), nil
 }
 
-// ShareAt is Allocate for the member with index i. Consumers use it to do without the list.
+// ShareAt is Allocate for the member at index i. Consumers use it to avoid building the
+// member list.
 func (averagelyByCircle) ShareAt(i, members int, queues []message.Queue) []message.Queue {
 	if i < 0 || i >= min(members, len(queues)) {
 		return nil

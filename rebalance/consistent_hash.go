@@ -12,20 +12,19 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
-// DefaultVirtualNodes is the number of places on the ring that RocketMQ gives
-// each member. Java: AllocateMessageQueueConsistentHash.
+// DefaultVirtualNodes is RocketMQ's default number of points per member on the hash ring.
+// Java: AllocateMessageQueueConsistentHash.
 const DefaultVirtualNodes = 10
 
-// ConsistentHash puts every member on a ring of hashes in virtualNodes places,
-// and gives each queue to the member that follows the queue's own hash. A member
-// that joins takes queues from others, one that leaves hands its own over, and
-// all other queues stay where they are. The price is that shares are uneven, the
-// more so the fewer virtual nodes: with DefaultVirtualNodes a member may well
-// hold none.
+// ConsistentHash returns a strategy that places each member at virtualNodes points on a
+// hash ring, and assigns each queue to the member that follows the queue's hash. When a
+// member joins or leaves, only the queues that it gains or had are reassigned. Assignments
+// are uneven, especially with few virtual nodes: with [DefaultVirtualNodes] a member may
+// get no queue.
 //
-// With 0 virtual nodes everybody gets none; below 0 every Allocate is
-// ErrInvalidArguments. Name is "CONSISTENT_HASH". The strategy remembers the
-// rings of the last few member lists. Java: AllocateMessageQueueConsistentHash,
+// With 0 virtual nodes no queue is assigned. With a negative number Allocate returns
+// [ErrInvalidArguments]. The strategy caches the rings of the last few member lists. Its
+// Name is "CONSISTENT_HASH". Java: AllocateMessageQueueConsistentHash,
 // ConsistentHashRouter.
 func ConsistentHash(virtualNodes int) Strategy {
 	return &consistentHash{virtualNodes: virtualNodes}
@@ -34,22 +33,20 @@ func ConsistentHash(virtualNodes int) Strategy {
 type consistentHash struct {
 	virtualNodes int
 
-	// rings holds the last rings that were made, the newest first: a consumer
-	// asks for the same members again and again, with one queue list per topic;
-	// under MachineRoomNearby there are two member lists. What is stored is never
-	// changed, only replaced; that two callers replace each other's costs one
-	// ring made anew.
+	// rings caches the latest rings, newest first. A consumer passes the same members for
+	// each topic, and MachineRoomNearby passes two lists. The array is copied on write. A
+	// race between two callers only costs one rebuilt ring.
 	rings atomic.Pointer[[keptRings]*ring]
 }
 
-// keptRings is how many rings a strategy remembers.
+// keptRings is the number of rings that a strategy caches.
 const keptRings = 4
 
 func (*consistentHash) Name() string { return "CONSISTENT_HASH" }
 
 func (s *consistentHash) Allocate(group, self string, queues []message.Queue, members []string) ([]message.Queue, error) {
 	if s.virtualNodes < 0 {
-		return nil, fmt.Errorf("%w: group %q: ConsistentHash has %d virtual nodes, take DefaultVirtualNodes", ErrInvalidArguments, group, s.virtualNodes)
+		return nil, fmt.Errorf("%w: group %q: ConsistentHash has %d virtual nodes; use a positive number such as DefaultVirtualNodes", ErrInvalidArguments, group, s.virtualNodes)
 	}
 	if err := check(group, self, queues, members); err != nil {
 		return nil, err
@@ -70,7 +67,7 @@ func (s *consistentHash) Allocate(group, self string, queues []message.Queue, me
 	return share, nil
 }
 
-// ring returns the ring of members, made now or before.
+// ring returns the ring for members, from the cache if possible.
 func (s *consistentHash) ring(members []string) *ring {
 	var kept [keptRings]*ring
 	if p := s.rings.Load(); p != nil {
@@ -88,22 +85,22 @@ func (s *consistentHash) ring(members []string) *ring {
 	return r
 }
 
-// ring is a circle of hashes. It is never changed once made.
+// ring is an immutable hash ring.
 type ring struct {
 	members []string
-	hashes  []uint32 // of the virtual nodes, ascending, each once
-	owners  []int32  // of each hash: its member's first index
+	hashes  []uint32 // of the virtual nodes, ascending, without duplicates
+	owners  []int32  // for each hash, the first index of its member
 }
 
-// virtualNode is one place of a member on a ring.
+// virtualNode is one point of a member on a ring.
 type virtualNode struct {
 	hash  uint32
 	owner int32
 }
 
-// newRing puts every member on a ring n times, in the order given. Of two equal
-// hashes the later counts. A member that is listed again gets n more places,
-// numbered on from those it has.
+// newRing places each member on a ring n times, in the order given. If two hashes collide,
+// the later one wins. A repeated member gets n more points, numbered after those that it
+// has.
 func newRing(members []string, n int) *ring {
 	nodes := make([]virtualNode, 0, len(members)*n)
 	first := make(map[string]int32, len(members))
@@ -148,8 +145,8 @@ func settle(nodes []virtualNode) []virtualNode {
 	return kept
 }
 
-// owner returns the index of the member at the first hash that is not below
-// this one, round the circle.
+// owner returns the index of the member at the first point at or after hash, wrapping
+// around the ring.
 func (r *ring) owner(hash uint32) int {
 	i, _ := slices.BinarySearch(r.hashes, hash)
 	if i == len(r.hashes) {
@@ -158,14 +155,14 @@ func (r *ring) owner(hash uint32) int {
 	return int(r.owners[i])
 }
 
-// hashOf is the place of a key on the ring.
-// Java: ConsistentHashRouter.MD5Hash, 4 bytes of the digest.
+// hashOf returns the position of key on the ring: the first 4 bytes of its MD5 digest.
+// Java: ConsistentHashRouter.MD5Hash.
 func hashOf(key []byte) uint32 {
 	sum := md5.Sum(key)
 	return binary.BigEndian.Uint32(sum[:4])
 }
 
-// appendQueueKey appends what Java hashes of a queue: MessageQueue.toString.
+// appendQueueKey appends the string that Java hashes for a queue: MessageQueue.toString.
 func appendQueueKey(key []byte, q message.Queue) []byte {
 	key = append(key, "MessageQueue [topic="...)
 	key = append(key, q.Topic...)

@@ -1,48 +1,45 @@
-// Package rebalance shares the queues of a topic among the members of a
-// consumer group.
+// Package rebalance assigns the queues of a topic to the members of a consumer group.
 //
-// Nobody hands queues out: every member computes its own share from the same
-// sorted queues and the same sorted members, and all of them come to results
-// that fit together. That holds as long as they see the same lists and use the
-// same Strategy. While their views differ a queue may have two owners or none
-// for a moment; the next rebalance repairs it.
+// There is no coordinator. Each member computes its own assignment from the sorted queues
+// and the sorted members. The assignments are consistent as long as all members see the
+// same lists and use the same [Strategy]. While their lists differ, a queue may briefly
+// have two owners or none. The next rebalance corrects that.
 //
 //	mine, err := rebalance.Averagely.Allocate(group, self, queues, members)
 //	revoked, added := rebalance.Diff(held, mine)
 //
 // # Strategies
 //
-//	name                          made by             who gets what
+//	Name                          Go                  Assignment
 //	AVG                           Averagely           contiguous blocks; the default
-//	AVG_BY_CIRCLE                 AveragelyByCircle   one by one, as cards are dealt
-//	CONSISTENT_HASH               ConsistentHash      few queues move when members change; uneven
-//	STICKY                        Sticky              few queues move, and even; PocketMQ's own
-//	MACHINE_ROOM                  MachineRoom         queues of some rooms only, even
-//	MACHINE_ROOM_NEARBY-<inner>   MachineRoomNearby   each room's queues to its own members
-//	CONFIG                        ByConfig            what the member's own list says
+//	AVG_BY_CIRCLE                 AveragelyByCircle   round-robin
+//	CONSISTENT_HASH               ConsistentHash      few queues move; uneven
+//	STICKY                        Sticky              few queues move; even; PocketMQ only
+//	MACHINE_ROOM                  MachineRoom         only queues in the given rooms; even
+//	MACHINE_ROOM_NEARBY-<inner>   MachineRoomNearby   queues go to members in the same room
+//	CONFIG                        ByConfig            a fixed list per member
 //
-// Of these ByConfig and MachineRoom may leave queues to nobody, and ByConfig may
-// give one to several. Any other Strategy can be written: a function of its
-// arguments is enough. Verify runs one for every member and names the queues
-// that nobody or more than one gets; consumers do that with strategies that are
-// not BuiltIn whenever queues or members changed, and warn.
+// A machine room is RocketMQ's term for a data center or zone. ByConfig and MachineRoom may
+// leave queues unassigned, and ByConfig may assign a queue to several members.
 //
-// Everything here is pure: no clock, no network, and no state but the rings that
-// a ConsistentHash remembers, which no result depends on.
+// A custom Strategy must be a pure function of its arguments. [Verify] runs one for every
+// member, and reports queues with no owner or several. Consumers verify a strategy that is
+// not [BuiltIn] whenever the queues or members change, and log a warning if it fails.
 //
-// # Groups that mix clients
+// The package uses no clock or network. Its only state is the ring cache of ConsistentHash,
+// which affects no result.
 //
-// Shares are those of RocketMQ's Java client, queue by queue and in the same
-// order; the tests compare them with its recorded answers. The official Go
-// client answers otherwise in these cases, so groups that mix it with others
-// should use AVG, AVG_BY_CIRCLE or CONFIG, where all agree:
+// # Mixing clients in a group
 //
-//   - CONSISTENT_HASH: its ring is another one (stathat.com/c/consistent, CRC-32
-//     instead of MD5), so nearly all shares differ.
-//   - MACHINE_ROOM: it filters the queues by room, then takes that many from the
-//     unfiltered list: members get queues of other rooms whenever those come
-//     first.
-//   - MACHINE_ROOM_NEARBY is plain AVG, and asks nobody for rooms.
-//   - An empty client id, no queues and no members give an empty share there, an
-//     error here and in Java.
+// Assignments match those of RocketMQ's Java client, including their order. The official Go
+// client differs as follows, so a group that mixes it with other clients should use AVG,
+// AVG_BY_CIRCLE or CONFIG:
+//
+//   - CONSISTENT_HASH uses another ring (stathat.com/c/consistent, with CRC-32 instead of
+//     MD5), so nearly all assignments differ.
+//   - MACHINE_ROOM counts the queues in the rooms, but then takes that many from the
+//     unfiltered list. Members get queues of other rooms if those sort first.
+//   - MACHINE_ROOM_NEARBY is plain AVG and ignores rooms.
+//   - An empty client id, queue list or member list gives an empty assignment. Here and in
+//     Java it is an error.
 package rebalance

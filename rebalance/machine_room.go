@@ -8,23 +8,20 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
-// MachineRoom shares the queues of brokers in the given rooms only, evenly among
-// all members; the queues of other brokers go to nobody of the group. The room
-// of a broker is in its name: "room@broker". A name that is not of that form is
-// in no room, and without rooms there is nothing to share. Our own brokers refuse
-// an "@" in their names, so among them this strategy shares nothing:
-// MachineRoomNearby, which asks a RoomResolver, is the one for them.
+// MachineRoom returns a strategy that divides the queues of brokers in the given rooms
+// evenly among all members. Other queues stay unassigned, so with no rooms it assigns
+// nothing. A broker is in a room if its name has the form "room@broker". PocketMQ's brokers
+// refuse "@" in their names, so use [MachineRoomNearby] with them.
 //
-// Each member gets a contiguous block of the queues that count, all of equal
-// size; those that remain follow the last block and go to the first members one
-// each: 8 queues among 3 members are 0 1 6, 2 3 7 and 4 5. Name is
+// Each member gets a contiguous block of equal size. The remaining queues go to the first
+// members, one each: 8 queues among 3 members gives 0 1 6, 2 3 7 and 4 5. Its Name is
 // "MACHINE_ROOM". Java: AllocateMessageQueueByMachineRoom.
 func MachineRoom(rooms ...string) Strategy {
 	return machineRoom{slices.Clone(rooms)}
 }
 
 type machineRoom struct {
-	rooms []string // never changed
+	rooms []string // immutable
 }
 
 func (machineRoom) Name() string { return "MACHINE_ROOM" }
@@ -60,10 +57,10 @@ func (s machineRoom) Allocate(group, self string, queues []message.Queue, member
 	return share, nil
 }
 
-// counting returns the places of the queues in one of the rooms.
+// counting yields the indexes of the queues that are in one of the rooms.
 func (s machineRoom) counting(queues []message.Queue) iter.Seq[int] {
 	return func(yield func(int) bool) {
-		last, counts := "", false // queues of one broker follow each other
+		last, counts := "", false // a broker's queues are adjacent
 		for i := range queues {
 			if broker := queues[i].BrokerName; broker != last {
 				last, counts = broker, s.holds(broker)
@@ -75,8 +72,8 @@ func (s machineRoom) counting(queues []message.Queue) iter.Seq[int] {
 	}
 }
 
-// holds tells whether a broker is in one of the rooms. Any number of "@" at the
-// end of its name is ignored, as Java's split does.
+// holds reports whether a broker is in one of the rooms. Like Java's split, it ignores
+// trailing "@" characters.
 func (s machineRoom) holds(broker string) bool {
 	room, rest, _ := strings.Cut(broker, "@")
 	rest = strings.TrimRight(rest, "@")

@@ -7,10 +7,10 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
-// RoomResolver tells which machine room a broker or a consumer is in. All
-// members of a group must get the same answers, and none is empty. It is called
-// for every queue and every member in each Allocate, is safe for concurrent use
-// and does not block. Java: AllocateMachineRoomNearby.MachineRoomResolver.
+// RoomResolver maps brokers and consumers to machine rooms. It must return the same
+// non-empty room on all members of a group. Each Allocate calls it for every queue and
+// member. It must be safe for concurrent use and must not block. Java:
+// AllocateMachineRoomNearby.MachineRoomResolver.
 type RoomResolver interface {
 	// BrokerRoom returns the room of the queue's broker. Java: brokerDeployIn.
 	BrokerRoom(q message.Queue) string
@@ -19,15 +19,14 @@ type RoomResolver interface {
 	ConsumerRoom(clientID string) string
 }
 
-// MachineRoomNearby shares the queues of each room among the members in that
-// room, and the queues of rooms without a member among all members, one room
-// after the other in the order of their names; inner computes each of these
-// shares. Nothing is left to nobody: when the last member of a room goes, the
-// others take its queues.
+// MachineRoomNearby returns a strategy that assigns each room's queues to the members in
+// that room. The queues of rooms without a member are divided among all members, room by
+// room in name order. inner computes each of these assignments. Every queue has an owner:
+// when the last member in a room leaves, the other members take its queues.
 //
-// A room that rooms does not know, "", is ErrInvalidArguments, as is a nil inner
-// or rooms. Name is "MACHINE_ROOM_NEARBY-" and the name of inner.
-// Java: AllocateMachineRoomNearby.
+// Allocate returns [ErrInvalidArguments] if inner or rooms is nil, or if rooms returns "".
+// Its Name is "MACHINE_ROOM_NEARBY-" followed by the name of inner. Java:
+// AllocateMachineRoomNearby.
 func MachineRoomNearby(inner Strategy, rooms RoomResolver) Strategy {
 	return machineRoomNearby{inner, rooms}
 }
@@ -44,15 +43,15 @@ func (s machineRoomNearby) Name() string {
 	return "MACHINE_ROOM_NEARBY-" + s.inner.Name()
 }
 
-// room is what lies in one machine room.
+// room holds the queues and the member count of one machine room.
 type room struct {
 	name    string
 	queues  []message.Queue // in the order given
 	members int
 }
 
-// add appends a run of queues. Nothing is copied while the room is one run, as in
-// sorted lists of brokers that are named by room.
+// add appends a run of queues. It copies nothing if the room has only one run, as in a
+// sorted list of brokers that are named by room.
 func (r *room) add(run []message.Queue) {
 	if r.queues == nil {
 		r.queues = slices.Clip(run)
@@ -82,12 +81,12 @@ func (s machineRoomNearby) Allocate(group, self string, queues []message.Queue, 
 		return rooms[len(rooms)-1]
 	}
 	var here *room
-	from := 0 // where the run of queues in here begins
+	from := 0 // start of the current run of queues, which are in the room here
 	for i, q := range queues {
 		name := s.rooms.BrokerRoom(q)
 		switch {
 		case name == "":
-			return nil, fmt.Errorf("%w: group %q: RoomResolver knows no room of queue %v", ErrInvalidArguments, group, q)
+			return nil, fmt.Errorf("%w: group %q: RoomResolver returned no room for queue %v", ErrInvalidArguments, group, q)
 		case here == nil:
 			here = at(name)
 		case here.name != name:
@@ -101,7 +100,7 @@ func (s machineRoomNearby) Allocate(group, self string, queues []message.Queue, 
 	names := make([]string, len(members))
 	for i, m := range members {
 		if names[i] = s.rooms.ConsumerRoom(m); names[i] == "" {
-			return nil, fmt.Errorf("%w: group %q: RoomResolver knows no room of member %q", ErrInvalidArguments, group, m)
+			return nil, fmt.Errorf("%w: group %q: RoomResolver returned no room for member %q", ErrInvalidArguments, group, m)
 		}
 		if m == self {
 			home = names[i]

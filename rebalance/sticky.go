@@ -9,13 +9,13 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
-// Sticky gives even shares, like Averagely, and moves few queues when members join or
-// leave. Each pair of a queue and a member has a score, a hash of the two names. Pairs are
-// matched in the order of their scores, and a member with a full share takes no more.
+// Sticky assigns queues evenly, like [Averagely], and moves few of them when members join
+// or leave. It scores each pair of a queue and a member by hashing their names. It then
+// matches pairs in score order, skipping members that have enough queues.
 //
-// Unlike Kafka's sticky assignor it does not know who holds a queue, so a few queues also
-// move between members that stay. A call hashes and sorts queues × members pairs. Name is
-// "STICKY". RocketMQ has no equivalent, so all members must be PocketMQ's consumers.
+// Unlike Kafka's sticky assignor it does not know the current owners, so a few queues also
+// move between members that stay. A call hashes and sorts queues × members pairs. Its Name
+// is "STICKY". RocketMQ has no equivalent, so all members must be PocketMQ consumers.
 var Sticky Strategy = sticky{}
 
 type sticky struct{}

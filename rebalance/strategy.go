@@ -8,47 +8,47 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
-// Strategy computes a member's share of a topic's queues. All members of a
-// group must use the same one. Implementations are functions of their
-// arguments, safe for concurrent use, and do not block. A consumer asks its
-// strategy for its own share in every rebalance, and one that is not of this
-// package also for the shares of the other members whenever queues or members
-// changed, to Verify it. Java: AllocateMessageQueueStrategy.
+// Strategy computes which of a topic's queues are assigned to a member of a consumer group.
+// All members must use the same strategy. An implementation must be a pure function of its
+// arguments, be safe for concurrent use, and not block.
+//
+// A consumer calls Allocate for itself in every rebalance. To [Verify] a custom strategy,
+// it also calls it for the other members whenever the queues or members change. Java:
+// AllocateMessageQueueStrategy.
 type Strategy interface {
-	// Name is what the strategy is called in configurations and reports, the
-	// reference's name for those of this package.
+	// Name returns the strategy's name for configurations and reports. Built-in strategies
+	// use RocketMQ's names.
 	Name() string
 
-	// Allocate returns the share of member self, in a slice that belongs to
-	// the caller. The lists are taken in the order given, as in the reference:
-	// the caller sorts queues by message.Queue.Compare and members by
-	// SortMembers, so that every member computes from the same. The arguments
-	// are unchanged. A self that is not among members gets none, without an
-	// error.
+	// Allocate returns the queues assigned to the member with client id self. The caller
+	// owns the result. If self is not in members, the result is empty and the error nil.
+	//
+	// Allocate neither sorts nor modifies its arguments, as in RocketMQ. The caller sorts
+	// queues with [message.Queue.Compare] and members with [SortMembers], so that all
+	// members use the same order.
 	Allocate(group, self string, queues []message.Queue, members []string) ([]message.Queue, error)
 }
 
-// ErrInvalidArguments is what Allocate returns for an empty self, no queues or
-// no members: the caller asked before it knew enough. A strategy that was made
-// with unusable arguments returns it, too. Java:
+// ErrInvalidArguments reports that Allocate was called with an empty self, no queues or no
+// members, or that the strategy was created with invalid arguments. Java:
 // AbstractAllocateMessageQueueStrategy.check throws IllegalArgumentException.
 var ErrInvalidArguments = errors.New("rebalance: invalid arguments")
 
-// check refuses arguments that no share can be computed from.
+// check refuses arguments from which no assignment can be computed.
 func check(group, self string, queues []message.Queue, members []string) error {
 	switch {
 	case self == "":
 		return fmt.Errorf("%w: group %q: the member's own client id is empty", ErrInvalidArguments, group)
 	case len(queues) == 0:
-		return fmt.Errorf("%w: group %q: no queues to share; ask when the topic has a route", ErrInvalidArguments, group)
+		return fmt.Errorf("%w: group %q: no queues to assign; wait until the topic has a route", ErrInvalidArguments, group)
 	case len(members) == 0:
-		return fmt.Errorf("%w: group %q: no members; ask when a broker has answered the member list", ErrInvalidArguments, group)
+		return fmt.Errorf("%w: group %q: no members; wait until a broker has returned the member list", ErrInvalidArguments, group)
 	}
 	return nil
 }
 
-// BuiltIn tells whether s is a strategy of this package, with an inner strategy
-// of this package if it has one: it needs no Verify. A nil s is not.
+// BuiltIn reports whether s, and its inner strategy if it has one, comes from this package.
+// Such a strategy needs no [Verify]. It returns false for nil.
 func BuiltIn(s Strategy) bool {
 	switch s := s.(type) {
 	case averagely, averagelyByCircle, sticky, *consistentHash, machineRoom, byConfig:
@@ -59,10 +59,10 @@ func BuiltIn(s Strategy) bool {
 	return false
 }
 
-// Diff compares what a member holds with what it is assigned: revoked is what
-// it has to give up, in the order of held, added is what it has to take, in
-// the order of assigned. Repeated queues count once. The arguments are
-// unchanged, the results belong to the caller.
+// Diff compares the queues that a member holds with its new assignment. revoked lists the
+// queues to release, in the order of held. added lists the queues to acquire, in the order
+// of assigned. Duplicates count once. Diff does not modify its arguments, and the caller
+// owns the results.
 func Diff(held, assigned []message.Queue) (revoked, added []message.Queue) {
 	return without(held, assigned), without(assigned, held)
 }
@@ -90,8 +90,8 @@ func without(a, b []message.Queue) []message.Queue {
 // group uses. Java: Collections.sort of the ids.
 func SortMembers(members []string) { slices.SortFunc(members, compareNames) }
 
-// compareNames orders ids and rooms as names of topics and brokers are ordered:
-// there is one order of names, which a group that mixes clients agrees on.
+// compareNames orders client ids and rooms like topic and broker names. All clients in a
+// group must agree on this order.
 func compareNames(a, b string) int {
 	return message.Queue{Topic: a}.Compare(message.Queue{Topic: b})
 }

@@ -8,20 +8,16 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
-// Verify asks s for the share of every member, one after the other, and tells
-// whether the shares fit together: every queue goes to exactly one member. nil
-// means that they do. Otherwise the error is a *VerifyError that names every gap
-// and every overlap; an empty list of queues or members is ErrInvalidArguments.
+// Verify calls s.Allocate once for each member, and returns nil if every queue is assigned
+// to exactly one member. Otherwise it returns a [*VerifyError] that lists every gap and
+// overlap. It returns [ErrInvalidArguments] if queues or members is empty.
 //
-// It judges what s does, not what is meant: a strategy that leaves queues out on
-// purpose, as MachineRoom does with those of other rooms, has gaps. ByConfig
-// answers every member with the same list, so all its queues overlap as soon as
-// there are two members, and what the other members' lists say cannot be known
-// here. Consumers therefore verify only strategies that are not BuiltIn, warn
-// about what is found, and go on.
+// Verify also reports intended gaps, such as the queues in other rooms under [MachineRoom].
+// With [ByConfig] and several members, all queues overlap, because Verify sees only one
+// member's list. Consumers therefore verify only strategies that are not [BuiltIn], and
+// only log a warning.
 //
-// The arguments are unchanged, even if s changes what it is given. A panic of s
-// is passed on. It takes as long as len(members) calls of Allocate.
+// s gets copies, so Verify never modifies its arguments. It does not recover a panic in s.
 func Verify(s Strategy, group string, queues []message.Queue, members []string) error {
 	if len(queues) == 0 || len(members) == 0 {
 		return fmt.Errorf("%w: group %q: nothing to verify with %d queues and %d members", ErrInvalidArguments, group, len(queues), len(members))
@@ -52,7 +48,7 @@ func Verify(s Strategy, group string, queues []message.Queue, members []string) 
 			owners[q] = append(held, m)
 		}
 		if !slices.Equal(givenQueues, queues) || !slices.Equal(givenMembers, members) {
-			found.Failures = append(found.Failures, fmt.Errorf("member %s: Allocate changed its arguments, work on a copy", m))
+			found.Failures = append(found.Failures, fmt.Errorf("member %s: Allocate changed its arguments; it must work on a copy", m))
 			givenQueues, givenMembers = slices.Clone(queues), slices.Clone(members)
 		}
 	}
@@ -76,25 +72,25 @@ func Verify(s Strategy, group string, queues []message.Queue, members []string) 
 	return found
 }
 
-// Claim is a queue and the members whose shares have it, in the order in which
-// they were asked. A member whose share has it twice is there twice.
+// Claim is a queue and the members that it is assigned to, in the order given to [Verify].
+// A member that is assigned the queue twice appears twice.
 type Claim struct {
 	Queue   message.Queue
 	Members []string
 }
 
-// VerifyError says how the shares of a group do not fit together. All lists are
-// in the order of the queues and members given; they are the receiver's.
+// VerifyError lists the inconsistencies that [Verify] found. The lists follow the order of
+// the given queues and members, and the caller owns them.
 type VerifyError struct {
 	Strategy string // its Name
 	Group    string
-	Gaps     []message.Queue // in nobody's share
-	Overlaps []Claim         // in more than one share
-	Foreign  []Claim         // in a share, but not among the queues to share
-	Failures []error         // what Allocate returned, or did wrong, for a member
+	Gaps     []message.Queue // assigned to no member
+	Overlaps []Claim         // assigned more than once
+	Foreign  []Claim         // assigned, but not among the given queues
+	Failures []error         // errors from Allocate, and calls that modified their arguments
 }
 
-// Error names every finding.
+// Error returns a message that lists every finding.
 func (e *VerifyError) Error() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "rebalance: strategy %s, group %q: ", e.Strategy, e.Group)
@@ -117,9 +113,9 @@ func (e *VerifyError) Error() string {
 			fmt.Fprintf(&b, "%v (%s)", claims[i].Queue, strings.Join(claims[i].Members, " "))
 		}
 	}
-	section("gaps, queues that nobody gets: ", len(e.Gaps), func(i int) { b.WriteString(e.Gaps[i].String()) })
-	section("overlaps, queues that more than one gets: ", len(e.Overlaps), claims(e.Overlaps))
-	section("queues that are not to be shared: ", len(e.Foreign), claims(e.Foreign))
+	section("gaps, queues without an owner: ", len(e.Gaps), func(i int) { b.WriteString(e.Gaps[i].String()) })
+	section("overlaps, queues with several owners: ", len(e.Overlaps), claims(e.Overlaps))
+	section("assigned queues that are not in the list: ", len(e.Foreign), claims(e.Foreign))
 	section("", len(e.Failures), func(i int) { b.WriteString(e.Failures[i].Error()) })
 	return b.String()
 }

@@ -58,8 +58,8 @@ func TestVerifyNamesEveryGapAndOverlap(t *testing.T) {
 	assert.Equal(t, []Claim{{q[1], []string{"x", "y", "z", "z"}}}, found.Overlaps)
 	assert.Empty(t, found.Foreign)
 	assert.Empty(t, found.Failures)
-	assert.EqualError(t, found, `rebalance: strategy MINE, group "G": gaps, queues that nobody gets: T@a:2, T@a:3; `+
-		`overlaps, queues that more than one gets: T@a:1 (x y z z)`)
+	assert.EqualError(t, found, `rebalance: strategy MINE, group "G": gaps, queues without an owner: T@a:2, T@a:3; `+
+		`overlaps, queues with several owners: T@a:1 (x y z z)`)
 }
 
 func TestVerifyNamesForeignQueuesAndFailures(t *testing.T) {
@@ -83,7 +83,7 @@ func TestVerifyNamesForeignQueuesAndFailures(t *testing.T) {
 	assert.ErrorIs(t, found, errNoIdea)
 	assert.ErrorContains(t, found, "member y: no idea")
 	assert.ErrorContains(t, found, "member z: Allocate changed its arguments")
-	assert.ErrorContains(t, found, "not to be shared: other@a:0 (x z)")
+	assert.ErrorContains(t, found, "not in the list: other@a:0 (x z)")
 }
 
 // What strategies of ours leave out on purpose is found as well: it is the
