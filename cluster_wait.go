@@ -103,17 +103,6 @@ func (c *Cluster) Scheduled(ctx context.Context) iter.Seq2[ScheduledMessage, err
 	}
 }
 
-// whileOpen runs f with a context that Close ends.
-func (c *Cluster) whileOpen(ctx context.Context, f func(context.Context) error) error {
-	if err := c.life.Check(); err != nil {
-		return err
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	defer context.AfterFunc(c.ctx, cancel)()
-	return c.closedOr(f(ctx))
-}
-
 // announceConsumers makes the cluster's consumers known to brokers that have just restarted
 // or created their topic. Those would otherwise not see that somebody is about to consume.
 func (c *Cluster) announceConsumers(ctx context.Context) {

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -95,16 +93,6 @@ func newNameServer(cfg NameServerConfig, w wiring) (*NameServer, error) {
 	s := &NameServer{cfg: cfg, wire: w, log: loggerOf(cfg.Logger, "node", cfg.Name)}
 	s.life.Name = "name server " + cfg.Name
 	return s, nil
-}
-
-// checkUpdatable validates a server's UpdatableKeys and returns a copy.
-func checkUpdatable(p *configErrors, keys, known []string) []string {
-	for _, key := range keys {
-		if !slices.Contains(known, key) {
-			p.add("UpdatableKeys has %q, which cannot change at run time: use %s", key, strings.Join(known, ", "))
-		}
-	}
-	return slices.Clone(keys)
 }
 
 // Start loads the KV configuration, listens, and returns when the name server

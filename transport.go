@@ -2,17 +2,12 @@ package pocketmq
 
 import (
 	"context"
-	"crypto/rand"
 	"crypto/tls"
 	"net"
-	"slices"
 	"time"
 
-	"github.com/pocketmq/pocketmq/acl"
-	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/linkfault"
 	"github.com/pocketmq/pocketmq/internal/memnet"
-	"github.com/pocketmq/pocketmq/internal/namespace"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/remoting"
 )
@@ -190,51 +185,3 @@ const (
 	TLSEnforcing  = remoting.TLSEnforcing  // with TLS; others are closed
 	TLSDisabled   = remoting.TLSDisabled   // without; a TLS hello is closed
 )
-
-// checkTenant checks a client's credentials and namespace.
-func checkTenant(p *configErrors, credentials acl.Credentials, ns string) {
-	p.check("Credentials", credentials.Validate())
-	p.check("Namespace", namespace.Name(ns).Validate())
-}
-
-// clientTransport returns t for a client with these credentials, in a namespace.
-func clientTransport(t Transport, credentials acl.Credentials, ns string) Transport {
-	return namespace.Name(ns).Transport(access.Transport(t, credentials, nil))
-}
-
-// checkAccess checks a server's ACL and own credentials, and returns a copy of the ACL. The
-// credentials default to its first admin account, which must exist if they are required.
-func checkAccess(p *configErrors, cfg *acl.Config, credentials *acl.Credentials, required bool) *acl.Config {
-	p.check("ACL", cfg.Validate())
-	p.check("Credentials", credentials.Validate())
-	if cfg != nil && credentials.IsZero() {
-		if i := slices.IndexFunc(cfg.Accounts, func(a acl.Account) bool { return a.Admin }); i >= 0 {
-			*credentials = cfg.Accounts[i].Credentials()
-		} else if required {
-			p.add("ACL has no admin account, which this server needs to call others: add one, or set Credentials")
-		}
-	}
-	return cfg.Clone()
-}
-
-// checkAccess gives the members of a cluster with an ACL an admin account.
-func (cfg *ClusterConfig) checkAccess(p *configErrors) {
-	if cfg.ACL = cfg.ACL.Clone(); cfg.ACL != nil && cfg.Credentials.IsZero() {
-		cfg.Credentials = acl.NewCredentials("cluster-"+rand.Text(), rand.Text())
-	}
-	if cfg.ACL != nil {
-		own := cfg.Credentials
-		switch i := slices.IndexFunc(cfg.ACL.Accounts, func(a acl.Account) bool { return a.AccessKey == own.AccessKey }); {
-		case own.Validate() != nil: // reported below
-		case i < 0:
-			cfg.ACL.Accounts = append(cfg.ACL.Accounts, acl.Account{AccessKey: own.AccessKey, SecretKey: own.SecretKey, Admin: true})
-		case !cfg.ACL.Accounts[i].Admin || cfg.ACL.Accounts[i].SecretKey != own.SecretKey:
-			p.add("Credentials: account %q of ACL is no admin or has another secret key", own.AccessKey)
-		}
-	}
-	cfg.ACL = checkAccess(p, cfg.ACL, &cfg.Credentials, false)
-}
-
-// Credentials returns those of the cluster's members and its Admin, for clients that may do
-// everything. They are zero unless ClusterConfig has an ACL or Credentials.
-func (c *Cluster) Credentials() acl.Credentials { return c.cfg.Credentials }

@@ -1,0 +1,45 @@
+package pocketmq
+
+import (
+	"crypto/rand"
+	"slices"
+
+	"github.com/pocketmq/pocketmq/acl"
+)
+
+// checkAccess checks a server's ACL and own credentials, and returns a copy of the ACL. The
+// credentials default to its first admin account, which must exist if they are required.
+func checkAccess(p *configErrors, cfg *acl.Config, credentials *acl.Credentials, required bool) *acl.Config {
+	p.check("ACL", cfg.Validate())
+	p.check("Credentials", credentials.Validate())
+	if cfg != nil && credentials.IsZero() {
+		if i := slices.IndexFunc(cfg.Accounts, func(a acl.Account) bool { return a.Admin }); i >= 0 {
+			*credentials = cfg.Accounts[i].Credentials()
+		} else if required {
+			p.add("ACL has no admin account, which this server needs to call others: add one, or set Credentials")
+		}
+	}
+	return cfg.Clone()
+}
+
+// checkAccess gives the members of a cluster with an ACL an admin account.
+func (cfg *ClusterConfig) checkAccess(p *configErrors) {
+	if cfg.ACL = cfg.ACL.Clone(); cfg.ACL != nil && cfg.Credentials.IsZero() {
+		cfg.Credentials = acl.NewCredentials("cluster-"+rand.Text(), rand.Text())
+	}
+	if cfg.ACL != nil {
+		own := cfg.Credentials
+		switch i := slices.IndexFunc(cfg.ACL.Accounts, func(a acl.Account) bool { return a.AccessKey == own.AccessKey }); {
+		case own.Validate() != nil: // reported below
+		case i < 0:
+			cfg.ACL.Accounts = append(cfg.ACL.Accounts, acl.Account{AccessKey: own.AccessKey, SecretKey: own.SecretKey, Admin: true})
+		case !cfg.ACL.Accounts[i].Admin || cfg.ACL.Accounts[i].SecretKey != own.SecretKey:
+			p.add("Credentials: account %q of ACL is no admin or has another secret key", own.AccessKey)
+		}
+	}
+	cfg.ACL = checkAccess(p, cfg.ACL, &cfg.Credentials, false)
+}
+
+// Credentials returns those of the cluster's members and its Admin, for clients that may do
+// everything. They are zero unless ClusterConfig has an ACL or Credentials.
+func (c *Cluster) Credentials() acl.Credentials { return c.cfg.Credentials }

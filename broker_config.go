@@ -1,0 +1,207 @@
+package pocketmq
+
+import (
+	"maps"
+	"net/netip"
+	"slices"
+	"time"
+
+	"github.com/pocketmq/pocketmq/ha"
+	"github.com/pocketmq/pocketmq/internal/broker/pull"
+	"github.com/pocketmq/pocketmq/internal/broker/topics"
+	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/store"
+)
+
+// withDefaults returns a copy with defaults, and checks the fields that a Cluster
+// does not supply.
+func (cfg BrokerConfig) withDefaults(p *configErrors) BrokerConfig {
+	if cfg.Cluster == "" {
+		cfg.Cluster = defaultCluster
+	}
+	checkName(p, "Cluster", cfg.Cluster)
+	checkName(p, "Name", cfg.Name)
+	if cfg.ID < 0 || cfg.ID > maxBrokerID {
+		p.add("ID is %d, must be 0 for a master, or 1 to %d for a slave", cfg.ID, int64(maxBrokerID))
+	}
+	checkAddr(p, "Addr", cfg.Addr)
+	checkAddr(p, "HAAddr", cfg.HAAddr)
+	cfg.AdvertiseAddr = checkAdvertised(p, "AdvertiseAddr", cfg.AdvertiseAddr)
+	if cfg.AdvertiseAddr == "" && isWildcard(cfg.Addr) {
+		p.add("Addr %s is a wildcard, which clients can't dial: set AdvertiseAddr to an address of this machine", cfg.Addr)
+	}
+	if cfg.Flush != AsyncFlush && cfg.Flush != SyncFlush {
+		p.add("Flush is %d: use AsyncFlush or SyncFlush", cfg.Flush)
+	}
+	cfg.checkReplication(p)
+	positive(p, "DefaultTopicQueues", &cfg.DefaultTopicQueues, topics.DefaultQueues)
+	positive(p, "MaxMessageSize", &cfg.MaxMessageSize, defaultMaxMessageSize)
+	positive(p, "MaxPullMessages", &cfg.MaxPullMessages, pull.MaxMessages)
+	positive(p, "TombstoneRetention", &cfg.TombstoneRetention, 24*time.Hour)
+	positive(p, "MaxDelay", &cfg.MaxDelay, 72*time.Hour)
+	positive(p, "TransactionMaxChecks", &cfg.TransactionMaxChecks, 15)
+	positive(p, "CommitLogFileSize", &cfg.CommitLogFileSize, defaultFileSize)
+	if cfg.CommitLogFileSize > 0 && cfg.CommitLogFileSize < minFileSize {
+		p.add("CommitLogFileSize is %d bytes, at least %d are needed", cfg.CommitLogFileSize, minFileSize)
+	}
+	defaultOrNone(p, "Retention", cfg.Retention)
+	defaultOrNone(p, "MinFreeBytes", cfg.MinFreeBytes)
+	defaultOrNone(p, "RetentionBytes", cfg.RetentionBytes)
+	if cfg.CacheBytes == 0 {
+		cfg.CacheBytes = store.DefaultCacheBytes
+	}
+	if cfg.CacheBytes != -1 && cfg.CacheBytes < store.MinCacheBytes {
+		p.add("CacheBytes is %d, at least %d are needed (0 = %d, -1 = no cache)", cfg.CacheBytes, store.MinCacheBytes, store.DefaultCacheBytes)
+	}
+	if cfg.CacheBytes > store.MaxCacheBytes {
+		p.add("CacheBytes is %d, at most %d are allowed", cfg.CacheBytes, int64(store.MaxCacheBytes))
+	}
+	cfg.Topics, cfg.CompactedTopics = checkTopics(p, cfg.Topics, cfg.CompactedTopics, cfg.Cluster, cfg.Name)
+	cfg.Timings.validate(p)
+	cfg.Timings = cfg.Timings.withDefaults()
+	return cfg
+}
+
+// checkReplication checks the replication settings and fills in their defaults.
+func (cfg *BrokerConfig) checkReplication(p *configErrors) {
+	if cfg.Replication != AsyncReplication && cfg.Replication != SyncReplication {
+		p.add("Replication is %d: use AsyncReplication or SyncReplication", cfg.Replication)
+	}
+	if cfg.Replication == AsyncReplication {
+		for _, f := range []struct {
+			name string
+			n    int
+		}{{"InSyncReplicas", cfg.InSyncReplicas}, {"MinInSyncReplicas", cfg.MinInSyncReplicas}} {
+			if f.n > 0 {
+				p.add("%s is %d with AsyncReplication, where sends wait for nobody: leave it 0, or set Replication to SyncReplication", f.name, f.n)
+			}
+		}
+	} else if cfg.Failover && cfg.InSyncReplicas > 0 {
+		p.add("InSyncReplicas is %d with Failover, where all that are in sync have to have a message: leave it 0; MinInSyncReplicas says how many are enough", cfg.InSyncReplicas)
+	}
+	if cfg.SyncFromLastFile && cfg.Failover {
+		p.add("SyncFromLastFile is set with Failover: a slave without the older messages could be elected, and consumers would never get them; leave it false")
+	}
+	if cfg.ElectUncleanMaster && !cfg.Failover {
+		p.add("ElectUncleanMaster is set without Failover: nobody is elected")
+	}
+	positive(p, "InSyncReplicas", &cfg.InSyncReplicas, 2)
+	least := 1
+	if cfg.Failover && cfg.Replication == SyncReplication {
+		least = 2
+	}
+	positive(p, "MinInSyncReplicas", &cfg.MinInSyncReplicas, least)
+	nonNegative(p, "SlaveReadBytes", cfg.SlaveReadBytes)
+	if n := cfg.HATransferBytes; n > 0 && n < minTransferBytes {
+		p.add("HATransferBytes is %d, must be %d or more, or 0 (= %d)", n, minTransferBytes, ha.DefaultTransferBytes)
+	}
+	if n := cfg.HATransferBytes; n > ha.DefaultMaxFrameBytes {
+		p.add("HATransferBytes is %d, must be %d or less, which is what one frame carries, or 0 (= %d)", n, ha.DefaultMaxFrameBytes, ha.DefaultTransferBytes)
+	}
+	positive(p, "HATransferBytes", &cfg.HATransferBytes, ha.DefaultTransferBytes)
+	if cfg.Replication == SyncReplication && !cfg.Failover && cfg.InSyncReplicas == 1 && cfg.MinInSyncReplicas == 1 {
+		p.add("InSyncReplicas is 1 with SyncReplication: the master counts, so sends wait for nobody; leave it 0 (= 2), or set Replication to AsyncReplication")
+	}
+}
+
+// checkReplicable reports a message size that replication cannot carry.
+func (cfg *BrokerConfig) checkReplicable(p *configErrors, field string) {
+	if cfg.MaxMessageSize > maxReplicatedBytes {
+		p.add("%s is %d bytes, slaves are sent messages of up to %d: set it to that at most", field, cfg.MaxMessageSize, maxReplicatedBytes)
+	}
+}
+
+// checkMembers reports settings that a group of this size cannot honour.
+func (cfg *BrokerConfig) checkMembers(p *configErrors, members int) {
+	if members > 1 {
+		cfg.checkReplicable(p, "Config.MaxMessageSize")
+	} else {
+		for _, f := range []struct {
+			name string
+			set  bool
+		}{{"HATransferBytes", cfg.HATransferBytes != 0}, {"SyncFromLastFile", cfg.SyncFromLastFile}, {"SlaveReadBytes", cfg.SlaveReadBytes != 0}} {
+			if f.set {
+				p.add("Config.%s is set, but the group has no slaves: set Slaves, or leave it", f.name)
+			}
+		}
+	}
+	if cfg.Replication != SyncReplication {
+		return
+	}
+	if members == 1 {
+		p.add("Config.Replication is SyncReplication, but there is no slave that a send could wait for: set Slaves, or leave it AsyncReplication")
+		return
+	}
+	for _, f := range []struct {
+		name string
+		n    int
+	}{{"InSyncReplicas", cfg.InSyncReplicas}, {"MinInSyncReplicas", cfg.MinInSyncReplicas}} {
+		if f.n > members {
+			p.add("Config.%s is %d, but the group has %d members, the master counted: set it to %d at most, or have more Slaves", f.name, f.n, members, members)
+		}
+	}
+}
+
+// checkAdvertised accepts "" or an IP literal with an optional port. In the result,
+// port 0 stands for the listening port.
+func checkAdvertised(p *configErrors, field, addr string) string {
+	if addr == "" {
+		return ""
+	}
+	at, err := netip.ParseAddrPort(addr)
+	if err != nil {
+		var ip netip.Addr
+		ip, err = netip.ParseAddr(addr)
+		at = netip.AddrPortFrom(ip, 0)
+	}
+	switch {
+	case err != nil:
+		p.add("%s %q is neither an IP literal nor one with a port: clients store it in message ids", field, clip.Name(addr))
+		return ""
+	case at.Addr().IsUnspecified():
+		p.add("%s %q is a wildcard, which clients can't dial: give an address of this machine", field, addr)
+	}
+	return at.String()
+}
+
+// checkName checks a broker or cluster name, which becomes a topic and part of a
+// path.
+func checkName(p *configErrors, field, name string) {
+	switch {
+	case name == "":
+		p.add("%s is empty", field)
+	case message.ValidateTopic(name) != nil:
+		p.add("%s %q must be at most %d characters of a-z A-Z 0-9 _ - %% |", field, clip.Name(name), message.MaxTopicLength)
+		p.kinds = append(p.kinds, ErrIllegalName)
+	}
+}
+
+// checkTopics returns copies of the fields Topics and CompactedTopics.
+func checkTopics(p *configErrors, plain, compacted map[string]int, cluster, broker string) (_, _ map[string]int) {
+	for _, name := range slices.Sorted(maps.Keys(compacted)) {
+		if _, both := plain[name]; both {
+			p.add("CompactedTopics: %q is also in Topics", name)
+		}
+		if name == message.TraceTopic || !topics.MayCompact(name) {
+			p.add("CompactedTopics: %q cannot be compacted, choose another name", name)
+		}
+	}
+	return checkQueueCounts(p, "Topics", plain, cluster, broker), checkQueueCounts(p, "CompactedTopics", compacted, cluster, broker)
+}
+
+func checkQueueCounts(p *configErrors, field string, in map[string]int, cluster, broker string) map[string]int {
+	out := make(map[string]int, len(in))
+	for _, name := range slices.Sorted(maps.Keys(in)) {
+		p.check(field, message.ValidateTopic(name))
+		if name != message.TraceTopic && message.IsSystemTopic(name, cluster, broker) {
+			p.add("%s: %q is RocketMQ's own, choose another name", field, name)
+			p.kinds = append(p.kinds, ErrIllegalName)
+		}
+		if in[name] <= 0 || in[name] > topics.MaxQueues {
+			p.add("%s[%q] is %d queues, must be 1 to %d", field, name, in[name], topics.MaxQueues)
+		}
+		out[name] = in[name]
+	}
+	return out
+}

@@ -1,0 +1,204 @@
+package pocketmq
+
+import (
+	"cmp"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"slices"
+
+	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/internal/datadir"
+)
+
+// ClusterConfig configures a Cluster. The zero value is one name server and one
+// broker, connected in memory, with a temporary directory. StartCluster copies it.
+type ClusterConfig struct {
+	Name            string   // ["DefaultCluster"]
+	NameServers     int      // how many [1]
+	NameServerAddrs []string // their addresses; nil = chosen by the Transport
+	// NameServerUpdatableKeys is NameServerConfig.UpdatableKeys of every name server.
+	NameServerUpdatableKeys []string
+	Groups                  []BrokerGroup // nil = one group "broker-a"
+	// Topics maps topic names to the queue count on each broker group. They exist
+	// when StartCluster returns; see BrokerConfig.Topics.
+	Topics map[string]int
+	// CompactedTopics is Topics for compacted topics; see TopicConfig.Compacted.
+	CompactedTopics map[string]int
+
+	// Dir is the data directory. Brokers use <Dir>/<group>-<id>, name servers
+	// <Dir>/namesrv/ns-<number>. StartCluster resolves a relative path. With "" the
+	// cluster is ephemeral: it never syncs, and Close removes its temporary directory.
+	Dir string
+
+	// ACL turns on access control at every server: a request is denied unless an account
+	// may make it. Clients need Credentials, also those started through the cluster.
+	ACL *acl.Config
+	// Credentials are what the members and Cluster.Admin sign with. They are added to ACL as
+	// an admin account [a random one]. Set them if servers outside the cluster join it.
+	Credentials acl.Credentials
+
+	Transport Transport    // nil = a new InMemory(); the cluster does not close it
+	Timings   Timings      // of all servers, and of clients started through the cluster
+	Logger    *slog.Logger // nil = silent
+	OnEvent   func(Event)  // receives the events of the same servers and clients
+}
+
+// BrokerGroup describes a broker group: a master, with id 0, and its slaves.
+type BrokerGroup struct {
+	Name   string
+	Slaves int      // how many [0]; their ids count from 1
+	Addrs  []string // by broker id; those that are missing are chosen by the Transport
+	// Dirs and HAAddrs set BrokerConfig.Dir and HAAddr by broker ID; missing and empty
+	// entries take the default. Dirs needs ClusterConfig.Dir, and HAAddrs needs Slaves.
+	Dirs, HAAddrs []string
+	// Config is what every member shares. Name, ID, Cluster, Addr, HAAddr, Dir,
+	// NameServers, Transport, ACL, Credentials and OnEvent belong to the cluster and are
+	// refused. Fields of Timings and Logger, when set, replace the cluster's. Topics are added
+	// to the cluster's. AdvertiseAddr is a host without a port: each member has its own.
+	Config BrokerConfig
+}
+
+func (cfg ClusterConfig) withDefaults() (ClusterConfig, error) {
+	p := configErrors{what: "ClusterConfig"}
+	if cfg.Name == "" {
+		cfg.Name = defaultCluster
+	}
+	checkName(&p, "Name", cfg.Name)
+	absolute(&p, "Dir", &cfg.Dir)
+	cfg.checkAccess(&p)
+	if cfg.NameServers == 0 {
+		cfg.NameServers = max(len(cfg.NameServerAddrs), 1)
+	}
+	nonNegative(&p, "NameServers", cfg.NameServers)
+	cfg.NameServerUpdatableKeys = slices.Clone(cfg.NameServerUpdatableKeys) // each name server checks them
+	if n := len(cfg.NameServerAddrs); n > 0 && n != cfg.NameServers {
+		p.add("NameServers is %d, but NameServerAddrs has %d addresses", cfg.NameServers, n)
+	}
+	for i, a := range cfg.NameServerAddrs {
+		checkAddr(&p, fmt.Sprintf("NameServerAddrs[%d]", i), a)
+	}
+	cfg.NameServerAddrs = slices.Clone(cfg.NameServerAddrs)
+	cfg.Topics, cfg.CompactedTopics = checkTopics(&p, cfg.Topics, cfg.CompactedTopics, cfg.Name, "")
+	cfg.Timings.validate(&p)
+	cfg.Timings = cfg.Timings.withDefaults()
+	if cfg.Transport == nil {
+		cfg.Transport = InMemory()
+	}
+	if len(cfg.Groups) == 0 {
+		cfg.Groups = []BrokerGroup{{Name: defaultGroup}}
+	}
+	cfg.Groups = slices.Clone(cfg.Groups)
+	seen := make(map[string]bool)
+	for i, g := range cfg.Groups {
+		if seen[g.Name] {
+			p.add("Groups: two groups are named %q", g.Name)
+		}
+		seen[g.Name] = true
+		cfg.Groups[i] = cfg.checkGroup(&p, g)
+	}
+	return cfg, p.err()
+}
+
+// checkGroup checks one broker group, and returns a copy with absolute directories.
+func (cfg ClusterConfig) checkGroup(p *configErrors, g BrokerGroup) BrokerGroup {
+	own := configErrors{}
+	g.Addrs, g.Dirs, g.HAAddrs = slices.Clone(g.Addrs), slices.Clone(g.Dirs), slices.Clone(g.HAAddrs)
+	for i := range g.Dirs {
+		absolute(&own, "Dirs", &g.Dirs[i])
+	}
+	for _, a := range g.HAAddrs {
+		checkAddr(&own, "HAAddrs", a)
+	}
+	if len(g.Dirs) > 0 && cfg.Dir == "" {
+		own.add("Dirs needs ClusterConfig.Dir: an ephemeral cluster never syncs")
+	}
+	if len(g.HAAddrs) > 0 && g.Slaves == 0 {
+		own.add("HAAddrs is set, but the group has no slaves: set Slaves, or leave it")
+	}
+	if n := max(len(g.Dirs), len(g.HAAddrs)); n > 1+max(g.Slaves, 0) {
+		own.add("Dirs or HAAddrs has %d entries for 1 master and %d slaves", n, g.Slaves)
+	}
+	for _, f := range []struct {
+		name string
+		set  bool
+	}{
+		{"Name", g.Config.Name != ""}, {"ID", g.Config.ID != 0}, {"HAAddr", g.Config.HAAddr != ""}, {"Cluster", g.Config.Cluster != ""}, {"Addr", g.Config.Addr != ""},
+		{"Dir", g.Config.Dir != ""}, {"NameServers", g.Config.NameServers != nil}, {"Transport", g.Config.Transport != nil},
+		{"OnEvent", g.Config.OnEvent != nil}, {"ACL", g.Config.ACL != nil}, {"Credentials", !g.Config.Credentials.IsZero()},
+	} {
+		if f.set {
+			own.add("Config.%s belongs to the cluster, leave it empty", f.name)
+		}
+	}
+	if g.Config.Failover && g.Slaves == 0 {
+		own.add("Config.Failover needs Slaves: who else is to become master")
+	}
+	if cfg.Dir == "" && g.Config.FreeBytes != nil {
+		own.add("Config.FreeBytes is for clusters with a Dir: a throwaway one has no guard of the disk")
+	}
+	if g.Slaves < 0 || g.Slaves > maxSlaves {
+		own.add("Slaves is %d, must be 0 to %d", g.Slaves, maxSlaves)
+	} else {
+		if len(g.Addrs) > 1+g.Slaves {
+			own.add("Addrs has %d addresses for 1 master and %d slaves", len(g.Addrs), g.Slaves)
+		}
+		if !g.Config.Failover || g.Slaves > 0 { // else reported above
+			g.Config.checkMembers(&own, 1+g.Slaves)
+		}
+	}
+	for _, a := range g.Addrs {
+		checkAddr(&own, "Addrs", a)
+		if isWildcard(a) && g.Config.AdvertiseAddr == "" {
+			own.add("Addrs %s is a wildcard, which clients can't dial: set Config.AdvertiseAddr to an address of this machine", a)
+		}
+	}
+	if at, err := netip.ParseAddrPort(g.Config.AdvertiseAddr); err == nil && at.Port() != 0 {
+		own.add("Config.AdvertiseAddr %s has a port: members share the host and listen on ports of their own, leave it out", at)
+	}
+	if len(own.list) == 0 {
+		c := g.Config
+		c.Name = g.Name // the cluster's own name is checked once
+		c.withDefaults(&own)
+	}
+	for _, text := range own.list {
+		p.add("Groups[%q]: %s", g.Name, text)
+	}
+	p.kinds = append(p.kinds, own.kinds...)
+	return g
+}
+
+func (c *Cluster) memberConfig(g BrokerGroup, id int64) BrokerConfig {
+	cfg := g.Config
+	cfg.Cluster, cfg.Name, cfg.ID = c.cfg.Name, g.Name, id
+	cfg.Addr, cfg.HAAddr = entryOr(g.Addrs, id, ""), entryOr(g.HAAddrs, id, "")
+	cfg.Dir = entryOr(g.Dirs, id, datadir.Broker(c.dir, g.Name, id))
+	cfg.NameServers = c.NameServerAddrs()
+	cfg.Transport, cfg.ACL, cfg.Credentials = c.transport, c.cfg.ACL, c.cfg.Credentials
+	cfg.Timings = cfg.Timings.over(c.cfg.Timings)
+	if cfg.Logger == nil {
+		cfg.Logger = c.cfg.Logger
+	}
+	cfg.Topics = mergeTopics(c.cfg.Topics, cfg.Topics)
+	cfg.CompactedTopics = mergeTopics(c.cfg.CompactedTopics, cfg.CompactedTopics)
+	return cfg
+}
+
+// mergeTopics returns the topics of both maps, each with the higher queue count.
+func mergeTopics(a, b map[string]int) map[string]int {
+	topics := make(map[string]int, len(a)+len(b))
+	for _, m := range []map[string]int{a, b} {
+		for name, n := range m {
+			topics[name] = max(topics[name], n)
+		}
+	}
+	return topics
+}
+
+// entryOr returns a broker's entry in list, or def if that is missing or empty.
+func entryOr(list []string, id int64, def string) string {
+	if id >= int64(len(list)) {
+		return def
+	}
+	return cmp.Or(list[id], def)
+}

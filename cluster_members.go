@@ -1,0 +1,238 @@
+package pocketmq
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/pocketmq/pocketmq/internal/datadir"
+	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/store"
+)
+
+// member is one broker across restarts.
+type member struct {
+	group     string
+	id        int64
+	groupSize int // members of its group
+	cfg       BrokerConfig
+	disk      store.Disk // injected disk faults
+	broker    *Broker    // the latest instance
+}
+
+// AddGroup starts another broker group. It returns when the group is routable
+// at every name server. A name that is taken is ErrInvalidConfig. After an error no
+// member of it runs, and the call may be repeated.
+func (c *Cluster) AddGroup(ctx context.Context, g BrokerGroup) error {
+	p := configErrors{what: "BrokerGroup"}
+	g = c.cfg.checkGroup(&p, g)
+	if c.hasGroup(g.Name) {
+		p.add("the cluster has a group %q already", g.Name)
+	}
+	if err := p.err(); err != nil {
+		return err
+	}
+	return c.change(ctx, func(ctx context.Context) error {
+		if c.hasGroup(g.Name) {
+			return fmt.Errorf("%w: the cluster has a group %q already", ErrInvalidConfig, g.Name)
+		}
+		if err := c.startGroups(ctx, []BrokerGroup{g}); err != nil {
+			return errors.Join(err, c.dropGroup(g.Name))
+		}
+		return nil
+	})
+}
+
+// dropGroup removes a group that failed to start. Its directories stay, because a
+// member may already have acknowledged messages.
+func (c *Cluster) dropGroup(name string) error {
+	started := slices.DeleteFunc(slices.Collect(c.Brokers()), func(b *Broker) bool { return b.Name() != name })
+	c.mu.Lock()
+	c.members = slices.DeleteFunc(c.members, func(m *member) bool { return m.group == name })
+	ctl := c.controllers[name]
+	delete(c.controllers, name)
+	c.mu.Unlock()
+	if ctl != nil {
+		ctl.Stop()
+	}
+	return node.Each(started, (*Broker).Close)
+}
+
+// AddNameServer starts another name server. It returns when every running
+// broker has registered there and every client of the cluster knows it; when a
+// broker can't, nothing is added.
+func (c *Cluster) AddNameServer(ctx context.Context) error {
+	return c.change(ctx, func(ctx context.Context) error {
+		c.mu.Lock()
+		i := len(c.servers)
+		c.mu.Unlock()
+		s, err := c.startNameServer(ctx, i, "")
+		if err != nil {
+			return err
+		}
+		c.mu.Lock()
+		members := slices.Clone(c.members)
+		for _, m := range members {
+			m.cfg.NameServers = append(slices.Clone(m.cfg.NameServers), s.Addr())
+		}
+		c.mu.Unlock()
+		var errs []error
+		for _, m := range members {
+			if b := c.Broker(m.group, m.id); b != nil && b.life.Check() == nil {
+				errs = append(errs, b.run.Load().Registrar().Add(ctx, s.Addr()))
+			}
+		}
+		if err := errors.Join(errs...); err != nil {
+			return errors.Join(err, c.dropNameServer(s, members))
+		}
+		c.publishNameServer(s)
+		return nil
+	})
+}
+
+// publishNameServer lets a name server serve routes, and the cluster's clients use it at once.
+func (c *Cluster) publishNameServer(s *NameServer) {
+	s.run.Load().Ready()
+	c.mu.Lock()
+	clients := slices.Clone(c.clients)
+	c.mu.Unlock()
+	for _, cl := range clients {
+		if cl.life.Check() == nil {
+			cl.client().AddNameServer(s.Addr())
+		}
+	}
+	c.admin.client.AddNameServer(s.Addr())
+}
+
+// dropNameServer removes a name server at which some broker could not register.
+func (c *Cluster) dropNameServer(s *NameServer, members []*member) error {
+	c.mu.Lock()
+	c.servers = slices.DeleteFunc(c.servers, func(o *NameServer) bool { return o == s })
+	for _, m := range members {
+		m.cfg.NameServers = slices.DeleteFunc(slices.Clone(m.cfg.NameServers), func(a string) bool { return a == s.Addr() })
+	}
+	c.mu.Unlock()
+	for _, m := range members {
+		if b := c.Broker(m.group, m.id); b != nil && b.life.Check() == nil {
+			b.run.Load().Registrar().Remove(s.Addr())
+		}
+	}
+	return s.Close()
+}
+
+func (c *Cluster) startNameServer(ctx context.Context, i int, addr string) (*NameServer, error) {
+	name := fmt.Sprintf("ns-%d", i)
+	s, err := newNameServer(NameServerConfig{
+		Name: name, Addr: addr, Dir: datadir.NameServer(c.dir, name), NotifyMinBrokerID: true, UpdatableKeys: c.cfg.NameServerUpdatableKeys,
+		Transport: c.transport, ACL: c.cfg.ACL, Credentials: c.cfg.Credentials, Timings: c.cfg.Timings, Logger: c.cfg.Logger,
+	}, c.wire)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.Start(ctx); err != nil {
+		return nil, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if i < len(c.servers) {
+		c.servers[i] = s
+	} else {
+		c.servers = append(c.servers, s)
+	}
+	return s, nil
+}
+
+// startGroups starts the groups concurrently. Without failover each master starts
+// first, so that its slaves find it at once.
+func (c *Cluster) startGroups(ctx context.Context, gs []BrokerGroup) error {
+	eg, ctx := errgroup.WithContext(ctx)
+	for _, g := range gs {
+		members := make([]*member, 0, 1+g.Slaves)
+		for id := range int64(1 + g.Slaves) {
+			members = append(members, &member{group: g.Name, id: id, groupSize: 1 + g.Slaves, cfg: c.memberConfig(g, id)})
+		}
+		c.mu.Lock()
+		c.members = append(c.members, members...)
+		c.mu.Unlock()
+		eg.Go(func() error {
+			start := func(m *member) error { return c.startMember(ctx, m, true) }
+			if g.Config.Failover {
+				if err := c.startController(ctx, g); err != nil {
+					return err
+				}
+				if err := node.Each(members, start); err != nil {
+					return err
+				}
+				defer c.controllerOf(g.Name).SetGroupStarted()
+				return c.awaitGroup(ctx, g)
+			}
+			if err := start(members[0]); err != nil {
+				return err
+			}
+			if err := node.Each(members[1:], start); err != nil {
+				return err
+			}
+			return c.awaitSlaves(ctx, g)
+		})
+	}
+	return eg.Wait()
+}
+
+// startMember starts a new instance of m. It must become routable at every running
+// name server or, unless everywhere is set, at one of them.
+func (c *Cluster) startMember(ctx context.Context, m *member, everywhere bool) error {
+	m.disk.Release() // the previous instance may have stopped while paused
+	w := c.wire
+	w.groupSize, w.disk = m.groupSize, &m.disk
+	for id := int64(1); id < int64(m.groupSize); id++ {
+		w.slaveHasLog = w.slaveHasLog || datadir.HasLog(c.member(m.group, id).cfg.Dir)
+	}
+	if m.cfg.Failover {
+		w.controller = c.controllerOf(m.group)
+	}
+	w.mustRegister = !m.cfg.Failover && (everywhere || len(m.cfg.NameServers) == 1)
+	b, err := newBroker(m.cfg, w)
+	if err != nil {
+		return err
+	}
+	_, err = os.Stat(m.cfg.Dir)
+	fresh := os.IsNotExist(err)
+	if err := b.Start(ctx); err != nil {
+		if fresh { // a half-created directory would block the next start
+			err = errors.Join(err, os.RemoveAll(m.cfg.Dir))
+		}
+		return err
+	}
+	missing, running := c.notRoutable(b)
+	if !m.cfg.Failover && len(missing) > 0 && (everywhere || len(missing) == running) {
+		_ = b.Close() // the start's error matters more
+		return fmt.Errorf("%s did not get through to %s: %w", b.life.Name, strings.Join(missing, ", "), ErrUnreachable)
+	}
+	defer c.wire.watch.Changed(node.Roles)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	m.broker = b
+	return nil
+}
+
+// notRoutable names the running name servers that do not know b.
+func (c *Cluster) notRoutable(b *Broker) (missing []string, running int) {
+	c.mu.Lock()
+	servers := slices.Clone(c.servers)
+	c.mu.Unlock()
+	for _, s := range servers {
+		if s.life.Check() != nil {
+			continue
+		}
+		running++
+		if !slices.ContainsFunc(s.Status().Brokers, func(l BrokerLive) bool { return l.Addr == b.Addr() && l.Name == b.Name() }) {
+			missing = append(missing, s.Name())
+		}
+	}
+	return missing, running
+}
