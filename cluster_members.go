@@ -106,7 +106,7 @@ func (c *Cluster) publishNameServer(s *NameServer) {
 			cl.client().AddNameServer(s.Addr())
 		}
 	}
-	c.admin.client.AddNameServer(s.Addr())
+	c.admin.impl.Client().AddNameServer(s.Addr())
 }
 
 // dropNameServer removes a name server at which some broker could not register.

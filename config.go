@@ -13,7 +13,6 @@ import (
 
 	"github.com/pocketmq/pocketmq/ha"
 	"github.com/pocketmq/pocketmq/internal/abspath"
-	"github.com/pocketmq/pocketmq/internal/broker/admin"
 	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -31,8 +30,6 @@ const (
 	minTransferBytes = 1 << 10 // below this, headers and acknowledgements outweigh the data
 	// A replicated record must fit one frame, with its properties and headers.
 	maxReplicatedBytes = ha.DefaultMaxFrameBytes - 128<<10
-
-	maxQueryMessages = admin.MaxQueryMessages
 )
 
 // configErrors collects all violations of one config, to report them together.

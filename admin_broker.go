@@ -1,0 +1,110 @@
+package pocketmq
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// WipeWritePerm marks all topics of a broker group as not writable in every name
+// server's routes, for example before the broker is removed. Producers send elsewhere
+// after their next route refresh. Consumers are not affected.
+//
+// The broker itself still accepts sends, and producers of an ordered topic
+// (TopicConfig.Order) keep using its queues. A topic regains its permission when its
+// settings change on the broker. All topics do when the broker restarts or reconnects,
+// or the name server restarts.
+//
+// Errors: ErrNotFound if no name server knows a topic of the broker group;
+// ErrUnreachable, ErrTimeout. Name servers that were reached keep the change, and the
+// call may be repeated. Java: wipeWritePermOfBroker.
+func (a *Admin) WipeWritePerm(ctx context.Context, broker string) error {
+	return a.withTimeout(ctx, "wipe write permission of "+broker, func(ctx context.Context) error {
+		return a.impl.SetWritePerm(ctx, broker, false)
+	})
+}
+
+// AddWritePerm marks all topics of a broker group as readable and writable in every
+// name server's routes. As in RocketMQ, their permissions before WipeWritePerm do not
+// matter. Errors: see WipeWritePerm. Java: addWritePermOfBroker.
+func (a *Admin) AddWritePerm(ctx context.Context, broker string) error {
+	return a.withTimeout(ctx, "add write permission of "+broker, func(ctx context.Context) error {
+		return a.impl.SetWritePerm(ctx, broker, true)
+	})
+}
+
+// BrokerStats is a running broker's own report. It has the figures of mqadmin brokerStatus.
+type BrokerStats struct {
+	Name string // of the broker group
+	ID   int64  // in the routes: 0 for the master
+	Addr string
+	Err  error // why the broker gave no report; the fields below are then zero
+
+	Version          string // of RocketMQ's protocol, such as "V5_3_3"
+	Started          time.Time
+	PutRate, GetRate float64           // messages per second, over the last minute
+	DiskUsed         float64           // share of the file system, 0 to 1; negative if unknown
+	Oldest           time.Time         // store time of the first message; zero without one
+	Values           map[string]string // all figures, by RocketMQ's names
+}
+
+// BrokerStats queries every master and slave in the routes, and sorts them by name and ID.
+// It fails only if it cannot list the brokers. With an ACL it needs an administrator.
+func (a *Admin) BrokerStats(ctx context.Context) ([]BrokerStats, error) {
+	var brokers []*BrokerStats
+	if err := a.withTimeout(ctx, "broker statistics", func(ctx context.Context) error {
+		groups, err := a.impl.BrokerGroups(ctx)
+		for _, g := range groups {
+			for id, addr := range g.Addrs {
+				brokers = append(brokers, &BrokerStats{Name: g.BrokerName, ID: id, Addr: addr})
+			}
+		}
+		return errors.Join(err, node.Each(brokers, func(s *BrokerStats) error {
+			resp, err := client.Call(ctx, a.impl.Client(), s.Addr, &protocol.GetRuntimeInfoRequest{})
+			if s.Err = err; err == nil {
+				s.parse(resp.Values)
+			}
+			return nil
+		}))
+	}); err != nil {
+		return nil, err
+	}
+	list := make([]BrokerStats, len(brokers))
+	for i, s := range brokers {
+		list[i] = *s
+	}
+	slices.SortFunc(list, func(a, b BrokerStats) int { return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
+	return list, nil
+}
+
+// parse leaves a field zero if its figure is missing or malformed.
+func (s *BrokerStats) parse(values map[string]string) {
+	number := func(text string, field int) (f float64) {
+		if fields := strings.Fields(text); field < len(fields) {
+			f, _ = strconv.ParseFloat(fields[field], 64)
+		}
+		if math.IsNaN(f) || math.IsInf(f, 0) {
+			return 0
+		}
+		return f
+	}
+	instant := func(key string) (t time.Time) {
+		if ms := number(values[key], 0); ms > 0 {
+			t = time.UnixMilli(int64(ms))
+		}
+		return t
+	}
+	s.Values, s.Version, s.DiskUsed = values, values["brokerVersionDesc"], number(values["commitLogDiskRatio"], 0)
+	s.Started, s.Oldest = instant("bootTimestamp"), instant("earliestMessageTimeStamp")
+	const minute = 1 // of the rates over 10 s, 1 min and 10 min
+	s.PutRate, s.GetRate = number(values["putTps"], minute), number(cmp.Or(values["getTransferredTps"], values["getTransferedTps"]), minute)
+}

@@ -1,0 +1,130 @@
+package pocketmq
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/admin"
+	"github.com/pocketmq/pocketmq/internal/client"
+)
+
+// Offsets returns a group's committed offsets in a topic. Queues without a commit are
+// omitted, so an unknown group has none. If some masters fail, the results of the
+// others are returned with an error that names the failed ones.
+//
+// Errors: ErrNoRoute, ErrIllegalName, ErrUnreachable, ErrTimeout.
+// Java: examineConsumeStats.
+func (a *Admin) Offsets(ctx context.Context, group, topic string) (map[MessageQueue]int64, error) {
+	if err := a.checkGroup(group); err != nil {
+		return nil, err
+	}
+	return resultWithin(ctx, a, fmt.Sprintf("offsets of group %s in topic %s", group, topic), func(ctx context.Context) (map[MessageQueue]int64, error) {
+		return a.impl.Offsets(ctx, group, topic)
+	})
+}
+
+// Lag returns a group's progress in every queue that it subscribes to or has committed
+// in, sorted, with %RETRY% queues last. An unknown group has none. If some masters
+// fail, the results of the others are returned with an error that names the failed
+// ones. Java: examineConsumeStats.
+//
+// Brokers do not know the offsets of a broadcasting group. As in mqadmin, all its
+// messages count as lag, and Committed is -1.
+func (a *Admin) Lag(ctx context.Context, group string) ([]QueueLag, error) {
+	if err := a.checkGroup(group); err != nil {
+		return nil, err
+	}
+	queues, err := resultWithin(ctx, a, "lag of group "+group, func(ctx context.Context) ([]admin.QueueProgress, error) {
+		return a.impl.Lag(ctx, group)
+	})
+	return queueLags(queues), err
+}
+
+// queueLags converts and sorts a group's progress.
+func queueLags(queues []admin.QueueProgress) (lags []QueueLag) {
+	for _, q := range queues {
+		lag := QueueLag{Queue: q.Queue, Committed: q.Committed, Max: q.Max, InFlight: q.InFlight, LastConsumed: q.LastConsumed}
+		lag.fill(q.Min, q.Finished)
+		lags = append(lags, lag)
+	}
+	slices.SortFunc(lags, compareLags)
+	return lags
+}
+
+// SetOffset moves a group to an offset in one queue. The queue's consumer continues
+// there immediately and ignores the results of messages in flight. Without members, the
+// next one starts there.
+//
+// In a broadcasting group it moves every connected member, but none that joins later.
+// RocketMQ 5 moves the one that pulls next.
+//
+// RocketMQ 4, and 5 with useServerSideResetOffset=false, can do this only for a group
+// without members. Otherwise the error is ErrNotSupported.
+//
+// Errors: ErrOffsetOutOfRange; ErrNotFound for a group unknown to the broker (create it
+// first); ErrNoRoute for a topic unknown to it; ErrInvalidConfig for an unregistered
+// broker or a missing queue; ErrIllegalName, ErrUnreachable, ErrTimeout.
+// Java: resetOffsetByQueueId.
+func (a *Admin) SetOffset(ctx context.Context, group string, q MessageQueue, offset int64) error {
+	if err := a.checkGroup(group); err != nil {
+		return err
+	}
+	if err := client.CheckTopic(q.Topic); err != nil {
+		return err
+	}
+	if q.QueueID < 0 {
+		return fmt.Errorf("%w: queue id %d of %v is negative", ErrInvalidConfig, q.QueueID, q)
+	}
+	what := fmt.Sprintf("offset %d of group %s in %v", offset, group, q)
+	if offset < 0 { // a broker reads -1 as a reset by time
+		return fmt.Errorf("%w: %s is negative", ErrOffsetOutOfRange, what)
+	}
+	return a.withTimeout(ctx, what, func(ctx context.Context) error { return a.impl.SetOffset(ctx, group, q, offset) })
+}
+
+// ResetOffsets is SetOffset for all queues of a topic. It moves the group to the first
+// message stored at or after to, or else to the end, and returns the new offsets. The
+// zero time means the beginning. If some masters fail, the results of the others are
+// returned with an error that names the failed ones. Call it again in that case.
+// Errors: see SetOffset. Java: resetOffsetByTimestamp.
+func (a *Admin) ResetOffsets(ctx context.Context, group, topic string, to time.Time) (map[MessageQueue]int64, error) {
+	if to.Before(time.UnixMilli(0)) {
+		to = time.UnixMilli(0) // the zero time would mean the end
+	}
+	return a.reset(ctx, group, topic, to)
+}
+
+// SkipBacklog moves a group to the end of all queues of a topic, at once; see
+// ResetOffsets. Java: mqadmin skipAccumulatedMessage.
+func (a *Admin) SkipBacklog(ctx context.Context, group, topic string) error {
+	_, err := a.reset(ctx, group, topic, time.Time{})
+	return err
+}
+
+func (a *Admin) reset(ctx context.Context, group, topic string, to time.Time) (map[MessageQueue]int64, error) {
+	if err := a.checkGroup(group); err != nil {
+		return nil, err
+	}
+	return resultWithin(ctx, a, fmt.Sprintf("reset of group %s in topic %s", group, topic), func(ctx context.Context) (map[MessageQueue]int64, error) {
+		return a.impl.ResetOffsets(ctx, group, topic, to)
+	})
+}
+
+// CloneOffsets copies the committed offsets of group from to group to on every broker,
+// for one topic or for all (""). Connected members of to move immediately. Pending
+// retries are not copied, and queues in which from has no commit are unchanged.
+//
+// Errors: ErrNotFound if from is unknown; ErrNoRoute for an unknown topic;
+// ErrIllegalName, ErrUnreachable, ErrTimeout. A partial copy is not rolled back: call
+// CloneOffsets again. Java: cloneGroupOffset.
+func (a *Admin) CloneOffsets(ctx context.Context, from, to, topic string) error {
+	if err := cmp.Or(a.checkGroup(from), a.checkGroup(to)); err != nil {
+		return err
+	}
+	return a.withTimeout(ctx, fmt.Sprintf("copy offsets of group %s to group %s", from, to), func(ctx context.Context) error {
+		return a.impl.CloneOffsets(ctx, from, to, topic)
+	})
+}

@@ -1,0 +1,55 @@
+package pocketmq
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/admin"
+	"github.com/pocketmq/pocketmq/message"
+)
+
+// OpenTransaction is a prepared message that is neither committed nor rolled back.
+type OpenTransaction struct {
+	Queue         MessageQueue // receives the message after a commit
+	ProducerGroup string
+	TransactionID string // SendResult.TransactionID
+	OffsetMsgID   string // of the prepared record; see Admin.MessageByID
+	StoreTime     time.Time
+	Checks        int // sent to producers so far
+}
+
+// OpenTransactions lists the open transactions of a topic and a producer group on all
+// masters, oldest first. "" matches any topic or group. If some masters fail, the
+// results of the others are returned with an error that names the failed ones.
+//
+// Errors: ErrNotSupported from RocketMQ's brokers; ErrNoRoute, ErrIllegalName,
+// ErrUnreachable, ErrTimeout.
+func (a *Admin) OpenTransactions(ctx context.Context, topic, producerGroup string) ([]OpenTransaction, error) {
+	found, err := resultWithin(ctx, a, "list open transactions", func(ctx context.Context) ([]admin.Transaction, error) {
+		return a.impl.OpenTransactions(ctx, topic, producerGroup)
+	})
+	var open []OpenTransaction
+	for _, t := range found {
+		open = append(open, OpenTransaction{
+			Queue:         MessageQueue{Topic: t.Topic, BrokerName: t.BrokerName, QueueID: t.QueueID},
+			ProducerGroup: t.ProducerGroup, TransactionID: t.TransactionID, OffsetMsgID: t.OffsetMsgID, StoreTime: t.StoreTime, Checks: t.Checks,
+		})
+	}
+	return open, err
+}
+
+// ResumeTransaction reopens a transaction that a broker discarded.
+// discarded is its copy, consumed from the topic TRANS_CHECK_MAX_TIME_TOPIC. Resuming a
+// copy twice can deliver the message twice.
+//
+// Errors: ErrInvalidConfig for any other message, or if its broker group has no master;
+// ErrUnreachable, ErrTimeout. Java: resumeCheckHalfMessage.
+func (a *Admin) ResumeTransaction(ctx context.Context, discarded *MessageExt) error {
+	return a.withTimeout(ctx, "resume transaction", func(ctx context.Context) error {
+		if discarded == nil || discarded.Queue.Topic != message.DiscardedTransactionTopic {
+			return fmt.Errorf("%w: ResumeTransaction needs a message of topic %s", ErrInvalidConfig, message.DiscardedTransactionTopic)
+		}
+		return a.impl.ResumeTransaction(ctx, discarded)
+	})
+}

@@ -1,0 +1,162 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// UpdateGroup creates a consumer group, or replaces its settings, on every master.
+func (a *Admin) UpdateGroup(ctx context.Context, c protocol.GroupConfig) error {
+	return updateAll(ctx, a, &protocol.UpdateGroupRequest{Config: c})
+}
+
+// DeleteGroup deletes a consumer group with its offsets and its retry topic.
+func (a *Admin) DeleteGroup(ctx context.Context, group string) error {
+	if err := updateAll(ctx, a, &protocol.DeleteGroupRequest{Group: group, CleanOffsets: true}); err != nil {
+		return err
+	}
+	return a.DeleteTopic(ctx, message.RetryTopic(group))
+}
+
+// SetRequestMode sets how a consumer group reads a topic, on the topic's masters.
+func (a *Admin) SetRequestMode(ctx context.Context, mode protocol.GroupRequestMode) error {
+	_, err := changeTopicMasters(ctx, a, mode.Topic, func(ctx context.Context, m master) (*protocol.SetRequestModeResponse, error) {
+		return callMaster(ctx, a, m, &protocol.SetRequestModeRequest{GroupRequestMode: mode})
+	})
+	return err
+}
+
+// Group is the masters' merged view of a consumer group.
+type Group struct {
+	Model         protocol.MessageModel
+	Members       []Member                // sorted by client ID
+	Queues        []QueueProgress         // unordered; only Describe sets it
+	subscriptions []protocol.Subscription // sorted by topic
+}
+
+// Member is a connected member of a consumer group.
+type Member struct {
+	protocol.Connection
+	Info *protocol.GetConsumerRunningInfoResponse // nil unless the member was queried and responded
+	via  string                                   // address of a broker that knows it
+}
+
+// Connections queries every master for the members of a group.
+func (a *Admin) Connections(ctx context.Context, group string) (Group, error) {
+	results, err := onAllMasters(ctx, a, func(ctx context.Context, m master) (*protocol.GetConsumerConnectionResponse, error) {
+		resp, err := client.Call(ctx, a.client, m.addr, &protocol.GetConsumerConnectionRequest{Group: group})
+		if client.ErrorCode(err) == protocol.ConsumerNotOnline {
+			return nil, nil
+		}
+		return resp, err
+	})
+	var found Group
+	for _, result := range results {
+		if result.value == nil {
+			continue
+		}
+		found.Model = result.value.Model
+		for _, m := range result.value.Members {
+			if !slices.ContainsFunc(found.Members, func(o Member) bool { return o.ClientID == m.ClientID }) {
+				found.Members = append(found.Members, Member{Connection: m, via: result.from.addr})
+			}
+		}
+		for _, sub := range result.value.Subscriptions {
+			if !slices.ContainsFunc(found.subscriptions, func(o protocol.Subscription) bool { return o.Topic == sub.Topic }) {
+				found.subscriptions = append(found.subscriptions, sub)
+			}
+		}
+	}
+	slices.SortFunc(found.Members, func(a, b Member) int { return cmp.Compare(a.ClientID, b.ClientID) })
+	slices.SortFunc(found.subscriptions, func(a, b protocol.Subscription) int { return cmp.Compare(a.Topic, b.Topic) })
+	return found, err
+}
+
+// connectionsInShare is Connections with 1/n of the remaining time.
+func (a *Admin) connectionsInShare(ctx context.Context, group string, n int) (Group, error) {
+	return inShare(ctx, n, func(ctx context.Context) (Group, error) { return a.Connections(ctx, group) })
+}
+
+// Describe is Connections with each member's Info and the group's progress.
+func (a *Admin) Describe(ctx context.Context, group string) (Group, error) {
+	g, err := a.connectionsInShare(ctx, group, 4)
+	share, cancel := withShare(ctx, 2)
+	defer cancel()
+	infoErr := a.queryMembers(share, group, g.Members)
+	var lagErr error
+	g.Queues, lagErr = a.lag(ctx, group, g.subscriptions)
+	return g, errors.Join(err, infoErr, lagErr)
+}
+
+// queryMembers sets the Info of all members concurrently.
+func (a *Admin) queryMembers(ctx context.Context, group string, members []Member) error {
+	each := make([]*Member, len(members))
+	for i := range members {
+		each[i] = &members[i]
+	}
+	return node.Each(each, func(m *Member) error {
+		info, err := client.Call(ctx, a.client, m.via, &protocol.GetConsumerRunningInfoRequest{Group: group, ClientID: m.ClientID})
+		if err != nil {
+			return fmt.Errorf("member %s: %w", m.ClientID, err)
+		}
+		m.Info = info
+		return nil
+	})
+}
+
+// Locks queries the members of a consumer group for their queue locks.
+func (a *Admin) Locks(ctx context.Context, group string) (map[message.Queue]string, error) {
+	g, err := a.connectionsInShare(ctx, group, 2)
+	err = errors.Join(err, a.queryMembers(ctx, group, g.Members))
+	return g.Locks(), err
+}
+
+// Locks returns the client ID of each lock that a member reports; nil for none.
+func (g Group) Locks() (locks map[message.Queue]string) {
+	for _, m := range g.Members {
+		if m.Info == nil {
+			continue
+		}
+		for _, q := range m.Info.Queues {
+			if q.Locked && !q.Dropped {
+				if locks == nil {
+					locks = make(map[message.Queue]string)
+				}
+				locks[message.Queue{Topic: q.Topic, BrokerName: q.BrokerName, QueueID: q.QueueID}] = m.ClientID
+			}
+		}
+	}
+	return locks
+}
+
+// ResendDeadLetter sends a dead letter back to the retry topic of its group.
+func (a *Admin) ResendDeadLetter(ctx context.Context, group string, m *message.Ext) error {
+	masters, err := a.masters(ctx, []string{m.Queue.BrokerName})
+	if err != nil {
+		return err
+	}
+	online, err := callMaster(ctx, a, masters[0], &protocol.GetConsumerConnectionRequest{Group: group})
+	if err != nil && client.ErrorCode(err) != protocol.ConsumerNotOnline {
+		return err
+	}
+	if err == nil {
+		locks, _ := a.Locks(ctx, group) // an unresponsive member counts as holding no locks
+		retries := slices.ContainsFunc(online.Subscriptions, func(s protocol.Subscription) bool { return s.Topic == message.RetryTopic(group) })
+		if len(locks) > 0 || !retries {
+			return fmt.Errorf("%w: group %s is orderly or reads no retry topic; send the message to topic %s again", protocol.ErrIllegalOperation, group, m.Topic)
+		}
+	}
+	_, err = callMaster(ctx, a, masters[0], &protocol.ConsumerSendMsgBackRequest{
+		Group: group, Position: m.CommitLogOffset, MsgID: m.MsgID, DelayLevel: 1, MaxReconsumeTimes: new(int32(math.MaxInt32)), LastError: m.LastError(),
+	})
+	return err
+}

@@ -1,0 +1,140 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+func errNoMaster(group string) error {
+	return fmt.Errorf("%s has no master now: %w", group, protocol.ErrUnreachable)
+}
+
+// inCluster reports whether AdminConfig.Cluster includes a broker group.
+func (a *Admin) inCluster(b protocol.BrokerData) bool {
+	return a.cfg.Cluster == "" || b.Cluster == a.cfg.Cluster
+}
+
+// ownGroups returns those of all that AdminConfig.Cluster includes.
+func (a *Admin) ownGroups(all []protocol.BrokerData) []protocol.BrokerData {
+	return slices.DeleteFunc(slices.Clone(all), func(b protocol.BrokerData) bool { return !a.inCluster(b) })
+}
+
+// BrokerGroups returns the registered broker groups of the Admin's cluster.
+func (a *Admin) BrokerGroups(ctx context.Context) ([]protocol.BrokerData, error) {
+	all, err := a.client.ClusterInfo(ctx)
+	own := a.ownGroups(all)
+	if len(own) == 0 && len(all) > 0 {
+		return nil, protocol.Tagged(fmt.Sprintf("no broker of cluster %q is registered (AdminConfig.Cluster); registered clusters: %s",
+			a.cfg.Cluster, strings.Join(clustersOf(all), ", ")), protocol.ErrInvalidConfig, protocol.ErrUnreachable)
+	}
+	return own, err
+}
+
+// foreignGroups returns the names of the broker groups that AdminConfig.Cluster excludes.
+func (a *Admin) foreignGroups(ctx context.Context) (names []string, err error) {
+	if a.cfg.Cluster == "" {
+		return nil, nil
+	}
+	all, err := a.client.ClusterInfo(ctx)
+	for _, b := range all {
+		if !a.inCluster(b) {
+			names = append(names, b.BrokerName)
+		}
+	}
+	return names, err
+}
+
+// Route fetches a topic's route in all clusters.
+func (a *Admin) Route(ctx context.Context, topic string) (*client.Route, error) {
+	if err := client.CheckTopic(topic); err != nil {
+		return nil, err
+	}
+	defer a.client.Unwatch(topic) // do not keep refreshing it
+	route, _, err := a.client.Refresh(ctx, topic)
+	return route, err
+}
+
+// topicGroups returns a topic's broker groups in the Admin's cluster, sorted by name.
+func (a *Admin) topicGroups(ctx context.Context, topic string) ([]protocol.BrokerData, error) {
+	route, err := a.Route(ctx, topic)
+	if errors.Is(err, protocol.ErrNoRoute) && message.IsLightQueue(topic) { // it exists on every broker
+		return a.BrokerGroups(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	own := a.ownGroups(route.Brokers)
+	if len(own) == 0 && len(route.Brokers) > 0 {
+		return nil, fmt.Errorf("topic %q is not in cluster %q (AdminConfig.Cluster): %w", topic, a.cfg.Cluster, protocol.ErrNoRoute)
+	}
+	return own, nil
+}
+
+func clustersOf(groups []protocol.BrokerData) []string {
+	names := make(map[string]bool)
+	for _, b := range groups {
+		names[b.Cluster] = true
+	}
+	return slices.Sorted(maps.Keys(names))
+}
+
+// oneCluster refuses a change to broker groups of several clusters.
+func oneCluster(groups []protocol.BrokerData) error {
+	if names := clustersOf(groups); len(names) > 1 {
+		return fmt.Errorf("%w: the change would reach the clusters %s; choose one with AdminConfig.Cluster", protocol.ErrInvalidConfig, strings.Join(names, ", "))
+	}
+	return nil
+}
+
+// masters lists the masters of the groups named, or of all.
+func (a *Admin) masters(ctx context.Context, names []string) ([]master, error) {
+	groups, err := a.BrokerGroups(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return mastersOf(groups, names)
+}
+
+// mastersToChange is masters for a change. Without names it must stay within one cluster.
+func (a *Admin) mastersToChange(ctx context.Context, names []string) ([]master, error) {
+	groups, err := a.BrokerGroups(ctx)
+	if err == nil && len(names) == 0 {
+		err = oneCluster(groups)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return mastersOf(groups, names)
+}
+
+func mastersOf(groups []protocol.BrokerData, names []string) ([]master, error) {
+	var out []master
+	var known []string
+	for _, b := range groups {
+		addr, ok := b.Addrs[protocol.MasterID]
+		if !ok {
+			continue
+		}
+		known = append(known, b.BrokerName)
+		if len(names) == 0 || slices.Contains(names, b.BrokerName) {
+			out = append(out, master{b.BrokerName, addr})
+		}
+	}
+	for _, n := range names {
+		if !slices.Contains(known, n) {
+			return nil, fmt.Errorf("%w: no master of broker group %q is registered; groups with a master: %s", protocol.ErrInvalidConfig, n, strings.Join(known, ", "))
+		}
+	}
+	if len(out) == 0 {
+		return nil, fmt.Errorf("no master is registered at the name servers: %w", protocol.ErrUnreachable)
+	}
+	return out, nil
+}

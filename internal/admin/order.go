@@ -1,0 +1,122 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// orderConf holds the entries of a topic's order configuration:
+// "broker-a:4;broker-b:4".
+type orderConf []string
+
+// brokerOf returns the broker group of an entry.
+func brokerOf(entry string) string {
+	broker, _, _ := strings.Cut(entry, ":")
+	return broker
+}
+
+func parseOrderConf(text string) (c orderConf) {
+	for entry := range strings.SplitSeq(text, ";") {
+		if entry != "" {
+			c = append(c, entry)
+		}
+	}
+	return c
+}
+
+// orderScope selects the broker groups whose entries a change replaces. nil selects all.
+type orderScope func(broker string) bool
+
+// orderScope returns the scope of a change to the groups named, or to the Admin's cluster.
+func (a *Admin) orderScope(ctx context.Context, names []string) (orderScope, error) {
+	if len(names) > 0 {
+		return func(broker string) bool { return slices.Contains(names, broker) }, nil
+	}
+	foreign, err := a.foreignGroups(ctx)
+	if len(foreign) == 0 {
+		return nil, err
+	}
+	return func(broker string) bool { return !slices.Contains(foreign, broker) }, nil
+}
+
+// without returns c without the entries in scope.
+func (c orderConf) without(scope orderScope) orderConf {
+	return slices.DeleteFunc(slices.Clone(c), func(entry string) bool { return scope == nil || scope(brokerOf(entry)) })
+}
+
+func (c orderConf) String() string {
+	sorted := slices.SortedStableFunc(slices.Values(c), func(a, b string) int { return cmp.Compare(brokerOf(a), brokerOf(b)) })
+	return strings.Join(sorted, ";")
+}
+
+// addOrder replaces the entries in scope by those of brokers, at every name server.
+// Java: DefaultMQAdminExt.createOrUpdateOrderConf.
+func (a *Admin) addOrder(ctx context.Context, topic string, queues int, brokers []master, scope orderScope) error {
+	var c orderConf
+	if scope != nil {
+		old, _, err := a.client.KVConfig(ctx, protocol.NamespaceOrderTopic, topic)
+		if err != nil {
+			return err
+		}
+		c = parseOrderConf(old).without(scope)
+	}
+	for _, b := range brokers {
+		c = append(c, fmt.Sprintf("%s:%d", b.name, queues))
+	}
+	if err := a.putOrder(ctx, topic, c); err != nil {
+		return err
+	}
+	return a.checkOrder(ctx, topic)
+}
+
+// checkOrder requires every name server to put the stored order into the topic's route.
+// By default RocketMQ's do not.
+func (a *Admin) checkOrder(ctx context.Context, topic string) error {
+	return a.client.EachNameServer(ctx, func(ctx context.Context, conn protocol.Conn) error {
+		r, err := protocol.Call(ctx, conn, &protocol.GetRouteRequest{Topic: topic})
+		switch {
+		case errors.Is(err, protocol.ErrNoRoute): // the brokers have not registered here yet
+			return nil
+		case err == nil && r.Route.OrderConf == "":
+			return protocol.Errorf(protocol.RequestCodeNotSupported, "the topic exists, but its route has no order; set orderMessageEnable=true on the name server")
+		}
+		return err
+	})
+}
+
+// removeOrder removes the entries in scope.
+func (a *Admin) removeOrder(ctx context.Context, topic string, scope orderScope) error {
+	old, found, err := a.client.KVConfig(ctx, protocol.NamespaceOrderTopic, topic)
+	if err != nil || !found {
+		return err
+	}
+	c := parseOrderConf(old)
+	rest := c.without(scope)
+	if scope != nil && len(rest) == len(c) {
+		return nil
+	}
+	return a.putOrder(ctx, topic, rest)
+}
+
+// putOrder replaces the order of a topic at every name server.
+func (a *Admin) putOrder(ctx context.Context, topic string, c orderConf) error {
+	err := a.client.EachNameServer(ctx, func(ctx context.Context, conn protocol.Conn) error {
+		var err error
+		if len(c) == 0 {
+			_, err = protocol.Call(ctx, conn, &protocol.DeleteKVConfigRequest{Namespace: protocol.NamespaceOrderTopic, Key: topic})
+		} else {
+			_, err = protocol.Call(ctx, conn, &protocol.PutKVConfigRequest{Namespace: protocol.NamespaceOrderTopic, Key: topic, Value: c.String()})
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("order configuration: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,167 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// CreateTopic creates or updates a topic on the masters of the broker groups named, or of
+// all, and updates its order configuration.
+func (a *Admin) CreateTopic(ctx context.Context, t protocol.TopicConfig, groups []string) error {
+	brokers, err := a.mastersToChange(ctx, groups)
+	if err != nil {
+		return fmt.Errorf("create topic %s: %w", t.Name, err)
+	}
+	scope, err := a.orderScope(ctx, groups)
+	if err != nil {
+		return fmt.Errorf("create topic %s: %w", t.Name, err)
+	}
+	if !t.Order {
+		// Before the brokers: they mark a topic as ordered if a name server has its order.
+		if err := a.removeOrder(ctx, t.Name, scope); err != nil {
+			return fmt.Errorf("create topic %s: %w", t.Name, err)
+		}
+	}
+	var errs []error
+	for _, b := range brokers {
+		if _, err := callMaster(ctx, a, b, &protocol.CreateTopicRequest{Config: t}); err != nil {
+			errs = append(errs, fmt.Errorf("create topic %s on %s: %w", t.Name, b.name, err))
+		}
+	}
+	if len(errs) == 0 && t.Order {
+		// After the brokers, so that the queues exist when producers see them.
+		if err := a.addOrder(ctx, t.Name, t.WriteQueues, brokers, scope); err != nil {
+			errs = append(errs, fmt.Errorf("create topic %s: %w", t.Name, err))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// DeleteTopic deletes a topic from the brokers, and then from the name servers.
+func (a *Admin) DeleteTopic(ctx context.Context, topic string) error {
+	if err := updateAll(ctx, a, &protocol.DeleteTopicRequest{Topic: topic}); err != nil {
+		return err
+	}
+	scope, err := a.orderScope(ctx, nil)
+	if err != nil {
+		return err
+	}
+	q := &protocol.DeleteTopicRouteRequest{Topic: topic}
+	if scope != nil { // other clusters keep the topic
+		q.Cluster = a.cfg.Cluster
+	}
+	err = a.client.EachNameServer(ctx, func(ctx context.Context, conn protocol.Conn) error {
+		if _, err := protocol.Call(ctx, conn, q); err != nil || scope != nil {
+			return err
+		}
+		_, err := protocol.Call(ctx, conn, &protocol.DeleteKVConfigRequest{Namespace: protocol.NamespaceOrderTopic, Key: topic})
+		return err
+	})
+	if err != nil || scope == nil {
+		return err
+	}
+	return a.removeOrder(ctx, topic, scope)
+}
+
+// TopicGroupsToChange returns the broker groups of a topic, which must be of one cluster.
+func (a *Admin) TopicGroupsToChange(ctx context.Context, topic string) ([]protocol.BrokerData, error) {
+	groups, err := a.topicGroups(ctx, topic)
+	return groups, cmp.Or(err, oneCluster(groups))
+}
+
+// Compact compacts a topic on the masters of groups. ctx needs no deadline.
+func (a *Admin) Compact(ctx context.Context, topic string, groups []protocol.BrokerData) error {
+	_, err := onGroupMasters(ctx, groups, func(ctx context.Context, m master) (*protocol.CompactTopicResponse, error) {
+		defer a.keepAlive(ctx, m, topic)()
+		return callMasterWithin(ctx, a, m, &protocol.CompactTopicRequest{Topic: topic}, a.cfg.Timeout)
+	})
+	if err != nil {
+		return fmt.Errorf("compact topic %s: %w", topic, err)
+	}
+	return nil
+}
+
+// keepAlive queries a topic at its master until stop is called, because a connection that is
+// idle for two minutes is closed even while a call waits on it.
+func (a *Admin) keepAlive(ctx context.Context, m master, topic string) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for node.Sleep(ctx, 30*time.Second) == nil {
+			if now, err := a.masters(ctx, []string{m.name}); err == nil {
+				m = now[0]
+			}
+			_, _ = client.Call(ctx, a.client, m.addr, &protocol.GetTopicConfigRequest{Topic: topic}) // the waiting call reports a failure
+		}
+	})
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}
+
+// TopicStats returns the offset range of each queue of a topic; nil if no master responded.
+func (a *Admin) TopicStats(ctx context.Context, topic string) (stats map[message.Queue]protocol.QueueStats, err error) {
+	results, err := onTopicMasters(ctx, a, topic, func(ctx context.Context, m master) (*protocol.GetTopicStatsResponse, error) {
+		return client.Call(ctx, a.client, m.addr, &protocol.GetTopicStatsRequest{Topic: topic})
+	})
+	for _, result := range results {
+		if result.value == nil {
+			continue
+		}
+		if stats == nil {
+			stats = make(map[message.Queue]protocol.QueueStats)
+		}
+		for id, q := range result.value.Queues {
+			stats[message.Queue{Topic: topic, BrokerName: result.from.name, QueueID: id}] = q
+		}
+	}
+	return stats, err
+}
+
+// SetWritePerm adds or wipes the write permission of a broker group at every name server.
+func (a *Admin) SetWritePerm(ctx context.Context, broker string, writable bool) error {
+	if foreign, err := a.foreignGroups(ctx); err != nil {
+		return err
+	} else if slices.Contains(foreign, broker) {
+		return fmt.Errorf("%w: broker group %s is not in cluster %q (AdminConfig.Cluster)", protocol.ErrInvalidConfig, broker, a.cfg.Cluster)
+	}
+	var topics atomic.Int64
+	err := a.client.EachNameServer(ctx, func(ctx context.Context, conn protocol.Conn) error {
+		n, err := setWritePermAt(ctx, conn, broker, writable)
+		topics.Add(int64(n))
+		return err
+	})
+	if err == nil && topics.Load() == 0 {
+		return fmt.Errorf("no name server knows a topic of broker group %q: %w", clip.Name(broker), protocol.ErrNotFound)
+	}
+	return err
+}
+
+// setWritePermAt returns the number of topics that one name server has changed.
+func setWritePermAt(ctx context.Context, conn protocol.Conn, broker string, writable bool) (int, error) {
+	if writable {
+		r, err := protocol.Call(ctx, conn, &protocol.AddWritePermRequest{BrokerName: broker})
+		if err != nil {
+			return 0, err
+		}
+		return r.Topics, nil
+	}
+	r, err := protocol.Call(ctx, conn, &protocol.WipeWritePermRequest{BrokerName: broker})
+	if err != nil {
+		return 0, err
+	}
+	return r.Topics, nil
+}

@@ -1,0 +1,62 @@
+package admin
+
+import (
+	"context"
+	"slices"
+
+	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// Transaction is an open transaction at one broker group.
+type Transaction struct {
+	protocol.OpenTransaction
+	BrokerName string
+}
+
+// OpenTransactions returns the open transactions of a topic and a producer group, oldest
+// first. "" matches any topic or group.
+func (a *Admin) OpenTransactions(ctx context.Context, topic, producerGroup string) (open []Transaction, err error) {
+	list := func(ctx context.Context, m master) ([]Transaction, error) {
+		return a.transactionsAt(ctx, m, protocol.ListTransactionsRequest{Topic: topic, ProducerGroup: producerGroup})
+	}
+	var results []masterResult[[]Transaction]
+	if topic == "" {
+		results, err = onAllMasters(ctx, a, list)
+	} else {
+		results, err = onTopicMasters(ctx, a, topic, list)
+	}
+	for _, result := range results {
+		open = append(open, result.value...)
+	}
+	slices.SortStableFunc(open, func(a, b Transaction) int { return a.StoreTime.Compare(b.StoreTime) })
+	return open, err
+}
+
+// transactionsAt reads all pages of one master. Earlier pages are returned even with an error.
+func (a *Admin) transactionsAt(ctx context.Context, m master, q protocol.ListTransactionsRequest) (open []Transaction, err error) {
+	for {
+		page, err := callMaster(ctx, a, m, &q)
+		if err != nil {
+			return open, err
+		}
+		for _, t := range page.Transactions {
+			open = append(open, Transaction{t, m.name})
+		}
+		if q.After = page.Next; q.After == 0 {
+			return open, nil
+		}
+	}
+}
+
+// ResumeTransaction reopens a transaction from its copy in the topic of discarded ones.
+func (a *Admin) ResumeTransaction(ctx context.Context, discarded *message.Ext) error {
+	// The address in the ID is stale after a failover.
+	masters, err := a.masters(ctx, []string{discarded.Queue.BrokerName})
+	if err != nil {
+		return err
+	}
+	_, err = client.Call(ctx, a.client, masters[0].addr, &protocol.ResumeCheckHalfMessageRequest{Topic: discarded.Queue.Topic, MsgID: discarded.OffsetMsgID})
+	return err
+}
