@@ -341,9 +341,6 @@ func (b *Broker) Epoch() int64 {
 	return 0
 }
 
-// replica may be called once Start has succeeded.
-func (b *Broker) replica() *replication.Replica { return b.run.Load().Replica() }
-
 // Check verifies the whole store: checksums, gapless offsets, and that the queues
 // match the log. It reads everything and may run concurrently with traffic. If a
 // slave truncates or clears its log meanwhile, Check waits and starts over.

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/pocketmq/pocketmq/internal/controller"
 	"github.com/pocketmq/pocketmq/internal/datadir"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/store"
@@ -147,8 +148,7 @@ func (c *Cluster) startNameServer(ctx context.Context, i int, addr string) (*Nam
 	return s, nil
 }
 
-// startGroups starts the groups concurrently. Without failover each master starts
-// first, so that its slaves find it at once.
+// startGroups starts broker groups concurrently.
 func (c *Cluster) startGroups(ctx context.Context, gs []BrokerGroup) error {
 	eg, ctx := errgroup.WithContext(ctx)
 	for _, g := range gs {
@@ -157,30 +157,33 @@ func (c *Cluster) startGroups(ctx context.Context, gs []BrokerGroup) error {
 			members = append(members, &member{group: g.Name, id: id, groupSize: 1 + g.Slaves, cfg: c.memberConfig(g, id)})
 		}
 		c.mu.Lock()
+		if g.Config.Failover {
+			c.controllers[g.Name] = c.newController(g)
+		}
 		c.members = append(c.members, members...)
 		c.mu.Unlock()
-		eg.Go(func() error {
-			start := func(m *member) error { return c.startMember(ctx, m, true) }
-			if g.Config.Failover {
-				if err := c.startController(ctx, g); err != nil {
-					return err
-				}
-				if err := node.Each(members, start); err != nil {
-					return err
-				}
-				defer c.controllerOf(g.Name).SetGroupStarted()
-				return c.awaitGroup(ctx, g)
-			}
-			if err := start(members[0]); err != nil {
-				return err
-			}
-			if err := node.Each(members[1:], start); err != nil {
-				return err
-			}
-			return c.awaitSlaves(ctx, g)
-		})
+		eg.Go(func() error { return c.startGroup(ctx, c.brokerGroup(g.Name), members) })
 	}
 	return eg.Wait()
+}
+
+// startGroup starts the controller or else the master first, so that the other members find
+// it at once.
+func (c *Cluster) startGroup(ctx context.Context, group *controller.Group, members []*member) error {
+	start := func(m *member) error { return c.startMember(ctx, m, true) }
+	var err error
+	if group.Controller != nil {
+		err = group.Controller.FirstStart(ctx)
+	} else {
+		err, members = start(members[0]), members[1:]
+	}
+	if err != nil {
+		return err
+	}
+	if err := node.Each(members, start); err != nil {
+		return err
+	}
+	return group.AwaitStart(ctx)
 }
 
 // startMember starts a new instance of m. It must become routable at every running

@@ -25,6 +25,9 @@ type Config struct {
 	Watch     *node.Watch
 	Log       *slog.Logger
 
+	MinInSync    int  // BrokerConfig.MinInSyncReplicas
+	ElectUnclean bool // BrokerConfig.ElectUncleanMaster
+
 	// UncleanElection reports a master that may lack acknowledged messages.
 	UncleanElection func(id, epoch int64)
 }
@@ -62,11 +65,22 @@ func New(cfg Config) *Controller {
 	return c
 }
 
+// FirstStart is Start for a broker group that is starting. With Config.ElectUnclean it
+// starts without a state if the stored one is corrupt.
+func (c *Controller) FirstStart(ctx context.Context) error {
+	if c.cfg.ElectUnclean {
+		if err := c.setAsideCorruptState(); err != nil {
+			return err
+		}
+	}
+	return c.Start(ctx)
+}
+
 // Start loads the state and listens where the transport chooses.
 // Calls of Start and Stop must not overlap.
 func (c *Controller) Start(ctx context.Context) error {
 	if c.Running() != nil {
-		return fmt.Errorf("the controller of %s is running: KillController first", c.cfg.Group)
+		return fmt.Errorf("the controller of %s is running: call KillController first", c.cfg.Group)
 	}
 	server, err := ha.NewControllerServer(ha.ControllerServerConfig{Controller: c.cfg.Election, Store: c.state, OnEvent: c.onEvent})
 	if err != nil {
@@ -89,7 +103,7 @@ func (c *Controller) Start(ctx context.Context) error {
 	c.addr, c.running = l.Addr().String(), in
 	c.mu.Unlock()
 	c.cfg.Watch.Changed(node.Roles)
-	c.cfg.Log.Info("controller serves", "addr", c.Addr())
+	c.cfg.Log.Info("controller started", "addr", c.Addr())
 	return nil
 }
 
@@ -120,13 +134,7 @@ func (c *Controller) Addr() string {
 	return c.addr
 }
 
-// Path returns the path of the state file.
-func (c *Controller) Path() string { return c.cfg.Path }
-
-// SetGroupStarted records that the cluster has finished starting the group.
-func (c *Controller) SetGroupStarted() { c.groupStarted.Store(true) }
-
-// GroupStarted reports whether SetGroupStarted was called.
+// GroupStarted reports whether Group.AwaitStart has returned.
 func (c *Controller) GroupStarted() bool { return c.groupStarted.Load() }
 
 // Others returns the client addresses of the connected replicas other than id, and whether

@@ -1,3 +1,9 @@
-// Package controller runs the ha controller of one broker group inside a Cluster:
-// it stores the state in a file and can be killed, paused and restarted.
+// Package controller supervises the broker groups of a Cluster.
+//
+// A [Controller] runs the ha controller of one broker group with failover. It stores the
+// state in a file, and can be killed, paused and restarted.
+//
+// A [Group] observes the running members of any broker group, and its Controller if there is
+// one. It decides when the group has started and when it is in sync, and it carries out
+// election requests.
 package controller

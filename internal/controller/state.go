@@ -11,8 +11,8 @@ import (
 	"github.com/pocketmq/pocketmq/internal/statefile"
 )
 
-// LostStateRemedy ends the errors about a controller whose state is lost.
-const LostStateRemedy = "BrokerConfig.ElectUncleanMaster (pocketmq serve -elect-unclean) elects the member with the longest log, under an epoch that none of them has promised"
+// LostStateRemedy ends the errors about a broker group in which no member can be elected safely.
+const LostStateRemedy = "set BrokerConfig.ElectUncleanMaster (pocketmq serve -elect-unclean) to elect the member with the longest log"
 
 // stateFile implements ha.ControllerStore.
 type stateFile struct {
@@ -35,7 +35,7 @@ func (s stateFile) Load() (*ha.ControllerState, error) {
 		return nil, err
 	}
 	if s.file.Damaged() != nil {
-		return nil, fmt.Errorf("%w: %s is missing or damaged, and the version before it, beside it with .bak, is not used: what was promised since would be forgotten; put the newest copy of the file back; without one, %s", ha.ErrBadState, s.path, LostStateRemedy)
+		return nil, fmt.Errorf("%w: %s is missing or corrupt, and its .bak backup may lack the latest epoch; restore the newest copy of the file; without one, %s", ha.ErrBadState, s.path, LostStateRemedy)
 	}
 	state := new(ha.ControllerState)
 	if err := json.Unmarshal(data, state); err != nil {
@@ -52,9 +52,9 @@ func (s stateFile) Save(state ha.ControllerState) error {
 	return s.file.Save(data)
 }
 
-// SetAsideCorruptState renames corrupt state files to *.damaged, so that the
-// controller starts without a state. Call it before Start.
-func (c *Controller) SetAsideCorruptState() error {
+// setAsideCorruptState renames corrupt state files to *.damaged, so that the
+// controller starts without a state.
+func (c *Controller) setAsideCorruptState() error {
 	if _, err := c.state.Load(); !errors.Is(err, ha.ErrBadState) {
 		return nil // Start reports other errors
 	}
