@@ -161,3 +161,7 @@ type Status struct {
 
 	Idle []string // topics of which this member got no queue, sorted
 }
+
+// exactStart reports whether From also applies to a young queue, one that still has message 0.
+// Differs: RocketMQ's consumers always start such a queue at 0.
+func (c *Config) exactStart() bool { return c.From == protocol.ConsumeFromTime || c.FromEnd }

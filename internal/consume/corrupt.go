@@ -59,19 +59,19 @@ type copies struct {
 
 // findCopy reads one record from each replica in turn, the master first, until one has it
 // intact. It applies no tag filter: with one, the corrupt record could be a later one.
-func (r *run) findCopy(ctx context.Context, q message.Queue, offset, epoch int64, f Filter) (c copies) {
+func (bc *brokerCalls) findCopy(ctx context.Context, q message.Queue, offset, epoch int64, f Filter) (c copies) {
 	if f.SQL == "" {
 		f = Filter{}
 	}
 	req := &protocol.PullMessageRequest{
-		Group: r.cfg.Group, Topic: q.Topic, QueueID: q.QueueID, Offset: offset, MaxMessages: 1, Epoch: epoch,
+		Group: bc.cfg.Group, Topic: q.Topic, QueueID: q.QueueID, Offset: offset, MaxMessages: 1, Epoch: epoch,
 		HasExpression: true, Expression: f.expression(), ExpressionType: f.expressionType(),
 	}
-	addrs, size := r.replicasOf(q), 0
+	addrs, size := bc.replicasOf(q), 0
 	for _, id := range slices.Sorted(maps.Keys(addrs)) {
 		var resp *protocol.PullMessageResponse
 		var lost bool
-		err := r.callAt(ctx, q.BrokerName, addrs[id], offsetTimeout, func(ctx context.Context, conn protocol.Conn) (err error) {
+		err := bc.callAt(ctx, q.BrokerName, addrs[id], offsetTimeout, func(ctx context.Context, conn protocol.Conn) (err error) {
 			if resp, err = protocol.Call(ctx, conn, req); err == nil && c.corrupt != nil {
 				lost, err = lacksRecord(ctx, conn, *req)
 			}
@@ -112,18 +112,6 @@ func lacksRecord(ctx context.Context, conn protocol.Conn, req protocol.PullMessa
 	return resp.NextBeginOffset > req.Offset+int64(len(resp.Records)), nil
 }
 
-// replicasOf returns the addresses of a queue's broker group by broker ID. It is read-only.
-func (r *run) replicasOf(q message.Queue) map[int64]string {
-	if route := r.cfg.client.Cached(q.Topic); route != nil {
-		for _, b := range route.Brokers {
-			if b.BrokerName == q.BrokerName {
-				return b.Addrs
-			}
-		}
-	}
-	return nil
-}
-
 // lost reports whether the record is to be skipped after the given wait for it.
 func (c copies) lost(waited time.Duration) bool {
 	switch {
@@ -141,7 +129,7 @@ func (r *run) pullCorrupt(ctx context.Context, h *heldQueue, offset, epoch int64
 	if h.corruptSince.IsZero() {
 		h.corruptSince = time.Now()
 	}
-	c := r.findCopy(ctx, h.queue, offset, epoch, h.filter)
+	c := r.brokers.findCopy(ctx, h.queue, offset, epoch, h.filter)
 	r.mu.Lock()
 	stale := h.staleLocked()
 	r.mu.Unlock()
@@ -157,14 +145,14 @@ func (r *run) pullCorrupt(ctx context.Context, h *heldQueue, offset, epoch int64
 	case c.badIndex != nil && h.poll.on:
 		r.failPoll(h, unreadableError(h.queue, offset, c.badIndex))
 	}
-	r.refresh(ctx, h.queue.Topic) // a replica may have returned
+	r.brokers.refresh(ctx, h.queue.Topic) // a replica may have returned
 	return r.pullFailed(ctx, h, joinErrors(err, c.down))
 }
 
-// readCorrupt is pullCorrupt for Engine.Pull, whose caller decides what to skip.
-func (r *run) readCorrupt(ctx context.Context, q message.Queue, offset int64, f Filter, err error) (*protocol.PullMessageResponse, error) {
-	r.refresh(ctx, q.Topic)
-	switch c := r.findCopy(ctx, q, offset, 0, f); {
+// readCorrupt is pullCorrupt for Consumer.Pull, whose caller decides what to skip.
+func (bc *brokerCalls) readCorrupt(ctx context.Context, q message.Queue, offset int64, f Filter, err error) (*protocol.PullMessageResponse, error) {
+	bc.refresh(ctx, q.Topic)
+	switch c := bc.findCopy(ctx, q, offset, 0, f); {
 	case c.intact != nil:
 		return c.intact, nil
 	case c.down != nil:

@@ -59,24 +59,24 @@ func (c *Consumer) checkFilter(ctx context.Context, topic string, f Filter) erro
 	}
 	ctx, cancel := r.within(ctx)
 	defer cancel()
-	return r.cut("filter check", cmp.Or(r.checkFilter(ctx, topic, f), ctx.Err()))
+	return r.cut("filter check", cmp.Or(r.brokers.checkFilter(ctx, topic, f), ctx.Err()))
 }
 
-// checkFilter fails if a broker of the topic refuses an SQL filter. It runs before the
-// heartbeat, which would replace the filter of the whole group. Other failures are left to
-// the rebalance, and a broker that is not asked here refuses the pulls instead.
-// Java: MQClientInstance.checkClientInBroker, which asks one broker.
-func (r *run) checkFilter(ctx context.Context, topic string, f Filter) error {
+// checkFilter fails if a broker of the topic refuses an SQL filter. It runs before the heartbeat,
+// which would replace the filter of the whole consumer group. Other failures are left to the
+// rebalance. A broker that misses this check refuses the pulls instead. Java:
+// MQClientInstance.checkClientInBroker, which checks one broker.
+func (bc *brokerCalls) checkFilter(ctx context.Context, topic string, f Filter) error {
 	if f.SQL == "" {
 		return nil
 	}
-	route, err := r.route(ctx, topic, false, nil)
+	route, err := bc.route(ctx, topic, false, nil)
 	if err != nil {
 		return nil
 	}
-	check := sendOnly(&protocol.CheckClientConfigRequest{ClientID: r.cfg.ClientID, Group: r.cfg.Group, Subscription: f.subscription(topic, 0)})
+	check := sendOnly(&protocol.CheckClientConfigRequest{ClientID: bc.cfg.ClientID, Group: bc.cfg.Group, Subscription: f.subscription(topic, 0)})
 	for _, b := range route.Brokers {
-		err := r.call(ctx, detours{}, b.BrokerName, heartbeatTimeout, check)
+		err := bc.call(ctx, detours{}, b.BrokerName, heartbeatTimeout, check)
 		if !client.IsServerError(err) {
 			continue
 		}

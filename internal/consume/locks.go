@@ -233,7 +233,7 @@ func (r *run) lock(ctx context.Context, broker string, queues []*heldQueue) erro
 func (r *run) askLocks(ctx context.Context, broker string, queues []message.Queue) (got queueLock, locked map[message.Queue]bool, err error) {
 	addr, ok := r.cfg.client.MasterAddr(broker)
 	if !ok {
-		return got, nil, fmt.Errorf("broker %q has no master in any route: %w", broker, protocol.ErrUnreachable)
+		return got, nil, notRouted(broker, "master")
 	}
 	ctx, cancel := context.WithTimeout(ctx, lockTimeout)
 	defer cancel()
@@ -444,7 +444,7 @@ func (r *run) unlockAt(ctx context.Context, broker string, queues []message.Queu
 		r.unlocks[q] = now
 	}
 	r.mu.Unlock()
-	err := r.callMaster(ctx, broker, lockTimeout, sendOnly(&protocol.UnlockQueuesRequest{Group: r.cfg.Group, ClientID: r.cfg.ClientID, Queues: queues, Oneway: oneway}))
+	err := r.brokers.callMaster(ctx, broker, lockTimeout, sendOnly(&protocol.UnlockQueuesRequest{Group: r.cfg.Group, ClientID: r.cfg.ClientID, Queues: queues, Oneway: oneway}))
 	if err == nil && !oneway || client.IsServerError(err) || errors.Is(err, protocol.ErrUnreachable) {
 		r.mu.Lock()
 		for _, q := range queues {

@@ -11,15 +11,6 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// at runs f on a connection to the broker of q, which may be any: the route of
-// the topic is looked up if need be.
-func (r *run) at(ctx context.Context, q message.Queue, timeout time.Duration, f func(context.Context, protocol.Conn) error) error {
-	if _, err := r.route(ctx, q.Topic, false, nil); err != nil {
-		return err
-	}
-	return r.call(ctx, detours{}, q.BrokerName, timeout, f)
-}
-
 // Committed returns the group's committed offset of a queue, -1 when there is
 // none. The queue need not be held. Of a broadcasting member it is its own.
 // Java: committed.
@@ -36,7 +27,7 @@ func (c *Consumer) Committed(ctx context.Context, q message.Queue) (offset int64
 	}
 	ctx, cancel := r.within(ctx)
 	defer cancel()
-	err = r.at(ctx, q, offsetTimeout, func(ctx context.Context, conn protocol.Conn) error {
+	err = r.brokers.callQueue(ctx, q, offsetTimeout, func(ctx context.Context, conn protocol.Conn) error {
 		resp, err := protocol.Call(ctx, conn, &protocol.QueryConsumerOffsetRequest{Group: r.cfg.Group, Topic: q.Topic, QueueID: q.QueueID, CommittedOnly: true})
 		if client.ErrorCode(err) == protocol.QueryNotFound {
 			offset = -1
@@ -62,8 +53,8 @@ func (c *Consumer) OffsetAt(ctx context.Context, q message.Queue, t time.Time) (
 	}
 	ctx, cancel := r.within(ctx)
 	defer cancel()
-	err = r.at(ctx, q, offsetTimeout, func(ctx context.Context, conn protocol.Conn) (err error) {
-		offset, err = r.offsetBy(ctx, conn, q, startPoint{policy: protocol.ConsumeFromTime, time: t})
+	err = r.brokers.callQueue(ctx, q, offsetTimeout, func(ctx context.Context, conn protocol.Conn) (err error) {
+		offset, err = r.brokers.offsetBy(ctx, conn, q, startPoint{policy: protocol.ConsumeFromTime, time: t})
 		return err
 	})
 	if err != nil {
@@ -105,21 +96,21 @@ func (c *Consumer) Pull(ctx context.Context, q message.Queue, offset int64, most
 		})
 		return err
 	}
-	err = r.at(ctx, q, pullReadTimeout, read)
+	err = r.brokers.callQueue(ctx, q, pullReadTimeout, read)
 	if err != nil && !client.IsServerError(err) && ctx.Err() == nil && !errors.Is(err, protocol.ErrNoRoute) {
 		// Routes may know of another member by now.
-		r.refresh(ctx, q.Topic)
-		err = r.at(ctx, q, pullReadTimeout, read)
+		r.brokers.refresh(ctx, q.Topic)
+		err = r.brokers.callQueue(ctx, q, pullReadTimeout, read)
 	}
 	if isCorrupt(err) {
-		resp, err = r.readCorrupt(ctx, q, offset, sub.filter, err)
+		resp, err = r.brokers.readCorrupt(ctx, q, offset, sub.filter, err)
 	}
 	if err == nil && resp.Code == protocol.PullOffsetMoved && offset >= resp.MinOffset && offset <= resp.MaxOffset {
 		// News of a reset, which is not this reader's; a broker tells it once.
 		if c.Holds(q) == nil {
 			r.resetTo(q, resp.NextBeginOffset)
 		}
-		err = r.at(ctx, q, pullReadTimeout, read)
+		err = r.brokers.callQueue(ctx, q, pullReadTimeout, read)
 	}
 	if err != nil {
 		return nil, r.cut(fmt.Sprintf("pull of %v at %d", q, offset), err)

@@ -2,7 +2,6 @@ package consume
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -44,7 +43,7 @@ func (r *run) startOffset(ctx context.Context, rd *round, q message.Queue, sub s
 		own, err = r.localStart(ctx, rd, q, sub)
 		at = queueStart{offset: own.offset, epoch: own.epoch, committed: own.offset}
 	} else {
-		err = r.callInRound(ctx, rd, q.BrokerName, func(ctx context.Context, conn protocol.Conn) (err error) {
+		err = r.brokers.callInRound(ctx, rd, q.BrokerName, func(ctx context.Context, conn protocol.Conn) (err error) {
 			at, err = r.sharedStart(ctx, conn, q, sub)
 			return err
 		})
@@ -58,11 +57,11 @@ func (r *run) startOffset(ctx context.Context, rd *round, q message.Queue, sub s
 // sharedStart is startOffset for a group whose offsets the broker keeps.
 func (r *run) sharedStart(ctx context.Context, conn protocol.Conn, q message.Queue, sub subscription) (queueStart, error) {
 	from, at := r.startFrom(q, sub), queueStart{committed: -1}
-	found, err := r.committedOffset(ctx, conn, q)
+	found, err := r.brokers.committedOffset(ctx, conn, q)
 	if err == nil && found == nil {
-		at.offset, err = r.offsetBy(ctx, conn, q, from)
+		at.offset, err = r.brokers.offsetBy(ctx, conn, q, from)
 		if err == nil && from.policy != protocol.ConsumeFromFirst {
-			found, err = r.committedOffset(ctx, conn, q)
+			found, err = r.brokers.committedOffset(ctx, conn, q)
 		}
 	}
 	if err != nil {
@@ -77,7 +76,7 @@ func (r *run) sharedStart(ctx context.Context, conn protocol.Conn, q message.Que
 			at.committed = 0
 			return at, nil
 		}
-		if found != nil || !r.exactStart() {
+		if found != nil || !r.cfg.exactStart() {
 			return at, nil
 		}
 	}
@@ -113,8 +112,8 @@ func (r *run) localStart(ctx context.Context, rd *round, q message.Queue, sub su
 	if start, found := r.local.get(q); found {
 		return start, nil
 	}
-	err = r.callInRound(ctx, rd, q.BrokerName, func(ctx context.Context, conn protocol.Conn) (err error) {
-		start.offset, err = r.offsetBy(ctx, conn, q, r.startFrom(q, sub))
+	err = r.brokers.callInRound(ctx, rd, q.BrokerName, func(ctx context.Context, conn protocol.Conn) (err error) {
+		start.offset, err = r.brokers.offsetBy(ctx, conn, q, r.startFrom(q, sub))
 		return err
 	})
 	if err != nil {
@@ -123,70 +122,6 @@ func (r *run) localStart(ctx context.Context, rd *round, q message.Queue, sub su
 	start.offset = max(start.offset, 0)
 	r.local.put(q, start)
 	return start, nil
-}
-
-// offsetBy asks a broker where in a queue a start point lies.
-func (r *run) offsetBy(ctx context.Context, conn protocol.Conn, q message.Queue, from startPoint) (int64, error) {
-	switch from.policy {
-	case protocol.ConsumeFromLast:
-		resp, err := protocol.Call(ctx, conn, &protocol.GetMaxOffsetRequest{Topic: q.Topic, QueueID: q.QueueID})
-		if errors.Is(err, protocol.ErrAccessDenied) {
-			_, end, err := r.boundsByPull(ctx, conn, q)
-			return end, err
-		}
-		if err != nil {
-			return 0, fmt.Errorf("end of the queue: %w", err)
-		}
-		return resp.Offset, nil
-	case protocol.ConsumeFromTime:
-		resp, err := protocol.Call(ctx, conn, &protocol.SearchOffsetRequest{Topic: q.Topic, QueueID: q.QueueID, Time: from.time})
-		if err != nil {
-			return 0, fmt.Errorf("offset of %v: %w", from.time, err)
-		}
-		return resp.Offset, nil
-	}
-	resp, err := protocol.Call(ctx, conn, &protocol.GetMinOffsetRequest{Topic: q.Topic, QueueID: q.QueueID})
-	if errors.Is(err, protocol.ErrAccessDenied) {
-		first, _, err := r.boundsByPull(ctx, conn, q)
-		return first, err
-	}
-	if err != nil {
-		return 0, fmt.Errorf("minimum of the queue: %w", err)
-	}
-	return resp.Offset, nil
-}
-
-// boundsByPull returns the first and the end offset of a queue to an account that may only
-// consume. RocketMQ 5 requires a further permission, Get, for the direct queries.
-func (r *run) boundsByPull(ctx context.Context, conn protocol.Conn, q message.Queue) (first, end int64, _ error) {
-	resp, err := protocol.Call(ctx, conn, &protocol.PullMessageRequest{
-		Group: r.cfg.Group, Topic: q.Topic, QueueID: q.QueueID, MaxMessages: 1, HasExpression: true, Expression: "*", ExpressionType: protocol.ExpressionTag,
-	})
-	if err != nil {
-		return 0, 0, fmt.Errorf("bounds of the queue: %w", err)
-	}
-	return resp.MinOffset, resp.MaxOffset, nil
-}
-
-// exactStart reports whether From also holds for a young queue, one that still has
-// message 0. Differs: RocketMQ's consumers always take the broker's 0 for it.
-func (r *run) exactStart() bool { return r.cfg.From == protocol.ConsumeFromTime || r.cfg.FromEnd }
-
-// committedOffset asks for the group's committed offset; nil when there is none.
-func (r *run) committedOffset(ctx context.Context, conn protocol.Conn, q message.Queue) (*protocol.QueryConsumerOffsetResponse, error) {
-	return queryOffset(ctx, conn, r.cfg.Group, q, r.exactStart())
-}
-
-// queryOffset returns a group's offset in q; nil when there is none.
-func queryOffset(ctx context.Context, conn protocol.Conn, group string, q message.Queue, committedOnly bool) (*protocol.QueryConsumerOffsetResponse, error) {
-	resp, err := protocol.Call(ctx, conn, &protocol.QueryConsumerOffsetRequest{Group: group, Topic: q.Topic, QueueID: q.QueueID, CommittedOnly: committedOnly})
-	switch {
-	case client.ErrorCode(err) == protocol.QueryNotFound:
-		return nil, nil
-	case err != nil:
-		return nil, fmt.Errorf("committed offset: %w", err)
-	}
-	return resp, nil
 }
 
 func (r *run) commitRequest(q message.Queue, offset, epoch int64) *protocol.UpdateConsumerOffsetRequest {
@@ -467,7 +402,7 @@ func (r *run) commit(ctx context.Context, h *heldQueue) error {
 		if !r.owns(h) { // another member may have it: its offset must not be replaced
 			return fmt.Errorf("%v: no offset is committed: %w", h.queue, errNotLocked)
 		}
-		err := r.callRouted(ctx, h.queue.BrokerName, offsetTimeout, sendOnly(r.commitRequest(h.queue, offset, epoch)))
+		err := r.brokers.callRouted(ctx, h.queue.BrokerName, offsetTimeout, sendOnly(r.commitRequest(h.queue, offset, epoch)))
 		if err != nil {
 			r.mu.Lock()
 			h.noTopic = client.ErrorCode(err) == protocol.TopicNotExist

@@ -73,7 +73,7 @@ func (r *run) preparePop(ctx context.Context, rd *round, route *client.Route, q 
 
 // notification waits up to poll until q has messages for the group.
 func (r *run) notification(ctx context.Context, q message.Queue, poll time.Duration) (has bool, err error) {
-	err = r.callMaster(ctx, q.BrokerName, poll+popTimeout, func(ctx context.Context, conn protocol.Conn) error {
+	err = r.brokers.callMaster(ctx, q.BrokerName, poll+popTimeout, func(ctx context.Context, conn protocol.Conn) error {
 		resp, err := protocol.Call(ctx, conn, &protocol.NotificationRequest{
 			Group: r.cfg.Group, Topic: q.Topic, QueueID: q.QueueID, Poll: poll, Order: r.cfg.PopInOrder,
 		})
@@ -126,7 +126,7 @@ func (r *run) awaitMessages(ctx context.Context, h *heldQueue) time.Duration {
 	case turn.Err() != nil:
 		return 0
 	case err != nil:
-		if r.popFailed(ctx, h, err); r.masterChanged(h.queue.BrokerName, addr) {
+		if r.popFailed(ctx, h, err); r.brokers.masterChanged(h.queue.BrokerName, addr) {
 			return 0
 		}
 		return r.cfg.PullErrorDelay
@@ -134,11 +134,6 @@ func (r *run) awaitMessages(ctx context.Context, h *heldQueue) time.Duration {
 		return min(r.cfg.RebalanceRetry, r.cfg.PullErrorDelay)
 	}
 	return 0
-}
-
-func (r *run) masterChanged(broker, former string) bool {
-	now, ok := r.cfg.client.MasterAddr(broker)
-	return ok && now != former
 }
 
 // popFailed logs a failed request for h, and looks for a newer route if that may help.
@@ -153,7 +148,7 @@ func (r *run) popFailed(ctx context.Context, h *heldQueue, err error) {
 	}
 	log("pop failed, trying again", "queue", h.queue, "error", err)
 	if movedAway(err) || errors.Is(err, protocol.ErrNoRoute) {
-		r.refresh(ctx, h.queue.Topic)
+		r.brokers.refresh(ctx, h.queue.Topic)
 	}
 }
 
@@ -175,7 +170,7 @@ func (r *run) popOnce(ctx context.Context, h *heldQueue, most int, invisible tim
 	r.mu.Unlock()
 	var resp *protocol.PopMessageResponse
 	began := time.Now()
-	err := r.callMaster(ctx, h.queue.BrokerName, popTimeout, func(ctx context.Context, conn protocol.Conn) (err error) {
+	err := r.brokers.callMaster(ctx, h.queue.BrokerName, popTimeout, func(ctx context.Context, conn protocol.Conn) (err error) {
 		resp, err = protocol.Call(ctx, conn, &protocol.PopMessageRequest{
 			Group: r.cfg.Group, Topic: h.queue.Topic, QueueID: h.queue.QueueID, MaxMessages: min(most, protocol.MaxPopMessages),
 			Invisible: invisible, Expression: f.expression(), ExpressionType: f.expressionType(), Order: r.cfg.PopInOrder,

@@ -80,17 +80,17 @@ func (r *run) callForReceipt(ctx context.Context, ack protocol.Ack, f func(conte
 	const ackPatience = 10 * time.Second
 	broker := ack.Receipt.BrokerName
 	if _, known := r.cfg.client.MasterAddr(broker); !known {
-		if _, err := r.route(ctx, ack.Topic, true, nil); err != nil {
+		if _, err := r.brokers.route(ctx, ack.Topic, true, nil); err != nil {
 			return err
 		}
 	}
 	for began := time.Now(); ; {
 		addr, _ := r.cfg.client.MasterAddr(broker)
-		err := r.callMaster(ctx, broker, popTimeout, f)
+		err := r.brokers.callMaster(ctx, broker, popTimeout, f)
 		if !movedAway(err) || ctx.Err() != nil || time.Since(began) >= ackPatience {
 			return err
 		}
-		if r.refresh(ctx, ack.Topic); !r.masterChanged(broker, addr) && node.Sleep(ctx, r.cfg.RouteRetry) != nil {
+		if r.brokers.refresh(ctx, ack.Topic); !r.brokers.masterChanged(broker, addr) && node.Sleep(ctx, r.cfg.RouteRetry) != nil {
 			return errors.Join(err, ctx.Err())
 		}
 	}
@@ -110,7 +110,7 @@ func (r *run) retryLimit(ctx context.Context, h *heldQueue) int {
 	} else if time.Since(at) < r.cfg.Rebalance {
 		return limit
 	}
-	err := r.callMaster(ctx, h.queue.BrokerName, popTimeout, func(ctx context.Context, conn protocol.Conn) error {
+	err := r.brokers.callMaster(ctx, h.queue.BrokerName, popTimeout, func(ctx context.Context, conn protocol.Conn) error {
 		resp, err := protocol.Call(ctx, conn, &protocol.GetAllGroupConfigRequest{})
 		if err != nil {
 			return err

@@ -62,7 +62,7 @@ func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 	broker := h.queue.BrokerName
 	addr, id, ok := r.cfg.client.MemberAddr(broker, h.from)
 	if !ok {
-		return r.pullFailed(ctx, h, fmt.Errorf("broker %q has no address in any route: %w", broker, protocol.ErrUnreachable))
+		return r.pullFailed(ctx, h, notRouted(broker, "address"))
 	}
 	suspend := r.longPollTime()
 	callCtx, cancel := context.WithTimeout(ctx, suspend+pullSlack)
@@ -338,7 +338,7 @@ func (r *run) pullRefused(ctx context.Context, h *heldQueue, addr string, conn p
 		// The broker does not know this member (any more): it has restarted, or
 		// has just joined.
 		r.log.Debug("broker does not know the subscription, registering", "queue", h.queue, "error", err)
-		if err := r.heartbeat(ctx, h.queue.BrokerName); err != nil && ctx.Err() == nil {
+		if err := r.brokers.heartbeat(ctx, h.queue.BrokerName); err != nil && ctx.Err() == nil {
 			return r.pullFailed(ctx, h, err)
 		}
 		return r.cfg.RebalanceRetry
@@ -353,11 +353,11 @@ func (r *run) pullRefused(ctx context.Context, h *heldQueue, addr string, conn p
 // or at a slave, for once, when there is no other one yet.
 func (r *run) pullElsewhere(ctx context.Context, h *heldQueue, err error) time.Duration {
 	former, _ := r.cfg.client.MasterAddr(h.queue.BrokerName)
-	r.refresh(ctx, h.queue.Topic)
+	r.brokers.refresh(ctx, h.queue.Topic)
 	if now, ok := r.cfg.client.MasterAddr(h.queue.BrokerName); ok && now != former {
 		return 0
 	}
-	slave, ok := r.slaveOf(h.queue)
+	slave, ok := r.brokers.slaveOf(h.queue)
 	if !ok {
 		return r.pullFailed(ctx, h, err)
 	}
@@ -390,7 +390,7 @@ func (r *run) followMasters() {
 	var ends []context.CancelFunc
 	r.mu.Lock()
 	for q, h := range r.held {
-		if now, id, ok := r.addr(q.BrokerName); ok && id == protocol.MasterID && h.pulling && h.forMaster != "" && h.forMaster != now {
+		if now, id, ok := r.brokers.addr(q.BrokerName); ok && id == protocol.MasterID && h.pulling && h.forMaster != "" && h.forMaster != now {
 			h.poll.seeks++ // the pull does not count, nor does its error
 			ends = append(ends, h.poll.endTurn)
 		}
@@ -399,16 +399,6 @@ func (r *run) followMasters() {
 	for _, end := range ends {
 		end()
 	}
-}
-
-// slaveOf is the slave of a queue's broker group with the lowest id.
-func (r *run) slaveOf(q message.Queue) (id int64, ok bool) {
-	for one := range r.replicasOf(q) {
-		if one != protocol.MasterID && (!ok || one < id) {
-			id, ok = one, true
-		}
-	}
-	return id, ok
 }
 
 // pullFailed reports a failed pull, the first of a series as a warning, and
@@ -428,7 +418,7 @@ func (r *run) pullFailed(ctx context.Context, h *heldQueue, err error) time.Dura
 	}
 	log("pull failed, trying again", "queue", h.queue, "delay", r.cfg.PullErrorDelay, "error", err)
 	if !client.IsServerError(err) || errors.Is(err, protocol.ErrNoRoute) {
-		r.refresh(ctx, h.queue.Topic)
+		r.brokers.refresh(ctx, h.queue.Topic)
 	}
 	return r.cfg.PullErrorDelay
 }

@@ -105,9 +105,9 @@ func (r *run) join(ctx context.Context) (outcome, error) {
 			if sub.internal { // the first heartbeat makes it
 				continue
 			}
-			_, err := r.route(ctx, sub.topic, !first, nil)
+			_, err := r.brokers.route(ctx, sub.topic, !first, nil)
 			if err == nil {
-				err = r.checkFilter(ctx, sub.topic, sub.filter)
+				err = r.brokers.checkFilter(ctx, sub.topic, sub.filter)
 			}
 			if err != nil && !errors.Is(err, protocol.ErrNoRoute) {
 				return outcome{}, err
@@ -266,7 +266,7 @@ func (r *run) round(ctx context.Context, rd *round) outcome {
 		if rd.asked[topic] { // its queues may rest since an Unsubscribe
 			r.unblock(topic)
 		}
-		route, err := r.route(ctx, topic, false, rd.names)
+		route, err := r.brokers.route(ctx, topic, false, rd.names)
 		switch {
 		case errors.Is(err, protocol.ErrNoRoute):
 			// An internal topic is made by the first heartbeat that a broker gets.
@@ -314,28 +314,6 @@ func (r *run) round(ctx context.Context, rd *round) outcome {
 	}
 	out.err, out.refused = joinErrors(errs...), rd.refused
 	return out
-}
-
-// route returns the cached route, or looks it up unless that is known to fail;
-// fresh looks it up anyway.
-func (r *run) route(ctx context.Context, topic string, fresh bool, fails error) (*client.Route, error) {
-	if route := r.cfg.client.Cached(topic); route != nil && !fresh {
-		return route, nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, routeTimeout)
-	defer cancel()
-	if fresh {
-		if route, _, err := r.cfg.client.Refresh(ctx, topic); err == nil {
-			return route, nil
-		}
-	}
-	if route := r.cfg.client.Cached(topic); route != nil {
-		return route, nil
-	}
-	if fails != nil {
-		return nil, fails
-	}
-	return r.cfg.client.Route(ctx, topic)
 }
 
 // rebalance computes this member's share of a topic and takes it. On an error
@@ -528,7 +506,7 @@ func (r *run) memberList(ctx context.Context, rd *round, route *client.Route) (m
 func (r *run) remind(ctx context.Context, rd *round, brokers []string) {
 	for _, broker := range brokers {
 		delete(rd.members, broker)
-		if err := r.heartbeat(ctx, broker); err != nil {
+		if err := r.brokers.heartbeat(ctx, broker); err != nil {
 			rd.down[broker] = err
 		}
 	}
@@ -549,7 +527,7 @@ func (r *run) askMembers(ctx context.Context, rd *round, broker string) (members
 		return members, nil
 	}
 	members := membership{rank: -1}
-	err := r.call(ctx, rd.detours, broker, membersTimeout, func(ctx context.Context, conn protocol.Conn) error {
+	err := r.brokers.call(ctx, rd.detours, broker, membersTimeout, func(ctx context.Context, conn protocol.Conn) error {
 		q := &protocol.GetConsumerListRequest{Group: r.cfg.Group}
 		if r.ranked() != nil {
 			q.RankOf = r.cfg.ClientID
@@ -699,7 +677,7 @@ func (r *run) greet(ctx context.Context, broker string) error {
 	if r.greeted[broker] >= latest {
 		return nil
 	}
-	if err := r.heartbeat(ctx, broker); err != nil {
+	if err := r.brokers.heartbeat(ctx, broker); err != nil {
 		return err
 	}
 	r.greeted[broker] = latest

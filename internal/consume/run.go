@@ -14,6 +14,14 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
+// shared is what all parts of a run use. It never changes and has no methods.
+type shared struct {
+	cfg     *Config
+	log     *slog.Logger
+	subs    *subscriptions
+	brokers *brokerCalls
+}
+
 // run is one life of an engine, from a Start to the end.
 //
 // Its goroutines are the rebalance loop, the commit loop, the redelivery loop,
@@ -23,9 +31,7 @@ import (
 // queue; a worker ends after halt, when its handler has returned; giving back ends
 // with the list, or with backCtx.
 type run struct {
-	cfg        *Config
-	log        *slog.Logger
-	subs       *subscriptions // the engine's
+	shared
 	pauses     *pauseSet
 	retryTopic string        // the group's
 	began      time.Time     // when Start was called
@@ -148,10 +154,10 @@ type heldQueue struct {
 }
 
 func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *pauseSet, now time.Time) *run {
+	s := shared{cfg: cfg, log: cfg.Logger.With("group", cfg.Group), subs: subs}
+	s.brokers = &brokerCalls{cfg: cfg, log: s.log}
 	r := &run{
-		cfg:        cfg,
-		log:        cfg.Logger.With("group", cfg.Group),
-		subs:       subs,
+		shared:     s,
 		began:      now,
 		pauses:     pauses,
 		closing:    make(chan struct{}),

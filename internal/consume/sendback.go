@@ -211,7 +211,7 @@ func (r *run) sendBack(ctx context.Context, broker string, rec message.View, lev
 		most := int32(r.cfg.MaxReconsume)
 		req.MaxReconsumeTimes = &most
 	}
-	return r.callMaster(ctx, broker, sendBackTimeout, sendOnly(req))
+	return r.brokers.callMaster(ctx, broker, sendBackTimeout, sendOnly(req))
 }
 
 // fallback makes the ordinary send that stands in for a send-back: to the group's
@@ -302,7 +302,7 @@ func (r *run) sendToRetry(ctx context.Context, last string, req *protocol.SendMe
 	var errs []error
 	for i, broker := range brokers {
 		share := time.Until(end) / time.Duration(len(brokers)-i)
-		err := r.callMaster(ctx, broker, share, sendOnly(req))
+		err := r.brokers.callMaster(ctx, broker, share, sendOnly(req))
 		if err == nil || stored(err) {
 			return nil
 		}

@@ -18,7 +18,7 @@ func (r *run) brokerShare(ctx context.Context, rd *round, route *client.Route) (
 	var resp *protocol.QueryAssignmentResponse
 	var errs []error
 	for _, b := range route.Brokers {
-		errs = append(errs, r.callInRound(ctx, rd, b.BrokerName, func(ctx context.Context, conn protocol.Conn) error {
+		errs = append(errs, r.brokers.callInRound(ctx, rd, b.BrokerName, func(ctx context.Context, conn protocol.Conn) error {
 			one, err := protocol.Call(ctx, conn, &protocol.QueryAssignmentRequest{
 				Group: r.cfg.Group, Topic: route.Topic, ClientID: r.cfg.ClientID, Strategy: r.cfg.Strategy.Name(), Model: r.cfg.Model,
 			})

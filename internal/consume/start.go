@@ -103,7 +103,7 @@ func (r *run) findCommits(ctx context.Context, rd *round, queues []message.Queue
 	truthful := make(map[string]bool) // by broker: 0 means a committed 0
 	for _, q := range queues {
 		var resp *protocol.QueryConsumerOffsetResponse
-		err := r.callInRound(ctx, rd, q.BrokerName, func(ctx context.Context, conn protocol.Conn) (err error) {
+		err := r.brokers.callInRound(ctx, rd, q.BrokerName, func(ctx context.Context, conn protocol.Conn) (err error) {
 			resp, err = queryOffset(ctx, conn, r.cfg.Group, q, true)
 			if resp == nil || resp.Offset > 0 || found.any {
 				return err
@@ -138,10 +138,10 @@ func (r *run) awaitFirstStart(ctx context.Context, rd *round, queues []message.Q
 	undecided := func() int {
 		queues = slices.DeleteFunc(queues, func(q message.Queue) bool {
 			var end int64 // stays 0 if q has an offset. An empty queue needs none
-			err := r.callInRound(ctx, rd, q.BrokerName, func(ctx context.Context, conn protocol.Conn) error {
-				resp, err := r.committedOffset(ctx, conn, q)
+			err := r.brokers.callInRound(ctx, rd, q.BrokerName, func(ctx context.Context, conn protocol.Conn) error {
+				resp, err := r.brokers.committedOffset(ctx, conn, q)
 				if err == nil && resp == nil {
-					end, err = r.offsetBy(ctx, conn, q, startPoint{policy: protocol.ConsumeFromLast})
+					end, err = r.brokers.offsetBy(ctx, conn, q, startPoint{policy: protocol.ConsumeFromLast})
 				}
 				return err
 			})
@@ -185,16 +185,4 @@ func (r *run) deferStart(rd *round, topic string) {
 	maps.DeleteFunc(plan.first, func(q message.Queue, _ bool) bool { return !rd.served[topic] || rd.failed[q.BrokerName] })
 	plan.planned = true
 	r.starts[topic] = plan
-}
-
-// callInRound is call that waits for an unresponsive broker once in a round.
-func (r *run) callInRound(ctx context.Context, rd *round, broker string, f func(context.Context, protocol.Conn) error) error {
-	err := rd.down[broker]
-	if err == nil {
-		err = r.call(ctx, rd.detours, broker, offsetTimeout, f)
-	}
-	if err != nil && !client.IsServerError(err) {
-		rd.down[broker] = err
-	}
-	return err
 }
