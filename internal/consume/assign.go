@@ -75,15 +75,15 @@ func (s *subscriptions) member() bool {
 func (r *run) assignedShare(route *client.Route, sub subscription) []message.Queue {
 	shown := setOf(route.Subscribe)
 	var share, absent []message.Queue
-	r.mu.Lock()
+	r.table.mu.Lock()
 	for q := range sub.queues {
-		if shown[q] || r.held[q] != nil {
+		if shown[q] || r.table.held[q] != nil {
 			share = append(share, q)
 		} else {
 			absent = append(absent, q)
 		}
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	slices.SortFunc(share, message.Queue.Compare)
 	slices.SortFunc(absent, message.Queue.Compare)
 	if text := fmt.Sprint(absent); len(absent) == 0 {

@@ -130,9 +130,9 @@ func (r *run) pullCorrupt(ctx context.Context, h *heldQueue, offset, epoch int64
 		h.corruptSince = time.Now()
 	}
 	c := r.brokers.findCopy(ctx, h.queue, offset, epoch, h.filter)
-	r.mu.Lock()
+	r.table.mu.Lock()
 	stale := h.staleLocked()
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	switch {
 	case stale || ctx.Err() != nil:
 		return 0

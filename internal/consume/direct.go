@@ -24,12 +24,12 @@ func (c *Consumer) Reset(topic string, offsets map[message.Queue]int64) {
 		if q.Topic != topic {
 			continue
 		}
-		r.mu.Lock()
+		r.table.mu.Lock()
 		from := int64(-1)
-		if h := r.held[q]; h != nil {
+		if h := r.table.held[q]; h != nil {
 			from = h.pq.end
 		}
-		r.mu.Unlock()
+		r.table.mu.Unlock()
 		if from >= 0 && r.seek(q, to, true) {
 			r.log.Info("the group was reset, going on where the broker says", "queue", q, "offset", from, "next", to)
 			r.jumped(q, from, to)

@@ -119,9 +119,9 @@
 //
 // # Locks
 //
-// Engine.mu guards the life of the engine, run.mu everything that moves while it
+// Engine.mu guards the life of the engine, queueTable.mu everything that moves while it
 // runs. Nothing blocks, calls out or touches a channel under them. The subscriptions,
 // the Pauses and a broadcasting member's offsets have locks of their own, which are
-// leaves and may be taken under run.mu. Client.MasterAddr and Client.Current take
+// leaves and may be taken under queueTable.mu. Client.MasterAddr and Client.Current take
 // none and may be called under it.
 package consume

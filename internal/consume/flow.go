@@ -26,7 +26,7 @@ const (
 	slotBytes = int64(unsafe.Sizeof(slot{}))
 )
 
-// flow is the flow control state of a queue. Guarded by run.mu.
+// flow is the flow control state of a queue. Guarded by queueTable.mu.
 type flow struct {
 	waiting    bool  // the pull loop waits for room
 	inLine     bool  // in its broker's line
@@ -36,7 +36,7 @@ type flow struct {
 	reserved   int64 // bytes, for the next pull or the one in flight
 }
 
-// budget shares MaxCachedTotal among pulls. Guarded by run.mu.
+// budget shares MaxCachedTotal among pulls. Guarded by queueTable.mu.
 type budget struct {
 	reserved   int64                // sum of flow.reserved
 	largest    int64                // bytes that a pull reserves
@@ -68,7 +68,7 @@ func (b *budget) lineOf(h *heldQueue) *pullLine {
 // true the caller must call unreserve.
 func (r *run) awaitRoom(ctx context.Context, h *heldQueue) bool {
 	for ctx.Err() == nil {
-		r.mu.Lock()
+		r.table.mu.Lock()
 		h.waiting = true
 		owned := r.ownsLocked(h, time.Now())
 		room := owned && r.lookForRoomLocked(h)
@@ -77,7 +77,7 @@ func (r *run) awaitRoom(ctx context.Context, h *heldQueue) bool {
 			h.caughtUp = false
 			wake = r.unreserveLocked(h)
 		}
-		r.mu.Unlock()
+		r.table.mu.Unlock()
 		signalRoom(wake)
 		if room && ctx.Err() == nil {
 			return true
@@ -96,10 +96,10 @@ func (r *run) awaitRoom(ctx context.Context, h *heldQueue) bool {
 
 // unreserve ends the wait or the reservation of h, if it has one.
 func (r *run) unreserve(h *heldQueue) {
-	r.mu.Lock()
+	r.table.mu.Lock()
 	h.waiting = false
 	wake := r.unreserveLocked(h)
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	signalRoom(wake)
 }
 
@@ -130,14 +130,14 @@ func (r *run) hasRoomLocked(h *heldQueue) bool {
 // fullLocked reports whether the limits of all queues together are reached.
 func (r *run) fullLocked() bool {
 	cfg := r.cfg
-	if r.cached+r.cached*slotBytes/max(r.budget.recordSize, message.MinRecordSize) >= cfg.MaxCachedTotal {
+	if r.table.cached+r.table.cached*slotBytes/max(r.budget.recordSize, message.MinRecordSize) >= cfg.MaxCachedTotal {
 		return true
 	}
-	if !r.countLimitedLocked() || r.cached/message.MinRecordSize+int64(cfg.PullBatchSize) <= int64(cfg.MaxCachedAll) {
+	if !r.countLimitedLocked() || r.table.cached/message.MinRecordSize+int64(cfg.PullBatchSize) <= int64(cfg.MaxCachedAll) {
 		return false
 	}
 	count := 0
-	for _, h := range r.held {
+	for _, h := range r.table.held {
 		count += h.pq.count
 	}
 	return count+cfg.PullBatchSize > cfg.MaxCachedAll
@@ -145,18 +145,18 @@ func (r *run) fullLocked() bool {
 
 // countLimitedLocked reports whether the queues can reach MaxCachedAll.
 func (r *run) countLimitedLocked() bool {
-	return r.cfg.MaxCachedAll > 0 && len(r.held)*r.cfg.MaxCached > r.cfg.MaxCachedAll
+	return r.cfg.MaxCachedAll > 0 && len(r.table.held)*r.cfg.MaxCached > r.cfg.MaxCachedAll
 }
 
 // reservesLocked reports whether pulls need reservations. Those of a few queues
 // cannot exceed MaxCachedTotal by more than a quarter.
 func (r *run) reservesLocked() bool {
-	return int64(len(r.held))*r.budget.largest > r.cfg.MaxCachedTotal/4
+	return int64(len(r.table.held))*r.budget.largest > r.cfg.MaxCachedTotal/4
 }
 
 // admitsLocked reports whether the budget allows one more pull at a broker group.
 func (r *run) admitsLocked(line *pullLine) bool {
-	return (line.reserved == 0 || r.cached+r.budget.reserved < r.cfg.MaxCachedTotal) && !r.fullLocked()
+	return (line.reserved == 0 || r.table.cached+r.budget.reserved < r.cfg.MaxCachedTotal) && !r.fullLocked()
 }
 
 // grantLocked lets the pull loop of h go on.
@@ -224,10 +224,10 @@ func (r *run) totalRoomLocked(dst []*heldQueue) []*heldQueue {
 // admitResponse reports whether a response of size bytes may be cached. If not, it is
 // pulled again with a reservation.
 func (r *run) admitResponse(h *heldQueue, size int64) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
 	r.budget.largest = max(r.budget.largest, size)
-	used := r.cached
+	used := r.table.cached
 	if h.reserved == 0 {
 		used += r.budget.reserved
 	}
@@ -271,7 +271,7 @@ func (r *run) awaitsGrownPullLocked(h *heldQueue) bool {
 // pullSizeLocked returns the number of messages that the next pull of h asks for.
 func (r *run) pullSizeLocked(h *heldQueue) int {
 	cfg, p := r.cfg, &h.pq
-	bytes := min(cfg.MaxCachedBytes-p.bytes, cfg.MaxCachedTotal-r.cached)
+	bytes := min(cfg.MaxCachedBytes-p.bytes, cfg.MaxCachedTotal-r.table.cached)
 	n := min(int64(r.grownPullLocked(h)), int64(cfg.MaxCached-p.count), bytes/max(h.recordSize, 1))
 	if !cfg.Orderly {
 		n = min(n, cfg.MaxSpan-p.span())

@@ -39,17 +39,17 @@ func (c *Consumer) Queues() []QueueStatus {
 	hidden := r.subs.hidden()
 	var list []QueueStatus
 	now := time.Now()
-	r.mu.Lock()
-	for q, h := range r.held {
+	r.table.mu.Lock()
+	for q, h := range r.table.held {
 		if hidden[q.Topic] {
 			continue
 		}
 		list = append(list, QueueStatus{
 			Queue: q, Cached: h.pq.count, CachedBytes: h.pq.bytes, CommitOffset: h.commitLocked(), NextPullOffset: h.pq.end,
-			Locked: r.hasLockLocked(h, now), Paused: r.pauses.has(q), Pulling: h.pulling, LastPull: h.lastPull,
+			Locked: r.hasLockLocked(h, now), Paused: r.table.pauses.has(q), Pulling: h.pulling, LastPull: h.lastPull,
 		})
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	slices.SortFunc(list, func(a, b QueueStatus) int { return a.Queue.Compare(b.Queue) })
 	return list
 }
@@ -68,8 +68,8 @@ func (c *Consumer) RunningInfo() *protocol.GetConsumerRunningInfoResponse {
 	info.Start = r.began
 	now := time.Now()
 	info.Status = r.statusTable(now)
-	r.mu.Lock()
-	for q, h := range r.held {
+	r.table.mu.Lock()
+	for q, h := range r.table.held {
 		first, last := h.pq.bounds()
 		var inOrder protocol.OffsetRange
 		if r.cfg.Orderly {
@@ -78,10 +78,10 @@ func (c *Consumer) RunningInfo() *protocol.GetConsumerRunningInfoResponse {
 		info.Queues = append(info.Queues, protocol.ProcessQueueInfo{
 			Topic: q.Topic, BrokerName: q.BrokerName, QueueID: q.QueueID,
 			CommitOffset: h.commitLocked(), CachedMin: first, CachedMax: last, CachedCount: h.pq.count, CachedBytes: h.pq.bytes,
-			Locked: r.hasLockLocked(h, now), LastLock: h.lock.at, LastPull: h.lastPull, LastConsume: h.lastGiven, InOrder: inOrder,
+			Locked: r.hasLockLocked(h, now), LastLock: h.lock.at, LastPull: h.lastPull, LastConsume: h.lastDelivery, InOrder: inOrder,
 		})
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	slices.SortFunc(info.Queues, func(a, b protocol.ProcessQueueInfo) int { return queueOfInfo(a).Compare(queueOfInfo(b)) })
 	return info
 }
@@ -95,9 +95,9 @@ func (c *Consumer) Offsets(topic string) map[message.Queue]int64 {
 	if r == nil {
 		return offsets
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for q, h := range r.held {
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
+	for q, h := range r.table.held {
 		if offset := h.commitLocked(); q.Topic == topic && offset >= 0 {
 			offsets[q] = offset
 		}

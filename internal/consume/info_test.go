@@ -117,15 +117,15 @@ func TestACommitWhoseOutcomeIsOpenIsRepeated(t *testing.T) {
 		assert.EqualValues(t, 4, w.committed(q))
 		w.change(func() { w.brokers["a"].silent = true })
 		r := e.run.Load()
-		r.mu.Lock()
-		h := r.held[q]
+		r.table.mu.Lock()
+		h := r.table.held[q]
 		h.committed = 3 // something to commit
-		r.mu.Unlock()
+		r.table.mu.Unlock()
 		time.Sleep(e.cfg.OffsetPersist + offsetTimeout)
 		synctest.Wait()
-		r.mu.Lock()
+		r.table.mu.Lock()
 		committed := h.committed
-		r.mu.Unlock()
+		r.table.mu.Unlock()
 		assert.EqualValues(t, -1, committed, "the broker may have taken it, or not")
 		w.change(func() { w.brokers["a"].silent = false; w.brokers["a"].commits[q] = 1 }) // an older request came last
 		time.Sleep(2 * e.cfg.OffsetPersist)

@@ -64,8 +64,8 @@ func (r *run) owns(h *heldQueue) bool {
 	if !r.locks(h.queue) {
 		return true
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
 	return r.hasLockLocked(h, time.Now())
 }
 
@@ -115,11 +115,11 @@ func (r *run) lockAll(ctx context.Context, every bool) (missing bool) {
 			queues = append(queues, h)
 		}
 	}
-	r.mu.Lock()
-	for _, h := range r.held {
+	r.table.mu.Lock()
+	for _, h := range r.table.held {
 		add(h)
 	}
-	for _, h := range r.draining { // a handler runs
+	for _, h := range r.table.draining { // a handler runs
 		add(h)
 	}
 	if every { // of brokers without queues here nothing is known any more
@@ -127,7 +127,7 @@ func (r *run) lockAll(ctx context.Context, every bool) (missing bool) {
 			return !slices.ContainsFunc(queues, func(h *heldQueue) bool { return h.queue.BrokerName == broker })
 		})
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	return r.lockEach(ctx, queues)
 }
 
@@ -147,13 +147,9 @@ func (r *run) exitLocks() { <-r.lockTurn }
 // lockEach asks for the locks of queues: one request per broker, one broker
 // beside the other. It reports whether something is missing still.
 func (r *run) lockEach(ctx context.Context, queues []*heldQueue) (missing bool) {
-	byBroker := make(map[string][]*heldQueue)
-	for _, h := range queues {
-		byBroker[h.queue.BrokerName] = append(byBroker[h.queue.BrokerName], h)
-	}
 	var wg sync.WaitGroup
 	var mu sync.Mutex // guards missing
-	for broker, queues := range byBroker {
+	for broker, queues := range byBroker(queues) {
 		wg.Go(func() {
 			err := r.lock(ctx, broker, queues)
 			if ctx.Err() == nil {
@@ -174,14 +170,14 @@ func (r *run) lockEach(ctx context.Context, queues []*heldQueue) (missing bool) 
 // series as a warning, and one that does again.
 func (r *run) noteLocks(broker string, queues int, err error) {
 	failed := err != nil && !errors.Is(err, errLockHeld)
-	r.mu.Lock()
+	r.table.mu.Lock()
 	was := r.lockless[broker]
 	if failed {
 		r.lockless[broker] = true
 	} else {
 		delete(r.lockless, broker)
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	switch {
 	case failed && !was:
 		r.log.Warn("locks not renewed, trying again", "broker", broker, "queues", queues, "delay", r.cfg.RebalanceRetry, "error", err)
@@ -199,11 +195,7 @@ func (r *run) noteLocks(broker string, queues int, err error) {
 // member's. So a lock that is no renewal counts once the committed offset is
 // known, and what that member has finished is passed over.
 func (r *run) lock(ctx context.Context, broker string, queues []*heldQueue) error {
-	list := make([]message.Queue, len(queues))
-	for i, h := range queues {
-		list[i] = h.queue
-	}
-	got, locked, err := r.askLocks(ctx, broker, list)
+	got, locked, err := r.askLocks(ctx, broker, namesOf(queues))
 	if err != nil {
 		return err
 	}
@@ -214,9 +206,9 @@ func (r *run) lock(ctx context.Context, broker string, queues []*heldQueue) erro
 			failed = errLockHeld
 			continue
 		}
-		r.mu.Lock()
+		r.table.mu.Lock()
 		renewal := h.lock.conn == got.conn && got.at.Sub(h.lock.at) <= r.cfg.LockClientLife
-		r.mu.Unlock()
+		r.table.mu.Unlock()
 		committed := int64(-1)
 		if !renewal {
 			if committed, err = r.committedNow(ctx, h.queue, got); err != nil {
@@ -276,10 +268,10 @@ func (r *run) committedNow(ctx context.Context, q message.Queue, l queueLock) (i
 // lockGranted gives h a lock. What the group has committed beyond h is passed
 // over.
 func (r *run) lockGranted(h *heldQueue, l queueLock, committed int64) {
-	r.mu.Lock()
+	r.table.mu.Lock()
 	if committed > h.pq.commit() && !h.pq.gone && !h.revoked {
 		r.log.Info("another member has had the queue meanwhile, going on where it was", "queue", h.queue, "from", h.pq.commit(), "to", committed)
-		r.cached -= h.pq.pass(committed)
+		r.table.cached -= h.pq.pass(committed)
 		h.committed = committed
 	}
 	if h.refused {
@@ -287,22 +279,20 @@ func (r *run) lockGranted(h *heldQueue, l queueLock, committed int64) {
 		r.log.Info("the queue is locked again and goes on", "queue", h.queue)
 	}
 	h.lock = l
-	r.nextLocked(h)
+	r.table.offerLocked(h)
 	wake := r.roomLocked(nil, h)
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	node.Signal(h.room)
-	for _, f := range wake {
-		node.Signal(f.room)
-	}
+	signalRoom(wake)
 }
 
 // lockRefused takes the lock from h: no handler starts until it has one again.
 func (r *run) lockRefused(h *heldQueue) {
-	r.mu.Lock()
+	r.table.mu.Lock()
 	first := !h.refused
 	h.refused = true
 	h.lock = queueLock{}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	if first {
 		r.log.Warn("the lock of a queue was refused, another member has it; the queue waits", "queue", h.queue, "delay", r.cfg.RebalanceRetry)
 	}
@@ -323,9 +313,9 @@ func (r *run) acquire(ctx context.Context, q message.Queue) (queueLock, error) {
 	}
 	l, locked, err := r.askLocks(ctx, q.BrokerName, []message.Queue{q})
 	if err == nil {
-		r.mu.Lock()
+		r.table.mu.Lock()
 		delete(r.asked, q)
-		r.mu.Unlock()
+		r.table.mu.Unlock()
 	}
 	switch {
 	case err != nil:
@@ -334,9 +324,9 @@ func (r *run) acquire(ctx context.Context, q message.Queue) (queueLock, error) {
 		case ctx.Err() != nil: // granted, for all we know
 			r.sendUnlock(q)
 		default: // asked for again, or unlocked when it is wanted no more
-			r.mu.Lock()
+			r.table.mu.Lock()
 			r.asked[q] = true
-			r.mu.Unlock()
+			r.table.mu.Unlock()
 		}
 		return queueLock{}, fmt.Errorf("%v not taken: %w", q, err)
 	case !locked[q]:
@@ -354,13 +344,13 @@ func (r *run) regain(ctx context.Context, queues []*heldQueue) {
 	defer r.exitLocks()
 	var without []*heldQueue
 	now := time.Now()
-	r.mu.Lock()
+	r.table.mu.Lock()
 	for _, h := range queues {
-		if r.locks(h.queue) && !r.hasLockLocked(h, now) && h.losesLocked() {
+		if r.locks(h.queue) && !r.hasLockLocked(h, now) && h.uncommittedLocked() {
 			without = append(without, h)
 		}
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	r.lockEach(ctx, without)
 }
 
@@ -377,8 +367,8 @@ func (r *run) disown(q message.Queue, l queueLock) {
 // before: a lock granted until then would be lost without a word. What took
 // longer than LockClientLife is over.
 func (r *run) unlocking(q message.Queue, now time.Time) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
 	sent, ok := r.unlocks[q]
 	if ok && now.Sub(sent) > r.cfg.LockClientLife {
 		delete(r.unlocks, q)
@@ -391,14 +381,14 @@ func (r *run) unlocking(q message.Queue, now time.Time) bool {
 // answer and are not of this member's share any more.
 func (r *run) unlockUnwanted(ctx context.Context, topic string, share []message.Queue) {
 	var unwanted []message.Queue
-	r.mu.Lock()
+	r.table.mu.Lock()
 	for q := range r.asked {
 		if q.Topic == topic && !slices.Contains(share, q) {
 			unwanted = append(unwanted, q)
 			delete(r.asked, q)
 		}
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	r.unlock(ctx, unwanted)
 }
 
@@ -436,22 +426,22 @@ func (r *run) sendUnlock(q message.Queue) {
 func (r *run) unlockAt(ctx context.Context, broker string, queues []message.Queue, oneway bool) {
 	now := time.Now()
 	before := make(map[message.Queue]time.Time)
-	r.mu.Lock()
+	r.table.mu.Lock()
 	for _, q := range queues {
 		if sent, ok := r.unlocks[q]; ok && now.Sub(sent) <= r.cfg.LockClientLife {
 			before[q] = sent
 		}
 		r.unlocks[q] = now
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	err := r.brokers.callMaster(ctx, broker, lockTimeout, sendOnly(&protocol.UnlockQueuesRequest{Group: r.cfg.Group, ClientID: r.cfg.ClientID, Queues: queues, Oneway: oneway}))
 	if err == nil && !oneway || client.IsServerError(err) || errors.Is(err, protocol.ErrUnreachable) {
-		r.mu.Lock()
+		r.table.mu.Lock()
 		for _, q := range queues {
 			delete(r.unlocks, q)
 		}
 		maps.Copy(r.unlocks, before) // those may be under way still
-		r.mu.Unlock()
+		r.table.mu.Unlock()
 	}
 	if err != nil {
 		r.log.Warn("queues not unlocked, their locks expire", "broker", broker, "queues", len(queues), "error", err)

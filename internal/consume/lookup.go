@@ -149,8 +149,8 @@ func (r *run) resetTo(q message.Queue, offset int64) {
 
 // begin counts the caller as a goroutine of the run; false when that has halted.
 func (r *run) begin() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
 	if r.halted {
 		return false
 	}

@@ -88,13 +88,13 @@ func (r *run) meteredTopics() map[metrics.Key]TopicMetrics {
 	for _, s := range r.subs.tell() {
 		topics[meterKey(s.Topic)] = TopicMetrics{}
 	}
-	r.mu.Lock()
-	for q, h := range r.held {
+	r.table.mu.Lock()
+	for q, h := range r.table.held {
 		t := topics[meterKey(q.Topic)]
 		t.Cached, t.CachedBytes = t.Cached+h.pq.count, t.CachedBytes+h.pq.bytes
 		topics[meterKey(q.Topic)] = t
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	r.meters.DeleteFunc(func(k metrics.Key) bool {
 		_, current := topics[k]
 		return !current

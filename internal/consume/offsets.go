@@ -140,18 +140,18 @@ func (r *run) commitLoop() {
 		case <-r.ctx.Done():
 			return
 		}
-		r.mu.Lock()
+		r.table.mu.Lock()
 		var queues []*heldQueue
 		now := time.Now()
-		for _, h := range r.held {
+		for _, h := range r.table.held {
 			switch {
 			case h.commitLocked() == h.committed && r.local == nil: // a local commit also saves a new epoch
-				h.noTopic, h.noted = false, false // a pull may have carried it
+				h.noTopic, h.noTopicLogged = false, false // a pull may have carried it
 			case r.ownsLocked(h, now):
 				queues = append(queues, h)
 			}
 		}
-		r.mu.Unlock()
+		r.table.mu.Unlock()
 		failed := r.commitAll(r.ctx, queues)
 		if r.ctx.Err() == nil { // otherwise the run halts, and leave commits
 			r.warn(r.news(failed))
@@ -162,13 +162,13 @@ func (r *run) commitLoop() {
 // news leaves out the queues of which was said before that their broker has no
 // such topic: a deleted one may stay subscribed for long.
 func (r *run) news(failed []unstored) []unstored {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
 	for i := range failed {
 		failed[i].queues = slices.DeleteFunc(failed[i].queues, func(h *heldQueue) bool {
-			told := h.noted
-			h.noted = h.noTopic
-			return told && h.noted
+			told := h.noTopicLogged
+			h.noTopicLogged = h.noTopic
+			return told && h.noTopicLogged
 		})
 	}
 	return slices.DeleteFunc(failed, func(u unstored) bool { return len(u.queues) == 0 })
@@ -181,12 +181,12 @@ func (r *run) news(failed []unstored) []unstored {
 // with.
 func (r *run) commitFinished(ctx context.Context) (end func() map[string]error) {
 	brokers := make(map[string]chan struct{})
-	r.mu.Lock()
+	r.table.mu.Lock()
 	if r.counters.Running > 0 { // otherwise leave follows at once
-		for q := range r.held {
+		for q := range r.table.held {
 			brokers[q.BrokerName] = nil
 		}
-		for h := range r.leaving {
+		for h := range r.table.leaving {
 			brokers[h.queue.BrokerName] = nil
 		}
 		for broker := range brokers {
@@ -194,7 +194,7 @@ func (r *run) commitFinished(ctx context.Context) (end func() map[string]error) 
 			r.ended = append(r.ended, brokers[broker])
 		}
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	var mu sync.Mutex // guards failed
@@ -227,27 +227,20 @@ func (r *run) commitFinished(ctx context.Context) (end func() map[string]error) 
 // finished returns the queues of a broker with finished messages that the broker
 // is not known to have been told of.
 func (r *run) finished(broker string) []*heldQueue {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
 	var queues []*heldQueue
-	for q, h := range r.held {
-		if q.BrokerName == broker && h.losesLocked() {
+	for q, h := range r.table.held {
+		if q.BrokerName == broker && h.uncommittedLocked() {
 			queues = append(queues, h)
 		}
 	}
-	for h := range r.leaving {
-		if h.queue.BrokerName == broker && h.losesLocked() {
+	for h := range r.table.leaving {
+		if h.queue.BrokerName == broker && h.uncommittedLocked() {
 			queues = append(queues, h)
 		}
 	}
 	return queues
-}
-
-// losesLocked reports whether messages that this member finished may come again
-// when the commit offset does not reach the broker.
-func (h *heldQueue) losesLocked() bool {
-	offset := h.commitLocked()
-	return offset != h.committed && offset != h.start
 }
 
 // unstored is what one broker was not told, or has not confirmed.
@@ -260,16 +253,12 @@ type unstored struct {
 // commitAll commits the offsets of queues, one broker beside the other, so that
 // a silent one delays its own queues only. It returns what failed, by broker.
 func (r *run) commitAll(ctx context.Context, queues []*heldQueue) []unstored {
-	byBroker := make(map[string][]*heldQueue)
-	for _, h := range queues {
-		byBroker[h.queue.BrokerName] = append(byBroker[h.queue.BrokerName], h)
-	}
 	var (
 		wg     sync.WaitGroup
 		mu     sync.Mutex // guards failed
 		failed []unstored
 	)
-	for _, queues := range byBroker {
+	for _, queues := range byBroker(queues) {
 		wg.Go(func() {
 			u := r.commitTo(ctx, queues)
 			if len(u.queues) > 0 {
@@ -306,13 +295,13 @@ func (r *run) commitTo(ctx context.Context, queues []*heldQueue) unstored {
 			failed.queues = append(failed.queues, h)
 			continue
 		}
-		r.mu.Lock()
+		r.table.mu.Lock()
 		for _, h := range queues[i:] {
 			if h.commitLocked() != h.committed {
 				failed.queues = append(failed.queues, h)
 			}
 		}
-		r.mu.Unlock()
+		r.table.mu.Unlock()
 		break
 	}
 	return failed
@@ -330,10 +319,7 @@ const maxNamed = 3
 
 // nameQueues names queues, in order, the first ones of many.
 func nameQueues(queues []*heldQueue) string {
-	list := make([]message.Queue, len(queues))
-	for i, h := range queues {
-		list[i] = h.queue
-	}
+	list := namesOf(queues)
 	slices.SortFunc(list, message.Queue.Compare)
 	var b strings.Builder
 	for i, q := range list[:min(len(list), maxNamed)] {
@@ -355,9 +341,9 @@ func (r *run) lost(failed []unstored) error {
 	var where []string
 	n := 0
 	for _, u := range failed {
-		r.mu.Lock()
-		queues := slices.DeleteFunc(slices.Clone(u.queues), func(h *heldQueue) bool { return !h.losesLocked() })
-		r.mu.Unlock()
+		r.table.mu.Lock()
+		queues := slices.DeleteFunc(slices.Clone(u.queues), func(h *heldQueue) bool { return !h.uncommittedLocked() })
+		r.table.mu.Unlock()
 		if len(queues) == 0 {
 			continue
 		}
@@ -394,31 +380,31 @@ func (r *run) commit(ctx context.Context, h *heldQueue) error {
 	}
 	defer func() { <-h.committing }()
 
-	r.mu.Lock()
+	r.table.mu.Lock()
 	offset, epoch := h.commitLocked(), h.pq.epoch
 	known := offset == h.committed
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	if !known {
 		if !r.owns(h) { // another member may have it: its offset must not be replaced
 			return fmt.Errorf("%v: no offset is committed: %w", h.queue, errNotLocked)
 		}
 		err := r.brokers.callRouted(ctx, h.queue.BrokerName, offsetTimeout, sendOnly(r.commitRequest(h.queue, offset, epoch)))
 		if err != nil {
-			r.mu.Lock()
+			r.table.mu.Lock()
 			h.noTopic = client.ErrorCode(err) == protocol.TopicNotExist
 			if !client.IsServerError(err) { // it is open what the broker has
 				h.committed = -1
 			}
-			r.mu.Unlock()
+			r.table.mu.Unlock()
 			return err
 		}
 	}
-	r.mu.Lock()
-	h.committed, h.noTopic, h.noted = offset, false, false
+	r.table.mu.Lock()
+	h.committed, h.noTopic, h.noTopicLogged = offset, false, false
 	if !r.locking { // otherwise it has to be unlocked, too
-		delete(r.leaving, h)
+		delete(r.table.leaving, h)
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	return nil
 }
 
@@ -426,20 +412,20 @@ func (r *run) commit(ctx context.Context, h *heldQueue) error {
 // and saves it.
 func (r *run) commitLocal(queues []*heldQueue) error {
 	offsets := make([]int64, len(queues))
-	r.mu.Lock()
+	r.table.mu.Lock()
 	for i, h := range queues {
 		offsets[i] = h.commitLocked()
 		r.local.put(h.queue, localOffset{offsets[i], h.pq.epoch}) // under the lock: the newest is put last
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	if err := r.local.save(); err != nil {
 		return err
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
 	for i, h := range queues {
 		h.committed = offsets[i]
-		delete(r.leaving, h)
+		delete(r.table.leaving, h)
 	}
 	return nil
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -14,18 +13,6 @@ import (
 // the order of their offsets. What failed stays in place: it is handed out again,
 // the same messages first, after OrderlySuspend, and the queue waits. Java:
 // ConsumeMessageOrderlyService.
-
-// claimableLocked reports whether a handler may be called with messages of h now.
-func (r *run) claimableLocked(h *heldQueue) bool {
-	return !r.cfg.Orderly || h.running == 0 && !h.suspended && !h.revoked
-}
-
-// nextLocked notes that h may have messages for a handler.
-func (r *run) nextLocked(h *heldQueue) {
-	if h.pq.ready() > 0 && r.claimableLocked(h) || h.pop != nil && h.poppableLocked() {
-		r.readyLocked(h)
-	}
-}
 
 // suspendLocked puts everything that a handler has of h back in place, for
 // OrderlySuspend. It reports whether the redelivery loop has to be told.
@@ -46,7 +33,7 @@ func (r *run) suspendLocked(h *heldQueue, now time.Time) (sooner bool) {
 // the rest when it has returned.
 func (r *run) revokeLocked(h *heldQueue) {
 	h.revoked = true
-	r.draining[h.queue] = h
+	r.table.draining[h.queue] = h
 }
 
 // release lets go of revoked queues whose handler has returned: the offset is
@@ -59,14 +46,14 @@ func (r *run) release(ctx context.Context) {
 		return
 	}
 	var queues []*heldQueue
-	r.mu.Lock()
-	for h := range r.leaving {
+	r.table.mu.Lock()
+	for h := range r.table.leaving {
 		if h.revoked && h.running == 0 {
-			r.cached -= h.pq.drop()
+			r.table.cached -= h.pq.drop()
 			queues = append(queues, h)
 		}
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	if len(queues) > 0 {
 		r.warn(r.letGo(ctx, queues))
 	}
@@ -83,25 +70,16 @@ func (r *run) letGo(ctx context.Context, queues []*heldQueue) []unstored {
 	if ctx.Err() != nil { // the run halts, and leave does all of it
 		return nil
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
 	for _, h := range queues {
 		h.lock = queueLock{}
-		delete(r.leaving, h)
-		if h.revoked && r.draining[h.queue] == h {
-			delete(r.draining, h.queue)
+		delete(r.table.leaving, h)
+		if h.revoked && r.table.draining[h.queue] == h {
+			delete(r.table.draining, h.queue)
 		}
 	}
 	return failed
-}
-
-// namesOf returns the queues that are held.
-func namesOf(queues []*heldQueue) []message.Queue {
-	list := make([]message.Queue, len(queues))
-	for i, h := range queues {
-		list[i] = h.queue
-	}
-	return list
 }
 
 // failInOrder settles a claim of an orderly queue whose handler failed: what it
@@ -116,7 +94,7 @@ func (w *worker) failInOrder(err error) {
 	}
 	cancelled := r.handlerCtx.Err() != nil
 	left := w.claimed[:0]
-	r.mu.Lock()
+	r.table.mu.Lock()
 	r.counters.Consumed += w.ackLocked(w.claimed[:v.done])
 	if !cancelled {
 		for _, t := range w.claimed[v.done:] {
@@ -128,7 +106,7 @@ func (w *worker) failInOrder(err error) {
 		r.counters.Failed += int64(len(left))
 	}
 	w.claimed, h.lastFailure = left, err
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	if !cancelled {
 		n := 0
 		for n < len(left) && left[n].dead {
@@ -162,21 +140,21 @@ func (w *worker) bury() {
 			if !r.owns(h) { // it may be another member's
 				return
 			}
-			r.mu.Lock()
+			r.table.mu.Lock()
 			failure := h.lastFailure
-			r.mu.Unlock()
+			r.table.mu.Unlock()
 			if err := r.giveBack(r.backCtx, h.queue, t, 0, true, failure); err != nil {
 				r.log.Warn("no broker took a dead letter, its queue waits", "queue", h.queue, "offset", t.offset, "delay", r.cfg.OrderlySuspend, "error", err)
 				return
 			}
 		}
-		r.mu.Lock()
+		r.table.mu.Lock()
 		if r.cfg.Model != protocol.Broadcasting {
 			r.counters.SentBack++
 		}
 		w.ackLocked(w.claimed[:1])
 		w.claimed = w.claimed[1:]
-		r.mu.Unlock()
+		r.table.mu.Unlock()
 	}
 }
 
@@ -186,12 +164,12 @@ func (w *worker) bury() {
 func (w *worker) suspend(again bool) {
 	r := w.r
 	sooner := false
-	r.mu.Lock()
+	r.table.mu.Lock()
 	if again && len(w.claimed) > 0 {
 		sooner = r.suspendLocked(w.h, time.Now())
 	}
 	w.releaseLocked()
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	w.wakeLoops()
 	if sooner {
 		node.Signal(r.sooner)

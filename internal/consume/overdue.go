@@ -46,8 +46,8 @@ func (r *run) endOverdue(now time.Time) (next time.Time) {
 	var found []overdue
 	givers := make(map[string]int) // by broker
 
-	r.mu.Lock()
-	for _, h := range r.held {
+	r.table.mu.Lock()
+	for _, h := range r.table.held {
 		late, other := h.pq.overdue(limit.UnixNano())
 		for _, t := range late {
 			h.pq.giveBack(t)
@@ -64,7 +64,7 @@ func (r *run) endOverdue(now time.Time) (next time.Time) {
 			}
 		}
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 
 	for broker, n := range givers {
 		r.spawnBacks(broker, n)

@@ -3,7 +3,6 @@ package consume
 import (
 	"sync"
 
-	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -64,27 +63,19 @@ func (c *Consumer) setPaused(paused bool, queues []message.Queue) {
 	}
 }
 
-// blockedLocked reports whether a queue is to rest: it is paused, or its topic is
-// not subscribed any more, or about to be so.
-func (r *run) blockedLocked(q message.Queue) bool {
-	return !r.subs.has(q.Topic) || r.retiring[q.Topic] > 0 || r.pauses.has(q)
-}
-
 // unblock looks again which queues of a topic, "" = of all, have to rest. Those
 // that need not any more go on at once.
 func (r *run) unblock(topic string) {
 	var wake []*heldQueue
-	r.mu.Lock()
-	for q, h := range r.heldOfLocked(topic) {
+	r.table.mu.Lock()
+	for q, h := range r.table.heldOfLocked(topic) {
 		was := h.blocked
-		if h.blocked = r.blockedLocked(q); h.blocked || !was {
+		if h.blocked = r.table.blockedLocked(q); h.blocked || !was {
 			continue
 		}
-		r.nextLocked(h)
+		r.table.offerLocked(h)
 		wake = r.roomLocked(wake, h)
 	}
-	r.mu.Unlock()
-	for _, h := range wake {
-		node.Signal(h.room)
-	}
+	r.table.mu.Unlock()
+	signalRoom(wake)
 }

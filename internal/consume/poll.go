@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -16,7 +15,7 @@ import (
 // back only what does not decode. What it commits is how far its user has come, not what is finished
 // here. Java: DefaultLitePullConsumerImpl.
 
-// polling is what a polled engine knows of a queue. Guarded by run.mu.
+// polling is what a polled engine knows of a queue. Guarded by queueTable.mu.
 type polling struct {
 	on       bool
 	taken    int64 // behind what Polls took or the filter skipped, or where Seek went; -1 = neither
@@ -25,11 +24,6 @@ type polling struct {
 	decoding int   // Polls that have taken messages and not returned
 	listed   bool  // in run.returned
 	failure  error // for a Poll, once the queue has no messages left; nil = none
-
-	// Of every engine.
-	seeks   int                // how often the place of the next pull was moved
-	turn    int                // seeks when the pull under way began
-	endTurn context.CancelFunc // ends that pull; in a polled engine the pause after it, too
 }
 
 // newPolling returns the state of a queue of which committed is committed.
@@ -37,24 +31,16 @@ func newPolling(on bool, committed int64) polling {
 	return polling{on: on, taken: -1, position: -1, due: committed}
 }
 
-// commitLocked returns the offset to commit.
-func (h *heldQueue) commitLocked() int64 {
-	if h.poll.on {
-		return h.poll.due
-	}
-	return h.pq.commit()
-}
-
 // moveLocked notes that the queue goes on at offset, by order of the user or of a
 // broker. It returns what ends the pull under way; nil without one.
-func (h *heldQueue) moveLocked(offset int64, commit bool) (endTurn context.CancelFunc) {
+func (h *heldQueue) moveLocked(offset int64, commit bool) (cancelPull context.CancelFunc) {
 	offset = max(offset, 0)
 	h.poll.taken, h.poll.position, h.poll.failure = offset, offset, nil
 	if commit {
 		h.poll.due = offset
 	}
-	h.poll.seeks++
-	return h.poll.endTurn
+	h.seeks++
+	return h.cancelPull
 }
 
 // skipLocked moves a polled queue past messages that the filter skipped. They are
@@ -70,10 +56,6 @@ func (h *heldQueue) skipLocked(autoCommit bool) {
 	}
 }
 
-// staleLocked reports whether the queue was moved since the pull under way began:
-// what that brings does not count.
-func (h *heldQueue) staleLocked() bool { return h.poll.turn != h.poll.seeks }
-
 // turn returns the context of one pull and the pause after it: in a polled engine
 // a Seek ends both.
 func (r *run) turn(ctx context.Context, h *heldQueue) (context.Context, context.CancelFunc) {
@@ -81,9 +63,9 @@ func (r *run) turn(ctx context.Context, h *heldQueue) (context.Context, context.
 		return ctx, func() {}
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	r.mu.Lock()
-	h.poll.endTurn, h.poll.turn = cancel, h.poll.seeks
-	r.mu.Unlock()
+	r.table.mu.Lock()
+	h.cancelPull, h.pullSeeks = cancel, h.seeks
+	r.table.mu.Unlock()
 	return ctx, cancel
 }
 
@@ -124,8 +106,8 @@ func (r *run) pass() {
 	if r.cfg.ManualCommit {
 		return
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
 	for i, h := range r.returned {
 		if h.poll.listed = false; !h.pq.gone && h.poll.decoding == 0 {
 			h.poll.due = h.poll.position
@@ -142,45 +124,40 @@ func (r *run) claim(ctx context.Context, most int) (*heldQueue, []taken, error) 
 	}
 	var (
 		watching bool
-		ended    bool // guarded by r.mu: ctx has ended
+		ended    bool // guarded by r.table.mu: ctx has ended
 	)
-	r.mu.Lock()
+	r.table.mu.Lock()
 	for {
 		switch {
 		case r.halted:
-			r.mu.Unlock()
+			r.table.mu.Unlock()
 			return nil, nil, fmt.Errorf("consume: poll of group %q: %w", r.cfg.Group, protocol.ErrClosed)
 		case ended:
-			r.wakeLocked() // in place of this one
-			r.mu.Unlock()
+			r.table.wakeLocked() // in place of this one
+			r.table.mu.Unlock()
 			return nil, nil, ctx.Err()
 		}
 		if h, claimed, err := r.claimLocked(most); h != nil {
 			wake := r.roomLocked(nil, h)
-			r.wakeLocked()
-			r.mu.Unlock()
-			for _, other := range wake {
-				node.Signal(other.room)
-			}
+			r.table.wakeLocked()
+			r.table.mu.Unlock()
+			signalRoom(wake)
 			return h, claimed, err
 		}
 		if !watching {
-			r.mu.Unlock()
+			r.table.mu.Unlock()
 			watching = true
 			unwatch := context.AfterFunc(ctx, func() {
-				r.mu.Lock()
+				r.table.mu.Lock()
 				ended = true
-				r.work.Broadcast()
-				r.mu.Unlock()
+				r.table.work.Broadcast()
+				r.table.mu.Unlock()
 			})
 			defer unwatch()
-			r.mu.Lock()
+			r.table.mu.Lock()
 			continue
 		}
-		r.idle++
-		r.work.Wait()
-		r.idle--
-		r.waking = false
+		r.table.waitLocked()
 	}
 }
 
@@ -189,7 +166,7 @@ func (r *run) claim(ctx context.Context, most int) (*heldQueue, []taken, error) 
 // failure gives that instead.
 func (r *run) claimLocked(most int) (*heldQueue, []taken, error) {
 	for {
-		h := r.ready.pop()
+		h := r.table.ready.pop()
 		if h == nil {
 			return nil, nil, nil
 		}
@@ -200,13 +177,13 @@ func (r *run) claimLocked(most int) (*heldQueue, []taken, error) {
 			if !h.poppableLocked() {
 				continue
 			}
-			r.ready.push(h)
+			r.table.ready.push(h)
 			r.goroutines++
 			return h, nil, nil
 		}
 		claimed := h.pq.take(make([]taken, 0, min(most, h.pq.ready())), most, 0)
 		if h.pq.ready() > 0 {
-			r.ready.push(h)
+			r.table.ready.push(h)
 		}
 		if err := h.poll.failure; err != nil && len(claimed) == 0 && !h.pq.gone {
 			h.poll.failure = nil
@@ -217,12 +194,12 @@ func (r *run) claimLocked(most int) (*heldQueue, []taken, error) {
 		}
 		for _, t := range claimed {
 			if freed, ok := h.pq.ack(t); ok {
-				r.cached -= freed
+				r.table.cached -= freed
 			}
 		}
 		h.poll.taken = h.pq.commit()
 		h.poll.decoding++
-		h.lastGiven = time.Now()
+		h.lastDelivery = time.Now()
 		r.goroutines++ // the codec outlives it
 		return h, claimed, nil
 	}
@@ -230,10 +207,10 @@ func (r *run) claimLocked(most int) (*heldQueue, []taken, error) {
 
 // failPoll has a Poll return err.
 func (r *run) failPoll(h *heldQueue, err error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
 	h.poll.failure = err
-	r.readyLocked(h)
+	r.table.listLocked(h)
 }
 
 // handOver decodes what was claimed and notes that it is returned. If an undecodable
@@ -257,7 +234,7 @@ func (r *run) handOver(ctx context.Context, h *heldQueue, claimed []taken) (msgs
 		}
 	}
 	r.countConsumed(h.queue.Topic, len(msgs))
-	r.mu.Lock()
+	r.table.mu.Lock()
 	r.counters.Consumed += int64(len(msgs))
 	h.poll.decoding--
 	if h.poll.decoding == 0 {
@@ -267,26 +244,24 @@ func (r *run) handOver(ctx context.Context, h *heldQueue, claimed []taken) (msgs
 			r.returned = append(r.returned, h)
 		}
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	return msgs, err
 }
 
 // unclaim has a queue fetch again from offset, which a Poll has claimed and not returned.
 func (r *run) unclaim(h *heldQueue, offset int64) {
-	r.mu.Lock()
+	r.table.mu.Lock()
 	if h.pq.gone || h.poll.taken <= offset { // dropped or moved back meanwhile
-		r.mu.Unlock()
+		r.table.mu.Unlock()
 		return
 	}
-	r.cached -= h.pq.jump(offset)
+	r.table.cached -= h.pq.jump(offset)
 	h.poll.taken = offset
-	h.poll.seeks++
-	endTurn, wake := h.poll.endTurn, r.roomLocked(nil, h)
-	r.mu.Unlock()
-	endTurn()
-	for _, other := range wake {
-		node.Signal(other.room)
-	}
+	h.seeks++
+	cancelPull, wake := h.cancelPull, r.roomLocked(nil, h)
+	r.table.mu.Unlock()
+	cancelPull()
+	signalRoom(wake)
 }
 
 // ErrNotHeld is returned for a queue that the engine does not hold.
@@ -296,9 +271,9 @@ var ErrNotHeld = errors.New("this consumer does not hold it")
 // ErrNotHeld.
 func (c *Consumer) Holds(q message.Queue) error {
 	if r := c.run.Load(); r != nil {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		if r.held[q] != nil {
+		r.table.mu.Lock()
+		defer r.table.mu.Unlock()
+		if r.table.held[q] != nil {
 			return nil
 		}
 	}
@@ -319,23 +294,21 @@ func (c *Consumer) Seek(q message.Queue, offset int64) error {
 // seek has a queue go on at offset, and commits that if it is to; false when it is
 // not held.
 func (r *run) seek(q message.Queue, offset int64, commit bool) bool {
-	r.mu.Lock()
-	h := r.held[q]
+	r.table.mu.Lock()
+	h := r.table.held[q]
 	if h == nil {
-		r.mu.Unlock()
+		r.table.mu.Unlock()
 		return false
 	}
-	r.cached -= h.pq.reset(offset)
+	r.table.cached -= h.pq.reset(offset)
 	r.retries.forget(h)
-	endTurn := h.moveLocked(offset, commit)
+	cancelPull := h.moveLocked(offset, commit)
 	wake := r.roomLocked(nil, h)
-	r.mu.Unlock()
-	if endTurn != nil {
-		endTurn()
+	r.table.mu.Unlock()
+	if cancelPull != nil {
+		cancelPull()
 	}
-	for _, other := range wake {
-		node.Signal(other.room)
-	}
+	signalRoom(wake)
 	return true
 }
 
@@ -354,8 +327,8 @@ func (c *Consumer) Commit(ctx context.Context) error {
 		return r.cut("commit", err)
 	}
 	var queues []*heldQueue
-	r.mu.Lock()
-	for _, h := range r.held {
+	r.table.mu.Lock()
+	for _, h := range r.table.held {
 		if h.poll.position >= 0 {
 			h.poll.due = h.poll.position
 		}
@@ -363,7 +336,7 @@ func (c *Consumer) Commit(ctx context.Context) error {
 			queues = append(queues, h)
 		}
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	var errs []error
 	for _, u := range r.commitAll(ctx, queues) {
 		errs = append(errs, fmt.Errorf("%s: %w", nameQueues(u.queues), u.err))
@@ -407,17 +380,17 @@ type Jumped struct {
 func (r *run) polledMoved(ctx context.Context, h *heldQueue, offset int64, resp *protocol.PullMessageResponse) time.Duration {
 	next := resp.NextBeginOffset
 	reset := wasReset(offset, resp)
-	r.mu.Lock()
+	r.table.mu.Lock()
 	if h.staleLocked() {
-		r.mu.Unlock()
+		r.table.mu.Unlock()
 		return 0
 	}
 	if reset {
-		r.cached -= h.pq.reset(next)
+		r.table.cached -= h.pq.reset(next)
 		h.moveLocked(next, true)
-		h.poll.turn = h.poll.seeks
+		h.pullSeeks = h.seeks
 	} else {
-		r.cached -= h.pq.jump(next)
+		r.table.cached -= h.pq.jump(next)
 		h.pq.epoch = resp.Epoch
 		if p := &h.poll; p.taken >= 0 && (p.taken == offset || p.taken > next) {
 			p.taken = next
@@ -430,10 +403,8 @@ func (r *run) polledMoved(ctx context.Context, h *heldQueue, offset int64, resp 
 		}
 	}
 	wake := r.roomLocked(nil, h)
-	r.mu.Unlock()
-	for _, other := range wake {
-		node.Signal(other.room)
-	}
+	r.table.mu.Unlock()
+	signalRoom(wake)
 	r.toldToMove(h.queue, offset, resp)
 	if reset {
 		if err := r.commit(ctx, h); err != nil && ctx.Err() == nil {

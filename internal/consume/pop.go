@@ -24,7 +24,7 @@ const (
 	popBackoff = 10 * time.Millisecond
 )
 
-// popState is what the engine knows of a popped queue. Guarded by run.mu.
+// popState is what the engine knows of a popped queue. Guarded by queueTable.mu.
 type popState struct {
 	available bool  // a pop may receive messages; otherwise the loop waits for that
 	busy      bool  // a worker's pop is in flight
@@ -86,9 +86,9 @@ func (r *run) notification(ctx context.Context, q message.Queue, poll time.Durat
 // popLoop makes h available whenever its broker has messages, until ctx ends.
 func (r *run) popLoop(ctx context.Context, h *heldQueue) {
 	for ctx.Err() == nil {
-		r.mu.Lock()
+		r.table.mu.Lock()
 		available, fruitless := h.pop.available, h.pop.fruitless
-		r.mu.Unlock()
+		r.table.mu.Unlock()
 		if available {
 			select {
 			case <-h.room:
@@ -111,17 +111,17 @@ func (r *run) awaitMessages(ctx context.Context, h *heldQueue) time.Duration {
 	defer cancel()
 	began := time.Now()
 	addr, _ := r.cfg.client.MasterAddr(h.queue.BrokerName)
-	r.mu.Lock()
-	h.lastPull, h.pulling, h.forMaster, h.poll.endTurn = began, true, addr, cancel // for followMasters
-	r.mu.Unlock()
+	r.table.mu.Lock()
+	h.lastPull, h.pulling, h.forMaster, h.cancelPull = began, true, addr, cancel // for followMasters
+	r.table.mu.Unlock()
 	has, err := r.notification(turn, h.queue, r.cfg.PullSuspend)
-	r.mu.Lock()
+	r.table.mu.Lock()
 	h.pulling = false
 	if has || final(err) { // the pop then reports the refusal to its caller
 		h.pop.available = true
-		r.nextLocked(h)
+		r.table.offerLocked(h)
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	switch {
 	case turn.Err() != nil:
 		return 0
@@ -138,10 +138,10 @@ func (r *run) awaitMessages(ctx context.Context, h *heldQueue) time.Duration {
 
 // popFailed logs a failed request for h, and looks for a newer route if that may help.
 func (r *run) popFailed(ctx context.Context, h *heldQueue, err error) {
-	r.mu.Lock()
+	r.table.mu.Lock()
 	first := !h.pop.failing
 	h.pop.failing = true
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	log := r.log.Debug
 	if first {
 		log = r.log.Warn
@@ -165,9 +165,9 @@ func (h *heldQueue) poppableLocked() bool {
 // popOnce receives up to most messages of h without waiting for any. Messages that the
 // exact tag filter rejects are acknowledged, and undecodable ones become dead letters.
 func (r *run) popOnce(ctx context.Context, h *heldQueue, most int, invisible time.Duration) ([]Popped, error) {
-	r.mu.Lock()
+	r.table.mu.Lock()
 	f := h.filter
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	var resp *protocol.PopMessageResponse
 	began := time.Now()
 	err := r.brokers.callMaster(ctx, h.queue.BrokerName, popTimeout, func(ctx context.Context, conn protocol.Conn) (err error) {
@@ -206,15 +206,15 @@ func (r *run) popOnce(ctx context.Context, h *heldQueue, most int, invisible tim
 		r.log.Warn("skipped messages were not acknowledged and are popped again", "queue", h.queue, "error", err)
 	}
 	r.countPull(h.queue.Topic, len(msgs), time.Since(began))
-	r.mu.Lock()
+	r.table.mu.Lock()
 	r.counters.Received += int64(len(msgs))
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	return msgs, nil
 }
 
 // popEnded hands h back to its loop, unless the broker has more messages.
 func (r *run) popEnded(h *heldQueue, resp *protocol.PopMessageResponse, err error) {
-	r.mu.Lock()
+	r.table.mu.Lock()
 	p := h.pop
 	p.busy, p.available = false, false
 	if p.fruitless++; err == nil {
@@ -223,9 +223,9 @@ func (r *run) popEnded(h *heldQueue, resp *protocol.PopMessageResponse, err erro
 		}
 		p.failing, p.remaining, p.available = false, resp.Remaining, len(resp.Records) > 0 && resp.Remaining > 0
 	}
-	r.nextLocked(h)
+	r.table.offerLocked(h)
 	available := p.available
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	if !available {
 		node.Signal(h.room)
 	}

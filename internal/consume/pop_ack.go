@@ -22,8 +22,8 @@ func (c *Consumer) Ack(ctx context.Context, acks []protocol.Ack) error {
 	for i := range acks {
 		r.countConsumed(acks[i].Topic, 1)
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
 	r.counters.Consumed += int64(len(acks))
 	return nil
 }
@@ -102,9 +102,9 @@ func (r *run) retryLimit(ctx context.Context, h *heldQueue) int {
 	if r.cfg.MaxReconsume != GroupMaximum {
 		return r.cfg.MaxReconsume
 	}
-	r.mu.Lock()
+	r.table.mu.Lock()
 	limit, at := h.pop.retryLimit, h.pop.retryLimitAt
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	if at.IsZero() {
 		limit = protocol.DefaultGroupConfig(r.cfg.Group).RetryMaxTimes
 	} else if time.Since(at) < r.cfg.Rebalance {
@@ -121,9 +121,9 @@ func (r *run) retryLimit(ctx context.Context, h *heldQueue) int {
 		return nil
 	})
 	if err == nil || client.IsServerError(err) {
-		r.mu.Lock()
+		r.table.mu.Lock()
 		h.pop.retryLimit, h.pop.retryLimitAt = limit, time.Now()
-		r.mu.Unlock()
+		r.table.mu.Unlock()
 	}
 	return limit
 }

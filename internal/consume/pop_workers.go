@@ -22,41 +22,41 @@ type popBatch struct {
 // in flight may occupy all of them, it returns nil and h waits for one of those to end.
 func (w *worker) claimPopLocked(h *heldQueue) func() {
 	r := w.r
-	if r.expected > r.idle {
+	if r.expected > r.table.idle {
 		r.deferred = append(r.deferred, h)
 		return nil
 	}
-	others := min(r.idle-r.expected, (r.cfg.PullBatchSize-1)/r.cfg.BatchSize)
+	others := min(r.table.idle-r.expected, (r.cfg.PullBatchSize-1)/r.cfg.BatchSize)
 	r.expected += others
 	h.pop.busy = true
 	return func() {
 		expires := time.Now().Add(r.cfg.Invisible)
 		// Shutdown lets the pop finish: a cancelled one might hide messages that nobody has.
 		msgs, _ := r.popOnce(r.backCtx, h, min((others+1)*r.cfg.BatchSize, r.cfg.PullBatchSize), r.cfg.Invisible) // popOnce logs
-		r.mu.Lock()
-		defer r.mu.Unlock()
+		r.table.mu.Lock()
+		defer r.table.mu.Unlock()
 		r.expected -= others
 		for _, other := range r.deferred {
-			r.nextLocked(other)
+			r.table.offerLocked(other)
 		}
 		r.deferred = nil
 		for batch := range slices.Chunk(msgs, r.cfg.BatchSize) {
-			r.received = append(r.received, popBatch{h, batch, expires})
+			r.table.received = append(r.table.received, popBatch{h, batch, expires})
 		}
 	}
 }
 
 // claimReceivedLocked returns the task of settling the oldest popped batch.
 func (w *worker) claimReceivedLocked(now time.Time) func() {
-	r, b := w.r, w.r.received[0]
-	r.received[0], r.received = popBatch{}, r.received[1:]
+	r, b := w.r, w.r.table.received[0]
+	r.table.received[0], r.table.received = popBatch{}, r.table.received[1:]
 	switch {
 	case !now.Before(b.expires):
 		return func() {} // the broker redelivers it
 	case r.halted || b.h.blocked || b.h.pq.gone:
 		return func() { r.reveal(b.h, b.msgs) }
 	}
-	w.h, w.claimedAt, b.h.lastGiven = b.h, now, now
+	w.h, w.claimedAt, b.h.lastDelivery = b.h, now, now
 	b.h.running++
 	r.counters.Running++
 	return func() { w.deliverPopped(b) }
@@ -69,11 +69,11 @@ func (w *worker) deliverPopped(b popBatch) {
 		exited := w.inHandler
 		w.inHandler = false
 		consumed, failed := r.settlePopped(b, err)
-		r.mu.Lock()
+		r.table.mu.Lock()
 		r.counters.Consumed += consumed
 		r.counters.Failed += failed
 		w.releaseLocked()
-		r.mu.Unlock()
+		r.table.mu.Unlock()
 		w.wakeLoops()
 		if exited {
 			r.spawn(r.consume)
@@ -121,9 +121,9 @@ func (r *run) settlePopped(b popBatch, handlerErr error) (consumed, failed int64
 			r.log.Warn("a failed message is redelivered after its invisible time", "queue", p.queue(b.h.queue.Topic), "offset", p.Receipt.Offset, "error", err)
 			continue
 		}
-		r.mu.Lock()
+		r.table.mu.Lock()
 		r.counters.SentBack++
-		r.mu.Unlock()
+		r.table.mu.Unlock()
 	}
 	return consumed, int64(len(rest))
 }

@@ -73,7 +73,7 @@ func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 		return r.pullFailed(ctx, h, fmt.Errorf("%s at %s: %w", broker, addr, err))
 	}
 
-	r.mu.Lock()
+	r.table.mu.Lock()
 	offset, commit, epoch := h.pq.end, h.commitLocked(), h.pq.epoch
 	begun := time.Now()
 	owned := r.ownsLocked(h, begun)
@@ -87,9 +87,9 @@ func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 		h.forMaster = addr
 	}
 	if !h.poll.on {
-		h.poll.turn, h.poll.endTurn = h.poll.seeks, cancel
+		h.pullSeeks, h.cancelPull = h.seeks, cancel
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	if h.from == protocol.MasterID && id != protocol.MasterID {
 		r.spawn(func() { r.lookForMaster(callCtx, broker) })
 	}
@@ -150,9 +150,9 @@ func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 // longPollTime is PullSuspend, and once more for each 2,048 queues, because renewing the
 // polls is what an idle consumer costs.
 func (r *run) longPollTime() time.Duration {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	periods := min(1+len(r.held)/2048, int(r.cfg.PullExpire/2/r.cfg.PullSuspend))
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
+	periods := min(1+len(r.table.held)/2048, int(r.cfg.PullExpire/2/r.cfg.PullSuspend))
 	return r.cfg.PullSuspend * time.Duration(max(periods, 1))
 }
 
@@ -177,9 +177,9 @@ func (r *run) pulled(ctx context.Context, h *heldQueue, resp *protocol.PullMessa
 	}
 	h.stayed = false
 
-	r.mu.Lock()
+	r.table.mu.Lock()
 	if h.staleLocked() {
-		r.mu.Unlock()
+		r.table.mu.Unlock()
 		return 0
 	}
 	h.poll.failure = nil
@@ -192,16 +192,16 @@ func (r *run) pulled(ctx context.Context, h *heldQueue, resp *protocol.PullMessa
 	if resp.Epoch > 0 && h.pq.end == resp.NextBeginOffset {
 		h.pq.epoch = resp.Epoch
 	}
-	r.cached += h.pq.bytes - before
+	r.table.cached += h.pq.bytes - before
 	r.counters.Received += int64(n)
 	reserved := h.reserved > 0
 	r.notePullLocked(h, resp, size)
 	wake := r.unreserveLocked(h)
 	moved := h.pq.end > offset || unknown && h.pq.epoch > 0
 	if n > 0 {
-		r.nextLocked(h)
+		r.table.offerLocked(h)
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	signalRoom(wake)
 	r.countPull(h.queue.Topic, n, held)
 	if moved || held >= r.cfg.PullSuspend/2 {
@@ -284,19 +284,17 @@ func (r *run) offsetMoved(ctx context.Context, h *heldQueue, offset int64, resp 
 	}
 	next := resp.NextBeginOffset
 	r.toldToMove(h.queue, offset, resp)
-	r.mu.Lock()
+	r.table.mu.Lock()
 	if wasReset(offset, resp) {
-		r.cached -= h.pq.reset(next)
+		r.table.cached -= h.pq.reset(next)
 		r.retries.forget(h)
 	} else {
-		r.cached -= h.pq.unread(next)
+		r.table.cached -= h.pq.unread(next)
 		h.pq.epoch = resp.Epoch
 	}
 	wake := r.roomLocked(nil, h)
-	r.mu.Unlock()
-	for _, f := range wake {
-		node.Signal(f.room)
-	}
+	r.table.mu.Unlock()
+	signalRoom(wake)
 	if err := r.commit(ctx, h); err != nil && ctx.Err() == nil {
 		r.log.Warn("offset not committed, trying again later", "queue", h.queue, "error", err)
 	}
@@ -388,14 +386,14 @@ func (r *run) lookForMaster(ctx context.Context, broker string) {
 // or at a former master. One that hangs would keep them until their time is up.
 func (r *run) followMasters() {
 	var ends []context.CancelFunc
-	r.mu.Lock()
-	for q, h := range r.held {
+	r.table.mu.Lock()
+	for q, h := range r.table.held {
 		if now, id, ok := r.brokers.addr(q.BrokerName); ok && id == protocol.MasterID && h.pulling && h.forMaster != "" && h.forMaster != now {
-			h.poll.seeks++ // the pull does not count, nor does its error
-			ends = append(ends, h.poll.endTurn)
+			h.seeks++ // the pull does not count, nor does its error
+			ends = append(ends, h.cancelPull)
 		}
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	for _, end := range ends {
 		end()
 	}
@@ -428,8 +426,8 @@ func (r *run) pullFailed(ctx context.Context, h *heldQueue, err error) time.Dura
 // replaced, and after an error it is open what the broker has. It reports whether
 // the queue was moved meanwhile: then nothing else of the answer counts.
 func (r *run) pullEnded(h *heldQueue, carries bool, commit int64, err error) (stale bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
 	h.pulling = false
 	if carries {
 		if err != nil {

@@ -46,9 +46,9 @@ func (s reasons) String() string {
 
 // trigger asks for a round. It does not block.
 func (r *run) trigger(why reasons) {
-	r.mu.Lock()
+	r.table.mu.Lock()
 	r.reasons |= why
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	node.Signal(r.poke)
 }
 
@@ -186,9 +186,9 @@ func (r *run) rebalanceLoop(last outcome) {
 		case <-r.ctx.Done():
 			return
 		case <-r.poke:
-			r.mu.Lock()
+			r.table.mu.Lock()
 			why, r.reasons = r.reasons, 0
-			r.mu.Unlock()
+			r.table.mu.Unlock()
 			if why == 0 { // the round before has seen to it
 				continue
 			}
@@ -196,7 +196,7 @@ func (r *run) rebalanceLoop(last outcome) {
 			why = retried
 		case <-ticker.C:
 		}
-		before := r.snapshotHeld(held)
+		before := r.table.snapshot(held)
 		asks := r.openAsks()
 		next := r.round(r.ctx, &round{asked: topicsOf(asks)})
 		if r.ctx.Err() != nil {
@@ -206,7 +206,7 @@ func (r *run) rebalanceLoop(last outcome) {
 			r.log.Warn("rebalance not settled, trying again", "delay", r.cfg.RebalanceRetry, "error", next.err)
 		}
 		last = next
-		if held = r.snapshotHeld(before); held.changes != before.changes {
+		if held = r.table.snapshot(before); held.changes != before.changes {
 			topics := slices.AppendSeq(slices.Collect(maps.Keys(before.byTopic)), maps.Keys(held.byTopic))
 			slices.Sort(topics)
 			for _, topic := range slices.Compact(topics) {
@@ -233,7 +233,7 @@ func (r *run) retryAfter(out outcome) (wait time.Duration, any bool) {
 
 // report tells OnRebalanced if the queues held of a topic that users see changed.
 func (r *run) report(topic string, before []message.Queue, why reasons) {
-	after := r.assignment(topic)
+	after := r.table.assignment(topic)
 	if slices.Equal(before, after) {
 		return
 	}
@@ -335,14 +335,14 @@ func (r *run) rebalance(ctx context.Context, rd *round, route *client.Route, sub
 	if err := r.refilter(ctx, rd, sub); err != nil {
 		errs = append(errs, err)
 	}
-	if stuck := r.expired(route.Topic, time.Now()); len(stuck) > 0 {
+	if stuck := r.table.expired(route.Topic, time.Now()); len(stuck) > 0 {
 		r.log.Warn("queues whose pulls got no answer are taken anew", "queues", stuck, "limit", r.cfg.PullExpire)
 		r.warn(r.drop(stuck, true))
 	}
 	if changed := r.inOtherMode(rd, share, sub); len(changed) > 0 {
 		r.warn(r.drop(changed, false))
 	}
-	revoked, added := rebalance.Diff(r.assignment(route.Topic), share)
+	revoked, added := rebalance.Diff(r.table.assignment(route.Topic), share)
 	if len(revoked) > 0 {
 		r.warn(r.drop(revoked, false))
 	}
@@ -412,14 +412,14 @@ func (r *run) share(ctx context.Context, rd *round, route *client.Route, sub sub
 // noteSpare notes whether this member got no queue of a topic, and tells of it
 // when that is new. The strategy is to blame when there was a queue for everybody.
 func (r *run) noteSpare(idle Idle, spare bool) {
-	r.mu.Lock()
+	r.table.mu.Lock()
 	was := r.spare[idle.Topic]
 	if spare {
 		r.spare[idle.Topic] = true
 	} else {
 		delete(r.spare, idle.Topic)
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	if !spare || was {
 		return
 	}
@@ -434,22 +434,6 @@ func (r *run) noteSpare(idle Idle, spare bool) {
 		defer r.exit()
 		r.cfg.OnIdle(idle)
 	}
-}
-
-// expired returns the queues of a topic whose pull has had no answer for longer
-// than PullExpire, sorted. One that may not pull, because it is full or rests, is
-// none. Java: ProcessQueue.isPullExpired.
-func (r *run) expired(topic string, now time.Time) []message.Queue {
-	var queues []message.Queue
-	r.mu.Lock()
-	for q, h := range r.byTopic[topic] {
-		if h.pulling && now.Sub(h.lastPull) > r.cfg.PullExpire {
-			queues = append(queues, q)
-		}
-	}
-	r.mu.Unlock()
-	slices.SortFunc(queues, message.Queue.Compare)
-	return queues
 }
 
 // memberList asks a broker of the topic who is in the group. The broker
@@ -562,12 +546,12 @@ func (r *run) take(ctx context.Context, rd *round, route *client.Route, q messag
 	if err := rd.down[q.BrokerName]; err != nil {
 		return fmt.Errorf("%v not taken: %w", q, err)
 	}
-	r.mu.Lock()
-	old := r.draining[q]
+	r.table.mu.Lock()
+	old := r.table.draining[q]
 	if old != nil {
 		old.wanted = true // the last handler asks for another round
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	if old != nil {
 		return nil
 	}
@@ -610,14 +594,14 @@ func (r *run) take(ctx context.Context, rd *round, route *client.Route, q messag
 		h.pop = new(popState)
 	}
 	h.pq.epoch = start.epoch
-	r.mu.Lock()
-	h.blocked = r.blockedLocked(q)
+	r.table.mu.Lock()
+	h.blocked = r.table.blockedLocked(q)
 	halted := r.halted
 	pulling := r.active && !halted
 	if !halted {
-		r.holdLocked(h)
+		r.table.holdLocked(h)
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	if halted {
 		r.disown(q, lock)
 	}
@@ -632,30 +616,28 @@ func (r *run) take(ctx context.Context, rd *round, route *client.Route, q messag
 // to end, unless they are stuck. It returns the commits that failed.
 func (r *run) drop(queues []message.Queue, stuck bool) []unstored {
 	var dropped []*heldQueue
-	r.mu.Lock()
+	r.table.mu.Lock()
 	for _, q := range queues {
-		h := r.held[q]
+		h := r.table.held[q]
 		if h == nil { // the run has left already
 			continue
 		}
-		r.unholdLocked(q)
-		r.leaving[h] = true
+		r.table.unholdLocked(q)
+		r.table.leaving[h] = true
 		dropped = append(dropped, h)
 		if h.running > 0 && r.locking {
 			r.revokeLocked(h)
 			continue
 		}
-		r.cached -= h.pq.drop()
+		r.table.cached -= h.pq.drop()
 		r.retries.forget(h)
 		if h.running > 0 {
-			r.draining[q] = h
+			r.table.draining[q] = h
 		}
 	}
 	wake := r.totalRoomLocked(nil)
-	r.mu.Unlock()
-	for _, f := range wake {
-		node.Signal(f.room)
-	}
+	r.table.mu.Unlock()
+	signalRoom(wake)
 
 	// A pull under way carries an older commit: it has to be over before the
 	// last one is sent.

@@ -354,9 +354,9 @@ func TestRevokedQueueIsCommittedForItsNextOwner(t *testing.T) {
 		}
 		assert.Len(t, e1.Assignment(), 1)
 		r := e1.run.Load()
-		r.mu.Lock()
+		r.table.mu.Lock()
 		goroutines := r.goroutines
-		r.mu.Unlock()
+		r.table.mu.Unlock()
 		assert.Equal(t, 20+4+2, goroutines, "workers, loops, one per queue held, the retry queue among them")
 	})
 }

@@ -60,8 +60,8 @@ func (r *run) redeliver() {
 
 // releaseDue makes ready what is due and returns how long the next one waits.
 func (r *run) releaseDue(now time.Time) (wait time.Duration, any bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
 	for len(r.retries) > 0 {
 		if next := r.retries[0].due; next.After(now) {
 			return next.Sub(now), true
@@ -69,9 +69,9 @@ func (r *run) releaseDue(now time.Time) (wait time.Duration, any bool) {
 		x := heap.Pop(&r.retries).(retry)
 		if x.h.suspended { // orderly: the whole queue waited
 			x.h.suspended = false
-			r.nextLocked(x.h)
+			r.table.offerLocked(x.h)
 		} else if x.h.pq.due(x.seq) {
-			r.readyLocked(x.h)
+			r.table.listLocked(x.h)
 		}
 	}
 	return 0, false

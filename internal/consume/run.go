@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/metrics"
@@ -20,6 +19,7 @@ type shared struct {
 	log     *slog.Logger
 	subs    *subscriptions
 	brokers *brokerCalls
+	table   *queueTable
 }
 
 // run is one life of an engine, from a Start to the end.
@@ -32,7 +32,6 @@ type shared struct {
 // with the list, or with backCtx.
 type run struct {
 	shared
-	pauses     *pauseSet
 	retryTopic string        // the group's
 	began      time.Time     // when Start was called
 	local      *localOffsets // of a broadcasting member; nil when brokers keep the offsets
@@ -60,7 +59,6 @@ type run struct {
 	lockCtx  context.Context // of the lock loop: it ends with the last handler, or with leave
 	endLocks context.CancelFunc
 	quiet    chan struct{} // closed when no goroutine of the run is left
-	work     *sync.Cond    // on mu: workers wait for ready messages, or for halt
 
 	// Only the goroutine that rebalances uses these: Start's, then the loop's.
 	starts  map[string]topicStart    // by topic
@@ -73,93 +71,33 @@ type run struct {
 	checked map[string]checkedShares // by topic: the latest look at a strategy's shares
 	absent  map[string]string        // by topic: assigned queues that no route shows, reported
 
-	mu         sync.Mutex                              // guards everything below
-	active     bool                                    // Start is done: queues are pulled as soon as they are taken
-	halted     bool                                    // nothing new is started
-	inside     int                                     // calls of the strategy and of OnRebalanced that have not returned
-	ended      []chan struct{}                         // one slot each: a goroutine has ended since halt. For commitFinished
-	goroutines int                                     // of this run
-	reasons    reasons                                 // for the next round
-	asks       []*ask                                  // callers that wait for a round to settle a topic
-	watched    map[string]bool                         // topics whose routes the client keeps fresh for this run
-	retiring   map[string]int                          // topics whose queues rest until their last handler ends: callers that wait for that
-	spare      map[string]bool                         // topics of which this member got no queue
-	lockless   map[string]bool                         // broker groups that did not answer for locks; reported
-	held       map[message.Queue]*heldQueue            // what is consumed
-	byTopic    map[string]map[message.Queue]*heldQueue // held, by topic
-	changes    uint64                                  // counts the changes of held
-	leaving    map[*heldQueue]bool                     // dropped, last offset not committed yet, or still locked
-	draining   map[message.Queue]*heldQueue            // dropped, handlers still run
-	asked      map[message.Queue]bool                  // wanted locks of which no answer tells whether they are granted
-	unlocks    map[message.Queue]time.Time             // when unlocks were sent that no answer has ended
-	ready      readyList                               // held queues with ready messages
-	idle       int                                     // workers that wait
-	waking     bool                                    // a worker was woken and has not looked yet
-	budget     budget                                  // pulls in flight, and those that wait for MaxCachedTotal
-	cached     int64                                   // bytes of all process queues
-	returned   []*heldQueue                            // polled: of which a Poll has returned messages since the last began
-	backs      map[string]*backList                    // failed messages to be given back, by broker group
-	retries    retryHeap                               // messages that could not be given back, by due time
-	received   []popBatch                              // popped and not claimed by a worker, oldest first
-	expected   int                                     // idle workers for which pops are in flight
-	deferred   []*heldQueue                            // popped queues that wait for a worker that is not expected
+	active     bool                        // Start is done: queues are pulled as soon as they are taken
+	halted     bool                        // nothing new is started
+	inside     int                         // calls of the strategy and of OnRebalanced that have not returned
+	ended      []chan struct{}             // one slot each: a goroutine has ended since halt. For commitFinished
+	goroutines int                         // of this run
+	reasons    reasons                     // for the next round
+	asks       []*ask                      // callers that wait for a round to settle a topic
+	watched    map[string]bool             // topics whose routes the client keeps fresh for this run
+	spare      map[string]bool             // topics of which this member got no queue
+	lockless   map[string]bool             // broker groups that did not answer for locks; reported
+	asked      map[message.Queue]bool      // wanted locks of which no answer tells whether they are granted
+	unlocks    map[message.Queue]time.Time // when unlocks were sent that no answer has ended
+	budget     budget                      // pulls in flight, and those that wait for MaxCachedTotal
+	returned   []*heldQueue                // polled: of which a Poll has returned messages since the last began
+	backs      map[string]*backList        // failed messages to be given back, by broker group
+	retries    retryHeap                   // messages that could not be given back, by due time
+	expected   int                         // idle workers for which pops are in flight
+	deferred   []*heldQueue                // popped queues that wait for a worker that is not expected
 	counters   Status
 }
 
-// heldQueue is a queue that this member consumes.
-type heldQueue struct {
-	queue   message.Queue
-	filter  Filter
-	version int64     // of the subscription: its broker has this or a newer one
-	start   int64     // where this member began
-	pop     *popState // nil if the queue is pulled
-
-	// Of the pull loop; set when it is started.
-	stop    context.CancelFunc
-	stopped chan struct{}
-	failing bool // the last pull failed: only the first of a series is a warning
-	unheld  int  // see maxUnheld
-	stayed  bool // the last pull was told to go on where it was
-	// elsewhere: a master without a lease was asked since a pull brought something or was held.
-	elsewhere bool
-	from      int64 // the id of the member that the last answer advised to pull from
-	// corruptSince is when pulls began to fail on corrupt data; zero if they do not.
-	corruptSince time.Time
-
-	room       chan struct{} // one slot: the pull loop has to look whether it may pull
-	committing chan struct{} // one slot, held while an offset is committed: the last call carries the newest one
-
-	// Guarded by run.mu.
-	pq        processQueue
-	blocked   bool      // neither pulled nor handed out: paused, or retiring
-	lastPull  time.Time // when the last pull was sent, or the queue taken
-	lastGiven time.Time // when a handler got the last messages; zero = none yet
-	forMaster string    // the address of the last pull, if that was meant for the master
-	pulling   bool      // a pull is under way
-	committed int64     // what the broker has, as far as known; -1 = unknown
-	flow
-	running     int           // handler calls
-	rested      chan struct{} // closed when running gets 0; nil: nobody waits for that
-	wanted      bool          // refused while draining: rebalance when drained
-	noTopic     bool          // the last commit was refused: the broker has no such topic
-	noted       bool          // noTopic is reported
-	lock        queueLock     // orderly in a group
-	refused     bool          // the broker gives the lock to another member; reported
-	suspended   bool          // orderly: failed messages wait in place, the redelivery loop wakes them
-	lastFailure error         // orderly: of the handler, for a dead letter
-	revoked     bool          // orderly: dropped while its handler runs, whose result counts
-	poll        polling       // of a polled engine
-	listed      bool          // in run.ready
-	next        *heldQueue    // in run.ready
-}
-
 func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *pauseSet, now time.Time) *run {
-	s := shared{cfg: cfg, log: cfg.Logger.With("group", cfg.Group), subs: subs}
+	s := shared{cfg: cfg, log: cfg.Logger.With("group", cfg.Group), subs: subs, table: newQueueTable(cfg, subs, pauses)}
 	s.brokers = &brokerCalls{cfg: cfg, log: s.log}
 	r := &run{
 		shared:     s,
 		began:      now,
-		pauses:     pauses,
 		closing:    make(chan struct{}),
 		stopped:    make(chan struct{}),
 		base:       base,
@@ -172,7 +110,6 @@ func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *paus
 		starts:     make(map[string]topicStart),
 		greeted:    make(map[string]int64),
 		watched:    make(map[string]bool),
-		retiring:   make(map[string]int),
 		spare:      make(map[string]bool),
 		lockless:   make(map[string]bool),
 		lists:      make(map[string]membership),
@@ -180,17 +117,12 @@ func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *paus
 		unknown:    make(map[string]bool),
 		checked:    make(map[string]checkedShares),
 		absent:     make(map[string]string),
-		held:       make(map[message.Queue]*heldQueue),
-		byTopic:    make(map[string]map[message.Queue]*heldQueue),
-		leaving:    make(map[*heldQueue]bool),
-		draining:   make(map[message.Queue]*heldQueue),
 		asked:      make(map[message.Queue]bool),
 		unlocks:    make(map[message.Queue]time.Time),
 		budget:     newBudget(),
 		backs:      make(map[string]*backList),
 		retryTopic: message.RetryTopic(cfg.Group),
 	}
-	r.work = sync.NewCond(&r.mu)
 	r.ctx, r.cancel = context.WithCancel(base)
 	r.lockCtx, r.endLocks = context.WithCancel(base)
 	r.handlerCtx, r.cancelHandlers = context.WithCancelCause(base)
@@ -204,13 +136,13 @@ func (r *run) activate(joined outcome) {
 		return
 	}
 	defer r.gone()
-	r.mu.Lock()
+	r.table.mu.Lock()
 	r.active = true
-	queues := make([]*heldQueue, 0, len(r.held))
-	for _, h := range r.held {
+	queues := make([]*heldQueue, 0, len(r.table.held))
+	for _, h := range r.table.held {
 		queues = append(queues, h)
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	for _, topic := range r.subs.topics() {
 		r.report(topic, nil, starting)
 	}
@@ -233,9 +165,9 @@ func (r *run) activate(joined outcome) {
 
 // spawn starts a goroutine that ends with the run.
 func (r *run) spawn(f func()) {
-	r.mu.Lock()
+	r.table.mu.Lock()
 	r.goroutines++
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	go func() {
 		defer r.gone()
 		f()
@@ -245,22 +177,22 @@ func (r *run) spawn(f func()) {
 // spawnHandler is spawn for a call of the handler that is no worker's; false when
 // the run has not begun to call handlers, or does not any more.
 func (r *run) spawnHandler(f func()) bool {
-	r.mu.Lock()
+	r.table.mu.Lock()
 	ok := r.active && !r.halted
 	if ok {
 		r.goroutines++
 		r.counters.Running++
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	if !ok {
 		return false
 	}
 	go func() {
 		defer r.gone()
 		defer func() {
-			r.mu.Lock()
+			r.table.mu.Lock()
 			r.counters.Running--
-			r.mu.Unlock()
+			r.table.mu.Unlock()
 		}()
 		f()
 	}()
@@ -269,12 +201,12 @@ func (r *run) spawnHandler(f func()) bool {
 
 // gone notes the end of a goroutine.
 func (r *run) gone() {
-	r.mu.Lock()
+	r.table.mu.Lock()
 	r.goroutines--
 	last := r.halted && r.goroutines == 0
 	idle := r.halted && r.counters.Running == 0
 	ended := r.ended
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	if idle {
 		r.endLocks()
 	}
@@ -289,8 +221,8 @@ func (r *run) gone() {
 // enter begins a call of the strategy or of OnRebalanced; false when the run has
 // halted and the call must not be made.
 func (r *run) enter() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
 	if r.halted {
 		return false
 	}
@@ -300,8 +232,8 @@ func (r *run) enter() bool {
 
 // exit ends what enter began.
 func (r *run) exit() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
 	r.inside--
 }
 
@@ -309,11 +241,11 @@ func (r *run) exit() {
 // not wait, and reports whether this was the first call.
 func (r *run) halt() (first bool) {
 	r.cancel()
-	r.mu.Lock()
+	r.table.mu.Lock()
 	first, r.halted = !r.halted, true
 	none := r.goroutines == 0
-	r.work.Broadcast()
-	r.mu.Unlock()
+	r.table.work.Broadcast()
+	r.table.mu.Unlock()
 	if first && none {
 		close(r.quiet)
 	}
@@ -328,9 +260,9 @@ func (r *run) abandon() {
 	r.cancelBacks()
 	ctx, cancel := context.WithTimeout(r.base, startLeaveTimeout)
 	defer cancel()
-	r.mu.Lock()
-	queues := slices.AppendSeq(slices.Collect(maps.Keys(r.held)), maps.Keys(r.asked))
-	r.mu.Unlock()
+	r.table.mu.Lock()
+	queues := slices.AppendSeq(slices.Collect(maps.Keys(r.table.held)), maps.Keys(r.asked))
+	r.table.mu.Unlock()
 	r.unlock(ctx, queues)
 	r.farewell(ctx)
 }
@@ -341,16 +273,16 @@ func (r *run) abandon() {
 // that failed.
 func (r *run) leave(ctx context.Context) []unstored {
 	r.endLocks()
-	r.mu.Lock()
-	queues := make([]*heldQueue, 0, len(r.held)+len(r.leaving))
+	r.table.mu.Lock()
+	queues := make([]*heldQueue, 0, len(r.table.held)+len(r.table.leaving))
 	var free []message.Queue // no handler runs: they may be unlocked
-	for h := range r.leaving {
-		r.cached -= h.pq.drop()
+	for h := range r.table.leaving {
+		r.table.cached -= h.pq.drop()
 		queues = append(queues, h)
 	}
-	for q, h := range r.held {
-		r.cached -= h.pq.drop()
-		r.unholdLocked(q)
+	for q, h := range r.table.held {
+		r.table.cached -= h.pq.drop()
+		r.table.unholdLocked(q)
 		queues = append(queues, h)
 	}
 	for _, h := range queues {
@@ -360,7 +292,7 @@ func (r *run) leave(ctx context.Context) []unstored {
 	}
 	free = slices.AppendSeq(free, maps.Keys(r.asked))
 	r.retries = nil
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -378,10 +310,10 @@ func (r *run) farewell(ctx context.Context) {
 	if r.subs.member() {
 		r.cfg.client.Unregister(ctx, "", r.cfg.Group)
 	}
-	r.mu.Lock()
+	r.table.mu.Lock()
 	watched := r.watched
 	r.watched = nil // a round that user code holds up adds none
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	for topic := range watched {
 		r.cfg.client.Unwatch(topic)
 	}
@@ -390,64 +322,17 @@ func (r *run) farewell(ctx context.Context) {
 // left returns the handler calls, the calls of other user code and the messages
 // that are not finished.
 func (r *run) left() (running, inside, unfinished int) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, h := range r.held {
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
+	for _, h := range r.table.held {
 		unfinished += h.pq.count
 	}
 	return r.counters.Running, r.inside, unfinished
 }
 
-// holdLocked adds h to the held queues.
-func (r *run) holdLocked(h *heldQueue) {
-	q := h.queue
-	if r.byTopic[q.Topic] == nil {
-		r.byTopic[q.Topic] = make(map[message.Queue]*heldQueue)
-	}
-	r.held[q], r.byTopic[q.Topic][q] = h, h
-	r.changes++
-}
-
-// unholdLocked undoes holdLocked.
-func (r *run) unholdLocked(q message.Queue) {
-	delete(r.held, q)
-	r.changes++
-	if delete(r.byTopic[q.Topic], q); len(r.byTopic[q.Topic]) == 0 {
-		delete(r.byTopic, q.Topic)
-	}
-}
-
-// heldOfLocked returns the held queues of a topic, "" = of all. The map is the run's.
-func (r *run) heldOfLocked(topic string) map[message.Queue]*heldQueue {
-	if topic == "" {
-		return r.held
-	}
-	return r.byTopic[topic]
-}
-
-// assignment returns the queues held of a topic, "" = of all that users see,
-// sorted.
-func (r *run) assignment(topic string) []message.Queue {
-	var hidden map[string]bool
-	if topic == "" {
-		hidden = r.subs.hidden()
-	}
-	r.mu.Lock()
-	held := r.heldOfLocked(topic)
-	queues := make([]message.Queue, 0, len(held))
-	for q := range held {
-		if !hidden[q.Topic] {
-			queues = append(queues, q)
-		}
-	}
-	r.mu.Unlock()
-	slices.SortFunc(queues, message.Queue.Compare)
-	return queues
-}
-
 func (r *run) status() Status {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
 	status := r.counters
 	if len(r.spare) > 0 {
 		status.Idle = slices.Sorted(maps.Keys(r.spare))

@@ -86,7 +86,7 @@ func (r *run) spawnBacks(broker string, n int) {
 // messages; what is on its way counts for flow control.
 func (r *run) giveBacks(broker string) {
 	for {
-		r.mu.Lock()
+		r.table.mu.Lock()
 		l := r.backs[broker]
 		for len(l.waiting) > 0 && !l.waiting[0].h.pq.returning(l.waiting[0].t) {
 			l.waiting = l.waiting[1:] // dropped or reset: its next owner gets it from the queue
@@ -96,13 +96,13 @@ func (r *run) giveBacks(broker string) {
 		if len(l.waiting) == 0 || r.handlerCtx.Err() != nil {
 			l.waiting = nil
 			l.giving--
-			r.mu.Unlock()
+			r.table.mu.Unlock()
 			return
 		}
 		b := l.waiting[0]
 		l.waiting[0] = back{}
 		l.waiting = l.waiting[1:]
-		r.mu.Unlock()
+		r.table.mu.Unlock()
 		err := r.giveBack(r.backCtx, b.h.queue, b.t, b.level, b.dead, cmp.Or(b.failure, b.undecodable))
 		r.settleBack(b, err)
 	}
@@ -125,13 +125,13 @@ func (r *run) settleBack(b back, err error) {
 	} else if b.undecodable != nil {
 		r.reportUnreadable(b.h.queue, b.t.offset, true, b.undecodable)
 	}
-	r.mu.Lock()
+	r.table.mu.Lock()
 	if err == nil {
 		if b.undecodable == nil {
 			r.counters.SentBack++
 		}
 		if freed, ok := b.h.pq.returned(b.t); ok {
-			r.cached -= freed
+			r.table.cached -= freed
 			wake = r.roomLocked(nil, b.h)
 		}
 	} else if kept = b.h.pq.keep(b.t, data); kept {
@@ -139,11 +139,9 @@ func (r *run) settleBack(b back, err error) {
 		sooner = len(r.retries) == 0 || due.Before(r.retries[0].due)
 		heap.Push(&r.retries, retry{due: due, h: b.h, seq: b.t.seq})
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 
-	for _, h := range wake {
-		node.Signal(h.room)
-	}
+	signalRoom(wake)
 	if sooner {
 		node.Signal(r.sooner)
 	}

@@ -53,10 +53,10 @@ func (r *run) pops(rd *round, q message.Queue, sub subscription) bool {
 
 // inOtherMode returns the held queues of share that have changed between pull and POP.
 func (r *run) inOtherMode(rd *round, share []message.Queue, sub subscription) (changed []message.Queue) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
 	for _, q := range share {
-		if h := r.held[q]; h != nil && (h.pop != nil) != r.pops(rd, q, sub) {
+		if h := r.table.held[q]; h != nil && (h.pop != nil) != r.pops(rd, q, sub) {
 			changed = append(changed, q)
 		}
 	}

@@ -163,7 +163,7 @@ func (r *run) commitFirstStart(ctx context.Context, rd *round, sub subscription)
 	if len(first) == 0 || sub.queues != nil {
 		return nil
 	}
-	for _, q := range r.assignment(sub.topic) {
+	for _, q := range r.table.assignment(sub.topic) {
 		delete(first, q)
 	}
 	var errs []error

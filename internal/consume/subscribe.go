@@ -19,7 +19,7 @@ type ask struct {
 	topic string
 	done  chan struct{} // closed when settled
 
-	// Guarded by run.mu, for reading free once done is closed.
+	// Guarded by queueTable.mu, for reading free once done is closed.
 	settled bool
 	err     error // of the last round that tried
 }
@@ -131,7 +131,7 @@ func (c *Consumer) Assignment() []message.Queue {
 		return queues
 	}
 	if r, err := c.running(); err == nil {
-		return r.assignment("")
+		return r.table.assignment("")
 	}
 	return nil
 }
@@ -167,12 +167,12 @@ func (r *run) await(ctx context.Context, consequence string, topics ...string) e
 	for i, topic := range topics {
 		asks[i] = &ask{topic: topic, done: make(chan struct{})}
 	}
-	r.mu.Lock()
+	r.table.mu.Lock()
 	r.asks = append(r.asks, asks...)
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	defer func() {
-		r.mu.Lock()
-		defer r.mu.Unlock()
+		r.table.mu.Lock()
+		defer r.table.mu.Unlock()
 		r.asks = slices.DeleteFunc(r.asks, func(a *ask) bool { return slices.Contains(asks, a) })
 	}()
 	if len(asks) > 0 {
@@ -184,9 +184,9 @@ func (r *run) await(ctx context.Context, consequence string, topics ...string) e
 		case <-a.done:
 			failed = joinErrors(failed, a.err)
 		case <-ctx.Done():
-			r.mu.Lock()
+			r.table.mu.Lock()
 			last := a.err
-			r.mu.Unlock()
+			r.table.mu.Unlock()
 			return fmt.Errorf("%s: %w", consequence, joinErrors(ctx.Err(), last))
 		case <-r.ctx.Done():
 			return protocol.ErrClosed
@@ -198,8 +198,8 @@ func (r *run) await(ctx context.Context, consequence string, topics ...string) e
 // openAsks returns who waits: what they ask for is known to a round that begins
 // afterwards.
 func (r *run) openAsks() []*ask {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(r.asks), func(a *ask) bool { return a.settled })
 }
 
@@ -215,7 +215,7 @@ func topicsOf(asks []*ask) map[string]bool {
 // another round waits on.
 func (r *run) settle(asks []*ask, out outcome) {
 	var done []*ask
-	r.mu.Lock()
+	r.table.mu.Lock()
 	for _, a := range asks {
 		if a.err = out.topics[a.topic]; a.err != nil && !final(a.err) {
 			continue
@@ -226,7 +226,7 @@ func (r *run) settle(asks []*ask, out outcome) {
 		a.settled = true
 		done = append(done, a)
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	for _, a := range done {
 		close(a.done)
 	}
@@ -237,7 +237,7 @@ func (r *run) settle(asks []*ask, out outcome) {
 func (r *run) watch() {
 	topics := r.subs.topics()
 	var more, less []string
-	r.mu.Lock()
+	r.table.mu.Lock()
 	if r.watched != nil { // otherwise the run has left
 		for _, topic := range topics {
 			if !r.watched[topic] {
@@ -246,13 +246,13 @@ func (r *run) watch() {
 			}
 		}
 		for topic := range r.watched {
-			if _, subscribed := slices.BinarySearch(topics, topic); !subscribed && r.retiring[topic] == 0 {
+			if _, subscribed := slices.BinarySearch(topics, topic); !subscribed && r.table.retiring[topic] == 0 {
 				delete(r.watched, topic)
 				less = append(less, topic)
 			}
 		}
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	for _, topic := range more {
 		r.cfg.client.Watch(topic)
 	}
@@ -264,12 +264,12 @@ func (r *run) watch() {
 // retire counts who waits for the last handler of a topic to end: meanwhile its
 // queues rest, and no round takes them away.
 func (r *run) retire(topic string, by int) {
-	r.mu.Lock()
-	r.retiring[topic] += by
-	if r.retiring[topic] == 0 {
-		delete(r.retiring, topic)
+	r.table.mu.Lock()
+	r.table.retiring[topic] += by
+	if r.table.retiring[topic] == 0 {
+		delete(r.table.retiring, topic)
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	r.unblock(topic)
 }
 
@@ -277,55 +277,31 @@ func (r *run) retire(topic string, by int) {
 // run last. It returns how many run then.
 func (r *run) rest(ctx context.Context, topic string) (running int) {
 	for {
-		var rested chan struct{}
+		var handlersDone chan struct{}
 		running = 0
-		r.mu.Lock()
-		for _, h := range r.byTopic[topic] {
+		r.table.mu.Lock()
+		for _, h := range r.table.byTopic[topic] {
 			if h.running == 0 {
 				continue
 			}
 			running += h.running
-			if h.rested == nil {
-				h.rested = make(chan struct{})
+			if h.handlersDone == nil {
+				h.handlersDone = make(chan struct{})
 			}
-			rested = h.rested
+			handlersDone = h.handlersDone
 		}
-		r.mu.Unlock()
+		r.table.mu.Unlock()
 		if running == 0 {
 			return 0
 		}
 		select {
-		case <-rested:
+		case <-handlersDone:
 		case <-ctx.Done():
 			return running
 		case <-r.ctx.Done():
 			return 0
 		}
 	}
-}
-
-// heldSnapshot is the held queues at one time.
-type heldSnapshot struct {
-	changes uint64                     // run.changes at that time
-	byTopic map[string][]message.Queue // sorted
-}
-
-// snapshotHeld returns the held queues. That is last if they have not changed since.
-func (r *run) snapshotHeld(last heldSnapshot) heldSnapshot {
-	r.mu.Lock()
-	if r.changes == last.changes {
-		r.mu.Unlock()
-		return last
-	}
-	now := heldSnapshot{r.changes, make(map[string][]message.Queue, len(r.byTopic))}
-	for topic, held := range r.byTopic {
-		now.byTopic[topic] = slices.AppendSeq(make([]message.Queue, 0, len(held)), maps.Keys(held))
-	}
-	r.mu.Unlock()
-	for _, queues := range now.byTopic {
-		slices.SortFunc(queues, message.Queue.Compare)
-	}
-	return now
 }
 
 // dropUnsubscribed lets go of the queues of topics that are not subscribed any
@@ -338,14 +314,14 @@ func (r *run) dropUnsubscribed() (lost map[string]error) {
 		return found
 	}
 	var queues []message.Queue
-	r.mu.Lock()
-	for q := range r.held {
-		if !subscribed(q.Topic) && r.retiring[q.Topic] == 0 {
+	r.table.mu.Lock()
+	for q := range r.table.held {
+		if !subscribed(q.Topic) && r.table.retiring[q.Topic] == 0 {
 			queues = append(queues, q)
 		}
 	}
 	maps.DeleteFunc(r.spare, func(topic string, _ bool) bool { return !subscribed(topic) })
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	maps.DeleteFunc(r.starts, func(topic string, _ topicStart) bool { return !subscribed(topic) })
 	maps.DeleteFunc(r.checked, func(topic string, _ checkedShares) bool { return !subscribed(topic) })
 	maps.DeleteFunc(r.unknown, func(topic string, _ bool) bool { return !subscribed(topic) })
@@ -369,13 +345,13 @@ func (r *run) dropUnsubscribed() (lost map[string]error) {
 // the change refuses pulls of the new version until it gets a heartbeat.
 func (r *run) refilter(ctx context.Context, rd *round, sub subscription) error {
 	var stale []*heldQueue
-	r.mu.Lock()
-	for _, h := range r.byTopic[sub.topic] {
+	r.table.mu.Lock()
+	for _, h := range r.table.byTopic[sub.topic] {
 		if !h.filter.equal(sub.filter) {
 			stale = append(stale, h)
 		}
 	}
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	slices.SortFunc(stale, func(a, b *heldQueue) int { return a.queue.Compare(b.queue) })
 	var errs []error
 	for _, h := range stale {
@@ -392,15 +368,13 @@ func (r *run) refilter(ctx context.Context, rd *round, sub subscription) error {
 			h.stop()
 			<-h.stopped
 		}
-		r.mu.Lock()
-		r.cached -= h.pq.rewind()
+		r.table.mu.Lock()
+		r.table.cached -= h.pq.rewind()
 		h.filter, h.version = sub.filter, sub.version
 		pulling := h.stop != nil && !h.pq.gone && !r.halted
 		wake := r.totalRoomLocked(nil)
-		r.mu.Unlock()
-		for _, other := range wake {
-			node.Signal(other.room)
-		}
+		r.table.mu.Unlock()
+		signalRoom(wake)
 		if pulling {
 			r.startPull(h)
 		}

@@ -76,9 +76,9 @@ func (r *run) setAside(ctx context.Context, q message.Queue, t taken, cause erro
 // reportUnreadable must be called before the commit offset can pass the message.
 func (r *run) reportUnreadable(q message.Queue, offset int64, dead bool, cause error) {
 	r.log.Error("a message cannot be read and is not delivered", "queue", q, "offset", offset, "deadLetter", dead, "error", cause)
-	r.mu.Lock()
+	r.table.mu.Lock()
 	r.counters.Undecodable++
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	if r.cfg.OnUnreadable != nil {
 		r.cfg.OnUnreadable(Unreadable{Queue: q, Offset: offset, DeadLetter: dead, Err: unreadableError(q, offset, cause)})
 	}

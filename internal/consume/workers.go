@@ -15,56 +15,6 @@ import (
 // testing.T.FailNow does.
 var errGoexit = errors.New("the handler ended its goroutine (runtime.Goexit)")
 
-// readyList is a first-in-first-out list of the queues that have ready messages,
-// each at most once. Workers take from the first one and put it last, so queues
-// take turns.
-type readyList struct{ first, last *heldQueue }
-
-func (l *readyList) push(h *heldQueue) {
-	h.listed = true
-	if l.last == nil {
-		l.first = h
-	} else {
-		l.last.next = h
-	}
-	l.last = h
-}
-
-func (l *readyList) pop() *heldQueue {
-	h := l.first
-	if h == nil {
-		return nil
-	}
-	l.first = h.next
-	if l.first == nil {
-		l.last = nil
-	}
-	h.next, h.listed = nil, false
-	return h
-}
-
-// readyLocked notes that h has ready messages.
-func (r *run) readyLocked(h *heldQueue) {
-	if h.blocked {
-		return // unblock calls again
-	}
-	if !h.listed {
-		r.ready.push(h)
-	}
-	r.wakeLocked()
-}
-
-// wakeLocked wakes one worker if some queue has ready messages. At most one is
-// on its way: it wakes the next one when it has found work. So a burst reaches
-// every idle worker at once when handlers take time, and only as many as the
-// processors can run when they do not.
-func (r *run) wakeLocked() {
-	if r.idle > 0 && !r.waking && (r.ready.first != nil || len(r.received) > 0) {
-		r.waking = true
-		r.work.Signal()
-	}
-}
-
 // worker hands messages to the handler, one call at a time. A message is claimed
 // only when a worker is free for it, so none waits behind a slow one.
 type worker struct {
@@ -76,10 +26,10 @@ type worker struct {
 	task      func() // instead of claimed: a pop, or the delivery of popped messages
 
 	// What releaseLocked found to do once the lock is released.
-	wake     []*heldQueue  // pull loops that have room again
-	poke     bool          // the rebalance loop has to take a drained queue, or to release a revoked one
-	unlocked bool          // the lock loop has to lock a queue
-	rested   chan struct{} // to be closed: somebody waits for the last handler of a queue
+	wake         []*heldQueue  // pull loops that have room again
+	poke         bool          // the rebalance loop has to take a drained queue, or to release a revoked one
+	unlocked     bool          // the lock loop has to lock a queue
+	handlersDone chan struct{} // to be closed: somebody waits for the last handler of a queue
 }
 
 // consume is the loop of one worker. It ends after halt.
@@ -109,62 +59,59 @@ func (w *worker) exit() {
 // asked for outside of it.
 func (w *worker) next(now time.Time) bool {
 	r := w.r
-	r.mu.Lock()
+	r.table.mu.Lock()
 	if len(w.claimed) > 0 {
 		r.counters.Consumed += w.ackLocked(w.claimed)
 		w.releaseLocked()
 	}
 	for {
-		if len(r.received) > 0 { // also after halt: they are hidden from the group
+		if len(r.table.received) > 0 { // also after halt: they are hidden from the group
 			w.task = w.claimReceivedLocked(now)
 		}
 		if w.task != nil {
-			r.wakeLocked()
-			r.mu.Unlock()
+			r.table.wakeLocked()
+			r.table.mu.Unlock()
 			w.wakeLoops()
 			return true
 		}
 		if r.halted {
-			r.mu.Unlock()
+			r.table.mu.Unlock()
 			w.wakeLoops()
 			return false
 		}
-		if h := r.ready.pop(); h != nil {
+		if h := r.table.ready.pop(); h != nil {
 			if h.pop != nil {
 				if h.poppableLocked() {
 					w.task = w.claimPopLocked(h)
 				}
 				continue
 			}
-			if h.blocked || r.cfg.Orderly && (!r.claimableLocked(h) || !w.ownsLocked(h)) {
+			if h.blocked || r.cfg.Orderly && (!r.table.claimableLocked(h) || !w.ownsLocked(h)) {
 				continue // unblock, a lock, or the end of a handler lists it again
 			}
 			w.claimed = h.pq.take(w.claimed[:0], r.cfg.BatchSize, now.UnixNano())
 			if !r.cfg.Orderly && h.pq.ready() > 0 {
-				r.ready.push(h)
+				r.table.ready.push(h)
 			}
 			if len(w.claimed) == 0 { // dropped or reset meanwhile
 				continue
 			}
 			w.h, w.claimedAt = h, now
 			h.running++
-			h.lastGiven = now
+			h.lastDelivery = now
 			r.counters.Running++
-			r.wakeLocked()
-			r.mu.Unlock()
+			r.table.wakeLocked()
+			r.table.mu.Unlock()
 			w.wakeLoops()
 			return true
 		}
-		if len(w.wake) > 0 || w.poke || w.unlocked || w.rested != nil {
-			r.mu.Unlock()
+		if len(w.wake) > 0 || w.poke || w.unlocked || w.handlersDone != nil {
+			r.table.mu.Unlock()
 			w.wakeLoops()
-			r.mu.Lock()
+			r.table.mu.Lock()
 			continue
 		}
-		r.idle++
-		r.work.Wait()
-		r.idle--
-		r.waking = false
+		r.table.waitLocked()
 		now = time.Now()
 	}
 }
@@ -175,7 +122,7 @@ func (w *worker) next(now time.Time) bool {
 func (w *worker) ackLocked(claimed []taken) (n int64) {
 	for _, t := range claimed {
 		if freed, ok := w.h.pq.ack(t); ok {
-			w.r.cached -= freed
+			w.r.table.cached -= freed
 			n++
 		}
 	}
@@ -190,11 +137,11 @@ func (w *worker) releaseLocked() {
 	h.running--
 	r.counters.Running--
 	w.wake = r.roomLocked(w.wake, h)
-	if h.rested != nil && h.running == 0 {
-		w.rested, h.rested = h.rested, nil
+	if h.handlersDone != nil && h.running == 0 {
+		w.handlersDone, h.handlersDone = h.handlersDone, nil
 	}
-	if h.pq.gone && h.running == 0 && r.draining[h.queue] == h {
-		delete(r.draining, h.queue)
+	if h.pq.gone && h.running == 0 && r.table.draining[h.queue] == h {
+		delete(r.table.draining, h.queue)
 		if h.wanted {
 			r.reasons |= retried
 			w.poke = true
@@ -204,7 +151,7 @@ func (w *worker) releaseLocked() {
 		r.reasons |= retried
 		w.poke = true
 	} else if r.cfg.Orderly {
-		r.nextLocked(h)
+		r.table.offerLocked(h)
 	}
 }
 
@@ -232,9 +179,9 @@ func (w *worker) wakeLoops() {
 		w.unlocked = false
 		node.Signal(w.r.unlocked)
 	}
-	if w.rested != nil {
-		close(w.rested)
-		w.rested = nil
+	if w.handlersDone != nil {
+		close(w.handlersDone)
+		w.handlersDone = nil
 	}
 }
 
@@ -301,14 +248,14 @@ func (w *worker) decode() []*message.Ext {
 // giveBackUndecodable makes dead letters of records in the background.
 func (w *worker) giveBackUndecodable(bad []undecodable) {
 	r, broker := w.r, w.h.queue.BrokerName
-	r.mu.Lock()
+	r.table.mu.Lock()
 	for _, u := range bad {
 		if w.h.pq.giveBack(u.taken) {
 			r.backLocked(back{h: w.h, t: u.taken, dead: true, undecodable: u.err})
 		}
 	}
 	givers := r.startBacksLocked(broker)
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	r.spawnBacks(broker, givers)
 }
 
@@ -323,9 +270,9 @@ func (w *worker) setAside(bad []undecodable) (left []taken) {
 			r.log.Warn("no broker took a dead letter, its queue waits", "queue", h.queue, "offset", u.offset, "delay", r.cfg.OrderlySuspend, "error", err)
 			left = append(left, u.taken)
 		} else {
-			r.mu.Lock()
+			r.table.mu.Lock()
 			w.ackLocked([]taken{u.taken})
-			r.mu.Unlock()
+			r.table.mu.Unlock()
 		}
 	}
 	return left
@@ -352,12 +299,12 @@ func (w *worker) call(msgs []*message.Ext) (err error) {
 // group, where nothing is delivered again.
 func (w *worker) skip(done int, err error) {
 	r, queue, first, n := w.r, w.h.queue, w.claimed[done], len(w.claimed)-done
-	r.mu.Lock()
+	r.table.mu.Lock()
 	r.counters.Consumed += w.ackLocked(w.claimed[:done])
 	w.ackLocked(w.claimed[done:])
 	r.counters.Failed += int64(n)
 	w.releaseLocked()
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 	w.wakeLoops()
 	r.log.Warn("messages of a broadcasting group failed and are passed over", "queue", queue, "offset", first.offset, "messages", n, "error", err)
 }
@@ -384,7 +331,7 @@ func (w *worker) fail(err error) {
 	queue, first := w.h.queue, w.claimed[v.done]
 	failed, givers := 0, 0
 
-	r.mu.Lock()
+	r.table.mu.Lock()
 	r.counters.Consumed += w.ackLocked(w.claimed[:v.done])
 	if !cancelled {
 		for _, t := range w.claimed[v.done:] {
@@ -397,7 +344,7 @@ func (w *worker) fail(err error) {
 		givers = r.startBacksLocked(queue.BrokerName)
 	}
 	w.releaseLocked()
-	r.mu.Unlock()
+	r.table.mu.Unlock()
 
 	r.spawnBacks(queue.BrokerName, givers)
 	w.wakeLoops()

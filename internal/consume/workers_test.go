@@ -358,14 +358,14 @@ func commitModel(t *testing.T, seed uint64) {
 				continue
 			}
 			r := e.run.Load()
-			r.mu.Lock()
+			r.table.mu.Lock()
 			cached := int64(0)
-			for _, h := range r.held {
+			for _, h := range r.table.held {
 				require.NoError(t, h.pq.check(), "seed %d", seed)
 				cached += h.pq.bytes
 			}
-			require.Equal(t, cached, r.cached, "seed %d: bytes in all", seed)
-			r.mu.Unlock()
+			require.Equal(t, cached, r.table.cached, "seed %d: bytes in all", seed)
+			r.table.mu.Unlock()
 		}
 	}
 	if second != nil {
