@@ -212,7 +212,7 @@ func (c *Consumer) awaitStart(ctx context.Context) (*run, error) {
 		if c.run.Load() != r { // that Start failed
 			continue
 		}
-		if r.ctx.Err() != nil {
+		if r.tasks.ctx.Err() != nil {
 			return nil, c.Life.ErrClosed()
 		}
 		return r, nil

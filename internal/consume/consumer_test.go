@@ -212,7 +212,7 @@ func TestCP09ShutdownNamesTheOffsetsThatWereNotStored(t *testing.T) {
 			assert.Equal(t, 1500*time.Millisecond, time.Since(began))
 			synctest.Wait()
 			stacks := make([]byte, 1<<20)
-			assert.NotContains(t, string(stacks[:runtime.Stack(stacks, true)]), "(*run).", "nothing outlives Close")
+			assert.NotRegexp(t, `consume\.\(\*(run|taskGroup|committer|queueLocks)\)\.`, string(stacks[:runtime.Stack(stacks, true)]), "nothing outlives Close")
 		})
 	})
 	t.Run("the text is bounded", func(t *testing.T) {

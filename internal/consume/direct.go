@@ -54,7 +54,7 @@ func (c *Consumer) ConsumeDirectly(ctx context.Context, record []byte, broker st
 		return nil, c.notRunning()
 	}
 	done := make(chan directly, 1) // it is not waited for when ctx has ended
-	if !r.spawnHandler(func() { r.consumeDirectly(record, broker, done) }) {
+	if !r.tasks.spawnHandler(func() { r.consumeDirectly(record, broker, done) }) {
 		return nil, c.notRunning()
 	}
 	select {
@@ -100,7 +100,7 @@ func (r *run) consumeDirectly(record []byte, broker string, done chan<- directly
 		done <- directly{resp: resp}
 	}()
 	if r.cfg.Handler != nil {
-		err = r.cfg.Handler(r.handlerCtx, []*message.Ext{m})
+		err = r.cfg.Handler(r.tasks.handlerCtx, []*message.Ext{m})
 	}
 	if judge(err, 1).done == 1 {
 		resp.Result, resp.Remark = protocol.ConsumeSuccess, ""

@@ -57,9 +57,9 @@ func (c *Consumer) checkFilter(ctx context.Context, topic string, f Filter) erro
 	if r == nil {
 		return err
 	}
-	ctx, cancel := r.within(ctx)
+	ctx, cancel := r.tasks.within(ctx)
 	defer cancel()
-	return r.cut("filter check", cmp.Or(r.brokers.checkFilter(ctx, topic, f), ctx.Err()))
+	return r.tasks.opError("filter check", cmp.Or(r.brokers.checkFilter(ctx, topic, f), ctx.Err()))
 }
 
 // checkFilter fails if a broker of the topic refuses an SQL filter. It runs before the heartbeat,

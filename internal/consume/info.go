@@ -1,6 +1,7 @@
 package consume
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -24,10 +25,18 @@ type QueueStatus struct {
 
 // Status returns the counters, which are zero before Start.
 func (c *Consumer) Status() Status {
-	if r := c.run.Load(); r != nil {
-		return r.status()
+	r := c.run.Load()
+	if r == nil {
+		return Status{}
 	}
-	return Status{}
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
+	status := r.stats.counters
+	status.Running = r.tasks.handlers
+	if len(r.spare) > 0 {
+		status.Idle = slices.Sorted(maps.Keys(r.spare))
+	}
+	return status
 }
 
 // Queues returns the queues held, as Assignment does. The caller owns the result.
@@ -65,7 +74,7 @@ func (c *Consumer) RunningInfo() *protocol.GetConsumerRunningInfoResponse {
 	if r == nil {
 		return info
 	}
-	info.Start = r.began
+	info.Start = r.stats.began
 	now := time.Now()
 	info.Status = r.statusTable(now)
 	r.table.mu.Lock()

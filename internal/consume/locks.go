@@ -87,14 +87,14 @@ func (r *run) lockLoop() {
 		}
 		every := false
 		select {
-		case <-r.lockCtx.Done():
+		case <-r.tasks.lockCtx.Done():
 			return
 		case <-ticker.C:
 			every = true
 		case <-retry.C:
 		case <-r.unlocked:
 		}
-		missing = r.lockAll(r.lockCtx, every)
+		missing = r.lockAll(r.tasks.lockCtx, every)
 	}
 }
 
@@ -356,7 +356,7 @@ func (r *run) regain(ctx context.Context, queues []*heldQueue) {
 
 // disown undoes acquire for a queue that is not taken after all.
 func (r *run) disown(q message.Queue, l queueLock) {
-	if l.conn == nil || !r.enterLocks(r.base) {
+	if l.conn == nil || !r.enterLocks(r.tasks.base) {
 		return
 	}
 	defer r.exitLocks()
@@ -418,7 +418,7 @@ func (r *run) unlock(ctx context.Context, queues []message.Queue) {
 // sendUnlock unlocks one queue, whether the run halts or not, and waits for
 // nothing.
 func (r *run) sendUnlock(q message.Queue) {
-	r.unlockAt(r.base, q.BrokerName, []message.Queue{q}, true)
+	r.unlockAt(r.tasks.base, q.BrokerName, []message.Queue{q}, true)
 }
 
 // unlockAt sends one request. While no broker has answered it, acquire leaves its

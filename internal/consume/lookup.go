@@ -25,7 +25,7 @@ func (c *Consumer) Committed(ctx context.Context, q message.Queue) (offset int64
 		}
 		return -1, nil
 	}
-	ctx, cancel := r.within(ctx)
+	ctx, cancel := r.tasks.within(ctx)
 	defer cancel()
 	err = r.brokers.callQueue(ctx, q, offsetTimeout, func(ctx context.Context, conn protocol.Conn) error {
 		resp, err := protocol.Call(ctx, conn, &protocol.QueryConsumerOffsetRequest{Group: r.cfg.Group, Topic: q.Topic, QueueID: q.QueueID, CommittedOnly: true})
@@ -39,7 +39,7 @@ func (c *Consumer) Committed(ctx context.Context, q message.Queue) (offset int64
 		return err
 	})
 	if err != nil {
-		return -1, r.cut(fmt.Sprintf("look at the committed offset of %v", q), err)
+		return -1, r.tasks.opError(fmt.Sprintf("look at the committed offset of %v", q), err)
 	}
 	return offset, nil
 }
@@ -51,14 +51,14 @@ func (c *Consumer) OffsetAt(ctx context.Context, q message.Queue, t time.Time) (
 	if err != nil {
 		return 0, err
 	}
-	ctx, cancel := r.within(ctx)
+	ctx, cancel := r.tasks.within(ctx)
 	defer cancel()
 	err = r.brokers.callQueue(ctx, q, offsetTimeout, func(ctx context.Context, conn protocol.Conn) (err error) {
 		offset, err = r.brokers.offsetBy(ctx, conn, q, startPoint{policy: protocol.ConsumeFromTime, time: t})
 		return err
 	})
 	if err != nil {
-		return 0, r.cut(fmt.Sprintf("search in %v", q), err)
+		return 0, r.tasks.opError(fmt.Sprintf("search in %v", q), err)
 	}
 	return offset, nil
 }
@@ -85,7 +85,7 @@ func (c *Consumer) Pull(ctx context.Context, q message.Queue, offset int64, most
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := r.within(ctx)
+	ctx, cancel := r.tasks.within(ctx)
 	defer cancel()
 	sub, _ := r.subs.get(q.Topic)
 	var resp *protocol.PullMessageResponse
@@ -113,12 +113,12 @@ func (c *Consumer) Pull(ctx context.Context, q message.Queue, offset int64, most
 		err = r.brokers.callQueue(ctx, q, pullReadTimeout, read)
 	}
 	if err != nil {
-		return nil, r.cut(fmt.Sprintf("pull of %v at %d", q, offset), err)
+		return nil, r.tasks.opError(fmt.Sprintf("pull of %v at %d", q, offset), err)
 	}
-	if !r.begin() {
+	if !r.tasks.begin() {
 		return nil, fmt.Errorf("consume: pull of %v: %w", q, protocol.ErrClosed)
 	}
-	defer r.gone()
+	defer r.tasks.done()
 	out := &Read{Code: resp.Code, Next: resp.NextBeginOffset, Min: resp.MinOffset, Max: resp.MaxOffset}
 	if resp.Code == protocol.PullOffsetMoved {
 		out.OutsideQueue = true
@@ -129,7 +129,7 @@ func (c *Consumer) Pull(ctx context.Context, q message.Queue, offset int64, most
 	for _, rec := range r.accept(q, offset, sub.filter.Tags, resp) {
 		m, err := r.decodeRecord(q, rec.data)
 		if err != nil && rec.offset <= offset {
-			return nil, r.cut("pull", unreadableError(q, offset, err))
+			return nil, r.tasks.opError("pull", unreadableError(q, offset, err))
 		}
 		if err != nil || len(out.Messages) == most { // an inner batch may hold more
 			out.Next = rec.offset
@@ -145,15 +145,4 @@ func (r *run) resetTo(q message.Queue, offset int64) {
 	if r.seek(q, offset, true) {
 		r.log.Warn("the group was reset, going on where the broker says", "queue", q, "next", offset)
 	}
-}
-
-// begin counts the caller as a goroutine of the run; false when that has halted.
-func (r *run) begin() bool {
-	r.table.mu.Lock()
-	defer r.table.mu.Unlock()
-	if r.halted {
-		return false
-	}
-	r.goroutines++
-	return true
 }

@@ -17,8 +17,15 @@ type topicMeters struct {
 	handlerTime      metrics.Histogram
 }
 
-// metersOf counts all light queues as one topic.
-func (r *run) metersOf(topic string) *topicMeters { return r.meters.At(meterKey(topic)) }
+// stats holds the counters and meters of a run. The meters need no lock.
+type stats struct {
+	began    time.Time // when Start was called
+	meters   metrics.Series[topicMeters]
+	counters Status // guarded by queueTable.mu; without Running and Idle
+}
+
+// of counts all light queues as one topic.
+func (s *stats) of(topic string) *topicMeters { return s.meters.At(meterKey(topic)) }
 
 func meterKey(topic string) metrics.Key {
 	if message.IsLightQueue(topic) {
@@ -28,15 +35,15 @@ func meterKey(topic string) metrics.Key {
 }
 
 // countPull counts a pull or pop that brought n messages.
-func (r *run) countPull(topic string, n int, took time.Duration) {
+func (s *stats) countPull(topic string, n int, took time.Duration) {
 	if n > 0 {
-		r.metersOf(topic).pulls.Add(time.Now(), int64(n), int64(took))
+		s.of(topic).pulls.Add(time.Now(), int64(n), int64(took))
 	}
 }
 
 // countCall counts a handler call for n messages that has just ended.
-func (r *run) countCall(topic string, n int, began time.Time, err error) {
-	m, took, done := r.metersOf(topic), time.Since(began), judge(err, n).done
+func (s *stats) countCall(topic string, n int, began time.Time, err error) {
+	m, took, done := s.of(topic), time.Since(began), judge(err, n).done
 	m.handlerTime.Observe(took)
 	if done == n {
 		m.consumed.Add(began.Add(took), int64(n), int64(took))
@@ -49,13 +56,14 @@ func (r *run) countCall(topic string, n int, began time.Time, err error) {
 }
 
 // countConsumed counts messages that were consumed without a handler.
-func (r *run) countConsumed(topic string, n int) {
+func (s *stats) countConsumed(topic string, n int) {
 	if n > 0 {
-		r.metersOf(topic).consumed.Add(time.Now(), int64(n), 0)
+		s.of(topic).consumed.Add(time.Now(), int64(n), 0)
 	}
 }
 
-// TopicMetrics is an engine's work on one topic. pocketmq.ConsumerTopicMetrics documents the fields.
+// TopicMetrics is a consumer's work on one topic. pocketmq.ConsumerTopicMetrics documents the
+// fields.
 type TopicMetrics struct {
 	Topic                      string
 	Received, Consumed, Failed int64
@@ -73,8 +81,8 @@ func (c *Consumer) Metrics() (list []TopicMetrics) {
 	}
 	topics := r.meteredTopics()
 	for _, k := range slices.SortedFunc(maps.Keys(topics), metrics.Key.Compare) {
-		t, m := topics[k], r.meters.At(k)
-		consumed := m.consumed.Traffic(r.began, now)
+		t, m := topics[k], r.stats.meters.At(k)
+		consumed := m.consumed.Traffic(r.stats.began, now)
 		t.Topic, t.Received, t.Consumed, t.Failed = k.Topic, m.pulls.Total().Count, consumed.Messages, m.failed.Total().Count
 		t.ConsumeRate, t.ConsumeTime = consumed.Rate, m.handlerTime.Snapshot()
 		list = append(list, t)
@@ -95,7 +103,7 @@ func (r *run) meteredTopics() map[metrics.Key]TopicMetrics {
 		topics[meterKey(q.Topic)] = t
 	}
 	r.table.mu.Unlock()
-	r.meters.DeleteFunc(func(k metrics.Key) bool {
+	r.stats.meters.DeleteFunc(func(k metrics.Key) bool {
 		_, current := topics[k]
 		return !current
 	})
@@ -106,12 +114,12 @@ func (r *run) meteredTopics() map[metrics.Key]TopicMetrics {
 func (r *run) statusTable(now time.Time) map[string]protocol.ConsumeStatus {
 	table := make(map[string]protocol.ConsumeStatus)
 	for k := range r.meteredTopics() {
-		m := r.meters.At(k)
-		pulls, ok, failed := m.pulls.Window(metrics.Minute, r.began, now), m.consumed.Window(metrics.Minute, r.began, now), m.failed.Window(metrics.Minute, r.began, now)
+		m := r.stats.meters.At(k)
+		pulls, ok, failed := m.pulls.Window(metrics.Minute, r.stats.began, now), m.consumed.Window(metrics.Minute, r.stats.began, now), m.failed.Window(metrics.Minute, r.stats.began, now)
 		table[k.Topic] = protocol.ConsumeStatus{
 			PullRate: pulls.PerSecond(pulls.Count), PullTime: time.Duration(pulls.Sum / max(pulls.Calls, 1)),
 			ConsumeRate: ok.PerSecond(ok.Count), ConsumeTime: time.Duration((ok.Sum + failed.Sum) / max(ok.Calls+failed.Calls, 1)),
-			FailRate: failed.PerSecond(failed.Count), FailedLastHour: m.failed.Window(metrics.Hour, r.began, now).Count,
+			FailRate: failed.PerSecond(failed.Count), FailedLastHour: m.failed.Window(metrics.Hour, r.stats.began, now).Count,
 		}
 	}
 	return table

@@ -137,7 +137,7 @@ func (r *run) commitLoop() {
 	for {
 		select {
 		case <-ticker.C:
-		case <-r.ctx.Done():
+		case <-r.tasks.ctx.Done():
 			return
 		}
 		r.table.mu.Lock()
@@ -152,8 +152,8 @@ func (r *run) commitLoop() {
 			}
 		}
 		r.table.mu.Unlock()
-		failed := r.commitAll(r.ctx, queues)
-		if r.ctx.Err() == nil { // otherwise the run halts, and leave commits
+		failed := r.commitAll(r.tasks.ctx, queues)
+		if r.tasks.ctx.Err() == nil { // otherwise the run halts, and leave commits
 			r.warn(r.news(failed))
 		}
 	}
@@ -182,7 +182,7 @@ func (r *run) news(failed []unstored) []unstored {
 func (r *run) commitFinished(ctx context.Context) (end func() map[string]error) {
 	brokers := make(map[string]chan struct{})
 	r.table.mu.Lock()
-	if r.counters.Running > 0 { // otherwise leave follows at once
+	if r.tasks.handlers > 0 { // otherwise leave follows at once
 		for q := range r.table.held {
 			brokers[q.BrokerName] = nil
 		}
@@ -191,7 +191,7 @@ func (r *run) commitFinished(ctx context.Context) (end func() map[string]error) 
 		}
 		for broker := range brokers {
 			brokers[broker] = make(chan struct{}, 1)
-			r.ended = append(r.ended, brokers[broker])
+			r.tasks.onExit = append(r.tasks.onExit, brokers[broker])
 		}
 	}
 	r.table.mu.Unlock()

@@ -92,10 +92,10 @@ func (w *worker) failInOrder(err error) {
 	if v.done == len(w.claimed) {
 		return // next acknowledges it
 	}
-	cancelled := r.handlerCtx.Err() != nil
+	cancelled := r.tasks.handlerCtx.Err() != nil
 	left := w.claimed[:0]
 	r.table.mu.Lock()
-	r.counters.Consumed += w.ackLocked(w.claimed[:v.done])
+	r.stats.counters.Consumed += w.ackLocked(w.claimed[:v.done])
 	if !cancelled {
 		for _, t := range w.claimed[v.done:] {
 			dead := v.dead || r.cfg.MaxReconsume != GroupMaximum && int(t.attempts) >= r.cfg.MaxReconsume
@@ -103,7 +103,7 @@ func (w *worker) failInOrder(err error) {
 				left = append(left, t)
 			}
 		}
-		r.counters.Failed += int64(len(left))
+		r.stats.counters.Failed += int64(len(left))
 	}
 	w.claimed, h.lastFailure = left, err
 	r.table.mu.Unlock()
@@ -143,14 +143,14 @@ func (w *worker) bury() {
 			r.table.mu.Lock()
 			failure := h.lastFailure
 			r.table.mu.Unlock()
-			if err := r.giveBack(r.backCtx, h.queue, t, 0, true, failure); err != nil {
+			if err := r.giveBack(r.tasks.settleCtx, h.queue, t, 0, true, failure); err != nil {
 				r.log.Warn("no broker took a dead letter, its queue waits", "queue", h.queue, "offset", t.offset, "delay", r.cfg.OrderlySuspend, "error", err)
 				return
 			}
 		}
 		r.table.mu.Lock()
 		if r.cfg.Model != protocol.Broadcasting {
-			r.counters.SentBack++
+			r.stats.counters.SentBack++
 		}
 		w.ackLocked(w.claimed[:1])
 		w.claimed = w.claimed[1:]

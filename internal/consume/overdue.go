@@ -24,7 +24,7 @@ func (r *run) overdueLoop() {
 	for {
 		select {
 		case <-timer.C:
-		case <-r.ctx.Done():
+		case <-r.tasks.ctx.Done():
 			return
 		}
 		now := time.Now()
@@ -54,7 +54,7 @@ func (r *run) endOverdue(now time.Time) (next time.Time) {
 			r.backLocked(back{h: h, t: t, level: lateLevel, failure: errOverdue})
 		}
 		if len(late) > 0 {
-			r.counters.Failed += int64(len(late))
+			r.stats.counters.Failed += int64(len(late))
 			found = append(found, overdue{h, late[0], len(late)})
 			givers[h.queue.BrokerName] += r.startBacksLocked(h.queue.BrokerName)
 		}

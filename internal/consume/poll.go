@@ -96,7 +96,7 @@ func (c *Consumer) Poll(ctx context.Context, most int) ([]*message.Ext, error) {
 		case err != nil && ctx.Err() != nil:
 			return nil, ctx.Err()
 		case err != nil:
-			return nil, r.cut("poll", err)
+			return nil, r.tasks.opError("poll", err)
 		}
 	}
 }
@@ -129,7 +129,7 @@ func (r *run) claim(ctx context.Context, most int) (*heldQueue, []taken, error) 
 	r.table.mu.Lock()
 	for {
 		switch {
-		case r.halted:
+		case r.tasks.halted:
 			r.table.mu.Unlock()
 			return nil, nil, fmt.Errorf("consume: poll of group %q: %w", r.cfg.Group, protocol.ErrClosed)
 		case ended:
@@ -178,7 +178,7 @@ func (r *run) claimLocked(most int) (*heldQueue, []taken, error) {
 				continue
 			}
 			r.table.ready.push(h)
-			r.goroutines++
+			r.tasks.goroutines++
 			return h, nil, nil
 		}
 		claimed := h.pq.take(make([]taken, 0, min(most, h.pq.ready())), most, 0)
@@ -187,7 +187,7 @@ func (r *run) claimLocked(most int) (*heldQueue, []taken, error) {
 		}
 		if err := h.poll.failure; err != nil && len(claimed) == 0 && !h.pq.gone {
 			h.poll.failure = nil
-			return h, nil, r.cut("poll", err)
+			return h, nil, r.tasks.opError("poll", err)
 		}
 		if len(claimed) == 0 { // dropped or moved meanwhile
 			continue
@@ -200,7 +200,7 @@ func (r *run) claimLocked(most int) (*heldQueue, []taken, error) {
 		h.poll.taken = h.pq.commit()
 		h.poll.decoding++
 		h.lastDelivery = time.Now()
-		r.goroutines++ // the codec outlives it
+		r.tasks.goroutines++ // the codec outlives it
 		return h, claimed, nil
 	}
 }
@@ -217,7 +217,7 @@ func (r *run) failPoll(h *heldQueue, err error) {
 // message cannot be set aside, it returns the messages before it with an error, and the
 // queue resumes at that message.
 func (r *run) handOver(ctx context.Context, h *heldQueue, claimed []taken) (msgs []*message.Ext, err error) {
-	defer r.gone()
+	defer r.tasks.done()
 	msgs = r.decodeLeading(h.queue, claimed)
 	for _, t := range claimed[len(msgs):] {
 		m, cause := r.decodeRecord(h.queue, t.data)
@@ -225,7 +225,7 @@ func (r *run) handOver(ctx context.Context, h *heldQueue, claimed []taken) (msgs
 			msgs = append(msgs, m)
 			continue
 		}
-		ctx, cancel := r.within(ctx)
+		ctx, cancel := r.tasks.within(ctx)
 		err = r.setAside(ctx, h.queue, t, cause)
 		cancel()
 		if err != nil {
@@ -233,9 +233,9 @@ func (r *run) handOver(ctx context.Context, h *heldQueue, claimed []taken) (msgs
 			break
 		}
 	}
-	r.countConsumed(h.queue.Topic, len(msgs))
+	r.stats.countConsumed(h.queue.Topic, len(msgs))
 	r.table.mu.Lock()
-	r.counters.Consumed += int64(len(msgs))
+	r.stats.counters.Consumed += int64(len(msgs))
 	h.poll.decoding--
 	if h.poll.decoding == 0 {
 		h.poll.position = h.poll.taken
@@ -321,10 +321,10 @@ func (c *Consumer) Commit(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := r.within(ctx)
+	ctx, cancel := r.tasks.within(ctx)
 	defer cancel()
 	if err := ctx.Err(); err != nil {
-		return r.cut("commit", err)
+		return r.tasks.opError("commit", err)
 	}
 	var queues []*heldQueue
 	r.table.mu.Lock()
@@ -342,27 +342,9 @@ func (c *Consumer) Commit(ctx context.Context) error {
 		errs = append(errs, fmt.Errorf("%s: %w", nameQueues(u.queues), u.err))
 	}
 	if len(errs) > 0 {
-		return r.cut("commit", joinErrors(errs...))
+		return r.tasks.opError("commit", joinErrors(errs...))
 	}
 	return nil
-}
-
-// within returns a context that also ends with the run.
-func (r *run) within(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(ctx)
-	stop := context.AfterFunc(r.ctx, cancel)
-	return ctx, func() { stop(); cancel() }
-}
-
-// cut returns err with its operation, or nil for nil. After halt it also matches protocol.ErrClosed.
-func (r *run) cut(op string, err error) error {
-	if err == nil {
-		return nil
-	}
-	if r.ctx.Err() != nil && !errors.Is(err, protocol.ErrClosed) {
-		err = fmt.Errorf("%w: %w", protocol.ErrClosed, err)
-	}
-	return r.cfg.opError(op, err)
 }
 
 // Jumped tells that a queue goes on elsewhere than it was: a broker said that the

@@ -205,9 +205,9 @@ func (r *run) popOnce(ctx context.Context, h *heldQueue, most int, invisible tim
 	if err := r.acknowledge(ctx, finished); err != nil {
 		r.log.Warn("skipped messages were not acknowledged and are popped again", "queue", h.queue, "error", err)
 	}
-	r.countPull(h.queue.Topic, len(msgs), time.Since(began))
+	r.stats.countPull(h.queue.Topic, len(msgs), time.Since(began))
 	r.table.mu.Lock()
-	r.counters.Received += int64(len(msgs))
+	r.stats.counters.Received += int64(len(msgs))
 	r.table.mu.Unlock()
 	return msgs, nil
 }
@@ -290,7 +290,7 @@ func (c *Consumer) Receive(ctx context.Context, most int, invisible time.Duratio
 		msgs, err := r.popFor(ctx, h, most, invisible)
 		switch {
 		case final(err):
-			return nil, r.cut("receive", err)
+			return nil, r.tasks.opError("receive", err)
 		case len(msgs) > 0:
 			return msgs, nil
 		}
@@ -299,8 +299,8 @@ func (c *Consumer) Receive(ctx context.Context, most int, invisible time.Duratio
 
 // popFor is popOnce for a caller that claim has counted as a goroutine of the run.
 func (r *run) popFor(ctx context.Context, h *heldQueue, most int, invisible time.Duration) ([]Popped, error) {
-	defer r.gone()
-	ctx, cancel := r.within(ctx)
+	defer r.tasks.done()
+	ctx, cancel := r.tasks.within(ctx)
 	defer cancel()
 	return r.popOnce(ctx, h, most, invisible)
 }

@@ -14,28 +14,28 @@ import (
 // Ack acknowledges popped messages. An invalid receipt does not affect the others.
 func (c *Consumer) Ack(ctx context.Context, acks []protocol.Ack) error {
 	r := c.run.Load()
-	ctx, cancel := r.within(ctx)
+	ctx, cancel := r.tasks.within(ctx)
 	defer cancel()
 	if err := r.acknowledge(ctx, acks); err != nil {
-		return r.cut("ack", err)
+		return r.tasks.opError("ack", err)
 	}
 	for i := range acks {
-		r.countConsumed(acks[i].Topic, 1)
+		r.stats.countConsumed(acks[i].Topic, 1)
 	}
 	r.table.mu.Lock()
 	defer r.table.mu.Unlock()
-	r.counters.Consumed += int64(len(acks))
+	r.stats.counters.Consumed += int64(len(acks))
 	return nil
 }
 
 // ChangeInvisible hides a popped message for d from now on, and returns its new receipt.
 func (c *Consumer) ChangeInvisible(ctx context.Context, ack protocol.Ack, d time.Duration) (protocol.Receipt, error) {
 	r := c.run.Load()
-	ctx, cancel := r.within(ctx)
+	ctx, cancel := r.tasks.within(ctx)
 	defer cancel()
 	receipt, err := r.changeInvisible(ctx, ack, d)
 	if err != nil {
-		return receipt, r.cut("change of an invisible time", err)
+		return receipt, r.tasks.opError("change of an invisible time", err)
 	}
 	return receipt, nil
 }

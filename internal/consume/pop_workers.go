@@ -32,7 +32,7 @@ func (w *worker) claimPopLocked(h *heldQueue) func() {
 	return func() {
 		expires := time.Now().Add(r.cfg.Invisible)
 		// Shutdown lets the pop finish: a cancelled one might hide messages that nobody has.
-		msgs, _ := r.popOnce(r.backCtx, h, min((others+1)*r.cfg.BatchSize, r.cfg.PullBatchSize), r.cfg.Invisible) // popOnce logs
+		msgs, _ := r.popOnce(r.tasks.settleCtx, h, min((others+1)*r.cfg.BatchSize, r.cfg.PullBatchSize), r.cfg.Invisible) // popOnce logs
 		r.table.mu.Lock()
 		defer r.table.mu.Unlock()
 		r.expected -= others
@@ -53,12 +53,12 @@ func (w *worker) claimReceivedLocked(now time.Time) func() {
 	switch {
 	case !now.Before(b.expires):
 		return func() {} // the broker redelivers it
-	case r.halted || b.h.blocked || b.h.pq.gone:
+	case r.tasks.halted || b.h.blocked || b.h.pq.gone:
 		return func() { r.reveal(b.h, b.msgs) }
 	}
 	w.h, w.claimedAt, b.h.lastDelivery = b.h, now, now
 	b.h.running++
-	r.counters.Running++
+	r.tasks.handlers++
 	return func() { w.deliverPopped(b) }
 }
 
@@ -70,13 +70,13 @@ func (w *worker) deliverPopped(b popBatch) {
 		w.inHandler = false
 		consumed, failed := r.settlePopped(b, err)
 		r.table.mu.Lock()
-		r.counters.Consumed += consumed
-		r.counters.Failed += failed
+		r.stats.counters.Consumed += consumed
+		r.stats.counters.Failed += failed
 		w.releaseLocked()
 		r.table.mu.Unlock()
 		w.wakeLoops()
 		if exited {
-			r.spawn(r.consume)
+			r.tasks.spawn(r.consume)
 		}
 	}()
 	if b.msgs = r.withinRetryLimit(b); len(b.msgs) == 0 {
@@ -98,31 +98,31 @@ func (r *run) settlePopped(b popBatch, handlerErr error) (consumed, failed int64
 	for i := range acks {
 		acks[i] = r.ackOf(b.h, b.msgs[i])
 	}
-	if err := r.acknowledge(r.backCtx, acks); err != nil {
+	if err := r.acknowledge(r.tasks.settleCtx, acks); err != nil {
 		r.log.Warn("consumed messages were not acknowledged and may be redelivered", "queue", b.h.queue, "messages", len(acks), "error", err)
 	} else {
 		consumed = int64(len(acks))
 	}
 	rest := b.msgs[v.done:]
-	if len(rest) == 0 || r.handlerCtx.Err() != nil {
+	if len(rest) == 0 || r.tasks.handlerCtx.Err() != nil {
 		r.reveal(b.h, rest)
 		return consumed, 0
 	}
 	r.log.Warn("popped messages failed", "queue", rest[0].queue(b.h.queue.Topic), "offset", rest[0].Receipt.Offset, "messages", len(rest), "level", v.level, "dead", v.dead, "error", handlerErr)
-	limit := r.retryLimit(r.backCtx, b.h)
+	limit := r.retryLimit(r.tasks.settleCtx, b.h)
 	for _, p := range rest {
 		var err error
 		if v.dead || p.retries >= limit {
 			err = r.deadLetterPopped(b.h, p, p.retries+1, handlerErr)
 		} else {
-			_, err = r.changeInvisible(r.backCtx, r.ackOf(b.h, p), r.retryDelay(v.level, p.retries))
+			_, err = r.changeInvisible(r.tasks.settleCtx, r.ackOf(b.h, p), r.retryDelay(v.level, p.retries))
 		}
 		if err != nil {
 			r.log.Warn("a failed message is redelivered after its invisible time", "queue", p.queue(b.h.queue.Topic), "offset", p.Receipt.Offset, "error", err)
 			continue
 		}
 		r.table.mu.Lock()
-		r.counters.SentBack++
+		r.stats.counters.SentBack++
 		r.table.mu.Unlock()
 	}
 	return consumed, int64(len(rest))
@@ -134,19 +134,19 @@ func (r *run) deadLetterPopped(h *heldQueue, p Popped, failures int, cause error
 	record := message.View(p.record)
 	req := fallback(r.cfg, record, failures-1-int(record.ReconsumeTimes()), -1)
 	req.Properties = message.WithLastError(req.Properties, reasonOf(cause))
-	if err := r.sendToRetry(r.backCtx, "", req); err != nil {
-		if err := r.giveBack(r.backCtx, p.queue(h.queue.Topic), p.taken(), 0, true, cause); err != nil {
+	if err := r.sendToRetry(r.tasks.settleCtx, "", req); err != nil {
+		if err := r.giveBack(r.tasks.settleCtx, p.queue(h.queue.Topic), p.taken(), 0, true, cause); err != nil {
 			return err
 		}
 	}
-	return r.acknowledge(r.backCtx, []protocol.Ack{r.ackOf(h, p)})
+	return r.acknowledge(r.tasks.settleCtx, []protocol.Ack{r.ackOf(h, p)})
 }
 
 // withinRetryLimit returns the messages of b that may be delivered again. The others have
 // used up their retries by expiring, and become dead letters.
 func (r *run) withinRetryLimit(b popBatch) []Popped {
 	return slices.DeleteFunc(b.msgs, func(p Popped) bool {
-		if p.retries == 0 || p.retries <= r.retryLimit(r.backCtx, b.h) {
+		if p.retries == 0 || p.retries <= r.retryLimit(r.tasks.settleCtx, b.h) {
 			return false
 		}
 		if err := r.deadLetterPopped(b.h, p, p.retries, errExpired); err != nil {
@@ -167,7 +167,7 @@ func (r *run) retryDelay(level, retries int) time.Duration {
 // reveal ends the invisible time of messages that this member will not finish.
 func (r *run) reveal(h *heldQueue, msgs []Popped) {
 	for _, p := range msgs {
-		if _, err := r.changeInvisible(r.backCtx, r.ackOf(h, p), time.Millisecond); err != nil {
+		if _, err := r.changeInvisible(r.tasks.settleCtx, r.ackOf(h, p), time.Millisecond); err != nil {
 			r.log.Debug("unfinished messages are redelivered after their invisible time", "queue", h.queue, "error", err)
 			return
 		}

@@ -29,9 +29,9 @@ const (
 
 // startPull starts the pull loop of a queue that was just taken.
 func (r *run) startPull(h *heldQueue) {
-	ctx, cancel := context.WithCancel(r.ctx)
+	ctx, cancel := context.WithCancel(r.tasks.ctx)
 	h.stop, h.stopped = cancel, make(chan struct{})
-	r.spawn(func() {
+	r.tasks.spawn(func() {
 		defer close(h.stopped)
 		defer cancel()
 		if h.pop != nil {
@@ -91,7 +91,7 @@ func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 	}
 	r.table.mu.Unlock()
 	if h.from == protocol.MasterID && id != protocol.MasterID {
-		r.spawn(func() { r.lookForMaster(callCtx, broker) })
+		r.tasks.spawn(func() { r.lookForMaster(callCtx, broker) })
 	}
 	carries := commit > 0 && id == protocol.MasterID && owned && r.local == nil && !h.poll.on // a slave takes no commits
 	expression := ""
@@ -193,7 +193,7 @@ func (r *run) pulled(ctx context.Context, h *heldQueue, resp *protocol.PullMessa
 		h.pq.epoch = resp.Epoch
 	}
 	r.table.cached += h.pq.bytes - before
-	r.counters.Received += int64(n)
+	r.stats.counters.Received += int64(n)
 	reserved := h.reserved > 0
 	r.notePullLocked(h, resp, size)
 	wake := r.unreserveLocked(h)
@@ -203,7 +203,7 @@ func (r *run) pulled(ctx context.Context, h *heldQueue, resp *protocol.PullMessa
 	}
 	r.table.mu.Unlock()
 	signalRoom(wake)
-	r.countPull(h.queue.Topic, n, held)
+	r.stats.countPull(h.queue.Topic, n, held)
 	if moved || held >= r.cfg.PullSuspend/2 {
 		h.elsewhere = false
 	}

@@ -166,10 +166,10 @@ func (r *run) rebalanceLoop(last outcome) {
 	defer func() {
 		if !ended { // a strategy took the goroutine with it (runtime.Goexit)
 			r.log.Error("allocation strategy ended its goroutine, going on with a new one", "strategy", fmt.Sprintf("%T", r.cfg.Strategy))
-			r.spawn(func() { r.rebalanceLoop(outcome{err: errStrategy}) })
+			r.tasks.spawn(func() { r.rebalanceLoop(outcome{err: errStrategy}) })
 		}
 	}()
-	defer func() { ended = r.ctx.Err() != nil }()
+	defer func() { ended = r.tasks.ctx.Err() != nil }()
 	ticker := time.NewTicker(r.cfg.Rebalance)
 	defer ticker.Stop()
 	retry := time.NewTimer(0)
@@ -183,7 +183,7 @@ func (r *run) rebalanceLoop(last outcome) {
 		}
 		why := periodic
 		select {
-		case <-r.ctx.Done():
+		case <-r.tasks.ctx.Done():
 			return
 		case <-r.poke:
 			r.table.mu.Lock()
@@ -198,8 +198,8 @@ func (r *run) rebalanceLoop(last outcome) {
 		}
 		before := r.table.snapshot(held)
 		asks := r.openAsks()
-		next := r.round(r.ctx, &round{asked: topicsOf(asks)})
-		if r.ctx.Err() != nil {
+		next := r.round(r.tasks.ctx, &round{asked: topicsOf(asks)})
+		if r.tasks.ctx.Err() != nil {
 			return
 		}
 		if next.err != nil && (last.err == nil || next.err.Error() != last.err.Error()) {
@@ -241,8 +241,8 @@ func (r *run) report(topic string, before []message.Queue, why reasons) {
 	if sub, _ := r.subs.get(topic); sub.internal || !r.subs.member() {
 		return
 	}
-	if r.cfg.OnRebalanced != nil && r.enter() {
-		defer r.exit()
+	if r.cfg.OnRebalanced != nil && r.tasks.beginCallback() {
+		defer r.tasks.endCallback()
 		r.cfg.OnRebalanced(Rebalanced{Topic: topic, Before: before, After: after, Reason: why.String()})
 	}
 }
@@ -307,7 +307,7 @@ func (r *run) round(ctx context.Context, rd *round) outcome {
 			fatal = true
 		}
 	}
-	if out.partial = rd.start && len(errs) > 0 && served && !fatal && time.Since(r.began) >= brokerPatience; out.partial {
+	if out.partial = rd.start && len(errs) > 0 && served && !fatal && time.Since(r.stats.began) >= brokerPatience; out.partial {
 		for topic := range out.topics {
 			r.deferStart(rd, topic)
 		}
@@ -430,8 +430,8 @@ func (r *run) noteSpare(idle Idle, spare bool) {
 		r.log.Warn("this member holds no queue of a topic though there are enough: the allocation strategy gives it none",
 			"strategy", idle.Strategy, "topic", idle.Topic, "members", idle.Members, "queues", idle.Queues)
 	}
-	if r.cfg.OnIdle != nil && r.enter() {
-		defer r.exit()
+	if r.cfg.OnIdle != nil && r.tasks.beginCallback() {
+		defer r.tasks.endCallback()
 		r.cfg.OnIdle(idle)
 	}
 }
@@ -596,8 +596,8 @@ func (r *run) take(ctx context.Context, rd *round, route *client.Route, q messag
 	h.pq.epoch = start.epoch
 	r.table.mu.Lock()
 	h.blocked = r.table.blockedLocked(q)
-	halted := r.halted
-	pulling := r.active && !halted
+	halted := r.tasks.halted
+	pulling := r.tasks.active && !halted
 	if !halted {
 		r.table.holdLocked(h)
 	}
@@ -649,7 +649,7 @@ func (r *run) drop(queues []message.Queue, stuck bool) []unstored {
 			}
 		}
 	}
-	return r.letGo(r.ctx, slices.DeleteFunc(dropped, func(h *heldQueue) bool { return h.revoked }))
+	return r.letGo(r.tasks.ctx, slices.DeleteFunc(dropped, func(h *heldQueue) bool { return h.revoked }))
 }
 
 // greet registers with a broker group that has not been told the latest

@@ -355,7 +355,7 @@ func TestRevokedQueueIsCommittedForItsNextOwner(t *testing.T) {
 		assert.Len(t, e1.Assignment(), 1)
 		r := e1.run.Load()
 		r.table.mu.Lock()
-		goroutines := r.goroutines
+		goroutines := r.tasks.goroutines
 		r.table.mu.Unlock()
 		assert.Equal(t, 20+4+2, goroutines, "workers, loops, one per queue held, the retry queue among them")
 	})

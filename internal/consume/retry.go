@@ -52,7 +52,7 @@ func (r *run) redeliver() {
 		select {
 		case <-due:
 		case <-r.sooner:
-		case <-r.ctx.Done():
+		case <-r.tasks.ctx.Done():
 			return
 		}
 	}

@@ -77,7 +77,7 @@ func (r *run) startBacksLocked(broker string) int {
 // the list is empty, or the handlers' context.
 func (r *run) spawnBacks(broker string, n int) {
 	for range n {
-		r.spawn(func() { r.giveBacks(broker) })
+		r.tasks.spawn(func() { r.giveBacks(broker) })
 	}
 }
 
@@ -93,7 +93,7 @@ func (r *run) giveBacks(broker string) {
 		}
 		// Once Close has cancelled the handlers nothing more is given back: what is
 		// unfinished is for the group.
-		if len(l.waiting) == 0 || r.handlerCtx.Err() != nil {
+		if len(l.waiting) == 0 || r.tasks.handlerCtx.Err() != nil {
 			l.waiting = nil
 			l.giving--
 			r.table.mu.Unlock()
@@ -103,7 +103,7 @@ func (r *run) giveBacks(broker string) {
 		l.waiting[0] = back{}
 		l.waiting = l.waiting[1:]
 		r.table.mu.Unlock()
-		err := r.giveBack(r.backCtx, b.h.queue, b.t, b.level, b.dead, cmp.Or(b.failure, b.undecodable))
+		err := r.giveBack(r.tasks.settleCtx, b.h.queue, b.t, b.level, b.dead, cmp.Or(b.failure, b.undecodable))
 		r.settleBack(b, err)
 	}
 }
@@ -111,7 +111,7 @@ func (r *run) giveBacks(broker string) {
 // settleBack finishes a message that was given back. One that was not is handed
 // out again here, and keeps the commit offset until then.
 func (r *run) settleBack(b back, err error) {
-	if err != nil && r.backCtx.Err() != nil {
+	if err != nil && r.tasks.settleCtx.Err() != nil {
 		return // unfinished, for the group
 	}
 	now := time.Now()
@@ -128,7 +128,7 @@ func (r *run) settleBack(b back, err error) {
 	r.table.mu.Lock()
 	if err == nil {
 		if b.undecodable == nil {
-			r.counters.SentBack++
+			r.stats.counters.SentBack++
 		}
 		if freed, ok := b.h.pq.returned(b.t); ok {
 			r.table.cached -= freed

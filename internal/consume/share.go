@@ -38,10 +38,10 @@ func (r *run) ranked() rankedStrategy {
 // nobody consumes %RETRY% queues that no list names; see listed.
 func (r *run) allocate(queues []message.Queue, members []string) (share []message.Queue, err error) {
 	strategy := r.cfg.Strategy
-	if !r.enter() {
+	if !r.tasks.beginCallback() {
 		return nil, protocol.ErrClosed
 	}
-	defer r.exit()
+	defer r.tasks.endCallback()
 	defer func() {
 		if v := recover(); v != nil {
 			r.log.Error("allocation strategy panicked", "strategy", fmt.Sprintf("%T", strategy), "panic", v, "stack", string(debug.Stack()))

@@ -5,9 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -35,12 +38,19 @@ func (r *run) shutdown(ctx context.Context) error {
 func (r *run) close() error {
 	close(r.closing)
 	if r.halt() {
-		r.warn(r.finish(r.base, true, nil))
+		r.warn(r.finish(r.tasks.base, true, nil))
 	}
 	if <-r.stopped; r.result.waited {
 		return r.result.running
 	}
 	return r.awaitCancelled()
+}
+
+// halt stops the loops, lets idle workers exit, and reports whether this was the first call.
+func (r *run) halt() (first bool) {
+	first = r.tasks.halt()
+	r.table.work.Broadcast() // waiters check halted under the mutex, so none misses this
+	return first
 }
 
 // drain waits for the handlers of a halted run until ctx ends or Close is called, and then
@@ -50,7 +60,7 @@ func (r *run) drain(ctx context.Context) {
 	defer endCommits()
 	var tried map[string]error
 	select {
-	case <-r.quiet:
+	case <-r.tasks.exited:
 		r.finish(ctx, false, nil)
 		return
 	case <-r.closing:
@@ -58,16 +68,16 @@ func (r *run) drain(ctx context.Context) {
 		tried = endCommits()
 	}
 	if node.IsClosed(r.closing) {
-		r.finish(r.base, true, nil)
+		r.finish(r.tasks.base, true, nil)
 		return
 	}
 	handlers, callbacks, unfinished := r.left()
-	r.cancelBacks()
+	r.tasks.cancelSettle()
 	switch {
 	case handlers > 0:
 		r.result.running = r.cfg.opError("shutdown", fmt.Errorf("%d handlers cancelled while they ran, %d messages pulled but unfinished; "+
 			"they will be redelivered, give Shutdown more time to avoid that: %w: %w", handlers, unfinished, protocol.ErrHandlersRunning, ctx.Err()))
-	case callbacks > 0 && !node.IsClosed(r.quiet):
+	case callbacks > 0 && !node.IsClosed(r.tasks.exited):
 		r.result.running = r.cfg.opError("shutdown", fmt.Errorf("%s: %w: %w", r.stuck(), protocol.ErrHandlersRunning, ctx.Err()))
 	}
 	r.finish(ctx, handlers+callbacks == 0, tried) // without user code, the loops exit promptly
@@ -78,10 +88,10 @@ func (r *run) drain(ctx context.Context) {
 // earlier commit that used up ctx; it explains a failure better than ctx's error.
 func (r *run) finish(ctx context.Context, wait bool, tried map[string]error) []unstored {
 	defer close(r.stopped)
-	defer r.cancelBacks()
-	r.cancelHandlers(protocol.ErrClosed)
+	defer r.tasks.cancelSettle()
+	r.tasks.cancelHandlers(protocol.ErrClosed)
 	if wait {
-		sendBacks := time.AfterFunc(min(leaveTimeout, r.cfg.CloseTimeout/2), r.cancelBacks)
+		sendBacks := time.AfterFunc(min(leaveTimeout, r.cfg.CloseTimeout/2), r.tasks.cancelSettle)
 		defer sendBacks.Stop()
 		r.result.running, r.result.waited = r.awaitCancelled(), true
 	}
@@ -95,9 +105,9 @@ func (r *run) finish(ctx context.Context, wait bool, tried map[string]error) []u
 
 // awaitCancelled waits up to CloseTimeout for the goroutines of a halted run.
 func (r *run) awaitCancelled() error {
-	ctx, cancel := context.WithTimeout(r.base, r.cfg.CloseTimeout)
+	ctx, cancel := context.WithTimeout(r.tasks.base, r.cfg.CloseTimeout)
 	defer cancel()
-	if waitFor(ctx, r.quiet) {
+	if waitFor(ctx, r.tasks.exited) {
 		return nil
 	}
 	return r.cfg.opError("close", fmt.Errorf("%s %v after their context was cancelled; return when it ends, or raise CloseTimeout: %w",
@@ -119,4 +129,80 @@ func waitFor(ctx context.Context, done <-chan struct{}) bool {
 	case <-ctx.Done():
 	}
 	return node.IsClosed(done)
+}
+
+// leave commits finished messages, unlocks the queues and unregisters the member. If ctx has no
+// deadline, it takes at most leaveTimeout. Results of handlers that still run are ignored from now
+// on. It returns the commits that failed.
+func (r *run) leave(ctx context.Context) []unstored {
+	r.tasks.endLocks()
+	r.table.mu.Lock()
+	queues := make([]*heldQueue, 0, len(r.table.held)+len(r.table.leaving))
+	var free []message.Queue // no handler runs, so they may be unlocked
+	for h := range r.table.leaving {
+		r.table.cached -= h.pq.drop()
+		queues = append(queues, h)
+	}
+	for q, h := range r.table.held {
+		r.table.cached -= h.pq.drop()
+		r.table.unholdLocked(q)
+		queues = append(queues, h)
+	}
+	for _, h := range queues {
+		if h.running == 0 {
+			free = append(free, h.queue)
+		}
+	}
+	free = slices.AppendSeq(free, maps.Keys(r.asked))
+	r.retries = nil
+	r.table.mu.Unlock()
+
+	if _, ok := ctx.Deadline(); !ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, leaveTimeout)
+		defer cancel()
+	}
+	r.regain(ctx, queues)
+	failed := r.commitAll(ctx, queues)
+	r.unlock(ctx, free)
+	r.farewell(ctx)
+	return failed
+}
+
+// abandon undoes a failed join, which has pulled nothing and started no goroutine.
+func (r *run) abandon() {
+	r.tasks.cancel()
+	r.tasks.cancelHandlers(protocol.ErrClosed)
+	r.tasks.endLocks()
+	r.tasks.cancelSettle()
+	ctx, cancel := context.WithTimeout(r.tasks.base, startLeaveTimeout)
+	defer cancel()
+	r.table.mu.Lock()
+	queues := slices.AppendSeq(slices.Collect(maps.Keys(r.table.held)), maps.Keys(r.asked))
+	r.table.mu.Unlock()
+	r.unlock(ctx, queues)
+	r.farewell(ctx)
+}
+
+func (r *run) farewell(ctx context.Context) {
+	if r.subs.member() {
+		r.cfg.client.Unregister(ctx, "", r.cfg.Group)
+	}
+	r.table.mu.Lock()
+	watched := r.watched
+	r.watched = nil // a round that user code holds up adds none
+	r.table.mu.Unlock()
+	for topic := range watched {
+		r.cfg.client.Unwatch(topic)
+	}
+}
+
+// left counts the running handlers, the other running user code and the unfinished messages.
+func (r *run) left() (handlers, callbacks, unfinished int) {
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
+	for _, h := range r.table.held {
+		unfinished += h.pq.count
+	}
+	return r.tasks.handlers, r.tasks.callbacks, unfinished
 }

@@ -188,7 +188,7 @@ func (r *run) await(ctx context.Context, consequence string, topics ...string) e
 			last := a.err
 			r.table.mu.Unlock()
 			return fmt.Errorf("%s: %w", consequence, joinErrors(ctx.Err(), last))
-		case <-r.ctx.Done():
+		case <-r.tasks.ctx.Done():
 			return protocol.ErrClosed
 		}
 	}
@@ -298,7 +298,7 @@ func (r *run) rest(ctx context.Context, topic string) (running int) {
 		case <-handlersDone:
 		case <-ctx.Done():
 			return running
-		case <-r.ctx.Done():
+		case <-r.tasks.ctx.Done():
 			return 0
 		}
 	}
@@ -371,7 +371,7 @@ func (r *run) refilter(ctx context.Context, rd *round, sub subscription) error {
 		r.table.mu.Lock()
 		r.table.cached -= h.pq.rewind()
 		h.filter, h.version = sub.filter, sub.version
-		pulling := h.stop != nil && !h.pq.gone && !r.halted
+		pulling := h.stop != nil && !h.pq.gone && !r.tasks.halted
 		wake := r.totalRoomLocked(nil)
 		r.table.mu.Unlock()
 		signalRoom(wake)

@@ -77,7 +77,7 @@ func (r *run) setAside(ctx context.Context, q message.Queue, t taken, cause erro
 func (r *run) reportUnreadable(q message.Queue, offset int64, dead bool, cause error) {
 	r.log.Error("a message cannot be read and is not delivered", "queue", q, "offset", offset, "deadLetter", dead, "error", cause)
 	r.table.mu.Lock()
-	r.counters.Undecodable++
+	r.stats.counters.Undecodable++
 	r.table.mu.Unlock()
 	if r.cfg.OnUnreadable != nil {
 		r.cfg.OnUnreadable(Unreadable{Queue: q, Offset: offset, DeadLetter: dead, Err: unreadableError(q, offset, cause)})

@@ -50,7 +50,7 @@ func (r *run) consume() {
 func (w *worker) exit() {
 	if w.inHandler {
 		w.fail(errGoexit)
-		w.r.spawn(w.r.consume)
+		w.r.tasks.spawn(w.r.consume)
 	}
 }
 
@@ -61,7 +61,7 @@ func (w *worker) next(now time.Time) bool {
 	r := w.r
 	r.table.mu.Lock()
 	if len(w.claimed) > 0 {
-		r.counters.Consumed += w.ackLocked(w.claimed)
+		r.stats.counters.Consumed += w.ackLocked(w.claimed)
 		w.releaseLocked()
 	}
 	for {
@@ -74,7 +74,7 @@ func (w *worker) next(now time.Time) bool {
 			w.wakeLoops()
 			return true
 		}
-		if r.halted {
+		if r.tasks.halted {
 			r.table.mu.Unlock()
 			w.wakeLoops()
 			return false
@@ -99,7 +99,7 @@ func (w *worker) next(now time.Time) bool {
 			w.h, w.claimedAt = h, now
 			h.running++
 			h.lastDelivery = now
-			r.counters.Running++
+			r.tasks.handlers++
 			r.table.wakeLocked()
 			r.table.mu.Unlock()
 			w.wakeLoops()
@@ -135,7 +135,7 @@ func (w *worker) releaseLocked() {
 	clear(w.claimed)
 	w.claimed, w.h = w.claimed[:0], nil
 	h.running--
-	r.counters.Running--
+	r.tasks.handlers--
 	w.wake = r.roomLocked(w.wake, h)
 	if h.handlersDone != nil && h.running == 0 {
 		w.handlersDone, h.handlersDone = h.handlersDone, nil
@@ -266,7 +266,7 @@ func (w *worker) setAside(bad []undecodable) (left []taken) {
 	for _, u := range bad {
 		if len(left) > 0 || !r.owns(h) {
 			left = append(left, u.taken)
-		} else if err := r.setAside(r.backCtx, h.queue, u.taken, u.err); err != nil {
+		} else if err := r.setAside(r.tasks.settleCtx, h.queue, u.taken, u.err); err != nil {
 			r.log.Warn("no broker took a dead letter, its queue waits", "queue", h.queue, "offset", u.offset, "delay", r.cfg.OrderlySuspend, "error", err)
 			left = append(left, u.taken)
 		} else {
@@ -288,9 +288,9 @@ func (w *worker) call(msgs []*message.Ext) (err error) {
 			err = fmt.Errorf("the handler panicked: %v", v)
 			w.r.log.Error("consumer handler panicked", "queue", w.h.queue, "offset", offset, "panic", v, "stack", string(debug.Stack()))
 		}
-		w.r.countCall(w.h.queue.Topic, len(msgs), w.claimedAt, err)
+		w.r.stats.countCall(w.h.queue.Topic, len(msgs), w.claimedAt, err)
 	}()
-	err = w.r.cfg.Handler(w.r.handlerCtx, msgs)
+	err = w.r.cfg.Handler(w.r.tasks.handlerCtx, msgs)
 	w.inHandler = false
 	return err
 }
@@ -300,9 +300,9 @@ func (w *worker) call(msgs []*message.Ext) (err error) {
 func (w *worker) skip(done int, err error) {
 	r, queue, first, n := w.r, w.h.queue, w.claimed[done], len(w.claimed)-done
 	r.table.mu.Lock()
-	r.counters.Consumed += w.ackLocked(w.claimed[:done])
+	r.stats.counters.Consumed += w.ackLocked(w.claimed[:done])
 	w.ackLocked(w.claimed[done:])
-	r.counters.Failed += int64(n)
+	r.stats.counters.Failed += int64(n)
 	w.releaseLocked()
 	r.table.mu.Unlock()
 	w.wakeLoops()
@@ -323,7 +323,7 @@ func (w *worker) fail(err error) {
 	if v.done == len(w.claimed) {
 		return // next acknowledges it
 	}
-	cancelled := r.handlerCtx.Err() != nil
+	cancelled := r.tasks.handlerCtx.Err() != nil
 	if r.cfg.Model == protocol.Broadcasting && !cancelled {
 		w.skip(v.done, err)
 		return
@@ -332,7 +332,7 @@ func (w *worker) fail(err error) {
 	failed, givers := 0, 0
 
 	r.table.mu.Lock()
-	r.counters.Consumed += w.ackLocked(w.claimed[:v.done])
+	r.stats.counters.Consumed += w.ackLocked(w.claimed[:v.done])
 	if !cancelled {
 		for _, t := range w.claimed[v.done:] {
 			if w.h.pq.giveBack(t) {
@@ -340,7 +340,7 @@ func (w *worker) fail(err error) {
 				r.backLocked(back{h: w.h, t: t, level: v.level, dead: v.dead, failure: err})
 			}
 		}
-		r.counters.Failed += int64(failed)
+		r.stats.counters.Failed += int64(failed)
 		givers = r.startBacksLocked(queue.BrokerName)
 	}
 	w.releaseLocked()
