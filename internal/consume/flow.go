@@ -1,21 +1,12 @@
 package consume
 
 import (
-	"context"
-	"time"
 	"unsafe"
 
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
-
-// Flow control decides when a queue is pulled, and for how many messages.
-//
-// No request limits the bytes of a response, because brokers always include the first
-// message. So a pull that may find messages reserves room in MaxCachedTotal for the
-// largest response, and does not long-poll. The long poll of a queue that has caught up
-// reserves nothing, and its response is discarded if it does not fit.
 
 const (
 	// usualLargestResponse is RocketMQ's default maxMessageSize.
@@ -36,12 +27,22 @@ type flow struct {
 	reserved   int64 // bytes, for the next pull or the one in flight
 }
 
-// budget shares MaxCachedTotal among pulls. Guarded by queueTable.mu.
-type budget struct {
-	reserved   int64                // sum of flow.reserved
-	largest    int64                // bytes that a pull reserves
-	recordSize int64                // average of the last response with records
-	inLine     int                  // queues in all lines
+// flowControl decides when a queue is pulled, and for how many messages.
+//
+// No request limits the bytes of a response, because brokers always include the first
+// message. So a pull that may find messages reserves room in MaxCachedTotal for the
+// largest response, and does not long-poll. The long poll of a queue that has caught up
+// reserves nothing, and its response is discarded if it does not fit.
+//
+// Invariant: reserved is the sum of flow.reserved, and inLine the total length of lines.
+type flowControl struct {
+	shared
+
+	// Guarded by queueTable.mu.
+	reserved   int64 // bytes
+	largest    int64 // bytes that a pull reserves
+	recordSize int64 // average of the last response with records
+	inLine     int
 	lines      map[string]*pullLine // by broker group, so that an unresponsive one stops no other
 }
 
@@ -51,66 +52,36 @@ type pullLine struct {
 	reserved int          // pulls with a reservation
 }
 
-func newBudget() budget {
-	return budget{largest: usualLargestResponse, lines: make(map[string]*pullLine)}
+func newFlowControl(s shared) *flowControl {
+	return &flowControl{shared: s, largest: usualLargestResponse, lines: make(map[string]*pullLine)}
 }
 
-func (b *budget) lineOf(h *heldQueue) *pullLine {
-	line := b.lines[h.queue.BrokerName]
+func (fc *flowControl) lineOf(h *heldQueue) *pullLine {
+	line := fc.lines[h.queue.BrokerName]
 	if line == nil {
 		line = new(pullLine)
-		b.lines[h.queue.BrokerName] = line
+		fc.lines[h.queue.BrokerName] = line
 	}
 	return line
 }
 
-// awaitRoom waits until flow control allows a pull; false when ctx ended. After
-// true the caller must call unreserve.
-func (r *run) awaitRoom(ctx context.Context, h *heldQueue) bool {
-	for ctx.Err() == nil {
-		r.table.mu.Lock()
-		h.waiting = true
-		owned := r.ownsLocked(h, time.Now())
-		room := owned && r.lookForRoomLocked(h)
-		var wake []*heldQueue
-		if !room {
-			h.caughtUp = false
-			wake = r.unreserveLocked(h)
-		}
-		r.table.mu.Unlock()
-		signalRoom(wake)
-		if room && ctx.Err() == nil {
-			return true
-		}
-		if !owned {
-			node.Signal(r.unlocked)
-		}
-		select {
-		case <-h.room:
-		case <-ctx.Done():
-		}
-	}
-	r.unreserve(h)
-	return false
-}
-
 // unreserve ends the wait or the reservation of h, if it has one.
-func (r *run) unreserve(h *heldQueue) {
-	r.table.mu.Lock()
+func (fc *flowControl) unreserve(h *heldQueue) {
+	fc.table.mu.Lock()
 	h.waiting = false
-	wake := r.unreserveLocked(h)
-	r.table.mu.Unlock()
+	wake := fc.unreserveLocked(h)
+	fc.table.mu.Unlock()
 	signalRoom(wake)
 }
 
-func (r *run) unreserveLocked(h *heldQueue) (wake []*heldQueue) {
+func (fc *flowControl) unreserveLocked(h *heldQueue) (wake []*heldQueue) {
 	if h.reserved == 0 {
 		return nil
 	}
-	r.budget.reserved -= h.reserved
-	r.budget.lineOf(h).reserved--
+	fc.reserved -= h.reserved
+	fc.lineOf(h).reserved--
 	h.reserved = 0
-	return r.totalRoomLocked(nil)
+	return fc.totalRoomLocked(nil)
 }
 
 func signalRoom(queues []*heldQueue) {
@@ -120,100 +91,99 @@ func signalRoom(queues []*heldQueue) {
 }
 
 // hasRoomLocked reports whether the limits of one queue allow a pull.
-func (r *run) hasRoomLocked(h *heldQueue) bool {
-	cfg, p := r.cfg, &h.pq
+func (fc *flowControl) hasRoomLocked(h *heldQueue) bool {
+	cfg, p := fc.cfg, &h.pq
 	return !h.blocked && p.count+min(cfg.PullBatchSize, cfg.MaxCached) <= cfg.MaxCached &&
 		p.bytes < cfg.MaxCachedBytes &&
 		(cfg.Orderly || p.span() <= cfg.MaxSpan)
 }
 
 // fullLocked reports whether the limits of all queues together are reached.
-func (r *run) fullLocked() bool {
-	cfg := r.cfg
-	if r.table.cached+r.table.cached*slotBytes/max(r.budget.recordSize, message.MinRecordSize) >= cfg.MaxCachedTotal {
+func (fc *flowControl) fullLocked() bool {
+	cfg := fc.cfg
+	if fc.table.cached+fc.table.cached*slotBytes/max(fc.recordSize, message.MinRecordSize) >= cfg.MaxCachedTotal {
 		return true
 	}
-	if !r.countLimitedLocked() || r.table.cached/message.MinRecordSize+int64(cfg.PullBatchSize) <= int64(cfg.MaxCachedAll) {
+	if !fc.countLimitedLocked() || fc.table.cached/message.MinRecordSize+int64(cfg.PullBatchSize) <= int64(cfg.MaxCachedAll) {
 		return false
 	}
 	count := 0
-	for _, h := range r.table.held {
+	for _, h := range fc.table.held {
 		count += h.pq.count
 	}
 	return count+cfg.PullBatchSize > cfg.MaxCachedAll
 }
 
 // countLimitedLocked reports whether the queues can reach MaxCachedAll.
-func (r *run) countLimitedLocked() bool {
-	return r.cfg.MaxCachedAll > 0 && len(r.table.held)*r.cfg.MaxCached > r.cfg.MaxCachedAll
+func (fc *flowControl) countLimitedLocked() bool {
+	return fc.cfg.MaxCachedAll > 0 && len(fc.table.held)*fc.cfg.MaxCached > fc.cfg.MaxCachedAll
 }
 
 // reservesLocked reports whether pulls need reservations. Those of a few queues
 // cannot exceed MaxCachedTotal by more than a quarter.
-func (r *run) reservesLocked() bool {
-	return int64(len(r.table.held))*r.budget.largest > r.cfg.MaxCachedTotal/4
+func (fc *flowControl) reservesLocked() bool {
+	return int64(len(fc.table.held))*fc.largest > fc.cfg.MaxCachedTotal/4
 }
 
 // admitsLocked reports whether the budget allows one more pull at a broker group.
-func (r *run) admitsLocked(line *pullLine) bool {
-	return (line.reserved == 0 || r.table.cached+r.budget.reserved < r.cfg.MaxCachedTotal) && !r.fullLocked()
+func (fc *flowControl) admitsLocked(line *pullLine) bool {
+	return (line.reserved == 0 || fc.table.cached+fc.reserved < fc.cfg.MaxCachedTotal) && !fc.fullLocked()
 }
 
-// grantLocked lets the pull loop of h go on.
-func (r *run) grantLocked(h *heldQueue, line *pullLine) {
+// grantLocked allows the next pull of h, with a reservation if one is needed.
+func (fc *flowControl) grantLocked(h *heldQueue, line *pullLine) {
 	h.waiting = false
-	if r.reservesLocked() {
-		h.reserved = r.budget.largest
-		r.budget.reserved += h.reserved
+	if fc.reservesLocked() {
+		h.reserved = fc.largest
+		fc.reserved += h.reserved
 		line.reserved++
 	}
 }
 
-// lookForRoomLocked reports whether the pull loop of h, which waits, may pull,
-// and then notes that it does not wait any more. A queue that goes on waiting is
-// looked at again when something of itself is set free, or at its turn in the line.
-func (r *run) lookForRoomLocked(h *heldQueue) bool {
-	if !r.hasRoomLocked(h) || h.inLine {
+// lookForRoomLocked reports whether the waiting pull loop of h may pull, and if so ends its wait.
+// Otherwise h is checked again when it frees memory, or at its turn in the line.
+func (fc *flowControl) lookForRoomLocked(h *heldQueue) bool {
+	if !fc.hasRoomLocked(h) || h.inLine {
 		return false
 	}
-	if h.reserved > 0 || (h.caughtUp || !r.reservesLocked()) && !r.fullLocked() {
+	if h.reserved > 0 || (h.caughtUp || !fc.reservesLocked()) && !fc.fullLocked() {
 		h.waiting = false
 		return true
 	}
-	line := r.budget.lineOf(h)
-	if len(line.queues) == 0 && r.admitsLocked(line) {
-		r.grantLocked(h, line)
+	line := fc.lineOf(h)
+	if len(line.queues) == 0 && fc.admitsLocked(line) {
+		fc.grantLocked(h, line)
 		return true
 	}
 	h.inLine, line.queues = true, append(line.queues, h)
-	r.budget.inLine++
+	fc.inLine++
 	return false
 }
 
-// roomLocked appends to dst the queues that may be pulled again now that
-// something of h was set free. They are to be signalled outside the lock.
-func (r *run) roomLocked(dst []*heldQueue, h *heldQueue) []*heldQueue {
-	dst = r.totalRoomLocked(dst)
-	if h.waiting && !r.awaitsGrownPullLocked(h) && r.lookForRoomLocked(h) {
+// roomLocked appends to dst the queues that may be pulled now that h has freed memory. The caller
+// passes them to signalRoom after unlocking.
+func (fc *flowControl) roomLocked(dst []*heldQueue, h *heldQueue) []*heldQueue {
+	dst = fc.totalRoomLocked(dst)
+	if h.waiting && !fc.awaitsGrownPullLocked(h) && fc.lookForRoomLocked(h) {
 		dst = append(dst, h)
 	}
 	return dst
 }
 
 // totalRoomLocked is roomLocked for the queues in the lines.
-func (r *run) totalRoomLocked(dst []*heldQueue) []*heldQueue {
-	for before := 0; r.budget.inLine > 0 && r.budget.inLine != before; {
-		before = r.budget.inLine
-		for _, line := range r.budget.lines {
-			if len(line.queues) == 0 || !r.admitsLocked(line) {
+func (fc *flowControl) totalRoomLocked(dst []*heldQueue) []*heldQueue {
+	for before := 0; fc.inLine > 0 && fc.inLine != before; {
+		before = fc.inLine
+		for _, line := range fc.lines {
+			if len(line.queues) == 0 || !fc.admitsLocked(line) {
 				continue
 			}
 			h := line.queues[0]
 			line.queues[0], line.queues = nil, line.queues[1:]
 			h.inLine = false
-			r.budget.inLine--
-			if h.waiting && r.hasRoomLocked(h) {
-				r.grantLocked(h, line)
+			fc.inLine--
+			if h.waiting && fc.hasRoomLocked(h) {
+				fc.grantLocked(h, line)
 				dst = append(dst, h)
 			}
 		}
@@ -223,58 +193,87 @@ func (r *run) totalRoomLocked(dst []*heldQueue) []*heldQueue {
 
 // admitResponse reports whether a response of size bytes may be cached. If not, it is
 // pulled again with a reservation.
-func (r *run) admitResponse(h *heldQueue, size int64) bool {
-	r.table.mu.Lock()
-	defer r.table.mu.Unlock()
-	r.budget.largest = max(r.budget.largest, size)
-	used := r.table.cached
+func (fc *flowControl) admitResponse(h *heldQueue, size int64) bool {
+	fc.table.mu.Lock()
+	defer fc.table.mu.Unlock()
+	fc.largest = max(fc.largest, size)
+	used := fc.table.cached
 	if h.reserved == 0 {
-		used += r.budget.reserved
+		used += fc.reserved
 	}
-	if used-r.cfg.MaxCachedTotal > r.cfg.MaxCachedTotal/4 {
+	if used-fc.cfg.MaxCachedTotal > fc.cfg.MaxCachedTotal/4 {
 		return false
 	}
-	r.budget.reserved += size - h.reserved // until it is cached
+	fc.reserved += size - h.reserved // until it is cached
 	if h.reserved == 0 {
-		r.budget.lineOf(h).reserved++
+		fc.lineOf(h).reserved++
 	}
 	h.reserved = size
 	return true
 }
 
-// notePullLocked notes what a response with size bytes of records says about its queue.
-func (r *run) notePullLocked(h *heldQueue, resp *protocol.PullMessageResponse, size int) {
+// notePullLocked updates the state of h from a response with size bytes of records.
+func (fc *flowControl) notePullLocked(h *heldQueue, resp *protocol.PullMessageResponse, size int) {
 	h.caughtUp = resp.Code == protocol.PullNotFound || resp.NextBeginOffset >= resp.MaxOffset
-	h.behind = !h.caughtUp || len(resp.Records) > r.cfg.PullBatchSize
+	h.behind = !h.caughtUp || len(resp.Records) > fc.cfg.PullBatchSize
 	if len(resp.Records) > 0 {
 		h.recordSize = int64(size / len(resp.Records))
-		r.budget.recordSize = h.recordSize
+		fc.recordSize = h.recordSize
 	}
 }
 
-// grownPullLocked returns the messages that h would ask for with an empty cache; 0 for
+// grownPullLocked returns the messages that h would request with an empty cache, or 0 for
 // PullBatchSize. Half of MaxCached leaves the handlers the other half meanwhile.
-func (r *run) grownPullLocked(h *heldQueue) int {
-	if !r.cfg.GrowPulls || !h.behind || r.countLimitedLocked() {
+func (fc *flowControl) grownPullLocked(h *heldQueue) int {
+	if !fc.cfg.GrowPulls || !h.behind || fc.countLimitedLocked() {
 		return 0
 	}
-	return min(r.cfg.MaxCached/2, maxGrownPull)
+	return min(fc.cfg.MaxCached/2, maxGrownPull)
 }
 
 // awaitsGrownPullLocked reports whether a full queue has enough ready messages to wait
 // until a grown pull fits. Otherwise each handler call would cause a small pull.
-func (r *run) awaitsGrownPullLocked(h *heldQueue) bool {
-	n := r.grownPullLocked(h)
-	return n > r.cfg.PullBatchSize && h.pq.count+n > r.cfg.MaxCached && h.pq.ready() >= n
+func (fc *flowControl) awaitsGrownPullLocked(h *heldQueue) bool {
+	n := fc.grownPullLocked(h)
+	return n > fc.cfg.PullBatchSize && h.pq.count+n > fc.cfg.MaxCached && h.pq.ready() >= n
 }
 
-// pullSizeLocked returns the number of messages that the next pull of h asks for.
-func (r *run) pullSizeLocked(h *heldQueue) int {
-	cfg, p := r.cfg, &h.pq
-	bytes := min(cfg.MaxCachedBytes-p.bytes, cfg.MaxCachedTotal-r.table.cached)
-	n := min(int64(r.grownPullLocked(h)), int64(cfg.MaxCached-p.count), bytes/max(h.recordSize, 1))
+// pullSizeLocked returns the number of messages that the next pull of h requests.
+func (fc *flowControl) pullSizeLocked(h *heldQueue) int {
+	cfg, p := fc.cfg, &h.pq
+	bytes := min(cfg.MaxCachedBytes-p.bytes, cfg.MaxCachedTotal-fc.table.cached)
+	n := min(int64(fc.grownPullLocked(h)), int64(cfg.MaxCached-p.count), bytes/max(h.recordSize, 1))
 	if !cfg.Orderly {
 		n = min(n, cfg.MaxSpan-p.span())
 	}
 	return int(max(n, int64(min(cfg.PullBatchSize, cfg.MaxCached))))
+}
+
+// reblock recomputes which queues of a topic are blocked, or of all topics for "". Unblocked
+// queues resume at once.
+func (fc *flowControl) reblock(topic string) {
+	var wake []*heldQueue
+	fc.table.mu.Lock()
+	for q, h := range fc.table.heldOfLocked(topic) {
+		was := h.blocked
+		if h.blocked = fc.table.blockedLocked(q); h.blocked || !was {
+			continue
+		}
+		fc.table.offerLocked(h)
+		wake = fc.roomLocked(wake, h)
+	}
+	fc.table.mu.Unlock()
+	signalRoom(wake)
+}
+
+// retire adds by to the callers that wait for the last handler of a topic. While there are any,
+// its queues are blocked and no rebalance drops them.
+func (fc *flowControl) retire(topic string, by int) {
+	fc.table.mu.Lock()
+	fc.table.retiring[topic] += by
+	if fc.table.retiring[topic] == 0 {
+		delete(fc.table.retiring, topic)
+	}
+	fc.table.mu.Unlock()
+	fc.reblock(topic)
 }

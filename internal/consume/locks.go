@@ -280,7 +280,7 @@ func (r *run) lockGranted(h *heldQueue, l queueLock, committed int64) {
 	}
 	h.lock = l
 	r.table.offerLocked(h)
-	wake := r.roomLocked(nil, h)
+	wake := r.flow.roomLocked(nil, h)
 	r.table.mu.Unlock()
 	node.Signal(h.room)
 	signalRoom(wake)

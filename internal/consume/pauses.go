@@ -59,23 +59,6 @@ func (c *Consumer) Resume(queues ...message.Queue) { c.setPaused(false, queues) 
 func (c *Consumer) setPaused(paused bool, queues []message.Queue) {
 	c.pauses.set(paused, queues)
 	if r := c.run.Load(); r != nil {
-		r.unblock("")
+		r.flow.reblock("")
 	}
-}
-
-// unblock looks again which queues of a topic, "" = of all, have to rest. Those
-// that need not any more go on at once.
-func (r *run) unblock(topic string) {
-	var wake []*heldQueue
-	r.table.mu.Lock()
-	for q, h := range r.table.heldOfLocked(topic) {
-		was := h.blocked
-		if h.blocked = r.table.blockedLocked(q); h.blocked || !was {
-			continue
-		}
-		r.table.offerLocked(h)
-		wake = r.roomLocked(wake, h)
-	}
-	r.table.mu.Unlock()
-	signalRoom(wake)
 }

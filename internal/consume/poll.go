@@ -138,7 +138,7 @@ func (r *run) claim(ctx context.Context, most int) (*heldQueue, []taken, error) 
 			return nil, nil, ctx.Err()
 		}
 		if h, claimed, err := r.claimLocked(most); h != nil {
-			wake := r.roomLocked(nil, h)
+			wake := r.flow.roomLocked(nil, h)
 			r.table.wakeLocked()
 			r.table.mu.Unlock()
 			signalRoom(wake)
@@ -258,7 +258,7 @@ func (r *run) unclaim(h *heldQueue, offset int64) {
 	r.table.cached -= h.pq.jump(offset)
 	h.poll.taken = offset
 	h.seeks++
-	cancelPull, wake := h.cancelPull, r.roomLocked(nil, h)
+	cancelPull, wake := h.cancelPull, r.flow.roomLocked(nil, h)
 	r.table.mu.Unlock()
 	cancelPull()
 	signalRoom(wake)
@@ -303,7 +303,7 @@ func (r *run) seek(q message.Queue, offset int64, commit bool) bool {
 	r.table.cached -= h.pq.reset(offset)
 	r.retries.forget(h)
 	cancelPull := h.moveLocked(offset, commit)
-	wake := r.roomLocked(nil, h)
+	wake := r.flow.roomLocked(nil, h)
 	r.table.mu.Unlock()
 	if cancelPull != nil {
 		cancelPull()
@@ -384,7 +384,7 @@ func (r *run) polledMoved(ctx context.Context, h *heldQueue, offset int64, resp 
 			h.poll.due = next
 		}
 	}
-	wake := r.roomLocked(nil, h)
+	wake := r.flow.roomLocked(nil, h)
 	r.table.mu.Unlock()
 	signalRoom(wake)
 	r.toldToMove(h.queue, offset, resp)

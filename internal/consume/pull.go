@@ -16,9 +16,8 @@ import (
 )
 
 const (
-	// flowControl is the code with which RocketMQ throttles pulls. Java: ResponseCode.FLOW_CONTROL.
-	flowControl protocol.Code = 215
-	// flowControlDelay follows such a pull. Java: PULL_TIME_DELAY_MILLS_WHEN_BROKER_FLOW_CONTROL.
+	// flowControlDelay follows a pull that RocketMQ throttled. Java:
+	// PULL_TIME_DELAY_MILLS_WHEN_BROKER_FLOW_CONTROL.
 	flowControlDelay = 20 * time.Millisecond
 
 	// A pull that a master asks to repeat is repeated at once, unless maxUnheld in a row
@@ -48,12 +47,42 @@ func (r *run) pullLoop(ctx context.Context, h *heldQueue) {
 	for r.awaitRoom(ctx, h) {
 		turn, end := r.turn(ctx, h)
 		wait := r.pull(turn, h)
-		r.unreserve(h)
+		r.flow.unreserve(h)
 		if wait > 0 {
 			_ = node.Sleep(turn, wait)
 		}
 		end()
 	}
+}
+
+// awaitRoom waits until flow control and the queue's lock allow a pull. It returns false if ctx
+// ends first. Otherwise the caller must call unreserve.
+func (r *run) awaitRoom(ctx context.Context, h *heldQueue) bool {
+	for ctx.Err() == nil {
+		r.table.mu.Lock()
+		h.waiting = true
+		owned := r.ownsLocked(h, time.Now())
+		room := owned && r.flow.lookForRoomLocked(h)
+		var wake []*heldQueue
+		if !room {
+			h.caughtUp = false
+			wake = r.flow.unreserveLocked(h)
+		}
+		r.table.mu.Unlock()
+		signalRoom(wake)
+		if room && ctx.Err() == nil {
+			return true
+		}
+		if !owned {
+			node.Signal(r.unlocked)
+		}
+		select {
+		case <-h.room:
+		case <-ctx.Done():
+		}
+	}
+	r.flow.unreserve(h)
+	return false
 }
 
 // pull sends one pull and puts what it brings. It returns how long to wait
@@ -78,7 +107,7 @@ func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 	begun := time.Now()
 	owned := r.ownsLocked(h, begun)
 	h.lastPull, h.pulling, h.forMaster = begun, true, ""
-	size := r.pullSizeLocked(h)
+	size := r.flow.pullSizeLocked(h)
 	if h.reserved > 0 { // a long poll would keep the reservation from other queues
 		suspend = 0
 	}
@@ -118,7 +147,7 @@ func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 		return 0
 	}
 	if err != nil {
-		r.unreserve(h) // what follows may take long
+		r.flow.unreserve(h) // what follows may take long
 		h.from = protocol.MasterID
 		if id == protocol.MasterID && errors.Is(err, protocol.ErrNotMaster) {
 			return r.pullElsewhere(ctx, h, err)
@@ -165,7 +194,7 @@ func (r *run) pulled(ctx context.Context, h *heldQueue, resp *protocol.PullMessa
 		for _, rec := range resp.Records {
 			size += len(rec)
 		}
-		if size > 0 && !r.admitResponse(h, int64(size)) {
+		if size > 0 && !r.flow.admitResponse(h, int64(size)) {
 			return 0
 		}
 		records = r.accept(h.queue, offset, h.filter.Tags, resp)
@@ -195,8 +224,8 @@ func (r *run) pulled(ctx context.Context, h *heldQueue, resp *protocol.PullMessa
 	r.table.cached += h.pq.bytes - before
 	r.stats.counters.Received += int64(n)
 	reserved := h.reserved > 0
-	r.notePullLocked(h, resp, size)
-	wake := r.unreserveLocked(h)
+	r.flow.notePullLocked(h, resp, size)
+	wake := r.flow.unreserveLocked(h)
 	moved := h.pq.end > offset || unknown && h.pq.epoch > 0
 	if n > 0 {
 		r.table.offerLocked(h)
@@ -292,7 +321,7 @@ func (r *run) offsetMoved(ctx context.Context, h *heldQueue, offset int64, resp 
 		r.table.cached -= h.pq.unread(next)
 		h.pq.epoch = resp.Epoch
 	}
-	wake := r.roomLocked(nil, h)
+	wake := r.flow.roomLocked(nil, h)
 	r.table.mu.Unlock()
 	signalRoom(wake)
 	if err := r.commit(ctx, h); err != nil && ctx.Err() == nil {
@@ -340,7 +369,7 @@ func (r *run) pullRefused(ctx context.Context, h *heldQueue, addr string, conn p
 			return r.pullFailed(ctx, h, err)
 		}
 		return r.cfg.RebalanceRetry
-	case flowControl:
+	case protocol.FlowControl:
 		r.log.Debug("the broker throttles pulls", "queue", h.queue, "error", err)
 		return flowControlDelay
 	}
@@ -406,8 +435,7 @@ func (r *run) pullFailed(ctx context.Context, h *heldQueue, err error) time.Dura
 		return 0
 	}
 	if client.ErrorCode(err) == protocol.FlowControl {
-		const throttled = 20 * time.Millisecond // Java: PULL_TIME_DELAY_MILLS_WHEN_BROKER_FLOW_CONTROL
-		return min(throttled, r.cfg.PullErrorDelay)
+		return min(flowControlDelay, r.cfg.PullErrorDelay)
 	}
 	log := r.log.Debug
 	if !h.failing {

@@ -264,7 +264,7 @@ func (r *run) round(ctx context.Context, rd *round) outcome {
 	for _, sub := range r.subs.all() {
 		topic := sub.topic
 		if rd.asked[topic] { // its queues may rest since an Unsubscribe
-			r.unblock(topic)
+			r.flow.reblock(topic)
 		}
 		route, err := r.brokers.route(ctx, topic, false, rd.names)
 		switch {
@@ -635,7 +635,7 @@ func (r *run) drop(queues []message.Queue, stuck bool) []unstored {
 			r.table.draining[q] = h
 		}
 	}
-	wake := r.totalRoomLocked(nil)
+	wake := r.flow.totalRoomLocked(nil)
 	r.table.mu.Unlock()
 	signalRoom(wake)
 

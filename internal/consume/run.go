@@ -30,6 +30,11 @@ type shared struct {
 // with the list, or with backCtx.
 type run struct {
 	shared
+
+	// The parts. Each uses only earlier ones.
+	flow *flowControl
+
+	// rest
 	retryTopic string        // the group's
 	local      *localOffsets // of a broadcasting member; nil when brokers keep the offsets
 
@@ -63,7 +68,6 @@ type run struct {
 	lockless map[string]bool             // broker groups that did not answer for locks; reported
 	asked    map[message.Queue]bool      // wanted locks of which no answer tells whether they are granted
 	unlocks  map[message.Queue]time.Time // when unlocks were sent that no answer has ended
-	budget   budget                      // pulls in flight, and those that wait for MaxCachedTotal
 	returned []*heldQueue                // polled: of which a Poll has returned messages since the last began
 	backs    map[string]*backList        // failed messages to be given back, by broker group
 	retries  retryHeap                   // messages that could not be given back, by due time
@@ -95,10 +99,10 @@ func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *paus
 		absent:     make(map[string]string),
 		asked:      make(map[message.Queue]bool),
 		unlocks:    make(map[message.Queue]time.Time),
-		budget:     newBudget(),
 		backs:      make(map[string]*backList),
 		retryTopic: message.RetryTopic(cfg.Group),
 	}
+	r.flow = newFlowControl(s)
 	return r
 }
 

@@ -132,7 +132,7 @@ func (r *run) settleBack(b back, err error) {
 		}
 		if freed, ok := b.h.pq.returned(b.t); ok {
 			r.table.cached -= freed
-			wake = r.roomLocked(nil, b.h)
+			wake = r.flow.roomLocked(nil, b.h)
 		}
 	} else if kept = b.h.pq.keep(b.t, data); kept {
 		due := now.Add(keepDelay)

@@ -78,21 +78,21 @@ func (c *Consumer) Unsubscribe(ctx context.Context, topic string) error {
 	// Retire first, or a rebalance could release the queues without waiting for their handlers.
 	early := c.run.Load()
 	if early != nil {
-		early.retire(topic, 1)
+		early.flow.retire(topic, 1)
 	}
 	c.subs.remove(topic, time.Now())
 	r, err := c.awaitStart(ctx)
 	if r != nil {
-		r.retire(topic, 1)
+		r.flow.retire(topic, 1)
 	}
 	if early != nil {
-		early.retire(topic, -1)
+		early.flow.retire(topic, -1)
 	}
 	if r == nil {
 		return err
 	}
 	left := r.rest(ctx, topic)
-	r.retire(topic, -1)
+	r.flow.retire(topic, -1)
 	if left > 0 {
 		r.trigger(subscribed)
 		return c.cfg.opError(op, fmt.Errorf("%d handlers still run, their messages will be redelivered: %w: %w", left, protocol.ErrHandlersRunning, ctx.Err()))
@@ -261,18 +261,6 @@ func (r *run) watch() {
 	}
 }
 
-// retire counts who waits for the last handler of a topic to end: meanwhile its
-// queues rest, and no round takes them away.
-func (r *run) retire(topic string, by int) {
-	r.table.mu.Lock()
-	r.table.retiring[topic] += by
-	if r.table.retiring[topic] == 0 {
-		delete(r.table.retiring, topic)
-	}
-	r.table.mu.Unlock()
-	r.unblock(topic)
-}
-
 // rest waits until no handler of a topic that retires runs, as long as ctx and the
 // run last. It returns how many run then.
 func (r *run) rest(ctx context.Context, topic string) (running int) {
@@ -372,7 +360,7 @@ func (r *run) refilter(ctx context.Context, rd *round, sub subscription) error {
 		r.table.cached -= h.pq.rewind()
 		h.filter, h.version = sub.filter, sub.version
 		pulling := h.stop != nil && !h.pq.gone && !r.tasks.halted
-		wake := r.totalRoomLocked(nil)
+		wake := r.flow.totalRoomLocked(nil)
 		r.table.mu.Unlock()
 		signalRoom(wake)
 		if pulling {

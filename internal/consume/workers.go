@@ -136,7 +136,7 @@ func (w *worker) releaseLocked() {
 	w.claimed, w.h = w.claimed[:0], nil
 	h.running--
 	r.tasks.handlers--
-	w.wake = r.roomLocked(w.wake, h)
+	w.wake = r.flow.roomLocked(w.wake, h)
 	if h.handlersDone != nil && h.running == 0 {
 		w.handlersDone, h.handlersDone = h.handlersDone, nil
 	}
