@@ -125,8 +125,9 @@ type Config struct {
 	OnUnreadable func(Unreadable)
 
 	// Set by Start, in the copy that a run uses.
-	client Client
-	codec  *message.Codec
+	client     Client
+	codec      *message.Codec
+	retryTopic string
 }
 
 // opError adds the operation and the consumer group to err.

@@ -78,6 +78,7 @@ func (c *Consumer) Start(ctx context.Context) error {
 		u.Add(func() { _ = disconnect() }) // the error of the start matters more
 		cfg, now := c.cfg, time.Now()
 		cfg.client, cfg.codec = conn, &message.Codec{InflateLimit: cfg.InflateLimit}
+		cfg.retryTopic = message.RetryTopic(cfg.Group)
 		u.Add(cfg.codec.Close)
 		c.subs.start(now)
 		r = newRun(context.WithoutCancel(ctx), &cfg, c.subs, &c.pauses, now)

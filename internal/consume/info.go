@@ -55,7 +55,7 @@ func (c *Consumer) Queues() []QueueStatus {
 		}
 		list = append(list, QueueStatus{
 			Queue: q, Cached: h.pq.count, CachedBytes: h.pq.bytes, CommitOffset: h.commitLocked(), NextPullOffset: h.pq.end,
-			Locked: r.hasLockLocked(h, now), Paused: r.table.pauses.has(q), Pulling: h.pulling, LastPull: h.lastPull,
+			Locked: r.locks.validLocked(h, now), Paused: r.table.pauses.has(q), Pulling: h.pulling, LastPull: h.lastPull,
 		})
 	}
 	r.table.mu.Unlock()
@@ -87,7 +87,7 @@ func (c *Consumer) RunningInfo() *protocol.GetConsumerRunningInfoResponse {
 		info.Queues = append(info.Queues, protocol.ProcessQueueInfo{
 			Topic: q.Topic, BrokerName: q.BrokerName, QueueID: q.QueueID,
 			CommitOffset: h.commitLocked(), CachedMin: first, CachedMax: last, CachedCount: h.pq.count, CachedBytes: h.pq.bytes,
-			Locked: r.hasLockLocked(h, now), LastLock: h.lock.at, LastPull: h.lastPull, LastConsume: h.lastDelivery, InOrder: inOrder,
+			Locked: r.locks.validLocked(h, now), LastLock: h.lock.at, LastPull: h.lastPull, LastConsume: h.lastDelivery, InOrder: inOrder,
 		})
 	}
 	r.table.mu.Unlock()

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
@@ -15,318 +14,328 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// lockTimeout bounds one request for locks. Java: 1 s.
+// lockTimeout limits one lock or unlock request. Java: 1 s.
 const lockTimeout = time.Second
 
-// errLockHeld says that another member of the group has a queue's lock.
+// errLockHeld reports that another member of the consumer group has a queue's lock.
 var errLockHeld = errors.New("another member of the group holds the lock of the queue")
 
-// errNotLocked says that this member has no lock of a queue that counts.
-var errNotLocked = errors.New("the lock of the queue is lost")
+// errNotLocked reports that this member has no valid lock of a queue.
+var errNotLocked = errors.New("the queue's lock was lost")
 
-// queueLock is a broker's word that a queue is this member's, the zero value is
-// none. It counts for LockClientLife, and only as long as the session that
-// brought it lives and leads to the group's master: what another broker, or the
-// same one after a restart, has granted since is not known.
+// queueLock is a lock that a broker has granted. The zero value is no lock. It is valid for
+// LockClientLife, and only while its connection is open and leads to the master. Another broker,
+// or the same one after a restart, may have granted the lock to another member.
 type queueLock struct {
 	conn protocol.Conn
 	addr string
-	at   time.Time // when it was asked for: the broker counts from then or later
+	at   time.Time // when it was requested; the broker counts from then or later
 }
 
-// locks reports whether a queue may only be consumed with a lock. The group's
-// retry queues need none: nothing in them is in an order.
+// queueLocks holds the queue locks of an orderly consumer in a clustering group. For any other
+// consumer it does nothing, and every queue counts as owned.
 //
-// Differs: Java locks them, too.
-func (r *run) locks(q message.Queue) bool {
-	return r.locking && q.Topic != r.retryTopic
+// A handler starts, a pull is sent and an offset is committed only while the queue's lock is
+// valid. Each of them checks that itself, so none depends on being notified of a loss.
+//
+// Invariant: requests are sent only by the holder of turn, or a renewal could overtake an unlock.
+// A lock request without a response is repeated or followed by an unlock, and brokers handle
+// both in order.
+type queueLocks struct {
+	shared
+	flow    *flowControl
+	enabled bool
+	turn    chan struct{} // one slot
+	missing chan struct{} // one slot: a queue has no valid lock
+
+	// Guarded by queueTable.mu.
+	failing   map[string]bool             // broker groups whose last lock request failed; logged
+	unknown   map[message.Queue]bool      // lock requested, no response
+	unlocking map[message.Queue]time.Time // when an unlock without a response was sent
 }
 
-// hasLockLocked reports whether h has a lock that counts. The calls of Client
-// take no lock and do not block.
-func (r *run) hasLockLocked(h *heldQueue, now time.Time) bool {
+func newQueueLocks(s shared, flow *flowControl) *queueLocks {
+	return &queueLocks{
+		shared: s, flow: flow, enabled: s.cfg.Orderly && s.cfg.Model == protocol.Clustering,
+		turn: make(chan struct{}, 1), missing: make(chan struct{}, 1),
+		failing: make(map[string]bool), unknown: make(map[message.Queue]bool), unlocking: make(map[message.Queue]time.Time),
+	}
+}
+
+// required reports whether q may be consumed only with a lock. Retry queues need none, because
+// their messages have no order. Differs: Java locks them too.
+func (ql *queueLocks) required(q message.Queue) bool {
+	return ql.enabled && q.Topic != ql.cfg.retryTopic
+}
+
+// validLocked reports whether h has a valid lock. Its calls of Client take no lock and do not
+// block.
+func (ql *queueLocks) validLocked(h *heldQueue, now time.Time) bool {
 	l := &h.lock
-	if l.conn == nil || now.Sub(l.at) > r.cfg.LockClientLife {
+	if l.conn == nil || now.Sub(l.at) > ql.cfg.LockClientLife {
 		return false
 	}
-	addr, ok := r.cfg.client.MasterAddr(h.queue.BrokerName)
-	return ok && addr == l.addr && r.cfg.client.Current(addr, l.conn)
+	addr, ok := ql.cfg.client.MasterAddr(h.queue.BrokerName)
+	return ok && addr == l.addr && ql.cfg.client.Current(addr, l.conn)
 }
 
 // ownsLocked reports whether this member may consume h: it has the lock, or
 // needs none.
-func (r *run) ownsLocked(h *heldQueue, now time.Time) bool {
-	return !r.locks(h.queue) || h.lock.conn != nil && r.hasLockLocked(h, now)
+func (ql *queueLocks) ownsLocked(h *heldQueue, now time.Time) bool {
+	return !ql.required(h.queue) || h.lock.conn != nil && ql.validLocked(h, now)
 }
 
-// owns is ownsLocked, now.
-func (r *run) owns(h *heldQueue) bool {
-	if !r.locks(h.queue) {
+// owns is ownsLocked for the current time.
+func (ql *queueLocks) owns(h *heldQueue) bool {
+	if !ql.required(h.queue) {
 		return true
 	}
-	r.table.mu.Lock()
-	defer r.table.mu.Unlock()
-	return r.hasLockLocked(h, time.Now())
+	ql.table.mu.Lock()
+	defer ql.table.mu.Unlock()
+	return ql.validLocked(h, time.Now())
 }
 
-// lockLoop renews the locks of all queues every LockRenew, and asks for what is
-// missing at once, then every RebalanceRetry. It goes on after halt while
-// handlers run: their queues stay locked. Java: ConsumeMessageOrderlyService's
-// lockMQPeriodically and tryLockLaterAndReconsume, which waits 3 s.
-func (r *run) lockLoop() {
-	ticker := time.NewTicker(r.cfg.LockRenew)
+// renewLoop renews all locks every LockRenew. It requests a missing lock at once, and then every
+// RebalanceRetry. It continues while Shutdown waits for a handler, but not after Shutdown or Close
+// has given up, or one hung handler would block its queue forever. Java:
+// ConsumeMessageOrderlyService's lockMQPeriodically and tryLockLaterAndReconsume, which waits 3 s.
+func (ql *queueLocks) renewLoop() {
+	ticker := time.NewTicker(ql.cfg.LockRenew)
 	defer ticker.Stop()
 	retry := time.NewTimer(0)
 	defer retry.Stop()
-	missing := true // what the start has left
+	missing := true // Start may have lost some
 	for {
 		if missing {
-			retry.Reset(r.cfg.RebalanceRetry)
+			retry.Reset(ql.cfg.RebalanceRetry)
 		} else {
 			retry.Stop()
 		}
 		every := false
 		select {
-		case <-r.tasks.lockCtx.Done():
+		case <-ql.tasks.lockCtx.Done():
 			return
 		case <-ticker.C:
 			every = true
 		case <-retry.C:
-		case <-r.unlocked:
+		case <-ql.missing:
 		}
-		missing = r.lockAll(r.tasks.lockCtx, every)
+		missing = ql.lockAll(ql.tasks.lockCtx, every)
 	}
 }
 
-// lockAll asks for the locks that are missing or due, or every one. It reports
-// whether something is missing still.
-func (r *run) lockAll(ctx context.Context, every bool) (missing bool) {
-	if !r.enterLocks(ctx) {
+// lockAll requests every lock, or only those that are missing or due. It reports whether a lock is
+// still missing.
+func (ql *queueLocks) lockAll(ctx context.Context, every bool) (missing bool) {
+	if !ql.takeTurn(ctx) {
 		return true
 	}
-	defer r.exitLocks()
+	defer ql.endTurn()
 	var queues []*heldQueue
 	now := time.Now()
 	add := func(h *heldQueue) {
-		if !r.locks(h.queue) {
+		if !ql.required(h.queue) {
 			return
 		}
-		if every || now.Sub(h.lock.at) >= r.cfg.LockRenew || !r.hasLockLocked(h, now) {
+		if every || now.Sub(h.lock.at) >= ql.cfg.LockRenew || !ql.validLocked(h, now) {
 			queues = append(queues, h)
 		}
 	}
-	r.table.mu.Lock()
-	for _, h := range r.table.held {
+	ql.table.mu.Lock()
+	for _, h := range ql.table.held {
 		add(h)
 	}
-	for _, h := range r.table.draining { // a handler runs
+	for _, h := range ql.table.draining { // a handler runs
 		add(h)
 	}
-	if every { // of brokers without queues here nothing is known any more
-		maps.DeleteFunc(r.lockless, func(broker string, _ bool) bool {
+	if every { // forget brokers that have none of the queues
+		maps.DeleteFunc(ql.failing, func(broker string, _ bool) bool {
 			return !slices.ContainsFunc(queues, func(h *heldQueue) bool { return h.queue.BrokerName == broker })
 		})
 	}
-	r.table.mu.Unlock()
-	return r.lockEach(ctx, queues)
+	ql.table.mu.Unlock()
+	return ql.lockEach(ctx, queues)
 }
 
-// enterLocks and exitLocks enclose requests about locks: one that locks must not
-// overtake one that unlocks. false when ctx has ended.
-func (r *run) enterLocks(ctx context.Context) bool {
+// takeTurn waits for the right to send requests, until endTurn. It returns false if ctx ends
+// first.
+func (ql *queueLocks) takeTurn(ctx context.Context) bool {
 	select {
-	case r.lockTurn <- struct{}{}:
+	case ql.turn <- struct{}{}:
 		return true
 	case <-ctx.Done():
 		return false
 	}
 }
 
-func (r *run) exitLocks() { <-r.lockTurn }
+func (ql *queueLocks) endTurn() { <-ql.turn }
 
-// lockEach asks for the locks of queues: one request per broker, one broker
-// beside the other. It reports whether something is missing still.
-func (r *run) lockEach(ctx context.Context, queues []*heldQueue) (missing bool) {
-	var wg sync.WaitGroup
-	var mu sync.Mutex // guards missing
-	for broker, queues := range byBroker(queues) {
-		wg.Go(func() {
-			err := r.lock(ctx, broker, queues)
-			if ctx.Err() == nil {
-				r.noteLocks(broker, len(queues), err)
-			}
-			if err != nil {
-				mu.Lock()
-				missing = true
-				mu.Unlock()
-			}
-		})
-	}
-	wg.Wait()
-	return missing
+// lockEach requests the locks of queues from their brokers concurrently. It reports whether a
+// lock is still missing.
+func (ql *queueLocks) lockEach(ctx context.Context, queues []*heldQueue) (missing bool) {
+	err := node.Each(slices.Collect(maps.Values(byBroker(queues))), func(queues []*heldQueue) error {
+		broker := queues[0].queue.BrokerName
+		err := ql.lock(ctx, broker, queues)
+		if ctx.Err() == nil {
+			ql.logResult(broker, len(queues), err)
+		}
+		return err
+	})
+	return err != nil
 }
 
-// noteLocks reports a broker that did not answer for queues' locks, the first of a
-// series as a warning, and one that does again.
-func (r *run) noteLocks(broker string, queues int, err error) {
+// logResult logs the result of a lock request. Only the first failure of a series is a warning.
+func (ql *queueLocks) logResult(broker string, queues int, err error) {
 	failed := err != nil && !errors.Is(err, errLockHeld)
-	r.table.mu.Lock()
-	was := r.lockless[broker]
+	ql.table.mu.Lock()
+	was := ql.failing[broker]
 	if failed {
-		r.lockless[broker] = true
+		ql.failing[broker] = true
 	} else {
-		delete(r.lockless, broker)
+		delete(ql.failing, broker)
 	}
-	r.table.mu.Unlock()
+	ql.table.mu.Unlock()
 	switch {
 	case failed && !was:
-		r.log.Warn("locks not renewed, trying again", "broker", broker, "queues", queues, "delay", r.cfg.RebalanceRetry, "error", err)
+		ql.log.Warn("locks not renewed, trying again", "broker", broker, "queues", queues, "delay", ql.cfg.RebalanceRetry, "error", err)
 	case failed:
-		r.log.Debug("locks not renewed, trying again", "broker", broker, "queues", queues, "delay", r.cfg.RebalanceRetry, "error", err)
+		ql.log.Debug("locks not renewed, trying again", "broker", broker, "queues", queues, "delay", ql.cfg.RebalanceRetry, "error", err)
 	case was:
-		r.log.Info("locks are renewed again", "broker", broker, "queues", queues)
+		ql.log.Info("locks are renewed again", "broker", broker, "queues", queues)
 	}
 }
 
-// lock asks a broker for the locks of queues of its own, and starts those that
-// got one. errLockHeld when one did not.
+// lock requests the locks of one broker group's queues, and resumes the queues that get one. It
+// returns errLockHeld if one is refused.
 //
-// Between the end of the last lock and this one the queue may have been another
-// member's. So a lock that is no renewal counts once the committed offset is
-// known, and what that member has finished is passed over.
-func (r *run) lock(ctx context.Context, broker string, queues []*heldQueue) error {
-	got, locked, err := r.askLocks(ctx, broker, namesOf(queues))
+// After a gap between two locks, another member may have had the queue. So a lock that is not a
+// renewal is valid only once the committed offset is known.
+func (ql *queueLocks) lock(ctx context.Context, broker string, queues []*heldQueue) error {
+	got, locked, err := ql.request(ctx, broker, namesOf(queues))
 	if err != nil {
 		return err
 	}
 	var failed error
 	for _, h := range queues {
 		if !locked[h.queue] {
-			r.lockRefused(h)
+			ql.refused(h)
 			failed = errLockHeld
 			continue
 		}
-		r.table.mu.Lock()
-		renewal := h.lock.conn == got.conn && got.at.Sub(h.lock.at) <= r.cfg.LockClientLife
-		r.table.mu.Unlock()
+		ql.table.mu.Lock()
+		renewal := h.lock.conn == got.conn && got.at.Sub(h.lock.at) <= ql.cfg.LockClientLife
+		ql.table.mu.Unlock()
 		committed := int64(-1)
 		if !renewal {
-			if committed, err = r.committedNow(ctx, h.queue, got); err != nil {
+			if committed, err = ql.committedNow(ctx, h.queue, got); err != nil {
 				failed = err
 				continue
 			}
 		}
-		r.lockGranted(h, got, committed)
+		ql.granted(h, got, committed)
 	}
 	return failed
 }
 
-// askLocks sends one request for locks to the master of a broker group.
-func (r *run) askLocks(ctx context.Context, broker string, queues []message.Queue) (got queueLock, locked map[message.Queue]bool, err error) {
-	addr, ok := r.cfg.client.MasterAddr(broker)
+// request sends one lock request to the master of a broker group.
+func (ql *queueLocks) request(ctx context.Context, broker string, queues []message.Queue) (got queueLock, locked map[message.Queue]bool, err error) {
+	addr, ok := ql.cfg.client.MasterAddr(broker)
 	if !ok {
 		return got, nil, notRouted(broker, "master")
 	}
 	ctx, cancel := context.WithTimeout(ctx, lockTimeout)
 	defer cancel()
-	conn, err := r.cfg.client.Broker(ctx, addr)
+	conn, err := ql.cfg.client.Broker(ctx, addr)
 	if err != nil {
 		return got, nil, fmt.Errorf("%s at %s: %w", broker, addr, err)
 	}
 	at := time.Now()
-	resp, err := protocol.Call(ctx, conn, &protocol.LockQueuesRequest{Group: r.cfg.Group, ClientID: r.cfg.ClientID, Queues: queues})
+	resp, err := protocol.Call(ctx, conn, &protocol.LockQueuesRequest{Group: ql.cfg.Group, ClientID: ql.cfg.ClientID, Queues: queues})
 	if err != nil {
 		if !client.IsServerError(err) && ctx.Err() == nil {
-			r.cfg.client.Lost(addr, conn)
+			ql.cfg.client.Lost(addr, conn)
 		}
 		return got, nil, fmt.Errorf("lock at %s: %w", broker, err)
 	}
-	locked = make(map[message.Queue]bool, len(resp.Locked))
-	for _, q := range resp.Locked {
-		locked[q] = true
-	}
-	return queueLock{conn, addr, at}, locked, nil
+	return queueLock{conn, addr, at}, setOf(resp.Locked), nil
 }
 
-// committedNow returns what the group has committed at the broker that granted a
-// lock, -1 when that is nothing.
-func (r *run) committedNow(ctx context.Context, q message.Queue, l queueLock) (int64, error) {
+// committedNow returns the committed offset of q at the broker that granted l, or -1 if there is
+// none.
+func (ql *queueLocks) committedNow(ctx context.Context, q message.Queue, l queueLock) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, offsetTimeout)
 	defer cancel()
-	resp, err := protocol.Call(ctx, l.conn, &protocol.QueryConsumerOffsetRequest{
-		Group: r.cfg.Group, Topic: q.Topic, QueueID: q.QueueID, CommittedOnly: true,
-	})
+	resp, err := queryOffset(ctx, l.conn, ql.cfg.Group, q, true)
 	switch {
-	case client.ErrorCode(err) == protocol.QueryNotFound:
-		return -1, nil
 	case err != nil:
-		return -1, fmt.Errorf("committed offset of %v: %w", q, err)
+		return -1, fmt.Errorf("%v: %w", q, err)
+	case resp == nil:
+		return -1, nil
 	}
 	return resp.Offset, nil
 }
 
-// lockGranted gives h a lock. What the group has committed beyond h is passed
-// over.
-func (r *run) lockGranted(h *heldQueue, l queueLock, committed int64) {
-	r.table.mu.Lock()
+// granted gives h a lock, and skips its messages below the committed offset.
+func (ql *queueLocks) granted(h *heldQueue, l queueLock, committed int64) {
+	ql.table.mu.Lock()
 	if committed > h.pq.commit() && !h.pq.gone && !h.revoked {
-		r.log.Info("another member has had the queue meanwhile, going on where it was", "queue", h.queue, "from", h.pq.commit(), "to", committed)
-		r.table.cached -= h.pq.pass(committed)
+		ql.log.Info("another member consumed the queue meanwhile, resuming at its offset", "queue", h.queue, "from", h.pq.commit(), "to", committed)
+		ql.table.cached -= h.pq.pass(committed)
 		h.committed = committed
 	}
 	if h.refused {
 		h.refused = false
-		r.log.Info("the queue is locked again and goes on", "queue", h.queue)
+		ql.log.Info("queue locked again, resuming", "queue", h.queue)
 	}
 	h.lock = l
-	r.table.offerLocked(h)
-	wake := r.flow.roomLocked(nil, h)
-	r.table.mu.Unlock()
+	ql.table.offerLocked(h)
+	wake := ql.flow.roomLocked(nil, h)
+	ql.table.mu.Unlock()
 	node.Signal(h.room)
 	signalRoom(wake)
 }
 
-// lockRefused takes the lock from h: no handler starts until it has one again.
-func (r *run) lockRefused(h *heldQueue) {
-	r.table.mu.Lock()
+// refused removes the lock of h. No handler starts until it has one again.
+func (ql *queueLocks) refused(h *heldQueue) {
+	ql.table.mu.Lock()
 	first := !h.refused
 	h.refused = true
 	h.lock = queueLock{}
-	r.table.mu.Unlock()
+	ql.table.mu.Unlock()
 	if first {
-		r.log.Warn("the lock of a queue was refused, another member has it; the queue waits", "queue", h.queue, "delay", r.cfg.RebalanceRetry)
+		ql.log.Warn("queue lock refused because another member has it, the queue waits", "queue", h.queue, "delay", ql.cfg.RebalanceRetry)
 	}
 }
 
-// acquire gets the lock of a queue that is about to be taken. errLockHeld when
-// another member has it.
-func (r *run) acquire(ctx context.Context, q message.Queue) (queueLock, error) {
-	if !r.locks(q) {
+// acquire locks a queue that is about to be taken. It returns errLockHeld if another member has
+// the lock.
+func (ql *queueLocks) acquire(ctx context.Context, q message.Queue) (queueLock, error) {
+	if !ql.required(q) {
 		return queueLock{}, nil
 	}
-	if !r.enterLocks(ctx) {
+	if !ql.takeTurn(ctx) {
 		return queueLock{}, fmt.Errorf("%v not taken: %w", q, ctx.Err())
 	}
-	defer r.exitLocks()
-	if r.unlocking(q, time.Now()) {
-		return queueLock{}, fmt.Errorf("%v: its last unlock may be under way still: %w", q, errLockHeld)
+	defer ql.endTurn()
+	if ql.unlockInFlight(q, time.Now()) {
+		return queueLock{}, fmt.Errorf("%v: its last unlock may still be in flight: %w", q, errLockHeld)
 	}
-	l, locked, err := r.askLocks(ctx, q.BrokerName, []message.Queue{q})
+	l, locked, err := ql.request(ctx, q.BrokerName, []message.Queue{q})
 	if err == nil {
-		r.table.mu.Lock()
-		delete(r.asked, q)
-		r.table.mu.Unlock()
+		ql.table.mu.Lock()
+		delete(ql.unknown, q)
+		ql.table.mu.Unlock()
 	}
 	switch {
 	case err != nil:
 		switch {
 		case client.IsServerError(err):
-		case ctx.Err() != nil: // granted, for all we know
-			r.sendUnlock(q)
-		default: // asked for again, or unlocked when it is wanted no more
-			r.table.mu.Lock()
-			r.asked[q] = true
-			r.table.mu.Unlock()
+		case ctx.Err() != nil: // it may have been granted
+			ql.sendUnlock(q)
+		default: // requested again, or unlocked once it is not wanted
+			ql.table.mu.Lock()
+			ql.unknown[q] = true
+			ql.table.mu.Unlock()
 		}
 		return queueLock{}, fmt.Errorf("%v not taken: %w", q, err)
 	case !locked[q]:
@@ -335,115 +344,109 @@ func (r *run) acquire(ctx context.Context, q message.Queue) (queueLock, error) {
 	return l, nil
 }
 
-// regain asks once for the locks of queues that have lost theirs, so that their
-// last offsets may be committed.
-func (r *run) regain(ctx context.Context, queues []*heldQueue) {
-	if !r.locking || !r.enterLocks(ctx) {
+// regain requests lost locks once, so that the last offsets of their queues can be committed.
+func (ql *queueLocks) regain(ctx context.Context, queues []*heldQueue) {
+	if !ql.enabled || !ql.takeTurn(ctx) {
 		return
 	}
-	defer r.exitLocks()
+	defer ql.endTurn()
 	var without []*heldQueue
 	now := time.Now()
-	r.table.mu.Lock()
+	ql.table.mu.Lock()
 	for _, h := range queues {
-		if r.locks(h.queue) && !r.hasLockLocked(h, now) && h.uncommittedLocked() {
+		if ql.required(h.queue) && !ql.validLocked(h, now) && h.uncommittedLocked() {
 			without = append(without, h)
 		}
 	}
-	r.table.mu.Unlock()
-	r.lockEach(ctx, without)
+	ql.table.mu.Unlock()
+	ql.lockEach(ctx, without)
 }
 
 // disown undoes acquire for a queue that is not taken after all.
-func (r *run) disown(q message.Queue, l queueLock) {
-	if l.conn == nil || !r.enterLocks(r.tasks.base) {
+func (ql *queueLocks) disown(q message.Queue, l queueLock) {
+	if l.conn == nil || !ql.takeTurn(ql.tasks.base) {
 		return
 	}
-	defer r.exitLocks()
-	r.sendUnlock(q)
+	defer ql.endTurn()
+	ql.sendUnlock(q)
 }
 
-// unlocking reports whether a broker may still get an unlock of q that was sent
-// before: a lock granted until then would be lost without a word. What took
-// longer than LockClientLife is over.
-func (r *run) unlocking(q message.Queue, now time.Time) bool {
-	r.table.mu.Lock()
-	defer r.table.mu.Unlock()
-	sent, ok := r.unlocks[q]
-	if ok && now.Sub(sent) > r.cfg.LockClientLife {
-		delete(r.unlocks, q)
+// unlockInFlight reports whether a broker may still receive an earlier unlock of q, which would
+// silently remove a new lock. An unlock older than LockClientLife counts as lost.
+func (ql *queueLocks) unlockInFlight(q message.Queue, now time.Time) bool {
+	ql.table.mu.Lock()
+	defer ql.table.mu.Unlock()
+	sent, ok := ql.unlocking[q]
+	if ok && now.Sub(sent) > ql.cfg.LockClientLife {
+		delete(ql.unlocking, q)
 		return false
 	}
 	return ok
 }
 
-// unlockUnwanted gives back the queues of a topic that were asked for without an
-// answer and are not of this member's share any more.
-func (r *run) unlockUnwanted(ctx context.Context, topic string, share []message.Queue) {
+// unlockUnwanted unlocks the queues of a topic whose lock request had no response and that are no
+// longer assigned to this member.
+func (ql *queueLocks) unlockUnwanted(ctx context.Context, topic string, share []message.Queue) {
 	var unwanted []message.Queue
-	r.table.mu.Lock()
-	for q := range r.asked {
+	ql.table.mu.Lock()
+	for q := range ql.unknown {
 		if q.Topic == topic && !slices.Contains(share, q) {
 			unwanted = append(unwanted, q)
-			delete(r.asked, q)
+			delete(ql.unknown, q)
 		}
 	}
-	r.table.mu.Unlock()
-	r.unlock(ctx, unwanted)
+	ql.table.mu.Unlock()
+	ql.unlock(ctx, unwanted)
 }
 
-// unlock gives queues back that no handler has any more. Best effort: what fails
-// is logged, since locks expire. Java: RebalanceImpl.unlock, unlockAll.
+// unlock unlocks queues that have no running handler. Failures are only logged, because locks
+// expire. Java: RebalanceImpl.unlock, unlockAll.
 //
-// Differs: it waits for the answers. One that is not waited for may be overtaken
-// by a later lock, which it then takes away.
-func (r *run) unlock(ctx context.Context, queues []message.Queue) {
-	if !r.locking || len(queues) == 0 || !r.enterLocks(ctx) {
+// Differs: it waits for the responses. Otherwise a later lock could overtake the unlock.
+func (ql *queueLocks) unlock(ctx context.Context, queues []message.Queue) {
+	if !ql.enabled || len(queues) == 0 || !ql.takeTurn(ctx) {
 		return
 	}
-	defer r.exitLocks()
+	defer ql.endTurn()
 	byBroker := make(map[string][]message.Queue)
 	for _, q := range queues {
-		if r.locks(q) {
+		if ql.required(q) {
 			byBroker[q.BrokerName] = append(byBroker[q.BrokerName], q)
 		}
 	}
-	var wg sync.WaitGroup
-	for broker, queues := range byBroker {
-		wg.Go(func() { r.unlockAt(ctx, broker, queues, false) })
-	}
-	wg.Wait()
+	_ = node.Each(slices.Collect(maps.Keys(byBroker)), func(broker string) error {
+		ql.unlockAt(ctx, broker, byBroker[broker], false) // logs its error
+		return nil
+	})
 }
 
-// sendUnlock unlocks one queue, whether the run halts or not, and waits for
-// nothing.
-func (r *run) sendUnlock(q message.Queue) {
-	r.unlockAt(r.tasks.base, q.BrokerName, []message.Queue{q}, true)
+// sendUnlock sends a one-way unlock of q, even after halt.
+func (ql *queueLocks) sendUnlock(q message.Queue) {
+	ql.unlockAt(ql.tasks.base, q.BrokerName, []message.Queue{q}, true)
 }
 
-// unlockAt sends one request. While no broker has answered it, acquire leaves its
-// queues alone.
-func (r *run) unlockAt(ctx context.Context, broker string, queues []message.Queue, oneway bool) {
+// unlockAt sends one unlock request. acquire refuses its queues until the broker has responded.
+func (ql *queueLocks) unlockAt(ctx context.Context, broker string, queues []message.Queue, oneway bool) {
 	now := time.Now()
 	before := make(map[message.Queue]time.Time)
-	r.table.mu.Lock()
+	ql.table.mu.Lock()
 	for _, q := range queues {
-		if sent, ok := r.unlocks[q]; ok && now.Sub(sent) <= r.cfg.LockClientLife {
+		if sent, ok := ql.unlocking[q]; ok && now.Sub(sent) <= ql.cfg.LockClientLife {
 			before[q] = sent
 		}
-		r.unlocks[q] = now
+		ql.unlocking[q] = now
 	}
-	r.table.mu.Unlock()
-	err := r.brokers.callMaster(ctx, broker, lockTimeout, sendOnly(&protocol.UnlockQueuesRequest{Group: r.cfg.Group, ClientID: r.cfg.ClientID, Queues: queues, Oneway: oneway}))
+	ql.table.mu.Unlock()
+	err := ql.brokers.callMaster(ctx, broker, lockTimeout, sendOnly(&protocol.UnlockQueuesRequest{Group: ql.cfg.Group, ClientID: ql.cfg.ClientID, Queues: queues, Oneway: oneway}))
 	if err == nil && !oneway || client.IsServerError(err) || errors.Is(err, protocol.ErrUnreachable) {
-		r.table.mu.Lock()
+		ql.table.mu.Lock()
 		for _, q := range queues {
-			delete(r.unlocks, q)
+			delete(ql.unlocking, q)
 		}
-		maps.Copy(r.unlocks, before) // those may be under way still
-		r.table.mu.Unlock()
+		maps.Copy(ql.unlocking, before) // those may still be in flight
+		ql.table.mu.Unlock()
 	}
 	if err != nil {
-		r.log.Warn("queues not unlocked, their locks expire", "broker", broker, "queues", len(queues), "error", err)
+		ql.log.Warn("queues not unlocked, their locks will expire", "broker", broker, "queues", len(queues), "error", err)
 	}
 }

@@ -147,7 +147,7 @@ func (r *run) commitLoop() {
 			switch {
 			case h.commitLocked() == h.committed && r.local == nil: // a local commit also saves a new epoch
 				h.noTopic, h.noTopicLogged = false, false // a pull may have carried it
-			case r.ownsLocked(h, now):
+			case r.locks.ownsLocked(h, now):
 				queues = append(queues, h)
 			}
 		}
@@ -385,7 +385,7 @@ func (r *run) commit(ctx context.Context, h *heldQueue) error {
 	known := offset == h.committed
 	r.table.mu.Unlock()
 	if !known {
-		if !r.owns(h) { // another member may have it: its offset must not be replaced
+		if !r.locks.owns(h) { // another member may have it: its offset must not be replaced
 			return fmt.Errorf("%v: no offset is committed: %w", h.queue, errNotLocked)
 		}
 		err := r.brokers.callRouted(ctx, h.queue.BrokerName, offsetTimeout, sendOnly(r.commitRequest(h.queue, offset, epoch)))
@@ -401,7 +401,7 @@ func (r *run) commit(ctx context.Context, h *heldQueue) error {
 	}
 	r.table.mu.Lock()
 	h.committed, h.noTopic, h.noTopicLogged = offset, false, false
-	if !r.locking { // otherwise it has to be unlocked, too
+	if !r.locks.enabled { // otherwise it has to be unlocked, too
 		delete(r.table.leaving, h)
 	}
 	r.table.mu.Unlock()

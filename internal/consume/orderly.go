@@ -42,7 +42,7 @@ func (r *run) revokeLocked(h *heldQueue) {
 // every RebalanceRetry whether the handler has returned; here that asks for a
 // round.
 func (r *run) release(ctx context.Context) {
-	if !r.locking {
+	if !r.locks.enabled {
 		return
 	}
 	var queues []*heldQueue
@@ -62,10 +62,10 @@ func (r *run) release(ctx context.Context) {
 // letGo commits the offsets of dropped queues, then unlocks them. It returns the
 // commits that failed.
 func (r *run) letGo(ctx context.Context, queues []*heldQueue) []unstored {
-	r.regain(ctx, queues)
+	r.locks.regain(ctx, queues)
 	failed := r.commitAll(ctx, queues)
 	if ctx.Err() == nil {
-		r.unlock(ctx, namesOf(queues))
+		r.locks.unlock(ctx, namesOf(queues))
 	}
 	if ctx.Err() != nil { // the run halts, and leave does all of it
 		return nil
@@ -137,7 +137,7 @@ func (w *worker) bury() {
 		if r.cfg.Model == protocol.Broadcasting {
 			r.log.Warn("a message of a broadcasting group gets no further attempt and is passed over", "queue", h.queue, "offset", t.offset, "failures", t.attempts)
 		} else {
-			if !r.owns(h) { // it may be another member's
+			if !r.locks.owns(h) { // it may be another member's
 				return
 			}
 			r.table.mu.Lock()

@@ -61,7 +61,7 @@ func (r *run) awaitRoom(ctx context.Context, h *heldQueue) bool {
 	for ctx.Err() == nil {
 		r.table.mu.Lock()
 		h.waiting = true
-		owned := r.ownsLocked(h, time.Now())
+		owned := r.locks.ownsLocked(h, time.Now())
 		room := owned && r.flow.lookForRoomLocked(h)
 		var wake []*heldQueue
 		if !room {
@@ -74,7 +74,7 @@ func (r *run) awaitRoom(ctx context.Context, h *heldQueue) bool {
 			return true
 		}
 		if !owned {
-			node.Signal(r.unlocked)
+			node.Signal(r.locks.missing)
 		}
 		select {
 		case <-h.room:
@@ -105,7 +105,7 @@ func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 	r.table.mu.Lock()
 	offset, commit, epoch := h.pq.end, h.commitLocked(), h.pq.epoch
 	begun := time.Now()
-	owned := r.ownsLocked(h, begun)
+	owned := r.locks.ownsLocked(h, begun)
 	h.lastPull, h.pulling, h.forMaster = begun, true, ""
 	size := r.flow.pullSizeLocked(h)
 	if h.reserved > 0 { // a long poll would keep the reservation from other queues

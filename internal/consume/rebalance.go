@@ -330,7 +330,7 @@ func (r *run) rebalance(ctx context.Context, rd *round, route *client.Route, sub
 	if err := r.planStart(ctx, rd, route, sub, share); err != nil {
 		return err
 	}
-	r.unlockUnwanted(ctx, route.Topic, share)
+	r.locks.unlockUnwanted(ctx, route.Topic, share)
 	var errs []error
 	if err := r.refilter(ctx, rd, sub); err != nil {
 		errs = append(errs, err)
@@ -559,7 +559,7 @@ func (r *run) take(ctx context.Context, rd *round, route *client.Route, q messag
 	err := r.greet(ctx, q.BrokerName)
 	var lock queueLock
 	if err == nil {
-		lock, err = r.acquire(ctx, q)
+		lock, err = r.locks.acquire(ctx, q)
 	}
 	refused := errors.Is(err, errLockHeld)
 	start, popped := queueStart{offset: -1, committed: -1}, r.pops(rd, q, sub)
@@ -569,7 +569,7 @@ func (r *run) take(ctx context.Context, rd *round, route *client.Route, q messag
 		start, err = r.startOffset(ctx, rd, q, sub)
 	}
 	if err != nil && !refused {
-		r.disown(q, lock)
+		r.locks.disown(q, lock)
 		return err
 	}
 	if refused {
@@ -603,7 +603,7 @@ func (r *run) take(ctx context.Context, rd *round, route *client.Route, q messag
 	}
 	r.table.mu.Unlock()
 	if halted {
-		r.disown(q, lock)
+		r.locks.disown(q, lock)
 	}
 	if pulling {
 		r.startPull(h)
@@ -625,7 +625,7 @@ func (r *run) drop(queues []message.Queue, stuck bool) []unstored {
 		r.table.unholdLocked(q)
 		r.table.leaving[h] = true
 		dropped = append(dropped, h)
-		if h.running > 0 && r.locking {
+		if h.running > 0 && r.locks.enabled {
 			r.revokeLocked(h)
 			continue
 		}

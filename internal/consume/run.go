@@ -5,7 +5,6 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -32,11 +31,11 @@ type run struct {
 	shared
 
 	// The parts. Each uses only earlier ones.
-	flow *flowControl
+	flow  *flowControl
+	locks *queueLocks
 
 	// rest
-	retryTopic string        // the group's
-	local      *localOffsets // of a broadcasting member; nil when brokers keep the offsets
+	local *localOffsets // of a broadcasting member; nil when brokers keep the offsets
 
 	started <-chan struct{} // closed when Start has returned
 	closing chan struct{}   // closed by Close
@@ -45,10 +44,6 @@ type run struct {
 
 	poke   chan struct{} // one slot: reasons is not empty
 	sooner chan struct{} // one slot: the redelivery loop has to look at its heap
-
-	locking  bool          // orderly in a group: queues are locked at their brokers
-	unlocked chan struct{} // one slot: a queue has no lock that counts
-	lockTurn chan struct{} // one slot, held during requests about locks
 
 	// Only the goroutine that rebalances uses these: Start's, then the loop's.
 	starts  map[string]topicStart    // by topic
@@ -61,48 +56,39 @@ type run struct {
 	checked map[string]checkedShares // by topic: the latest look at a strategy's shares
 	absent  map[string]string        // by topic: assigned queues that no route shows, reported
 
-	reasons  reasons                     // for the next round
-	asks     []*ask                      // callers that wait for a round to settle a topic
-	watched  map[string]bool             // topics whose routes the client keeps fresh for this run
-	spare    map[string]bool             // topics of which this member got no queue
-	lockless map[string]bool             // broker groups that did not answer for locks; reported
-	asked    map[message.Queue]bool      // wanted locks of which no answer tells whether they are granted
-	unlocks  map[message.Queue]time.Time // when unlocks were sent that no answer has ended
-	returned []*heldQueue                // polled: of which a Poll has returned messages since the last began
-	backs    map[string]*backList        // failed messages to be given back, by broker group
-	retries  retryHeap                   // messages that could not be given back, by due time
-	expected int                         // idle workers for which pops are in flight
-	deferred []*heldQueue                // popped queues that wait for a worker that is not expected
+	reasons  reasons              // for the next round
+	asks     []*ask               // callers that wait for a round to settle a topic
+	watched  map[string]bool      // topics whose routes the client keeps fresh for this run
+	spare    map[string]bool      // topics of which this member got no queue
+	returned []*heldQueue         // polled: of which a Poll has returned messages since the last began
+	backs    map[string]*backList // failed messages to be given back, by broker group
+	retries  retryHeap            // messages that could not be given back, by due time
+	expected int                  // idle workers for which pops are in flight
+	deferred []*heldQueue         // popped queues that wait for a worker that is not expected
 }
 
 func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *pauseSet, now time.Time) *run {
 	s := shared{cfg: cfg, log: cfg.Logger.With("group", cfg.Group), subs: subs, table: newQueueTable(cfg, subs, pauses)}
 	s.brokers, s.tasks, s.stats = &brokerCalls{cfg: cfg, log: s.log}, newTaskGroup(base, cfg, &s.table.mu), &stats{began: now}
 	r := &run{
-		shared:     s,
-		closing:    make(chan struct{}),
-		stopped:    make(chan struct{}),
-		poke:       make(chan struct{}, 1),
-		sooner:     make(chan struct{}, 1),
-		locking:    cfg.Orderly && cfg.Model == protocol.Clustering,
-		unlocked:   make(chan struct{}, 1),
-		lockTurn:   make(chan struct{}, 1),
-		starts:     make(map[string]topicStart),
-		greeted:    make(map[string]int64),
-		watched:    make(map[string]bool),
-		spare:      make(map[string]bool),
-		lockless:   make(map[string]bool),
-		lists:      make(map[string]membership),
-		served:     make(map[string]bool),
-		unknown:    make(map[string]bool),
-		checked:    make(map[string]checkedShares),
-		absent:     make(map[string]string),
-		asked:      make(map[message.Queue]bool),
-		unlocks:    make(map[message.Queue]time.Time),
-		backs:      make(map[string]*backList),
-		retryTopic: message.RetryTopic(cfg.Group),
+		shared:  s,
+		closing: make(chan struct{}),
+		stopped: make(chan struct{}),
+		poke:    make(chan struct{}, 1),
+		sooner:  make(chan struct{}, 1),
+		starts:  make(map[string]topicStart),
+		greeted: make(map[string]int64),
+		watched: make(map[string]bool),
+		spare:   make(map[string]bool),
+		lists:   make(map[string]membership),
+		served:  make(map[string]bool),
+		unknown: make(map[string]bool),
+		checked: make(map[string]checkedShares),
+		absent:  make(map[string]string),
+		backs:   make(map[string]*backList),
 	}
 	r.flow = newFlowControl(s)
+	r.locks = newQueueLocks(s, r.flow)
 	return r
 }
 
@@ -130,8 +116,8 @@ func (r *run) activate(joined outcome) {
 		r.tasks.spawn(r.overdueLoop)
 	}
 	r.tasks.spawn(r.commitLoop)
-	if r.locking {
-		r.tasks.spawn(r.lockLoop)
+	if r.locks.enabled {
+		r.tasks.spawn(r.locks.renewLoop)
 	}
 	for _, h := range queues {
 		r.startPull(h)

@@ -148,7 +148,7 @@ func (r *run) settleBack(b back, err error) {
 	if kept {
 		r.log.Warn("a failed message could not be given back to a broker and is handed out again here", "queue", b.h.queue, "offset", b.t.offset, "delay", keepDelay, "error", err)
 	}
-	if err == nil && r.cfg.client.Cached(r.retryTopic) == nil {
+	if err == nil && r.cfg.client.Cached(r.cfg.retryTopic) == nil {
 		r.trigger(retried) // the broker has made the topic by now
 	}
 }

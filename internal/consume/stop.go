@@ -153,7 +153,7 @@ func (r *run) leave(ctx context.Context) []unstored {
 			free = append(free, h.queue)
 		}
 	}
-	free = slices.AppendSeq(free, maps.Keys(r.asked))
+	free = slices.AppendSeq(free, maps.Keys(r.locks.unknown))
 	r.retries = nil
 	r.table.mu.Unlock()
 
@@ -162,9 +162,9 @@ func (r *run) leave(ctx context.Context) []unstored {
 		ctx, cancel = context.WithTimeout(ctx, leaveTimeout)
 		defer cancel()
 	}
-	r.regain(ctx, queues)
+	r.locks.regain(ctx, queues)
 	failed := r.commitAll(ctx, queues)
-	r.unlock(ctx, free)
+	r.locks.unlock(ctx, free)
 	r.farewell(ctx)
 	return failed
 }
@@ -178,9 +178,9 @@ func (r *run) abandon() {
 	ctx, cancel := context.WithTimeout(r.tasks.base, startLeaveTimeout)
 	defer cancel()
 	r.table.mu.Lock()
-	queues := slices.AppendSeq(slices.Collect(maps.Keys(r.table.held)), maps.Keys(r.asked))
+	queues := slices.AppendSeq(slices.Collect(maps.Keys(r.table.held)), maps.Keys(r.locks.unknown))
 	r.table.mu.Unlock()
-	r.unlock(ctx, queues)
+	r.locks.unlock(ctx, queues)
 	r.farewell(ctx)
 }
 

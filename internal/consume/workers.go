@@ -157,7 +157,7 @@ func (w *worker) releaseLocked() {
 
 // ownsLocked is run.ownsLocked; a lock that is missing is asked for.
 func (w *worker) ownsLocked(h *heldQueue) bool {
-	if w.r.ownsLocked(h, time.Now()) {
+	if w.r.locks.ownsLocked(h, time.Now()) {
 		return true
 	}
 	w.unlocked = true
@@ -177,7 +177,7 @@ func (w *worker) wakeLoops() {
 	}
 	if w.unlocked {
 		w.unlocked = false
-		node.Signal(w.r.unlocked)
+		node.Signal(w.r.locks.missing)
 	}
 	if w.handlersDone != nil {
 		close(w.handlersDone)
@@ -234,7 +234,7 @@ func (w *worker) decode() []*message.Ext {
 	w.claimed = good
 	if !w.r.cfg.Orderly && w.r.keepsDeadLetters(w.h.queue) {
 		w.giveBackUndecodable(bad)
-	} else if left := w.setAside(bad); len(left) > 0 || !w.r.owns(w.h) {
+	} else if left := w.setAside(bad); len(left) > 0 || !w.r.locks.owns(w.h) {
 		w.claimed = append(w.claimed, left...)
 		w.suspend(true)
 		return nil
@@ -264,7 +264,7 @@ func (w *worker) giveBackUndecodable(bad []undecodable) {
 func (w *worker) setAside(bad []undecodable) (left []taken) {
 	r, h := w.r, w.h
 	for _, u := range bad {
-		if len(left) > 0 || !r.owns(h) {
+		if len(left) > 0 || !r.locks.owns(h) {
 			left = append(left, u.taken)
 		} else if err := r.setAside(r.tasks.settleCtx, h.queue, u.taken, u.err); err != nil {
 			r.log.Warn("no broker took a dead letter, its queue waits", "queue", h.queue, "offset", u.offset, "delay", r.cfg.OrderlySuspend, "error", err)
