@@ -53,11 +53,11 @@ func openLocalOffsets(path string) (*localOffsets, error) {
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("offsets of a broadcasting consumer: %w", err)
+		return nil, fmt.Errorf("load offsets of a broadcasting consumer: %w", err)
 	}
 	if found {
 		if l.offsets, err = decodeOffsets(data); err != nil {
-			return nil, fmt.Errorf("offsets of a broadcasting consumer: %s: %w; move it away to start without it", path, err)
+			return nil, fmt.Errorf("load offsets of a broadcasting consumer: %s: %w; move it away to start without it", path, err)
 		}
 	}
 	return l, nil
@@ -204,7 +204,7 @@ func (s *scanner) skip(token string) bool {
 func (s *scanner) value(v any) error {
 	d := json.NewDecoder(bytes.NewReader(s.rest))
 	if err := d.Decode(v); err != nil {
-		return fmt.Errorf("no table of offsets: %w", err)
+		return fmt.Errorf("invalid offset table: %w", err)
 	}
 	s.rest = s.rest[d.InputOffset():]
 	return nil
@@ -234,7 +234,7 @@ func (s *scanner) table(name string) (map[message.Queue]int64, error) {
 			return nil, err
 		}
 		if _, twice := table[q]; twice || n < 0 {
-			return nil, fmt.Errorf("%v has offset %d, or two of them", q, n)
+			return nil, fmt.Errorf("invalid offset table: the entry of %v is repeated or negative (%d)", q, n)
 		}
 		table[q] = n
 	}
@@ -256,14 +256,14 @@ func (s *scanner) queue() (message.Queue, error) {
 	}
 	switch {
 	case err != nil:
-		return message.Queue{}, fmt.Errorf("no table of offsets: a key: %w", err)
+		return message.Queue{}, fmt.Errorf("invalid offset table: key: %w", err)
 	case w.Topic == "" || w.BrokerName == "" || w.QueueID < 0:
-		return message.Queue{}, fmt.Errorf("no table of offsets: a key is no queue: %+v", w)
+		return message.Queue{}, fmt.Errorf("invalid offset table: key %+v is not a queue", w)
 	}
 	return message.Queue{Topic: w.Topic, BrokerName: w.BrokerName, QueueID: w.QueueID}, nil
 }
 
 func (s *scanner) unexpected(want string) error {
 	s.blanks()
-	return fmt.Errorf("no table of offsets: %q where %s should come", s.rest[:min(len(s.rest), 20)], want)
+	return fmt.Errorf("invalid offset table: found %q, expected %s", s.rest[:min(len(s.rest), 20)], want)
 }

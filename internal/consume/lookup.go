@@ -19,8 +19,8 @@ func (c *Consumer) Committed(ctx context.Context, q message.Queue) (offset int64
 	if err != nil {
 		return -1, err
 	}
-	if r.local != nil {
-		if at, found := r.local.get(q); found {
+	if r.commits.local != nil {
+		if at, found := r.commits.local.get(q); found {
 			return at.offset, nil
 		}
 		return -1, nil

@@ -55,31 +55,8 @@ func (r *run) release(ctx context.Context) {
 	}
 	r.table.mu.Unlock()
 	if len(queues) > 0 {
-		r.warn(r.letGo(ctx, queues))
+		r.commits.warn(r.commits.release(ctx, queues))
 	}
-}
-
-// letGo commits the offsets of dropped queues, then unlocks them. It returns the
-// commits that failed.
-func (r *run) letGo(ctx context.Context, queues []*heldQueue) []unstored {
-	r.locks.regain(ctx, queues)
-	failed := r.commitAll(ctx, queues)
-	if ctx.Err() == nil {
-		r.locks.unlock(ctx, namesOf(queues))
-	}
-	if ctx.Err() != nil { // the run halts, and leave does all of it
-		return nil
-	}
-	r.table.mu.Lock()
-	defer r.table.mu.Unlock()
-	for _, h := range queues {
-		h.lock = queueLock{}
-		delete(r.table.leaving, h)
-		if h.revoked && r.table.draining[h.queue] == h {
-			delete(r.table.draining, h.queue)
-		}
-	}
-	return failed
 }
 
 // failInOrder settles a claim of an orderly queue whose handler failed: what it

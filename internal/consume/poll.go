@@ -338,7 +338,7 @@ func (c *Consumer) Commit(ctx context.Context) error {
 	}
 	r.table.mu.Unlock()
 	var errs []error
-	for _, u := range r.commitAll(ctx, queues) {
+	for _, u := range r.commits.commitAll(ctx, queues) {
 		errs = append(errs, fmt.Errorf("%s: %w", nameQueues(u.queues), u.err))
 	}
 	if len(errs) > 0 {
@@ -389,9 +389,7 @@ func (r *run) polledMoved(ctx context.Context, h *heldQueue, offset int64, resp 
 	signalRoom(wake)
 	r.toldToMove(h.queue, offset, resp)
 	if reset {
-		if err := r.commit(ctx, h); err != nil && ctx.Err() == nil {
-			r.log.Warn("offset not committed, trying again later", "queue", h.queue, "error", err)
-		}
+		r.commits.commitNow(ctx, h)
 	}
 	if next == offset {
 		return r.cfg.PullErrorDelay // illegal, and yet the one to use

@@ -122,7 +122,7 @@ func (r *run) pull(ctx context.Context, h *heldQueue) time.Duration {
 	if h.from == protocol.MasterID && id != protocol.MasterID {
 		r.tasks.spawn(func() { r.lookForMaster(callCtx, broker) })
 	}
-	carries := commit > 0 && id == protocol.MasterID && owned && r.local == nil && !h.poll.on // a slave takes no commits
+	carries := commit > 0 && id == protocol.MasterID && owned && r.commits.local == nil && !h.poll.on // a slave takes no commits
 	expression := ""
 	if h.poll.on { // it says itself what it wants: its group need have no members
 		expression = h.filter.expression()
@@ -324,9 +324,7 @@ func (r *run) offsetMoved(ctx context.Context, h *heldQueue, offset int64, resp 
 	wake := r.flow.roomLocked(nil, h)
 	r.table.mu.Unlock()
 	signalRoom(wake)
-	if err := r.commit(ctx, h); err != nil && ctx.Err() == nil {
-		r.log.Warn("offset not committed, trying again later", "queue", h.queue, "error", err)
-	}
+	r.commits.commitNow(ctx, h)
 	// A group that is reset to where it reads is told so once. Who says it again
 	// calls an offset illegal, and yet the one to use.
 	again := h.stayed && next == offset

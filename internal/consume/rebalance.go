@@ -89,15 +89,8 @@ func (rd *round) fail(broker string, err error) {
 // that has a route. It tries again while something fails and ctx lasts, unless the
 // outcome is partial. Nothing is pulled yet.
 func (r *run) join(ctx context.Context) (outcome, error) {
-	if r.cfg.Model == protocol.Broadcasting {
-		local, err := openLocalOffsets(r.cfg.OffsetFile)
-		if err == nil {
-			err = local.adopt(r.cfg.FormerOffsetFile)
-		}
-		if err != nil {
-			return outcome{}, err
-		}
-		r.local = local
+	if err := r.commits.open(); err != nil {
+		return outcome{}, err
 	}
 	r.watch()
 	for first := true; ; first = false {
@@ -301,8 +294,8 @@ func (r *run) round(ctx context.Context, rd *round) outcome {
 			break
 		}
 	}
-	if r.local != nil {
-		if err := r.local.save(); err != nil { // start offsets that this round decided
+	if r.commits.local != nil {
+		if err := r.commits.local.save(); err != nil { // start offsets that this round decided
 			errs = append(errs, fmt.Errorf("%w: %w", errOffsetFile, err))
 			fatal = true
 		}
@@ -337,14 +330,14 @@ func (r *run) rebalance(ctx context.Context, rd *round, route *client.Route, sub
 	}
 	if stuck := r.table.expired(route.Topic, time.Now()); len(stuck) > 0 {
 		r.log.Warn("queues whose pulls got no answer are taken anew", "queues", stuck, "limit", r.cfg.PullExpire)
-		r.warn(r.drop(stuck, true))
+		r.commits.warn(r.drop(stuck, true))
 	}
 	if changed := r.inOtherMode(rd, share, sub); len(changed) > 0 {
-		r.warn(r.drop(changed, false))
+		r.commits.warn(r.drop(changed, false))
 	}
 	revoked, added := rebalance.Diff(r.table.assignment(route.Topic), share)
 	if len(revoked) > 0 {
-		r.warn(r.drop(revoked, false))
+		r.commits.warn(r.drop(revoked, false))
 	}
 	if len(revoked)+len(added) > 0 && !rd.start {
 		if !rd.changed {
@@ -614,7 +607,7 @@ func (r *run) take(ctx context.Context, rd *round, route *client.Route, q messag
 // drop stops consuming queues: no handler starts any more, what runs finishes
 // without counting, the commit offset goes to the broker. It waits for the pulls
 // to end, unless they are stuck. It returns the commits that failed.
-func (r *run) drop(queues []message.Queue, stuck bool) []unstored {
+func (r *run) drop(queues []message.Queue, stuck bool) []failedCommit {
 	var dropped []*heldQueue
 	r.table.mu.Lock()
 	for _, q := range queues {
@@ -649,7 +642,7 @@ func (r *run) drop(queues []message.Queue, stuck bool) []unstored {
 			}
 		}
 	}
-	return r.letGo(r.tasks.ctx, slices.DeleteFunc(dropped, func(h *heldQueue) bool { return h.revoked }))
+	return r.commits.release(r.tasks.ctx, slices.DeleteFunc(dropped, func(h *heldQueue) bool { return h.revoked }))
 }
 
 // greet registers with a broker group that has not been told the latest

@@ -31,11 +31,11 @@ type run struct {
 	shared
 
 	// The parts. Each uses only earlier ones.
-	flow  *flowControl
-	locks *queueLocks
+	flow    *flowControl
+	locks   *queueLocks
+	commits *committer
 
 	// rest
-	local *localOffsets // of a broadcasting member; nil when brokers keep the offsets
 
 	started <-chan struct{} // closed when Start has returned
 	closing chan struct{}   // closed by Close
@@ -89,6 +89,7 @@ func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *paus
 	}
 	r.flow = newFlowControl(s)
 	r.locks = newQueueLocks(s, r.flow)
+	r.commits = &committer{shared: s, locks: r.locks}
 	return r
 }
 
@@ -115,7 +116,7 @@ func (r *run) activate(joined outcome) {
 	if !r.cfg.Orderly && !r.cfg.Polled && r.cfg.Model == protocol.Clustering {
 		r.tasks.spawn(r.overdueLoop)
 	}
-	r.tasks.spawn(r.commitLoop)
+	r.tasks.spawn(r.commits.loop)
 	if r.locks.enabled {
 		r.tasks.spawn(r.locks.renewLoop)
 	}

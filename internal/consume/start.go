@@ -59,8 +59,8 @@ func (r *run) planStart(ctx context.Context, rd *round, route *client.Route, sub
 	plan := topicStart{planned: true}
 	switch {
 	case sub.queues != nil && r.cfg.ManualCommit: // start offsets are not committed, so a missing one says nothing
-	case r.local != nil:
-		plan.resumed = r.local.has(func(q message.Queue) bool { return q.Topic == sub.topic && (sub.queues == nil || sub.queues[q]) })
+	case r.commits.local != nil:
+		plan.resumed = r.commits.local.has(func(q message.Queue) bool { return q.Topic == sub.topic && (sub.queues == nil || sub.queues[q]) })
 	default:
 		found := r.findCommits(ctx, rd, queues)
 		if found.any && sub.queues == nil && rd.members[r.lister].count > 1 {
@@ -185,4 +185,114 @@ func (r *run) deferStart(rd *round, topic string) {
 	maps.DeleteFunc(plan.first, func(q message.Queue, _ bool) bool { return !rd.served[topic] || rd.failed[q.BrokerName] })
 	plan.planned = true
 	r.starts[topic] = plan
+}
+
+// queueStart is where a queue that is taken is consumed from.
+type queueStart struct {
+	offset int64
+	epoch  int64 // of the broker's log in which offset counts; 0 = unknown
+	// committed is what is known to be committed: -1 when that is nothing, or the
+	// broker's 0, which may be either. Of an internal topic 0 counts as committed.
+	committed int64
+}
+
+// startOffset decides where a queue is consumed from. Java:
+// RebalancePushImpl.computePullFromWhereWithException.
+//
+// A committed offset always counts. Without one, startFrom decides. What was decided
+// is committed at once, so that a member which takes the queue over decides the same.
+// A 0 need not be: a broker returns 0 for an uncommitted queue that holds message 0.
+// With exactStart that response is not used, so 0 is committed too. Differs: Java
+// applies From to every queue without an offset, with FromTime even to a retry topic.
+//
+// The committed offset is asked for again after the end, or after what a future
+// FromTime has found: another member may have decided in between, and messages
+// sent after its Start lie below our end.
+//
+// A broadcasting member looks into its own table, where 0 is an offset as any.
+func (r *run) startOffset(ctx context.Context, rd *round, q message.Queue, sub subscription) (at queueStart, err error) {
+	if r.commits.local != nil {
+		var own localOffset
+		own, err = r.localStart(ctx, rd, q, sub)
+		at = queueStart{offset: own.offset, epoch: own.epoch, committed: own.offset}
+	} else {
+		err = r.brokers.callInRound(ctx, rd, q.BrokerName, func(ctx context.Context, conn protocol.Conn) (err error) {
+			at, err = r.sharedStart(ctx, conn, q, sub)
+			return err
+		})
+	}
+	if err != nil {
+		return queueStart{}, fmt.Errorf("start offset of %v: %w", q, err)
+	}
+	return at, nil
+}
+
+// sharedStart is startOffset for a group whose offsets the broker keeps.
+func (r *run) sharedStart(ctx context.Context, conn protocol.Conn, q message.Queue, sub subscription) (queueStart, error) {
+	from, at := r.startFrom(q, sub), queueStart{committed: -1}
+	found, err := r.brokers.committedOffset(ctx, conn, q)
+	if err == nil && found == nil {
+		at.offset, err = r.brokers.offsetBy(ctx, conn, q, from)
+		if err == nil && from.policy != protocol.ConsumeFromFirst {
+			found, err = r.brokers.committedOffset(ctx, conn, q)
+		}
+	}
+	if err != nil {
+		return at, err
+	}
+	if found != nil {
+		at.offset, at.epoch = found.Offset, found.Epoch
+	}
+	if at.offset <= 0 {
+		at.offset = 0
+		if sub.internal { // every member begins there: nothing has to be committed
+			at.committed = 0
+			return at, nil
+		}
+		if found != nil || !r.cfg.exactStart() {
+			return at, nil
+		}
+	}
+	if found == nil && !(r.cfg.ManualCommit && sub.queues != nil) { // what is assigned changes hands by its user only
+		if err := r.commitStart(ctx, conn, q, at.offset); err != nil {
+			return at, fmt.Errorf("commit of the start offset: %w", err)
+		}
+	}
+	at.committed = at.offset
+	return at, nil
+}
+
+// commitStart commits a start offset. An engine with assigned queues sends no heartbeat,
+// so its group may not exist yet. A pull creates it.
+func (r *run) commitStart(ctx context.Context, conn protocol.Conn, q message.Queue, offset int64) error {
+	_, err := protocol.Call(ctx, conn, commitRequest(r.cfg.Group, q, offset, 0))
+	if client.ErrorCode(err) != protocol.SubscriptionGroupNotExist || r.subs.member() {
+		return err
+	}
+	if _, err := protocol.Call(ctx, conn, &protocol.PullMessageRequest{
+		Group: r.cfg.Group, Topic: q.Topic, QueueID: q.QueueID, Offset: offset, MaxMessages: 1,
+		HasExpression: true, Expression: "*", ExpressionType: protocol.ExpressionTag,
+	}); err != nil {
+		return err
+	}
+	_, err = protocol.Call(ctx, conn, commitRequest(r.cfg.Group, q, offset, 0))
+	return err
+}
+
+// localStart is startOffset for a broadcasting member. The round saves what was
+// decided.
+func (r *run) localStart(ctx context.Context, rd *round, q message.Queue, sub subscription) (start localOffset, err error) {
+	if start, found := r.commits.local.get(q); found {
+		return start, nil
+	}
+	err = r.brokers.callInRound(ctx, rd, q.BrokerName, func(ctx context.Context, conn protocol.Conn) (err error) {
+		start.offset, err = r.brokers.offsetBy(ctx, conn, q, r.startFrom(q, sub))
+		return err
+	})
+	if err != nil {
+		return start, err
+	}
+	start.offset = max(start.offset, 0)
+	r.commits.local.put(q, start)
+	return start, nil
 }

@@ -38,7 +38,7 @@ func (r *run) shutdown(ctx context.Context) error {
 func (r *run) close() error {
 	close(r.closing)
 	if r.halt() {
-		r.warn(r.finish(r.tasks.base, true, nil))
+		r.commits.warn(r.finish(r.tasks.base, true, nil))
 	}
 	if <-r.stopped; r.result.waited {
 		return r.result.running
@@ -56,7 +56,7 @@ func (r *run) halt() (first bool) {
 // drain waits for the handlers of a halted run until ctx ends or Close is called, and then
 // finishes the run. Meanwhile it commits what they finish.
 func (r *run) drain(ctx context.Context) {
-	endCommits := r.commitFinished(ctx)
+	endCommits := r.commits.commitFinished(ctx)
 	defer endCommits()
 	var tried map[string]error
 	select {
@@ -86,7 +86,7 @@ func (r *run) drain(ctx context.Context) {
 // finish leaves the group, publishes the result and returns the commits that failed. With wait,
 // it first gives cancelled handlers CloseTimeout. tried has, by broker group, the error of an
 // earlier commit that used up ctx; it explains a failure better than ctx's error.
-func (r *run) finish(ctx context.Context, wait bool, tried map[string]error) []unstored {
+func (r *run) finish(ctx context.Context, wait bool, tried map[string]error) []failedCommit {
 	defer close(r.stopped)
 	defer r.tasks.cancelSettle()
 	r.tasks.cancelHandlers(protocol.ErrClosed)
@@ -99,7 +99,7 @@ func (r *run) finish(ctx context.Context, wait bool, tried map[string]error) []u
 	for i, u := range failed {
 		failed[i].err = cmp.Or(tried[u.broker], u.err)
 	}
-	r.result.lost = r.lost(failed)
+	r.result.lost = r.commits.lost(failed)
 	return failed
 }
 
@@ -134,7 +134,7 @@ func waitFor(ctx context.Context, done <-chan struct{}) bool {
 // leave commits finished messages, unlocks the queues and unregisters the member. If ctx has no
 // deadline, it takes at most leaveTimeout. Results of handlers that still run are ignored from now
 // on. It returns the commits that failed.
-func (r *run) leave(ctx context.Context) []unstored {
+func (r *run) leave(ctx context.Context) []failedCommit {
 	r.tasks.endLocks()
 	r.table.mu.Lock()
 	queues := make([]*heldQueue, 0, len(r.table.held)+len(r.table.leaving))
@@ -163,7 +163,7 @@ func (r *run) leave(ctx context.Context) []unstored {
 		defer cancel()
 	}
 	r.locks.regain(ctx, queues)
-	failed := r.commitAll(ctx, queues)
+	failed := r.commits.commitAll(ctx, queues)
 	r.locks.unlock(ctx, free)
 	r.farewell(ctx)
 	return failed

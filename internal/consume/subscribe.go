@@ -317,12 +317,12 @@ func (r *run) dropUnsubscribed() (lost map[string]error) {
 		return nil
 	}
 	failed := r.drop(queues, false)
-	r.warn(failed)
+	r.commits.warn(failed)
 	lost = make(map[string]error)
 	for _, u := range failed {
 		for _, h := range u.queues {
 			topic := h.queue.Topic
-			lost[topic] = joinErrors(lost[topic], fmt.Errorf("the last offset of %v is not known to be stored, the group gets again what was finished there since the commit before: %w", h.queue, u.err))
+			lost[topic] = joinErrors(lost[topic], fmt.Errorf("the last offset of %v may not be stored, so messages finished since the previous commit may be redelivered: %w", h.queue, u.err))
 		}
 	}
 	return lost
