@@ -166,3 +166,9 @@ type Status struct {
 // exactStart reports whether From also applies to a young queue, one that still has message 0.
 // Differs: RocketMQ's consumers always start such a queue at 0.
 func (c *Config) exactStart() bool { return c.From == protocol.ConsumeFromTime || c.FromEnd }
+
+// keepsDeadLetters reports whether undecodable messages of q become dead letters. A broadcasting
+// group has none, and those of the group's own dead-letter topic would return forever.
+func (c *Config) keepsDeadLetters(q message.Queue) bool {
+	return c.Model == protocol.Clustering && q.Topic != message.DLQTopic(c.Group)
+}

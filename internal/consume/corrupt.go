@@ -140,7 +140,7 @@ func (r *run) pullCorrupt(ctx context.Context, h *heldQueue, offset, epoch int64
 		h.corruptSince = time.Time{}
 		return r.pulled(ctx, h, c.intact, offset, 0)
 	case c.lost(time.Since(h.corruptSince)):
-		r.reportUnreadable(h.queue, offset, false, c.corrupt)
+		r.decoder.reportUnreadable(h.queue, offset, false, c.corrupt)
 		return r.pulled(ctx, h, &protocol.PullMessageResponse{Code: protocol.PullRetryImmediately, NextBeginOffset: offset + 1}, offset, 0)
 	case c.badIndex != nil && h.poll.on:
 		r.failPoll(h, unreadableError(h.queue, offset, c.badIndex))

@@ -126,8 +126,8 @@ func (c *Consumer) Pull(ctx context.Context, q message.Queue, offset int64, most
 			out.Next = min(max(offset, out.Min), out.Max)
 		}
 	}
-	for _, rec := range r.accept(q, offset, sub.filter.Tags, resp) {
-		m, err := r.decodeRecord(q, rec.data)
+	for _, rec := range r.decoder.accept(q, offset, sub.filter.Tags, resp) {
+		m, err := r.decoder.decode(q, rec.data)
 		if err != nil && rec.offset <= offset {
 			return nil, r.tasks.opError("pull", unreadableError(q, offset, err))
 		}

@@ -1,7 +1,6 @@
 package consume
 
 import (
-	"container/heap"
 	"context"
 	"time"
 
@@ -13,20 +12,6 @@ import (
 // the order of their offsets. What failed stays in place: it is handed out again,
 // the same messages first, after OrderlySuspend, and the queue waits. Java:
 // ConsumeMessageOrderlyService.
-
-// suspendLocked puts everything that a handler has of h back in place, for
-// OrderlySuspend. It reports whether the redelivery loop has to be told.
-func (r *run) suspendLocked(h *heldQueue, now time.Time) (sooner bool) {
-	h.pq.back()
-	if h.revoked || h.pq.gone {
-		return false
-	}
-	h.suspended = true
-	due := now.Add(r.cfg.OrderlySuspend)
-	sooner = len(r.retries) == 0 || due.Before(r.retries[0].due)
-	heap.Push(&r.retries, retry{due: due, h: h})
-	return sooner
-}
 
 // revokeLocked takes an orderly queue whose handler runs from this member: no
 // other handler starts, and what the handler finishes counts still. release does
@@ -120,7 +105,7 @@ func (w *worker) bury() {
 			r.table.mu.Lock()
 			failure := h.lastFailure
 			r.table.mu.Unlock()
-			if err := r.giveBack(r.tasks.settleCtx, h.queue, t, 0, true, failure); err != nil {
+			if err := r.redelivery.sendBack(r.tasks.settleCtx, h.queue, t, 0, true, failure); err != nil {
 				r.log.Warn("no broker took a dead letter, its queue waits", "queue", h.queue, "offset", t.offset, "delay", r.cfg.OrderlySuspend, "error", err)
 				return
 			}
@@ -143,12 +128,12 @@ func (w *worker) suspend(again bool) {
 	sooner := false
 	r.table.mu.Lock()
 	if again && len(w.claimed) > 0 {
-		sooner = r.suspendLocked(w.h, time.Now())
+		sooner = r.redelivery.suspendLocked(w.h, time.Now())
 	}
 	w.releaseLocked()
 	r.table.mu.Unlock()
 	w.wakeLoops()
 	if sooner {
-		node.Signal(r.sooner)
+		node.Signal(r.redelivery.sooner)
 	}
 }

@@ -11,32 +11,29 @@ const lateLevel = 3
 
 var errOverdue = errors.New("the handler did not return within ConsumeTimeout")
 
-// overdueLoop gives messages back that a handler has had for ConsumeTimeout. It
-// may consume them still, but its result does not count any more. Java:
-// ConsumeMessageConcurrentlyService.cleanExpireMsg.
+// overdueLoop sends back the messages that a handler has had for ConsumeTimeout. The handler's
+// result is then ignored. Java: ConsumeMessageConcurrentlyService.cleanExpireMsg.
 //
-// Differs: a message is given back when its time is up. Java looks every
-// ConsumeTimeout, so a message may have twice that time, and at the 16 oldest
-// messages of a queue only.
-func (r *run) overdueLoop() {
-	timer := time.NewTimer(r.cfg.ConsumeTimeout)
+// Differs: Java checks only every ConsumeTimeout, and only the 16 oldest messages of a queue.
+func (re *redelivery) overdueLoop() {
+	timer := time.NewTimer(re.cfg.ConsumeTimeout)
 	defer timer.Stop()
 	for {
 		select {
 		case <-timer.C:
-		case <-r.tasks.ctx.Done():
+		case <-re.tasks.ctx.Done():
 			return
 		}
 		now := time.Now()
-		next := r.endOverdue(now)
+		next := re.endOverdue(now)
 		timer.Reset(next.Sub(now))
 	}
 }
 
-// endOverdue gives back what is overdue and returns when to look again: no
-// delivery can be overdue before.
-func (r *run) endOverdue(now time.Time) (next time.Time) {
-	limit := now.Add(-r.cfg.ConsumeTimeout)
+// endOverdue sends back overdue messages, and returns the earliest time at which another can be
+// overdue.
+func (re *redelivery) endOverdue(now time.Time) (next time.Time) {
+	limit := now.Add(-re.cfg.ConsumeTimeout)
 	earliest := now
 	type overdue struct {
 		h     *heldQueue
@@ -44,19 +41,19 @@ func (r *run) endOverdue(now time.Time) (next time.Time) {
 		n     int
 	}
 	var found []overdue
-	givers := make(map[string]int) // by broker
+	senders := make(map[string]int) // by broker
 
-	r.table.mu.Lock()
-	for _, h := range r.table.held {
+	re.table.mu.Lock()
+	for _, h := range re.table.held {
 		late, other := h.pq.overdue(limit.UnixNano())
 		for _, t := range late {
-			h.pq.giveBack(t)
-			r.backLocked(back{h: h, t: t, level: lateLevel, failure: errOverdue})
+			h.pq.startReturn(t)
+			re.enqueueLocked(failedMessage{h: h, t: t, level: lateLevel, failure: errOverdue})
 		}
 		if len(late) > 0 {
-			r.stats.counters.Failed += int64(len(late))
+			re.stats.counters.Failed += int64(len(late))
 			found = append(found, overdue{h, late[0], len(late)})
-			givers[h.queue.BrokerName] += r.startBacksLocked(h.queue.BrokerName)
+			senders[h.queue.BrokerName] += re.addSendersLocked(h.queue.BrokerName)
 		}
 		if other != 0 {
 			if at := time.Unix(0, other); at.Before(earliest) {
@@ -64,13 +61,13 @@ func (r *run) endOverdue(now time.Time) (next time.Time) {
 			}
 		}
 	}
-	r.table.mu.Unlock()
+	re.table.mu.Unlock()
 
-	for broker, n := range givers {
-		r.spawnBacks(broker, n)
+	for broker, n := range senders {
+		re.spawnSenders(broker, n)
 	}
 	for _, o := range found {
-		r.log.Warn("a handler has had messages for ConsumeTimeout, they go back to their broker", "queue", o.h.queue, "offset", o.first.offset, "messages", o.n, "timeout", r.cfg.ConsumeTimeout)
+		re.log.Warn("handler exceeded ConsumeTimeout, sending its messages back", "queue", o.h.queue, "offset", o.first.offset, "messages", o.n, "timeout", re.cfg.ConsumeTimeout)
 	}
-	return earliest.Add(r.cfg.ConsumeTimeout)
+	return earliest.Add(re.cfg.ConsumeTimeout)
 }

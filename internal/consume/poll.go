@@ -218,15 +218,15 @@ func (r *run) failPoll(h *heldQueue, err error) {
 // queue resumes at that message.
 func (r *run) handOver(ctx context.Context, h *heldQueue, claimed []taken) (msgs []*message.Ext, err error) {
 	defer r.tasks.done()
-	msgs = r.decodeLeading(h.queue, claimed)
+	msgs = r.decoder.decodeLeading(h.queue, claimed)
 	for _, t := range claimed[len(msgs):] {
-		m, cause := r.decodeRecord(h.queue, t.data)
+		m, cause := r.decoder.decode(h.queue, t.data)
 		if cause == nil {
 			msgs = append(msgs, m)
 			continue
 		}
 		ctx, cancel := r.tasks.within(ctx)
-		err = r.setAside(ctx, h.queue, t, cause)
+		err = r.redelivery.setAside(ctx, h.queue, t, cause)
 		cancel()
 		if err != nil {
 			r.unclaim(h, t.offset)
@@ -301,7 +301,7 @@ func (r *run) seek(q message.Queue, offset int64, commit bool) bool {
 		return false
 	}
 	r.table.cached -= h.pq.reset(offset)
-	r.retries.forget(h)
+	r.redelivery.forgetLocked(h)
 	cancelPull := h.moveLocked(offset, commit)
 	wake := r.flow.roomLocked(nil, h)
 	r.table.mu.Unlock()

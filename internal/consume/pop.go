@@ -188,12 +188,12 @@ func (r *run) popOnce(ctx context.Context, h *heldQueue, most int, invisible tim
 	msgs := make([]Popped, 0, len(resp.Records))
 	var finished []protocol.Ack
 	for _, record := range resp.Records {
-		p, undecodable, err := r.decodePopped(h.queue, resp, record)
+		p, undecodable, err := r.decoder.decodePopped(h.queue, resp, record)
 		switch {
 		case err != nil: // without a receipt it returns after its invisible time
 			r.log.Error("a popped message cannot be read", "queue", h.queue, "error", err)
 		case undecodable != nil:
-			if r.setAside(ctx, p.queue(h.queue.Topic), p.taken(), undecodable) == nil {
+			if r.redelivery.setAside(ctx, p.queue(h.queue.Topic), p.taken(), undecodable) == nil {
 				finished = append(finished, r.ackOf(h, p))
 			}
 		case !f.Tags.MatchTag(p.Msg.Tag):
@@ -233,10 +233,10 @@ func (r *run) popEnded(h *heldQueue, resp *protocol.PopMessageResponse, err erro
 
 // decodePopped decodes a record of resp. If only its body does not decode, the result has
 // a receipt and undecodable is the reason.
-func (r *run) decodePopped(q message.Queue, resp *protocol.PopMessageResponse, record []byte) (p Popped, undecodable, err error) {
-	m, undecodable := r.cfg.codec.DecodeExt(record, q.BrokerName, q.Topic)
+func (d *decoder) decodePopped(q message.Queue, resp *protocol.PopMessageResponse, record []byte) (p Popped, undecodable, err error) {
+	m, undecodable := d.cfg.codec.DecodeExt(record, q.BrokerName, q.Topic)
 	if undecodable != nil {
-		if m, err = r.decodeWithoutBody(q, record); err != nil {
+		if m, err = d.decodeWithoutBody(q, record); err != nil {
 			return p, nil, undecodable
 		}
 	}
@@ -248,7 +248,7 @@ func (r *run) decodePopped(q message.Queue, resp *protocol.PopMessageResponse, r
 	return Popped{Msg: m, Receipt: receipt, record: record, retries: m.ReconsumeTimes}, undecodable, err
 }
 
-func (r *run) decodeWithoutBody(q message.Queue, record []byte) (*message.Ext, error) {
+func (d *decoder) decodeWithoutBody(q message.Queue, record []byte) (*message.Ext, error) {
 	v, err := message.ParseView(record)
 	if err != nil {
 		return nil, err
@@ -260,7 +260,7 @@ func (r *run) decodeWithoutBody(q message.Queue, record []byte) (*message.Ext, e
 	if err != nil {
 		return nil, err
 	}
-	return r.cfg.codec.DecodeExt(header, q.BrokerName, q.Topic)
+	return d.cfg.codec.DecodeExt(header, q.BrokerName, q.Topic)
 }
 
 // queue returns the queue of p, which was popped from topic.

@@ -134,8 +134,8 @@ func (r *run) deadLetterPopped(h *heldQueue, p Popped, failures int, cause error
 	record := message.View(p.record)
 	req := fallback(r.cfg, record, failures-1-int(record.ReconsumeTimes()), -1)
 	req.Properties = message.WithLastError(req.Properties, reasonOf(cause))
-	if err := r.sendToRetry(r.tasks.settleCtx, "", req); err != nil {
-		if err := r.giveBack(r.tasks.settleCtx, p.queue(h.queue.Topic), p.taken(), 0, true, cause); err != nil {
+	if err := r.redelivery.sendToRetry(r.tasks.settleCtx, "", req); err != nil {
+		if err := r.redelivery.sendBack(r.tasks.settleCtx, p.queue(h.queue.Topic), p.taken(), 0, true, cause); err != nil {
 			return err
 		}
 	}

@@ -175,9 +175,9 @@ func (p *processQueue) failed(t taken, dead bool) (_ taken, ok bool) {
 	return t, true
 }
 
-// giveBack ends a failed delivery: the message is on its way back to its broker.
-// What its handler returns later does not count. false as ack.
-func (p *processQueue) giveBack(t taken) bool {
+// startReturn ends a failed delivery and marks the message for a send-back. A later result of its
+// handler is ignored. It returns false if the delivery is outdated.
+func (p *processQueue) startReturn(t taken) bool {
 	if p.stateOf(t) != slotTaken {
 		return false
 	}
@@ -185,8 +185,7 @@ func (p *processQueue) giveBack(t taken) bool {
 	return true
 }
 
-// returning reports whether a message that giveBack took has to be given back
-// still; false when it is not in the window any more.
+// returning reports whether a message that startReturn marked is still in the window.
 func (p *processQueue) returning(t taken) bool { return p.stateOf(t) == slotReturning }
 
 // returned finishes a message that its broker has taken back. The results are

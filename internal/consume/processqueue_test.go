@@ -120,8 +120,8 @@ func runHistory(t *testing.T, seed uint64) {
 				}
 				delete(held, seq)
 				if rnd.IntN(5) == 0 {
-					require.True(t, p.giveBack(x), "seed %d", seed)
-					require.False(t, p.giveBack(x), "seed %d: given back twice", seed)
+					require.True(t, p.startReturn(x), "seed %d", seed)
+					require.False(t, p.startReturn(x), "seed %d: given back twice", seed)
 					model[x.offset].state = slotReturning
 					returning = append(returning, x)
 				} else {
@@ -138,7 +138,7 @@ func runHistory(t *testing.T, seed uint64) {
 			late, _ := p.overdue(limit)
 			for _, x := range late {
 				require.Equal(t, held[x.seq], x, "seed %d: overdue", seed)
-				require.True(t, p.giveBack(x), "seed %d", seed)
+				require.True(t, p.startReturn(x), "seed %d", seed)
 				model[x.offset].state = slotReturning
 				returning = append(returning, x)
 				delete(held, x.seq)
@@ -255,7 +255,7 @@ func TestProcessQueueTakesFailedMessagesFirst(t *testing.T) {
 	got := p.take(nil, 2, 0)
 	require.Len(t, got, 2)
 	for _, x := range []taken{got[1], got[0]} {
-		require.True(t, p.giveBack(x))
+		require.True(t, p.startReturn(x))
 		require.True(t, p.keep(x, x.data))
 	}
 	assert.True(t, p.due(got[1].seq))
@@ -292,7 +292,7 @@ func TestProcessQueueCountsOnlyTheResultOfTheLatestDelivery(t *testing.T) {
 	late, next = p.overdue(100)
 	assert.Equal(t, first, late)
 	assert.Zero(t, next)
-	require.True(t, p.giveBack(late[0]))
+	require.True(t, p.startReturn(late[0]))
 	_, ok := p.ack(first[0])
 	assert.False(t, ok, "its handler comes too late")
 	require.True(t, p.keep(late[0], late[0].data))
@@ -302,7 +302,7 @@ func TestProcessQueueCountsOnlyTheResultOfTheLatestDelivery(t *testing.T) {
 	assert.Equal(t, int32(1), again[0].attempts)
 	_, ok = p.ack(first[0])
 	assert.False(t, ok, "the handler of the first delivery does not finish the second")
-	assert.False(t, p.giveBack(first[0]))
+	assert.False(t, p.startReturn(first[0]))
 	assert.Equal(t, int64(0), p.commit())
 	_, ok = p.ack(again[0])
 	assert.True(t, ok)

@@ -1,14 +1,12 @@
 package consume
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"time"
 
-	"github.com/pocketmq/pocketmq/filter"
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
@@ -197,7 +195,7 @@ func (r *run) pulled(ctx context.Context, h *heldQueue, resp *protocol.PullMessa
 		if size > 0 && !r.flow.admitResponse(h, int64(size)) {
 			return 0
 		}
-		records = r.accept(h.queue, offset, h.filter.Tags, resp)
+		records = r.decoder.accept(h.queue, offset, h.filter.Tags, resp)
 	case protocol.PullNotFound, protocol.PullRetryImmediately:
 	case protocol.PullOffsetMoved:
 		return r.offsetMoved(ctx, h, offset, resp)
@@ -244,63 +242,6 @@ func (r *run) pulled(ctx context.Context, h *heldQueue, resp *protocol.PullMessa
 	return 0
 }
 
-// accept parses the response to a pull at offset, splits inner batches, applies the
-// exact tag filter (the broker compares hashes only), and copies what is left into one
-// buffer if the response may belong to a far larger piece of memory, such as a broker's
-// log file. A batch that cannot be split stays whole, for decodeRecord to refuse.
-func (r *run) accept(q message.Queue, offset int64, tags filter.Tags, resp *protocol.PullMessageResponse) []record {
-	all, raw := tags.All(), resp.Records
-	records := make([]record, 0, len(raw))
-	next := offset
-	add := func(view message.View) {
-		at := view.QueueOffset()
-		if message.IsLightQueue(q.Topic) { // Apache's broker leaves the parent's offset in the record
-			if light, ok := view.LightOffset(q.Topic); ok {
-				at = light
-			}
-		}
-		next = at + 1
-		if !all && !isInnerBatch(view) {
-			tag, _ := message.PropertyBytes(view.Properties(), message.PropTags)
-			if !tags.MatchTag(string(tag)) {
-				return
-			}
-		}
-		records = append(records, record{at, view})
-	}
-	for _, b := range raw {
-		view, err := message.ParseView(b)
-		if err != nil { // without a position it cannot become a dead letter
-			r.reportUnreadable(q, next, false, err)
-			next++
-			continue
-		}
-		if isInnerBatch(view) {
-			if items, err := splitBatch(r.cfg.codec, view); err == nil {
-				for _, item := range items {
-					if item.QueueOffset() >= offset { // a pull may begin inside the batch
-						add(item)
-					}
-				}
-				continue
-			}
-		}
-		add(view)
-	}
-	if resp.Private && len(records) == len(raw) {
-		return records
-	}
-	parts := make([][]byte, len(records))
-	for i := range records {
-		parts[i] = records[i].data
-	}
-	buf := bytes.Join(parts, nil)
-	for i, part := range parts {
-		records[i].data, buf = buf[:len(part):len(part)], buf[len(part):]
-	}
-	return records
-}
-
 // offsetMoved goes on at the offset that the broker names. One that was asked for and
 // lies outside of the queue says nothing about what was pulled before: that is consumed
 // still, but for what lies at or behind the new one, which comes again. One that lies
@@ -316,7 +257,7 @@ func (r *run) offsetMoved(ctx context.Context, h *heldQueue, offset int64, resp 
 	r.table.mu.Lock()
 	if wasReset(offset, resp) {
 		r.table.cached -= h.pq.reset(next)
-		r.retries.forget(h)
+		r.redelivery.forgetLocked(h)
 	} else {
 		r.table.cached -= h.pq.unread(next)
 		h.pq.epoch = resp.Epoch

@@ -623,7 +623,7 @@ func (r *run) drop(queues []message.Queue, stuck bool) []failedCommit {
 			continue
 		}
 		r.table.cached -= h.pq.drop()
-		r.retries.forget(h)
+		r.redelivery.forgetLocked(h)
 		if h.running > 0 {
 			r.table.draining[q] = h
 		}

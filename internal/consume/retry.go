@@ -6,12 +6,12 @@ import (
 	"time"
 )
 
-// retry is a failed message that could not be given back to its broker and waits
-// for its next delivery here.
+// retry is a scheduled local redelivery: of a message whose send-back failed, or of a suspended
+// orderly queue.
 type retry struct {
 	due time.Time
 	h   *heldQueue
-	seq uint64 // of no meaning for an orderly queue, which waits as a whole
+	seq uint64 // unused for an orderly queue
 }
 
 // retryHeap orders retries by due time. Used through container/heap.
@@ -29,50 +29,68 @@ func (a *retryHeap) Pop() any {
 	return x
 }
 
-// forget removes the retries of one queue.
-func (a *retryHeap) forget(h *heldQueue) {
-	h.suspended = false
-	n := len(*a)
-	*a = slices.DeleteFunc(*a, func(x retry) bool { return x.h == h })
-	if len(*a) != n {
-		heap.Init(a)
-	}
-}
-
-// redeliver makes such messages ready when they are due: one timer for all.
-func (r *run) redeliver() {
+// retryLoop makes retries ready when they are due, with one timer for all.
+func (re *redelivery) retryLoop() {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
 		var due <-chan time.Time
-		if wait, any := r.releaseDue(time.Now()); any {
+		if wait, any := re.releaseDue(time.Now()); any {
 			timer.Reset(wait)
 			due = timer.C
 		}
 		select {
 		case <-due:
-		case <-r.sooner:
-		case <-r.tasks.ctx.Done():
+		case <-re.sooner:
+		case <-re.tasks.ctx.Done():
 			return
 		}
 	}
 }
 
-// releaseDue makes ready what is due and returns how long the next one waits.
-func (r *run) releaseDue(now time.Time) (wait time.Duration, any bool) {
-	r.table.mu.Lock()
-	defer r.table.mu.Unlock()
-	for len(r.retries) > 0 {
-		if next := r.retries[0].due; next.After(now) {
+// releaseDue makes due retries ready, and returns the time until the next one, if any.
+func (re *redelivery) releaseDue(now time.Time) (wait time.Duration, any bool) {
+	re.table.mu.Lock()
+	defer re.table.mu.Unlock()
+	for len(re.retries) > 0 {
+		if next := re.retries[0].due; next.After(now) {
 			return next.Sub(now), true
 		}
-		x := heap.Pop(&r.retries).(retry)
+		x := heap.Pop(&re.retries).(retry)
 		if x.h.suspended { // orderly: the whole queue waited
 			x.h.suspended = false
-			r.table.offerLocked(x.h)
+			re.table.offerLocked(x.h)
 		} else if x.h.pq.due(x.seq) {
-			r.table.listLocked(x.h)
+			re.table.listLocked(x.h)
 		}
 	}
 	return 0, false
+}
+
+// suspendLocked puts the claimed messages of an orderly queue back, and suspends the queue for
+// OrderlySuspend. Its result is that of scheduleLocked.
+func (re *redelivery) suspendLocked(h *heldQueue, now time.Time) (sooner bool) {
+	h.pq.back()
+	if h.revoked || h.pq.gone {
+		return false
+	}
+	h.suspended = true
+	return re.scheduleLocked(retry{due: now.Add(re.cfg.OrderlySuspend), h: h})
+}
+
+// scheduleLocked adds a retry. If it reports true, the caller must signal sooner after unlocking.
+func (re *redelivery) scheduleLocked(x retry) (sooner bool) {
+	sooner = len(re.retries) == 0 || x.due.Before(re.retries[0].due)
+	heap.Push(&re.retries, x)
+	return sooner
+}
+
+// forgetLocked removes the retries of a queue that is dropped or reset.
+func (re *redelivery) forgetLocked(h *heldQueue) {
+	h.suspended = false
+	n := len(re.retries)
+	re.retries = slices.DeleteFunc(re.retries, func(x retry) bool { return x.h == h })
+	if len(re.retries) != n {
+		heap.Init(&re.retries)
+	}
 }

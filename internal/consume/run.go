@@ -31,9 +31,11 @@ type run struct {
 	shared
 
 	// The parts. Each uses only earlier ones.
-	flow    *flowControl
-	locks   *queueLocks
-	commits *committer
+	flow       *flowControl
+	locks      *queueLocks
+	commits    *committer
+	decoder    *decoder
+	redelivery *redelivery
 
 	// rest
 
@@ -42,8 +44,7 @@ type run struct {
 	stopped chan struct{}   // closed when result is set
 	result  stopResult
 
-	poke   chan struct{} // one slot: reasons is not empty
-	sooner chan struct{} // one slot: the redelivery loop has to look at its heap
+	poke chan struct{} // one slot: reasons is not empty
 
 	// Only the goroutine that rebalances uses these: Start's, then the loop's.
 	starts  map[string]topicStart    // by topic
@@ -56,15 +57,13 @@ type run struct {
 	checked map[string]checkedShares // by topic: the latest look at a strategy's shares
 	absent  map[string]string        // by topic: assigned queues that no route shows, reported
 
-	reasons  reasons              // for the next round
-	asks     []*ask               // callers that wait for a round to settle a topic
-	watched  map[string]bool      // topics whose routes the client keeps fresh for this run
-	spare    map[string]bool      // topics of which this member got no queue
-	returned []*heldQueue         // polled: of which a Poll has returned messages since the last began
-	backs    map[string]*backList // failed messages to be given back, by broker group
-	retries  retryHeap            // messages that could not be given back, by due time
-	expected int                  // idle workers for which pops are in flight
-	deferred []*heldQueue         // popped queues that wait for a worker that is not expected
+	reasons  reasons         // for the next round
+	asks     []*ask          // callers that wait for a round to settle a topic
+	watched  map[string]bool // topics whose routes the client keeps fresh for this run
+	spare    map[string]bool // topics of which this member got no queue
+	returned []*heldQueue    // polled: of which a Poll has returned messages since the last began
+	expected int             // idle workers for which pops are in flight
+	deferred []*heldQueue    // popped queues that wait for a worker that is not expected
 }
 
 func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *pauseSet, now time.Time) *run {
@@ -75,7 +74,6 @@ func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *paus
 		closing: make(chan struct{}),
 		stopped: make(chan struct{}),
 		poke:    make(chan struct{}, 1),
-		sooner:  make(chan struct{}, 1),
 		starts:  make(map[string]topicStart),
 		greeted: make(map[string]int64),
 		watched: make(map[string]bool),
@@ -85,11 +83,13 @@ func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *paus
 		unknown: make(map[string]bool),
 		checked: make(map[string]checkedShares),
 		absent:  make(map[string]string),
-		backs:   make(map[string]*backList),
 	}
 	r.flow = newFlowControl(s)
 	r.locks = newQueueLocks(s, r.flow)
 	r.commits = &committer{shared: s, locks: r.locks}
+	r.decoder = &decoder{s}
+	rebalance := func() { r.trigger(retried) }
+	r.redelivery = &redelivery{shared: s, flow: r.flow, decoder: r.decoder, rebalance: rebalance, sooner: make(chan struct{}, 1), lists: make(map[string]*sendBackList)}
 	return r
 }
 
@@ -112,9 +112,9 @@ func (r *run) activate(joined outcome) {
 	for range r.cfg.Concurrency {
 		r.tasks.spawn(r.consume)
 	}
-	r.tasks.spawn(r.redeliver)
+	r.tasks.spawn(r.redelivery.retryLoop)
 	if !r.cfg.Orderly && !r.cfg.Polled && r.cfg.Model == protocol.Clustering {
-		r.tasks.spawn(r.overdueLoop)
+		r.tasks.spawn(r.redelivery.overdueLoop)
 	}
 	r.tasks.spawn(r.commits.loop)
 	if r.locks.enabled {

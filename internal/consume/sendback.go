@@ -3,7 +3,6 @@ package consume
 import (
 	"bytes"
 	"cmp"
-	"container/heap"
 	"context"
 	"errors"
 	"fmt"
@@ -19,180 +18,184 @@ import (
 const (
 	sendBackTimeout = 5 * time.Second // Java: consumerSendMessageBack's 5000
 	fallbackTimeout = 3 * time.Second // of all attempts. Java: sendMsgTimeout of the inner producer
-	// keepDelay is how long a message that could not be given back waits for its
-	// next delivery here. Java: submitConsumeRequestLater's 5000.
+	// keepDelay is how long a message waits for a local retry after its send-back has failed.
+	// Java: submitConsumeRequestLater's 5000.
 	keepDelay = 5 * time.Second
 
-	// innerProducer is the group of sends that a consumer makes by itself.
-	// Java: MixAll.CLIENT_INNER_PRODUCER_GROUP.
+	// innerProducer is the producer group of a consumer's own sends. Java:
+	// MixAll.CLIENT_INNER_PRODUCER_GROUP.
 	innerProducer = "CLIENT_INNER_PRODUCER"
 )
 
-// GroupMaximum as Config.MaxReconsume means that the group's settings say how
-// many attempts a message gets.
+// GroupMaximum as Config.MaxReconsume applies the limit in the consumer group's settings.
 const GroupMaximum = -1
 
-// back is a failed message on its way back to its broker.
-type back struct {
+// redelivery sends failed messages back to their brokers, and retries locally those that no
+// broker accepts. Send-backs have their own goroutines, so an unresponsive broker occupies no worker.
+//
+// Invariant: a failed message stays unfinished, and counts for flow control, until a broker has
+// acknowledged its copy. An unknown outcome can thus duplicate a message but never lose it.
+type redelivery struct {
+	shared
+	flow      *flowControl
+	decoder   *decoder
+	rebalance func()        // triggers a round; does not block
+	sooner    chan struct{} // one slot: retries has a new first element
+
+	// Guarded by queueTable.mu.
+	lists   map[string]*sendBackList // by broker group
+	retries retryHeap
+}
+
+// failedMessage is a message that waits for its send-back.
+type failedMessage struct {
 	h           *heldQueue
 	t           taken
-	level       int   // delay level wished for; 0 = what the attempts call for
+	level       int   // requested delay level; 0 derives it from the attempts
 	dead        bool  // no further attempt
 	undecodable error // why no handler got it; nil if a handler failed
 	failure     error // of the handler
 }
 
-// backList is what is to be given back to one broker group. Each has its own, so
-// that a silent one does not delay what belongs to others.
-type backList struct {
-	waiting []back // first come first served
-	giving  int    // goroutines that give back
+// sendBackList is the pending send-backs of one broker group. Each has its own, so that an
+// unresponsive one delays no other.
+type sendBackList struct {
+	waiting []failedMessage // oldest first
+	senders int             // goroutines in sendLoop
 }
 
-// backLocked puts a message on the list of its broker.
-func (r *run) backLocked(b back) {
+// enqueueLocked adds a message to the list of its broker group.
+func (re *redelivery) enqueueLocked(b failedMessage) {
 	broker := b.h.queue.BrokerName
-	l := r.backs[broker]
+	l := re.lists[broker]
 	if l == nil {
-		l = new(backList)
-		r.backs[broker] = l
+		l = new(sendBackList)
+		re.lists[broker] = l
 	}
 	l.waiting = append(l.waiting, b)
 }
 
-// startBacksLocked returns how many goroutines have to be started, outside the
-// lock, so that what waits for a broker is given back, Concurrency messages at a
-// time at most.
-func (r *run) startBacksLocked(broker string) int {
-	l := r.backs[broker]
+// addSendersLocked counts the further goroutines that a broker group's list needs, up to
+// Concurrency in all. The caller passes the result to spawnSenders after unlocking.
+func (re *redelivery) addSendersLocked(broker string) int {
+	l := re.lists[broker]
 	if l == nil {
 		return 0
 	}
-	n := max(min(len(l.waiting), r.cfg.Concurrency)-l.giving, 0)
-	l.giving += n
+	n := max(min(len(l.waiting), re.cfg.Concurrency)-l.senders, 0)
+	l.senders += n
 	return n
 }
 
-// spawnBacks starts n goroutines that startBacksLocked has counted. They end when
-// the list is empty, or the handlers' context.
-func (r *run) spawnBacks(broker string, n int) {
+// spawnSenders starts n goroutines that addSendersLocked has counted.
+func (re *redelivery) spawnSenders(broker string, n int) {
 	for range n {
-		r.tasks.spawn(func() { r.giveBacks(broker) })
+		re.tasks.spawn(func() { re.sendLoop(broker) })
 	}
 }
 
-// giveBacks gives back what waits for a broker until that is nothing. It is apart
-// from the workers, so that a silent broker does not keep them from other
-// messages; what is on its way counts for flow control.
-func (r *run) giveBacks(broker string) {
+// sendLoop sends back the messages of a broker group until its list is empty or the handlers are
+// cancelled. Messages left then stay unfinished, for the queue's next owner.
+func (re *redelivery) sendLoop(broker string) {
 	for {
-		r.table.mu.Lock()
-		l := r.backs[broker]
+		re.table.mu.Lock()
+		l := re.lists[broker]
 		for len(l.waiting) > 0 && !l.waiting[0].h.pq.returning(l.waiting[0].t) {
-			l.waiting = l.waiting[1:] // dropped or reset: its next owner gets it from the queue
+			l.waiting = l.waiting[1:] // dropped or reset, so it will be pulled again
 		}
-		// Once Close has cancelled the handlers nothing more is given back: what is
-		// unfinished is for the group.
-		if len(l.waiting) == 0 || r.tasks.handlerCtx.Err() != nil {
+		if len(l.waiting) == 0 || re.tasks.handlerCtx.Err() != nil {
 			l.waiting = nil
-			l.giving--
-			r.table.mu.Unlock()
+			l.senders--
+			re.table.mu.Unlock()
 			return
 		}
 		b := l.waiting[0]
-		l.waiting[0] = back{}
+		l.waiting[0] = failedMessage{}
 		l.waiting = l.waiting[1:]
-		r.table.mu.Unlock()
-		err := r.giveBack(r.tasks.settleCtx, b.h.queue, b.t, b.level, b.dead, cmp.Or(b.failure, b.undecodable))
-		r.settleBack(b, err)
+		re.table.mu.Unlock()
+		err := re.sendBack(re.tasks.settleCtx, b.h.queue, b.t, b.level, b.dead, cmp.Or(b.failure, b.undecodable))
+		re.settle(b, err)
 	}
 }
 
-// settleBack finishes a message that was given back. One that was not is handed
-// out again here, and keeps the commit offset until then.
-func (r *run) settleBack(b back, err error) {
-	if err != nil && r.tasks.settleCtx.Err() != nil {
-		return // unfinished, for the group
+// settle finishes a message after its send-back. If that failed, it schedules a local retry.
+func (re *redelivery) settle(b failedMessage, err error) {
+	if err != nil && re.tasks.settleCtx.Err() != nil {
+		return // it stays unfinished
 	}
 	now := time.Now()
 	var wake []*heldQueue
 	var sooner, kept bool
 	var data []byte
 	if err != nil {
-		// The record leaves the batch it was pulled with: a message that waits must
-		// not keep the memory of its neighbours.
+		// Copy the record, or it would keep the whole response in memory while it waits.
 		data = bytes.Clone(b.t.data)
 	} else if b.undecodable != nil {
-		r.reportUnreadable(b.h.queue, b.t.offset, true, b.undecodable)
+		re.decoder.reportUnreadable(b.h.queue, b.t.offset, true, b.undecodable)
 	}
-	r.table.mu.Lock()
+	re.table.mu.Lock()
 	if err == nil {
 		if b.undecodable == nil {
-			r.stats.counters.SentBack++
+			re.stats.counters.SentBack++
 		}
 		if freed, ok := b.h.pq.returned(b.t); ok {
-			r.table.cached -= freed
-			wake = r.flow.roomLocked(nil, b.h)
+			re.table.cached -= freed
+			wake = re.flow.roomLocked(nil, b.h)
 		}
 	} else if kept = b.h.pq.keep(b.t, data); kept {
-		due := now.Add(keepDelay)
-		sooner = len(r.retries) == 0 || due.Before(r.retries[0].due)
-		heap.Push(&r.retries, retry{due: due, h: b.h, seq: b.t.seq})
+		sooner = re.scheduleLocked(retry{due: now.Add(keepDelay), h: b.h, seq: b.t.seq})
 	}
-	r.table.mu.Unlock()
+	re.table.mu.Unlock()
 
 	signalRoom(wake)
 	if sooner {
-		node.Signal(r.sooner)
+		node.Signal(re.sooner)
 	}
 	if kept {
-		r.log.Warn("a failed message could not be given back to a broker and is handed out again here", "queue", b.h.queue, "offset", b.t.offset, "delay", keepDelay, "error", err)
+		re.log.Warn("send-back failed, the message will be retried locally", "queue", b.h.queue, "offset", b.t.offset, "delay", keepDelay, "error", err)
 	}
-	if err == nil && r.cfg.client.Cached(r.cfg.retryTopic) == nil {
-		r.trigger(retried) // the broker has made the topic by now
+	if err == nil && re.cfg.client.Cached(re.cfg.retryTopic) == nil {
+		re.rebalance() // the broker has created the retry topic by now
 	}
 }
 
-// giveBack gives a failed message of queue q back: its broker stores it again,
-// for the group to get it after a delay, or as a dead letter. When that fails the
-// message goes as an ordinary send to any broker that has the group's retry
-// topic. nil means that a broker has acknowledged it. After an error nobody may
-// pass the message over; a broker may have stored it nevertheless, so it may come
-// twice: it is never lost. Java:
-// ConsumeMessageConcurrentlyService.sendMessageBack,
+// sendBack has the broker of q store a failed message again, for a delayed redelivery or as a dead
+// letter. If that fails, it sends the message to any broker that has the retry topic. It returns
+// nil once a broker has acknowledged the copy. After an error the message must stay unfinished,
+// although a broker may have stored it. Java: ConsumeMessageConcurrentlyService.sendMessageBack,
 // DefaultMQPushConsumerImpl.sendMessageBack.
-func (r *run) giveBack(ctx context.Context, q message.Queue, t taken, level int, dead bool, cause error) error {
+func (re *redelivery) sendBack(ctx context.Context, q message.Queue, t taken, level int, dead bool, cause error) error {
 	rec, reason := message.View(t.data), reasonOf(cause)
 	if dead {
 		level = -1
 	}
 	instead := func() *protocol.SendMessageRequest {
-		req := fallback(r.cfg, rec, int(t.attempts), level)
+		req := fallback(re.cfg, rec, int(t.attempts), level)
 		req.Properties = message.WithLastError(req.Properties, reason)
 		return req
 	}
 	if isBatchItem(rec) { // a send-back would repeat the whole batch
-		return r.sendToRetry(ctx, "", instead())
+		return re.sendToRetry(ctx, "", instead())
 	}
-	first := r.sendBack(ctx, q.BrokerName, rec, level, reason)
+	first := re.requestSendBack(ctx, q.BrokerName, rec, level, reason)
 	if first == nil || ctx.Err() != nil {
 		return first
 	}
-	second := r.sendToRetry(ctx, q.BrokerName, instead())
+	second := re.sendToRetry(ctx, q.BrokerName, instead())
 	if second == nil {
-		r.log.Warn("a broker did not take a failed message back, sent to the retry topic instead", "queue", q, "offset", t.offset, "error", first)
+		re.log.Warn("send-back failed, sent the message to the retry topic instead", "queue", q, "offset", t.offset, "error", first)
 		return nil
 	}
 	return fmt.Errorf("send-back: %w; send to the retry topic: %w", first, second)
 }
 
-// sendBack asks the master of the broker group that has the message.
-func (r *run) sendBack(ctx context.Context, broker string, rec message.View, level int, reason string) error {
+// requestSendBack sends the send-back request to the master that has the message.
+func (re *redelivery) requestSendBack(ctx context.Context, broker string, rec message.View, level int, reason string) error {
 	props := rec.Properties()
 	id, _ := message.PropertyBytes(props, message.PropUniqKey)
 	topic, _ := message.PropertyBytes(props, message.PropRetryTopic)
 	req := &protocol.ConsumerSendMsgBackRequest{
-		Group:      r.cfg.Group,
+		Group:      re.cfg.Group,
 		Position:   rec.Position(),
 		DelayLevel: level,
 		MsgID:      string(id),
@@ -205,20 +208,18 @@ func (r *run) sendBack(ctx context.Context, broker string, rec message.View, lev
 	if len(topic) == 0 {
 		req.Topic = string(rec.Topic())
 	}
-	if r.cfg.MaxReconsume != GroupMaximum {
-		most := int32(r.cfg.MaxReconsume)
+	if re.cfg.MaxReconsume != GroupMaximum {
+		most := int32(re.cfg.MaxReconsume)
 		req.MaxReconsumeTimes = &most
 	}
-	return r.brokers.callMaster(ctx, broker, sendBackTimeout, sendOnly(req))
+	return re.brokers.callMaster(ctx, broker, sendBackTimeout, sendOnly(req))
 }
 
-// fallback makes the ordinary send that stands in for a send-back: to the group's
-// retry topic, delayed as the attempts so far call for, or as level wishes. Body
-// and properties are those of the record, without what was meant for its first
-// way. A broker makes it a dead letter when it has failed more often than
-// allowed, for a level below 0 at once.
+// fallback returns the ordinary send to the retry topic that replaces a send-back. It has the
+// record's body and properties, except those that apply only to the original send. A broker turns
+// it into a dead letter if it has failed too often, or if level is negative.
 //
-// Differs: Java's wish for a level is lost here, a dead letter is tried again.
+// Differs: Java loses the requested level here, and retries a requested dead letter.
 func fallback(cfg *Config, rec message.View, attempts, level int) *protocol.SendMessageRequest {
 	failures := int(rec.ReconsumeTimes()) + attempts
 	props := message.DecodeProperties(string(rec.Properties()))
@@ -257,7 +258,7 @@ func fallback(cfg *Config, rec message.View, attempts, level int) *protocol.Send
 		Body:               rec.Body(),
 	}
 	if most := int32(cfg.MaxReconsume); level < 0 {
-		req.MaxReconsumeTimes = new(int32) // it has failed more often than that: a dead letter at once
+		req.MaxReconsumeTimes = new(int32) // 0 is exceeded, so it becomes a dead letter at once
 	} else if cfg.MaxReconsume != GroupMaximum {
 		req.MaxReconsumeTimes = &most
 	}
@@ -271,12 +272,12 @@ func fallback(cfg *Config, rec message.View, attempts, level int) *protocol.Send
 	return req
 }
 
-// sendToRetry sends to some broker that has the retry topic: to one that is not
-// last first, since that has just failed.
-func (r *run) sendToRetry(ctx context.Context, last string, req *protocol.SendMessageRequest) error {
+// sendToRetry sends req to a broker group that has the retry topic. It tries last, which has just
+// failed, after the others.
+func (re *redelivery) sendToRetry(ctx context.Context, last string, req *protocol.SendMessageRequest) error {
 	ctx, cancel := context.WithTimeout(ctx, fallbackTimeout)
 	defer cancel()
-	route, err := r.cfg.client.Route(ctx, req.Topic)
+	route, err := re.cfg.client.Route(ctx, req.Topic)
 	if err != nil {
 		return err
 	}
@@ -300,7 +301,7 @@ func (r *run) sendToRetry(ctx context.Context, last string, req *protocol.SendMe
 	var errs []error
 	for i, broker := range brokers {
 		share := time.Until(end) / time.Duration(len(brokers)-i)
-		err := r.brokers.callMaster(ctx, broker, share, sendOnly(req))
+		err := re.brokers.callMaster(ctx, broker, share, sendOnly(req))
 		if err == nil || stored(err) {
 			return nil
 		}
@@ -311,8 +312,21 @@ func (r *run) sendToRetry(ctx context.Context, last string, req *protocol.SendMe
 	return joinErrors(errs...)
 }
 
-// stored reports whether a send that failed has stored its message all the same:
-// the producer of it would be told so, too, and would not send it again.
+// stored reports whether a send stored its message despite err. A producer would not repeat it
+// either.
 func stored(err error) bool {
 	return errors.Is(err, protocol.ErrFlushDiskTimeout) || errors.Is(err, protocol.ErrFlushSlaveTimeout) || errors.Is(err, protocol.ErrSlaveNotAvailable)
+}
+
+// setAside turns an undecodable message into a dead letter, if q keeps any, and reports it. After
+// an error the message must stay unfinished.
+func (re *redelivery) setAside(ctx context.Context, q message.Queue, t taken, cause error) error {
+	dead := re.cfg.keepsDeadLetters(q)
+	if dead {
+		if err := re.sendBack(ctx, q, t, 0, true, cause); err != nil {
+			return unreadableError(q, t.offset, fmt.Errorf("%w; storing it as a dead letter failed: %w", cause, err))
+		}
+	}
+	re.decoder.reportUnreadable(q, t.offset, dead, cause)
+	return nil
 }

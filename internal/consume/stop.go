@@ -154,7 +154,7 @@ func (r *run) leave(ctx context.Context) []failedCommit {
 		}
 	}
 	free = slices.AppendSeq(free, maps.Keys(r.locks.unknown))
-	r.retries = nil
+	r.redelivery.retries = nil
 	r.table.mu.Unlock()
 
 	if _, ok := ctx.Deadline(); !ok {

@@ -1,10 +1,11 @@
 package consume
 
 import (
-	"context"
+	"bytes"
 	"errors"
 	"fmt"
 
+	"github.com/pocketmq/pocketmq/filter"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -12,7 +13,7 @@ import (
 // ErrUnreadable marks an error about a message that is corrupt or does not decode.
 var ErrUnreadable = errors.New("unreadable message")
 
-// Unreadable describes a message that the engine did not deliver and has moved past.
+// Unreadable describes a message that the consumer has skipped without delivering it.
 type Unreadable struct {
 	Queue      message.Queue
 	Offset     int64
@@ -25,19 +26,80 @@ func unreadableError(q message.Queue, offset int64, cause error) error {
 	return protocol.Tagged(fmt.Sprintf("the message at offset %d of %v cannot be read: %v", offset, q, cause), ErrUnreadable, cause)
 }
 
-// decodeRecord returns the message of a record that accept returned.
-func (r *run) decodeRecord(q message.Queue, data []byte) (*message.Ext, error) {
+// decoder turns stored records into messages and reports those that are unreadable. It has no
+// state of its own.
+type decoder struct{ shared }
+
+// accept parses the response to a pull at offset, splits inner batches, applies the
+// exact tag filter (the broker compares hashes only), and copies what is left into one
+// buffer if the response may belong to a far larger piece of memory, such as a broker's
+// log file. A batch that cannot be split stays whole, for decode to refuse.
+func (d *decoder) accept(q message.Queue, offset int64, tags filter.Tags, resp *protocol.PullMessageResponse) []record {
+	all, raw := tags.All(), resp.Records
+	records := make([]record, 0, len(raw))
+	next := offset
+	add := func(view message.View) {
+		at := view.QueueOffset()
+		if message.IsLightQueue(q.Topic) { // Apache's broker leaves the parent's offset in the record
+			if light, ok := view.LightOffset(q.Topic); ok {
+				at = light
+			}
+		}
+		next = at + 1
+		if !all && !isInnerBatch(view) {
+			tag, _ := message.PropertyBytes(view.Properties(), message.PropTags)
+			if !tags.MatchTag(string(tag)) {
+				return
+			}
+		}
+		records = append(records, record{at, view})
+	}
+	for _, b := range raw {
+		view, err := message.ParseView(b)
+		if err != nil { // without a position it cannot become a dead letter
+			d.reportUnreadable(q, next, false, err)
+			next++
+			continue
+		}
+		if isInnerBatch(view) {
+			if items, err := splitBatch(d.cfg.codec, view); err == nil {
+				for _, item := range items {
+					if item.QueueOffset() >= offset { // a pull may begin inside the batch
+						add(item)
+					}
+				}
+				continue
+			}
+		}
+		add(view)
+	}
+	if resp.Private && len(records) == len(raw) {
+		return records
+	}
+	parts := make([][]byte, len(records))
+	for i := range records {
+		parts[i] = records[i].data
+	}
+	buf := bytes.Join(parts, nil)
+	for i, part := range parts {
+		records[i].data, buf = buf[:len(part):len(part)], buf[len(part):]
+	}
+	return records
+}
+
+// decode returns the message of a record that accept returned.
+func (d *decoder) decode(q message.Queue, data []byte) (*message.Ext, error) {
 	if isInnerBatch(data) { // accept could not split it
-		if _, err := splitBatch(r.cfg.codec, data); err != nil {
+		if _, err := splitBatch(d.cfg.codec, data); err != nil {
 			return nil, err
 		}
 	}
-	return r.cfg.codec.DecodeExt(data, q.BrokerName, q.Topic)
+	return d.cfg.codec.DecodeExt(data, q.BrokerName, q.Topic)
 }
 
 // decodeLeading returns the messages of the first claimed records, which share
-// allocations. decodeRecord has to look at the rest.
-func (r *run) decodeLeading(q message.Queue, claimed []taken) []*message.Ext {
+// allocations. decode has to look at the rest.
+func (d *decoder) decodeLeading(q message.Queue, claimed []taken) []*message.Ext {
 	msgs := make([]*message.Ext, 0, len(claimed))
 	if len(claimed) == 1 {
 		return msgs
@@ -49,37 +111,17 @@ func (r *run) decodeLeading(q message.Queue, claimed []taken) []*message.Ext {
 		}
 		records = append(records, t.data)
 	}
-	msgs, _ = r.cfg.codec.AppendExts(msgs, records, q.BrokerName, q.Topic) // decodeRecord meets the error again
+	msgs, _ = d.cfg.codec.AppendExts(msgs, records, q.BrokerName, q.Topic) // decode meets the error again
 	return msgs
 }
 
-// keepsDeadLetters reports whether undecodable messages of q become dead letters. A
-// broadcasting group has none, and those of the group's own dead-letter topic would
-// return forever.
-func (r *run) keepsDeadLetters(q message.Queue) bool {
-	return r.cfg.Model == protocol.Clustering && q.Topic != message.DLQTopic(r.cfg.Group)
-}
-
-// setAside makes a dead letter of an undecodable message, if q has any, and reports it.
-// After an error the message must stay unfinished.
-func (r *run) setAside(ctx context.Context, q message.Queue, t taken, cause error) error {
-	dead := r.keepsDeadLetters(q)
-	if dead {
-		if err := r.giveBack(ctx, q, t, 0, true, cause); err != nil {
-			return unreadableError(q, t.offset, fmt.Errorf("%w; no broker took it as a dead letter: %w", cause, err))
-		}
-	}
-	r.reportUnreadable(q, t.offset, dead, cause)
-	return nil
-}
-
 // reportUnreadable must be called before the commit offset can pass the message.
-func (r *run) reportUnreadable(q message.Queue, offset int64, dead bool, cause error) {
-	r.log.Error("a message cannot be read and is not delivered", "queue", q, "offset", offset, "deadLetter", dead, "error", cause)
-	r.table.mu.Lock()
-	r.stats.counters.Undecodable++
-	r.table.mu.Unlock()
-	if r.cfg.OnUnreadable != nil {
-		r.cfg.OnUnreadable(Unreadable{Queue: q, Offset: offset, DeadLetter: dead, Err: unreadableError(q, offset, cause)})
+func (d *decoder) reportUnreadable(q message.Queue, offset int64, dead bool, cause error) {
+	d.log.Error("a message cannot be read and is not delivered", "queue", q, "offset", offset, "deadLetter", dead, "error", cause)
+	d.table.mu.Lock()
+	d.stats.counters.Undecodable++
+	d.table.mu.Unlock()
+	if d.cfg.OnUnreadable != nil {
+		d.cfg.OnUnreadable(Unreadable{Queue: q, Offset: offset, DeadLetter: dead, Err: unreadableError(q, offset, cause)})
 	}
 }

@@ -212,14 +212,14 @@ type undecodable struct {
 // decode makes a fresh message of every claimed record, and takes those that do not
 // decode out of the claim. Without messages the claim has ended.
 func (w *worker) decode() []*message.Ext {
-	msgs := w.r.decodeLeading(w.h.queue, w.claimed)
+	msgs := w.r.decoder.decodeLeading(w.h.queue, w.claimed)
 	for i, m := range msgs {
 		m.ReconsumeTimes += int(w.claimed[i].attempts)
 	}
 	good := w.claimed[:len(msgs)]
 	var bad []undecodable
 	for _, t := range w.claimed[len(msgs):] {
-		m, err := w.r.decodeRecord(w.h.queue, t.data)
+		m, err := w.r.decoder.decode(w.h.queue, t.data)
 		if err != nil {
 			bad = append(bad, undecodable{t, err})
 			continue
@@ -232,8 +232,8 @@ func (w *worker) decode() []*message.Ext {
 		return msgs
 	}
 	w.claimed = good
-	if !w.r.cfg.Orderly && w.r.keepsDeadLetters(w.h.queue) {
-		w.giveBackUndecodable(bad)
+	if !w.r.cfg.Orderly && w.r.cfg.keepsDeadLetters(w.h.queue) {
+		w.sendBackUndecodable(bad)
 	} else if left := w.setAside(bad); len(left) > 0 || !w.r.locks.owns(w.h) {
 		w.claimed = append(w.claimed, left...)
 		w.suspend(true)
@@ -245,18 +245,18 @@ func (w *worker) decode() []*message.Ext {
 	return msgs
 }
 
-// giveBackUndecodable makes dead letters of records in the background.
-func (w *worker) giveBackUndecodable(bad []undecodable) {
+// sendBackUndecodable makes dead letters of records in the background.
+func (w *worker) sendBackUndecodable(bad []undecodable) {
 	r, broker := w.r, w.h.queue.BrokerName
 	r.table.mu.Lock()
 	for _, u := range bad {
-		if w.h.pq.giveBack(u.taken) {
-			r.backLocked(back{h: w.h, t: u.taken, dead: true, undecodable: u.err})
+		if w.h.pq.startReturn(u.taken) {
+			r.redelivery.enqueueLocked(failedMessage{h: w.h, t: u.taken, dead: true, undecodable: u.err})
 		}
 	}
-	givers := r.startBacksLocked(broker)
+	senders := r.redelivery.addSendersLocked(broker)
 	r.table.mu.Unlock()
-	r.spawnBacks(broker, givers)
+	r.redelivery.spawnSenders(broker, senders)
 }
 
 // setAside finishes undecodable records one by one. It returns those that remain, which
@@ -266,7 +266,7 @@ func (w *worker) setAside(bad []undecodable) (left []taken) {
 	for _, u := range bad {
 		if len(left) > 0 || !r.locks.owns(h) {
 			left = append(left, u.taken)
-		} else if err := r.setAside(r.tasks.settleCtx, h.queue, u.taken, u.err); err != nil {
+		} else if err := r.redelivery.setAside(r.tasks.settleCtx, h.queue, u.taken, u.err); err != nil {
 			r.log.Warn("no broker took a dead letter, its queue waits", "queue", h.queue, "offset", u.offset, "delay", r.cfg.OrderlySuspend, "error", err)
 			left = append(left, u.taken)
 		} else {
@@ -329,24 +329,24 @@ func (w *worker) fail(err error) {
 		return
 	}
 	queue, first := w.h.queue, w.claimed[v.done]
-	failed, givers := 0, 0
+	failed, senders := 0, 0
 
 	r.table.mu.Lock()
 	r.stats.counters.Consumed += w.ackLocked(w.claimed[:v.done])
 	if !cancelled {
 		for _, t := range w.claimed[v.done:] {
-			if w.h.pq.giveBack(t) {
+			if w.h.pq.startReturn(t) {
 				failed++
-				r.backLocked(back{h: w.h, t: t, level: v.level, dead: v.dead, failure: err})
+				r.redelivery.enqueueLocked(failedMessage{h: w.h, t: t, level: v.level, dead: v.dead, failure: err})
 			}
 		}
 		r.stats.counters.Failed += int64(failed)
-		givers = r.startBacksLocked(queue.BrokerName)
+		senders = r.redelivery.addSendersLocked(queue.BrokerName)
 	}
 	w.releaseLocked()
 	r.table.mu.Unlock()
 
-	r.spawnBacks(queue.BrokerName, givers)
+	r.redelivery.spawnSenders(queue.BrokerName, senders)
 	w.wakeLoops()
 	if failed > 0 {
 		r.log.Warn("messages failed and go back to their broker", "queue", queue, "offset", first.offset, "messages", failed, "level", v.level, "dead", v.dead, "error", err)
