@@ -24,7 +24,7 @@ type stats struct {
 	counters Status // guarded by queueTable.mu; without Running and Idle
 }
 
-// of counts all light queues as one topic.
+// of returns the meters of a topic. All light queues count as one topic.
 func (s *stats) of(topic string) *topicMeters { return s.meters.At(meterKey(topic)) }
 
 func meterKey(topic string) metrics.Key {

@@ -106,7 +106,7 @@ func (w *worker) bury() {
 			failure := h.lastFailure
 			r.table.mu.Unlock()
 			if err := r.redelivery.sendBack(r.tasks.settleCtx, h.queue, t, 0, true, failure); err != nil {
-				r.log.Warn("no broker took a dead letter, its queue waits", "queue", h.queue, "offset", t.offset, "delay", r.cfg.OrderlySuspend, "error", err)
+				r.log.Warn("dead letter not stored, its queue waits", "queue", h.queue, "offset", t.offset, "delay", r.cfg.OrderlySuspend, "error", err)
 				return
 			}
 		}

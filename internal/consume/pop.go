@@ -3,7 +3,6 @@ package consume
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -13,10 +12,6 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// A popped queue is held like a pulled one, but prefetches nothing, because the invisible
-// time of a message runs from its pop. Its loop only waits for the broker's notification
-// and then lists the queue as ready. A free worker, or a caller of Receive, sends the pop.
-
 const (
 	// popTimeout limits a pop, an acknowledgement or a change of the invisible time.
 	popTimeout = 5 * time.Second
@@ -24,7 +19,18 @@ const (
 	popBackoff = 10 * time.Millisecond
 )
 
-// popState is what the engine knows of a popped queue. Guarded by queueTable.mu.
+// popper receives and settles popped messages. Its state is in each queue's popState.
+//
+// Invariant: a popped queue prefetches nothing, because the invisible time of a message runs from
+// its pop. Its loop only waits for the broker's notification and then lists the queue as ready. A
+// free worker, or a caller of Receive, sends the pop.
+type popper struct {
+	shared
+	decoder    *decoder
+	redelivery *redelivery
+}
+
+// popState is the state of a popped queue. Guarded by queueTable.mu.
 type popState struct {
 	available bool  // a pop may receive messages; otherwise the loop waits for that
 	busy      bool  // a worker's pop is in flight
@@ -44,7 +50,7 @@ type Popped struct {
 	retries int
 }
 
-// popQueues returns a route's share for a member that pops everything: one entry per broker.
+// popQueues returns the assignment of a member that pops everything: one entry per broker group.
 func popQueues(route *client.Route) []message.Queue {
 	queues := slices.Clone(route.Subscribe)
 	for i := range queues {
@@ -53,29 +59,11 @@ func popQueues(route *client.Route) []message.Queue {
 	return slices.Compact(queues)
 }
 
-// preparePop checks that q's broker serves POP, and commits the start offsets that From
-// calls for. Pops then ask for the oldest message of any queue without an offset.
-func (r *run) preparePop(ctx context.Context, rd *round, route *client.Route, q message.Queue, sub subscription) error {
-	for _, one := range route.Subscribe {
-		covered := one == q || q.QueueID == protocol.AllQueues && one.BrokerName == q.BrokerName
-		if covered && r.startFrom(one, sub).policy != protocol.ConsumeFromFirst {
-			if _, err := r.startOffset(ctx, rd, one, sub); err != nil {
-				return err
-			}
-		}
-	}
-	_, err := r.notification(ctx, q, 0)
-	if client.ErrorCode(err) == protocol.RequestCodeNotSupported {
-		return fmt.Errorf("%s has no POP, which needs RocketMQ 5: %w", q.BrokerName, err)
-	}
-	return err
-}
-
 // notification waits up to poll until q has messages for the group.
-func (r *run) notification(ctx context.Context, q message.Queue, poll time.Duration) (has bool, err error) {
-	err = r.brokers.callMaster(ctx, q.BrokerName, poll+popTimeout, func(ctx context.Context, conn protocol.Conn) error {
+func (pp *popper) notification(ctx context.Context, q message.Queue, poll time.Duration) (has bool, err error) {
+	err = pp.brokers.callMaster(ctx, q.BrokerName, poll+popTimeout, func(ctx context.Context, conn protocol.Conn) error {
 		resp, err := protocol.Call(ctx, conn, &protocol.NotificationRequest{
-			Group: r.cfg.Group, Topic: q.Topic, QueueID: q.QueueID, Poll: poll, Order: r.cfg.PopInOrder,
+			Group: pp.cfg.Group, Topic: q.Topic, QueueID: q.QueueID, Poll: poll, Order: pp.cfg.PopInOrder,
 		})
 		has = err == nil && resp.HasMessages
 		return err
@@ -83,12 +71,12 @@ func (r *run) notification(ctx context.Context, q message.Queue, poll time.Durat
 	return has, err
 }
 
-// popLoop makes h available whenever its broker has messages, until ctx ends.
-func (r *run) popLoop(ctx context.Context, h *heldQueue) {
+// loop marks h available whenever its broker has messages, until ctx ends.
+func (pp *popper) loop(ctx context.Context, h *heldQueue) {
 	for ctx.Err() == nil {
-		r.table.mu.Lock()
+		pp.table.mu.Lock()
 		available, fruitless := h.pop.available, h.pop.fruitless
-		r.table.mu.Unlock()
+		pp.table.mu.Unlock()
 		if available {
 			select {
 			case <-h.room:
@@ -97,58 +85,58 @@ func (r *run) popLoop(ctx context.Context, h *heldQueue) {
 			continue
 		}
 		if fruitless > 1 { // the broker may announce messages that it does not deliver
-			_ = node.Sleep(ctx, min(popBackoff<<min(fruitless-2, 10), r.cfg.PullErrorDelay))
+			_ = node.Sleep(ctx, min(popBackoff<<min(fruitless-2, 10), pp.cfg.PullErrorDelay))
 		}
-		if wait := r.awaitMessages(ctx, h); wait > 0 {
+		if wait := pp.awaitMessages(ctx, h); wait > 0 {
 			_ = node.Sleep(ctx, wait)
 		}
 	}
 }
 
 // awaitMessages sends one long poll. It returns how long to wait before the next.
-func (r *run) awaitMessages(ctx context.Context, h *heldQueue) time.Duration {
+func (pp *popper) awaitMessages(ctx context.Context, h *heldQueue) time.Duration {
 	turn, cancel := context.WithCancel(ctx)
 	defer cancel()
 	began := time.Now()
-	addr, _ := r.cfg.client.MasterAddr(h.queue.BrokerName)
-	r.table.mu.Lock()
+	addr, _ := pp.cfg.client.MasterAddr(h.queue.BrokerName)
+	pp.table.mu.Lock()
 	h.lastPull, h.pulling, h.forMaster, h.cancelPull = began, true, addr, cancel // for followMasters
-	r.table.mu.Unlock()
-	has, err := r.notification(turn, h.queue, r.cfg.PullSuspend)
-	r.table.mu.Lock()
+	pp.table.mu.Unlock()
+	has, err := pp.notification(turn, h.queue, pp.cfg.PullSuspend)
+	pp.table.mu.Lock()
 	h.pulling = false
 	if has || final(err) { // the pop then reports the refusal to its caller
 		h.pop.available = true
-		r.table.offerLocked(h)
+		pp.table.offerLocked(h)
 	}
-	r.table.mu.Unlock()
+	pp.table.mu.Unlock()
 	switch {
 	case turn.Err() != nil:
 		return 0
 	case err != nil:
-		if r.popFailed(ctx, h, err); r.brokers.masterChanged(h.queue.BrokerName, addr) {
+		if pp.failed(ctx, h, err); pp.brokers.masterChanged(h.queue.BrokerName, addr) {
 			return 0
 		}
-		return r.cfg.PullErrorDelay
-	case !has && time.Since(began) < r.cfg.PullSuspend/2: // not held, so asking again at once would spin
-		return min(r.cfg.RebalanceRetry, r.cfg.PullErrorDelay)
+		return pp.cfg.PullErrorDelay
+	case !has && time.Since(began) < pp.cfg.PullSuspend/2: // the broker did not wait, so an immediate retry would spin
+		return min(pp.cfg.RebalanceRetry, pp.cfg.PullErrorDelay)
 	}
 	return 0
 }
 
-// popFailed logs a failed request for h, and looks for a newer route if that may help.
-func (r *run) popFailed(ctx context.Context, h *heldQueue, err error) {
-	r.table.mu.Lock()
+// failed logs a failed request for h, and refreshes the route if that may help.
+func (pp *popper) failed(ctx context.Context, h *heldQueue, err error) {
+	pp.table.mu.Lock()
 	first := !h.pop.failing
 	h.pop.failing = true
-	r.table.mu.Unlock()
-	log := r.log.Debug
+	pp.table.mu.Unlock()
+	log := pp.log.Debug
 	if first {
-		log = r.log.Warn
+		log = pp.log.Warn
 	}
 	log("pop failed, trying again", "queue", h.queue, "error", err)
 	if movedAway(err) || errors.Is(err, protocol.ErrNoRoute) {
-		r.brokers.refresh(ctx, h.queue.Topic)
+		pp.brokers.refresh(ctx, h.queue.Topic)
 	}
 }
 
@@ -162,25 +150,25 @@ func (h *heldQueue) poppableLocked() bool {
 	return h.pop.available && !h.pop.busy && !h.blocked && !h.pq.gone
 }
 
-// popOnce receives up to most messages of h without waiting for any. Messages that the
+// pop receives up to most messages of h without waiting for any. Messages that the
 // exact tag filter rejects are acknowledged, and undecodable ones become dead letters.
-func (r *run) popOnce(ctx context.Context, h *heldQueue, most int, invisible time.Duration) ([]Popped, error) {
-	r.table.mu.Lock()
+func (pp *popper) pop(ctx context.Context, h *heldQueue, most int, invisible time.Duration) ([]Popped, error) {
+	pp.table.mu.Lock()
 	f := h.filter
-	r.table.mu.Unlock()
+	pp.table.mu.Unlock()
 	var resp *protocol.PopMessageResponse
 	began := time.Now()
-	err := r.brokers.callMaster(ctx, h.queue.BrokerName, popTimeout, func(ctx context.Context, conn protocol.Conn) (err error) {
+	err := pp.brokers.callMaster(ctx, h.queue.BrokerName, popTimeout, func(ctx context.Context, conn protocol.Conn) (err error) {
 		resp, err = protocol.Call(ctx, conn, &protocol.PopMessageRequest{
-			Group: r.cfg.Group, Topic: h.queue.Topic, QueueID: h.queue.QueueID, MaxMessages: min(most, protocol.MaxPopMessages),
-			Invisible: invisible, Expression: f.expression(), ExpressionType: f.expressionType(), Order: r.cfg.PopInOrder,
+			Group: pp.cfg.Group, Topic: h.queue.Topic, QueueID: h.queue.QueueID, MaxMessages: min(most, protocol.MaxPopMessages),
+			Invisible: invisible, Expression: f.expression(), ExpressionType: f.expressionType(), Order: pp.cfg.PopInOrder,
 		})
 		return err
 	})
-	r.popEnded(h, resp, err)
+	pp.ended(h, resp, err)
 	if err != nil {
 		if ctx.Err() == nil {
-			r.popFailed(ctx, h, err)
+			pp.failed(ctx, h, err)
 		}
 		return nil, err
 	}
@@ -188,33 +176,33 @@ func (r *run) popOnce(ctx context.Context, h *heldQueue, most int, invisible tim
 	msgs := make([]Popped, 0, len(resp.Records))
 	var finished []protocol.Ack
 	for _, record := range resp.Records {
-		p, undecodable, err := r.decoder.decodePopped(h.queue, resp, record)
+		p, undecodable, err := pp.decoder.decodePopped(h.queue, resp, record)
 		switch {
 		case err != nil: // without a receipt it returns after its invisible time
-			r.log.Error("a popped message cannot be read", "queue", h.queue, "error", err)
+			pp.log.Error("a popped message cannot be read", "queue", h.queue, "error", err)
 		case undecodable != nil:
-			if r.redelivery.setAside(ctx, p.queue(h.queue.Topic), p.taken(), undecodable) == nil {
-				finished = append(finished, r.ackOf(h, p))
+			if pp.redelivery.setAside(ctx, p.queue(h.queue.Topic), p.taken(), undecodable) == nil {
+				finished = append(finished, pp.ackOf(h, p))
 			}
 		case !f.Tags.MatchTag(p.Msg.Tag):
-			finished = append(finished, r.ackOf(h, p))
+			finished = append(finished, pp.ackOf(h, p))
 		default:
 			msgs = append(msgs, p)
 		}
 	}
-	if err := r.acknowledge(ctx, finished); err != nil {
-		r.log.Warn("skipped messages were not acknowledged and are popped again", "queue", h.queue, "error", err)
+	if err := pp.acknowledge(ctx, finished); err != nil {
+		pp.log.Warn("skipped messages were not acknowledged and are popped again", "queue", h.queue, "error", err)
 	}
-	r.stats.countPull(h.queue.Topic, len(msgs), time.Since(began))
-	r.table.mu.Lock()
-	r.stats.counters.Received += int64(len(msgs))
-	r.table.mu.Unlock()
+	pp.stats.countPull(h.queue.Topic, len(msgs), time.Since(began))
+	pp.table.mu.Lock()
+	pp.stats.counters.Received += int64(len(msgs))
+	pp.table.mu.Unlock()
 	return msgs, nil
 }
 
-// popEnded hands h back to its loop, unless the broker has more messages.
-func (r *run) popEnded(h *heldQueue, resp *protocol.PopMessageResponse, err error) {
-	r.table.mu.Lock()
+// ended records the result of a pop, and wakes the loop of h unless the broker has more messages.
+func (pp *popper) ended(h *heldQueue, resp *protocol.PopMessageResponse, err error) {
+	pp.table.mu.Lock()
 	p := h.pop
 	p.busy, p.available = false, false
 	if p.fruitless++; err == nil {
@@ -223,9 +211,9 @@ func (r *run) popEnded(h *heldQueue, resp *protocol.PopMessageResponse, err erro
 		}
 		p.failing, p.remaining, p.available = false, resp.Remaining, len(resp.Records) > 0 && resp.Remaining > 0
 	}
-	r.table.offerLocked(h)
+	pp.table.offerLocked(h)
 	available := p.available
-	r.table.mu.Unlock()
+	pp.table.mu.Unlock()
 	if !available {
 		node.Signal(h.room)
 	}
@@ -270,8 +258,8 @@ func (p *Popped) queue(topic string) message.Queue {
 
 func (p *Popped) taken() taken { return taken{offset: p.Receipt.Offset, data: p.record} }
 
-func (r *run) ackOf(h *heldQueue, p Popped) protocol.Ack {
-	return protocol.Ack{Group: r.cfg.Group, Topic: h.queue.Topic, Receipt: p.Receipt}
+func (pp *popper) ackOf(h *heldQueue, p Popped) protocol.Ack {
+	return protocol.Ack{Group: pp.cfg.Group, Topic: h.queue.Topic, Receipt: p.Receipt}
 }
 
 // Receive waits for messages and returns up to most of one broker and topic. They are
@@ -287,7 +275,7 @@ func (c *Consumer) Receive(ctx context.Context, most int, invisible time.Duratio
 		if err != nil {
 			return nil, err
 		}
-		msgs, err := r.popFor(ctx, h, most, invisible)
+		msgs, err := r.popper.popFor(ctx, h, most, invisible)
 		switch {
 		case final(err):
 			return nil, r.tasks.opError("receive", err)
@@ -297,10 +285,10 @@ func (c *Consumer) Receive(ctx context.Context, most int, invisible time.Duratio
 	}
 }
 
-// popFor is popOnce for a caller that claim has counted as a goroutine of the run.
-func (r *run) popFor(ctx context.Context, h *heldQueue, most int, invisible time.Duration) ([]Popped, error) {
-	defer r.tasks.done()
-	ctx, cancel := r.tasks.within(ctx)
+// popFor is pop for a caller that claim has counted as a goroutine of the run.
+func (pp *popper) popFor(ctx context.Context, h *heldQueue, most int, invisible time.Duration) ([]Popped, error) {
+	defer pp.tasks.done()
+	ctx, cancel := pp.tasks.within(ctx)
 	defer cancel()
-	return r.popOnce(ctx, h, most, invisible)
+	return pp.pop(ctx, h, most, invisible)
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -16,7 +17,7 @@ func (c *Consumer) Ack(ctx context.Context, acks []protocol.Ack) error {
 	r := c.run.Load()
 	ctx, cancel := r.tasks.within(ctx)
 	defer cancel()
-	if err := r.acknowledge(ctx, acks); err != nil {
+	if err := r.popper.acknowledge(ctx, acks); err != nil {
 		return r.tasks.opError("ack", err)
 	}
 	for i := range acks {
@@ -33,15 +34,15 @@ func (c *Consumer) ChangeInvisible(ctx context.Context, ack protocol.Ack, d time
 	r := c.run.Load()
 	ctx, cancel := r.tasks.within(ctx)
 	defer cancel()
-	receipt, err := r.changeInvisible(ctx, ack, d)
+	receipt, err := r.popper.changeInvisible(ctx, ack, d)
 	if err != nil {
-		return receipt, r.tasks.opError("change of an invisible time", err)
+		return receipt, r.tasks.opError("invisible time change", err)
 	}
 	return receipt, nil
 }
 
 // acknowledge sends one request per broker.
-func (r *run) acknowledge(ctx context.Context, acks []protocol.Ack) error {
+func (pp *popper) acknowledge(ctx context.Context, acks []protocol.Ack) error {
 	var batches [][]protocol.Ack
 	for len(acks) > 0 {
 		broker := acks[0].Receipt.BrokerName
@@ -58,13 +59,13 @@ func (r *run) acknowledge(ctx context.Context, acks []protocol.Ack) error {
 		if len(batch) == 1 {
 			req = &protocol.AckMessageRequest{Ack: batch[0]}
 		}
-		return r.callForReceipt(ctx, batch[0], sendOnly(req))
+		return pp.callForReceipt(ctx, batch[0], sendOnly(req))
 	})
 }
 
-func (r *run) changeInvisible(ctx context.Context, ack protocol.Ack, d time.Duration) (protocol.Receipt, error) {
+func (pp *popper) changeInvisible(ctx context.Context, ack protocol.Ack, d time.Duration) (protocol.Receipt, error) {
 	receipt := ack.Receipt
-	err := r.callForReceipt(ctx, ack, func(ctx context.Context, conn protocol.Conn) error {
+	err := pp.callForReceipt(ctx, ack, func(ctx context.Context, conn protocol.Conn) error {
 		resp, err := protocol.Call(ctx, conn, &protocol.ChangeInvisibleTimeRequest{Ack: ack, Invisible: d})
 		if err == nil {
 			receipt = receipt.Changed(resp)
@@ -76,21 +77,21 @@ func (r *run) changeInvisible(ctx context.Context, ack protocol.Ack, d time.Dura
 
 // callForReceipt runs f at the master that holds a popped message. A receipt stays valid
 // across a failover, so f is repeated for ackPatience while there is no master.
-func (r *run) callForReceipt(ctx context.Context, ack protocol.Ack, f func(context.Context, protocol.Conn) error) error {
+func (pp *popper) callForReceipt(ctx context.Context, ack protocol.Ack, f func(context.Context, protocol.Conn) error) error {
 	const ackPatience = 10 * time.Second
 	broker := ack.Receipt.BrokerName
-	if _, known := r.cfg.client.MasterAddr(broker); !known {
-		if _, err := r.brokers.route(ctx, ack.Topic, true, nil); err != nil {
+	if _, known := pp.cfg.client.MasterAddr(broker); !known {
+		if _, err := pp.brokers.route(ctx, ack.Topic, true, nil); err != nil {
 			return err
 		}
 	}
 	for began := time.Now(); ; {
-		addr, _ := r.cfg.client.MasterAddr(broker)
-		err := r.brokers.callMaster(ctx, broker, popTimeout, f)
+		addr, _ := pp.cfg.client.MasterAddr(broker)
+		err := pp.brokers.callMaster(ctx, broker, popTimeout, f)
 		if !movedAway(err) || ctx.Err() != nil || time.Since(began) >= ackPatience {
 			return err
 		}
-		if r.brokers.refresh(ctx, ack.Topic); !r.brokers.masterChanged(broker, addr) && node.Sleep(ctx, r.cfg.RouteRetry) != nil {
+		if pp.brokers.refresh(ctx, ack.Topic); !pp.brokers.masterChanged(broker, addr) && node.Sleep(ctx, pp.cfg.RouteRetry) != nil {
 			return errors.Join(err, ctx.Err())
 		}
 	}
@@ -98,32 +99,117 @@ func (r *run) callForReceipt(ctx context.Context, ack protocol.Ack, f func(conte
 
 // retryLimit returns how often a message of h is retried before it becomes a dead letter.
 // RocketMQ's brokers apply no limit to popped messages, so the consumer does.
-func (r *run) retryLimit(ctx context.Context, h *heldQueue) int {
-	if r.cfg.MaxReconsume != GroupMaximum {
-		return r.cfg.MaxReconsume
+func (pp *popper) retryLimit(ctx context.Context, h *heldQueue) int {
+	if pp.cfg.MaxReconsume != GroupMaximum {
+		return pp.cfg.MaxReconsume
 	}
-	r.table.mu.Lock()
+	pp.table.mu.Lock()
 	limit, at := h.pop.retryLimit, h.pop.retryLimitAt
-	r.table.mu.Unlock()
+	pp.table.mu.Unlock()
 	if at.IsZero() {
-		limit = protocol.DefaultGroupConfig(r.cfg.Group).RetryMaxTimes
-	} else if time.Since(at) < r.cfg.Rebalance {
+		limit = protocol.DefaultGroupConfig(pp.cfg.Group).RetryMaxTimes
+	} else if time.Since(at) < pp.cfg.Rebalance {
 		return limit
 	}
-	err := r.brokers.callMaster(ctx, h.queue.BrokerName, popTimeout, func(ctx context.Context, conn protocol.Conn) error {
+	err := pp.brokers.callMaster(ctx, h.queue.BrokerName, popTimeout, func(ctx context.Context, conn protocol.Conn) error {
 		resp, err := protocol.Call(ctx, conn, &protocol.GetAllGroupConfigRequest{})
 		if err != nil {
 			return err
 		}
-		if i := slices.IndexFunc(resp.Groups, func(g protocol.GroupConfig) bool { return g.Name == r.cfg.Group }); i >= 0 {
+		if i := slices.IndexFunc(resp.Groups, func(g protocol.GroupConfig) bool { return g.Name == pp.cfg.Group }); i >= 0 {
 			limit = resp.Groups[i].RetryMaxTimes
 		}
 		return nil
 	})
 	if err == nil || client.IsServerError(err) {
-		r.table.mu.Lock()
+		pp.table.mu.Lock()
 		h.pop.retryLimit, h.pop.retryLimitAt = limit, time.Now()
-		r.table.mu.Unlock()
+		pp.table.mu.Unlock()
 	}
 	return limit
+}
+
+// settle acknowledges the messages that the handler consumed. A failed message stays invisible for
+// its retry delay, or becomes a dead letter. If a request fails, the broker redelivers the message
+// after its invisible time.
+func (pp *popper) settle(b popBatch, handlerErr error) (consumed, failed int64) {
+	v := judge(handlerErr, len(b.msgs))
+	acks := make([]protocol.Ack, v.done)
+	for i := range acks {
+		acks[i] = pp.ackOf(b.h, b.msgs[i])
+	}
+	if err := pp.acknowledge(pp.tasks.settleCtx, acks); err != nil {
+		pp.log.Warn("consumed messages were not acknowledged and may be redelivered", "queue", b.h.queue, "messages", len(acks), "error", err)
+	} else {
+		consumed = int64(len(acks))
+	}
+	rest := b.msgs[v.done:]
+	if len(rest) == 0 || pp.tasks.handlerCtx.Err() != nil {
+		pp.reveal(b.h, rest)
+		return consumed, 0
+	}
+	pp.log.Warn("popped messages failed", "queue", rest[0].queue(b.h.queue.Topic), "offset", rest[0].Receipt.Offset, "messages", len(rest), "level", v.level, "dead", v.dead, "error", handlerErr)
+	limit := pp.retryLimit(pp.tasks.settleCtx, b.h)
+	for _, p := range rest {
+		var err error
+		if v.dead || p.retries >= limit {
+			err = pp.deadLetter(b.h, p, p.retries+1, handlerErr)
+		} else {
+			_, err = pp.changeInvisible(pp.tasks.settleCtx, pp.ackOf(b.h, p), pp.retryDelay(v.level, p.retries))
+		}
+		if err != nil {
+			pp.log.Warn("a failed message is redelivered after its invisible time", "queue", p.queue(b.h.queue.Topic), "offset", p.Receipt.Offset, "error", err)
+			continue
+		}
+		pp.table.mu.Lock()
+		pp.stats.counters.SentBack++
+		pp.table.mu.Unlock()
+	}
+	return consumed, int64(len(rest))
+}
+
+// deadLetter stores p as a dead letter and acknowledges it. It prefers a send to a send-back,
+// which would take the count of failures from the stored record.
+func (pp *popper) deadLetter(h *heldQueue, p Popped, failures int, cause error) error {
+	record := message.View(p.record)
+	req := fallback(pp.cfg, record, failures-1-int(record.ReconsumeTimes()), -1)
+	req.Properties = message.WithLastError(req.Properties, reasonOf(cause))
+	if err := pp.redelivery.sendToRetry(pp.tasks.settleCtx, "", req); err != nil {
+		if err := pp.redelivery.sendBack(pp.tasks.settleCtx, p.queue(h.queue.Topic), p.taken(), 0, true, cause); err != nil {
+			return err
+		}
+	}
+	return pp.acknowledge(pp.tasks.settleCtx, []protocol.Ack{pp.ackOf(h, p)})
+}
+
+// withinRetryLimit returns the messages of b that may be delivered again. The others have
+// used up their retries by expiring, and become dead letters.
+func (pp *popper) withinRetryLimit(b popBatch) []Popped {
+	return slices.DeleteFunc(b.msgs, func(p Popped) bool {
+		if p.retries == 0 || p.retries <= pp.retryLimit(pp.tasks.settleCtx, b.h) {
+			return false
+		}
+		if err := pp.deadLetter(b.h, p, p.retries, errExpired); err != nil {
+			pp.log.Warn("dead letter not stored, the message will be popped again", "queue", p.queue(b.h.queue.Topic), "offset", p.Receipt.Offset, "error", err)
+		}
+		return true
+	})
+}
+
+// retryDelay returns the delay of level or, for level 0, the one that a send-back would get.
+func (pp *popper) retryDelay(level, retries int) time.Duration {
+	if level == 0 {
+		level = 3 + retries
+	}
+	return pp.cfg.DelayLevels[min(level, len(pp.cfg.DelayLevels))-1]
+}
+
+// reveal ends the invisible time of messages that this member will not finish.
+func (pp *popper) reveal(h *heldQueue, msgs []Popped) {
+	for _, p := range msgs {
+		if _, err := pp.changeInvisible(pp.tasks.settleCtx, pp.ackOf(h, p), time.Millisecond); err != nil {
+			pp.log.Debug("unfinished messages are redelivered after their invisible time", "queue", h.queue, "error", err)
+			return
+		}
+	}
 }

@@ -32,7 +32,7 @@ func (r *run) startPull(h *heldQueue) {
 		defer close(h.stopped)
 		defer cancel()
 		if h.pop != nil {
-			r.popLoop(ctx, h)
+			r.popper.loop(ctx, h)
 		} else {
 			r.pullLoop(ctx, h)
 		}

@@ -699,3 +699,21 @@ func joinErrors(errs ...error) error {
 	}
 	return err
 }
+
+// preparePop checks that q's broker serves POP, and commits the start offsets that From
+// calls for. Pops then ask for the oldest message of any queue without an offset.
+func (r *run) preparePop(ctx context.Context, rd *round, route *client.Route, q message.Queue, sub subscription) error {
+	for _, one := range route.Subscribe {
+		covered := one == q || q.QueueID == protocol.AllQueues && one.BrokerName == q.BrokerName
+		if covered && r.startFrom(one, sub).policy != protocol.ConsumeFromFirst {
+			if _, err := r.startOffset(ctx, rd, one, sub); err != nil {
+				return err
+			}
+		}
+	}
+	_, err := r.popper.notification(ctx, q, 0)
+	if client.ErrorCode(err) == protocol.RequestCodeNotSupported {
+		return fmt.Errorf("%s does not support POP, which needs RocketMQ 5: %w", q.BrokerName, err)
+	}
+	return err
+}

@@ -36,6 +36,7 @@ type run struct {
 	commits    *committer
 	decoder    *decoder
 	redelivery *redelivery
+	popper     *popper
 
 	// rest
 
@@ -90,6 +91,7 @@ func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *paus
 	r.decoder = &decoder{s}
 	rebalance := func() { r.trigger(retried) }
 	r.redelivery = &redelivery{shared: s, flow: r.flow, decoder: r.decoder, rebalance: rebalance, sooner: make(chan struct{}, 1), lists: make(map[string]*sendBackList)}
+	r.popper = &popper{shared: s, decoder: r.decoder, redelivery: r.redelivery}
 	return r
 }
 

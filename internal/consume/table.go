@@ -264,8 +264,8 @@ func (h *heldQueue) commitLocked() int64 {
 	return h.pq.commit()
 }
 
-// uncommittedLocked reports whether messages that this member finished may come again
-// when the commit offset does not reach the broker.
+// uncommittedLocked reports whether h has finished messages that would be redelivered without
+// another commit.
 func (h *heldQueue) uncommittedLocked() bool {
 	offset := h.commitLocked()
 	return offset != h.committed && offset != h.start

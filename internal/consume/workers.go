@@ -267,7 +267,7 @@ func (w *worker) setAside(bad []undecodable) (left []taken) {
 		if len(left) > 0 || !r.locks.owns(h) {
 			left = append(left, u.taken)
 		} else if err := r.redelivery.setAside(r.tasks.settleCtx, h.queue, u.taken, u.err); err != nil {
-			r.log.Warn("no broker took a dead letter, its queue waits", "queue", h.queue, "offset", u.offset, "delay", r.cfg.OrderlySuspend, "error", err)
+			r.log.Warn("dead letter not stored, its queue waits", "queue", h.queue, "offset", u.offset, "delay", r.cfg.OrderlySuspend, "error", err)
 			left = append(left, u.taken)
 		} else {
 			r.table.mu.Lock()
