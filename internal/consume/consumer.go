@@ -235,7 +235,7 @@ func (c *Consumer) routesChanged(topics []string) {
 	if r == nil {
 		return
 	}
-	r.followMasters()
+	r.puller.followMasters()
 	if slices.ContainsFunc(topics, c.subs.has) {
 		r.trigger(routeChanged)
 	}

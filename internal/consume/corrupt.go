@@ -125,28 +125,28 @@ func (c copies) lost(waited time.Duration) bool {
 
 // pullCorrupt continues after a pull that failed with err on corrupt data: from another
 // replica, or past the record if none has it. It returns the wait before the next pull.
-func (r *run) pullCorrupt(ctx context.Context, h *heldQueue, offset, epoch int64, err error) time.Duration {
+func (pl *puller) pullCorrupt(ctx context.Context, h *heldQueue, offset, epoch int64, err error) time.Duration {
 	if h.corruptSince.IsZero() {
 		h.corruptSince = time.Now()
 	}
-	c := r.brokers.findCopy(ctx, h.queue, offset, epoch, h.filter)
-	r.table.mu.Lock()
+	c := pl.brokers.findCopy(ctx, h.queue, offset, epoch, h.filter)
+	pl.table.mu.Lock()
 	stale := h.staleLocked()
-	r.table.mu.Unlock()
+	pl.table.mu.Unlock()
 	switch {
 	case stale || ctx.Err() != nil:
 		return 0
 	case c.intact != nil:
 		h.corruptSince = time.Time{}
-		return r.pulled(ctx, h, c.intact, offset, 0)
+		return pl.pulled(ctx, h, c.intact, offset, 0)
 	case c.lost(time.Since(h.corruptSince)):
-		r.decoder.reportUnreadable(h.queue, offset, false, c.corrupt)
-		return r.pulled(ctx, h, &protocol.PullMessageResponse{Code: protocol.PullRetryImmediately, NextBeginOffset: offset + 1}, offset, 0)
+		pl.decoder.reportUnreadable(h.queue, offset, false, c.corrupt)
+		return pl.pulled(ctx, h, &protocol.PullMessageResponse{Code: protocol.PullRetryImmediately, NextBeginOffset: offset + 1}, offset, 0)
 	case c.badIndex != nil && h.poll.on:
-		r.failPoll(h, unreadableError(h.queue, offset, c.badIndex))
+		pl.table.failPoll(h, unreadableError(h.queue, offset, c.badIndex))
 	}
-	r.brokers.refresh(ctx, h.queue.Topic) // a replica may have returned
-	return r.pullFailed(ctx, h, joinErrors(err, c.down))
+	pl.brokers.refresh(ctx, h.queue.Topic) // a replica may have returned
+	return pl.failed(ctx, h, joinErrors(err, c.down))
 }
 
 // readCorrupt is pullCorrupt for Consumer.Pull, whose caller decides what to skip.

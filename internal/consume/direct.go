@@ -10,33 +10,6 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Reset has queues that are held go on at other offsets, at once: what is cached is
-// forgotten, and what handlers have of it does not count any more. The offsets are
-// committed by the next OffsetPersist. Queues of other topics, and such as are not
-// held, are passed over. It does not block. Java: MQClientInstance.resetOffset,
-// which suspends the consumer for 10 s.
-func (c *Consumer) Reset(topic string, offsets map[message.Queue]int64) {
-	r := c.run.Load()
-	if r == nil {
-		return
-	}
-	for q, to := range offsets {
-		if q.Topic != topic {
-			continue
-		}
-		r.table.mu.Lock()
-		from := int64(-1)
-		if h := r.table.held[q]; h != nil {
-			from = h.pq.end
-		}
-		r.table.mu.Unlock()
-		if from >= 0 && r.seek(q, to, true) {
-			r.log.Info("the group was reset, going on where the broker says", "queue", q, "offset", from, "next", to)
-			r.jumped(q, from, to)
-		}
-	}
-}
-
 // ConsumeDirectly hands one stored record to the handler, beside everything else,
 // and tells what came of it. Nothing is committed or given back for it, and it is
 // none of the counters' messages. A handler that has not returned when ctx ends
@@ -49,7 +22,7 @@ func (c *Consumer) ConsumeDirectly(ctx context.Context, record []byte, broker st
 	r := c.run.Load()
 	switch {
 	case c.cfg.Polled:
-		return nil, protocol.Errorf(protocol.SystemError, "consumer %s of group %s has no handler: it is asked for messages by its user", c.cfg.ClientID, c.cfg.Group)
+		return nil, protocol.Errorf(protocol.SystemError, "consumer %s of group %s has no handler: the application polls it for messages", c.cfg.ClientID, c.cfg.Group)
 	case r == nil:
 		return nil, c.notRunning()
 	}

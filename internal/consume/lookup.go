@@ -11,9 +11,8 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Committed returns the group's committed offset of a queue, -1 when there is
-// none. The queue need not be held. Of a broadcasting member it is its own.
-// Java: committed.
+// Committed returns the consumer group's offset in q, or -1 if there is none. A broadcasting
+// member returns its own. The queue need not be held. Java: committed.
 func (c *Consumer) Committed(ctx context.Context, q message.Queue) (offset int64, err error) {
 	r, err := c.running()
 	if err != nil {
@@ -39,13 +38,13 @@ func (c *Consumer) Committed(ctx context.Context, q message.Queue) (offset int64
 		return err
 	})
 	if err != nil {
-		return -1, r.tasks.opError(fmt.Sprintf("look at the committed offset of %v", q), err)
+		return -1, r.tasks.opError(fmt.Sprintf("offset query for %v", q), err)
 	}
 	return offset, nil
 }
 
-// OffsetAt returns the offset of the first message of a queue that was stored at t
-// or later, its end without one. Java: offsetForTimestamp.
+// OffsetAt returns the offset of the first message of q that was stored at or after t, or else the
+// end of q. Java: offsetForTimestamp.
 func (c *Consumer) OffsetAt(ctx context.Context, q message.Queue, t time.Time) (offset int64, err error) {
 	r, err := c.running()
 	if err != nil {
@@ -58,28 +57,27 @@ func (c *Consumer) OffsetAt(ctx context.Context, q message.Queue, t time.Time) (
 		return err
 	})
 	if err != nil {
-		return 0, r.tasks.opError(fmt.Sprintf("search in %v", q), err)
+		return 0, r.tasks.opError(fmt.Sprintf("offset search in %v", q), err)
 	}
 	return offset, nil
 }
 
-// Read is what one Pull found.
+// Read is the result of Pull.
 type Read struct {
-	Code         protocol.Code // as of a pull
+	Code         protocol.Code // of the pull response
 	Messages     []*message.Ext
 	Next         int64
 	Min, Max     int64
-	OutsideQueue bool // the offset is none of the queue's; Next is the nearest that is
+	OutsideQueue bool // the offset is out of range; Next is the nearest valid one
 }
 
-// pullReadTimeout bounds one read. Java: consumerPullTimeoutMillis.
+// pullReadTimeout limits one request of Pull. Java: consumerPullTimeoutMillis.
 const pullReadTimeout = 10 * time.Second
 
-// Pull reads a queue once, at its master, or a slave when there is none. It does
-// not wait for messages, commits nothing, and changes nothing here. The filter of
-// the topic's subscription applies, if there is one. It stops before a message that is
-// corrupt on all replicas or does not decode: at offset, that is ErrUnreadable.
-// Java: DefaultMQPullConsumer.pull.
+// Pull reads a queue once, from its master or else a slave. It neither waits for messages nor
+// commits. The filter of the topic's subscription applies, if there is one. It stops before a
+// message that does not decode or is corrupt on all replicas, and returns ErrUnreadable if that is
+// the first. Java: DefaultMQPullConsumer.pull.
 func (c *Consumer) Pull(ctx context.Context, q message.Queue, offset int64, most int) (*Read, error) {
 	r, err := c.running()
 	if err != nil {
@@ -98,7 +96,7 @@ func (c *Consumer) Pull(ctx context.Context, q message.Queue, offset int64, most
 	}
 	err = r.brokers.callQueue(ctx, q, pullReadTimeout, read)
 	if err != nil && !client.IsServerError(err) && ctx.Err() == nil && !errors.Is(err, protocol.ErrNoRoute) {
-		// Routes may know of another member by now.
+		// The route may have another replica by now.
 		r.brokers.refresh(ctx, q.Topic)
 		err = r.brokers.callQueue(ctx, q, pullReadTimeout, read)
 	}
@@ -106,9 +104,9 @@ func (c *Consumer) Pull(ctx context.Context, q message.Queue, offset int64, most
 		resp, err = r.brokers.readCorrupt(ctx, q, offset, sub.filter, err)
 	}
 	if err == nil && resp.Code == protocol.PullOffsetMoved && offset >= resp.MinOffset && offset <= resp.MaxOffset {
-		// News of a reset, which is not this reader's; a broker tells it once.
-		if c.Holds(q) == nil {
-			r.resetTo(q, resp.NextBeginOffset)
+		// The broker reports a reset only once, so apply it here and read again.
+		if r.puller.seek(q, resp.NextBeginOffset, true) {
+			r.log.Warn("consumer group was reset, resuming at the new offset", "queue", q, "next", resp.NextBeginOffset)
 		}
 		err = r.brokers.callQueue(ctx, q, pullReadTimeout, read)
 	}
@@ -116,7 +114,7 @@ func (c *Consumer) Pull(ctx context.Context, q message.Queue, offset int64, most
 		return nil, r.tasks.opError(fmt.Sprintf("pull of %v at %d", q, offset), err)
 	}
 	if !r.tasks.begin() {
-		return nil, fmt.Errorf("consume: pull of %v: %w", q, protocol.ErrClosed)
+		return nil, r.cfg.opError("pull", protocol.ErrClosed)
 	}
 	defer r.tasks.done()
 	out := &Read{Code: resp.Code, Next: resp.NextBeginOffset, Min: resp.MinOffset, Max: resp.MaxOffset}
@@ -138,11 +136,4 @@ func (c *Consumer) Pull(ctx context.Context, q message.Queue, offset int64, most
 		out.Messages = append(out.Messages, m)
 	}
 	return out, nil
-}
-
-// resetTo has a queue that is held go on where a reset of the group says.
-func (r *run) resetTo(q message.Queue, offset int64) {
-	if r.seek(q, offset, true) {
-		r.log.Warn("the group was reset, going on where the broker says", "queue", q, "next", offset)
-	}
 }

@@ -61,7 +61,7 @@ func (p *peer) Handle(ctx context.Context, q protocol.Request) (any, error) {
 
 func (p *peer) checkGroup(group string) error {
 	if own := p.consumer.cfg.Group; group != own {
-		return protocol.Errorf(protocol.SystemError, "this client is no member of group %s, but of %s", clip.Name(group), own)
+		return protocol.Errorf(protocol.SystemError, "this client is not a member of consumer group %s, but of %s", clip.Name(group), own)
 	}
 	return nil
 }

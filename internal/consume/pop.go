@@ -271,7 +271,7 @@ func (c *Consumer) Receive(ctx context.Context, most int, invisible time.Duratio
 		return nil, err
 	}
 	for {
-		h, _, err := r.claim(ctx, most)
+		h, _, err := r.poller.claim(ctx, most)
 		if err != nil {
 			return nil, err
 		}

@@ -35,10 +35,7 @@ func (c *Consumer) ChangeInvisible(ctx context.Context, ack protocol.Ack, d time
 	ctx, cancel := r.tasks.within(ctx)
 	defer cancel()
 	receipt, err := r.popper.changeInvisible(ctx, ack, d)
-	if err != nil {
-		return receipt, r.tasks.opError("invisible time change", err)
-	}
-	return receipt, nil
+	return receipt, r.tasks.opError("invisible time change", err)
 }
 
 // acknowledge sends one request per broker.

@@ -599,7 +599,7 @@ func (r *run) take(ctx context.Context, rd *round, route *client.Route, q messag
 		r.locks.disown(q, lock)
 	}
 	if pulling {
-		r.startPull(h)
+		r.puller.start(h)
 	}
 	return nil
 }

@@ -58,7 +58,7 @@ func TestCP03AResetActsAtOnceAndABatchInFlightDoesNotUndoIt(t *testing.T) {
 				w.send(q, "next")
 				synctest.Wait()
 				assert.Equal(t, "next", in.all()[len(in.all())-1].body)
-				assert.Equal(t, 1, countLines(log, "the group was reset, going on"))
+				assert.Equal(t, 1, countLines(log, "consumer group was reset, resuming"))
 				assert.Zero(t, countLines(log, "level=WARN"))
 			})
 		})

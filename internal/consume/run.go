@@ -37,6 +37,8 @@ type run struct {
 	decoder    *decoder
 	redelivery *redelivery
 	popper     *popper
+	puller     *puller
+	poller     *poller
 
 	// rest
 
@@ -62,7 +64,6 @@ type run struct {
 	asks     []*ask          // callers that wait for a round to settle a topic
 	watched  map[string]bool // topics whose routes the client keeps fresh for this run
 	spare    map[string]bool // topics of which this member got no queue
-	returned []*heldQueue    // polled: of which a Poll has returned messages since the last began
 	expected int             // idle workers for which pops are in flight
 	deferred []*heldQueue    // popped queues that wait for a worker that is not expected
 }
@@ -92,6 +93,8 @@ func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *paus
 	rebalance := func() { r.trigger(retried) }
 	r.redelivery = &redelivery{shared: s, flow: r.flow, decoder: r.decoder, rebalance: rebalance, sooner: make(chan struct{}, 1), lists: make(map[string]*sendBackList)}
 	r.popper = &popper{shared: s, decoder: r.decoder, redelivery: r.redelivery}
+	r.puller = &puller{shared: s, flow: r.flow, locks: r.locks, commits: r.commits, decoder: r.decoder, redelivery: r.redelivery, popper: r.popper}
+	r.poller = &poller{shared: s, flow: r.flow, decoder: r.decoder, redelivery: r.redelivery}
 	return r
 }
 
@@ -123,7 +126,7 @@ func (r *run) activate(joined outcome) {
 		r.tasks.spawn(r.locks.renewLoop)
 	}
 	for _, h := range queues {
-		r.startPull(h)
+		r.puller.start(h)
 	}
 	r.tasks.spawn(func() { r.rebalanceLoop(joined) })
 }

@@ -364,7 +364,7 @@ func (r *run) refilter(ctx context.Context, rd *round, sub subscription) error {
 		r.table.mu.Unlock()
 		signalRoom(wake)
 		if pulling {
-			r.startPull(h)
+			r.puller.start(h)
 		}
 	}
 	return joinErrors(errs...)

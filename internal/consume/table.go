@@ -292,3 +292,11 @@ func byBroker(queues []*heldQueue) map[string][]*heldQueue {
 	}
 	return groups
 }
+
+// failPoll makes a Poll return err once h has no messages left.
+func (qt *queueTable) failPoll(h *heldQueue, err error) {
+	qt.mu.Lock()
+	defer qt.mu.Unlock()
+	h.poll.failure = err
+	qt.listLocked(h)
+}
