@@ -10,14 +10,12 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// ConsumeDirectly hands one stored record to the handler, beside everything else,
-// and tells what came of it. Nothing is committed or given back for it, and it is
-// none of the counters' messages. A handler that has not returned when ctx ends
-// goes on; Close and Shutdown wait for it as for others.
+// ConsumeDirectly calls the handler with one stored record, concurrently with the workers, and
+// returns the result. The message is not committed, sent back or counted. If ctx ends first, it
+// returns ctx's error and the handler continues; Close and Shutdown wait for it.
 //
-// Errors: ctx's; an *Error of code SystemError for a record that does not decode,
-// for a polled engine, which has no handler, and for one that is not running. Java:
-// ConsumeMessageService.consumeMessageDirectly.
+// It returns a SystemError for an undecodable record, a polled consumer, or one that is not
+// running. Java: ConsumeMessageService.consumeMessageDirectly.
 func (c *Consumer) ConsumeDirectly(ctx context.Context, record []byte, broker string) (*protocol.ConsumeMessageDirectlyResponse, error) {
 	r := c.run.Load()
 	switch {
@@ -26,8 +24,8 @@ func (c *Consumer) ConsumeDirectly(ctx context.Context, record []byte, broker st
 	case r == nil:
 		return nil, c.notRunning()
 	}
-	done := make(chan directly, 1) // it is not waited for when ctx has ended
-	if !r.tasks.spawnHandler(func() { r.consumeDirectly(record, broker, done) }) {
+	done := make(chan directResult, 1) // the handler must not block after ctx has ended
+	if !r.tasks.spawnHandler(func() { r.workers.consumeDirectly(record, broker, done) }) {
 		return nil, c.notRunning()
 	}
 	select {
@@ -42,38 +40,38 @@ func (c *Consumer) notRunning() error {
 	return protocol.Errorf(protocol.SystemError, "consumer %s of group %s is not running", c.cfg.ClientID, c.cfg.Group)
 }
 
-// directly is the end of a consumeDirectly.
-type directly struct {
+// directResult is the result of consumeDirectly.
+type directResult struct {
 	resp *protocol.ConsumeMessageDirectlyResponse
 	err  error
 }
 
-// consumeDirectly calls the handler with one record and tells done what came of
-// it, whichever way the handler ends.
-func (r *run) consumeDirectly(record []byte, broker string, done chan<- directly) {
+// consumeDirectly calls the handler with one record and sends the result to done, even after a
+// panic or runtime.Goexit.
+func (wp *workerPool) consumeDirectly(record []byte, broker string, done chan<- directResult) {
 	var m *message.Ext
 	view, err := message.ParseView(record)
 	if err == nil {
-		m, err = r.cfg.codec.DecodeExt(record, broker, string(view.Topic()))
+		m, err = wp.cfg.codec.DecodeExt(record, broker, string(view.Topic()))
 	}
 	if err != nil {
-		done <- directly{err: protocol.Errorf(protocol.SystemError, "the stored record does not decode: %v", err)}
+		done <- directResult{err: protocol.Errorf(protocol.SystemError, "the stored record does not decode: %v", err)}
 		return
 	}
 	began := time.Now()
 	resp := &protocol.ConsumeMessageDirectlyResponse{
-		Result: protocol.ConsumeException, Remark: errGoexit.Error(), Orderly: r.cfg.Orderly, AutoCommit: true,
+		Result: protocol.ConsumeException, Remark: errGoexit.Error(), Orderly: wp.cfg.Orderly, AutoCommit: true,
 	}
 	defer func() {
 		if v := recover(); v != nil {
 			resp.Remark = fmt.Sprintf("the handler panicked: %v", v)
-			r.log.Error("consumer handler panicked", "queue", m.Queue, "offset", m.QueueOffset, "panic", v, "stack", string(debug.Stack()))
+			wp.log.Error("consumer handler panicked", "queue", m.Queue, "offset", m.QueueOffset, "panic", v, "stack", string(debug.Stack()))
 		}
 		resp.Spent = time.Since(began)
-		done <- directly{resp: resp}
+		done <- directResult{resp: resp}
 	}()
-	if r.cfg.Handler != nil {
-		err = r.cfg.Handler(r.tasks.handlerCtx, []*message.Ext{m})
+	if wp.cfg.Handler != nil {
+		err = wp.cfg.Handler(wp.tasks.handlerCtx, []*message.Ext{m})
 	}
 	if judge(err, 1).done == 1 {
 		resp.Result, resp.Remark = protocol.ConsumeSuccess, ""

@@ -717,3 +717,34 @@ func (r *run) preparePop(ctx context.Context, rd *round, route *client.Route, q 
 	}
 	return err
 }
+
+// release lets go of revoked queues whose handler has returned: the offset is
+// committed, then the lock given back, and the next member goes on where this
+// one ended. Java: RebalancePushImpl.removeUnnecessaryMessageQueue, which tries
+// every RebalanceRetry whether the handler has returned; here that asks for a
+// round.
+func (r *run) release(ctx context.Context) {
+	if !r.locks.enabled {
+		return
+	}
+	var queues []*heldQueue
+	r.table.mu.Lock()
+	for h := range r.table.leaving {
+		if h.revoked && h.running == 0 {
+			r.table.cached -= h.pq.drop()
+			queues = append(queues, h)
+		}
+	}
+	r.table.mu.Unlock()
+	if len(queues) > 0 {
+		r.commits.warn(r.commits.release(ctx, queues))
+	}
+}
+
+// revokeLocked takes an orderly queue whose handler runs from this member: no
+// other handler starts, and what the handler finishes counts still. release does
+// the rest when it has returned.
+func (r *run) revokeLocked(h *heldQueue) {
+	h.revoked = true
+	r.table.draining[h.queue] = h
+}

@@ -39,6 +39,7 @@ type run struct {
 	popper     *popper
 	puller     *puller
 	poller     *poller
+	workers    *workerPool
 
 	// rest
 
@@ -60,12 +61,10 @@ type run struct {
 	checked map[string]checkedShares // by topic: the latest look at a strategy's shares
 	absent  map[string]string        // by topic: assigned queues that no route shows, reported
 
-	reasons  reasons         // for the next round
-	asks     []*ask          // callers that wait for a round to settle a topic
-	watched  map[string]bool // topics whose routes the client keeps fresh for this run
-	spare    map[string]bool // topics of which this member got no queue
-	expected int             // idle workers for which pops are in flight
-	deferred []*heldQueue    // popped queues that wait for a worker that is not expected
+	reasons reasons         // for the next round
+	asks    []*ask          // callers that wait for a round to settle a topic
+	watched map[string]bool // topics whose routes the client keeps fresh for this run
+	spare   map[string]bool // topics of which this member got no queue
 }
 
 func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *pauseSet, now time.Time) *run {
@@ -95,6 +94,7 @@ func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *paus
 	r.popper = &popper{shared: s, decoder: r.decoder, redelivery: r.redelivery}
 	r.puller = &puller{shared: s, flow: r.flow, locks: r.locks, commits: r.commits, decoder: r.decoder, redelivery: r.redelivery, popper: r.popper}
 	r.poller = &poller{shared: s, flow: r.flow, decoder: r.decoder, redelivery: r.redelivery}
+	r.workers = &workerPool{shared: s, flow: r.flow, locks: r.locks, decoder: r.decoder, redelivery: r.redelivery, popper: r.popper, rebalance: rebalance}
 	return r
 }
 
@@ -115,7 +115,7 @@ func (r *run) activate(joined outcome) {
 		r.report(topic, nil, starting)
 	}
 	for range r.cfg.Concurrency {
-		r.tasks.spawn(r.consume)
+		r.tasks.spawn(r.workers.work)
 	}
 	r.tasks.spawn(r.redelivery.retryLoop)
 	if !r.cfg.Orderly && !r.cfg.Polled && r.cfg.Model == protocol.Clustering {

@@ -91,7 +91,7 @@ func (c *Consumer) Unsubscribe(ctx context.Context, topic string) error {
 	if r == nil {
 		return err
 	}
-	left := r.rest(ctx, topic)
+	left := r.workers.awaitHandlers(ctx, topic)
 	r.flow.retire(topic, -1)
 	if left > 0 {
 		r.trigger(subscribed)
@@ -258,37 +258,6 @@ func (r *run) watch() {
 	}
 	for _, topic := range less {
 		r.cfg.client.Unwatch(topic)
-	}
-}
-
-// rest waits until no handler of a topic that retires runs, as long as ctx and the
-// run last. It returns how many run then.
-func (r *run) rest(ctx context.Context, topic string) (running int) {
-	for {
-		var handlersDone chan struct{}
-		running = 0
-		r.table.mu.Lock()
-		for _, h := range r.table.byTopic[topic] {
-			if h.running == 0 {
-				continue
-			}
-			running += h.running
-			if h.handlersDone == nil {
-				h.handlersDone = make(chan struct{})
-			}
-			handlersDone = h.handlersDone
-		}
-		r.table.mu.Unlock()
-		if running == 0 {
-			return 0
-		}
-		select {
-		case <-handlersDone:
-		case <-ctx.Done():
-			return running
-		case <-r.tasks.ctx.Done():
-			return 0
-		}
 	}
 }
 

@@ -1,6 +1,7 @@
 package consume
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"runtime/debug"
@@ -15,26 +16,43 @@ import (
 // testing.T.FailNow does.
 var errGoexit = errors.New("the handler ended its goroutine (runtime.Goexit)")
 
-// worker hands messages to the handler, one call at a time. A message is claimed
-// only when a worker is free for it, so none waits behind a slow one.
+// workerPool runs Concurrency workers, which call the handler for pulled and popped messages.
+//
+// Invariant: a message is claimed, or popped, only when a worker is free for it, so none waits for
+// a slow handler. An orderly queue has at most one handler call at a time.
+type workerPool struct {
+	shared
+	flow       *flowControl
+	locks      *queueLocks
+	decoder    *decoder
+	redelivery *redelivery
+	popper     *popper
+	rebalance  func() // triggers a round; does not block
+
+	// Guarded by queueTable.mu.
+	expected int          // idle workers that pops in flight will occupy
+	deferred []*heldQueue // popped queues that wait until a worker is not expected
+}
+
+// worker is the state of one goroutine of the pool.
 type worker struct {
-	r         *run
+	pool      *workerPool
 	h         *heldQueue
-	claimed   []taken // of h; empty: nothing to settle
+	claimed   []taken // of h; empty if there is nothing to settle
 	claimedAt time.Time
 	inHandler bool
 	task      func() // instead of claimed: a pop, or the delivery of popped messages
 
-	// What releaseLocked found to do once the lock is released.
+	// What wakeLoops must signal after unlocking.
 	wake         []*heldQueue  // pull loops that have room again
-	poke         bool          // the rebalance loop has to take a drained queue, or to release a revoked one
-	unlocked     bool          // the lock loop has to lock a queue
-	handlersDone chan struct{} // to be closed: somebody waits for the last handler of a queue
+	rebalance    bool          // a drained queue must be taken, or a revoked one released
+	lockMissing  bool          // a queue needs its lock
+	handlersDone chan struct{} // to be closed for Unsubscribe
 }
 
-// consume is the loop of one worker. It ends after halt.
-func (r *run) consume() {
-	w := worker{r: r}
+// work is the loop of one worker. It returns after halt.
+func (wp *workerPool) work() {
+	w := worker{pool: wp}
 	defer w.exit()
 	for w.next(time.Now()) {
 		if task := w.task; task != nil {
@@ -46,52 +64,51 @@ func (r *run) consume() {
 	}
 }
 
-// exit looks after a handler that took the worker's goroutine with it.
+// exit fails the claim and replaces the worker if its handler called runtime.Goexit.
 func (w *worker) exit() {
 	if w.inHandler {
 		w.fail(errGoexit)
-		w.r.tasks.spawn(w.r.consume)
+		w.pool.tasks.spawn(w.pool.work)
 	}
 }
 
-// next acknowledges what was claimed before and claims the next messages; false
-// when the run has halted. One lock for both: this is the hot path, and now is
-// asked for outside of it.
+// next acknowledges the previous claim and waits for the next. It returns false after halt. This
+// is the hot path, so it locks once for both, and the caller reads the clock outside the lock.
 func (w *worker) next(now time.Time) bool {
-	r := w.r
-	r.table.mu.Lock()
+	wp := w.pool
+	wp.table.mu.Lock()
 	if len(w.claimed) > 0 {
-		r.stats.counters.Consumed += w.ackLocked(w.claimed)
+		wp.stats.counters.Consumed += w.ackLocked(w.claimed)
 		w.releaseLocked()
 	}
 	for {
-		if len(r.table.received) > 0 { // also after halt: they are hidden from the group
+		if len(wp.table.received) > 0 { // also after halt: they are hidden from the group
 			w.task = w.claimReceivedLocked(now)
 		}
 		if w.task != nil {
-			r.table.wakeLocked()
-			r.table.mu.Unlock()
+			wp.table.wakeLocked()
+			wp.table.mu.Unlock()
 			w.wakeLoops()
 			return true
 		}
-		if r.tasks.halted {
-			r.table.mu.Unlock()
+		if wp.tasks.halted {
+			wp.table.mu.Unlock()
 			w.wakeLoops()
 			return false
 		}
-		if h := r.table.ready.pop(); h != nil {
+		if h := wp.table.ready.pop(); h != nil {
 			if h.pop != nil {
 				if h.poppableLocked() {
 					w.task = w.claimPopLocked(h)
 				}
 				continue
 			}
-			if h.blocked || r.cfg.Orderly && (!r.table.claimableLocked(h) || !w.ownsLocked(h)) {
-				continue // unblock, a lock, or the end of a handler lists it again
+			if h.blocked || wp.cfg.Orderly && (!wp.table.claimableLocked(h) || !w.ownsLocked(h)) {
+				continue // reblock, a granted lock or the end of a handler lists it again
 			}
-			w.claimed = h.pq.take(w.claimed[:0], r.cfg.BatchSize, now.UnixNano())
-			if !r.cfg.Orderly && h.pq.ready() > 0 {
-				r.table.ready.push(h)
+			w.claimed = h.pq.take(w.claimed[:0], wp.cfg.BatchSize, now.UnixNano())
+			if !wp.cfg.Orderly && h.pq.ready() > 0 {
+				wp.table.ready.push(h)
 			}
 			if len(w.claimed) == 0 { // dropped or reset meanwhile
 				continue
@@ -99,85 +116,82 @@ func (w *worker) next(now time.Time) bool {
 			w.h, w.claimedAt = h, now
 			h.running++
 			h.lastDelivery = now
-			r.tasks.handlers++
-			r.table.wakeLocked()
-			r.table.mu.Unlock()
+			wp.tasks.handlers++
+			wp.table.wakeLocked()
+			wp.table.mu.Unlock()
 			w.wakeLoops()
 			return true
 		}
-		if len(w.wake) > 0 || w.poke || w.unlocked || w.handlersDone != nil {
-			r.table.mu.Unlock()
+		if len(w.wake) > 0 || w.rebalance || w.lockMissing || w.handlersDone != nil {
+			wp.table.mu.Unlock()
 			w.wakeLoops()
-			r.table.mu.Lock()
+			wp.table.mu.Lock()
 			continue
 		}
-		r.table.waitLocked()
+		wp.table.waitLocked()
 		now = time.Now()
 	}
 }
 
-// ackLocked finishes messages of the claim and returns how many of them counted:
-// those of a queue that was dropped or reset meanwhile, and those whose time was
-// up, do not.
+// ackLocked finishes claimed messages and returns how many counted. A message does not count if it
+// has timed out, or if its queue was dropped or reset.
 func (w *worker) ackLocked(claimed []taken) (n int64) {
 	for _, t := range claimed {
 		if freed, ok := w.h.pq.ack(t); ok {
-			w.r.table.cached -= freed
+			w.pool.table.cached -= freed
 			n++
 		}
 	}
 	return n
 }
 
-// releaseLocked ends a claim: the handler call is over and settled.
+// releaseLocked ends a settled claim. The caller must call wakeLoops after unlocking.
 func (w *worker) releaseLocked() {
-	r, h := w.r, w.h
+	wp, h := w.pool, w.h
 	clear(w.claimed)
 	w.claimed, w.h = w.claimed[:0], nil
 	h.running--
-	r.tasks.handlers--
-	w.wake = r.flow.roomLocked(w.wake, h)
+	wp.tasks.handlers--
+	w.wake = wp.flow.roomLocked(w.wake, h)
 	if h.handlersDone != nil && h.running == 0 {
 		w.handlersDone, h.handlersDone = h.handlersDone, nil
 	}
-	if h.pq.gone && h.running == 0 && r.table.draining[h.queue] == h {
-		delete(r.table.draining, h.queue)
+	if h.pq.gone && h.running == 0 && wp.table.draining[h.queue] == h {
+		delete(wp.table.draining, h.queue)
 		if h.wanted {
-			r.reasons |= retried
-			w.poke = true
+			w.rebalance = true
 		}
 	}
 	if h.revoked {
-		r.reasons |= retried
-		w.poke = true
-	} else if r.cfg.Orderly {
-		r.table.offerLocked(h)
+		w.rebalance = true
+	} else if wp.cfg.Orderly {
+		wp.table.offerLocked(h)
 	}
 }
 
-// ownsLocked is run.ownsLocked; a lock that is missing is asked for.
+// ownsLocked is queueLocks.ownsLocked, and has wakeLoops request a missing lock.
 func (w *worker) ownsLocked(h *heldQueue) bool {
-	if w.r.locks.ownsLocked(h, time.Now()) {
+	if w.pool.locks.ownsLocked(h, time.Now()) {
 		return true
 	}
-	w.unlocked = true
+	w.lockMissing = true
 	return false
 }
 
-// wakeLoops does what releaseLocked noted. Not under the lock.
+// wakeLoops sends the signals that were collected under the mutex.
 func (w *worker) wakeLoops() {
 	for i, h := range w.wake {
 		node.Signal(h.room)
 		w.wake[i] = nil
 	}
 	w.wake = w.wake[:0]
-	if w.poke {
-		w.poke = false
-		node.Signal(w.r.poke)
+	if w.rebalance {
+		w.rebalance = false
+		w.pool.rebalance()
 	}
-	if w.unlocked {
-		w.unlocked = false
-		node.Signal(w.r.locks.missing)
+	if w.lockMissing {
+		w.lockMissing = false
+		node.Signal(w.pool.locks.missing)
 	}
 	if w.handlersDone != nil {
 		close(w.handlersDone)
@@ -185,11 +199,10 @@ func (w *worker) wakeLoops() {
 	}
 }
 
-// deliver decodes what was claimed and calls the handler. What is left in
-// claimed afterwards is acknowledged by next.
+// deliver decodes the claim and calls the handler. next acknowledges what is left in claimed.
 func (w *worker) deliver() {
-	if w.claimed[0].dead { // no broker took it before
-		if w.bury(); len(w.claimed) == 0 || w.claimed[0].dead {
+	if w.claimed[0].dead { // an earlier attempt to store the dead letter failed
+		if w.deadLetterLeading(); len(w.claimed) == 0 || w.claimed[0].dead {
 			w.suspend(true)
 			return
 		}
@@ -209,17 +222,17 @@ type undecodable struct {
 	err error
 }
 
-// decode makes a fresh message of every claimed record, and takes those that do not
-// decode out of the claim. Without messages the claim has ended.
+// decode returns a new message for every claimed record, and removes undecodable records from the
+// claim. If it returns no messages, the claim has ended.
 func (w *worker) decode() []*message.Ext {
-	msgs := w.r.decoder.decodeLeading(w.h.queue, w.claimed)
+	msgs := w.pool.decoder.decodeLeading(w.h.queue, w.claimed)
 	for i, m := range msgs {
 		m.ReconsumeTimes += int(w.claimed[i].attempts)
 	}
 	good := w.claimed[:len(msgs)]
 	var bad []undecodable
 	for _, t := range w.claimed[len(msgs):] {
-		m, err := w.r.decoder.decode(w.h.queue, t.data)
+		m, err := w.pool.decoder.decode(w.h.queue, t.data)
 		if err != nil {
 			bad = append(bad, undecodable{t, err})
 			continue
@@ -232,9 +245,9 @@ func (w *worker) decode() []*message.Ext {
 		return msgs
 	}
 	w.claimed = good
-	if !w.r.cfg.Orderly && w.r.cfg.keepsDeadLetters(w.h.queue) {
+	if !w.pool.cfg.Orderly && w.pool.cfg.keepsDeadLetters(w.h.queue) {
 		w.sendBackUndecodable(bad)
-	} else if left := w.setAside(bad); len(left) > 0 || !w.r.locks.owns(w.h) {
+	} else if left := w.setAside(bad); len(left) > 0 || !w.pool.locks.owns(w.h) {
 		w.claimed = append(w.claimed, left...)
 		w.suspend(true)
 		return nil
@@ -245,34 +258,34 @@ func (w *worker) decode() []*message.Ext {
 	return msgs
 }
 
-// sendBackUndecodable makes dead letters of records in the background.
+// sendBackUndecodable turns records into dead letters in the background.
 func (w *worker) sendBackUndecodable(bad []undecodable) {
-	r, broker := w.r, w.h.queue.BrokerName
-	r.table.mu.Lock()
+	wp, broker := w.pool, w.h.queue.BrokerName
+	wp.table.mu.Lock()
 	for _, u := range bad {
 		if w.h.pq.startReturn(u.taken) {
-			r.redelivery.enqueueLocked(failedMessage{h: w.h, t: u.taken, dead: true, undecodable: u.err})
+			wp.redelivery.enqueueLocked(failedMessage{h: w.h, t: u.taken, dead: true, undecodable: u.err})
 		}
 	}
-	senders := r.redelivery.addSendersLocked(broker)
-	r.table.mu.Unlock()
-	r.redelivery.spawnSenders(broker, senders)
+	senders := wp.redelivery.addSendersLocked(broker)
+	wp.table.mu.Unlock()
+	wp.redelivery.spawnSenders(broker, senders)
 }
 
 // setAside finishes undecodable records one by one. It returns those that remain, which
 // happens only in an orderly queue: if its lock is lost or no broker takes a dead letter.
 func (w *worker) setAside(bad []undecodable) (left []taken) {
-	r, h := w.r, w.h
+	wp, h := w.pool, w.h
 	for _, u := range bad {
-		if len(left) > 0 || !r.locks.owns(h) {
+		if len(left) > 0 || !wp.locks.owns(h) {
 			left = append(left, u.taken)
-		} else if err := r.redelivery.setAside(r.tasks.settleCtx, h.queue, u.taken, u.err); err != nil {
-			r.log.Warn("dead letter not stored, its queue waits", "queue", h.queue, "offset", u.offset, "delay", r.cfg.OrderlySuspend, "error", err)
+		} else if err := wp.redelivery.setAside(wp.tasks.settleCtx, h.queue, u.taken, u.err); err != nil {
+			wp.log.Warn("dead letter not stored, its queue waits", "queue", h.queue, "offset", u.offset, "delay", wp.cfg.OrderlySuspend, "error", err)
 			left = append(left, u.taken)
 		} else {
-			r.table.mu.Lock()
+			wp.table.mu.Lock()
 			w.ackLocked([]taken{u.taken})
-			r.table.mu.Unlock()
+			wp.table.mu.Unlock()
 		}
 	}
 	return left
@@ -286,36 +299,34 @@ func (w *worker) call(msgs []*message.Ext) (err error) {
 		if v := recover(); v != nil {
 			w.inHandler = false
 			err = fmt.Errorf("the handler panicked: %v", v)
-			w.r.log.Error("consumer handler panicked", "queue", w.h.queue, "offset", offset, "panic", v, "stack", string(debug.Stack()))
+			w.pool.log.Error("consumer handler panicked", "queue", w.h.queue, "offset", offset, "panic", v, "stack", string(debug.Stack()))
 		}
-		w.r.stats.countCall(w.h.queue.Topic, len(msgs), w.claimedAt, err)
+		w.pool.stats.countCall(w.h.queue.Topic, len(msgs), w.claimedAt, err)
 	}()
-	err = w.r.cfg.Handler(w.r.tasks.handlerCtx, msgs)
+	err = w.pool.cfg.Handler(w.pool.tasks.handlerCtx, msgs)
 	w.inHandler = false
 	return err
 }
 
-// skip passes over what is left of a claim whose handler failed in a broadcasting
-// group, where nothing is delivered again.
+// skip settles a failed claim in a broadcasting group, which redelivers nothing.
 func (w *worker) skip(done int, err error) {
-	r, queue, first, n := w.r, w.h.queue, w.claimed[done], len(w.claimed)-done
-	r.table.mu.Lock()
-	r.stats.counters.Consumed += w.ackLocked(w.claimed[:done])
+	wp, queue, first, n := w.pool, w.h.queue, w.claimed[done], len(w.claimed)-done
+	wp.table.mu.Lock()
+	wp.stats.counters.Consumed += w.ackLocked(w.claimed[:done])
 	w.ackLocked(w.claimed[done:])
-	r.stats.counters.Failed += int64(n)
+	wp.stats.counters.Failed += int64(n)
 	w.releaseLocked()
-	r.table.mu.Unlock()
+	wp.table.mu.Unlock()
 	w.wakeLoops()
-	r.log.Warn("messages of a broadcasting group failed and are passed over", "queue", queue, "offset", first.offset, "messages", n, "error", err)
+	wp.log.Warn("messages of a broadcasting group failed and are skipped", "queue", queue, "offset", first.offset, "messages", n, "error", err)
 }
 
-// fail settles a claim whose handler failed: what it has done is consumed, the
-// other messages are given back to their broker, for the group to get them again.
-// After the handlers' context was cancelled they just stay unfinished.
+// fail settles a claim whose handler failed. It acknowledges the messages that Done counts and
+// sends the others back. After the handlers were cancelled, the others stay unfinished.
 func (w *worker) fail(err error) {
-	r := w.r
+	wp := w.pool
 	w.inHandler = false
-	if r.cfg.Orderly {
+	if wp.cfg.Orderly {
 		w.failInOrder(err)
 		return
 	}
@@ -323,32 +334,63 @@ func (w *worker) fail(err error) {
 	if v.done == len(w.claimed) {
 		return // next acknowledges it
 	}
-	cancelled := r.tasks.handlerCtx.Err() != nil
-	if r.cfg.Model == protocol.Broadcasting && !cancelled {
+	cancelled := wp.tasks.handlerCtx.Err() != nil
+	if wp.cfg.Model == protocol.Broadcasting && !cancelled {
 		w.skip(v.done, err)
 		return
 	}
 	queue, first := w.h.queue, w.claimed[v.done]
 	failed, senders := 0, 0
 
-	r.table.mu.Lock()
-	r.stats.counters.Consumed += w.ackLocked(w.claimed[:v.done])
+	wp.table.mu.Lock()
+	wp.stats.counters.Consumed += w.ackLocked(w.claimed[:v.done])
 	if !cancelled {
 		for _, t := range w.claimed[v.done:] {
 			if w.h.pq.startReturn(t) {
 				failed++
-				r.redelivery.enqueueLocked(failedMessage{h: w.h, t: t, level: v.level, dead: v.dead, failure: err})
+				wp.redelivery.enqueueLocked(failedMessage{h: w.h, t: t, level: v.level, dead: v.dead, failure: err})
 			}
 		}
-		r.stats.counters.Failed += int64(failed)
-		senders = r.redelivery.addSendersLocked(queue.BrokerName)
+		wp.stats.counters.Failed += int64(failed)
+		senders = wp.redelivery.addSendersLocked(queue.BrokerName)
 	}
 	w.releaseLocked()
-	r.table.mu.Unlock()
+	wp.table.mu.Unlock()
 
-	r.redelivery.spawnSenders(queue.BrokerName, senders)
+	wp.redelivery.spawnSenders(queue.BrokerName, senders)
 	w.wakeLoops()
 	if failed > 0 {
-		r.log.Warn("messages failed and go back to their broker", "queue", queue, "offset", first.offset, "messages", failed, "level", v.level, "dead", v.dead, "error", err)
+		wp.log.Warn("messages failed and go back to their broker", "queue", queue, "offset", first.offset, "messages", failed, "level", v.level, "dead", v.dead, "error", err)
+	}
+}
+
+// awaitHandlers waits until no handler of a retiring topic runs, or the run halts. If ctx ends
+// first, it returns the number that still run.
+func (wp *workerPool) awaitHandlers(ctx context.Context, topic string) (running int) {
+	for {
+		var handlersDone chan struct{}
+		running = 0
+		wp.table.mu.Lock()
+		for _, h := range wp.table.byTopic[topic] {
+			if h.running == 0 {
+				continue
+			}
+			running += h.running
+			if h.handlersDone == nil {
+				h.handlersDone = make(chan struct{})
+			}
+			handlersDone = h.handlersDone
+		}
+		wp.table.mu.Unlock()
+		if running == 0 {
+			return 0
+		}
+		select {
+		case <-handlersDone:
+		case <-ctx.Done():
+			return running
+		case <-wp.tasks.ctx.Done():
+			return 0
+		}
 	}
 }
