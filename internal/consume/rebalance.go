@@ -285,7 +285,7 @@ func (r *run) round(ctx context.Context, rd *round) outcome {
 		if err != nil {
 			errs, fatal = append(errs, fmt.Errorf("topic %q: %w", topic, err)), fatal || final(err)
 			if rd.asked[topic] && rd.served[topic] && !final(err) && time.Since(sub.since) >= brokerPatience {
-				r.deferStart(rd, topic)
+				r.starts.deferStart(rd, topic)
 			} else {
 				out.topics[topic] = err
 			}
@@ -302,7 +302,7 @@ func (r *run) round(ctx context.Context, rd *round) outcome {
 	}
 	if out.partial = rd.start && len(errs) > 0 && served && !fatal && time.Since(r.stats.began) >= brokerPatience; out.partial {
 		for topic := range out.topics {
-			r.deferStart(rd, topic)
+			r.starts.deferStart(rd, topic)
 		}
 	}
 	out.err, out.refused = joinErrors(errs...), rd.refused
@@ -320,7 +320,7 @@ func (r *run) rebalance(ctx context.Context, rd *round, route *client.Route, sub
 	if err != nil {
 		return err
 	}
-	if err := r.planStart(ctx, rd, route, sub, share); err != nil {
+	if err := r.starts.plan(ctx, rd, route, sub, share, rd.members[r.lister].count); err != nil {
 		return err
 	}
 	r.locks.unlockUnwanted(ctx, route.Topic, share)
@@ -357,7 +357,7 @@ func (r *run) rebalance(ctx context.Context, rd *round, route *client.Route, sub
 			errs = append(errs, err)
 		}
 	}
-	errs = append(errs, r.commitFirstStart(ctx, rd, sub))
+	errs = append(errs, r.starts.commitFirstStart(ctx, rd, sub))
 	wanted := route.Subscribe
 	if sub.queues != nil {
 		wanted = share
@@ -559,7 +559,7 @@ func (r *run) take(ctx context.Context, rd *round, route *client.Route, q messag
 	if err == nil && popped {
 		err = r.preparePop(ctx, rd, route, q, sub)
 	} else if err == nil {
-		start, err = r.startOffset(ctx, rd, q, sub)
+		start, err = r.starts.resolve(ctx, rd, q, sub)
 	}
 	if err != nil && !refused {
 		r.locks.disown(q, lock)
@@ -705,8 +705,8 @@ func joinErrors(errs ...error) error {
 func (r *run) preparePop(ctx context.Context, rd *round, route *client.Route, q message.Queue, sub subscription) error {
 	for _, one := range route.Subscribe {
 		covered := one == q || q.QueueID == protocol.AllQueues && one.BrokerName == q.BrokerName
-		if covered && r.startFrom(one, sub).policy != protocol.ConsumeFromFirst {
-			if _, err := r.startOffset(ctx, rd, one, sub); err != nil {
+		if covered && r.starts.pointOf(one, sub).policy != protocol.ConsumeFromFirst {
+			if _, err := r.starts.resolve(ctx, rd, one, sub); err != nil {
 				return err
 			}
 		}

@@ -40,6 +40,7 @@ type run struct {
 	puller     *puller
 	poller     *poller
 	workers    *workerPool
+	starts     *startOffsets
 
 	// rest
 
@@ -51,7 +52,6 @@ type run struct {
 	poke chan struct{} // one slot: reasons is not empty
 
 	// Only the goroutine that rebalances uses these: Start's, then the loop's.
-	starts  map[string]topicStart    // by topic
 	greeted map[string]int64         // broker group -> the latest change of the subscriptions that it was told
 	told    int64                    // the latest change that all were told, those that failed aside
 	lister  string                   // the broker group that listed the members last
@@ -75,7 +75,6 @@ func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *paus
 		closing: make(chan struct{}),
 		stopped: make(chan struct{}),
 		poke:    make(chan struct{}, 1),
-		starts:  make(map[string]topicStart),
 		greeted: make(map[string]int64),
 		watched: make(map[string]bool),
 		spare:   make(map[string]bool),
@@ -95,6 +94,7 @@ func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *paus
 	r.puller = &puller{shared: s, flow: r.flow, locks: r.locks, commits: r.commits, decoder: r.decoder, redelivery: r.redelivery, popper: r.popper}
 	r.poller = &poller{shared: s, flow: r.flow, decoder: r.decoder, redelivery: r.redelivery}
 	r.workers = &workerPool{shared: s, flow: r.flow, locks: r.locks, decoder: r.decoder, redelivery: r.redelivery, popper: r.popper, rebalance: rebalance}
+	r.starts = &startOffsets{shared: s, commits: r.commits, plans: make(map[string]topicStart)}
 	return r
 }
 

@@ -20,8 +20,19 @@ const brokerPatience = 5 * time.Second
 // unusedGroup is a group that never commits, to see how a broker responds for one.
 const unusedGroup = "POCKETMQ_UNUSED_GROUP"
 
-// topicStart says where the queues of a topic start that have no committed offset. The
-// zero value skips nothing that was sent since the subscription.
+// startOffsets decides where a newly taken queue starts. Only the rebalancing goroutine uses it.
+//
+// Invariant: From applies only to a consumer group's first start on a topic, and to the queues in
+// the route at that time. The member that starts first commits start offsets for all of them, so
+// any other queue without an offset is new and starts at its first message.
+type startOffsets struct {
+	shared
+	commits *committer
+	plans   map[string]topicStart // by topic
+}
+
+// topicStart is the plan for a topic's queues that have no committed offset. The zero value skips
+// nothing that was sent since the subscription.
 type topicStart struct {
 	planned bool
 	resumed bool                   // the group has consumed the topic before, so such a queue is new to it
@@ -34,22 +45,23 @@ type startPoint struct {
 	time   time.Time // with ConsumeFromTime
 }
 
-// startFrom decides by which rule a queue without a committed offset starts.
-func (r *run) startFrom(q message.Queue, sub subscription) startPoint {
-	switch plan := r.starts[q.Topic]; {
-	case sub.internal || plan.resumed: // all of it is the group's to consume
+// pointOf returns where q starts if it has no committed offset.
+func (so *startOffsets) pointOf(q message.Queue, sub subscription) startPoint {
+	switch plan := so.plans[q.Topic]; {
+	case sub.internal || plan.resumed: // the group must consume the whole queue
 	case plan.first[q]:
-		return startPoint{policy: r.cfg.From, time: r.cfg.FromTime}
-	case r.cfg.From == protocol.ConsumeFromTime:
-		return startPoint{policy: protocol.ConsumeFromTime, time: slices.MinFunc([]time.Time{r.cfg.FromTime, sub.since}, time.Time.Compare)}
+		return startPoint{policy: so.cfg.From, time: so.cfg.FromTime}
+	case so.cfg.From == protocol.ConsumeFromTime:
+		return startPoint{policy: protocol.ConsumeFromTime, time: slices.MinFunc([]time.Time{so.cfg.FromTime, sub.since}, time.Time.Compare)}
 	}
 	return startPoint{policy: protocol.ConsumeFromFirst}
 }
 
-// planStart finds out whether this is the group's first start on a topic, once for each
-// Start, Subscribe or first Assign that sees the topic's route.
-func (r *run) planStart(ctx context.Context, rd *round, route *client.Route, sub subscription, share []message.Queue) error {
-	if !rd.start && !rd.asked[sub.topic] || r.starts[sub.topic].planned || sub.internal || r.cfg.From == protocol.ConsumeFromFirst {
+// plan finds out whether this is the consumer group's first start on a topic. It does so once for
+// each Start, Subscribe or first Assign that sees the topic's route. members is the size of the
+// consumer group.
+func (so *startOffsets) plan(ctx context.Context, rd *round, route *client.Route, sub subscription, share []message.Queue, members int) error {
+	if !rd.start && !rd.asked[sub.topic] || so.plans[sub.topic].planned || sub.internal || so.cfg.From == protocol.ConsumeFromFirst {
 		return nil
 	}
 	queues := route.Subscribe
@@ -58,28 +70,29 @@ func (r *run) planStart(ctx context.Context, rd *round, route *client.Route, sub
 	}
 	plan := topicStart{planned: true}
 	switch {
-	case sub.queues != nil && r.cfg.ManualCommit: // start offsets are not committed, so a missing one says nothing
-	case r.commits.local != nil:
-		plan.resumed = r.commits.local.has(func(q message.Queue) bool { return q.Topic == sub.topic && (sub.queues == nil || sub.queues[q]) })
+	case sub.queues != nil && so.cfg.ManualCommit: // start offsets are not committed, so a missing one means nothing
+	case so.commits.local != nil:
+		plan.resumed = so.commits.local.has(func(q message.Queue) bool { return q.Topic == sub.topic && (sub.queues == nil || sub.queues[q]) })
 	default:
-		found := r.findCommits(ctx, rd, queues)
-		if found.any && sub.queues == nil && rd.members[r.lister].count > 1 {
-			r.awaitFirstStart(ctx, rd, found.without)
+		found := so.findCommits(ctx, rd, queues)
+		if found.any && sub.queues == nil && members > 1 {
+			so.awaitFirstStart(ctx, rd, found.without)
 		}
 		plan.resumed = found.any
 		if !found.any && found.err != nil {
 			if final(found.err) || len(found.without) == 0 || time.Since(sub.since) < brokerPatience {
 				return found.err
 			}
-			r.log.Warn("a broker that does not respond may have offsets of this group, so From skips no message", "topic", sub.topic, "error", found.err)
-			r.starts[sub.topic] = plan
+			so.log.Warn("an unresponsive broker may have offsets of this consumer group, so From skips no message", "topic", sub.topic, "error", found.err)
+			so.plans[sub.topic] = plan
 			return nil
 		}
 		if !found.any && sub.queues == nil {
-			// After an error the route counts as complete: RocketMQ's name servers cannot tell.
-			if absent, _ := r.cfg.client.AbsentBrokers(ctx, sub.topic); len(absent) > 0 {
-				r.log.Warn("a broker that has left the route may have offsets of this group, so From skips no message", "topic", sub.topic, "brokers", absent)
-				r.starts[sub.topic] = plan
+			// After an error the route counts as complete, because RocketMQ's name servers lack
+			// this query.
+			if absent, _ := so.cfg.client.AbsentBrokers(ctx, sub.topic); len(absent) > 0 {
+				so.log.Warn("a broker that has left the route may have offsets of this consumer group, so From skips no message", "topic", sub.topic, "brokers", absent)
+				so.plans[sub.topic] = plan
 				return nil
 			}
 		}
@@ -87,7 +100,7 @@ func (r *run) planStart(ctx context.Context, rd *round, route *client.Route, sub
 	if !plan.resumed {
 		plan.first = setOf(route.Subscribe)
 	}
-	r.starts[sub.topic] = plan
+	so.plans[sub.topic] = plan
 	return nil
 }
 
@@ -99,12 +112,12 @@ type commits struct {
 }
 
 // findCommits queries the committed offsets of queues, which are sorted.
-func (r *run) findCommits(ctx context.Context, rd *round, queues []message.Queue) (found commits) {
+func (so *startOffsets) findCommits(ctx context.Context, rd *round, queues []message.Queue) (found commits) {
 	truthful := make(map[string]bool) // by broker: 0 means a committed 0
 	for _, q := range queues {
 		var resp *protocol.QueryConsumerOffsetResponse
-		err := r.brokers.callInRound(ctx, rd, q.BrokerName, func(ctx context.Context, conn protocol.Conn) (err error) {
-			resp, err = queryOffset(ctx, conn, r.cfg.Group, q, true)
+		err := so.brokers.callInRound(ctx, rd, q.BrokerName, func(ctx context.Context, conn protocol.Conn) (err error) {
+			resp, err = queryOffset(ctx, conn, so.cfg.Group, q, true)
 			if resp == nil || resp.Offset > 0 || found.any {
 				return err
 			}
@@ -132,16 +145,16 @@ func (r *run) findCommits(ctx context.Context, rd *round, queues []message.Queue
 	return found
 }
 
-// awaitFirstStart waits while another member commits start offsets for queues. A group
-// whose members start together would otherwise look like one that has got new queues.
-func (r *run) awaitFirstStart(ctx context.Context, rd *round, queues []message.Queue) {
+// awaitFirstStart waits while another member is still committing start offsets for queues.
+// Otherwise a consumer group whose members start together would seem to have new queues.
+func (so *startOffsets) awaitFirstStart(ctx context.Context, rd *round, queues []message.Queue) {
 	undecided := func() int {
 		queues = slices.DeleteFunc(queues, func(q message.Queue) bool {
 			var end int64 // stays 0 if q has an offset. An empty queue needs none
-			err := r.brokers.callInRound(ctx, rd, q.BrokerName, func(ctx context.Context, conn protocol.Conn) error {
-				resp, err := r.brokers.committedOffset(ctx, conn, q)
+			err := so.brokers.callInRound(ctx, rd, q.BrokerName, func(ctx context.Context, conn protocol.Conn) error {
+				resp, err := so.brokers.committedOffset(ctx, conn, q)
 				if err == nil && resp == nil {
-					end, err = r.brokers.offsetBy(ctx, conn, q, startPoint{policy: protocol.ConsumeFromLast})
+					end, err = so.brokers.offsetBy(ctx, conn, q, startPoint{policy: protocol.ConsumeFromLast})
 				}
 				return err
 			})
@@ -150,25 +163,25 @@ func (r *run) awaitFirstStart(ctx context.Context, rd *round, queues []message.Q
 		return len(queues)
 	}
 	for before, now := len(queues)+1, undecided(); now > 0 && now < before; before, now = now, undecided() {
-		if node.Sleep(ctx, r.cfg.RebalanceRetry) != nil {
+		if node.Sleep(ctx, so.cfg.RebalanceRetry) != nil {
 			return
 		}
 	}
 }
 
-// commitFirstStart resolves the start offsets of the queues that this member has not
-// taken at the group's first start. From then on a queue without an offset is a new one.
-func (r *run) commitFirstStart(ctx context.Context, rd *round, sub subscription) error {
-	first := r.starts[sub.topic].first
+// commitFirstStart resolves the start offsets of the queues that this member has not taken at the
+// consumer group's first start.
+func (so *startOffsets) commitFirstStart(ctx context.Context, rd *round, sub subscription) error {
+	first := so.plans[sub.topic].first
 	if len(first) == 0 || sub.queues != nil {
 		return nil
 	}
-	for _, q := range r.table.assignment(sub.topic) {
+	for _, q := range so.table.assignment(sub.topic) {
 		delete(first, q)
 	}
 	var errs []error
 	for _, q := range slices.SortedFunc(maps.Keys(first), message.Queue.Compare) {
-		if _, err := r.startOffset(ctx, rd, q, sub); err != nil {
+		if _, err := so.resolve(ctx, rd, q, sub); err != nil {
 			rd.fail(q.BrokerName, err)
 			errs = append(errs, err)
 			continue
@@ -178,46 +191,44 @@ func (r *run) commitFirstStart(ctx context.Context, rd *round, sub subscription)
 	return joinErrors(errs...)
 }
 
-// deferStart is for a topic whose caller returns before all start offsets are resolved.
-// From no longer applies to the rest: it would skip what is sent from now on.
-func (r *run) deferStart(rd *round, topic string) {
-	plan := r.starts[topic]
+// deferStart stops applying From to the unresolved queues of a topic whose caller is about to
+// return. From would skip messages sent after that return.
+func (so *startOffsets) deferStart(rd *round, topic string) {
+	plan := so.plans[topic]
 	maps.DeleteFunc(plan.first, func(q message.Queue, _ bool) bool { return !rd.served[topic] || rd.failed[q.BrokerName] })
 	plan.planned = true
-	r.starts[topic] = plan
+	so.plans[topic] = plan
 }
 
-// queueStart is where a queue that is taken is consumed from.
+// queueStart is the start position of a newly taken queue.
 type queueStart struct {
 	offset int64
 	epoch  int64 // of the broker's log in which offset counts; 0 = unknown
-	// committed is what is known to be committed: -1 when that is nothing, or the
-	// broker's 0, which may be either. Of an internal topic 0 counts as committed.
+	// committed is the offset known to be committed, or -1. A broker's 0 may mean that there is
+	// none, so it counts only for an internal topic.
 	committed int64
 }
 
-// startOffset decides where a queue is consumed from. Java:
-// RebalancePushImpl.computePullFromWhereWithException.
+// resolve returns where q starts. Java: RebalancePushImpl.computePullFromWhereWithException.
 //
-// A committed offset always counts. Without one, startFrom decides. What was decided
-// is committed at once, so that a member which takes the queue over decides the same.
-// A 0 need not be: a broker returns 0 for an uncommitted queue that holds message 0.
-// With exactStart that response is not used, so 0 is committed too. Differs: Java
-// applies From to every queue without an offset, with FromTime even to a retry topic.
+// A committed offset always wins. Without one, pointOf decides, and the result is committed at
+// once, because a later search by another member could give another result. A 0 needs no commit,
+// because a broker returns 0 for an uncommitted queue that still has message 0. With exactStart
+// that response would override From, so queries set CommittedOnly and 0 is committed too. Differs:
+// Java applies From to every queue without an offset, and FromTime even to a retry topic.
 //
-// The committed offset is asked for again after the end, or after what a future
-// FromTime has found: another member may have decided in between, and messages
-// sent after its Start lie below our end.
+// The committed offset is queried again after the end or FromTime has been looked up. Another
+// member may have started in between, and messages sent after its Start precede that end.
 //
-// A broadcasting member looks into its own table, where 0 is an offset as any.
-func (r *run) startOffset(ctx context.Context, rd *round, q message.Queue, sub subscription) (at queueStart, err error) {
-	if r.commits.local != nil {
+// A broadcasting member uses its own table, where 0 is an ordinary offset.
+func (so *startOffsets) resolve(ctx context.Context, rd *round, q message.Queue, sub subscription) (at queueStart, err error) {
+	if so.commits.local != nil {
 		var own localOffset
-		own, err = r.localStart(ctx, rd, q, sub)
+		own, err = so.localStart(ctx, rd, q, sub)
 		at = queueStart{offset: own.offset, epoch: own.epoch, committed: own.offset}
 	} else {
-		err = r.brokers.callInRound(ctx, rd, q.BrokerName, func(ctx context.Context, conn protocol.Conn) (err error) {
-			at, err = r.sharedStart(ctx, conn, q, sub)
+		err = so.brokers.callInRound(ctx, rd, q.BrokerName, func(ctx context.Context, conn protocol.Conn) (err error) {
+			at, err = so.sharedStart(ctx, conn, q, sub)
 			return err
 		})
 	}
@@ -227,14 +238,14 @@ func (r *run) startOffset(ctx context.Context, rd *round, q message.Queue, sub s
 	return at, nil
 }
 
-// sharedStart is startOffset for a group whose offsets the broker keeps.
-func (r *run) sharedStart(ctx context.Context, conn protocol.Conn, q message.Queue, sub subscription) (queueStart, error) {
-	from, at := r.startFrom(q, sub), queueStart{committed: -1}
-	found, err := r.brokers.committedOffset(ctx, conn, q)
+// sharedStart is resolve for a consumer group whose offsets the broker stores.
+func (so *startOffsets) sharedStart(ctx context.Context, conn protocol.Conn, q message.Queue, sub subscription) (queueStart, error) {
+	from, at := so.pointOf(q, sub), queueStart{committed: -1}
+	found, err := so.brokers.committedOffset(ctx, conn, q)
 	if err == nil && found == nil {
-		at.offset, err = r.brokers.offsetBy(ctx, conn, q, from)
+		at.offset, err = so.brokers.offsetBy(ctx, conn, q, from)
 		if err == nil && from.policy != protocol.ConsumeFromFirst {
-			found, err = r.brokers.committedOffset(ctx, conn, q)
+			found, err = so.brokers.committedOffset(ctx, conn, q)
 		}
 	}
 	if err != nil {
@@ -245,54 +256,53 @@ func (r *run) sharedStart(ctx context.Context, conn protocol.Conn, q message.Que
 	}
 	if at.offset <= 0 {
 		at.offset = 0
-		if sub.internal { // every member begins there: nothing has to be committed
+		if sub.internal { // every member starts there, so no commit is needed
 			at.committed = 0
 			return at, nil
 		}
-		if found != nil || !r.cfg.exactStart() {
+		if found != nil || !so.cfg.exactStart() {
 			return at, nil
 		}
 	}
-	if found == nil && !(r.cfg.ManualCommit && sub.queues != nil) { // what is assigned changes hands by its user only
-		if err := r.commitStart(ctx, conn, q, at.offset); err != nil {
-			return at, fmt.Errorf("commit of the start offset: %w", err)
+	if found == nil && !(so.cfg.ManualCommit && sub.queues != nil) { // only the user reassigns assigned queues
+		if err := so.commitStart(ctx, conn, q, at.offset); err != nil {
+			return at, fmt.Errorf("commit start offset: %w", err)
 		}
 	}
 	at.committed = at.offset
 	return at, nil
 }
 
-// commitStart commits a start offset. An engine with assigned queues sends no heartbeat,
-// so its group may not exist yet. A pull creates it.
-func (r *run) commitStart(ctx context.Context, conn protocol.Conn, q message.Queue, offset int64) error {
-	_, err := protocol.Call(ctx, conn, commitRequest(r.cfg.Group, q, offset, 0))
-	if client.ErrorCode(err) != protocol.SubscriptionGroupNotExist || r.subs.member() {
+// commitStart commits a start offset. A consumer with assigned queues sends no heartbeat, so its
+// group may not exist yet. A pull creates it.
+func (so *startOffsets) commitStart(ctx context.Context, conn protocol.Conn, q message.Queue, offset int64) error {
+	_, err := protocol.Call(ctx, conn, commitRequest(so.cfg.Group, q, offset, 0))
+	if client.ErrorCode(err) != protocol.SubscriptionGroupNotExist || so.subs.member() {
 		return err
 	}
 	if _, err := protocol.Call(ctx, conn, &protocol.PullMessageRequest{
-		Group: r.cfg.Group, Topic: q.Topic, QueueID: q.QueueID, Offset: offset, MaxMessages: 1,
+		Group: so.cfg.Group, Topic: q.Topic, QueueID: q.QueueID, Offset: offset, MaxMessages: 1,
 		HasExpression: true, Expression: "*", ExpressionType: protocol.ExpressionTag,
 	}); err != nil {
 		return err
 	}
-	_, err = protocol.Call(ctx, conn, commitRequest(r.cfg.Group, q, offset, 0))
+	_, err = protocol.Call(ctx, conn, commitRequest(so.cfg.Group, q, offset, 0))
 	return err
 }
 
-// localStart is startOffset for a broadcasting member. The round saves what was
-// decided.
-func (r *run) localStart(ctx context.Context, rd *round, q message.Queue, sub subscription) (start localOffset, err error) {
-	if start, found := r.commits.local.get(q); found {
+// localStart is resolve for a broadcasting member. The round saves the result.
+func (so *startOffsets) localStart(ctx context.Context, rd *round, q message.Queue, sub subscription) (start localOffset, err error) {
+	if start, found := so.commits.local.get(q); found {
 		return start, nil
 	}
-	err = r.brokers.callInRound(ctx, rd, q.BrokerName, func(ctx context.Context, conn protocol.Conn) (err error) {
-		start.offset, err = r.brokers.offsetBy(ctx, conn, q, r.startFrom(q, sub))
+	err = so.brokers.callInRound(ctx, rd, q.BrokerName, func(ctx context.Context, conn protocol.Conn) (err error) {
+		start.offset, err = so.brokers.offsetBy(ctx, conn, q, so.pointOf(q, sub))
 		return err
 	})
 	if err != nil {
 		return start, err
 	}
 	start.offset = max(start.offset, 0)
-	r.commits.local.put(q, start)
+	so.commits.local.put(q, start)
 	return start, nil
 }

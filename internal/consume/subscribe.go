@@ -279,7 +279,7 @@ func (r *run) dropUnsubscribed() (lost map[string]error) {
 	}
 	maps.DeleteFunc(r.spare, func(topic string, _ bool) bool { return !subscribed(topic) })
 	r.table.mu.Unlock()
-	maps.DeleteFunc(r.starts, func(topic string, _ topicStart) bool { return !subscribed(topic) })
+	maps.DeleteFunc(r.starts.plans, func(topic string, _ topicStart) bool { return !subscribed(topic) })
 	maps.DeleteFunc(r.checked, func(topic string, _ checkedShares) bool { return !subscribed(topic) })
 	maps.DeleteFunc(r.unknown, func(topic string, _ bool) bool { return !subscribed(topic) })
 	if len(queues) == 0 {
