@@ -1,12 +1,10 @@
 package consume
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -68,29 +66,4 @@ func (s *subscriptions) member() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return !s.assigned && (!s.polled || len(s.byTopic) > 0)
-}
-
-// assignedShare returns the assigned queues of a topic that its route shows, or
-// that are held already.
-func (r *run) assignedShare(route *client.Route, sub subscription) []message.Queue {
-	shown := setOf(route.Subscribe)
-	var share, absent []message.Queue
-	r.table.mu.Lock()
-	for q := range sub.queues {
-		if shown[q] || r.table.held[q] != nil {
-			share = append(share, q)
-		} else {
-			absent = append(absent, q)
-		}
-	}
-	r.table.mu.Unlock()
-	slices.SortFunc(share, message.Queue.Compare)
-	slices.SortFunc(absent, message.Queue.Compare)
-	if text := fmt.Sprint(absent); len(absent) == 0 {
-		delete(r.absent, sub.topic)
-	} else if r.absent[sub.topic] != text {
-		r.absent[sub.topic] = text
-		r.log.Warn("assigned queues are in no route, they are consumed once they are", "queues", absent)
-	}
-	return share
 }

@@ -33,8 +33,8 @@ func (c *Consumer) Status() Status {
 	defer r.table.mu.Unlock()
 	status := r.stats.counters
 	status.Running = r.tasks.handlers
-	if len(r.spare) > 0 {
-		status.Idle = slices.Sorted(maps.Keys(r.spare))
+	if len(r.allocator.idle) > 0 {
+		status.Idle = slices.Sorted(maps.Keys(r.allocator.idle))
 	}
 	return status
 }

@@ -316,11 +316,11 @@ func (r *run) round(ctx context.Context, rd *round) outcome {
 // newer version of the subscriptions: after a member with another filter
 // has left, brokers would go on with that filter. Java: messageQueueChanged.
 func (r *run) rebalance(ctx context.Context, rd *round, route *client.Route, sub subscription) error {
-	share, err := r.share(ctx, rd, route, sub)
+	share, err := r.allocator.assignment(ctx, rd, route, sub)
 	if err != nil {
 		return err
 	}
-	if err := r.starts.plan(ctx, rd, route, sub, share, rd.members[r.lister].count); err != nil {
+	if err := r.starts.plan(ctx, rd, route, sub, share, rd.members[r.allocator.lister].count); err != nil {
 		return err
 	}
 	r.locks.unlockUnwanted(ctx, route.Topic, share)
@@ -364,174 +364,6 @@ func (r *run) rebalance(ctx context.Context, rd *round, route *client.Route, sub
 	}
 	rd.served[sub.topic] = slices.ContainsFunc(wanted, func(q message.Queue) bool { return !rd.failed[q.BrokerName] && rd.down[q.BrokerName] == nil })
 	return joinErrors(errs...)
-}
-
-// share computes this member's share of a topic: everything in a broadcasting
-// group.
-func (r *run) share(ctx context.Context, rd *round, route *client.Route, sub subscription) ([]message.Queue, error) {
-	if sub.queues != nil {
-		return r.assignedShare(route, sub), nil
-	}
-	if r.cfg.Model == protocol.Broadcasting || len(route.Subscribe) == 0 { // strategies refuse to share nothing
-		return route.Subscribe, nil
-	}
-	members, err := r.memberList(ctx, rd, route)
-	if err != nil {
-		return nil, err
-	}
-	// Differs: Java asks every strategy about the retry topic. One of the user's
-	// that does not expect it would leave failed messages to nobody.
-	if sub.internal && !rebalance.BuiltIn(r.cfg.Strategy) {
-		return rebalance.Averagely.Allocate(r.cfg.Group, r.cfg.ClientID, route.Subscribe, members.ids)
-	}
-	switch {
-	case !sub.internal && r.cfg.BrokerAssignment:
-		return r.brokerShare(ctx, rd, route)
-	case !sub.internal && r.cfg.Pop:
-		return popQueues(route), nil
-	}
-	var share []message.Queue
-	if ranked := r.ranked(); ranked != nil {
-		share = ranked.ShareAt(members.rank, members.count, route.Subscribe)
-	} else if share, err = r.allocate(route.Subscribe, members.ids); err != nil {
-		return nil, err
-	}
-	if !sub.internal {
-		r.noteSpare(Idle{Topic: sub.topic, Members: members.count, Queues: len(route.Subscribe), Strategy: r.cfg.Strategy.Name()}, len(share) == 0)
-	}
-	return share, nil
-}
-
-// noteSpare notes whether this member got no queue of a topic, and tells of it
-// when that is new. The strategy is to blame when there was a queue for everybody.
-func (r *run) noteSpare(idle Idle, spare bool) {
-	r.table.mu.Lock()
-	was := r.spare[idle.Topic]
-	if spare {
-		r.spare[idle.Topic] = true
-	} else {
-		delete(r.spare, idle.Topic)
-	}
-	r.table.mu.Unlock()
-	if !spare || was {
-		return
-	}
-	if idle.Members > idle.Queues {
-		r.log.Warn("this member holds no queue of a topic, others got them all: give the topic as many queues as the group has members, or more",
-			"topic", idle.Topic, "members", idle.Members, "queues", idle.Queues)
-	} else {
-		r.log.Warn("this member holds no queue of a topic though there are enough: the allocation strategy gives it none",
-			"strategy", idle.Strategy, "topic", idle.Topic, "members", idle.Members, "queues", idle.Queues)
-	}
-	if r.cfg.OnIdle != nil && r.tasks.beginCallback() {
-		defer r.tasks.endCallback()
-		r.cfg.OnIdle(idle)
-	}
-}
-
-// memberList asks a broker of the topic who is in the group. The broker
-// that answered last is asked first, then the others by name. A list without
-// this member comes from a broker that restarted, or that missed the heartbeat:
-// it gets one, and another broker's list is better. If there is none, all get a
-// heartbeat and are asked again. Differs: Java draws one broker at random and
-// takes what it says.
-func (r *run) memberList(ctx context.Context, rd *round, route *client.Route) (membership, error) {
-	var brokers []string
-	for _, b := range route.TopicRoute.Brokers {
-		if b.BrokerName == r.lister {
-			brokers = append([]string{b.BrokerName}, brokers...)
-		} else {
-			brokers = append(brokers, b.BrokerName)
-		}
-	}
-	if len(brokers) == 0 {
-		return membership{}, fmt.Errorf("no broker in the route: %w", protocol.ErrNoRoute)
-	}
-	for range 2 {
-		var forgot []string
-		for _, broker := range brokers {
-			if rd.down[broker] != nil {
-				continue
-			}
-			members, err := r.askMembers(ctx, rd, broker)
-			if err != nil {
-				rd.down[broker] = err
-				continue
-			}
-			if members.rank >= 0 {
-				r.lister = broker
-				r.remind(ctx, rd, forgot)
-				return members, nil
-			}
-			forgot = append(forgot, broker)
-		}
-		r.remind(ctx, rd, forgot)
-	}
-	errs := make([]error, 0, len(brokers))
-	for _, broker := range brokers {
-		if err := rd.down[broker]; err != nil {
-			errs = append(errs, err)
-		} else {
-			errs = append(errs, fmt.Errorf("%s does not list %q as a member", broker, r.cfg.ClientID))
-		}
-	}
-	return membership{}, fmt.Errorf("members of group %q: %w", r.cfg.Group, joinErrors(errs...))
-}
-
-// remind sends a heartbeat to brokers that do not list this member. What they
-// listed in this round does not count any more.
-func (r *run) remind(ctx context.Context, rd *round, brokers []string) {
-	for _, broker := range brokers {
-		delete(rd.members, broker)
-		if err := r.brokers.heartbeat(ctx, broker); err != nil {
-			rd.down[broker] = err
-		}
-	}
-}
-
-// membership is what a broker knows of the group.
-type membership struct {
-	rank  int      // this member's index in ids; -1 if the broker does not list it
-	count int      // of members
-	ids   []string // sorted, each once; may be nil with a rankedStrategy
-}
-
-// askMembers returns the members that a broker lists. A broker that answers with an
-// error, as RocketMQ does for an unknown group, lists nobody. Every member asks at every
-// change, so it requests only its rank if that is all the strategy needs.
-func (r *run) askMembers(ctx context.Context, rd *round, broker string) (membership, error) {
-	if members, ok := rd.members[broker]; ok {
-		return members, nil
-	}
-	members := membership{rank: -1}
-	err := r.brokers.call(ctx, rd.detours, broker, membersTimeout, func(ctx context.Context, conn protocol.Conn) error {
-		q := &protocol.GetConsumerListRequest{Group: r.cfg.Group}
-		if r.ranked() != nil {
-			q.RankOf = r.cfg.ClientID
-		}
-		resp, err := protocol.Call(ctx, conn, q)
-		if err == nil && q.RankOf != "" && len(resp.ClientIDs) == 0 {
-			if resp.Rank >= 0 && resp.Rank < resp.Members {
-				members = membership{rank: resp.Rank, count: resp.Members}
-				return nil
-			}
-			q.RankOf = "" // a custom transport may pass on the list only
-			resp, err = protocol.Call(ctx, conn, q)
-		}
-		if err != nil {
-			return err
-		}
-		ids := slices.Clone(resp.ClientIDs)
-		rebalance.SortMembers(ids)
-		ids = slices.Compact(ids)
-		members = membership{rank: slices.Index(ids, r.cfg.ClientID), count: len(ids), ids: ids}
-		return nil
-	})
-	if err != nil && !client.IsServerError(err) {
-		return membership{}, err
-	}
-	rd.members[broker] = members
-	return members, nil
 }
 
 // take starts to consume a queue.
@@ -747,4 +579,21 @@ func (r *run) release(ctx context.Context) {
 func (r *run) revokeLocked(h *heldQueue) {
 	h.revoked = true
 	r.table.draining[h.queue] = h
+}
+
+// pops reports whether q of this round's share is read with POP.
+func (r *run) pops(rd *round, q message.Queue, sub subscription) bool {
+	return !sub.internal && r.cfg.Pop || rd.popped[q]
+}
+
+// inOtherMode returns the held queues of share that have changed between pull and POP.
+func (r *run) inOtherMode(rd *round, share []message.Queue, sub subscription) (changed []message.Queue) {
+	r.table.mu.Lock()
+	defer r.table.mu.Unlock()
+	for _, q := range share {
+		if h := r.table.held[q]; h != nil && (h.pop != nil) != r.pops(rd, q, sub) {
+			changed = append(changed, q)
+		}
+	}
+	return changed
 }

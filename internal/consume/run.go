@@ -41,6 +41,7 @@ type run struct {
 	poller     *poller
 	workers    *workerPool
 	starts     *startOffsets
+	allocator  *allocator
 
 	// rest
 
@@ -52,19 +53,15 @@ type run struct {
 	poke chan struct{} // one slot: reasons is not empty
 
 	// Only the goroutine that rebalances uses these: Start's, then the loop's.
-	greeted map[string]int64         // broker group -> the latest change of the subscriptions that it was told
-	told    int64                    // the latest change that all were told, those that failed aside
-	lister  string                   // the broker group that listed the members last
-	lists   map[string]membership    // round.members, reused because every change of members causes a round
-	served  map[string]bool          // round.served, likewise
-	unknown map[string]bool          // topics without a route, reported
-	checked map[string]checkedShares // by topic: the latest look at a strategy's shares
-	absent  map[string]string        // by topic: assigned queues that no route shows, reported
+	greeted map[string]int64      // broker group -> the latest change of the subscriptions that it was told
+	told    int64                 // the latest change that all were told, those that failed aside
+	lists   map[string]membership // round.members, reused because every change of members causes a round
+	served  map[string]bool       // round.served, likewise
+	unknown map[string]bool       // topics without a route, reported
 
 	reasons reasons         // for the next round
 	asks    []*ask          // callers that wait for a round to settle a topic
 	watched map[string]bool // topics whose routes the client keeps fresh for this run
-	spare   map[string]bool // topics of which this member got no queue
 }
 
 func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *pauseSet, now time.Time) *run {
@@ -77,12 +74,9 @@ func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *paus
 		poke:    make(chan struct{}, 1),
 		greeted: make(map[string]int64),
 		watched: make(map[string]bool),
-		spare:   make(map[string]bool),
 		lists:   make(map[string]membership),
 		served:  make(map[string]bool),
 		unknown: make(map[string]bool),
-		checked: make(map[string]checkedShares),
-		absent:  make(map[string]string),
 	}
 	r.flow = newFlowControl(s)
 	r.locks = newQueueLocks(s, r.flow)
@@ -95,6 +89,7 @@ func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *paus
 	r.poller = &poller{shared: s, flow: r.flow, decoder: r.decoder, redelivery: r.redelivery}
 	r.workers = &workerPool{shared: s, flow: r.flow, locks: r.locks, decoder: r.decoder, redelivery: r.redelivery, popper: r.popper, rebalance: rebalance}
 	r.starts = &startOffsets{shared: s, commits: r.commits, plans: make(map[string]topicStart)}
+	r.allocator = &allocator{shared: s, checked: make(map[string]checkedShares), absent: make(map[string]string), idle: make(map[string]bool)}
 	return r
 }
 

@@ -1,81 +1,127 @@
 package consume
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"runtime/debug"
 	"slices"
 	"strings"
 
+	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/rebalance"
 )
 
-// errStrategy marks what a strategy did wrong.
+// errStrategy marks a failure of the allocation strategy.
 var errStrategy = errors.New("allocation strategy")
+
+// allocator computes which queues of a topic this member should hold. Only the rebalancing
+// goroutine calls it.
+//
+// Invariant: a strategy's result is used only if it names each queue at most once and only queues
+// of the topic. Each finding is logged once, until it changes.
+type allocator struct {
+	shared
+	lister  string                   // the broker group that last listed this member
+	checked map[string]checkedShares // by topic
+	absent  map[string]string        // by topic: the logged list of assigned queues that are in no route
+	idle    map[string]bool          // topics of which this member got no queue; guarded by queueTable.mu
+}
 
 // rankedStrategy is a built-in strategy that needs only a member's rank, not the member list.
 type rankedStrategy interface {
 	ShareAt(rank, members int, queues []message.Queue) []message.Queue
 }
 
+// assignment returns the queues of a topic that this member should hold. A broadcasting member
+// gets all.
+func (al *allocator) assignment(ctx context.Context, rd *round, route *client.Route, sub subscription) ([]message.Queue, error) {
+	if sub.queues != nil {
+		return al.routedQueues(route, sub), nil
+	}
+	if al.cfg.Model == protocol.Broadcasting || len(route.Subscribe) == 0 { // strategies refuse an empty list
+		return route.Subscribe, nil
+	}
+	members, err := al.memberList(ctx, rd, route)
+	if err != nil {
+		return nil, err
+	}
+	// Differs: Java applies every strategy to the retry topic. A custom one that does not expect
+	// that topic would leave failed messages unconsumed.
+	if sub.internal && !rebalance.BuiltIn(al.cfg.Strategy) {
+		return rebalance.Averagely.Allocate(al.cfg.Group, al.cfg.ClientID, route.Subscribe, members.ids)
+	}
+	switch {
+	case !sub.internal && al.cfg.BrokerAssignment:
+		return al.fromBrokers(ctx, rd, route)
+	case !sub.internal && al.cfg.Pop:
+		return popQueues(route), nil
+	}
+	var share []message.Queue
+	if ranked := al.ranked(); ranked != nil {
+		share = ranked.ShareAt(members.rank, members.count, route.Subscribe)
+	} else if share, err = al.allocate(route.Subscribe, members.ids); err != nil {
+		return nil, err
+	}
+	if !sub.internal {
+		al.noteIdle(Idle{Topic: sub.topic, Members: members.count, Queues: len(route.Subscribe), Strategy: al.cfg.Strategy.Name()}, len(share) == 0)
+	}
+	return share, nil
+}
+
 // ranked returns the strategy as a rankedStrategy, or nil.
-func (r *run) ranked() rankedStrategy {
-	if s, ok := r.cfg.Strategy.(rankedStrategy); ok && rebalance.BuiltIn(r.cfg.Strategy) {
+func (al *allocator) ranked() rankedStrategy {
+	if s, ok := al.cfg.Strategy.(rankedStrategy); ok && rebalance.BuiltIn(al.cfg.Strategy) {
 		return s
 	}
 	return nil
 }
 
-// allocate asks the strategy for this member's share of a topic's sorted queues. A
-// share that is not part of the queues, or names one twice, is refused, and a
-// panic is an error. A strategy that is not of package rebalance is then asked
-// for the other members' shares too, when they have changed; see verify.
+// allocate calls the strategy with a topic's sorted queues and validates the result. A panic
+// becomes an error. A custom strategy is also verified.
 //
-// Differs: Java takes whatever a strategy answers. With
-// AllocateMessageQueueByConfig it takes the whole list for each topic, and
-// nobody consumes %RETRY% queues that no list names; see listed.
-func (r *run) allocate(queues []message.Queue, members []string) (share []message.Queue, err error) {
-	strategy := r.cfg.Strategy
-	if !r.tasks.beginCallback() {
+// Differs: Java accepts any result. With AllocateMessageQueueByConfig it takes the whole list for
+// each topic, and leaves unlisted retry queues unconsumed.
+func (al *allocator) allocate(queues []message.Queue, members []string) (share []message.Queue, err error) {
+	strategy := al.cfg.Strategy
+	if !al.tasks.beginCallback() {
 		return nil, protocol.ErrClosed
 	}
-	defer r.tasks.endCallback()
+	defer al.tasks.endCallback()
 	defer func() {
 		if v := recover(); v != nil {
-			r.log.Error("allocation strategy panicked", "strategy", fmt.Sprintf("%T", strategy), "panic", v, "stack", string(debug.Stack()))
+			al.log.Error("allocation strategy panicked", "strategy", fmt.Sprintf("%T", strategy), "panic", v, "stack", string(debug.Stack()))
 			err = fmt.Errorf("%w %T panicked: %v", errStrategy, strategy, v)
 		}
 	}()
-	share, err = r.cfg.Namespace.Allocate(strategy, r.cfg.Group, r.cfg.ClientID, queues, members) // on copies, so the route keeps its order
+	share, err = al.cfg.Namespace.Allocate(strategy, al.cfg.Group, al.cfg.ClientID, queues, members) // on copies, so the route keeps its order
 	if err != nil {
 		return nil, fmt.Errorf("%w %s: %w", errStrategy, strategy.Name(), err)
 	}
 	builtIn := rebalance.BuiltIn(strategy)
 	if builtIn && strategy.Name() == rebalance.ByConfig().Name() {
-		return r.listed(share, queues, members)
+		return al.listed(share, queues, members)
 	}
 	taken := make([]bool, len(queues))
 	for _, q := range share {
 		i, known := slices.BinarySearchFunc(queues, q, message.Queue.Compare)
 		if !known || taken[i] {
-			return nil, fmt.Errorf("%w %s: its share has %v twice, or it is no queue of the topic", errStrategy, strategy.Name(), q)
+			return nil, fmt.Errorf("%w %s: its result has %v twice, or the topic has no such queue", errStrategy, strategy.Name(), q)
 		}
 		taken[i] = true
 	}
 	if !builtIn {
-		r.verify(share, queues, members)
+		al.verify(share, queues, members)
 	}
 	return share, nil
 }
 
-// listed returns what counts of a ByConfig's list: the queues of the topic in
-// question that the route shows, each once. Queues that it does not show may
-// come back with their broker, so they are only warned of. A %RETRY% topic of
-// which the list names no queue is shared averagely, so that failed messages
-// come again.
-func (r *run) listed(list, queues []message.Queue, members []string) ([]message.Queue, error) {
+// listed returns the queues of a ByConfig list that the topic's route has, each once. Other queues
+// of the topic only cause a warning, because they may return with their broker. A retry topic that
+// the list omits is allocated averagely, so that failed messages are redelivered.
+func (al *allocator) listed(list, queues []message.Queue, members []string) ([]message.Queue, error) {
 	topic := queues[0].Topic
 	known := setOf(queues)
 	var share, absent []message.Queue
@@ -90,77 +136,74 @@ func (r *run) listed(list, queues []message.Queue, members []string) ([]message.
 		}
 	}
 	if len(share)+len(absent) == 0 && strings.HasPrefix(topic, message.RetryPrefix) {
-		return rebalance.Averagely.Allocate(r.cfg.Group, r.cfg.ClientID, queues, members)
+		return rebalance.Averagely.Allocate(al.cfg.Group, al.cfg.ClientID, queues, members)
 	}
 	found := ""
 	if len(absent) > 0 {
-		found = fmt.Sprintf("the list has queues twice, or queues that the topic does not have now: %v", absent)
+		found = fmt.Sprintf("the list repeats queues, or has queues that the topic lacks: %v", absent)
 	}
-	r.found(topic, checkedShares{found: found})
+	al.record(topic, checkedShares{found: found})
 	return share, nil
 }
 
-// checkedShares is a look at the shares of all members of a topic, or at a
-// ByConfig's list.
+// checkedShares is the last check of a topic's assignments, or of a ByConfig list.
 type checkedShares struct {
 	queues  []message.Queue
 	members []string
-	found   string // what is wrong; "" = nothing
+	found   string // the problem; "" if none
 }
 
-// verify asks a strategy of the user's for every other member's share, unless
-// it has been asked with these queues and members, and warns of queues that
-// nobody gets, or more than one member. That is no reason to refuse the share: a
-// strategy may leave queues out on purpose. Everything is said once, until it
-// changes.
-func (r *run) verify(share, queues []message.Queue, members []string) {
+// verify calls a custom strategy for every other member, once for each set of queues and members.
+// It warns of queues that go to no member or to several. That is not an error, because a strategy
+// may omit queues on purpose.
+func (al *allocator) verify(share, queues []message.Queue, members []string) {
 	topic := queues[0].Topic
-	before := r.checked[topic]
+	before := al.checked[topic]
 	if slices.Equal(before.queues, queues) && slices.Equal(before.members, members) {
 		return
 	}
 	now := checkedShares{queues: queues, members: slices.Clone(members), found: before.found}
-	r.checked[topic] = now // before it is asked, lest one that ends its goroutine is asked for ever
-	now.found = r.findings(share, queues, members)
-	r.found(topic, now)
+	al.checked[topic] = now // first, or a strategy that calls runtime.Goexit would be verified forever
+	now.found = al.findings(share, queues, members)
+	al.record(topic, now)
 }
 
-// findings verifies the strategy. Its answer for this member is known already.
-func (r *run) findings(share, queues []message.Queue, members []string) (found string) {
+// findings describes the gaps and overlaps of the strategy. share is its result for this member.
+func (al *allocator) findings(share, queues []message.Queue, members []string) (found string) {
 	defer func() {
 		if v := recover(); v != nil {
-			found = fmt.Sprintf("it panics when asked for another member's share: %v", v)
+			found = fmt.Sprintf("it panics when called for another member: %v", v)
 		}
 	}()
-	s := askedOnce{r.cfg.Strategy, r.cfg.ClientID, share}
-	if err := rebalance.Verify(s, r.cfg.Group, queues, members); err != nil {
+	s := knownShare{al.cfg.Strategy, al.cfg.ClientID, share}
+	if err := rebalance.Verify(s, al.cfg.Group, queues, members); err != nil {
 		return err.Error()
 	}
 	return ""
 }
 
-// found keeps a look at shares, and says what it found if that is new.
-func (r *run) found(topic string, now checkedShares) {
-	before := r.checked[topic].found
-	r.checked[topic] = now
+// record stores a check and logs a change of its finding.
+func (al *allocator) record(topic string, now checkedShares) {
+	before := al.checked[topic].found
+	al.checked[topic] = now
 	switch {
 	case now.found == before:
 	case now.found == "":
-		r.log.Info("the allocation strategy shares out queues well again", "strategy", r.cfg.Strategy.Name(), "topic", topic)
+		al.log.Info("the allocation strategy assigns queues correctly again", "strategy", al.cfg.Strategy.Name(), "topic", topic)
 	default:
-		r.log.Warn("the allocation strategy shares out queues oddly, going on with it",
-			"strategy", r.cfg.Strategy.Name(), "topic", topic, "found", now.found)
+		al.log.Warn("the allocation strategy assigns queues incorrectly, using it anyway",
+			"strategy", al.cfg.Strategy.Name(), "topic", topic, "found", now.found)
 	}
 }
 
-// askedOnce is a strategy of which one answer is known.
-type askedOnce struct {
+// knownShare is a strategy whose result for one member is already known.
+type knownShare struct {
 	rebalance.Strategy
 	self  string
 	share []message.Queue
 }
 
-func (s askedOnce) Allocate(group, self string, queues []message.Queue, members []string) ([]message.Queue, error) {
+func (s knownShare) Allocate(group, self string, queues []message.Queue, members []string) ([]message.Queue, error) {
 	if self == s.self {
 		return s.share, nil
 	}
@@ -173,4 +216,54 @@ func setOf(queues []message.Queue) map[message.Queue]bool {
 		set[q] = true
 	}
 	return set
+}
+
+// noteIdle records whether this member got no queue of a topic, and reports when it becomes idle.
+func (al *allocator) noteIdle(idle Idle, isIdle bool) {
+	al.table.mu.Lock()
+	was := al.idle[idle.Topic]
+	if isIdle {
+		al.idle[idle.Topic] = true
+	} else {
+		delete(al.idle, idle.Topic)
+	}
+	al.table.mu.Unlock()
+	if !isIdle || was {
+		return
+	}
+	if idle.Members > idle.Queues {
+		al.log.Warn("this member holds no queue of a topic, others got them all: give the topic as many queues as the group has members, or more",
+			"topic", idle.Topic, "members", idle.Members, "queues", idle.Queues)
+	} else {
+		al.log.Warn("this member holds no queue of a topic although there are enough: the allocation strategy gives it none",
+			"strategy", idle.Strategy, "topic", idle.Topic, "members", idle.Members, "queues", idle.Queues)
+	}
+	if al.cfg.OnIdle != nil && al.tasks.beginCallback() {
+		defer al.tasks.endCallback()
+		al.cfg.OnIdle(idle)
+	}
+}
+
+// routedQueues returns the queues given to Assign that are in the topic's route or already held.
+func (al *allocator) routedQueues(route *client.Route, sub subscription) []message.Queue {
+	shown := setOf(route.Subscribe)
+	var share, absent []message.Queue
+	al.table.mu.Lock()
+	for q := range sub.queues {
+		if shown[q] || al.table.held[q] != nil {
+			share = append(share, q)
+		} else {
+			absent = append(absent, q)
+		}
+	}
+	al.table.mu.Unlock()
+	slices.SortFunc(share, message.Queue.Compare)
+	slices.SortFunc(absent, message.Queue.Compare)
+	if text := fmt.Sprint(absent); len(absent) == 0 {
+		delete(al.absent, sub.topic)
+	} else if al.absent[sub.topic] != text {
+		al.absent[sub.topic] = text
+		al.log.Warn("assigned queues are in no route, they will be consumed once they appear", "queues", absent)
+	}
+	return share
 }

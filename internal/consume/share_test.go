@@ -79,7 +79,7 @@ func TestAStrategyThatLeavesGapsOrOverlapsIsReportedByNameOncePerChange(t *testi
 		e.membersChanged()
 		synctest.Wait()
 		assert.Equal(t, 1, strings.Count(log.String(), "level=WARN"))
-		assert.Equal(t, 1, strings.Count(log.String(), "shares out queues well again"))
+		assert.Equal(t, 1, strings.Count(log.String(), "assigns queues correctly again"))
 	})
 }
 
@@ -188,7 +188,7 @@ func TestByConfigSharesRetryQueuesThatNoListNames(t *testing.T) {
 	share := func(id string, list ...message.Queue) []message.Queue {
 		cfg := Config{Group: testGroup, ClientID: id, Strategy: rebalance.ByConfig(list...), Logger: new(lines).logger()}
 		r := newRun(t.Context(), &cfg, newSubscriptions(&cfg), new(pauseSet), time.Now())
-		got, err := r.allocate(q, []string{"c1", "c2"})
+		got, err := r.allocator.allocate(q, []string{"c1", "c2"})
 		require.NoError(t, err)
 		return got
 	}

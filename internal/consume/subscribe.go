@@ -277,10 +277,10 @@ func (r *run) dropUnsubscribed() (lost map[string]error) {
 			queues = append(queues, q)
 		}
 	}
-	maps.DeleteFunc(r.spare, func(topic string, _ bool) bool { return !subscribed(topic) })
+	maps.DeleteFunc(r.allocator.idle, func(topic string, _ bool) bool { return !subscribed(topic) })
 	r.table.mu.Unlock()
 	maps.DeleteFunc(r.starts.plans, func(topic string, _ topicStart) bool { return !subscribed(topic) })
-	maps.DeleteFunc(r.checked, func(topic string, _ checkedShares) bool { return !subscribed(topic) })
+	maps.DeleteFunc(r.allocator.checked, func(topic string, _ checkedShares) bool { return !subscribed(topic) })
 	maps.DeleteFunc(r.unknown, func(topic string, _ bool) bool { return !subscribed(topic) })
 	if len(queues) == 0 {
 		return nil
