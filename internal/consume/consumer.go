@@ -88,7 +88,7 @@ func (c *Consumer) Start(ctx context.Context) error {
 			c.run.Store(nil)
 			r.abandon()
 		})
-		if first, err = r.join(ctx); err != nil {
+		if first, err = r.rebalancer.join(ctx); err != nil {
 			return fmt.Errorf("join consumer group %q: %w", cfg.Group, err)
 		}
 		c.disconnect, u = disconnect, nil
@@ -224,7 +224,7 @@ func (c *Consumer) awaitStart(ctx context.Context) (*run, error) {
 // membersChanged triggers a rebalance. It does not block.
 func (c *Consumer) membersChanged() {
 	if r := c.run.Load(); r != nil {
-		r.trigger(membersChanged)
+		r.rebalancer.trigger(membersChanged)
 	}
 }
 
@@ -237,7 +237,7 @@ func (c *Consumer) routesChanged(topics []string) {
 	}
 	r.puller.followMasters()
 	if slices.ContainsFunc(topics, c.subs.has) {
-		r.trigger(routeChanged)
+		r.rebalancer.trigger(routeChanged)
 	}
 }
 

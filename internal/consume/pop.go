@@ -105,7 +105,7 @@ func (pp *popper) awaitMessages(ctx context.Context, h *heldQueue) time.Duration
 	has, err := pp.notification(turn, h.queue, pp.cfg.PullSuspend)
 	pp.table.mu.Lock()
 	h.pulling = false
-	if has || final(err) { // the pop then reports the refusal to its caller
+	if has || permanent(err) { // the pop then reports the refusal to its caller
 		h.pop.available = true
 		pp.table.offerLocked(h)
 	}
@@ -277,7 +277,7 @@ func (c *Consumer) Receive(ctx context.Context, most int, invisible time.Duratio
 		}
 		msgs, err := r.popper.popFor(ctx, h, most, invisible)
 		switch {
-		case final(err):
+		case permanent(err):
 			return nil, r.tasks.opError("receive", err)
 		case len(msgs) > 0:
 			return msgs, nil

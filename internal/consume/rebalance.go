@@ -15,6 +15,36 @@ import (
 	"github.com/pocketmq/pocketmq/rebalance"
 )
 
+// rebalancer keeps the held queues equal to this member's assignment. Java: RebalanceImpl.
+//
+// Invariants: rounds run one at a time, first in Start and then in loop, and only they take and
+// drop queues. Triggers that arrive during a round cause one more round. A broker is sent a new
+// version of a subscription before a pull relies on it.
+type rebalancer struct {
+	shared
+	flow       *flowControl
+	locks      *queueLocks
+	commits    *committer
+	redelivery *redelivery
+	popper     *popper
+	puller     *puller
+	starts     *startOffsets
+	allocator  *allocator
+	triggered  chan struct{} // one slot: reasons is not empty
+
+	// Used only by rounds.
+	registered map[string]int64      // by broker group: the subscription version that it has received
+	announced  int64                 // the version last sent to all brokers
+	lists      map[string]membership // round.members, reused because every change of members causes a round
+	served     map[string]bool       // round.served, likewise
+	unrouted   map[string]bool       // topics without a route; logged
+
+	// Guarded by queueTable.mu.
+	reasons reasons // for the next round
+	waiters []*waiter
+	watched map[string]bool // topics whose routes the client refreshes; nil after unwatchAll
+}
+
 // reasons is a set of reasons for a round.
 type reasons uint8
 
@@ -27,7 +57,7 @@ const (
 	subscribed
 )
 
-// String names the most telling reason.
+// String returns the most specific reason.
 func (s reasons) String() string {
 	switch {
 	case s&starting != 0:
@@ -44,40 +74,40 @@ func (s reasons) String() string {
 	return "periodic"
 }
 
-// trigger asks for a round. It does not block.
-func (r *run) trigger(why reasons) {
-	r.table.mu.Lock()
-	r.reasons |= why
-	r.table.mu.Unlock()
-	node.Signal(r.poke)
+// trigger waiters for a round. It does not block.
+func (rb *rebalancer) trigger(why reasons) {
+	rb.table.mu.Lock()
+	rb.reasons |= why
+	rb.table.mu.Unlock()
+	node.Signal(rb.triggered)
 }
 
-// outcome tells what a round left undone.
+// outcome is what a round left undone.
 type outcome struct {
 	missing bool             // some topic has no route
-	refused bool             // some queue is locked by another member still
-	err     error            // what failed; nil = settled
+	refused bool             // another member still has the lock of an assigned queue
+	err     error            // nil if everything is settled
 	partial bool             // Start may return despite err: only some brokers fail, and have for brokerPatience
-	topics  map[string]error // what a caller has to wait for, by topic. No route is no failure
-	lost    map[string]error // offsets of topics no longer subscribed that are not known to be stored
+	topics  map[string]error // failures that waiters must wait out, by topic; a missing route is not one
+	lost    map[string]error // by unsubscribed topic: last offsets that may not be stored
 }
 
 // round is the state of one round.
 type round struct {
-	start   bool                   // Start runs
-	asked   map[string]bool        // topics that a caller waits for
-	changed bool                   // of what is held; brokers were told anew
-	names   error                  // no name server answered: none is asked again in this round
-	down    map[string]error       // broker groups that did not answer: not asked again in this round
-	detours detours                // around masters that could not be reached in this round
-	members map[string]membership  // by the broker group that listed them
-	refused bool                   // another member has the lock of a queue that is ours now
-	failed  map[string]bool        // broker groups with a queue that could not be settled
-	popped  map[message.Queue]bool // queues that a broker has assigned for POP
-	served  map[string]bool        // topics that are settled at one broker or more
+	start     bool                   // the round is part of Start
+	awaited   map[string]bool        // topics that have a waiter
+	changed   bool                   // the held queues have changed, and brokers have got a new version
+	lookupErr error                  // no name server responded, so this round queries none again
+	down      map[string]error       // broker groups that did not respond, which this round then skips
+	detours   detours                // around masters that could not be reached in this round
+	members   map[string]membership  // by the broker group that listed them
+	refused   bool                   // see outcome.refused
+	failed    map[string]bool        // broker groups with a queue that could not be settled
+	popped    map[message.Queue]bool // queues that a broker has assigned for POP
+	served    map[string]bool        // topics that are settled at one broker or more
 }
 
-// fail notes that a queue of a broker group could not be settled.
+// fail records that a queue of a broker group could not be settled.
 func (rd *round) fail(broker string, err error) {
 	rd.failed[broker] = true
 	if rd.down[broker] == nil && !client.IsServerError(err) {
@@ -85,56 +115,55 @@ func (rd *round) fail(broker string, err error) {
 	}
 }
 
-// join registers with the brokers and takes this member's share of every topic
-// that has a route. It tries again while something fails and ctx lasts, unless the
-// outcome is partial. Nothing is pulled yet.
-func (r *run) join(ctx context.Context) (outcome, error) {
-	if err := r.commits.open(); err != nil {
+// join registers with the brokers and takes this member's queues of every topic with a route. It
+// retries until a round succeeds or is partial, or ctx ends. Nothing is pulled yet.
+func (rb *rebalancer) join(ctx context.Context) (outcome, error) {
+	if err := rb.commits.open(); err != nil {
 		return outcome{}, err
 	}
-	r.watch()
+	rb.watch()
 	for first := true; ; first = false {
-		for _, sub := range r.subs.all() {
-			if sub.internal { // the first heartbeat makes it
+		for _, sub := range rb.subs.all() {
+			if sub.internal { // the first heartbeat creates it
 				continue
 			}
-			_, err := r.brokers.route(ctx, sub.topic, !first, nil)
+			_, err := rb.brokers.route(ctx, sub.topic, !first, nil)
 			if err == nil {
-				err = r.brokers.checkFilter(ctx, sub.topic, sub.filter)
+				err = rb.brokers.checkFilter(ctx, sub.topic, sub.filter)
 			}
 			if err != nil && !errors.Is(err, protocol.ErrNoRoute) {
 				return outcome{}, err
 			}
 		}
 		if first {
-			if err := r.announce(ctx); err != nil {
+			if err := rb.announce(ctx); err != nil {
 				return outcome{}, err
 			}
 		}
-		out := r.round(ctx, &round{start: true})
+		out := rb.round(ctx, &round{start: true})
 		if (out.err == nil || out.partial) && ctx.Err() == nil {
 			if out.partial {
-				r.log.Warn("start: some brokers fail, their queues are taken later", "error", out.err)
+				rb.log.Warn("start: some brokers are failing, their queues will be taken later", "error", out.err)
 			}
 			return out, nil
 		}
 		if ctx.Err() == nil {
-			if final(out.err) {
+			if permanent(out.err) {
 				return out, out.err
 			}
-			r.log.Warn("start: not settled, trying again", "delay", r.cfg.RebalanceRetry, "error", out.err)
+			rb.log.Warn("start: rebalance failed, trying again", "delay", rb.cfg.RebalanceRetry, "error", out.err)
 		}
-		if node.Sleep(ctx, r.cfg.RebalanceRetry) != nil {
+		if node.Sleep(ctx, rb.cfg.RebalanceRetry) != nil {
 			return out, startError(ctx, out.err)
 		}
 	}
 }
 
-// errOffsetFile marks that a broadcasting member's file could not be written.
+// errOffsetFile marks a failure to write a broadcasting member's file.
 var errOffsetFile = errors.New("offset file")
 
-// final reports whether trying again cannot help a Start.
-func final(err error) bool {
+// permanent reports whether a retry cannot fix err.
+func permanent(err error) bool {
 	switch client.ErrorCode(err) {
 	case protocol.NoPermission, protocol.RequestCodeNotSupported, protocol.InvalidParameter, protocol.MessageIllegal, protocol.IllegalOperation:
 		return true
@@ -151,141 +180,141 @@ func startError(ctx context.Context, last error) error {
 	return fmt.Errorf("the first rebalance did not finish: %w", err)
 }
 
-// rebalanceLoop runs the rounds, one at a time: every Rebalance; at once when
-// asked; again after RebalanceRetry when one left something undone, after
-// RouteRetry when a topic has no route. Java: RebalanceService.
-func (r *run) rebalanceLoop(last outcome) {
+// loop runs a round every Rebalance and when triggered. It also runs one RebalanceRetry after a
+// round that left work undone, and RouteRetry after one that lacked a route. Java:
+// RebalanceService.
+func (rb *rebalancer) loop(last outcome) {
 	ended := false
 	defer func() {
-		if !ended { // a strategy took the goroutine with it (runtime.Goexit)
-			r.log.Error("allocation strategy ended its goroutine, going on with a new one", "strategy", fmt.Sprintf("%T", r.cfg.Strategy))
-			r.tasks.spawn(func() { r.rebalanceLoop(outcome{err: errStrategy}) })
+		if !ended { // a strategy called runtime.Goexit
+			rb.log.Error("allocation strategy called runtime.Goexit, restarting the rebalance loop", "strategy", fmt.Sprintf("%T", rb.cfg.Strategy))
+			rb.tasks.spawn(func() { rb.loop(outcome{err: errStrategy}) })
 		}
 	}()
-	defer func() { ended = r.tasks.ctx.Err() != nil }()
-	ticker := time.NewTicker(r.cfg.Rebalance)
+	defer func() { ended = rb.tasks.ctx.Err() != nil }()
+	ticker := time.NewTicker(rb.cfg.Rebalance)
 	defer ticker.Stop()
 	retry := time.NewTimer(0)
 	defer retry.Stop()
 	var held heldSnapshot
 	for {
-		if wait, any := r.retryAfter(last); any {
+		if wait, any := rb.retryAfter(last); any {
 			retry.Reset(wait)
 		} else {
 			retry.Stop()
 		}
 		why := periodic
 		select {
-		case <-r.tasks.ctx.Done():
+		case <-rb.tasks.ctx.Done():
 			return
-		case <-r.poke:
-			r.table.mu.Lock()
-			why, r.reasons = r.reasons, 0
-			r.table.mu.Unlock()
-			if why == 0 { // the round before has seen to it
+		case <-rb.triggered:
+			rb.table.mu.Lock()
+			why, rb.reasons = rb.reasons, 0
+			rb.table.mu.Unlock()
+			if why == 0 { // the previous round has handled it
 				continue
 			}
 		case <-retry.C:
 			why = retried
 		case <-ticker.C:
 		}
-		before := r.table.snapshot(held)
-		asks := r.openAsks()
-		next := r.round(r.tasks.ctx, &round{asked: topicsOf(asks)})
-		if r.tasks.ctx.Err() != nil {
+		before := rb.table.snapshot(held)
+		waiters := rb.pending()
+		next := rb.round(rb.tasks.ctx, &round{awaited: topicsOf(waiters)})
+		if rb.tasks.ctx.Err() != nil {
 			return
 		}
 		if next.err != nil && (last.err == nil || next.err.Error() != last.err.Error()) {
-			r.log.Warn("rebalance not settled, trying again", "delay", r.cfg.RebalanceRetry, "error", next.err)
+			rb.log.Warn("rebalance failed, trying again", "delay", rb.cfg.RebalanceRetry, "error", next.err)
 		}
 		last = next
-		if held = r.table.snapshot(before); held.changes != before.changes {
+		if held = rb.table.snapshot(before); held.changes != before.changes {
 			topics := slices.AppendSeq(slices.Collect(maps.Keys(before.byTopic)), maps.Keys(held.byTopic))
 			slices.Sort(topics)
 			for _, topic := range slices.Compact(topics) {
-				r.report(topic, before.byTopic[topic], why)
+				rb.report(topic, before.byTopic[topic], why)
 			}
 		}
-		r.settle(asks, next)
+		rb.settle(waiters, next)
 	}
 }
 
-// retryAfter returns how long to wait before what a round left undone is tried
-// again.
-func (r *run) retryAfter(out outcome) (wait time.Duration, any bool) {
+// retryAfter returns the wait before a round that retries what out left undone, if anything.
+func (rb *rebalancer) retryAfter(out outcome) (wait time.Duration, any bool) {
 	switch {
 	case (out.err != nil || out.refused) && out.missing:
-		return min(r.cfg.RebalanceRetry, r.cfg.RouteRetry), true
+		return min(rb.cfg.RebalanceRetry, rb.cfg.RouteRetry), true
 	case out.err != nil || out.refused:
-		return r.cfg.RebalanceRetry, true
+		return rb.cfg.RebalanceRetry, true
 	case out.missing:
-		return r.cfg.RouteRetry, true
+		return rb.cfg.RouteRetry, true
 	}
 	return 0, false
 }
 
-// report tells OnRebalanced if the queues held of a topic that users see changed.
-func (r *run) report(topic string, before []message.Queue, why reasons) {
-	after := r.table.assignment(topic)
+// report logs a change of a topic's held queues, and calls OnRebalanced unless the topic is
+// internal or has assigned queues.
+func (rb *rebalancer) report(topic string, before []message.Queue, why reasons) {
+	after := rb.table.assignment(topic)
 	if slices.Equal(before, after) {
 		return
 	}
-	r.log.Info("rebalanced", "topic", topic, "before", len(before), "after", len(after), "reason", why.String())
-	if sub, _ := r.subs.get(topic); sub.internal || !r.subs.member() {
+	rb.log.Info("rebalanced", "topic", topic, "before", len(before), "after", len(after), "reason", why.String())
+	if sub, _ := rb.subs.get(topic); sub.internal || !rb.subs.member() {
 		return
 	}
-	if r.cfg.OnRebalanced != nil && r.tasks.beginCallback() {
-		defer r.tasks.endCallback()
-		r.cfg.OnRebalanced(Rebalanced{Topic: topic, Before: before, After: after, Reason: why.String()})
+	if rb.cfg.OnRebalanced != nil && rb.tasks.beginCallback() {
+		defer rb.tasks.endCallback()
+		rb.cfg.OnRebalanced(Rebalanced{Topic: topic, Before: before, After: after, Reason: why.String()})
 	}
 }
 
-// round lets go of topics that are not subscribed any more, tells brokers of
-// subscriptions that have changed, and rebalances every topic once.
-func (r *run) round(ctx context.Context, rd *round) outcome {
-	rd.down, rd.detours, rd.members = make(map[string]error), make(detours), r.lists
+// round drops unsubscribed topics, announces changed subscriptions and rebalances every topic
+// once.
+func (rb *rebalancer) round(ctx context.Context, rd *round) outcome {
+	rd.down, rd.detours, rd.members = make(map[string]error), make(detours), rb.lists
 	clear(rd.members)
 	out := outcome{topics: make(map[string]error)}
-	rd.failed, rd.served, rd.popped = make(map[string]bool), r.served, make(map[message.Queue]bool)
+	rd.failed, rd.served, rd.popped = make(map[string]bool), rb.served, make(map[message.Queue]bool)
 	clear(rd.served)
 	var errs []error
-	served, fatal := false, false // some topic of the user's; a failure that is no broker's
-	r.release(ctx)
-	out.lost = r.dropUnsubscribed()
-	r.watch()
-	_ = r.announce(ctx) // the requests of this round meet the same denial
-	for _, sub := range r.subs.all() {
+	served, fatal := false, false // a user's topic is served; a failure is not that of one broker
+	rb.releaseRevoked(ctx)
+	out.lost = rb.dropUnsubscribed()
+	rb.watch()
+	_ = rb.announce(ctx) // the requests of this round meet the same denial
+	for _, sub := range rb.subs.all() {
 		topic := sub.topic
-		if rd.asked[topic] { // its queues may rest since an Unsubscribe
-			r.flow.reblock(topic)
+		if rd.awaited[topic] { // an earlier Unsubscribe may have blocked its queues
+			rb.flow.reblock(topic)
 		}
-		route, err := r.brokers.route(ctx, topic, false, rd.names)
+		route, err := rb.brokers.route(ctx, topic, false, rd.lookupErr)
 		switch {
 		case errors.Is(err, protocol.ErrNoRoute):
-			// An internal topic is made by the first heartbeat that a broker gets.
-			out.missing = out.missing || !sub.internal || len(r.greeted) > 0
-			if !r.unknown[topic] {
-				r.unknown[topic] = true
-				log := r.log.Warn
+			// A broker creates the internal topics when it gets the first heartbeat.
+			out.missing = out.missing || !sub.internal || len(rb.registered) > 0
+			if !rb.unrouted[topic] {
+				rb.unrouted[topic] = true
+				log := rb.log.Warn
 				if sub.internal {
-					log = r.log.Debug
+					log = rb.log.Debug
 				}
-				log("a subscribed topic has no route, it is consumed once it has one", "topic", topic, "delay", r.cfg.RouteRetry)
+				log("a subscribed topic has no route, it is consumed once it has one", "topic", topic, "delay", rb.cfg.RouteRetry)
 			}
 			continue
 		case err != nil:
-			rd.names, fatal = err, true
+			rd.lookupErr, fatal = err, true
 			out.topics[topic] = err
 			errs = append(errs, err)
 			continue
 		}
-		delete(r.unknown, topic)
-		err = r.rebalance(ctx, rd, route, sub)
+		delete(rb.unrouted, topic)
+		err = rb.rebalance(ctx, rd, route, sub)
 		served = served || rd.served[topic] && !sub.internal
 		if err != nil {
-			errs, fatal = append(errs, fmt.Errorf("topic %q: %w", topic, err)), fatal || final(err)
-			if rd.asked[topic] && rd.served[topic] && !final(err) && time.Since(sub.since) >= brokerPatience {
-				r.starts.deferStart(rd, topic)
+			errs, fatal = append(errs, fmt.Errorf("topic %q: %w", topic, err)), fatal || permanent(err)
+			if rd.awaited[topic] && rd.served[topic] && !permanent(err) && time.Since(sub.since) >= brokerPatience {
+				rb.starts.deferStart(rd, topic)
 			} else {
 				out.topics[topic] = err
 			}
@@ -294,70 +323,69 @@ func (r *run) round(ctx context.Context, rd *round) outcome {
 			break
 		}
 	}
-	if r.commits.local != nil {
-		if err := r.commits.local.save(); err != nil { // start offsets that this round decided
+	if rb.commits.local != nil {
+		if err := rb.commits.local.save(); err != nil { // start offsets that this round decided
 			errs = append(errs, fmt.Errorf("%w: %w", errOffsetFile, err))
 			fatal = true
 		}
 	}
-	if out.partial = rd.start && len(errs) > 0 && served && !fatal && time.Since(r.stats.began) >= brokerPatience; out.partial {
+	if out.partial = rd.start && len(errs) > 0 && served && !fatal && time.Since(rb.stats.began) >= brokerPatience; out.partial {
 		for topic := range out.topics {
-			r.starts.deferStart(rd, topic)
+			rb.starts.deferStart(rd, topic)
 		}
 	}
 	out.err, out.refused = joinErrors(errs...), rd.refused
 	return out
 }
 
-// rebalance computes this member's share of a topic and takes it. On an error
-// what is held stays, as far as the error concerns it.
+// rebalance computes this member's assignment of a topic, and drops and takes queues to match.
+// Queues that an error concerns stay as they are.
 //
-// A change of what is held is told to the brokers before it is relied on, as a
-// newer version of the subscriptions: after a member with another filter
-// has left, brokers would go on with that filter. Java: messageQueueChanged.
-func (r *run) rebalance(ctx context.Context, rd *round, route *client.Route, sub subscription) error {
-	share, err := r.allocator.assignment(ctx, rd, route, sub)
+// Before it takes a queue, it announces a newer version of the subscriptions. Otherwise brokers
+// would keep the filter of a member that has left. Java: messageQueueChanged.
+func (rb *rebalancer) rebalance(ctx context.Context, rd *round, route *client.Route, sub subscription) error {
+	share, err := rb.allocator.assignment(ctx, rd, route, sub)
 	if err != nil {
 		return err
 	}
-	if err := r.starts.plan(ctx, rd, route, sub, share, rd.members[r.allocator.lister].count); err != nil {
+	if err := rb.starts.plan(ctx, rd, route, sub, share, rd.members[rb.allocator.lister].count); err != nil {
 		return err
 	}
-	r.locks.unlockUnwanted(ctx, route.Topic, share)
+	rb.locks.unlockUnwanted(ctx, route.Topic, share)
 	var errs []error
-	if err := r.refilter(ctx, rd, sub); err != nil {
+	if err := rb.refilter(ctx, rd, sub); err != nil {
 		errs = append(errs, err)
 	}
-	if stuck := r.table.expired(route.Topic, time.Now()); len(stuck) > 0 {
-		r.log.Warn("queues whose pulls got no answer are taken anew", "queues", stuck, "limit", r.cfg.PullExpire)
-		r.commits.warn(r.drop(stuck, true))
+	if stuck := rb.table.expired(route.Topic, time.Now()); len(stuck) > 0 {
+		rb.log.Warn("pulls got no response, restarting their queues", "queues", stuck, "limit", rb.cfg.PullExpire)
+		rb.commits.warn(rb.drop(stuck, true))
 	}
-	if changed := r.inOtherMode(rd, share, sub); len(changed) > 0 {
-		r.commits.warn(r.drop(changed, false))
+	if changed := rb.inOtherMode(rd, share, sub); len(changed) > 0 {
+		rb.commits.warn(rb.drop(changed, false))
 	}
-	revoked, added := rebalance.Diff(r.table.assignment(route.Topic), share)
+	revoked, added := rebalance.Diff(rb.table.assignment(route.Topic), share)
 	if len(revoked) > 0 {
-		r.commits.warn(r.drop(revoked, false))
+		rb.commits.warn(rb.drop(revoked, false))
 	}
 	if len(revoked)+len(added) > 0 && !rd.start {
 		if !rd.changed {
 			rd.changed = true
-			r.subs.renew(time.Now())
-			_ = r.announce(ctx) // the requests of this round meet the same denial
+			rb.subs.renew(time.Now())
+			_ = rb.announce(ctx) // the requests of this round meet the same denial
 		}
-		now, subscribed := r.subs.get(route.Topic)
+		now, subscribed := rb.subs.get(route.Topic)
 		if !subscribed || !now.filter.equal(sub.filter) {
-			return joinErrors(errs...) // changed meanwhile: there is another round
+			return joinErrors(errs...) // the change has triggered another round
 		}
 		sub = now
 	}
 	for _, q := range added {
-		if err := r.take(ctx, rd, route, q, sub); err != nil {
+		if err := rb.take(ctx, rd, route, q, sub); err != nil {
 			rd.fail(q.BrokerName, err)
 			errs = append(errs, err)
 		}
 	}
-	errs = append(errs, r.starts.commitFirstStart(ctx, rd, sub))
+	errs = append(errs, rb.starts.commitFirstStart(ctx, rd, sub))
 	wanted := route.Subscribe
 	if sub.queues != nil {
 		wanted = share
@@ -366,234 +394,163 @@ func (r *run) rebalance(ctx context.Context, rd *round, route *client.Route, sub
 	return joinErrors(errs...)
 }
 
-// take starts to consume a queue.
-func (r *run) take(ctx context.Context, rd *round, route *client.Route, q message.Queue, sub subscription) error {
-	if err := rd.down[q.BrokerName]; err != nil {
-		return fmt.Errorf("%v not taken: %w", q, err)
-	}
-	r.table.mu.Lock()
-	old := r.table.draining[q]
-	if old != nil {
-		old.wanted = true // the last handler asks for another round
-	}
-	r.table.mu.Unlock()
-	if old != nil {
+// register sends a heartbeat to a broker group that lacks the latest subscriptions, such as a new
+// one.
+func (rb *rebalancer) register(ctx context.Context, broker string) error {
+	latest := rb.subs.latest()
+	if rb.registered[broker] >= latest {
 		return nil
 	}
-
-	err := r.greet(ctx, q.BrokerName)
-	var lock queueLock
-	if err == nil {
-		lock, err = r.locks.acquire(ctx, q)
-	}
-	refused := errors.Is(err, errLockHeld)
-	start, popped := queueStart{offset: -1, committed: -1}, r.pops(rd, q, sub)
-	if err == nil && popped {
-		err = r.preparePop(ctx, rd, route, q, sub)
-	} else if err == nil {
-		start, err = r.starts.resolve(ctx, rd, q, sub)
-	}
-	if err != nil && !refused {
-		r.locks.disown(q, lock)
+	if err := rb.brokers.heartbeat(ctx, broker); err != nil {
 		return err
 	}
-	if refused {
-		rd.refused = true
-		r.log.Debug("queue not taken, another member has its lock", "queue", q, "delay", r.cfg.RebalanceRetry)
-		return nil
-	}
-	h := &heldQueue{
-		queue:      q,
-		filter:     sub.filter,
-		version:    sub.version,
-		start:      start.offset,
-		room:       make(chan struct{}, 1),
-		committing: make(chan struct{}, 1),
-		pq:         newProcessQueue(start.offset),
-		committed:  start.committed,
-		lastPull:   time.Now(),
-		lock:       lock,
-		poll:       newPolling(r.cfg.Polled || popped, start.committed), // so a popped queue commits nothing
-	}
-	if popped {
-		h.pop = new(popState)
-	}
-	h.pq.epoch = start.epoch
-	r.table.mu.Lock()
-	h.blocked = r.table.blockedLocked(q)
-	halted := r.tasks.halted
-	pulling := r.tasks.active && !halted
-	if !halted {
-		r.table.holdLocked(h)
-	}
-	r.table.mu.Unlock()
-	if halted {
-		r.locks.disown(q, lock)
-	}
-	if pulling {
-		r.puller.start(h)
-	}
+	rb.registered[broker] = latest
 	return nil
 }
 
-// drop stops consuming queues: no handler starts any more, what runs finishes
-// without counting, the commit offset goes to the broker. It waits for the pulls
-// to end, unless they are stuck. It returns the commits that failed.
-func (r *run) drop(queues []message.Queue, stuck bool) []failedCommit {
-	var dropped []*heldQueue
-	r.table.mu.Lock()
-	for _, q := range queues {
-		h := r.table.held[q]
-		if h == nil { // the run has left already
-			continue
-		}
-		r.table.unholdLocked(q)
-		r.table.leaving[h] = true
-		dropped = append(dropped, h)
-		if h.running > 0 && r.locks.enabled {
-			r.revokeLocked(h)
-			continue
-		}
-		r.table.cached -= h.pq.drop()
-		r.redelivery.forgetLocked(h)
-		if h.running > 0 {
-			r.table.draining[q] = h
-		}
-	}
-	wake := r.flow.totalRoomLocked(nil)
-	r.table.mu.Unlock()
-	signalRoom(wake)
-
-	// A pull under way carries an older commit: it has to be over before the
-	// last one is sent.
-	for _, h := range dropped {
-		if h.stop != nil {
-			h.stop()
-			if !stuck {
-				<-h.stopped
-			}
-		}
-	}
-	return r.commits.release(r.tasks.ctx, slices.DeleteFunc(dropped, func(h *heldQueue) bool { return h.revoked }))
-}
-
-// greet registers with a broker group that has not been told the latest
-// subscriptions yet, such as one that joined the cluster a moment ago.
-func (r *run) greet(ctx context.Context, broker string) error {
-	latest := r.subs.latest()
-	if r.greeted[broker] >= latest {
+// announce sends the subscriptions to every broker, once per change. A broker that misses them
+// gets them from register or the next heartbeat. It logs a failure, and returns it only if access
+// is denied.
+func (rb *rebalancer) announce(ctx context.Context) error {
+	latest := rb.subs.latest()
+	if rb.announced >= latest {
 		return nil
 	}
-	if err := r.brokers.heartbeat(ctx, broker); err != nil {
-		return err
-	}
-	r.greeted[broker] = latest
-	return nil
-}
-
-// announce tells every broker the latest subscriptions, once for each change. One
-// that fails hears of them before one of its queues is taken, or with the next
-// heartbeat. It logs a failure, and returns it only if access is denied.
-func (r *run) announce(ctx context.Context) error {
-	latest := r.subs.latest()
-	if r.told >= latest {
-		return nil
-	}
-	r.told = latest
-	if err := r.cfg.client.HeartbeatAll(ctx); err != nil {
+	rb.announced = latest
+	if err := rb.cfg.client.HeartbeatAll(ctx); err != nil {
 		if ctx.Err() == nil {
-			r.log.Warn("not every broker took the heartbeat", "error", err)
+			rb.log.Warn("heartbeat failed at some brokers", "error", err)
 		}
 		if errors.Is(err, protocol.ErrAccessDenied) {
 			return err
 		}
 		return nil
 	}
-	for _, topic := range r.subs.topics() {
-		if route := r.cfg.client.Cached(topic); route != nil {
+	for _, topic := range rb.subs.topics() {
+		if route := rb.cfg.client.Cached(topic); route != nil {
 			for _, b := range route.TopicRoute.Brokers {
-				r.greeted[b.BrokerName] = latest
+				rb.registered[b.BrokerName] = latest
 			}
 		}
 	}
 	return nil
 }
 
-// joinErrors is errors.Join with a text of one line.
-func joinErrors(errs ...error) error {
-	errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil })
-	if len(errs) == 0 {
-		return nil
-	}
-	err := errs[0]
-	for _, next := range errs[1:] {
-		err = fmt.Errorf("%w; %w", err, next)
-	}
-	return err
+// waiter is a caller that waits until a round has settled a topic.
+type waiter struct {
+	topic string
+	done  chan struct{} // closed when settled
+
+	// Guarded by queueTable.mu until done is closed.
+	settled bool
+	err     error // of the last round that tried
 }
 
-// preparePop checks that q's broker serves POP, and commits the start offsets that From
-// calls for. Pops then ask for the oldest message of any queue without an offset.
-func (r *run) preparePop(ctx context.Context, rd *round, route *client.Route, q message.Queue, sub subscription) error {
-	for _, one := range route.Subscribe {
-		covered := one == q || q.QueueID == protocol.AllQueues && one.BrokerName == q.BrokerName
-		if covered && r.starts.pointOf(one, sub).policy != protocol.ConsumeFromFirst {
-			if _, err := r.starts.resolve(ctx, rd, one, sub); err != nil {
-				return err
+// await triggers a round and waits until topics are settled. If ctx ends first, the error begins
+// with consequence and names the last failure.
+func (rb *rebalancer) await(ctx context.Context, consequence string, topics ...string) error {
+	waiters := make([]*waiter, len(topics))
+	for i, topic := range topics {
+		waiters[i] = &waiter{topic: topic, done: make(chan struct{})}
+	}
+	rb.table.mu.Lock()
+	rb.waiters = append(rb.waiters, waiters...)
+	rb.table.mu.Unlock()
+	defer func() {
+		rb.table.mu.Lock()
+		defer rb.table.mu.Unlock()
+		rb.waiters = slices.DeleteFunc(rb.waiters, func(a *waiter) bool { return slices.Contains(waiters, a) })
+	}()
+	if len(waiters) > 0 {
+		rb.trigger(subscribed)
+	}
+	var failed error
+	for _, a := range waiters {
+		select {
+		case <-a.done:
+			failed = joinErrors(failed, a.err)
+		case <-ctx.Done():
+			rb.table.mu.Lock()
+			last := a.err
+			rb.table.mu.Unlock()
+			return fmt.Errorf("%s: %w", consequence, joinErrors(ctx.Err(), last))
+		case <-rb.tasks.ctx.Done():
+			return protocol.ErrClosed
+		}
+	}
+	return failed
+}
+
+// pending returns the unsettled waiters. A round that begins afterwards sees their changes.
+func (rb *rebalancer) pending() []*waiter {
+	rb.table.mu.Lock()
+	defer rb.table.mu.Unlock()
+	return slices.DeleteFunc(slices.Clone(rb.waiters), func(a *waiter) bool { return a.settled })
+}
+
+// settle gives waiters the outcome of a round. Those that another round may help keep waiting.
+func (rb *rebalancer) settle(waiters []*waiter, out outcome) {
+	var done []*waiter
+	rb.table.mu.Lock()
+	for _, a := range waiters {
+		if a.err = out.topics[a.topic]; a.err != nil && !permanent(a.err) {
+			continue
+		}
+		if lost := out.lost[a.topic]; lost != nil {
+			a.err = lost
+		}
+		a.settled = true
+		done = append(done, a)
+	}
+	rb.table.mu.Unlock()
+	for _, a := range done {
+		close(a.done)
+	}
+}
+
+// watch makes the client refresh the routes of exactly the subscribed and retiring topics.
+func (rb *rebalancer) watch() {
+	topics := rb.subs.topics()
+	var more, less []string
+	rb.table.mu.Lock()
+	if rb.watched != nil { // otherwise the run has left
+		for _, topic := range topics {
+			if !rb.watched[topic] {
+				rb.watched[topic] = true
+				more = append(more, topic)
+			}
+		}
+		for topic := range rb.watched {
+			if _, subscribed := slices.BinarySearch(topics, topic); !subscribed && rb.table.retiring[topic] == 0 {
+				delete(rb.watched, topic)
+				less = append(less, topic)
 			}
 		}
 	}
-	_, err := r.popper.notification(ctx, q, 0)
-	if client.ErrorCode(err) == protocol.RequestCodeNotSupported {
-		return fmt.Errorf("%s does not support POP, which needs RocketMQ 5: %w", q.BrokerName, err)
+	rb.table.mu.Unlock()
+	for _, topic := range more {
+		rb.cfg.client.Watch(topic)
 	}
-	return err
-}
-
-// release lets go of revoked queues whose handler has returned: the offset is
-// committed, then the lock given back, and the next member goes on where this
-// one ended. Java: RebalancePushImpl.removeUnnecessaryMessageQueue, which tries
-// every RebalanceRetry whether the handler has returned; here that asks for a
-// round.
-func (r *run) release(ctx context.Context) {
-	if !r.locks.enabled {
-		return
-	}
-	var queues []*heldQueue
-	r.table.mu.Lock()
-	for h := range r.table.leaving {
-		if h.revoked && h.running == 0 {
-			r.table.cached -= h.pq.drop()
-			queues = append(queues, h)
-		}
-	}
-	r.table.mu.Unlock()
-	if len(queues) > 0 {
-		r.commits.warn(r.commits.release(ctx, queues))
+	for _, topic := range less {
+		rb.cfg.client.Unwatch(topic)
 	}
 }
 
-// revokeLocked takes an orderly queue whose handler runs from this member: no
-// other handler starts, and what the handler finishes counts still. release does
-// the rest when it has returned.
-func (r *run) revokeLocked(h *heldQueue) {
-	h.revoked = true
-	r.table.draining[h.queue] = h
-}
-
-// pops reports whether q of this round's share is read with POP.
-func (r *run) pops(rd *round, q message.Queue, sub subscription) bool {
-	return !sub.internal && r.cfg.Pop || rd.popped[q]
-}
-
-// inOtherMode returns the held queues of share that have changed between pull and POP.
-func (r *run) inOtherMode(rd *round, share []message.Queue, sub subscription) (changed []message.Queue) {
-	r.table.mu.Lock()
-	defer r.table.mu.Unlock()
-	for _, q := range share {
-		if h := r.table.held[q]; h != nil && (h.pop != nil) != r.pops(rd, q, sub) {
-			changed = append(changed, q)
-		}
+func topicsOf(waiters []*waiter) map[string]bool {
+	topics := make(map[string]bool, len(waiters))
+	for _, a := range waiters {
+		topics[a.topic] = true
 	}
-	return changed
+	return topics
+}
+
+// unwatchAll undoes watch for good, even if user code still blocks a round.
+func (rb *rebalancer) unwatchAll() {
+	rb.table.mu.Lock()
+	watched := rb.watched
+	rb.watched = nil
+	rb.table.mu.Unlock()
+	for topic := range watched {
+		rb.cfg.client.Unwatch(topic)
+	}
 }

@@ -61,7 +61,7 @@ func (so *startOffsets) pointOf(q message.Queue, sub subscription) startPoint {
 // each Start, Subscribe or first Assign that sees the topic's route. members is the size of the
 // consumer group.
 func (so *startOffsets) plan(ctx context.Context, rd *round, route *client.Route, sub subscription, share []message.Queue, members int) error {
-	if !rd.start && !rd.asked[sub.topic] || so.plans[sub.topic].planned || sub.internal || so.cfg.From == protocol.ConsumeFromFirst {
+	if !rd.start && !rd.awaited[sub.topic] || so.plans[sub.topic].planned || sub.internal || so.cfg.From == protocol.ConsumeFromFirst {
 		return nil
 	}
 	queues := route.Subscribe
@@ -80,7 +80,7 @@ func (so *startOffsets) plan(ctx context.Context, rd *round, route *client.Route
 		}
 		plan.resumed = found.any
 		if !found.any && found.err != nil {
-			if final(found.err) || len(found.without) == 0 || time.Since(sub.since) < brokerPatience {
+			if permanent(found.err) || len(found.without) == 0 || time.Since(sub.since) < brokerPatience {
 				return found.err
 			}
 			so.log.Warn("an unresponsive broker may have offsets of this consumer group, so From skips no message", "topic", sub.topic, "error", found.err)

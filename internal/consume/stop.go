@@ -165,7 +165,7 @@ func (r *run) leave(ctx context.Context) []failedCommit {
 	r.locks.regain(ctx, queues)
 	failed := r.commits.commitAll(ctx, queues)
 	r.locks.unlock(ctx, free)
-	r.farewell(ctx)
+	r.unregister(ctx)
 	return failed
 }
 
@@ -181,20 +181,15 @@ func (r *run) abandon() {
 	queues := slices.AppendSeq(slices.Collect(maps.Keys(r.table.held)), maps.Keys(r.locks.unknown))
 	r.table.mu.Unlock()
 	r.locks.unlock(ctx, queues)
-	r.farewell(ctx)
+	r.unregister(ctx)
 }
 
-func (r *run) farewell(ctx context.Context) {
+// unregister removes the member from its group at the brokers and stops watching routes.
+func (r *run) unregister(ctx context.Context) {
 	if r.subs.member() {
 		r.cfg.client.Unregister(ctx, "", r.cfg.Group)
 	}
-	r.table.mu.Lock()
-	watched := r.watched
-	r.watched = nil // a round that user code holds up adds none
-	r.table.mu.Unlock()
-	for topic := range watched {
-		r.cfg.client.Unwatch(topic)
-	}
+	r.rebalancer.unwatchAll()
 }
 
 // left counts the running handlers, the other running user code and the unfinished messages.
@@ -205,4 +200,17 @@ func (r *run) left() (handlers, callbacks, unfinished int) {
 		unfinished += h.pq.count
 	}
 	return r.tasks.handlers, r.tasks.callbacks, unfinished
+}
+
+// joinErrors is errors.Join with a text of one line.
+func joinErrors(errs ...error) error {
+	errs = slices.DeleteFunc(errs, func(err error) bool { return err == nil })
+	if len(errs) == 0 {
+		return nil
+	}
+	err := errs[0]
+	for _, next := range errs[1:] {
+		err = fmt.Errorf("%w; %w", err, next)
+	}
+	return err
 }

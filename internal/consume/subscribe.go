@@ -5,24 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
-
-// ask is a caller that waits until a round has settled a topic.
-type ask struct {
-	topic string
-	done  chan struct{} // closed when settled
-
-	// Guarded by queueTable.mu, for reading free once done is closed.
-	settled bool
-	err     error // of the last round that tried
-}
 
 // CheckLightParent refuses a light queue that could never be found.
 func CheckLightParent(topic, parent string) error {
@@ -94,10 +82,10 @@ func (c *Consumer) Unsubscribe(ctx context.Context, topic string) error {
 	left := r.workers.awaitHandlers(ctx, topic)
 	r.flow.retire(topic, -1)
 	if left > 0 {
-		r.trigger(subscribed)
+		r.rebalancer.trigger(subscribed)
 		return c.cfg.opError(op, fmt.Errorf("%d handlers still run, their messages will be redelivered: %w: %w", left, protocol.ErrHandlersRunning, ctx.Err()))
 	}
-	if err := r.await(ctx, "its last offsets may not be stored", topic); err != nil {
+	if err := r.rebalancer.await(ctx, "its last offsets may not be stored", topic); err != nil {
 		return c.cfg.opError(op, err)
 	}
 	return nil
@@ -154,187 +142,8 @@ func (c *Consumer) awaitTopics(ctx context.Context, op string, topics ...string)
 	if r == nil {
 		return err
 	}
-	if err := r.await(ctx, "the rebalance continues in the background", topics...); err != nil {
+	if err := r.rebalancer.await(ctx, "the rebalance continues in the background", topics...); err != nil {
 		return c.cfg.opError(op, err)
 	}
 	return nil
-}
-
-// await triggers a round and waits until topics are settled. If ctx ends first, the error begins
-// with consequence and names the last failure.
-func (r *run) await(ctx context.Context, consequence string, topics ...string) error {
-	asks := make([]*ask, len(topics))
-	for i, topic := range topics {
-		asks[i] = &ask{topic: topic, done: make(chan struct{})}
-	}
-	r.table.mu.Lock()
-	r.asks = append(r.asks, asks...)
-	r.table.mu.Unlock()
-	defer func() {
-		r.table.mu.Lock()
-		defer r.table.mu.Unlock()
-		r.asks = slices.DeleteFunc(r.asks, func(a *ask) bool { return slices.Contains(asks, a) })
-	}()
-	if len(asks) > 0 {
-		r.trigger(subscribed)
-	}
-	var failed error
-	for _, a := range asks {
-		select {
-		case <-a.done:
-			failed = joinErrors(failed, a.err)
-		case <-ctx.Done():
-			r.table.mu.Lock()
-			last := a.err
-			r.table.mu.Unlock()
-			return fmt.Errorf("%s: %w", consequence, joinErrors(ctx.Err(), last))
-		case <-r.tasks.ctx.Done():
-			return protocol.ErrClosed
-		}
-	}
-	return failed
-}
-
-// openAsks returns who waits: what they ask for is known to a round that begins
-// afterwards.
-func (r *run) openAsks() []*ask {
-	r.table.mu.Lock()
-	defer r.table.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(r.asks), func(a *ask) bool { return a.settled })
-}
-
-func topicsOf(asks []*ask) map[string]bool {
-	topics := make(map[string]bool, len(asks))
-	for _, a := range asks {
-		topics[a.topic] = true
-	}
-	return topics
-}
-
-// settle tells those who asked before a round how it ended. Who can be helped by
-// another round waits on.
-func (r *run) settle(asks []*ask, out outcome) {
-	var done []*ask
-	r.table.mu.Lock()
-	for _, a := range asks {
-		if a.err = out.topics[a.topic]; a.err != nil && !final(a.err) {
-			continue
-		}
-		if lost := out.lost[a.topic]; lost != nil {
-			a.err = lost
-		}
-		a.settled = true
-		done = append(done, a)
-	}
-	r.table.mu.Unlock()
-	for _, a := range done {
-		close(a.done)
-	}
-}
-
-// watch has the client keep the routes of the subscribed topics fresh, and of no
-// others.
-func (r *run) watch() {
-	topics := r.subs.topics()
-	var more, less []string
-	r.table.mu.Lock()
-	if r.watched != nil { // otherwise the run has left
-		for _, topic := range topics {
-			if !r.watched[topic] {
-				r.watched[topic] = true
-				more = append(more, topic)
-			}
-		}
-		for topic := range r.watched {
-			if _, subscribed := slices.BinarySearch(topics, topic); !subscribed && r.table.retiring[topic] == 0 {
-				delete(r.watched, topic)
-				less = append(less, topic)
-			}
-		}
-	}
-	r.table.mu.Unlock()
-	for _, topic := range more {
-		r.cfg.client.Watch(topic)
-	}
-	for _, topic := range less {
-		r.cfg.client.Unwatch(topic)
-	}
-}
-
-// dropUnsubscribed lets go of the queues of topics that are not subscribed any
-// more. It returns the offsets that were not stored, by topic. Java:
-// RebalanceImpl.truncateMessageQueueNotMyTopic.
-func (r *run) dropUnsubscribed() (lost map[string]error) {
-	topics := r.subs.topics()
-	subscribed := func(topic string) bool {
-		_, found := slices.BinarySearch(topics, topic)
-		return found
-	}
-	var queues []message.Queue
-	r.table.mu.Lock()
-	for q := range r.table.held {
-		if !subscribed(q.Topic) && r.table.retiring[q.Topic] == 0 {
-			queues = append(queues, q)
-		}
-	}
-	maps.DeleteFunc(r.allocator.idle, func(topic string, _ bool) bool { return !subscribed(topic) })
-	r.table.mu.Unlock()
-	maps.DeleteFunc(r.starts.plans, func(topic string, _ topicStart) bool { return !subscribed(topic) })
-	maps.DeleteFunc(r.allocator.checked, func(topic string, _ checkedShares) bool { return !subscribed(topic) })
-	maps.DeleteFunc(r.unknown, func(topic string, _ bool) bool { return !subscribed(topic) })
-	if len(queues) == 0 {
-		return nil
-	}
-	failed := r.drop(queues, false)
-	r.commits.warn(failed)
-	lost = make(map[string]error)
-	for _, u := range failed {
-		for _, h := range u.queues {
-			topic := h.queue.Topic
-			lost[topic] = joinErrors(lost[topic], fmt.Errorf("the last offset of %v may not be stored, so messages finished since the previous commit may be redelivered: %w", h.queue, u.err))
-		}
-	}
-	return lost
-}
-
-// refilter has the queues of a topic whose filter has changed go on by the new
-// one: messages that nobody has taken are fetched again. A broker that misses
-// the change refuses pulls of the new version until it gets a heartbeat.
-func (r *run) refilter(ctx context.Context, rd *round, sub subscription) error {
-	var stale []*heldQueue
-	r.table.mu.Lock()
-	for _, h := range r.table.byTopic[sub.topic] {
-		if !h.filter.equal(sub.filter) {
-			stale = append(stale, h)
-		}
-	}
-	r.table.mu.Unlock()
-	slices.SortFunc(stale, func(a, b *heldQueue) int { return a.queue.Compare(b.queue) })
-	var errs []error
-	for _, h := range stale {
-		broker := h.queue.BrokerName
-		err := rd.down[broker]
-		if err == nil {
-			err = r.greet(ctx, broker)
-		}
-		if err != nil {
-			rd.fail(broker, err)
-			errs = append(errs, fmt.Errorf("the broker of %v does not know the new filter yet: %w", h.queue, err))
-		}
-		if h.stop != nil {
-			h.stop()
-			<-h.stopped
-		}
-		r.table.mu.Lock()
-		r.table.cached -= h.pq.rewind()
-		h.filter, h.version = sub.filter, sub.version
-		pulling := h.stop != nil && !h.pq.gone && !r.tasks.halted
-		wake := r.flow.totalRoomLocked(nil)
-		r.table.mu.Unlock()
-		signalRoom(wake)
-		if pulling {
-			r.puller.start(h)
-		}
-	}
-	return joinErrors(errs...)
 }
