@@ -145,7 +145,7 @@ func (pp *popper) settle(b popBatch, handlerErr error) (consumed, failed int64) 
 		pp.reveal(b.h, rest)
 		return consumed, 0
 	}
-	pp.log.Warn("popped messages failed", "queue", rest[0].queue(b.h.queue.Topic), "offset", rest[0].Receipt.Offset, "messages", len(rest), "level", v.level, "dead", v.dead, "error", handlerErr)
+	pp.log.Warn("popped messages failed", "queue", rest[0].queue(b.h.queue.Topic), "offset", rest[0].Receipt.Offset, "messages", len(rest), "attempt", rest[0].retries+1, v.logAttr(rest[0].retries), "error", handlerErr)
 	limit := pp.retryLimit(pp.tasks.settleCtx, b.h)
 	for _, p := range rest {
 		var err error
@@ -195,10 +195,7 @@ func (pp *popper) withinRetryLimit(b popBatch) []Popped {
 
 // retryDelay returns the delay of level or, for level 0, the one that a send-back would get.
 func (pp *popper) retryDelay(level, retries int) time.Duration {
-	if level == 0 {
-		level = 3 + retries
-	}
-	return pp.cfg.DelayLevels[min(level, len(pp.cfg.DelayLevels))-1]
+	return pp.cfg.DelayLevels[min(delayLevel(level, retries), len(pp.cfg.DelayLevels))-1]
 }
 
 // reveal ends the invisible time of messages that this member will not finish.

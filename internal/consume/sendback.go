@@ -262,10 +262,7 @@ func fallback(cfg *Config, rec message.View, attempts, level int) *protocol.Send
 	} else if cfg.MaxReconsume != GroupMaximum {
 		req.MaxReconsumeTimes = &most
 	}
-	if level == 0 {
-		level = 3 + failures
-	}
-	if level > 0 {
+	if level = delayLevel(level, failures); level > 0 {
 		props[message.PropDelay] = strconv.Itoa(level)
 	}
 	req.Properties = message.EncodeProperties(props)

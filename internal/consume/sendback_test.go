@@ -475,3 +475,21 @@ func TestALateResultDoesNotFinishTheNextDelivery(t *testing.T) {
 		})
 	}
 }
+
+func TestFailureIsLoggedWithItsAttemptAndDelayLevel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, "a")
+		w.topic(testTopic, "a", 1)
+		boom, log := errors.New("boom"), new(lines)
+		errs := []error{boom, boom, RetryAfter(boom, 1), DeadLetter(boom)}
+		in := &inbox{fail: func(m *message.Ext) error { return errs[m.ReconsumeTimes] }}
+		e, _ := w.member("c1", in, func(c *Config) { c.Logger = log.logger() })
+		start(t, e)
+		w.send(queueOf("a", 0), "x")
+		time.Sleep(time.Hour)
+		for _, want := range []string{"attempt=1 delayLevel=3 ", "attempt=2 delayLevel=4 ", "attempt=3 delayLevel=1 ", "attempt=4 deadLetter=true "} {
+			assert.Contains(t, log.String(), want)
+		}
+		assert.NotRegexp(t, ` level=\d`, log.String())
+	})
+}

@@ -1,15 +1,15 @@
 package consume
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"log/slog"
 )
 
-// RetryAfter wraps err so that the failed messages come again after the delay of
-// level instead of the one that their attempts call for: 1 is the first level of
-// Timings.DelayLevels, a level above the last one means the last one, and one
-// below 1 is no wish. nil stays nil. Java: ConsumeConcurrentlyContext's
-// delayLevelWhenNextConsume.
+// RetryAfter wraps err so that the failed messages are redelivered after the delay of level. 1 is
+// the first of Timings.DelayLevels, a level above the last means the last, and one below 1 is
+// ignored. It returns nil for nil. Java: ConsumeConcurrentlyContext's delayLevelWhenNextConsume.
 func RetryAfter(err error, level int) error {
 	if err == nil {
 		return nil
@@ -26,9 +26,8 @@ func DeadLetter(err error) error {
 	return &deadLetter{err}
 }
 
-// Done says that the first n messages of a call are consumed and the others
-// failed with err. It is never nil: without err the others failed, too.
-// Java: ConsumeConcurrentlyContext.setAckIndex(n - 1).
+// Done reports that the first n messages of a call are consumed and the others failed with err.
+// The others fail even if err is nil. Java: ConsumeConcurrentlyContext.setAckIndex(n - 1).
 func Done(n int, err error) error { return &done{err, n} }
 
 type retryAfter struct {
@@ -37,7 +36,7 @@ type retryAfter struct {
 }
 
 func (e *retryAfter) Error() string {
-	return fmt.Sprintf("%v (again after delay level %d)", e.err, e.level)
+	return fmt.Sprintf("%v (retry at delay level %d)", e.err, e.level)
 }
 func (e *retryAfter) Unwrap() error { return e.err }
 
@@ -52,7 +51,12 @@ type done struct {
 }
 
 func (e *done) Error() string {
-	if e.err == nil {
+	switch {
+	case e.n <= 0 && e.err == nil:
+		return "the handler consumed no message"
+	case e.n <= 0:
+		return fmt.Sprint(e.err)
+	case e.err == nil:
 		return fmt.Sprintf("the messages after the first %d are not consumed", e.n)
 	}
 	return fmt.Sprintf("%v (after %d consumed messages)", e.err, e.n)
@@ -61,9 +65,23 @@ func (e *done) Unwrap() error { return e.err }
 
 // verdict is what the error of a handler means for the messages of its call.
 type verdict struct {
-	done  int  // the first of them are consumed
-	level int  // delay level wished for the others; 0 = what their attempts call for
+	done  int  // number of leading messages that are consumed
+	level int  // requested for the others; 0 derives it from their attempts
 	dead  bool // the others become dead letters
+}
+
+// logAttr describes what happens to a failed message that has had the given retries before.
+func (v verdict) logAttr(retries int) slog.Attr {
+	if v.dead {
+		return slog.Bool("deadLetter", true)
+	}
+	return slog.Int("delayLevel", delayLevel(v.level, retries))
+}
+
+// delayLevel returns the requested level, or for 0 the one that a broker chooses after retries.
+func delayLevel(requested, retries int) int {
+	const firstRetryLevel = 3
+	return cmp.Or(requested, firstRetryLevel+retries)
 }
 
 // judge reads err for a call of n messages. The order in which DeadLetter,

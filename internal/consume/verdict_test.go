@@ -51,6 +51,8 @@ func TestRefinedErrorsCarryTheirCause(t *testing.T) {
 	}
 	assert.NoError(t, RetryAfter(nil, 3))
 	assert.NoError(t, DeadLetter(nil))
+	assert.EqualError(t, Done(0, boom), "boom")
+	assert.EqualError(t, Done(0, nil), "the handler consumed no message")
 	assert.EqualError(t, Done(2, nil), "the messages after the first 2 are not consumed")
 	assert.EqualError(t, Done(2, DeadLetter(boom)), "boom (dead letter) (after 2 consumed messages)")
 }

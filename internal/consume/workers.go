@@ -360,7 +360,8 @@ func (w *worker) fail(err error) {
 	wp.redelivery.spawnSenders(queue.BrokerName, senders)
 	w.wakeLoops()
 	if failed > 0 {
-		wp.log.Warn("messages failed and go back to their broker", "queue", queue, "offset", first.offset, "messages", failed, "level", v.level, "dead", v.dead, "error", err)
+		retries := int(message.View(first.data).ReconsumeTimes())
+		wp.log.Warn("messages failed and go back to their broker", "queue", queue, "offset", first.offset, "messages", failed, "attempt", retries+int(first.attempts)+1, v.logAttr(retries), "error", err)
 	}
 }
 
