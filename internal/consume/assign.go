@@ -8,14 +8,12 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
-// An engine may be told its queues in place of sharing them with the members of
-// its group. It is no member then: brokers hear nothing of it in heartbeats, so
-// that those who share queues do not leave some to it. Differs: RocketMQ's lite
-// pull consumer sends heartbeats all the same, and whoever subscribes in the same
-// group loses its share of the queues to it.
+// A consumer with assigned queues is not a member of its consumer group. It sends no heartbeats,
+// so the members leave no queues to it. Differs: RocketMQ's lite pull consumer sends them, and
+// subscribers in its group lose queues to it.
 
-// assign replaces what the user has assigned, by topic. It returns the topics
-// concerned, sorted.
+// assign replaces the assigned queues and returns the old and new topics, sorted. It fails if
+// there are subscriptions.
 func (s *subscriptions) assign(queues []message.Queue, now time.Time) (topics []string, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -60,8 +58,8 @@ func (s *subscriptions) assignedQueues() []message.Queue {
 	return queues
 }
 
-// member reports whether the engine is a member of its group: not when it is told
-// its queues, and a polled one that subscribes to nothing is none either.
+// member reports whether heartbeats register the consumer in its group. They do not with assigned
+// queues, nor for a polled consumer without subscriptions.
 func (s *subscriptions) member() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

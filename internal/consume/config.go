@@ -12,15 +12,15 @@ import (
 	"github.com/pocketmq/pocketmq/rebalance"
 )
 
-// Config describes an engine. It is complete: whoever makes it fills in the
-// defaults and checks the ranges. The engine copies Subscriptions.
+// Config configures a Consumer. The caller fills in the defaults and checks the ranges. Init
+// copies Subscriptions.
 type Config struct {
 	Group    string // consumer group
 	ClientID string // this member's id, as brokers list it
 	Model    protocol.MessageModel
 
-	// OffsetFile is where a broadcasting member keeps how far it has come; "" =
-	// in memory only, so that the next Start begins where From says.
+	// OffsetFile stores a broadcasting member's offsets. Without one they are kept in memory, and
+	// From applies to every Start.
 	OffsetFile       string
 	FormerOffsetFile string // read while OffsetFile has no offsets; "" = none
 	RandomID         bool   // ClientID changes with each consumer, so none finds OffsetFile again
@@ -31,45 +31,42 @@ type Config struct {
 	// everything. Empty is legal.
 	Subscriptions map[string]Filter
 
-	// Handler consumes 1 to BatchSize messages of one queue. nil: consumed. An
-	// error or a panic: every message of the call goes back to its broker, for the
-	// group to get it again later, see RetryAfter, DeadLetter and Done. ctx ends when Close gives up on the handler. It runs without
-	// locks, up to Concurrency times at once, also for one queue. The messages
-	// and the slice belong to the handler.
+	// Handler consumes 1 to BatchSize messages of one queue. After an error or a panic they are
+	// redelivered; see RetryAfter, DeadLetter and Done. ctx ends with Close, or when Shutdown runs
+	// out of time. It runs outside all locks, up to Concurrency times at once, even for one queue.
+	// It owns the messages and the slice.
 	Handler func(ctx context.Context, msgs []*message.Ext) error
 
 	From      protocol.ConsumeFrom // where a group starts on a topic that it has not consumed yet
 	FromEnd   bool                 // with ConsumeFromLast: also in a queue that still has message 0
 	FromTime  time.Time            // with ConsumeFromTime; brokers look at whole milliseconds
-	Strategy  rebalance.Strategy   // shares queues among members; called by one goroutine at a time, for other members too, see allocate
-	Namespace namespace.Name       // of Client; only built-in strategies see it
+	Strategy  rebalance.Strategy   // called by one goroutine at a time, also for other members; see allocator.verify
+	Namespace namespace.Name       // of the client; only built-in strategies see it
 
 	// Orderly calls one handler per queue at a time, with messages in the order
 	// of their offsets. A failed call is repeated, the same messages first, and
 	// the queue waits. In a clustering group each queue is locked at its broker.
 	Orderly bool
 
-	// Polled hands messages to the callers of Poll: there are no workers, and no
-	// Handler. ManualCommit leaves it to Commit what is committed, with one
-	// exception: where a member of a group that shares queues begins, see
-	// startOffset.
+	// Polled passes messages to Poll, with no workers and no Handler. With ManualCommit only
+	// Commit commits, except for the start offsets of subscribed topics; see startOffsets.resolve.
 	Polled       bool
 	ManualCommit bool
 
-	// BrokerAssignment lets a broker choose this member's queues, and whether each is pulled
-	// or popped. Pop pops whatever the member holds: without BrokerAssignment, all queues.
-	// Neither applies to internal topics. A polled engine with Pop serves Receive, not Poll.
+	// BrokerAssignment lets a broker choose this member's queues, and whether each is pulled or
+	// popped. Pop pops every held queue, which without BrokerAssignment is all queues. Neither
+	// applies to internal topics. A polled consumer with Pop serves Receive, not Poll.
 	BrokerAssignment bool
 	Pop              bool
-	PopInOrder       bool            // of a polled engine
+	PopInOrder       bool            // only with Polled
 	Invisible        time.Duration   // of the messages that workers pop
 	DelayLevels      []time.Duration // how long a popped message stays invisible after a failure
 
-	Concurrency   int // workers; at least 1, 0 of a polled engine. Java: consumeThreadMax
+	Concurrency   int // workers; at least 1, or 0 with Polled. Java: consumeThreadMax
 	BatchSize     int // messages per handler call; at least 1. Java: consumeMessageBatchMaxSize
 	PullBatchSize int // messages per pull; at least 1. Java: pullBatchSize
 
-	GrowPulls bool // a queue that is behind asks for more than PullBatchSize
+	GrowPulls bool // a queue with a backlog requests more than PullBatchSize
 
 	// Flow control: a queue is pulled while a whole batch fits below MaxCached
 	// messages and the three other limits are not reached. Records count with
@@ -79,49 +76,43 @@ type Config struct {
 	MaxCachedBytes int64 // per queue. Java: pullThresholdSizeForQueue
 	MaxCachedTotal int64 // bytes of all queues
 	MaxCachedAll   int   // messages of all queues; 0 = without limit. Java: pullThresholdForAll of a lite pull consumer
-	MaxSpan        int64 // highest received - lowest unfinished offset; not of an orderly engine. Java: consumeConcurrentlyMaxSpan
+	MaxSpan        int64 // highest received - lowest unfinished offset; ignored with Orderly. Java: consumeConcurrentlyMaxSpan
 
-	// MaxReconsume is how many attempts a message gets after the first one, before
-	// it is a dead letter; GroupMaximum = as many as the group's settings say, in
-	// order: without limit.
-	// Java: maxReconsumeTimes.
+	// MaxReconsume is the number of retries before a message becomes a dead letter. GroupMaximum
+	// applies the consumer group's setting, or with Orderly no limit. Java: maxReconsumeTimes.
 	MaxReconsume int
-	// ConsumeTimeout is how long a handler may have a message before the message
-	// is given back, as after a failure; not in order, nor of a broadcast. Java:
-	// consumeTimeout.
+	// ConsumeTimeout is how long a handler may have a message before it is sent back. It is
+	// ignored with Orderly and Broadcasting. Java: consumeTimeout.
 	ConsumeTimeout time.Duration
 	CloseTimeout   time.Duration // how long Close waits for cancelled handlers
 
 	Rebalance      time.Duration // between two periodic rounds
 	RebalanceRetry time.Duration // after a round that left something undone; after a pull that the broker knew no subscription for
-	RouteRetry     time.Duration // between two looks for a topic without a route
+	RouteRetry     time.Duration // between two lookups of a topic without a route
 	OffsetPersist  time.Duration // between two commits
 	PullSuspend    time.Duration // how long a broker may hold a pull
 	PullErrorDelay time.Duration // after a failed pull
 	PullExpire     time.Duration // a queue whose last pull is older is dropped and taken anew
 
-	// Of an orderly engine.
+	// Used only with Orderly.
 	LockRenew      time.Duration // between two renewals of all locks
 	LockClientLife time.Duration // no handler starts on a lock older than this
 	OrderlySuspend time.Duration // before a failed message is handed out again
 
 	Logger *slog.Logger // never nil
 
-	// OnRebalanced, when not nil, is told of every change of the queues held,
-	// outside all locks, in order. It must not block: the rebalance loop waits
-	// for it.
+	// The callbacks may be nil. They run outside all locks and must not block.
+	//
+	// OnRebalanced reports each change of the held queues, in order.
 	OnRebalanced func(Rebalanced)
 
-	// OnJumped, when not nil, is told when a queue goes on at another offset than
-	// this member asked for, outside all locks. It must not block.
+	// OnJumped reports that a broker has moved a queue to another offset.
 	OnJumped func(Jumped)
 
-	// OnIdle, when not nil, is told when this member of a clustering group got none
-	// of a topic's queues. The same rules as for OnRebalanced.
+	// OnIdle reports that this member of a clustering group got none of a topic's queues.
 	OnIdle func(Idle)
 
-	// OnUnreadable, when not nil, is told of each message that cannot be delivered,
-	// before the commit offset passes it and outside all locks. It must not block.
+	// OnUnreadable reports an undeliverable message before the commit offset passes it.
 	OnUnreadable func(Unreadable)
 
 	// Set by Start, in the copy that a run uses.
@@ -135,28 +126,28 @@ func (c *Config) opError(op string, err error) error {
 	return fmt.Errorf("consume: %s of group %q: %w", op, c.Group, err)
 }
 
-// Rebalanced tells that the queues held of one topic changed.
+// Rebalanced reports a change of one topic's held queues.
 type Rebalanced struct {
 	Topic         string
 	Before, After []message.Queue // sorted; owned by the receiver
 	Reason        string          // "start", "subscriptions changed", "members changed", "route changed", "periodic" or "retry"
 }
 
-// Idle tells that this member got none of a topic's queues.
+// Idle reports that this member got none of a topic's queues.
 type Idle struct {
 	Topic   string
 	Members int // of the group
-	Queues  int // that they share
+	Queues  int // of the topic
 
-	Strategy string // name of the one that shared them out
+	Strategy string // its name
 }
 
-// Status is a snapshot of an engine's counters, all since the last Start.
+// Status is a snapshot of a consumer's counters since Start.
 type Status struct {
 	Received    int64 // messages pulled, after the filter
 	Consumed    int64 // messages whose handler returned nil
-	Failed      int64 // failed deliveries, in messages; those whose time was up included
-	SentBack    int64 // messages that a broker has taken back, dead letters included
+	Failed      int64 // failed deliveries, in messages, including timeouts
+	SentBack    int64 // successful send-backs, including dead letters
 	Undecodable int64 // messages not delivered because they are corrupt or do not decode
 	Running     int   // handler calls that have not returned
 

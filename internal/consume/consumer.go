@@ -48,7 +48,7 @@ func (c *Consumer) Group() string { return c.cfg.Group }
 // Client returns the routes and sessions of a started consumer.
 func (c *Consumer) Client() *client.Client { return c.client }
 
-// Engine returns c.
+// Engine returns c. The root's consumerMetrics is its only caller.
 func (c *Consumer) Engine() *Consumer { return c }
 
 // Start claims the client ID and joins the consumer group. It returns after the first rebalance
@@ -243,5 +243,5 @@ func (c *Consumer) routesChanged(topics []string) {
 
 // consumerData returns the consumer group's part of a heartbeat. The caller owns the result.
 func (c *Consumer) consumerData() protocol.ConsumerData {
-	return protocol.ConsumerData{Group: c.cfg.Group, Model: c.cfg.Model, From: c.cfg.From, Passive: !c.cfg.Polled, Subscriptions: c.subs.tell()}
+	return protocol.ConsumerData{Group: c.cfg.Group, Model: c.cfg.Model, From: c.cfg.From, Passive: !c.cfg.Polled, Subscriptions: c.subs.forHeartbeat()}
 }

@@ -9,17 +9,16 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// QueueStatus is a snapshot of one queue that an engine holds. Java:
-// ProcessQueueInfo.
+// QueueStatus is a snapshot of one held queue. Java: ProcessQueueInfo.
 type QueueStatus struct {
 	Queue          message.Queue
 	Cached         int   // messages received and not finished
 	CachedBytes    int64 // of them, as they are stored
 	CommitOffset   int64 // the lowest unfinished one
 	NextPullOffset int64
-	Locked         bool // orderly in a group: the broker's lock counts
+	Locked         bool // the consumer has a valid lock of the queue
 	Paused         bool
-	Pulling        bool      // a pull is under way, which the broker may hold
+	Pulling        bool      // a pull is in flight
 	LastPull       time.Time // when it, or the one before, was sent
 }
 
@@ -63,12 +62,11 @@ func (c *Consumer) Queues() []QueueStatus {
 	return list
 }
 
-// RunningInfo returns what the engine tells of itself when somebody asks its
-// client; internal topics are part of it. The caller owns the result. Java:
-// DefaultMQPushConsumerImpl.consumerRunningInfo.
+// RunningInfo returns the response to GetConsumerRunningInfo, which includes internal topics. The
+// caller owns the result. Java: DefaultMQPushConsumerImpl.consumerRunningInfo.
 func (c *Consumer) RunningInfo() *protocol.GetConsumerRunningInfoResponse {
 	info := &protocol.GetConsumerRunningInfoResponse{
-		Orderly: c.cfg.Orderly, Passive: !c.cfg.Polled, Concurrency: c.cfg.Concurrency, Subscriptions: c.subs.tell(),
+		Orderly: c.cfg.Orderly, Passive: !c.cfg.Polled, Concurrency: c.cfg.Concurrency, Subscriptions: c.subs.forHeartbeat(),
 	}
 	r := c.run.Load()
 	if r == nil {
@@ -95,9 +93,8 @@ func (c *Consumer) RunningInfo() *protocol.GetConsumerRunningInfoResponse {
 	return info
 }
 
-// Offsets returns, of each queue held of a topic, the offset to consume next by
-// what is finished here. A polled engine leaves out queues of which it has nothing
-// to commit. The caller owns the result. Java: OffsetStore.cloneOffsetTable.
+// Offsets returns the commit offset of each held queue of a topic. It omits polled queues that
+// have nothing to commit. The caller owns the result. Java: OffsetStore.cloneOffsetTable.
 func (c *Consumer) Offsets(topic string) map[message.Queue]int64 {
 	offsets := make(map[message.Queue]int64)
 	r := c.run.Load()

@@ -15,11 +15,9 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
-// localOffsets is how far a broadcasting member has come in each queue: nobody
-// else knows, so it is kept in a file of the member's own, or in memory only.
-// Queues that it does not hold at the moment stay in it. Safe for concurrent
-// use. Java: LocalFileOffsetStore. Differs: that one forgets a queue when it is
-// dropped, so a broker that was away for a while was read from its end on.
+// localOffsets holds a broadcasting member's offsets, in its own file or only in memory. It is
+// safe for concurrent use. Java: LocalFileOffsetStore. Differs: it keeps the offsets of dropped
+// queues. Java forgets them, and so skips the messages of a broker that was absent for a while.
 type localOffsets struct {
 	path string          // "" = memory only
 	file *statefile.File // nil = memory only
@@ -34,8 +32,7 @@ type localOffsets struct {
 // localOffset is an offset and the epoch of the broker's log in which it counts; 0 = unknown.
 type localOffset struct{ offset, epoch int64 }
 
-// openLocalOffsets reads the file at path, "" = there is none. One that is not
-// there is empty.
+// openLocalOffsets reads the file at path. With no path, or a missing file, the table is empty.
 func openLocalOffsets(path string) (*localOffsets, error) {
 	l := &localOffsets{path: path, offsets: make(map[message.Queue]localOffset)}
 	if path == "" {
@@ -76,7 +73,7 @@ func (l *localOffsets) adopt(path string) error {
 	return nil
 }
 
-// get returns how far the member has come in q.
+// get returns the offset of q.
 func (l *localOffsets) get(q message.Queue) (at localOffset, found bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -91,7 +88,7 @@ func (l *localOffsets) has(match func(message.Queue) bool) bool {
 	return slices.ContainsFunc(slices.Collect(maps.Keys(l.offsets)), match)
 }
 
-// put notes how far the member has come in q; save makes it last.
+// put sets the offset of q. save makes it durable.
 func (l *localOffsets) put(q message.Queue, at localOffset) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -175,7 +172,7 @@ func decodeOffsets(data []byte) (map[message.Queue]localOffset, error) {
 	if !s.skip("}") {
 		return nil, s.unexpected("}")
 	}
-	if s.blanks(); len(s.rest) > 0 {
+	if s.skipSpace(); len(s.rest) > 0 {
 		return nil, s.unexpected("the end")
 	}
 	offsets := make(map[message.Queue]localOffset, len(table))
@@ -188,11 +185,11 @@ func decodeOffsets(data []byte) (map[message.Queue]localOffset, error) {
 // scanner reads JSON whose object keys may be objects.
 type scanner struct{ rest []byte }
 
-func (s *scanner) blanks() { s.rest = bytes.TrimLeft(s.rest, " \t\r\n") }
+func (s *scanner) skipSpace() { s.rest = bytes.TrimLeft(s.rest, " \t\r\n") }
 
 // skip consumes token, if it comes next.
 func (s *scanner) skip(token string) bool {
-	s.blanks()
+	s.skipSpace()
 	rest, ok := bytes.CutPrefix(s.rest, []byte(token))
 	if ok {
 		s.rest = rest
@@ -244,7 +241,7 @@ func (s *scanner) table(name string) (map[message.Queue]int64, error) {
 // queue decodes a key: an object, or one within a string.
 func (s *scanner) queue() (message.Queue, error) {
 	var w wireQueue
-	s.blanks()
+	s.skipSpace()
 	var err error
 	if bytes.HasPrefix(s.rest, []byte(`"`)) {
 		var text string
@@ -264,6 +261,6 @@ func (s *scanner) queue() (message.Queue, error) {
 }
 
 func (s *scanner) unexpected(want string) error {
-	s.blanks()
+	s.skipSpace()
 	return fmt.Errorf("invalid offset table: found %q, expected %s", s.rest[:min(len(s.rest), 20)], want)
 }

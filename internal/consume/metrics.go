@@ -93,7 +93,7 @@ func (c *Consumer) Metrics() (list []TopicMetrics) {
 // meteredTopics returns the current topics with their cached messages, and forgets all others.
 func (r *run) meteredTopics() map[metrics.Key]TopicMetrics {
 	topics := make(map[metrics.Key]TopicMetrics)
-	for _, s := range r.subs.tell() {
+	for _, s := range r.subs.forHeartbeat() {
 		topics[meterKey(s.Topic)] = TopicMetrics{}
 	}
 	r.table.mu.Lock()

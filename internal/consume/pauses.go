@@ -11,7 +11,7 @@ import (
 type pauseSet struct {
 	mu     sync.Mutex // guards everything below; a leaf
 	all    bool
-	except map[message.Queue]bool // of what all says
+	except map[message.Queue]bool // the queues to which all does not apply
 }
 
 // set pauses or resumes queues. Without queues it applies to all, including future ones.

@@ -107,7 +107,7 @@ func (po *poller) claim(ctx context.Context, most int) (*heldQueue, []taken, err
 	}
 	var (
 		watching bool
-		ended    bool // guarded by po.table.mu: ctx has ended
+		ended    bool // guarded by queueTable.mu: ctx has ended
 	)
 	po.table.mu.Lock()
 	for {

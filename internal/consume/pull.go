@@ -17,8 +17,8 @@ const (
 	// PULL_TIME_DELAY_MILLS_WHEN_BROKER_FLOW_CONTROL.
 	flowControlDelay = 20 * time.Millisecond
 
-	// A pull that a master asks to repeat is repeated at once, unless maxUnheld in a row
-	// took less than minHeld.
+	// A pull that a master responds to with PullRetryImmediately is repeated at once, unless
+	// maxUnheld in a row took less than minHeld.
 	minHeld   = 500 * time.Microsecond
 	maxUnheld = 4
 )

@@ -74,7 +74,7 @@ func (s reasons) String() string {
 	return "periodic"
 }
 
-// trigger waiters for a round. It does not block.
+// trigger requests a round. It does not block.
 func (rb *rebalancer) trigger(why reasons) {
 	rb.table.mu.Lock()
 	rb.reasons |= why

@@ -11,25 +11,24 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// subscription is one topic that an engine consumes.
+// subscription is one topic that a consumer reads.
 type subscription struct {
 	topic    string
 	filter   Filter
-	version  int64                  // ms, by which brokers tell the newer of two; see subscriptions.tell
-	since    time.Time              // when the topic came in: its Subscribe, or the last Start if that is later
-	internal bool                   // of the engine's own making: no user sees its queues
-	queues   map[message.Queue]bool // those that the user has assigned; nil = the members share them
+	version  int64                  // ms; brokers keep the subscription with the larger version
+	since    time.Time              // the time of its Subscribe, or of the last Start if that is later
+	internal bool                   // the retry topic, which users do not see
+	queues   map[message.Queue]bool // the queues given to Assign; nil for a subscribed topic
 }
 
-// subscriptions is what an engine consumes: the topics that its user subscribes
-// to, and internal ones. It may change at any time, is safe for concurrent use,
-// and never blocks. Java: RebalanceImpl.subscriptionInner.
+// subscriptions holds the subscribed, assigned and internal topics of a consumer. It is safe for
+// concurrent use and never blocks. Java: RebalanceImpl.subscriptionInner.
 type subscriptions struct {
 	mu       sync.Mutex // guards everything below; a leaf
 	byTopic  map[string]subscription
 	version  int64 // ms; the latest change. 0 before the first Start
-	polled   bool  // of the engine; never changes
-	assigned bool  // the user assigns queues
+	polled   bool  // Config.Polled
+	assigned bool  // Assign has been called
 }
 
 // newSubscriptions takes what the config subscribes to, and adds the internal
@@ -45,17 +44,16 @@ func newSubscriptions(cfg *Config) *subscriptions {
 	return s
 }
 
-// internalTopics returns the topics that an engine consumes beside those that
-// its user subscribes to. Assignments and notices do not show them.
-// Java: DefaultMQPushConsumerImpl.copySubscription.
+// internalTopics returns the topics that a consumer reads in addition to the user's. Assignment
+// and the callbacks omit them. Java: DefaultMQPushConsumerImpl.copySubscription.
 func (c *Config) internalTopics() map[string]Filter {
-	if c.Polled || c.Model == protocol.Broadcasting { // they give nothing back
+	if c.Polled || c.Model == protocol.Broadcasting { // they retry nothing
 		return nil
 	}
 	return map[string]Filter{message.RetryTopic(c.Group): {}}
 }
 
-// start gives every topic a new version, at the begin of a run.
+// start gives every topic a new version when a run begins.
 func (s *subscriptions) start(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -128,8 +126,8 @@ func (s *subscriptions) has(topic string) bool {
 	return known
 }
 
-// all returns every subscription, sorted by topic, internal ones last: what users
-// asked for is settled and reported first. The caller owns the result.
+// all returns every subscription, sorted by topic with internal ones last, so that the user's
+// topics are settled and reported first. The caller owns the result.
 func (s *subscriptions) all() []subscription {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -168,18 +166,15 @@ func (s *subscriptions) hidden() map[string]bool {
 	return hidden
 }
 
-// latest returns the version of the latest change, also of one that took a topic
-// out.
+// latest returns the version of the latest change, which may be a removal.
 func (s *subscriptions) latest() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.version
 }
 
-// tell returns what heartbeats say: every subscription, in the order of all. Of two
-// that brokers get from members of one group the one with the larger version
-// counts.
-func (s *subscriptions) tell() []protocol.Subscription {
+// forHeartbeat returns the subscriptions as a heartbeat lists them, in the order of all.
+func (s *subscriptions) forHeartbeat() []protocol.Subscription {
 	all := s.all()
 	subs := make([]protocol.Subscription, len(all))
 	for i, sub := range all {

@@ -26,7 +26,7 @@ func TestEveryChangeOfSubscriptionsHasALargerVersion(t *testing.T) {
 	assert.Equal(t, []protocol.Subscription{
 		protocol.SubscriptionOf("a", "*", nil, nil, 1000),
 		protocol.SubscriptionOf("b", "A || B", []string{"A", "B"}, []int32{65, 66}, 1000),
-	}, s.tell())
+	}, s.forHeartbeat())
 
 	assert.True(t, s.set("b", tagsOf(t, "A||B"), now))
 	assert.EqualValues(t, 1000, s.latest(), "the same filter is no change")
@@ -56,7 +56,7 @@ func TestAGroupSubscribesToItsRetryTopic(t *testing.T) {
 		protocol.SubscriptionOf("a", "*", nil, nil, 1000),
 		protocol.SubscriptionOf("b", "B", []string{"B"}, []int32{66}, 1000),
 		protocol.SubscriptionOf("%RETRY%g", "*", nil, nil, 1000),
-	}, s.tell(), "last: it is settled after what users asked for")
+	}, s.forHeartbeat(), "last: it is settled after what users asked for")
 	assert.Equal(t, map[string]bool{"%RETRY%g": true}, s.hidden())
 	assert.False(t, s.remove("%RETRY%g", time.UnixMilli(2000)))
 	cfg.Model = protocol.Broadcasting
