@@ -191,7 +191,7 @@ func TestCP09ShutdownNamesTheOffsetsThatWereNotStored(t *testing.T) {
 			assert.Equal(t, 1500*time.Millisecond, time.Since(began))
 			// The last commit of b may wait for the answer to the one before.
 			text := strings.Replace(fmt.Sprint(err), "b: no response to the previous commit: ", "b at b: b: ", 1)
-			assert.Equal(t, `consume: shutdown of group "g": the last offsets of 16 queues may not be stored, so messages finished since the previous commit may be redelivered; `+
+			assert.Equal(t, `consume: shutdown of group "g": the last offsets of 16 queues may not be stored, so messages finished since the previous commit may be delivered again; `+
 				`give Shutdown more time if the broker is only slow: `+
 				`orders@b:0, orders@b:1, orders@b:2 and 5 more: b at b: b: unknown outcome: context deadline exceeded; `+
 				`orders@d:0, orders@d:1, orders@d:2 and 5 more: d at d: dial d: unreachable`, text)
