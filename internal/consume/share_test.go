@@ -60,8 +60,8 @@ func TestAStrategyThatLeavesGapsOrOverlapsIsReportedByNameOncePerChange(t *testi
 		said := log.String()
 		assert.Contains(t, said, "level=WARN")
 		assert.Contains(t, said, "strategy=SELFISH")
-		assert.Contains(t, said, fmt.Sprintf("nobody gets: %v, %v", queueOf("a", 2), queueOf("a", 3)))
-		assert.Contains(t, said, fmt.Sprintf("more than one gets: %v (c1 c2)", queueOf("a", 1)))
+		assert.Contains(t, said, fmt.Sprintf("queues without an owner: %v, %v", queueOf("a", 2), queueOf("a", 3)))
+		assert.Contains(t, said, fmt.Sprintf("queues with several owners: %v (c1 c2)", queueOf("a", 1)))
 		assert.EqualValues(t, 2, others.Load(), "once for each other member")
 
 		time.Sleep(time.Minute) // 3 periodic rounds
