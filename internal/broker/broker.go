@@ -177,10 +177,14 @@ var errKilled = errors.New("killed")
 // Kill stops the broker as a process crash does: written data stays.
 func (b *Broker) Kill() error { return b.stop(errKilled, (*store.Store).Kill) }
 
-// PowerOff stops the broker as a power loss does: only synced data stays.
+// PowerOff stops the broker as a power loss does: only synced data stays. It is for the brokers
+// of a Cluster that has a directory.
 func (b *Broker) PowerOff() error {
 	b.storage.Store().BeginPowerOff()
-	return b.stop(errKilled, func(st *store.Store) error { return errors.Join(st.PowerOff(), b.state.MarkPowerLost()) })
+	b.disk.Tracker.BeginPowerOff()
+	return b.stop(errKilled, func(st *store.Store) error {
+		return errors.Join(st.PowerOff(), b.disk.Tracker.PowerOff(), b.state.MarkPowerLost())
+	})
 }
 
 // Discard stops a broker whose directory is about to be deleted.

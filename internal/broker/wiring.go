@@ -26,6 +26,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/txn"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/settings"
+	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -38,6 +39,7 @@ type parts struct {
 	waiters *longpoll.Waiters
 	stats   *stats.Stats
 
+	disk      vfs.FS // for all files that are not the store's; it outlasts a reopened store
 	storage   *storage.Storage
 	registrar *registrar.Registrar
 	meta      *metadata.Metadata
@@ -63,7 +65,13 @@ type parts struct {
 // openStorage opens the replication state and the store.
 func (b *Broker) openStorage() (err error) {
 	cfg := b.cfg.Store
-	state, stateErr := replication.LoadState(cfg.Dir, cfg.Throwaway, cfg.Disk, b.env.Log)
+	if b.disk = vfs.Durable(); b.cfg.Metadata.Disk != nil { // only a Cluster simulates faults
+		b.disk = b.disk.On(b.cfg.Metadata.Disk)
+		if !cfg.Throwaway {
+			b.disk = b.disk.Tracked()
+		}
+	}
+	state, stateErr := replication.LoadState(cfg.Dir, cfg.Throwaway, &b.disk, b.env.Log)
 	if stateErr == nil {
 		// Without failover, opening the store would dispatch unconfirmed records.
 		if err := state.CheckMode(cfg.Confirming); err != nil {
@@ -84,7 +92,7 @@ func (b *Broker) openStorage() (err error) {
 // wireCore builds the layers between the storage and the request handlers.
 func (b *Broker) wireCore() error {
 	cfg := &b.cfg
-	cfg.Metadata.Failover = cfg.Store.Confirming
+	cfg.Metadata.Failover, cfg.Metadata.FS = cfg.Store.Confirming, &b.disk
 	intact, damaged := cfg.Metadata.Inspect()
 	b.state.NoteTables(intact, damaged)
 	tables, err := metadata.OpenTables(b.env, cfg.Metadata)
@@ -196,7 +204,7 @@ func (b *Broker) wireLogState() *logstate.Log {
 	})
 	b.popState = pop.NewState()
 	b.runner = logstate.NewRunner(cfg.Store, b.transactions.State, b.timerState, b.delays.state, b.popState, b.shifts)
-	log.Runner = b.runner
+	b.runner.Disk, log.Runner = b.disk, b.runner
 	return log
 }
 

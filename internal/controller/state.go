@@ -9,6 +9,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/ha"
 	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 // LostStateRemedy ends the errors about a broker group in which no member can be elected safely.
@@ -22,7 +23,8 @@ type stateFile struct {
 
 func (c *Controller) openState() {
 	c.state = stateFile{statefile.New(c.cfg.Path, c.cfg.NoSync), c.cfg.Path}
-	c.state.file.On(&c.disk)
+	disk := vfs.Durable().On(&c.disk)
+	c.state.file.On(&disk)
 }
 
 // Load refuses to fall back to the backup, which lacks the latest promises.

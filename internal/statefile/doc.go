@@ -1,20 +1,18 @@
-// Package statefile keeps one small piece of state in one file so that it
-// always parses, whatever moment the process is killed at.
+// Package statefile keeps a small piece of state in a file that stays readable after a crash
+// at any moment.
 //
-// Every save writes a new file beside the old one and renames it into place;
-// the version before it stays as a backup. The content is followed by one line
-// with its checksum:
+// A save writes a temporary file and renames it into place. The previous version stays as a
+// backup. The content is followed by a line with its checksum:
 //
 //	{"offsetTable":{"orders@billing":{"0":12}}}
 //	#crc32c 1a32c115
 //
-// so that a torn, zero-filled or mixed file is recognised and the backup is
-// used instead. The content itself stays readable by people.
+// Load thus detects a torn, zero-filled or mixed file and uses the backup instead.
 //
 // Files of one File:
 //
 //	offsets.json          the last saved version
-//	offsets.json.bak      the version before it
+//	offsets.json.bak      the previous version
 //	offsets.json.tmp      being written; ignored and replaced after a crash
 //	offsets.json.bak.tmp  the same, for the backup
 //
@@ -23,5 +21,5 @@
 //	offsets.json.journal      the changes since the file was written
 //	offsets.json.journal.bak  a second copy of them
 //
-// It does no locking between processes and knows nothing of what it stores.
+// All changes go through package vfs. There is no locking between processes.
 package statefile

@@ -6,6 +6,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 const (
@@ -20,7 +22,7 @@ var ErrJournalDamaged = fmt.Errorf("%w: journal", ErrDamaged)
 
 // Journaled is a state file whose changes are appended to a journal once the file is
 // large, so that a change costs its own size. The journal is kept twice, and the backup
-// equals the file while there is one, so damage to any one file loses no journaled change.
+// equals the file while there is one, so corruption of any one file loses no journaled change.
 // Safe for concurrent use; one per path and process.
 type Journaled struct {
 	// MinSize is the size below which the file is rewritten for every change. Set it
@@ -41,7 +43,7 @@ type Journaled struct {
 }
 
 // NewJournaled is New for a file with a journal. disk may be nil. Call Load first.
-func NewJournaled(path string, nosync bool, disk Disk) *Journaled {
+func NewJournaled(path string, nosync bool, disk *vfs.FS) *Journaled {
 	j := &Journaled{MinSize: minJournaled, file: New(path, nosync)}
 	j.file.On(disk)
 	return j
@@ -156,17 +158,17 @@ func (j *Journaled) backUpLocked() error {
 	if err := f.write(f.backup()+".tmp", data); err != nil {
 		return err
 	}
-	if err := rename(f.backup()+".tmp", f.backup()); err != nil {
+	if err := f.disk.Replace(f.backup()+".tmp", f.backup()); err != nil {
 		return err
 	}
-	err = j.syncFolder()
+	err = j.file.syncDir()
 	j.backedUp = err == nil
 	return err
 }
 
 func (j *Journaled) removeLocked() error {
 	paths := j.copies()
-	if err := errors.Join(remove(paths[0]), remove(paths[1]), j.syncFolder()); err != nil {
+	if err := errors.Join(j.file.disk.Unlink(paths[0]), j.file.disk.Unlink(paths[1]), j.file.syncDir()); err != nil {
 		return err
 	}
 	j.exists = false
@@ -181,7 +183,7 @@ func (j *Journaled) appendLocked(change []byte) error {
 	}
 	record := appendRecord(nil, change)
 	for _, path := range j.copies() { // one after the other, so a crash tears at most one
-		if err := j.extend(path, record); err != nil {
+		if err := j.file.disk.AppendFile(path, record); err != nil {
 			return err
 		}
 	}
@@ -199,30 +201,12 @@ func (j *Journaled) startLocked() error {
 	j.exists = true
 	tmp := j.file.path + ".tmp"
 	for _, path := range j.copies() {
-		if err := j.file.writeRaw(tmp, appendRecord(nil, j.base)); err != nil {
+		if err := j.file.disk.WriteFile(tmp, appendRecord(nil, j.base), fileMode); err != nil {
 			return err
 		}
-		if err := rename(tmp, path); err != nil {
+		if err := j.file.disk.Replace(tmp, path); err != nil {
 			return err
 		}
 	}
-	return j.syncFolder()
-}
-
-func (j *Journaled) extend(path string, record []byte) error {
-	if err := j.file.disk.BeforeWrite(path); err != nil {
-		return err
-	}
-	file, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
-	if err != nil {
-		return err
-	}
-	return j.file.finish(file, record)
-}
-
-func (j *Journaled) syncFolder() error {
-	if j.file.nosync {
-		return nil
-	}
-	return j.file.syncFolder(filepath.Dir(j.file.path))
+	return j.file.syncDir()
 }

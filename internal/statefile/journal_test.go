@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -13,6 +14,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 // growing is a state to which each change adds text.
@@ -21,9 +24,9 @@ type growing struct {
 	path, content string
 }
 
-func newGrowing(t *testing.T, size int, disk Disk) *growing {
+func newGrowing(t *testing.T, size int, disk vfs.Disk) *growing {
 	path := filepath.Join(t.TempDir(), "s.json")
-	g := &growing{Journaled: NewJournaled(path, false, disk), path: path}
+	g := &growing{Journaled: NewJournaled(path, false, on(disk)), path: path}
 	require.NoError(t, g.add(strings.Repeat("x", size)))
 	return g
 }
@@ -127,7 +130,7 @@ func TestATornRecordIsDroppedAndNotContinued(t *testing.T) {
 	require.NoError(t, g.add("a"))
 	record := appendRecord(nil, []byte("torn"))
 	for n := range record {
-		require.NoError(t, g.extend(g.copies()[0], record[n:min(n+1, len(record)-1)]))
+		require.NoError(t, g.file.disk.AppendFile(g.copies()[0], record[n:min(n+1, len(record)-1)]))
 		assert.Equal(t, g.content, loadGrowing(t, g.path).content)
 	}
 	g = loadGrowing(t, g.path)
@@ -269,4 +272,34 @@ func FuzzDamageToOneJournalCopy(f *testing.F) {
 			require.Equal(t, "abcdef", string(bytes.Join(changes, nil)))
 		}
 	})
+}
+
+// The power fails before each write and sync in turn: of the first save, which creates two
+// directories, of small files, of a journal's start, appends and removal.
+func TestPowerLossAtAnyStepLeavesExactlyWhatWasCommitted(t *testing.T) {
+	changes := []string{"a", "b", strings.Repeat("c", minJournaled), "d", "e", strings.Repeat("f", minJournaled), "g"}
+	for step, done := 0, false; !done; step++ {
+		hooks, left := &hookedDisk{}, step
+		disk := vfs.Volatile().On(hooks).Tracked()
+		hooks.hook = func() error {
+			if left--; left < 0 {
+				disk.Tracker.BeginPowerOff()
+			}
+			return nil
+		}
+		path := filepath.Join(t.TempDir(), "broker", "config", "s.json")
+		g := &growing{Journaled: NewJournaled(path, false, &disk), path: path}
+		failed := slices.IndexFunc(changes, func(text string) bool { return g.add(text) != nil })
+		done = failed < 0
+		require.NoError(t, disk.Tracker.PowerOff())
+
+		after := loadGrowing(t, path)
+		allowed := []string{g.content}
+		if failed >= 3 { // with a journal, a change is durable before its last sync
+			allowed = append(allowed, g.content+changes[failed])
+		}
+		require.Contains(t, allowed, after.content, "step %d", step)
+		require.NoError(t, after.Damaged(), "step %d", step)
+		require.Empty(t, after.CorruptCopies(), "step %d", step)
+	}
 }

@@ -15,6 +15,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 func save(t *testing.T, path string, versions ...string) {
@@ -108,8 +110,8 @@ func TestST07_StateFileSurvivesDamage(t *testing.T) {
 		{"cut in half", cut, "no checksum line at the end"},
 		{"filled with zeros", zero, "no checksum line at the end"},
 		{"empty", empty, "the file is empty"},
-		{"a flipped bit", flip, "the checksum line at its end does not fit the content"},
-		{"leftover of an older longer version", long, "the checksum line at its end does not fit the content"},
+		{"a flipped bit", flip, "the checksum line at its end does not match the content"},
+		{"leftover of an older longer version", long, "the checksum line at its end does not match the content"},
 		{"checksum line missing", noTrailer, "no checksum line at the end"},
 		{"checksum line cut", half, "no checksum line at the end"},
 		{"missing", nil, "missing"},
@@ -331,13 +333,13 @@ func TestASaveThatFindsNoSpaceLeavesWhatThereWas(t *testing.T) {
 	f := New(filepath.Join(t.TempDir(), "state.json"), true)
 	full := false
 	noSpace := errors.New("no space")
-	f.On(testDisk{write: func(path string) error {
+	f.On(on(testDisk{write: func(path string) error {
 		assert.Equal(t, f.path+".tmp", path)
 		if full {
 			return noSpace
 		}
 		return nil
-	}})
+	}}))
 	require.NoError(t, f.Save([]byte("1")))
 	full = true
 	require.ErrorIs(t, f.Save([]byte("2")), noSpace)
@@ -374,7 +376,7 @@ func TestASlowDiskMakesSavesSlowInTheTimeOfABubble(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f := New(filepath.Join(t.TempDir(), "state.json"), nosync)
 			slow := func() { time.Sleep(time.Second) }
-			f.On(testDisk{write: func(string) error { slow(); return nil }, sync: slow})
+			f.On(on(testDisk{write: func(string) error { slow(); return nil }, sync: slow}))
 			begin := time.Now()
 			var saves sync.WaitGroup
 			for range 3 {
@@ -392,4 +394,13 @@ func TestASlowDiskMakesSavesSlowInTheTimeOfABubble(t *testing.T) {
 			assert.Zero(t, time.Since(begin))
 		})
 	}
+}
+
+// on returns a file system with the faults of disk, or nil for nil.
+func on(disk vfs.Disk) *vfs.FS {
+	if disk == nil {
+		return nil
+	}
+	faulty := vfs.Durable().On(disk)
+	return &faulty
 }

@@ -2,20 +2,19 @@ package statefile
 
 import "context"
 
-// Turn is a lock that may be held over file calls, of which a slow disk makes long ones.
-// Differs from a sync.Mutex in that who waits for it waits at a channel: a
-// testing/synctest bubble knows that as waiting, and its time goes on. It is fair to
-// nobody. Make it with [NewTurn].
+// Turn is a lock that may be held during slow file I/O. Unlike with a sync.Mutex, a waiter blocks
+// on a channel, so the time of a testing/synctest bubble advances meanwhile. It is not fair.
+// Create it with [NewTurn].
 type Turn struct{ taken chan struct{} }
 
-// NewTurn returns a lock that nobody holds.
+// NewTurn returns an unlocked Turn.
 func NewTurn() Turn { return Turn{make(chan struct{}, 1)} }
 
-// Lock blocks until nobody else holds the turn.
+// Lock blocks until it has the turn.
 func (t Turn) Lock() { t.taken <- struct{}{} }
 
-// LockContext is Lock, but gives up when ctx ends, and returns its error then. It takes
-// a turn that nobody has, even if ctx has ended.
+// LockContext is Lock, but returns the error of ctx if that ends first. It takes a free turn even
+// if ctx has ended.
 func (t Turn) LockContext(ctx context.Context) error {
 	select {
 	case t.taken <- struct{}{}:
@@ -30,5 +29,5 @@ func (t Turn) LockContext(ctx context.Context) error {
 	}
 }
 
-// Unlock lets the next one in.
+// Unlock releases the turn.
 func (t Turn) Unlock() { <-t.taken }

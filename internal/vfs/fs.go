@@ -27,8 +27,29 @@ type FS struct {
 func Durable() FS { return FS{SyncFile: (*os.File).Sync, SyncDir: SyncDir} }
 
 // Volatile returns an FS that never calls fsync, for ephemeral data.
-func Volatile() FS {
-	return FS{SyncFile: func(*os.File) error { return nil }, SyncDir: func(string) error { return nil }}
+func Volatile() FS { return FS{}.WithoutSync() }
+
+// WithoutSync returns a copy of d whose syncs do nothing. For its Tracker they never happen.
+func (d FS) WithoutSync() FS {
+	d.SyncFile, d.SyncDir = func(*os.File) error { return nil }, func(string) error { return nil }
+	return d
+}
+
+// Disk injects faults. [Faults] and store.Disk implement it. Its methods may block.
+type Disk interface {
+	// BeforeWrite is called before each write of a file. Its error fails the write.
+	BeforeWrite(path string) error
+	// BeforeSync is called before each sync of a file or directory.
+	BeforeSync()
+}
+
+// On returns a copy of d whose writes and syncs suffer the faults of disk. Call it before Tracked.
+func (d FS) On(disk Disk) FS {
+	syncFile, syncDir := d.SyncFile, d.SyncDir
+	d.SyncFile = func(f *os.File) error { disk.BeforeSync(); return syncFile(f) }
+	d.SyncDir = func(path string) error { disk.BeforeSync(); return syncDir(path) }
+	d.BeforeWrite = func(_, path string) error { return disk.BeforeWrite(path) }
+	return d
 }
 
 // Tracked returns a copy of d that records its syncs in d.Tracker, or in a new Tracker if d
@@ -50,16 +71,14 @@ func (d FS) Tracked() FS {
 			if err := d.SyncFile(f); err != nil {
 				return err
 			}
-			tracker.fileSynced(f.Name(), info.Size())
-			return nil
+			return tracker.fileSynced(f.Name(), info.Size())
 		},
 		SyncDir: func(path string) error {
 			names := tracker.unsyncedNames(path)
 			if err := d.SyncDir(path); err != nil {
 				return err
 			}
-			tracker.dirSynced(path, names)
-			return nil
+			return tracker.dirSynced(path, names)
 		},
 	}
 }
@@ -79,8 +98,10 @@ func (d FS) Create(path string) (*os.File, error) {
 
 // Open opens an existing file for reading and writing. Its content counts as durable unless the
 // Tracker already knows the file.
-func (d FS) Open(path string) (*os.File, error) {
-	f, err := os.OpenFile(path, os.O_RDWR, 0)
+func (d FS) Open(path string) (*os.File, error) { return d.open(path, os.O_RDWR) }
+
+func (d FS) open(path string, flags int) (*os.File, error) {
+	f, err := os.OpenFile(path, flags, 0)
 	if err != nil || d.Tracker == nil {
 		return f, err
 	}
@@ -192,8 +213,7 @@ func (d FS) Remove(path string) error {
 // Track registers a file that another library creates. It is not durable until synced.
 func (d FS) Track(path string) {
 	if d.Tracker != nil {
-		d.Tracker.created(path)
-		d.Tracker.fileSynced(path, 0)
+		d.Tracker.createdFile(path)
 	}
 }
 

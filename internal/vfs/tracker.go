@@ -14,14 +14,19 @@ import (
 // Tracker records what fsync has not covered yet: file tails, directory entries and overwritten
 // bytes. Anything that it does not list is durable. Safe for concurrent use.
 //
-// It describes the least that survives a power loss; later writes and removed names may
-// survive too. Either version of a replaced file may survive, and it assumes the newer.
+// It describes the least that survives a power loss; later writes may survive too. It does not
+// keep what [FS.Rename] replaces or [FS.Remove] removes, because such files may be large.
 type Tracker struct {
-	mu     sync.Mutex                     // guards the maps, whose keys are clean paths
-	bytes  map[string]int64               // durable length of each file that is being written
-	names  map[string]map[string]struct{} // unsynced entries of each directory
-	former map[string][]Range             // ranges overwritten since the file's last sync, oldest first
+	mu         sync.Mutex                     // guards the rest; the keys of the maps are clean paths
+	bytes      map[string]int64               // durable length of each file that is being written
+	names      map[string]map[string]struct{} // unsynced entries of each directory
+	former     map[string][]Range             // ranges overwritten since the file's last sync, oldest first
+	replaced   map[string][]byte              // durable content of each unsynced entry that had any
+	poweredOff bool                           // no sync completes
 }
+
+// errPoweredOff is the error of a sync after [Tracker.BeginPowerOff].
+var errPoweredOff = errors.New("sync interrupted by a simulated power loss")
 
 // Range is the content of a file range before it was overwritten.
 type Range struct {
@@ -31,16 +36,58 @@ type Range struct {
 
 // NewTracker returns a Tracker for which everything is durable.
 func NewTracker() *Tracker {
-	return &Tracker{bytes: make(map[string]int64), names: make(map[string]map[string]struct{}), former: make(map[string][]Range)}
+	return &Tracker{bytes: make(map[string]int64), names: make(map[string]map[string]struct{}), former: make(map[string][]Range), replaced: make(map[string][]byte)}
 }
 
 // fileSynced records the durable length of a file.
-func (t *Tracker) fileSynced(path string, bytes int64) {
+func (t *Tracker) fileSynced(path string, bytes int64) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.poweredOff {
+		return errPoweredOff
+	}
 	path = filepath.Clean(path)
 	t.bytes[path] = bytes
 	delete(t.former, path)
+	return nil
+}
+
+// createdFile records an empty file whose name is not durable.
+func (t *Tracker) createdFile(path string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	path = filepath.Clean(path)
+	t.createdLocked(path)
+	t.bytes[path] = 0
+	delete(t.former, path)
+}
+
+// durableContent returns what a power loss would leave of a file. ok is false if it would leave
+// no file, or the file is unreadable.
+func (t *Tracker) durableContent(path string) (content []byte, ok bool) {
+	path = filepath.Clean(path)
+	t.mu.Lock()
+	content, ok = t.replaced[path]
+	_, unsynced := t.names[filepath.Dir(path)][filepath.Base(path)]
+	size, tracked := t.bytes[path]
+	t.mu.Unlock()
+	if unsynced {
+		return content, ok
+	}
+	content, err := os.ReadFile(path)
+	if tracked {
+		content = content[:min(size, int64(len(content)))]
+	}
+	return content, err == nil
+}
+
+// replacedFile records an unsynced change of a directory entry, and its content before.
+func (t *Tracker) replacedFile(path string, content []byte) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	path = filepath.Clean(path)
+	t.createdLocked(path)
+	t.replaced[path] = content
 }
 
 // overwritten records the old content of a range that the caller will overwrite and sync.
@@ -97,6 +144,7 @@ func (t *Tracker) createdLocked(path string) {
 
 // forgetLocked removes a directory entry from the unsynced ones.
 func (t *Tracker) forgetLocked(path string) {
+	delete(t.replaced, path)
 	dir, name := filepath.Split(path)
 	dir = filepath.Clean(dir)
 	if names := t.names[dir]; names != nil {
@@ -118,12 +166,16 @@ func (t *Tracker) unsyncedNames(dir string) []string {
 }
 
 // dirSynced records that a sync of dir has covered names.
-func (t *Tracker) dirSynced(dir string, names []string) {
+func (t *Tracker) dirSynced(dir string, names []string) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	if t.poweredOff {
+		return errPoweredOff
+	}
 	for _, name := range names {
 		t.forgetLocked(filepath.Join(dir, name))
 	}
+	return nil
 }
 
 // renamed moves the records of a file or directory to its new name. If it replaced another
@@ -195,6 +247,14 @@ func (t *Tracker) Unsynced() Unsynced {
 	return u
 }
 
+// BeginPowerOff is the instant of a power loss: every sync that has not completed fails.
+// PowerOff must follow.
+func (t *Tracker) BeginPowerOff() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.poweredOff = true
+}
+
 // PowerOff discards everything unsynced, as a power loss may. No file may be open.
 func (t *Tracker) PowerOff() error {
 	t.mu.Lock()
@@ -216,6 +276,11 @@ func (t *Tracker) PowerOff() error {
 			err = os.Truncate(path, bytes)
 		}
 		if !errors.Is(err, fs.ErrNotExist) {
+			errs = append(errs, err)
+		}
+	}
+	for path, content := range t.replaced {
+		if err := os.WriteFile(path, content, 0o644); !errors.Is(err, fs.ErrNotExist) { // its directory may be gone
 			errs = append(errs, err)
 		}
 	}

@@ -136,3 +136,35 @@ func TestFailedSyncCoversNothing(t *testing.T) {
 	require.NoError(t, disk.Tracker.PowerOff())
 	assert.Equal(t, map[string]int64{"file": 0}, tree(t, dir))
 }
+
+func TestPowerOffUndoesUnsyncedChangesOfSmallFiles(t *testing.T) {
+	t.Parallel()
+	for synced, want := range map[bool]map[string]int64{
+		false: {"replaced": 1, "removed": 1, "recreated": 1, "extended": 1},
+		true:  {"replaced": 3, "new": 2, "link": 2, "recreated": 2, "extended": 1},
+	} {
+		dir := t.TempDir()
+		at := func(name string) string { return filepath.Join(dir, name) }
+		for _, name := range []string{"replaced", "removed", "recreated", "extended"} {
+			require.NoError(t, os.WriteFile(at(name), []byte("a"), 0o640))
+		}
+		disk := Durable().Tracked()
+		for _, content := range []string{"bb", "ccc"} {
+			require.NoError(t, disk.WriteFile(at("tmp"), []byte(content), 0o640))
+			require.NoError(t, disk.Replace(at("tmp"), at("replaced")))
+		}
+		require.NoError(t, disk.WriteFile(at("new"), []byte("bb"), 0o640))
+		require.NoError(t, disk.WriteFile(at("recreated"), []byte("bb"), 0o640))
+		require.NoError(t, disk.Link(at("new"), at("link")))
+		require.NoError(t, disk.Unlink(at("removed")))
+		require.NoError(t, disk.WithoutSync().AppendFile(at("extended"), []byte("b")))
+		if synced {
+			require.NoError(t, disk.SyncDir(dir))
+		}
+		disk.Tracker.BeginPowerOff()
+		require.ErrorIs(t, disk.AppendFile(at("extended"), []byte("c")), errPoweredOff)
+		require.ErrorIs(t, disk.SyncDir(dir), errPoweredOff)
+		require.NoError(t, disk.Tracker.PowerOff())
+		assert.Equal(t, want, tree(t, dir), "synced: %t", synced)
+	}
+}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -36,8 +37,8 @@ type contents struct {
 	Deleted map[string]map[int]int64 `json:"deletedTopics,omitempty"`
 }
 
-// On injects disk faults in tests. d may be nil.
-func (p *Progress) On(d statefile.Disk) {
+// On is statefile.File.On.
+func (p *Progress) On(d *vfs.FS) {
 	if p.file != nil {
 		p.file.On(d)
 	}

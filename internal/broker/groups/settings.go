@@ -12,16 +12,17 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // SettingsOptions configures Settings.
 type SettingsOptions struct {
-	File   string         // state file; "" = memory only
-	NoSync bool           // survive a process crash but not a power loss
-	Disk   statefile.Disk // injects disk faults in tests; may be nil
-	Logger *slog.Logger   // nil = silent
+	File   string       // state file; "" = memory only
+	NoSync bool         // survive a process crash but not a power loss
+	Disk   *vfs.FS      // nil = the operating system
+	Logger *slog.Logger // nil = silent
 }
 
 // Settings holds the consumer group configs of one broker. A group is created on first

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -189,7 +190,8 @@ func (d slowDisk) BeforeSync()              {}
 func TestTheFirstUseOfAGroupWaitsForNoSave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		now, disk := time.Now(), make(slowDisk)
-		o := SettingsOptions{File: filepath.Join(t.TempDir(), "groups.json"), NoSync: true, Disk: disk}
+		faulty := vfs.Durable().On(disk)
+		o := SettingsOptions{File: filepath.Join(t.TempDir(), "groups.json"), NoSync: true, Disk: &faulty}
 		s, err := OpenSettings(o)
 		require.NoError(t, err)
 		put := func(name string) chan error {

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/pocketmq/pocketmq/internal/broker/mark"
+	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -48,6 +49,9 @@ type Pin struct {
 
 // Runner keeps machines in step with a store. It is safe for concurrent use.
 type Runner struct {
+	// Disk writes the snapshot. Set it before Load.
+	Disk vfs.FS
+
 	machines []Machine
 	file     string // of the snapshot; "" = none
 	log      *slog.Logger

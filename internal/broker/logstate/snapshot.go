@@ -9,7 +9,6 @@ import (
 	"hash/crc32"
 	"io/fs"
 	"os"
-	"path/filepath"
 
 	"github.com/pocketmq/pocketmq/internal/broker/mark"
 	"github.com/pocketmq/pocketmq/store"
@@ -80,7 +79,7 @@ func (r *Runner) Save(ctx context.Context) error {
 		data = append(data, section...)
 	}
 	data = binary.BigEndian.AppendUint32(data, crc32.ChecksumIEEE(data))
-	if err := replaceFile(r.file, data); err != nil {
+	if err := r.replaceFile(data); err != nil {
 		return err
 	}
 	r.mu.Lock()
@@ -107,14 +106,13 @@ func (r *Runner) capture() (st *store.Store, position int64, sections [][]byte) 
 	return st, position, sections
 }
 
-func replaceFile(path string, data []byte) error {
-	if err := os.MkdirAll(filepath.Dir(path), 0o750); err != nil {
-		return err
+// replaceFile syncs nothing, so a power loss may leave an empty or missing snapshot.
+func (r *Runner) replaceFile(data []byte) error {
+	tmp := r.file + ".tmp"
+	if err := r.Disk.WithoutSync().WriteFile(tmp, data, 0o640); err != nil {
+		return errors.Join(err, r.Disk.Remove(tmp))
 	}
-	if err := os.WriteFile(path+".tmp", data, 0o640); err != nil {
-		return errors.Join(err, os.Remove(path+".tmp"))
-	}
-	return os.Rename(path+".tmp", path)
+	return r.Disk.Rename(tmp, r.file)
 }
 
 // restore sets the machines to the snapshot and returns its position and size. Without

@@ -16,6 +16,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/store"
 )
 
@@ -23,7 +24,8 @@ import (
 type Config struct {
 	Dir    string // holds the state files
 	NoSync bool
-	Disk   *store.Disk // may be nil
+	Disk   *store.Disk // injects faults; nil outside a Cluster
+	FS     *vfs.FS     // writes the files; the broker derives it from Disk
 
 	Failover bool // a master logs its changes
 
@@ -45,21 +47,21 @@ type Tables struct {
 // OpenTables loads the tables from cfg.Dir.
 func OpenTables(env node.Env, cfg Config) (t Tables, err error) {
 	if t.Topics, err = topics.Open(time.Now(), topics.Options{
-		File: cfg.file(TopicTable), NoSync: cfg.NoSync, Disk: cfg.Disk, Logger: env.Log,
+		File: cfg.file(TopicTable), NoSync: cfg.NoSync, Disk: cfg.FS, Logger: env.Log,
 		Cluster: env.Cluster, Broker: env.Name, AutoCreate: cfg.AutoCreate, DefaultQueues: cfg.DefaultQueues,
 	}); err != nil {
 		return t, err
 	}
-	if t.Offsets, err = offsets.Open(offsets.Options{File: cfg.file(OffsetTable), LogMoves: cfg.Failover, NoSync: cfg.NoSync, Disk: cfg.Disk, Logger: env.Log}); err != nil {
+	if t.Offsets, err = offsets.Open(offsets.Options{File: cfg.file(OffsetTable), LogMoves: cfg.Failover, NoSync: cfg.NoSync, Disk: cfg.FS, Logger: env.Log}); err != nil {
 		return t, err
 	}
-	if t.Groups, err = groups.OpenSettings(groups.SettingsOptions{File: cfg.file(GroupTable), NoSync: cfg.NoSync, Disk: cfg.Disk, Logger: env.Log}); err != nil {
+	if t.Groups, err = groups.OpenSettings(groups.SettingsOptions{File: cfg.file(GroupTable), NoSync: cfg.NoSync, Disk: cfg.FS, Logger: env.Log}); err != nil {
 		return t, err
 	}
 	if t.Delays, err = delay.OpenProgress(filepath.Join(cfg.Dir, "delayOffset.json"), cfg.NoSync, env.Log); err != nil {
 		return t, err
 	}
-	t.Delays.On(cfg.Disk)
+	t.Delays.On(cfg.FS)
 	return t, nil
 }
 
@@ -104,7 +106,7 @@ type Metadata struct {
 func New(env node.Env, cfg Config, t Tables, s *storage.Storage, r *registrar.Registrar, hooks Hooks) *Metadata {
 	m := &Metadata{Tables: t, env: env, cfg: cfg, storage: s, registrar: r, hooks: hooks, changing: statefile.NewTurn(), configAt: make(map[string]int64)}
 	m.lostTailFile, m.savingLostTail = statefile.New(filepath.Join(cfg.Dir, "lostTail.json"), cfg.NoSync), statefile.NewTurn()
-	m.lostTailFile.On(cfg.Disk)
+	m.lostTailFile.On(cfg.FS)
 	if err := m.loadLostTail(); err != nil {
 		env.Log.Error("the record of a lost tail is unreadable: consumers that have been away since may skip messages", "err", err)
 	}

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 
 	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -24,10 +25,10 @@ type Key struct {
 
 // Options configures a Table.
 type Options struct {
-	File   string         // state file; "" = memory only
-	NoSync bool           // survive a process crash but not a power loss
-	Disk   statefile.Disk // injects disk faults in tests; may be nil
-	Logger *slog.Logger   // nil = silent
+	File   string       // state file; "" = memory only
+	NoSync bool         // survive a process crash but not a power loss
+	Disk   *vfs.FS      // nil = the operating system
+	Logger *slog.Logger // nil = silent
 
 	LogMoves bool // a master writes its moves to its log; see Unlogged
 }

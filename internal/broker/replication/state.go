@@ -13,6 +13,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -26,11 +27,10 @@ type State struct {
 	confirmed   node.HighWater // current value of savedState.Confirmed
 	preElection atomic.Int64   // current value of savedState.PreElection
 
-	turn  statefile.Turn             // serialises saves; guards onDisk, unrestored and stores to saved
+	turn  statefile.Turn             // serialises saves; guards unstored, unrestored and stores to saved
 	saved atomic.Pointer[savedState] // immutable
-	// onDisk is the file's content while a full disk keeps the current incarnation
-	// from being saved, otherwise nil.
-	onDisk *savedState
+	// unstored means that a full disk has kept the current incarnation from being saved.
+	unstored bool
 	// unrestored means that tailLost has not been acted on, so its evidence must stay.
 	unrestored bool
 }
@@ -71,23 +71,17 @@ func (s *savedState) tracksRuns() bool { return s.Failover != nil || s.Static }
 
 // LoadState reads the state from a broker's data directory. Call it before the
 // store is opened, which creates the log.
-func LoadState(dir string, noSync bool, disk *store.Disk, log *slog.Logger) (*State, error) {
+func LoadState(dir string, noSync bool, disk *vfs.FS, log *slog.Logger) (*State, error) {
 	_, err := os.Stat(filepath.Join(dir, "commitlog"))
 	path := filepath.Join(dir, "config", "replication.json")
 	s := &State{file: statefile.New(path, noSync), newLog: os.IsNotExist(err), turn: statefile.NewTurn()}
 	s.file.On(disk)
-	data, found, err := s.file.Load()
+	saved, err := s.load()
 	if err != nil {
-		return nil, fmt.Errorf("replication: %w", err)
+		return nil, err
 	}
 	if err := s.file.Damaged(); err != nil {
 		log.Warn("replication state restored from the backup", "err", err)
-	}
-	saved := new(savedState)
-	if found {
-		if err := json.Unmarshal(data, saved); err != nil {
-			return nil, fmt.Errorf("replication: %s: %w; put a good copy in its place", path, err)
-		}
 	}
 	s.saved.Store(saved)
 	s.tailLost = saved.Static && saved.Failover == nil && !saved.logIntact()
@@ -95,6 +89,20 @@ func LoadState(dir string, noSync bool, disk *store.Disk, log *slog.Logger) (*St
 	s.confirmed.Store(saved.Confirmed)
 	s.preElection.Store(saved.PreElection)
 	return s, nil
+}
+
+func (s *State) load() (*savedState, error) {
+	data, found, err := s.file.Load()
+	if err != nil {
+		return nil, fmt.Errorf("replication: %w", err)
+	}
+	saved := new(savedState)
+	if found {
+		if err := json.Unmarshal(data, saved); err != nil {
+			return nil, fmt.Errorf("replication: %s: %w; restore it from a copy", s.file.Path(), err)
+		}
+	}
+	return saved, nil
 }
 
 // CheckMode refuses to turn failover off after an election. Broker 0 would become
@@ -111,19 +119,22 @@ func (s *State) CheckMode(failover bool) error {
 func (s *State) MarkClosed() error {
 	return s.update(func(next *savedState) bool {
 		next.Closed = true
-		return next.tracksRuns() && s.onDisk == nil && !s.unrestored
+		return next.tracksRuns() && !s.unstored && !s.unrestored
 	})
 }
 
-// MarkPowerLost simulates a reboot. It works on a simulated full disk too.
+// MarkPowerLost simulates a reboot by erasing the boot ID in the file. It saves nothing else that
+// the stopped broker knew, and ignores disk faults.
 func (s *State) MarkPowerLost() error {
+	s.file.On(nil)
+	saved, err := s.load()
+	if err != nil || !saved.tracksRuns() {
+		return err
+	}
+	saved.Boot = ""
 	return s.update(func(next *savedState) bool {
-		if s.onDisk != nil {
-			*next = *s.onDisk
-		}
-		next.Boot, next.Closed = "", false
-		s.file.On(nil)
-		return next.tracksRuns()
+		*next = *saved
+		return true
 	})
 }
 
@@ -173,7 +184,8 @@ func (s *State) nextIncarnation(syncs bool, end int64) (_ ha.ReplicaState, store
 	s.preElection.Store(next.PreElection)
 	err := s.saveLocked(next)
 	if store.IsDiskFull(err) && !s.newLog { // a new log must not pass for the old one at the next start
-		s.onDisk = s.saved.Swap(&next)
+		s.saved.Store(&next)
+		s.unstored = true
 		return election, false, nil
 	}
 	return election, err == nil, err
@@ -246,6 +258,6 @@ func (s *State) saveLocked(next savedState) error {
 		return fmt.Errorf("replication: %w", err)
 	}
 	s.saved.Store(&next)
-	s.onDisk = nil
+	s.unstored = false
 	return nil
 }

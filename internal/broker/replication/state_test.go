@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/store"
 )
 
@@ -31,7 +32,8 @@ func TestALifeThatWasNeverStoredLeavesTheOneBeforeAsItWas(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			disk := new(store.Disk)
 			r := &State{file: statefile.New(filepath.Join(t.TempDir(), "replication.json"), false), turn: statefile.NewTurn()}
-			r.file.On(disk)
+			faulty := vfs.Durable().On(disk)
+			r.file.On(&faulty)
 			r.saved.Store(new(savedState))
 			before, stored, err := r.nextIncarnation(false, 10)
 			require.NoError(t, err)
@@ -60,7 +62,7 @@ func TestALifeThatWasNeverStoredLeavesTheOneBeforeAsItWas(t *testing.T) {
 			var s savedState
 			require.NoError(t, json.Unmarshal(again, &s))
 			r.saved.Store(&s)
-			r.onDisk = nil
+			r.unstored = false
 			next, _, err := r.nextIncarnation(true, 10)
 			require.NoError(t, err)
 			assert.Equal(t, x.clean, next.Clean)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -23,13 +24,13 @@ const readWrite = protocol.PermRead | protocol.PermWrite
 
 // Options configures a Table.
 type Options struct {
-	File          string         // state file; "" = memory only
-	NoSync        bool           // survive a process crash but not a power loss
-	Disk          statefile.Disk // injects disk faults in tests; may be nil
-	Cluster       string         // also the name of a topic
-	Broker        string         // the broker group's name; also the name of a topic
-	AutoCreate    bool           // a send may create its topic
-	DefaultQueues int            // queues of the template; 0 = 8
+	File          string  // state file; "" = memory only
+	NoSync        bool    // survive a process crash but not a power loss
+	Disk          *vfs.FS // nil = the operating system
+	Cluster       string  // also the name of a topic
+	Broker        string  // the broker group's name; also the name of a topic
+	AutoCreate    bool    // a send may create its topic
+	DefaultQueues int     // queues of the template; 0 = 8
 	Logger        *slog.Logger
 }
 
