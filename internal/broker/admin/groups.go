@@ -59,7 +59,9 @@ func (h *Handlers) deleteGroup(ctx context.Context, _ *node.Session, q *protocol
 		h.Stats.DropGroup(q.Group)
 		h.Env.Log.Info("consumer group deleted", "group", q.Group, "offsets too", q.CleanOffsets)
 	}
-	h.Meta.OffsetsChanged(q.Group)
+	if err := h.Meta.SaveOffsets(q.Group); err != nil {
+		return nil, err
+	}
 	return &protocol.DeleteGroupResponse{}, nil
 }
 

@@ -79,7 +79,9 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 		return nil, err
 	}
 	h.Env.Log.Info("consumer group reset", "group", q.Group, "topic", q.Topic, "offsets", targets)
-	h.Meta.OffsetsChanged(q.Group)
+	if err := h.Meta.SaveOffsets(q.Group); err != nil {
+		return nil, err
+	}
 	return &protocol.ResetOffsetResponse{Offsets: targets}, nil
 }
 
@@ -147,6 +149,8 @@ func (h *Handlers) cloneGroupOffset(ctx context.Context, _ *node.Session, q *pro
 		return nil, err
 	}
 	h.Env.Log.Info("offsets of a consumer group cloned", "from", q.From, "to", q.To, "topic", q.Topic)
-	h.Meta.OffsetsChanged(q.To)
+	if err := h.Meta.SaveOffsets(q.To); err != nil {
+		return nil, err
+	}
 	return &protocol.CloneGroupOffsetResponse{}, nil
 }

@@ -78,11 +78,14 @@ func (h *Handlers) deleteTopic(_ context.Context, _ *node.Session, q *protocol.D
 	h.Meta.DropTopic(q.Topic)
 	h.restartConsumers(q.Topic, queues)
 	h.Meta.TopicChanged(q.Topic, queues)
-	h.Meta.OffsetsChanged(node.Everything)
+	err = h.Meta.SaveOffsets(node.Everything)
 	if deleted {
 		h.Env.Log.Info("topic deleted", "topic", q.Topic)
 	}
 	h.Meta.RegisterChanges() // afterwards no registration with the topic is in flight
+	if err != nil {
+		return nil, err
+	}
 	return &protocol.DeleteTopicResponse{}, nil
 }
 

@@ -71,8 +71,8 @@ func newLostTail(first, epoch int64, until time.Time) *lostTail {
 }
 
 // SuspectLostTail records that the log may have held other records from a position on, in
-// epochs up to the given one. After an error the loss is known but not saved.
-func (m *Metadata) SuspectLostTail(first, epoch int64) error {
+// epochs up to the given one. PersistLostTail saves the record.
+func (m *Metadata) SuspectLostTail(first, epoch int64) {
 	t := newLostTail(first, epoch, time.Now().Add(reconnectGrace))
 	if old := m.lostTail.Load(); old != nil {
 		saved := old.snapshot()
@@ -93,7 +93,6 @@ func (m *Metadata) SuspectLostTail(first, epoch int64) error {
 	}
 	t.unsaved = true
 	m.lostTail.Store(t)
-	return m.persistLostTail()
 }
 
 // SuspectsEpoch reports whether a loss in or after an epoch is recorded.

@@ -47,8 +47,8 @@ func (m *Metadata) loadLostTail() error {
 	return nil
 }
 
-// persistLostTail saves what has changed, and forgets a loss that retention has passed.
-func (m *Metadata) persistLostTail() error {
+// PersistLostTail saves what has changed, and forgets a loss that retention has passed.
+func (m *Metadata) PersistLostTail() error {
 	m.savingLostTail.Lock()
 	defer m.savingLostTail.Unlock()
 	t := m.lostTail.Load()

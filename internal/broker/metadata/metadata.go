@@ -120,7 +120,7 @@ func New(env node.Env, cfg Config, t Tables, s *storage.Storage, r *registrar.Re
 // Persist saves the offsets, the groups created on first use and the readers of a lost
 // tail. Topics are saved when they change, and delay progress by the delay service.
 func (m *Metadata) Persist() error {
-	return errors.Join(m.Offsets.Persist(), m.Groups.Persist(), m.persistLostTail())
+	return errors.Join(m.Offsets.Persist(), m.Groups.Persist(), m.PersistLostTail())
 }
 
 // Compact is Persist for a clean close: it also leaves each table whole in its file.

@@ -20,7 +20,7 @@ func (m *Metadata) Commit(o Offset) (stored bool, err error) {
 	case m.cfg.Failover:
 		m.Offsets.Decide(o.Group, o.Topic, o.Queue)
 	case first || ok: // with one offset in a topic, a group reads its other queues from the start
-		m.OffsetsChanged(o.Group)
+		m.offsetsChanged(o.Group)
 	}
 	return stored, err
 }
@@ -63,9 +63,23 @@ func (m *Metadata) ResetOffset(group, topic string, queue int, offset int64) {
 	m.hooks.QueueChanged(topic, queue)
 }
 
-// OffsetsChanged saves offsets that an administrator changed and wakes the
-// group's watchers. The periodic Persist repeats a failed save.
-func (m *Metadata) OffsetsChanged(group string) {
+// SaveOffsets saves offsets that an administrator changed, and wakes the watchers of a group or
+// of node.Everything. The group is saved and logged too, because its first use may have created
+// it in memory only. After an error the change stays in effect, and Persist repeats the save.
+func (m *Metadata) SaveOffsets(group string) error {
+	defer m.env.Watch.Changed(group)
+	if _, ok := m.Groups.Get(group); ok {
+		m.logGroup(group)
+	}
+	if err := errors.Join(m.Groups.Persist(), m.Offsets.Persist()); err != nil {
+		return protocol.Errorf(protocol.SystemError, "the change is in effect at %s but not saved, so a crash would undo it: %v; repeat the request when the disk works", m.env.Node(), err)
+	}
+	return nil
+}
+
+// offsetsChanged saves offsets and wakes the group's watchers. It only logs an error, so that
+// consumption and replication continue on a full disk. Persist repeats the save.
+func (m *Metadata) offsetsChanged(group string) {
 	if err := m.Offsets.Persist(); err != nil {
 		m.env.Log.Error("consumer offsets not persisted", "err", err)
 	}
@@ -103,7 +117,7 @@ func (m *Metadata) MergeOffsets(own []protocol.OwnOffset, epoch int64) error {
 	if errors.Is(err, offsets.ErrFollowing) {
 		return protocol.Errorf(protocol.SystemError, "%s is a slave: offsets committed at another one are for the master", m.env.Node())
 	}
-	if err != nil || len(merged) == 0 {
+	if err != nil {
 		return err
 	}
 	for _, o := range merged {
@@ -113,8 +127,10 @@ func (m *Metadata) MergeOffsets(own []protocol.OwnOffset, epoch int64) error {
 		m.hooks.QueueChanged(o.Topic, o.QueueID) // the merge may have ended a reset
 		m.env.Watch.Changed(o.Group)
 	}
-	m.env.Log.Info("offsets taken over from a slave", "offsets", len(merged))
-	if err := m.Offsets.Persist(); err != nil {
+	if len(merged) > 0 {
+		m.env.Log.Info("offsets taken over from a slave", "offsets", len(merged))
+	}
+	if err := m.Offsets.Persist(); err != nil { // also those of an earlier request whose save failed
 		return protocol.Errorf(protocol.SystemError, "offsets of a slave are not saved: %v", err)
 	}
 	return nil

@@ -30,7 +30,7 @@ func (m *Metadata) Demote() {
 // without failover with the next sync.
 func (m *Metadata) ApplyTopicDrop(topic string) {
 	m.DropTopic(topic)                // imported offsets predate the deletion
-	m.OffsetsChanged(node.Everything) // saves them before its position is saved as confirmed
+	m.offsetsChanged(node.Everything) // saves them before its position is saved as confirmed
 }
 
 // Promote fits the metadata to the log of a new master: no offset lies beyond its

@@ -44,6 +44,7 @@ func (r *Replica) Append(ctx context.Context, batch *store.Batch, wait Wait) (_ 
 			return Appended{}, err
 		}
 	}
+	_ = r.saveStaticRun() // Persist reports the error; on a full disk the append fails too
 	records := int64(batch.Len())
 	at, err := r.store().Append(ctx, batch, store.AppendOptions{NoWait: noWait, UseReserve: wait == Internal})
 	if err != nil && !errors.Is(err, store.ErrFlushTimeout) {

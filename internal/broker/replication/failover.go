@@ -175,7 +175,8 @@ func (r *Replica) suspectUncleanElection() error {
 			if i == 0 && e.First > 1 && e.Number < r.lastEpoch() {
 				return nil
 			}
-			return r.meta.SuspectLostTail(e.First, loss-1)
+			r.meta.SuspectLostTail(e.First, loss-1)
+			return r.meta.PersistLostTail()
 		}
 	}
 	return nil

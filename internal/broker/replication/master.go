@@ -99,16 +99,29 @@ func (r *Replica) beginStaticRun() {
 		return
 	}
 	r.runBegun = true
-	var err error
 	if r.state.tailLost || r.meta.OffsetsLowered {
-		err = r.meta.SuspectLostTail(r.storage.Written()+1, r.lastEpoch())
+		r.meta.SuspectLostTail(r.storage.Written()+1, r.lastEpoch())
 	}
+	r.runUnsaved.Store(true)
+	if err := r.saveStaticRun(); err != nil { // a full disk must not prevent reads
+		r.env.Log.Error("replication state not persisted", "err", err)
+	}
+}
+
+// saveStaticRun saves the start of this run unless it is saved. Until then the file may describe
+// a clean shutdown, which would hide the loss of unsynced records at the next start.
+func (r *Replica) saveStaticRun() error {
+	if !r.runUnsaved.Load() {
+		return nil
+	}
+	err := r.meta.PersistLostTail()
 	if err == nil {
 		err = r.state.beginStaticRun(r.cfg.SyncFlush)
 	}
-	if err != nil { // a full disk must not prevent reads
-		r.env.Log.Error("replication state not persisted", "err", err)
+	if err == nil {
+		r.runUnsaved.Store(false)
 	}
+	return err
 }
 
 // serveReplicasLater begins an epoch when the first slave connects. If sends are waiting for

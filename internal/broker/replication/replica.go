@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
@@ -100,6 +101,7 @@ type Replica struct {
 	// Used only by the goroutine that changes roles.
 	roleTasks    *node.Tasks
 	runBegun     bool              // see beginStaticRun
+	runUnsaved   atomic.Bool       // see saveStaticRun
 	nextListener *epochListener    // holds slaves that connect during a promotion
 	snapshot     metadata.Snapshot // from the master that hands over
 
@@ -163,7 +165,7 @@ func (r *Replica) Stop() {
 
 // Persist saves the confirmed position and what else changes while the broker runs.
 func (r *Replica) Persist() error {
-	return r.state.persist(r.dispatchedSinceElection, r.meta.Saved())
+	return errors.Join(r.saveStaticRun(), r.state.persist(r.dispatchedSinceElection, r.meta.Saved()))
 }
 
 // Standalone reports whether the group is known to have no other member.
