@@ -155,7 +155,7 @@ func TestHA03_ANewMasterBeginsWithinItsLog(t *testing.T) {
 				assert.Equal(c, metadata.PlainTopic(name, 1), topic)
 			}
 			_, version = c.slave.meta.Topics.Snapshot()
-			_, groups := c.slave.meta.Groups.Table()
+			_, groups := c.slave.meta.Groups.Snapshot()
 			offsets, err := c.slave.meta.Offsets.Export()
 			require.NoError(c, err)
 			assert.Equal(c, []int64{3, 3, 3, 3}, []int64{version.StateVersion, groups.StateVersion, offsets.Version.StateVersion, c.slave.meta.Delays.Snapshot().Version.StateVersion})

@@ -20,7 +20,7 @@ func (b *Broker) Stats() *stats.Stats { return b.stats }
 // Counts returns the numbers of topics and of consumer groups.
 func (b *Broker) Counts() (topics, groups int) {
 	all, _ := b.meta.Topics.Snapshot()
-	return len(all), len(b.meta.Groups.Snapshot())
+	return len(all), len(b.meta.Groups.All())
 }
 
 // Backlog returns the pending transactions, timers and delayed messages.
@@ -59,7 +59,7 @@ type Lag struct {
 // Lags returns the backlog of every consumer group.
 func (b *Broker) Lags() map[metrics.Key]Lag {
 	lags, now := make(map[metrics.Key]Lag), time.Now()
-	for _, config := range b.meta.Groups.Snapshot() {
+	for _, config := range b.meta.Groups.All() {
 		members, _ := b.members.Snapshot(config.Name)
 		for queue, committed := range b.queuesOf(config.Name, members) {
 			if message.IsRetryTopic(queue.Topic) && b.storage.Store().MaxOffset(queue.Topic, queue.Queue) == 0 {

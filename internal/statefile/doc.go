@@ -21,5 +21,7 @@
 //	offsets.json.journal      the changes since the file was written
 //	offsets.json.journal.bak  a second copy of them
 //
+// A [Table] keeps named values and their data version in a Journaled file.
+//
 // All changes go through package vfs. There is no locking between processes.
 package statefile

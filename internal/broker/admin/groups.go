@@ -66,7 +66,7 @@ func (h *Handlers) deleteGroup(ctx context.Context, _ *node.Session, q *protocol
 }
 
 func (h *Handlers) getAllGroupConfig(_ context.Context, _ *node.Session, q *protocol.GetAllGroupConfigRequest) (*protocol.GetAllGroupConfigResponse, error) {
-	all, version := h.Meta.Groups.Table()
+	all, version := h.Meta.Groups.Snapshot()
 	first, end := q.Page.Of(len(all), version)
 	return &protocol.GetAllGroupConfigResponse{Groups: all[first:end], Version: version, Total: len(all)}, nil
 }

@@ -97,7 +97,7 @@ func (h *Handlers) getGroupTopics(_ context.Context, _ *node.Session, q *protoco
 
 func (h *Handlers) getBrokerConsumeStats(ctx context.Context, _ *node.Session, q *protocol.GetBrokerConsumeStatsRequest) (*protocol.GetBrokerConsumeStatsResponse, error) {
 	resp := &protocol.GetBrokerConsumeStatsResponse{BrokerAddr: h.Addr, Groups: make(map[string][]protocol.GetConsumeStatsResponse)}
-	for _, group := range h.Meta.Groups.Snapshot() {
+	for _, group := range h.Meta.Groups.All() {
 		for _, name := range h.consumedTopics(group.Name) {
 			if topic, ok := h.Meta.Topics.Get(name); !ok || q.OrderedOnly && !topic.Order {
 				continue

@@ -144,7 +144,7 @@ func (h *Handlers) setRequestMode(_ context.Context, _ *node.Session, q *protoco
 
 func (h *Handlers) getAllRequestModes(context.Context, *node.Session, *protocol.GetAllRequestModesRequest) (*protocol.GetAllRequestModesResponse, error) {
 	resp := &protocol.GetAllRequestModesResponse{}
-	for _, group := range h.Meta.Groups.Snapshot() {
+	for _, group := range h.Meta.Groups.All() {
 		for topic, mode := range group.RequestModes {
 			resp.Modes = append(resp.Modes, protocol.GroupRequestMode{Group: group.Name, Topic: topic, RequestMode: mode})
 		}

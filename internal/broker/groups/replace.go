@@ -1,11 +1,10 @@
 package groups
 
 import (
-	"cmp"
-	"reflect"
 	"slices"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -18,100 +17,38 @@ import (
 // Errors: protocol.ErrStaleVersion for a former master's settings, InvalidParameter for an
 // illegal name or retry queue count, or the save error.
 func (s *Settings) Replace(configs []protocol.GroupConfig, version protocol.DataVersion) (changed []string, err error) {
-	want := make(map[string]protocol.GroupConfig, len(configs))
-	for _, c := range configs {
-		if err := checkConfig(c); err != nil {
-			return nil, err
-		}
-		want[c.Name] = cloneConfig(c)
-	}
-	s.turn.Lock()
-	defer s.turn.Unlock()
-	var stale error
-	err = s.save(func() *change {
-		if stale = version.Follows(s.version, "group settings"); stale != nil {
-			return nil
-		}
-		changed = s.diff(want)
-		if len(changed) == 0 && version == s.version && len(s.unsaved) == 0 {
-			return nil
-		}
-		edits := make(map[string]*protocol.GroupConfig, len(changed))
-		for _, name := range changed {
-			edits[name] = nil
-			if c, ok := want[name]; ok {
-				edits[name] = &c
-			}
-		}
-		return &change{version, edits}
-	})
-	if err = cmp.Or(stale, err); err != nil {
+	if configs, err = checkedCopies(configs); err != nil {
 		return nil, err
 	}
-	return changed, nil
+	return changedNames(s.stored.Replace(configs, version, nil))
 }
 
 // Edit is Replace for some groups: it stores configs as they are, then deletes groups, and
 // takes the next version.
 func (s *Settings) Edit(now time.Time, configs []protocol.GroupConfig, deleted []string) (changed []string, err error) {
-	edits := make(map[string]*protocol.GroupConfig)
-	for _, c := range configs {
+	if configs, err = checkedCopies(configs); err != nil {
+		return nil, err
+	}
+	return changedNames(s.stored.Edit(now, configs, deleted))
+}
+
+func checkedCopies(configs []protocol.GroupConfig) ([]protocol.GroupConfig, error) {
+	copies := make([]protocol.GroupConfig, len(configs))
+	for i, c := range configs {
 		if err := checkConfig(c); err != nil {
 			return nil, err
 		}
-		c = cloneConfig(c)
-		edits[c.Name] = &c
+		copies[i] = cloneConfig(c)
 	}
-	for _, name := range deleted {
-		edits[name] = nil
-	}
-	s.turn.Lock()
-	defer s.turn.Unlock()
-	if err := s.save(func() *change {
-		for name, c := range edits {
-			if old, ok := s.Get(name); ok != (c != nil) || ok && !reflect.DeepEqual(old, *c) {
-				changed = append(changed, name)
-			}
-		}
-		return &change{next(s.version, now), edits}
-	}); err != nil {
-		return nil, err
-	}
-	slices.Sort(changed)
-	return changed, nil
+	return copies, nil
 }
 
-// diff lists the groups that want adds, changes or removes, sorted.
-func (s *Settings) diff(want map[string]protocol.GroupConfig) (names []string) {
-	have := make(map[string]bool)
-	for _, old := range s.Snapshot() {
-		have[old.Name] = true
-		if c, ok := want[old.Name]; !ok || !reflect.DeepEqual(old, c) {
-			names = append(names, old.Name)
-		}
-	}
-	for name := range want {
-		if !have[name] {
-			names = append(names, name)
-		}
+func changedNames(diff statefile.Diff[protocol.GroupConfig], err error) (names []string, _ error) {
+	for _, c := range slices.Concat(diff.Put, diff.Deleted) {
+		names = append(names, c.Name)
 	}
 	slices.Sort(names)
-	return names
-}
-
-// SetStateVersion raises the state version to the broker group's epoch and saves the
-// table. It ignores an older epoch. The error is the save error.
-func (s *Settings) SetStateVersion(now time.Time, state int64) error {
-	s.turn.Lock()
-	defer s.turn.Unlock()
-	return s.save(func() *change {
-		if state <= s.version.StateVersion {
-			return nil
-		}
-		version := next(s.version, now)
-		version.StateVersion = state
-		return &change{version: version}
-	})
+	return names, err
 }
 
 func checkConfig(c protocol.GroupConfig) error {

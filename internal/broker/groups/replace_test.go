@@ -24,7 +24,7 @@ func TestASlaveHasItsMastersGroups(t *testing.T) {
 		_, _, err = slave.Ensure(settingsTime, name)
 		require.NoError(t, err)
 	}
-	all, version := master.Table()
+	all, version := master.Snapshot()
 	changed, err := slave.Replace(all, version)
 	require.NoError(t, err)
 	assert.Equal(t, []string{"g", "h", "old"}, changed)
@@ -32,8 +32,8 @@ func TestASlaveHasItsMastersGroups(t *testing.T) {
 	for _, s := range []*Settings{slave, openSettings(t, file)} {
 		_, ok := s.Get("old")
 		assert.False(t, ok)
-		got, have := s.Table()
-		want, _ := master.Table()
+		got, have := s.Snapshot()
+		want, _ := master.Snapshot()
 		for i := range want {
 			delete(want[i].Attributes, "x")
 		}
@@ -41,14 +41,14 @@ func TestASlaveHasItsMastersGroups(t *testing.T) {
 		assert.Equal(t, version, have)
 	}
 	require.NoError(t, os.Remove(file))
-	all, version = master.Table()
+	all, version = master.Snapshot()
 	changed, err = slave.Replace(all, version)
 	require.NoError(t, err)
 	assert.Empty(t, changed)
 	assert.NoFileExists(t, file, "what has not changed is not saved")
 	_, err = master.Delete(settingsTime, "h")
 	require.NoError(t, err)
-	all, version = master.Table()
+	all, version = master.Snapshot()
 	changed, err = slave.Replace(all, version)
 	require.NoError(t, err)
 	assert.Equal(t, []string{"h"}, changed)
@@ -57,21 +57,21 @@ func TestASlaveHasItsMastersGroups(t *testing.T) {
 func TestGroupsOfAFormerMasterAreRefused(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "subscriptionGroup.json")
 	s := openSettings(t, file)
-	former, version := s.Table()
+	former, version := s.Snapshot()
 	require.NoError(t, s.SetStateVersion(settingsTime, 2))
 	require.NoError(t, s.SetStateVersion(settingsTime, 1))
 	_, err := s.Replace(former, version)
 	assert.ErrorIs(t, err, protocol.ErrStaleVersion)
 	_, err = s.Put(settingsTime, protocol.DefaultGroupConfig("g"))
 	require.NoError(t, err)
-	_, version = openSettings(t, file).Table()
+	_, version = openSettings(t, file).Snapshot()
 	assert.Equal(t, protocol.DataVersion{StateVersion: 2, Timestamp: settingsTime.UnixMilli(), Counter: 2}, version)
 }
 
 func TestGroupsThatCannotBeAreNotReplaced(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "subscriptionGroup.json")
 	s := openSettings(t, file)
-	before, version := s.Table()
+	before, version := s.Snapshot()
 	wide := protocol.DefaultGroupConfig("wide")
 	wide.RetryQueues = MaxRetryQueues + 1
 	for _, c := range []protocol.GroupConfig{{Name: "../g"}, {}, wide} {
@@ -82,7 +82,7 @@ func TestGroupsThatCannotBeAreNotReplaced(t *testing.T) {
 	_, err := s.Replace([]protocol.GroupConfig{protocol.DefaultGroupConfig("g")}, protocol.DataVersion{Counter: 9})
 	assert.ErrorContains(t, err, file)
 	assert.Error(t, s.SetStateVersion(settingsTime, 1))
-	after, same := s.Table()
+	after, same := s.Snapshot()
 	assert.Equal(t, before, after)
 	assert.Equal(t, version, same)
 }

@@ -48,7 +48,7 @@ func TestAGroupGetsDefaultSettingsAtItsFirstUse(t *testing.T) {
 
 func TestRocketMQsOwnGroupsAreThere(t *testing.T) {
 	s := openSettings(t, "")
-	assert.Len(t, s.Snapshot(), len(bootGroups()))
+	assert.Len(t, s.All(), len(bootGroups()))
 	for _, name := range bootGroups() {
 		c, ok := s.Get(name)
 		assert.True(t, ok, name)
@@ -105,9 +105,9 @@ func TestNewGroupsAreSavedByPersist(t *testing.T) {
 	assert.NoFileExists(t, file)
 	require.NoError(t, s.Persist())
 	reopened := openSettings(t, file)
-	assert.Equal(t, s.Snapshot(), reopened.Snapshot())
-	assert.Equal(t, int64(1), reopened.version.Counter)
-	assert.Equal(t, settingsTime.UnixMilli(), reopened.version.Timestamp)
+	assert.Equal(t, s.All(), reopened.All())
+	assert.Equal(t, int64(1), reopened.Version().Counter)
+	assert.Equal(t, settingsTime.UnixMilli(), reopened.Version().Timestamp)
 }
 
 func TestWhatCannotBeSavedIsNotSeen(t *testing.T) {
@@ -140,7 +140,7 @@ func TestSettingsOfAnotherVersionAreRead(t *testing.T) {
 	want.RetryMaxTimes = 2
 	got, _ := s.Get("g")
 	assert.Equal(t, want, got)
-	assert.Equal(t, int64(7), s.version.Counter)
+	assert.Equal(t, int64(7), s.Version().Counter)
 
 	for _, bad := range []string{
 		`{"subscriptionGroupTable":{"g":{"groupName":"h"}}}`,
@@ -209,10 +209,10 @@ func TestTheFirstUseOfAGroupWaitsForNoSave(t *testing.T) {
 		assert.True(t, created)
 		_, seen := s.Get("put")
 		assert.False(t, seen, "it is not saved yet")
-		_, meanwhile := s.Table()
+		_, meanwhile := s.Snapshot()
 		disk <- nil
 		require.NoError(t, <-first)
-		_, after := s.Table()
+		_, after := s.Snapshot()
 		assert.Greater(t, after.Counter, meanwhile.Counter)
 
 		// A save that fails takes nothing from the next one.
@@ -232,4 +232,16 @@ func TestTheFirstUseOfAGroupWaitsForNoSave(t *testing.T) {
 			assert.Equal(t, want, ok, name)
 		}
 	})
+}
+
+func TestPutSavesAGroupThatItsFirstUseCreatedWithTheSameSettings(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "subscriptionGroup.json")
+	s := openSettings(t, file)
+	c, _, err := s.Ensure(time.Now(), "g")
+	require.NoError(t, err)
+	changed, err := s.Put(time.Now(), c)
+	require.NoError(t, err)
+	assert.False(t, changed)
+	_, ok := openSettings(t, file).Get("g")
+	assert.True(t, ok)
 }

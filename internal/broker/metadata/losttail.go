@@ -88,7 +88,7 @@ func (m *Metadata) SuspectLostTail(first, epoch int64) {
 			}
 		}
 	}
-	for _, g := range m.Groups.Snapshot() {
+	for _, g := range m.Groups.All() {
 		t.suspects[g.Name] = cmp.Or(t.suspects[g.Name], t.first)
 	}
 	t.unsaved = true

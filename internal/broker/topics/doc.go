@@ -2,13 +2,7 @@
 // Java: TopicConfigManager.
 //
 // Every change gets a new data version, by which name servers detect it, and is saved
-// before it becomes visible:
-//
-//	{
-//	"dataVersion":{"stateVersion":0,"timestamp":1767323045000,"counter":2},
-//	"topicConfigTable":{
-//	"orders":{"topicName":"orders","readQueueNums":4, ...}
-//	}}
+// before it becomes visible. statefile.Format shows the file.
 //
 // A table without a file is not persisted. The caller registers with name servers.
 package topics

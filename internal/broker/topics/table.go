@@ -1,12 +1,12 @@
 package topics
 
 import (
+	"cmp"
+	"encoding/json"
 	"fmt"
 	"iter"
 	"log/slog"
-	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/statefile"
@@ -34,38 +34,31 @@ type Options struct {
 	Logger        *slog.Logger
 }
 
-// Table is the topics of one broker. Safe for concurrent use. Get and Snapshot
-// never wait for file I/O.
+// Table is the topics of one broker. Safe for concurrent use. Reads never wait for file I/O.
 type Table struct {
-	o    Options
-	file *statefile.Journaled // nil = memory only
-
-	byName sync.Map // name -> *topic; written under turn
-
-	mu    sync.RWMutex // a leaf
-	state *state       // changed under both turn and mu
-
-	turn statefile.Turn // serializes changes; held during file I/O; readers do not take it
+	*stored
+	o Options
 }
 
-// state is all topics at one version.
-type state struct {
-	version protocol.DataVersion
-	topics  []*topic // sorted by name
+type (
+	stored = statefile.Table[protocol.TopicConfig]
+	tx     = statefile.Tx[protocol.TopicConfig]
+)
+
+func format() statefile.Format[protocol.TopicConfig] {
+	return statefile.Format[protocol.TopicConfig]{
+		What: "topics", Member: "topicConfigTable",
+		Name: func(c protocol.TopicConfig) string { return c.Name },
+		Decode: func(name string, data []byte) (c protocol.TopicConfig, err error) {
+			err = json.Unmarshal(data, &c)
+			return c, cmp.Or(err, checkName(name))
+		},
+	}
 }
 
-// topic is a config and its line in the file, which are immutable.
-type topic struct {
-	config  protocol.TopicConfig
-	line    []byte
-	changed int64 // version counter of its last change; 0 = before Open; guarded by Table.mu
-}
-
-// Open loads the table and adds the boot topics. It writes nothing. If the file is
-// corrupt, it logs that and loads the backup, which loses the last change. If both are
-// corrupt, the error is statefile.ErrDamaged and names the files. An illegal cluster or
-// broker name is an error.
-func Open(now time.Time, o Options) (*Table, error) {
+// Open loads the table and adds the boot topics. See statefile.OpenTable for a corrupt file.
+// An illegal cluster or broker name is an error.
+func Open(now time.Time, o Options) (_ *Table, err error) {
 	if o.DefaultQueues == 0 {
 		o.DefaultQueues = DefaultQueues
 	}
@@ -77,44 +70,26 @@ func Open(now time.Time, o Options) (*Table, error) {
 			return nil, fmt.Errorf("topics: cluster %q, broker %q: %w", o.Cluster, o.Broker, err)
 		}
 	}
-	t := &Table{o: o, turn: statefile.NewTurn()}
-	// A new table gets a distinct version, so that a name server that knows an earlier
-	// incarnation of this broker reloads its topics.
-	s := &state{version: protocol.DataVersion{Timestamp: now.UnixMilli()}}
-	if o.File != "" {
-		t.file = statefile.NewJournaled(o.File, o.NoSync, o.Disk)
-		data, changes, found, err := t.file.Load()
-		if err != nil {
-			return nil, fmt.Errorf("topics: %w", err)
+	t := &Table{o: o}
+	cfg := statefile.TableConfig[protocol.TopicConfig]{Format: format(), File: o.File, NoSync: o.NoSync, Disk: o.Disk, Logger: o.Logger}
+	t.stored, err = statefile.OpenTable(cfg, func(tx *tx) {
+		if !o.AutoCreate { // Differs: RocketMQ keeps a template once it is saved.
+			tx.Delete(message.AutoCreateTopic)
 		}
-		if err := t.file.Damaged(); err != nil && o.Logger != nil {
-			o.Logger.Warn("topics restored from the backup: the last change of a topic is lost", "err", err)
-		}
-		if found {
-			if s, err = decode(data, changes...); err != nil {
-				return nil, fmt.Errorf("topics: %s: %w; put a good copy in its place, or move it away to start without topics", o.File, err)
+		for _, c := range t.bootTopics() {
+			if _, ok := tx.Get(c.Name); !ok || c.Name != message.TraceTopic { // the configuration may have added trace queues
+				tx.Put(c)
 			}
 		}
-	}
-	// Differs: RocketMQ keeps a template once it is saved.
-	d := s.draft()
-	if !o.AutoCreate {
-		d.remove(message.AutoCreateTopic)
-	}
-	for _, c := range t.bootTopics() {
-		old := s.find(c.Name)
-		if old != nil && (old.config == c || c.Name == message.TraceTopic) { // the configuration may have added trace queues
-			continue
+		switch v := tx.Version(); {
+		case v == protocol.DataVersion{}: // distinct, so that a name server reloads the topics of an earlier incarnation
+			tx.SetVersion(protocol.DataVersion{Timestamp: now.UnixMilli()})
+		case v.Counter > 0 && tx.Changed():
+			tx.NextVersion(now)
 		}
-		d.put(c)
-	}
-	if len(d.edits) > 0 && s.version.Counter > 0 {
-		d.version = next(s.version, now)
-	}
-	d.applyTo(s)
-	t.state = s
-	for _, topic := range s.topics {
-		t.byName.Store(topic.config.Name, topic)
+	})
+	if err != nil {
+		return nil, err
 	}
 	return t, nil
 }
@@ -161,83 +136,34 @@ func (t *Table) Get(name string) (protocol.TopicConfig, bool) {
 }
 
 // Stored is Get for the topics that are saved, replicated and routed.
-func (t *Table) Stored(name string) (protocol.TopicConfig, bool) {
-	v, ok := t.byName.Load(name)
-	if !ok {
-		return protocol.TopicConfig{}, false
-	}
-	return v.(*topic).config, true
-}
-
-// Snapshot returns all topics, sorted by name, and their data version. The
-// slice belongs to the caller.
-func (t *Table) Snapshot() ([]protocol.TopicConfig, protocol.DataVersion) {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	s := t.state
-	configs := make([]protocol.TopicConfig, len(s.topics))
-	for i, topic := range s.topics {
-		configs[i] = topic.config
-	}
-	return configs, s.version
-}
-
-// Version returns the data version.
-func (t *Table) Version() protocol.DataVersion {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	return t.state.version
-}
-
-// ChangedSince is Snapshot for the topics changed after a version counter of this Table.
-// All changes before Open count as one.
-func (t *Table) ChangedSince(counter int64) ([]protocol.TopicConfig, protocol.DataVersion) {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	s := t.state
-	var configs []protocol.TopicConfig
-	for _, topic := range s.topics {
-		if topic.changed > counter {
-			configs = append(configs, topic.config)
-		}
-	}
-	return configs, s.version
-}
+func (t *Table) Stored(name string) (protocol.TopicConfig, bool) { return t.stored.Get(name) }
 
 // MarkOrdered atomically sets Order on the named topics that exist and lack it, and
 // returns them, sorted. The error is the save error.
 // Java: TopicConfigManager.updateOrderTopicConfig.
 func (t *Table) MarkOrdered(now time.Time, names iter.Seq[string]) (marked []string, err error) {
-	unmarked := func(c protocol.TopicConfig, ok bool) bool { return ok && !c.Order }
+	var unmarked []string
 	for name := range names {
-		if unmarked(t.Stored(name)) {
-			marked = append(marked, name)
+		if c, ok := t.Stored(name); ok && !c.Order {
+			unmarked = append(unmarked, name)
 		}
 	}
-	if len(marked) == 0 {
+	if len(unmarked) == 0 { // the usual case must not wait for a save in progress
 		return nil, nil
 	}
-	slices.Sort(marked)
-	t.turn.Lock()
-	defer t.turn.Unlock()
-	d := t.state.draft()
-	marked = slices.DeleteFunc(slices.Compact(marked), func(name string) bool {
-		old := d.find(name)
-		if old == nil || old.config.Order {
-			return true
+	diff, err := t.Update(now, func(tx *tx) error {
+		for _, name := range unmarked {
+			if c, ok := tx.Get(name); ok {
+				c.Order = true
+				tx.Put(c)
+			}
 		}
-		c := old.config
-		c.Order = true
-		d.put(c)
-		return false
+		return nil
 	})
-	if len(d.edits) == 0 {
-		return nil, nil
+	for _, c := range diff.Put {
+		marked = append(marked, c.Name)
 	}
-	if err := t.commitLocked(now, d); err != nil {
-		return nil, err
-	}
-	return marked, nil
+	return marked, err
 }
 
 // Ensure atomically creates configured topics or raises their queue counts. It never
@@ -255,31 +181,20 @@ func (t *Table) Ensure(now time.Time, configs ...protocol.TopicConfig) (changed 
 			return false, err
 		}
 	}
-	t.turn.Lock()
-	defer t.turn.Unlock()
-	d := t.state.draft()
-	for _, c := range configs {
-		if old := d.find(c.Name); old != nil {
-			if IsCompacted(c.Attributes) && !IsCompacted(old.config.Attributes) {
-				return false, protocol.Errorf(protocol.InvalidParameter, "topic[%s] exists and is not compacted; delete it, or configure it as an ordinary topic", c.Name)
+	diff, err := t.Update(now, func(tx *tx) error {
+		for _, c := range configs {
+			if old, ok := tx.Get(c.Name); ok {
+				if IsCompacted(c.Attributes) && !IsCompacted(old.Attributes) {
+					return protocol.Errorf(protocol.InvalidParameter, "topic[%s] exists and is not compacted; delete it, or configure it as an ordinary topic", c.Name)
+				}
+				old.ReadQueues, old.WriteQueues = max(old.ReadQueues, c.ReadQueues), max(old.WriteQueues, c.WriteQueues)
+				c = old
 			}
-			grown := old.config
-			grown.ReadQueues = max(grown.ReadQueues, c.ReadQueues)
-			grown.WriteQueues = max(grown.WriteQueues, c.WriteQueues)
-			if grown == old.config {
-				continue
-			}
-			c = grown
+			tx.Put(c)
 		}
-		d.put(c)
-	}
-	if len(d.edits) == 0 {
-		return false, nil
-	}
-	if err := t.commitLocked(now, d); err != nil {
-		return false, err
-	}
-	return true, nil
+		return nil
+	})
+	return diff.Changed(), err
 }
 
 // Put atomically creates topics or replaces their configs. Attributes are applied as
@@ -294,29 +209,17 @@ func (t *Table) Put(now time.Time, configs ...protocol.TopicConfig) (changed boo
 			return false, err
 		}
 	}
-	t.turn.Lock()
-	defer t.turn.Unlock()
-	d := t.state.draft()
-	for _, c := range configs {
-		old := d.find(c.Name)
-		var have protocol.Attributes
-		if old != nil {
-			have = old.config.Attributes
+	diff, err := t.Update(now, func(tx *tx) (err error) {
+		for _, c := range configs {
+			old, exists := tx.Get(c.Name)
+			if c.Attributes, err = alter(c.Name, old.Attributes, c.Attributes, !exists); err != nil {
+				return err
+			}
+			tx.Put(c)
 		}
-		if c.Attributes, err = alter(c.Name, have, c.Attributes, old == nil); err != nil {
-			return false, err
-		}
-		if old == nil || old.config != c {
-			d.put(c)
-		}
-	}
-	if len(d.edits) == 0 {
-		return false, nil
-	}
-	if err := t.commitLocked(now, d); err != nil {
-		return false, err
-	}
-	return true, nil
+		return nil
+	})
+	return diff.Changed(), err
 }
 
 // AutoCreate returns a send's topic, and creates it from the template defaultTopic if it
@@ -339,37 +242,43 @@ func (t *Table) AutoCreate(now time.Time, name, defaultTopic string, clientQueue
 		return protocol.TopicConfig{}, false, protocol.Errorf(protocol.NoPermission,
 			"topic[%s] is reserved for the system, sends do not make it; send to another topic", name)
 	}
-	t.turn.Lock()
-	defer t.turn.Unlock()
-	d := t.state.draft()
-	if old := d.find(name); old != nil {
-		return old.config, false, nil
+	diff, err := t.Update(now, func(tx *tx) (err error) {
+		var exists bool
+		if config, exists = tx.Get(name); !exists {
+			config, err = t.fromTemplate(name, defaultTopic, clientQueues)
+		}
+		tx.Put(config)
+		return err
+	})
+	if err != nil {
+		return protocol.TopicConfig{}, false, err
 	}
-	c := protocol.TopicConfig{Name: name, ReadQueues: 1, WriteQueues: 1, Perm: readWrite}
-	if template := d.find(defaultTopic); template != nil && template.config.Perm&protocol.PermInherit != 0 {
-		n := min(clientQueues, template.config.WriteQueues)
-		if n <= 0 {
-			return protocol.TopicConfig{}, false, protocol.Errorf(protocol.InvalidParameter,
-				"topic[%s] cannot be made with %d queues, of %d in its template %q: ask for one at least, or create it with Admin.CreateTopic",
-				name, clientQueues, template.config.WriteQueues, defaultTopic)
+	return config, diff.Changed(), nil
+}
+
+func (t *Table) fromTemplate(name, defaultTopic string, clientQueues int) (protocol.TopicConfig, error) {
+	template, _ := t.Stored(defaultTopic)
+	if template.Perm&protocol.PermInherit == 0 {
+		if message.IsRetryTopic(name) {
+			return protocol.TopicConfig{Name: name, ReadQueues: 1, WriteQueues: 1, Perm: readWrite}, nil
 		}
-		c = protocol.TopicConfig{
-			Name: name, ReadQueues: n, WriteQueues: n,
-			Perm: template.config.Perm &^ protocol.PermInherit, SysFlag: template.config.SysFlag, MultiTag: template.config.MultiTag,
-		}
-	} else if !message.IsRetryTopic(name) {
 		why := fmt.Sprintf("its template %q is not one", defaultTopic)
 		if !t.o.AutoCreate {
 			why = "topics are not made by sends here"
 		}
-		return protocol.TopicConfig{}, false, protocol.Errorf(protocol.TopicNotExist,
+		return protocol.TopicConfig{}, protocol.Errorf(protocol.TopicNotExist,
 			"topic[%s] not exist, apply first please! %s: create it with Admin.CreateTopic or ClusterConfig.Topics", name, why)
 	}
-	d.put(c)
-	if err := t.commitLocked(now, d); err != nil {
-		return protocol.TopicConfig{}, false, err
+	n := min(clientQueues, template.WriteQueues)
+	if n <= 0 {
+		return protocol.TopicConfig{}, protocol.Errorf(protocol.InvalidParameter,
+			"topic[%s] cannot be made with %d queues, of %d in its template %q: ask for one at least, or create it with Admin.CreateTopic",
+			name, clientQueues, template.WriteQueues, defaultTopic)
 	}
-	return c, true, nil
+	return protocol.TopicConfig{
+		Name: name, ReadQueues: n, WriteQueues: n,
+		Perm: template.Perm &^ protocol.PermInherit, SysFlag: template.SysFlag, MultiTag: template.MultiTag,
+	}, nil
 }
 
 // Make atomically creates the missing topics and reports whether there were any. It is for
@@ -391,21 +300,15 @@ func (t *Table) Make(now time.Time, configs ...protocol.TopicConfig) (created bo
 	if !missing {
 		return false, nil
 	}
-	t.turn.Lock()
-	defer t.turn.Unlock()
-	d := t.state.draft()
-	for _, c := range configs {
-		if d.find(c.Name) == nil {
-			d.put(c)
+	diff, err := t.Update(now, func(tx *tx) error {
+		for _, c := range configs {
+			if _, ok := tx.Get(c.Name); !ok {
+				tx.Put(c)
+			}
 		}
-	}
-	if len(d.edits) == 0 {
-		return false, nil
-	}
-	if err := t.commitLocked(now, d); err != nil {
-		return false, err
-	}
-	return true, nil
+		return nil
+	})
+	return diff.Changed(), err
 }
 
 // Delete removes a topic and returns its config, or false if it is unknown.
@@ -420,66 +323,12 @@ func (t *Table) Delete(now time.Time, name string) (config protocol.TopicConfig,
 	if err := message.CheckNotSystem(name, t.o.Cluster, t.o.Broker); err != nil {
 		return protocol.TopicConfig{}, false, protocol.BadName(err)
 	}
-	t.turn.Lock()
-	defer t.turn.Unlock()
-	d := t.state.draft()
-	old := d.find(name)
-	if old == nil {
-		return protocol.TopicConfig{}, false, nil
-	}
-	d.remove(name)
-	if err := t.commitLocked(now, d); err != nil {
+	diff, err := t.Update(now, func(tx *tx) error {
+		tx.Delete(name)
+		return nil
+	})
+	if !diff.Changed() {
 		return protocol.TopicConfig{}, false, err
 	}
-	return old.config, true, nil
-}
-
-// Compact leaves the whole table in its file, without a journal.
-func (t *Table) Compact() error {
-	if t.file == nil {
-		return nil
-	}
-	t.turn.Lock()
-	defer t.turn.Unlock()
-	if err := t.file.Compact(t.state.encode); err != nil {
-		return fmt.Errorf("topics: %w", err)
-	}
-	return nil
-}
-
-// commitLocked gives d a new version, saves it, and then publishes it.
-func (t *Table) commitLocked(now time.Time, d *draft) error {
-	d.version = next(t.state.version, now)
-	return t.saveLocked(d)
-}
-
-// saveLocked publishes d only after it is saved.
-func (t *Table) saveLocked(d *draft) error {
-	if t.file != nil {
-		if err := t.file.Commit(d.encodeChange, d.encodeWhole); err != nil {
-			return fmt.Errorf("topics: %w", err)
-		}
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if d.version.Counter < t.state.version.Counter { // another master's counter
-		for _, topic := range t.state.topics {
-			topic.changed = min(topic.changed, d.version.Counter)
-		}
-	}
-	d.applyTo(t.state)
-	for name, topic := range d.edits {
-		if topic == nil {
-			t.byName.Delete(name)
-			continue
-		}
-		topic.changed = d.version.Counter
-		t.byName.Store(name, topic)
-	}
-	return nil
-}
-
-// next is the version after v. Java: DataVersion.nextVersion.
-func next(v protocol.DataVersion, now time.Time) protocol.DataVersion {
-	return protocol.DataVersion{StateVersion: v.StateVersion, Timestamp: now.UnixMilli(), Counter: v.Counter + 1}
+	return diff.Deleted[0], true, nil
 }

@@ -510,13 +510,18 @@ func TestGetDoesNotAllocate(t *testing.T) {
 func FuzzDecode(f *testing.F) {
 	f.Add([]byte(`{"dataVersion":{"counter":1},"topicConfigTable":{"orders":{"topicName":"orders","perm":6}}}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		s, err := decode(data)
+		o := Options{File: filepath.Join(t.TempDir(), "topics.json"), NoSync: true}
+		require.NoError(t, statefile.New(o.File, true).Save(data))
+		table, err := Open(t0, o)
 		if err != nil {
 			return
 		}
-		again, err := decode(s.encode())
+		_, _, err = table.Edit(t0, nil, nil) // rewrites the file
 		require.NoError(t, err)
-		require.Equal(t, s, again)
+		again, err := Open(t0, o)
+		require.NoError(t, err)
+		require.Equal(t, table.All(), again.All())
+		require.Equal(t, table.Version(), again.Version())
 	})
 }
 
