@@ -1,6 +1,6 @@
 package pocketmq_test
 
-// .ci/fixtures copies this file into a released tree, so it uses no helper from other files.
+// .ci/fixtures copies the compat files into a released tree, so they use no helper from other files.
 // Fixtures are written and read in virtual time, which starts at a fixed date: retention and
 // delays do not depend on today's. They are zip files because git drops empty directories.
 
@@ -30,9 +30,29 @@ import (
 
 var fixturesOut = flag.String("fixtures.out", "", "directory in which TestFixtureWriter keeps its fixtures")
 
-var fixtureLayouts = map[string]pocketmq.BrokerGroup{
-	"single":   {Name: "broker-a", Config: pocketmq.BrokerConfig{CommitLogFileSize: 16 << 10}},
-	"failover": {Name: "broker-a", Slaves: 2, Config: pocketmq.BrokerConfig{CommitLogFileSize: 16 << 10, Failover: true, Replication: pocketmq.SyncReplication}},
+// fixtureKind is a data directory that each release writes, stored as <name>.zip.
+type fixtureKind struct {
+	name          string
+	format        int // the storage format that a release needs to write it
+	group         pocketmq.BrokerGroup
+	write, verify func(t *testing.T, dir string, group pocketmq.BrokerGroup)
+}
+
+func fixtureKinds() (kinds []fixtureKind) {
+	for name, group := range map[string]pocketmq.BrokerGroup{
+		"single":   {},
+		"failover": {Slaves: 2, Config: pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication}},
+	} {
+		group.Name, group.Config.CommitLogFileSize = "broker-a", 16<<10
+		// Another machine reads the fixture. Without SyncFlush, it would take the kill for a power loss.
+		synced := group
+		synced.Config.Flush = pocketmq.SyncFlush
+		kinds = append(kinds,
+			fixtureKind{name, 1, group, writeFixture, verifyFixture},
+			fixtureKind{name + "-pending-closed", 2, group, writeClosedPending, verifyPending},
+			fixtureKind{name + "-pending-killed", 2, synced, writeKilledPending, verifyPending})
+	}
+	return kinds
 }
 
 const (
@@ -43,18 +63,19 @@ const (
 
 func TestDataOfEveryReleaseOpens(t *testing.T) {
 	t.Parallel()
-	releases, err := filepath.Glob("testdata/compat/[0-9a-f]*")
-	require.NoError(t, err)
-	require.NotEmpty(t, releases)
-	for _, release := range releases {
-		for name, group := range fixtureLayouts {
-			t.Run(filepath.Base(release)+"/"+name, func(t *testing.T) {
-				archive, err := zip.OpenReader(filepath.Join(release, name+".zip"))
+	for release, format := range map[string]int{"7d00167": 1, "c6cf71d": 2} {
+		for _, kind := range fixtureKinds() {
+			if kind.format > format {
+				continue
+			}
+			t.Run(release+"/"+kind.name, func(t *testing.T) {
+				t.Parallel()
+				archive, err := zip.OpenReader(filepath.Join("testdata", "compat", release, kind.name+".zip"))
 				require.NoError(t, err)
 				defer archive.Close()
 				dir := t.TempDir()
 				require.NoError(t, os.CopyFS(dir, archive))
-				synctest.Test(t, func(t *testing.T) { verifyFixture(t, dir, group) })
+				synctest.Test(t, func(t *testing.T) { kind.verify(t, dir, kind.group) })
 			})
 		}
 	}
@@ -62,18 +83,19 @@ func TestDataOfEveryReleaseOpens(t *testing.T) {
 
 func TestFixtureWriter(t *testing.T) {
 	t.Parallel()
-	for name, group := range fixtureLayouts {
-		t.Run(name, func(t *testing.T) {
+	for _, kind := range fixtureKinds() {
+		t.Run(kind.name, func(t *testing.T) {
+			t.Parallel()
 			dir := t.TempDir()
-			synctest.Test(t, func(t *testing.T) { writeFixture(t, dir, group) })
+			synctest.Test(t, func(t *testing.T) { kind.write(t, dir, kind.group) })
 			if *fixturesOut != "" {
 				var data bytes.Buffer
 				archive := zip.NewWriter(&data)
 				require.NoError(t, archive.AddFS(os.DirFS(dir)))
 				require.NoError(t, archive.Close())
-				require.NoError(t, os.WriteFile(filepath.Join(*fixturesOut, name+".zip"), data.Bytes(), 0o644))
+				require.NoError(t, os.WriteFile(filepath.Join(*fixturesOut, kind.name+".zip"), data.Bytes(), 0o644))
 			}
-			synctest.Test(t, func(t *testing.T) { verifyFixture(t, dir, group) })
+			synctest.Test(t, func(t *testing.T) { kind.verify(t, dir, kind.group) })
 		})
 	}
 }
@@ -193,12 +215,19 @@ type fixture struct {
 }
 
 func openFixture(t *testing.T, dir string, group pocketmq.BrokerGroup) fixture {
-	c := mqtest.Run(t, pocketmq.ClusterConfig{Dir: dir, Groups: []pocketmq.BrokerGroup{group}, OnEvent: func(e pocketmq.Event) {
+	return newFixture(t, mqtest.Run(t, fixtureConfig(t, dir, group)))
+}
+
+func fixtureConfig(t *testing.T, dir string, group pocketmq.BrokerGroup) pocketmq.ClusterConfig {
+	return pocketmq.ClusterConfig{Dir: dir, Groups: []pocketmq.BrokerGroup{group}, OnEvent: func(e pocketmq.Event) {
 		switch e.(type) {
 		case pocketmq.StoreFenced, pocketmq.StoreRepaired, pocketmq.DamageFound, pocketmq.MessagesDeleted, pocketmq.Truncated, pocketmq.LogRestarted:
 			t.Errorf("unexpected event %v", e)
 		}
-	}})
+	}}
+}
+
+func newFixture(t *testing.T, c *pocketmq.Cluster) fixture {
 	p, err := c.StartProducer(t.Context(), pocketmq.ProducerConfig{SendTimeout: 30 * time.Second})
 	require.NoError(t, err)
 	names, err := c.Transport().DialNameServer(t.Context(), protocol.Dial{Node: "probe", Addr: c.NameServerAddrs()[0]})
@@ -223,8 +252,12 @@ func (f fixture) send(m pocketmq.Message) {
 // consume runs a consumer for 30 s and returns its deliveries as body/ReconsumeTimes.
 // The handler returns results[body].
 func (f fixture) consume(group, topic string, results map[string]error) (got []string) {
+	parent := ""
+	if strings.HasPrefix(topic, "%LMQ%") {
+		parent = "chat"
+	}
 	co, err := f.StartConsumer(f.t.Context(), pocketmq.ConsumerConfig{
-		Group: group, Subscriptions: map[string]pocketmq.Filter{topic: {}}, From: pocketmq.FromFirstOffset, Concurrency: 1,
+		LightParent: parent, Group: group, Subscriptions: map[string]pocketmq.Filter{topic: {}}, From: pocketmq.FromFirstOffset, Concurrency: 1,
 		Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 			got = append(got, fmt.Sprintf("%s/%d", msgs[0].Body, msgs[0].ReconsumeTimes))
 			return results[string(msgs[0].Body)]

@@ -63,8 +63,13 @@ func start(t *testing.T, as string, args ...string) *process {
 	t.Helper()
 	exe, err := os.Executable()
 	require.NoError(t, err)
-	p := &process{t: t, cmd: exec.Command(exe, args...), errs: new(strings.Builder)}
-	p.cmd.Env = append(os.Environ(), asProgram+"="+as)
+	return startProgram(t, exe, []string{asProgram + "=" + as}, args...)
+}
+
+func startProgram(t *testing.T, program string, env []string, args ...string) *process {
+	t.Helper()
+	p := &process{t: t, cmd: exec.Command(program, args...), errs: new(strings.Builder)}
+	p.cmd.Env = append(os.Environ(), env...)
 	p.cmd.Stderr = p.errs
 	out, err := p.cmd.StdoutPipe()
 	require.NoError(t, err)
