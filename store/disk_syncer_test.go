@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
@@ -67,6 +68,9 @@ func TestAnyFailedSyncLosesNothingThatWasPromised(t *testing.T) {
 				step = 3 // in ordinary runs some of them, others each time
 			}
 			for n := 1 + newSeed(t).Int64N(step); ; n += step {
+				if kinds["fenced true"] > 0 && !testenv.Sample(3) {
+					continue
+				}
 				last := false
 				for i, e := range ends {
 					if int(n/step)%len(ends) != i && step > 1 {

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
 )
@@ -172,7 +173,7 @@ func (c *commitLog) fileCount() int { return len(*c.files.Load()) }
 
 // rounds is how often a test does what it repeats: a fifth of n with -race.
 func rounds(n int) int {
-	if raceDetector {
+	if raceDetector || !testenv.Long() {
 		return max(1, n/5)
 	}
 	return n
@@ -192,4 +193,9 @@ func sweep(data []byte) iter.Seq[int] {
 			}
 		}
 	}
+}
+
+func TestMain(m *testing.M) {
+	testenv.CollectLess()
+	m.Run()
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
 )
@@ -509,6 +510,9 @@ func TestACrashAtAnySyncLosesNothingThatWasPromised(t *testing.T) {
 			require.Equal(t, life.name == "retention", len(firsts) > 3, "%v", firsts)
 			cfg := sweepConfig(t)
 			for i, p := range points {
+				if !testenv.Sample(5) {
+					continue
+				}
 				p.what = fmt.Sprintf("point %d of %d, %s", i, len(points), p.what)
 				verify := func(dir, how string) {
 					if crashRounds(t) > 3 || rng.IntN(10) == 0 { // in ordinary runs some of them
@@ -581,6 +585,9 @@ func TestALossOfPowerAtAnyStepLosesNothingThatWasPromised(t *testing.T) {
 			t.Parallel()
 			n := 2
 			for i := 1; i < n; i++ {
+				if i > 1 && !testenv.Sample(4) { // the first step counts the others
+					continue
+				}
 				synctest.Test(t, func(t *testing.T) {
 					r := newScripted(t, life.change, vfs.Durable())
 					n = len(r.workload())

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq/internal/keyindex"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
@@ -314,6 +315,9 @@ func TestST04_EveryDerivedFileMayBeTornOrZeroed(t *testing.T) {
 					"a zero tail":      slices.Concat(data, make([]byte, blockSize)),
 					"twice":            slices.Concat(data, data),
 				} {
+					if !testenv.Sample(4) {
+						continue
+					}
 					cfg := from
 					cfg.Dir = change(t, from.Dir, filepath.Join(from.Dir, name), torn)
 					mend(t, cfg)

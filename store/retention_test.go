@@ -462,7 +462,7 @@ func TestReadersBesideRetention(t *testing.T) {
 	stop := make(chan struct{})
 	for q := range 2 {
 		writers.Go(func() {
-			putMany(t, s, "T", q, 1500)
+			putMany(t, s, "T", q, rounds(1500))
 			for s.Positions().Min == 1 { // retention has its own goroutine: until it had a turn
 				putMany(t, s, "T", q, 10)
 			}

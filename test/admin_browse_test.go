@@ -53,6 +53,7 @@ func TestMessagesByTimeAreTheNewestOfARange(t *testing.T) {
 }
 
 func TestADeadLetterIsResentToItsGroupOnly(t *testing.T) {
+	t.Parallel()
 	for name, cfg := range map[string]pocketmq.ConsumerConfig{"pull": {}, "pop": {Pop: true}, "orderly": {Orderly: true}} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 )
 
 func TestGroupsAreCreatedUpdatedAndDeleted(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := twoBrokers(t)
 		admin := c.Admin()
@@ -47,6 +48,7 @@ func TestGroupsAreCreatedUpdatedAndDeleted(t *testing.T) {
 }
 
 func TestADeletedGroupBeginsAsANewOne(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := twoBrokers(t)
 		admin, p := c.Admin(), producer(t, c, pocketmq.ProducerConfig{})
@@ -73,6 +75,7 @@ func TestADeletedGroupBeginsAsANewOne(t *testing.T) {
 }
 
 func TestAdminSeesAGroupAsItsMembersDo(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{
 			Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}, {Name: "broker-b"}}, Topics: map[string]int{"T": 3},
@@ -138,6 +141,7 @@ func TestAdminSeesAGroupAsItsMembersDo(t *testing.T) {
 }
 
 func TestWaitGroupWaitsForMembersSharesAndLag(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{
 			Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}, {Name: "broker-b"}}, Topics: map[string]int{"T": 2},

@@ -23,6 +23,7 @@ func twoBrokers(t *testing.T) *pocketmq.Cluster {
 }
 
 func TestResetByTimeSkipAndCloneWithMembersAndWithout(t *testing.T) {
+	t.Parallel()
 	for _, live := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			c := twoBrokers(t)
@@ -104,6 +105,7 @@ func TestResetByTimeSkipAndCloneWithMembersAndWithout(t *testing.T) {
 }
 
 func TestOffsetsThatCannotBeSetSayWhy(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := twoBrokers(t)
 		admin, q := c.Admin(), queue("T", "broker-a", 0)
@@ -172,6 +174,7 @@ func TestOffsetsThatCannotBeSetSayWhy(t *testing.T) {
 }
 
 func TestLagOfAllBrokersAndOfOneThatIsDown(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := twoBrokers(t)
 		admin, p := c.Admin(), producer(t, c, pocketmq.ProducerConfig{})
@@ -223,6 +226,7 @@ func TestLagOfAllBrokersAndOfOneThatIsDown(t *testing.T) {
 }
 
 func TestExpiredMessagesAreNoLag(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{
 			Topics: map[string]int{"T": 1}, Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{Retention: time.Hour}}},

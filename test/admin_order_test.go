@@ -333,6 +333,7 @@ func TestTCPCarriesOrderAndWritePermissions(t *testing.T) {
 }
 
 func TestFramesCarryOrderAndWritePermissionsInVirtualTime(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		carriesPermissions(t, pocketmq.ClusterConfig{Transport: remoting.NewTransport("127.0.0.1", pipenet.New()), NameServers: 2, Groups: groups("a", "b")})
 	})

@@ -12,6 +12,7 @@ import (
 )
 
 func TestLookupsFindAMessageAtAnyMember(t *testing.T) {
+	t.Parallel()
 	kill := func(t *testing.T, c *pocketmq.Cluster) {
 		require.NoError(t, c.Kill("broker-a", 0))
 		time.Sleep(20 * time.Second)

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -436,15 +437,18 @@ func TestQueriesOfWhatRetentionDeleted(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{
 			Dir: t.TempDir(), Topics: map[string]int{"T": 2},
-			Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{CommitLogFileSize: 4 << 10}}},
+			Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{
+				CommitLogFileSize: 4 << 10, Retention: testenv.Size(72*time.Minute, 0),
+			}}},
 		})
+		hour := testenv.Size(time.Minute, time.Hour)
 		p := producer(t, c, pocketmq.ProducerConfig{})
 		q, idle := queue("T", "broker-a", 0), queue("T", "broker-a", 1)
 		_, _ = sendEach(t, p, 5, time.Millisecond, idle)
 		old, at := sendEach(t, p, 100, time.Millisecond, q)
-		time.Sleep(40 * time.Hour)
+		time.Sleep(40 * hour)
 		young, _ := sendEach(t, p, 10, time.Millisecond, q)
-		time.Sleep(40 * time.Hour) // 72 h have passed for the old ones
+		time.Sleep(40 * hour) // the retention has passed for the old ones
 
 		stats, err := c.Admin().TopicStats(t.Context(), "T")
 		require.NoError(t, err)

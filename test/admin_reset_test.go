@@ -43,6 +43,7 @@ func sendTo(t *testing.T, p *pocketmq.Producer, topic string, from, n int) {
 }
 
 func TestCP03_ResetActsAtOnceOnARunningConsumer(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		p, q := producer(t, c, pocketmq.ProducerConfig{}), queue("T", "broker-a", 0)
@@ -85,6 +86,7 @@ func TestCP03_ResetActsAtOnceOnARunningConsumer(t *testing.T) {
 }
 
 func TestCP03_WhatAHandlerHoldsDuringAResetDoesNotCount(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		p, q := producer(t, c, pocketmq.ProducerConfig{}), queue("T", "broker-a", 0)
@@ -132,6 +134,7 @@ func TestCP03_WhatAHandlerHoldsDuringAResetDoesNotCount(t *testing.T) {
 }
 
 func TestCP03_ResetHoldsForMembersThatCannotPull(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Dir: dir})
@@ -155,6 +158,7 @@ func TestCP03_ResetHoldsForMembersThatCannotPull(t *testing.T) {
 }
 
 func TestCP04_RecreatedTopicStartsFresh(t *testing.T) {
+	t.Parallel()
 	for _, running := range []bool{true, false} {
 		for _, restart := range []bool{false, true} {
 			for _, pause := range []time.Duration{0, time.Second, time.Minute} {
@@ -245,6 +249,7 @@ func recreate(t *testing.T, running, restart bool, pause time.Duration) {
 }
 
 func TestHeldPullOfADeletedTopicAnswersAtOnce(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		conn := dial(t, c, "broker-a")

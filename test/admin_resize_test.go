@@ -12,6 +12,7 @@ import (
 )
 
 func TestAQueueThatTakesAMessageBecomesReadable(t *testing.T) {
+	t.Parallel()
 	for name, groups := range map[string][]pocketmq.BrokerGroup{"lone broker": nil, "failover": trio()} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

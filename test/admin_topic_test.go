@@ -24,6 +24,7 @@ func TestATopicMayHaveTheInheritBit(t *testing.T) {
 }
 
 func TestPendingMessagesOfRemovedQueuesAreDelivered(t *testing.T) {
+	t.Parallel()
 	for name, steps := range map[string][][2]int{ // read and write queues
 		"write, then read": {{4, 2}, {2, 2}},
 		"both at once":     {{2, 2}},

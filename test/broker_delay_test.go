@@ -155,6 +155,7 @@ func (f *full) free(string) (int64, error) {
 }
 
 func TestDR01_AFailedDeliveryOfADelayedMessageIsRepeated(t *testing.T) {
+	t.Parallel()
 	for _, crash := range []bool{false, true} {
 		t.Run(fmt.Sprintf("crash %v", crash), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -192,6 +193,7 @@ func delayOffsets(dir string) string {
 }
 
 func TestDR02_AWrongStoredDelayPositionIsCorrected(t *testing.T) {
+	t.Parallel()
 	for _, wrong := range []int64{1000, -5} {
 		t.Run(fmt.Sprint(wrong), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -314,6 +316,7 @@ func TestTheLargestPropertiesTextCanBeDelayed(t *testing.T) {
 // At random moments the broker is killed or loses power: what was acknowledged is
 // delivered, whatever the moment, and not before its time.
 func TestDelayedMessagesSurviveCrashes(t *testing.T) {
+	t.Parallel()
 	for _, flush := range []pocketmq.FlushMode{pocketmq.AsyncFlush, pocketmq.SyncFlush} {
 		t.Run(flush.String(), func(t *testing.T) {
 			seed := rand.Uint64()
@@ -325,7 +328,7 @@ func TestDelayedMessagesSurviveCrashes(t *testing.T) {
 					Groups:  []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{Flush: flush, CommitLogFileSize: 16 << 10}}}})
 				p := producer(t, c, pocketmq.ProducerConfig{})
 				due := make(map[string]time.Time)
-				for range 30 {
+				for range rounds(30) {
 					for range rnd.IntN(20) {
 						level := 1 + rnd.IntN(3)
 						m := text("T", "%d", len(due))
@@ -396,6 +399,7 @@ func BenchmarkRetry(b *testing.B) {
 // A topic or group that was deleted is gone with what was delayed for it, also when
 // it comes into being again; what is sent afterwards is delivered.
 func TestDelayedMessagesOfADeletedTopicAreDropped(t *testing.T) {
+	t.Parallel()
 	for _, restart := range []bool{false, true} {
 		t.Run(fmt.Sprintf("restart %v", restart), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

@@ -111,6 +111,7 @@ func TestFaultsActOnLocks(t *testing.T) {
 // A request for a lock whose answer is late is followed by another one. What the
 // member has sent in between must not take away what that is granted.
 func TestALockThatAMemberCountsOnIsAtItsBroker(t *testing.T) {
+	t.Parallel()
 	for healed := time.Duration(0); healed < 10*time.Second; healed += 250 * time.Millisecond {
 		t.Run(healed.String(), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

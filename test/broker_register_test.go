@@ -29,6 +29,7 @@ func knows(t testing.TB, c *pocketmq.Cluster, i int, topics ...string) (known []
 // Between full registrations a broker sends what has changed. A name server that
 // may have missed something gets everything with the next one.
 func TestANameServerThatMissedSomethingGetsEverything(t *testing.T) {
+	t.Parallel()
 	create := func(t *testing.T, c *pocketmq.Cluster, topic string) {
 		t.Helper()
 		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: topic, ReadQueues: 1}))

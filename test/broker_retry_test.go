@@ -105,6 +105,7 @@ func TestDR03_DeadLettersShowAtOnce(t *testing.T) {
 }
 
 func TestWhereASentBackMessageGoes(t *testing.T) {
+	t.Parallel()
 	two, none := int32(2), int32(0)
 	for _, row := range []struct {
 		name   string

@@ -56,6 +56,7 @@ func TestABrokerOnAWildcardAddressIsWhereItSaysItIs(t *testing.T) {
 }
 
 func TestMembersOfAClusterShareAnAdvertisedHost(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		for what, over := range map[string]pocketmq.Transport{"frames": remoting.NewTransport("0.0.0.0", pipenet.New()), "memory": pocketmq.InMemory()} {
 			cfg := pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}}

@@ -12,6 +12,7 @@ import (
 )
 
 func TestMembersUseTheirOwnDirsAndHAAddrs(t *testing.T) {
+	t.Parallel()
 	root, own := t.TempDir(), t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		c, err := pocketmq.StartCluster(t.Context(), pocketmq.ClusterConfig{Dir: root, Groups: []pocketmq.BrokerGroup{

@@ -133,6 +133,7 @@ func TestDataOutlivesTheCluster(t *testing.T) {
 }
 
 func TestKillAndRestartKeepTheAddressAndWhatWasAcknowledged(t *testing.T) {
+	t.Parallel()
 	for _, real := range []bool{true, false} {
 		t.Run(fmt.Sprint("real folder ", real), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -257,6 +258,7 @@ func TestBrokersCanBeRestartedWhileANameServerIsDown(t *testing.T) {
 }
 
 func TestAGroupThatCannotBeAddedLeavesNoMemberRunning(t *testing.T) {
+	t.Parallel()
 	for name, failover := range map[string]bool{"plain": false, "failover": true} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -390,6 +392,7 @@ type lifer interface {
 }
 
 func TestOneLifeForEverything(t *testing.T) {
+	t.Parallel()
 	makers := map[string]func(t *testing.T, c *pocketmq.Cluster) lifer{
 		"name server": func(t *testing.T, c *pocketmq.Cluster) lifer {
 			s, err := pocketmq.NewNameServer(pocketmq.NameServerConfig{Name: "ns-x", Transport: c.Transport()})

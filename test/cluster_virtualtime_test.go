@@ -21,6 +21,7 @@ import (
 // asserted at the tick that the rules give.
 
 func TestStartAndCloseTakeNoVirtualTime(t *testing.T) {
+	t.Parallel()
 	ofMemory(t, "connections have timers of a millisecond")
 	for name, dir := range map[string]bool{"throwaway": false, "real folder": true} {
 		t.Run(name, func(t *testing.T) {
@@ -52,6 +53,7 @@ func TestStartAndCloseTakeNoVirtualTime(t *testing.T) {
 }
 
 func TestTwoBubblesInOneTestBinary(t *testing.T) {
+	t.Parallel()
 	bodies := map[pocketmq.Compression]string{}
 	for _, kind := range []pocketmq.Compression{pocketmq.Zlib, pocketmq.LZ4, pocketmq.Zstd} {
 		bodies[kind] = strings.Repeat("compress me ", 1000) + string(rune('a'+kind))
@@ -77,6 +79,7 @@ func TestTwoBubblesInOneTestBinary(t *testing.T) {
 }
 
 func TestSilentBrokerExpiresAtTheFirstScanLaterThan120s(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		timings pocketmq.Timings
 		want    time.Duration // after the start of the name server
@@ -201,6 +204,7 @@ func TestSilentMemberLeavesAtTheFirstScanLaterThan120s(t *testing.T) {
 }
 
 func TestRebalanceInTheInstantAMemberJoinsOrLeaves(t *testing.T) {
+	t.Parallel()
 	leave := map[string]func(*testing.T, *pocketmq.Cluster, *pocketmq.Consumer) error{
 		"close": func(_ *testing.T, _ *pocketmq.Cluster, co *pocketmq.Consumer) error { return co.Close() },
 		"shutdown": func(_ *testing.T, _ *pocketmq.Cluster, co *pocketmq.Consumer) error {

@@ -16,13 +16,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
 var (
 	compactionSeed  = flag.Uint64("compaction.seed", 1, "first seed of TestCompactionHistories")
-	compactionCount = flag.Uint64("compaction.count", 3, "number of seeds of TestCompactionHistories")
+	compactionCount = flag.Uint64("compaction.count", testenv.Size[uint64](1, 3), "number of seeds of TestCompactionHistories")
 )
 
 // TestCompactionHistories updates and deletes keys of two queues under kills, power loss,

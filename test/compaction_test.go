@@ -379,6 +379,7 @@ func TestCompactionFreesAFullDisk(t *testing.T) {
 }
 
 func TestAReaderOfALostTailIsRewoundAfterCompactionDeletedTheEpochBoundary(t *testing.T) {
+	t.Parallel()
 	for slaves := range 2 { // only a pair has epochs
 		t.Run(fmt.Sprint(slaves, " slaves"), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

@@ -97,6 +97,7 @@ func (e *errorTexts) add(name string, err error) {
 // The texts of errors are part of the product: testdata/errors.txt has them,
 // with what errors.Is and errors.As find in each.
 func TestErrorTexts(t *testing.T) {
+	t.Parallel()
 	ofMemory(t, "in memory an error names the node it is about, elsewhere its address")
 	got := &errorTexts{text: make(map[string]string)}
 	for _, collect := range []func(t *testing.T, e *errorTexts){

@@ -19,13 +19,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/mqtest"
 )
 
 var (
 	churnSeed     = flag.Uint64("churn.seed", 0, "seed of TestChurn; 0 = a new one")
-	churnMessages = flag.Int("churn.messages", 2000, "messages of each TestChurn, a fifth of them with -race")
+	churnMessages = flag.Int("churn.messages", 2000, "messages of each TestChurn; a fifth of them with -race or without POCKETMQ_LONG")
 )
 
 // Members of a group join, leave and die, and links fail, while messages are sent
@@ -52,6 +53,7 @@ var (
 //
 // In a bubble time is virtual, the timings are RocketMQ's, and periods are exact.
 func TestChurn(t *testing.T) {
+	t.Parallel()
 	for _, kind := range []churnKind{{name: "concurrent"}, {name: "orderly", orderly: true}, {name: "concurrent, brokers crash", crashes: true}, {name: "orderly, brokers crash", orderly: true, crashes: true}} {
 		seed := *churnSeed
 		if seed == 0 {
@@ -158,14 +160,11 @@ type churnKey struct {
 
 func newChurn(t *testing.T, seed uint64, kind churnKind, virtual bool) *churn {
 	c := &churn{
-		churnKind: kind, t: t, seed: seed, virtual: virtual, messages: *churnMessages,
+		churnKind: kind, t: t, seed: seed, virtual: virtual, messages: rounds(*churnMessages),
 		rnd: rand.New(rand.NewPCG(seed, 1)), gone: make(chan struct{}),
 		faults: make(map[churnLink][]*churnFault), queues: make(map[pocketmq.MessageQueue]*churnQueue),
 	}
-	if raceDetector {
-		c.messages /= 5
-	}
-	c.steps = 60 + c.messages/1000
+	c.steps = testenv.Size(30, 60) + c.messages/1000
 	c.tm = pocketmq.DefaultTimings()
 	c.period = c.tm.Rebalance / 2
 	if !virtual {

@@ -15,6 +15,7 @@ import (
 )
 
 func TestEachMemberIsFilteredByItsOwnSubscription(t *testing.T) {
+	t.Parallel()
 	for name, filters := range map[string][2]pocketmq.Filter{
 		"tags":         {pocketmq.Tags("old", "new"), pocketmq.Tags("old")},
 		"SQL":          {pocketmq.SQL("TAGS IN ('old', 'new')"), pocketmq.SQL("TAGS = 'old'")},

@@ -24,6 +24,7 @@ func deadLetters(t testing.TB, c *pocketmq.Cluster, group string) []string {
 }
 
 func TestAnOrderlyMessageIsADeadLetterAfterItsLastAttemptThenComesTheNext(t *testing.T) {
+	t.Parallel()
 	for _, tc := range []struct {
 		max, attempts, batch int
 	}{{pocketmq.NoRetries, 1, 1}, {1, 2, 1}, {3, 4, 1}, {2, 3, 3}} {

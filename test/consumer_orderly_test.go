@@ -131,6 +131,7 @@ func committed(t testing.TB, c *pocketmq.Cluster, group string, q pocketmq.Messa
 }
 
 func TestOL01_AFailedMessageStaysInPlaceUntilItSucceeds(t *testing.T) {
+	t.Parallel()
 	for _, batch := range []int{1, 3} {
 		t.Run(fmt.Sprint("batches of ", batch), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -214,6 +215,7 @@ func vanish(t testing.TB, c *pocketmq.Cluster, co *pocketmq.Consumer) {
 }
 
 func TestOL01_AfterACrashTheFailedMessageIsFirstAgain(t *testing.T) {
+	t.Parallel()
 	for _, batch := range []int{1, 3} {
 		t.Run(fmt.Sprint("batches of ", batch), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -422,6 +424,7 @@ func committedSoon(t testing.TB, c *pocketmq.Cluster, group string, q pocketmq.M
 }
 
 func TestOrderlyStartsNoHandlerOnALockOfALostBroker(t *testing.T) {
+	t.Parallel()
 	for name, lose := range map[string]func(*testing.T, *pocketmq.Cluster, *pocketmq.Consumer){
 		"broker restarted": func(t *testing.T, c *pocketmq.Cluster, _ *pocketmq.Consumer) {
 			require.NoError(t, c.Kill("broker-a", 0))

@@ -73,6 +73,7 @@ func queuesOf(n int, brokers ...string) []pocketmq.MessageQueue {
 }
 
 func TestRB01_LiveAssignmentsAreThoseOfTheReferenceAlgorithm(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		brokers   []string
 		queues    int
@@ -200,6 +201,7 @@ func (firstLetters) ConsumerRoom(clientID string) string {
 }
 
 func TestRB01_EveryStrategySharesALiveTopicAsItsPureResultSays(t *testing.T) {
+	t.Parallel()
 	for _, s := range []rebalance.Strategy{
 		rebalance.AveragelyByCircle,
 		rebalance.ConsistentHash(rebalance.DefaultVirtualNodes),

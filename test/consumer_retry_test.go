@@ -138,6 +138,7 @@ func TestDR03_ADeadLetterIsReadableAtOnce(t *testing.T) {
 }
 
 func TestWhatAHandlerMaySayOfAFailure(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		err   error
 		max   int
@@ -279,6 +280,7 @@ func TestCP01_OffsetPassesAFailedMessageOnlyWhenABrokerHasIt(t *testing.T) {
 }
 
 func TestCP01_ASendStandsInForASendBack(t *testing.T) {
+	t.Parallel()
 	for name, fault := range map[string]pocketmq.Fault{
 		"refused":     {Err: errFails},
 		"never asked": {Drop: true},
@@ -315,6 +317,7 @@ func TestCP01_ASendStandsInForASendBack(t *testing.T) {
 }
 
 func TestCP01_ASendThatStandsInForASendBackMakesADeadLetterAtOnce(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		err error
 		max int
@@ -399,6 +402,7 @@ func TestAFailedMessageMayComeTwiceWhenTheAnswerIsLost(t *testing.T) {
 }
 
 func TestRetriesSurviveTheirBrokerAndTheirConsumer(t *testing.T) {
+	t.Parallel()
 	for name, end := range map[string]func(t *testing.T, c *pocketmq.Cluster, co *pocketmq.Consumer){
 		"the broker is killed": func(t *testing.T, c *pocketmq.Cluster, _ *pocketmq.Consumer) {
 			require.NoError(t, c.Kill("broker-a", 0))
@@ -579,6 +583,7 @@ func TestTheSettingsOfAGroupSayHowOftenItTries(t *testing.T) {
 // Members join, leave and vanish, links and brokers fail, handlers fail, and so
 // do send-backs: each message is consumed in the end, or is a dead letter.
 func TestNoFailedMessageIsLostInChurn(t *testing.T) {
+	t.Parallel()
 	for round := range rounds(3) {
 		t.Run(fmt.Sprint("round ", round), func(t *testing.T) {
 			seed := rand.Uint64()

@@ -26,6 +26,7 @@ func sendLabelled(t *testing.T, p *pocketmq.Producer, label, broker string, queu
 }
 
 func TestQueueAddedWhileTheGroupIsStoppedIsReadFromItsOldestMessage(t *testing.T) {
+	t.Parallel()
 	for name, from := range map[string]func() pocketmq.ConsumeFrom{
 		"last": func() pocketmq.ConsumeFrom { return pocketmq.FromLastOffset },
 		"end":  func() pocketmq.ConsumeFrom { return pocketmq.FromEnd },
@@ -82,6 +83,7 @@ func TestFromEndSkipsTheBacklogOfAYoungQueueOnce(t *testing.T) {
 }
 
 func TestMembersThatStartTogetherAllSkipTheBacklog(t *testing.T) {
+	t.Parallel()
 	for _, gap := range []time.Duration{0, 70 * time.Millisecond, 400 * time.Millisecond} {
 		t.Run(gap.String(), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -110,6 +112,7 @@ func TestMembersThatStartTogetherAllSkipTheBacklog(t *testing.T) {
 }
 
 func TestUnresponsiveBrokerDoesNotHoldUpAStart(t *testing.T) {
+	t.Parallel()
 	for kind, start := range readerKinds {
 		for _, silent := range []string{"a", "b"} {
 			t.Run(kind+" "+silent, func(t *testing.T) {
@@ -137,6 +140,7 @@ func TestUnresponsiveBrokerDoesNotHoldUpAStart(t *testing.T) {
 }
 
 func TestUnresponsiveBrokerDoesNotHoldUpSubscribeOrAssign(t *testing.T) {
+	t.Parallel()
 	for name, call := range map[string]func(context.Context, *pocketmq.PullConsumer) error{
 		"subscribe": func(ctx context.Context, co *pocketmq.PullConsumer) error {
 			return co.Subscribe(ctx, "T", pocketmq.Filter{})
@@ -178,6 +182,7 @@ func TestUnresponsiveBrokerDoesNotHoldUpSubscribeOrAssign(t *testing.T) {
 }
 
 func TestABrokerThatHasLeftTheRouteMayHoldTheGroupsOffsets(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		away  time.Duration
 		back  bool

@@ -70,6 +70,7 @@ func withLargeBody(t *testing.T, events *eventLog) *pocketmq.Cluster {
 }
 
 func TestUndecodableMessageIsADeadLetterBeforeTheCommit(t *testing.T) {
+	t.Parallel()
 	for kind, start := range readerKinds {
 		t.Run(kind, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -188,6 +189,7 @@ func corruptBodies(t *testing.T, b *pocketmq.Broker, numbers ...int) {
 }
 
 func TestCorruptRecordIsReportedAndSkipped(t *testing.T) {
+	t.Parallel()
 	filters := map[string]pocketmq.Filter{"concurrent": pocketmq.Tags("x"), "orderly": pocketmq.SQL("TAGS = 'x'")}
 	for kind, start := range readerKinds {
 		t.Run(kind, func(t *testing.T) {
@@ -207,6 +209,7 @@ func TestCorruptRecordIsReportedAndSkipped(t *testing.T) {
 }
 
 func TestCorruptRecordIsReadFromAnotherReplica(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		group   pocketmq.BrokerGroup
 		corrupt map[int64][]int // -1 is the elected master

@@ -14,13 +14,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
 var (
 	deliverySeed  = flag.Uint64("delivery.seed", 1, "first seed of TestDeliveryHistories")
-	deliveryCount = flag.Int("delivery.count", 4, "number of seeds of TestDeliveryHistories")
+	deliveryCount = flag.Int("delivery.count", testenv.Size(2, 4), "number of seeds of TestDeliveryHistories")
 )
 
 // TestDeliveryHistories runs sends and admin changes on a lone broker, both kinds of pair

@@ -63,7 +63,7 @@ func runSnippets(t *testing.T, files map[string]string, build string, args ...st
 	overlay, binary := filepath.Join(dir, "overlay.json"), filepath.Join(dir, "snippets.exe")
 	require.NoError(t, os.WriteFile(overlay, config, 0o600))
 
-	flags := append(strings.Fields(build), "-buildvcs=false", "-overlay", overlay, "-o", binary, "./snippets")
+	flags := append(strings.Fields(build), "-buildvcs=false", "-ldflags=-s -w", "-overlay", overlay, "-o", binary, "./snippets")
 	out, err := exec.CommandContext(t.Context(), "go", flags...).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	run := exec.CommandContext(t.Context(), binary, args...)
@@ -98,6 +98,7 @@ func TestREADMELinksToEveryPage(t *testing.T) {
 }
 
 func TestREADMEProgramAndTestRun(t *testing.T) {
+	t.Parallel()
 	blocks := goBlocks(markdownPages(t)["README.md"])
 	require.Len(t, blocks, 2, "a program and a test")
 	files := map[string]string{"main.go": blocks[0], "main_test.go": blocks[1]}
@@ -193,6 +194,7 @@ func asDeclarations(t *testing.T, block string) string {
 }
 
 func TestDocsSnippetsCompileAndTheirTestsPass(t *testing.T) {
+	t.Parallel()
 	source := snippetScope
 	for name, page := range markdownPages(t) {
 		// TestDocsTroubleshootingIsTested and the module interop/go cover these two.

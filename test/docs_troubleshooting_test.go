@@ -169,6 +169,7 @@ func TestTroubleNoNameServer(t *testing.T) {
 }
 
 func TestTroubleFlappingBroker(t *testing.T) {
+	t.Parallel()
 	const title = "Flapping broker"
 	flapping := func(t *testing.T, x *trouble, timings pocketmq.Timings) (*pocketmq.Cluster, func() (gone, moves int)) {
 		var events eventLog
@@ -333,6 +334,7 @@ func TestTroubleSlavesAreMissing(t *testing.T) {
 }
 
 func TestTroubleSendFailed(t *testing.T) {
+	t.Parallel()
 	ofMemory(t, "the page shows errors in memory, which name nodes besides their addresses")
 	const title = "Send failed"
 	addrs := func(cfg ...pocketmq.BrokerConfig) []pocketmq.BrokerGroup {
@@ -455,6 +457,7 @@ func members(t testing.TB, c *pocketmq.Cluster, cfg pocketmq.ConsumerConfig, nam
 }
 
 func TestTroubleUnevenConsumption(t *testing.T) {
+	t.Parallel()
 	const title = "Uneven consumption"
 	even := func(g pocketmq.GroupStatus) bool {
 		for _, m := range g.Members {
@@ -653,6 +656,7 @@ func TestTroubleFailingMessages(t *testing.T) {
 }
 
 func TestTroubleOrderlyQueueStuck(t *testing.T) {
+	t.Parallel()
 	const title = "Orderly queue stuck"
 	t.Run("a message always fails", func(t *testing.T) {
 		bubble(t, func(t *testing.T) {

@@ -18,6 +18,7 @@ func withoutCopies(t *testing.T) *pocketmq.Cluster {
 }
 
 func TestAcknowledgedChangesSurviveAFailover(t *testing.T) {
+	t.Parallel()
 	for name, crash := range map[string]func(*testing.T, *pocketmq.Cluster){
 		"master killed": func(t *testing.T, c *pocketmq.Cluster) { killAndElect(t, c) },
 		"all killed, slaves return": func(t *testing.T, c *pocketmq.Cluster) {

@@ -14,6 +14,7 @@ import (
 )
 
 func TestAConsumerGoesToTheSlaveWhileRoutesNameAMasterThatItCannotReach(t *testing.T) {
+	t.Parallel()
 	for name, hangs := range map[string]bool{"cut": false, "paused": true} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -144,6 +145,7 @@ func TestAStartWaitsForASilentMasterOnceAndNotForEachQueue(t *testing.T) {
 // Who has sent before goes on at the new master when Elect has returned, whatever the
 // moment.
 func TestASendRightAfterElectGoesToTheNewMaster(t *testing.T) {
+	t.Parallel()
 	for i := range 12 {
 		t.Run(strconv.Itoa(i), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

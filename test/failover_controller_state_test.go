@@ -34,6 +34,7 @@ func tear(t *testing.T, path string) {
 }
 
 func TestAGroupWithoutItsControllersStateGoesOnWhenItIsToldTo(t *testing.T) {
+	t.Parallel()
 	for _, row := range []struct {
 		name string
 		lose func(t *testing.T, path string)

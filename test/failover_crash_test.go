@@ -34,6 +34,7 @@ func committedAtMember(t *testing.T, c *pocketmq.Cluster, id int64) int64 {
 }
 
 func TestFailoverCrashKeepsStoredProgress(t *testing.T) {
+	t.Parallel()
 	for name, recreate := range map[string]bool{"plain": false, "recreated topic": true} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

@@ -63,6 +63,7 @@ func electsNow(t *testing.T, cfg pocketmq.ClusterConfig, n int) *pocketmq.Cluste
 }
 
 func TestFailoverIsTurnedOnOverWhatWasReplicatedWithoutIt(t *testing.T) {
+	t.Parallel()
 	for _, row := range []struct {
 		name   string
 		slaves int

@@ -36,6 +36,7 @@ func cannotJoin(t *testing.T, c *pocketmq.Cluster, ids ...int64) {
 }
 
 func TestAMemberThatStartsOnAFullDiskJoinsOnceThereIsSpace(t *testing.T) {
+	t.Parallel()
 	for name, id := range map[string]int64{"a slave": 2, "the former master": 0} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

@@ -61,6 +61,7 @@ func isThere(t *testing.T, c *pocketmq.Cluster, id int64) {
 }
 
 func TestElectAndShutdownTakeOverWhatIsBesideTheLog(t *testing.T) {
+	t.Parallel()
 	for how, change := range planned {
 		t.Run(how, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -127,6 +128,7 @@ func TestElectTakesOverWhatIsBesideTheLogEachTime(t *testing.T) {
 
 // Who cannot reach the old master goes on with what it has.
 func TestElectAndShutdownDoNotWaitForWhatIsBesideTheLog(t *testing.T) {
+	t.Parallel()
 	for how, change := range planned {
 		for _, hole := range []bool{false, true} {
 			if how == "Shutdown" && !hole {

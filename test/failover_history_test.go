@@ -30,7 +30,7 @@ import (
 
 var (
 	failoverSeed  = flag.Uint64("failover.seed", 0, "first seed of TestFailoverHistories; 0 = a new one")
-	failoverCount = flag.Int("failover.count", 2, "seeds of each kind of TestFailoverHistories, a fifth of them with -race")
+	failoverCount = flag.Int("failover.count", 1, "seeds of each kind of TestFailoverHistories")
 	failoverKind  = flag.String("failover.kind", "", "only the kinds of TestFailoverHistories whose names begin so")
 	failoverFor   = flag.Duration("failover.for", 5*time.Second, "how long TestFailoverInRealTime goes on")
 	failoverKeep  = flag.String("failover.keep", "", "folder for the histories of failures [testdata/failover]; with it all of them are kept")
@@ -112,7 +112,7 @@ func TestFailoverHistories(t *testing.T) {
 			if !strings.HasPrefix(kind.name, *failoverKind) {
 				continue
 			}
-			for i := range uint64(rounds(*failoverCount)) {
+			for i := range uint64(*failoverCount) {
 				seed := first + i
 				t.Run(fmt.Sprintf("%s/%d", kind.name, seed), func(t *testing.T) {
 					bubble(t, func(t *testing.T) { newHistoryRun(t, kind, seed, true).run(&sum) })

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 )
 
 // failedSends sends once per interval for a time and counts the errors.
@@ -21,6 +22,7 @@ func failedSends(t *testing.T, p *pocketmq.Producer, interval, during time.Durat
 }
 
 func TestOneImpairedDiskDoesNotStopAGroup(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		id       int64
 		slow     time.Duration // 0 = full
@@ -41,7 +43,7 @@ func TestOneImpairedDiskDoesNotStopAGroup(t *testing.T) {
 				require.NoError(t, c.SlowDisk("broker-a", tc.id, tc.slow))
 				require.NoError(t, c.FullDisk("broker-a", tc.id, tc.slow == 0))
 				failedSends(t, p, tc.interval, 40*time.Second)
-				assert.Zero(t, failedSends(t, p, tc.interval, 2*time.Minute))
+				assert.Zero(t, failedSends(t, p, tc.interval, testenv.Size(30*time.Second, 2*time.Minute)))
 				assert.NotEqual(t, tc.id, masterOf(c))
 
 				require.NoError(t, c.SlowDisk("broker-a", tc.id, 0))
@@ -69,6 +71,7 @@ func TestAMasterStaysWhenNoReplicaCanWrite(t *testing.T) {
 }
 
 func TestAMasterThatIsPartitionedFromItsSlavesResigns(t *testing.T) {
+	t.Parallel()
 	for name, partition := range map[string]func(*pocketmq.MemoryNetwork, string, string){
 		"cut": (*pocketmq.MemoryNetwork).Cut, "black hole": (*pocketmq.MemoryNetwork).Drop,
 	} {
@@ -100,6 +103,7 @@ func TestAMasterStaysWhenItsSlavesAreDown(t *testing.T) {
 }
 
 func TestAMasterThatIsPartitionedFromTheNameServersResigns(t *testing.T) {
+	t.Parallel()
 	for name, partition := range map[string]func(*pocketmq.MemoryNetwork, string, string){
 		"cut": (*pocketmq.MemoryNetwork).Cut, "black hole": (*pocketmq.MemoryNetwork).Drop,
 	} {

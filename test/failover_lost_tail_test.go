@@ -37,6 +37,7 @@ func refill(t *testing.T, c *pocketmq.Cluster) {
 }
 
 func TestHA03_AConsumerThatHasReadALostTailGetsWhatTakesItsPlace(t *testing.T) {
+	t.Parallel()
 	for name, cfg := range map[string]pocketmq.ConsumerConfig{"clustering": {}, "broadcasting": {Model: pocketmq.Broadcasting}} {
 		t.Run(name, func(t *testing.T) {
 			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {

@@ -136,6 +136,7 @@ func bodiesAt(t *testing.T, c *pocketmq.Cluster, b *pocketmq.Broker) []string {
 
 // A slave whose attempt to connect falls into a black hole makes another one in time.
 func TestASlaveIsBackSoonAfterABlackHole(t *testing.T) {
+	t.Parallel()
 	for _, gone := range []time.Duration{30 * time.Second, 47 * time.Second, 61 * time.Second, 75 * time.Second} {
 		t.Run(gone.String(), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

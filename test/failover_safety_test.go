@@ -107,6 +107,7 @@ func TestAMasterThatIsFencedWhileItWritesAnswersAnError(t *testing.T) {
 // The elected dies to the controller before its confirmation is there. Nobody was told
 // that a record stays which only it has, so it goes.
 func TestWhoWasElectedInVainGivesUpWhatOnlyItHad(t *testing.T) {
+	t.Parallel()
 	for _, lonely := range []bool{true, false} {
 		t.Run(strconv.FormatBool(lonely), func(t *testing.T) {
 			bubble(t, func(t *testing.T) { electedInVain(t, lonely) })
@@ -165,6 +166,7 @@ func logFolders(c *pocketmq.Cluster, id int64) int {
 
 // Nothing says that a controller has died while no packet came through.
 func TestAReplicaFindsItsControllerAgainAfterABlackHole(t *testing.T) {
+	t.Parallel()
 	for _, killed := range []bool{false, true} {
 		t.Run(strconv.FormatBool(killed), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -193,6 +195,7 @@ func TestAReplicaFindsItsControllerAgainAfterABlackHole(t *testing.T) {
 
 // Nobody waits for the disk: the message can be read once it is synced all the same.
 func TestWhatNobodyWaitsForIsConfirmedWithSyncFlush(t *testing.T) {
+	t.Parallel()
 	for _, dir := range []bool{false, true} {
 		t.Run(strconv.FormatBool(dir), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -247,6 +250,7 @@ func TestABrokerWithAFullDiskCanLosePower(t *testing.T) {
 // A slave that is closed or shut down says that it goes: answers do not wait until it is
 // given up for lost, as they do for one that was killed.
 func TestASlaveThatIsStoppedHoldsUpNoSend(t *testing.T) {
+	t.Parallel()
 	for name, x := range map[string]struct {
 		end  func(*pocketmq.Cluster) error
 		wait time.Duration
@@ -278,6 +282,7 @@ func TestASlaveThatIsStoppedHoldsUpNoSend(t *testing.T) {
 
 // A master that is shut down hands over before it goes; one that is closed does not.
 func TestAMasterThatIsShutDownHandsOver(t *testing.T) {
+	t.Parallel()
 	for name, end := range map[string]func(*pocketmq.Cluster) error{
 		"shutdown": func(c *pocketmq.Cluster) error { return c.Broker("broker-a", 0).Shutdown(context.Background()) },
 		"close":    func(c *pocketmq.Cluster) error { return c.Broker("broker-a", 0).Close() },
@@ -311,6 +316,7 @@ func TestAMasterThatIsShutDownHandsOver(t *testing.T) {
 
 // Nobody may be there to hand over to, or the controller is away: Shutdown ends.
 func TestAShutdownDoesNotWaitForASuccessorForEver(t *testing.T) {
+	t.Parallel()
 	for name, without := range map[string]func(c *pocketmq.Cluster) error{
 		"slaves":         func(c *pocketmq.Cluster) error { return errors.Join(c.Kill("broker-a", 1), c.Kill("broker-a", 2)) },
 		"its controller": func(c *pocketmq.Cluster) error { return c.KillController("broker-a") },
@@ -331,6 +337,7 @@ func TestAShutdownDoesNotWaitForASuccessorForEver(t *testing.T) {
 }
 
 func TestAMasterThatStopsDoesNotWarnOfItsSlaves(t *testing.T) {
+	t.Parallel()
 	for name, stop := range map[string]func(c *pocketmq.Cluster) error{
 		"closed":    func(c *pocketmq.Cluster) error { return c.Broker("broker-a", 0).Close() },
 		"shut down": func(c *pocketmq.Cluster) error { return c.Broker("broker-a", 0).Shutdown(context.Background()) },

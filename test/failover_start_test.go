@@ -68,6 +68,7 @@ func TestAGroupThatSyncsStartsAfterALossOfPower(t *testing.T) {
 
 // What counts is how the life before flushed, which may have lost something.
 func TestAnotherFlushModeAfterALossOfPowerChangesNothing(t *testing.T) {
+	t.Parallel()
 	for name, modes := range map[string][2]pocketmq.FlushMode{
 		"it synced":       {pocketmq.SyncFlush, pocketmq.AsyncFlush},
 		"it did not sync": {pocketmq.AsyncFlush, pocketmq.SyncFlush},

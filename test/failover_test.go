@@ -76,6 +76,7 @@ func inTheEnd(t testing.TB, p *pocketmq.Producer, n int) {
 }
 
 func TestALinkToTheControllerThatWasSilentIsMadeAnew(t *testing.T) {
+	t.Parallel()
 	for _, silent := range []time.Duration{2 * time.Second, 7 * time.Second, time.Minute} {
 		t.Run(silent.String(), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

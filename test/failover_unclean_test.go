@@ -56,6 +56,7 @@ func TestAnOrderForOneThatIsNotThereIsRefusedAtOnce(t *testing.T) {
 }
 
 func TestAnOrderThatWasGivenUpTakesNoEffectLater(t *testing.T) {
+	t.Parallel()
 	for _, controller := range []string{"stays", "dies"} {
 		t.Run(controller, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -90,6 +91,7 @@ func TestAnOrderThatWasGivenUpTakesNoEffectLater(t *testing.T) {
 }
 
 func TestAfterAnUncleanElectionTheOthersFollow(t *testing.T) {
+	t.Parallel()
 	for _, others := range []string{"living", "restarted"} {
 		t.Run(others, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

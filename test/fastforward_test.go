@@ -54,6 +54,7 @@ func TestFastForwardDeliversWhatFallsDueInOrder(t *testing.T) {
 }
 
 func TestAFastForwardSurvivesRestartsFailoverAndRetention(t *testing.T) {
+	t.Parallel()
 	for name, groups := range map[string][]pocketmq.BrokerGroup{"lone": pair(0, pocketmq.BrokerConfig{}), "failover": trio()} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -89,6 +90,7 @@ func TestAFastForwardSurvivesRestartsFailoverAndRetention(t *testing.T) {
 }
 
 func TestFastForwardRunsEveryRetryIntoTheDeadLetterQueue(t *testing.T) {
+	t.Parallel()
 	for _, pop := range []bool{false, true} {
 		t.Run(fmt.Sprint("pop=", pop), func(t *testing.T) {
 			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
@@ -121,6 +123,7 @@ func TestFastForwardRunsEveryRetryIntoTheDeadLetterQueue(t *testing.T) {
 }
 
 func TestDeadLettersCarryTheHandlersLastError(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		orderly bool
 		err     error
@@ -192,6 +195,7 @@ func TestFastForwardEndsInvisibleTimesAndNothingElse(t *testing.T) {
 }
 
 func TestWaitConsumedDoesNotWaitForPeriodicCommits(t *testing.T) {
+	t.Parallel()
 	for name, cfg := range map[string]pocketmq.ConsumerConfig{
 		"clustering": {}, "orderly": {Orderly: true}, "broadcasting": {Model: pocketmq.Broadcasting}, "pop": {Pop: true},
 	} {

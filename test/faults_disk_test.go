@@ -14,6 +14,7 @@ import (
 )
 
 func TestASlowDiskMakesSendsSlow(t *testing.T) {
+	t.Parallel()
 	for flush, want := range map[pocketmq.FlushMode]time.Duration{pocketmq.SyncFlush: 2 * time.Second, pocketmq.AsyncFlush: time.Second} {
 		t.Run(map[bool]string{true: "sync", false: "async"}[flush == pocketmq.SyncFlush], func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -45,6 +46,7 @@ func TestASlowDiskMakesSendsSlow(t *testing.T) {
 }
 
 func TestABrokerOnAFullDiskServesReadsAndRecovers(t *testing.T) {
+	t.Parallel()
 	for name, dir := range map[string]func(*testing.T) string{
 		"throwaway": func(*testing.T) string { return "" },
 		"kept":      func(t *testing.T) string { return t.TempDir() },
@@ -107,6 +109,7 @@ func TestAFullDiskIsSeenBeforeAnythingFails(t *testing.T) {
 // A broker's state files lie on the disk that is slow, too. Who changes one waits for
 // it; nobody else does.
 func TestASlowDiskMakesStateFilesSlowAndHoldsUpNobodyElse(t *testing.T) {
+	t.Parallel()
 	const slow = 800 * time.Millisecond // six of it are less than AdminConfig.Timeout
 	for name, x := range map[string]struct {
 		dir  func(*testing.T) string
@@ -177,6 +180,7 @@ func TestASlowDiskMakesStateFilesSlowAndHoldsUpNobodyElse(t *testing.T) {
 
 // What is committed while there is no space is in memory, and stored once there is.
 func TestOffsetsThatAreCommittedOnAFullDiskAreStoredLater(t *testing.T) {
+	t.Parallel()
 	for name, end := range map[string]func(*testing.T, *pocketmq.Cluster){
 		"kill":      func(t *testing.T, c *pocketmq.Cluster) { require.NoError(t, c.Kill("broker-a", 0)) },
 		"power off": func(t *testing.T, c *pocketmq.Cluster) { require.NoError(t, c.PowerOff("broker-a", 0)) },

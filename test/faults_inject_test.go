@@ -21,6 +21,7 @@ func dialTo(addr string) protocol.Dial { return protocol.Dial{Node: "probe", Add
 var oneTry = pocketmq.ProducerConfig{Retries: pocketmq.NoRetries, SendTimeout: time.Second}
 
 func TestFaultActions(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		fault  pocketmq.Fault
 		err    error // nil = the send works
@@ -225,6 +226,7 @@ func TestACutLinkAsTheCallerSeesIt(t *testing.T) {
 }
 
 func TestLinkFaultsAsProducersSeeThem(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		fault  func(n *pocketmq.MemoryNetwork, client string)
 		err    error
@@ -265,6 +267,7 @@ func TestLinkFaultsAsProducersSeeThem(t *testing.T) {
 }
 
 func TestConsumersSurviveLinkFaults(t *testing.T) {
+	t.Parallel()
 	for name, fault := range map[string]func(n *pocketmq.MemoryNetwork, client string){
 		"cut":               func(n *pocketmq.MemoryNetwork, c string) { n.Cut(c, "broker-a/0") },
 		"drop":              func(n *pocketmq.MemoryNetwork, c string) { n.Drop(c, "broker-a/0") },
@@ -433,6 +436,7 @@ func TestAddNameServer(t *testing.T) {
 }
 
 func TestAnInjectedDelayDoesNotBlockAOnewayNotice(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := mqtest.Run(t, pocketmq.ClusterConfig{})
 		conn, err := c.Transport().DialBroker(t.Context(), protocol.Dial{Node: "probe", Addr: c.Broker("broker-a", 0).Addr()})

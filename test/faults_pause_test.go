@@ -121,6 +121,7 @@ func TestAPausedBrokerNeitherWritesNorSyncs(t *testing.T) {
 }
 
 func TestAPausedBrokerEndsAtOnce(t *testing.T) {
+	t.Parallel()
 	for name, end := range map[string]func(*pocketmq.Cluster) error{
 		"Close":    func(c *pocketmq.Cluster) error { return c.Broker("broker-a", 0).Close() },
 		"Kill":     func(c *pocketmq.Cluster) error { return c.Kill("broker-a", 0) },
@@ -360,6 +361,7 @@ func TestAPausedControllerElectsNobodyAndTheGroupGoesOnAfterwards(t *testing.T) 
 }
 
 func TestNodesThatArePausedEndAtOnce(t *testing.T) {
+	t.Parallel()
 	for name, end := range map[string]func(*testing.T, *pocketmq.Cluster) error{
 		"close": func(_ *testing.T, c *pocketmq.Cluster) error { return c.Close() },
 		"shutdown": func(t *testing.T, c *pocketmq.Cluster) error {

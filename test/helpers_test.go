@@ -18,15 +18,21 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/pipenet"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/remoting"
 )
 
-// rounds is how often a test does what it repeats: a fifth of n with -race.
+func TestMain(m *testing.M) {
+	testenv.CollectLess()
+	m.Run()
+}
+
+// rounds returns the number of repeats: n in a long run without -race, else a fifth of it.
 func rounds(n int) int {
-	if raceDetector {
+	if raceDetector || !testenv.Long() {
 		return max(1, n/5)
 	}
 	return n

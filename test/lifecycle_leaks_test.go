@@ -27,6 +27,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 )
 
 // These tests look at the whole process: none of them is parallel, so while
@@ -388,7 +389,7 @@ func TestLK02_FailedStartsLeaveNothing(t *testing.T) {
 			}
 			try() // what a process makes once is no leak
 			before := footprintNow(t)
-			for range 100 {
+			for range rounds(100) {
 				try()
 			}
 			assertNothingLeft(t, before, name)
@@ -470,7 +471,7 @@ func TestLK03_UseWhileItCloses(t *testing.T) {
 			}
 		})
 	}
-	assertNothingLeft(t, before, "100 rounds")
+	assertNothingLeft(t, before, "all rounds")
 }
 
 // useWhileItCloses lets 16 goroutines use a producer, a consumer and a cluster
@@ -678,17 +679,19 @@ func lostQueues(t *testing.T, over pocketmq.Transport, orderly bool) {
 	require.Eventually(t, func() bool { return c.Broker("broker-a", 0).Status().HeldPulls == 11 }, time.Minute, time.Millisecond)
 	before := footprintNow(t)
 	lines.n.Store(0)
-	for range 20 {
+	toggles := rounds(20)
+	for range toggles {
 		b := consumer(t, c, cfg)
 		holds(5)
 		require.NoError(t, b.Close())
 		holds(10)
 	}
-	assertNothingLeft(t, before, "20 toggles")
-	assert.Less(t, lines.n.Load(), int64(20*50), "log lines")
+	assertNothingLeft(t, before, "the toggles")
+	assert.Less(t, lines.n.Load(), int64(toggles*50), "log lines")
 
 	runtime.GC() // what earlier tests left behind is not this one's work
-	const idle, bound = time.Second, 500 * time.Millisecond
+	idle := testenv.Size(100*time.Millisecond, time.Second)
+	bound := idle / 2
 	var busy time.Duration
 	for range 3 { // a busy machine may spoil one of them
 		before, ok := cpuTime()
@@ -698,7 +701,7 @@ func lostQueues(t *testing.T, over pocketmq.Transport, orderly bool) {
 		<-time.After(idle)
 		after, _ := cpuTime()
 		busy = after - before
-		t.Logf("CPU time of an idle second: %v", busy)
+		t.Logf("CPU time while idle for %v: %v", idle, busy)
 		if busy < bound {
 			break
 		}

@@ -120,6 +120,7 @@ func slowConsumer(t *testing.T, c *pocketmq.Cluster, in *inbox) *pocketmq.Consum
 }
 
 func TestCP09_ShutdownSaysWhichOffsetsItCouldNotStore(t *testing.T) {
+	t.Parallel()
 	silent := func(n *pocketmq.MemoryNetwork, client string) { n.Drop(client, "broker-a/0") }
 	for name, tc := range map[string]struct {
 		fault func(n *pocketmq.MemoryNetwork, client string)
@@ -331,6 +332,7 @@ func TestWhatFailsAfterCloseCancelledItStaysUnfinished(t *testing.T) {
 }
 
 func TestCloseFromAHandlerDoesNotDeadlock(t *testing.T) {
+	t.Parallel()
 	for _, who := range []string{"consumer", "cluster"} {
 		t.Run(who, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

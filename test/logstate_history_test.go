@@ -25,6 +25,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/shift"
 	"github.com/pocketmq/pocketmq/internal/broker/timer"
 	"github.com/pocketmq/pocketmq/internal/broker/txn"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -32,7 +33,7 @@ import (
 
 var (
 	logStateSeed  = flag.Uint64("logstate.seed", 1, "first seed of TestLogStateHistories")
-	logStateCount = flag.Int("logstate.count", 3, "number of seeds of TestLogStateHistories")
+	logStateCount = flag.Int("logstate.count", testenv.Size(1, 3), "number of seeds of TestLogStateHistories")
 )
 
 // TestLogStateHistories is the suite of all state derived from the log. Each seed sends

@@ -178,6 +178,7 @@ func TestMetricsHaveNothingInFlightWithoutAConsumer(t *testing.T) {
 }
 
 func TestMetricsCountRetriesAndDeadLetters(t *testing.T) {
+	t.Parallel()
 	for _, pop := range []bool{false, true} {
 		t.Run(fmt.Sprint("pop=", pop), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

@@ -78,6 +78,7 @@ func TestAFaultSelectsABrokerGroup(t *testing.T) {
 }
 
 func TestATCPAddressInMemorySaysSo(t *testing.T) {
+	t.Parallel()
 	for _, addr := range []string{"127.0.0.1:9876", "localhost:9876"} {
 		t.Run(addr, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -124,6 +125,7 @@ func TestALostMasterIsStillAWarning(t *testing.T) {
 }
 
 func TestAHealthyStartAndShutdownLogsNoWarning(t *testing.T) {
+	t.Parallel()
 	failover := pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication}
 	layouts := map[string][]pocketmq.BrokerGroup{
 		"lone":       nil,

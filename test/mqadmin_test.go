@@ -155,6 +155,7 @@ func TestBrokerStatsHaveRealFiguresInTheFormatsOfRocketMQ(t *testing.T) {
 }
 
 func TestToolsInspectClientsAndQueues(t *testing.T) {
+	t.Parallel()
 	for name, filter := range map[string]pocketmq.Filter{"tags": pocketmq.Tags("b"), "SQL": pocketmq.SQL("TAGS = 'b'")} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

@@ -40,6 +40,7 @@ func getKV(conn protocol.NameServerConn, namespace, key string) (string, error) 
 }
 
 func TestKVConfigOutlivesANameServer(t *testing.T) {
+	t.Parallel()
 	for name, real := range map[string]bool{"throwaway": false, "real folder": true} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

@@ -107,6 +107,7 @@ func TestShardingKeysStayAcrossANameServerRestart(t *testing.T) {
 }
 
 func TestARestartedLoneNameServerServesOnlyCompleteRoutes(t *testing.T) {
+	t.Parallel()
 	for _, down := range []time.Duration{0, 10*time.Second + 70*time.Millisecond} {
 		t.Run(fmt.Sprint(down), func(t *testing.T) {
 			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {

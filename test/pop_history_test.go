@@ -16,13 +16,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
 var (
 	popSeed  = flag.Uint64("pop.seed", 1, "first seed of TestPopHistories")
-	popCount = flag.Int("pop.count", 4, "number of seeds of TestPopHistories")
+	popCount = flag.Int("pop.count", testenv.Size(2, 4), "number of seeds of TestPopHistories")
 )
 
 // TestPopHistories runs the POP workload of TestLogStateHistories with asynchronous flush.

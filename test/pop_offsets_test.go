@@ -15,6 +15,7 @@ import (
 )
 
 func TestPopStateSurvivesACrashOrFailover(t *testing.T) {
+	t.Parallel()
 	for name, slaves := range map[string]int{"crash": 0, "failover": 2} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -67,6 +68,7 @@ func TestPopLongPollDoesNotDelayAHandover(t *testing.T) {
 }
 
 func TestPopFollowsChangesOfOffsets(t *testing.T) {
+	t.Parallel()
 	q := queue("T", "broker-a", 0)
 	for name, tc := range map[string]struct {
 		change func(ctx context.Context, a *pocketmq.Admin, conn protocol.Handler) error
@@ -126,6 +128,7 @@ func TestPopStartsOverInARecreatedTopic(t *testing.T) {
 }
 
 func TestPopAndPullTakeOverFromEachOther(t *testing.T) {
+	t.Parallel()
 	for name, idle := range map[string]time.Duration{"at once": 0, "after a sweep": 3 * time.Minute} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

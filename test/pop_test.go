@@ -336,6 +336,7 @@ func TestPopPeekAndNotificationChangeNothing(t *testing.T) {
 }
 
 func TestPopFilters(t *testing.T) {
+	t.Parallel()
 	for kind, expression := range map[string]string{"TAG": "Aa || C", "SQL92": "TAGS IN ('Aa', 'C')"} {
 		t.Run(kind, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

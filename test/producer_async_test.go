@@ -125,6 +125,7 @@ func TestARefusedMessageDoesNotFailItsBatch(t *testing.T) {
 
 // Requests and responses are lost, queues are added, and some messages cannot be batched.
 func TestAsyncSendsOfAShardingKeyAreStoredInCallOrder(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -249,6 +250,7 @@ func TestCancelledAsyncSendsDoNotSplitTheBatchOfTheOthers(t *testing.T) {
 }
 
 func TestBlockedCallbacksDoNotKeepTheirBodies(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		p := producer(t, c, pocketmq.ProducerConfig{MaxInFlight: 4, CompressOver: -1, Retries: pocketmq.NoRetries})

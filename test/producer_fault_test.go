@@ -59,6 +59,7 @@ func rowOf(t *testing.T, p *pocketmq.Producer, broker string) fault.Item {
 // Who is avoided, from when until when, under each of the presets: broker-a
 // takes 600 ms a message, broker-b answers with an error.
 func TestSlowAndFailingBrokersAreAvoidedExactlyAsLongAsTheSettingsSay(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		cfg          fault.Config
 		slow, failed time.Duration // avoided for this long; 0 = not at all
@@ -135,6 +136,7 @@ func TestBeyondTheLimitOfTheBreakerTheBrokerAvoidedLongestIsUsed(t *testing.T) {
 }
 
 func TestFT01_ARetryGoesToAnotherBroker(t *testing.T) {
+	t.Parallel()
 	looksFine := fault.Config{Enabled: true, LatencyMax: []time.Duration{time.Hour}, NotAvailable: []time.Duration{time.Second}}
 	for name, cfg := range map[string]fault.Config{"off": {}, "V5": fault.V5(), "never isolated": looksFine} {
 		t.Run(name, func(t *testing.T) {
@@ -161,6 +163,7 @@ func TestFT01_ARetryGoesToAnotherBroker(t *testing.T) {
 }
 
 func TestFT02_TheRouteStaysWhatItIsAndSendsSpreadAfterRecovery(t *testing.T) {
+	t.Parallel()
 	for name, cfg := range map[string]fault.Config{"V5": fault.V5(), "Breaker": fault.Breaker()} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -212,6 +215,7 @@ func TestFT02_TheRouteStaysWhatItIsAndSendsSpreadAfterRecovery(t *testing.T) {
 }
 
 func TestFT04_ASilentBrokerCostsOneAttemptOnceItIsAvoided(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		attempt, first time.Duration
 	}{
@@ -242,6 +246,7 @@ func TestFT04_ASilentBrokerCostsOneAttemptOnceItIsAvoided(t *testing.T) {
 
 // What each end of an attempt means for the broker.
 func TestHowAttemptsAreReported(t *testing.T) {
+	t.Parallel()
 	type sender func(*testing.T, *pocketmq.Producer)
 	sync := func(t *testing.T, p *pocketmq.Producer) { _, _ = p.Send(t.Context(), text("T", "x")) }
 	async := func(t *testing.T, p *pocketmq.Producer) {

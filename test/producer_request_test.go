@@ -125,6 +125,7 @@ func TestRequestIsAnsweredThroughABrokerWithoutItsTopic(t *testing.T) {
 }
 
 func TestRequestSurvivesTheLossOfItsBroker(t *testing.T) {
+	t.Parallel()
 	for name, brokers := range map[string][]pocketmq.BrokerGroup{
 		"restart":     groups("broker-a"),
 		"other group": groups("broker-a", "broker-b"),

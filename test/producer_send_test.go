@@ -24,6 +24,7 @@ import (
 var abc = []string{"broker-a", "broker-b", "broker-c"}
 
 func TestFT04_OneSilentBrokerDoesNotSpendTheBudget(t *testing.T) {
+	t.Parallel()
 	for name, silence := range map[string]func(n *pocketmq.MemoryNetwork, client string){
 		"silent":              func(n *pocketmq.MemoryNetwork, client string) { n.Drop(client, "broker-a/0") },
 		"swallows the answer": func(n *pocketmq.MemoryNetwork, client string) { n.CutOneWay("broker-a/0", client) },
@@ -581,6 +582,7 @@ func TestSendTimeoutsAreThoseOfTheConfig(t *testing.T) {
 }
 
 func TestATopicMadeByASenderThatLeftIsRoutable(t *testing.T) {
+	t.Parallel()
 	for name, wait := range map[string]time.Duration{"beside it": 0, "after it": 100 * time.Millisecond} {
 		t.Run(name, func(t *testing.T) {
 			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
@@ -616,6 +618,7 @@ func TestATopicMadeByASenderThatLeftIsRoutable(t *testing.T) {
 // A name server that answers late, or a caller that does not wait for it, must
 // not cost the broker its session: its topics would leave every route.
 func TestSlowNameServersKeepTheBroker(t *testing.T) {
+	t.Parallel()
 	for name, delay := range map[string]time.Duration{"the caller leaves": 100 * time.Millisecond, "every registration times out": time.Second} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -639,6 +642,7 @@ func TestSlowNameServersKeepTheBroker(t *testing.T) {
 }
 
 func TestASlowRouteLookupIsNotPartOfTheFirstAttempt(t *testing.T) {
+	t.Parallel()
 	for name, cfg := range map[string]pocketmq.ProducerConfig{
 		"defaults":        {},
 		"attempt timeout": {AttemptTimeout: 500 * time.Millisecond, Retries: pocketmq.NoRetries},

@@ -82,6 +82,7 @@ func TestAForwardedTimerOrTransactionalMessageIsAPlainOne(t *testing.T) {
 }
 
 func TestRecallCancelsTheCopiesOfARetriedSend(t *testing.T) {
+	t.Parallel()
 	for _, brokers := range [][]string{{"broker-a"}, {"broker-a", "broker-b"}} {
 		t.Run(fmt.Sprint(brokers), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

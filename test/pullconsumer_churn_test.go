@@ -125,6 +125,7 @@ func TestRB07_PullConsumersLoseNothingWhileMembersChange(t *testing.T) {
 // Members join, leave, and die silently, in an order that a seed decides; some
 // commit by hand, some leave their last messages, links come and go.
 func TestRB07_PullConsumersLoseNothingWhenMembersDie(t *testing.T) {
+	t.Parallel()
 	for _, seed := range []uint64{1, 2, 3, rand.Uint64()} {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -388,6 +389,7 @@ func TestAPullConsumersCloseDoesNotWaitForSilentBrokers(t *testing.T) {
 // A reset is news for whoever polls: it takes effect at once, and what was fetched
 // before does not count.
 func TestAResetReachesAPullConsumer(t *testing.T) {
+	t.Parallel()
 	for _, manual := range []bool{false, true} {
 		t.Run(fmt.Sprint("manual commit ", manual), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

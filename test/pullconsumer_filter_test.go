@@ -46,6 +46,7 @@ func TestOffsetsPassMessagesWithACollidingTag(t *testing.T) {
 }
 
 func TestPollCommitsFilteredMessagesOnlyAfterEarlierOnes(t *testing.T) {
+	t.Parallel()
 	for _, manual := range []bool{false, true} {
 		t.Run(fmt.Sprint("manual ", manual), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

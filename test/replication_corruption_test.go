@@ -16,6 +16,7 @@ import (
 )
 
 func TestACorruptPendingMessageComesFromAReplica(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		group pocketmq.BrokerGroup
 		m     pocketmq.Message
@@ -61,6 +62,7 @@ func TestANewSlaveGetsWhatIsCorruptAtTheMasterFromAnotherSlave(t *testing.T) {
 }
 
 func TestAMasterServesAndRepairsACorruptRecordFromAReplica(t *testing.T) {
+	t.Parallel()
 	for name, filter := range map[string][2]string{"tag": {"TAG", "x"}, "SQL": {"SQL92", "TAGS = 'x'"}} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

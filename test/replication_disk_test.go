@@ -14,6 +14,7 @@ import (
 )
 
 func TestASlaveThatFirstConnectsToAFullDiskIsServedOnceThereIsSpace(t *testing.T) {
+	t.Parallel()
 	for name, healed := range map[string]bool{"and it is closed after that": true, "and it is closed before": false} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -47,6 +48,7 @@ func TestASlaveThatFirstConnectsToAFullDiskIsServedOnceThereIsSpace(t *testing.T
 }
 
 func TestAMasterThatStartsOnAFullDiskServesReadsAndLaterItsSlaves(t *testing.T) {
+	t.Parallel()
 	for name, cfg := range map[string]pocketmq.BrokerConfig{
 		"async":               {},
 		"sync":                {Replication: pocketmq.SyncReplication},

@@ -52,6 +52,7 @@ func killAndElect(t *testing.T, c *pocketmq.Cluster) int64 {
 }
 
 func TestHA01_BytesAtThePortOfSlavesCountForNothing(t *testing.T) {
+	t.Parallel()
 	offset := func(n int64) []byte { return binary.BigEndian.AppendUint64(nil, uint64(n)) }
 	for name, bytes := range map[string][]byte{
 		"an offset beyond the end": offset(1 << 20), "-1": offset(-1), "the largest offset": offset(math.MaxInt64),
@@ -92,6 +93,7 @@ func TestHA01_BytesAtThePortOfSlavesCountForNothing(t *testing.T) {
 }
 
 func TestHA02_ASlaveThatWasAwayForTooLongBeginsAnew(t *testing.T) {
+	t.Parallel()
 	for _, failover := range []bool{false, true} {
 		t.Run(strconv.FormatBool(failover), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -147,6 +149,7 @@ func inSyncAt(c *pocketmq.Cluster, master, id int64) bool {
 
 // The second variant: the slave's log is the longer one, since the master lost power.
 func TestHA02_ASlaveThatIsAheadGivesUpWhatItsMasterLost(t *testing.T) {
+	t.Parallel()
 	for name, full := range map[string]bool{"at once": false, "once its disk has space": true} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) { aheadOfItsMaster(t, full) })
@@ -210,6 +213,7 @@ func aheadOfItsMaster(t *testing.T, full bool) {
 }
 
 func TestHA03_OffsetsBeyondTheLogOfTheNewMasterAreLowered(t *testing.T) {
+	t.Parallel()
 	for _, live := range []bool{false, true} {
 		name := "between two lives of the consumer"
 		if live {
@@ -367,6 +371,7 @@ func TestHA06_OnlyWholeRecordsAreReadFromASlave(t *testing.T) {
 }
 
 func TestHA08_EachQueueOffsetNamesOneMessage(t *testing.T) {
+	t.Parallel()
 	t.Run("the master comes back", func(t *testing.T) {
 		bubble(t, func(t *testing.T) {
 			c := run(t, pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}})

@@ -42,6 +42,7 @@ func masterTables(t *testing.T, c *pocketmq.Cluster) protocol.BrokerConn {
 }
 
 func TestAMasterThatLostItsDirectoryCopiesItsSlave(t *testing.T) {
+	t.Parallel()
 	for name, cfg := range map[string]pocketmq.BrokerConfig{
 		"async": {}, "sync": {Replication: pocketmq.SyncReplication}, "after retention": {CommitLogFileSize: 4 << 10, Retention: 50 * time.Second},
 	} {
@@ -78,6 +79,7 @@ func TestAMasterThatLostItsDirectoryCopiesItsSlave(t *testing.T) {
 }
 
 func TestASynchronousMasterRestoresItsTailBeforeItTakesWrites(t *testing.T) {
+	t.Parallel()
 	for name, slaveDown := range map[string]bool{"slave runs": false, "slave returns later": true} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -152,6 +154,7 @@ func TestASlaveKeepsTheLastCopyAndItsAdviceWorks(t *testing.T) {
 }
 
 func TestALostTableIsRestoredFromTheOtherReplicas(t *testing.T) {
+	t.Parallel()
 	for layout, groups := range map[string][]pocketmq.BrokerGroup{"pair": pair(1, pocketmq.BrokerConfig{}), "failover": trio()} {
 		for _, file := range []string{"consumerOffset.json", "topics.json", "subscriptionGroup.json"} {
 			t.Run(layout+"/"+file, func(t *testing.T) {
@@ -200,6 +203,7 @@ func awaitGroup(t *testing.T, c *pocketmq.Cluster) {
 }
 
 func TestASlaveThatWasKilledEarlyKeepsTheLastCopy(t *testing.T) {
+	t.Parallel()
 	for name, cfg := range map[string]pocketmq.BrokerConfig{"async": {}, "sync": {Replication: pocketmq.SyncReplication}} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -240,6 +244,7 @@ func TestAMasterDoesNotRestoreItsTailFromAStaleSlaveAlone(t *testing.T) {
 }
 
 func TestAnEmptyMasterWaitsForTheSlaveThatHasTheLog(t *testing.T) {
+	t.Parallel()
 	for name, cfg := range map[string]pocketmq.BrokerConfig{"async": {}, "sync": {Replication: pocketmq.SyncReplication}} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

@@ -354,6 +354,7 @@ func TestASlaveHasTheEpochOfItsMaster(t *testing.T) {
 }
 
 func TestASlaveThatIsGoneStaysKnownWithTheAgeOfWhatItLacks(t *testing.T) {
+	t.Parallel()
 	for name, cfg := range map[string]pocketmq.BrokerConfig{
 		"without failover": {}, "with failover": {Failover: true, Replication: pocketmq.SyncReplication},
 	} {

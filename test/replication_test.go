@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 )
 
 // pair is one group of a master and so many slaves.
@@ -298,7 +299,7 @@ func TestWhatAGroupCouldNeverDoIsRefused(t *testing.T) {
 // the most properties, and in a batch.
 func TestTheLargestMessageReachesSlaves(t *testing.T) {
 	ofMemory(t, "a request has 16 MiB at most over frames")
-	const largest = 64<<20 - 128<<10
+	largest := testenv.Size(8<<20, 64<<20) - 128<<10
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: pair(1, pocketmq.BrokerConfig{
 			MaxMessageSize: largest, HATransferBytes: 64 << 20, Replication: pocketmq.SyncReplication, CommitLogFileSize: 128 << 20,

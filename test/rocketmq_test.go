@@ -113,6 +113,7 @@ func likeRocketMQ4(req *remoting.Frame) *remoting.Frame {
 }
 
 func TestAStalledRocketMQBrokerGetsASendOnce(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		brokers []string
 		key     string

@@ -229,6 +229,7 @@ func TestAHungPopConsumerHoldsBackOnlyWhatItHandles(t *testing.T) {
 }
 
 func TestAPopConsumerRetriesLikeAPullingOne(t *testing.T) {
+	t.Parallel()
 	failure := errors.New("failure")
 	for name, tc := range map[string]struct {
 		err          error

@@ -62,6 +62,7 @@ func TestConsumersOfALoneBrokerGetWhatReplacesALostTail(t *testing.T) {
 }
 
 func TestAReaderWithoutAnEpochIsMovedOutOfALostTail(t *testing.T) {
+	t.Parallel()
 	for name, slaves := range map[string]int{"lone broker": 0, "pair": 1} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -141,6 +142,7 @@ func TestAGroupsStartOffsetSurvivesAKill(t *testing.T) {
 }
 
 func TestALostTailIsRememberedAcrossRestarts(t *testing.T) {
+	t.Parallel()
 	for name, cfg := range map[string]pocketmq.BrokerConfig{"kept": {}, "deleted": {Retention: time.Minute, CommitLogFileSize: 4 << 10}} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -168,6 +170,7 @@ func TestALostTailIsRememberedAcrossRestarts(t *testing.T) {
 }
 
 func TestABroadcastingMemberThatWasAwayGetsWhatReplacesALostTail(t *testing.T) {
+	t.Parallel()
 	for name, slaves := range map[string]int{"lone broker": 0, "pair": 1} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -187,6 +188,7 @@ func TestST02_ACutLogTakesItsQueueEntriesWithIt(t *testing.T) {
 }
 
 func TestDerivedFoldersMayBeDeletedOrStale(t *testing.T) {
+	t.Parallel()
 	for name, change := range map[string]func(t *testing.T, dir, old string){
 		"deleted": func(t *testing.T, dir, _ string) {
 			for _, name := range []string{"consumequeue", "checkpoint", "LOCK"} {
@@ -241,6 +243,7 @@ func copyTree(t testing.TB, from, to string) {
 }
 
 func TestST07_TornStateFilesFallBackToTheLastGoodOnes(t *testing.T) {
+	t.Parallel()
 	tear := map[string]func(data []byte) []byte{
 		"cut in half":       func(data []byte) []byte { return data[:len(data)/2] },
 		"zeroed":            func(data []byte) []byte { return make([]byte, len(data)) },
@@ -325,6 +328,7 @@ func TestST07_TornStateFilesFallBackToTheLastGoodOnes(t *testing.T) {
 }
 
 func TestST10_ATornLastWriteIsCutAtAnyByte(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		// One folder with 3 messages, as a crash leaves it.
 		root := t.TempDir()
@@ -348,7 +352,7 @@ func TestST10_ATornLastWriteIsCutAtAnyByte(t *testing.T) {
 		last := all[3]
 		size := last.end - last.start
 		var lengths []int
-		for k := 1; k <= size; k += 5 { // package store tries every byte
+		for k := 1; k <= size; k += testenv.Size(40, 5) { // package store tries every byte
 			lengths = append(lengths, k)
 		}
 		lengths = append(lengths, 2, size-1, size)

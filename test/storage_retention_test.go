@@ -26,6 +26,7 @@ func oneQueue(t *testing.T, broker pocketmq.BrokerConfig) pocketmq.ClusterConfig
 const cleaned = time.Hour + 30*time.Second
 
 func TestCP02_AGroupWhoseMessagesWereAllDeletedIsNotStuck(t *testing.T) {
+	t.Parallel()
 	for _, dir := range []bool{true, false} {
 		for name, from := range map[string]int64{"none": -1, "0": 0, "below": 7, "end": 50, "above": 60} {
 			t.Run(fmt.Sprintf("dir %t, committed %s", dir, name), func(t *testing.T) {

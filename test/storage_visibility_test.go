@@ -26,6 +26,7 @@ func readable(t *testing.T, conn protocol.BrokerConn, position int64) map[string
 }
 
 func TestSyncFlushShowsAMessageOnlyAfterItsFsync(t *testing.T) {
+	t.Parallel()
 	for name, noWait := range map[string]bool{"waiting": false, "NoWait": true} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -46,6 +47,7 @@ func TestSyncFlushShowsAMessageOnlyAfterItsFsync(t *testing.T) {
 }
 
 func TestPowerOffAbandonsWhatASlowDiskDelays(t *testing.T) {
+	t.Parallel()
 	for name, after := range map[string]time.Duration{"write": 50 * time.Millisecond, "fsync": 150 * time.Millisecond} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

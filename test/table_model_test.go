@@ -15,11 +15,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 )
 
 var (
 	tableSeed  = flag.Uint64("table.seed", 1, "first seed of TestTableAgainstAMap")
-	tableCount = flag.Int("table.count", 3, "number of seeds of TestTableAgainstAMap")
+	tableCount = flag.Int("table.count", testenv.Size(1, 3), "number of seeds of TestTableAgainstAMap")
 )
 
 // TestTableAgainstAMap writes through two tables under kills, power loss, failover,

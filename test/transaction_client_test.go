@@ -148,6 +148,7 @@ func TestSendInTransactionRefusesBadInputBeforeItSends(t *testing.T) {
 }
 
 func TestAFailingTransactionCallbackDecidesNothing(t *testing.T) {
+	t.Parallel()
 	broken := errors.New("broken")
 	for want, fail := range map[string]localFunc{
 		"failed: broken":      func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionRollback, broken },
@@ -176,6 +177,7 @@ func TestAFailingTransactionCallbackDecidesNothing(t *testing.T) {
 }
 
 func TestTX04_AnEndIsRetriedOnlyIfItHadNoEffectAndOtherwiseReported(t *testing.T) {
+	t.Parallel()
 	response := func(code protocol.Code, remark string) pocketmq.Fault {
 		return pocketmq.Fault{Err: &pocketmq.Error{Code: code, Remark: remark}}
 	}
@@ -335,6 +337,7 @@ func TestAHungCheckIsNotRepeatedAndHoldsUpNoOther(t *testing.T) {
 }
 
 func TestEndingAProducerDuringATransactionCallback(t *testing.T) {
+	t.Parallel()
 	// Each start makes a producer call f for the message "x".
 	for name, start := range map[string]func(*clientLab, func(*pocketmq.Producer)){
 		"local": func(l *clientLab, f func(*pocketmq.Producer)) {

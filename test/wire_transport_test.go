@@ -24,6 +24,7 @@ func TestTCPCarriesAWholeCluster(t *testing.T) { carries(t, pocketmq.TCP("127.0.
 
 // TestFramesCarryAWholeClusterInVirtualTime: the same over pipes, in a bubble.
 func TestFramesCarryAWholeClusterInVirtualTime(t *testing.T) {
+	t.Parallel()
 	synctest.Test(t, func(t *testing.T) { carries(t, remoting.NewTransport("127.0.0.1", pipenet.New())) })
 }
 

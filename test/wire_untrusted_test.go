@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/remoting"
@@ -351,7 +352,7 @@ func TestBodiesOfMegabytesAreAnsweredWithAnError(t *testing.T) {
 func TestManyLargeBodiesAtATimeAreBounded(t *testing.T) {
 	c := run(t, pocketmq.ClusterConfig{Transport: overTCP()})
 	heartbeat := frame(t, &remoting.Frame{Code: int32(protocol.CodeHeartbeat), Body: []byte(`{"clientID":"x","consumerDataSet":[` + strings.Repeat("1,", 500_000) + "}")})
-	const clients = 20
+	clients := testenv.Size(6, 20)
 	before := live()
 	var done sync.WaitGroup
 	for range clients {

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq/examples/internal/walk"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 )
 
 // facts are what the story tells, at whatever speed.
@@ -73,6 +74,9 @@ func drawn(t *testing.T, file string) {
 }
 
 func TestTheStoryIsTrueInRealTime(t *testing.T) {
+	if !testenv.Long() {
+		t.Skip("repeats the virtual-time test; set POCKETMQ_LONG=1")
+	}
 	once := program()
 	once.Run = tell // not again at half the speed
 	var out bytes.Buffer

@@ -18,6 +18,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/examples/internal/walk"
 	"github.com/pocketmq/pocketmq/fault"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 )
 
 // listen runs the walkthrough and returns what it printed.
@@ -46,6 +47,9 @@ func TestTheStoryIsTrueWithAllPresetsAndWithOne(t *testing.T) {
 }
 
 func TestTheStoryIsTrueInRealTime(t *testing.T) {
+	if !testenv.Long() {
+		t.Skip("repeats the virtual-time test; set POCKETMQ_LONG=1")
+	}
 	t.Parallel()
 	once := program()
 	once.Run = tell // not again at half the speed

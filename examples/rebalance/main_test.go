@@ -16,6 +16,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/examples/internal/walk"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/rebalance"
 )
 
@@ -44,8 +45,20 @@ func TestTheStoryIsTrueWithEveryStrategy(t *testing.T) {
 }
 
 func TestTheStoryIsTrueInRealTime(t *testing.T) {
+	if !testenv.Long() {
+		t.Skip("repeats the virtual-time test; set POCKETMQ_LONG=1")
+	}
 	t.Parallel()
-	text := tell(t, "-step") // nobody presses Enter: the input is at its end
+	testSteps(t)
+}
+
+func TestStepsContinueAtTheEndOfInput(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, testSteps)
+}
+
+func testSteps(t *testing.T) {
+	text := tell(t, "-step")
 	assert.Contains(t, text, "-- Enter goes on --")
 	assert.Contains(t, text, "carla is out (silent)")
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 )
 
 func open(t testing.TB, file string) *Table {
@@ -207,22 +208,22 @@ func TestWhatStrangersMayPutIsBounded(t *testing.T) {
 
 	// Small entries count too: each is memory.
 	many := open(t, "")
-	n := 0
+	n, filled := 0, testenv.Size(14_600, 14_000)
 	for ; n < 100_000; n++ {
 		if _, err := many.Put(fmt.Sprint("namespace ", n), "k", ""); err != nil {
 			break
 		}
 		if n == 100 { // the rest at once: a change costs as much as there is
 			s := make(spaces)
-			for i := range 14_000 {
+			for i := range filled {
 				s[fmt.Sprint("namespace ", i)] = map[string]string{"k": ""}
 			}
 			many.spaces.Store(&s)
-			n = 14_000
+			n = filled
 		}
 	}
 	assert.Less(t, n, MaxBytes/entryBytes)
-	assert.Greater(t, n, 14_000)
+	assert.Greater(t, n, filled)
 }
 
 // Run with -race.

@@ -1,0 +1,13 @@
+package mqtest_test
+
+import (
+	"testing"
+
+	"github.com/pocketmq/pocketmq/internal/testenv"
+)
+
+func TestMain(m *testing.M) {
+	testenv.CollectLess()
+	testenv.Parallel(8) // the suites of the transports wait in real time
+	m.Run()
+}
