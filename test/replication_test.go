@@ -209,7 +209,7 @@ func TestASendIsStoredWithFewerCopiesThanWantedAndNotWithFewerThanTheMinimum(t *
 				assert.True(t, master.Status().Writable)
 			} else {
 				require.ErrorIs(t, err, pocketmq.ErrNotEnoughReplicas)
-				assert.Contains(t, err.Error(), "1 of the 2 replicas that an answer needs")
+				assert.Contains(t, err.Error(), "only 1 of the 2 required replicas")
 				assert.False(t, master.Status().Writable)
 			}
 			assert.Equal(t, int64(3), master.Status().WrittenPosition)
