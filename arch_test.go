@@ -60,8 +60,10 @@ var allowedImports = map[string]map[string]string{
 		"internal/sql92": "the parser and evaluator behind SQL",
 	},
 	"store": {
-		"internal/abspath": "directories must survive os.Chdir",
-		"message":          "the log holds message's stored records and assigns their offsets",
+		"internal/abspath":  "directories must survive os.Chdir",
+		"internal/vfs":      "files, syncs and disk faults",
+		"internal/keyindex": "lookup by key",
+		"message":           "the log holds message's stored records and assigns their offsets",
 	},
 	"remoting": {
 		"acl":                "requests are signed",
@@ -80,7 +82,10 @@ var allowedImports = map[string]map[string]string{
 	"internal/deadline":  {},
 	"internal/metrics":   {},
 	"internal/neterr":    {},
-	"internal/statefile": {},
+	"internal/statefile": {"internal/vfs": "its files"},
+	"internal/vfs":       {},
+	"internal/keyindex":  {"internal/vfs": "its files"},
+	"internal/testenv":   {}, // of tests only
 	"internal/pipenet":   {},
 	"internal/recall":    {},
 	"internal/history":   {}, // of tests only
@@ -111,15 +116,18 @@ var allowedImports = map[string]map[string]string{
 		"internal/statefile": "the KV configuration outlives the name server",
 	},
 	"internal/broker/topics": {
+		"internal/vfs":       "the file system of its state file",
 		"internal/statefile": "the topic table outlives the broker",
 		"message":            "reserved and system topics",
 		"protocol":           "protocol.TopicConfig is what a broker registers",
 	},
 	"internal/broker/offsets": {
+		"internal/vfs":       "the file system of its state file",
 		"internal/statefile": "committed offsets outlive the broker",
 		"protocol":           "a slave has the master's table, and its master what was committed there",
 	},
 	"internal/broker/delay": {
+		"internal/vfs":         "the file system of its state file",
 		"internal/statefile":   "how far the levels were delivered outlives the broker",
 		"protocol":             "a slave has the master's progress",
 		"message":              "delayed records are rewritten here",
@@ -127,6 +135,7 @@ var allowedImports = map[string]map[string]string{
 	},
 	"internal/broker/groups": {
 		"internal/clip":      "untrusted strings in errors",
+		"internal/vfs":       "the file system of its state file",
 		"internal/statefile": "the settings of groups outlive the broker",
 		"message":            "a group's name is checked before it gets settings",
 		"protocol":           "heartbeats come in, notices go out through protocol.Peer",
@@ -179,6 +188,7 @@ var allowedImports = map[string]map[string]string{
 		"internal/access":             "wiring: policies and signing transports",
 		"internal/settle":             "Cluster.WaitConsumed and FastForward",
 		"internal/table":              "the running Table",
+		"internal/admin":              "the running Admin",
 		"internal/abspath":            "directories must survive os.Chdir",
 		"internal/node":               "lifecycle and event queue of the public types",
 		"internal/clip":               "untrusted strings in errors",
@@ -224,11 +234,24 @@ var allowedImports = map[string]map[string]string{
 	},
 	"contrib/otel": {".": "interceptors"},
 	"mqtest": {
-		"internal/neterr": "resets on every operating system",
+		".":                           "it runs clusters",
+		"message":                     "the names of dead-letter topics",
+		"mqtest/internal/conformance": "the transport suite",
+		"store":                       "a killed broker's directory is reopened for Check",
+	},
+	"mqtest/internal/conformance": {
 		".":               "it runs clusters",
-		"message":         "a locked queue is a message.Queue, in the suite of transports",
-		"protocol":        "the suite of transports has servers and clients of its own",
-		"store":           "the folder of a killed broker is opened again for Check",
+		"internal/neterr": "resets on every operating system",
+		"message":         "a locked queue is a message.Queue",
+		"protocol":        "it has its own servers and clients",
+	},
+	"internal/admin": {
+		"internal/broker/admin": "the limit of a query",
+		"internal/client":       "routes and sessions",
+		"internal/clip":         "untrusted strings in errors",
+		"internal/node":         "lifecycle and concurrent calls",
+		"message":               "names, IDs and stored records",
+		"protocol":              "admin requests",
 	},
 	"contrib/prometheus": {
 		".":        "it exports the snapshots",
@@ -291,7 +314,7 @@ var allowedImports = map[string]map[string]string{
 // serverLayers orders the packages of the servers, top down. One that is not in
 // allowedImports may import any package of a lower layer, and no other.
 var serverLayers = [][]string{
-	{"internal/settle"},
+	{"internal/settle", "internal/controller"},
 	{"internal/broker"},
 	{"internal/broker/send", "internal/broker/pull", "internal/broker/clients", "internal/broker/admin", "internal/broker/txn", "internal/broker/compact", "internal/broker/timer", "internal/broker/pop", "internal/broker/assign"},
 	{"internal/broker/logstate"},
@@ -301,10 +324,10 @@ var serverLayers = [][]string{
 	{
 		"internal/broker/topics", "internal/broker/offsets", "internal/broker/groups",
 		"internal/broker/queuelock", "internal/broker/longpoll", "internal/broker/delay", "internal/broker/shift", "internal/broker/scan", "internal/broker/stats",
-		"internal/namesrv", "internal/controller",
+		"internal/namesrv",
 	},
 	{"internal/inject", "internal/settings", "internal/broker/mark", "internal/namesrv/routetable", "internal/namesrv/kvconfig"},
-	{"internal/node", "internal/metrics", "internal/statefile", "internal/clip", "internal/target", "internal/neterr", "internal/recall", "internal/access", "acl", "store", "ha", "protocol", "rebalance", "filter", "internal/sql92", "message"},
+	{"internal/node", "internal/metrics", "internal/statefile", "internal/vfs", "internal/clip", "internal/target", "internal/neterr", "internal/recall", "internal/access", "acl", "store", "ha", "protocol", "rebalance", "filter", "internal/sql92", "message"},
 }
 
 // layerOf returns a package's index in serverLayers, or -1.
@@ -360,9 +383,9 @@ var goroutineOwners = map[string]string{
 	"internal/namesrv/dispatch.go":            "sessions closed during a pause: joined by Close",
 	"internal/namesrv/minid.go":               "notices to brokers: joined by Close",
 	"internal/namesrv/server.go":              "the expiry scan: joined by Close",
-	"admin.go":                                "one call per master: joined before the function returns",
-	"admin_group.go":                          "one call per member: joined before the function returns",
-	"cluster.go":                              "members start, and a broker registers everywhere, at the same time: joined before the function returns",
+	"internal/admin/fanout.go":                "one call per master: joined before the function returns",
+	"internal/admin/topics.go":                "keeps a connection alive during Compact: joined before it returns",
+	"cluster_members.go":                      "members start, and a broker registers everywhere, at the same time: joined before the function returns",
 	"internal/node/tasks.go":                  "Tasks.Stop joins them; Each joins them before it returns",
 	"internal/node/events.go":                 "the goroutine of OnEvent: EventQueue.Close joins it",
 	"internal/client/replies.go":              "redials for a requester: Client.Close joins them",
@@ -376,10 +399,9 @@ var goroutineOwners = map[string]string{
 	"internal/client/client.go":               "the loop of a client: its Close joins it",
 	"internal/client/flight.go":               "a shared call outlives the caller that began it: the client's Close joins it",
 	"store/append.go":                         "a leader in place of callers that left: Close, Kill and Discard join it",
-	"internal/consume/locks.go":               "one request for locks per broker: joined before the function returns",
 	"internal/consume/offsets.go":             "one commit per broker: joined before the function returns",
-	"internal/consume/run.go":                 "all goroutines of an engine: its Close joins them",
-	"mqtest/transport.go":                     "calls beside a case of the suite of transports: they end with what they call, at the latest when the case closes it",
+	"internal/consume/tasks.go":               "all goroutines of a consumer: its Close joins them",
+	"mqtest/internal/conformance/suite.go":    "calls beside a case of the suite of transports: they end with what they call, at the latest when the case closes it",
 	"ha/participant.go":                       "the link to the controller, and its reader: Run joins them",
 	"ha/controller_server.go":                 "the controller, and the connections of its replicas: Serve joins them",
 	"ha/sender.go":                            "writing to a slave: the goroutine that serves the connection joins it",
@@ -409,9 +431,6 @@ var allowedCalls = map[string]map[string]string{
 	},
 	"internal/client/client.go": {
 		"context.Background": "the background work of a client lives until Close, longer than any call",
-	},
-	"internal/consume/engine.go": {
-		"context.Background": "Close takes no ctx: CloseTimeout bounds it",
 	},
 	"protocol/adapters.go": {
 		"context.Background": "the notices of Peer take no ctx and do not block",
@@ -534,8 +553,8 @@ func TestImportsHaveNoCircleAndOrgansNoNeighbours(t *testing.T) {
 	}
 	for _, leaf := range []string{"message", "protocol", "rebalance", "fault", "filter", "store", "ha"} {
 		for to := range allowedImports[leaf] {
-			if to == "internal/abspath" || to == "internal/sql92" {
-				continue // these import only the standard library
+			if slices.Contains([]string{"internal/abspath", "internal/sql92", "internal/vfs", "internal/keyindex"}, to) {
+				continue // these know nothing of messaging
 			}
 			assert.False(t, to == "." || strings.HasPrefix(to, "internal/"), "%s -> %s: a public leaf stands on its own, so that strategies and transports can be written without the rest", leaf, to)
 		}
@@ -578,7 +597,7 @@ func TestOtherModulesLieBehindOnePackageEach(t *testing.T) {
 
 func TestOnlyMqtestImportsTesting(t *testing.T) {
 	for _, f := range sources(t) {
-		if f.test || f.pkg == "mqtest" {
+		if f.test || strings.HasPrefix(f.pkg, "mqtest") {
 			continue
 		}
 		for _, imported := range f.imports {
@@ -967,7 +986,7 @@ func sources(t *testing.T) []*source {
 // examples, no commands.
 func libraryFiles(t *testing.T) []*source {
 	t.Helper()
-	return slices.DeleteFunc(slices.Clone(sources(t)), func(f *source) bool { return f.test || isProgram(f.pkg) })
+	return slices.DeleteFunc(slices.Clone(sources(t)), func(f *source) bool { return f.test || isProgram(f.pkg) || f.pkg == "internal/testenv" })
 }
 
 func isProgram(pkg string) bool {
@@ -1064,11 +1083,27 @@ func isEnum(d *ast.GenDecl) bool {
 
 func TestTheRootStaysSmall(t *testing.T) {
 	var files []string
+	lines := 0
 	for _, f := range libraryFiles(t) {
 		if f.pkg == "." {
-			files = append(files, f.path)
+			files, lines = append(files, f.path), lines+f.lines
 		}
 	}
-	assert.LessOrEqual(t, len(files), 20, "the root holds the public API only: put the implementation in internal")
+	assert.LessOrEqual(t, lines, 7600, "the root holds the public API only: put the implementation in internal")
 	assert.Subset(t, files, []string{"broker.go", "namesrv.go", "producer.go", "consumer.go"})
+}
+
+func TestConsumerTypesStaySmall(t *testing.T) {
+	methods := make(map[string]int)
+	for _, f := range libraryFiles(t) {
+		for _, d := range f.ast.Decls {
+			if d, ok := d.(*ast.FuncDecl); ok && d.Recv != nil && f.pkg == "internal/consume" {
+				methods[receiver(d)]++
+			}
+		}
+	}
+	require.NotEmpty(t, methods)
+	for name, n := range methods {
+		assert.LessOrEqual(t, n, 80, "consume.%s has too many methods: give one of its jobs a type", name)
+	}
 }

@@ -7,7 +7,6 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testenv.CollectLess()
 	testenv.Parallel(8) // the suites of the transports wait in real time
-	m.Run()
+	testenv.Main(m)
 }

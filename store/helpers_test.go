@@ -195,7 +195,4 @@ func sweep(data []byte) iter.Seq[int] {
 	}
 }
 
-func TestMain(m *testing.M) {
-	testenv.CollectLess()
-	m.Run()
-}
+func TestMain(m *testing.M) { testenv.Main(m) }

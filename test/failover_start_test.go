@@ -82,7 +82,7 @@ func TestAnotherFlushModeAfterALossOfPowerChangesNothing(t *testing.T) {
 				if modes[0] == pocketmq.AsyncFlush {
 					_, err := startCluster(context.Background(), t, cfg)
 					require.ErrorIs(t, err, pocketmq.ErrNotMaster)
-					assert.ErrorContains(t, err, "may lack acknowledged messages")
+					assert.ErrorContains(t, err, "may lack what was acknowledged")
 					return
 				}
 				c := run(t, cfg)

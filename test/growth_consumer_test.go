@@ -70,6 +70,7 @@ func TestGrowthOfCachedBytesEndsAtTheLimit(t *testing.T) {
 func liveHeap() int64 {
 	var mem runtime.MemStats
 	runtime.GC()
+	runtime.GC() // the second one empties the pools
 	runtime.ReadMemStats(&mem)
 	return int64(mem.HeapAlloc)
 }

@@ -26,8 +26,8 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	testenv.CollectLess()
-	m.Run()
+	testenv.Parallel(4) // some tests wait in real time
+	testenv.Main(m)
 }
 
 // rounds returns the number of repeats: n in a long run without -race, else a fifth of it.

@@ -23,6 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -48,7 +49,7 @@ func TestMain(m *testing.M) {
 		fmt.Println("closing")
 		select {}
 	}
-	os.Exit(m.Run())
+	testenv.Main(m)
 }
 
 // process is the program as a process of its own.

@@ -1,11 +1,8 @@
 package testenv
 
 import (
-	"flag"
 	"math/rand/v2"
 	"os"
-	"runtime/debug"
-	"strconv"
 )
 
 // Long reports whether tests run at their full sizes.
@@ -22,17 +19,3 @@ func Size[T any](quick, full T) T {
 // Sample reports whether a sweep tries its next case: always in a long run, and otherwise
 // with a probability of 1 in n, so that successive runs cover different cases.
 func Sample(n int) bool { return Long() || rand.IntN(n) == 0 }
-
-// CollectLess trades memory for less garbage collection. Call it from TestMain. The tests'
-// heaps are small, so the default setting collects hundreds of times per second.
-func CollectLess() {
-	debug.SetGCPercent(400)
-}
-
-// Parallel raises the default of -test.parallel for tests that mostly wait in real time.
-// Call it from TestMain.
-func Parallel(n int) {
-	if err := flag.Set("test.parallel", strconv.Itoa(n)); err != nil {
-		panic(err)
-	}
-}
