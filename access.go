@@ -34,7 +34,7 @@ func (cfg *ClusterConfig) checkAccess(p *configErrors) {
 		case i < 0:
 			cfg.ACL.Accounts = append(cfg.ACL.Accounts, acl.Account{AccessKey: own.AccessKey, SecretKey: own.SecretKey, Admin: true})
 		case !cfg.ACL.Accounts[i].Admin || cfg.ACL.Accounts[i].SecretKey != own.SecretKey:
-			p.add("Credentials: account %q of ACL is no admin or has another secret key", own.AccessKey)
+			p.add("Credentials: account %q of ACL is not an admin or has a different secret key", own.AccessKey)
 		}
 	}
 	cfg.ACL = checkAccess(p, cfg.ACL, &cfg.Credentials, false)

@@ -190,7 +190,7 @@ func newBroker(cfg BrokerConfig, w wiring) (*Broker, error) {
 		p.add("Transport is nil: use pocketmq.InMemory() or pocketmq.TCP(host)")
 	}
 	if cfg.Dir == "" {
-		p.add("Dir is empty: a broker needs a data folder")
+		p.add("Dir is empty: a broker needs a data directory")
 	}
 	absolute(&p, "Dir", &cfg.Dir)
 	cfg.ACL = checkAccess(&p, cfg.ACL, &cfg.Credentials, true)

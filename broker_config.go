@@ -29,7 +29,7 @@ func (cfg BrokerConfig) withDefaults(p *configErrors) BrokerConfig {
 	checkAddr(p, "HAAddr", cfg.HAAddr)
 	cfg.AdvertiseAddr = checkAdvertised(p, "AdvertiseAddr", cfg.AdvertiseAddr)
 	if cfg.AdvertiseAddr == "" && isWildcard(cfg.Addr) {
-		p.add("Addr %s is a wildcard, which clients can't dial: set AdvertiseAddr to an address of this machine", cfg.Addr)
+		p.add("Addr %s is a wildcard, which clients cannot dial: set AdvertiseAddr to an address of this machine", cfg.Addr)
 	}
 	if cfg.Flush != AsyncFlush && cfg.Flush != SyncFlush {
 		p.add("Flush is %d: use AsyncFlush or SyncFlush", cfg.Flush)
@@ -74,17 +74,17 @@ func (cfg *BrokerConfig) checkReplication(p *configErrors) {
 			n    int
 		}{{"InSyncReplicas", cfg.InSyncReplicas}, {"MinInSyncReplicas", cfg.MinInSyncReplicas}} {
 			if f.n > 0 {
-				p.add("%s is %d with AsyncReplication, where sends wait for nobody: leave it 0, or set Replication to SyncReplication", f.name, f.n)
+				p.add("%s is %d with AsyncReplication, where sends wait for no slave: leave it 0, or set Replication to SyncReplication", f.name, f.n)
 			}
 		}
 	} else if cfg.Failover && cfg.InSyncReplicas > 0 {
-		p.add("InSyncReplicas is %d with Failover, where all that are in sync have to have a message: leave it 0; MinInSyncReplicas says how many are enough", cfg.InSyncReplicas)
+		p.add("InSyncReplicas is %d with Failover, where sends wait for all in-sync replicas: leave it 0, and set the minimum with MinInSyncReplicas", cfg.InSyncReplicas)
 	}
 	if cfg.SyncFromLastFile && cfg.Failover {
 		p.add("SyncFromLastFile is set with Failover: a slave without the older messages could be elected, and consumers would never get them; leave it false")
 	}
 	if cfg.ElectUncleanMaster && !cfg.Failover {
-		p.add("ElectUncleanMaster is set without Failover: nobody is elected")
+		p.add("ElectUncleanMaster is set without Failover, so there are no elections: set Failover, or leave it false")
 	}
 	positive(p, "InSyncReplicas", &cfg.InSyncReplicas, 2)
 	least := 1
@@ -97,18 +97,18 @@ func (cfg *BrokerConfig) checkReplication(p *configErrors) {
 		p.add("HATransferBytes is %d, must be %d or more, or 0 (= %d)", n, minTransferBytes, ha.DefaultTransferBytes)
 	}
 	if n := cfg.HATransferBytes; n > ha.DefaultMaxFrameBytes {
-		p.add("HATransferBytes is %d, must be %d or less, which is what one frame carries, or 0 (= %d)", n, ha.DefaultMaxFrameBytes, ha.DefaultTransferBytes)
+		p.add("HATransferBytes is %d, must be %d or less (the size of one frame), or 0 (= %d)", n, ha.DefaultMaxFrameBytes, ha.DefaultTransferBytes)
 	}
 	positive(p, "HATransferBytes", &cfg.HATransferBytes, ha.DefaultTransferBytes)
 	if cfg.Replication == SyncReplication && !cfg.Failover && cfg.InSyncReplicas == 1 && cfg.MinInSyncReplicas == 1 {
-		p.add("InSyncReplicas is 1 with SyncReplication: the master counts, so sends wait for nobody; leave it 0 (= 2), or set Replication to AsyncReplication")
+		p.add("InSyncReplicas is 1 with SyncReplication: the master counts, so sends wait for no slave; leave it 0 (= 2), or set Replication to AsyncReplication")
 	}
 }
 
 // checkReplicable reports a message size that replication cannot carry.
 func (cfg *BrokerConfig) checkReplicable(p *configErrors, field string) {
 	if cfg.MaxMessageSize > maxReplicatedBytes {
-		p.add("%s is %d bytes, slaves are sent messages of up to %d: set it to that at most", field, cfg.MaxMessageSize, maxReplicatedBytes)
+		p.add("%s is %d bytes, but replication carries messages of up to %d: lower it to that limit", field, cfg.MaxMessageSize, maxReplicatedBytes)
 	}
 }
 
@@ -122,7 +122,7 @@ func (cfg *BrokerConfig) checkMembers(p *configErrors, members int) {
 			set  bool
 		}{{"HATransferBytes", cfg.HATransferBytes != 0}, {"SyncFromLastFile", cfg.SyncFromLastFile}, {"SlaveReadBytes", cfg.SlaveReadBytes != 0}} {
 			if f.set {
-				p.add("Config.%s is set, but the group has no slaves: set Slaves, or leave it", f.name)
+				p.add("Config.%s is set, but the group has no slaves: set Slaves, or leave it unset", f.name)
 			}
 		}
 	}
@@ -138,7 +138,7 @@ func (cfg *BrokerConfig) checkMembers(p *configErrors, members int) {
 		n    int
 	}{{"InSyncReplicas", cfg.InSyncReplicas}, {"MinInSyncReplicas", cfg.MinInSyncReplicas}} {
 		if f.n > members {
-			p.add("Config.%s is %d, but the group has %d members, the master counted: set it to %d at most, or have more Slaves", f.name, f.n, members, members)
+			p.add("Config.%s is %d, but the group has %d members including the master: set it to %d at most, or raise Slaves", f.name, f.n, members, members)
 		}
 	}
 }
@@ -157,10 +157,10 @@ func checkAdvertised(p *configErrors, field, addr string) string {
 	}
 	switch {
 	case err != nil:
-		p.add("%s %q is neither an IP literal nor one with a port: clients store it in message ids", field, clip.Name(addr))
+		p.add("%s %q is not an IP literal with an optional port, which message IDs require", field, clip.Name(addr))
 		return ""
 	case at.Addr().IsUnspecified():
-		p.add("%s %q is a wildcard, which clients can't dial: give an address of this machine", field, addr)
+		p.add("%s %q is a wildcard, which clients cannot dial: give an address of this machine", field, addr)
 	}
 	return at.String()
 }
@@ -195,7 +195,7 @@ func checkQueueCounts(p *configErrors, field string, in map[string]int, cluster,
 	for _, name := range slices.Sorted(maps.Keys(in)) {
 		p.check(field, message.ValidateTopic(name))
 		if name != message.TraceTopic && message.IsSystemTopic(name, cluster, broker) {
-			p.add("%s: %q is RocketMQ's own, choose another name", field, name)
+			p.add("%s: %q is reserved by RocketMQ, choose another name", field, name)
 			p.kinds = append(p.kinds, ErrIllegalName)
 		}
 		if in[name] <= 0 || in[name] > topics.MaxQueues {

@@ -31,7 +31,7 @@ func checkIdentity(p *configErrors, group, clientIP, instance string) {
 	}
 	p.check("Group", message.ValidateGroup(group))
 	if strings.ContainsFunc(instance, func(r rune) bool { return r < 0x21 || r == 0x7f }) {
-		p.add("InstanceName %q holds a blank or a control character", instance)
+		p.add("InstanceName %q contains a space or a control character", instance)
 	}
 }
 

@@ -117,7 +117,7 @@ func (c *Cluster) open(ctx context.Context) (err error) {
 		}
 	}
 	if info, serr := os.Stat(c.dir); serr == nil && !info.IsDir() {
-		return fmt.Errorf("%s is a file; ClusterConfig.Dir needs a folder, or a name to make one of", c.dir)
+		return fmt.Errorf("%s is a file; ClusterConfig.Dir must be a directory or a path that does not exist yet", c.dir)
 	}
 	if c.stored, err = datadir.Members(c.dir); err != nil {
 		return err

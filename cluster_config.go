@@ -114,7 +114,7 @@ func (cfg ClusterConfig) checkGroup(p *configErrors, g BrokerGroup) BrokerGroup 
 		own.add("Dirs needs ClusterConfig.Dir: an ephemeral cluster never syncs")
 	}
 	if len(g.HAAddrs) > 0 && g.Slaves == 0 {
-		own.add("HAAddrs is set, but the group has no slaves: set Slaves, or leave it")
+		own.add("HAAddrs is set, but the group has no slaves: set Slaves, or leave it unset")
 	}
 	if n := max(len(g.Dirs), len(g.HAAddrs)); n > 1+max(g.Slaves, 0) {
 		own.add("Dirs or HAAddrs has %d entries for 1 master and %d slaves", n, g.Slaves)
@@ -128,14 +128,14 @@ func (cfg ClusterConfig) checkGroup(p *configErrors, g BrokerGroup) BrokerGroup 
 		{"OnEvent", g.Config.OnEvent != nil}, {"ACL", g.Config.ACL != nil}, {"Credentials", !g.Config.Credentials.IsZero()},
 	} {
 		if f.set {
-			own.add("Config.%s belongs to the cluster, leave it empty", f.name)
+			own.add("Config.%s is set by the cluster, leave it empty", f.name)
 		}
 	}
 	if g.Config.Failover && g.Slaves == 0 {
-		own.add("Config.Failover needs Slaves: who else is to become master")
+		own.add("Config.Failover needs Slaves: set Slaves to 1 or more")
 	}
 	if cfg.Dir == "" && g.Config.FreeBytes != nil {
-		own.add("Config.FreeBytes is for clusters with a Dir: a throwaway one has no guard of the disk")
+		own.add("Config.FreeBytes needs ClusterConfig.Dir: an ephemeral cluster does not check free disk space")
 	}
 	if g.Slaves < 0 || g.Slaves > maxSlaves {
 		own.add("Slaves is %d, must be 0 to %d", g.Slaves, maxSlaves)
@@ -150,11 +150,11 @@ func (cfg ClusterConfig) checkGroup(p *configErrors, g BrokerGroup) BrokerGroup 
 	for _, a := range g.Addrs {
 		checkAddr(&own, "Addrs", a)
 		if isWildcard(a) && g.Config.AdvertiseAddr == "" {
-			own.add("Addrs %s is a wildcard, which clients can't dial: set Config.AdvertiseAddr to an address of this machine", a)
+			own.add("Addrs %s is a wildcard, which clients cannot dial: set Config.AdvertiseAddr to an address of this machine", a)
 		}
 	}
 	if at, err := netip.ParseAddrPort(g.Config.AdvertiseAddr); err == nil && at.Port() != 0 {
-		own.add("Config.AdvertiseAddr %s has a port: members share the host and listen on ports of their own, leave it out", at)
+		own.add("Config.AdvertiseAddr %s has a port: members share the host and each listens on its own port, so give only the host", at)
 	}
 	if len(own.list) == 0 {
 		c := g.Config

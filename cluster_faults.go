@@ -112,7 +112,7 @@ func (c *Cluster) Kill(group string, id int64) error {
 // ErrNotSupported and the broker keeps running.
 func (c *Cluster) PowerOff(group string, id int64) error {
 	if c.wire.ephemeral && c.life.Check() == nil {
-		return fmt.Errorf("power off broker %s: a throwaway cluster never syncs, so nothing would be left; give ClusterConfig.Dir a folder: %w", node.BrokerName(group, id), ErrNotSupported)
+		return fmt.Errorf("power off broker %s: an ephemeral cluster never syncs, so all data would be lost; set ClusterConfig.Dir: %w", node.BrokerName(group, id), ErrNotSupported)
 	}
 	return c.withBroker(group, id, func(b *Broker) error { return b.stop((*broker.Broker).PowerOff) })
 }
@@ -150,7 +150,7 @@ func (c *Cluster) Resume(group string, id int64) error {
 // ClusterConfig.Dir never syncs.
 func (c *Cluster) SlowDisk(group string, id int64, perOperation time.Duration) error {
 	if perOperation < 0 {
-		return protocol.Tagged(fmt.Sprintf("slow disk of %s: perOperation is %v, must be 0 (no longer slow) or more", node.BrokerName(group, id), perOperation), ErrInvalidConfig)
+		return protocol.Tagged(fmt.Sprintf("slow disk of %s: perOperation is %v, must be 0 (no delay) or more", node.BrokerName(group, id), perOperation), ErrInvalidConfig)
 	}
 	return c.withDisk(group, id, func(d *store.Disk) { d.Slow(perOperation) })
 }
@@ -217,7 +217,7 @@ func (c *Cluster) Restart(ctx context.Context, group string, id int64) error {
 			return c.noMember(group, id)
 		}
 		if b := c.Broker(group, id); b != nil && b.life.Check() == nil {
-			return fmt.Errorf("broker %s is running: Kill or Close it first", node.BrokerName(group, id))
+			return fmt.Errorf("broker %s is running: call Kill or Close first", node.BrokerName(group, id))
 		}
 		return c.startMember(ctx, m, false)
 	})
@@ -237,7 +237,7 @@ func (c *Cluster) RestartNameServer(ctx context.Context, i int) error {
 		case s == nil:
 			return fmt.Errorf("the cluster has no name server %d: %w", i, ErrNotFound)
 		case s.life.Check() == nil:
-			return fmt.Errorf("name server %d is running: KillNameServer first", i)
+			return fmt.Errorf("name server %d is running: call KillNameServer first", i)
 		}
 		s, err := c.startNameServer(ctx, i, s.Addr())
 		if err != nil {

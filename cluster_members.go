@@ -33,14 +33,14 @@ func (c *Cluster) AddGroup(ctx context.Context, g BrokerGroup) error {
 	p := configErrors{what: "BrokerGroup"}
 	g = c.cfg.checkGroup(&p, g)
 	if c.hasGroup(g.Name) {
-		p.add("the cluster has a group %q already", g.Name)
+		p.add("the cluster already has a broker group %q", g.Name)
 	}
 	if err := p.err(); err != nil {
 		return err
 	}
 	return c.change(ctx, func(ctx context.Context) error {
 		if c.hasGroup(g.Name) {
-			return fmt.Errorf("%w: the cluster has a group %q already", ErrInvalidConfig, g.Name)
+			return fmt.Errorf("%w: the cluster already has a broker group %q", ErrInvalidConfig, g.Name)
 		}
 		if err := c.startGroups(ctx, []BrokerGroup{g}); err != nil {
 			return errors.Join(err, c.dropGroup(g.Name))
@@ -214,7 +214,7 @@ func (c *Cluster) startMember(ctx context.Context, m *member, everywhere bool) e
 	missing, running := c.notRoutable(b)
 	if !m.cfg.Failover && len(missing) > 0 && (everywhere || len(missing) == running) {
 		_ = b.Close() // the start's error matters more
-		return fmt.Errorf("%s did not get through to %s: %w", b.life.Name, strings.Join(missing, ", "), ErrUnreachable)
+		return fmt.Errorf("%s could not register with %s: %w", b.life.Name, strings.Join(missing, ", "), ErrUnreachable)
 	}
 	defer c.wire.watch.Changed(node.Roles)
 	c.mu.Lock()

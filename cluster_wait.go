@@ -153,7 +153,7 @@ func (c *Cluster) WaitGroup(ctx context.Context, group string, pred func(GroupSt
 		return err
 	}
 	if pred == nil {
-		return protocol.Tagged(fmt.Sprintf("wait for group %s: pred is nil, say what to wait for", group), ErrInvalidConfig)
+		return protocol.Tagged(fmt.Sprintf("wait for group %s: pred is nil", group), ErrInvalidConfig)
 	}
 	changed, unsubscribe := c.wire.watch.Subscribe(group)
 	defer unsubscribe()

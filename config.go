@@ -116,7 +116,7 @@ func checkNameServers(p *configErrors, addrs []string) []string {
 			out = append(out, a)
 		}
 		if !some {
-			p.add("NameServers holds an empty address")
+			p.add("NameServers contains an empty address")
 		}
 	}
 	return out

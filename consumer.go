@@ -301,7 +301,7 @@ func (cfg *ConsumerConfig) checkShared(p *configErrors) {
 	case cfg.OffsetDir != "" && cfg.Model == Clustering:
 		p.add("OffsetDir is for a Broadcasting consumer: brokers keep the offsets of a clustering group")
 	case cfg.OffsetDir != "" && strings.ContainsAny(cfg.InstanceName, `/\`):
-		p.add("InstanceName %q names a folder below OffsetDir and must not hold a slash or backslash", cfg.InstanceName)
+		p.add("InstanceName %q names a directory in OffsetDir and must not contain a slash or backslash", cfg.InstanceName)
 	}
 }
 

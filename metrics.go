@@ -301,12 +301,9 @@ func (c *PullConsumer) Metrics() ConsumerMetrics { return consumerMetrics(&c.imp
 func (c *SimpleConsumer) Metrics() ConsumerMetrics { return consumerMetrics(&c.impl) }
 
 func consumerMetrics(c *consume.Consumer) ConsumerMetrics {
-	m := ConsumerMetrics{Group: c.Group(), ClientID: c.ID(), Connections: connections(&c.Life, c.Client)}
-	if engine := c.Engine(); engine != nil {
-		m.Status = consumerStatus(engine.Status())
-		for _, t := range engine.Metrics() {
-			m.Topics = append(m.Topics, ConsumerTopicMetrics{t.Topic, t.Received, t.Consumed, t.Failed, t.ConsumeRate, Histogram(t.ConsumeTime), t.Cached, t.CachedBytes})
-		}
+	m := ConsumerMetrics{Group: c.Group(), ClientID: c.ID(), Status: consumerStatus(c.Status()), Connections: connections(&c.Life, c.Client)}
+	for _, t := range c.Metrics() {
+		m.Topics = append(m.Topics, ConsumerTopicMetrics{t.Topic, t.Received, t.Consumed, t.Failed, t.ConsumeRate, Histogram(t.ConsumeTime), t.Cached, t.CachedBytes})
 	}
 	return m
 }

@@ -159,7 +159,7 @@ func newProducer(cfg ProducerConfig, events *emitter, faults *inject.Faults) (*P
 	nonNegative(&p, "AttemptTimeout", cfg.AttemptTimeout)
 	orNone(&p, "Retries", &cfg.Retries, defaultRetries)
 	if cfg.Retries > maxRetries {
-		p.add("Retries is %d, at most %d are possible", cfg.Retries, maxRetries)
+		p.add("Retries is %d, must be at most %d", cfg.Retries, maxRetries)
 	}
 	orNone(&p, "CompressOver", &cfg.CompressOver, defaultCompressOver)
 	if cfg.Compression < Zlib || cfg.Compression > Zstd {
@@ -262,7 +262,7 @@ func (p *Producer) Send(ctx context.Context, m *Message) (*SendResult, error) {
 // ErrIllegalMessage.
 func (p *Producer) SendTo(ctx context.Context, q MessageQueue, m *Message) (*SendResult, error) {
 	if m != nil && q.Topic != m.Topic {
-		return nil, fmt.Errorf("%w: queue %v is not of the message's topic %q", ErrIllegalMessage, q, clip.Name(m.Topic))
+		return nil, fmt.Errorf("%w: queue %v does not belong to the message's topic %q", ErrIllegalMessage, q, clip.Name(m.Topic))
 	}
 	return sendResult(p.impl.Send(ctx, m, produce.Target{Queue: &q}))
 }

@@ -161,14 +161,7 @@ func (c *PullConsumer) ClientID() string { return c.impl.ID() }
 // an undecodable message as a dead letter, or a broker's consume queue is corrupt. Poll
 // may be called again.
 func (c *PullConsumer) Poll(ctx context.Context) ([]*MessageExt, error) {
-	return c.poll(ctx, c.batchSize)
-}
-
-func (c *PullConsumer) poll(ctx context.Context, most int) ([]*MessageExt, error) {
-	if err := c.impl.Life.Check(); err != nil {
-		return nil, err
-	}
-	return c.impl.Poll(ctx, most)
+	return c.impl.Poll(ctx, c.batchSize)
 }
 
 // Messages polls one message at a time. Each iteration marks the previous message as
@@ -184,7 +177,7 @@ func (c *PullConsumer) poll(ctx context.Context, most int) ([]*MessageExt, error
 func (c *PullConsumer) Messages(ctx context.Context) iter.Seq2[*MessageExt, error] {
 	return func(yield func(*MessageExt, error) bool) {
 		for {
-			msgs, err := c.poll(ctx, 1)
+			msgs, err := c.impl.Poll(ctx, 1)
 			if err != nil {
 				yield(nil, err)
 				return
@@ -222,7 +215,7 @@ func (c *PullConsumer) Assign(ctx context.Context, queues ...MessageQueue) error
 			return err
 		}
 		if q.BrokerName == "" || q.QueueID < 0 {
-			return protocol.Tagged(fmt.Sprintf("assignment of %v: a queue has the name of its broker and an id from 0 on", q), ErrInvalidConfig)
+			return protocol.Tagged(fmt.Sprintf("assignment of %v: a queue needs a BrokerName and a QueueID of 0 or more", q), ErrInvalidConfig)
 		}
 	}
 	return c.impl.Assign(ctx, queues)
@@ -275,12 +268,7 @@ func notHeld(err error) error {
 // and waits for the brokers. Untouched queues are skipped. An error names the queues
 // whose offsets may not be stored. Those are retried every Timings.OffsetPersist.
 // Java: commit.
-func (c *PullConsumer) Commit(ctx context.Context) error {
-	if err := c.impl.Life.Check(); err != nil {
-		return err
-	}
-	return c.impl.Commit(ctx)
-}
+func (c *PullConsumer) Commit(ctx context.Context) error { return c.impl.Commit(ctx) }
 
 // Committed returns the group's committed offset in any queue, or -1 if there is none.
 // A Broadcasting consumer returns its own; see OffsetDir. An unknown topic is

@@ -251,6 +251,6 @@ func (t Timings) validate(p *configErrors) {
 		}
 	}
 	if t.LeaseRenew > 0 && t.LeaseExpire >= t.LeaseRenew && t.LeaseExpire < min(2*min(t.LeaseRenew, maxInterval), maxInterval) {
-		p.add("Timings.LeaseExpire is %v, less than two Timings.LeaseRenew of %v: a renewal that is late once would end the lease; set both", t.LeaseExpire, t.LeaseRenew)
+		p.add("Timings.LeaseExpire is %v, less than two Timings.LeaseRenew of %v: one late renewal would end the lease; set both", t.LeaseExpire, t.LeaseRenew)
 	}
 }

@@ -248,10 +248,10 @@ type Filter struct {
 func Tags(tags ...string) Filter {
 	for _, t := range tags {
 		if strings.Contains(t, "||") {
-			return Filter{err: fmt.Errorf("tag %q contains \"||\": give each tag as an argument of its own", t)}
+			return Filter{err: fmt.Errorf("tag %q contains \"||\": pass each tag as a separate argument", t)}
 		}
 		if strings.TrimSpace(t) == "" {
-			return Filter{err: fmt.Errorf("tag %q is blank", t)}
+			return Filter{err: fmt.Errorf("tag %q is empty or contains only spaces", t)}
 		}
 	}
 	t, err := filter.ParseTags(strings.Join(tags, "||"))

@@ -148,7 +148,7 @@ func (c *Client) HeartbeatTo(ctx context.Context, addr string) error {
 	defer cancel()
 	give, err := c.beats.take(ctx, addr)
 	if err != nil {
-		return fmt.Errorf("heartbeat to %s: the one before has no answer yet: %w", addr, err)
+		return fmt.Errorf("heartbeat to %s: the previous one has no response yet: %w", addr, err)
 	}
 	defer give()
 	data := c.heartbeatData()
@@ -201,6 +201,6 @@ func (c *Client) Unregister(ctx context.Context, producerGroup, consumerGroup st
 		return nil
 	})
 	if err != nil {
-		c.cfg.Logger.Debug("not unregistered everywhere", "err", err)
+		c.cfg.Logger.Debug("unregistration failed at some brokers", "err", err)
 	}
 }

@@ -103,7 +103,7 @@ func TestFirstHeartbeatOfASession(t *testing.T) {
 			[]string{"0s connect c", "0s heartbeat c"}, nil, ""},
 		{"silent", func(ctx context.Context) error { <-ctx.Done(); return ctx.Err() },
 			[]string{"0s connect c", "0s heartbeat c", "3s close"}, []error{protocol.ErrUnreachable, context.DeadlineExceeded},
-			"127.1.0.2:10911: first heartbeat: no answer from broker-a/0 (127.1.0.2:10911) within 3s: context deadline exceeded"},
+			"127.1.0.2:10911: first heartbeat: no response from broker-a/0 (127.1.0.2:10911) within 3s: context deadline exceeded"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -237,7 +237,7 @@ func TestHeartbeatsGoOutTogetherAndNameWhoFailed(t *testing.T) {
 		}
 		err = c.HeartbeatAll(t.Context())
 		assert.Equal(t, 3*time.Second, time.Since(w.start))
-		assert.EqualError(t, err, "heartbeat to 127.1.0.2:10911: no answer from broker-a/0 (127.1.0.2:10911) within 3s: context deadline exceeded\n"+
+		assert.EqualError(t, err, "heartbeat to 127.1.0.2:10911: no response from broker-a/0 (127.1.0.2:10911) within 3s: context deadline exceeded\n"+
 			"heartbeat to 127.1.0.3:10911: broker-b: no (code 1)\n"+
 			"heartbeat to 127.1.0.4:10911: broker-d/0 (127.1.0.4:10911): connection refused")
 		synctest.Wait()

@@ -127,7 +127,7 @@ func ask[T any](ctx context.Context, n *nameServers, patient bool, q protocol.Re
 		case !ready[s]:
 			err = n.notRetried(s)
 		case ctx.Err() != nil:
-			err = unreachable(ctx.Err(), "%s: not asked: %v", s.addr, ctx.Err())
+			err = unreachable(ctx.Err(), "%s: not queried: %v", s.addr, ctx.Err())
 		default:
 			if err = n.askOne(ctx, s, share(ctx, left), call); err == nil {
 				return v, nil, nil
@@ -144,7 +144,7 @@ func ask[T any](ctx context.Context, n *nameServers, patient bool, q protocol.Re
 
 // errAllFailed says that no name server gave a good answer; the attempts tell
 // more. It stays inside the package.
-var errAllFailed = errors.New("no name server answered")
+var errAllFailed = errors.New("no name server responded")
 
 // share is how long one of left calls may take.
 func share(ctx context.Context, left int) time.Duration {
@@ -249,7 +249,7 @@ func (n *nameServers) notRetried(s *nameServer) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if s.err == nil {
-		return unreachable(nil, "%s: not asked", s.addr) // It has recovered since the order was made.
+		return unreachable(nil, "%s: not queried", s.addr) // It has recovered since the order was made.
 	}
 	return unreachable(nil, "%s: not retried until %s after: %v", s.addr,
 		s.backoff.Until.Format("15:04:05.000"), strings.TrimPrefix(s.err.Error(), s.addr+": "))
@@ -259,7 +259,7 @@ func (n *nameServers) notRetried(s *nameServer) error {
 func askAny[T any](ctx context.Context, n *nameServers, what string, q protocol.RequestOf[T]) (*T, error) {
 	v, attempts, err := ask(ctx, n, true, q)
 	if err == errAllFailed {
-		err = failure(attempts, fmt.Sprintf("no name server answered for %s", what), fmt.Sprintf("%s not known", what))
+		err = failure(attempts, fmt.Sprintf("no name server responded for %s", what), fmt.Sprintf("%s not known", what))
 	}
 	return v, err
 }
@@ -385,5 +385,5 @@ func (c *Client) KVConfig(ctx context.Context, namespace, key string) (value str
 		}
 	}
 	what := fmt.Sprintf("the KV configuration of %q in %s", key, namespace)
-	return "", false, failure(attempts, "no name server answered for "+what, what+" not known")
+	return "", false, failure(attempts, "no name server responded for "+what, what+" not known")
 }

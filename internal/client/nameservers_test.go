@@ -150,13 +150,13 @@ func TestNameServerInBackOffIsReported(t *testing.T) {
 		c := w.client(0)
 		_, err := c.Route(t.Context(), "orders")
 		assert.ErrorIs(t, err, protocol.ErrUnreachable)
-		assert.EqualError(t, err, `no name server answered for the route of topic "orders": `+
+		assert.EqualError(t, err, `no name server responded for the route of topic "orders": `+
 			`ns-0 (127.1.0.1:9876): connection refused; ns-1 (127.1.0.2:9876): connection refused`)
 		time.Sleep(40 * time.Millisecond)
 		_, _, err = c.Refresh(t.Context(), "orders")
 		until := w.start.Add(100 * time.Millisecond).Format("15:04:05.000")
 		assert.ErrorIs(t, err, protocol.ErrUnreachable)
-		assert.EqualError(t, err, `no name server answered for the route of topic "orders": `+
+		assert.EqualError(t, err, `no name server responded for the route of topic "orders": `+
 			`127.1.0.1:9876: not retried until `+until+` after: ns-0 (127.1.0.1:9876): connection refused; `+
 			`127.1.0.2:9876: not retried until `+until+` after: ns-1 (127.1.0.2:9876): connection refused`)
 		assert.Len(t, w.dialled(), 2)
@@ -391,7 +391,7 @@ func TestErrorsOfLookups(t *testing.T) {
 		{
 			name: "none answers", topic: "t",
 			set:   func(w *world) { w.Cut("*", "*") },
-			text:  `no name server answered for the route of topic "t": ns-0 (127.1.0.1:9876): connection refused; ns-1 (127.1.0.2:9876): connection refused`,
+			text:  `no name server responded for the route of topic "t": ns-0 (127.1.0.1:9876): connection refused; ns-1 (127.1.0.2:9876): connection refused`,
 			is:    []error{protocol.ErrUnreachable},
 			isNot: []error{protocol.ErrNoRoute},
 		},
@@ -473,7 +473,7 @@ func TestListsComeFromTheChosenNameServerOrTheNext(t *testing.T) {
 		w.kill(1)
 		time.Sleep(time.Minute)
 		_, err = c.ClusterInfo(t.Context())
-		assert.EqualError(t, err, "no name server answered for the list of brokers: ns-1 (127.1.0.2:9876): connection refused; ns-0 (127.1.0.1:9876): connection refused")
+		assert.EqualError(t, err, "no name server responded for the list of brokers: ns-1 (127.1.0.2:9876): connection refused; ns-0 (127.1.0.1:9876): connection refused")
 		assert.ErrorIs(t, err, protocol.ErrUnreachable)
 		w.listen(0)
 		time.Sleep(time.Minute)
@@ -533,7 +533,7 @@ func TestAKVConfigIsThatOfTheFirstNameServerThatHasIt(t *testing.T) {
 		w.kill(2)
 		_, _, err = c.KVConfig(t.Context(), "N", "k")
 		assert.ErrorIs(t, err, protocol.ErrUnreachable)
-		assert.ErrorContains(t, err, `no name server answered for the KV configuration of "k" in N`)
+		assert.ErrorContains(t, err, `no name server responded for the KV configuration of "k" in N`)
 		require.NoError(t, c.Close())
 		_, _, err = c.KVConfig(t.Context(), "N", "k")
 		assert.ErrorIs(t, err, protocol.ErrClosed)

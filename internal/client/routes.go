@@ -274,9 +274,9 @@ func (c *Client) refreshRoutes(ctx context.Context) (changed bool) {
 		case ctx.Err() != nil:
 			return len(changes) > 0
 		case errors.Is(err, protocol.ErrNoRoute):
-			c.cfg.Logger.Debug("route refresh failed, the known route stays", "topic", topic, "err", err)
+			c.cfg.Logger.Debug("route refresh failed, keeping the cached route", "topic", topic, "err", err)
 		case err != nil:
-			c.cfg.Logger.Warn("route refresh failed, the known route stays", "topic", topic, "err", err)
+			c.cfg.Logger.Warn("route refresh failed, keeping the cached route", "topic", topic, "err", err)
 		}
 		if errors.Is(err, protocol.ErrUnreachable) {
 			break
@@ -324,7 +324,7 @@ func (c *Client) routeError(ctx context.Context, topic string, attempts []attemp
 		}
 	}
 	if unknown == nil {
-		return failure(attempts, fmt.Sprintf("no name server answered for the route of topic %q", topic), "")
+		return failure(attempts, fmt.Sprintf("no name server responded for the route of topic %q", topic), "")
 	}
 	create := "; create it with Admin.CreateTopic or ClusterConfig.Topics"
 	if message.IsLightQueue(topic) {

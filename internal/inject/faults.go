@@ -164,7 +164,7 @@ func (h *Handle) Wait(ctx context.Context, hits int) error {
 		h.mu.Unlock()
 		switch {
 		case removed:
-			return fmt.Errorf("fault removed after %d hits, %d were waited for", have, hits)
+			return fmt.Errorf("fault removed after %d hits, while waiting for %d", have, hits)
 		case have >= hits:
 			return nil
 		}

@@ -68,7 +68,7 @@ func (c gatedConn) Handle(ctx context.Context, q protocol.Request) (any, error) 
 	}
 	resp, err := c.Conn.Handle(ctx, q)
 	if held := c.gate.Pass(ctx); held != nil {
-		return nil, protocol.Tagged(fmt.Sprintf("no answer seen, the broker is paused: %v", held), protocol.ErrUnknownOutcome, held)
+		return nil, protocol.Tagged(fmt.Sprintf("no response received, the broker is paused: %v", held), protocol.ErrUnknownOutcome, held)
 	}
 	return resp, err
 }

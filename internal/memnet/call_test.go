@@ -90,14 +90,14 @@ func TestUnansweredCallNamesServerAndTimeWaited(t *testing.T) {
 			assert.ErrorIs(t, err, protocol.ErrUnknownOutcome)
 			assert.ErrorIs(t, err, context.DeadlineExceeded)
 			assert.NotErrorIs(t, err, protocol.ErrUnreachable)
-			assert.EqualError(t, err, "no answer from broker-a/0 (127.1.0.1:10911) within 3s: context deadline exceeded")
+			assert.EqualError(t, err, "no response from broker-a/0 (127.1.0.1:10911) within 3s: context deadline exceeded")
 
 			ctx, cancel = context.WithCancel(t.Context())
 			time.AfterFunc(time.Second, cancel)
 			_, err = send(ctx, w.conn, "m")
 			assert.ErrorIs(t, err, protocol.ErrUnknownOutcome)
 			assert.ErrorIs(t, err, context.Canceled)
-			assert.EqualError(t, err, "no answer from broker-a/0 (127.1.0.1:10911) within 1s: context canceled")
+			assert.EqualError(t, err, "no response from broker-a/0 (127.1.0.1:10911) within 1s: context canceled")
 		}
 	})
 }

@@ -58,9 +58,9 @@ func errNotSent(server *end, cause error) error {
 // errUnanswered is a call whose ctx ended while it waited. A zero since means
 // that nobody looked at the clock when the wait began.
 func errUnanswered(server *end, since time.Time, cause error) error {
-	text := fmt.Sprintf("no answer from %v: %v", server, cause)
+	text := fmt.Sprintf("no response from %v: %v", server, cause)
 	if !since.IsZero() {
-		text = fmt.Sprintf("no answer from %v within %v: %v", server, time.Since(since).Round(time.Millisecond), cause)
+		text = fmt.Sprintf("no response from %v within %v: %v", server, time.Since(since).Round(time.Millisecond), cause)
 	}
 	return protocol.Tagged(text, protocol.ErrUnknownOutcome, cause)
 }

@@ -34,7 +34,7 @@ type serverKind string
 const (
 	kindBroker     serverKind = "broker"
 	kindNameServer serverKind = "name server"
-	kindStreams    serverKind = "server of streams"
+	kindStreams    serverKind = "stream server"
 )
 
 // reservation keeps an address from being chosen for other nodes while its owner lives.

@@ -23,10 +23,10 @@ func (s *Server) handleBrokers() {
 
 func (s *Server) registerBroker(_ context.Context, session *node.Session, q *protocol.RegisterBrokerRequest) (*protocol.RegisterBrokerResponse, error) {
 	if _, err := netip.ParseAddrPort(q.Addr); err != nil {
-		return nil, protocol.Errorf(protocol.SystemError, "broker %s registers with address %q, which is no host:port with an IP literal", q.BrokerName, q.Addr)
+		return nil, protocol.Errorf(protocol.SystemError, "broker %s registers with address %q, which is not host:port with an IP literal", q.BrokerName, q.Addr)
 	}
 	if q.BrokerID < 0 {
-		return nil, protocol.Errorf(protocol.SystemError, "broker %s registers with id %d: ids are 0 for a master, 1 and more for slaves", q.BrokerName, q.BrokerID)
+		return nil, protocol.Errorf(protocol.SystemError, "broker %s registers with ID %d: use 0 for a master, and 1 or more for a slave", q.BrokerName, q.BrokerID)
 	}
 	var resp *protocol.RegisterBrokerResponse
 	var change routetable.Change

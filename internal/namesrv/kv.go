@@ -17,21 +17,19 @@ func openKV(cfg Config) (*kvconfig.Table, error) {
 	file := ""
 	if cfg.Dir != "" {
 		if info, err := os.Stat(cfg.Dir); err == nil && !info.IsDir() {
-			return nil, fmt.Errorf("%s is a file; NameServerConfig.Dir needs a folder, or a name to make one of", cfg.Dir)
+			return nil, fmt.Errorf("%s is a file; NameServerConfig.Dir must be a directory or a path that does not exist yet", cfg.Dir)
 		}
 		file = filepath.Join(cfg.Dir, "kvConfig.json")
 	}
 	return kvconfig.Open(kvconfig.Options{File: file, NoSync: cfg.NoSync, Logger: cfg.Log})
 }
 
-// handleConfig registers the commands about the KV configuration and the settings.
-func (s *Server) handleConfig() {
+// handleKV registers the commands about the KV configuration.
+func (s *Server) handleKV() {
 	node.Handle(s.mux, s.putKVConfig, access.Admin)
 	node.Handle(s.mux, s.getKVConfig, access.Admin)
 	node.Handle(s.mux, s.deleteKVConfig, access.Admin)
 	node.Handle(s.mux, s.listKVConfig, access.Admin)
-	node.Handle(s.mux, s.updateNameServerConfig, access.Admin)
-	node.Handle(s.mux, s.getNameServerConfig, access.Admin)
 }
 
 func (s *Server) putKVConfig(_ context.Context, _ *node.Session, q *protocol.PutKVConfigRequest) (*protocol.PutKVConfigResponse, error) {
@@ -72,23 +70,6 @@ func (s *Server) listKVConfig(_ context.Context, _ *node.Session, q *protocol.Li
 		return nil, protocol.Errorf(protocol.QueryNotFound, "No config item, Namespace: %s", clip.Name(q.Namespace))
 	}
 	return &protocol.ListKVConfigResponse{Table: table}, nil
-}
-
-// updateNameServerConfig changes settings of this name server only.
-//
-// Differs: RocketMQ accepts any key, also one without effect, and rewrites its file.
-func (s *Server) updateNameServerConfig(ctx context.Context, session *node.Session, q *protocol.UpdateNameServerConfigRequest) (*protocol.UpdateNameServerConfigResponse, error) {
-	changed, err := s.settings.table.Update(ctx, q.Settings)
-	if err != nil {
-		s.cfg.Log.Warn("a change of the settings from outside was refused", "by", session.Remote)
-		return nil, err
-	}
-	s.cfg.Log.Warn("settings changed until the next start", "settings", changed, "by", session.Remote)
-	return &protocol.UpdateNameServerConfigResponse{}, nil
-}
-
-func (s *Server) getNameServerConfig(_ context.Context, _ *node.Session, _ *protocol.GetNameServerConfigRequest) (*protocol.GetNameServerConfigResponse, error) {
-	return &protocol.GetNameServerConfigResponse{Settings: s.settings.table.Values()}, nil
 }
 
 // orderChanged reports a route change if the entry is a topic's order configuration.

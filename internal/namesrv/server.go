@@ -69,7 +69,8 @@ func Start(ctx context.Context, cfg Config) (_ *Server, err error) {
 	s.warmup = newWarmup(cfg.AwaitReady)
 	s.handleBrokers()
 	s.handleTopics()
-	s.handleConfig()
+	s.handleKV()
+	s.handleSettings()
 	s.measured = s.mux.Measure()
 	s.tasks = node.NewTasks(context.WithoutCancel(ctx))
 	if s.listener, err = cfg.Transport.ListenNameServer(ctx, protocol.Listen{Node: cfg.Name, Addr: cfg.Addr}, s); err != nil {
@@ -77,7 +78,7 @@ func Start(ctx context.Context, cfg Config) (_ *Server, err error) {
 		return nil, err
 	}
 	s.tasks.Go(s.expireLoop)
-	cfg.Log.Info("name server serves", "addr", s.Addr())
+	cfg.Log.Info("name server started", "addr", s.Addr())
 	return s, nil
 }
 

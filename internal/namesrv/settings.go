@@ -1,9 +1,11 @@
 package namesrv
 
 import (
+	"context"
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/settings"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -52,4 +54,27 @@ func newSettings(cfg Config) *liveSettings {
 // disabled is the error of a topic list whose setting is false.
 func disabled(key string) error {
 	return protocol.Errorf(protocol.SystemError, "disable: %s was set to false", key)
+}
+
+// handleSettings registers the commands about the settings.
+func (s *Server) handleSettings() {
+	node.Handle(s.mux, s.updateNameServerConfig, access.Admin)
+	node.Handle(s.mux, s.getNameServerConfig, access.Admin)
+}
+
+// updateNameServerConfig changes settings of this name server only.
+//
+// Differs: RocketMQ accepts any key, also one without effect, and rewrites its file.
+func (s *Server) updateNameServerConfig(ctx context.Context, session *node.Session, q *protocol.UpdateNameServerConfigRequest) (*protocol.UpdateNameServerConfigResponse, error) {
+	changed, err := s.settings.table.Update(ctx, q.Settings)
+	if err != nil {
+		s.cfg.Log.Warn("remote change of settings refused", "by", session.Remote)
+		return nil, err
+	}
+	s.cfg.Log.Warn("settings changed until the next start", "settings", changed, "by", session.Remote)
+	return &protocol.UpdateNameServerConfigResponse{}, nil
+}
+
+func (s *Server) getNameServerConfig(_ context.Context, _ *node.Session, _ *protocol.GetNameServerConfigRequest) (*protocol.GetNameServerConfigResponse, error) {
+	return &protocol.GetNameServerConfigResponse{Settings: s.settings.table.Values()}, nil
 }

@@ -84,7 +84,7 @@ func (l *Lifecycle) Start(ctx context.Context, start func(context.Context) error
 	l.set(Starting)
 	l.mu.Unlock()
 
-	err := errors.New("its goroutine was ended by user code (runtime.Goexit)")
+	err := errors.New("user code exited its goroutine (runtime.Goexit)")
 	defer func() { _ = l.finishStart(err, started) }()
 	err = start(ctx)
 	return l.finishStart(err, started)
@@ -139,7 +139,7 @@ func (l *Lifecycle) Close(stop, waitAgain func() error) error {
 	l.mu.Unlock()
 	var err error
 	if started != nil && WaitUserCode(started) != nil && l.abandon(started, stop) {
-		err = fmt.Errorf("%s: its start hangs in user code: %w", l.Name, protocol.ErrHandlersRunning)
+		err = fmt.Errorf("%s: Start is blocked in user code: %w", l.Name, protocol.ErrHandlersRunning)
 	} else if l.State() == Running {
 		l.set(Closing)
 		err = stop()

@@ -299,7 +299,7 @@ func (d *delivery) failure() error {
 func (p *Producer) withCause(ctx, budget context.Context, text string, kinds ...error) error {
 	switch {
 	case p.ctx.Err() != nil:
-		text += "; " + p.Life.Name + " was closed meanwhile"
+		text += "; " + p.Life.Name + " was closed during the call"
 		kinds = append(kinds, protocol.ErrClosed)
 	case ctx.Err() != nil:
 		kinds = append(kinds, ctx.Err())

@@ -293,7 +293,7 @@ func (p *Producer) unsentError(ctx context.Context, ahead error) error {
 	}
 	text, kinds := fmt.Sprintf("nothing was sent within %v (ProducerConfig.SendTimeout)", p.cfg.SendTimeout), []error{protocol.ErrTimeout}
 	if ahead != nil {
-		text += "; the send before it: " + ahead.Error()
+		text += "; the previous send: " + ahead.Error()
 		for _, cause := range []error{protocol.ErrNoRoute, protocol.ErrUnreachable, protocol.ErrNotMaster, protocol.ErrNotEnoughReplicas} {
 			if errors.Is(ahead, cause) {
 				kinds = append(kinds, cause)

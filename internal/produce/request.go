@@ -94,7 +94,7 @@ func (p *Producer) checkMessage(m *message.Message) error {
 		return err
 	}
 	if message.IsNotSendable(m.Topic) {
-		return fmt.Errorf("%w: topic %s is reserved, it takes no messages from producers", protocol.ErrNoPermission, m.Topic)
+		return fmt.Errorf("%w: topic %s is reserved and accepts no messages from producers", protocol.ErrNoPermission, m.Topic)
 	}
 	if message.IsLightQueue(m.Topic) {
 		return fmt.Errorf("%w: %s is a light queue: send to an ordinary topic, and name it in Message.LightQueues", protocol.ErrIllegalMessage, m.Topic)
@@ -140,9 +140,9 @@ func (p *Producer) prepareBatch(ms []*message.Message, buf *[]byte) (*outgoing, 
 		case delayed(m):
 			return nil, fmt.Errorf("%w: message %d of the batch has Delay or DeliverAt; delayed messages are sent one by one", protocol.ErrIllegalMessage, i)
 		case m.Topic != ms[0].Topic:
-			return nil, fmt.Errorf("%w: message %d of the batch is of topic %q, message 0 of %q; a batch goes to one queue", protocol.ErrIllegalMessage, i, m.Topic, ms[0].Topic)
+			return nil, fmt.Errorf("%w: message %d of the batch has topic %q, but message 0 has %q; a batch goes to one queue", protocol.ErrIllegalMessage, i, m.Topic, ms[0].Topic)
 		case m.ShardingKey != ms[0].ShardingKey:
-			return nil, fmt.Errorf("%w: message %d of the batch has sharding key %q, message 0 %q; a batch goes to one queue", protocol.ErrIllegalMessage, i, m.ShardingKey, ms[0].ShardingKey)
+			return nil, fmt.Errorf("%w: message %d of the batch has sharding key %q, but message 0 has %q; a batch goes to one queue", protocol.ErrIllegalMessage, i, m.ShardingKey, ms[0].ShardingKey)
 		case m.NoWait != ms[0].NoWait:
 			return nil, fmt.Errorf("%w: message %d of the batch differs from message 0 in NoWait", protocol.ErrIllegalMessage, i)
 		}

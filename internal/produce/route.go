@@ -71,7 +71,7 @@ func (p *Producer) publishRoute(ctx context.Context, topic string) ([]message.Qu
 	}
 	err = client.Explain(ctx, err)
 	if template.MissesMaster() {
-		return nil, protocol.Tagged(err.Error()+"; nor has any broker that could create it a master now", err, errNoMaster)
+		return nil, protocol.Tagged(err.Error()+"; the brokers that could create it have no master either", err, errNoMaster)
 	}
 	return nil, err
 }
@@ -172,7 +172,7 @@ func (p *Producer) renewRoute(ctx context.Context, topic string) (changed bool) 
 		changed, err = p.client.Renew(ctx, message.AutoCreateTopic)
 	}
 	if err != nil {
-		p.log.Debug("route not renewed", "topic", topic, "err", err)
+		p.log.Debug("route not refreshed", "topic", topic, "err", err)
 	}
 	return changed
 }

@@ -157,7 +157,7 @@ func (t *Table) followRoute(route *client.Route) {
 func (t *Table) checkComplete(ctx context.Context) error {
 	absent, _ := t.Client().AbsentBrokers(ctx, t.cfg.Topic) // RocketMQ's name servers cannot tell
 	if len(absent) > 0 {
-		return fmt.Errorf("%w: broker groups %v hold a part of topic %q and are down; start them, or restart the name servers if they are gone for good", protocol.ErrUnreachable, absent, t.cfg.Topic)
+		return fmt.Errorf("%w: broker groups %v hold a part of topic %q and are down; start them, or restart the name servers if those groups were removed", protocol.ErrUnreachable, absent, t.cfg.Topic)
 	}
 	return nil
 }

@@ -25,7 +25,7 @@ const (
 func (t *Table) encodeChange(key string, value []byte, deleted bool) (*message.Message, error) {
 	m := &message.Message{Topic: t.cfg.Topic, Keys: strings.Split(key, " "), ShardingKey: key, Body: value, Tombstone: deleted}
 	if slices.Contains(m.Keys, "") { // the property KEYS cannot hold it
-		return nil, fmt.Errorf("%w: key %q: a key is not empty and has spaces only singly, between other characters", protocol.ErrIllegalMessage, clip.Name(key))
+		return nil, fmt.Errorf("%w: key %q: a key must not be empty or have leading, trailing or consecutive spaces", protocol.ErrIllegalMessage, clip.Name(key))
 	}
 	if len(value) == 0 {
 		m.Body = []byte(placeholder)
