@@ -2,12 +2,12 @@ package node
 
 import "log/slog"
 
-// LostPeerLevel returns the level at which to log the loss of a peer. That is expected
-// once the cluster is closing, and a warning before. closing is nil outside a cluster.
+// LostPeerLevel returns the level at which to log the loss of a peer: a warning, or debug
+// once the cluster is closing and stops its nodes one by one. closing is nil outside a cluster.
 func LostPeerLevel(closing <-chan struct{}) slog.Level {
 	select {
 	case <-closing:
-		return slog.LevelInfo
+		return slog.LevelDebug
 	default:
 		return slog.LevelWarn
 	}
