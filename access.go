@@ -40,6 +40,6 @@ func (cfg *ClusterConfig) checkAccess(p *configErrors) {
 	cfg.ACL = checkAccess(p, cfg.ACL, &cfg.Credentials, false)
 }
 
-// Credentials returns those of the cluster's members and its Admin, for clients that may do
-// everything. They are zero unless ClusterConfig has an ACL or Credentials.
+// Credentials returns the credentials of the cluster's servers and its Admin, which have
+// every permission. They are zero unless ClusterConfig has an ACL or Credentials.
 func (c *Cluster) Credentials() acl.Credentials { return c.cfg.Credentials }

@@ -26,7 +26,7 @@ type AdminConfig struct {
 	// clusters, and a change that would reach several fails with ErrInvalidConfig.
 	Cluster string
 
-	Timeout time.Duration // of one call [5 s]
+	Timeout time.Duration // limit of one call [5 s]
 	Logger  *slog.Logger  // nil = silent
 }
 

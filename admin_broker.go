@@ -42,17 +42,17 @@ func (a *Admin) AddWritePerm(ctx context.Context, broker string) error {
 	})
 }
 
-// BrokerStats is a running broker's own report. It has the figures of mqadmin brokerStatus.
+// BrokerStats holds a running broker's statistics, as shown by mqadmin brokerStatus.
 type BrokerStats struct {
 	Name string // of the broker group
 	ID   int64  // in the routes: 0 for the master
 	Addr string
-	Err  error // why the broker gave no report; the fields below are then zero
+	Err  error // why the query failed; the fields below are then zero
 
 	Version          string // of RocketMQ's protocol, such as "V5_3_3"
 	Started          time.Time
 	PutRate, GetRate float64           // messages per second, over the last minute
-	DiskUsed         float64           // share of the file system, 0 to 1; negative if unknown
+	DiskUsed         float64           // used fraction of the file system, 0 to 1; negative if unknown
 	Oldest           time.Time         // store time of the first message; zero without one
 	Values           map[string]string // all figures, by RocketMQ's names
 }

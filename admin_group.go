@@ -76,7 +76,7 @@ func (a *Admin) DeleteGroup(ctx context.Context, group string) error {
 	return a.withTimeout(ctx, "delete group "+group, func(ctx context.Context) error { return a.impl.DeleteGroup(ctx, group) })
 }
 
-// ConsumeMode says how consumers with broker-side assignment read a topic. The zero value
+// ConsumeMode selects how consumers with broker-side assignment read a topic. The zero value
 // is the default: each member pulls its own queues.
 type ConsumeMode struct {
 	// Pop lets the members share queues. Brokers then track each delivered message.
@@ -186,7 +186,7 @@ func (a *Admin) Locks(ctx context.Context, group string) (map[MessageQueue]strin
 	})
 }
 
-// ResendDeadLetter gives a message of %DLQ%group to that group once more, through its
+// ResendDeadLetter redelivers a message of %DLQ%group to that group, through its
 // retry topic and after the first delay level. No other group gets it. The dead letter
 // stays in its queue, and another failure adds a new one.
 //

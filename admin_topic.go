@@ -53,7 +53,7 @@ type QueueData struct {
 	Perm                    Perm
 }
 
-// BrokerData is a broker group and the addresses of its members by id.
+// BrokerData is a broker group and the addresses of its members by broker ID.
 type BrokerData struct {
 	Cluster, BrokerName string
 	Addrs               map[int64]string
@@ -135,7 +135,7 @@ func (a *Admin) DeleteTopic(ctx context.Context, topic string) error {
 // If ctx ends first, the brokers continue.
 //
 // Errors: ErrNoRoute; ErrIllegalOperation if the topic is not compacted; ErrNotSupported
-// from Apache's broker; ErrUnreachable, ErrFenced, ErrDiskFull. The call may be repeated.
+// from RocketMQ's broker; ErrUnreachable, ErrFenced, ErrDiskFull. The call may be repeated.
 func (a *Admin) Compact(ctx context.Context, topic string) error {
 	groups, err := resultWithin(ctx, a, "compact topic "+topic, func(ctx context.Context) ([]protocol.BrokerData, error) {
 		return a.impl.TopicGroupsToChange(ctx, topic)
@@ -179,11 +179,11 @@ func (a *Admin) Route(ctx context.Context, topic string) (*TopicRoute, error) {
 	return out, nil
 }
 
-// QueueStats are the bounds of a queue. Java: TopicOffset.
+// QueueStats is the offset range of a queue. Java: TopicOffset.
 type QueueStats struct {
-	MinOffset     int64     // of the first message kept
-	MaxOffset     int64     // after the last one
-	LastStoreTime time.Time // when the last one was stored; the zero time when none is kept
+	MinOffset     int64     // offset of the oldest retained message
+	MaxOffset     int64     // offset of the next message to be stored
+	LastStoreTime time.Time // store time of the newest message; zero if the queue is empty
 }
 
 // TopicStats returns the offset range of every readable or writable queue of a topic.

@@ -16,7 +16,7 @@ type OpenTransaction struct {
 	TransactionID string // SendResult.TransactionID
 	OffsetMsgID   string // of the prepared record; see Admin.MessageByID
 	StoreTime     time.Time
-	Checks        int // sent to producers so far
+	Checks        int // check requests sent to producers so far
 }
 
 // OpenTransactions lists the open transactions of a topic and a producer group on all

@@ -44,10 +44,10 @@ type BrokerConfig struct {
 	NameServers []string
 	Transport   Transport
 
-	// ACL turns on access control: a request is denied unless an account may make it. Give
-	// it to all members of a group (aclEnable, authenticationEnabled).
+	// ACL turns on access control: a request is denied unless its account has permission. Set
+	// it on all members of a broker group (aclEnable, authenticationEnabled).
 	ACL *acl.Config
-	// Credentials are what the broker signs with at name servers and other brokers. They
+	// Credentials sign the broker's requests to name servers and other brokers. They
 	// must be those of an admin account there [the first admin account of ACL]
 	// (innerClientAuthenticationCredentials).
 	Credentials acl.Credentials
@@ -60,12 +60,12 @@ type BrokerConfig struct {
 	// fails if one of them exists as an ordinary topic.
 	CompactedTopics map[string]int
 
-	Flush FlushMode
+	Flush FlushMode // when a send is acknowledged [AsyncFlush] (flushDiskType)
 
 	// Replication selects whether sends wait for slaves. Use the same mode on all
 	// members of a group.
 	Replication ReplicationMode
-	// Failover lets the group elect a new master when its master fails; the old one
+	// Failover lets the broker group elect a new master when its master fails; the old one
 	// returns as a slave. It needs a Cluster and slaves. Only SyncReplication
 	// guarantees that the new master has every acknowledged message.
 	//
@@ -106,7 +106,7 @@ type BrokerConfig struct {
 	// consumer to a slave until it has caught up [never] (slaveReadEnable,
 	// accessMessageInMemoryMaxRatio).
 	//
-	// Differs: RocketMQ's threshold is a share of the machine's memory.
+	// Differs: RocketMQ's threshold is a fraction of the machine's memory.
 	SlaveReadBytes int64
 
 	DisableAutoCreateTopic bool // refuse sends to unknown topics (autoCreateTopicEnable)
@@ -127,7 +127,7 @@ type BrokerConfig struct {
 
 	// MaxDelay limits Message.Delay and Message.DeliverAt [72 h] (timerMaxDelaySec).
 	MaxDelay time.Duration
-	// TransactionMaxChecks is how often a master asks producers about an open transaction
+	// TransactionMaxChecks is how many times a master checks an open transaction with producers
 	// before it discards it [15]; see TransactionDiscarded (transactionCheckMax).
 	TransactionMaxChecks int
 
@@ -145,9 +145,9 @@ type BrokerConfig struct {
 	// topic may miss the deletion.
 	TombstoneRetention time.Duration
 	// MinFreeBytes refuses sends with ErrDiskFull while less disk space is free
-	// [256 MiB]; -1 = no guard. Reads continue. Below four times this value the oldest
+	// [256 MiB]; -1 = no check. Reads continue. Below four times this value the oldest
 	// files are deleted, consumed or not (MessagesDeleted), but only if that frees
-	// enough. A cluster without a Dir has no guard.
+	// enough. A cluster without a Dir has no such check.
 	MinFreeBytes int64
 	// FreeBytes returns the free space of a directory's disk; nil queries the
 	// operating system. It runs on its own goroutine, one call at a time. While it
@@ -158,7 +158,7 @@ type BrokerConfig struct {
 	// UpdatableKeys lists the settings that mqadmin updateBrokerConfig may change [none]:
 	// any of brokerPermission, fileReservedTime, maxMessageSize, timerMaxDelaySec,
 	// transactionCheckMax and transactionTimeOut. A change lasts until the broker stops.
-	// Without an ACL, every client may make it. See docs/admin.md.
+	// Without an ACL, every client may change them. See docs/admin.md.
 	UpdatableKeys []string
 
 	Timings Timings
@@ -270,7 +270,7 @@ func (b *Broker) runConfig() broker.Config {
 	}
 }
 
-// Shutdown takes the broker out of the routes, refuses new sends, waits for those
+// Shutdown removes the broker from the routes, refuses new sends, waits for those
 // in flight until ctx ends, and closes.
 //
 // With Failover, a master first hands its log and metadata over to an in-sync slave,
@@ -300,10 +300,10 @@ func (b *Broker) stop(how func(*broker.Broker) error) error {
 	})
 }
 
-// Name returns the name of the broker's group.
+// Name returns the name of the broker group.
 func (b *Broker) Name() string { return b.cfg.Name }
 
-// ID returns the broker's configured ID within its group.
+// ID returns the broker's configured ID within its broker group.
 func (b *Broker) ID() int64 { return b.cfg.ID }
 
 // Addr returns the address that clients dial, or "" before Start.
@@ -331,7 +331,7 @@ func (b *Broker) Role() Role {
 	return RoleSlave
 }
 
-// Epoch returns the epoch of the master that the broker is or follows. A slave that
+// Epoch returns the broker's own epoch as master, or else its master's. A slave that
 // has not found its master since Start returns the epoch of its log, and a broker
 // without a role its last one. It is 0 before Start and until the log is replicated.
 func (b *Broker) Epoch() int64 {

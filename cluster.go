@@ -220,10 +220,10 @@ func (c *Cluster) NameServerAddrs() []string {
 	return addrs
 }
 
-// Transport returns the Transport that the members use.
+// Transport returns the Transport that the servers use.
 func (c *Cluster) Transport() Transport { return c.cfg.Transport }
 
-// NameServer returns name server i, counted from 0; nil when there is none.
+// NameServer returns name server i, counted from 0, or nil if there is none.
 // After a restart it is the new instance.
 func (c *Cluster) NameServer(i int) *NameServer {
 	c.mu.Lock()
@@ -234,7 +234,7 @@ func (c *Cluster) NameServer(i int) *NameServer {
 	return c.servers[i]
 }
 
-// Broker returns a member by group and id, nil when there is none. After a
+// Broker returns a broker by its group and ID, or nil if there is none. After a
 // restart it is the new instance.
 func (c *Cluster) Broker(group string, id int64) *Broker {
 	if m := c.member(group, id); m != nil {
@@ -245,7 +245,7 @@ func (c *Cluster) Broker(group string, id int64) *Broker {
 	return nil
 }
 
-// Brokers yields all members, killed ones too, in the order of their groups.
+// Brokers yields all brokers, including killed ones, in the order of their groups.
 func (c *Cluster) Brokers() iter.Seq[*Broker] {
 	return func(yield func(*Broker) bool) {
 		c.mu.Lock()
@@ -307,7 +307,7 @@ func (c *Cluster) Shutdown(ctx context.Context) error {
 // Close closes the clients started through the cluster, then the brokers, then the
 // name servers, and removes a temporary directory. It returns when all goroutines
 // have exited, with the joined errors, including the consumers' ErrHandlersRunning.
-// Killed members count as closed.
+// Killed brokers count as closed.
 func (c *Cluster) Close() error {
 	return c.life.Close(func() error {
 		c.cancel()

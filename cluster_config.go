@@ -15,11 +15,11 @@ import (
 // broker, connected in memory, with a temporary directory. StartCluster copies it.
 type ClusterConfig struct {
 	Name            string   // ["DefaultCluster"]
-	NameServers     int      // how many [1]
+	NameServers     int      // number of name servers [1]
 	NameServerAddrs []string // their addresses; nil = chosen by the Transport
 	// NameServerUpdatableKeys is NameServerConfig.UpdatableKeys of every name server.
 	NameServerUpdatableKeys []string
-	Groups                  []BrokerGroup // nil = one group "broker-a"
+	Groups                  []BrokerGroup // nil = one broker group "broker-a"
 	// Topics maps topic names to the queue count on each broker group. They exist
 	// when StartCluster returns; see BrokerConfig.Topics.
 	Topics map[string]int
@@ -31,10 +31,10 @@ type ClusterConfig struct {
 	// cluster is ephemeral: it never syncs, and Close removes its temporary directory.
 	Dir string
 
-	// ACL turns on access control at every server: a request is denied unless an account
-	// may make it. Clients need Credentials, also those started through the cluster.
+	// ACL turns on access control at every server: a request is denied unless its account
+	// has permission. Clients need Credentials, also those started through the cluster.
 	ACL *acl.Config
-	// Credentials are what the members and Cluster.Admin sign with. They are added to ACL as
+	// Credentials sign the requests of the servers and Cluster.Admin. They are added to ACL as
 	// an admin account [a random one]. Set them if servers outside the cluster join it.
 	Credentials acl.Credentials
 
@@ -44,17 +44,17 @@ type ClusterConfig struct {
 	OnEvent   func(Event)  // receives the events of the same servers and clients
 }
 
-// BrokerGroup describes a broker group: a master, with id 0, and its slaves.
+// BrokerGroup describes a broker group: a master, with ID 0, and its slaves.
 type BrokerGroup struct {
 	Name   string
-	Slaves int      // how many [0]; their ids count from 1
-	Addrs  []string // by broker id; those that are missing are chosen by the Transport
+	Slaves int      // number of slaves [0]; their IDs count from 1
+	Addrs  []string // by broker ID; the Transport chooses missing ones
 	// Dirs and HAAddrs set BrokerConfig.Dir and HAAddr by broker ID; missing and empty
 	// entries take the default. Dirs needs ClusterConfig.Dir, and HAAddrs needs Slaves.
 	Dirs, HAAddrs []string
-	// Config is what every member shares. Name, ID, Cluster, Addr, HAAddr, Dir,
-	// NameServers, Transport, ACL, Credentials and OnEvent belong to the cluster and are
-	// refused. Fields of Timings and Logger, when set, replace the cluster's. Topics are added
+	// Config applies to every member. Name, ID, Cluster, Addr, HAAddr, Dir,
+	// NameServers, Transport, ACL, Credentials and OnEvent are set by the cluster and
+	// must be zero. Fields of Timings and Logger, when set, replace the cluster's. Topics are added
 	// to the cluster's. AdvertiseAddr is a host without a port: each member has its own.
 	Config BrokerConfig
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Elect makes a member the master of its group, provided that it has every
+// Elect makes a member the master of its broker group, provided that it has every
 // acknowledged message. The current master refuses writes and hands over its
 // metadata, which takes at most two LeaseRenew. Elect returns when every reachable
 // name server knows the new master. Sends succeed once enough of its slaves are in
@@ -20,13 +20,13 @@ import (
 //
 // Errors: ErrNotMaster if the member is not eligible, or did not respond and another
 // was elected; ErrUnreachable if the controller is down or the member is not
-// connected to it; ErrNotFound for an unknown group or ID; that of ctx, naming the
+// connected to it; ErrNotFound for an unknown group or ID; ctx's error, naming the
 // missing step, after which the member may still become master.
 func (c *Cluster) Elect(ctx context.Context, group string, id int64) error {
 	return c.elect(ctx, group, id, false)
 }
 
-// ElectUnclean makes a member the master of its group even if acknowledged messages
+// ElectUnclean makes a member the master of its broker group even if acknowledged messages
 // are lost. Use it when the members that have them will not return. An eligible
 // member is elected as by Elect; otherwise the UncleanElection event and an error in
 // the log report it. If the controller has lost its state, all members must be
@@ -71,7 +71,7 @@ func (c *Cluster) Master(group string) *Broker {
 // member counts with its last known state. Topics and offsets may lag by
 // Timings.SlaveSync.
 //
-// Errors: ErrNotFound for an unknown group; that of ctx, naming the unmet condition;
+// Errors: ErrNotFound for an unknown group; ctx's error, naming the unmet condition;
 // ErrClosed.
 func (c *Cluster) WaitInSync(ctx context.Context, group string) (*Broker, error) {
 	if err := c.life.Check(); err != nil {

@@ -206,10 +206,10 @@ func (c *Cluster) noMember(group string, id int64) error {
 	return fmt.Errorf("the cluster has no broker %s, it has %s: %w", node.BrokerName(group, id), strings.Join(names, ", "), ErrNotFound)
 }
 
-// Restart starts a broker that was killed or closed again, with the same
+// Restart starts a killed or closed broker with the same
 // address, directory and config. If its port was not configured and has been taken,
 // it moves to a free one. It returns when the broker is routable at every name
-// server that runs and can be reached; when some run and none can be reached it fails.
+// server that is running and reachable. It fails if all running ones are unreachable.
 func (c *Cluster) Restart(ctx context.Context, group string, id int64) error {
 	return c.change(ctx, func(ctx context.Context) error {
 		m := c.member(group, id)
@@ -228,7 +228,7 @@ func (c *Cluster) KillNameServer(i int) error { return c.withNameServer(i, (*Nam
 
 // RestartNameServer starts name server i again at the same address, with its KV
 // configuration. It returns when the running brokers have registered; until then the
-// name server holds back requests about routes. It does not wait for a paused broker,
+// name server delays requests about routes. It does not wait for a paused broker,
 // and at most 1.5 s for one that cannot reach the name server.
 func (c *Cluster) RestartNameServer(ctx context.Context, i int) error {
 	return c.change(ctx, func(ctx context.Context) error {
@@ -359,7 +359,7 @@ func (c *Cluster) Inject(f Fault) *FaultHandle {
 	return &FaultHandle{c.wire.faults.Add(inject.Fault(f))}
 }
 
-// Fault selects requests and says what happens to them. All non-zero selectors must
+// Fault selects requests and specifies what happens to them. All non-zero selectors must
 // match. A Fault without an action only counts. It acts inside the servers, so it
 // works on every transport. If several faults match, only the first one injected
 // acts and counts.

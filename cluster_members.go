@@ -27,8 +27,8 @@ type member struct {
 }
 
 // AddGroup starts another broker group. It returns when the group is routable
-// at every name server. A name that is taken is ErrInvalidConfig. After an error no
-// member of it runs, and the call may be repeated.
+// at every name server. A name already in use is ErrInvalidConfig. After an error no
+// member of the group runs, and the call may be repeated.
 func (c *Cluster) AddGroup(ctx context.Context, g BrokerGroup) error {
 	p := configErrors{what: "BrokerGroup"}
 	g = c.cfg.checkGroup(&p, g)
@@ -65,8 +65,8 @@ func (c *Cluster) dropGroup(name string) error {
 }
 
 // AddNameServer starts another name server. It returns when every running
-// broker has registered there and every client of the cluster knows it; when a
-// broker can't, nothing is added.
+// broker has registered there and every client of the cluster knows it. If a
+// broker cannot register, nothing is added.
 func (c *Cluster) AddNameServer(ctx context.Context) error {
 	return c.change(ctx, func(ctx context.Context) error {
 		c.mu.Lock()

@@ -17,11 +17,11 @@ import (
 )
 
 // WaitConsumed returns when a consumer group has finished every message of its topics and
-// has no pending retry. A message is finished if it was consumed, filtered out or made a
-// dead letter. Messages that producers have scheduled for later do not count. It works with
+// has no pending retry. A message is finished if it was consumed, filtered out or moved to
+// the dead-letter topic. Messages that producers have scheduled for later do not count. It works with
 // any client, and does not wait for a push consumer's periodic commit.
 //
-// A group that is unknown, or a broker group without a master, is waited for. If ctx ends,
+// It keeps waiting while the group is unknown or a broker group has no master. If ctx ends,
 // the error lists the members, their queues, the lag and the pending retries. Other
 // errors: ErrIllegalName, ErrClosed.
 func (c *Cluster) WaitConsumed(ctx context.Context, group string) error {
@@ -40,14 +40,14 @@ func (c *Cluster) WaitConsumed(ctx context.Context, group string) error {
 // Clocks do not change, so leases, heartbeats, retention and the timers of clients are
 // unaffected. It works in real and in virtual time, with any client.
 //
-// Before each step it waits for running consumers to finish what they have received, so a
-// retry that they cause is skipped to as well. A group that makes no progress for 5 s is no
-// longer waited for, and a group without a handler after 100 ms. That waiting counts
+// Before each step it waits for running consumers to finish what they have received, so the
+// retries that they cause are covered too. It stops waiting for a group after 5 s without
+// progress, or after 100 ms if the group has no handler. That waiting counts
 // towards d. When FastForward returns, the due messages are in their queues, but may not be
 // consumed yet: see WaitConsumed.
 //
 // Errors: ErrNotMaster if a broker group has no running master, ErrInvalidConfig for a
-// negative d, ErrClosed, and that of ctx. Part of d may have passed then.
+// negative d, ErrClosed, and ctx's error. Part of d may have passed then.
 func (c *Cluster) FastForward(ctx context.Context, d time.Duration) error {
 	if d < 0 {
 		return protocol.Tagged(fmt.Sprintf("fast-forward by %v: the duration must not be negative", d), ErrInvalidConfig)
@@ -66,7 +66,7 @@ type ScheduledMessage struct {
 	// MessageExt has the Queue that the message will enter, but no QueueOffset yet.
 	*MessageExt
 	Due        time.Time
-	RetryGroup string // the consumer group that has failed on it; "" if a producer scheduled it
+	RetryGroup string // the consumer group that failed to consume it; "" if a producer scheduled it
 }
 
 // Scheduled yields the scheduled messages by due time, as of its start. Popped messages
@@ -104,7 +104,7 @@ func (c *Cluster) Scheduled(ctx context.Context) iter.Seq2[ScheduledMessage, err
 }
 
 // announceConsumers makes the cluster's consumers known to brokers that have just restarted
-// or created their topic. Those would otherwise not see that somebody is about to consume.
+// or created their topic. Those would otherwise not see that a consumer is about to read.
 func (c *Cluster) announceConsumers(ctx context.Context) {
 	c.mu.Lock()
 	clients := slices.Clone(c.clients)
@@ -143,7 +143,7 @@ func (c *Cluster) masters() (masters []*broker.Broker, _ error) {
 // pulls, offsets, locks, topics or messages change. Changes during a call are
 // coalesced. The expiry of a lock is not a change.
 //
-// Errors: that of ctx, with the last state seen; ErrClosed; ErrIllegalName;
+// Errors: ctx's error, with the last state seen; ErrClosed; ErrIllegalName;
 // ErrInvalidConfig for a nil pred.
 func (c *Cluster) WaitGroup(ctx context.Context, group string, pred func(GroupStatus) bool) error {
 	if err := c.life.Check(); err != nil {

@@ -53,8 +53,8 @@ const (
 //     Close for CloseTimeout.
 type ConsumerConfig struct {
 	Group        string   // required (consumerGroup; DEFAULT_CONSUMER, which it refuses at start)
-	InstanceName string   // part of the client id; "" = unique (instanceName; DEFAULT, which becomes pid#nanoTime)
-	ClientIP     string   // the other part: an IP literal [over TCP an address of this host, else 127.0.0.1] (clientIP)
+	InstanceName string   // part of the client ID; "" = unique (instanceName; DEFAULT, which becomes pid#nanoTime)
+	ClientIP     string   // the other part of the client ID: an IP literal [over TCP an address of this host, else 127.0.0.1] (clientIP)
 	NameServers  []string // host:port, with a host name or IP literal; an entry may be a list, "a:9876;b:9876" (namesrvAddr)
 	Transport    Transport
 
@@ -155,7 +155,7 @@ type ConsumerConfig struct {
 
 	Concurrency    int   // handlers running at once [20] (consumeThreadMax)
 	BatchSize      int   // maximum messages per Handler call [1] (consumeMessageBatchMaxSize)
-	PullBatchSize  int   // maximum messages per pull [32; up to half of MaxCached while a queue is behind] (pullBatchSize)
+	PullBatchSize  int   // maximum messages per pull [32; up to half of MaxCached while a queue has a backlog] (pullBatchSize)
 	MaxCached      int   // messages waiting or being handled, per queue [1000] (pullThresholdForQueue)
 	MaxCachedBytes int64 // the same in bytes, per queue [100 MiB] (pullThresholdSizeForQueue)
 	MaxCachedTotal int64 // the same in bytes, per consumer; with pulls in flight, at most 1.5 times this [256 MiB] (none)
@@ -371,7 +371,7 @@ func (cfg *ConsumerConfig) offsetFiles(id string) (file, former string) {
 // if a broker refuses [SQL] filters.
 func (c *Consumer) Start(ctx context.Context) error { return c.impl.Start(ctx) }
 
-// maxReconsume converts ConsumerConfig.MaxReconsume for the engine.
+// maxReconsume converts ConsumerConfig.MaxReconsume for consume.Config.
 func maxReconsume(n int) int {
 	switch n {
 	case 0:

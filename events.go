@@ -9,7 +9,7 @@ import (
 	"github.com/pocketmq/pocketmq/store"
 )
 
-// Event is something that happened in a cluster. Each kind is a struct that embeds
+// Event reports a change in a cluster. Each kind is a struct that embeds
 // EventBase.
 //
 // An OnEvent function receives events in order, on one goroutine, outside all locks,
@@ -20,7 +20,7 @@ type Event interface{ Base() EventBase }
 // EventBase is common to all events.
 type EventBase struct {
 	Time    time.Time
-	Node    string // the node it happened at: "ns-0", "broker-a/0", a client id
+	Node    string // the reporting node: "ns-0", "broker-a/0" or a client ID
 	Dropped int64  // events lost before this one because OnEvent was too slow
 }
 
@@ -43,15 +43,15 @@ type BrokerExpired struct {
 	Broker string
 	ID     int64
 	Addr   string
-	Reason string // "silent", "connection closed" or "address reused"
+	Reason string // "silent" (see Timings.BrokerExpire), "connection closed" or "address reused"
 }
 
 // SlaveConnected reports, at the master, that a slave has begun to replicate.
 type SlaveConnected struct {
 	EventBase
 	ID       int64
-	Addr     string // of its end of the link
-	Position int64  // up to which its log is the master's
+	Addr     string // the slave's address on the replication connection
+	Position int64  // the slave's log matches the master's up to here
 }
 
 // SlaveDisconnected reports, at the master, that a slave was disconnected or
@@ -69,7 +69,7 @@ type MasterFollowed struct {
 	ID       int64 // of the master
 	Addr     string
 	Epoch    int64
-	Position int64 // up to which the slave's log is the master's
+	Position int64 // the slave's log matches the master's up to here
 }
 
 // MasterLost reports that a slave lost its master or cannot connect to it. The slave
@@ -77,11 +77,11 @@ type MasterFollowed struct {
 // cause.
 type MasterLost struct {
 	EventBase
-	Addr string // "" when it was not reached
+	Addr string // of the master; "" if the slave did not reach it
 	Err  error
 }
 
-// Elected reports that a broker became the master of its group.
+// Elected reports that a broker became the master of its broker group.
 type Elected struct {
 	EventBase
 	Epoch int64
@@ -91,7 +91,7 @@ type Elected struct {
 // acknowledged messages. See Cluster.ElectUnclean.
 type UncleanElection struct {
 	EventBase
-	Broker string // the group
+	Broker string // the broker group
 	ID     int64
 	Epoch  int64
 }
@@ -100,7 +100,7 @@ type UncleanElection struct {
 // lacks.
 type Truncated struct {
 	EventBase
-	From, To int64 // last position before, and after
+	From, To int64 // last position before and after the truncation
 	Epoch    int64 // of the master
 }
 
@@ -108,10 +108,10 @@ type Truncated struct {
 // too far behind or empty.
 type LogRestarted struct {
 	EventBase
-	From     int64 // last position before
-	Position int64 // first one now
+	From     int64 // last position of the previous log
+	Position int64 // first position of the new log
 	Epoch    int64 // of the master
-	Err      error // why nothing could be kept; nil: it held nothing
+	Err      error // why the previous log was discarded; nil if it was empty
 }
 
 // UnconfiguredBrokerFound reports, at StartCluster, a broker's directory in
@@ -137,7 +137,7 @@ type MemberJoined struct {
 type MemberLeft struct {
 	EventBase
 	Group, Client string
-	Reason        string // "unregistered", "connection closed", "silent"
+	Reason        string // "unregistered", "connection closed" or "silent" (see Timings.ClientExpire)
 }
 
 // Rebalanced reports that a consumer's assignment in a topic changed.
@@ -150,7 +150,7 @@ type Rebalanced struct {
 
 // SubscriptionsDiffer reports that the members of a consumer group differ in their
 // subscriptions or message model. Each queue is filtered by the member that holds it,
-// and members may be assigned queues that they do not consume. Apache's broker would
+// and members may be assigned queues that they do not consume. RocketMQ's broker would
 // also apply one member's filter to all. The event repeats only when the difference
 // changes.
 type SubscriptionsDiffer struct {
@@ -174,7 +174,7 @@ type DuplicateClient struct {
 type ConsumerIdle struct {
 	EventBase
 	Group, Client, Topic string
-	Members, Queues      int    // of the group, of the topic
+	Members, Queues      int    // number of members in the group, and of queues in the topic
 	Strategy             string // name of the allocation strategy
 }
 
@@ -210,7 +210,7 @@ type BrokerAvoided struct {
 	EventBase
 	Broker  string
 	Latency time.Duration // of the attempt that was too slow, or failed
-	Until   time.Time     // until then the broker gets nothing as long as there is another
+	Until   time.Time     // until then, the producer uses the broker only if no other is available
 }
 
 // StoreFenced reports that a broker's store refuses writes.
@@ -250,7 +250,7 @@ type DamageFound struct {
 	Err error // names file and position
 }
 
-// TransactionDiscarded reports that a master gave up on an open transaction. The message
+// TransactionDiscarded reports that a master discarded an open transaction. The message
 // is now in message.DiscardedTransactionTopic, and Admin.ResumeTransaction reopens it.
 type TransactionDiscarded struct {
 	EventBase

@@ -14,7 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Histogram is a snapshot of the distribution of some durations.
+// Histogram is a snapshot of a distribution of durations.
 type Histogram struct {
 	Count    int64
 	Sum, Max time.Duration
@@ -103,7 +103,7 @@ type BrokerMetrics struct {
 
 // StoreMetrics describes a broker's disk and cache.
 type StoreMetrics struct {
-	LogBytes int64 // of the commit log
+	LogBytes int64 // size of the commit log
 	// Estimates of the bytes that are written and not yet synced, or not yet in their queues.
 	UnsyncedBytes, UndispatchedBytes int64
 	Oldest                           time.Time // store time of the first record; zero without one

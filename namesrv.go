@@ -37,7 +37,7 @@ type NameServerConfig struct {
 	// orderMessageEnable and scanNotActiveBrokerInterval. See BrokerConfig.UpdatableKeys.
 	UpdatableKeys []string
 
-	// ACL turns on access control. Anyone may then look up a route, and only admin accounts
+	// ACL turns on access control. Any client may then look up a route, and only admin accounts
 	// may register brokers or change anything.
 	ACL *acl.Config
 	// Credentials sign the notices of NotifyMinBrokerID [the first admin account of ACL].
@@ -50,11 +50,11 @@ type NameServerConfig struct {
 }
 
 // NameServer holds the routes of a cluster: its brokers and their topics. It does
-// not talk to other name servers, and drops unresponsive brokers. It also holds a KV
+// not contact other name servers, and drops unresponsive brokers. It also holds a KV
 // configuration, in which tools record ordered topics; see NameServerConfig.Dir. Safe
 // for concurrent use. Java: NamesrvController, RouteInfoManager, KVConfigManager.
 //
-// After Start it holds back requests about routes for 1.5 s, in which running brokers
+// After Start it delays requests about routes for 1.5 s, in which running brokers
 // register again. The first broker of a new cluster ends that wait.
 //
 // Differs: routes carry their topic's order configuration (orderMessageEnable is off by

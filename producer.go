@@ -20,7 +20,7 @@ import (
 // Defaults of ProducerConfig.
 const (
 	defaultProducerGroup = "DEFAULT_PRODUCER"
-	// Brokers send checks to any producer of the group, and a plain one cannot answer them.
+	// Brokers send checks to any producer of the group, and a plain one cannot respond to them.
 	defaultTransactionGroup = "DEFAULT_TRANSACTION_PRODUCER"
 
 	defaultSendTimeout      = 3 * time.Second
@@ -36,8 +36,8 @@ const (
 // brackets, the names in Java's DefaultMQProducer in parentheses.
 type ProducerConfig struct {
 	Group        string   // "" = "DEFAULT_PRODUCER" (producerGroup)
-	InstanceName string   // part of the client id; "" = unique (instanceName)
-	ClientIP     string   // the other part: an IP literal [over TCP an address of this host, else 127.0.0.1] (clientIP)
+	InstanceName string   // part of the client ID; "" = unique (instanceName)
+	ClientIP     string   // the other part of the client ID: an IP literal [over TCP an address of this host, else 127.0.0.1] (clientIP)
 	NameServers  []string // host:port, with a host name or IP literal; an entry may be a list, "a:9876;b:9876" (namesrvAddr)
 	Transport    Transport
 
@@ -60,7 +60,7 @@ type ProducerConfig struct {
 	Fault fault.Config
 
 	// CheckTransaction reports the outcome of m's local transaction to a broker that has
-	// not received it. SendInTransaction requires it. Brokers ask any producer of Group,
+	// not received it. SendInTransaction requires it. Brokers query any producer of Group,
 	// so use a dedicated group and read shared, durable state. An error or a panic is
 	// logged and means TransactionUnknown. Up to 8 calls run concurrently, from Start on.
 	// ctx ends after 30 s or with Close (TransactionListener.checkLocalTransaction).
@@ -89,11 +89,11 @@ type SendInfo struct {
 	Transactional bool // done runs after the local transaction and its decision
 }
 
-// SendOutcome is how a send ended. For a Request it is that of storing the message.
+// SendOutcome is the outcome of a send. For a Request it covers only storing the message.
 type SendOutcome struct {
 	Result *SendResult // nil after a failure or a one-way send
 	Err    error
-	// The broker reports these with a Result. Without TraceOn it wants no message trace.
+	// The broker reports these with a Result. TraceOn is false if it has tracing disabled.
 	Region  string
 	TraceOn bool
 }
@@ -291,14 +291,14 @@ func (p *Producer) SendOneway(ctx context.Context, m *Message) error {
 // another goroutine with Send's results. Otherwise done never runs. A panic in done is
 // recovered and logged.
 //
-// Each queue has one request in flight, and the messages that wait behind it go out as
+// Each queue has one request in flight, and the messages queued after it are sent as
 // one batch. Successful sends with the same ShardingKey are stored in call order, also
 // before a later Send. Callbacks run in any order, and may block. One that blocks holds
 // a goroutine, and no longer counts against MaxInFlight.
 //
 // While MaxInFlight or MaxInFlightBytes is reached, SendAsync blocks until there is room
-// or ctx ends. ctx also limits the send itself. SendTimeout starts anew for a waiting
-// message when the request ahead of it succeeds, and a batch has the time of its newest
+// or ctx ends. ctx also limits the send itself. SendTimeout restarts for a waiting
+// message when the request ahead of it succeeds, and a batch has the deadline of its newest
 // message. m may be reused once SendAsync returns.
 func (p *Producer) SendAsync(ctx context.Context, m *Message, done func(*SendResult, error)) error {
 	if done == nil {
@@ -310,7 +310,7 @@ func (p *Producer) SendAsync(ctx context.Context, m *Message, done func(*SendRes
 // SendInTransaction stores m as a prepared message, calls local with ctx on the calling
 // goroutine, and sends its decision. Consumers receive m only after a commit. The prepare
 // and the decision each take at most SendTimeout; the decision is sent even if ctx has
-// ended. A broker that gets no decision asks ProducerConfig.CheckTransaction.
+// ended. If the broker gets no decision, ProducerConfig.CheckTransaction decides.
 //
 // Without a result, local did not run. The error is ErrInvalidConfig without
 // CheckTransaction, ErrIllegalMessage if m has a delay, or one of Send's. Unlike Send, an

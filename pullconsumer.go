@@ -33,8 +33,8 @@ var ErrUnreadable = consume.ErrUnreadable
 // in square brackets, the names in Java's DefaultLitePullConsumer in parentheses.
 type PullConsumerConfig struct {
 	Group        string   // required (consumerGroup)
-	InstanceName string   // part of the client id; "" = unique (instanceName)
-	ClientIP     string   // the other part: an IP literal [over TCP an address of this host, else 127.0.0.1] (clientIP)
+	InstanceName string   // part of the client ID; "" = unique (instanceName)
+	ClientIP     string   // the other part of the client ID: an IP literal [over TCP an address of this host, else 127.0.0.1] (clientIP)
 	NameServers  []string // host:port, with a host name or IP literal; an entry may be a list, "a:9876;b:9876" (namesrvAddr)
 	Transport    Transport
 
@@ -55,7 +55,7 @@ type PullConsumerConfig struct {
 	Strategy rebalance.Strategy
 
 	// PullBatchSize is the maximum number of messages per Poll and, up to 500, per fetch
-	// [10; fetches grow while a queue is behind] (pullBatchSize).
+	// [10; fetches grow while a queue has a backlog] (pullBatchSize).
 	PullBatchSize int
 
 	InflateLimit int // maximum size of a decompressed body; see ConsumerConfig.InflateLimit [16 MiB]
@@ -157,7 +157,7 @@ func (c *PullConsumer) ClientID() string { return c.impl.ID() }
 // redelivered when the consumer closes or loses the queue.
 //
 // Errors: ctx.Err(), ErrNotStarted, and ErrClosed as soon as Close is called.
-// ErrUnreadable means that one queue is held up and nothing was skipped: no broker took
+// ErrUnreadable means that one queue is blocked and nothing was skipped: no broker accepted
 // an undecodable message as a dead letter, or a broker's consume queue is corrupt. Poll
 // may be called again.
 func (c *PullConsumer) Poll(ctx context.Context) ([]*MessageExt, error) {

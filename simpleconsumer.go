@@ -45,7 +45,7 @@ type SimpleConsumerConfig struct {
 	Logger       *slog.Logger
 }
 
-// SimpleConsumer receives messages on request and acknowledges each by itself, with
+// SimpleConsumer receives messages on request and acknowledges each one separately, with
 // RocketMQ's POP. Members of a group own no queues: any number share them, and a member
 // that hangs holds back only what it has received. Nothing is prefetched. Safe for
 // concurrent use. Java: SimpleConsumer of the 5.x SDK.
@@ -63,7 +63,7 @@ type SimpleConsumer struct {
 type ReceivedMessage struct {
 	*MessageExt
 	// Receipt identifies the delivery. Any member of the group can acknowledge with it and
-	// the subscribed name as Topic. To pass it on as text, use its String and
+	// the subscribed name as Topic. To serialize it, use its String method and
 	// [protocol.ParseReceipt].
 	Receipt protocol.Receipt
 }
@@ -127,7 +127,7 @@ func (c *SimpleConsumer) Unsubscribe(ctx context.Context, topic string) error {
 
 // Receive waits for messages and returns 1 to max of them, but at most 32. They are hidden
 // from the group for invisible; 0 means the config's InvisibleDuration. Topics and brokers
-// take turns. A broker that is down is waited for.
+// take turns. It keeps waiting while a broker is down.
 //
 // Errors: ctx.Err(), ErrNotStarted, ErrClosed, ErrInvalidConfig for a bad argument, and a
 // broker's refusal such as ErrNoPermission. If ctx ends during a request, its messages may
@@ -181,8 +181,8 @@ func (c *SimpleConsumer) Messages(ctx context.Context) iter.Seq2[*ReceivedMessag
 // waits up to 10 s for a broker group that has no master.
 //
 // ErrInvalidReceipt means that a receipt is malformed, has expired or was replaced. That
-// message is redelivered unless an earlier call has acknowledged it, and the others are acknowledged. RocketMQ's broker does
-// not report expired receipts.
+// message is redelivered unless an earlier call has acknowledged it. The other messages
+// are acknowledged. RocketMQ's broker does not report expired receipts.
 func (c *SimpleConsumer) Ack(ctx context.Context, msgs ...*ReceivedMessage) error {
 	acks := make([]protocol.Ack, len(msgs))
 	for i, m := range msgs {

@@ -25,7 +25,7 @@ type UnconfiguredBroker struct {
 
 // NameServerStatus is a snapshot of a name server.
 type NameServerStatus struct {
-	Brokers      []BrokerLive // sorted by name and id
+	Brokers      []BrokerLive // sorted by name and ID
 	Topics       int
 	RouteChanges int64 // topics whose route changed, since Start
 	Requests     int64 // served, since Start
@@ -36,7 +36,7 @@ type BrokerLive struct {
 	Name string
 	ID   int64
 	Addr string
-	Age  time.Duration // since the name server last heard from it
+	Age  time.Duration // since its last contact with the name server
 }
 
 // BrokerStatus is a snapshot of a broker.
@@ -52,10 +52,10 @@ type BrokerStatus struct {
 	Slaves                                                           []SlaveStatus // on a master, those seen since it became master, sorted by ID
 	Master                                                           MasterStatus  // on a slave
 	Cut                                                              int           // records truncated after a torn write at the last open
-	HeldPulls, Connections                                           int
-	PutRate, GetRate                                                 float64 // messages per second since the previous Status call (at least 1 s apart), or since Start
-	Err                                                              error   // why the store refuses messages: a failed write, corruption found at Start, a full disk; otherwise nil
-	Damage                                                           error   // the first corruption found by a read since Start; sends continue. See DamageFound
+	HeldPulls, Connections                                           int           // long polls that are waiting; open client connections
+	PutRate, GetRate                                                 float64       // messages per second since the previous Status call (at least 1 s apart), or since Start
+	Err                                                              error         // why the store refuses messages: a failed write, corruption found at Start, a full disk; otherwise nil
+	Damage                                                           error         // the first corruption found by a read since Start; sends continue. See DamageFound
 
 	OpenTransactions int // prepared, and not yet committed, rolled back or discarded
 	PendingTimers    int // messages waiting for their Delay or DeliverAt
@@ -99,8 +99,8 @@ type MasterStatus struct {
 type GroupStatus struct {
 	Name    string
 	Model   MessageModel   // last reported by a member; Clustering without members
-	Orderly bool           // some queue is locked: the members consume in order
-	Members []MemberStatus // sorted by client id
+	Orderly bool           // a queue is locked: the members consume in order
+	Members []MemberStatus // sorted by client ID
 	Differ  string         // describes conflicting subscriptions; "" if all members agree
 	Queues  []QueueLag     // subscribed or committed queues, sorted, then the %RETRY% queues that ever held a message
 	// Locks maps each locked queue to its client ID, or is nil. Locks not renewed within
@@ -133,11 +133,11 @@ type QueueLag struct {
 	LastConsumed time.Time
 }
 
-// ConsumerStatus counts what a consumer did since its Start.
+// ConsumerStatus holds a consumer's counters since Start.
 type ConsumerStatus struct {
 	Received int64 // messages pulled that match the subscription, and those of the group's retry topic
 	Consumed int64 // messages whose handler returned nil, or counted them in Done
-	Failed   int64 // failed deliveries, those that took longer than ConsumeTimeout included
+	Failed   int64 // failed deliveries, including those that exceeded ConsumeTimeout
 	SentBack int64 // failed messages that a broker accepted for retry or as dead letters
 	Running  int   // handlers running now
 	// Idle lists the subscribed topics with no queue assigned to this consumer, sorted, or
@@ -162,7 +162,7 @@ type QueueStatus struct {
 	LastPull       time.Time // when the latest pull was sent
 }
 
-// ProducerStatus counts what a producer did since its Start. A batch counts
+// ProducerStatus holds a producer's counters since Start. A batch counts
 // once.
 type ProducerStatus struct {
 	Sent     int64 // acknowledged, or sent one-way

@@ -32,7 +32,7 @@ type TableConfig struct {
 }
 
 // Table is a key-value view of a compacted topic. It keeps all keys and values in memory
-// and follows the topic in the background. Each write is a message with the key in Keys,
+// and reads the topic in the background. Each write is a message with the key in Keys,
 // so consumers can read the same topic as a stream. Safe for concurrent use.
 //
 // A table reads its own writes. Those of other tables and producers appear shortly
@@ -84,7 +84,7 @@ func newTable(cfg TableConfig, events *emitter) (*Table, error) {
 // compacted, ErrUnreachable if one of its broker groups is down, and those of Sync.
 func (t *Table) Start(ctx context.Context) error { return t.impl.Start(ctx) }
 
-// Close stops following the topic. Running calls and watches end with ErrClosed. Get, Len
+// Close stops reading the topic. Running calls and watches end with ErrClosed. Get, Len
 // and All keep returning the last content.
 func (t *Table) Close() error { return t.impl.Close() }
 
@@ -102,7 +102,7 @@ func (t *Table) Put(ctx context.Context, key string, value []byte) error {
 }
 
 // Delete removes key by sending a [Message.Tombstone]. It calls Sync first, to find the
-// key's queue. A missing key is no error. Otherwise it behaves like Put.
+// key's queue. A missing key is not an error. Otherwise it behaves like Put.
 func (t *Table) Delete(ctx context.Context, key string) error { return t.impl.Delete(ctx, key) }
 
 // Get returns a copy of key's value. It reads memory only and does not block.

@@ -54,7 +54,7 @@ type Timings struct {
 	TransactionScan     time.Duration // between a master's checks of open transactions [60 s] (transactionCheckInterval; 30 s in 5.x)
 	TransactionImmunity time.Duration // minimum age of a transaction at its first check [60 s] (transactionTimeOut; 6 s in 5.x)
 
-	Compaction time.Duration // between a master's checks whether to compact; such a compaction spares newer messages [15 min] (compactionScheduleInternal)
+	Compaction time.Duration // between a master's checks whether to compact; such a compaction skips newer messages [15 min] (compactionScheduleInternal)
 
 	// DelayLevels are the delays for Message.DelayLevel and for retries, which use level 3
 	// after the first failure and one level more after each further one

@@ -63,7 +63,8 @@ func (n *MemoryNetwork) linkRules() *linkfault.Rules {
 // immediately.
 func (n *MemoryNetwork) Cut(a, b string) { n.linkRules().Cut(a, b) }
 
-// CutOneWay silently discards the requests and responses that from sends to to.
+// CutOneWay silently discards the requests and responses sent from the first node to the
+// second.
 func (n *MemoryNetwork) CutOneWay(from, to string) { n.linkRules().CutOneWay(from, to) }
 
 // Drop silently discards all traffic between a and b. Connections stay open, and calls
@@ -122,7 +123,7 @@ func (n *MemoryNetwork) Claim(group, clientID string) (release func(), err error
 // only on a trusted interface, such as 127.0.0.1.
 //
 // Servers listen on host, an IP literal or a name resolved at the first listen, and
-// on a free port unless their Addr says otherwise. One port accepts connections with
+// on a free port unless their Addr sets one. One port accepts connections with
 // and without TLS. Brokers on a wildcard host need BrokerConfig.AdvertiseAddr.
 // Clients need no host.
 //
@@ -181,7 +182,7 @@ type TLSMode = remoting.TLSMode
 
 // Modes of TLS. Java: TlsMode.
 const (
-	TLSPermissive = remoting.TLSPermissive // both
-	TLSEnforcing  = remoting.TLSEnforcing  // with TLS; others are closed
-	TLSDisabled   = remoting.TLSDisabled   // without; a TLS hello is closed
+	TLSPermissive = remoting.TLSPermissive // accept both
+	TLSEnforcing  = remoting.TLSEnforcing  // accept only TLS connections
+	TLSDisabled   = remoting.TLSDisabled   // accept only plain connections
 )

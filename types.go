@@ -28,9 +28,9 @@ type (
 
 // How a consumer group shares the messages of a topic. Java: MessageModel.
 const (
-	// Clustering: each message goes to one member of the group.
+	// Clustering delivers each message to one member of the group.
 	Clustering = protocol.Clustering
-	// Broadcasting: each message goes to every member.
+	// Broadcasting delivers each message to every member.
 	Broadcasting = protocol.Broadcasting
 )
 
@@ -74,7 +74,7 @@ var (
 	ErrFenced            = protocol.ErrFenced            // the store refuses writes after a failed write or sync, or corruption
 	ErrDiskFull          = protocol.ErrDiskFull          // the broker refuses sends for lack of space
 	ErrHandlersRunning   = protocol.ErrHandlersRunning   // closed, but user code has not returned yet
-	ErrDuplicateClient   = protocol.ErrDuplicateClient   // the group already has a client of this id on this Transport
+	ErrDuplicateClient   = protocol.ErrDuplicateClient   // the group already has a client with this ID on this Transport
 	ErrNotSupported      = protocol.ErrNotSupported      // the command or feature is not implemented (3)
 	ErrInvalidReceipt    = protocol.ErrInvalidReceipt    // the receipt of a popped message is malformed, has expired or was replaced (208)
 	ErrIllegalOperation  = protocol.ErrIllegalOperation  // too late to recall a message or to decide a transaction, or too early to remove queues (604)
@@ -89,12 +89,13 @@ const NoRetries = -1
 type SendStatus int
 
 const (
-	SendOK                SendStatus = iota
-	SendFlushDiskTimeout             // stored, but the synchronous flush timed out
-	SendFlushSlaveTimeout            // stored, but too few slaves acknowledged it in time
-	SendSlaveNotAvailable            // stored, but too few slaves are connected
+	SendOK                SendStatus = iota // stored as durably as configured
+	SendFlushDiskTimeout                    // stored, but the synchronous flush timed out
+	SendFlushSlaveTimeout                   // stored, but too few slaves acknowledged it in time
+	SendSlaveNotAvailable                   // stored, but too few slaves are connected
 )
 
+// String returns RocketMQ's name, such as "SEND_OK".
 func (s SendStatus) String() string {
 	switch s {
 	case SendOK:
@@ -133,7 +134,7 @@ type TransactionState = protocol.TransactionState
 
 // Values of TransactionState.
 const (
-	TransactionUnknown  = protocol.TransactionUnknown  // undecided: the broker asks again
+	TransactionUnknown  = protocol.TransactionUnknown  // undecided: the broker checks again
 	TransactionCommit   = protocol.TransactionCommit   // deliver the message
 	TransactionRollback = protocol.TransactionRollback // never deliver the message
 )
@@ -150,6 +151,7 @@ const (
 	SyncFlush
 )
 
+// String returns "ASYNC_FLUSH" or "SYNC_FLUSH".
 func (m FlushMode) String() string {
 	if m == SyncFlush {
 		return "SYNC_FLUSH"
@@ -163,12 +165,13 @@ type ReplicationMode int
 
 const (
 	// AsyncReplication acknowledges once the master has the message. Messages not yet
-	// replicated are lost if the master's disk is.
+	// replicated are lost if the master's disk fails.
 	AsyncReplication ReplicationMode = iota
 	// SyncReplication acknowledges once BrokerConfig.InSyncReplicas members have it.
 	SyncReplication
 )
 
+// String returns "ASYNC_REPLICATION" or "SYNC_REPLICATION".
 func (m ReplicationMode) String() string {
 	if m == SyncReplication {
 		return "SYNC_REPLICATION"
@@ -186,6 +189,7 @@ const (
 	RoleSlave
 )
 
+// String returns "MASTER" or "SLAVE".
 func (r Role) String() string {
 	if r == RoleSlave {
 		return "SLAVE"
@@ -223,6 +227,7 @@ func FromTime(t time.Time) ConsumeFrom {
 	return ConsumeFrom{from: protocol.ConsumeFromTime, at: t}
 }
 
+// String returns a name in RocketMQ's style, such as "CONSUME_FROM_LAST_OFFSET".
 func (c ConsumeFrom) String() string {
 	switch c.from {
 	case protocol.ConsumeFromFirst:
@@ -264,7 +269,7 @@ func Tags(tags ...string) Filter {
 // gives the syntax, and [filter.CompileSQL] evaluates an expression without a broker.
 // Java: MessageSelector.bySql.
 //
-// Differs: text after a complete expression, as in "a LIKE 'x'", is an error. RocketMQ
+// Differs: input after a complete expression, as in "a LIKE 'x'", is an error. RocketMQ
 // ignores it.
 func SQL(expr string) Filter {
 	compiled, err := sql92.Compile(expr)
