@@ -67,43 +67,7 @@ type Timings struct {
 
 // DefaultTimings returns RocketMQ's defaults.
 func DefaultTimings() Timings {
-	return Timings{
-		BrokerRegister:  30 * time.Second,
-		BrokerExpire:    120 * time.Second,
-		BrokerScanDelay: 5 * time.Second,
-		BrokerScan:      10 * time.Second,
-		ClientHeartbeat: 30 * time.Second,
-		ClientExpire:    120 * time.Second,
-		ClientScan:      10 * time.Second,
-		RouteRefresh:    30 * time.Second,
-		RouteRetry:      time.Second,
-		Rebalance:       20 * time.Second,
-		RebalanceRetry:  time.Second,
-		OffsetPersist:   5 * time.Second,
-		PullSuspend:     15 * time.Second,
-		PullErrorDelay:  3 * time.Second,
-		PullExpire:      120 * time.Second,
-		LockExpire:      60 * time.Second,
-		LockRenew:       20 * time.Second,
-		LockClientLife:  30 * time.Second,
-		OrderlySuspend:  time.Second,
-		FlushInterval:   500 * time.Millisecond,
-		FlushTimeout:    5 * time.Second,
-
-		ReplicationTimeout: 3 * time.Second,
-		HAHeartbeat:        5 * time.Second,
-		HAHousekeeping:     20 * time.Second,
-		HARedial:           5 * time.Second,
-		HAMaxLag:           15 * time.Second,
-		LeaseRenew:         time.Second,
-		LeaseExpire:        5 * time.Second,
-		SlaveSync:          3 * time.Second,
-
-		TransactionScan:     time.Minute,
-		TransactionImmunity: time.Minute,
-
-		Compaction: 15 * time.Minute,
-
+	t := Timings{
 		DelayLevels: []time.Duration{
 			time.Second, 5 * time.Second, 10 * time.Second, 30 * time.Second,
 			time.Minute, 2 * time.Minute, 3 * time.Minute, 4 * time.Minute, 5 * time.Minute,
@@ -111,31 +75,55 @@ func DefaultTimings() Timings {
 			20 * time.Minute, 30 * time.Minute, time.Hour, 2 * time.Hour,
 		},
 	}
-}
-
-// fields lists the plain intervals with their names.
-func (t *Timings) fields() []timing {
-	return []timing{
-		{"BrokerRegister", &t.BrokerRegister}, {"BrokerExpire", &t.BrokerExpire},
-		{"BrokerScanDelay", &t.BrokerScanDelay}, {"BrokerScan", &t.BrokerScan},
-		{"ClientHeartbeat", &t.ClientHeartbeat}, {"ClientExpire", &t.ClientExpire}, {"ClientScan", &t.ClientScan},
-		{"RouteRefresh", &t.RouteRefresh}, {"RouteRetry", &t.RouteRetry},
-		{"Rebalance", &t.Rebalance}, {"RebalanceRetry", &t.RebalanceRetry},
-		{"OffsetPersist", &t.OffsetPersist},
-		{"PullSuspend", &t.PullSuspend}, {"PullErrorDelay", &t.PullErrorDelay}, {"PullExpire", &t.PullExpire},
-		{"LockExpire", &t.LockExpire}, {"LockRenew", &t.LockRenew}, {"LockClientLife", &t.LockClientLife}, {"OrderlySuspend", &t.OrderlySuspend},
-		{"FlushInterval", &t.FlushInterval}, {"FlushTimeout", &t.FlushTimeout},
-		{"ReplicationTimeout", &t.ReplicationTimeout}, {"SlaveSync", &t.SlaveSync},
-		{"HAHeartbeat", &t.HAHeartbeat}, {"HAHousekeeping", &t.HAHousekeeping}, {"HARedial", &t.HARedial}, {"HAMaxLag", &t.HAMaxLag},
-		{"LeaseRenew", &t.LeaseRenew}, {"LeaseExpire", &t.LeaseExpire},
-		{"TransactionScan", &t.TransactionScan}, {"TransactionImmunity", &t.TransactionImmunity},
-		{"Compaction", &t.Compaction},
+	for _, e := range t.fields() {
+		*e.d = e.def
 	}
+	return t
 }
 
+// timing is one interval of a Timings.
 type timing struct {
 	name string
 	d    *time.Duration
+	def  time.Duration
+}
+
+// fields lists every field of t except DelayLevels.
+func (t *Timings) fields() []timing {
+	return []timing{
+		{"BrokerRegister", &t.BrokerRegister, 30 * time.Second},
+		{"BrokerExpire", &t.BrokerExpire, 120 * time.Second},
+		{"BrokerScanDelay", &t.BrokerScanDelay, 5 * time.Second},
+		{"BrokerScan", &t.BrokerScan, 10 * time.Second},
+		{"ClientHeartbeat", &t.ClientHeartbeat, 30 * time.Second},
+		{"ClientExpire", &t.ClientExpire, 120 * time.Second},
+		{"ClientScan", &t.ClientScan, 10 * time.Second},
+		{"RouteRefresh", &t.RouteRefresh, 30 * time.Second},
+		{"RouteRetry", &t.RouteRetry, time.Second},
+		{"Rebalance", &t.Rebalance, 20 * time.Second},
+		{"RebalanceRetry", &t.RebalanceRetry, time.Second},
+		{"OffsetPersist", &t.OffsetPersist, 5 * time.Second},
+		{"PullSuspend", &t.PullSuspend, 15 * time.Second},
+		{"PullErrorDelay", &t.PullErrorDelay, 3 * time.Second},
+		{"PullExpire", &t.PullExpire, 120 * time.Second},
+		{"LockExpire", &t.LockExpire, 60 * time.Second},
+		{"LockRenew", &t.LockRenew, 20 * time.Second},
+		{"LockClientLife", &t.LockClientLife, 30 * time.Second},
+		{"OrderlySuspend", &t.OrderlySuspend, time.Second},
+		{"FlushInterval", &t.FlushInterval, 500 * time.Millisecond},
+		{"FlushTimeout", &t.FlushTimeout, 5 * time.Second},
+		{"ReplicationTimeout", &t.ReplicationTimeout, 3 * time.Second},
+		{"HAHeartbeat", &t.HAHeartbeat, 5 * time.Second},
+		{"HAHousekeeping", &t.HAHousekeeping, 20 * time.Second},
+		{"HARedial", &t.HARedial, 5 * time.Second},
+		{"HAMaxLag", &t.HAMaxLag, 15 * time.Second},
+		{"LeaseRenew", &t.LeaseRenew, time.Second},
+		{"LeaseExpire", &t.LeaseExpire, 5 * time.Second},
+		{"SlaveSync", &t.SlaveSync, 3 * time.Second},
+		{"TransactionScan", &t.TransactionScan, time.Minute},
+		{"TransactionImmunity", &t.TransactionImmunity, time.Minute},
+		{"Compaction", &t.Compaction, 15 * time.Minute},
+	}
 }
 
 // Scaled returns t with defaults filled in and every interval and level
@@ -239,7 +227,10 @@ func (t Timings) validate(p *configErrors) {
 	}
 	// The first of each pair must not exceed the second.
 	t = t.withDefaults()
-	for _, pair := range [][2]timing{
+	for _, pair := range [][2]struct {
+		name string
+		d    *time.Duration
+	}{
 		{{"PullSuspend", &t.PullSuspend}, {"PullExpire", &t.PullExpire}},
 		{{"LeaseRenew", &t.LeaseRenew}, {"LeaseExpire", &t.LeaseExpire}},
 		{{"HAHeartbeat", &t.HAHeartbeat}, {"HAHousekeeping", &t.HAHousekeeping}},

@@ -1,6 +1,7 @@
 package pocketmq
 
 import (
+	"reflect"
 	"testing"
 	"time"
 
@@ -35,5 +36,16 @@ func TestIntervalsThatAreLeftOpenFitThoseThatAreSet(t *testing.T) {
 		set.validate(&p)
 		assert.ErrorIs(t, p.err(), ErrInvalidConfig, "%+v", set)
 		assert.ErrorContains(t, p.err(), "set both", "%+v", set)
+	}
+}
+
+func TestTheTableOfTimingsListsEachFieldOnce(t *testing.T) {
+	defaults := DefaultTimings()
+	fields, v := defaults.fields(), reflect.ValueOf(&defaults).Elem()
+	assert.Len(t, fields, v.NumField()-1)
+	for i, e := range fields {
+		assert.Equal(t, v.Type().Field(i).Name, e.name)
+		assert.Same(t, v.Field(i).Addr().Interface(), e.d, e.name)
+		assert.Positive(t, *e.d, e.name)
 	}
 }
