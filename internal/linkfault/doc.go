@@ -7,4 +7,6 @@
 // A Table acts on the accepting end of a connection, in both directions and below TLS,
 // so it also covers clients in other processes. While no rule matches a [Conn], reads
 // and writes go straight to the socket.
+//
+// Lock order: the Table, then a Conn.
 package linkfault

@@ -38,6 +38,10 @@
 // way back is silent bytes arrive, but their sender does not learn of it, and
 // waits behind 64 KiB. A cut resets: what is under way is lost.
 //
+// # Lock order
+//
+// A stream's buffer, then the Network, then a session.
+//
 // # What is not modelled
 //
 // Bandwidth, loss of single packets, and half-open connections after a crash
