@@ -235,7 +235,7 @@ func TestKindsOfServersAreToldApart(t *testing.T) {
 	w := newStreamWorld(t)
 	_, err := w.DialBroker(t.Context(), protocol.Dial{Addr: w.listener.Addr().String()})
 	assert.ErrorIs(t, err, protocol.ErrUnreachable)
-	assert.ErrorContains(t, err, "a server of streams listens there")
+	assert.ErrorContains(t, err, "a stream server listens there")
 	assert.Equal(t, "127.1.0.1:10912", w.listener.Addr().String())
 }
 
