@@ -132,7 +132,7 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		env.Log.Warn("not registered everywhere", "err", err)
+		env.Log.Warn("not registered with all name servers", "err", err)
 	}
 	env.Tasks.Every(cfg.RegisterInterval, b.register)
 	env.Tasks.Every(cfg.RegisterInterval, b.spreadTopics)

@@ -40,15 +40,15 @@ func (b *Broker) NotWritable(master bool, storeErr error) string {
 	stateErr, behind := b.replica.StateErr(), b.storage.Store().Behind()
 	switch {
 	case b.gate.Paused():
-		return "paused; Cluster.Resume lets it go on"
+		return "paused until Cluster.Resume"
 	case stateErr != nil:
 		return stateErr.Error()
 	case storeErr != nil:
 		return b.storage.Refusal(storeErr)
 	case b.replica.Role().Fenced:
-		return "the controller of the group has not told it a role"
+		return "the controller has not assigned it a role"
 	case !master:
-		return "a slave takes no messages"
+		return "a slave accepts no messages"
 	case b.draining.Load():
 		return "shutting down"
 	case behind != nil:

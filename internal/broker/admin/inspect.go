@@ -79,9 +79,9 @@ func (h *Handlers) queryConsumeQueue(_ context.Context, _ *node.Session, q *prot
 	case q.QueueID < 0 || q.QueueID >= queues:
 		return nil, h.Meta.NoQueue(q.Topic, q.QueueID, queues)
 	case q.Count < 1 || q.Count > maxQueueEntries:
-		return nil, protocol.Errorf(protocol.InvalidParameter, "the request is for %d entries, it must be for 1 to %d", q.Count, maxQueueEntries)
+		return nil, protocol.Errorf(protocol.InvalidParameter, "%d entries requested, must be 1 to %d", q.Count, maxQueueEntries)
 	case q.Offset < resp.MinOffset || q.Offset > resp.MaxOffset:
-		return nil, protocol.Errorf(protocol.SystemError, "offset %d is outside of topic %s queue %d, which goes from %d to %d", q.Offset, q.Topic, q.QueueID, resp.MinOffset, resp.MaxOffset)
+		return nil, protocol.Errorf(protocol.SystemError, "offset %d is outside of topic %s queue %d, whose offsets are %d to %d", q.Offset, q.Topic, q.QueueID, resp.MinOffset, resp.MaxOffset)
 	}
 	var filter scan.Filter
 	if resp.Subscription != nil {

@@ -36,7 +36,7 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 	case q.QueueID >= 0:
 		first, last = q.QueueID, q.QueueID
 	case q.Offset != nil:
-		return nil, protocol.Errorf(protocol.InvalidParameter, "reset of group %s in topic %s to offset %d: no queue is named; an offset is of one queue", q.Group, q.Topic, *q.Offset)
+		return nil, protocol.Errorf(protocol.InvalidParameter, "reset of group %s in topic %s to offset %d: an offset needs a queue ID", q.Group, q.Topic, *q.Offset)
 	}
 	targets := make(map[int]int64, last-first+1)
 	for id := first; id <= last; id++ {
@@ -91,7 +91,7 @@ func (h *Handlers) resetTarget(q *protocol.ResetOffsetRequest, id int) (int64, e
 	case q.Offset != nil:
 		low, high := st.MinOffset(q.Topic, id), st.MaxOffset(q.Topic, id)
 		if at := *q.Offset; at < low || at > high {
-			return 0, protocol.Errorf(protocol.SystemError, "offset %d is outside of topic %s queue %d, which goes from %d to %d", at, q.Topic, id, low, high)
+			return 0, protocol.Errorf(protocol.SystemError, "offset %d is outside of topic %s queue %d, whose offsets are %d to %d", at, q.Topic, id, low, high)
 		}
 		return *q.Offset, nil
 	case q.Time.IsZero():

@@ -59,7 +59,7 @@ func (h *Handlers) SessionClosed(id uint64) { h.membersChanged(h.Members.ConnClo
 func (h *Handlers) Expire(now time.Time) {
 	h.membersChanged(h.Members.Expire(now, h.ClientExpire))
 	if h.Locks.Sweep(now) == queuelock.MaxLocks {
-		h.env.Log.Warn("no more queues can be locked: new orderly consumers wait until others end", "locks", queuelock.MaxLocks)
+		h.env.Log.Warn("queue lock limit reached: new orderly consumers wait until others close", "locks", queuelock.MaxLocks)
 	}
 }
 

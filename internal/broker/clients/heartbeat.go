@@ -25,7 +25,7 @@ const (
 )
 
 var (
-	errBlankGroup = errors.New("the group is blank")
+	errEmptyGroup = errors.New("the group name is empty")
 	errLongGroup  = fmt.Errorf("the group is longer than %d", maxProducerGroup)
 )
 
@@ -91,7 +91,7 @@ func (h *Handlers) validEntries(q *protocol.HeartbeatRequest) *protocol.Heartbea
 	for _, name := range q.Producers { // these never become topics, so any character is legal
 		switch {
 		case strings.TrimSpace(name) == "":
-			skip("producer group", name, errBlankGroup)
+			skip("producer group", name, errEmptyGroup)
 		case len(name) > maxProducerGroup:
 			skip("producer group", name, errLongGroup)
 		default:
@@ -100,7 +100,7 @@ func (h *Handlers) validEntries(q *protocol.HeartbeatRequest) *protocol.Heartbea
 	}
 	consumers := q.Consumers
 	if len(consumers) > maxHeartbeatGroups {
-		skip("consumer groups", "", fmt.Errorf("a heartbeat names %d consumer groups: those behind the first %d are skipped", len(consumers), maxHeartbeatGroups))
+		skip("consumer groups", "", fmt.Errorf("a heartbeat names %d consumer groups: all after the first %d are skipped", len(consumers), maxHeartbeatGroups))
 		consumers = consumers[:maxHeartbeatGroups]
 	}
 	for _, c := range consumers {
@@ -131,7 +131,7 @@ func (h *Handlers) logSkipped(client, kind, name string, err error) {
 	}
 	h.env.Log.Warn("invalid heartbeat entry skipped", "client", entry.client, "kind", kind, "name", entry.name, "bytes", len(name), "reason", clip.Name(err.Error()))
 	if full {
-		h.env.Log.Warn("too many names in heartbeats have been skipped: no more of them are logged")
+		h.env.Log.Warn("too many invalid heartbeat entries: further ones are not logged")
 	}
 }
 

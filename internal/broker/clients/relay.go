@@ -37,7 +37,7 @@ func callMember[R any](ctx context.Context, members *groups.Registry, group, cli
 	defer cancel()
 	resp, err := protocol.Call(callCtx, peer, q)
 	if err != nil && callCtx.Err() != nil && ctx.Err() == nil {
-		return nil, protocol.Errorf(protocol.ConsumeMsgTimeout, "consumer <%s> <%s> did not answer within %v", clip.Name(group), clip.Name(clientID), timeout)
+		return nil, protocol.Errorf(protocol.ConsumeMsgTimeout, "consumer <%s> <%s> did not respond within %v", clip.Name(group), clip.Name(clientID), timeout)
 	}
 	return resp, err
 }
@@ -58,11 +58,11 @@ func (h *Handlers) consumeDirectly(ctx context.Context, _ *node.Session, q *prot
 	}
 	_, position, err := message.ParseOffsetMsgID(q.MsgID)
 	if err != nil {
-		return nil, protocol.Errorf(protocol.SystemError, "message %q: %v; the id is the one that names where the message is stored", clip.Name(q.MsgID), err)
+		return nil, protocol.Errorf(protocol.SystemError, "message %q: %v; use the offset message ID", clip.Name(q.MsgID), err)
 	}
 	defer h.directs.Add(-1)
 	if h.directs.Add(1) > maxDirects {
-		return nil, protocol.Errorf(protocol.SystemBusy, "%d messages are being consumed directly on %s; try again when their members have answered", maxDirects, h.env.Name)
+		return nil, protocol.Errorf(protocol.SystemBusy, "%d messages are being consumed directly on %s; try again when their consumers have responded", maxDirects, h.env.Name)
 	}
 	relayed := *q
 	relayed.BrokerName = h.env.Name

@@ -98,7 +98,7 @@ func (s *Service) compactTopic(ctx context.Context, _ *node.Session, q *protocol
 	case err != nil:
 		return nil, err
 	case !topics.IsCompacted(topic.Attributes):
-		return nil, protocol.Errorf(protocol.IllegalOperation, "topic %s is not compacted: that is chosen when it is created (TopicConfig.Compacted)", q.Topic)
+		return nil, protocol.Errorf(protocol.IllegalOperation, "topic %s is not compacted: set TopicConfig.Compacted when you create a topic", q.Topic)
 	}
 	r := request{q.Topic, make(chan error, 1)}
 	for requests := s.requests; ; requests = nil {

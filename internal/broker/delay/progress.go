@@ -59,14 +59,14 @@ func OpenProgress(file string, nosync bool, logger *slog.Logger) (*Progress, err
 		return nil, fmt.Errorf("delay offsets: %w", err)
 	}
 	if err := p.file.Damaged(); err != nil && logger != nil {
-		logger.Warn("delay offsets restored from the backup: delayed messages delivered since come again", "err", err)
+		logger.Warn("delay offsets restored from the backup: delayed messages delivered since are redelivered", "err", err)
 	}
 	if !found {
 		return p, nil
 	}
 	var c contents
 	if err := json.Unmarshal(data, &c); err != nil {
-		return nil, fmt.Errorf("delay offsets: %s: %w; put a good copy in its place, or move it away to deliver again what is still stored", file, err)
+		return nil, fmt.Errorf("delay offsets: %s: %w; restore it from a copy, or move it away to redeliver the stored delayed messages", file, err)
 	}
 	p.version, p.offsets, p.deleted = c.DataVersion, levels(c.OffsetTable, -1), deletionsOf(c.Deleted)
 	return p, nil
@@ -246,7 +246,7 @@ func encode(v protocol.DataVersion, offsets map[int]int64, deleted deletions) []
 	if len(deleted) > 0 {
 		text, err := json.Marshal(deleted.file())
 		if err != nil {
-			panic(fmt.Sprintf("delay offsets: %v does not encode: %v", deleted, err)) // names and numbers only
+			panic(fmt.Sprintf("delay offsets: encode %v: %v", deleted, err)) // names and numbers only
 		}
 		out = append(append(out, `,"deletedTopics":`...), text...)
 	}

@@ -25,7 +25,7 @@ func Defer(r *message.Record, level, levels int) {
 }
 
 // errNoDestination reports a record in the schedule topic that Defer did not write.
-var errNoDestination = errors.New("it does not say where to deliver it")
+var errNoDestination = errors.New("the delayed message has no valid destination")
 
 // Restore converts a deferred record to the one to deliver. As in RocketMQ, the properties
 // keep the level and destination, unless they are then too long for Java to read.

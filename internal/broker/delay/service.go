@@ -112,7 +112,7 @@ func (s *Service) clamp(level int) (next int64) {
 	next = s.schedule.Offset(level)
 	s.mu.Unlock()
 	if moved {
-		s.logger.Warn("the progress of a delay level did not fit its queue and was corrected", "level", level+1, "was", was, "is", next, "first", first, "end", end)
+		s.logger.Warn("the progress of a delay level was outside its queue and was corrected", "level", level+1, "was", was, "is", next, "first", first, "end", end)
 	}
 	return next
 }
@@ -198,7 +198,7 @@ func (s *Service) check(ctx context.Context, level int) {
 	}
 	s.mu.Unlock()
 	if err != nil && ctx.Err() == nil {
-		s.logger.Warn("a delayed message could not be delivered, it is tried again", "level", level+1, "offset", next, "err", err)
+		s.logger.Warn("a delayed message was not delivered: retrying", "level", level+1, "offset", next, "err", err)
 	}
 }
 
@@ -235,7 +235,7 @@ func (s *Service) deliver(ctx context.Context, level int) (next, then int64, err
 		}
 		r, err := Restore(v)
 		if err != nil {
-			s.logger.Error("a delayed message cannot be delivered and is passed over", "level", level+1, "offset", v.QueueOffset(), "err", err)
+			s.logger.Error("a delayed message cannot be delivered and is skipped", "level", level+1, "offset", v.QueueOffset(), "err", err)
 			continue
 		}
 		if !s.route(level, v.QueueOffset(), &r) {

@@ -95,7 +95,7 @@ func (s *Settings) Ensure(now time.Time, name string) (c protocol.GroupConfig, c
 	}
 	if err := message.ValidateGroup(name); err != nil {
 		return protocol.GroupConfig{}, false, protocol.Errorf(protocol.SubscriptionGroupNotExist,
-			"subscription group [%.*s] does not exist and cannot be made: %v", message.MaxGroupLength, name, err)
+			"subscription group [%.*s] does not exist and cannot be created: %v", message.MaxGroupLength, name, err)
 	}
 	c, created = s.Add(now, protocol.DefaultGroupConfig(name))
 	return c, created, nil

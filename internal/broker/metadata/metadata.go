@@ -108,7 +108,7 @@ func New(env node.Env, cfg Config, t Tables, s *storage.Storage, r *registrar.Re
 	m.lostTailFile, m.savingLostTail = statefile.New(filepath.Join(cfg.Dir, "lostTail.json"), cfg.NoSync), statefile.NewTurn()
 	m.lostTailFile.On(cfg.FS)
 	if err := m.loadLostTail(); err != nil {
-		env.Log.Error("the record of a lost tail is unreadable: consumers that have been away since may skip messages", "err", err)
+		env.Log.Error("the record of a lost tail is unreadable: consumers that were offline since may skip messages", "err", err)
 	}
 	// A corrupt log ends early until it is salvaged, so offsets beyond it are kept.
 	if !s.ReadOnly() {

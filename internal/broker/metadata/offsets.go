@@ -91,7 +91,7 @@ func (m *Metadata) offsetsChanged(group string) {
 func (m *Metadata) ClampOffsets() (lowered bool) {
 	n := m.Offsets.Clamp(m.storage.Store().NextOffset)
 	if n > 0 {
-		m.env.Log.Warn("committed offsets lay beyond their queues and were lowered", "offsets", n)
+		m.env.Log.Warn("committed offsets beyond the end of their queues were lowered", "offsets", n)
 	}
 	return n > 0
 }
@@ -115,7 +115,7 @@ func (m *Metadata) MergeOffsets(own []protocol.OwnOffset, epoch int64) error {
 		return min(end, st.NextOffset(topic, queue))
 	})
 	if errors.Is(err, offsets.ErrFollowing) {
-		return protocol.Errorf(protocol.SystemError, "%s is a slave: offsets committed at another one are for the master", m.env.Node())
+		return protocol.Errorf(protocol.SystemError, "%s is a slave: send the offsets of a slave to the master", m.env.Node())
 	}
 	if err != nil {
 		return err
@@ -128,7 +128,7 @@ func (m *Metadata) MergeOffsets(own []protocol.OwnOffset, epoch int64) error {
 		m.env.Watch.Changed(o.Group)
 	}
 	if len(merged) > 0 {
-		m.env.Log.Info("offsets taken over from a slave", "offsets", len(merged))
+		m.env.Log.Info("offsets merged from a slave", "offsets", len(merged))
 	}
 	if err := m.Offsets.Persist(); err != nil { // also those of an earlier request whose save failed
 		return protocol.Errorf(protocol.SystemError, "offsets of a slave are not saved: %v", err)

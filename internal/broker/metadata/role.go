@@ -45,7 +45,7 @@ func (m *Metadata) Promote(epoch int64) error {
 	m.Offsets.Lead(epoch)
 	n, delaysErr := m.Delays.Clamp(now, func(level int) int64 { return st.MaxOffset(message.ScheduleTopic, level) })
 	if n > 0 {
-		m.env.Log.Warn("the progress of delayed messages lay beyond its queues and was lowered", "offsets", n)
+		m.env.Log.Warn("delay offsets beyond the end of their queues were lowered", "offsets", n)
 	}
 	topicsErr := m.InferTopicsAfter(m.topicsAt.Load())
 	return errors.Join(delaysErr, topicsErr, m.Offsets.Persist(),

@@ -52,12 +52,12 @@ func (m *Metadata) Import(s Snapshot, syncTimeout time.Duration) error {
 // importDelays refuses progress whose delivered copies are not durable in this log.
 func (m *Metadata) importDelays(p *protocol.GetAllDelayOffsetResponse, syncTimeout time.Duration) error {
 	if end := m.storage.Written(); p.Position > end {
-		return fmt.Errorf("delay offsets presume a log up to %d, which ends at %d: delayed messages that were delivered last may come twice", p.Position, end)
+		return fmt.Errorf("delay offsets need the log up to position %d, but it ends at %d: the latest delayed messages may be redelivered", p.Position, end)
 	}
 	ctx, cancel := context.WithTimeout(m.env.Tasks.Context(), syncTimeout)
 	defer cancel()
 	if err := m.storage.Store().Sync(ctx); err != nil {
-		return fmt.Errorf("delay offsets: not taken over, because the messages delivered before are not durable: %w", err)
+		return fmt.Errorf("delay offsets: not imported, because the messages delivered before are not durable: %w", err)
 	}
 	return m.Delays.Replace(p.DelayProgress)
 }

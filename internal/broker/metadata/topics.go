@@ -149,7 +149,7 @@ func (m *Metadata) RegisterChanges() {
 // warnUnregistered only logs: the periodic registration tries again.
 func (m *Metadata) warnUnregistered(err error) {
 	if err != nil {
-		m.env.Log.Warn("topics not registered everywhere", "err", err)
+		m.env.Log.Warn("topics not registered with all name servers", "err", err)
 	}
 }
 

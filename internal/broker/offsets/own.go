@@ -21,7 +21,7 @@ import (
 //     it, because a slave also ignores commits while a reset is pending.
 
 // ErrFollowing reports a master-only operation on a slave's table.
-var ErrFollowing = errors.New("the table follows that of a master")
+var ErrFollowing = errors.New("the offset table is a slave's")
 
 // stateShift puts the move numbers of an epoch above those of all earlier epochs. Numbers
 // lost with a former master must not be reused.

@@ -101,13 +101,13 @@ func Open(o Options) (*Table, error) {
 		return nil, fmt.Errorf("consumer offsets: %w", err)
 	}
 	if err := t.file.Damaged(); err != nil && o.Logger != nil {
-		o.Logger.Warn("consumer offsets restored from the backup: messages consumed since come again", "err", err)
+		o.Logger.Warn("consumer offsets restored from the backup: messages consumed since are redelivered", "err", err)
 	}
 	if !found {
 		return t, nil
 	}
 	if err := t.decode(data, changes...); err != nil {
-		return nil, fmt.Errorf("consumer offsets: %s: %w; put a good copy in its place, or move it away to start without offsets", o.File, err)
+		return nil, fmt.Errorf("consumer offsets: %s: %w; restore it from a copy, or move it away to start without offsets", o.File, err)
 	}
 	return t, nil
 }

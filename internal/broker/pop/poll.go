@@ -129,7 +129,7 @@ func (s *Service) check(r *request) (err error) {
 	var ok bool
 	switch r.topic, ok = meta.Topics.Get(r.Topic); {
 	case r.limit < 1 || r.limit > protocol.MaxPopMessages:
-		return protocol.Errorf(protocol.InvalidParameter, "the request is for %d messages, it must be for 1 to %d", r.limit, protocol.MaxPopMessages)
+		return protocol.Errorf(protocol.InvalidParameter, "%d messages requested, must be 1 to %d", r.limit, protocol.MaxPopMessages)
 	case len(r.attemptID) > maxAttemptID:
 		return protocol.Errorf(protocol.InvalidParameter, "the attempt ID has %d bytes, at most %d are allowed", len(r.attemptID), maxAttemptID)
 	case !ok:

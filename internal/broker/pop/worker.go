@@ -171,7 +171,7 @@ func (w *worker) sweep(idleUpTo, releaseUpTo int64) error {
 	})
 	for _, c := range changes {
 		if len(c.closed) > 0 {
-			w.Log.Env.Log.Warn("retention deletes unacknowledged messages that nobody pops", "group", c.Group, "topic", c.Topic, "queue", c.Queue, "messages", len(c.closed))
+			w.Log.Env.Log.Warn("retention deletes unacknowledged messages that no consumer pops", "group", c.Group, "topic", c.Topic, "queue", c.Queue, "messages", len(c.closed))
 		}
 	}
 	if len(idle) > 0 {

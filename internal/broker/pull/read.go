@@ -40,7 +40,7 @@ func (h *Handlers) read(ctx context.Context, session *node.Session, q *protocol.
 	case err != nil:
 		return nil, h.Storage.ReadError(err)
 	case q.Offset > end && at.Broadcast && at.Member == "" && !q.HasExpression: // it may have been served this far
-		return nil, protocol.Errorf(protocol.SubscriptionNotExist, "this connection is no known member of group %s: send a heartbeat first", q.Group)
+		return nil, protocol.Errorf(protocol.SubscriptionNotExist, "this connection is not a member of group %s: send a heartbeat first", q.Group)
 	case q.Offset > end:
 		if q.Suspend <= 0 && q.Epoch == 0 { // consumers that follow a queue long-poll or track epochs
 			h.Meta.Warned(at)

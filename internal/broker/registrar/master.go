@@ -27,7 +27,7 @@ func (r *Registrar) FindMaster(ctx context.Context) (*Addrs, error) {
 		return at, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("where the master of %s is, nobody says: %w", r.env.Name, err)
+		return nil, fmt.Errorf("look up the master of %s: %w", r.env.Name, err)
 	}
 	return nil, fmt.Errorf("no name server knows the master of %s: %w", r.env.Name, protocol.ErrNoRoute)
 }

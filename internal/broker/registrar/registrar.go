@@ -177,7 +177,7 @@ func (r *Registrar) Unregister(ctx context.Context) {
 		return err
 	})
 	if err != nil {
-		r.env.Log.Warn("not unregistered everywhere", "err", err)
+		r.env.Log.Warn("not unregistered from all name servers", "err", err)
 	}
 }
 

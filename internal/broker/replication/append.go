@@ -64,7 +64,7 @@ func (r *Replica) Append(ctx context.Context, batch *store.Batch, wait Wait) (_ 
 // writeError is Storage.WriteError, with the reason for a missing epoch.
 func (r *Replica) writeError(err error) error {
 	if cause := r.noEpoch.Load(); cause != nil && errors.Is(err, store.ErrNoEpoch) {
-		return protocol.Errorf(protocol.ServiceNotAvailable, "%s takes no messages yet: %v; reads go on", r.env.Node(), *cause)
+		return protocol.Errorf(protocol.ServiceNotAvailable, "%s does not accept messages yet: %v; reads continue", r.env.Node(), *cause)
 	}
 	return r.storage.WriteError(err)
 }
@@ -102,7 +102,7 @@ func (r *Replica) checkReplicas(slaves *ha.Slaves) (tooFewReplicas bool, err err
 		return false, nil
 	}
 	if few, ok := errors.AsType[*ha.TooFewError](err); minimum > 1 && !(ok && few.Enough) {
-		return false, protocol.Errorf(protocol.SystemError, "%s: %v (BrokerConfig.MinInSyncReplicas is %d); nothing is stored, look after the slaves", protocol.RemarkInSync, err, minimum)
+		return false, protocol.Errorf(protocol.SystemError, "%s: %v (BrokerConfig.MinInSyncReplicas is %d); nothing is stored; check the slaves", protocol.RemarkInSync, err, minimum)
 	}
 	return true, nil
 }
@@ -126,7 +126,7 @@ func (r *Replica) awaitAcks(ctx context.Context, role *Role, slaves *ha.Slaves, 
 		_ = r.awaitConfirmed(ctx, role, position) // the record is safe whether or not this master serves it
 		return nil
 	case errors.Is(err, ha.ErrStopped):
-		return protocol.Errorf(protocol.ServiceNotAvailable, "%s is not the master of %s any more, or is closed; whether the message stays is open", r.env.Node(), r.env.Name)
+		return protocol.Errorf(protocol.ServiceNotAvailable, "%s is no longer the master of %s, or is closed; the message may or may not be kept", r.env.Node(), r.env.Name)
 	case errors.Is(err, context.Canceled):
 		return context.Canceled
 	}
@@ -134,7 +134,7 @@ func (r *Replica) awaitAcks(ctx context.Context, role *Role, slaves *ha.Slaves, 
 }
 
 func (r *Replica) slaveNotAvailable() error {
-	return protocol.Errorf(protocol.SlaveNotAvailable, "stored at %s, but fewer slaves follow than have to have it (BrokerConfig.InSyncReplicas is %d, the master counts)", r.env.Name, r.cfg.InSyncReplicas)
+	return protocol.Errorf(protocol.SlaveNotAvailable, "stored on the master of %s, but too few slaves are connected (BrokerConfig.InSyncReplicas is %d, including the master)", r.env.Name, r.cfg.InSyncReplicas)
 }
 
 // AwaitDurable waits for everything written so far, as the flush and replication modes

@@ -34,7 +34,7 @@ func (e controllerEpochs) Highest() int64 { return e.elections.Seen() }
 
 func (e controllerEpochs) Promise(_ context.Context, epoch int64) error {
 	if seen := e.Highest(); epoch != seen {
-		return fmt.Errorf("epoch %d is not the one that the controller has told, %d: %w", epoch, seen, ha.ErrOldEpoch)
+		return fmt.Errorf("epoch %d differs from the controller's epoch %d: %w", epoch, seen, ha.ErrOldEpoch)
 	}
 	return nil
 }

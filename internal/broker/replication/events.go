@@ -30,7 +30,7 @@ func (r *Replica) onLinkEvent(event ha.Event) {
 		}
 		log.Log(r.env.Tasks.Context(), level, "slave disconnected", "slave", e.ID, "addr", e.Addr, "err", e.Err)
 	case ha.HigherEpoch:
-		log.Warn("a slave knows of a later epoch", "slave", e.ID, "epoch", e.Epoch)
+		log.Warn("a slave has a later epoch", "slave", e.ID, "epoch", e.Epoch)
 		if r.Failover() {
 			r.elections.Observe(e.Epoch)
 		}
@@ -43,7 +43,7 @@ func (r *Replica) onLinkEvent(event ha.Event) {
 	case ha.MasterDisconnected:
 		if r.Failover() && errors.Is(e.Err, ha.ErrTooFarBehind) {
 			// A new incarnation has to rejoin the in-sync set before it can be elected.
-			log.Warn("the log is too far behind and is given up", "err", e.Err)
+			log.Warn("the log is too far behind the master and is discarded", "err", e.Err)
 			r.renounced.Store(true)
 			r.elections.Renounce(newIncarnation())
 		}

@@ -20,7 +20,7 @@ func (r *Replica) joinElections() error {
 	lastEpoch, end := r.LogEnd()
 	state, stored, err := r.state.nextIncarnation(r.cfg.SyncFlush, end)
 	if store.IsDiskFull(err) {
-		return fmt.Errorf("%s has made its log anew, and stores each of its lives before it takes part in elections: make space and start it again: %w", r.env.Node(), err)
+		return fmt.Errorf("%s has a new log, and must save its replication state before it can join elections: free disk space and restart it: %w", r.env.Node(), err)
 	}
 	if err != nil {
 		return err
@@ -33,7 +33,7 @@ func (r *Replica) joinElections() error {
 		State: state, Unstored: !stored, LastEpoch: lastEpoch, End: end, Duties: transitions{r},
 		Dial: func(ctx context.Context) (net.Conn, error) { return r.dialStream(ctx, r.cfg.Controller.Addr()) },
 		Unsaved: func(err error) {
-			r.env.Log.Error("takes no part in elections for now", "err", err)
+			r.env.Log.Error("cannot join elections yet", "err", err)
 			r.stateErr.Store(&err)
 			r.events.StoreFenced(protocol.Tagged(err.Error(), protocol.ErrFenced, err))
 		},
@@ -53,7 +53,7 @@ type transitions struct{ *Replica }
 
 // errFenced, as the cause of a cancellation, makes replication links break off
 // without a closing message. The election is waiting.
-var errFenced = errors.New("it has no role for now")
+var errFenced = errors.New("no role yet")
 
 // Fence ends the current role. When it returns, the old role writes and
 // acknowledges nothing more. The order of the steps is a safety rule.

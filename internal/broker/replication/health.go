@@ -75,7 +75,7 @@ func (r *Replica) progress() (stored int64, pending bool) {
 
 var (
 	errSlowDisk = errors.New("writes to its disk take too long")
-	errNoSlaves = errors.New("too few slaves are connected to it")
+	errNoSlaves = errors.New("too few slaves are connected")
 	errUnlisted = errors.New("it reaches no name server, so clients cannot find it")
 )
 
@@ -100,7 +100,7 @@ func (r *Replica) resignIfReplaceable(ctx context.Context, cause error) {
 	}
 	// Without a lease the controller replaces it anyway, and as a slave it would serve stale reads.
 	if role := r.Role(); replaceable && role.Master && r.CheckLease(role) == nil {
-		r.env.Log.Warn("the master cannot take messages: resigning", "err", cause)
+		r.env.Log.Warn("the master cannot accept messages: resigning", "err", cause)
 		r.handOver(ctx)
 	}
 }

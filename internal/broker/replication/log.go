@@ -105,7 +105,7 @@ func (l replicaLog) Begin(ctx context.Context, position int64, state []byte) err
 	if len(state) > 0 {
 		b = new(store.Beginning)
 		if err := json.Unmarshal(state, b); err != nil || b.Position != position {
-			return fmt.Errorf("the master says that the log begins at %d, but not how: %q: %w", position, clip.Name(string(state)), store.ErrDamaged)
+			return fmt.Errorf("the master's log begins at %d, but its start state %q is invalid: %w", position, clip.Name(string(state)), store.ErrDamaged)
 		}
 	}
 	return l.rewrite(ctx, 0, position-1, func(cfg *store.Config) error {

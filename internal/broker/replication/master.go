@@ -68,8 +68,8 @@ func (r *Replica) startStaticMaster(ctx context.Context) error {
 }
 
 var (
-	errAwaitsSlave = errors.New("it may have lost synchronously replicated messages and waits to restore them: start its slaves, or restart it with AsyncReplication to give them up")
-	errAwaitsLog   = errors.New("its directory is empty and it waits to restore its log: start its slaves, with empty directories to give their messages up")
+	errAwaitsSlave = errors.New("it may have lost synchronously replicated messages and waits to restore them: start its slaves, or restart it with AsyncReplication to discard them")
+	errAwaitsLog   = errors.New("its directory is empty and it waits to restore its log: start its slaves, with empty directories to discard their messages")
 )
 
 // prepareEpoch restores what the master has lost and begins an epoch, which costs a log

@@ -180,7 +180,7 @@ func (h *Handlers) bodyTooBig(q *protocol.SendMessageRequest) error {
 }
 
 func propertiesTooLong(topic string, size, limit int) error {
-	return protocol.Errorf(protocol.MessageIllegal, "the properties text of a message to topic %s takes %d bytes, maximum %d; send fewer or shorter properties", topic, size, limit)
+	return protocol.Errorf(protocol.MessageIllegal, "the properties of a message to topic %s take %d bytes, maximum %d; send fewer or shorter properties", topic, size, limit)
 }
 
 // illegalMessage gives an encoding error a wire code, unless it has one.

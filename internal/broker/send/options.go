@@ -76,7 +76,7 @@ func (h *Handlers) parseOptions(topic, props string) (opts options, err error) {
 		case message.PropDelay:
 			level, err := strconv.ParseInt(value, 10, 32)
 			if err != nil {
-				return opts, protocol.Errorf(protocol.MessageIllegal, "property %s is %q, it must be a number: a level from 1 on, or 0 for no delay", message.PropDelay, value)
+				return opts, protocol.Errorf(protocol.MessageIllegal, "property %s is %q, it must be a number: a level of at least 1, or 0 for no delay", message.PropDelay, value)
 			}
 			opts.delayLevel = max(int(level), 0)
 		case message.PropTimerDelaySec, message.PropTimerDelayMs, message.PropTimerDeliverMs:
@@ -180,7 +180,7 @@ func checkTransaction(props string, opts *options) error {
 func priorityQueue(props, priority string, writeQueues int) (int32, error) {
 	n, err := strconv.ParseInt(priority, 10, 32)
 	if err != nil || n < 0 {
-		return 0, protocol.Errorf(protocol.MessageIllegal, "property %s is %q, it must be a number from 0 on", propPriority, clip.Name(priority))
+		return 0, protocol.Errorf(protocol.MessageIllegal, "property %s is %q, it must be a non-negative number", propPriority, clip.Name(priority))
 	}
 	for _, name := range []string{message.PropShardingKey, message.PropShardingKeyGo} {
 		if _, ok := message.Property(props, name); ok {

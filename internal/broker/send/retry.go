@@ -23,7 +23,7 @@ import (
 const firstRetryLevel = 3
 
 // errDropped means that a message is acknowledged without being stored.
-var errDropped = errors.New("the group drops what fails")
+var errDropped = errors.New("the consumer group has no retry queues: failed message dropped")
 
 // maySendBack checks the stored message, not the topic that the request names: the group
 // could otherwise read any message through its %RETRY% topic.
@@ -136,13 +136,13 @@ func (h *Handlers) failedMessage(q *protocol.ConsumerSendMsgBackRequest) (messag
 		return nil, err
 	}
 	if id, differs := compareID(v, q.MsgID); differs {
-		return nil, fmt.Errorf("message %s is there, not %s: the end of the log was lost since", id, q.MsgID)
+		return nil, fmt.Errorf("found message %s instead of %s: the end of the log was lost", id, q.MsgID)
 	}
 	if q.Topic != "" {
 		origin, _ := message.PropertyBytes(v.Properties(), message.PropRetryTopic)
 		want := withoutNamespace(q.Topic)
 		if withoutNamespace(string(v.Topic())) != want && withoutNamespace(string(origin)) != want {
-			return nil, fmt.Errorf("a message of topic %s is there, not of %s: the end of the log was lost since", v.Topic(), q.Topic)
+			return nil, fmt.Errorf("found a message of topic %s instead of %s: the end of the log was lost", v.Topic(), q.Topic)
 		}
 	}
 	return v, nil

@@ -158,7 +158,7 @@ func (h *Handlers) send(ctx context.Context, session *node.Session, q *protocol.
 // %DLQ% topic in place of the requested %RETRY% topic.
 func (h *Handlers) topicOf(q *protocol.SendMessageRequest) (topic protocol.TopicConfig, deadLetter bool, err error) {
 	if message.IsNotSendable(q.Topic) {
-		return topic, false, protocol.Errorf(protocol.NoPermission, "topic %s is reserved, it takes no messages from producers", q.Topic)
+		return topic, false, protocol.Errorf(protocol.NoPermission, "topic %s is reserved and accepts no messages from producers", q.Topic)
 	}
 	if message.IsRetryTopic(q.Topic) && !q.Batch { // encodeBatch refuses a batch
 		return h.retryOrDeadLetter(q)

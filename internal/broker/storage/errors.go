@@ -28,10 +28,10 @@ func withSentinel(err error) error {
 func (s *Storage) Refusal(err error) string {
 	var full *store.DiskFullError
 	if errors.As(err, &full) {
-		return fmt.Sprintf("%s refuses sends: %d MiB free on %s, minimum %d MiB (BrokerConfig.MinFreeBytes); reads go on",
+		return fmt.Sprintf("%s refuses sends: %d MiB free on %s, minimum %d MiB (BrokerConfig.MinFreeBytes); reads continue",
 			s.cfg.Broker, full.Free>>20, full.Dir, full.Min>>20)
 	}
-	return err.Error() + "; reads go on"
+	return err.Error() + "; reads continue"
 }
 
 // WriteError converts the error of a write to a wire error.
@@ -40,11 +40,11 @@ func (s *Storage) WriteError(err error) error {
 	case errors.Is(err, store.ErrDiskFull):
 		return protocol.Errorf(protocol.ServiceNotAvailable, "%s %s", protocol.RemarkDiskFull, s.Refusal(err))
 	case errors.Is(err, store.ErrFenced), errors.Is(err, store.ErrReadOnly):
-		return protocol.Errorf(protocol.ServiceNotAvailable, "%s %v; reads go on", protocol.RemarkFenced, err)
+		return protocol.Errorf(protocol.ServiceNotAvailable, "%s %v; reads continue", protocol.RemarkFenced, err)
 	case errors.Is(err, store.ErrNoEpoch):
-		return protocol.Errorf(protocol.ServiceNotAvailable, "%s could not begin an epoch of its log when it started, which is tried again each second; reads go on", s.cfg.Broker)
+		return protocol.Errorf(protocol.ServiceNotAvailable, "%s could not begin a log epoch at its start, and retries every second; reads continue", s.cfg.Broker)
 	case errors.Is(err, store.ErrBehind):
-		return protocol.Errorf(protocol.SystemBusy, "%s is busy: %v; reads go on", s.cfg.Broker, err)
+		return protocol.Errorf(protocol.SystemBusy, "%s is busy: %v; reads continue", s.cfg.Broker, err)
 	}
 	return s.ReadError(err)
 }

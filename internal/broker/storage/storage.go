@@ -155,7 +155,7 @@ func (s *Storage) Reopen(ctx context.Context, change func(*store.Config) error) 
 	}
 	st, err := store.Open(cfg)
 	if err != nil {
-		return fmt.Errorf("open the store that was changed: %w", err)
+		return fmt.Errorf("reopen the store: %w", err)
 	}
 	s.current.Store(st)
 	if d := s.Retention(); d != cfg.Retention { // changed meanwhile

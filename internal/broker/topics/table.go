@@ -240,7 +240,7 @@ func (t *Table) AutoCreate(now time.Time, name, defaultTopic string, clientQueue
 	}
 	if strings.HasPrefix(name, message.SystemTopicPrefix) || message.IsNotSendable(name) {
 		return protocol.TopicConfig{}, false, protocol.Errorf(protocol.NoPermission,
-			"topic[%s] is reserved for the system, sends do not make it; send to another topic", name)
+			"topic[%s] is reserved for the system, and a send cannot create it; send to another topic", name)
 	}
 	diff, err := t.Update(now, func(tx *tx) (err error) {
 		var exists bool
@@ -262,9 +262,9 @@ func (t *Table) fromTemplate(name, defaultTopic string, clientQueues int) (proto
 		if message.IsRetryTopic(name) {
 			return protocol.TopicConfig{Name: name, ReadQueues: 1, WriteQueues: 1, Perm: readWrite}, nil
 		}
-		why := fmt.Sprintf("its template %q is not one", defaultTopic)
+		why := fmt.Sprintf("%q is not a template topic", defaultTopic)
 		if !t.o.AutoCreate {
-			why = "topics are not made by sends here"
+			why = "automatic topic creation is disabled"
 		}
 		return protocol.TopicConfig{}, protocol.Errorf(protocol.TopicNotExist,
 			"topic[%s] not exist, apply first please! %s: create it with Admin.CreateTopic or ClusterConfig.Topics", name, why)
@@ -272,7 +272,7 @@ func (t *Table) fromTemplate(name, defaultTopic string, clientQueues int) (proto
 	n := min(clientQueues, template.WriteQueues)
 	if n <= 0 {
 		return protocol.TopicConfig{}, protocol.Errorf(protocol.InvalidParameter,
-			"topic[%s] cannot be made with %d queues, of %d in its template %q: ask for one at least, or create it with Admin.CreateTopic",
+			"topic[%s] cannot be created with %d queues, of %d in its template %q: request at least one, or create it with Admin.CreateTopic",
 			name, clientQueues, template.WriteQueues, defaultTopic)
 	}
 	return protocol.TopicConfig{

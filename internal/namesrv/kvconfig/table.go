@@ -61,11 +61,11 @@ func Open(o Options) (*Table, error) {
 			return nil, fmt.Errorf("KV configuration: %w", err)
 		}
 		if err := t.file.Damaged(); err != nil && o.Logger != nil {
-			o.Logger.Warn("KV configuration restored from the backup: the last change of it is lost", "err", err)
+			o.Logger.Warn("KV configuration restored from the backup: the last change is lost", "err", err)
 		}
 		if found {
 			if s, err = decode(data); err != nil {
-				return nil, fmt.Errorf("KV configuration: %s: %w; put a good copy in its place, or move it away to start without KV configuration", o.File, err)
+				return nil, fmt.Errorf("KV configuration: %s: %w; restore it from a copy, or move it away to start without KV configuration", o.File, err)
 			}
 		}
 	}
@@ -172,7 +172,7 @@ func (s spaces) encode() []byte {
 	e.SetEscapeHTML(false)
 	e.SetIndent("", " ")
 	if err := e.Encode(contents{s}); err != nil {
-		panic(fmt.Sprintf("kvconfig: does not encode: %v", err)) // strings only
+		panic(fmt.Sprintf("kvconfig: encode: %v", err)) // strings only
 	}
 	return bytes.TrimSuffix(b.Bytes(), []byte("\n"))
 }

@@ -137,7 +137,7 @@ func TestADamagedFileIsReplacedByTheVersionBefore(t *testing.T) {
 	require.NoError(t, err)
 	value, _ := table.Get("N", "k")
 	assert.Equal(t, "1", value)
-	assert.Contains(t, log.String(), "the last change of it is lost")
+	assert.Contains(t, log.String(), "the last change is lost")
 	assert.Contains(t, log.String(), file)
 }
 
