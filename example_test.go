@@ -632,17 +632,17 @@ func ExampleCluster_Pause() {
 	if err := c.Pause("broker-a", 0); err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println("no answer:", errors.Is(send(), pocketmq.ErrUnknownOutcome))
+	fmt.Println("no response:", errors.Is(send(), pocketmq.ErrUnknownOutcome))
 	fmt.Println("status:", c.Broker("broker-a", 0).Status().Reason)
 	if err := c.Resume("broker-a", 0); err != nil {
 		log.Fatal(err)
 	}
-	fmt.Println("goes on:", send())
+	fmt.Println("resumed:", send())
 	// Output:
 	// before: <nil>
-	// no answer: true
-	// status: paused; Cluster.Resume lets it go on
-	// goes on: <nil>
+	// no response: true
+	// status: paused until Cluster.Resume
+	// resumed: <nil>
 }
 
 // On a slow disk each write takes longer, and so does each send.
