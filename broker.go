@@ -185,10 +185,7 @@ func NewBroker(cfg BrokerConfig) (*Broker, error) { return newBroker(cfg, wiring
 func newBroker(cfg BrokerConfig, w wiring) (*Broker, error) {
 	p := configErrors{what: "BrokerConfig"}
 	cfg = cfg.withDefaults(&p)
-	cfg.NameServers = checkNameServers(&p, cfg.NameServers)
-	if cfg.Transport == nil {
-		p.add("Transport is nil: use pocketmq.InMemory() or pocketmq.TCP(host)")
-	}
+	cfg.NameServers = checkConnection(&p, cfg.NameServers, cfg.Transport)
 	if cfg.Dir == "" {
 		p.add("Dir is empty: a broker needs a data directory")
 	}

@@ -286,9 +286,7 @@ func (c *Cluster) Shutdown(ctx context.Context) error {
 	if err := c.life.Check(); err != nil {
 		return c.Close()
 	}
-	c.mu.Lock()
-	clients := slices.Clone(c.clients)
-	c.mu.Unlock()
+	clients := c.startedClients()
 	drain := func(consumers bool) error {
 		return node.Each(clients, func(cl clusterClient) error {
 			if (cl.consumer != nil) != consumers {
@@ -321,10 +319,7 @@ func (c *Cluster) Close() error {
 // closeClients closes all clients concurrently. A repeated call waits again for
 // handlers that had not returned.
 func (c *Cluster) closeClients() error {
-	c.mu.Lock()
-	clients := slices.Clone(c.clients)
-	c.mu.Unlock()
-	return node.Each(clients, func(cl clusterClient) error { return cl.close() })
+	return node.Each(c.startedClients(), func(cl clusterClient) error { return cl.close() })
 }
 
 func (c *Cluster) closeAll() error {

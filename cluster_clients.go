@@ -24,55 +24,41 @@ type clusterClient struct {
 // are not set.
 func (c *Cluster) StartProducer(ctx context.Context, cfg ProducerConfig) (*Producer, error) {
 	c.fillIn(&cfg.NameServers, &cfg.Transport, &cfg.Timings, &cfg.Logger)
-	p, err := newProducer(cfg, c.wire.events, c.wire.faults)
+	cl, err := newProducer(cfg, c.wire.events, c.wire.faults)
 	if err != nil {
 		return nil, err
 	}
-	if err := c.startClient(ctx, p.Start, clusterClient{
-		life: &p.impl.Life, close: p.Close, shutdown: p.Shutdown, client: p.impl.Client,
-	}); err != nil {
-		return nil, err
-	}
-	return p, nil
+	return startClient(ctx, c, cl, clusterClient{life: &cl.impl.Life, close: cl.Close, shutdown: cl.Shutdown, client: cl.impl.Client})
 }
 
 // StartConsumer starts a consumer of this cluster; see StartProducer.
 func (c *Cluster) StartConsumer(ctx context.Context, cfg ConsumerConfig) (*Consumer, error) {
 	c.fillIn(&cfg.NameServers, &cfg.Transport, &cfg.Timings, &cfg.Logger)
-	co, err := newConsumer(cfg, c.wire.events)
+	cl, err := newConsumer(cfg, c.wire.events)
 	if err != nil {
 		return nil, err
 	}
-	if err := c.startClient(ctx, co.Start, consumerClient(&co.impl)); err != nil {
-		return nil, err
-	}
-	return co, nil
+	return startClient(ctx, c, cl, consumerClient(&cl.impl))
 }
 
 // StartPullConsumer starts a pull consumer of this cluster; see StartProducer.
 func (c *Cluster) StartPullConsumer(ctx context.Context, cfg PullConsumerConfig) (*PullConsumer, error) {
 	c.fillIn(&cfg.NameServers, &cfg.Transport, &cfg.Timings, &cfg.Logger)
-	co, err := newPullConsumer(cfg, c.wire.events)
+	cl, err := newPullConsumer(cfg, c.wire.events)
 	if err != nil {
 		return nil, err
 	}
-	if err := c.startClient(ctx, co.Start, consumerClient(&co.impl)); err != nil {
-		return nil, err
-	}
-	return co, nil
+	return startClient(ctx, c, cl, consumerClient(&cl.impl))
 }
 
 // StartSimpleConsumer starts a simple consumer of this cluster; see StartProducer.
 func (c *Cluster) StartSimpleConsumer(ctx context.Context, cfg SimpleConsumerConfig) (*SimpleConsumer, error) {
 	c.fillIn(&cfg.NameServers, &cfg.Transport, &cfg.Timings, &cfg.Logger)
-	co, err := newSimpleConsumer(cfg, c.wire.events)
+	cl, err := newSimpleConsumer(cfg, c.wire.events)
 	if err != nil {
 		return nil, err
 	}
-	if err := c.startClient(ctx, co.Start, consumerClient(&co.impl)); err != nil {
-		return nil, err
-	}
-	return co, nil
+	return startClient(ctx, c, cl, consumerClient(&cl.impl))
 }
 
 func consumerClient(c *consume.Consumer) clusterClient {
@@ -82,16 +68,13 @@ func consumerClient(c *consume.Consumer) clusterClient {
 // StartTable starts a table of this cluster; see StartProducer.
 func (c *Cluster) StartTable(ctx context.Context, cfg TableConfig) (*Table, error) {
 	c.fillIn(&cfg.NameServers, &cfg.Transport, &cfg.Timings, &cfg.Logger)
-	t, err := newTable(cfg, c.wire.events)
+	cl, err := newTable(cfg, c.wire.events)
 	if err != nil {
 		return nil, err
 	}
-	if err := c.startClient(ctx, t.Start, clusterClient{
-		life: &t.impl.Life, close: t.Close, shutdown: func(context.Context) error { return t.Close() }, client: t.impl.Client,
-	}); err != nil {
-		return nil, err
-	}
-	return t, nil
+	return startClient(ctx, c, cl, clusterClient{
+		life: &cl.impl.Life, close: cl.Close, shutdown: func(context.Context) error { return cl.Close() }, client: cl.impl.Client,
+	})
 }
 
 func (c *Cluster) fillIn(servers *[]string, tr *Transport, t *Timings, l **slog.Logger) {
@@ -107,9 +90,10 @@ func (c *Cluster) fillIn(servers *[]string, tr *Transport, t *Timings, l **slog.
 	}
 }
 
-func (c *Cluster) startClient(ctx context.Context, start func(context.Context) error, cl clusterClient) error {
-	if err := c.whileOpen(ctx, func(ctx context.Context) error { return c.do(ctx, start) }); err != nil {
-		return err
+// startClient starts public, which cl describes, and has the cluster close it.
+func startClient[T interface{ Start(context.Context) error }](ctx context.Context, c *Cluster, public T, cl clusterClient) (none T, _ error) {
+	if err := c.whileOpen(ctx, func(ctx context.Context) error { return c.do(ctx, public.Start) }); err != nil {
+		return none, err
 	}
 	c.mu.Lock()
 	if c.ctx.Err() == nil { // else Close has already copied the list
@@ -119,9 +103,16 @@ func (c *Cluster) startClient(ctx context.Context, start func(context.Context) e
 		for _, addr := range c.NameServerAddrs() { // those added while it started
 			cl.client().AddNameServer(addr)
 		}
-		return nil
+		return public, nil
 	}
 	c.mu.Unlock()
 	_ = cl.close() // the caller never sees this client
-	return c.life.ErrClosed()
+	return none, c.life.ErrClosed()
+}
+
+// startedClients returns a copy of the list of clients.
+func (c *Cluster) startedClients() []clusterClient {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Clone(c.clients)
 }

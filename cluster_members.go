@@ -99,10 +99,7 @@ func (c *Cluster) AddNameServer(ctx context.Context) error {
 // publishNameServer lets a name server serve routes, and the cluster's clients use it at once.
 func (c *Cluster) publishNameServer(s *NameServer) {
 	s.run.Load().Ready()
-	c.mu.Lock()
-	clients := slices.Clone(c.clients)
-	c.mu.Unlock()
-	for _, cl := range clients {
+	for _, cl := range c.startedClients() {
 		if cl.life.Check() == nil {
 			cl.client().AddNameServer(s.Addr())
 		}

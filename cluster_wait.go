@@ -106,9 +106,7 @@ func (c *Cluster) Scheduled(ctx context.Context) iter.Seq2[ScheduledMessage, err
 // announceConsumers makes the cluster's consumers known to brokers that have just restarted
 // or created their topic. Those would otherwise not see that a consumer is about to read.
 func (c *Cluster) announceConsumers(ctx context.Context) {
-	c.mu.Lock()
-	clients := slices.Clone(c.clients)
-	c.mu.Unlock()
+	clients := c.startedClients()
 	ctx, cancel := context.WithTimeout(ctx, time.Second) // a link fault may drop the requests
 	defer cancel()
 	for _, cl := range clients {

@@ -122,7 +122,7 @@ func checkNameServers(p *configErrors, addrs []string) []string {
 	return out
 }
 
-// checkConnection checks how a client reaches the cluster; see checkNameServers.
+// checkConnection checks how a client or broker reaches the cluster; see checkNameServers.
 func checkConnection(p *configErrors, nameServers []string, t Transport) []string {
 	nameServers = checkNameServers(p, nameServers)
 	if t == nil {
