@@ -105,8 +105,10 @@ func (c *Cluster) Kill(group string, id int64) error {
 }
 
 // PowerOff stops a broker as a power loss would: it is killed, and unsynced bytes
-// and directory entries are discarded. Messages acknowledged with SyncFlush survive,
-// and others if they are older than Timings.FlushInterval.
+// and directory entries are discarded, in its log and in its state files. Messages
+// acknowledged with SyncFlush survive, and others if they are older than
+// Timings.FlushInterval. A metadata change whose save is in progress is lost; an
+// acknowledged one survives.
 //
 // A cluster without ClusterConfig.Dir never syncs, so PowerOff returns
 // ErrNotSupported and the broker keeps running.
