@@ -64,6 +64,9 @@ func queueLags(queues []admin.QueueProgress) (lags []QueueLag) {
 // RocketMQ 4, and 5 with useServerSideResetOffset=false, can do this only for a group
 // without members. Otherwise the error is ErrNotSupported.
 //
+// If a broker cannot save the offsets, the call returns an error. The change is then in
+// effect, but a crash would undo it.
+//
 // Errors: ErrOffsetOutOfRange; ErrNotFound for a group unknown to the broker (create it
 // first); ErrNoRoute for a topic unknown to it; ErrInvalidConfig for an unregistered
 // broker or a missing queue; ErrIllegalName, ErrUnreachable, ErrTimeout.
@@ -116,6 +119,9 @@ func (a *Admin) reset(ctx context.Context, group, topic string, to time.Time) (m
 // CloneOffsets copies the committed offsets of group from to group to on every broker,
 // for one topic or for all (""). Connected members of to move immediately. Pending
 // retries are not copied, and queues in which from has no commit are unchanged.
+//
+// If a broker cannot save the offsets, the call returns an error. The change is then in
+// effect, but a crash would undo it.
 //
 // Errors: ErrNotFound if from is unknown; ErrNoRoute for an unknown topic;
 // ErrIllegalName, ErrUnreachable, ErrTimeout. A partial copy is not rolled back: call
