@@ -13,6 +13,7 @@ import (
 
 // flusher is the goroutine of a store that somebody may wait for. It does every
 // fsync of the log, closes the wals of full files, repairs and reports fencing.
+// Synchronous appends join its next round, so they can time out while an fsync hangs.
 // Close, Kill, PowerOff and Discard end it and wait for it.
 type flusher struct {
 	wake chan struct{} // capacity 1: a wake-up that nobody has taken serves all

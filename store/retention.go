@@ -39,6 +39,7 @@ import (
 // trimmer lets readers of the whole store keep its beginning where it is.
 type trimmer struct {
 	// mu guards pins, and is held by the janitor while it moves the beginning.
+	// It is taken before the lock of a queue.
 	mu   sync.Mutex
 	pins int
 }

@@ -62,6 +62,7 @@ type Store struct {
 	// janitor replaces the one there is at once.
 	stale atomic.Bool
 
+	// mu is the append lock. It is taken before the lock of the queue table.
 	mu struct {
 		sync.Mutex
 		refuse    error         // why appends are refused; nil while they are not

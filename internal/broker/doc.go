@@ -10,4 +10,8 @@
 //	queuelock, longpoll, delay
 //
 // Calls to a higher layer go through the hooks connected in wiring.go.
+//
+// Requests are refused until the broker knows its own address, which is part of every record.
+// Directories are made absolute at construction, because tidwall/wal resolves its path again
+// for each new file.
 package broker

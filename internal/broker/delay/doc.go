@@ -15,4 +15,12 @@
 //
 // Differs: RocketMQ saves progress on an independent timer, so a crash may lose messages.
 // It polls each level every 100 ms.
+//
+// # Due times and deletions
+//
+// The due time is the tag hash field of the consume-queue entry. Rebuilt entries use the
+// current levels, so store.Store.Check does not compare it.
+//
+// A topic deletion records the end offset of each level with pending messages. Its log position
+// would not do: a start from a checkpoint does not see it, and a topic without queues has none.
 package delay

@@ -11,5 +11,9 @@
 // The caller supplies the time, and validates names for the Registry.
 //
 // Settings outlive members. A group has them from its first use until it is deleted, in
-// config/subscriptionGroup.json.
+// config/subscriptionGroup.json. Explicit settings are saved at once. A group created on first
+// use is saved with the next periodic save, change of any group or administrative change of
+// offsets. If a crash comes first, its next use creates it again.
+//
+// Lock order: a change or save of the settings, then the table or its state file.
 package groups

@@ -5,4 +5,6 @@
 // state is therefore the same live, after a replay, after a restore and at a slave.
 // A Runner feeds each Machine, saves snapshots and pins the log. A master changes state
 // through a Log. See docs/internals/log-state.md.
+//
+// Lock order: a transaction's or the timers' statefile.Turn, the Runner, then a Machine.
 package logstate

@@ -15,4 +15,6 @@
 //
 // Notify runs for every message. It costs one atomic load if there are no waiters, and
 // little more if they wait on other queues.
+//
+// Wait does not spin first: on two cores that raises the p99 latency and gains no throughput.
 package longpoll

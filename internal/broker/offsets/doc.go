@@ -18,4 +18,11 @@
 // the end of its queue before the broker serves.
 //
 // The caller validates names and queues.
+//
+// Administrative changes (moves) are numbered, so that they win over a slave's earlier commits.
+// The higher offset cannot decide: the group may have been reset, and a killed master returns
+// with lower offsets. Deleting a topic leaves a reset for each subscribed group, or a consumer
+// that missed the deletion would resume beyond the end of the new queue and skip its messages.
+//
+// Lock order: the save, then the table or its state file.
 package offsets

@@ -11,4 +11,7 @@
 //	fenced -> master   the broker was elected and the controller stored the result
 //
 // docs/internals/failover-safety.md explains why this is safe.
+//
+// A master that restores its log from a slave compares one record. If its last record equals
+// the slave's in position, store time and unique key, its log is a prefix of the slave's.
 package replication

@@ -5,4 +5,6 @@
 // before it becomes visible. statefile.Format shows the file.
 //
 // A table without a file is not persisted. The caller registers with name servers.
+//
+// Lock order: a change, then the table or its state file.
 package topics
