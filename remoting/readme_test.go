@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var update = flag.Bool("update", false, "write the table of request codes to docs/compatibility.md")
+var update = flag.Bool("update", false, "rewrite testdata/bodies.txt and the table of request codes in docs/compatibility.md")
 
 // requestCode is a request of RocketMQ 5.3. Java: RequestCode.
 type requestCode struct {
