@@ -14,24 +14,19 @@ func assignmentCommands() []codec {
 		// Java: QueryAssignmentRequestBody, QueryAssignmentResponseBody.
 		define(spec{to: toBroker},
 			func(b *binder, q *protocol.QueryAssignmentRequest) {
-				b.object(func(w *writer) {
-					w.text("clientId", q.ClientID)
-					w.text("consumerGroup", q.Group)
-					w.text("messageModel", q.Model.String())
-					w.text("strategyName", q.Strategy)
-					w.text("topic", q.Topic)
-				}, func(v Value) {
-					q.ClientID, q.Group, q.Topic = v.Get("clientId").Text(), v.Get("consumerGroup").Text(), v.Get("topic").Text()
-					q.Model, q.Strategy = modelOf(v.Get("messageModel").Text()), v.Get("strategyName").Text()
+				b.object(func(o object) {
+					o.text("clientId", &q.ClientID)
+					o.text("consumerGroup", &q.Group)
+					enum(o, "messageModel", &q.Model, protocol.MessageModel.String, modelOf)
+					o.text("strategyName", &q.Strategy)
+					o.text("topic", &q.Topic)
 				})
 			}, assignmentResponse),
 
 		// Java: SetMessageRequestModeRequestBody.
 		define(spec{to: toBroker, traits: lasting},
 			func(b *binder, q *protocol.SetRequestModeRequest) {
-				b.body(b.f.object,
-					func(w *writer) { w.requestMode(q.GroupRequestMode) },
-					func(v Value) { q.GroupRequestMode = b.requestMode(v) })
+				b.object(func(o object) { requestMode(o, &q.GroupRequestMode) })
 			}, nil),
 
 		define(spec{to: toBroker}, noFields[protocol.GetAllRequestModesRequest], requestModesResponse),
@@ -39,39 +34,29 @@ func assignmentCommands() []codec {
 }
 
 func assignmentResponse(b *binder, r *protocol.QueryAssignmentResponse) {
-	const member = "messageQueueAssignments"
-	b.object(func(w *writer) {
-		if !r.Decided {
+	const name = "messageQueueAssignments"
+	b.object(func(o object) {
+		if !o.has(name, r.Decided) {
 			return
 		}
-		w.list(member)
-		for _, a := range r.Assignments {
-			w.open('{')
-			w.name("messageQueue")
-			w.queue(a.Queue.BrokerName, a.Queue.Topic, a.Queue.QueueID)
-			w.text("mode", nameOfMode(a.Pop))
-			w.close('}')
-		}
-		w.close(']')
-	}, func(v Value) {
-		r.Decided = !v.Get(member).Null()
-		for _, a := range v.Get(member).List() {
-			r.Assignments = append(r.Assignments, protocol.Assignment{Queue: queueOf(a.Get("messageQueue")), Pop: b.isPop(a)})
-		}
-		slices.SortStableFunc(r.Assignments, func(a, b protocol.Assignment) int { return a.Queue.Compare(b.Queue) })
+		decoded(b, &r.Decided, true)
+		list(o, name, &r.Assignments, func(o object, a *protocol.Assignment) {
+			nested(o, "messageQueue", &a.Queue, queue)
+			o.mode(&a.Pop)
+		})
+		sortDecoded(o, r.Assignments, func(a, b protocol.Assignment) int { return a.Queue.Compare(b.Queue) })
 	})
 }
 
 // Java: MessageRequestModeSerializeWrapper.
 func requestModesResponse(b *binder, r *protocol.GetAllRequestModesResponse) {
-	b.object(func(w *writer) {
+	b.irregular(func(w *writer) {
 		w.object("messageRequestModeMap")
 		for i, m := range r.Modes {
 			if i == 0 || m.Topic != r.Modes[i-1].Topic {
 				w.object(m.Topic)
 			}
-			w.name(m.Group)
-			w.requestMode(m)
+			nested(object{b: b, w: w}, m.Group, &m, requestMode)
 			if i == len(r.Modes)-1 || m.Topic != r.Modes[i+1].Topic {
 				w.close('}')
 			}
@@ -79,7 +64,7 @@ func requestModesResponse(b *binder, r *protocol.GetAllRequestModesResponse) {
 		w.close('}')
 	}, func(v Value) {
 		v.Get("messageRequestModeMap").Each(func(_, groups Value) {
-			groups.Each(func(_, mode Value) { r.Modes = append(r.Modes, b.requestMode(mode)) })
+			groups.Each(func(_, mode Value) { requestMode(object{b: b, decoding: true, v: mode}, appendZero(&r.Modes)) })
 		})
 		slices.SortStableFunc(r.Modes, func(a, b protocol.GroupRequestMode) int {
 			return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Group, b.Group))
@@ -87,35 +72,24 @@ func requestModesResponse(b *binder, r *protocol.GetAllRequestModesResponse) {
 	})
 }
 
-func (w *writer) requestMode(m protocol.GroupRequestMode) {
-	w.open('{')
-	w.text("consumerGroup", m.Group)
-	w.text("mode", nameOfMode(m.Pop))
-	w.int("popShareQueueNum", int64(m.ShareQueues))
-	w.text("topic", m.Topic)
-	w.close('}')
+func requestMode(o object, m *protocol.GroupRequestMode) {
+	o.text("consumerGroup", &m.Group)
+	o.mode(&m.Pop)
+	o.strict().int("popShareQueueNum", &m.ShareQueues)
+	o.text("topic", &m.Topic)
 }
 
-func (b *binder) requestMode(v Value) protocol.GroupRequestMode {
-	return protocol.GroupRequestMode{
-		Group: v.Get("consumerGroup").Text(), Topic: v.Get("topic").Text(),
-		RequestMode: protocol.RequestMode{Pop: b.isPop(v), ShareQueues: b.strict.int(v, "popShareQueueNum", 0)},
+// mode binds the member "mode", which defaults to PULL. Java: MessageRequestMode.
+func (o object) mode(pop *bool) {
+	mode := "PULL"
+	if *pop {
+		mode = "POP"
 	}
-}
-
-// Java: MessageRequestMode.
-func nameOfMode(pop bool) string {
-	if pop {
-		return "POP"
+	if o.has("mode", true) {
+		o.text("mode", &mode)
 	}
-	return "PULL"
-}
-
-// isPop reads the member "mode", which defaults to PULL.
-func (b *binder) isPop(of Value) bool {
-	mode := of.Get("mode")
-	if !mode.Null() && mode.Text() != "POP" && mode.Text() != "PULL" {
-		b.check(fmt.Errorf("%w: mode is %q: use PULL or POP", errBadBody, clip.To(mode.Text(), maxQuoted)))
+	if mode != "POP" && mode != "PULL" {
+		o.b.check(fmt.Errorf("%w: mode is %q: use PULL or POP", errBadBody, clip.To(mode, maxQuoted)))
 	}
-	return mode.Text() == "POP"
+	decoded(o.b, pop, mode == "POP")
 }

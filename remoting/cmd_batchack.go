@@ -18,7 +18,7 @@ const maxAckDistance = 1 << 16
 func batchAck() codec {
 	c := define(spec{to: toBroker, traits: lasting},
 		func(b *binder, q *protocol.BatchAckRequest) {
-			b.object(func(w *writer) { w.acks(q.Acks) }, func(v Value) {
+			b.irregular(func(w *writer) { w.acks(q.Acks) }, func(v Value) {
 				for _, batch := range b.strict.objects(v, "acks") {
 					q.Acks = b.appendAcks(q.Acks, batch, v.Get("brokerName").Text())
 				}
@@ -28,16 +28,8 @@ func batchAck() codec {
 			if len(r.Refused) == 0 && b.f.Code == int32(protocol.Success) && len(b.f.Body) == 0 {
 				return
 			}
-			b.object(func(w *writer) {
-				w.list("refused")
-				for _, i := range r.Refused {
-					w.number(int64(i))
-				}
-				w.close(']')
-			}, func(v Value) {
-				for _, i := range v.Get("refused").List() {
-					r.Refused = append(r.Refused, i.int32(0))
-				}
+			b.object(func(o object) {
+				member(o, "refused", &r.Refused, writeNumbers, func(v Value) []int { return itemsOf(v, func(i Value) int { return i.int32(0) }) })
 			})
 		})
 	c.outcome = func(code protocol.Code) outcome {
@@ -95,12 +87,7 @@ func (w *writer) acks(acks []protocol.Ack) {
 // appendAcks appends one receipt for each bit of a batch. Members have a short and a long
 // name.
 func (b *binder) appendAcks(acks []protocol.Ack, batch Value, broker string) []protocol.Ack {
-	name := func(short, long string) string {
-		if batch.Get(short).Null() {
-			return long
-		}
-		return short
-	}
+	name := object{decoding: true, v: batch}.alias
 	set, err := base64.StdEncoding.DecodeString(batch.Get(name("b", "bitSet")).Text())
 	if err != nil {
 		b.check(fmt.Errorf("%w: the bit set of an acknowledgement is not base64", errBadBody))

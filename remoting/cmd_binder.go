@@ -132,21 +132,14 @@ func (b *binder) bytes(v *[]byte) {
 	}
 }
 
-// object binds a body that must be a JSON object. write writes its members.
-func (b *binder) object(write func(*writer), read func(Value)) {
-	b.body(b.f.object, func(w *writer) {
-		w.open('{')
-		write(w)
-		w.close('}')
-	}, read)
-}
+// object binds a body that must be a JSON object.
+func (b *binder) object(layout func(object)) { b.body(b.f.object, layout) }
 
-// body binds a JSON body that write writes whole. parse is
-// Frame.object, or Frame.body if the body may be empty.
-func (b *binder) body(parse func() (Value, error), write func(*writer), read func(Value)) {
+// body binds a JSON body. parse is Frame.object, or Frame.body if the body may be empty.
+func (b *binder) body(parse func() (Value, error), layout func(object)) {
 	if !b.decoding {
 		var w writer
-		write(&w)
+		object{b: b, w: &w}.bind(Value{}, layout)
 		b.f.Body = w.b
 		return
 	}
@@ -155,8 +148,27 @@ func (b *binder) body(parse func() (Value, error), write func(*writer), read fun
 	}
 	v, err := parse()
 	if err == nil {
-		read(v)
+		layout(object{b: b, decoding: true, v: v})
 		err = b.strict.err
 	}
 	b.check(err)
+}
+
+// irregular binds a JSON object whose encoding and decoding differ too much for a layout.
+func (b *binder) irregular(write func(*writer), read func(Value)) {
+	b.object(func(o object) {
+		if o.decoding {
+			read(o.v)
+		} else {
+			write(o.w)
+		}
+	})
+}
+
+// requestInfo describes the request whose response is encoded. It is zero when decoding.
+func (b *binder) requestInfo() protocol.Info {
+	if b.decoding {
+		return protocol.Info{}
+	}
+	return b.request.Info()
 }

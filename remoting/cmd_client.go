@@ -1,6 +1,7 @@
 package remoting
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/pocketmq/pocketmq/message"
@@ -34,9 +35,7 @@ func clientCommands() []codec {
 			func(b *binder, r *protocol.GetConsumerListResponse) {
 				b.int(fieldRank, &r.Rank, omitZero)
 				b.int(fieldMembers, &r.Members, omitZero)
-				b.object(
-					func(w *writer) { w.texts("consumerIdList", r.ClientIDs) },
-					func(v Value) { r.ClientIDs = textsOf(v.Get("consumerIdList")) })
+				b.object(func(o object) { o.texts("consumerIdList", &r.ClientIDs) })
 			}),
 
 		// Java: NotifyConsumerIdsChangedRequestHeader.
@@ -53,69 +52,36 @@ func clientCommands() []codec {
 
 // heartbeatRequest carries the client's language and version as those of the frame.
 func heartbeatRequest(b *binder, q *protocol.HeartbeatRequest) {
-	b.object(func(w *writer) {
-		if q.Language != "" {
-			b.f.Language, b.f.Version = languageOf(q.Language), int32(q.Version)
-		}
-		w.text("clientID", q.ClientID)
-		w.list("consumerDataSet")
-		for i := range q.Consumers {
-			c := &q.Consumers[i]
-			w.open('{')
-			w.text("consumeFromWhere", nameOfFrom(c.From))
-			w.text("consumeType", nameOfType(c.Passive))
-			w.text("groupName", c.Group)
-			w.text("messageModel", c.Model.String())
-			w.subscriptions("subscriptionDataSet", c.Subscriptions)
-			w.bool("unitMode", c.UnitMode)
-			w.close('}')
-		}
-		w.close(']')
-		w.int("heartbeatFingerprint", int64(q.Fingerprint))
-		w.list("producerDataSet")
-		for _, group := range q.Producers {
-			w.open('{')
-			w.text("groupName", group)
-			w.close('}')
-		}
-		w.close(']')
-		w.bool("withoutSub", q.WithoutSubscriptions)
-	}, func(v Value) {
-		*q = protocol.HeartbeatRequest{
-			ClientID: v.Get("clientID").Text(), Version: int(b.f.Version),
-			Fingerprint: int32(v.Get("heartbeatFingerprint").int32(0)), WithoutSubscriptions: v.Get("withoutSub").Bool(false),
-		}
+	if b.decoding {
+		q.Version = int(b.f.Version)
 		if name, ok := languageName(b.f.Language); ok {
 			q.Language = name
 		}
-		for _, p := range v.Get("producerDataSet").List() {
-			q.Producers = append(q.Producers, p.Get("groupName").Text())
-		}
-		for _, c := range v.Get("consumerDataSet").List() {
-			q.Consumers = append(q.Consumers, protocol.ConsumerData{
-				Group:         c.Get("groupName").Text(),
-				Model:         modelOf(c.Get("messageModel").Text()),
-				From:          fromOf(c.Get("consumeFromWhere").Text()),
-				Passive:       isPassive(c.Get("consumeType").Text()),
-				UnitMode:      c.Get("unitMode").Bool(false),
-				Subscriptions: subscriptionsOf(c.Get("subscriptionDataSet")),
-			})
-		}
+	} else if q.Language != "" {
+		b.f.Language, b.f.Version = languageOf(q.Language), int32(q.Version)
+	}
+	b.object(func(o object) {
+		o.text("clientID", &q.ClientID)
+		list(o, "consumerDataSet", &q.Consumers, func(o object, c *protocol.ConsumerData) {
+			enum(o, "consumeFromWhere", &c.From, nameOfFrom, fromOf)
+			enum(o, "consumeType", &c.Passive, nameOfType, isPassive)
+			o.text("groupName", &c.Group)
+			enum(o, "messageModel", &c.Model, protocol.MessageModel.String, modelOf)
+			list(o, "subscriptionDataSet", &c.Subscriptions, subscription)
+			o.bool("unitMode", &c.UnitMode)
+		})
+		integer(o, "heartbeatFingerprint", &q.Fingerprint)
+		list(o, "producerDataSet", &q.Producers, func(o object, group *string) { o.text("groupName", group) })
+		o.bool("withoutSub", &q.WithoutSubscriptions)
 	})
 }
 
 func checkConfigRequest(b *binder, q *protocol.CheckClientConfigRequest) {
-	b.object(func(w *writer) {
-		w.text("clientId", q.ClientID)
-		w.text("group", q.Group)
-		w.text("namespace", q.Namespace)
-		w.name("subscriptionData")
-		w.subscription(&q.Subscription)
-	}, func(v Value) {
-		q.ClientID = v.Get("clientId").Text()
-		q.Group = v.Get("group").Text()
-		q.Namespace = v.Get("namespace").Text()
-		q.Subscription = subscriptionOf(v.Get("subscriptionData"))
+	b.object(func(o object) {
+		o.text("clientId", &q.ClientID)
+		o.text("group", &q.Group)
+		o.text("namespace", &q.Namespace)
+		nested(o, "subscriptionData", &q.Subscription, subscription)
 	})
 }
 
@@ -172,60 +138,21 @@ func nameOfType(passive bool) string {
 	return consumeActively
 }
 
-// Java: SubscriptionData.
-func (w *writer) subscription(s *protocol.Subscription) {
-	w.open('{')
-	w.bool("classFilterMode", false)
-	w.list("codeSet")
-	for _, code := range s.Codes {
-		w.number(int64(code))
-	}
-	w.close(']')
-	w.text("expressionType", s.ExpressionType)
-	w.text("subString", s.Expression)
-	w.int("subVersion", s.Version)
-	w.texts("tagsSet", s.Tags)
-	w.text("topic", s.Topic)
-	w.close('}')
-}
-
-func (w *writer) subscriptions(name string, subs []protocol.Subscription) {
-	w.list(name)
-	for i := range subs {
-		w.subscription(&subs[i])
-	}
-	w.close(']')
-}
-
-// subscriptionOf recomputes the tag codes. The Go client hashes a tag's bytes, but stored
-// messages have RocketMQ's hash of its characters.
-func subscriptionOf(v Value) protocol.Subscription {
-	s := protocol.Subscription{
-		Topic:          v.Get("topic").Text(),
-		Expression:     v.Get("subString").Text(),
-		ExpressionType: v.Get("expressionType").Text(),
-		Tags:           textsOf(v.Get("tagsSet")),
-		Version:        v.Get("subVersion").Int(0),
-	}
-	if s.ExpressionType == "" {
-		s.ExpressionType = protocol.ExpressionTag
-	}
-	for _, code := range v.Get("codeSet").List() {
-		s.Codes = append(s.Codes, int32(code.Int(0)))
-	}
-	if s.ExpressionType == protocol.ExpressionTag && len(s.Tags) > 0 {
+// subscription recomputes the tag codes when decoding. The Go client hashes a tag's bytes,
+// but stored messages have RocketMQ's hash of its characters. Java: SubscriptionData.
+func subscription(o object, s *protocol.Subscription) {
+	o.bool("classFilterMode", new(false))
+	member(o, "codeSet", &s.Codes, writeNumbers, func(v Value) []int32 { return itemsOf(v, func(c Value) int32 { return int32(c.Int(0)) }) })
+	o.text("expressionType", &s.ExpressionType)
+	o.text("subString", &s.Expression)
+	o.long("subVersion", &s.Version)
+	o.texts("tagsSet", &s.Tags)
+	o.text("topic", &s.Topic)
+	decoded(o.b, &s.ExpressionType, cmp.Or(s.ExpressionType, protocol.ExpressionTag))
+	if o.decoding && s.ExpressionType == protocol.ExpressionTag && len(s.Tags) > 0 {
 		s.Codes = make([]int32, len(s.Tags))
 		for i, tag := range s.Tags {
 			s.Codes[i] = message.TagHash(tag)
 		}
 	}
-	return s
-}
-
-func subscriptionsOf(v Value) []protocol.Subscription {
-	var subs []protocol.Subscription
-	for _, item := range v.List() {
-		subs = append(subs, subscriptionOf(item))
-	}
-	return subs
 }

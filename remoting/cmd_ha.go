@@ -66,71 +66,40 @@ func readReplicaResponse(b *binder, r *protocol.ReadReplicaResponse) {
 }
 
 func haStatusResponse(b *binder, r *protocol.GetHAStatusResponse) {
-	b.object(func(w *writer) {
-		w.object("haClientRuntimeInfo")
-		w.bool("activated", r.Client.Active)
-		w.int("lastReadTimestamp", toMillis(r.Client.LastRead))
-		w.int("lastWriteTimestamp", toMillis(r.Client.LastWrite))
-		w.text("masterAddr", r.Client.MasterAddr)
-		w.int("masterFlushOffset", r.Client.MasterEnd)
-		w.int("maxOffset", r.Client.End)
-		w.int("transferredByteInSecond", r.Client.BytesPerSecond)
-		w.close('}')
-		w.list("haConnectionInfo")
-		for _, s := range r.Slaves {
-			w.open('{')
-			w.text("addr", s.Addr)
-			w.int("diff", s.Lag)
-			w.bool("inSync", s.InSync)
-			w.int("slaveAckOffset", s.Acked)
-			w.int("transferFromWhere", s.Sent)
-			w.int("transferredByteInSecond", s.BytesPerSecond)
-			w.close('}')
-		}
-		w.close(']')
-		w.int("inSyncSlaveNums", int64(r.InSync))
-		w.bool("master", r.Master)
-		w.int("masterCommitLogMaxOffset", r.End)
-	}, func(v Value) {
-		c := v.Get("haClientRuntimeInfo")
-		*r = protocol.GetHAStatusResponse{
-			Master: v.Get("master").Bool(false), End: v.Get("masterCommitLogMaxOffset").Int(0), InSync: v.Get("inSyncSlaveNums").int32(0),
-			Client: protocol.HAClient{
-				MasterAddr: c.Get("masterAddr").Text(), BytesPerSecond: c.Get("transferredByteInSecond").Int(0),
-				End: c.Get("maxOffset").Int(0), MasterEnd: c.Get("masterFlushOffset").Int(0), Active: c.Get("activated").Bool(false),
-				LastRead: fromMillis(c.Get("lastReadTimestamp").Int(0)), LastWrite: fromMillis(c.Get("lastWriteTimestamp").Int(0)),
-			},
-		}
-		for _, s := range v.Get("haConnectionInfo").List() {
-			r.Slaves = append(r.Slaves, protocol.HASlave{
-				Addr: s.Get("addr").Text(), Acked: s.Get("slaveAckOffset").Int(0), Lag: s.Get("diff").Int(0), InSync: s.Get("inSync").Bool(false),
-				BytesPerSecond: s.Get("transferredByteInSecond").Int(0), Sent: s.Get("transferFromWhere").Int(0),
-			})
-		}
+	b.object(func(o object) {
+		nested(o, "haClientRuntimeInfo", &r.Client, func(o object, c *protocol.HAClient) {
+			o.bool("activated", &c.Active)
+			o.time("lastReadTimestamp", &c.LastRead)
+			o.time("lastWriteTimestamp", &c.LastWrite)
+			o.text("masterAddr", &c.MasterAddr)
+			o.long("masterFlushOffset", &c.MasterEnd)
+			o.long("maxOffset", &c.End)
+			o.long("transferredByteInSecond", &c.BytesPerSecond)
+		})
+		list(o, "haConnectionInfo", &r.Slaves, func(o object, s *protocol.HASlave) {
+			o.text("addr", &s.Addr)
+			o.long("diff", &s.Lag)
+			o.bool("inSync", &s.InSync)
+			o.long("slaveAckOffset", &s.Acked)
+			o.long("transferFromWhere", &s.Sent)
+			o.long("transferredByteInSecond", &s.BytesPerSecond)
+		})
+		o.int("inSyncSlaveNums", &r.InSync)
+		o.bool("master", &r.Master)
+		o.long("masterCommitLogMaxOffset", &r.End)
 	})
 }
 
 func epochCacheResponse(b *binder, r *protocol.GetEpochCacheResponse) {
-	b.object(func(w *writer) {
-		w.int("brokerId", r.BrokerID)
-		w.text("brokerName", r.BrokerName)
-		w.text("clusterName", r.Cluster)
-		w.list("epochList")
-		for _, e := range r.Epochs {
-			w.open('{')
-			w.int("endOffset", e.End+1)
-			w.int("epoch", e.Epoch)
-			w.int("startOffset", e.First)
-			w.close('}')
-		}
-		w.close(']')
-		w.int("maxOffset", r.End)
-	}, func(v Value) {
-		*r = protocol.GetEpochCacheResponse{
-			Cluster: v.Get("clusterName").Text(), BrokerName: v.Get("brokerName").Text(), BrokerID: v.Get("brokerId").Int(0), End: v.Get("maxOffset").Int(0),
-		}
-		for _, e := range v.Get("epochList").List() {
-			r.Epochs = append(r.Epochs, protocol.EpochEntry{Epoch: e.Get("epoch").Int(0), First: e.Get("startOffset").Int(0), End: e.Get("endOffset").Int(0) - 1})
-		}
+	b.object(func(o object) {
+		o.long("brokerId", &r.BrokerID)
+		o.text("brokerName", &r.BrokerName)
+		o.text("clusterName", &r.Cluster)
+		list(o, "epochList", &r.Epochs, func(o object, e *protocol.EpochEntry) {
+			converted(o, "endOffset", &e.End, func(last int64) int64 { return last + 1 }, func(end int64) int64 { return end - 1 })
+			o.long("epoch", &e.Epoch)
+			o.long("startOffset", &e.First)
+		})
+		o.long("maxOffset", &r.End)
 	})
 }

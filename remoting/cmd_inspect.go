@@ -2,6 +2,7 @@ package remoting
 
 import (
 	"cmp"
+	"maps"
 	"strings"
 
 	"github.com/pocketmq/pocketmq/protocol"
@@ -13,7 +14,7 @@ func inspectCommands() []codec {
 		define(spec{to: toBroker},
 			func(b *binder, q *protocol.GetProducerConnectionRequest) { b.text("producerGroup", &q.Group) },
 			func(b *binder, r *protocol.GetProducerConnectionResponse) {
-				b.object(func(w *writer) { w.connections(r.Members) }, func(v Value) { r.Members = connectionsOf(v) })
+				b.object(func(o object) { o.connections(&r.Members) })
 			}),
 
 		// Java: ProducerTableInfo.
@@ -33,11 +34,11 @@ func inspectCommands() []codec {
 				b.text("topic", &q.Topic)
 			},
 			func(b *binder, r *protocol.GetSubscriptionResponse) {
-				b.object(func(w *writer) {
-					w.text("group", b.request.Info().Group)
-					w.subscriptionData(r.Subscription)
-					w.text("topic", b.request.Info().Topic)
-				}, func(v Value) { r.Subscription = subscriptionDataOf(v) })
+				b.object(func(o object) {
+					o.text("group", new(b.requestInfo().Group))
+					o.subscriptionData(&r.Subscription)
+					o.text("topic", new(b.requestInfo().Topic))
+				})
 			}),
 
 		// Java: QueryConsumeQueueResponseBody.
@@ -51,78 +52,51 @@ func inspectCommands() []codec {
 	}
 }
 
-// subscriptionData writes nothing for nil.
-func (w *writer) subscriptionData(s *protocol.Subscription) {
-	if s != nil {
-		w.name("subscriptionData")
-		w.subscription(s)
+// subscriptionData binds a subscription that is absent if nil.
+func (o object) subscriptionData(s **protocol.Subscription) {
+	if o.has("subscriptionData", *s != nil) {
+		decoded(o.b, s, new(protocol.Subscription))
+		nested(o, "subscriptionData", *s, subscription)
 	}
-}
-
-func subscriptionDataOf(v Value) *protocol.Subscription {
-	if s := v.Get("subscriptionData"); !s.Null() {
-		return new(subscriptionOf(s))
-	}
-	return nil
 }
 
 func producersResponse(b *binder, r *protocol.GetProducersResponse) {
-	b.object(func(w *writer) {
-		w.object("data")
-		for _, group := range sortedKeys(r.Groups) {
-			w.list(group)
-			for _, p := range r.Groups[group] {
-				w.open('{')
-				w.text("clientId", p.ClientID)
-				w.text("language", cmp.Or(p.Language, LanguageOther.String()))
-				w.int("lastUpdateTimestamp", toMillis(p.LastHeartbeat))
-				w.text("remoteIP", p.Addr)
-				w.int("version", int64(p.Version))
-				w.close('}')
-			}
-			w.close(']')
-		}
-		w.close('}')
-	}, func(v Value) {
-		r.Groups = make(map[string][]protocol.ProducerConnection)
-		v.Get("data").Each(func(group, producers Value) {
-			for _, p := range producers.List() {
-				r.Groups[group.Text()] = append(r.Groups[group.Text()], protocol.ProducerConnection{
-					Connection: protocol.Connection{
-						ClientID: p.Get("clientId").Text(), Addr: strings.TrimPrefix(p.Get("remoteIP").Text(), "/"), // Java's InetSocketAddress
-						Language: p.Get("language").Text(), Version: p.Get("version").int32(0),
-					},
-					LastHeartbeat: fromMillis(p.Get("lastUpdateTimestamp").Int(0)),
-				})
-			}
+	b.object(func(o object) {
+		decoded(b, &r.Groups, map[string][]protocol.ProducerConnection{})
+		mapping(o, "data", &r.Groups, func(o object, group string, producers *[]protocol.ProducerConnection) {
+			list(o, group, producers, producerInfo)
 		})
+		if o.decoding {
+			maps.DeleteFunc(r.Groups, func(_ string, producers []protocol.ProducerConnection) bool { return producers == nil })
+		}
 	})
 }
 
+// Java: ProducerInfo.
+func producerInfo(o object, p *protocol.ProducerConnection) {
+	language := cmp.Or(p.Language, LanguageOther.String())
+	o.text("clientId", &p.ClientID)
+	o.text("language", &language)
+	o.time("lastUpdateTimestamp", &p.LastHeartbeat)
+	o.text("remoteIP", &p.Addr)
+	o.int("version", &p.Version)
+	decoded(o.b, &p.Language, language)
+	decoded(o.b, &p.Addr, strings.TrimPrefix(p.Addr, "/")) // Java's InetSocketAddress
+}
+
 func consumeQueueResponse(b *binder, r *protocol.QueryConsumeQueueResponse) {
-	b.object(func(w *writer) {
-		if q := b.request.Info(); q.Group != "" && r.Subscription == nil {
-			w.text("filterData", q.Group+"@"+q.Topic+" is not online!")
+	b.object(func(o object) {
+		if q := b.requestInfo(); q.Group != "" && r.Subscription == nil {
+			o.text("filterData", new(q.Group+"@"+q.Topic+" is not online!"))
 		}
-		w.int("maxQueueIndex", r.MaxOffset)
-		w.int("minQueueIndex", r.MinOffset)
-		w.list("queueData")
-		for _, e := range r.Entries {
-			w.open('{')
-			w.bool("eval", e.Matches)
-			w.int("physicOffset", e.Position)
-			w.int("physicSize", int64(e.Size))
-			w.int("tagsCode", e.TagsCode)
-			w.close('}')
-		}
-		w.close(']')
-		w.subscriptionData(r.Subscription)
-	}, func(v Value) {
-		r.MinOffset, r.MaxOffset, r.Subscription = v.Get("minQueueIndex").Int(0), v.Get("maxQueueIndex").Int(0), subscriptionDataOf(v)
-		for _, e := range v.Get("queueData").List() {
-			r.Entries = append(r.Entries, protocol.QueueEntry{
-				Position: e.Get("physicOffset").Int(0), Size: e.Get("physicSize").int32(0), TagsCode: e.Get("tagsCode").Int(0), Matches: e.Get("eval").Bool(false),
-			})
-		}
+		o.long("maxQueueIndex", &r.MaxOffset)
+		o.long("minQueueIndex", &r.MinOffset)
+		list(o, "queueData", &r.Entries, func(o object, e *protocol.QueueEntry) {
+			o.bool("eval", &e.Matches)
+			o.long("physicOffset", &e.Position)
+			o.int("physicSize", &e.Size)
+			o.long("tagsCode", &e.TagsCode)
+		})
+		o.subscriptionData(&r.Subscription)
 	})
 }

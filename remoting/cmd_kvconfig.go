@@ -47,14 +47,12 @@ func kvConfigCommands() []codec {
 
 // kvTable binds the body {"table":{...}}. A missing table decodes as nil. Java: KVTable.
 func (b *binder) kvTable(parse func() (Value, error), t *map[string]string) {
-	b.body(parse, func(w *writer) {
-		w.open('{')
-		w.textMap("table", *t)
-		w.close('}')
-	}, func(v Value) {
-		if table := v.Get("table"); table.kind == kindObject {
-			*t = textMapOf(table)
-		} else if !table.Null() {
+	b.body(parse, func(o object) {
+		if !o.has("table", true) {
+			return
+		}
+		member(o, "table", t, (*writer).textMap, textMapOf)
+		if o.decoding && o.v.Get("table").kind != kindObject {
 			b.strict.fail("the table is no object")
 		}
 	})

@@ -11,9 +11,7 @@ func lockCommands() []codec {
 		define(spec{to: toBroker, traits: ordered},
 			func(b *binder, q *protocol.LockQueuesRequest) { b.lockBody(&q.Group, &q.ClientID, &q.Queues) },
 			func(b *binder, r *protocol.LockQueuesResponse) {
-				b.object(
-					func(w *writer) { w.queues("lockOKMQSet", r.Locked) },
-					func(v Value) { r.Locked = queuesOf(v.Get("lockOKMQSet")) })
+				b.object(func(o object) { o.queues("lockOKMQSet", &r.Locked) })
 			}),
 
 		// Java: UnlockBatchRequestBody.
@@ -26,14 +24,16 @@ func lockCommands() []codec {
 }
 
 func (b *binder) lockBody(group, clientID *string, queues *[]message.Queue) {
-	b.object(func(w *writer) {
-		w.text("clientId", *clientID)
-		w.text("consumerGroup", *group)
-		w.queues("mqSet", *queues)
-		w.bool("onlyThisBroker", false)
-	}, func(v Value) {
-		*clientID = v.Get("clientId").Text()
-		*group = v.Get("consumerGroup").Text()
-		*queues = b.strict.queues(v, "mqSet")
+	b.object(func(o object) {
+		o.text("clientId", clientID)
+		o.text("consumerGroup", group)
+		o.strict().queues("mqSet", queues)
+		o.bool("onlyThisBroker", new(false))
 	})
+}
+
+// queues binds a list of queues. An empty one decodes as empty, not nil.
+func (o object) queues(name string, queues *[]message.Queue) {
+	decoded(o.b, queues, make([]message.Queue, 0, len(o.v.Get(name).List())))
+	list(o, name, queues, queue)
 }

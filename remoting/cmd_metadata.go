@@ -26,75 +26,42 @@ func allOffsetsRequest(b *binder, q *protocol.GetAllConsumerOffsetRequest) {
 	if len(q.Own) == 0 && len(b.f.Body) == 0 {
 		return // no body to write or to read
 	}
-	b.object(func(w *writer) {
-		w.list("ownOffsets")
-		for i := range q.Own {
-			o := &q.Own[i]
-			w.open('{')
-			w.text("group", o.Group)
-			w.int("moved", o.Moved)
-			w.int("offset", o.Offset)
-			w.int("queueId", int64(o.QueueID))
-			w.text("topic", o.Topic)
-			w.close('}')
-		}
-		w.close(']')
-	}, func(v Value) {
-		for _, o := range v.Get("ownOffsets").List() {
-			q.Own = append(q.Own, protocol.OwnOffset{
-				GroupOffset: protocol.GroupOffset{Group: o.Get("group").Text(), Topic: o.Get("topic").Text(), QueueID: o.Get("queueId").int32(-1), Offset: o.Get("offset").Int(-1)},
-				Moved:       o.Get("moved").Int(0),
-			})
-		}
+	b.object(func(o object) {
+		list(o, "ownOffsets", &q.Own, func(o object, own *protocol.OwnOffset) {
+			decoded(b, &own.GroupOffset, protocol.GroupOffset{QueueID: -1, Offset: -1})
+			o.text("group", &own.Group)
+			o.long("moved", &own.Moved)
+			o.long("offset", &own.Offset)
+			o.int("queueId", &own.QueueID)
+			o.text("topic", &own.Topic)
+		})
 	})
 }
 
 func allOffsetsResponse(b *binder, r *protocol.GetAllConsumerOffsetResponse) {
-	b.object(func(w *writer) {
-		w.name("dataVersion") // Java slaves require it
-		w.dataVersion(r.Version)
-		w.groupOffsets("offsetTable", r.Offsets)
-		if len(r.Resets) > 0 {
-			w.groupOffsets("resetOffsetTable", r.Resets)
+	b.object(func(o object) {
+		nested(o, "dataVersion", &r.Version, dataVersion) // Java slaves require it
+		member(o, "offsetTable", &r.Offsets, (*writer).groupOffsets, groupOffsetsOf)
+		if o.decoding || len(r.Resets) > 0 {
+			member(o, "resetOffsetTable", &r.Resets, (*writer).groupOffsets, groupOffsetsOf)
 		}
-		if r.Moved > 0 {
-			w.groupOffsets("movedTable", r.Moves)
-			w.int("moved", r.Moved)
-			w.int("movedBefore", r.MovedBefore)
-		}
-	}, func(v Value) {
-		r.Version = dataVersionOf(v.Get("dataVersion"))
-		r.Offsets = groupOffsetsOf(v.Get("offsetTable"))
-		r.Resets = groupOffsetsOf(v.Get("resetOffsetTable"))
-		if moved := v.Get("moved").Int(0); moved > 0 {
-			r.Moved, r.MovedBefore, r.Moves = moved, v.Get("movedBefore").Int(0), groupOffsetsOf(v.Get("movedTable"))
+		if r.Moved > 0 || o.v.Get("moved").Int(0) > 0 {
+			member(o, "movedTable", &r.Moves, (*writer).groupOffsets, groupOffsetsOf)
+			o.long("moved", &r.Moved)
+			o.long("movedBefore", &r.MovedBefore)
 		}
 	})
 	b.position(&r.Position)
 }
 
 func delayOffsetsResponse(b *binder, r *protocol.GetAllDelayOffsetResponse) {
-	b.object(func(w *writer) {
-		w.name("dataVersion")
-		w.dataVersion(r.Version)
-		w.levels("offsetTable", r.Offsets)
-		if len(r.Deleted) > 0 {
-			w.object("deletedTopics")
-			for _, topic := range sortedKeys(r.Deleted) {
-				w.levels(topic, r.Deleted[topic])
-			}
-			w.close('}')
+	levels := func(o object, name string, v *map[int]int64) { member(o, name, v, (*writer).levels, levelsOf) }
+	b.object(func(o object) {
+		nested(o, "dataVersion", &r.Version, dataVersion)
+		levels(o, "offsetTable", &r.Offsets)
+		if o.decoding || len(r.Deleted) > 0 {
+			mapping(o, "deletedTopics", &r.Deleted, levels)
 		}
-	}, func(v Value) {
-		r.Version = dataVersionOf(v.Get("dataVersion"))
-		r.Offsets = levelsOf(v.Get("offsetTable"))
-		deleted := v.Get("deletedTopics")
-		deleted.Each(func(topic, levels Value) {
-			if r.Deleted == nil {
-				r.Deleted = make(map[string]map[int]int64, deleted.Len())
-			}
-			r.Deleted[topic.Text()] = levelsOf(levels)
-		})
 	})
 	b.position(&r.Position)
 }
@@ -199,7 +166,7 @@ func (b *binder) page(first, limit string, page **protocol.Page) {
 			b.f.putInt(limit, p.Most)
 		}
 		var w writer
-		w.dataVersion(p.Version)
+		object{w: &w}.bind(Value{}, func(o object) { dataVersion(o, &p.Version) })
 		b.f.put("dataVersion", string(w.b))
 	}
 }
@@ -209,11 +176,10 @@ func (h *header) page(first, limit string) *protocol.Page {
 	if version == "" && h.text(first) == "" && h.text(limit) == "" {
 		return nil
 	}
-	v, err := ParseBody([]byte(version))
-	m := members{err: err}
-	p := &protocol.Page{First: h.intOr(first, 0), Most: h.intOr(limit, 0), Version: m.dataVersion(v)}
-	if m.err != nil {
-		h.fail("the field dataVersion: %v", m.err)
+	v, err := parseDataVersion([]byte(version))
+	p := &protocol.Page{First: h.intOr(first, 0), Most: h.intOr(limit, 0), Version: v}
+	if err != nil {
+		h.fail("the field dataVersion: %v", err)
 	}
 	return p
 }

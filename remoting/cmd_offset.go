@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -119,10 +120,10 @@ func resetOffsetRequest(b *binder, q *protocol.ResetOffsetRequest) {
 }
 
 func resetOffsetResponse(b *binder, r *protocol.ResetOffsetResponse) {
-	b.object(func(w *writer) {
+	b.irregular(func(w *writer) {
 		w.object("offsetTable")
 		for _, id := range sortedKeys(r.Offsets) {
-			w.queueName(b.broker, b.request.Info().Topic, id)
+			w.queueName(b.ownQueue(id))
 			w.number(r.Offsets[id])
 		}
 		w.close('}')
@@ -130,6 +131,11 @@ func resetOffsetResponse(b *binder, r *protocol.ResetOffsetResponse) {
 		r.Offsets = make(map[int]int64)
 		v.Get("offsetTable").Each(func(name, value Value) { r.Offsets[queueOf(name).QueueID] = value.Int(0) })
 	})
+}
+
+// ownQueue names a queue of the request's topic on the responding broker.
+func (b *binder) ownQueue(id int) message.Queue {
+	return message.Queue{BrokerName: b.broker, Topic: b.requestInfo().Topic, QueueID: id}
 }
 
 // remarkReset marks the successful response to an ignored commit.

@@ -46,16 +46,12 @@ func registerCommands() []codec {
 			func(b *binder, q *protocol.QueryDataVersionRequest) {
 				b.brokerIdentity(&q.Cluster, &q.BrokerName, &q.Addr)
 				b.long("brokerId", &q.BrokerID)
-				b.body(b.f.object,
-					func(w *writer) { w.dataVersion(q.Version) },
-					func(v Value) { q.Version = b.strict.dataVersion(v) })
+				b.object(func(o object) { dataVersion(o.strict(), &q.Version) })
 			},
 			func(b *binder, r *protocol.QueryDataVersionResponse) {
 				b.bool("changed", &r.Changed)
 				if b.decoding || r.Version != (protocol.DataVersion{}) {
-					b.body(b.f.body,
-						func(w *writer) { w.dataVersion(r.Version) },
-						func(v Value) { r.Version = dataVersionOf(v) })
+					b.body(b.f.body, func(o object) { dataVersion(o, &r.Version) })
 				}
 			}),
 	}
@@ -94,27 +90,19 @@ func registerRequest(b *binder, q *protocol.RegisterBrokerRequest) {
 }
 
 func registerBody(b *binder, q *protocol.RegisterBrokerRequest) {
-	b.body(b.f.body, func(w *writer) {
-		w.open('{')
-		w.texts("filterServerList", q.FilterServers)
-		w.object("topicConfigSerializeWrapper")
-		w.name("dataVersion")
-		w.dataVersion(q.Version)
-		w.topicTable(q.Topics)
-		w.emptyObject("topicQueueMappingDetailMap")
-		w.emptyObject("topicQueueMappingInfoMap")
-		w.close('}')
-		w.close('}')
-	}, func(v Value) {
-		table := v
-		if b.f.Version >= versionRegisterBody {
-			table = v.Get("topicConfigSerializeWrapper")
-			q.FilterServers = textsOf(v.Get("filterServerList"))
+	topics := func(o object) {
+		nested(o.strict(), "dataVersion", &q.Version, dataVersion)
+		o.topicTable(&q.Topics)
+		o.emptyObject("topicQueueMappingDetailMap")
+		o.emptyObject("topicQueueMappingInfoMap")
+	}
+	b.body(b.f.body, func(o object) {
+		if o.decoding && b.f.Version < versionRegisterBody {
+			topics(o)
+			return
 		}
-		q.Version = b.strict.dataVersion(table.Get("dataVersion"))
-		table.Get("topicConfigTable").Each(func(name, t Value) {
-			q.Topics = append(q.Topics, b.strict.topic(name, t))
-		})
+		o.texts("filterServerList", &q.FilterServers)
+		o.object("topicConfigSerializeWrapper", topics)
 	})
 }
 
@@ -145,13 +133,8 @@ func readCompressedTopics(q *protocol.RegisterBrokerRequest, body []byte) error 
 		return fmt.Errorf("%w: the body has more than %d bytes when it is inflated", errBadHeader, maxRegisterBody)
 	}
 	p := prefixReader{b: plain}
-	version, err := ParseBody(p.text())
-	if err != nil {
+	if q.Version, err = parseDataVersion(p.text()); err != nil {
 		return err
-	}
-	var m members
-	if q.Version = m.dataVersion(version); m.err != nil {
-		return m.err
 	}
 	n := p.uint32()
 	if n > maxRegisteredTopics {
@@ -219,14 +202,16 @@ func (p *prefixReader) uint32() uint32 {
 func (p *prefixReader) text() []byte { return p.take(p.uint32()) }
 
 // Java: DataVersion.
-func (w *writer) dataVersion(v protocol.DataVersion) {
-	w.open('{')
-	w.int("counter", v.Counter)
-	w.int("stateVersion", v.StateVersion)
-	w.int("timestamp", v.Timestamp)
-	w.close('}')
+func dataVersion(o object, v *protocol.DataVersion) {
+	o.long("counter", &v.Counter)
+	o.long("stateVersion", &v.StateVersion)
+	o.long("timestamp", &v.Timestamp)
 }
 
-func dataVersionOf(v Value) protocol.DataVersion {
-	return protocol.DataVersion{StateVersion: v.Get("stateVersion").Int(0), Timestamp: v.Get("timestamp").Int(0), Counter: v.Get("counter").Int(0)}
+// parseDataVersion strictly reads a version that is not part of a JSON body.
+func parseDataVersion(text []byte) (version protocol.DataVersion, err error) {
+	v, err := ParseBody(text)
+	m := members{err: err}
+	dataVersion(object{decoding: true, v: v, checked: &m}, &version)
+	return version, m.err
 }

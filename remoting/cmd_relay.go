@@ -3,7 +3,6 @@ package remoting
 import (
 	"fmt"
 	"math"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -61,9 +60,7 @@ func resetConsumerRequest(b *binder, q *protocol.ResetConsumerOffsetRequest) {
 	b.text("group", &q.Group)
 	b.time("timestamp", &q.Time, toInstant, fromInstant, optional)
 	b.constant("isForce", "true")
-	b.object(
-		func(w *writer) { w.offsets("offsetTable", q.Offsets) },
-		func(v Value) { q.Offsets = offsetsOf(v.Get("offsetTable")) })
+	b.object(func(o object) { o.offsets("offsetTable", &q.Offsets) })
 }
 
 // adaptReset writes the offsets as a list for C++ clients, which cannot read a map
@@ -88,11 +85,15 @@ func adaptReset(client Language, q *protocol.ResetConsumerOffsetRequest, f *Fram
 	f.Body = w.b
 }
 
+func (o object) offsets(name string, m *map[message.Queue]int64) {
+	member(o, name, m, (*writer).offsets, offsetsOf)
+}
+
 // offsets writes a map keyed by queue, which is not valid JSON: see queueName.
 func (w *writer) offsets(name string, m map[message.Queue]int64) {
 	w.object(name)
 	for _, q := range sortedQueues(m) {
-		w.queueName(q.BrokerName, q.Topic, q.QueueID)
+		w.queueName(q)
 		w.number(m[q])
 	}
 	w.close('}')
@@ -120,9 +121,10 @@ func offsetsOf(v Value) map[message.Queue]int64 {
 
 // consumeResultOf reads a result by name, or by number as the Go client writes it. An
 // unknown result is a failure.
-func consumeResultOf(v Value) protocol.ConsumeResult {
+func consumeResultOf(name string) protocol.ConsumeResult {
+	n, isNumber := parseInteger(name)
 	for r := protocol.ConsumeSuccess; r <= protocol.ConsumeReturnNull; r++ {
-		if strings.EqualFold(v.Text(), r.String()) || v.Int(math.MinInt64) == int64(r) {
+		if strings.EqualFold(name, r.String()) || isNumber && n == int64(r) {
 			return r
 		}
 	}
@@ -141,120 +143,50 @@ const (
 const memberCachedBytes = "cachedMsgSizeInBytes"
 
 func consumerStatusResponse(b *binder, r *protocol.GetConsumerStatusResponse) {
-	b.object(func(w *writer) {
-		w.object("consumerTable")
-		for _, id := range sortedKeys(r.Offsets) {
-			w.offsets(id, r.Offsets[id])
-		}
-		w.close('}')
-		w.emptyObject("messageQueueTable")
-	}, func(v Value) {
-		r.Offsets = make(map[string]map[message.Queue]int64)
-		v.Get("consumerTable").Each(func(id, offsets Value) { r.Offsets[id.Text()] = offsetsOf(offsets) })
+	b.object(func(o object) {
+		decoded(b, &r.Offsets, map[string]map[message.Queue]int64{})
+		mapping(o, "consumerTable", &r.Offsets, object.offsets)
+		o.emptyObject("messageQueueTable")
 	})
 }
 
 func peerStatusResponse(b *binder, r *protocol.PeerConsumerStatusResponse) {
-	b.object(func(w *writer) {
-		w.emptyObject("consumerTable")
-		w.offsets("messageQueueTable", r.Offsets)
-	}, func(v Value) {
-		r.Offsets = offsetsOf(v.Get("messageQueueTable"))
+	b.object(func(o object) {
+		o.emptyObject("consumerTable")
+		o.offsets("messageQueueTable", &r.Offsets)
 	})
 }
 
 // relayed is object for a client's response that a broker forwards. Decoding keeps
 // the body in verbatim, and encoding sends verbatim if it is set.
-func (b *binder) relayed(verbatim *[]byte, write func(*writer), read func(Value)) {
+func (b *binder) relayed(verbatim *[]byte, layout func(object)) {
 	b.bytes(verbatim)
 	if b.decoding || *verbatim == nil {
-		b.object(write, read)
+		b.object(layout)
 	}
 }
 
 func consumeDirectlyResponse(b *binder, r *protocol.ConsumeMessageDirectlyResponse) {
-	b.relayed(&r.Verbatim, func(w *writer) {
-		w.bool("autoCommit", r.AutoCommit)
-		w.text("consumeResult", r.Result.String())
-		w.bool("order", r.Orderly)
-		if r.Remark != "" {
-			w.text("remark", r.Remark)
-		}
-		w.int("spentTimeMills", r.Spent.Milliseconds())
-	}, func(v Value) {
-		r.AutoCommit = v.Get("autoCommit").Bool(true)
-		r.Result = consumeResultOf(v.Get("consumeResult"))
-		r.Orderly = v.Get("order").Bool(false)
-		r.Remark = v.Get("remark").Text()
-		r.Spent = duration(v.Get("spentTimeMills").Int(0))
+	b.relayed(&r.Verbatim, func(o object) {
+		decoded(b, &r.AutoCommit, true)
+		o.bool("autoCommit", &r.AutoCommit)
+		enum(o, "consumeResult", &r.Result, protocol.ConsumeResult.String, consumeResultOf)
+		o.bool("order", &r.Orderly)
+		o.text("remark", &r.Remark, omitZero)
+		o.duration("spentTimeMills", &r.Spent)
 	})
 }
 
 func runningInfoResponse(b *binder, r *protocol.GetConsumerRunningInfoResponse) {
-	b.relayed(&r.Verbatim, func(w *writer) {
-		w.emptyObject("mqPopTable")
-		w.object("mqTable")
-		for i := range r.Queues {
-			q := &r.Queues[i]
-			w.queueName(q.BrokerName, q.Topic, q.QueueID)
-			w.open('{')
-			w.int("cachedMsgCount", int64(q.CachedCount))
-			w.int("cachedMsgMaxOffset", q.CachedMax)
-			w.int("cachedMsgMinOffset", q.CachedMin)
-			w.int(memberCachedBytes, q.CachedBytes)
-			w.int("cachedMsgSizeInMiB", q.CachedBytes>>20)
-			w.int("commitOffset", q.CommitOffset)
-			w.bool("droped", q.Dropped)
-			w.int("lastConsumeTimestamp", toMillis(q.LastConsume))
-			w.int("lastLockTimestamp", toMillis(q.LastLock))
-			w.int("lastPullTimestamp", toMillis(q.LastPull))
-			w.bool("locked", q.Locked)
-			w.int("transactionMsgCount", int64(q.InOrder.Count))
-			w.int("transactionMsgMaxOffset", q.InOrder.Max)
-			w.int("transactionMsgMinOffset", q.InOrder.Min)
-			w.close('}')
+	b.relayed(&r.Verbatim, func(o object) {
+		o.emptyObject("mqPopTable")
+		key := func(q *protocol.ProcessQueueInfo) (*string, *string, *int) {
+			return &q.BrokerName, &q.Topic, &q.QueueID
 		}
-		w.close('}')
-		w.object("properties")
-		w.text(propOrderly, strconv.FormatBool(r.Orderly))
-		w.text(propStart, strconv.FormatInt(toMillis(r.Start), 10))
-		w.text(propType, nameOfType(r.Passive))
-		w.text(propThreads, strconv.Itoa(r.Concurrency))
-		w.close('}')
-		w.statusTable(r.Status)
-		w.subscriptions("subscriptionSet", r.Subscriptions)
-	}, func(v Value) {
-		props := v.Get("properties")
-		r.Orderly = props.Get(propOrderly).Bool(false)
-		r.Passive = strings.EqualFold(props.Get(propType).Text(), consumePassively)
-		r.Start = fromMillis(props.Get(propStart).Int(0))
-		r.Concurrency = props.Get(propThreads).int32(0)
-		r.Subscriptions = subscriptionsOf(v.Get("subscriptionSet"))
-		r.Status = statusTableOf(v.Get("statusTable"))
-		v.Get("mqTable").Each(func(name, value Value) {
-			q := queueOf(name)
-			r.Queues = append(r.Queues, protocol.ProcessQueueInfo{
-				Topic: q.Topic, BrokerName: q.BrokerName, QueueID: q.QueueID,
-				CommitOffset: value.Get("commitOffset").Int(0),
-				CachedMin:    value.Get("cachedMsgMinOffset").Int(0),
-				CachedMax:    value.Get("cachedMsgMaxOffset").Int(0),
-				CachedCount:  value.Get("cachedMsgCount").int32(0),
-				CachedBytes:  value.Get(memberCachedBytes).Int(value.Get("cachedMsgSizeInMiB").Int(0) << 20),
-				Locked:       value.Get("locked").Bool(false),
-				Dropped:      value.Get("droped").Bool(value.Get("dropped").Bool(false)), // RocketMQ's name, and the Go client's
-				LastLock:     fromMillis(value.Get("lastLockTimestamp").Int(0)),
-				LastPull:     fromMillis(value.Get("lastPullTimestamp").Int(0)),
-				LastConsume:  fromMillis(value.Get("lastConsumeTimestamp").Int(0)),
-				InOrder: protocol.OffsetRange{
-					Count: value.Get("transactionMsgCount").int32(0),
-					Min:   value.Get("transactionMsgMinOffset").Int(0), Max: value.Get("transactionMsgMaxOffset").Int(0),
-				},
-			})
-		})
-		slices.SortFunc(r.Queues, func(a, b protocol.ProcessQueueInfo) int {
-			return message.Queue{Topic: a.Topic, BrokerName: a.BrokerName, QueueID: a.QueueID}.
-				Compare(message.Queue{Topic: b.Topic, BrokerName: b.BrokerName, QueueID: b.QueueID})
-		})
+		byQueue(o, "mqTable", &r.Queues, key, processQueueInfo)
+		nested(o, "properties", r, consumerProperties)
+		mapping(o, "statusTable", &r.Status, func(o object, topic string, s *protocol.ConsumeStatus) { nested(o, topic, s, consumeStatus) })
+		list(o, "subscriptionSet", &r.Subscriptions, subscription)
 	})
 	if b.h.err != nil && b.f.Remark != "" {
 		// The official Go client reports its failure in the remark of a success. It
@@ -263,36 +195,52 @@ func runningInfoResponse(b *binder, r *protocol.GetConsumerRunningInfoResponse) 
 	}
 }
 
-// statusTable writes times as milliseconds. Java: ConsumeStatus.
-func (w *writer) statusTable(table map[string]protocol.ConsumeStatus) {
-	w.object("statusTable")
-	for _, topic := range sortedKeys(table) {
-		s := table[topic]
-		w.object(topic)
-		w.int("consumeFailedMsgs", s.FailedLastHour)
-		w.float("consumeFailedTPS", s.FailRate)
-		w.float("consumeOKTPS", s.ConsumeRate)
-		w.float("consumeRT", float64(s.ConsumeTime)/float64(time.Millisecond))
-		w.float("pullRT", float64(s.PullTime)/float64(time.Millisecond))
-		w.float("pullTPS", s.PullRate)
-		w.close('}')
-	}
-	w.close('}')
+// Java: ProcessQueueInfo.
+func processQueueInfo(o object, q *protocol.ProcessQueueInfo) {
+	const mebibytes = "cachedMsgSizeInMiB"
+	decoded(o.b, &q.CachedBytes, o.v.Get(mebibytes).Int(0)<<20)
+	o.int("cachedMsgCount", &q.CachedCount)
+	o.long("cachedMsgMaxOffset", &q.CachedMax)
+	o.long("cachedMsgMinOffset", &q.CachedMin)
+	o.long(memberCachedBytes, &q.CachedBytes)
+	o.long(mebibytes, new(q.CachedBytes>>20))
+	o.long("commitOffset", &q.CommitOffset)
+	o.bool(o.alias("droped", "dropped"), &q.Dropped) // RocketMQ's name, and the Go client's
+	o.time("lastConsumeTimestamp", &q.LastConsume)
+	o.time("lastLockTimestamp", &q.LastLock)
+	o.time("lastPullTimestamp", &q.LastPull)
+	o.bool("locked", &q.Locked)
+	o.int("transactionMsgCount", &q.InOrder.Count)
+	o.long("transactionMsgMaxOffset", &q.InOrder.Max)
+	o.long("transactionMsgMinOffset", &q.InOrder.Min)
 }
 
-func statusTableOf(v Value) map[string]protocol.ConsumeStatus {
-	if v.Len() == 0 {
-		return nil
+// consumerProperties writes every value as a string, as Java's Properties do.
+func consumerProperties(o object, r *protocol.GetConsumerRunningInfoResponse) {
+	if o.decoding {
+		o.bool(propOrderly, &r.Orderly)
+		o.time(propStart, &r.Start)
+		r.Passive = strings.EqualFold(o.v.Get(propType).Text(), consumePassively)
+		o.int(propThreads, &r.Concurrency)
+		return
 	}
-	table := make(map[string]protocol.ConsumeStatus)
-	v.Each(func(topic, s Value) {
-		millis := func(name string) time.Duration {
-			return time.Duration(math.Round(max(min(s.Get(name).float(), 1e12), 0) * float64(time.Millisecond)))
-		}
-		table[topic.Text()] = protocol.ConsumeStatus{
-			PullRate: s.Get("pullTPS").float(), ConsumeRate: s.Get("consumeOKTPS").float(), FailRate: s.Get("consumeFailedTPS").float(),
-			PullTime: millis("pullRT"), ConsumeTime: millis("consumeRT"), FailedLastHour: s.Get("consumeFailedMsgs").Int(0),
-		}
-	})
-	return table
+	o.w.text(propOrderly, strconv.FormatBool(r.Orderly))
+	o.w.text(propStart, strconv.FormatInt(toMillis(r.Start), 10))
+	o.w.text(propType, nameOfType(r.Passive))
+	o.w.text(propThreads, strconv.Itoa(r.Concurrency))
+}
+
+// Java: ConsumeStatus.
+func consumeStatus(o object, s *protocol.ConsumeStatus) {
+	millis := func(name string, d *time.Duration) {
+		ms := float64(*d) / float64(time.Millisecond)
+		o.float(name, &ms)
+		decoded(o.b, d, time.Duration(math.Round(max(min(ms, 1e12), 0)*float64(time.Millisecond))))
+	}
+	o.long("consumeFailedMsgs", &s.FailedLastHour)
+	o.float("consumeFailedTPS", &s.FailRate)
+	o.float("consumeOKTPS", &s.ConsumeRate)
+	millis("consumeRT", &s.ConsumeTime)
+	millis("pullRT", &s.PullTime)
+	o.float("pullTPS", &s.PullRate)
 }

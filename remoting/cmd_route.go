@@ -2,7 +2,6 @@ package remoting
 
 import (
 	"cmp"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -29,9 +28,11 @@ func routeCommands() []codec {
 		define(spec{to: toNameServer, traits: lasting},
 			func(b *binder, q *protocol.RegisterTopicRequest) {
 				b.text("topic", &q.Topic)
-				b.body(b.f.body,
-					func(w *writer) { w.route(&protocol.TopicRoute{Queues: q.Queues}, false) },
-					func(v Value) { q.Queues = queueDatasOf(v.Get("queueDatas")) })
+				b.body(b.f.body, func(o object) {
+					o.texts("brokerDatas", new([]string))
+					o.emptyObject("filterServerTable")
+					list(o, "queueDatas", &q.Queues, queueData)
+				})
 			}, nil),
 
 		// Java: DeleteTopicFromNamesrvRequestHeader.
@@ -63,22 +64,17 @@ func routeRequest(b *binder, q *protocol.GetRouteRequest) {
 	}
 }
 
+// routeResponse must write brokerAddrs, without spaces or escapes, because the Go client
+// extracts it with string operations.
 func routeResponse(b *binder, resp *protocol.GetRouteResponse) {
 	r := &resp.Route
-	b.body(b.f.object, func(w *writer) { w.route(r, b.bareIDs()) }, func(v Value) {
-		r.OrderConf = v.Get("orderTopicConf").Text()
-		r.Queues = queueDatasOf(v.Get("queueDatas"))
-		for _, item := range v.Get("brokerDatas").List() {
-			r.Brokers = append(r.Brokers, b.brokerOf(item))
-		}
-		v.Get("filterServerTable").Each(func(addr, servers Value) {
-			if r.FilterServers == nil {
-				r.FilterServers = make(map[string][]string)
-			}
-			r.FilterServers[addr.Text()] = textsOf(servers)
-		})
-		slices.SortStableFunc(r.Queues, func(a, b protocol.QueueData) int { return cmp.Compare(a.BrokerName, b.BrokerName) })
-		sortBrokers(r.Brokers)
+	b.object(func(o object) {
+		list(o, "brokerDatas", &r.Brokers, brokerData)
+		mapping(o, "filterServerTable", &r.FilterServers, object.texts)
+		o.text("orderTopicConf", &r.OrderConf, omitZero)
+		list(o, "queueDatas", &r.Queues, queueData)
+		sortDecoded(o, r.Queues, func(a, b protocol.QueueData) int { return cmp.Compare(a.BrokerName, b.BrokerName) })
+		sortDecoded(o, r.Brokers, compareBrokers)
 	})
 }
 
@@ -88,48 +84,13 @@ const (
 	fieldZoneMode = "__ZONE_MODE"
 )
 
-// route writes a route. The Go client extracts brokerAddrs with string operations, so it
-// must be present and have no spaces or escapes.
-func (w *writer) route(r *protocol.TopicRoute, bareIDs bool) {
-	w.open('{')
-	w.list("brokerDatas")
-	for i := range r.Brokers {
-		w.broker(&r.Brokers[i], bareIDs)
-	}
-	w.close(']')
-	w.object("filterServerTable")
-	for _, addr := range sortedKeys(r.FilterServers) {
-		w.texts(addr, r.FilterServers[addr])
-	}
-	w.close('}')
-	if r.OrderConf != "" {
-		w.text("orderTopicConf", r.OrderConf)
-	}
-	w.list("queueDatas")
-	for _, q := range r.Queues {
-		w.open('{')
-		w.text("brokerName", q.BrokerName)
-		w.int("perm", int64(q.Perm))
-		w.int("readQueueNums", int64(q.ReadQueues))
-		w.int("topicSysFlag", int64(q.SysFlag))
-		w.int("writeQueueNums", int64(q.WriteQueues))
-		w.close('}')
-	}
-	w.close(']')
-	w.close('}')
-}
-
 // Java: BrokerData.
-func (w *writer) broker(b *protocol.BrokerData, bareIDs bool) {
-	w.open('{')
-	w.brokerAddrs(b.Addrs, bareIDs)
-	w.text("brokerName", b.BrokerName)
-	w.text("cluster", b.Cluster)
-	w.bool("enableActingMaster", false)
-	if b.Zone != "" {
-		w.text("zoneName", b.Zone)
-	}
-	w.close('}')
+func brokerData(o object, b *protocol.BrokerData) {
+	o.brokerAddrs(&b.Addrs)
+	o.text("brokerName", &b.BrokerName)
+	o.text("cluster", &b.Cluster)
+	o.bool("enableActingMaster", new(false))
+	o.text("zoneName", &b.Zone, omitZero)
 }
 
 // versionStandardJSON is the first client version that reads quoted broker IDs.
@@ -149,88 +110,63 @@ func (b *binder) bareIDs() bool {
 	return !strings.EqualFold(standard, "true")
 }
 
-// brokerAddrs writes the addresses of a broker group, {} for none.
-func (w *writer) brokerAddrs(addrs map[int64]string, bareIDs bool) {
-	w.object("brokerAddrs")
-	for _, id := range sortedKeys(addrs) {
-		if bareIDs {
-			w.number(id)
-			w.colon()
-		} else {
-			w.name(strconv.FormatInt(id, 10))
+// brokerAddrs binds the addresses of a broker group. A decoded map is never nil.
+func (o object) brokerAddrs(addrs *map[int64]string) {
+	o.object("brokerAddrs", func(table object) {
+		if o.decoding {
+			*addrs = make(map[int64]string)
+			table.v.Each(func(id, addr Value) {
+				n, err := strconv.ParseInt(id.Text(), 10, 64)
+				if err != nil {
+					o.b.h.fail("broker %q has an address for the id %q", clip.To(o.v.Get("brokerName").Text(), maxQuoted), clip.To(id.Text(), maxQuoted))
+				}
+				(*addrs)[n] = addr.Text()
+			})
+			return
 		}
-		w.item(addrs[id])
-	}
-	w.close('}')
-}
-
-// queueDatasOf keeps the wire order. Java: QueueData.
-func queueDatasOf(v Value) (queues []protocol.QueueData) {
-	for _, q := range v.List() {
-		sysFlag := q.Get("topicSysFlag")
-		if sysFlag.Null() {
-			sysFlag = q.Get("topicSynFlag") // RocketMQ 4
+		for _, id := range sortedKeys(*addrs) {
+			if o.b.bareIDs() {
+				o.w.number(id)
+				o.w.colon()
+			} else {
+				o.w.name(strconv.FormatInt(id, 10))
+			}
+			o.w.item((*addrs)[id])
 		}
-		queues = append(queues, protocol.QueueData{
-			BrokerName: q.Get("brokerName").Text(), ReadQueues: q.Get("readQueueNums").int32(0), WriteQueues: q.Get("writeQueueNums").int32(0),
-			Perm: protocol.Perm(q.Get("perm").int32(0)), SysFlag: sysFlag.int32(0),
-		})
-	}
-	return queues
-}
-
-func sortBrokers(b []protocol.BrokerData) {
-	slices.SortStableFunc(b, func(a, b protocol.BrokerData) int { return cmp.Compare(a.BrokerName, b.BrokerName) })
-}
-
-func (b *binder) brokerOf(v Value) protocol.BrokerData {
-	data := protocol.BrokerData{
-		Cluster: v.Get("cluster").Text(), BrokerName: v.Get("brokerName").Text(), Addrs: make(map[int64]string), Zone: v.Get("zoneName").Text(),
-	}
-	v.Get("brokerAddrs").Each(func(id, addr Value) {
-		n, err := strconv.ParseInt(id.Text(), 10, 64)
-		if err != nil {
-			b.h.fail("broker %q has an address for the id %q", clip.To(data.BrokerName, maxQuoted), clip.To(id.Text(), maxQuoted))
-		}
-		data.Addrs[n] = addr.Text()
 	})
-	return data
 }
+
+// Java: QueueData.
+func queueData(o object, q *protocol.QueueData) {
+	o.text("brokerName", &q.BrokerName)
+	integer(o, "perm", &q.Perm)
+	o.int("readQueueNums", &q.ReadQueues)
+	o.int(o.alias("topicSysFlag", "topicSynFlag"), &q.SysFlag) // RocketMQ 4 has the second name
+	o.int("writeQueueNums", &q.WriteQueues)
+}
+
+func compareBrokers(a, b protocol.BrokerData) int { return cmp.Compare(a.BrokerName, b.BrokerName) }
 
 func clusterInfoResponse(b *binder, r *protocol.GetClusterInfoResponse) {
-	b.object(func(w *writer) {
-		clusters := make(map[string][]string)
-		w.object("brokerAddrTable")
-		for _, data := range r.Brokers {
-			w.name(data.BrokerName)
-			w.broker(&data, b.bareIDs())
-			clusters[data.Cluster] = append(clusters[data.Cluster], data.BrokerName)
+	b.object(func(o object) {
+		byName(o, "brokerAddrTable", &r.Brokers, func(d *protocol.BrokerData) *string { return &d.BrokerName }, brokerData)
+		sortDecoded(o, r.Brokers, compareBrokers)
+		if !o.decoding {
+			clusters := make(map[string][]string)
+			for _, data := range r.Brokers {
+				clusters[data.Cluster] = append(clusters[data.Cluster], data.BrokerName)
+			}
+			mapping(o, "clusterAddrTable", &clusters, object.texts)
 		}
-		w.close('}')
-		w.object("clusterAddrTable")
-		for _, cluster := range sortedKeys(clusters) {
-			w.texts(cluster, clusters[cluster])
-		}
-		w.close('}')
-	}, func(v Value) {
-		v.Get("brokerAddrTable").Each(func(name, value Value) {
-			data := b.brokerOf(value)
-			data.BrokerName = name.Text()
-			r.Brokers = append(r.Brokers, data)
-		})
-		sortBrokers(r.Brokers)
 	})
 }
 
 func memberGroupResponse(b *binder, r *protocol.GetBrokerMemberGroupResponse) {
-	b.object(func(w *writer) {
-		w.object("brokerMemberGroup")
-		w.brokerAddrs(r.Addrs, b.bareIDs())
-		w.text("brokerName", r.BrokerName)
-		w.text("cluster", r.Cluster)
-		w.close('}')
-	}, func(v Value) {
-		group := b.brokerOf(v.Get("brokerMemberGroup"))
-		r.Cluster, r.BrokerName, r.Addrs = group.Cluster, group.BrokerName, group.Addrs
+	b.object(func(o object) {
+		o.object("brokerMemberGroup", func(o object) {
+			o.brokerAddrs(&r.Addrs)
+			o.text("brokerName", &r.BrokerName)
+			o.text("cluster", &r.Cluster)
+		})
 	})
 }

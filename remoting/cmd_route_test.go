@@ -33,7 +33,7 @@ func TestGoldenRoutesAreReadAsJavaReadsThem(t *testing.T) {
 				want.Queues[0].SysFlag = 3
 			}
 			slices.SortStableFunc(want.Queues, func(a, b protocol.QueueData) int { return cmp.Compare(a.BrokerName, b.BrokerName) })
-			sortBrokers(want.Brokers)
+			slices.SortStableFunc(want.Brokers, compareBrokers)
 			got.Route.FilterServers = nil // the rows do not tell of filter servers and zones
 			for i := range got.Route.Brokers {
 				got.Route.Brokers[i].Zone = ""

@@ -29,40 +29,31 @@ func statsCommands() []codec {
 }
 
 func statsResponse(b *binder, r *protocol.GetStatsResponse) {
-	items := map[string]*protocol.StatsItem{"statsMinute": &r.Minute, "statsHour": &r.Hour, "statsDay": &r.Day}
-	b.object(func(w *writer) {
-		for _, name := range sortedKeys(items) {
-			w.object(name)
-			w.float("avgpt", items[name].PerRequest)
-			w.int("sum", items[name].Sum)
-			w.float("tps", items[name].Rate)
-			w.close('}')
-		}
-	}, func(v Value) {
-		for name, item := range items {
-			s := v.Get(name)
-			*item = protocol.StatsItem{Sum: s.Get("sum").Int(0), Rate: s.Get("tps").float(), PerRequest: s.Get("avgpt").float()}
-		}
+	item := func(o object, s *protocol.StatsItem) {
+		o.float("avgpt", &s.PerRequest)
+		o.long("sum", &s.Sum)
+		o.float("tps", &s.Rate)
+	}
+	b.object(func(o object) {
+		nested(o, "statsDay", &r.Day, item)
+		nested(o, "statsHour", &r.Hour, item)
+		nested(o, "statsMinute", &r.Minute, item)
 	})
 }
 
 func brokerConsumeStatsResponse(b *binder, r *protocol.GetBrokerConsumeStatsResponse) {
-	b.object(func(w *writer) {
+	b.irregular(func(w *writer) {
 		var lag, inFlight int64
 		w.text("brokerAddr", r.BrokerAddr)
 		w.list("consumeStatsList")
 		for _, group := range sortedKeys(r.Groups) {
 			w.open('{')
-			w.list(group)
+			list(object{b: b, w: w}, group, new(r.Groups[group]), consumeStats)
 			for _, topic := range r.Groups[group] {
-				w.open('{')
-				w.consumeStats(b.broker, &topic)
-				w.close('}')
 				for _, s := range topic.Queues {
 					lag, inFlight = lag+s.BrokerOffset-max(s.ConsumerOffset, 0), inFlight+s.InFlight+s.Pulled
 				}
 			}
-			w.close(']')
 			w.close('}')
 		}
 		w.close(']')
@@ -73,7 +64,9 @@ func brokerConsumeStatsResponse(b *binder, r *protocol.GetBrokerConsumeStatsResp
 		for _, groups := range v.Get("consumeStatsList").List() {
 			groups.Each(func(group, topics Value) {
 				for _, topic := range topics.List() {
-					r.Groups[group.Text()] = append(r.Groups[group.Text()], consumeStatsOf(topic))
+					stats := r.Groups[group.Text()]
+					consumeStats(object{b: b, decoding: true, v: topic}, appendZero(&stats))
+					r.Groups[group.Text()] = stats
 				}
 			})
 		}
@@ -81,26 +74,15 @@ func brokerConsumeStatsResponse(b *binder, r *protocol.GetBrokerConsumeStatsResp
 }
 
 func timeSpanResponse(b *binder, r *protocol.GetConsumeTimeSpanResponse) {
-	b.object(func(w *writer) {
-		w.list("consumeTimeSpanSet")
-		for _, s := range r.Queues {
-			w.open('{')
-			w.int("consumeTimeStamp", toInstant(s.Consumed))
-			w.int("delayTime", s.Delay.Milliseconds())
-			w.int("maxTimeStamp", toInstant(s.Last))
-			w.name("messageQueue")
-			w.queue(b.broker, b.request.Info().Topic, s.QueueID)
-			w.int("minTimeStamp", toInstant(s.First))
-			w.close('}')
-		}
-		w.close(']')
-	}, func(v Value) {
-		for _, s := range v.Get("consumeTimeSpanSet").List() {
-			r.Queues = append(r.Queues, protocol.TimeSpan{
-				QueueID: queueOf(s.Get("messageQueue")).QueueID,
-				First:   fromMillis(s.Get("minTimeStamp").Int(0)), Last: fromMillis(s.Get("maxTimeStamp").Int(0)),
-				Consumed: fromMillis(s.Get("consumeTimeStamp").Int(0)), Delay: duration(s.Get("delayTime").Int(0)),
-			})
-		}
+	b.object(func(o object) {
+		list(o, "consumeTimeSpanSet", &r.Queues, func(o object, s *protocol.TimeSpan) {
+			q := b.ownQueue(s.QueueID)
+			converted(o, "consumeTimeStamp", &s.Consumed, toInstant, fromMillis)
+			o.duration("delayTime", &s.Delay)
+			converted(o, "maxTimeStamp", &s.Last, toInstant, fromMillis)
+			nested(o, "messageQueue", &q, queue)
+			converted(o, "minTimeStamp", &s.First, toInstant, fromMillis)
+			decoded(b, &s.QueueID, q.QueueID)
+		})
 	})
 }

@@ -2,7 +2,6 @@ package remoting
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 
 	"github.com/pocketmq/pocketmq/internal/clip"
@@ -16,7 +15,10 @@ func topicCommands() []codec {
 		define(spec{to: toBroker, traits: lasting}, createTopicRequest, nil),
 
 		// Java: CreateTopicListRequestBody.
-		define(spec{to: toBroker, traits: lasting}, createTopicListRequest, nil),
+		define(spec{to: toBroker, traits: lasting},
+			func(b *binder, q *protocol.CreateTopicListRequest) {
+				b.object(func(o object) { list(o.strict(), "topicConfigList", &q.Configs, topicConfig) })
+			}, nil),
 
 		// Java: DeleteTopicRequestHeader.
 		define(spec{to: toBroker, traits: lasting},
@@ -34,9 +36,7 @@ func topicCommands() []codec {
 		define(spec{to: toBroker},
 			func(b *binder, q *protocol.GetTopicConfigRequest) { b.text("topic", &q.Topic) },
 			func(b *binder, r *protocol.GetTopicConfigResponse) {
-				b.body(b.f.object,
-					func(w *writer) { w.topic(&r.Config) },
-					func(v Value) { r.Config = b.strict.topic(v.Get("topicName"), v) })
+				b.object(func(o object) { topicConfig(o, &r.Config) })
 			}),
 
 		// Java: AdminBrokerProcessor.getAllTopicConfig.
@@ -60,39 +60,23 @@ func nameOfFilter(multi bool) string {
 }
 
 // Java: TopicConfig.
-func (w *writer) topic(t *protocol.TopicConfig) {
-	w.open('{')
-	w.textMap("attributes", t.Attributes.Map())
-	w.bool("order", t.Order)
-	w.int("perm", int64(t.Perm))
-	w.int("readQueueNums", int64(t.ReadQueues))
-	w.text("topicFilterType", nameOfFilter(t.MultiTag))
-	w.text("topicName", t.Name)
-	w.int("topicSysFlag", int64(t.SysFlag))
-	w.int("writeQueueNums", int64(t.WriteQueues))
-	w.close('}')
+func topicConfig(o object, t *protocol.TopicConfig) {
+	if o = o.strict(); !o.decoding {
+		o.w.textMap("attributes", t.Attributes.Map())
+	} else if v := o.v.Get("attributes"); v.Len() > 0 {
+		t.Attributes = protocol.AttributesOf(textMapOf(v))
+	}
+	o.bool("order", &t.Order)
+	integer(o, "perm", &t.Perm)
+	o.int("readQueueNums", &t.ReadQueues)
+	enum(o, "topicFilterType", &t.MultiTag, nameOfFilter, func(name string) bool { return name == multiTag })
+	o.text("topicName", &t.Name)
+	o.int("topicSysFlag", &t.SysFlag)
+	o.int("writeQueueNums", &t.WriteQueues)
 }
 
-func (w *writer) topicTable(topics []protocol.TopicConfig) {
-	w.object("topicConfigTable")
-	for i := range topics {
-		w.name(topics[i].Name)
-		w.topic(&topics[i])
-	}
-	w.close('}')
-}
-
-// topic reads a topic's config. The name is separate because it may be a table key.
-func (m *members) topic(name, t Value) protocol.TopicConfig {
-	c := protocol.TopicConfig{
-		Name: name.Text(), ReadQueues: m.int(t, "readQueueNums", 0), WriteQueues: m.int(t, "writeQueueNums", 0),
-		Perm: protocol.Perm(m.int(t, "perm", 0)), Order: t.Get("order").Bool(false), SysFlag: m.int(t, "topicSysFlag", 0),
-		MultiTag: t.Get("topicFilterType").Text() == multiTag,
-	}
-	if list := t.Get("attributes"); list.Len() > 0 {
-		c.Attributes = protocol.AttributesOf(textMapOf(list))
-	}
-	return c
+func (o object) topicTable(topics *[]protocol.TopicConfig) {
+	byName(o, "topicConfigTable", topics, func(t *protocol.TopicConfig) *string { return &t.Name }, topicConfig)
 }
 
 // formatChanges formats attribute changes as "+name=value,-name". Java: AttributeParser.
@@ -153,25 +137,11 @@ func createTopicRequest(b *binder, q *protocol.CreateTopicRequest) {
 	}
 }
 
-func createTopicListRequest(b *binder, q *protocol.CreateTopicListRequest) {
-	b.object(func(w *writer) {
-		w.list("topicConfigList")
-		for i := range q.Configs {
-			w.topic(&q.Configs[i])
-		}
-		w.close(']')
-	}, func(v Value) {
-		for _, t := range b.strict.objects(v, "topicConfigList") {
-			q.Configs = append(q.Configs, b.strict.topic(t.Get("topicName"), t))
-		}
-	})
-}
-
 func topicStatsResponse(b *binder, r *protocol.GetTopicStatsResponse) {
-	b.object(func(w *writer) {
+	b.irregular(func(w *writer) {
 		w.object("offsetTable")
 		for i, s := range r.Queues {
-			w.queueName(b.broker, b.request.Info().Topic, i)
+			w.queueName(b.ownQueue(i))
 			w.open('{')
 			w.int("lastUpdateTimestamp", toMillis(s.LastStoreTime))
 			w.int("maxOffset", s.MaxOffset)
@@ -201,18 +171,13 @@ func topicStatsResponse(b *binder, r *protocol.GetTopicStatsResponse) {
 }
 
 func allTopicsResponse(b *binder, r *protocol.GetAllTopicConfigResponse) {
-	b.object(func(w *writer) {
-		w.name("dataVersion")
-		w.dataVersion(r.Version)
-		w.name("mappingDataVersion")
-		w.dataVersion(protocol.DataVersion{})
-		w.topicTable(r.Topics)
-		w.emptyObject("topicQueueMappingDetailMap")
-	}, func(v Value) {
-		r.Version = b.strict.dataVersion(v.Get("dataVersion"))
-		v.Get("topicConfigTable").Each(func(name, t Value) { r.Topics = append(r.Topics, b.strict.topic(name, t)) })
-		slices.SortFunc(r.Topics, func(a, b protocol.TopicConfig) int { return cmp.Compare(a.Name, b.Name) })
-		r.Total = len(r.Topics) // unless the header has it
+	b.object(func(o object) {
+		nested(o.strict(), "dataVersion", &r.Version, dataVersion)
+		nested(o, "mappingDataVersion", new(protocol.DataVersion), dataVersion)
+		o.topicTable(&r.Topics)
+		o.emptyObject("topicQueueMappingDetailMap")
+		sortDecoded(o, r.Topics, func(a, b protocol.TopicConfig) int { return cmp.Compare(a.Name, b.Name) })
+		decoded(b, &r.Total, len(r.Topics)) // unless the header has it
 	})
 	b.int("totalTopicNum", &r.Total, optional)
 }

@@ -2,7 +2,6 @@ package remoting
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -20,7 +19,7 @@ func topicListCommands() []codec {
 		define(spec{to: toNameServer},
 			func(b *binder, q *protocol.GetAbsentBrokersRequest) { b.text("topic", &q.Topic) },
 			func(b *binder, r *protocol.GetAbsentBrokersResponse) {
-				b.object(func(w *writer) { w.texts("brokerNames", r.BrokerNames) }, func(v Value) { r.BrokerNames = textsOf(v.Get("brokerNames")) })
+				b.object(func(o object) { o.texts("brokerNames", &r.BrokerNames) })
 			}),
 
 		define(spec{to: toNameServer},
@@ -35,15 +34,10 @@ func topicListCommands() []codec {
 
 // topicList binds topics, sorted when decoded, and an optional broker address. Java: TopicList.
 func (b *binder) topicList(topics *[]string, brokerAddr *string) {
-	b.object(func(w *writer) {
-		if *brokerAddr != "" {
-			w.text("brokerAddr", *brokerAddr)
-		}
-		w.texts("topicList", *topics)
-	}, func(v Value) {
-		*brokerAddr = v.Get("brokerAddr").Text()
-		*topics = textsOf(v.Get("topicList"))
-		slices.Sort(*topics)
+	b.object(func(o object) {
+		o.text("brokerAddr", brokerAddr, omitZero)
+		o.texts("topicList", topics)
+		sortDecoded(o, *topics, cmp.Compare)
 	})
 }
 

@@ -74,37 +74,18 @@ func (b *binder) transactionState(name string, v *protocol.TransactionState) {
 }
 
 func listTransactionsResponse(b *binder, r *protocol.ListTransactionsResponse) {
-	b.object(func(w *writer) {
-		w.int("next", r.Next)
-		w.list("transactions")
-		for _, t := range r.Transactions {
-			w.open('{')
-			w.int("checks", int64(t.Checks))
-			w.int("commitLogOffset", t.Position)
-			w.text("offsetMsgId", t.OffsetMsgID)
-			w.text("producerGroup", t.ProducerGroup)
-			w.int("queueId", int64(t.QueueID))
-			w.int("storeTimestamp", t.StoreTime.UnixMilli())
-			w.text("topic", t.Topic)
-			w.int("tranStateTableOffset", t.TableIndex)
-			w.text("transactionId", t.TransactionID)
-			w.close('}')
-		}
-		w.close(']')
-	}, func(v Value) {
-		r.Next = v.Get("next").Int(0)
-		for _, t := range v.Get("transactions").List() {
-			r.Transactions = append(r.Transactions, protocol.OpenTransaction{
-				Topic:         t.Get("topic").Text(),
-				QueueID:       t.Get("queueId").int32(0),
-				ProducerGroup: t.Get("producerGroup").Text(),
-				TransactionID: t.Get("transactionId").Text(),
-				OffsetMsgID:   t.Get("offsetMsgId").Text(),
-				TableIndex:    t.Get("tranStateTableOffset").Int(0),
-				Position:      t.Get("commitLogOffset").Int(0),
-				StoreTime:     time.UnixMilli(t.Get("storeTimestamp").Int(0)),
-				Checks:        t.Get("checks").int32(0),
-			})
-		}
+	b.object(func(o object) {
+		o.long("next", &r.Next)
+		list(o, "transactions", &r.Transactions, func(o object, t *protocol.OpenTransaction) {
+			o.int("checks", &t.Checks)
+			o.long("commitLogOffset", &t.Position)
+			o.text("offsetMsgId", &t.OffsetMsgID)
+			o.text("producerGroup", &t.ProducerGroup)
+			o.int("queueId", &t.QueueID)
+			converted(o, "storeTimestamp", &t.StoreTime, time.Time.UnixMilli, time.UnixMilli)
+			o.text("topic", &t.Topic)
+			o.long("tranStateTableOffset", &t.TableIndex)
+			o.text("transactionId", &t.TransactionID)
+		})
 	})
 }

@@ -9,8 +9,6 @@ import (
 	"strings"
 
 	"github.com/pocketmq/pocketmq/internal/clip"
-	"github.com/pocketmq/pocketmq/message"
-	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // kind is what a value of a body is.
@@ -244,20 +242,6 @@ func (m *members) objects(of Value, name string) []Value {
 	return list.List()
 }
 
-// queues reads a list of queues; an empty one is not nil.
-func (m *members) queues(of Value, name string) []message.Queue {
-	list := m.objects(of, name)
-	queues := make([]message.Queue, 0, len(list))
-	for _, v := range list {
-		queues = append(queues, message.Queue{Topic: v.Get("topic").Text(), BrokerName: v.Get("brokerName").Text(), QueueID: m.int(v, "queueId", 0)})
-	}
-	return queues
-}
-
-func (m *members) dataVersion(v Value) protocol.DataVersion {
-	return protocol.DataVersion{StateVersion: m.long(v, "stateVersion", 0), Timestamp: m.long(v, "timestamp", 0), Counter: m.long(v, "counter", 0)}
-}
-
 // written formats v for an error text.
 func (v Value) written() string {
 	switch v.kind {
@@ -267,17 +251,4 @@ func (v Value) written() string {
 		return "{...}"
 	}
 	return v.text
-}
-
-func queueOf(v Value) message.Queue {
-	return message.Queue{Topic: v.Get("topic").Text(), BrokerName: v.Get("brokerName").Text(), QueueID: v.Get("queueId").int32(0)}
-}
-
-// queuesOf reads a list of queues; an empty one is not nil.
-func queuesOf(v Value) []message.Queue {
-	queues := make([]message.Queue, 0, len(v.List()))
-	for _, item := range v.List() {
-		queues = append(queues, queueOf(item))
-	}
-	return queues
 }

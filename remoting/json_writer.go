@@ -76,8 +76,6 @@ func (w *writer) object(name string) {
 	w.open('{')
 }
 
-func (w *writer) emptyObject(name string) { w.textMap(name, nil) }
-
 // textMap writes an object of strings, sorted by key.
 func (w *writer) textMap(name string, m map[string]string) {
 	w.object(name)
@@ -107,38 +105,26 @@ func (w *writer) texts(name string, items []string) {
 	w.close(']')
 }
 
-// textsOf returns the texts of a list.
-func textsOf(v Value) []string {
-	var texts []string
-	for _, item := range v.List() {
-		texts = append(texts, item.Text())
-	}
-	return texts
-}
-
-// queue writes a queue. Java: MessageQueue.
-func (w *writer) queue(broker, topic string, id int) {
-	w.open('{')
-	w.text("brokerName", broker)
-	w.int("queueId", int64(id))
-	w.text("topic", topic)
-	w.close('}')
-}
-
-// queueName writes a queue as an object key. That is not valid JSON, but fastjson
-// writes it and RocketMQ's tools expect it.
-func (w *writer) queueName(broker, topic string, id int) {
-	w.queue(broker, topic, id)
-	w.colon()
-}
-
-func (w *writer) queues(name string, queues []message.Queue) {
+// writeNumbers writes a list of integers, [] for none.
+func writeNumbers[T int | int32](w *writer, name string, items []T) {
 	w.list(name)
-	for _, q := range queues {
-		w.queue(q.BrokerName, q.Topic, q.QueueID)
+	for _, n := range items {
+		w.number(int64(n))
 	}
 	w.close(']')
 }
+
+// itemsOf converts the items of a list. It returns nil for none.
+func itemsOf[T any](v Value, convert func(Value) T) []T {
+	var items []T
+	for _, item := range v.List() {
+		items = append(items, convert(item))
+	}
+	return items
+}
+
+// textsOf returns the strings of a list.
+func textsOf(v Value) []string { return itemsOf(v, Value.Text) }
 
 // sortedQueues makes the encoding of a map deterministic.
 func sortedQueues[V any](m map[message.Queue]V) []message.Queue {
