@@ -144,3 +144,21 @@ func TestAutoCreationRespectsAdministrativeChanges(t *testing.T) {
 		assert.Equal(t, map[string]int{"a": 5, "b": 5}, queuesByGroup(t, c, "changed"))
 	})
 }
+
+func TestANewTopicReachesABrokerWhoseWritesWereEnabledAgain(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b")})
+		require.NoError(t, c.Admin().WipeWritePerm(t.Context(), "b"))
+		require.NoError(t, c.Admin().AddWritePerm(t.Context(), "b"))
+		p := producer(t, c, pocketmq.ProducerConfig{})
+		for i := range 8 { // the first send goes to either broker
+			topic := fmt.Sprint("T", i)
+			_, err := p.Send(t.Context(), text(topic, "x"))
+			require.NoError(t, err)
+			time.Sleep(time.Second)
+			route, err := c.Admin().Route(t.Context(), topic)
+			require.NoError(t, err)
+			assert.Len(t, route.Queues, 2, topic)
+		}
+	})
+}

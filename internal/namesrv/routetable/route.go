@@ -30,7 +30,7 @@ func (t *Table) publishLocked(topics ...string) {
 		shares := t.topics[topic]
 		routes[i] = make([]protocol.QueueData, 0, len(shares))
 		for _, name := range slices.Sorted(maps.Keys(shares)) {
-			routes[i] = append(routes[i], shares[name])
+			routes[i] = append(routes[i], shares[name].QueueData)
 		}
 	}
 	t.view.mu.Lock()

@@ -20,10 +20,10 @@ const DefaultTimeout = 120 * time.Second
 type Table struct {
 	view view // read by Route, written under mu
 
-	mu       sync.RWMutex                             // guards everything below
-	topics   map[string]map[string]protocol.QueueData // topic -> broker name -> queues; no empty inner maps
-	brokers  map[string]*group                        // broker name -> group
-	clusters map[string]map[string]struct{}           // cluster -> broker names; no empty inner maps
+	mu       sync.RWMutex                      // guards everything below
+	topics   map[string]map[string]topicQueues // topic -> broker name -> queues; no empty inner maps
+	brokers  map[string]*group                 // broker name -> group
+	clusters map[string]map[string]struct{}    // cluster -> broker names; no empty inner maps
 	live     map[brokerKey]*entry
 	filters  map[brokerKey][]string // filter servers; no empty slices
 	shares   int                    // (topic, broker group) pairs
@@ -59,7 +59,7 @@ type entry struct {
 func New() *Table {
 	return &Table{
 		view:     view{routes: make(map[string][]protocol.QueueData), groups: make(map[string]*groupView)},
-		topics:   make(map[string]map[string]protocol.QueueData),
+		topics:   make(map[string]map[string]topicQueues),
 		brokers:  make(map[string]*group),
 		clusters: make(map[string]map[string]struct{}),
 		live:     make(map[brokerKey]*entry),
@@ -287,22 +287,19 @@ func (t *Table) applyLocked(brokerName string, topic protocol.TopicConfig, stale
 	if known && !stale {
 		return false
 	}
-	share := bounded(protocol.QueueData{
+	share := registeredQueues(protocol.QueueData{
 		BrokerName: brokerName, ReadQueues: topic.ReadQueues, WriteQueues: topic.WriteQueues,
 		Perm: topic.Perm, SysFlag: topic.SysFlag,
 	})
-	if known && old == share {
-		return false
-	}
 	if shares == nil {
-		shares = make(map[string]protocol.QueueData)
+		shares = make(map[string]topicQueues)
 		t.topics[topic.Name] = shares
 	}
 	if !known {
 		t.shares++
 	}
 	shares[brokerName] = share
-	return true
+	return !known || old.QueueData != share.QueueData
 }
 
 // Unregister removes a broker from the routes. It ignores a request whose address is not

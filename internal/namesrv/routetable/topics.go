@@ -8,6 +8,17 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
+// topicQueues are a topic's queues on one broker group, as routes show them.
+type topicQueues struct {
+	protocol.QueueData
+	registered protocol.Perm // Perm before WipeWritePerm
+}
+
+func registeredQueues(q protocol.QueueData) topicQueues {
+	q = bounded(q)
+	return topicQueues{q, q.Perm}
+}
+
 // Topics lists all topics, sorted. Java: RouteInfoManager.getAllTopicList.
 func (t *Table) Topics() []string {
 	t.mu.RLock()
@@ -27,7 +38,7 @@ func (t *Table) HasTopic(name string) bool {
 func (t *Table) TopicsOf(cluster string) []string {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return t.selectLocked(func(shares map[string]protocol.QueueData) bool {
+	return t.selectLocked(func(shares map[string]topicQueues) bool {
 		for name := range t.clusters[cluster] {
 			if _, ok := shares[name]; ok {
 				return true
@@ -43,7 +54,7 @@ func (t *Table) TopicsOf(cluster string) []string {
 func (t *Table) UnitTopics(which protocol.UnitTopics) []string {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return t.selectLocked(func(shares map[string]protocol.QueueData) bool {
+	return t.selectLocked(func(shares map[string]topicQueues) bool {
 		flag := shares[slices.Min(slices.Collect(maps.Keys(shares)))].SysFlag
 		unit, subscribed := flag&protocol.SysFlagUnit != 0, flag&protocol.SysFlagUnitSubscribed != 0
 		switch which {
@@ -57,7 +68,7 @@ func (t *Table) UnitTopics(which protocol.UnitTopics) []string {
 }
 
 // selectLocked lists the topics whose queues satisfy f, sorted.
-func (t *Table) selectLocked(f func(shares map[string]protocol.QueueData) bool) []string {
+func (t *Table) selectLocked(f func(shares map[string]topicQueues) bool) []string {
 	var topics []string
 	for name, shares := range t.topics {
 		if f(shares) {
@@ -97,12 +108,12 @@ func (t *Table) RegisterTopic(name string, queues []protocol.QueueData) Change {
 	if name == "" || len(queues) == 0 || t.topics[name] != nil || t.shares+len(queues) > t.limits.shares {
 		return Change{}
 	}
-	shares := make(map[string]protocol.QueueData)
+	shares := make(map[string]topicQueues)
 	for _, q := range queues {
 		if t.brokers[q.BrokerName] == nil {
 			return Change{}
 		}
-		shares[q.BrokerName] = bounded(q)
+		shares[q.BrokerName] = registeredQueues(q)
 	}
 	t.topics[name] = shares
 	t.shares += len(shares)
@@ -140,10 +151,13 @@ func (t *Table) WipeWritePerm(brokerName string) (topics int, c Change) {
 	return t.permit(brokerName, func(p protocol.Perm) protocol.Perm { return p &^ protocol.PermWrite })
 }
 
-// AddWritePerm makes a broker group's topics readable and writable, and returns their
-// count. Java: RouteInfoManager.addWritePermOfBrokerByLock.
+// AddWritePerm restores the registered permissions of a broker group's topics, and returns
+// their count. Java: RouteInfoManager.addWritePermOfBrokerByLock.
+//
+// Differs: RocketMQ sets read and write on all, which opens read-only topics and stops the
+// automatic creation of topics there.
 func (t *Table) AddWritePerm(brokerName string) (topics int, c Change) {
-	return t.permit(brokerName, func(protocol.Perm) protocol.Perm { return protocol.PermRead | protocol.PermWrite })
+	return t.permit(brokerName, func(p protocol.Perm) protocol.Perm { return p })
 }
 
 func (t *Table) permit(brokerName string, perm func(protocol.Perm) protocol.Perm) (topics int, c Change) {
@@ -155,7 +169,7 @@ func (t *Table) permit(brokerName string, perm func(protocol.Perm) protocol.Perm
 			continue
 		}
 		topics++
-		if p := perm(share.Perm); p != share.Perm {
+		if p := perm(share.registered); p != share.Perm {
 			share.Perm = p
 			shares[brokerName] = share
 			c.Topics = append(c.Topics, name)

@@ -55,9 +55,9 @@ func TestWipedTopicsAreReadableOnly(t *testing.T) {
 
 	n, c = table.AddWritePerm("broker-a")
 	assert.Equal(t, 4, n)
-	assert.Equal(t, Change{Topics: []string{"r", "rw", "rwx", "w"}}, c)
-	for _, name := range []string{"rw", "rwx", "r", "w"} {
-		assert.Equal(t, protocol.Perm(6), permsOf(t, table, name)["broker-a"], "exactly 6, whatever it was: %s", name)
+	assert.Equal(t, Change{Topics: []string{"rw", "rwx", "w"}}, c)
+	for name, registered := range map[string]protocol.Perm{"rw": 6, "rwx": 7, "r": 4, "w": 2} {
+		assert.Equal(t, registered, permsOf(t, table, name)["broker-a"], name)
 	}
 	n, c = table.AddWritePerm("broker-a")
 	assert.Equal(t, 4, n)
