@@ -963,7 +963,7 @@ var parsed = sync.OnceValues(func() ([]*source, error) {
 			local := path.Base(imported)
 			if spec.Name != nil {
 				local = spec.Name.Name
-			} else if strings.HasPrefix(local, "v") && len(local) <= 3 {
+			} else if strings.Trim(local, "0123456789") == "v" {
 				local = path.Base(path.Dir(imported)) // math/rand/v2
 			}
 			s.names[local] = imported

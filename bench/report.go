@@ -70,7 +70,7 @@ func barChart(rows []comparison, size int, r results) string {
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 760 %d" font-family="sans-serif" font-size="12" fill="#1b2430">
 <rect width="100%%" height="100%%" fill="#fff"/>
 <text x="12" y="22" font-size="14" font-weight="bold">PocketMQ's advantage over its peer, with %d-byte messages</text>
-<text x="12" y="40" fill="#5c6878">To the right of 1× PocketMQ is ahead: the ratios of latency and RSS are inverted. The black mark is the target.</text>
+<text x="12" y="40" fill="#5c6878">To the right of 1× PocketMQ is ahead: the ratios of latency and RSS are inverted.</text>
 `, bottom+28, size)
 	for v := 0.25; v <= 16; v *= 2 {
 		fmt.Fprintf(&b, `<path d="M%.0f %dV%d" stroke="#dbe0e8"/><text x="%.0[1]f" y="%[4]d" text-anchor="middle">%v×</text>`+"\n", x(v), top-4, bottom, bottom+16, v)
@@ -82,7 +82,6 @@ func barChart(rows []comparison, size int, r results) string {
 		}
 		fmt.Fprintf(&b, `<text x="12" y="%d">%s <tspan fill="#5c6878">vs %s</tspan></text>`, y+12, c.title(), c.peer)
 		fmt.Fprintf(&b, `<rect x="%.0f" y="%d" width="%.0f" height="15" fill="%s"/>`, min(x(v), parity), y, math.Abs(x(v)-parity), color)
-		fmt.Fprintf(&b, `<path d="M%.0f %dv19" stroke="#000" stroke-width="2"/>`, x(c.advantage(c.target)), y-2)
 		fmt.Fprintf(&b, `<text x="750" y="%d" text-anchor="end">%.2f×</text>`+"\n", y+12, v)
 	}
 	return b.String() + "</svg>\n"

@@ -37,7 +37,7 @@ func TestDocsNameTestsThatExist(t *testing.T) {
 	for page, text := range pages {
 		named := regexp.MustCompile("`((?:Test|Benchmark|Fuzz)\\w+)`").FindAllStringSubmatch(text, -1)
 		switch page {
-		case "docs/troubleshooting.md", "docs/performance.md", "docs/internals/storage.md", "docs/internals/replication-tests.md":
+		case "docs/performance.md", "docs/internals/storage.md", "docs/internals/replication-tests.md":
 			require.NotEmpty(t, named, page)
 		}
 		for _, m := range named {
@@ -193,11 +193,14 @@ func TestDocsTroubleshootingIsTested(t *testing.T) {
 	require.NoError(t, err)
 	file, err := parser.ParseFile(token.NewFileSet(), "docs_troubleshooting_test.go", source, 0)
 	require.NoError(t, err)
-	lines := make(map[string][]string) // of each test
+	lines := make(map[string][]string) // of each test, by the entry that it reproduces
 	for _, d := range file.Decls {
 		if f, ok := d.(*ast.FuncDecl); ok && strings.HasPrefix(f.Name.Name, "TestTrouble") {
-			for _, line := range strings.Split(string(source[f.Pos()-file.FileStart:f.End()-file.FileStart]), "\n") {
-				lines[f.Name.Name] = append(lines[f.Name.Name], strings.TrimSpace(line))
+			text := string(source[f.Pos()-file.FileStart : f.End()-file.FileStart])
+			entry := regexp.MustCompile(`inTrouble\(t, "(.+)"\)`).FindStringSubmatch(text)
+			require.NotNil(t, entry, "%s names its entry", f.Name.Name)
+			for line := range strings.Lines(text) {
+				lines[entry[1]] = append(lines[entry[1]], strings.TrimSpace(line))
 			}
 		}
 	}
@@ -205,16 +208,14 @@ func TestDocsTroubleshootingIsTested(t *testing.T) {
 	assert.Len(t, entries, len(lines), "one test for each entry")
 	for _, entry := range entries {
 		title, _, _ := strings.Cut(entry, "\n")
-		named := regexp.MustCompile("Test: `(TestTrouble\\w+)`\\.\\s*$").FindStringSubmatch(entry)
-		if !assert.NotNil(t, named, "%q ends with the name of its test", title) {
+		body := lines[title]
+		if !assert.NotEmpty(t, body, "%q has a test", title) {
 			continue
 		}
-		body := lines[named[1]]
-		assert.Contains(t, strings.Join(body, "\n"), title, "%s is about %q", named[1], title)
 		assert.Contains(t, entry, "```text\n", "%q says what is seen", title)
 		for _, block := range regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(entry, -1) {
 			for _, line := range strings.Split(strings.TrimSpace(block[1]), "\n") {
-				assert.True(t, slices.Contains(body, strings.TrimSpace(line)), "%q: %s does not run\n%s", title, named[1], line)
+				assert.True(t, slices.Contains(body, strings.TrimSpace(line)), "the test of %q does not run\n%s", title, line)
 			}
 		}
 	}

@@ -625,7 +625,7 @@ func TestTroubleFailingMessages(t *testing.T) {
 				return nil
 			},
 		})
-		_, err := p.Send(ctx, text("orders", "x"))
+		_, err := p.Send(ctx, &pocketmq.Message{Topic: "orders", Tag: "paid", Body: []byte("x")})
 		require.NoError(t, err)
 		time.Sleep(6 * time.Second)
 		x.logged(slog.LevelWarn, "messages failed and go back to their broker")
@@ -641,17 +641,17 @@ func TestTroubleFailingMessages(t *testing.T) {
 		assert.EqualValues(t, 1, stats[queue("%DLQ%billing", "broker-a", 0)].MaxOffset)
 
 		broken.Store(false)
-		again := func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
-			_, err := p.Send(ctx, &pocketmq.Message{Topic: "orders", Keys: msgs[0].Keys, Body: msgs[0].Body})
-			return err
+		var others inbox
+		consumer(t, c, pocketmq.ConsumerConfig{Group: "audit", Subscriptions: all("orders"), From: pocketmq.FromEnd, Handler: others.handler("audit")})
+		dead, err := admin.MessagesByTime(ctx, "%DLQ%billing", time.Time{}, time.Time{}, 100)
+		for _, m := range dead {
+			err = errors.Join(err, admin.ResendDeadLetter(ctx, m))
 		}
-		_, err = c.StartConsumer(ctx, pocketmq.ConsumerConfig{
-			Group: "billing-again", Subscriptions: map[string]pocketmq.Filter{"%DLQ%billing": {}},
-			From: pocketmq.FromFirstOffset, Handler: again,
-		})
 		require.NoError(t, err)
-		time.Sleep(time.Second)
-		assert.Equal(t, []string{"x"}, in.bodies())
+		time.Sleep(2 * time.Second)
+		require.Equal(t, []string{"x"}, in.bodies())
+		assert.Equal(t, "paid", in.arrivals()[0].msg.Tag)
+		assert.Empty(t, others.bodies())
 	})
 }
 
