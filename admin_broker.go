@@ -33,9 +33,9 @@ func (a *Admin) WipeWritePerm(ctx context.Context, broker string) error {
 	})
 }
 
-// AddWritePerm marks all topics of a broker group as readable and writable in every
-// name server's routes. As in RocketMQ, their permissions before WipeWritePerm do not
-// matter. Errors: see WipeWritePerm. Java: addWritePermOfBroker.
+// AddWritePerm undoes WipeWritePerm: every name server's routes show each topic's own
+// permission again. RocketMQ's name servers make all topics of the broker group readable
+// and writable instead. Errors: see WipeWritePerm. Java: addWritePermOfBroker.
 func (a *Admin) AddWritePerm(ctx context.Context, broker string) error {
 	return a.withTimeout(ctx, "add write permission of "+broker, func(ctx context.Context) error {
 		return a.impl.SetWritePerm(ctx, broker, true)

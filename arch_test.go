@@ -82,7 +82,7 @@ var allowedImports = map[string]map[string]string{
 	"internal/deadline":  {},
 	"internal/metrics":   {},
 	"internal/neterr":    {},
-	"internal/statefile": {"internal/vfs": "its files"},
+	"internal/statefile": {"internal/vfs": "its files", "protocol": "a table has a data version"},
 	"internal/vfs":       {},
 	"internal/keyindex":  {"internal/vfs": "its files"},
 	"internal/testenv":   {}, // of tests only

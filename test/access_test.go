@@ -390,7 +390,7 @@ func TestAccessTheControllerIgnoresAnonymousStreams(t *testing.T) {
 			Transport: over, ACL: shopACL(), Logger: slog.New(slog.NewTextHandler(&log, nil)),
 			Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1, Config: pocketmq.BrokerConfig{Failover: true}}},
 		})
-		addr := regexp.MustCompile(`controller serves.* addr=(\S+)`).FindStringSubmatch(log.String())[1]
+		addr := regexp.MustCompile(`controller started.* addr=(\S+)`).FindStringSubmatch(log.String())[1]
 		stream, err := over.DialStream(t.Context(), protocol.Dial{Addr: addr})
 		require.NoError(t, err)
 		defer stream.Close()
@@ -439,8 +439,8 @@ func TestAccessConfigsAreChecked(t *testing.T) {
 			"Credentials: the secret key is empty": noSecret,
 			`Namespace: illegal name: "a%b"`:       badNamespace,
 			"there are no accounts":                empty,
-			`account "app" of ACL is no admin`:     cluster(pocketmq.ClusterConfig{ACL: users, Credentials: keyOf("app")}),
-			"Config.ACL belongs to the cluster":    cluster(pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "a", Config: pocketmq.BrokerConfig{ACL: users}}}}),
+			`account "app" of ACL is not an admin`: cluster(pocketmq.ClusterConfig{ACL: users, Credentials: keyOf("app")}),
+			"Config.ACL is set by the cluster":     cluster(pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "a", Config: pocketmq.BrokerConfig{ACL: users}}}}),
 		} {
 			assert.ErrorIs(t, err, pocketmq.ErrInvalidConfig)
 			assert.ErrorContains(t, err, want)

@@ -114,7 +114,7 @@ func TestOffsetsThatCannotBeSetSayWhy(t *testing.T) {
 		err := admin.SetOffset(t.Context(), "g", q, 6)
 		require.ErrorIs(t, err, pocketmq.ErrOffsetOutOfRange)
 		require.ErrorIs(t, err, &protocol.Error{Code: protocol.SystemError})
-		assert.ErrorContains(t, err, "from 0 to 5")
+		assert.ErrorContains(t, err, "offsets are 0 to 5")
 		for _, at := range []int64{-1, -2, math.MinInt64} {
 			err := admin.SetOffset(t.Context(), "g", q, at)
 			require.ErrorIs(t, err, pocketmq.ErrOffsetOutOfRange)

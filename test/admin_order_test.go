@@ -113,7 +113,7 @@ func TestWritePermissionOfAnUnknownBroker(t *testing.T) {
 		} {
 			err := f(t.Context(), "brokr-a")
 			require.ErrorIs(t, err, pocketmq.ErrNotFound)
-			assert.ErrorContains(t, err, what+`: no name server knows a topic of a broker group "brokr-a"`)
+			assert.ErrorContains(t, err, what+`: no name server knows a topic of broker group "brokr-a"`)
 		}
 		require.NoError(t, c.KillNameServer(1))
 		sleepUntil(time.Now().Add(10 * time.Millisecond)) // clients have seen that connections have ended

@@ -83,7 +83,7 @@ func TestWaitInSyncTakesNoDeposedMaster(t *testing.T) {
 		links(t, c).Drop("broker-a/0", "*")
 		time.Sleep(10 * time.Second)
 		require.NoError(t, c.Kill("broker-a", 1))
-		assert.ErrorContains(t, waitInSync(t, c), "the epoch of broker-a/0 is over")
+		assert.ErrorContains(t, waitInSync(t, c), "the epoch of broker-a/0 has ended")
 	})
 }
 
@@ -91,7 +91,7 @@ func TestWaitInSyncWaitsForTheController(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Groups: duo(pocketmq.BrokerConfig{})})
 		require.NoError(t, c.KillController("broker-a"))
-		assert.ErrorContains(t, waitInSync(t, c), "its controller does not run")
+		assert.ErrorContains(t, waitInSync(t, c), "its controller is not running")
 		time.AfterFunc(time.Second, func() { assert.NoError(t, c.RestartController(t.Context(), "broker-a")) })
 		assert.NoError(t, waitInSync(t, c))
 	})

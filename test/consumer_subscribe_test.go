@@ -291,7 +291,7 @@ func TestWhatConsumerConfigRefusesOfBroadcasting(t *testing.T) {
 	for want, edit := range map[string]func(*pocketmq.ConsumerConfig){
 		"Model is 7, must be Clustering or Broadcasting": func(c *pocketmq.ConsumerConfig) { c.Model = 7 },
 		"OffsetDir is for a Broadcasting consumer":       func(c *pocketmq.ConsumerConfig) { c.OffsetDir = "x" },
-		"must not hold a slash": func(c *pocketmq.ConsumerConfig) {
+		"must not contain a slash": func(c *pocketmq.ConsumerConfig) {
 			c.Model, c.OffsetDir, c.InstanceName = pocketmq.Broadcasting, "x", "../../y"
 		},
 	} {

@@ -197,7 +197,7 @@ func TestDocsTroubleshootingIsTested(t *testing.T) {
 	for _, d := range file.Decls {
 		if f, ok := d.(*ast.FuncDecl); ok && strings.HasPrefix(f.Name.Name, "TestTrouble") {
 			text := string(source[f.Pos()-file.FileStart : f.End()-file.FileStart])
-			entry := regexp.MustCompile(`inTrouble\(t, "(.+)"\)`).FindStringSubmatch(text)
+			entry := regexp.MustCompile(`(?:inTrouble\(t, |title = )"(.+)"`).FindStringSubmatch(text)
 			require.NotNil(t, entry, "%s names its entry", f.Name.Name)
 			for line := range strings.Lines(text) {
 				lines[entry[1]] = append(lines[entry[1]], strings.TrimSpace(line))

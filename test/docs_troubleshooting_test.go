@@ -145,7 +145,7 @@ func TestTroubleNoRoute(t *testing.T) {
 func TestTroubleNoNameServer(t *testing.T) {
 	ofMemory(t, "the page shows errors in memory, which name nodes besides their addresses")
 	bubble(t, func(t *testing.T) {
-		x := inTrouble(t, "No name server answers")
+		x := inTrouble(t, "No name server responds")
 		c := run(t, pocketmq.ClusterConfig{NameServerAddrs: []string{"127.0.0.1:9876"}, Topics: map[string]int{"orders": 4}, Logger: x.logger()})
 		ctx := t.Context()
 		old := producer(t, c, pocketmq.ProducerConfig{})

@@ -42,14 +42,14 @@ func TestAGroupWithoutItsControllersStateGoesOnWhenItIsToldTo(t *testing.T) {
 	}{
 		{"it is gone", func(t *testing.T, path string) {
 			require.NoError(t, os.RemoveAll(filepath.Dir(path)))
-		}, "the state of its controller is lost"},
+		}, "controller state is missing or outdated"},
 		{"both versions are damaged", func(t *testing.T, path string) {
 			tear(t, path)
 			tear(t, path+".bak")
 		}, "state file damaged"},
 		{"only the version before is there", func(t *testing.T, path string) {
 			require.NoError(t, os.Remove(path))
-		}, "is missing or damaged"},
+		}, "is missing or corrupt"},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
@@ -145,7 +145,7 @@ func TestAnOldCopyOfAControllersStateSaysSo(t *testing.T) {
 		defer cancel()
 		_, err = startCluster(ctx, t, cfg)
 		require.ErrorIs(t, err, pocketmq.ErrNotMaster)
-		assert.ErrorContains(t, err, "the state of its controller is lost, or an old one")
+		assert.ErrorContains(t, err, "controller state is missing or outdated")
 	})
 }
 

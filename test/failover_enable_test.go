@@ -173,7 +173,7 @@ func TestFailoverIsNotTurnedOnWhenTheMasterLacksWhatASlaveHas(t *testing.T) {
 				for range 2 {
 					_, err := startCluster(context.Background(), t, with)
 					require.ErrorIs(t, err, pocketmq.ErrNotMaster)
-					assert.ErrorContains(t, err, "broker-a/0 is its master until somebody was elected")
+					assert.ErrorContains(t, err, "the initial master broker-a/0 (log at")
 					assert.ErrorContains(t, err, "ElectUncleanMaster")
 				}
 				assert.Empty(t, eventsOf[pocketmq.Elected](&events))
@@ -241,7 +241,7 @@ func TestFailoverIsNotTurnedOff(t *testing.T) {
 			without.Groups = pair(slaves, pocketmq.BrokerConfig{})
 			_, err := startCluster(context.Background(), t, without)
 			require.ErrorIs(t, err, pocketmq.ErrNotMaster)
-			assert.ErrorContains(t, err, "broker-a/0: cannot start without Failover: its group has elected masters")
+			assert.ErrorContains(t, err, "broker-a/0: cannot start without Failover: its broker group has elected masters")
 		}
 
 		c = run(t, cfg)

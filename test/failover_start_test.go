@@ -38,7 +38,7 @@ func TestAGroupThatLostPowerStartsWhenItIsToldTo(t *testing.T) {
 		_, err := startCluster(context.Background(), t, cfg)
 		require.ErrorIs(t, err, pocketmq.ErrNotMaster)
 		assert.Less(t, time.Since(begun), time.Second)
-		assert.ErrorContains(t, err, "nobody of broker-a can be elected: broker-a/")
+		assert.ErrorContains(t, err, "elect master of broker-a: broker-a/")
 		assert.ErrorContains(t, err, "ElectUncleanMaster")
 		assert.Empty(t, eventsOf[pocketmq.UncleanElection](&events))
 
@@ -82,7 +82,7 @@ func TestAnotherFlushModeAfterALossOfPowerChangesNothing(t *testing.T) {
 				if modes[0] == pocketmq.AsyncFlush {
 					_, err := startCluster(context.Background(), t, cfg)
 					require.ErrorIs(t, err, pocketmq.ErrNotMaster)
-					assert.ErrorContains(t, err, "may lack what was acknowledged")
+					assert.ErrorContains(t, err, "may lack acknowledged messages")
 					return
 				}
 				c := run(t, cfg)

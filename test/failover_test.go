@@ -143,7 +143,7 @@ func TestAMasterThatIsCutOffSaysSo(t *testing.T) {
 		st := c.Broker("broker-a", 0).Status()
 		assert.Equal(t, pocketmq.RoleMaster, st.Role)
 		assert.False(t, st.Writable)
-		assert.Contains(t, st.Reason, "not the master any more, or cannot be sure of it")
+		assert.Contains(t, st.Reason, "no longer the master, or has no valid lease")
 		assert.Positive(t, masterOf(c))
 		links(t, c).HealAll()
 		time.Sleep(20 * time.Second)

@@ -77,7 +77,7 @@ func TestAnOrderThatWasGivenUpTakesNoEffectLater(t *testing.T) {
 					require.NoError(t, c.RestartController(t.Context(), "broker-a"))
 				} else {
 					require.ErrorIs(t, err, context.DeadlineExceeded)
-					assert.ErrorContains(t, err, "the order is withdrawn")
+					assert.ErrorContains(t, err, "the election request is withdrawn")
 				}
 				inTheEnd(t, p, 20)
 				require.NoError(t, c.Resume("broker-a", 2))
@@ -136,7 +136,7 @@ func TestAControllerWhoseFileIsGoneSaysThatItsBackupIsNotUsed(t *testing.T) {
 		require.FileExists(t, path+".bak")
 		require.NoError(t, os.Remove(path))
 		_, err = pocketmq.StartCluster(t.Context(), cfg)
-		require.ErrorContains(t, err, path+" is missing or damaged, and the version before it, beside it with .bak, is not used")
+		require.ErrorContains(t, err, path+" is missing or corrupt, and its .bak backup may lack the latest epoch")
 		assert.NotContains(t, err.Error(), "was used")
 	})
 }

@@ -31,7 +31,7 @@ func TestAPausedBrokerAnswersNobodyAndGoesOnWhereItWas(t *testing.T) {
 		require.NoError(t, c.Pause("broker-a", 0), "it is paused already")
 		st := b.Status()
 		assert.False(t, st.Writable)
-		assert.Equal(t, "paused; Cluster.Resume lets it go on", st.Reason)
+		assert.Equal(t, "paused until Cluster.Resume", st.Reason)
 		begin := time.Now()
 		_, err = hasty.Send(t.Context(), text("T", "nobody waits"))
 		require.ErrorIs(t, err, pocketmq.ErrUnknownOutcome)

@@ -190,7 +190,7 @@ func TestToolsInspectClientsAndQueues(t *testing.T) {
 					{Position: 2, Size: size, TagsCode: 'b', Matches: true}, {Position: 3, Size: size, TagsCode: 'c'},
 				}}, got)
 				for q, want := range map[protocol.QueryConsumeQueueRequest]string{
-					{Topic: "none", Count: 1}: "not exist", {Topic: "orders", QueueID: 1, Count: 1}: "queue", {Topic: "orders"}: "1 to 1024", {Topic: "orders", Offset: 4, Count: 1}: "from 0 to 3",
+					{Topic: "none", Count: 1}: "not exist", {Topic: "orders", QueueID: 1, Count: 1}: "queue", {Topic: "orders"}: "1 to 1024", {Topic: "orders", Offset: 4, Count: 1}: "offsets are 0 to 3",
 				} {
 					_, err := toolCall(t, c, &q)
 					assert.ErrorContains(t, err, want)

@@ -135,7 +135,7 @@ func TestANameServerRefusesABrokenKVConfig(t *testing.T) {
 	require.NoError(t, start(dir), "a failed start may be repeated")
 	require.NoError(t, os.WriteFile(file, nil, 0o644))
 	err = start(file)
-	assert.ErrorContains(t, err, file+" is a file; NameServerConfig.Dir needs a folder")
+	assert.ErrorContains(t, err, file+" is a file; NameServerConfig.Dir must be a directory")
 
 	// A cluster names it, too, and leaves nothing.
 	data := t.TempDir()

@@ -60,7 +60,7 @@ func TestASlaveHasTheLogOfItsMaster(t *testing.T) {
 		slave := c.Broker("broker-a", 1).Status()
 		assert.Equal(t, pocketmq.RoleSlave, slave.Role)
 		assert.False(t, slave.Writable)
-		assert.Equal(t, "a slave takes no messages", slave.Reason)
+		assert.Equal(t, "a slave accepts no messages", slave.Reason)
 		assert.True(t, slave.Master.Connected)
 		assert.Equal(t, int64(100), slave.Master.End)
 	})
@@ -271,7 +271,7 @@ func TestWhatAGroupCouldNeverDoIsRefused(t *testing.T) {
 		"more than a frame at a time":  {1, pocketmq.BrokerConfig{HATransferBytes: 64<<20 + 1}, []string{"HATransferBytes is 67108865", "67108864"}},
 		"messages of more than that":   {1, pocketmq.BrokerConfig{MaxMessageSize: 64<<20 - 128<<10 + 1}, []string{"MaxMessageSize is 66977793", "66977792"}},
 		"the same when it elects":      {2, with(electing, func(c *pocketmq.BrokerConfig) { c.MaxMessageSize = 80 << 20 }), []string{"MaxMessageSize is 83886080", "66977792"}},
-		"only the master is to have":   {1, with(sync, func(c *pocketmq.BrokerConfig) { c.InSyncReplicas = 1 }), []string{"InSyncReplicas is 1", "wait for nobody"}},
+		"only the master is to have":   {1, with(sync, func(c *pocketmq.BrokerConfig) { c.InSyncReplicas = 1 }), []string{"InSyncReplicas is 1", "wait for no slave"}},
 		"pieces for nobody":            {0, pocketmq.BrokerConfig{HATransferBytes: 1 << 20}, []string{"HATransferBytes", "no slaves"}},
 		"a master without a beginning": {2, pocketmq.BrokerConfig{SyncFromLastFile: true, Failover: true}, []string{"SyncFromLastFile", "Failover"}},
 		"a beginning for nobody":       {0, pocketmq.BrokerConfig{SyncFromLastFile: true}, []string{"SyncFromLastFile", "no slaves"}},

@@ -164,5 +164,5 @@ func TestFreeBytesNeedsAFolderThatIsKept(t *testing.T) {
 		Name: "broker-a", Config: pocketmq.BrokerConfig{FreeBytes: func(string) (int64, error) { return 0, errors.New("x") }},
 	}}})
 	require.ErrorIs(t, err, pocketmq.ErrInvalidConfig)
-	assert.ErrorContains(t, err, "Config.FreeBytes is for clusters with a Dir")
+	assert.ErrorContains(t, err, "Config.FreeBytes needs ClusterConfig.Dir")
 }

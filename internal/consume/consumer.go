@@ -48,9 +48,6 @@ func (c *Consumer) Group() string { return c.cfg.Group }
 // Client returns the routes and sessions of a started consumer.
 func (c *Consumer) Client() *client.Client { return c.client }
 
-// Engine returns c. The root's consumerMetrics is its only caller.
-func (c *Consumer) Engine() *Consumer { return c }
-
 // Start claims the client ID and joins the consumer group. It returns after the first rebalance
 // of every subscribed topic with a route, with start offsets resolved, so no message sent
 // afterwards is skipped. A topic without a route is looked up every RouteRetry.

@@ -61,9 +61,9 @@ func unregistration(r *protocol.RegisterBrokerRequest) *protocol.UnregisterBroke
 // checkInvariants states how the tables hang together.
 func checkInvariants(t *testing.T, table *Table) {
 	for topic, queues := range table.view.routes {
-		shares := make(map[string]protocol.QueueData)
+		shares := make(map[string]topicQueues)
 		for _, q := range queues {
-			shares[q.BrokerName] = q
+			shares[q.BrokerName] = topicQueues{q, table.topics[topic][q.BrokerName].registered}
 		}
 		require.Equal(t, table.topics[topic], shares, topic)
 	}
