@@ -10,10 +10,9 @@ import (
 // properties: size, magic, checksum, flag, body length, properties length.
 const batchHeader = 5*4 + 2
 
-// AppendBatch appends one message to the body of a batch. properties is an
-// encoded text of at most MaxPropertiesLength bytes, as Message.Validate
-// grants; a longer one makes an item that BatchItems refuses.
-// Java: MessageDecoder.encodeMessage.
+// AppendBatch appends one message to the body of a batch. properties is an encoded string
+// of at most MaxPropertiesLength bytes, which Message.Validate guarantees. BatchItems
+// rejects an item with a longer one. Java: MessageDecoder.encodeMessage.
 func AppendBatch[T string | []byte](dst []byte, flag int32, body []byte, properties T) []byte {
 	be := binary.BigEndian
 	dst = be.AppendUint32(dst, uint32(batchHeader+len(body)+len(properties)))
@@ -25,17 +24,16 @@ func AppendBatch[T string | []byte](dst []byte, flag int32, body []byte, propert
 	return append(dst, properties...)
 }
 
-// BatchItem is one message of a batch body. Its slices are parts of that
-// body, their capacities end with them.
+// BatchItem is one message of a batch body. Its slices share the body's memory and have no
+// spare capacity.
 type BatchItem struct {
 	Flag       int32
 	Body       []byte
 	Properties []byte
 }
 
-// BatchItems yields the messages of a batch body. At the first item that is
-// cut off or does not fit together it yields an error of kind
-// ErrIllegalMessage that names it, and ends.
+// BatchItems yields the messages of a batch body. At the first truncated or inconsistent
+// item it yields an error that matches ErrIllegalMessage and names the item, and stops.
 // Java: MessageDecoder.decodeMessages, MessageExtEncoder.encode.
 func BatchItems(body []byte) iter.Seq2[BatchItem, error] {
 	return func(yield func(BatchItem, error) bool) {
@@ -54,8 +52,8 @@ func BatchItems(body []byte) iter.Seq2[BatchItem, error] {
 	}
 }
 
-// CountBatch checks a whole batch body and returns the number of messages in
-// it. An empty body holds none.
+// CountBatch validates a batch body and returns its number of messages, 0 for an empty
+// body.
 func CountBatch(body []byte) (int, error) {
 	n := 0
 	for _, err := range BatchItems(body) {

@@ -13,11 +13,11 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
-// Compression is a way to compress bodies. Java: CompressionType.
+// Compression is a compression algorithm for bodies. Java: CompressionType.
 type Compression int
 
 const (
-	Zlib Compression = iota // RFC 1950; all that the official Go client inflates
+	Zlib Compression = iota // RFC 1950; the only one that the official Go client supports
 	LZ4                     // the LZ4 frame format
 	Zstd                    // Zstandard frames
 )
@@ -46,8 +46,8 @@ func (t Compression) flag() int32 {
 	return 0x300
 }
 
-// ParseCompression returns the type of that name, in letters of any case. The
-// text of the error is the reference's. Java: CompressionType.of.
+// ParseCompression returns the algorithm with the given name, ignoring case. The error has
+// RocketMQ's wording. Java: CompressionType.of.
 func ParseCompression(name string) (Compression, error) {
 	for _, t := range []Compression{Zlib, LZ4, Zstd} {
 		if strings.EqualFold(name, t.String()) {
@@ -57,9 +57,9 @@ func ParseCompression(name string) (Compression, error) {
 	return 0, &refusal{text: "Unsupported compress type name: " + name}
 }
 
-// CompressionOf returns how a body with that sysflag is compressed, if
-// FlagCompressed says that it is. An unknown type is ErrBadRecord. Java:
-// MessageSysFlag.getCompressionType, CompressionType.findByValue.
+// CompressionOf returns the algorithm that sysFlag selects, which applies only if
+// FlagCompressed is set. An unknown algorithm fails with ErrBadRecord.
+// Java: MessageSysFlag.getCompressionType, CompressionType.findByValue.
 func CompressionOf(sysFlag int32) (Compression, error) {
 	switch n := (sysFlag & FlagCompressionMask) >> 8; n {
 	case 0, 3:
@@ -74,7 +74,7 @@ func CompressionOf(sysFlag int32) (Compression, error) {
 }
 
 const (
-	// DefaultInflateLimit is the most bytes that a body may inflate to: 16 MiB.
+	// DefaultInflateLimit is the default maximum size of a decompressed body: 16 MiB.
 	DefaultInflateLimit = 16 << 20
 
 	zlibLevel = 5 // Java: compressLevel
@@ -84,16 +84,15 @@ const (
 	minZstdWindow = 8 << 20
 )
 
-// Codec compresses and inflates bodies. It keeps what its libraries need
-// between calls and starts no goroutine. It is safe for concurrent use. The
-// zero value is ready.
+// Codec compresses and decompresses bodies. It reuses encoders and decoders between calls
+// and starts no goroutine. It is safe for concurrent use. The zero value is ready to use.
 //
-// A Codec belongs to a value with a life, such as a producer: were the pools
-// the package's, goroutines of two synctest bubbles would meet in them.
+// Give each owner, such as a producer, its own Codec. Package-level pools would be shared
+// between testing/synctest bubbles, which must not share state.
 type Codec struct {
-	// InflateLimit is the most bytes that DecodeExt lets a body inflate to; 0
-	// = DefaultInflateLimit. A value above 8 MiB also raises the limit on a zstd
-	// frame's window from 8 MiB to that value. Set it before the first use.
+	// InflateLimit is the maximum size in bytes of a body that DecodeExt decompresses; 0 =
+	// DefaultInflateLimit. A value above 8 MiB also raises the limit on a zstd frame's
+	// window from 8 MiB to that value. Set it before the first use.
 	InflateLimit int
 
 	zlibWriters, zlibReaders sync.Pool // *zlib.Writer, io.ReadCloser that is a zlib.Resetter
@@ -101,11 +100,10 @@ type Codec struct {
 	zstdWriters, zstdReaders sync.Pool // *zstd.Encoder, *zstd.Decoder, each for one caller at a time
 }
 
-// NewCodec returns a Codec that holds nothing yet.
+// NewCodec returns an empty Codec.
 func NewCodec() *Codec { return new(Codec) }
 
-// Close lets go of everything that is kept between calls. The Codec may be
-// used again and then starts anew.
+// Close releases the cached encoders and decoders. The Codec remains usable.
 func (c *Codec) Close() {
 	for x := c.zstdReaders.Get(); x != nil; x = c.zstdReaders.Get() {
 		x.(*zstd.Decoder).Close()
@@ -116,10 +114,9 @@ func (c *Codec) Close() {
 	}
 }
 
-// Compress appends the compressed body to dst and returns the bits that the
-// sysflag needs: FlagCompressed and the type. The result may be longer than
-// the body; whether to use it is the caller's business. zlib compresses with
-// level 5 as both official clients do.
+// Compress appends the compressed body to dst and returns the bits to set in the system
+// flag: FlagCompressed and the algorithm. The result may be longer than the body, so the
+// caller decides whether to use it. Zlib uses level 5, as both official clients do.
 func (c *Codec) Compress(dst, body []byte, t Compression) (out []byte, sysFlag int32, err error) {
 	switch t {
 	case Zlib:
@@ -137,12 +134,13 @@ func (c *Codec) Compress(dst, body []byte, t Compression) (out []byte, sysFlag i
 	return out, FlagCompressed | t.flag(), nil
 }
 
-// Inflate returns the body that was compressed as sysFlag says, in memory of
-// its own. Without FlagCompressed, and for an empty body, it returns body
-// itself. More than limit bytes (0 = DefaultInflateLimit), or bytes that are
-// not of the stated format, are ErrBadRecord. However the bytes lie, no more
-// memory is taken than the limit, once more while it grows, and up to some
-// 16 MiB that the formats may ask for, or a zstd window of c.InflateLimit.
+// Inflate decompresses body with the algorithm that sysFlag selects, into new memory. It
+// returns body itself if body is empty or FlagCompressed is not set. It fails with
+// ErrBadRecord if the data is malformed or the result exceeds limit bytes (0 =
+// DefaultInflateLimit).
+//
+// For any input, it uses at most twice the limit while its buffer grows. The decoder adds
+// up to about 16 MiB, or a zstd window of c.InflateLimit.
 func (c *Codec) Inflate(body []byte, sysFlag int32, limit int) ([]byte, error) {
 	if sysFlag&FlagCompressed == 0 || len(body) == 0 {
 		return body, nil

@@ -14,15 +14,16 @@ type keyedExt struct {
 	key [1]string
 }
 
-// DecodeExt decodes the stored record at the start of rec into a message that
-// owns its memory; rec is not kept. A compressed body is inflated up to
-// c.InflateLimit. brokerName goes into Queue. topic is a hint: when the record
-// lies in that topic, this string is used instead of a new one. If it is one of
-// the record's light queues, Queue and QueueOffset refer to that queue.
+// DecodeExt decodes the stored record at the start of rec. The message owns its memory and
+// does not retain rec. A compressed body is decompressed, up to c.InflateLimit. brokerName
+// becomes Queue.BrokerName.
 //
-// A record that cannot be decoded or inflated is ErrBadRecord. The body's
-// checksum is not compared: View.CheckBody does that.
-// Java: MessageDecoder.clientDecode, PullAPIWrapper.processPullResult.
+// topic is a hint. If it is the record's topic, the message reuses the string. If it is
+// one of the record's light queues, Queue and QueueOffset refer to that queue.
+//
+// A record that cannot be decoded or decompressed fails with ErrBadRecord. DecodeExt does
+// not verify the body's checksum: see View.CheckBody. Java: MessageDecoder.clientDecode,
+// PullAPIWrapper.processPullResult.
 func (c *Codec) DecodeExt(rec []byte, brokerName, topic string) (*Ext, error) {
 	v, at, err := parse(rec)
 	if err != nil {
@@ -45,10 +46,10 @@ const (
 	maxSharedBody = 2 << 10 // a larger body has an allocation of its own
 )
 
-// AppendExts appends to dst what DecodeExt returns for each record, with three
-// allocations for up to 32 small messages. No two messages overlap, but one that is
-// kept also keeps the memory of up to 31 others of the same call, except for their
-// bodies above 2 KiB. After an error the result has the messages before the bad record.
+// AppendExts decodes each record like DecodeExt and appends the messages to dst. It takes
+// three allocations for up to 32 small messages. Messages do not overlap, but retaining
+// one retains up to 31 others of the same call, except for their bodies above 2 KiB. On
+// error it returns the messages before the bad record.
 func (c *Codec) AppendExts(dst []*Ext, records [][]byte, brokerName, topic string) ([]*Ext, error) {
 	d := decoder{codec: c, brokerName: brokerName, topic: topic}
 	for len(records) > 0 {

@@ -8,13 +8,12 @@ import (
 	"time"
 )
 
-// ParseDelayLevels reads a list of delay levels such as "1s 5s 10s 1m 2h":
-// numbers with one of the units s, m, h, d, parted by single blanks; blanks
-// at the end do not count. The first is level 1. On an error it returns the
-// levels before the bad one beside it. Java:
-// ScheduleMessageService.parseDelayLevel.
+// ParseDelayLevels parses a list of delay levels such as "1s 5s 10s 1m 2h". Each is an
+// integer with the unit s, m, h or d, and the first is level 1. Single spaces separate
+// them, and trailing spaces are ignored. On error it also returns the levels before the
+// invalid one. Java: ScheduleMessageService.parseDelayLevel.
 //
-// Differs: a level beyond 292 years is an error, as it exceeds time.Duration.
+// Differs: a level over 292 years is an error, because it exceeds time.Duration.
 func ParseDelayLevels(text string) ([]time.Duration, error) {
 	var levels []time.Duration
 	for i, field := range strings.Split(strings.TrimRight(text, " "), " ") {
@@ -54,9 +53,8 @@ func parseDelay(field string) (time.Duration, error) {
 	return time.Duration(n) * unit, nil
 }
 
-// LevelDelay returns the delay of a level, counted from 1. A level that is
-// not in levels means one second. Java:
-// ScheduleMessageService.computeDeliverTimestamp.
+// LevelDelay returns the delay of a level, counted from 1, or one second if the level is
+// out of range. Java: ScheduleMessageService.computeDeliverTimestamp.
 func LevelDelay(levels []time.Duration, level int) time.Duration {
 	if level < 1 || level > len(levels) {
 		return time.Second

@@ -1,26 +1,22 @@
-// Package message holds the vocabulary of PocketMQ and the encodings of it:
-// what a producer sends (Message), what a consumer receives (Ext), where it
-// lies (Queue), and the bytes in between.
+// Package message defines PocketMQ's message types and their encodings. A producer sends
+// a [Message], a consumer receives an [Ext], and a [Queue] names where it is stored.
 //
-//	Message --AppendProperties--> properties text --+
-//	        --Codec.Compress----> body -------------+--> Record --AppendRecord--> stored bytes
-//	                                                                                  |
-//	Ext <--Codec.DecodeExt-------------------------------- ParseView (View) <---------+
+//	Message --AppendProperties--> properties --+
+//	        --Codec.Compress----> body --------+--> Record --AppendRecord--> stored bytes
+//	                                                                             |
+//	Ext <--Codec.DecodeExt--------------------------- ParseView (View) <---------+
 //
-// All layouts are those of Apache RocketMQ, byte for byte: the record of the
-// commit log in its two versions, the body of a batch, the properties text,
-// unique keys and offset message ids, tag hashes, sysflag bits, and the three
-// kinds of compressed body.
+// All formats match Apache RocketMQ byte for byte: both versions of the commit log record,
+// batch bodies, encoded properties, unique keys, offset message IDs, tag hashes, system
+// flags and the three compression algorithms.
 //
-// The package is a leaf: it imports nothing of this module, does no input or
-// output, starts no goroutine, and never looks at the clock. Whoever needs
-// the time in a result passes it in. Everything that comes from outside is
-// checked before memory is taken for it; no input makes a decoder panic.
+// The package imports no other package of this module, does no I/O and starts no goroutine.
+// It does not read the clock: callers pass the time. Decoders validate their input before
+// they allocate for it, and no input makes them panic.
 //
-// Functions named Append add to a slice and return it, as in package strconv.
-// What they do not say otherwise about memory is this: arguments are read and
-// never kept.
+// Functions named Append extend a slice and return it, as in package strconv. Unless
+// documented otherwise, a function neither modifies nor retains its arguments.
 //
-// What this package does not do: it does not decide whether a body is worth
-// compressing, whether a topic exists, or where a message goes.
+// The caller decides whether to compress a body, whether a topic exists, and which queue
+// receives a message.
 package message

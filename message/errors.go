@@ -2,27 +2,25 @@ package message
 
 import "errors"
 
-// The kinds of refusal. Match them with errors.Is; the errors that carry them
-// name the thing and the remedy.
+// Sentinel errors. Match them with errors.Is. The errors that wrap them give the invalid
+// value and the fix.
 var (
-	// ErrIllegalMessage is a message that no broker would store: a reserved
-	// or empty property, a control character, two kinds of delay, too long a
-	// properties text, a batch that does not fit together.
-	// Java: ResponseCode.MESSAGE_ILLEGAL (13).
+	// ErrIllegalMessage reports a message that brokers reject. Causes include a reserved
+	// or empty property, a control character, two kinds of delay, oversized properties and
+	// a malformed batch. Java: ResponseCode.MESSAGE_ILLEGAL (13).
 	ErrIllegalMessage = errors.New("illegal message")
 
-	// ErrMessageTooLarge is a body over the limit.
-	// Java: also ResponseCode.MESSAGE_ILLEGAL.
+	// ErrMessageTooLarge reports a body that exceeds the size limit. Java: also
+	// ResponseCode.MESSAGE_ILLEGAL.
 	ErrMessageTooLarge = errors.New("message too large")
 
-	// ErrIllegalName is a topic or group name that breaks the rules of names.
+	// ErrIllegalName reports an invalid topic or group name.
 	ErrIllegalName = errors.New("illegal name")
 
-	// ErrBadRecord is a stored record, or a compressed body in it, that
-	// cannot be decoded.
+	// ErrBadRecord reports a stored record or compressed body that cannot be decoded.
 	ErrBadRecord = errors.New("bad record")
 
-	// ErrBadID is a text that is no message id.
+	// ErrBadID reports a malformed message ID.
 	ErrBadID = errors.New("bad message id")
 )
 

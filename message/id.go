@@ -31,16 +31,17 @@ func upperHex(n uint32) uint64 {
 	return x + 0x3030303030303030 + over9*('A'-'9'-1)
 }
 
-// OffsetMsgID returns the id by which tools find a message: upper-case hex of
-// the store host and the position, 32 characters, or 56 with an IPv6 host. It
-// names a place, so it is unique only as long as the log is.
+// OffsetMsgID returns the ID by which tools look up a message: the store host and the
+// position in upper-case hex. It has 32 characters, or 56 with an IPv6 host. It identifies
+// a log position, so it is unique only while that log exists.
 // Java: MessageDecoder.createMessageId.
 func OffsetMsgID(host netip.AddrPort, position int64) string {
 	var text [2 * (hostV6 + 8)]byte
 	return string(appendOffsetMsgID(text[:0], host, position))
 }
 
-// OffsetMsgIDs returns the comma-separated IDs of n records from a position on. n is at least 1.
+// OffsetMsgIDs returns the comma-separated IDs of n consecutive records, starting at
+// position. n must be at least 1.
 func OffsetMsgIDs(host netip.AddrPort, position int64, n int) string {
 	var text [2*(hostV6+8) + 1]byte
 	id := appendOffsetMsgID(append(text[:0], ','), host, position)
@@ -62,11 +63,11 @@ func appendOffsetMsgID(dst []byte, host netip.AddrPort, position int64) []byte {
 	return appendUpperHex(dst, raw[:len(raw)-len(rest)+8])
 }
 
-// ParseOffsetMsgID returns what OffsetMsgID put in. Lower-case hex is
-// accepted. Another text is ErrBadID. Java: MessageDecoder.decodeMessageId.
+// ParseOffsetMsgID returns the host and position in an ID from OffsetMsgID. It accepts
+// lower-case hex. A malformed ID fails with ErrBadID.
+// Java: MessageDecoder.decodeMessageId.
 //
-// Differs: Java reads a character that is no hex digit as F and goes on with
-// the wrong host.
+// Differs: Java reads a non-hex character as F and returns the wrong host.
 func ParseOffsetMsgID(id string) (netip.AddrPort, int64, error) {
 	var raw [hostV6 + 8]byte
 	n := len(id) / 2

@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// LightQueuePrefix starts the name of a light queue. Java: MixAll.LMQ_PREFIX.
+// LightQueuePrefix is the prefix of a light queue's topic name. Java: MixAll.LMQ_PREFIX.
 const LightQueuePrefix = "%LMQ%"
 
 // LightQueue returns the topic name of the light queue called name.

@@ -8,36 +8,35 @@ import (
 	"time"
 )
 
-// Message is what a producer sends. Nothing of it is kept after the send
-// returns, so it may be changed and sent again. Java: Message.
+// Message is what a producer sends. The library does not retain it after the send returns,
+// so the caller may modify and resend it. Java: Message.
 type Message struct {
-	// Topic is where the message goes; ValidateTopic gives the rules.
+	// Topic is the destination. See ValidateTopic for the naming rules.
 	Topic string
 
-	// Tag is what consumers filter by, at most one: property TAGS.
+	// Tag is an optional label that consumers filter by (property TAGS).
 	Tag string
 
-	// Keys find the message again: property KEYS, joined by blanks, so none
-	// may contain one.
+	// Keys are indexed for message lookup (property KEYS). They are stored separated by
+	// spaces, so a key must not contain one.
 	Keys []string
 
-	// ShardingKey chooses the queue: messages of equal keys keep their order.
-	// Property __SHARDINGKEY.
+	// ShardingKey selects the queue, so that messages with equal keys keep their order
+	// (property __SHARDINGKEY).
 	ShardingKey string
 
-	// Properties are the user's own. Names must not be reserved (IsReserved);
-	// neither names nor values may be empty or contain 0x01 or 0x02; all must
-	// be UTF-8.
+	// Properties are user-defined. Names must not be reserved: see IsReserved. Names and
+	// values must be non-empty UTF-8 without the bytes 0x01 and 0x02.
 	Properties map[string]string
 
-	// Body is the content, at least one byte for an official client to send.
+	// Body is the payload. Official clients require at least one byte.
 	Body []byte
 
-	// Flag is the application's own number, passed through.
+	// Flag is an application-defined number that brokers do not interpret.
 	Flag int32
 
-	// DelayLevel from 1 delays delivery by the broker's table of levels: property
-	// DELAY. A level above the highest means the highest. At most one of
+	// DelayLevel delays delivery by an entry of the broker's delay levels, counted from 1
+	// (property DELAY). A level above the highest selects the highest. At most one of
 	// DelayLevel, Delay and DeliverAt may be set.
 	DelayLevel int
 
@@ -46,13 +45,13 @@ type Message struct {
 	// 3 days by default.
 	Delay time.Duration
 
-	// DeliverAt requests delivery at this time, rounded up to milliseconds, or at
-	// once if it is past: property TIMER_DELIVER_MS. The broker's clock decides, and
-	// the limit of Delay applies.
+	// DeliverAt requests delivery at this time on the broker's clock, rounded up to
+	// milliseconds: property TIMER_DELIVER_MS. A past time means immediately. The limit of
+	// Delay applies.
 	DeliverAt time.Time
 
-	// NoWait asks the broker to acknowledge after its own append, whatever it
-	// is configured to wait for: property WAIT with the value "false".
+	// NoWait makes the broker acknowledge right after its own append, even if it is
+	// configured to wait for a flush or for slaves: property WAIT with the value "false".
 	NoWait bool
 
 	// Tombstone deletes the message's key from a compacted topic: property
@@ -60,16 +59,17 @@ type Message struct {
 	// it like any other message.
 	Tombstone bool
 
-	// LightQueues are further queues that the message enters on the broker that stores
-	// it, each named as by LightQueue: property INNER_MULTI_DISPATCH. It is stored once.
+	// LightQueues lists additional queues that receive the message on the broker that
+	// stores it: property INNER_MULTI_DISPATCH. Build their names with LightQueue. The
+	// message is stored only once.
 	LightQueues []string
 }
 
-// AppendProperties appends the properties text that travels with m: the
-// user's own sorted by name, then those that the fields stand for, then
-// uniqKey as UNIQ_KEY unless it is "". It checks nothing: Validate does.
+// AppendProperties appends the encoded properties of m: the user properties sorted by
+// name, then those derived from m's fields, then uniqKey as UNIQ_KEY unless it is "". It
+// does not validate them: see Validate.
 //
-// Differs: Java sends WAIT=true too, which is what its absence means.
+// Differs: Java also sends WAIT=true, which is the default.
 func (m *Message) AppendProperties(dst []byte, uniqKey string) []byte {
 	if len(m.Properties) > 0 {
 		var few [8]property // sorted on the stack

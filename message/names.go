@@ -7,15 +7,15 @@ import (
 	"unicode/utf16"
 )
 
-// Topics with a meaning of their own, and the starts of a group's own topics.
+// Special topics and topic prefixes.
 const (
-	// AutoCreateTopic is the template for topics made by a first send.
+	// AutoCreateTopic is the template for topics that their first send creates.
 	AutoCreateTopic = "TBW102"
 
-	RetryPrefix = "%RETRY%" // + group: its messages to be tried again
-	DLQPrefix   = "%DLQ%"   // + group: its messages given up
+	RetryPrefix = "%RETRY%" // followed by a consumer group: its retry topic
+	DLQPrefix   = "%DLQ%"   // followed by a consumer group: its dead-letter topic
 
-	// SystemTopicPrefix starts the names of topics that only the system makes.
+	// SystemTopicPrefix is reserved for system topics.
 	// Java: TopicValidator.SYSTEM_TOPIC_PREFIX.
 	SystemTopicPrefix = "rmq_sys_"
 
@@ -23,8 +23,8 @@ const (
 	// level: level n waits in queue n - 1.
 	ScheduleTopic = "SCHEDULE_TOPIC_XXXX"
 
-	// TraceTopic holds the traces that official clients make of what they send and
-	// consume. Java: TopicValidator.RMQ_SYS_TRACE_TOPIC.
+	// TraceTopic holds the message traces that official clients write.
+	// Java: TopicValidator.RMQ_SYS_TRACE_TOPIC.
 	TraceTopic = "RMQ_SYS_TRACE_TOPIC"
 
 	// DiscardedTransactionTopic holds transactional messages that were never committed or
@@ -41,11 +41,11 @@ const (
 	systemGroupPrefix = "CID_RMQ_SYS_"
 )
 
-// ToolsGroup is a consumer group that every broker has, so reading as it creates nothing.
-// Java: MixAll.TOOLS_CONSUMER_GROUP.
+// ToolsGroup is a consumer group that exists on every broker, so tools can read without
+// creating one. Java: MixAll.TOOLS_CONSUMER_GROUP.
 const ToolsGroup = "TOOLS_CONSUMER"
 
-// Limits of names, in bytes.
+// Maximum lengths of names, in bytes.
 const (
 	MaxTopicLength = 127
 	MaxGroupLength = 120
@@ -55,29 +55,26 @@ const (
 
 const allowedInNames = "^[%|a-zA-Z0-9_-]+$"
 
-// RetryTopic returns the topic of a group's messages to be tried again.
-// Java: MixAll.getRetryTopic.
+// RetryTopic returns the retry topic of a consumer group. Java: MixAll.getRetryTopic.
 func RetryTopic(group string) string { return RetryPrefix + group }
 
-// DLQTopic returns the topic of a group's messages given up.
-// Java: MixAll.getDLQTopic.
+// DLQTopic returns the dead-letter topic of a consumer group. Java: MixAll.getDLQTopic.
 func DLQTopic(group string) string { return DLQPrefix + group }
 
 // ReplyTopic returns the topic that routes a cluster's replies.
 // Java: MixAll.getReplyTopic.
 func ReplyTopic(cluster string) string { return cluster + replyTopicSuffix }
 
-// IsRetryTopic reports whether topic is some group's retry topic.
+// IsRetryTopic reports whether topic is the retry topic of a consumer group.
 func IsRetryTopic(topic string) bool { return strings.HasPrefix(topic, RetryPrefix) }
 
-// IsDLQTopic reports whether topic is some group's dead-letter topic.
+// IsDLQTopic reports whether topic is the dead-letter topic of a consumer group.
 func IsDLQTopic(topic string) bool { return strings.HasPrefix(topic, DLQPrefix) }
 
-// ValidateTopic reports why a broker refuses name for a topic: it is blank,
-// has characters other than % | a-z A-Z 0-9 _ -, or is longer than
-// MaxTopicLength (a %RETRY% or %DLQ% topic: MaxPrefixedTopicLength). The error is of
-// kind ErrIllegalName; its text is the reference's.
-// Java: TopicValidator.validateTopic.
+// ValidateTopic checks a topic name as a broker does. A name must be non-empty and use
+// only the characters % | a-z A-Z 0-9 _ -. Its maximum length is MaxTopicLength, or
+// MaxPrefixedTopicLength for a %RETRY% or %DLQ% topic. The error matches ErrIllegalName
+// and has RocketMQ's wording. Java: TopicValidator.validateTopic.
 func ValidateTopic(name string) error {
 	switch {
 	case isBlank(name):
@@ -94,10 +91,9 @@ func ValidateTopic(name string) error {
 	return nil
 }
 
-// ValidateGroup reports why a broker refuses name for a consumer group: as
-// for topics, but the limit is MaxGroupLength. The error is of kind
-// ErrIllegalName; its text is the reference's.
-// Java: TopicValidator.validateGroup.
+// ValidateGroup checks a consumer group name as a broker does. The rules are those of
+// ValidateTopic, with the limit MaxGroupLength. The error matches ErrIllegalName and has
+// RocketMQ's wording. Java: TopicValidator.validateGroup.
 func ValidateGroup(name string) error {
 	switch {
 	case isBlank(name):
@@ -110,10 +106,9 @@ func ValidateGroup(name string) error {
 	return nil
 }
 
-// CheckTopic reports why a client refuses name for a topic. It differs from
-// ValidateTopic in its texts and in one rule: no topic may be longer than
-// MaxTopicLength, not even a %RETRY% or %DLQ% one. The error is of kind
-// ErrIllegalName. Java: Validators.checkTopic.
+// CheckTopic checks a topic name as a client does. It differs from ValidateTopic in its
+// wording and in one rule: MaxTopicLength also applies to %RETRY% and %DLQ% topics. The
+// error matches ErrIllegalName. Java: Validators.checkTopic.
 func CheckTopic(name string) error {
 	switch {
 	case isBlank(name):
@@ -126,10 +121,9 @@ func CheckTopic(name string) error {
 	return nil
 }
 
-// IsSystemTopic reports whether name belongs to the system of the given
-// cluster and broker (a group's name; either may be ""): it may not be
-// created, changed or deleted. Java: TopicValidator.isSystemTopic with the
-// topics that a broker adds to it at start.
+// IsSystemTopic reports whether name is a system topic, which users cannot create, change
+// or delete. cluster and broker name the cluster and the broker group; either may be "".
+// Java: TopicValidator.isSystemTopic, with the topics that a broker adds at startup.
 func IsSystemTopic(name, cluster, broker string) bool {
 	switch name {
 	case AutoCreateTopic, benchmarkTopic, TraceTopic, checkpointTopic:
@@ -143,7 +137,7 @@ func IsSystemTopic(name, cluster, broker string) bool {
 		cluster != "" && strings.HasSuffix(name, replyTopicSuffix) && name[:len(name)-len(replyTopicSuffix)] == cluster
 }
 
-// IsNotSendable reports whether clients may not send to topic name.
+// IsNotSendable reports whether clients are forbidden to send to the topic.
 // Java: TopicValidator.isNotAllowedSendTopic.
 func IsNotSendable(name string) bool {
 	switch name {
@@ -153,19 +147,20 @@ func IsNotSendable(name string) bool {
 	return false
 }
 
-// HoldsCopies reports whether brokers fill topic with messages that were sent to another one:
-// retries, dead letters and pending messages. It is never compacted, and its messages enter
-// no light queue.
+// HoldsCopies reports whether brokers fill topic with messages that were sent to other
+// topics: retries, dead letters and pending messages. Such a topic is never compacted, and
+// its messages enter no light queue.
 func HoldsCopies(topic string) bool {
 	return IsRetryTopic(topic) || IsDLQTopic(topic) || IsNotSendable(topic) || strings.HasPrefix(topic, SystemTopicPrefix)
 }
 
-// IsSystemGroup reports whether name is a consumer group of the system, which
-// exists without being created. Java: MixAll.isSysConsumerGroup.
+// IsSystemGroup reports whether name is a system consumer group, which exists without
+// being created. Java: MixAll.isSysConsumerGroup.
 func IsSystemGroup(name string) bool { return strings.HasPrefix(name, systemGroupPrefix) }
 
-// CheckNotSystem refuses a system topic with ErrIllegalName and the
-// reference's text. Java: TopicValidator.isSystemTopic(topic, response).
+// CheckNotSystem returns an error if name is a system topic. The error matches
+// ErrIllegalName and has RocketMQ's wording. Java: TopicValidator.isSystemTopic(topic,
+// response).
 func CheckNotSystem(name, cluster, broker string) error {
 	if IsSystemTopic(name, cluster, broker) {
 		return badName("The topic[%s] is conflict with system topic.", name)

@@ -8,23 +8,23 @@ import (
 	"strings"
 )
 
-// MaxPropertiesLength is the most bytes that a sender's properties text may
-// take: Java reads its length in a record as a signed 16-bit number. What brokers
-// add to a message that they move may take it up to MaxStoredPropertiesLength.
+// MaxPropertiesLength is the maximum size in bytes of a producer's encoded properties,
+// because Java reads their length as a signed 16-bit number. Brokers add properties when
+// they delay or retry a message, up to MaxStoredPropertiesLength.
 const (
 	MaxPropertiesLength       = 32767
 	MaxStoredPropertiesLength = 65535
 )
 
-// The properties text is name, nameEnd, value, valueEnd, and so on. There is
-// no escaping, so neither byte may occur in a name or a value.
+// Encoded properties are name, nameEnd, value, valueEnd, and so on. There is no escaping,
+// so neither byte may occur in a name or a value.
 const (
 	nameEnd  = 0x01
 	valueEnd = 0x02
 )
 
-// AppendProperty appends one property to a properties text. It checks
-// nothing: Message.Validate does. Java: MessageDecoder.messageProperties2String.
+// AppendProperty appends one property to encoded properties. It does not validate it: see
+// Message.Validate. Java: MessageDecoder.messageProperties2String.
 func AppendProperty(dst []byte, name, value string) []byte {
 	dst = append(dst, name...)
 	dst = append(dst, nameEnd)
@@ -34,8 +34,8 @@ func AppendProperty(dst []byte, name, value string) []byte {
 
 func propertySize(name, value string) int { return len(name) + len(value) + 2 }
 
-// EncodeProperties returns the properties text of m, sorted by name, so that
-// equal maps give equal texts. It checks nothing.
+// EncodeProperties encodes m sorted by name, so equal maps give equal strings. It does not
+// validate m.
 func EncodeProperties(m map[string]string) string {
 	if len(m) == 0 {
 		return ""
@@ -55,11 +55,10 @@ func EncodeProperties(m map[string]string) string {
 	return b.String()
 }
 
-// Properties yields the properties of a text in the order written. A name
-// that occurs twice is yielded twice; the last value counts. An entry without
-// a separator, without a name, or without a value is skipped, and the end
-// mark of the last entry may be missing, as in Java:
-// MessageDecoder.string2messageProperties. The strings share text's memory.
+// Properties yields the names and values of encoded properties, in order. A repeated name
+// is yielded again, and its last value counts. Entries without a separator, name or value
+// are skipped. The last entry may lack its terminator. The strings share text's memory.
+// Java: MessageDecoder.string2messageProperties.
 func Properties(text string) iter.Seq2[string, string] {
 	return func(yield func(string, string) bool) {
 		for len(text) > 0 {
@@ -85,8 +84,8 @@ func cutProperty(text string) (name, value, rest string) {
 	return "", "", rest
 }
 
-// DecodeProperties returns the properties of a text as a map, nil when there
-// is none. The strings share text's memory.
+// DecodeProperties returns encoded properties as a map, or nil if there are none. The
+// strings share text's memory.
 func DecodeProperties(text string) map[string]string {
 	var m map[string]string
 	for name, value := range Properties(text) {
@@ -98,9 +97,9 @@ func DecodeProperties(text string) map[string]string {
 	return m
 }
 
-// AppendWithout appends a properties text without the properties of some names.
-// Its last entry has an end mark then, so that more may be appended. Java:
-// MessageAccessor.clearProperty.
+// AppendWithout appends the encoded properties in text, except those with the given names.
+// It terminates the last entry, so the caller can append more.
+// Java: MessageAccessor.clearProperty.
 func AppendWithout(dst []byte, text string, names ...string) []byte {
 	for len(text) > 0 {
 		entry := text
@@ -119,8 +118,8 @@ func AppendWithout(dst []byte, text string, names ...string) []byte {
 	return dst
 }
 
-// Property returns the value of one property of a text, and whether it is
-// there. It does not allocate; the value shares text's memory.
+// Property looks up name in encoded properties. It does not allocate: the value shares
+// text's memory.
 func Property(text, name string) (value string, ok bool) {
 	if name == "" {
 		return "", false
@@ -142,8 +141,8 @@ func Property(text, name string) (value string, ok bool) {
 	return value, ok
 }
 
-// PropertyBytes is Property on bytes: the value is a part of text, its
-// capacity ends with it.
+// PropertyBytes is Property for a byte slice. The value shares text's memory and has no
+// spare capacity.
 func PropertyBytes(text []byte, name string) (value []byte, ok bool) {
 	if name == "" {
 		return nil, false
@@ -165,10 +164,9 @@ func PropertyBytes(text []byte, name string) (value []byte, ok bool) {
 	return value, ok
 }
 
-// AppendCRC32Property appends the trailer that a broker with
-// enabledAppendPropCRC puts at the end of the properties text: 20 bytes, the
-// ten decimal digits least significant first.
-// Java: MessageDecoder.createCrc32.
+// AppendCRC32Property appends the checksum property that a RocketMQ broker with
+// enabledAppendPropCRC stores last. It has 20 bytes, with ten decimal digits, least
+// significant first. Java: MessageDecoder.createCrc32.
 func AppendCRC32Property(dst []byte, crc uint32) []byte {
 	dst = append(dst, PropCRC32...)
 	dst = append(dst, nameEnd)

@@ -9,7 +9,7 @@ import (
 // usable as a map key. Java: MessageQueue.
 type Queue struct {
 	Topic      string
-	BrokerName string // the group's name, not an address
+	BrokerName string // the broker group's name, not an address
 	QueueID    int    // from 0, 32 bits
 }
 
@@ -18,11 +18,11 @@ func (q Queue) String() string {
 	return q.Topic + "@" + q.BrokerName + ":" + strconv.Itoa(q.QueueID)
 }
 
-// Compare orders queues by topic, broker name, and numeric id, all ascending.
-// Every member of a group sorts with it, so that they agree on the shares.
-// Names are ordered by UTF-16 code units, and ids by the sign of their 32-bit
-// difference, as every member does whatever it is written in; the latter is the
-// order of numbers as long as no id is negative.
+// Compare orders queues by topic, broker name and queue ID, all ascending. The members of
+// a consumer group sort with it to agree on their assignments.
+//
+// It matches the official clients: names compare by UTF-16 code units, and IDs by the sign
+// of their 32-bit difference, which is numeric order for non-negative IDs.
 // Java: MessageQueue.compareTo.
 func (q Queue) Compare(other Queue) int {
 	if c := compareUTF16(q.Topic, other.Topic); c != 0 {

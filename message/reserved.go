@@ -2,24 +2,24 @@ package message
 
 import "strings"
 
-// Names of the properties that RocketMQ gives a meaning. A sender sets those
-// of the first group through the fields of Message. Java: MessageConst.
+// Names of reserved properties. A producer sets those in the first block through the
+// fields of Message. Java: MessageConst.
 const (
 	PropKeys           = "KEYS"             // Message.Keys
 	PropTags           = "TAGS"             // Message.Tag
 	PropShardingKey    = "__SHARDINGKEY"    // Message.ShardingKey
-	PropShardingKeyGo  = "SHARDING_KEY"     // the official Go client's name of PropShardingKey
+	PropShardingKeyGo  = "SHARDING_KEY"     // the official Go client's name for PropShardingKey
 	PropWait           = "WAIT"             // "false": Message.NoWait
 	PropDelay          = "DELAY"            // Message.DelayLevel
-	PropTimerDelaySec  = "TIMER_DELAY_SEC"  // seconds from the broker's now
+	PropTimerDelaySec  = "TIMER_DELAY_SEC"  // delay in seconds, on the broker's clock
 	PropTimerDelayMs   = "TIMER_DELAY_MS"   // Message.Delay
 	PropTimerDeliverMs = "TIMER_DELIVER_MS" // Message.DeliverAt, milliseconds since 1970
 	PropTombstone      = "__TOMBSTONE"      // "true": Message.Tombstone; PocketMQ's own
 
-	PropUniqKey           = "UNIQ_KEY" // the producer's id of the message, Ext.MsgID
+	PropUniqKey           = "UNIQ_KEY" // the ID that the producer assigns, Ext.MsgID
 	PropExtendUniqInfo    = "EXTEND_UNIQ_INFO"
 	PropDupInfo           = "DUP_INFO"
-	PropOriginMessageID   = "ORIGIN_MESSAGE_ID" // first id of a retried message
+	PropOriginMessageID   = "ORIGIN_MESSAGE_ID" // original ID of a retried message
 	PropLastError         = "__LAST_ERROR"      // Ext.LastError; PocketMQ's own
 	PropRetryTopic        = "RETRY_TOPIC"       // original topic of a retried message
 	PropRealTopic         = "REAL_TOPIC"        // original topic of a delayed or half message
@@ -43,7 +43,7 @@ const (
 	PropTimerDelUniqKey = "TIMER_DEL_UNIQKEY"
 	PropTimerDelayLevel = "TIMER_DELAY_LEVEL"
 
-	PropMinOffset        = "MIN_OFFSET" // of the queue, added by clients after a pull
+	PropMinOffset        = "MIN_OFFSET" // the queue's first offset, added by clients after a pull
 	PropMaxOffset        = "MAX_OFFSET"
 	PropConsumeStartTime = "CONSUME_START_TIME"
 	PropMsgRegion        = "MSG_REGION"
@@ -78,17 +78,16 @@ const (
 	PropCorrectionFlag = "CORRECTION_FLAG"
 	PropMQ2Flag        = "MQ2_FLAG"
 
-	// PropTransientPrefix starts the names of properties that a proxy adds
-	// and that are never stored.
+	// PropTransientPrefix is the prefix of properties that a proxy adds and that are never
+	// stored.
 	PropTransientPrefix = "__RMQ.TRANSIENT."
 )
 
-// IsReserved reports whether name has a meaning of its own, so that a user's
-// property may not bear it: every Prop constant, and every name that starts
-// with PropTransientPrefix.
+// IsReserved reports whether name is unavailable for user properties. Every Prop constant
+// is reserved, and so is every name that starts with PropTransientPrefix.
 //
-// Differs: Java's MessageConst.STRING_HASH_SET leaves out about a third of
-// them; a user's property of such a name would change what a broker does.
+// Differs: Java's MessageConst.STRING_HASH_SET omits about a third of them, although a
+// user property with such a name would change a broker's behaviour.
 func IsReserved(name string) bool {
 	switch name {
 	case PropKeys, PropTags, PropShardingKey, PropShardingKeyGo, PropWait, PropDelay,

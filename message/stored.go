@@ -30,42 +30,46 @@ const (
 	fixedSize = atBornHost + 8 + 4 + 8 + 4 + 2
 )
 
-// MinRecordSize is the size of the smallest record: IPv4 hosts, nothing else.
+// MinRecordSize is the size in bytes of the smallest record, which has IPv4 hosts and no
+// topic, body or properties.
 const MinRecordSize = fixedSize + 2*hostV4 + 1
 
-// What marks a record, and its version: V2 holds the topic's length in two
-// bytes, V1 in one. Java: MessageDecoder.MESSAGE_MAGIC_CODE and _V2.
+// Magic numbers of the two record versions. Version 1 stores the topic's length in one
+// byte, version 2 in two. Java: MessageDecoder.MESSAGE_MAGIC_CODE and _V2.
 const (
 	MagicV1 uint32 = 0xDAA320A7
 	MagicV2 uint32 = 0xDAA320AB
 )
 
-// Record is what AppendRecord encodes: one message as the broker stores it.
-// Times are milliseconds since 1970. Body and Properties are taken as they
-// are; nothing is kept. Java: MessageExtBrokerInner.
+// Record is a message as the broker stores it, and the input of AppendRecord. Times are
+// Unix milliseconds. AppendRecord copies Body and Properties unchanged and retains
+// nothing. Java: MessageExtBrokerInner.
 type Record struct {
 	QueueID     int32
-	Flag        int32 // the application's own, passed through
+	Flag        int32 // application-defined
 	QueueOffset int64
-	Position    int64 // PHYSICALOFFSET: the record's place in the commit log
-	SysFlag     int32 // Flag constants; the IPv6 bits are set by the hosts
+	Position    int64 // position in the commit log (PHYSICALOFFSET)
+	SysFlag     int32 // Flag constants; the IPv6 bits are derived from the hosts
 	BornTime    int64 // ms
 	StoreTime   int64 // ms
 
-	// BornHost and StoreHost: an IPv4-mapped IPv6 address counts as IPv4, the
-	// zero value as 0.0.0.0:0; a zone is dropped.
+	// BornHost and StoreHost are the addresses of the producer and the broker. An
+	// IPv4-mapped IPv6 address is stored as IPv4, and the zero value as 0.0.0.0:0. A zone
+	// is dropped.
 	BornHost, StoreHost netip.AddrPort
 
 	ReconsumeTimes            int32
 	PreparedTransactionOffset int64
-	Body                      []byte // as it is stored: compressed if SysFlag says so
+	Body                      []byte // as stored: compressed if SysFlag has FlagCompressed
 	Topic                     string // at most MaxPrefixedTopicLength bytes
-	Properties                string // encoded text, at most MaxPropertiesLength bytes
+	Properties                string // encoded, at most MaxPropertiesLength bytes
 
-	// Accepted marks a copy of a message that was accepted before: Properties may
-	// take MaxStoredPropertiesLength bytes then, to have room for what brokers add
-	// on the way. Differs: Java reads the length with its sign, so there such a
-	// message can be neither delayed nor tried again.
+	// Accepted marks a copy of a message that a broker has already accepted. Its
+	// Properties may have MaxStoredPropertiesLength bytes, which leaves room for those
+	// that brokers add.
+	//
+	// Differs: Java reads the length as signed, so it can neither delay nor retry such a
+	// message.
 	Accepted bool
 }
 
@@ -82,10 +86,10 @@ func recordSize(r *Record, v2 bool) int {
 	return n
 }
 
-// AppendRecord appends r in RocketMQ's stored format: version 1, and version
-// 2 exactly when the topic is longer than MaxTopicLength. It fails with
-// ErrIllegalMessage when the topic or the properties are too long, and then
-// returns dst unchanged. Java: MessageExtEncoder.encode.
+// AppendRecord appends r in RocketMQ's stored format. It uses version 2 if the topic is
+// longer than MaxTopicLength, and version 1 otherwise. If the topic or the properties are
+// too long, it returns dst unchanged and an error that matches ErrIllegalMessage.
+// Java: MessageExtEncoder.encode.
 func AppendRecord(dst []byte, r *Record) ([]byte, error) {
 	return appendRecord(dst, r, len(r.Topic) > MaxTopicLength)
 }
@@ -153,10 +157,9 @@ func appendRecord(dst []byte, r *Record, v2 bool) ([]byte, error) {
 	return dst, nil
 }
 
-// PatchRecord writes into an encoded record what is known only when it is
-// appended to the log: its place in the queue, its place in the log, and the
-// store time in milliseconds. rec must be one record as AppendRecord makes
-// it. The body's checksum does not cover these fields.
+// PatchRecord sets the fields of an encoded record that are known only when it is appended
+// to the log: its queue offset, log position and store time in Unix milliseconds. rec must
+// be one record from AppendRecord. The body's checksum does not cover these fields.
 func PatchRecord(rec []byte, queueOffset, position, storeTimeMs int64) {
 	be := binary.BigEndian
 	be.PutUint64(rec[atQueueOffset:], uint64(queueOffset))
@@ -164,8 +167,8 @@ func PatchRecord(rec []byte, queueOffset, position, storeTimeMs int64) {
 	be.PutUint64(rec[View(rec).atStoreTime():], uint64(storeTimeMs))
 }
 
-// BodyCRC returns the checksum that a record keeps of its stored body: CRC-32
-// (IEEE) with the sign bit cleared. Java: UtilAll.crc32.
+// BodyCRC returns the checksum of a stored body: CRC-32 (IEEE) with the sign bit cleared.
+// Java: UtilAll.crc32.
 func BodyCRC(body []byte) uint32 { return crc32.ChecksumIEEE(body) & 0x7FFFFFFF }
 
 // isV6 reports whether a takes 16 bytes in a record. An IPv4-mapped address

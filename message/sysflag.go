@@ -1,6 +1,6 @@
 package message
 
-// Bits of a record's sysflag. Java: MessageSysFlag, CompressionType.
+// Bits of a record's system flag. Java: MessageSysFlag, CompressionType.
 const (
 	FlagCompressed          int32 = 0x1 // the body is compressed
 	FlagMultiTags           int32 = 0x2 // set by a broker whose topic filters by several tags
@@ -13,8 +13,8 @@ const (
 	FlagNeedUnwrap          int32 = 0x40 // an inner batch that the client splits
 	FlagInnerBatch          int32 = 0x80 // the body is a batch
 
-	// FlagCompressionMask selects the kind of compression: 0 and 0x300 are
-	// zlib, 0x100 is LZ4, 0x200 is Zstandard. 0 is what old senders leave.
+	// FlagCompressionMask selects the compression algorithm: 0x300 is zlib, 0x100 is LZ4
+	// and 0x200 is Zstandard. Old producers send 0, which also means zlib.
 	FlagCompressionMask int32 = 0x700
 
 	// PocketMQ's own bits, which only its brokers set.

@@ -2,10 +2,10 @@ package message
 
 import "unicode/utf8"
 
-// TagHash returns the hash by which a broker filters tags: Java's
-// String.hashCode, 31-based over UTF-16 code units, wrapping at 32 bits. The
-// hash of "" is 0, as is the code of a message without a tag. A byte that is
-// not UTF-8 counts as U+FFFD. It does not allocate.
+// TagHash returns the hash by which a broker filters tags. It is Java's String.hashCode:
+// base 31 over UTF-16 code units, wrapping at 32 bits. The hash of "" is 0, which is also
+// the code of a message without a tag. A byte of invalid UTF-8 counts as U+FFFD. TagHash
+// does not allocate.
 func TagHash(tag string) int32 {
 	var h uint32
 	for i := 0; i < len(tag); i++ {

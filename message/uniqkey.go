@@ -9,11 +9,12 @@ import (
 	"time"
 )
 
-// UniqKey is what a unique key tells. Java: MessageClientIDSetter.
+// UniqKey holds the fields of a unique key, the ID that a producer assigns to a message.
+// Java: MessageClientIDSetter.
 type UniqKey struct {
-	IP      netip.Addr // of the producer
-	PID     uint16     // the low half of its process id
-	Loader  uint32     // tells producers of one process apart
+	IP      netip.Addr // the producer's address
+	PID     uint16     // the low 16 bits of its process ID
+	Loader  uint32     // distinguishes the producers of one process
 	Millis  uint32     // since the start of the month, in the producer's local time
 	Counter uint16
 }
@@ -26,8 +27,8 @@ const (
 	uniqV6   = 16 + uniqTail
 )
 
-// AppendUniqKey appends the text of a unique key: upper-case hex, 32
-// characters, or 56 with an IPv6 address. The zero address counts as 0.0.0.0.
+// AppendUniqKey appends a unique key in upper-case hex. It has 32 characters, or 56 with
+// an IPv6 address. The zero address is written as 0.0.0.0.
 // Java: MessageClientIDSetter.createUniqID.
 func AppendUniqKey(dst []byte, ip netip.Addr, pid uint16, loader uint32, ms uint32, counter uint16) []byte {
 	dst = appendUniqPrefix(dst, ip, pid, loader)
@@ -57,9 +58,9 @@ func appendUniqSuffix(dst []byte, n uint64) []byte {
 	return appendUpperHex(dst, raw[2:])
 }
 
-// ParseUniqKey takes a unique key apart. Hex digits of either case are
-// accepted: the official Go client writes lower-case ones. Another text is
-// ErrBadID; a key need not be of this form, so nobody but tools should care.
+// ParseUniqKey returns the fields of a unique key. It accepts lower-case hex, which the
+// official Go client writes. Any other format fails with ErrBadID. A producer may use
+// another format, so only diagnostic tools should parse keys.
 func ParseUniqKey(id string) (UniqKey, error) {
 	var raw [uniqV6]byte
 	if len(id) != 2*uniqV4 && len(id) != 2*uniqV6 {
@@ -75,11 +76,10 @@ func ParseUniqKey(id string) (UniqKey, error) {
 	return UniqKey{IP: ip, PID: be.Uint16(tail), Loader: be.Uint32(tail[2:]), Millis: be.Uint32(tail[6:]), Counter: be.Uint16(tail[10:])}, nil
 }
 
-// UniqKeyTime returns about when a unique key was made: the key holds only
-// the time since the start of a month, so the answer is the latest such
-// moment before now, in now's time zone. A key that is older than a month, or
-// made by a process that has run for longer, gives a wrong answer. A text
-// that is no unique key is ErrBadID.
+// UniqKeyTime estimates when a unique key was created. A key holds only the time since the
+// start of a month, so the result is the latest matching time before now, in now's time
+// zone. It is wrong if the key is over a month old, or if its process had run for longer
+// than that. A malformed key fails with ErrBadID.
 // Java: MessageClientIDSetter.getNearlyTimeFromID.
 func UniqKeyTime(id string, now time.Time) (time.Time, error) {
 	key, err := ParseUniqKey(id)
@@ -99,19 +99,17 @@ func monthStart(t time.Time) time.Time {
 	return time.Date(y, m, 1, 0, 0, 0, 0, t.Location())
 }
 
-// UniqKeys makes the unique keys of one producer. It is lock-free and safe
-// for concurrent use.
+// UniqKeys generates the unique keys of one producer. It is lock-free and safe for
+// concurrent use.
 //
-// (milliseconds since the start of the month, 16-bit counter) is taken as one
-// 48-bit number, and each key's is larger than the one before: max(previous +
-// 1, now << 16). So no key repeats within a producer, not when the clock
-// stands still, goes back, or passes the end of a month. Producers of one
-// process differ by loader.
+// The milliseconds since the start of the month and a 16-bit counter form one 48-bit
+// number. Each key gets max(previous + 1, now << 16), so a producer never repeats a key,
+// even if the clock stops, steps back or enters a new month. The loader value
+// distinguishes the producers of one process.
 //
-// Differs: Java restarts the milliseconds each month and has a counter of its
-// own, so that keys can repeat from one month to another. Here a process that
-// lives past the end of a month goes on counting from the last key; from then
-// on the time in its keys is no more than a hint.
+// Differs: Java restarts the milliseconds each month and has a separate counter, so its
+// keys can repeat across months. After the end of a month, UniqKeys keeps counting from
+// its last key, and the time in its keys is only a hint.
 type UniqKeys struct {
 	prefix string // hex of address, process and loader: the same in every key
 	month  atomic.Pointer[month]
@@ -124,20 +122,20 @@ type month struct {
 	start, end int64 // ms since 1970; end belongs to the next month
 }
 
-// NewUniqKeys returns a maker of keys for a producer at ip in process pid.
-// loader should be random: it tells this producer from others of the process.
+// NewUniqKeys returns a key generator for a producer at ip in process pid. loader
+// distinguishes the producers of a process and should be random.
 func NewUniqKeys(ip netip.Addr, pid uint16, loader uint32) *UniqKeys {
 	return &UniqKeys{prefix: string(appendUniqPrefix(nil, ip, pid, loader))}
 }
 
-// Next returns a key that this UniqKeys never returned before. now counts in
-// its own time zone, as Java's does.
+// Next returns a key that u has never returned before. As in Java, the start of the month
+// is taken in now's time zone.
 func (u *UniqKeys) Next(now time.Time) string {
 	var text [2 * uniqV6]byte
 	return string(u.AppendNext(text[:0], now))
 }
 
-// AppendNext is Next that appends the key to dst.
+// AppendNext is like Next, but appends the key to dst.
 func (u *UniqKeys) AppendNext(dst []byte, now time.Time) []byte { return u.AppendMany(dst, now, 1) }
 
 // AppendMany appends the next count keys, which all have the same length.

@@ -15,16 +15,19 @@ const uniqKeyRoom = len(PropUniqKey) + 2 + 2*uniqV4
 // maxProblems is how many faults an error lists; more would bury the reader.
 const maxProblems = 5
 
-// Validate reports everything that is wrong with the properties of m: a
-// reserved name, an empty name, value or key, a key with a blank, a control
-// character 0x01 or 0x02, text that is not UTF-8, more than one kind of delay or a
-// negative one, a bad or repeated light queue, and a properties text that with UNIQ_KEY takes more than
-// MaxPropertiesLength bytes. The error is of kind ErrIllegalMessage and names
-// each fault with its remedy. Topic and body are not looked at. A valid message
-// costs no allocation. Java: MessageAccessor, Message.putUserProperty.
+// Validate checks the properties of m, but not its topic or body. It rejects:
 //
-// Differs: Java also refuses values of blanks only, and does not look for
-// control characters, so that such a property arrives as another one.
+//   - a reserved or empty name, an empty value or key, and a key with a space;
+//   - the control characters 0x01 and 0x02, and invalid UTF-8;
+//   - a negative delay, and more than one kind of delay;
+//   - an invalid or repeated light queue;
+//   - encoded properties over MaxPropertiesLength bytes, including UNIQ_KEY.
+//
+// The error matches ErrIllegalMessage and gives each violation with its fix. Validate does
+// not allocate for a valid message. Java: MessageAccessor, Message.putUserProperty.
+//
+// Differs: Java also rejects values of only spaces. It allows the control characters,
+// which corrupt the property.
 func (m *Message) Validate() error {
 	var problems []string
 	add := func(format string, args ...any) { problems = append(problems, fmt.Sprintf(format, args...)) }

@@ -7,19 +7,18 @@ import (
 	"net/netip"
 )
 
-// View reads one encoded record in place. Its methods do not allocate and
-// expect that ParseView made it; on other bytes they may panic. The slices
-// they return are parts of the record: read-only wherever the record is.
-// Safe for concurrent use.
+// View reads one encoded record in place. Create it with ParseView: on other bytes its
+// methods may panic. The methods do not allocate. The slices that they return share the
+// record's memory, and are read-only if the record is. A View is safe for concurrent use.
 type View []byte
 
-// ParseView checks the record at the start of b, all of its lengths and its
-// mark, and returns exactly its bytes. It does not check the body against its
-// checksum: CheckBody does. Whatever b holds, it does not panic; what is no
-// whole record is ErrBadRecord.
+// ParseView validates the lengths and the magic number of the record at the start of b,
+// and returns exactly that record. An incomplete or malformed record fails with
+// ErrBadRecord, and no input causes a panic. ParseView does not verify the body's
+// checksum: see CheckBody.
 //
-// Differs: Java's MessageDecoder.decode does not compare the lengths inside
-// with the record's size; CommitLog.checkMessageAndReturnSize does, as here.
+// Differs: Java's MessageDecoder.decode does not compare the inner lengths with the
+// record's size. CommitLog.checkMessageAndReturnSize does, like ParseView.
 func ParseView(b []byte) (View, error) {
 	v, _, err := parse(b)
 	return v, err
@@ -150,34 +149,34 @@ func (v View) hostAt(at int, v6 bool) netip.AddrPort {
 	return netip.AddrPortFrom(netip.AddrFrom4([4]byte(v[at:at+4])), uint16(v.int32At(at+4)))
 }
 
-// Size returns the bytes the record takes: TOTALSIZE.
+// Size returns the record's size in bytes (TOTALSIZE).
 func (v View) Size() int { return len(v) }
 
-// Magic returns the mark that tells the version: MagicV1 or MagicV2.
+// Magic returns the magic number of the record's version: MagicV1 or MagicV2.
 func (v View) Magic() uint32 { return binary.BigEndian.Uint32(v[atMagic:]) }
 
 // BodyCRC returns the stored checksum of the body.
 func (v View) BodyCRC() uint32 { return binary.BigEndian.Uint32(v[atBodyCRC:]) }
 
-// QueueID returns the queue the record lies in.
+// QueueID returns the ID of the record's queue.
 func (v View) QueueID() int32 { return v.int32At(atQueueID) }
 
-// Flag returns the application's own number.
+// Flag returns the application-defined Message.Flag.
 func (v View) Flag() int32 { return v.int32At(atFlag) }
 
-// QueueOffset returns the record's place in its queue, from 0.
+// QueueOffset returns the record's offset in its queue, from 0.
 func (v View) QueueOffset() int64 { return v.int64At(atQueueOffset) }
 
-// Position returns the record's place in the commit log: PHYSICALOFFSET.
+// Position returns the record's position in the commit log (PHYSICALOFFSET).
 func (v View) Position() int64 { return v.int64At(atPosition) }
 
 // SysFlag returns the Flag bits, as stored.
 func (v View) SysFlag() int32 { return v.int32At(atSysFlag) }
 
-// BornTime returns when the producer made the message, in ms since 1970.
+// BornTime returns when the producer created the message, in Unix milliseconds.
 func (v View) BornTime() int64 { return v.int64At(atBornTime) }
 
-// StoreTime returns when the broker stored the message, in ms since 1970.
+// StoreTime returns when the broker stored the message, in Unix milliseconds.
 func (v View) StoreTime() int64 { return v.int64At(v.atStoreTime()) }
 
 // BornHost returns the producer's address.
@@ -198,24 +197,24 @@ func (v View) ReconsumeTimes() int32 { return v.int32At(v.atReconsume()) }
 // -2^55 for their own bookkeeping; Ext has 0 in their place.
 func (v View) PreparedTransactionOffset() int64 { return v.int64At(v.atReconsume() + 4) }
 
-// Body returns the body as stored: compressed if SysFlag says so.
+// Body returns the stored body, which is compressed if SysFlag has FlagCompressed.
 func (v View) Body() []byte {
 	at := v.atBody() + 4
 	end := at + v.bodyLen()
 	return v[at:end:end]
 }
 
-// Topic returns the topic the record lies in.
+// Topic returns the topic in which the record is stored.
 func (v View) Topic() []byte {
 	at := v.atTopic()
 	end := at + v.topicLen()
 	return v[at:end:end]
 }
 
-// Properties returns the properties text.
+// Properties returns the encoded properties.
 func (v View) Properties() []byte { return v[v.atTopic()+v.topicLen()+2:] }
 
-// CheckBody compares the body with its checksum; a mismatch is ErrBadRecord.
+// CheckBody verifies the body's checksum. A mismatch fails with ErrBadRecord.
 func (v View) CheckBody() error {
 	if got, want := BodyCRC(v.Body()), v.BodyCRC(); got != want {
 		return fmt.Errorf("%w: the body of position %d has CRC %08x, the record says %08x", ErrBadRecord, v.Position(), got, want)
@@ -223,8 +222,8 @@ func (v View) CheckBody() error {
 	return nil
 }
 
-// TagsCode returns the number that a broker filters by: the hash of the tag,
-// 0 without one. Java: MessageExtBrokerInner.tagsString2tagsCode.
+// TagsCode returns the tag hash that a broker filters by, or 0 without a tag.
+// Java: MessageExtBrokerInner.tagsString2tagsCode.
 func (v View) TagsCode() int64 {
 	tag, ok := PropertyBytes(v.Properties(), PropTags)
 	if !ok {
