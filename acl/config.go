@@ -11,8 +11,8 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
-// Config lists who may use a server. A server that has one denies every request that it
-// does not allow.
+// Config lists the accounts and addresses that may use a server. A server with a Config
+// denies every request that it does not allow.
 type Config struct {
 	Accounts []Account
 

@@ -32,10 +32,10 @@ func NewSecret(text string) Secret {
 	return Secret{unique.Make(text)}
 }
 
-// IsZero reports whether s is no secret.
+// IsZero reports whether s is empty.
 func (s Secret) IsZero() bool { return s == Secret{} }
 
-// Reveal returns the secret's text.
+// Reveal returns the secret as a plain string.
 func (s Secret) Reveal() string {
 	if s.IsZero() {
 		return ""

@@ -9,14 +9,14 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
-// ErrSyntax is an expression that cannot be parsed.
+// ErrSyntax reports an expression that cannot be parsed.
 var ErrSyntax = errors.New("filter syntax error")
 
 // TypeTag is the expression type of tag expressions. Java: ExpressionType.TAG.
 const TypeTag = "TAG"
 
-// IsTagType reports whether an expression type means a tag expression: "TAG",
-// and "" for it. Java: ExpressionType.isTagType.
+// IsTagType reports whether expressionType is "TAG" or "", both of which mean a tag
+// expression. Java: ExpressionType.isTagType.
 func IsTagType(expressionType string) bool {
 	return expressionType == "" || expressionType == TypeTag
 }
@@ -30,11 +30,10 @@ type Tags struct {
 	codes []int32  // sorted, unique
 }
 
-// ParseTags parses a tag expression. "" and "*" match every message; so does
-// an expression of blanks. Otherwise it is a list of tags parted by "||";
-// blanks around a tag (Java's String.trim: all up to U+0020) are dropped, empty
-// tags are skipped, and "*" among others is a tag like any other. An
-// expression of separators only is ErrSyntax.
+// ParseTags parses a tag expression. "", "*" and an expression of only spaces match every
+// message. Any other expression is a list of tags separated by "||". Each tag is trimmed
+// of characters up to U+0020, like Java's String.trim, and empty tags are skipped. Within
+// a list, "*" is an ordinary tag. An expression of only separators fails with ErrSyntax.
 // Java: FilterAPI.buildSubscriptionData.
 func ParseTags(expr string) (Tags, error) {
 	if expr == "" || expr == "*" {
@@ -59,17 +58,17 @@ func ParseTags(expr string) (Tags, error) {
 // All reports whether every message matches.
 func (t Tags) All() bool { return t.list == nil }
 
-// List returns the tags, sorted and unique; nil when All. The slice is the
-// caller's.
+// List returns the tags, sorted and unique, or nil if All is true. The caller owns the
+// slice.
 func (t Tags) List() []string { return slices.Clone(t.list) }
 
-// Codes returns Java's String.hashCode of each tag, sorted and unique; nil
-// when All. Two tags of equal hash give one code. The slice is the caller's.
+// Codes returns the tags' hashes (Java's String.hashCode), sorted and unique, or nil if
+// All is true. Tags with equal hashes share one code. The caller owns the slice.
 func (t Tags) Codes() []int32 { return slices.Clone(t.codes) }
 
-// MatchCode is the broker's test: whether a message with this tagsCode may
-// have one of the tags. Only the low 32 bits count, as in Java:
-// ExpressionMessageFilter.isMatchedByConsumeQueue.
+// MatchCode reports whether a message with this tag hash may have one of the tags. Brokers
+// use it. Only the low 32 bits count.
+// Java: ExpressionMessageFilter.isMatchedByConsumeQueue.
 func (t Tags) MatchCode(tagsCode int64) bool {
 	if t.list == nil {
 		return true
@@ -77,8 +76,9 @@ func (t Tags) MatchCode(tagsCode int64) bool {
 	return slices.Contains(t.codes, int32(tagsCode))
 }
 
-// MatchTag is the client's exact test; "" is a message without a tag, which
-// only All matches. Java: PullAPIWrapper.processPullResult.
+// MatchTag reports whether tag matches exactly. Clients use it. "" stands for a message
+// without a tag, which matches only if All is true.
+// Java: PullAPIWrapper.processPullResult.
 func (t Tags) MatchTag(tag string) bool {
 	if t.list == nil {
 		return true

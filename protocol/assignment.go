@@ -9,18 +9,18 @@ const (
 	CodeGetAllRequestModes Code = 402
 )
 
-// RequestMode says how consumers with broker-side assignment read a topic. The zero value
-// is the default. Java: SetMessageRequestModeRequestBody.
+// RequestMode selects how consumers with broker-side assignment read a topic. The zero
+// value is the default. Java: SetMessageRequestModeRequestBody.
 type RequestMode struct {
 	Pop bool `json:"pop"` // false = pull
 
-	// ShareQueues is the number of other members whose queues a member pops too. 0 or
-	// less = every member pops all queues. Java: popShareQueueNum.
+	// ShareQueues is the number of other consumers whose queues each consumer also pops.
+	// With 0 or less, every consumer pops all queues. Java: popShareQueueNum.
 	ShareQueues int `json:"popShareQueueNum"`
 }
 
-// QueryAssignmentRequest asks a broker which queues of the cluster a member of a group
-// reads. Java: QueryAssignmentRequestBody.
+// QueryAssignmentRequest requests the queues of a topic that are assigned to one consumer,
+// across all brokers. Java: QueryAssignmentRequestBody.
 type QueryAssignmentRequest struct {
 	Group    string
 	Topic    string
@@ -34,21 +34,21 @@ func (q *QueryAssignmentRequest) Info() Info {
 	return Info{Code: CodeQueryAssignment, Topic: q.Topic, Group: q.Group}
 }
 
-// QueryAssignmentResponse is a member's share of a topic. Java:
-// QueryAssignmentResponseBody.
+// QueryAssignmentResponse lists the queues assigned to the consumer.
+// Java: QueryAssignmentResponseBody.
 type QueryAssignmentResponse struct {
 	Assignments []Assignment // sorted by queue
-	Decided     bool         // false = the broker lacks the route or the members: keep the previous share
+	Decided     bool         // false = the broker lacks the route or the consumer list: keep the previous assignment
 }
 
-// Assignment is one queue of a share. With Pop, its ID may be AllQueues. Java:
-// MessageQueueAssignment.
+// Assignment is one assigned queue. With Pop, its ID may be AllQueues.
+// Java: MessageQueueAssignment.
 type Assignment struct {
 	Queue message.Queue
 	Pop   bool
 }
 
-// GroupRequestMode is the request mode of a group for one topic.
+// GroupRequestMode is the request mode of a consumer group for one topic.
 type GroupRequestMode struct {
 	Group string
 	Topic string
@@ -67,7 +67,7 @@ func (q *SetRequestModeRequest) Info() Info {
 // SetRequestModeResponse acknowledges a SetRequestModeRequest.
 type SetRequestModeResponse struct{}
 
-// GetAllRequestModesRequest asks a broker for the request modes that were set.
+// GetAllRequestModesRequest queries a broker for the request modes that were set.
 type GetAllRequestModesRequest struct{}
 
 func (*GetAllRequestModesRequest) response(*GetAllRequestModesResponse) {}

@@ -12,19 +12,19 @@ const (
 	SettingServerSideReset = "useServerSideResetOffset" // "true": a reset takes a queue and an offset, and needs no members
 )
 
-// GetBrokerConfigRequest asks for the settings of a broker. Java: GET_BROKER_CONFIG.
+// GetBrokerConfigRequest requests the settings of a broker. Java: GET_BROKER_CONFIG.
 type GetBrokerConfigRequest struct{}
 
 func (*GetBrokerConfigRequest) response(*GetBrokerConfigResponse) {}
 func (*GetBrokerConfigRequest) Info() Info                        { return Info{Code: CodeGetBrokerConfig} }
 
-// GetBrokerConfigResponse has the settings by RocketMQ name. PocketMQ reports its
+// GetBrokerConfigResponse holds the settings by RocketMQ name. PocketMQ reports its
 // identity, features and main settings. Java: BrokerConfig, MessageStoreConfig.
 type GetBrokerConfigResponse struct{ Settings map[string]string }
 
-// UpdateBrokerConfigRequest changes settings of one broker, all or none. PocketMQ refuses a
-// key that the broker's config does not allow with NoPermission, and a bad value with
-// InvalidParameter. Java: UPDATE_BROKER_CONFIG.
+// UpdateBrokerConfigRequest changes settings of one broker atomically. PocketMQ responds
+// with NoPermission if the broker's config does not allow a key, and with InvalidParameter
+// if a value is invalid. Java: UPDATE_BROKER_CONFIG.
 type UpdateBrokerConfigRequest struct {
 	Settings string // lines of name=value
 }

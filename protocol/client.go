@@ -14,7 +14,7 @@ const (
 type HeartbeatRequest struct {
 	ClientID  string
 	Language  string   // "GO", "JAVA", ...; "" if unknown
-	Version   int      // the client's RocketMQ version; ours send ClientVersion
+	Version   int      // the client's RocketMQ version; PocketMQ's clients send ClientVersion
 	Producers []string // producer groups
 	Consumers []ConsumerData
 
@@ -69,7 +69,8 @@ func (m MessageModel) String() string {
 	return "CLUSTERING"
 }
 
-// ConsumeFrom is where a group without a committed offset starts. Java: ConsumeFromWhere.
+// ConsumeFrom is where a consumer group without a committed offset starts.
+// Java: ConsumeFromWhere.
 type ConsumeFrom int
 
 const (
@@ -78,7 +79,7 @@ const (
 	ConsumeFromTime // CONSUME_FROM_TIMESTAMP; the time is not sent
 )
 
-// Subscription is one topic of a group with its filter.
+// Subscription is a topic that a consumer group reads, with its filter.
 // Java: SubscriptionData.
 type Subscription struct {
 	Topic          string
@@ -91,9 +92,9 @@ type Subscription struct {
 
 // HeartbeatResponse acknowledges a heartbeat.
 type HeartbeatResponse struct {
-	// SubscriptionsWanted asks the client to send the subscriptions it omitted, because
-	// the broker's are missing or different. It is always true for a client without a
-	// fingerprint, which sends them anyway. Java: IS_SUB_CHANGE.
+	// SubscriptionsWanted tells the client to send the subscriptions that it omitted,
+	// because the broker's copy is missing or different. It is always true for a client
+	// without a fingerprint, which sends them anyway. Java: IS_SUB_CHANGE.
 	SubscriptionsWanted bool
 }
 
@@ -112,18 +113,18 @@ func (q *UnregisterClientRequest) Info() Info {
 // UnregisterClientResponse acknowledges an UnregisterClientRequest.
 type UnregisterClientResponse struct{}
 
-// GetConsumerListRequest asks for the members of a consumer group.
+// GetConsumerListRequest requests the members of a consumer group.
 type GetConsumerListRequest struct {
 	Group string
-	// RankOf is a client id. If it is a member's, PocketMQ's broker responds with its rank
-	// instead of the list. RocketMQ ignores the field.
+	// RankOf is a client ID. If that client is in the consumer group, PocketMQ's broker
+	// responds with its rank instead of the list. RocketMQ ignores the field.
 	RankOf string
 }
 
 func (*GetConsumerListRequest) response(*GetConsumerListResponse) {}
 func (q *GetConsumerListRequest) Info() Info                      { return Info{Code: CodeGetConsumerList, Group: q.Group} }
 
-// GetConsumerListResponse lists each member's client id once, in no order.
+// GetConsumerListResponse lists each consumer's client ID once, in any order.
 type GetConsumerListResponse struct {
 	ClientIDs []string
 	// If Members is positive, ClientIDs is empty. The group has that many members, and Rank
@@ -131,7 +132,8 @@ type GetConsumerListResponse struct {
 	Rank, Members int
 }
 
-// NotifyConsumerIDsChangedRequest names the group that changed.
+// NotifyConsumerIDsChangedRequest notifies a consumer that the membership of its consumer
+// group has changed.
 type NotifyConsumerIDsChangedRequest struct {
 	Group string
 	// Elected means that the broker has become master, so routes have changed. RocketMQ's
@@ -152,8 +154,8 @@ func SubscriptionOf(topic, expression string, tags []string, codes []int32, vers
 // ExpressionTag is the expression type of tag filters.
 const ExpressionTag = "TAG"
 
-// CheckClientConfigRequest asks whether a broker can serve a subscription, before
-// a client relies on it. Java: CheckClientRequestBody.
+// CheckClientConfigRequest checks that a broker can serve a subscription, before a client
+// relies on it. Java: CheckClientRequestBody.
 type CheckClientConfigRequest struct {
 	ClientID     string
 	Group        string

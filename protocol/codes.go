@@ -1,9 +1,8 @@
 package protocol
 
-// Code is a RocketMQ request or response code. Request and response codes are
-// two separate spaces that share this type, as on the wire. Request codes are
-// declared beside their requests.
-// Java: RequestCode, ResponseCode.
+// Code is a RocketMQ request or response code. As on the wire, the two are separate number
+// spaces of one type. Each request code is declared with its request. Java: RequestCode,
+// ResponseCode.
 type Code int32
 
 // Response codes.
@@ -29,11 +28,11 @@ const (
 	SubscriptionGroupNotExist Code = 26
 	InvalidParameter          Code = 29
 	NoBuyerID                 Code = 204 // sent only by hooks of a RocketMQ broker
-	NotInCurrentUnit          Code = 205 // likewise
+	NotInCurrentUnit          Code = 205 // sent only by hooks of a RocketMQ broker
 	ConsumerNotOnline         Code = 206
 	ConsumeMsgTimeout         Code = 207
-	NoMessage                 Code = 208 // a receipt names no invisible message
-	PollingFull               Code = 209 // a RocketMQ broker holds too many pops
+	NoMessage                 Code = 208 // a receipt does not match an invisible message
+	PollingFull               Code = 209 // a RocketMQ broker has too many waiting pops
 	PollingTimeout            Code = 210 // a pop found no message
 	FlowControl               Code = 215 // a RocketMQ broker throttles pulls
 	IllegalOperation          Code = 604

@@ -3,8 +3,8 @@ package protocol
 // CodeCompactTopic is the request code of CompactTopicRequest. It is PocketMQ's own.
 const CodeCompactTopic Code = 31010
 
-// CompactTopicRequest asks a master to compact a topic now. The response comes when that is
-// done. A topic that is not compacted is an *Error of code IllegalOperation.
+// CompactTopicRequest makes a master compact a topic now. The master responds when it has
+// finished. A topic without compaction fails with IllegalOperation.
 type CompactTopicRequest struct{ Topic string }
 
 func (*CompactTopicRequest) response(*CompactTopicResponse) {}

@@ -30,8 +30,8 @@ type GroupConfig struct {
 	ConsumeTimeoutMinute           int               `json:"consumeTimeoutMinute"`
 	Attributes                     map[string]string `json:"attributes"`
 
-	// RequestModes holds, by topic, what SetRequestModeRequest has set. An update with nil
-	// keeps them. It is our extension.
+	// RequestModes holds the modes set by SetRequestModeRequest, by topic. An update with
+	// nil keeps the current ones. It is a PocketMQ extension.
 	RequestModes map[string]RequestMode `json:"requestModes,omitempty"`
 }
 
@@ -67,7 +67,7 @@ func (q *DeleteGroupRequest) Info() Info                  { return Info{Code: Co
 // DeleteGroupResponse acknowledges a DeleteGroupRequest.
 type DeleteGroupResponse struct{}
 
-// GetConsumeStatsRequest asks for a consumer group's progress on one broker.
+// GetConsumeStatsRequest requests a consumer group's progress on one broker.
 // Java: GetConsumeStatsRequestHeader.
 type GetConsumeStatsRequest struct {
 	Group string
@@ -96,15 +96,15 @@ type ConsumeStats struct {
 	ConsumerOffset int64     // committed offset; -1 = none (on the wire: 0)
 	LastTime       time.Time // store time of the last message below ConsumerOffset; zero = unknown
 
-	// Of a group that pops, the messages from ConsumerOffset on that are invisible, and
-	// those that are finished. RocketMQ's broker reports neither.
+	// For a consumer group that pops, InFlight and Finished count the invisible and the
+	// finished messages at or after ConsumerOffset. RocketMQ's broker reports neither.
 	InFlight, Finished int64
-	// Pulled counts the messages from ConsumerOffset on that were delivered, without InFlight.
-	// On the wire, pullOffset is the sum of the three.
+	// Pulled counts the delivered messages at or after ConsumerOffset, excluding InFlight.
+	// On the wire, pullOffset is ConsumerOffset + InFlight + Pulled.
 	Pulled int64
 }
 
-// GetConsumerConnectionRequest asks for the connected members of a consumer group.
+// GetConsumerConnectionRequest requests the connected members of a consumer group.
 type GetConsumerConnectionRequest struct{ Group string }
 
 func (*GetConsumerConnectionRequest) response(*GetConsumerConnectionResponse) {}
@@ -118,7 +118,7 @@ type GetConsumerConnectionResponse struct {
 	Model         MessageModel
 	From          ConsumeFrom
 	Passive       bool
-	Members       []Connection   // sorted by client id
+	Members       []Connection   // sorted by client ID
 	Subscriptions []Subscription // sorted by topic
 }
 
@@ -146,7 +146,7 @@ func (*UpdateGroupListRequest) Info() Info                        { return Info{
 // UpdateGroupListResponse acknowledges an UpdateGroupListRequest.
 type UpdateGroupListResponse struct{}
 
-// GetAllGroupConfigRequest asks a broker for the settings of its groups. Java:
+// GetAllGroupConfigRequest queries a broker for the settings of its groups. Java:
 // GetAllSubscriptionGroupRequestHeader.
 type GetAllGroupConfigRequest struct{ Page *Page } // nil = all
 

@@ -31,7 +31,7 @@ func (q *NotifyMinBrokerIDRequest) Info() Info {
 // NotifyMinBrokerIDResponse acknowledges a NotifyMinBrokerIDRequest.
 type NotifyMinBrokerIDResponse struct{}
 
-// GetHAStatusRequest asks for a broker's replication status. Java: GET_BROKER_HA_STATUS.
+// GetHAStatusRequest requests a broker's replication status. Java: GET_BROKER_HA_STATUS.
 type GetHAStatusRequest struct{}
 
 func (*GetHAStatusRequest) response(*GetHAStatusResponse) {}
@@ -57,7 +57,7 @@ type HASlave struct {
 	Sent           int64 // last position sent
 }
 
-// HAClient is the link of a slave to its master. Java: HAClientRuntimeInfo.
+// HAClient is a slave's connection to its master. Java: HAClientRuntimeInfo.
 type HAClient struct {
 	MasterAddr     string
 	BytesPerSecond int64
@@ -65,10 +65,10 @@ type HAClient struct {
 	MasterEnd      int64 // end of the master's log, as last reported
 	Active         bool
 
-	LastRead, LastWrite time.Time // of a frame from the master, and of an acknowledgement to it; zero = none
+	LastRead, LastWrite time.Time // last frame from the master, last acknowledgement to it; zero = never
 }
 
-// GetEpochCacheRequest asks a broker for the epochs of its log. Java:
+// GetEpochCacheRequest queries a broker for the epochs of its log. Java:
 // GET_BROKER_EPOCH_CACHE.
 type GetEpochCacheRequest struct{}
 
@@ -87,10 +87,10 @@ type GetEpochCacheResponse struct {
 // below First if the epoch is empty. Java: EpochEntry.
 type EpochEntry struct{ Epoch, First, End int64 }
 
-// ReadReplicaRequest asks a replica for the bounds of its log, and optionally for a part of
+// ReadReplicaRequest queries a replica for the bounds of its log, and optionally for a part of
 // it. A master sends it to restore what it has lost, or to find a successor.
 type ReadReplicaRequest struct {
-	From      int64 // position of the first record wanted; outside the log = none
+	From      int64 // position of the first record to return; no records if it is outside the log
 	Beginning bool  // also return the state that precedes the log
 	ProbeDisk bool  // fail unless the replica can write
 
@@ -104,10 +104,10 @@ func (*ReadReplicaRequest) Info() Info                    { return Info{Code: Co
 type ReadReplicaResponse struct {
 	First, End int64 // positions; End is below First in an empty log
 	Confirmed  int64 // the replica does not truncate its log below this position
-	LastEpoch  int64 // of the log
+	LastEpoch  int64 // the last epoch in the log
 	Promised   int64 // the highest epoch that it has followed without failover
 
-	Beginning []byte   // empty for a log that begins at position 1
-	Records   [][]byte // log entries from From on, all of one epoch
-	Epoch     int64    // of Records
+	Beginning []byte   // the state that precedes the log; empty if the log begins at position 1
+	Records   [][]byte // log entries starting at From, all of one epoch
+	Epoch     int64    // the epoch of Records
 }

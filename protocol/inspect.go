@@ -10,7 +10,7 @@ const (
 	CodeGetSubscription       Code = 345
 )
 
-// GetProducerConnectionRequest asks for the members of a producer group that have sent a
+// GetProducerConnectionRequest requests the members of a producer group that have sent a
 // heartbeat. A group without any is an *Error of code SystemError.
 type GetProducerConnectionRequest struct{ Group string }
 
@@ -22,7 +22,7 @@ func (q *GetProducerConnectionRequest) Info() Info {
 // GetProducerConnectionResponse lists the connections. Java: ProducerConnection.
 type GetProducerConnectionResponse struct{ Members []Connection }
 
-// GetProducersRequest asks for all producers that have sent a heartbeat. Java: GET_ALL_PRODUCER_INFO.
+// GetProducersRequest requests all producers that have sent a heartbeat. Java: GET_ALL_PRODUCER_INFO.
 type GetProducersRequest struct{}
 
 func (*GetProducersRequest) response(*GetProducersResponse) {}
@@ -33,7 +33,7 @@ type GetProducersResponse struct {
 	Groups map[string][]ProducerConnection
 }
 
-// GetBrokerSystemTopicsRequest asks for a broker's system topics. Java:
+// GetBrokerSystemTopicsRequest requests a broker's system topics. Java:
 // GET_SYSTEM_TOPIC_LIST_FROM_BROKER.
 type GetBrokerSystemTopicsRequest struct{}
 
@@ -43,7 +43,7 @@ func (*GetBrokerSystemTopicsRequest) Info() Info                              { 
 // GetBrokerSystemTopicsResponse lists the topics, sorted.
 type GetBrokerSystemTopicsResponse struct{ Topics []string }
 
-// GetGroupTopicsRequest asks for the topics in which a consumer group has offsets.
+// GetGroupTopicsRequest requests the topics in which a consumer group has offsets.
 // Java: QUERY_TOPICS_BY_CONSUMER.
 type GetGroupTopicsRequest struct{ Group string }
 
@@ -56,7 +56,7 @@ type GetGroupTopicsResponse struct {
 	BrokerAddr string
 }
 
-// GetSubscriptionRequest asks for a consumer group's filter of a topic.
+// GetSubscriptionRequest requests a consumer group's filter of a topic.
 // Java: QUERY_SUBSCRIPTION_BY_CONSUMER.
 type GetSubscriptionRequest struct{ Group, Topic string }
 
@@ -65,16 +65,17 @@ func (q *GetSubscriptionRequest) Info() Info {
 	return Info{Code: CodeGetSubscription, Topic: q.Topic, Group: q.Group}
 }
 
-// GetSubscriptionResponse has nil unless a connected member subscribes to the topic.
+// GetSubscriptionResponse holds the subscription, or nil if no connected consumer of the
+// group subscribes to the topic.
 type GetSubscriptionResponse struct{ Subscription *Subscription }
 
-// QueryConsumeQueueRequest asks for entries of a consume queue. Java: QueryConsumeQueueRequestHeader.
+// QueryConsumeQueueRequest requests entries of a consume queue. Java: QueryConsumeQueueRequestHeader.
 type QueryConsumeQueueRequest struct {
 	Topic   string
 	QueueID int
-	Offset  int64  // of the first entry
+	Offset  int64  // queue offset of the first entry
 	Count   int    // 1 to 1,024
-	Group   string // whose filter is tested; "" = none
+	Group   string // the consumer group whose filter sets QueueEntry.Matches; "" = none
 }
 
 func (*QueryConsumeQueueRequest) response(*QueryConsumeQueueResponse) {}
@@ -82,7 +83,7 @@ func (q *QueryConsumeQueueRequest) Info() Info {
 	return Info{Code: CodeQueryConsumeQueue, Topic: q.Topic, Group: q.Group}
 }
 
-// QueryConsumeQueueResponse has the entries and the queue's range.
+// QueryConsumeQueueResponse holds the entries and the queue's range.
 type QueryConsumeQueueResponse struct {
 	MinOffset, MaxOffset int64
 	Subscription         *Subscription // as in GetSubscriptionResponse

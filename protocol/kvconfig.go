@@ -21,13 +21,13 @@ func (*UpdateNameServerConfigRequest) Info() Info                               
 // UpdateNameServerConfigResponse acknowledges an UpdateNameServerConfigRequest.
 type UpdateNameServerConfigResponse struct{}
 
-// GetNameServerConfigRequest asks for the settings of a name server.
+// GetNameServerConfigRequest requests the settings of a name server.
 type GetNameServerConfigRequest struct{}
 
 func (*GetNameServerConfigRequest) response(*GetNameServerConfigResponse) {}
 func (*GetNameServerConfigRequest) Info() Info                            { return Info{Code: CodeGetNameServerConfig} }
 
-// GetNameServerConfigResponse has the settings by RocketMQ name. Java: NamesrvConfig.
+// GetNameServerConfigResponse holds the settings by RocketMQ name. Java: NamesrvConfig.
 type GetNameServerConfigResponse struct{ Settings map[string]string }
 
 // NamespaceOrderTopic is the KV namespace of ordered topics. It maps a topic to the queues
@@ -50,7 +50,7 @@ func (*PutKVConfigRequest) Info() Info                    { return Info{Code: Co
 // name server has a data directory.
 type PutKVConfigResponse struct{}
 
-// GetKVConfigRequest asks for one value. Java: GetKVConfigRequestHeader.
+// GetKVConfigRequest requests one value. Java: GetKVConfigRequestHeader.
 type GetKVConfigRequest struct {
 	Namespace string
 	Key       string
@@ -59,7 +59,7 @@ type GetKVConfigRequest struct {
 func (*GetKVConfigRequest) response(*GetKVConfigResponse) {}
 func (*GetKVConfigRequest) Info() Info                    { return Info{Code: CodeGetKVConfig} }
 
-// GetKVConfigResponse has the value. A missing key is an *Error of code QueryNotFound.
+// GetKVConfigResponse holds the value. A missing key is an *Error of code QueryNotFound.
 type GetKVConfigResponse struct{ Value string }
 
 // DeleteKVConfigRequest removes one value. A missing key is not an error.
@@ -75,13 +75,13 @@ func (*DeleteKVConfigRequest) Info() Info                       { return Info{Co
 // DeleteKVConfigResponse acknowledges a DeleteKVConfigRequest.
 type DeleteKVConfigResponse struct{}
 
-// ListKVConfigRequest asks for everything in a namespace.
+// ListKVConfigRequest requests everything in a namespace.
 // Java: GetKVListByNamespaceRequestHeader.
 type ListKVConfigRequest struct{ Namespace string }
 
 func (*ListKVConfigRequest) response(*ListKVConfigResponse) {}
 func (*ListKVConfigRequest) Info() Info                     { return Info{Code: CodeListKVConfig} }
 
-// ListKVConfigResponse has the values by key. The caller owns the map. A namespace that
+// ListKVConfigResponse holds the values by key. The caller owns the map. A namespace that
 // was never written is an *Error of code QueryNotFound.
 type ListKVConfigResponse struct{ Table map[string]string }

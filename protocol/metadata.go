@@ -34,7 +34,8 @@ func (v DataVersion) Follows(have DataVersion, what string) error {
 	return nil
 }
 
-// GroupOffset is a consumer group's offset, or move number, in one queue of a broker.
+// GroupOffset is a consumer group's offset in one queue of a broker. In OffsetTable.Moves,
+// Offset is the number of a move.
 type GroupOffset struct {
 	Group   string
 	Topic   string
@@ -69,11 +70,11 @@ type OffsetTable struct {
 	MovedBefore int64 // moves up to this number may be missing from Moves
 }
 
-// GetAllConsumerOffsetRequest asks a broker for the offsets of all groups. Java:
+// GetAllConsumerOffsetRequest queries a broker for the offsets of all groups. Java:
 // GET_ALL_CONSUMER_OFFSET.
 type GetAllConsumerOffsetRequest struct {
-	// Own are offsets to merge before responding. Only a master accepts them. RocketMQ's
-	// brokers ignore them.
+	// Own lists a slave's offsets, which the receiver merges before it responds. Only a
+	// master accepts them. RocketMQ's brokers ignore them.
 	Own []OwnOffset
 	// Epoch is the last epoch of the log that Own refers to; 0 = unknown.
 	Epoch int64
@@ -82,7 +83,7 @@ type GetAllConsumerOffsetRequest struct {
 func (*GetAllConsumerOffsetRequest) response(*GetAllConsumerOffsetResponse) {}
 func (*GetAllConsumerOffsetRequest) Info() Info                             { return Info{Code: CodeGetAllConsumerOffset} }
 
-// GetAllConsumerOffsetResponse has the offsets. Java: ConsumerOffsetSerializeWrapper.
+// GetAllConsumerOffsetResponse holds the offsets. Java: ConsumerOffsetSerializeWrapper.
 type GetAllConsumerOffsetResponse struct {
 	OffsetTable
 	// Position is a log position at or after every message that the offsets cover. It is 0
@@ -101,13 +102,13 @@ type DelayProgress struct {
 	Deleted map[string]map[int]int64
 }
 
-// GetAllDelayOffsetRequest asks for a broker's DelayProgress. Java: GET_ALL_DELAY_OFFSET.
+// GetAllDelayOffsetRequest requests a broker's DelayProgress. Java: GET_ALL_DELAY_OFFSET.
 type GetAllDelayOffsetRequest struct{}
 
 func (*GetAllDelayOffsetRequest) response(*GetAllDelayOffsetResponse) {}
 func (*GetAllDelayOffsetRequest) Info() Info                          { return Info{Code: CodeGetAllDelayOffset} }
 
-// GetAllDelayOffsetResponse has the progress. Java: DelayOffsetSerializeWrapper.
+// GetAllDelayOffsetResponse holds the progress. Java: DelayOffsetSerializeWrapper.
 type GetAllDelayOffsetResponse struct {
 	DelayProgress
 	// Position is a log position at or after every delivered copy. It is 0 if the broker

@@ -14,14 +14,15 @@ const (
 	CodeCloneGroupOffset     Code = 314
 )
 
-// QueryConsumerOffsetRequest asks for a group's committed offset of a queue.
+// QueryConsumerOffsetRequest requests a group's committed offset of a queue.
 type QueryConsumerOffsetRequest struct {
 	Group   string
 	Topic   string
 	QueueID int
 
-	// CommittedOnly disables the default by which a group without an offset gets 0 while
-	// the queue still has its first message. On the wire: setZeroIfNotFound = false.
+	// CommittedOnly makes the query fail if the group has no committed offset. By default
+	// such a group gets 0 while the queue still has its first message. On the wire:
+	// setZeroIfNotFound = false.
 	CommittedOnly bool
 }
 
@@ -37,7 +38,8 @@ type QueryConsumerOffsetResponse struct {
 	Epoch  int64 // log epoch of Offset, as in PullMessageResponse; 0 = unknown
 }
 
-// UpdateConsumerOffsetRequest commits an offset; lower ones are accepted.
+// UpdateConsumerOffsetRequest commits a consumer offset, which may be lower than the
+// current one.
 type UpdateConsumerOffsetRequest struct {
 	Group   string
 	Topic   string
@@ -58,7 +60,7 @@ type UpdateConsumerOffsetResponse struct {
 	Ignored bool
 }
 
-// GetMaxOffsetRequest asks for the end of a queue.
+// GetMaxOffsetRequest requests the end of a queue.
 type GetMaxOffsetRequest struct {
 	Topic   string
 	QueueID int
@@ -71,7 +73,7 @@ func (q *GetMaxOffsetRequest) Info() Info                   { return Info{Code: 
 // unknown queue.
 type GetMaxOffsetResponse struct{ Offset int64 }
 
-// GetMinOffsetRequest asks for the start of a queue.
+// GetMinOffsetRequest requests the start of a queue.
 type GetMinOffsetRequest struct {
 	Topic   string
 	QueueID int
@@ -110,7 +112,7 @@ func (q *SearchOffsetRequest) Info() Info                   { return Info{Code: 
 // queue, both included; 0 for an unknown queue.
 type SearchOffsetResponse struct{ Offset int64 }
 
-// GetEarliestStoreTimeRequest asks for the oldest store time in a queue.
+// GetEarliestStoreTimeRequest requests the oldest store time in a queue.
 // Java: GetEarliestMsgStoretimeRequestHeader.
 type GetEarliestStoreTimeRequest struct {
 	Topic   string
@@ -122,7 +124,7 @@ func (q *GetEarliestStoreTimeRequest) Info() Info {
 	return Info{Code: CodeGetEarliestStoreTime, Topic: q.Topic}
 }
 
-// GetEarliestStoreTimeResponse has the store time of the first retained message, or the
+// GetEarliestStoreTimeResponse holds the store time of the first retained message, or the
 // zero time for an empty queue (on the wire: -1).
 type GetEarliestStoreTimeResponse struct{ Time time.Time }
 
@@ -139,8 +141,8 @@ type ResetOffsetRequest struct {
 	Time   time.Time
 	Offset *int64 // an exact offset; requires QueueID
 
-	// BackwardOnly keeps a reset by Time from skipping messages: a queue whose committed
-	// offset is lower stays, and one without a commit is left out (isForce=false).
+	// BackwardOnly keeps a reset by Time from skipping messages. It leaves a lower
+	// committed offset unchanged, and skips a queue without one (isForce=false).
 	BackwardOnly bool
 }
 
@@ -149,7 +151,7 @@ func (q *ResetOffsetRequest) Info() Info {
 	return Info{Code: CodeResetOffset, Topic: q.Topic, Group: q.Group}
 }
 
-// ResetOffsetResponse has the new offsets by queue ID.
+// ResetOffsetResponse holds the new offsets by queue ID.
 type ResetOffsetResponse struct{ Offsets map[int]int64 }
 
 // CloneGroupOffsetRequest copies committed offsets between consumer groups on one broker.

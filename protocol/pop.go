@@ -35,7 +35,7 @@ type PopMessageRequest struct {
 	MaxMessages    int // 1 to MaxPopMessages
 	Invisible      time.Duration
 	Poll           time.Duration // long poll timeout; 0 = respond immediately
-	FromLast       bool          // initMode 1: a group without an offset starts at the end of a queue that is not young
+	FromLast       bool          // initMode 1: a group without an offset starts at the end of a queue, unless the queue still has offset 0
 	Expression     string        // tags or an SQL92 condition; "" = all messages
 	ExpressionType string        // "TAG" or "SQL92"; "" = "TAG"
 	Order          bool          // deliver nothing from a queue while one of its messages is invisible
@@ -58,27 +58,27 @@ type PopMessageResponse struct {
 	Records       [][]byte // stored records, read-only
 }
 
-// PoppedQueue lists what a pop took from one queue. Java: startOffsetInfo, msgOffsetInfo
-// and orderCountInfo.
+// PoppedQueue lists the messages that a pop received from one queue.
+// Java: startOffsetInfo, msgOffsetInfo and orderCountInfo.
 type PoppedQueue struct {
 	Source       PopSource
 	QueueID      int
 	StartOffset  int64
 	Offsets      []int64 // in the order of the records
-	Redeliveries []int   // of an ordered pop, for each offset; nil if the records hold the counts
+	Redeliveries []int   // per offset, for an ordered pop; nil if the records hold the counts
 }
 
-// Ack names one delivery of a message.
+// Ack identifies the delivery of a message to acknowledge.
 type Ack struct {
 	Group   string
-	Topic   string // of the pop, also if the message came from a retry topic
+	Topic   string // the popped topic, even if the message came from a retry topic
 	Receipt Receipt
 }
 
 // AckMessageRequest acknowledges a popped message. It fails with ErrInvalidReceipt if the
-// receipt has expired or was replaced. Repeating it succeeds while the master remembers it
-// among its last few thousand. RocketMQ's broker accepts expired receipts. Java:
-// AckMessageRequestHeader.
+// receipt has expired or was replaced. A repeated request succeeds while it is among the
+// master's last few thousand acknowledgements. RocketMQ's broker accepts expired receipts.
+// Java: AckMessageRequestHeader.
 type AckMessageRequest struct{ Ack }
 
 func (*AckMessageRequest) response(*AckMessageResponse) {}
@@ -174,7 +174,7 @@ func (q *NotificationRequest) Info() Info {
 	return Info{Code: CodeNotification, Topic: q.Topic, Group: q.Group}
 }
 
-// NotificationResponse says whether there is a message.
+// NotificationResponse reports whether a message is available.
 type NotificationResponse struct{ HasMessages bool }
 
 // PollingInfoRequest counts the waiting pops with exactly this group, topic and queue ID.

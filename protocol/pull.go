@@ -15,7 +15,7 @@ type PullMessageRequest struct {
 	Offset         int64
 	MaxMessages    int
 	Commit         bool          // commit CommitOffset (sysFlag 1)
-	CommitOffset   int64         // everything below is consumed
+	CommitOffset   int64         // all messages below this offset are consumed
 	Suspend        time.Duration // long poll timeout; 0 = respond immediately
 	HasExpression  bool          // use Expression (sysFlag 4), not the heartbeat's subscription
 	Expression     string        // tags or an SQL92 condition
@@ -41,11 +41,11 @@ type PullMessageResponse struct {
 	MaxOffset       int64
 	SuggestBrokerID int64
 	Records         [][]byte // stored records, read-only
-	Private         bool     // Records share memory only with each other, so keeping them keeps no more
+	Private         bool     // Records share memory only with each other, so retaining them pins nothing else
 
 	// Epoch is the log epoch of NextBeginOffset, or 0 if unknown, as with RocketMQ's
-	// brokers. Pass it in later requests. A broker that has lost the messages read and
-	// reused their offsets then rewinds the caller with PullOffsetMoved, and MaxOffset is
+	// brokers. Pass it in later requests. If the broker has since lost those messages and
+	// reused their offsets, it rewinds the caller with PullOffsetMoved. MaxOffset is then
 	// the end of the queue in the request's epoch.
 	Epoch int64
 }

@@ -8,7 +8,7 @@ const (
 	CodeViewMessage  Code = 33
 )
 
-// QueryMessageRequest asks for messages by a key: one of KEYS, or the unique
+// QueryMessageRequest requests messages by a key: one of KEYS, or the unique
 // key. Java: QueryMessageRequestHeader.
 type QueryMessageRequest struct {
 	Topic       string
@@ -25,19 +25,20 @@ type QueryMessageRequest struct {
 func (*QueryMessageRequest) response(*QueryMessageResponse) {}
 func (q *QueryMessageRequest) Info() Info                   { return Info{Code: CodeQueryMessage, Topic: q.Topic} }
 
-// QueryMessageResponse has the newest matching messages, oldest first. No match is an
+// QueryMessageResponse holds the newest matching messages, oldest first. No match is an
 // *Error of code QueryNotFound. As in RocketMQ, a record may match by hash only, so the
 // caller must compare the keys.
 type QueryMessageResponse struct {
 	Records [][]byte // stored records, read-only
 	More    bool     // older matches may remain: query again with Below
 
-	// The end of the broker's index: indexLastUpdateTimestamp, indexLastUpdatePhyoffset.
+	// IndexTime and IndexPosition are the end of the broker's key index
+	// (indexLastUpdateTimestamp, indexLastUpdatePhyoffset).
 	IndexTime     time.Time
 	IndexPosition int64
 }
 
-// ViewMessageRequest asks for the record at a commit log position, even if consumers
+// ViewMessageRequest requests the record at a commit log position, even if consumers
 // cannot see it. Java: ViewMessageRequestHeader.
 type ViewMessageRequest struct{ Position int64 }
 

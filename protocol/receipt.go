@@ -10,8 +10,8 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
-// PopSource says which topic holds a popped message. PocketMQ's broker redelivers from the
-// original queue, so it only uses FromTopic.
+// PopSource identifies the topic that holds a popped message. PocketMQ's broker redelivers
+// from the original queue, so it only uses FromTopic.
 type PopSource int
 
 // The sources, numbered as on the wire.
@@ -21,7 +21,7 @@ const (
 	FromRetryV2           // %RETRY%<group>+<topic>
 )
 
-// TopicPrefix returns what precedes a popped topic in the name of the source.
+// TopicPrefix returns the prefix that turns the popped topic into the source's topic.
 func (s PopSource) TopicPrefix(group string) string {
 	switch s {
 	case FromRetry:

@@ -10,7 +10,7 @@ const (
 	CodeBrokerHeartbeat  Code = 904
 )
 
-// MasterID is the broker id of a group's master; slaves have higher ones.
+// MasterID is the broker ID of a broker group's master. Slaves have higher IDs.
 // Java: MixAll.MASTER_ID.
 const MasterID = 0
 
@@ -31,9 +31,9 @@ type RegisterBrokerRequest struct {
 func (*RegisterBrokerRequest) response(*RegisterBrokerResponse) {}
 func (*RegisterBrokerRequest) Info() Info                       { return Info{Code: CodeRegisterBroker} }
 
-// RegisterBrokerResponse has the ordered topics and, for a slave, its master.
+// RegisterBrokerResponse holds the ordered topics and, for a slave, its master.
 type RegisterBrokerResponse struct {
-	MasterAddr string // of a slave's master; "" for a master
+	MasterAddr string // for a slave, its master's address; "" for a master
 	HAAddr     string
 
 	// OrderTopics is the content of NamespaceOrderTopic, or nil if there is none. The
@@ -69,8 +69,8 @@ func (*BrokerHeartbeatRequest) Info() Info                        { return Info{
 // BrokerHeartbeatResponse acknowledges a BrokerHeartbeatRequest.
 type BrokerHeartbeatResponse struct{}
 
-// QueryDataVersionRequest asks whether the name server has this version of a
-// broker's topics; it also keeps the broker alive.
+// QueryDataVersionRequest checks whether the name server has this version of a broker's
+// topics. It also counts as a heartbeat.
 type QueryDataVersionRequest struct {
 	Cluster    string
 	BrokerName string

@@ -18,7 +18,7 @@ const (
 	CodeConsumeMessageDirectly Code = 309
 )
 
-// GetConsumerRunningInfoRequest asks for a consumer's runtime state. A broker forwards it
+// GetConsumerRunningInfoRequest requests a consumer's runtime state. A broker forwards it
 // to the client. Java: GetConsumerRunningInfoRequestHeader.
 type GetConsumerRunningInfoRequest struct {
 	Group    string
@@ -62,21 +62,22 @@ type ProcessQueueInfo struct {
 	LastLock     time.Time
 	LastPull     time.Time
 	LastConsume  time.Time
-	InOrder      OffsetRange // the messages in an orderly handler (transactionMsgCount)
+	InOrder      OffsetRange // the messages that an orderly handler is processing (transactionMsgCount)
 }
 
-// OffsetRange describes some messages of a queue. Min and Max are 0 without any.
+// OffsetRange is the count and offset range of a set of messages in a queue. Min and Max
+// are 0 if it is empty.
 type OffsetRange struct {
 	Count    int
 	Min, Max int64
 }
 
-// ConsumeStatus is a consumer's work on a topic. Rates are messages per second and times
-// are means, both over the last minute. Java: ConsumeStatus.
+// ConsumeStatus is a consumer's statistics for a topic. Rates are messages per second and
+// times are means, both over the last minute. Java: ConsumeStatus.
 type ConsumeStatus struct {
 	PullRate, ConsumeRate, FailRate float64
-	PullTime                        time.Duration // of pulls that brought messages, including their long poll
-	ConsumeTime                     time.Duration // of a handler call
+	PullTime                        time.Duration // duration of pulls that returned messages, including their long poll
+	ConsumeTime                     time.Duration // duration of a handler call
 	FailedLastHour                  int64
 }
 
@@ -85,7 +86,7 @@ type ConsumeStatus struct {
 type ResetConsumerOffsetRequest struct {
 	Group   string
 	Topic   string
-	Time    time.Time // the time reset to; zero = the end (on the wire: timestamp -1)
+	Time    time.Time // the target time; zero = the end of the queue (on the wire: timestamp -1)
 	Offsets map[message.Queue]int64
 }
 
@@ -94,7 +95,7 @@ func (q *ResetConsumerOffsetRequest) Info() Info {
 	return Info{Code: CodeResetConsumerOffset, Topic: q.Topic, Group: q.Group, Oneway: true}
 }
 
-// GetConsumerStatusRequest asks a group's consumers for their local offsets, which may not
+// GetConsumerStatusRequest queries a group's consumers for their local offsets, which may not
 // be committed yet. Java: INVOKE_BROKER_TO_GET_CONSUMER_STATUS.
 type GetConsumerStatusRequest struct {
 	Group    string
@@ -107,7 +108,7 @@ func (q *GetConsumerStatusRequest) Info() Info {
 	return Info{Code: CodeGetConsumerStatus, Topic: q.Topic, Group: q.Group}
 }
 
-// GetConsumerStatusResponse has the offsets to consume next, by client id. Java:
+// GetConsumerStatusResponse holds the offsets to consume next, by client ID. Java:
 // GetConsumerStatusBody.
 type GetConsumerStatusResponse struct {
 	Offsets map[string]map[message.Queue]int64
@@ -125,7 +126,7 @@ func (q *PeerConsumerStatusRequest) Info() Info {
 	return Info{Code: CodePeerConsumerStatus, Topic: q.Topic, Group: q.Group}
 }
 
-// PeerConsumerStatusResponse has the next offset to consume in each assigned queue.
+// PeerConsumerStatusResponse holds the next offset to consume in each assigned queue.
 type PeerConsumerStatusResponse struct {
 	Offsets map[message.Queue]int64
 }
@@ -135,7 +136,7 @@ type PeerConsumerStatusResponse struct {
 type ConsumeMessageDirectlyRequest struct {
 	Group    string
 	ClientID string
-	MsgID    string // the offset message id: where the message is stored
+	MsgID    string // the offset message ID: where the message is stored
 	Topic    string
 
 	// The broker sets these fields for the consumer.
@@ -150,7 +151,7 @@ func (q *ConsumeMessageDirectlyRequest) Info() Info {
 	return Info{Code: CodeConsumeMessageDirectly, Topic: q.Topic, Group: q.Group}
 }
 
-// ConsumeMessageDirectlyResponse has the result. No offset is committed, and the message
+// ConsumeMessageDirectlyResponse holds the result. No offset is committed, and the message
 // is not sent back for retry. Java: ConsumeMessageDirectlyResult.
 type ConsumeMessageDirectlyResponse struct {
 	Result     ConsumeResult

@@ -12,8 +12,8 @@ const (
 	CodePushReply Code = 326 // broker to client
 )
 
-// SendReplyRequest asks a broker to pass a message to the producer named by its
-// REPLY_TO_CLIENT property. The broker then stores a copy; if it cannot, the response has
+// SendReplyRequest makes a broker push a message to the producer named by its
+// REPLY_TO_CLIENT property. The broker then stores a copy. If it cannot, the response has
 // the MsgID "0". A failed push is an *Error of code SystemError. Java: SEND_REPLY_MESSAGE.
 type SendReplyRequest struct {
 	Message SendMessageRequest // not a batch
@@ -37,7 +37,7 @@ type PushReplyRequest struct {
 	BornTime, StoreTime time.Time
 	BornHost, StoreHost netip.AddrPort
 	Properties          string // message.AppendProperty encoding
-	Body                []byte // compressed if SysFlag says so
+	Body                []byte // compressed if SysFlag has message.FlagCompressed
 }
 
 func (*PushReplyRequest) response(*PushReplyResponse) {}

@@ -12,7 +12,7 @@ const (
 	CodeGetAbsentBrokers        Code = 31_020 // PocketMQ only
 )
 
-// GetRouteRequest asks for a topic's route.
+// GetRouteRequest requests a topic's route.
 type GetRouteRequest struct {
 	Topic string
 
@@ -51,11 +51,11 @@ type QueueData struct {
 type BrokerData struct {
 	Cluster    string
 	BrokerName string
-	Addrs      map[int64]string // broker id -> address
+	Addrs      map[int64]string // broker ID -> address
 	Zone       string           // "" = no zone
 }
 
-// GetClusterInfoRequest asks for all brokers.
+// GetClusterInfoRequest requests all brokers.
 type GetClusterInfoRequest struct{}
 
 func (*GetClusterInfoRequest) response(*GetClusterInfoResponse) {}
@@ -64,7 +64,7 @@ func (*GetClusterInfoRequest) Info() Info                       { return Info{Co
 // GetClusterInfoResponse lists all brokers, sorted by name.
 type GetClusterInfoResponse struct{ Brokers []BrokerData }
 
-// GetBrokerMemberGroupRequest asks for the members of one broker group.
+// GetBrokerMemberGroupRequest requests the members of one broker group.
 // Java: GetBrokerMemberGroupRequestHeader.
 type GetBrokerMemberGroupRequest struct {
 	Cluster    string // only echoed in the response
@@ -79,7 +79,7 @@ func (*GetBrokerMemberGroupRequest) Info() Info                             { re
 type GetBrokerMemberGroupResponse struct {
 	Cluster    string
 	BrokerName string
-	Addrs      map[int64]string // broker id -> address
+	Addrs      map[int64]string // broker ID -> address
 }
 
 // RegisterTopicRequest adds a route for a topic that no broker has registered. It does
@@ -121,7 +121,7 @@ type WipeWritePermRequest struct{ BrokerName string }
 func (*WipeWritePermRequest) response(*WipeWritePermResponse) {}
 func (*WipeWritePermRequest) Info() Info                      { return Info{Code: CodeWipeWritePerm} }
 
-// WipeWritePermResponse has the broker group's topic count, 0 for an unknown group.
+// WipeWritePermResponse holds the broker group's topic count, 0 for an unknown group.
 type WipeWritePermResponse struct{ Topics int }
 
 // AddWritePermRequest makes all topics of a broker group readable and writable in a name
@@ -131,10 +131,11 @@ type AddWritePermRequest struct{ BrokerName string }
 func (*AddWritePermRequest) response(*AddWritePermResponse) {}
 func (*AddWritePermRequest) Info() Info                     { return Info{Code: CodeAddWritePerm} }
 
-// AddWritePermResponse has the broker group's topic count, 0 for an unknown group.
+// AddWritePermResponse holds the broker group's topic count, 0 for an unknown group.
 type AddWritePermResponse struct{ Topics int }
 
-// GetAbsentBrokersRequest asks which broker groups have recently left a topic's route.
+// GetAbsentBrokersRequest requests the broker groups that have recently left a topic's
+// route.
 type GetAbsentBrokersRequest struct{ Topic string }
 
 func (*GetAbsentBrokersRequest) response(*GetAbsentBrokersResponse) {}

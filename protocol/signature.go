@@ -2,8 +2,8 @@ package protocol
 
 import "context"
 
-// Signature is the evidence that a request from the network comes from an account. The
-// server compares Value with acl.Secret.Sign(Fields, Body).
+// Signature authenticates a request from the network. The server compares Value with
+// acl.Secret.Sign(Fields, Body).
 type Signature struct {
 	AccessKey string
 	Value     string

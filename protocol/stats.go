@@ -13,36 +13,37 @@ const (
 // VersionName is ClientVersion as RocketMQ prints it.
 const VersionName = "V5_3_3"
 
-// GetRuntimeInfoRequest asks for a broker's figures. Java: GET_BROKER_RUNTIME_INFO.
+// GetRuntimeInfoRequest requests a broker's runtime statistics.
+// Java: GET_BROKER_RUNTIME_INFO.
 type GetRuntimeInfoRequest struct{}
 
 func (*GetRuntimeInfoRequest) response(*GetRuntimeInfoResponse) {}
 func (*GetRuntimeInfoRequest) Info() Info                       { return Info{Code: CodeGetRuntimeInfo} }
 
-// GetRuntimeInfoResponse has the figures by RocketMQ name, such as putTps.
+// GetRuntimeInfoResponse holds the statistics by RocketMQ name, such as putTps.
 type GetRuntimeInfoResponse struct{ Values map[string]string }
 
-// GetStatsRequest asks for one statistic. One that has counted nothing may be an *Error of
-// code SystemError. Java: ViewBrokerStatsDataRequestHeader.
+// GetStatsRequest requests one statistic. A statistic without samples may fail with
+// SystemError. Java: ViewBrokerStatsDataRequestHeader.
 type GetStatsRequest struct {
 	Name string // such as TOPIC_PUT_NUMS, GROUP_GET_SIZE or BROKER_PUT_NUMS
-	Key  string // for those: the topic, topic@group, or the cluster
+	Key  string // for those three: the topic, topic@group, and the cluster
 }
 
 func (*GetStatsRequest) response(*GetStatsResponse) {}
 func (*GetStatsRequest) Info() Info                 { return Info{Code: CodeGetStats} }
 
-// GetStatsResponse has a statistic over three periods that end now. Java: BrokerStatsData.
+// GetStatsResponse holds a statistic over three periods that end now. Java: BrokerStatsData.
 type GetStatsResponse struct{ Minute, Hour, Day StatsItem }
 
 // StatsItem is a statistic over one period. Java: BrokerStatsItem.
 type StatsItem struct {
 	Sum        int64
 	Rate       float64 // per second (tps)
-	PerRequest float64 // avgpt
+	PerRequest float64 // mean per request (avgpt)
 }
 
-// GetBrokerConsumeStatsRequest asks for the progress of all consumer groups on one broker.
+// GetBrokerConsumeStatsRequest requests the progress of all consumer groups on one broker.
 // Java: GetConsumeStatsInBrokerHeader.
 type GetBrokerConsumeStatsRequest struct {
 	OrderedOnly bool // only in ordered topics
@@ -57,7 +58,7 @@ type GetBrokerConsumeStatsResponse struct {
 	Groups     map[string][]GetConsumeStatsResponse // one for each topic
 }
 
-// GetConsumeTimeSpanRequest asks how far a group is behind in a topic, in store times.
+// GetConsumeTimeSpanRequest requests a consumer group's lag in a topic, as store times.
 // Java: QueryConsumeTimeSpanRequestHeader.
 type GetConsumeTimeSpanRequest struct{ Group, Topic string }
 

@@ -17,9 +17,9 @@ const (
 type CreateTopicRequest struct {
 	Config TopicConfig
 
-	// Template, if set, creates the topic as a first send with that default topic and
-	// Config.WriteQueues would, and leaves an existing topic unchanged. Apache's broker
-	// ignores it and applies Config.
+	// Template, if set, creates the topic as a first send would, with Template as the
+	// default topic and Config.WriteQueues as the queue count. An existing topic stays
+	// unchanged. Apache's broker ignores it and applies Config.
 	Template string
 }
 
@@ -68,7 +68,7 @@ type TopicConfig struct {
 	Attributes Attributes `json:"attributes,omitempty"`
 }
 
-// GetTopicStatsRequest asks for the offset ranges of a topic's queues on one broker.
+// GetTopicStatsRequest requests the offset ranges of a topic's queues on one broker.
 // Java: GetTopicStatsInfoRequestHeader.
 type GetTopicStatsRequest struct{ Topic string }
 
@@ -109,18 +109,18 @@ func (*CreateTopicListRequest) Info() Info                        { return Info{
 // CreateTopicListResponse acknowledges a CreateTopicListRequest.
 type CreateTopicListResponse struct{}
 
-// GetTopicConfigRequest asks for a topic's settings on one broker.
+// GetTopicConfigRequest requests a topic's settings on one broker.
 // Java: GetTopicConfigRequestHeader.
 type GetTopicConfigRequest struct{ Topic string }
 
 func (*GetTopicConfigRequest) response(*GetTopicConfigResponse) {}
 func (q *GetTopicConfigRequest) Info() Info                     { return Info{Code: CodeGetTopicConfig, Topic: q.Topic} }
 
-// GetTopicConfigResponse has the settings. An unknown topic is an *Error of code
+// GetTopicConfigResponse holds the settings. An unknown topic is an *Error of code
 // TopicNotExist.
 type GetTopicConfigResponse struct{ Config TopicConfig }
 
-// GetAllTopicConfigRequest asks a broker for its topics. Java:
+// GetAllTopicConfigRequest queries a broker for its topics. Java:
 // GetAllTopicConfigRequestHeader.
 type GetAllTopicConfigRequest struct{ Page *Page } // nil = all
 

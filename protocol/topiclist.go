@@ -8,7 +8,7 @@ const (
 	CodeGetUnitTopics      Code = 311 // also stands for the wire codes 312 and 313
 )
 
-// GetAllTopicsRequest asks for the names of all topics.
+// GetAllTopicsRequest requests the names of all topics.
 type GetAllTopicsRequest struct{}
 
 func (*GetAllTopicsRequest) response(*GetAllTopicsResponse) {}
@@ -17,7 +17,7 @@ func (*GetAllTopicsRequest) Info() Info                     { return Info{Code: 
 // GetAllTopicsResponse lists all topics, sorted, system topics included.
 type GetAllTopicsResponse struct{ Topics []string }
 
-// GetTopicsByClusterRequest asks for the topics of one cluster.
+// GetTopicsByClusterRequest requests the topics of one cluster.
 // Java: GetTopicsByClusterRequestHeader.
 type GetTopicsByClusterRequest struct{ Cluster string }
 
@@ -28,7 +28,7 @@ func (*GetTopicsByClusterRequest) Info() Info                           { return
 // without duplicates. An unknown cluster has none.
 type GetTopicsByClusterResponse struct{ Topics []string }
 
-// GetSystemTopicsRequest asks for the system topics that a name server knows.
+// GetSystemTopicsRequest requests the system topics that a name server knows.
 type GetSystemTopicsRequest struct{}
 
 func (*GetSystemTopicsRequest) response(*GetSystemTopicsResponse) {}
@@ -58,7 +58,7 @@ const (
 	SysFlagUnitSubscribed = 2 // units subscribe to the topic
 )
 
-// GetUnitTopicsRequest asks for topics by their unit flags.
+// GetUnitTopicsRequest requests topics by their unit flags.
 type GetUnitTopicsRequest struct{ Which UnitTopics }
 
 func (*GetUnitTopicsRequest) response(*GetUnitTopicsResponse) {}

@@ -18,7 +18,7 @@ const (
 type TransactionState int
 
 const (
-	TransactionUnknown  TransactionState = iota // undecided: the broker asks again
+	TransactionUnknown  TransactionState = iota // undecided: the broker checks again
 	TransactionCommit                           // deliver the message
 	TransactionRollback                         // never deliver the message
 )
@@ -57,7 +57,7 @@ func (q *EndTransactionRequest) Info() Info {
 // EndTransactionResponse acknowledges a decision.
 type EndTransactionResponse struct{}
 
-// CheckTransactionStateRequest asks a producer to send an EndTransactionRequest for an
+// CheckTransactionStateRequest prompts a producer to send an EndTransactionRequest for an
 // open transaction. Java: CheckTransactionStateRequestHeader.
 type CheckTransactionStateRequest struct {
 	Topic, BrokerName    string
@@ -89,7 +89,7 @@ func (q *ResumeCheckHalfMessageRequest) Info() Info {
 // ResumeCheckHalfMessageResponse acknowledges a reopened transaction.
 type ResumeCheckHalfMessageResponse struct{}
 
-// ListTransactionsRequest asks for one page of open transactions, in log order.
+// ListTransactionsRequest requests one page of open transactions, in log order.
 // RocketMQ has no such command.
 type ListTransactionsRequest struct {
 	Topic, ProducerGroup string // "" = any
@@ -116,5 +116,5 @@ type OpenTransaction struct {
 	OffsetMsgID          string
 	TableIndex, Position int64
 	StoreTime            time.Time
-	Checks               int // sent so far
+	Checks               int // number of checks sent so far
 }

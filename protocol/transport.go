@@ -56,27 +56,27 @@ type Listen struct {
 
 	// Cluster is a broker's cluster, which Dial.Cluster is checked against; "" = any.
 	Cluster string
-	// Owner identifies the node's owner and is closed when the owner ends. Until then
-	// the transport does not choose the address for another owner's node, even after
+	// Owner identifies the node's owner and is closed when that owner shuts down. Until
+	// then the transport does not assign the address to another owner's node, even after
 	// the Listener is closed. nil = no reservation.
 	Owner <-chan struct{}
-	// Signatures asks a transport that receives signed requests to pass each signature to
+	// Signatures makes a transport that receives signed requests pass each signature to
 	// the handler; see WithSignature.
 	Signatures bool
 }
 
 // Dial configures an outgoing session.
 type Dial struct {
-	Node string // the caller's node name: a client id, a broker's name
+	Node string // the caller's node name: a client ID, a broker's name
 	Addr string
 	Peer Peer // receives the server's requests; may be nil
 
 	// Cluster and Broker name the broker group that DialBroker expects at Addr; "" = any.
 	// Another broker serves no request: the dial or the calls fail with ErrUnreachable.
 	Cluster, Broker string
-	// Lost receives a value, unless that would block, once the caller's side of the
-	// session has ended. It may be nil. Without a transport's support, callers notice the
-	// end at their next call.
+	// Lost is notified, without blocking, when the caller's side of the session ends. It
+	// may be nil. If a transport does not support it, callers notice the end at their next
+	// call.
 	Lost chan<- struct{}
 	// Credentials authenticate the session's requests. A transport signs each request, or
 	// passes them on as Session.Credentials. DialStream does not use them.

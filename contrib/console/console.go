@@ -29,11 +29,12 @@ const (
 
 // Config configures a Console. The zero value is read-only and serves loopback only.
 type Config struct {
-	// AllowChanges enables the requests that send messages, move offsets and stop members.
+	// AllowChanges enables the requests that send messages, reset offsets and stop
+	// servers.
 	AllowChanges bool
-	// Token must accompany each request for data as "Authorization: Bearer <Token>". Without
-	// one, connections to a non-loopback address are refused. The console acts with
-	// Cluster.Credentials, so the token opens everything.
+	// Token must accompany each request for data as "Authorization: Bearer <Token>".
+	// Without one, connections to a non-loopback address are refused. The console uses
+	// Cluster.Credentials, so the token grants all their permissions.
 	Token string
 	// Hosts are further names or addresses, without a port, under which browsers reach the
 	// console. Localhost, loopback addresses and the connection's own address always work.

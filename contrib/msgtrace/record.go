@@ -11,7 +11,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 )
 
-// Kind says what a Record describes.
+// Kind is the type of event that a Record describes.
 type Kind string
 
 // Values of Kind, as they are stored.
@@ -22,7 +22,7 @@ const (
 	TransactionEnded Kind = "EndTransaction"
 )
 
-// Record is one step in the life of a message. Its Kind decides which fields are set.
+// Record is one traced event of a message. Its Kind determines which fields are set.
 type Record struct {
 	Kind  Kind
 	Time  time.Time // when the step began; zero in HandlerEnded of older clients
@@ -33,7 +33,7 @@ type Record struct {
 	Region string // except in HandlerEnded
 
 	Topic, Tag, StoreHost string // Sent, TransactionEnded
-	Type                  int    // of the message, in these two: 0 normal, 1 prepared, 2 committed, 3 delayed
+	Type                  int    // Sent, TransactionEnded: 0 normal, 1 prepared, 2 committed, 3 delayed
 	OffsetMsgID           string // Sent
 	BodySize              int    // Sent
 
@@ -120,8 +120,8 @@ func Parse(body []byte) []Record {
 	return records
 }
 
-// Query returns the records of a message by time. topic is that of the traces; "" means
-// DefaultTopic. Errors are those of Admin.MessagesByKey, and may come with records.
+// Query returns the records of a message, sorted by time. topic is the trace topic; ""
+// means DefaultTopic. Errors are those of Admin.MessagesByKey, and may come with records.
 func Query(ctx context.Context, admin *pocketmq.Admin, topic, msgID string) ([]Record, error) {
 	msgs, err := admin.MessagesByKey(ctx, cmp.Or(topic, DefaultTopic), msgID, time.Time{}, time.Time{}, -1)
 	var records []Record

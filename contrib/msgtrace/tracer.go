@@ -15,7 +15,8 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
-// DefaultTopic is RocketMQ's trace topic. Apache's brokers have it with traceTopicEnable.
+// DefaultTopic is RocketMQ's trace topic. Apache's brokers create it if traceTopicEnable
+// is set.
 const DefaultTopic = "RMQ_SYS_TRACE_TOPIC"
 
 // Limits of a Tracer.
@@ -27,7 +28,7 @@ const (
 
 // Config configures a Tracer.
 type Config struct {
-	Topic  string       // [DefaultTopic]
+	Topic  string       // the trace topic; "" = DefaultTopic
 	Logger *slog.Logger // for traces that could not be stored; nil = silent
 }
 

@@ -21,8 +21,8 @@ func Handler(c *pocketmq.Cluster) http.Handler {
 	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{})
 }
 
-// NewClusterCollector covers a cluster's name servers and brokers, including those that
-// are added or restarted later. It does not cover clients.
+// NewClusterCollector returns a collector for a cluster's name servers and brokers,
+// including those that are added or restarted later. It does not cover clients.
 func NewClusterCollector(c *pocketmq.Cluster) prom.Collector {
 	return collector(func(out sink) {
 		for i := 0; c.NameServer(i) != nil; i++ {
@@ -34,17 +34,17 @@ func NewClusterCollector(c *pocketmq.Cluster) prom.Collector {
 	})
 }
 
-// NewNameServerCollector covers one name server.
+// NewNameServerCollector returns a collector for one name server.
 func NewNameServerCollector(s *pocketmq.NameServer) prom.Collector {
 	return collector(func(out sink) { nameServer(out, s.Metrics()) })
 }
 
-// NewBrokerCollector covers one broker.
+// NewBrokerCollector returns a collector for one broker.
 func NewBrokerCollector(b *pocketmq.Broker) prom.Collector {
 	return collector(func(out sink) { broker(out, b.Metrics()) })
 }
 
-// NewProducerCollector covers one producer.
+// NewProducerCollector returns a collector for one producer.
 func NewProducerCollector(p *pocketmq.Producer) prom.Collector {
 	return collector(func(out sink) { producer(out, p.Metrics()) })
 }
@@ -54,7 +54,7 @@ type Consumer interface {
 	Metrics() pocketmq.ConsumerMetrics
 }
 
-// NewConsumerCollector covers one consumer.
+// NewConsumerCollector returns a collector for one consumer.
 func NewConsumerCollector(c Consumer) prom.Collector {
 	return collector(func(out sink) { consumer(out, c.Metrics()) })
 }
