@@ -10,14 +10,13 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Commands between members of this library, all oneway; see the package's
-// documentation. RocketMQ has no commands of these numbers, and is not sent any.
+// PocketMQ's own commands, all one-way; see the package documentation. RocketMQ does not
+// use these codes and is never sent them.
 const (
-	// codeOurs is said by a server to a client that has named itself: the server
-	// knows codeCancel.
+	// codeOurs tells a client that has sent its name that the server supports codeCancel.
+	// It is a frame of its own because the first response may belong to a long poll.
 	codeOurs protocol.Code = 31_001
-	// codeCancel is said by either side: nobody waits for the answer to the request
-	// of the same side whose id is in fieldOpaque.
+	// codeCancel is sent by either side to cancel its request with the ID in fieldOpaque.
 	codeCancel protocol.Code = 31_002
 	// codeOtherBroker is a broker's only reaction to a connection whose first request
 	// names another broker. The remark identifies the broker.
@@ -99,7 +98,7 @@ func (s *serving) cancel(f *Frame) {
 type cancels struct {
 	link *link
 
-	mu    sync.Mutex // guards what follows; before the link's
+	mu    sync.Mutex // guards the fields below; taken before the link's mu
 	ours  bool
 	early []int32 // what was cancelled before
 }

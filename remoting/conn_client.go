@@ -76,9 +76,9 @@ func (c *client) Close() error {
 	return nil
 }
 
-// restLimit is how long a connection may be idle before a client gives it up.
-// It is well below idleLimit: a request that leaves just when the server ends
-// an idle connection would be lost, and nobody could tell whether it was served.
+// restLimit is how long a connection may be idle before a client discards it. It is well
+// below idleLimit, so no request crosses the server's close, which would leave its outcome
+// unknown. No keep-alive is needed.
 const restLimit = idleLimit - 20*time.Second
 
 // Alive is false once the connection is over, and ends one that the server may
@@ -203,9 +203,10 @@ func (c *client) complete(f *Frame) {
 	}
 }
 
-// deadlined is a context that is its parent with a deadline, and whose Done
-// costs more than a timer: a deadline.Context. One that is more than that is its own
-// parent.
+// deadlined is a deadline.Context: a parent with a deadline, which creates its timer only
+// when Done is called. A call waits on the parent and on a timer of the connection
+// instead, because a standard context costs six allocations. A context that adds more than
+// a deadline is its own parent.
 type deadlined interface {
 	context.Context
 	Parent() context.Context

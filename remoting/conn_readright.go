@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// The right to read a link is in one of these states. Whoever has it reads, one
-// frame after the other, and nobody else does.
+// States of the right to read a link. Only its holder reads frames.
 const (
 	rightHeld  int32 = iota // a goroutine of the link has it
 	rightFree               // nobody has it: it is whose who takes it first
@@ -14,17 +13,17 @@ const (
 	rightAsked              // the same, and the caller is to give it to the link
 )
 
-// overdue is how long the right to read may be free, or lent.
+// overdue is how long the right to read may be free or lent.
 const overdue = time.Millisecond
 
-// readRight is the right to read a link. Whoever has it may do something else for a
-// moment: it lets go of the right, does it, and takes the right again. One that
-// has not come back in time loses it to another goroutine, so that a connection
-// is read, and its end noticed, whatever becomes of a single request. That is
-// what allows to serve a request, and to wait for an answer, without waking
-// another goroutine.
+// readRight is the exclusive right to read a link. Its holder may release it, do brief
+// other work and take it again. If the holder is overdue, another goroutine takes over, so
+// a slow request cannot stop the connection from being read or its end from being noticed.
 //
-// While the right is free or lent the timer runs, or its function does.
+// A lone call therefore wakes only its peer: the caller writes and reads, and the server's
+// reader serves the request. Waking a goroutine costs as much as the request.
+//
+// Invariant: while the right is free or lent, the timer or its function is running.
 type readRight struct {
 	state atomic.Int32
 	timer *time.Timer

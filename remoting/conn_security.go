@@ -21,18 +21,17 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// TLSMode says which connections servers take. One port serves both kinds: the
-// first byte of a TLS hello is none that a frame can begin with. Java:
-// tls.server.mode, TlsMode.
+// TLSMode selects which connections servers accept. One port serves both kinds, because no
+// frame begins with the first byte of a TLS handshake. Java: tls.server.mode, TlsMode.
 type TLSMode int
 
 const (
-	TLSPermissive TLSMode = iota // with and without TLS
-	TLSEnforcing                 // with TLS; others are closed
-	TLSDisabled                  // without TLS; a TLS hello is closed
+	TLSPermissive TLSMode = iota // accept TLS and plaintext
+	TLSEnforcing                 // accept only TLS; close plaintext connections
+	TLSDisabled                  // accept only plaintext; close TLS connections
 )
 
-// String returns RocketMQ's name of the mode, "permissive" say.
+// String returns RocketMQ's name for the mode, such as "permissive".
 func (m TLSMode) String() string {
 	switch m {
 	case TLSPermissive:
@@ -45,25 +44,24 @@ func (m TLSMode) String() string {
 	return fmt.Sprintf("TLSMode(%d)", int(m))
 }
 
-// Options are what else a Transport may be told. The zero value is RocketMQ's
-// default, but for the PROXY preamble.
+// Options configures a Transport. The zero value matches RocketMQ's defaults, except for
+// ProxyProtocol.
 type Options struct {
-	// TLS is which connections servers take [TLSPermissive].
+	// TLS selects which connections servers accept. The default is TLSPermissive.
 	TLS TLSMode
-	// ServerTLS is how servers do TLS. It is copied. Without certificates in it,
-	// or nil, they get one that is made at the first hello and that nobody else
-	// has signed, ECDSA on P-256. Java: tls.test.mode.enable, which is on.
+	// ServerTLS is the servers' TLS config. It is copied. If it is nil or has no
+	// certificates, the first handshake generates a self-signed ECDSA P-256 certificate.
+	// Java: tls.test.mode.enable, which is on by default.
 	ServerTLS *tls.Config
-	// DialTLS makes this side dial with TLS. It is copied; ServerName is the host
-	// that is dialled unless it says otherwise. nil is without TLS, unless TLS is
-	// TLSEnforcing: then it is with TLS, to servers of this Transport and to
-	// nobody else, for it is their certificate that is trusted. Java: tls.enable.
+	// DialTLS enables TLS for outgoing connections. It is copied, and its ServerName
+	// defaults to the dialled host. If it is nil, connections are plaintext unless TLS is
+	// TLSEnforcing. In that mode they use TLS and trust only the certificate of this
+	// Transport's servers. Java: tls.enable.
 	DialTLS *tls.Config
-	// ProxyProtocol lets a connection begin with a PROXY preamble, v1 or v2,
-	// whose source address then counts as that of the client.
+	// ProxyProtocol accepts a PROXY protocol header, v1 or v2, at the start of a
+	// connection. Its source address becomes the client's address.
 	//
-	// Differs: RocketMQ always takes one. Whoever can connect could then pass for
-	// anybody.
+	// Differs: RocketMQ always accepts one, which lets any client spoof its address.
 	ProxyProtocol bool
 }
 

@@ -24,10 +24,9 @@ const streamMark = "PMQ\x01"
 // errNoStream is a connection that does not begin as a stream does.
 var errNoStream = errors.New("no stream of PocketMQ: it begins otherwise")
 
-// ListenStream listens for streams, as ListenBroker does for sessions. Streams
-// come with and without TLS as the options say; accepted ones have no PROXY
-// preamble. A node that listens for streams more than once at a time has to say
-// where, to get its addresses again.
+// ListenStream listens for streams, as ListenBroker does for sessions. Options.TLS applies
+// to them, but Options.ProxyProtocol does not. A node with several stream listeners at
+// once must give their addresses to get the same ones again.
 func (t *Transport) ListenStream(ctx context.Context, at protocol.Listen) (net.Listener, error) {
 	b, err := t.listenAt(ctx, at, true, streamsOf(at.Node))
 	if err != nil {
@@ -49,9 +48,8 @@ func streamsOf(node string) string {
 	return node + "\x00streams"
 }
 
-// DialStream opens a stream to d.Addr, over TLS if the options say so; then it
-// waits for the accepting side to answer the hello. Its errors are those of
-// DialBroker.
+// DialStream opens a stream to d.Addr. If the options enable TLS, it waits for the
+// accepting side to complete the handshake. Its errors are those of DialBroker.
 func (t *Transport) DialStream(ctx context.Context, d protocol.Dial) (net.Conn, error) {
 	conn, err := t.connect(ctx, &linkfault.Caller{Name: d.Node}, d)
 	if err != nil {
@@ -91,8 +89,8 @@ func (c *dialled) Write(b []byte) (int, error) {
 // securedStream is a stream with TLS.
 type securedStream struct{ net.Conn }
 
-// Close implements net.Conn. That the other side could not be told in TLS's words
-// is no error, or the end of one side would be one of the other.
+// Close implements net.Conn. Failing to send the TLS close alert is not an error, because
+// the peer may have closed first.
 func (c securedStream) Close() error {
 	if err := c.Conn.Close(); errors.Is(err, net.ErrClosed) {
 		return err

@@ -202,7 +202,7 @@ func (l *link) write() error {
 			return nil
 		}
 		for more := true; more; {
-			runtime.Gosched() // those who are about to add frames do so: one write takes them all
+			runtime.Gosched() // concurrent calls add their frames and share one write
 			l.mu.Lock()
 			if l.writing > 0 || len(l.out) == 0 && !l.last { // who writes wakes this one again
 				l.mu.Unlock()
@@ -234,8 +234,8 @@ func (l *link) write() error {
 	}
 }
 
-// farewell says over TLS that nothing follows; elsewhere the end of the
-// connection says so.
+// farewell sends the TLS close alert, if the connection uses TLS. Only a graceful close
+// does so, because the write can block on a peer that does not read.
 func (l *link) farewell(err error) error {
 	if secured, ok := l.stream.(*tls.Conn); ok && err == nil && !l.faults.LosesOutgoing() {
 		err = secured.CloseWrite()
@@ -277,11 +277,10 @@ func (l *link) unheard(cause error) bool {
 	return true
 }
 
-// linger says that nothing follows, and leaves the end of the link to the other
-// side, within the time that finish allows: what is still under way is read. A
-// connection that is closed while something lies unread is reset, and what was sent
-// before and has not arrived is thrown away. It is false for a client when no answer
-// is due, and where a connection cannot be closed in one direction.
+// linger half-closes the connection and keeps reading until the peer closes it, within the
+// limit of finish. Closing a socket with unread data would reset it and discard sent data
+// that has not arrived. linger reports false for a client that expects no response, and
+// for a connection that cannot be half-closed.
 func (l *link) linger(cause error) bool {
 	l.mu.Lock()
 	unanswered, goodbye := l.unanswered, l.goodbye

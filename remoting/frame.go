@@ -12,7 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// MaxFrame is the most bytes of a frame, its length word included.
+// MaxFrame is the maximum size of a frame in bytes, including its length prefix.
 // Java: com.rocketmq.remoting.frameMaxLength.
 const MaxFrame = 16 << 20
 
@@ -23,16 +23,16 @@ const MaxFrame = 16 << 20
 // Differs: in RocketMQ a header may be as large as a frame.
 const maxHeader = 1 << 20
 
-// Version is the version that our frames bear. Java: MQVersion.CURRENT_VERSION.
+// Version is the RocketMQ version in PocketMQ's frames. Java: MQVersion.CURRENT_VERSION.
 const Version = protocol.ClientVersion
 
 // Bits of Frame.Flag.
 const (
-	FlagResponse = 1 // the frame answers the request with its Opaque
-	FlagOneway   = 2 // nobody waits for an answer
+	FlagResponse = 1 // the frame is the response to the request with the same Opaque
+	FlagOneway   = 2 // the sender expects no response
 )
 
-// Serialize is the form of a frame's header. Java: SerializeType.
+// Serialize is the encoding of a frame's header. Java: SerializeType.
 type Serialize byte
 
 const (
@@ -40,7 +40,7 @@ const (
 	Binary Serialize = 1 // Java: ROCKETMQ
 )
 
-// ErrBadFrame is matched by the errors of frames that cannot be understood.
+// ErrBadFrame reports a malformed frame.
 var ErrBadFrame = errors.New("bad remoting frame")
 
 func badFrame(format string, args ...any) error {
@@ -49,14 +49,14 @@ func badFrame(format string, args ...any) error {
 
 // Frame is one request or response. Java: RemotingCommand.
 type Frame struct {
-	Code      int32 // of the request, or of the answer when FlagResponse is set
+	Code      int32 // the request code, or the response code if FlagResponse is set
 	Language  Language
-	Version   int32 // of the sender
+	Version   int32 // the sender's RocketMQ version
 	Opaque    int32 // pairs a response with its request
 	Flag      int32
 	Remark    string
 	Ext       Fields
-	Body      []byte // nil when there is none
+	Body      []byte // nil if empty
 	Serialize Serialize
 
 	// parts go over the wire in place of Body when there are any, one behind the
@@ -66,19 +66,19 @@ type Frame struct {
 	bodies *bodies
 }
 
-// Response reports whether the frame is one.
+// Response reports whether the frame is a response.
 func (f *Frame) Response() bool { return f.Flag&FlagResponse != 0 }
 
-// Oneway reports whether nobody waits for an answer.
+// Oneway reports whether the sender expects no response.
 func (f *Frame) Oneway() bool { return f.Flag&FlagOneway != 0 }
 
-// Field is one of a frame's named texts.
+// Field is a named string in a frame's header.
 type Field struct{ Name, Value string }
 
-// Fields are the named texts of a frame. Java: extFields.
+// Fields are the named strings in a frame's header. Java: extFields.
 type Fields []Field
 
-// Get returns the value of a field; of several with one name the last counts.
+// Get returns the value of a field. If the name is repeated, the last value wins.
 func (f Fields) Get(name string) (value string, ok bool) {
 	for i := len(f) - 1; i >= 0; i-- {
 		if f[i].Name == name {
@@ -100,8 +100,8 @@ func (f *Frame) size() int {
 	return n
 }
 
-// Append appends the frame as it goes over the wire. It fails for one that is
-// larger than MaxFrame, or that its header form cannot express.
+// Append appends the frame's wire encoding to dst. It fails if the frame exceeds MaxFrame
+// or does not fit its header encoding.
 func (f *Frame) Append(dst []byte) ([]byte, error) {
 	if f.parts == nil {
 		dst, err := f.AppendHead(dst, len(f.Body))
@@ -124,8 +124,8 @@ func (f *Frame) Append(dst []byte) ([]byte, error) {
 	return dst, nil
 }
 
-// AppendHead appends everything but the body, which is to have the given size
-// and goes over the wire next.
+// AppendHead is like Append, but omits the body. The caller must write a body of the given
+// size next.
 func (f *Frame) AppendHead(dst []byte, body int) ([]byte, error) {
 	start := len(dst)
 	out := append(dst, 0, 0, 0, 0, 0, 0, 0, 0)
@@ -149,7 +149,8 @@ func (f *Frame) AppendHead(dst []byte, body int) ([]byte, error) {
 	return out, nil
 }
 
-// Length checks the first four bytes of a frame and returns how many follow.
+// Length validates the first four bytes of a frame and returns the number of bytes that
+// follow.
 func Length(word [4]byte) (int, error) {
 	n := binary.BigEndian.Uint32(word[:])
 	if n < 4 || n > MaxFrame-4 {
@@ -172,7 +173,7 @@ func splitHead(b []byte, size int) (form Serialize, head int, err error) {
 	return form, head, err
 }
 
-// Parse reads a frame without its length word. Body is a part of b; everything
+// Parse decodes a frame without its length prefix. Body shares b's memory, and everything
 // else is copied.
 func Parse(b []byte) (*Frame, error) {
 	f := new(Frame)
@@ -227,9 +228,9 @@ func (f *Frame) own() {
 	}
 }
 
-// Read reads one frame. Nothing larger than the bytes that have arrived is
-// allocated beyond the first piece, however long the frame claims to be.
-// io.EOF when r ends before a frame begins, io.ErrUnexpectedEOF within one.
+// Read reads one frame. After an initial buffer, it allocates only as bytes arrive,
+// whatever length the frame declares. It returns io.EOF if r ends between frames, and
+// io.ErrUnexpectedEOF if r ends within one.
 func Read(r io.Reader) (*Frame, error) {
 	var word [4]byte
 	if _, err := io.ReadFull(r, word[:]); err != nil {

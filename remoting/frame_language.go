@@ -5,7 +5,7 @@ import "strconv"
 // Language is the language of a frame's sender. Java: LanguageCode.
 type Language int8
 
-// LanguageUnknown is what RocketMQ reads as null.
+// LanguageUnknown is an absent or unrecognized language, which RocketMQ reads as null.
 const LanguageUnknown Language = -1
 
 const (

@@ -22,9 +22,9 @@ const (
 	kindObject
 )
 
-// Value is a part of a JSON body as lenient readers take it: the names of an
-// object may be numbers or objects, as fastjson writes maps. The zero Value is
-// null, and so is what is absent: methods on a null Value return nothing.
+// Value is a leniently parsed JSON value. Object keys may be numbers or objects, because
+// fastjson writes maps that way. The zero Value is null, and so is an absent member. The
+// methods of a null Value return zero values or their defaults.
 type Value struct {
 	kind kind
 	text string // of a text, number, true or false
@@ -40,7 +40,7 @@ const maxValues = 1 << 19
 // large ones must not hold a processor for long.
 const yieldValues = 1 << 10
 
-// ParseBody reads a JSON body. An empty one is null.
+// ParseBody parses a JSON body. An empty body is null.
 func ParseBody(b []byte) (Value, error) {
 	r := bodyReader{scanner: scanner{s: string(b), in: errBadBody}, own: len(b) > smallFrame}
 	if r.peek() == 0 && r.i == len(r.s) {
@@ -112,8 +112,8 @@ func (v *Value) add(items ...Value) {
 	v.items = append(v.items, items...)
 }
 
-// Get returns the member of an object with a name, in the given case or any
-// other; of several with one name the last counts.
+// Get returns the member of an object with the given name. It prefers the last exact
+// match, and falls back to a case-insensitive one.
 func (v Value) Get(name string) Value {
 	found := -1
 	for i := 0; i < v.Len()*2; i += 2 {
@@ -130,14 +130,14 @@ func (v Value) Get(name string) Value {
 	return v.items[found+1]
 }
 
-// Null reports whether there is nothing.
+// Null reports whether v is null or absent.
 func (v Value) Null() bool { return v.kind == kindNull }
 
-// Text returns a text; a number, true and false as they are written, "" for
-// everything else.
+// Text returns the value of a string, the literal of a number or boolean, and "" for
+// anything else.
 func (v Value) Text() string { return v.text }
 
-// Int returns a number, which may stand in quotes; def when there is none.
+// Int returns the value of an integer, which may be quoted, or def if v is not one.
 func (v Value) Int(def int64) int64 {
 	if n, ok := parseInteger(v.text); ok {
 		return n
@@ -163,8 +163,8 @@ func (v Value) float() float64 {
 	return f
 }
 
-// Bool returns true for true in any case, also in quotes; def when there is
-// neither text nor number, false for everything else.
+// Bool reports whether v is true, quoted or not and in any case. It returns def for null,
+// a list or an object.
 func (v Value) Bool(def bool) bool {
 	if v.kind != kindText && v.kind != kindBare {
 		return def
@@ -172,7 +172,7 @@ func (v Value) Bool(def bool) bool {
 	return strings.EqualFold(v.text, "true")
 }
 
-// List returns the items of a list, which are for reading.
+// List returns the items of a list, or nil for another value. The slice is read-only.
 func (v Value) List() []Value {
 	if v.kind != kindList {
 		return nil
@@ -180,7 +180,7 @@ func (v Value) List() []Value {
 	return v.items
 }
 
-// Len returns how many members an object has.
+// Len returns the number of members of an object, or 0 for another value.
 func (v Value) Len() int {
 	if v.kind != kindObject {
 		return 0
@@ -188,7 +188,7 @@ func (v Value) Len() int {
 	return len(v.items) / 2
 }
 
-// Each calls f for every member of an object, in the order of the text.
+// Each calls f for every member of an object, in input order.
 func (v Value) Each(f func(name, value Value)) {
 	for i := range v.Len() {
 		f(v.items[2*i], v.items[2*i+1])

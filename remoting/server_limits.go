@@ -11,8 +11,11 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// limits bound the memory that untrusted clients can make a server hold. If clients
-// send all they may and read nothing (see worst), it holds
+// limits bound the memory that untrusted clients can make a server hold. They apply to all
+// connections together, with a small uncounted allowance for each. A per-connection limit
+// alone fails with many connections, and a shared one alone lets one client starve the rest.
+//
+// If clients send all they may and read nothing (see worst), the server holds
 //
 //	conns * (3*piece + readBuffer + 2*maxSpare + freeBacklog)   bytes of connections,
 //	conns * ownHeld * smallFrame                                bytes of their own pulls,
@@ -94,10 +97,11 @@ const (
 var errSlow = errors.New("a large request came too slowly")
 
 // budget limits the bytes of large requests that a server holds. Waiters are served in
-// order. A request holds its bytes from its first piece until it is served.
+// order. A request holds its bytes from its first piece until it is served, so a declared
+// length alone costs nothing.
 //
-// A request claims its full size before it has arrived, so larger size classes get
-// only part of the budget and cannot block smaller ones.
+// A request reserves its full size at once, because partial reservations could deadlock.
+// Larger size classes get only part of the budget, so they cannot block smaller ones.
 type budget struct {
 	shares []*share // a request needs each that is for its size, in this order
 }
@@ -189,9 +193,9 @@ func (l *lease) arrived(n int) error {
 // being counted by the server's backlog.
 const freeBacklog = 64 << 10
 
-// backlog counts a server's unwritten bytes beyond each connection's freeBacklog. Over
-// the limit, the connection with the longest-running write is closed, so slow readers
-// do not harm the others.
+// backlog counts a server's unwritten bytes beyond each connection's freeBacklog. Over the
+// limit, the connection with the oldest blocked write is closed. A client that reads is
+// never the oldest, so slow readers do not harm the others.
 type backlog struct {
 	most  int64
 	bytes atomic.Int64
@@ -269,7 +273,7 @@ func madeOf(kind bodyKind, body []byte) int64 {
 	return min(mostMade, int64(values)*madeValue+2*int64(len(body)))
 }
 
-// readsPerConn is how many requests of a connection make large answers at a time.
+// readsPerConn is how many requests of a connection build large responses at a time.
 const readsPerConn = 2
 
 // reservation is one request's part of the budget for responses being built. It lasts

@@ -121,9 +121,9 @@ func (s *session) request(f *Frame, taken *lease) bool {
 		return true
 	}
 	f.bodies = s.l.bodies
-	// What a client has asked for before it went is done: unlike a pull it is not
-	// only for the client. An official Go client marks nothing as oneway, waits for
-	// no answer to a commit, and closes the connection right behind its last ones.
+	// A lasting request runs even after its client has disconnected, because it changes
+	// state. The official Go client marks nothing as one-way, does not wait for the
+	// response to a commit, and closes the connection right after its last ones.
 	if f.Oneway() || cmd.has(ordered) {
 		var own *cancellable
 		ctx := s.l.ctx

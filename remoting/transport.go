@@ -16,19 +16,18 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Network is what connections are made of. Safe for concurrent use.
+// Network provides a Transport's connections. It must be safe for concurrent use.
 type Network interface {
-	// Listen listens on an IP literal with a port; port 0 is any free one. The
+	// Listen listens on an IP literal with a port. Port 0 selects a free port. The
 	// listener's Addr is a *net.TCPAddr.
 	Listen(ctx context.Context, addr string) (net.Listener, error)
-	// Dial connects to addr. It gives up when ctx ends.
+	// Dial connects to addr. It fails when ctx ends.
 	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
 
-// Transport is a protocol.Transport whose calls are RocketMQ's commands on
-// connections of a Network. It may be shared by several clusters. Safe for
-// concurrent use. It needs no Close: all it holds belongs to listeners and
-// sessions.
+// Transport is a protocol.Transport that sends RocketMQ commands over a Network. Several
+// clusters may share one. It is safe for concurrent use. It needs no Close, because its
+// listeners and sessions own all resources.
 type Transport struct {
 	host     string
 	net      Network
@@ -46,13 +45,13 @@ var _ protocol.Transport = (*Transport)(nil)
 
 type claim struct{ group, clientID string }
 
-// NewTransport returns a Transport whose servers listen on host, a name or an
-// IP literal that is resolved when the first of them does, unless their own
-// address says otherwise.
+// NewTransport returns a Transport whose servers listen on host, unless they have an
+// address of their own. host is a name or an IP literal, and is resolved when the first
+// server listens.
 func NewTransport(host string, n Network) *Transport { return NewTransportWith(host, n, Options{}) }
 
-// NewTransportWith is NewTransport with options. What is wrong with them is
-// protocol.ErrInvalidConfig of whoever listens or dials.
+// NewTransportWith is NewTransport with options. If they are invalid, listening and
+// dialling fail with protocol.ErrInvalidConfig.
 func NewTransportWith(host string, n Network, o Options) *Transport {
 	t := &Transport{host: host, net: n, secure: newSecurity(o), commands: tableOf(allCommands()), files: newFileBudget(n), links: linkfault.NewTable(), claims: make(map[claim]*claim)}
 	if _, _, err := net.SplitHostPort(host); t.secure.err == nil && (err == nil || strings.HasPrefix(host, "[")) {
@@ -86,29 +85,27 @@ func (TCP) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	return d.DialContext(ctx, "tcp", addr)
 }
 
-// ListenNameServer serves s until the listener is closed. l.Addr is an IP
-// literal with a port; "" means the transport's host and a free port, of a node
-// that has listened before the one that it had. Nobody is told where a name
-// server is, so that it may listen on a wildcard address; its own Addr is then
-// the loopback's. It blocks as long as it takes to resolve the host.
+// ListenNameServer serves s until the listener is closed. l.Addr is an IP literal with a
+// port. "" selects the transport's host and a free port, or the node's previous port if it
+// has listened before. A wildcard address is allowed, because name server addresses are
+// not advertised. The listener's Addr is then a loopback address. The call blocks only to
+// resolve the host.
 func (t *Transport) ListenNameServer(ctx context.Context, l protocol.Listen, s protocol.NameServer) (protocol.Listener, error) {
 	return t.listen(ctx, l, nameServerEndpoint(s))
 }
 
-// ListenBroker is ListenNameServer for a broker. A wildcard address that is not
-// advertised as another one is refused with protocol.ErrInvalidConfig: clients
-// are told where brokers are.
+// ListenBroker is ListenNameServer for a broker. A wildcard address without l.Advertise
+// fails with protocol.ErrInvalidConfig, because clients receive broker addresses.
 func (t *Transport) ListenBroker(ctx context.Context, l protocol.Listen, s protocol.Broker) (protocol.Listener, error) {
 	e := brokerEndpoint(l.Node, s)
 	e.cluster = l.Cluster
 	return t.listen(ctx, l, e)
 }
 
-// DialNameServer opens a session with the name server at d.Addr, over TLS if the
-// options say so. A refused dial, a handshake that fails, and one that ctx ends,
-// match protocol.ErrUnreachable, the latter ctx's error as well, a refused
-// certificate also its error of crypto/x509. What listens there turns out with
-// the first call.
+// DialNameServer opens a session with the name server at d.Addr, over TLS if the options
+// enable it. A refused dial, a failed handshake and an ended ctx all match
+// protocol.ErrUnreachable. The error also matches ctx's error, or the crypto/x509 error of
+// a rejected certificate. Only the first call shows what kind of server listens there.
 func (t *Transport) DialNameServer(ctx context.Context, d protocol.Dial) (protocol.NameServerConn, error) {
 	c, err := t.dial(ctx, d)
 	if err != nil {
@@ -117,8 +114,8 @@ func (t *Transport) DialNameServer(ctx context.Context, d protocol.Dial) (protoc
 	return protocol.AsNameServerConn(c), nil
 }
 
-// DialBroker is DialNameServer for a broker. Its requests come through d.Peer,
-// notices one by one and in their order.
+// DialBroker is DialNameServer for a broker. d.Peer receives the broker's requests. It
+// receives notifications one at a time and in order.
 func (t *Transport) DialBroker(ctx context.Context, d protocol.Dial) (protocol.BrokerConn, error) {
 	c, err := t.dial(ctx, d)
 	if err != nil {
@@ -161,8 +158,8 @@ func (t *Transport) connect(ctx context.Context, caller *linkfault.Caller, d pro
 	return t.secure.secure(ctx, conn, d.Addr)
 }
 
-// Claim reserves (group, clientID) until release is called. A pair that is
-// taken is refused with protocol.ErrDuplicateClient.
+// Claim reserves (group, clientID) until release is called. A pair that is already
+// reserved fails with protocol.ErrDuplicateClient.
 func (t *Transport) Claim(group, clientID string) (release func(), err error) {
 	c := &claim{group, clientID}
 	t.mu.Lock()
@@ -259,9 +256,8 @@ func (t *Transport) listenAt(ctx context.Context, at protocol.Listen, told bool,
 	return b, nil
 }
 
-// Ports of servers that ask for none lie below those that systems give to
-// outgoing connections: one of these could have taken the port of a server by the
-// time that it is restarted.
+// Automatic listening ports are below the ephemeral range, so that an outgoing connection
+// cannot take the port of a restarting server.
 const (
 	firstPort = 20_000
 	lastPort  = 29_999
