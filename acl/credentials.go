@@ -106,7 +106,7 @@ func (c Credentials) Validate() error {
 	case len(c.AccessKey) > maxAccessKey:
 		return fmt.Errorf("the access key has %d bytes, at most %d are allowed", len(c.AccessKey), maxAccessKey)
 	case !utf8.ValidString(c.AccessKey) || strings.ContainsFunc(c.AccessKey, func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }):
-		return errors.New("the access key holds a space or an unprintable character")
+		return errors.New("the access key contains a space or an unprintable character")
 	case c.SecretKey.IsZero():
 		return errors.New("the secret key is empty")
 	}

@@ -49,7 +49,7 @@ func TestParseRefusesWhatItCannotHonourWithoutQuotingASecret(t *testing.T) {
 	const secret = `secretKey: "s3cr3t: #1"`
 	for _, tc := range [][3]string{
 		{"accounts:", "dataVersion: 1\naccounts:", `line 4: unknown key "dataVersion"`},
-		{secret, "  secretKey=s3cr3t", `account "billing": the access key holds a space`},
+		{secret, "  secretKey=s3cr3t", `account "billing": the access key contains a space`},
 		{secret, "secretKey: ${s3cr3t}", "variables are not expanded"},
 		{"topicPerms", "topicperms", `line 14: unknown key "topicperms"`},
 		{"admin: false", "admin: false\n    admin: true", "line 12: key admin is repeated"},
@@ -97,7 +97,7 @@ func TestValidateListsAllViolations(t *testing.T) {
 		{},
 		{AccessKey: "a b", SecretKey: acl.NewSecret("x"), DefaultTopic: acl.Deny | acl.Pub, Groups: map[string]acl.Perm{"G": 0}},
 	}}).Validate()
-	for _, want := range []string{`account 1 (""): the access key and the secret key are empty`, "holds a space", "default topic permission is Perm(3)", `permission of group "G"`} {
+	for _, want := range []string{`account 1 (""): the access key and the secret key are empty`, "contains a space", "default topic permission is Perm(3)", `permission of group "G"`} {
 		assert.ErrorContains(t, err, want)
 	}
 }

@@ -69,22 +69,22 @@ func CountBatch(body []byte) (int, error) {
 func cutBatchItem(b []byte) (item BatchItem, n int, err error) {
 	be := binary.BigEndian
 	if len(b) < batchHeader {
-		return item, 0, fmt.Errorf("%d bytes left, the smallest takes %d", len(b), batchHeader)
+		return item, 0, fmt.Errorf("%d bytes remain, but a message needs at least %d", len(b), batchHeader)
 	}
 	size := int64(int32(be.Uint32(b)))
 	if size < batchHeader || size > int64(len(b)) {
-		return item, 0, fmt.Errorf("it claims %d bytes, %d are left", size, len(b))
+		return item, 0, fmt.Errorf("it declares %d bytes, but %d remain", size, len(b))
 	}
 	b = b[:size:size]
 	item.Flag = int32(be.Uint32(b[12:]))
 	bodyLen := int64(int32(be.Uint32(b[16:])))
 	if bodyLen < 0 || bodyLen > size-batchHeader {
-		return item, 0, fmt.Errorf("a body of %d bytes does not fit its %d bytes", bodyLen, size)
+		return item, 0, fmt.Errorf("a body of %d bytes does not fit in its %d bytes", bodyLen, size)
 	}
 	end := 20 + int(bodyLen)
 	propsLen := int64(int16(be.Uint16(b[end:])))
 	if propsLen != size-batchHeader-bodyLen {
-		return item, 0, fmt.Errorf("properties of %d bytes do not end with its %d bytes", propsLen, size)
+		return item, 0, fmt.Errorf("properties of %d bytes do not match its size of %d bytes", propsLen, size)
 	}
 	item.Body = b[20:end:end]
 	item.Properties = b[end+2:]

@@ -69,12 +69,12 @@ func TestABadBatchItemIsNamed(t *testing.T) {
 		want   string
 		damage func(b []byte)
 	}{
-		{"it claims 29 bytes, 28 are left", func(b []byte) { be.PutUint32(b, 29) }},
-		{"it claims -1 bytes, 28 are left", func(b []byte) { be.PutUint32(b, 0xFFFFFFFF) }},
-		{"a body of -1 bytes does not fit its 28 bytes", func(b []byte) { be.PutUint32(b[16:], 0xFFFFFFFF) }},
-		{"a body of 7 bytes does not fit its 28 bytes", func(b []byte) { be.PutUint32(b[16:], 7) }},
-		{"properties of -1 bytes do not end with its 28 bytes", func(b []byte) { be.PutUint16(b[23:], 0xFFFF) }},
-		{"properties of 2 bytes do not end with its 28 bytes", func(b []byte) { be.PutUint16(b[23:], 2) }},
+		{"it declares 29 bytes, but 28 remain", func(b []byte) { be.PutUint32(b, 29) }},
+		{"it declares -1 bytes, but 28 remain", func(b []byte) { be.PutUint32(b, 0xFFFFFFFF) }},
+		{"a body of -1 bytes does not fit in its 28 bytes", func(b []byte) { be.PutUint32(b[16:], 0xFFFFFFFF) }},
+		{"a body of 7 bytes does not fit in its 28 bytes", func(b []byte) { be.PutUint32(b[16:], 7) }},
+		{"properties of -1 bytes do not match its size of 28 bytes", func(b []byte) { be.PutUint16(b[23:], 0xFFFF) }},
+		{"properties of 2 bytes do not match its size of 28 bytes", func(b []byte) { be.PutUint16(b[23:], 2) }},
 	} {
 		b := append([]byte(nil), body...)
 		c.damage(b[second:])
@@ -83,7 +83,7 @@ func TestABadBatchItemIsNamed(t *testing.T) {
 		assert.Equal(t, 1, n)
 	}
 	_, err := CountBatch(append(body, 0))
-	assert.EqualError(t, err, "illegal message: message 2 of the batch: 1 bytes left, the smallest takes 22")
+	assert.EqualError(t, err, "illegal message: message 2 of the batch: 1 bytes remain, but a message needs at least 22")
 }
 
 func TestPropertiesTooLongForABatchMakeItRefused(t *testing.T) {

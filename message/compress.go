@@ -126,10 +126,10 @@ func (c *Codec) Compress(dst, body []byte, t Compression) (out []byte, sysFlag i
 	case Zstd:
 		out, err = c.compressZstd(dst, body)
 	default:
-		return dst, 0, fmt.Errorf("message: %v is no way to compress: use Zlib, LZ4 or Zstd", t)
+		return dst, 0, fmt.Errorf("message: %v is not a compression algorithm: use Zlib, LZ4 or Zstd", t)
 	}
 	if err != nil {
-		return dst, 0, fmt.Errorf("message: compress %d bytes by %v: %w", len(body), t, err)
+		return dst, 0, fmt.Errorf("message: compress %d bytes with %v: %w", len(body), t, err)
 	}
 	return out, FlagCompressed | t.flag(), nil
 }
@@ -162,10 +162,10 @@ func (c *Codec) Inflate(body []byte, sysFlag int32, limit int) ([]byte, error) {
 		out, err = c.inflateZlib(body, limit)
 	}
 	if errors.Is(err, errOverLimit) {
-		return nil, fmt.Errorf("%w: a %v body of %d bytes inflates to more than %d bytes, the limit of this reader", ErrBadRecord, t, len(body), limit)
+		return nil, fmt.Errorf("%w: a %v body of %d bytes decompresses to more than the limit of %d bytes", ErrBadRecord, t, len(body), limit)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w: inflate a body of %d bytes by %v: %w", ErrBadRecord, len(body), t, err)
+		return nil, fmt.Errorf("%w: decompress a body of %d bytes with %v: %w", ErrBadRecord, len(body), t, err)
 	}
 	return out, nil
 }

@@ -67,7 +67,7 @@ func TestTheLimitIsExact(t *testing.T) {
 			if n > 1 {
 				_, err = codec.Inflate(packed, flag, n-1)
 				assert.ErrorIs(t, err, ErrBadRecord, "%v %d", kind, n)
-				assert.ErrorContains(t, err, "inflates to more than")
+				assert.ErrorContains(t, err, "decompresses to more than")
 			}
 		}
 	}
@@ -108,7 +108,7 @@ func TestABombIsRefusedWithoutTakingItsMemory(t *testing.T) {
 		_, err := codec.Inflate(bombs[name], flag, limit)
 		runtime.ReadMemStats(&after)
 		assert.ErrorIs(t, err, ErrBadRecord, name)
-		assert.ErrorContains(t, err, "inflates to more than 1048576 bytes", name)
+		assert.ErrorContains(t, err, "decompresses to more than the limit of 1048576 bytes", name)
 		assert.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(7<<20), name)
 	}
 }
@@ -143,7 +143,7 @@ func TestACodecIsAsGoodAsNewAfterGarbage(t *testing.T) {
 func TestUnknownKindsAreRefused(t *testing.T) {
 	codec := NewCodec()
 	_, _, err := codec.Compress(nil, []byte("x"), Compression(3))
-	assert.EqualError(t, err, "message: Compression(3) is no way to compress: use Zlib, LZ4 or Zstd")
+	assert.EqualError(t, err, "message: Compression(3) is not a compression algorithm: use Zlib, LZ4 or Zstd")
 	_, err = codec.Inflate([]byte("x"), FlagCompressed|0x400, 0)
 	assert.EqualError(t, err, "Unknown compress type value: 4")
 	assert.ErrorIs(t, err, ErrBadRecord)

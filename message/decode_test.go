@@ -136,7 +136,7 @@ func TestDecodeExtRefusesWhatIsNoRecord(t *testing.T) {
 	require.NoError(t, err)
 	_, err = codec.DecodeExt(rec, "broker-a", "")
 	assert.ErrorIs(t, err, ErrBadRecord)
-	assert.ErrorContains(t, err, `position 1024, topic "orders": bad record: inflate a body of 5 bytes by ZLIB: `)
+	assert.ErrorContains(t, err, `position 1024, topic "orders": bad record: decompress a body of 5 bytes with ZLIB: `)
 }
 
 func TestDecodeExtInflatesUpToItsLimit(t *testing.T) {
@@ -156,7 +156,7 @@ func TestDecodeExtInflatesUpToItsLimit(t *testing.T) {
 	small := &Codec{InflateLimit: 4999}
 	_, err = small.DecodeExt(rec, "broker-a", "")
 	assert.ErrorIs(t, err, ErrBadRecord)
-	assert.ErrorContains(t, err, "inflates to more than 4999 bytes, the limit of this reader")
+	assert.ErrorContains(t, err, "decompresses to more than the limit of 4999 bytes")
 }
 
 func TestAppendExtsEqualsDecodeExtWithFewerAllocations(t *testing.T) {

@@ -28,7 +28,7 @@ func ParseDelayLevels(text string) ([]time.Duration, error) {
 
 func parseDelay(field string) (time.Duration, error) {
 	if field == "" {
-		return 0, fmt.Errorf("%q is empty, write for example 10s", field)
+		return 0, fmt.Errorf("%q is empty; use a duration such as 10s", field)
 	}
 	var unit time.Duration
 	switch field[len(field)-1] {
@@ -41,11 +41,11 @@ func parseDelay(field string) (time.Duration, error) {
 	case 'd':
 		unit = 24 * time.Hour
 	default:
-		return 0, fmt.Errorf("%q ends with none of the units s, m, h, d", field)
+		return 0, fmt.Errorf("%q must end with the unit s, m, h or d", field)
 	}
 	n, err := strconv.ParseInt(field[:len(field)-1], 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("%q is no whole number with one of the units s, m, h, d", field)
+		return 0, fmt.Errorf("%q must be an integer with the unit s, m, h or d", field)
 	}
 	if n > math.MaxInt64/int64(unit) || n < math.MinInt64/int64(unit) {
 		return 0, fmt.Errorf("%q is over 292 years", field)

@@ -72,14 +72,14 @@ func ParseOffsetMsgID(id string) (netip.AddrPort, int64, error) {
 	var raw [hostV6 + 8]byte
 	n := len(id) / 2
 	if len(id) != 2*(hostV4+8) && len(id) != 2*(hostV6+8) {
-		return netip.AddrPort{}, 0, fmt.Errorf("%w: %.64q has %d characters, an offset message id has 32, or 56 with an IPv6 host", ErrBadID, id, len(id))
+		return netip.AddrPort{}, 0, fmt.Errorf("%w: %.64q has %d characters, but an offset message ID has 32, or 56 with an IPv6 host", ErrBadID, id, len(id))
 	}
 	if _, err := hex.Decode(raw[:n], []byte(id)); err != nil {
-		return netip.AddrPort{}, 0, fmt.Errorf("%w: %q is not all hex digits", ErrBadID, id)
+		return netip.AddrPort{}, 0, fmt.Errorf("%w: %q is not hexadecimal", ErrBadID, id)
 	}
 	port := binary.BigEndian.Uint32(raw[n-12:])
 	if port > 0xFFFF {
-		return netip.AddrPort{}, 0, fmt.Errorf("%w: %q holds port %d", ErrBadID, id, port)
+		return netip.AddrPort{}, 0, fmt.Errorf("%w: %q has the invalid port %d", ErrBadID, id, port)
 	}
 	addr, _ := netip.AddrFromSlice(raw[:n-12]) // 4 or 16 bytes: never fails
 	return netip.AddrPortFrom(addr, uint16(port)), int64(binary.BigEndian.Uint64(raw[n-8:])), nil

@@ -43,10 +43,10 @@ func TestOffsetMsgIDsComeBack(t *testing.T) {
 
 func TestABadOffsetMsgIDIsNamed(t *testing.T) {
 	for _, c := range []struct{ id, want string }{
-		{"", `bad message id: "" has 0 characters, an offset message id has 32, or 56 with an IPv6 host`},
-		{strings.Repeat("a", 1000), `bad message id: "` + strings.Repeat("a", 64) + `" has 1000 characters, an offset message id has 32, or 56 with an IPv6 host`},
-		{"ZZA8000900002A9F0000000000000400", `bad message id: "ZZA8000900002A9F0000000000000400" is not all hex digits`},
-		{"C0A8000900012A9F0000000000000400", `bad message id: "C0A8000900012A9F0000000000000400" holds port 76447`},
+		{"", `bad message id: "" has 0 characters, but an offset message ID has 32, or 56 with an IPv6 host`},
+		{strings.Repeat("a", 1000), `bad message id: "` + strings.Repeat("a", 64) + `" has 1000 characters, but an offset message ID has 32, or 56 with an IPv6 host`},
+		{"ZZA8000900002A9F0000000000000400", `bad message id: "ZZA8000900002A9F0000000000000400" is not hexadecimal`},
+		{"C0A8000900012A9F0000000000000400", `bad message id: "C0A8000900012A9F0000000000000400" has the invalid port 76447`},
 	} {
 		_, _, err := ParseOffsetMsgID(c.id)
 		assert.EqualError(t, err, c.want)

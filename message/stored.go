@@ -102,7 +102,7 @@ func appendRecord(dst []byte, r *Record, v2 bool) ([]byte, error) {
 	}
 	switch {
 	case len(r.Properties) > limit:
-		return dst, fmt.Errorf("%w: the properties text of a message to topic %q takes %d bytes, maximum %d; send fewer or shorter properties",
+		return dst, fmt.Errorf("%w: the encoded properties of a message to topic %q take %d bytes, maximum %d; send fewer or shorter properties",
 			ErrIllegalMessage, r.Topic, len(r.Properties), limit)
 	case len(r.Topic) > MaxPrefixedTopicLength:
 		return dst, fmt.Errorf("%w: topic %.32q... takes %d bytes, maximum %d; use a shorter name",

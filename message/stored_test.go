@@ -111,7 +111,7 @@ func TestAppendRecordRefusesWhatDoesNotFitAndLeavesDstAlone(t *testing.T) {
 	r = sampleRecord()
 	r.Properties = strings.Repeat("p", MaxPropertiesLength+1)
 	got, err = AppendRecord(dst, r)
-	assert.EqualError(t, err, `illegal message: the properties text of a message to topic "orders" takes 32768 bytes, maximum 32767; send fewer or shorter properties`)
+	assert.EqualError(t, err, `illegal message: the encoded properties of a message to topic "orders" take 32768 bytes, maximum 32767; send fewer or shorter properties`)
 	assert.Equal(t, dst, got)
 }
 

@@ -64,11 +64,11 @@ func appendUniqSuffix(dst []byte, n uint64) []byte {
 func ParseUniqKey(id string) (UniqKey, error) {
 	var raw [uniqV6]byte
 	if len(id) != 2*uniqV4 && len(id) != 2*uniqV6 {
-		return UniqKey{}, fmt.Errorf("%w: %.64q has %d characters, a unique key has 32, or 56 with an IPv6 address", ErrBadID, id, len(id))
+		return UniqKey{}, fmt.Errorf("%w: %.64q has %d characters, but a unique key has 32, or 56 with an IPv6 address", ErrBadID, id, len(id))
 	}
 	n := len(id) / 2
 	if _, err := hex.Decode(raw[:n], []byte(id)); err != nil {
-		return UniqKey{}, fmt.Errorf("%w: %q is not all hex digits", ErrBadID, id)
+		return UniqKey{}, fmt.Errorf("%w: %q is not hexadecimal", ErrBadID, id)
 	}
 	be := binary.BigEndian
 	ip, _ := netip.AddrFromSlice(raw[:n-uniqTail]) // 4 or 16 bytes: never fails

@@ -108,9 +108,9 @@ func TestNextAllocatesTheKeyOnly(t *testing.T) {
 
 func TestAForeignUniqKeyIsNamed(t *testing.T) {
 	_, err := ParseUniqKey("order-1")
-	assert.EqualError(t, err, `bad message id: "order-1" has 7 characters, a unique key has 32, or 56 with an IPv6 address`)
+	assert.EqualError(t, err, `bad message id: "order-1" has 7 characters, but a unique key has 32, or 56 with an IPv6 address`)
 	_, err = UniqKeyTime("ZA010203123418B4AAC20123456789AB", time.Unix(0, 0))
-	assert.EqualError(t, err, `bad message id: "ZA010203123418B4AAC20123456789AB" is not all hex digits`)
+	assert.EqualError(t, err, `bad message id: "ZA010203123418B4AAC20123456789AB" is not hexadecimal`)
 	assert.ErrorIs(t, err, ErrBadID)
 }
 

@@ -36,7 +36,7 @@ func (m *Message) Validate() error {
 	for name, value := range m.Properties {
 		size += propertySize(name, value)
 		if name == "" {
-			add("a property without a name; give it one")
+			add("a property has an empty name; give it one")
 			continue
 		}
 		if IsReserved(name) {
@@ -57,7 +57,7 @@ func (m *Message) Validate() error {
 		if key == "" {
 			add("key %d is empty; leave it out", i)
 		} else if strings.IndexByte(key, ' ') >= 0 {
-			add("key %d, %q, contains a blank, which separates keys; make it two keys or use another character", i, key)
+			add("key %d, %q, contains a space, which separates keys; make it two keys or use another character", i, key)
 		} else if why := unfit(key); why != "" {
 			add("key %d, %q, %s", i, key, why)
 		}
@@ -94,7 +94,7 @@ func (m *Message) Validate() error {
 	}
 
 	if size > MaxPropertiesLength {
-		add("properties, keys and tag take %d bytes as text, maximum %d; move content to the body", size, MaxPropertiesLength)
+		add("properties, keys and tag take %d bytes when encoded, maximum %d; move content to the body", size, MaxPropertiesLength)
 	}
 	if problems == nil {
 		return nil

@@ -23,12 +23,12 @@ func TestValidateNamesEachFaultAndItsRemedy(t *testing.T) {
 		{props("TIMER_DELAY_MS", "5"), `illegal message: property "TIMER_DELAY_MS" is reserved; use Message.Delay`},
 		{props("TIMER_DELIVER_MS", "5"), `illegal message: property "TIMER_DELIVER_MS" is reserved; use Message.DeliverAt`},
 		{props("POP_CK", "5"), `illegal message: property "POP_CK" is reserved; choose another name`},
-		{props("", "v"), `illegal message: a property without a name; give it one`},
+		{props("", "v"), `illegal message: a property has an empty name; give it one`},
 		{props("region", ""), `illegal message: property "region" is empty; leave it out`},
 		{props("a\x01b", "v"), `illegal message: the name of property "a\x01b" contains the control character 0x01, which separates properties; encode it`},
 		{props("a", "v\x02"), `illegal message: the value of property "a" contains the control character 0x02, which separates properties; encode it`},
 		{props("a", "\xff"), `illegal message: the value of property "a" is not UTF-8; encode binary values, for example as base64`},
-		{Message{Keys: []string{"ok", "a b"}}, `illegal message: key 1, "a b", contains a blank, which separates keys; make it two keys or use another character`},
+		{Message{Keys: []string{"ok", "a b"}}, `illegal message: key 1, "a b", contains a space, which separates keys; make it two keys or use another character`},
 		{Message{Keys: []string{""}}, `illegal message: key 0 is empty; leave it out`},
 		{Message{Keys: []string{"\x01"}}, `illegal message: key 0, "\x01", contains the control character 0x01, which separates properties; encode it`},
 		{Message{Tag: "a\x02"}, `illegal message: tag "a\x02" contains the control character 0x02, which separates properties; encode it`},
@@ -63,7 +63,7 @@ func TestPropertiesMayFillTheTextToTheLastByte(t *testing.T) {
 	require.NoError(t, err)
 
 	m = fill(room + 1)
-	assert.EqualError(t, m.Validate(), "illegal message: properties, keys and tag take 32768 bytes as text, maximum 32767; move content to the body")
+	assert.EqualError(t, m.Validate(), "illegal message: properties, keys and tag take 32768 bytes when encoded, maximum 32767; move content to the body")
 	_, err = AppendRecord(nil, &Record{Topic: "T", Properties: string(m.AppendProperties(nil, id))})
 	assert.ErrorIs(t, err, ErrIllegalMessage)
 }

@@ -35,17 +35,17 @@ type places struct {
 // parse is ParseView; what it found out spares its callers to look again.
 func parse(b []byte) (v View, at places, err error) {
 	if len(b) < MinRecordSize {
-		return nil, at, fmt.Errorf("%w: %d bytes, the smallest record takes %d", ErrBadRecord, len(b), MinRecordSize)
+		return nil, at, fmt.Errorf("%w: %d bytes, but a record needs at least %d", ErrBadRecord, len(b), MinRecordSize)
 	}
 	be := binary.BigEndian
 	size := int(int32(be.Uint32(b)))
 	if size < MinRecordSize || size > len(b) {
-		return nil, at, fmt.Errorf("%w: it claims %d bytes, %d are there", ErrBadRecord, size, len(b))
+		return nil, at, fmt.Errorf("%w: it declares %d bytes, but has %d", ErrBadRecord, size, len(b))
 	}
 	v = View(b[:size:size])
 	magic := v.Magic()
 	if magic != MagicV1 && magic != MagicV2 {
-		return nil, at, fmt.Errorf("%w: it starts with the mark %#08x", ErrBadRecord, magic)
+		return nil, at, fmt.Errorf("%w: unknown magic number %#08x", ErrBadRecord, magic)
 	}
 
 	sysFlag := v.SysFlag()
@@ -63,11 +63,11 @@ func parse(b []byte) (v View, at places, err error) {
 	at.body = at.reconsume + 4 + 8 + 4
 	left := size - at.body
 	if left < 0 {
-		return nil, at, fmt.Errorf("%w: %d bytes do not hold its hosts", ErrBadRecord, size)
+		return nil, at, fmt.Errorf("%w: %d bytes are too short for its host addresses", ErrBadRecord, size)
 	}
 	n := int(v.int32At(at.body - 4))
 	if n < 0 || n > left {
-		return nil, at, fmt.Errorf("%w: a body of %d bytes does not fit its %d bytes", ErrBadRecord, n, size)
+		return nil, at, fmt.Errorf("%w: a body of %d bytes does not fit in its %d bytes", ErrBadRecord, n, size)
 	}
 	at.bodyEnd = at.body + n
 	at.topic = at.bodyEnd + 1
@@ -75,7 +75,7 @@ func parse(b []byte) (v View, at places, err error) {
 		at.topic++
 	}
 	if left = size - at.topic; left < 0 {
-		return nil, at, fmt.Errorf("%w: %d bytes end before its topic", ErrBadRecord, size)
+		return nil, at, fmt.Errorf("%w: truncated at %d bytes, before its topic", ErrBadRecord, size)
 	}
 	if magic == MagicV2 {
 		n = int(int16(be.Uint16(v[at.bodyEnd:])))
@@ -83,15 +83,15 @@ func parse(b []byte) (v View, at places, err error) {
 		n = int(int8(v[at.bodyEnd])) // Java reads it with its sign: over 127 has wrapped
 	}
 	if n < 0 || n > left {
-		return nil, at, fmt.Errorf("%w: a topic of %d bytes does not fit its %d bytes", ErrBadRecord, n, size)
+		return nil, at, fmt.Errorf("%w: a topic of %d bytes does not fit in its %d bytes", ErrBadRecord, n, size)
 	}
 	at.topicEnd = at.topic + n
 	at.props = at.topicEnd + 2
 	if left = size - at.props; left < 0 {
-		return nil, at, fmt.Errorf("%w: %d bytes end before its properties", ErrBadRecord, size)
+		return nil, at, fmt.Errorf("%w: truncated at %d bytes, before its properties", ErrBadRecord, size)
 	}
 	if n = int(be.Uint16(v[at.topicEnd:])); n != left {
-		return nil, at, fmt.Errorf("%w: properties of %d bytes, %d are left of its %d bytes", ErrBadRecord, n, left, size)
+		return nil, at, fmt.Errorf("%w: its properties declare %d bytes, but %d of its %d bytes remain", ErrBadRecord, n, left, size)
 	}
 	if v.int32At(at.storeTime-4)>>16 != 0 || v.int32At(at.reconsume-4)>>16 != 0 {
 		return nil, at, fmt.Errorf("%w: a host has a port over %d", ErrBadRecord, math.MaxUint16)
@@ -217,7 +217,7 @@ func (v View) Properties() []byte { return v[v.atTopic()+v.topicLen()+2:] }
 // CheckBody verifies the body's checksum. A mismatch fails with ErrBadRecord.
 func (v View) CheckBody() error {
 	if got, want := BodyCRC(v.Body()), v.BodyCRC(); got != want {
-		return fmt.Errorf("%w: the body of position %d has CRC %08x, the record says %08x", ErrBadRecord, v.Position(), got, want)
+		return fmt.Errorf("%w: the body at position %d has CRC %08x, but the record stores %08x", ErrBadRecord, v.Position(), got, want)
 	}
 	return nil
 }

@@ -58,17 +58,17 @@ func TestParseViewSaysWhatIsWrong(t *testing.T) {
 		want   string
 		damage func(b []byte)
 	}{
-		{"it claims 4660 bytes, 112 are there", func(b []byte) { be.PutUint32(b, 0x1234) }},
-		{"it claims -1 bytes, 112 are there", func(b []byte) { be.PutUint32(b, 0xFFFFFFFF) }},
-		{"it starts with the mark 0xcbd43194", func(b []byte) { be.PutUint32(b[atMagic:], 0xCBD43194) }},
-		{"a body of -1 bytes does not fit its 112 bytes", func(b []byte) { be.PutUint32(b[84:], 0xFFFFFFFF) }},
-		{"a body of 2147483647 bytes does not fit its 112 bytes", func(b []byte) { be.PutUint32(b[84:], 0x7FFFFFFF) }},
-		{"112 bytes end before its topic", func(b []byte) { be.PutUint32(b[84:], 24) }},
-		{"a topic of -128 bytes does not fit its 112 bytes", func(b []byte) { b[93] = 0x80 }},
-		{"a topic of 127 bytes does not fit its 112 bytes", func(b []byte) { b[93] = 127 }},
-		{"112 bytes end before its properties", func(b []byte) { b[93] = 17 }},
-		{"properties of 65535 bytes, 10 are left of its 112 bytes", func(b []byte) { be.PutUint16(b[100:], 0xFFFF) }},
-		{"properties of 9 bytes, 10 are left of its 112 bytes", func(b []byte) { be.PutUint16(b[100:], 9) }},
+		{"it declares 4660 bytes, but has 112", func(b []byte) { be.PutUint32(b, 0x1234) }},
+		{"it declares -1 bytes, but has 112", func(b []byte) { be.PutUint32(b, 0xFFFFFFFF) }},
+		{"unknown magic number 0xcbd43194", func(b []byte) { be.PutUint32(b[atMagic:], 0xCBD43194) }},
+		{"a body of -1 bytes does not fit in its 112 bytes", func(b []byte) { be.PutUint32(b[84:], 0xFFFFFFFF) }},
+		{"a body of 2147483647 bytes does not fit in its 112 bytes", func(b []byte) { be.PutUint32(b[84:], 0x7FFFFFFF) }},
+		{"truncated at 112 bytes, before its topic", func(b []byte) { be.PutUint32(b[84:], 24) }},
+		{"a topic of -128 bytes does not fit in its 112 bytes", func(b []byte) { b[93] = 0x80 }},
+		{"a topic of 127 bytes does not fit in its 112 bytes", func(b []byte) { b[93] = 127 }},
+		{"truncated at 112 bytes, before its properties", func(b []byte) { b[93] = 17 }},
+		{"its properties declare 65535 bytes, but 10 of its 112 bytes remain", func(b []byte) { be.PutUint16(b[100:], 0xFFFF) }},
+		{"its properties declare 9 bytes, but 10 of its 112 bytes remain", func(b []byte) { be.PutUint16(b[100:], 9) }},
 		{"a host has a port over 65535", func(b []byte) { b[52] = 1 }},
 		{"a host has a port over 65535", func(b []byte) { b[68] = 0x80 }},
 	} {
@@ -78,7 +78,7 @@ func TestParseViewSaysWhatIsWrong(t *testing.T) {
 		assert.EqualError(t, err, "bad record: "+c.want)
 	}
 	_, err = ParseView(nil)
-	assert.EqualError(t, err, "bad record: 0 bytes, the smallest record takes 91")
+	assert.EqualError(t, err, "bad record: 0 bytes, but a record needs at least 91")
 }
 
 func TestCheckBodyNamesThePosition(t *testing.T) {
@@ -89,7 +89,7 @@ func TestCheckBodyNamesThePosition(t *testing.T) {
 	require.NoError(t, err)
 	err = v.CheckBody()
 	assert.ErrorIs(t, err, ErrBadRecord)
-	assert.ErrorContains(t, err, "the body of position 1024 has CRC")
+	assert.ErrorContains(t, err, "the body at position 1024 has CRC")
 }
 
 func TestPartsOfAViewCannotGrowIntoTheRecord(t *testing.T) {

@@ -26,7 +26,7 @@ func (a Attributes) Map() map[string]string {
 	m := make(map[string]string)
 	if a != "" {
 		if err := json.Unmarshal([]byte(a), &m); err != nil {
-			panic(fmt.Sprintf("protocol: attributes %q are not those of AttributesOf: %v", string(a), err))
+			panic(fmt.Sprintf("protocol: attributes %q were not created by AttributesOf: %v", string(a), err))
 		}
 	}
 	return m

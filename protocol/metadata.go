@@ -20,7 +20,7 @@ type DataVersion struct {
 
 // ErrStaleVersion reports a table from a replaced master: its StateVersion is lower than
 // the current table's.
-var ErrStaleVersion = errors.New("of a former master")
+var ErrStaleVersion = errors.New("table from a former master")
 
 // Follows returns ErrStaleVersion if a table of version v is too old to replace one of
 // version have. what names the table in the error. With equal StateVersions, a master's
@@ -29,7 +29,7 @@ var ErrStaleVersion = errors.New("of a former master")
 // Differs: RocketMQ's slaves accept any different version.
 func (v DataVersion) Follows(have DataVersion, what string) error {
 	if v.StateVersion < have.StateVersion {
-		return fmt.Errorf("%s of state %d do not replace those of state %d: %w; the group has another master now", what, v.StateVersion, have.StateVersion, ErrStaleVersion)
+		return fmt.Errorf("replace %s: state %d is older than state %d: %w; the broker group has a new master", what, v.StateVersion, have.StateVersion, ErrStaleVersion)
 	}
 	return nil
 }

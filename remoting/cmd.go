@@ -80,7 +80,7 @@ const maxBodyText = 1 << 20
 // bodies.
 func (c *command[Q, R]) decode(req *Frame) (q Q, err error) {
 	if c.body == bodyText && len(req.Body) > maxBodyText {
-		return q, fmt.Errorf("%w: it has %d bytes, at most %d are allowed", errBadBody, len(req.Body), maxBodyText)
+		return q, fmt.Errorf("%w: %d bytes exceed the limit of %d", errBadBody, len(req.Body), maxBodyText)
 	}
 	if req.bodies != nil && (c.body == bodyTable || c.body == bodyText && len(req.Body) > smallFrame) {
 		req.bodies.reading <- struct{}{} // holders never block, so the wait is short

@@ -53,7 +53,7 @@ func (b *binder) kvTable(parse func() (Value, error), t *map[string]string) {
 		}
 		member(o, "table", t, (*writer).textMap, textMapOf)
 		if o.decoding && o.v.Get("table").kind != kindObject {
-			b.strict.fail("the table is no object")
+			b.strict.fail("table is not a JSON object")
 		}
 	})
 }

@@ -133,11 +133,11 @@ func splitRecords(b []byte) ([][]byte, error) {
 	n := 0
 	for rest := b; len(rest) > 0; n++ {
 		if len(rest) < word {
-			return nil, fmt.Errorf("%w: %d bytes behind the last record", errBadHeader, len(rest))
+			return nil, fmt.Errorf("%w: %d trailing bytes after the last record", errBadHeader, len(rest))
 		}
 		size := binary.BigEndian.Uint32(rest)
 		if size < word || uint64(size) > uint64(len(rest)) {
-			return nil, fmt.Errorf("%w: a record of %d bytes, %d are left", errBadHeader, size, len(rest))
+			return nil, fmt.Errorf("%w: a record declares %d bytes, but %d remain", errBadHeader, size, len(rest))
 		}
 		rest = rest[size:]
 	}

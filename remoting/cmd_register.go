@@ -130,7 +130,7 @@ func readCompressedTopics(q *protocol.RegisterBrokerRequest, body []byte) error 
 		return fmt.Errorf("%w: compressed body: %w", errBadHeader, err)
 	}
 	if len(plain) > maxRegisterBody {
-		return fmt.Errorf("%w: the body has more than %d bytes when it is inflated", errBadHeader, maxRegisterBody)
+		return fmt.Errorf("%w: the decompressed body exceeds %d bytes", errBadHeader, maxRegisterBody)
 	}
 	p := prefixReader{b: plain}
 	if q.Version, err = parseDataVersion(p.text()); err != nil {
@@ -160,14 +160,14 @@ func readCompressedTopics(q *protocol.RegisterBrokerRequest, body []byte) error 
 func topicOf(text string) (t protocol.TopicConfig, err error) {
 	part := strings.SplitN(text, " ", 6)
 	if len(part) < 5 {
-		return t, fmt.Errorf("%w: a topic is written %q", errBadHeader, clip.To(text, maxQuoted))
+		return t, fmt.Errorf("%w: malformed topic entry %q", errBadHeader, clip.To(text, maxQuoted))
 	}
 	t.Name = strings.Clone(part[0]) // a name server keeps it, and the attributes may be megabytes
 	var perm int
 	for i, to := range []*int{&t.ReadQueues, &t.WriteQueues, &perm} {
 		n, err := strconv.ParseInt(part[i+1], 10, 32)
 		if err != nil {
-			return t, fmt.Errorf("%w: a topic is written %q", errBadHeader, clip.To(text, maxQuoted))
+			return t, fmt.Errorf("%w: malformed topic entry %q", errBadHeader, clip.To(text, maxQuoted))
 		}
 		*to = int(n)
 	}
@@ -184,7 +184,7 @@ type prefixReader struct {
 
 func (p *prefixReader) take(n uint32) []byte {
 	if p.err != nil || uint64(n) > uint64(len(p.b)) {
-		p.err, p.b = fmt.Errorf("%w: the compressed body ends early", errBadHeader), nil
+		p.err, p.b = fmt.Errorf("%w: the compressed body is truncated", errBadHeader), nil
 		return nil
 	}
 	out := p.b[:n]

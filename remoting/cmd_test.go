@@ -481,8 +481,8 @@ func TestFieldsThatAreMissingOrWrongAreNamed(t *testing.T) {
 		want   string
 	}{
 		{Fields{{"a", "P"}}, "the field b is missing"},
-		{Fields{{"a", "P"}, {"b", "T"}, {"e", "x"}}, `the field e is "x", no number of 32 bits`},
-		{Fields{{"a", "P"}, {"b", "T"}, {"e", "4294967296"}}, `the field e is "4294967296", no number of 32 bits`},
+		{Fields{{"a", "P"}, {"b", "T"}, {"e", "x"}}, `the field e is "x", not a 32-bit integer`},
+		{Fields{{"a", "P"}, {"b", "T"}, {"e", "4294967296"}}, `the field e is "4294967296", not a 32-bit integer`},
 		{Fields{{"a", strings.Repeat("P", 1000)}, {"b", "T"}, {"e", strings.Repeat("9", 1000)}}, "..."},
 	} {
 		f := &Frame{Code: codeSendMessageV2, Ext: c.fields}

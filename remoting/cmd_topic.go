@@ -107,7 +107,7 @@ func (h *header) changesOf(name string) protocol.Attributes {
 		case len(key) < 2 || known,
 			set != strings.HasPrefix(key, "+"),
 			!set && !strings.HasPrefix(key, "-"):
-			h.fail("the field %s is %q, not such as +name=value,-name, each once", name, clip.To(text, maxQuoted))
+			h.fail("the field %s is %q: use +name=value,-name and list each name once", name, clip.To(text, maxQuoted))
 			return ""
 		}
 		changes[key] = value
@@ -130,7 +130,7 @@ func createTopicRequest(b *binder, q *protocol.CreateTopicRequest) {
 	if b.decoding {
 		t.Perm, t.MultiTag, t.Attributes = protocol.Perm(perm), filter == multiTag, b.h.changesOf("attributes")
 		if filter != singleTag && filter != multiTag {
-			b.h.fail("the field topicFilterType is %q, neither %s nor %s", clip.To(filter, maxQuoted), singleTag, multiTag)
+			b.h.fail("the field topicFilterType is %q: use %s or %s", clip.To(filter, maxQuoted), singleTag, multiTag)
 		}
 	} else if t.Attributes != "" {
 		b.f.put("attributes", formatChanges(t.Attributes))
@@ -158,7 +158,7 @@ func topicStatsResponse(b *binder, r *protocol.GetTopicStatsResponse) {
 		v.Get("offsetTable").Each(func(name, value Value) {
 			id := queueOf(name).QueueID
 			if id < 0 || id >= entries || seen[id] {
-				b.h.fail("queue %d among %d, from 0 and each once", id, entries)
+				b.h.fail("queue ID %d is repeated or out of range for %d queues", id, entries)
 				return
 			}
 			seen[id] = true

@@ -58,7 +58,7 @@ func unitTopicsRequest(b *binder, q *protocol.GetUnitTopicsRequest) {
 			return
 		}
 	}
-	b.h.fail("the code %d asks for no topics of units", b.f.Code)
+	b.h.fail("code %d is not a request for unit topics", b.f.Code)
 }
 
 // The other wire codes of GetUnitTopics.

@@ -107,7 +107,7 @@ func (c *client) request(f *Frame, _ *lease) bool {
 	default:
 		p := c.calls.try()
 		if p == slotFull {
-			refuse(c.link, f, protocol.SystemBusy, "[OVERLOAD] %d requests are being answered", maxPeerCalls)
+			refuse(c.link, f, protocol.SystemBusy, "[OVERLOAD] %d requests are in flight", maxPeerCalls)
 			return true
 		}
 		own := c.serving.begin(c.calls.ctx, f.Opaque, f.until())
@@ -271,9 +271,9 @@ func (c *client) hint(after time.Duration, cause error) string {
 		return ""
 	}
 	if _, secured := c.link.stream.(*tls.Conn); secured {
-		return "where clients have to show a certificate (ClientAuth), set Certificates of DialTLS"
+		return "if the server requires a client certificate (ClientAuth), set DialTLS.Certificates"
 	}
-	return "where only TLS is taken (TLSEnforcing), set DialTLS"
+	return "if the server accepts only TLS (TLSEnforcing), set DialTLS"
 }
 
 // notSent turns an error of a link's send into one of a call.

@@ -115,7 +115,7 @@ func TestErrorsWithoutAnAnswer(t *testing.T) {
 		_, err := p.conn.PullMessage(ctx, pull)
 		require.ErrorIs(t, err, protocol.ErrUnknownOutcome)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
-		assert.EqualError(t, err, "no answer from "+p.lis.Addr()+" within 3s: context deadline exceeded")
+		assert.EqualError(t, err, "no response from "+p.lis.Addr()+" within 3s: context deadline exceeded")
 		_, err = p.conn.PullMessage(ctx, pull)
 		require.ErrorIs(t, err, protocol.ErrUnreachable, "nothing has left")
 		assert.NotErrorIs(t, err, protocol.ErrUnknownOutcome)
@@ -442,7 +442,7 @@ func TestAnAnswerThatIsTooLargeIsAnError(t *testing.T) {
 		var answer *protocol.Error
 		require.ErrorAs(t, err, &answer)
 		assert.Equal(t, protocol.SystemError, answer.Code)
-		assert.ErrorContains(t, err, "at most 16777216 are allowed")
+		assert.ErrorContains(t, err, "exceed the limit of 16777216")
 		_, err = p.conn.GetMaxOffset(t.Context(), &protocol.GetMaxOffsetRequest{Topic: "T"})
 		assert.NoError(t, err)
 		p.close(t)

@@ -41,7 +41,7 @@ func whyEnded(cause error, hint string) string {
 	case errors.Is(cause, ErrBadFrame), errors.As(cause, new(otherBrokerError)):
 		return fmt.Sprintf(": %v", cause)
 	case hint != "":
-		return " before it answered anything; " + hint
+		return " before its first response; " + hint
 	}
 	return ""
 }
@@ -77,12 +77,12 @@ func errNotSent(addr string, cause error) error {
 
 // errUnanswered is a call whose ctx ended while it waited.
 func errUnanswered(addr string, waited time.Duration, cause error) error {
-	return protocol.Tagged(fmt.Sprintf("no answer from %s within %v: %v", addr, waited.Round(time.Millisecond), cause), protocol.ErrUnknownOutcome, cause)
+	return protocol.Tagged(fmt.Sprintf("no response from %s within %v: %v", addr, waited.Round(time.Millisecond), cause), protocol.ErrUnknownOutcome, cause)
 }
 
 // errUnreadable is an answer that cannot be understood.
 func errUnreadable(addr, command string, cause error) error {
-	return protocol.Tagged(fmt.Sprintf("%s: answer to %s not understood: %v", addr, command, cause), protocol.ErrUnknownOutcome, cause)
+	return protocol.Tagged(fmt.Sprintf("%s: malformed response to %s: %v", addr, command, cause), protocol.ErrUnknownOutcome, cause)
 }
 
 // pastDeadline is ctx's error, also where its timer has still to fire.

@@ -40,7 +40,7 @@ const (
 )
 
 // errLinkEnded is a frame that was not written because the connection is over.
-var errLinkEnded = errors.New("connection over")
+var errLinkEnded = errors.New("connection closed")
 
 // link is one connection: frames in both directions, each side with ids of its
 // own. One goroutine reads, see readRight, one writes what others do not write

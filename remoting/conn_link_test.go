@@ -151,7 +151,7 @@ func TestAnswersOfClientsAreBounded(t *testing.T) {
 		assert.EqualValues(t, 2, asked.Load(), "the third waits")
 		close(release)
 		for range 3 {
-			require.ErrorContains(t, <-answers, "larger than the 1048576 bytes that are allowed")
+			require.ErrorContains(t, <-answers, "exceeds the limit of 1048576 bytes")
 		}
 		assert.EqualValues(t, 3, asked.Load())
 		require.NoError(t, errors.Join(c.Close(), lis.Close()))

@@ -70,7 +70,7 @@ func (l *link) read(f *Frame, err error) {
 		} else if f.Response() {
 			if l.backlog != nil && len(f.Body) > maxBodyText { // a server has slots for requests, not for answers
 				f.Code, f.Ext, f.Body = int32(protocol.SystemError), nil, nil
-				f.Remark = fmt.Sprintf("the client's answer is larger than the %d bytes that are allowed", maxBodyText)
+				f.Remark = fmt.Sprintf("the client's response exceeds the limit of %d bytes", maxBodyText)
 			}
 			taken.release()
 			l.answered(f)
@@ -103,7 +103,7 @@ func (l *link) noteFrame() {
 }
 
 // errGiveBack ends the read of a caller that is to give back the right to read.
-var errGiveBack = errors.New("the right to read is asked back")
+var errGiveBack = errors.New("read interrupted to hand the connection to its reader")
 
 // responsePiece is a client's first piece. It holds a full pull response.
 const responsePiece = 5 * piece

@@ -96,7 +96,7 @@ func newSecurity(o Options) *security {
 	case o.DialTLS != nil:
 		s.dial = o.DialTLS.Clone()
 	case o.TLS == TLSEnforcing && o.ServerTLS != nil && hasCertificate(o.ServerTLS) && len(o.ServerTLS.Certificates) == 0:
-		s.err = fmt.Errorf("%w: the certificates of ServerTLS are chosen by a function, so that servers cannot be told by them; set DialTLS", protocol.ErrInvalidConfig)
+		s.err = fmt.Errorf("%w: ServerTLS selects certificates with a callback, so the transport cannot verify its own servers; set DialTLS", protocol.ErrInvalidConfig)
 	case o.TLS == TLSEnforcing:
 		s.dial = &tls.Config{
 			InsecureSkipVerify: true, // in favour of the closer check of isOurs
@@ -114,7 +114,7 @@ func hasCertificate(c *tls.Config) bool {
 }
 
 // errNotOurs is a server with another certificate than this transport's own.
-var errNotOurs = errors.New("the server's certificate is not the one of this transport")
+var errNotOurs = errors.New("the server's certificate does not belong to this transport")
 
 // isOurs accepts servers with this transport's own certificate.
 func (s *security) isOurs(with tls.ConnectionState) error {
@@ -138,11 +138,11 @@ func (s *security) isOurs(with tls.ConnectionState) error {
 func selfSigned() (*tls.Certificate, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("make a certificate: %w", err)
+		return nil, fmt.Errorf("generate self-signed certificate: %w", err)
 	}
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
-		return nil, fmt.Errorf("make a certificate: %w", err)
+		return nil, fmt.Errorf("generate self-signed certificate: %w", err)
 	}
 	template := &x509.Certificate{
 		SerialNumber: serial,
@@ -156,7 +156,7 @@ func selfSigned() (*tls.Certificate, error) {
 	}
 	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	if err != nil {
-		return nil, fmt.Errorf("make a certificate: %w", err)
+		return nil, fmt.Errorf("generate self-signed certificate: %w", err)
 	}
 	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, nil
 }
@@ -186,7 +186,7 @@ func (s *security) secure(ctx context.Context, conn net.Conn, addr string) (net.
 		return nil, errDialEnded(addr, time.Since(start), ended)
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
-		return nil, protocol.Tagged(fmt.Sprintf("%s: no TLS connection: no answer to the hello within %v; without DialTLS it would be a plain one", addr, handshakeLimit), protocol.ErrUnreachable)
+		return nil, protocol.Tagged(fmt.Sprintf("%s: no TLS connection: the handshake timed out after %v; if the server does not use TLS, unset DialTLS", addr, handshakeLimit), protocol.ErrUnreachable)
 	}
 	return nil, protocol.Tagged(fmt.Sprintf("%s: no TLS connection: %v; %s", addr, err, remedy(err)), protocol.ErrUnreachable, err)
 }
@@ -201,21 +201,21 @@ func remedy(err error) string {
 	)
 	switch {
 	case errors.Is(err, errNotOurs):
-		return "set DialTLS, and in it whom to trust"
+		return "set DialTLS, with the server's certificate or its CA in RootCAs"
 	case errors.As(err, &unknown):
-		return "put its certificate, or who signed it, into RootCAs of DialTLS; of a test server with a certificate of its own making set InsecureSkipVerify"
+		return "add the server's certificate or its CA to DialTLS.RootCAs; for a self-signed test server, set InsecureSkipVerify"
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return "renew the server's certificate, or correct the clock of this machine"
 	case errors.As(err, &invalid):
-		return "the server needs another certificate"
+		return "replace the server's certificate"
 	case errors.As(err, &name):
-		return "set ServerName of DialTLS to a name that the certificate has, or dial that name"
+		return "set DialTLS.ServerName to a name in the certificate, or dial that name"
 	case errors.As(err, &header):
-		return "what listens there speaks no TLS; without DialTLS the connection is a plain one"
+		return "the server does not use TLS; unset DialTLS to connect in plaintext"
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), isReset(err):
-		return "the server closed the connection at the hello: without TLS there (TLSDisabled) leave out DialTLS"
+		return "the server closed the connection during the handshake; if it has TLSDisabled, unset DialTLS"
 	case isAlert(err):
-		return "the server refuses: look at Certificates, MinVersion and CipherSuites of DialTLS, and at ClientAuth and ClientCAs of its ServerTLS"
+		return "the server rejected the handshake: check Certificates, MinVersion and CipherSuites in DialTLS, and ClientAuth and ClientCAs in its ServerTLS"
 	}
-	return "look at DialTLS, and at the server's ServerTLS"
+	return "check DialTLS and the server's ServerTLS"
 }

@@ -144,8 +144,8 @@ func TestWhoClosesOverTLSIsHeard(t *testing.T) {
 func TestModesOfTLS(t *testing.T) {
 	for mode, want := range map[TLSMode]struct{ plain, secured string }{
 		TLSPermissive: {},
-		TLSEnforcing:  {plain: "lost before it answered anything; where only TLS is taken (TLSEnforcing), set DialTLS"},
-		TLSDisabled:   {secured: "the server closed the connection at the hello: without TLS there (TLSDisabled) leave out DialTLS"},
+		TLSEnforcing:  {plain: "lost before its first response; if the server accepts only TLS (TLSEnforcing), set DialTLS"},
+		TLSDisabled:   {secured: "the server closed the connection during the handshake; if it has TLSDisabled, unset DialTLS"},
 	} {
 		t.Run(mode.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -234,7 +234,7 @@ func TestAHelloThatDoesNotGoOnHarmsNobody(t *testing.T) {
 		start := time.Now()
 		_, err = tr.DialBroker(t.Context(), protocol.Dial{Addr: lis.Addr().String()})
 		assert.ErrorIs(t, err, protocol.ErrUnreachable)
-		assert.ErrorContains(t, err, "no answer to the hello within 10s")
+		assert.ErrorContains(t, err, "the handshake timed out after 10s")
 		assert.Equal(t, handshakeLimit, time.Since(start))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
@@ -255,10 +255,10 @@ func TestCertificatesThatAreRefusedSayWhatToDo(t *testing.T) {
 		as             any
 		says           string
 	}{
-		"nobody signed it": {nil, &tls.Config{RootCAs: ours.pool()}, false, new(x509.UnknownAuthorityError), "into RootCAs of DialTLS"},
+		"nobody signed it": {nil, &tls.Config{RootCAs: ours.pool()}, false, new(x509.UnknownAuthorityError), "to DialTLS.RootCAs"},
 		"somebody else signed it": {
 			&tls.Config{Certificates: []tls.Certificate{theirs.sign(t, time.Now().Add(time.Hour))}}, &tls.Config{RootCAs: ours.pool()}, false,
-			new(x509.UnknownAuthorityError), "into RootCAs of DialTLS",
+			new(x509.UnknownAuthorityError), "to DialTLS.RootCAs",
 		},
 		"it has expired": {
 			&tls.Config{Certificates: []tls.Certificate{ours.sign(t, time.Now().Add(-time.Minute))}}, &tls.Config{RootCAs: ours.pool()}, false,
@@ -266,7 +266,7 @@ func TestCertificatesThatAreRefusedSayWhatToDo(t *testing.T) {
 		},
 		"it is for another name": {
 			&tls.Config{Certificates: []tls.Certificate{good}}, &tls.Config{RootCAs: ours.pool(), ServerName: "broker.example"}, false,
-			new(x509.HostnameError), "set ServerName of DialTLS",
+			new(x509.HostnameError), "set DialTLS.ServerName",
 		},
 		"the client has none": {
 			&tls.Config{Certificates: []tls.Certificate{good}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: ours.pool()}, &tls.Config{RootCAs: ours.pool()}, true,
@@ -274,7 +274,7 @@ func TestCertificatesThatAreRefusedSayWhatToDo(t *testing.T) {
 		},
 		"the client is too old": {
 			&tls.Config{Certificates: []tls.Certificate{good}, MinVersion: tls.VersionTLS13}, &tls.Config{RootCAs: ours.pool(), MaxVersion: tls.VersionTLS12}, false,
-			nil, "look at Certificates, MinVersion and CipherSuites of DialTLS",
+			nil, "check Certificates, MinVersion and CipherSuites in DialTLS",
 		},
 	} {
 		s := newSecuredOn(t, TCP{}, Options{ServerTLS: c.server})
@@ -318,7 +318,7 @@ func TestMembersOfAnEnforcingTransportTrustEachOtherOnly(t *testing.T) {
 	require.NoError(t, conn.Close())
 	_, err = s.dial(Options{TLS: TLSEnforcing})
 	assert.ErrorIs(t, err, protocol.ErrUnreachable)
-	assert.ErrorContains(t, err, "is not the one of this transport; set DialTLS")
+	assert.ErrorContains(t, err, "does not belong to this transport; set DialTLS")
 	require.NoError(t, s.lis.Close())
 }
 

@@ -22,7 +22,7 @@ import (
 const streamMark = "PMQ\x01"
 
 // errNoStream is a connection that does not begin as a stream does.
-var errNoStream = errors.New("no stream of PocketMQ: it begins otherwise")
+var errNoStream = errors.New("not a PocketMQ stream: unexpected first bytes")
 
 // ListenStream listens for streams, as ListenBroker does for sessions. Options.TLS applies
 // to them, but Options.ProxyProtocol does not. A node with several stream listeners at

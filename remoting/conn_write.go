@@ -71,7 +71,7 @@ func (l *link) awaitRoom(ctx context.Context) error {
 }
 
 // errNotRead is the end of a side that does not read what it lets come.
-var errNotRead = errors.New("too much waits to be read")
+var errNotRead = errors.New("the peer is not reading: too many bytes are queued")
 
 // trySend is send for what may be lost: it does not wait.
 func (l *link) trySend(f *Frame) error {

@@ -138,11 +138,11 @@ func (f *Frame) AppendHead(dst []byte, body int) ([]byte, error) {
 			return dst, err
 		}
 	default:
-		return dst, badFrame("unknown form of header %d", f.Serialize)
+		return dst, badFrame("unknown header encoding %d", f.Serialize)
 	}
 	head := len(out) - start - 8
 	if total := 8 + head + body; total > MaxFrame || head >= 1<<24 {
-		return dst, badFrame("it would have %d bytes, at most %d are allowed", total, MaxFrame)
+		return dst, badFrame("%d bytes exceed the limit of %d", total, MaxFrame)
 	}
 	binary.BigEndian.PutUint32(out[start:], uint32(4+head+body))
 	binary.BigEndian.PutUint32(out[start+4:], uint32(f.Serialize)<<24|uint32(head))
@@ -154,7 +154,7 @@ func (f *Frame) AppendHead(dst []byte, body int) ([]byte, error) {
 func Length(word [4]byte) (int, error) {
 	n := binary.BigEndian.Uint32(word[:])
 	if n < 4 || n > MaxFrame-4 {
-		return 0, badFrame("a length of %d bytes, 4 to %d are allowed", int32(n), MaxFrame-4)
+		return 0, badFrame("the length is %d bytes, must be 4 to %d", int32(n), MaxFrame-4)
 	}
 	return int(n), nil
 }
@@ -166,9 +166,9 @@ func splitHead(b []byte, size int) (form Serialize, head int, err error) {
 	form, head = Serialize(word>>24), int(word&0xFFFFFF)
 	switch {
 	case head > size-4:
-		err = badFrame("a header of %d bytes in a frame of %d", head, size)
+		err = badFrame("a header of %d bytes does not fit in a frame of %d", head, size)
 	case form != JSON && form != Binary:
-		err = badFrame("unknown form of header %d", form)
+		err = badFrame("unknown header encoding %d", form)
 	}
 	return form, head, err
 }
@@ -188,7 +188,7 @@ func Parse(b []byte) (*Frame, error) {
 // too.
 func (f *Frame) parse(b []byte, own bool) error {
 	if len(b) < 4 {
-		return badFrame("%d bytes", len(b))
+		return badFrame("%d bytes are too short for a header", len(b))
 	}
 	form, head, err := splitHead(b, len(b))
 	if err != nil {
@@ -219,8 +219,8 @@ func (f *Frame) parse(b []byte, own bool) error {
 	return nil
 }
 
-// own copies the texts of a frame, so that one that is kept does not keep the
-// whole header.
+// own copies the strings of a frame, so that a stored one, such as a client ID, does not
+// pin a large header.
 func (f *Frame) own() {
 	f.Remark = strings.Clone(f.Remark)
 	for i, x := range f.Ext {

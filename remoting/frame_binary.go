@@ -67,7 +67,7 @@ func (f *Frame) parseBinary(b string) error {
 		f.Ext = append(f.Ext, Field{Name: fields.text(fields.uint(2)), Value: fields.text(fields.uint(4))})
 	}
 	if fields.bad {
-		return badFrame("a text reaches beyond the end of a binary header of %d bytes", len(b))
+		return badFrame("a string extends beyond a binary header of %d bytes", len(b))
 	}
 	return nil
 }

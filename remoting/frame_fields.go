@@ -105,7 +105,7 @@ func (h *header) parse(name, text string, bits int) int64 {
 	}
 	n, err := strconv.ParseInt(text, 10, bits)
 	if err != nil {
-		h.fail("the field %s is %q, no number of %d bits", name, clip.To(text, maxQuoted), bits)
+		h.fail("the field %s is %q, not a %d-bit integer", name, clip.To(text, maxQuoted), bits)
 		return 0
 	}
 	return n
@@ -133,7 +133,7 @@ func (f *Frame) putIfAny(name, value string) {
 func (f *Frame) object() (Value, error) {
 	v, err := f.body()
 	if err == nil && v.kind != kindObject {
-		err = fmt.Errorf("%w: it is no JSON object", errBadBody)
+		err = fmt.Errorf("%w: not a JSON object", errBadBody)
 	}
 	return v, err
 }

@@ -107,7 +107,7 @@ func (f *Frame) parseJSON(text string) error {
 		return f.member(&c, name)
 	})
 	if err == nil && (c.peek() != 0 || c.i < len(c.s)) {
-		err = c.fail("something behind the header")
+		err = c.fail("trailing data after the header")
 	}
 	return err
 }
@@ -147,7 +147,7 @@ func (c *scanner) int32(to *int32) error {
 		return err
 	}
 	if n != int64(int32(n)) {
-		return c.fail("a number beyond 32 bits")
+		return c.fail("a number does not fit in 32 bits")
 	}
 	*to = int32(n)
 	return nil
@@ -180,7 +180,7 @@ func (c *scanner) language() (Language, error) {
 func (c *scanner) fields() (fields Fields, err error) {
 	if c.peek() != '{' {
 		if _, ok, err := c.scalar(); err != nil || ok {
-			return nil, c.fail("extFields is no object")
+			return nil, c.fail("extFields is not an object")
 		}
 		return nil, nil
 	}

@@ -54,10 +54,10 @@ func (c *scanner) accept(b byte) bool {
 // looked at and comes next. f has to consume the item.
 func (c *scanner) each(open, shut byte, f func() error) error {
 	if !c.accept(open) {
-		return c.fail("no " + string(rune(open)))
+		return c.fail("expected " + string(rune(open)))
 	}
 	if c.depth++; c.depth > maxDepth {
-		return c.fail("values lie too deep in each other")
+		return c.fail("values are nested too deeply")
 	}
 	defer func() { c.depth-- }()
 	for {
@@ -67,13 +67,13 @@ func (c *scanner) each(open, shut byte, f func() error) error {
 			return nil
 		}
 		if c.i >= len(c.s) {
-			return c.fail("no " + string(rune(shut)))
+			return c.fail("expected " + string(rune(shut)))
 		}
 		if err := f(); err != nil {
 			return err
 		}
 		if next := c.peek(); next != ',' && next != shut {
-			return c.fail("neither , nor " + string(rune(shut)))
+			return c.fail("expected , or " + string(rune(shut)))
 		}
 	}
 }
@@ -89,7 +89,7 @@ func (c *scanner) name() (string, error) {
 		name, err = c.bare()
 	}
 	if err == nil && !c.accept(':') {
-		err = c.fail("no colon behind a name")
+		err = c.fail("expected a colon after a name")
 	}
 	return name, err
 }
@@ -102,7 +102,7 @@ func (c *scanner) bare() (string, error) {
 		c.i++
 	}
 	if c.i == start {
-		return "", c.fail("no value")
+		return "", c.fail("expected a value")
 	}
 	return c.s[start:c.i], nil
 }
@@ -123,7 +123,7 @@ func (c *scanner) quoted() (string, error) {
 			c.i++
 		}
 	}
-	return "", c.fail("a text without an end")
+	return "", c.fail("unterminated string")
 }
 
 // escaped goes on where a text that begins at start has its first backslash.
@@ -145,13 +145,13 @@ func (c *scanner) escaped(start int, quote byte) (string, error) {
 			c.i++
 		}
 	}
-	return "", c.fail("a text without an end")
+	return "", c.fail("unterminated string")
 }
 
 // escape reads what begins with a backslash.
 func (c *scanner) escape(b *strings.Builder) error {
 	if c.i+1 >= len(c.s) {
-		return c.fail("a text without an end")
+		return c.fail("unterminated string")
 	}
 	ch := c.s[c.i+1]
 	c.i += 2
@@ -196,11 +196,11 @@ func (c *scanner) escape(b *strings.Builder) error {
 
 func (c *scanner) hex4() (rune, error) {
 	if c.i+4 > len(c.s) {
-		return 0, c.fail("a text without an end")
+		return 0, c.fail("unterminated string")
 	}
 	n, err := strconv.ParseUint(c.s[c.i:c.i+4], 16, 16)
 	if err != nil {
-		return 0, c.fail(`no four hex digits behind \u`)
+		return 0, c.fail(`expected four hex digits after \u`)
 	}
 	c.i += 4
 	return rune(n), nil
@@ -230,7 +230,7 @@ func (c *scanner) integer() (n int64, ok bool, err error) {
 	}
 	n, ok = parseInteger(text)
 	if !ok {
-		return 0, false, c.fail("no whole number")
+		return 0, false, c.fail("expected an integer")
 	}
 	return n, true, nil
 }
@@ -288,7 +288,7 @@ func (c *scanner) skip() error {
 				return err
 			}
 			if !c.accept(':') {
-				return c.fail("no colon behind a name")
+				return c.fail("expected a colon after a name")
 			}
 			return c.skip()
 		})

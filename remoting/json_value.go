@@ -48,7 +48,7 @@ func ParseBody(b []byte) (Value, error) {
 	}
 	v, err := r.value()
 	if err == nil && (r.peek() != 0 || r.i < len(r.s)) {
-		err = r.fail("something behind the body")
+		err = r.fail("trailing data after the body")
 	}
 	return v, err
 }
@@ -85,7 +85,7 @@ func (r *bodyReader) value() (v Value, err error) {
 				return err
 			}
 			if !r.accept(':') {
-				return r.fail("no colon behind a name")
+				return r.fail("expected a colon after a name")
 			}
 			value, err := r.value()
 			v.add(name, value)
@@ -222,7 +222,7 @@ func (m *members) number(of Value, name string, def, low, high int64, bits int) 
 	}
 	n, ok := parseInteger(v.text)
 	if !ok || n < low || n > high {
-		m.fail("%s is %q, no number of %d bits", name, clip.To(v.written(), maxQuoted), bits)
+		m.fail("%s is %q, not a %d-bit integer", name, clip.To(v.written(), maxQuoted), bits)
 		return def
 	}
 	return n
@@ -232,11 +232,11 @@ func (m *members) number(of Value, name string, def, low, high int64, bits int) 
 func (m *members) objects(of Value, name string) []Value {
 	list := of.Get(name)
 	if list.kind != kindList && !list.Null() {
-		m.fail("%s is no list", name)
+		m.fail("%s is not a list", name)
 	}
 	for i, item := range list.List() {
 		if item.kind != kindObject {
-			m.fail("item %d of %s is no object", i, name)
+			m.fail("item %d of %s is not an object", i, name)
 		}
 	}
 	return list.List()

@@ -31,7 +31,7 @@ type namedByHeartbeat struct {
 func (c *namedByHeartbeat) Handle(ctx context.Context, q protocol.Request) (any, error) {
 	if beat, ok := q.(*protocol.HeartbeatRequest); ok && len(beat.ClientID) <= maxNode && !c.named.Swap(true) {
 		if c.faults.SetCaller(strings.Clone(beat.ClientID)); c.faults.LosesIncoming() {
-			return nil, protocol.Errorf(protocol.SystemError, "the heartbeat is lost to a link fault")
+			return nil, protocol.Errorf(protocol.SystemError, "a link fault dropped the heartbeat")
 		}
 	}
 	return c.Conn.Handle(ctx, q)

@@ -23,7 +23,7 @@ const handshakeLimit = 10 * time.Second
 const helloByte = 0x16
 
 // errPlain refuses a plaintext connection when TLS is enforced.
-var errPlain = errors.New("no TLS, which is enforced")
+var errPlain = errors.New("plaintext connection refused: the server enforces TLS")
 
 // handshake reads the PROXY preamble and runs the TLS handshake, where enabled. It
 // returns the preamble's source address, if any. It runs on the reader goroutine

@@ -94,7 +94,7 @@ const (
 )
 
 // errSlow is a large request that came too slowly while others waited.
-var errSlow = errors.New("a large request came too slowly")
+var errSlow = errors.New("a large request arrived too slowly")
 
 // budget limits the bytes of large requests that a server holds. Waiters are served in
 // order. A request holds its bytes from its first piece until it is served, so a declared

@@ -523,7 +523,7 @@ func TestOnlySoManyLargeBodiesAreReadAtATime(t *testing.T) {
 		f, err := Read(large)
 		require.NoError(t, err)
 		assert.EqualValues(t, protocol.SystemError, f.Code)
-		assert.Contains(t, f.Remark, "at most 1048576 are allowed")
+		assert.Contains(t, f.Remark, "exceed the limit of 1048576")
 		require.NoError(t, errors.Join(large.Close(), small.Close(), lis.Close()))
 	})
 }
@@ -538,7 +538,7 @@ func TestLargePullsHoldLittleTogether(t *testing.T) {
 		f, err := Read(conn)
 		require.NoError(t, err)
 		assert.EqualValues(t, protocol.SystemBusy, f.Code)
-		assert.Contains(t, f.Remark, "bytes of large pulls")
+		assert.Contains(t, f.Remark, "large long polls have reached the server's limit")
 		synctest.Wait()
 		assert.EqualValues(t, 2, running.Load())
 		write(t, conn, manyOf(pullMessage().request(&protocol.PullMessageRequest{Group: "G", Topic: "T"}), 100)...)

@@ -67,7 +67,7 @@ func (p *peer) ask(ctx context.Context, cmd codec, q protocol.Request) (any, err
 			r, err := cmd.result(got)
 			var e *protocol.Error
 			if err != nil && !errors.As(err, &e) {
-				return nil, protocol.Errorf(protocol.SystemError, "client %s: answer not understood: %v", p.remote, err)
+				return nil, protocol.Errorf(protocol.SystemError, "client %s: malformed response: %v", p.remote, err)
 			}
 			return r, err
 		}

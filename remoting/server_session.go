@@ -219,7 +219,7 @@ func (s *session) hold(cmd codec, f *Frame) {
 	tags, _ := f.Ext.Get("subscription") // their hashes are held, too: 4 bytes for 3 of text at most
 	if size := int64(f.size() + 2*len(tags)); size > smallFrame {
 		if !s.l.heldBytes.TryAcquire(size) {
-			refuse(s.link, f, protocol.SystemBusy, "[OVERLOAD] the server holds %d bytes of large pulls", s.l.limits.heldBytes)
+			refuse(s.link, f, protocol.SystemBusy, "[OVERLOAD] large long polls have reached the server's limit of %d bytes", s.l.limits.heldBytes)
 			return
 		}
 		release = func() { s.l.heldBytes.Release(size) }
@@ -243,9 +243,9 @@ func (s *session) hold(cmd codec, f *Frame) {
 		release()
 	}
 	if p == slotFull {
-		refuse(s.link, f, protocol.SystemBusy, "[OVERLOAD] the connection holds %d pulls", s.l.limits.connHeld)
+		refuse(s.link, f, protocol.SystemBusy, "[OVERLOAD] the connection has reached its limit of %d long polls", s.l.limits.connHeld)
 	} else {
-		refuse(s.link, f, protocol.SystemBusy, "[OVERLOAD] the server holds %d pulls", s.l.limits.held)
+		refuse(s.link, f, protocol.SystemBusy, "[OVERLOAD] the server has reached its limit of %d long polls", s.l.limits.held)
 	}
 }
 

@@ -74,8 +74,8 @@ func manyOf(f *Frame, n int) (frames []*Frame) {
 func TestPullsBeyondTheBoundsAreRefusedAsBusy(t *testing.T) {
 	pull := pullMessage().request(&protocol.PullMessageRequest{Group: "G", Topic: "T"})
 	for what, change := range map[string]func(*limits){
-		"the connection holds 3 pulls": func(l *limits) { l.connHeld = 3 },
-		"the server holds 3 pulls":     func(l *limits) { l.ownHeld, l.held = 0, 3 },
+		"the connection has reached its limit of 3 long polls": func(l *limits) { l.connHeld = 3 },
+		"the server has reached its limit of 3 long polls":     func(l *limits) { l.ownHeld, l.held = 0, 3 },
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var running atomic.Int64

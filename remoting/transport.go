@@ -55,7 +55,7 @@ func NewTransport(host string, n Network) *Transport { return NewTransportWith(h
 func NewTransportWith(host string, n Network, o Options) *Transport {
 	t := &Transport{host: host, net: n, secure: newSecurity(o), commands: tableOf(allCommands()), files: newFileBudget(n), links: linkfault.NewTable(), claims: make(map[claim]*claim)}
 	if _, _, err := net.SplitHostPort(host); t.secure.err == nil && (err == nil || strings.HasPrefix(host, "[")) {
-		t.secure.err = fmt.Errorf("%w: the host of a TCP transport is %q: want a host alone, without a port or brackets, such as 127.0.0.1 or ::1", protocol.ErrInvalidConfig, host)
+		t.secure.err = fmt.Errorf("%w: the host of a TCP transport is %q: want only a host, without a port or brackets, such as 127.0.0.1 or ::1", protocol.ErrInvalidConfig, host)
 	}
 	return t
 }
@@ -241,7 +241,7 @@ func (t *Transport) listenAt(ctx context.Context, at protocol.Listen, told bool,
 	}
 	local, ok := ln.Addr().(*net.TCPAddr)
 	if !ok {
-		return b, errors.Join(fmt.Errorf("listen for %s: the network listens on %v, which is no IP address", at.Node, ln.Addr()), ln.Close())
+		return b, errors.Join(fmt.Errorf("listen for %s: the network listens on %v, which is not an IP address", at.Node, ln.Addr()), ln.Close())
 	}
 	bind = netip.AddrPortFrom(bind.Addr(), uint16(local.Port))
 	dialled := bind
@@ -308,7 +308,7 @@ func (t *Transport) bindAddr(ctx context.Context, at protocol.Listen) (netip.Add
 		return netip.AddrPortFrom(ip, 0), nil
 	}
 	if t.host == "" {
-		return netip.AddrPort{}, fmt.Errorf("%w: the transport has no host; name one, such as 127.0.0.1", protocol.ErrInvalidConfig)
+		return netip.AddrPort{}, fmt.Errorf("%w: the transport has no host; set one, such as 127.0.0.1", protocol.ErrInvalidConfig)
 	}
 	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", t.host)
 	if err != nil {

@@ -49,7 +49,7 @@ func (c *Console) admit(r *http.Request) error {
 	ip, _ := netip.ParseAddr(host)
 	own := strings.EqualFold(host, "localhost") || ip.IsValid() && (ip.IsLoopback() || ip == local)
 	if !own && !slices.ContainsFunc(c.cfg.Hosts, func(h string) bool { return strings.EqualFold(h, host) }) {
-		return refuse(http.StatusForbidden, "host %q is not the console's: add it to Config.Hosts, or run pocketmq serve with -http-host", host)
+		return refuse(http.StatusForbidden, "host %q is not allowed: add it to Config.Hosts, or run pocketmq serve with -http-host", host)
 	}
 	if err := c.origins.Check(r); err != nil {
 		return refuse(http.StatusForbidden, "changes must come from the console's own page or from a program: %v", err)

@@ -153,7 +153,7 @@ func decode[Q any](body io.Reader, q *Q) error {
 	err := d.Decode(q)
 	if err == nil {
 		if _, err = d.Token(); err == nil {
-			err = errors.New("more follows the first value")
+			err = errors.New("unexpected data after the first value")
 		}
 	}
 	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {

@@ -232,7 +232,7 @@ func TestBadRequestsNameTheirCause(t *testing.T) {
 			{400, "GET", "topics/T/messages?limit=0", "", "from 1 to 1000"},
 			{400, "GET", "topics/T/messages?from=today", "", "such as"},
 			{400, "GET", "topics/T/messages?tag=a", "", `unknown parameter "tag"`},
-			{400, "GET", "topics/T/messages?id=a&key=b", "", "excludes"},
+			{400, "GET", "topics/T/messages?id=a&key=b", "", "cannot be combined with"},
 			{400, "POST", "topics/T/messages", `{"text": "x"}`, `unknown field "text"`},
 			{400, "POST", "topics/T/messages", `{"body": "x"} {}`, "one JSON object"},
 			{400, "POST", "topics/T/messages", `{"body": "x", "delay": "soon"}`, "soon"},

@@ -82,7 +82,7 @@ func (c *Console) messages(ctx context.Context, r *http.Request) (messageList, e
 	case p.err != nil:
 		return messageList{}, p.err
 	case id != "" && (key != "" || !from.IsZero() || !to.IsZero()):
-		return messageList{}, refuse(http.StatusBadRequest, "id excludes key, from and to")
+		return messageList{}, refuse(http.StatusBadRequest, "id cannot be combined with key, from or to")
 	case key != "":
 		return c.listOf(admin.MessagesByKey(ctx, topic, key, from, to, limit))
 	case id == "":

@@ -27,7 +27,7 @@ func consumer(out sink, m pocketmq.ConsumerMetrics) {
 		out := out.with("topic", t.Topic)
 		out.durations("rocketmq_process_time", "Milliseconds of a handler call.", t.ConsumeTime, time.Millisecond)
 		out.gauge("rocketmq_consumer_cached_messages", "Messages that are pulled and not finished.", float64(t.Cached))
-		out.gauge("rocketmq_consumer_cached_bytes", "Their stored bytes.", float64(t.CachedBytes))
+		out.gauge("rocketmq_consumer_cached_bytes", "Stored bytes of messages that are pulled and not finished.", float64(t.CachedBytes))
 		out.counter("pocketmq_consumer_received_total", "Messages pulled or popped.", t.Received)
 		out.counter("pocketmq_consumer_consumed_total", "Messages that were consumed.", t.Consumed)
 		out.counter("pocketmq_consumer_failed_total", "Messages whose handler failed.", t.Failed)

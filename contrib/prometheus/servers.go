@@ -73,7 +73,7 @@ func storage(out sink, m pocketmq.BrokerMetrics) {
 	out.counter("pocketmq_store_cache_misses_total", "Random reads of older files that went to the disk.", s.CacheMisses)
 	if s.DiskBytes > 0 {
 		out.gauge("pocketmq_disk_size_bytes", "Size of the file system of the data directory.", float64(s.DiskBytes))
-		out.gauge("pocketmq_disk_free_bytes", "Free space on it.", float64(s.FreeBytes))
+		out.gauge("pocketmq_disk_free_bytes", "Free space on the file system of the data directory.", float64(s.FreeBytes))
 	}
 	if m.Status.Role == pocketmq.RoleMaster {
 		out.gauge("pocketmq_delayed_messages", "Messages that wait for their delay level, including retries.", float64(m.PendingDelayed))
@@ -88,7 +88,7 @@ func storage(out sink, m pocketmq.BrokerMetrics) {
 	}
 	out.gauge("rocketmq_storage_message_reserve_time", "Age of the oldest record in milliseconds.", millis(age))
 	out.gauge("rocketmq_timer_dequeue_lag", "Timers that are due and not delivered.", float64(m.OverdueTimers))
-	out.gauge("rocketmq_timer_dequeue_latency", "Milliseconds since the oldest of them was due.", millis(m.TimerLag))
+	out.gauge("rocketmq_timer_dequeue_latency", "Milliseconds since the oldest undelivered timer was due.", millis(m.TimerLag))
 }
 
 func replication(out sink, st pocketmq.BrokerStatus) {
@@ -99,8 +99,8 @@ func replication(out sink, st pocketmq.BrokerStatus) {
 		out := out.with("replica", strconv.FormatInt(s.ID, 10))
 		out.flag("pocketmq_ha_in_sync", "Whether a slave counts for acknowledgements.", s.InSync)
 		out.gauge("pocketmq_ha_lag_messages", "Records that a slave has not acknowledged.", float64(s.LagMessages))
-		out.gauge("pocketmq_ha_lag_bytes", "Their estimated size.", float64(s.LagBytes))
-		out.gauge("pocketmq_ha_lag_seconds", "Age of the oldest of them.", s.Lag.Seconds())
+		out.gauge("pocketmq_ha_lag_bytes", "Estimated size of the records that a slave has not acknowledged.", float64(s.LagBytes))
+		out.gauge("pocketmq_ha_lag_seconds", "Age of the oldest record that a slave has not acknowledged.", s.Lag.Seconds())
 	}
 }
 
@@ -113,7 +113,7 @@ func topic(out sink, m *pocketmq.BrokerMetrics, t pocketmq.TopicMetrics) {
 	for _, part := range t.Types {
 		out := out.with("message_type", part.Type, "is_system", strconv.FormatBool(message.IsSystemTopic(t.Topic, m.Cluster, m.Name)))
 		out.counter("rocketmq_messages_in_total", "Messages stored for producers.", part.In.Messages)
-		out.counter("rocketmq_throughput_in_total", "Their stored bytes.", part.In.Bytes)
+		out.counter("rocketmq_throughput_in_total", "Bytes of messages stored for producers.", part.In.Bytes)
 		bounds := make([]float64, len(part.SizeBounds))
 		for i, bound := range part.SizeBounds {
 			bounds[i] = float64(bound)
@@ -136,12 +136,12 @@ func group(out sink, m *pocketmq.BrokerMetrics, g pocketmq.GroupMetrics) {
 	out.counter("pocketmq_acked_messages_total", "Popped messages that were acknowledged.", g.Acked)
 	out = out.with("is_retry", strconv.FormatBool(isRetry(g.Topic)))
 	out.counter("rocketmq_messages_out_total", "Messages pulled or popped.", g.Out.Messages)
-	out.counter("rocketmq_throughput_out_total", "Their stored bytes.", g.Out.Bytes)
+	out.counter("rocketmq_throughput_out_total", "Stored bytes of messages pulled or popped.", g.Out.Bytes)
 	if m.Status.Role != pocketmq.RoleMaster {
 		return
 	}
 	out.gauge("rocketmq_consumer_lag_messages", "Messages that a group has not consumed.", float64(g.Lag))
-	out.gauge("rocketmq_consumer_lag_latency", "Age of the oldest of them in milliseconds.", millis(g.LagAge))
+	out.gauge("rocketmq_consumer_lag_latency", "Age of the oldest unconsumed message in milliseconds.", millis(g.LagAge))
 	out.gauge("rocketmq_consumer_inflight_messages", "Messages that are pulled or popped, and not committed.", float64(g.InFlight))
 	out.gauge("rocketmq_consumer_ready_messages", "Messages that are not pulled or popped yet.", float64(g.Ready))
 	out.gauge("rocketmq_consumer_queueing_latency", "Age of the oldest ready message in milliseconds.", millis(g.ReadyAge))
