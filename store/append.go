@@ -92,44 +92,37 @@ func (g *group) full() bool {
 	return g.act != nil || g.bytes >= maxGroupBytes || g.entries >= maxGroupEntries
 }
 
-// AppendOptions are the choices of one append.
+// AppendOptions are the options of one append.
 type AppendOptions struct {
-	// NoWait acknowledges after the write even when the store has SyncFlush.
-	// Java: Message.isWaitStoreMsgOK.
+	// NoWait acknowledges after the write, even with Config.SyncFlush. Java: Message.isWaitStoreMsgOK.
 	NoWait bool
-	// UseReserve admits the append until half of Config.MinFreeBytes is left. It is for
+	// UseReserve accepts the append until half of Config.MinFreeBytes is left. It is for
 	// records that let Config.KeepFrom advance, without which no space could be freed.
 	UseReserve bool
 }
 
-// Appended says where the first record of a batch lies. The others follow
-// without a gap.
+// Appended locates the first record of a batch. The other records follow consecutively.
 type Appended struct {
-	QueueOffset int64 // of a record that enters no queue: 0, or see [Batch.Number]
+	QueueOffset int64 // for a record that enters no queue: 0, or see [Batch.Number]
 	Position    int64
-	StoreTime   time.Time // of all records of the batch; milliseconds, never before that of an earlier append
+	StoreTime   time.Time // of the whole batch, in whole milliseconds; never decreases
 }
 
-// Append writes a batch to the end of the log and of its queue, all of it or,
-// after a crash, a prefix. It takes b, which must not be used again. When it
-// returns nil the records can be read, and are synced if the store has
-// SyncFlush and opt does not say NoWait. Config.Confirming and Config.ReadSynced
-// can make them readable later.
+// Append writes a batch to the end of the log and its queue. A crash may keep only a prefix of the
+// batch. The caller must not use b again. On success the records are readable, unless
+// Config.Confirming or Config.ReadSynced defers that. With Config.SyncFlush and without opt.NoWait
+// they are also synced. Append blocks for the write and that fsync. Appends that do not overlap in
+// time are stored in call order.
 //
-// Errors: [ErrBadBatch] for an empty one; [ErrFenced], [ErrReadOnly], [ErrNoEpoch],
-// [ErrClosed]; [ErrFlushTimeout]: the records are stored, Appended is valid, but
-// they may not be synced yet; [ErrBehind]: they are not, since so much waits to be
-// synced that for Config.FlushTimeout there was no room for more; the error of ctx.
-// An append that was under way
-// when it got the error of ctx, ErrFenced or ErrClosed may still be stored. It may notice
-// the end of ctx 5 ms late.
-//
-// It blocks for a write, and for an fsync as above. Safe for concurrent use;
-// records of appends that do not overlap in time are in their order.
+// Errors: [ErrBadBatch] for an empty batch, [ErrFenced], [ErrReadOnly], [ErrDiskFull],
+// [ErrNoEpoch], [ErrClosed], and the error of ctx, which Append may notice 5 ms late. After
+// [ErrFlushTimeout] the records are stored and Appended is valid, but they may be unsynced. After
+// [ErrBehind] they are not stored: the unsynced data stayed at its limit for Config.FlushTimeout.
+// An append in flight that fails with the error of ctx, ErrFenced or ErrClosed may still be stored.
 func (s *Store) Append(ctx context.Context, b *Batch, opt AppendOptions) (Appended, error) {
 	if len(b.records) == 0 {
 		b.recycle()
-		return Appended{}, fmt.Errorf("store: append of a batch without records: %w", ErrBadBatch)
+		return Appended{}, fmt.Errorf("store: append an empty batch: %w", ErrBadBatch)
 	}
 	if err := ctx.Err(); err != nil {
 		b.recycle()

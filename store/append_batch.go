@@ -13,10 +13,9 @@ import (
 // maxBatchKeep is the largest buffer that a batch keeps for its next use.
 const maxBatchKeep = 1 << 20
 
-// Batch holds encoded records of one queue until they are appended together. It
-// is made by [Store.NewBatch], filled by Add and consumed by [Store.Append]; a
-// batch that is not appended needs no cleaning up. It must not be used by two
-// goroutines at once.
+// Batch holds encoded records of one queue for a single append. [Store.NewBatch] creates it,
+// Add fills it and [Store.Append] consumes it. An unused batch needs no cleanup. A Batch is not
+// safe for concurrent use.
 type Batch struct {
 	pool     *sync.Pool
 	topic    string
@@ -52,7 +51,7 @@ type batchRecord struct {
 	compacted bool
 }
 
-// NewBatch returns an empty batch. Its memory comes from appended ones.
+// NewBatch returns an empty batch. It reuses the memory of appended batches.
 func (s *Store) NewBatch() *Batch {
 	if b, ok := s.batches.Get().(*Batch); ok {
 		return b
@@ -60,18 +59,17 @@ func (s *Store) NewBatch() *Batch {
 	return &Batch{pool: &s.batches}
 }
 
-// Add encodes r. QueueOffset, Position and StoreTime of r are ignored: they are
-// assigned by Append. Nothing of r is kept but its topic. A record that is
-// part of a transaction not yet committed, or rolled back, takes no queue
-// offset and does not show in its queue. Any other record also enters the light
-// queues that its properties list, unless its topic is one of [message.HoldsCopies].
+// Add encodes r into the batch and retains only its topic. It ignores QueueOffset, Position and
+// StoreTime, which Append assigns. A prepared or rolled-back transaction record gets no queue
+// offset and enters no queue. Any other record also enters the light queues that its properties
+// list, unless [message.HoldsCopies] is true for its topic.
 //
-// It fails with [ErrBadBatch] for a record of another queue than the first one,
-// and with the errors of [message.AppendRecord]; the batch is then as before.
+// Errors: [ErrBadBatch] if r is not in the first record's queue, and those of
+// [message.AppendRecord]. The batch is then unchanged.
 func (b *Batch) Add(r *message.Record) error { return b.AddWith(r, "") }
 
-// AddWith is Add for a record whose properties continue with extra, which is not searched
-// for keys, tags or light queues. Together they may take message.MaxPropertiesLength bytes.
+// AddWith is like Add, but appends extra to the record's properties. It does not search extra
+// for keys, tags or light queues. The total is limited to message.MaxPropertiesLength bytes.
 func (b *Batch) AddWith(r *message.Record, extra string) error {
 	if extra != "" && len(r.Properties)+len(extra) > message.MaxPropertiesLength {
 		return fmt.Errorf("store: properties of %d and %d bytes are too long together: %w", len(r.Properties), len(extra), ErrBadBatch)
@@ -149,10 +147,10 @@ func isCompacted(sysFlag int32, topic string) bool {
 // queue offset field of the batch's records that enter no queue.
 func (b *Batch) Number(counter *atomic.Int64) { b.counter = counter }
 
-// Len is the number of records.
+// Len returns the number of records.
 func (b *Batch) Len() int { return len(b.records) }
 
-// Bytes is the size of the encoded records.
+// Bytes returns the size of the encoded records.
 func (b *Batch) Bytes() int { return b.bytes }
 
 // Reset empties the batch and keeps its memory.

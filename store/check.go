@@ -55,14 +55,12 @@ type checkedQueue struct {
 // errEnough ends a check that has found too much.
 var errEnough = errors.New("too many problems")
 
-// Check verifies everything that is stored up to the moment it begins: the
-// checksum of every entry, dense positions, dense queue offsets, and that each
-// record has exactly the unit, and the key index exactly the entries, that say
-// the same of it. It reads the whole log and the whole index from disk. A store
-// that was opened read-only has the reason among its problems. It reports up to
-// 20 problems as one error that is [ErrDamaged], or the error of ctx, or
-// [ErrClosed], or, when a file cannot be read for the moment, why. Safe for
-// concurrent use, also with appends; while it runs no old file is deleted.
+// Check verifies all data stored before the call. Every checksum must match, positions and queue
+// offsets must be consecutive, and the consume queues and key index must match the log exactly. Check
+// reads the whole log and index from disk. Appends continue meanwhile, but retention deletes no file.
+//
+// It reports up to 20 problems in one error that matches [ErrDamaged], including the reason why a store
+// opened read-only. Other errors: that of ctx, [ErrClosed] and transient read errors.
 func (s *Store) Check(ctx context.Context) error {
 	return s.checkWithProgress(ctx, func(_, _ int64) {})
 }
@@ -109,7 +107,7 @@ func (s *Store) checkWithProgress(ctx context.Context, progress func(done, total
 		return ErrClosed
 	case err != nil && !errors.Is(err, errEnough) && !errors.Is(err, ErrDamaged) && !errors.Is(err, fs.ErrNotExist):
 		// Nothing can be said of what cannot be read for the moment.
-		return fmt.Errorf("store: check of %s up to position %d could not read on: %w", s.cfg.Dir, c.end, errors.Join(append(c.problems, err)...))
+		return fmt.Errorf("store: check of %s up to position %d stopped at a read error: %w", s.cfg.Dir, c.end, errors.Join(append(c.problems, err)...))
 	case err != nil && !errors.Is(err, errEnough):
 		c.problems = append(c.problems, err)
 	case err == nil:
@@ -189,7 +187,7 @@ func (c *checker) compareSurvivors() error {
 	for key := range c.queues {
 		want, got := cmp.Or(c.survivors[key], new(survivors)), cmp.Or(c.held[key], new(survivors))
 		if !slices.Equal(want.all(), got.all()) || want.sweptAt > 0 && got.floor > want.floor {
-			err := c.problem("topic %q queue %d: its %d compacted records below offset %d are not the log's %d below offset %d",
+			err := c.problem("topic %q queue %d: the queue has %d compacted records below offset %d, but the log has %d below offset %d",
 				key.Topic, key.ID, len(got.list), got.floor, len(want.list), want.floor)
 			if err != nil {
 				return err
@@ -223,7 +221,7 @@ func (c *checker) queued(position int64, r slot) error {
 		return nil
 	}
 	if offset < q.view.min || offset >= q.view.max() {
-		return c.problem("position %d: topic %q queue %d has no unit at offset %d; it holds %d up to %d",
+		return c.problem("position %d: topic %q queue %d has no consume-queue entry at offset %d; it holds %d up to %d",
 			position, key.Topic, key.ID, offset, q.view.min, q.view.max())
 	}
 	got, err := q.unit(&c.s.extents, offset)
@@ -237,7 +235,7 @@ func (c *checker) queued(position int64, r slot) error {
 		want.tags = got.tags // when it is due, by the levels of its time
 	}
 	if got != want {
-		return c.problem("topic %q queue %d offset %d: the unit says position %d size %d tagsCode %d, the log %d, %d, %d",
+		return c.problem("topic %q queue %d offset %d: the consume-queue entry has position %d size %d tagsCode %d, but the log has %d, %d, %d",
 			key.Topic, key.ID, offset, got.position, got.size, got.tags, want.position, want.size, want.tags)
 	}
 	return nil
@@ -266,7 +264,7 @@ func (c *checker) pastRecord(position int64, r slot, q *checkedQueue) error {
 	}
 	err := fmt.Errorf("position %d: topic %q queue %d is not in the queue table", position, key.Topic, key.ID)
 	if q != nil {
-		err = fmt.Errorf("position %d: topic %q queue %d has no unit at offset %d; it holds %d up to %d",
+		err = fmt.Errorf("position %d: topic %q queue %d has no consume-queue entry at offset %d; it holds %d up to %d",
 			position, key.Topic, key.ID, r.offset, q.view.min, q.view.max())
 	}
 	c.orphans[key.Topic] = append(c.orphans[key.Topic], err)
@@ -329,7 +327,7 @@ func (c *checker) rest() {
 			c.s.noteStale(err)
 			err = c.problem("topic %q queue %d: %w", key.Topic, key.ID, err)
 		case u.position <= c.end:
-			err = c.problem("topic %q queue %d offset %d: the unit points at position %d, where no record of it is", key.Topic, key.ID, q.next, u.position)
+			err = c.problem("topic %q queue %d offset %d: the consume-queue entry points at position %d, which holds no record of this queue", key.Topic, key.ID, q.next, u.position)
 		}
 		if err != nil {
 			return

@@ -14,9 +14,9 @@ func TestCheckFindsEveryKindOfContradiction(t *testing.T) {
 		spoil func(s *Store, q *queue)
 		says  string
 	}{
-		"unit of another record": {func(s *Store, q *queue) { unit{position: 1, size: 1}.appendTo(q.tail[:2*unitSize]) }, "offset 2: the unit says position 1"},
-		"missing unit":           {func(s *Store, q *queue) { q.tail = q.tail[:len(q.tail)-unitSize] }, "has no unit at offset 9"},
-		"unit too many":          {func(s *Store, q *queue) { q.tail = append(q.tail, q.tail[:unitSize]...) }, "offset 10: the unit points at position 1"},
+		"unit of another record": {func(s *Store, q *queue) { unit{position: 1, size: 1}.appendTo(q.tail[:2*unitSize]) }, "offset 2: the consume-queue entry has position 1"},
+		"missing unit":           {func(s *Store, q *queue) { q.tail = q.tail[:len(q.tail)-unitSize] }, "has no consume-queue entry at offset 9"},
+		"unit too many":          {func(s *Store, q *queue) { q.tail = append(q.tail, q.tail[:unitSize]...) }, "offset 10: the consume-queue entry points at position 1"},
 		"missing queue":          {func(s *Store, q *queue) { delete(s.queues.byKey, q.key); s.queues.list = s.queues.list[1:] }, "not in the queue table"},
 		"queue too many":         {func(s *Store, q *queue) { x := s.queues.ensure("X", 3); x.tail = append(x.tail, q.tail...) }, `topic "X" queue 3 offset 0`},
 		"damaged record":         {func(s *Store, q *queue) { flip(t, lastSegment(t, s.cfg.Dir), 300) }, "fails its checksum"},

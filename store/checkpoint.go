@@ -358,7 +358,7 @@ func (s *Store) dropStale() {
 		err = s.replaceCheckpoint(func(f *os.File) error { return writeProof(f, *cp) })
 	}
 	if err != nil {
-		s.cfg.Logger.Warn("store: a consume queue or the key index is damaged, and the checkpoint still refers to it; this is tried again later", "dir", s.cfg.Dir, "err", err)
+		s.cfg.Logger.Warn("store: cannot invalidate the checkpoint of a corrupt consume queue or key index; retrying later", "dir", s.cfg.Dir, "err", err)
 		return
 	}
 	s.janitor.dropped = true
@@ -398,7 +398,7 @@ func (s *Store) writeCheckpoint(clean bool) error {
 		return err
 	})
 	if cp.position > 0 && errors.Is(err, errQueueDamaged) {
-		s.cfg.Logger.Error("store: the checkpoint leaves out the consume queues", "dir", s.cfg.Dir, "err", err)
+		s.cfg.Logger.Error("store: the checkpoint omits the consume queues", "dir", s.cfg.Dir, "err", err)
 		s.noteStale(err)
 		return s.writeCheckpoint(clean)
 	}

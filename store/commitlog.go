@@ -386,7 +386,7 @@ func (c *commitLog) scanFile(f *logFile, from, to int64, yield func(logEntry) er
 	}
 	_, off, _, ok := parseHeader(data, f.base)
 	if !ok {
-		return damagef(f.path, f.base-1, "the file header is damaged")
+		return damagef(f.path, f.base-1, "the file header is corrupt")
 	}
 	for pos := f.base; pos <= to; pos++ {
 		entry, n, ok := cutEntry(data[off:])
@@ -474,7 +474,7 @@ func (c *commitLog) read(units []unit, out [][]byte) (_ [][]byte, private bool, 
 	for goesOn := false; len(units) > 0; goesOn = true {
 		i := c.search(files, units[0].position)
 		if i < 0 {
-			return out, false, contradictf(c.dir, units[0].position, "it points before the first file")
+			return out, false, contradictf(c.dir, units[0].position, "the position is before the first file")
 		}
 		f := files[i]
 		end := c.written.Load() + 1
@@ -485,7 +485,7 @@ func (c *commitLog) read(units []unit, out [][]byte) (_ [][]byte, private bool, 
 			}
 		}
 		if units[n-1].position >= end {
-			return out, false, contradictf(f.path, units[n-1].position, "it points behind the end of the log at %d", end-1)
+			return out, false, contradictf(f.path, units[n-1].position, "the position is beyond the end of the log at %d", end-1)
 		}
 		done, err := f.readMemory(units[:n], &out)
 		if err == nil && done < n {
@@ -522,7 +522,7 @@ func (f *logFile) readMemory(units []unit, out *[][]byte) (int, error) {
 		}
 		rec := recordOf(entry)
 		if len(rec) != int(u.size) {
-			return i, contradictf(f.path, u.position, "the record has %d bytes, the queue says %d", len(rec), u.size)
+			return i, contradictf(f.path, u.position, "the record has %d bytes, but its consume-queue entry has size %d", len(rec), u.size)
 		}
 		*out = append(*out, rec[:len(rec):len(rec)])
 	}

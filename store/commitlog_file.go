@@ -116,7 +116,7 @@ func (f *logFile) openLog(records int64) (*wal.Log, error) {
 		want = 0
 	}
 	if err == nil && last != want {
-		err = damagef(f.path, f.base, "the wal reads %d entries where %d are", last, want)
+		err = damagef(f.path, f.base, "the WAL read %d entries, expected %d", last, want)
 	}
 	if err != nil {
 		return nil, errors.Join(err, closeWalUnsynced(log)) // nothing was written by it

@@ -64,7 +64,7 @@ func (f *logFile) sparse(fd io.ReaderAt, end int64, final bool) (*sparseIndex, e
 			return nil, damagef(f.path, pos, "no entry at byte %d", off)
 		}
 		if _, err := r.Discard(int(size)); err != nil {
-			return nil, damagef(f.path, pos, "the entry at byte %d is cut short", off)
+			return nil, damagef(f.path, pos, "the entry at byte %d is incomplete", off)
 		}
 		off += storedSize(int(size))
 	}
@@ -271,7 +271,7 @@ func (f *sealedFile) readWith(cur *cursor, units []unit, to int64, out [][]byte)
 		}
 		if len(rec) != int(u.size) {
 			takeOut(out[kept:])
-			return out, contradictf(f.path, u.position, "the record has %d bytes, the queue says %d", len(rec), u.size)
+			return out, contradictf(f.path, u.position, "the record has %d bytes, but its consume-queue entry has size %d", len(rec), u.size)
 		}
 		if own {
 			kept++
@@ -308,7 +308,7 @@ func (f *sealedFile) readBlocks(units []unit, out [][]byte, cur *cursor) (_ [][]
 		}
 		rec := b.record(u.position)
 		if len(rec) != int(u.size) {
-			return out, i, contradictf(f.path, u.position, "the record has %d bytes, the queue says %d", len(rec), u.size)
+			return out, i, contradictf(f.path, u.position, "the record has %d bytes, but its consume-queue entry has size %d", len(rec), u.size)
 		}
 		out = append(out, ownCopy(rec)) // so that it does not keep the block in memory
 	}

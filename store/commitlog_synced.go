@@ -134,7 +134,7 @@ func (s *Store) markSynced() {
 		return
 	}
 	if err := s.mark.raise(s.log.proven.Load()); err != nil {
-		s.cfg.Logger.Warn("store: cannot write what is synced; this is tried again later", "file", s.mark.path, "err", err)
+		s.cfg.Logger.Warn("store: cannot save the synced position; retrying later", "file", s.mark.path, "err", err)
 	}
 }
 

@@ -246,7 +246,7 @@ func TestDamageIsFoundBeforeATornEndIsCut(t *testing.T) {
 		assert.Zero(t, in.Cut, name)
 		requireForeseen(t, cfg, cfg.Dir, in)
 		for _, f := range in.Findings {
-			assert.NotContains(t, f.Remedy, "next start cuts", name)
+			assert.NotContains(t, f.Remedy, "next start truncates", name)
 		}
 		s = mustOpen(t, cfg)
 		require.ErrorIs(t, s.Err(), ErrReadOnly, name)

@@ -35,7 +35,7 @@ type Compaction struct {
 	Append func(context.Context, *Batch) error
 }
 
-// CompactedQueues lists the compacted queues. Safe for concurrent use.
+// CompactedQueues returns the compacted queues.
 func (s *Store) CompactedQueues() (list []QueueID) {
 	for _, q := range s.compactedQueues() {
 		list = append(list, q.key)
@@ -55,14 +55,13 @@ func (s *Store) compactedQueues() (list []*queue) {
 	return list
 }
 
-// Compact removes from a compacted queue the superseded records and expired tombstones up
-// to a position, and moves the other records there to the end of the log. They keep their
-// queue offsets and store times. The result is readable once it is dispatched. Other queues
-// are left unchanged.
+// Compact removes the superseded records and expired tombstones of a compacted queue up to
+// c.UpTo. It moves the remaining records in that range to the end of the log, with their queue
+// offsets and store times. The result is readable once it is dispatched. Compact does nothing
+// to a queue that is not compacted.
 //
-// It reads the whole queue and holds each of its keys in memory. Calls must not overlap.
-// Errors: those of [Store.Get], [Store.Sync] and c.Append. The queue then has the same
-// records as before, or is compacted.
+// It reads the whole queue and holds all its keys in memory. Calls must not overlap. Errors:
+// those of [Store.Get], [Store.Sync] and c.Append. The queue is then unchanged or compacted.
 func (s *Store) Compact(ctx context.Context, c Compaction) error {
 	q := s.queues.get(c.Queue)
 	if q == nil || q.compacted.Load() == nil {

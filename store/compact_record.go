@@ -98,7 +98,7 @@ func compactionSlot(path string, position int64, rec []byte) (slot, error) {
 	be := binary.BigEndian
 	r := slot{unit: unit{position: position}, time: compactionTime(rec), silent: true}
 	if at := int64(be.Uint64(rec[8:])); at != position || r.time < 0 {
-		return slot{}, damagef(path, position, "the entry of a compaction says it is at position %d", at)
+		return slot{}, damagef(path, position, "the compaction entry has position %d", at)
 	}
 	if isCopy(rec) {
 		v, err := message.ParseView(rec[copyFixed:])

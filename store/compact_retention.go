@@ -22,8 +22,8 @@ func (q *queue) pin(x *extents) (int64, error) {
 	return min(cmp.Or(oldest, math.MaxInt64), unitAt(units, 0).position), nil
 }
 
-// CompactionPin returns the lowest position that compacted queues need, or 0. Errors are
-// those of [Store.Get]. Safe for concurrent use.
+// CompactionPin returns the lowest position that compacted queues need, or 0. Errors: those of
+// [Store.Get].
 func (s *Store) CompactionPin() (pin int64, _ error) {
 	for _, q := range s.compactedQueues() {
 		at, err := q.pin(&s.extents)
@@ -37,8 +37,7 @@ func (s *Store) CompactionPin() (pin int64, _ error) {
 	return pin, nil
 }
 
-// CompactedBytes returns the size of the records that earlier compactions have kept. Safe
-// for concurrent use.
+// CompactedBytes returns the size of the records that earlier compactions have kept.
 func (s *Store) CompactedBytes() (bytes int64) {
 	for _, q := range s.compactedQueues() {
 		q.mu.Lock()
@@ -50,9 +49,8 @@ func (s *Store) CompactedBytes() (bytes int64) {
 	return bytes
 }
 
-// UncompactedBytes returns the size of the records of compacted queues, up to a position,
-// that no compaction has covered. It stops counting at limit. Errors are those of
-// [Store.Get]. Safe for concurrent use.
+// UncompactedBytes returns the size of the records of compacted queues, up to position upTo,
+// that no compaction has covered. It stops counting at limit. Errors: those of [Store.Get].
 func (s *Store) UncompactedBytes(upTo, limit int64) (bytes int64, _ error) {
 	for _, q := range s.compactedQueues() {
 		part, _ := q.sparseFrom(0, 0)

@@ -261,7 +261,7 @@ func TestCheckComparesSurvivorsWithTheLog(t *testing.T) {
 	compactAll(t, s)
 	require.NoError(t, s.Check(t.Context()))
 	s.queues.get(table).keepSurvivors(4, 5)
-	assert.ErrorContains(t, s.Check(t.Context()), "its 1 compacted records below offset 2 are not the log's 2")
+	assert.ErrorContains(t, s.Check(t.Context()), "the queue has 1 compacted records below offset 2, but the log has 2")
 	mustKill(t, s)
 }
 

@@ -9,7 +9,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/keyindex"
 )
 
-// Defaults of [Config], and the smallest sizes.
+// Defaults and limits of [Config].
 const (
 	DefaultFileSize           = 4 << 20
 	DefaultFlushInterval      = 500 * time.Millisecond
@@ -23,139 +23,119 @@ const (
 	MaxCacheBytes             = 1 << 40
 )
 
-// Config says where a store lies and how it flushes. It is copied by Open.
+// Config configures a store. [Open] copies it. All its function fields may be nil.
 type Config struct {
-	// Dir is the data folder. It is made when missing. Only an empty folder, or
-	// one that a store of the same identity made before, is accepted; a folder
-	// "config" inside it belongs to the broker and is not touched. Open resolves a
-	// relative path.
+	// Dir is the data directory. Open resolves a relative path and creates a missing directory.
+	// An existing one must be empty or belong to a store with the same identity. The store
+	// ignores the subdirectory "config", which belongs to the broker.
 	Dir string
-	// Cluster, Broker and ID are the identity that is written to the folder
-	// when it is made, and compared with it later.
+	// Cluster, Broker and ID identify the owner. Open writes them to a new directory, and
+	// compares them with those of an existing one.
 	Cluster, Broker string
 	ID              int64
 
-	// FileSize is the soft limit of a commit-log file in bytes: a file that
-	// has passed it takes no further group. 0 means 4 MiB; at least 4 KiB.
-	// RocketMQ: mapedFileSizeCommitLog.
+	// FileSize is the size in bytes after which the store starts a new commit-log file. 0 means
+	// 4 MiB. The minimum is 4 KiB. RocketMQ: mapedFileSizeCommitLog.
 	FileSize int64
-	// SyncFlush acknowledges an append after fsync instead of after write.
-	// RocketMQ: flushDiskType=SYNC_FLUSH.
+	// SyncFlush acknowledges an append after its fsync instead of after its write. RocketMQ:
+	// flushDiskType=SYNC_FLUSH.
 	SyncFlush bool
-	// ReadSynced, with SyncFlush, makes no record readable before its fsync, so that
-	// a power loss takes nothing that was read. After an append with NoWait, that
-	// fsync starts at once.
+	// ReadSynced, with SyncFlush, makes a record readable only after its fsync, so a power
+	// failure loses nothing that was read. An append with NoWait starts that fsync at once.
 	ReadSynced bool
 	// FlushInterval is how long written data may stay unsynced. 0 means
 	// 500 ms. RocketMQ: flushIntervalCommitLog.
 	FlushInterval time.Duration
-	// FlushTimeout bounds the wait for fsync of an append with SyncFlush. 0
-	// means 5 s. RocketMQ: syncFlushTimeout.
+	// FlushTimeout limits how long an append waits for an fsync. 0 means 5 s. RocketMQ:
+	// syncFlushTimeout.
 	FlushTimeout time.Duration
-	// CheckpointInterval is the time between two checkpoints while records
-	// arrive. 0 means 5 s. It bounds what must be replayed after a crash.
+	// CheckpointInterval is the time between checkpoints while records arrive. It limits the
+	// replay after a crash. 0 means 5 s.
 	CheckpointInterval time.Duration
-	// Retention is how long records are kept at least. Commit-log files whose
-	// records are all older are deleted, within CleanInterval. 0 means 72 h;
-	// negative keeps them for ever. RocketMQ: fileReservedTime.
+	// Retention is the age at which records expire. The store deletes a commit-log file within
+	// CleanInterval after all its records have expired. 0 means 72 h, and a negative value
+	// means never. RocketMQ: fileReservedTime.
 	Retention time.Duration
-	// RetentionBytes bounds the commit log: while it is larger, its oldest file
-	// is deleted whatever its age. The file that is written to always stays. 0 or
-	// negative means no bound.
+	// RetentionBytes limits the size of the commit log. Above it, the store deletes the oldest
+	// files regardless of age, except the current one. 0 or less means no limit.
 	RetentionBytes int64
-	// MinFreeBytes is how much of the disk must be free: with less, appends fail
-	// with [ErrDiskFull] until there is more, and reads go on. With less than four
-	// times as much, the oldest commit-log files are deleted whatever their age and
-	// whoever has read them, but for the last one: as many as it takes, and none
-	// when all of them would not suffice. 0 means 256 MiB; negative means no such
-	// guard, as does Throwaway.
+	// MinFreeBytes is the free disk space below which appends fail with [ErrDiskFull]. Reads continue.
+	// Below four times this value, the store deletes as many of the oldest commit-log files as
+	// necessary, even unexpired and unread ones, but never the last. It deletes none if deleting all
+	// would not suffice. 0 means 256 MiB. A negative value or Throwaway disables both checks.
 	MinFreeBytes int64
-	// FreeBytes asks how much an ordinary user may still write to the disk of a
-	// folder. Nil asks the operating system. It is called on a goroutine of its own,
-	// one call at a time. While it fails, panics or does not return, the space is not
-	// known, and nothing is refused or deleted for it. Open waits a second for the
-	// first call, and Close, Kill, PowerOff and Discard 10 s for the last: then they
-	// return [ErrHookRunning].
+	// FreeBytes returns the bytes available to an unprivileged user on the disk of dir. Nil
+	// queries the operating system. It runs on its own goroutine, one call at a time. While it
+	// fails, panics or hangs, the store neither refuses appends nor deletes files for lack of
+	// space. Open waits 1 s for the first call. Close, Kill, PowerOff and Discard wait 10 s for
+	// the last call, and then return [ErrHookRunning].
 	FreeBytes func(dir string) (int64, error)
-	// Disk, when not nil, is what a test does to the disk.
+	// Disk, if not nil, injects disk faults for tests.
 	Disk *Disk
-	// CleanInterval is how often the store looks whether there is something to
-	// tidy up that nothing else tells it of. 0 means 10 s. RocketMQ:
-	// cleanResourceInterval.
+	// CleanInterval is the period of background maintenance, such as deleting expired files. 0
+	// means 10 s. RocketMQ: cleanResourceInterval.
 	CleanInterval time.Duration
-	// CacheBytes bounds the memory of the cache for random reads of older files;
-	// it takes none before the first of them. 0 means 32 MiB, -1 no cache; at
-	// least 1 MiB, at most 1 TiB.
+	// CacheBytes limits the cache for random reads of older files, which is allocated on first
+	// use. 0 means 32 MiB, and -1 disables the cache. The range is 1 MiB to 1 TiB.
 	CacheBytes int64
-	// DelayLevels are the delays of the levels of message.ScheduleTopic: a record
-	// of its queue n shows with its store time plus level n + 1 as the tags code of
-	// its unit, the time when it is due in milliseconds since 1970. It is fixed when
-	// the unit is made; a unit that is rebuilt follows the levels of that time.
-	// RocketMQ: messageDelayLevel.
+	// DelayLevels are the delays of message.ScheduleTopic. The Unit.TagsCode of a record in its
+	// queue n is the due time: the store time plus the delay of level n + 1, in Unix
+	// milliseconds. The value is computed at dispatch, so a rebuilt consume queue uses the
+	// levels of the rebuild. RocketMQ: messageDelayLevel.
 	DelayLevels []time.Duration
-	// Begin, when not nil, is where the log of a folder without one begins, as
-	// [Store.Beginning] of another store says. For a folder that holds a log it is an
-	// error.
+	// Begin, if not nil, starts a new log at the [Store.Beginning] of another store. Open fails
+	// if the directory already has a log.
 	Begin *Beginning
-	// Confirming keeps records out of the queues and the key index, and from all
-	// reads but those of [Store.ReadLog], until [Store.SetConfirmed] says that they
-	// are to stay: of a broker whose log may be cut when another becomes master.
+	// Confirming hides records from the queues, the key index and all reads except
+	// [Store.ReadLog] until [Store.SetConfirmed] confirms them. It is for a broker whose log
+	// may be truncated after a failover.
 	Confirming bool
-	// Throwaway never calls fsync: not for files, folders or metadata, and not
-	// on Close. The data survives the end of the process but not of the
-	// machine. SyncFlush and Sync then wait for the write only.
+	// Throwaway makes the store ephemeral: it never calls fsync, even for directories or on
+	// Close. The data survives a process crash but not a machine crash. SyncFlush and Sync then
+	// wait only for the write.
 	Throwaway bool
 
-	// Logger receives what recovery cut, fencing and background errors. Nil
-	// means silence.
+	// Logger receives truncations by recovery, fencing and background errors. Nil discards them.
 	Logger *slog.Logger
 
-	// Arrived, when not nil, is called after a record became readable through
-	// Get, in the order of the log. It runs on the goroutine that appends or syncs and
-	// delays every appender: it must be fast, must not block and must not call
-	// Append, Close, Kill, PowerOff or Discard.
+	// Arrived is called in log order after a record becomes readable through Get. It runs on
+	// the goroutine that appends or syncs, and delays all appends. It must be fast, and must
+	// not block or call Append, Close, Kill, PowerOff or Discard.
 	Arrived func(topic string, queueID int, offset int64, tagsCode int64)
-	// Written, when not nil, is called after each write, like Arrived, with the last
-	// position that was written. It must not block.
+	// Written is called like Arrived after each write, with the last written position. It must
+	// not block.
 	Written func(position int64)
-	// Dropped, when not nil, is called after the deletion of a topic, which stands at a
-	// position, has come into effect by [Store.Replicate], by [Store.SetConfirmed], or by
-	// an fsync under ReadSynced, in the order of the log, and before that returns. A
-	// deletion that is replayed when the store opens is not told. Like Arrived, but that
-	// it may block for file calls.
+	// Dropped is called in log order after a topic deletion takes effect through [Store.Replicate],
+	// [Store.SetConfirmed] or an fsync with ReadSynced, before that operation returns. It is not called
+	// for deletions that Open replays. The rules of Arrived apply, but it may block for file I/O.
 	Dropped func(topic string, position int64)
-	// StateChanged, when not nil, is called like Arrived for each state change, just before
-	// its record becomes readable. Use [Store.ReplayState] for those dispatched by Open.
+	// StateChanged is called like Arrived for each [StateChange], just before its record
+	// becomes readable. Use [Store.ReplayState] for those dispatched by Open.
 	StateChanged func(StateChange)
-	// KeepFrom, when not nil, is called before old records are deleted for any reason, by a
-	// goroutine of the store and without any lock. It returns the first position to keep.
+	// KeepFrom is called before old records are deleted for any reason, and returns the first
+	// position to keep. It runs on a goroutine of the store, without locks.
 	KeepFrom func(wanted Deletion) int64
-	// CompactionDue, when not nil, is called like KeepFrom while records of compacted
-	// queues block a deletion. [Store.Compact] releases them. It must not block.
+	// CompactionDue is called like KeepFrom while records of compacted queues block a deletion.
+	// [Store.Compact] releases them. It must not block.
 	CompactionDue func(wanted Deletion)
-	// Synced, when not nil, is called after each sync of the log, with the last position
-	// that was synced, by the goroutine that syncs. It must not block. A throwaway store
-	// never calls it.
+	// Synced is called after each fsync of the log with the last synced position, on the
+	// goroutine that syncs. It must not block. An ephemeral store never calls it.
 	Synced func(position int64)
-	// Full, when not nil, is called when appends begin to be refused because of
-	// MinFreeBytes, and, with nil, when nothing refuses them any more, by Open or a goroutine
-	// of the store and without any lock. It must not call Close, Kill, PowerOff and
-	// Discard, nor must the functions below: those wait for it.
+	// Full is called when MinFreeBytes begins to block appends, and with nil when they resume.
+	// It runs in Open or on a goroutine of the store, without locks. Full and the functions
+	// below must not call Close, Kill, PowerOff or Discard, which wait for them.
 	Full func(*DiskFullError)
-	// Deleted, when not nil, is called in the same way after old records have been
-	// deleted.
+	// Deleted is called like Full after old records have been deleted.
 	Deleted func(Deletion)
-	// Damaged, when not nil, is called once for each place at which a read has found
-	// stored data damaged, by the reader. The error is [ErrDamaged].
+	// Damaged is called once for each location where a read finds corruption, on the reader's
+	// goroutine. The error matches [ErrDamaged].
 	Damaged func(error)
-	// Fenced, when not nil, is called once when a write or sync error has
-	// fenced the store, from a goroutine of the store and without any lock.
-	// Close, Kill, PowerOff and Discard wait for it, so it must not call them.
+	// Fenced is called once when a failed write or fsync fences the store; see [ErrFenced]. It
+	// runs on a goroutine of the store, without locks.
 	Fenced func(err error)
-	// Repaired, when not nil, is called in the same way after a fenced store has
-	// been repaired in place, by itself or by [Store.Repair]; each call follows one
-	// of Fenced. cut is the number of records whose appends failed, and whose
-	// positions are given out again. None of them was acknowledged.
+	// Repaired is called like Fenced after a repair, automatic or by [Store.Repair]. Each call
+	// follows a call of Fenced. cut is the number of records whose appends failed. None of them
+	// was acknowledged, and their positions are reused.
 	Repaired func(cut int)
 
 	// tableEntries and indexBlocks replace the constants of the key index if
@@ -221,10 +201,10 @@ func (c Config) validate() error {
 	var errs []error
 	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf("store: "+format, args...)) }
 	if c.Dir == "" {
-		bad("Config.Dir is empty: name a data folder")
+		bad("Config.Dir is empty: name a data directory")
 	}
 	if c.Broker == "" {
-		bad("Config.Broker is empty: name the broker the folder belongs to")
+		bad("Config.Broker is empty: name the broker that owns the directory")
 	}
 	if c.ID < 0 {
 		bad("Config.ID is %d: must be 0 or more", c.ID)

@@ -51,14 +51,13 @@ func unitsUpTo(b []byte, position int64) int {
 	return sort.Search(len(b)/unitSize, func(i int) bool { return unitAt(b, i).position > position })
 }
 
-// QueueID names a queue of a store.
+// QueueID identifies a queue.
 type QueueID struct {
 	Topic string
 	ID    int
 }
 
-// Range is the part of a queue that is stored: offsets Min up to but not
-// including Max.
+// Range is the stored offsets of a queue, from Min up to but not including Max.
 type Range struct {
 	Min, Max int64
 }
@@ -252,8 +251,8 @@ func (t *queueTable) replace(list []*queue) {
 	}
 }
 
-// MinOffset is the first stored offset of a queue; 0 for an unknown one. In a
-// compacted queue it is that of the first surviving record. Safe for concurrent use.
+// MinOffset returns the first stored offset of a queue, or 0 for an unknown queue. In a
+// compacted queue it is the offset of the first surviving record.
 func (s *Store) MinOffset(topic string, queueID int) int64 {
 	if q := s.queues.get(QueueID{topic, queueID}); q != nil {
 		return q.readable().Min
@@ -261,9 +260,8 @@ func (s *Store) MinOffset(topic string, queueID int) int64 {
 	return 0
 }
 
-// MaxOffset is the offset that the next record of a queue will be read at; 0
-// for an unknown queue. Safe for concurrent use. Java:
-// MessageStore.getMaxOffsetInQueue.
+// MaxOffset returns the offset after the last readable record of a queue, or 0 for an unknown
+// queue. Java: MessageStore.getMaxOffsetInQueue.
 func (s *Store) MaxOffset(topic string, queueID int) int64 {
 	if q := s.queues.get(QueueID{topic, queueID}); q != nil {
 		return q.bounds().Max
@@ -271,9 +269,8 @@ func (s *Store) MaxOffset(topic string, queueID int) int64 {
 	return 0
 }
 
-// NextOffset is the offset that the next record appended to a queue gets, MaxOffset or
-// more: what lies between them is not to be read yet, because it is being written,
-// dispatched, or not confirmed. 0 for an unknown queue. Safe for concurrent use.
+// NextOffset returns the offset that the next record appended to a queue gets, or 0 for an unknown
+// queue. It exceeds MaxOffset while records await their write, dispatch or confirmation.
 func (s *Store) NextOffset(topic string, queueID int) int64 {
 	q := s.queues.get(QueueID{topic, queueID})
 	if q == nil {
@@ -287,9 +284,8 @@ func (s *Store) NextOffset(topic string, queueID int) int64 {
 	return q.next
 }
 
-// Queues lists the queues of the store and what each holds, mostly in the order in
-// which they were first written. It is a snapshot of the list; each range is
-// read when it is its turn. Safe for concurrent use.
+// Queues iterates over a snapshot of the list of queues, mostly in the order of their first
+// write. It reads each range when the iteration reaches it.
 func (s *Store) Queues() iter.Seq2[QueueID, Range] {
 	return func(yield func(QueueID, Range) bool) {
 		for _, q := range s.queues.all() {
@@ -300,8 +296,7 @@ func (s *Store) Queues() iter.Seq2[QueueID, Range] {
 	}
 }
 
-// QueueCount is one more than the highest ID of a topic's queues; 0 if it has none. Safe
-// for concurrent use.
+// QueueCount returns the highest queue ID of a topic plus one, or 0 if it has no queues.
 func (s *Store) QueueCount(topic string) (n int) {
 	s.queues.mu.RLock()
 	defer s.queues.mu.RUnlock()
@@ -408,16 +403,14 @@ func (t *queueTable) lowestBlock(next uint32) uint32 {
 type Unit struct {
 	Offset   int64
 	Position int64 // of the record in the log
-	Size     int   // of the record in bytes; 0 when it is lost, see [PlanSalvage]
-	TagsCode int64 // hash of the tag; of a record of message.ScheduleTopic: when it is due, in milliseconds since 1970
+	Size     int   // of the record in bytes; 0 if it is lost, see [PlanSalvage]
+	TagsCode int64 // hash of the tag; in message.ScheduleTopic, the due time in Unix milliseconds
 }
 
-// Units returns up to limit units of a queue from an offset on, at least one if
-// there is one: fewer than limit do not mean that the queue ends behind them. An
-// unknown queue, and an offset outside of it, have none. A compacted queue has gaps,
-// and serves any offset below its end. It reads no record. Errors
-// are those of [Store.Get]. It may block for reads from disk. Safe for concurrent
-// use; the slice belongs to the caller.
+// Units returns up to limit consume-queue entries from an offset, and at least one if any exists. A
+// short result does not mean that the queue ends there. The result is empty for an unknown queue or an
+// offset out of range. A compacted queue has gaps, and accepts any offset below its end. The caller
+// owns the slice. Units reads no records, but may read from disk. Errors: those of [Store.Get].
 func (s *Store) Units(topic string, queueID int, offset int64, limit int) ([]Unit, error) {
 	if s.closed.Load() {
 		return nil, ErrClosed
@@ -451,7 +444,7 @@ func (s *Store) denseUnits(q *queue, offset int64, limit int) ([]Unit, error) {
 		if offset < q.bounds().Min { // deleted meanwhile
 			return nil, nil
 		}
-		return nil, s.readError(GetRequest{Topic: q.key.Topic, QueueID: q.key.ID, Offset: offset}, fmt.Errorf("units: %w", err))
+		return nil, s.readError(GetRequest{Topic: q.key.Topic, QueueID: q.key.ID, Offset: offset}, fmt.Errorf("read consume-queue entries: %w", err))
 	}
 	units := make([]Unit, min(max(limit, 1), len(raw)/unitSize))
 	for i := range units {

@@ -6,40 +6,36 @@ import (
 	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
-// Disk does to a store, and to other files, what a bad disk does, for tests of what depends on it: it
-// is slow, or full, or holds still as for a process that is stopped. The zero value
-// does nothing. Put it into [Config].Disk; it may serve one store after the other.
-// Safe for concurrent use. A nil *Disk is a good disk, too.
+// Disk injects faults for tests through [Config].Disk: a slow, full or stalled disk. It can
+// serve successive stores, and other files too. The zero value and a nil *Disk inject nothing.
+// It is safe for concurrent use.
 type Disk struct{ state vfs.Faults }
 
-// Slow makes each write to the log, and each fsync of it, take that much longer.
-// One write carries what many appends had to say, as always. 0 ends it, for what is
-// under way, too.
+// Slow adds a delay to each write and fsync of the log. One write still serves many appends. 0
+// removes the delay, also from operations in progress.
 func (d *Disk) Slow(perOperation time.Duration) { d.state.Slow(perOperation) }
 
-// Full makes whatever needs space fail as a full disk does, and Config.FreeBytes
-// count as 0. What is stored can be read and synced. With false there is space
-// again; the store finds out as it always does.
+// Full(true) makes every operation that needs space fail as on a full disk, and makes
+// Config.FreeBytes count as 0. Reads and fsyncs still work. After Full(false), the store
+// detects the free space as it would on a real disk.
 func (d *Disk) Full(full bool) { d.state.Full(full) }
 
-// Hold keeps a store from writing and syncing until Release. What waits for either
-// waits, as long as it may: an append with SyncFlush for Config.FlushTimeout.
+// Hold blocks a store's writes and fsyncs until Release, as if its process were stopped.
+// Timeouts such as Config.FlushTimeout still apply.
 func (d *Disk) Hold() { d.state.Hold() }
 
 // Release ends Hold and Abandon.
 func (d *Disk) Release() { d.state.Release() }
 
-// Abandon is for who is about to end the store: what waits to be written is, and
-// no write or fsync is slow any more, so that nobody has to be waited for; but after
-// Hold nothing is synced before Close does.
+// Abandon prepares for stopping the store without waiting: it unblocks pending writes and
+// removes the delay of Slow. After Hold, nothing is synced until Close.
 func (d *Disk) Abandon() { d.state.Abandon() }
 
-// BeforeWrite is for files on the disk that are not the store's: it takes what a write
-// takes longer, and says what one says, nil while the disk is not full. After Hold it
-// waits for Release or Abandon.
+// BeforeWrite applies the faults to a write of a file outside the store. It waits for the delay
+// of Slow and, after Hold, for Release or Abandon. It fails while the disk is full.
 func (d *Disk) BeforeWrite(path string) error { return d.faults().BeforeWrite(path) }
 
-// BeforeSync is the same for a sync, which is never short of space.
+// BeforeSync is like BeforeWrite for an fsync, which a full disk does not fail.
 func (d *Disk) BeforeSync() { d.faults().BeforeSync() }
 
 // faults returns nil for a nil Disk.

@@ -3,6 +3,8 @@ package store
 import (
 	"context"
 	"io/fs"
+	"regexp"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -81,6 +83,8 @@ func TestAFullDiskFencesUntilThereIsSpace(t *testing.T) {
 			require.ErrorIs(t, err, ErrDiskFull)
 			require.ErrorIs(t, err, ErrFenced)
 			require.ErrorIs(t, err, vfs.ErrNoSpace)
+			require.ErrorContains(t, err, "free disk space")
+			require.NotContains(t, err.Error(), "reopen")
 			var at *fs.PathError
 			require.ErrorAs(t, err, &at)
 			require.ErrorIs(t, tryPut(t, s, "refused"), ErrFenced)
@@ -94,6 +98,26 @@ func TestAFullDiskFencesUntilThereIsSpace(t *testing.T) {
 			put(t, s, "T", 0, "b")
 			assertBodies(t, s, "T", 0, []string{"a", "b"})
 			mustClose(t, s)
+		})
+	}
+}
+
+func TestFenceAdvisesARestartOnlyIfTheStoreDoesNotRepairItself(t *testing.T) {
+	for cause, fix := range map[error]string{
+		vfs.ErrNoSpace: "; free disk space, and appends resume automatically",
+		syscall.EMFILE: "; raise the limit, and appends resume automatically",
+		syscall.EIO:    "; fix the cause, then restart the broker or reopen the store",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s, _ := onDisk(t, func(*Config) {})
+			put(t, s, "T", 0, "a")
+			require.ErrorIs(t, s.fence(cause), cause)
+			err := tryPut(t, s, "refused")
+			require.ErrorContains(t, err, fix)
+			pass(DefaultCleanInterval)
+			advised := regexp.MustCompile(`restart the|reopen`).MatchString(err.Error())
+			assert.Equal(t, s.Err() != nil, advised, "%v", err)
+			_ = s.Kill()
 		})
 	}
 }

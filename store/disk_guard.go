@@ -24,18 +24,18 @@ import (
 // one at a time. The janitor starts it and takes its result later; whoever ends
 // the store waits for it for hookPatience and leaves it behind then.
 
-// DiskFullError tells of a disk with too little free space. It is [ErrDiskFull].
+// DiskFullError reports too little free disk space. It matches [ErrDiskFull].
 type DiskFullError struct {
-	Dir       string // the data folder
-	Free, Min int64  // bytes that are free, and that must be
+	Dir       string // the data directory
+	Free, Min int64  // free and required bytes
 }
 
 func (e *DiskFullError) Error() string {
-	return fmt.Sprintf("store: %v: %d MiB free on %s, minimum %d MiB (Config.MinFreeBytes); appends go on when there is space again, reads go on",
+	return fmt.Sprintf("store: %v: %d MiB free on %s, minimum %d MiB (Config.MinFreeBytes); reads continue; free disk space, and appends resume automatically",
 		ErrDiskFull, e.Free>>20, e.Dir, e.Min>>20)
 }
 
-// Is makes the error an ErrDiskFull.
+// Is reports whether target is [ErrDiskFull].
 func (e *DiskFullError) Is(target error) bool { return target == ErrDiskFull }
 
 const (
@@ -48,7 +48,7 @@ const (
 )
 
 // errNoAnswer is what a call of Config.FreeBytes is taken for that does not return.
-var errNoAnswer = errors.New("FreeBytes does not return")
+var errNoAnswer = errors.New("FreeBytes has not returned")
 
 // diskGuard is the state of the guard.
 type diskGuard struct {
@@ -102,7 +102,7 @@ func (s *Store) measureDisk() {
 		defer close(look.done)
 		defer func() {
 			if p := recover(); p != nil {
-				look.err = fmt.Errorf("FreeBytes panics: %v", p)
+				look.err = fmt.Errorf("FreeBytes panicked: %v", p)
 			}
 		}()
 		look.err = errNoAnswer // should it end the goroutine
@@ -148,7 +148,7 @@ func (s *Store) noteFree(free int64, err error) {
 	case err != nil:
 		g.free.Store(0)
 		if !g.blind {
-			s.cfg.Logger.Warn("store: the free space of the disk is not known; appends are not refused before one fails", "dir", s.cfg.Dir, "err", err)
+			s.cfg.Logger.Warn("store: the free disk space is unknown; appends are accepted until a write fails", "dir", s.cfg.Dir, "err", err)
 		}
 	case free < s.cfg.MinFreeBytes:
 		full = &DiskFullError{Dir: s.cfg.Dir, Free: free, Min: s.cfg.MinFreeBytes}
@@ -165,9 +165,9 @@ func (s *Store) noteFree(free int64, err error) {
 	s.refuseLocked()
 	s.mu.Unlock()
 	if full != nil {
-		s.cfg.Logger.Error("store: too little space on the disk; appends are refused until there is more", "dir", s.cfg.Dir, "free", free, "min", s.cfg.MinFreeBytes)
+		s.cfg.Logger.Error("store: too little disk space; appends are refused until space is freed", "dir", s.cfg.Dir, "free", free, "min", s.cfg.MinFreeBytes)
 	} else {
-		s.cfg.Logger.Info("store: appends are not refused any more for a lack of space", "dir", s.cfg.Dir, "free", free)
+		s.cfg.Logger.Info("store: enough disk space is free; appends resume", "dir", s.cfg.Dir, "free", free)
 	}
 	if s.cfg.Full != nil && (full != nil || s.Err() == nil) {
 		s.cfg.Full(full)
@@ -196,7 +196,7 @@ func (s *Store) excessForSpace(deletable int64) int64 {
 	}
 	if !g.short {
 		g.short = true
-		s.cfg.Logger.Warn("store: there is little space on the disk, and deleting all old commit-log files would not make enough", "dir", s.cfg.Dir,
+		s.cfg.Logger.Warn("store: disk space is low, and deleting all old commit-log files would not free enough", "dir", s.cfg.Dir,
 			"free", free, "wanted", trimBelow*s.cfg.MinFreeBytes, "log", s.log.size())
 	}
 	if missing = s.cfg.MinFreeBytes - free; missing <= deletable {
@@ -247,6 +247,6 @@ func (s *Store) reserveLeftLocked() bool {
 // space again, or a larger limit.
 func lacksSpace(err error) bool { return errors.Is(err, ErrDiskFull) || vfs.IsTooLarge(err) }
 
-// IsDiskFull reports whether something failed for a lack of space: [ErrDiskFull], or what
-// the operating system says of a full disk or a quota that is used up.
+// IsDiskFull reports whether err is [ErrDiskFull], or the operating system's error for a full
+// disk or an exhausted quota.
 func IsDiskFull(err error) bool { return errors.Is(err, ErrDiskFull) || vfs.IsDiskFull(err) }

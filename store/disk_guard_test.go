@@ -286,7 +286,7 @@ func TestNothingIsDeletedForSpaceWhenThatWouldNotSuffice(t *testing.T) {
 		free.Store(900 << 20)
 		pass(3 * DefaultCleanInterval)
 		assert.Equal(t, int64(1), s.Positions().Min, "124 MiB are missing, the log has less")
-		assert.Equal(t, 1, strings.Count(log.String(), "would not make enough"))
+		assert.Equal(t, 1, strings.Count(log.String(), "would not free enough"))
 
 		// It does for appends to go on.
 		free.Store(256<<20 - 2*MinFileSize)

@@ -1,6 +1,6 @@
-// Package store is the storage engine of a broker: a commit log that every
-// record is appended to, and, derived from it, consume queues, through which the
-// records of one queue are read, and an index of keys.
+// Package store is the storage engine of a broker. It appends every record to a commit log,
+// and derives consume queues and a key index from the log. It provides the operations that
+// replication needs, but does not replicate. Java: CommitLog, ConsumeQueue, ReputMessageService.
 //
 //	Append -> group commit -> commit log -> dispatch -> consume queues
 //	                              |                         |
@@ -8,72 +8,57 @@
 //
 // # Model
 //
-// A record is a message in RocketMQ's stored format (package message). Its
-// position counts all records of the log, from 1, without gaps. Its queue
-// offset counts those of its (topic, queue id), from 0, without gaps. Both are
-// given out when a batch joins the log. Java: CommitLog, ConsumeQueue,
-// ReputMessageService.
+// A record is a message in RocketMQ's stored format (package message). Its position counts the
+// records of the log from 1. Its queue offset counts those of its topic and queue ID from 0. An
+// append assigns both, without gaps. A record is written when the kernel has it, synced when an
+// fsync has covered it, and dispatched when it is in its consume queue and the key index.
 //
-// Differs: a position counts records where RocketMQ's physical offset counts
-// bytes, because the log below is one of records; a position names another
-// record after a crash has torn off the end. And a record can be read as soon
-// as its append returns, because it is dispatched by the one who wrote it.
+// Differs: RocketMQ's physical offset counts bytes, not records. A position is reused after a
+// crash has truncated the log. The appender dispatches, so a record is readable as soon as its
+// append returns.
 //
-// The log is a chain of files, each a github.com/tidwall/wal log of a single
-// segment, soft-limited to Config.FileSize. The last file, and those before it that
-// are not synced yet, are read from the memory of their wals, which therefore hold
-// what Config.FileSize says; all others from disk with a sparse index: scans through a
-// buffer that goes on where it stopped, single records by way of a cache of
-// blocks of 64, bounded by Config.CacheBytes. Every entry
-// carries a checksum over record and position, and how far the log was synced
-// when it was written; recovery decides by that what may be cut off.
+// The log is a chain of files of about Config.FileSize, each a github.com/tidwall/wal log with
+// one segment. The last file and all unsynced files are kept in memory. Older files are read
+// from disk with a sparse index: sequential reads through a buffer, and random reads through a
+// cache of 64-record blocks, limited by Config.CacheBytes. Each log entry has a checksum of its
+// record and position. It also has the synced position at the time of its write, from which
+// recovery decides what it may truncate.
 //
-// Each queue has a unit of 20 bytes per record: position, size, hash of the
-// tag. Full blocks of 204 units go to extent files shared by all queues, the
-// rest is in memory. The record, not the unit, is the truth about its offset:
-// whatever is missing after a crash is replayed from the last checkpoint.
+// A consume queue has a 20-byte entry ([Unit]) per record: position, size and tag hash. Full
+// blocks of 204 entries go to extent files that all queues share, and the rest stays in memory.
+// After a crash, the store replays the log from the last checkpoint to restore missing entries.
+// Store times never decrease within a queue, so [Store.OffsetByTime] is a binary search.
 //
-// A record is found by its position, or by its store time: those of a queue do
-// not decrease, so OffsetByTime is a binary search.
+// The key index maps the hash of a topic and key to positions. Entries collect in memory. Every
+// 65,536 are sorted by hash and written as a run, which a query searches with one read. The
+// query compares each candidate with its record, so hash collisions cause no false results.
 //
-// The key index leads from the hash of a topic and a key to positions. Entries
-// collect in memory in the order of the log; each 64 Ki of them are sorted by
-// hash and appended to a file as a run, which a query searches with one read.
-// What is found is compared with the record, so a hash never tells a lie.
+// Retention deletes the oldest files, with their queue and index entries, by Config.Retention
+// and Config.RetentionBytes. It does not change positions or offsets.
 //
-// Files whose records are too old, or that make the log too large, are deleted
-// from its front, with what refers to them; Config.Retention and RetentionBytes
-// say when. Positions and offsets go on as if they were there.
-//
-// # The data folder
+// # Data directory
 //
 //	FORMAT              version and identity
 //	LOCK                held while a store is open
 //	commitlog/N/        the log file whose first position is N
-//	commitlog/next.tmp/ the prepared next one
-//	commitlog/first     where the log begins, once something has been deleted
-//	commitlog/synced    up to where it is synced
+//	commitlog/next.tmp/ the next log file, prepared in advance
+//	commitlog/first     the start of the log, once files have been deleted
+//	commitlog/synced    the synced position
 //	consumequeue/N      extent files of 64 MiB
-//	index/N             files of the key index of 64 MiB
+//	index/N             key-index files of 64 MiB
 //	checkpoint          queues and key index up to a position
-//	salvage-TIME/       what a salvage has changed, as it was; nothing reads it
-//	config/             the broker's; not touched
+//	salvage-TIME/       the originals of files that a salvage changed; never read
+//	config/             the broker's files, which the store ignores
 //
 // # Failures
 //
-// After a failed write or fsync nothing in memory can be trusted to match the
-// disk: the store is fenced. Appends fail with [ErrFenced], reads go on, and
-// [Store.Repair], or opening the store anew, repairs it. When the write failed for
-// a lack of space that happens by itself as soon as there is some; and before the
-// disk is full, below Config.MinFreeBytes, appends fail with [ErrDiskFull]. A crash
-// may tear off what had not been synced; it is cut at the next open, and
-// [Store.Cut] tells. Damage to what had been synced is never cut: the store opens
-// read-only and [Store.Err] names file and position.
+// After a failed write or fsync, memory may not match the disk, so the store is fenced: appends
+// fail with [ErrFenced] and reads continue. [Store.Repair] or reopening repairs it. After a full
+// disk, the store repairs itself once space is free. Below Config.MinFreeBytes, appends fail
+// with [ErrDiskFull] before the disk is full.
 //
-// [Store.PowerOff] leaves what a loss of power leaves at the least: all that an
-// fsync has covered, and nothing else.
-//
-// # What it does not do
-//
-// It does not replicate.
+// A crash may leave a torn write in the unsynced end of the log. The next [Open] truncates it;
+// see [Store.Cut]. Open never truncates synced data. If that is corrupt ("damaged" in this API),
+// the store opens read-only and [Store.Err] names the file and position. [PlanSalvage] plans
+// the repair. [Store.Kill] and [Store.PowerOff] simulate a crash and a power failure.
 package store

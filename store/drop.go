@@ -81,23 +81,20 @@ type unwrittenDrop struct {
 	queues   []*queue // that left the table for it
 }
 
-// DropTopic deletes all queues of a topic. The next record of each gets offset 0,
-// and none of the records before is in a queue any more; they can still be read
-// by position and found by key until their files are deleted. Appends that run at
-// the same time count as before it or behind it. A topic without queues is no
-// error.
+// DropTopic deletes all queues of a topic, if it has any. The next record of each queue gets
+// offset 0. Earlier records stay readable by position and by key until their files are deleted.
+// A concurrent append is ordered either before or after the deletion.
 //
-// It returns when the deletion is synced, whatever Config.SyncFlush says, and in a
-// throwaway store when it is written. Readers may see it a moment earlier. Errors
-// are those of [Store.Append]; after [ErrFlushTimeout] the deletion is in effect
-// and may not be synced yet; after another one it may or may not have happened. Safe for
-// concurrent use. Java: DefaultMessageStore.deleteTopics.
+// It returns when the deletion is synced, regardless of Config.SyncFlush, or in an ephemeral
+// store when it is written. Readers may see it slightly earlier. Errors: those of
+// [Store.Append]. After [ErrFlushTimeout] the deletion is in effect but may be unsynced. After
+// any other error the outcome is unknown. Java: DefaultMessageStore.deleteTopics.
 //
-// Differs: RocketMQ removes the files of the queues, and a replay of the log after
-// a crash brings their old records back.
+// Differs: RocketMQ removes the queues' files, and a replay of the log after a crash restores
+// their old records.
 func (s *Store) DropTopic(ctx context.Context, topic string) error {
 	if topic == "" || len(topic) > maxDropTopic {
-		return fmt.Errorf("store: drop of a topic whose name has %d bytes: %w", len(topic), ErrBadBatch)
+		return fmt.Errorf("store: delete a topic whose name has %d bytes: %w", len(topic), ErrBadBatch)
 	}
 	if err := ctx.Err(); err != nil {
 		return err
@@ -214,4 +211,4 @@ func (q *queue) isVacant() bool { return q.key.Topic == "" }
 
 // errCheckpointEarly refuses a checkpoint whose queues would reflect a topic deletion or a
 // compaction after its position.
-var errCheckpointEarly = errors.New("a topic was dropped or compacted after the position of the checkpoint")
+var errCheckpointEarly = errors.New("a topic was deleted or compacted after the position of the checkpoint")

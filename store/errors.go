@@ -7,59 +7,51 @@ import (
 	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
-// Errors of Open. Each text names the folder and the remedy.
+// Errors of [Open]. The returned error names the directory and the fix.
 var (
-	// ErrInUse means that another open store, in this process or in another,
-	// holds the lock of the folder.
-	ErrInUse = errors.New("folder in use")
-	// ErrForeign means that the folder belongs to another broker.
-	ErrForeign = errors.New("folder of another broker")
-	// ErrNewerFormat means that a newer build wrote the folder.
-	ErrNewerFormat = errors.New("newer folder format")
-	// ErrNotAStore means that the folder holds something else than a store.
-	ErrNotAStore = errors.New("not a store folder")
+	// ErrInUse reports that another open store, in any process, has locked the directory.
+	ErrInUse = errors.New("directory in use")
+	// ErrForeign reports that the directory belongs to another broker.
+	ErrForeign = errors.New("directory belongs to another broker")
+	// ErrNewerFormat reports that a newer build wrote the directory.
+	ErrNewerFormat = errors.New("newer directory format")
+	// ErrNotAStore reports that the directory holds something other than a store.
+	ErrNotAStore = errors.New("not a store directory")
 )
 
-// Errors of a store in use.
+// Errors of an open store.
 var (
-	// ErrFenced means that an earlier write or sync failed and the log takes
-	// nothing more until the store is opened anew; it wraps the cause. Reads
-	// go on. The outcome of an append that returns it is unknown unless the
-	// append began after the fencing.
-	ErrFenced = errors.New("store fenced after an I/O error; reopen it to repair and go on")
-	// ErrReadOnly means that the log was found damaged when it was opened:
-	// something known to have been synced cannot be read back. Reads below the
-	// damage work, appends do not. The text names file and position. [Inspect]
-	// says more, and [PlanSalvage] what can be kept.
+	// ErrFenced reports that the store refuses writes after a failed write or fsync, until it
+	// is repaired; see [Store.Repair]. The returned error wraps the cause and names the fix.
+	// Reads continue. The outcome of an append that returns it is unknown, unless the store was
+	// already fenced when the append began.
+	ErrFenced = errors.New("store fenced after an I/O error")
+	// ErrReadOnly reports that Open found synced data of the log unreadable. Records before the
+	// corruption are readable, and appends fail. The error names the file and position.
+	// [Inspect] gives details, and [PlanSalvage] plans a repair.
 	ErrReadOnly = errors.New("store is read-only")
-	// ErrFlushTimeout means that a record is stored but its fsync did not
-	// finish within Config.FlushTimeout.
+	// ErrFlushTimeout reports that a record is stored, but its fsync did not finish within
+	// Config.FlushTimeout.
 	ErrFlushTimeout = errors.New("flush timed out")
-	// ErrBehind means that an append was refused because fsync does not keep up with
-	// writing, or hangs. Appends go on by themselves when it has caught up.
-	ErrBehind = errors.New("too much is not synced yet")
-	// ErrDiskFull means that the disk has too little free space, or, together
-	// with ErrFenced, that a write failed because it had none. Appends go on by
-	// themselves when there is space again.
+	// ErrBehind reports an append that was refused because fsync is too slow or hangs. Appends
+	// resume when it catches up.
+	ErrBehind = errors.New("too much unsynced data")
+	// ErrDiskFull reports too little free disk space or, with ErrFenced, a write that failed
+	// for lack of space. Appends resume automatically when space is free.
 	ErrDiskFull = errors.New("disk full")
-	// ErrNoEpoch means that an append was refused because an epoch has to begin first:
-	// see [Store.AwaitEpoch].
+	// ErrNoEpoch reports an append that was refused until an epoch begins; see [Store.AwaitEpoch].
 	ErrNoEpoch = errors.New("no epoch has begun yet")
-	// ErrDamaged means that stored bytes do not match their checksum or
-	// contradict each other.
+	// ErrDamaged reports corruption: stored bytes fail their checksum or are inconsistent.
 	ErrDamaged = vfs.ErrCorrupt
-	// ErrClosed means that the store is closed, or was while the call waited.
+	// ErrClosed reports that the store was closed before or during the call.
 	ErrClosed = vfs.ErrClosed
-	// ErrNoRecord means that there is no record where one was asked for: the
-	// place is not filled yet, or what was there has been deleted.
+	// ErrNoRecord reports that the requested record is not yet written or has been deleted.
 	ErrNoRecord = errors.New("no such record")
-	// ErrHookRunning means that the store has ended, but a call of Config.FreeBytes
-	// has not: nothing but its goroutine is left. A later Close returns it again, or
-	// nil once the call has returned.
+	// ErrHookRunning reports that the store is closed, but a call of Config.FreeBytes has not returned.
+	// Only that goroutine remains. Close returns this error until the call returns, and then nil.
 	ErrHookRunning = errors.New("a call of FreeBytes has not returned")
-	// ErrBadBatch means that a batch is empty, or that its records lie in more
-	// than one queue.
-	ErrBadBatch = errors.New("bad batch")
+	// ErrBadBatch reports a batch that is empty or has records of more than one queue.
+	ErrBadBatch = errors.New("invalid batch")
 )
 
 // errQueueDamaged is the ErrDamaged of a consume queue alone: a block of it is
@@ -93,5 +85,5 @@ func damagef(path string, pos int64, format string, args ...any) error {
 // contradictf makes an error for a consume queue that does not fit to a record
 // of the commit log, or to its bounds.
 func contradictf(path string, pos int64, format string, args ...any) error {
-	return fmt.Errorf("%w against commit log file %s, position %d: %s", errQueueDamaged, path, pos, fmt.Sprintf(format, args...))
+	return fmt.Errorf("%w does not match commit log file %s, position %d: %s", errQueueDamaged, path, pos, fmt.Sprintf(format, args...))
 }

@@ -15,17 +15,21 @@ import (
 // fence stops all writing because of an I/O error and returns the error to give
 // to those who wait. The first cause stays.
 func (s *Store) fence(cause error) error {
-	err := fmt.Errorf("store: %s: %w: %w", s.cfg.Dir, ErrFenced, cause)
-	if vfs.IsDiskFull(cause) {
-		err = fmt.Errorf("store: %s: %w: %w: %w", s.cfg.Dir, ErrFenced, ErrDiskFull, cause)
+	fix := "fix the cause, then restart the broker or reopen the store"
+	switch {
+	case vfs.IsDiskFull(cause):
+		cause, fix = fmt.Errorf("%w: %w", ErrDiskFull, cause), "free disk space, and appends resume automatically"
+	case repairsItself(cause):
+		fix = "raise the limit, and appends resume automatically"
 	}
+	err := fmt.Errorf("store: %s: %w: %w; %s", s.cfg.Dir, ErrFenced, cause, fix)
 	if !s.fenced.CompareAndSwap(nil, &err) {
 		return *s.fenced.Load()
 	}
 	s.mu.Lock()
 	s.refuseLocked()
 	s.mu.Unlock()
-	s.cfg.Logger.Error("store: fenced; appends fail until it is repaired or opened anew", "dir", s.cfg.Dir, "err", cause)
+	s.cfg.Logger.Error("store: fenced after an I/O error; appends fail until it is repaired", "dir", s.cfg.Dir, "err", cause, "fix", fix)
 	s.wakeFlusher()
 	s.wakeJanitor()
 	return err
@@ -59,17 +63,15 @@ type repairRequest struct {
 	err  error
 }
 
-// Repair makes a store that is fenced after a failed write or sync take appends
-// again. Nothing that was acknowledged is lost, and reads go on meanwhile. It
-// does nothing to a store that is not fenced.
+// Repair makes a fenced store accept appends again, as reopening it would. It loses no acknowledged
+// record, and reads continue meanwhile. It does nothing if the store is not fenced.
 //
-// The store does it by itself, within Config.CleanInterval, when a write failed
-// for a lack of space or of file descriptors, and that has passed. After another error call it when
-// you know that the disk is good; opening the store anew does the same.
+// If a write failed for lack of space or file descriptors, the store repairs itself within
+// Config.CleanInterval after they become available. After any other failure, call Repair once the
+// disk is healthy.
 //
-// Errors: [ErrFenced] with what failed: the store stays as it was; [ErrReadOnly];
-// [ErrClosed]; that of ctx, and then it may still be done. Safe for concurrent
-// use.
+// Errors: [ErrFenced] with the cause, which leaves the store unchanged; [ErrReadOnly]; [ErrClosed];
+// the error of ctx, after which the repair may still complete.
 func (s *Store) Repair(ctx context.Context) error {
 	if s.closed.Load() {
 		return ErrClosed
@@ -153,7 +155,7 @@ func (s *Store) repair() error {
 		err = s.dispatchSynced()
 	}
 	if err != nil {
-		s.cfg.Logger.Warn("store: the repair failed, the store stays fenced", "dir", s.cfg.Dir, "err", err)
+		s.cfg.Logger.Warn("store: repair failed; the store stays fenced", "dir", s.cfg.Dir, "err", err)
 		return fmt.Errorf("%w; repair: %w", *fenced, err)
 	}
 	if err := s.resumeOffsets(); err != nil {
@@ -170,7 +172,7 @@ func (s *Store) repair() error {
 	s.refuseLocked()
 	s.mu.Unlock()
 	s.flusher.reported = false
-	s.cfg.Logger.Info("store: repaired; appends go on", "dir", s.cfg.Dir, "refused records", lost)
+	s.cfg.Logger.Info("store: repaired; appends resume", "dir", s.cfg.Dir, "refused records", lost)
 	if s.cfg.Repaired != nil {
 		s.cfg.Repaired(int(lost))
 	}
@@ -208,7 +210,7 @@ func (c *commitLog) repair(probe bool) error {
 	written := c.written.Load()
 	active := c.active
 	if active.rw == nil {
-		return fmt.Errorf("file %s could not be begun; open the store anew", active.path)
+		return fmt.Errorf("file %s could not be created; reopen the store", active.path)
 	}
 	if next := newLogFile(c.dir, fileHeader{base: written + 1}); active.base != next.base {
 		if err := c.disk.Remove(next.dir); err != nil { // begun in vain

@@ -142,9 +142,8 @@ func (s *Store) putTimer(timer *time.Timer) {
 	s.timers.Put(timer)
 }
 
-// Sync makes everything appended so far durable and waits for it. It fails with
-// [ErrFenced], [ErrClosed] or the error of ctx. In a throwaway store it does
-// nothing. Safe for concurrent use.
+// Sync waits until all earlier appends are durable. It does nothing in an ephemeral store.
+// Errors: [ErrFenced], [ErrClosed] and the error of ctx.
 func (s *Store) Sync(ctx context.Context) error {
 	if s.closed.Load() {
 		return ErrClosed

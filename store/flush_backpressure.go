@@ -41,7 +41,7 @@ func (s *Store) startBackpressure() {
 	s.backpressure.on.Store(true)
 	s.backpressure.mu.Unlock()
 	bytes, files := s.log.unsynced()
-	s.cfg.Logger.Warn("store: the disk does not keep up with syncing; appends wait for it", "dir", s.cfg.Dir, "unsynced", bytes, "files", files)
+	s.cfg.Logger.Warn("store: fsync is slower than the writes; appends wait for it", "dir", s.cfg.Dir, "unsynced", bytes, "files", files)
 }
 
 // endBackpressure releases waiting appends once enough is synced, or syncing has stopped.
@@ -85,8 +85,7 @@ func (s *Store) awaitRoom(ctx context.Context) error {
 	}
 }
 
-// Behind returns [ErrBehind] while appends must wait because too much data is unsynced,
-// and nil otherwise. Safe for concurrent use.
+// Behind returns [ErrBehind] while appends must wait because too much data is unsynced, or nil.
 func (s *Store) Behind() error {
 	if !s.backpressure.on.Load() {
 		return nil
@@ -95,6 +94,6 @@ func (s *Store) Behind() error {
 	since := s.backpressure.since
 	s.backpressure.mu.Unlock()
 	bytes, files := s.log.unsynced()
-	return fmt.Errorf("store: %s: %w: %d MiB in %d files wait for fsync, for %v; look at the disk, or send less",
+	return fmt.Errorf("store: %s: %w: %d MiB in %d files have waited for fsync for %v; check the disk, or send less",
 		s.cfg.Dir, ErrBehind, bytes>>20, files, time.Since(since).Round(time.Millisecond))
 }

@@ -39,7 +39,7 @@ func TestAHangingFsyncBoundsWhatIsOpenAndInMemory(t *testing.T) {
 		for range 3 {
 			_, err := s.Append(t.Context(), batchOf(t, s, "T", 0, full), AppendOptions{})
 			require.ErrorIs(t, err, ErrBehind)
-			assert.ErrorContains(t, err, "files wait for fsync")
+			assert.ErrorContains(t, err, "files have waited for fsync")
 		}
 		assert.Equal(t, 3*DefaultFlushTimeout, time.Since(begin), "each had that much patience")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)

@@ -73,7 +73,7 @@ func (i identity) String() string {
 // changes nothing in a folder that it refuses. unlockFile gives the lock back.
 func claimDir(cfg Config, sync vfs.FS) (*os.File, error) {
 	if err := sync.MkdirAll(filepath.Clean(cfg.Dir), 0o750); err != nil {
-		return nil, fmt.Errorf("store: make folder %s: %w", cfg.Dir, err)
+		return nil, fmt.Errorf("store: create directory %s: %w", cfg.Dir, err)
 	}
 	// The folder is looked at before the lock file is made in it, and again
 	// under the lock, when its maker has finished.
@@ -82,10 +82,10 @@ func claimDir(cfg Config, sync vfs.FS) (*os.File, error) {
 	}
 	lock, err := vfs.Lock(filepath.Join(cfg.Dir, lockName))
 	if errors.Is(err, vfs.ErrLocked) {
-		return nil, fmt.Errorf("store: folder %s is in use by another open store; close that one or choose another folder: %w", cfg.Dir, ErrInUse)
+		return nil, fmt.Errorf("store: directory %s is in use by another open store; close that store or choose another directory: %w", cfg.Dir, ErrInUse)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("store: lock folder %s: %w", cfg.Dir, err)
+		return nil, fmt.Errorf("store: lock directory %s: %w", cfg.Dir, err)
 	}
 	if err := cfg.identify(sync); err != nil {
 		return nil, errors.Join(err, vfs.Unlock(lock))
@@ -102,12 +102,12 @@ func misplaced(dir string) (path, remedy string, err error) {
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 		case err != nil:
-			return "", "", fmt.Errorf("store: look at %s: %w", path, err)
+			return "", "", fmt.Errorf("store: %w", err)
 		case info.IsDir():
 		case name == commitLogName:
-			return path, "restore that folder from a copy", nil
+			return path, "restore that directory from a copy", nil
 		default:
-			return path, "move it away: the next start makes the folder again, from the commit log", nil
+			return path, "move it away: the next start rebuilds the directory from the commit log", nil
 		}
 	}
 	return "", "", nil
@@ -117,7 +117,7 @@ func misplaced(dir string) (path, remedy string, err error) {
 func checkFolders(dir string) error {
 	path, remedy, err := misplaced(dir)
 	if path != "" {
-		err = fmt.Errorf("store: %s is a file, where a store has a folder; %s: %w", path, remedy, ErrNotAStore)
+		err = fmt.Errorf("store: %s is a file, but must be a directory; %s: %w", path, remedy, ErrNotAStore)
 	}
 	return err
 }
@@ -142,7 +142,7 @@ func (c Config) identify(sync vfs.FS) error {
 	}
 	theirs.Format, theirs.CRC = mine.Format, ""
 	if *theirs != mine {
-		return fmt.Errorf("store: folder %s belongs to %v, not to %v; give each broker a folder of its own: %w", c.Dir, *theirs, mine, ErrForeign)
+		return fmt.Errorf("store: directory %s belongs to %v, not to %v; give each broker its own directory: %w", c.Dir, *theirs, mine, ErrForeign)
 	}
 	return nil
 }
@@ -159,16 +159,16 @@ func readIdentity(dir string) (*identity, error) {
 	}
 	var id identity
 	if err := json.Unmarshal(text, &id); err != nil || id.Format < 1 {
-		return nil, fmt.Errorf("store: folder %s holds a file %s that is not a store's; choose an empty folder or restore that file: %w", dir, formatName, ErrNotAStore)
+		return nil, fmt.Errorf("store: directory %s has an invalid %s file; choose an empty directory or restore that file: %w", dir, formatName, ErrNotAStore)
 	}
 	whole := id.CRC == "" || id == id.sealed()
 	switch { // a newer format may have another checksum, so it comes first
 	case id.Format > currentFormat && whole:
-		return nil, fmt.Errorf("store: folder %s has format %d, this build reads %d; upgrade pocketmq: %w", dir, id.Format, currentFormat, ErrNewerFormat)
+		return nil, fmt.Errorf("store: directory %s has format %d, this build reads %d; upgrade pocketmq: %w", dir, id.Format, currentFormat, ErrNewerFormat)
 	case id.Format > currentFormat:
-		return nil, fmt.Errorf("store: folder %s has format %d, this build reads %d; upgrade pocketmq, or restore file %s from a copy if no newer build has written it: %w", dir, id.Format, currentFormat, formatName, ErrNewerFormat)
+		return nil, fmt.Errorf("store: directory %s has format %d, this build reads %d; upgrade pocketmq, or restore file %s from a copy if no newer build has written it: %w", dir, id.Format, currentFormat, formatName, ErrNewerFormat)
 	case !whole:
-		return nil, fmt.Errorf("store: file %s in folder %s is damaged: it does not match its own checksum; restore it from a copy: %w", formatName, dir, ErrNotAStore)
+		return nil, fmt.Errorf("store: file %s in directory %s is corrupt: it fails its checksum; restore it from a copy: %w", formatName, dir, ErrNotAStore)
 	}
 	return &id, nil
 }
@@ -176,13 +176,13 @@ func readIdentity(dir string) (*identity, error) {
 func checkNew(dir string) error {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return fmt.Errorf("store: read folder %s: %w", dir, err)
+		return fmt.Errorf("store: read directory %s: %w", dir, err)
 	}
 	for _, e := range entries {
 		switch e.Name() {
 		case lockName, configName, formatName + tempSuffix, "lost+found": // the last one is a new disk's
 		default:
-			return fmt.Errorf("store: folder %s is not empty and has no %s file (it holds %q), so it is not a store's; choose an empty folder: %w", dir, formatName, e.Name(), ErrNotAStore)
+			return fmt.Errorf("store: directory %s is not empty and has no %s file (it holds %q); choose an empty directory: %w", dir, formatName, e.Name(), ErrNotAStore)
 		}
 	}
 	return nil

@@ -47,7 +47,7 @@ func TestNewerFormatIsRefused(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(cfg.Dir, formatName), []byte(`{"format":3,"cluster":"c","broker":"broker-a","id":0}`), 0o640))
 	_, err := Open(cfg)
 	require.ErrorIs(t, err, ErrNewerFormat)
-	assert.Contains(t, err.Error(), "folder "+cfg.Dir+" has format 3, this build reads 2; upgrade pocketmq")
+	assert.Contains(t, err.Error(), "directory "+cfg.Dir+" has format 3, this build reads 2; upgrade pocketmq")
 }
 
 func TestFolderThatIsNotAStoreIsRefusedAndLeftAlone(t *testing.T) {
@@ -115,7 +115,7 @@ func TestADamagedFORMATIsToldApartFromAnother(t *testing.T) {
 	require.NoError(t, os.WriteFile(path, []byte(strings.Replace(string(text), "broker-a", "broker-b", 1)), 0o640))
 	_, err = Open(cfg)
 	require.ErrorIs(t, err, ErrNotAStore)
-	assert.ErrorContains(t, err, "is damaged")
+	assert.ErrorContains(t, err, "is corrupt")
 	assert.ErrorContains(t, err, "restore it")
 
 	// One without a checksum is of before there was one.

@@ -98,7 +98,7 @@ func (s *Store) writeIndex() {
 	if err == nil {
 		return
 	}
-	s.cfg.Logger.Warn("store: a part of the key index stays in memory; writing it is tried again later", "dir", s.cfg.Dir, "err", err)
+	s.cfg.Logger.Warn("store: cannot write a part of the key index; keeping it in memory and retrying later", "dir", s.cfg.Dir, "err", err)
 	if s.index.Unwritten() > maxUnwritten {
 		_ = s.fence(err) // reported by Err and Config.Fenced
 	}

@@ -27,12 +27,12 @@ func (c *checker) index(e logEntry, r slot) error {
 		}
 		if hash := w.Next(); position < e.position {
 			if position >= c.first {
-				err = c.problem("%w: an entry points at position %d, where no record of it is", keyindex.ErrCorrupt, position)
+				err = c.problem("%w: an entry points at position %d, which holds no indexed record", keyindex.ErrCorrupt, position)
 			}
 		} else {
 			got = append(got, hash)
 			if time != r.time {
-				err = c.problem("%w: position %d: it says store time %d, the record %d", keyindex.ErrCorrupt, position, time, r.time)
+				err = c.problem("%w: position %d: the entry has store time %d, but the record has %d", keyindex.ErrCorrupt, position, time, r.time)
 			}
 		}
 		if err != nil {
@@ -40,7 +40,7 @@ func (c *checker) index(e logEntry, r slot) error {
 		}
 	}
 	if !slices.Equal(got, want) {
-		return c.problem("%w: position %d: topic %q queue %d: it has the hashes %x of the keys, not %x", keyindex.ErrCorrupt, e.position, r.key.Topic, r.key.ID, got, want)
+		return c.problem("%w: position %d: topic %q queue %d: the index has key hashes %x, expected %x", keyindex.ErrCorrupt, e.position, r.key.Topic, r.key.ID, got, want)
 	}
 	return nil
 }
@@ -68,7 +68,7 @@ func (c *checker) indexRest() error {
 	case err != nil:
 		return c.badIndex(err)
 	case ok && position <= c.end:
-		return c.problem("%w: an entry points at position %d, where no record of it is", keyindex.ErrCorrupt, position)
+		return c.problem("%w: an entry points at position %d, which holds no indexed record", keyindex.ErrCorrupt, position)
 	}
 	return nil
 }

@@ -214,15 +214,15 @@ func TestCheckFindsEveryKindOfWrongIndex(t *testing.T) {
 			spoil func(st *keyindex.State, x *keyindex.Table)
 			says  string
 		}{
-			"another hash":     {func(st *keyindex.State, x *keyindex.Table) { x.Chunks()[0][3].Hash++ }, "of the keys, not"},
-			"another position": {func(st *keyindex.State, x *keyindex.Table) { x.Chunks()[0][0].Position += 2 }, "of the keys, not"},
+			"another hash":     {func(st *keyindex.State, x *keyindex.Table) { x.Chunks()[0][3].Hash++ }, "the index has key hashes"},
+			"another position": {func(st *keyindex.State, x *keyindex.Table) { x.Chunks()[0][0].Position += 2 }, "the index has key hashes"},
 			"another time":     {func(st *keyindex.State, x *keyindex.Table) { x.Chunks()[0][3].Time++ }, "store time"},
 			"entry missing": {func(st *keyindex.State, x *keyindex.Table) {
 				*x = keyindex.NewTable(x.First, x.FirstTime, x.Chunks()[0][1:])
-			}, "of the keys, not"},
-			"entry too many":      {func(st *keyindex.State, x *keyindex.Table) { x.Add(x.Last, x.LastTime, []uint32{7}) }, "of the keys, not"},
-			"run missing":         {func(st *keyindex.State, x *keyindex.Table) { st.Runs = slices.Delete(st.Runs, 1, 2) }, "of the keys, not"},
-			"table missing":       {func(st *keyindex.State, x *keyindex.Table) { *x = keyindex.Table{} }, "of the keys, not"},
+			}, "the index has key hashes"},
+			"entry too many":      {func(st *keyindex.State, x *keyindex.Table) { x.Add(x.Last, x.LastTime, []uint32{7}) }, "the index has key hashes"},
+			"run missing":         {func(st *keyindex.State, x *keyindex.Table) { st.Runs = slices.Delete(st.Runs, 1, 2) }, "the index has key hashes"},
+			"table missing":       {func(st *keyindex.State, x *keyindex.Table) { *x = keyindex.Table{} }, "the index has key hashes"},
 			"run of other bounds": {func(st *keyindex.State, x *keyindex.Table) { st.Runs[len(st.Runs)-1].Span.Last++ }, "not the header"},
 			"run of another file": {func(st *keyindex.State, x *keyindex.Table) { st.Runs[0].File = st.Files[1].Number }, "not the header"},
 		} {

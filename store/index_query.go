@@ -13,38 +13,33 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
-// KeyQuery asks for the records that have a key.
+// KeyQuery selects records by key.
 type KeyQuery struct {
-	// Topic is the topic that the records lie in, and Key what is looked for:
-	// their unique key, or one of their keys.
+	// Topic is the records' topic. Key is their unique key or one of their keys.
 	Topic, Key string
-	// From and To bound the store times, both included; the zero time is no
-	// bound. Store times count milliseconds.
+	// From and To are inclusive limits of the store time, which has millisecond precision. The
+	// zero time means no limit.
 	From, To time.Time
-	// Below is a position that all records lie below, so that a query can go on
-	// where another one ended; 0 or less is no bound.
+	// Below selects only records before this position, so that a query can resume where another
+	// ended. 0 or less means no limit.
 	Below int64
-	// Max bounds the number of records; 0 or less asks for one.
+	// Max limits the number of records. 0 or less means one.
 	Max int
-	// MaxBytes ends the query with the record that takes the size of all to it; 0
-	// or less is no bound.
+	// MaxBytes ends the query with the record at which the total size reaches it. 0 or less
+	// means no limit.
 	MaxBytes int
 }
 
-// QueryKey returns the records of a topic whose unique key is q.Key, or among
-// whose keys it is, the newest first. The records are read-only, stay valid and
-// may share memory with the store: keep copies of what is kept for long.
-// Records of prepared and rolled back transactions are not found. A record that a
-// compaction has moved is found once.
+// QueryKey returns the records that match q, newest first. It omits prepared and rolled-back
+// transaction records, and returns a record that compaction has moved only once. The records are shared
+// as those of GetResult.Records are. It reads from disk once per 65,536 keys in the time range, and
+// once per record found. Java: DefaultMessageStore.queryMessage, IndexService.queryOffset.
 //
-// Errors: [ErrClosed], the error of ctx, [ErrDamaged] with file and position, and
-// those of the file system. Beside ErrDamaged it returns what can be read: a
-// damaged record does not hide others. It reads from disk once per 64 Ki keys stored
-// within the times, and per record found. Safe for concurrent use. Java:
-// DefaultMessageStore.queryMessage, IndexService.queryOffset.
+// Errors: [ErrClosed], the error of ctx, file system errors, and [ErrDamaged] with the file and
+// position. With ErrDamaged it also returns the readable records.
 //
-// Differs: RocketMQ takes all whose key has the same hash, leaves the
-// comparison to who asked, and rounds store times to seconds.
+// Differs: RocketMQ returns all records whose key has the same hash, leaves the comparison to the
+// caller, and rounds store times to seconds.
 func (s *Store) QueryKey(ctx context.Context, q KeyQuery) ([][]byte, error) {
 	if s.closed.Load() {
 		return nil, ErrClosed

@@ -131,7 +131,7 @@ func (s *Store) prepareFile() {
 		return
 	}
 	if err := s.log.prepareNext(); err != nil {
-		s.cfg.Logger.Warn("store: cannot prepare the next commit-log file; it is made when it is needed", "dir", s.cfg.Dir, "err", err)
+		s.cfg.Logger.Warn("store: cannot prepare the next commit-log file; it will be created when needed", "dir", s.cfg.Dir, "err", err)
 	}
 }
 
@@ -149,7 +149,7 @@ func (s *Store) tidyCheckpoint() {
 	}
 	if err != nil {
 		// Nothing is lost: the last one stands, and more is replayed.
-		s.cfg.Logger.Warn("store: no checkpoint; the next is tried later", "dir", s.cfg.Dir, "err", err)
+		s.cfg.Logger.Warn("store: cannot write a checkpoint; retrying later", "dir", s.cfg.Dir, "err", err)
 		s.janitor.checkpoint.Store(true)
 	}
 }

@@ -47,7 +47,7 @@ func withLightQueues(r *message.Record, list string) (*message.Record, []string,
 	own := *r
 	own.Properties = string(message.AppendWithout(nil, r.Properties, message.PropInnerMultiQueueOffset))
 	if size := len(own.Properties) + lightOffsetsRoom(len(names)); size > message.MaxStoredPropertiesLength {
-		return nil, nil, fmt.Errorf("%w: with the offsets of %d light queues the properties may take %d bytes, maximum %d; name fewer",
+		return nil, nil, fmt.Errorf("%w: with the offsets of %d light queues the properties may take %d bytes, maximum %d; use fewer light queues",
 			message.ErrIllegalMessage, len(names), size, message.MaxStoredPropertiesLength)
 	}
 	return &own, names, nil

@@ -11,27 +11,26 @@ import (
 // DefaultMessageStore.getMessage, maxFilterMessageCount.
 const minScan = 16000
 
-// GetStatus says what a Get found. Java: GetMessageStatus.
+// GetStatus is the outcome of [Store.Get]. Java: GetMessageStatus.
 type GetStatus int
 
-// Statuses of a Get at offset o of a queue that holds [min, max), and the
-// offset to go on with.
+// Statuses of a Get at offset o of a queue that holds [min, max), each with GetResult.Next and
+// RocketMQ's name.
 //
-// Differs: OFFSET_FOUND_NULL and MESSAGE_WAS_REMOVING do not occur, because a
-// queue has no holes and does not outlive its records. Offsets whose records are
-// lost, see [PlanSalvage], are passed over like records that do not match. So are
-// the offsets that a compaction has removed, including those below min.
+// Differs: OFFSET_FOUND_NULL and MESSAGE_WAS_REMOVING do not occur, because a queue has no holes
+// and does not outlive its records. Get skips the offsets of lost records (see [PlanSalvage]) like
+// those that do not match. It also skips offsets that compaction has removed, even below min.
 const (
-	GetFound         GetStatus = iota // records; next is behind the last unit looked at. FOUND
+	GetFound         GetStatus = iota // records found; next follows the last entry examined. FOUND
 	GetNoQueue                        // the queue is unknown; next 0. NO_MATCHED_LOGIC_QUEUE
 	GetEmptyQueue                     // max is 0; next 0. NO_MESSAGE_IN_QUEUE
 	GetTooSmall                       // o < min; next min. OFFSET_TOO_SMALL
-	GetOverflowOne                    // o = max: nothing there yet; next o. OFFSET_OVERFLOW_ONE
+	GetOverflowOne                    // o = max: no record yet; next o. OFFSET_OVERFLOW_ONE
 	GetOverflowBadly                  // o > max; next max. OFFSET_OVERFLOW_BADLY
-	GetNoMatch                        // nothing in the part looked at matched; next is behind it. NO_MATCHED_MESSAGE
+	GetNoMatch                        // no examined entry matched; next follows them. NO_MATCHED_MESSAGE
 )
 
-// String is RocketMQ's name of the status.
+// String returns RocketMQ's name of the status.
 func (s GetStatus) String() string {
 	switch s {
 	case GetFound:
@@ -52,45 +51,43 @@ func (s GetStatus) String() string {
 	return "UNKNOWN"
 }
 
-// GetRequest asks for the records of a queue from an offset on.
+// GetRequest selects the records of a queue from an offset.
 type GetRequest struct {
 	Topic   string
 	QueueID int
 	Offset  int64
-	// MaxMessages bounds the number of records; 0 or less reads one.
+	// MaxMessages limits the number of records. 0 or less means one.
 	MaxMessages int
-	// MaxBytes bounds the size of all records; 0 or less means no bound. The
-	// first record is included whatever its size.
+	// MaxBytes limits the total size, but the first record is always included. 0 or less means
+	// no limit.
 	MaxBytes int
-	// Match chooses by the hash of the tag; nil takes everything. It is called
-	// for one unit after the other, and not under a lock.
+	// Match filters by the hash of the tag. Nil matches all. It is called for each
+	// consume-queue entry in order, without locks.
 	Match func(tagsCode int64) bool
 }
 
-// GetResult is what a Get found.
+// GetResult is the result of [Store.Get].
 type GetResult struct {
 	Status GetStatus
-	// Records are stored records in the order of their offsets. They are
-	// read-only, stay valid and may share memory with the store: keep copies
-	// of what is kept for long.
+	// Records are the encoded records in offset order. They are read-only and stay valid. They
+	// may share memory with the store, so copy those that you keep for long.
 	Records [][]byte
-	// Private means that Records share memory only with each other.
+	// Private reports that Records share memory only with each other.
 	Private bool
-	// Next is the offset to go on with; see [GetStatus].
+	// Next is the offset for the next Get; see [GetStatus].
 	Next int64
-	// Min and Max are the bounds of the queue.
+	// Min and Max are the queue's [Range].
 	Min, Max int64
-	// Partial means that the log lacks records of a compacted queue from this offset on:
-	// a replica has yet to receive them, or they are lost.
+	// Partial reports that the log lacks records of a compacted queue from this offset on: a
+	// replica has not received them yet, or they are lost.
 	Partial bool
 }
 
-// Get reads records of one queue. A lack of records is a status, not an error;
-// errors are [ErrClosed], [ErrDamaged] with the queue, the file and the position, and those
-// of the file system. A corrupt record fails only the Get whose first record it is.
-// Records of a light queue have that queue's ID and offsets.
-// It may block for reads from disk. Safe for concurrent use.
-// Java: DefaultMessageStore.getMessage.
+// Get reads records of one queue, from disk if necessary. Finding none is a status, not an error.
+// Records of a light queue have that queue's ID and offsets. Java: DefaultMessageStore.getMessage.
+//
+// Errors: [ErrClosed], file system errors, and [ErrDamaged] with the queue, file and position. A
+// corrupt record fails a Get only if it is the first record of the result.
 func (s *Store) Get(r GetRequest) (GetResult, error) {
 	if s.closed.Load() {
 		return GetResult{}, ErrClosed
@@ -274,17 +271,15 @@ func (s *Store) noteDamage(err error) {
 	if !s.damages.add(err) {
 		return
 	}
-	s.cfg.Logger.Error("store: stored data is damaged", "dir", s.cfg.Dir, "err", err)
+	s.cfg.Logger.Error("store: a read found corrupt data", "dir", s.cfg.Dir, "err", err)
 	if s.cfg.Damaged != nil {
 		s.cfg.Damaged(err)
 	}
 }
 
-// Damage is the first damage that a read has met since the store was opened; nil
-// when none has. Unlike that which [Store.Err] tells of it does not keep the store
-// from being written: what is damaged cannot be read, all else can. A consume queue
-// or the key index is rebuilt by the next open; for the log see [Inspect]. Safe for
-// concurrent use.
+// Damage returns the first corruption that a read has found since Open, or nil. Unlike the
+// errors of [Store.Err], it does not stop writes, and all other data stays readable. The next
+// Open rebuilds a corrupt consume queue or key index. For a corrupt log, see [Inspect].
 func (s *Store) Damage() error {
 	s.damages.mu.Lock()
 	defer s.damages.mu.Unlock()

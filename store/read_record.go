@@ -9,15 +9,12 @@ import (
 	"github.com/tidwall/wal"
 )
 
-// Record returns the stored record at a position of the log, whether or not it
-// shows in a queue. It is read-only, stays valid and may share memory with the
-// store: keep a copy of what is kept for long. Java:
-// DefaultMessageStore.lookMessageByOffset.
+// Record returns the record at a log position, even if it is in no queue. It may read from disk. The
+// record is shared as those of GetResult.Records are. Java: DefaultMessageStore.lookMessageByOffset.
 //
-// Errors: [ErrNoRecord] for a position outside of [Positions.Min,
-// Positions.Written], for one whose record is lost, see [PlanSalvage], and for that
-// of a [Store.DropTopic]; [ErrDamaged] with file and position; [ErrClosed]; those of
-// the file system. It may block for reads from disk. Safe for concurrent use.
+// Errors: [ErrNoRecord] for a position outside Positions.Min to Positions.Written, a lost record (see
+// [PlanSalvage]) or a topic deletion; [ErrDamaged] with the file and position; [ErrClosed]; file system
+// errors.
 func (s *Store) Record(position int64) ([]byte, error) {
 	rec, err := s.messageEntry(position)
 	if err != nil {
@@ -39,13 +36,13 @@ func (s *Store) messageEntry(position int64) ([]byte, error) {
 		return nil, s.recordError(position, err)
 	}
 	if isLost(rec) {
-		return nil, fmt.Errorf("store: position %d: %w: it was lost to damage, and salvaged without it", position, ErrNoRecord)
+		return nil, fmt.Errorf("store: position %d: %w: the record was corrupt, and a salvage marked it as lost", position, ErrNoRecord)
 	}
 	if isDrop(rec) {
-		return nil, fmt.Errorf("store: position %d: %w: a topic was deleted there", position, ErrNoRecord)
+		return nil, fmt.Errorf("store: position %d: %w: the entry is a topic deletion", position, ErrNoRecord)
 	}
 	if isSweep(rec) {
-		return nil, fmt.Errorf("store: position %d: %w: a compaction ended there", position, ErrNoRecord)
+		return nil, fmt.Errorf("store: position %d: %w: the entry is the end of a compaction", position, ErrNoRecord)
 	}
 	return rec, nil
 }
@@ -57,7 +54,7 @@ func (s *Store) recordError(position int64, err error) error {
 	case s.closed.Load():
 		return ErrClosed
 	case errors.Is(err, ErrNoRecord) || position < s.log.min():
-		return fmt.Errorf("store: position %d: %w: the log holds %d to %d; ask for a position in that range",
+		return fmt.Errorf("store: position %d: %w: the log holds %d to %d; use a position in that range",
 			position, ErrNoRecord, s.log.min(), s.log.written.Load())
 	}
 	err = fmt.Errorf("store: read position %d: %w", position, err)
@@ -67,10 +64,9 @@ func (s *Store) recordError(position int64, err error) error {
 	return err
 }
 
-// StoreTime is the store time, in milliseconds, of the record at an offset of a
-// queue. It fails with [ErrNoRecord] where no record is, and as [Store.Record]
-// and [Store.Get] do. It may block for reads from disk. Safe for concurrent
-// use. Java: MessageStore.getMessageStoreTimeStamp.
+// StoreTime returns the store time of the record at a queue offset, with millisecond precision.
+// It may read from disk. Errors: [ErrNoRecord] if there is no such record, and those of
+// [Store.Record] and [Store.Get]. Java: MessageStore.getMessageStoreTimeStamp.
 func (s *Store) StoreTime(topic string, queueID int, offset int64) (time.Time, error) {
 	if s.closed.Load() {
 		return time.Time{}, ErrClosed
@@ -90,9 +86,8 @@ func (s *Store) StoreTime(topic string, queueID int, offset int64) (time.Time, e
 	return time.UnixMilli(millis), nil
 }
 
-// EarliestStoreTime is the store time of the first record of a queue. It fails
-// with [ErrNoRecord] for a queue that is empty or unknown, and as
-// [Store.StoreTime] does. Java: MessageStore.getEarliestMessageTime.
+// EarliestStoreTime returns the store time of a queue's first record. Errors: [ErrNoRecord] for an
+// empty or unknown queue, and those of [Store.StoreTime]. Java: MessageStore.getEarliestMessageTime.
 func (s *Store) EarliestStoreTime(topic string, queueID int) (time.Time, error) {
 	if s.closed.Load() {
 		return time.Time{}, ErrClosed

@@ -6,19 +6,19 @@ import (
 	"time"
 )
 
-// Boundary says which offset a search for a time gives. Java: BoundaryType.
+// Boundary selects the offset that [Store.OffsetByTime] returns. Java: BoundaryType.
 type Boundary int
 
 const (
-	// LowerBoundary is the first record stored at the time or later; Max when
-	// all are older.
+	// LowerBoundary selects the first record stored at or after the time, or Range.Max if all
+	// are older.
 	LowerBoundary Boundary = iota
-	// UpperBoundary is the last record stored at the time or earlier; Min when
-	// all are newer.
+	// UpperBoundary selects the last record stored at or before the time, or Range.Min if all
+	// are newer.
 	UpperBoundary
 )
 
-// String is RocketMQ's name of the boundary.
+// String returns RocketMQ's name of the boundary.
 func (b Boundary) String() string {
 	if b == UpperBoundary {
 		return "UPPER"
@@ -26,15 +26,12 @@ func (b Boundary) String() string {
 	return "LOWER"
 }
 
-// OffsetByTime finds the offset of a queue that belongs to a time, by the store
-// times of its records, which grow with their offsets. Store times count
-// milliseconds, so what t has beyond them does not count. The offset lies within
-// the bounds of the queue, and Max is possible; it is Min = Max for an empty queue
-// and 0 for an unknown one. Java: ConsumeQueue.getOffsetInQueueByTime.
+// OffsetByTime searches a queue by store time, with t truncated to milliseconds. The result is
+// between the queue's Min and Max, inclusive, or 0 for an unknown queue. It may read from disk:
+// consume-queue entries, the first records of some files, and then records of one file. Java:
+// ConsumeQueue.getOffsetInQueueByTime.
 //
-// Errors: [ErrClosed], [ErrDamaged] with file and position, those of the file
-// system. It may block for some reads from disk: besides the units, the first
-// records of some files and then records of one file. Safe for concurrent use.
+// Errors: [ErrClosed], [ErrDamaged] with the file and position, and file system errors.
 func (s *Store) OffsetByTime(topic string, queueID int, t time.Time, b Boundary) (int64, error) {
 	if s.closed.Load() {
 		return 0, ErrClosed

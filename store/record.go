@@ -65,7 +65,7 @@ func slotOf(path string, position int64, rec []byte) (slot, error) {
 	if isLost(rec) {
 		l, ok := parseLost(rec)
 		if !ok || l.position != position {
-			return slot{}, damagef(path, position, "the lost entry says it is at position %d", l.position)
+			return slot{}, damagef(path, position, "the placeholder of a lost record has position %d", l.position)
 		}
 		return slot{
 			key: l.key, offset: l.offset, unit: unit{position: position}, time: l.storeTime,
@@ -75,7 +75,7 @@ func slotOf(path string, position int64, rec []byte) (slot, error) {
 	if isDrop(rec) {
 		d, ok := parseDrop(rec)
 		if !ok || d.position != position {
-			return slot{}, damagef(path, position, "the entry that drops a topic says it is at position %d", d.position)
+			return slot{}, damagef(path, position, "the topic deletion has position %d", d.position)
 		}
 		return slot{key: QueueID{Topic: d.topic}, unit: unit{position: position}, time: d.storeTime, silent: true, drop: true}, nil
 	}
@@ -87,9 +87,9 @@ func slotOf(path string, position int64, rec []byte) (slot, error) {
 	case err != nil:
 		return slot{}, damagef(path, position, "%v", err)
 	case v.Size() != len(rec):
-		return slot{}, damagef(path, position, "the record has %d bytes and says %d", len(rec), v.Size())
+		return slot{}, damagef(path, position, "the record has %d bytes, but its size field is %d", len(rec), v.Size())
 	case v.Position() != position:
-		return slot{}, damagef(path, position, "the record says it is at position %d", v.Position())
+		return slot{}, damagef(path, position, "the record's position field is %d", v.Position())
 	case v.QueueID() < 0:
 		return slot{}, damagef(path, position, "the record has queue id %d", v.QueueID())
 	}

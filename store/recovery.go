@@ -110,7 +110,7 @@ func (s *Store) settle(r *recovery, keep int, again bool) error {
 		s.cut = r.cut
 	}
 	if b := r.bad; s.cut > 0 { // a file without a byte in it is merely new
-		s.cfg.Logger.Warn("store: cut a torn end off the commit log", "dir", s.cfg.Dir, "file", r.path(&s.log, b),
+		s.cfg.Logger.Warn("store: truncated a torn write at the end of the commit log", "dir", s.cfg.Dir, "file", r.path(&s.log, b),
 			"position", b.position, "byte", b.offset, "reason", b.reason, "records", r.cut)
 	}
 	s.markSynced()
@@ -121,7 +121,7 @@ func (s *Store) settle(r *recovery, keep int, again bool) error {
 	}
 	for _, dir := range r.leftovers {
 		if err := s.log.disk.Remove(dir); err != nil {
-			s.cfg.Logger.Warn("store: cannot remove a deleted commit-log file; it is ignored, and tried again at the next open", "dir", dir, "err", err)
+			s.cfg.Logger.Warn("store: cannot remove an obsolete commit-log file; ignoring it until the next start", "dir", dir, "err", err)
 		}
 	}
 	if s.log.active == nil {
@@ -158,7 +158,7 @@ func (s *Store) beginning(cp *checkpoint) (r recovery, at beginning, err error) 
 	case cp != nil && cp.position > 0 && cp.min > 1:
 		r.first, at = cp.min, beginning{queues: cp.starts(), again: true}
 	case bad:
-		r.lost = "it tells where the log begins, and is damaged"
+		r.lost = "the file records the start of the log, and is corrupt"
 	case cp == nil || cp.position == 0:
 		r.unmarked = true
 	}
@@ -169,7 +169,7 @@ func (s *Store) beginning(cp *checkpoint) (r recovery, at beginning, err error) 
 }
 
 func (s *Store) setDamage(path string, position int64, reason string) {
-	s.damage = fmt.Errorf("store: %w: commit log file %s is damaged at position %d: %s; records below it can be read; restore the file from a copy, or stop the broker and keep what can be read with pocketmq inspect --salvage",
+	s.damage = fmt.Errorf("store: %w: commit log file %s is corrupt at position %d: %s; earlier records are readable; restore the file from a copy, or stop the broker and keep the readable records with pocketmq inspect --salvage",
 		ErrReadOnly, path, position, reason)
 	s.cfg.Logger.Error("store: opened read-only", "dir", s.cfg.Dir, "err", s.damage)
 }
@@ -344,7 +344,7 @@ func (r *recovery) examine() error {
 		}
 		return nil
 	case r.unmarked:
-		r.lost = "it tells where the log begins, and is missing, or else files are"
+		r.lost = "either this file, which records the start of the log, or the first log files are missing"
 		r.synced = max(r.synced, r.first)
 		r.stop(0, 0, r.lost)
 		return nil
@@ -546,7 +546,7 @@ func (c *commitLog) rewrite(f *logFile, off int64) error {
 func (f *logFile) checkAlone() error {
 	stray, err := f.stray()
 	if err == nil && stray != "" {
-		err = damagef(stray, f.base, "the file does not belong there, but would be read; move it away")
+		err = damagef(stray, f.base, "the file is not part of the log, but would be read; move it away")
 	}
 	return err
 }

@@ -8,20 +8,16 @@ import (
 	"slices"
 )
 
-// Replicate writes records of another store's log, as [Store.ReadLog] gives them, to
-// the end of this one: with the same positions, queue offsets and times, under the
-// same epoch. It returns when they are written, or synced if the store has SyncFlush.
-// They are dispatched as appended records are. A store that replicates must not
-// append.
+// Replicate appends a batch from another store's [Store.ReadLog], with the same positions, queue
+// offsets, store times and epoch. It returns when the records are written or, with Config.SyncFlush,
+// synced. They are dispatched like appended records. A store that replicates must not also call Append.
 //
-// Nothing is written of a batch that does not fit: [ErrNoRecord] unless it begins
-// behind the last record; [ErrOldEpoch] when its epoch is older than the log's;
-// [ErrDamaged] for a record that is not what it should be at its position, and for one
-// whose offset does not follow in its queue. Others are those of [Store.Append].
-// Safe for concurrent use.
+// It writes nothing of a batch that it refuses. Errors: [ErrNoRecord] unless the batch directly follows
+// the last record; [ErrOldEpoch] if its epoch is older than the log's; [ErrDamaged] for a record that
+// is invalid at its position or whose offset is not the next in its queue; those of [Store.Append].
 func (s *Store) Replicate(ctx context.Context, b LogBatch) error {
 	if len(b.Records) == 0 {
-		return fmt.Errorf("store: replication of a batch without records: %w", ErrBadBatch)
+		return fmt.Errorf("store: replicate an empty batch: %w", ErrBadBatch)
 	}
 	if err := ctx.Err(); err != nil {
 		return err
@@ -55,7 +51,7 @@ func received(b LogBatch) (*receivedBatch, error) {
 	for i, rec := range b.Records {
 		at := b.First + int64(i)
 		if !plausible(rec) || isHeader(rec) {
-			return nil, damagef("received", at, "it is no record")
+			return nil, damagef("received", at, "the entry is not a record")
 		}
 		place, err := slotOf("received", at, rec)
 		if err != nil {
@@ -75,7 +71,7 @@ func received(b LogBatch) (*receivedBatch, error) {
 // changes nothing when one of them does not fit. It holds Store.mu.
 func (s *Store) giveOutReceivedLocked(b *receivedBatch) error {
 	if b.First != s.mu.next {
-		return fmt.Errorf("store: %s: the log goes on at position %d, but the records begin at %d: %w", s.cfg.Dir, s.mu.next, b.First, ErrNoRecord)
+		return fmt.Errorf("store: %s: the log continues at position %d, but the records begin at %d: %w", s.cfg.Dir, s.mu.next, b.First, ErrNoRecord)
 	}
 	if last := s.log.epoch.Load(); b.Epoch < last {
 		return fmt.Errorf("store: %s: records of epoch %d after epoch %d: %w", s.cfg.Dir, b.Epoch, last, ErrOldEpoch)
@@ -89,7 +85,7 @@ func (s *Store) giveOutReceivedLocked(b *receivedBatch) error {
 		}
 		// The records of a log that does not begin at 1 may begin at any offset.
 		if !at.follows(want) && (want > 0 || s.log.min() == 1) {
-			return damagef("received", position, "it has offset %d in topic %q queue %d, which goes on at %d", at.offset, at.key.Topic, at.key.ID, want)
+			return damagef("received", position, "the record has offset %d in topic %q queue %d, expected %d", at.offset, at.key.Topic, at.key.ID, want)
 		}
 		next[at.key] = at.offset + 1
 		return nil

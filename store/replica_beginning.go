@@ -10,24 +10,23 @@ import (
 	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
-// Beginning is where a log begins whose older files have been deleted, with all that
-// its records do not tell: what another store needs to hold the same log from there
-// on.
+// Beginning describes the start of a log whose older files have been deleted. It has the state
+// that the remaining records lack, so that another store can replicate the log from there.
 type Beginning struct {
 	Position int64 // of the first record
-	Bytes    int64 // size of all before it
-	Epoch    int64 // of the record before it
+	Bytes    int64 // size of the log before it
+	Epoch    int64 // of the preceding record
 	Queues   []QueueStart
 }
 
-// QueueStart is where a queue goes on.
+// QueueStart is the offset at which a queue continues after a [Beginning].
 type QueueStart struct {
 	Topic string
 	ID    int
 	Next  int64 // offset of the first record that the log holds, or will hold
 }
 
-// Beginning tells where the log begins now. Safe for concurrent use.
+// Beginning returns the current start of the log.
 func (s *Store) Beginning() Beginning {
 	s.trimmer.mu.Lock() // nothing is deleted meanwhile
 	defer s.trimmer.mu.Unlock()
@@ -44,10 +43,9 @@ func (s *Store) Beginning() Beginning {
 	return b
 }
 
-// BeginningOfLastFile is Beginning for a log that is to begin with what is the last file
-// now, unless compacted queues need an earlier one. It may block for reads from disk. Errors: those of [Store.Append] and
-// [Store.ReadLog]. Safe for concurrent use. Java: the start of a slave with
-// isSyncFromLastFile.
+// BeginningOfLastFile returns a Beginning at the current last file, or earlier if compacted
+// queues need that. It may read from disk. Errors: those of [Store.Append] and [Store.ReadLog].
+// Java: the start of a slave with isSyncFromLastFile.
 func (s *Store) BeginningOfLastFile(ctx context.Context) (Beginning, error) {
 	next := make(map[QueueID]int64) // of all queues, behind position end
 	var end int64
@@ -116,7 +114,7 @@ func (s *Store) beginAt(b *Beginning) error {
 		mark.queues = append(mark.queues, queueStart{key: QueueID{q.Topic, q.ID}, next: q.Next})
 	}
 	if parsed, ok := parseFirst(mark.encode()); !ok || parsed.bytes < 0 {
-		return fmt.Errorf("store: Config.Begin is not where a log can begin: position %d, %d bytes, epoch %d", b.Position, b.Bytes, b.Epoch)
+		return fmt.Errorf("store: Config.Begin is invalid: position %d, %d bytes, epoch %d", b.Position, b.Bytes, b.Epoch)
 	}
 	var r recovery
 	r.first = 1
@@ -128,15 +126,14 @@ func (s *Store) beginAt(b *Beginning) error {
 	case err != nil:
 		return err
 	case bad || len(r.files) > 0 || old != nil && old.position != b.Position:
-		return fmt.Errorf("store: folder %s holds a log already, it cannot begin at position %d; open it without Config.Begin, or clear it first: %w", s.cfg.Dir, b.Position, ErrNotAStore)
+		return fmt.Errorf("store: directory %s already has a log, so it cannot begin at position %d; open it without Config.Begin, or clear it first: %w", s.cfg.Dir, b.Position, ErrNotAStore)
 	}
 	return mark.save(s.log.dir, s.log.disk)
 }
 
-// Clear removes the log and all that is derived from it from the folder of a store
-// that is not open, so that a new log can begin there. What else is in the folder
-// stays. A crash leaves the log as it was, or none. Errors: [ErrInUse], [ErrForeign],
-// those of the file system.
+// Clear removes the log and all derived data from the directory of a closed store, so that a
+// new log can begin there. Other files stay. A crash leaves the whole log or none of it.
+// Errors: [ErrInUse], [ErrForeign] and file system errors.
 func Clear(cfg Config) error {
 	cfg = cfg.withDefaults()
 	disk, unlock, err := borrowToChange(cfg)

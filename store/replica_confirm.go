@@ -27,13 +27,11 @@ type confirming struct {
 // confirmBytes is how much of the log is dispatched at a time.
 const confirmBytes = 256 << 10
 
-// SetConfirmed tells that all records up to a position are to stay. With
-// Config.Confirming it returns when they can be read through their queues and found
-// by key; without, it does nothing. A position beyond the end of the log means its
-// end, one that is confirmed already, nothing.
+// SetConfirmed declares that no record up to position will be truncated. With Config.Confirming, it
+// returns when those records are readable by offset and by key, and may read from disk. Without it,
+// or for a confirmed position, it does nothing. A position beyond the log means its end.
 //
-// Errors: [ErrClosed]; [ErrDamaged] and those of the file system: the store is fenced
-// then. It may block for reads from disk. Safe for concurrent use.
+// Errors: [ErrClosed]. [ErrDamaged] and file system errors also fence the store.
 func (s *Store) SetConfirmed(position int64) error {
 	if !s.cfg.Confirming {
 		return nil

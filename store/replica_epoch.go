@@ -12,20 +12,19 @@ import (
 // epoch in its header under which it was written, and an epoch begins a file: so
 // the headers are the history of epochs, and tell where two logs have parted.
 
-// ErrOldEpoch means that an epoch is not newer than what the log already knows.
+// ErrOldEpoch reports an epoch that is not newer than the log's last epoch.
 var ErrOldEpoch = errors.New("old epoch")
 
-// Epoch is a part of the log that was written under one master.
+// Epoch is a part of the log that one master wrote.
 type Epoch struct {
-	Number int64 // 0 in a log that never had one
-	// First is the first position written under it, or that will be. That of the
-	// oldest epoch is where the log begins now: older records of it may have been
-	// deleted.
+	Number int64 // 0 if the log has never begun an epoch
+	// First is the epoch's first position, which may not be written yet. For the oldest epoch
+	// it is the current start of the log, because earlier records may have been deleted.
 	First int64
 }
 
-// Epochs is the history of the log, oldest first: at least one epoch. Safe for
-// concurrent use; the slice is the caller's. Java: EpochFileCache.
+// Epochs returns the log's epoch history, oldest first, with at least one epoch. The caller
+// owns the slice. Java: EpochFileCache.
 func (s *Store) Epochs() []Epoch {
 	var list []Epoch
 	for _, f := range *s.log.files.Load() {
@@ -39,10 +38,9 @@ func (s *Store) Epochs() []Epoch {
 	return list
 }
 
-// BeginEpoch makes all further appends part of a new epoch, and returns when all of
-// the log, and that an epoch begins, is durable. Errors: [ErrOldEpoch] unless number
-// is larger than that of the last epoch; those of [Store.Append]. Safe for
-// concurrent use.
+// BeginEpoch starts a new epoch for all later appends. It returns when the log and the start of
+// the epoch are durable. Errors: [ErrOldEpoch] unless number exceeds that of the last epoch,
+// and those of [Store.Append].
 func (s *Store) BeginEpoch(ctx context.Context, number int64) error {
 	newer := func() error {
 		if last := s.log.epoch.Load(); number <= last {
@@ -67,9 +65,9 @@ func (s *Store) BeginEpoch(ctx context.Context, number int64) error {
 	return s.Sync(ctx)
 }
 
-// AwaitEpoch refuses appends with [ErrNoEpoch] until the next epoch has begun. It is for a
-// master that could not begin one: others may have records where its log ends, which only
-// an epoch tells apart from what it would append. Safe for concurrent use.
+// AwaitEpoch makes appends fail with [ErrNoEpoch] until the next epoch begins. It does not
+// block. It is for a master that failed to begin an epoch: replicas may have records beyond the
+// end of its log, and only an epoch distinguishes those from its new appends.
 func (s *Store) AwaitEpoch() { s.setNoEpoch(true) }
 
 func (s *Store) setNoEpoch(v bool) {
@@ -132,8 +130,7 @@ func (c *commitLog) replaceEmpty(now int64) error {
 	return nil
 }
 
-// LastEpoch is the number of the last of [Store.Epochs]. It does not block, and is safe for
-// concurrent use.
+// LastEpoch returns the number of the last of [Store.Epochs]. It does not block.
 func (s *Store) LastEpoch() int64 {
 	if files := *s.log.files.Load(); len(files) > 0 {
 		return files[len(files)-1].header.epoch
@@ -141,13 +138,11 @@ func (s *Store) LastEpoch() int64 {
 	return s.log.origin.epoch
 }
 
-// EpochEnd is the offset at which a queue goes on after an epoch, its Min at least. Whoever
-// has read further in another copy of the log, under that epoch, has read what this one has
-// lost. It is math.MaxInt64 while no later epoch has begun, or what lies before that is not
-// dispatched.
+// EpochEnd returns the offset at which a queue continues after an epoch, and at least its Min. A reader
+// that got further in that epoch, in another copy of the log, has read records that this log has lost.
+// The result is math.MaxInt64 until a later epoch has begun and all records before it are dispatched.
 //
-// Errors: those of [Store.Units]. It may block for some reads from disk, and is safe for
-// concurrent use.
+// It may read from disk. Errors: those of [Store.Units].
 func (s *Store) EpochEnd(topic string, queueID int, epoch int64) (int64, error) {
 	if s.LastEpoch() <= epoch {
 		return math.MaxInt64, nil
@@ -160,9 +155,9 @@ func (s *Store) EpochEnd(topic string, queueID int, epoch int64) (int64, error) 
 	return s.OffsetAt(topic, queueID, epochs[next].First)
 }
 
-// OffsetAt is the offset of a queue's first record at or after a position, or the queue's
-// end. A compaction forgets where records were, so its copy of an earlier record counts too.
-// Errors, blocking and concurrency are as for [Store.EpochEnd].
+// OffsetAt returns the offset of a queue's first record at or after a position, or the queue's
+// end. Compaction discards original positions, so its copy of an earlier record counts too.
+// OffsetAt may read from disk. Errors: those of [Store.Units].
 func (s *Store) OffsetAt(topic string, queueID int, position int64) (int64, error) {
 	if s.closed.Load() {
 		return 0, ErrClosed

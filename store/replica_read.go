@@ -7,28 +7,24 @@ import (
 	"github.com/tidwall/wal"
 )
 
-// LogBatch is a piece of the log as one store hands it to another: records that
-// follow each other, all of one epoch.
+// LogBatch holds consecutive log entries of one epoch, for replication to another store.
 type LogBatch struct {
 	First int64 // position of the first record
 	Epoch int64
-	// Records are the log's records as they are stored, those of lost messages and
-	// deleted topics too.
+	// Records are the entries as stored, including those for lost records and topic deletions.
 	Records [][]byte
 }
 
-// Last is the position of the last record; First - 1 when there is none.
+// Last returns the position of the last record, or First - 1 for an empty batch.
 func (b *LogBatch) Last() int64 { return b.First + int64(len(b.Records)) - 1 }
 
-// ReadLog reads the log from a position on, whether it is confirmed or not: at least
-// one record, and no more once they have maxBytes or their epoch ends. At the end of
-// the log the batch is empty. The records are read-only, stay valid, and may share
-// memory with the store.
+// ReadLog reads the log from a position, including unconfirmed records. It returns at least one
+// record, and stops when it has maxBytes or their epoch ends. At the end of the log the batch
+// is empty. The records are shared as those of GetResult.Records are. ReadLog may read from
+// disk. Java: DefaultMessageStore.getCommitLogData.
 //
-// Errors: [ErrNoRecord] below the first position and more than one above the last;
-// [ErrDamaged] with file and position; [ErrClosed]; those of the file system. It may
-// block for reads from disk. Safe for concurrent use. Java:
-// DefaultMessageStore.getCommitLogData.
+// Errors: [ErrNoRecord] if from is below the first position or above the last plus one;
+// [ErrDamaged] with the file and position; [ErrClosed]; file system errors.
 func (s *Store) ReadLog(from int64, maxBytes int) (LogBatch, error) {
 	if s.closed.Load() {
 		return LogBatch{}, ErrClosed
@@ -40,9 +36,8 @@ func (s *Store) ReadLog(from int64, maxBytes int) (LogBatch, error) {
 	return b, nil
 }
 
-// LoggedAt is when the entry at a position was stored, whether it is confirmed or not; when
-// it is not there any more, the oldest one behind it. False: it is not known. It may block
-// for reads from disk. Safe for concurrent use.
+// LoggedAt returns the store time of the entry at a position, confirmed or not, or that of the oldest
+// remaining entry if it was deleted. It returns false if the time is unknown. It may read from disk.
 func (s *Store) LoggedAt(position int64) (time.Time, bool) {
 	b, err := s.ReadLog(max(position, s.log.min()), 1)
 	if err != nil || len(b.Records) == 0 {
@@ -146,9 +141,8 @@ func (f *sealedFile) readFrom(b *LogBatch, end int64, maxBytes int) error {
 	return nil
 }
 
-// BytesBetween estimates how many bytes of the log lie behind position from, up to
-// and including position to: exact to within a part of a file. Safe for concurrent
-// use.
+// BytesBetween estimates the size of the log after position from, up to and including position
+// to. The error is less than one file.
 func (s *Store) BytesBetween(from, to int64) int64 {
 	files := *s.log.files.Load()
 	return max(0, s.log.bytesUpTo(files, to)-s.log.bytesUpTo(files, from))

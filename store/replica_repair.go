@@ -8,12 +8,12 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
-// RestoreRecord overwrites a corrupt record with another replica's copy, and syncs it. It writes
-// only a copy that matches the stored checksum, so it cannot change what the log says, and a
-// crash leaves nothing worse than before. An intact record stays as it is.
+// RestoreRecord overwrites a corrupt record with another replica's copy, and syncs it. The copy
+// must match the stored checksum, so the log's content cannot change and a crash does no
+// further harm. An intact record is left unchanged. Appends wait meanwhile.
 //
-// Errors: [ErrDamaged] if the copy differs, or the corruption is not confined to the record;
-// [ErrNoRecord]; those of [Store.Append]. Appends wait for it. Safe for concurrent use.
+// Errors: [ErrDamaged] if the copy differs or the corruption extends beyond the record;
+// [ErrNoRecord]; those of [Store.Append].
 func (s *Store) RestoreRecord(ctx context.Context, position int64, record []byte) error {
 	err := s.alone(ctx, nil, func() error { return s.log.restoreRecord(position, record) })
 	if err != nil {
@@ -76,11 +76,10 @@ func (f *sealedFile) locate(position int64) (at int64, size int, err error) {
 	return cur.off, size, err
 }
 
-// LostEntry returns an entry that stands for the record at a position in a replica's log,
-// like the one that salvage writes. It is for a corrupt record of which no copy exists.
+// LostEntry returns a placeholder, like the one that salvage writes, to replicate instead of a
+// corrupt record of which no copy exists. It searches every queue.
 //
-// Errors: [ErrNoRecord] unless the position is in the log and dispatched; those of
-// [Store.Units]. It searches every queue. Safe for concurrent use.
+// Errors: [ErrNoRecord] unless the position is in the log and dispatched; those of [Store.Units].
 func (s *Store) LostEntry(position int64) ([]byte, error) {
 	at := s.Positions()
 	if position < at.Min || position > at.Dispatched {
@@ -113,11 +112,11 @@ func (s *Store) LostEntry(position int64) ([]byte, error) {
 	return l.appendTo(nil, l.size()), nil
 }
 
-// IsLostEntry reports whether an entry of a [LogBatch] stands for a lost record.
+// IsLostEntry reports whether an entry of a [LogBatch] is the placeholder of a lost record.
 func IsLostEntry(entry []byte) bool { return len(entry) >= lostFixed && isLost(entry) }
 
-// RecordIn returns a message's entry of a [LogBatch] as [Store.Get] would for a topic,
-// and nil for any other entry.
+// RecordIn returns an entry of a [LogBatch] as [Store.Get] would for topic, or nil if the entry
+// is not a message.
 func RecordIn(topic string, entry []byte) []byte {
 	if !plausible(entry) || isCopy(entry) && len(entry) < copyFixed+message.MinRecordSize {
 		return nil

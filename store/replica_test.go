@@ -393,5 +393,5 @@ func TestALogBeginsOnlyWhereThereIsNone(t *testing.T) {
 	cfg.Begin = &Beginning{Position: 10, Bytes: -1}
 	cfg.Dir = t.TempDir()
 	_, err = Open(cfg)
-	assert.ErrorContains(t, err, "not where a log can begin")
+	assert.ErrorContains(t, err, "Config.Begin is invalid")
 }

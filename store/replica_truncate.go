@@ -24,12 +24,12 @@ import (
 // A crash between two steps leaves a log that is whole, and longer than wanted: it is
 // cut again.
 
-// CutEnd takes back all records behind a position of a store that is not open, and
-// returns how many it took. The caller knows that none of them is to stay. It is an
-// error to cut below the first position, and to cut a damaged log.
+// CutEnd truncates the log of a closed store after position last, and returns the number of
+// records removed. The caller must know that none of them is needed. Java:
+// AutoSwitchHAService.truncateInvalidMsg.
 //
-// Errors: [ErrInUse], [ErrForeign], [ErrNoRecord] below the log, [ErrDamaged], those
-// of the file system. Java: AutoSwitchHAService.truncateInvalidMsg.
+// Errors: [ErrInUse], [ErrForeign], [ErrNoRecord] below the start of the log, [ErrDamaged] for
+// a corrupt log, and file system errors.
 func CutEnd(cfg Config, last int64) (cut int64, err error) {
 	cfg = cfg.withDefaults()
 	disk, unlock, err := borrowToChange(cfg)
@@ -44,15 +44,15 @@ func CutEnd(cfg Config, last int64) (cut int64, err error) {
 	r := &f.recovery
 	switch {
 	case r.bad != nil && r.damaged():
-		return 0, fmt.Errorf("store: cut %s behind position %d: %s is damaged at position %d: %s; salvage it first: %w",
+		return 0, fmt.Errorf("store: truncate %s after position %d: %s is corrupt at position %d: %s; salvage it first: %w",
 			cfg.Dir, last, r.path(&f.log, r.bad), r.bad.position, r.bad.reason, ErrDamaged)
 	case last < r.first-1:
-		return 0, fmt.Errorf("store: cut %s behind position %d: the log begins at %d: %w", cfg.Dir, last, r.first, ErrNoRecord)
+		return 0, fmt.Errorf("store: truncate %s after position %d: the log begins at %d: %w", cfg.Dir, last, r.first, ErrNoRecord)
 	}
 	cut = max(0, r.end-last)
 	c := cutter{dir: cfg.Dir, disk: disk, last: last}
 	if err := c.run(f); err != nil {
-		return 0, fmt.Errorf("store: cut %s behind position %d: %w", cfg.Dir, last, err)
+		return 0, fmt.Errorf("store: truncate %s after position %d: %w", cfg.Dir, last, err)
 	}
 	return cut, nil
 }

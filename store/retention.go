@@ -39,7 +39,6 @@ import (
 // trimmer lets readers of the whole store keep its beginning where it is.
 type trimmer struct {
 	// mu guards pins, and is held by the janitor while it moves the beginning.
-	// It is taken before the lock of a queue.
 	mu   sync.Mutex
 	pins int
 }
@@ -58,15 +57,15 @@ func (s *Store) unpin() {
 	s.wakeJanitor()
 }
 
-// SetRetention replaces Config.Retention until the store closes, and applies it as
-// DeleteExpired does. 0 restores Config.Retention. Safe for concurrent use.
+// SetRetention overrides Config.Retention until the store closes, and applies it as
+// DeleteExpired does. 0 restores Config.Retention.
 func (s *Store) SetRetention(d time.Duration) {
 	s.newRetention.Store(int64(d))
 	s.wakeJanitor()
 }
 
-// DeleteExpired starts the deletion of expired files now, instead of within
-// Config.CleanInterval. It does not wait. Safe for concurrent use.
+// DeleteExpired starts deleting expired files now instead of within Config.CleanInterval. It
+// does not wait.
 func (s *Store) DeleteExpired() { s.wakeJanitor() }
 
 func (s *Store) retention() time.Duration {
@@ -101,7 +100,7 @@ func (s *Store) retainFailed(err error) {
 	s.noteStale(err)
 	if text := err.Error(); text != s.janitor.complaint {
 		s.janitor.complaint = text
-		s.cfg.Logger.Error("store: cannot delete old commit-log files; this is tried again", "dir", s.cfg.Dir, "err", err)
+		s.cfg.Logger.Error("store: cannot delete old commit-log files; retrying later", "dir", s.cfg.Dir, "err", err)
 	}
 }
 
@@ -121,7 +120,7 @@ func (s *Store) warnAhead() {
 	}
 	if !s.janitor.ahead {
 		s.janitor.ahead = true
-		s.cfg.Logger.Warn("store: the clock was put back; messages get the last time before that, and none is deleted for its age, until it has caught up",
+		s.cfg.Logger.Warn("store: the clock went back; until it catches up, messages get the last store time and none expires",
 			"dir", s.cfg.Dir, "ahead", ahead)
 	}
 }
@@ -192,7 +191,7 @@ func (s *Store) trim(file *logFile, why DeletionReason) error {
 	if why == DeletedForSpace {
 		say = s.cfg.Logger.Warn
 	}
-	text := "store: deleted old commit-log files, with all messages in them"
+	text := "store: deleted old commit-log files and their messages"
 	if why == DeletedForCompaction {
 		text = "store: deleted compacted commit-log files"
 	}
@@ -313,24 +312,24 @@ func (s *Store) removeLeftovers() {
 	s.janitor.leftovers = kept
 }
 
-// DeletionReason says why records were deleted.
+// DeletionReason is the reason why records were deleted.
 type DeletionReason string
 
-// Reasons of a deletion.
+// Reasons for a deletion.
 const (
 	DeletedForAge   DeletionReason = "age"   // Config.Retention
 	DeletedForSize  DeletionReason = "size"  // Config.RetentionBytes
 	DeletedForSpace DeletionReason = "space" // Config.MinFreeBytes
 
-	// DeletedForCompaction means that no queue has a record in the files since a compaction.
-	// Config.KeepFrom sees it, Config.Deleted does not.
+	// DeletedForCompaction means that compaction has left no queue with a record in the files.
+	// It is passed to Config.KeepFrom, but not to Config.Deleted.
 	DeletedForCompaction DeletionReason = "compaction"
 )
 
-// Deletion tells of old records that were deleted, read or not.
+// Deletion describes old records that retention deletes, whether consumed or not.
 type Deletion struct {
-	Reason      DeletionReason // the strongest: age, then size, then space
-	Files       int            // of the commit log
+	Reason      DeletionReason // the first that applies: age, size, space
+	Files       int            // number of commit-log files
 	First, Last int64          // positions of the records
 }
 

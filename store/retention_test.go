@@ -560,7 +560,7 @@ func TestSalvageWithoutAMarkBeginsAtTheFirstFile(t *testing.T) {
 		in, err := Inspect(t.Context(), cfg.Dir)
 		require.NoError(t, err)
 		assert.Equal(t, []FindingKind{FindingBeginning}, kinds(in))
-		assert.Contains(t, in.Findings[0].Text, "is missing")
+		assert.Contains(t, in.Findings[0].Text, "the first log files are missing")
 		requireForeseen(t, cfg, cfg.Dir, in)
 		plan := mustSalvage(t, cfg.Dir)
 		assert.Zero(t, plan.LostRecords)
@@ -626,6 +626,6 @@ func TestAClockThatWasPutBackIsToldOf(t *testing.T) {
 		pass(4 * time.Hour)
 		assert.Equal(t, int64(102), s.Positions().Min)
 		mustClose(t, s)
-		assert.Equal(t, 1, strings.Count(log.String(), "the clock was put back"), "once, and nobody writes to log any more")
+		assert.Equal(t, 1, strings.Count(log.String(), "the clock went back"), "once, and nobody writes to log any more")
 	})
 }

@@ -17,14 +17,13 @@ import (
 	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
-// PositionRange is a range of positions of the log, both ends included.
+// PositionRange is an inclusive range of log positions.
 type PositionRange struct {
 	First int64 `json:"first"`
 	Last  int64 `json:"last"`
 }
 
-// QueueGap is a run of offsets of one queue whose records are lost, both ends
-// included. Consumers pass over them.
+// QueueGap is an inclusive range of queue offsets whose records are lost. Consumers skip them.
 type QueueGap struct {
 	Topic string `json:"topic"`
 	Queue int    `json:"queue"`
@@ -32,51 +31,48 @@ type QueueGap struct {
 	Last  int64  `json:"last"`
 }
 
-// SalvageAction is what a salvage does with a file.
+// SalvageAction is what a salvage does to a file.
 type SalvageAction string
 
 // Actions of a salvage.
 const (
-	SalvageRewrite SalvageAction = "rewrite" // readable entries stay as they are, lost ones are marked
-	SalvageMake    SalvageAction = "make"    // the file is missing or unreadable: a new one marks all of it as lost
-	SalvageRemove  SalvageAction = "remove"  // nothing in it is readable or proven to have been there
+	SalvageRewrite SalvageAction = "rewrite" // keep the readable entries and mark the others as lost
+	SalvageMake    SalvageAction = "make"    // replace a missing or unreadable file with one that marks all its entries as lost
+	SalvageRemove  SalvageAction = "remove"  // remove a file with no entry that is readable or known to have existed
 )
 
-// SalvagedFile is what a salvage does with one file of the commit log.
+// SalvagedFile describes the salvage of one commit-log file.
 type SalvagedFile struct {
-	Path   string          `json:"path"` // of the segment
+	Path   string          `json:"path"` // of the segment file
 	Action SalvageAction   `json:"action"`
-	First  int64           `json:"first"` // positions that the file will hold; Last is First - 1 when none
+	First  int64           `json:"first"` // positions after the salvage; Last is First - 1 if there are none
 	Last   int64           `json:"last"`
-	Kept   int64           `json:"kept"`   // entries that stay as they are
+	Kept   int64           `json:"kept"`   // number of unchanged entries
 	Lost   []PositionRange `json:"lost"`   // positions that are marked as lost
-	Header bool            `json:"header"` // the file's header is lost, and made anew
-	Cut    int64           `json:"cut"`    // bytes behind the last readable record that are dropped
-	Before int64           `json:"before"` // size in bytes; -1: there is no file
+	Header bool            `json:"header"` // the header is lost and is recreated
+	Cut    int64           `json:"cut"`    // bytes truncated after the last readable record
+	Before int64           `json:"before"` // size in bytes before the salvage; -1 if the file is missing
 	After  int64           `json:"after"`
 }
 
-// SalvagePlan says what a salvage will do, before it does it. It is made by
-// [PlanSalvage]. Its exported fields are its report: Apply does not read them.
+// SalvagePlan describes a salvage before it is applied. [PlanSalvage] creates it. The exported
+// fields are only a report: Apply does not read them.
 type SalvagePlan struct {
 	Dir   string         `json:"dir"`
-	Files []SalvagedFile `json:"files"` // that change, in the order of the log
-	// Lost lists the positions that cannot be read and get marked as lost.
+	Files []SalvagedFile `json:"files"` // the files that change, in log order
+	// Lost lists the unreadable positions, which are marked as lost.
 	Lost []PositionRange `json:"lost"`
-	// LostRecords counts them. Kept counts the records that can be read, in all
-	// files, changed or not.
+	// LostRecords counts the lost positions. Kept counts the readable records of all files,
+	// changed or not.
 	LostRecords int64 `json:"lostRecords"`
 	Kept        int64 `json:"kept"`
-	// Queues lists the offsets, by topic, queue and offset, whose records are
-	// among the lost ones. Unplaced counts lost positions of which nothing tells
-	// the queue: they were records of open transactions, which no queue holds,
-	// or the last ones of their queue. A queue that lost its last records in this
-	// way gives out their offsets again.
+	// Queues lists the offsets of lost records, sorted by topic, queue and offset. Unplaced
+	// counts lost positions whose queue is unknown: records of open transactions, which are in
+	// no queue, and the last records of a queue. Such a queue reuses their offsets.
 	Queues   []QueueGap `json:"queues"`
 	Unplaced int64      `json:"unplaced"`
-	// First is where the log begins, if the file that tells, commitlog/first, is
-	// damaged and written anew; else 0. The offsets of queues of which no record is
-	// left are not known then, and begin at 0 again.
+	// First is the new start of the log if commitlog/first is corrupt and is rewritten, or else
+	// 0. Queues without remaining records then restart at offset 0.
 	First int64 `json:"first"`
 
 	mark       *firstMark // to be written; nil when the one there is stays
@@ -94,24 +90,19 @@ type seenFile struct {
 	changed time.Time
 }
 
-// Empty reports whether there is nothing to salvage: every record up to the end
-// of the log, or up to a torn end that the next open will cut, can be read.
+// Empty reports whether there is nothing to salvage: every record is readable, up to the end of
+// the log or a torn write that the next Open truncates.
 func (p *SalvagePlan) Empty() bool { return len(p.Files) == 0 && p.First == 0 }
 
-// PlanSalvage reads the whole log of a data folder that no store has open, and
-// plans how to make it one that can be opened and written again when records
-// that had been synced cannot be read any more. It changes nothing.
+// PlanSalvage plans how to make a store writable again after synced records have become unreadable. It
+// reads the whole log and changes nothing. No store may have dir open.
 //
-// Every record that can be read is kept as it is: its position, its queue, its
-// offset. Each lost position gets a lost entry in its place. Where the offsets of
-// the records around it, or the queues of the last checkpoint, tell to which
-// queue and offset it belonged, consumers find a void there and pass over it.
-// Unreadable bytes behind the last record that is readable or proven to have
-// been synced are cut.
+// Every readable record keeps its position, queue and offset. Each lost position gets a placeholder. If
+// the surrounding records or the last checkpoint identify its queue and offset, consumers skip that
+// offset. Unreadable bytes after the last record that is readable or known to be durable are truncated.
 //
-// Errors: [ErrInUse]; [ErrNotAStore] and [ErrNewerFormat]; [ErrDamaged] when
-// readable records contradict each other, which a salvage cannot decide; the
-// error of ctx; those of the file system. It takes as long as reading the log.
+// Errors: [ErrInUse], [ErrNotAStore], [ErrNewerFormat], the error of ctx, file system errors, and
+// [ErrDamaged] if readable records contradict each other, which a salvage cannot resolve.
 func PlanSalvage(ctx context.Context, dir string) (_ *SalvagePlan, err error) {
 	if dir, err = abspath.Resolve(dir); err != nil {
 		return nil, fmt.Errorf("store: %w", err)
@@ -175,11 +166,11 @@ func (s *logScan) contradiction() error {
 	for i := range s.files {
 		f := &s.files[i]
 		if f.stray > 0 && i+1 < len(s.files) {
-			return fmt.Errorf("%w: commit log file %s holds readable records that belong to the file behind it, %s; the two are from different copies of the log: put away the wrong one",
+			return fmt.Errorf("%w: commit log file %s holds readable records that belong to the next file, %s; the files are from different copies of the log: move the wrong one away",
 				ErrDamaged, f.path, s.files[i+1].path)
 		}
 		if i > 0 && f.headerSize > 0 && s.files[i-1].headerSize > 0 && f.header.epoch < s.files[i-1].header.epoch {
-			return fmt.Errorf("%w: commit log file %s is of epoch %d and the one before it, %s, of epoch %d; they are from different histories of the log: put away the wrong ones",
+			return fmt.Errorf("%w: commit log file %s has epoch %d, but the preceding file %s has epoch %d; the files are from different histories of the log: move the wrong ones away",
 				ErrDamaged, f.path, f.header.epoch, s.files[i-1].path, s.files[i-1].header.epoch)
 		}
 	}
@@ -420,18 +411,15 @@ const (
 	stagedName    = "staged"
 )
 
-// Apply does what the plan says, and returns the folder in which it put copies
-// of all that it changed, with the plan as REPORT.json: "salvage-" and the time
-// in UTC, in the data folder. Nothing reads that folder again; remove it when you
-// do not need it any more.
+// Apply carries out the plan, and does nothing if it is empty. It returns the backup directory
+// "salvage-TIME" (UTC) in the data directory, which holds the original of each changed file and
+// the plan as REPORT.json. The store never reads the backup, so you may remove it.
 //
-// What a kill or a power cut leaves half done is as damaged as before or less: a
-// new plan completes it. The first open after a salvage rebuilds the consume
-// queues from the log.
+// An interrupted salvage adds no corruption, and a new plan completes it. The first Open after
+// a salvage rebuilds the consume queues from the log.
 //
-// Errors: [ErrInUse]; an error that asks for a new plan when the folder has
-// changed since this one was made; the error of ctx; those of the file system.
-// An empty plan does nothing.
+// Errors: [ErrInUse], the error of ctx, file system errors, and an error if the directory has
+// changed since the plan was created.
 func (p *SalvagePlan) Apply(ctx context.Context) (folder string, err error) {
 	return p.apply(ctx, vfs.Durable())
 }
@@ -445,7 +433,7 @@ func (p *SalvagePlan) apply(ctx context.Context, disk vfs.FS) (_ string, err err
 		return "", inUse(p.Dir)
 	}
 	if err != nil {
-		return "", fmt.Errorf("store: lock folder %s: %w", p.Dir, err)
+		return "", fmt.Errorf("store: lock directory %s: %w", p.Dir, err)
 	}
 	defer func() { err = errors.Join(err, vfs.Unlock(lock)) }()
 	seen, err := seeFiles(p.Dir, p.scan)
@@ -453,11 +441,11 @@ func (p *SalvagePlan) apply(ctx context.Context, disk vfs.FS) (_ string, err err
 		return "", err
 	}
 	if !slices.Equal(seen, p.seen) {
-		return "", fmt.Errorf("store: folder %s has changed since the salvage was planned; look at a new plan", p.Dir)
+		return "", fmt.Errorf("store: directory %s has changed since the salvage was planned; plan it again", p.Dir)
 	}
 	w := salvager{plan: p, disk: disk}
 	if err := w.run(ctx); err != nil {
-		return w.dir, fmt.Errorf("store: salvage of %s stopped; nothing readable is lost, plan it again when the cause is gone: %w", p.Dir, err)
+		return w.dir, fmt.Errorf("store: salvage of %s stopped without losing readable records; fix the cause and plan it again: %w", p.Dir, err)
 	}
 	return w.dir, nil
 }

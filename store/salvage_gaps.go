@@ -109,7 +109,7 @@ func (t *queueTracker) follow(position int64, s slot) {
 	switch {
 	case s.offset < q.next:
 		if t.conflict == nil {
-			t.conflict = fmt.Errorf("%w: topic %q queue %d: the record at position %d has queue offset %d, but offsets up to %d were given out before it",
+			t.conflict = fmt.Errorf("%w: topic %q queue %d: the record at position %d has queue offset %d, but offsets up to %d were already assigned",
 				ErrDamaged, s.key.Topic, s.key.ID, position, s.offset, q.next-1)
 		}
 		return
@@ -207,7 +207,7 @@ func (t *queueTracker) attribute(lost []span, hints []hint, exact int64) (map[in
 }
 
 func (g gap) unfilled() error {
-	return fmt.Errorf("%w: topic %q queue %d: offsets %d to %d are missing between the positions %d and %d, but nothing is lost there that they could have been",
+	return fmt.Errorf("%w: topic %q queue %d: offsets %d to %d are missing between positions %d and %d, but too few records are lost there to explain the gap",
 		ErrDamaged, g.key.Topic, g.key.ID, g.from, g.to-1, g.after, g.before)
 }
 
@@ -258,7 +258,7 @@ func (t *queueTracker) applyHints(hints []hint, places map[int64]place) ([]gap, 
 			case h.offset == next && h.position > last: // behind all that can be read
 				next, last = h.offset+1, h.position
 			default:
-				return nil, fmt.Errorf("%w: the checkpoint says that position %d is offset %d of topic %q queue %d, which its records contradict",
+				return nil, fmt.Errorf("%w: the checkpoint maps position %d to offset %d of topic %q queue %d, which contradicts the queue's records",
 					errQueueDamaged, h.position, h.offset, key.Topic, key.ID)
 			}
 			places[h.position] = place{key: key, offset: h.offset}

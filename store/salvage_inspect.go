@@ -13,95 +13,94 @@ import (
 	"github.com/pocketmq/pocketmq/internal/keyindex"
 )
 
-// OpenOutcome is what will become of a folder when a store opens it.
+// OpenOutcome predicts what [Open] does with a directory.
 type OpenOutcome string
 
-// Outcomes of an open.
+// Outcomes of [Open].
 const (
-	OpensClean    OpenOutcome = "clean"     // as it is
-	OpensCut      OpenOutcome = "cut"       // after a torn end is cut off
-	OpensReadOnly OpenOutcome = "read-only" // up to where the damage begins, for reading
-	OpensRefused  OpenOutcome = "refused"   // not at all
+	OpensClean    OpenOutcome = "clean"     // opens unchanged
+	OpensCut      OpenOutcome = "cut"       // opens after truncating a torn write
+	OpensReadOnly OpenOutcome = "read-only" // opens read-only, up to the corruption
+	OpensRefused  OpenOutcome = "refused"   // fails
 )
 
-// FindingKind says what sort of thing a [Finding] is.
+// FindingKind classifies a [Finding].
 type FindingKind string
 
 // Kinds of findings.
 const (
-	FindingDamage        FindingKind = "damage"        // positions in a file that cannot be read
+	FindingDamage        FindingKind = "damage"        // corruption: unreadable positions in a file
 	FindingHeader        FindingKind = "header"        // a file without a valid header
 	FindingMissing       FindingKind = "missing"       // positions that no file holds
-	FindingTorn          FindingKind = "torn"          // an end that a crash left, never promised to anybody
-	FindingRest          FindingKind = "rest"          // bytes behind the last record of a file that is not the last
-	FindingContradiction FindingKind = "contradiction" // readable records that cannot all be right
-	FindingStray         FindingKind = "stray"         // a file that does not belong there and keeps the store from opening
-	FindingBeginning     FindingKind = "beginning"     // nothing tells where the log begins
-	FindingQueues        FindingKind = "queues"        // consume queues, or a key index, that do not fit the log, from which they can be rebuilt
-	FindingIndex         FindingKind = "index"         // a file of the key index that is damaged; as above
+	FindingTorn          FindingKind = "torn"          // a torn write that a crash left; never reported as durable
+	FindingRest          FindingKind = "rest"          // extra bytes at the end of a file other than the last
+	FindingContradiction FindingKind = "contradiction" // readable records that contradict each other
+	FindingStray         FindingKind = "stray"         // an unexpected file that prevents opening
+	FindingBeginning     FindingKind = "beginning"     // the start of the log is unknown
+	FindingQueues        FindingKind = "queues"        // consume queues or key index do not match the log; they can be rebuilt
+	FindingIndex         FindingKind = "index"         // a corrupt key-index file; it can be rebuilt
 	FindingState         FindingKind = "state"         // a corrupt state file of a server; reported by the pocketmq command, not by Inspect
 )
 
-// Finding is one thing that is not as it should be, in words for people.
+// Finding describes one problem and its fix. Text and Remedy are for people to read.
 type Finding struct {
 	Kind   FindingKind `json:"kind"`
-	Path   string      `json:"path"`            // the file, or the folder where one is missing
-	First  int64       `json:"first,omitempty"` // positions that it is about; 0 when it is about none
+	Path   string      `json:"path"`            // the file, or the directory of a missing file
+	First  int64       `json:"first,omitempty"` // the affected positions; 0 if none
 	Last   int64       `json:"last,omitempty"`
-	Byte   int64       `json:"byte,omitempty"` // where in the file it begins
+	Byte   int64       `json:"byte,omitempty"` // byte offset of the problem in the file
 	Text   string      `json:"text"`
 	Remedy string      `json:"remedy"`
-	// Harmless tells that nothing is to be done: the next open mends it, and loses
-	// nothing by it.
+	// Harmless reports that no action is needed: the next Open fixes the problem without loss.
 	Harmless bool `json:"harmless,omitempty"`
 }
 
 // InspectedFile is one file of the commit log.
 type InspectedFile struct {
-	Path    string    `json:"path"`    // of the segment
-	First   int64     `json:"first"`   // positions that it holds; Last is First - 1 when none
-	Last    int64     `json:"last"`    // readable or not
+	Path    string    `json:"path"`    // of the segment file
+	First   int64     `json:"first"`   // its positions; Last is First - 1 if there are none
+	Last    int64     `json:"last"`    // includes unreadable positions
 	Bytes   int64     `json:"bytes"`   // on disk
 	Epoch   int64     `json:"epoch"`   // 0 without a valid header
-	Created time.Time `json:"created"` // by its header; zero without a valid one
+	Created time.Time `json:"created"` // from the header; zero without a valid one
 	Records int64     `json:"records"` // readable
 	Lost    int64     `json:"lost"`    // marked as lost by an earlier salvage
-	Bad     int64     `json:"bad"`     // positions that cannot be read
-	// Store times of the first and the last readable record; zero without one.
+	Bad     int64     `json:"bad"`     // unreadable positions
+	// FirstStored and LastStored are the store times of the first and last readable record, or zero.
 	FirstStored time.Time `json:"firstStored,omitzero"`
 	LastStored  time.Time `json:"lastStored,omitzero"`
 }
 
-// InspectedQueue is one queue, as the readable records tell it.
+// InspectedQueue is one queue, as derived from the readable records.
 type InspectedQueue struct {
 	Topic   string `json:"topic"`
 	ID      int    `json:"id"`
 	Min     int64  `json:"min"`     // its first offset
-	Max     int64  `json:"max"`     // the offset that the next record gets: one more than its last
+	Max     int64  `json:"max"`     // the offset of its next record
 	Records int64  `json:"records"` // readable
 	Lost    int64  `json:"lost"`    // marked as lost by an earlier salvage
-	Bad     int64  `json:"bad"`     // offsets in between whose records cannot be read
+	Bad     int64  `json:"bad"`     // offsets between Min and Max whose records are unreadable
 
-	// Copies counts the records of a compacted queue that compactions have written again,
-	// including replaced ones. Their offsets may lie below Min.
+	// Copies counts the records of a compacted queue that compactions have rewritten, including
+	// superseded ones. Their offsets may be below Min.
 	Copies int64 `json:"copies,omitempty"`
 }
 
-// InspectedCheckpoint is the checkpoint of a folder.
+// InspectedCheckpoint is the checkpoint of a data directory.
 type InspectedCheckpoint struct {
-	Clean    bool  `json:"clean"`    // written by a Close, which may also keep an earlier one
-	Synced   int64 `json:"synced"`   // the log was synced up to here
-	Position int64 `json:"position"` // its queues and its index hold the records up to here; 0: it holds none
+	Clean    bool  `json:"clean"`    // written by Close; false proves nothing, as Close may keep an earlier one
+	Synced   int64 `json:"synced"`   // last synced position
+	Position int64 `json:"position"` // last position that its queues and index cover; 0 if none
 	Min      int64 `json:"min"`      // first position of the log
 	Queues   int   `json:"queues"`
 	Keys     int64 `json:"keys"` // entries of its key index
-	Runs     int   `json:"runs"` // of the index, in files
-	// Usable tells that the next open takes its queues over and reads only what
-	// is behind them; else it reads the whole log.
+	Runs     int   `json:"runs"` // sorted runs in the index files
+	// Usable reports that the next Open loads the checkpoint's queues and replays only the
+	// later records. Otherwise it replays the whole log.
 	Usable bool `json:"usable"`
 }
 
-// Inspection is what a data folder holds. Its JSON names are stable.
+// Inspection describes the content of a data directory. Its JSON names are stable.
 type Inspection struct {
 	Dir     string `json:"dir"`
 	Format  int    `json:"format"`
@@ -109,40 +108,38 @@ type Inspection struct {
 	Broker  string `json:"broker"`
 	ID      int64  `json:"id"`
 
-	First   int64 `json:"first"`   // positions of the log; Last is First - 1 when it is empty
-	Last    int64 `json:"last"`    // readable, or proven to have been there
-	Synced  int64 `json:"synced"`  // proven to have been synced up to here
+	First   int64 `json:"first"`   // positions of the log; Last is First - 1 if it is empty
+	Last    int64 `json:"last"`    // readable, or known to have existed
+	Synced  int64 `json:"synced"`  // last position known to be durable
 	Records int64 `json:"records"` // readable
 	Lost    int64 `json:"lost"`    // marked as lost by an earlier salvage
 	Bytes   int64 `json:"bytes"`   // of the commit log
 
-	Files      []InspectedFile      `json:"files"`      // in the order of the log
-	Queues     []InspectedQueue     `json:"queues"`     // in the order in which they were first written
+	Files      []InspectedFile      `json:"files"`      // in log order
+	Queues     []InspectedQueue     `json:"queues"`     // in the order of their first write
 	Checkpoint *InspectedCheckpoint `json:"checkpoint"` // nil without a valid one
 
 	Opens OpenOutcome `json:"opens"`
-	// Cut counts the records that the next open cuts off, as [Store.Cut] will.
+	// Cut counts the records that the next Open truncates; see [Store.Cut].
 	Cut      int       `json:"cut"`
-	Findings []Finding `json:"findings"` // empty when all is well
-	// Salvage is what a salvage would do; nil when there is nothing to salvage, or
-	// when it cannot be.
+	Findings []Finding `json:"findings"` // empty if there is no problem
+	// Salvage is the plan of a salvage, or nil if none is needed or possible.
 	Salvage *SalvagePlan `json:"salvage"`
 }
 
-// Inspect reads a data folder that no store has open: that of a stopped broker,
-// or a copy. It reads every record, and runs the check that [Store.Check] is over
-// what its checkpoint covers. It changes nothing. It holds the folder's lock
-// meanwhile, if there is a lock file, so that no store opens it.
+// Inspect verifies a data directory that no store has open, such as a stopped broker's or a
+// copy. It reads every record, and runs [Store.Check] on the part that the checkpoint covers.
+// It changes nothing. If the directory has a lock file, Inspect holds the lock meanwhile. It
+// reads the log twice, or three times if the next Open must replay all of it. It needs memory
+// for one file and for the list of lost records.
 //
-// What it finds wrong is in the result, not in the error. Errors: [ErrInUse];
-// [ErrNotAStore] and [ErrNewerFormat]; the error of ctx; those of the file
-// system. It takes as long as reading the log twice, or three times when the next
-// open has to read it all, and memory for one file and for what is lost.
+// Problems with the data are findings in the result, not errors. Errors: [ErrInUse],
+// [ErrNotAStore], [ErrNewerFormat], the error of ctx and file system errors.
 func Inspect(ctx context.Context, dir string) (*Inspection, error) {
 	return InspectWithProgress(ctx, dir, nil)
 }
 
-// InspectProgress is how far an inspection has come.
+// InspectProgress is the progress of an inspection.
 type InspectProgress struct {
 	// Pass names the current pass over the log: "records", "recovery" or "queues". A pass
 	// with nothing to read is skipped.
@@ -150,7 +147,7 @@ type InspectProgress struct {
 	Done, Total int64 // in files or records
 }
 
-// InspectWithProgress is [Inspect] that calls progress, if not nil, on the caller's
+// InspectWithProgress is like [Inspect], but calls progress, if not nil, on the caller's
 // goroutine after each file or record.
 func InspectWithProgress(ctx context.Context, dir string, progress func(InspectProgress)) (_ *Inspection, err error) {
 	if progress == nil {
@@ -191,9 +188,9 @@ type inspector struct {
 }
 
 const (
-	salvageRemedy = "restore the file from a copy, or keep what can be read with inspect --salvage"
-	rebuildRemedy = "remove the file checkpoint in the data folder before the next start, which then rebuilds consume queues and key index from the log"
-	proofRemedy   = "start the broker and close it, so that commitlog/synced keeps what only the file checkpoint proves of the log; then remove that file, and the start after rebuilds consume queues and key index"
+	salvageRemedy = "restore the file from a copy, or keep the readable records with inspect --salvage"
+	rebuildRemedy = "remove the file checkpoint from the data directory; the next start then rebuilds the consume queues and key index from the log"
+	proofRemedy   = "start and stop the broker, which copies the synced position from the file checkpoint to commitlog/synced; then remove the file checkpoint, and the next start rebuilds the consume queues and key index"
 )
 
 func (in *inspector) run(ctx context.Context) error {
@@ -204,11 +201,11 @@ func (in *inspector) run(ctx context.Context) error {
 	in.files()
 	in.queues()
 	if err := s.contradiction(); err != nil {
-		in.find(Finding{Kind: FindingContradiction, Path: s.dir, Text: err.Error(), Remedy: "restore the folder from a copy"})
+		in.find(Finding{Kind: FindingContradiction, Path: s.dir, Text: err.Error(), Remedy: "restore the directory from a copy"})
 	} else if plan, err := planSalvage(in.folder, s); err == nil && !plan.Empty() {
 		r.Salvage = plan
 	} else if errors.Is(err, ErrDamaged) {
-		in.find(Finding{Kind: FindingContradiction, Path: s.dir, Text: err.Error(), Remedy: "restore the folder from a copy"})
+		in.find(Finding{Kind: FindingContradiction, Path: s.dir, Text: err.Error(), Remedy: "restore the directory from a copy"})
 	} else if err != nil {
 		return err
 	}
@@ -238,8 +235,8 @@ func (in *inspector) files() {
 		path := filepath.Join(s.dir, firstName)
 		in.find(Finding{
 			Kind: FindingBeginning, Path: path, First: s.first,
-			Text:   fmt.Sprintf("%s: %s; the first file there is begins at position %d, and whether there should be others before it is not known", path, in.folder.recovery.lost, s.first),
-			Remedy: "restore the file from a copy, or take the first file for the beginning with inspect --salvage",
+			Text:   fmt.Sprintf("%s: %s; the first existing file begins at position %d, and earlier files may be missing", path, in.folder.recovery.lost, s.first),
+			Remedy: "restore the file from a copy, or start the log at the first existing file with inspect --salvage",
 		})
 	}
 	for i := range s.files {
@@ -292,7 +289,7 @@ func (in *inspector) missing(first, last int64) {
 	in.find(Finding{
 		Kind: FindingMissing, Path: in.scan.dir, First: first, Last: last,
 		Text:   fmt.Sprintf("%s: no file holds %s", in.scan.dir, positions(first, last)),
-		Remedy: "restore the files from a copy, or go on without their records with inspect --salvage",
+		Remedy: "restore the files from a copy, or continue without their records with inspect --salvage",
 	})
 }
 
@@ -300,7 +297,7 @@ func positions(first, last int64) string {
 	if first == last {
 		return fmt.Sprintf("position %d", first)
 	}
-	return fmt.Sprintf("the positions %d to %d", first, last)
+	return fmt.Sprintf("positions %d to %d", first, last)
 }
 
 func had(first, last int64) string {
@@ -314,7 +311,7 @@ func had(first, last int64) string {
 func (in *inspector) file(f *scannedFile, end int64, lastOne bool) {
 	note := ""
 	if f.unread > 0 {
-		note = fmt.Sprintf("; the disk does not give back %d bytes of it", f.unread)
+		note = fmt.Sprintf("; %d bytes of the file have read errors", f.unread)
 	}
 	if f.headerSize == 0 && !(lastOne && end == f.base) {
 		in.spoilt(f.base)
@@ -337,14 +334,14 @@ func (in *inspector) file(f *scannedFile, end int64, lastOne bool) {
 		in.spoilt(f.next)
 		in.find(Finding{
 			Kind: FindingTorn, Path: f.path, First: f.next, Byte: int64(f.tail),
-			Text:   fmt.Sprintf("%s ends in %d bytes that are no record, from byte %d on: what a crash leaves of a write that nobody was promised to survive it", f.path, rest, f.tail),
-			Remedy: in.ifOpens("nothing: the next start cuts them off"), Harmless: in.result.Opens != OpensReadOnly,
+			Text:   fmt.Sprintf("%s ends in %d bytes that are not a record, from byte %d: a crash tore a write that was never reported as durable", f.path, rest, f.tail),
+			Remedy: in.ifOpens("nothing: the next start truncates them"), Harmless: in.result.Opens != OpensReadOnly,
 		})
 	case rest > 0:
 		in.spoilt(f.next)
 		in.find(Finding{
 			Kind: FindingRest, Path: f.path, Byte: int64(f.tail),
-			Text: fmt.Sprintf("%s goes on for %d bytes behind its last record, from byte %d on", f.path, rest, f.tail), Remedy: salvageRemedy,
+			Text: fmt.Sprintf("%s has %d extra bytes after its last record, from byte %d", f.path, rest, f.tail), Remedy: salvageRemedy,
 		})
 	}
 }
@@ -353,7 +350,7 @@ func (in *inspector) file(f *scannedFile, end int64, lastOne bool) {
 // open a read-only one, which changes nothing.
 func (in *inspector) ifOpens(remedy string) string {
 	if in.result.Opens == OpensReadOnly {
-		return "inspect --salvage, which is needed for the other damage, cuts off what cannot be read here and keeps the rest"
+		return "run inspect --salvage, which the other corruption requires; it removes the unreadable part and keeps the rest"
 	}
 	return remedy
 }
@@ -363,13 +360,13 @@ func (in *inspector) bad(f *scannedFile, first, last, off int64, note string) {
 	in.spoilt(first)
 	finding := Finding{
 		Kind: FindingDamage, Path: f.path, First: first, Last: last, Byte: off,
-		Text:   fmt.Sprintf("%s: %s cannot be read, from byte %d on%s; %s been synced", f.path, positions(first, last), off, note, had(first, last)),
+		Text:   fmt.Sprintf("%s: %s cannot be read, from byte %d%s; %s been synced", f.path, positions(first, last), off, note, had(first, last)),
 		Remedy: salvageRemedy,
 	}
 	if first > in.scan.synced {
 		finding.Kind = FindingTorn
-		finding.Text = fmt.Sprintf("%s: %s cannot be read, from byte %d on%s; nothing proves that %s been synced, but readable records follow", f.path, positions(first, last), off, note, had(first, last))
-		finding.Remedy = in.ifOpens("the next start cuts the log off here; to keep the records behind, use inspect --salvage before")
+		finding.Text = fmt.Sprintf("%s: %s cannot be read, from byte %d%s; there is no evidence that %s been synced, but readable records follow", f.path, positions(first, last), off, note, had(first, last))
+		finding.Remedy = in.ifOpens("the next start truncates the log here; to keep the later records, run inspect --salvage first")
 	}
 	in.find(finding)
 }
@@ -481,10 +478,10 @@ func (in *inspector) check(ctx context.Context) error {
 	}
 	f := Finding{
 		Kind: FindingQueues, Path: s.extents.dir,
-		Text: fmt.Sprintf("consume queues or key index do not fit the log: %v", err), Remedy: rebuildRemedy,
+		Text: fmt.Sprintf("the consume queues or key index do not match the log: %v", err), Remedy: rebuildRemedy,
 	}
 	if errors.Is(err, keyindex.ErrCorrupt) {
-		f.Kind, f.Path, f.Text = FindingIndex, s.index.Dir, fmt.Sprintf("the key index does not fit the log: %v", err)
+		f.Kind, f.Path, f.Text = FindingIndex, s.index.Dir, fmt.Sprintf("the key index does not match the log: %v", err)
 	}
 	if in.folder.marked < cp.synced {
 		f.Remedy = proofRemedy
@@ -534,7 +531,7 @@ func (in *inspector) outcome() error {
 		in.result.Opens, in.result.Cut = OpensRefused, 0
 		in.find(Finding{
 			Kind: FindingStray, Path: path,
-			Text: fmt.Sprintf("%s is a file, where a store has a folder, and keeps the store from opening", path), Remedy: remedy,
+			Text: fmt.Sprintf("%s is a file, but must be a directory; it prevents the store from opening", path), Remedy: remedy,
 		})
 		return nil
 	}
@@ -545,7 +542,7 @@ func (in *inspector) outcome() error {
 	in.result.Opens, in.result.Cut = OpensRefused, 0
 	in.find(Finding{
 		Kind: FindingStray, Path: stray,
-		Text: fmt.Sprintf("%s does not belong there, and keeps the store from opening", stray), Remedy: "move it away",
+		Text: fmt.Sprintf("%s is an unexpected file; it prevents the store from opening", stray), Remedy: "move it away",
 	})
 	return nil
 }

@@ -172,7 +172,7 @@ func (w *rewriter) rewritten(f *scannedFile, header fileHeader, tail, room int64
 		return nil, err
 	}
 	if len(data) < f.tail {
-		return nil, fmt.Errorf("store: file %s has become shorter", f.path)
+		return nil, fmt.Errorf("store: file %s has shrunk during the salvage", f.path)
 	}
 	out := make([]byte, 0, f.size)
 	off := 0
@@ -361,7 +361,7 @@ func verifyFile(content []byte, path string, base, last int64) error {
 		off += n
 	}
 	if off != len(content) {
-		return damagef(path, last, "the new file goes on behind its last entry")
+		return damagef(path, last, "the new file has extra bytes after its last entry")
 	}
 	return nil
 }

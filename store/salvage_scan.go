@@ -235,14 +235,14 @@ type folder struct {
 func lookAt(dir string) (*folder, error) {
 	dir = filepath.Clean(dir)
 	if _, err := os.Stat(filepath.Join(dir, formatName)); errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("store: folder %s has no %s file, so it is not a broker's data folder; name one, such as the folder of a broker within that of a cluster: %w", dir, formatName, ErrNotAStore)
+		return nil, fmt.Errorf("store: directory %s has no %s file; name a broker's data directory, such as a broker's subdirectory of a cluster directory: %w", dir, formatName, ErrNotAStore)
 	}
 	id, err := readIdentity(dir)
 	if err != nil {
 		return nil, err
 	}
 	if path, remedy, err := misplaced(dir); err != nil || filepath.Base(path) == commitLogName {
-		return nil, cmp.Or(err, fmt.Errorf("store: %s is a file, where a store has a folder; %s: %w", path, remedy, ErrNotAStore))
+		return nil, cmp.Or(err, fmt.Errorf("store: %s is a file, but must be a directory; %s: %w", path, remedy, ErrNotAStore))
 	}
 	f := &folder{dir: dir, identity: *id}
 	f.log.dir, f.log.disk = filepath.Join(dir, commitLogName), vfs.Durable()
@@ -293,10 +293,10 @@ func (f *folder) scanLog(ctx context.Context, progress func(InspectProgress)) (*
 func borrow(dir string) (release func() error, err error) {
 	info, err := os.Stat(dir)
 	if err != nil {
-		return nil, fmt.Errorf("store: look at %s: %w; name a broker's data folder", dir, err)
+		return nil, fmt.Errorf("store: %w; name a broker's data directory", err)
 	}
 	if !info.IsDir() {
-		return nil, fmt.Errorf("store: %s is a file; name a broker's data folder: %w", dir, ErrNotAStore)
+		return nil, fmt.Errorf("store: %s is a file; name a broker's data directory: %w", dir, ErrNotAStore)
 	}
 	lock, err := vfs.LockExisting(filepath.Join(dir, lockName))
 	switch {
@@ -305,11 +305,11 @@ func borrow(dir string) (release func() error, err error) {
 	case errors.Is(err, vfs.ErrLocked):
 		return nil, inUse(dir)
 	case err != nil:
-		return nil, fmt.Errorf("store: lock folder %s: %w", dir, err)
+		return nil, fmt.Errorf("store: lock directory %s: %w", dir, err)
 	}
 	return func() error { return vfs.Unlock(lock) }, nil
 }
 
 func inUse(dir string) error {
-	return fmt.Errorf("store: folder %s is in use by an open store, or by another inspect; stop its broker, or look at a copy made while it was stopped: %w", dir, ErrInUse)
+	return fmt.Errorf("store: directory %s is in use by an open store or another inspect; stop its broker, or inspect a copy taken while it was stopped: %w", dir, ErrInUse)
 }

@@ -524,7 +524,7 @@ func TestSalvageThatCannotBePreparedLeavesNothingBehind(t *testing.T) {
 	full := errors.New("no space left on device")
 	_, err = p.apply(t.Context(), vfs.FS{SyncFile: func(*os.File) error { return full }, SyncDir: vfs.SyncDir})
 	require.ErrorIs(t, err, full)
-	assert.Contains(t, err.Error(), "nothing readable is lost")
+	assert.Contains(t, err.Error(), "without losing readable records")
 	left, err := filepath.Glob(filepath.Join(cfg.Dir, salvagePrefix+"*"))
 	require.NoError(t, err)
 	assert.Empty(t, left)

@@ -10,8 +10,8 @@ import (
 // the log, such as open transactions. The store reports these records and keeps the part
 // of the log that the owner pins, but does not interpret them.
 
-// StateDir is the subdirectory for the owner's caches of derived state. [Clear] and a
-// salvage remove it.
+// StateDir is the subdirectory in which the store's user caches state derived from the log.
+// [Clear] and a salvage remove it.
 const StateDir = "state"
 
 // StateChange is a log entry that affects derived state: a topic deletion, or a record

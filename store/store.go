@@ -13,20 +13,17 @@ import (
 	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
-// Store is an open data folder: one commit log and the consume queues derived
-// from it. It is made by [Open] and ended by Close, Kill, PowerOff or Discard. All
-// methods are safe for concurrent use.
-//
-// Invariants: synced <= written; dispatched <= written, and equal between
-// appends unless Config.defersDispatch; each queue holds dense offsets, and each of its units points at the
-// record that says the same.
-//
-// Locks, in the order in which they are taken: Store.mu, queueTable.mu;
-// trimmer.mu, queue.mu, extents.mu; logFile.indexMu, that of vfs.Handles. flusher.mu,
-// the key index's, blockCache.mu and damages.mu are taken alone. That of vfs.Tracker is the last
-// one whatever is held, also commitLog.prepare.
-// Nobody waits for a channel, a timer or user code under any of them.
+// Store is an open data directory: a commit log with its consume queues and key index. [Open] creates
+// it, and Close, Kill, PowerOff or Discard stops it. All methods are safe for concurrent use.
 type Store struct {
+	// Invariants: synced <= written; dispatched <= written, and equal between appends unless
+	// Config.defersDispatch; queue offsets are consecutive, and each entry matches its record.
+	//
+	// Lock order: Store.mu, queueTable.mu; trimmer.mu, queue.mu, extents.mu; logFile.indexMu, the
+	// lock of vfs.Handles. flusher.mu, the key index's lock, blockCache.mu and damages.mu are taken
+	// alone. The lock of vfs.Tracker is always last, also after commitLog.prepare. No code waits for
+	// a channel, a timer or user code under any of them.
+
 	cfg     Config
 	lock    *os.File // of the folder; nil once given back
 	log     commitLog
@@ -62,7 +59,6 @@ type Store struct {
 	// janitor replaces the one there is at once.
 	stale atomic.Bool
 
-	// mu is the append lock. It is taken before the lock of the queue table.
 	mu struct {
 		sync.Mutex
 		refuse    error         // why appends are refused; nil while they are not
@@ -105,15 +101,14 @@ type Store struct {
 	closeErr  error         // result of closing; set before closeDone is closed
 }
 
-// Open opens the data folder of cfg, makes it if it is new, repairs what a
-// crash left behind and rebuilds what is missing of the consume queues.
+// Open opens or creates the data directory cfg.Dir, recovers from a crash and rebuilds missing
+// parts of the consume queues.
 //
-// A torn end of the log, that is records of which nothing proves that they had
-// been synced, is cut off; see [Store.Cut]. Damage in what had been synced opens
-// the store read-only; see [Store.Err].
+// It truncates a torn write, that is, an invalid end of the log that is not known to have been
+// synced; see [Store.Cut]. If synced data is corrupt, the store opens read-only; see [Store.Err].
 //
-// Errors: [ErrInUse], [ErrForeign], [ErrNewerFormat], [ErrNotAStore]; every
-// violation of cfg at once; errors of the file system.
+// Errors: [ErrInUse], [ErrForeign], [ErrNewerFormat], [ErrNotAStore], file system errors, and one
+// error that lists every invalid field of cfg.
 func Open(cfg Config) (*Store, error) {
 	return open(cfg, vfs.Durable())
 }
@@ -212,36 +207,35 @@ func (s *Store) startAppends() error {
 	return nil
 }
 
-// Positions are the marks of the log. Positions count records from 1.
+// Positions describes the progress of the log. A position counts records from 1.
 type Positions struct {
 	Min        int64 // first stored; 1 while the log is empty
 	Written    int64 // last written; Min - 1 while the log is empty
-	Synced     int64 // last known to be durable; equals Written in a throwaway store
-	Dispatched int64 // last that can be read through its queue
+	Synced     int64 // last known to be durable; equals Written in an ephemeral store
+	Dispatched int64 // last that is readable through its queue
 }
 
-// Positions returns the marks of the log. Safe for concurrent use; the marks
-// are read one after the other and only grow.
+// Positions returns the log's current positions. They only grow, and are not read atomically together.
 func (s *Store) Positions() Positions {
 	p := Positions{Min: s.log.min(), Dispatched: s.dispatched.Load(), Synced: s.log.synced.Load()}
 	p.Written = s.log.written.Load()
 	return p
 }
 
-// Assigned is the last position given to an append. It exceeds Positions.Written while
-// appends wait for the disk. Safe for concurrent use.
+// Assigned returns the last position assigned to an append. It exceeds Positions.Written while
+// appends wait for the disk.
 func (s *Store) Assigned() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.next - 1
 }
 
-// Cut is the number of records that were cut off the end of the log when the
-// store was opened: at least 1 when anything was cut.
+// Cut returns the number of records that Open truncated from the end of the log. It is at least
+// 1 if any bytes were truncated.
 func (s *Store) Cut() int { return s.cut }
 
-// Err tells why the store cannot be written: an error that is [ErrFenced],
-// [ErrReadOnly] or [ErrDiskFull]. It is nil while it can be.
+// Err returns why the store refuses writes, or nil. The error matches [ErrFenced],
+// [ErrReadOnly] or [ErrDiskFull].
 func (s *Store) Err() error {
 	if err := s.fenced.Load(); err != nil {
 		return *err
@@ -252,10 +246,9 @@ func (s *Store) Err() error {
 	return s.damage
 }
 
-// Close ends the store: appends under way finish, everything is synced, a
-// checkpoint is written, and all handles and the lock are given back. It
-// returns what went wrong; the store is closed all the same. Calls after the
-// first wait for it and return the same, but for [ErrHookRunning].
+// Close finishes the appends in flight, syncs all data, writes a checkpoint, and releases the
+// files and the directory lock. The store is closed even if Close fails. Later calls wait for
+// the first and return the same error, except as [ErrHookRunning] describes.
 func (s *Store) Close() error {
 	return s.end(func() error {
 		s.endAppends(true)
@@ -277,10 +270,9 @@ func (s *Store) Close() error {
 	})
 }
 
-// Kill ends the store as a crash of the process would: nothing is synced on
-// purpose, no checkpoint is written unless to give up a damaged consume queue,
-// nothing is tidied up. Handles and the lock are given back, appends under way
-// may or may not be stored. What the kernel holds of the files is not lost.
+// Kill stops the store as a process crash would. It starts no fsync or cleanup, and writes a
+// checkpoint only to invalidate a corrupt consume queue. It releases the files and the directory
+// lock. Appends in flight may or may not be stored. Data in the kernel's cache survives.
 func (s *Store) Kill() error {
 	return s.end(func() error {
 		s.endAppends(false)
@@ -292,16 +284,14 @@ func (s *Store) Kill() error {
 	})
 }
 
-// PowerOff ends the store as a loss of power would: it does what Kill does, and
-// then every byte is gone that no fsync has covered, and so is every file and
-// folder whose name no fsync of its folder has. It is for tests of what depends on
-// the store. The folder "config" is not touched: its owner syncs each change.
+// PowerOff simulates a power failure for tests. It acts like Kill, then discards every byte and
+// directory entry that no fsync has covered. That is the worst case: a real disk often keeps
+// more. It does not touch the subdirectory "config", which belongs to the broker.
 //
-// It takes as much as a disk may; a real one often keeps more. For a throwaway
-// store it does nothing but return an error.
+// For an ephemeral store it only returns an error.
 func (s *Store) PowerOff() error {
 	if s.cfg.Throwaway {
-		return fmt.Errorf("store: folder %s is a throwaway one, nothing of it is ever synced; use a store with a folder that is kept", s.cfg.Dir)
+		return fmt.Errorf("store: cannot power off %s: an ephemeral store never syncs; open it without Config.Throwaway", s.cfg.Dir)
 	}
 	s.BeginPowerOff()
 	return s.end(func() error {
@@ -311,16 +301,16 @@ func (s *Store) PowerOff() error {
 	})
 }
 
-// BeginPowerOff is the instant of a power loss: no fsync of the log completes afterwards,
-// including one that Config.Disk is delaying. [Store.PowerOff] must follow. Call it first
-// if the store's users have to be stopped in between.
+// BeginPowerOff marks the instant of a power failure: no fsync of the log completes afterwards,
+// including one that Config.Disk is delaying. [Store.PowerOff] must follow. Use it if the
+// store's users must be stopped in between.
 func (s *Store) BeginPowerOff() { s.log.poweredOff.Store(true) }
 
-// Discard ends a throwaway store and removes its folder with all that is in it.
-// For any other store it does nothing but return an error.
+// Discard stops an ephemeral store (Config.Throwaway) and removes its whole directory. For any
+// other store it only returns an error.
 func (s *Store) Discard() error {
 	if !s.cfg.Throwaway {
-		return fmt.Errorf("store: folder %s is not a throwaway one; close the store and remove the folder if you mean it", s.cfg.Dir)
+		return fmt.Errorf("store: cannot discard %s: the store is not ephemeral; close it and remove the directory instead", s.cfg.Dir)
 	}
 	return s.end(func() error {
 		s.endAppends(false)
@@ -347,7 +337,7 @@ func (s *Store) end(how func() error) error {
 // ended is the result of ending the store, once user code has returned, too.
 func (s *Store) ended() error {
 	if !s.awaitLook(hookPatience) {
-		return errors.Join(s.closeErr, fmt.Errorf("store: folder %s is closed: %w", s.cfg.Dir, ErrHookRunning))
+		return errors.Join(s.closeErr, fmt.Errorf("store: directory %s: %w", s.cfg.Dir, ErrHookRunning))
 	}
 	return s.closeErr
 }

@@ -9,12 +9,12 @@ import (
 // Usage describes the resources of a store.
 type Usage struct {
 	LogBytes int64 // of the commit log's records
-	// Estimates of the bytes that are written and not yet synced, or not yet in their queues.
+	// Estimates of the written bytes that are not yet synced, and not yet dispatched.
 	UnsyncedBytes, UndispatchedBytes int64
-	Oldest                           time.Time // store time of the first record; zero without one
+	Oldest                           time.Time // store time of the first record; zero if there is none
 	DiskBytes, FreeBytes             int64     // of the file system; 0 = unknown
 
-	// The block cache serves random reads of sealed files. The counts are since Open.
+	// The block cache serves random reads of older files. The counts are since Open.
 	CacheBytes, CacheLimit, CacheHits, CacheMisses int64
 }
 
