@@ -332,7 +332,7 @@ func TestABrokerThatEveryNameServerRefusesIsNotReady(t *testing.T) {
 		assert.Empty(t, out.text.String())
 		assert.Regexp(t, "broker a 0 cannot register: name server "+secured+".*"+cause+".*set innerClientAuthenticationCredentials", errs.text.String())
 	}
-	assert.Contains(t, served(t, "-c", "unsigned", "-n", secured+";"+open).stop(), "not registered everywhere")
+	assert.Contains(t, served(t, "-c", "unsigned", "-n", secured+";"+open).stop(), "not registered with all name servers")
 	assert.NotContains(t, served(t, "-c", "right", "-n", secured).stop(), "not registered")
 }
 

@@ -22,7 +22,7 @@ const consumeHelp = `Prints a topic's messages, oldest first, up to its current 
 store time, BROKER/QUEUE@OFFSET, ID, tag, keys and body. --json prints one object
 per line. Without --group nothing changes: no group is created and no offset moves.
 
-With --group the command joins that consumer group, takes its share of the queues,
+With --group the command joins that consumer group, is assigned some of its queues,
 and commits what it has printed. It exits after 2 s without a message.
 
 ` + positionHelp

@@ -331,7 +331,7 @@ func TestServeRefusesAFolderInUse(t *testing.T) {
 	got := call(t, "", append([]string{"serve", "-dir", dir}, freePorts...)...)
 	assert.Equal(t, exitFailure, got.code)
 	assert.Empty(t, got.out)
-	assert.Regexp(t, `^pocketmq serve: -dir `+regexp.QuoteMeta(dir)+`: .*`+regexp.QuoteMeta(filepath.Join(dir, "broker-a-0"))+` is in use .*choose another folder.*\n$`, got.err)
+	assert.Regexp(t, `^pocketmq serve: -dir `+regexp.QuoteMeta(dir)+`: .*`+regexp.QuoteMeta(filepath.Join(dir, "broker-a-0"))+` is in use .*choose another directory.*\n$`, got.err)
 	assert.Equal(t, exitClean, p.end(os.Interrupt))
 }
 

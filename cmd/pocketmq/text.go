@@ -35,7 +35,7 @@ func (t text) table(rows int, row func(tw io.Writer, i int), head string) {
 	from := 0
 	if rows > maxRows && !t.all {
 		from = rows - maxRows
-		fmt.Fprintf(tw, "  ... %d before; --all shows them\n", from)
+		fmt.Fprintf(tw, "  ... %d earlier rows; --all shows them\n", from)
 	}
 	for i := from; i < rows; i++ {
 		row(tw, i)
@@ -47,7 +47,7 @@ func (t text) table(rows int, row func(tw io.Writer, i int), head string) {
 }
 
 func (t text) inspection(in *store.Inspection) {
-	t.printf("data folder  %s\n", in.Dir)
+	t.printf("directory    %s\n", in.Dir)
 	t.printf("broker       %q, id %d, cluster %q, format %d\n\n", in.Broker, in.ID, in.Cluster, in.Format)
 	t.files(in)
 	t.queues(in)
@@ -100,7 +100,7 @@ func (t text) checkpoint(in *store.Inspection) {
 	}
 	t.printf("checkpoint   ")
 	if cp.Clean { // false says nothing: a close keeps a recent checkpoint, and a salvage rewrites it
-		t.printf("of a clean close: ")
+		t.printf("from a clean close: ")
 	}
 	t.printf("synced up to %d, ", cp.Synced)
 	switch {
@@ -115,10 +115,10 @@ func (t text) checkpoint(in *store.Inspection) {
 
 func (t text) findings(list []store.Finding) {
 	if len(list) == 0 {
-		t.printf("found        nothing wrong\n")
+		t.printf("found        no problems\n")
 		return
 	}
-	t.printf("found        %s\n", count(int64(len(list)), "thing"))
+	t.printf("found        %s\n", count(int64(len(list)), "problem"))
 	for i, f := range list {
 		if i == maxRows && !t.all {
 			t.printf("  ... %d more; --all shows them\n", len(list)-i)
@@ -132,18 +132,18 @@ func (t text) findings(list []store.Finding) {
 func nextStart(in *store.Inspection) string {
 	switch in.Opens {
 	case store.OpensCut:
-		return fmt.Sprintf("cuts %s off the end, which a crash left incomplete, and goes on", count(int64(in.Cut), "record"))
+		return fmt.Sprintf("truncates %s that a crash left incomplete, and the broker starts", count(int64(in.Cut), "record"))
 	case store.OpensReadOnly:
-		return "the broker serves what is before the damage and refuses sends"
+		return "the broker serves the records before the corruption and refuses sends"
 	case store.OpensRefused:
 		return "the broker refuses to start"
 	}
 	for _, f := range in.Findings {
 		if f.Kind == store.FindingDamage {
-			return "the broker starts, but a consumer that comes to the damage gets errors and stays there"
+			return "the broker starts, but reads of the corrupt records fail"
 		}
 	}
-	return "the folder opens as it is"
+	return "the directory opens unchanged"
 }
 
 // plan says what a salvage will do.
@@ -165,7 +165,7 @@ func (t text) plan(in *store.Inspection) {
 		t.printf("  write commitlog/first: the log begins at position %d\n", p.First)
 	}
 	t.summary(p, "keep", "lose")
-	t.printf("  copies of all that changes, and a report, go to a folder %s\n", filepath.Join(in.Dir, "salvage-TIME"))
+	t.printf("  the original files and a report are saved in %s\n", filepath.Join(in.Dir, "salvage-TIME"))
 }
 
 func fileSummary(f store.SalvagedFile) string {
@@ -180,7 +180,7 @@ func fileSummary(f store.SalvagedFile) string {
 		parts = append(parts, "marks as lost "+ranges(f.Lost, 5))
 	}
 	if f.Cut > 0 {
-		parts = append(parts, fmt.Sprintf("drops %s that are no record", count(f.Cut, "byte")))
+		parts = append(parts, fmt.Sprintf("drops %s of invalid data", count(f.Cut, "byte")))
 	}
 	return strings.Join(parts, ", ")
 }
@@ -201,10 +201,10 @@ func (t text) summary(p *store.SalvagePlan, keep, lose string) {
 			t.printf("  ... %d more gaps; --all shows them\n", len(p.Queues)-i)
 			break
 		}
-		t.printf("  topic %q queue %d: consumers pass over %s\n", g.Topic, g.Queue, offsets(g.First, g.Last))
+		t.printf("  topic %q queue %d: consumers skip %s\n", g.Topic, g.Queue, offsets(g.First, g.Last))
 	}
 	if p.Unplaced > 0 {
-		t.printf("  of %s nothing tells the queue: parts of open transactions, or the last of their queues, whose offsets are given out again\n", count(p.Unplaced, "lost record"))
+		t.printf("  the queue of %s is unknown: open transactions, or the last records of a queue, whose offsets are reused\n", count(p.Unplaced, "lost record"))
 	}
 }
 
@@ -212,10 +212,10 @@ func (t text) summary(p *store.SalvagePlan, keep, lose string) {
 func (t text) applied(p *store.SalvagePlan, done *applied) {
 	t.printf("\nsalvaged     %s changed\n", count(int64(len(p.Files)), "file"))
 	t.summary(p, "kept", "lost")
-	t.printf("  copies and report: %s; remove it when you do not need it any more\n\n", done.Folder)
+	t.printf("  original files and report: %s; remove it when you no longer need it\n\n", done.Folder)
 	t.printf("inspected again\n")
 	t.findings(done.After.Findings)
-	t.printf("next start   %s; it reads the whole log once, to rebuild what is derived from it\n", nextStart(done.After))
+	t.printf("next start   %s; it reads the whole log once to rebuild the consume queues and key index\n", nextStart(done.After))
 }
 
 func ranges(list []store.PositionRange, limit int) string {
