@@ -40,25 +40,46 @@ func (c *Cluster) WaitConsumed(ctx context.Context, group string) error {
 // Clocks do not change, so leases, heartbeats, retention and the timers of clients are
 // unaffected. It works in real and in virtual time, with any client.
 //
-// Before each step it waits for running consumers to finish what they have received, so the
-// retries that they cause are covered too. It stops waiting for a group after 5 s without
-// progress, or after 100 ms if the group has no handler. That waiting counts
-// towards d. When FastForward returns, the due messages are in their queues, but may not be
-// consumed yet: see WaitConsumed.
+// Before each step it waits until all running consumer groups are idle at the same time, so
+// the retries and timers that they cause are covered too. That waiting counts towards d. It
+// gives up on a group that does not become idle, and logs that as a warning, not as an
+// error: see FastForwardAndReport. When FastForward returns, the due messages are in their
+// queues, but may not be consumed yet: see WaitConsumed.
 //
 // Errors: ErrNotMaster if a broker group has no running master, ErrInvalidConfig for a
 // negative d, ErrClosed, and ctx's error. Part of d may have passed then.
 func (c *Cluster) FastForward(ctx context.Context, d time.Duration) error {
+	_, err := c.FastForwardAndReport(ctx, d)
+	return err
+}
+
+// StalledGroup is a consumer group that a fast-forward stopped waiting for. The retries and
+// timers that it caused afterwards may still be pending.
+type StalledGroup struct {
+	Group  string
+	Reason string // for people; the wording may change
+}
+
+// FastForwardAndReport is FastForward, and also returns the groups that it gave up on,
+// sorted by name. It gives up after 5 s without progress, after 100 ms if the group has no
+// handler, and on a group that keeps receiving new messages for 5 s.
+func (c *Cluster) FastForwardAndReport(ctx context.Context, d time.Duration) (stalled []StalledGroup, err error) {
 	if d < 0 {
-		return protocol.Tagged(fmt.Sprintf("fast-forward by %v: the duration must not be negative", d), ErrInvalidConfig)
+		return nil, protocol.Tagged(fmt.Sprintf("fast-forward by %v: the duration must not be negative", d), ErrInvalidConfig)
 	}
-	return c.whileOpen(ctx, func(ctx context.Context) error {
+	err = c.whileOpen(ctx, func(ctx context.Context) error {
 		c.announceConsumers(ctx)
-		if err := settle.FastForward(ctx, c.masters, min(d, maxInterval)); err != nil {
+		reasons, err := settle.FastForward(ctx, c.masters, min(d, maxInterval))
+		for _, group := range slices.Sorted(maps.Keys(reasons)) {
+			c.log.Warn("a fast-forward stopped waiting for a consumer group", "group", group, "reason", reasons[group])
+			stalled = append(stalled, StalledGroup{group, reasons[group]})
+		}
+		if err != nil {
 			return fmt.Errorf("fast-forward by %v: %w", d, err)
 		}
 		return nil
 	})
+	return stalled, err
 }
 
 // ScheduledMessage is a message that waits for a delay level, a timer or a retry.

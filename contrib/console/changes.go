@@ -104,14 +104,6 @@ func (q durationRequest) value() (time.Duration, error) {
 	return time.Duration(*q.Duration), nil
 }
 
-func (c *Console) fastForward(ctx context.Context, _ *http.Request, q durationRequest) (none, error) {
-	d, err := q.value()
-	if err != nil {
-		return none{}, err
-	}
-	return none{}, c.cluster.FastForward(ctx, d)
-}
-
 func (c *Console) brokerOf(r *http.Request) (*pocketmq.Broker, error) {
 	if id, err := strconv.ParseInt(r.PathValue("id"), 10, 64); err == nil {
 		if b := c.cluster.Broker(r.PathValue("group"), id); b != nil {

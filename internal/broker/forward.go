@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
+	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
@@ -36,24 +38,59 @@ func (b *Broker) whileMaster(ctx context.Context, f func(context.Context, *delay
 	return f(ctx, delays)
 }
 
-// NextDue returns when the master next delivers a scheduled message, checks a transaction
-// or ends an invisible time; the zero time if never. A time in the past means that
-// deliveries are still running.
-func (b *Broker) NextDue(ctx context.Context) (next time.Time, err error) {
+// source is a sequence of things that become due in order: a delay level, the timers, the
+// transaction checks or the invisible times.
+type source struct {
+	next time.Time
+	// lastDue is as in logstate.Table. It is nil if a client may react to every due time.
+	lastDue func(limit int64, stop func(topic string) bool) int64
+}
+
+// sources returns those that have something pending, by their next due time.
+func (b *Broker) sources(ctx context.Context) (list []source, err error) {
 	err = b.whileMaster(ctx, func(ctx context.Context, delays *delay.Service) error {
 		if err := b.log.CatchUp(ctx); err != nil {
 			return err
 		}
-		level, levelErr := delays.NextDue(ctx)
+		levels, levelErr := delays.NextDue(ctx)
 		timer, timerErr := b.timers.NextDue(ctx) // also waits until the levels' deliveries are readable
-		for _, at := range []time.Time{level, timer, b.transactions.NextDue(), b.popState.NextDue(time.Now())} {
-			if !at.IsZero() && (next.IsZero() || at.Before(next)) {
-				next = at
-			}
+		list = []source{{timer, b.timerState.LastDue}, {next: b.transactions.NextDue()}, {next: b.popState.NextDue(time.Now())}}
+		for level, next := range levels {
+			list = append(list, source{next, func(limit int64, stop func(string) bool) int64 { return delays.LastDue(level, limit, stop) }})
 		}
 		return errors.Join(levelErr, timerErr)
 	})
+	list = slices.DeleteFunc(list, func(s source) bool { return s.next.IsZero() })
+	slices.SortFunc(list, func(a, b source) int { return a.next.Compare(b.next) })
+	return list, err
+}
+
+// NextDue returns when the master next delivers a scheduled message, checks a transaction
+// or ends an invisible time; the zero time if never. A time in the past means that
+// deliveries are still running.
+func (b *Broker) NextDue(ctx context.Context) (next time.Time, err error) {
+	list, err := b.sources(ctx)
+	if len(list) > 0 {
+		next = list[0].next
+	}
 	return next, err
+}
+
+// NextStop is NextDue, but skips the messages of topics that isRead does not accept, as far
+// as one FastForward delivers them in order.
+func (b *Broker) NextStop(ctx context.Context, isRead func(topic string) bool) (time.Time, error) {
+	list, err := b.sources(ctx)
+	if len(list) == 0 {
+		return time.Time{}, err
+	}
+	first, limit := list[0], int64(math.MaxInt64)
+	if first.lastDue == nil {
+		return first.next, err
+	}
+	if len(list) > 1 { // sources deliver independently of each other
+		limit = list[1].next.UnixMilli() - 1
+	}
+	return time.UnixMilli(max(first.lastDue(limit, isRead), first.next.UnixMilli())), err
 }
 
 // FastForward makes everything that is pending at the master due d earlier.

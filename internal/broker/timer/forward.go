@@ -39,5 +39,12 @@ func (s *Service) NextDue(ctx context.Context) (next time.Time, err error) {
 	return next, err
 }
 
+// LastDue is logstate.Table.LastDue for the pending timers.
+func (s *State) LastDue(limit int64, stop func(topic string) bool) int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.table.LastDue(limit, stop)
+}
+
 // Pending returns all pending timers.
 func (s *State) Pending() []logstate.Entry { return s.oldest(s.Len()) }
