@@ -110,8 +110,8 @@ func BenchmarkTailReadBesideSync(b *testing.B) {
 
 // placer puts units into queues of their own, n in turn.
 func placer(b *testing.B, queues int) func() int {
-	x := &extents{dir: filepath.Join(b.TempDir(), queuesName), disk: vfs.Volatile(), handles: &vfs.Handles{}}
-	b.Cleanup(func() { require.NoError(b, x.close()) })
+	x := &extents{Series: extentSeries(filepath.Join(b.TempDir(), queuesName), vfs.Volatile(), &vfs.Handles{})}
+	b.Cleanup(func() { require.NoError(b, x.Close()) })
 	list := make([]*queue, queues)
 	for i := range list {
 		list[i] = &queue{id: uint32(i)}
@@ -141,10 +141,10 @@ func BenchmarkDispatch(b *testing.B) {
 // bytes at the same places. 2 us are the most for a pull.
 func BenchmarkQueuePull32(b *testing.B) {
 	const blocks = 4096
-	x := &extents{dir: filepath.Join(b.TempDir(), queuesName), disk: vfs.Volatile(), handles: &vfs.Handles{}}
+	x := &extents{Series: extentSeries(filepath.Join(b.TempDir(), queuesName), vfs.Volatile(), &vfs.Handles{})}
 	b.Cleanup(func() {
-		require.NoError(b, x.close())
-		x.handles.Close()
+		require.NoError(b, x.Close())
+		x.Handles.Close()
 	})
 	q := &queue{}
 	for i := range int64(blocks * blockUnits) {
@@ -152,7 +152,7 @@ func BenchmarkQueuePull32(b *testing.B) {
 	}
 	_, _, err := x.sync()
 	require.NoError(b, err)
-	file, err := os.Open(x.files[0].path)
+	file, err := os.Open(x.Files[0].Path)
 	require.NoError(b, err)
 	defer file.Close()
 	buf := make([]byte, 32*unitSize)

@@ -33,7 +33,7 @@ type checkpoint struct {
 	position int64 // the queues hold the units of records up to here; 0: nothing is usable
 	min      int64 // first position of the log
 	queues   []queueState
-	extents  []extentState
+	extents  []vfs.FileState
 	next     uint32 // number of the next block
 	index    keyindex.State
 	size     int64 // bytes of the file that it was read from
@@ -115,15 +115,9 @@ func (c *checkpointWriter) queue(q queueState) error {
 
 // finish writes the extents, the key index, the compacted ones of the queues and the
 // checksum over everything.
-func (c *checkpointWriter) finish(extents []extentState, next uint32, index keyindex.State, queues ...*queue) error {
+func (c *checkpointWriter) finish(extents []vfs.FileState, next uint32, index keyindex.State, queues ...*queue) error {
 	be := binary.BigEndian
-	b := be.AppendUint32(c.buf[:0], uint32(len(extents)))
-	for _, e := range extents {
-		b = be.AppendUint32(b, e.number)
-		b = be.AppendUint32(b, e.blocks)
-		b = append(b, e.stamp[:]...)
-	}
-	b = be.AppendUint32(b, next)
+	b := be.AppendUint32(appendFileStates(c.buf[:0], extents), next)
 	if err := c.put(b); err != nil {
 		return err
 	}
@@ -233,12 +227,7 @@ func parseCheckpoint(b []byte) (cp *checkpoint, ok bool) {
 		}
 		cp.queues = append(cp.queues, q)
 	}
-	extents := r.count(4 + 4 + len(vfs.Stamp{}))
-	for i := 0; i < extents && !r.bad; i++ {
-		e := extentState{number: r.u32(), blocks: r.u32()}
-		copy(e.stamp[:], r.bytes(len(e.stamp)))
-		cp.extents = append(cp.extents, e)
-	}
+	cp.extents = r.fileStates()
 	cp.next = r.u32()
 	cp.index = r.index()
 	r.survivors(cp.queues)
@@ -404,7 +393,7 @@ func (s *Store) writeCheckpoint(clean bool) error {
 	}
 	if err == nil {
 		s.noteCheckpoint(covered, cp.min, cp.size)
-		err = s.extents.remove() // nothing refers to them any more
+		err = s.extents.RemoveRetired() // nothing refers to them any more
 	}
 	return err
 }
@@ -456,7 +445,7 @@ func (s *Store) fillCheckpoint(f *os.File, cp *checkpoint, queues []*queue) erro
 		return err
 	}
 	if err := s.index.Sync(); err != nil {
-		return err
+		return fmt.Errorf("store: sync key index: %w", err)
 	}
 	if err := w.finish(extents, next, cp.index, queues...); err != nil {
 		return err
@@ -477,12 +466,7 @@ func (s *Store) fillCheckpoint(f *os.File, cp *checkpoint, queues []*queue) erro
 
 func (c *checkpointWriter) index(st keyindex.State) error {
 	be := binary.BigEndian
-	b := be.AppendUint32(c.buf[:0], uint32(len(st.Files)))
-	for _, f := range st.Files {
-		b = be.AppendUint32(b, f.Number)
-		b = be.AppendUint32(b, f.Blocks)
-		b = append(b, f.Stamp[:]...)
-	}
+	b := appendFileStates(c.buf[:0], st.Files)
 	b = be.AppendUint32(b, uint32(len(st.Runs)))
 	for _, r := range st.Runs {
 		b = be.AppendUint32(b, r.File)
@@ -513,12 +497,26 @@ func (c *checkpointWriter) index(st keyindex.State) error {
 	return c.put(b)
 }
 
-func (r *checkpointReader) index() (st keyindex.State) {
-	for n := r.count(4 + 4 + len(vfs.Stamp{})); n > 0; n-- {
-		f := keyindex.FileState{Number: r.u32(), Blocks: r.u32()}
-		copy(f.Stamp[:], r.bytes(len(f.Stamp)))
-		st.Files = append(st.Files, f)
+func appendFileStates(b []byte, files []vfs.FileState) []byte {
+	be := binary.BigEndian
+	b = be.AppendUint32(b, uint32(len(files)))
+	for _, f := range files {
+		b = append(be.AppendUint32(be.AppendUint32(b, f.Number), f.Blocks), f.Stamp[:]...)
 	}
+	return b
+}
+
+func (r *checkpointReader) fileStates() (files []vfs.FileState) {
+	for n := r.count(4 + 4 + len(vfs.Stamp{})); n > 0; n-- {
+		f := vfs.FileState{Number: r.u32(), Blocks: r.u32()}
+		copy(f.Stamp[:], r.bytes(len(f.Stamp)))
+		files = append(files, f)
+	}
+	return files
+}
+
+func (r *checkpointReader) index() (st keyindex.State) {
+	st.Files = r.fileStates()
 	for n := r.count(4 + 4 + 4 + 4*8); n > 0; n-- {
 		run := keyindex.RunState{File: r.u32(), At: r.u32()}
 		run.Span = keyindex.Span{Entries: int(r.u32()), First: r.i64(), Last: r.i64(), FirstTime: r.i64(), LastTime: r.i64()}

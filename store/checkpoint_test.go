@@ -340,10 +340,10 @@ func TestParsedCheckpointIsWhatWasWritten(t *testing.T) {
 		}
 		cp.queues = append(cp.queues, st)
 	}
-	cp.extents = []extentState{{number: 4, blocks: 16384, stamp: vfs.Stamp{1}}, {number: 5, blocks: 3, stamp: vfs.Stamp{2}}}
+	cp.extents = []vfs.FileState{{Number: 4, Blocks: 16384, Stamp: vfs.Stamp{1}}, {Number: 5, Blocks: 3, Stamp: vfs.Stamp{2}}}
 
 	cp.index = keyindex.State{
-		Files: []keyindex.FileState{{Number: 2, Blocks: 16, Stamp: vfs.Stamp{3}}, {Number: 3, Blocks: 1, Stamp: vfs.Stamp{4}}},
+		Files: []vfs.FileState{{Number: 2, Blocks: 16, Stamp: vfs.Stamp{3}}, {Number: 3, Blocks: 1, Stamp: vfs.Stamp{4}}},
 		Runs: []keyindex.RunState{
 			{File: 2, At: 1, Span: keyindex.Span{Entries: 7, First: 2, Last: 9, FirstTime: 11, LastTime: 13}},
 			{File: 2, At: 3, Span: keyindex.Span{Entries: 1, First: 10, Last: 10, FirstTime: 14, LastTime: 14}},

@@ -152,20 +152,18 @@ func (s *Store) rollDerived() {
 
 // roll skips the rest of the last file if at least limit of its blocks are used.
 func (x *extents) roll(limit uint32) error {
-	x.mu.Lock()
-	defer x.mu.Unlock()
+	x.Mu.Lock()
+	defer x.Mu.Unlock()
 	if x.next%extentBlocks < limit {
 		return nil
 	}
 	if err := x.writeLocked(); err != nil {
 		return err
 	}
-	last := x.files[len(x.files)-1]
-	e, err := x.extentLocked(last.number + 1)
+	e, err := x.extentLocked(x.Files[len(x.Files)-1].Number + 1)
 	if err != nil {
 		return err
 	}
-	last.skipped = extentBlocks - x.next%extentBlocks
-	e.dirty, x.next = true, e.number*extentBlocks+1
+	x.next = e.Number*extentBlocks + 1
 	return nil
 }

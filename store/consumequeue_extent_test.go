@@ -14,10 +14,10 @@ import (
 )
 
 func testExtents(t *testing.T) *extents {
-	x := &extents{dir: filepath.Join(t.TempDir(), queuesName), disk: vfs.Durable(), handles: &vfs.Handles{}}
+	x := &extents{Series: extentSeries(filepath.Join(t.TempDir(), queuesName), vfs.Durable(), &vfs.Handles{})}
 	t.Cleanup(func() {
-		assert.NoError(t, x.close())
-		x.handles.Close()
+		assert.NoError(t, x.Close())
+		x.Handles.Close()
 	})
 	return x
 }
@@ -69,9 +69,9 @@ func TestExtentsGoOnInTheNextFileAndAreLoadedAgain(t *testing.T) {
 	states, next, err := x.sync()
 	require.NoError(t, err)
 	require.Len(t, states, 2)
-	assert.Equal(t, uint32(extentBlocks), states[0].blocks)
+	assert.Equal(t, uint32(extentBlocks), states[0].Blocks)
 	assert.Equal(t, uint32(extentBlocks+8), next)
-	assert.Nil(t, x.files[0].file, "full and synced")
+	assert.Nil(t, x.Files[0].File, "full and synced")
 	check(x)
 
 	// What is appended behind the checkpoint is cut when it is loaded.
@@ -79,16 +79,16 @@ func TestExtentsGoOnInTheNextFileAndAreLoadedAgain(t *testing.T) {
 	require.NoError(t, err)
 	_, _, err = x.sync()
 	require.NoError(t, err)
-	y := &extents{dir: x.dir, disk: vfs.Durable(), handles: &vfs.Handles{}}
-	defer y.close()
-	stray := filepath.Join(x.dir, vfs.NumberedName(2))
+	y := &extents{Series: extentSeries(x.Dir, vfs.Durable(), &vfs.Handles{})}
+	defer y.Close()
+	stray := filepath.Join(x.Dir, vfs.NumberedName(2))
 	require.NoError(t, os.WriteFile(stray, nil, 0o640))
 	ok, err := y.load(states, next)
 	require.NoError(t, err)
 	require.True(t, ok)
 	assert.NoFileExists(t, stray)
 	check(y)
-	info, err := os.Stat(y.files[1].path)
+	info, err := os.Stat(y.Files[1].Path)
 	require.NoError(t, err)
 	assert.Equal(t, int64(8*blockSize), info.Size())
 	n, err := y.add(7, 12, block(12))
@@ -104,30 +104,30 @@ func TestExtentsThatDoNotFitTheCheckpointAreNotLoaded(t *testing.T) {
 	}
 	states, next, err := x.sync()
 	require.NoError(t, err)
-	for name, change := range map[string]func(st *extentState, next *uint32){
-		"stamp":    func(st *extentState, _ *uint32) { st.stamp[3]++ },
-		"length":   func(st *extentState, next *uint32) { st.blocks++; *next++ },
-		"next":     func(_ *extentState, next *uint32) { *next++ },
-		"number":   func(st *extentState, _ *uint32) { st.number++ },
-		"too long": func(st *extentState, _ *uint32) { st.blocks = extentBlocks + 1 },
-		"nothing":  func(st *extentState, _ *uint32) { st.blocks = 0 },
+	for name, change := range map[string]func(st *vfs.FileState, next *uint32){
+		"stamp":    func(st *vfs.FileState, _ *uint32) { st.Stamp[3]++ },
+		"length":   func(st *vfs.FileState, next *uint32) { st.Blocks++; *next++ },
+		"next":     func(_ *vfs.FileState, next *uint32) { *next++ },
+		"number":   func(st *vfs.FileState, _ *uint32) { st.Number++ },
+		"too long": func(st *vfs.FileState, _ *uint32) { st.Blocks = extentBlocks + 1 },
+		"nothing":  func(st *vfs.FileState, _ *uint32) { st.Blocks = 0 },
 	} {
 		st, n := states[0], next
 		change(&st, &n)
-		y := &extents{dir: x.dir, disk: vfs.Durable(), handles: &vfs.Handles{}}
-		ok, err := y.load([]extentState{st}, n)
+		y := &extents{Series: extentSeries(x.Dir, vfs.Durable(), &vfs.Handles{})}
+		ok, err := y.load([]vfs.FileState{st}, n)
 		require.NoError(t, err, name)
 		assert.False(t, ok, name)
 	}
-	y := &extents{dir: x.dir, disk: vfs.Durable(), handles: &vfs.Handles{}}
+	y := &extents{Series: extentSeries(x.Dir, vfs.Durable(), &vfs.Handles{})}
 	require.NoError(t, y.reset())
-	assert.Empty(t, extentFiles(t, filepath.Dir(x.dir)))
+	assert.Empty(t, extentFiles(t, filepath.Dir(x.Dir)))
 }
 
 func TestFailedSyncOfExtentsStaysAFailure(t *testing.T) {
 	x := testExtents(t)
 	var disk faultyDisk
-	x.disk = disk.syncer()
+	x.FS = disk.syncer()
 	_, err := x.add(0, 0, block(1))
 	require.NoError(t, err)
 	cause := errors.New("no medium found")
@@ -141,7 +141,7 @@ func TestFailedSyncOfExtentsStaysAFailure(t *testing.T) {
 
 func TestFailedWriteOfExtentsIsTriedAgain(t *testing.T) {
 	x := testExtents(t)
-	require.NoError(t, os.WriteFile(x.dir, nil, 0o640)) // a file where the folder should be
+	require.NoError(t, os.WriteFile(x.Dir, nil, 0o640)) // a file where the folder should be
 	x.next = extentBlocks - 8
 	failed := 0
 	for i := range 20 {
@@ -154,7 +154,7 @@ func TestFailedWriteOfExtentsIsTriedAgain(t *testing.T) {
 		require.Equal(t, block(byte(i)), got)
 	}
 	require.Positive(t, failed)
-	require.NoError(t, os.Remove(x.dir))
+	require.NoError(t, os.Remove(x.Dir))
 	_, err := x.add(0, 20, block(20))
 	require.NoError(t, err)
 	for i := range 21 {

@@ -203,14 +203,14 @@ func (s *Store) trim(file *logFile, why DeletionReason) error {
 		s.janitor.leftovers = append(s.janitor.leftovers, leftover{f.dir, f.path})
 	}
 	s.removeLeftovers()
-	if err := s.extents.retire(s.queues.lowestBlock(s.extents.nextBlock())); err != nil {
+	if err := s.extents.Retire(s.queues.lowestBlock(s.extents.nextBlock()) / extentBlocks); err != nil {
 		return err
 	}
 	if err := s.index.Trim(file.base); err != nil {
 		return err
 	}
 	if s.cfg.Throwaway {
-		return s.extents.remove() // without a checkpoint to come
+		return s.extents.RemoveRetired() // without a checkpoint to come
 	}
 	s.janitor.checkpoint.Store(true)
 	return nil

@@ -414,9 +414,9 @@ func TestQueueFilesGoWithTheLogAfterACheckpoint(t *testing.T) {
 		cfg := retainConfig(t)
 		cfg.FileSize = 256 << 10
 		s := mustOpen(t, cfg)
-		s.extents.mu.Lock()
+		s.extents.Mu.Lock()
 		s.extents.next = extentBlocks - 2 // as if the first file were nearly full
-		s.extents.mu.Unlock()
+		s.extents.Mu.Unlock()
 		add := func(n int) {
 			for range n {
 				put(t, s, "T", 0, numbered("x", blockUnits)...)

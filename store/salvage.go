@@ -218,10 +218,10 @@ func (f *folder) hinting() *checkpoint {
 // the position up to which they say all there is to say; 0 when a block of a
 // queue cannot be read.
 func (f *folder) hints(cp *checkpoint, lost []span) (hints []hint, exact int64) {
-	x := extents{dir: filepath.Join(f.dir, queuesName), handles: &vfs.Handles{}}
-	defer x.handles.Close()
+	x := extents{Series: extentSeries(filepath.Join(f.dir, queuesName), vfs.FS{}, &vfs.Handles{})}
+	defer x.Handles.Close()
 	exact = cp.position
-	stamped := x.stamped(cp.extents)
+	stamped := !slices.ContainsFunc(cp.extents, func(st vfs.FileState) bool { return !x.Stamped(st) })
 	for i, st := range cp.queues {
 		if st.key.isLight() {
 			continue
@@ -239,18 +239,6 @@ func (f *folder) hints(cp *checkpoint, lost []span) (hints []hint, exact int64) 
 		hints = append(hints, found...)
 	}
 	return hints, exact
-}
-
-// stamped reports whether the files of a checkpoint are those it was made with.
-func (x *extents) stamped(states []extentState) bool {
-	for _, st := range states {
-		e := extent{number: st.number, stamp: st.stamp}
-		head, err := vfs.ReadStart(filepath.Join(x.dir, vfs.NumberedName(st.number)), blockSize)
-		if err != nil || string(head) != string(e.stampBlock()) {
-			return false
-		}
-	}
-	return true
 }
 
 // hintsOf finds the units of a queue that point at lost positions.

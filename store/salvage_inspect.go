@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/keyindex"
+	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
 // OpenOutcome predicts what [Open] does with a directory.
@@ -393,7 +394,7 @@ func (in *inspector) foresee() error {
 	s := in.folder.found()
 	defer s.log.handles.Close()
 	after := s.log.min() - 1
-	if cp := in.folder.checkpoint; s.covers(cp) && s.extents.match(cp.extents, cp.next) && s.index.LoadReadOnly(cp.index, s.log.min()) {
+	if cp := in.folder.checkpoint; s.covers(cp) && endAt(cp.extents, cp.next) && s.extents.Match(cp.extents) && s.index.LoadReadOnly(cp.index, s.log.min()) {
 		s.queues.replace(cp.restored())
 		err := s.trimQueues(s.log.min())
 		if err != nil && !errors.Is(err, ErrDamaged) {
@@ -477,7 +478,7 @@ func (in *inspector) check(ctx context.Context) error {
 		return err
 	}
 	f := Finding{
-		Kind: FindingQueues, Path: s.extents.dir,
+		Kind: FindingQueues, Path: s.extents.Dir,
 		Text: fmt.Sprintf("the consume queues or key index do not match the log: %v", err), Remedy: rebuildRemedy,
 	}
 	if errors.Is(err, keyindex.ErrCorrupt) {
@@ -495,8 +496,8 @@ func (in *inspector) check(ctx context.Context) error {
 func (f *folder) reader() *Store {
 	s := &Store{cfg: Config{Dir: f.dir, Logger: slog.New(slog.DiscardHandler)}}
 	s.log.dir, s.log.disk, s.log.origin = f.log.dir, f.log.disk, f.log.origin
-	s.extents.dir, s.extents.handles = filepath.Join(f.dir, queuesName), &s.log.handles
-	s.index.Config = keyindex.Config{Dir: filepath.Join(f.dir, indexName), Handles: &s.log.handles, TableEntries: keyindex.DefaultTableEntries}
+	s.locateDerived(f.dir, vfs.FS{})
+	s.index.TableEntries = keyindex.DefaultTableEntries
 	return s
 }
 

@@ -19,7 +19,7 @@ type Store struct {
 	// Invariants: synced <= written; dispatched <= written, and equal between appends unless
 	// Config.defersDispatch; queue offsets are consecutive, and each entry matches its record.
 	//
-	// Lock order: Store.mu, queueTable.mu; trimmer.mu, queue.mu, extents.mu; logFile.indexMu, the
+	// Lock order: Store.mu, queueTable.mu; trimmer.mu, queue.mu, extents.Mu; logFile.indexMu, the
 	// lock of vfs.Handles. flusher.mu, the key index's lock, blockCache.mu and damages.mu are taken
 	// alone. The lock of vfs.Tracker is always last, also after commitLog.prepare. No code waits for
 	// a channel, a timer or user code under any of them.
@@ -137,15 +137,11 @@ func open(cfg Config, disk vfs.FS) (_ *Store, err error) {
 	s.log.fileSize, s.log.throwaway = cfg.FileSize, cfg.Throwaway
 	s.log.disk, s.log.faults = disk, cfg.Disk.faults()
 	s.log.blocks.budget = cfg.CacheBytes
-	s.extents.dir = filepath.Join(cfg.Dir, queuesName)
-	s.extents.disk, s.extents.handles = disk, &s.log.handles
-	s.index.Config = keyindex.Config{
-		Dir: filepath.Join(cfg.Dir, indexName), FS: disk, Handles: &s.log.handles,
-		TableEntries: cfg.tableEntries, FileBlocks: cfg.indexBlocks,
-	}
+	s.locateDerived(cfg.Dir, disk)
+	s.index.TableEntries, s.index.FileBlocks = cfg.tableEntries, cfg.indexBlocks
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, s.log.closeFiles(s.log.closing()), s.extents.close(), s.index.Close(), vfs.Unlock(lock))
+			err = errors.Join(err, s.log.closeFiles(s.log.closing()), s.extents.Close(), s.index.Close(), vfs.Unlock(lock))
 		}
 	}()
 	if err := checkFolders(cfg.Dir); err != nil {
@@ -266,7 +262,7 @@ func (s *Store) Close() error {
 		if s.fenced.Load() != nil {
 			closed = nil // known to be broken
 		}
-		return errors.Join(append(errs, closed, s.extents.close(), s.index.Close())...)
+		return errors.Join(append(errs, closed, s.extents.Close(), s.index.Close())...)
 	})
 }
 
@@ -280,7 +276,7 @@ func (s *Store) Kill() error {
 		if s.fenced.Load() != nil {
 			closed = nil // known to be broken
 		}
-		return errors.Join(closed, s.extents.close(), s.index.Close())
+		return errors.Join(closed, s.extents.Close(), s.index.Close())
 	})
 }
 
@@ -297,7 +293,7 @@ func (s *Store) PowerOff() error {
 	return s.end(func() error {
 		s.endAppends(false)
 		closed := s.log.closeFiles((*logFile).closeUnsynced)
-		return errors.Join(closed, s.extents.close(), s.index.Close(), s.log.disk.Tracker.PowerOff())
+		return errors.Join(closed, s.extents.Close(), s.index.Close(), s.log.disk.Tracker.PowerOff())
 	})
 }
 
@@ -314,7 +310,7 @@ func (s *Store) Discard() error {
 	}
 	return s.end(func() error {
 		s.endAppends(false)
-		err := errors.Join(s.log.closeFiles(s.log.closing()), s.extents.close(), s.index.Close(), vfs.Unlock(s.lock))
+		err := errors.Join(s.log.closeFiles(s.log.closing()), s.extents.Close(), s.index.Close(), vfs.Unlock(s.lock))
 		s.lock = nil // the folder could not be removed on Windows
 		return errors.Join(err, os.RemoveAll(s.cfg.Dir))
 	})
@@ -361,4 +357,10 @@ func (s *Store) endAppends(sync bool) {
 	s.confirm.mu.Lock() // a dispatch under way is the last
 	s.confirm.ended = true
 	s.confirm.mu.Unlock()
+}
+
+// locateDerived sets the directories of the consume queues and the key index.
+func (s *Store) locateDerived(dir string, disk vfs.FS) {
+	s.extents.Series = extentSeries(filepath.Join(dir, queuesName), disk, &s.log.handles)
+	s.index.Series = vfs.Series{Dir: filepath.Join(dir, indexName), Magic: keyindex.Magic, FS: disk, Handles: &s.log.handles}
 }

@@ -81,10 +81,10 @@ func TestMemoryOfAQueueGrowsByFourBytesForABlock(t *testing.T) {
 	if *largeFlag {
 		queues, each, dir = 10_000, 10_000, t.TempDir()
 	}
-	x := &extents{dir: filepath.Join(dir, queuesName), disk: vfs.Durable(), handles: &vfs.Handles{}}
+	x := &extents{Series: extentSeries(filepath.Join(dir, queuesName), vfs.Durable(), &vfs.Handles{})}
 	t.Cleanup(func() {
-		require.NoError(t, x.close())
-		x.handles.Close()
+		require.NoError(t, x.Close())
+		x.Handles.Close()
 	})
 	list := make([]*queue, queues)
 	for i := range list {

@@ -100,30 +100,18 @@ func (t Table) upTo(position int64) Table {
 // ErrCorrupt reports an index that differs from what was written, or from the log.
 var ErrCorrupt = fmt.Errorf("%w: key index", vfs.ErrCorrupt)
 
-// Config configures an [Index]. A read-only index needs no FS and no FileBlocks.
-type Config struct {
-	Dir          string
-	FS           vfs.FS
-	Handles      *vfs.Handles // for reading
-	TableEntries int          // entries that fill a table
-	FileBlocks   int          // blocks that fill a file
-}
-
-// Index is the key index of a store. Set Config before the first call. Flush, Sync, Roll,
-// Trim, Load, Reset and Close must not overlap. The other methods are safe for concurrent use.
+// Index is the key index of a store. Set the exported fields before the first call. Flush, Sync,
+// Roll, Trim, Load, Reset and Close must not overlap. The other methods are safe for concurrent use.
 type Index struct {
-	Config
+	vfs.Series       // of runs. Its Mu also guards the fields below, and is never held while a run is read or written
+	TableEntries int // entries that fill a table
+	FileBlocks   int // blocks that fill a file
 
-	// mu guards table, sealed, runs and files. It is never held while a run is read or written.
-	mu     sync.RWMutex
 	table  Table
-	sealed []*Table     // oldest first; readers keep the slice, so its elements are never replaced
-	runs   []*run       // likewise
-	files  []*indexFile // in order of their numbers, which have no gap
+	sealed []*Table // oldest first; readers keep the slice, so its elements are never replaced
+	runs   []*run   // likewise
 
-	obsolete []*indexFile // files whose removal failed
-	syncErr  error        // permanent: after a failed sync the kernel may have dropped a run
-	scratch  sync.Pool    // of *runScratch
+	scratch sync.Pool // of *runScratch
 }
 
 // AddBatch indexes n records with consecutive positions and one store time. keys returns how
@@ -132,8 +120,8 @@ func (x *Index) AddBatch(first, time int64, hashes []uint32, n int, keys func(i 
 	if len(hashes) == 0 {
 		return false
 	}
-	x.mu.Lock()
-	defer x.mu.Unlock()
+	x.Mu.Lock()
+	defer x.Mu.Unlock()
 	for i := range n {
 		if k := keys(i); k > 0 {
 			sealed = x.addLocked(first+int64(i), time, hashes[:k]) || sealed
@@ -148,8 +136,8 @@ func (x *Index) Add(position, time int64, hashes []uint32) (sealed bool) {
 	if len(hashes) == 0 {
 		return false
 	}
-	x.mu.Lock()
-	defer x.mu.Unlock()
+	x.Mu.Lock()
+	defer x.Mu.Unlock()
 	return x.addLocked(position, time, hashes)
 }
 
@@ -184,8 +172,8 @@ type view struct {
 }
 
 func (x *Index) view() view {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
+	x.Mu.RLock()
+	defer x.Mu.RUnlock()
 	return view{runs: x.runs, sealed: x.sealed, table: x.table}
 }
 
@@ -199,8 +187,8 @@ func (v *view) tables() []*Table {
 
 // writable returns the oldest sealed table if it ends at or before limit, and otherwise nil.
 func (x *Index) writable(limit int64) *Table {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
+	x.Mu.RLock()
+	defer x.Mu.RUnlock()
 	if len(x.sealed) > 0 && x.sealed[0].Last <= limit {
 		return x.sealed[0]
 	}
@@ -219,19 +207,19 @@ func (x *Index) Flush(limit int64, stop func() bool) error {
 		if err != nil {
 			return err
 		}
-		x.mu.Lock()
-		r.file.blocks += r.blocks()
-		r.file.dirty = true
+		x.Mu.Lock()
+		r.file.Blocks += r.blocks()
+		r.file.Dirty = true
 		x.runs = append(x.runs, r)
 		x.sealed = slices.Clone(x.sealed[1:]) // reslicing would keep the table in memory
-		x.mu.Unlock()
+		x.Mu.Unlock()
 	}
 	return nil
 }
 
 // Unwritten returns the number of sealed tables in memory.
 func (x *Index) Unwritten() int {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
+	x.Mu.RLock()
+	defer x.Mu.RUnlock()
 	return len(x.sealed)
 }

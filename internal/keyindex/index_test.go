@@ -89,7 +89,7 @@ func TestRunIsReadBackAsItWasWritten(t *testing.T) {
 		require.True(t, ok)
 		assert.Equal(t, table.Span, s)
 		assert.Equal(t, firstHashes, parsed)
-		r := &run{Span: s, file: &indexFile{path: "f"}}
+		r := &run{Span: s, file: &vfs.NumberedFile{Path: "f"}}
 		require.Equal(t, int(r.blocks())*vfs.BlockSize, len(data))
 		b := make([]byte, vfs.BlockSize)
 		for h := range uint32(n)/3 + 4 {
@@ -101,7 +101,7 @@ func TestRunIsReadBackAsItWasWritten(t *testing.T) {
 		for range 200 { // any flipped bit is found
 			at := rng.IntN(len(data))
 			data[at] ^= 1 << rng.IntN(8)
-			r := &run{Span: s, file: &indexFile{path: "f"}}
+			r := &run{Span: s, file: &vfs.NumberedFile{Path: "f"}}
 			_, err := r.loadFirstHashes(bytes.NewReader(data), b)
 			for i := range dataBlocks(n) {
 				_, bad := r.block(bytes.NewReader(data), i, b)
@@ -129,7 +129,7 @@ func TestInvalidStateIsRefused(t *testing.T) {
 			return RunState{File: file, At: at, Span: Span{Entries: 400, First: first, Last: first + 9, LastTime: 5}}
 		}
 		return State{
-			Files: []FileState{{Number: 3, Blocks: 7}, {Number: 4, Blocks: 4}},
+			Files: []vfs.FileState{{Number: 3, Blocks: 7}, {Number: 4, Blocks: 4}},
 			Runs:  []RunState{run(3, 1, 10), run(3, 4, 20), run(4, 1, 30)},
 		}
 	}
@@ -188,7 +188,7 @@ func benchTable(entries int, first int64) *Table {
 
 // benchIndex has so many runs of so many entries.
 func benchIndex(b *testing.B, entries, runs int) *Index {
-	x := &Index{Config: Config{TableEntries: entries}}
+	x := &Index{TableEntries: entries}
 	x.Dir, x.FS, x.Handles, x.FileBlocks = filepath.Join(b.TempDir(), "index"), vfs.Volatile(), &vfs.Handles{}, DefaultFileBlocks
 	b.Cleanup(func() {
 		require.NoError(b, x.Close())
@@ -228,7 +228,7 @@ func BenchmarkQueryKeyInRuns(b *testing.B) {
 }
 
 func TestEmptyIndexHoldsNoMemory(t *testing.T) {
-	x := Index{Config: Config{TableEntries: DefaultTableEntries}}
+	x := Index{TableEntries: DefaultTableEntries}
 	x.Add(1, 1000, nil)
 	x.AddBatch(2, 1000, nil, 1, func(int) int { return 0 })
 	assert.Nil(t, x.table.tail)

@@ -42,7 +42,7 @@ const (
 // run describes a run in a file. Only firstHashes changes.
 type run struct {
 	Span
-	file *indexFile
+	file *vfs.NumberedFile
 	at   uint32 // number of its header block in the file
 
 	// firstHashes has the first hash of each data block. The writer or the first reader sets it.
@@ -144,7 +144,7 @@ func (r *run) read(fd io.ReaderAt, block uint32, b []byte) error {
 		if errors.Is(err, io.EOF) {
 			return r.corrupt(block, "the file is too short")
 		}
-		return fmt.Errorf("store: read key index %s: %w", r.file.path, err)
+		return fmt.Errorf("store: read key index %s: %w", r.file.Path, err)
 	}
 	return nil
 }
@@ -152,7 +152,7 @@ func (r *run) read(fd io.ReaderAt, block uint32, b []byte) error {
 // corrupt returns the [ErrCorrupt] for a block of the run.
 func (r *run) corrupt(block uint32, reason string) error {
 	return fmt.Errorf("%w file %s, block %d: %s; the next start rebuilds the index from the commit log",
-		ErrCorrupt, r.file.path, r.at+block, reason)
+		ErrCorrupt, r.file.Path, r.at+block, reason)
 }
 
 // loadFirstHashes returns the first hash of each data block. If they are not cached, it reads

@@ -74,7 +74,7 @@ func (x *Index) Search(ctx context.Context, q Query, yield func(position int64) 
 
 // acquire opens the file of a run for reading.
 func (x *Index) acquire(r *run) (*vfs.Handle, error) {
-	fd, err := x.Handles.Acquire(r.file.path)
+	fd, err := x.Handles.Acquire(r.file.Path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, r.corrupt(0, "the file is missing")
 	}

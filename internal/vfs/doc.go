@@ -5,7 +5,7 @@
 //   - [Faults] delays or fails writes and syncs.
 //   - [Handles] limits the files that are open for reading.
 //   - [Lock] gives one process exclusive use of a directory.
-//   - [NumberedName] and [Stamp] name and identify the files that a store derives from its log.
+//   - [Series] holds the numbered files that a store derives from its log.
 //
 // The operations use real files. Reads bypass the package unless they need [Handles].
 package vfs
