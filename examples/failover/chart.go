@@ -93,35 +93,17 @@ func (t *stage) chart(until time.Duration) *walk.Chart {
 
 // timeline prints the same in letters, one for every cell.
 func (t *stage) timeline(until time.Duration) {
-	cell := time.Second
-	for until/cell > 76 {
-		cell *= 2
-	}
-	cells := int(until/cell) + 1
-	scale := ""
-	for i := 0; i < cells; i += 10 {
-		scale += fmt.Sprintf("%-10s", fmt.Sprintf("%d s", int((time.Duration(i)*cell).Seconds())))
-	}
-	t.story.Line("")
-	t.story.Line("%-14s%s", "", scale)
-	row := func(title string, letterAt func(from, till time.Duration) byte) {
-		line := make([]byte, cells)
-		for i := range line {
-			from := time.Duration(i) * cell
-			line[i] = letterAt(from, from+cell)
-		}
-		t.story.Line("%-14s%s", title, line)
-	}
+	lines := t.story.Timeline(until, time.Second, 14, 76)
 	for _, m := range everyMember() {
 		history := t.roles.history(m)
-		row(m.String(), func(from, till time.Duration) byte { return letterOf(history, (from+till)/2) })
+		lines.Row(m.String(), func(from, till time.Duration) byte { return letterOf(history, (from+till)/2) })
 	}
 	for _, group := range []string{groupA, groupB} {
-		row("acks "+group, func(from, till time.Duration) byte {
+		lines.Row("acks "+group, func(from, till time.Duration) byte {
 			switch n := t.account.acknowledged(group, from, till); {
 			case n == 0:
 				return '.'
-			case time.Duration(n) < cell/pace/2: // a busy group has three senders' halves
+			case time.Duration(n) < lines.Cell/pace/2: // a busy group has three senders' halves
 				return '+'
 			}
 			return '#'

@@ -43,26 +43,9 @@ func program() walk.Program {
 			"-step # wait for Enter before each step",
 			"-speed 2 -svg failover.svg # slower, and with a chart",
 		},
-		Run: run,
+		Run: walk.Retried(tell),
 	}
 }
-
-// run tells the story. What a machine that is too busy makes of it is no story:
-// then it is told again, more slowly.
-func run(ctx context.Context, s *walk.Story, o walk.Options) error {
-	for try := 1; ; try++ {
-		err := tell(ctx, s, o)
-		if !errors.Is(err, errStutter) || try == 3 {
-			return err
-		}
-		s.Say("%v. All of it again from the start, at half the speed: -speed %g.", err, s.Clock.Speed/2)
-		s.Again(s.Clock.Speed / 2)
-	}
-}
-
-// errStutter: this machine was so slow that leases ended, or answers came late, which
-// nothing in the story explains. At speed 10 a pause of 50 ms is enough for that.
-var errStutter = errors.New("this machine is too busy for this speed")
 
 // tell tells it once. Each of its parts returns an error if something that it claims
 // did not happen.
@@ -93,7 +76,7 @@ func tell(ctx context.Context, s *walk.Story, o walk.Options) error {
 	} {
 		if err := part(ctx); err != nil {
 			if late := t.roles.latest(); late > leaseRenew()/2 && ctx.Err() == nil {
-				return fmt.Errorf("%w: somebody was %s late (%w)", errStutter, walk.Seconds(late), err)
+				return fmt.Errorf("%w: somebody was %s late (%w)", walk.ErrTooBusy, walk.Seconds(late), err)
 			}
 			return err
 		}
@@ -106,14 +89,7 @@ func (t *stage) end(o walk.Options) error {
 	until := t.story.Clock.Now()
 	t.story.Step("On one time line")
 	t.timeline(until)
-	if o.SVG != "" {
-		if err := t.chart(until).Write(o.SVG); err != nil {
-			return err
-		}
-		t.story.Line("")
-		t.story.Line("%s shows it, too.", o.SVG)
-	}
-	return t.cluster.Close()
+	return errors.Join(t.story.Draw(t.chart(until), o.SVG, "shows it, too"), t.cluster.Close())
 }
 
 // leaseExpire and leaseRenew are RocketMQ's intervals, in cluster time.

@@ -81,7 +81,7 @@ func TestTheStoryIsTrueInRealTime(t *testing.T) {
 	once.Run = tell // not again at half the speed
 	var out bytes.Buffer
 	err := walk.Run(t.Context(), once, nil, strings.NewReader(""), &out)
-	if errors.Is(err, errStutter) {
+	if errors.Is(err, walk.ErrTooBusy) {
 		t.Skip(err)
 	}
 	require.NoError(t, err, "%s", out.String())

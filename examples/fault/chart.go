@@ -73,29 +73,11 @@ func (s *street) names() []string {
 
 // timeline prints the same in letters, one for every cell of two seconds.
 func (s *street) timeline(until time.Duration) {
-	cell := 2 * time.Second
-	for until/cell > 70 {
-		cell *= 2
-	}
-	cells := int(until/cell) + 1
-	scale := ""
-	for i := 0; i < cells; i += 10 {
-		scale += fmt.Sprintf("%-10s", fmt.Sprintf("%d s", int((time.Duration(i)*cell).Seconds())))
-	}
-	s.story.Line("")
-	s.story.Line("%-12s%s", "", scale)
-	row := func(title string, letterAt func(from, till time.Duration) byte) {
-		line := make([]byte, cells)
-		for i := range line {
-			from := time.Duration(i) * cell
-			line[i] = letterAt(from, from+cell)
-		}
-		s.story.Line("%-12s%s", title, line)
-	}
+	lines := s.story.Timeline(until, 2*time.Second, 12, 70)
 	for _, broker := range brokers() {
-		row(fmt.Sprintf("%-9s %s", first(broker, "trouble"), letter(broker)), func(from, till time.Duration) byte {
+		lines.Row(fmt.Sprintf("%-9s %s", first(broker, "trouble"), letter(broker)), func(from, till time.Duration) byte {
 			for _, a := range s.ailments {
-				if a.broker == broker && a.from < till-cell/4 && a.till > from+cell/4 {
+				if a.broker == broker && a.from < till-lines.Cell/4 && a.till > from+lines.Cell/4 {
 					return strings.ToUpper(a.what)[0]
 				}
 			}
@@ -105,7 +87,7 @@ func (s *street) timeline(until time.Duration) {
 	for _, shop := range s.shops {
 		windows := shop.avoided(s.log.Since(0))
 		for _, broker := range brokers() {
-			row(fmt.Sprintf("%-9s %s", first(broker, shop.preset.name), letter(broker)), func(from, till time.Duration) byte {
+			lines.Row(fmt.Sprintf("%-9s %s", first(broker, shop.preset.name), letter(broker)), func(from, till time.Duration) byte {
 				if shop.between(from, till).ranInto(broker) > 0 {
 					return '!'
 				}

@@ -37,25 +37,12 @@ func program() walk.Program {
 			"-strategy V5 # RocketMQ 5's settings only",
 			"-speed 10 -svg fault.svg # slower, and with a chart",
 		},
-		Run: run,
+		Run: walk.Retried(tell),
 	}
 	for _, preset := range presets()[1:] {
 		p.Choices = append(p.Choices, preset.name)
 	}
 	return p
-}
-
-// run tells the story. What a machine that is too busy makes of it is no story:
-// then it is told again, more slowly.
-func run(ctx context.Context, s *walk.Story, o walk.Options) error {
-	for try := 1; ; try++ {
-		err := tell(ctx, s, o)
-		if !errors.Is(err, errStutter) || try == 3 {
-			return err
-		}
-		s.Say("%v. All of it again from the start, at half the speed: -speed %g.", err, s.Clock.Speed/2)
-		s.Again(s.Clock.Speed / 2)
-	}
 }
 
 func tell(ctx context.Context, s *walk.Story, o walk.Options) error {
@@ -282,12 +269,5 @@ func (s *street) end(o walk.Options) error {
 	until := s.story.Clock.Now()
 	s.story.Step("On one time line")
 	s.timeline(until)
-	if o.SVG != "" {
-		if err := s.chart(until).Write(o.SVG); err != nil {
-			return err
-		}
-		s.story.Line("")
-		s.story.Line("%s shows it, too.", o.SVG)
-	}
-	return nil
+	return s.story.Draw(s.chart(until), o.SVG, "shows it, too")
 }

@@ -55,7 +55,7 @@ func TestTheStoryIsTrueInRealTime(t *testing.T) {
 	once.Run = tell // not again at half the speed
 	var out bytes.Buffer
 	err := walk.Run(t.Context(), once, nil, strings.NewReader(""), &out)
-	if errors.Is(err, errStutter) {
+	if errors.Is(err, walk.ErrTooBusy) {
 		t.Skip(err)
 	}
 	require.NoError(t, err, "%s", out.String())
@@ -134,7 +134,7 @@ func TestAHealthyBrokerThatIsAvoidedIsTheMachinesDoing(t *testing.T) {
 		avoided := pocketmq.BrokerAvoided{Broker: "broker-b", Latency: slowness}
 		avoided.Time = time.Now().Add(2 * time.Second)
 		log.Record(avoided)
-		assert.ErrorIs(t, s.stutters(), errStutter, "nothing is wrong with b")
+		assert.ErrorIs(t, s.stutters(), walk.ErrTooBusy, "nothing is wrong with b")
 		s.ailments = []ailment{{"broker-b", "slow", time.Second, never}}
 		assert.NoError(t, s.stutters(), "b is slow")
 	})

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -85,11 +84,6 @@ func (s *street) sick(broker string, at time.Duration) bool {
 	return slices.ContainsFunc(s.ailments, func(a ailment) bool { return a.broker == broker && a.from <= at && at <= a.till })
 }
 
-// errStutter: this machine was so slow that a broker which is well counted as
-// slow, or a slow one as much slower than it is. At speed 30 a pause of 18 ms is
-// enough for that.
-var errStutter = errors.New("this machine is too busy for this speed")
-
 // stutters looks for what only the machine can be blamed for.
 func (s *street) stutters() error {
 	for _, e := range s.log.Since(0) {
@@ -97,13 +91,13 @@ func (s *street) stutters() error {
 			began := s.story.Clock.At(e.Time.Add(-e.Latency))
 			underway := s.story.Clock.Cluster(time.Millisecond) // it may have been on its way when the trouble began
 			if !s.sick(e.Broker, began) && !s.sick(e.Broker, began+underway) {
-				return fmt.Errorf("%w: %s took %s for a message, and nothing was wrong with it", errStutter, e.Broker, walk.Seconds(s.story.Clock.Cluster(e.Latency)))
+				return fmt.Errorf("%w: %s took %s for a message, and nothing was wrong with it", walk.ErrTooBusy, e.Broker, walk.Seconds(s.story.Clock.Cluster(e.Latency)))
 			}
 		}
 	}
 	for _, shop := range s.shops {
 		if _, longest := shop.between(0, never).took(); shop.preset.worse > 0 && longest >= shop.preset.worse {
-			return fmt.Errorf("%w: a send took %s, and a slow broker takes %s", errStutter, walk.Seconds(longest), walk.Seconds(slowness))
+			return fmt.Errorf("%w: a send took %s, and a slow broker takes %s", walk.ErrTooBusy, walk.Seconds(longest), walk.Seconds(slowness))
 		}
 	}
 	return nil

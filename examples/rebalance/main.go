@@ -84,12 +84,8 @@ func run(ctx context.Context, s *walk.Story, o walk.Options) error {
 			return err
 		}
 	}
-	if o.SVG != "" {
-		if err := history.chart("Who holds which queue, with "+o.Strategy, drawn).Write(o.SVG); err != nil {
-			return err
-		}
-		s.Line("")
-		s.Line("%s shows who held which queue when.", o.SVG)
+	if err := s.Draw(history.chart("Who holds which queue, with "+o.Strategy, drawn), o.SVG, "shows who held which queue when"); err != nil {
+		return err
 	}
 	cluster.Network().HealAll()
 	return cluster.Close()

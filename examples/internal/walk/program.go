@@ -127,3 +127,21 @@ func writable(path string) error {
 	}
 	return f.Close()
 }
+
+// ErrTooBusy reports a delay that the walkthrough did not inject, such as a lease that
+// expired because the machine paused the process.
+var ErrTooBusy = errors.New("this machine is too busy for this speed")
+
+// Retried repeats run at half the speed after ErrTooBusy, at most twice.
+func Retried(run func(context.Context, *Story, Options) error) func(context.Context, *Story, Options) error {
+	return func(ctx context.Context, s *Story, o Options) error {
+		for try := 1; ; try++ {
+			err := run(ctx, s, o)
+			if !errors.Is(err, ErrTooBusy) || try == 3 {
+				return err
+			}
+			s.Say("%v. Starting again at half the speed: -speed %g.", err, s.Clock.Speed/2)
+			s.Again(s.Clock.Speed / 2)
+		}
+	}
+}

@@ -68,3 +68,14 @@ func (s *Story) Line(format string, args ...any) {
 func (s *Story) Checked(format string, args ...any) {
 	s.Line("ok: "+format, args...)
 }
+
+// Draw writes a chart to file, unless file is "", and prints the file's name before caption.
+func (s *Story) Draw(c *Chart, file, caption string) (err error) {
+	if file != "" {
+		if err = c.Write(file); err == nil {
+			s.Line("")
+			s.Line("%s %s.", file, caption)
+		}
+	}
+	return err
+}
