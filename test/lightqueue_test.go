@@ -142,7 +142,7 @@ func TestBadLightQueuesAreRefused(t *testing.T) {
 			many.LightQueues = append(many.LightQueues, message.LightQueue(fmt.Sprint(i)))
 		}
 		_, err := p.Send(t.Context(), many)
-		assert.ErrorContains(t, err, "name fewer")
+		assert.ErrorContains(t, err, "use fewer light queues")
 		assert.Zero(t, c.Master("broker-a").Status().WrittenPosition)
 	})
 }

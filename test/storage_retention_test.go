@@ -120,7 +120,7 @@ func TestST09_SendsGoOnWhenTheDiskHasSpaceAgain(t *testing.T) {
 		synctest.Wait()
 		_, err := p.Send(t.Context(), text("T", "refused"))
 		require.ErrorIs(t, err, pocketmq.ErrDiskFull)
-		want := "broker-a refuses sends: 201 MiB free on " + b.Dir() + ", minimum 256 MiB (BrokerConfig.MinFreeBytes); reads go on"
+		want := "broker-a refuses sends: 201 MiB free on " + b.Dir() + ", minimum 256 MiB (BrokerConfig.MinFreeBytes); reads continue"
 		assert.ErrorContains(t, err, "[DISK_FULL] "+want)
 		var answer *pocketmq.Error
 		require.ErrorAs(t, err, &answer)
@@ -130,7 +130,7 @@ func TestST09_SendsGoOnWhenTheDiskHasSpaceAgain(t *testing.T) {
 		assert.Equal(t, want, st.Reason)
 		assert.ErrorIs(t, st.Err, pocketmq.ErrDiskFull)
 		assert.NotErrorIs(t, st.Err, pocketmq.ErrFenced)
-		assert.Len(t, queueContent(t, c, queue("T", "broker-a", 0)), 10, "reads go on")
+		assert.Len(t, queueContent(t, c, queue("T", "broker-a", 0)), 10, "reads continue")
 
 		// It starts as well.
 		require.NoError(t, b.Close())

@@ -493,12 +493,12 @@ func TestAMalformedMemberOfABodyIsRefusedByName(t *testing.T) {
 				text = "abc"
 			}
 			for code, name := range map[int32]string{41: "LockQueues", 42: "UnlockQueues"} {
-				refused(c, code, lock(`,"queueId":`+bad), name+`: bad body: queueId is "`+text+`", no number of 32 bits`)
+				refused(c, code, lock(`,"queueId":`+bad), name+`: bad body: queueId is "`+text+`", not a 32-bit integer`)
 			}
 		}
-		refused(c, 41, lock(`,"queueId":[1]`), `LockQueues: bad body: queueId is "[...]", no number of 32 bits`)
-		refused(c, 41, `{"clientId":"me","consumerGroup":"g","mqSet":[null]}`, "LockQueues: bad body: item 0 of mqSet is no object")
-		refused(c, 41, `{"clientId":"me","consumerGroup":"g","mqSet":7}`, "LockQueues: bad body: mqSet is no list")
+		refused(c, 41, lock(`,"queueId":[1]`), `LockQueues: bad body: queueId is "[...]", not a 32-bit integer`)
+		refused(c, 41, `{"clientId":"me","consumerGroup":"g","mqSet":[null]}`, "LockQueues: bad body: item 0 of mqSet is not an object")
+		refused(c, 41, `{"clientId":"me","consumerGroup":"g","mqSet":7}`, "LockQueues: bad body: mqSet is not a list")
 		none := `{"lockOKMQSet":[]}`
 		assert.Equal(t, none, string(c.ok(41, nil, lock(`,"queueId":-1`)).Body))
 		first := `{"lockOKMQSet":[{"brokerName":"broker-a","queueId":0,"topic":"T"}]}`
@@ -506,18 +506,18 @@ func TestAMalformedMemberOfABodyIsRefusedByName(t *testing.T) {
 			assert.Equal(t, first, string(c.ok(41, nil, lock(queue)).Body), "an int that is absent is 0 in Java")
 		}
 
-		refused(c, 200, `{"groupName":"bad","retryMaxTimes":1e99}`, `UpdateGroup: bad body: retryMaxTimes is "1e99", no number of 32 bits`)
-		refused(c, 200, `{"groupName":"bad","retryMaxTimes":1.9}`, `UpdateGroup: bad body: retryMaxTimes is "1.9", no number of 32 bits`)
-		refused(c, 200, `{"groupName":"bad","brokerId":"x"}`, `UpdateGroup: bad body: brokerId is "x", no number of 64 bits`)
-		refused(c, 225, `{"groupConfigList":[{"groupName":"bad"},{"groupName":"bad","retryQueueNums":"two"}]}`, `UpdateGroupList: bad body: retryQueueNums is "two", no number of 32 bits`)
-		refused(c, 18, `{"topicConfigList":[{"topicName":"bad","perm":6,"readQueueNums":1.5,"writeQueueNums":2}]}`, `CreateTopicList: bad body: readQueueNums is "1.5", no number of 32 bits`)
+		refused(c, 200, `{"groupName":"bad","retryMaxTimes":1e99}`, `UpdateGroup: bad body: retryMaxTimes is "1e99", not a 32-bit integer`)
+		refused(c, 200, `{"groupName":"bad","retryMaxTimes":1.9}`, `UpdateGroup: bad body: retryMaxTimes is "1.9", not a 32-bit integer`)
+		refused(c, 200, `{"groupName":"bad","brokerId":"x"}`, `UpdateGroup: bad body: brokerId is "x", not a 64-bit integer`)
+		refused(c, 225, `{"groupConfigList":[{"groupName":"bad"},{"groupName":"bad","retryQueueNums":"two"}]}`, `UpdateGroupList: bad body: retryQueueNums is "two", not a 32-bit integer`)
+		refused(c, 18, `{"topicConfigList":[{"topicName":"bad","perm":6,"readQueueNums":1.5,"writeQueueNums":2}]}`, `CreateTopicList: bad body: readQueueNums is "1.5", not a 32-bit integer`)
 		_, ok := w.Broker("broker-a", 0).Group("bad")
 		assert.False(t, ok)
 		c.ok(200, nil, `{"groupName":"defaults","retryMaxTimes":null,"retryQueueNums":"2"}`)
 		assert.Contains(t, string(c.ok(201, nil, "").Body), `"groupName":"defaults","groupSysFlag":0,"notifyConsumerIdsChangedEnable":true,"retryMaxTimes":16,"retryQueueNums":2,`)
 
-		refused(c, 34, "[]", "Heartbeat: bad body: it is no JSON object")
-		refused(c, 34, "{{{{", "Heartbeat: bad body: JSON: no } at byte 4")
+		refused(c, 34, "[]", "Heartbeat: bad body: not a JSON object")
+		refused(c, 34, "{{{{", "Heartbeat: bad body: JSON: expected } at byte 4")
 
 		ns := w.nameServer(t).java()
 		got := ns.call(103, ext("brokerName", "b", "brokerAddr", "127.0.0.1:1", "clusterName", "c", "haServerAddr", "", "brokerId", -1), "{}")
@@ -526,10 +526,10 @@ func TestAMalformedMemberOfABodyIsRefusedByName(t *testing.T) {
 		assert.Empty(t, get(got, "bname"), "a name server is no broker")
 		got = ns.call(103, ext("brokerName", "b", "brokerAddr", "127.0.0.1:1", "clusterName", "c", "haServerAddr", "", "brokerId", 0),
 			`{"topicConfigSerializeWrapper":{"dataVersion":{"counter":"many"},"topicConfigTable":{}}}`)
-		assert.Equal(t, `RegisterBroker: bad body: counter is "many", no number of 64 bits`, got.Remark)
+		assert.Equal(t, `RegisterBroker: bad body: counter is "many", not a 64-bit integer`, got.Remark)
 		got = ns.call(103, ext("brokerName", "b", "brokerAddr", "127.0.0.1:1", "clusterName", "c", "haServerAddr", "", "brokerId", 0),
 			`{"topicConfigSerializeWrapper":{"topicConfigTable":{"T":{"perm":"rw"}}}}`)
-		assert.Equal(t, `RegisterBroker: bad body: perm is "rw", no number of 32 bits`, got.Remark)
+		assert.Equal(t, `RegisterBroker: bad body: perm is "rw", not a 32-bit integer`, got.Remark)
 	})
 }
 

@@ -128,7 +128,7 @@ func TestTLSCarriesAWholeCluster(t *testing.T) {
 		for what, stranger := range map[string]pocketmq.TCPConfig{
 			"DialTLS":         {},
 			"set DialTLS":     {TLS: pocketmq.TLSEnforcing},
-			"into RootCAs of": {DialTLS: &tls.Config{RootCAs: x509.NewCertPool()}},
+			"DialTLS.RootCAs": {DialTLS: &tls.Config{RootCAs: x509.NewCertPool()}},
 		} {
 			p, err := pocketmq.NewProducer(pocketmq.ProducerConfig{NameServers: c.NameServerAddrs(), Transport: pocketmq.TCPWith(stranger)})
 			require.NoError(t, err)
