@@ -8,6 +8,7 @@ import (
 	"github.com/pocketmq/pocketmq/ha"
 	"github.com/pocketmq/pocketmq/internal/neterr"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // Events receives replication events. Its methods must not block.
@@ -47,7 +48,7 @@ func (r *Replica) onLinkEvent(event ha.Event) {
 			r.renounced.Store(true)
 			r.elections.Renounce(newIncarnation())
 		}
-		if r.groupStarting() && (errors.Is(e.Err, io.EOF) || neterr.IsReset(e.Err)) {
+		if r.groupStarting() && (errors.Is(e.Err, io.EOF) || neterr.IsReset(e.Err) || errors.Is(e.Err, protocol.ErrUnreachable)) {
 			log.Info("waits for the master", "addr", e.Addr, "retry", e.Retry)
 		} else {
 			r.logLostPeer("does not follow the master", "addr", e.Addr, "err", e.Err, "retry", e.Retry)
