@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/admin"
-	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/message"
 )
 
 // Offsets returns a group's committed offsets in a topic. Queues without a commit are
@@ -75,7 +75,7 @@ func (a *Admin) SetOffset(ctx context.Context, group string, q MessageQueue, off
 	if err := a.checkGroup(group); err != nil {
 		return err
 	}
-	if err := client.CheckTopic(q.Topic); err != nil {
+	if err := message.CheckTopic(q.Topic); err != nil {
 		return err
 	}
 	if q.QueueID < 0 {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
-	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -121,7 +120,7 @@ func (a *Admin) CreateTopic(ctx context.Context, t TopicConfig) error {
 // ErrFenced, ErrDiskFull. Name servers are updated only if all brokers succeed. A
 // partial deletion is not rolled back: call DeleteTopic again.
 func (a *Admin) DeleteTopic(ctx context.Context, topic string) error {
-	if err := cmp.Or(a.life.Check(), client.CheckTopic(topic)); err != nil {
+	if err := cmp.Or(a.life.Check(), message.CheckTopic(topic)); err != nil {
 		return err
 	}
 	return a.withTimeout(ctx, "delete topic "+topic, func(ctx context.Context) error { return a.impl.DeleteTopic(ctx, topic) })
@@ -160,7 +159,7 @@ func (a *Admin) Topics(ctx context.Context) ([]string, error) {
 // Route fetches the current route of a topic in all clusters. An unknown topic is
 // ErrNoRoute.
 func (a *Admin) Route(ctx context.Context, topic string) (*TopicRoute, error) {
-	if err := cmp.Or(a.life.Check(), client.CheckTopic(topic)); err != nil {
+	if err := cmp.Or(a.life.Check(), message.CheckTopic(topic)); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, a.cfg.Timeout)

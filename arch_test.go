@@ -145,7 +145,6 @@ var allowedImports = map[string]map[string]string{
 	},
 	"internal/broker/longpoll": {},
 	"internal/client": {
-		"internal/clip": "untrusted strings in errors",
 		"internal/node": "back-off and concurrent calls",
 		"message":       "a route is a list of message.Queue values",
 		"protocol":      "sessions, routes and heartbeats",

@@ -11,10 +11,10 @@ import (
 
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/fault"
-	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/inject"
 	"github.com/pocketmq/pocketmq/internal/produce"
+	"github.com/pocketmq/pocketmq/message"
 )
 
 // Defaults of ProducerConfig.
@@ -229,7 +229,7 @@ func (p *Producer) Status() ProducerStatus { return ProducerStatus(p.impl.Status
 // Queues returns a copy of the topic's writable queues, sorted by broker name and queue
 // ID. An unknown topic is ErrNoRoute.
 func (p *Producer) Queues(ctx context.Context, topic string) ([]MessageQueue, error) {
-	if err := cmp.Or(p.impl.Life.Check(), client.CheckTopic(topic)); err != nil {
+	if err := cmp.Or(p.impl.Life.Check(), message.CheckTopic(topic)); err != nil {
 		return nil, err
 	}
 	route, err := p.impl.Client().Route(ctx, topic)

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/acl"
-	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/consume"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/rebalance"
 )
@@ -193,7 +193,7 @@ func (c *PullConsumer) Messages(ctx context.Context) iter.Seq2[*MessageExt, erro
 // applies to messages that Poll has not returned yet. It returns ErrInvalidConfig for a
 // bad filter or after Assign. Java: subscribe.
 func (c *PullConsumer) Subscribe(ctx context.Context, topic string, f Filter) error {
-	if err := client.CheckTopic(topic); err != nil {
+	if err := message.CheckTopic(topic); err != nil {
 		return err
 	}
 	return subscribe(ctx, &c.impl, topic, f)
@@ -211,7 +211,7 @@ func (c *PullConsumer) Subscribe(ctx context.Context, topic string, f Filter) er
 // ErrClosed.
 func (c *PullConsumer) Assign(ctx context.Context, queues ...MessageQueue) error {
 	for _, q := range queues {
-		if err := client.CheckTopic(q.Topic); err != nil {
+		if err := message.CheckTopic(q.Topic); err != nil {
 			return err
 		}
 		if q.BrokerName == "" || q.QueueID < 0 {
@@ -274,7 +274,7 @@ func (c *PullConsumer) Commit(ctx context.Context) error { return c.impl.Commit(
 // A Broadcasting consumer returns its own; see OffsetDir. An unknown topic is
 // ErrNoRoute. Java: committed.
 func (c *PullConsumer) Committed(ctx context.Context, q MessageQueue) (int64, error) {
-	if err := cmp.Or(c.impl.Life.Check(), client.CheckTopic(q.Topic)); err != nil {
+	if err := cmp.Or(c.impl.Life.Check(), message.CheckTopic(q.Topic)); err != nil {
 		return -1, err
 	}
 	return c.impl.Committed(ctx, q)
@@ -292,7 +292,7 @@ func (c *PullConsumer) Resume(queues ...MessageQueue) { c.impl.Resume(queues...)
 // Queues returns a copy of the topic's readable queues, sorted by broker name and queue
 // ID. An unknown topic is ErrNoRoute. Java: fetchMessageQueues.
 func (c *PullConsumer) Queues(ctx context.Context, topic string) ([]MessageQueue, error) {
-	if err := cmp.Or(c.impl.Life.Check(), client.CheckTopic(topic)); err != nil {
+	if err := cmp.Or(c.impl.Life.Check(), message.CheckTopic(topic)); err != nil {
 		return nil, err
 	}
 	route, err := c.impl.Client().Route(ctx, topic)
@@ -350,7 +350,7 @@ type PullResult struct {
 // the caller may continue at offset+1.
 // Java: DefaultMQPullConsumer.pull.
 func (c *PullConsumer) Pull(ctx context.Context, q MessageQueue, offset int64, max int) (*PullResult, error) {
-	if err := cmp.Or(c.impl.Life.Check(), client.CheckTopic(q.Topic)); err != nil {
+	if err := cmp.Or(c.impl.Life.Check(), message.CheckTopic(q.Topic)); err != nil {
 		return nil, err
 	}
 	switch {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/hex"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"net/netip"
@@ -562,8 +563,11 @@ func goldenNames(t *testing.T, g goldenFile, c *tally) {
 				assert.NoError(t, err, "%q", name)
 				return
 			}
-			assert.EqualError(t, err, want)
 			assert.ErrorIs(t, err, kind)
+			if e, ok := err.(*nameError); ok {
+				err = errors.New(e.Remark())
+			}
+			assert.EqualError(t, err, want)
 		}
 		compare(row.CheckTopic, CheckTopic(name), ErrIllegalName)
 		assert.Equal(t, row.CheckGroup == "ok", ValidateGroup(name) == nil, "%q", name)

@@ -73,50 +73,49 @@ func IsDLQTopic(topic string) bool { return strings.HasPrefix(topic, DLQPrefix) 
 
 // ValidateTopic checks a topic name as a broker does. A name must be non-empty and use
 // only the characters % | a-z A-Z 0-9 _ -. Its maximum length is MaxTopicLength, or
-// MaxPrefixedTopicLength for a %RETRY% or %DLQ% topic. The error matches ErrIllegalName
-// and has RocketMQ's wording. Java: TopicValidator.validateTopic.
+// MaxPrefixedTopicLength for a %RETRY% or %DLQ% topic. The error matches ErrIllegalName.
+// Java: TopicValidator.validateTopic.
 func ValidateTopic(name string) error {
 	switch {
 	case isBlank(name):
-		return badName("The specified topic is blank.")
+		return invalidName("topic name is empty", "The specified topic is blank.")
 	case hasIllegalByte(name):
-		return badName("The specified topic: %s, contains illegal characters, allowing only %s", name, allowedInNames)
+		return invalidName(illegalByte("topic", name), "The specified topic: %s, contains illegal characters, allowing only %s", name, allowedInNames)
 	case IsRetryTopic(name) || IsDLQTopic(name):
 		if len(name) > MaxPrefixedTopicLength {
-			return badName("The specified topic is DLQ or Retry topic: %s, and it's longer than topic max length: %d", name, MaxPrefixedTopicLength)
+			return invalidName(tooLong("topic", name, MaxPrefixedTopicLength), "The specified topic is DLQ or Retry topic: %s, and it's longer than topic max length: %d", name, MaxPrefixedTopicLength)
 		}
 	case len(name) > MaxTopicLength:
-		return badName("The specified topic: %s, is longer than topic max length: %d", name, MaxTopicLength)
+		return invalidName(tooLong("topic", name, MaxTopicLength), "The specified topic: %s, is longer than topic max length: %d", name, MaxTopicLength)
 	}
 	return nil
 }
 
 // ValidateGroup checks a consumer group name as a broker does. The rules are those of
-// ValidateTopic, with the limit MaxGroupLength. The error matches ErrIllegalName and has
-// RocketMQ's wording. Java: TopicValidator.validateGroup.
+// ValidateTopic, with the limit MaxGroupLength. The error matches ErrIllegalName.
+// Java: TopicValidator.validateGroup.
 func ValidateGroup(name string) error {
 	switch {
 	case isBlank(name):
-		return badName("The specified group is blank.")
+		return invalidName("group name is empty", "The specified group is blank.")
 	case hasIllegalByte(name):
-		return badName("The specified group: %s, contains illegal characters, allowing only %s", name, allowedInNames)
+		return invalidName(illegalByte("group", name), "The specified group: %s, contains illegal characters, allowing only %s", name, allowedInNames)
 	case len(name) > MaxGroupLength:
-		return badName("The specified group: %s, is longer than group max length: %d", name, MaxGroupLength)
+		return invalidName(tooLong("group", name, MaxGroupLength), "The specified group: %s, is longer than group max length: %d", name, MaxGroupLength)
 	}
 	return nil
 }
 
-// CheckTopic checks a topic name as a client does. It differs from ValidateTopic in its
-// wording and in one rule: MaxTopicLength also applies to %RETRY% and %DLQ% topics. The
-// error matches ErrIllegalName. Java: Validators.checkTopic.
+// CheckTopic checks a topic name as a client does. Unlike in ValidateTopic, MaxTopicLength also
+// applies to %RETRY% and %DLQ% topics. The error matches ErrIllegalName. Java: Validators.checkTopic.
 func CheckTopic(name string) error {
 	switch {
 	case isBlank(name):
-		return badName("The specified topic is blank")
+		return invalidName("topic name is empty", "The specified topic is blank")
 	case utf16Len(name) > MaxTopicLength:
-		return badName("The specified topic is longer than topic max length %d.", MaxTopicLength)
+		return invalidName(tooLong("topic", name, MaxTopicLength), "The specified topic is longer than topic max length %d.", MaxTopicLength)
 	case hasIllegalByte(name):
-		return badName("The specified topic[%s] contains illegal characters, allowing only %s", name, allowedInNames)
+		return invalidName(illegalByte("topic", name), "The specified topic[%s] contains illegal characters, allowing only %s", name, allowedInNames)
 	}
 	return nil
 }
@@ -163,13 +162,29 @@ func IsSystemGroup(name string) bool { return strings.HasPrefix(name, systemGrou
 // response).
 func CheckNotSystem(name, cluster, broker string) error {
 	if IsSystemTopic(name, cluster, broker) {
-		return badName("The topic[%s] is conflict with system topic.", name)
+		return invalidName(fmt.Sprintf("topic name %q is reserved for a system topic", name), "The topic[%s] is conflict with system topic.", name)
 	}
 	return nil
 }
 
-func badName(format string, args ...any) error {
-	return &refusal{fmt.Sprintf(format, args...), ErrIllegalName}
+// nameError has a text for users, and RocketMQ's wording for responses.
+type nameError struct {
+	refusal
+	remark string
+}
+
+func (e *nameError) Remark() string { return e.remark }
+
+func invalidName(text, remark string, args ...any) error {
+	return &nameError{refusal{text, ErrIllegalName}, fmt.Sprintf(remark, args...)}
+}
+
+func illegalByte(kind, name string) string {
+	return fmt.Sprintf("%s name %.130q contains illegal characters: use only a-z A-Z 0-9 _ - %% |", kind, name)
+}
+
+func tooLong(kind, name string, limit int) string {
+	return fmt.Sprintf("%s name %.20q... has %d bytes, maximum %d", kind, name, len(name), limit)
 }
 
 func hasIllegalByte(name string) bool {

@@ -41,7 +41,7 @@ func TestTopicsOfAGroup(t *testing.T) {
 
 func TestBlankIsJavasBlank(t *testing.T) {
 	for _, name := range []string{"", " ", "\t\n\v\f\r", "\x1c\x1d\x1e\x1f", "\u3000", "\u2028\u2029\u1680"} {
-		assert.EqualError(t, ValidateTopic(name), "The specified topic is blank.", "%q", name)
+		assert.EqualError(t, ValidateTopic(name), "topic name is empty", "%q", name)
 	}
 	for _, name := range []string{"\u00a0", "\u2007", "\u202f", "\x00", "\x1b", "\u200b", " a"} {
 		assert.ErrorContains(t, ValidateTopic(name), "contains illegal characters", "%q", name)

@@ -192,6 +192,9 @@ func AsError(err error) *Error {
 // BadName converts a name validation error from package message to a response. It matches
 // ErrIllegalName on every transport.
 func BadName(err error) *Error {
+	if e, ok := err.(interface{ Remark() string }); ok {
+		err = errors.New(e.Remark()) // RocketMQ's wording
+	}
 	return Errorf(InvalidParameter, "%s %v", RemarkBadName, err)
 }
 

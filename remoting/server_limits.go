@@ -70,17 +70,6 @@ const brokerHeld = (256 + 64) << 20
 // goroutineBytes is about what a goroutine of a connection or a request takes.
 const goroutineBytes = 8 << 10
 
-// worst returns the most bytes that a server holds per connection and in shared pools.
-// It excludes the topics, groups and messages that clients create, and listings of
-// them. Uncollected garbage may add as much again.
-func (l limits) worst() (each, shared int64) {
-	each = 3*piece + readBuffer + 2*maxSpare + freeBacklog + int64(l.ownHeld)*smallFrame + int64(3+1+l.ownHeld)*goroutineBytes +
-		int64(l.ownServed)*smallMade + registeredOwn
-	shared = int64(l.served)*(piece+smallMade) + l.large + int64(l.held)*smallFrame + l.heldBytes + int64(l.decoders)*mostMade + l.made +
-		int64(l.asks)*2*maxBodyText + l.answers + 2*l.making + int64(l.served+l.held)*goroutineBytes + registeredShared + brokerHeld
-	return each, shared
-}
-
 // smallFrame is the largest request whose memory is not accounted individually.
 const smallFrame = 4 << 10
 

@@ -177,8 +177,19 @@ func TestAnswersAreCountedBeforeTheyAreMade(t *testing.T) {
 	})
 }
 
+// worst returns the most bytes that a server holds per connection and in shared pools.
+// It excludes the topics, groups and messages that clients create, and listings of
+// them. Uncollected garbage may add as much again.
+func (l limits) worst() (each, shared int64) {
+	each = 3*piece + readBuffer + 2*maxSpare + freeBacklog + int64(l.ownHeld)*smallFrame + int64(3+1+l.ownHeld)*goroutineBytes +
+		int64(l.ownServed)*smallMade + registeredOwn
+	shared = int64(l.served)*(piece+smallMade) + l.large + int64(l.held)*smallFrame + l.heldBytes + int64(l.decoders)*mostMade + l.made +
+		int64(l.asks)*2*maxBodyText + l.answers + 2*l.making + int64(l.served+l.held)*goroutineBytes + registeredShared + brokerHeld
+	return each, shared
+}
+
 func TestTheREADMESaysHowMuchAServerHoldsAtMost(t *testing.T) {
-	readme, err := os.ReadFile("../docs/security.md")
+	readme, err := os.ReadFile("../docs/internals/limits.md")
 	require.NoError(t, err)
 	says := func(what string) { assert.True(t, strings.Contains(string(readme), what), what) }
 	l := defaultLimits()

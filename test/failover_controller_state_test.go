@@ -46,7 +46,7 @@ func TestAGroupWithoutItsControllersStateGoesOnWhenItIsToldTo(t *testing.T) {
 		{"both versions are damaged", func(t *testing.T, path string) {
 			tear(t, path)
 			tear(t, path+".bak")
-		}, "state file damaged"},
+		}, "corrupt state file"},
 		{"only the version before is there", func(t *testing.T, path string) {
 			require.NoError(t, os.Remove(path))
 		}, "is missing or corrupt"},

@@ -129,7 +129,7 @@ func TestANameServerRefusesABrokenKVConfig(t *testing.T) {
 	require.NoError(t, os.WriteFile(file, []byte("nonsense"), 0o644))
 	err := start(dir)
 	require.Error(t, err)
-	assert.ErrorContains(t, err, "name server ns-0: start: KV configuration: state file damaged: "+file)
+	assert.ErrorContains(t, err, "name server ns-0: start: KV configuration: corrupt state file: "+file)
 	assert.ErrorContains(t, err, "move both away to start without this state")
 	require.NoError(t, os.Remove(file))
 	require.NoError(t, start(dir), "a failed start may be repeated")

@@ -250,7 +250,6 @@ func TestCancelledAsyncSendsDoNotSplitTheBatchOfTheOthers(t *testing.T) {
 }
 
 func TestBlockedCallbacksDoNotKeepTheirBodies(t *testing.T) {
-	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
 		p := producer(t, c, pocketmq.ProducerConfig{MaxInFlight: 4, CompressOver: -1, Retries: pocketmq.NoRetries})

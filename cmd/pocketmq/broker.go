@@ -34,7 +34,7 @@ func brokerCommand(env *environment) *cobra.Command {
 		ofGroup("describe", "show a broker group's members and replication", describeBroker),
 		brokerConfigCommand(f),
 		brokerStatsCommand(f),
-		ofGroup("disable-writes", "make producers avoid a broker group until it registers anew", writes("disabled", (*pocketmq.Admin).WipeWritePerm)),
+		ofGroup("disable-writes", "make producers avoid a broker group until it registers again", writes("disabled", (*pocketmq.Admin).WipeWritePerm)),
 		ofGroup("enable-writes", "undo disable-writes", writes("enabled", (*pocketmq.Admin).AddWritePerm)))
 	cmd.Example = "  pocketmq broker list\n  pocketmq broker describe broker-a"
 	return f.define(cmd)

@@ -54,7 +54,7 @@ func (a *Admin) foreignGroups(ctx context.Context) (names []string, err error) {
 
 // Route fetches a topic's route in all clusters.
 func (a *Admin) Route(ctx context.Context, topic string) (*client.Route, error) {
-	if err := client.CheckTopic(topic); err != nil {
+	if err := message.CheckTopic(topic); err != nil {
 		return nil, err
 	}
 	defer a.client.Unwatch(topic) // do not keep refreshing it

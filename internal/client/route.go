@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -157,14 +156,6 @@ func (r *Route) equal(o *Route) bool {
 
 func sameBroker(a, b protocol.BrokerData) bool {
 	return a.Cluster == b.Cluster && a.BrokerName == b.BrokerName && maps.Equal(a.Addrs, b.Addrs)
-}
-
-// CheckTopic validates a topic name. The error quotes the name.
-func CheckTopic(topic string) error {
-	if err := message.CheckTopic(topic); err != nil {
-		return fmt.Errorf("topic %q: %w", clip.Name(topic), err)
-	}
-	return nil
 }
 
 // First and longest pause between attempts while a broker group has no master.

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/recall"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -17,7 +17,7 @@ func (p *Producer) Recall(ctx context.Context, topic, handle string) (msgID stri
 		return "", err
 	}
 	defer p.sends.Leave()
-	if err := client.CheckTopic(topic); err != nil {
+	if err := message.CheckTopic(topic); err != nil {
 		return "", err
 	}
 	handles, err := recall.ParseAll(handle)

@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/deadline"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -90,7 +89,7 @@ func (p *Producer) checkMessage(m *message.Message) error {
 	if m == nil {
 		return fmt.Errorf("%w: the message is nil", protocol.ErrIllegalMessage)
 	}
-	if err := client.CheckTopic(m.Topic); err != nil {
+	if err := message.CheckTopic(m.Topic); err != nil {
 		return err
 	}
 	if message.IsNotSendable(m.Topic) {

@@ -12,7 +12,7 @@ import (
 )
 
 // ErrDamaged reports that both the file and its backup are corrupt or missing.
-var ErrDamaged = errors.New("state file damaged")
+var ErrDamaged = errors.New("corrupt state file")
 
 // The trailer is a line of its own, so that the content before it may be
 // opened in any editor. Its length is fixed: it is found from the end.

@@ -150,7 +150,7 @@ func checkLightQueues(topic, list string, size int) error {
 	}
 	const offsetSize = len("9223372036854775807,")
 	if size += len(names)*offsetSize + delayOverhead; size > message.MaxPropertiesLength {
-		return protocol.Errorf(protocol.MessageIllegal, "with the offsets of its %d light queues the properties of a message may take %d bytes, maximum %d; name fewer", len(names), size, message.MaxPropertiesLength)
+		return protocol.Errorf(protocol.MessageIllegal, "with the offsets of its %d light queues the properties of a message may take %d bytes, maximum %d; use fewer light queues", len(names), size, message.MaxPropertiesLength)
 	}
 	return nil
 }
