@@ -30,7 +30,7 @@ func (c *Cluster) WaitConsumed(ctx context.Context, group string) error {
 	}
 	return c.whileOpen(ctx, func(ctx context.Context) error {
 		c.announceConsumers(ctx)
-		return settle.WaitConsumed(ctx, c.masters, group)
+		return settle.WithTrouble(settle.WaitConsumed(ctx, c.masters, group), c.log, group)
 	})
 }
 

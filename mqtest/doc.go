@@ -13,6 +13,13 @@
 // [Publish], [Messages], [WaitMessages], [WaitConsumed] and [DeadLetters] send and inspect
 // messages. [TestTransport] is a conformance suite for custom transports.
 //
+// # Waits
+//
+// A wait fails the test after 45 s, or 6 h in a synctest bubble, and prints the state that
+// explains it. [WithTimeout] sets another limit. It ends at once if the test has already
+// failed. In real time and with the default limit, it also ends after 5 to 10 s if a name is
+// unknown, a handler keeps failing, or the awaited message is due after the timeout.
+//
 // # Real time and virtual time
 //
 // RocketMQ's intervals are long: 20 s between rebalances and 30 s between route lookups. In

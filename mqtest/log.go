@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"log/slog"
 	"sync"
+	"testing"
 )
 
 // keptLines is how many lines of the log a failed test shows.
@@ -50,4 +51,26 @@ func (l *logTail) last() (text string, kept, total int) {
 		b.Write(l.lines[(l.next+i)%len(l.lines)])
 	}
 	return b.String(), len(l.lines), l.total
+}
+
+// panicLog prints each distinct panic once. Safe for concurrent use.
+type panicLog struct {
+	mu   sync.Mutex // guards the fields below; held while t logs
+	t    testing.TB // nil after the test, which a handler may outlive
+	seen map[string]bool
+}
+
+func (p *panicLog) print(what, stack string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.t != nil && !p.seen[what] {
+		p.seen[what] = true
+		p.t.Logf("mqtest: %s\n%s", what, stack)
+	}
+}
+
+func (p *panicLog) close() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.t = nil
 }

@@ -14,27 +14,6 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
-// How long the helpers wait. Official clients take up to 30 s to notice a change.
-const (
-	realTimeout    = 45 * time.Second
-	virtualTimeout = 6 * time.Hour // outlasts 16 retries at the default delay levels
-)
-
-// waitContext limits a helper, and leaves the test time to print a failure.
-func waitContext(t testing.TB) (context.Context, context.CancelFunc) {
-	ctx := context.WithoutCancel(t.Context()) // helpers also work in a Cleanup
-	if inBubble() {
-		return context.WithTimeout(ctx, virtualTimeout)
-	}
-	limit := realTimeout
-	if t, ok := t.(interface{ Deadline() (time.Time, bool) }); ok {
-		if end, ok := t.Deadline(); ok {
-			limit = min(limit, time.Until(end)*3/4)
-		}
-	}
-	return context.WithTimeout(ctx, limit)
-}
-
 // Publish sends msgs in order through a temporary producer, and returns the results. An
 // error fails the test immediately.
 func Publish(t testing.TB, c *pocketmq.Cluster, msgs ...*pocketmq.Message) []*pocketmq.SendResult {
@@ -63,8 +42,10 @@ func Publish(t testing.TB, c *pocketmq.Cluster, msgs ...*pocketmq.Message) []*po
 
 // Messages returns the messages now in a topic, in the order in which each broker stored
 // them. It affects no consumer group. Scheduled messages and open transactions are not yet
-// in their topic. A topic that does not exist has no messages. If a broker cannot be read,
-// Messages fails the test immediately.
+// in their topic.
+//
+// A topic that does not exist has no messages, but fails the test if a topic with a similar
+// name exists. A broker that cannot be read fails it too.
 func Messages(t testing.TB, c *pocketmq.Cluster, topic string) []*pocketmq.MessageExt {
 	t.Helper()
 	ctx, cancel := waitContext(t)
@@ -72,19 +53,23 @@ func Messages(t testing.TB, c *pocketmq.Cluster, topic string) []*pocketmq.Messa
 	r := newReader(ctx, t, c, topic)
 	defer r.consumer.Close()
 	awaitRoutes(ctx, c)
-	if err := r.readNew(ctx); err != nil {
+	err := r.readNew(ctx)
+	if err == nil && len(r.msgs) == 0 {
+		err = checkName(ctx, c, topic)
+	}
+	if err != nil {
 		t.Fatalf("mqtest: messages of topic %s: %v", topic, err)
 	}
 	return r.sorted()
 }
 
 // WaitMessages waits until a topic has at least n messages, and returns all of them like
-// [Messages]. After 45 s, or 6 h in a synctest bubble, it fails the test and prints the
-// state of the topic.
+// [Messages]. If the wait fails (see the package documentation), it prints the state of the topic and the other
+// topics that have messages.
 func WaitMessages(t testing.TB, c *pocketmq.Cluster, topic string, n int) []*pocketmq.MessageExt {
 	t.Helper()
-	ctx, cancel := waitContext(t)
-	defer cancel()
+	ctx, stop := watch(t, diagnoseTopic(c, topic, n))
+	defer stop()
 	r := newReader(ctx, t, c, topic)
 	defer r.consumer.Close()
 	var err error
@@ -95,29 +80,44 @@ func WaitMessages(t testing.TB, c *pocketmq.Cluster, topic string, n int) []*poc
 		if len(r.msgs) >= n && err == nil {
 			return r.sorted()
 		}
-		select {
-		case <-time.After(max(time.Millisecond, time.Since(began)/50)):
-		case <-ctx.Done():
-			t.Fatalf("mqtest: topic %s has %d of %d messages after %v%s", topic, len(r.msgs), n, time.Since(began).Round(time.Second), r.explain(ctx, c, err))
+		if !pause(ctx, max(time.Millisecond, time.Since(began)/50)) {
+			cause := ""
+			if errors.Is(ctx.Err(), context.Canceled) {
+				cause = fmt.Sprintf(": %v", context.Cause(ctx))
+			}
+			t.Fatalf("mqtest: topic %s has %d of %d messages after %v%s%s", topic, len(r.msgs), n, time.Since(began).Round(time.Second), cause, r.explain(ctx, c, err))
 		}
 	}
 }
 
 // WaitConsumed waits until a consumer group has finished every message, including retries;
-// see [pocketmq.Cluster.WaitConsumed]. After 45 s, or 6 h in a synctest bubble, it fails
-// the test and prints the group's members, their queues, its lag and its pending retries.
+// see [pocketmq.Cluster.WaitConsumed]. If the wait fails (see the package documentation), it prints the group's
+// members, their queues, its lag, its pending retries and its handler's last error.
 func WaitConsumed(t testing.TB, c *pocketmq.Cluster, group string) {
 	t.Helper()
-	ctx, cancel := waitContext(t)
-	defer cancel()
+	ctx, stop := watch(t, diagnoseGroup(c, group))
+	defer stop()
 	if err := c.WaitConsumed(ctx, group); err != nil {
-		t.Fatalf("mqtest: %v", errors.Join(err, checkRoutes(c)))
+		text := withCause(ctx, errors.Join(err, checkRoutes(c)))
+		if ctx.Err() != nil {
+			text += inspectGroup(ctx, c, group).explain(context.Cause(ctx))
+		}
+		t.Fatalf("mqtest: %s", text)
 	}
+}
+
+// withCause returns the text of err, with the cause of ctx in place of its error.
+func withCause(ctx context.Context, err error) string {
+	if ctx.Err() == nil {
+		return err.Error()
+	}
+	return strings.Replace(err.Error(), ctx.Err().Error(), context.Cause(ctx).Error(), 1)
 }
 
 // DeadLetters returns the dead letters of a consumer group, or nil if it has none. It does
 // not wait, so call [WaitConsumed] first. Dead letters from PocketMQ's push consumer have
-// the handler's last error in [pocketmq.MessageExt.LastError].
+// the handler's last error in [pocketmq.MessageExt.LastError]. A group that no broker knows
+// fails the test.
 func DeadLetters(t testing.TB, c *pocketmq.Cluster, group string) []*pocketmq.MessageExt {
 	t.Helper()
 	if err := message.ValidateGroup(group); err != nil {
@@ -141,13 +141,18 @@ func Scheduled(t testing.TB, c *pocketmq.Cluster) (list []pocketmq.ScheduledMess
 	return list
 }
 
-// FastForward calls [pocketmq.Cluster.FastForward]. An error fails the test immediately.
+// FastForward calls [pocketmq.Cluster.FastForwardAndReport], and logs the consumer groups
+// that it gave up on. Those do not fail the test, but an error does.
 func FastForward(t testing.TB, c *pocketmq.Cluster, d time.Duration) {
 	t.Helper()
-	ctx, cancel := waitContext(t)
-	defer cancel()
-	if err := c.FastForward(ctx, d); err != nil {
-		t.Fatalf("mqtest: %v", err)
+	ctx, stop := watch(t, nil)
+	defer stop()
+	stalled, err := c.FastForwardAndReport(ctx, d)
+	for _, s := range stalled {
+		t.Logf("mqtest: the fast-forward by %v stopped waiting for consumer group %s: %s", d, s.Group, s.Reason)
+	}
+	if err != nil {
+		t.Fatalf("mqtest: %s", withCause(ctx, err))
 	}
 }
 
@@ -219,11 +224,7 @@ func checkRoutes(c *pocketmq.Cluster) error {
 func awaitRoutes(ctx context.Context, c *pocketmq.Cluster) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	for checkRoutes(c) != nil && ctx.Err() == nil {
-		select {
-		case <-time.After(10 * time.Millisecond):
-		case <-ctx.Done():
-		}
+	for checkRoutes(c) != nil && pause(ctx, 10*time.Millisecond) {
 	}
 }
 
@@ -237,14 +238,23 @@ func (r *reader) sorted() []*pocketmq.MessageExt {
 
 // explain describes where else the topic's messages may be.
 func (r *reader) explain(ctx context.Context, c *pocketmq.Cluster, readErr error) string {
+	cause := context.Cause(ctx)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 	defer cancel()
 	var text strings.Builder
 	if readErr != nil {
 		fmt.Fprintf(&text, "\n  the last read failed: %v", readErr)
 	}
-	if topics, err := r.cluster.Admin().Topics(ctx); err == nil && !slices.Contains(topics, r.topic) {
+	topics, err := r.cluster.Admin().Topics(ctx)
+	if err == nil && !slices.Contains(topics, r.topic) {
 		fmt.Fprintf(&text, "\n  the topic does not exist; there are: %s", strings.Join(topics, ", "))
+	}
+	for _, other := range topics {
+		if other != r.topic && other != message.ScheduleTopic {
+			if n := countMessages(ctx, c, other); n > 0 {
+				fmt.Fprintf(&text, "\n  messages in topic %s: %d", other, n)
+			}
+		}
 	}
 	var due []time.Time
 	for m, err := range c.Scheduled(ctx) {
@@ -258,12 +268,14 @@ func (r *reader) explain(ctx context.Context, c *pocketmq.Cluster, readErr error
 	if open, _ := r.cluster.Admin().OpenTransactions(ctx, r.topic, ""); len(open) > 0 { // an error only shortens the report
 		fmt.Fprintf(&text, "\n  open transactions: %d, the oldest of producer group %s", len(open), open[0].ProducerGroup)
 	}
-	if group, ok := strings.CutPrefix(r.topic, message.DLQTopic("")); ok {
-		expired, cancel := context.WithCancel(ctx)
-		cancel()
-		if err := c.WaitConsumed(expired, group); err != nil {
-			_, state, _ := strings.Cut(err.Error(), "\n")
-			text.WriteString("\n" + state)
+	if group, ok := groupOf(r.topic); ok {
+		g := inspectGroup(ctx, c, group)
+		text.WriteString(g.state + g.explain(cause))
+	} else { // a failing handler may be the one that should have sent them
+		for _, group := range knownGroups(c, topics) {
+			if g := inspectGroup(ctx, c, group); g.LastError != "" {
+				fmt.Fprintf(&text, "\n  the last error of group %s: %s", group, g.LastError)
+			}
 		}
 	}
 	return text.String()

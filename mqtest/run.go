@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/settle"
 	"github.com/pocketmq/pocketmq/store"
 )
 
@@ -37,19 +38,26 @@ const clusterLabel = "pocketmq-cluster"
 // failed test prints the last 1,000 lines of the cluster's log, at debug level. cfg.Logger,
 // if set, also gets the log.
 //
+// A panic in a handler goes to t.Log with its stack, unless the client has its own Logger.
+// It does not fail the test: the message is retried, as in production.
+//
 // If cfg.Timings is zero, Run uses [Fast], or RocketMQ's defaults in a testing/synctest
 // bubble. If it is partly set, the other fields get RocketMQ's defaults. See Fast for how
 // to change a single timing.
 //
 // Run may be called several times, from parallel tests and from benchmarks. In a bubble,
-// pass the bubble's own t.
+// pass the bubble's own t. Run refuses a TCP transport there.
 func Run(t testing.TB, cfg pocketmq.ClusterConfig) *pocketmq.Cluster {
 	t.Helper()
 	if reflect.ValueOf(cfg.Timings).IsZero() && !inBubble() {
 		cfg.Timings = Fast()
 	}
-	log := &logTail{}
-	cfg.Logger = log.logger(cfg.Logger)
+	if tr, ok := cfg.Transport.(interface{ OverTCP() bool }); ok && tr.OverTCP() && inBubble() {
+		t.Fatalf("mqtest: TCP does not work in a synctest bubble, whose time stands still while a goroutine waits for a socket: leave ClusterConfig.Transport unset, or run the test in real time")
+	}
+	log, panics := &logTail{}, &panicLog{t: t, seen: make(map[string]bool)}
+	t.Cleanup(panics.close) // runs after finish
+	cfg.Logger = settle.Observe(log.logger(cfg.Logger), panics.print)
 	r := &run{cfg: cfg, log: log, label: rand.Text()}
 
 	var err error

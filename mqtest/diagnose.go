@@ -1,0 +1,275 @@
+package mqtest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/settle"
+	"github.com/pocketmq/pocketmq/message"
+)
+
+// The code under test may still start a consumer, create a topic or recover. A wait
+// therefore gives up only after these times.
+const (
+	typoPatience = 5 * time.Second  // if a similar name exists
+	patience     = 10 * time.Second // otherwise
+)
+
+// Numbers of failures of one message, from which its handler counts as always failing.
+const (
+	manyRetries        = 6
+	manyOrderlyRetries = 100
+)
+
+// suggest returns a hint with the known names that are similar to name, or "".
+func suggest(name string, known []string) string {
+	if names := client.SimilarNames(name, known); len(names) > 0 {
+		return `; did you mean "` + strings.Join(names, `" or "`) + `"?`
+	}
+	return ""
+}
+
+// patienceFor returns the patience for a mistake with a hint from suggest.
+func patienceFor(hint string) time.Duration {
+	if hint != "" {
+		return typoPatience
+	}
+	return patience
+}
+
+// groupOf returns the consumer group of a retry or dead-letter topic.
+func groupOf(topic string) (string, bool) {
+	if group, ok := strings.CutPrefix(topic, message.DLQTopic("")); ok {
+		return group, true
+	}
+	return strings.CutPrefix(topic, message.RetryTopic(""))
+}
+
+// knownGroups lists the consumer groups that have members, traffic or a retry topic.
+func knownGroups(c *pocketmq.Cluster, topics []string) (names []string) {
+	for b := range c.Brokers() {
+		m := b.Metrics()
+		for _, g := range m.Groups {
+			names = append(names, g.Group)
+		}
+		for _, g := range m.Clients {
+			names = append(names, g.Group)
+		}
+	}
+	for _, topic := range topics {
+		if group, ok := groupOf(topic); ok {
+			names = append(names, group)
+		}
+	}
+	slices.Sort(names)
+	return slices.DeleteFunc(slices.Compact(names), func(name string) bool { return name == "" || name == message.ToolsGroup })
+}
+
+// groupState is what the helpers can find out about a consumer group.
+type groupState struct {
+	settle.Trouble
+	name      string
+	known     bool // to a broker, or perhaps to one that is down
+	online    bool
+	queues    int
+	inFlight  int64
+	retries   int       // pending
+	lastRetry time.Time // the latest due time
+	topics    []string  // of the cluster
+	groups    []string  // of the cluster, if this one is unknown
+	state     string    // the lines of Cluster.WaitConsumed's error, each after a newline
+}
+
+func inspectGroup(ctx context.Context, c *pocketmq.Cluster, name string) groupState {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
+	defer cancel()
+	g := groupState{name: name, known: checkRoutes(c) != nil}
+	expired, expire := context.WithCancel(ctx)
+	expire()
+	if err := c.WaitConsumed(expired, name); err != nil {
+		if _, state, ok := strings.Cut(err.Error(), "\n"); ok {
+			g.state = "\n" + state
+		}
+		if e, ok := errors.AsType[*settle.TroubleError](err); ok {
+			g.Trouble = e.Trouble
+		}
+	}
+	subscribed := slices.Clone(g.Unrouted)
+	for b := range c.Brokers() {
+		st, ok := b.Group(name)
+		g.known, g.online, g.queues = g.known || ok, g.online || len(st.Members) > 0, g.queues+len(st.Queues)
+		for _, q := range st.Queues {
+			g.inFlight += q.InFlight
+		}
+		for _, m := range st.Members {
+			for topic := range m.Subscriptions {
+				subscribed = append(subscribed, topic)
+			}
+		}
+	}
+	for m, err := range c.Scheduled(ctx) { // also covers consumers that do not use the cluster's logger
+		if err == nil && m.RetryGroup == name {
+			g.retries, g.lastRetry, g.Attempt = g.retries+1, m.Due, max(g.Attempt, m.ReconsumeTimes)
+			if g.LastError == "" {
+				g.LastError = m.LastError()
+			}
+		}
+	}
+	topics, err := c.Admin().Topics(ctx)
+	slices.Sort(subscribed)
+	g.topics, g.Unrouted = topics, slices.DeleteFunc(slices.Compact(subscribed), func(topic string) bool { return err != nil || slices.Contains(topics, topic) })
+	if !g.known {
+		g.groups = knownGroups(c, topics)
+	}
+	return g
+}
+
+// missing returns why the group cannot have consumed anything, or nil, and how long a wait
+// allows for that to change.
+func (g groupState) missing() (time.Duration, error) {
+	switch {
+	case len(g.Unrouted) > 0 && g.queues == 0:
+		hint := suggest(g.Unrouted[0], g.topics)
+		return patienceFor(hint), fmt.Errorf("consumer group %q subscribes to topic %q, which has no route%s", g.name, g.Unrouted[0], hint)
+	case !g.known:
+		hint := suggest(g.name, g.groups)
+		if hint == "" && len(g.groups) > 0 {
+			return patience, fmt.Errorf("no broker knows consumer group %q; there are: %s", g.name, strings.Join(g.groups, ", "))
+		}
+		return patienceFor(hint), fmt.Errorf("no broker knows consumer group %q%s", g.name, hint)
+	}
+	return 0, nil
+}
+
+// explain returns the lines that Cluster.WaitConsumed's error lacks, each after a newline.
+// It omits what cause already reports.
+func (g groupState) explain(cause error) (text string) {
+	if _, err := g.missing(); err != nil && err.Error() != cause.Error() {
+		text += fmt.Sprintf("\n  %v", err)
+	}
+	if g.LastError != "" {
+		text += "\n  the handler's last error: " + g.LastError
+	}
+	return text
+}
+
+// diagnoseGroup is the diagnosis of a wait for a consumer group.
+func diagnoseGroup(c *pocketmq.Cluster, name string) diagnosis {
+	var skipped time.Duration
+	return func(ctx context.Context, waited time.Duration) error {
+		end, _ := ctx.Deadline()
+		for {
+			g, left := inspectGroup(ctx, c, name), time.Until(end)-skipped
+			switch limit, err := g.missing(); {
+			case err != nil && waited >= limit:
+				return err
+			case g.retries > 0 && time.Until(g.lastRetry) > left:
+				return fmt.Errorf("a message has failed %d times, and its next retry is due after the timeout", g.Attempt)
+			case waited < patience || !g.online || g.Attempt < manyRetries:
+				return nil
+			case g.retries == 0 && g.inFlight == 0 && g.Attempt < manyOrderlyRetries:
+				return nil
+			case g.retries == 0 && g.inFlight == 0 || left <= 0:
+				return fmt.Errorf("a message has failed %d times", g.Attempt)
+			}
+			// The handler may still succeed, or reach its retry limit, within the timeout.
+			began := time.Now()
+			if c.FastForward(ctx, time.Second) != nil || !pause(ctx, 10*time.Millisecond) {
+				return nil
+			}
+			skipped += max(time.Second-time.Since(began), 0)
+		}
+	}
+}
+
+// diagnoseTopic is the diagnosis of a wait for the messages of a topic.
+func diagnoseTopic(c *pocketmq.Cluster, topic string, n int) diagnosis {
+	if group, ok := groupOf(topic); ok {
+		return diagnoseGroup(c, group)
+	}
+	return func(ctx context.Context, waited time.Duration) error {
+		topics, err := c.Admin().Topics(ctx)
+		if err != nil || checkRoutes(c) != nil {
+			return nil
+		}
+		end, _ := ctx.Deadline()
+		have, late := countMessages(ctx, c, topic), int64(0)
+		for m, err := range c.Scheduled(ctx) {
+			if err != nil || m.Due.Before(end) { // it may be the awaited message, or lead to it
+				return nil
+			}
+			if m.Queue.Topic == topic {
+				late++
+			}
+		}
+		if open, _ := c.Admin().OpenTransactions(ctx, topic, ""); len(open) > 0 {
+			return nil
+		}
+		if waited >= patience && late > 0 && have+late == int64(n) {
+			return errors.New("the other messages are due after the timeout")
+		}
+		for _, other := range client.SimilarNames(topic, topics) {
+			switch read := hasConsumers(c, other, topics); {
+			case have+late > 0 || read && waited < patience: // its consumers may send to topic
+			case !slices.Contains(topics, topic):
+				return fmt.Errorf("it does not exist; did you mean %q?", other)
+			case !read && countMessages(ctx, c, other) > 0:
+				return fmt.Errorf("the similar topic %q has messages that no consumer reads", other)
+			}
+		}
+		return nil
+	}
+}
+
+// countMessages returns how many messages a topic holds; 0 if it cannot be read.
+func countMessages(ctx context.Context, c *pocketmq.Cluster, topic string) (n int64) {
+	stats, _ := c.Admin().TopicStats(ctx, topic)
+	for _, s := range stats {
+		n += s.MaxOffset - s.MinOffset
+	}
+	return n
+}
+
+// hasConsumers reports whether a consumer group has queues of a topic.
+func hasConsumers(c *pocketmq.Cluster, topic string, topics []string) bool {
+	for _, name := range knownGroups(c, topics) {
+		for b := range c.Brokers() {
+			if g, _ := b.Group(name); slices.ContainsFunc(g.Queues, func(q pocketmq.QueueLag) bool { return q.Queue.Topic == topic }) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// checkName fails if the empty result for a topic is likely due to a wrong name.
+func checkName(ctx context.Context, c *pocketmq.Cluster, topic string) error {
+	topics, err := c.Admin().Topics(ctx)
+	if err != nil || slices.Contains(topics, topic) {
+		return err
+	}
+	group, ok := groupOf(topic)
+	if !ok {
+		if hint := suggest(topic, topics); hint != "" {
+			return fmt.Errorf("the topic does not exist%s If the name is right, add it to ClusterConfig.Topics", hint)
+		}
+		return nil
+	}
+	// A consumer that has just started, or whose broker has, may not have registered yet.
+	for began := time.Now(); ; {
+		g := inspectGroup(ctx, c, group)
+		if g.known || len(g.Unrouted) > 0 && suggest(g.Unrouted[0], topics) == "" { // it runs, and waits for its topic
+			return nil
+		}
+		if time.Since(began) >= 1500*time.Millisecond || !pause(ctx, 100*time.Millisecond) {
+			_, err := g.missing()
+			return err
+		}
+	}
+}

@@ -1,0 +1,96 @@
+package mqtest
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"time"
+)
+
+// How long the helpers wait. Official clients take up to 30 s to notice a change.
+const (
+	realTimeout    = 45 * time.Second
+	virtualTimeout = 6 * time.Hour // outlasts 16 retries at the default delay levels
+)
+
+// errTestFailed ends the waits of a test that has already failed.
+var errTestFailed = errors.New("the test has already failed")
+
+// WithTimeout returns t with a timeout for each helper that it is passed to:
+//
+//	mqtest.WaitConsumed(mqtest.WithTimeout(t, 2*time.Minute), c, "billing")
+//
+// The default is 45 s, or 6 h in a synctest bubble. With its own timeout a wait ends early
+// only if the test has failed. A d that is not positive fails the test immediately.
+func WithTimeout(t testing.TB, d time.Duration) testing.TB {
+	t.Helper()
+	if d <= 0 {
+		t.Fatalf("mqtest: the timeout is %v, must be positive", d)
+	}
+	if inner, ok := t.(timed); ok {
+		t = inner.TB
+	}
+	return timed{t, d}
+}
+
+type timed struct {
+	testing.TB
+	limit time.Duration
+}
+
+// waitContext limits a helper, and leaves the test time to print a failure.
+func waitContext(t testing.TB) (context.Context, context.CancelFunc) {
+	ctx, virtual, limit := context.WithoutCancel(t.Context()), inBubble(), realTimeout // helpers also work in a Cleanup
+	if own, ok := t.(timed); ok {
+		t, limit = own.TB, own.limit
+	} else if virtual {
+		limit = virtualTimeout
+	}
+	if t, ok := t.(interface{ Deadline() (time.Time, bool) }); ok && !virtual {
+		if end, ok := t.Deadline(); ok {
+			limit = min(limit, time.Until(end)*3/4)
+		}
+	}
+	return context.WithTimeout(ctx, limit)
+}
+
+// diagnosis returns why a wait that has lasted for waited is not expected to succeed, or nil.
+type diagnosis func(ctx context.Context, waited time.Duration) error
+
+// watch is waitContext for a helper that waits for the code under test. The context also
+// ends, with a cause, when the test has failed or diagnose returns an error. diagnose may be
+// nil. It is not used with WithTimeout, or in a bubble, where hours may pass as intended.
+func watch(t testing.TB, diagnose diagnosis) (_ context.Context, stop func()) {
+	ctx, release := waitContext(t)
+	ctx, cancel := context.WithCancelCause(ctx)
+	_, own := t.(timed)
+	began, guess := time.Now(), diagnose != nil && !own && !inBubble()
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for pause(ctx, max(100*time.Millisecond, time.Since(began)/50)) {
+			if t.Failed() {
+				cancel(errTestFailed)
+			} else if waited := time.Since(began); guess && waited >= typoPatience {
+				if err := diagnose(ctx, waited); err != nil {
+					cancel(err)
+				}
+			}
+		}
+	})
+	return ctx, func() {
+		cancel(nil)
+		release()
+		wg.Wait()
+	}
+}
+
+// pause waits for d, and reports false if ctx ends first.
+func pause(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
