@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -40,7 +41,8 @@ const handlersWithin = 10 * time.Second
 // its Start and its first look at the queues, half a second later.
 //
 // What a handler panics with goes to t.Log, and on: the official client makes
-// nothing of it, the message is neither consumed nor does it come again.
+// nothing of it, the message is neither consumed nor does it come again. A test that
+// fails also logs the last error that a handler returned.
 func Consumer(t testing.TB, c *pocketmq.Cluster, group string, opts ...consumer.Option) rocketmq.PushConsumer {
 	t.Helper()
 	p := &pushConsumer{member: newMember(t, c, group, opts)}
@@ -121,7 +123,8 @@ type member struct {
 	set     settings
 	wrap    func(namespace, name string) string // what the official one makes of names
 	create  func([]consumer.Option) (official, error)
-	wait    time.Duration // for handlers
+	wait    time.Duration         // for handlers
+	lastErr atomic.Pointer[error] // of a handler; the official client does not send it to the broker
 
 	turn    chan struct{} // one at a time starts, shuts down and subscribes; it guards the fields below
 	current official
@@ -383,6 +386,9 @@ func (m *member) endsWith(t testing.TB) {
 		if err := m.Shutdown(); err != nil {
 			t.Errorf("rmqtest: shut a consumer down: %v", err)
 		}
+		if err := m.lastErr.Load(); err != nil && t.Failed() {
+			t.Logf("rmqtest: the last error of the handler of group %s: %v", m.set.group, *err)
+		}
 		if err := forget(); err != nil {
 			t.Errorf("rmqtest: remove the offsets of a broadcasting consumer: %v", err)
 		}
@@ -409,7 +415,11 @@ func (p *pushConsumer) Subscribe(topic string, selector consumer.MessageSelector
 					panic(v)
 				}
 			}()
-			return handler(ctx, msgs...)
+			result, err := handler(ctx, msgs...)
+			if err != nil {
+				p.lastErr.Store(&err)
+			}
+			return result, err
 		})
 	}})
 }

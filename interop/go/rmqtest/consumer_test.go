@@ -158,6 +158,25 @@ func TestAPanicOfAHandlerIsShown(t *testing.T) {
 	assert.False(t, inner.failed)
 }
 
+func TestAFailedTestShowsTheLastErrorOfAHandler(t *testing.T) {
+	c := run(t, pocketmq.ClusterConfig{})
+	inner := fake(t, func(t *fakeT) {
+		topic := rmqtest.Topic(t, c, 1)
+		co := rmqtest.Consumer(t, c, "G")
+		running := make(chan struct{}, 20)
+		assert.NoError(t.TB, co.Subscribe(topic, all, func(context.Context, ...*primitive.MessageExt) (consumer.ConsumeResult, error) {
+			running <- struct{}{}
+			return consumer.ConsumeRetryLater, fmt.Errorf("out of paper")
+		}))
+		assert.NoError(t.TB, co.Start())
+		_, err := rmqtest.Producer(t, c).SendSync(t.Context(), primitive.NewMessage(topic, []byte("x")))
+		assert.NoError(t.TB, err)
+		<-running
+		t.Errorf("the test fails")
+	})
+	assert.Contains(t, inner.logs, "rmqtest: the last error of the handler of group G: out of paper")
+}
+
 // TestClientsMayEndAfterTheirCluster: a test that closes its cluster itself does
 // that before its clean-ups.
 func TestClientsMayEndAfterTheirCluster(t *testing.T) {
