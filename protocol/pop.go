@@ -40,6 +40,10 @@ type PopMessageRequest struct {
 	ExpressionType string        // "TAG" or "SQL92"; "" = "TAG"
 	Order          bool          // deliver nothing from a queue while one of its messages is invisible
 	AttemptID      string        // with Order: a repeated request with this ID receives the same messages
+
+	// MaxReconsumeTimes is the number of retries after which PocketMQ's broker makes a dead
+	// letter. With nil or a negative value, the group's setting applies. RocketMQ ignores it.
+	MaxReconsumeTimes *int32
 }
 
 func (*PopMessageRequest) response(*PopMessageResponse) {}
@@ -56,6 +60,10 @@ type PopMessageResponse struct {
 	Remaining     int64 // an estimate of the messages that another pop could receive
 	Queues        []PoppedQueue
 	Records       [][]byte // stored records, read-only
+
+	// MaxReconsumeTimes is the limit that the broker applies to these messages. It is nil if
+	// the request has none, or the broker ignores it.
+	MaxReconsumeTimes *int32
 }
 
 // PoppedQueue lists the messages that a pop received from one queue.
@@ -124,6 +132,13 @@ type BatchAckResponse struct {
 type ChangeInvisibleTimeRequest struct {
 	Ack
 	Invisible time.Duration
+	// Suspend makes this delivery use up no attempt, unless a later change without Suspend
+	// follows.
+	Suspend bool
+	// Renew reports that the consumer is still working on the message. PocketMQ's broker then
+	// keeps the receipt valid, so the request can be repeated. It also accepts an expired
+	// receipt until the message is redelivered. RocketMQ ignores it.
+	Renew bool
 }
 
 func (*ChangeInvisibleTimeRequest) response(*ChangeInvisibleTimeResponse) {}

@@ -42,6 +42,8 @@ func popCommands() []codec {
 			func(b *binder, q *protocol.ChangeInvisibleTimeRequest) {
 				b.ack(&q.Ack)
 				b.duration("invisibleTime", &q.Invisible)
+				b.bool("suspend", &q.Suspend, omitZero)
+				b.bool("renew", &q.Renew, omitZero)
 			},
 			func(b *binder, r *protocol.ChangeInvisibleTimeResponse) {
 				b.delivery(&r.PopTime, &r.Invisible, &r.ReviveQueueID)
@@ -86,11 +88,13 @@ func popRequest(b *binder, q *protocol.PopMessageRequest) {
 	decoded(b, &q.FromLast, initMode != 0)
 	b.text("expType", &q.ExpressionType, omitZero)
 	b.text("exp", &q.Expression, omitZero)
+	b.retryLimit(&q.MaxReconsumeTimes)
 }
 
 func popResponse(b *binder, r *protocol.PopMessageResponse) {
 	b.delivery(&r.PopTime, &r.Invisible, &r.ReviveQueueID)
 	b.long("restNum", &r.Remaining, optional)
+	b.retryLimit(&r.MaxReconsumeTimes)
 	starts, offsets, counts := formatPoppedQueues(r.Queues)
 	b.text("startOffsetInfo", &starts, omitZero)
 	b.text("msgOffsetInfo", &offsets, omitZero)
@@ -102,6 +106,17 @@ func popResponse(b *binder, r *protocol.PopMessageResponse) {
 		}
 	}
 	b.foundRecords(&r.Records, protocol.PollingTimeout)
+}
+
+// retryLimit binds a field that only PocketMQ has in a pop.
+func (b *binder) retryLimit(v **int32) {
+	const name = "maxReconsumeTimes"
+	switch {
+	case b.decoding && b.h.text(name) != "":
+		*v = new(int32(b.h.int(name)))
+	case !b.decoding && *v != nil:
+		b.f.putInt(name, int(**v))
+	}
 }
 
 func (b *binder) groupQueue(group, topic *string, id *int) {

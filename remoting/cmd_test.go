@@ -77,13 +77,13 @@ func examplesOf() []example {
 	group.RequestModes = map[string]protocol.RequestMode{"T": mode, "U": {}}
 	return []example{
 		exchange(protocol.PopMessageRequest{
-			Group: "G", Topic: "T", QueueID: -1, MaxMessages: 2, Invisible: time.Minute, Poll: time.Second, FromLast: true, Expression: "A", ExpressionType: "TAG", Order: true, AttemptID: "X",
-		}, protocol.PopMessageResponse{PopTime: at, Invisible: time.Minute, ReviveQueueID: 999, Remaining: 5, Records: records, Queues: []protocol.PoppedQueue{
+			Group: "G", Topic: "T", QueueID: -1, MaxMessages: 2, Invisible: time.Minute, Poll: time.Second, FromLast: true, Expression: "A", ExpressionType: "TAG", Order: true, AttemptID: "X", MaxReconsumeTimes: new(int32(-1)),
+		}, protocol.PopMessageResponse{PopTime: at, Invisible: time.Minute, ReviveQueueID: 999, Remaining: 5, MaxReconsumeTimes: new(int32(0)), Records: records, Queues: []protocol.PoppedQueue{
 			{QueueID: 1, StartOffset: 2, Offsets: []int64{3, 5}, Redeliveries: []int{0, 2}}, {Source: protocol.FromRetry, QueueID: 1, Offsets: []int64{0}, Redeliveries: []int{1}},
 		}}),
 		exchange(protocol.AckMessageRequest{Ack: ack(protocol.FromRetry, 4)}, protocol.AckMessageResponse{}),
 		exchange(protocol.BatchAckRequest{Acks: []protocol.Ack{ack(0, 3), ack(0, 20), ack(0, 4), ack(0, 4), ack(protocol.FromRetryV2, 5)}}, protocol.BatchAckResponse{Refused: []int{1, 4}}),
-		exchange(protocol.ChangeInvisibleTimeRequest{Ack: ack(protocol.FromRetryV2, 4), Invisible: time.Second}, protocol.ChangeInvisibleTimeResponse{PopTime: at, Invisible: time.Second, ReviveQueueID: 1}),
+		exchange(protocol.ChangeInvisibleTimeRequest{Ack: ack(protocol.FromRetryV2, 4), Invisible: time.Second, Suspend: true, Renew: true}, protocol.ChangeInvisibleTimeResponse{PopTime: at, Invisible: time.Second, ReviveQueueID: 1}),
 		exchange(protocol.PeekMessageRequest{Group: "G", Topic: "T", QueueID: 1, MaxMessages: 2}, protocol.PeekMessageResponse{Remaining: 3, Records: records}),
 		exchange(protocol.NotificationRequest{Group: "G", Topic: "T", QueueID: 1, Poll: time.Second, Order: true, AttemptID: "X"}, protocol.NotificationResponse{HasMessages: true}),
 		exchange(protocol.PollingInfoRequest{Group: "G", Topic: "T", QueueID: 1}, protocol.PollingInfoResponse{Waiting: 2}),

@@ -146,8 +146,8 @@ func (s *Service) lookup(a *protocol.Ack, now int64) (e entry, keep change, open
 	return e, keep, open, protocol.Errorf(protocol.NoMessage, "the receipt of group %s for offset %d of topic %s queue %d %s", clip.Name(a.Group), r.Offset, clip.Name(a.Topic), r.QueueID, why)
 }
 
-// changeInvisibleTime gives an entry a new deadline and receipt. It does not count as a
-// delivery. Java: ChangeInvisibleTimeProcessor.
+// changeInvisibleTime gives an entry a new deadline and, unless it is a renewal, a new
+// receipt. It does not count as a delivery. Java: ChangeInvisibleTimeProcessor.
 func (s *Service) changeInvisibleTime(ctx context.Context, _ *node.Session, q *protocol.ChangeInvisibleTimeRequest) (*protocol.ChangeInvisibleTimeResponse, error) {
 	invisible, err := checkInvisible(q.Invisible, 0)
 	if err != nil {
@@ -160,11 +160,18 @@ func (s *Service) changeInvisibleTime(ctx context.Context, _ *node.Session, q *p
 			return err
 		}
 		now := time.Now()
-		e, c, _, err := s.lookup(&q.Ack, now.UnixMilli())
+		validAt := now.UnixMilli()
+		if q.Renew {
+			validAt = 0 // it may be late, as after an outage
+		}
+		e, c, _, err := s.lookup(&q.Ack, validAt)
 		if err != nil {
 			return err
 		}
-		e.popTime, e.deadline = lock.popTime(now.UnixMilli(), e.popTime), deadlineAfter(now, invisible)
+		if !q.Renew {
+			e.popTime = lock.popTime(now.UnixMilli(), e.popTime)
+		}
+		e.deadline, e.changed, e.suspended = deadlineAfter(now, invisible), !q.Renew, q.Suspend
 		c.leased, resp.PopTime = []entry{e}, time.UnixMilli(e.popTime)
 		err = s.append(lock, c)
 		written = lock.written

@@ -25,9 +25,40 @@ type entry struct {
 	popTime    int64 // identifies the valid receipt; it grows with each lease
 	deadline   int64 // when it becomes visible, in Unix milliseconds
 	deliveries int32
-	last       bool // it becomes a dead letter at the deadline
+	last       bool // no retry is left after this delivery
 	closed     bool
-	changed    bool // its invisible time was changed since the delivery
+	changed    bool // the consumer has postponed it since the delivery; a renewal does not count
+	suspended  bool // the consumer has asked that this delivery use up no attempt
+	behind     bool // an ordered pop delivered it after a message that is not acknowledged
+}
+
+// counts reports whether the latest delivery uses up an attempt when it expires.
+func (e *entry) counts() bool { return !e.suspended && !e.behind }
+
+// final reports whether the entry becomes a dead letter at its deadline.
+func (e *entry) final() bool { return e.last && e.counts() }
+
+// failures returns the number of attempts that are used up.
+func (e *entry) failures(now int64) int32 {
+	if e.counts() && (e.changed || e.deadline <= now) {
+		return e.deliveries
+	}
+	return max(e.deliveries-1, 0)
+}
+
+// Flags of an encoded entry. The high ones are beyond the 32 bits of its deliveries.
+const (
+	flagLast      = 1
+	flagChanged   = 2
+	flagSuspended = 1 << 34
+	flagBehind    = 1 << 35
+)
+
+func flag(set bool, bit int64) int64 {
+	if set {
+		return bit
+	}
+	return 0
 }
 
 // change is a transition of one queue. It holds new values, so a replay may begin at any
@@ -40,6 +71,7 @@ type change struct {
 	floor   int64  // entries below it are closed
 	closed  []int64
 	leased  []entry // opened or replaced; needs next
+	dead    bool    // closed names a dead letter; not encoded
 }
 
 func (c *change) append(b []byte) []byte {
@@ -58,13 +90,7 @@ func (c *change) append(b []byte) []byte {
 		if e.closed {
 			continue
 		}
-		count := 4 * (1 + int64(e.deliveries))
-		if e.last {
-			count++
-		}
-		if e.changed {
-			count += 2
-		}
+		count := 4*(1+int64(e.deliveries)) | flag(e.last, flagLast) | flag(e.changed, flagChanged) | flag(e.suspended, flagSuspended) | flag(e.behind, flagBehind)
 		for _, n := range [...]int64{count, e.offset - previous.offset, e.pin - previous.pin, e.popTime - previous.popTime, e.deadline - previous.deadline} {
 			b = binary.AppendVarint(b, n)
 		}
@@ -132,7 +158,8 @@ func (d *decoder) change(c *change) {
 	for count := d.number(); count != 0; count = d.number() {
 		e = entry{
 			offset: e.offset + d.number(), pin: e.pin + d.number(), popTime: e.popTime + d.number(), deadline: e.deadline + d.number(),
-			deliveries: int32(count/4 - 1), last: count&1 != 0, changed: count&2 != 0,
+			deliveries: int32(count/4 - 1), last: count&flagLast != 0, changed: count&flagChanged != 0,
+			suspended: count&flagSuspended != 0, behind: count&flagBehind != 0,
 		}
 		c.leased = append(c.leased, e)
 	}
@@ -149,7 +176,7 @@ func markDeadLetter(rec *message.Record, k Key, offset int64) {
 
 // deadLetterChange is the inverse of markDeadLetter.
 func deadLetterChange(v message.View) *change {
-	c := &change{Key: Key{Group: strings.TrimPrefix(string(v.Topic()), message.DLQPrefix)}, closed: make([]int64, 1)}
+	c := &change{Key: Key{Group: strings.TrimPrefix(string(v.Topic()), message.DLQPrefix)}, closed: make([]int64, 1), dead: true}
 	text, _ := message.PropertyBytes(v.Properties(), message.PropPopCKOffset)
 	_, _ = fmt.Sscan(string(text), &c.Topic, &c.Queue, &c.closed[0]) // the broker wrote it
 	return c

@@ -157,8 +157,19 @@ func (s *Service) choose(r *request, now int64) (*selection, error) {
 	return sel, nil
 }
 
-// chooseDue selects messages that were popped before.
+// chooseDue selects messages that were popped before. A message that has used up an attempt
+// is not filtered again.
 func (s *Service) chooseDue(r *request, sel *selection, p *picked, now int64) {
+	if r.ordered && len(p.due) > 0 && !p.blocked && !sel.full() {
+		reopened := s.reopen(r, p, now)
+		defer func() { // those that this response lacks stay open for the next
+			for _, e := range p.due {
+				if slices.Contains(reopened, e.offset) {
+					p.leased = append(p.leased, e)
+				}
+			}
+		}()
+	}
 	for ; len(p.due) > 0 && !sel.full(); p.due = p.due[1:] {
 		e := p.due[0]
 		switch v, err := s.reread(p.Key, e); {
@@ -166,16 +177,41 @@ func (s *Service) chooseDue(r *request, sel *selection, p *picked, now int64) {
 			if p.leased = append(p.leased, s.postponed(p.Key, e, now, err)); r.ordered {
 				return
 			}
-		case v == nil || !r.matchesTag(v) || !s.Scanner.MatchSQL(r.filter, v):
+		case v == nil || e.failures(now) == 0 && !(r.matchesTag(v) && s.Scanner.MatchSQL(r.filter, v)):
 			p.closed = append(p.closed, e.offset)
 		default:
 			if e.deadline <= now { // else the attempt is repeated
-				e.deliveries++
+				e.deliveries = e.failures(now) + 1
 			}
 			sel.lastPopTime = max(sel.lastPopTime, e.popTime)
 			sel.add(p, e, v)
 		}
 	}
+}
+
+// reopen adds to p.due the messages that were acknowledged out of order, and returns their
+// offsets. As in RocketMQ, an ordered pop repeats everything from the first unacknowledged
+// message, so the consumer sees each message last in its place.
+func (s *Service) reopen(r *request, p *picked, now int64) (offsets []int64) {
+	first := p.due[0]
+	for next := first.offset + 1; next < p.start && len(p.due) < int(min(p.start-first.offset, protocol.MaxPopMessages)); {
+		got, err := s.Scanner.Get(s.Log.Storage.Store(), store.GetRequest{
+			Topic: p.Topic, QueueID: p.Queue, Offset: next, MaxMessages: int(min(p.start-next, protocol.MaxPopMessages)), MaxBytes: scan.MaxBytes,
+		}, r.filter)
+		if err != nil || got.Next <= next {
+			break // an acknowledged message that cannot be read stays finished
+		}
+		next = got.Next
+		for _, record := range got.Records {
+			v := message.View(record)
+			at, open := slices.BinarySearchFunc(p.due, v.QueueOffset(), compareOffset)
+			if !open && v.QueueOffset() < p.start && r.matchesTag(v) {
+				p.due = slices.Insert(p.due, at, entry{offset: v.QueueOffset(), pin: first.pin, popTime: first.popTime, deadline: now})
+				offsets = append(offsets, v.QueueOffset())
+			}
+		}
+	}
+	return offsets
 }
 
 // chooseNew selects messages that were never popped.

@@ -27,6 +27,7 @@ type request struct {
 	attemptID string
 	limit     int // of messages
 	fromLast  bool
+	retries   *int32 // the consumer's limit; see retryLimit
 	filter    scan.Filter
 	tags      filter.Tags // exact, where filter compares hashes
 
@@ -35,9 +36,22 @@ type request struct {
 	topic protocol.TopicConfig
 }
 
+// retryLimit returns the number of retries before a dead letter. As for a send-back, the
+// consumer's limit replaces the group's, and a group without retry queues has no retries. An
+// ordered consumer with its own limit needs no retry queue.
+func (r *request) retryLimit() int {
+	switch own := r.retries != nil && *r.retries >= 0; {
+	case r.group.RetryQueues <= 0 && !(own && r.ordered):
+		return 0
+	case own:
+		return int(*r.retries)
+	}
+	return max(r.group.RetryMaxTimes, 0)
+}
+
 // pop delivers messages, and long-polls if there are none. Java: PopMessageProcessor.
 func (s *Service) pop(ctx context.Context, _ *node.Session, q *protocol.PopMessageRequest) (resp *protocol.PopMessageResponse, err error) {
-	r := &request{lineKey: lineKey{Key: Key{q.Group, q.Topic, q.QueueID}, ordered: q.Order}, attemptID: q.AttemptID, limit: q.MaxMessages, fromLast: q.FromLast}
+	r := &request{lineKey: lineKey{Key: Key{q.Group, q.Topic, q.QueueID}, ordered: q.Order}, attemptID: q.AttemptID, limit: q.MaxMessages, fromLast: q.FromLast, retries: q.MaxReconsumeTimes}
 	invisible, err := checkInvisible(q.Invisible, time.Millisecond)
 	if err != nil {
 		return nil, err

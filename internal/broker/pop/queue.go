@@ -24,7 +24,7 @@ type queue struct {
 
 	entries []entry // by offset; the first is open
 	open    int
-	// The open entries by deadline: those to deliver again, and those that are last.
+	// The open entries by deadline: those to deliver again, and those that are final.
 	retries, lasts deadlineHeap
 }
 
@@ -53,8 +53,10 @@ func (q *queue) search(offset int64) (slot int, found bool) {
 	if guess := offset - q.entries[0].offset; guess >= 0 && guess < int64(n) && q.entries[guess].offset == offset {
 		return int(guess), true
 	}
-	return slices.BinarySearchFunc(q.entries, offset, func(e entry, offset int64) int { return cmp.Compare(e.offset, offset) })
+	return slices.BinarySearchFunc(q.entries, offset, compareOffset)
 }
+
+func compareOffset(e entry, offset int64) int { return cmp.Compare(e.offset, offset) }
 
 // find returns the open entry at an offset, or nil. It is valid until the next change.
 func (q *queue) find(offset int64) *entry {
@@ -93,6 +95,11 @@ func (q *queue) apply(c *change, position int64) {
 	for len(q.entries) > 0 && q.entries[0].closed {
 		q.entries = q.entries[1:]
 	}
+	if acknowledged := c.next == 0 && len(c.closed) > 0 && !c.dead; acknowledged && q.open > 0 && q.entries[0].behind {
+		first := q.entries[0] // the consumer has reached it
+		first.behind = false
+		q.lease(first)
+	}
 	if stale := q.open + minStale; len(q.entries) > q.open+stale || len(q.retries)+len(q.lasts) > q.open+stale {
 		q.entries = slices.AppendSeq(make([]entry, 0, stale), q.all())
 		q.reindex()
@@ -113,11 +120,9 @@ func (q *queue) lease(e entry) {
 	}
 	if q.entries[slot].closed {
 		q.open++
-	} else {
-		e.changed = q.entries[slot].deliveries == e.deliveries
 	}
 	q.entries[slot] = e
-	q.heap(e.last).push(deadline{e.deadline, e.offset})
+	q.heap(e.final()).push(deadline{e.deadline, e.offset})
 }
 
 func (q *queue) heap(last bool) *deadlineHeap {
@@ -130,14 +135,14 @@ func (q *queue) heap(last bool) *deadlineHeap {
 func (q *queue) reindex() {
 	q.retries, q.lasts = make(deadlineHeap, 0, q.open+minStale), nil
 	for e := range q.all() {
-		q.heap(e.last).push(deadline{e.deadline, e.offset})
+		q.heap(e.final()).push(deadline{e.deadline, e.offset})
 	}
 }
 
 // earliest returns the entry of a heap with the first deadline, or nil.
 func (q *queue) earliest(last bool) *entry {
 	for h := q.heap(last); len(*h) > 0; h.pop() {
-		if e := q.find((*h)[0].offset); e != nil && e.deadline == (*h)[0].at && e.last == last {
+		if e := q.find((*h)[0].offset); e != nil && e.deadline == (*h)[0].at && e.final() == last {
 			return e
 		}
 	}
@@ -169,7 +174,7 @@ func (q *queue) dueInOrder(now int64, attempt string) (due []entry, blocked int6
 	repeated := attempt != "" && attempt == q.attempt
 	for e := range q.all() {
 		switch expired := e.deadline <= now; {
-		case expired && e.last:
+		case expired && e.final():
 			return nil, never // until it is a dead letter
 		case !expired && (!repeated || e.deliveries == 0):
 			blocked = max(blocked, e.deadline)

@@ -72,9 +72,7 @@ func (s *State) apply(c *change, position int64) {
 		}
 		q.apply(c, position)
 		committed = q.committed()
-	}
-	for _, e := range c.leased {
-		if e.last && e.deadline < s.planned {
+		if e := q.earliest(true); e != nil && e.deadline < s.planned {
 			s.planned = e.deadline
 			node.Signal(s.wake)
 		}
@@ -153,7 +151,7 @@ func (s *State) Advance(d time.Duration) {
 func (s *State) NextDue(now time.Time) (next time.Time) {
 	s.each(func(_ Key, q *queue) {
 		for e := range q.all() {
-			if (e.last || e.deadline > now.UnixMilli()) && (next.IsZero() || e.deadline < next.UnixMilli()) {
+			if (e.final() || e.deadline > now.UnixMilli()) && (next.IsZero() || e.deadline < next.UnixMilli()) {
 				next = time.UnixMilli(e.deadline)
 			}
 		}
@@ -162,7 +160,7 @@ func (s *State) NextDue(now time.Time) (next time.Time) {
 }
 
 // Postponed counts the invisible messages of a queue whose invisible time was changed
-// since their delivery.
+// since their delivery, other than by a renewal.
 func (s *State) Postponed(group, topic string, queueID int) (n int64) {
 	now := time.Now().UnixMilli()
 	s.view(Key{group, topic, queueID}, func(q *queue) {

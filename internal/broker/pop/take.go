@@ -3,6 +3,7 @@ package pop
 import (
 	"cmp"
 	"context"
+	"math"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
@@ -96,9 +97,13 @@ func (p *picked) lease(r *request, popTime, deadline int64) {
 		p.attempt = r.attemptID
 	}
 	leased := make([]entry, 0, len(p.messages)+len(p.leased))
-	for _, m := range p.messages {
-		e := m.entry
-		e.popTime, e.deadline, e.last = popTime, deadline, int(e.deliveries) > r.group.RetryMaxTimes || r.group.RetryQueues <= 0
+	for i, m := range p.messages {
+		e, attempts := m.entry, int(m.deliveries)
+		if message.IsRetryTopic(r.Topic) { // it has failed with pulls before
+			attempts += int(m.record.ReconsumeTimes())
+		}
+		e.popTime, e.deadline, e.last = popTime, deadline, attempts > r.retryLimit()
+		e.changed, e.suspended, e.behind = false, false, r.ordered && i > 0
 		leased = append(leased, e)
 	}
 	p.leased = append(leased, p.leased...)
@@ -113,6 +118,9 @@ func (p *picked) lease(r *request, popTime, deadline int64) {
 
 func (s *Service) response(r *request, sel *selection, popTime int64, invisible time.Duration) (*protocol.PopMessageResponse, error) {
 	resp := &protocol.PopMessageResponse{PopTime: time.UnixMilli(popTime), Invisible: invisible, Remaining: sel.remaining, Records: make([][]byte, 0, r.limit-sel.room)}
+	if r.retries != nil {
+		resp.MaxReconsumeTimes = new(int32(min(r.retryLimit(), math.MaxInt32)))
+	}
 	if r.ordered {
 		resp.ReviveQueueID = protocol.OrderedReviveQueueID
 	}
@@ -150,10 +158,15 @@ func clientDerivesReceipt(topic string, v message.View) bool {
 // deliveries.
 func withReceipt(v message.View, failed int32, receipt protocol.Receipt) ([]byte, error) {
 	props := message.AppendWithout(nil, string(v.Properties()), message.PropPopCK)
+	return withFailures(v, failed, message.AppendProperty(props, message.PropPopCK, receipt.String()))
+}
+
+// withFailures returns a copy of a record with other properties and its failed deliveries counted.
+func withFailures(v message.View, failed int32, props []byte) ([]byte, error) {
 	return message.AppendRecord(nil, &message.Record{
 		Topic: string(v.Topic()), QueueID: v.QueueID(), QueueOffset: v.QueueOffset(), Position: v.Position(), Flag: v.Flag(), SysFlag: v.SysFlag(),
 		BornTime: v.BornTime(), BornHost: v.BornHost(), StoreTime: v.StoreTime(), StoreHost: v.StoreHost(),
 		ReconsumeTimes: v.ReconsumeTimes() + failed, PreparedTransactionOffset: v.PreparedTransactionOffset(),
-		Body: v.Body(), Properties: string(message.AppendProperty(props, message.PropPopCK, receipt.String())), Accepted: true,
+		Body: v.Body(), Properties: string(props), Accepted: true,
 	})
 }

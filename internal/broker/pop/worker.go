@@ -19,6 +19,9 @@ const (
 	// maxRound limits the dead letters of one queue that are made under its lock.
 	maxRound = 256
 
+	// expiredReason is the LastError of a dead letter that the broker makes.
+	expiredReason = "the message was not acknowledged within its invisible time"
+
 	firstBackoff = 100 * time.Millisecond
 	maxBackoff   = 10 * time.Second
 )
@@ -116,11 +119,12 @@ func (w *worker) deadLetter(lock *stripe, k Key) error {
 			c.leased = append(c.leased, w.postponed(k, e, now, err))
 			continue
 		}
+		rec.Properties = message.WithLastError(rec.Properties, expiredReason)
 		markDeadLetter(&rec, k, e.offset)
 		rec.ReconsumeTimes, rec.PreparedTransactionOffset = v.ReconsumeTimes()+e.deliveries, mark.Pop.Closing(e.pin)
 		records, bytes = append(records, rec), bytes+len(v)
 	}
-	if len(c.leased) == 0 {
+	if len(c.leased) == 0 && !hasTopic { // otherwise next tells this change from an acknowledgement
 		c.next, c.attempt = 0, "" // it must not outlive a deletion of the topic
 	}
 	err := w.appendRecords(lock, records...)
@@ -161,7 +165,7 @@ func (w *worker) sweep(idleUpTo, releaseUpTo int64) error {
 			case compacted:
 				e.pin = 0
 				c.next, c.attempt, c.leased = q.next, q.attempt, append(c.leased, e)
-			case settled && !e.last && e.deadline <= abandoned.UnixMilli():
+			case settled && !e.final() && e.deadline <= abandoned.UnixMilli():
 				c.closed = append(c.closed, e.offset)
 			}
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 // Config holds the settings and the broker parts that pulls use.
@@ -31,6 +32,9 @@ type Config struct {
 	Waiters *longpoll.Waiters
 	Scanner *scan.Scanner
 	Stats   *stats.Stats
+
+	// Unfinished reads in place of Scanner at an offset that the group has popped.
+	Unfinished func(group string, r store.GetRequest, f scan.Filter) (_ store.GetResult, popped bool, _ error)
 }
 
 // Handlers serves pulls.

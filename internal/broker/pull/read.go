@@ -24,9 +24,7 @@ func (h *Handlers) read(ctx context.Context, session *node.Session, q *protocol.
 		return nil, err
 	}
 	st, began := h.Storage.Store(), time.Now()
-	got, err := h.Scanner.Get(st, store.GetRequest{
-		Topic: q.Topic, QueueID: q.QueueID, Offset: q.Offset, MaxMessages: max(1, min(q.MaxMessages, h.MaxMessages)), MaxBytes: scan.MaxBytes,
-	}, sel)
+	got, err := h.get(st, q, sel)
 	h.Stats.ReadTime.Observe(time.Since(began))
 	if err != nil {
 		return nil, h.readError(err)
@@ -74,6 +72,19 @@ func (h *Handlers) read(ctx context.Context, session *node.Session, q *protocol.
 		Code: code, NextBeginOffset: got.Next, MinOffset: got.Min, MaxOffset: got.Max,
 		Records: got.Records, Private: got.Private, Epoch: epoch, SuggestBrokerID: h.suggestBroker(q.Group, got.Records),
 	}, nil
+}
+
+// get reads the records of a pull, without those that its group has finished with POP. A
+// consumer that chooses its own offsets sends its filter, and may read them again from below
+// the committed offset.
+func (h *Handlers) get(st *store.Store, q *protocol.PullMessageRequest, sel scan.Filter) (store.GetResult, error) {
+	r := store.GetRequest{Topic: q.Topic, QueueID: q.QueueID, Offset: q.Offset, MaxMessages: max(1, min(q.MaxMessages, h.MaxMessages)), MaxBytes: scan.MaxBytes}
+	if got, popped, err := h.Unfinished(q.Group, r, sel); popped && !h.Members.Broadcasts(q.Group) {
+		if committed, _ := h.Meta.Offsets.Query(q.Group, q.Topic, q.QueueID); !q.HasExpression || q.Offset >= committed {
+			return got, err
+		}
+	}
+	return h.Scanner.Get(st, r, sel)
 }
 
 func (h *Handlers) offsetOf(session *node.Session, q *protocol.PullMessageRequest) metadata.Offset {

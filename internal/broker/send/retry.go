@@ -103,7 +103,8 @@ func (h *Handlers) retryRecord(group protocol.GroupConfig, q *protocol.ConsumerS
 	}
 	rec = h.copyRecord(v)
 	rec.Properties = message.WithLastError(rec.Properties, q.LastError)
-	retries := int(v.ReconsumeTimes())
+	rec.ReconsumeTimes += h.PopFailures(q.Group, v)
+	retries := int(rec.ReconsumeTimes) - 1
 	if q.DelayLevel < 0 || retries >= retryLimit(group, q.MaxReconsumeTimes) {
 		dlq, err := h.deadLetterTopic(q.Group)
 		rec.Topic = dlq.Name

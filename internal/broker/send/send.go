@@ -43,6 +43,8 @@ type Config struct {
 	Stats   *stats.Stats
 
 	TransactionIndex *atomic.Int64 // of the next prepared transaction
+	// PopFailures returns the attempts that a group has used up on a message before it left POP.
+	PopFailures func(group string, v message.View) int32
 }
 
 // Handlers serves sends.

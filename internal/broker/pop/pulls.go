@@ -1,0 +1,76 @@
+package pop
+
+import (
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/broker/scan"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/store"
+)
+
+// A group that leaves POP pulls from its first unfinished message. The state of its queues
+// lasts until its commits have passed all entries, so pulls can skip what POP has finished.
+
+// Unfinished serves a group's pull at an offset that the group has popped. It returns only
+// the messages with an entry, each with its failures counted. As in a pop, those that have
+// failed are not filtered again. popped is false for any other offset.
+func (s *Service) Unfinished(group string, r store.GetRequest, f scan.Filter) (got store.GetResult, popped bool, _ error) {
+	k := Key{group, r.Topic, r.QueueID}
+	var open []entry
+	s.State.view(k, func(q *queue) {
+		if popped = r.Offset >= 0 && r.Offset < q.next; !popped {
+			return
+		}
+		got.Next = q.next
+		slot, _ := q.search(r.Offset)
+		for _, e := range q.entries[slot:] {
+			if len(open) == r.MaxMessages {
+				got.Next = e.offset
+				break
+			}
+			if !e.closed {
+				open = append(open, e)
+			}
+		}
+	})
+	if !popped {
+		return got, false, nil
+	}
+	st, now := s.Log.Storage.Store(), time.Now().UnixMilli()
+	got.Status, got.Min, got.Max = store.GetNoMatch, st.MinOffset(r.Topic, r.QueueID), st.MaxOffset(r.Topic, r.QueueID)
+	for _, e := range open {
+		v, err := s.reread(k, e)
+		if failed := e.failures(now); v != nil && failed > 0 {
+			v, err = withFailures(v, failed, v.Properties())
+		} else if v != nil && !s.matches(f, v) {
+			continue
+		}
+		if err != nil && e.offset == r.Offset {
+			return got, true, err
+		}
+		if err != nil || r.MaxBytes <= 0 { // the next pull starts here
+			got.Next = e.offset
+			break
+		}
+		if v != nil {
+			got.Status, got.Records, r.MaxBytes = store.GetFound, append(got.Records, v), r.MaxBytes-len(v)
+		}
+	}
+	return got, true, nil
+}
+
+// matches applies a pull's filter, which compares the hashes of tags.
+func (s *Service) matches(f scan.Filter, v message.View) bool {
+	tag, _ := message.PropertyBytes(v.Properties(), message.PropTags)
+	return (f.Tags == nil || f.Tags(int64(message.TagHash(string(tag))))) && s.Scanner.MatchSQL(f, v)
+}
+
+// Failures returns the attempts that a group has used up on a stored message with POP.
+func (s *State) Failures(group string, v message.View) (n int32) {
+	s.view(Key{group, string(v.Topic()), int(v.QueueID())}, func(q *queue) {
+		if e := q.find(v.QueueOffset()); e != nil {
+			n = e.failures(time.Now().UnixMilli())
+		}
+	})
+	return n
+}
