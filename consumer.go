@@ -253,7 +253,7 @@ func newConsumer(cfg ConsumerConfig, events *emitter) (*Consumer, error) {
 		Handler: cfg.intercepted(c.ClientID), Orderly: cfg.Orderly, Concurrency: cfg.Concurrency, BatchSize: cfg.BatchSize, PullBatchSize: cfg.PullBatchSize, GrowPulls: growPulls,
 		MaxCached: cfg.MaxCached, MaxCachedBytes: cfg.MaxCachedBytes, MaxCachedTotal: cfg.MaxCachedTotal, MaxSpan: cfg.MaxSpan,
 		MaxReconsume: maxReconsume(cfg.MaxReconsume), ConsumeTimeout: cfg.ConsumeTimeout, CloseTimeout: cfg.CloseTimeout,
-		Pop: cfg.Pop, BrokerAssignment: cfg.BrokerAssignment, Invisible: cfg.InvisibleDuration,
+		Pop: cfg.Pop, BrokerAssignment: cfg.BrokerAssignment, PopInOrder: cfg.Pop && cfg.Orderly, Invisible: cfg.InvisibleDuration,
 	})
 	return c, nil
 }
@@ -264,8 +264,8 @@ func (cfg *ConsumerConfig) checkPop(p *configErrors) {
 		if cfg.InvisibleDuration != 0 {
 			p.add("InvisibleDuration is for popped messages: set Pop or BrokerAssignment, or use ConsumeTimeout")
 		}
-	case cfg.Orderly:
-		p.add("Orderly excludes Pop and BrokerAssignment: for ordered POP, use SimpleConsumerConfig.Orderly")
+	case cfg.Orderly && cfg.BrokerAssignment:
+		p.add("Orderly excludes BrokerAssignment, because a change of mode would break the order: set only Pop, or neither")
 	case cfg.Model == Broadcasting:
 		p.add("Broadcasting excludes Pop and BrokerAssignment: every member reads every queue")
 	case cfg.BrokerAssignment && cfg.Strategy != nil && (!rebalance.BuiltIn(cfg.Strategy) || !slices.Contains([]string{"AVG", "AVG_BY_CIRCLE", "CONSISTENT_HASH", "STICKY"}, cfg.Strategy.Name())):

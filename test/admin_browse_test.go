@@ -74,12 +74,7 @@ func TestADeadLetterIsResentToItsGroupOnly(t *testing.T) {
 				first := <-got
 				assert.ErrorIs(t, c.Admin().ResendDeadLetter(t.Context(), first), pocketmq.ErrInvalidConfig)
 
-				err := c.Admin().ResendDeadLetter(t.Context(), mqtest.DeadLetters(t, c, "g")[0])
-				if cfg.Orderly {
-					assert.ErrorIs(t, err, pocketmq.ErrIllegalOperation)
-					return
-				}
-				require.NoError(t, err)
+				require.NoError(t, c.Admin().ResendDeadLetter(t.Context(), mqtest.DeadLetters(t, c, "g")[0]))
 				time.Sleep(time.Minute)
 				require.Len(t, got, 1)
 				again := <-got

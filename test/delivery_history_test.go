@@ -26,7 +26,8 @@ var (
 
 // TestDeliveryHistories runs sends and admin changes on a lone broker, both kinds of pair
 // and a group with failover, under kills, power loss and name-server restarts. Every
-// message that is stored in the end must have reached every subscribed reader.
+// message that is stored in the end must have reached every subscribed reader. A
+// changingGroup consumes at the same time.
 func TestDeliveryHistories(t *testing.T) {
 	t.Parallel()
 	synchronous := pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication}
@@ -67,6 +68,8 @@ func (h *deliveryHistory) run(seed uint64) {
 	end := time.Now().Add(time.Minute)
 	ctx, cancel := context.WithDeadline(t.Context(), end.Add(80*time.Second))
 	defer cancel()
+	changing := startChangingGroup(t, c, seed, end)
+	defer changing.check(false)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { h.readLikeAnOfficialClient(ctx) })
@@ -85,7 +88,7 @@ func (h *deliveryHistory) run(seed uint64) {
 	})
 	for rng := rand.New(rand.NewPCG(seed, 0)); time.Now().Before(end); {
 		time.Sleep(time.Duration(rng.IntN(10_000)) * time.Millisecond)
-		h.fault(rng)
+		changing.during(func() { h.fault(rng) })
 	}
 }
 

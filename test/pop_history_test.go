@@ -28,7 +28,7 @@ var (
 
 // TestPopHistories runs the POP workload of TestLogStateHistories with asynchronous flush.
 // Every fourth seed has no faults, and the others have all but power loss. Every fifth pops
-// in order.
+// in order. A changingGroup consumes at the same time.
 func TestPopHistories(t *testing.T) {
 	t.Parallel()
 	for i := range uint64(*popCount) {
@@ -37,11 +37,13 @@ func TestPopHistories(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				h := newStateHistory(t, seed, pocketmq.AsyncFlush)
 				end := time.Now().Add(time.Minute)
-				pops := startPopHistory(h, seed, end)
-				for rng := rand.New(rand.NewPCG(seed, 0)); seed%4 != 0 && time.Now().Before(end); h.fault(rng) {
+				pops, changing := startPopHistory(h, seed, end), startChangingGroup(t, h.c, seed, end)
+				for rng := rand.New(rand.NewPCG(seed, 0)); seed%4 != 0 && time.Now().Before(end); {
 					pauseOnGrid(rng, 16)
+					changing.during(func() { h.fault(rng) })
 				}
 				pops.check(seed%4 == 0)
+				changing.check(true)
 			})
 		})
 	}
@@ -53,6 +55,7 @@ const popHistoryRetries = 2
 type popDelivery struct {
 	failed          int
 	at, hiddenUntil time.Time
+	early           bool // of an ordered queue: an earlier message of the pop was not acknowledged
 	acked, mayBe    bool // mayBe: an acknowledgement had an unknown outcome
 }
 
@@ -117,8 +120,9 @@ func (h *popHistory) consume(p rawPopper, rng *rand.Rand) error {
 	ticks := func(n int) time.Duration { return time.Duration(rng.IntN(n)) * historyTick }
 	msgs, err := p.tryPop(ctx, protocol.PopMessageRequest{MaxMessages: 1 + rng.IntN(4), Invisible: historyTick + ticks(6), Poll: 10 * time.Second, Order: h.ordered})
 	received := time.Now()
+	waits := map[int]bool{} // by queue
 	for _, m := range msgs {
-		d := &popDelivery{failed: m.ReconsumeTimes, at: m.Receipt.PopTime, hiddenUntil: hiddenUntil(m.Receipt, received)}
+		d := &popDelivery{early: waits[m.Receipt.QueueID], failed: m.ReconsumeTimes, at: m.Receipt.PopTime, hiddenUntil: hiddenUntil(m.Receipt, received)}
 		h.mu.Lock()
 		h.deliveries[string(m.Body)] = append(h.deliveries[string(m.Body)], d)
 		h.mu.Unlock()
@@ -135,6 +139,7 @@ func (h *popHistory) consume(p rawPopper, rng *rand.Rand) error {
 			err := p.ack(m)
 			d.acked, d.mayBe = err == nil, !errors.Is(err, protocol.ErrInvalidReceipt)
 		}
+		waits[m.Receipt.QueueID] = h.ordered && (d.early || !d.acked)
 	}
 	return err
 }
@@ -168,25 +173,32 @@ func (h *popHistory) check(everySeen bool) {
 	for _, id := range h.sent {
 		all := h.deliveries[id]
 		slices.SortFunc(all, func(a, b *popDelivery) int { return a.at.Compare(b.at) })
+		// In an ordered queue, an early delivery uses up no attempt, and its acknowledgement lasts
+		// only if the earlier message is not delivered again.
 		var acked, mayBe bool
+		var attempts int
 		for i, d := range all {
-			assert.False(t, acked, "message %s came again after its acknowledgement", id)
 			assert.LessOrEqual(t, d.failed, popHistoryRetries, "message %s", id)
-			assert.True(t, !everySeen || d.failed == i, "delivery %d of message %s has the count %d", i, id, d.failed)
-			if i > 0 {
-				assert.Greater(t, d.failed, all[i-1].failed, "message %s", id)
+			if i > 0 && all[i-1].early && all[i-1].mayBe {
+				attempts = d.failed
+			} else if i > 0 {
+				assert.False(t, acked, "message %s came again after its acknowledgement", id)
+				assert.True(t, d.failed > all[i-1].failed || all[i-1].early, "message %s", id)
 				assert.False(t, d.at.Before(all[i-1].hiddenUntil), "message %s came at %v while it was invisible until %v", id, d.at, all[i-1].hiddenUntil)
 			}
-			acked, mayBe = d.acked, mayBe || d.mayBe
+			assert.True(t, !everySeen || d.failed == attempts, "delivery %d of message %s has the count %d after %d attempts", i, id, d.failed, attempts)
+			if acked, mayBe = d.acked, mayBe || d.mayBe; !d.early {
+				attempts++
+			}
 		}
 		switch dead := len(h.dead[id]); {
-		case acked:
+		case acked && (everySeen || !all[len(all)-1].early):
 			assert.Zero(t, dead, "message %s was acknowledged and is a dead letter", id)
-		case mayBe:
+		case mayBe && !everySeen:
 			assert.LessOrEqual(t, dead, 1, "dead letters of message %s", id)
 		default:
 			assert.Equal(t, 1, dead, "dead letters of unacknowledged message %s", id)
-			assert.True(t, !everySeen || len(all) == 1+popHistoryRetries, "message %s had %d deliveries", id, len(all))
+			assert.True(t, !everySeen || attempts == 1+popHistoryRetries, "message %s is a dead letter after %d attempts", id, attempts)
 		}
 	}
 	lags, err := h.c.Admin().Lag(t.Context(), "g")

@@ -140,7 +140,7 @@ func TestPopAndPullTakeOverFromEachOther(t *testing.T) {
 				co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("c")})
 				time.Sleep(10 * time.Second)
 				require.NoError(t, co.Shutdown(t.Context()))
-				assert.ElementsMatch(t, []string{"b", "c", "d"}, in.bodies(), "from the first unacknowledged message on")
+				assert.ElementsMatch(t, []string{"b", "d"}, in.bodies(), "only the unacknowledged messages")
 				assert.Equal(t, [3]int64{4, 0, 0}, popProgress(t, c))
 				time.Sleep(idle)
 				assert.Equal(t, idle == 0, c.Master("broker-a").Status().PinnedPosition > 0)

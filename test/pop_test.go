@@ -392,7 +392,7 @@ func TestPopInOrder(t *testing.T) {
 		assert.Equal(t, []string{"b'", "c"}, poppedBodies(got))
 		assert.Equal(t, 61*time.Second, time.Since(start))
 		got2 := ordered(1, "", time.Hour)
-		assert.Equal(t, []string{"c'"}, poppedBodies(got2))
+		assert.Equal(t, []string{"c"}, poppedBodies(got2), "it has waited behind b")
 		assert.Equal(t, []string{"b"}, popDeadLetters(t, c))
 		time.AfterFunc(time.Second, func() { assert.NoError(t, p.ack(got2[0])) })
 		assert.Equal(t, []string{"d"}, poppedBodies(ordered(1, "", time.Hour)))

@@ -211,7 +211,7 @@ func TestAHungPopConsumerHoldsBackOnlyWhatItHandles(t *testing.T) {
 	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 2}, Transport: over})
 		cfg := popConfig(func(ctx context.Context, _ []*pocketmq.MessageExt) error { <-ctx.Done(); return ctx.Err() })
-		cfg.Concurrency = 3
+		cfg.Concurrency, cfg.ConsumeTimeout = 3, 2*time.Minute
 		hung := consumer(t, c, cfg)
 		assert.Equal(t, []pocketmq.MessageQueue{queue("T", "a", -1), queue("T", "b", -1)}, hung.Assignment())
 		sendCounted(t, producer(t, c, pocketmq.ProducerConfig{}), 50)
@@ -336,7 +336,7 @@ func TestABrokerAssignsQueuesAndSwitchesTheMode(t *testing.T) {
 
 func TestPopSettingsThatCannotBeHonouredAreRefused(t *testing.T) {
 	for name, change := range map[string]func(*pocketmq.ConsumerConfig){
-		"Orderly":           func(c *pocketmq.ConsumerConfig) { c.Orderly = true },
+		"Orderly":           func(c *pocketmq.ConsumerConfig) { c.Orderly, c.BrokerAssignment = true, true },
 		"24h":               func(c *pocketmq.ConsumerConfig) { c.InvisibleDuration = 48 * time.Hour },
 		"LightParent":       func(c *pocketmq.ConsumerConfig) { c.Subscriptions = all("%LMQ%u") },
 		"Broadcasting":      func(c *pocketmq.ConsumerConfig) { c.Model = pocketmq.Broadcasting },
@@ -360,7 +360,7 @@ func TestExpiredDeliveriesCountTowardsMaxReconsume(t *testing.T) {
 			time.Sleep(70 * time.Second)
 			return nil
 		})
-		cfg.MaxReconsume = 2
+		cfg.MaxReconsume, cfg.ConsumeTimeout = 2, time.Minute
 		consumer(t, c, cfg)
 		mqtest.Publish(t, c, text("T", "slow"))
 		time.Sleep(10 * time.Minute)
@@ -368,7 +368,7 @@ func TestExpiredDeliveriesCountTowardsMaxReconsume(t *testing.T) {
 		dead := mqtest.DeadLetters(t, c, "G")
 		require.Len(t, dead, 1)
 		assert.Equal(t, 3, dead[0].ReconsumeTimes)
-		assert.Contains(t, dead[0].LastError(), "InvisibleDuration")
+		assert.Contains(t, dead[0].LastError(), "ConsumeTimeout")
 	})
 }
 

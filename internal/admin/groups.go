@@ -148,12 +148,8 @@ func (a *Admin) ResendDeadLetter(ctx context.Context, group string, m *message.E
 	if err != nil && client.ErrorCode(err) != protocol.ConsumerNotOnline {
 		return err
 	}
-	if err == nil {
-		locks, _ := a.Locks(ctx, group) // an unresponsive member counts as holding no locks
-		retries := slices.ContainsFunc(online.Subscriptions, func(s protocol.Subscription) bool { return s.Topic == message.RetryTopic(group) })
-		if len(locks) > 0 || !retries {
-			return fmt.Errorf("%w: group %s is orderly or reads no retry topic; send the message to topic %s again", protocol.ErrIllegalOperation, group, m.Topic)
-		}
+	if err == nil && !slices.ContainsFunc(online.Subscriptions, func(s protocol.Subscription) bool { return s.Topic == message.RetryTopic(group) }) {
+		return fmt.Errorf("%w: no member of group %s reads its retry topic; send the message to topic %s again", protocol.ErrIllegalOperation, group, m.Topic)
 	}
 	_, err = callMaster(ctx, a, masters[0], &protocol.ConsumerSendMsgBackRequest{
 		Group: group, Position: m.CommitLogOffset, MsgID: m.MsgID, DelayLevel: 1, MaxReconsumeTimes: new(int32(math.MaxInt32)), LastError: m.LastError(),

@@ -19,7 +19,7 @@ import (
 func batchWorld(t *testing.T, edit func(*message.Record)) *world {
 	w := newWorld(t, "a")
 	w.topic(testTopic, "a", 1)
-	rec := message.Record{Topic: testTopic, SysFlag: innerBatch, Properties: "UNIQ_KEY\x01batch\x02INNER_NUM\x013\x02"}
+	rec := message.Record{Topic: testTopic, SysFlag: message.FlagInnerBatch | message.FlagNeedUnwrap, Properties: "UNIQ_KEY\x01batch\x02INNER_NUM\x013\x02"}
 	for i, body := range numbered(0, 3) {
 		m := message.Message{Tag: []string{"x", "y", "x"}[i]}
 		rec.Body = message.AppendBatch(rec.Body, int32(i), []byte(body), m.AppendProperties(nil, "id-"+body))

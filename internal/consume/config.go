@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"math"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/namespace"
@@ -54,11 +55,11 @@ type Config struct {
 	ManualCommit bool
 
 	// BrokerAssignment lets a broker choose this member's queues, and whether each is pulled or
-	// popped. Pop pops every held queue, which without BrokerAssignment is all queues. Neither
-	// applies to internal topics. A polled consumer with Pop serves Receive, not Poll.
+	// popped. Pop pops every held queue, which without BrokerAssignment is all queues. Workers
+	// always pull the retry topic. A polled consumer with Pop serves Receive, not Poll.
 	BrokerAssignment bool
 	Pop              bool
-	PopInOrder       bool            // only with Polled
+	PopInOrder       bool            // the broker keeps each queue in order; no queue is locked
 	Invisible        time.Duration   // of the messages that workers pop
 	DelayLevels      []time.Duration // how long a popped message stays invisible after a failure
 
@@ -152,6 +153,17 @@ type Status struct {
 	Running     int   // handler calls that have not returned
 
 	Idle []string // topics of which this member got no queue, sorted
+}
+
+// alwaysPops reports whether a topic is popped whatever mode a broker assigns.
+func (c *Config) alwaysPops(sub subscription) bool { return c.Pop && (!sub.internal || c.Polled) }
+
+// retryLimit returns the number of retries that the consumer asks for, or GroupMaximum.
+func (c *Config) retryLimit() int {
+	if c.Orderly && c.MaxReconsume == GroupMaximum {
+		return math.MaxInt32
+	}
+	return c.MaxReconsume
 }
 
 // exactStart reports whether From also applies to a young queue, one that still has message 0.

@@ -225,6 +225,27 @@ func (c *Consumer) membersChanged() {
 	}
 }
 
+// masterElected looks up the routes of the queues that only a master can serve, and that wait for
+// one. The client's own refresh may be up to RouteRetry away. It does not block.
+func (c *Consumer) masterElected() {
+	r := c.run.Load()
+	if r == nil || !r.tasks.begin() {
+		return
+	}
+	defer r.tasks.done()
+	topics := make(map[string]string) // one for each broker group
+	r.table.mu.Lock()
+	for q, h := range r.table.held {
+		if h.pop != nil && h.pop.failing || r.locks.required(q) {
+			topics[q.BrokerName] = q.Topic
+		}
+	}
+	r.table.mu.Unlock()
+	for _, topic := range topics {
+		r.tasks.spawn(func() { r.brokers.refresh(r.tasks.ctx, topic) })
+	}
+}
+
 // routesChanged redirects pulls to new masters, and triggers a rebalance if one of the topics is
 // subscribed. It does not block.
 func (c *Consumer) routesChanged(topics []string) {
@@ -233,6 +254,7 @@ func (c *Consumer) routesChanged(topics []string) {
 		return
 	}
 	r.puller.followMasters()
+	node.Signal(r.locks.missing)
 	if slices.ContainsFunc(topics, c.subs.has) {
 		r.rebalancer.trigger(routeChanged)
 	}

@@ -27,7 +27,7 @@ func TestWhatAReadErrorMakesAPolledQueueDo(t *testing.T) {
 				w := newWorld(t, "a")
 				w.topic(testTopic, "a", 1)
 				w.brokers["a"].answer = func(q *protocol.PullMessageRequest) (*protocol.PullMessageResponse, error) {
-					if q.Offset == 0 {
+					if q.Topic == testTopic && q.Offset == 0 {
 						return nil, protocol.Errorf(protocol.SystemError, "%s", c.remark)
 					}
 					return &protocol.PullMessageResponse{Code: protocol.PullNotFound, NextBeginOffset: q.Offset}, nil

@@ -56,7 +56,7 @@ type queueLocks struct {
 
 func newQueueLocks(s shared, flow *flowControl) *queueLocks {
 	return &queueLocks{
-		shared: s, flow: flow, enabled: s.cfg.Orderly && s.cfg.Model == protocol.Clustering,
+		shared: s, flow: flow, enabled: s.cfg.Orderly && !s.cfg.Pop && s.cfg.Model == protocol.Clustering,
 		turn: make(chan struct{}, 1), missing: make(chan struct{}, 1),
 		failing: make(map[string]bool), unknown: make(map[message.Queue]bool), unlocking: make(map[message.Queue]time.Time),
 	}

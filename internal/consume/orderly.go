@@ -25,7 +25,7 @@ func (w *worker) failInOrder(err error) {
 	wp.stats.counters.Consumed += w.ackLocked(w.claimed[:v.done])
 	if !cancelled {
 		for _, t := range w.claimed[v.done:] {
-			dead := v.dead || wp.cfg.MaxReconsume != GroupMaximum && int(t.attempts) >= wp.cfg.MaxReconsume
+			dead := v.isFinal(int(t.attempts), wp.cfg.retryLimit())
 			if t, ok := h.pq.failed(t, dead); ok { // otherwise it was skipped, or the queue was dropped
 				left = append(left, t)
 			}

@@ -25,6 +25,7 @@ func (p *peer) Handle(ctx context.Context, q protocol.Request) (any, error) {
 	case *protocol.NotifyConsumerIDsChangedRequest:
 		if q.Elected {
 			p.client.Suspect() // the new route triggers a rebalance
+			c.masterElected()
 		} else {
 			c.membersChanged()
 		}

@@ -113,6 +113,9 @@ func TestWhatWasFetchedOutlivesAnOffsetThatHasLeftTheQueue(t *testing.T) {
 				moved := false
 				w.change(func() {
 					w.brokers["a"].answer = func(r *protocol.PullMessageRequest) (*protocol.PullMessageResponse, error) {
+						if r.Topic != testTopic {
+							return &protocol.PullMessageResponse{Code: protocol.PullNotFound}, nil
+						}
 						if r.Offset < tc.min || r.Offset > tc.max {
 							moved = true
 							return &protocol.PullMessageResponse{Code: protocol.PullOffsetMoved, NextBeginOffset: tc.next, MinOffset: tc.min, MaxOffset: tc.max}, nil

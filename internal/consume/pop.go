@@ -1,6 +1,7 @@
 package consume
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -17,6 +18,9 @@ const (
 	popTimeout = 5 * time.Second
 	// popBackoff is the first pause after pops that made no progress.
 	popBackoff = 10 * time.Millisecond
+	// switchDelay is how long a member waits after a change to POP, so that the others can commit
+	// what they have pulled.
+	switchDelay = 200 * time.Millisecond
 )
 
 // popper receives and settles popped messages. Its state is in each queue's popState.
@@ -28,6 +32,10 @@ type popper struct {
 	shared
 	decoder    *decoder
 	redelivery *redelivery
+
+	// Guarded by queueTable.mu.
+	leases map[*popBatch]bool // those that are being renewed
+	inner  innerBatches
 }
 
 // popState is the state of a popped queue. Guarded by queueTable.mu.
@@ -38,7 +46,9 @@ type popState struct {
 	remaining int64 // of the last pop
 	failing   bool  // only the first failure of a series is a warning
 
-	retryLimit   int // the group's setting at this broker
+	notBefore time.Time // of the first pop; constant
+
+	retryLimit   int // the group's setting at a broker that reports none with a pop
 	retryLimitAt time.Time
 }
 
@@ -48,6 +58,7 @@ type Popped struct {
 	Receipt protocol.Receipt
 	record  []byte // read-only
 	retries int
+	limit   *int32 // of the retries, if the broker has reported it
 }
 
 // popQueues returns the assignment of a member that pops everything: one entry per broker group.
@@ -73,6 +84,9 @@ func (pp *popper) notification(ctx context.Context, q message.Queue, poll time.D
 
 // loop marks h available whenever its broker has messages, until ctx ends.
 func (pp *popper) loop(ctx context.Context, h *heldQueue) {
+	if wait := time.Until(h.pop.notBefore); wait > 0 {
+		_ = node.Sleep(ctx, wait)
+	}
 	for ctx.Err() == nil {
 		pp.table.mu.Lock()
 		available, fruitless := h.pop.available, h.pop.fruitless
@@ -87,41 +101,38 @@ func (pp *popper) loop(ctx context.Context, h *heldQueue) {
 		if fruitless > 1 { // the broker may announce messages that it does not deliver
 			_ = node.Sleep(ctx, min(popBackoff<<min(fruitless-2, 10), pp.cfg.PullErrorDelay))
 		}
-		if wait := pp.awaitMessages(ctx, h); wait > 0 {
-			_ = node.Sleep(ctx, wait)
-		}
+		pp.awaitMessages(ctx, h)
 	}
 }
 
-// awaitMessages sends one long poll. It returns how long to wait before the next.
-func (pp *popper) awaitMessages(ctx context.Context, h *heldQueue) time.Duration {
+// awaitMessages sends one long poll, and pauses if it fails. A new master ends both.
+func (pp *popper) awaitMessages(ctx context.Context, h *heldQueue) {
 	turn, cancel := context.WithCancel(ctx)
 	defer cancel()
 	began := time.Now()
 	addr, _ := pp.cfg.client.MasterAddr(h.queue.BrokerName)
 	pp.table.mu.Lock()
-	h.lastPull, h.pulling, h.forMaster, h.cancelPull = began, true, addr, cancel // for followMasters
+	h.lastPull, h.pulling, h.forMaster, h.cancelPull = began, true, cmp.Or(addr, "no master"), cancel // for followMasters
 	pp.table.mu.Unlock()
 	has, err := pp.notification(turn, h.queue, pp.cfg.PullSuspend)
-	pp.table.mu.Lock()
-	h.pulling = false
 	if has || permanent(err) { // the pop then reports the refusal to its caller
+		pp.table.mu.Lock()
 		h.pop.available = true
 		pp.table.offerLocked(h)
+		pp.table.mu.Unlock()
 	}
-	pp.table.mu.Unlock()
 	switch {
 	case turn.Err() != nil:
-		return 0
 	case err != nil:
-		if pp.failed(ctx, h, err); pp.brokers.masterChanged(h.queue.BrokerName, addr) {
-			return 0
+		if pp.failed(ctx, h, err); !pp.brokers.masterChanged(h.queue.BrokerName, addr) {
+			_ = node.Sleep(turn, pp.cfg.PullErrorDelay)
 		}
-		return pp.cfg.PullErrorDelay
 	case !has && time.Since(began) < pp.cfg.PullSuspend/2: // the broker did not wait, so an immediate retry would spin
-		return min(pp.cfg.RebalanceRetry, pp.cfg.PullErrorDelay)
+		_ = node.Sleep(turn, min(pp.cfg.RebalanceRetry, pp.cfg.PullErrorDelay))
 	}
-	return 0
+	pp.table.mu.Lock()
+	h.pulling = false
+	pp.table.mu.Unlock()
 }
 
 // failed logs a failed request for h, and refreshes the route if that may help.
@@ -162,6 +173,7 @@ func (pp *popper) pop(ctx context.Context, h *heldQueue, most int, invisible tim
 		resp, err = protocol.Call(ctx, conn, &protocol.PopMessageRequest{
 			Group: pp.cfg.Group, Topic: h.queue.Topic, QueueID: h.queue.QueueID, MaxMessages: min(most, protocol.MaxPopMessages),
 			Invisible: invisible, Expression: f.expression(), ExpressionType: f.expressionType(), Order: pp.cfg.PopInOrder,
+			MaxReconsumeTimes: new(int32(pp.cfg.retryLimit())),
 		})
 		return err
 	})
@@ -175,21 +187,37 @@ func (pp *popper) pop(ctx context.Context, h *heldQueue, most int, invisible tim
 
 	msgs := make([]Popped, 0, len(resp.Records))
 	var finished []protocol.Ack
+	var later []Popped // of an ordered queue: an undecodable message that is not first, and all after it
 	for _, record := range resp.Records {
 		p, undecodable, err := pp.decoder.decodePopped(h.queue, resp, record)
+		items := []Popped{p}
+		if err == nil && undecodable == nil && client.IsInnerBatch(record) {
+			if split, cause := pp.split(h, p); cause != nil {
+				undecodable = cause
+			} else {
+				items = split
+			}
+		}
 		switch {
 		case err != nil: // without a receipt it returns after its invisible time
 			pp.log.Error("a popped message cannot be read", "queue", h.queue, "error", err)
+		case slices.ContainsFunc(later, p.sameQueue), undecodable != nil && pp.cfg.PopInOrder && slices.ContainsFunc(msgs, p.sameQueue):
+			later = append(later, items...)
 		case undecodable != nil:
 			if pp.redelivery.setAside(ctx, p.queue(h.queue.Topic), p.taken(), undecodable) == nil {
 				finished = append(finished, pp.ackOf(h, p))
 			}
-		case !f.Tags.MatchTag(p.Msg.Tag):
-			finished = append(finished, pp.ackOf(h, p))
 		default:
-			msgs = append(msgs, p)
+			for _, item := range items {
+				if f.Tags.All() || passes(f.Tags, h.queue.Topic, item.record) {
+					msgs = append(msgs, item)
+				} else {
+					finished = append(finished, pp.ackOf(h, item))
+				}
+			}
 		}
 	}
+	pp.handBack(ctx, h, later)
 	if err := pp.acknowledge(ctx, finished); err != nil {
 		pp.log.Warn("skipped messages were not acknowledged and are popped again", "queue", h.queue, "error", err)
 	}
@@ -230,10 +258,13 @@ func (d *decoder) decodePopped(q message.Queue, resp *protocol.PopMessageRespons
 	}
 	parent := m.Topic
 	receipt, err := resp.Resolve(q.Topic, m)
-	if message.IsLightQueue(m.Queue.Topic) {
+	if message.IsLightQueue(q.Topic) || q.Topic == d.cfg.retryTopic {
 		m.Topic = parent // as with a pull
 	}
-	return Popped{Msg: m, Receipt: receipt, record: record, retries: m.ReconsumeTimes}, undecodable, err
+	if q.Topic == d.cfg.retryTopic {
+		receipt.Source, receipt.ReviveQueueID = protocol.FromTopic, receipt.ReviveQueueID|retryMark
+	}
+	return Popped{Msg: m, Receipt: receipt, record: record, retries: m.ReconsumeTimes, limit: resp.MaxReconsumeTimes}, undecodable, err
 }
 
 func (d *decoder) decodeWithoutBody(q message.Queue, record []byte) (*message.Ext, error) {
@@ -256,6 +287,10 @@ func (p *Popped) queue(topic string) message.Queue {
 	return message.Queue{Topic: topic, BrokerName: p.Receipt.BrokerName, QueueID: p.Receipt.QueueID}
 }
 
+func (p *Popped) sameQueue(other Popped) bool {
+	return p.Receipt.QueueID == other.Receipt.QueueID && p.Receipt.Source == other.Receipt.Source
+}
+
 func (p *Popped) taken() taken { return taken{offset: p.Receipt.Offset, data: p.record} }
 
 func (pp *popper) ackOf(h *heldQueue, p Popped) protocol.Ack {
@@ -271,6 +306,9 @@ func (c *Consumer) Receive(ctx context.Context, most int, invisible time.Duratio
 		return nil, err
 	}
 	for {
+		if msgs := r.popper.takeSpare(min(most, protocol.MaxPopMessages)); len(msgs) > 0 {
+			return msgs, nil
+		}
 		h, _, err := r.poller.claim(ctx, most)
 		if err != nil {
 			return nil, err
@@ -285,10 +323,27 @@ func (c *Consumer) Receive(ctx context.Context, most int, invisible time.Duratio
 	}
 }
 
-// popFor is pop for a caller that claim has counted as a goroutine of the run.
+// popFor is pop for a caller that claim has counted as a goroutine of the run. The pop outlasts
+// ctx, because a cancelled one might hide messages that no consumer has. They are handed back.
 func (pp *popper) popFor(ctx context.Context, h *heldQueue, most int, invisible time.Duration) ([]Popped, error) {
 	defer pp.tasks.done()
 	ctx, cancel := pp.tasks.within(ctx)
 	defer cancel()
-	return pp.pop(ctx, h, most, invisible)
+	var msgs []Popped
+	result := make(chan error)
+	pp.tasks.spawn(func() {
+		var err error
+		msgs, err = pp.pop(pp.tasks.settleCtx, h, most, invisible)
+		select {
+		case result <- err:
+		case <-ctx.Done():
+			pp.handBack(pp.tasks.settleCtx, h, msgs)
+		}
+	})
+	select {
+	case err := <-result:
+		return pp.keepSpare(msgs, min(most, protocol.MaxPopMessages), invisible), err
+	case <-ctx.Done():
+		return nil, nil // the next claim reports it
+	}
 }

@@ -1,6 +1,7 @@
 package consume
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -34,37 +35,76 @@ func (c *Consumer) ChangeInvisible(ctx context.Context, ack protocol.Ack, d time
 	r := c.run.Load()
 	ctx, cancel := r.tasks.within(ctx)
 	defer cancel()
-	receipt, err := r.popper.changeInvisible(ctx, ack, d)
+	receipt, err := r.popper.changeInvisible(ctx, protocol.ChangeInvisibleTimeRequest{Ack: ack, Invisible: d})
 	return receipt, r.tasks.opError("invisible time change", err)
+}
+
+// retryMark in the ReviveQueueID of a receipt means that it is for the group's retry topic. Users
+// acknowledge with the message's original topic. No broker sees the mark.
+const retryMark = 1 << 30
+
+// atBroker returns an Ack as its broker knows it.
+func (pp *popper) atBroker(a protocol.Ack) protocol.Ack {
+	if a.Receipt.ReviveQueueID&retryMark != 0 {
+		a.Topic, a.Receipt.ReviveQueueID = pp.cfg.retryTopic, a.Receipt.ReviveQueueID&^retryMark
+	}
+	return a
 }
 
 // acknowledge sends one request per broker.
 func (pp *popper) acknowledge(ctx context.Context, acks []protocol.Ack) error {
+	if len(acks) == 0 {
+		return nil
+	}
+	acks = pp.wholeRecords(acks)
+	for i := range acks {
+		acks[i] = pp.atBroker(acks[i])
+	}
+	slices.SortStableFunc(acks, func(a, b protocol.Ack) int { return cmp.Compare(a.Receipt.BrokerName, b.Receipt.BrokerName) })
 	var batches [][]protocol.Ack
 	for len(acks) > 0 {
-		broker := acks[0].Receipt.BrokerName
-		other := func(a protocol.Ack) bool { return a.Receipt.BrokerName != broker }
-		own, rest := acks, []protocol.Ack(nil)
-		if slices.ContainsFunc(acks, other) {
-			own = slices.DeleteFunc(slices.Clone(acks), other)
-			rest = slices.DeleteFunc(slices.Clone(acks), func(a protocol.Ack) bool { return !other(a) })
+		n := 1
+		for n < min(len(acks), protocol.MaxBatchAcks) && acks[n].Receipt.BrokerName == acks[0].Receipt.BrokerName {
+			n++
 		}
-		batches, acks = slices.AppendSeq(batches, slices.Chunk(own, protocol.MaxBatchAcks)), rest
+		batches, acks = append(batches, acks[:n]), acks[n:]
 	}
-	return node.Each(batches, func(batch []protocol.Ack) error {
-		var req protocol.Request = &protocol.BatchAckRequest{Acks: batch}
-		if len(batch) == 1 {
-			req = &protocol.AckMessageRequest{Ack: batch[0]}
+	return node.Each(batches, func(batch []protocol.Ack) (err error) {
+		if len(batch) > 1 {
+			err = pp.callForReceipt(ctx, batch[0], sendOnly(&protocol.BatchAckRequest{Acks: batch}))
+			if client.ErrorCode(err) != protocol.RequestCodeNotSupported { // RocketMQ serves it from 5.1.3
+				return err
+			}
 		}
-		return pp.callForReceipt(ctx, batch[0], sendOnly(req))
+		var refused error
+		for _, a := range batch {
+			err := pp.callForReceipt(ctx, a, sendOnly(&protocol.AckMessageRequest{Ack: a}))
+			if movedAway(err) {
+				return err
+			}
+			refused = cmp.Or(refused, err)
+		}
+		return refused
 	})
 }
 
-func (pp *popper) changeInvisible(ctx context.Context, ack protocol.Ack, d time.Duration) (protocol.Receipt, error) {
-	receipt := ack.Receipt
-	err := pp.callForReceipt(ctx, ack, func(ctx context.Context, conn protocol.Conn) error {
-		resp, err := protocol.Call(ctx, conn, &protocol.ChangeInvisibleTimeRequest{Ack: ack, Invisible: d})
+// changeInvisible returns the new receipt, or the old one with an error. For a message of an inner
+// batch it changes the whole record, and the message keeps its receipt.
+func (pp *popper) changeInvisible(ctx context.Context, q protocol.ChangeInvisibleTimeRequest) (protocol.Receipt, error) {
+	receipt := q.Receipt
+	if batch := pp.batchOf(q.Ack); batch != nil {
+		return receipt, pp.changeBatch(ctx, batch, q)
+	}
+	return pp.changeRecord(ctx, q)
+}
+
+func (pp *popper) changeRecord(ctx context.Context, q protocol.ChangeInvisibleTimeRequest) (protocol.Receipt, error) {
+	receipt := q.Receipt
+	q.Ack = pp.atBroker(q.Ack)
+	err := pp.callForReceipt(ctx, q.Ack, func(ctx context.Context, conn protocol.Conn) error {
+		resp, err := protocol.Call(ctx, conn, &q)
 		if err == nil {
+			resp.ReviveQueueID |= receipt.ReviveQueueID & retryMark
 			receipt = receipt.Changed(resp)
 		}
 		return err
@@ -82,23 +122,26 @@ func (pp *popper) callForReceipt(ctx context.Context, ack protocol.Ack, f func(c
 			return err
 		}
 	}
-	for began := time.Now(); ; {
+	for began, pause := time.Now(), popBackoff; ; pause = min(2*pause, pp.cfg.RouteRetry) {
 		addr, _ := pp.cfg.client.MasterAddr(broker)
 		err := pp.brokers.callMaster(ctx, broker, popTimeout, f)
 		if !movedAway(err) || ctx.Err() != nil || time.Since(began) >= ackPatience {
 			return err
 		}
-		if pp.brokers.refresh(ctx, ack.Topic); !pp.brokers.masterChanged(broker, addr) && node.Sleep(ctx, pp.cfg.RouteRetry) != nil {
+		if pp.brokers.refresh(ctx, ack.Topic); !pp.brokers.masterChanged(broker, addr) && node.Sleep(ctx, pause) != nil {
 			return errors.Join(err, ctx.Err())
 		}
 	}
 }
 
-// retryLimit returns how often a message of h is retried before it becomes a dead letter.
-// RocketMQ's brokers apply no limit to popped messages, so the consumer does.
-func (pp *popper) retryLimit(ctx context.Context, h *heldQueue) int {
-	if pp.cfg.MaxReconsume != GroupMaximum {
-		return pp.cfg.MaxReconsume
+// retryLimit returns how often p is retried before it becomes a dead letter. PocketMQ's broker
+// reports the limit with the pop. RocketMQ's applies none, and has to be queried for the group's.
+func (pp *popper) retryLimit(ctx context.Context, h *heldQueue, p Popped) int {
+	if p.limit != nil {
+		return int(*p.limit)
+	}
+	if limit := pp.cfg.retryLimit(); limit != GroupMaximum {
+		return limit
 	}
 	pp.table.mu.Lock()
 	limit, at := h.pop.retryLimit, h.pop.retryLimitAt
@@ -127,82 +170,121 @@ func (pp *popper) retryLimit(ctx context.Context, h *heldQueue) int {
 }
 
 // settle acknowledges the messages that the handler consumed. A failed message stays invisible for
-// its retry delay, or becomes a dead letter. If a request fails, the broker redelivers the message
-// after its invisible time.
-func (pp *popper) settle(b popBatch, handlerErr error) (consumed, failed int64) {
-	v := judge(handlerErr, len(b.msgs))
-	acks := make([]protocol.Ack, v.done)
-	for i := range acks {
-		acks[i] = pp.ackOf(b.h, b.msgs[i])
+// its retry delay, or becomes a dead letter. After the handlers were cancelled, it is handed back.
+// settle reports whether all messages are finished.
+func (pp *popper) settle(b *popBatch, handlerErr error) (finished bool) {
+	v, h := judge(handlerErr, len(b.msgs)), b.h
+	ctx, cancelled := pp.tasks.settleCtx, pp.tasks.handlerCtx.Err() != nil
+	if cancelled { // Close waits longer for a handler than for settleCtx
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(pp.tasks.lateCtx, min(leaveTimeout, pp.cfg.CloseTimeout/2))
+		defer cancel()
 	}
-	if err := pp.acknowledge(pp.tasks.settleCtx, acks); err != nil {
-		pp.log.Warn("consumed messages were not acknowledged and may be redelivered", "queue", b.h.queue, "messages", len(acks), "error", err)
-	} else {
-		consumed = int64(len(acks))
+	count := func(counter *int64, n int) {
+		pp.table.mu.Lock()
+		defer pp.table.mu.Unlock()
+		*counter += int64(n)
 	}
 	rest := b.msgs[v.done:]
-	if len(rest) == 0 || pp.tasks.handlerCtx.Err() != nil {
-		pp.reveal(b.h, rest)
-		return consumed, 0
-	}
-	pp.log.Warn("popped messages failed", "queue", rest[0].queue(b.h.queue.Topic), "offset", rest[0].Receipt.Offset, "messages", len(rest), "attempt", rest[0].retries+1, v.logAttr(rest[0].retries), "error", handlerErr)
-	limit := pp.retryLimit(pp.tasks.settleCtx, b.h)
-	for _, p := range rest {
-		var err error
-		if v.dead || p.retries >= limit {
-			err = pp.deadLetter(b.h, p, p.retries+1, handlerErr)
-		} else {
-			_, err = pp.changeInvisible(pp.tasks.settleCtx, pp.ackOf(b.h, p), pp.retryDelay(v.level, p.retries))
+	finished = v.done == 0 || pp.persist(ctx, h, func(ctx context.Context) error {
+		acks := make([]protocol.Ack, v.done)
+		for i := range acks {
+			acks[i] = pp.ackOf(h, b.msgs[i])
 		}
-		if err != nil {
-			pp.log.Warn("a failed message is redelivered after its invisible time", "queue", p.queue(b.h.queue.Topic), "offset", p.Receipt.Offset, "error", err)
-			continue
+		err := pp.acknowledge(ctx, acks)
+		if err == nil {
+			count(&pp.stats.counters.Consumed, v.done)
 		}
-		pp.table.mu.Lock()
-		pp.stats.counters.SentBack++
-		pp.table.mu.Unlock()
-	}
-	return consumed, int64(len(rest))
-}
-
-// deadLetter stores p as a dead letter and acknowledges it. It prefers a send to a send-back,
-// which would take the count of failures from the stored record.
-func (pp *popper) deadLetter(h *heldQueue, p Popped, failures int, cause error) error {
-	record := message.View(p.record)
-	req := fallback(pp.cfg, record, failures-1-int(record.ReconsumeTimes()), -1)
-	req.Properties = message.WithLastError(req.Properties, reasonOf(cause))
-	if err := pp.redelivery.sendToRetry(pp.tasks.settleCtx, "", req); err != nil {
-		if err := pp.redelivery.sendBack(pp.tasks.settleCtx, p.queue(h.queue.Topic), p.taken(), 0, true, cause); err != nil {
-			return err
-		}
-	}
-	return pp.acknowledge(pp.tasks.settleCtx, []protocol.Ack{pp.ackOf(h, p)})
-}
-
-// withinRetryLimit returns the messages of b that may be delivered again. The others have
-// used up their retries by expiring, and become dead letters.
-func (pp *popper) withinRetryLimit(b popBatch) []Popped {
-	return slices.DeleteFunc(b.msgs, func(p Popped) bool {
-		if p.retries == 0 || p.retries <= pp.retryLimit(pp.tasks.settleCtx, b.h) {
-			return false
-		}
-		if err := pp.deadLetter(b.h, p, p.retries, errExpired); err != nil {
-			pp.log.Warn("dead letter not stored, the message will be popped again", "queue", p.queue(b.h.queue.Topic), "offset", p.Receipt.Offset, "error", err)
-		}
-		return true
+		return err
 	})
+	if len(rest) == 0 {
+		return finished
+	}
+	if cancelled {
+		pp.handBack(ctx, h, rest)
+		return false
+	}
+	count(&pp.stats.counters.Failed, len(rest))
+	pp.log.Warn("popped messages failed", "queue", rest[0].queue(h.queue.Topic), "offset", rest[0].Receipt.Offset, "messages", len(rest), "attempt", rest[0].retries+1, v.logAttr(rest[0].retries), "error", handlerErr)
+	limit := pp.retryLimit(ctx, h, rest[0])
+	for i, p := range rest {
+		// In an ordered queue only the first unfinished message has used up an attempt.
+		waits := pp.cfg.Orderly && i > 0 && (!finished || !v.dead)
+		final := !waits && v.isFinal(p.retries, limit)
+		copied := final || !pp.cfg.Orderly && client.IsBatchItem(p.record) // a change would repeat the whole record
+		stored := false
+		finished = pp.persist(ctx, h, func(ctx context.Context) (err error) {
+			if !copied {
+				_, err = pp.changeInvisible(ctx, protocol.ChangeInvisibleTimeRequest{Ack: pp.ackOf(h, p), Invisible: pp.retryDelay(v.level, p.retries), Suspend: waits && !client.IsBatchItem(p.record)})
+			} else if !stored {
+				err = pp.copyToRetry(ctx, h, p, v.level, final, handlerErr)
+				stored = err == nil
+			}
+			if stored {
+				err = pp.acknowledge(ctx, []protocol.Ack{pp.ackOf(h, p)})
+			}
+			if err == nil {
+				count(&pp.stats.counters.SentBack, 1)
+			}
+			return err
+		}) && copied && finished
+	}
+	return finished
+}
+
+// persist runs a request that settles messages of h, and reports whether it has succeeded. While
+// the broker group has no master, it is repeated in the background until the messages are visible.
+func (pp *popper) persist(ctx context.Context, h *heldQueue, request func(context.Context) error) (ok bool) {
+	report := func(err error) {
+		if err != nil {
+			pp.log.Warn("the result of popped messages was not stored, they are redelivered after their invisible time", "queue", h.queue, "error", err)
+		}
+	}
+	err := request(ctx)
+	if !movedAway(err) {
+		report(err)
+		return err == nil
+	}
+	pp.tasks.spawn(func() {
+		ctx, cancel := context.WithTimeout(pp.tasks.ctx, pp.cfg.Invisible)
+		defer cancel()
+		for movedAway(err) && node.Sleep(ctx, pp.cfg.RouteRetry) == nil {
+			err = request(ctx)
+		}
+		report(err)
+	})
+	return false
+}
+
+// copyToRetry stores p as a dead letter or a retry. For a dead letter it prefers a send to a
+// send-back, for which RocketMQ takes the count of failures from the stored record.
+func (pp *popper) copyToRetry(ctx context.Context, h *heldQueue, p Popped, level int, dead bool, cause error) error {
+	if record := message.View(p.record); dead {
+		req := fallback(pp.cfg, record, p.retries-int(record.ReconsumeTimes()), -1)
+		req.Properties = message.WithLastError(req.Properties, reasonOf(cause))
+		if pp.redelivery.sendToRetry(ctx, "", req) == nil {
+			return nil
+		}
+	}
+	return pp.redelivery.sendBack(ctx, p.queue(h.queue.Topic), p.taken(), level, dead, cause)
 }
 
 // retryDelay returns the delay of level or, for level 0, the one that a send-back would get.
 func (pp *popper) retryDelay(level, retries int) time.Duration {
+	if pp.cfg.Orderly {
+		return pp.cfg.OrderlySuspend
+	}
 	return pp.cfg.DelayLevels[min(delayLevel(level, retries), len(pp.cfg.DelayLevels))-1]
 }
 
-// reveal ends the invisible time of messages that this member will not finish.
-func (pp *popper) reveal(h *heldQueue, msgs []Popped) {
+// handBack returns messages that this member will not finish. They use up no attempt.
+func (pp *popper) handBack(ctx context.Context, h *heldQueue, msgs []Popped) {
 	for _, p := range msgs {
-		if _, err := pp.changeInvisible(pp.tasks.settleCtx, pp.ackOf(h, p), time.Millisecond); err != nil {
-			pp.log.Debug("unfinished messages are redelivered after their invisible time", "queue", h.queue, "error", err)
+		_, err := pp.changeInvisible(ctx, protocol.ChangeInvisibleTimeRequest{Ack: pp.ackOf(h, p), Invisible: time.Millisecond, Suspend: true})
+		if err != nil {
+			pp.log.Debug("an unfinished message is redelivered after its invisible time", "queue", h.queue, "error", err)
+		}
+		if movedAway(err) {
 			return
 		}
 	}

@@ -1,21 +1,10 @@
 package consume
 
 import (
-	"errors"
-	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/message"
 )
-
-var errExpired = errors.New("the message was not finished within InvisibleDuration")
-
-// popBatch is popped messages for one handler call.
-type popBatch struct {
-	h       *heldQueue
-	msgs    []Popped
-	expires time.Time // no later than the end of their invisible time
-}
 
 // claimPopLocked returns the task of popping h for this worker and the idle ones. If pops
 // in flight may occupy all of them, it returns nil and h waits for one of those to end.
@@ -26,10 +15,13 @@ func (w *worker) claimPopLocked(h *heldQueue) func() {
 		return nil
 	}
 	others := min(wp.table.idle-wp.expected, (wp.cfg.PullBatchSize-1)/wp.cfg.BatchSize)
+	if wp.cfg.Orderly { // further messages would be of the same queue
+		others = 0
+	}
 	wp.expected += others
 	h.pop.busy = true
 	return func() {
-		expires := time.Now().Add(wp.cfg.Invisible)
+		began := time.Now()
 		// Shutdown lets the pop finish, because a cancelled one might hide messages that no
 		// consumer has.
 		msgs, _ := wp.popper.pop(wp.tasks.settleCtx, h, min((others+1)*wp.cfg.BatchSize, wp.cfg.PullBatchSize), wp.cfg.Invisible) // pop logs
@@ -40,8 +32,19 @@ func (w *worker) claimPopLocked(h *heldQueue) func() {
 			wp.table.offerLocked(other)
 		}
 		wp.deferred = nil
-		for batch := range slices.Chunk(msgs, wp.cfg.BatchSize) {
-			wp.table.received = append(wp.table.received, popBatch{h, batch, expires})
+		for previous := (*popBatch)(nil); len(msgs) > 0; {
+			n := 1
+			for n < min(len(msgs), wp.cfg.BatchSize) && msgs[0].sameQueue(msgs[n]) {
+				n++
+			}
+			b := &popBatch{h: h, msgs: msgs[:n]}
+			if wp.cfg.Orderly && previous != nil && previous.msgs[0].sameQueue(msgs[0]) { // of an inner batch
+				previous.next = b
+			} else {
+				wp.table.received = append(wp.table.received, b)
+			}
+			wp.popper.leaseLocked(b, began)
+			previous, msgs = b, msgs[n:]
 		}
 	}
 }
@@ -49,12 +52,17 @@ func (w *worker) claimPopLocked(h *heldQueue) func() {
 // claimReceivedLocked returns the task of settling the oldest popped batch.
 func (w *worker) claimReceivedLocked(now time.Time) func() {
 	wp, b := w.pool, w.pool.table.received[0]
-	wp.table.received[0], wp.table.received = popBatch{}, wp.table.received[1:]
-	switch {
-	case !now.Before(b.expires):
-		return func() {} // the broker redelivers it
-	case wp.tasks.halted || b.h.blocked || b.h.pq.gone:
-		return func() { wp.popper.reveal(b.h, b.msgs) }
+	wp.table.received[0], wp.table.received = nil, wp.table.received[1:]
+	if wp.tasks.halted || b.h.blocked || b.h.pq.gone {
+		return func() {
+			for ; b != nil; b = b.next {
+				wp.popper.endLease(b)
+				wp.popper.handBack(wp.tasks.settleCtx, b.h, b.msgs)
+			}
+		}
+	}
+	if !wp.cfg.Orderly {
+		b.overdue = now.Add(max(wp.cfg.ConsumeTimeout, wp.cfg.Invisible))
 	}
 	w.h, w.claimedAt, b.h.lastDelivery = b.h, now, now
 	b.h.running++
@@ -63,15 +71,20 @@ func (w *worker) claimReceivedLocked(now time.Time) func() {
 }
 
 // deliverPopped calls the handler and settles b, even if the handler ends the goroutine.
-func (w *worker) deliverPopped(b popBatch) {
+func (w *worker) deliverPopped(b *popBatch) {
 	wp, err := w.pool, errGoexit
 	defer func() {
 		exited := w.inHandler
 		w.inHandler = false
-		consumed, failed := wp.popper.settle(b, err)
+		finished := wp.popper.endLease(b) && wp.popper.settle(b, err)
+		for rest := b.next; rest != nil && !finished; rest = rest.next {
+			wp.popper.endLease(rest) // their record is redelivered
+		}
 		wp.table.mu.Lock()
-		wp.stats.counters.Consumed += consumed
-		wp.stats.counters.Failed += failed
+		if finished && b.next != nil {
+			wp.table.received = append(wp.table.received, b.next)
+			wp.table.wakeLocked()
+		}
 		w.releaseLocked()
 		wp.table.mu.Unlock()
 		w.wakeLoops()
@@ -79,12 +92,9 @@ func (w *worker) deliverPopped(b popBatch) {
 			wp.tasks.spawn(wp.work)
 		}
 	}()
-	if b.msgs = wp.popper.withinRetryLimit(b); len(b.msgs) == 0 {
-		return
-	}
 	msgs := make([]*message.Ext, len(b.msgs))
-	for i, p := range b.msgs {
-		msgs[i] = p.Msg
+	for i := range b.msgs {
+		msgs[i] = b.msgs[i].Msg
 	}
 	err = w.call(msgs)
 }

@@ -65,6 +65,9 @@ func (rb *rebalancer) take(ctx context.Context, rd *round, route *client.Route, 
 	}
 	if popped {
 		h.pop = new(popState)
+		if !rd.start && !rb.cfg.Pop && rd.members[rb.allocator.lister].count > 1 {
+			h.pop.notBefore = time.Now().Add(switchDelay)
+		}
 	}
 	h.pq.epoch = start.epoch
 	rb.table.mu.Lock()
@@ -104,7 +107,7 @@ func (rb *rebalancer) preparePop(ctx context.Context, rd *round, route *client.R
 
 // pops reports whether q is read with POP in this round's assignment.
 func (rb *rebalancer) pops(rd *round, q message.Queue, sub subscription) bool {
-	return !sub.internal && rb.cfg.Pop || rd.popped[q]
+	return rb.cfg.alwaysPops(sub) || rd.popped[q]
 }
 
 // inOtherMode returns the held queues of share that have changed between pull and POP.

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -174,7 +175,7 @@ func (re *redelivery) sendBack(ctx context.Context, q message.Queue, t taken, le
 		req.Properties = message.WithLastError(req.Properties, reason)
 		return req
 	}
-	if isBatchItem(rec) { // a send-back would repeat the whole batch
+	if client.IsBatchItem(rec) { // a send-back would repeat the whole batch
 		return re.sendToRetry(ctx, "", instead())
 	}
 	first := re.requestSendBack(ctx, q.BrokerName, rec, level, reason)

@@ -50,13 +50,13 @@ func (al *allocator) assignment(ctx context.Context, rd *round, route *client.Ro
 	}
 	// Differs: Java applies every strategy to the retry topic. A custom one that does not expect
 	// that topic would leave failed messages unconsumed.
-	if sub.internal && !rebalance.BuiltIn(al.cfg.Strategy) {
+	if sub.internal && !al.cfg.alwaysPops(sub) && !rebalance.BuiltIn(al.cfg.Strategy) {
 		return rebalance.Averagely.Allocate(al.cfg.Group, al.cfg.ClientID, route.Subscribe, members.ids)
 	}
 	switch {
 	case !sub.internal && al.cfg.BrokerAssignment:
 		return al.fromBrokers(ctx, rd, route)
-	case !sub.internal && al.cfg.Pop:
+	case al.cfg.alwaysPops(sub):
 		return popQueues(route), nil
 	}
 	var share []message.Queue

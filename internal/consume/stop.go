@@ -48,7 +48,9 @@ func (r *run) close() error {
 
 // halt stops the loops, lets idle workers exit, and reports whether this was the first call.
 func (r *run) halt() (first bool) {
-	first = r.tasks.halt()
+	if first = r.tasks.halt(); first {
+		r.popper.renewAll()
+	}
 	r.table.work.Broadcast() // waiters check halted under the mutex, so none misses this
 	return first
 }
@@ -136,6 +138,7 @@ func waitFor(ctx context.Context, done <-chan struct{}) bool {
 // on. It returns the commits that failed.
 func (r *run) leave(ctx context.Context) []failedCommit {
 	r.tasks.endLocks()
+	r.tasks.endLate()
 	r.table.mu.Lock()
 	queues := make([]*heldQueue, 0, len(r.table.held)+len(r.table.leaving))
 	var free []message.Queue // no handler runs, so they may be unlocked
@@ -174,6 +177,7 @@ func (r *run) abandon() {
 	r.tasks.cancel()
 	r.tasks.cancelHandlers(protocol.ErrClosed)
 	r.tasks.endLocks()
+	r.tasks.endLate()
 	r.tasks.cancelSettle()
 	ctx, cancel := context.WithTimeout(r.tasks.base, startLeaveTimeout)
 	defer cancel()

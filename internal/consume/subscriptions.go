@@ -24,11 +24,12 @@ type subscription struct {
 // subscriptions holds the subscribed, assigned and internal topics of a consumer. It is safe for
 // concurrent use and never blocks. Java: RebalanceImpl.subscriptionInner.
 type subscriptions struct {
-	mu       sync.Mutex // guards everything below; a leaf
-	byTopic  map[string]subscription
-	version  int64 // ms; the latest change. 0 before the first Start
-	polled   bool  // Config.Polled
-	assigned bool  // Assign has been called
+	mu         sync.Mutex // guards everything below; a leaf
+	byTopic    map[string]subscription
+	version    int64  // ms; the latest change. 0 before the first Start
+	polled     bool   // Config.Polled
+	assigned   bool   // Assign has been called
+	retryTopic string // "" in a broadcasting group, which retries nothing
 }
 
 // newSubscriptions takes what the config subscribes to, and adds the internal
@@ -38,19 +39,22 @@ func newSubscriptions(cfg *Config) *subscriptions {
 	for topic, f := range cfg.Subscriptions {
 		s.byTopic[topic] = subscription{topic: topic, filter: f}
 	}
-	for topic, f := range cfg.internalTopics() {
-		s.byTopic[topic] = subscription{topic: topic, filter: f, internal: true}
+	if cfg.Model == protocol.Clustering {
+		s.retryTopic = message.RetryTopic(cfg.Group)
 	}
+	s.addRetryTopicLocked(time.Time{})
 	return s
 }
 
-// internalTopics returns the topics that a consumer reads in addition to the user's. Assignment
-// and the callbacks omit them. Java: DefaultMQPushConsumerImpl.copySubscription.
-func (c *Config) internalTopics() map[string]Filter {
-	if c.Polled || c.Model == protocol.Broadcasting { // they retry nothing
-		return nil
+// addRetryTopicLocked subscribes a member of a clustering group to its retry topic. A polled
+// consumer sends nothing there, but finds resent dead letters and the retries of former members.
+// Java: DefaultMQPushConsumerImpl.copySubscription.
+func (s *subscriptions) addRetryTopicLocked(now time.Time) {
+	if s.retryTopic != "" && !s.byTopic[s.retryTopic].internal && (!s.polled || len(s.byTopic) > 0) {
+		if _, own := s.byTopic[s.retryTopic]; !own || !s.polled {
+			s.byTopic[s.retryTopic] = subscription{topic: s.retryTopic, version: s.version, since: now, internal: true}
+		}
 	}
-	return map[string]Filter{message.RetryTopic(c.Group): {}}
 }
 
 // start gives every topic a new version when a run begins.
@@ -69,14 +73,15 @@ func (s *subscriptions) set(topic string, f Filter, now time.Time) (ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	sub, known := s.byTopic[topic]
-	if s.assigned || known && (sub.internal || sub.filter.equal(f)) {
+	if s.assigned || known && (sub.internal && !s.polled || !sub.internal && sub.filter.equal(f)) {
 		return !s.assigned
 	}
-	if !known {
+	if !known || sub.internal {
 		sub = subscription{topic: topic, since: now}
 	}
 	sub.filter, sub.version = f, s.nextLocked(now)
 	s.byTopic[topic] = sub
+	s.addRetryTopicLocked(now)
 	return true
 }
 
@@ -100,6 +105,9 @@ func (s *subscriptions) remove(topic string, now time.Time) bool {
 		return false
 	}
 	delete(s.byTopic, topic)
+	if s.polled && len(s.byTopic) == 1 && s.byTopic[s.retryTopic].internal {
+		clear(s.byTopic) // it is no longer a member
+	}
 	s.nextLocked(now)
 	return true
 }

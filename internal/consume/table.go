@@ -31,10 +31,10 @@ type queueTable struct {
 	cached   int64                        // bytes
 
 	ready    readyList
-	received []popBatch // popped and not yet claimed by a worker, oldest first
-	work     sync.Cond  // signals an entry in ready or received, or halt
-	idle     int        // workers and Poll calls that wait for work
-	waking   bool       // one of them is signalled and has not run yet
+	received []*popBatch // popped and not yet claimed by a worker, oldest first
+	work     sync.Cond   // signals an entry in ready or received, or halt
+	idle     int         // workers and Poll calls that wait for work
+	waking   bool        // one of them is signalled and has not run yet
 }
 
 // heldQueue is a queue that this member consumes.

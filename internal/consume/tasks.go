@@ -26,6 +26,8 @@ type taskGroup struct {
 	cancelSettle   context.CancelFunc
 	lockCtx        context.Context // of the lock loop; ends with the last handler after halt, or with leave
 	endLocks       context.CancelFunc
+	lateCtx        context.Context // of the POP requests after a cancelled handler; ends with leave
+	endLate        context.CancelFunc
 	exited         chan struct{}
 
 	mu         *sync.Mutex // queueTable.mu; guards the fields below
@@ -43,6 +45,7 @@ func newTaskGroup(base context.Context, cfg *Config, mu *sync.Mutex) *taskGroup 
 	g.handlerCtx, g.cancelHandlers = context.WithCancelCause(base)
 	g.settleCtx, g.cancelSettle = context.WithCancel(base)
 	g.lockCtx, g.endLocks = context.WithCancel(base)
+	g.lateCtx, g.endLate = context.WithCancel(base)
 	return g
 }
 

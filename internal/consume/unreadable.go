@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/pocketmq/pocketmq/filter"
+	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -46,13 +47,9 @@ func (d *decoder) accept(q message.Queue, offset int64, tags filter.Tags, resp *
 			}
 		}
 		next = at + 1
-		if !all && !isInnerBatch(view) {
-			tag, _ := message.PropertyBytes(view.Properties(), message.PropTags)
-			if !tags.MatchTag(string(tag)) {
-				return
-			}
+		if all || passes(tags, q.Topic, view) {
+			records = append(records, record{at, view})
 		}
-		records = append(records, record{at, view})
 	}
 	for _, b := range raw {
 		view, err := message.ParseView(b)
@@ -61,8 +58,8 @@ func (d *decoder) accept(q message.Queue, offset int64, tags filter.Tags, resp *
 			next++
 			continue
 		}
-		if isInnerBatch(view) {
-			if items, err := splitBatch(d.cfg.codec, view); err == nil {
+		if client.IsInnerBatch(view) {
+			if items, err := client.SplitBatch(d.cfg.codec, view); err == nil {
 				for _, item := range items {
 					if item.QueueOffset() >= offset { // a pull may begin inside the batch
 						add(item)
@@ -87,10 +84,17 @@ func (d *decoder) accept(q message.Queue, offset int64, tags filter.Tags, resp *
 	return records
 }
 
+// passes applies the exact tag filter to a record of topic. A message that the group has tried
+// is not filtered again, nor is a batch that could not be split.
+func passes(tags filter.Tags, topic string, v message.View) bool {
+	tag, _ := message.PropertyBytes(v.Properties(), message.PropTags)
+	return tags.MatchTag(string(tag)) || client.IsInnerBatch(v) || v.ReconsumeTimes() > 0 && !message.HoldsCopies(topic)
+}
+
 // decode returns the message of a record that accept returned.
 func (d *decoder) decode(q message.Queue, data []byte) (*message.Ext, error) {
-	if isInnerBatch(data) { // accept could not split it
-		if _, err := splitBatch(d.cfg.codec, data); err != nil {
+	if client.IsInnerBatch(data) { // accept could not split it
+		if _, err := client.SplitBatch(d.cfg.codec, data); err != nil {
 			return nil, err
 		}
 	}
@@ -106,7 +110,7 @@ func (d *decoder) decodeLeading(q message.Queue, claimed []taken) []*message.Ext
 	}
 	records := make([][]byte, 0, 32) // on the stack
 	for _, t := range claimed {
-		if isInnerBatch(t.data) {
+		if client.IsInnerBatch(t.data) {
 			break
 		}
 		records = append(records, t.data)

@@ -70,6 +70,10 @@ type verdict struct {
 	dead  bool // the others become dead letters
 }
 
+// isFinal reports whether a failed message that has had the given retries becomes a dead letter.
+// After a send-back, the broker applies the same rule.
+func (v verdict) isFinal(retries, limit int) bool { return v.dead || retries >= limit }
+
 // logAttr describes what happens to a failed message that has had the given retries before.
 func (v verdict) logAttr(retries int) slog.Attr {
 	if v.dead {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -134,7 +135,7 @@ func (t *Table) pull(ctx context.Context, q *reader, verify bool) (end position,
 	if err != nil {
 		return end, err
 	}
-	msgs, err := t.decode(q.id, resp.Records)
+	msgs, err := t.decode(q.id, offset, resp.Records)
 	if err != nil {
 		return end, err
 	}
@@ -156,12 +157,25 @@ func (t *Table) pull(ctx context.Context, q *reader, verify bool) (end position,
 	return end, nil
 }
 
-func (t *Table) decode(q message.Queue, records [][]byte) ([]*message.Ext, error) {
-	msgs := make([]*message.Ext, len(records))
-	for i, record := range records {
-		var err error
-		if msgs[i], err = t.codec.DecodeExt(record, q.BrokerName, q.Topic); err != nil {
+// decode returns the messages from offset on, which may lie inside an inner batch.
+func (t *Table) decode(q message.Queue, offset int64, records [][]byte) ([]*message.Ext, error) {
+	msgs := make([]*message.Ext, 0, len(records))
+	for _, record := range records {
+		v, err := message.ParseView(record)
+		items := []message.View{v}
+		if err == nil && client.IsInnerBatch(v) {
+			items, err = client.SplitBatch(t.codec, v)
+			items = slices.DeleteFunc(items, func(item message.View) bool { return item.QueueOffset() < offset })
+		}
+		if err != nil {
 			return nil, err
+		}
+		for _, item := range items {
+			m, err := t.codec.DecodeExt(item, q.BrokerName, q.Topic)
+			if err != nil {
+				return nil, err
+			}
+			msgs = append(msgs, m)
 		}
 	}
 	return msgs, nil

@@ -1,4 +1,4 @@
-package consume
+package client
 
 import (
 	"fmt"
@@ -10,15 +10,16 @@ import (
 // to a topic with queue.type=BatchCQ.
 const innerBatch = message.FlagInnerBatch | message.FlagNeedUnwrap
 
-func isInnerBatch(v message.View) bool { return v.SysFlag()&innerBatch == innerBatch }
+// IsInnerBatch reports whether a record holds several messages.
+func IsInnerBatch(v message.View) bool { return v.SysFlag()&innerBatch == innerBatch }
 
-// isBatchItem reports whether splitBatch made the record. Its position is that of the
+// IsBatchItem reports whether SplitBatch made the record. Its position is that of the
 // whole batch.
-func isBatchItem(v message.View) bool { return v.SysFlag()&innerBatch == message.FlagInnerBatch }
+func IsBatchItem(v message.View) bool { return v.SysFlag()&innerBatch == message.FlagInnerBatch }
 
-// splitBatch returns a record for each message of an inner batch, at consecutive offsets
+// SplitBatch returns a record for each message of an inner batch, at consecutive offsets
 // from the batch's. Java: PullAPIWrapper.processPullResult, MessageDecoder.decodeMessage.
-func splitBatch(codec *message.Codec, batch message.View) ([]message.View, error) {
+func SplitBatch(codec *message.Codec, batch message.View) ([]message.View, error) {
 	body, err := codec.Inflate(batch.Body(), batch.SysFlag(), codec.InflateLimit)
 	if err != nil {
 		return nil, err

@@ -1,0 +1,104 @@
+package consume
+
+import (
+	"errors"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// minRenewal is the shortest invisible time of a renewal, which limits their rate.
+const minRenewal = time.Second
+
+// popBatch is popped messages of one queue, for one handler call. From its pop until endLease, a
+// timer renews their invisible time whenever a third of it has passed.
+//
+// Invariant: msgs belongs to the renewal in flight, and after endLease to its caller.
+type popBatch struct {
+	h    *heldQueue
+	msgs []Popped
+	next *popBatch // orderly: follows once this one is finished
+
+	// Guarded by queueTable.mu.
+	timer    *time.Timer
+	renewing chan struct{} // closed when the renewal in flight ends; nil without one
+	overdue  time.Time     // when the handler's time is over; zero without a limit
+}
+
+// leaseLocked starts to renew b, whose invisible time began at the given time.
+func (pp *popper) leaseLocked(b *popBatch, began time.Time) {
+	pp.leases[b] = true
+	b.timer = time.AfterFunc(time.Until(began.Add(pp.cfg.Invisible/3)), func() { pp.renew(b) })
+}
+
+// endLease stops the renewals of b and waits for the one in flight. It returns false if the
+// messages were overdue, and so are settled already.
+func (pp *popper) endLease(b *popBatch) (held bool) {
+	pp.table.mu.Lock()
+	held, renewing := pp.leases[b], b.renewing
+	delete(pp.leases, b)
+	b.timer.Stop()
+	pp.table.mu.Unlock()
+	if renewing != nil {
+		<-renewing
+	}
+	return held
+}
+
+// renewAll renews every batch at halt. From then on renewals suspend the messages, so they use up
+// no attempt if the consumer exits before their handlers.
+func (pp *popper) renewAll() {
+	pp.table.mu.Lock()
+	defer pp.table.mu.Unlock()
+	for b := range pp.leases {
+		b.timer.Reset(0)
+	}
+}
+
+// renew keeps the messages of b invisible, or fails them once their handler is overdue.
+func (pp *popper) renew(b *popBatch) {
+	pp.table.mu.Lock()
+	if !pp.leases[b] || b.renewing != nil || pp.tasks.settleCtx.Err() != nil {
+		pp.table.mu.Unlock()
+		return
+	}
+	done, halted := make(chan struct{}), pp.tasks.halted
+	overdue := !halted && !b.overdue.IsZero() && !time.Now().Before(b.overdue)
+	if b.renewing = done; overdue {
+		delete(pp.leases, b)
+	}
+	pp.table.mu.Unlock()
+	defer close(done)
+	if overdue {
+		pp.settle(b, RetryAfter(errOverdue, lateLevel))
+		return
+	}
+
+	invisible, msgs := max(pp.cfg.Invisible, minRenewal), make([]*Popped, len(b.msgs))
+	for i := range msgs {
+		msgs[i] = &b.msgs[i]
+	}
+	wait := invisible / 3
+	if err := node.Each(msgs, func(p *Popped) (err error) {
+		p.Receipt, err = pp.changeInvisible(pp.tasks.settleCtx, protocol.ChangeInvisibleTimeRequest{Ack: pp.ackOf(b.h, *p), Invisible: invisible, Renew: true, Suspend: halted})
+		return err
+	}); err != nil {
+		pp.log.Debug("the invisible time of popped messages was not renewed", "queue", b.h.queue, "error", err)
+		if !errors.Is(err, protocol.ErrInvalidReceipt) {
+			wait = min(wait, pp.cfg.RouteRetry)
+		}
+	}
+
+	pp.table.mu.Lock()
+	defer pp.table.mu.Unlock()
+	switch {
+	case halted != pp.tasks.halted:
+		wait = 0
+	case !halted && !b.overdue.IsZero():
+		wait = min(wait, time.Until(b.overdue))
+	}
+	if b.renewing = nil; pp.leases[b] {
+		b.timer.Reset(wait)
+	}
+}

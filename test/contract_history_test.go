@@ -1,0 +1,147 @@
+package pocketmq_test
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/message"
+)
+
+const (
+	changingName    = "changing" // of the group and its topic
+	changingRetries = 2
+)
+
+// changingGroup is a workload of the seeded histories. Its handlers fail or outlast their
+// invisible time, while its consumers are closed, replaced, and change their filter and mode.
+type changingGroup struct {
+	t    *testing.T
+	c    *pocketmq.Cluster
+	wg   sync.WaitGroup
+	dead inbox
+
+	faults [][2]time.Time // start and end; of the test's goroutine
+
+	mu       sync.Mutex // guards the rest
+	rng      *rand.Rand // of the handlers
+	messages map[string]*changingMessage
+}
+
+type changingMessage struct {
+	sent                time.Time
+	due                 bool // it matches every filter and was acknowledged, or it was seen as a retry
+	failures, successes int
+}
+
+// startChangingGroup sends and changes the consumers until end. The last one keeps running.
+func startChangingGroup(t *testing.T, c *pocketmq.Cluster, seed uint64, end time.Time) *changingGroup {
+	g := &changingGroup{t: t, c: c, rng: rand.New(rand.NewPCG(seed, 20)), messages: map[string]*changingMessage{}}
+	dlq := message.DLQTopic(changingName)
+	require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: changingName, ReadQueues: 2}))
+	consumer(t, c, pocketmq.ConsumerConfig{Group: "collector", Subscriptions: all(dlq), From: pocketmq.FromFirstOffset, Handler: g.dead.handler("")})
+	p := producer(t, c, pocketmq.ProducerConfig{Retries: -1})
+	g.wg.Go(func() {
+		for i, rng := 0, rand.New(rand.NewPCG(seed, 21)); time.Now().Before(end); i++ {
+			m, body, tag := &changingMessage{sent: time.Now()}, fmt.Sprint(i), []string{"all", "all", "some"}[i%3]
+			g.mu.Lock()
+			g.messages[body] = m
+			g.mu.Unlock()
+			_, err := p.Send(t.Context(), &pocketmq.Message{Topic: changingName, Tag: tag, Body: []byte(body)})
+			g.mu.Lock()
+			m.due = m.due || err == nil && tag == "all"
+			g.mu.Unlock()
+			pauseOnGrid(rng, 8)
+		}
+	})
+	g.wg.Go(func() { g.change(rand.New(rand.NewPCG(seed, 22)), end) })
+	return g
+}
+
+func (g *changingGroup) change(rng *rand.Rand, end time.Time) {
+	ctx := g.t.Context()
+	filter := func() pocketmq.Filter {
+		return []pocketmq.Filter{{}, pocketmq.Tags("all"), pocketmq.SQL("TAGS = 'all'")}[rng.IntN(3)]
+	}
+	var co *pocketmq.Consumer
+	for co == nil || time.Now().Before(end) {
+		switch kind := rng.IntN(4); {
+		case co != nil && kind == 0:
+			_ = co.Subscribe(ctx, changingName, filter()) // after an error the old filter stays
+		case co != nil && kind == 1:
+			_ = g.c.Admin().SetConsumeMode(ctx, changingName, changingName, pocketmq.ConsumeMode{Pop: rng.IntN(2) == 0}) // so does the mode
+		default:
+			if co != nil {
+				assert.NoError(g.t, co.Close())
+			}
+			cfg := []pocketmq.ConsumerConfig{{}, {Pop: true}, {Pop: true, Orderly: true}, {BrokerAssignment: true}, {BrokerAssignment: true}}[rng.IntN(5)]
+			if cfg.Pop || cfg.BrokerAssignment {
+				cfg.InvisibleDuration = 3 * time.Second
+			}
+			cfg.Group, cfg.Subscriptions, cfg.From = changingName, map[string]pocketmq.Filter{changingName: filter()}, pocketmq.FromFirstOffset
+			cfg.MaxReconsume, cfg.Handler = changingRetries, g.handle
+			co, _ = g.c.StartConsumer(ctx, cfg) // nil after an error
+		}
+		pauseOnGrid(rng, 12)
+	}
+}
+
+func (g *changingGroup) handle(ctx context.Context, msgs []*pocketmq.MessageExt) error {
+	g.mu.Lock()
+	m, takes, fails := g.messages[string(msgs[0].Body)], time.Duration(g.rng.IntN(4)/3*4)*time.Second, g.rng.IntN(2) == 0
+	m.due = m.due || msgs[0].ReconsumeTimes > 0
+	g.mu.Unlock()
+	if err := succeedAfter(takes)(ctx, ""); err != nil {
+		return err
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if fails {
+		m.failures++
+		return pocketmq.RetryAfter(errTrial, 1)
+	}
+	m.successes++
+	return nil
+}
+
+// during runs a fault, which may make one delivery of each unfinished message expire.
+func (g *changingGroup) during(fault func()) {
+	began := time.Now()
+	fault()
+	g.faults = append(g.faults, [2]time.Time{began, time.Now()})
+}
+
+// check requires that the group is at rest. With durable, no fault has lost acknowledged writes.
+func (g *changingGroup) check(durable bool) {
+	t := g.t
+	g.wg.Wait()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	dead := g.dead.bodies()
+	for _, a := range g.dead.arrivals() {
+		m, expiries := g.messages[string(a.msg.Body)], 0
+		for _, f := range g.faults {
+			if !f[1].Before(m.sent) && !f[0].After(a.msg.StoreTime) {
+				expiries++
+			}
+		}
+		assert.Greater(t, m.failures+expiries, changingRetries, "message %s is a dead letter after %d failures", a.msg.Body, m.failures)
+		assert.True(t, expiries > 0 || a.msg.LastError() == errTrial.Error(), "dead letter %s has the error %q", a.msg.Body, a.msg.LastError())
+	}
+	for body, m := range g.messages {
+		assert.True(t, !durable || !m.due || m.successes > 0 || slices.Contains(dead, body), "message %s is lost after %d failures", body, m.failures)
+	}
+	lags, err := g.c.Admin().Lag(t.Context(), changingName)
+	require.NoError(t, err)
+	for _, q := range lags {
+		assert.Zero(t, q.Lag, "%v", q.Queue)
+	}
+}
