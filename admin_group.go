@@ -141,6 +141,9 @@ func (a *Admin) Group(ctx context.Context, group string) (GroupStatus, error) {
 	}
 	g, err := resultWithin(ctx, a, "group "+group, func(ctx context.Context) (admin.Group, error) { return a.impl.Describe(ctx, group) })
 	st := GroupStatus{Name: group, Model: g.Model, Locks: g.Locks(), Queues: queueLags(g.Queues)}
+	if g.LagErr != nil {
+		st.LagUnknown = g.LagErr.Error()
+	}
 	var reported []groups.Member
 	for _, m := range g.Members {
 		st.Members = append(st.Members, memberOf(group, m))

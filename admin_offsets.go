@@ -26,13 +26,13 @@ func (a *Admin) Offsets(ctx context.Context, group, topic string) (map[MessageQu
 	})
 }
 
-// Lag returns a group's progress in every queue that it subscribes to or has committed
-// in, sorted, with %RETRY% queues last. An unknown group has none. If some masters
-// fail, the results of the others are returned with an error that names the failed
-// ones. Java: examineConsumeStats.
+// Lag returns a group's progress in every queue that counts for it, sorted, with %RETRY%
+// queues last. docs/monitoring.md defines lag. An unknown group has no queues.
+// Java: examineConsumeStats.
 //
-// Brokers do not know the offsets of a broadcasting group. As in mqadmin, all its
-// messages count as lag, and Committed is -1.
+// After an error the total lag is unknown, and the result has the queues whose lag is known.
+// Errors: ErrUnreachable or the master's error, naming each broker group that is missing;
+// ErrNotFound for a broadcasting group without a connected member; ErrIllegalName.
 func (a *Admin) Lag(ctx context.Context, group string) ([]QueueLag, error) {
 	if err := a.checkGroup(group); err != nil {
 		return nil, err
@@ -46,9 +46,7 @@ func (a *Admin) Lag(ctx context.Context, group string) ([]QueueLag, error) {
 // queueLags converts and sorts a group's progress.
 func queueLags(queues []admin.QueueProgress) (lags []QueueLag) {
 	for _, q := range queues {
-		lag := QueueLag{Queue: q.Queue, Committed: q.Committed, Max: q.Max, InFlight: q.InFlight, LastConsumed: q.LastConsumed}
-		lag.fill(q.Min, q.Finished)
-		lags = append(lags, lag)
+		lags = append(lags, queueLag(q.Queue, q.ConsumeStats))
 	}
 	slices.SortFunc(lags, compareLags)
 	return lags

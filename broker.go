@@ -236,7 +236,7 @@ func (b *Broker) runConfig() broker.Config {
 	cfg, t, w := &b.cfg, &b.cfg.Timings, &b.wire
 	policy := access.NewPolicy(cfg.ACL)
 	return broker.Config{
-		Addr: cfg.Addr, Advertise: cfg.AdvertiseAddr, NameServers: cfg.NameServers, MustRegister: w.mustRegister,
+		Addr: cfg.Addr, Advertise: cfg.AdvertiseAddr, NameServers: cfg.NameServers, MustRegister: w.mustRegister, Siblings: w.siblings,
 		MaxMessageSize: cfg.MaxMessageSize, MaxPullMessages: cfg.MaxPullMessages, SlaveReadBytes: cfg.SlaveReadBytes, MaxDelay: cfg.MaxDelay, UpdatableKeys: cfg.UpdatableKeys,
 		TransactionScan: t.TransactionScan, TransactionImmunity: t.TransactionImmunity, TransactionMaxChecks: cfg.TransactionMaxChecks,
 		CompactionInterval: t.Compaction, TombstoneRetention: cfg.TombstoneRetention,
@@ -398,10 +398,15 @@ func (b *Broker) status(run *broker.Broker) BrokerStatus {
 // Group returns this broker's view of a consumer group without sending a request,
 // or false if the group is unknown here. Admin.Group queries all brokers and the
 // members; Cluster.WaitGroup waits for a state.
+//
+// Its Queues also show the committed offsets in topics that the group has left, with Lag 0.
 func (b *Broker) Group(name string) (GroupStatus, bool) {
 	g, ok := b.group(name)
 	if !ok {
 		return GroupStatus{}, false
+	}
+	for _, q := range g.Left {
+		g.Queues = append(g.Queues, broker.QueueProgress{ConsumeStats: q, Queue: MessageQueue{Topic: q.Topic, BrokerName: b.cfg.Name, QueueID: q.QueueID}})
 	}
 	return groupStatus(name, b.cfg.Name, g), true
 }

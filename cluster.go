@@ -65,6 +65,7 @@ type wiring struct {
 	mustRegister bool                   // the start fails unless the name servers respond
 	controller   replication.Controller // nil without failover
 	disk         *store.Disk
+	siblings     func() []*broker.Broker // all brokers of the cluster
 }
 
 // clusterLabel is the pprof label that all goroutines of a cluster, and of

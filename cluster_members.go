@@ -188,7 +188,7 @@ func (c *Cluster) startGroup(ctx context.Context, group *controller.Group, membe
 func (c *Cluster) startMember(ctx context.Context, m *member, everywhere bool) error {
 	m.disk.Release() // the previous instance may have stopped while paused
 	w := c.wire
-	w.groupSize, w.disk = m.groupSize, &m.disk
+	w.groupSize, w.disk, w.siblings = m.groupSize, &m.disk, c.instances
 	for id := int64(1); id < int64(m.groupSize); id++ {
 		w.slaveHasLog = w.slaveHasLog || datadir.HasLog(c.member(m.group, id).cfg.Dir)
 	}

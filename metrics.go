@@ -143,10 +143,13 @@ type GroupMetrics struct {
 	Retries, DeadLetters int64
 
 	// Lag is the sum of QueueLag.Lag. Of it, InFlight is pulled by a connected member or
-	// popped, and Ready is the rest. For a broadcasting group, Lag is what the slowest
-	// member has not pulled. These and the ages are 0 on a slave.
+	// popped, and Ready is the rest. These and the ages are 0 on a slave. The masters' values
+	// add up to the group's lag, unless Cluster.UnknownLag lists the group.
 	Lag, InFlight, Ready int64
 	LagAge, ReadyAge     time.Duration // of the oldest message of Lag, and of Ready
+	// LagUnknown means that the five fields above are not known. The group broadcasts and
+	// has no connected member.
+	LagUnknown bool
 }
 
 // ClientMetrics counts the clients of one kind that have sent a heartbeat to a broker.
@@ -188,6 +191,24 @@ func (b *Broker) Metrics() BrokerMetrics {
 	return m
 }
 
+// UnknownLag returns the consumer groups whose lag is unknown in part or in whole, each with
+// the reason. A sum over Broker.Metrics is too low for them. A stopped broker has no metrics,
+// but its consumer groups are listed here.
+func (c *Cluster) UnknownLag() map[string]string {
+	if all := c.instances(); len(all) > 0 {
+		return all[0].UnknownLags()
+	}
+	return nil
+}
+
+// instances returns the latest instance of every broker, running or not.
+func (c *Cluster) instances() (all []*broker.Broker) {
+	for b := range c.Brokers() {
+		all = append(all, b.run.Load())
+	}
+	return all
+}
+
 func topicMetrics(s *stats.Stats, backlog stats.Backlog, now time.Time) (list []TopicMetrics) {
 	for _, pending := range []map[string]int{backlog.Transactions, backlog.Timers} {
 		for topic := range pending {
@@ -225,7 +246,7 @@ func groupMetrics(s *stats.Stats, lags map[metrics.Key]broker.Lag, now time.Time
 	}
 	for _, k := range slices.SortedFunc(maps.Keys(lags), metrics.Key.Compare) {
 		l := lags[k]
-		m := GroupMetrics{Group: k.Group, Topic: k.Topic, Lag: l.Messages, InFlight: l.InFlight, Ready: l.Ready, LagAge: l.Age, ReadyAge: l.ReadyAge}
+		m := GroupMetrics{Group: k.Group, Topic: k.Topic, Lag: l.Messages, InFlight: l.InFlight, Ready: l.Ready, LagAge: l.Age, ReadyAge: l.ReadyAge, LagUnknown: l.Unknown}
 		if g := s.Groups.Find(k); g != nil {
 			m.Out, m.Acked = Traffic(g.Out.Traffic(s.Began, now)), g.Acked.Total().Count
 			m.Retries, m.DeadLetters = g.Retries.Load(), g.DeadLetters.Load()

@@ -7,6 +7,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker"
 	"github.com/pocketmq/pocketmq/internal/consume"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // ClusterStatus is a snapshot of a cluster.
@@ -102,7 +103,10 @@ type GroupStatus struct {
 	Orderly bool           // a queue is locked: the members consume in order
 	Members []MemberStatus // sorted by client ID
 	Differ  string         // describes conflicting subscriptions; "" if all members agree
-	Queues  []QueueLag     // subscribed or committed queues, sorted, then the %RETRY% queues that ever held a message
+	Queues  []QueueLag     // those that count as lag, sorted, then the %RETRY% queues that ever held a message
+	// LagUnknown gives the reason if a part of the group's lag in the cluster is
+	// unknown, such as a broker group without a master. Otherwise it is "".
+	LagUnknown string
 	// Locks maps each locked queue to its client ID, or is nil. Locks not renewed within
 	// Timings.LockExpire are omitted.
 	Locks map[MessageQueue]string
@@ -119,12 +123,10 @@ type MemberStatus struct {
 	LastHeartbeat time.Time // zero if unknown
 }
 
-// QueueLag is a group's progress in a queue, by its committed offset at the broker. A
-// broadcasting group commits nothing there, so all messages count as Lag. Track such a
-// group through its handlers.
+// QueueLag is a consumer group's progress in a queue. docs/monitoring.md defines lag.
 type QueueLag struct {
 	Queue     MessageQueue
-	Committed int64 // -1 = none
+	Committed int64 // -1 = none, as always for a broadcasting group
 	Max       int64 // the queue's end
 	Lag       int64 // messages not consumed; without a commit, all that the queue holds; never negative
 	InFlight  int64 // of Lag, the popped messages that are invisible now; 0 at RocketMQ's broker
@@ -185,13 +187,13 @@ func compareLags(a, b QueueLag) int {
 	return a.Queue.Compare(b.Queue)
 }
 
-// fill computes Lag for a queue whose first offset is low. finished counts the popped
-// messages that are done although an earlier one holds back the committed offset.
-func (l *QueueLag) fill(low, finished int64) { l.Lag = max(l.Max-max(l.Committed, low)-finished, 0) }
+func queueLag(q MessageQueue, s protocol.ConsumeStats) QueueLag {
+	return QueueLag{Queue: q, Committed: s.ConsumerOffset, Max: s.BrokerOffset, Lag: s.Lag(), InFlight: s.InFlight, LastConsumed: s.LastTime}
+}
 
 // groupStatus converts one broker's snapshot of a consumer group.
 func groupStatus(name, brokerName string, g broker.Group) GroupStatus {
-	st := GroupStatus{Name: name, Model: g.Model, Orderly: len(g.Locks) > 0, Locks: g.Locks, Differ: g.Conflict}
+	st := GroupStatus{Name: name, Model: g.Model, Orderly: len(g.Locks) > 0, Locks: g.Locks, Differ: g.Conflict, LagUnknown: g.Unknown}
 	retryTopic := message.RetryTopic(name)
 	for _, m := range g.Members {
 		member := MemberStatus{ClientID: m.ClientID, Addr: m.Remote.String(), LastHeartbeat: m.LastHeartbeat, Subscriptions: map[string]string{}}
@@ -208,9 +210,7 @@ func groupStatus(name, brokerName string, g broker.Group) GroupStatus {
 		st.Members = append(st.Members, member)
 	}
 	for _, q := range g.Queues {
-		lag := QueueLag{Queue: q.Queue, Committed: q.Committed, Max: q.Max, InFlight: q.InFlight, LastConsumed: q.LastConsumed}
-		lag.fill(q.Min, q.Finished)
-		st.Queues = append(st.Queues, lag)
+		st.Queues = append(st.Queues, queueLag(q.Queue, q.ConsumeStats))
 	}
 	slices.SortFunc(st.Queues, compareLags)
 	return st

@@ -33,6 +33,19 @@ type GroupConfig struct {
 	// RequestModes holds the modes set by SetRequestModeRequest, by topic. An update with
 	// nil keeps the current ones. It is a PocketMQ extension.
 	RequestModes map[string]RequestMode `json:"requestModes,omitempty"`
+	// Subscribed is kept by the broker, and reported only for WithSubscribed. An update with
+	// version 0 keeps the current one. It is a PocketMQ extension.
+	Subscribed LastSubscription `json:"subscribed,omitzero"`
+}
+
+// LastSubscription is what a consumer group last subscribed to. It decides which topics
+// count as lag while the group has no members.
+type LastSubscription struct {
+	Topics       []string `json:"topics,omitempty"` // sorted
+	Broadcasting bool     `json:"broadcasting,omitempty"`
+	// Version is higher for a later subscription, also among brokers. 0 means that none is
+	// known; Topics are then those with a committed offset.
+	Version int64 `json:"version"`
 }
 
 // DefaultGroupConfig returns the settings of an unconfigured group.
@@ -71,9 +84,10 @@ type DeleteGroupResponse struct{}
 // Java: GetConsumeStatsRequestHeader.
 type GetConsumeStatsRequest struct {
 	Group string
-	Topic string // "" = every topic in which the group has offsets
+	Topic string // "" = every topic that counts as the group's lag
 
 	TopicList string // topics separated by semicolons; takes precedence over Topic
+	WithScope bool   // requests the response's Brokers and Unknown; a PocketMQ extension
 }
 
 func (*GetConsumeStatsRequest) response(*GetConsumeStatsResponse) {}
@@ -86,6 +100,9 @@ func (q *GetConsumeStatsRequest) Info() Info {
 type GetConsumeStatsResponse struct {
 	Queues []ConsumeStats
 	Rate   float64 // messages delivered per second, over the last minute (consumeTps)
+
+	Brokers []string // the broker groups with queues that count for the consumer group, sorted
+	Unknown string   // why no broker knows the group's lag; "" if brokers know it
 }
 
 // ConsumeStats is a consumer group's progress in one queue. Java: OffsetWrapper.
@@ -100,9 +117,19 @@ type ConsumeStats struct {
 	// finished messages at or after ConsumerOffset. RocketMQ's broker reports neither.
 	InFlight, Finished int64
 	// Pulled counts the delivered messages at or after ConsumerOffset, excluding InFlight.
-	// On the wire, pullOffset is ConsumerOffset + InFlight + Pulled.
+	// On the wire, pullOffset is Next() + InFlight + Pulled.
 	Pulled int64
+	// Skipped counts the messages from ConsumerOffset on that need no commit: retention has
+	// deleted them, or every member of a broadcasting group has pulled them. The counts above
+	// begin after them. On the wire, consumerOffset includes them. RocketMQ's broker reports 0.
+	Skipped int64
 }
+
+// Next returns the offset of the oldest message that can count as lag.
+func (s ConsumeStats) Next() int64 { return max(s.ConsumerOffset, 0) + s.Skipped }
+
+// Lag returns the number of messages that the group has not finished.
+func (s ConsumeStats) Lag() int64 { return max(s.BrokerOffset-s.Next()-s.Finished, 0) }
 
 // GetConsumerConnectionRequest requests the connected members of a consumer group.
 type GetConsumerConnectionRequest struct{ Group string }
@@ -148,7 +175,10 @@ type UpdateGroupListResponse struct{}
 
 // GetAllGroupConfigRequest queries a broker for the settings of its groups. Java:
 // GetAllSubscriptionGroupRequestHeader.
-type GetAllGroupConfigRequest struct{ Page *Page } // nil = all
+type GetAllGroupConfigRequest struct {
+	Page           *Page // nil = all
+	WithSubscribed bool  // requests GroupConfig.Subscribed; a PocketMQ extension
+}
 
 func (*GetAllGroupConfigRequest) response(*GetAllGroupConfigResponse) {}
 func (*GetAllGroupConfigRequest) Info() Info                          { return Info{Code: CodeGetAllGroupConfig} }

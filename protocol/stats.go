@@ -52,7 +52,7 @@ type GetBrokerConsumeStatsRequest struct {
 func (*GetBrokerConsumeStatsRequest) response(*GetBrokerConsumeStatsResponse) {}
 func (*GetBrokerConsumeStatsRequest) Info() Info                              { return Info{Code: CodeGetBrokerConsumeStats} }
 
-// GetBrokerConsumeStatsResponse covers the groups that have offsets. Java: ConsumeStatsList.
+// GetBrokerConsumeStatsResponse covers the groups with queues that count as lag. Java: ConsumeStatsList.
 type GetBrokerConsumeStatsResponse struct {
 	BrokerAddr string
 	Groups     map[string][]GetConsumeStatsResponse // one for each topic

@@ -33,6 +33,7 @@ func groupCommands() []codec {
 				b.text("consumerGroup", &q.Group)
 				b.text("topic", &q.Topic, omitZero)
 				b.text("topicList", &q.TopicList, omitZero)
+				b.bool("withScope", &q.WithScope, omitZero)
 			},
 			func(b *binder, r *protocol.GetConsumeStatsResponse) { b.object(func(o object) { consumeStats(o, r) }) }),
 
@@ -43,7 +44,10 @@ func groupCommands() []codec {
 
 		// Java: AdminBrokerProcessor.getAllSubscriptionGroup.
 		define(spec{to: toBroker},
-			func(b *binder, q *protocol.GetAllGroupConfigRequest) { b.page("groupSeq", "maxGroupNum", &q.Page) },
+			func(b *binder, q *protocol.GetAllGroupConfigRequest) {
+				b.page("groupSeq", "maxGroupNum", &q.Page)
+				b.bool("withSubscribed", &q.WithSubscribed, omitZero)
+			},
 			allGroupsResponse),
 
 		// Java: GroupList.
@@ -83,6 +87,15 @@ func groupConfig(o object, g *protocol.GroupConfig) {
 	}
 	o.int("retryMaxTimes", &g.RetryMaxTimes)
 	o.int("retryQueueNums", &g.RetryQueues)
+	if s := &g.Subscribed; o.has(memberSubscribed, s.Version != 0 || len(s.Topics) > 0) {
+		o.object(memberSubscribed, func(o object) {
+			o.bool("broadcasting", &s.Broadcasting)
+			if o.has("topics", len(s.Topics) > 0) {
+				o.texts("topics", &s.Topics)
+			}
+			o.long("version", &s.Version)
+		})
+	}
 	o.long("whichBrokerWhenConsumeSlowly", &g.WhichBrokerWhenConsumeSlowly)
 }
 
@@ -103,15 +116,22 @@ const (
 	memberUncommitted  = "uncommitted" // the queue's consumerOffset is 0 because nothing is committed
 	memberInFlight     = "inFlight"
 	memberFinished     = "finished"
+	memberSkipped      = "skipped" // how far the queue's consumerOffset is beyond the committed offset
+	memberSubscribed   = "subscribed"
+	memberBrokers      = "brokers"
+	memberUnknown      = "unknown"
 )
 
 // Java: ConsumeStats.
 func consumeStats(o object, r *protocol.GetConsumeStatsResponse) {
+	if o.has(memberBrokers, len(r.Brokers) > 0) {
+		o.texts(memberBrokers, &r.Brokers)
+	}
 	o.float("consumeTps", &r.Rate)
 	broker := o.b.broker // the same for all queues
 	key := func(s *protocol.ConsumeStats) (*string, *string, *int) { return &broker, &s.Topic, &s.QueueID }
 	byQueue(o, "offsetTable", &r.Queues, key, func(o object, s *protocol.ConsumeStats) {
-		committed, uncommitted := max(s.ConsumerOffset, 0), s.ConsumerOffset < 0
+		committed, uncommitted := s.Next(), s.ConsumerOffset < 0
 		pulled := committed + s.InFlight + s.Pulled // tools show the difference as in flight
 		o.long("brokerOffset", &s.BrokerOffset)
 		o.long("consumerOffset", &committed)
@@ -121,15 +141,21 @@ func consumeStats(o object, r *protocol.GetConsumeStatsResponse) {
 			o.long(memberInFlight, &s.InFlight)
 			o.long(memberFinished, &s.Finished)
 		}
+		if o.decoding || s.Skipped != 0 {
+			o.long(memberSkipped, &s.Skipped)
+		}
 		if o.decoding || uncommitted {
 			o.bool(memberUncommitted, &uncommitted)
 		}
 		decoded(o.b, &s.Pulled, max(pulled-committed-s.InFlight, 0))
-		if uncommitted {
+		if committed -= s.Skipped; uncommitted {
 			committed = -1
 		}
 		decoded(o.b, &s.ConsumerOffset, committed)
 	})
+	if o.has(memberUnknown, r.Unknown != "") {
+		o.text(memberUnknown, &r.Unknown)
+	}
 }
 
 func connectionsResponse(b *binder, r *protocol.GetConsumerConnectionResponse) {

@@ -51,7 +51,7 @@ func brokerConsumeStatsResponse(b *binder, r *protocol.GetBrokerConsumeStatsResp
 			list(object{b: b, w: w}, group, new(r.Groups[group]), consumeStats)
 			for _, topic := range r.Groups[group] {
 				for _, s := range topic.Queues {
-					lag, inFlight = lag+s.BrokerOffset-max(s.ConsumerOffset, 0), inFlight+s.InFlight+s.Pulled
+					lag, inFlight = lag+s.Lag(), inFlight+s.InFlight+s.Pulled
 				}
 			}
 			w.close('}')

@@ -75,6 +75,7 @@ func examplesOf() []example {
 	}
 	mode := protocol.RequestMode{Pop: true, ShareQueues: 2}
 	group.RequestModes = map[string]protocol.RequestMode{"T": mode, "U": {}}
+	group.Subscribed = protocol.LastSubscription{Topics: []string{"T", "U"}, Broadcasting: true, Version: 7}
 	return []example{
 		exchange(protocol.PopMessageRequest{
 			Group: "G", Topic: "T", QueueID: -1, MaxMessages: 2, Invisible: time.Minute, Poll: time.Second, FromLast: true, Expression: "A", ExpressionType: "TAG", Order: true, AttemptID: "X", MaxReconsumeTimes: new(int32(-1)),
@@ -152,8 +153,8 @@ func examplesOf() []example {
 		exchange(protocol.GetTopicConsumersRequest{Topic: "T"}, protocol.GetTopicConsumersResponse{Groups: []string{"G", "H"}}),
 		exchange(protocol.CompactTopicRequest{Topic: "T"}, protocol.CompactTopicResponse{}),
 		exchange(protocol.DeleteTopicRequest{Topic: "T"}, protocol.DeleteTopicResponse{}),
-		exchange(protocol.GetConsumeStatsRequest{Group: "G", Topic: "T", TopicList: "A;B"},
-			protocol.GetConsumeStatsResponse{Rate: 2.5, Queues: []protocol.ConsumeStats{{Topic: "A", QueueID: 2, BrokerOffset: 9, ConsumerOffset: -1}, {Topic: "T", QueueID: 1, BrokerOffset: 9, ConsumerOffset: 8, LastTime: at, InFlight: 1, Finished: 2}}}),
+		exchange(protocol.GetConsumeStatsRequest{Group: "G", Topic: "T", TopicList: "A;B", WithScope: true},
+			protocol.GetConsumeStatsResponse{Rate: 2.5, Brokers: []string{"a", "b"}, Unknown: "why", Queues: []protocol.ConsumeStats{{Topic: "A", QueueID: 2, BrokerOffset: 9, ConsumerOffset: -1, Skipped: 3}, {Topic: "T", QueueID: 1, BrokerOffset: 9, ConsumerOffset: 4, Skipped: 1, LastTime: at, InFlight: 1, Finished: 2}}}),
 		exchange(protocol.GetConsumerConnectionRequest{Group: "G"}, protocol.GetConsumerConnectionResponse{
 			Model: protocol.Broadcasting, From: protocol.ConsumeFromFirst, Passive: true, Members: []protocol.Connection{{ClientID: "id", Addr: "1.2.3.4:5", Language: "JAVA", Version: 317}}, Subscriptions: []protocol.Subscription{sub},
 		}),
@@ -165,7 +166,7 @@ func examplesOf() []example {
 		exchange(protocol.GetTopicConfigRequest{Topic: "T"}, protocol.GetTopicConfigResponse{Config: topic}),
 		exchange(protocol.GetAllTopicConfigRequest{Page: page}, protocol.GetAllTopicConfigResponse{Topics: []protocol.TopicConfig{topic, {Name: "U"}}, Version: version, Total: 7}),
 		exchange(protocol.UpdateGroupListRequest{Configs: []protocol.GroupConfig{group, protocol.DefaultGroupConfig("H")}}, protocol.UpdateGroupListResponse{}),
-		exchange(protocol.GetAllGroupConfigRequest{Page: page}, protocol.GetAllGroupConfigResponse{Groups: []protocol.GroupConfig{group, protocol.DefaultGroupConfig("H")}, Version: version, Total: 7}),
+		exchange(protocol.GetAllGroupConfigRequest{Page: page, WithSubscribed: true}, protocol.GetAllGroupConfigResponse{Groups: []protocol.GroupConfig{group, protocol.DefaultGroupConfig("H")}, Version: version, Total: 7}),
 		exchange(protocol.GetAllConsumerOffsetRequest{Epoch: 3, Own: []protocol.OwnOffset{{GroupOffset: protocol.GroupOffset{Group: "G", Topic: "T", QueueID: 1, Offset: 12345678901}, Moved: 3}, {GroupOffset: protocol.GroupOffset{Group: "G", Topic: "T", QueueID: 2}}}},
 			protocol.GetAllConsumerOffsetResponse{OffsetTable: exampleOffsets(version), Position: 9}),
 		exchange(protocol.NotifyMinBrokerIDRequest{BrokerName: "b", MinBrokerID: 1, MinBrokerAddr: "127.0.0.1:1", OfflineAddr: "127.0.0.1:2", HAAddr: "127.0.0.1:3", Oneway: true}, protocol.NotifyMinBrokerIDResponse{}),

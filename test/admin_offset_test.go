@@ -213,9 +213,10 @@ func TestLagOfAllBrokersAndOfOneThatIsDown(t *testing.T) {
 		assert.Equal(t, map[pocketmq.MessageQueue]int64{a: 3, b: 1}, offsets)
 
 		require.NoError(t, c.Kill("broker-b", 0))
-		synctest.Wait() // nobody knows of it then
+		synctest.Wait() // the name server has dropped it
 		lag, err = admin.Lag(t.Context(), "g")
-		require.NoError(t, err)
+		require.ErrorIs(t, err, pocketmq.ErrUnreachable)
+		assert.ErrorContains(t, err, "broker-b")
 		assert.Len(t, lag, 1)
 		require.ErrorIs(t, admin.SetOffset(t.Context(), "g", b, 0), pocketmq.ErrInvalidConfig)
 		require.NoError(t, c.Kill("broker-a", 0))

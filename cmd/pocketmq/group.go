@@ -192,8 +192,9 @@ func deleteGroup(ctx context.Context, s *session, args []string) error {
 }
 
 type lagView struct {
-	Lag    int64          `json:"lag"`
-	Queues []queueLagView `json:"queues"`
+	Lag     int64          `json:"lag"`
+	Unknown string         `json:"lagUnknown,omitempty"` // why Lag is only a lower limit
+	Queues  []queueLagView `json:"queues"`
 }
 
 type queueLagView struct {
@@ -225,17 +226,22 @@ func (s *session) pulled(ctx context.Context, group string, queues []pocketmq.Qu
 	return pulled
 }
 
-func (s *session) lagOf(ctx context.Context, group string, queues []pocketmq.QueueLag) (lagView, []*table) {
+// lagOf takes the reason why queues is incomplete, or "".
+func (s *session) lagOf(ctx context.Context, group string, queues []pocketmq.QueueLag, unknown string) (lagView, []*table) {
 	pulled := s.pulled(ctx, group, queues)
-	view, t := lagView{Queues: []queueLagView{}}, newTable("TOPIC | BROKER | QUEUE | COMMITTED | MAX | LAG | IN FLIGHT | LAST CONSUMED")
+	view, t := lagView{Unknown: unknown, Queues: []queueLagView{}}, newTable("TOPIC | BROKER | QUEUE | COMMITTED | MAX | LAG | IN FLIGHT | LAST CONSUMED")
 	for _, q := range queues {
 		view.Lag += q.Lag
 		q.InFlight = min(q.InFlight+pulled[q.Queue], q.Lag)
 		view.Queues = append(view.Queues, queueLagView{q.Queue.Topic, q.Queue.BrokerName, q.Queue.QueueID, q.Committed, q.Max, q.Lag, q.InFlight, q.LastConsumed.UTC()})
 		t.add(q.Queue.Topic, q.Queue.BrokerName, q.Queue.QueueID, offsetCell(q.Committed), q.Max, q.Lag, q.InFlight, q.LastConsumed)
 	}
-	if len(queues) == 0 {
-		return view, []*table{newTable("").add("the group has no offsets and no subscriptions, so its lag is unknown")}
+	switch {
+	case len(queues) == 0:
+		view.Unknown = cmp.Or(unknown, "the group has no offsets and no subscriptions")
+		return view, []*table{newTable("").add("total lag", "unknown: "+view.Unknown)}
+	case unknown != "":
+		return view, []*table{t, newTable("").add("total lag", "unknown: "+unknown)}
 	}
 	return view, []*table{t, newTable("").add("total lag", view.Lag)}
 }
@@ -249,13 +255,20 @@ func offsetCell(offset int64) string {
 
 func showLag(ctx context.Context, s *session, args []string) error {
 	queues, err := s.admin.Lag(ctx, args[0])
-	if len(queues) == 0 && err == nil {
-		_, err = s.groupSettings(ctx, args[0])
+	var unknown string
+	switch {
+	case errors.Is(err, pocketmq.ErrNotFound): // a broadcasting group has stopped; nothing has failed
+		unknown, err = err.Error(), nil
+	case err != nil && len(queues) == 0:
+		return fmt.Errorf("the lag is unknown: %w", err)
+	case err != nil:
+		unknown = err.Error()
+	case len(queues) == 0:
+		if _, err := s.groupSettings(ctx, args[0]); err != nil {
+			return err
+		}
 	}
-	if len(queues) == 0 && err != nil {
-		return err
-	}
-	view, tables := s.lagOf(ctx, args[0], queues)
+	view, tables := s.lagOf(ctx, args[0], queues, unknown)
 	return errors.Join(err, s.show(view, tables...))
 }
 
@@ -307,7 +320,7 @@ func describeGroup(ctx context.Context, s *session, args []string) error {
 		return err
 	}
 	members, memberTable := membersOf(*g)
-	lag, lagTables := s.lagOf(ctx, args[0], g.Queues)
+	lag, lagTables := s.lagOf(ctx, args[0], g.Queues, g.LagUnknown)
 	view := struct {
 		Group    string             `json:"group"`
 		Model    string             `json:"model"`

@@ -69,6 +69,7 @@ type groupSummary struct {
 	InFlight    int64  `json:"inFlight"`
 	Retries     int64  `json:"retries"`
 	DeadLetters int64  `json:"deadLetters"`
+	LagUnknown  string `json:"lagUnknown,omitempty"` // why Lag and InFlight are only a lower limit
 }
 
 func state(running, paused bool) string {
@@ -94,6 +95,7 @@ func (c *Console) overview(ctx context.Context, _ *http.Request) (overview, erro
 	addTopic := func(name string, in int64) {
 		topics[name] = topicSummary{name, message.IsSystemTopic(name, o.Cluster, "") || strings.HasPrefix(name, "%"), topics[name].In + in}
 	}
+	unknown := c.cluster.UnknownLag()                 // before and after the brokers, one of which may start or stop meanwhile
 	slaves := make(map[string][]pocketmq.SlaveStatus) // by broker group
 	for b := range c.cluster.Brokers() {
 		m := b.Metrics()
@@ -106,8 +108,14 @@ func (c *Console) overview(ctx context.Context, _ *http.Request) (overview, erro
 		}
 		for _, g := range m.Groups {
 			s := groups[g.Group]
-			groups[g.Group] = groupSummary{g.Group, s.Out + g.Out.Messages, s.Lag + g.Lag, s.InFlight + g.InFlight, s.Retries + g.Retries, s.DeadLetters + g.DeadLetters}
+			groups[g.Group] = groupSummary{g.Group, s.Out + g.Out.Messages, s.Lag + g.Lag, s.InFlight + g.InFlight, s.Retries + g.Retries, s.DeadLetters + g.DeadLetters, ""}
 		}
+	}
+	maps.Copy(unknown, c.cluster.UnknownLag())
+	for name, why := range unknown {
+		s := groups[name]
+		s.Name, s.LagUnknown = name, why
+		groups[name] = s
 	}
 	for i, b := range o.Brokers {
 		for _, s := range slaves[b.Group] {

@@ -109,3 +109,32 @@ func TestBrowserShowsContentAsTextAndAsksForTheToken(t *testing.T) {
 	b.screenshot("messages")
 	assert.Equal(t, `["PocketMQ",0]`, b.eval(`[document.title, document.querySelectorAll('#view :is(img, b, i)').length]`))
 }
+
+func TestBrowserShowsUnknownLagAsAGap(t *testing.T) {
+	b := openBrowser(t)
+	c := mqtest.Run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}, {Name: "broker-b"}}, Topics: map[string]int{"orders": 1}})
+	p, err := c.StartProducer(t.Context(), pocketmq.ProducerConfig{})
+	require.NoError(t, err)
+	for range 10 {
+		_, err := p.Send(t.Context(), &pocketmq.Message{Topic: "orders", Body: []byte("x")})
+		require.NoError(t, err)
+	}
+	require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "billing"}))
+	require.NoError(t, c.Admin().SetOffset(t.Context(), "billing", pocketmq.MessageQueue{Topic: "orders", BrokerName: "broker-a"}, 0))
+	b.open(serve(t, c, console.Config{}) + "/#groups/billing")
+	const line = `document.querySelector('svg[aria-label^=Lag] path').getAttribute('d')`
+	b.until(line + `.includes('L')`)
+
+	require.NoError(t, c.Kill("broker-b", 0))
+	b.see(".banner", "The lag is unknown: no master is running in broker-b")
+	b.see(".legend", "billing unknown")
+	b.screenshot("unknown")
+	b.click("nav", "Groups")
+	b.see("td.number", "unknown")
+	b.click("#view", "billing")
+
+	require.NoError(t, c.Restart(t.Context(), "broker-b", 0))
+	b.see(".legend", "billing 10")
+	b.until(`/L.*M.*L/.test(` + line + `)`)
+	b.screenshot("gap")
+}

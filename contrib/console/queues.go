@@ -76,6 +76,7 @@ type groupDetail struct {
 	Conflict     string        `json:"conflict,omitempty"`
 	Members      []groupMember `json:"members"`
 	Queues       []groupQueue  `json:"queues"`
+	LagUnknown   string        `json:"lagUnknown,omitempty"` // why Queues is incomplete
 	partial
 }
 
@@ -98,10 +99,11 @@ func (c *Console) group(ctx context.Context, r *http.Request) (groupDetail, erro
 	if err := c.cluster.WaitGroup(ctx, r.PathValue("group"), func(s pocketmq.GroupStatus) bool { st = s; return true }); err != nil {
 		return groupDetail{}, err
 	}
-	if len(st.Members)+len(st.Queues) == 0 {
+	unknown := c.cluster.UnknownLag()[st.Name]
+	if len(st.Members)+len(st.Queues) == 0 && unknown == "" {
 		return groupDetail{}, refuse(http.StatusNotFound, "group %s has no members and no offsets", st.Name)
 	}
-	g := groupDetail{st.Name, st.Model == pocketmq.Broadcasting, st.Orderly, st.Differ, []groupMember{}, []groupQueue{}, c.missing()}
+	g := groupDetail{st.Name, st.Model == pocketmq.Broadcasting, st.Orderly, st.Differ, []groupMember{}, []groupQueue{}, unknown, c.missing()}
 	owners := make(map[pocketmq.MessageQueue][]string)
 	for _, m := range st.Members {
 		g.Members = append(g.Members, groupMember{m.ClientID, m.Addr, m.Subscriptions})
@@ -110,6 +112,9 @@ func (c *Console) group(ctx context.Context, r *http.Request) (groupDetail, erro
 		}
 	}
 	for _, q := range st.Queues {
+		if c.cluster.Master(q.Queue.BrokerName) == nil {
+			continue // a slave's offsets may be outdated
+		}
 		g.Queues = append(g.Queues, groupQueue{queueOf(q.Queue), append([]string{}, slices.Compact(owners[q.Queue])...), q.Committed, q.Max, q.Lag})
 	}
 	return g, nil

@@ -28,8 +28,23 @@ func NewClusterCollector(c *pocketmq.Cluster) prom.Collector {
 		for i := 0; c.NameServer(i) != nil; i++ {
 			nameServer(out, c.NameServer(i).Metrics())
 		}
+		unknown := make(map[string]bool) // by consumer group
+		noteUnknown := func() {
+			for group := range c.UnknownLag() {
+				unknown[group] = true
+			}
+		}
+		noteUnknown() // before and after the brokers, one of which may start or stop meanwhile
 		for b := range c.Brokers() {
-			broker(out, b.Metrics())
+			m := b.Metrics()
+			broker(out, m)
+			for _, g := range m.Groups {
+				unknown[g.Group] = unknown[g.Group] || g.LagUnknown
+			}
+		}
+		noteUnknown()
+		for group, is := range unknown {
+			out.with("consumer_group", group).flag("pocketmq_consumer_lag_unknown", "Whether a part of a group's lag is unknown and not exported.", is)
 		}
 	})
 }

@@ -137,7 +137,7 @@ func group(out sink, m *pocketmq.BrokerMetrics, g pocketmq.GroupMetrics) {
 	out = out.with("is_retry", strconv.FormatBool(isRetry(g.Topic)))
 	out.counter("rocketmq_messages_out_total", "Messages pulled or popped.", g.Out.Messages)
 	out.counter("rocketmq_throughput_out_total", "Stored bytes of messages pulled or popped.", g.Out.Bytes)
-	if m.Status.Role != pocketmq.RoleMaster {
+	if m.Status.Role != pocketmq.RoleMaster || g.LagUnknown {
 		return
 	}
 	out.gauge("rocketmq_consumer_lag_messages", "Messages that a group has not consumed.", float64(g.Lag))

@@ -40,6 +40,7 @@ type Group struct {
 	Model         protocol.MessageModel
 	Members       []Member                // sorted by client ID
 	Queues        []QueueProgress         // unordered; only Describe sets it
+	LagErr        error                   // why Queues is incomplete
 	subscriptions []protocol.Subscription // sorted by topic
 }
 
@@ -92,9 +93,10 @@ func (a *Admin) Describe(ctx context.Context, group string) (Group, error) {
 	share, cancel := withShare(ctx, 2)
 	defer cancel()
 	infoErr := a.queryMembers(share, group, g.Members)
-	var lagErr error
-	g.Queues, lagErr = a.lag(ctx, group, g.subscriptions)
-	return g, errors.Join(err, infoErr, lagErr)
+	if g.Queues, g.LagErr = a.lag(ctx, group, g); errors.Is(g.LagErr, protocol.ErrNotFound) {
+		return g, errors.Join(err, infoErr) // nothing has failed
+	}
+	return g, errors.Join(err, infoErr, g.LagErr)
 }
 
 // queryMembers sets the Info of all members concurrently.

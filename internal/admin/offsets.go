@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/message"
@@ -14,11 +13,8 @@ import (
 
 // QueueProgress is a consumer group's position in one queue.
 type QueueProgress struct {
-	Queue              message.Queue
-	Min, Max           int64
-	Committed          int64     // -1 = none
-	InFlight, Finished int64     // as in protocol.ConsumeStats
-	LastConsumed       time.Time // store time of the message before Committed, if known
+	protocol.ConsumeStats
+	Queue message.Queue
 }
 
 // Offsets returns a consumer group's committed offsets in a topic.
@@ -75,42 +71,72 @@ func (a *Admin) committedOffset(ctx context.Context, m master, group string, q p
 	return resp.Offset, nil
 }
 
-// Lag returns a consumer group's progress in all its queues, unordered.
+// Lag returns a consumer group's progress in all its queues, unordered. After an error the
+// result lacks the queues whose lag is unknown.
 func (a *Admin) Lag(ctx context.Context, group string) ([]QueueProgress, error) {
 	g, err := a.connectionsInShare(ctx, group, 3)
-	lags, lagErr := a.lag(ctx, group, g.subscriptions)
+	lags, lagErr := a.lag(ctx, group, g)
 	return lags, cmp.Or(lagErr, err) // both name the same masters
 }
 
-// lag queries every master about a group that has these subscriptions.
-func (a *Admin) lag(ctx context.Context, group string, subs []protocol.Subscription) ([]QueueProgress, error) {
-	topics := []string{message.RetryTopic(group)}
-	for _, sub := range subs {
+// lag queries every master about a group. PocketMQ's brokers list the topics that count.
+// RocketMQ's omit those without a commit, so the members' subscriptions are added.
+func (a *Admin) lag(ctx context.Context, group string, g Group) ([]QueueProgress, error) {
+	registered, err := a.BrokerGroups(ctx)
+	if err != nil {
+		return nil, err
+	}
+	masters, err := mastersOf(registered, nil)
+	if err != nil {
+		return nil, err
+	}
+	var topics, needed []string
+	if g.Model != protocol.Broadcasting {
+		topics = append(topics, message.RetryTopic(group))
+	}
+	for _, sub := range g.subscriptions {
 		topics = append(topics, sub.Topic)
 	}
-	known, err := onAllMasters(ctx, a, func(ctx context.Context, m master) (*protocol.GetConsumeStatsResponse, error) {
+	known, scopeErr := onMasters(ctx, masters, func(ctx context.Context, m master) (*protocol.GetConsumeStatsResponse, error) {
 		return inShare(ctx, 2, func(ctx context.Context) (*protocol.GetConsumeStatsResponse, error) {
-			return client.Call(ctx, a.client, m.addr, &protocol.GetConsumeStatsRequest{Group: group})
+			return client.Call(ctx, a.client, m.addr, &protocol.GetConsumeStatsRequest{Group: group, WithScope: true})
 		})
 	})
-	if err != nil && len(known) == 0 {
-		return nil, err // no master is known
-	}
-	for _, result := range known { // a master that failed fails again
-		if result.value != nil {
-			for _, q := range result.value.Queues {
-				topics = append(topics, q.Topic)
-			}
+	for _, result := range known {
+		if result.value == nil {
+			continue
+		}
+		if why := result.value.Unknown; why != "" && len(g.Members) == 0 {
+			return nil, protocol.Tagged(why, protocol.ErrNotFound)
+		}
+		needed = append(needed, result.value.Brokers...)
+		for _, q := range result.value.Queues {
+			topics = append(topics, q.Topic)
 		}
 	}
 	slices.Sort(topics)
 	topics = slices.Compact(topics)
-	results, err := onAllMasters(ctx, a, func(ctx context.Context, m master) ([]QueueProgress, error) { return a.lagAt(ctx, m, group, topics) })
+	results, err := onMasters(ctx, masters, func(ctx context.Context, m master) ([]QueueProgress, error) { return a.lagAt(ctx, m, group, topics) })
 	var lags []QueueProgress
 	for _, result := range results {
 		lags = append(lags, result.value...)
 	}
-	return lags, err
+	errs := []error{cmp.Or(err, scopeErr)} // both name the same masters
+	for _, b := range registered {
+		if r := replicasOf(b); r.masterErr != nil && len(r.addrs) > 0 && !slices.Contains(needed, b.BrokerName) {
+			stats, err := callReplicas(ctx, a, r, &protocol.GetConsumeStatsRequest{Group: group})
+			if err != nil || len(stats.Queues) > 0 {
+				needed = append(needed, b.BrokerName)
+			}
+		}
+	}
+	slices.Sort(needed)
+	for _, name := range slices.Compact(needed) {
+		if !slices.ContainsFunc(masters, func(m master) bool { return m.name == name }) {
+			errs = append(errs, errNoMaster(name))
+		}
+	}
+	return lags, errors.Join(errs...)
 }
 
 // lagAt queries one master about topics.
@@ -138,14 +164,11 @@ func (a *Admin) lagAt(ctx context.Context, m master, group string, topics []stri
 			if q.QueueID >= len(bounds.Queues) || q.BrokerOffset == 0 && message.IsRetryTopic(topic) {
 				continue
 			}
-			at, err := a.committedOffset(ctx, m, group, q)
-			if err != nil {
+			if q.ConsumerOffset, err = a.committedOffset(ctx, m, group, q); err != nil {
 				return lags, err
 			}
-			lags = append(lags, QueueProgress{
-				Queue: message.Queue{Topic: q.Topic, BrokerName: m.name, QueueID: q.QueueID}, Min: bounds.Queues[q.QueueID].MinOffset, Max: q.BrokerOffset,
-				Committed: at, InFlight: q.InFlight, Finished: q.Finished, LastConsumed: q.LastTime,
-			})
+			q.Skipped += max(bounds.Queues[q.QueueID].MinOffset-q.Next(), 0) // RocketMQ does not count them
+			lags = append(lags, QueueProgress{q, message.Queue{Topic: q.Topic, BrokerName: m.name, QueueID: q.QueueID}})
 		}
 	}
 	return lags, nil

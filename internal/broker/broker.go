@@ -55,6 +55,8 @@ type Config struct {
 	Faults    *inject.Faults // may be nil
 	Watch     *node.Watch    // may be nil
 	Events    Events
+	// Siblings returns the latest instance of every broker of a Cluster; nil outside one.
+	Siblings func() []*Broker
 }
 
 // Events receives the events of all parts.
@@ -137,6 +139,9 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 	env.Tasks.Every(cfg.RegisterInterval, b.register)
 	env.Tasks.Every(cfg.RegisterInterval, b.spreadTopics)
 	env.Tasks.Every(cfg.PersistInterval, b.persist)
+	if cfg.Siblings == nil {
+		env.Tasks.Every(cfg.PersistInterval, b.remoteFetcher())
+	}
 	env.Tasks.Every(cfg.ClientScan, b.expireClients)
 	env.Log.Info("broker serves", "addr", b.addr, "dir", cfg.Store.Dir)
 	return b, nil

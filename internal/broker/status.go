@@ -69,43 +69,31 @@ type Group struct {
 	Conflict string                     // how the members' subscriptions differ; "" if they agree
 	Pulled   map[uint64][]groups.Pulled // by session
 	Locks    map[message.Queue]string
-	Queues   []QueueProgress // unordered
+	Queues   []QueueProgress         // those that count, sorted
+	Left     []protocol.ConsumeStats // its offsets in topics that no longer count
+	Unknown  string                  // why the group's total lag is unknown, or ""
 }
 
-// QueueProgress is a group's position in a queue that it subscribes to or has
-// committed in.
+// QueueProgress is a group's position in a queue.
 type QueueProgress struct {
-	Queue        message.Queue
-	Min, Max     int64
-	Committed    int64     // -1 = none
-	LastConsumed time.Time // store time of the message before Committed, if known
-
-	Postponed          int64 // of InFlight, those whose invisible time was changed
-	InFlight, Finished int64 // as in protocol.ConsumeStats
+	protocol.ConsumeStats
+	Queue     message.Queue
+	Postponed int64 // of InFlight, those whose invisible time was changed
 }
 
 // Group returns a snapshot of a consumer group, or false if it is unknown.
 func (b *Broker) Group(name string) (Group, bool) {
 	members, online := b.members.Snapshot(name)
-	if _, known := b.meta.Groups.Get(name); !online && !known && len(b.meta.Offsets.Group(name)) == 0 {
+	scope := b.progress.Scope(name)
+	if _, known := b.meta.Groups.Get(name); !online && !known && len(scope.Topics) == 0 {
 		return Group{}, false
 	}
-	g := Group{Group: members, Pulled: b.pullers.Of(name), Locks: b.locks.Locks(name, time.Now())}
+	g := Group{Group: members, Pulled: b.pullers.Of(name), Locks: b.locks.Locks(name, time.Now()), Unknown: scope.Unknown(), Left: b.progress.Left(scope)}
 	_, g.Conflict = b.members.Differ(name)
-
-	st := b.storage.Store()
-	for k, offset := range b.queuesOf(name, members) {
-		p := QueueProgress{Queue: message.Queue{Topic: k.Topic, BrokerName: b.env.Name, QueueID: k.Queue}, Committed: offset}
-		p.Max, p.Min = st.MaxOffset(k.Topic, k.Queue), st.MinOffset(k.Topic, k.Queue)
-		if p.Max == 0 && message.IsRetryTopic(k.Topic) {
-			continue // nothing has failed yet
-		}
-		if offset > 0 {
-			p.LastConsumed, _ = b.storage.StoreTimeBefore(k.Topic, k.Queue, offset) // zero if unreadable
-		}
-		p.InFlight, p.Finished = b.popState.Progress(name, k.Topic, k.Queue, max(offset, p.Min))
-		p.Postponed = b.popState.Postponed(name, k.Topic, k.Queue)
-		g.Queues = append(g.Queues, p)
+	for q := range b.progress.Queues(scope) {
+		q.LastTime, _ = b.storage.StoreTimeBefore(q.Topic, q.QueueID, max(q.ConsumerOffset, 0)) // zero if unreadable
+		queue := message.Queue{Topic: q.Topic, BrokerName: b.env.Name, QueueID: q.QueueID}
+		g.Queues = append(g.Queues, QueueProgress{q, queue, b.popState.Postponed(name, q.Topic, q.QueueID)})
 	}
 	return g, true
 }

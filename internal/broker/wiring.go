@@ -13,6 +13,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/longpoll"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/pop"
+	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/broker/pull"
 	"github.com/pocketmq/pocketmq/internal/broker/queuelock"
 	"github.com/pocketmq/pocketmq/internal/broker/registrar"
@@ -54,6 +55,8 @@ type parts struct {
 	timers       *timer.Service
 	delays       *delayService
 	popState     *pop.State
+	progress     *progress.Tracker
+	remotes      progress.Remotes
 
 	send    *send.Handlers
 	pull    *pull.Handlers
@@ -149,15 +152,19 @@ func (b *Broker) wireFeatures() {
 		Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Pullers: b.pullers, Waiters: b.waiters, Scanner: scanner,
 		Stats: b.stats, Unfinished: b.pop.Unfinished,
 	})
+	b.progress = &progress.Tracker{
+		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members,
+		Sources: b.lagSources, Paused: b.gate.Paused, Popped: b.popState.Progress, Pulled: b.pull.Offset,
+	}
 	assign.Register(b.mux, assign.Handlers{Env: b.env, Meta: b.meta, Members: b.members, Registrar: b.registrar})
 	b.clients = clients.New(b.env, b.mux, clients.Config{
 		ClientExpire: cfg.ClientExpire, Events: cfg.Events, Resubscribed: b.pull.GroupChanged,
-		Storage: b.storage, Meta: b.meta, Members: b.members, Locks: b.locks,
+		Storage: b.storage, Meta: b.meta, Members: b.members, Locks: b.locks, Progress: b.progress,
 	})
 	admin.Register(b.mux, admin.Handlers{
 		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Delays: b.delays.current.Load,
-		ForgetPopped: b.pop.Forget, PopProgress: b.popState.Progress, Stats: b.stats,
-		Addr: b.Addr(), Settings: b.settings(), Scanner: scanner, PullOffset: b.pull.Offset, Backlog: b.Backlog,
+		ForgetPopped: b.pop.Forget, Progress: b.progress, Remotes: &b.remotes, Stats: b.stats,
+		Addr: b.Addr(), Settings: b.settings(), Scanner: scanner, Backlog: b.Backlog,
 	})
 	b.compact = compact.New(b.env, b.mux, compact.Config{
 		Interval: cfg.CompactionInterval, TombstoneRetention: cfg.TombstoneRetention, Storage: b.storage, Meta: b.meta, Replica: b.replica,

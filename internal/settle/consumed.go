@@ -1,6 +1,7 @@
 package settle
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -32,8 +33,8 @@ type progress struct {
 	postponed int64 // of those, the ones whose invisible time was changed
 }
 
-// groupProgress is a group's progress in the queues that it subscribes to or, without
-// members, has committed in.
+// groupProgress is a group's progress in the queues that count for it. A broadcasting group
+// is done with what its members report as finished, which may be less than they have pulled.
 func groupProgress(ctx context.Context, masters []*broker.Broker, group string) map[message.Queue]progress {
 	queues := make(map[message.Queue]progress)
 	for _, b := range masters {
@@ -43,25 +44,23 @@ func groupProgress(ctx context.Context, masters []*broker.Broker, group string) 
 			own = b.BroadcastOffsets(ctx, group)
 		}
 		for _, q := range g.Queues {
-			if !subscribes(g, q.Queue.Topic) {
-				continue
-			}
 			if g.Model == protocol.Broadcasting {
-				q.Committed = own[q.Queue]
+				q.Skipped = max(own[q.Queue], b.Storage().Store().MinOffset(q.Topic, q.QueueID))
 			}
-			queues[q.Queue] = progress{max(q.Committed, q.Min) + q.Finished, q.Max, q.InFlight, q.Postponed}
+			queues[q.Queue] = progress{q.BrokerOffset - q.Lag(), q.BrokerOffset, q.InFlight, q.Postponed}
 		}
 	}
 	return queues
 }
 
-func subscribes(g broker.Group, topic string) bool {
-	for _, m := range g.Members {
-		if slices.ContainsFunc(m.Subscriptions, func(s protocol.Subscription) bool { return s.Topic == topic }) {
-			return true
+// unknownLag returns an error if a part of a group's lag is unknown.
+func unknownLag(masters []*broker.Broker, group string) error {
+	for _, b := range masters {
+		if g, _ := b.Group(group); g.Unknown != "" {
+			return fmt.Errorf("its lag is unknown: %s", g.Unknown)
 		}
 	}
-	return len(g.Members) == 0
+	return nil
 }
 
 // WaitConsumed returns once a group has finished all its messages and has no pending retry.
@@ -99,7 +98,7 @@ func consumed(ctx context.Context, masters []*broker.Broker, group string) (bool
 		}
 	}
 	retries, err := pendingRetries(ctx, masters, group)
-	if err != nil || len(retries) > 0 || len(before) == 0 {
+	if err = cmp.Or(err, unknownLag(masters, group)); err != nil || len(retries) > 0 || len(before) == 0 {
 		return false, err
 	}
 	return maps.Equal(before, groupProgress(ctx, masters, group)), nil // a retry may have become due in between

@@ -101,8 +101,8 @@ const forms = {
     return `Reset ${offsets.length} queues. ${warning}`;
   },
   async 'fast-forward'({duration}) {
-    await call('fast-forward', {duration: duration.trim()});
-    return `Skipped ${duration}.`;
+    const {warning = ''} = await call('fast-forward', {duration: duration.trim()});
+    return `Skipped ${duration}. ${warning}`.trim();
   },
 };
 

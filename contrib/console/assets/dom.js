@@ -35,22 +35,22 @@ export function patch(target, children) {
   while (target.childNodes.length > children.length) target.lastChild.remove();
 }
 
-export const count = n => Math.round(n).toLocaleString('en');
+export const count = n => (n === null ? 'unknown' : Math.round(n).toLocaleString('en'));
 export const clock = t => new Date(t).toLocaleTimeString('sv');
 export const moment = t => (t ? new Date(t).toLocaleString('sv') : '');
 
-// table aligns numbers to the right.
+// table aligns numbers to the right. null is an unknown number.
 export function table(heads, rows, empty) {
   if (rows.length === 0) return el('p', {class: 'muted'}, empty);
-  const align = cell => ({class: typeof cell === 'number' && 'number'});
+  const numeric = cell => typeof cell === 'number' || cell === null, align = cell => ({class: numeric(cell) && 'number'});
   return el('div', {class: 'card scroll'}, el('table', {},
     el('thead', {}, el('tr', {}, heads.map((head, i) => el('th', align(rows[0][i]), head)))),
-    el('tbody', {}, rows.map(row => el('tr', {}, row.map(cell => el('td', align(cell), typeof cell === 'number' ? count(cell) : cell)))))));
+    el('tbody', {}, rows.map(row => el('tr', {}, row.map(cell => el('td', align(cell), numeric(cell) ? count(cell) : cell)))))));
 }
 
 export const colors = 6;
 
-// chart draws lines of [time, value] points. It shows the six highest.
+// chart draws lines of [time, value] points. It shows the six highest. A null value is a gap.
 export function chart(title, lines) {
   const peak = line => Math.max(0, ...line.points.map(p => p[1]));
   const shown = lines.toSorted((a, b) => peak(b) - peak(a)).slice(0, colors);
@@ -60,6 +60,7 @@ export function chart(title, lines) {
   const high = Math.max(2, ...lines.map(peak)), unit = 10 ** Math.floor(Math.log10(high));
   const top = [1, 2, 4, 6, 8, 10].find(n => n * unit >= high) * unit;
   const x = t => (44 + (t - start) / (end - start) * 350).toFixed(1), y = v => (110 - v / top * 102).toFixed(1);
+  const segment = ([t, v], i, points) => (v === null ? '' : `${points[i - 1]?.[1] == null ? 'M' : 'L'}${x(t)} ${y(v)}`);
   return el('figure', {class: 'card'},
     el('figcaption', {}, title),
     el('svg', {viewBox: '0 0 400 128', role: 'img', 'aria-label': title},
@@ -69,6 +70,6 @@ export function chart(title, lines) {
       ]),
       el('text', {x: 44, y: 125}, clock(start)),
       el('text', {x: 394, y: 125, 'text-anchor': 'end'}, clock(end)),
-      lines.map((line, i) => el('path', {class: `c${i}`, d: line.points.map((p, j) => `${j ? 'L' : 'M'}${x(p[0])} ${y(p[1])}`).join('')}))),
-    el('div', {class: 'row'}, lines.map((line, i) => el('span', {class: `legend c${i}`}, line.name, ' ', el('b', {}, count(line.points.at(-1)?.[1] ?? 0))))));
+      lines.map((line, i) => el('path', {class: `c${i}`, d: line.points.map(segment).join('')}))),
+    el('div', {class: 'row'}, lines.map((line, i) => el('span', {class: `legend c${i}`}, line.name, ' ', el('b', {}, count(line.points.length ? line.points.at(-1)[1] : 0))))));
 }

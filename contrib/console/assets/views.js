@@ -8,6 +8,7 @@ const link = (page, name, text = name) => el('a', {href: `#${page}/${escape(name
 const badge = (text, kind) => el('span', {class: `badge ${kind ?? ''}`}, text);
 const heading = text => el('h2', {}, text);
 const warning = text => text && el('p', {class: 'banner bad'}, text);
+const known = (group, n) => (group.lagUnknown ? null : n);
 const queueName = q => `${q.broker}:${q.queue}`;
 
 // action is a button that posts body to an API path, if the console allows changes.
@@ -15,6 +16,7 @@ const action = (s, label, path, body) =>
   s.now.allowChanges && el('button', {'data-post': path, 'data-body': body && JSON.stringify(body)}, label);
 
 // series returns the chart lines of one field. With perSecond the field is a counter.
+// An unknown lag has the value null.
 function series(s, list, field, perSecond, keep = () => true) {
   const lines = new Map(s.now[list].filter(keep).map(item => [item.name, {name: item.name, points: []}]));
   for (const sample of s.history) {
@@ -22,7 +24,7 @@ function series(s, list, field, perSecond, keep = () => true) {
     for (const item of sample[list]) {
       const line = lines.get(item.name);
       if (!line) continue;
-      if (!perSecond) line.points.push([time, item[field]]);
+      if (!perSecond) line.points.push([time, field === 'lag' && item.lagUnknown ? null : item[field]]);
       // A counter that fell has restarted with its broker.
       else if (line.last && item[field] >= line.last[1] && time > line.last[0]) line.points.push([time, (item[field] - line.last[1]) * 1000 / (time - line.last[0])]);
       line.last = [time, item[field]];
@@ -74,7 +76,7 @@ function ownership(s, g) {
     el('div', {class: 'row'}, el('b', {}, link('groups', g.name)), oneTopic && el('span', {class: 'muted'}, 'reads ', queues[0].topic),
       g.broadcasting && badge('broadcasting'), g.orderly && badge('orderly'), el('span', {class: 'grow'}),
       s.now.demo && [action(s, 'Add consumer', `${path}/add-consumer`), action(s, 'Remove consumer', `${path}/remove-consumer`)]),
-    warning(g.conflict), warning(g.warning),
+    warning(g.conflict), warning(g.lagUnknown ? `The lag is unknown: ${g.lagUnknown}.` : g.warning),
     g.members.map((m, i) => row(m.clientId, `c${i % colors}`, queues.filter(q => q.owners.includes(m.clientId)))),
     unowned.length > 0 && row('no owner', 'none', unowned));
 }
@@ -139,7 +141,7 @@ export const pages = {
     if (!name) {
       const rates = latest(series(s, 'groups', 'out', true));
       return [heading('Consumer groups'), table(['Group', 'Delivered per second', 'Lag', 'In flight', 'Retries', 'Dead letters'],
-        s.now.groups.map(g => [link('groups', g.name), rates.get(g.name), g.lag, g.inFlight, g.retries, g.deadLetters]), 'No consumer group yet.')];
+        s.now.groups.map(g => [link('groups', g.name), rates.get(g.name), known(g, g.lag), known(g, g.inFlight), g.retries, g.deadLetters]), 'No consumer group yet.')];
     }
     const path = `groups/${escape(name)}`;
     const [g, dead] = await Promise.all([s.get(path), s.get(`${path}/dead-letters`).catch(e => ({messages: [], warning: e.message}))]);

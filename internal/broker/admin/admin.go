@@ -6,6 +6,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
+	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
@@ -25,16 +26,14 @@ type Handlers struct {
 	Replica  *replication.Replica
 	Members  *groups.Registry
 	Stats    *stats.Stats
+	Progress *progress.Tracker
+	Remotes  *progress.Remotes
 	Delays   func() *delay.Service // returns nil unless the broker delivers delayed messages
 
 	// ForgetPopped ends the POP state of the matching queues and then runs move, with no pop
 	// in between. Every administrative change of offsets goes through it.
 	ForgetPopped func(ctx context.Context, match func(group, topic string, queue int) bool, move func()) error
-	// PopProgress counts a group's invisible and finished messages from an offset on.
-	PopProgress func(group, topic string, queue int, from int64) (inFlight, finished int64)
-	// PullOffset returns how far a group has pulled a queue, or -1.
-	PullOffset func(group, topic string, queue int) int64
-	Backlog    func() stats.Backlog
+	Backlog      func() stats.Backlog
 }
 
 // Register registers the handlers with mux.

@@ -49,6 +49,7 @@ func (h *Handlers) deleteGroup(ctx context.Context, _ *node.Session, q *protocol
 	if err != nil {
 		return nil, err
 	}
+	h.Remotes.Forget(q.Group)
 	if q.CleanOffsets {
 		ofGroup := func(group, _ string, _ int) bool { return group == q.Group }
 		if err := h.ForgetPopped(ctx, ofGroup, func() { h.Meta.Offsets.DeleteGroup(q.Group) }); err != nil {
@@ -68,6 +69,13 @@ func (h *Handlers) deleteGroup(ctx context.Context, _ *node.Session, q *protocol
 func (h *Handlers) getAllGroupConfig(_ context.Context, _ *node.Session, q *protocol.GetAllGroupConfigRequest) (*protocol.GetAllGroupConfigResponse, error) {
 	all, version := h.Meta.Groups.Snapshot()
 	first, end := q.Page.Of(len(all), version)
+	for i := first; i < end; i++ {
+		if c := &all[i]; !q.WithSubscribed {
+			c.Subscribed = protocol.LastSubscription{}
+		} else if c.Subscribed.Version == 0 {
+			c.Subscribed = h.Progress.Saved(c.Name)
+		}
+	}
 	return &protocol.GetAllGroupConfigResponse{Groups: all[first:end], Version: version, Total: len(all)}, nil
 }
 
@@ -75,14 +83,12 @@ func (h *Handlers) getTopicConsumers(_ context.Context, _ *node.Session, q *prot
 	return &protocol.GetTopicConsumersResponse{Groups: h.consumersOf(q.Topic)}, nil
 }
 
-// consumersOf returns, sorted, the groups with an offset in a topic or a connected subscriber.
-func (h *Handlers) consumersOf(topic string) []string {
-	names := h.Meta.Offsets.GroupsOf(topic)
-	for _, group := range h.Members.Names() {
-		if _, ok := h.Members.Subscription(group, topic); ok {
-			names = append(names, group)
+// consumersOf returns, sorted, the groups whose lag includes a topic.
+func (h *Handlers) consumersOf(topic string) (names []string) {
+	for scope := range h.Progress.Scopes() {
+		if slices.Contains(scope.Counted(), topic) && h.Progress.HasTopic(topic) && !scope.Positionless() {
+			names = append(names, scope.Group)
 		}
 	}
-	slices.Sort(names)
-	return slices.Compact(names)
+	return names
 }

@@ -78,6 +78,7 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 	}); err != nil {
 		return nil, err
 	}
+	h.Progress.OffsetsSet(q.Group, q.Topic)
 	h.Env.Log.Info("consumer group reset", "group", q.Group, "topic", q.Topic, "offsets", targets)
 	if err := h.Meta.SaveOffsets(q.Group); err != nil {
 		return nil, err
@@ -147,6 +148,11 @@ func (h *Handlers) cloneGroupOffset(ctx context.Context, _ *node.Session, q *pro
 		}
 	}); err != nil {
 		return nil, err
+	}
+	if q.Topic != "" && len(moves) > 0 {
+		h.Progress.OffsetsSet(q.To, q.Topic)
+	} else if q.Topic == "" {
+		h.Progress.OffsetsSet(q.To, h.Progress.Scope(q.From).Topics...)
 	}
 	h.Env.Log.Info("offsets of a consumer group cloned", "from", q.From, "to", q.To, "topic", q.Topic)
 	if err := h.Meta.SaveOffsets(q.To); err != nil {

@@ -1,15 +1,15 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/access"
-	"github.com/pocketmq/pocketmq/internal/broker/offsets"
+	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/metrics"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -30,39 +30,47 @@ func (h *Handlers) getConsumeStats(ctx context.Context, _ *node.Session, q *prot
 	if err := h.Meta.CheckGroupName(q.Group); err != nil {
 		return nil, err
 	}
-	names := []string{q.Topic}
+	scope, names := h.Progress.Scope(q.Group), []string{q.Topic}
 	if list := strings.FieldsFunc(q.TopicList, func(r rune) bool { return r == ';' }); len(list) > 0 {
 		names = slices.Compact(slices.Sorted(slices.Values(list)))
 	} else if q.Topic == "" {
-		names = h.consumedTopics(q.Group)
+		names = h.listedTopics(scope)
 	}
-	return h.consumeStats(ctx, q.Group, names...)
+	resp, err := h.consumeStats(ctx, scope, names...)
+	if err == nil && q.WithScope {
+		if resp.Brokers = scope.Brokers; scope.Positionless() {
+			resp.Unknown = scope.Unknown()
+		}
+	}
+	return resp, err
 }
 
-func (h *Handlers) consumeStats(ctx context.Context, group string, topics ...string) (*protocol.GetConsumeStatsResponse, error) {
-	resp, committed := &protocol.GetConsumeStatsResponse{}, h.Meta.Offsets.Group(group)
+// listedTopics returns the topics that tools get for a group: those that count, without a
+// retry topic that has neither a message nor an offset.
+func (h *Handlers) listedTopics(scope progress.Scope) (names []string) {
+	for q := range h.Progress.Queues(scope) {
+		names = append(names, q.Topic)
+	}
+	if retry := message.RetryTopic(scope.Group); !scope.Broadcasting && slices.Contains(h.Meta.Offsets.TopicsOf(scope.Group), retry) {
+		names = append(names, retry)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func (h *Handlers) consumeStats(ctx context.Context, scope progress.Scope, topics ...string) (*protocol.GetConsumeStatsResponse, error) {
+	resp := &protocol.GetConsumeStatsResponse{}
 	series := make(map[metrics.Key]bool) // light queues share one
 	for _, name := range topics {
-		series[stats.KeyOf(name, group)] = true
+		series[stats.KeyOf(name, scope.Group)] = true
 		topic, _ := h.Meta.Topics.Get(name)
 		for id := range topic.ReadQueues {
-			if err := ctx.Err(); err != nil {
+			s := h.Progress.Queue(scope, name, id)
+			stored, err := h.Storage.StoreTimeBefore(name, id, max(s.ConsumerOffset, 0))
+			if err = cmp.Or(err, ctx.Err()); err != nil {
 				return nil, err
 			}
-			s := protocol.ConsumeStats{Topic: name, QueueID: id, ConsumerOffset: -1}
-			if offset, ok := committed[offsets.Key{Topic: name, Queue: id}]; ok {
-				stored, err := h.Storage.StoreTimeBefore(name, id, offset)
-				if err != nil {
-					return nil, err
-				}
-				s.ConsumerOffset, s.LastTime = offset, stored
-				s.InFlight, s.Finished = h.PopProgress(group, name, id, max(offset, h.Storage.Store().MinOffset(name, id)))
-			}
-			pulled := h.PullOffset(group, name, id)
-			s.BrokerOffset = h.Storage.Store().MaxOffset(name, id) // read last, so the other offsets are not beyond it
-			if !h.Members.Broadcasts(group) {
-				s.Pulled = max(min(pulled, s.BrokerOffset)-max(s.ConsumerOffset, 0)-s.InFlight, 0)
-			}
+			s.LastTime = stored
 			resp.Queues = append(resp.Queues, s)
 		}
 	}
@@ -74,39 +82,22 @@ func (h *Handlers) consumeStats(ctx context.Context, group string, topics ...str
 	return resp, nil
 }
 
-// committedTopics returns, sorted, the topics in which a group has committed.
-func (h *Handlers) committedTopics(group string) []string {
-	names := make(map[string]bool)
-	for k := range h.Meta.Offsets.Group(group) {
-		names[k.Topic] = true
-	}
-	return slices.Sorted(maps.Keys(names))
-}
-
-// consumedTopics is committedTopics without those to which an online group no longer subscribes.
-func (h *Handlers) consumedTopics(group string) []string {
-	online, subscribed := h.Members.Known(group), h.Members.Topics(group)
-	return slices.DeleteFunc(h.committedTopics(group), func(name string) bool {
-		return online && !slices.Contains(subscribed, name) && name != message.RetryTopic(group)
-	})
-}
-
 func (h *Handlers) getGroupTopics(_ context.Context, _ *node.Session, q *protocol.GetGroupTopicsRequest) (*protocol.GetGroupTopicsResponse, error) {
-	return &protocol.GetGroupTopicsResponse{Topics: h.committedTopics(q.Group), BrokerAddr: h.Addr}, nil
+	return &protocol.GetGroupTopicsResponse{Topics: h.Meta.Offsets.TopicsOf(q.Group), BrokerAddr: h.Addr}, nil
 }
 
 func (h *Handlers) getBrokerConsumeStats(ctx context.Context, _ *node.Session, q *protocol.GetBrokerConsumeStatsRequest) (*protocol.GetBrokerConsumeStatsResponse, error) {
 	resp := &protocol.GetBrokerConsumeStatsResponse{BrokerAddr: h.Addr, Groups: make(map[string][]protocol.GetConsumeStatsResponse)}
-	for _, group := range h.Meta.Groups.All() {
-		for _, name := range h.consumedTopics(group.Name) {
+	for scope := range h.Progress.Scopes() {
+		for _, name := range h.listedTopics(scope) {
 			if topic, ok := h.Meta.Topics.Get(name); !ok || q.OrderedOnly && !topic.Order {
 				continue
 			}
-			progress, err := h.consumeStats(ctx, group.Name, name)
+			queues, err := h.consumeStats(ctx, scope, name)
 			if err != nil {
 				return nil, err
 			}
-			resp.Groups[group.Name] = append(resp.Groups[group.Name], *progress)
+			resp.Groups[scope.Group] = append(resp.Groups[scope.Group], *queues)
 		}
 	}
 	return resp, nil
@@ -117,7 +108,7 @@ func (h *Handlers) getConsumeTimeSpan(ctx context.Context, _ *node.Session, q *p
 	if err != nil {
 		return nil, err
 	}
-	resp, st := &protocol.GetConsumeTimeSpanResponse{}, h.Storage.Store()
+	resp, st, scope := &protocol.GetConsumeTimeSpanResponse{}, h.Storage.Store(), h.Progress.Scope(q.Group)
 	for id := range topic.ReadQueues {
 		storeTime := func(offset int64) time.Time {
 			stored, cause := st.StoreTime(q.Topic, id, offset)
@@ -127,8 +118,7 @@ func (h *Handlers) getConsumeTimeSpan(ctx context.Context, _ *node.Session, q *p
 			return stored
 		}
 		first, end := st.MinOffset(q.Topic, id), st.MaxOffset(q.Topic, id)
-		committed, _ := h.Meta.Offsets.Query(q.Group, q.Topic, id)
-		next := min(max(committed, first), end)
+		next := min(h.Progress.Queue(scope, q.Topic, id).Next(), end)
 		span := protocol.TimeSpan{QueueID: id}
 		if first < end {
 			span.First, span.Last, span.Consumed = storeTime(first), storeTime(end-1), storeTime(max(next-1, first))

@@ -57,10 +57,8 @@ func (h *Handlers) checkRemovedQueues(c protocol.TopicConfig) error {
 
 func (h *Handlers) checkGroupDone(r removal, group string) error {
 	if !h.Members.Broadcasts(group) {
-		return h.checkBacklog(r, "group "+group, func(id int) int64 {
-			committed, _ := h.Meta.Offsets.Query(group, r.topic, id)
-			return committed
-		})
+		scope := h.Progress.Scope(group)
+		return r.checkBacklog("group "+group, func(id int) int64 { return h.Progress.Queue(scope, r.topic, id).Lag() })
 	}
 	// The members of a broadcasting group store their own offsets.
 	ctx, cancel := context.WithTimeout(h.Env.Tasks.Context(), memberTimeout)
@@ -76,8 +74,9 @@ func (h *Handlers) checkGroupDone(r removal, group string) error {
 		case err != nil:
 			return r.refuse("%s does not report its offsets: %v; try again, or stop it", who, err)
 		}
-		return h.checkBacklog(r, who, func(id int) int64 {
-			return status.Offsets[message.Queue{Topic: r.topic, BrokerName: h.Env.Name, QueueID: id}]
+		return r.checkBacklog(who, func(id int) int64 {
+			st, offset := h.Storage.Store(), status.Offsets[message.Queue{Topic: r.topic, BrokerName: h.Env.Name, QueueID: id}]
+			return st.MaxOffset(r.topic, id) - max(offset, st.MinOffset(r.topic, id))
 		})
 	})
 	if first, ok := errors.AsType[*protocol.Error](err); ok { // a response has room for one
@@ -86,11 +85,10 @@ func (h *Handlers) checkGroupDone(r removal, group string) error {
 	return err
 }
 
-// checkBacklog refuses r if a reader's offset in a removed queue is below the queue's end.
-func (h *Handlers) checkBacklog(r removal, who string, offset func(queue int) int64) error {
-	st := h.Storage.Store()
+// checkBacklog refuses r if a reader lags in a removed queue.
+func (r removal) checkBacklog(who string, lag func(queue int) int64) error {
 	for id := r.to; id < r.from; id++ {
-		if backlog := st.MaxOffset(r.topic, id) - max(offset(id), st.MinOffset(r.topic, id)); backlog > 0 {
+		if backlog := lag(id); backlog > 0 {
 			return r.refuse("%s has %d unconsumed messages in queue %d; lower only the write queues and wait, or skip the backlog", who, backlog, id)
 		}
 	}

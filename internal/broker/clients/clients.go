@@ -6,6 +6,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
+	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/broker/queuelock"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -18,10 +19,11 @@ type Config struct {
 	Events       Events
 	Resubscribed func(group string) // a member's filters changed, so its long polls are outdated
 
-	Storage *storage.Storage
-	Meta    *metadata.Metadata
-	Members *groups.Registry
-	Locks   *queuelock.Table
+	Storage  *storage.Storage
+	Meta     *metadata.Metadata
+	Members  *groups.Registry
+	Locks    *queuelock.Table
+	Progress *progress.Tracker
 }
 
 // Events receives changes of consumer groups. Its methods must not block.

@@ -3,6 +3,7 @@ package clients
 import (
 	"context"
 	"hash/maphash"
+	"slices"
 	"sync"
 
 	"github.com/pocketmq/pocketmq/internal/access"
@@ -39,6 +40,11 @@ func (h *Handlers) getConsumerConnection(_ context.Context, _ *node.Session, q *
 	if !ok {
 		return nil, protocol.Errorf(protocol.ConsumerNotOnline, "the consumer group[%s] not online", clip.Name(q.Group))
 	}
+	topics := h.Members.MemberTopics(q.Group) // the group's view may still have those of a former member
+	g.Subscriptions = slices.DeleteFunc(g.Subscriptions, func(s protocol.Subscription) bool {
+		_, current := slices.BinarySearch(topics, s.Topic)
+		return !current
+	})
 	resp := &protocol.GetConsumerConnectionResponse{Model: g.Model, From: g.From, Passive: g.Passive, Subscriptions: g.Subscriptions}
 	for _, m := range g.Members {
 		resp.Members = append(resp.Members, protocol.Connection{ClientID: m.ClientID, Addr: m.Remote.String(), Language: m.Language, Version: m.Version})
@@ -50,6 +56,9 @@ func (h *Handlers) getConsumerConnection(_ context.Context, _ *node.Session, q *
 // Java: DefaultConsumerIdsChangeListener.
 func (h *Handlers) membersChanged(changes []groups.Change) {
 	for _, c := range changes {
+		if len(c.Left) > 0 {
+			h.Progress.MembersChanged(c.Group)
+		}
 		h.env.Watch.Changed(c.Group)
 		for _, id := range c.Joined {
 			h.Events.MemberJoined(c.Group, id)

@@ -42,6 +42,28 @@ func (g *Registry) Peer(name, clientID string) (protocol.Handler, bool) {
 	return peer, peer != nil
 }
 
+// MemberTopics lists, sorted, the topics to which any member of a consumer group subscribes.
+func (g *Registry) MemberTopics(name string) (topics []string) {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	gr := g.consumers[name]
+	if gr == nil {
+		return nil
+	}
+	var last kind
+	for _, reg := range gr.byAge {
+		if reg.kind.known && reg.kind == last {
+			continue
+		}
+		last = reg.kind
+		for i := range reg.subscriptions {
+			topics = append(topics, reg.subscriptions[i].Topic)
+		}
+	}
+	slices.Sort(topics)
+	return slices.Compact(topics)
+}
+
 // Names lists the consumer groups that have members, sorted.
 func (g *Registry) Names() []string {
 	g.mu.RLock()

@@ -73,6 +73,7 @@ func OpenSettings(o SettingsOptions) (*Settings, error) {
 // cloneConfig returns c with its own maps, in the form that they have after a save.
 func cloneConfig(c protocol.GroupConfig) protocol.GroupConfig {
 	c.Attributes, c.RequestModes = maps.Clone(c.Attributes), maps.Clone(c.RequestModes)
+	c.Subscribed.Topics = append([]string(nil), c.Subscribed.Topics...)
 	if len(c.RequestModes) == 0 {
 		c.RequestModes = nil
 	}
@@ -116,6 +117,9 @@ func (s *Settings) Put(now time.Time, c protocol.GroupConfig) (changed bool, err
 		if c.RequestModes == nil {
 			c.RequestModes = old.RequestModes
 		}
+		if c.Subscribed.Version == 0 {
+			c.Subscribed = old.Subscribed
+		}
 		return c
 	})
 }
@@ -129,6 +133,20 @@ func (s *Settings) SetRequestMode(now time.Time, m protocol.GroupRequestMode) (c
 		modes[m.Topic], c.RequestModes = m.RequestMode, modes
 		return c
 	})
+}
+
+// SetSubscribed saves the last subscriptions of existing groups, by name.
+func (s *Settings) SetSubscribed(now time.Time, last map[string]protocol.LastSubscription) error {
+	_, err := s.Update(now, func(tx *tx) error {
+		for name, subscribed := range last {
+			if c, ok := tx.Get(name); ok {
+				c.Subscribed = subscribed
+				tx.Put(cloneConfig(c))
+			}
+		}
+		return nil
+	})
+	return err
 }
 
 // update saves what edit makes of a group's settings, or of the defaults. edit must not

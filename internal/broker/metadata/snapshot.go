@@ -22,7 +22,7 @@ type Snapshot struct {
 func FetchSnapshot(ctx context.Context, master protocol.Handler) (s Snapshot, _ error) {
 	var errs [4]error
 	s.topics, errs[0] = protocol.Call(ctx, master, &protocol.GetAllTopicConfigRequest{})
-	s.groups, errs[1] = protocol.Call(ctx, master, &protocol.GetAllGroupConfigRequest{})
+	s.groups, errs[1] = protocol.Call(ctx, master, &protocol.GetAllGroupConfigRequest{WithSubscribed: true})
 	s.offsets, errs[2] = protocol.Call(ctx, master, &protocol.GetAllConsumerOffsetRequest{})
 	s.delays, errs[3] = protocol.Call(ctx, master, &protocol.GetAllDelayOffsetRequest{})
 	return s, errors.Join(errs[:]...)

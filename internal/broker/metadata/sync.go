@@ -91,7 +91,7 @@ func (s *Syncer) syncTopics(ctx context.Context, masterEnd int64) error {
 func (s *Syncer) syncGroups(ctx context.Context) error {
 	m := s.meta
 	applied := m.applied.Load()
-	resp, err := protocol.Call(ctx, s.master, &protocol.GetAllGroupConfigRequest{})
+	resp, err := protocol.Call(ctx, s.master, &protocol.GetAllGroupConfigRequest{WithSubscribed: true})
 	if err != nil {
 		return fmt.Errorf("groups of the master: %w", err)
 	}

@@ -283,17 +283,17 @@ func (t *Table) Group(group string) map[Key]int64 {
 	return offsets
 }
 
-// GroupsOf returns the groups that have an offset in a topic, sorted.
-func (t *Table) GroupsOf(topic string) []string {
-	groups := make(map[string]bool)
+// TopicsOf returns the topics in which a group has an offset, sorted.
+func (t *Table) TopicsOf(group string) []string {
+	topics := make(map[string]bool)
 	t.mu.RLock()
-	for at := range t.index[allOf("", topic)] {
+	for at := range t.index[allOf(group, "")] {
 		if c := t.cells[at]; c != nil && c.Load() != none {
-			groups[at.group] = true
+			topics[at.topic] = true
 		}
 	}
 	t.mu.RUnlock()
-	return slices.Sorted(maps.Keys(groups))
+	return slices.Sorted(maps.Keys(topics))
 }
 
 // all iterates over the committed offsets, under the lock.

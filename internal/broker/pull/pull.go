@@ -109,11 +109,15 @@ func (h *Handlers) pull(ctx context.Context, session *node.Session, q *protocol.
 	return h.longPoll(ctx, session, q, sel, role)
 }
 
+// skipInterval is how long a long poll may hold back that its filter has skipped messages.
+// They count as lag until the client commits an offset after them.
+const skipInterval = 5 * time.Second
+
 // longPoll waits for messages. It returns an empty response only after q.Suspend, or to
 // move the client past messages that do not match.
 // Java: PullRequestHoldService.
 func (h *Handlers) longPoll(ctx context.Context, session *node.Session, q *protocol.PullMessageRequest, sel scan.Filter, role *replication.Role) (resp *protocol.PullMessageResponse, err error) {
-	deadline := time.Now().Add(q.Suspend)
+	deadline, check := time.Now().Add(q.Suspend), time.Now().Add(skipInterval)
 	deleted := func() bool {
 		_, ok := h.Meta.Topics.Get(q.Topic)
 		return !ok
@@ -125,6 +129,9 @@ func (h *Handlers) longPoll(ctx context.Context, session *node.Session, q *proto
 	}
 	for {
 		until := h.Replica.WithinLease(deadline)
+		if (sel.Tags != nil || sel.SQL != "") && check.Before(until) {
+			until = check
+		}
 		outcome := h.Waiters.Wait(ctx, q.Topic, q.QueueID, seen.Next, sel.Tags, time.Until(until), ready)
 		if err := h.Replica.CheckLease(role); err != nil {
 			return nil, err
@@ -144,6 +151,11 @@ func (h *Handlers) longPoll(ctx context.Context, session *node.Session, q *proto
 		}
 		if resp := h.pendingReset(session, q); resp != nil {
 			return resp, nil
+		}
+		if outcome == longpoll.Timeout && until.Equal(check) && check.Before(deadline) {
+			if check = check.Add(skipInterval); h.Storage.Store().MaxOffset(q.Topic, q.QueueID) <= q.Offset {
+				continue // nothing was skipped
+			}
 		}
 		// The response is still read from the pull's own offset, to which its epoch applies.
 		if sel.SQL != "" && outcome == longpoll.Arrived && h.Scanner.SkipUnmatched(h.Storage.Store(), q.Topic, q.QueueID, sel.SQL, &seen) {

@@ -1,0 +1,120 @@
+package broker
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/broker/progress"
+	"github.com/pocketmq/pocketmq/internal/broker/stats"
+	"github.com/pocketmq/pocketmq/internal/metrics"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// Lag is a consumer group's backlog in a topic. pocketmq.GroupMetrics documents the fields.
+type Lag struct {
+	Messages, InFlight, Ready int64
+	Age, ReadyAge             time.Duration
+	Unknown                   bool
+}
+
+// Lags returns the backlog of every consumer group.
+func (b *Broker) Lags() map[metrics.Key]Lag {
+	lags, now := make(map[metrics.Key]Lag), time.Now()
+	add := func(group, topic string, l Lag) {
+		k := stats.KeyOf(topic, group)
+		if _, known := lags[k]; !known && len(lags) >= metrics.MaxSeries {
+			k = k.Overflow()
+		}
+		sum := lags[k]
+		lags[k] = Lag{sum.Messages + l.Messages, sum.InFlight + l.InFlight, sum.Ready + l.Ready, max(sum.Age, l.Age), max(sum.ReadyAge, l.ReadyAge), sum.Unknown || l.Unknown}
+	}
+	for s := range b.progress.Scopes() {
+		for _, topic := range s.Topics {
+			if s.Positionless() && b.progress.HasTopic(topic) {
+				add(s.Group, topic, Lag{Unknown: true})
+			}
+		}
+		for q := range b.progress.Queues(s) {
+			add(s.Group, q.Topic, b.queueLag(now, q))
+		}
+	}
+	return lags
+}
+
+func (b *Broker) queueLag(now time.Time, q protocol.ConsumeStats) (l Lag) {
+	l.Messages = q.Lag()
+	l.InFlight = min(q.InFlight+q.Pulled, l.Messages)
+	l.Ready = l.Messages - l.InFlight
+	age := func(offset int64) time.Duration {
+		stored, err := b.storage.Store().StoreTime(q.Topic, q.QueueID, offset)
+		if err != nil {
+			return 0 // deleted meanwhile, or unreadable
+		}
+		return max(now.Sub(stored), 0)
+	}
+	if l.Messages > 0 {
+		l.Age = age(q.Next())
+	}
+	if l.Ready > 0 {
+		l.ReadyAge = age(q.BrokerOffset - l.Ready)
+	}
+	return l
+}
+
+// UnknownLags returns why the total lag is unknown, by consumer group. It also works after
+// the broker has stopped.
+func (b *Broker) UnknownLags() map[string]string {
+	reasons := make(map[string]string)
+	for s := range b.progress.Scopes() {
+		if why := s.Unknown(); why != "" {
+			reasons[s.Group] = why
+		}
+	}
+	return reasons
+}
+
+// lagSources returns this broker and the master of each broker group, or all members of
+// one that has none.
+func (b *Broker) lagSources() []progress.Source {
+	self := progress.Source{Knowledge: b.progress, Name: b.env.Name}
+	if b.cfg.Siblings == nil {
+		return append(b.remotes.Sources(), self)
+	}
+	all, masters := b.cfg.Siblings(), make(map[string]*Broker)
+	if !slices.Contains(all, b) { // it is starting
+		all = append(all, b)
+	}
+	for _, other := range all {
+		role, known := other.replica.Role(), masters[other.env.Name]
+		if role.Master && !other.stopped() && (known == nil || role.Epoch > known.replica.Role().Epoch) {
+			masters[other.env.Name] = other
+		}
+	}
+	var sources []progress.Source
+	for _, other := range all {
+		if master := masters[other.env.Name]; master == nil || master == other || other == b && !b.stopped() {
+			sources = append(sources, progress.Source{Knowledge: other.progress, Name: other.env.Name, Down: master == nil})
+		}
+	}
+	return sources
+}
+
+func (b *Broker) stopped() bool { return b.env.Tasks.Context().Err() != nil }
+
+// remoteFetcher returns the task that copies what the other masters know. It fetches every
+// RegisterInterval, and sooner after a change of the topics, which may have added a group's.
+func (b *Broker) remoteFetcher() func(context.Context, time.Time) {
+	var fetched time.Time
+	var topics protocol.DataVersion
+	return func(ctx context.Context, now time.Time) {
+		version := b.meta.Topics.Version()
+		if version == topics && now.Sub(fetched) < b.cfg.RegisterInterval || b.gate.Pass(ctx) != nil {
+			return
+		}
+		fetched, topics = now, version
+		if err := b.registrar.VisitMasters(ctx, b.remotes.Fetch); err != nil && ctx.Err() == nil {
+			b.env.Log.Debug("subscriptions of other broker groups not fetched", "err", err)
+		}
+	}
+}

@@ -1,0 +1,83 @@
+package progress
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// forgetAfter is how long a broker group may be absent before it counts as removed.
+const forgetAfter = 24 * time.Hour
+
+// Remotes holds copies of the Knowledge of other broker groups. The zero value is empty.
+// Safe for concurrent use.
+type Remotes struct {
+	mu     sync.Mutex // guards copies; a leaf
+	copies map[string]remote
+}
+
+// remote is a copy of one master's Knowledge. Its maps are read-only.
+type remote struct {
+	saved   map[string]protocol.LastSubscription
+	topics  map[string]bool
+	fetched time.Time
+}
+
+func (r remote) Groups() []string                             { return slices.Collect(maps.Keys(r.saved)) }
+func (r remote) Saved(group string) protocol.LastSubscription { return r.saved[group] }
+func (r remote) HasTopic(topic string) bool                   { return r.topics[topic] }
+func (remote) Connected(string) (protocol.LastSubscription, bool) {
+	return protocol.LastSubscription{}, false
+}
+
+// Fetch replaces the copy of a broker group. After an error the previous one stays.
+func (r *Remotes) Fetch(ctx context.Context, name string, master protocol.Handler) error {
+	groups, err := protocol.Call(ctx, master, &protocol.GetAllGroupConfigRequest{WithSubscribed: true})
+	if err != nil {
+		return err
+	}
+	topics, err := protocol.Call(ctx, master, &protocol.GetAllTopicConfigRequest{})
+	if err != nil {
+		return err
+	}
+	next := remote{make(map[string]protocol.LastSubscription), make(map[string]bool), time.Now()}
+	for _, g := range groups.Groups {
+		next.saved[g.Name] = g.Subscribed
+	}
+	for _, t := range topics.Topics {
+		next.topics[t.Name] = t.ReadQueues > 0
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.copies == nil {
+		r.copies = make(map[string]remote)
+	}
+	r.copies[name] = next
+	return nil
+}
+
+// Forget removes a deleted consumer group from the copies.
+func (r *Remotes) Forget(group string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for name, c := range r.copies {
+		c.saved = maps.Clone(c.saved)
+		delete(c.saved, group)
+		r.copies[name] = c
+	}
+}
+
+// Sources returns the copies. None is Down: the caller that sums up finds that out.
+func (r *Remotes) Sources() (sources []Source) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	maps.DeleteFunc(r.copies, func(_ string, c remote) bool { return time.Since(c.fetched) > forgetAfter })
+	for name, c := range r.copies {
+		sources = append(sources, Source{Knowledge: c, Name: name})
+	}
+	return sources
+}

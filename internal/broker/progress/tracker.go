@@ -1,0 +1,179 @@
+package progress
+
+import (
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/broker/groups"
+	"github.com/pocketmq/pocketmq/internal/broker/metadata"
+	"github.com/pocketmq/pocketmq/internal/broker/replication"
+	"github.com/pocketmq/pocketmq/internal/broker/storage"
+	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// Tracker computes the progress of consumer groups at one broker. It is also that broker's
+// Knowledge. Safe for concurrent use.
+type Tracker struct {
+	Env     node.Env
+	Storage *storage.Storage
+	Meta    *metadata.Metadata
+	Replica *replication.Replica
+	Members *groups.Registry
+
+	// Sources returns the brokers that decide a Scope, including one of this broker group.
+	Sources func() []Source
+	// Paused reports that the broker does not notice members that leave.
+	Paused func() bool
+	// Popped counts a group's invisible and finished messages from an offset on.
+	Popped func(group, topic string, queue int, from int64) (inFlight, finished int64)
+	// Pulled returns how far a group's slowest connected member has pulled a queue, or -1.
+	Pulled func(group, topic string, queue int) int64
+}
+
+// Scope returns what counts for a consumer group.
+func (t *Tracker) Scope(group string) Scope { return scopeOf(group, t.Sources()) }
+
+// Scopes yields the Scope of every consumer group that any source knows, sorted.
+func (t *Tracker) Scopes() iter.Seq[Scope] {
+	return func(yield func(Scope) bool) {
+		var names []string
+		sources := t.Sources()
+		for _, src := range sources {
+			names = append(names, src.Groups()...)
+		}
+		for _, name := range sortedSet(names) {
+			if !yield(scopeOf(name, sources)) {
+				return
+			}
+		}
+	}
+}
+
+// Queues yields a group's progress in the queues of this broker that count, sorted. It omits
+// retry queues that never held a message, and all queues of a Positionless group.
+func (t *Tracker) Queues(s Scope) iter.Seq[protocol.ConsumeStats] {
+	return func(yield func(protocol.ConsumeStats) bool) {
+		if s.Positionless() {
+			return
+		}
+		for _, topic := range s.Counted() {
+			config, _ := t.Meta.Topics.Get(topic)
+			for id := range config.ReadQueues {
+				if q := t.Queue(s, topic, id); (q.BrokerOffset > 0 || !message.IsRetryTopic(topic)) && !yield(q) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Left returns a group's offsets in the topics that no longer count. They have no lag.
+func (t *Tracker) Left(s Scope) (queues []protocol.ConsumeStats) {
+	for _, topic := range withoutRetry(s.Group, t.Meta.Offsets.TopicsOf(s.Group)) {
+		if _, counts := slices.BinarySearch(s.Topics, topic); counts {
+			continue
+		}
+		config, _ := t.Meta.Topics.Get(topic)
+		for id := range config.ReadQueues {
+			if offset, ok := t.Meta.Offsets.Query(s.Group, topic, id); ok {
+				end := t.Storage.Store().MaxOffset(topic, id)
+				queues = append(queues, protocol.ConsumeStats{Topic: topic, QueueID: id, ConsumerOffset: offset, BrokerOffset: end, Skipped: end - offset})
+			}
+		}
+	}
+	return queues
+}
+
+// Queue returns a group's progress in one queue, without LastTime.
+func (t *Tracker) Queue(s Scope, topic string, id int) protocol.ConsumeStats {
+	q := protocol.ConsumeStats{Topic: topic, QueueID: id, ConsumerOffset: -1}
+	st, pulled := t.Storage.Store(), t.Pulled(s.Group, topic, id)
+	committed, ok := t.Meta.Offsets.Query(s.Group, topic, id)
+	next := max(committed, st.MinOffset(topic, id))
+	if s.Broadcasting && s.Connected { // its members commit elsewhere
+		committed, next = 0, max(pulled, st.MinOffset(topic, id))
+	} else if ok {
+		q.ConsumerOffset = committed
+	}
+	q.Skipped = next - committed
+	q.InFlight, q.Finished = t.Popped(s.Group, topic, id, next)
+	q.BrokerOffset = st.MaxOffset(topic, id) // read last, so the other offsets are not beyond it
+	q.Pulled = max(min(pulled-next, q.Lag())-q.InFlight, 0)
+	return q
+}
+
+// MembersChanged saves the subscriptions of the groups' connected members, if they are new.
+func (t *Tracker) MembersChanged(names ...string) {
+	t.save(names, func(s Scope) ([]string, bool) { return s.Topics, s.Connected })
+}
+
+// OffsetsSet makes topics count for a group without subscribers. A consumer with assigned
+// queues subscribes to nothing, so only its commits show what it reads.
+func (t *Tracker) OffsetsSet(group string, topics ...string) {
+	if _, connected := t.Connected(group); !connected {
+		t.save([]string{group}, func(s Scope) ([]string, bool) {
+			return withoutRetry(group, slices.Concat(s.Topics, topics)), !s.Connected && s.newest.Version > 0 // without one, every commit counts
+		})
+	}
+}
+
+// save stores the topics that choose returns, unless they are the newest subscription here
+// and in the cluster. It only logs an error: the next heartbeat or commit repeats the save.
+func (t *Tracker) save(names []string, choose func(Scope) (topics []string, ok bool)) {
+	ctx := t.Env.Tasks.Context()
+	if len(names) == 0 || ctx.Err() != nil || !t.Replica.Role().Master {
+		return
+	}
+	sources, now := t.Sources(), time.Now().UnixMilli()
+	changes := make(map[string]protocol.LastSubscription)
+	for _, name := range names {
+		s := scopeOf(name, sources)
+		topics, ok := choose(s)
+		next := protocol.LastSubscription{Topics: topics, Broadcasting: s.Broadcasting && s.Connected, Version: max(now, s.newest.Version+1)}
+		same := func(old protocol.LastSubscription) bool {
+			return old.Version > 0 && old.Broadcasting == next.Broadcasting && slices.Equal(old.Topics, next.Topics)
+		}
+		if config, exists := t.Meta.Groups.Get(name); ok && exists && !(same(config.Subscribed) && same(s.newest)) {
+			changes[name] = next
+		}
+	}
+	if len(changes) == 0 {
+		return
+	}
+	if err := t.Meta.SetSubscribed(changes); err != nil {
+		t.Env.Log.Warn("subscriptions not saved: the lag of a group that stops may count other topics", "err", err)
+		return
+	}
+	t.Replica.ReplicateCommit(ctx, false)
+}
+
+// Groups implements Knowledge.
+func (t *Tracker) Groups() (names []string) {
+	for _, config := range t.Meta.Groups.All() {
+		names = append(names, config.Name)
+	}
+	return names
+}
+
+// Connected implements Knowledge.
+func (t *Tracker) Connected(group string) (protocol.LastSubscription, bool) {
+	topics := withoutRetry(group, t.Members.MemberTopics(group))
+	return protocol.LastSubscription{Topics: topics, Broadcasting: t.Members.Broadcasts(group)}, len(topics) > 0 && !t.Paused()
+}
+
+// Saved implements Knowledge.
+func (t *Tracker) Saved(group string) protocol.LastSubscription {
+	if config, _ := t.Meta.Groups.Get(group); config.Subscribed.Version > 0 {
+		return config.Subscribed
+	}
+	return protocol.LastSubscription{Topics: t.Meta.Offsets.TopicsOf(group)}
+}
+
+// HasTopic implements Knowledge.
+func (t *Tracker) HasTopic(topic string) bool {
+	config, _ := t.Meta.Topics.Get(topic)
+	return config.ReadQueues > 0
+}
