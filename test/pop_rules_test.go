@@ -139,6 +139,51 @@ func TestAChangeOfModeRepeatsOnlyUnfinishedMessages(t *testing.T) {
 	}
 }
 
+func TestAChangeOfModeRepeatsNothingBehindARunningHandler(t *testing.T) {
+	t.Parallel()
+	for _, pop := range []bool{true, false} {
+		t.Run(fmt.Sprint("from POP ", pop), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+				require.NoError(t, c.Admin().SetConsumeMode(t.Context(), "G", "T", pocketmq.ConsumeMode{Pop: pop}))
+				var got inbox
+				consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), BrokerAssignment: true, Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
+					assert.Zero(t, msgs[0].ReconsumeTimes)
+					if got.put("", msgs); string(msgs[0].Body) == "0" {
+						return succeedAfter(30*time.Second)(ctx, "")
+					}
+					return nil
+				}})
+				sendCounted(t, producer(t, c, pocketmq.ProducerConfig{}), 40)
+				time.Sleep(25 * time.Second)
+				require.NoError(t, c.Admin().SetConsumeMode(t.Context(), "G", "T", pocketmq.ConsumeMode{Pop: !pop}))
+				time.Sleep(time.Minute)
+				assert.Equal(t, append([]string{"0"}, numbers(40)...), got.bodies())
+			})
+		})
+	}
+}
+
+func TestAPullConsumerCanSeekBackOverWhatPopHasFinished(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c, p := popCluster(t, numbers(30)...)
+		p.ackAll(p.next(30)...)
+		co, err := c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "g", Subscriptions: all("T")})
+		require.NoError(t, err)
+		require.NoError(t, co.Seek(t.Context(), queue("T", "broker-a", 0), 0))
+		require.NoError(t, co.Commit(t.Context()))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		var got []string
+		for m, err := range co.Messages(ctx) {
+			if err == nil {
+				got = append(got, string(m.Body))
+			}
+		}
+		assert.Equal(t, numbers(30), got)
+	})
+}
+
 func TestAPopConsumerHandlesTheDeadLettersOfAnotherGroup(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})

@@ -226,6 +226,19 @@ func (p *processQueue) overdue(limit int64) (late []taken, next int64) {
 	return late, next
 }
 
+// overtaken returns the unfinished messages that precede a finished one, oldest first.
+func (p *processQueue) overtaken() (list []taken) {
+	n := 0
+	for seq := p.head; seq < p.cursor; seq++ {
+		if s := p.at(seq); s.state == slotDone {
+			n = len(list)
+		} else {
+			list = append(list, taken{seq: seq, offset: s.offset, data: s.data, attempts: s.attempts})
+		}
+	}
+	return list[:n]
+}
+
 // due makes a message that keep kept ready again; false when it is not in the
 // window any more.
 func (p *processQueue) due(seq uint64) bool {

@@ -13,12 +13,14 @@ import (
 
 // Unfinished serves a group's pull at an offset that the group has popped. It returns only
 // the messages with an entry, each with its failures counted. As in a pop, those that have
-// failed are not filtered again. popped is false for any other offset.
+// failed are not filtered again. popped is false for any other offset, and after a lower
+// commit, by which the group has asked to read its messages again.
 func (s *Service) Unfinished(group string, r store.GetRequest, f scan.Filter) (got store.GetResult, popped bool, _ error) {
 	k := Key{group, r.Topic, r.QueueID}
 	var open []entry
+	committed, _ := s.Log.Meta.Offsets.Query(group, r.Topic, r.QueueID)
 	s.State.view(k, func(q *queue) {
-		if popped = r.Offset >= 0 && r.Offset < q.next; !popped {
+		if popped = r.Offset >= 0 && r.Offset < q.next && committed >= q.committed(); !popped {
 			return
 		}
 		got.Next = q.next
