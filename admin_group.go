@@ -87,7 +87,7 @@ type ConsumeMode struct {
 }
 
 // SetConsumeMode sets a group's mode for a topic on the topic's masters, and creates the
-// group if necessary. Running members switch at once. Messages in flight may be delivered
+// group if necessary. Running members switch at once. Unfinished messages may be delivered
 // again, and none is lost. Consumers that allocate their own queues are unaffected.
 //
 // Errors: ErrNoRoute, ErrIllegalName, ErrInvalidConfig, ErrNoPermission for a retry topic,
@@ -191,10 +191,11 @@ func (a *Admin) Locks(ctx context.Context, group string) (map[MessageQueue]strin
 
 // ResendDeadLetter redelivers a message of %DLQ%group to that group, through its
 // retry topic and after the first delay level. No other group gets it. The dead letter
-// stays in its queue, and another failure adds a new one.
+// stays in its queue, and another failure adds a new one. In an orderly group it arrives
+// outside its queue's order.
 //
-// Errors: ErrInvalidConfig for any other message; ErrIllegalOperation while the group is
-// orderly or has only members that read no retries, such as a SimpleConsumer; ErrNotFound,
+// Errors: ErrInvalidConfig for any other message; ErrIllegalOperation while the group has
+// only members that read no retry topic, such as Java's lite pull consumers; ErrNotFound,
 // ErrUnreachable, ErrTimeout.
 func (a *Admin) ResendDeadLetter(ctx context.Context, m *MessageExt) error {
 	return a.withTimeout(ctx, "resend dead letter", func(ctx context.Context) error {

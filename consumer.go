@@ -93,8 +93,8 @@ type ConsumerConfig struct {
 	// The committed offset passes a failed message only once a broker has acknowledged the
 	// send-back. Until then the message is redelivered locally every 5 s.
 	//
-	// Close cancels ctx. Messages that fail after that stay unfinished: they are neither
-	// committed nor sent back.
+	// Close cancels ctx. Messages that fail after that stay unfinished: they are redelivered
+	// and use up no attempt.
 	Handler func(ctx context.Context, msgs []*MessageExt) error
 
 	// Interceptors wrap every Handler call, the first one outermost (ConsumeMessageHook).
@@ -109,10 +109,10 @@ type ConsumerConfig struct {
 	// reaching MaxReconsume if set, moves a message to %DLQ%group and unblocks the queue.
 	// RetryAfter's level is ignored.
 	//
-	// In a clustering group each queue is locked at its broker. A handler can overlap with
-	// another member's in only two cases: it was already running when the broker was lost
-	// or a new master elected, or Close or Shutdown abandoned it (ErrHandlersRunning) and
-	// its lock expired after Timings.LockExpire.
+	// With Pop, the broker keeps the order. With pulls in a clustering group, each queue is
+	// locked at its broker. A handler can overlap with another member's in only two cases:
+	// it was already running when the broker was lost or a new master elected, or Close or
+	// Shutdown abandoned it (ErrHandlersRunning) and its lock or invisible time expired.
 	Orderly bool
 
 	// From is where a group starts on a topic in which it has no committed offset
@@ -139,18 +139,17 @@ type ConsumerConfig struct {
 	// after a Pause of all queues, Resume takes those of Assignment.
 	//
 	// A failed message stays in its queue, and is hidden for the retry delay of this
-	// consumer's Timings.DelayLevels. PocketMQ's broker also applies the group's maximum of
-	// retries, so a higher MaxReconsume needs a higher setting of the group.
+	// consumer's Timings.DelayLevels.
 	Pop bool
 	// BrokerAssignment lets a broker assign the queues. It also decides between pull and
 	// POP, unless Pop is set: see [Admin.SetConsumeMode]. Strategy may be Averagely or
 	// AveragelyByCircle, and at PocketMQ's brokers also Sticky or ConsistentHash, there
 	// always with 10 virtual nodes (the opposite of clientRebalance).
 	//
-	// Pop and BrokerAssignment exclude Orderly and Broadcasting, and need RocketMQ 5.
+	// It excludes Orderly. Both it and Pop exclude Broadcasting, and need RocketMQ 5.
 	BrokerAssignment bool
-	// InvisibleDuration replaces ConsumeTimeout for popped messages. One that is not finished
-	// within this time is redelivered to the group [60 s] (popInvisibleTime).
+	// InvisibleDuration is how long a popped message stays hidden if its consumer is lost. It is
+	// renewed while the handler runs, up to ConsumeTimeout [60 s] (popInvisibleTime).
 	InvisibleDuration time.Duration
 
 	Concurrency    int   // handlers running at once [20] (consumeThreadMax)
@@ -168,8 +167,8 @@ type ConsumerConfig struct {
 
 	// MaxReconsume is the number of retries before a message becomes a dead letter;
 	// NoRetries = none (maxReconsumeTimes). 0 uses the group's setting at the brokers, 16
-	// by default. With Orderly, 0 is unlimited as in RocketMQ, and the count restarts with
-	// the consumer.
+	// by default. With Orderly, 0 is unlimited as in RocketMQ, and with pulls the count
+	// restarts with the consumer.
 	//
 	// Differs: RocketMQ's clients always send their own default of 16, so the group's
 	// setting never applies.

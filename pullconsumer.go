@@ -83,7 +83,8 @@ type PullConsumerConfig struct {
 // the latest Poll or, with ManualCommit, before Commit, and those that the filter
 // skipped. All others are redelivered after a restart or reassignment. The caller handles
 // failed messages: there are no retries. Only a message that does not decode becomes a
-// dead letter; see MessageUnreadable.
+// dead letter; see MessageUnreadable. With subscriptions it also reads %RETRY%group, which
+// has resent dead letters and the retries of former members.
 //
 // Differs: a consumer that uses Assign does not join the group, so a rebalance gives it
 // no queues that it would never read. Timings.PullSuspend and PullErrorDelay apply

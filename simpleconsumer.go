@@ -36,8 +36,8 @@ type SimpleConsumerConfig struct {
 	InvisibleDuration time.Duration
 
 	// Orderly delivers nothing more from a queue until the messages received from it are
-	// acknowledged. Unacknowledged ones are redelivered first, in order. All members of
-	// the group must use the same setting.
+	// acknowledged. Everything from the first unacknowledged one is redelivered in order, and
+	// only that one uses up an attempt. All members of the group must use the same setting.
 	Orderly bool
 
 	InflateLimit int
@@ -130,8 +130,8 @@ func (c *SimpleConsumer) Unsubscribe(ctx context.Context, topic string) error {
 // take turns. It keeps waiting while a broker is down.
 //
 // Errors: ctx.Err(), ErrNotStarted, ErrClosed, ErrInvalidConfig for a bad argument, and a
-// broker's refusal such as ErrNoPermission. If ctx ends during a request, its messages may
-// stay hidden for invisible.
+// broker's refusal such as ErrNoPermission. If ctx ends during a request, its messages are
+// handed back and use up no attempt.
 func (c *SimpleConsumer) Receive(ctx context.Context, max int, invisible time.Duration) ([]*ReceivedMessage, error) {
 	if err := c.impl.Life.Check(); err != nil {
 		return nil, err

@@ -60,7 +60,7 @@ type Config struct {
 	BrokerAssignment bool
 	Pop              bool
 	PopInOrder       bool            // the broker keeps each queue in order; no queue is locked
-	Invisible        time.Duration   // of the messages that workers pop
+	Invisible        time.Duration   // of the messages that workers pop, and of each renewal
 	DelayLevels      []time.Duration // how long a popped message stays invisible after a failure
 
 	Concurrency   int // workers; at least 1, or 0 with Polled. Java: consumeThreadMax

@@ -15,7 +15,7 @@
 //	workerPool    calls the handler                           workers.go, orderly.go, pop_workers.go
 //	poller        serves Poll and Receive                     poll.go
 //	puller        fills each queue's processQueue             pull.go, seek.go, corrupt.go
-//	popper        pops and acknowledges                       pop.go, pop_ack.go
+//	popper        pops and acknowledges                       pop.go, pop_ack.go, pop_lease.go, pop_inner.go
 //	redelivery    sends failed messages back                  sendback.go, retry.go, overdue.go
 //	decoder       decodes records, reports unreadable ones    unreadable.go
 //	committer     commits offsets                             offsets.go, localoffsets.go
@@ -31,7 +31,7 @@
 //	  │                          │ accepted: finished; else local retry   │
 //	  └──────────────────── send-back, or send to %RETRY% <───── error ───┘
 //
-// A clustering consumer with a handler also consumes its group's retry topic. The broker tracks
+// Every member of a clustering group also consumes the group's retry topic. The broker tracks
 // popped messages, so a popped queue commits no offset.
 //
 // # Guarantees
@@ -68,6 +68,8 @@
 //   - Concurrency workers, and one goroutine per ConsumeDirectly. Each exits when its handler has
 //     returned after halt.
 //   - Up to Concurrency senders per broker group while send-backs are pending.
+//   - One goroutine per pop of a Receive, and per POP result that waits for a master. A renewal
+//     runs on a timer, and the worker of its batch waits for it.
 //
 // Commits and lock requests use one goroutine per broker group, which their caller joins.
 //

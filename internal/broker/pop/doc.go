@@ -3,5 +3,5 @@
 //
 // Differs: RocketMQ copies an unacknowledged message to a retry topic a few seconds after
 // its invisible time, and never gives up on it. Here it is delivered again from its own
-// queue, on time, and becomes a dead letter after the group's last retry.
+// queue, on time, and becomes a dead letter after its last retry.
 package pop
