@@ -19,11 +19,8 @@ import (
 // prepareWithin bounds what is asked of the cluster before a client starts.
 const prepareWithin = 10 * time.Second
 
-// Admin makes an official admin for t, which ends with it. It needs no start.
-// Whatever goes wrong ends the test.
-//
-// It does not look at what brokers answer to CreateTopic and DeleteTopic: a nil
-// error says that there was an answer.
+// Admin returns an official admin client, which needs no start. Its CreateTopic and DeleteTopic
+// ignore the response code: a nil error means only that the broker responded.
 func Admin(t testing.TB, c *pocketmq.Cluster, opts ...admin.AdminOption) admin.Admin {
 	t.Helper()
 	ready(t, c)
@@ -34,7 +31,7 @@ func Admin(t testing.TB, c *pocketmq.Cluster, opts ...admin.AdminOption) admin.A
 	}
 	a, err := admin.NewAdmin(append(all, opts...)...)
 	if err != nil {
-		t.Fatalf("rmqtest: make an admin: %v", err)
+		t.Fatalf("rmqtest: create an admin: %v", err)
 	}
 	t.Cleanup(func() {
 		if err := a.Close(); err != nil {
@@ -44,9 +41,8 @@ func Admin(t testing.TB, c *pocketmq.Cluster, opts ...admin.AdminOption) admin.A
 	return a
 }
 
-// Topic creates a topic with a name of its own and that many queues on every
-// master, and returns the name. It is routable then: consumers that subscribe to
-// it start. Whatever goes wrong ends the test.
+// Topic creates a topic with a unique name and that many queues on every master, and returns
+// the name. The topic has a route by then, so its consumers can start.
 func Topic(t testing.TB, c *pocketmq.Cluster, queues int) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), prepareWithin)

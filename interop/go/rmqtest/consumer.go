@@ -24,25 +24,19 @@ import (
 // handlersWithin is how long Shutdown waits for handlers that run.
 const handlersWithin = 10 * time.Second
 
-// Consumer makes an official push consumer of a group for t, which ends with it.
-// Subscribe it, then Start it. opts come after those that the package sets (name
-// servers, an instance name, the group), so they win. What goes wrong in here ends
-// the test.
+// Consumer returns an official push consumer. Call Subscribe, then Start. opts override the name
+// servers, the instance name and the group.
 //
-// Beyond the official one's doing, its Start first looks for the routes of the
-// subscribed topics, with an error that says which is missing, and creates the
-// group's retry topic. When it fails, whatever of, it may be called again, after
-// other subscriptions say. Its Shutdown, which may be called at any time, waits up
-// to 10 s for handlers that run, and lets none begin afterwards.
+// Start first checks the routes of the subscribed topics and creates the group's retry topic. It
+// can be repeated after a failure. Shutdown starts no more handlers, and waits up to 10 s for
+// running ones.
 //
-// A group without a committed offset starts at the beginning of its queues
-// (consumer.ConsumeFromFirstOffset), unless opts say otherwise: with the official
-// default, ConsumeFromLastOffset, a broadcasting consumer misses what is sent between
-// its Start and its first look at the queues, half a second later.
+// A group without a committed offset starts at consumer.ConsumeFromFirstOffset, unless opts set
+// another position. With the official default, ConsumeFromLastOffset, a broadcasting consumer
+// misses the messages of its first half second.
 //
-// What a handler panics with goes to t.Log, and on: the official client makes
-// nothing of it, the message is neither consumed nor does it come again. A test that
-// fails also logs the last error that a handler returned.
+// A handler's panic is logged with t.Log. The official client ignores it, so the message is neither
+// consumed nor redelivered. A failed test also logs the last error that a handler returned.
 func Consumer(t testing.TB, c *pocketmq.Cluster, group string, opts ...consumer.Option) rocketmq.PushConsumer {
 	t.Helper()
 	p := &pushConsumer{member: newMember(t, c, group, opts)}
@@ -55,14 +49,13 @@ func Consumer(t testing.TB, c *pocketmq.Cluster, group string, opts ...consumer.
 		return made, err
 	}
 	if err := p.renew(); err != nil {
-		t.Fatalf("rmqtest: make a consumer of group %s: %v", group, err)
+		t.Fatalf("rmqtest: create a consumer of group %s: %v", group, err)
 	}
 	p.endsWith(t)
 	return p
 }
 
-// PullConsumer makes an official pull consumer of a group for t, which ends with
-// it. Subscribe it or Assign queues, then Start it. All else is as for Consumer.
+// PullConsumer is [Consumer] for an official pull consumer. Call Subscribe or Assign, then Start.
 func PullConsumer(t testing.TB, c *pocketmq.Cluster, group string, opts ...consumer.Option) rocketmq.PullConsumer {
 	t.Helper()
 	p := &pullConsumer{member: newMember(t, c, group, opts)}
@@ -75,17 +68,16 @@ func PullConsumer(t testing.TB, c *pocketmq.Cluster, group string, opts ...consu
 		return made, err
 	}
 	if err := p.renew(); err != nil {
-		t.Fatalf("rmqtest: make a pull consumer of group %s: %v", group, err)
+		t.Fatalf("rmqtest: create a pull consumer of group %s: %v", group, err)
 	}
 	p.endsWith(t)
 	return p
 }
 
-// Commit has a started consumer of [Consumer] send its offsets to the brokers now; on
-// its own it does so 10 s after its start, and every 5 s from then on. It does not wait
-// for them to arrive: Cluster.WaitGroup does. A test that relies on the offsets needs both
-// before Shutdown, whose own commits may be lost. A pull consumer has PersistOffset for
-// it. What goes wrong in here ends the test.
+// Commit makes a started [Consumer] send its offsets now. By itself it sends them 10 s after its
+// start and then every 5 s. Commit does not wait for them to arrive; Cluster.WaitGroup does. A test
+// that needs the offsets calls both before Shutdown, whose own commits can be lost. A pull
+// consumer has PersistOffset instead. Any failure ends the test.
 func Commit(t testing.TB, co rocketmq.PushConsumer) {
 	t.Helper()
 	p, ok := co.(*pushConsumer)
@@ -95,10 +87,10 @@ func Commit(t testing.TB, co rocketmq.PushConsumer) {
 	defer p.take()()
 	committer, ok := p.current.(interface{ PersistConsumerOffset() error })
 	if !ok {
-		t.Fatalf("rmqtest: this version of the official client cannot be told to commit")
+		t.Fatalf("rmqtest: this version of the official client cannot commit on request")
 	}
 	if err := committer.PersistConsumerOffset(); err != nil {
-		t.Fatalf("rmqtest: commit the offsets of group %s, whose consumer has to run: %v", p.set.group, err)
+		t.Fatalf("rmqtest: commit the offsets of group %s, whose consumer must be running: %v", p.set.group, err)
 	}
 }
 
@@ -213,7 +205,7 @@ func (m *member) usable() error {
 		return nil
 	}
 	if err := m.renew(); err != nil {
-		return fmt.Errorf("rmqtest: make a consumer of group %s, in the place of one that did not start: %w", m.set.group, err)
+		return fmt.Errorf("rmqtest: create a consumer of group %s to replace one that did not start: %w", m.set.group, err)
 	}
 	return nil
 }
@@ -245,7 +237,7 @@ func (m *member) isClosed() bool {
 func (m *member) Start() error {
 	defer m.take()()
 	if m.isClosed() {
-		return fmt.Errorf("rmqtest: the consumer of group %s has been shut down, and official consumers don't start again: make another one", m.set.group)
+		return fmt.Errorf("rmqtest: the consumer of group %s has been shut down, and official consumers don't start again: create another one", m.set.group)
 	}
 	if err := m.usable(); err != nil {
 		return err

@@ -72,7 +72,7 @@ func TestAConsumerMayBeShutDownAtAnyTime(t *testing.T) {
 	require.NoError(t, never.Shutdown())
 	require.NoError(t, never.Shutdown())
 	require.NoError(t, never.Subscribe("T", all, accept))
-	require.ErrorContains(t, never.Start(), "make another one")
+	require.ErrorContains(t, never.Start(), "create another one")
 
 	co := rmqtest.Consumer(t, c, "G")
 	require.NoError(t, co.Subscribe("T", all, accept))
@@ -339,10 +339,10 @@ func TestCommitSaysWhyItCannot(t *testing.T) {
 
 	co := rmqtest.Consumer(t, c, "G")
 	commit := func(t *fakeT) { rmqtest.Commit(t, co) }
-	assert.Contains(t, fake(t, commit).fatal, "group G, whose consumer has to run")
+	assert.Contains(t, fake(t, commit).fatal, "group G, whose consumer must be running")
 	require.NoError(t, co.Subscribe(rmqtest.Topic(t, c, 1), all, accept))
 	require.NoError(t, co.Start())
 	assert.False(t, fake(t, commit).failed)
 	require.NoError(t, co.Shutdown())
-	assert.Contains(t, fake(t, commit).fatal, "group G, whose consumer has to run")
+	assert.Contains(t, fake(t, commit).fatal, "group G, whose consumer must be running")
 }

@@ -26,20 +26,14 @@ const arriveWithin = 3 * time.Second
 // answersAfter is how much longer than a send may take Shutdown waits for its callback.
 const answersAfter = time.Second
 
-// Producer starts an official producer for t, which ends with it. opts come
-// after those that the package sets (name servers, an instance name), so they
-// win. Whatever goes wrong ends the test.
+// Producer starts an official producer. opts override the name servers and the instance name.
+// It retries three times unless producer.WithRetry is set, and creates topics where brokers allow it.
 //
-// It retries three times unless told otherwise, with producer.WithRetry, and
-// creates topics where brokers let it. Close it earlier with its Shutdown, which
-// beyond the official one's doing loses nothing: it waits until the callbacks of
-// asynchronous sends have returned, as long as a send may take and a second more,
-// and up to 3 s until the brokers have read what was sent oneway. From its beginning
-// on asynchronous sends are refused. Callbacks that have not been called by then are
-// never called; their number is Shutdown's error, and fails the test.
+// Shutdown refuses new asynchronous sends. It waits for their callbacks for the send timeout plus
+// 1 s, and up to 3 s until the brokers have read the oneway sends. Callbacks that are still pending
+// then are never called: Shutdown's error counts them and fails the test.
 //
-// What a callback panics with goes to t.Log, and on: the official client makes
-// nothing of it.
+// A callback's panic is logged with t.Log. The official client ignores it.
 func Producer(t testing.TB, c *pocketmq.Cluster, opts ...producer.Option) rocketmq.Producer {
 	t.Helper()
 	ready(t, c)
@@ -48,14 +42,14 @@ func Producer(t testing.TB, c *pocketmq.Cluster, opts ...producer.Option) rocket
 	var err error
 	tracing.during(c, func() { p.Producer, err = rocketmq.NewProducer(producerOptions(t, c, &set, opts)...) })
 	if err != nil {
-		t.Fatalf("rmqtest: make a producer: %v", err)
+		t.Fatalf("rmqtest: create a producer: %v", err)
 	}
 	p.wait = set.sendTimeout + answersAfter
 	// Before the producer starts: it reads without a lock what this writes.
 	p.asks, err = admin.NewAdmin(ownConnections[admin.AdminOption](), sameClient[admin.AdminOption](&set))
 	if err != nil {
 		set.endTraces()
-		t.Fatalf("rmqtest: make a producer: %v", err)
+		t.Fatalf("rmqtest: create a producer: %v", err)
 	}
 	if err := p.Start(); err != nil {
 		set.endTraces() // no Shutdown, which would end the client whose group or name this one has
@@ -222,7 +216,7 @@ func (p *lossless) answered() error {
 	if p.awaited == 0 && p.running == 0 {
 		return nil
 	}
-	return fmt.Errorf("%d asynchronous sends have no answer and %d callbacks have not returned %v after Shutdown began: let the test wait for its callbacks", p.awaited, p.running, p.wait)
+	return fmt.Errorf("%d asynchronous sends have no response and %d callbacks have not returned %v after Shutdown began: let the test wait for its callbacks", p.awaited, p.running, p.wait)
 }
 
 // arrived returns when all brokers have read what was sent to them. A broker that

@@ -115,7 +115,7 @@ func TestShutdownTellsOfCallbacksThatDoNotReturnAndLetsNoneBeginAfterwards(t *te
 		assert.NoError(t.TB, c.Resume("broker-a", 0))
 	})
 	close(release)
-	require.ErrorContains(t, down, "1 asynchronous sends have no answer and 1 callbacks have not returned")
+	require.ErrorContains(t, down, "1 asynchronous sends have no response and 1 callbacks have not returned")
 	assert.True(t, inner.failed, "its clean-up says so too")
 	require.NoError(t, rmqtest.Producer(t, c).Shutdown()) // a round trip, at least
 	assert.Empty(t, called)

@@ -54,7 +54,7 @@ func TestAConsumerThatTheOfficialClientRefusesToStartHarmsNothing(t *testing.T) 
 				assert.ErrorContains(t.TB, co.Start(), tc.want)
 				assert.ErrorContains(t.TB, co.Start(), tc.want, "again")
 				assert.NoError(t.TB, co.Shutdown())
-				assert.ErrorContains(t.TB, co.Start(), "make another one")
+				assert.ErrorContains(t.TB, co.Start(), "create another one")
 			})
 			assert.False(t, inner.failed, "%q", inner.logs)
 		})
@@ -194,6 +194,6 @@ func TestShutdownMayBeCalledWhileAConsumerStarts(t *testing.T) {
 		<-begins
 		assert.NoError(t, co.Shutdown())
 		<-ended
-		require.ErrorContains(t, co.Start(), "make another one")
+		require.ErrorContains(t, co.Start(), "create another one")
 	}
 }

@@ -9,16 +9,14 @@ import (
 	"github.com/pocketmq/pocketmq"
 )
 
-// TraceTopic is where official clients send their traces. It is there from the
-// start, with one queue.
+// TraceTopic receives the traces of official clients. It always exists, with one queue.
 const TraceTopic = "RMQ_SYS_TRACE_TOPIC"
 
-// Trace configures message traces for producer.WithTrace and consumer.WithTrace,
-// of clients made by this package: they go to TraceTopic of the client's cluster.
+// Trace returns the argument of producer.WithTrace and consumer.WithTrace for this package's
+// clients. Traces go to [TraceTopic] in the client's cluster.
 //
-// Only synchronous sends may be traced, asynchronous and oneway ones are an error
-// in the official client then. A traced client leaves the process one client more
-// for ever, which all traces share.
+// With tracing, the official client refuses asynchronous and oneway sends. It also starts one
+// shared trace client, which runs until the process exits.
 func Trace() *primitive.TraceConfig {
 	return &primitive.TraceConfig{Access: primitive.Local, Resolver: &tracing}
 }
