@@ -21,6 +21,7 @@ import (
 	"github.com/pocketmq/pocketmq/contrib/prometheus"
 	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // lagScene is a cluster in which the consumer group g reads topics of two queues.
@@ -197,6 +198,30 @@ func TestEveryViewOfLagAgrees(t *testing.T) {
 			s.send("A", 4)
 			s.send("B", 10)
 		}},
+		"too many topics to save": {lag: 4, do: func(s lagScene) {
+			s.stop(s.deploy("T"))
+			member := protocol.ConsumerData{Group: "g", Model: protocol.Clustering}
+			for i := range 300 {
+				member.Subscriptions = append(member.Subscriptions, protocol.Subscription{Topic: "U" + strconv.Itoa(i)})
+			}
+			conn := dial(s, s.c, "broker-a")
+			_, err := conn.Heartbeat(s.Context(), &protocol.HeartbeatRequest{ClientID: "many", Consumers: []protocol.ConsumerData{member}})
+			require.NoError(s, err)
+			s.stop(conn)
+			s.send("T", 4)
+		}},
+		"left a topic just before a failover": {groups: failover, lag: 4, do: func(s lagScene) {
+			s.stop(s.start(pocketmq.ConsumerConfig{}, "T", "OLD"))
+			time.Sleep(15 * time.Second)
+			s.stop(s.start(pocketmq.ConsumerConfig{}, "T"))
+			s.send("OLD", 10)
+			s.send("T", 4)
+			synctest.Wait()
+			s.kill("broker-a")
+			_, err := s.c.WaitInSync(s.Context(), "broker-a")
+			require.NoError(s, err)
+			time.Sleep(time.Second)
+		}},
 		"queues added":   {lag: 12, do: func(s lagScene) { s.stop(s.deploy("T")); s.topic("T", 4); s.send("T", 12) }},
 		"queues removed": {lag: 3, do: func(s lagScene) { s.stop(s.deploy("T")); s.topic("T", 1); s.send("T", 3) }},
 		"broker group added": {lag: 12, do: func(s lagScene) {
@@ -333,6 +358,24 @@ func TestEveryViewOfLagAgrees(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestLagInANamespace(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		s := lagScene{t, run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"dev%T": 2, "T": 2}})}
+		s.stop(s.start(pocketmq.ConsumerConfig{Namespace: "dev"}, "T"))
+		s.send("dev%T", 4)
+		s.send("T", 6)
+		assert.EqualValues(t, 4, agreedLag(t, s.c, "dev%g"))
+		admin, err := pocketmq.NewAdmin(pocketmq.AdminConfig{Namespace: "dev", NameServers: s.c.NameServerAddrs(), Transport: over})
+		require.NoError(t, err)
+		require.NoError(t, admin.Start(t.Context()))
+		defer s.stop(admin)
+		queues, err := admin.Lag(t.Context(), "g")
+		require.NoError(t, err)
+		require.Len(t, queues, 2)
+		assert.Equal(t, []any{queue("T", "broker-a", 1), int64(2)}, []any{queues[1].Queue, queues[1].Lag})
+	})
 }
 
 func TestLagIsKnownWhileAnUnrelatedBrokerIsDown(t *testing.T) {

@@ -74,6 +74,9 @@ func (b *Broker) UnknownLags() map[string]string {
 	return reasons
 }
 
+// UnknownLag is UnknownLags for one group; "" if its lag is known.
+func (b *Broker) UnknownLag(group string) string { return b.progress.Scope(group).Unknown() }
+
 // lagSources returns this broker and the master of each broker group, or all members of
 // one that has none.
 func (b *Broker) lagSources() []progress.Source {

@@ -55,9 +55,11 @@ func (h *Handlers) heartbeat(_ context.Context, session *node.Session, q *protoc
 		h.logSkipped(q.ClientID, "groups", "", fmt.Errorf("%d groups have no room: a connection may register %d KiB, and all together %d MiB beyond %d KiB each",
 			skipped, groups.SessionBytes>>10, groups.SharedBytes>>20, groups.OwnBytes>>10))
 	}
-	names := make([]string, len(q.Consumers))
-	for i := range q.Consumers {
-		names[i] = q.Consumers[i].Group
+	var names []string
+	for _, c := range q.Consumers {
+		if len(changes) > 0 || h.Members.Agree(c.Group) { // merging many different subscriptions is slow
+			names = append(names, c.Group)
+		}
 	}
 	h.Progress.MembersChanged(names...)
 	h.membersChanged(changes)

@@ -27,7 +27,7 @@ func sameFilter(a, b protocol.Subscription) bool {
 // agree, because each member reads only its own queues, with its own filter. The
 // text gives an example of each variant, or is "".
 func (g *Registry) Differ(name string) (bool, string) {
-	if g.agree(name) {
+	if g.Agree(name) {
 		return false, ""
 	}
 	snap, _ := g.Snapshot(name)
@@ -35,9 +35,9 @@ func (g *Registry) Differ(name string) (bool, string) {
 	return how != "", how
 }
 
-// agree reports whether all of a group's sessions are of one kind. That usual case needs
+// Agree reports whether all of a group's sessions are of one kind. That usual case needs
 // no snapshot.
-func (g *Registry) agree(name string) bool {
+func (g *Registry) Agree(name string) bool {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	gr := g.consumers[name]

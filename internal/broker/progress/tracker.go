@@ -14,6 +14,10 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
+// maxSavedTopics limits a saved subscription, which each change writes whole. A group with
+// more topics has none, so its committed offsets decide after it stops.
+const maxSavedTopics = 256
+
 // Tracker computes the progress of consumer groups at one broker. It is also that broker's
 // Knowledge. Safe for concurrent use.
 type Tracker struct {
@@ -136,8 +140,12 @@ func (t *Tracker) save(names []string, choose func(Scope) (topics []string, ok b
 		same := func(old protocol.LastSubscription) bool {
 			return old.Version > 0 && old.Broadcasting == next.Broadcasting && slices.Equal(old.Topics, next.Topics)
 		}
-		if config, exists := t.Meta.Groups.Get(name); ok && exists && !(same(config.Subscribed) && same(s.newest)) {
+		switch config, exists := t.Meta.Groups.Get(name); {
+		case !ok || !exists || same(config.Subscribed) && same(s.newest):
+		case len(topics) <= maxSavedTopics:
 			changes[name] = next
+		case config.Subscribed.Version > 0:
+			changes[name] = protocol.LastSubscription{}
 		}
 	}
 	if len(changes) == 0 {
