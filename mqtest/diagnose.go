@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"testing"
 	"time"
 
 	"github.com/pocketmq/pocketmq"
@@ -248,8 +249,10 @@ func hasConsumers(c *pocketmq.Cluster, topic string, topics []string) bool {
 	return false
 }
 
-// checkName fails if the empty result for a topic is likely due to a wrong name.
-func checkName(ctx context.Context, c *pocketmq.Cluster, topic string) error {
+// checkName fails if the empty result for a topic is likely due to a wrong name. For an
+// unknown consumer group without a similar name, it checks again when the test ends.
+func checkName(ctx context.Context, t testing.TB, c *pocketmq.Cluster, topic string) error {
+	t.Helper()
 	topics, err := c.Admin().Topics(ctx)
 	if err != nil || slices.Contains(topics, topic) {
 		return err
@@ -263,13 +266,28 @@ func checkName(ctx context.Context, c *pocketmq.Cluster, topic string) error {
 	}
 	// A consumer that has just started, or whose broker has, may not have registered yet.
 	for began := time.Now(); ; {
-		g := inspectGroup(ctx, c, group)
-		if g.known || len(g.Unrouted) > 0 && suggest(g.Unrouted[0], topics) == "" { // it runs, and waits for its topic
+		switch limit, err := checkGroup(ctx, c, group); {
+		case err == nil:
 			return nil
-		}
-		if time.Since(began) >= 1500*time.Millisecond || !pause(ctx, 100*time.Millisecond) {
-			_, err := g.missing()
+		case limit != typoPatience: // the test may count dead letters before it starts the group
+			t.Cleanup(func() {
+				t.Helper()
+				if _, err := checkGroup(ctx, c, group); err != nil {
+					t.Errorf("mqtest: the test has read topic %s, but %v", topic, err)
+				}
+			})
+			return nil
+		case time.Since(began) >= 1500*time.Millisecond || !pause(ctx, 100*time.Millisecond):
 			return err
 		}
 	}
+}
+
+// checkGroup is groupState.missing, but accepts a group that only waits for its topic.
+func checkGroup(ctx context.Context, c *pocketmq.Cluster, name string) (time.Duration, error) {
+	g := inspectGroup(ctx, c, name)
+	if g.known || len(g.Unrouted) > 0 && suggest(g.Unrouted[0], g.topics) == "" {
+		return 0, nil
+	}
+	return g.missing()
 }

@@ -37,9 +37,8 @@ func TestAnEmptyResultForAWrongNameFails(t *testing.T) {
 		c := mqtest.Run(t, shop)
 		bill(t, c, "orders", pocketmq.ConsumerConfig{}, succeed)
 		for group, want := range map[string]string{
-			"biling":   `no broker knows consumer group "biling"; did you mean "billing"?`,
-			"BILLING":  `did you mean "billing"?`,
-			"shipping": `no broker knows consumer group "shipping"; there are: billing`,
+			"biling":  `no broker knows consumer group "biling"; did you mean "billing"?`,
+			"BILLING": `did you mean "billing"?`,
 		} {
 			assert.Contains(t, fatalOf(t, func(t testing.TB) { mqtest.DeadLetters(t, c, group) }), want)
 			assert.Contains(t, fatalOf(t, func(t testing.TB) { mqtest.Messages(t, c, "%RETRY%"+group) }), want)
@@ -52,6 +51,18 @@ func TestAnEmptyResultForAWrongNameFails(t *testing.T) {
 		require.NoError(t, c.Kill("broker-a", 0))
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		assert.Empty(t, mqtest.DeadLetters(t, c, "billing"))
+	})
+}
+
+func TestAnUnknownGroupFailsUnlessTheTestStartsItLater(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := record(t, func(t testing.TB) {
+			c := mqtest.Run(t, shop)
+			assert.Empty(t, mqtest.DeadLetters(t, c, "billing"))
+			assert.Empty(t, mqtest.DeadLetters(t, c, "shipping"))
+			bill(t, c, "orders", pocketmq.ConsumerConfig{}, succeed)
+		})
+		assert.Equal(t, []string{`mqtest: the test has read topic %DLQ%shipping, but no broker knows consumer group "shipping"; there are: billing`}, r.errors)
 	})
 }
 

@@ -55,7 +55,7 @@ func Messages(t testing.TB, c *pocketmq.Cluster, topic string) []*pocketmq.Messa
 	awaitRoutes(ctx, c)
 	err := r.readNew(ctx)
 	if err == nil && len(r.msgs) == 0 {
-		err = checkName(ctx, c, topic)
+		err = checkName(ctx, t, c, topic)
 	}
 	if err != nil {
 		t.Fatalf("mqtest: messages of topic %s: %v", topic, err)
@@ -116,8 +116,10 @@ func withCause(ctx context.Context, err error) string {
 
 // DeadLetters returns the dead letters of a consumer group, or nil if it has none. It does
 // not wait, so call [WaitConsumed] first. Dead letters from PocketMQ's push consumer have
-// the handler's last error in [pocketmq.MessageExt.LastError]. A group that no broker knows
-// fails the test.
+// the handler's last error in [pocketmq.MessageExt.LastError].
+//
+// A group that no broker knows fails the test: immediately if a similar name exists, and
+// otherwise at the end of the test, unless the group has started by then.
 func DeadLetters(t testing.TB, c *pocketmq.Cluster, group string) []*pocketmq.MessageExt {
 	t.Helper()
 	if err := message.ValidateGroup(group); err != nil {
