@@ -244,6 +244,9 @@ func (c *Cluster) group(name string) GroupStatus {
 		all = append(all, latest[id])
 	}
 	st.Differ = groups.Differ(name, all)
+	if brokers := c.instances(); len(brokers) > 0 {
+		st.LagUnknown = brokers[0].UnknownLag(name)
+	}
 	return st
 }
 
@@ -259,6 +262,9 @@ func describeGroup(st GroupStatus) string {
 	}
 	if len(texts) == 0 {
 		texts = append(texts, "no members")
+	}
+	if st.LagUnknown != "" {
+		return fmt.Sprintf("%s; %d queues, lag unknown: %s", strings.Join(texts, ", "), len(st.Queues), st.LagUnknown)
 	}
 	return fmt.Sprintf("%s; %d queues, lag %d", strings.Join(texts, ", "), len(st.Queues), lag)
 }

@@ -168,3 +168,14 @@ func TestFastForwardReportsTheGroupsThatItGaveUpOn(t *testing.T) {
 		assert.NoError(t, c.FastForward(t.Context(), time.Hour))
 	})
 }
+
+func TestWaitGroupShowsThatALagIsUnknown(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b"), Topics: map[string]int{"T": 1}})
+		consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: func(context.Context, []*pocketmq.MessageExt) error { return nil }})
+		require.NoError(t, c.Kill("b", 0))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		assert.ErrorContains(t, c.WaitGroup(ctx, "G", func(st pocketmq.GroupStatus) bool { return st.LagUnknown == "" }), "lag unknown: ")
+	})
+}
