@@ -110,7 +110,8 @@ func (r *PopMessageResponse) Resolve(topic string, m *message.Ext) (Receipt, err
 	}
 	for _, q := range r.Queues {
 		i := slices.Index(q.Offsets, receipt.Offset)
-		if i < 0 || q.Source != receipt.Source || q.QueueID != receipt.QueueID {
+		// RocketMQ's versions differ in the source that they give a retry topic that is popped itself.
+		if i < 0 || q.Source != receipt.Source && !(m.Queue.Topic == topic && message.IsRetryTopic(topic)) || q.QueueID != receipt.QueueID {
 			continue
 		}
 		if i < len(q.Redeliveries) && q.Redeliveries[i] > 0 {

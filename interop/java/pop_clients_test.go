@@ -104,6 +104,53 @@ func TestOurPopConsumersAndTableAtRocketMQ(t *testing.T) {
 		dead.await(t, 20, 1)
 	})
 
+	for name, orderly := range map[string]bool{"slow": false, "orderly": true} {
+		t.Run(name, func(t *testing.T) {
+			var got deliveries
+			r.consumer(t, pocketmq.ConsumerConfig{
+				Group: name, Subscriptions: subscriptions, From: pocketmq.FromFirstOffset, Pop: true, Orderly: orderly, BatchSize: 5, InvisibleDuration: 3 * time.Second,
+				Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+					time.Sleep(4 * time.Second)
+					for _, m := range msgs {
+						got.add(m)
+					}
+					return nil
+				},
+			})
+			got.await(t, 20, 1)
+			time.Sleep(12 * time.Second)
+			got.await(t, 20, 1)
+		})
+	}
+
+	t.Run("resend", func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(ctx, time.Minute)
+		defer cancel()
+		former := r.consumer(t, pocketmq.ConsumerConfig{
+			Group: "resend", Subscriptions: subscriptions, From: pocketmq.FromFirstOffset,
+			Handler: func(context.Context, []*pocketmq.MessageExt) error { return pocketmq.DeadLetter(errors.New("failure")) },
+		})
+		var dead []*pocketmq.MessageExt
+		require.Eventually(t, func() bool {
+			dead, _ = r.admin.MessagesByTime(ctx, "%DLQ%resend", time.Time{}, time.Time{}, 20)
+			return len(dead) == 20
+		}, time.Minute, 100*time.Millisecond)
+		require.NoError(t, former.Shutdown(ctx))
+		co, err := pocketmq.NewSimpleConsumer(pocketmq.SimpleConsumerConfig{Group: "resend", Subscriptions: subscriptions, NameServers: r.servers, Transport: r.transport, Timings: r.timings})
+		require.NoError(t, err)
+		defer co.Close()
+		require.NoError(t, co.Start(ctx))
+		require.NoError(t, r.admin.ResendDeadLetter(ctx, dead[0]))
+		msgs, err := co.Receive(ctx, 8, 3*time.Second)
+		require.NoError(t, err)
+		assert.Equal(t, []string{"T", dead[0].MsgID}, []string{msgs[0].Topic, msgs[0].MsgID})
+		require.NoError(t, co.Ack(ctx, msgs...))
+		quiet, cancel := context.WithTimeout(ctx, 12*time.Second)
+		defer cancel()
+		_, err = co.Receive(quiet, 8, 0)
+		assert.ErrorIs(t, err, context.DeadlineExceeded, "the acknowledged message does not return")
+	})
+
 	t.Run("assignment", func(t *testing.T) {
 		summary(t, "rocketmq/broker-assignment")
 		var got deliveries
