@@ -144,4 +144,5 @@ func (g *changingGroup) check(durable bool) {
 	for _, q := range lags {
 		assert.Zero(t, q.Lag, "%v", q.Queue)
 	}
+	requireLagViewsAgree(t, g.c, changingName)
 }

@@ -163,6 +163,7 @@ func (h *deliveryHistory) check() {
 	if h.group.Config.Replication == pocketmq.SyncReplication {
 		assert.Empty(t, missing(h.acked, stored), "acknowledged messages")
 	}
+	requireLagViewsAgree(t, h.c, "shared")
 	for topic, queues := range h.queues {
 		stats, _ := h.c.Admin().TopicStats(t.Context(), topic) // a deleted topic has none
 		assert.Len(t, stats, queues, topic)

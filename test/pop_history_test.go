@@ -206,4 +206,5 @@ func (h *popHistory) check(everySeen bool) {
 	for _, q := range lags {
 		assert.Equal(t, [3]int64{q.Max, 0, 0}, [3]int64{q.Committed, q.Lag, q.InFlight}, "%v", q.Queue)
 	}
+	requireLagViewsAgree(t, h.c, "g")
 }
