@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -239,7 +240,7 @@ func (b *Broker) runConfig() broker.Config {
 		Addr: cfg.Addr, Advertise: cfg.AdvertiseAddr, NameServers: cfg.NameServers, MustRegister: w.mustRegister, Siblings: w.siblings,
 		MaxMessageSize: cfg.MaxMessageSize, MaxPullMessages: cfg.MaxPullMessages, SlaveReadBytes: cfg.SlaveReadBytes, MaxDelay: cfg.MaxDelay, UpdatableKeys: cfg.UpdatableKeys,
 		TransactionScan: t.TransactionScan, TransactionImmunity: t.TransactionImmunity, TransactionMaxChecks: cfg.TransactionMaxChecks,
-		CompactionInterval: t.Compaction, TombstoneRetention: cfg.TombstoneRetention,
+		RetryLevels: len(t.RetryLevels), CompactionInterval: t.Compaction, TombstoneRetention: cfg.TombstoneRetention,
 		RegisterInterval: t.BrokerRegister, BrokerExpire: t.BrokerExpire, PersistInterval: t.OffsetPersist,
 		ClientScan: t.ClientScan, ClientExpire: t.ClientExpire, LockExpire: t.LockExpire,
 		Transport: access.Transport(cfg.Transport, cfg.Credentials, policy), Access: policy, Faults: w.faults, Watch: w.watch,
@@ -247,12 +248,12 @@ func (b *Broker) runConfig() broker.Config {
 		Store: store.Config{
 			Dir: cfg.Dir, Cluster: cfg.Cluster, Broker: cfg.Name, ID: cfg.ID,
 			Throwaway: w.ephemeral, Disk: w.disk, Logger: b.log, Confirming: cfg.Failover,
-			FileSize: cfg.CommitLogFileSize, CacheBytes: cfg.CacheBytes, DelayLevels: t.DelayLevels,
+			FileSize: cfg.CommitLogFileSize, CacheBytes: cfg.CacheBytes, DelayLevels: slices.Concat(t.DelayLevels, t.RetryLevels),
 			SyncFlush: cfg.Flush == SyncFlush, ReadSynced: true, FlushInterval: t.FlushInterval, FlushTimeout: t.FlushTimeout,
 			Retention: cfg.Retention, RetentionBytes: cfg.RetentionBytes, MinFreeBytes: cfg.MinFreeBytes, FreeBytes: cfg.FreeBytes,
 		},
 		Metadata: metadata.Config{
-			Dir: filepath.Join(cfg.Dir, "config"), NoSync: w.ephemeral, Disk: w.disk, DelayLevels: len(t.DelayLevels),
+			Dir: filepath.Join(cfg.Dir, "config"), NoSync: w.ephemeral, Disk: w.disk, DelayLevels: len(t.DelayLevels) + len(t.RetryLevels),
 			Topics: cfg.Topics, Compacted: cfg.CompactedTopics, AutoCreate: !cfg.DisableAutoCreateTopic, DefaultQueues: cfg.DefaultTopicQueues,
 		},
 		Replication: replication.Config{

@@ -324,7 +324,7 @@ func (cfg *ConsumerConfig) initShared(c *consume.Consumer, kind string, events *
 	e.Rebalance, e.RebalanceRetry, e.RouteRetry, e.OffsetPersist = t.Rebalance, t.RebalanceRetry, t.RouteRetry, t.OffsetPersist
 	e.PullSuspend, e.PullErrorDelay, e.PullExpire = t.PullSuspend, t.PullErrorDelay, t.PullExpire
 	e.LockRenew, e.LockClientLife, e.OrderlySuspend = t.LockRenew, t.LockClientLife, t.OrderlySuspend
-	e.DelayLevels = t.DelayLevels
+	e.DelayLevels = levelsOver(t.RetryLevels, t.DelayLevels)
 	e.OnRebalanced = func(r consume.Rebalanced) {
 		events.emit(id, func(b EventBase) Event { return Rebalanced{b, group, id, r.Topic, r.Before, r.After, r.Reason} })
 	}

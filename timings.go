@@ -63,6 +63,10 @@ type Timings struct {
 	// restarts with other levels, a pending message keeps its due time but waits no longer
 	// than its level's new delay. message.ParseDelayLevels reads RocketMQ's format.
 	DelayLevels []time.Duration
+	// RetryLevels replaces DelayLevels for retries, so that those can be short while
+	// Message.DelayLevel keeps its meaning. The first retry uses level 3 [DelayLevels].
+	// Brokers number these levels after DelayLevels, which a retry's DelayLevel shows.
+	RetryLevels []time.Duration
 }
 
 // DefaultTimings returns RocketMQ's defaults.
@@ -88,7 +92,7 @@ type timing struct {
 	def  time.Duration
 }
 
-// fields lists every field of t except DelayLevels.
+// fields lists every field of t except the levels.
 func (t *Timings) fields() []timing {
 	return []timing{
 		{"BrokerRegister", &t.BrokerRegister, 30 * time.Second},
@@ -147,6 +151,9 @@ func (t Timings) Scaled(f float64) Timings {
 	for i, d := range t.DelayLevels {
 		t.DelayLevels[i] = scale(d)
 	}
+	for i, d := range t.RetryLevels {
+		t.RetryLevels[i] = scale(d)
+	}
 	return t
 }
 
@@ -171,16 +178,20 @@ func (t Timings) over(base Timings) Timings {
 		}
 		*e.d = min(*e.d, maxInterval)
 	}
-	levels := t.DelayLevels
-	if len(levels) == 0 {
-		levels = base.DelayLevels
-	}
-	t.DelayLevels = make([]time.Duration, len(levels))
-	for i, d := range levels {
-		t.DelayLevels[i] = min(d, maxInterval)
-	}
+	t.DelayLevels, t.RetryLevels = levelsOver(t.DelayLevels, base.DelayLevels), levelsOver(t.RetryLevels, base.RetryLevels)
 	explicit.fit(&t)
 	return t
+}
+
+// levelsOver returns a copy of levels, or of base if there are none, capped at maxInterval.
+func levelsOver(levels, base []time.Duration) (capped []time.Duration) {
+	if len(levels) == 0 {
+		levels = base
+	}
+	for _, d := range levels {
+		capped = append(capped, min(d, maxInterval))
+	}
+	return capped
 }
 
 // fit adjusts the fields of all that are zero in t to those that t sets.
@@ -223,6 +234,11 @@ func (t Timings) validate(p *configErrors) {
 	for i, d := range t.DelayLevels {
 		if d <= 0 {
 			p.add("Timings.DelayLevels[%d] is %v, must be positive", i, d)
+		}
+	}
+	for i, d := range t.RetryLevels {
+		if d <= 0 {
+			p.add("Timings.RetryLevels[%d] is %v, must be positive", i, d)
 		}
 	}
 	// The first of each pair must not exceed the second.

@@ -47,3 +47,12 @@ func Fast() pocketmq.Timings {
 	}
 	return t
 }
+
+// FastRetries is [Fast] with RocketMQ's DelayLevels and TransactionImmunity. Of the times
+// that messages wait, it shortens only those of retries, to 1/100. A delay level then lasts
+// as long as in production, like Message.Delay and the argument of [FastForward].
+func FastRetries() pocketmq.Timings {
+	t, normal := Fast(), pocketmq.DefaultTimings()
+	t.RetryLevels, t.DelayLevels, t.TransactionImmunity = t.DelayLevels, normal.DelayLevels, normal.TransactionImmunity
+	return t
+}

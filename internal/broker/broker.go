@@ -40,6 +40,7 @@ type Config struct {
 	MaxPullMessages int
 	SlaveReadBytes  int64
 	MaxDelay        time.Duration
+	RetryLevels     int // how many of the last Store.DelayLevels are for retries only
 
 	TransactionScan, TransactionImmunity time.Duration
 	TransactionMaxChecks                 int

@@ -34,7 +34,7 @@ func (b *Broker) settings() *settings.Table {
 		"brokerId":              {Get: func() string { return strconv.FormatInt(b.replica.Role().RouteID, 10) }},
 		"brokerRole":            {Get: b.roleName},
 		"flushDiskType":         settings.Fixed(flush),
-		"messageDelayLevel":     settings.Fixed(formatLevels(cfg.Store.DelayLevels)),
+		"messageDelayLevel":     settings.Fixed(formatLevels(cfg.Store.DelayLevels[:len(cfg.Store.DelayLevels)-cfg.RetryLevels])),
 		"autoCreateTopicEnable": settings.Fixed(strconv.FormatBool(cfg.Metadata.AutoCreate)),
 		"slaveReadEnable":       settings.Fixed(strconv.FormatBool(cfg.SlaveReadBytes > 0)),
 

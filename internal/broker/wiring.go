@@ -143,7 +143,7 @@ func (b *Broker) wireFeatures() {
 	b.send = send.New(b.env, b.mux, send.Config{
 		Addr: b.addr, MaxMessageSize: settings.NewValue(cfg.MaxMessageSize), DelayLevels: len(cfg.Store.DelayLevels), FlushTimeout: cfg.Store.FlushTimeout,
 		Storage: b.storage, Meta: b.meta, Replica: b.replica, Locks: b.locks, Members: b.members,
-		MaxDelay: settings.NewValue(cfg.MaxDelay), State: log, Stats: b.stats, TransactionIndex: &b.transactions.State.NextIndex,
+		RetryLevels: cfg.RetryLevels, MaxDelay: settings.NewValue(cfg.MaxDelay), State: log, Stats: b.stats, TransactionIndex: &b.transactions.State.NextIndex,
 		PopFailures: b.popState.Failures,
 	})
 	b.pop = pop.New(b.mux, pop.Config{Log: log, State: b.popState, Scanner: scanner, DeadLetter: b.send.DeadLetter, AwaitResume: b.gate.Hold})

@@ -19,7 +19,7 @@ import (
 
 func runShop(t *testing.T) *pocketmq.Cluster {
 	t.Parallel()
-	return mqtest.Run(t, pocketmq.ClusterConfig{Transport: pocketmq.TCP("127.0.0.1"), Topics: map[string]int{"orders": 4}})
+	return mqtest.Run(t, pocketmq.ClusterConfig{Transport: pocketmq.TCP("127.0.0.1"), Topics: map[string]int{"orders": 4}, Timings: mqtest.FastRetries()})
 }
 
 func placeOrder(t *testing.T, p rocketmq.Producer, m *primitive.Message) error {

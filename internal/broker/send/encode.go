@@ -163,6 +163,11 @@ func (h *Handlers) schedule(rec *message.Record, level int) error {
 	if _, err := h.Meta.Topics.Make(time.Now(), metadata.PlainTopic(message.ScheduleTopic, h.DelayLevels)); err != nil {
 		return err
 	}
+	if own := h.DelayLevels - h.RetryLevels; h.RetryLevels > 0 && message.IsRetryTopic(rec.Topic) {
+		level = own + min(level, h.RetryLevels)
+	} else {
+		level = min(level, own)
+	}
 	delay.Defer(rec, level, h.DelayLevels)
 	return nil
 }

@@ -31,6 +31,7 @@ type Config struct {
 	Addr           netip.AddrPort                 // store host of the records
 	MaxMessageSize *settings.Value[int]           // bytes
 	DelayLevels    int                            // number of levels
+	RetryLevels    int                            // how many of the last levels are for retries only
 	MaxDelay       *settings.Value[time.Duration] // of a timer
 	FlushTimeout   time.Duration
 
