@@ -136,25 +136,25 @@ func TestSQLLongPollWaitsForAMatch(t *testing.T) {
 			next    int64
 			after   time.Duration
 		}
-		// poll waits at an offset while a batch is sent in each of the next 10 seconds.
+		// poll waits at an offset while a batch is sent in each of the next 4 seconds.
 		poll := func(offset, batch int) result {
 			done, begin := make(chan result, 1), time.Now()
 			go func() {
 				defer close(done)
-				got, err := conn.PullMessage(t.Context(), sqlPull("n = 6", int64(offset), 15*time.Second))
+				got, err := conn.PullMessage(t.Context(), sqlPull("n = 3", int64(offset), 15*time.Second))
 				if assert.NoError(t, err) {
 					done <- result{got.Code, len(got.Records), got.NextBeginOffset, time.Since(begin).Round(time.Second)}
 				}
 			}()
-			for i := range 10 {
+			for i := range 4 {
 				time.Sleep(time.Second)
 				sendWithN(t, p, offset+i*batch, offset+(i+1)*batch)
 			}
 			return <-done
 		}
-		assert.Equal(t, result{protocol.Success, 1, 7, 7 * time.Second}, poll(0, 1), "a match")
-		assert.Equal(t, result{protocol.PullRetryImmediately, 0, 20, 15 * time.Second}, poll(10, 1), "the timeout")
-		assert.Equal(t, result{protocol.PullRetryImmediately, 0, 820, 6 * time.Second}, poll(20, 150), "the scan limit")
+		assert.Equal(t, result{protocol.Success, 1, 4, 4 * time.Second}, poll(0, 1), "a match")
+		assert.Equal(t, result{protocol.PullRetryImmediately, 0, 8, 6 * time.Second}, poll(4, 1), "5 s after the first skipped message")
+		assert.Equal(t, result{protocol.PullRetryImmediately, 0, 808, 3 * time.Second}, poll(8, 300), "the scan limit")
 	})
 }
 

@@ -123,7 +123,7 @@ func (h *Handlers) longPoll(ctx context.Context, session *node.Session, q *proto
 		return !ok
 	}
 	prompted := h.prompted.Load()
-	seen := scan.CursorAt(q.Offset) // only an SQL filter advances it
+	seen := scan.CursorAt(q.Offset) // advances over skipped messages
 	ready := func() bool {
 		return h.Storage.Store().MaxOffset(q.Topic, q.QueueID) > seen.Next || h.Meta.Offsets.ResetWaits(q.Group, q.Topic, q.QueueID) || deleted()
 	}
@@ -153,9 +153,11 @@ func (h *Handlers) longPoll(ctx context.Context, session *node.Session, q *proto
 			return resp, nil
 		}
 		if outcome == longpoll.Timeout && until.Equal(check) && check.Before(deadline) {
-			if check = check.Add(skipInterval); h.Storage.Store().MaxOffset(q.Topic, q.QueueID) <= q.Offset {
-				continue // nothing was skipped
+			if check = h.skipDeadline(q); time.Now().Before(check) {
+				h.skipTags(q, sel, &seen)
+				continue
 			}
+			check = time.Now().Add(skipInterval)
 		}
 		// The response is still read from the pull's own offset, to which its epoch applies.
 		if sel.SQL != "" && outcome == longpoll.Arrived && h.Scanner.SkipUnmatched(h.Storage.Store(), q.Topic, q.QueueID, sel.SQL, &seen) {
@@ -169,6 +171,30 @@ func (h *Handlers) longPoll(ctx context.Context, session *node.Session, q *proto
 		if group := h.prompted.Load(); group != prompted && *group == q.Group && q.Offset > 0 { // at 0 there is nothing to commit
 			resp.Code = protocol.PullRetryImmediately
 			return resp, nil
+		}
+	}
+}
+
+// skipDeadline returns when a long poll must report the messages that it has skipped, or
+// when to check again if there are none.
+func (h *Handlers) skipDeadline(q *protocol.PullMessageRequest) time.Time {
+	st, now := h.Storage.Store(), time.Now()
+	if st.MaxOffset(q.Topic, q.QueueID) <= q.Offset {
+		return now.Add(skipInterval)
+	}
+	stored, err := st.StoreTime(q.Topic, q.QueueID, q.Offset)
+	if err != nil || stored.After(now) { // the read reports the error; a master's clock may be ahead
+		return now
+	}
+	return stored.Add(skipInterval)
+}
+
+// skipTags advances a long poll's cursor over the messages that its tag filter skips, so
+// that they do not end the next wait.
+func (h *Handlers) skipTags(q *protocol.PullMessageRequest, sel scan.Filter, seen *scan.Cursor) {
+	if st := h.Storage.Store(); sel.Tags != nil && st.MaxOffset(q.Topic, q.QueueID) > seen.Next {
+		if got, err := h.get(st, q, sel); err == nil && got.Status == store.GetNoMatch {
+			seen.Next = got.Next
 		}
 	}
 }
