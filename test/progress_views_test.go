@@ -6,13 +6,13 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	prom "github.com/prometheus/client_golang/prometheus"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -101,21 +101,14 @@ type shownLag struct {
 
 // shown returns the lag of g in Prometheus, in the console's overview and on its group page.
 func (s lagScene) shown() (exported, overview, page shownLag) {
-	registry := prom.NewRegistry()
-	registry.MustRegister(prometheus.NewClusterCollector(s.c))
-	families, err := registry.Gather()
-	require.NoError(s, err)
-	for _, f := range families {
-		for _, m := range f.Metric {
-			for _, label := range m.Label {
-				if label.GetName() != "consumer_group" || label.GetValue() != "g" {
-					continue
-				}
-				if f.GetName() == "rocketmq_consumer_lag_messages" {
-					exported.Lag += int64(m.Gauge.GetValue())
-				}
-				exported.Unknown = exported.Unknown || f.GetName() == "pocketmq_consumer_lag_unknown" && m.Gauge.GetValue() == 1
-			}
+	scrape := httptest.NewRecorder()
+	prometheus.Handler(s.c).ServeHTTP(scrape, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+	for _, m := range regexp.MustCompile(`(?m)^(\w+)\{.*consumer_group="g".*\} (\d+)$`).FindAllStringSubmatch(scrape.Body.String(), -1) {
+		switch n, _ := strconv.ParseInt(m[2], 10, 64); m[1] {
+		case "rocketmq_consumer_lag_messages":
+			exported.Lag += n
+		case "pocketmq_consumer_lag_unknown":
+			exported.Unknown = n == 1
 		}
 	}
 	type entry struct {
@@ -349,6 +342,7 @@ func TestEveryViewOfLagAgrees(t *testing.T) {
 				assert.Zero(t, tt.lag, "Admin.Lag returns the known part")
 				st, _ := s.c.Admin().Group(t.Context(), "g")
 				assert.NotEmpty(t, st.LagUnknown, "Admin.Group")
+				assert.NotEmpty(t, mergedGroup(t, s.c, "g").LagUnknown, "WaitGroup")
 				for b := range s.c.Brokers() {
 					if st, ok := b.Group("g"); ok {
 						assert.NotEmpty(t, st.LagUnknown, "Broker.Group")
