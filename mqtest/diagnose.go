@@ -168,7 +168,7 @@ func diagnoseGroup(c *pocketmq.Cluster, name string) diagnosis {
 		for {
 			g, left := inspectGroup(ctx, c, name), time.Until(end)-skipped
 			switch limit, err := g.missing(); {
-			case err != nil && waited >= limit:
+			case err != nil && waited >= limit && (limit == typoPatience || c.Network() != nil): // a client on TCP may be a process that starts slowly
 				return err
 			case g.retries > 0 && time.Until(g.lastRetry) > left:
 				return fmt.Errorf("a message has failed %d times, and its next retry is due after the timeout", g.Attempt)
