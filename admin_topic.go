@@ -75,7 +75,7 @@ func (a *Admin) CreateTopic(ctx context.Context, t TopicConfig) error {
 		return err
 	}
 	p := configErrors{what: "TopicConfig"}
-	p.check("Name", message.ValidateTopic(t.Name))
+	p.check("Name", cmp.Or(message.ValidateTopic(t.Name), message.CheckNotSystem(t.Name, "", "")))
 	t.ReadQueues = cmp.Or(t.ReadQueues, topics.DefaultQueues)
 	t.WriteQueues = cmp.Or(t.WriteQueues, t.ReadQueues)
 	if t.ReadQueues < 0 || t.WriteQueues < 0 || t.ReadQueues > topics.MaxQueues || t.WriteQueues > topics.MaxQueues {

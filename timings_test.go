@@ -42,7 +42,7 @@ func TestIntervalsThatAreLeftOpenFitThoseThatAreSet(t *testing.T) {
 func TestTheTableOfTimingsListsEachFieldOnce(t *testing.T) {
 	defaults := DefaultTimings()
 	fields, v := defaults.fields(), reflect.ValueOf(&defaults).Elem()
-	assert.Len(t, fields, v.NumField()-1)
+	assert.Len(t, fields, v.NumField()-2, "all but the two lists of levels")
 	for i, e := range fields {
 		assert.Equal(t, v.Type().Field(i).Name, e.name)
 		assert.Same(t, v.Field(i).Addr().Interface(), e.d, e.name)

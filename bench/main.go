@@ -26,20 +26,19 @@ import (
 // comparison is one row of the table.
 type comparison struct {
 	workload, ours, peer string
-	target               float64 // ratio of ours to the peer's figure, at 128 bytes
 }
 
 var comparisons = []comparison{
-	{"send", "pocketmq", "nats", 7}, {"send", "pocketmq-tcp", "nats-tcp", 2.5},
-	{"send64", "pocketmq", "kfake", 3}, {"send64", "pocketmq-tcp", "kfake", 1.2},
-	{"batch", "pocketmq", "kfake", 1}, {"batch", "pocketmq-tcp", "kfake", 0.7},
-	{"async", "pocketmq", "nats", 4}, {"async", "pocketmq-tcp", "nats-tcp", 2.5},
-	{"consume", "pocketmq", "kfake", 1.3}, {"consume", "pocketmq-tcp", "kfake", 0.8},
-	{"latency", "pocketmq", "nats", 0.3}, {"latency", "pocketmq-tcp", "nats-tcp", 1},
-	{"groups", "pocketmq", "kfake", 1.2}, {"groups", "pocketmq-tcp", "kfake", 0.6},
-	{"fsync", "pocketmq", "kfake", 3},
-	{"memory", "pocketmq", "nats", 1.2},
-	{"catchup", "pocketmq", "kfake", 2}, {"catchup", "pocketmq-tcp", "kfake", 1},
+	{"send", "pocketmq", "nats"}, {"send", "pocketmq-tcp", "nats-tcp"},
+	{"send64", "pocketmq", "kfake"}, {"send64", "pocketmq-tcp", "kfake"},
+	{"batch", "pocketmq", "kfake"}, {"batch", "pocketmq-tcp", "kfake"},
+	{"async", "pocketmq", "nats"}, {"async", "pocketmq-tcp", "nats-tcp"},
+	{"consume", "pocketmq", "kfake"}, {"consume", "pocketmq-tcp", "kfake"},
+	{"latency", "pocketmq", "nats"}, {"latency", "pocketmq-tcp", "nats-tcp"},
+	{"groups", "pocketmq", "kfake"}, {"groups", "pocketmq-tcp", "kfake"},
+	{"fsync", "pocketmq", "kfake"},
+	{"memory", "pocketmq", "nats"},
+	{"catchup", "pocketmq", "kfake"}, {"catchup", "pocketmq-tcp", "kfake"},
 }
 
 // cell is one measurement.

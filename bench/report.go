@@ -35,26 +35,18 @@ func figure(v float64, unit string) string {
 	return digits
 }
 
-// table marks in bold the ratios at 128 bytes that miss their target.
+// table returns the figures and ratios in Markdown.
 func table(rows []comparison, sizes []int, r results) string {
 	var b strings.Builder
-	b.WriteString("| Workload | Peer | Target |")
+	b.WriteString("| Workload | Peer |")
 	for _, size := range sizes {
 		fmt.Fprintf(&b, " %d B | Ratio |", size)
 	}
-	fmt.Fprintf(&b, "\n|%s\n", strings.Repeat("---|", 3+2*len(sizes)))
+	fmt.Fprintf(&b, "\n|%s\n", strings.Repeat("---|", 2+2*len(sizes)))
 	for _, c := range rows {
-		unit, bound := workloads[c.workload].unit, "≥"
-		if unit != "" {
-			bound = "≤"
-		}
-		fmt.Fprintf(&b, "| %s | %s | %s %v |", c.title(), c.peer, bound, c.target)
+		fmt.Fprintf(&b, "| %s | %s |", c.title(), c.peer)
 		for _, size := range sizes {
-			ratio := fmt.Sprintf("%.2f", r.ratio(c, size))
-			if size == 128 && c.advantage(r.ratio(c, size)) < c.advantage(c.target) {
-				ratio = "**" + ratio + "**"
-			}
-			fmt.Fprintf(&b, " %s | %s |", figure(r.median(cell{c.workload, c.ours, size}), unit), ratio)
+			fmt.Fprintf(&b, " %s | %.2f |", figure(r.median(cell{c.workload, c.ours, size}), workloads[c.workload].unit), r.ratio(c, size))
 		}
 		b.WriteString("\n")
 	}

@@ -19,7 +19,7 @@ import (
 //
 // next is the topic's counter. queues is the topic's route, in any order. Select neither
 // modifies nor retains it. If more brokers are isolated than [Config.MaxIsolated] allows,
-// those isolated longest count as available. Without [Config.Enabled], Select is next.Pick.
+// some count as available, as that field describes. Without [Config.Enabled], Select is next.Pick.
 // It does not allocate for routes of up to 32 brokers.
 //
 // Java: MQFaultStrategy.selectOneMessageQueue. Differs: a retry continues from the shared

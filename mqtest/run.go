@@ -131,6 +131,9 @@ func (r *run) checkStore(ctx context.Context, b *pocketmq.Broker) error {
 
 func (r *run) checkGoroutines(t testing.TB) {
 	t.Helper()
+	if t.Context().Value(settle.BubbleFindsLeaks{}) != nil && inBubble() {
+		return
+	}
 	if left := goroutinesLeft(r.label); len(left) > 0 {
 		n, text := 0, ""
 		for _, g := range left {

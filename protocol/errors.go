@@ -122,6 +122,8 @@ func (e *Error) Sentinel() error {
 			return ErrNotFound
 		case strings.HasPrefix(e.Remark, RemarkInSync), strings.HasPrefix(e.Remark, remarkInSyncJava):
 			return ErrNotEnoughReplicas
+		case strings.HasPrefix(e.Remark, RemarkDiskFull): // a metadata change
+			return ErrDiskFull
 		case e.accessDenied():
 			return ErrNoPermission
 		}

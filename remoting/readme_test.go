@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var update = flag.Bool("update", false, "rewrite testdata/bodies.txt and the table of request codes in docs/compatibility.md")
+var update = flag.Bool("update", false, "rewrite testdata/bodies.txt and the table of request codes in docs/internals/request-codes.md")
 
 // requestCode is a request of RocketMQ 5.3. Java: RequestCode.
 type requestCode struct {
@@ -81,10 +81,10 @@ func codesTable(t *testing.T, to string, known []requestCode, rows []codec) stri
 	return b.String()
 }
 
-// TestREADMEListsEveryCode: the table in docs/compatibility.md is made of the rows. -update
+// TestREADMEListsEveryCode: the table in docs/internals/request-codes.md is made of the rows. -update
 // writes it.
 func TestREADMEListsEveryCode(t *testing.T) {
-	const file, begin, end = "../docs/compatibility.md", "<!-- codes: made by go test ./remoting -run TestREADMEListsEveryCode -update -->\n", "<!-- end of codes -->\n"
+	const file, begin, end = "../docs/internals/request-codes.md", "<!-- codes: made by go test ./remoting -run TestREADMEListsEveryCode -update -->\n", "<!-- end of codes -->\n"
 	brokers, nameServers, clients := requestCodes()
 	table := "| Code | Request | To | Served |\n|---|---|---|---|\n" +
 		codesTable(t, "broker", brokers, commandsOf(toBroker)) +
@@ -101,5 +101,5 @@ func TestREADMEListsEveryCode(t *testing.T) {
 		require.NoError(t, os.WriteFile(file, []byte(before+begin+want+end+after), 0o644))
 		return
 	}
-	assert.Equal(t, want, have, "docs/compatibility.md is stale: go test ./remoting -run TestREADMEListsEveryCode -update")
+	assert.Equal(t, want, have, "docs/internals/request-codes.md is stale: go test ./remoting -run TestREADMEListsEveryCode -update")
 }

@@ -553,7 +553,7 @@ func (s *Store) write(g *group) error {
 		}
 	}
 	if err := s.log.commit(); err != nil {
-		return s.fence(fmt.Errorf("write: %w", err))
+		return s.fence(err)
 	}
 	s.log.active.newest.Store(g.batches[len(g.batches)-1].storeTime)
 	for _, b := range g.batches {

@@ -27,8 +27,8 @@ import (
 //	       at least "want"
 //	times  our time as a multiple of the floor's; at most "most"
 //
-// and the figures themselves, those of the floor with "raw_". docs/performance.md has
-// the table. One call takes some seconds and does not depend on b.N:
+// and the figures themselves, those of the floor with "raw_".
+// One call takes some seconds and does not depend on b.N:
 //
 //	go test -run '^$' -bench . -benchtime 1x ./store
 //

@@ -48,7 +48,7 @@
 //	index/N             key-index files of 64 MiB
 //	checkpoint          queues and key index up to a position
 //	salvage-TIME/       the originals of files that a salvage changed; never read
-//	config/             the broker's files, which the store ignores
+//	config/, state/     the broker's files, which the store ignores
 //
 // # Failures
 //

@@ -12,8 +12,8 @@ import (
 	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
-// fence stops all writing because of an I/O error and returns the error to give
-// to those who wait. The first cause stays.
+// fence stops all writes after an I/O error, and returns the error for waiting callers. The
+// first cause is kept.
 func (s *Store) fence(cause error) error {
 	fix := "fix the cause, then restart the broker or reopen the store"
 	switch {
@@ -35,26 +35,18 @@ func (s *Store) fence(cause error) error {
 	return err
 }
 
-// Repair makes a fenced store one that can be written again, in place, and
-// readers never notice. It is what opening anew does, without the scan: all that
-// was acknowledged is known, and the memory of the wals has it.
+// A repair does what reopening does, in place and without a scan, because the WALs' memory holds
+// every acknowledged record. The flusher runs it, so no fsync is concurrent:
 //
-//	nobody writes: appends are refused, and the last leader has finished
-//	what is not known to be synced is written once more, from memory. An fsync
-//	that failed may have dropped it, and only a write makes the kernel take it
-//	up again
-//	the last file is cut to what was acknowledged; of a write that failed a part
-//	may lie behind
-//	all of that is synced, read back and verified
-//	the last file gets a new wal: what the old one has in memory is not what the
-//	file holds
-//	positions and offsets go on behind what is stored
+//  1. Wait for the last leader. Appends are refused.
+//  2. Rewrite what is not known to be synced, because a failed fsync may have dropped it.
+//  3. Truncate the last file to the acknowledged records, removing a partial write.
+//  4. Sync, read back and verify those records.
+//  5. Reopen the last file's WAL, whose memory differs from the file, and resume after it.
 //
-// The flusher does it, so nothing else syncs meanwhile. Whatever fails leaves
-// the store fenced, with all there was, and can be tried again.
+// A failed step leaves the store fenced and unchanged, so the repair can be repeated.
 
-// probeBytes is how much is written for a test, and taken away again, when a
-// write failed for a lack of space.
+// probeBytes is the size of the temporary write that tests for free space.
 const probeBytes = 64 << 10
 
 // repairRequest is one call of Repair.
@@ -120,7 +112,7 @@ func (s *Store) repairIfTransient() {
 	}
 }
 
-// serveRepairs repairs the store for those who asked. Only the flusher calls it.
+// serveRepairs repairs the store for the waiting callers. Only the flusher calls it.
 func (s *Store) serveRepairs() {
 	f := &s.flusher
 	f.mu.Lock()
@@ -130,7 +122,7 @@ func (s *Store) serveRepairs() {
 	if len(requests) == 0 {
 		return
 	}
-	s.reportFenced() // before it is over
+	s.reportFenced() // before the repair ends it
 	err := s.repair()
 	for _, r := range requests {
 		r.err = err
@@ -179,8 +171,8 @@ func (s *Store) repair() error {
 	return nil
 }
 
-// awaitLeaders waits until nobody leads. Appends are refused, so nobody begins
-// to, and each leader gives up at once.
+// awaitLeaders waits until no appender is the leader. Appends are refused, so each leader
+// returns at once and no new one starts.
 func (s *Store) awaitLeaders() error {
 	s.mu.Lock()
 	idle := s.idleLocked()
@@ -196,7 +188,7 @@ func (s *Store) awaitLeaders() error {
 	}
 }
 
-// idleLocked is closed when nobody leads any more; nil when nobody does.
+// idleLocked returns a channel that is closed when the leader has finished, or nil without one.
 func (s *Store) idleLocked() chan struct{} {
 	if s.mu.writing && s.mu.idle == nil {
 		s.mu.idle = make(chan struct{})
@@ -204,8 +196,8 @@ func (s *Store) idleLocked() chan struct{} {
 	return s.mu.idle
 }
 
-// repair makes the files what was written successfully, and durable. Only the
-// flusher calls it, and nobody writes.
+// repair restores the files to the successful writes and syncs them. Only the flusher calls it,
+// while appends are refused.
 func (c *commitLog) repair(probe bool) error {
 	written := c.written.Load()
 	active := c.active
@@ -213,7 +205,7 @@ func (c *commitLog) repair(probe bool) error {
 		return fmt.Errorf("file %s could not be created; reopen the store", active.path)
 	}
 	if next := newLogFile(c.dir, fileHeader{base: written + 1}); active.base != next.base {
-		if err := c.disk.Remove(next.dir); err != nil { // begun in vain
+		if err := c.disk.Remove(next.dir); err != nil { // unused
 			return err
 		}
 	}
@@ -248,7 +240,7 @@ func (c *commitLog) repair(probe bool) error {
 	if err != nil {
 		return err
 	}
-	_ = closeWalUnsynced(active.log.Swap(log)) // all is synced, and readers of its memory go on
+	_ = closeWalUnsynced(active.log.Swap(log)) // all is synced, and its memory stays readable
 	c.batch, c.pending = wal.Batch{}, 0
 	steps := (written - active.base + indexStep) / indexStep
 	active.offsets = active.offsets[:min(steps, int64(len(active.offsets)))]
@@ -256,7 +248,7 @@ func (c *commitLog) repair(probe bool) error {
 	return nil
 }
 
-// restore writes the entries of a file from a position on once more, from the
+// restore writes the entries of a file from a position again, from the
 // memory of its wal, and the header with the first of them.
 func (c *commitLog) restore(f *logFile, from int64) error {
 	log := f.memory()

@@ -142,7 +142,7 @@ func (s *Store) writeReceived(b *receivedBatch) error {
 		s.log.add(buf, headroom, len(rec), b.First+int64(i), synced)
 	}
 	if err := s.log.commit(); err != nil {
-		return s.fence(fmt.Errorf("write: %w", err))
+		return s.fence(err)
 	}
 	s.log.active.newest.Store(max(b.time, s.log.active.newest.Load()))
 	if !s.cfg.defersDispatch() {

@@ -123,7 +123,7 @@ func TestTroubleNoRoute(t *testing.T) {
 		var in inbox
 		consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", InstanceName: "one", Subscriptions: all("order"), Handler: in.handler("one")})
 		synctest.Wait()
-		x.logged(slog.LevelWarn, "a subscribed topic has no route, it is consumed once it has one")
+		x.logged(slog.LevelWarn, "subscribed topic has no route; waiting for it")
 
 		topics, err := admin.Topics(ctx)
 		require.NoError(t, err)
@@ -310,9 +310,9 @@ func TestTroubleSlavesAreMissing(t *testing.T) {
 		require.NoError(t, err)
 		time.Sleep(time.Second)
 		x.mu.Lock()
-		assert.Contains(t, x.log.String(), `level=WARN msg="does not follow the master" node=broker-a/1`)
+		assert.Contains(t, x.log.String(), `level=WARN msg="cannot replicate from the master" node=broker-a/1`)
 		x.mu.Unlock()
-		x.quoted(`level=WARN msg="does not follow the master" node=broker-a/1`)
+		x.quoted(`level=WARN msg="cannot replicate from the master" node=broker-a/1`)
 		master := c.Broker("broker-a", 0).Status()
 		require.Len(t, master.Slaves, 1)
 		assert.False(t, master.Slaves[0].Connected)
@@ -559,7 +559,7 @@ func TestTroubleConsumerIdle(t *testing.T) {
 		idle := eventsOf[pocketmq.ConsumerIdle](&events)
 		require.Len(t, idle, 1)
 		x.happened(idle[0])
-		x.logged(slog.LevelWarn, "this member holds no queue of a topic, others got them all: give the topic as many queues as the group has members, or more")
+		x.logged(slog.LevelWarn, "consumer has no assigned queue in a topic; add queues or remove consumers")
 
 		st := co.Status()
 		assert.Equal(t, []string{"orders"}, st.Idle)
@@ -585,7 +585,7 @@ func TestTroubleMembersSubscribeDifferently(t *testing.T) {
 		reports := eventsOf[pocketmq.SubscriptionsDiffer](&events)
 		require.NotEmpty(t, reports)
 		x.happened(reports[0])
-		x.logged(slog.LevelWarn, "messages of this group may be lost to members that do not want them")
+		x.logged(slog.LevelWarn, "consumers of this group subscribe differently; messages may be skipped")
 		for i := range 20 {
 			_, err := p.Send(ctx, text("refunds", "%d", i))
 			require.NoError(t, err)
@@ -628,7 +628,7 @@ func TestTroubleFailingMessages(t *testing.T) {
 		_, err := p.Send(ctx, &pocketmq.Message{Topic: "orders", Tag: "paid", Body: []byte("x")})
 		require.NoError(t, err)
 		time.Sleep(6 * time.Second)
-		x.logged(slog.LevelWarn, "messages failed and go back to their broker")
+		x.logged(slog.LevelWarn, "handler failed; the messages are sent back to the broker")
 		lags, err := admin.Lag(ctx, "billing")
 		require.NoError(t, err)
 		assert.Equal(t, int64(1), lags[0].Committed, "the queue goes on")
@@ -674,7 +674,7 @@ func TestTroubleOrderlyQueueStuck(t *testing.T) {
 				Group: "billing", InstanceName: "one", Subscriptions: all("orders"), Orderly: true, From: pocketmq.FromFirstOffset, Handler: s.handler("one"),
 			})
 			time.Sleep(time.Minute)
-			x.logged(slog.LevelWarn, "messages failed, their queue waits for them")
+			x.logged(slog.LevelWarn, "handler failed; the queue is blocked until the retry")
 			assert.NotContains(t, s.bodies(), "later")
 			stuck := co.Queues()[0]
 			assert.Equal(t, int64(1), stuck.CommitOffset)

@@ -254,3 +254,21 @@ func TestAFullDiskSyncsWhatIsWritten(t *testing.T) {
 		assert.Equal(t, []string{"written"}, bodiesOf(queueContent(t, c, queue("T", "broker-a", 0))))
 	})
 }
+
+func TestAdminChangesOnAFullDiskNameTheFix(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
+		ctx, admin := t.Context(), c.Admin()
+		require.NoError(t, admin.CreateGroup(ctx, pocketmq.GroupConfig{Name: "g"}))
+		require.NoError(t, c.FullDisk("broker-a", 0, true))
+		for name, err := range map[string]error{
+			"topic":  admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "U"}),
+			"group":  admin.CreateGroup(ctx, pocketmq.GroupConfig{Name: "h"}),
+			"offset": admin.SetOffset(ctx, "g", queue("T", "broker-a", 0), 0),
+		} {
+			assert.ErrorIs(t, err, pocketmq.ErrDiskFull, name)
+			assert.ErrorContains(t, err, "free disk space", name)
+		}
+		require.NoError(t, c.FullDisk("broker-a", 0, false))
+	})
+}

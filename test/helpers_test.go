@@ -18,6 +18,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/pipenet"
+	"github.com/pocketmq/pocketmq/internal/settle"
 	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/mqtest"
@@ -60,7 +61,13 @@ func inBubbles(t *testing.T, f func(t *testing.T, over pocketmq.Transport)) {
 // bubble it has RocketMQ's timings.
 func run(t testing.TB, cfg pocketmq.ClusterConfig) *pocketmq.Cluster {
 	t.Helper()
-	return mqtest.Run(t, over(t, cfg))
+	return mqtest.Run(testenv.Size[testing.TB](quickLeakCheck{t}, t), over(t, cfg))
+}
+
+type quickLeakCheck struct{ testing.TB }
+
+func (t quickLeakCheck) Context() context.Context {
+	return context.WithValue(t.TB.Context(), settle.BubbleFindsLeaks{}, true)
 }
 
 // transport is what clusters of tests talk over that do not say so themselves.

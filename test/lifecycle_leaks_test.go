@@ -462,9 +462,9 @@ func TestLK03_UseWhileItCloses(t *testing.T) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(closers)) {
 		t.Run(name, func(t *testing.T) {
-			for i := range rounds(25) {
+			for i := range testenv.Size(2, rounds(25)) {
 				over := pocketmq.Transport(pocketmq.InMemory())
-				if i%5 >= 3 {
+				if i%2 == 1 {
 					over = overTCP()
 				}
 				useWhileItCloses(t, over, closers[name])

@@ -118,7 +118,7 @@ func TestALostMasterIsStillAWarning(t *testing.T) {
 		require.NoError(t, c.Kill("a", c.Master("a").ID()))
 		require.NoError(t, c.KillController("a"))
 		time.Sleep(4 * time.Second)
-		for _, msg := range []string{"broker dropped", "does not follow the master", "controller unreachable", "metadata sync from master failed"} {
+		for _, msg := range []string{"broker dropped", "cannot replicate from the master", "controller unreachable", "metadata sync from master failed"} {
 			assert.Contains(t, log.String(), msg)
 		}
 	})

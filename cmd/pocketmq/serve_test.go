@@ -501,7 +501,7 @@ func TestServeLogsToStandardError(t *testing.T) {
 	p.ready("namesrv")
 	p.ready("broker broker-a 0")
 	assert.Equal(t, exitClean, p.end(os.Interrupt))
-	assert.Contains(t, p.errs.String(), `msg="broker serves"`)
+	assert.Contains(t, p.errs.String(), `msg="broker started"`)
 }
 
 func TestServeWhoseStartIsCutShortLeavesNothing(t *testing.T) {

@@ -44,7 +44,7 @@ func run(ctx context.Context) error {
 	lines := strings.Split(rest, "\n")
 
 	// A cluster with a Dir is still there when it is started again. Without one
-	// it would be a throwaway.
+	// the cluster would be ephemeral.
 	dir, err := os.MkdirTemp("", "quickstart-")
 	if err != nil {
 		return err
@@ -62,8 +62,8 @@ func run(ctx context.Context) error {
 		// RocketMQ's intervals, but for those that a crash makes one wait for.
 		Timings: pocketmq.Timings{
 			PullErrorDelay: 100 * time.Millisecond, // a consumer asks a broker that is gone again; 3 s by default
-			RouteRefresh:   100 * time.Millisecond, // clients learn what has come and gone; 30 s
-			OffsetPersist:  100 * time.Millisecond, // how far the group has come is saved; 5 s
+			RouteRefresh:   100 * time.Millisecond, // clients refresh their routes; 30 s
+			OffsetPersist:  100 * time.Millisecond, // consumer offsets are saved; 5 s
 		},
 	})
 	if err != nil {
@@ -102,7 +102,7 @@ func run(ctx context.Context) error {
 	if err := team.settle(ctx, events); err != nil {
 		return err
 	}
-	fmt.Println("4. A third consumer joins, and the group shares the queues anew:")
+	fmt.Println("4. A third consumer joins, and the queues are reassigned:")
 	fmt.Println()
 	printShares(before, team.queues())
 

@@ -18,8 +18,8 @@ func hang(ctx context.Context, t *team) error {
 	s.Step("One hangs: pull and POP side by side")
 	s.Say(`Two groups of two consumers read the same %d jobs from 4 queues. In each group one handler never
 		returns, but its consumer keeps sending heartbeats. With pull, that consumer still owns half the queues.
-		With POP nobody owns a queue: the broker hides each delivered message for an invisible time, 60 s, and
-		then gives it to another consumer.`, jobCount)
+		With POP nobody owns a queue: the broker hides each delivered message while its handler runs. After
+		ConsumeTimeout, here 60 s, it gives the message to another consumer.`, jobCount)
 	s.Line("")
 	ctx, release := context.WithCancel(ctx)
 	defer release()
@@ -78,6 +78,7 @@ func (g *workGroup) start(ctx context.Context, t *team) (err error) {
 	cfg := pocketmq.ConsumerConfig{Group: g.name, Subscriptions: map[string]pocketmq.Filter{jobs: {}}, Concurrency: 1, Pop: g.pop}
 	if g.pop {
 		cfg.InvisibleDuration = t.story.Clock.Real(time.Minute)
+		cfg.ConsumeTimeout = cfg.InvisibleDuration
 	}
 	cfg.Handler = func(context.Context, []*pocketmq.MessageExt) error {
 		g.done.Add(1)

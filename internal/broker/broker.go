@@ -144,7 +144,7 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 		env.Tasks.Every(cfg.PersistInterval, b.remoteFetcher())
 	}
 	env.Tasks.Every(cfg.ClientScan, b.expireClients)
-	env.Log.Info("broker serves", "addr", b.addr, "dir", cfg.Store.Dir)
+	env.Log.Info("broker started", "addr", b.addr, "dir", cfg.Store.Dir)
 	return b, nil
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/inject"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 // conn is the broker's end of one connection.
@@ -48,6 +49,9 @@ func (c *conn) Handle(ctx context.Context, q protocol.Request) (any, error) {
 			return nil, err
 		}
 		resp, err = c.ifStillLeased(route, role, resp, err)
+	}
+	if err != nil && store.IsDiskFull(err) && protocol.AsError(err).Code == protocol.SystemError {
+		err = protocol.Errorf(protocol.SystemError, "%s %v; free disk space and repeat the request", protocol.RemarkDiskFull, err)
 	}
 	return resp, node.WireError(ctx, b.env.Name, err)
 }

@@ -40,10 +40,10 @@ func (w *worker) failInOrder(err error) {
 			n++
 		}
 		if dead := left[:n]; n > 0 {
-			wp.log.Warn("messages failed and get no further attempt", "queue", queue, "offset", dead[0].offset, "messages", n, "failures", dead[0].attempts, "error", err)
+			wp.log.Warn("handler failed; the messages become dead letters", "queue", queue, "offset", dead[0].offset, "messages", n, "failures", dead[0].attempts, "error", err)
 		}
 		if again := left[n:]; len(again) > 0 {
-			wp.log.Warn("messages failed, their queue waits for them", "queue", queue, "offset", again[0].offset, "messages", len(again), "failures", again[0].attempts, "delay", wp.cfg.OrderlySuspend, "error", err)
+			wp.log.Warn("handler failed; the queue is blocked until the retry", "queue", queue, "offset", again[0].offset, "messages", len(again), "failures", again[0].attempts, "delay", wp.cfg.OrderlySuspend, "error", err)
 		}
 		w.deadLetterLeading()
 	}

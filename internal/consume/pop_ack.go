@@ -205,8 +205,8 @@ func (pp *popper) settle(b *popBatch, handlerErr error) (finished bool) {
 		return false
 	}
 	count(&pp.stats.counters.Failed, len(rest))
-	pp.log.Warn("popped messages failed", "queue", rest[0].queue(h.queue.Topic), "offset", rest[0].Receipt.Offset, "messages", len(rest), "attempt", rest[0].retries+1, v.logAttr(rest[0].retries), "error", handlerErr)
 	limit := pp.retryLimit(ctx, h, rest[0])
+	pp.log.Warn("popped messages failed", "queue", rest[0].queue(h.queue.Topic), "offset", rest[0].Receipt.Offset, "messages", len(rest), "attempt", rest[0].retries+1, v.logAttr(rest[0].retries, limit), "error", handlerErr)
 	for i, p := range rest {
 		// In an ordered queue only the first unfinished message has used up an attempt.
 		waits := pp.cfg.Orderly && i > 0 && (!finished || !v.dead)

@@ -79,8 +79,8 @@ type taken struct {
 // newProcessQueue returns an empty window that starts at offset.
 func newProcessQueue(offset int64) processQueue { return processQueue{end: offset} }
 
-// put adds a pulled batch in ascending order; next is the offset at which the
-// broker goes on. Records below end were received before and are ignored. It
+// put adds a pulled batch in ascending order; next is the offset of the
+// next pull. Records below end were received before and are ignored. It
 // returns how many were added.
 func (p *processQueue) put(records []record, next int64) int {
 	if p.gone {
@@ -272,8 +272,7 @@ func (p *processQueue) pass(offset int64) (freed int64) {
 	return freed
 }
 
-// reset forgets every message and goes on at offset, also backwards. It returns
-// the bytes set free.
+// reset drops every message and resumes at offset, also backwards. It returns the freed bytes.
 func (p *processQueue) reset(offset int64) (freed int64) {
 	freed = p.bytes
 	clear(p.slots)
@@ -284,9 +283,8 @@ func (p *processQueue) reset(offset int64) (freed int64) {
 	return freed
 }
 
-// unread finishes every message at or behind offset, as one that the queue does not have:
-// what a handler returns for one of them does not count. What lies before it stays. It
-// goes on at offset, also backwards, and returns the bytes set free.
+// unread drops the messages from offset on, and ignores their handlers' results. Earlier ones
+// stay. It resumes at offset, also backwards, and returns the freed bytes.
 func (p *processQueue) unread(offset int64) (freed int64) {
 	for s := p.head; s < p.tail; s++ {
 		if e := p.at(s); e.offset >= offset && e.state != slotDone {
@@ -327,9 +325,8 @@ func (p *processQueue) rewind() (freed int64) {
 	return freed
 }
 
-// jump goes on at offset, also backwards, and forgets only what lies at or behind
-// it. For queues of which nothing is taken, but what is done. It returns the bytes
-// set free.
+// jump resumes at offset, also backwards, and drops only the messages from there on. Use it for
+// a queue without running handlers. It returns the freed bytes.
 func (p *processQueue) jump(offset int64) (freed int64) {
 	for p.tail > p.head && p.at(p.tail-1).offset >= offset {
 		p.tail--

@@ -299,7 +299,7 @@ func (rb *rebalancer) round(ctx context.Context, rd *round) outcome {
 				if sub.internal {
 					log = rb.log.Debug
 				}
-				log("a subscribed topic has no route, it is consumed once it has one", "topic", topic, "delay", rb.cfg.RouteRetry)
+				log("subscribed topic has no route; waiting for it", "topic", topic, "delay", rb.cfg.RouteRetry)
 			}
 			continue
 		case err != nil:

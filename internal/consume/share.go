@@ -232,7 +232,7 @@ func (al *allocator) noteIdle(idle Idle, isIdle bool) {
 		return
 	}
 	if idle.Members > idle.Queues {
-		al.log.Warn("this member holds no queue of a topic, others got them all: give the topic as many queues as the group has members, or more",
+		al.log.Warn("consumer has no assigned queue in a topic; add queues or remove consumers",
 			"topic", idle.Topic, "members", idle.Members, "queues", idle.Queues)
 	} else {
 		al.log.Warn("this member holds no queue of a topic although there are enough: the allocation strategy gives it none",

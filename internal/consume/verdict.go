@@ -75,8 +75,9 @@ type verdict struct {
 func (v verdict) isFinal(retries, limit int) bool { return v.dead || retries >= limit }
 
 // logAttr describes what happens to a failed message that has had the given retries before.
-func (v verdict) logAttr(retries int) slog.Attr {
-	if v.dead {
+// With GroupMaximum only the broker knows the limit, so the attribute is the level of a retry, if any.
+func (v verdict) logAttr(retries, limit int) slog.Attr {
+	if v.dead || limit != GroupMaximum && v.isFinal(retries, limit) {
 		return slog.Bool("deadLetter", true)
 	}
 	return slog.Int("delayLevel", delayLevel(v.level, retries))

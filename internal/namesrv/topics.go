@@ -103,7 +103,9 @@ func (s *Server) deleteTopic(_ context.Context, _ *node.Session, q *protocol.Del
 
 func (s *Server) wipeWritePerm(_ context.Context, _ *node.Session, q *protocol.WipeWritePermRequest) (*protocol.WipeWritePermResponse, error) {
 	topics, change := s.table.WipeWritePerm(q.BrokerName)
-	s.cfg.Log.Info("write permission wiped", "broker", q.BrokerName, "topics", topics)
+	if topics > 0 {
+		s.cfg.Log.Info("write permission wiped", "broker", q.BrokerName, "topics", topics)
+	}
 	s.routesChanged(change.Topics)
 	return &protocol.WipeWritePermResponse{Topics: topics}, nil
 }

@@ -92,7 +92,7 @@ func (h *Handlers) reportConflict(group string) {
 	case how == "":
 		h.env.Log.Info("the members of the group have the same subscriptions again", "group", group)
 	default:
-		h.env.Log.Warn("messages of this group may be lost to members that do not want them", "reason", how)
+		h.env.Log.Warn("consumers of this group subscribe differently; messages may be skipped", "reason", how)
 		h.Events.SubscriptionsDiffer(group, how)
 	}
 }

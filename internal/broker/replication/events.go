@@ -23,7 +23,7 @@ func (r *Replica) onLinkEvent(event ha.Event) {
 	log := r.env.Log
 	switch e := event.(type) {
 	case ha.SlaveConnected:
-		log.Info("slave connected", "slave", e.ID, "addr", e.Addr, "position", e.Position, "anew", e.Anew)
+		log.Info("slave connected", "slave", e.ID, "addr", e.Addr, "position", e.Position, "restarted", e.Anew)
 	case ha.SlaveDisconnected:
 		level := node.LostPeerLevel(r.cfg.Closing)
 		if r.stopping() || r.slaves.Load() == nil {
@@ -39,7 +39,7 @@ func (r *Replica) onLinkEvent(event ha.Event) {
 		if !r.Failover() { // else the controller has named the epoch
 			r.role.Store(&Role{Epoch: e.Epoch, RouteID: r.env.ID})
 		}
-		log.Info("follows the master", "master", e.ID, "addr", e.Addr, "epoch", e.Epoch, "position", e.Position)
+		log.Info("replicating from the master", "master", e.ID, "addr", e.Addr, "epoch", e.Epoch, "position", e.Position)
 		node.Signal(r.syncNow)
 	case ha.MasterDisconnected:
 		if r.Failover() && errors.Is(e.Err, ha.ErrTooFarBehind) {
@@ -49,9 +49,9 @@ func (r *Replica) onLinkEvent(event ha.Event) {
 			r.elections.Renounce(newIncarnation())
 		}
 		if r.groupStarting() && (errors.Is(e.Err, io.EOF) || neterr.IsReset(e.Err) || errors.Is(e.Err, protocol.ErrUnreachable)) {
-			log.Info("waits for the master", "addr", e.Addr, "retry", e.Retry)
+			log.Info("waiting for the master", "addr", e.Addr, "retry", e.Retry)
 		} else {
-			r.logLostPeer("does not follow the master", "addr", e.Addr, "err", e.Err, "retry", e.Retry)
+			r.logLostPeer("cannot replicate from the master", "addr", e.Addr, "err", e.Err, "retry", e.Retry)
 		}
 	case ha.Truncated:
 		if e.Confirmed > 0 {

@@ -130,7 +130,7 @@ func (r transitions) Serve(epoch int64, set []ha.Member, setEpoch int64) error {
 	tasks.Go(func(ctx context.Context) { r.serveReplicas(ctx, slaves, l) })
 	r.startServices(tasks) // may restore topics
 	tasks.Go(r.announceRole)
-	r.env.Log.Info("is master", "epoch", epoch)
+	r.env.Log.Info("became master", "epoch", epoch)
 	r.events.Elected(epoch)
 	return nil
 }

@@ -73,7 +73,6 @@ func Open(cfg store.Config, maxBody int, events Events) (*Storage, error) {
 	cfg.CompactionDue = func(wanted store.Deletion) { s.hooks.Load().CompactionDue(wanted) }
 	cfg.Deleted, cfg.Damaged = events.MessagesDeleted, events.DamageFound
 	cfg.Fenced = func(err error) {
-		cfg.Logger.Error("store fenced", "err", err)
 		events.StoreFenced(withSentinel(err))
 	}
 	cfg.Repaired = func(cut int) {
@@ -98,7 +97,6 @@ func Open(cfg store.Config, maxBody int, events Events) (*Storage, error) {
 		events.StoreRepaired(n)
 	}
 	if s.ReadOnly() {
-		cfg.Logger.Error("store opened read-only", "err", st.Err())
 		events.StoreFenced(s.Err())
 	}
 	return s, nil
