@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -22,15 +23,19 @@ const (
 	patience     = 10 * time.Second // otherwise
 )
 
-// Numbers of failures of one message, from which its handler counts as always failing.
-const (
-	manyRetries        = 6
-	manyOrderlyRetries = 100
-)
+// typosOf returns the known names that name is probably a mistake for. Names of one family
+// are not: worker-1 and worker-2, orders-eu and orders-us, or pay and dev%pay.
+func typosOf(name string, known []string) []string {
+	variant := regexp.MustCompile(`\d+|[-_][a-z]{1,2}$|[A-Z]$`)
+	family := variant.ReplaceAllString(name, "#")
+	return slices.DeleteFunc(client.SimilarNames(name, known), func(other string) bool {
+		return variant.ReplaceAllString(other, "#") == family || strings.HasSuffix(other, "%"+name)
+	})
+}
 
 // suggest returns a hint with the known names that are similar to name, or "".
 func suggest(name string, known []string) string {
-	if names := client.SimilarNames(name, known); len(names) > 0 {
+	if names := typosOf(name, known); len(names) > 0 {
 		return `; did you mean "` + strings.Join(names, `" or "`) + `"?`
 	}
 	return ""
@@ -77,9 +82,7 @@ type groupState struct {
 	settle.Trouble
 	name      string
 	known     bool // to a broker, or perhaps to one that is down
-	online    bool
 	queues    int
-	inFlight  int64
 	retries   int       // pending
 	lastRetry time.Time // the latest due time
 	topics    []string  // of the cluster
@@ -104,10 +107,7 @@ func inspectGroup(ctx context.Context, c *pocketmq.Cluster, name string) groupSt
 	subscribed := slices.Clone(g.Unrouted)
 	for b := range c.Brokers() {
 		st, ok := b.Group(name)
-		g.known, g.online, g.queues = g.known || ok, g.online || len(st.Members) > 0, g.queues+len(st.Queues)
-		for _, q := range st.Queues {
-			g.inFlight += q.InFlight
-		}
+		g.known, g.queues = g.known || ok, g.queues+len(st.Queues)
 		for _, m := range st.Members {
 			for topic := range m.Subscriptions {
 				subscribed = append(subscribed, topic)
@@ -160,32 +160,20 @@ func (g groupState) explain(cause error) (text string) {
 	return text
 }
 
-// diagnoseGroup is the diagnosis of a wait for a consumer group.
+// diagnoseGroup is the diagnosis of a wait for a consumer group. A handler that has always
+// failed may still succeed, so only a retry beyond the timeout ends the wait.
 func diagnoseGroup(c *pocketmq.Cluster, name string) diagnosis {
-	var skipped time.Duration
 	return func(ctx context.Context, waited time.Duration) error {
 		end, _ := ctx.Deadline()
-		for {
-			g, left := inspectGroup(ctx, c, name), time.Until(end)-skipped
-			switch limit, err := g.missing(); {
-			case err != nil && waited >= limit && (limit == typoPatience || c.Network() != nil): // a client on TCP may be a process that starts slowly
-				return err
-			case g.retries > 0 && time.Until(g.lastRetry) > left:
-				return fmt.Errorf("a message has failed %d times, and its next retry is due after the timeout", g.Attempt)
-			case waited < patience || !g.online || g.Attempt < manyRetries:
-				return nil
-			case g.retries == 0 && g.inFlight == 0 && g.Attempt < manyOrderlyRetries:
-				return nil
-			case g.retries == 0 && g.inFlight == 0 || left <= 0:
-				return fmt.Errorf("a message has failed %d times", g.Attempt)
-			}
-			// The handler may still succeed, or reach its retry limit, within the timeout.
-			began := time.Now()
-			if c.FastForward(ctx, time.Second) != nil || !pause(ctx, 10*time.Millisecond) {
-				return nil
-			}
-			skipped += max(time.Second-time.Since(began), 0)
+		g := inspectGroup(ctx, c, name)
+		// A client on TCP may be a process that starts slowly.
+		if limit, err := g.missing(); err != nil && waited >= limit && (limit == typoPatience || c.Network() != nil) {
+			return err
 		}
+		if g.retries > 0 && g.lastRetry.After(end) {
+			return fmt.Errorf("a message has failed %d times, and its next retry is due after the timeout", g.Attempt)
+		}
+		return nil
 	}
 }
 
@@ -196,7 +184,9 @@ func diagnoseTopic(c *pocketmq.Cluster, topic string, n int) diagnosis {
 	}
 	return func(ctx context.Context, waited time.Duration) error {
 		topics, err := c.Admin().Topics(ctx)
-		if err != nil || checkRoutes(c) != nil {
+		if errors.Is(err, pocketmq.ErrClosed) {
+			return err
+		} else if err != nil || checkRoutes(c) != nil {
 			return nil
 		}
 		end, _ := ctx.Deadline()
@@ -212,10 +202,10 @@ func diagnoseTopic(c *pocketmq.Cluster, topic string, n int) diagnosis {
 		if open, _ := c.Admin().OpenTransactions(ctx, topic, ""); len(open) > 0 {
 			return nil
 		}
-		if waited >= patience && late > 0 && have+late == int64(n) {
+		if late > 0 && have+late == int64(n) {
 			return errors.New("the other messages are due after the timeout")
 		}
-		for _, other := range client.SimilarNames(topic, topics) {
+		for _, other := range typosOf(topic, topics) {
 			switch read := hasConsumers(c, other, topics); {
 			case have+late > 0 || read && waited < patience: // its consumers may send to topic
 			case !slices.Contains(topics, topic):

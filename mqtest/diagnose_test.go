@@ -66,6 +66,16 @@ func TestAnUnknownGroupFailsUnlessTheTestStartsItLater(t *testing.T) {
 	})
 }
 
+func TestANameOfTheSameFamilyIsNoMistake(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := mqtest.Run(t, shop)
+		for used, empty := range map[string]string{"orders-eu": "orders-us", "events-v1": "events-v2", "stage1": "stage2", "topicA": "topicB", "dev%pay": "pay"} {
+			mqtest.Publish(t, c, order(used))
+			assert.Empty(t, mqtest.Messages(t, c, empty))
+		}
+	})
+}
+
 func TestAGroupThatWaitsForItsTopicHasNoDeadLetters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := mqtest.Run(t, shop)
@@ -74,7 +84,7 @@ func TestAGroupThatWaitsForItsTopicHasNoDeadLetters(t *testing.T) {
 	})
 }
 
-// The cases run concurrently in real time, since each waits for up to 15 s.
+// The cases run concurrently in real time, since each waits for 5 s.
 func TestAWaitThatCannotSucceedEndsEarlyWithItsCause(t *testing.T) {
 	t.Parallel()
 	consumed := func(topic, group string, cfg pocketmq.ConsumerConfig, handle func(int) error) func(testing.TB, *pocketmq.Cluster) {
@@ -90,12 +100,7 @@ func TestAWaitThatCannotSucceedEndsEarlyWithItsCause(t *testing.T) {
 			mqtest.WaitMessages(t, c, topic, 1)
 		}
 	}
-	succeedLate := func(attempt int) error {
-		if attempt < 12 {
-			return errors.New("not yet")
-		}
-		return nil
-	}
+	retryLate := func(n int) error { return pocketmq.RetryAfter(fail(n), 18) }
 	const lastError = "(?s)a message has failed .*the handler's last error: no such customer"
 	var plain pocketmq.ConsumerConfig
 	var wg sync.WaitGroup
@@ -104,11 +109,7 @@ func TestAWaitThatCannotSucceedEndsEarlyWithItsCause(t *testing.T) {
 		run  func(testing.TB, *pocketmq.Cluster)
 		want string
 	}{
-		"failing handler":   {consumed("orders", "billing", plain, fail), lastError},
-		"failing POP":       {consumed("orders", "billing", pocketmq.ConsumerConfig{Pop: true}, fail), lastError},
-		"failing orderly":   {consumed("orders", "billing", pocketmq.ConsumerConfig{Orderly: true}, fail), lastError},
-		"late success":      {consumed("orders", "billing", plain, succeedLate), "^$"},
-		"late dead letter":  {consumed("orders", "billing", pocketmq.ConsumerConfig{MaxReconsume: 11}, fail), "^$"},
+		"late retry":        {consumed("orders", "billing", plain, retryLate), lastError},
 		"wrong group":       {consumed("orders", "biling", plain, succeed), `group "biling"; did you mean "billing"`},
 		"wrong subscribed":  {consumed("order", "billing", plain, succeed), `topic "order", which has no route; did you mean "orders"`},
 		"wrong published":   {published(order("order"), "orders"), `(?s)similar topic "order" has messages.*messages in topic order: 1`},

@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/pocketmq/pocketmq/internal/broker/offsets"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
@@ -72,7 +73,7 @@ func (m *Metadata) SaveOffsets(group string) error {
 		m.logGroup(group)
 	}
 	if err := errors.Join(m.Groups.Persist(), m.Offsets.Persist()); err != nil {
-		return protocol.Errorf(protocol.SystemError, "the change is in effect at %s but not saved, so a crash would undo it: %v; repeat the request when the disk works", m.env.Node(), err)
+		return fmt.Errorf("the change is in effect at %s but not saved, so a crash would undo it until it is repeated: %w", m.env.Node(), err)
 	}
 	return nil
 }
