@@ -195,8 +195,8 @@ func (a *Admin) Locks(ctx context.Context, group string) (map[MessageQueue]strin
 // outside its queue's order.
 //
 // Errors: ErrInvalidConfig for any other message; ErrIllegalOperation while the group has
-// only members that read no retry topic, such as Java's lite pull consumers; ErrNotFound,
-// ErrUnreachable, ErrTimeout.
+// no retry queues, or only consumers that read no retry topic, such as a PullConsumer with
+// Assign or Java's lite pull consumers; ErrNotFound, ErrUnreachable, ErrTimeout.
 func (a *Admin) ResendDeadLetter(ctx context.Context, m *MessageExt) error {
 	return a.withTimeout(ctx, "resend dead letter", func(ctx context.Context) error {
 		if m == nil || !strings.HasPrefix(m.Queue.Topic, message.DLQPrefix) {

@@ -467,8 +467,8 @@ func (c *Consumer) Unsubscribe(ctx context.Context, topic string) error {
 // not block. Java: suspend.
 func (c *Consumer) Pause(queues ...MessageQueue) { c.impl.Pause(queues...) }
 
-// Resume undoes Pause for the given queues, or for all if none is given. It does not
-// block. Java: resume.
+// Resume undoes Pause for the given queues, or for all if none is given. Retries
+// resume with any queue. It does not block. Java: resume.
 func (c *Consumer) Resume(queues ...MessageQueue) { c.impl.Resume(queues...) }
 
 // Queues returns a snapshot of each queue that the consumer holds now, in the

@@ -22,6 +22,11 @@ type PullMessageRequest struct {
 	ExpressionType string        // "TAG" or "SQL92"; "" = "TAG"
 	SubVersion     int64         // the client's subscription version; 0 = any
 	Epoch          int64         // the PullMessageResponse.Epoch of Offset and CommitOffset, or AskEpoch; 0 = unknown
+
+	// Resume marks a pull with HasExpression by a member that continues from the group's
+	// committed offset. Like a pull without an expression, it skips the messages that the
+	// group has finished with POP. RocketMQ's brokers ignore it.
+	Resume bool
 }
 
 func (*PullMessageRequest) response(*PullMessageResponse) {}

@@ -58,7 +58,7 @@ func encodePull(q *protocol.PullMessageRequest, f *Frame) {
 	if q.HasExpression {
 		flag |= pullSubscription
 	}
-	f.Ext = slices.Grow(f.Ext, 13)
+	f.Ext = slices.Grow(f.Ext, 14)
 	f.put("consumerGroup", q.Group)
 	f.put("topic", q.Topic)
 	f.putInt("queueId", q.QueueID)
@@ -71,6 +71,9 @@ func encodePull(q *protocol.PullMessageRequest, f *Frame) {
 	f.putLong("subVersion", q.SubVersion)
 	f.putIfAny("expressionType", q.ExpressionType)
 	f.putEpoch(q.Epoch)
+	if q.Resume {
+		f.put("resume", "true")
+	}
 }
 
 func decodePull(f *Frame) (*protocol.PullMessageRequest, error) {
@@ -89,6 +92,7 @@ func decodePull(f *Frame) (*protocol.PullMessageRequest, error) {
 		ExpressionType: h.text("expressionType"),
 		SubVersion:     h.long("subVersion"),
 		Epoch:          h.epoch(),
+		Resume:         h.text("resume") == "true",
 	}
 	if wait := duration(h.long("suspendTimeoutMillis")); flag&pullSuspend != 0 {
 		q.Suspend = wait

@@ -52,9 +52,10 @@ func TestAnOrderlyMessageIsADeadLetterAfterItsLastAttemptThenComesTheNext(t *tes
 					require.Len(t, calls, tc.attempts+2)
 					assert.Equal(t, calls[tc.attempts-1].at, calls[tc.attempts].at, "the next one at once")
 					assert.Equal(t, int64(1), co.Status().SentBack)
-				} else { // the whole batch failed as often
-					assert.Equal(t, []string{"A", "B", "C"}, deadLetters(t, c, "g"))
-					assert.Len(t, calls, tc.attempts)
+				} else { // the others have used up no attempt
+					assert.Equal(t, []string{"A"}, deadLetters(t, c, "g"))
+					require.Len(t, calls, tc.attempts+1)
+					assert.Equal(t, []string{"B", "C"}, calls[tc.attempts].bodies)
 				}
 				assert.Equal(t, int64(3), committed(t, c, "g", q))
 			})

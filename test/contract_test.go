@@ -77,8 +77,11 @@ var contractCases = []struct {
 	{name: "a retry survives Subscribe", run: (*trial).resubscribe, ways: retryingWays, except: map[way]string{byPoll: noFailure}},
 	{name: "after POP only unfinished messages are repeated", run: func(r *trial) { r.takeOverFrom(simplePlain) }, ways: allWays},
 	{name: "after pulls only unfinished messages are repeated", run: func(r *trial) { r.takeOverFrom(pushPull) }, ways: allWays},
+	{name: "after unordered POP no acknowledged message is reopened", run: (*trial).sameFilter, ways: allWays},
 	{name: "a resent dead letter arrives", run: (*trial).resend, ways: allWays},
 	{name: "a handover causes no pause", run: (*trial).handover, ways: allWays, broker: trio()},
+	{name: "a last attempt survives an outage of the broker", run: (*trial).outage, ways: pushWays,
+		except: map[way]string{simplePlain: "its caller renews", simpleOrdered: "its caller renews", byPoll: noHandlerTime}},
 	{name: "a success survives a restart of the broker", run: (*trial).brokerRestart, ways: pushWays,
 		except: map[way]string{simplePlain: "Ack returns the error to its caller", simpleOrdered: "Ack returns the error to its caller", byPoll: "Commit returns the error to its caller"}},
 }
@@ -455,4 +458,27 @@ func (r *trial) brokerRestart() {
 	time.Sleep(20 * time.Second)
 	require.NoError(r.t, r.c.Restart(r.t.Context(), "broker-a", 0))
 	r.expect(80*time.Second, nil)
+}
+
+func (r *trial) sameFilter() {
+	later := r.way
+	r.way = pushPop
+	r.start(failOn("a"))
+	r.send("a", "b", "c")
+	time.Sleep(time.Second)
+	r.close()
+	r.way = later
+	r.start(succeedAtOnce)
+	r.expect(15*time.Second, map[string][]int{"a": {0, 1}, "b": {0}, "c": {0}})
+}
+
+func (r *trial) outage() {
+	r.limitTo(pocketmq.NoRetries)
+	r.send("a")
+	r.start(succeedAfter(100 * time.Second))
+	time.Sleep(19 * time.Second)
+	require.NoError(r.t, r.c.Kill("broker-a", 0))
+	time.Sleep(45 * time.Second)
+	require.NoError(r.t, r.c.Restart(r.t.Context(), "broker-a", 0))
+	r.expect(160*time.Second, nil)
 }

@@ -144,13 +144,13 @@ func (b *Broker) wireFeatures() {
 		Addr: b.addr, MaxMessageSize: settings.NewValue(cfg.MaxMessageSize), DelayLevels: len(cfg.Store.DelayLevels), FlushTimeout: cfg.Store.FlushTimeout,
 		Storage: b.storage, Meta: b.meta, Replica: b.replica, Locks: b.locks, Members: b.members,
 		RetryLevels: cfg.RetryLevels, MaxDelay: settings.NewValue(cfg.MaxDelay), State: log, Stats: b.stats, TransactionIndex: &b.transactions.State.NextIndex,
-		PopFailures: b.popState.Failures,
+		PopFailures: b.popState.Failures, OnlyAssigned: func(group, topic string) bool { return b.pull.OnlyAssigned(group, topic) },
 	})
 	b.pop = pop.New(b.mux, pop.Config{Log: log, State: b.popState, Scanner: scanner, DeadLetter: b.send.DeadLetter, AwaitResume: b.gate.Hold})
 	b.pull = pull.New(b.env, b.mux, pull.Config{
 		SlaveReadBytes: cfg.SlaveReadBytes, MaxMessages: cfg.MaxPullMessages,
 		Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Pullers: b.pullers, Waiters: b.waiters, Scanner: scanner,
-		Stats: b.stats, Unfinished: b.pop.Unfinished,
+		Stats: b.stats, Unfinished: b.pop.Unfinished, Replayed: b.pop.Replayed,
 	})
 	b.progress = &progress.Tracker{
 		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members,

@@ -37,6 +37,9 @@ type Consumer struct {
 func (c *Consumer) Init(kind string, cfg Config, clientCfg client.Config) {
 	c.Life.Name, c.cfg, c.clientCfg = kind+" "+cfg.ClientID, cfg, clientCfg
 	c.subs, c.connect = newSubscriptions(&cfg), c.newClient
+	if _, own := cfg.Subscriptions[c.subs.retryTopic]; !own {
+		c.pauses.retryTopic = c.subs.retryTopic
+	}
 }
 
 // ID returns the client ID.

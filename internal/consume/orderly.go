@@ -24,7 +24,13 @@ func (w *worker) failInOrder(err error) {
 	wp.table.mu.Lock()
 	wp.stats.counters.Consumed += w.ackLocked(w.claimed[:v.done])
 	if !cancelled {
-		for _, t := range w.claimed[v.done:] {
+		for i, t := range w.claimed[v.done:] {
+			if i > 0 && !v.dead { // only the first unfinished message has used up an attempt
+				if h.pq.stateOf(t) == slotTaken {
+					left = append(left, t)
+				}
+				continue
+			}
 			dead := v.isFinal(int(t.attempts), wp.cfg.retryLimit())
 			if t, ok := h.pq.failed(t, dead); ok { // otherwise it was skipped, or the queue was dropped
 				left = append(left, t)

@@ -12,6 +12,8 @@ type pauseSet struct {
 	mu     sync.Mutex // guards everything below; a leaf
 	all    bool
 	except map[message.Queue]bool // the queues to which all does not apply
+
+	retryTopic string // fixed; resumed with any other queue, because Assignment leaves it out
 }
 
 // set pauses or resumes queues. Without queues it applies to all, including future ones.
@@ -44,6 +46,9 @@ func (p *pauseSet) has(q message.Queue) bool {
 				return true
 			}
 		}
+	}
+	if p.all && len(p.except) > 0 && q.Topic == p.retryTopic {
+		return false
 	}
 	return p.all != p.except[q]
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/pocketmq/pocketmq/message"
@@ -11,7 +12,8 @@ import (
 )
 
 // poller hands cached messages to the callers of Poll, in place of workers. It retries nothing,
-// and sends back only undecodable messages. Java: DefaultLitePullConsumerImpl.
+// and sends back only undecodable messages and the retries of other topics.
+// Java: DefaultLitePullConsumerImpl.
 //
 // Invariant: a queue commits only what Poll has returned or the filter has skipped, or the offset
 // of a seek. Without ManualCommit, returned messages count once the next Poll has begun.
@@ -22,6 +24,10 @@ type poller struct {
 	redelivery *redelivery
 	returned   []*heldQueue // with messages returned since the last Poll began; guarded by queueTable.mu
 }
+
+// foreignLevel is the delay level after which the group gets a retry again that this member has
+// left to the others; see subscriptions.foreign.
+const foreignLevel = 4
 
 // polling is the state of a polled queue. Guarded by queueTable.mu.
 type polling struct {
@@ -192,15 +198,23 @@ func (po *poller) claimLocked(most int) (*heldQueue, []taken, error) {
 // message.
 func (po *poller) handOver(ctx context.Context, h *heldQueue, claimed []taken) (msgs []*message.Ext, err error) {
 	defer po.tasks.done()
-	msgs = po.decoder.decodeLeading(h.queue, claimed)
+	if h.queue.Topic != po.cfg.retryTopic {
+		msgs = po.decoder.decodeLeading(h.queue, claimed)
+	}
 	for _, t := range claimed[len(msgs):] {
 		m, cause := po.decoder.decode(h.queue, t.data)
-		if cause == nil {
+		if cause == nil && !po.subs.foreign(h.queue, m.Topic) {
 			msgs = append(msgs, m)
 			continue
 		}
 		ctx, cancel := po.tasks.within(ctx)
-		err = po.redelivery.setAside(ctx, h.queue, t, cause)
+		if cause != nil {
+			err = po.redelivery.setAside(ctx, h.queue, t, cause)
+		} else {
+			req := fallback(po.cfg, t.data, -1, foreignLevel) // it uses up no attempt
+			req.MaxReconsumeTimes = new(int32(math.MaxInt32))
+			err = po.redelivery.sendToRetry(ctx, "", req)
+		}
 		cancel()
 		if err != nil {
 			po.unclaim(h, t.offset)
@@ -213,7 +227,9 @@ func (po *poller) handOver(ctx context.Context, h *heldQueue, claimed []taken) (
 	h.poll.decoding--
 	if h.poll.decoding == 0 {
 		h.poll.position = h.poll.taken
-		if !po.cfg.ManualCommit && !h.poll.listed {
+		if len(msgs) == 0 && h.queue.Topic == po.cfg.retryTopic && max(h.poll.due, 0) == claimed[0].offset {
+			h.poll.due = h.poll.position // they were passed on, and a repeat would copy them again
+		} else if !po.cfg.ManualCommit && !h.poll.listed {
 			h.poll.listed = true
 			po.returned = append(po.returned, h)
 		}

@@ -187,6 +187,7 @@ func (pp *popper) pop(ctx context.Context, h *heldQueue, most int, invisible tim
 
 	msgs := make([]Popped, 0, len(resp.Records))
 	var finished []protocol.Ack
+	var foreign []Popped
 	var later []Popped // of an ordered queue: an undecodable message that is not first, and all after it
 	for _, record := range resp.Records {
 		p, undecodable, err := pp.decoder.decodePopped(h.queue, resp, record)
@@ -201,6 +202,8 @@ func (pp *popper) pop(ctx context.Context, h *heldQueue, most int, invisible tim
 		switch {
 		case err != nil: // without a receipt it returns after its invisible time
 			pp.log.Error("a popped message cannot be read", "queue", h.queue, "error", err)
+		case pp.subs.foreign(h.queue, p.Msg.Topic):
+			foreign = append(foreign, items...)
 		case slices.ContainsFunc(later, p.sameQueue), undecodable != nil && pp.cfg.PopInOrder && slices.ContainsFunc(msgs, p.sameQueue):
 			later = append(later, items...)
 		case undecodable != nil:
@@ -218,6 +221,9 @@ func (pp *popper) pop(ctx context.Context, h *heldQueue, most int, invisible tim
 		}
 	}
 	pp.handBack(ctx, h, later)
+	for _, p := range foreign { // after a failure it returns when its invisible time ends
+		_, _ = pp.changeInvisible(ctx, protocol.ChangeInvisibleTimeRequest{Ack: pp.ackOf(h, p), Invisible: pp.retryDelay(foreignLevel, 0), Suspend: true})
+	}
 	if err := pp.acknowledge(ctx, finished); err != nil {
 		pp.log.Warn("skipped messages were not acknowledged and are popped again", "queue", h.queue, "error", err)
 	}
@@ -315,7 +321,7 @@ func (c *Consumer) Receive(ctx context.Context, most int, invisible time.Duratio
 		}
 		msgs, err := r.popper.popFor(ctx, h, most, invisible)
 		switch {
-		case permanent(err):
+		case permanent(err) && !r.subs.hidden()[h.queue.Topic]:
 			return nil, r.tasks.opError("receive", err)
 		case len(msgs) > 0:
 			return msgs, nil

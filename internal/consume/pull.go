@@ -135,6 +135,7 @@ func (pl *puller) pull(ctx context.Context, h *heldQueue) time.Duration {
 		suspend = 0
 	}
 	h.caughtUp = false
+	sought := h.seeks > 0
 	if h.from == protocol.MasterID {
 		h.forMaster = addr
 	}
@@ -164,6 +165,7 @@ func (pl *puller) pull(ctx context.Context, h *heldQueue) time.Duration {
 		ExpressionType: h.filter.expressionType(),
 		SubVersion:     h.version,
 		Epoch:          cmp.Or(epoch, protocol.AskEpoch),
+		Resume:         h.poll.on && !sought && pl.subs.member() && pl.cfg.Model == protocol.Clustering,
 	})
 	stale := pl.ended(h, carries, commit, err)
 	if ctx.Err() != nil || stale {

@@ -420,7 +420,18 @@ func (rb *rebalancer) announce(ctx context.Context) error {
 		return nil
 	}
 	rb.announced = latest
-	if err := rb.cfg.client.HeartbeatAll(ctx); err != nil {
+	err := rb.cfg.client.HeartbeatAll(ctx)
+	if errors.Is(err, protocol.ErrAccessDenied) && rb.subs.readRetries(false, time.Now()) {
+		// A polled consumer works without its retry topic, if only that is denied.
+		if err = rb.cfg.client.HeartbeatAll(ctx); errors.Is(err, protocol.ErrAccessDenied) {
+			rb.subs.readRetries(true, time.Now())
+		} else {
+			rb.log.Warn("access to the retry topic is denied, so resent dead letters do not arrive", "topic", rb.cfg.retryTopic)
+		}
+		latest = rb.subs.latest()
+		rb.announced = latest
+	}
+	if err != nil {
 		if ctx.Err() == nil {
 			rb.log.Warn("heartbeat failed at some brokers", "error", err)
 		}

@@ -57,6 +57,38 @@ func (s *subscriptions) addRetryTopicLocked(now time.Time) {
 	}
 }
 
+// readRetries adds or removes the hidden retry topic of a polled consumer. It reports whether
+// that is a change.
+func (s *subscriptions) readRetries(read bool, now time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.polled || s.byTopic[s.retryTopic].internal == read {
+		return false
+	}
+	if s.nextLocked(now); read {
+		s.addRetryTopicLocked(now)
+	} else {
+		delete(s.byTopic, s.retryTopic)
+	}
+	return true
+}
+
+// foreign reports whether a message of topic, read from q, is a retry that a polled consumer must
+// leave to the members that subscribe to that topic. A light queue's retries name its parent.
+func (s *subscriptions) foreign(q message.Queue, topic string) bool {
+	if !s.polled || q.Topic != s.retryTopic {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for own := range s.byTopic {
+		if own == topic || message.IsLightQueue(own) {
+			return false
+		}
+	}
+	return s.byTopic[q.Topic].internal
+}
+
 // start gives every topic a new version when a run begins.
 func (s *subscriptions) start(now time.Time) {
 	s.mu.Lock()

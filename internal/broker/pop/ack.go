@@ -128,6 +128,7 @@ func (s *Service) lookup(a *protocol.Ack, now int64) (e entry, keep change, open
 	s.State.view(keyOf(a), func(q *queue) {
 		if found := q.find(r.Offset); found != nil {
 			e, keep, open = *found, change{Key: keyOf(a), next: q.next, attempt: q.attempt}, true
+			e.deadline = s.State.expiry(found)
 		}
 	})
 	var why string

@@ -36,6 +36,7 @@ type picked struct {
 	end        int64 // of the queue
 	hasEntries bool
 	due        []entry // not examined yet
+	early      []int64 // see queue.early
 	blocked    bool    // entries keep an ordered pop from new messages
 	messages   []chosen
 }
@@ -92,6 +93,7 @@ func (s *Service) inspect(r *request, id int, now int64, limit int) (p picked, v
 			if p.due, until = q.dueInOrder(now, r.attemptID); until > 0 {
 				visibleAt = until
 			}
+			p.early = slices.Clone(q.early)
 			// A repeated attempt gets no more than it had.
 			p.blocked = len(p.due) < q.open || slices.ContainsFunc(p.due, func(e entry) bool { return e.deadline > now })
 		default:
@@ -161,10 +163,10 @@ func (s *Service) choose(r *request, now int64) (*selection, error) {
 // is not filtered again.
 func (s *Service) chooseDue(r *request, sel *selection, p *picked, now int64) {
 	if r.ordered && len(p.due) > 0 && !p.blocked && !sel.full() {
-		reopened := s.reopen(r, p, now)
+		p.reopen(now)
 		defer func() { // those that this response lacks stay open for the next
 			for _, e := range p.due {
-				if slices.Contains(reopened, e.offset) {
+				if slices.Contains(p.early, e.offset) {
 					p.leased = append(p.leased, e)
 				}
 			}
@@ -189,29 +191,15 @@ func (s *Service) chooseDue(r *request, sel *selection, p *picked, now int64) {
 	}
 }
 
-// reopen adds to p.due the messages that were acknowledged out of order, and returns their
-// offsets. As in RocketMQ, an ordered pop repeats everything from the first unacknowledged
-// message, so the consumer sees each message last in its place.
-func (s *Service) reopen(r *request, p *picked, now int64) (offsets []int64) {
+// reopen adds to p.due the messages that were acknowledged out of order. As in RocketMQ, an
+// ordered pop repeats its delivery from the first unacknowledged message, so the consumer sees
+// each message last in its place.
+func (p *picked) reopen(now int64) {
 	first := p.due[0]
-	for next := first.offset + 1; next < p.start && len(p.due) < int(min(p.start-first.offset, protocol.MaxPopMessages)); {
-		got, err := s.Scanner.Get(s.Log.Storage.Store(), store.GetRequest{
-			Topic: p.Topic, QueueID: p.Queue, Offset: next, MaxMessages: int(min(p.start-next, protocol.MaxPopMessages)), MaxBytes: scan.MaxBytes,
-		}, r.filter)
-		if err != nil || got.Next <= next {
-			break // an acknowledged message that cannot be read stays finished
-		}
-		next = got.Next
-		for _, record := range got.Records {
-			v := message.View(record)
-			at, open := slices.BinarySearchFunc(p.due, v.QueueOffset(), compareOffset)
-			if !open && v.QueueOffset() < p.start && r.matchesTag(v) {
-				p.due = slices.Insert(p.due, at, entry{offset: v.QueueOffset(), pin: first.pin, popTime: first.popTime, deadline: now})
-				offsets = append(offsets, v.QueueOffset())
-			}
-		}
+	for _, offset := range p.early {
+		at, _ := slices.BinarySearchFunc(p.due, offset, compareOffset)
+		p.due = slices.Insert(p.due, at, entry{offset: offset, pin: first.pin, popTime: first.popTime, deadline: now})
 	}
-	return offsets
 }
 
 // chooseNew selects messages that were never popped.

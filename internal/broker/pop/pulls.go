@@ -11,16 +11,25 @@ import (
 // A group that leaves POP pulls from its first unfinished message. The state of its queues
 // lasts until its commits have passed all entries, so pulls can skip what POP has finished.
 
-// Unfinished serves a group's pull at an offset that the group has popped. It returns only
-// the messages with an entry, each with its failures counted. As in a pop, those that have
-// failed are not filtered again. popped is false for any other offset, and after a lower
-// commit, by which the group has asked to read its messages again.
+// Replayed notes that a consumer of a group follows a queue from an offset of its own choice.
+// It may commit that offset, so no pull skips a message until the group pops new ones.
+func (s *Service) Replayed(group string, r store.GetRequest) {
+	s.State.view(Key{group, r.Topic, r.QueueID}, func(q *queue) { q.replayed = q.replayed || r.Offset < q.next })
+}
+
+// Unfinished serves a member that has resumed at the committed offset, at an offset that the
+// group has popped. It returns only the messages with an entry, each with its failures counted.
+// As in a pop, those that have failed are not filtered again. popped is false for any other
+// offset, and after a lower commit, by which the group has asked to read its messages again.
+// A pull that continues the previous one ignores such a commit: a late acknowledgement has
+// overtaken its consumer.
 func (s *Service) Unfinished(group string, r store.GetRequest, f scan.Filter) (got store.GetResult, popped bool, _ error) {
 	k := Key{group, r.Topic, r.QueueID}
 	var open []entry
 	committed, _ := s.Log.Meta.Offsets.Query(group, r.Topic, r.QueueID)
 	s.State.view(k, func(q *queue) {
-		if popped = r.Offset >= 0 && r.Offset < q.next && committed >= q.committed(); !popped {
+		resumes := committed >= q.committed() || r.Offset > 0 && r.Offset == q.pulled
+		if popped = r.Offset >= 0 && r.Offset < q.next && resumes && !q.replayed; !popped {
 			return
 		}
 		got.Next = q.next
@@ -58,6 +67,7 @@ func (s *Service) Unfinished(group string, r store.GetRequest, f scan.Filter) (g
 			got.Status, got.Records, r.MaxBytes = store.GetFound, append(got.Records, v), r.MaxBytes-len(v)
 		}
 	}
+	s.State.view(k, func(q *queue) { q.pulled = got.Next })
 	return got, true, nil
 }
 

@@ -24,8 +24,13 @@ type queue struct {
 
 	entries []entry // by offset; the first is open
 	open    int
+	early   []int64 // acknowledged before an earlier message of their ordered delivery, which is open
 	// The open entries by deadline: those to deliver again, and those that are final.
 	retries, lasts deadlineHeap
+
+	// What this broker has seen of the group's pulls since its last new pop; not logged.
+	pulled   int64 // where the last pull that Unfinished served has ended
+	replayed bool  // see Service.Replayed
 }
 
 // committed returns the offset below which everything is finished.
@@ -79,6 +84,10 @@ func (q *queue) all() iter.Seq[entry] {
 
 // apply applies the change at a position.
 func (q *queue) apply(c *change, position int64) {
+	acknowledged := c.next == 0 && len(c.closed) > 0 && !c.dead
+	if c.next > q.next {
+		q.pulled, q.replayed = 0, false
+	}
 	if c.next > 0 {
 		q.next, q.attempt, q.position = c.next, c.attempt, position
 	}
@@ -86,7 +95,10 @@ func (q *queue) apply(c *change, position int64) {
 		q.close(&q.entries[i])
 	}
 	for _, offset := range c.closed {
-		q.close(q.find(offset))
+		e := q.find(offset)
+		if q.close(e); acknowledged && e != nil && e.behind {
+			q.early = append(q.early, offset)
+		}
 	}
 	for _, e := range c.leased {
 		e.pin = cmp.Or(e.pin, position)
@@ -95,7 +107,8 @@ func (q *queue) apply(c *change, position int64) {
 	for len(q.entries) > 0 && q.entries[0].closed {
 		q.entries = q.entries[1:]
 	}
-	if acknowledged := c.next == 0 && len(c.closed) > 0 && !c.dead; acknowledged && q.open > 0 && q.entries[0].behind {
+	q.early = slices.DeleteFunc(q.early, func(offset int64) bool { return offset < q.committed() || q.find(offset) != nil })
+	if acknowledged && q.open > 0 && q.entries[0].behind {
 		first := q.entries[0] // the consumer has reached it
 		first.behind = false
 		q.lease(first)

@@ -68,6 +68,7 @@ func (s *Service) Start(tasks *node.Tasks) {
 	if s.Log.Storage.ReadOnly() || s.Log.Err() != nil {
 		return
 	}
+	s.State.spare(time.Now().Add(reconnectTime))
 	s.State.observe(s.changed)
 	tasks.Go((&worker{Service: s, started: time.Now()}).run)
 }

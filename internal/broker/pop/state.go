@@ -24,6 +24,7 @@ type State struct {
 	queues  map[Key]*queue
 	scratch change
 	planned int64 // the worker wakes by this deadline unasked
+	spared  int64 // no dead letter is made before this time; see reconnectTime
 	// changed is called after each change of a queue, while the broker is master.
 	// committed is -1 if the queue was forgotten.
 	changed func(c *change, committed int64)
@@ -101,7 +102,7 @@ func (s *State) Snapshot() (b []byte) {
 	defer s.mu.Unlock()
 	for _, k := range slices.SortedFunc(maps.Keys(s.queues), compareKeys) {
 		q := s.queues[k]
-		c := change{Key: k, next: q.next, attempt: q.attempt, leased: q.entries}
+		c := change{Key: k, next: q.next, attempt: q.attempt, closed: q.early, leased: q.entries}
 		b = c.append(binary.AppendVarint(b, q.position))
 	}
 	return b
@@ -120,7 +121,7 @@ func (s *State) Restore(snapshot []byte) error {
 	for len(d.rest) > 0 {
 		position := d.number()
 		d.change(&c)
-		s.queues[c.Key] = new(queue)
+		s.queues[c.Key] = &queue{early: slices.Clone(c.closed)}
 		s.queues[c.Key].apply(&c, position)
 	}
 	return d.err
@@ -134,6 +135,9 @@ func (s *State) Release(wanted store.Deletion) {
 
 // Advance moves every deadline earlier by d. Receipts stay valid until their deadlines.
 func (s *State) Advance(d time.Duration) {
+	s.mu.Lock()
+	s.spared -= d.Milliseconds()
+	s.mu.Unlock()
 	s.each(func(k Key, q *queue) {
 		for i := range q.entries {
 			q.entries[i].deadline -= d.Milliseconds()
@@ -151,12 +155,29 @@ func (s *State) Advance(d time.Duration) {
 func (s *State) NextDue(now time.Time) (next time.Time) {
 	s.each(func(_ Key, q *queue) {
 		for e := range q.all() {
-			if (e.final() || e.deadline > now.UnixMilli()) && (next.IsZero() || e.deadline < next.UnixMilli()) {
+			if e.deadline = s.expiry(&e); (e.final() || e.deadline > now.UnixMilli()) && (next.IsZero() || e.deadline < next.UnixMilli()) {
 				next = time.UnixMilli(e.deadline)
 			}
 		}
 	})
 	return next
+}
+
+// expiry returns when the receipt of an entry expires. Call it with mu held.
+func (s *State) expiry(e *entry) int64 {
+	if e.final() {
+		return max(e.deadline, s.spared)
+	}
+	return e.deadline
+}
+
+// spare delays dead letters until a time, if any message is in its last delivery.
+func (s *State) spare(until time.Time) {
+	s.each(func(_ Key, q *queue) {
+		if q.earliest(true) != nil {
+			s.spared = until.UnixMilli()
+		}
+	})
 }
 
 // Postponed counts the invisible messages of a queue whose invisible time was changed
@@ -229,10 +250,10 @@ func (s *State) exhausted(now int64) (keys []Key, next int64, idle bool) {
 	for k, q := range s.queues {
 		switch e := q.earliest(true); {
 		case e == nil:
-		case e.deadline <= now:
+		case s.expiry(e) <= now:
 			keys = append(keys, k)
 		default:
-			s.planned = min(s.planned, e.deadline)
+			s.planned = min(s.planned, s.expiry(e))
 		}
 	}
 	return keys, s.planned, len(s.queues) == 0

@@ -16,6 +16,9 @@ const (
 	// sweepInterval is how long a queue without entries keeps its state, at least. It is
 	// also how long retention spares a message that is visible again.
 	sweepInterval = time.Minute
+	// reconnectTime is how long a new master waits before it makes dead letters. Consumers
+	// could neither renew nor acknowledge while there was none.
+	reconnectTime = 10 * time.Second
 	// maxRound limits the dead letters of one queue that are made under its lock.
 	maxRound = 256
 

@@ -35,6 +35,8 @@ type Config struct {
 
 	// Unfinished reads in place of Scanner at an offset that the group has popped.
 	Unfinished func(group string, r store.GetRequest, f scan.Filter) (_ store.GetResult, popped bool, _ error)
+	// Replayed reports a consumer that follows a queue from an offset of its own choice.
+	Replayed func(group string, r store.GetRequest)
 }
 
 // Handlers serves pulls.
@@ -60,6 +62,17 @@ func (h *Handlers) Offset(group, topic string, queue int) int64 {
 		return -1
 	}
 	return h.Pullers.Offset(group, topic, queue)
+}
+
+// OnlyAssigned reports whether a group has no members, and yet a connected consumer pulls a topic.
+func (h *Handlers) OnlyAssigned(group, topic string) bool {
+	t, _ := h.Meta.Topics.Get(topic)
+	for id := range t.ReadQueues {
+		if h.Pullers.Offset(group, topic, id) >= 0 {
+			return !h.Members.Known(group)
+		}
+	}
+	return false
 }
 
 // GroupChanged makes a group's long polls check their permissions and filters again.

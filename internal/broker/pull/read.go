@@ -75,14 +75,16 @@ func (h *Handlers) read(ctx context.Context, session *node.Session, q *protocol.
 }
 
 // get reads the records of a pull, without those that its group has finished with POP. A
-// consumer that chooses its own offsets sends its filter, and may read them again from below
-// the committed offset.
+// consumer that can choose its own offsets sends its filter, and gets every message unless it
+// says that it resumes.
 func (h *Handlers) get(st *store.Store, q *protocol.PullMessageRequest, sel scan.Filter) (store.GetResult, error) {
 	r := store.GetRequest{Topic: q.Topic, QueueID: q.QueueID, Offset: q.Offset, MaxMessages: max(1, min(q.MaxMessages, h.MaxMessages)), MaxBytes: scan.MaxBytes}
-	if got, popped, err := h.Unfinished(q.Group, r, sel); popped && !h.Members.Broadcasts(q.Group) {
-		if committed, _ := h.Meta.Offsets.Query(q.Group, q.Topic, q.QueueID); !q.HasExpression || q.Offset >= committed {
+	if !q.HasExpression || q.Resume {
+		if got, popped, err := h.Unfinished(q.Group, r, sel); popped && !h.Members.Broadcasts(q.Group) {
 			return got, err
 		}
+	} else if q.Suspend > 0 {
+		h.Replayed(q.Group, r)
 	}
 	return h.Scanner.Get(st, r, sel)
 }

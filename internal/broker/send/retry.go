@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"strings"
 	"time"
@@ -49,6 +50,9 @@ func (h *Handlers) sendBack(ctx context.Context, _ *node.Session, q *protocol.Co
 	if err != nil {
 		return nil, err
 	}
+	if err := h.checkResend(group, q); err != nil {
+		return nil, err
+	}
 	if dropsFailed(group) {
 		return &protocol.ConsumerSendMsgBackResponse{}, nil
 	}
@@ -80,6 +84,25 @@ func (h *Handlers) sendBack(ctx context.Context, _ *node.Session, q *protocol.Co
 	h.Stats.Stored(at.StoreTime, topic, stats.Normal, 1, bytes)
 	h.countSentBack(at.StoreTime, q.Group, rec.Properties, dead)
 	return &protocol.ConsumerSendMsgBackResponse{}, nil
+}
+
+// checkResend refuses the send-back of Admin.ResendDeadLetter if the group would not get it.
+func (h *Handlers) checkResend(group protocol.GroupConfig, q *protocol.ConsumerSendMsgBackRequest) error {
+	if q.DelayLevel != 1 || q.MaxReconsumeTimes == nil || *q.MaxReconsumeTimes != math.MaxInt32 {
+		return nil
+	}
+	v, err := h.failedMessage(q)
+	if err != nil || !message.IsDLQTopic(string(v.Topic())) {
+		return nil // retryRecord reports the error
+	}
+	topic, _ := message.PropertyBytes(v.Properties(), message.PropRetryTopic)
+	switch {
+	case dropsFailed(group):
+		return protocol.Errorf(protocol.IllegalOperation, "group %s has no retry queues; give it one, or send the message to topic %s again", q.Group, topic)
+	case h.OnlyAssigned(q.Group, string(topic)):
+		return protocol.Errorf(protocol.IllegalOperation, "group %s reads only assigned queues, not its retry topic; send the message to topic %s again", q.Group, topic)
+	}
+	return nil
 }
 
 // countSentBack counts a failed message under the topic that it was first sent to.
