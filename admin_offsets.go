@@ -32,7 +32,8 @@ func (a *Admin) Offsets(ctx context.Context, group, topic string) (map[MessageQu
 //
 // After an error the total lag is unknown, and the result has the queues whose lag is known.
 // Errors: ErrUnreachable or the master's error, naming each broker group that is missing;
-// ErrNotFound for a broadcasting group without a connected member; ErrIllegalName.
+// ErrNotFound for a broadcasting group without a connected member, or with one that has not
+// pulled; ErrIllegalName.
 func (a *Admin) Lag(ctx context.Context, group string) ([]QueueLag, error) {
 	if err := a.checkGroup(group); err != nil {
 		return nil, err

@@ -21,8 +21,8 @@ import (
 // the dead-letter topic. Messages that producers have scheduled for later do not count. It works with
 // any client, and does not wait for a push consumer's periodic commit.
 //
-// It keeps waiting while the group is unknown or a broker group has no master. If ctx ends,
-// the error lists the members, their queues, the lag and the pending retries. Other
+// It keeps waiting while the group is unknown or a broker group with one of its topics has no
+// master. If ctx ends, the error lists the members, their queues, the lag and the pending retries. Other
 // errors: ErrIllegalName, ErrClosed.
 func (c *Cluster) WaitConsumed(ctx context.Context, group string) error {
 	if err := message.ValidateGroup(group); err != nil {
@@ -30,7 +30,14 @@ func (c *Cluster) WaitConsumed(ctx context.Context, group string) error {
 	}
 	return c.whileOpen(ctx, func(ctx context.Context) error {
 		c.announceConsumers(ctx)
-		return settle.WithTrouble(settle.WaitConsumed(ctx, c.masters, group), c.log, group)
+		total := func(ctx context.Context) (lag int64, err error) {
+			queues, err := c.Admin().Lag(ctx, group)
+			for _, q := range queues {
+				lag += q.Lag
+			}
+			return lag, err
+		}
+		return settle.WithTrouble(settle.WaitConsumed(ctx, c.masters, total, group), c.log, group)
 	})
 }
 
@@ -68,8 +75,7 @@ func (c *Cluster) FastForwardAndReport(ctx context.Context, d time.Duration) (st
 		return nil, protocol.Tagged(fmt.Sprintf("fast-forward by %v: the duration must not be negative", d), ErrInvalidConfig)
 	}
 	err = c.whileOpen(ctx, func(ctx context.Context) error {
-		c.announceConsumers(ctx)
-		reasons, err := settle.FastForward(ctx, c.masters, min(d, maxInterval))
+		reasons, err := settle.FastForward(ctx, c.masters, c.announceConsumers, min(d, maxInterval))
 		for _, group := range slices.Sorted(maps.Keys(reasons)) {
 			c.log.Warn("a fast-forward stopped waiting for a consumer group", "group", group, "reason", reasons[group])
 			stalled = append(stalled, StalledGroup{group, reasons[group]})
@@ -137,8 +143,8 @@ func (c *Cluster) announceConsumers(ctx context.Context) {
 	}
 }
 
-// masters returns the master of each broker group.
-func (c *Cluster) masters() (masters []*broker.Broker, _ error) {
+// masters returns the master of each broker group, and an error if one has none.
+func (c *Cluster) masters() (masters []*broker.Broker, err error) {
 	var seen []string
 	for b := range c.Brokers() {
 		if slices.Contains(seen, b.Name()) {
@@ -147,11 +153,12 @@ func (c *Cluster) masters() (masters []*broker.Broker, _ error) {
 		seen = append(seen, b.Name())
 		master := c.Master(b.Name())
 		if master == nil {
-			return nil, protocol.Tagged(fmt.Sprintf("broker group %s has no master: restart it, or wait for an election", b.Name()), ErrNotMaster)
+			err = protocol.Tagged(fmt.Sprintf("broker group %s has no master: restart it, or wait for an election", b.Name()), ErrNotMaster)
+			continue
 		}
 		masters = append(masters, master.run.Load())
 	}
-	return masters, nil
+	return masters, err
 }
 
 // WaitGroup returns when pred holds for the merged view that the running brokers

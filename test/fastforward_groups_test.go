@@ -17,8 +17,12 @@ import (
 )
 
 // forwardThroughChain sends one message through three groups, of which the last sets a timer.
-func forwardThroughChain(t *testing.T, cfg pocketmq.ConsumerConfig, work time.Duration) {
-	c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 2, "billing": 2, "mail": 2, "reminders": 2}})
+func forwardThroughChain(t *testing.T, cfg pocketmq.ConsumerConfig, work time.Duration, createdBySend ...string) {
+	topics := map[string]int{"orders": 2, "billing": 2, "mail": 2, "reminders": 2}
+	for _, name := range createdBySend {
+		delete(topics, name)
+	}
+	c := run(t, pocketmq.ClusterConfig{Topics: topics})
 	p := producer(t, c, pocketmq.ProducerConfig{})
 	for topic, next := range map[string]pocketmq.Message{
 		"orders": {Topic: "billing"}, "billing": {Topic: "mail"}, "mail": {Topic: "reminders", Delay: 30 * time.Minute},
@@ -47,6 +51,7 @@ func TestFastForwardWaitsForAChainOfGroups(t *testing.T) {
 			for range testenv.Size(2, 20) {
 				synctest.Test(t, func(t *testing.T) { forwardThroughChain(t, cfg, 4*time.Second) })
 			}
+			synctest.Test(t, func(t *testing.T) { forwardThroughChain(t, cfg, time.Second, "billing", "mail") })
 		})
 	}
 }

@@ -76,6 +76,21 @@ func (s lagScene) restart(group string) {
 	require.NoError(s, s.c.Restart(s.Context(), group, 0))
 }
 
+// assign sends 6 messages to OLD, and consumes the 3 in its first queue without a subscription.
+func (s lagScene) assign() *pocketmq.PullConsumer {
+	s.send("OLD", 6)
+	co, err := s.c.StartPullConsumer(s.Context(), pocketmq.PullConsumerConfig{Group: "g"})
+	require.NoError(s, err)
+	require.NoError(s, co.Assign(s.Context(), queue("OLD", "broker-a", 0)))
+	for n := 0; n < 3; {
+		msgs, err := co.Poll(s.Context())
+		require.NoError(s, err)
+		n += len(msgs)
+	}
+	require.NoError(s, co.Commit(s.Context()))
+	return co
+}
+
 // leaveOld leaves a stopped group that has moved from T and OLD to T. It lags by 4.
 func (s lagScene) leaveOld() {
 	s.stop(s.deploy("T", "OLD"))
@@ -235,17 +250,30 @@ func TestEveryViewOfLagAgrees(t *testing.T) {
 		}},
 		"assigned queues after a subscription": {lag: 3, do: func(s lagScene) {
 			s.stop(s.deploy("T"))
+			s.stop(s.assign())
 			s.send("OLD", 6)
-			co, err := s.c.StartPullConsumer(s.Context(), pocketmq.PullConsumerConfig{Group: "g"})
-			require.NoError(s, err)
-			require.NoError(s, co.Assign(s.Context(), queue("OLD", "broker-a", 0)))
-			for n := 0; n < 3; {
-				msgs, err := co.Poll(s.Context())
-				require.NoError(s, err)
-				n += len(msgs)
-			}
-			require.NoError(s, co.Commit(s.Context()))
+		}},
+		"one assigned queue": {do: func(s lagScene) { s.assign() }},
+		"one assigned queue, restart": {do: func(s lagScene) {
+			s.stop(s.assign())
+			time.Sleep(6 * time.Second) // offsets are saved
+			s.restart("broker-a")
+		}},
+		"assigned beside a subscriber": {lag: 2, do: func(s lagScene) { s.deploy("T"); s.assign(); s.send("OLD", 4) }},
+		"assigned beside a subscriber, both stopped": {lag: 2, do: func(s lagScene) {
+			subscriber := s.deploy("T")
+			co := s.assign()
+			s.stop(subscriber)
 			s.stop(co)
+			s.send("OLD", 4)
+		}},
+		"assigned, then subscribed to another topic": {do: func(s lagScene) { s.stop(s.assign()); s.deploy("T"); s.send("OLD", 4) }},
+		"broadcasting, and a member has not pulled": {unknown: pocketmq.ErrNotFound, do: func(s lagScene) {
+			s.start(broadcasting, "T")
+			s.send("T", 8)
+			member := protocol.ConsumerData{Group: "g", Model: protocol.Broadcasting, Subscriptions: []protocol.Subscription{{Topic: "T"}}}
+			_, err := dial(s, s.c, "broker-a").Heartbeat(s.Context(), &protocol.HeartbeatRequest{ClientID: "idle", Consumers: []protocol.ConsumerData{member}})
+			require.NoError(s, err)
 		}},
 		"skipped by tag": {do: func(s lagScene) {
 			s.start(pocketmq.ConsumerConfig{Subscriptions: map[string]pocketmq.Filter{"T": pocketmq.Tags("wanted")}})
@@ -383,6 +411,7 @@ func TestLagIsKnownWhileAnUnrelatedBrokerIsDown(t *testing.T) {
 		require.NoError(t, err)
 		assert.Len(t, queues, 2)
 		assert.Empty(t, s.c.UnknownLag())
+		assert.NoError(t, waitConsumedFor(s.c, "g", time.Second))
 	})
 }
 
@@ -411,6 +440,14 @@ func TestSeparateBrokersLearnTheGroupsOfEachOther(t *testing.T) {
 		s.send("OLD", 8)
 		time.Sleep(6 * time.Second)
 		assert.Equal(t, []pocketmq.GroupMetrics{{Group: "g", Topic: "T", Lag: 6, Ready: 6, LagAge: 6 * time.Second, ReadyAge: 6 * time.Second}}, b.Metrics().Groups)
+		assert.Contains(t, s.c.UnknownLag()["g"], "broker-b")
+		assert.Contains(t, mergedGroup(t, s.c, "g").LagUnknown, "broker-b")
+		for id := range 2 {
+			q := queue("T", "broker-a", id)
+			require.NoError(t, s.c.Admin().SetOffset(t.Context(), "g", q, 11))
+		}
+		assert.ErrorContains(t, waitConsumedFor(s.c, "g", time.Second), "its lag is 6")
+		s.stop(s.deploy("T"))
 
 		s.kill("broker-a")
 		time.Sleep(time.Minute)

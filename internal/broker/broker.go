@@ -140,9 +140,7 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 	env.Tasks.Every(cfg.RegisterInterval, b.register)
 	env.Tasks.Every(cfg.RegisterInterval, b.spreadTopics)
 	env.Tasks.Every(cfg.PersistInterval, b.persist)
-	if cfg.Siblings == nil {
-		env.Tasks.Every(cfg.PersistInterval, b.remoteFetcher())
-	}
+	env.Tasks.Every(cfg.PersistInterval, b.remoteFetcher())
 	env.Tasks.Every(cfg.ClientScan, b.expireClients)
 	env.Log.Info("broker started", "addr", b.addr, "dir", cfg.Store.Dir)
 	return b, nil

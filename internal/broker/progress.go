@@ -35,6 +35,9 @@ func (b *Broker) Lags() map[metrics.Key]Lag {
 				add(s.Group, topic, Lag{Unknown: true})
 			}
 		}
+		for _, topic := range b.progress.Unpulled(s.Group) {
+			add(s.Group, topic, Lag{Unknown: true})
+		}
 		for q := range b.progress.Queues(s) {
 			add(s.Group, q.Topic, b.queueLag(now, q))
 		}
@@ -100,13 +103,32 @@ func (b *Broker) lagSources() []progress.Source {
 			sources = append(sources, progress.Source{Knowledge: other.progress, Name: other.env.Name, Down: master == nil})
 		}
 	}
+	for _, src := range b.remotes.Sources() {
+		if src.Outside = true; !b.isSibling(src.Name) {
+			sources = append(sources, src)
+		}
+	}
 	return sources
 }
 
+// isSibling reports whether a broker group is in this broker's Cluster.
+func (b *Broker) isSibling(group string) bool {
+	return b.cfg.Siblings != nil && slices.ContainsFunc(b.cfg.Siblings(), func(other *Broker) bool { return other.env.Name == group })
+}
+
+// Scope returns what counts for a consumer group.
+func (b *Broker) Scope(group string) progress.Scope { return b.progress.Scope(group) }
+
+// TopicsVersion changes with the broker's topics.
+func (b *Broker) TopicsVersion() protocol.DataVersion { return b.meta.Topics.Version() }
+
+// Register tells the name servers the broker's topics now.
+func (b *Broker) Register(ctx context.Context) { b.register(ctx, time.Now()) }
+
 func (b *Broker) stopped() bool { return b.env.Tasks.Context().Err() != nil }
 
-// remoteFetcher returns the task that copies what the other masters know. It fetches every
-// RegisterInterval, and sooner after a change of the topics, which may have added a group's.
+// remoteFetcher returns the task that copies what the masters of other processes know. It fetches
+// every RegisterInterval, and sooner after a change of the topics, which may have added a group's.
 func (b *Broker) remoteFetcher() func(context.Context, time.Time) {
 	var fetched time.Time
 	var topics protocol.DataVersion
@@ -116,7 +138,7 @@ func (b *Broker) remoteFetcher() func(context.Context, time.Time) {
 			return
 		}
 		fetched, topics = now, version
-		if err := b.registrar.VisitMasters(ctx, b.remotes.Fetch); err != nil && ctx.Err() == nil {
+		if err := b.registrar.VisitMasters(ctx, b.isSibling, b.remotes.Fetch); err != nil && ctx.Err() == nil {
 			b.env.Log.Debug("subscriptions of other broker groups not fetched", "err", err)
 		}
 	}

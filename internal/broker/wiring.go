@@ -153,7 +153,7 @@ func (b *Broker) wireFeatures() {
 		Stats: b.stats, Unfinished: b.pop.Unfinished, Replayed: b.pop.Replayed,
 	})
 	b.progress = &progress.Tracker{
-		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members,
+		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Pullers: b.pullers,
 		Sources: b.lagSources, Paused: b.gate.Paused, Popped: b.popState.Progress, Pulled: b.pull.Offset,
 	}
 	assign.Register(b.mux, assign.Handlers{Env: b.env, Meta: b.meta, Members: b.members, Registrar: b.registrar})
@@ -236,6 +236,7 @@ func (b *Broker) recheckLongPolls() {
 // sessionClosed removes a connection's state from the parts.
 func (b *Broker) sessionClosed(id uint64) {
 	b.pullers.Closed(id)
+	b.progress.Closed(id)
 	b.meta.SessionClosed(id)
 	b.send.SessionClosed(id)
 	b.clients.SessionClosed(id)

@@ -15,7 +15,7 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Masters returns the master of each broker group, or an error if one has none.
+// Masters returns the master of each broker group, and an error if one has none.
 type Masters func() ([]*broker.Broker, error)
 
 // poller paces the checks of one wait: quick at first, and then slower.
@@ -53,24 +53,38 @@ func groupProgress(ctx context.Context, masters []*broker.Broker, group string) 
 	return queues
 }
 
-// unknownLag returns an error if a part of a group's lag is unknown.
-func unknownLag(masters []*broker.Broker, group string) error {
+// TotalLag asks every master about a group's lag, also those of other processes.
+type TotalLag func(context.Context) (int64, error)
+
+// unknownLag returns an error if a part of a group's lag is unknown, or if it has lag at
+// brokers other than masters.
+func unknownLag(ctx context.Context, masters []*broker.Broker, total TotalLag, group string) error {
+	var outside []string
 	for _, b := range masters {
-		if g, _ := b.Group(group); g.Unknown != "" {
-			return fmt.Errorf("its lag is unknown: %s", g.Unknown)
+		scope := b.Scope(group)
+		if why := scope.UnknownToAll(); why != "" {
+			return fmt.Errorf("its lag is unknown: %s", why)
 		}
+		outside = append(outside, scope.Outside...)
 	}
-	return nil
+	if len(outside) == 0 {
+		return nil
+	}
+	lag, err := total(ctx)
+	if err == nil && lag > 0 {
+		return fmt.Errorf("its lag is %d, including brokers outside this Cluster", lag)
+	}
+	return err
 }
 
 // WaitConsumed returns once a group has finished all its messages and has no pending retry.
 // If ctx ends first, the error describes the group.
-func WaitConsumed(ctx context.Context, current Masters, group string) error {
+func WaitConsumed(ctx context.Context, current Masters, total TotalLag, group string) error {
 	for p, began := new(poller), time.Now(); ; {
 		masters, err := current()
-		if err == nil {
+		if err == nil || len(masters) > 0 && len(masters[0].Scope(group).Down) == 0 { // the missing ones have none of its topics
 			var done bool
-			if done, err = consumed(ctx, masters, group); done {
+			if done, err = consumed(ctx, masters, total, group); done {
 				return nil
 			}
 		}
@@ -90,7 +104,7 @@ func WaitConsumed(ctx context.Context, current Masters, group string) error {
 	}
 }
 
-func consumed(ctx context.Context, masters []*broker.Broker, group string) (bool, error) {
+func consumed(ctx context.Context, masters []*broker.Broker, total TotalLag, group string) (bool, error) {
 	before := groupProgress(ctx, masters, group)
 	for _, p := range before {
 		if p.done < p.end {
@@ -98,7 +112,7 @@ func consumed(ctx context.Context, masters []*broker.Broker, group string) (bool
 		}
 	}
 	retries, err := pendingRetries(ctx, masters, group)
-	if err = cmp.Or(err, unknownLag(masters, group)); err != nil || len(retries) > 0 || len(before) == 0 {
+	if err = cmp.Or(err, unknownLag(ctx, masters, total, group)); err != nil || len(retries) > 0 || len(before) == 0 {
 		return false, err
 	}
 	return maps.Equal(before, groupProgress(ctx, masters, group)), nil // a retry may have become due in between

@@ -23,17 +23,21 @@ type forward struct {
 	masters []*broker.Broker
 	end     time.Time // on the clock of the pending messages, which each step moves back
 	groups  map[string]*watched
+
+	announce func(context.Context)
+	topics   map[*broker.Broker]protocol.DataVersion // at the last announce
 }
 
 // FastForward steps from one due time to the next until d has passed. Before each step the
 // consumer groups become idle, so that the retries and timers that they cause are part of
 // later steps. It returns the reason for each group that it gave up on, also with an error.
-func FastForward(ctx context.Context, current Masters, d time.Duration) (gaveUp map[string]string, err error) {
+// announce makes consumers look for their topics and send heartbeats.
+func FastForward(ctx context.Context, current Masters, announce func(context.Context), d time.Duration) (gaveUp map[string]string, err error) {
 	masters, err := current()
 	if err != nil {
 		return nil, err
 	}
-	f := forward{masters, time.Now().Add(d), make(map[string]*watched)}
+	f := forward{masters, time.Now().Add(d), make(map[string]*watched), announce, make(map[*broker.Broker]protocol.DataVersion)}
 	err = f.run(ctx)
 	gaveUp = make(map[string]string)
 	for name, g := range f.groups {

@@ -40,6 +40,7 @@ func (f *forward) awaitIdle(ctx context.Context) (next time.Time, err error) {
 	if _, err := f.awaitDeliveries(ctx); err != nil {
 		return next, err
 	}
+	f.discover(ctx)
 	f.observe(ctx)
 	for round, began := 0, time.Now(); ; round++ {
 		if err := f.awaitRound(ctx); err != nil {
@@ -54,6 +55,7 @@ func (f *forward) awaitIdle(ctx context.Context) (next time.Time, err error) {
 		// A chain without a cycle takes one round for each group.
 		endless := round > len(f.groups) && time.Since(began) >= handlerPatience
 		idle := true
+		f.discover(ctx)
 		f.observe(ctx)
 		for _, g := range f.groups {
 			switch grown := !maps.EqualFunc(g.queues, g.target, func(a, b progress) bool { return a.end == b.end }); {
@@ -95,6 +97,24 @@ func (f *forward) awaitRound(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// discover announces the consumers if the topics have changed. A group is unknown to a broker
+// until it has a route there, and a handler's first send may have created its topic.
+func (f *forward) discover(ctx context.Context) {
+	limited, cancel := context.WithTimeout(ctx, time.Second) // a link fault may drop the requests
+	defer cancel()
+	changed := false
+	for _, b := range f.masters {
+		version := b.TopicsVersion()
+		if last, ok := f.topics[b]; !ok || last != version {
+			f.topics[b], changed = version, true
+			b.Register(limited)
+		}
+	}
+	if changed {
+		f.announce(ctx)
+	}
 }
 
 // observe updates the groups from the masters.

@@ -50,6 +50,7 @@ func (h *Handlers) deleteGroup(ctx context.Context, _ *node.Session, q *protocol
 		return nil, err
 	}
 	h.Remotes.Forget(q.Group)
+	h.Progress.Forget(q.Group)
 	if q.CleanOffsets {
 		ofGroup := func(group, _ string, _ int) bool { return group == q.Group }
 		if err := h.ForgetPopped(ctx, ofGroup, func() { h.Meta.Offsets.DeleteGroup(q.Group) }); err != nil {

@@ -40,6 +40,8 @@ func (h *Handlers) getConsumeStats(ctx context.Context, _ *node.Session, q *prot
 	if err == nil && q.WithScope {
 		if resp.Brokers = scope.Brokers; scope.Positionless() {
 			resp.Unknown = scope.Unknown()
+		} else if topics := h.Progress.Unpulled(q.Group); len(topics) > 0 {
+			return nil, protocol.Errorf(protocol.QueryNotFound, "the lag is unknown: %s", scope.UnknownToAll())
 		}
 	}
 	return resp, err
@@ -65,6 +67,9 @@ func (h *Handlers) consumeStats(ctx context.Context, scope progress.Scope, topic
 		series[stats.KeyOf(name, scope.Group)] = true
 		topic, _ := h.Meta.Topics.Get(name)
 		for id := range topic.ReadQueues {
+			if !h.Progress.Counts(scope, name, id) {
+				continue
+			}
 			s := h.Progress.Queue(scope, name, id)
 			stored, err := h.Storage.StoreTimeBefore(name, id, max(s.ConsumerOffset, 0))
 			if err = cmp.Or(err, ctx.Err()); err != nil {

@@ -57,6 +57,6 @@ func (h *Handlers) updateConsumerOffset(_ context.Context, session *node.Session
 	if err != nil {
 		return nil, err
 	}
-	h.Progress.OffsetsSet(q.Group, q.Topic)
+	h.Progress.Committed(q.Group, q.Topic, session.ID)
 	return &protocol.UpdateConsumerOffsetResponse{Ignored: !stored}, nil
 }

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -13,6 +14,15 @@ func (g *Registry) IsMember(name string, sessionID uint64) bool {
 	defer g.mu.RUnlock()
 	gr := g.consumers[name]
 	return gr != nil && gr.registrations[sessionID] != nil
+}
+
+// Subscribes reports whether a session subscribes to a topic other than the group's retry topic.
+func (g *Registry) Subscribes(name string, sessionID uint64) bool {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	gr := g.consumers[name]
+	return gr != nil && gr.registrations[sessionID] != nil &&
+		slices.ContainsFunc(gr.registrations[sessionID].subscriptions, func(s protocol.Subscription) bool { return !message.IsRetryTopic(s.Topic) })
 }
 
 // ClientID returns the ID under which a session has registered in a consumer group, or "".

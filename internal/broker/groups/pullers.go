@@ -93,6 +93,14 @@ func (p *Pullers) Offset(group, topic string, queue int) int64 {
 	return lowest
 }
 
+// HasPulled reports whether a session's offset in a queue is known.
+func (p *Pullers) HasPulled(group, topic string, queue int, session uint64) bool {
+	p.mu.RLock()
+	defer p.mu.RUnlock()
+	offset := p.byQueue[pulled{group, topic, queue}][session]
+	return offset != nil && offset.Load() >= 0
+}
+
 // Forget undoes Note for a canceled pull, and reports whether the table changed.
 func (p *Pullers) Forget(group, topic string, queue int, session uint64) bool {
 	at := pulled{group, topic, queue}

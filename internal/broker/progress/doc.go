@@ -4,7 +4,7 @@
 // A broker cannot decide alone: a consumer sends heartbeats only to the brokers that have
 // its topics at the time. Each master therefore saves the last subscription that it has
 // seen with the group's settings, and reads those of the other broker groups through a
-// Source. The brokers of one Cluster read each other directly. Other brokers use Remotes.
+// Source. The brokers of one Cluster read each other directly. For other brokers they use Remotes.
 //
 // Differs: RocketMQ counts the topics with a committed offset, at each broker separately.
 package progress

@@ -30,6 +30,8 @@ type remote struct {
 func (r remote) Groups() []string                             { return slices.Collect(maps.Keys(r.saved)) }
 func (r remote) Saved(group string) protocol.LastSubscription { return r.saved[group] }
 func (r remote) HasTopic(topic string) bool                   { return r.topics[topic] }
+func (remote) Assigned(string) (connected, only []string)     { return nil, nil }
+func (remote) Unpulled(string) []string                       { return nil }
 func (remote) Connected(string) (protocol.LastSubscription, bool) {
 	return protocol.LastSubscription{}, false
 }

@@ -19,6 +19,11 @@ type Knowledge interface {
 	// have a committed offset, with version 0.
 	Saved(group string) protocol.LastSubscription
 	HasTopic(topic string) bool
+	// Assigned returns the topics that a group's connected consumers read without a
+	// subscription, and those that it has only ever read so.
+	Assigned(group string) (connected, only []string)
+	// Unpulled returns the topics in which a member has not pulled a queue that has messages.
+	Unpulled(group string) []string
 }
 
 // Source is a broker as a source of Knowledge.
@@ -26,6 +31,8 @@ type Source struct {
 	Knowledge
 	Name string // of its broker group
 	Down bool   // the broker group has no master
+	// Outside means that the broker is not in the Cluster of the one that asks.
+	Outside bool
 }
 
 // Scope is what counts for a consumer group in the whole cluster.
@@ -36,15 +43,26 @@ type Scope struct {
 	Connected    bool     // a master has a member with a subscription
 	Brokers      []string // the broker groups with queues that count, sorted
 	Down         []string // those of Brokers that have no master
+	Outside      []string // those of Brokers that are not in this broker's Cluster
 
-	newest protocol.LastSubscription // of the saved ones
+	newest          protocol.LastSubscription // of the saved ones
+	subscribed      []string                  // by the connected members
+	assigned        []string                  // of Topics, those in which only pulled or committed queues count
+	neverSubscribed bool
+	sources         []Source
 }
 
 // scopeOf takes the topics of the connected members. Without members it takes the newest
-// saved subscription, and without that the topics with a committed offset.
+// saved subscription, and without that the topics with a committed offset. The topics of
+// connected consumers with assigned queues always count.
 func scopeOf(group string, sources []Source) Scope {
-	s := Scope{Group: group}
+	s := Scope{Group: group, sources: sources}
+	var reading []string
+	hasRetry := false // a subscriber leaves this topic, also if its subscription was not saved
 	for _, src := range sources {
+		connected, only := src.Assigned(group)
+		reading, s.assigned = append(reading, connected...), append(s.assigned, only...)
+		hasRetry = hasRetry || src.HasTopic(message.RetryTopic(group))
 		if now, ok := src.Connected(group); ok && !src.Down {
 			s.Connected, s.Topics, s.Broadcasting = true, append(s.Topics, now.Topics...), s.Broadcasting || now.Broadcasting
 		}
@@ -55,19 +73,25 @@ func scopeOf(group string, sources []Source) Scope {
 			s.newest.Topics = sortedSet(slices.Concat(s.newest.Topics, saved.Topics))
 		}
 	}
-	if !s.Connected {
+	if s.subscribed = slices.Clone(s.Topics); !s.Connected {
 		s.Topics, s.Broadcasting = slices.Clone(s.newest.Topics), s.newest.Broadcasting
 	}
-	s.Topics = withoutRetry(group, s.Topics)
+	s.Topics = withoutRetry(group, append(s.Topics, reading...))
+	if s.neverSubscribed = !s.Connected && s.newest.Version == 0 && !hasRetry; s.neverSubscribed {
+		s.assigned = slices.Clone(s.Topics)
+	}
+	s.assigned = slices.DeleteFunc(sortedSet(s.assigned), func(topic string) bool { return slices.Contains(s.subscribed, topic) })
 	counted := s.Counted()
 	for _, src := range sources {
 		if slices.ContainsFunc(counted, src.HasTopic) {
 			if s.Brokers = append(s.Brokers, src.Name); src.Down {
 				s.Down = append(s.Down, src.Name)
+			} else if src.Outside {
+				s.Outside = append(s.Outside, src.Name)
 			}
 		}
 	}
-	s.Brokers, s.Down = sortedSet(s.Brokers), sortedSet(s.Down)
+	s.Brokers, s.Down, s.Outside = sortedSet(s.Brokers), sortedSet(s.Down), sortedSet(s.Outside)
 	return s
 }
 
@@ -82,13 +106,28 @@ func (s Scope) Counted() []string {
 // Positionless reports whether no broker knows how far the group has read.
 func (s Scope) Positionless() bool { return s.Broadcasting && !s.Connected }
 
-// Unknown returns why the group's total lag is unknown, or "".
+// Unknown returns why this process does not know the group's total lag, or "".
 func (s Scope) Unknown() string {
+	why := s.UnknownToAll()
+	if why == "" && len(s.Outside) > 0 {
+		return fmt.Sprintf("it has queues outside this Cluster, in %s: use Admin.Lag", strings.Join(s.Outside, ", "))
+	}
+	return why
+}
+
+// UnknownToAll returns why even a caller that asks every master cannot know the lag, or "".
+func (s Scope) UnknownToAll() string {
 	switch {
 	case len(s.Down) > 0:
 		return fmt.Sprintf("no master is running in %s", strings.Join(s.Down, ", "))
 	case s.Positionless():
 		return "the group broadcasts and has no connected member, and only members know their offsets"
+	case s.Broadcasting:
+		for _, src := range s.sources {
+			if topics := src.Unpulled(s.Group); len(topics) > 0 {
+				return fmt.Sprintf("the group broadcasts, and a member has not pulled topic %s from %s since it connected", topics[0], src.Name)
+			}
+		}
 	}
 	return ""
 }

@@ -26,6 +26,7 @@ type Tracker struct {
 	Meta    *metadata.Metadata
 	Replica *replication.Replica
 	Members *groups.Registry
+	Pullers *groups.Pullers
 
 	// Sources returns the brokers that decide a Scope, including one of this broker group.
 	Sources func() []Source
@@ -35,6 +36,8 @@ type Tracker struct {
 	Popped func(group, topic string, queue int, from int64) (inFlight, finished int64)
 	// Pulled returns how far a group's slowest connected member has pulled a queue, or -1.
 	Pulled func(group, topic string, queue int) int64
+
+	assignments assignments
 }
 
 // Scope returns what counts for a consumer group.
@@ -66,12 +69,25 @@ func (t *Tracker) Queues(s Scope) iter.Seq[protocol.ConsumeStats] {
 		for _, topic := range s.Counted() {
 			config, _ := t.Meta.Topics.Get(topic)
 			for id := range config.ReadQueues {
+				if !t.Counts(s, topic, id) {
+					continue
+				}
 				if q := t.Queue(s, topic, id); (q.BrokerOffset > 0 || !message.IsRetryTopic(topic)) && !yield(q) {
 					return
 				}
 			}
 		}
 	}
+}
+
+// Counts reports false for a queue that the group has neither pulled nor committed, in a topic
+// that it has read only through assigned queues.
+func (t *Tracker) Counts(s Scope, topic string, id int) bool {
+	if _, assigned := slices.BinarySearch(s.assigned, topic); !assigned {
+		return true
+	}
+	_, committed := t.Meta.Offsets.Query(s.Group, topic, id)
+	return committed || t.Pullers.Offset(s.Group, topic, id) >= 0
 }
 
 // Left returns a group's offsets in the topics that no longer count. They have no lag.
@@ -111,15 +127,18 @@ func (t *Tracker) Queue(s Scope, topic string, id int) protocol.ConsumeStats {
 
 // MembersChanged saves the subscriptions of the groups' connected members, if they are new.
 func (t *Tracker) MembersChanged(names ...string) {
-	t.save(names, func(s Scope) ([]string, bool) { return s.Topics, s.Connected })
+	t.save(names, func(s Scope) ([]string, bool) {
+		t.assignments.subscribed(s.Group, s.subscribed)
+		return s.Topics, s.Connected
+	})
 }
 
-// OffsetsSet makes topics count for a group without subscribers. A consumer with assigned
-// queues subscribes to nothing, so only its commits show what it reads.
+// OffsetsSet makes topics count for a group without subscribers, after an operator has set
+// its offsets.
 func (t *Tracker) OffsetsSet(group string, topics ...string) {
 	if _, connected := t.Connected(group); !connected {
 		t.save([]string{group}, func(s Scope) ([]string, bool) {
-			return withoutRetry(group, slices.Concat(s.Topics, topics)), !s.Connected && s.newest.Version > 0 // without one, every commit counts
+			return withoutRetry(group, slices.Concat(s.Topics, topics)), !s.Connected && (s.newest.Version > 0 || s.neverSubscribed) // otherwise every commit counts
 		})
 	}
 }
@@ -170,6 +189,27 @@ func (t *Tracker) Groups() (names []string) {
 func (t *Tracker) Connected(group string) (protocol.LastSubscription, bool) {
 	topics := withoutRetry(group, t.Members.MemberTopics(group))
 	return protocol.LastSubscription{Topics: topics, Broadcasting: t.Members.Broadcasts(group)}, len(topics) > 0 && !t.Paused()
+}
+
+// Unpulled implements Knowledge.
+func (t *Tracker) Unpulled(group string) (topics []string) {
+	if !t.Members.Broadcasts(group) || !t.Replica.Role().Master {
+		return nil
+	}
+	g, _ := t.Members.Snapshot(group)
+	st := t.Storage.Store()
+	for _, m := range g.Members {
+		for _, sub := range m.Subscriptions {
+			config, _ := t.Meta.Topics.Get(sub.Topic)
+			for id := range config.ReadQueues {
+				if !t.Pullers.HasPulled(group, sub.Topic, id, m.Session) && st.MaxOffset(sub.Topic, id) > st.MinOffset(sub.Topic, id) {
+					topics = append(topics, sub.Topic)
+					break
+				}
+			}
+		}
+	}
+	return withoutRetry(group, topics)
 }
 
 // Saved implements Knowledge.

@@ -11,8 +11,9 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// VisitMasters calls visit concurrently for the masters of the cluster's other broker groups.
-func (r *Registrar) VisitMasters(ctx context.Context, visit func(ctx context.Context, group string, master protocol.Handler) error) error {
+// VisitMasters calls visit concurrently for the masters of the cluster's other broker groups,
+// except those for which skip, if not nil, reports true.
+func (r *Registrar) VisitMasters(ctx context.Context, skip func(group string) bool, visit func(ctx context.Context, group string, master protocol.Handler) error) error {
 	if err := r.turn.LockContext(ctx); err != nil {
 		return err
 	}
@@ -33,6 +34,7 @@ func (r *Registrar) VisitMasters(ctx context.Context, visit func(ctx context.Con
 		}))
 	}
 	r.turn.Unlock()
+	maps.DeleteFunc(addrs, func(group, _ string) bool { return skip != nil && skip(group) })
 	return errors.Join(listErr, node.Each(slices.Collect(maps.Keys(addrs)), func(group string) error {
 		ctx, cancel := context.WithTimeout(ctx, spreadTimeout)
 		defer cancel()
