@@ -22,8 +22,8 @@ import (
 // any client, and does not wait for a push consumer's periodic commit.
 //
 // It keeps waiting while the group is unknown or a broker group with one of its topics has no
-// master. If ctx ends, the error lists the members, their queues, the lag and the pending retries. Other
-// errors: ErrIllegalName, ErrClosed.
+// master. If ctx ends, the error lists the members, their queues, the lag and the pending
+// retries. Other errors: ErrIllegalName, ErrClosed.
 func (c *Cluster) WaitConsumed(ctx context.Context, group string) error {
 	if err := message.ValidateGroup(group); err != nil {
 		return err

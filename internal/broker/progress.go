@@ -137,9 +137,22 @@ func (b *Broker) remoteFetcher() func(context.Context, time.Time) {
 		if version == topics && now.Sub(fetched) < b.cfg.RegisterInterval || b.gate.Pass(ctx) != nil {
 			return
 		}
+		if b.cfg.Siblings != nil && !b.isConsumed() { // a Cluster without consumers sends no extra requests
+			return
+		}
 		fetched, topics = now, version
 		if err := b.registrar.VisitMasters(ctx, b.isSibling, b.remotes.Fetch); err != nil && ctx.Err() == nil {
 			b.env.Log.Debug("subscriptions of other broker groups not fetched", "err", err)
 		}
 	}
+}
+
+// isConsumed reports whether any consumer group has a topic.
+func (b *Broker) isConsumed() bool {
+	for s := range b.progress.Scopes() {
+		if len(s.Topics) > 0 {
+			return true
+		}
+	}
+	return false
 }
