@@ -149,10 +149,9 @@ func TestLateAckAfterPopRepeatsNothing(t *testing.T) {
 				return succeedAfter(20*time.Second)(ctx, "")
 			},
 		})
-		time.Sleep(time.Second)
+		bodies := []string{<-got, <-got} // the pulls have begun
 		require.NoError(t, simple.Ack(t.Context(), msgs[:3]...))
 		time.Sleep(3 * time.Minute)
-		var bodies []string
 		for len(got) > 0 {
 			bodies = append(bodies, <-got)
 		}
