@@ -148,7 +148,7 @@ func (m *Metadata) RegisterChanges() {
 
 // warnUnregistered only logs: the periodic registration tries again.
 func (m *Metadata) warnUnregistered(err error) {
-	if err != nil {
+	if err != nil && m.env.Tasks.Context().Err() == nil { // not because the broker is closing
 		m.env.Log.Warn("topics not registered with all name servers", "err", err)
 	}
 }
