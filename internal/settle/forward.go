@@ -54,7 +54,8 @@ func (f *forward) run(ctx context.Context) error {
 		if err != nil || next.IsZero() {
 			return err
 		}
-		if len(f.masters) == 1 || steps >= orderedSteps {
+		ordered := len(f.masters) > 1 && steps < orderedSteps
+		if !ordered {
 			if next, err = f.extend(ctx, next); err != nil {
 				return err
 			}
@@ -72,6 +73,11 @@ func (f *forward) run(ctx context.Context) error {
 		if f.end = f.end.Add(-step); last {
 			_, err := f.awaitDeliveries(ctx)
 			return err
+		}
+		if ordered { // the next step's messages need a later store time
+			if err := node.Sleep(ctx, time.Millisecond); err != nil {
+				return err
+			}
 		}
 	}
 }
