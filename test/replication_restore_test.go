@@ -276,3 +276,15 @@ func TestAnEmptyMasterWaitsForTheSlaveThatHasTheLog(t *testing.T) {
 		})
 	}
 }
+
+func TestASlaveThatLostConfirmedRecordsCopiesThemAgain(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication}), Topics: map[string]int{"T": 1}, Dir: t.TempDir()})
+		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 3)
+		time.Sleep(100 * time.Millisecond) // the confirmed position is saved, and the log is not synced
+		require.NoError(t, c.PowerOff("broker-a", 1))
+		require.NoError(t, c.Restart(t.Context(), "broker-a", 1))
+		awaitGroup(t, c)
+		assert.Equal(t, counted(3), contentAt(t, c, 1))
+	})
+}

@@ -20,6 +20,13 @@ func (r *Replica) startSlave(role *Role, cfg ha.ReceiverConfig) error {
 	cfg.Cluster, cfg.Group, cfg.ID = r.env.Cluster, r.env.Name, r.env.ID
 	cfg.Heartbeat, cfg.Housekeeping, cfg.Redial = r.cfg.Heartbeat, r.cfg.Housekeeping, r.cfg.Redial
 	cfg.Log, cfg.OnEvent = replicaLog{r}, r.onLinkEvent
+	// A power loss may have removed confirmed records, which the master must send again. With
+	// failover, nextIncarnation does this.
+	if end := r.storage.Written(); !r.Failover() && !r.storage.ReadOnly() && r.state.confirmed.Load() > end {
+		if err := r.state.lowerConfirmed(end); err != nil {
+			r.env.Log.Error("confirmed position not persisted", "err", err)
+		}
+	}
 	receiver, err := ha.NewReceiver(cfg)
 	if err != nil {
 		return err
