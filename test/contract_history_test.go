@@ -38,7 +38,9 @@ type changingGroup struct {
 
 type changingMessage struct {
 	sent                time.Time
-	due                 bool // it matches every filter and was acknowledged, or it was seen as a retry
+	due bool // it matches every filter and was acknowledged
+	retried bool // a handler saw it as a retry
+	firstFailure time.Time
 	failures, successes int
 }
 
@@ -97,7 +99,7 @@ func (g *changingGroup) change(rng *rand.Rand, end time.Time) {
 func (g *changingGroup) handle(ctx context.Context, msgs []*pocketmq.MessageExt) error {
 	g.mu.Lock()
 	m, takes, fails := g.messages[string(msgs[0].Body)], time.Duration(g.rng.IntN(4)/3*4)*time.Second, g.rng.IntN(2) == 0
-	m.due = m.due || msgs[0].ReconsumeTimes > 0
+	m.retried = m.retried || msgs[0].ReconsumeTimes > 0
 	g.mu.Unlock()
 	if err := succeedAfter(takes)(ctx, ""); err != nil {
 		return err
@@ -105,7 +107,9 @@ func (g *changingGroup) handle(ctx context.Context, msgs []*pocketmq.MessageExt)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if fails {
-		m.failures++
+		if m.failures++; m.failures == 1 {
+			m.firstFailure = time.Now()
+		}
 		return pocketmq.RetryAfter(errTrial, 1)
 	}
 	m.successes++
@@ -137,7 +141,10 @@ func (g *changingGroup) check(durable bool) {
 		assert.True(t, expiries > 0 || a.msg.LastError() == errTrial.Error(), "dead letter %s has the error %q", a.msg.Body, a.msg.LastError())
 	}
 	for body, m := range g.messages {
-		assert.True(t, !durable || !m.due || m.successes > 0 || slices.Contains(dead, body), "message %s is lost after %d failures", body, m.failures)
+		// A failure while the broker is down is retried locally, and a successor's filter may skip the message.
+		local := slices.ContainsFunc(g.faults, func(f [2]time.Time) bool { return !m.firstFailure.Before(f[0]) && !m.firstFailure.After(f[1]) })
+		due := m.due || m.retried && !local
+		assert.True(t, !durable || !due || m.successes > 0 || slices.Contains(dead, body), "message %s is lost after %d failures", body, m.failures)
 	}
 	lags, err := g.c.Admin().Lag(t.Context(), changingName)
 	require.NoError(t, err)
