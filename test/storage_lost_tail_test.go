@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -258,5 +259,23 @@ func TestALaterMasterKnowsOfAnUncleanElection(t *testing.T) {
 		time.Sleep(time.Second)
 		assert.Equal(t, numbers(40), away.bodies())
 		assert.Equal(t, numbers(40), stays.bodies(), "its file names the epoch, so it is not moved")
+	})
+}
+
+func TestOffsetsLoweredAfterALostTailSurviveASecondCrash(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, q := t.Context(), queue("T", "broker-a", 0)
+		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Dir: t.TempDir()})
+		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g"}))
+		mqtest.Publish(t, c, text("T", "lost"))
+		require.NoError(t, c.Admin().SetOffset(ctx, "g", q, 1))
+		require.NoError(t, c.PowerOff("broker-a", 0))
+		require.NoError(t, c.Restart(ctx, "broker-a", 0))
+		mqtest.Publish(t, c, text("T", "new"))
+		require.NoError(t, c.Kill("broker-a", 0))
+		require.NoError(t, c.Restart(ctx, "broker-a", 0))
+		offsets, err := c.Admin().Offsets(ctx, "g", "T")
+		require.NoError(t, err)
+		assert.Equal(t, map[pocketmq.MessageQueue]int64{q: 0}, offsets)
 	})
 }

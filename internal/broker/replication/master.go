@@ -115,6 +115,9 @@ func (r *Replica) saveStaticRun() error {
 		return nil
 	}
 	err := r.meta.PersistLostTail()
+	if err == nil && r.meta.OffsetsLowered { // after new appends, the next start could not lower them
+		err = r.meta.Offsets.Persist()
+	}
 	if err == nil {
 		err = r.state.beginStaticRun(r.cfg.SyncFlush)
 	}
