@@ -38,9 +38,9 @@ type changingGroup struct {
 
 type changingMessage struct {
 	sent                time.Time
-	due bool // it matches every filter and was acknowledged
-	retried bool // a handler saw it as a retry
-	firstFailure time.Time
+	due                 bool // it matches every filter and was acknowledged
+	retried             bool // a handler saw it as a retry
+	firstFailure        time.Time
 	failures, successes int
 }
 

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -219,6 +220,7 @@ func (r *trial) start(f trialHandler) {
 }
 
 func (r *trial) close() {
+	synctest.Wait() // a handler that has returned at this instant reports its result first
 	for _, m := range r.members {
 		m.close()
 	}
