@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -281,4 +282,8 @@ func (b *Broker) expireClients(ctx context.Context, now time.Time) {
 		return
 	}
 	b.clients.Expire(now)
+	b.meta.Offsets.ExpireRestarts(func(group, topic string) bool {
+		topics := b.members.MemberTopics(group)
+		return len(topics) > 0 && !slices.Contains(topics, topic)
+	})
 }

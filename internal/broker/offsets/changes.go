@@ -61,6 +61,9 @@ func (t *Table) changedLocked(at groupQueue) {
 
 // indexLocked updates the index for one key.
 func (t *Table) indexLocked(at groupQueue) {
+	if at.queue < 0 {
+		return
+	}
 	_, reset := t.resets[at]
 	_, moved := t.moves.last[at]
 	_, own := t.own[at]

@@ -114,5 +114,5 @@ func TestSavingVisitsOnlyChangedKeys(t *testing.T) {
 	table.Commit("g", "T1", 0, 2)
 	table.Commit("g", "T2", 0, 1) // as before
 	table.DeleteTopic("T3")
-	require.Equal(t, map[groupQueue]struct{}{{"g", "T1", 0}: {}, {"g", "T3", 0}: {}, allOf("", "T3"): {}}, table.unsaved.keys)
+	require.Equal(t, map[groupQueue]struct{}{{"g", "T1", 0}: {}, {"g", "T3", 0}: {}, slotOf(allOf("", "T3")): {}}, table.unsaved.keys)
 }

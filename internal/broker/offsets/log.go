@@ -72,6 +72,6 @@ func (t *Table) Apply(moves []Move) {
 		}
 		t.moves.count = m.Number - 1
 		t.addMoveLocked(at)
-		t.changedLocked(at)
+		t.changedLocked(slotOf(at))
 	}
 }

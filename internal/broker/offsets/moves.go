@@ -1,19 +1,26 @@
 package offsets
 
 import (
+	"hash/crc32"
 	"maps"
 	"slices"
 )
 
-// maxMoves limits the move history, in which each deleted topic or group has an entry.
-const maxMoves = 1 << 14
+const (
+	maxMoves     = 1 << 14 // limits the move history
+	deletedSlots = 256     // part of the file format
+)
 
 // moves numbers deliberate changes: resets, and deletions of topics and groups. An offset
 // committed on a slave carries the last move that the slave knew. A later move of the same
 // queue proves that the offset is stale. Commits are not numbered: their order is unknown,
 // so the higher offset wins.
+//
+// Deleted topics and groups share a fixed number of slots, so they take no memory. A deletion
+// therefore also counts as a move of 1 in 256 other names. At worst a slave's commit is
+// dropped, and some messages are redelivered.
 type moves struct {
-	last  map[groupQueue]int64 // last move by queue, or by allOf key
+	last  map[groupQueue]int64 // last move by queue, or by slot
 	count int64                // number of the last move
 	floor int64                // moves up to this number may be missing from last
 }
@@ -23,10 +30,24 @@ func newMoves() moves { return moves{last: make(map[groupQueue]int64)} }
 // allOf is the key of a whole topic or a whole group. The other argument is "".
 func allOf(group, topic string) groupQueue { return groupQueue{group, topic, -1} }
 
+// slotOf returns the key in the history of a queue or of an allOf key.
+func slotOf(at groupQueue) groupQueue {
+	if at.queue != -1 {
+		return at
+	}
+	return groupQueue{queue: -2 - int(crc32.ChecksumIEEE([]byte(at.topic+separator+at.group))%deletedSlots)}
+}
+
+// putMove enters a move in a history.
+func putMove(last map[groupQueue]int64, at groupQueue, number int64) {
+	at = slotOf(at)
+	last[at] = max(last[at], number)
+}
+
 // add numbers a move. It returns the keys that it removed from a full history.
 func (m *moves) add(at groupQueue) (removed []groupQueue) {
 	m.count++
-	m.last[at] = m.count
+	m.last[slotOf(at)] = m.count
 	if len(m.last) <= maxMoves {
 		return nil
 	}
@@ -43,7 +64,7 @@ func (m *moves) add(at groupQueue) (removed []groupQueue) {
 
 // since reports whether a queue may have been moved after move number known.
 func (m *moves) since(at groupQueue, known int64) bool {
-	return known < m.floor || known < max(m.last[at], m.last[allOf("", at.topic)], m.last[allOf(at.group, "")])
+	return known < m.floor || known < max(m.last[at], m.last[slotOf(allOf("", at.topic))], m.last[slotOf(allOf(at.group, ""))])
 }
 
 // movedLocked records a local move.
@@ -54,10 +75,16 @@ func (t *Table) movedLocked(at groupQueue) {
 			t.unlogged[at] = t.moves.count
 		}
 	}
-	t.changedLocked(at)
+	t.changedLocked(slotOf(at))
 }
 
 func (t *Table) addMoveLocked(at groupQueue) {
+	if at.queue < 0 {
+		for _, covered := range t.coveredLocked(at) {
+			delete(t.moves.last, covered) // the deletion supersedes it
+			t.changedLocked(covered)
+		}
+	}
 	for _, removed := range t.moves.add(at) {
 		t.changedLocked(removed)
 	}

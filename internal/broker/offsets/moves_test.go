@@ -29,7 +29,7 @@ func TestAMoveCountsForAllThatItIsOf(t *testing.T) {
 func TestOldMovesAreForgottenAndCountForAll(t *testing.T) {
 	m := newMoves()
 	for i := range maxMoves + 1 {
-		m.add(allOf("", fmt.Sprint(i)))
+		m.add(groupQueue{"g", fmt.Sprint(i), 0})
 	}
 	assert.LessOrEqual(t, len(m.last), maxMoves/2)
 	assert.EqualValues(t, maxMoves+1, m.count)
@@ -37,6 +37,21 @@ func TestOldMovesAreForgottenAndCountForAll(t *testing.T) {
 	assert.False(t, m.since(groupQueue{"g", "never moved", 0}, m.floor))
 	assert.False(t, m.since(groupQueue{"g", "0", 0}, m.floor))
 	assert.True(t, m.since(groupQueue{"g", fmt.Sprint(maxMoves), 0}, m.floor))
+}
+
+func TestDeletionsShareAFixedNumberOfEntries(t *testing.T) {
+	table := open(t, Options{})
+	require.NoError(t, table.decode([]byte(`{"movedTable":{"old@":{"-1":1}},"moved":1}`)), "an entry by name, as earlier versions write it")
+	for i := range 2000 {
+		table.Set("g", fmt.Sprint(i), 0, 1)
+		table.DeleteTopic(fmt.Sprint(i))
+		table.DeleteGroup(fmt.Sprint(i))
+	}
+	assert.Len(t, table.moves.last, deletedSlots)
+	assert.Empty(t, table.index)
+	assert.True(t, table.moves.since(groupQueue{"g", "old", 0}, 0))
+	assert.True(t, table.moves.since(groupQueue{"g", "1999", 0}, table.moves.count-2))
+	assert.False(t, table.moves.since(groupQueue{"g", "1999", 0}, table.moves.count-1))
 }
 
 func TestMovesAndOwnOffsetsSurviveInTheFile(t *testing.T) {
@@ -52,11 +67,11 @@ func TestMovesAndOwnOffsetsSurviveInTheFile(t *testing.T) {
 	assert.Equal(t, fmt.Sprintf(`{"offsetTable":{
 "t@g":{"0":70}
 },"movedTable":{
-"t@g":{"0":%d},
-"u@":{"-1":%d}
+"@":{"%d":%d},
+"t@g":{"0":%d}
 },"moved":%d,"movedBefore":0,"ownTable":{
 "t@g":{"0":%d}
-},"stateVersion":3}`, first+1, first+2, first+2, first+2), content(t, o.File))
+},"stateVersion":3}`, slotOf(allOf("", "u")).queue, first+2, first+1, first+2, first+2), content(t, o.File))
 	again := open(t, o)
 	want, own := table.snapshot()
 	got, same := again.snapshot()

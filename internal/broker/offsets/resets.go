@@ -115,6 +115,33 @@ func (t *Table) Started(group, topic string, queue int) {
 	}
 }
 
+// ExpireRestarts removes a master's restarts that no consumer needs, and the moves of queues
+// that have neither an offset nor a reset. left reports whether a running group has
+// stopped consuming a topic. It runs without a lock.
+func (t *Table) ExpireRestarts(left func(group, topic string) bool) {
+	var unused []groupQueue
+	t.mu.RLock()
+	for at := range t.moves.last {
+		if at.queue >= 0 && t.cells[at] == nil && !t.following {
+			unused = append(unused, at)
+		}
+	}
+	t.mu.RUnlock()
+	for _, at := range unused {
+		gone := left(at.group, at.topic)
+		t.mu.Lock()
+		if _, waits := t.resets[at]; (gone || !waits) && t.cells[at] == nil && !t.following {
+			topic := allOf("", at.topic)
+			putMove(t.moves.last, topic, t.moves.last[at])
+			delete(t.moves.last, at)
+			delete(t.resets, at)
+			t.changedLocked(at)
+			t.changedLocked(slotOf(topic))
+		}
+		t.mu.Unlock()
+	}
+}
+
 // Drop removes a group's offset of a queue, and keeps any pending reset.
 func (t *Table) Drop(group, topic string, queue int) {
 	t.mu.Lock()
@@ -139,12 +166,6 @@ func (t *Table) delete(what groupQueue) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.removeLocked(what)
-	if !t.following { // a slave keeps its master's moves
-		for _, at := range t.coveredLocked(what) {
-			delete(t.moves.last, at) // the new move supersedes it
-			t.changedLocked(at)
-		}
-	}
 	t.movedLocked(what)
 }
 

@@ -108,7 +108,7 @@ func TestResetsSurviveInTheFileAndAreClamped(t *testing.T) {
 	table.DeleteGroup("g")
 	require.NoError(t, table.Persist())
 	assert.Equal(t, `{"offsetTable":{},"movedTable":{
-"@g":{"-1":4},
+"@":{"-3":4},
 "u@h":{"2":3}
 },"moved":4,"movedBefore":0}`, content(t, o.File), "what is gone must not come back from a slave")
 }

@@ -84,7 +84,7 @@ func (t *Table) Replace(all protocol.OffsetTable) error {
 	t.saved.Store(0)
 	last := make(map[groupQueue]int64, len(all.Moves))
 	for _, m := range all.Moves {
-		last[groupQueueOf(m)] = m.Offset
+		putMove(last, groupQueueOf(m), m.Offset)
 	}
 	t.replaceLocked(&t.moves.last, last)
 	theirs := make(map[groupQueue]int64, len(all.Offsets))

@@ -138,7 +138,7 @@ func (t *Table) decode(data []byte, changes ...[]byte) error {
 				t.resets[at] = offset
 			}
 		}},
-		{c.Moves, func(at groupQueue, number int64) { t.moves.last[at] = number }},
+		{c.Moves, func(at groupQueue, number int64) { putMove(t.moves.last, at, number) }},
 		{c.Own, func(at groupQueue, known int64) {
 			if t.cells[at] != nil {
 				t.own[at] = known
