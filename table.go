@@ -37,7 +37,8 @@ type TableConfig struct {
 //
 // A table reads its own writes. Those of other tables and producers appear shortly
 // afterwards, or after Sync. The last write of a key wins; there is no compare-and-swap.
-// While a broker group has no master, its keys keep their last known values.
+// While a broker group has no master, its keys keep their last known values. If the topic is
+// deleted, the table becomes empty.
 type Table struct{ impl table.Table }
 
 // TableChange is an item of [Table.Watch].
@@ -94,6 +95,8 @@ func (t *Table) ClientID() string { return t.impl.ID() }
 // Put sets key to value, which may be empty. When it returns nil, the write is as durable
 // as a sent message, and Get returns it or a later value. A key is non-empty UTF-8 without
 // the bytes 0x01 and 0x02, and without leading, trailing or consecutive spaces.
+//
+// A key stays in its queue after Admin.WipeWritePerm; new keys avoid that broker group.
 //
 // The errors are those of [Producer.Send]. After ErrUnknownOutcome or a timeout the write
 // may still take effect.

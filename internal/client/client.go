@@ -46,6 +46,8 @@ type Config struct {
 	// included: by the loop, once for a round, and by the caller of Refresh. It
 	// is called outside of all locks and must not call Close. nil = nobody asks.
 	RoutesChanged func(topics []string)
+	// RouteForgotten is called by the loop when it drops the route of a deleted topic; nil = none.
+	RouteForgotten func(topic string)
 }
 
 const (

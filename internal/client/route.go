@@ -132,6 +132,9 @@ func appendQueues(queues []message.Queue, topic, broker string, n int) []message
 	return queues
 }
 
+// Writable returns what Publish would be without an OrderConf.
+func (r *Route) Writable() []message.Queue { return writable(r.Topic, r.TopicRoute) }
+
 // MissesMaster tells whether a group that could be sent to has slaves only.
 func (r *Route) MissesMaster() bool {
 	return slices.ContainsFunc(r.Queues, func(q protocol.QueueData) bool { return sendable(q) && !hasMaster(r.Brokers, q.BrokerName) })

@@ -18,9 +18,15 @@ import (
 type cachedRoute struct {
 	route *Route
 	seq   atomic.Uint64 // only grows
+	// missed counts the refreshes that did not find the topic since it was last found or used.
+	missed atomic.Int32
 }
 
+// maxMissed is the value of cachedRoute.missed at which a route is dropped.
+const maxMissed = 3
+
 func (e *cachedRoute) advance(seq uint64) {
+	e.missed.Store(0)
 	for {
 		if old := e.seq.Load(); old >= seq || e.seq.CompareAndSwap(old, seq) {
 			return
@@ -122,6 +128,9 @@ func (c *Client) Renew(ctx context.Context, topic string) (changed bool, err err
 // not block.
 func (c *Client) Cached(topic string) *Route {
 	if e, ok := c.routes.get(topic); ok {
+		if e.missed.Load() != 0 {
+			e.missed.Store(0)
+		}
 		return e.route
 	}
 	return nil
@@ -274,7 +283,8 @@ func (c *Client) refreshRoutes(ctx context.Context) (changed bool) {
 		case ctx.Err() != nil:
 			return len(changes) > 0
 		case errors.Is(err, protocol.ErrNoRoute):
-			c.cfg.Logger.Debug("route refresh failed, keeping the cached route", "topic", topic, "err", err)
+			c.cfg.Logger.Debug("route refresh found no topic", "topic", topic, "err", err)
+			c.missRoute(topic)
 		case err != nil:
 			c.cfg.Logger.Warn("route refresh failed, keeping the cached route", "topic", topic, "err", err)
 		}
@@ -287,6 +297,19 @@ func (c *Client) refreshRoutes(ctx context.Context) (changed bool) {
 		c.cfg.RoutesChanged(changes)
 	}
 	return len(changes) > 0
+}
+
+// missRoute drops the route of a topic that stays unknown, unused and unwatched. A route in use
+// stays, because its brokers may be up although the name servers have lost them.
+func (c *Client) missRoute(topic string) {
+	e, cached := c.routes.get(topic)
+	if _, watched := c.watched.get(topic); watched || !cached || e.missed.Add(1) < maxMissed {
+		return
+	}
+	c.routes.remove(topic)
+	if c.cfg.RouteForgotten != nil {
+		c.cfg.RouteForgotten(topic)
+	}
 }
 
 // forgetBrokers drops the addresses that no route mentions any more.

@@ -111,6 +111,12 @@ func (d *delivery) choose() (err error) {
 		return nil
 	}
 	p, ctx, topic := d.p, &d.out.budget, d.out.req.Topic
+	if to := d.out.target; to.Readable {
+		if route := p.client.Cached(topic); route != nil && slices.Contains(route.Subscribe, *to.Queue) {
+			d.route, d.queue = route.Subscribe, *to.Queue
+			return nil
+		}
+	}
 	if d.route, err = p.publishRoute(ctx, topic); err != nil {
 		return err
 	}

@@ -124,6 +124,7 @@ func (p *Producer) Start(ctx context.Context) error {
 		p.release = release
 		p.codec = message.NewCodec()
 		p.ctx, p.cancel = context.WithCancel(context.WithoutCancel(ctx))
+		p.cfg.Client.RouteForgotten = func(topic string) { p.cursors.Delete(topic) }
 		p.client = client.New(p.cfg.Client)
 		if p.cfg.CheckTransaction != nil {
 			p.startChecks()

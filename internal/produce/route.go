@@ -24,6 +24,8 @@ type Selector = func(*message.Message, []message.Queue) (message.Queue, error)
 type Target struct {
 	Queue    *message.Queue
 	Selector Selector
+	Readable bool   // Queue need not be among the route's writable queues; its broker decides
+	Movable  bool   // the sharding key avoids a queue that only the route's order configuration lists
 	key      string // sharding key
 	message  *message.Message
 	first    message.Queue // chosen by the pipeline for the first attempt; zero = none
@@ -122,9 +124,22 @@ func (p *Producer) choose(out *outgoing, queues []message.Queue, failed string) 
 		}
 		return q, nil
 	case c.key != "":
+		if c.Movable {
+			queues = p.avoidUnwritable(out.req.Topic, c.key, queues)
+		}
 		return queueOfKey(c.key, queues), nil
 	}
 	return p.nextQueue(out.req.Topic, queues, failed), nil
+}
+
+// avoidUnwritable returns the writable queues of topic if key's queue is not among them, otherwise queues.
+func (p *Producer) avoidUnwritable(topic, key string, queues []message.Queue) []message.Queue {
+	if route := p.client.Cached(topic); route != nil && route.OrderConf != "" {
+		if writable := route.Writable(); len(writable) > 0 && !slices.Contains(writable, queueOfKey(key, queues)) {
+			return writable
+		}
+	}
+	return queues
 }
 
 func queueOfKey(key string, queues []message.Queue) message.Queue {

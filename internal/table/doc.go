@@ -5,9 +5,10 @@
 // The one stored last is the key's value, and a tombstone removes only the record of its
 // own queue. The result depends neither on the order in which queues are read nor on
 // what has been compacted. A table writes a key to the queue that holds it, so a key is
-// in several queues only after other producers or concurrent first writes put it there.
+// in several queues only after other producers or concurrent first writes put it there,
+// or after its broker became read-only.
 //
 // A queue is read again from its start, and the difference applied in one step, whenever
-// the view may have missed something: the broker lost its tail, the topic was deleted, or
+// the view may have missed something: the broker lost its tail, the topic was created again, or
 // compaction removed records that were not read yet.
 package table

@@ -3,8 +3,10 @@ package table
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -15,7 +17,7 @@ import (
 )
 
 const (
-	pullSize    = 32
+	pullSize    = 256
 	maxAnchor   = 32 << 10 // bytes; leaves room for other records in a response
 	maxStalls   = 3        // pulls in a row that make no progress
 	writerPause = time.Millisecond
@@ -31,8 +33,9 @@ type reader struct {
 
 	// Guarded by view.mu.
 	position
-	loading map[string]entry // the records read so far, while the queue is read from its start
-	loaded  bool             // the view has had this queue's records
+	loading *index // the records read so far, while the queue is read from its start
+	loaded  bool   // the view has had this queue's records
+	dropped bool   // the queue no longer exists
 }
 
 // position is how far a reader has come.
@@ -48,7 +51,7 @@ type position struct {
 }
 
 func (q *reader) reloadLocked() {
-	q.position, q.loading = position{pass: q.pass + 1}, make(map[string]entry)
+	q.position, q.loading = position{pass: q.pass + 1}, newIndex()
 }
 
 // progress returns q's position, and whether the view reflects it.
@@ -104,6 +107,11 @@ func (t *Table) catchUp(ctx context.Context, q *reader) error {
 		before, _ := t.progress(q)
 		// A response may end with the anchor, if only removed records follow it.
 		seen, err := t.pull(ctx, q, stalls == 0)
+		if errors.Is(err, protocol.ErrNoRoute) { // the master itself lacks the topic
+			t.mu.Lock()
+			t.dropLocked(q)
+			t.mu.Unlock()
+		}
 		if err != nil {
 			return fmt.Errorf("read %v: %w", q.id, err)
 		}
@@ -143,6 +151,8 @@ func (t *Table) pull(ctx context.Context, q *reader, verify bool) (end position,
 	defer t.mu.Unlock()
 	anchored := len(msgs) > 0 && msgs[0].QueueOffset == offset
 	switch {
+	case q.dropped:
+		return end, fmt.Errorf("the queue was deleted: %w", protocol.ErrNoRoute)
 	case q.pass != from.pass, resp.Epoch != q.epoch && q.position != from: // the broker has checked from only
 	case resp.Code == protocol.PullOffsetMoved && from.next == 0:
 		q.next = resp.NextBeginOffset
@@ -195,17 +205,17 @@ func (t *Table) applyLocked(q *reader, msgs []*message.Ext, resp *protocol.PullM
 		if q.anchorOffset, q.anchorID = m.QueueOffset, m.MsgID; m.StoreSize > maxAnchor {
 			q.anchorID = ""
 		}
-		e := entry{queue: q, offset: m.QueueOffset, rank: rankOf(m), value: value}
+		var r *record
+		if !deleted { // copies, or each would retain its whole message
+			r = &record{key: strings.Clone(key), value: string(value), queue: q, offset: m.QueueOffset, rank: rankOf(m)}
+			key = r.key
+		}
 		switch {
 		case key == "":
-		case q.loading != nil && deleted:
-			delete(q.loading, key)
 		case q.loading != nil:
-			q.loading[key] = e
-		case deleted:
-			t.setLocked(key, q, nil)
+			q.loading.set(key, q, r)
 		default:
-			t.setLocked(key, q, &e)
+			t.setLocked(key, q, r)
 		}
 	}
 	if resp.NextBeginOffset >= q.next {
@@ -217,11 +227,26 @@ func (t *Table) applyLocked(q *reader, msgs []*message.Ext, resp *protocol.PullM
 	}
 }
 
+// masterAddr also finds a broker group that has left the topic's route. If it is up, it can
+// tell that its queues were deleted.
+func (t *Table) masterAddr(ctx context.Context, broker string) (addr string, ok bool) {
+	if addr, ok = t.Client().MasterAddr(broker); ok || inRoute(t.Client().Cached(t.cfg.Topic), broker) {
+		return addr, ok
+	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	brokers, _ := t.Client().ClusterInfo(ctx) // without it, the group counts as down
+	if i := slices.IndexFunc(brokers, func(b protocol.BrokerData) bool { return b.BrokerName == broker }); i >= 0 {
+		addr, ok = brokers[i].Addrs[protocol.MasterID]
+	}
+	return addr, ok
+}
+
 // callMaster sends req to the master of a broker group. After a failure it refreshes the route.
 func callMaster[R any](ctx context.Context, t *Table, broker string, timeout time.Duration, req protocol.RequestOf[R]) (resp *R, err error) {
 	c := t.producer.Client()
 	err = fmt.Errorf("broker %q has no master: %w", broker, protocol.ErrUnreachable)
-	if addr, ok := c.MasterAddr(broker); ok {
+	if addr, ok := t.masterAddr(ctx, broker); ok {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		resp, err = client.Call(ctx, c, addr, req)

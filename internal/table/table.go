@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
@@ -35,6 +36,7 @@ type Table struct {
 	producer *produce.Producer
 	codec    *message.Codec
 	tasks    *node.Tasks
+	ordered  atomic.Bool               // the topic has TopicConfig.Order
 	calls    node.InFlight             // of Put, Delete and Sync, which use the codec
 	readers  map[message.Queue]*reader // guarded by view.mu
 }
@@ -64,7 +66,7 @@ func (t *Table) Start(ctx context.Context) error {
 			return err
 		}
 		t.mu.Lock()
-		t.entries, t.watchers, t.readers = make(map[string][]entry), make(map[*watcher]bool), make(map[message.Queue]*reader)
+		t.records, t.keys, t.watchers, t.readers = newIndex(), 0, make(map[*watcher]bool), make(map[message.Queue]*reader)
 		t.mu.Unlock()
 		t.codec, t.tasks = new(message.Codec), node.NewTasks(context.WithoutCancel(ctx))
 		if err = t.checkTopic(ctx); err == nil {
@@ -112,13 +114,16 @@ func (t *Table) checkTopic(ctx context.Context) error {
 			if err == nil && resp.Config.Attributes.Map()["cleanup.policy"] != "COMPACTION" {
 				return protocol.Tagged(fmt.Sprintf("topic %q is not compacted at %s, so retention would delete keys: %s", t.cfg.Topic, b.BrokerName, fix), protocol.ErrInvalidConfig)
 			}
+			if err == nil && resp.Config.Order {
+				t.ordered.Store(true)
+			}
 			return err
 		})
 	})
 }
 
 // reader returns the reader of a queue, which it starts on first use. A queue that leaves
-// the route keeps its reader and its records, since its broker may only be down.
+// the route keeps its reader and its records, until its master reports the deletion.
 func (t *Table) reader(id message.Queue) *reader {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -144,12 +149,20 @@ func (t *Table) followRoute(route *client.Route) {
 	defer t.mu.Unlock()
 	for id, q := range t.readers {
 		if slices.ContainsFunc(route.Queues, func(d protocol.QueueData) bool { return d.BrokerName == id.BrokerName && d.ReadQueues <= id.QueueID }) {
-			q.stop()
-			q.reloadLocked() // discards the pulls in flight
-			t.replaceLocked(q, nil)
-			delete(t.readers, id)
+			t.dropLocked(q)
 		}
 	}
+}
+
+// dropLocked removes the reader and the records of a queue that no longer exists.
+func (t *Table) dropLocked(q *reader) {
+	if q.dropped {
+		return
+	}
+	q.stop()
+	q.dropped = true
+	t.replaceLocked(q, nil)
+	delete(t.readers, q.id)
 }
 
 // checkComplete fails while a broker group has left the topic's route. Without its keys, a
@@ -175,7 +188,11 @@ func (t *Table) sync(ctx context.Context) error {
 	readers := slices.Collect(maps.Values(t.readers))
 	t.mu.RUnlock()
 	return node.Each(readers, func(q *reader) error {
-		return t.retry(ctx, func() error { return t.catchUp(ctx, q) })
+		err := t.retry(ctx, func() error { return t.catchUp(ctx, q) })
+		if errors.Is(err, protocol.ErrNoRoute) {
+			return nil // the view reflects the queue's deletion
+		}
+		return err
 	})
 }
 

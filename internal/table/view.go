@@ -1,23 +1,13 @@
 package table
 
 import (
-	"bytes"
 	"cmp"
 	"iter"
-	"maps"
 	"slices"
 	"sync"
 
 	"github.com/pocketmq/pocketmq/message"
 )
-
-// entry is a key's latest record in one queue.
-type entry struct {
-	queue  *reader
-	offset int64
-	rank   int64  // see rankOf
-	value  []byte // never modified
-}
 
 // rankOf orders a key's records in different queues by store time. Within a millisecond,
 // one with a sharding key ranks higher, so that a table's write beats a scattered one.
@@ -25,53 +15,62 @@ func rankOf(m *message.Ext) int64 {
 	return 2*m.StoreTime.UnixMilli() + int64(min(len(m.ShardingKey), 1))
 }
 
-func newestFirst(a, b entry) int {
+func newestFirst(a, b *record) int {
 	return cmp.Or(cmp.Compare(b.rank, a.rank), a.queue.id.Compare(b.queue.id))
 }
 
+func byKey(a, b *record) int { return cmp.Compare(a.key, b.key) }
+
 // view is the content of a table.
 type view struct {
-	mu       sync.RWMutex       // guards the rest, the readers' positions and the watchers' backlogs; a leaf
-	entries  map[string][]entry // one per queue that holds the key, newest first
+	mu       sync.RWMutex // guards the rest, the readers' positions and the watchers' backlogs; a leaf
+	records  *index       // nil before Start
+	keys     int
 	watchers map[*watcher]bool
 }
 
-// setLocked replaces the record of key in q. A nil e removes it.
-func (v *view) setLocked(key string, q *reader, e *entry) {
-	list := v.entries[key]
-	var before entry
-	if len(list) > 0 {
-		before = list[0]
-	}
-	list = slices.DeleteFunc(list, func(other entry) bool { return other.queue == q })
-	if e != nil {
-		list = append(list, *e)
-		slices.SortFunc(list, newestFirst)
-	}
-	if len(list) == 0 {
-		delete(v.entries, key)
-		if before.queue != nil {
-			v.publishLocked(Change{Key: key, Deleted: true})
+// currentLocked returns the record that holds key's value, or nil.
+func (v *view) currentLocked(key string) (newest *record) {
+	for r := range v.records.of(key) {
+		if newest == nil || newestFirst(r, newest) < 0 {
+			newest = r
 		}
-		return
 	}
-	v.entries[key] = list
-	if now := list[0]; now.queue != before.queue || now.offset != before.offset || !bytes.Equal(now.value, before.value) {
-		v.publishLocked(Change{Key: key, Value: now.value})
+	return newest
+}
+
+// setLocked replaces the record of key in q. A nil r removes it.
+func (v *view) setLocked(key string, q *reader, r *record) {
+	before := v.currentLocked(key)
+	v.records.set(key, q, r)
+	switch now := v.currentLocked(key); {
+	case now == before:
+	case now == nil:
+		v.keys--
+		v.publishLocked(update{key: key, deleted: true})
+	case before == nil:
+		v.keys++
+		fallthrough
+	case now.queue != before.queue || now.offset != before.offset || now.value != before.value:
+		v.publishLocked(update{key: key, value: now.value})
 	}
 }
 
-// replaceLocked makes loaded the records of q.
-func (v *view) replaceLocked(q *reader, loaded map[string]entry) {
+// replaceLocked moves the records of loaded, which may be nil, in place of those of q.
+func (v *view) replaceLocked(q *reader, loaded *index) {
 	if q.loaded {
-		for key, list := range v.entries {
-			if _, kept := loaded[key]; !kept && slices.ContainsFunc(list, func(e entry) bool { return e.queue == q }) {
-				v.setLocked(key, q, nil)
+		var gone []string
+		for r := range v.records.all() {
+			if r.queue == q && slices.Collect(loaded.of(r.key)) == nil {
+				gone = append(gone, r.key)
 			}
 		}
+		for _, key := range gone {
+			v.setLocked(key, q, nil)
+		}
 	}
-	for key, e := range loaded {
-		v.setLocked(key, q, &e)
+	for r := range loaded.all() {
+		v.setLocked(r.key, q, r)
 	}
 }
 
@@ -79,8 +78,8 @@ func (v *view) replaceLocked(q *reader, loaded map[string]entry) {
 func (v *view) Get(key string) (value []byte, ok bool) {
 	v.mu.RLock()
 	defer v.mu.RUnlock()
-	if list := v.entries[key]; len(list) > 0 {
-		return bytes.Clone(list[0].value), true
+	if r := v.currentLocked(key); r != nil {
+		return []byte(r.value), true
 	}
 	return nil, false
 }
@@ -89,38 +88,41 @@ func (v *view) Get(key string) (value []byte, ok bool) {
 func (v *view) Len() int {
 	v.mu.RLock()
 	defer v.mu.RUnlock()
-	return len(v.entries)
+	return v.keys
 }
 
 // All yields a snapshot in key order. The caller owns the values.
 func (v *view) All() iter.Seq2[string, []byte] {
 	return func(yield func(string, []byte) bool) {
 		v.mu.RLock()
-		values := v.valuesLocked()
+		records := v.snapshotLocked()
 		v.mu.RUnlock()
-		for _, key := range slices.Sorted(maps.Keys(values)) {
-			if !yield(key, bytes.Clone(values[key])) {
+		slices.SortFunc(records, byKey)
+		for _, r := range records {
+			if !yield(r.key, []byte(r.value)) {
 				return
 			}
 		}
 	}
 }
 
-func (v *view) valuesLocked() map[string][]byte {
-	values := make(map[string][]byte, len(v.entries))
-	for key, list := range v.entries {
-		values[key] = list[0].value
+// snapshotLocked returns the current record of each key, unordered.
+func (v *view) snapshotLocked() []*record {
+	records := make([]*record, 0, v.keys)
+	for r := range v.records.all() {
+		if v.currentLocked(r.key) == r {
+			records = append(records, r)
+		}
 	}
-	return values
+	return records
 }
 
 // holders returns the queues that hold key, that of its value first.
-func (v *view) holders(key string) []message.Queue {
+func (v *view) holders(key string) (queues []message.Queue) {
 	v.mu.RLock()
 	defer v.mu.RUnlock()
-	var queues []message.Queue
-	for _, e := range v.entries[key] {
-		queues = append(queues, e.queue.id)
+	for _, r := range slices.SortedFunc(v.records.of(key), newestFirst) {
+		queues = append(queues, r.queue.id)
 	}
 	return queues
 }

@@ -1,10 +1,8 @@
 package table
 
 import (
-	"bytes"
 	"context"
 	"iter"
-	"maps"
 	"slices"
 
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -21,14 +19,27 @@ type Change struct {
 	CaughtUp bool
 }
 
+// update is a Change that shares the memory of the view.
+type update struct {
+	key, value string
+	deleted    bool
+}
+
+func (u update) change() Change {
+	if u.deleted {
+		return Change{Key: u.key, Deleted: true}
+	}
+	return Change{Key: u.key, Value: []byte(u.value)}
+}
+
 // watcher holds the changes that one Watch has not yielded yet.
 type watcher struct {
-	backlog []Change
+	backlog []update
 	limit   int           // the length at which backlog is reduced next
 	wake    chan struct{} // one slot: backlog is not empty
 }
 
-func (v *view) publishLocked(c Change) {
+func (v *view) publishLocked(c update) {
 	for w := range v.watchers {
 		if w.backlog = append(w.backlog, c); len(w.backlog) > w.limit {
 			w.backlog = latestPerKey(w.backlog)
@@ -38,14 +49,14 @@ func (v *view) publishLocked(c Change) {
 	}
 }
 
-func latestPerKey(changes []Change) []Change {
+func latestPerKey(changes []update) []update {
 	last := make(map[string]int)
 	for i, c := range changes {
-		last[c.Key] = i
+		last[c.key] = i
 	}
-	kept := make([]Change, 0, len(last))
+	kept := make([]update, 0, len(last))
 	for i, c := range changes {
-		if last[c.Key] == i {
+		if last[c.key] == i {
 			kept = append(kept, c)
 		}
 	}
@@ -62,7 +73,7 @@ func (t *Table) Watch(ctx context.Context) iter.Seq2[Change, error] {
 		}
 		w := &watcher{limit: maxBacklog, wake: make(chan struct{}, 1)}
 		t.mu.Lock()
-		values := t.valuesLocked()
+		records := t.snapshotLocked()
 		t.watchers[w] = true
 		t.mu.Unlock()
 		defer func() {
@@ -71,18 +82,16 @@ func (t *Table) Watch(ctx context.Context) iter.Seq2[Change, error] {
 			delete(t.watchers, w)
 		}()
 
-		changes := make([]Change, 0, len(values)+1)
-		for _, key := range slices.Sorted(maps.Keys(values)) {
-			changes = append(changes, Change{Key: key, Value: values[key]})
-		}
-		changes = append(changes, Change{CaughtUp: true})
-		for {
-			for _, c := range changes {
-				c.Value = bytes.Clone(c.Value)
-				if !yield(c, nil) {
-					return
-				}
+		slices.SortFunc(records, byKey)
+		for _, r := range records {
+			if !yield(Change{Key: r.key, Value: []byte(r.value)}, nil) {
+				return
 			}
+		}
+		if !yield(Change{CaughtUp: true}, nil) {
+			return
+		}
+		for {
 			select {
 			case <-w.wake:
 			case <-ctx.Done():
@@ -93,8 +102,14 @@ func (t *Table) Watch(ctx context.Context) iter.Seq2[Change, error] {
 				return
 			}
 			t.mu.Lock()
-			changes, w.backlog, w.limit = w.backlog, nil, maxBacklog
+			backlog := w.backlog
+			w.backlog, w.limit = nil, maxBacklog
 			t.mu.Unlock()
+			for _, u := range backlog {
+				if !yield(u.change(), nil) {
+					return
+				}
+			}
 		}
 	}
 }

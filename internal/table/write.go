@@ -2,6 +2,7 @@ package table
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/produce"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -51,11 +53,21 @@ func (t *Table) Put(ctx context.Context, key string, value []byte) error {
 		if err != nil {
 			return err
 		}
-		var to produce.Target
+		byKey := produce.Target{Movable: !t.ordered.Load()}
+		to := byKey
 		if queues := t.holders(key); len(queues) > 0 {
-			to.Queue = &queues[0]
+			to = produce.Target{Queue: &queues[0], Readable: true}
 		}
-		return t.write(ctx, m, to)
+		err = t.write(ctx, m, to)
+		if !errors.Is(err, protocol.ErrNoPermission) && !errors.Is(err, protocol.ErrNoRoute) || errors.Is(err, protocol.ErrUnknownOutcome) {
+			return err
+		}
+		// The queue is read-only or deleted. A record of a later millisecond in another queue
+		// replaces the value.
+		if _, _, rerr := t.Client().Refresh(ctx, t.cfg.Topic); rerr != nil || node.Sleep(ctx, time.Millisecond) != nil {
+			return err
+		}
+		return t.write(ctx, m, byKey)
 	})
 }
 
@@ -71,7 +83,7 @@ func (t *Table) Delete(ctx context.Context, key string) error {
 		}
 		queues := t.holders(key)
 		for _, q := range slices.Backward(queues) { // the current value last, so that no older one reappears
-			if err := t.write(ctx, m, produce.Target{Queue: &q}); err != nil {
+			if err := t.write(ctx, m, produce.Target{Queue: &q, Readable: true}); err != nil {
 				return err
 			}
 		}
@@ -107,15 +119,16 @@ func (t *Table) write(ctx context.Context, m *message.Message, to produce.Target
 	}
 }
 
+func inRoute(route *client.Route, broker string) bool {
+	return route != nil && slices.ContainsFunc(route.Brokers, func(b protocol.BrokerData) bool { return b.BrokerName == broker })
+}
+
 // checkRouted fails while q's broker group is not in the topic's route.
 func (t *Table) checkRouted(ctx context.Context, q message.Queue) error {
-	has := func(route *client.Route) bool {
-		return route != nil && slices.ContainsFunc(route.Brokers, func(b protocol.BrokerData) bool { return b.BrokerName == q.BrokerName })
-	}
-	if has(t.Client().Cached(q.Topic)) {
+	if inRoute(t.Client().Cached(q.Topic), q.BrokerName) {
 		return nil
 	}
-	if route, _, err := t.Client().Refresh(ctx, q.Topic); err != nil || has(route) {
+	if route, _, err := t.Client().Refresh(ctx, q.Topic); err != nil || inRoute(route, q.BrokerName) {
 		return err
 	}
 	return fmt.Errorf("%w: broker group %s holds the key and is down", protocol.ErrUnreachable, q.BrokerName)
