@@ -40,7 +40,7 @@ type TopicConfig struct {
 
 // TopicRoute lists the brokers and queues of a topic.
 type TopicRoute struct {
-	OrderConf string       // of an ordered topic: the queues to send to, "broker-a:4;broker-b:4"; "" = not ordered
+	OrderConf string       // of an ordered topic: the queues to send to, "broker-a:4;broker-b:4"; "" = not ordered. A compacted topic has it while some of its queues are not writable
 	Queues    []QueueData  // sorted by broker name
 	Brokers   []BrokerData // sorted by broker name
 }

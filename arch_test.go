@@ -78,7 +78,7 @@ var allowedImports = map[string]map[string]string{
 	"ha":                 {},
 	"internal/abspath":   {},
 	"internal/clip":      {},
-	"internal/datadir":   {},
+	"internal/datadir":   {"internal/statefile": "the broker groups of compacted topics"},
 	"internal/deadline":  {},
 	"internal/metrics":   {},
 	"internal/neterr":    {},

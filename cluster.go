@@ -31,7 +31,8 @@ type Cluster struct {
 	transport Transport      // of the servers; reserves their addresses
 	network   *MemoryNetwork // nil with a custom Transport
 	dir       string
-	stored    []datadir.Member // found in dir at the start
+	stored    []datadir.Member    // found in dir at the start
+	compacted map[string][]string // the broker groups of each of cfg.CompactedTopics
 	wire      wiring
 	log       *slog.Logger
 	label     string // pprof label of all its goroutines
@@ -121,6 +122,13 @@ func (c *Cluster) open(ctx context.Context) (err error) {
 		return fmt.Errorf("%s is a file; ClusterConfig.Dir must be a directory or a path that does not exist yet", c.dir)
 	}
 	if c.stored, err = datadir.Members(c.dir); err != nil {
+		return err
+	}
+	var groups []string
+	for _, g := range c.cfg.Groups {
+		groups = append(groups, g.Name)
+	}
+	if c.compacted, err = datadir.PlaceCompacted(c.dir, c.wire.ephemeral, c.cfg.CompactedTopics, groups); err != nil {
 		return err
 	}
 	return c.do(ctx, func(ctx context.Context) error {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/netip"
 	"slices"
 
@@ -23,7 +24,8 @@ type ClusterConfig struct {
 	// Topics maps topic names to the queue count on each broker group. They exist
 	// when StartCluster returns; see BrokerConfig.Topics.
 	Topics map[string]int
-	// CompactedTopics is Topics for compacted topics; see TopicConfig.Compacted.
+	// CompactedTopics is Topics for compacted topics; see TopicConfig.Compacted. Broker groups
+	// that are added later do not get them, because their keys would change queues.
 	CompactedTopics map[string]int
 
 	// Dir is the data directory. Brokers use <Dir>/<group>-<id>, name servers
@@ -180,7 +182,9 @@ func (c *Cluster) memberConfig(g BrokerGroup, id int64) BrokerConfig {
 		cfg.Logger = c.cfg.Logger
 	}
 	cfg.Topics = mergeTopics(c.cfg.Topics, cfg.Topics)
-	cfg.CompactedTopics = mergeTopics(c.cfg.CompactedTopics, cfg.CompactedTopics)
+	compacted := maps.Clone(c.cfg.CompactedTopics)
+	maps.DeleteFunc(compacted, func(topic string, _ int) bool { return !slices.Contains(c.compacted[topic], g.Name) })
+	cfg.CompactedTopics = mergeTopics(compacted, cfg.CompactedTopics)
 	return cfg
 }
 

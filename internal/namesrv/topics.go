@@ -45,6 +45,9 @@ func (s *Server) getRoute(_ context.Context, _ *node.Session, q *protocol.GetRou
 	}
 	if s.settings.orderConf.Load() {
 		route.OrderConf, _ = s.kv.Get(protocol.NamespaceOrderTopic, q.Topic)
+		if route.OrderConf == "" && q.Zone == "" {
+			route.OrderConf = s.table.KeyedQueues(time.Now(), q.Topic)
+		}
 	}
 	return &protocol.GetRouteResponse{Route: route}, nil
 }

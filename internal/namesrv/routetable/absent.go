@@ -11,9 +11,10 @@ const absentFor = 24 * time.Hour
 
 // absence is a broker group that has left the routes of its topics.
 type absence struct {
-	cluster string
-	since   time.Time
-	topics  []string // sorted
+	cluster   string
+	since     time.Time
+	topics    []string       // sorted
+	compacted map[string]int // the write queues of the compacted ones
 }
 
 // Absent lists, sorted, the broker groups that have left a topic's route within absentFor.
@@ -46,6 +47,7 @@ func (t *Table) forgetAbsentLocked(topic, cluster string) {
 	for name, a := range t.absent {
 		if i, had := slices.BinarySearch(a.topics, topic); had && (cluster == "" || cluster == a.cluster) {
 			a.topics = slices.Delete(a.topics, i, i+1)
+			delete(a.compacted, topic)
 			t.absent[name] = a
 		}
 	}

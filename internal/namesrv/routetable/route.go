@@ -11,9 +11,10 @@ import (
 // view is what lookups read. It has its own lock, so that they wait only while a change
 // is published, not while it is computed.
 type view struct {
-	mu     sync.RWMutex                    // guards the maps; taken after Table.mu
-	routes map[string][]protocol.QueueData // by topic; the slices are immutable
-	groups map[string]*groupView           // by broker name
+	mu        sync.RWMutex                    // guards the maps; taken after Table.mu
+	routes    map[string][]protocol.QueueData // by topic; the slices are immutable
+	groups    map[string]*groupView           // by broker name
+	compacted map[string]bool                 // by topic; no false values
 }
 
 // groupView is a broker group as it appears in routes. It is immutable.
@@ -36,6 +37,12 @@ func (t *Table) publishLocked(topics ...string) {
 	t.view.mu.Lock()
 	defer t.view.mu.Unlock()
 	for i, topic := range topics {
+		delete(t.view.compacted, topic)
+		for _, share := range t.topics[topic] {
+			if share.compacted {
+				t.view.compacted[topic] = true
+			}
+		}
 		if len(routes[i]) == 0 {
 			delete(t.view.routes, topic)
 		} else {

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -58,7 +59,7 @@ type entry struct {
 
 func New() *Table {
 	return &Table{
-		view:     view{routes: make(map[string][]protocol.QueueData), groups: make(map[string]*groupView)},
+		view:     view{compacted: make(map[string]bool), routes: make(map[string][]protocol.QueueData), groups: make(map[string]*groupView)},
 		topics:   make(map[string]map[string]topicQueues),
 		brokers:  make(map[string]*group),
 		clusters: make(map[string]map[string]struct{}),
@@ -291,6 +292,7 @@ func (t *Table) applyLocked(brokerName string, topic protocol.TopicConfig, stale
 		BrokerName: brokerName, ReadQueues: topic.ReadQueues, WriteQueues: topic.WriteQueues,
 		Perm: topic.Perm, SysFlag: topic.SysFlag,
 	})
+	share.compacted = strings.Contains(string(topic.Attributes), `"cleanup.policy":"COMPACTION"`)
 	if shares == nil {
 		shares = make(map[string]topicQueues)
 		t.topics[topic.Name] = shares
@@ -299,7 +301,7 @@ func (t *Table) applyLocked(brokerName string, topic protocol.TopicConfig, stale
 		t.shares++
 	}
 	shares[brokerName] = share
-	return !known || old.QueueData != share.QueueData
+	return !known || old.QueueData != share.QueueData || old.compacted != share.compacted
 }
 
 // Unregister removes a broker from the routes. It ignores a request whose address is not
@@ -340,7 +342,7 @@ func (t *Table) removeLocked(at brokerKey, name string, id int64) (topics []stri
 		return topics, low, true
 	}
 	t.forgetLocked(name)
-	t.noteAbsentLocked(name, absence{g.cluster, last, slices.Clone(topics)})
+	t.noteAbsentLocked(name, absence{g.cluster, last, slices.Clone(topics), t.compactedLocked(name, topics)})
 	for _, topic := range topics {
 		shares := t.topics[topic]
 		delete(shares, name)

@@ -63,7 +63,7 @@ func checkInvariants(t *testing.T, table *Table) {
 	for topic, queues := range table.view.routes {
 		shares := make(map[string]topicQueues)
 		for _, q := range queues {
-			shares[q.BrokerName] = topicQueues{q, table.topics[topic][q.BrokerName].registered}
+			shares[q.BrokerName] = topicQueues{QueueData: q, registered: table.topics[topic][q.BrokerName].registered}
 		}
 		require.Equal(t, table.topics[topic], shares, topic)
 	}

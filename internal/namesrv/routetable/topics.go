@@ -12,11 +12,12 @@ import (
 type topicQueues struct {
 	protocol.QueueData
 	registered protocol.Perm // Perm before WipeWritePerm
+	compacted  bool
 }
 
 func registeredQueues(q protocol.QueueData) topicQueues {
 	q = bounded(q)
-	return topicQueues{q, q.Perm}
+	return topicQueues{QueueData: q, registered: q.Perm}
 }
 
 // Topics lists all topics, sorted. Java: RouteInfoManager.getAllTopicList.
