@@ -54,6 +54,10 @@ type ProducerConfig struct {
 	MaxInFlight        int           // unfinished asynchronous sends [1000]
 	MaxInFlightBytes   int64         // their bodies together; each counts as at least MaxInFlightBytes/MaxInFlight, and a larger one is sent alone [64 MiB]
 
+	// DisableBatching gives each message of Send and SendAsync its own request. RocketMQ 5.5
+	// stores batched messages without MSG_REGION and TRACE_ON, which Java's tracing needs.
+	DisableBatching bool
+
 	// Fault controls when slow or failing brokers are avoided. With the zero value, a retry
 	// avoids only the broker that just failed. fault.V5() is RocketMQ's latency fault
 	// tolerance (sendLatencyFaultEnable, startDetectorEnable). See SetFault.
@@ -186,6 +190,7 @@ func newProducer(cfg ProducerConfig, events *emitter, faults *inject.Faults) (*P
 		SendTimeout: cfg.SendTimeout, AttemptTimeout: cfg.AttemptTimeout, Retries: cfg.Retries,
 		CompressOver: cfg.CompressOver, Compression: cfg.Compression, MaxMessageSize: cfg.MaxMessageSize,
 		DefaultTopicQueues: cfg.DefaultTopicQueues, MaxInFlight: cfg.MaxInFlight, MaxInFlightBytes: cfg.MaxInFlightBytes, Fault: cfg.Fault,
+		DisableBatching: cfg.DisableBatching,
 		// Tests count on a fault that acts on one send per request.
 		MayShare:         func() bool { return wire && !faults.Any() },
 		CheckTransaction: cfg.CheckTransaction, Intercept: chainSend(slices.Clone(cfg.Interceptors), cfg.Group, id.ID),

@@ -34,6 +34,7 @@ type asyncSend struct {
 	// pipeline.mu guards these.
 	start    time.Time     // of its SendTimeout
 	batch    *asyncBatch   // in which it is being sent; nil while it waits
+	backlog  *backlog      // that counts it, if any
 	finished bool          // the outcome is set
 	passed   chan struct{} // closed when its lane is done with it; made by awaitStream
 
@@ -113,9 +114,10 @@ func (p *Producer) prepareAsync(m *message.Message) (*asyncSend, error) {
 	return s, nil
 }
 
-// mayShareBatch reports whether every broker treats m the same in a batch as alone.
+// mayShareBatch reports whether every broker delivers m the same in a batch as alone.
+// RocketMQ 5.5 omits the properties that it adds itself, such as MSG_REGION.
 func (p *Producer) mayShareBatch(m *message.Message) bool {
-	if len(m.Body) > maxBatchBytes/4 || p.compresses(m.Body) || message.IsRetryTopic(m.Topic) {
+	if p.cfg.DisableBatching || len(m.Body) > maxBatchBytes/4 || p.compresses(m.Body) || message.IsRetryTopic(m.Topic) {
 		return false
 	}
 	if delayed(m) || m.NoWait || m.Tombstone || len(m.LightQueues) > 0 {

@@ -363,12 +363,12 @@ func (d *delivery) sendOnce(ctx context.Context) (*Result, error) {
 	case out.reply != nil:
 		resp, err = client.Call(ctx, p.client, addr, &protocol.SendReplyRequest{Message: out.req})
 	case out.shareable:
-		resp, err = p.sendShared(ctx, addr, &out.req)
+		resp, err = p.sendShared(ctx, queue.BrokerName, addr, &out.req)
 	default:
 		resp, err = client.Call(ctx, p.client, addr, &out.req)
 	}
 	if err != nil && resp == nil {
-		return nil, err
+		return nil, p.sendError(queue.BrokerName, &out.req, err)
 	}
 	if out.req.Oneway {
 		return nil, nil
@@ -400,9 +400,10 @@ func (d *delivery) mayHave(broker string) bool {
 	return slices.ContainsFunc(d.tried, func(a attempt) bool { return a.broker == broker && errors.Is(a.err, protocol.ErrUnknownOutcome) })
 }
 
-// retriable is true for transport failures and Java's retryResponseCodes, except a denial.
+// retriable is true for transport failures and Java's retryResponseCodes, except a denial
+// and a refusal for size.
 func retriable(err error) bool {
-	if errors.Is(err, protocol.ErrAccessDenied) {
+	if errors.Is(err, protocol.ErrAccessDenied) || errors.Is(err, protocol.ErrMessageTooLarge) {
 		return false
 	}
 	switch client.ErrorCode(err) {

@@ -28,9 +28,12 @@ const (
 type pipeline struct {
 	p *Producer
 
-	mu      sync.Mutex // guards the maps, the lanes and parts of each asyncSend
+	mu      sync.Mutex // guards the rest, the lanes and parts of each asyncSend
 	lanes   map[laneID]*lane
 	streams map[stream]streamTail // of the sharding keys that have messages in a lane
+
+	backlogs []*backlog
+	open     []message.Queue // scratch space of nextQueue
 }
 
 // stream identifies messages that keep their order. Without a key there is no order.
@@ -67,16 +70,21 @@ func (pl *pipeline) add(s *asyncSend) {
 		s.unwatch = context.AfterFunc(s.ctx, func() { pl.abandon(s) })
 	}
 	if s.stream.key == "" {
-		if s.out != nil { // it has neither a batch nor an order to wait for
-			pl.start(&lane{waiting: []*asyncSend{s}})
-		} else {
-			pl.place(s, pl.routeOf(s.stream.topic))
+		route := pl.routeOf(s.stream.topic)
+		if s.out == nil {
+			pl.place(s, route, s.born)
+			return
 		}
+		l := &lane{waiting: []*asyncSend{s}, route: route} // it has neither a batch nor an order to wait for
+		if route != nil {
+			l.id.queue = pl.assign(s, route, s.born)
+		}
+		pl.start(l)
 		return
 	}
 	l := pl.streams[s.stream].lane
 	if l == nil {
-		l = pl.place(s, pl.routeOf(s.stream.topic))
+		l = pl.place(s, pl.routeOf(s.stream.topic), s.born)
 	} else {
 		l.waiting = append(l.waiting, s)
 	}
@@ -92,14 +100,14 @@ func (pl *pipeline) routeOf(topic string) *client.Route {
 }
 
 // place appends s to the lane of the queue that it gets under route, which may be nil.
-func (pl *pipeline) place(s *asyncSend, route *client.Route) *lane {
+func (pl *pipeline) place(s *asyncSend, route *client.Route, now time.Time) *lane {
 	id := laneID{message.Queue{Topic: s.stream.topic}, s.stream.key != ""}
 	switch {
 	case route == nil:
 	case id.keyed:
 		id.queue = queueOfKey(s.stream.key, route.Publish)
 	default:
-		id.queue = pl.p.nextQueue(s.stream.topic, route.Publish, "")
+		id.queue = pl.assign(s, route, now)
 	}
 	l := pl.lanes[id]
 	if l == nil {
@@ -135,6 +143,7 @@ func (pl *pipeline) serve(l *lane) {
 	pl.mu.Lock()
 	if last := b.outcomes[len(b.outcomes)-1]; last.res != nil {
 		l.progress, l.failure, l.diverted = time.Now(), nil, last.res.Queue.BrokerName != l.id.queue.BrokerName
+		pl.backlogOf(last.res.Queue.BrokerName).progress = l.progress
 	} else if l.failure, l.diverted = last.err, true; refused(last.err) {
 		l.progress = time.Now()
 	}
@@ -153,25 +162,25 @@ func (pl *pipeline) serve(l *lane) {
 func (pl *pipeline) proceed(l *lane) {
 	if len(l.waiting) > 0 {
 		pl.start(l)
-	} else {
+	} else if pl.lanes[l.id] == l { // a single message's own lane is not listed
 		delete(pl.lanes, l.id)
 	}
 }
 
 // take removes the next batch from a lane, or else the messages that it has failed unsent.
 func (pl *pipeline) take(l *lane) (b *asyncBatch, failed []*asyncSend) {
-	route := pl.routeOf(l.id.queue.Topic)
+	route, now := pl.routeOf(l.id.queue.Topic), time.Now()
 	if route != l.route && route != nil {
-		pl.reroute(l, route)
+		pl.reroute(l, route, now)
 	}
 	l.route, b = route, new(asyncBatch)
-	now, n := time.Now(), 0
+	n, limit := 0, pl.p.batchLimit(l.id.queue.BrokerName)
 	for ; n < len(l.waiting); n++ {
 		s := l.waiting[n]
 		s.start = later(s.start, l.progress)
 		unsent := pl.p.ctx.Err() != nil || s.ctx.Err() != nil || now.Sub(s.start) >= pl.p.cfg.SendTimeout
 		if !s.finished && !unsent {
-			if len(failed) > 0 || !l.accepts(b, s, min(maxBatchBytes, pl.p.cfg.MaxMessageSize)) {
+			if len(failed) > 0 || !l.accepts(b, s, limit) {
 				break
 			}
 			b.add(s, len(l.waiting))
@@ -192,8 +201,12 @@ func (pl *pipeline) take(l *lane) (b *asyncBatch, failed []*asyncSend) {
 	}
 	clear(l.waiting[:n])
 	l.waiting = l.waiting[n:]
-	if route != nil && (l.id.keyed || !l.diverted) {
+	switch {
+	case route == nil:
+	case l.id.keyed || !l.diverted:
 		b.queue = l.id.queue
+	case len(b.sends) > 0:
+		b.queue = pl.nextQueue(l.id.queue.Topic, route, now)
 	}
 	b.seal(pl.p.cfg.SendTimeout)
 	return b, failed
@@ -213,7 +226,7 @@ func (l *lane) accepts(b *asyncBatch, s *asyncSend, limit int) bool {
 }
 
 // reroute moves waiting messages to the lanes that they have under a new route.
-func (pl *pipeline) reroute(l *lane, route *client.Route) {
+func (pl *pipeline) reroute(l *lane, route *client.Route, now time.Time) {
 	if !l.id.keyed && slices.Contains(route.Publish, l.id.queue) {
 		return
 	}
@@ -221,7 +234,7 @@ func (pl *pipeline) reroute(l *lane, route *client.Route) {
 	l.waiting = nil
 	for _, s := range waiting {
 		s.start = later(s.start, l.progress)
-		if to := pl.place(s, route); l.id.keyed {
+		if to := pl.place(s, route, now); l.id.keyed {
 			pl.streams[s.stream] = streamTail{to, s}
 		}
 	}
@@ -230,6 +243,7 @@ func (pl *pipeline) reroute(l *lane, route *client.Route) {
 // pass notes that s can no longer be sent. It drops the body, which a blocked callback
 // would otherwise keep.
 func (pl *pipeline) pass(s *asyncSend) {
+	s.unassign()
 	if s.out, s.batch = nil, nil; cap(s.item) > maxPooledItem {
 		s.item = nil
 	}

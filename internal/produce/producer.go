@@ -31,6 +31,7 @@ type Config struct {
 	DefaultTopicQueues int // 0 = sends create no topic
 	MaxInFlight        int
 	MaxInFlightBytes   int64
+	DisableBatching    bool
 	MayShare           func() bool // reports whether concurrent sends may share a batch now
 	Fault              fault.Config
 
@@ -74,6 +75,7 @@ type Producer struct {
 	faults       faultStrategy
 	cursors      sync.Map // topic -> *fault.Counter
 	timerBrokers sync.Map // addresses of brokers known to have timers
+	batchLimits  sync.Map // broker group -> loweredLimit
 	window       window
 	pipeline     pipeline
 	shared       sharedRequests

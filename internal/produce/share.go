@@ -34,8 +34,8 @@ type sharedRequests struct {
 }
 
 type destination struct {
-	addr, topic string
-	queueID     int
+	broker, addr, topic string
+	queueID             int
 }
 
 type sharedRequest struct {
@@ -55,8 +55,8 @@ type sharedRequest struct {
 }
 
 // sendShared makes an attempt as part of a batch. ctx has a deadline.
-func (p *Producer) sendShared(ctx context.Context, addr string, q *protocol.SendMessageRequest) (*protocol.SendMessageResponse, error) {
-	r, i := p.joinShared(ctx, addr, q)
+func (p *Producer) sendShared(ctx context.Context, broker, addr string, q *protocol.SendMessageRequest) (*protocol.SendMessageResponse, error) {
+	r, i := p.joinShared(ctx, destination{broker, addr, q.Topic, q.QueueID}, q)
 	if <-r.unwatched.Done(); !node.IsClosed(r.done) {
 		select {
 		case <-r.done:
@@ -76,13 +76,12 @@ func (p *Producer) sendShared(ctx context.Context, addr string, q *protocol.Send
 }
 
 // joinShared adds a message to the open request of its queue, and returns its index there.
-func (p *Producer) joinShared(ctx context.Context, addr string, q *protocol.SendMessageRequest) (*sharedRequest, int) {
+func (p *Producer) joinShared(ctx context.Context, to destination, q *protocol.SendMessageRequest) (*sharedRequest, int) {
 	deadline, _ := ctx.Deadline()
-	to := destination{addr, q.Topic, q.QueueID}
 	p.shared.mu.Lock()
 	defer p.shared.mu.Unlock()
 	r := p.shared.latest[to]
-	if r == nil || r.closed || len(*r.buf)+len(q.Body)+len(q.Properties) > min(maxBatchBytes, p.cfg.MaxMessageSize) {
+	if r == nil || r.closed || len(*r.buf)+len(q.Body)+len(q.Properties) > p.batchLimit(to.broker) {
 		before := r
 		r = &sharedRequest{req: p.request(q.Topic, nil, q.BornTime), buf: p.bodies.get(), done: make(chan struct{})}
 		r.req.Batch, r.req.QueueID, *r.buf = true, q.QueueID, (*r.buf)[:0]
@@ -112,6 +111,8 @@ func (p *Producer) runShared(to destination, r, before *sharedRequest) {
 	ctx, cancel := context.WithDeadline(p.ctx, r.deadline)
 	if r.resp, r.err = client.Call(ctx, p.client, to.addr, &r.req); r.resp != nil {
 		r.ids = strings.Split(r.resp.MsgID, ",")
+	} else {
+		r.err = p.sendError(to.broker, &r.req, r.err)
 	}
 	cancel()
 	p.bodies.put(r.buf)
