@@ -137,7 +137,7 @@ type Controller struct {
 	asked    time.Time           // when promises were last requested, or Pending notified
 	wanted   int64               // replica that an operator requested for Epoch
 	unclean  bool                // the request allows an unclean election
-	failed   map[int64]bool      // resigned or failed promotion in the current incarnation
+	failed   map[int64]bool      // resigned or failed promotion, and has not restarted, rejoined or served since
 	begun    time.Time
 	lost     int64             // highest epoch above Epoch that a replica reported, or 0
 	behind   bool              // lost is set because First lacks records at the first election
@@ -367,6 +367,7 @@ func (c *Controller) alter(m Message, out *Output) {
 	for _, one := range m.Set {
 		if !slices.Contains(c.state.Set, one.ID) {
 			c.entry(one.ID).Unclean = false // rule 1: it caught up before it joined
+			delete(c.failed, one.ID)
 		}
 		set = append(set, one.ID)
 	}
@@ -392,6 +393,7 @@ func (c *Controller) confirmed(now time.Time, m Message, out *Output) {
 		c.state.Set = []int64{m.From}
 		c.state.SetEpoch++
 		c.since, c.left = now, false
+		delete(c.failed, m.From)
 		c.store(out)
 		for _, e := range c.state.Replicas {
 			if e.ID != m.From {

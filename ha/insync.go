@@ -101,7 +101,7 @@ type InSyncConfig struct {
 	JoinWithin time.Duration
 	// AckWithin is how long an acknowledgement may take. A slave whose acknowledgements
 	// have all taken longer for MaxLag leaves the set, even if it catches up in between.
-	// 0 means no limit.
+	// A lower limit applies to a slave that has made a [Slaves.Wait] time out. 0 means no limit.
 	AckWithin time.Duration
 }
 
@@ -189,6 +189,8 @@ type slave struct {
 	notBefore time.Time
 	lateSince time.Time // markAt of its first late ack since the last timely one
 	slow      bool      // it must leave the set because of late acks
+	// within replaces AckWithin from an append that timed out until a timely ack; 0 = none.
+	within time.Duration
 }
 
 // SlaveState is what an [InSync] knows about one slave.
@@ -331,14 +333,34 @@ const slowPause = 4
 // timeAck records whether the ack of a slave's mark is late.
 func (s *InSync) timeAck(now time.Time, f *slave) {
 	switch {
-	case now.Sub(f.markAt) <= s.cfg.AckWithin:
-		if !f.lateSince.IsZero() {
+	case now.Sub(f.markAt) <= cmp.Or(f.within, s.cfg.AckWithin):
+		if f.within = 0; !f.lateSince.IsZero() {
 			f.lateSince, f.notBefore, f.slow = time.Time{}, time.Time{}, false
 		}
 	case f.lateSince.IsZero():
 		f.lateSince = f.markAt
 	case now.Sub(f.lateSince) > s.cfg.MaxLag:
 		f.slow, f.notBefore = true, now.Add(slowPause*s.cfg.MaxLag)
+	}
+}
+
+// minAckWithin keeps callers with very short deadlines from removing healthy slaves.
+const minAckWithin = 50 * time.Millisecond
+
+// timedOut records that a caller gave up on position after waiting. If enough replicas have
+// it, the others must now acknowledge in half that time, as a write may wait for the previous one.
+func (s *InSync) timedOut(position int64, waited time.Duration) {
+	var behind []*slave
+	for _, m := range s.set {
+		if f := s.slave(m.ID); f != nil && f.acked < position {
+			behind = append(behind, f)
+		}
+	}
+	if s.own < position || !s.canShrink(len(behind)) {
+		return
+	}
+	for _, f := range behind {
+		f.within = min(max(waited/2, minAckWithin), cmp.Or(f.within, s.cfg.AckWithin))
 	}
 }
 

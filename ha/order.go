@@ -69,6 +69,7 @@ func (c *Controller) designate(now time.Time, m Message, out *Output) {
 	}
 	c.elect(now, out)
 	c.wanted, c.unclean = m.ID, !clean
+	delete(c.failed, m.ID) // the operator knows better
 	c.answer(out, m, "")
 	c.advance(now, out)
 }

@@ -284,6 +284,7 @@ func (s *Slaves) Wait(ctx context.Context, position int64) error {
 	w := &waiter{position: position, done: make(chan error, 1)} // one result
 	heap.Push(&s.waiters, w)
 	s.mu.Unlock()
+	begin := time.Now()
 	select {
 	case err := <-w.done:
 		return err
@@ -296,6 +297,9 @@ func (s *Slaves) Wait(ctx context.Context, position int64) error {
 	}
 	heap.Remove(&s.waiters, w.index)
 	err := s.core.Answer(position)
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		s.core.timedOut(position, time.Since(begin))
+	}
 	s.mu.Unlock()
 	if err != nil {
 		return fmt.Errorf("%w (%w)", err, context.Cause(ctx))

@@ -31,6 +31,8 @@ func TestOneImpairedDiskDoesNotStopAGroup(t *testing.T) {
 		"full master":                  {0, 0, time.Second},
 		"slow master":                  {0, 10 * time.Second, time.Second},
 		"master just too slow":         {0, 4 * time.Second, time.Second},
+		"slave slower than an attempt": {1, time.Second, time.Second},
+		"slave almost that slow":       {2, 700 * time.Millisecond, 100 * time.Millisecond},
 		"full slave":                   {1, 0, time.Second},
 		"slow slave with rare traffic": {1, 4 * time.Second, 5 * time.Second},
 	} {
@@ -131,5 +133,27 @@ func TestAMasterStaysWhenTheNameServersAreDown(t *testing.T) {
 		require.NoError(t, c.RestartNameServer(t.Context(), 0))
 		time.Sleep(time.Minute)
 		assert.Equal(t, int64(1), c.Broker("broker-a", 0).Epoch())
+	})
+}
+
+func TestAReplicaThatHasRecoveredIsElectedLikeAnyOther(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := durable(t, trio())
+		p := producer(t, c, pocketmq.ProducerConfig{})
+		for range 3 { // until every replica may have resigned once
+			id := masterOf(c)
+			require.NoError(t, c.FullDisk("broker-a", id, true))
+			failedSends(t, p, time.Second, 15*time.Second)
+			require.NoError(t, c.FullDisk("broker-a", id, false))
+			time.Sleep(time.Minute)
+			awaitGroup(t, c)
+			next, begin := masterOf(c), time.Now()
+			require.NotEqual(t, id, next)
+			for _, id := range []int64{id, next} {
+				require.NoError(t, c.Elect(t.Context(), "broker-a", id))
+				awaitGroup(t, c)
+			}
+			assert.Less(t, time.Since(begin), time.Second)
+		}
 	})
 }
