@@ -465,3 +465,23 @@ func TestDowntimeAloneDiscardsNoTransaction(t *testing.T) {
 		assert.Equal(t, []string{"x"}, contentAt(t, c, 0))
 	})
 }
+
+func TestUndecidedTransactionsDoNotBlockTheChecksOfNewerOnes(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		l := newClientLab(t, pocketmq.ClusterConfig{})
+		p := l.producerWith(func(_ context.Context, m *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+			if string(m.Body) == "last" {
+				return pocketmq.TransactionCommit, nil
+			}
+			return pocketmq.TransactionUnknown, nil
+		})
+		for range 1100 {
+			l.send(p, "undecided", pocketmq.TransactionUnknown)
+		}
+		l.send(p, "last", pocketmq.TransactionUnknown)
+		time.Sleep(2*pocketmq.DefaultTimings().TransactionScan + 10*time.Second)
+		assert.Equal(t, []string{"last"}, l.delivered.bodies())
+		open := l.open("", "")
+		assert.Equal(t, []int{2, 1}, []int{open[0].Checks, open[1099].Checks}, "the second scan wraps around")
+	})
+}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -83,6 +84,7 @@ type pass struct {
 	now         time.Time
 	discardUpTo int64
 	groups      map[string]*producers
+	leftAt      map[uint32]int64 // the next Service.resumeAt
 }
 
 // scan checks or discards each transaction that is past its immunity. A failure affects
@@ -92,7 +94,7 @@ func (s *Service) scan(ctx context.Context, firstChecks bool) {
 	if s.AwaitResume(ctx) != nil || s.Log.CatchUp(ctx) != nil || s.Log.Replica.CheckLease(s.Log.Replica.Role()) != nil {
 		return
 	}
-	p := pass{s, time.Now(), 0, make(map[string]*producers)}
+	p := pass{s, time.Now(), 0, make(map[string]*producers), make(map[uint32]int64)}
 	if !firstChecks {
 		s.scans++
 		p.discardUpTo = s.State.discardUpTo.Swap(0)
@@ -101,8 +103,8 @@ func (s *Service) scan(ctx context.Context, firstChecks bool) {
 	var after checkCounts
 	var failed int
 	var firstErr error
-	for e := range s.State.after(0) {
-		if e.Position > last || ctx.Err() != nil {
+	for e := range s.inTurn(last) {
+		if ctx.Err() != nil {
 			break
 		}
 		n := before.of(e.Position)
@@ -121,16 +123,37 @@ func (s *Service) scan(ctx context.Context, firstChecks bool) {
 			after = append(after, checkCount{e.Position, n})
 		}
 	}
+	slices.SortFunc(after, func(a, b checkCount) int { return cmp.Compare(a.position, b.position) })
 	s.checks.Store(&after)
+	if !firstChecks {
+		s.resumeAt = p.leftAt
+	}
 	if failed > 0 && ctx.Err() == nil {
 		s.Log.Env.Log.Warn("some transactions could not be checked and stay open", "count", failed, "err", firstErr)
+	}
+}
+
+// inTurn yields the open entries up to a position. Those of each producer group begin where
+// the last scan left it, and wrap around.
+func (s *Service) inTurn(last int64) iter.Seq[logstate.Entry] {
+	return func(yield func(logstate.Entry) bool) {
+		for _, wrapped := range []bool{false, true} {
+			for e := range s.State.after(0) {
+				if e.Position > last || wrapped && len(s.resumeAt) == 0 {
+					break
+				}
+				if e.Position < s.resumeAt[e.Hash] == wrapped && !yield(e) {
+					return
+				}
+			}
+		}
 	}
 }
 
 // visit handles a transaction that has been checked n times.
 func (p *pass) visit(ctx context.Context, e logstate.Entry, n int) (asked bool, _ error) {
 	due := time.UnixMilli(e.Due - p.Shift(e.Position))
-	if due.After(p.now) {
+	if due.After(p.now) || p.leftAt[e.Hash] > 0 && n < p.MaxChecks.Get() && e.Position > p.discardUpTo {
 		return false, nil
 	}
 	v, err := p.Log.Read(e.Position)
@@ -154,7 +177,10 @@ func (p *pass) visit(ctx context.Context, e logstate.Entry, n int) (asked bool, 
 		return false, p.discard(ctx, v, "space")
 	case offline && overdue:
 		return false, p.discard(ctx, v, "age")
-	case offline || !p.awaitWindow(ctx, group):
+	case offline:
+		return false, nil
+	case !p.awaitWindow(ctx, group):
+		p.leftAt[e.Hash] = cmp.Or(p.leftAt[e.Hash], e.Position)
 		return false, nil
 	}
 	t := p.describe(v)

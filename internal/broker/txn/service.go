@@ -42,6 +42,9 @@ type Service struct {
 	locks  [61]statefile.Turn // by position; see logstate.Log
 	checks atomic.Pointer[checkCounts]
 	scans  int // since Start; owned by the scan
+	// resumeAt holds where the last scan left each producer group whose window was full, by
+	// Entry.Hash. The scan owns it.
+	resumeAt map[uint32]int64
 
 	advance        chan advanceRequest             // unbuffered; received by run
 	stopped        atomic.Pointer[<-chan struct{}] // closed when the role ends
@@ -69,7 +72,7 @@ func (s *Service) Start(tasks *node.Tasks) {
 	if s.Log.Storage.ReadOnly() || s.Log.Err() != nil {
 		return
 	}
-	s.scans = 0
+	s.scans, s.resumeAt = 0, nil
 	s.State.discardUpTo.Store(0)
 	s.Log.RestoreTopics(s.State.topics())
 	next := time.Now().Add(s.ScanInterval)
