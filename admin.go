@@ -30,8 +30,8 @@ type AdminConfig struct {
 	Logger  *slog.Logger  // nil = silent
 }
 
-// Admin manages topics and consumer groups and looks up messages. A change refused with
-// ErrNotMaster is retried on the next master within AdminConfig.Timeout. The caller
+// Admin manages topics and consumer groups and looks up messages. A call that needs a
+// master waits out an election within AdminConfig.Timeout. The caller
 // owns all results. Safe for concurrent use. Java: DefaultMQAdminExt.
 type Admin struct {
 	cfg  AdminConfig

@@ -384,6 +384,7 @@ var goroutineOwners = map[string]string{
 	"internal/namesrv/dispatch.go":            "sessions closed during a pause: joined by Close",
 	"internal/namesrv/minid.go":               "notices to brokers: joined by Close",
 	"internal/namesrv/server.go":              "the expiry scan: joined by Close",
+	"internal/admin/election.go":              "watches for a new master during a call: joined before it returns",
 	"internal/admin/fanout.go":                "one call per master: joined before the function returns",
 	"internal/admin/topics.go":                "keeps a connection alive during Compact: joined before it returns",
 	"cluster_members.go":                      "members start, and a broker registers everywhere, at the same time: joined before the function returns",

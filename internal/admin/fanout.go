@@ -5,43 +5,25 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
-	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// master is a broker group and the address of its master.
-type master struct{ name, addr string }
+// master is a broker group and the address of its master, which callMaster updates. Not safe
+// for concurrent use.
+type master struct {
+	name string
+	addr *string
+}
 
 // masterResult is the result of a call to one master.
 type masterResult[T any] struct {
 	from  master
 	value T
-}
-
-// callMaster sends an idempotent request to a master. After ErrNotMaster it retries on
-// the broker group's next master until ctx ends.
-func callMaster[R any](ctx context.Context, a *Admin, m master, q protocol.RequestOf[R]) (*R, error) {
-	return callMasterWithin(ctx, a, m, q, math.MaxInt64)
-}
-
-// callMasterWithin is callMaster with a limit on the pauses between attempts, in total.
-func callMasterWithin[R any](ctx context.Context, a *Admin, m master, q protocol.RequestOf[R], patience time.Duration) (*R, error) {
-	for wait := client.FirstMasterPause; ; wait = min(2*wait, client.MaxMasterPause) {
-		resp, err := client.Call(ctx, a.client, m.addr, q)
-		if patience -= wait; !errors.Is(err, protocol.ErrNotMaster) || patience < 0 || node.Sleep(ctx, wait) != nil {
-			return resp, err
-		}
-		if next, merr := a.masters(ctx, []string{m.name}); merr == nil {
-			m = next[0]
-		}
-	}
 }
 
 // updateAll sends q to every master with callMaster.
@@ -56,7 +38,11 @@ func updateAll[R any](ctx context.Context, a *Admin, q protocol.RequestOf[R]) er
 
 // onAllMasters is onMasters for every registered master.
 func onAllMasters[T any](ctx context.Context, a *Admin, call func(context.Context, master) (T, error)) ([]masterResult[T], error) {
-	masters, err := a.masters(ctx, nil)
+	groups, err := a.groupsToQuery(ctx)
+	if err != nil {
+		return nil, err
+	}
+	masters, err := mastersOf(groups, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +52,7 @@ func onAllMasters[T any](ctx context.Context, a *Admin, call func(context.Contex
 // onTopicMasters is onMasters for the broker groups of a topic, sorted by name. A group
 // without a master adds an error.
 func onTopicMasters[T any](ctx context.Context, a *Admin, topic string, call func(context.Context, master) (T, error)) ([]masterResult[T], error) {
-	groups, err := a.topicGroups(ctx, topic)
+	groups, err := a.awaitMasters(ctx, forQuery, nil, func() ([]protocol.BrokerData, error) { return a.topicGroups(ctx, topic) })
 	if err != nil {
 		return nil, err
 	}
@@ -88,7 +74,7 @@ func onGroupMasters[T any](ctx context.Context, groups []protocol.BrokerData, ca
 	var missing []error
 	for _, b := range groups {
 		if addr, ok := b.Addrs[protocol.MasterID]; ok {
-			masters = append(masters, master{b.BrokerName, addr})
+			masters = append(masters, master{b.BrokerName, &addr})
 		} else {
 			missing = append(missing, errNoMaster(b.BrokerName))
 		}

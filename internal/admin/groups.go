@@ -54,7 +54,7 @@ type Member struct {
 // Connections queries every master for the members of a group.
 func (a *Admin) Connections(ctx context.Context, group string) (Group, error) {
 	results, err := onAllMasters(ctx, a, func(ctx context.Context, m master) (*protocol.GetConsumerConnectionResponse, error) {
-		resp, err := client.Call(ctx, a.client, m.addr, &protocol.GetConsumerConnectionRequest{Group: group})
+		resp, err := callMaster(ctx, a, m, &protocol.GetConsumerConnectionRequest{Group: group})
 		if client.ErrorCode(err) == protocol.ConsumerNotOnline {
 			return nil, nil
 		}
@@ -68,7 +68,7 @@ func (a *Admin) Connections(ctx context.Context, group string) (Group, error) {
 		found.Model = result.value.Model
 		for _, m := range result.value.Members {
 			if !slices.ContainsFunc(found.Members, func(o Member) bool { return o.ClientID == m.ClientID }) {
-				found.Members = append(found.Members, Member{Connection: m, via: result.from.addr})
+				found.Members = append(found.Members, Member{Connection: m, via: *result.from.addr})
 			}
 		}
 		for _, sub := range result.value.Subscriptions {
@@ -84,6 +84,7 @@ func (a *Admin) Connections(ctx context.Context, group string) (Group, error) {
 
 // connectionsInShare is Connections with 1/n of the remaining time.
 func (a *Admin) connectionsInShare(ctx context.Context, group string, n int) (Group, error) {
+	_, _ = a.groupsToQuery(ctx) // an election may outlast the share; Connections reports errors
 	return inShare(ctx, n, func(ctx context.Context) (Group, error) { return a.Connections(ctx, group) })
 }
 
@@ -142,7 +143,7 @@ func (g Group) Locks() (locks map[message.Queue]string) {
 
 // ResendDeadLetter sends a dead letter back to the retry topic of its group.
 func (a *Admin) ResendDeadLetter(ctx context.Context, group string, m *message.Ext) error {
-	masters, err := a.masters(ctx, []string{m.Queue.BrokerName})
+	masters, err := a.mastersToChange(ctx, []string{m.Queue.BrokerName})
 	if err != nil {
 		return err
 	}

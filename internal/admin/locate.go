@@ -27,7 +27,7 @@ func (a *Admin) Locate(ctx context.Context, host netip.AddrPort, position int64)
 				return nil, nil
 			}
 		}
-		m, err := a.view(ctx, b.addr, host, position)
+		m, err := a.view(ctx, *b.addr, host, position)
 		if err == nil {
 			m.Queue.BrokerName = b.name
 			found()
@@ -54,13 +54,13 @@ func (a *Admin) possibleHolders(ctx context.Context, addr string) (origin master
 	if err != nil {
 		a.cfg.Log.Debug("broker name lookup failed", "addr", addr, "err", err)
 	}
-	origin.addr = addr
+	origin.addr = &addr
 	for _, b := range groups {
 		for _, member := range b.Addrs {
 			if member == addr {
 				origin.name = b.BrokerName
 			} else if a.inCluster(b) {
-				others = append(others, master{b.BrokerName, member})
+				others = append(others, master{b.BrokerName, &member})
 			}
 		}
 	}

@@ -94,43 +94,54 @@ func oneCluster(groups []protocol.BrokerData) error {
 	return nil
 }
 
-// masters lists the masters of the groups named, or of all.
-func (a *Admin) masters(ctx context.Context, names []string) ([]master, error) {
-	groups, err := a.BrokerGroups(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return mastersOf(groups, names)
+// groupsToQuery is BrokerGroups after the elections that are under way.
+func (a *Admin) groupsToQuery(ctx context.Context) ([]protocol.BrokerData, error) {
+	return a.awaitMasters(ctx, forQuery, nil, func() ([]protocol.BrokerData, error) { return a.BrokerGroups(ctx) })
 }
 
-// mastersToChange is masters for a change. Without names it must stay within one cluster.
+// mastersToChange lists the masters of the groups named, or of all, which must be of one cluster.
 func (a *Admin) mastersToChange(ctx context.Context, names []string) ([]master, error) {
-	groups, err := a.BrokerGroups(ctx)
-	if err == nil && len(names) == 0 {
-		err = oneCluster(groups)
-	}
+	groups, err := a.awaitMasters(ctx, forChange, names, func() ([]protocol.BrokerData, error) {
+		groups, err := a.BrokerGroups(ctx)
+		if err == nil && len(names) == 0 {
+			err = oneCluster(groups)
+		}
+		for _, name := range names {
+			if err == nil && !slices.ContainsFunc(groups, named(name)) && a.hasLeft(ctx, name) {
+				groups = append(groups, protocol.BrokerData{BrokerName: name})
+			}
+		}
+		return groups, err
+	})
 	if err != nil {
 		return nil, err
 	}
 	return mastersOf(groups, names)
 }
 
+func named(name string) func(protocol.BrokerData) bool {
+	return func(b protocol.BrokerData) bool { return b.BrokerName == name }
+}
+
+// hasLeft reports whether a broker group was registered recently. Each has a topic of its own name.
+func (a *Admin) hasLeft(ctx context.Context, name string) bool {
+	absent, _ := a.client.AbsentBrokers(ctx, name) // RocketMQ's name servers do not know
+	return slices.Contains(absent, name)
+}
+
+// mastersOf returns the masters of the groups named, or of all that have one.
 func mastersOf(groups []protocol.BrokerData, names []string) ([]master, error) {
 	var out []master
 	var known []string
 	for _, b := range groups {
-		addr, ok := b.Addrs[protocol.MasterID]
-		if !ok {
-			continue
-		}
 		known = append(known, b.BrokerName)
-		if len(names) == 0 || slices.Contains(names, b.BrokerName) {
-			out = append(out, master{b.BrokerName, addr})
+		if addr, ok := b.Addrs[protocol.MasterID]; ok && (len(names) == 0 || slices.Contains(names, b.BrokerName)) {
+			out = append(out, master{b.BrokerName, &addr})
 		}
 	}
 	for _, n := range names {
 		if !slices.Contains(known, n) {
-			return nil, fmt.Errorf("%w: no master of broker group %q is registered; groups with a master: %s", protocol.ErrInvalidConfig, n, strings.Join(known, ", "))
+			return nil, fmt.Errorf("%w: no master of broker group %q is registered; registered groups: %s", protocol.ErrInvalidConfig, n, strings.Join(known, ", "))
 		}
 	}
 	if len(out) == 0 {

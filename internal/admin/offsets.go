@@ -38,7 +38,7 @@ func byQueue(topic string, results []masterResult[map[int]int64]) map[message.Qu
 
 // committedAt returns a group's committed offsets in a topic on one broker.
 func (a *Admin) committedAt(ctx context.Context, m master, group, topic string) (map[int]int64, error) {
-	stats, err := client.Call(ctx, a.client, m.addr, &protocol.GetConsumeStatsRequest{Group: group, Topic: topic})
+	stats, err := callMaster(ctx, a, m, &protocol.GetConsumeStatsRequest{Group: group, Topic: topic})
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +61,7 @@ func (a *Admin) committedOffset(ctx context.Context, m master, group string, q p
 	if q.ConsumerOffset != 0 {
 		return q.ConsumerOffset, nil
 	}
-	resp, err := client.Call(ctx, a.client, m.addr, &protocol.QueryConsumerOffsetRequest{Group: group, Topic: q.Topic, QueueID: q.QueueID, CommittedOnly: true})
+	resp, err := callMaster(ctx, a, m, &protocol.QueryConsumerOffsetRequest{Group: group, Topic: q.Topic, QueueID: q.QueueID, CommittedOnly: true})
 	if client.ErrorCode(err) == protocol.QueryNotFound {
 		return -1, nil
 	}
@@ -99,7 +99,7 @@ func (a *Admin) lag(ctx context.Context, group string, g Group) ([]QueueProgress
 	}
 	known, scopeErr := onMasters(ctx, masters, func(ctx context.Context, m master) (*protocol.GetConsumeStatsResponse, error) {
 		return inShare(ctx, 2, func(ctx context.Context) (*protocol.GetConsumeStatsResponse, error) {
-			return client.Call(ctx, a.client, m.addr, &protocol.GetConsumeStatsRequest{Group: group, WithScope: true})
+			return callMaster(ctx, a, m, &protocol.GetConsumeStatsRequest{Group: group, WithScope: true})
 		})
 	})
 	for _, result := range known {
@@ -143,7 +143,7 @@ func (a *Admin) lag(ctx context.Context, group string, g Group) ([]QueueProgress
 func (a *Admin) lagAt(ctx context.Context, m master, group string, topics []string) ([]QueueProgress, error) {
 	var lags []QueueProgress
 	for _, topic := range topics {
-		stats, err := client.Call(ctx, a.client, m.addr, &protocol.GetConsumeStatsRequest{Group: group, Topic: topic})
+		stats, err := callMaster(ctx, a, m, &protocol.GetConsumeStatsRequest{Group: group, Topic: topic})
 		if errors.Is(err, protocol.ErrNoRoute) {
 			continue // not on this broker
 		}
@@ -153,7 +153,7 @@ func (a *Admin) lagAt(ctx context.Context, m master, group string, topics []stri
 		if len(stats.Queues) == 0 {
 			continue
 		}
-		bounds, err := client.Call(ctx, a.client, m.addr, &protocol.GetTopicStatsRequest{Topic: topic})
+		bounds, err := callMaster(ctx, a, m, &protocol.GetTopicStatsRequest{Topic: topic})
 		if errors.Is(err, protocol.ErrNoRoute) {
 			continue // deleted meanwhile
 		}

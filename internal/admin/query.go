@@ -11,7 +11,6 @@ import (
 	"time"
 
 	brokeradmin "github.com/pocketmq/pocketmq/internal/broker/admin"
-	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -121,7 +120,7 @@ func (a *Admin) MessagesByTime(ctx context.Context, topic string, from, to time.
 		return list[:min(len(list), limit)]
 	}
 	results, err := onTopicMasters(ctx, a, topic, func(ctx context.Context, m master) (list []*message.Ext, err error) {
-		stats, err := client.Call(ctx, a.client, m.addr, &protocol.GetTopicStatsRequest{Topic: topic})
+		stats, err := callMaster(ctx, a, m, &protocol.GetTopicStatsRequest{Topic: topic})
 		if err != nil {
 			return nil, err
 		}
@@ -147,7 +146,7 @@ func (a *Admin) readBackwards(ctx context.Context, m master, q message.Queue, bo
 		if t.IsZero() || first >= end {
 			return nil
 		}
-		resp, err := client.Call(ctx, a.client, m.addr, &protocol.SearchOffsetRequest{Topic: q.Topic, QueueID: q.QueueID, Time: t})
+		resp, err := callMaster(ctx, a, m, &protocol.SearchOffsetRequest{Topic: q.Topic, QueueID: q.QueueID, Time: t})
 		if err == nil {
 			*offset = resp.Offset
 		}
@@ -163,7 +162,7 @@ func (a *Admin) readBackwards(ctx context.Context, m master, q message.Queue, bo
 	for window := int64(min(limit, 1024)); first < end && len(found) < limit; window *= 2 {
 		begin := max(first, end-window)
 		for next := begin; next < end; {
-			resp, err := client.Call(ctx, a.client, m.addr, &protocol.PullMessageRequest{
+			resp, err := callMaster(ctx, a, m, &protocol.PullMessageRequest{
 				Group: message.ToolsGroup, Topic: q.Topic, QueueID: q.QueueID, Offset: next, MaxMessages: int(min(end-next, 32)), HasExpression: true, Expression: "*",
 			})
 			if err != nil {

@@ -14,7 +14,7 @@ import (
 
 // SetOffset moves a consumer group to an offset in one queue.
 func (a *Admin) SetOffset(ctx context.Context, group string, q message.Queue, offset int64) error {
-	masters, err := a.masters(ctx, []string{q.BrokerName})
+	masters, err := a.mastersToChange(ctx, []string{q.BrokerName})
 	if err != nil {
 		return err
 	}
@@ -38,11 +38,11 @@ func (a *Admin) SetOffset(ctx context.Context, group string, q message.Queue, of
 
 // outOfRange reports whether offset is known to be outside q.
 func (a *Admin) outOfRange(ctx context.Context, m master, q message.Queue, offset int64) bool {
-	low, err := client.Call(ctx, a.client, m.addr, &protocol.GetMinOffsetRequest{Topic: q.Topic, QueueID: q.QueueID})
+	low, err := callMaster(ctx, a, m, &protocol.GetMinOffsetRequest{Topic: q.Topic, QueueID: q.QueueID})
 	if err != nil {
 		return false
 	}
-	high, err := client.Call(ctx, a.client, m.addr, &protocol.GetMaxOffsetRequest{Topic: q.Topic, QueueID: q.QueueID})
+	high, err := callMaster(ctx, a, m, &protocol.GetMaxOffsetRequest{Topic: q.Topic, QueueID: q.QueueID})
 	return err == nil && (offset < low.Offset || offset > high.Offset)
 }
 
@@ -91,7 +91,7 @@ func (a *Admin) setOffsetClientSide(ctx context.Context, m master, group string,
 	case a.outOfRange(ctx, m, q, offset):
 		return protocol.ErrOffsetOutOfRange
 	}
-	_, err = client.Call(ctx, a.client, m.addr, &protocol.GetConsumerConnectionRequest{Group: group})
+	_, err = callMaster(ctx, a, m, &protocol.GetConsumerConnectionRequest{Group: group})
 	switch {
 	case err == nil:
 		return fmt.Errorf("%w: %s cannot move one queue of a running group without %s=true (RocketMQ 5); stop the consumers, or use ResetOffsets",
@@ -99,7 +99,7 @@ func (a *Admin) setOffsetClientSide(ctx context.Context, m master, group string,
 	case client.ErrorCode(err) != protocol.ConsumerNotOnline:
 		return err
 	}
-	_, err = client.Call(ctx, a.client, m.addr, &protocol.UpdateConsumerOffsetRequest{Group: group, Topic: q.Topic, QueueID: q.QueueID, Offset: offset})
+	_, err = callMaster(ctx, a, m, &protocol.UpdateConsumerOffsetRequest{Group: group, Topic: q.Topic, QueueID: q.QueueID, Offset: offset})
 	return err
 }
 
@@ -115,11 +115,11 @@ func (a *Admin) resetClientSide(ctx context.Context, m master, q *protocol.Reset
 		if offsets[id], err = a.resetTarget(ctx, m, q, id); err != nil {
 			return nil, err
 		}
-		if _, err := client.Call(ctx, a.client, m.addr, &protocol.UpdateConsumerOffsetRequest{Group: q.Group, Topic: q.Topic, QueueID: id, Offset: offsets[id]}); err != nil {
+		if _, err := callMaster(ctx, a, m, &protocol.UpdateConsumerOffsetRequest{Group: q.Group, Topic: q.Topic, QueueID: id, Offset: offsets[id]}); err != nil {
 			return nil, err
 		}
 	}
-	switch relayed, err := client.Call(ctx, a.client, m.addr, q); { // the broker searches again, less exactly
+	switch relayed, err := callMaster(ctx, a, m, q); { // the broker searches again, less exactly
 	case err == nil:
 		maps.Copy(offsets, relayed.Offsets)
 	case client.ErrorCode(err) != protocol.ConsumerNotOnline:
@@ -131,13 +131,13 @@ func (a *Admin) resetClientSide(ctx context.Context, m master, q *protocol.Reset
 // resetTarget returns the offset that a reset by time selects in one queue.
 func (a *Admin) resetTarget(ctx context.Context, m master, q *protocol.ResetOffsetRequest, id int) (int64, error) {
 	if q.Time.IsZero() {
-		end, err := client.Call(ctx, a.client, m.addr, &protocol.GetMaxOffsetRequest{Topic: q.Topic, QueueID: id})
+		end, err := callMaster(ctx, a, m, &protocol.GetMaxOffsetRequest{Topic: q.Topic, QueueID: id})
 		if err != nil {
 			return 0, err
 		}
 		return end.Offset, nil
 	}
-	found, err := client.Call(ctx, a.client, m.addr, &protocol.SearchOffsetRequest{Topic: q.Topic, QueueID: id, Time: q.Time})
+	found, err := callMaster(ctx, a, m, &protocol.SearchOffsetRequest{Topic: q.Topic, QueueID: id, Time: q.Time})
 	if err != nil {
 		return 0, err
 	}

@@ -77,7 +77,7 @@ func (a *Admin) DeleteTopic(ctx context.Context, topic string) error {
 
 // TopicGroupsToChange returns the broker groups of a topic, which must be of one cluster.
 func (a *Admin) TopicGroupsToChange(ctx context.Context, topic string) ([]protocol.BrokerData, error) {
-	groups, err := a.topicGroups(ctx, topic)
+	groups, err := a.awaitMasters(ctx, forChange, nil, func() ([]protocol.BrokerData, error) { return a.topicGroups(ctx, topic) })
 	return groups, cmp.Or(err, oneCluster(groups))
 }
 
@@ -100,10 +100,9 @@ func (a *Admin) keepAlive(ctx context.Context, m master, topic string) (stop fun
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for node.Sleep(ctx, 30*time.Second) == nil {
-			if now, err := a.masters(ctx, []string{m.name}); err == nil {
-				m = now[0]
+			if addr, ok := a.lookUp(ctx, m.name).Addrs[protocol.MasterID]; ok {
+				_, _ = client.Call(ctx, a.client, addr, &protocol.GetTopicConfigRequest{Topic: topic}) // the waiting call reports a failure
 			}
-			_, _ = client.Call(ctx, a.client, m.addr, &protocol.GetTopicConfigRequest{Topic: topic}) // the waiting call reports a failure
 		}
 	})
 	return func() {
@@ -115,7 +114,7 @@ func (a *Admin) keepAlive(ctx context.Context, m master, topic string) (stop fun
 // TopicStats returns the offset range of each queue of a topic; nil if no master responded.
 func (a *Admin) TopicStats(ctx context.Context, topic string) (stats map[message.Queue]protocol.QueueStats, err error) {
 	results, err := onTopicMasters(ctx, a, topic, func(ctx context.Context, m master) (*protocol.GetTopicStatsResponse, error) {
-		return client.Call(ctx, a.client, m.addr, &protocol.GetTopicStatsRequest{Topic: topic})
+		return callMaster(ctx, a, m, &protocol.GetTopicStatsRequest{Topic: topic})
 	})
 	for _, result := range results {
 		if result.value == nil {

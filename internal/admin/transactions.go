@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -53,10 +52,10 @@ func (a *Admin) transactionsAt(ctx context.Context, m master, q protocol.ListTra
 // ResumeTransaction reopens a transaction from its copy in the topic of discarded ones.
 func (a *Admin) ResumeTransaction(ctx context.Context, discarded *message.Ext) error {
 	// The address in the ID is stale after a failover.
-	masters, err := a.masters(ctx, []string{discarded.Queue.BrokerName})
+	masters, err := a.mastersToChange(ctx, []string{discarded.Queue.BrokerName})
 	if err != nil {
 		return err
 	}
-	_, err = client.Call(ctx, a.client, masters[0].addr, &protocol.ResumeCheckHalfMessageRequest{Topic: discarded.Queue.Topic, MsgID: discarded.OffsetMsgID})
+	_, err = callMaster(ctx, a, masters[0], &protocol.ResumeCheckHalfMessageRequest{Topic: discarded.Queue.Topic, MsgID: discarded.OffsetMsgID})
 	return err
 }

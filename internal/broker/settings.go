@@ -28,7 +28,7 @@ func (b *Broker) settings() *settings.Table {
 	if cfg.Store.SyncFlush {
 		flush = "SYNC_FLUSH"
 	}
-	return settings.New(b.name, "BrokerConfig", map[string]settings.Key{
+	keys := map[string]settings.Key{
 		"brokerClusterName":     settings.Fixed(b.env.Cluster),
 		"brokerName":            settings.Fixed(b.env.Name),
 		"brokerId":              {Get: func() string { return strconv.FormatInt(b.replica.Role().RouteID, 10) }},
@@ -50,7 +50,11 @@ func (b *Broker) settings() *settings.Table {
 		"timerMaxDelaySec":    b.send.MaxDelay.Key(time.Second, maxHours*3600),
 		"transactionCheckMax": b.transactions.MaxChecks.Key(1, math.MaxInt32),
 		"transactionTimeOut":  b.transactions.Immunity.Key(time.Millisecond, (72 * time.Hour).Milliseconds()),
-	}, cfg.UpdatableKeys)
+	}
+	if b.replica.Failover() {
+		keys["enableControllerMode"] = on
+	}
+	return settings.New(b.name, "BrokerConfig", keys, cfg.UpdatableKeys)
 }
 
 func (b *Broker) roleName() string {
