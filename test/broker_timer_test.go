@@ -3,6 +3,8 @@ package pocketmq_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 func TestTimerPropertiesAreExactToTheMillisecond(t *testing.T) {
@@ -120,4 +123,33 @@ func TestTimerOfANewTopicSurvivesFailover(t *testing.T) {
 		time.Sleep(15 * time.Second)
 		assert.Equal(t, []string{"x"}, in.bodies())
 	})
+}
+
+func TestRetentionKeepsTheOrderOfTimersWithOneDueTime(t *testing.T) {
+	t.Parallel()
+	for _, restart := range []string{"none", "from the snapshot", "from the log"} {
+		t.Run(restart, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := durable(t, pair(0, pocketmq.BrokerConfig{CommitLogFileSize: 16 << 10, RetentionBytes: 128 << 10}))
+				p := producer(t, c, pocketmq.ProducerConfig{CompressOver: -1})
+				due := time.Now().Add(21 * time.Minute)
+				for _, body := range counted(20) {
+					require.NoError(t, second(p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte(body), ShardingKey: "k", DeliverAt: due})))
+					require.NoError(t, second(p.Send(t.Context(), &pocketmq.Message{Topic: "filler", Body: make([]byte, 20_000)})))
+					time.Sleep(time.Minute)
+				}
+				b := c.Broker("broker-a", 0)
+				require.Greater(t, b.Status().MinPosition, int64(20))
+				if restart != "none" {
+					require.NoError(t, b.Close())
+					if restart == "from the log" {
+						require.NoError(t, os.RemoveAll(filepath.Join(b.Dir(), store.StateDir)))
+					}
+					require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+				}
+				sleepUntil(due.Add(time.Second))
+				assert.Equal(t, counted(20), contentAt(t, c, 0))
+			})
+		})
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"net/netip"
+	"sync/atomic"
 
 	"github.com/pocketmq/pocketmq/internal/broker/mark"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
@@ -62,11 +63,17 @@ func (l *Log) Read(position int64) (message.View, error) {
 
 // Append writes records in order and does not wait for durability. After an error a
 // prefix may be written. It takes no context, because CatchUp would miss an abandoned
-// append that is written later.
+// append that is written later. A record that enters no queue keeps its QueueOffset.
 func (l *Log) Append(records ...message.Record) error {
 	for len(records) > 0 {
 		batch, topic, queue := l.Storage.Store().NewBatch(), records[0].Topic, records[0].QueueID
-		for ; len(records) > 0 && records[0].Topic == topic && records[0].QueueID == queue; records = records[1:] {
+		number := records[0].QueueOffset
+		if number != 0 {
+			counter := new(atomic.Int64)
+			counter.Store(number)
+			batch.Number(counter)
+		}
+		for ; len(records) > 0 && records[0].Topic == topic && records[0].QueueID == queue && records[0].QueueOffset == number; records = records[1:] {
 			records[0].StoreHost = l.Addr
 			if err := batch.Add(&records[0]); err != nil {
 				return err

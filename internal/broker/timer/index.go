@@ -8,14 +8,15 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
 )
 
-// dueHeap orders a table's slots by due time, and then by position.
+// dueHeap orders a table's slots by due time, and then by origin.
 type dueHeap struct {
-	table *logstate.Table
-	slots []int32
+	table   *logstate.Table
+	origins *origins
+	slots   []int32
 }
 
-func newDueHeap(t *logstate.Table) dueHeap {
-	h := dueHeap{t, make([]int32, len(t.Slots()))}
+func newDueHeap(t *logstate.Table, o *origins) dueHeap {
+	h := dueHeap{t, o, make([]int32, len(t.Slots()))}
 	for i := range h.slots {
 		h.slots[i] = int32(i)
 	}
@@ -34,7 +35,7 @@ func (h *dueHeap) Pop() any {
 
 func (h *dueHeap) Less(i, j int) bool {
 	a, b := h.table.Slots()[h.slots[i]], h.table.Slots()[h.slots[j]]
-	return a.Due < b.Due || a.Due == b.Due && a.Position < b.Position
+	return a.Due < b.Due || a.Due == b.Due && h.origins.of(a.Position) < h.origins.of(b.Position)
 }
 
 // hashIndex is a chained hash table of slots. It takes at most 8 bytes per timer; a map

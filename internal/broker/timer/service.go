@@ -1,6 +1,7 @@
 package timer
 
 import (
+	"cmp"
 	"context"
 	"strconv"
 	"sync"
@@ -202,6 +203,7 @@ func (w *worker) move() error {
 			break // a copy after the topic's deletion would reopen the timer
 		}
 		rec := mark.Timer.Copy(v, message.FlagTransactionPrepared)
+		rec.QueueOffset = cmp.Or(v.QueueOffset(), e.Position)                                                              // see origins
 		if stored, _ := message.Property(rec.Properties, message.PropTimerOutMs); stored != strconv.FormatInt(e.Due, 10) { // fast-forwarded
 			others := message.AppendWithout(nil, rec.Properties, message.PropTimerOutMs)
 			rec.Properties = string(message.AppendProperty(others, message.PropTimerOutMs, strconv.FormatInt(e.Due, 10)))

@@ -20,8 +20,9 @@ type State struct {
 	wake        chan struct{} // capacity 1: the service has work sooner than it planned
 	releaseUpTo atomic.Int64  // the last position that retention wants; 0 = none
 
-	mu    sync.Mutex // guards the rest; a leaf
-	table logstate.Table
+	mu      sync.Mutex // guards the rest; a leaf
+	table   logstate.Table
+	origins origins // may include closed timers
 	// The indexes hold slots of table, and may include closed ones.
 	byDue  dueHeap
 	taken  []int32 // removed from byDue by take
@@ -57,6 +58,9 @@ func (s *State) Apply(v message.View) {
 	due, _ := strconv.ParseInt(string(text), 10, 64) // the broker wrote it
 	slot := int32(len(s.table.Slots()))
 	s.table.Add(logstate.Entry{Position: v.Position(), Due: due, Hash: crc32.ChecksumIEEE(key)}, v.Topic())
+	if origin := v.QueueOffset(); origin > 0 && mark.Closes(v) > 0 {
+		s.origins = append(s.origins, moved{v.Position(), origin})
+	}
 	s.byHash.extend(s.table.Slots())
 	heap.Push(&s.byDue, slot)
 	if s.byDue.slots[0] == slot {
@@ -83,13 +87,14 @@ func (s *State) Oldest() int64 {
 func (s *State) Snapshot() []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.table.Append(nil)
+	return s.table.Append(s.origins.open(&s.table).append(nil))
 }
 
 // Restore implements logstate.Machine.
 func (s *State) Restore(snapshot []byte) (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.origins, snapshot = cutOrigins(snapshot)
 	s.table, err = logstate.ParseTable(snapshot)
 	s.reindex()
 	return err
@@ -117,12 +122,13 @@ func (s *State) Summary(now int64) logstate.Summary {
 
 func (s *State) compact() {
 	if s.table.Compact() {
+		s.origins = s.origins.open(&s.table)
 		s.reindex()
 	}
 }
 
 func (s *State) reindex() {
-	s.byDue, s.taken, s.byHash = newDueHeap(&s.table), nil, hashIndex{}
+	s.byDue, s.taken, s.byHash = newDueHeap(&s.table, &s.origins), nil, hashIndex{}
 	s.byHash.extend(s.table.Slots())
 }
 
