@@ -218,7 +218,7 @@ func TestLagOfAllBrokersAndOfOneThatIsDown(t *testing.T) {
 		require.ErrorIs(t, err, pocketmq.ErrUnreachable)
 		assert.ErrorContains(t, err, "broker-b")
 		assert.Len(t, lag, 1)
-		require.ErrorIs(t, admin.SetOffset(t.Context(), "g", b, 0), pocketmq.ErrInvalidConfig)
+		require.ErrorIs(t, admin.SetOffset(t.Context(), "g", b, 0), pocketmq.ErrUnreachable)
 		require.NoError(t, c.Kill("broker-a", 0))
 		_, err = admin.Lag(t.Context(), "g")
 		require.ErrorIs(t, err, pocketmq.ErrUnreachable)

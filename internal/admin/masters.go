@@ -134,14 +134,18 @@ func mastersOf(groups []protocol.BrokerData, names []string) ([]master, error) {
 	var out []master
 	var known []string
 	for _, b := range groups {
+		addr, ok := b.Addrs[protocol.MasterID]
+		if !ok {
+			continue
+		}
 		known = append(known, b.BrokerName)
-		if addr, ok := b.Addrs[protocol.MasterID]; ok && (len(names) == 0 || slices.Contains(names, b.BrokerName)) {
+		if len(names) == 0 || slices.Contains(names, b.BrokerName) {
 			out = append(out, master{b.BrokerName, &addr})
 		}
 	}
 	for _, n := range names {
 		if !slices.Contains(known, n) {
-			return nil, fmt.Errorf("%w: no master of broker group %q is registered; registered groups: %s", protocol.ErrInvalidConfig, n, strings.Join(known, ", "))
+			return nil, fmt.Errorf("%w: no master of broker group %q is registered; groups with a master: %s", protocol.ErrInvalidConfig, n, strings.Join(known, ", "))
 		}
 	}
 	if len(out) == 0 {
