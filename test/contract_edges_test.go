@@ -193,3 +193,23 @@ func TestResumeOfTheAssignmentResumesRetries(t *testing.T) {
 		assert.Equal(t, "a", string(msgs[0].Body))
 	})
 }
+
+// A smaller Receive leaves out the message that waited. It has not been tried when the first one
+// is acknowledged.
+func TestOrderedMessageLeftOutOfARedeliveryUsesNoAttempt(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		co := simpleConsumer(t, c, pocketmq.SimpleConsumerConfig{Subscriptions: all("T"), Orderly: true, InvisibleDuration: 5 * time.Second})
+		mqtest.Publish(t, c, text("T", "a"), text("T", "b"))
+		msgs, err := co.Receive(t.Context(), 2, 0)
+		require.NoError(t, err)
+		require.Len(t, msgs, 2)
+		for _, want := range []int{1, 0} {
+			msgs, err = co.Receive(t.Context(), 1, 0)
+			require.NoError(t, err)
+			require.Len(t, msgs, 1)
+			assert.Equal(t, want, msgs[0].ReconsumeTimes, "%s", msgs[0].Body)
+			require.NoError(t, co.Ack(t.Context(), msgs[0]))
+		}
+	})
+}

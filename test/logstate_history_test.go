@@ -78,7 +78,7 @@ type stateHistory struct {
 
 func newStateHistory(t *testing.T, seed uint64, flush pocketmq.FlushMode) *stateHistory {
 	h := &stateHistory{t: t, synced: flush == pocketmq.SyncFlush, members: int64(seed%3) + 1, delivered: map[string][]time.Time{}, expected: map[string]expectation{}}
-	cfg := pocketmq.BrokerConfig{Flush: flush, CommitLogFileSize: 8 << 10, Retention: 40 * time.Second, MinFreeBytes: -1, TransactionMaxChecks: 1000}
+	cfg := pocketmq.BrokerConfig{Flush: flush, CommitLogFileSize: 8 << 10, Retention: stateHistoryRetention, MinFreeBytes: -1, TransactionMaxChecks: 1000}
 	if h.failover = h.members == 3; h.failover {
 		cfg.Failover, cfg.Replication = true, pocketmq.SyncReplication
 	}
@@ -100,7 +100,10 @@ func (h *stateHistory) expect(id string, e expectation) {
 	h.expected[id] = e
 }
 
-const historyTick = 500 * time.Millisecond
+const (
+	historyTick           = 500 * time.Millisecond
+	stateHistoryRetention = 40 * time.Second
+)
 
 // pauseOnGrid makes all actors use the same instants, so that faults interrupt requests.
 func pauseOnGrid(rng *rand.Rand, most int) {

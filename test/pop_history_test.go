@@ -55,6 +55,7 @@ const popHistoryRetries = 2
 type popDelivery struct {
 	failed          int
 	at, hiddenUntil time.Time
+	expiring        bool // the message was older than the retention time, which may delete it at any moment
 	early           bool // of an ordered queue: an earlier message of the pop was not acknowledged
 	acked, mayBe    bool // mayBe: an acknowledgement had an unknown outcome
 }
@@ -123,6 +124,7 @@ func (h *popHistory) consume(p rawPopper, rng *rand.Rand) error {
 	waits := map[int]bool{} // by queue
 	for _, m := range msgs {
 		d := &popDelivery{early: waits[m.Receipt.QueueID], failed: m.ReconsumeTimes, at: m.Receipt.PopTime, hiddenUntil: hiddenUntil(m.Receipt, received)}
+		d.expiring = received.Sub(m.StoreTime) > stateHistoryRetention
 		h.mu.Lock()
 		h.deliveries[string(m.Body)] = append(h.deliveries[string(m.Body)], d)
 		h.mu.Unlock()
@@ -194,7 +196,7 @@ func (h *popHistory) check(everySeen bool) {
 		switch dead := len(h.dead[id]); {
 		case acked && (everySeen || !all[len(all)-1].early):
 			assert.Zero(t, dead, "message %s was acknowledged and is a dead letter", id)
-		case mayBe && !everySeen:
+		case !everySeen && (mayBe || len(all) > 0 && all[0].expiring):
 			assert.LessOrEqual(t, dead, 1, "dead letters of message %s", id)
 		default:
 			assert.Equal(t, 1, dead, "dead letters of unacknowledged message %s", id)

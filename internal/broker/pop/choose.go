@@ -162,15 +162,11 @@ func (s *Service) choose(r *request, now int64) (*selection, error) {
 // chooseDue selects messages that were popped before. A message that has used up an attempt
 // is not filtered again.
 func (s *Service) chooseDue(r *request, sel *selection, p *picked, now int64) {
-	if r.ordered && len(p.due) > 0 && !p.blocked && !sel.full() {
-		p.reopen(now)
-		defer func() { // those that this response lacks stay open for the next
-			for _, e := range p.due {
-				if slices.Contains(p.early, e.offset) {
-					p.leased = append(p.leased, e)
-				}
-			}
-		}()
+	if r.ordered && len(p.due) > 0 && !sel.full() {
+		if !p.blocked {
+			p.reopen(now)
+		}
+		defer p.leaveOut(now)
 	}
 	for ; len(p.due) > 0 && !sel.full(); p.due = p.due[1:] {
 		e := p.due[0]
@@ -199,6 +195,17 @@ func (p *picked) reopen(now int64) {
 	for _, offset := range p.early {
 		at, _ := slices.BinarySearchFunc(p.due, offset, compareOffset)
 		p.due = slices.Insert(p.due, at, entry{offset: offset, pin: first.pin, popTime: first.popTime, deadline: now})
+	}
+}
+
+// leaveOut keeps the due messages that an ordered pop lacks for the next one. Their last delivery
+// is over, so an acknowledgement in this one does not make it count.
+func (p *picked) leaveOut(now int64) {
+	for _, e := range p.due {
+		if e.behind && e.deadline <= now || slices.Contains(p.early, e.offset) {
+			e.deliveries, e.behind, e.suspended, e.last = e.failures(now), false, false, false
+			p.leased = append(p.leased, e)
+		}
 	}
 }
 
