@@ -114,10 +114,11 @@ type ConsumeStats struct {
 	LastTime       time.Time // store time of the last message below ConsumerOffset; zero = unknown
 
 	// For a consumer group that pops, InFlight and Finished count the invisible and the
-	// finished messages at or after ConsumerOffset. RocketMQ's broker reports neither.
+	// finished messages at or after ConsumerOffset. RocketMQ's broker reports neither. On the
+	// wire, consumerOffset includes Finished, so that RocketMQ's tools show the same lag.
 	InFlight, Finished int64
 	// Pulled counts the delivered messages at or after ConsumerOffset, excluding InFlight.
-	// On the wire, pullOffset is Next() + InFlight + Pulled.
+	// On the wire, pullOffset is Next() + Finished + InFlight + Pulled.
 	Pulled int64
 	// Skipped counts the messages from ConsumerOffset on that need no commit: retention has
 	// deleted them, or every member of a broadcasting group has pulled them. The counts above

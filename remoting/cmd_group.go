@@ -119,6 +119,7 @@ const (
 	memberSkipped      = "skipped" // how far the queue's consumerOffset is beyond the committed offset
 	memberSubscribed   = "subscribed"
 	memberBrokers      = "brokers"
+	memberPassed       = "passed" // finished messages that consumerOffset includes; a released broker sends memberFinished
 	memberUnknown      = "unknown"
 )
 
@@ -131,15 +132,20 @@ func consumeStats(o object, r *protocol.GetConsumeStatsResponse) {
 	broker := o.b.broker // the same for all queues
 	key := func(s *protocol.ConsumeStats) (*string, *string, *int) { return &broker, &s.Topic, &s.QueueID }
 	byQueue(o, "offsetTable", &r.Queues, key, func(o object, s *protocol.ConsumeStats) {
-		committed, uncommitted := s.Next(), s.ConsumerOffset < 0
-		pulled := committed + s.InFlight + s.Pulled // tools show the difference as in flight
+		// Tools show brokerOffset - consumerOffset as the lag, and pullOffset - consumerOffset as in flight.
+		committed, uncommitted := s.Next()+s.Finished, s.ConsumerOffset < 0
+		pulled, passed := committed+s.InFlight+s.Pulled, s.Finished
 		o.long("brokerOffset", &s.BrokerOffset)
 		o.long("consumerOffset", &committed)
 		o.time("lastTimestamp", &s.LastTime)
 		o.long("pullOffset", &pulled)
 		if o.decoding || s.InFlight != 0 || s.Finished != 0 {
 			o.long(memberInFlight, &s.InFlight)
+			o.long(memberPassed, &passed)
+		}
+		if o.decoding {
 			o.long(memberFinished, &s.Finished)
+			s.Finished += passed
 		}
 		if o.decoding || s.Skipped != 0 {
 			o.long(memberSkipped, &s.Skipped)
@@ -148,7 +154,7 @@ func consumeStats(o object, r *protocol.GetConsumeStatsResponse) {
 			o.bool(memberUncommitted, &uncommitted)
 		}
 		decoded(o.b, &s.Pulled, max(pulled-committed-s.InFlight, 0))
-		if committed -= s.Skipped; uncommitted {
+		if committed -= s.Skipped + passed; uncommitted {
 			committed = -1
 		}
 		decoded(o.b, &s.ConsumerOffset, committed)
