@@ -47,6 +47,17 @@ type UpdateConsumerOffsetRequest struct {
 	Offset  int64
 	Oneway  bool
 	Epoch   int64 // the PullMessageResponse.Epoch of Offset; 0 = unknown
+	// Window is set by a consumer that gives up the queue. RocketMQ's broker ignores it.
+	Window *Window
+}
+
+// Window is a consumer's progress beyond its committed offset. The broker delivers only its
+// unfinished messages again, and adds their failures to ReconsumeTimes.
+type Window struct {
+	End int64 // every message below it is finished, except those in Unfinished
+	// Unfinished maps an offset to the ReconsumeTimes of its next delivery. It has at most
+	// MaxBatchAcks offsets, from the committed one to End - 1.
+	Unfinished map[int64]int32
 }
 
 func (*UpdateConsumerOffsetRequest) response(*UpdateConsumerOffsetResponse) {}

@@ -1,6 +1,11 @@
 package remoting
 
 import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -36,6 +41,7 @@ func offsetCommands() []codec {
 				b.queue(&q.Topic, &q.QueueID)
 				b.long("commitOffset", &q.Offset)
 				b.long(fieldEpoch, &q.Epoch, omitZero)
+				b.window(&q.Window)
 				b.oneway(&q.Oneway)
 			},
 			func(b *binder, r *protocol.UpdateConsumerOffsetResponse) {
@@ -140,3 +146,38 @@ func (b *binder) ownQueue(id int) message.Queue {
 
 // remarkReset marks the successful response to an ignored commit.
 const remarkReset = "Offset has been previously reset"
+
+// window binds a field that only PocketMQ has in a commit: the end, followed by
+// " offset:reconsumeTimes" for each unfinished message.
+func (b *binder) window(v **protocol.Window) {
+	const name = "window"
+	if !b.decoding {
+		if w := *v; w != nil {
+			text := strconv.AppendInt(nil, w.End, 10)
+			for _, offset := range slices.Sorted(maps.Keys(w.Unfinished)) {
+				text = fmt.Appendf(text, " %d:%d", offset, w.Unfinished[offset])
+			}
+			b.f.put(name, string(text))
+		}
+		return
+	}
+	text := b.h.text(name)
+	if text == "" {
+		return
+	}
+	first, rest, _ := strings.Cut(text, " ")
+	end, err := strconv.ParseInt(first, 10, 64)
+	*v = &protocol.Window{End: end, Unfinished: make(map[int64]int32)}
+	for item := range strings.FieldsSeq(rest) {
+		left, right, _ := strings.Cut(item, ":")
+		offset, offsetErr := strconv.ParseInt(left, 10, 64)
+		times, timesErr := strconv.ParseInt(right, 10, 32)
+		if err = cmp.Or(err, offsetErr, timesErr); err != nil || len((*v).Unfinished) > protocol.MaxBatchAcks {
+			break // the broker refuses a longer list
+		}
+		(*v).Unfinished[offset] = int32(times)
+	}
+	if err != nil {
+		b.check(protocol.Errorf(protocol.InvalidParameter, "the field %s is %q, it must be an offset followed by offset:count pairs", name, clip.To(text, maxQuoted)))
+	}
+}

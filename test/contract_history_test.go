@@ -40,6 +40,7 @@ type changingMessage struct {
 	sent                time.Time
 	due                 bool // it matches every filter and was acknowledged
 	retried             bool // a handler saw it as a retry
+	inPlace             bool // an orderly consumer on pulls has failed it
 	firstFailure        time.Time
 	failures, successes int
 }
@@ -84,19 +85,21 @@ func (g *changingGroup) change(rng *rand.Rand, end time.Time) {
 			if co != nil {
 				assert.NoError(g.t, co.Close())
 			}
-			cfg := []pocketmq.ConsumerConfig{{}, {Pop: true}, {Pop: true, Orderly: true}, {BrokerAssignment: true}, {BrokerAssignment: true}}[rng.IntN(5)]
+			cfg := []pocketmq.ConsumerConfig{{}, {Pop: true}, {Pop: true, Orderly: true}, {BrokerAssignment: true}, {BrokerAssignment: true}, {Orderly: true}}[rng.IntN(6)]
 			if cfg.Pop || cfg.BrokerAssignment {
 				cfg.InvisibleDuration = 3 * time.Second
 			}
 			cfg.Group, cfg.Subscriptions, cfg.From = changingName, map[string]pocketmq.Filter{changingName: filter()}, pocketmq.FromFirstOffset
-			cfg.MaxReconsume, cfg.Handler = changingRetries, g.handle
+			cfg.MaxReconsume, cfg.Handler = changingRetries, func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
+				return g.handle(ctx, msgs, cfg.Orderly && !cfg.Pop)
+			}
 			co, _ = g.c.StartConsumer(ctx, cfg) // nil after an error
 		}
 		pauseOnGrid(rng, 12)
 	}
 }
 
-func (g *changingGroup) handle(ctx context.Context, msgs []*pocketmq.MessageExt) error {
+func (g *changingGroup) handle(ctx context.Context, msgs []*pocketmq.MessageExt, inPlace bool) error {
 	g.mu.Lock()
 	m, takes, fails := g.messages[string(msgs[0].Body)], time.Duration(g.rng.IntN(4)/3*4)*time.Second, g.rng.IntN(2) == 0
 	m.retried = m.retried || msgs[0].ReconsumeTimes > 0
@@ -107,6 +110,7 @@ func (g *changingGroup) handle(ctx context.Context, msgs []*pocketmq.MessageExt)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if fails {
+		m.inPlace = m.inPlace || inPlace
 		if m.failures++; m.failures == 1 {
 			m.firstFailure = time.Now()
 		}
@@ -141,8 +145,11 @@ func (g *changingGroup) check(durable bool) {
 		assert.True(t, expiries > 0 || a.msg.LastError() == errTrial.Error(), "dead letter %s has the error %q", a.msg.Body, a.msg.LastError())
 	}
 	for body, m := range g.messages {
-		// A failure while the broker is down is retried locally, and a successor's filter may skip the message.
-		local := slices.ContainsFunc(g.faults, func(f [2]time.Time) bool { return !m.firstFailure.Before(f[0]) && !m.firstFailure.After(f[1]) })
+		// A failure is local while the broker is down, and with orderly pulls. If the consumer gives up
+		// its queue during a fault, no broker learns of it, and a successor's filter may skip the message.
+		local := slices.ContainsFunc(g.faults, func(f [2]time.Time) bool {
+			return (m.inPlace || !m.firstFailure.Before(f[0])) && !m.firstFailure.After(f[1])
+		})
 		due := m.due || m.retried && !local
 		assert.True(t, !durable || !due || m.successes > 0 || slices.Contains(dead, body), "message %s is lost after %d failures", body, m.failures)
 	}

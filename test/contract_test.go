@@ -73,11 +73,13 @@ var contractCases = []struct {
 	{name: "a success during Close is finished", run: (*trial).successDuringClose, ways: pushWays,
 		except: map[way]string{simplePlain: "Ack fails after Close", simpleOrdered: "Ack fails after Close", byPoll: "Commit fails after Close"}},
 	{name: "a rebalance costs no attempt", run: (*trial).rebalance, ways: allWays},
-	{name: "a retry is not filtered again", run: (*trial).filterChange, ways: []way{pushPull, pushPop, orderlyPop, simplePlain, simpleOrdered},
-		except: map[way]string{orderlyPull: "its failures are known only to the running consumer; see the next case", byPoll: noFailure}},
+	{name: "a retry is not filtered again", run: (*trial).filterChange, ways: retryingWays, except: map[way]string{byPoll: noFailure}},
+	{name: "a successor continues the count of attempts", run: (*trial).continuedCount, ways: retryingWays, except: map[way]string{byPoll: noFailure}},
 	{name: "a retry survives Subscribe", run: (*trial).resubscribe, ways: retryingWays, except: map[way]string{byPoll: noFailure}},
 	{name: "after POP only unfinished messages are repeated", run: func(r *trial) { r.takeOverFrom(simplePlain) }, ways: allWays},
 	{name: "after pulls only unfinished messages are repeated", run: func(r *trial) { r.takeOverFrom(pushPull) }, ways: allWays},
+	{name: "after orderly pulls a failure keeps its count", run: (*trial).takeOverFromOrderly, ways: allWays},
+	{name: "after an interrupted handler on pulls only its message is repeated", run: (*trial).takeOverFromInterrupted, ways: allWays},
 	{name: "after unordered POP no acknowledged message is reopened", run: (*trial).sameFilter, ways: allWays},
 	{name: "a resent dead letter arrives", run: (*trial).resend, ways: allWays},
 	{name: "a handover causes no pause", run: (*trial).handover, ways: allWays, broker: trio()},
@@ -252,6 +254,14 @@ func (r *trial) triesSoFar() map[string][]int {
 	return maps.Clone(r.tries)
 }
 
+// awaitTries waits until the handlers have had a message n times.
+func (r *trial) awaitTries(body string, n int) {
+	for len(r.triesSoFar()[body]) < n {
+		time.Sleep(70 * time.Millisecond)
+		require.Less(r.t, time.Now().Minute(), 2, "no retry")
+	}
+}
+
 // expect waits for d. It then compares the handler calls and the dead letters, as "body: error",
 // and requires that nothing is left.
 func (r *trial) expect(d time.Duration, tries map[string][]int, dead ...string) {
@@ -382,10 +392,7 @@ func (r *trial) filterChange() {
 	r.start(failOn("a"))
 	r.send("a")
 	for i, f := range []pocketmq.Filter{pocketmq.Tags("new"), pocketmq.SQL("TAGS = 'new'")} {
-		for len(r.triesSoFar()["a"]) <= i {
-			time.Sleep(100 * time.Millisecond)
-			require.Less(r.t, time.Now().Minute(), 2, "no retry")
-		}
+		r.awaitTries("a", i+1)
 		r.close()
 		r.filter = f
 		r.start([]trialHandler{failOn("a"), succeedAtOnce}[i])
@@ -413,6 +420,48 @@ func (r *trial) takeOverFrom(former way) {
 	r.way, r.filter = later, pocketmq.Tags("new")
 	r.start(succeedAtOnce)
 	r.expect(15*time.Second, map[string][]int{"a": {0, 1}, "b": {0}, "c": {0}})
+}
+
+// continuedCount replaces the member after each failure.
+func (r *trial) continuedCount() {
+	r.limitTo(2)
+	r.send("a")
+	for i := range 3 {
+		r.start(failOn("a"))
+		r.awaitTries("a", i+1)
+		r.close()
+	}
+	r.expect(10*time.Second, map[string][]int{"a": {0, 1, 2}}, r.failed("a"))
+}
+
+func (r *trial) takeOverFromOrderly() {
+	later := r.way
+	r.way = orderlyPull
+	r.start(failOn("a"))
+	r.send("a")
+	r.awaitTries("a", 2)
+	r.close()
+	r.way, r.filter = later, pocketmq.Tags("new")
+	r.start(succeedAtOnce)
+	r.expect(15*time.Second, map[string][]int{"a": {0, 1, 2}})
+}
+
+func (r *trial) takeOverFromInterrupted() {
+	later := r.way
+	r.way = pushPull
+	r.start(func(ctx context.Context, body string) error {
+		if body == "a" || body == "c" {
+			return succeedAfter(time.Hour)(ctx, body)
+		}
+		return nil
+	})
+	r.send("a", "b", "c", "d")
+	time.Sleep(time.Second)
+	r.close()
+	r.send("e")
+	r.way = later
+	r.start(succeedAtOnce)
+	r.expect(15*time.Second, map[string][]int{"a": {0, 0}, "b": {0}, "c": {0, 0}, "d": {0}, "e": {0}})
 }
 
 func (r *trial) resend() {

@@ -38,7 +38,8 @@
 //
 //   - A committed offset never passes an unfinished message. It is the lowest unfinished offset
 //     of the queue, or the end of what was received. It is sent every OffsetPersist, with every
-//     pull, when the queue is dropped, and at the end.
+//     pull, when the queue is dropped, and at the end. The last commit also lists the unfinished
+//     messages with their failures, so the next consumer repeats no others.
 //   - Deliveries are numbered, so a handler that returns after its timeout cannot finish a later
 //     delivery of the message.
 //   - A queue is not taken again while its old handlers run. A queue that is taken again queries

@@ -39,6 +39,14 @@ func commitRequest(group string, q message.Queue, offset, epoch int64) *protocol
 	return &protocol.UpdateConsumerOffsetRequest{Group: group, Topic: q.Topic, QueueID: q.QueueID, Offset: offset, Epoch: epoch}
 }
 
+// dropLocked discards the messages of h, and keeps their window for its last commit.
+func (cm *committer) dropLocked(h *heldQueue) {
+	if !h.pq.gone && !h.poll.on && cm.local == nil {
+		h.window = h.pq.window()
+	}
+	cm.table.cached -= h.pq.drop()
+}
+
 // loop commits changed offsets every OffsetPersist. Java: MQClientInstance's
 // persistAllConsumerOffset, whose first run is later.
 func (cm *committer) loop() {
@@ -287,18 +295,19 @@ func (cm *committer) commit(ctx context.Context, h *heldQueue) error {
 	defer func() { <-h.committing }()
 
 	cm.table.mu.Lock()
-	offset, epoch := h.commitLocked(), h.pq.epoch
-	known := offset == h.committed
+	q := commitRequest(cm.cfg.Group, h.queue, h.commitLocked(), h.pq.epoch)
+	known := q.Offset == h.committed
+	q.Window = h.window
 	cm.table.mu.Unlock()
-	if !known {
+	if !known || q.Window != nil {
 		if !cm.locks.owns(h) { // it could overwrite another member's offset
 			return fmt.Errorf("offset of %v not committed: %w", h.queue, errNotLocked)
 		}
-		err := cm.brokers.callRouted(ctx, h.queue.BrokerName, offsetTimeout, sendOnly(commitRequest(cm.cfg.Group, h.queue, offset, epoch)))
+		err := cm.brokers.callRouted(ctx, h.queue.BrokerName, offsetTimeout, sendOnly(q))
 		if err != nil {
 			cm.table.mu.Lock()
 			h.noTopic = client.ErrorCode(err) == protocol.TopicNotExist
-			if !client.IsServerError(err) { // the broker's offset is unknown
+			if !known && !client.IsServerError(err) { // the broker's offset is unknown
 				h.committed = -1
 			}
 			cm.table.mu.Unlock()
@@ -306,8 +315,11 @@ func (cm *committer) commit(ctx context.Context, h *heldQueue) error {
 		}
 	}
 	cm.table.mu.Lock()
-	h.committed, h.noTopic, h.noTopicLogged = offset, false, false
-	if !cm.locks.enabled { // otherwise release must still unlock it
+	h.committed, h.noTopic, h.noTopicLogged = q.Offset, false, false
+	if h.window == q.Window {
+		h.window = nil
+	}
+	if !cm.locks.enabled && h.window == nil { // otherwise release must still unlock it
 		delete(cm.table.leaving, h)
 	}
 	cm.table.mu.Unlock()

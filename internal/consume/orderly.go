@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -31,7 +32,7 @@ func (w *worker) failInOrder(err error) {
 				}
 				continue
 			}
-			dead := v.isFinal(int(t.attempts), wp.cfg.retryLimit())
+			dead := v.isFinal(t.retries(queue), wp.cfg.retryLimit())
 			if t, ok := h.pq.failed(t, dead); ok { // otherwise it was skipped, or the queue was dropped
 				left = append(left, t)
 			}
@@ -54,6 +55,15 @@ func (w *worker) failInOrder(err error) {
 		w.deadLetterLeading()
 	}
 	w.suspend(!cancelled)
+}
+
+// retries returns the earlier failures of a message of q in its group. Those in the record of a
+// dead letter are another group's.
+func (t taken) retries(q message.Queue) int {
+	if message.IsDLQTopic(q.Topic) {
+		return int(t.attempts)
+	}
+	return int(t.attempts + message.View(t.data).ReconsumeTimes())
 }
 
 // deadLetterLeading stores the claim's dead messages as dead letters. They are at its front,

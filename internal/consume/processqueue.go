@@ -3,6 +3,7 @@ package consume
 import (
 	"slices"
 
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -49,6 +50,14 @@ type slot struct {
 	attempts int32  // failed deliveries by this client so far
 	state    slotState
 	dead     bool // in order: no handler gets it again, it is to be a dead letter
+}
+
+// failures returns the failed deliveries of an unfinished message by this client.
+func (s *slot) failures() int32 {
+	if s.state == slotReturning {
+		return s.attempts + 1
+	}
+	return s.attempts
 }
 
 type slotState uint8
@@ -226,17 +235,29 @@ func (p *processQueue) overdue(limit int64) (late []taken, next int64) {
 	return late, next
 }
 
-// overtaken returns the unfinished messages that precede a finished one, oldest first.
-func (p *processQueue) overtaken() (list []taken) {
-	n := 0
-	for seq := p.head; seq < p.cursor; seq++ {
-		if s := p.at(seq); s.state == slotDone {
-			n = len(list)
-		} else {
-			list = append(list, taken{seq: seq, offset: s.offset, data: s.data, attempts: s.attempts})
+// window returns what the commit offset does not show: the finished messages after it, and the
+// failures of unfinished ones. It returns nil if there are neither.
+func (p *processQueue) window() *protocol.Window {
+	var end int64
+	for seq := p.head; seq < p.tail; seq++ {
+		if s := p.at(seq); s.offset < p.end && (s.state == slotDone || s.failures() > 0) {
+			end = max(end, s.offset+1)
 		}
 	}
-	return list[:n]
+	if end <= p.commit() {
+		return nil
+	}
+	w := &protocol.Window{End: end, Unfinished: make(map[int64]int32)}
+	for seq := p.head; seq < p.tail; seq++ {
+		switch s := p.at(seq); {
+		case s.state == slotDone || s.offset >= w.End:
+		case len(w.Unfinished) == protocol.MaxBatchAcks:
+			w.End = s.offset
+		default:
+			w.Unfinished[s.offset] = message.View(s.data).ReconsumeTimes() + s.failures()
+		}
+	}
+	return w
 }
 
 // due makes a message that keep kept ready again; false when it is not in the

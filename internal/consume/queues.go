@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
-	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -123,34 +122,6 @@ func (rb *rebalancer) inOtherMode(rd *round, share []message.Queue, sub subscrip
 	return changed
 }
 
-// leavePulls prepares the pulled queues of a topic for a change to POP, which starts at their
-// committed offsets. Messages that hold those back are copied to the retry topic, so that the
-// finished ones after them are not repeated.
-func (rb *rebalancer) leavePulls(ctx context.Context, topic string) {
-	held := make(map[*heldQueue][]taken)
-	rb.table.mu.Lock()
-	for _, h := range rb.table.byTopic[topic] {
-		if h.pop == nil {
-			h.blocked, held[h] = true, h.pq.overtaken()
-		}
-	}
-	rb.table.mu.Unlock()
-	for h, overtaken := range held {
-		if len(overtaken) == 0 {
-			continue
-		}
-		if err := node.Each(overtaken, func(t taken) error { // the copy counts no further failure
-			return rb.redelivery.sendToRetry(ctx, "", fallback(rb.cfg, t.data, int(t.attempts)-1, 1))
-		}); err != nil {
-			rb.log.Warn("finished messages are repeated after the change to POP", "queue", h.queue, "error", err)
-			return
-		}
-		rb.table.mu.Lock()
-		rb.table.cached -= h.pq.pass(overtaken[len(overtaken)-1].offset + 1)
-		rb.table.mu.Unlock()
-	}
-}
-
 // drop stops consuming queues and commits their offsets. The results of running handlers are
 // ignored, except in a revoked queue. Unless stuck, it waits for the pulls in flight. It returns
 // the commits that failed.
@@ -169,7 +140,7 @@ func (rb *rebalancer) drop(queues []message.Queue, stuck bool) []failedCommit {
 			rb.revokeLocked(h)
 			continue
 		}
-		rb.table.cached -= h.pq.drop()
+		rb.commits.dropLocked(h)
 		rb.redelivery.forgetLocked(h)
 		if h.running > 0 {
 			rb.table.draining[q] = h
@@ -209,7 +180,7 @@ func (rb *rebalancer) releaseRevoked(ctx context.Context) {
 	rb.table.mu.Lock()
 	for h := range rb.table.leaving {
 		if h.revoked && h.running == 0 {
-			rb.table.cached -= h.pq.drop()
+			rb.commits.dropLocked(h)
 			queues = append(queues, h)
 		}
 	}

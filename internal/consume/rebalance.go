@@ -360,9 +360,6 @@ func (rb *rebalancer) rebalance(ctx context.Context, rd *round, route *client.Ro
 		rb.log.Warn("pulls got no response, restarting their queues", "queues", stuck, "limit", rb.cfg.PullExpire)
 		rb.commits.warn(rb.drop(stuck, true))
 	}
-	if len(share) > 0 && rd.popped[share[0]] {
-		rb.leavePulls(ctx, route.Topic)
-	}
 	if changed := rb.inOtherMode(rd, share, sub); len(changed) > 0 {
 		rb.commits.warn(rb.drop(changed, false))
 	}

@@ -143,11 +143,11 @@ func (r *run) leave(ctx context.Context) []failedCommit {
 	queues := make([]*heldQueue, 0, len(r.table.held)+len(r.table.leaving))
 	var free []message.Queue // no handler runs, so they may be unlocked
 	for h := range r.table.leaving {
-		r.table.cached -= h.pq.drop()
+		r.commits.dropLocked(h)
 		queues = append(queues, h)
 	}
 	for q, h := range r.table.held {
-		r.table.cached -= h.pq.drop()
+		r.commits.dropLocked(h)
 		r.table.unholdLocked(q)
 		queues = append(queues, h)
 	}

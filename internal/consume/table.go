@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // queueTable is the queues of a run, and the list of those that have messages to deliver.
@@ -71,6 +72,7 @@ type heldQueue struct {
 	pullSeeks    int                // seeks when the pull in flight began
 	cancelPull   context.CancelFunc // cancels that pull; for a polled queue also the pause after it
 	committed    int64              // the broker's offset; -1 if unknown
+	window       *protocol.Window   // of a dropped queue, until it is committed
 	flow
 	running       int           // handler calls
 	handlersDone  chan struct{} // closed when running reaches 0; nil without a waiter

@@ -1,6 +1,7 @@
 package clients
 
 import (
+	"context"
 	"sync/atomic"
 	"time"
 
@@ -18,6 +19,8 @@ type Config struct {
 	ClientExpire time.Duration
 	Events       Events
 	Resubscribed func(group string) // a member's filters changed, so its long polls are outdated
+	// Committed follows a stored commit, which has replaced the offset previous.
+	Committed func(ctx context.Context, q *protocol.UpdateConsumerOffsetRequest, previous int64)
 
 	Storage  *storage.Storage
 	Meta     *metadata.Metadata

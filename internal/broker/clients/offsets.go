@@ -37,7 +37,7 @@ func (h *Handlers) queryConsumerOffset(_ context.Context, session *node.Session,
 	return nil, protocol.Errorf(protocol.QueryNotFound, "group %s has no offset of topic %s queue %d", q.Group, q.Topic, q.QueueID)
 }
 
-func (h *Handlers) updateConsumerOffset(_ context.Context, session *node.Session, q *protocol.UpdateConsumerOffsetRequest) (*protocol.UpdateConsumerOffsetResponse, error) {
+func (h *Handlers) updateConsumerOffset(ctx context.Context, session *node.Session, q *protocol.UpdateConsumerOffsetRequest) (*protocol.UpdateConsumerOffsetResponse, error) {
 	if err := h.Meta.CheckGroupName(q.Group); err != nil {
 		return nil, err
 	}
@@ -52,11 +52,37 @@ func (h *Handlers) updateConsumerOffset(_ context.Context, session *node.Session
 		return nil, h.Meta.NoQueue(topic.Name, q.QueueID, topic.ReadQueues)
 	case q.Offset < 0:
 		return nil, protocol.Errorf(protocol.InvalidParameter, "offset %d of topic %s queue %d is negative", q.Offset, q.Topic, q.QueueID)
+	case !validWindow(q):
+		return nil, protocol.Errorf(protocol.InvalidParameter, "the window of topic %s queue %d is invalid: it must have at most %d offsets, from %d to below its end %d",
+			q.Topic, q.QueueID, protocol.MaxBatchAcks, q.Offset, q.Window.End)
 	}
-	stored, err := h.Meta.Commit(metadata.Offset{Session: session.ID, Group: q.Group, Topic: q.Topic, Queue: q.QueueID, Offset: q.Offset, Epoch: q.Epoch})
+	at := metadata.Offset{Session: session.ID, Group: q.Group, Topic: q.Topic, Queue: q.QueueID, Offset: q.Offset, Epoch: q.Epoch}
+	previous, _ := h.Meta.Offsets.Query(q.Group, q.Topic, q.QueueID)
+	stored, err := h.Meta.Commit(at)
 	if err != nil {
 		return nil, err
 	}
+	if stored && (q.Window == nil || h.inLog(at, q.Window.End)) {
+		h.Committed(ctx, q, previous)
+	}
 	h.Progress.Committed(q.Group, q.Topic, session.ID)
 	return &protocol.UpdateConsumerOffsetResponse{Ignored: !stored}, nil
+}
+
+func validWindow(q *protocol.UpdateConsumerOffsetRequest) bool {
+	if q.Window == nil {
+		return true
+	}
+	for offset := range q.Window.Unfinished {
+		if offset < q.Offset || offset >= q.Window.End {
+			return false
+		}
+	}
+	return q.Window.End > q.Offset && len(q.Window.Unfinished) <= protocol.MaxBatchAcks
+}
+
+// inLog reports whether the messages that a consumer has read below end are those of this log.
+func (h *Handlers) inLog(at metadata.Offset, end int64) bool {
+	limit, err := h.Meta.OffsetLimit(at, true)
+	return err == nil && end <= min(limit, h.Storage.Store().MaxOffset(at.Topic, at.Queue))
 }

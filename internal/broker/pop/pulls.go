@@ -77,7 +77,7 @@ func (s *Service) matches(f scan.Filter, v message.View) bool {
 	return (f.Tags == nil || f.Tags(int64(message.TagHash(string(tag))))) && s.Scanner.MatchSQL(f, v)
 }
 
-// Failures returns the attempts that a group has used up on a stored message with POP.
+// Failures returns the attempts that a group has used up on a stored message with POP, or in a window.
 func (s *State) Failures(group string, v message.View) (n int32) {
 	s.view(Key{group, string(v.Topic()), int(v.QueueID())}, func(q *queue) {
 		if e := q.find(v.QueueOffset()); e != nil {

@@ -107,10 +107,16 @@ func (p *picked) lease(r *request, popTime, deadline int64) {
 		leased = append(leased, e)
 	}
 	p.leased = append(leased, p.leased...)
-	if topics.IsCompacted(r.topic.Attributes) {
-		for i := range p.leased {
-			if p.leased[i].offset >= p.start {
-				p.leased[i].pin = 0 // the message outlives the log
+	p.pinCompacted(r.topic, p.start)
+}
+
+// pinCompacted pins the entries from an offset on to the change itself if their topic is
+// compacted. Its messages outlive the log.
+func (c *change) pinCompacted(topic protocol.TopicConfig, from int64) {
+	if topics.IsCompacted(topic.Attributes) {
+		for i := range c.leased {
+			if c.leased[i].offset >= from {
+				c.leased[i].pin = 0
 			}
 		}
 	}

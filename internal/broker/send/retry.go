@@ -126,15 +126,15 @@ func (h *Handlers) retryRecord(group protocol.GroupConfig, q *protocol.ConsumerS
 	}
 	rec = h.copyRecord(v)
 	rec.Properties = message.WithLastError(rec.Properties, q.LastError)
+	sentBack := int(rec.ReconsumeTimes) - 1 // decides the delay, as in RocketMQ
 	rec.ReconsumeTimes += h.PopFailures(q.Group, v)
-	retries := int(rec.ReconsumeTimes) - 1
-	if q.DelayLevel < 0 || retries >= retryLimit(group, q.MaxReconsumeTimes) {
+	if q.DelayLevel < 0 || int(rec.ReconsumeTimes) > retryLimit(group, q.MaxReconsumeTimes) {
 		dlq, err := h.deadLetterTopic(q.Group)
 		rec.Topic = dlq.Name
 		return rec, err
 	}
 	rec.Topic, rec.QueueID = retry.Name, int32(rand.IntN(max(retry.WriteQueues, 1)))
-	err = h.schedule(&rec, cmp.Or(q.DelayLevel, firstRetryLevel+retries))
+	err = h.schedule(&rec, cmp.Or(q.DelayLevel, firstRetryLevel+sentBack))
 	return rec, err
 }
 

@@ -44,7 +44,7 @@ type Config struct {
 	Stats   *stats.Stats
 
 	TransactionIndex *atomic.Int64 // of the next prepared transaction
-	// PopFailures returns the attempts that a group has used up on a message before it left POP.
+	// PopFailures returns the attempts that a group has used up on a message that its record does not show.
 	PopFailures func(group string, v message.View) int32
 	// OnlyAssigned reports whether a group without members pulls a topic.
 	OnlyAssigned func(group, topic string) bool

@@ -1,0 +1,92 @@
+package pocketmq_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// leaveWindow closes a consumer on pulls that has finished b and c, but not a.
+func (r *trial) leaveWindow() {
+	r.start(func(ctx context.Context, body string) error {
+		if body == "a" {
+			return succeedAfter(time.Hour)(ctx, body)
+		}
+		return nil
+	})
+	r.send("a", "b", "c")
+	time.Sleep(time.Second)
+	r.close()
+}
+
+func (r *trial) commit(offset int64, w *protocol.Window) error {
+	conn, err := r.c.Transport().DialBroker(r.t.Context(), protocol.Dial{Node: "probe", Addr: r.c.Master("broker-a").Addr()})
+	require.NoError(r.t, err)
+	defer conn.Close()
+	_, err = conn.UpdateConsumerOffset(r.t.Context(), &protocol.UpdateConsumerOffsetRequest{Group: "G", Topic: "T", Offset: offset, Window: w})
+	return err
+}
+
+func TestWindowOfAClosedConsumer(t *testing.T) {
+	t.Parallel()
+	onlyA, every := map[string][]int{"a": {0, 0}, "b": {0}, "c": {0}}, map[string][]int{"a": {0, 0}, "b": {0, 0}, "c": {0, 0}}
+	for name, tc := range map[string]struct {
+		groups  []pocketmq.BrokerGroup
+		between func(*trial)
+		want    map[string][]int
+	}{
+		"counts as progress": {want: onlyA, between: func(r *trial) {
+			lags, err := r.c.Admin().Lag(r.t.Context(), "G")
+			require.NoError(r.t, err)
+			assert.EqualValues(r.t, 1, lags[len(lags)-1].Lag)
+			requireLagViewsAgree(r.t, r.c, "G")
+			time.Sleep(10 * time.Minute)
+		}},
+		"survives a restart": {want: onlyA, between: func(r *trial) {
+			require.NoError(r.t, r.c.Kill("broker-a", 0))
+			require.NoError(r.t, r.c.Restart(r.t.Context(), "broker-a", 0))
+		}},
+		"survives a failover": {want: onlyA, groups: trio(), between: func(r *trial) {
+			require.NoError(r.t, r.c.Kill("broker-a", masterOf(r.c)))
+			time.Sleep(time.Minute)
+		}},
+		"ends at a reset": {want: every, between: func(r *trial) {
+			require.NoError(r.t, r.c.Admin().SetOffset(r.t.Context(), "G", queue("T", "broker-a", 0), 0))
+		}},
+		"ends at a lower commit": {want: every, between: func(r *trial) {
+			require.NoError(r.t, r.commit(3, nil))
+			require.NoError(r.t, r.commit(0, nil))
+		}},
+		"ends with its topic": {want: every, between: func(r *trial) {
+			require.NoError(r.t, r.c.Admin().DeleteTopic(r.t.Context(), "T"))
+			require.NoError(r.t, r.c.Admin().CreateTopic(r.t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1}))
+			r.send("a", "b", "c")
+		}},
+		"finishes no message beyond the log": {want: map[string][]int{"a": {0, 0}, "b": {0}, "c": {0}, "d": {0}}, between: func(r *trial) {
+			require.NoError(r.t, r.commit(0, &protocol.Window{End: 4, Unfinished: map[int64]int32{0: 0}}))
+			err := r.commit(0, &protocol.Window{End: 2, Unfinished: map[int64]int32{2: 0}})
+			assert.ErrorContains(r.t, err, "the window of topic T queue 0 is invalid")
+			r.send("d")
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				r := &trial{t: t, way: pushPull, tries: map[string][]int{}, c: run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: tc.groups})}
+				defer r.close()
+				if tc.groups != nil {
+					awaitGroup(t, r.c)
+				}
+				r.leaveWindow()
+				tc.between(r)
+				r.start(succeedAtOnce)
+				r.expect(15*time.Second, tc.want)
+			})
+		})
+	}
+}
