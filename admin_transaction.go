@@ -3,6 +3,7 @@ package pocketmq
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/admin"
@@ -22,6 +23,7 @@ type OpenTransaction struct {
 // OpenTransactions lists the open transactions of a topic and a producer group on all
 // masters, oldest first. "" matches any topic or group. If some masters fail, the
 // results of the others are returned with an error that names the failed ones.
+// The result takes about 300 bytes per transaction.
 //
 // Errors: ErrNotSupported from RocketMQ's brokers; ErrNoRoute, ErrIllegalName,
 // ErrUnreachable, ErrTimeout.
@@ -29,7 +31,7 @@ func (a *Admin) OpenTransactions(ctx context.Context, topic, producerGroup strin
 	found, err := resultWithin(ctx, a, "list open transactions", func(ctx context.Context) ([]admin.Transaction, error) {
 		return a.impl.OpenTransactions(ctx, topic, producerGroup)
 	})
-	var open []OpenTransaction
+	open := slices.Grow([]OpenTransaction(nil), len(found))
 	for _, t := range found {
 		open = append(open, OpenTransaction{
 			Queue:         MessageQueue{Topic: t.Topic, BrokerName: t.BrokerName, QueueID: t.QueueID},

@@ -28,6 +28,7 @@ const modulePath = "github.com/pocketmq/pocketmq"
 var allowedImports = map[string]map[string]string{
 	"message": {},
 	"acl": {
+		"internal/clip":        "limits files and error texts",
 		"internal/addrpattern": "trusted addresses are validated",
 		"message":              "the names in permissions are validated",
 	},
@@ -222,10 +223,11 @@ var allowedImports = map[string]map[string]string{
 		"internal/namesrv":            "the running NameServer",
 	},
 	"contrib/console": {
-		".":        "it shows and changes a Cluster",
-		"fault":    "the demo's producer avoids slow brokers",
-		"message":  "system topics and dead letters",
-		"protocol": "the code of the requests that it delays",
+		"internal/clip": "limits error texts",
+		".":             "it shows and changes a Cluster",
+		"fault":         "the demo's producer avoids slow brokers",
+		"message":       "system topics and dead letters",
+		"protocol":      "the code of the requests that it delays",
 	},
 	"contrib/msgtrace": {
 		".":       "interceptors and queries",
@@ -260,6 +262,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol": "long polls among the request codes",
 	},
 	"cmd/pocketmq": {
+		"internal/clip":       "limits files and error texts",
 		"contrib/console":     "serve -http and demo",
 		"contrib/prometheus":  "/metrics of serve -http",
 		"internal/neterr":     "listen errors on every operating system",

@@ -120,7 +120,8 @@ type BrokerConfig struct {
 	// [1024] (maxTransferCountOnMessageInMemory; 32).
 	MaxPullMessages int
 	// CommitLogFileSize is the soft limit of a log file in bytes, at least 4 KiB
-	// [4 MiB] (mappedFileSizeCommitLog).
+	// [4 MiB] (mappedFileSizeCommitLog). The newest file is kept in memory, which takes 2 to 4
+	// times its size.
 	CommitLogFileSize int64
 	// CacheBytes sizes the cache for random reads of older messages, 1 MiB to 1 TiB
 	// [32 MiB]; -1 = none. The first such read creates it.

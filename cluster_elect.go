@@ -78,7 +78,7 @@ func (c *Cluster) WaitInSync(ctx context.Context, group string) (*Broker, error)
 		return nil, err
 	}
 	if !c.hasGroup(group) {
-		return nil, fmt.Errorf("the cluster has no group %s: %w", group, ErrNotFound)
+		return nil, fmt.Errorf("the cluster has no group %.150s: %w", group, ErrNotFound)
 	}
 	id, err := c.brokerGroup(group).WaitInSync(ctx)
 	if err != nil {
@@ -127,5 +127,5 @@ func (c *Cluster) controllerOf(group string) *controller.Controller {
 }
 
 func noController(group string) error {
-	return fmt.Errorf("group %s has no controller (BrokerConfig.Failover): %w", group, ErrNotFound)
+	return fmt.Errorf("group %.150s has no controller (BrokerConfig.Failover): %w", group, ErrNotFound)
 }

@@ -114,7 +114,7 @@ func (c *Cluster) Kill(group string, id int64) error {
 // ErrNotSupported and the broker keeps running.
 func (c *Cluster) PowerOff(group string, id int64) error {
 	if c.wire.ephemeral && c.life.Check() == nil {
-		return fmt.Errorf("power off broker %s: an ephemeral cluster never syncs, so all data would be lost; set ClusterConfig.Dir: %w", node.BrokerName(group, id), ErrNotSupported)
+		return fmt.Errorf("power off broker %.150s: an ephemeral cluster never syncs, so all data would be lost; set ClusterConfig.Dir: %w", node.BrokerName(group, id), ErrNotSupported)
 	}
 	return c.withBroker(group, id, func(b *Broker) error { return b.stop((*broker.Broker).PowerOff) })
 }
@@ -205,7 +205,7 @@ func (c *Cluster) noMember(group string, id int64) error {
 	for _, m := range c.members {
 		names = append(names, node.BrokerName(m.group, m.id))
 	}
-	return fmt.Errorf("the cluster has no broker %s, it has %s: %w", node.BrokerName(group, id), strings.Join(names, ", "), ErrNotFound)
+	return fmt.Errorf("the cluster has no broker %.150s, it has %s: %w", node.BrokerName(group, id), strings.Join(names, ", "), ErrNotFound)
 }
 
 // Restart starts a killed or closed broker with the same

@@ -40,7 +40,7 @@ type configErrors struct {
 }
 
 func (p *configErrors) add(format string, args ...any) {
-	p.list = append(p.list, fmt.Sprintf(format, args...))
+	p.list = append(p.list, clip.Message(fmt.Sprintf(format, args...)))
 }
 
 // check adds err under a field's name and keeps its sentinel.

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/pocketmq/pocketmq/internal/addrpattern"
+	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -92,7 +93,7 @@ func (c *Config) Validate() error {
 	if problems == nil {
 		return nil
 	}
-	return errors.New(strings.Join(problems, "; "))
+	return errors.New(clip.Message(strings.Join(problems, "; ")))
 }
 
 // label is the access key up to its first space: in a misindented file, the secret follows.

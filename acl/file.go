@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -14,11 +13,18 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/pocketmq/pocketmq/internal/addrpattern"
+	"github.com/pocketmq/pocketmq/internal/clip"
+)
+
+// Limits of a file, and of its expandedSize.
+const (
+	maxFileMiB     = 4
+	maxExpandedMiB = 12
 )
 
 // Load reads a file in the format of RocketMQ's plain_acl.yml; see Parse.
 func Load(path string) (*Config, error) {
-	data, err := os.ReadFile(path)
+	data, err := clip.ReadFile(path, maxFileMiB, "a plain_acl.yml")
 	if err != nil {
 		return nil, fmt.Errorf("read ACL file: %w", err)
 	}
@@ -31,11 +37,14 @@ func Load(path string) (*Config, error) {
 
 // Parse reads and validates the content of a plain_acl.yml. It refuses unknown and repeated
 // keys. Secret keys are read as written, so 007 stays "007". Errors give the line and never
-// quote a secret.
+// quote a secret. data is limited to 4 MiB, and aliases may expand it to about 400,000 values.
 func Parse(data []byte) (*Config, error) {
 	root, err := document(data)
 	if err != nil {
 		return nil, err
+	}
+	if expandedSize(root, 0) > maxExpandedMiB<<20 {
+		return nil, errors.New("there are too many values, with aliases expanded: use defaultTopicPerm or prefixes such as orders*=PUB in place of long lists")
 	}
 	var c Config
 	if err := mapping(root, readers{
@@ -46,7 +55,7 @@ func Parse(data []byte) (*Config, error) {
 			return err
 		}),
 	}); err != nil {
-		return nil, err
+		return nil, clip.Error(err)
 	}
 	if err := c.Validate(); err != nil {
 		return nil, err
@@ -54,8 +63,27 @@ func Parse(data []byte) (*Config, error) {
 	return &c, nil
 }
 
+// expandedSize estimates the bytes of n with aliases expanded. It stops beyond the limit, and
+// below the depth of a permission.
+func expandedSize(n *yaml.Node, depth int) int {
+	if n.Kind == yaml.AliasNode {
+		n = n.Alias
+	}
+	size := 16 + len(n.Value)
+	for _, child := range n.Content {
+		if depth == 4 || size > maxExpandedMiB<<20 {
+			break
+		}
+		size += expandedSize(child, depth+1)
+	}
+	return size
+}
+
 // document returns the root of the only YAML document in data.
 func document(data []byte) (*yaml.Node, error) {
+	if len(data) > maxFileMiB<<20 {
+		return nil, fmt.Errorf("the content is larger than %d MiB: want a plain_acl.yml", maxFileMiB)
+	}
 	if utf16 := bytes.HasPrefix(data, []byte{0xff, 0xfe}) || bytes.HasPrefix(data, []byte{0xfe, 0xff}); !utf16 {
 		data = bytes.ToValidUTF8(data, []byte(string(utf8.RuneError))) // harmless in a comment; scalar refuses it
 	}
@@ -68,7 +96,7 @@ func document(data []byte) (*yaml.Node, error) {
 		case err == io.EOF:
 			return root, nil
 		case err != nil:
-			return nil, syntaxError(err, string(data))
+			return nil, clip.Error(syntaxError(err, string(data)))
 		case isNull(doc.Content[0]):
 		case root != nil:
 			return nil, lineError(&doc, "a second YAML document begins: merge it into the first")

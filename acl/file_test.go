@@ -2,7 +2,9 @@ package acl_test
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -110,4 +112,32 @@ func FuzzParse(f *testing.F) {
 			assert.NoError(t, c.Clone().Validate())
 		}
 	})
+}
+
+func TestOversizedFilesGetAShortError(t *testing.T) {
+	shared := "accounts:\n- accessKey: first\n  secretKey: 12345678\n  topicPerms: &all\n"
+	for i := range 1000 {
+		shared += fmt.Sprintf("  - topic%d=PUB\n", i)
+	}
+	for i := range 1000 {
+		shared += fmt.Sprintf("- {accessKey: user%d, secretKey: 12345678, topicPerms: *all}\n", i)
+	}
+	long, account := strings.Repeat("x", 100<<10), "- {accessKey: a, secretKey: 12345678}\n"
+	for _, row := range []struct{ text, want string }{
+		{strings.Repeat("a line of a log\n", 300_000), "larger than 4 MiB"},
+		{shared, "aliases"},
+		{"globalWhiteRemoteAddresses: " + long, "line 1"},
+		{"accounts:\n- defaultTopicPerm: " + long, "line 2"},
+		{"accounts:\n" + strings.Repeat(account, 1000), "same access key"},
+	} {
+		path := filepath.Join(t.TempDir(), "acl.yml")
+		require.NoError(t, os.WriteFile(path, []byte(row.text), 0o600))
+		_, loadErr := acl.Load(path)
+		_, parseErr := acl.Parse([]byte(row.text))
+		for _, err := range []error{loadErr, parseErr} {
+			if assert.Error(t, err, row.want) && assert.Less(t, len(err.Error()), 1500, row.want) {
+				assert.ErrorContains(t, err, row.want)
+			}
+		}
+	}
 }

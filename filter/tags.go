@@ -40,7 +40,7 @@ func ParseTags(expr string) (Tags, error) {
 		return Tags{}, nil
 	}
 	if strings.Trim(expr, "|") == "" && len(expr)%len(separator) == 0 {
-		return Tags{}, fmt.Errorf("%w: tag expression %q has separators but no tag; write \"TagA || TagB\", or \"*\" for all", ErrSyntax, expr)
+		return Tags{}, fmt.Errorf("%w: tag expression %.150q has separators but no tag; write \"TagA || TagB\", or \"*\" for all", ErrSyntax, expr)
 	}
 	var t Tags
 	for part := range strings.SplitSeq(expr, separator) {

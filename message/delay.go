@@ -19,7 +19,7 @@ func ParseDelayLevels(text string) ([]time.Duration, error) {
 	for i, field := range strings.Split(strings.TrimRight(text, " "), " ") {
 		d, err := parseDelay(field)
 		if err != nil {
-			return levels, fmt.Errorf("delay level %d in %q: %w", i+1, text, err)
+			return levels, fmt.Errorf("delay level %d in %.150q: %w", i+1, text, err)
 		}
 		levels = append(levels, d)
 	}
@@ -28,7 +28,7 @@ func ParseDelayLevels(text string) ([]time.Duration, error) {
 
 func parseDelay(field string) (time.Duration, error) {
 	if field == "" {
-		return 0, fmt.Errorf("%q is empty; use a duration such as 10s", field)
+		return 0, fmt.Errorf("%.150q is empty; use a duration such as 10s", field)
 	}
 	var unit time.Duration
 	switch field[len(field)-1] {
@@ -41,14 +41,14 @@ func parseDelay(field string) (time.Duration, error) {
 	case 'd':
 		unit = 24 * time.Hour
 	default:
-		return 0, fmt.Errorf("%q must end with the unit s, m, h or d", field)
+		return 0, fmt.Errorf("%.150q must end with the unit s, m, h or d", field)
 	}
 	n, err := strconv.ParseInt(field[:len(field)-1], 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("%q must be an integer with the unit s, m, h or d", field)
+		return 0, fmt.Errorf("%.150q must be an integer with the unit s, m, h or d", field)
 	}
 	if n > math.MaxInt64/int64(unit) || n < math.MinInt64/int64(unit) {
-		return 0, fmt.Errorf("%q is over 292 years", field)
+		return 0, fmt.Errorf("%.150q is over 292 years", field)
 	}
 	return time.Duration(n) * unit, nil
 }

@@ -15,7 +15,8 @@ type Queue struct {
 
 // String returns topic@broker:id, as in "orders@broker-a:3".
 func (q Queue) String() string {
-	return q.Topic + "@" + q.BrokerName + ":" + strconv.Itoa(q.QueueID)
+	const most = 512 // bytes, more than any legal name; errors repeat the result
+	return q.Topic[:min(len(q.Topic), most)] + "@" + q.BrokerName[:min(len(q.BrokerName), most)] + ":" + strconv.Itoa(q.QueueID)
 }
 
 // Compare orders queues by topic, broker name and queue ID, all ascending. The members of

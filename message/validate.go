@@ -40,33 +40,33 @@ func (m *Message) Validate() error {
 			continue
 		}
 		if IsReserved(name) {
-			add("property %q is reserved; %s", name, reservedRemedy(name))
+			add("property %.150q is reserved; %s", name, reservedRemedy(name))
 			continue
 		}
 		if value == "" {
-			add("property %q is empty; leave it out", name)
+			add("property %.150q is empty; leave it out", name)
 		}
 		if why := unfit(name); why != "" {
-			add("the name of property %q %s", name, why)
+			add("the name of property %.150q %s", name, why)
 		}
 		if why := unfit(value); why != "" {
-			add("the value of property %q %s", name, why)
+			add("the value of property %.150q %s", name, why)
 		}
 	}
 	for i, key := range m.Keys {
 		if key == "" {
 			add("key %d is empty; leave it out", i)
 		} else if strings.IndexByte(key, ' ') >= 0 {
-			add("key %d, %q, contains a space, which separates keys; make it two keys or use another character", i, key)
+			add("key %d, %.150q, contains a space, which separates keys; make it two keys or use another character", i, key)
 		} else if why := unfit(key); why != "" {
-			add("key %d, %q, %s", i, key, why)
+			add("key %d, %.150q, %s", i, key, why)
 		}
 	}
 	if why := unfit(m.Tag); why != "" {
-		add("tag %q %s", m.Tag, why)
+		add("tag %.150q %s", m.Tag, why)
 	}
 	if why := unfit(m.ShardingKey); why != "" {
-		add("sharding key %q %s", m.ShardingKey, why)
+		add("sharding key %.150q %s", m.ShardingKey, why)
 	}
 
 	if problem := lightQueuesProblem(m.Topic, m.LightQueues); problem != "" {

@@ -178,7 +178,7 @@ func (f *clientFlags) tlsConfig() (cfg *tls.Config, err error) {
 		}
 	}
 	if f.certFile != "" {
-		cert, err := tls.LoadX509KeyPair(expandHome(f.certFile), expandHome(f.keyFile))
+		cert, err := loadKeyPair(expandHome(f.certFile), expandHome(f.keyFile))
 		if err != nil {
 			return nil, fmt.Errorf("--tls-cert %s: %w", f.certFile, err)
 		}

@@ -11,6 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/pocketmq/pocketmq/internal/clip"
 )
 
 // Exit codes.
@@ -142,7 +144,7 @@ func run(ctx context.Context, env *environment, args []string) int {
 		code, hint = exitUsage, fmt.Sprintf(" (see %s -h)", cmd.CommandPath())
 	}
 	if err != nil { // the text may come from a server
-		fmt.Fprintf(env.err, "%s: %s%s\n", cmd.CommandPath(), plain(err.Error()), hint)
+		fmt.Fprintf(env.err, "%s: %s%s\n", cmd.CommandPath(), plain(clip.Message(err.Error())), hint)
 	}
 	return code
 }

@@ -17,13 +17,19 @@ import (
 	"unicode/utf8"
 
 	"github.com/magiconair/properties"
+
+	"github.com/pocketmq/pocketmq/internal/clip"
 )
 
 // separator is the line between two servers in one file.
 const separator = "#---"
 
-// maxConfigBytes keeps a mistyped path, such as that of a log, from being read whole.
-const maxConfigBytes = 1 << 20
+// Limits of a config file.
+const (
+	maxConfigMiB  = 1
+	maxConfigKeys = 10_000
+	maxSections   = 1000
+)
 
 // section is the part of a config file that describes one server.
 type section struct {
@@ -53,17 +59,9 @@ func configFiles(path string) ([]string, error) {
 }
 
 func readConfig(path string) ([]section, error) {
-	f, err := os.Open(path)
+	data, err := clip.ReadFile(path, maxConfigMiB, "a properties file")
 	if err != nil {
 		return nil, err
-	}
-	defer f.Close()
-	data, err := io.ReadAll(io.LimitReader(f, maxConfigBytes+1))
-	if err != nil {
-		return nil, err
-	}
-	if len(data) > maxConfigBytes {
-		return nil, fmt.Errorf("%s is larger than %s: want a properties file", path, size(maxConfigBytes))
 	}
 	return parseConfig(path, data)
 }
@@ -85,24 +83,33 @@ func parseConfig(name string, data []byte) ([]section, error) {
 		}
 		return string(strayBackslash) + escape[1:]
 	})
-	parts := []string{""}
+	parts, keys := [][]byte{nil}, 0
 	continued, startsKey := false, regexp.MustCompile(`^[\w.]+\s*=`)
 	for number, line := range strings.Split(text, "\n") {
 		line = strings.TrimFunc(line, isBlank)
 		if continued && (line == separator || startsKey.MatchString(line)) {
 			return nil, fmt.Errorf(`%s: line %d ends with a backslash, which makes the next line a part of its value: write \\ or /`, name, number)
 		}
+		if !continued && line != "" && !strings.ContainsAny(line[:1], "#!") {
+			keys++
+		}
 		continued = (len(line)-len(strings.TrimRight(line, `\`)))%2 == 1 && !strings.ContainsAny(line[:1], "#!")
 		if line == separator {
-			parts = append(parts, "")
+			parts = append(parts, nil)
 		} else {
-			parts[len(parts)-1] += line + "\n"
+			parts[len(parts)-1] = append(append(parts[len(parts)-1], line...), '\n')
 		}
+	}
+	switch {
+	case keys > maxConfigKeys:
+		return nil, fmt.Errorf("%s has more than %d keys: want a properties file", name, maxConfigKeys)
+	case len(parts) > maxSections:
+		return nil, fmt.Errorf("%s has more than %d sections: split it into several files", name, maxSections)
 	}
 	var sections []section
 	for _, part := range parts {
 		loader := properties.Loader{Encoding: properties.UTF8, DisableExpansion: true}
-		p, err := loader.LoadBytes([]byte(part))
+		p, err := loader.LoadBytes(part)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
@@ -193,8 +200,8 @@ func (s *settings) load(ctx context.Context, sec section) error {
 		case isNameServer:
 			targets, ofNameServer = []key{nk}, a.key
 		default:
-			if !slices.Contains(s.ignored, a.key) {
-				s.ignored = append(s.ignored, a.key)
+			if name := clip.Name(a.key); !slices.Contains(s.ignored, name) {
+				s.ignored = append(s.ignored, name)
 			}
 			if a.key == "deleteWhen" || strings.HasPrefix(a.key, "storePath") || strings.HasPrefix(a.key, "broker") { // of RocketMQ's broker
 				ofBroker = a.key
@@ -204,7 +211,7 @@ func (s *settings) load(ctx context.Context, sec section) error {
 			if err := k.setFromFile(a.value); err != nil && isSecretKey(a.key) {
 				return fmt.Errorf("%s: %s: %w", sec.origin, a.key, err)
 			} else if err != nil {
-				return fmt.Errorf("%s: %s=%s: %w", sec.origin, a.key, printable(strings.ReplaceAll(a.value, string(strayBackslash), `\`)), err)
+				return fmt.Errorf("%s: %s=%s: %w", sec.origin, a.key, printable(strings.ReplaceAll(clip.To(a.value, 300), string(strayBackslash), `\`)), err)
 			}
 		}
 	}

@@ -2,15 +2,16 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/internal/clip"
 )
 
 // clientAuth is the key tls.server.need.client.auth.
@@ -103,7 +104,7 @@ func (p *processSpec) tcpConfig() (pocketmq.TCPConfig, error) {
 	case p.certFile == "":
 		return cfg, nil
 	}
-	cert, err := tls.LoadX509KeyPair(p.certFile, p.keyFile)
+	cert, err := loadKeyPair(p.certFile, p.keyFile)
 	if err != nil {
 		return cfg, fmt.Errorf("TLS certificate %s with key %s: %w", p.certFile, p.keyFile, err)
 	}
@@ -157,8 +158,19 @@ func verifyChain(chain []*x509.Certificate, roots *x509.CertPool, usage x509.Ext
 	return err
 }
 
+func readPEM(file string) ([]byte, error) { return clip.ReadFile(file, 4, "a PEM file") }
+
+func loadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
+	cert, certErr := readPEM(certFile)
+	key, keyErr := readPEM(keyFile)
+	if err := cmp.Or(certErr, keyErr); err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(cert, key)
+}
+
 func loadCA(file string) (*x509.CertPool, error) {
-	pem, err := os.ReadFile(file)
+	pem, err := readPEM(file)
 	if err != nil {
 		return nil, err
 	}

@@ -28,6 +28,7 @@ const (
 const (
 	defaultMinFree        = 256 << 20
 	defaultSlaveReadBytes = 1 << 30
+	maxLogFileSize        = 32 << 20
 	kvConfigName          = "kvConfig.json"
 )
 
@@ -94,6 +95,8 @@ type brokerSpec struct {
 	advertise netip.Addr // invalid = host
 	haPort    int
 
+	fileSizeLowered bool // to maxLogFileSize
+
 	// resolve checks these and folds them into cfg.
 	role             brokerRole
 	haHost           netip.Addr
@@ -125,7 +128,7 @@ func (b *brokerSpec) keys(ctx context.Context) []key {
 		limitKey("pocketmq.retentionBytes", "RetentionBytes", &c.RetentionBytes, none),
 		limitKey("pocketmq.minFreeBytes", "MinFreeBytes", &c.MinFreeBytes, defaultMinFree),
 		limitKey("pocketmq.cacheBytes", "CacheBytes", &c.CacheBytes, store.DefaultCacheBytes),
-		sizeKey("mappedFileSizeCommitLog", "CommitLogFileSize", &c.CommitLogFileSize, 4<<20),
+		b.fileSizeKey(),
 		sizeKey("maxMessageSize", "MaxMessageSize", &c.MaxMessageSize, 4<<20),
 		countKey("maxTransferCountOnMessageInMemory", "MaxPullMessages", &c.MaxPullMessages, 1024).printedIf(c.MaxPullMessages != 0),
 
@@ -404,4 +407,17 @@ func (b *brokerSpec) ownConfig(dir string, nameServers []string, t pocketmq.Tran
 		c.NameServers = nameServers
 	}
 	return c
+}
+
+// fileSizeKey limits the size, because RocketMQ's usual 1 GiB would take gigabytes of memory.
+func (b *brokerSpec) fileSizeKey() key {
+	v := &b.cfg.CommitLogFileSize
+	k := sizeKey("mappedFileSizeCommitLog", "CommitLogFileSize", v, 4<<20)
+	set := k.set
+	k.set = func(text string) error {
+		err := set(text)
+		*v, b.fileSizeLowered = min(*v, maxLogFileSize), *v > maxLogFileSize
+		return err
+	}
+	return k
 }

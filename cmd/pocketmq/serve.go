@@ -18,6 +18,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/contrib/console"
+	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/neterr"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -82,7 +83,10 @@ func (f *serveFlags) run(ctx context.Context, env *environment) error {
 		fmt.Fprintf(env.err, "pocketmq serve: %s\n", plain(fmt.Sprintf(format, args...)))
 	}
 	if len(s.ignored) > 0 {
-		note("ignoring keys that PocketMQ does not have: %s", strings.Join(s.ignored, ", "))
+		note("ignoring keys that PocketMQ does not have: %s", clip.To(strings.Join(s.ignored, ", "), 16<<10))
+	}
+	if slices.ContainsFunc(s.brokers, func(b *brokerSpec) bool { return b.fileSizeLowered }) {
+		note("mappedFileSizeCommitLog is lowered to %s: PocketMQ keeps the newest log file in memory", size(maxLogFileSize))
 	}
 	if f.printConfig {
 		return s.printConfig(ctx, env.out)

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"bytes"
 	"context"
 	"embed"
 	"encoding/json"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/clip"
 )
 
 //go:embed assets
@@ -23,6 +25,7 @@ var assets embed.FS
 // Limits of API requests.
 const (
 	maxRequestBytes = 8 << 20
+	maxFieldBytes   = 256 << 10       // of a URL, and of all JSON but a message's body
 	queryTimeout    = 3 * time.Second // after which a query returns what the responding brokers have
 	changeTimeout   = time.Minute
 )
@@ -108,6 +111,10 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		fail(w, err)
 		return
 	}
+	if len(r.URL.Path)+len(r.URL.RawQuery) > maxFieldBytes {
+		fail(w, refuse(http.StatusRequestURITooLong, "the URL exceeds %d KiB", maxFieldBytes>>10))
+		return
+	}
 	if _, pattern := c.mux.Handler(r); pattern == "" && strings.HasPrefix(r.URL.Path, "/api/") {
 		fail(w, refuse(http.StatusNotFound, "the API has no %s %s: queries use GET and changes POST", r.Method, r.URL.Path))
 		return
@@ -133,7 +140,7 @@ func change[Q, R any](c *Console, path string, serve func(context.Context, *http
 			return
 		}
 		var q Q
-		if err := decode(http.MaxBytesReader(w, r.Body, maxRequestBytes), &q); err != nil {
+		if err := decode(w, r, &q); err != nil {
 			fail(w, err)
 			return
 		}
@@ -147,10 +154,17 @@ func change[Q, R any](c *Console, path string, serve func(context.Context, *http
 // none is the request or response of a change that has no data.
 type none struct{}
 
-func decode[Q any](body io.Reader, q *Q) error {
-	d := json.NewDecoder(body)
+func decode[Q any](w http.ResponseWriter, r *http.Request, q *Q) error {
+	data := bytes.NewBuffer(make([]byte, 0, min(max(r.ContentLength, 0), maxRequestBytes)+bytes.MinRead))
+	_, err := data.ReadFrom(http.MaxBytesReader(w, r.Body, maxRequestBytes))
+	if err == nil && data.Len()-bodyBytes(data.Bytes()) > maxFieldBytes {
+		return refuse(http.StatusBadRequest, "the request exceeds %d KiB in fields other than body and bodyBase64", maxFieldBytes>>10)
+	}
+	d := json.NewDecoder(data)
 	d.DisallowUnknownFields()
-	err := d.Decode(q)
+	if err == nil {
+		err = d.Decode(q)
+	}
 	if err == nil {
 		if _, err = d.Token(); err == nil {
 			err = errors.New("unexpected data after the first value")
@@ -169,6 +183,29 @@ func decode[Q any](body io.Reader, q *Q) error {
 		return refuse(http.StatusBadRequest, "the request must be one JSON object: %v", err)
 	}
 	return nil
+}
+
+// bodyBytes returns the length of the JSON strings that follow the key of a message's body.
+// It allocates nothing, unlike a decoder.
+func bodyBytes(data []byte) (n int) {
+	isBody := false
+	for i := 0; i < len(data); i++ {
+		if data[i] != '"' {
+			continue
+		}
+		begin := i + 1
+		for i = begin; i < len(data) && data[i] != '"'; i++ {
+			if data[i] == '\\' {
+				i++
+			}
+		}
+		text := data[begin:min(i, len(data))]
+		if isBody {
+			n += len(text)
+		}
+		isBody = !isBody && (bytes.EqualFold(text, []byte("body")) || bytes.EqualFold(text, []byte("bodyBase64")))
+	}
+	return n
 }
 
 func respond[R any](w http.ResponseWriter, resp R, err error) {
@@ -198,7 +235,7 @@ func refuse(status int, format string, args ...any) error {
 }
 
 func fail(w http.ResponseWriter, err error) {
-	write(w, statusOf(err), map[string]string{"error": err.Error()})
+	write(w, statusOf(err), map[string]string{"error": clip.Message(err.Error())})
 }
 
 func statusOf(err error) int {

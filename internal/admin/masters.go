@@ -145,7 +145,7 @@ func mastersOf(groups []protocol.BrokerData, names []string) ([]master, error) {
 	}
 	for _, n := range names {
 		if !slices.Contains(known, n) {
-			return nil, fmt.Errorf("%w: no master of broker group %q is registered; groups with a master: %s", protocol.ErrInvalidConfig, n, strings.Join(known, ", "))
+			return nil, fmt.Errorf("%w: no master of broker group %.150q is registered; groups with a master: %s", protocol.ErrInvalidConfig, n, strings.Join(known, ", "))
 		}
 	}
 	if len(out) == 0 {

@@ -10,7 +10,7 @@ import (
 
 // Transaction is an open transaction at one broker group.
 type Transaction struct {
-	protocol.OpenTransaction
+	*protocol.OpenTransaction
 	BrokerName string
 }
 
@@ -40,8 +40,8 @@ func (a *Admin) transactionsAt(ctx context.Context, m master, q protocol.ListTra
 		if err != nil {
 			return open, err
 		}
-		for _, t := range page.Transactions {
-			open = append(open, Transaction{t, m.name})
+		for i := range page.Transactions {
+			open = append(open, Transaction{&page.Transactions[i], m.name})
 		}
 		if q.After = page.Next; q.After == 0 {
 			return open, nil

@@ -302,5 +302,5 @@ func sendOnly(q protocol.Request) func(context.Context, protocol.Conn) error {
 
 // notRouted returns the error for a broker group whose master or address no route has.
 func notRouted(broker, missing string) error {
-	return fmt.Errorf("broker %q has no %s in any route: %w", broker, missing, protocol.ErrUnreachable)
+	return fmt.Errorf("broker %.150q has no %s in any route: %w", broker, missing, protocol.ErrUnreachable)
 }

@@ -3,6 +3,7 @@ package txn
 import (
 	"context"
 	"hash/crc32"
+	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -32,6 +33,9 @@ func (s *Service) list(ctx context.Context, _ *node.Session, q *protocol.ListTra
 			return nil, s.Log.Storage.ReadError(err)
 		}
 		if t := s.describe(v); (q.Topic == "" || q.Topic == t.Topic) && (q.ProducerGroup == "" || q.ProducerGroup == t.ProducerGroup) {
+			if len(resp.Transactions) == 32 { // probably a full page
+				resp.Transactions = slices.Grow(resp.Transactions, pageRecords-records)
+			}
 			resp.Transactions = append(resp.Transactions, t)
 		}
 		if records, bytes = records+1, bytes+len(v); records >= pageRecords || bytes >= pageBytes {
