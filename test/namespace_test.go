@@ -167,3 +167,21 @@ func TestNamespaceLimitsAnAdminToItsNames(t *testing.T) {
 		assert.NoError(t, err, "the topic without a namespace stays")
 	})
 }
+
+func TestNamespacesShareOnlyTheClustersReplyTopic(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const topic = "ORDER_REPLY_TOPIC"
+		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{topic: 1}})
+		got := map[string]*inbox{"dev": {}, "prod": {}}
+		for ns, in := range got {
+			_, err := producer(t, c, pocketmq.ProducerConfig{Namespace: ns}).Send(t.Context(), text(topic, "%s", ns))
+			require.NoError(t, err)
+			consumer(t, c, pocketmq.ConsumerConfig{Namespace: ns, Group: "G", Subscriptions: all(topic), From: pocketmq.FromFirstOffset, Handler: in.handler("")})
+		}
+		time.Sleep(time.Minute)
+		for ns, in := range got {
+			assert.Equal(t, []string{ns}, in.bodies())
+			assert.Len(t, mqtest.Messages(t, c, ns+"%"+topic), 1)
+		}
+	})
+}

@@ -25,8 +25,8 @@ func (n Name) Validate() error {
 // Wrap returns the name by which servers know a topic or group. System names and names that
 // are in the namespace already stay as they are.
 //
-// Differs: a light queue keeps %LMQ% in front, and reply topics and TOOLS_CONSUMER count
-// as system names. Java's client wraps them into names that no broker serves.
+// Differs: a light queue keeps %LMQ% in front, and TOOLS_CONSUMER counts as a system
+// name. Java's client wraps them into names that no broker serves.
 func (n Name) Wrap(name string) string {
 	if n == "" || isSystem(name) || n.Contains(name) {
 		return name
@@ -79,6 +79,5 @@ func cutKind(name string) (kind, rest string) {
 }
 
 func isSystem(name string) bool {
-	isReply := strings.HasSuffix(name, message.ReplyTopic("")) && !strings.Contains(name, separator)
-	return name == "" || name == message.ToolsGroup || isReply || message.IsSystemTopic(name, "", "") || message.IsSystemGroup(name)
+	return name == "" || name == message.ToolsGroup || message.IsSystemTopic(name, "", "") || message.IsSystemGroup(name)
 }

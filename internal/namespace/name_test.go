@@ -14,7 +14,7 @@ import (
 func TestWrapAndUnwrapAreInverses(t *testing.T) {
 	for plain, wrapped := range map[string]string{
 		"T": "NS%T", "NS2%T": "NS%NS2%T", "%x": "NS%%x", "%RETRY%G": "%RETRY%NS%G", "%DLQ%G": "%DLQ%NS%G", "%LMQ%x": "%LMQ%NS%x",
-		"": "", "TBW102": "TBW102", "rmq_sys_x": "rmq_sys_x", "CID_RMQ_SYS_G": "CID_RMQ_SYS_G", "c_REPLY_TOPIC": "c_REPLY_TOPIC",
+		"": "", "TBW102": "TBW102", "rmq_sys_x": "rmq_sys_x", "CID_RMQ_SYS_G": "CID_RMQ_SYS_G", "c_REPLY_TOPIC": "NS%c_REPLY_TOPIC",
 	} {
 		assert.Equal(t, wrapped, Name("NS").Wrap(plain))
 		assert.Equal(t, wrapped, Name("NS").Wrap(wrapped))
@@ -35,7 +35,7 @@ func TestConvertLeavesItsArgumentAlone(t *testing.T) {
 		}}
 	}
 	q := heartbeat("")
-	assert.Equal(t, heartbeat("NS%"), convert(Name("NS").wrap, q))
+	assert.Equal(t, heartbeat("NS%"), convert((&transport{name: "NS"}).wrap, q))
 	assert.Equal(t, heartbeat(""), q)
 }
 

@@ -3,7 +3,10 @@ package namespace
 import (
 	"context"
 	"fmt"
+	"strings"
+	"sync"
 
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -12,12 +15,36 @@ func (n Name) Transport(t protocol.Transport) protocol.Transport {
 	if n == "" {
 		return t
 	}
-	return &transport{t, n}
+	return &transport{Transport: t, name: n}
 }
 
 type transport struct {
 	protocol.Transport
 	name Name
+	// replyTopics is the set of the clusters' reply topics, which all namespaces share. A name does
+	// not show whether it is one, so they are learned from the name servers.
+	replyTopics sync.Map
+}
+
+func (t *transport) wrap(name string) (string, bool) {
+	if t.isReplyTopic(name) {
+		return name, true
+	}
+	return t.name.Wrap(name), true
+}
+
+func (t *transport) unwrap(name string) (string, bool) {
+	plain, inside := t.name.Unwrap(name)
+	return plain, inside || t.isReplyTopic(name)
+}
+
+func mayBeReplyTopic(name string) bool { return strings.HasSuffix(name, message.ReplyTopic("")) }
+
+func (t *transport) isReplyTopic(name string) (known bool) {
+	if mayBeReplyTopic(name) {
+		_, known = t.replyTopics.Load(name)
+	}
+	return known
 }
 
 func (t *transport) Claim(group, clientID string) (func(), error) {
@@ -29,37 +56,46 @@ func (t *transport) DialNameServer(ctx context.Context, d protocol.Dial) (protoc
 	if err != nil {
 		return nil, err
 	}
-	return protocol.AsNameServerConn(&conn{protocol.FromNameServerConn(c), t.name}), nil
+	return protocol.AsNameServerConn(&conn{protocol.FromNameServerConn(c), t}), nil
 }
 
 func (t *transport) DialBroker(ctx context.Context, d protocol.Dial) (protocol.BrokerConn, error) {
 	if d.Peer != nil {
-		d.Peer = protocol.AsPeer(&peer{protocol.FromPeer(d.Peer), t.name})
+		d.Peer = protocol.AsPeer(&peer{protocol.FromPeer(d.Peer), t})
 	}
 	c, err := t.Transport.DialBroker(ctx, d)
 	if err != nil {
 		return nil, err
 	}
-	return protocol.AsBrokerConn(&conn{protocol.FromBrokerConn(c), t.name}), nil
+	return protocol.AsBrokerConn(&conn{protocol.FromBrokerConn(c), t}), nil
 }
 
 // conn carries the client's requests.
 type conn struct {
 	protocol.Conn
-	name Name
+	names *transport
 }
 
 // Handle refuses a name that is wrapped already, because the response would have another.
 func (c *conn) Handle(ctx context.Context, q protocol.Request) (any, error) {
 	info := q.Info()
 	for _, name := range [...]string{info.Topic, info.Group} {
-		if c.name.Contains(name) {
-			plain, _ := c.name.Unwrap(name)
+		if c.names.name.Contains(name) {
+			plain, _ := c.names.name.Unwrap(name)
 			return nil, protocol.BadName(fmt.Errorf("%.130q repeats the client's namespace: use %.130q", name, plain))
 		}
 	}
-	resp, err := c.Conn.Handle(ctx, convert(c.name.wrap, q))
-	return convert(c.name.Unwrap, resp), err
+	if info.Code == protocol.CodeGetRoute && mayBeReplyTopic(info.Topic) && !c.names.isReplyTopic(info.Topic) {
+		clusters, err := protocol.Call(ctx, c.Conn, &protocol.GetClusterInfoRequest{})
+		if err != nil {
+			return nil, err
+		}
+		for _, b := range clusters.Brokers {
+			c.names.replyTopics.Store(message.ReplyTopic(b.Cluster), true)
+		}
+	}
+	resp, err := c.Conn.Handle(ctx, convert(c.names.wrap, q))
+	return convert(c.names.unwrap, resp), err
 }
 
 func (c *conn) Alive() bool {
@@ -75,13 +111,10 @@ func (c *conn) ServesAbandoned() bool {
 // peer carries a broker's requests to the client.
 type peer struct {
 	client protocol.Handler
-	name   Name
+	names  *transport
 }
 
 func (p *peer) Handle(ctx context.Context, q protocol.Request) (any, error) {
-	resp, err := p.client.Handle(ctx, convert(p.name.Unwrap, q))
-	return convert(p.name.wrap, resp), err
+	resp, err := p.client.Handle(ctx, convert(p.names.unwrap, q))
+	return convert(p.names.wrap, resp), err
 }
-
-// wrap is Wrap as a renamer.
-func (n Name) wrap(name string) (string, bool) { return n.Wrap(name), true }
