@@ -236,7 +236,7 @@ func (b *Broker) Start(ctx context.Context) error {
 // runConfig distributes the config over the broker's parts.
 func (b *Broker) runConfig() broker.Config {
 	cfg, t, w := &b.cfg, &b.cfg.Timings, &b.wire
-	policy := access.NewPolicy(cfg.ACL)
+	policy := access.NewBrokerPolicy(cfg.ACL, cfg.Cluster, cfg.Name)
 	return broker.Config{
 		Addr: cfg.Addr, Advertise: cfg.AdvertiseAddr, NameServers: cfg.NameServers, MustRegister: w.mustRegister, Siblings: w.siblings,
 		MaxMessageSize: cfg.MaxMessageSize, MaxPullMessages: cfg.MaxPullMessages, SlaveReadBytes: cfg.SlaveReadBytes, MaxDelay: cfg.MaxDelay, UpdatableKeys: cfg.UpdatableKeys,

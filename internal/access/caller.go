@@ -3,6 +3,7 @@ package access
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/pocketmq/pocketmq/acl"
@@ -42,17 +43,18 @@ func (c *Caller) IsAdmin() bool { return c.account != nil && c.account.admin }
 
 // Topic requires one of the permissions in need on a topic.
 //
-// A group's %RETRY% and %DLQ% topics belong to the group. The broker's own topics hold
-// messages of all others, so they need an exact entry.
+// Topics that hold messages of all others need an exact entry to be read. A group's %RETRY% topic
+// belongs to the group. So does reading its %DLQ% topic, if the account lists the group.
 func (c *Caller) Topic(topic string, need acl.Perm) error {
 	var perm acl.Perm
 	switch group, prefix := groupOf(topic); {
 	case c.account == nil:
 	case prefix != "":
-		if perm = c.account.topics.listed(topic, len(prefix)); perm == 0 {
+		perm = c.account.topics.listed(topic, len(prefix))
+		if perm == 0 && (prefix == message.RetryPrefix || c.account.admin || need&acl.Sub != 0 && c.listsGroup(group)) {
 			return c.Group(group)
 		}
-	case topic == "" || isInternal(topic):
+	case topic == "" || isInternal(topic) || need == acl.Sub && slices.Contains(c.account.private, topic):
 		perm = c.account.topics.entries[topic]
 	default:
 		perm = c.account.topics.of(topic)
@@ -62,6 +64,9 @@ func (c *Caller) Topic(topic string, need acl.Perm) error {
 	}
 	return c.deny("%s on topic %q", strings.ReplaceAll(need.String(), "|", " or "), clip.Name(topic))
 }
+
+// listsGroup reports whether an entry other than "*" decides the permission on a group.
+func (c *Caller) listsGroup(group string) bool { return c.account.groups.listed(group, 1) != 0 }
 
 // Group requires the permission to consume as a group.
 func (c *Caller) Group(group string) error {
@@ -77,41 +82,6 @@ func (c *Caller) Consume(group, topic string) error {
 		return err
 	}
 	return c.Group(group)
-}
-
-// RecordAt requires the permission to read a stored message, through its topic or one of
-// its light queues. The denial does not name the topic, because the caller may be guessing
-// positions. An error of read is returned too: the record could exist a moment later.
-func (c *Caller) RecordAt(position int64, read func(int64) ([]byte, error)) error {
-	denial := func() error { return c.deny("SUB on the topic of the message at position %d", position) }
-	if c.account == nil {
-		return denial()
-	}
-	record, err := read(position)
-	if err != nil {
-		return err
-	}
-	v, err := message.ParseView(record)
-	if err != nil {
-		return err
-	}
-	topic := string(v.Topic())
-	if c.Topic(topic, acl.Sub) == nil {
-		return nil
-	}
-	if topic == message.ScheduleTopic || topic == message.DiscardedTransactionTopic {
-		if target, _ := message.PropertyBytes(v.Properties(), message.PropRealTopic); c.Topic(string(target), acl.Sub) == nil {
-			return nil
-		}
-	}
-	if list, ok := message.PropertyBytes(v.Properties(), message.PropInnerMultiDispatch); ok && !message.HoldsCopies(topic) {
-		for queue := range strings.SplitSeq(string(list), ",") {
-			if c.Topic(queue, acl.Sub) == nil {
-				return nil
-			}
-		}
-	}
-	return denial()
 }
 
 func (c *Caller) grants(perm, need acl.Perm) bool {

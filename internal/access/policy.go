@@ -9,6 +9,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/addrpattern"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -25,10 +26,16 @@ type account struct {
 	admin          bool
 	topics, groups perms
 	trusted        addrpattern.Set
+	private        []string // topics that only an exact entry makes readable
+	replyTopic     string
 }
 
-// NewPolicy compiles a valid config. It returns nil for nil.
-func NewPolicy(cfg *acl.Config) *Policy {
+// NewPolicy compiles a valid config for a server that is no broker. It returns nil for nil.
+func NewPolicy(cfg *acl.Config) *Policy { return NewBrokerPolicy(cfg, "", "") }
+
+// NewBrokerPolicy is NewPolicy for a broker of a cluster and a broker group. The cluster's reply
+// topic holds replies to all topics, and the broker writes its own records under the group's name.
+func NewBrokerPolicy(cfg *acl.Config, cluster, broker string) *Policy {
 	if cfg = cfg.Clone(); cfg == nil {
 		return nil
 	}
@@ -37,6 +44,8 @@ func NewPolicy(cfg *acl.Config) *Policy {
 	for _, from := range cfg.Accounts {
 		a := &account{secret: from.SecretKey, admin: from.Admin, topics: newPerms(from.Topics, from.DefaultTopic), groups: newPerms(from.Groups, from.DefaultGroup)}
 		a.trusted, _ = addrpattern.Parse(from.TrustedAddrs) // validated
+		a.replyTopic = message.ReplyTopic(cluster)
+		a.private = []string{message.TraceTopic, a.replyTopic, broker}
 		a.caller = Caller{name: from.AccessKey, account: a}
 		p.accounts[from.AccessKey] = a
 	}

@@ -79,19 +79,24 @@ func DescribeGroup(c *Caller, q protocol.Request) error {
 	}
 }
 
-// Send needs PUB on the topic and on every light queue of a send or a reply.
-func Send(c *Caller, request protocol.Request) error {
-	var q *protocol.SendMessageRequest
-	switch r := request.(type) {
-	case *protocol.SendMessageRequest:
-		q = r
-	case *protocol.SendReplyRequest:
-		q = &r.Message
-	default:
-		return Admin(c, request)
-	}
-	if err := c.Topic(q.Topic, acl.Pub); err != nil || message.HoldsCopies(q.Topic) { // copies enter no light queue
+// Reply needs PUB on the cluster's reply topic, and what Send needs for the stored copy.
+func Reply(c *Caller, q *protocol.SendReplyRequest) error {
+	if err := Send(c, &q.Message); err != nil {
 		return err
+	}
+	return c.Topic(c.account.replyTopic, acl.Pub)
+}
+
+// Send needs PUB on the topic and on every light queue. A retry must be of a message that the
+// caller may read, because its consumers see it under the original topic.
+func Send(c *Caller, q *protocol.SendMessageRequest) error {
+	switch err := c.Topic(q.Topic, acl.Pub); {
+	case err != nil:
+		return err
+	case message.IsRetryTopic(q.Topic) && c.checksCopies(q.Topic) && !c.mayReadOrigin(q.Topic, q.Topic, q.Properties):
+		return c.denyCopy(q.Topic)
+	case message.HoldsCopies(q.Topic): // copies enter no light queue
+		return nil
 	}
 	if err := c.lightQueues(q.Properties); err != nil || !q.Batch {
 		return err

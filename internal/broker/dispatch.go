@@ -75,6 +75,11 @@ func (c *conn) admit(ctx context.Context, caller *access.Caller, route node.Rout
 	} else {
 		resp, err = c.serve(ctx, route, role, q)
 	}
+	if err == nil {
+		if err := caller.AuthorizeResponse(info.Topic, resp); err != nil {
+			return nil, role, err
+		}
+	}
 	resp, err = c.ifStillLeased(route, role, resp, err) // before EndWrite lets a handover end the lease
 	return resp, role, err
 }
