@@ -256,6 +256,7 @@ func (b *Broker) runConfig() broker.Config {
 		Metadata: metadata.Config{
 			Dir: filepath.Join(cfg.Dir, "config"), NoSync: w.ephemeral, Disk: w.disk, DelayLevels: len(t.DelayLevels) + len(t.RetryLevels),
 			Topics: cfg.Topics, Compacted: cfg.CompactedTopics, AutoCreate: !cfg.DisableAutoCreateTopic, DefaultQueues: cfg.DefaultTopicQueues,
+			Inherited: w.inherited,
 		},
 		Replication: replication.Config{
 			HAAddr: cfg.HAAddr, GroupSize: w.groupSize, SlaveHasLog: w.slaveHasLog, Ephemeral: w.ephemeral, Controller: w.controller, Closing: w.closing,

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/abspath"
 	"github.com/pocketmq/pocketmq/internal/broker"
+	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/controller"
 	"github.com/pocketmq/pocketmq/internal/datadir"
@@ -67,6 +68,7 @@ type wiring struct {
 	controller   replication.Controller // nil without failover
 	disk         *store.Disk
 	siblings     func() []*broker.Broker // all brokers of the cluster
+	inherited    metadata.Inherited
 }
 
 // clusterLabel is the pprof label that all goroutines of a cluster, and of

@@ -10,6 +10,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/pocketmq/pocketmq/internal/broker"
+	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/controller"
 	"github.com/pocketmq/pocketmq/internal/datadir"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -22,13 +24,17 @@ type member struct {
 	id        int64
 	groupSize int // members of its group
 	cfg       BrokerConfig
-	disk      store.Disk // injected disk faults
-	broker    *Broker    // the latest instance
+	disk      store.Disk         // injected disk faults
+	broker    *Broker            // the latest instance
+	inherited metadata.Inherited // by its first instance
 }
 
 // AddGroup starts another broker group. It returns when the group is routable
 // at every name server. A name already in use is ErrInvalidConfig. After an error no
 // member of the group runs, and the call may be repeated.
+//
+// The group gets the cluster's configured topics with their attributes, and all settings of
+// consumer groups. Extend other topics to it with Admin.CreateTopic.
 func (c *Cluster) AddGroup(ctx context.Context, g BrokerGroup) error {
 	p := configErrors{what: "BrokerGroup"}
 	g = c.cfg.checkGroup(&p, g)
@@ -148,10 +154,11 @@ func (c *Cluster) startNameServer(ctx context.Context, i int, addr string) (*Nam
 // startGroups starts broker groups concurrently.
 func (c *Cluster) startGroups(ctx context.Context, gs []BrokerGroup) error {
 	eg, ctx := errgroup.WithContext(ctx)
+	inherited := broker.Inherited(c.instances()) // empty while the cluster starts
 	for _, g := range gs {
 		members := make([]*member, 0, 1+g.Slaves)
 		for id := range int64(1 + g.Slaves) {
-			members = append(members, &member{group: g.Name, id: id, groupSize: 1 + g.Slaves, cfg: c.memberConfig(g, id)})
+			members = append(members, &member{group: g.Name, id: id, groupSize: 1 + g.Slaves, cfg: c.memberConfig(g, id), inherited: inherited})
 		}
 		c.mu.Lock()
 		if g.Config.Failover {
@@ -188,6 +195,7 @@ func (c *Cluster) startGroup(ctx context.Context, group *controller.Group, membe
 func (c *Cluster) startMember(ctx context.Context, m *member, everywhere bool) error {
 	m.disk.Release() // the previous instance may have stopped while paused
 	w := c.wire
+	w.inherited, m.inherited = m.inherited, metadata.Inherited{}
 	w.groupSize, w.disk, w.siblings = m.groupSize, &m.disk, c.instances
 	for id := int64(1); id < int64(m.groupSize); id++ {
 		w.slaveHasLog = w.slaveHasLog || datadir.HasLog(c.member(m.group, id).cfg.Dir)

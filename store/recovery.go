@@ -63,6 +63,7 @@ type recovery struct {
 	scanned int // files from here on have been scanned
 	end     int64
 	cut     int
+	latest  int64 // highest position found after the bad entry
 
 	bad *badEntry // where the log stops being good; nil when it is to its end
 }
@@ -95,6 +96,7 @@ func (s *Store) recoverLog(cp *checkpoint) error {
 		return err
 	}
 	if s.damage != nil {
+		s.damage = cutShortError{s.damage, max(r.end, r.synced, r.latest)}
 		return nil
 	}
 	return s.settle(&r, keep, mark.again)
@@ -167,6 +169,17 @@ func (s *Store) beginning(cp *checkpoint) (r recovery, at beginning, err error) 
 	r.synced = max(r.synced, r.first-1)
 	return r, at, nil
 }
+
+// cutShortError tells replication how much a copy must have to replace the unreadable part.
+type cutShortError struct {
+	error
+	last int64
+}
+
+func (e cutShortError) Unwrap() error { return e.error }
+
+// FormerEnd returns the last position that the log is known to have had.
+func (e cutShortError) FormerEnd() int64 { return e.last }
 
 func (s *Store) setDamage(path string, position int64, reason string) {
 	s.damage = fmt.Errorf("store: %w: commit log file %s is corrupt at position %d: %s; earlier records are readable; restore the file from a copy, or stop the broker and keep the readable records with pocketmq inspect --salvage",
@@ -434,7 +447,7 @@ func (r *recovery) unproven() int {
 func (r *recovery) weigh(rest []byte) error {
 	visit := func(h hit) bool {
 		r.cut++
-		r.synced = max(r.synced, h.synced())
+		r.synced, r.latest = max(r.synced, h.synced()), max(r.latest, h.position)
 		return true
 	}
 	later := r.files[r.bad.file:]

@@ -29,7 +29,7 @@ import (
 // AutoSwitchHAService.truncateInvalidMsg.
 //
 // Errors: [ErrInUse], [ErrForeign], [ErrNoRecord] below the start of the log, [ErrDamaged] for
-// a corrupt log, and file system errors.
+// a log that is corrupt at or before last, and file system errors.
 func CutEnd(cfg Config, last int64) (cut int64, err error) {
 	cfg = cfg.withDefaults()
 	disk, unlock, err := borrowToChange(cfg)
@@ -43,7 +43,7 @@ func CutEnd(cfg Config, last int64) (cut int64, err error) {
 	}
 	r := &f.recovery
 	switch {
-	case r.bad != nil && r.damaged():
+	case r.bad != nil && r.damaged() && r.bad.position <= last:
 		return 0, fmt.Errorf("store: truncate %s after position %d: %s is corrupt at position %d: %s; salvage it first: %w",
 			cfg.Dir, last, r.path(&f.log, r.bad), r.bad.position, r.bad.reason, ErrDamaged)
 	case last < r.first-1:

@@ -68,7 +68,7 @@ func TestAdminCallsWaitOutAnElection(t *testing.T) {
 	}
 }
 
-func TestAChangeThatOutlastsNoElectionChangesNothing(t *testing.T) {
+func TestAChangeThatTimesOutDuringAnElectionChangesNothing(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Groups: append(trio(), groups("broker-b")...), Topics: map[string]int{"T": 1}})
 		a, ctx := adminWithin(t, c, time.Second), t.Context()

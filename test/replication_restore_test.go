@@ -15,6 +15,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/ha"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 // configure makes changes of every table, and requireConfigured checks that they are there.
@@ -286,5 +287,99 @@ func TestASlaveThatLostConfirmedRecordsCopiesThemAgain(t *testing.T) {
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 1))
 		awaitGroup(t, c)
 		assert.Equal(t, counted(3), contentAt(t, c, 1))
+	})
+}
+
+// loseLogFile kills the master after 150 messages and removes one of its log files.
+func loseLogFile(t *testing.T, group []pocketmq.BrokerGroup, file func(n int) int) *pocketmq.Cluster {
+	group[0].Config.CommitLogFileSize = 4 << 10
+	// mqtest would report the corruption.
+	c, err := startCluster(context.Background(), t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: group})
+	require.NoError(t, err)
+	t.Cleanup(func() { assert.NoError(t, c.Close()) })
+	replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 150)
+	require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "old"}))
+	require.NoError(t, c.Admin().SetOffset(t.Context(), "old", queue("T", "broker-a", 0), 140))
+	time.Sleep(10 * time.Second)
+	require.NoError(t, c.Kill("broker-a", 0))
+	files := logFiles(t, c.Broker("broker-a", 0).Dir())
+	require.NoError(t, os.RemoveAll(filepath.Dir(files[file(len(files))])))
+	return c
+}
+
+func middleFile(n int) int { return n / 2 }
+
+func TestAMasterRestoresAMissingLogFileFromItsSlave(t *testing.T) {
+	t.Parallel()
+	sync := pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication}
+	for name, tc := range map[string]struct {
+		group     []pocketmq.BrokerGroup
+		file      func(n int) int
+		slaveDown bool
+	}{
+		"middle":              {pair(1, sync), middleFile, false},
+		"first":               {pair(1, sync), func(int) int { return 0 }, false},
+		"last":                {pair(1, sync), func(n int) int { return n - 1 }, false},
+		"asynchronous":        {pair(1, pocketmq.BrokerConfig{}), middleFile, false},
+		"slave returns later": {pair(1, sync), middleFile, true},
+		"failover":            {trio(), middleFile, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := loseLogFile(t, tc.group, tc.file)
+				if tc.slaveDown {
+					require.NoError(t, c.Kill("broker-a", 1))
+				}
+				require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+				if time.Sleep(10 * time.Second); tc.slaveDown {
+					require.NoError(t, c.Restart(t.Context(), "broker-a", 1))
+				}
+				time.Sleep(10 * time.Second)
+				replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 150, 1)
+				time.Sleep(time.Second)
+				assert.Equal(t, counted(151), contentAt(t, c, masterOf(c)))
+				assert.Equal(t, counted(151), contentAt(t, c, 1))
+				offsets, err := c.Admin().Offsets(t.Context(), "old", "T")
+				require.NoError(t, err)
+				assert.Equal(t, int64(140), offsets[queue("T", "broker-a", 0)])
+			})
+		})
+	}
+}
+
+func TestAReaderLearnsThatTheLogEndsAtAMissingFile(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := loseLogFile(t, pair(0, pocketmq.BrokerConfig{}), middleFile)
+		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+		pc, err := c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset})
+		require.NoError(t, err)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		read := 0
+		for err == nil {
+			var msgs []*pocketmq.MessageExt
+			msgs, err = pc.Poll(ctx)
+			read += len(msgs)
+		}
+		assert.Positive(t, read)
+		assert.ErrorIs(t, err, pocketmq.ErrUnreadable)
+		assert.ErrorContains(t, err, "salvage")
+	})
+}
+
+func TestAMasterKeepsItsLaterLogFilesIfTheSlaveLacksThem(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := loseLogFile(t, pair(1, pocketmq.BrokerConfig{}), func(int) int { return 1 })
+		require.NoError(t, c.Broker("broker-a", 1).Close())
+		slave := c.Broker("broker-a", 1)
+		require.NoError(t, second(store.CutEnd(store.Config{Dir: slave.Dir(), Cluster: "DefaultCluster", Broker: "broker-a", ID: 1}, 120)))
+		files := logFiles(t, c.Broker("broker-a", 0).Dir())
+		require.NoError(t, c.Restart(t.Context(), "broker-a", 1))
+		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+		var in inbox
+		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Handler: in.handler("")})
+		time.Sleep(time.Minute)
+		assert.Equal(t, files, logFiles(t, c.Broker("broker-a", 0).Dir()))
+		assert.ElementsMatch(t, counted(120), in.bodies(), "from the slave")
 	})
 }

@@ -98,6 +98,7 @@ func (b *Broker) wireCore() error {
 	cfg.Metadata.Failover, cfg.Metadata.FS = cfg.Store.Confirming, &b.disk
 	intact, damaged := cfg.Metadata.Inspect()
 	b.state.NoteTables(intact, damaged)
+	cfg.Metadata.Intact = intact
 	tables, err := metadata.OpenTables(b.env, cfg.Metadata)
 	if err != nil {
 		return err

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -45,16 +46,27 @@ func (h *Handlers) deleteGroup(ctx context.Context, _ *node.Session, q *protocol
 	if err := h.Meta.CheckGroupName(q.Group); err != nil {
 		return nil, err
 	}
+	var what metadata.Deletion // without the offsets there is one step
+	if q.CleanOffsets {
+		what.Group = q.Group
+	}
+	if err := h.Meta.Delete(what, func() error { return h.removeGroup(ctx, q) }); err != nil {
+		return nil, err
+	}
+	return &protocol.DeleteGroupResponse{}, nil
+}
+
+func (h *Handlers) removeGroup(ctx context.Context, q *protocol.DeleteGroupRequest) error {
 	deleted, err := h.Meta.DeleteGroup(q.Group)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	h.Remotes.Forget(q.Group)
 	h.Progress.Forget(q.Group)
 	if q.CleanOffsets {
 		ofGroup := func(group, _ string, _ int) bool { return group == q.Group }
 		if err := h.ForgetPopped(ctx, ofGroup, func() { h.Meta.Offsets.DeleteGroup(q.Group) }); err != nil {
-			return nil, err
+			return err
 		}
 	}
 	if deleted {
@@ -62,13 +74,17 @@ func (h *Handlers) deleteGroup(ctx context.Context, _ *node.Session, q *protocol
 		h.Env.Log.Info("consumer group deleted", "group", q.Group, "offsets too", q.CleanOffsets)
 	}
 	if err := h.Meta.SaveOffsets(q.Group); err != nil {
-		return nil, err
+		return err
 	}
-	return &protocol.DeleteGroupResponse{}, nil
+	return h.Replica.ReplicateChanges(ctx) // before slaves can copy the group table again
 }
 
-func (h *Handlers) getAllGroupConfig(_ context.Context, _ *node.Session, q *protocol.GetAllGroupConfigRequest) (*protocol.GetAllGroupConfigResponse, error) {
-	all, version := h.Meta.Groups.Snapshot()
+func (h *Handlers) getAllGroupConfig(ctx context.Context, _ *node.Session, q *protocol.GetAllGroupConfigRequest) (*protocol.GetAllGroupConfigResponse, error) {
+	var all []protocol.GroupConfig
+	var version protocol.DataVersion
+	if err := h.Meta.BetweenDeletions(ctx, func() { all, version = h.Meta.Groups.Snapshot() }); err != nil {
+		return nil, err
+	}
 	first, end := q.Page.Of(len(all), version)
 	for i := first; i < end; i++ {
 		if c := &all[i]; !q.WithSubscribed {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
+	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/metrics"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -54,7 +55,7 @@ func (h *Handlers) putTopics(configs ...protocol.TopicConfig) error {
 // deleteTopic deletes a topic's config, queues, delayed messages, offsets and
 // locks. Repeating it completes a deletion that failed part way. A concurrent send
 // may be stored after the deletion, as the first message of a new topic of that name.
-func (h *Handlers) deleteTopic(_ context.Context, _ *node.Session, q *protocol.DeleteTopicRequest) (*protocol.DeleteTopicResponse, error) {
+func (h *Handlers) deleteTopic(ctx context.Context, _ *node.Session, q *protocol.DeleteTopicRequest) (*protocol.DeleteTopicResponse, error) {
 	st := h.Storage.Store()
 	if err := st.Err(); err != nil {
 		return nil, h.Storage.WriteError(err)
@@ -63,30 +64,36 @@ func (h *Handlers) deleteTopic(_ context.Context, _ *node.Session, q *protocol.D
 	if delays == nil {
 		return nil, protocol.Errorf(protocol.ServiceNotAvailable, "%s is starting", h.Env.Name)
 	}
-	// The config goes first, which stops sends and pulls. A crash right after it
-	// leaves queues and offsets that still match.
-	config, deleted, err := h.Meta.Topics.Delete(time.Now(), q.Topic)
-	if err != nil {
-		return nil, err
-	}
-	queues, err := h.dropMessages(delays, q.Topic)
-	if err != nil {
-		h.Env.Log.Error("topic only partly deleted: delete it again", "topic", q.Topic, "err", err)
-		return nil, h.Storage.WriteError(err)
-	}
-	queues = max(queues, config.ReadQueues, config.WriteQueues)
-	h.Meta.DropTopic(q.Topic)
-	h.restartConsumers(q.Topic, queues)
-	h.Meta.TopicChanged(q.Topic, queues)
-	err = h.Meta.SaveOffsets(node.Everything)
-	if deleted {
-		h.Env.Log.Info("topic deleted", "topic", q.Topic)
-	}
+	err := h.Meta.Delete(metadata.Deletion{Topic: q.Topic}, func() error { return h.removeTopic(ctx, delays, q.Topic) })
 	h.Meta.RegisterChanges() // afterwards no registration with the topic is in flight
 	if err != nil {
 		return nil, err
 	}
 	return &protocol.DeleteTopicResponse{}, nil
+}
+
+// removeTopic takes the steps of a deletion. The config goes first, which stops sends and pulls.
+func (h *Handlers) removeTopic(ctx context.Context, delays *delay.Service, topic string) error {
+	config, deleted, err := h.Meta.Topics.Delete(time.Now(), topic)
+	if err != nil {
+		return err
+	}
+	queues, err := h.dropMessages(delays, topic)
+	if err != nil {
+		h.Env.Log.Error("topic only partly deleted: delete it again", "topic", topic, "err", err)
+		return h.Storage.WriteError(err)
+	}
+	queues = max(queues, config.ReadQueues, config.WriteQueues)
+	h.Meta.DropTopic(topic)
+	h.restartConsumers(topic, queues)
+	h.Meta.TopicChanged(topic, queues)
+	if deleted {
+		h.Env.Log.Info("topic deleted", "topic", topic)
+	}
+	if err := h.Meta.SaveOffsets(node.Everything); err != nil {
+		return err
+	}
+	return h.Replica.ReplicateChanges(ctx) // before slaves can copy the topic table again
 }
 
 // restartConsumers keeps running consumers from using their old offsets in a new topic of
@@ -134,8 +141,12 @@ func (h *Handlers) getTopicConfig(_ context.Context, _ *node.Session, q *protoco
 	return &protocol.GetTopicConfigResponse{Config: config}, nil
 }
 
-func (h *Handlers) getAllTopicConfig(_ context.Context, _ *node.Session, q *protocol.GetAllTopicConfigRequest) (*protocol.GetAllTopicConfigResponse, error) {
-	all, version := h.Meta.Topics.Snapshot()
+func (h *Handlers) getAllTopicConfig(ctx context.Context, _ *node.Session, q *protocol.GetAllTopicConfigRequest) (*protocol.GetAllTopicConfigResponse, error) {
+	var all []protocol.TopicConfig
+	var version protocol.DataVersion
+	if err := h.Meta.BetweenDeletions(ctx, func() { all, version = h.Meta.Topics.Snapshot() }); err != nil {
+		return nil, err
+	}
 	first, end := q.Page.Of(len(all), version)
 	return &protocol.GetAllTopicConfigResponse{Topics: all[first:end], Version: version, Total: len(all)}, nil
 }

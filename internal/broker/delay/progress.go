@@ -206,6 +206,17 @@ func (p *Progress) Save(now time.Time, next []int64, deleted deletions) error {
 	return p.setLocked(p.nextLocked(now), offsets, deleted.clone())
 }
 
+// Delete saves a topic's deletion, given each level's end. No Service may be running.
+func (p *Progress) Delete(now time.Time, topic string, end []int64) error {
+	next, deleted := make([]int64, len(end)), deletions{}
+	for level := range next {
+		next[level] = p.Offset(level)
+	}
+	maps.Copy(deleted, p.Deleted())
+	deleted.add(topic, next, end)
+	return p.Save(now, next, deleted)
+}
+
 // saved reports whether the arguments equal the saved state.
 func (p *Progress) saved(next []int64, deleted deletions) bool {
 	p.mu.Lock()

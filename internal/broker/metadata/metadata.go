@@ -27,7 +27,9 @@ type Config struct {
 	Disk   *store.Disk // injects faults; nil outside a Cluster
 	FS     *vfs.FS     // writes the files; the broker derives it from Disk
 
-	Failover bool // a master logs its changes
+	Failover  bool      // a master logs its changes
+	Intact    TableSet  // the result of Inspect
+	Inherited Inherited // for the first start of an added broker group
 
 	Topics        map[string]int // configured topics and their queue counts
 	Compacted     map[string]int // likewise
@@ -92,6 +94,8 @@ type Metadata struct {
 	lostTailFile   *statefile.File
 	savingLostTail statefile.Turn
 
+	deletions deletions
+
 	unlogged     unlogged
 	unregistered atomic.Bool      // a slave has applied topic changes since its last sync
 	applied      atomic.Int64     // logged changes of topics and groups that were applied
@@ -109,6 +113,11 @@ func New(env node.Env, cfg Config, t Tables, s *storage.Storage, r *registrar.Re
 	m.lostTailFile.On(cfg.FS)
 	if err := m.loadLostTail(); err != nil {
 		env.Log.Error("the record of a lost tail is unreadable: consumers that were offline since may skip messages", "err", err)
+	}
+	m.deletions = deletions{turn: statefile.NewTurn(), file: statefile.New(filepath.Join(cfg.Dir, "deletions.json"), cfg.NoSync)}
+	m.deletions.file.On(cfg.FS)
+	if err := m.loadDeletions(); err != nil {
+		env.Log.Error("the list of interrupted deletions is unusable: repeat any deletion that has failed", "err", err)
 	}
 	// A corrupt log ends early until it is salvaged, so offsets beyond it are kept.
 	if !s.ReadOnly() {

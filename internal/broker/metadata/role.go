@@ -22,15 +22,22 @@ func (m *Metadata) Demote() {
 	clear(m.configAt)
 	m.changing.Unlock()
 	m.unlogged.take()
+	m.endDeletions(func(Deletion) error { return nil }) // the new master's log decides
 	m.Offsets.Follow()
 }
 
 // ApplyTopicDrop applies at a slave a deletion that arrived in the log: the offsets of the
-// old queues must not apply to new ones. The topic's config goes with the logged Change, or
-// without failover with the next sync.
-func (m *Metadata) ApplyTopicDrop(topic string) {
+// old queues must not apply to new ones. With failover the config and the delayed messages go
+// too, because the master may crash before it logs the Change. Otherwise they go with the next sync.
+func (m *Metadata) ApplyTopicDrop(topic string, position int64) {
 	m.DropTopic(topic)                // imported offsets predate the deletion
 	m.offsetsChanged(node.Everything) // saves them before its position is saved as confirmed
+	if !m.cfg.Failover {
+		return
+	}
+	if err := errors.Join(m.Apply(&Change{DeletedTopics: []string{topic}}, position), m.dropDelayed(topic, position)); err != nil {
+		m.env.Log.Error("topic deletion not applied until the next metadata sync", "topic", topic, "err", err)
+	}
 }
 
 // Promote fits the metadata to the log of a new master: no offset lies beyond its

@@ -38,7 +38,8 @@ func (m *Metadata) CheckPerm(need protocol.Perm) error {
 	return protocol.Errorf(protocol.NoPermission, "%s is not %s: its brokerPermission was set to %d", m.env.Name, what, perm)
 }
 
-// CreateConfiguredTopics applies Config.Topics and Config.Compacted at a master. It never removes queues.
+// CreateConfiguredTopics applies Config.Topics, Config.Compacted and Config.Inherited at a master.
+// It never removes queues.
 func (m *Metadata) CreateConfiguredTopics() error {
 	var configs []protocol.TopicConfig
 	for _, name := range slices.Sorted(maps.Keys(m.cfg.Topics)) {
@@ -56,8 +57,10 @@ func (m *Metadata) CreateConfiguredTopics() error {
 				"topic", name, "readQueues", had.ReadQueues, "writeQueues", had.WriteQueues, "configured", n)
 		}
 	}
-	_, err := m.Topics.Ensure(time.Now(), configs...)
-	return err
+	if _, err := m.Topics.Ensure(time.Now(), configs...); err != nil {
+		return err
+	}
+	return m.inherit()
 }
 
 // PutTopics creates or updates topics and makes them routable.

@@ -2,10 +2,12 @@ package replication
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/pocketmq/pocketmq/ha"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -23,9 +25,15 @@ func (r *Replica) ReadIntact(from int64) (b ha.Batch, ok bool) {
 	return b, len(b.Records) > 0
 }
 
-// Get is Store.Get that takes a corrupt record from another replica.
+// Get is Store.Get that takes a corrupt record from another replica. At the end of a queue
+// it fails if corruption hides the rest of the master's log.
 func (r *Replica) Get(st *store.Store, q store.GetRequest) (store.GetResult, error) {
 	got, err := st.Get(q)
+	if err == nil && len(got.Records) == 0 && q.Offset >= got.Max && r.storage.ReadOnly() && r.Role().Master &&
+		!message.IsRetryTopic(q.Topic) { // its error would precede the readable messages of the group's topics
+		// Consumers try the other replicas. They skip nothing, because the text names no record.
+		return got, fmt.Errorf("%w: the log ends early, so the queue may have more messages: %w", store.ErrDamaged, st.Err())
+	}
 	if !errors.Is(err, store.ErrDamaged) {
 		return got, err
 	}

@@ -41,11 +41,18 @@ func (r *Replica) startStaticMaster(ctx context.Context) error {
 	if r.Standalone() {
 		r.role.Store(&Role{Master: true, Epoch: r.lastEpoch()})
 		r.beginStaticRun()
+		r.meta.FinishDeletions()
 		r.startServices(tasks)
 		return nil
 	}
 	l := r.listener.open()
 	slaves, err := r.prepareEpoch(ctx, false, func() {})
+	if err != nil {
+		// Serve reads meanwhile. Appends must wait: a slave may hold records of the old
+		// epoch that this log has lost.
+		r.store().AwaitEpoch()
+	}
+	r.meta.FinishDeletions()
 	if slaves != nil {
 		r.startServices(tasks)
 		tasks.Go(func(ctx context.Context) { r.serveReplicas(ctx, slaves, l) })
@@ -56,9 +63,6 @@ func (r *Replica) startStaticMaster(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		// Serve reads meanwhile. Appends must wait: a slave may hold records of the old
-		// epoch that this log has lost.
-		r.store().AwaitEpoch()
 		r.noteNoEpoch(err)
 	}
 	services := node.NewTasks(tasks.Context())
@@ -80,6 +84,8 @@ func (r *Replica) prepareEpoch(ctx context.Context, connected bool, beforeRestor
 	switch {
 	case err != nil:
 		return nil, err
+	case r.storage.ReadOnly():
+		return nil, r.store().Err()
 	case !asked && r.logLost():
 		return nil, errAwaitsLog
 	case !asked && r.mustAsk():

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
@@ -40,8 +41,15 @@ func (r *Replica) restoreFromSlaves(ctx context.Context, before func()) (asked b
 				}
 			}
 		}
+		if r.storage.ReadOnly() && r.coversCorruption(ctx, peers, end) {
+			before()
+			before = func() {}
+			if err := r.cutCorruption(ctx, end); err != nil {
+				return fmt.Errorf("remove the corrupt end of the log: %w", err)
+			}
+		}
 		// Asynchronous replication promises no more than the master had synced.
-		if p.log.End > end && (r.cfg.Sync || r.state.newLog || p.log.Confirmed > end) {
+		if p.log.End > end && !r.storage.ReadOnly() && (r.cfg.Sync || r.state.wasCut || r.state.newLog || p.log.Confirmed > end) {
 			before()
 			r.store().AwaitEpoch()
 			switch extended, err := r.copyLog(ctx, p, end); {
@@ -54,6 +62,7 @@ func (r *Replica) restoreFromSlaves(ctx context.Context, before func()) (asked b
 			default:
 				tables = metadata.AllTables
 			}
+			r.meta.ClampOffsets() // a corrupt log has kept those beyond its end
 			r.env.Log.Warn("log restored from a slave", "addr", p.addr, "from", end, "to", r.storage.Written())
 		} else if r.state.newLog {
 			tables = metadata.AllTables
@@ -64,6 +73,52 @@ func (r *Replica) restoreFromSlaves(ctx context.Context, before func()) (asked b
 		return errors.Join(r.restoreTables(ctx, p, tables, r.state.newLog), r.meta.InferTopicsAfter(end))
 	})
 	return asked, err
+}
+
+// coversCorruption reports whether the first peer can replace all that follows end in a log that
+// was opened read-only. It reads the whole copy, because the master is about to give up its own.
+func (r *Replica) coversCorruption(ctx context.Context, peers []peer, end int64) bool {
+	p := peers[0]
+	var short interface{ FormerEnd() int64 }
+	hasAcknowledged := r.cfg.Sync && r.cfg.InSyncReplicas > 1 && r.cfg.GroupSize > 0 && len(peers) > r.cfg.GroupSize-r.cfg.InSyncReplicas
+	if !errors.As(r.store().Err(), &short) || p.log.End <= end || p.log.End < short.FormerEnd() && !hasAcknowledged {
+		return false
+	}
+	if first, _ := (replicaLog{r}).Bounds(); end >= first && !r.endsLike(p, end) {
+		return false
+	}
+	for from := end + 1; from <= p.log.End; {
+		got, err := r.readPeer(ctx, p, from)
+		if err != nil || len(got.Records) == 0 || slices.ContainsFunc(got.Records, store.IsLostEntry) {
+			return false
+		}
+		from += int64(len(got.Records))
+	}
+	return true
+}
+
+// cutCorruption truncates a read-only log after end. It first records a lost tail, so that a
+// crash before the copy is complete does not pass for a whole log.
+func (r *Replica) cutCorruption(ctx context.Context, end int64) error {
+	if err := r.state.loseTail(); err != nil {
+		return err
+	}
+	return r.storage.Reopen(ctx, func(cfg *store.Config) error {
+		_, err := store.CutEnd(*cfg, end)
+		return err
+	})
+}
+
+// endsLike reports whether the peer's response begins with this log's record at end.
+func (r *Replica) endsLike(p peer, end int64) bool {
+	own, err := replicaLog{r}.Read(end, 1)
+	return err == nil && len(p.log.Records) > 0 && own.Epoch == p.log.Epoch && bytes.Equal(own.Records[0], p.log.Records[0])
+}
+
+func (r *Replica) readPeer(ctx context.Context, p peer, from int64) (*protocol.ReadReplicaResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, r.cfg.Housekeeping)
+	defer cancel()
+	return protocol.Call(ctx, p.conn, &protocol.ReadReplicaRequest{From: from})
 }
 
 // mustAsk reports whether slaves may hold acknowledged records that the master has lost.
@@ -100,11 +155,10 @@ func (r *Replica) copyLog(ctx context.Context, p peer, end int64) (bool, error) 
 			return false, err
 		}
 	case end >= first:
-		own, err := log.Read(end, 1)
-		if err != nil || len(p.log.Records) == 0 || own.Epoch != p.log.Epoch || !bytes.Equal(own.Records[0], p.log.Records[0]) {
+		if _, err := log.Read(end, 1); err != nil || !r.endsLike(p, end) {
 			return false, err
 		}
-		if r.lastEpoch() > own.Epoch { // an earlier start began an epoch and wrote nothing
+		if r.lastEpoch() > p.log.Epoch { // an earlier start began an epoch and wrote nothing
 			if err := log.Cut(ctx, end); err != nil {
 				return false, err
 			}
@@ -113,9 +167,7 @@ func (r *Replica) copyLog(ctx context.Context, p peer, end int64) (bool, error) 
 	r.store().AwaitEpoch() // again, if the store was reopened
 	for r.storage.Written() < p.log.End {
 		from := r.storage.Written() + 1
-		limited, cancel := context.WithTimeout(ctx, r.cfg.Housekeeping)
-		got, err := protocol.Call(limited, p.conn, &protocol.ReadReplicaRequest{From: from})
-		cancel()
+		got, err := r.readPeer(ctx, p, from)
 		if err == nil {
 			err = r.store().Replicate(ctx, store.LogBatch{First: from, Epoch: got.Epoch, Records: got.Records})
 		}

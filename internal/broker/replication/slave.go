@@ -76,7 +76,7 @@ func (r *Replica) OnTopicDropped(topic string, position int64) {
 		return
 	}
 	if !r.Role().Master { // at a master the request handler updates the metadata
-		r.meta.ApplyTopicDrop(topic)
+		r.meta.ApplyTopicDrop(topic, position)
 	}
 	if r.Failover() {
 		if err := r.state.markDropApplied(position); err != nil {

@@ -23,6 +23,7 @@ type State struct {
 	file        *statefile.File
 	newLog      bool           // the directory held no log at this start
 	tailLost    bool           // a master without failover may have lost acknowledged records before this start
+	wasCut      bool           // it has truncated a corrupt log, to restore the rest from a slave
 	topicsLost  bool           // the topic table was missing or corrupt at this start
 	confirmed   node.HighWater // current value of savedState.Confirmed
 	preElection atomic.Int64   // current value of savedState.PreElection
@@ -152,6 +153,15 @@ func (s *State) tablesRestored() error {
 		lost := next.LostTables
 		next.LostTables = 0
 		return lost != 0
+	})
+}
+
+// loseTail durably records that a master without failover is about to lose records.
+func (s *State) loseTail() error {
+	return s.update(func(next *savedState) bool {
+		s.tailLost, s.unrestored, s.wasCut = true, true, true
+		next.Static, next.Boot, next.Closed, next.Synced = true, "", false, false
+		return true
 	})
 }
 

@@ -1,0 +1,74 @@
+package metadata
+
+import (
+	"maps"
+	"reflect"
+
+	"github.com/pocketmq/pocketmq/internal/broker/topics"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// Inherited is what an added broker group takes over from the others. The zero value is empty.
+type Inherited struct {
+	groups     map[string]protocol.GroupConfig
+	attributes map[string]protocol.Attributes // by topic
+}
+
+// Add takes the settings of one broker. Those of an earlier one win, unless they are defaults.
+// Queue counts and permissions are each broker's own.
+func (in *Inherited) Add(t Tables) {
+	if in.groups == nil {
+		in.groups, in.attributes = make(map[string]protocol.GroupConfig), make(map[string]protocol.Attributes)
+	}
+	groups, _ := t.Groups.Snapshot()
+	for _, c := range groups {
+		modes := make(map[string]protocol.RequestMode) // only the brokers of a topic have its mode
+		maps.Copy(modes, c.RequestModes)
+		if earlier, ok := in.groups[c.Name]; ok {
+			if maps.Copy(modes, earlier.RequestModes); !hasDefaults(earlier) {
+				c = earlier
+			}
+		}
+		if c.RequestModes, c.Subscribed = modes, (protocol.LastSubscription{}); len(modes) > 0 || !hasDefaults(c) {
+			in.groups[c.Name] = c
+		}
+	}
+	configs, _ := t.Topics.Snapshot()
+	for _, c := range configs {
+		if in.attributes[c.Name] == "" && c.Attributes != "" {
+			in.attributes[c.Name] = c.Attributes
+		}
+	}
+}
+
+func hasDefaults(c protocol.GroupConfig) bool {
+	c.RequestModes = nil
+	return reflect.DeepEqual(c, protocol.DefaultGroupConfig(c.Name))
+}
+
+// inherit applies Config.Inherited to the groups, and to the topics that exist here.
+func (m *Metadata) inherit() error {
+	in := m.cfg.Inherited
+	var groups []protocol.GroupConfig
+	for name, c := range in.groups {
+		own, _ := m.Groups.Get(name)
+		c.Subscribed = own.Subscribed
+		groups = append(groups, c)
+		m.logGroup(name)
+	}
+	var configs []protocol.TopicConfig
+	for name, attributes := range in.attributes {
+		if c, ok := m.Topics.Stored(name); ok && topics.IsCompacted(c.Attributes) == topics.IsCompacted(attributes) {
+			c.Attributes = attributes
+			configs = append(configs, c)
+			m.logTopic(name)
+		}
+	}
+	if len(groups)+len(configs) == 0 {
+		return nil
+	}
+	if err := m.editGroups(groups, nil); err != nil {
+		return err
+	}
+	return m.editTopics(configs, nil)
+}

@@ -1,0 +1,139 @@
+package pocketmq_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testenv"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+func groupSettingsAt(t *testing.T, c *pocketmq.Cluster, broker string, id int64, group string) (found protocol.GroupConfig) {
+	all, err := dialMember(t, c, broker, id).GetAllGroupConfig(t.Context(), &protocol.GetAllGroupConfigRequest{})
+	require.NoError(t, err)
+	for _, g := range all.Groups {
+		if g.Name == group {
+			found = g
+		}
+	}
+	return found
+}
+
+func TestAnAddedBrokerGroupGetsTheSettingsOfConsumerGroups(t *testing.T) {
+	t.Parallel()
+	for name, added := range map[string]pocketmq.BrokerGroup{"lone": {}, "pair": {Slaves: 1}, "failover": trio()[0]} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+				a, ctx := c.Admin(), t.Context()
+				require.NoError(t, a.CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 100, RetryQueues: 2, BroadcastDisabled: true}))
+				require.NoError(t, a.SetConsumeMode(ctx, "g", "T", pocketmq.ConsumeMode{Pop: true, ShareQueues: 2}))
+				require.NoError(t, a.CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 2, Priority: true, Perm: pocketmq.PermRead}))
+				want := groupSettingsAt(t, c, "broker-a", 0, "g")
+				require.NotEmpty(t, want.RequestModes)
+				require.NoError(t, c.Kill("broker-a", 0))
+				added.Name = "broker-b"
+				require.NoError(t, c.AddGroup(ctx, added))
+				time.Sleep(10 * time.Second)
+				for id := range int64(1 + added.Slaves) {
+					assert.Equal(t, want, groupSettingsAt(t, c, "broker-b", id, "g"))
+				}
+				topic, err := dial(t, c, "broker-b").GetTopicConfig(ctx, &protocol.GetTopicConfigRequest{Topic: "T"})
+				require.NoError(t, err)
+				assert.Equal(t, "PRIORITY", topic.Config.Attributes.Map()["message.type"])
+				assert.Equal(t, pocketmq.PermRead|pocketmq.PermWrite, topic.Config.Perm, "it may replace a drained broker")
+
+				require.NoError(t, a.CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 5}))
+				time.Sleep(10 * time.Second)
+				require.NoError(t, c.Kill("broker-b", 0))
+				require.NoError(t, c.Restart(ctx, "broker-b", 0))
+				time.Sleep(10 * time.Second)
+				assert.Equal(t, 5, groupSettingsAt(t, c, "broker-b", 0, "g").RetryMaxTimes, "a restart copies nothing")
+			})
+		})
+	}
+}
+
+// A slow disk spreads the steps of a deletion over time, so each crash falls between two others.
+func TestACrashLeavesADeletionCompleteOrUndone(t *testing.T) {
+	t.Parallel()
+	for name, group := range map[string][]pocketmq.BrokerGroup{"lone": pair(0, pocketmq.BrokerConfig{}), "re-elected": trio(), "replaced": trio()} {
+		for step := range testenv.Size(8, 24) {
+			t.Run(fmt.Sprint(name, "/", step), func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					c := durable(t, group)
+					a, ctx, q := adminWithin(t, c, time.Second), t.Context(), queue("D", "broker-a", 0)
+					config := pocketmq.TopicConfig{Name: "D", ReadQueues: 3}
+					require.NoError(t, a.CreateTopic(ctx, config))
+					p := producer(t, c, pocketmq.ProducerConfig{})
+					require.NoError(t, second(p.SendTo(ctx, q, text("D", "old"))))
+					require.NoError(t, second(p.SendTo(ctx, q, &pocketmq.Message{Topic: "D", Body: []byte("timer"), Delay: time.Minute})))
+					require.NoError(t, second(p.SendTo(ctx, q, &pocketmq.Message{Topic: "D", Body: []byte("delayed"), DelayLevel: 5})))
+					require.NoError(t, a.CreateGroup(ctx, pocketmq.GroupConfig{Name: "g"}))
+					require.NoError(t, a.SetOffset(ctx, "g", q, 1))
+					time.Sleep(10500 * time.Millisecond)
+
+					require.NoError(t, c.SlowDisk("broker-a", 0, 20*time.Millisecond))
+					conn, done := dial(t, c, "broker-a"), make(chan error)
+					go func() { done <- second(conn.DeleteTopic(ctx, &protocol.DeleteTopicRequest{Topic: "D"})) }()
+					time.Sleep(time.Duration(10+testenv.Size(60, 20)*step) * time.Millisecond)
+					require.NoError(t, c.PowerOff("broker-a", 0))
+					<-done
+					require.NoError(t, c.SlowDisk("broker-a", 0, 0))
+					if name == "replaced" {
+						time.Sleep(10 * time.Second)
+					}
+					require.NoError(t, c.Restart(ctx, "broker-a", 0))
+					time.Sleep(10 * time.Second)
+
+					want, offsets := []string{"old", "delayed", "timer"}, map[pocketmq.MessageQueue]int64{q: 1}
+					master := dialMember(t, c, "broker-a", masterOf(c))
+					if topic, err := master.GetTopicConfig(ctx, &protocol.GetTopicConfigRequest{Topic: "D"}); err == nil {
+						assert.Equal(t, 3, topic.Config.ReadQueues)
+					} else {
+						require.NoError(t, a.CreateTopic(ctx, config))
+						want, offsets = nil, map[pocketmq.MessageQueue]int64{}
+					}
+					got, err := a.Offsets(ctx, "g", "D")
+					require.NoError(t, err)
+					assert.Equal(t, offsets, got)
+					time.Sleep(time.Minute)
+					assert.ElementsMatch(t, want, bodiesOf(queueContentAt(t, c, q, masterOf(c))))
+				})
+			})
+		}
+	}
+}
+
+func TestACrashLeavesAGroupWithItsSettingsAndOffsetsOrNeither(t *testing.T) {
+	t.Parallel()
+	for step := range 12 {
+		t.Run(fmt.Sprint(step), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := durable(t, pair(0, pocketmq.BrokerConfig{}))
+				a, ctx := c.Admin(), t.Context()
+				replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 1)
+				require.NoError(t, a.CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 100}))
+				require.NoError(t, a.SetOffset(ctx, "g", queue("T", "broker-a", 0), 1))
+				time.Sleep(10500 * time.Millisecond)
+				require.NoError(t, c.SlowDisk("broker-a", 0, 20*time.Millisecond))
+				done := make(chan error)
+				go func() { done <- a.DeleteGroup(ctx, "g") }()
+				time.Sleep(time.Duration(10+20*step) * time.Millisecond)
+				require.NoError(t, c.PowerOff("broker-a", 0))
+				<-done
+				require.NoError(t, c.SlowDisk("broker-a", 0, 0))
+				require.NoError(t, c.Restart(ctx, "broker-a", 0))
+				kept := groupSettingsAt(t, c, "broker-a", 0, "g").RetryMaxTimes == 100
+				offsets, err := a.Offsets(ctx, "g", "T")
+				require.NoError(t, err)
+				assert.Equal(t, kept, len(offsets) > 0)
+			})
+		})
+	}
+}
