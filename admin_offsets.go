@@ -67,7 +67,7 @@ func queueLags(queues []admin.QueueProgress) (lags []QueueLag) {
 // effect, but a crash would undo it.
 //
 // Errors: ErrOffsetOutOfRange; ErrNotFound for a group unknown to the broker (create it
-// first); ErrNoRoute for a topic unknown to it; ErrInvalidConfig for an unregistered
+// first); ErrNoRoute for a topic unknown to it; ErrInvalidConfig for an unknown
 // broker or a missing queue; ErrIllegalName, ErrUnreachable, ErrTimeout.
 // Java: resetOffsetByQueueId.
 func (a *Admin) SetOffset(ctx context.Context, group string, q MessageQueue, offset int64) error {

@@ -45,7 +45,7 @@ func (a *Admin) OpenTransactions(ctx context.Context, topic, producerGroup strin
 // discarded is its copy, consumed from the topic TRANS_CHECK_MAX_TIME_TOPIC. Resuming a
 // copy twice can deliver the message twice.
 //
-// Errors: ErrInvalidConfig for any other message, or if its broker group has no master;
+// Errors: ErrInvalidConfig for any other message, or if its broker group is unknown;
 // ErrUnreachable, ErrTimeout. Java: resumeCheckHalfMessage.
 func (a *Admin) ResumeTransaction(ctx context.Context, discarded *MessageExt) error {
 	return a.withTimeout(ctx, "resume transaction", func(ctx context.Context) error {
