@@ -1,10 +1,12 @@
 package pocketmq
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/pocketmq/pocketmq/internal/admin"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
@@ -20,6 +22,43 @@ type GroupConfig struct {
 	BroadcastDisabled bool // pulls of a broadcasting group are refused (consumeBroadcastEnable = false)
 	RetryQueues       int  // queues of its %RETRY% topic on each broker [1]; -1 = none: failed messages are dropped (retryQueueNums)
 	MaxReconsume      int  // attempts after the first, before a message becomes a dead letter [16]; NoRetries = none (retryMaxTimes)
+
+	// FIFO makes gRPC consumers receive each queue in order (consumeMessageOrderly). Other
+	// consumers choose that themselves.
+	FIFO bool
+	// RetryPolicy is for gRPC push consumers; nil = the delay levels (groupRetryPolicy).
+	RetryPolicy *RetryPolicy
+}
+
+// RetryPolicy is how long a gRPC push consumer waits before it retries a failed message.
+// Set either Delays or the other fields. A delay is 1 ms to 12 h, cut to milliseconds.
+type RetryPolicy struct {
+	Delays []time.Duration // of the first retry, the second and so on, at most 256; the last one repeats
+
+	Initial, Max time.Duration // of an exponential back-off [5 s, 2 h]
+	Multiplier   int           // 1 to 1000 [2]
+}
+
+func (r *RetryPolicy) stored(p *configErrors) *protocol.RetryPolicy {
+	if r == nil {
+		return nil
+	}
+	e := protocol.DefaultExponentialRetry()
+	e.Initial = cmp.Or(r.Initial, time.Duration(e.Initial)*time.Millisecond).Milliseconds()
+	e.Max = cmp.Or(r.Max, time.Duration(e.Max)*time.Millisecond).Milliseconds()
+	e.Multiplier = cmp.Or(int64(r.Multiplier), e.Multiplier)
+	policy := &protocol.RetryPolicy{Type: protocol.RetryExponential, Exponential: &e}
+	if r.Delays != nil {
+		policy = &protocol.RetryPolicy{Type: protocol.RetryCustomized, Customized: new(protocol.CustomizedRetry)}
+		for _, d := range r.Delays {
+			policy.Customized.Next = append(policy.Customized.Next, d.Milliseconds())
+		}
+		if r.Initial != 0 || r.Max != 0 || r.Multiplier != 0 {
+			p.add("RetryPolicy has both Delays and an exponential back-off: set one")
+		}
+	}
+	p.check("RetryPolicy", groups.CheckRetryPolicy(policy))
+	return policy
 }
 
 // Member is a live member of a consumer group.
@@ -52,10 +91,11 @@ func (a *Admin) CreateGroup(ctx context.Context, g GroupConfig) error {
 			p.add("%s is %d, must be 1 to %d (0 = %d, -1 = none)", n.field, *n.value, n.limit, n.def)
 		}
 	}
+	c := protocol.DefaultGroupConfig(g.Name)
+	c.ConsumeMessageOrderly, c.RetryPolicy = g.FIFO, g.RetryPolicy.stored(&p)
 	if err := p.err(); err != nil {
 		return err
 	}
-	c := protocol.DefaultGroupConfig(g.Name)
 	c.ConsumeEnable, c.ConsumeBroadcastEnable = !g.ConsumeDisabled, !g.BroadcastDisabled
 	c.RetryQueues, c.RetryMaxTimes = g.RetryQueues, g.MaxReconsume
 	return a.withTimeout(ctx, "create group "+g.Name, func(ctx context.Context) error {

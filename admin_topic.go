@@ -36,7 +36,24 @@ type TopicConfig struct {
 	Priority bool
 
 	Brokers []string // broker groups; nil = every master
+
+	// MessageType is the kind of message that gRPC clients may send to the topic. Other
+	// clients are not restricted. An update without it keeps the type (message.type).
+	MessageType MessageType
 }
+
+// MessageType is a kind of message in RocketMQ 5's gRPC API.
+type MessageType string
+
+const (
+	MessageTypeUnspecified MessageType = "UNSPECIFIED" // as without a type: see contrib/grpcproxy
+	MessageTypeNormal      MessageType = "NORMAL"
+	MessageTypeFIFO        MessageType = "FIFO"  // with a message group
+	MessageTypeDelay       MessageType = "DELAY" // with a delivery time
+	MessageTypeTransaction MessageType = "TRANSACTION"
+	MessageTypePriority    MessageType = "PRIORITY" // the same as TopicConfig.Priority
+	MessageTypeMixed       MessageType = "MIXED"    // normal, FIFO, delay and transaction
+)
 
 // TopicRoute lists the brokers and queues of a topic.
 type TopicRoute struct {
@@ -85,6 +102,14 @@ func (a *Admin) CreateTopic(ctx context.Context, t TopicConfig) error {
 	if !t.Perm.Valid() {
 		p.add("Perm is %d, must be a combination of PermRead and PermWrite", t.Perm)
 	}
+	if t.Priority {
+		if t.MessageType = cmp.Or(t.MessageType, MessageTypePriority); t.MessageType != MessageTypePriority {
+			p.add("Priority conflicts with MessageType %q: set one of them", t.MessageType)
+		}
+	}
+	if t.MessageType != "" && !topics.IsMessageType(string(t.MessageType)) {
+		p.add("MessageType is %q, must be NORMAL, FIFO, DELAY, TRANSACTION, PRIORITY, MIXED or UNSPECIFIED", t.MessageType)
+	}
 	if err := p.err(); err != nil {
 		return err
 	}
@@ -95,8 +120,8 @@ func (a *Admin) CreateTopic(ctx context.Context, t TopicConfig) error {
 	if t.Compacted {
 		maps.Copy(attributes, topics.Compaction.Map())
 	}
-	if t.Priority {
-		maps.Copy(attributes, topics.Priorities.Map())
+	if t.MessageType != "" {
+		maps.Copy(attributes, topics.SetMessageType(string(t.MessageType)).Map())
 	}
 	config.Attributes = protocol.AttributesOf(attributes)
 	return a.impl.CreateTopic(ctx, config, t.Brokers)

@@ -11,6 +11,7 @@ const (
 	CodeGetConsumeStats       Code = 208
 	CodeUpdateGroupList       Code = 225
 	CodeGetTopicConsumers     Code = 300
+	CodeGetGroupConfig        Code = 352
 )
 
 // GroupConfig is a consumer group's settings on one broker, in its file format.
@@ -30,6 +31,8 @@ type GroupConfig struct {
 	ConsumeTimeoutMinute           int               `json:"consumeTimeoutMinute"`
 	Attributes                     map[string]string `json:"attributes"`
 
+	// RetryPolicy is for gRPC push consumers; nil = the delay levels.
+	RetryPolicy *RetryPolicy `json:"groupRetryPolicy,omitempty"`
 	// RequestModes holds the modes set by SetRequestModeRequest, by topic. An update with
 	// nil keeps the current ones. It is a PocketMQ extension.
 	RequestModes map[string]RequestMode `json:"requestModes,omitempty"`
@@ -173,6 +176,16 @@ func (*UpdateGroupListRequest) Info() Info                        { return Info{
 
 // UpdateGroupListResponse acknowledges an UpdateGroupListRequest.
 type UpdateGroupListResponse struct{}
+
+// GetGroupConfigRequest requests a consumer group's settings on one broker. It creates an
+// unknown group. Java: GetSubscriptionGroupConfigRequestHeader.
+type GetGroupConfigRequest struct{ Group string }
+
+func (*GetGroupConfigRequest) response(*GetGroupConfigResponse) {}
+func (q *GetGroupConfigRequest) Info() Info                     { return Info{Code: CodeGetGroupConfig, Group: q.Group} }
+
+// GetGroupConfigResponse holds the settings, without Subscribed.
+type GetGroupConfigResponse struct{ Config GroupConfig }
 
 // GetAllGroupConfigRequest queries a broker for the settings of its groups. Java:
 // GetAllSubscriptionGroupRequestHeader.

@@ -3,7 +3,6 @@ package remoting
 import (
 	"cmp"
 
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -11,13 +10,13 @@ func groupCommands() []codec {
 	return []codec{
 		define(spec{to: toBroker, traits: lasting},
 			func(b *binder, q *protocol.UpdateGroupRequest) {
-				b.object(func(o object) { groupUpdate(o, &q.Config) })
+				b.object(func(o object) { groupConfig(o, &q.Config) })
 			}, nil),
 
 		// Java: SubscriptionGroupList.
 		define(spec{to: toBroker, traits: lasting},
 			func(b *binder, q *protocol.UpdateGroupListRequest) {
-				b.object(func(o object) { list(o.strict(), "groupConfigList", &q.Configs, groupUpdate) })
+				b.object(func(o object) { list(o.strict(), "groupConfigList", &q.Configs, groupConfig) })
 			}, nil),
 
 		// Java: DeleteSubscriptionGroupRequestHeader.
@@ -50,6 +49,13 @@ func groupCommands() []codec {
 			},
 			allGroupsResponse),
 
+		// Java: GetSubscriptionGroupConfigRequestHeader.
+		define(spec{to: toBroker},
+			func(b *binder, q *protocol.GetGroupConfigRequest) { b.text("group", &q.Group) },
+			func(b *binder, r *protocol.GetGroupConfigResponse) {
+				b.object(func(o object) { groupConfig(o, &r.Config) })
+			}),
+
 		// Java: GroupList.
 		define(spec{to: toBroker},
 			func(b *binder, q *protocol.GetTopicConsumersRequest) { b.text("topic", &q.Topic) },
@@ -59,8 +65,7 @@ func groupCommands() []codec {
 	}
 }
 
-// groupConfig omits groupRetryPolicy, which configures a retry mode that PocketMQ lacks and
-// has a default if absent. Absent members decode as their defaults.
+// groupConfig omits the default retry policy. Absent members decode as their defaults.
 // Java: SubscriptionGroupConfig.
 func groupConfig(o object, g *protocol.GroupConfig) {
 	if o = o.strict(); o.decoding {
@@ -74,6 +79,11 @@ func groupConfig(o object, g *protocol.GroupConfig) {
 	o.bool("consumeMessageOrderly", &g.ConsumeMessageOrderly)
 	o.int("consumeTimeoutMinute", &g.ConsumeTimeoutMinute)
 	o.text("groupName", &g.Name)
+	if o.has("groupRetryPolicy", g.RetryPolicy != nil) {
+		decoded(o.b, &g.RetryPolicy, new(protocol.RetryPolicy))
+		nested(o, "groupRetryPolicy", g.RetryPolicy, retryPolicy)
+		decoded(o.b, &g.RetryPolicy, g.RetryPolicy.Clone())
+	}
 	o.int("groupSysFlag", &g.GroupSysFlag)
 	o.bool("notifyConsumerIdsChangedEnable", &g.NotifyConsumerIDsChangedEnable)
 	if o.has(memberRequestModes, g.RequestModes != nil) {
@@ -99,15 +109,26 @@ func groupConfig(o object, g *protocol.GroupConfig) {
 	o.long("whichBrokerWhenConsumeSlowly", &g.WhichBrokerWhenConsumeSlowly)
 }
 
-// groupUpdate is groupConfig for new settings. It refuses a retry policy other than
-// RocketMQ's default.
-func groupUpdate(o object, g *protocol.GroupConfig) {
-	groupConfig(o, g)
-	policy := o.v.Get("groupRetryPolicy")
-	if kind := policy.Get("type"); !kind.Null() && kind.Text() != "CUSTOMIZED" || !policy.Get("customizedRetryPolicy").Null() {
-		o.b.check(protocol.Errorf(protocol.RequestCodeNotSupported,
-			"group %q: groupRetryPolicy is not supported; retries follow the broker's delay levels", clip.To(g.Name, maxQuoted)))
+// Java: GroupRetryPolicy.
+func retryPolicy(o object, p *protocol.RetryPolicy) {
+	if o.has("customizedRetryPolicy", p.Customized != nil) {
+		decoded(o.b, &p.Customized, new(protocol.CustomizedRetry))
+		o.object("customizedRetryPolicy", func(o object) {
+			member(o, "next", &p.Customized.Next, writeNumbers, func(v Value) []int64 {
+				return itemsOf(v, func(v Value) int64 { return v.Int(0) }) // the broker refuses 0
+			})
+		})
 	}
+	if o.has("exponentialRetryPolicy", p.Exponential != nil) {
+		decoded(o.b, &p.Exponential, new(protocol.DefaultExponentialRetry()))
+		o.object("exponentialRetryPolicy", func(o object) {
+			o.long("initial", &p.Exponential.Initial)
+			o.long("max", &p.Exponential.Max)
+			o.long("multiplier", &p.Exponential.Multiplier)
+		})
+	}
+	o.text("type", &p.Type)
+	decoded(o.b, &p.Type, cmp.Or(p.Type, protocol.RetryCustomized))
 }
 
 // Members that RocketMQ ignores.

@@ -76,6 +76,10 @@ func examplesOf() []example {
 	mode := protocol.RequestMode{Pop: true, ShareQueues: 2}
 	group.RequestModes = map[string]protocol.RequestMode{"T": mode, "U": {}}
 	group.Subscribed = protocol.LastSubscription{Topics: []string{"T", "U"}, Broadcasting: true, Version: 7}
+	withPolicy := group
+	withPolicy.RetryPolicy = &protocol.RetryPolicy{
+		Type: protocol.RetryExponential, Customized: &protocol.CustomizedRetry{Next: []int64{1000, 5000}}, Exponential: &protocol.ExponentialRetry{Initial: 1, Max: 9, Multiplier: 3},
+	}
 	return []example{
 		exchange(protocol.PopMessageRequest{
 			Group: "G", Topic: "T", QueueID: -1, MaxMessages: 2, Invisible: time.Minute, Poll: time.Second, FromLast: true, Expression: "A", ExpressionType: "TAG", Order: true, AttemptID: "X", MaxReconsumeTimes: new(int32(-1)),
@@ -149,8 +153,9 @@ func examplesOf() []example {
 		exchange(protocol.LockQueuesRequest{Group: "G", ClientID: "id", Queues: queues}, protocol.LockQueuesResponse{Locked: queues[:1]}),
 		exchange(protocol.UnlockQueuesRequest{Group: "G", ClientID: "id", Queues: queues, Oneway: true}, protocol.UnlockQueuesResponse{}),
 		exchange(protocol.ResetOffsetRequest{Group: "G", Topic: "T", QueueID: 1, Time: at, Offset: &offset, BackwardOnly: true}, protocol.ResetOffsetResponse{Offsets: map[int]int64{0: 5, 3: 6}}),
-		exchange(protocol.UpdateGroupRequest{Config: group}, protocol.UpdateGroupResponse{}),
+		exchange(protocol.UpdateGroupRequest{Config: withPolicy}, protocol.UpdateGroupResponse{}),
 		exchange(protocol.DeleteGroupRequest{Group: "G", CleanOffsets: true}, protocol.DeleteGroupResponse{}),
+		exchange(protocol.GetGroupConfigRequest{Group: "G"}, protocol.GetGroupConfigResponse{Config: withPolicy}),
 		exchange(protocol.GetTopicConsumersRequest{Topic: "T"}, protocol.GetTopicConsumersResponse{Groups: []string{"G", "H"}}),
 		exchange(protocol.CompactTopicRequest{Topic: "T"}, protocol.CompactTopicResponse{}),
 		exchange(protocol.DeleteTopicRequest{Topic: "T"}, protocol.DeleteTopicResponse{}),

@@ -106,7 +106,7 @@ func (w *writer) texts(name string, items []string) {
 }
 
 // writeNumbers writes a list of integers, [] for none.
-func writeNumbers[T int | int32](w *writer, name string, items []T) {
+func writeNumbers[T int | int32 | int64](w *writer, name string, items []T) {
 	w.list(name)
 	for _, n := range items {
 		w.number(int64(n))

@@ -346,7 +346,8 @@ func TestTopicsAndGroupsAreReadAndWrittenInLists(t *testing.T) {
 		c.ok(17, attributed, "")
 		assert.Equal(t, strings.NewReplacer(`{}`, `{"message.type":"FIFO"}`, "SINGLE", "MULTI").Replace(config("L4", 1)), string(c.ok(351, ext("topic", "L4"), "").Body))
 		attributed[6].Value = "+message.type=MIXED"
-		assert.EqualValues(t, protocol.InvalidParameter, c.call(17, attributed, "").Code)
+		c.ok(17, attributed, "")
+		assert.Contains(t, string(c.ok(351, ext("topic", "L4"), "").Body), `{"message.type":"MIXED"}`)
 		attributed[6].Value = "-message.type"
 		c.ok(17, attributed, "")
 		c.ok(310, javaSend("L4", 0, "TAGS\x01a\x02"), "x")

@@ -83,13 +83,32 @@ func TestUnsupportedOptionsAreRefused(t *testing.T) {
 		assert.Zero(t, query("U", "indexType", "U").Code)
 		refused(query("k", "indexType", "T"), "indexType")
 		refused(query("k", "lastKey", "x"), "lastKey")
+	})
+}
 
-		c.ok(200, nil, `{"groupName":"G","groupRetryPolicy":{"type":"CUSTOMIZED"}}`)
-		for _, policy := range []string{`{"type":"EXPONENTIAL"}`, `{"type":"CUSTOMIZED","customizedRetryPolicy":{"next":[1000]}}`} {
-			group := `{"groupName":"G","groupRetryPolicy":` + policy + `}`
-			refused(c.call(200, nil, group), "groupRetryPolicy")
-			refused(c.call(225, nil, `{"groupConfigList":[`+group+`]}`), "groupRetryPolicy")
+func TestAGroupKeepsItsRetryPolicy(t *testing.T) {
+	onWire(t, pocketmq.ClusterConfig{}, func(t *testing.T, w *wire) {
+		c := w.broker(t).java()
+		assert.NotContains(t, string(c.ok(352, ext("group", "G"), "").Body), "groupRetryPolicy", "an unknown group gets the defaults")
+		for _, policy := range []string{
+			`{"type":"EXPONENTIAL"}`, `{"customizedRetryPolicy":{"next":[1000,3000]},"type":"CUSTOMIZED"}`,
+			`{"exponentialRetryPolicy":{"initial":10,"max":90,"multiplier":3},"type":"EXPONENTIAL"}`,
+		} {
+			c.ok(200, nil, `{"groupName":"G","groupRetryPolicy":`+policy+`}`)
+			assert.Contains(t, string(c.ok(352, ext("group", "G"), "").Body), `"groupRetryPolicy":`+policy)
 		}
+		c.ok(200, nil, `{"groupName":"G","groupRetryPolicy":{"type":"CUSTOMIZED"}}`)
+		for _, policy := range []string{
+			`{"type":"LINEAR"}`, `{"customizedRetryPolicy":{"next":[]}}`, `{"customizedRetryPolicy":{"next":["soon"]}}`,
+			`{"exponentialRetryPolicy":{"initial":10,"max":9}}`, `{"exponentialRetryPolicy":{"multiplier":0}}`,
+		} {
+			group := `{"groupName":"G","groupRetryPolicy":` + policy + `}`
+			for _, f := range []*remoting.Frame{c.call(200, nil, group), c.call(225, nil, `{"groupConfigList":[{"groupName":"H"},`+group+`]}`)} {
+				assert.EqualValues(t, 29, f.Code, policy)
+				assert.Contains(t, f.Remark, "groupRetryPolicy")
+			}
+		}
+		assert.NotRegexp(t, `groupRetryPolicy|"H"`, string(c.ok(201, nil, "").Body))
 	})
 }
 

@@ -85,16 +85,22 @@ type groupSettingsView struct {
 	Broadcast    bool   `json:"broadcast"`
 	MaxReconsume int    `json:"maxReconsume"`
 	RetryQueues  int    `json:"retryQueues"`
+	FIFO         bool   `json:"fifo,omitempty"`
+	RetryPolicy  string `json:"retryPolicy,omitempty"` // as for --retry-policy
 }
 
 func settingsViewOf(c protocol.GroupConfig) *groupSettingsView {
-	return &groupSettingsView{c.Name, c.ConsumeEnable, c.ConsumeBroadcastEnable, c.RetryMaxTimes, c.RetryQueues}
+	return &groupSettingsView{c.Name, c.ConsumeEnable, c.ConsumeBroadcastEnable, c.RetryMaxTimes, c.RetryQueues, c.ConsumeMessageOrderly, formatRetryPolicy(retryPolicyOf(c))}
 }
 
 func settingsTable(views ...*groupSettingsView) *table {
-	t := newTable("GROUP | CONSUME | BROADCAST | MAX RECONSUME | RETRY QUEUES")
+	header, columns := "GROUP | CONSUME | BROADCAST | MAX RECONSUME | RETRY QUEUES", 5
+	if slices.ContainsFunc(views, func(v *groupSettingsView) bool { return v.FIFO || v.RetryPolicy != "" }) {
+		header, columns = header+" | FIFO | RETRY POLICY", 7
+	}
+	t := newTable(header)
 	for _, v := range views {
-		t.add(v.Group, v.Consume, v.Broadcast, v.MaxReconsume, v.RetryQueues)
+		t.add([]any{v.Group, v.Consume, v.Broadcast, v.MaxReconsume, v.RetryQueues, v.FIFO, cmp.Or(v.RetryPolicy, "default")}[:columns]...)
 	}
 	return t
 }
@@ -130,9 +136,15 @@ func groupSettingsCommand(f *clientFlags, create bool) *cobra.Command {
 	broadcast := flags.Bool("broadcast", true, "allow broadcasting members")
 	maxReconsume := flags.Uint("max-reconsume", 16, "retry a message `N` times before it becomes a dead letter")
 	retryQueues := flags.Uint("retry-queues", 1, "`N` queues of the retry topic; 0 drops failed messages")
+	fifo := flags.Bool("fifo", false, "deliver each queue in order to gRPC consumers")
+	var policy *pocketmq.RetryPolicy
+	flags.Func("retry-policy", "retry delays of gRPC push consumers. `POLICY` is a list such as 1s,10s,1m, or exponential[:INITIAL,MAX,MULTIPLIER], or default for the delay levels", func(text string) (err error) {
+		policy, err = parseRetryPolicy(text)
+		return err
+	})
 	ifMissing, complete := false, []lister{(*session).groupNames}
 	if create {
-		cmd.Use, cmd.Short, cmd.Example = "create GROUP", "create a consumer group on every master", "  pocketmq group create shipping --max-reconsume 3"
+		cmd.Use, cmd.Short, cmd.Example = "create GROUP", "create a consumer group on every master", "  pocketmq group create shipping --max-reconsume 3\n  pocketmq group create ledger --fifo --retry-policy 1s,10s"
 		flags.BoolVar(&ifMissing, "if-missing", false, "succeed without a change if the group exists")
 		complete = nil
 	}
@@ -163,8 +175,14 @@ func groupSettingsCommand(f *clientFlags, create bool) *cobra.Command {
 		if keeps("retry-queues") {
 			*retryQueues = uint(max(old.RetryQueues, 0))
 		}
+		if keeps("fifo") {
+			*fifo = old.ConsumeMessageOrderly
+		}
+		if keeps("retry-policy") {
+			policy = retryPolicyOf(old)
+		}
 		if err := s.admin.CreateGroup(ctx, pocketmq.GroupConfig{
-			Name: name, ConsumeDisabled: !*consume, BroadcastDisabled: !*broadcast,
+			Name: name, ConsumeDisabled: !*consume, BroadcastDisabled: !*broadcast, FIFO: *fifo, RetryPolicy: policy,
 			MaxReconsume: cmp.Or(int(*maxReconsume), none), RetryQueues: cmp.Or(int(*retryQueues), none),
 		}); err != nil {
 			return err

@@ -117,6 +117,13 @@ func defineTopicFlags(f *clientFlags, cmd *cobra.Command, t *pocketmq.TopicConfi
 		return err
 	})
 	flags.BoolVar(&t.Order, "order", false, "keep each sharding key on its queue even while the broker is down")
+	types := []string{"normal", "fifo", "delay", "transaction", "priority", "mixed", "unspecified"}
+	flags.Func("type", "the message `TYPE` that gRPC clients may send: "+strings.Join(types, ", ")+" (new topics: unspecified)", func(text string) error {
+		i, err := oneOf(text, types...)
+		t.MessageType = pocketmq.MessageType(strings.ToUpper(types[i]))
+		return err
+	})
+	completeFlag(cmd, "type", cobra.FixedCompletions(types, cobra.ShellCompDirectiveNoFileComp))
 	flags.Func("broker", "use only the broker group `NAME`; repeatable", func(text string) error {
 		t.Brokers = append(t.Brokers, splitList(text)...)
 		return nil
@@ -154,7 +161,7 @@ func topicCreateCommand(f *clientFlags) *cobra.Command {
 func topicUpdateCommand(f *clientFlags) *cobra.Command {
 	var change pocketmq.TopicConfig
 	cmd := &cobra.Command{
-		Use: "update TOPIC", Short: "change a topic's queues or permissions", Args: wantArgs("topic"),
+		Use: "update TOPIC", Short: "change a topic's queues, permissions or type", Args: wantArgs("topic"),
 		Long:    "Changes the given settings and keeps the others. --broker may name a broker group\nthat does not have the topic yet.",
 		Example: "  pocketmq topic update orders --queues 16",
 	}
@@ -180,7 +187,8 @@ func topicUpdateCommand(f *clientFlags) *cobra.Command {
 			t := pocketmq.TopicConfig{
 				Name: args[0], Brokers: []string{name}, Perm: cmp.Or(change.Perm, old.Config.Perm), Order: old.Config.Order,
 				ReadQueues: cmp.Or(change.ReadQueues, old.Config.ReadQueues), WriteQueues: cmp.Or(change.WriteQueues, change.ReadQueues, old.Config.WriteQueues),
-				Compacted: old.Config.Attributes.Map()["cleanup.policy"] == "COMPACTION", Priority: old.Config.Attributes.Map()["message.type"] == "PRIORITY",
+				Compacted:   old.Config.Attributes.Map()["cleanup.policy"] == "COMPACTION",
+				MessageType: cmp.Or(change.MessageType, pocketmq.MessageType(old.Config.Attributes.Map()["message.type"])),
 			}
 			if cmd.Flags().Changed("order") {
 				t.Order = change.Order

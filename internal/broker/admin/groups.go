@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -14,6 +15,7 @@ func (h *Handlers) handleGroups(mux node.Mux) {
 	node.Handle(mux, h.updateGroup, access.Admin, node.MasterOnly, node.Replicated)
 	node.Handle(mux, h.updateGroupList, access.Admin, node.MasterOnly, node.Replicated)
 	node.Handle(mux, h.deleteGroup, access.Admin, node.MasterOnly, node.Replicated)
+	node.Handle(mux, h.getGroupConfig, access.DescribeGroup)
 	node.Handle(mux, h.getAllGroupConfig, access.Admin, node.ExportsTables)
 	node.Handle(mux, h.getTopicConsumers, access.Admin)
 }
@@ -25,10 +27,10 @@ func (h *Handlers) updateGroup(_ context.Context, _ *node.Session, q *protocol.U
 	return &protocol.UpdateGroupResponse{}, nil
 }
 
-// updateGroupList checks all names before it changes any group.
+// updateGroupList checks all settings before it changes any group.
 func (h *Handlers) updateGroupList(_ context.Context, _ *node.Session, q *protocol.UpdateGroupListRequest) (*protocol.UpdateGroupListResponse, error) {
 	for _, c := range q.Configs {
-		if err := h.Meta.CheckGroupName(c.Name); err != nil {
+		if err := groups.CheckConfig(c); err != nil {
 			return nil, err
 		}
 	}
@@ -77,6 +79,16 @@ func (h *Handlers) removeGroup(ctx context.Context, q *protocol.DeleteGroupReque
 		return err
 	}
 	return h.Replica.ReplicateChanges(ctx) // before slaves can copy the group table again
+}
+
+// getGroupConfig counts as a use of the group, because a proxy asks before a consumer starts.
+func (h *Handlers) getGroupConfig(_ context.Context, _ *node.Session, q *protocol.GetGroupConfigRequest) (*protocol.GetGroupConfigResponse, error) {
+	c, err := h.Meta.UseGroup(q.Group)
+	if err != nil {
+		return nil, err
+	}
+	c.Subscribed = protocol.LastSubscription{}
+	return &protocol.GetGroupConfigResponse{Config: c}, nil
 }
 
 func (h *Handlers) getAllGroupConfig(ctx context.Context, _ *node.Session, q *protocol.GetAllGroupConfigRequest) (*protocol.GetAllGroupConfigResponse, error) {

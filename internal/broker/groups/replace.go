@@ -35,7 +35,7 @@ func (s *Settings) Edit(now time.Time, configs []protocol.GroupConfig, deleted [
 func checkedCopies(configs []protocol.GroupConfig) ([]protocol.GroupConfig, error) {
 	copies := make([]protocol.GroupConfig, len(configs))
 	for i, c := range configs {
-		if err := checkConfig(c); err != nil {
+		if err := CheckConfig(c); err != nil {
 			return nil, err
 		}
 		copies[i] = cloneConfig(c)
@@ -51,13 +51,17 @@ func changedNames(diff statefile.Diff[protocol.GroupConfig], err error) (names [
 	return names, err
 }
 
-func checkConfig(c protocol.GroupConfig) error {
+// CheckConfig returns an InvalidParameter error unless Put accepts c.
+func CheckConfig(c protocol.GroupConfig) error {
 	if err := message.ValidateGroup(c.Name); err != nil {
 		return protocol.BadName(err)
 	}
 	if c.RetryQueues < 0 || c.RetryQueues > MaxRetryQueues {
 		return protocol.Errorf(protocol.InvalidParameter,
 			"group %s: %d retry queues; must be 0 (failed messages are dropped) to %d", c.Name, c.RetryQueues, MaxRetryQueues)
+	}
+	if err := CheckRetryPolicy(c.RetryPolicy); err != nil {
+		return protocol.Errorf(protocol.InvalidParameter, "group %s: groupRetryPolicy: %v", c.Name, err)
 	}
 	return nil
 }

@@ -73,6 +73,7 @@ func OpenSettings(o SettingsOptions) (*Settings, error) {
 // cloneConfig returns c with its own maps, in the form that they have after a save.
 func cloneConfig(c protocol.GroupConfig) protocol.GroupConfig {
 	c.Attributes, c.RequestModes = maps.Clone(c.Attributes), maps.Clone(c.RequestModes)
+	c.RetryPolicy = c.RetryPolicy.Clone()
 	c.Subscribed.Topics = append([]string(nil), c.Subscribed.Topics...)
 	if len(c.RequestModes) == 0 {
 		c.RequestModes = nil
@@ -107,10 +108,10 @@ func (s *Settings) Ensure(now time.Time, name string) (c protocol.GroupConfig, c
 // immediately.
 // Java: SubscriptionGroupManager.updateSubscriptionGroupConfig.
 //
-// Errors: InvalidParameter for an illegal name or retry queue count, or the save error.
+// Errors: InvalidParameter for an illegal name, retry queue count or retry policy, or the save error.
 // Nothing changes on an error.
 func (s *Settings) Put(now time.Time, c protocol.GroupConfig) (changed bool, err error) {
-	if err := checkConfig(c); err != nil {
+	if err := CheckConfig(c); err != nil {
 		return false, err
 	}
 	return s.update(now, c.Name, func(old protocol.GroupConfig) protocol.GroupConfig {

@@ -84,7 +84,10 @@ func (h *Handlers) encodeSingle(b *store.Batch, rec *message.Record, q *protocol
 		if err := cmp.Or(checkTransaction(props, &opts), h.State.Err()); err != nil {
 			return opts, err
 		}
-		rec.SysFlag |= message.FlagTransactionPrepared
+		if named := withTransactionID(props, opts.uniqKey); len(named) <= limit {
+			props = named
+		}
+		rec.Properties, rec.SysFlag = props, rec.SysFlag|message.FlagTransactionPrepared
 		b.Number(h.TransactionIndex)
 	case opts.due > 0:
 		if err := h.State.Err(); err != nil {
@@ -100,6 +103,11 @@ func (h *Handlers) encodeSingle(b *store.Batch, rec *message.Record, q *protocol
 		return opts, b.Add(rec)
 	}
 	return opts, h.origin.add(b, rec)
+}
+
+// withTransactionID adds the property in which gRPC consumers find a transaction's ID.
+func withTransactionID(props, id string) string {
+	return string(message.AppendProperty(message.AppendWithout(nil, props, message.PropTransactionID), message.PropTransactionID, id))
 }
 
 // encodeBatch adds each message of a batch body as a record of its own.

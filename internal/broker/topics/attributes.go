@@ -30,8 +30,20 @@ func IsCompacted(a protocol.Attributes) bool {
 	return strings.Contains(string(a), `"`+attrCleanup+`":"COMPACTION"`)
 }
 
-// Priorities is the attribute change that makes POP read a topic's highest queue first.
-const Priorities protocol.Attributes = `{"+` + attrMessageType + `":"PRIORITY"}`
+// IsMessageType reports whether a topic can have that message type.
+func IsMessageType(value string) bool {
+	switch value {
+	case "NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "MIXED", "UNSPECIFIED":
+		return true
+	}
+	return false
+}
+
+// SetMessageType returns the attribute change that gives a topic a message type. With
+// PRIORITY, POP reads the topic's highest queue first.
+func SetMessageType(value string) protocol.Attributes {
+	return protocol.AttributesOf(map[string]string{"+" + attrMessageType: value})
+}
 
 // HasPriorities reports whether a topic's stored attributes make it a priority topic.
 func HasPriorities(a protocol.Attributes) bool {
@@ -44,11 +56,7 @@ func HasPriorities(a protocol.Attributes) bool {
 func checkAttribute(name, value string) (known, ok bool) {
 	switch name {
 	case attrMessageType:
-		switch value {
-		case "NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "UNSPECIFIED":
-			return true, true
-		}
-		return true, false
+		return true, IsMessageType(value)
 	case attrQueueType:
 		return true, value == "SimpleCQ" || value == "BatchCQ"
 	case attrCleanup:
@@ -61,8 +69,8 @@ func checkAttribute(name, value string) (known, ok bool) {
 
 // alter applies attribute changes atomically. Java: AttributeUtil.alterCurrentAttributes.
 //
-// Errors (*protocol.Error): InvalidParameter for the MIXED message type, SystemError for
-// any other invalid change.
+// Errors (*protocol.Error): InvalidParameter for a topic that cannot be compacted,
+// SystemError for any other invalid change.
 func alter(topic string, have, changes protocol.Attributes, create bool) (protocol.Attributes, error) {
 	if changes == "" {
 		return have, nil
@@ -80,8 +88,6 @@ func alter(topic string, have, changes protocol.Attributes, create bool) (protoc
 			}
 			delete(all, name)
 			continue
-		case name == attrMessageType && value == "MIXED":
-			return "", protocol.Errorf(protocol.InvalidParameter, "MIXED message type is not supported.")
 		case !ok:
 			return "", protocol.Errorf(protocol.SystemError, "topic[%s]: value %q of attribute %s is not supported", topic, value, name)
 		}

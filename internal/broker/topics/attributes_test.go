@@ -28,10 +28,9 @@ func TestAttributesOfATopicAreChanged(t *testing.T) {
 	}
 	for code, changes := range map[protocol.Code][]map[string]string{
 		protocol.SystemError: {
-			{"-message.type": ""}, {"message.type": "FIFO"}, {"+unknown": "1"}, {"+message.type": "fifo"}, {"+queue.type": "batch"},
+			{"-message.type": ""}, {"message.type": "FIFO"}, {"+unknown": "1"}, {"+message.type": "fifo"}, {"+message.type": "LITE"}, {"+queue.type": "batch"},
 			{"+cleanup.policy": "compact"}, {"+reserve.time": "5"}, {"++message.type": "FIFO"}, {"+": ""},
 		},
-		protocol.InvalidParameter: {{"+message.type": "MIXED"}},
 	} {
 		for _, c := range changes {
 			_, err := put(c)
