@@ -71,6 +71,7 @@ var allowedImports = map[string]map[string]string{
 		"internal/linkfault": "link faults act on accepted connections and on dials",
 		"internal/target":    "listeners are named for link faults",
 		"internal/neterr":    "resets on every operating system",
+		"internal/tlscert":   "the default certificate",
 		"internal/clip":      "untrusted strings in errors",
 		"internal/deadline":  "a request whose caller has said how long it waits",
 		"message":            "queues, and the hash of tags",
@@ -229,6 +230,30 @@ var allowedImports = map[string]map[string]string{
 		"message":       "system topics and dead letters",
 		"protocol":      "the code of the requests that it delays",
 	},
+	"contrib/grpcproxy": {
+		".":                "it serves a Cluster",
+		"acl":              "accounts and signatures",
+		"filter":           "subscriptions are validated",
+		"internal/access":  "wiring: the policy",
+		"internal/clip":    "untrusted strings in errors",
+		"internal/proxy":   "the running proxy; the one contrib package that uses internal ones",
+		"internal/tlscert": "the default certificate",
+		"message":          "names and properties",
+		"protocol":         "settings and sentinel errors",
+	},
+	"contrib/grpcproxy/grpctest": {".": "it takes a Cluster", "contrib/grpcproxy": "it starts an endpoint"},
+	"internal/proxy": {
+		"acl":              "the account of a session",
+		"internal/access":  "it applies the brokers' rules",
+		"internal/client":  "routes and sessions",
+		"internal/clip":    "untrusted strings in errors",
+		"internal/node":    "background tasks and concurrent calls",
+		"internal/produce": "sends, and calls that follow a failover",
+		"internal/recall":  "a recall handle names its broker",
+		"message":          "records are decoded here",
+		"protocol":         "POP, transactions and settings",
+	},
+	"internal/tlscert": {},
 	"contrib/msgtrace": {
 		".":       "interceptors and queries",
 		"message": "message IDs and properties",
@@ -264,6 +289,7 @@ var allowedImports = map[string]map[string]string{
 	"cmd/pocketmq": {
 		"internal/clip":       "limits files and error texts",
 		"contrib/console":     "serve -http and demo",
+		"contrib/grpcproxy":   "serve -grpc and demo",
 		"contrib/prometheus":  "/metrics of serve -http",
 		"internal/neterr":     "listen errors on every operating system",
 		"ha":                  "a default of the config files",
@@ -342,17 +368,21 @@ func layerOf(pkg string) int {
 // allowedModules is the same for other modules: each lies behind types of ours,
 // so that it can be replaced in one place.
 var allowedModules = map[string]map[string]string{
-	"github.com/dgraph-io/ristretto/v2":   {"store": "the cache of blocks for random reads of old files"},
-	"github.com/klauspost/compress":       {"message": "zlib and zstd bodies"},
-	"go.opentelemetry.io/otel":            {"contrib/otel": "spans and their propagation"},
-	"github.com/pierrec/lz4":              {"message": "lz4 bodies"},
-	"github.com/prometheus/client_golang": {"contrib/prometheus": "collectors and the exposition format"},
-	"github.com/spf13/cobra":              {"cmd/pocketmq": "commands, help and shell completion"},
-	"github.com/spf13/pflag":              {"cmd/pocketmq": "cobra's flags"},
-	"github.com/tidwall/wal":              {"store": "the files of the commit log"},
-	"go.yaml.in/yaml/v3":                  {"acl": "plain_acl.yml"},
-	"golang.org/x/sys":                    {"internal/broker/replication": "the boot ID of Windows"},
-	"github.com/magiconair/properties":    {"cmd/pocketmq": "RocketMQ's config files"},
+	"github.com/apache/rocketmq-clients/golang/v5": {"contrib/grpcproxy": "the published stubs of the gRPC API"},
+	"google.golang.org/grpc":                       {"contrib/grpcproxy": "the server"},
+	"google.golang.org/protobuf":                   {"contrib/grpcproxy": "times and durations of the API"},
+	"golang.org/x/net":                             {"contrib/grpcproxy": "the limit of connections"},
+	"github.com/dgraph-io/ristretto/v2":            {"store": "the cache of blocks for random reads of old files"},
+	"github.com/klauspost/compress":                {"message": "zlib and zstd bodies"},
+	"go.opentelemetry.io/otel":                     {"contrib/otel": "spans and their propagation"},
+	"github.com/pierrec/lz4":                       {"message": "lz4 bodies"},
+	"github.com/prometheus/client_golang":          {"contrib/prometheus": "collectors and the exposition format"},
+	"github.com/spf13/cobra":                       {"cmd/pocketmq": "commands, help and shell completion"},
+	"github.com/spf13/pflag":                       {"cmd/pocketmq": "cobra's flags"},
+	"github.com/tidwall/wal":                       {"store": "the files of the commit log"},
+	"go.yaml.in/yaml/v3":                           {"acl": "plain_acl.yml"},
+	"golang.org/x/sys":                             {"internal/broker/replication": "the boot ID of Windows"},
+	"github.com/magiconair/properties":             {"cmd/pocketmq": "RocketMQ's config files"},
 	"golang.org/x/sync": {
 		".":                        "errgroup: members start, and are asked, at the same time",
 		"internal/broker/clients":  "errgroup: members are queried concurrently",
@@ -395,6 +425,8 @@ var goroutineOwners = map[string]string{
 	"internal/node/events.go":                 "the goroutine of OnEvent: EventQueue.Close joins it",
 	"internal/client/replies.go":              "redials for a requester: Client.Close joins them",
 	"contrib/console/demo.go":                 "the demo's traffic: Demo.Close joins it",
+	"contrib/grpcproxy/server.go":             "accepting connections, and the graceful stop: Server.Close joins them",
+	"contrib/grpcproxy/telemetry.go":          "the reader of a stream: it ends with the stream, and Server.Close joins it",
 	"contrib/msgtrace/tracer.go":              "sending traces: Tracer.Shutdown joins it",
 	"internal/produce/check.go":               "transaction check workers and heartbeats to all masters: Producer.Close joins them",
 	"internal/produce/fault.go":               "the reachability detector and its probes: Producer.Close joins them",
@@ -603,7 +635,7 @@ func TestOtherModulesLieBehindOnePackageEach(t *testing.T) {
 
 func TestOnlyMqtestImportsTesting(t *testing.T) {
 	for _, f := range sources(t) {
-		if f.test || strings.HasPrefix(f.pkg, "mqtest") {
+		if f.test || strings.HasPrefix(f.pkg, "mqtest") || f.pkg == "contrib/grpcproxy/grpctest" {
 			continue
 		}
 		for _, imported := range f.imports {

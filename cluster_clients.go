@@ -14,9 +14,16 @@ import (
 type clusterClient struct {
 	life     *node.Lifecycle
 	consumer *consume.Consumer // nil for other clients
+	service  Service           // nil for clients
 	close    func() error
 	shutdown func(context.Context) error
-	client   func() *client.Client
+	client   func() *client.Client // nil for a service
+}
+
+func (cl clusterClient) addNameServer(addr string) {
+	if cl.client != nil {
+		cl.client().AddNameServer(addr)
+	}
 }
 
 // StartProducer starts a producer of this cluster; it is closed with the
@@ -101,7 +108,7 @@ func startClient[T interface{ Start(context.Context) error }](ctx context.Contex
 		c.clients = append(c.clients, cl)
 		c.mu.Unlock()
 		for _, addr := range c.NameServerAddrs() { // those added while it started
-			cl.client().AddNameServer(addr)
+			cl.addNameServer(addr)
 		}
 		return public, nil
 	}

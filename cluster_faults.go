@@ -91,7 +91,9 @@ func (c *Cluster) nodeNames() (servers, all []string) {
 		others = append(others, controller.NodeName(group))
 	}
 	for _, cl := range c.clients {
-		others = append(others, cl.client().Node())
+		if cl.client != nil {
+			others = append(others, cl.client().Node())
+		}
 	}
 	slices.Sort(others)
 	return servers, slices.Concat(servers, slices.Compact(others))

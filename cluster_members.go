@@ -107,7 +107,7 @@ func (c *Cluster) publishNameServer(s *NameServer) {
 	s.run.Load().Ready()
 	for _, cl := range c.startedClients() {
 		if cl.life.Check() == nil {
-			cl.client().AddNameServer(s.Addr())
+			cl.addNameServer(s.Addr())
 		}
 	}
 	c.admin.impl.Client().AddNameServer(s.Addr())

@@ -139,6 +139,8 @@ func (c *Cluster) announceConsumers(ctx context.Context) {
 	for _, cl := range clients {
 		if cl.consumer != nil {
 			cl.consumer.Announce(ctx)
+		} else if cl.service != nil {
+			cl.service.Announce(ctx)
 		}
 	}
 }

@@ -3,6 +3,7 @@ package protocol
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/netip"
 
@@ -63,6 +64,8 @@ type Listen struct {
 	// Signatures makes a transport that receives signed requests pass each signature to
 	// the handler; see WithSignature.
 	Signatures bool
+	// Logger receives the transport's warnings about clients; nil = silent.
+	Logger *slog.Logger
 }
 
 // Dial configures an outgoing session.

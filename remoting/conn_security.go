@@ -3,21 +3,17 @@ package remoting
 import (
 	"bytes"
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
-	"crypto/x509/pkix"
 	"errors"
 	"fmt"
 	"io"
-	"math/big"
 	"net"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/tlscert"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -78,7 +74,7 @@ type security struct {
 }
 
 func newSecurity(o Options) *security {
-	s := &security{mode: o.TLS, proxy: o.ProxyProtocol, selfSigned: sync.OnceValues(selfSigned)}
+	s := &security{mode: o.TLS, proxy: o.ProxyProtocol, selfSigned: sync.OnceValues(tlscert.SelfSigned)}
 	if o.TLS < TLSPermissive || o.TLS > TLSDisabled {
 		s.err = fmt.Errorf("%w: %v: want TLSPermissive, TLSEnforcing or TLSDisabled", protocol.ErrInvalidConfig, o.TLS)
 		return s
@@ -88,14 +84,15 @@ func newSecurity(o Options) *security {
 		if o.ServerTLS != nil {
 			s.server = o.ServerTLS.Clone()
 		}
-		if !hasCertificate(s.server) {
+		if !tlscert.Has(s.server) {
 			s.server.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return s.selfSigned() }
 		}
+		refuseGRPC(s.server)
 	}
 	switch {
 	case o.DialTLS != nil:
 		s.dial = o.DialTLS.Clone()
-	case o.TLS == TLSEnforcing && o.ServerTLS != nil && hasCertificate(o.ServerTLS) && len(o.ServerTLS.Certificates) == 0:
+	case o.TLS == TLSEnforcing && o.ServerTLS != nil && tlscert.Has(o.ServerTLS) && len(o.ServerTLS.Certificates) == 0:
 		s.err = fmt.Errorf("%w: ServerTLS selects certificates with a callback, so the transport cannot verify its own servers; set DialTLS", protocol.ErrInvalidConfig)
 	case o.TLS == TLSEnforcing:
 		s.dial = &tls.Config{
@@ -107,10 +104,6 @@ func newSecurity(o Options) *security {
 		}
 	}
 	return s
-}
-
-func hasCertificate(c *tls.Config) bool {
-	return len(c.Certificates) > 0 || c.GetCertificate != nil || c.GetConfigForClient != nil
 }
 
 // errNotOurs is a server with another certificate than this transport's own.
@@ -132,33 +125,6 @@ func (s *security) isOurs(with tls.ConnectionState) error {
 		}
 	}
 	return errNotOurs
-}
-
-// selfSigned makes a certificate for any name, valid as long as there may be.
-func selfSigned() (*tls.Certificate, error) {
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		return nil, fmt.Errorf("generate self-signed certificate: %w", err)
-	}
-	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
-	if err != nil {
-		return nil, fmt.Errorf("generate self-signed certificate: %w", err)
-	}
-	template := &x509.Certificate{
-		SerialNumber: serial,
-		Subject:      pkix.Name{CommonName: "pocketmq self-signed"},
-		NotBefore:    time.Now().AddDate(0, 0, -1), // clocks differ
-		NotAfter:     time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC),
-		KeyUsage:     x509.KeyUsageDigitalSignature,
-		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
-		DNSNames:     []string{"localhost"},
-		IPAddresses:  []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback},
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
-	if err != nil {
-		return nil, fmt.Errorf("generate self-signed certificate: %w", err)
-	}
-	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, nil
 }
 
 // secure makes a connection that was dialled one with TLS, unless it is to have

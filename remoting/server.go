@@ -3,6 +3,7 @@ package remoting
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net"
 	"runtime"
 	"strings"
@@ -22,7 +23,8 @@ type endpoint struct {
 	cluster string // of a broker; "" = requests are not checked against its names
 	connect func(protocol.Session) protocol.Conn
 
-	signatures bool // protocol.Listen.Signatures
+	signatures bool         // protocol.Listen.Signatures
+	log        *slog.Logger // may be nil
 }
 
 func brokerEndpoint(node string, b protocol.Broker) endpoint {
@@ -58,6 +60,7 @@ type listener struct {
 	cancel  context.CancelFunc
 	closing atomic.Bool // set before the first session ends: notices are dropped
 	loop    sync.WaitGroup
+	sawGRPC atomic.Bool // a gRPC client was logged
 
 	mu       sync.Mutex // guards what follows
 	closed   bool

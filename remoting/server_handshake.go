@@ -10,6 +10,7 @@ import (
 	"io"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -25,16 +26,36 @@ const helloByte = 0x16
 // errPlain refuses a plaintext connection when TLS is enforced.
 var errPlain = errors.New("plaintext connection refused: the server enforces TLS")
 
+// http2Preface begins a plaintext gRPC connection.
+const http2Preface = "PRI * HTTP/2"
+
+var errGRPC = errors.New("the client speaks gRPC")
+
+// refuseGRPC makes a TLS server fail with errGRPC if the client asks for HTTP/2 but not for
+// HTTP/1.1, as gRPC clients do.
+func refuseGRPC(cfg *tls.Config) {
+	next := cfg.GetConfigForClient
+	cfg.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		switch {
+		case slices.Contains(hello.SupportedProtos, "h2") && !slices.Contains(hello.SupportedProtos, "http/1.1") && !slices.Contains(cfg.NextProtos, "h2"):
+			return nil, errGRPC
+		case next == nil:
+			return nil, nil
+		}
+		return next(hello)
+	}
+}
+
 // handshake reads the PROXY preamble and runs the TLS handshake, where enabled. It
 // returns the preamble's source address, if any. It runs on the reader goroutine
 // before anything is written.
 func (s *security) handshake(l *link) (from netip.AddrPort, err error) {
-	if s.mode == TLSDisabled && !s.proxy {
-		return from, nil
-	}
 	first, err := l.in.Peek(1)
 	if err != nil {
 		return from, err
+	}
+	if ahead, _ := l.in.Peek(l.in.Buffered()); bytes.HasPrefix(ahead, []byte(http2Preface)) { // buffered bytes are there
+		return from, errGRPC
 	}
 	if s.proxy && (first[0] == proxyText[0] || first[0] == proxyBinary[0]) {
 		if err := l.within(handshakeLimit, func() error { from, err = readProxy(l.in); return err }); err != nil {

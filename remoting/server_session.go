@@ -2,6 +2,7 @@ package remoting
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/netip"
 	"runtime"
@@ -46,6 +47,10 @@ type session struct {
 // begin runs the handshake and determines the client's address.
 func (s *session) begin() error {
 	from, err := s.l.secure.handshake(s.link)
+	if errors.Is(err, errGRPC) && s.l.log != nil && !s.l.sawGRPC.Swap(true) {
+		s.l.log.Warn("a gRPC client has dialled a remoting port: give it the address of pocketmq serve -grpc or of grpcproxy.Start; further ones are not logged",
+			"client", remoteOf(s.link.conn), "addr", s.l.addr)
+	}
 	if err != nil {
 		return err
 	}

@@ -183,7 +183,7 @@ func (t *Transport) listen(ctx context.Context, at protocol.Listen, e endpoint) 
 	if err != nil {
 		return nil, err
 	}
-	e.signatures = at.Signatures
+	e.signatures, e.log = at.Signatures, at.Logger
 	lim := defaultLimits()
 	lim.files = t.files
 	l := serve(t.withFaults(b, at, linkfault.Requests), b.told, e, t.commands, t.secure, lim)

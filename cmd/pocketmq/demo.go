@@ -13,6 +13,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/contrib/console"
+	"github.com/pocketmq/pocketmq/contrib/grpcproxy"
 )
 
 const demoHelp = `Runs a temporary cluster with steady traffic, and the web console with changes
@@ -20,23 +21,25 @@ allowed. Open the printed address to add a consumer, slow a broker or kill a
 master, and watch the result.
 
 The servers listen on free ports of 127.0.0.1, shown in ready lines as with serve,
-so the other commands and RocketMQ clients can connect.`
+so the other commands and RocketMQ clients, including gRPC ones, can connect.`
 
 func demoCommand(env *environment) *cobra.Command {
 	h := httpFlags{addr: netip.AddrPortFrom(loopback(), 8080), write: true}
+	g := grpcFlags{addr: netip.AddrPortFrom(loopback(), 0)}
 	cmd := &cobra.Command{
 		Use: "demo", Short: "run a cluster with traffic and the web console", Long: demoHelp,
 		Example:     "  pocketmq demo\n  pocketmq demo -http 127.0.0.1:0",
 		Annotations: map[string]string{exitCodes: "  0  stopped by a signal\n  1  failed to start\n  2  usage error"},
 		Args:        wantArgs(), ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(cmd *cobra.Command, _ []string) error { return runDemo(cmd.Context(), env, &h) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return runDemo(cmd.Context(), env, &h, &g) },
 	}
 	cmd.Flags().SortFlags = false
+	g.define(cmd, "serve RocketMQ 5's gRPC API at `ADDR` (default: a free port of 127.0.0.1)")
 	h.define(cmd, "serve the console at `ADDR` (default: 127.0.0.1:8080)")
 	return cmd
 }
 
-func runDemo(ctx context.Context, env *environment, h *httpFlags) (err error) {
+func runDemo(ctx context.Context, env *environment, h *httpFlags, g *grpcFlags) (err error) {
 	if err := h.resolve(env); err != nil {
 		return usageError{err}
 	}
@@ -49,12 +52,17 @@ func runDemo(ctx context.Context, env *environment, h *httpFlags) (err error) {
 	}
 	defer func() { err = errors.Join(err, demo.Close()) }()
 	c := demo.Cluster()
-	web, err := h.start(c, console.Config{Demo: demo, Events: demo.Events()}, slog.New(slog.NewTextHandler(env.err, nil)))
+	log := slog.New(slog.NewTextHandler(env.err, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	grpc, err := g.start(ctx, c, grpcproxy.Config{}, netip.Addr{}) // it is closed with the cluster
+	if err != nil {
+		return err
+	}
+	web, err := h.start(c, console.Config{Demo: demo, Events: demo.Events()}, log)
 	if err != nil {
 		return err
 	}
 	defer web.close()
-	if _, err := io.WriteString(env.out, readyLines(c.NameServerAddrs(), slices.Collect(c.Brokers()), web)); err != nil {
+	if _, err := io.WriteString(env.out, readyLines(c.NameServerAddrs(), slices.Collect(c.Brokers()), grpc, web)); err != nil {
 		return err
 	}
 	fmt.Fprintf(env.err, "Open http://%s/ in a browser. Ctrl-C stops the demo.\n", web.addr)

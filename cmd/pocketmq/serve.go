@@ -30,10 +30,12 @@ name servers first, then brokers by group. Broker 0 is the initial master.
 
   namesrv ADDR ready
   broker NAME ID ADDR ready
+  grpc ADDR ready             (with -grpc)
   http ADDR ready             (with -http)
 
-Give clients a name server's address. SIGINT, SIGTERM or SIGHUP shuts the
-servers down. A second signal exits without waiting for files to close.
+Give clients a name server's address, and gRPC clients that of -grpc. SIGINT,
+SIGTERM or SIGHUP shuts the servers down. A second signal exits without waiting
+for files to close.
 
 Each -c file describes one name server or broker in RocketMQ's properties format.
 -namesrv and -group add servers to those of the files. Other flags override the
@@ -72,7 +74,7 @@ func serveCommand(env *environment) *cobra.Command {
 
 // run serves until ctx ends.
 func (f *serveFlags) run(ctx context.Context, env *environment) error {
-	if err := f.http.resolve(env); err != nil {
+	if err := cmp.Or(f.http.resolve(env), f.grpc.check()); err != nil {
 		return usageError{err}
 	}
 	s, err := f.resolve(ctx)
@@ -111,12 +113,16 @@ func (f *serveFlags) run(ctx context.Context, env *environment) error {
 		}
 	}
 	s.warn(run, note)
+	var grpc *grpcServer
+	if f.grpc.addr.IsValid() {
+		grpc, err = f.grpc.start(ctx, run.cluster, s.grpcConfig(run, log), s.advertise)
+	}
 	var web *webServer
-	if f.http.addr.IsValid() {
+	if err == nil && f.http.addr.IsValid() {
 		web, err = f.http.start(run.cluster, console.Config{Events: &events}, log)
 	}
 	if err == nil {
-		_, err = io.WriteString(env.out, readyLines(s.advertised(run.nameServerAddrs()), run.allBrokers(), web))
+		_, err = io.WriteString(env.out, readyLines(s.advertised(run.nameServerAddrs()), run.allBrokers(), grpc, web))
 	}
 	if err == nil {
 		err = web.wait(ctx)
@@ -125,7 +131,7 @@ func (f *serveFlags) run(ctx context.Context, env *environment) error {
 	if f.log == slog.LevelWarn { // servers losing each other is expected now
 		level.Set(slog.LevelError)
 	}
-	return errors.Join(err, run.stop(context.WithoutCancel(ctx)))
+	return errors.Join(err, grpc.close(), run.stop(context.WithoutCancel(ctx)))
 }
 
 // warn reports what the ready lines would hide.
@@ -163,7 +169,7 @@ func (s *settings) advertised(addrs []string) []string {
 	return addrs
 }
 
-func readyLines(nameServers []string, brokers []*pocketmq.Broker, web *webServer) string {
+func readyLines(nameServers []string, brokers []*pocketmq.Broker, grpc *grpcServer, web *webServer) string {
 	var lines strings.Builder
 	for _, addr := range nameServers {
 		fmt.Fprintf(&lines, "namesrv %s ready\n", addr)
@@ -171,7 +177,7 @@ func readyLines(nameServers []string, brokers []*pocketmq.Broker, web *webServer
 	for _, b := range brokers {
 		fmt.Fprintf(&lines, "broker %s %d %s ready\n", b.Name(), b.ID(), b.Addr())
 	}
-	return lines.String() + web.readyLine()
+	return lines.String() + grpc.readyLine() + web.readyLine()
 }
 
 // explain names the flag or key behind an error of the start, and the remedy.

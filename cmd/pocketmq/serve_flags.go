@@ -35,6 +35,7 @@ type serveFlags struct {
 	log         slog.Level
 	printConfig bool
 	http        httpFlags
+	grpc        grpcFlags
 }
 
 // define adds the flags. The command's context limits the lookup of host names.
@@ -111,6 +112,7 @@ func (f *serveFlags) define(cmd *cobra.Command) {
 	keyFlag("tls-ca", "", "tls.server.trustCertPath", "PEM `FILE` of the CAs that sign clients and the servers of other processes")
 	keyFlag("tls-client-auth", "", "tls.server.need.client.auth", "client certificate `MODE`: none, optional or require (default: none)")
 
+	f.grpc.define(cmd, "serve RocketMQ 5's gRPC API at `ADDR`, such as 127.0.0.1:8081")
 	f.http.define(cmd, "serve the web console, /metrics and /healthz at `ADDR`")
 	flags.BoolVar(&f.http.write, "http-write", false, "let the console send messages, move offsets and stop members")
 

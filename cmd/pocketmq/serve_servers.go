@@ -30,6 +30,7 @@ type servers struct {
 	cluster     *pocketmq.Cluster
 	nameServers []*pocketmq.NameServer
 	brokers     []*pocketmq.Broker
+	transport   pocketmq.Transport
 	tempDir     string // removed by stop
 }
 
@@ -50,7 +51,7 @@ func (s *settings) start(ctx context.Context, log *slog.Logger) (_ *servers, err
 	if s.advertise.IsValid() {
 		transport = &throughLoopback{Transport: transport, remoteSlaves: !s.asCluster}
 	}
-	if !s.asCluster {
+	if run.transport = transport; !s.asCluster {
 		return run, run.startEach(ctx, s, dir, transport, log)
 	}
 	cfg := s.clusterConfig(dir, transport)

@@ -38,6 +38,18 @@ func (c *Caller) Authorize(rule Rule, q protocol.Request) error {
 // Known reports whether the caller has an account.
 func (c *Caller) Known() bool { return c.account != nil }
 
+// Credentials returns those of the caller's account, or a denial if it has none. They are
+// zero for a trusted address and for a nil Caller.
+func (c *Caller) Credentials() (acl.Credentials, error) {
+	switch {
+	case c == nil:
+		return acl.Credentials{}, nil
+	case c.account == nil:
+		return acl.Credentials{}, c.deny("access")
+	}
+	return acl.Credentials{AccessKey: c.name, SecretKey: c.account.secret}, nil
+}
+
 // IsAdmin reports whether the caller may administer the server.
 func (c *Caller) IsAdmin() bool { return c.account != nil && c.account.admin }
 

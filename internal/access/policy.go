@@ -58,12 +58,21 @@ func (p *Policy) Identify(ctx context.Context, from netip.Addr, credentials acl.
 	if p == nil {
 		return nil
 	}
-	if p.trusted.Contains(from) {
-		return &Caller{account: &account{admin: true}}
-	}
 	name, valid := credentials.AccessKey, func(secret acl.Secret) bool { return secret == credentials.SecretKey }
 	if s := protocol.SignatureOf(ctx); s != nil && name == "" {
 		name, valid = s.AccessKey, func(secret acl.Secret) bool { return equal(secret.Sign(s.Fields, s.Body), s.Value) }
+	}
+	return p.IdentifyBy(from, name, valid)
+}
+
+// IdentifyBy is Identify for another protocol. valid reports whether the request proves that
+// its sender has a secret key.
+func (p *Policy) IdentifyBy(from netip.Addr, name string, valid func(acl.Secret) bool) *Caller {
+	if p == nil {
+		return nil
+	}
+	if p.trusted.Contains(from) {
+		return &Caller{account: &account{admin: true}}
 	}
 	if a := p.accounts[name]; a != nil && (a.trusted.Contains(from) || valid(a.secret)) {
 		return &a.caller

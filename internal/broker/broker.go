@@ -112,7 +112,7 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 	if err := b.wireCore(); err != nil {
 		return nil, err
 	}
-	if b.listener, err = cfg.Transport.ListenBroker(ctx, protocol.Listen{Node: b.name, Addr: cfg.Addr, Advertise: cfg.Advertise, Cluster: env.Cluster}, b); err != nil {
+	if b.listener, err = cfg.Transport.ListenBroker(ctx, protocol.Listen{Node: b.name, Addr: cfg.Addr, Advertise: cfg.Advertise, Cluster: env.Cluster, Logger: env.Log}, b); err != nil {
 		return nil, err
 	}
 	undo.Add(func() { _ = b.stopServing() }) // the start's error matters more

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -113,7 +114,7 @@ func (c *Client) heartbeatData() *protocol.HeartbeatRequest {
 		return nil
 	}
 	own := *data
-	own.Language, own.Version = protocol.ClientLanguage, protocol.ClientVersion
+	own.Language, own.Version = cmp.Or(data.Language, protocol.ClientLanguage), protocol.ClientVersion
 	return &own
 }
 

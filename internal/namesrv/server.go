@@ -73,7 +73,7 @@ func Start(ctx context.Context, cfg Config) (_ *Server, err error) {
 	s.handleSettings()
 	s.measured = s.mux.Measure()
 	s.tasks = node.NewTasks(context.WithoutCancel(ctx))
-	if s.listener, err = cfg.Transport.ListenNameServer(ctx, protocol.Listen{Node: cfg.Name, Addr: cfg.Addr}, s); err != nil {
+	if s.listener, err = cfg.Transport.ListenNameServer(ctx, protocol.Listen{Node: cfg.Name, Addr: cfg.Addr, Logger: cfg.Log}, s); err != nil {
 		s.tasks.Stop(nil)
 		return nil, err
 	}

@@ -201,6 +201,8 @@ func (d *delivery) prepareRetry(err error) bool {
 	switch {
 	case failover || len(d.skipped) > 0:
 		d.skipGroup()
+	case d.out.relayed && client.IsServerError(err) && !errors.Is(err, protocol.ErrNotMaster) && (d.out.target.fixed() || oneBroker(d.route)):
+		return false // the proxy's client asks that broker again itself
 	case d.used < d.attempts && d.sameGroupNext(err):
 		d.awaitNewMaster(err)
 	}

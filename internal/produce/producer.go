@@ -19,7 +19,7 @@ import (
 // Config is a validated pocketmq.ProducerConfig with defaults filled in.
 type Config struct {
 	Group  string
-	Client client.Config // without HeartbeatData and PeerFor
+	Client client.Config // only a proxy sets HeartbeatData and Peer
 	Keys   *message.UniqKeys
 
 	SendTimeout        time.Duration
@@ -97,9 +97,11 @@ type Producer struct {
 
 // Init configures a zero Producer.
 func (p *Producer) Init(cfg Config) {
-	beat := &protocol.HeartbeatRequest{ClientID: cfg.Client.Node, Producers: []string{cfg.Group}}
-	cfg.Client.HeartbeatData = func() *protocol.HeartbeatRequest { return beat }
-	cfg.Client.PeerFor = func(addr string) protocol.Handler { return peer{p, addr} }
+	if cfg.Client.HeartbeatData == nil {
+		beat := &protocol.HeartbeatRequest{ClientID: cfg.Client.Node, Producers: []string{cfg.Group}}
+		cfg.Client.HeartbeatData = func() *protocol.HeartbeatRequest { return beat }
+		cfg.Client.PeerFor = func(addr string) protocol.Handler { return peer{p, addr} }
+	}
 	p.requests.prefix = rand.Text() + "-"
 	p.cfg, p.log = cfg, cfg.Client.Logger
 	p.window = newWindow(cfg.MaxInFlight, cfg.MaxInFlightBytes)

@@ -24,6 +24,7 @@ type outgoing struct {
 
 	shareable   bool         // it may share a request with concurrent sends
 	maybeStored bool         // a transactional send failed with an unknown outcome
+	relayed     bool         // sent by Relay
 	isRequest   bool         // sent by Request
 	reply       *replyTarget // nil unless sent by Reply
 

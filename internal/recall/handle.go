@@ -29,8 +29,8 @@ func (h Handle) String() string {
 // not a character of base64url.
 const separator = "."
 
-// Extend returns a handle that also names the same message on other brokers. Only
-// ParseAll understands it.
+// Extend returns a handle that also names the same message on other brokers. Parse
+// does not understand it.
 func Extend(handle string, brokers []string) string {
 	h, err := Parse(handle)
 	if err != nil {
@@ -47,11 +47,20 @@ func Extend(handle string, brokers []string) string {
 
 // ParseAll parses the result of Extend. It detects a truncated handle by the length of its
 // key, which official clients and ours derive from an IPv4 or IPv6 address.
-func ParseAll(s string) (handles []Handle, _ error) {
+func ParseAll(s string) ([]Handle, error) {
+	handles, err := ParseAny(s)
+	if slices.ContainsFunc(handles, func(h Handle) bool { return len(h.UniqKey) != 32 && len(h.UniqKey) != 56 }) {
+		return nil, errMalformed
+	}
+	return handles, err
+}
+
+// ParseAny is ParseAll for keys of any length, which gRPC clients choose.
+func ParseAny(s string) (handles []Handle, _ error) {
 	for part := range strings.SplitSeq(s, separator) {
 		h, err := Parse(part)
-		if err != nil || len(h.UniqKey) != 32 && len(h.UniqKey) != 56 {
-			return nil, errMalformed
+		if err != nil {
+			return nil, err
 		}
 		handles = append(handles, h)
 	}

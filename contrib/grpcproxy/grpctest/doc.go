@@ -1,0 +1,3 @@
+// Package grpctest gives tests a gRPC endpoint. It is separate from mqtest, so that other
+// tests do not link gRPC.
+package grpctest

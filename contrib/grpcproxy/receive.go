@@ -1,0 +1,213 @@
+package grpcproxy
+
+import (
+	"cmp"
+	"context"
+	"crypto/md5"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	pb "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
+	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pocketmq/pocketmq/filter"
+	"github.com/pocketmq/pocketmq/internal/proxy"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+const (
+	maxInvisible = 12 * time.Hour
+	maxWait      = 5 * time.Minute
+	// pushWait is short because the SDKs wait for their polls when they stop.
+	pushWait = 2 * time.Second
+	// sdkTimeout is what the SDKs add to a wait, by default, to get the call's deadline.
+	sdkTimeout = 3 * time.Second
+	maxFilter  = 16 << 10
+
+	strictMinInvisible = 10 * time.Second
+	strictMinWait      = 5 * time.Second
+	strictMaxWait      = 20 * time.Second
+)
+
+func subscriptionOf(topic *pb.Resource, e *pb.FilterExpression) (sub protocol.Subscription, err error) {
+	if err := checkTopic(topic); err != nil {
+		return sub, err
+	}
+	sub = protocol.Subscription{Topic: topic.Name, Expression: e.GetExpression(), ExpressionType: protocol.ExpressionTag}
+	switch {
+	case len(sub.Expression) > maxFilter:
+		err = fmt.Errorf("it has %d bytes, at most %d are allowed", len(sub.Expression), maxFilter)
+	case e.GetType() == pb.FilterType_SQL:
+		sub.ExpressionType = "SQL92"
+		_, err = filter.CompileSQL(sub.Expression)
+	default:
+		var tags filter.Tags
+		sub.Expression = cmp.Or(sub.Expression, "*")
+		tags, err = filter.ParseTags(sub.Expression)
+		sub.Codes = tags.Codes()
+	}
+	if err != nil {
+		return sub, refuse(pb.Code_ILLEGAL_FILTER_EXPRESSION, "the filter of topic %s: %v", topic.Name, err)
+	}
+	return sub, nil
+}
+
+// ReceiveMessage sends a status, the messages and the time.
+func (s *service) ReceiveMessage(q *pb.ReceiveMessageRequest, stream pb.MessagingService_ReceiveMessageServer) error {
+	ctx, cancel := s.untilClose(stream.Context())
+	defer cancel()
+	begun := false
+	begin := func(err error) error {
+		if begun {
+			return err
+		}
+		begun = true
+		return stream.Send(&pb.ReceiveMessageResponse{Content: &pb.ReceiveMessageResponse_Status{Status: statusOf(err)}})
+	}
+	if err := begin(s.serve(ctx, func(ctx context.Context, session *proxy.Session) error {
+		r, err := s.receiveOf(stream.Context(), q)
+		if err != nil {
+			return err
+		}
+		// Go's push consumer continues a FIFO batch while a failed message waits, and pauses for
+		// 1 s after MESSAGE_NOT_FOUND.
+		goPush := q.AutoRenew && session.Language() == "GO" && !s.strict
+		r.OneIfFIFO = goPush
+		err = session.Receive(ctx, r, func(d proxy.Delivery) error {
+			if err := begin(nil); err != nil {
+				return err
+			}
+			m := messageOf(d.Ext, q.MessageQueue.Topic.ResourceNamespace)
+			m.SystemProperties.ReceiptHandle, m.SystemProperties.InvisibleDuration = &d.Handle, durationpb.New(d.Invisible)
+			return stream.Send(&pb.ReceiveMessageResponse{Content: &pb.ReceiveMessageResponse_Message{Message: m}})
+		})
+		switch {
+		case begun:
+		case s.closing.Err() != nil:
+			return refuse(pb.Code_INTERNAL_SERVER_ERROR, "the endpoint is closing")
+		case err == nil && !goPush:
+			return refuse(pb.Code_MESSAGE_NOT_FOUND, "no new message")
+		}
+		return err
+	})); err != nil {
+		return err
+	}
+	return stream.Send(&pb.ReceiveMessageResponse{Content: &pb.ReceiveMessageResponse_DeliveryTimestamp{DeliveryTimestamp: timestamppb.Now()}})
+}
+
+func (s *service) receiveOf(ctx context.Context, q *pb.ReceiveMessageRequest) (r proxy.Receive, err error) {
+	r = proxy.Receive{
+		Group: q.Group.GetName(), Broker: q.MessageQueue.GetBroker().GetName(), Max: int(q.BatchSize),
+		Invisible: q.InvisibleDuration.AsDuration(), Renew: q.AutoRenew, AttemptID: q.GetAttemptId(),
+	}
+	r.Subscription, err = subscriptionOf(q.MessageQueue.GetTopic(), q.FilterExpression)
+	if err = cmp.Or(err, checkGroup(q.Group)); err != nil {
+		return r, err
+	}
+	if r.Max < 1 {
+		return r, refuse(pb.Code_BAD_REQUEST, "the batch size is %d, must be at least 1", r.Max)
+	}
+	least := time.Millisecond
+	if s.strict {
+		least = strictMinInvisible
+	}
+	if !r.Renew {
+		if err := checkInvisible(r.Invisible, least); err != nil {
+			return r, err
+		}
+	}
+	r.Wait, err = s.waitOf(ctx, q.LongPollingTimeout)
+	return r, err
+}
+
+func checkInvisible(d, least time.Duration) error {
+	if d < least || d > maxInvisible {
+		return refuse(pb.Code_ILLEGAL_INVISIBLE_TIME, "the invisible time is %v, must be %v to %v", d, least, maxInvisible)
+	}
+	return nil
+}
+
+// waitOf returns how long a receive waits. It always ends before the call's deadline.
+func (s *service) waitOf(ctx context.Context, asked *durationpb.Duration) (time.Duration, error) {
+	wait, left := asked.AsDuration(), maxWait+sdkTimeout
+	deadline, limited := ctx.Deadline()
+	if limited {
+		left = time.Until(deadline)
+	}
+	switch {
+	case wait < 0:
+		return 0, refuse(pb.Code_ILLEGAL_POLLING_TIME, "the long polling timeout is %v, must not be negative", wait)
+	case s.strict && left < strictMinWait:
+		return 0, refuse(pb.Code_ILLEGAL_POLLING_TIME, "the call's deadline is in %v, and a receive needs at least %v: wait longer", left.Round(time.Millisecond), strictMinWait)
+	case asked != nil:
+	case limited:
+		wait = max(left-sdkTimeout, 0)
+	default:
+		wait = strictMaxWait
+	}
+	if s.strict {
+		wait = min(max(wait, strictMinWait), strictMaxWait)
+	}
+	return min(wait, maxWait, left-min(left/4, time.Second)), nil
+}
+
+// messageOf converts a stored message. Protobuf refuses strings that are not UTF-8, which
+// remoting clients can store.
+func messageOf(m *message.Ext, namespace string) *pb.Message {
+	text := func(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
+	optional := func(s string) *string {
+		if s == "" {
+			return nil
+		}
+		return new(text(s))
+	}
+	timeOf := func(property string) *timestamppb.Timestamp {
+		ms, err := strconv.ParseInt(m.Property(property), 10, 64)
+		if at := timestamppb.New(time.UnixMilli(ms)); err == nil && at.IsValid() {
+			return at
+		}
+		return nil
+	}
+	sys := &pb.SystemProperties{
+		MessageId: text(m.MsgID), Tag: optional(m.Tag), MessageGroup: optional(m.ShardingKey), TraceContext: optional(m.Property(message.PropTraceContext)),
+		// Every SDK verifies upper-case MD5. Their CRC32 formats differ.
+		BodyDigest: &pb.Digest{Type: pb.DigestType_MD5, Checksum: fmt.Sprintf("%X", md5.Sum(m.Body))}, BodyEncoding: pb.Encoding_IDENTITY,
+		BornTimestamp: cmp.Or(timeOf(message.PropBornTimestamp), timestamppb.New(m.BornTime)), BornHost: text(cmp.Or(m.Property(message.PropBornHost), m.BornHost.String())),
+		StoreTimestamp: timestamppb.New(m.StoreTime), StoreHost: m.StoreHost.String(), DeliveryTimestamp: cmp.Or(timeOf(message.PropTimerDeliverMs), timeOf(message.PropTimerOutMs)),
+		QueueId: int32(m.Queue.QueueID), QueueOffset: new(m.QueueOffset), DeliveryAttempt: new(int32(m.ReconsumeTimes + 1)),
+	}
+	for _, key := range m.Keys {
+		sys.Keys = append(sys.Keys, text(key))
+	}
+	user := make(map[string]string, len(m.Properties))
+	for name, value := range m.Properties {
+		if n, err := strconv.ParseInt(value, 10, 32); name == propPriority && err == nil {
+			sys.Priority = new(int32(n))
+		} else {
+			user[text(name)] = text(value)
+		}
+	}
+	if m.TransactionID != "" {
+		user[message.PropTransactionID] = text(m.TransactionID)
+	}
+	if origin := cmp.Or(m.Property(message.PropDLQOriginTopic), m.Property(message.PropRetryTopic)); origin != "" && message.IsDLQTopic(m.Topic) {
+		sys.DeadLetterQueue = &pb.DeadLetterQueue{Topic: text(origin), MessageId: text(cmp.Or(m.Property(message.PropDLQOriginMessage), m.MsgID))}
+	}
+	switch {
+	case m.Property(message.PropTransactionPrepared) == "true" || m.SysFlag&message.FlagTransactionMask != 0 && m.TransactionID != "":
+		sys.MessageType = pb.MessageType_TRANSACTION
+	case sys.DeliveryTimestamp != nil || m.Property(message.PropDelay) != "" && m.ReconsumeTimes == 0:
+		sys.MessageType = pb.MessageType_DELAY
+	case sys.MessageGroup != nil:
+		sys.MessageType = pb.MessageType_FIFO
+	case sys.Priority != nil:
+		sys.MessageType = pb.MessageType_PRIORITY
+	default:
+		sys.MessageType = pb.MessageType_NORMAL
+	}
+	return &pb.Message{Topic: &pb.Resource{ResourceNamespace: text(namespace), Name: text(m.Topic)}, UserProperties: user, SystemProperties: sys, Body: m.Body}
+}

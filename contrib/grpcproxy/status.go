@@ -1,0 +1,88 @@
+package grpcproxy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	pb "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
+
+	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/proxy"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+const maxStatusText = 2048
+
+// refusal is an error with its status code.
+type refusal struct {
+	code pb.Code
+	text string
+}
+
+func (r *refusal) Error() string { return r.text }
+
+func refuse(code pb.Code, format string, args ...any) error {
+	return &refusal{code, fmt.Sprintf(format, args...)}
+}
+
+func errLite() error {
+	return refuse(pb.Code_NOT_IMPLEMENTED, "lite topics are not supported: use an ordinary topic with tags or message groups")
+}
+
+// statusOf returns the status of a response. Failures travel in it, with the gRPC status OK.
+func statusOf(err error) *pb.Status {
+	if err == nil {
+		return &pb.Status{Code: pb.Code_OK, Message: "OK"}
+	}
+	return &pb.Status{Code: codeOf(err), Message: strings.ToValidUTF8(clip.To(err.Error(), maxStatusText), "?")}
+}
+
+func codeOf(err error) pb.Code {
+	if r, ok := errors.AsType[*refusal](err); ok {
+		return r.code
+	}
+	for _, c := range [...]struct {
+		is   error
+		code pb.Code
+	}{
+		{protocol.ErrAccessDenied, pb.Code_UNAUTHORIZED},
+		{protocol.ErrInvalidReceipt, pb.Code_INVALID_RECEIPT_HANDLE},
+		{proxy.ErrMessageType, pb.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE},
+		{proxy.ErrTransaction, pb.Code_INVALID_TRANSACTION_ID},
+		{protocol.ErrFlushDiskTimeout, pb.Code_MASTER_PERSISTENCE_TIMEOUT},
+		{protocol.ErrFlushSlaveTimeout, pb.Code_SLAVE_PERSISTENCE_TIMEOUT},
+		{protocol.ErrSlaveNotAvailable, pb.Code_HA_NOT_AVAILABLE},
+		{protocol.ErrNotEnoughReplicas, pb.Code_HA_NOT_AVAILABLE},
+		{protocol.ErrMessageTooLarge, pb.Code_MESSAGE_BODY_TOO_LARGE},
+		{protocol.ErrNoPermission, pb.Code_FORBIDDEN},
+		{protocol.ErrBrokerBusy, pb.Code_TOO_MANY_REQUESTS},
+		{protocol.ErrNotSupported, pb.Code_NOT_IMPLEMENTED},
+		{&protocol.Error{Code: protocol.TopicNotExist}, pb.Code_TOPIC_NOT_FOUND},
+		{&protocol.Error{Code: protocol.SubscriptionGroupNotExist}, pb.Code_CONSUMER_GROUP_NOT_FOUND},
+		{&protocol.Error{Code: protocol.SubscriptionParseFailed}, pb.Code_ILLEGAL_FILTER_EXPRESSION},
+		{protocol.ErrIllegalMessage, pb.Code_BAD_REQUEST},
+		{protocol.ErrIllegalName, pb.Code_BAD_REQUEST},
+		{protocol.ErrTimeout, pb.Code_PROXY_TIMEOUT},
+		{context.DeadlineExceeded, pb.Code_PROXY_TIMEOUT},
+		{protocol.ErrUnreachable, pb.Code_INTERNAL_SERVER_ERROR},
+		{protocol.ErrNoRoute, pb.Code_FORBIDDEN}, // no writable queue
+	} {
+		if errors.Is(err, c.is) {
+			return c.code
+		}
+	}
+	return pb.Code_INTERNAL_SERVER_ERROR
+}
+
+// merged returns the outer status of a response with one more entry.
+func merged(outer, entry *pb.Status) *pb.Status {
+	switch {
+	case outer == nil:
+		return entry
+	case outer.Code == entry.Code:
+		return outer
+	}
+	return &pb.Status{Code: pb.Code_MULTIPLE_RESULTS, Message: "the entries have different results"}
+}

@@ -1,0 +1,213 @@
+package grpcproxy
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"math"
+	"time"
+
+	pb "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/proxy"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// Telemetry answers a client's settings and passes on transaction checks. Only this goroutine
+// writes to the stream.
+func (s *service) Telemetry(stream pb.MessagingService_TelemetryServer) error {
+	defer s.calls.Add(-1)
+	if s.calls.Add(1) > maxCalls {
+		return streamError(errTooManyCalls())
+	}
+	ctx, cancel := s.untilClose(stream.Context())
+	defer cancel()
+	var checks *proxy.Stream
+	if err := s.serve(ctx, func(ctx context.Context, session *proxy.Session) error {
+		checks = session.OpenStream(ctx)
+		return nil
+	}); err != nil {
+		return s.refuseStream(stream, err)
+	}
+	defer func() {
+		if s.closing.Err() == nil {
+			checks.Lost(context.WithoutCancel(ctx))
+		}
+	}()
+	settings, failed := make(chan *pb.Settings), make(chan error, 1) // 1: the reader never blocks on it
+	s.readers.Go(func() { failed <- readSettings(ctx, stream, settings) })
+	for {
+		reply := &pb.TelemetryCommand{Status: statusOf(nil)}
+		select {
+		case <-ctx.Done():
+			return status.Error(codes.Unavailable, "the endpoint is closing")
+		case <-checks.Ended():
+			return nil
+		case err := <-failed:
+			return err
+		case set := <-settings:
+			if err := s.serve(ctx, func(ctx context.Context, session *proxy.Session) error { return s.complete(ctx, session, set) }); err != nil {
+				return s.refuseStream(stream, err)
+			}
+			reply.Command = &pb.TelemetryCommand_Settings{Settings: set}
+		case check := <-checks.Checks():
+			m, err := checks.Decode(check)
+			if err != nil {
+				s.log.Warn("the message of a transaction check cannot be decoded", "topic", check.Topic, "err", err)
+				continue
+			}
+			reply.Command = &pb.TelemetryCommand_RecoverOrphanedTransactionCommand{RecoverOrphanedTransactionCommand: &pb.RecoverOrphanedTransactionCommand{
+				Message: messageOf(m, header(ctx, "x-mq-namespace")), TransactionId: check.TransactionID,
+			}}
+		}
+		if err := stream.Send(reply); err != nil {
+			return err
+		}
+	}
+}
+
+// readSettings returns when the stream ends. Other commands respond to requests that the
+// endpoint never makes.
+func readSettings(ctx context.Context, stream pb.MessagingService_TelemetryServer, settings chan<- *pb.Settings) error {
+	for {
+		command, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		if set := command.GetSettings(); set != nil {
+			select {
+			case settings <- set:
+			case <-ctx.Done():
+				return nil
+			}
+		}
+	}
+}
+
+// untilClose returns a context that also ends when the server begins to close.
+func (s *service) untilClose(ctx context.Context) (context.Context, func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	stop := context.AfterFunc(s.closing, cancel)
+	return ctx, func() {
+		stop()
+		cancel()
+	}
+}
+
+// refuseStream also logs the cause, because some SDKs report only that the stream has ended.
+func (s *service) refuseStream(stream pb.MessagingService_TelemetryServer, err error) error {
+	s.log.Warn("the settings of a gRPC client are refused", "client", clip.Name(header(stream.Context(), "x-mq-client-id")), "err", err)
+	return streamError(err)
+}
+
+func streamError(err error) error {
+	st, code := statusOf(err), codes.Unavailable
+	switch {
+	case st.Code == pb.Code_UNAUTHORIZED:
+		code = codes.PermissionDenied
+	case st.Code == pb.Code_TOO_MANY_REQUESTS:
+		code = codes.ResourceExhausted
+	case st.Code == pb.Code_NOT_IMPLEMENTED:
+		code = codes.Unimplemented
+	case st.Code < pb.Code_INTERNAL_ERROR:
+		code = codes.InvalidArgument
+	}
+	return status.Errorf(code, "%s (%d): %s", st.Code, st.Code, st.Message)
+}
+
+// complete registers a client, and adds the server's part to its settings.
+func (s *service) complete(ctx context.Context, session *proxy.Session, set *pb.Settings) error {
+	if err := checkClientType(set.GetClientType()); err != nil {
+		return err
+	}
+	set.Metric = &pb.Metric{}
+	switch {
+	case set.GetPublishing() != nil:
+		return s.completeProducer(ctx, session, set)
+	case set.GetSubscription() != nil:
+		return s.completeConsumer(ctx, session, set)
+	}
+	return refuse(pb.Code_UNRECOGNIZED_CLIENT_TYPE, "the settings have neither a publishing nor a subscription part")
+}
+
+func (s *service) completeProducer(ctx context.Context, session *proxy.Session, set *pb.Settings) error {
+	publishing := set.GetPublishing()
+	var topics []string
+	for _, topic := range publishing.Topics {
+		if err := checkTopic(topic); err != nil {
+			return err
+		}
+		topics = append(topics, topic.Name)
+	}
+	// The endpoint checks types in any case. A client that does so too would refuse the first
+	// message with a priority, and would take 30 s to see a changed type.
+	publishing.MaxBodySize, publishing.ValidateMessageType = int32(s.maxBody), s.strict
+	set.BackoffPolicy = exponential(3, protocol.ExponentialRetry{Initial: 10, Max: 1000, Multiplier: 2})
+	return session.Publish(ctx, topics...)
+}
+
+func (s *service) completeConsumer(ctx context.Context, session *proxy.Session, set *pb.Settings) error {
+	subscription := set.GetSubscription()
+	if err := checkGroup(subscription.Group); err != nil {
+		return err
+	}
+	var subs []protocol.Subscription
+	var topic string
+	for _, entry := range subscription.Subscriptions {
+		sub, err := subscriptionOf(entry.GetTopic(), entry.GetExpression())
+		if err != nil {
+			return err
+		}
+		subs, topic = append(subs, sub), sub.Topic
+	}
+	if err := session.Subscribe(ctx, subscription.Group.Name, set.GetClientType() == pb.ClientType_PUSH_CONSUMER, true, subs...); err != nil {
+		return err
+	}
+	group, err := session.Group(ctx, subscription.Group.Name, topic)
+	if err != nil {
+		return err
+	}
+	wait := pushWait
+	if s.strict {
+		wait = strictMaxWait
+	}
+	subscription.Fifo, subscription.ReceiveBatchSize, subscription.LongPollingTimeout = &group.ConsumeMessageOrderly, new(int32(protocol.MaxPopMessages)), durationpb.New(wait)
+	set.BackoffPolicy = s.retryPolicy(group, session.Language())
+	return nil
+}
+
+func (s *service) retryPolicy(group protocol.GroupConfig, language string) *pb.RetryPolicy {
+	attempts := int32(min(max(group.RetryMaxTimes, 0), math.MaxInt32-1) + 1)
+	policy := cmp.Or(group.RetryPolicy, new(protocol.RetryPolicy))
+	if policy.Type == protocol.RetryExponential {
+		return exponential(attempts, *cmp.Or(policy.Exponential, new(protocol.DefaultExponentialRetry())))
+	}
+	delays := s.retryDelays
+	if policy.Customized != nil {
+		delays = nil
+		for _, ms := range policy.Customized.Next {
+			delays = append(delays, time.Duration(ms)*time.Millisecond)
+		}
+	}
+	backoff := new(pb.CustomizedBackoff)
+	for _, d := range delays {
+		if language == "PYTHON" { // it cuts to whole seconds
+			d = max(d, time.Second)
+		}
+		backoff.Next = append(backoff.Next, durationpb.New(min(d, maxInvisible)))
+	}
+	return &pb.RetryPolicy{MaxAttempts: attempts, Strategy: &pb.RetryPolicy_CustomizedBackoff{CustomizedBackoff: backoff}}
+}
+
+func exponential(attempts int32, e protocol.ExponentialRetry) *pb.RetryPolicy {
+	return &pb.RetryPolicy{MaxAttempts: attempts, Strategy: &pb.RetryPolicy_ExponentialBackoff{ExponentialBackoff: &pb.ExponentialBackoff{
+		Initial: durationpb.New(time.Duration(e.Initial) * time.Millisecond), Max: durationpb.New(time.Duration(e.Max) * time.Millisecond), Multiplier: float32(e.Multiplier),
+	}}}
+}

@@ -1,0 +1,201 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// Node is the proxy's own node name.
+const Node = "grpc-proxy"
+
+const (
+	maxSessions = 4096
+	// sweepInterval is how often sessions expire and renew their messages.
+	sweepInterval = 5 * time.Second
+	// minExpire is three heartbeats of the SDKs. It applies once a client's stream has ended.
+	minExpire = 30 * time.Second
+	// callTimeout limits one call to one server, and requestTimeout all calls for a request.
+	callTimeout    = 3 * time.Second
+	requestTimeout = 10 * time.Second
+)
+
+// Errors that have a status code of their own in the gRPC API.
+var (
+	ErrMessageType = errors.New("wrong message type")
+	ErrTransaction = errors.New("unknown transaction")
+)
+
+// Config is a validated grpcproxy.Config with defaults filled in.
+type Config struct {
+	NameServers func() []string
+	Transport   protocol.Transport
+	Policy      *access.Policy  // nil = no access control
+	Credentials acl.Credentials // of an administrator; zero without a Policy
+	Strict      bool
+	Logger      *slog.Logger
+
+	RouteRefresh, RouteRetry, Heartbeat, ClientExpire time.Duration
+}
+
+// Identity is what a request says of its sender.
+type Identity struct {
+	ClientID, Language string
+	Addr               netip.Addr
+	AccessKey          string
+	Signed             func(acl.Secret) bool // reports whether the request's signature matches
+}
+
+// Proxy holds the sessions of gRPC clients. Safe for concurrent use.
+type Proxy struct {
+	cfg   Config
+	own   *client.Client // has the proxy's account
+	tasks *node.Tasks
+
+	nameServers int // how many the last sweep saw
+
+	mu       sync.Mutex // guards sessions, and their fields calls and lastUse
+	sessions map[sessionKey]*Session
+}
+
+// sessionKey includes the account, so that a client cannot use another's session.
+type sessionKey struct{ clientID, account string }
+
+// Start starts a proxy. ctx only passes on its values.
+func Start(ctx context.Context, cfg Config) *Proxy {
+	p := &Proxy{cfg: cfg, sessions: make(map[sessionKey]*Session), tasks: node.NewTasks(context.WithoutCancel(ctx))}
+	p.own = client.New(p.clientConfig(Node, cfg.Credentials))
+	p.own.Start()
+	p.tasks.Every(sweepInterval, p.sweep)
+	return p
+}
+
+// Close ends all sessions and hands their messages back. No request may be running.
+func (p *Proxy) Close() error {
+	p.tasks.Stop(nil)
+	return errors.Join(node.Each(p.remove(func(*Session) bool { return true }), (*Session).close), p.own.Close())
+}
+
+// Enter authenticates a request and returns its sender's session. Call Leave afterwards.
+func (p *Proxy) Enter(id Identity) (*Session, error) {
+	caller := p.cfg.Policy.IdentifyBy(id.Addr, id.AccessKey, id.Signed)
+	account, err := caller.Credentials()
+	if err != nil {
+		return nil, err
+	}
+	key := sessionKey{id.ClientID, account.AccessKey}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	s := p.sessions[key]
+	if s == nil {
+		if len(p.sessions) >= maxSessions {
+			return nil, busy("%d clients are connected, which is the limit; close some, or start another endpoint", maxSessions)
+		}
+		if account.IsZero() { // a trusted address, or no access control
+			account = p.cfg.Credentials
+		}
+		if s, err = p.newSession(id, caller, account); err != nil { // it does not block
+			return nil, err
+		}
+		p.sessions[key] = s
+	}
+	s.calls++
+	s.lastUse = time.Now()
+	return s, nil
+}
+
+// Leave ends a request.
+func (s *Session) Leave() {
+	s.proxy.mu.Lock()
+	defer s.proxy.mu.Unlock()
+	s.calls--
+}
+
+// Terminate ends the session of a client that shuts down.
+func (s *Session) Terminate() error {
+	return node.Each(s.proxy.remove(func(o *Session) bool { return o == s }), (*Session).close)
+}
+
+// Announce makes the consumers known to brokers that have just restarted or got their topic.
+func (p *Proxy) Announce(ctx context.Context) {
+	_ = node.Each(p.all(), func(s *Session) error {
+		topics := s.subscribedTopics()
+		for _, topic := range topics {
+			_, _, _ = s.client.Refresh(ctx, topic) // the cached route stays
+		}
+		if len(topics) > 0 {
+			s.announce(ctx)
+		}
+		return nil
+	})
+}
+
+func (p *Proxy) clientConfig(id string, account acl.Credentials) client.Config {
+	return client.Config{
+		Node: id, NameServers: p.cfg.NameServers(), Transport: unclaimed{access.Transport(p.cfg.Transport, account, nil)},
+		RouteRefresh: p.cfg.RouteRefresh, RouteRetry: p.cfg.RouteRetry, Heartbeat: p.cfg.Heartbeat, Logger: p.cfg.Logger.With("client", id),
+	}
+}
+
+// unclaimed lets one client have sessions at several proxies of a process.
+type unclaimed struct{ protocol.Transport }
+
+func (unclaimed) Claim(string, string) (func(), error) { return func() {}, nil }
+
+// sweep ends the sessions of silent clients, and tells the others of new name servers.
+func (p *Proxy) sweep(_ context.Context, now time.Time) {
+	_ = node.Each(p.remove(func(s *Session) bool {
+		silent := now.Sub(s.lastUse)
+		return s.calls == 0 && silent > minExpire && (silent > p.cfg.ClientExpire || s.detached.Load())
+	}), func(s *Session) error {
+		s.log.Info("a silent gRPC client expired")
+		s.leases.take() // they expire, as those of any crashed consumer
+		return s.close()
+	})
+	addrs := p.cfg.NameServers()
+	if len(addrs) == p.nameServers {
+		return
+	}
+	p.nameServers = len(addrs)
+	for _, addr := range addrs {
+		p.own.AddNameServer(addr)
+		for _, s := range p.all() {
+			s.client.AddNameServer(addr)
+		}
+	}
+}
+
+func (p *Proxy) all() []*Session {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Collect(maps.Values(p.sessions))
+}
+
+// remove takes sessions out of the table. The caller closes them.
+func (p *Proxy) remove(match func(*Session) bool) (removed []*Session) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for key, s := range p.sessions {
+		if match(s) {
+			delete(p.sessions, key)
+			removed = append(removed, s)
+		}
+	}
+	return removed
+}
+
+func busy(format string, args ...any) error {
+	return protocol.Tagged(fmt.Sprintf(format, args...), protocol.ErrBrokerBusy)
+}

@@ -1,0 +1,178 @@
+package proxy
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+const (
+	// pollSlice limits one long poll at a broker. Between two, a receive looks at the group's
+	// retry topic and for a new master.
+	pollSlice = 2 * time.Second
+	// foreignDelay is how long a retry waits for a member that subscribes to its topic.
+	foreignDelay = 30 * time.Second
+)
+
+// Receive is a request for messages.
+type Receive struct {
+	Group        string
+	Subscription protocol.Subscription
+	Broker       string // any broker of the topic if it has no such one
+	Max          int
+	Invisible    time.Duration // ignored with Renew
+	Wait         time.Duration
+	AttemptID    string
+
+	// Renew keeps the messages invisible until the client settles them, as a push consumer needs.
+	Renew bool
+	// OneIfFIFO reduces Max to 1 in a FIFO group.
+	OneIfFIFO bool
+}
+
+// Delivery is a received message.
+type Delivery struct {
+	*message.Ext
+	Handle    string
+	Invisible time.Duration
+}
+
+// Receive passes the messages of one pop to deliver, and waits if there are none. After an
+// error of deliver it hands the remaining messages back.
+func (s *Session) Receive(ctx context.Context, r Receive, deliver func(Delivery) error) error {
+	end, topic := time.Now().Add(r.Wait), r.Subscription.Topic
+	if err := s.Subscribe(ctx, r.Group, r.Renew, false, r.Subscription); err != nil {
+		return err
+	}
+	broker, err := s.readableBroker(ctx, topic, r.Broker)
+	if err != nil {
+		return err
+	}
+	group, err := s.Group(ctx, r.Group, topic)
+	if err != nil {
+		return err
+	}
+	q := &protocol.PopMessageRequest{
+		Group: r.Group, Topic: topic, QueueID: protocol.AllQueues, MaxMessages: min(r.Max, protocol.MaxPopMessages), Invisible: r.Invisible, FromLast: true,
+		Expression: r.Subscription.Expression, ExpressionType: r.Subscription.ExpressionType, Order: group.ConsumeMessageOrderly,
+	}
+	if q.Order {
+		if q.AttemptID = r.AttemptID; r.OneIfFIFO {
+			q.MaxMessages = 1
+		}
+	}
+	if r.Renew {
+		if q.Invisible = leaseTime; s.leases.count() >= maxLeases {
+			return busy("this client holds %d unacknowledged messages, which is the limit; acknowledge some first", maxLeases)
+		}
+	}
+	for pause := client.FirstMasterPause; ; {
+		popped, resp, err := s.popOnce(ctx, broker, q, min(time.Until(end), pollSlice))
+		if err == nil {
+			var n int
+			if n, err = s.deliverAll(ctx, &r, broker, popped, resp, deliver); n > 0 || err != nil {
+				return err
+			}
+		} else if transient(err) && ctx.Err() == nil {
+			_, _ = s.client.Renew(ctx, topic) // the cached route stays
+			_ = node.Sleep(ctx, min(pause, time.Until(end)))
+			pause = min(2*pause, client.MaxMasterPause)
+		} else {
+			return err
+		}
+		if !time.Now().Before(end) || ctx.Err() != nil {
+			return err
+		}
+	}
+}
+
+func (s *Session) readableBroker(ctx context.Context, topic, wanted string) (string, error) {
+	has := func(q message.Queue) bool { return q.BrokerName == wanted }
+	route, err := s.route(ctx, topic)
+	if err == nil && wanted != "" && !slices.ContainsFunc(route.Subscribe, has) {
+		route, err = s.freshRoute(ctx, topic)
+	}
+	switch {
+	case err != nil:
+		return "", err
+	case len(route.Subscribe) == 0:
+		return "", fmt.Errorf("%w: topic %s has no readable queue", protocol.ErrNoPermission, topic)
+	case slices.ContainsFunc(route.Subscribe, has):
+		return wanted, nil
+	}
+	return route.Subscribe[rand.IntN(len(route.Subscribe))].BrokerName, nil
+}
+
+// popOnce pops q's topic, or the group's retry topic, which holds resent dead letters and the
+// failures of consumers that pull. It returns the request that it sent.
+func (s *Session) popOnce(ctx context.Context, broker string, q *protocol.PopMessageRequest, wait time.Duration) (*protocol.PopMessageRequest, *protocol.PopMessageResponse, error) {
+	addr, ok := s.client.MasterAddr(broker)
+	if !ok {
+		return nil, nil, fmt.Errorf("%w: broker group %s has none", protocol.ErrNotMaster, broker)
+	}
+	own := *q
+	own.Poll = max(wait, 0)
+	ctx, cancel := context.WithTimeout(ctx, own.Poll+callTimeout)
+	defer cancel()
+	retry, key := message.RetryTopic(q.Group), q.Group+" "+broker
+	waiting, _ := s.retries.get(ctx, key, s.retries.peek(key), func(ctx context.Context) (bool, error) {
+		resp, err := client.Call(ctx, s.client, addr, &protocol.NotificationRequest{Group: q.Group, Topic: retry, QueueID: protocol.AllQueues})
+		return err == nil && resp.HasMessages, nil // the group may have no retry topic, or no access to it
+	})
+	if waiting {
+		own.Topic, own.Poll, own.Expression, own.ExpressionType, own.Order, own.AttemptID = retry, 0, "", "", false, ""
+	}
+	resp, err := client.Call(ctx, s.client, addr, &own)
+	return &own, resp, err
+}
+
+// deliverAll returns the number of messages that it has passed to deliver.
+func (s *Session) deliverAll(ctx context.Context, r *Receive, broker string, q *protocol.PopMessageRequest, resp *protocol.PopMessageResponse, deliver func(Delivery) error) (n int, failed error) {
+	var undelivered, foreign []protocol.Ack
+	for _, record := range resp.Records {
+		m, err := s.codec.DecodeExt(record, broker, q.Topic)
+		var receipt protocol.Receipt
+		var origin string
+		if err == nil {
+			origin = m.Topic
+			receipt, err = resp.Resolve(q.Topic, m)
+		}
+		if err != nil { // it expires until it is a dead letter
+			s.log.Warn("a popped message cannot be decoded", "topic", q.Topic, "broker", broker, "err", err)
+			continue
+		}
+		ack := protocol.Ack{Group: q.Group, Topic: q.Topic, Receipt: receipt}
+		if q.Topic != r.Subscription.Topic {
+			if m.Topic = origin; !s.subscribes(q.Group, origin) {
+				foreign = append(foreign, ack)
+				continue
+			}
+		}
+		if failed == nil {
+			if r.Renew { // before the client can settle it
+				s.leases.add(ack)
+			}
+			failed = deliver(Delivery{m, handle{ack, m.CommitLogOffset}.String(), resp.Invisible})
+		}
+		if failed == nil {
+			n++
+			continue
+		}
+		s.leases.drop(ack)
+		undelivered = append(undelivered, ack)
+	}
+	if len(undelivered)+len(foreign) > 0 {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+		defer cancel()
+		s.extend(ctx, undelivered, 0, true)
+		s.extend(ctx, foreign, foreignDelay, true)
+	}
+	return n, failed
+}

@@ -1,0 +1,82 @@
+package proxy
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/produce"
+	"github.com/pocketmq/pocketmq/internal/recall"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// Outgoing is a valid message with encoded properties.
+type Outgoing struct {
+	Type               Type
+	Topic              string
+	MsgID, ShardingKey string // also in Properties
+	Properties         []byte
+	Body               []byte
+}
+
+// Sent locates a stored message.
+type Sent struct {
+	Offset       int64
+	RecallHandle string
+}
+
+// Send stores a message. It may return a result with an error, as Producer.Send does. The ID
+// of a transaction is its message's.
+func (s *Session) Send(ctx context.Context, m *Outgoing) (*Sent, error) {
+	if err := s.caller.Authorize(access.Publish, &protocol.SendMessageRequest{Topic: m.Topic}); err != nil {
+		return nil, err
+	}
+	if err := s.checkType(ctx, m.Topic, m.Type); err != nil {
+		return nil, err
+	}
+	out, props := produce.Relayed{Topic: m.Topic, ProducerGroup: m.Topic, MsgID: m.MsgID, ShardingKey: m.ShardingKey, Body: m.Body}, m.Properties
+	if m.Type == Transaction {
+		if err := s.Publish(ctx, m.Topic); err != nil {
+			return nil, err
+		}
+		props = message.AppendProperty(props, message.PropTransactionPrepared, "true")
+		props = message.AppendProperty(props, message.PropProducerGroup, m.Topic)
+		out.SysFlag = message.FlagTransactionPrepared
+	}
+	out.Properties = string(props)
+	res, err := s.producer.Relay(ctx, out)
+	if res == nil {
+		return nil, err
+	}
+	if m.Type == Transaction {
+		if _, position, err := message.ParseOffsetMsgID(res.OffsetMsgID); err == nil { // else End looks it up
+			s.transactions.put(m.Topic, m.MsgID, prepared{broker: res.Queue.BrokerName, index: res.QueueOffset, position: position})
+		}
+	}
+	return &Sent{res.QueueOffset, res.RecallHandle}, err
+}
+
+// Recall cancels a timer message and returns its ID.
+func (s *Session) Recall(ctx context.Context, topic, handle string) (string, error) {
+	if err := s.caller.Authorize(access.Publish, &protocol.RecallMessageRequest{Topic: topic}); err != nil {
+		return "", err
+	}
+	if err := s.checkType(ctx, topic, Delay); err != nil {
+		return "", err
+	}
+	handles, err := recall.ParseAny(handle)
+	if err != nil {
+		return "", fmt.Errorf("%w: %w", protocol.ErrIllegalMessage, err)
+	}
+	for _, h := range handles { // the broker compares the topic
+		if err := s.findBroker(ctx, topic, h.Broker); errors.Is(err, protocol.ErrNoRoute) {
+			return "", fmt.Errorf("%w: the recall handle is not of this topic: %v", protocol.ErrIllegalMessage, err)
+		}
+		if _, err := produce.CallMaster(ctx, &s.producer, h.Broker, &protocol.RecallMessageRequest{ProducerGroup: topic, Topic: topic, Handle: h.String()}); err != nil {
+			return "", err
+		}
+	}
+	return handles[0].UniqKey, nil
+}

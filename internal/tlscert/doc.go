@@ -1,0 +1,2 @@
+// Package tlscert provides the certificate of a server that has none configured.
+package tlscert

@@ -1,0 +1,42 @@
+package pocketmq
+
+import (
+	"context"
+
+	"github.com/pocketmq/pocketmq/internal/node"
+)
+
+// Service is a server that depends on a Cluster, such as the endpoint of contrib/grpcproxy.
+type Service interface {
+	// Announce registers the service's consumers with the brokers now. WaitConsumed and
+	// FastForward call it, also concurrently and after Close.
+	Announce(ctx context.Context)
+	// Close stops the service. It may be called more than once.
+	Close() error
+}
+
+// StartService calls start, and closes its result with the cluster, before the brokers. start
+// gets the cluster's config with the defaults filled in, and must not modify its maps, slices
+// or ACL. Most programs call grpcproxy.Start instead.
+func (c *Cluster) StartService(ctx context.Context, start func(context.Context, ClusterConfig) (Service, error)) error {
+	s := &runningService{cfg: c.cfg, start: start}
+	s.cfg.Timings, s.life.Name = c.cfg.Timings.withDefaults(), "service"
+	_, err := startClient(ctx, c, s, clusterClient{life: &s.life, service: s, close: s.close, shutdown: func(context.Context) error { return s.close() }})
+	return err
+}
+
+type runningService struct {
+	Service
+	life  node.Lifecycle
+	cfg   ClusterConfig
+	start func(context.Context, ClusterConfig) (Service, error)
+}
+
+func (s *runningService) Start(ctx context.Context) error {
+	return s.life.Start(ctx, func(ctx context.Context) (err error) {
+		s.Service, err = s.start(ctx, s.cfg)
+		return err
+	})
+}
+
+func (s *runningService) close() error { return s.life.Close(s.Close, s.Close) }
