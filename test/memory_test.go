@@ -67,13 +67,14 @@ func TestATableTakesItsDataAnd120BytesPerKey(t *testing.T) {
 func TestDeletedNamesLeaveNothingInTheOffsetsFile(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		dir := t.TempDir()
-		c := run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("a"), Topics: map[string]int{"T": 1}})
+		c := run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("a", "b"), Topics: map[string]int{"T": 1}})
 		p, in := producer(t, c, pocketmq.ProducerConfig{}), new(inbox)
-		stays := consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: in.handler("")})
+		stays := consumer(t, c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), LightParent: "T", Handler: in.handler("")})
 		for i := range 3 {
 			name := fmt.Sprint("gone", i)
 			require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: name, ReadQueues: 1}))
 			require.NoError(t, stays.Subscribe(t.Context(), name, pocketmq.Filter{}))
+			require.NoError(t, stays.Subscribe(t.Context(), "%LMQ%"+name, pocketmq.Filter{}))
 			leaves := consumer(t, c, pocketmq.ConsumerConfig{Group: name, Subscriptions: all("T"), Handler: in.handler("")})
 			_, err := p.Send(t.Context(), &pocketmq.Message{Topic: name, Body: []byte("x"), LightQueues: []string{"%LMQ%" + name}})
 			require.NoError(t, err)
@@ -82,7 +83,9 @@ func TestDeletedNamesLeaveNothingInTheOffsetsFile(t *testing.T) {
 			require.NoError(t, c.Admin().DeleteGroup(t.Context(), name))
 			require.NoError(t, c.Admin().DeleteTopic(t.Context(), name))
 			require.NoError(t, c.Admin().DeleteTopic(t.Context(), "%LMQ%"+name))
-			require.NoError(t, stays.Unsubscribe(t.Context(), name))
+			time.Sleep(time.Duration(i) * 10 * time.Second)
+			_ = stays.Unsubscribe(t.Context(), name) // its last commit may fail without the topic
+			require.NoError(t, stays.Unsubscribe(t.Context(), "%LMQ%"+name))
 		}
 		time.Sleep(2 * time.Minute)
 		stop(t, c)
@@ -109,5 +112,18 @@ func TestAProducerForgetsTheRoutesOfDeletedTopics(t *testing.T) {
 		assert.Zero(t, lookups.Hits())
 		send()
 		assert.NotZero(t, lookups.Hits())
+	})
+}
+
+func TestALateCommitLeavesNoOffsetBeyondADeletedLightQueue(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Groups: groups("a")})
+		require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "G"}))
+		broker := dial(t, c, "a")
+		_, err := broker.UpdateConsumerOffset(t.Context(), &protocol.UpdateConsumerOffsetRequest{Group: "G", Topic: "%LMQ%gone", Offset: 1})
+		require.NoError(t, err)
+		got, err := broker.QueryConsumerOffset(t.Context(), &protocol.QueryConsumerOffsetRequest{Group: "G", Topic: "%LMQ%gone"})
+		require.NoError(t, err)
+		assert.Zero(t, got.Offset)
 	})
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/txn"
 	"github.com/pocketmq/pocketmq/internal/inject"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -282,7 +283,10 @@ func (b *Broker) expireClients(ctx context.Context, now time.Time) {
 		return
 	}
 	b.clients.Expire(now)
-	b.meta.Offsets.ExpireRestarts(func(group, topic string) bool {
+	b.meta.Offsets.ExpireRestarts(func(group, topic string, committed bool) bool {
+		if committed && (!message.IsLightQueue(topic) || b.storage.Store().NextOffset(topic, 0) > 0) {
+			return false // the topic exists again; a light queue accepts commits even if it does not
+		}
 		topics := b.members.MemberTopics(group)
 		return len(topics) > 0 && !slices.Contains(topics, topic)
 	})

@@ -79,6 +79,7 @@ func (c *Consumer) Unsubscribe(ctx context.Context, topic string) error {
 	if r == nil {
 		return err
 	}
+	defer r.meteredTopics() // drops the topic's meters
 	left := r.workers.awaitHandlers(ctx, topic)
 	r.flow.retire(topic, -1)
 	if left > 0 {

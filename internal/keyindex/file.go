@@ -82,9 +82,7 @@ func (x *Index) Trim(first int64) error {
 	x.runs = slices.Clone(x.runs[n:])
 	n = sort.Search(len(x.sealed), func(i int) bool { return x.sealed[i].Last >= first })
 	x.sealed = slices.Clone(x.sealed[n:])
-	if x.table.Last < first {
-		x.table = Table{}
-	}
+	x.table = x.table.from(first)
 	below := uint32(math.MaxUint32)
 	if len(x.runs) > 0 {
 		below = x.runs[0].file.Number

@@ -97,6 +97,21 @@ func (t Table) upTo(position int64) Table {
 	return cut
 }
 
+// from returns the table without the entries before a position.
+func (t Table) from(position int64) (rest Table) {
+	if t.Entries > 0 && position <= t.First {
+		return t
+	}
+	for _, chunk := range t.Chunks() {
+		for _, e := range chunk {
+			if at := t.First + int64(e.Position); at >= position {
+				rest.Add(at, t.FirstTime+int64(e.Time), []uint32{e.Hash})
+			}
+		}
+	}
+	return rest
+}
+
 // ErrCorrupt reports an index that differs from what was written, or from the log.
 var ErrCorrupt = fmt.Errorf("%w: key index", vfs.ErrCorrupt)
 

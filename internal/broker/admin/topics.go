@@ -10,6 +10,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/metrics"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -99,6 +100,9 @@ func (h *Handlers) removeTopic(ctx context.Context, delays *delay.Service, topic
 // restartConsumers keeps running consumers from using their old offsets in a new topic of
 // the same name.
 func (h *Handlers) restartConsumers(topic string, queues int) {
+	if message.IsLightQueue(topic) {
+		queues = 1 // also without messages at this broker, so that the offsets committed afterwards expire
+	}
 	zeros := make(map[int]int64, queues)
 	for id := range queues {
 		zeros[id] = 0

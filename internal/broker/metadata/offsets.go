@@ -6,6 +6,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/offsets"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -45,6 +46,9 @@ func (m *Metadata) commit(o Offset, store func(t *offsets.Table, group, topic st
 	limit, err := m.OffsetLimit(o, true)
 	if err != nil {
 		return false, m.storage.ReadError(err)
+	}
+	if message.IsLightQueue(o.Topic) && m.storage.Store().NextOffset(o.Topic, o.Queue) == 0 {
+		limit = 0 // a commit that was in flight when the queue was deleted
 	}
 	stored = store(m.Offsets, o.Group, o.Topic, o.Queue, min(o.Offset, limit))
 	if _, ok := m.Topics.Get(o.Topic); !ok {

@@ -64,10 +64,15 @@ func (t *Table) indexLocked(at groupQueue) {
 	if at.queue < 0 {
 		return
 	}
-	_, reset := t.resets[at]
+	offset, reset := t.resets[at]
 	_, moved := t.moves.last[at]
 	_, own := t.own[at]
 	used := t.cells[at] != nil || reset || moved || own
+	if reset && offset == restart {
+		t.restarted[at] = struct{}{}
+	} else if !used {
+		delete(t.restarted, at)
+	}
 	for _, all := range [...]groupQueue{allOf("", at.topic), allOf(at.group, "")} {
 		keys := t.index[all]
 		if !used {

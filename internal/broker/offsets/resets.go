@@ -1,5 +1,10 @@
 package offsets
 
+import (
+	"maps"
+	"slices"
+)
+
 // A reset changes a group's offset while its consumers run. Their commits refer to the old
 // position, so the queue ignores commits until the next pull response has given the
 // consumer the new offset. Java: ConsumerOffsetManager.resetOffsetTable.
@@ -115,27 +120,27 @@ func (t *Table) Started(group, topic string, queue int) {
 	}
 }
 
-// ExpireRestarts removes a master's restarts that no consumer needs, and the moves of queues
-// that have neither an offset nor a reset. left reports whether a running group has
-// stopped consuming a topic. It runs without a lock.
-func (t *Table) ExpireRestarts(left func(group, topic string) bool) {
-	var unused []groupQueue
+// ExpireRestarts removes at a master what the restarts of deleted queues have left behind: the
+// pending reset or the offset 0 that followed it, and the move. obsolete reports whether a group
+// no longer needs its reset or, with committed, its offset. It runs without a lock.
+func (t *Table) ExpireRestarts(obsolete func(group, topic string, committed bool) bool) {
 	t.mu.RLock()
-	for at := range t.moves.last {
-		if at.queue >= 0 && t.cells[at] == nil && !t.following {
-			unused = append(unused, at)
-		}
-	}
+	restarted := slices.Collect(maps.Keys(t.restarted))
 	t.mu.RUnlock()
-	for _, at := range unused {
-		gone := left(at.group, at.topic)
+	for _, at := range restarted {
+		_, committed := t.Query(at.group, at.topic, at.queue)
+		gone := obsolete(at.group, at.topic, committed)
 		t.mu.Lock()
-		if _, waits := t.resets[at]; (gone || !waits) && t.cells[at] == nil && !t.following {
+		_, waits := t.resets[at]
+		switch cell := t.cells[at]; {
+		case cell != nil && cell.Load() > 0:
+			delete(t.restarted, at) // the group consumes a new queue
+		case t.following || committed != (cell != nil):
+		case gone || !waits && !committed:
 			topic := allOf("", at.topic)
 			putMove(t.moves.last, topic, t.moves.last[at])
 			delete(t.moves.last, at)
-			delete(t.resets, at)
-			t.changedLocked(at)
+			t.removeLocked(at)
 			t.changedLocked(slotOf(topic))
 		}
 		t.mu.Unlock()

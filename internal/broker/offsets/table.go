@@ -37,9 +37,10 @@ type Options struct {
 type Table struct {
 	file *statefile.Journaled // nil = memory only
 
-	mu        sync.RWMutex         // guards the fields up to state; commits update the atomic cells under it
-	cells     map[groupQueue]*cell // a removed cell gets no more commits
-	resets    map[groupQueue]int64 // pending resets: an offset, or restart
+	mu        sync.RWMutex            // guards the fields up to state; commits update the atomic cells under it
+	cells     map[groupQueue]*cell    // a removed cell gets no more commits
+	resets    map[groupQueue]int64    // pending resets: an offset, or restart
+	restarted map[groupQueue]struct{} // keys with entries since a restart; see ExpireRestarts
 	moves     moves
 	index     map[groupQueue]map[groupQueue]struct{} // by allOf key: the keys of cells, resets, moves and own
 	own       map[groupQueue]int64                   // offsets that the master lacks -> the last move known at commit
@@ -87,7 +88,7 @@ type contents struct {
 // it logs that and loads the backup, so some messages are redelivered. If both are
 // corrupt, the error is statefile.ErrDamaged and names the files.
 func Open(o Options) (*Table, error) {
-	t := &Table{cells: make(map[groupQueue]*cell), resets: make(map[groupQueue]int64), own: make(map[groupQueue]int64), moves: newMoves(), index: make(map[groupQueue]map[groupQueue]struct{}), saving: statefile.NewTurn()}
+	t := &Table{cells: make(map[groupQueue]*cell), resets: make(map[groupQueue]int64), own: make(map[groupQueue]int64), restarted: make(map[groupQueue]struct{}), moves: newMoves(), index: make(map[groupQueue]map[groupQueue]struct{}), saving: statefile.NewTurn()}
 	if o.LogMoves {
 		t.unlogged = make(map[groupQueue]int64)
 	}
