@@ -258,7 +258,7 @@ var allowedImports = map[string]map[string]string{
 		".":       "interceptors and queries",
 		"message": "message IDs and properties",
 	},
-	"contrib/otel": {".": "interceptors"},
+	"contrib/otel": {".": "interceptors", "message": "the due time of a timer", "protocol": "response codes as error types"},
 	"mqtest": {
 		".":                           "it runs clusters",
 		"message":                     "the names of dead-letter topics",

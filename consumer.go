@@ -190,15 +190,16 @@ type ConsumeInterceptor func(ctx context.Context, c ConsumeInfo, next func(conte
 type ConsumeInfo struct {
 	Group, ClientID string
 	Messages        []*MessageExt // those that the Handler gets
+	Namespace       string        // of the consumer
 }
 
 // intercepted returns the Handler inside its interceptors.
 func (cfg *ConsumerConfig) intercepted(clientID func() string) func(context.Context, []*MessageExt) error {
-	handler, group := cfg.Handler, cfg.Group
+	handler, group, ns := cfg.Handler, cfg.Group, cfg.Namespace
 	for _, intercept := range slices.Backward(cfg.Interceptors) {
 		inner := handler
 		handler = func(ctx context.Context, msgs []*MessageExt) error {
-			info := ConsumeInfo{Group: group, ClientID: clientID(), Messages: msgs}
+			info := ConsumeInfo{Group: group, ClientID: clientID(), Messages: msgs, Namespace: ns}
 			return intercept(ctx, info, func(ctx context.Context) error { return inner(ctx, msgs) })
 		}
 	}

@@ -90,7 +90,8 @@ type SendInfo struct {
 	// bytes of Body are the caller's: replace it rather than change it, and do not read it
 	// in done. There are several only in SendBatch. A reply has no Topic.
 	Messages      []*Message
-	Transactional bool // done runs after the local transaction and its decision
+	Namespace     string // of the producer
+	Transactional bool   // done runs after the local transaction and its decision
 }
 
 // SendOutcome is the outcome of a send. For a Request it covers only storing the message.
@@ -103,7 +104,7 @@ type SendOutcome struct {
 }
 
 // chainSend combines interceptors. It returns nil for none.
-func chainSend(list []SendInterceptor, group, clientID string) produce.Interceptor {
+func chainSend(list []SendInterceptor, group, clientID, ns string) produce.Interceptor {
 	if len(list) == 0 {
 		return nil
 	}
@@ -122,7 +123,7 @@ func chainSend(list []SendInterceptor, group, clientID string) produce.Intercept
 			}
 		}
 		for _, intercept := range list {
-			done, err := intercept(ctx, SendInfo{Group: group, ClientID: clientID, Messages: ms, Transactional: transactional})
+			done, err := intercept(ctx, SendInfo{Group: group, ClientID: clientID, Messages: ms, Namespace: ns, Transactional: transactional})
 			if err != nil {
 				observer(nil, err)
 				return nil, err
@@ -193,7 +194,7 @@ func newProducer(cfg ProducerConfig, events *emitter, faults *inject.Faults) (*P
 		DisableBatching: cfg.DisableBatching,
 		// Tests count on a fault that acts on one send per request.
 		MayShare:         func() bool { return wire && !faults.Any() },
-		CheckTransaction: cfg.CheckTransaction, Intercept: chainSend(slices.Clone(cfg.Interceptors), cfg.Group, id.ID),
+		CheckTransaction: cfg.CheckTransaction, Intercept: chainSend(slices.Clone(cfg.Interceptors), cfg.Group, id.ID, cfg.Namespace),
 		OnAvoided: func(broker string, latency time.Duration, until time.Time) {
 			events.emit(id.ID, func(b EventBase) Event { return BrokerAvoided{b, broker, latency, until} })
 		},

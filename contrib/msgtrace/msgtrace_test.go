@@ -7,12 +7,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/contrib/msgtrace"
-	"github.com/pocketmq/pocketmq/mqtest"
-	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/contrib/msgtrace"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 func start(t *testing.T) (*pocketmq.Cluster, *msgtrace.Tracer, *pocketmq.Producer) {
@@ -88,6 +90,19 @@ func TestParseReadsTheLayoutOfOtherClients(t *testing.T) {
 		{Kind: msgtrace.HandlerEnded, CallID: "call", MsgID: "id", Took: 7 * time.Millisecond, Success: true},
 		{Kind: msgtrace.HandlerStarted, Time: time.UnixMilli(1000), Region: "r", Group: "g", CallID: "call", MsgID: "id", Retries: 2, Keys: "k"},
 	}, msgtrace.Parse([]byte(body)))
+}
+
+// Java's decoder drops an empty last field, and then fails.
+func TestRecordWithoutKeysEndsWithNull(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, tracer, _ := start(t)
+		err := tracer.Consume(t.Context(), pocketmq.ConsumeInfo{Group: "g", Messages: []*pocketmq.MessageExt{{MsgID: "id"}}}, func(context.Context) error { return nil })
+		require.NoError(t, err)
+		require.NoError(t, tracer.Shutdown(t.Context()))
+		body := mqtest.Messages(t, c, message.TraceTopic)[0].Body
+		assert.Contains(t, string(body), "\x01id\x010\x01null\x02")
+		assert.Empty(t, msgtrace.Parse(body)[0].Keys)
+	})
 }
 
 func FuzzParse(f *testing.F) {

@@ -63,6 +63,19 @@ type field struct {
 
 func text(p *string) field { return field{func() string { return *p }, func(s string) { *p = s }} }
 
+// nullable writes "" as "null", like Java's encoder. Its decoder fails on an empty last field.
+func nullable(p *string) field {
+	const null = "null"
+	return field{
+		func() string { return cmp.Or(*p, null) },
+		func(s string) {
+			if *p = s; s == null {
+				*p = ""
+			}
+		},
+	}
+}
+
 func number[N ~int | ~int64](p *N, unit N) field {
 	return field{
 		func() string { return strconv.FormatInt(int64(*p/unit), 10) },
@@ -80,8 +93,8 @@ func (r *Record) fields() []field {
 		func() string { return strconv.FormatInt(r.Time.UnixMilli(), 10) },
 		func(s string) { n, _ := strconv.ParseInt(s, 10, 64); r.Time = time.UnixMilli(n) },
 	}
-	region, group, id, keys, took := text(&r.Region), text(&r.Group), text(&r.MsgID), text(&r.Keys), number(&r.Took, time.Millisecond)
-	stored := []field{at, region, group, text(&r.Topic), id, text(&r.Tag), keys, text(&r.StoreHost)}
+	region, group, id, keys, took := text(&r.Region), text(&r.Group), text(&r.MsgID), nullable(&r.Keys), number(&r.Took, time.Millisecond)
+	stored := []field{at, region, group, text(&r.Topic), id, nullable(&r.Tag), keys, text(&r.StoreHost)}
 	switch r.Kind {
 	case Sent:
 		return append(stored, number(&r.BodySize, 1), took, number(&r.Type, 1), text(&r.OffsetMsgID), flag(&r.Success))

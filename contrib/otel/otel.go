@@ -2,15 +2,23 @@ package otel
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"strconv"
+	"time"
 
-	"github.com/pocketmq/pocketmq"
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
 )
+
+const deliveryTime = "messaging.rocketmq.message.delivery_timestamp"
 
 // Config configures a Tracer.
 type Config struct {
@@ -48,7 +56,7 @@ func (t *Tracer) Send(ctx context.Context, s pocketmq.SendInfo) (func(pocketmq.S
 		name = "send reply"
 	}
 	ctx, span := t.tracer.Start(ctx, name, trace.WithSpanKind(trace.SpanKindProducer),
-		trace.WithAttributes(attributes("send", s.ClientID, first, len(s.Messages))...))
+		trace.WithAttributes(attributes("send", s.ClientID, s.Namespace, first, len(s.Messages))...))
 	if span.SpanContext().IsValid() {
 		for _, m := range s.Messages {
 			for _, field := range t.propagator.Fields() {
@@ -74,7 +82,7 @@ func (t *Tracer) Send(ctx context.Context, s pocketmq.SendInfo) (func(pocketmq.S
 // send, so both are in one trace.
 func (t *Tracer) Consume(ctx context.Context, c pocketmq.ConsumeInfo, next func(context.Context) error) error {
 	first := c.Messages[0]
-	attrs := append(attributes("process", c.ClientID, &first.Message, len(c.Messages)),
+	attrs := append(attributes("process", c.ClientID, c.Namespace, &first.Message, len(c.Messages)),
 		attribute.String("messaging.consumer.group.name", c.Group), partition(first.Queue))
 	var links []trace.Link
 	for _, m := range c.Messages {
@@ -85,12 +93,16 @@ func (t *Tracer) Consume(ctx context.Context, c pocketmq.ConsumeInfo, next func(
 	if len(c.Messages) == 1 {
 		ctx = t.Extract(ctx, first)
 		attrs = append(attrs, attribute.String("messaging.message.id", first.MsgID))
+		if due, err := strconv.ParseInt(first.Property(message.PropTimerDeliverMs), 10, 64); err == nil {
+			attrs = append(attrs, attribute.Int64(deliveryTime, due))
+		}
 	}
 	ctx, span := t.tracer.Start(ctx, "process "+first.Topic, trace.WithSpanKind(trace.SpanKindConsumer),
 		trace.WithAttributes(attrs...), trace.WithLinks(links...))
 	returned := false
 	defer func() {
 		if !returned {
+			span.SetAttributes(attribute.String("error.type", "panic"))
 			span.SetStatus(codes.Error, "the handler panicked")
 		}
 		span.End()
@@ -108,12 +120,13 @@ func (t *Tracer) Extract(ctx context.Context, m *pocketmq.MessageExt) context.Co
 }
 
 // attributes describes an operation on count messages, of which m is the first.
-func attributes(operation, clientID string, m *pocketmq.Message, count int) []attribute.KeyValue {
+func attributes(operation, clientID, namespace string, m *pocketmq.Message, count int) []attribute.KeyValue {
 	attrs := []attribute.KeyValue{
 		attribute.String("messaging.system", "rocketmq"),
 		attribute.String("messaging.operation.name", operation),
 		attribute.String("messaging.operation.type", operation),
 		attribute.String("messaging.client.id", clientID),
+		attribute.String("messaging.rocketmq.namespace", namespace),
 	}
 	if m.Topic != "" {
 		attrs = append(attrs, attribute.String("messaging.destination.name", m.Topic))
@@ -127,6 +140,17 @@ func attributes(operation, clientID string, m *pocketmq.Message, count int) []at
 	if len(m.Keys) > 0 {
 		attrs = append(attrs, attribute.StringSlice("messaging.rocketmq.message.keys", m.Keys))
 	}
+	if m.ShardingKey != "" {
+		attrs = append(attrs, attribute.String("messaging.rocketmq.message.group", m.ShardingKey))
+	}
+	switch {
+	case !m.DeliverAt.IsZero():
+		attrs = append(attrs, attribute.Int64(deliveryTime, m.DeliverAt.UnixMilli()))
+	case m.Delay > 0:
+		attrs = append(attrs, attribute.Int64(deliveryTime, time.Now().Add(m.Delay).UnixMilli()))
+	case m.DelayLevel > 0:
+		attrs = append(attrs, attribute.Int("messaging.rocketmq.message.delay_time_level", m.DelayLevel))
+	}
 	return append(attrs, attribute.Int("messaging.message.body.size", len(m.Body)))
 }
 
@@ -137,6 +161,21 @@ func partition(q pocketmq.MessageQueue) attribute.KeyValue {
 func fail(span trace.Span, err error) {
 	if err != nil {
 		span.RecordError(err)
+		span.SetAttributes(attribute.String("error.type", errorType(err)))
 		span.SetStatus(codes.Error, err.Error())
 	}
+}
+
+// errorType returns a broker's response code, or else the Go type of the innermost error.
+func errorType(err error) string {
+	if e, ok := errors.AsType[*protocol.Error](err); ok {
+		return strconv.Itoa(int(e.Code))
+	}
+	if errors.Is(err, context.DeadlineExceeded) {
+		return "timeout"
+	}
+	for errors.Unwrap(err) != nil {
+		err = errors.Unwrap(err)
+	}
+	return fmt.Sprintf("%T", err)
 }

@@ -3,12 +3,11 @@ package otel_test
 import (
 	"context"
 	"errors"
+	"io"
 	"testing"
 	"testing/synctest"
+	"time"
 
-	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/contrib/otel"
-	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"go.opentelemetry.io/otel/attribute"
@@ -16,6 +15,11 @@ import (
 	sdk "go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
 	"go.opentelemetry.io/otel/trace"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/contrib/otel"
+	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 type setup struct {
@@ -100,5 +104,29 @@ func TestAFailedSendIsAFailedSpan(t *testing.T) {
 		_, err := s.p.Send(t.Context(), &pocketmq.Message{Topic: "T"})
 		require.ErrorIs(t, err, pocketmq.ErrIllegalMessage)
 		assert.Equal(t, sdk.Status{Code: codes.Error, Description: err.Error()}, s.spans.Ended()[0].Status())
+	})
+}
+
+func TestSpansHaveTheRequiredAttributes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t)
+		p, err := s.c.StartProducer(t.Context(), pocketmq.ProducerConfig{Namespace: "dev", Interceptors: []pocketmq.SendInterceptor{s.tracer.Send}})
+		require.NoError(t, err)
+		due := time.Now().Add(time.Second)
+		_, err = s.p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("x"), ShardingKey: "k", DeliverAt: due})
+		require.NoError(t, err)
+		s.c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Err: protocol.Errorf(protocol.NoPermission, "refused")})
+		_, err = p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("x"), DelayLevel: 2})
+		require.Error(t, err)
+		time.Sleep(time.Second)
+		s.consume(t, func(context.Context, []*pocketmq.MessageExt) error { return pocketmq.DeadLetter(io.EOF) })
+
+		const prefix = "messaging.rocketmq."
+		timer := []attribute.KeyValue{attribute.String(prefix+"namespace", ""), attribute.String(prefix+"message.group", "k"), attribute.Int64(prefix+"message.delivery_timestamp", due.UnixMilli())}
+		spans := s.spans.Ended()
+		require.Len(t, spans, 3)
+		assert.Subset(t, spans[0].Attributes(), timer)
+		assert.Subset(t, spans[1].Attributes(), []attribute.KeyValue{attribute.String(prefix+"namespace", "dev"), attribute.Int(prefix+"message.delay_time_level", 2), attribute.String("error.type", "16")})
+		assert.Subset(t, spans[2].Attributes(), append(timer, attribute.String("error.type", "*errors.errorString")))
 	})
 }

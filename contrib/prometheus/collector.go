@@ -1,6 +1,7 @@
 package prometheus
 
 import (
+	"iter"
 	"net/http"
 	"strings"
 	"time"
@@ -115,6 +116,20 @@ func (s sink) counter(name, help string, n int64) {
 
 func (s sink) gauge(name, help string, v float64) {
 	s.ch <- prom.MustNewConstMetric(s.desc(name, help), prom.GaugeValue, v, s.values...)
+}
+
+// withUnit yields a metric's name and help as RocketMQ's exporter has them, with the unit
+// appended, and then under the released name without it.
+func withUnit(unit, name, help string) iter.Seq2[string, string] {
+	return func(yield func(string, string) bool) {
+		_ = yield(name+"_"+unit, help) && yield(name, "Deprecated: use "+name+"_"+unit+".")
+	}
+}
+
+func (s sink) gaugeIn(unit, name, help string, v float64) {
+	for name, help := range withUnit(unit, name, help) {
+		s.gauge(name, help, v)
+	}
 }
 
 func (s sink) flag(name, help string, on bool) {

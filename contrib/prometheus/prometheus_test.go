@@ -128,6 +128,24 @@ func TestAScrapeEqualsKnownTraffic(t *testing.T) {
 	})
 }
 
+func TestNamesWithAUnitKeepTheirReleasedAlias(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := mqtest.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		_, err := c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "G", Subscriptions: map[string]pocketmq.Filter{"T": {}}})
+		require.NoError(t, err)
+		mqtest.Publish(t, c, &pocketmq.Message{Topic: "T", Body: []byte("x")})
+		time.Sleep(time.Second)
+		p := scrape(t, prometheus.Handler(c))
+		for _, name := range []string{
+			"consumer_lag_latency_milliseconds", "consumer_queueing_latency_milliseconds", "rpc_latency_milliseconds_count",
+			"storage_message_reserve_time_milliseconds", "timer_dequeue_latency_milliseconds", "storage_size_bytes",
+		} {
+			require.NotEmpty(t, p.values("rocketmq_"+name), name)
+			assert.Equal(t, p.values("rocketmq_"+name), p.values("rocketmq_"+strings.NewReplacer("_milliseconds", "", "_bytes", "").Replace(name)), name)
+		}
+	})
+}
+
 func TestTheHandlerFollowsTheMembersOfTheCluster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := mqtest.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1}})

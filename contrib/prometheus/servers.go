@@ -32,7 +32,9 @@ func requests(out sink, list []pocketmq.RequestMetrics) {
 	for _, r := range list {
 		longPoll := r.Code == protocol.CodePullMessage || r.Code == protocol.CodePopMessage || r.Code == protocol.CodeNotification
 		out := out.with("protocol_type", "remoting", "request_code", strconv.Itoa(int(r.Code)), "is_long_polling", strconv.FormatBool(longPoll))
-		out.durations("rocketmq_rpc_latency", "Milliseconds in the handler of a request.", r.Time, time.Millisecond)
+		for name, help := range withUnit("milliseconds", "rocketmq_rpc_latency", "Milliseconds in the handler of a request.") {
+			out.durations(name, help, r.Time, time.Millisecond)
+		}
 		out.counter("pocketmq_rpc_failures_total", "Requests whose handler returned an error.", r.Failed)
 	}
 }
@@ -79,16 +81,16 @@ func storage(out sink, m pocketmq.BrokerMetrics) {
 		out.gauge("pocketmq_delayed_messages", "Messages that wait for their delay level, including retries.", float64(m.PendingDelayed))
 	}
 	out = out.with("storage_type", "local", "storage_medium", "disk")
-	out.gauge("rocketmq_storage_size", "Bytes of the commit log.", float64(s.LogBytes))
+	out.gaugeIn("bytes", "rocketmq_storage_size", "Bytes of the commit log.", float64(s.LogBytes))
 	out.gauge("rocketmq_storage_flush_behind_bytes", "Bytes that are written and not yet synced.", float64(s.UnsyncedBytes))
 	out.gauge("rocketmq_storage_dispatch_behind_bytes", "Bytes that are written and not yet in their queues.", float64(s.UndispatchedBytes))
 	var age time.Duration
 	if !s.Oldest.IsZero() {
 		age = time.Since(s.Oldest)
 	}
-	out.gauge("rocketmq_storage_message_reserve_time", "Age of the oldest record in milliseconds.", millis(age))
+	out.gaugeIn("milliseconds", "rocketmq_storage_message_reserve_time", "Age of the oldest record in milliseconds.", millis(age))
 	out.gauge("rocketmq_timer_dequeue_lag", "Timers that are due and not delivered.", float64(m.OverdueTimers))
-	out.gauge("rocketmq_timer_dequeue_latency", "Milliseconds since the oldest undelivered timer was due.", millis(m.TimerLag))
+	out.gaugeIn("milliseconds", "rocketmq_timer_dequeue_latency", "Milliseconds since the oldest undelivered timer was due.", millis(m.TimerLag))
 }
 
 func replication(out sink, st pocketmq.BrokerStatus) {
@@ -141,10 +143,10 @@ func group(out sink, m *pocketmq.BrokerMetrics, g pocketmq.GroupMetrics) {
 		return
 	}
 	out.gauge("rocketmq_consumer_lag_messages", "Messages that a group has not consumed.", float64(g.Lag))
-	out.gauge("rocketmq_consumer_lag_latency", "Age of the oldest unconsumed message in milliseconds.", millis(g.LagAge))
+	out.gaugeIn("milliseconds", "rocketmq_consumer_lag_latency", "Age of the oldest unconsumed message in milliseconds.", millis(g.LagAge))
 	out.gauge("rocketmq_consumer_inflight_messages", "Messages that are pulled or popped, and not committed.", float64(g.InFlight))
 	out.gauge("rocketmq_consumer_ready_messages", "Messages that are not pulled or popped yet.", float64(g.Ready))
-	out.gauge("rocketmq_consumer_queueing_latency", "Age of the oldest ready message in milliseconds.", millis(g.ReadyAge))
+	out.gaugeIn("milliseconds", "rocketmq_consumer_queueing_latency", "Age of the oldest ready message in milliseconds.", millis(g.ReadyAge))
 }
 
 func clients(out sink, c pocketmq.ClientMetrics) {
