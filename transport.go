@@ -136,7 +136,7 @@ func TCP(host string) Transport { return TCPWith(TCPConfig{Host: host}) }
 // that uses it fail with ErrInvalidConfig.
 func TCPWith(cfg TCPConfig) Transport {
 	return remoting.NewTransportWith(cfg.Host, remoting.TCP{}, remoting.Options{
-		TLS: cfg.TLS, ServerTLS: cfg.ServerTLS, DialTLS: cfg.DialTLS, ProxyProtocol: cfg.ProxyProtocol,
+		TLS: cfg.TLS, ServerTLS: cfg.ServerTLS, DialTLS: cfg.DialTLS, ProxyProtocol: cfg.ProxyProtocol, VIPChannel: cfg.VIPChannel,
 	})
 }
 
@@ -175,6 +175,11 @@ type TCPConfig struct {
 	//
 	// Differs: RocketMQ always accepts the header.
 	ProxyProtocol bool
+
+	// VIPChannel makes each broker also listen on its port minus 2, which RocketMQ Dashboard
+	// and Java clients before 4.5.1 dial by default. If that port is in use, a broker with a
+	// fixed port logs a warning. A server of this Transport that starts later takes the port over.
+	VIPChannel bool
 }
 
 // TLSMode selects whether servers accept TLS connections, plain ones, or both.

@@ -259,7 +259,7 @@ func allCommands() []codec {
 		topicCommands(), groupCommands(), relayCommands(), haCommands(), metadataCommands(),
 		registerCommands(), routeCommands(), topicListCommands(), kvConfigCommands(), replyCommands(),
 		transactionCommands(), brokerConfigCommands(), popCommands(), assignmentCommands(),
-		statsCommands(), inspectCommands(), cleanupCommands(),
+		statsCommands(), inspectCommands(), accountCommands(), cleanupCommands(),
 	)
 }
 

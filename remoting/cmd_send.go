@@ -35,7 +35,10 @@ func sendCommands() []codec {
 				b.text("topic", &q.Topic)
 				b.text("recallHandle", &q.Handle)
 			},
-			func(b *binder, r *protocol.RecallMessageResponse) { b.text("msgId", &r.MsgID) }),
+			func(b *binder, r *protocol.RecallMessageResponse) {
+				b.text("msgId", &r.MsgID)
+				b.constant(fieldRegion, protocol.DefaultRegion) // Java's client writes no trace without it
+			}),
 	}
 }
 

@@ -110,6 +110,11 @@ func examplesOf() []example {
 			ProducerGroup: "P", Topic: "c_REPLY_TOPIC", QueueID: 1, SysFlag: 1, Flag: -9, BornTime: at, StoreTime: at.Add(time.Second),
 			BornHost: netip.MustParseAddrPort("[::1]:2"), StoreHost: netip.MustParseAddrPort("127.0.0.1:1"), Properties: "TTL\x013\x02", Body: []byte("body"),
 		}, protocol.PushReplyResponse{}),
+		exchange(protocol.ListUsersRequest{Filter: "a"}, protocol.ListUsersResponse{Users: []protocol.User{{Name: "a", Admin: true}, {Name: "ab"}}}),
+		exchange(protocol.ListACLsRequest{SubjectFilter: "a", ResourceFilter: "T"}, protocol.ListACLsResponse{Entries: []protocol.ACLEntry{
+			{Subject: "User:a", Resource: "Topic:T", Actions: []string{"All"}}, {Subject: "User:a", Resource: "Topic:*", Actions: []string{"Pub", "Sub"}, Allow: true, Default: true},
+			{Subject: "User:ab", Resource: "Topic:T", Actions: []string{"Sub"}, Allow: true},
+		}}),
 		exchange(protocol.RecallMessageRequest{ProducerGroup: "P", Topic: "T", Handle: "H"}, protocol.RecallMessageResponse{MsgID: "K"}),
 		exchange(protocol.EndTransactionRequest{
 			Topic: "T", ProducerGroup: "P", TableIndex: 1, Position: 2, State: protocol.TransactionRollback, FromCheck: true, MsgID: "K", TransactionID: "X", Oneway: true,

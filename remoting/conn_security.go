@@ -59,6 +59,11 @@ type Options struct {
 	//
 	// Differs: RocketMQ always accepts one, which lets any client spoof its address.
 	ProxyProtocol bool
+	// VIPChannel makes each broker also listen on its port minus 2, if that is free. Any other
+	// server of the Transport takes precedence, also one that starts later.
+	//
+	// Differs: RocketMQ's broker requires that port, and serves no pulls or pops there.
+	VIPChannel bool
 }
 
 // security is Options at work. Safe for concurrent use.

@@ -7,9 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 var update = flag.Bool("update", false, "rewrite testdata/bodies.txt and the table of request codes in docs/internals/request-codes.md")
@@ -40,7 +41,8 @@ func requestCodes() (brokers, nameServers, clients []requestCode) {
 		{328, "GET_ALL_PRODUCER_INFO"}, {329, "DELETE_EXPIRED_COMMITLOG"}, {343, "QUERY_TOPICS_BY_CONSUMER"}, {345, "QUERY_SUBSCRIPTION_BY_CONSUMER"},
 		{351, "GET_TOPIC_CONFIG"}, {352, "GET_SUBSCRIPTIONGROUP_CONFIG"}, {361, "LITE_PULL_MESSAGE"}, {370, "RECALL_MESSAGE"},
 		{400, "QUERY_ASSIGNMENT"}, {401, "SET_MESSAGE_REQUEST_MODE"}, {402, "GET_ALL_MESSAGE_REQUEST_MODE"}, {513, "UPDATE_AND_CREATE_STATIC_TOPIC"}, {905, "NOTIFY_MIN_BROKER_ID_CHANGE"},
-		{906, "EXCHANGE_BROKER_HA_INFO"}, {907, "GET_BROKER_HA_STATUS"}, {1007, "GET_BROKER_EPOCH_CACHE"}, {31003, "LIST_TRANSACTIONS (PocketMQ only)"},
+		{906, "EXCHANGE_BROKER_HA_INFO"}, {907, "GET_BROKER_HA_STATUS"}, {1007, "GET_BROKER_EPOCH_CACHE"}, {3005, "AUTH_LIST_USER"}, {3010, "AUTH_LIST_ACL"},
+		{31003, "LIST_TRANSACTIONS (PocketMQ only)"},
 		{31004, "READ_REPLICA (PocketMQ only)"}, {31010, "COMPACT_TOPIC (PocketMQ only)"},
 		{200050, "POP_MESSAGE"}, {200051, "ACK_MESSAGE"}, {200052, "PEEK_MESSAGE"}, {200053, "CHANGE_MESSAGE_INVISIBLETIME"}, {200054, "NOTIFICATION"},
 		{200055, "POLLING_INFO"}, {200151, "BATCH_ACK_MESSAGE"},

@@ -36,6 +36,7 @@ type Transport struct {
 	closed   closedAddrs
 	files    *fileBudget // nil unless connections are files
 	links    *linkfault.Table
+	vips     *vipListeners // nil without Options.VIPChannel
 
 	mu     sync.Mutex // guards claims
 	claims map[claim]*claim
@@ -54,6 +55,9 @@ func NewTransport(host string, n Network) *Transport { return NewTransportWith(h
 // dialling fail with protocol.ErrInvalidConfig.
 func NewTransportWith(host string, n Network, o Options) *Transport {
 	t := &Transport{host: host, net: n, secure: newSecurity(o), commands: tableOf(allCommands()), files: newFileBudget(n), links: linkfault.NewTable(), claims: make(map[claim]*claim)}
+	if o.VIPChannel {
+		t.vips = new(vipListeners)
+	}
 	if _, _, err := net.SplitHostPort(host); t.secure.err == nil && (err == nil || strings.HasPrefix(host, "[")) {
 		t.secure.err = fmt.Errorf("%w: the host of a TCP transport is %q: want only a host, without a port or brackets, such as 127.0.0.1 or ::1", protocol.ErrInvalidConfig, host)
 	}
@@ -184,10 +188,17 @@ func (t *Transport) listen(ctx context.Context, at protocol.Listen, e endpoint) 
 		return nil, err
 	}
 	e.signatures, e.log = at.Signatures, at.Logger
+	l := &remembered{serve(t.withFaults(b, at, linkfault.Requests), b.told, e, t.commands, t.secure, t.limits()), t, b.at}
+	if t.vips != nil && e.kind == toBroker {
+		return t.addVIP(ctx, l, at, e), nil
+	}
+	return l, nil
+}
+
+func (t *Transport) limits() limits {
 	lim := defaultLimits()
 	lim.files = t.files
-	l := serve(t.withFaults(b, at, linkfault.Requests), b.told, e, t.commands, t.secure, lim)
-	return &remembered{l, t, b.at}, nil
+	return lim
 }
 
 // withFaults returns the listener of b, subject to link faults.
@@ -276,6 +287,8 @@ func (t *Transport) bind(ctx context.Context, addr netip.AddrPort) (net.Listener
 				return ln, nil
 			}
 		}
+	} else if t.vips != nil {
+		t.vips.yield(addr)
 	}
 	return t.net.Listen(ctx, addr.String())
 }

@@ -32,7 +32,8 @@ func (s *Store) Usage() Usage {
 			u.Oldest = stored
 		}
 	}
-	u.FreeBytes, u.DiskBytes, _ = vfs.DiskSpace(s.cfg.Dir) // zero if unknown
+	disk, _ := vfs.DiskSpace(s.cfg.Dir) // zero if unknown
+	u.FreeBytes, u.DiskBytes = disk.Free, disk.Total
 	if free := s.guard.free.Load(); free > 0 {
 		u.FreeBytes = free
 	}
@@ -41,6 +42,6 @@ func (s *Store) Usage() Usage {
 
 // freeBytes is the default of Config.FreeBytes.
 func freeBytes(dir string) (int64, error) {
-	free, _, err := vfs.DiskSpace(dir)
-	return free, err
+	disk, err := vfs.DiskSpace(dir)
+	return disk.Free, err
 }

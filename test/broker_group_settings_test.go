@@ -46,7 +46,7 @@ func TestAGroupsRetryTopicIsRoutableOnceItsFirstHeartbeatIsAnswered(t *testing.T
 		}
 		heartbeat(t, conn, "broad", protocol.Broadcasting)
 		assert.Equal(t, begin, time.Now())
-		for g, queues := range map[string]int{"plain": 1, "wide": 3, "none": 0, "broad": 0} {
+		for g, queues := range map[string]int{"plain": 1, "wide": 3, "none": 0, "broad": 1} {
 			route, err := c.Admin().Route(t.Context(), "%RETRY%"+g)
 			if queues == 0 {
 				assert.ErrorIs(t, err, pocketmq.ErrNoRoute, g)

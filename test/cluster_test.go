@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -646,7 +647,8 @@ func TestASlowOnEventLosesEventsAndHoldsUpNobody(t *testing.T) {
 		}
 		joined := eventsOf[pocketmq.MemberJoined](&events)
 		assert.Positive(t, dropped)
-		assert.Equal(t, int64(3001), dropped+int64(len(joined)), "delivered or counted")
+		retryTopics := slices.DeleteFunc(eventsOf[pocketmq.RouteChanged](&events), func(e pocketmq.RouteChanged) bool { return !message.IsRetryTopic(e.Topics[0]) })
+		assert.Equal(t, int64(2*3001), dropped+int64(len(joined)+len(retryTopics)), "delivered or counted")
 	})
 }
 

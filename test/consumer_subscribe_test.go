@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/mqtest"
 )
 
 func TestTopicsAreSubscribedAndUnsubscribedAtRunTime(t *testing.T) {
@@ -249,9 +250,7 @@ func TestABroadcastingConsumerPassesFailedMessagesOver(t *testing.T) {
 		for _, q := range g.Queues {
 			assert.EqualValues(t, -1, q.Committed, "brokers keep no offsets of a broadcasting group")
 		}
-		topics, err := c.Admin().Topics(t.Context())
-		require.NoError(t, err)
-		assert.NotContains(t, topics, "%RETRY%g")
+		assert.Empty(t, mqtest.Messages(t, c, "%RETRY%g"))
 	})
 }
 

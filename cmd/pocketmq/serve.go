@@ -100,7 +100,10 @@ func (f *serveFlags) run(ctx context.Context, env *environment) error {
 	if f.http.addr.IsValid() {
 		s.onEvent = events.Record
 	}
+	s.tcp.VIPChannel = f.vip
+	release := holdPorts(f.grpc.addr, f.http.addr)
 	run, err := s.start(ctx, log)
+	release()
 	if err != nil {
 		if ctx.Err() != nil { // the signal came early, and nothing is left
 			return nil
@@ -158,6 +161,25 @@ func (s *settings) warn(run *servers, note func(format string, args ...any)) {
 }
 
 const diskRemedy = "free some space, or lower -min-free"
+
+// holdPorts keeps VIP channels off the addresses of servers that start after the brokers. Such a
+// server reports an address that cannot be used.
+func holdPorts(addrs ...netip.AddrPort) (release func()) {
+	var held []net.Listener
+	for _, addr := range addrs {
+		if addr.Port() == 0 {
+			continue
+		}
+		if ln, err := net.Listen("tcp", addr.String()); err == nil {
+			held = append(held, ln)
+		}
+	}
+	return func() {
+		for _, ln := range held {
+			_ = ln.Close() // it has accepted nothing
+		}
+	}
+}
 
 // advertised changes the name servers' addresses to those that clients dial.
 func (s *settings) advertised(addrs []string) []string {

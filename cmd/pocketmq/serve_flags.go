@@ -31,6 +31,7 @@ type serveFlags struct {
 	advertise            netip.Addr // invalid = none
 	replication          *pocketmq.ReplicationMode
 	failover, unclean    *bool
+	vip                  bool
 
 	log         slog.Level
 	printConfig bool
@@ -81,6 +82,7 @@ func (f *serveFlags) define(cmd *cobra.Command) {
 		f.advertise, err = parseAdvertised(cmd.Context(), text)
 		return err
 	})
+	flags.BoolVar(&f.vip, "vip", true, "brokers also listen on their port minus 2 if no other server needs it, for RocketMQ Dashboard and old Java clients")
 	flags.Func("replication", "`MODE` sync acknowledges a send after a slave has it; async does not wait (default: async)", func(text string) error {
 		i, err := oneOf(strings.TrimSuffix(strings.ToUpper(text), "_MASTER"), "sync", "async")
 		f.replication = &[]pocketmq.ReplicationMode{pocketmq.SyncReplication, pocketmq.AsyncReplication}[i]

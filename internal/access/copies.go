@@ -6,7 +6,6 @@ import (
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/message"
-	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // Retry topics and light queues hold messages of other topics. An account that reaches one only
@@ -49,22 +48,11 @@ func (c *Caller) denyCopy(holder string) error {
 	return c.deny("SUB on the original topic of a message in %q, or an entry that names this topic or its group", clip.Name(holder))
 }
 
-// AuthorizeResponse checks the messages in the response to an authorized request on a topic.
-// A nil Caller is allowed.
-func (c *Caller) AuthorizeResponse(topic string, response any) error {
+// AuthorizeRecords checks the messages that an authorized request has read from a topic. A nil
+// Caller is allowed.
+func (c *Caller) AuthorizeRecords(topic string, records [][]byte) error {
 	if c == nil || c.account == nil || !c.checksCopies(topic) {
 		return nil
-	}
-	var records [][]byte
-	switch r := response.(type) {
-	case *protocol.PullMessageResponse:
-		records = r.Records
-	case *protocol.PopMessageResponse:
-		records = r.Records
-	case *protocol.PeekMessageResponse:
-		records = r.Records
-	case *protocol.QueryMessageResponse:
-		records = r.Records
 	}
 	for _, record := range records {
 		if v := message.View(record); !c.mayReadOrigin(topic, string(v.Topic()), string(v.Properties())) {

@@ -120,6 +120,10 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 	if b.addr, err = netip.ParseAddrPort(b.listener.Addr()); err != nil {
 		return nil, fmt.Errorf("transport listens on %q: %w", b.listener.Addr(), err)
 	}
+	configured, _ := netip.ParseAddrPort(cfg.Addr) // "" leaves the port to the transport
+	if l, ok := b.listener.(interface{ VIPError() error }); ok && l.VIPError() != nil && configured.Port() != 0 {
+		env.Log.Warn("no VIP channel on the port minus 2: free that port, or turn the channel off in RocketMQ Dashboard and old Java clients", "err", l.VIPError())
+	}
 	b.wireFeatures()
 	if b.runner.Load(ctx, b.storage.Store()); ctx.Err() != nil {
 		return nil, ctx.Err()

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/broker/mark"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/inject"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -76,12 +77,34 @@ func (c *conn) admit(ctx context.Context, caller *access.Caller, route node.Rout
 		resp, err = c.serve(ctx, route, role, q)
 	}
 	if err == nil {
-		if err := caller.AuthorizeResponse(info.Topic, resp); err != nil {
+		if err := releaseRecords(caller, info.Topic, resp); err != nil {
 			return nil, role, err
 		}
 	}
 	resp, err = c.ifStillLeased(route, role, resp, err) // before EndWrite lets a handover end the lease
 	return resp, role, err
+}
+
+// releaseRecords prepares the stored messages in a response for its client: it checks that the
+// caller may read them, and removes the broker's marks.
+func releaseRecords(caller *access.Caller, topic string, response any) error {
+	var records [][]byte
+	switch r := response.(type) {
+	case *protocol.PullMessageResponse:
+		records = r.Records
+	case *protocol.PopMessageResponse:
+		records = r.Records
+	case *protocol.PeekMessageResponse:
+		records = r.Records
+	case *protocol.QueryMessageResponse:
+		records = r.Records
+	case *protocol.ViewMessageResponse: // its rule has checked the record
+		r.Record = mark.Without(r.Record)
+	}
+	for i, record := range records {
+		records[i] = mark.Without(record)
+	}
+	return caller.AuthorizeRecords(topic, records)
 }
 
 // serveWithFault is separate so that its closure costs other requests no allocation.

@@ -9,8 +9,8 @@ import (
 )
 
 // DiskSpace is not supported on this system, so a full disk is noticed only when a write fails.
-func DiskSpace(dir string) (free, total int64, _ error) {
-	return 0, 0, fmt.Errorf("free bytes of %s: %w", dir, errors.ErrUnsupported)
+func DiskSpace(dir string) (Space, error) {
+	return Space{}, fmt.Errorf("free bytes of %s: %w", dir, errors.ErrUnsupported)
 }
 
 // ErrNoSpace is the error of a full disk.

@@ -8,9 +8,8 @@ import (
 	"syscall"
 )
 
-// DiskSpace returns the bytes available to an ordinary user on the disk of a directory, and the
-// size of that disk.
-func DiskSpace(dir string) (free, total int64, _ error) {
+// DiskSpace measures the disk of a directory.
+func DiskSpace(dir string) (Space, error) {
 	var st syscall.Statfs_t
 	for {
 		err := syscall.Statfs(dir, &st)
@@ -18,9 +17,10 @@ func DiskSpace(dir string) (free, total int64, _ error) {
 			continue
 		}
 		if err != nil {
-			return 0, 0, fmt.Errorf("free bytes of %s: %w", dir, err)
+			return Space{}, fmt.Errorf("free bytes of %s: %w", dir, err)
 		}
-		return int64(st.Bavail) * int64(st.Bsize), int64(st.Blocks) * int64(st.Bsize), nil
+		size := int64(st.Bsize)
+		return Space{Total: int64(st.Blocks) * size, Used: (int64(st.Blocks) - int64(st.Bfree)) * size, Free: int64(st.Bavail) * size}, nil
 	}
 }
 

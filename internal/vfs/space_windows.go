@@ -14,18 +14,18 @@ const (
 	errorDiskQuota      syscall.Errno = 1295 // ERROR_DISK_QUOTA_EXCEEDED
 )
 
-// DiskSpace returns the bytes available to an ordinary user on the disk of a directory, and the
-// size of that disk.
-func DiskSpace(dir string) (free, total int64, _ error) {
+// DiskSpace measures the disk of a directory.
+func DiskSpace(dir string) (s Space, _ error) {
 	name, err := syscall.UTF16PtrFromString(dir)
 	if err != nil {
-		return 0, 0, fmt.Errorf("free bytes of %s: %w", dir, err)
+		return Space{}, fmt.Errorf("free bytes of %s: %w", dir, err)
 	}
 	proc := syscall.NewLazyDLL("kernel32.dll").NewProc("GetDiskFreeSpaceExW")
-	if ok, _, err := proc.Call(uintptr(unsafe.Pointer(name)), uintptr(unsafe.Pointer(&free)), uintptr(unsafe.Pointer(&total)), 0); ok == 0 {
-		return 0, 0, fmt.Errorf("free bytes of %s: %w", dir, err)
+	if ok, _, err := proc.Call(uintptr(unsafe.Pointer(name)), uintptr(unsafe.Pointer(&s.Free)), uintptr(unsafe.Pointer(&s.Total)), 0); ok == 0 {
+		return Space{}, fmt.Errorf("free bytes of %s: %w", dir, err)
 	}
-	return free, total, nil
+	s.Used = s.Total - s.Free
+	return s, nil
 }
 
 // ErrNoSpace is the error of a full disk.

@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
@@ -19,6 +20,8 @@ import (
 type Handlers struct {
 	Env      node.Env
 	Addr     string // that clients dial
+	Dir      string // of the store
+	Access   *access.Policy
 	Settings *settings.Table
 	Scanner  *scan.Scanner
 	Storage  *storage.Storage

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/metrics"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -109,10 +110,8 @@ func (h *Handlers) addStore(r runtimeInfo) {
 	r.int("dispatchBehindBytes", u.UndispatchedBytes)
 	r["remainHowManyDataToFlush"] = formatBytes(u.UnsyncedBytes)
 	r["commitLogDirCapacity"] = fmt.Sprintf("Total : %s, Free : %s.", formatBytes(u.DiskBytes), formatBytes(u.FreeBytes))
-	used, oldest := -1.0, int64(-1) // unknown, as in RocketMQ
-	if u.DiskBytes > 0 {
-		used = max(1-float64(u.FreeBytes)/float64(u.DiskBytes), 0)
-	}
+	disk, _ := vfs.DiskSpace(h.Dir)         // zero if unknown
+	used, oldest := disk.Ratio(), int64(-1) // -1 is unknown, as in RocketMQ
 	if !u.Oldest.IsZero() {
 		oldest = u.Oldest.UnixMilli()
 	}

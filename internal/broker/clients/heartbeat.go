@@ -66,9 +66,8 @@ func (h *Handlers) heartbeat(_ context.Context, session *node.Session, q *protoc
 	return &protocol.HeartbeatResponse{SubscriptionsWanted: wanted || q.Fingerprint == 0}, nil
 }
 
-// createGroups creates missing consumer groups and their %RETRY% topics.
-//
-// Differs: a broadcasting group retries nothing and gets no %RETRY% topic.
+// createGroups creates missing consumer groups and their %RETRY% topics. A broadcasting group
+// retries nothing, but RocketMQ's tools find its brokers by the route of that topic.
 func (h *Handlers) createGroups(consumers []protocol.ConsumerData) error {
 	var missing []protocol.TopicConfig
 	for _, c := range consumers {
@@ -77,7 +76,7 @@ func (h *Handlers) createGroups(consumers []protocol.ConsumerData) error {
 			return err
 		}
 		retry := metadata.RetryTopic(group, c.UnitMode)
-		if _, exists := h.Meta.Topics.Get(retry.Name); exists || c.Model != protocol.Clustering || group.RetryQueues <= 0 {
+		if _, exists := h.Meta.Topics.Get(retry.Name); exists || group.RetryQueues <= 0 {
 			continue
 		}
 		retry.Order = slices.ContainsFunc(c.Subscriptions, func(sub protocol.Subscription) bool {

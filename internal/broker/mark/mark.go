@@ -1,6 +1,8 @@
 package mark
 
 import (
+	"bytes"
+
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -28,6 +30,21 @@ func KindOf(v message.View) Kind { return Kind(v.PreparedTransactionOffset() >> 
 
 // Closes returns the position of the entry that v closes, or 0.
 func Closes(v message.View) int64 { return v.PreparedTransactionOffset() & (1<<positionBits - 1) }
+
+// Without returns a stored record as RocketMQ would have it: v itself, or a copy whose mark is 0.
+func Without(v message.View) message.View {
+	if KindOf(v) == Transaction {
+		return v
+	}
+	// The mark is followed by the body, the topic and the properties, each after its length.
+	end := len(v) - len(v.Properties()) - 2 - len(v.Topic()) - 1 - len(v.Body()) - 4
+	if v.Magic() == message.MagicV2 {
+		end--
+	}
+	v = bytes.Clone(v)
+	clear(v[end-8 : end])
+	return v
+}
 
 // Opens reports whether v opens an entry.
 func Opens(v message.View) bool {
