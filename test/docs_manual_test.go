@@ -203,8 +203,8 @@ func TestDocsSnippetsCompileAndTheirTestsPass(t *testing.T) {
 	t.Parallel()
 	source := snippetScope
 	for name, page := range markdownPages(t) {
-		// TestDocsTroubleshootingIsTested and the module interop/go cover these two.
-		if !strings.HasPrefix(name, "docs/") || name == "docs/troubleshooting.md" || name == "docs/interop-go.md" {
+		// TestDocsTroubleshootingIsTested and the modules in interop cover these.
+		if !strings.HasPrefix(name, "docs/") || name == "docs/troubleshooting.md" || name == "docs/interop-go.md" || name == "docs/grpc.md" {
 			continue
 		}
 		for _, block := range goBlocks(page) {

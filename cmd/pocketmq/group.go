@@ -65,7 +65,7 @@ func (s *session) groupNames(ctx context.Context) ([]string, error) {
 
 // groupSettings fails for a group that no broker has. It returns nil if the settings cannot
 // be read, as without an admin account; the caller's own requests report other errors.
-func (s *session) groupSettings(ctx context.Context, group string) (*groupSettingsView, error) {
+func (s *session) groupSettings(ctx context.Context, group string) (*groupView, error) {
 	if err := message.ValidateGroup(group); err != nil {
 		return nil, err
 	}
@@ -85,17 +85,22 @@ type groupSettingsView struct {
 	Broadcast    bool   `json:"broadcast"`
 	MaxReconsume int    `json:"maxReconsume"`
 	RetryQueues  int    `json:"retryQueues"`
-	FIFO         bool   `json:"fifo,omitempty"`
-	RetryPolicy  string `json:"retryPolicy,omitempty"` // as for --retry-policy
 }
 
-func settingsViewOf(c protocol.GroupConfig) *groupSettingsView {
-	return &groupSettingsView{c.Name, c.ConsumeEnable, c.ConsumeBroadcastEnable, c.RetryMaxTimes, c.RetryQueues, c.ConsumeMessageOrderly, formatRetryPolicy(retryPolicyOf(c))}
+// groupView adds the settings for gRPC consumers, which are shown only if they are set.
+type groupView struct {
+	groupSettingsView
+	FIFO        bool   `json:"fifo,omitempty"`
+	RetryPolicy string `json:"retryPolicy,omitempty"` // as for --retry-policy
 }
 
-func settingsTable(views ...*groupSettingsView) *table {
+func settingsViewOf(c protocol.GroupConfig) *groupView {
+	return &groupView{groupSettingsView{c.Name, c.ConsumeEnable, c.ConsumeBroadcastEnable, c.RetryMaxTimes, c.RetryQueues}, c.ConsumeMessageOrderly, formatRetryPolicy(retryPolicyOf(c))}
+}
+
+func settingsTable(views ...*groupView) *table {
 	header, columns := "GROUP | CONSUME | BROADCAST | MAX RECONSUME | RETRY QUEUES", 5
-	if slices.ContainsFunc(views, func(v *groupSettingsView) bool { return v.FIFO || v.RetryPolicy != "" }) {
+	if slices.ContainsFunc(views, func(v *groupView) bool { return v.FIFO || v.RetryPolicy != "" }) {
 		header, columns = header+" | FIFO | RETRY POLICY", 7
 	}
 	t := newTable(header)
@@ -114,7 +119,7 @@ func groupListCommand(f *clientFlags) *cobra.Command {
 		if err != nil && len(configs) == 0 {
 			return err
 		}
-		views := []*groupSettingsView{}
+		views := []*groupView{}
 		for _, name := range slices.Sorted(maps.Keys(configs)) {
 			if all || !isSystemGroup(name) {
 				views = append(views, settingsViewOf(configs[name]))
@@ -311,7 +316,7 @@ func membersOf(g pocketmq.GroupStatus) ([]memberView, *table) {
 }
 
 // groupStatus returns nil if there is nothing to show, and may return a part with an error.
-func (s *session) groupStatus(ctx context.Context, group string) (*pocketmq.GroupStatus, *groupSettingsView, error) {
+func (s *session) groupStatus(ctx context.Context, group string) (*pocketmq.GroupStatus, *groupView, error) {
 	g, err := s.admin.Group(ctx, group)
 	empty := len(g.Members)+len(g.Queues) == 0
 	if err != nil && empty {
@@ -340,12 +345,12 @@ func describeGroup(ctx context.Context, s *session, args []string) error {
 	members, memberTable := membersOf(*g)
 	lag, lagTables := s.lagOf(ctx, args[0], g.Queues, g.LagUnknown)
 	view := struct {
-		Group    string             `json:"group"`
-		Model    string             `json:"model"`
-		Orderly  bool               `json:"orderly"`
-		Conflict string             `json:"conflict,omitempty"` // between the members' subscriptions
-		Settings *groupSettingsView `json:"settings,omitempty"`
-		Members  []memberView       `json:"members"`
+		Group    string       `json:"group"`
+		Model    string       `json:"model"`
+		Orderly  bool         `json:"orderly"`
+		Conflict string       `json:"conflict,omitempty"` // between the members' subscriptions
+		Settings *groupView   `json:"settings,omitempty"`
+		Members  []memberView `json:"members"`
 		lagView
 	}{args[0], strings.ToLower(fmt.Sprint(g.Model)), g.Orderly, g.Differ, settings, members, lag}
 	summary := newTable("").add("group", view.Group).add("model", view.Model).add("orderly", view.Orderly)

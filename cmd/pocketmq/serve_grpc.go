@@ -71,7 +71,7 @@ func (s *settings) grpcConfig(run *servers, log *slog.Logger) grpcproxy.Config {
 		cfg.Remote.Credentials = s.process.credentials
 	}
 	for _, b := range s.brokers {
-		cfg.MaxMessageSize, cfg.Remote.Timings = max(cfg.MaxMessageSize, b.cfg.MaxMessageSize), b.cfg.Timings
+		cfg.MaxMessageSize, cfg.Remote.Timings = max(cfg.MaxMessageSize, cmp.Or(b.cfg.MaxMessageSize, 4<<20)), b.cfg.Timings
 		if len(b.cfg.NameServers) > 0 {
 			cfg.Remote.NameServers = b.cfg.NameServers
 		}

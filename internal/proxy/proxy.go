@@ -85,7 +85,7 @@ func Start(ctx context.Context, cfg Config) *Proxy {
 // Close ends all sessions and hands their messages back. No request may be running.
 func (p *Proxy) Close() error {
 	p.tasks.Stop(nil)
-	return errors.Join(node.Each(p.remove(func(*Session) bool { return true }), (*Session).close), p.own.Close())
+	return errors.Join(node.Each(p.remove(func(*Session) bool { return true }), (*Session).handBack), p.own.Close())
 }
 
 // Enter authenticates a request and returns its sender's session. Call Leave afterwards.
@@ -112,7 +112,6 @@ func (p *Proxy) Enter(id Identity) (*Session, error) {
 		p.sessions[key] = s
 	}
 	s.calls++
-	s.lastUse = time.Now()
 	return s, nil
 }
 
@@ -121,11 +120,12 @@ func (s *Session) Leave() {
 	s.proxy.mu.Lock()
 	defer s.proxy.mu.Unlock()
 	s.calls--
+	s.lastUse = time.Now()
 }
 
 // Terminate ends the session of a client that shuts down.
 func (s *Session) Terminate() error {
-	return node.Each(s.proxy.remove(func(o *Session) bool { return o == s }), (*Session).close)
+	return node.Each(s.proxy.remove(func(o *Session) bool { return o == s }), (*Session).handBack)
 }
 
 // Announce makes the consumers known to brokers that have just restarted or got their topic.
@@ -161,8 +161,7 @@ func (p *Proxy) sweep(_ context.Context, now time.Time) {
 		return s.calls == 0 && silent > minExpire && (silent > p.cfg.ClientExpire || s.detached.Load())
 	}), func(s *Session) error {
 		s.log.Info("a silent gRPC client expired")
-		s.leases.take() // they expire, as those of any crashed consumer
-		return s.close()
+		return s.close(false)
 	})
 	addrs := p.cfg.NameServers()
 	if len(addrs) == p.nameServers {

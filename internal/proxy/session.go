@@ -78,11 +78,14 @@ func (p *Proxy) newSession(id Identity, caller *access.Caller, account acl.Crede
 	return s, nil
 }
 
-func (s *Session) close() error {
+// handBack closes the session so that its unsettled messages use up no attempt.
+func (s *Session) handBack() error { return s.close(true) }
+
+func (s *Session) close(suspend bool) error {
 	s.tasks.Stop(nil)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.tasks.Context()), time.Second)
 	defer cancel()
-	s.extend(ctx, s.leases.take(), handBackDelay, true)
+	s.extend(ctx, s.leases.take(), handBackDelay, suspend)
 	defer s.codec.Close()
 	return s.producer.Close() // brokers forget a client whose connection ends
 }
@@ -140,6 +143,15 @@ func (s *Session) Subscribe(ctx context.Context, group string, push, only bool, 
 func (s *Session) setSubscriptions(group string, push, only bool, subs []protocol.Subscription) (changed bool, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	added := 0
+	for _, sub := range subs {
+		if _, known := s.subscriptions[subscriptionKey{group, sub.Topic}]; !known {
+			added++
+		}
+	}
+	if len(s.subscriptions)+added > maxNames {
+		return false, busy("a client may have %d subscriptions; use several consumers", maxNames)
+	}
 	if only {
 		before := len(s.subscriptions)
 		maps.DeleteFunc(s.subscriptions, func(key subscriptionKey, _ protocol.Subscription) bool {
@@ -150,9 +162,6 @@ func (s *Session) setSubscriptions(group string, push, only bool, subs []protoco
 	for _, sub := range subs {
 		key := subscriptionKey{group, sub.Topic}
 		old, known := s.subscriptions[key]
-		if !known && len(s.subscriptions) >= maxNames {
-			return false, busy("a client may have %d subscriptions; use several consumers", maxNames)
-		}
 		if !known || old.Expression != sub.Expression || old.ExpressionType != sub.ExpressionType {
 			sub.Version = max(time.Now().UnixMilli(), old.Version+1)
 			s.subscriptions[key], changed = sub, true

@@ -1,0 +1,184 @@
+package grpcproxy_test
+
+import (
+	"context"
+	"crypto/hmac"
+	"crypto/sha1"
+	"crypto/tls"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	pb "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/contrib/grpcproxy"
+	"github.com/pocketmq/pocketmq/contrib/grpcproxy/grpctest"
+	"github.com/pocketmq/pocketmq/mqtest"
+)
+
+// heartbeat makes one call over TCP.
+func heartbeat(t *testing.T, addr string, secure bool) (pb.Code, error) {
+	creds := insecure.NewCredentials()
+	if secure {
+		creds = credentials.NewTLS(&tls.Config{InsecureSkipVerify: true})
+	}
+	conn := must(grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(creds), grpc.WithNoProxy()))
+	defer conn.Close()
+	resp, err := pb.NewMessagingServiceClient(conn).Heartbeat(metadata.AppendToOutgoingContext(t.Context(), "x-mq-client-id", "c"), &pb.HeartbeatRequest{})
+	return resp.GetStatus().GetCode(), err
+}
+
+func TestOnePortServesTLSAndPlaintext(t *testing.T) {
+	t.Parallel()
+	c := mqtest.Run(t, pocketmq.ClusterConfig{})
+	for mode, want := range map[pocketmq.TLSMode][2]bool{pocketmq.TLSPermissive: {true, true}, pocketmq.TLSEnforcing: {false, true}, pocketmq.TLSDisabled: {true, false}} {
+		s := must(grpcproxy.Start(t.Context(), c, grpcproxy.Config{TLS: mode}))
+		plain, _ := heartbeat(t, s.Addr(), false)
+		secure, _ := heartbeat(t, s.Addr(), true)
+		assert.Equal(t, want, [2]bool{plain == pb.Code_OK, secure == pb.Code_OK}, mode)
+	}
+}
+
+type syncLog struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (l *syncLog) Write(b []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(b)
+}
+
+func TestARemotingPortLogsItsFirstGRPCClient(t *testing.T) {
+	t.Parallel()
+	var log syncLog
+	c := mqtest.Run(t, pocketmq.ClusterConfig{Transport: pocketmq.TCP("127.0.0.1"), Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))})
+	for addr, secure := range map[string]bool{c.NameServerAddrs()[0]: true, c.Broker("broker-a", 0).Addr(): false} {
+		for range 2 {
+			_, err := heartbeat(t, addr, secure)
+			assert.Equal(t, codes.Unavailable, status.Code(err))
+		}
+	}
+	require.NoError(t, c.Close())
+	assert.Equal(t, 2, strings.Count(log.text.String(), "serve -grpc"), log.text.String())
+}
+
+func (c *client) signed(key, secret string) *client {
+	const date = "20260131T235959Z"
+	mac := hmac.New(sha1.New, []byte(secret))
+	mac.Write([]byte(date))
+	return c.as("client-1", "authorization", "stale", "x-mq-date-time", date,
+		"authorization", fmt.Sprintf("MQv2-HMAC-SHA1 Credential=%s//Rocketmq, SignedHeaders=x-mq-date-time, Signature=%X", key, mac.Sum(nil)))
+}
+
+// The brokers trust the endpoint's address. Its in-memory clients have none.
+func TestTheEndpointsAddressMakesNoClientTrusted(t *testing.T) {
+	t.Parallel()
+	cluster := mqtest.Run(t, pocketmq.ClusterConfig{Transport: pocketmq.TCP("127.0.0.1"), ACL: &acl.Config{TrustedAddrs: []string{"127.0.0.1"}, Accounts: []acl.Account{
+		{AccessKey: "writer", SecretKey: acl.NewSecret("w"), TrustedAddrs: []string{"127.0.0.1"}, Topics: map[string]acl.Perm{"T": acl.Pub, "x%T": acl.Pub}},
+		{AccessKey: "reader", SecretKey: acl.NewSecret("r"), Topics: map[string]acl.Perm{"T": acl.Sub}, Groups: map[string]acl.Perm{"G": acl.Sub}},
+	}}})
+	c := connect(t, cluster, grpcproxy.Config{})
+	writer, reader := c.signed("writer", "w"), c.signed("reader", "r")
+	for _, stranger := range []*client{c, c.signed("writer", "wrong"), c.signed("nobody", "w")} {
+		c.is(pb.Code_UNAUTHORIZED, stranger.route("T"))
+		c.is(pb.Code_UNAUTHORIZED, stranger.trySend(msg("T", "m")))
+	}
+	writer.send(msg("x%T", "private"))
+	open := writer.send(msg("T", "m"), msg("T", "t", transactional))
+	handle := handleOf(reader.receiveOne())
+	private := mqtest.Messages(t, cluster, "x%T")[0].CommitLogOffset
+	for _, r := range []response{
+		writer.route("U"), writer.trySend(msg("U", "m")), writer.receive(), writer.ack(handle), writer.change(handle, 0), writer.forward(handle),
+		reader.trySend(msg("T", "m")), reader.end(open.TransactionId, pb.TransactionResolution_COMMIT),
+		reader.receive(func(q *pb.ReceiveMessageRequest) { q.Group = named("H") }),
+		must(reader.stub.RecallMessage(reader.ctx, &pb.RecallMessageRequest{Topic: named("T")})),
+		must(writer.stub.QueryAssignment(writer.ctx, &pb.QueryAssignmentRequest{Topic: named("T"), Group: named("G"), Endpoints: dialled()})),
+		reader.forward(fmt.Sprint(handle[:strings.LastIndex(handle, " ")+1], private)),
+	} {
+		c.is(pb.Code_UNAUTHORIZED, r, "lacks")
+	}
+	_, err := reader.settings(producerOf("T"))
+	assert.Equal(t, codes.PermissionDenied, status.Code(err))
+	assert.NotContains(t, must(cluster.Admin().Topics(t.Context())), "U")
+	c.is(pb.Code_OK, reader.forward(handle))
+	assert.Equal(t, pb.Code_OK, must(heartbeat(t, grpctest.Endpoint(t, cluster), false)), "the client's own address is trusted")
+}
+
+func TestAnEndpointServesRemoteServers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		accounts := &acl.Config{Accounts: []acl.Account{
+			{AccessKey: "root", SecretKey: acl.NewSecret("r"), Admin: true},
+			{AccessKey: "shop", SecretKey: acl.NewSecret("s"), DefaultTopic: acl.Pub | acl.Sub, DefaultGroup: acl.Sub},
+		}}
+		cluster := mqtest.Run(t, pocketmq.ClusterConfig{ACL: accounts})
+		c := connect(t, nil, grpcproxy.Config{Remote: &grpcproxy.Remote{NameServers: cluster.NameServerAddrs(), Transport: cluster.Transport(), ACL: accounts}}).signed("shop", "s")
+		c.send(msg("T", "m"))
+		c.is(pb.Code_OK, c.ack(handleOf(c.receiveOne())))
+	})
+}
+
+func TestStartRefusesABadConfig(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
+		remote := grpcproxy.Remote{NameServers: c.NameServerAddrs(), Transport: c.Transport()}
+		for _, cfg := range []grpcproxy.Config{{MaxMessageSize: -1}, {TLS: 7}, {Remote: &remote}} {
+			_, err := grpcproxy.Start(c.ctx, c.Cluster, cfg)
+			assert.ErrorIs(c, err, pocketmq.ErrInvalidConfig)
+		}
+		remote.Credentials = acl.NewCredentials("root", "r")
+		for _, cfg := range []grpcproxy.Config{{}, {Remote: &grpcproxy.Remote{}}, {Remote: &remote}} {
+			_, err := grpcproxy.Start(c.ctx, nil, cfg)
+			assert.ErrorIs(c, err, pocketmq.ErrInvalidConfig)
+		}
+	})
+}
+
+func TestClosingTheClusterEndsPollsAndStreams(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
+		stream, _ := c.open(consumerOf("G", "T"))
+		must(stream.Recv())
+		polled := make(chan received)
+		go func() { polled <- c.receive(waiting(time.Minute)) }()
+		synctest.Wait()
+		began := time.Now()
+		require.NoError(c, c.Close())
+		c.is(pb.Code_INTERNAL_SERVER_ERROR, <-polled, "closing")
+		_, err := stream.Recv()
+		assert.Equal(c, codes.Unavailable, status.Code(err))
+		assert.LessOrEqual(c, time.Since(began), time.Second)
+		_, err = grpcproxy.Start(context.WithoutCancel(c.ctx), c.Cluster, grpcproxy.Config{})
+		assert.ErrorIs(c, err, pocketmq.ErrClosed)
+	})
+}
+
+func TestAClientHasLimits(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{MaxMessageSize: 10}, func(c *client) {
+		c.is(pb.Code_BAD_REQUEST, c.ack(make([]string, 1025)...), "1 to 1024")
+		set := consumerOf("G", "T")
+		for i := range 1024 {
+			set.GetSubscription().Subscriptions = append(set.GetSubscription().Subscriptions, &pb.SubscriptionEntry{Topic: named(fmt.Sprint("T", i))})
+		}
+		_, err := c.settings(set)
+		assert.Equal(c, codes.ResourceExhausted, status.Code(err), err)
+		c.send(msg("T", "m"))
+		c.receiveOne()
+		_, err = c.stub.SendMessage(c.ctx, &pb.SendMessageRequest{Messages: []*pb.Message{{Body: make([]byte, 13<<20)}}})
+		assert.Equal(c, codes.ResourceExhausted, status.Code(err))
+	})
+}
