@@ -3,7 +3,6 @@ package grpcproxy_test
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -29,9 +28,11 @@ import (
 type client struct {
 	*testing.T
 	*pocketmq.Cluster
-	server *grpcproxy.Server
-	stub   pb.MessagingServiceClient
-	ctx    context.Context // has the client's headers
+	server   *grpcproxy.Server
+	listener *bufconn.Listener
+	conn     *grpc.ClientConn
+	stub     pb.MessagingServiceClient
+	ctx      context.Context // has the client's headers
 }
 
 // bubble runs a test in virtual time, with an endpoint on an in-memory listener.
@@ -45,11 +46,18 @@ func connect(t *testing.T, cluster *pocketmq.Cluster, cfg grpcproxy.Config) *cli
 	cfg.Listener = listener
 	server, err := grpcproxy.Start(t.Context(), cluster, cfg)
 	require.NoError(t, err)
-	conn, err := grpc.NewClient("passthrough:///memory", grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return listener.DialContext(ctx) }))
-	require.NoError(t, err)
-	t.Cleanup(func() { assert.NoError(t, errors.Join(conn.Close(), server.Close())) })
-	return (&client{T: t, Cluster: cluster, server: server, stub: pb.NewMessagingServiceClient(conn)}).as("client-1")
+	t.Cleanup(func() { assert.NoError(t, server.Close()) })
+	return (&client{T: t, Cluster: cluster, server: server, listener: listener}).as("client-1").reconnected()
+}
+
+// reconnected returns the client on a new connection.
+func (c *client) reconnected() *client {
+	other := *c
+	other.conn = must(grpc.NewClient("passthrough:///memory", grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return c.listener.DialContext(ctx) })))
+	c.Cleanup(func() { assert.NoError(c, other.conn.Close()) })
+	other.stub = pb.NewMessagingServiceClient(other.conn)
+	return &other
 }
 
 // as returns another client on the same connection.

@@ -12,7 +12,6 @@ import (
 	"sync"
 	"time"
 
-	pb "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 	"golang.org/x/net/netutil"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
@@ -183,10 +182,11 @@ func start(ctx context.Context, cfg Config, nameServers func() []string) (_ *Ser
 	server := grpc.NewServer(
 		grpc.Creds(newSecurity(cfg.TLS, cfg.ServerTLS, log)), grpc.ConnectionTimeout(10*time.Second), grpc.WaitForHandlers(true),
 		grpc.MaxRecvMsgSize(svc.maxBody+requestRoom), grpc.MaxConcurrentStreams(maxStreams), grpc.MaxHeaderListSize(maxHeaderBytes),
+		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connectionWindow),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: time.Minute, Timeout: time.Minute}),
 	)
-	pb.RegisterMessagingServiceServer(server, svc)
+	server.RegisterService(limitedService(), svc)
 	served := make(chan error, 1) // 1: Serve's result never blocks
 	go func() {
 		err := server.Serve(netutil.LimitListener(listener, maxConnections))

@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -180,5 +181,48 @@ func TestAClientHasLimits(t *testing.T) {
 		c.receiveOne()
 		_, err = c.stub.SendMessage(c.ctx, &pb.SendMessageRequest{Messages: []*pb.Message{{Body: make([]byte, 13<<20)}}})
 		assert.Equal(c, codes.ResourceExhausted, status.Code(err))
+	})
+}
+
+func TestUnfinishedRequestsHoldUpOnlyTheirConnection(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
+		for range 16 {
+			must(c.conn.NewStream(c.within(time.Minute).ctx, &grpc.StreamDesc{ClientStreams: true}, pb.MessagingService_SendMessage_FullMethodName))
+		}
+		synctest.Wait()
+		began := time.Now()
+		c.reconnected().send(msg("T", "m"))
+		assert.Zero(c, time.Since(began))
+		c.send(msg("T", "m"))
+		assert.Equal(c, time.Minute, time.Since(began))
+	})
+}
+
+func TestTheNumberOfClientsIsLimited(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
+		beat := func(i int) response { return must(c.stub.Heartbeat(c.as(fmt.Sprint(i)).ctx, &pb.HeartbeatRequest{})) }
+		for i := range 4096 {
+			c.is(pb.Code_OK, beat(i))
+		}
+		c.is(pb.Code_TOO_MANY_REQUESTS, beat(4096), "4096 clients")
+		must(c.stub.NotifyClientTermination(c.as("0").ctx, &pb.NotifyClientTerminationRequest{}))
+		c.is(pb.Code_OK, beat(4096))
+	})
+}
+
+func TestAPushConsumerHoldsALimitedNumberOfMessages(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
+		p := must(c.StartProducer(c.ctx, pocketmq.ProducerConfig{}))
+		for range 17 {
+			must(p.SendBatch(c.ctx, slices.Repeat([]*pocketmq.Message{{Topic: "T", Body: []byte("m")}}, 1024)))
+		}
+		var last received
+		for range 16384 / 32 {
+			last = c.receive(renewing)
+			require.Len(c, last.messages, 32)
+		}
+		c.is(pb.Code_TOO_MANY_REQUESTS, c.receive(renewing), "16384")
+		c.is(pb.Code_OK, c.ack(handleOf(last.messages[0])))
+		c.is(pb.Code_OK, c.receive(renewing))
 	})
 }

@@ -57,12 +57,12 @@ func (s security) ServerHandshake(conn net.Conn) (_ net.Conn, info credentials.A
 	case first[0] == 0:
 		err = errors.New("this is a gRPC port: give a remoting client the address of a name server")
 	default:
-		return insecure.NewCredentials().ServerHandshake(conn)
+		conn, info, err = insecure.NewCredentials().ServerHandshake(conn)
 	}
 	if err != nil {
 		s.warned.Do(func() { s.log.Warn("connection refused; further ones are not logged", "from", from, "err", err) })
 	}
-	return conn, info, err
+	return conn, connection{info, make(chan struct{}, maxReads)}, err
 }
 
 // replayConn is a connection whose first byte was read.

@@ -1,0 +1,48 @@
+package grpcproxy
+
+import (
+	"context"
+	"slices"
+
+	pb "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/grpc/status"
+)
+
+// HTTP/2 interleaves requests, so a burst of large sends would be in memory all at once. A
+// connection therefore reads only maxReads at a time. Each other one holds at most streamWindow.
+const (
+	maxReads         = 16
+	streamWindow     = 64 << 10
+	connectionWindow = 4 << 20
+)
+
+// connection is the state of a client's connection, which gRPC passes to each of its calls.
+type connection struct {
+	credentials.AuthInfo
+	reads chan struct{} // a slot for each request that is being read
+}
+
+// limitedService returns the API's description with maxReads applied to the unary calls.
+func limitedService() *grpc.ServiceDesc {
+	desc := pb.MessagingService_ServiceDesc
+	desc.Methods = slices.Clone(desc.Methods)
+	for i, method := range desc.Methods {
+		desc.Methods[i].Handler = func(srv any, ctx context.Context, read func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
+			return method.Handler(srv, ctx, func(request any) error {
+				p, _ := peer.FromContext(ctx) // a server's calls have one
+				reads := p.AuthInfo.(connection).reads
+				select {
+				case reads <- struct{}{}:
+					defer func() { <-reads }()
+					return read(request)
+				case <-ctx.Done():
+					return status.FromContextError(ctx.Err()).Err()
+				}
+			}, interceptor)
+		}
+	}
+	return &desc
+}
