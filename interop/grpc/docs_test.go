@@ -25,22 +25,13 @@ func manual(t *testing.T, language, prefix string) string {
 	return string(block[1])
 }
 
-// goRun passes one source file to the go command, with the SDK's log in a temporary directory.
-func goRun(t *testing.T, command, name, source string) string {
-	dir := t.TempDir()
-	require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(source), 0o600))
-	cmd := exec.CommandContext(t.Context(), "go", command, filepath.Join(dir, name))
-	cmd.Env = append(os.Environ(), "rocketmq.client.logRoot="+dir)
-	out, err := cmd.CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	return string(out)
-}
-
 // It is not parallel, because the compiler would starve the scenarios.
 func TestTheManualsGoCodeRuns(t *testing.T) {
-	endpoint := grpctest.Endpoint(t, mqtest.Run(t, pocketmq.ClusterConfig{}))
-	assert.Equal(t, "order 1\n", goRun(t, "run", "main.go", strings.Replace(manual(t, "go", "package main"), "127.0.0.1:8081", endpoint, 1)))
-	goRun(t, "test", "orders_test.go", `package orders
+	endpoint, dir := grpctest.Endpoint(t, mqtest.Run(t, pocketmq.ClusterConfig{})), t.TempDir()
+	args := []string{"test", "-vet=off", "-ldflags=-s -w", "-v"}
+	for name, source := range map[string]string{
+		"main.go": strings.Replace(manual(t, "go", "package main"), "127.0.0.1:8081", endpoint, 1),
+		"main_test.go": `package main
 import (
 	"testing"
 	rmq "github.com/apache/rocketmq-clients/golang/v5"
@@ -50,5 +41,14 @@ import (
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/stretchr/testify/require"
 )
-`+manual(t, "go", "func TestOrders"))
+func TestProgram(*testing.T) { main() }
+` + manual(t, "go", "func TestOrders"),
+	} {
+		args = append(args, filepath.Join(dir, name))
+		require.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(source), 0o600))
+	}
+	out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput() // it inherits the SDK's log directory
+	require.NoError(t, err, "%s", out)
+	assert.Contains(t, string(out), "\norder 1\n--- PASS: TestProgram")
+	assert.Contains(t, string(out), "--- PASS: TestOrders")
 }
