@@ -15,6 +15,8 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
+const defaultAdminTimeout = 5 * time.Second
+
 // AdminConfig configures an Admin. It is copied by NewAdmin.
 type AdminConfig struct {
 	NameServers []string // host:port, with a host name or IP literal; an entry may be a list, "a:9876;b:9876" (namesrvAddr)
@@ -47,7 +49,7 @@ func NewAdmin(cfg AdminConfig) (*Admin, error) {
 	p := configErrors{what: "AdminConfig"}
 	cfg.NameServers = checkConnection(&p, cfg.NameServers, cfg.Transport)
 	checkTenant(&p, cfg.Credentials, cfg.Namespace)
-	positive(&p, "Timeout", &cfg.Timeout, 5*time.Second)
+	positive(&p, "Timeout", &cfg.Timeout, defaultAdminTimeout)
 	if err := p.err(); err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"runtime/pprof"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/pocketmq/pocketmq/internal/abspath"
 	"github.com/pocketmq/pocketmq/internal/broker"
@@ -151,7 +152,10 @@ func (c *Cluster) open(ctx context.Context) (err error) {
 			c.NameServer(i).run.Load().Ready()
 		}
 		c.reportUnconfigured()
-		admin, err := NewAdmin(AdminConfig{Cluster: c.cfg.Name, NameServers: c.NameServerAddrs(), Transport: c.cfg.Transport, Credentials: c.cfg.Credentials, Logger: c.cfg.Logger})
+		admin, err := NewAdmin(AdminConfig{
+			Cluster: c.cfg.Name, NameServers: c.NameServerAddrs(), Transport: c.cfg.Transport, Credentials: c.cfg.Credentials, Logger: c.cfg.Logger,
+			Timeout: defaultAdminTimeout + c.longestElection(),
+		})
 		if err != nil {
 			return err
 		}
@@ -288,7 +292,18 @@ func (c *Cluster) member(group string, id int64) *member {
 
 func (c *Cluster) hasGroup(name string) bool { return c.member(name, protocol.MasterID) != nil }
 
-// Admin returns the cluster's Admin; it is closed with the cluster.
+// longestElection returns how long a configured broker group may lack a master after a crash.
+func (c *Cluster) longestElection() (longest time.Duration) {
+	for _, g := range c.cfg.Groups {
+		if t := g.Config.Timings.over(c.cfg.Timings); g.Config.Failover {
+			longest = max(longest, min(t.LeaseExpire, time.Hour)+2*min(t.LeaseRenew, time.Hour))
+		}
+	}
+	return longest
+}
+
+// Admin returns the cluster's Admin; it is closed with the cluster. Its timeout is 5 s, plus the
+// time of an election if the cluster was started with failover.
 func (c *Cluster) Admin() *Admin { return c.admin }
 
 // Shutdown lets consumers finish their handlers and producers their sends, until ctx

@@ -87,3 +87,12 @@ func TestAChangeThatTimesOutDuringAnElectionChangesNothing(t *testing.T) {
 		assert.ErrorIs(t, a.SetOffset(context.Background(), "g", queue("T", "typo", 0), 0), pocketmq.ErrInvalidConfig)
 	})
 }
+
+func TestTheClustersAdminOutlastsAnElection(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Groups: trio()})
+		awaitGroup(t, c)
+		require.NoError(t, c.Kill("broker-a", masterOf(c)))
+		assert.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "new"}))
+	})
+}
