@@ -84,7 +84,7 @@ func TestDeletedNamesLeaveNothingInTheOffsetsFile(t *testing.T) {
 			require.NoError(t, c.Admin().DeleteTopic(t.Context(), name))
 			require.NoError(t, c.Admin().DeleteTopic(t.Context(), "%LMQ%"+name))
 			time.Sleep(time.Duration(i) * 10 * time.Second)
-			_ = stays.Unsubscribe(t.Context(), name) // its last commit may fail without the topic
+			require.NoError(t, stays.Unsubscribe(t.Context(), name))
 			require.NoError(t, stays.Unsubscribe(t.Context(), "%LMQ%"+name))
 		}
 		time.Sleep(2 * time.Minute)

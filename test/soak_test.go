@@ -237,7 +237,7 @@ func (s *soak) churn() {
 	s.must(func(ctx context.Context) error { return admin.DeleteGroup(ctx, name) })
 	for _, topic := range []string{name, light} {
 		s.must(func(ctx context.Context) error { return admin.DeleteTopic(ctx, topic) })
-		_ = s.follower.Unsubscribe(s.Context(), topic) // its last commit may fail without the topic
+		_ = s.follower.Unsubscribe(s.Context(), topic) // its last commit may meet a killed master
 	}
 }
 

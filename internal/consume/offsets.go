@@ -222,6 +222,16 @@ func (cm *committer) commitTo(ctx context.Context, queues []*heldQueue) failedCo
 	return failed
 }
 
+// redelivered removes the queues of deleted topics, whose messages no failed commit can repeat.
+func (cm *committer) redelivered(failed []failedCommit) []failedCommit {
+	cm.table.mu.Lock()
+	defer cm.table.mu.Unlock()
+	for i := range failed {
+		failed[i].queues = slices.DeleteFunc(failed[i].queues, func(h *heldQueue) bool { return h.noTopic })
+	}
+	return slices.DeleteFunc(failed, func(u failedCommit) bool { return len(u.queues) == 0 })
+}
+
 // warn logs failed commits.
 func (cm *committer) warn(failed []failedCommit) {
 	for _, u := range failed {

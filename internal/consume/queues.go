@@ -213,7 +213,7 @@ func (rb *rebalancer) dropUnsubscribed() (lost map[string]error) {
 	if len(queues) == 0 {
 		return nil
 	}
-	failed := rb.drop(queues, false)
+	failed := rb.commits.redelivered(rb.drop(queues, false))
 	rb.commits.warn(failed)
 	lost = make(map[string]error)
 	for _, u := range failed {
