@@ -93,6 +93,7 @@ func TestTheEndpointsAddressMakesNoClientTrusted(t *testing.T) {
 	cluster := mqtest.Run(t, pocketmq.ClusterConfig{Transport: pocketmq.TCP("127.0.0.1"), ACL: &acl.Config{TrustedAddrs: []string{"127.0.0.1"}, Accounts: []acl.Account{
 		{AccessKey: "writer", SecretKey: acl.NewSecret("w"), TrustedAddrs: []string{"127.0.0.1"}, Topics: map[string]acl.Perm{"T": acl.Pub, "x%T": acl.Pub}},
 		{AccessKey: "reader", SecretKey: acl.NewSecret("r"), Topics: map[string]acl.Perm{"T": acl.Sub}, Groups: map[string]acl.Perm{"G": acl.Sub}},
+		{AccessKey: "wide", SecretKey: acl.NewSecret("w"), DefaultTopic: acl.Sub, DefaultGroup: acl.Sub},
 	}}})
 	c := connect(t, cluster, grpcproxy.Config{})
 	writer, reader := c.signed("writer", "w"), c.signed("reader", "r")
@@ -113,6 +114,9 @@ func TestTheEndpointsAddressMakesNoClientTrusted(t *testing.T) {
 		reader.forward(fmt.Sprint(handle[:strings.LastIndex(handle, " ")+1], private)),
 	} {
 		c.is(pb.Code_UNAUTHORIZED, r, "lacks")
+	}
+	for _, own := range []string{"DefaultCluster_REPLY_TOPIC", "broker-a"} {
+		c.is(pb.Code_FORBIDDEN, c.signed("wide", "w").receive(func(q *pb.ReceiveMessageRequest) { q.MessageQueue.Topic = named(own) }), "system topic")
 	}
 	_, err := reader.settings(producerOf("T"))
 	assert.Equal(t, codes.PermissionDenied, status.Code(err))

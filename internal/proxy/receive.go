@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
@@ -102,6 +103,10 @@ func (s *Session) readableBroker(ctx context.Context, topic, wanted string) (str
 	switch {
 	case err != nil:
 		return "", err
+	case slices.ContainsFunc(route.Brokers, func(b protocol.BrokerData) bool { // only a broker's own policy knows these names
+		return topic == b.BrokerName || topic == message.ReplyTopic(b.Cluster)
+	}):
+		return "", fmt.Errorf("%w: %s is a system topic; use another name", protocol.ErrNoPermission, topic)
 	case len(route.Subscribe) == 0:
 		return "", fmt.Errorf("%w: topic %s has no readable queue", protocol.ErrNoPermission, topic)
 	case slices.ContainsFunc(route.Subscribe, has):
@@ -123,8 +128,12 @@ func (s *Session) popOnce(ctx context.Context, broker string, q *protocol.PopMes
 	defer cancel()
 	retry, key := message.RetryTopic(q.Group), q.Group+" "+broker
 	waiting, _ := s.retries.get(ctx, key, s.retries.peek(key), func(ctx context.Context) (bool, error) {
-		resp, err := client.Call(ctx, s.client, addr, &protocol.NotificationRequest{Group: q.Group, Topic: retry, QueueID: protocol.AllQueues})
-		return err == nil && resp.HasMessages, nil // the group may have no retry topic, or no access to it
+		ask := &protocol.NotificationRequest{Group: q.Group, Topic: retry, QueueID: protocol.AllQueues}
+		if s.caller.Authorize(access.Consume, ask) != nil {
+			return false, nil
+		}
+		resp, err := client.Call(ctx, s.client, addr, ask)
+		return err == nil && resp.HasMessages, nil // the group may have no retry topic
 	})
 	if waiting {
 		own.Topic, own.Poll, own.Expression, own.ExpressionType, own.Order, own.AttemptID = retry, 0, "", "", false, ""
