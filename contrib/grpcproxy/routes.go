@@ -3,6 +3,7 @@ package grpcproxy
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	pb "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 
@@ -47,6 +48,9 @@ func (s *service) QueryRoute(ctx context.Context, q *pb.QueryRouteRequest) (*pb.
 				resp.MessageQueues = append(resp.MessageQueues, &pb.MessageQueue{Topic: q.Topic, Id: int32(id), Permission: permission(data, id), Broker: broker, AcceptMessageTypes: types})
 			}
 		}
+		// A simple consumer polls the queues in turn, and a poll covers a whole broker group.
+		// In this order, it waits once for an empty broker group and not once per queue.
+		slices.SortStableFunc(resp.MessageQueues, func(a, b *pb.MessageQueue) int { return cmp.Compare(a.Id, b.Id) })
 		return nil
 	}))
 	return resp, nil

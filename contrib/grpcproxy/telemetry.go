@@ -1,12 +1,9 @@
 package grpcproxy
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
-	"math"
-	"time"
 
 	pb "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 	"google.golang.org/grpc/codes"
@@ -179,35 +176,6 @@ func (s *service) completeConsumer(ctx context.Context, session *proxy.Session, 
 		wait = strictMaxWait
 	}
 	subscription.Fifo, subscription.ReceiveBatchSize, subscription.LongPollingTimeout = &group.ConsumeMessageOrderly, new(int32(protocol.MaxPopMessages)), durationpb.New(wait)
-	set.BackoffPolicy = s.retryPolicy(group, session.Language())
+	set.BackoffPolicy = s.retryPolicy(group, set.UserAgent)
 	return nil
-}
-
-func (s *service) retryPolicy(group protocol.GroupConfig, language string) *pb.RetryPolicy {
-	attempts := int32(min(max(group.RetryMaxTimes, 0), math.MaxInt32-1) + 1)
-	policy := cmp.Or(group.RetryPolicy, new(protocol.RetryPolicy))
-	if policy.Type == protocol.RetryExponential {
-		return exponential(attempts, *cmp.Or(policy.Exponential, new(protocol.DefaultExponentialRetry())))
-	}
-	delays := s.retryDelays
-	if policy.Customized != nil {
-		delays = nil
-		for _, ms := range policy.Customized.Next {
-			delays = append(delays, time.Duration(ms)*time.Millisecond)
-		}
-	}
-	backoff := new(pb.CustomizedBackoff)
-	for _, d := range delays {
-		if language == "PYTHON" { // it cuts to whole seconds
-			d = max(d, time.Second)
-		}
-		backoff.Next = append(backoff.Next, durationpb.New(min(d, maxInvisible)))
-	}
-	return &pb.RetryPolicy{MaxAttempts: attempts, Strategy: &pb.RetryPolicy_CustomizedBackoff{CustomizedBackoff: backoff}}
-}
-
-func exponential(attempts int32, e protocol.ExponentialRetry) *pb.RetryPolicy {
-	return &pb.RetryPolicy{MaxAttempts: attempts, Strategy: &pb.RetryPolicy_ExponentialBackoff{ExponentialBackoff: &pb.ExponentialBackoff{
-		Initial: durationpb.New(time.Duration(e.Initial) * time.Millisecond), Max: durationpb.New(time.Duration(e.Max) * time.Millisecond), Multiplier: float32(e.Multiplier),
-	}}}
 }

@@ -44,6 +44,10 @@ func (s *Session) Route(ctx context.Context, topic string) (*client.Route, []Typ
 		return nil, nil, err
 	}
 	kind, err := s.topicType(ctx, topic, true)
+	// Python checks types until its settings arrive, which its first send can overtake.
+	if kind == Unspecified && !s.proxy.cfg.Strict && s.Language() == "PYTHON" {
+		kind = Priority
+	}
 	return route, s.accepted(kind), err
 }
 

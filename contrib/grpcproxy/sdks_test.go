@@ -1,0 +1,73 @@
+package grpcproxy_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	pb "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/contrib/grpcproxy"
+)
+
+func TestRetryPolicyHasAFormThatTheSDKFollows(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
+		listed := &pocketmq.RetryPolicy{Delays: []time.Duration{500 * time.Millisecond, time.Second, 4500 * time.Millisecond}}
+		doubled := &pocketmq.RetryPolicy{Initial: 2 * time.Second, Max: 10 * time.Second, Multiplier: 2}
+		for i, tc := range []struct {
+			language pb.Language
+			version  string
+			policy   *pocketmq.RetryPolicy
+			want     string
+		}{
+			{pb.Language_JAVA, "5.2.2", listed, "[500ms 1s 4.5s]"},
+			{pb.Language_JAVA, "5.2.2", doubled, "2 s to 10 s, times 2"},
+			{pb.Language_PYTHON, "5.1.2", listed, "[1s 1s 5s]"},
+			{pb.Language_PYTHON, "5.1.2", doubled, "[2s 4s 8s 10s]"},
+			{pb.Language_PYTHON, "5.1.2", &pocketmq.RetryPolicy{Initial: 3 * time.Second, Multiplier: 1}, "[3s]"},
+			{pb.Language_NODE_JS, "1.0.8", listed, "500 s to 4500 s, times 3"},
+			{pb.Language_NODE_JS, "1.0.8", doubled, "2000 s to 10000 s, times 2"},
+			{pb.Language_NODE_JS, "1.0.8", &pocketmq.RetryPolicy{Delays: []time.Duration{time.Second}}, "1000 s to 1000 s, times 1"},
+			{pb.Language_NODE_JS, "1.0.10", doubled, "2 s to 10 s, times 2"},
+		} {
+			group := fmt.Sprint("G", i)
+			require.NoError(c, c.Admin().CreateGroup(c.ctx, pocketmq.GroupConfig{Name: group, RetryPolicy: tc.policy}))
+			set := consumerOf(group, "T")
+			set.UserAgent = &pb.UA{Language: tc.language, Version: tc.version}
+			policy := must(c.as(group).settings(set)).BackoffPolicy
+			var delays []time.Duration
+			for _, d := range policy.GetCustomizedBackoff().GetNext() {
+				delays = append(delays, d.AsDuration())
+			}
+			got := fmt.Sprint(delays)
+			if e := policy.GetExponentialBackoff(); e != nil {
+				got = fmt.Sprintf("%d s to %d s, times %v", e.Initial.Seconds, e.Max.Seconds, e.Multiplier)
+			}
+			assert.Equal(c, tc.want, got, "%v %s", tc.language, tc.version)
+			assert.EqualValues(c, 17, policy.MaxAttempts)
+		}
+	})
+}
+
+func TestRouteAlternatesBrokers(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "a"}, {Name: "b"}}}, grpcproxy.Config{}, func(c *client) {
+		queues := c.route("T").MessageQueues
+		require.Len(c, queues, 16)
+		for i, q := range queues[1:] {
+			assert.NotEqual(c, queues[i].Broker.Name, q.Broker.Name)
+		}
+	})
+}
+
+func TestRouteLetsPythonSendTheFirstPriority(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
+		python := c.as("python", "x-mq-language", "PYTHON")
+		assert.Contains(c, python.route("T").MessageQueues[0].AcceptMessageTypes, pb.MessageType_PRIORITY)
+		assert.NotContains(c, c.route("T").MessageQueues[0].AcceptMessageTypes, pb.MessageType_PRIORITY)
+		require.NoError(c, c.Admin().CreateTopic(c.ctx, pocketmq.TopicConfig{Name: "M", MessageType: pocketmq.MessageTypeMixed}))
+		assert.NotContains(c, python.route("M").MessageQueues[0].AcceptMessageTypes, pb.MessageType_PRIORITY)
+	})
+}
