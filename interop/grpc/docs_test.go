@@ -52,3 +52,12 @@ func TestProgram(*testing.T) { main() }
 	assert.Contains(t, string(out), "\norder 1\n--- PASS: TestProgram")
 	assert.Contains(t, string(out), "--- PASS: TestOrders")
 }
+
+// TestExamples runs these files.
+func TestTheManualShowsTheExamples(t *testing.T) {
+	for language, file := range map[string]string{"java": "java/Example.java", "python": "python/example.py"} {
+		program, err := os.ReadFile(file)
+		require.NoError(t, err)
+		assert.Equal(t, string(program), manual(t, language, "import"))
+	}
+}
