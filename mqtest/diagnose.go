@@ -29,8 +29,32 @@ func typosOf(name string, known []string) []string {
 	variant := regexp.MustCompile(`\d+|[-_][a-z]{1,2}$|[A-Z]$`)
 	family := variant.ReplaceAllString(name, "#")
 	return slices.DeleteFunc(client.SimilarNames(name, known), func(other string) bool {
-		return variant.ReplaceAllString(other, "#") == family || strings.HasSuffix(other, "%"+name)
+		return variant.ReplaceAllString(other, "#") == family || !isSlip(name, other)
 	})
+}
+
+// isSlip reports whether two names differ only in case, separators and one slip: a missing or
+// extra character, two swapped ones, or a wrong one in a word of at least 5. Other names are
+// different words, such as order-paid and order-unpaid, or tx-log and rx-log.
+func isSlip(a, b string) bool {
+	plain := func(name string) string { return strings.ToLower(strings.ReplaceAll(name, "_", "-")) }
+	if a, b = plain(a), plain(b); len(a) < len(b) {
+		a, b = b, a
+	}
+	i := 0
+	for i < len(b) && a[i] == b[i] {
+		i++
+	}
+	switch {
+	case len(a) > len(b):
+		return a[i+1:] == b[i:]
+	case i == len(a):
+		return true
+	case a[i+1:] == b[i+1:]:
+		word, _, _ := strings.Cut(a[strings.LastIndex(a[:i], "-")+1:], "-")
+		return len(word) >= 5
+	}
+	return a[i] == b[i+1] && a[i+1] == b[i] && a[i+2:] == b[i+2:]
 }
 
 // suggest returns a hint with the known names that are similar to name, or "".

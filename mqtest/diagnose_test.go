@@ -32,6 +32,18 @@ func bill(t testing.TB, c *pocketmq.Cluster, topic string, cfg pocketmq.Consumer
 func succeed(int) error { return nil }
 func fail(int) error    { return errors.New("no such customer") }
 
+func TestOnlyASlipOfTheKeyboardCountsAsAWrongName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := mqtest.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"order-created": 1, "order-paid": 1, "valid-orders": 1, "eu-orders": 1, "tx-commit": 1}})
+		for _, sibling := range []string{"order-updated", "order-unpaid", "invalid-orders", "us-orders", "rx-commit"} {
+			assert.Empty(t, mqtest.Messages(t, c, sibling))
+		}
+		for _, typo := range []string{"order-craeted", "order-creted", "order-createdd", "order-creeted", "order_created", "Order-Created"} {
+			assert.Contains(t, fatalOf(t, func(t testing.TB) { mqtest.Messages(t, c, typo) }), `did you mean "order-created"?`)
+		}
+	})
+}
+
 func TestAnEmptyResultForAWrongNameFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := mqtest.Run(t, shop)
