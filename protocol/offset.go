@@ -49,12 +49,18 @@ type UpdateConsumerOffsetRequest struct {
 	Epoch   int64 // the PullMessageResponse.Epoch of Offset; 0 = unknown
 	// Window is set by a consumer that gives up the queue. RocketMQ's broker ignores it.
 	Window *Window
+	// Replay is set by a consumer that has chosen its offset. The consumer group then reads every
+	// message from Offset on, also those that it has finished with POP or in a Window.
+	Replay bool
 }
 
 // Window is a consumer's progress beyond its committed offset. The broker delivers only its
 // unfinished messages again, and adds their failures to ReconsumeTimes.
 type Window struct {
-	End int64 // every message below it is finished, except those in Unfinished
+	// Position is that of the message at the committed offset. It shows that the window is of this
+	// queue, and not of a deleted one with the same name.
+	Position int64
+	End      int64 // every message below it is finished, except those in Unfinished
 	// Unfinished maps an offset to the ReconsumeTimes of its next delivery. It has at most
 	// MaxBatchAcks offsets, from the committed one to End - 1.
 	Unfinished map[int64]int32

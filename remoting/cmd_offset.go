@@ -42,6 +42,7 @@ func offsetCommands() []codec {
 				b.long("commitOffset", &q.Offset)
 				b.long(fieldEpoch, &q.Epoch, omitZero)
 				b.window(&q.Window)
+				b.bool("replay", &q.Replay, omitZero)
 				b.oneway(&q.Oneway)
 			},
 			func(b *binder, r *protocol.UpdateConsumerOffsetResponse) {
@@ -147,13 +148,13 @@ func (b *binder) ownQueue(id int) message.Queue {
 // remarkReset marks the successful response to an ignored commit.
 const remarkReset = "Offset has been previously reset"
 
-// window binds a field that only PocketMQ has in a commit: the end, followed by
+// window binds a field that only PocketMQ has in a commit: "position:end", followed by
 // " offset:reconsumeTimes" for each unfinished message.
 func (b *binder) window(v **protocol.Window) {
 	const name = "window"
 	if !b.decoding {
 		if w := *v; w != nil {
-			text := strconv.AppendInt(nil, w.End, 10)
+			text := fmt.Appendf(nil, "%d:%d", w.Position, w.End)
 			for _, offset := range slices.Sorted(maps.Keys(w.Unfinished)) {
 				text = fmt.Appendf(text, " %d:%d", offset, w.Unfinished[offset])
 			}
@@ -165,19 +166,26 @@ func (b *binder) window(v **protocol.Window) {
 	if text == "" {
 		return
 	}
-	first, rest, _ := strings.Cut(text, " ")
-	end, err := strconv.ParseInt(first, 10, 64)
-	*v = &protocol.Window{End: end, Unfinished: make(map[int64]int32)}
-	for item := range strings.FieldsSeq(rest) {
+	var err error
+	pair := func(item string, rightBits int) (int64, int64) {
 		left, right, _ := strings.Cut(item, ":")
-		offset, offsetErr := strconv.ParseInt(left, 10, 64)
-		times, timesErr := strconv.ParseInt(right, 10, 32)
-		if err = cmp.Or(err, offsetErr, timesErr); err != nil || len((*v).Unfinished) > protocol.MaxBatchAcks {
-			break // the broker refuses a longer list
-		}
-		(*v).Unfinished[offset] = int32(times)
+		a, leftErr := strconv.ParseInt(left, 10, 64)
+		b, rightErr := strconv.ParseInt(right, 10, rightBits)
+		err = cmp.Or(err, leftErr, rightErr)
+		return a, b
 	}
+	first, rest, _ := strings.Cut(text, " ")
+	w := &protocol.Window{Unfinished: make(map[int64]int32)}
+	w.Position, w.End = pair(first, 64)
+	for item := range strings.FieldsSeq(rest) {
+		if err != nil || len(w.Unfinished) > protocol.MaxBatchAcks { // the broker refuses a longer list
+			break
+		}
+		offset, times := pair(item, 32)
+		w.Unfinished[offset] = int32(times)
+	}
+	*v = w
 	if err != nil {
-		b.check(protocol.Errorf(protocol.InvalidParameter, "the field %s is %q, it must be an offset followed by offset:count pairs", name, clip.To(text, maxQuoted)))
+		b.check(protocol.Errorf(protocol.InvalidParameter, "the field %s is %q, it must be position:end followed by offset:count pairs", name, clip.To(text, maxQuoted)))
 	}
 }

@@ -144,7 +144,7 @@ func examplesOf() []example {
 		exchange(protocol.GetConsumerListRequest{Group: "G", RankOf: "b"}, protocol.GetConsumerListResponse{ClientIDs: []string{"b", "a"}, Rank: 1, Members: 2}),
 		exchange(protocol.QueryConsumerOffsetRequest{Group: "G", Topic: "T", QueueID: 1, CommittedOnly: true}, protocol.QueryConsumerOffsetResponse{Offset: 7, Epoch: 2}),
 		exchange(protocol.UpdateConsumerOffsetRequest{Epoch: 3, Group: "G", Topic: "T", QueueID: 1, Offset: 12345678901, Oneway: true,
-			Window: &protocol.Window{End: 12345678909, Unfinished: map[int64]int32{12345678901: 2, 12345678903: 0}}}, protocol.UpdateConsumerOffsetResponse{Ignored: true}),
+			Replay: true, Window: &protocol.Window{Position: 7, End: 12345678909, Unfinished: map[int64]int32{12345678901: 2, 12345678903: 0}}}, protocol.UpdateConsumerOffsetResponse{Ignored: true}),
 		exchange(protocol.GetMaxOffsetRequest{Topic: "T", QueueID: 1}, protocol.GetMaxOffsetResponse{Offset: 7}),
 		exchange(protocol.GetMinOffsetRequest{Topic: "T", QueueID: 1}, protocol.GetMinOffsetResponse{Offset: 7}),
 		exchange(protocol.SearchOffsetRequest{Topic: "T", QueueID: 1, Time: at, Boundary: protocol.BoundaryUpper}, protocol.SearchOffsetResponse{Offset: 7}),

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -33,6 +34,49 @@ func (r *trial) commit(offset int64, w *protocol.Window) error {
 	return err
 }
 
+func (r *trial) restart() {
+	require.NoError(r.t, r.c.Broker("broker-a", 0).Close())
+	require.NoError(r.t, r.c.Restart(r.t.Context(), "broker-a", 0))
+}
+
+// seekAndRestart commits an offset without reading from it.
+func (r *trial) seekAndRestart(offset int64) {
+	ctx := r.t.Context()
+	co, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "G", Subscriptions: trialTopic})
+	require.NoError(r.t, err)
+	co.Pause(trialQueue)
+	require.NoError(r.t, co.Seek(ctx, trialQueue, offset))
+	require.NoError(r.t, co.Commit(ctx))
+	require.NoError(r.t, co.Close())
+	lags, err := r.c.Admin().Lag(ctx, "G")
+	require.NoError(r.t, err)
+	assert.Equal(r.t, 3-offset, lags[len(lags)-1].Lag)
+	r.restart()
+}
+
+func TestLightQueueKeepsItsCountOfAttempts(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		mqtest.Publish(t, c, text("T", "other"), &pocketmq.Message{Topic: "T", Body: []byte("a"), LightQueues: []string{"%LMQ%box"}})
+		var in inbox
+		cfg := pocketmq.ConsumerConfig{
+			Group: "G", Subscriptions: all("%LMQ%box"), LightParent: "T", From: pocketmq.FromFirstOffset, MaxReconsume: 4, Orderly: true,
+			Handler: in.failing("", func(*pocketmq.MessageExt) error { return errFails }),
+		}
+		co := consumer(t, c, cfg)
+		time.Sleep(1500 * time.Millisecond)
+		require.NoError(t, co.Close())
+		cfg.Orderly = false
+		consumer(t, c, cfg)
+		time.Sleep(10 * time.Minute)
+		var counts []int
+		for _, a := range in.arrivals() {
+			counts = append(counts, a.msg.ReconsumeTimes)
+		}
+		assert.Equal(t, countsUpTo(4), counts)
+	})
+}
+
 func TestWindowOfAClosedConsumer(t *testing.T) {
 	t.Parallel()
 	onlyA, every := map[string][]int{"a": {0, 0}, "b": {0}, "c": {0}}, map[string][]int{"a": {0, 0}, "b": {0, 0}, "c": {0, 0}}
@@ -48,10 +92,7 @@ func TestWindowOfAClosedConsumer(t *testing.T) {
 			requireLagViewsAgree(r.t, r.c, "G")
 			time.Sleep(10 * time.Minute)
 		}},
-		"survives a restart": {want: onlyA, between: func(r *trial) {
-			require.NoError(r.t, r.c.Kill("broker-a", 0))
-			require.NoError(r.t, r.c.Restart(r.t.Context(), "broker-a", 0))
-		}},
+		"survives a restart": {want: onlyA, between: (*trial).restart},
 		"survives a failover": {want: onlyA, groups: trio(), between: func(r *trial) {
 			require.NoError(r.t, r.c.Kill("broker-a", masterOf(r.c)))
 			time.Sleep(time.Minute)
@@ -63,13 +104,39 @@ func TestWindowOfAClosedConsumer(t *testing.T) {
 			require.NoError(r.t, r.commit(3, nil))
 			require.NoError(r.t, r.commit(0, nil))
 		}},
+		"ends at a seek to its start": {want: every, between: func(r *trial) { r.seekAndRestart(0) }},
+		"ends at a seek into it":      {want: map[string][]int{"a": {0}, "b": {0, 0}, "c": {0, 0}}, between: func(r *trial) { r.seekAndRestart(1) }},
+		"ends at a commit into it": {want: map[string][]int{"a": {0}, "b": {0}, "c": {0, 0}}, between: func(r *trial) {
+			require.NoError(r.t, r.commit(2, nil))
+		}},
+		"ends at a seek after its messages are finished": {want: map[string][]int{"a": {0, 0}, "b": {0, 0}, "c": {0, 0}}, between: func(r *trial) {
+			r.way = pushPop
+			r.start(succeedAtOnce)
+			time.Sleep(time.Second)
+			r.close()
+			r.seekAndRestart(1)
+		}},
+		"ends when a client with its own filter follows the queue": {want: every, between: func(r *trial) {
+			_, err := dial(r.t, r.c, "broker-a").PullMessage(r.t.Context(), &protocol.PullMessageRequest{Group: "G", Topic: "T", MaxMessages: 1, HasExpression: true, Expression: "*", Suspend: time.Second})
+			require.NoError(r.t, err)
+			r.restart()
+		}},
+		"does not apply to a new topic of the name": {want: every, between: func(r *trial) {
+			first := mqtest.Messages(r.t, r.c, "T")[0]
+			require.NoError(r.t, r.c.Admin().DeleteTopic(r.t.Context(), "T"))
+			require.NoError(r.t, r.c.Admin().CreateTopic(r.t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1}))
+			r.send("a", "b", "c")
+			r.restart()
+			require.NoError(r.t, r.commit(0, nil))
+			require.NoError(r.t, r.commit(0, &protocol.Window{Position: first.CommitLogOffset, End: 3, Unfinished: map[int64]int32{0: 0}}))
+		}},
 		"ends with its topic": {want: every, between: func(r *trial) {
 			require.NoError(r.t, r.c.Admin().DeleteTopic(r.t.Context(), "T"))
 			require.NoError(r.t, r.c.Admin().CreateTopic(r.t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1}))
 			r.send("a", "b", "c")
 		}},
 		"finishes no message beyond the log": {want: map[string][]int{"a": {0, 0}, "b": {0}, "c": {0}, "d": {0}}, between: func(r *trial) {
-			require.NoError(r.t, r.commit(0, &protocol.Window{End: 4, Unfinished: map[int64]int32{0: 0}}))
+			require.NoError(r.t, r.commit(0, &protocol.Window{Position: mqtest.Messages(r.t, r.c, "T")[0].CommitLogOffset, End: 4, Unfinished: map[int64]int32{0: 0}}))
 			err := r.commit(0, &protocol.Window{End: 2, Unfinished: map[int64]int32{2: 0}})
 			assert.ErrorContains(r.t, err, "the window of topic T queue 0 is invalid")
 			r.send("d")

@@ -159,7 +159,7 @@ func (b *Broker) wireFeatures() {
 	}
 	assign.Register(b.mux, assign.Handlers{Env: b.env, Meta: b.meta, Members: b.members, Registrar: b.registrar})
 	b.clients = clients.New(b.env, b.mux, clients.Config{
-		ClientExpire: cfg.ClientExpire, Events: cfg.Events, Resubscribed: b.pull.GroupChanged, Committed: b.pop.Committed,
+		ClientExpire: cfg.ClientExpire, Events: cfg.Events, Resubscribed: b.pull.GroupChanged, BeforeCommit: b.pop.BeforeCommit, KeepWindow: b.pop.KeepWindow,
 		Storage: b.storage, Meta: b.meta, Members: b.members, Locks: b.locks, Progress: b.progress,
 	})
 	admin.Register(b.mux, admin.Handlers{

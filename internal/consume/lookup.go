@@ -105,7 +105,7 @@ func (c *Consumer) Pull(ctx context.Context, q message.Queue, offset int64, most
 	}
 	if err == nil && resp.Code == protocol.PullOffsetMoved && offset >= resp.MinOffset && offset <= resp.MaxOffset {
 		// The broker reports a reset only once, so apply it here and read again.
-		if r.puller.seek(q, resp.NextBeginOffset, true) {
+		if r.puller.seek(q, resp.NextBeginOffset, true, false) {
 			r.log.Warn("consumer group was reset, resuming at the new offset", "queue", q, "next", resp.NextBeginOffset)
 		}
 		err = r.brokers.callQueue(ctx, q, pullReadTimeout, read)

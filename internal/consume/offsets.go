@@ -63,7 +63,7 @@ func (cm *committer) loop() {
 		now := time.Now()
 		for _, h := range cm.table.held {
 			switch {
-			case h.commitLocked() == h.committed && cm.local == nil: // a local commit also saves a new epoch
+			case h.commitLocked() == h.committed && !h.poll.announces() && cm.local == nil: // a local commit also saves a new epoch
 				h.noTopic, h.noTopicLogged = false, false // a pull may have carried it
 			case cm.locks.ownsLocked(h, now):
 				queues = append(queues, h)
@@ -307,9 +307,10 @@ func (cm *committer) commit(ctx context.Context, h *heldQueue) error {
 	cm.table.mu.Lock()
 	q := commitRequest(cm.cfg.Group, h.queue, h.commitLocked(), h.pq.epoch)
 	known := q.Offset == h.committed
-	q.Window = h.window
+	q.Window, q.Replay = h.window, h.poll.sought
+	seeks, announces := h.seeks, h.poll.announces()
 	cm.table.mu.Unlock()
-	if !known || q.Window != nil {
+	if !known || q.Window != nil || announces {
 		if !cm.locks.owns(h) { // it could overwrite another member's offset
 			return fmt.Errorf("offset of %v not committed: %w", h.queue, errNotLocked)
 		}
@@ -326,6 +327,7 @@ func (cm *committer) commit(ctx context.Context, h *heldQueue) error {
 	}
 	cm.table.mu.Lock()
 	h.committed, h.noTopic, h.noTopicLogged = q.Offset, false, false
+	h.poll.announced = h.poll.announced || announces && seeks == h.seeks
 	if h.window == q.Window {
 		h.window = nil
 	}

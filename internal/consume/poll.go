@@ -31,19 +31,24 @@ const foreignLevel = 4
 
 // polling is the state of a polled queue. Guarded by queueTable.mu.
 type polling struct {
-	on       bool
-	taken    int64 // after the last claimed or skipped message, or the offset of a seek; -1 if neither
-	position int64 // taken, without the messages of Poll calls that have not returned
-	due      int64 // the offset to commit; -1 if none
-	decoding int   // Poll calls that have claimed messages and not returned
-	listed   bool  // in poller.returned
-	failure  error // see queueTable.failPoll
+	on                bool
+	taken             int64 // after the last claimed or skipped message, or the offset of a seek; -1 if neither
+	position          int64 // taken, without the messages of Poll calls that have not returned
+	due               int64 // the offset to commit; -1 if none
+	decoding          int   // Poll calls that have claimed messages and not returned
+	sought, announced bool  // the caller has used Seek; a commit has told the broker since
+	listed            bool  // in poller.returned
+	failure           error // see queueTable.failPoll
 }
 
 // newPolling returns the initial state of a queue with the given committed offset.
 func newPolling(on bool, committed int64) polling {
 	return polling{on: on, taken: -1, position: -1, due: committed}
 }
+
+// announces reports whether a commit is due even if the broker has its offset. After a Seek, the
+// broker must stop skipping finished messages.
+func (p *polling) announces() bool { return p.sought && !p.announced && p.due >= 0 }
 
 // skipLocked moves a polled queue past messages that the filter skipped. They are
 // committed once the messages before them are finished.
@@ -288,7 +293,7 @@ func (c *Consumer) Commit(ctx context.Context) error {
 		if h.poll.position >= 0 {
 			h.poll.due = h.poll.position
 		}
-		if h.poll.due != h.committed {
+		if h.poll.due != h.committed || h.poll.announces() {
 			queues = append(queues, h)
 		}
 	}

@@ -247,7 +247,7 @@ func (p *processQueue) window() *protocol.Window {
 	if end <= p.commit() {
 		return nil
 	}
-	w := &protocol.Window{End: end, Unfinished: make(map[int64]int32)}
+	w := &protocol.Window{Position: message.View(p.at(p.head).data).Position(), End: end, Unfinished: make(map[int64]int32)}
 	for seq := p.head; seq < p.tail; seq++ {
 		switch s := p.at(seq); {
 		case s.state == slotDone || s.offset >= w.End:

@@ -18,7 +18,7 @@ type Jumped struct {
 // Seek moves a held queue to offset and discards its cached messages. Without ManualCommit the
 // offset is committed. It returns ErrNotHeld for any other queue, and does not block. Java: seek.
 func (c *Consumer) Seek(q message.Queue, offset int64) error {
-	if r := c.run.Load(); r == nil || !r.puller.seek(q, offset, !r.cfg.ManualCommit) {
+	if r := c.run.Load(); r == nil || !r.puller.seek(q, offset, !r.cfg.ManualCommit, true) {
 		return c.Holds(q)
 	}
 	return nil
@@ -42,16 +42,16 @@ func (c *Consumer) Reset(topic string, offsets map[message.Queue]int64) {
 			from = h.pq.end
 		}
 		r.table.mu.Unlock()
-		if from >= 0 && r.puller.seek(q, to, true) {
+		if from >= 0 && r.puller.seek(q, to, true, false) {
 			r.log.Info("consumer group was reset, resuming at the new offset", "queue", q, "offset", from, "next", to)
 			r.puller.jumped(q, from, to)
 		}
 	}
 }
 
-// seek moves q to offset, and with commit also a polled queue's commit offset. It reports whether
-// q is held.
-func (pl *puller) seek(q message.Queue, offset int64, commit bool) bool {
+// seek moves q to offset, and with commit also a polled queue's commit offset. own means that the
+// caller has chosen the offset, and not the broker. It reports whether q is held.
+func (pl *puller) seek(q message.Queue, offset int64, commit, own bool) bool {
 	pl.table.mu.Lock()
 	h := pl.table.held[q]
 	if h == nil {
@@ -61,6 +61,7 @@ func (pl *puller) seek(q message.Queue, offset int64, commit bool) bool {
 	pl.table.cached -= h.pq.reset(offset)
 	pl.redelivery.forgetLocked(h)
 	cancelPull := h.moveLocked(offset, commit)
+	h.poll.sought, h.poll.announced = own, false
 	wake := pl.flow.roomLocked(nil, h)
 	pl.table.mu.Unlock()
 	if cancelPull != nil {

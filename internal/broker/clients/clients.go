@@ -19,8 +19,9 @@ type Config struct {
 	ClientExpire time.Duration
 	Events       Events
 	Resubscribed func(group string) // a member's filters changed, so its long polls are outdated
-	// Committed follows a stored commit, which has replaced the offset previous.
-	Committed func(ctx context.Context, q *protocol.UpdateConsumerOffsetRequest, previous int64)
+	// BeforeCommit and KeepWindow keep a queue's POP state in step with its commits.
+	BeforeCommit func(ctx context.Context, q *protocol.UpdateConsumerOffsetRequest, previous int64) error
+	KeepWindow   func(ctx context.Context, q *protocol.UpdateConsumerOffsetRequest)
 
 	Storage  *storage.Storage
 	Meta     *metadata.Metadata

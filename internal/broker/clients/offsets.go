@@ -58,12 +58,15 @@ func (h *Handlers) updateConsumerOffset(ctx context.Context, session *node.Sessi
 	}
 	at := metadata.Offset{Session: session.ID, Group: q.Group, Topic: q.Topic, Queue: q.QueueID, Offset: q.Offset, Epoch: q.Epoch}
 	previous, _ := h.Meta.Offsets.Query(q.Group, q.Topic, q.QueueID)
+	if err := h.BeforeCommit(ctx, q, previous); err != nil {
+		return nil, err
+	}
 	stored, err := h.Meta.Commit(at)
 	if err != nil {
 		return nil, err
 	}
-	if stored && (q.Window == nil || h.inLog(at, q.Window.End)) {
-		h.Committed(ctx, q, previous)
+	if stored && q.Window != nil && q.Window.End > previous && h.inLog(at, q.Window.End) {
+		h.KeepWindow(ctx, q)
 	}
 	h.Progress.Committed(q.Group, q.Topic, session.ID)
 	return &protocol.UpdateConsumerOffsetResponse{Ignored: !stored}, nil

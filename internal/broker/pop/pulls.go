@@ -1,6 +1,8 @@
 package pop
 
 import (
+	"context"
+	"strings"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
@@ -13,8 +15,15 @@ import (
 
 // Replayed notes that a consumer of a group follows a queue from an offset of its own choice.
 // It may commit that offset, so no pull skips a message until the group pops new ones.
-func (s *Service) Replayed(group string, r store.GetRequest) {
-	s.State.view(Key{group, r.Topic, r.QueueID}, func(q *queue) { q.replayed = q.replayed || r.Offset < q.next })
+func (s *Service) Replayed(ctx context.Context, group string, r store.GetRequest) {
+	k, ends := Key{group, r.Topic, r.QueueID}, false
+	s.State.view(k, func(q *queue) {
+		q.replayed = q.replayed || r.Offset < q.next
+		ends = q.replayed && q.attempt == neverPopped
+	})
+	if ends { // no receipt depends on the state, and the mark would not survive a restart
+		_ = s.forgetQueue(ctx, k) // after a failure the mark still holds
+	}
 }
 
 // Unfinished serves a member that has resumed at the committed offset, at an offset that the
@@ -79,10 +88,19 @@ func (s *Service) matches(f scan.Filter, v message.View) bool {
 
 // Failures returns the attempts that a group has used up on a stored message with POP, or in a window.
 func (s *State) Failures(group string, v message.View) (n int32) {
-	s.view(Key{group, string(v.Topic()), int(v.QueueID())}, func(q *queue) {
-		if e := q.find(v.QueueOffset()); e != nil {
-			n = e.failures(time.Now().UnixMilli())
+	add := func(k Key, offset int64) {
+		s.view(k, func(q *queue) {
+			if e := q.find(offset); e != nil {
+				n = max(n, e.failures(time.Now().UnixMilli()))
+			}
+		})
+	}
+	add(Key{group, string(v.Topic()), int(v.QueueID())}, v.QueueOffset())
+	names, _ := message.PropertyBytes(v.Properties(), message.PropInnerMultiDispatch)
+	for light := range strings.SplitSeq(string(names), ",") {
+		if offset, ok := v.LightOffset(light); ok && !message.HoldsCopies(string(v.Topic())) { // a copy has counted them
+			add(Key{group, light, 0}, offset)
 		}
-	})
+	}
 	return n
 }

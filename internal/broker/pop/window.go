@@ -16,28 +16,46 @@ import (
 // windowTimeout limits how long a commit waits for the record of its window.
 const windowTimeout = time.Second
 
-// Committed updates the state of a queue after a stored commit, which has replaced the offset
-// previous. A failure only repeats messages, so it is logged and does not fail the commit.
-func (s *Service) Committed(ctx context.Context, q *protocol.UpdateConsumerOffsetRequest, previous int64) {
-	k, rewound := Key{q.Group, q.Topic, q.QueueID}, false
-	if q.Window == nil && q.Offset < previous {
-		s.State.view(k, func(state *queue) { rewound = state.committed() < previous })
+// neverPopped, as a queue's attempt, marks state that only windows have made. A pop replaces it.
+const neverPopped = "\x00"
+
+// BeforeCommit ends the state of a queue if a commit is to make the group read finished messages
+// again. previous is the committed offset. In doubt the state ends, which only repeats messages.
+// The exception is a group that pops: a late commit of its pulls must not end its receipts.
+func (s *Service) BeforeCommit(ctx context.Context, q *protocol.UpdateConsumerOffsetRequest, previous int64) error {
+	k, replays := Key{q.Group, q.Topic, q.QueueID}, false
+	s.State.view(k, func(state *queue) {
+		rewinds := q.Offset < previous && state.committed() < previous // pulls had passed an entry
+		resumes := state.attempt != neverPopped || state.find(q.Offset) != nil
+		replays = q.Offset < state.next && (q.Replay || q.Window == nil && (rewinds || !resumes))
+	})
+	if !replays {
+		return nil
 	}
-	if !rewound && (q.Window == nil || q.Window.End <= previous) {
-		return
+	if err := s.forgetQueue(ctx, k); err != nil && (q.Replay || s.Log.Replica.Role().Master) {
+		return err
 	}
+	return nil // a slave accepts the commit of any other client
+}
+
+func (s *Service) forgetQueue(ctx context.Context, k Key) error {
+	return s.asMaster(ctx, func() error {
+		return s.Forget(ctx, func(group, topic string, queue int) bool { return k == Key{group, topic, queue} }, func() {})
+	})
+}
+
+// KeepWindow stores the window of a stored commit. A failure only repeats messages, so it is
+// logged and does not fail the commit.
+func (s *Service) KeepWindow(ctx context.Context, q *protocol.UpdateConsumerOffsetRequest) {
 	ctx, cancel := context.WithTimeout(ctx, windowTimeout)
 	defer cancel()
 	var written int64
 	err := s.asMaster(ctx, func() error {
-		return s.locked(ctx, k.Group, k.Topic, func(lock *stripe) (err error) {
-			changes := []change{{Key: k, forget: true}} // pulls had passed the state, and now read its messages again
-			if !rewound {
-				if changes, err = s.windowChanges(k, q.Offset, q.Window); err != nil {
-					return err
-				}
+		return s.locked(ctx, q.Group, q.Topic, func(lock *stripe) error {
+			changes, err := s.windowChanges(Key{q.Group, q.Topic, q.QueueID}, q.Offset, q.Window)
+			if err == nil {
+				err = s.append(lock, changes...)
 			}
-			err = s.append(lock, changes...)
 			written = lock.written
 			return err
 		})
@@ -46,15 +64,18 @@ func (s *Service) Committed(ctx context.Context, q *protocol.UpdateConsumerOffse
 		err = s.awaitDispatched(ctx, written)
 	}
 	if err != nil {
-		s.Log.Env.Log.Warn("only the offset of a commit was stored, so later messages may be repeated", "group", k.Group, "topic", k.Topic, "queue", k.Queue, "err", err)
+		s.Log.Env.Log.Warn("only the offset of a commit was stored, so later messages may be repeated", "group", q.Group, "topic", q.Topic, "queue", q.QueueID, "err", err)
 	}
 }
 
 // windowChanges merges a window that starts at an offset into the state of a queue. It returns no
-// change if the group reads the state's messages again, or if the topic has been deleted.
+// change if the group reads the state's messages again, or if the window is of a deleted topic.
 func (s *Service) windowChanges(k Key, from int64, w *protocol.Window) ([]change, error) {
 	topic, applies := s.Log.Meta.Topics.Get(k.Topic)
-	now, c, next := time.Now().UnixMilli(), change{Key: k, next: w.End, floor: from}, int64(0)
+	if first, err := s.reread(k, entry{offset: from}); first == nil || first.Position() != w.Position {
+		return nil, err
+	}
+	now, c, next := time.Now().UnixMilli(), change{Key: k, next: w.End, attempt: neverPopped, floor: from}, int64(0)
 	open := make(map[int64]entry)
 	s.State.view(k, func(q *queue) {
 		applies = applies && (from >= q.next || from >= q.committed() && !q.replayed)

@@ -36,7 +36,7 @@ type Config struct {
 	// Unfinished reads in place of Scanner at an offset that the group has popped.
 	Unfinished func(group string, r store.GetRequest, f scan.Filter) (_ store.GetResult, popped bool, _ error)
 	// Replayed reports a consumer that follows a queue from an offset of its own choice.
-	Replayed func(group string, r store.GetRequest)
+	Replayed func(ctx context.Context, group string, r store.GetRequest)
 }
 
 // Handlers serves pulls.
@@ -167,7 +167,7 @@ func (h *Handlers) longPoll(ctx context.Context, session *node.Session, q *proto
 		}
 		if outcome == longpoll.Timeout && until.Equal(check) && check.Before(deadline) {
 			if check = h.skipDeadline(q); time.Now().Before(check) {
-				h.skipTags(q, sel, &seen)
+				h.skipTags(ctx, q, sel, &seen)
 				continue
 			}
 			check = time.Now().Add(skipInterval)
@@ -204,9 +204,9 @@ func (h *Handlers) skipDeadline(q *protocol.PullMessageRequest) time.Time {
 
 // skipTags advances a long poll's cursor over the messages that its tag filter skips, so
 // that they do not end the next wait.
-func (h *Handlers) skipTags(q *protocol.PullMessageRequest, sel scan.Filter, seen *scan.Cursor) {
+func (h *Handlers) skipTags(ctx context.Context, q *protocol.PullMessageRequest, sel scan.Filter, seen *scan.Cursor) {
 	if st := h.Storage.Store(); sel.Tags != nil && st.MaxOffset(q.Topic, q.QueueID) > seen.Next {
-		if got, err := h.get(st, q, sel); err == nil && got.Status == store.GetNoMatch {
+		if got, err := h.get(ctx, st, q, sel); err == nil && got.Status == store.GetNoMatch {
 			seen.Next = got.Next
 		}
 	}

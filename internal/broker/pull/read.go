@@ -24,7 +24,7 @@ func (h *Handlers) read(ctx context.Context, session *node.Session, q *protocol.
 		return nil, err
 	}
 	st, began := h.Storage.Store(), time.Now()
-	got, err := h.get(st, q, sel)
+	got, err := h.get(ctx, st, q, sel)
 	h.Stats.ReadTime.Observe(time.Since(began))
 	if err != nil {
 		return nil, h.readError(err)
@@ -77,14 +77,14 @@ func (h *Handlers) read(ctx context.Context, session *node.Session, q *protocol.
 // get reads the records of a pull, without those that its group has finished with POP. A
 // consumer that can choose its own offsets sends its filter, and gets every message unless it
 // says that it resumes.
-func (h *Handlers) get(st *store.Store, q *protocol.PullMessageRequest, sel scan.Filter) (store.GetResult, error) {
+func (h *Handlers) get(ctx context.Context, st *store.Store, q *protocol.PullMessageRequest, sel scan.Filter) (store.GetResult, error) {
 	r := store.GetRequest{Topic: q.Topic, QueueID: q.QueueID, Offset: q.Offset, MaxMessages: max(1, min(q.MaxMessages, h.MaxMessages)), MaxBytes: scan.MaxBytes}
 	if !q.HasExpression || q.Resume {
 		if got, popped, err := h.Unfinished(q.Group, r, sel); popped && !h.Members.Broadcasts(q.Group) {
 			return got, err
 		}
 	} else if q.Suspend > 0 {
-		h.Replayed(q.Group, r)
+		h.Replayed(ctx, q.Group, r)
 	}
 	return h.Scanner.Get(st, r, sel)
 }
