@@ -1,7 +1,6 @@
 package grpc
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -29,11 +28,15 @@ type sdkScenario struct {
 	skip        map[string]string // the reason, by SDK; "" is every SDK
 }
 
-func (s sdkScenario) skipOnApache(sdk string) string { return cmp.Or(s.skip[sdk], s.skip[""]) }
-
 var (
 	listedDelays = &pocketmq.RetryPolicy{Delays: []time.Duration{2 * time.Second, 4 * time.Second}}
 	doubledDelay = &pocketmq.RetryPolicy{Initial: 2 * time.Second, Max: time.Minute, Multiplier: 2}
+)
+
+// Why a scenario fails behind Apache's proxy.
+const (
+	tooEarly   = "the SDK misreads the policy and retries too early"
+	noSettings = "a restarted proxy refuses receives until the SDK resends its settings, within 5 minutes"
 )
 
 var sdkScenarios = []sdkScenario{
@@ -45,14 +48,16 @@ var sdkScenarios = []sdkScenario{
 	{name: "delay", run: delayAndRecall, messageType: pocketmq.MessageTypeDelay},
 	{name: "priorities", run: priorities, messageType: pocketmq.MessageTypePriority},
 	{name: "transactions", run: transactions, messageType: pocketmq.MessageTypeTransaction},
-	{name: "retries-listed", run: retries, group: pocketmq.GroupConfig{MaxReconsume: 2, RetryPolicy: listedDelays}},
-	{name: "retries-exponential", run: retries, group: pocketmq.GroupConfig{MaxReconsume: 2, RetryPolicy: doubledDelay}},
-	{name: "fifo", run: fifo, group: pocketmq.GroupConfig{FIFO: true, MaxReconsume: 2}, messageType: pocketmq.MessageTypeFIFO},
+	{name: "retries-listed", run: retries, group: pocketmq.GroupConfig{MaxReconsume: 2, RetryPolicy: listedDelays}, skip: map[string]string{"Node": tooEarly}},
+	{name: "retries-exponential", run: retries, group: pocketmq.GroupConfig{MaxReconsume: 2, RetryPolicy: doubledDelay}, skip: map[string]string{"Node": tooEarly, "Python": tooEarly}},
+	{name: "fifo", run: fifo, group: pocketmq.GroupConfig{FIFO: true, MaxReconsume: 2}, messageType: pocketmq.MessageTypeFIFO, skip: map[string]string{
+		"Go": "the SDK continues a batch after a failure", "Node": "the SDK gives up at the first failure",
+	}},
 	{name: "remoting", run: acrossProtocols},
 	{name: "credentials", run: credentialsAreChecked, cluster: pocketmq.ClusterConfig{ACL: &acl.Config{Accounts: []acl.Account{
 		{AccessKey: shop.AccessKey, SecretKey: shop.SecretKey, DefaultTopic: acl.Pub | acl.Sub, DefaultGroup: acl.Sub},
 	}}}},
-	{name: "restart", run: outage(restart), exclusive: true},
+	{name: "restart", run: outage(restart), exclusive: true, skip: map[string]string{"Go": noSettings, "Python": noSettings}},
 	{name: "failover", run: outage(failover), skip: map[string]string{"": "it has one broker"}, cluster: pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{
 		{Name: "broker-a", Slaves: 2, Config: pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication}},
 	}}},
@@ -60,7 +65,11 @@ var sdkScenarios = []sdkScenario{
 
 func simpleConsumer(r *sdkRun) {
 	p, c := r.producer(), r.simple()
-	sent := fields{"body": strings.Repeat("x", 3<<20) + "é", "tag": "paid", "keys": "k1 k2", "n": "värde"}
+	size := 4 << 20
+	if r.driver.sdk == "Node" { // its limit of 4 MiB includes the properties
+		size -= 1 << 10
+	}
+	sent := fields{"body": strings.Repeat("é", size/2), "tag": "paid", "keys": "k1 k2", "n": "värde"}
 	receipt := p.do("send", sent)
 	m := c.next(60)
 	for name, want := range sent.with(fields{"messageId": receipt["messageId"], "attempt": "1"}) {
@@ -87,6 +96,7 @@ func filters(r *sdkRun) {
 		p.do("send", fields{"body": body, "tag": "abc"[i%3:][:1], "n": fmt.Sprint(i)})
 	}
 	assert.ElementsMatch(r, []string{"m0", "m2", "m3", "m5"}, column(r.start("simple", fields{"tags": "a || c"}, nil).drain(4), "body"))
+	require.NoError(r, r.admin.CreateGroup(r.ctx, pocketmq.GroupConfig{Name: r.name + "_sql"}))
 	assert.ElementsMatch(r, []string{"m4", "m5"}, column(r.start("simple", fields{"sql": "n > 3", "group": r.name + "_sql"}, nil).drain(2), "body"))
 }
 

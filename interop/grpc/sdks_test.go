@@ -1,6 +1,7 @@
 package grpc
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -32,15 +33,16 @@ func TestSDKs(t *testing.T) {
 	var reference *apache
 	if *onApache {
 		reference = startApache(t, shop, append([]string{"-Xmx1g"}, quickJVM...), "mappedFileSizeCommitLog=67108864", "mappedFileSizeConsumeQueue=60000",
-			"brokerFastFailureEnable=false", "osPageCacheBusyTimeOutMills=30000", "transactionCheckInterval=3000", "recallMessageEnable=true", "enablePropertyFilter=true")
+			"brokerFastFailureEnable=false", "osPageCacheBusyTimeOutMills=30000", "transactionCheckInterval=10000", "transactionOpBatchInterval=100", "recallMessageEnable=true", "enablePropertyFilter=true")
 	}
 	for _, sdk := range []string{"Go", "Java", "Python", "Node"} {
 		t.Run(sdk, func(t *testing.T) {
 			d := startDriver(t, sdk)
 			for _, sc := range sdkScenarios {
 				t.Run(sc.name, func(t *testing.T) {
-					if reference != nil && sc.skipOnApache(sdk) != "" {
-						t.Skip(sc.skipOnApache(sdk))
+					if why := cmp.Or(sc.skip[sdk], sc.skip[""]); reference != nil && why != "" {
+						fmt.Printf("interop: gRPC %s SDK: %s: skipped: %s\n", sdk, sc.name, why)
+						t.SkipNow()
 					}
 					if reference == nil || !sc.exclusive {
 						t.Parallel()
