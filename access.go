@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/internal/access"
 )
 
 // checkAccess checks a server's ACL and own credentials, and returns a copy of the ACL. The
@@ -25,7 +26,7 @@ func checkAccess(p *configErrors, cfg *acl.Config, credentials *acl.Credentials,
 // checkAccess gives the members of a cluster with an ACL an admin account.
 func (cfg *ClusterConfig) checkAccess(p *configErrors) {
 	if cfg.ACL = cfg.ACL.Clone(); cfg.ACL != nil && cfg.Credentials.IsZero() {
-		cfg.Credentials = acl.NewCredentials("cluster-"+rand.Text(), rand.Text())
+		cfg.Credentials = acl.NewCredentials(access.NewClusterAccount(), rand.Text())
 	}
 	if cfg.ACL != nil {
 		own := cfg.Credentials

@@ -69,8 +69,10 @@ func TestAccountsAreListedForAdmins(t *testing.T) {
 		root := sessionAs(t, c, keyOf("root"))
 		users, err := protocol.Call(t.Context(), root, &protocol.ListUsersRequest{Filter: "o"})
 		require.NoError(t, err)
-		assert.Subset(t, users.Users, []protocol.User{{Name: "nobody"}, {Name: "root", Admin: true}})
-		assert.NotContains(t, users.Users, protocol.User{Name: "app"})
+		assert.Equal(t, []protocol.User{{Name: "nobody"}, {Name: "root", Admin: true}}, users.Users)
+		users, err = protocol.Call(t.Context(), root, &protocol.ListUsersRequest{})
+		require.NoError(t, err)
+		assert.Len(t, users.Users, len(shopACL().Accounts), "without the cluster's own")
 		acls, err := protocol.Call(t.Context(), root, &protocol.ListACLsRequest{SubjectFilter: "app", ResourceFilter: "Topic"})
 		require.NoError(t, err)
 		assert.Equal(t, []protocol.ACLEntry{

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"crypto/rand"
 	"maps"
 	"slices"
 	"strings"
@@ -9,13 +10,23 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Users lists the accounts that match q. A nil Policy has none.
+const clusterAccountPrefix = "cluster-"
+
+// NewClusterAccount returns a random name for the account that the members of a cluster share.
+func NewClusterAccount() string { return clusterAccountPrefix + rand.Text() }
+
+func isClusterAccount(name string) bool {
+	random, ok := strings.CutPrefix(name, clusterAccountPrefix)
+	return ok && len(random) >= 26 && strings.Trim(random, "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567") == "" // as rand.Text
+}
+
+// Users lists the configured accounts that match q. A nil Policy has none.
 func (p *Policy) Users(q *protocol.ListUsersRequest) (users []protocol.User) {
 	if p == nil {
 		return nil
 	}
 	for _, name := range slices.Sorted(maps.Keys(p.accounts)) {
-		if strings.Contains(name, q.Filter) {
+		if strings.Contains(name, q.Filter) && !isClusterAccount(name) {
 			users = append(users, protocol.User{Name: name, Admin: p.accounts[name].admin})
 		}
 	}
