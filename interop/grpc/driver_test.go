@@ -20,6 +20,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -138,8 +139,8 @@ func startDriver(t *testing.T, sdk string) *driver {
 	t.Cleanup(func() {
 		_ = in.Close()
 		<-ctx.Done()
-		if err := cmd.Wait(); err != nil || t.Failed() {
-			t.Errorf("the %s driver: %v\n%s", sdk, err, &stderr)
+		if assert.NoError(t, cmd.Wait()); t.Failed() {
+			t.Logf("output of the %s driver:\n%s", sdk, &stderr)
 		}
 	})
 	return d

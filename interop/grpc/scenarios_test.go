@@ -53,7 +53,7 @@ var sdkScenarios = []sdkScenario{
 	{name: "fifo", run: fifo, group: pocketmq.GroupConfig{FIFO: true, MaxReconsume: 2}, messageType: pocketmq.MessageTypeFIFO, skip: map[string]string{
 		"Go": "the SDK continues a batch after a failure", "Node": "the SDK gives up at the first failure",
 	}},
-	{name: "remoting", run: acrossProtocols},
+	{name: "remoting", run: acrossProtocols, skip: map[string]string{"Node": "the proxy labels a zlib body as gzip, which the SDK cannot read"}},
 	{name: "credentials", run: credentialsAreChecked, cluster: pocketmq.ClusterConfig{ACL: &acl.Config{Accounts: []acl.Account{
 		{AccessKey: shop.AccessKey, SecretKey: shop.SecretKey, DefaultTopic: acl.Pub | acl.Sub, DefaultGroup: acl.Sub},
 	}}}},

@@ -167,6 +167,9 @@ func (r *sdkRun) start(kind string, options fields, verdict func(m fields) bool)
 	r.Helper()
 	c, err := r.tryStart(kind, options, verdict)
 	require.NoError(r, err)
+	if r.apache != nil && r.driver.sdk == "Python" {
+		time.Sleep(5 * time.Second) // Apache's proxy fails a receive that overtakes the settings
+	}
 	return c
 }
 
