@@ -3,6 +3,7 @@ package remoting
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/netip"
 	"slices"
 	"sync"
@@ -13,6 +14,9 @@ import (
 
 // vipDistance is how far below a broker's port its VIP channel is. Java: MixAll.brokerVIPChannel.
 const vipDistance = 2
+
+// defaultBrokerPort is never a VIP channel, because a broker of another process may start there.
+const defaultBrokerPort = 10911
 
 // vipListeners are the second listeners of a Transport's brokers. One is closed when a server of
 // the Transport is to listen on its port.
@@ -61,8 +65,8 @@ type withVIP struct {
 // addVIP serves e on the port below that of main too.
 func (t *Transport) addVIP(ctx context.Context, main *remembered, at protocol.Listen, e endpoint) *withVIP {
 	w, own := &withVIP{remembered: main}, main.at.bind
-	if own.Port() <= vipDistance {
-		w.err = errors.New("there is no such port")
+	if own.Port() <= vipDistance || own.Port()-vipDistance == defaultBrokerPort {
+		w.err = fmt.Errorf("port %d is reserved", int(own.Port())-vipDistance)
 		return w
 	}
 	bind := netip.AddrPortFrom(own.Addr(), own.Port()-vipDistance)

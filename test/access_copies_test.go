@@ -25,7 +25,7 @@ func defaultsCluster(t *testing.T, over pocketmq.Transport) *pocketmq.Cluster {
 	accounts := []acl.Account{
 		{AccessKey: "root", Admin: true},
 		{AccessKey: "sample", DefaultTopic: acl.Deny, DefaultGroup: acl.Sub, Topics: perms{"orders": acl.Pub | acl.Sub}},
-		{AccessKey: "open", DefaultTopic: acl.Pub | acl.Sub, DefaultGroup: acl.Sub, Topics: perms{"salaries": acl.Deny}},
+		{AccessKey: "open", DefaultTopic: acl.Pub | acl.Sub, DefaultGroup: acl.Sub, Topics: perms{"salaries": acl.Deny, "dev%bonus": acl.Deny}},
 		{AccessKey: "wildcards", Topics: perms{"*": acl.Pub | acl.Sub, "%*": acl.Pub | acl.Sub, "salaries": acl.Deny}, Groups: perms{"*": acl.Sub}},
 		{AccessKey: "device", DefaultGroup: acl.Sub, Topics: perms{"%LMQ%box": acl.Sub}},
 		{AccessKey: "auditor", Groups: perms{"pay*": acl.Sub}, Topics: perms{message.TraceTopic: acl.Sub}},
@@ -99,9 +99,11 @@ func TestAccessDefaultsOpenNoCopyOfADeniedTopic(t *testing.T) {
 
 		for _, account := range []string{"sample", "open", "wildcards", "device"} {
 			conn := sessionAs(t, c, keyOf(account))
-			requests := []protocol.Request{
-				&protocol.SendMessageRequest{Topic: "%DLQ%payroll", Body: []byte("x")},
-				&protocol.SendMessageRequest{Topic: "%RETRY%payroll", Body: []byte("x"), Properties: message.EncodeProperties(map[string]string{message.PropRetryTopic: "salaries"})},
+			requests := []protocol.Request{&protocol.SendMessageRequest{Topic: "%DLQ%payroll", Body: []byte("x")}}
+			if account == "open" || account == "wildcards" { // they have an entry that denies the topic
+				requests = append(requests, &protocol.SendMessageRequest{
+					Topic: "%RETRY%payroll", Body: []byte("x"), Properties: message.EncodeProperties(map[string]string{message.PropRetryTopic: "salaries"}),
+				})
 			}
 			for _, position := range positions {
 				requests = append(requests, &protocol.ViewMessageRequest{Position: position}, &protocol.ConsumerSendMsgBackRequest{Group: account, Position: position})
@@ -169,5 +171,38 @@ func TestAccessDefaultsSufficeForRetriesRepliesAndTraces(t *testing.T) {
 		props := map[string]string{message.PropMsgType: "reply", message.PropReplyToClient: request.Property(message.PropReplyToClient)}
 		_, err = sessionAs(t, c, keyOf("sample")).Handle(ctx, &protocol.SendReplyRequest{Message: protocol.SendMessageRequest{Topic: "orders", Properties: message.EncodeProperties(props)}})
 		assert.ErrorContains(t, err, `lacks PUB on topic "DefaultCluster_REPLY_TOPIC"`)
+	})
+}
+
+func TestAccessRetryOfARevokedTopicBlocksNoOthers(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := defaultsCluster(t, pocketmq.InMemory())
+		cfg := pocketmq.ConsumerConfig{Credentials: keyOf("root"), Group: "G", Subscriptions: all("salaries"), MaxReconsume: 2, Handler: alwaysFail}
+		co := consumer(t, c, cfg)
+		mqtest.Publish(t, c, text("salaries", "old"))
+		time.Sleep(time.Second)
+		require.NoError(t, co.Close())
+		cfg.Credentials, cfg.Subscriptions = keyOf("sample"), all("orders")
+		consumer(t, c, cfg)
+		mqtest.Publish(t, c, text("orders", "new"))
+		time.Sleep(2 * time.Minute)
+		assert.Len(t, mqtest.DeadLetters(t, c, "G"), 2)
+	})
+}
+
+func TestAccessDenialHoldsForAMemberAndForARetryWithoutItsNamespace(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := defaultsCluster(t, pocketmq.InMemory())
+		for group, origin := range map[string]string{"G": "salaries", "dev%G": "bonus"} {
+			_, err := sessionAs(t, c, keyOf("root")).Handle(t.Context(), &protocol.SendMessageRequest{
+				Topic: message.RetryTopic(group), Body: []byte("x"), Properties: message.EncodeProperties(map[string]string{message.PropRetryTopic: origin}),
+			})
+			require.NoError(t, err)
+			var in inbox
+			consumer(t, c, pocketmq.ConsumerConfig{Credentials: keyOf("open"), Group: group, Subscriptions: all("orders"), From: pocketmq.FromFirstOffset, Handler: in.handler("")})
+			time.Sleep(time.Minute)
+			assert.Len(t, mqtest.Messages(t, c, message.RetryTopic(group)), 1)
+			assert.Empty(t, in.bodies(), group)
+		}
 	})
 }

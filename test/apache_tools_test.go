@@ -41,6 +41,9 @@ func TestVIPChannelFollowsItsBrokerAndYieldsToOtherServers(t *testing.T) {
 		assert.ErrorIs(t, err, pocketmq.ErrAccessDenied)
 		require.NoError(t, c.Kill("a", 0))
 		expect("")
+		require.NoError(t, c.AddGroup(t.Context(), pocketmq.BrokerGroup{Name: "above", Addrs: []string{"127.0.0.1:10913"}}))
+		_, err = nameAt("127.0.0.1:10911", keyOf("root"))
+		assert.ErrorIs(t, err, pocketmq.ErrUnreachable, "the default port stays free")
 		require.NoError(t, c.Restart(t.Context(), "a", 0))
 		expect("a")
 

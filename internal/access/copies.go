@@ -1,15 +1,19 @@
 package access
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // Retry topics and light queues hold messages of other topics. An account that reaches one only
-// through its defaults gets no message there that it may not read where it was sent.
+// through its defaults gets no message there that it may not read where it was sent. The
+// exception is a member of a group, whose retries may be of a topic that the group has left:
+// one such message would block all later retries. Only a denying entry stops a member.
 
 // checksCopies reports whether the caller's permission on a topic does not extend to its messages.
 func (c *Caller) checksCopies(topic string) bool {
@@ -19,19 +23,32 @@ func (c *Caller) checksCopies(topic string) bool {
 	return strings.HasPrefix(topic, message.LightQueuePrefix) && c.account.topics.listed(topic, len(message.LightQueuePrefix)) == 0
 }
 
-// mayReadOrigin reports whether the caller may read a message in its original topic, or in a light
-// queue that the account lists. holder is the topic through which the caller has reached it.
-func (c *Caller) mayReadOrigin(holder, topic, properties string) bool {
-	if origin, ok := message.Property(properties, message.PropRetryTopic); ok && message.HoldsCopies(topic) {
-		topic = origin
+// origins returns the names that the original topic of a message may have. holder is the topic
+// through which the caller has reached it. Official clients omit the namespace in a retry.
+func origins(holder, topic, properties string) []string {
+	origin, ok := message.Property(properties, message.PropRetryTopic)
+	if !ok || !message.HoldsCopies(topic) {
+		return []string{topic}
 	}
-	if c.Topic(topic, acl.Sub) == nil || c.listsLightQueue(properties) {
-		return true
-	}
-	// Official clients name the origin of a retry without the namespace of its group.
 	group, isRetry := strings.CutPrefix(holder, message.RetryPrefix)
-	namespace, _, found := strings.Cut(group, "%")
-	return isRetry && found && c.account.topics.listed(topic, 1) == 0 && c.account.topics.listed(namespace+"%"+topic, 1)&acl.Sub != 0
+	if namespace, _, found := strings.Cut(group, "%"); isRetry && found && !strings.HasPrefix(origin, namespace+"%") {
+		return []string{origin, namespace + "%" + origin}
+	}
+	return []string{origin}
+}
+
+// deniesOrigin reports whether an entry other than "*" denies a message's original topic.
+func (c *Caller) deniesOrigin(holder, topic, properties string) bool {
+	return !c.listsLightQueue(properties) && slices.ContainsFunc(origins(holder, topic, properties), func(origin string) bool {
+		return c.account.topics.listed(origin, 1) == acl.Deny
+	})
+}
+
+// mayReadOrigin reports whether the caller may read a message in its original topic, or in a light
+// queue that the account lists.
+func (c *Caller) mayReadOrigin(holder, topic, properties string) bool {
+	return c.listsLightQueue(properties) || !c.deniesOrigin(holder, topic, properties) &&
+		slices.ContainsFunc(origins(holder, topic, properties), func(origin string) bool { return c.Topic(origin, acl.Sub) == nil })
 }
 
 func (c *Caller) listsLightQueue(properties string) bool {
@@ -48,15 +65,18 @@ func (c *Caller) denyCopy(holder string) error {
 	return c.deny("SUB on the original topic of a message in %q, or an entry that names this topic or its group", clip.Name(holder))
 }
 
-// AuthorizeRecords checks the messages that an authorized request has read from a topic. A nil
-// Caller is allowed.
-func (c *Caller) AuthorizeRecords(topic string, records [][]byte) error {
-	if c == nil || c.account == nil || !c.checksCopies(topic) {
+// AuthorizeRecords checks the messages that an authorized request has read. isMember reports
+// whether the caller's connection is a member of a group. A nil Caller is allowed.
+func (c *Caller) AuthorizeRecords(q protocol.Info, records [][]byte, isMember func(group string) bool) error {
+	if c == nil || c.account == nil || len(records) == 0 || !c.checksCopies(q.Topic) {
 		return nil
 	}
+	ownRetries := q.Topic == message.RetryTopic(q.Group) && isMember(q.Group)
 	for _, record := range records {
-		if v := message.View(record); !c.mayReadOrigin(topic, string(v.Topic()), string(v.Properties())) {
-			return c.denyCopy(topic)
+		v := message.View(record)
+		topic, properties := string(v.Topic()), string(v.Properties())
+		if !c.mayReadOrigin(q.Topic, topic, properties) && (!ownRetries || c.deniesOrigin(q.Topic, topic, properties)) {
+			return c.denyCopy(q.Topic)
 		}
 	}
 	return nil
@@ -65,7 +85,10 @@ func (c *Caller) AuthorizeRecords(topic string, records [][]byte) error {
 // RecordAt requires the permission to read a stored message, through its topic or one of
 // its light queues. The denial does not name the topic, because the caller may be guessing
 // positions. An error of read is returned too: the record could exist a moment later.
-func (c *Caller) RecordAt(position int64, read func(int64) ([]byte, error)) error {
+//
+// A send-back names its group in into. It may return any message of that group's retry topic,
+// because the copy stays with the group.
+func (c *Caller) RecordAt(position int64, into string, read func(int64) ([]byte, error)) error {
 	denial := func() error { return c.deny("SUB on the topic of the message at position %d", position) }
 	if c.account == nil {
 		return denial()
@@ -81,6 +104,9 @@ func (c *Caller) RecordAt(position int64, read func(int64) ([]byte, error)) erro
 	topic, properties := string(v.Topic()), string(v.Properties())
 	readable := func(topic string) bool {
 		return c.Topic(topic, acl.Sub) == nil && (!c.checksCopies(topic) || c.mayReadOrigin(topic, topic, properties))
+	}
+	if into != "" && topic == message.RetryTopic(into) && c.Topic(topic, acl.Sub) == nil {
+		return nil
 	}
 	if readable(topic) || !message.HoldsCopies(topic) && c.listsLightQueue(properties) {
 		return nil

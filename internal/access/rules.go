@@ -87,13 +87,13 @@ func Reply(c *Caller, q *protocol.SendReplyRequest) error {
 	return c.Topic(c.account.replyTopic, acl.Pub)
 }
 
-// Send needs PUB on the topic and on every light queue. A retry must be of a message that the
-// caller may read, because its consumers see it under the original topic.
+// Send needs PUB on the topic and on every light queue. A retry must not be of a denied
+// topic, because its consumers see it under the original topic.
 func Send(c *Caller, q *protocol.SendMessageRequest) error {
 	switch err := c.Topic(q.Topic, acl.Pub); {
 	case err != nil:
 		return err
-	case message.IsRetryTopic(q.Topic) && c.checksCopies(q.Topic) && !c.mayReadOrigin(q.Topic, q.Topic, q.Properties):
+	case message.IsRetryTopic(q.Topic) && c.checksCopies(q.Topic) && c.deniesOrigin(q.Topic, q.Topic, q.Properties):
 		return c.denyCopy(q.Topic)
 	case message.HoldsCopies(q.Topic): // copies enter no light queue
 		return nil

@@ -77,7 +77,7 @@ func (c *conn) admit(ctx context.Context, caller *access.Caller, route node.Rout
 		resp, err = c.serve(ctx, route, role, q)
 	}
 	if err == nil {
-		if err := releaseRecords(caller, info.Topic, resp); err != nil {
+		if err := c.releaseRecords(caller, info, resp); err != nil {
 			return nil, role, err
 		}
 	}
@@ -87,7 +87,7 @@ func (c *conn) admit(ctx context.Context, caller *access.Caller, route node.Rout
 
 // releaseRecords prepares the stored messages in a response for its client: it checks that the
 // caller may read them, and removes the broker's marks.
-func releaseRecords(caller *access.Caller, topic string, response any) error {
+func (c *conn) releaseRecords(caller *access.Caller, info protocol.Info, response any) error {
 	var records [][]byte
 	switch r := response.(type) {
 	case *protocol.PullMessageResponse:
@@ -104,7 +104,7 @@ func releaseRecords(caller *access.Caller, topic string, response any) error {
 	for i, record := range records {
 		records[i] = mark.Without(record)
 	}
-	return caller.AuthorizeRecords(topic, records)
+	return caller.AuthorizeRecords(info, records, func(group string) bool { return c.broker.members.IsMember(group, c.session.ID) })
 }
 
 // serveWithFault is separate so that its closure costs other requests no allocation.

@@ -80,7 +80,7 @@ func (s *Session) DeadLetter(ctx context.Context, d Settle, reason string) error
 // which the receipt does not cover.
 func (s *Session) checkPosition(ctx context.Context, h handle) error {
 	return s.caller.Authorize(func(c *access.Caller, _ protocol.Request) error {
-		return c.RecordAt(h.position, func(position int64) ([]byte, error) {
+		return c.RecordAt(h.position, h.Group, func(position int64) ([]byte, error) {
 			addr, _ := s.client.MasterAddr(h.Receipt.BrokerName) // it has just responded
 			resp, err := client.Call(ctx, s.proxy.own, addr, &protocol.ViewMessageRequest{Position: position})
 			if err != nil {

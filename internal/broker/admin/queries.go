@@ -112,7 +112,7 @@ func (h *Handlers) recordsByKey(ctx context.Context, q *protocol.QueryMessageReq
 
 // mayView needs the permission to read the message at the requested position.
 func (h *Handlers) mayView(c *access.Caller, q *protocol.ViewMessageRequest) error {
-	return c.RecordAt(q.Position, h.Storage.Record)
+	return c.RecordAt(q.Position, "", h.Storage.Record)
 }
 
 func (h *Handlers) viewMessage(ctx context.Context, _ *node.Session, q *protocol.ViewMessageRequest) (*protocol.ViewMessageResponse, error) {

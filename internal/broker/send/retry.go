@@ -32,7 +32,7 @@ func (h *Handlers) maySendBack(c *access.Caller, q *protocol.ConsumerSendMsgBack
 	if err := c.Group(q.Group); err != nil {
 		return err
 	}
-	return c.RecordAt(q.Position, h.Storage.Record)
+	return c.RecordAt(q.Position, q.Group, h.Storage.Record)
 }
 
 // sendBack stores a copy of a message that a consumer failed to handle: in the
