@@ -166,6 +166,9 @@ func (r *sdkRun) tryStart(kind string, options fields, verdict func(m fields) bo
 func (r *sdkRun) start(kind string, options fields, verdict func(m fields) bool) *driven {
 	r.Helper()
 	c, err := r.tryStart(kind, options, verdict)
+	if err != nil && r.apache != nil { // a new JVM can miss the Go SDK's deadline of 3 s
+		c, err = r.tryStart(kind, options, verdict)
+	}
 	require.NoError(r, err)
 	if r.apache != nil && r.driver.sdk == "Python" {
 		time.Sleep(5 * time.Second) // Apache's proxy fails a receive that overtakes the settings
