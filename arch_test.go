@@ -425,6 +425,7 @@ var goroutineOwners = map[string]string{
 	"internal/node/events.go":                 "the goroutine of OnEvent: EventQueue.Close joins it",
 	"internal/client/replies.go":              "redials for a requester: Client.Close joins them",
 	"contrib/console/demo.go":                 "the demo's traffic: Demo.Close joins it",
+	"internal/proxy/leases.go":                "the renewal for a client that has returned: a task of its session",
 	"contrib/grpcproxy/server.go":             "accepting connections, and the graceful stop: Server.Close joins them",
 	"contrib/grpcproxy/telemetry.go":          "the reader of a stream: it ends with the stream, and Server.Close joins it",
 	"contrib/msgtrace/tracer.go":              "sending traces: Tracer.Shutdown joins it",

@@ -51,10 +51,10 @@ func connect(t *testing.T, cluster *pocketmq.Cluster, cfg grpcproxy.Config) *cli
 }
 
 // reconnected returns the client on a new connection.
-func (c *client) reconnected() *client {
+func (c *client) reconnected(options ...grpc.DialOption) *client {
 	other := *c
-	other.conn = must(grpc.NewClient("passthrough:///memory", grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return c.listener.DialContext(ctx) })))
+	other.conn = must(grpc.NewClient("passthrough:///memory", append(options, grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return c.listener.DialContext(ctx) }))...))
 	c.Cleanup(func() { assert.NoError(c, other.conn.Close()) })
 	other.stub = pb.NewMessagingServiceClient(other.conn)
 	return &other

@@ -3,6 +3,7 @@ package grpcproxy
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 
 	pb "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 	"google.golang.org/grpc"
@@ -22,7 +23,14 @@ const (
 // connection is the state of a client's connection, which gRPC passes to each of its calls.
 type connection struct {
 	credentials.AuthInfo
-	reads chan struct{} // a slot for each request that is being read
+	id     uint64
+	reads  chan struct{} // a slot for each request that is being read
+	unread atomic.Int64  // bytes of the messages in running receives
+}
+
+func connectionOf(ctx context.Context) *connection {
+	p, _ := peer.FromContext(ctx) // a server's calls have one
+	return p.AuthInfo.(*connection)
 }
 
 // limitedService returns the API's description with maxReads applied to the unary calls.
@@ -32,8 +40,7 @@ func limitedService() *grpc.ServiceDesc {
 	for i, method := range desc.Methods {
 		desc.Methods[i].Handler = func(srv any, ctx context.Context, read func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
 			return method.Handler(srv, ctx, func(request any) error {
-				p, _ := peer.FromContext(ctx) // a server's calls have one
-				reads := p.AuthInfo.(connection).reads
+				reads := connectionOf(ctx).reads
 				select {
 				case reads <- struct{}{}:
 					defer func() { <-reads }()

@@ -28,6 +28,10 @@ const (
 	sdkTimeout = 3 * time.Second
 	maxFilter  = 16 << 10
 
+	// Limits of the bodies in running receives. A receive runs until its client has read them.
+	maxUnread           = 256 << 20
+	maxConnectionUnread = 32 << 20
+
 	strictMinInvisible = 10 * time.Second
 	strictMinWait      = 5 * time.Second
 	strictMaxWait      = 20 * time.Second
@@ -60,7 +64,8 @@ func subscriptionOf(topic *pb.Resource, e *pb.FilterExpression) (sub protocol.Su
 func (s *service) ReceiveMessage(q *pb.ReceiveMessageRequest, stream pb.MessagingService_ReceiveMessageServer) error {
 	ctx, cancel := s.untilClose(stream.Context())
 	defer cancel()
-	begun := false
+	conn, begun, held := connectionOf(ctx), false, int64(0)
+	defer func() { s.unread.Add(-held); conn.unread.Add(-held) }()
 	begin := func(err error) error {
 		if begun {
 			return err
@@ -76,8 +81,15 @@ func (s *service) ReceiveMessage(q *pb.ReceiveMessageRequest, stream pb.Messagin
 		// Go's push consumer continues a FIFO batch while a failed message waits, and pauses for
 		// 1 s after MESSAGE_NOT_FOUND.
 		goPush := q.AutoRenew && session.Language() == "GO" && !s.strict
-		r.OneIfFIFO = goPush
+		r.OneIfFIFO, r.Connection = goPush, conn.id
 		err = session.Receive(ctx, r, func(d proxy.Delivery) error {
+			if s.unread.Load() >= maxUnread || conn.unread.Load() >= maxConnectionUnread {
+				return proxy.ErrNoRoom
+			}
+			size := int64(len(d.Body))
+			held += size
+			s.unread.Add(size)
+			conn.unread.Add(size)
 			if err := begin(nil); err != nil {
 				return err
 			}
@@ -102,8 +114,9 @@ func (s *service) ReceiveMessage(q *pb.ReceiveMessageRequest, stream pb.Messagin
 func (s *service) receiveOf(ctx context.Context, q *pb.ReceiveMessageRequest) (r proxy.Receive, err error) {
 	r = proxy.Receive{
 		Group: q.Group.GetName(), Broker: q.MessageQueue.GetBroker().GetName(), Max: int(q.BatchSize),
-		Invisible: q.InvisibleDuration.AsDuration(), Renew: q.AutoRenew, AttemptID: q.GetAttemptId(),
+		Invisible: q.InvisibleDuration.AsDuration(), Renew: q.AutoRenew, AttemptID: q.GetAttemptId(), Queue: int(q.MessageQueue.GetId()),
 	}
+	r.Deadline, _ = ctx.Deadline()
 	r.Subscription, err = subscriptionOf(q.MessageQueue.GetTopic(), q.FilterExpression)
 	if err = cmp.Or(err, checkGroup(q.Group)); err != nil {
 		return r, err

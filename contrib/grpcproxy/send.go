@@ -148,6 +148,8 @@ func (s *service) typeOf(sys *pb.SystemProperties) (proxy.Type, error) {
 		return "", refuse(pb.Code_ILLEGAL_DELIVERY_TIME, "the delivery time %v is more than %v ahead", at.AsTime(), strictMaxDelay)
 	case recovery < 0 || recovery > maxRecovery:
 		return "", refuse(pb.Code_BAD_REQUEST, "the transaction's recovery duration is %v, must be 0 to %v", recovery, maxRecovery)
+	case sys.GetPriority() < 0:
+		return "", refuse(pb.Code_BAD_REQUEST, "the priority is %d, must not be negative", sys.GetPriority())
 	case sys.MessageType == pb.MessageType_TRANSACTION:
 		return proxy.Transaction, nil
 	case at != nil:

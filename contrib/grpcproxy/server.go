@@ -180,7 +180,7 @@ func start(ctx context.Context, cfg Config, nameServers func() []string) (_ *Ser
 		Heartbeat: t.ClientHeartbeat, ClientExpire: cmp.Or(t.ClientExpire, defaults.ClientExpire),
 	})
 	server := grpc.NewServer(
-		grpc.Creds(newSecurity(cfg.TLS, cfg.ServerTLS, log)), grpc.ConnectionTimeout(10*time.Second), grpc.WaitForHandlers(true),
+		grpc.Creds(newSecurity(cfg.TLS, cfg.ServerTLS, log)), grpc.ConnectionTimeout(10*time.Second), grpc.WaitForHandlers(true), grpc.ForceServerCodecV2(newCodec()),
 		grpc.MaxRecvMsgSize(svc.maxBody+requestRoom), grpc.MaxConcurrentStreams(maxStreams), grpc.MaxHeaderListSize(maxHeaderBytes),
 		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connectionWindow),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),

@@ -93,7 +93,7 @@ func TestTheEndpointsAddressMakesNoClientTrusted(t *testing.T) {
 	cluster := mqtest.Run(t, pocketmq.ClusterConfig{Transport: pocketmq.TCP("127.0.0.1"), ACL: &acl.Config{TrustedAddrs: []string{"127.0.0.1"}, Accounts: []acl.Account{
 		{AccessKey: "writer", SecretKey: acl.NewSecret("w"), TrustedAddrs: []string{"127.0.0.1"}, Topics: map[string]acl.Perm{"T": acl.Pub, "x%T": acl.Pub}},
 		{AccessKey: "reader", SecretKey: acl.NewSecret("r"), Topics: map[string]acl.Perm{"T": acl.Sub}, Groups: map[string]acl.Perm{"G": acl.Sub}},
-		{AccessKey: "wide", SecretKey: acl.NewSecret("w"), DefaultTopic: acl.Sub, DefaultGroup: acl.Sub},
+		{AccessKey: "wide", SecretKey: acl.NewSecret("w"), DefaultTopic: acl.Sub, DefaultGroup: acl.Sub, Topics: map[string]acl.Perm{"T": acl.Deny}},
 	}}})
 	c := connect(t, cluster, grpcproxy.Config{})
 	writer, reader := c.signed("writer", "w"), c.signed("reader", "r")
@@ -122,6 +122,9 @@ func TestTheEndpointsAddressMakesNoClientTrusted(t *testing.T) {
 	assert.Equal(t, codes.PermissionDenied, status.Code(err))
 	assert.NotContains(t, must(cluster.Admin().Topics(t.Context())), "U")
 	c.is(pb.Code_OK, reader.forward(handle))
+	require.NoError(t, cluster.Admin().ResendDeadLetter(t.Context(), mqtest.DeadLetters(t, cluster, "G")[0]))
+	mqtest.WaitMessages(t, cluster, "%RETRY%G", 1)
+	c.is(pb.Code_UNAUTHORIZED, c.signed("wide", "w").receive(func(q *pb.ReceiveMessageRequest) { q.Group, q.MessageQueue.Topic = named("H"), named("%RETRY%G") }))
 	assert.Equal(t, pb.Code_OK, must(heartbeat(t, grpctest.Endpoint(t, cluster), false)), "the client's own address is trusted")
 }
 

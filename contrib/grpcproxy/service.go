@@ -39,8 +39,8 @@ type service struct {
 	log         *slog.Logger
 	closing     context.Context // ends when Close begins
 
-	calls, sendBytes atomic.Int64   // in flight
-	readers          sync.WaitGroup // of telemetry streams; each ends with its stream
+	calls, sendBytes, unread atomic.Int64   // in flight
+	readers                  sync.WaitGroup // of telemetry streams; each ends with its stream
 }
 
 // serve runs f with the caller's session. f's context ends shortly before the caller's

@@ -57,6 +57,7 @@ func codeOf(err error) pb.Code {
 		{protocol.ErrNotEnoughReplicas, pb.Code_HA_NOT_AVAILABLE},
 		{protocol.ErrMessageTooLarge, pb.Code_MESSAGE_BODY_TOO_LARGE},
 		{protocol.ErrNoPermission, pb.Code_FORBIDDEN},
+		{proxy.ErrNoRoom, pb.Code_TOO_MANY_REQUESTS},
 		{protocol.ErrBrokerBusy, pb.Code_TOO_MANY_REQUESTS},
 		{protocol.ErrNotSupported, pb.Code_NOT_IMPLEMENTED},
 		{&protocol.Error{Code: protocol.TopicNotExist}, pb.Code_TOPIC_NOT_FOUND},

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"sync"
 
@@ -62,7 +63,7 @@ func (s security) ServerHandshake(conn net.Conn) (_ net.Conn, info credentials.A
 	if err != nil {
 		s.warned.Do(func() { s.log.Warn("connection refused; further ones are not logged", "from", from, "err", err) })
 	}
-	return conn, connection{info, make(chan struct{}, maxReads)}, err
+	return conn, &connection{AuthInfo: info, id: rand.Uint64(), reads: make(chan struct{}, maxReads)}, err
 }
 
 // replayConn is a connection whose first byte was read.

@@ -23,8 +23,9 @@ const (
 // leases are the messages that a push consumer has not settled. The SDKs leave their renewal
 // to the proxy. A renewal keeps the receipt, so the client's handle stays valid.
 type leases struct {
-	mu   sync.Mutex // guards held
-	held map[leaseKey]lease
+	mu     sync.Mutex // guards the rest
+	held   map[leaseKey]lease
+	latest map[assignment]*response // until the next receive
 }
 
 // leaseKey names a message. A redelivery replaces its lease.
@@ -37,6 +38,7 @@ type leaseKey struct {
 type lease struct {
 	ack            protocol.Ack
 	since, renewed time.Time
+	response       *response
 }
 
 func keyOf(a protocol.Ack) leaseKey {
@@ -49,14 +51,18 @@ func (l *leases) count() int {
 	return len(l.held)
 }
 
-func (l *leases) add(a protocol.Ack) {
+// add notes a message of a response.
+func (l *leases) add(a protocol.Ack, at assignment, r *response) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.held == nil {
-		l.held = make(map[leaseKey]lease)
+		l.held, l.latest = make(map[leaseKey]lease), make(map[assignment]*response)
+	}
+	if len(r.acks) == 0 {
+		l.latest[at], r.alone = r, len(l.held) == 0
 	}
 	now := time.Now()
-	l.held[keyOf(a)] = lease{a, now, now}
+	l.held[keyOf(a)], r.acks = lease{a, now, now, r}, append(r.acks, a)
 }
 
 // update edits the lease of a's delivery, and keeps it if edit returns true.
@@ -74,14 +80,13 @@ func (l *leases) update(a protocol.Ack, edit func(*lease) (keep bool)) {
 
 func (l *leases) drop(a protocol.Ack) { l.update(a, func(*lease) bool { return false }) }
 
-// take removes and returns all leases.
-func (l *leases) take() (all []protocol.Ack) {
+// all returns the leases, which stay.
+func (l *leases) all() (all []protocol.Ack) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, held := range l.held {
 		all = append(all, held.ack)
 	}
-	l.held = nil
 	return all
 }
 
@@ -100,16 +105,32 @@ func (l *leases) due(now time.Time) (due []protocol.Ack) {
 }
 
 func (s *Session) renew(ctx context.Context, now time.Time) {
-	if due := s.leases.due(now); len(due) > 0 {
-		ctx, cancel := context.WithTimeout(ctx, sweepInterval)
-		defer cancel()
-		s.extend(ctx, due, leaseTime, false)
+	if s.absent.Load() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, sweepInterval)
+	defer cancel()
+	s.extend(ctx, s.leases.missed(now), 0, true)
+	s.extend(ctx, s.leases.due(now), leaseTime, false)
+}
+
+// returned renews the messages of a client that was absent. They expire within lostDelay.
+func (s *Session) returned() {
+	if s.absent.Swap(false) {
+		s.tasks.Go(func(ctx context.Context) {
+			ctx, cancel := context.WithTimeout(ctx, sweepInterval)
+			defer cancel()
+			s.extend(ctx, s.leases.all(), leaseTime, false)
+		})
 	}
 }
 
 // extend sets the invisible time of messages and keeps their receipts. After a failure, a
 // message with a lease is tried again at the next renewal, and any other expires.
 func (s *Session) extend(ctx context.Context, acks []protocol.Ack, invisible time.Duration, suspend bool) {
+	if len(acks) == 0 {
+		return
+	}
 	var lanes [][]protocol.Ack
 	first := make(map[string]int) // a broker's first lane
 	for i, a := range acks {
@@ -129,7 +150,7 @@ func (s *Session) extend(ctx context.Context, acks []protocol.Ack, invisible tim
 				return err
 			}
 			s.leases.update(a, func(l *lease) bool {
-				l.renewed = time.Now()
+				l.renewed = time.Now().Add(invisible - leaseTime) // a shorter time is renewed sooner
 				return err == nil
 			})
 		}

@@ -265,6 +265,15 @@ func (c *cache[V]) peek(name string) V {
 	return c.entries[name].value
 }
 
+func (c *cache[V]) put(name string, value V) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.entries == nil || len(c.entries) > maxNames {
+		c.entries = make(map[string]cached[V])
+	}
+	c.entries[name] = cached[V]{value, time.Now()}
+}
+
 func (c *cache[V]) get(ctx context.Context, name string, fresh bool, read func(context.Context) (V, error)) (V, error) {
 	c.mu.Lock()
 	old, known := c.entries[name]
@@ -289,13 +298,12 @@ func (c *cache[V]) get(ctx context.Context, name string, fresh bool, read func(c
 	if known && transient(err) {
 		return old.value, nil
 	}
+	if err == nil {
+		c.put(name, value)
+		return value, nil
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.entries == nil || len(c.entries) > maxNames {
-		c.entries = make(map[string]cached[V])
-	}
-	if c.entries[name] = (cached[V]{value, time.Now()}); err != nil {
-		delete(c.entries, name)
-	}
+	delete(c.entries, name)
 	return value, err
 }

@@ -112,6 +112,7 @@ func (p *Proxy) Enter(id Identity) (*Session, error) {
 		p.sessions[key] = s
 	}
 	s.calls++
+	s.returned() // it does not block
 	return s, nil
 }
 

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -36,7 +37,19 @@ type Receive struct {
 	Renew bool
 	// OneIfFIFO reduces Max to 1 in a FIFO group.
 	OneIfFIFO bool
+
+	// With Renew, these show whether the client has got its previous response.
+	Queue      int
+	Connection uint64
+	Deadline   time.Time // of the call; zero = none
 }
+
+func (r *Receive) assignment() assignment {
+	return assignment{r.Group, r.Subscription.Topic, r.Broker, r.Queue}
+}
+
+// ErrNoRoom, from deliver, ends a response early. The messages before it stay delivered.
+var ErrNoRoom = errors.New("the endpoint holds too many messages that have not been read; read the open receives, or start fewer")
 
 // Delivery is a received message.
 type Delivery struct {
@@ -46,9 +59,12 @@ type Delivery struct {
 }
 
 // Receive passes the messages of one pop to deliver, and waits if there are none. After an
-// error of deliver it hands the remaining messages back.
+// error of deliver it hands all of them back, because the SDKs discard an incomplete response.
 func (s *Session) Receive(ctx context.Context, r Receive, deliver func(Delivery) error) error {
 	end, topic := time.Now().Add(r.Wait), r.Subscription.Topic
+	if r.Renew {
+		s.release(ctx, s.leases.nextReceive(r.assignment(), r.Connection), 0)
+	}
 	if err := s.Subscribe(ctx, r.Group, r.Renew, false, r.Subscription); err != nil {
 		return err
 	}
@@ -144,7 +160,13 @@ func (s *Session) popOnce(ctx context.Context, broker string, q *protocol.PopMes
 
 // deliverAll returns the number of messages that it has passed to deliver.
 func (s *Session) deliverAll(ctx context.Context, r *Receive, broker string, q *protocol.PopMessageRequest, resp *protocol.PopMessageResponse, deliver func(Delivery) error) (n int, failed error) {
-	var undelivered, foreign []protocol.Ack
+	if q.Topic == r.Subscription.Topic { // the others are passed on only to a subscriber of their topic
+		if err := s.caller.AuthorizeRecords(q.Info(), resp.Records, func(string) bool { return true }); err != nil {
+			return 0, err
+		}
+	}
+	var acks, foreign []protocol.Ack
+	sent := &response{connection: r.Connection, deadline: r.Deadline}
 	for _, record := range resp.Records {
 		m, err := s.codec.DecodeExt(record, broker, q.Topic)
 		var receipt protocol.Receipt
@@ -164,24 +186,35 @@ func (s *Session) deliverAll(ctx context.Context, r *Receive, broker string, q *
 				continue
 			}
 		}
-		if failed == nil {
-			if r.Renew { // before the client can settle it
-				s.leases.add(ack)
-			}
-			failed = deliver(Delivery{m, handle{ack, m.CommitLogOffset}.String(), resp.Invisible})
-		}
-		if failed == nil {
-			n++
+		if acks = append(acks, ack); failed != nil {
 			continue
 		}
-		s.leases.drop(ack)
-		undelivered = append(undelivered, ack)
+		if r.Renew { // before the client can settle it
+			s.leases.add(ack, r.assignment(), sent)
+		}
+		if failed = deliver(Delivery{m, handle{ack, m.CommitLogOffset}.String(), resp.Invisible}); failed == nil {
+			n++
+		}
 	}
-	if len(undelivered)+len(foreign) > 0 {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
-		defer cancel()
-		s.extend(ctx, undelivered, 0, true)
-		s.extend(ctx, foreign, foreignDelay, true)
+	if n > 0 && errors.Is(failed, ErrNoRoom) {
+		failed = nil
+	} else if failed != nil {
+		n = 0
 	}
+	s.release(ctx, acks[n:], 0)
+	s.release(ctx, foreign, foreignDelay)
 	return n, failed
+}
+
+// release hands back messages that the client has not got. They use up no attempt.
+func (s *Session) release(ctx context.Context, acks []protocol.Ack, invisible time.Duration) {
+	if len(acks) == 0 {
+		return
+	}
+	for _, a := range acks {
+		s.leases.drop(a)
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+	defer cancel()
+	s.extend(ctx, acks, invisible, true)
 }

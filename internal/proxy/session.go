@@ -34,6 +34,7 @@ type Session struct {
 	codec    *message.Codec
 	tasks    *node.Tasks
 	detached atomic.Bool // it had a stream and has none now
+	absent   atomic.Bool // it has sent no request since its stream ended
 
 	calls   int // running requests
 	lastUse time.Time
@@ -42,6 +43,7 @@ type Session struct {
 	transactions transactions
 	types        cache[Type]                 // by topic
 	groups       cache[protocol.GroupConfig] // by name
+	forwarded    cache[bool]                 // by handle: its dead letter is stored
 	retries      cache[bool]                 // by group and broker: whether its retry topic has messages
 
 	mu            sync.Mutex // guards the fields below
@@ -85,7 +87,7 @@ func (s *Session) close(suspend bool) error {
 	s.tasks.Stop(nil)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.tasks.Context()), time.Second)
 	defer cancel()
-	s.extend(ctx, s.leases.take(), handBackDelay, suspend)
+	s.extend(ctx, s.leases.all(), handBackDelay, suspend)
 	defer s.codec.Close()
 	return s.producer.Close() // brokers forget a client whose connection ends
 }

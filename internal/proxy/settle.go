@@ -68,8 +68,11 @@ func (s *Session) DeadLetter(ctx context.Context, d Settle, reason string) error
 		if err := s.checkPosition(ctx, h); err != nil {
 			return err
 		}
-		if _, err := produce.CallMaster(ctx, &s.producer, broker, &protocol.ConsumerSendMsgBackRequest{Group: d.Group, Topic: h.Topic, Position: h.position, DelayLevel: -1, LastError: reason}); err != nil {
-			return err
+		if !s.forwarded.peek(d.Handle) { // else only the acknowledgement has failed
+			if _, err := produce.CallMaster(ctx, &s.producer, broker, &protocol.ConsumerSendMsgBackRequest{Group: d.Group, Topic: h.Topic, Position: h.position, DelayLevel: -1, LastError: reason}); err != nil {
+				return err
+			}
+			s.forwarded.put(d.Handle, true)
 		}
 		_, err := produce.CallMaster(ctx, &s.producer, broker, &protocol.AckMessageRequest{Ack: h.Ack})
 		return err
@@ -107,6 +110,7 @@ func (s *Session) settle(ctx context.Context, d Settle, call func(handle) error)
 	if h.Receipt.Source == protocol.FromRetry {
 		h.Topic, h.Receipt.Source = message.RetryTopic(d.Group), protocol.FromTopic
 	}
+	s.leases.confirm(h.Ack)
 	if err = s.findBroker(ctx, d.Topic, h.Receipt.BrokerName); err == nil {
 		err = call(h)
 	}

@@ -52,8 +52,8 @@ func (st *Stream) Decode(q *protocol.CheckTransactionStateRequest) (*message.Ext
 	return st.s.codec.DecodeExt(q.Record, q.BrokerName, q.Topic)
 }
 
-// Lost reports that the stream has ended. Unless it was replaced, the client has crashed or
-// may have missed responses, so its messages are no longer renewed.
+// Lost reports that the stream has ended. Unless it was replaced, the client may have crashed,
+// so its messages expire after lostDelay if it sends no request.
 func (st *Stream) Lost(ctx context.Context) {
 	s := st.s
 	s.mu.Lock()
@@ -61,6 +61,7 @@ func (st *Stream) Lost(ctx context.Context) {
 	if current {
 		s.stream = nil
 		s.detached.Store(true)
+		s.absent.Store(true)
 	}
 	s.mu.Unlock()
 	if !current || s.tasks.Context().Err() != nil {
@@ -68,7 +69,7 @@ func (st *Stream) Lost(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	s.extend(ctx, s.leases.take(), lostDelay, false)
+	s.extend(ctx, s.leases.all(), lostDelay, false)
 	for _, topic := range topics {
 		s.client.Unregister(ctx, topic, "")
 	}

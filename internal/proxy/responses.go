@@ -1,0 +1,101 @@
+package proxy
+
+import (
+	"slices"
+	"time"
+
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// The API does not tell a server whether a response has arrived. A lost one would be renewed for
+// hours, so the proxy infers it. A push consumer has one receive per assignment at a time, and
+// starts the next at once unless its cache is full. It has thus got a response if it settles one
+// of its messages, or starts the next receive on the same connection before the deadline.
+//
+// Otherwise the response is in doubt. If the client held no other message, only a settlement could
+// have made room in its cache, so it has missed the response. If it did, the response counts as
+// missed once it has been the client's oldest for leaseTime. A wrong guess repeats messages, and
+// uses up no attempt.
+
+// assignment identifies the consecutive receives of a push consumer.
+type assignment struct {
+	group, topic, broker string
+	queue                int
+}
+
+// response is the result of one receive of a push consumer. leases.mu guards it.
+type response struct {
+	connection uint64
+	deadline   time.Time // of the call; zero = none
+	acks       []protocol.Ack
+	alone      bool      // the client held no other message
+	arrived    bool      // the client has shown that it has it
+	doubted    time.Time // since when it is in doubt and the oldest; zero = not in doubt
+}
+
+func (r *response) inDoubt() bool { return !r.arrived && !r.doubted.IsZero() }
+
+// confirm notes that the client has the response of a message.
+func (l *leases) confirm(a protocol.Ack) {
+	l.update(a, func(held *lease) bool {
+		held.response.arrived = true
+		return true
+	})
+}
+
+// nextReceive judges the previous response of an assignment, and returns its messages if the
+// client has missed it.
+func (l *leases) nextReceive(at assignment, connection uint64) (missed []protocol.Ack) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	previous, now := l.latest[at], time.Now()
+	delete(l.latest, at)
+	switch {
+	case previous == nil || previous.arrived:
+	case previous.connection == connection && (previous.deadline.IsZero() || now.Before(previous.deadline)):
+		previous.arrived = true
+	case previous.alone:
+		return l.takeLocked(previous)
+	default:
+		previous.doubted = now
+	}
+	return nil
+}
+
+// missed removes and returns the messages of the responses that have been in doubt long enough.
+func (l *leases) missed(now time.Time) (missed []protocol.Ack) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	oldest, live := now, make(map[*response]bool)
+	for _, held := range l.held {
+		if live[held.response] = true; !held.response.inDoubt() && held.since.Before(oldest) {
+			oldest = held.since
+		}
+	}
+	for at, r := range l.latest {
+		if !live[r] {
+			delete(l.latest, at)
+		}
+	}
+	for _, held := range l.held {
+		switch r := held.response; {
+		case !r.inDoubt():
+		case oldest.Before(held.since):
+			r.doubted = now
+		case now.Sub(r.doubted) >= leaseTime:
+			missed = append(missed, l.takeLocked(r)...)
+		}
+	}
+	return missed
+}
+
+// takeLocked removes and returns the leases of a response.
+func (l *leases) takeLocked(r *response) []protocol.Ack {
+	return slices.DeleteFunc(slices.Clone(r.acks), func(a protocol.Ack) bool {
+		if l.held[keyOf(a)].response != r {
+			return true
+		}
+		delete(l.held, keyOf(a))
+		return false
+	})
+}
