@@ -96,8 +96,7 @@ func (s *Store) recoverLog(cp *checkpoint) error {
 		return err
 	}
 	if s.damage != nil {
-		s.damage = cutShortError{s.damage, max(r.end, r.synced, r.latest)}
-		return nil
+		return s.noteCutShort(&r)
 	}
 	return s.settle(&r, keep, mark.again)
 }
@@ -173,8 +172,29 @@ func (s *Store) beginning(cp *checkpoint) (r recovery, at beginning, err error) 
 // cutShortError tells replication how much a copy must have to replace the unreadable part.
 type cutShortError struct {
 	error
-	last int64
+	last        int64
+	held, epoch int64
 }
+
+// noteCutShort adds to the store's damage what lies behind the readable part.
+func (s *Store) noteCutShort(r *recovery) error {
+	if r.bad != nil && r.bad.reason == r.lost { // no file has been read yet
+		if err := r.weigh(nil); err != nil {
+			return err
+		}
+	}
+	e := cutShortError{error: s.damage, last: max(r.end, r.synced, r.latest), held: max(r.end, r.latest)}
+	for i := range r.files {
+		if f := &r.files[i]; f.valid() && f.base <= e.held {
+			e.epoch = f.header.epoch
+		}
+	}
+	s.damage = e
+	return nil
+}
+
+// LastHeld returns the position and epoch of the last record that is still on disk.
+func (e cutShortError) LastHeld() (position, epoch int64) { return e.held, e.epoch }
 
 func (e cutShortError) Unwrap() error { return e.error }
 

@@ -30,8 +30,11 @@ type QueueStart struct {
 func (s *Store) Beginning() Beginning {
 	s.trimmer.mu.Lock() // nothing is deleted meanwhile
 	defer s.trimmer.mu.Unlock()
-	first := (*s.log.files.Load())[0]
-	b := Beginning{Position: first.base, Bytes: first.header.bytes, Epoch: first.header.epoch}
+	first := s.log.origin
+	if files := *s.log.files.Load(); len(files) > 0 {
+		first = files[0].header
+	}
+	b := Beginning{Position: first.base, Bytes: first.bytes, Epoch: first.epoch}
 	if first.base == 1 {
 		return b
 	}

@@ -145,6 +145,9 @@ func (f *sealedFile) readFrom(b *LogBatch, end int64, maxBytes int) error {
 // to. The error is less than one file.
 func (s *Store) BytesBetween(from, to int64) int64 {
 	files := *s.log.files.Load()
+	if len(files) == 0 {
+		return 0
+	}
 	return max(0, s.log.bytesUpTo(files, to)-s.log.bytesUpTo(files, from))
 }
 

@@ -264,6 +264,9 @@ func (s *Store) keptUpTo() int64 {
 		return s.indexUpTo()
 	}
 	files := *s.log.files.Load()
+	if len(files) == 0 {
+		return 0
+	}
 	return min(s.dispatched.Load(), files[len(files)-1].base-1)
 }
 

@@ -3,6 +3,7 @@ package pocketmq_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -292,22 +293,32 @@ func TestASlaveThatLostConfirmedRecordsCopiesThemAgain(t *testing.T) {
 
 // loseLogFile kills the master after 150 messages and removes one of its log files.
 func loseLogFile(t *testing.T, group []pocketmq.BrokerGroup, file func(n int) int) *pocketmq.Cluster {
+	return loseLogFileOf(t, group, 0, file)
+}
+
+func loseLogFileOf(t *testing.T, group []pocketmq.BrokerGroup, id int64, file func(n int) int) *pocketmq.Cluster {
 	group[0].Config.CommitLogFileSize = 4 << 10
 	// mqtest would report the corruption.
 	c, err := startCluster(context.Background(), t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: group})
 	require.NoError(t, err)
 	t.Cleanup(func() { assert.NoError(t, c.Close()) })
-	replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 150)
+	p := producer(t, c, pocketmq.ProducerConfig{})
+	for from := 0; from < 150; from += 10 {
+		replicated(t, p, from, 10)
+		time.Sleep(10 * time.Millisecond) // a slave writes a batch to one file
+	}
 	require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "old"}))
 	require.NoError(t, c.Admin().SetOffset(t.Context(), "old", queue("T", "broker-a", 0), 140))
 	time.Sleep(10 * time.Second)
-	require.NoError(t, c.Kill("broker-a", 0))
-	files := logFiles(t, c.Broker("broker-a", 0).Dir())
+	require.NoError(t, c.Kill("broker-a", id))
+	files := logFiles(t, c.Broker("broker-a", id).Dir())
 	require.NoError(t, os.RemoveAll(filepath.Dir(files[file(len(files))])))
 	return c
 }
 
+func firstFile(int) int    { return 0 }
 func middleFile(n int) int { return n / 2 }
+func lastFile(n int) int   { return n - 1 }
 
 func TestAMasterRestoresAMissingLogFileFromItsSlave(t *testing.T) {
 	t.Parallel()
@@ -318,10 +329,11 @@ func TestAMasterRestoresAMissingLogFileFromItsSlave(t *testing.T) {
 		slaveDown bool
 	}{
 		"middle":              {pair(1, sync), middleFile, false},
-		"first":               {pair(1, sync), func(int) int { return 0 }, false},
-		"last":                {pair(1, sync), func(n int) int { return n - 1 }, false},
+		"first":               {pair(1, sync), firstFile, false},
+		"last":                {pair(1, sync), lastFile, false},
 		"asynchronous":        {pair(1, pocketmq.BrokerConfig{}), middleFile, false},
 		"slave returns later": {pair(1, sync), middleFile, true},
+		"first, slave later":  {pair(1, sync), firstFile, true},
 		"failover":            {trio(), middleFile, false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -348,9 +360,21 @@ func TestAMasterRestoresAMissingLogFileFromItsSlave(t *testing.T) {
 }
 
 func TestAReaderLearnsThatTheLogEndsAtAMissingFile(t *testing.T) {
+	t.Run("middle", func(t *testing.T) { readUpToMissingFile(t, middleFile, true) })
+	t.Run("first", func(t *testing.T) { readUpToMissingFile(t, firstFile, false) })
+}
+
+func readUpToMissingFile(t *testing.T, file func(n int) int, readable bool) {
 	bubble(t, func(t *testing.T) {
-		c := loseLogFile(t, pair(0, pocketmq.BrokerConfig{}), middleFile)
+		c := loseLogFile(t, pair(0, pocketmq.BrokerConfig{}), file)
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+		time.Sleep(time.Minute) // of periodic tasks
+		c.Broker("broker-a", 0).Metrics()
+		conn := dial(t, c, "broker-a").(protocol.Conn)
+		_, err := protocol.Call(t.Context(), conn, &protocol.GetRuntimeInfoRequest{})
+		require.NoError(t, err)
+		_, err = protocol.Call(t.Context(), conn, &protocol.ReadReplicaRequest{Beginning: true})
+		require.NoError(t, err)
 		pc, err := c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset})
 		require.NoError(t, err)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -361,7 +385,7 @@ func TestAReaderLearnsThatTheLogEndsAtAMissingFile(t *testing.T) {
 			msgs, err = pc.Poll(ctx)
 			read += len(msgs)
 		}
-		assert.Positive(t, read)
+		assert.Equal(t, readable, read > 0)
 		assert.ErrorIs(t, err, pocketmq.ErrUnreadable)
 		assert.ErrorContains(t, err, "salvage")
 	})
@@ -382,4 +406,44 @@ func TestAMasterKeepsItsLaterLogFilesIfTheSlaveLacksThem(t *testing.T) {
 		assert.Equal(t, files, logFiles(t, c.Broker("broker-a", 0).Dir()))
 		assert.ElementsMatch(t, counted(120), in.bodies(), "from the slave")
 	})
+}
+
+func TestAFollowerCopiesAMissingLogFileAgain(t *testing.T) {
+	t.Parallel()
+	for name, file := range map[string]func(int) int{"first": firstFile, "middle": middleFile, "last": lastFile} {
+		for id, group := range [][]pocketmq.BrokerGroup{trio(), pair(1, pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication})} {
+			t.Run(fmt.Sprint(name, "/", id), func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					c := loseLogFileOf(t, group, int64(id), file)
+					time.Sleep(10 * time.Second)
+					require.NoError(t, c.Restart(t.Context(), "broker-a", int64(id)))
+					time.Sleep(10 * time.Second)
+					replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 150, 1)
+					time.Sleep(10 * time.Second)
+					assert.Equal(t, counted(151), contentAt(t, c, int64(id)))
+				})
+			})
+		}
+	}
+}
+
+func TestACorruptSlaveKeepsRecordsThatItsMasterLacks(t *testing.T) {
+	t.Parallel()
+	for name, others := range map[string]int{"shorter log": 0, "other records": 60} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := loseLogFileOf(t, pair(1, pocketmq.BrokerConfig{}), 1, middleFile)
+				master, dir := c.Broker("broker-a", 0), c.Broker("broker-a", 1).Dir()
+				require.NoError(t, master.Close())
+				require.NoError(t, second(store.CutEnd(store.Config{Dir: master.Dir(), Cluster: "DefaultCluster", Broker: "broker-a"}, 120)))
+				require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+				replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 200, others)
+				files := logFiles(t, dir)
+				require.NoError(t, c.Restart(t.Context(), "broker-a", 1))
+				time.Sleep(time.Minute)
+				assert.Equal(t, files, logFiles(t, dir))
+				assert.Contains(t, fmt.Sprintf("%+v", c.Broker("broker-a", 1).Status()), "this slave's log is corrupt")
+			})
+		})
+	}
 }

@@ -43,10 +43,8 @@ func (r *Replica) onLinkEvent(event ha.Event) {
 		node.Signal(r.syncNow)
 	case ha.MasterDisconnected:
 		if r.Failover() && errors.Is(e.Err, ha.ErrTooFarBehind) {
-			// A new incarnation has to rejoin the in-sync set before it can be elected.
 			log.Warn("the log is too far behind the master and is discarded", "err", e.Err)
-			r.renounced.Store(true)
-			r.elections.Renounce(newIncarnation())
+			r.renounce()
 		}
 		if r.groupStarting() && (errors.Is(e.Err, io.EOF) || neterr.IsReset(e.Err) || errors.Is(e.Err, protocol.ErrUnreachable)) {
 			log.Info("waiting for the master", "addr", e.Addr, "retry", e.Retry)

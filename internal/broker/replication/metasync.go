@@ -83,6 +83,9 @@ func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full bool) e
 	if errors.Is(status.Err, ha.ErrConfirmedMissing) || errors.Is(status.Err, ha.ErrDiverged) || errors.Is(status.Err, ha.ErrOldEpoch) {
 		return status.Err // the tables belong to the log that the slave keeps
 	}
+	if r.storage.ReadOnly() {
+		return r.store().Err() // so do these, until the log is copied again
+	}
 	master, err := r.registrar.FindMaster(ctx)
 	if err != nil {
 		return err

@@ -112,7 +112,7 @@ type Replica struct {
 	handoverEpoch atomic.Int64                // the epoch being handed over; 0 = none
 	announced     atomic.Bool                 // it has tried to register in its current role
 	metaSynced    atomic.Bool                 // it has tried one metadata sync with its current master
-	renounced     atomic.Bool                 // the log is too far behind and may be dropped
+	renounced     atomic.Bool                 // the log is too far behind or corrupt, and may be dropped
 	noEpoch       atomic.Pointer[error]       // why a master without failover cannot begin its epoch
 	stateErr      atomic.Pointer[error]       // why the election state cannot be saved
 

@@ -87,9 +87,14 @@ func (r *Replica) coversCorruption(ctx context.Context, peers []peer, end int64)
 	if first, _ := (replicaLog{r}).Bounds(); end >= first && !r.endsLike(p, end) {
 		return false
 	}
-	for from := end + 1; from <= p.log.End; {
+	return r.hasIntact(ctx, p, end+1, p.log.End)
+}
+
+// hasIntact reports whether the peer can read all its records in a range of positions.
+func (r *Replica) hasIntact(ctx context.Context, p peer, from, last int64) bool {
+	for from <= last {
 		got, err := r.readPeer(ctx, p, from)
-		if err != nil || len(got.Records) == 0 || slices.ContainsFunc(got.Records, store.IsLostEntry) {
+		if err != nil || len(got.Records) == 0 || slices.ContainsFunc(got.Records[:min(int64(len(got.Records)), last-from+1)], store.IsLostEntry) {
 			return false
 		}
 		from += int64(len(got.Records))

@@ -20,13 +20,9 @@ func (r *Replica) startSlave(role *Role, cfg ha.ReceiverConfig) error {
 	cfg.Cluster, cfg.Group, cfg.ID = r.env.Cluster, r.env.Name, r.env.ID
 	cfg.Heartbeat, cfg.Housekeeping, cfg.Redial = r.cfg.Heartbeat, r.cfg.Housekeeping, r.cfg.Redial
 	cfg.Log, cfg.OnEvent = replicaLog{r}, r.onLinkEvent
-	// A power loss may have removed confirmed records, which the master must send again. With
-	// failover, nextIncarnation does this.
-	if end := r.storage.Written(); !r.Failover() && !r.storage.ReadOnly() && r.state.confirmed.Load() > end {
-		if err := r.state.lowerConfirmed(end); err != nil {
-			r.env.Log.Error("confirmed position not persisted", "err", err)
-		}
-	}
+	r.forgetLostRecords()
+	tasks := r.newRoleTasks()
+	cfg.Dial = r.dialWhenWritable(tasks.Context(), cfg.Dial, cfg.LossEpoch)
 	receiver, err := ha.NewReceiver(cfg)
 	if err != nil {
 		return err
@@ -35,13 +31,23 @@ func (r *Replica) startSlave(role *Role, cfg ha.ReceiverConfig) error {
 	r.receiver.Store(receiver)
 	r.metaSynced.Store(false)
 	r.meta.Demote()
-	tasks := r.newRoleTasks()
 	if r.Failover() {
 		tasks.Go(r.announceRole)
 	}
 	tasks.Go(receiver.Run)
 	tasks.Go(r.syncMetadata)
 	return nil
+}
+
+// forgetLostRecords lowers the confirmed position to the end of the log. A power loss or corruption
+// may have removed confirmed records, which the master must send again. With failover,
+// nextIncarnation does this.
+func (r *Replica) forgetLostRecords() {
+	if end := r.storage.Written(); !r.Failover() && !r.storage.ReadOnly() && r.state.confirmed.Load() > end {
+		if err := r.state.lowerConfirmed(end); err != nil {
+			r.env.Log.Error("confirmed position not persisted", "err", err)
+		}
+	}
 }
 
 // dialRegisteredMaster dials the cached address of the master, and queries the
