@@ -131,7 +131,7 @@ func (c *Cluster) open(ctx context.Context) (err error) {
 	for _, g := range c.cfg.Groups {
 		groups = append(groups, g.Name)
 	}
-	if c.compacted, err = datadir.PlaceCompacted(c.dir, c.wire.ephemeral, c.cfg.CompactedTopics, groups); err != nil {
+	if c.compacted, err = datadir.PlaceCompacted(c.dir, c.wire.ephemeral, c.cfg.CompactedTopics, groups, c.stored); err != nil {
 		return err
 	}
 	return c.do(ctx, func(ctx context.Context) error {

@@ -3,6 +3,8 @@ package pocketmq_test
 import (
 	"iter"
 	"maps"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -113,14 +115,41 @@ func TestAKeyOfACompactedTopicStaysOnItsQueue(t *testing.T) {
 	}
 }
 
-func TestATablePutsNewKeysOnWritableBrokers(t *testing.T) {
+func deleteKeysWithProducer(t *testing.T, c *pocketmq.Cluster) {
+	p := producer(t, c, pocketmq.ProducerConfig{})
+	for _, key := range numbers(20) {
+		require.NoError(t, second(p.Send(t.Context(), &pocketmq.Message{Topic: "KV", Keys: []string{key}, ShardingKey: key, Tombstone: true})))
+	}
+}
+
+func TestATablePutsNewKeysWhereProducersDoDuringADrain(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := tableCluster(t, pocketmq.ClusterConfig{Groups: groups("a", "b")}, 1)
 		table := startTable(t, c)
 		require.NoError(t, c.Admin().WipeWritePerm(t.Context(), "b"))
 		time.Sleep(time.Minute)
 		fillTable(t, table, "v")
-		assert.Empty(t, queueContent(t, c, queue("KV", "b", 0)))
+		deleteKeysWithProducer(t, c)
+		require.NoError(t, table.Sync(t.Context()))
+		assert.Empty(t, tableContent(table))
+	})
+}
+
+func TestKeysKeepTheirQueuesInADirectoryWithoutAPlacement(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups("a", "b"), CompactedTopics: map[string]int{"KV": 2}}
+		c := run(t, cfg)
+		fillTable(t, startTable(t, c), "v")
+		require.NoError(t, c.Close())
+		files, _ := filepath.Glob(filepath.Join(cfg.Dir, "compactedTopics.json*"))
+		require.NotEmpty(t, files)
+		for _, file := range files {
+			require.NoError(t, os.Remove(file))
+		}
+		cfg.Groups = groups("a", "b", "c")
+		c = run(t, cfg)
+		deleteKeysWithProducer(t, c)
+		assert.Empty(t, tableContent(startTable(t, c)))
 	})
 }
 

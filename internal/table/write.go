@@ -53,8 +53,7 @@ func (t *Table) Put(ctx context.Context, key string, value []byte) error {
 		if err != nil {
 			return err
 		}
-		byKey := produce.Target{Movable: !t.ordered.Load()}
-		to := byKey
+		var to produce.Target // a new key goes where producers send it
 		if queues := t.holders(key); len(queues) > 0 {
 			to = produce.Target{Queue: &queues[0], Readable: true}
 		}
@@ -67,7 +66,7 @@ func (t *Table) Put(ctx context.Context, key string, value []byte) error {
 		if _, _, rerr := t.Client().Refresh(ctx, t.cfg.Topic); rerr != nil || node.Sleep(ctx, time.Millisecond) != nil {
 			return err
 		}
-		return t.write(ctx, m, byKey)
+		return t.write(ctx, m, produce.Target{Movable: !t.ordered.Load()})
 	})
 }
 
