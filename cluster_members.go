@@ -151,14 +151,13 @@ func (c *Cluster) startNameServer(ctx context.Context, i int, addr string) (*Nam
 	return s, nil
 }
 
-// startGroups starts broker groups concurrently.
+// startGroups starts the stored broker groups, and then the new ones, which inherit their settings.
 func (c *Cluster) startGroups(ctx context.Context, gs []BrokerGroup) error {
-	eg, ctx := errgroup.WithContext(ctx)
-	inherited := broker.Inherited(c.instances()) // empty while the cluster starts
+	var stored, added [][]*member
 	for _, g := range gs {
 		members := make([]*member, 0, 1+g.Slaves)
 		for id := range int64(1 + g.Slaves) {
-			members = append(members, &member{group: g.Name, id: id, groupSize: 1 + g.Slaves, cfg: c.memberConfig(g, id), inherited: inherited})
+			members = append(members, &member{group: g.Name, id: id, groupSize: 1 + g.Slaves, cfg: c.memberConfig(g, id)})
 		}
 		c.mu.Lock()
 		if g.Config.Failover {
@@ -166,9 +165,26 @@ func (c *Cluster) startGroups(ctx context.Context, gs []BrokerGroup) error {
 		}
 		c.members = append(c.members, members...)
 		c.mu.Unlock()
-		eg.Go(func() error { return c.startGroup(ctx, c.brokerGroup(g.Name), members) })
+		if slices.ContainsFunc(members, func(m *member) bool { return datadir.HasLog(m.cfg.Dir) }) {
+			stored = append(stored, members)
+		} else {
+			added = append(added, members)
+		}
 	}
-	return eg.Wait()
+	for _, groups := range [][][]*member{stored, added} {
+		eg, ctx := errgroup.WithContext(ctx)
+		inherited := broker.Inherited(c.instances()) // empty before the first group runs
+		for _, members := range groups {
+			for _, m := range members {
+				m.inherited = inherited
+			}
+			eg.Go(func() error { return c.startGroup(ctx, c.brokerGroup(members[0].group), members) })
+		}
+		if err := eg.Wait(); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // startGroup starts the controller or else the master first, so that the other members find

@@ -59,6 +59,23 @@ func TestAnAddedBrokerGroupGetsTheSettingsOfConsumerGroups(t *testing.T) {
 	}
 }
 
+func TestABrokerGroupAddedAtARestartGetsTheSettingsOfConsumerGroups(t *testing.T) {
+	t.Parallel()
+	for name, added := range map[string]pocketmq.BrokerGroup{"lone": {}, "failover": trio()[0]} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: trio()}
+				c := run(t, cfg)
+				require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g", MaxReconsume: 100}))
+				require.NoError(t, c.Close())
+				added.Name = "broker-b"
+				cfg.Groups = append([]pocketmq.BrokerGroup{added}, cfg.Groups...)
+				assert.Equal(t, 100, groupSettingsAt(t, run(t, cfg), "broker-b", 0, "g").RetryMaxTimes)
+			})
+		})
+	}
+}
+
 // A slow disk spreads the steps of a deletion over time, so each crash falls between two others.
 func TestACrashLeavesADeletionCompleteOrUndone(t *testing.T) {
 	t.Parallel()
