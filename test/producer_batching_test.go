@@ -122,3 +122,14 @@ func TestDisableBatchingGivesEachMessageItsOwnRequest(t *testing.T) {
 		assert.Equal(t, int64(100), sends.Load())
 	})
 }
+
+func TestAsynchronousSendsFindTheOnlyResponsiveBroker(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Groups: groups("a", "b", "c"), Topics: map[string]int{"T": 4}})
+		p := producer(t, c, pocketmq.ProducerConfig{})
+		require.NoError(t, second(p.Send(t.Context(), text("T", "route"))))
+		require.NoError(t, c.Pause("b", 0))
+		require.NoError(t, c.Pause("c", 0))
+		assert.Zero(t, sendConcurrently(t, p, true, 200))
+	})
+}

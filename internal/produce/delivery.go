@@ -127,10 +127,8 @@ func (d *delivery) choose() (err error) {
 		}
 	}
 	from := d.route
-	if len(d.skipped) > 0 && !fixed {
-		if rest := except(d.route, d.skipped); len(rest) > 0 {
-			from = rest
-		}
+	if len(d.tried) > 0 && !fixed {
+		from = d.retryQueues()
 	}
 	if d.out.reply != nil && len(d.tried) == 0 {
 		from = d.out.reply.prefer(from)
@@ -141,6 +139,22 @@ func (d *delivery) choose() (err error) {
 	}
 	d.queue, err = p.choose(d.out, from, d.queue.BrokerName)
 	return err
+}
+
+// retryQueues narrows the route for a retry. As long as a queue remains, it leaves out the
+// broker groups that are failing over, and then those already tried.
+func (d *delivery) retryQueues() []message.Queue {
+	var tried []string
+	for _, a := range d.tried {
+		tried = append(tried, a.broker)
+	}
+	queues := d.route
+	for _, avoid := range [...][]string{d.skipped, tried} {
+		if rest := except(queues, avoid); len(rest) > 0 {
+			queues = rest
+		}
+	}
+	return queues
 }
 
 // attempt sends once, within AttemptTimeout or its share of the remaining time.
