@@ -40,7 +40,9 @@ func (r *Replica) dialWhenWritable(role context.Context, dial func(context.Conte
 
 // checkMasterCopy fails unless the master has the records that this read-only log holds after end.
 func (r *Replica) checkMasterCopy(ctx context.Context, end, lossEpoch int64) error {
-	var short interface{ LastHeld() (position, epoch int64) }
+	var short interface {
+		LastHeld() (position, epoch int64)
+	}
 	if !errors.As(r.store().Err(), &short) {
 		return errors.New("the extent of the corruption is unknown")
 	}
