@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"regexp"
 	"runtime"
 	"runtime/pprof"
 	"slices"
@@ -269,6 +270,20 @@ func (s *soak) sample() soakSample {
 	return low
 }
 
+// openFilesByKind counts the open files by their directory in a broker's, where the system names them.
+func openFilesByKind() map[string]int {
+	kinds, inBroker := map[string]int{}, regexp.MustCompile(`-\d+/([a-zA-Z]+)|^([a-z_]+):`)
+	files, _ := os.ReadDir("/dev/fd")
+	for _, f := range files {
+		target, _ := os.Readlink("/dev/fd/" + f.Name())
+		if all := inBroker.FindAllStringSubmatch(target, -1); all != nil {
+			last := all[len(all)-1]
+			kinds[last[1]+last[2]]++
+		}
+	}
+	return kinds
+}
+
 // cycle kills a master, runs the workload until soakCycle has passed, and takes a sample.
 func (s *soak) cycle(begin time.Time) soakSample {
 	end := time.Now().Add(soakCycle - 3*time.Second)
@@ -287,6 +302,7 @@ func (s *soak) cycle(begin time.Time) soakSample {
 	defer s.mu.Unlock()
 	s.Logf("%7v: heap %5d KiB, %d goroutines, %d files; %d topics deleted, %d failed calls", time.Since(begin).Round(time.Second),
 		sample.heap>>10, sample.goroutines, sample.files, s.names, s.failed.Swap(0))
+	s.Log("   open files:", openFilesByKind())
 	require.Len(s, s.received, 11, "each reader must receive messages in each cycle")
 	clear(s.received)
 	return sample
