@@ -3,16 +3,15 @@ package mqtest
 import (
 	"context"
 	"errors"
-	"sync"
 	"testing"
 	"time"
+
+	"github.com/pocketmq/pocketmq/internal/probe"
 )
 
-// How long the helpers wait. Official clients take up to 30 s to notice a change.
-const (
-	realTimeout    = 45 * time.Second
-	virtualTimeout = 6 * time.Hour // outlasts 16 retries at the default delay levels
-)
+// virtualTimeout is how long the helpers wait in a bubble. It outlasts 16 retries at the default
+// delay levels.
+const virtualTimeout = 6 * time.Hour
 
 // errTestFailed ends the waits of a test that has already failed.
 var errTestFailed = errors.New("the test has already failed")
@@ -41,7 +40,7 @@ type timed struct {
 
 // waitContext limits a helper, and leaves the test time to print a failure.
 func waitContext(t testing.TB) (context.Context, context.CancelFunc) {
-	ctx, virtual, limit := context.WithoutCancel(t.Context()), inBubble(), realTimeout // helpers also work in a Cleanup
+	ctx, virtual, limit := context.WithoutCancel(t.Context()), inBubble(), probe.Timeout // helpers also work in a Cleanup
 	if own, ok := t.(timed); ok {
 		t, limit = own.TB, own.limit
 	} else if virtual {
@@ -55,42 +54,22 @@ func waitContext(t testing.TB) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, limit)
 }
 
-// diagnosis returns why a wait that has lasted for waited is not expected to succeed, or nil.
-type diagnosis func(ctx context.Context, waited time.Duration) error
-
 // watch is waitContext for a helper that waits for the code under test. The context also
 // ends, with a cause, when the test has failed or diagnose returns an error. diagnose may be
 // nil. It is not used with WithTimeout, or in a bubble, where hours may pass as intended.
-func watch(t testing.TB, diagnose diagnosis) (_ context.Context, stop func()) {
+func watch(t testing.TB, diagnose probe.Diagnosis) (_ context.Context, stop func()) {
 	ctx, release := waitContext(t)
-	ctx, cancel := context.WithCancelCause(ctx)
-	_, own := t.(timed)
-	began, guess := time.Now(), diagnose != nil && !own && !inBubble()
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		for pause(ctx, max(100*time.Millisecond, time.Since(began)/50)) {
-			if t.Failed() {
-				cancel(errTestFailed)
-			} else if waited := time.Since(began); guess && waited >= typoPatience {
-				if err := diagnose(ctx, waited); err != nil {
-					cancel(err)
-				}
-			}
+	if _, own := t.(timed); own || inBubble() {
+		diagnose = nil
+	}
+	ctx, end := probe.Watch(ctx, diagnose, func() error {
+		if t.Failed() {
+			return errTestFailed
 		}
+		return nil
 	})
 	return ctx, func() {
-		cancel(nil)
+		end()
 		release()
-		wg.Wait()
-	}
-}
-
-// pause waits for d, and reports false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

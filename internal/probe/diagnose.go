@@ -1,4 +1,4 @@
-package mqtest
+package probe
 
 import (
 	"context"
@@ -7,13 +7,13 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"testing"
 	"time"
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/settle"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // The code under test may still start a consumer, create a topic or recover. A wait
@@ -117,7 +117,7 @@ type groupState struct {
 func inspectGroup(ctx context.Context, c *pocketmq.Cluster, name string) groupState {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 	defer cancel()
-	g := groupState{name: name, known: checkRoutes(c) != nil}
+	g := groupState{name: name, known: CheckRoutes(c) != nil}
 	expired, expire := context.WithCancel(ctx)
 	expire()
 	if err := c.WaitConsumed(expired, name); err != nil {
@@ -184,9 +184,9 @@ func (g groupState) explain(cause error) (text string) {
 	return text
 }
 
-// diagnoseGroup is the diagnosis of a wait for a consumer group. A handler that has always
+// DiagnoseGroup is the diagnosis of a wait for a consumer group. A handler that has always
 // failed may still succeed, so only a retry beyond the timeout ends the wait.
-func diagnoseGroup(c *pocketmq.Cluster, name string) diagnosis {
+func DiagnoseGroup(c *pocketmq.Cluster, name string) Diagnosis {
 	return func(ctx context.Context, waited time.Duration) error {
 		end, _ := ctx.Deadline()
 		g := inspectGroup(ctx, c, name)
@@ -201,16 +201,16 @@ func diagnoseGroup(c *pocketmq.Cluster, name string) diagnosis {
 	}
 }
 
-// diagnoseTopic is the diagnosis of a wait for the messages of a topic.
-func diagnoseTopic(c *pocketmq.Cluster, topic string, n int) diagnosis {
+// DiagnoseTopic is the diagnosis of a wait for the messages of a topic.
+func DiagnoseTopic(c *pocketmq.Cluster, topic string, n int) Diagnosis {
 	if group, ok := groupOf(topic); ok {
-		return diagnoseGroup(c, group)
+		return DiagnoseGroup(c, group)
 	}
 	return func(ctx context.Context, waited time.Duration) error {
 		topics, err := c.Admin().Topics(ctx)
 		if errors.Is(err, pocketmq.ErrClosed) {
 			return err
-		} else if err != nil || checkRoutes(c) != nil {
+		} else if err != nil || CheckRoutes(c) != nil {
 			return nil
 		}
 		end, _ := ctx.Deadline()
@@ -264,9 +264,8 @@ func hasConsumers(c *pocketmq.Cluster, topic string, topics []string) bool {
 }
 
 // checkName fails if the empty result for a topic is likely due to a wrong name. For an
-// unknown consumer group without a similar name, it checks again when the test ends.
-func checkName(ctx context.Context, t testing.TB, c *pocketmq.Cluster, topic string) error {
-	t.Helper()
+// unknown consumer group without a similar name, it passes the check to later instead.
+func checkName(ctx context.Context, c *pocketmq.Cluster, topic string, later func(check func() error)) error {
 	topics, err := c.Admin().Topics(ctx)
 	if err != nil || slices.Contains(topics, topic) {
 		return err
@@ -274,7 +273,7 @@ func checkName(ctx context.Context, t testing.TB, c *pocketmq.Cluster, topic str
 	group, ok := groupOf(topic)
 	if !ok {
 		if hint := suggest(topic, topics); hint != "" {
-			return fmt.Errorf("the topic does not exist%s If the name is right, add it to ClusterConfig.Topics", hint)
+			return protocol.Tagged(fmt.Sprintf("the topic does not exist%s If the name is right, add it to ClusterConfig.Topics", hint), pocketmq.ErrNotFound)
 		}
 		return nil
 	}
@@ -284,15 +283,13 @@ func checkName(ctx context.Context, t testing.TB, c *pocketmq.Cluster, topic str
 		case err == nil:
 			return nil
 		case limit != typoPatience: // the test may count dead letters before it starts the group
-			t.Cleanup(func() {
-				t.Helper()
-				if _, err := checkGroup(ctx, c, group); err != nil {
-					t.Errorf("mqtest: the test has read topic %s, but %v", topic, err)
-				}
+			later(func() error {
+				_, err := checkGroup(ctx, c, group)
+				return err
 			})
 			return nil
 		case time.Since(began) >= 1500*time.Millisecond || !pause(ctx, 100*time.Millisecond):
-			return err
+			return protocol.Tagged(err.Error(), pocketmq.ErrNotFound)
 		}
 	}
 }
