@@ -224,11 +224,12 @@ var allowedImports = map[string]map[string]string{
 		"internal/namesrv":            "the running NameServer",
 	},
 	"contrib/console": {
-		"internal/clip": "limits error texts",
-		".":             "it shows and changes a Cluster",
-		"fault":         "the demo's producer avoids slow brokers",
-		"message":       "system topics and dead letters",
-		"protocol":      "the code of the requests that it delays",
+		"internal/probe": "the waits of mqtest",
+		"internal/clip":  "limits error texts",
+		".":              "it shows and changes a Cluster",
+		"fault":          "the demo's producer avoids slow brokers",
+		"message":        "system topics and dead letters",
+		"protocol":       "the code of the requests that it delays",
 	},
 	"contrib/grpcproxy": {
 		".":                "it serves a Cluster",
@@ -294,6 +295,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol": "long polls among the request codes",
 	},
 	"cmd/pocketmq": {
+		"internal/linkfault":  "link faults with -advertise",
 		"internal/clip":       "limits files and error texts",
 		"contrib/console":     "serve -http and demo",
 		"contrib/grpcproxy":   "serve -grpc and demo",

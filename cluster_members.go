@@ -153,6 +153,10 @@ func (c *Cluster) startNameServer(ctx context.Context, i int, addr string) (*Nam
 
 // startGroups starts the stored broker groups, and then the new ones, which inherit their settings.
 func (c *Cluster) startGroups(ctx context.Context, gs []BrokerGroup) error {
+	return c.startGroupsWith(ctx, gs, func() metadata.Inherited { return broker.Inherited(c.instances()) }) // empty before the first group runs
+}
+
+func (c *Cluster) startGroupsWith(ctx context.Context, gs []BrokerGroup, inherit func() metadata.Inherited) error {
 	var stored, added [][]*member
 	for _, g := range gs {
 		members := make([]*member, 0, 1+g.Slaves)
@@ -173,7 +177,7 @@ func (c *Cluster) startGroups(ctx context.Context, gs []BrokerGroup) error {
 	}
 	for _, groups := range [][][]*member{stored, added} {
 		eg, ctx := errgroup.WithContext(ctx)
-		inherited := broker.Inherited(c.instances()) // empty before the first group runs
+		inherited := inherit()
 		for _, members := range groups {
 			for _, m := range members {
 				m.inherited = inherited

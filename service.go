@@ -7,6 +7,7 @@ import (
 )
 
 // Service is a server that depends on a Cluster, such as the endpoint of contrib/grpcproxy.
+// If it also has a method Forget(), Cluster.Reset calls that while no broker runs.
 type Service interface {
 	// Announce registers the service's consumers with the brokers now. WaitConsumed and
 	// FastForward call it, also concurrently and after Close.
@@ -40,3 +41,9 @@ func (s *runningService) Start(ctx context.Context) error {
 }
 
 func (s *runningService) close() error { return s.life.Close(s.Close, s.Close) }
+
+func (s *runningService) forget() {
+	if f, ok := s.Service.(interface{ Forget() }); ok {
+		f.Forget()
+	}
+}

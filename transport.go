@@ -36,19 +36,28 @@ func InMemory() *MemoryNetwork {
 
 // networkOf returns the links of t, or nil for a custom Transport.
 func networkOf(t Transport) *MemoryNetwork {
+	if links := tcpLinks(t); links != nil {
+		return &MemoryNetwork{t, links.Rules}
+	}
+	n, _ := t.(*MemoryNetwork)
+	return n
+}
+
+// tcpLinks returns the links of a TCP transport, or of the command's wrapper of one; else nil.
+func tcpLinks(t Transport) *linkfault.Table {
 	switch t := t.(type) {
-	case *MemoryNetwork:
-		return t
 	case *remoting.Transport:
-		return &MemoryNetwork{t, t.Links().Rules}
+		return t.Links()
+	case interface{ WrappedLinks() *linkfault.Table }:
+		return t.WrappedLinks()
 	}
 	return nil
 }
 
 // release closes the sockets of closed clusters that a rule has kept open.
 func (n *MemoryNetwork) release() {
-	if tcp, ok := n.net.(*remoting.Transport); ok {
-		tcp.Links().Release()
+	if links := tcpLinks(n.net); links != nil {
+		links.Release()
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/linkfault"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -17,6 +18,11 @@ type throughLoopback struct {
 	pocketmq.Transport
 	remoteSlaves bool     // slaves of other processes need the advertised replication address
 	local        sync.Map // advertised address -> address on this machine
+}
+
+// WrappedLinks gives a Cluster the link faults of the wrapped TCP transport.
+func (t *throughLoopback) WrappedLinks() *linkfault.Table {
+	return t.Transport.(interface{ Links() *linkfault.Table }).Links()
 }
 
 // localHost is where this machine reaches what listens as l says.

@@ -10,9 +10,11 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -56,20 +58,39 @@ The first suits most tests. The third uses free ports, shown in the ready lines.
 The fifth keeps three copies of each message. The sixth is for a container that
 publishes ports 9876 and 10911 under the same numbers.`
 
-const serveExitCodes = `  0  stopped by a signal
+const serveExitCodes = `  0  stopped by a signal, or by -exit-with-stdin
   1  failed to start or to close its files
   2  usage error, or an invalid config file`
 
 func serveCommand(env *environment) *cobra.Command {
 	var f serveFlags
+	var withStdin bool
 	cmd := &cobra.Command{
 		Use: "serve", Short: "run name servers and brokers for RocketMQ clients", Long: serveHelp, Example: serveExamples,
 		Annotations: map[string]string{exitCodes: serveExitCodes},
 		Args:        wantArgs(), ValidArgsFunction: cobra.NoFileCompletions,
-		RunE: func(cmd *cobra.Command, _ []string) error { return f.run(cmd.Context(), env) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if withStdin {
+				return f.run(untilEOF(cmd.Context(), env.in), env)
+			}
+			return f.run(cmd.Context(), env)
+		},
 	}
 	f.define(cmd)
+	cmd.Flags().BoolVar(&withStdin, "exit-with-stdin", false, "shut down at the end of standard input. A parent that holds a pipe to it ends the servers with itself, even if it is killed")
 	return cmd
+}
+
+// untilEOF returns a context that also ends with in. A read cannot be interrupted, so its
+// goroutine may last as long as the process.
+func untilEOF(ctx context.Context, in io.Reader) context.Context {
+	signal.Ignore(syscall.SIGPIPE) // a log line to a dead parent would end the process before its cleanup
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		defer cancel()
+		_, _ = io.Copy(io.Discard, in) // an error also ends the input
+	}()
+	return ctx
 }
 
 // run serves until ctx ends.

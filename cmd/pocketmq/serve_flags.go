@@ -116,7 +116,7 @@ func (f *serveFlags) define(cmd *cobra.Command) {
 
 	f.grpc.define(cmd, "serve RocketMQ 5's gRPC API at `ADDR`, such as 127.0.0.1:8081")
 	f.http.define(cmd, "serve the web console, /metrics and /healthz at `ADDR`")
-	flags.BoolVar(&f.http.write, "http-write", false, "let the console send messages, move offsets and stop members")
+	flags.BoolVar(&f.http.write, "http-write", false, "let the console send, delete, inject faults, stop members and reset the cluster")
 
 	flags.Func("log", "log `LEVEL` for standard error: debug, info, warn or error (default: warn)", func(text string) error {
 		if f.log.UnmarshalText([]byte(strings.Replace(strings.ToLower(strings.TrimSpace(text)), "warning", "warn", 1))) != nil {

@@ -14,7 +14,9 @@ import (
 
 type sendRequest struct {
 	content
-	Delay duration `json:"delay"`
+	Delay      duration  `json:"delay"`
+	DelayLevel int       `json:"delayLevel"`
+	DeliverAt  time.Time `json:"deliverAt"`
 }
 
 type sendResponse struct {
@@ -41,7 +43,7 @@ func (c *Console) send(ctx context.Context, r *http.Request, q sendRequest) (sen
 	}
 	res, err := p.Send(ctx, &pocketmq.Message{
 		Topic: r.PathValue("topic"), Tag: q.Tag, Keys: q.Keys, ShardingKey: q.ShardingKey, Properties: q.Properties,
-		Body: append(q.BodyBase64, q.Body...), Delay: time.Duration(q.Delay),
+		Body: append(q.BodyBase64, q.Body...), Delay: time.Duration(q.Delay), DelayLevel: q.DelayLevel, DeliverAt: q.DeliverAt,
 	})
 	if res == nil {
 		return sendResponse{}, err

@@ -10,6 +10,7 @@ import (
 	"io"
 	"io/fs"
 	"net/http"
+	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -32,8 +33,8 @@ const (
 
 // Config configures a Console. The zero value is read-only and serves loopback only.
 type Config struct {
-	// AllowChanges enables the requests that send messages, reset offsets and stop
-	// servers.
+	// AllowChanges enables the requests that send messages, change topics, groups and
+	// offsets, inject faults, stop servers and reset the cluster.
 	AllowChanges bool
 	// Token must accompany each request for data as "Authorization: Bearer <Token>".
 	// Without one, connections to a non-loopback address are refused. The console uses
@@ -56,8 +57,18 @@ type Console struct {
 	mux     *http.ServeMux
 	origins http.CrossOriginProtection
 
-	mu     sync.Mutex       // guards delays
-	delays map[string]delay // by node name
+	routes []route
+
+	mu        sync.Mutex       // guards the fields below
+	delays    map[string]delay // by node name
+	faults    []injected       // oldest first
+	lastFault int64
+}
+
+// route is a pattern of the API, with the types of its JSON. openapi.yaml is checked against it.
+type route struct {
+	pattern           string
+	request, response reflect.Type
 }
 
 // New returns the console of a running cluster.
@@ -71,7 +82,7 @@ func New(cluster *pocketmq.Cluster, cfg Config) (*Console, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, path := range []string{"/{$}", "/console.css", "/console.js", "/dom.js", "/icon.svg", "/views.js"} {
+	for _, path := range []string{"/{$}", "/console.css", "/console.js", "/dom.js", "/icon.svg", "/openapi.yaml", "/views.js"} {
 		c.mux.Handle("GET "+path, http.FileServerFS(files))
 	}
 	c.mux.HandleFunc("GET /healthz", c.health)
@@ -86,6 +97,19 @@ func New(cluster *pocketmq.Cluster, cfg Config) (*Console, error) {
 	query(c, "groups/{group}", c.group)
 	query(c, "groups/{group}/dead-letters", c.deadLetters)
 	query(c, "scheduled", c.scheduled)
+	query(c, "faults", c.listFaults)
+	wait(c, "faults/{id}", c.awaitFault)
+	wait(c, "topics/{topic}/all-messages", c.allMessages)
+	wait(c, "groups/{group}/all-dead-letters", c.allDeadLetters)
+	wait(c, "groups/{group}/consumed", c.consumed)
+	change(c, "reset", c.resetCluster)
+	change(c, "topics/{topic}/create", c.createTopic)
+	change(c, "topics/{topic}/delete", c.deleteTopic)
+	change(c, "groups/{group}/create", c.createGroup)
+	change(c, "groups/{group}/delete", c.deleteGroup)
+	change(c, "faults", c.injectFault)
+	change(c, "faults/{id}/remove", c.removeFault)
+	change(c, "links/{action}", c.changeLink)
 	change(c, "topics/{topic}/messages", c.send)
 	change(c, "dead-letters/{id}/resend", c.resend)
 	change(c, "groups/{group}/reset", c.reset)
@@ -124,16 +148,25 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // query registers GET /api/<path>.
 func query[R any](c *Console, path string, serve func(context.Context, *http.Request) (R, error)) {
-	c.mux.Handle("GET /api/"+path, c.authorized(func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), queryTimeout)
+	wait(c, path, func(ctx context.Context, r *http.Request) (R, error) {
+		ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 		defer cancel()
-		resp, err := serve(ctx, r)
+		return serve(ctx, r)
+	})
+}
+
+// wait registers a query that sets its own timeout.
+func wait[R any](c *Console, path string, serve func(context.Context, *http.Request) (R, error)) {
+	c.routes = append(c.routes, route{"GET /api/" + path, reflect.TypeFor[none](), reflect.TypeFor[R]()})
+	c.mux.Handle("GET /api/"+path, c.authorized(func(w http.ResponseWriter, r *http.Request) {
+		resp, err := serve(r.Context(), r)
 		respond(w, resp, err)
 	}))
 }
 
 // change registers POST /api/<path>. An empty request body is the zero Q.
 func change[Q, R any](c *Console, path string, serve func(context.Context, *http.Request, Q) (R, error)) {
+	c.routes = append(c.routes, route{"POST /api/" + path, reflect.TypeFor[Q](), reflect.TypeFor[R]()})
 	c.mux.Handle("POST /api/"+path, c.authorized(func(w http.ResponseWriter, r *http.Request) {
 		if !c.cfg.AllowChanges {
 			fail(w, refuse(http.StatusForbidden, "the console is read-only: set Config.AllowChanges, or run pocketmq serve with -http-write"))
@@ -174,7 +207,7 @@ func decode[Q any](w http.ResponseWriter, r *http.Request, q *Q) error {
 		return refuse(http.StatusRequestEntityTooLarge, "the request exceeds %d MiB", maxRequestBytes>>20)
 	}
 	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && e.Field != "" {
-		return refuse(http.StatusBadRequest, "field %s cannot be a JSON %s", strings.TrimPrefix(e.Field, "content."), e.Value)
+		return refuse(http.StatusBadRequest, "field %s cannot be a JSON %s", strings.TrimPrefix(strings.TrimPrefix(e.Field, "content."), "durationRequest."), e.Value)
 	}
 	if _, ok := errors.AsType[refusal](err); ok {
 		return err

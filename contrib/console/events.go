@@ -57,6 +57,15 @@ func (l *Events) Record(e pocketmq.Event) {
 	l.list = append(l.list[max(len(l.list)+1-keptEvents, 0):], kept)
 }
 
+// clear drops the events. Their numbers continue. l may be nil.
+func (l *Events) clear() {
+	if l != nil {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.list = nil
+	}
+}
+
 type eventList struct {
 	Events []event `json:"events"` // oldest first
 }

@@ -88,6 +88,9 @@ func (c *Console) overview(ctx context.Context, _ *http.Request) (overview, erro
 	o := overview{Time: time.Now(), AllowChanges: c.cfg.AllowChanges, Demo: c.cfg.Demo != nil}
 	for i, addr := range c.cluster.NameServerAddrs() {
 		s := c.cluster.NameServer(i)
+		if s == nil { // a reset has just removed it
+			break
+		}
 		m := s.Metrics()
 		o.NameServers = append(o.NameServers, nameServer{m.Name, addr, state(m.Running, s.Paused()), len(m.Status.Brokers)})
 	}
@@ -167,7 +170,7 @@ func sortedValues[V any](m map[string]V) []V {
 func (c *Console) health(w http.ResponseWriter, _ *http.Request) {
 	problems := []string{"no name server is running"}
 	for i := range c.cluster.NameServerAddrs() {
-		if s := c.cluster.NameServer(i); s.Metrics().Running && !s.Paused() {
+		if s := c.cluster.NameServer(i); s != nil && s.Metrics().Running && !s.Paused() {
 			problems = nil
 		}
 	}

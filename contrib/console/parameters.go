@@ -62,6 +62,8 @@ func (p *queryParameters) time(name string) time.Time {
 // duration is a time.Duration that JSON gives as text, such as "1h30m".
 type duration time.Duration
 
+func (d duration) MarshalText() ([]byte, error) { return []byte(time.Duration(d).String()), nil }
+
 func (d *duration) UnmarshalText(text []byte) error {
 	parsed, err := time.ParseDuration(string(text))
 	if err != nil {

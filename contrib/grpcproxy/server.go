@@ -124,6 +124,8 @@ type clusterService struct{ *Server }
 
 func (s clusterService) Announce(ctx context.Context) { s.proxy.Announce(ctx) }
 
+func (s clusterService) Forget() { s.proxy.Forget() }
+
 func (cfg *Config) validate(inCluster bool) error {
 	var errs []error
 	add := func(failed bool, format string, args ...any) {

@@ -31,3 +31,23 @@ func Inherited(brokers []*Broker) (in metadata.Inherited) {
 	}
 	return in
 }
+
+// Readers collects the queues in which consumers may hold an offset, for the empty brokers that
+// replace these. Such a consumer would skip the new messages. The brokers may have stopped.
+func Readers(brokers []*Broker) (in metadata.Inherited) {
+	for _, b := range brokers {
+		restart := func(group, topic string, queue int) { in.Restart(b.env.Name, group, topic, queue) }
+		b.meta.Offsets.Advanced(restart)
+		for _, group := range b.members.Names() { // they may not have committed yet
+			for _, topic := range b.members.Topics(group) {
+				config, _ := b.meta.Topics.Get(topic)
+				for id := range config.ReadQueues {
+					if b.pullers.Offset(group, topic, id) > 0 {
+						restart(group, topic, id)
+					}
+				}
+			}
+		}
+	}
+	return in
+}

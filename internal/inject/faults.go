@@ -53,6 +53,17 @@ func (s *Faults) Add(f Fault) *Handle {
 	return h
 }
 
+// Reset removes all faults, and forgets their Nodes.
+func (s *Faults) Reset() {
+	s.mu.Lock()
+	handles := s.handles()
+	s.nodes = nil
+	s.mu.Unlock()
+	for _, h := range handles {
+		h.Remove()
+	}
+}
+
 // Nodes returns the Node selectors of all faults, including removed ones.
 func (s *Faults) Nodes() []string {
 	s.mu.Lock()

@@ -125,8 +125,10 @@ func (r *reader) readNew(ctx context.Context) error {
 func CheckRoutes(c *pocketmq.Cluster) error {
 	routed := make(map[string]bool)
 	for i := range c.NameServerAddrs() {
-		for _, b := range c.NameServer(i).Status().Brokers {
-			routed[b.Name] = true
+		if s := c.NameServer(i); s != nil { // a reset may have just removed it
+			for _, b := range s.Status().Brokers {
+				routed[b.Name] = true
+			}
 		}
 	}
 	for b := range c.Brokers() {

@@ -8,10 +8,24 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Inherited is what an added broker group takes over from the others. The zero value is empty.
+// Inherited is what an added broker group takes over from the others, or an empty broker from the
+// one that it replaces. The zero value is empty.
 type Inherited struct {
 	groups     map[string]protocol.GroupConfig
 	attributes map[string]protocol.Attributes // by topic
+	restarts   map[string]map[reader]bool     // by broker group
+}
+
+// Restart makes a group's running consumers resume at the start of a queue, as after the
+// deletion of its topic.
+func (in *Inherited) Restart(broker, group, topic string, queue int) {
+	if in.restarts == nil {
+		in.restarts = make(map[string]map[reader]bool)
+	}
+	if in.restarts[broker] == nil {
+		in.restarts[broker] = make(map[reader]bool)
+	}
+	in.restarts[broker][reader{Group: group, Topic: topic, Queue: queue}] = true
 }
 
 // Add takes the settings of one broker. Those of an earlier one win, unless they are defaults.
@@ -49,6 +63,9 @@ func hasDefaults(c protocol.GroupConfig) bool {
 // inherit applies Config.Inherited to the groups, and to the topics that exist here.
 func (m *Metadata) inherit() error {
 	in := m.cfg.Inherited
+	for r := range in.restarts[m.env.Name] {
+		m.Offsets.Restart(r.Group, r.Topic, r.Queue)
+	}
 	var groups []protocol.GroupConfig
 	for name, c := range in.groups {
 		own, _ := m.Groups.Get(name)

@@ -54,6 +54,21 @@ func (t *Table) Restart(group, topic string, queue int) {
 	t.resetLocked(at, restart)
 }
 
+// Advanced calls f for each queue in which a group's consumers may hold an offset above 0. f must
+// not use the table.
+func (t *Table) Advanced(f func(group, topic string, queue int)) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	for at, cell := range t.cells {
+		if cell.Load() > 0 {
+			f(at.group, at.topic, at.queue)
+		}
+	}
+	for at := range t.resets {
+		f(at.group, at.topic, at.queue)
+	}
+}
+
 func (t *Table) resetLocked(at groupQueue, offset int64) {
 	t.resets[at] = offset
 	t.movedLocked(at)

@@ -1,0 +1,87 @@
+package pocketmq
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/pocketmq/pocketmq/internal/broker"
+	"github.com/pocketmq/pocketmq/internal/broker/metadata"
+	"github.com/pocketmq/pocketmq/internal/node"
+)
+
+// Reset returns the cluster to its state after StartCluster, for the next test. It replaces all
+// servers, also stopped and paused ones, with empty ones at the same addresses. It removes added
+// members, injected faults and all link rules of the Transport.
+//
+// Clients and services keep running, and reconnect as after a restart. A running consumer resumes
+// at the start of its queues; of a broadcasting group, only one member does. Messages that
+// consumers have already fetched still reach their handlers.
+//
+// A cluster with ClusterConfig.Dir keeps its data and returns ErrNotSupported. After other errors
+// servers may be down: call Reset again.
+func (c *Cluster) Reset(ctx context.Context) error {
+	return c.change(ctx, func(ctx context.Context) error {
+		if !c.wire.ephemeral {
+			return fmt.Errorf("reset cluster %s: it would delete the data in %s; leave ClusterConfig.Dir unset, or run pocketmq serve without -dir, store paths, -flush sync and -min-free: %w", c.cfg.Name, c.dir, ErrNotSupported)
+		}
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if c.network != nil {
+			c.network.HealAll() // first: a rule would delay the closing of connections
+			c.network.rules.Unmatched(true)
+		}
+		readers := broker.Readers(c.instances())
+		if err := c.discardServers(); err != nil {
+			return err
+		}
+		c.wire.faults.Reset()
+		for _, cl := range c.startedClients() {
+			if s, ok := cl.service.(*runningService); ok {
+				s.forget()
+			}
+		}
+		for i, addr := range c.NameServerAddrs() {
+			if _, err := c.startNameServer(ctx, i, addr); err != nil {
+				return err
+			}
+		}
+		if err := c.startGroupsWith(ctx, c.cfg.Groups, func() metadata.Inherited { return readers }); err != nil {
+			return err
+		}
+		for i := range c.cfg.NameServers {
+			c.publishNameServer(c.NameServer(i))
+		}
+		return nil
+	})
+}
+
+// discardServers stops all servers and deletes their files. Only the configured name servers
+// stay listed, for their addresses.
+func (c *Cluster) discardServers() error {
+	c.mu.Lock()
+	members, servers, controllers := slices.Clone(c.members), slices.Clone(c.servers), maps.Clone(c.controllers)
+	c.mu.Unlock()
+	for _, m := range members {
+		m.disk.Slow(0)
+	}
+	for _, ctl := range controllers {
+		ctl.Stop()
+	}
+	// Name servers go first, or they would warn of each broker.
+	errs := []error{node.Each(servers, (*NameServer).Close), node.Each(slices.Collect(c.Brokers()), c.closeBroker)}
+	c.mu.Lock()
+	c.members, c.servers = nil, servers[:c.cfg.NameServers]
+	clear(c.controllers)
+	c.mu.Unlock()
+	entries, err := os.ReadDir(c.dir)
+	for _, e := range entries {
+		errs = append(errs, os.RemoveAll(filepath.Join(c.dir, e.Name())))
+	}
+	return errors.Join(append(errs, err)...)
+}

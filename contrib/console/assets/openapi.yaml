@@ -1,0 +1,615 @@
+openapi: 3.0.3
+info:
+  title: PocketMQ console API
+  version: "1"
+  description: |
+    Queries use GET and changes POST. Changes need `-http-write`. An empty request body is `{}`, and
+    unknown fields are refused. Escape `%` in a name as `%25`. Later versions may add routes and
+    response fields. docs/console.md has the access rules and limits.
+servers:
+  - url: .
+security:
+  - token: []
+  - {}
+
+paths:
+  /healthz:
+    get:
+      operationId: health
+      summary: Report whether a name server runs and every broker group can store messages.
+      security: []
+      responses:
+        "200": {description: Healthy, content: {text/plain: {schema: {type: string}}}}
+        "503": {description: The reasons, content: {text/plain: {schema: {type: string}}}}
+  /metrics:
+    get:
+      operationId: metrics
+      summary: Return Prometheus metrics, if the console is configured with them.
+      responses:
+        "200": {description: The metrics, content: {text/plain: {schema: {type: string}}}}
+        default: {$ref: "#/components/responses/Error"}
+  /api/overview:
+    get:
+      operationId: overview
+      summary: List the servers, topics and consumer groups.
+      responses:
+        "200": {$ref: "#/components/responses/Overview"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/events:
+    get:
+      operationId: events
+      summary: List the last 1,000 events, oldest first.
+      parameters:
+        - $ref: "#/components/parameters/after"
+      responses:
+        "200": {$ref: "#/components/responses/EventList"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/reset:
+    post:
+      operationId: resetCluster
+      summary: Return the cluster to its initial state, at the same addresses. The warning names faults that matched no node.
+      responses:
+        "200": {$ref: "#/components/responses/Partial"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/fast-forward:
+    post:
+      operationId: fastForward
+      summary: Let time pass for delays, retries, transaction checks and invisible times.
+      requestBody: {content: {application/json: {schema: {$ref: "#/components/schemas/DurationRequest"}}}}
+      responses:
+        "200": {$ref: "#/components/responses/Forwarded"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/scheduled:
+    get:
+      operationId: scheduled
+      summary: List the pending delayed messages, timers and retries, earliest first.
+      parameters:
+        - $ref: "#/components/parameters/limit"
+      responses:
+        "200": {$ref: "#/components/responses/MessageList"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/topics/{topic}:
+    get:
+      operationId: topic
+      summary: List the queues of a topic.
+      parameters:
+        - $ref: "#/components/parameters/topic"
+      responses:
+        "200": {$ref: "#/components/responses/Topic"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/topics/{topic}/create:
+    post:
+      operationId: createTopic
+      summary: Create or update a topic.
+      parameters:
+        - $ref: "#/components/parameters/topic"
+      requestBody: {content: {application/json: {schema: {$ref: "#/components/schemas/TopicRequest"}}}}
+      responses:
+        "200": {$ref: "#/components/responses/Partial"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/topics/{topic}/delete:
+    post:
+      operationId: deleteTopic
+      summary: Delete a topic with its messages and offsets. A missing topic is no error.
+      parameters:
+        - $ref: "#/components/parameters/topic"
+      responses:
+        "200": {$ref: "#/components/responses/Partial"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/topics/{topic}/messages:
+    get:
+      operationId: searchMessages
+      summary: Search a topic by id, or by any of key, from and to. Newest first.
+      parameters:
+        - $ref: "#/components/parameters/topic"
+        - $ref: "#/components/parameters/messageId"
+        - $ref: "#/components/parameters/key"
+        - $ref: "#/components/parameters/from"
+        - $ref: "#/components/parameters/to"
+        - $ref: "#/components/parameters/limit"
+      responses:
+        "200": {$ref: "#/components/responses/MessageList"}
+        default: {$ref: "#/components/responses/Error"}
+    post:
+      operationId: send
+      summary: Send a message.
+      parameters:
+        - $ref: "#/components/parameters/topic"
+      requestBody: {content: {application/json: {schema: {$ref: "#/components/schemas/SendRequest"}}}}
+      responses:
+        "200": {$ref: "#/components/responses/Sent"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/topics/{topic}/all-messages:
+    get:
+      operationId: allMessages
+      summary: Return all messages of a topic with whole bodies, oldest first, once there are atLeast.
+      parameters:
+        - $ref: "#/components/parameters/topic"
+        - $ref: "#/components/parameters/atLeast"
+        - $ref: "#/components/parameters/timeout"
+      responses:
+        "200": {$ref: "#/components/responses/MessageList"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/messages/{id}:
+    get:
+      operationId: message
+      summary: Return one message with its whole body.
+      parameters:
+        - $ref: "#/components/parameters/offsetId"
+      responses:
+        "200": {$ref: "#/components/responses/Message"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/groups/{group}:
+    get:
+      operationId: group
+      summary: List the members and queues of a consumer group.
+      parameters:
+        - $ref: "#/components/parameters/group"
+      responses:
+        "200": {$ref: "#/components/responses/Group"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/groups/{group}/create:
+    post:
+      operationId: createGroup
+      summary: Create a consumer group, or replace its settings.
+      parameters:
+        - $ref: "#/components/parameters/group"
+      requestBody: {content: {application/json: {schema: {$ref: "#/components/schemas/GroupRequest"}}}}
+      responses:
+        "200": {$ref: "#/components/responses/Partial"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/groups/{group}/delete:
+    post:
+      operationId: deleteGroup
+      summary: Delete a consumer group with its offsets and retries. Its dead letters stay.
+      parameters:
+        - $ref: "#/components/parameters/group"
+      responses:
+        "200": {$ref: "#/components/responses/Partial"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/groups/{group}/consumed:
+    get:
+      operationId: waitConsumed
+      summary: Wait until a consumer group has finished every message and has no pending retry.
+      parameters:
+        - $ref: "#/components/parameters/group"
+        - $ref: "#/components/parameters/timeout"
+      responses:
+        "200": {$ref: "#/components/responses/Empty"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/groups/{group}/reset:
+    post:
+      operationId: resetOffsets
+      summary: Move the offsets of a consumer group.
+      parameters:
+        - $ref: "#/components/parameters/group"
+      requestBody: {content: {application/json: {schema: {$ref: "#/components/schemas/OffsetsRequest"}}}}
+      responses:
+        "200": {$ref: "#/components/responses/Offsets"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/groups/{group}/dead-letters:
+    get:
+      operationId: searchDeadLetters
+      summary: Search the dead letters of a consumer group. Newest first.
+      parameters:
+        - $ref: "#/components/parameters/group"
+        - $ref: "#/components/parameters/from"
+        - $ref: "#/components/parameters/to"
+        - $ref: "#/components/parameters/limit"
+      responses:
+        "200": {$ref: "#/components/responses/MessageList"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/groups/{group}/all-dead-letters:
+    get:
+      operationId: allDeadLetters
+      summary: Return all dead letters with whole bodies, oldest first, once there are atLeast.
+      parameters:
+        - $ref: "#/components/parameters/group"
+        - $ref: "#/components/parameters/atLeast"
+        - $ref: "#/components/parameters/timeout"
+      responses:
+        "200": {$ref: "#/components/responses/MessageList"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/dead-letters/{id}/resend:
+    post:
+      operationId: resendDeadLetter
+      summary: Redeliver a dead letter to its group once.
+      parameters:
+        - $ref: "#/components/parameters/offsetId"
+      responses:
+        "200": {$ref: "#/components/responses/Empty"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/groups/{group}/add-consumer:
+    post:
+      operationId: addConsumer
+      summary: Start a consumer. Only in the demo.
+      parameters:
+        - $ref: "#/components/parameters/group"
+      responses:
+        "200": {$ref: "#/components/responses/Consumer"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/groups/{group}/remove-consumer:
+    post:
+      operationId: removeConsumer
+      summary: Stop a consumer. Only in the demo.
+      parameters:
+        - $ref: "#/components/parameters/group"
+      responses:
+        "200": {$ref: "#/components/responses/Consumer"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/faults:
+    get:
+      operationId: faults
+      summary: List the request faults. The warning names faults and link rules that have matched no node.
+      responses:
+        "200": {$ref: "#/components/responses/FaultList"}
+        default: {$ref: "#/components/responses/Error"}
+    post:
+      operationId: injectFault
+      summary: Inject a request fault.
+      requestBody: {content: {application/json: {schema: {$ref: "#/components/schemas/FaultRequest"}}}}
+      responses:
+        "200": {$ref: "#/components/responses/Fault"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/faults/{id}:
+    get:
+      operationId: waitFault
+      summary: Return a request fault, once it has atLeast hits.
+      parameters:
+        - $ref: "#/components/parameters/faultId"
+        - $ref: "#/components/parameters/atLeast"
+        - $ref: "#/components/parameters/timeout"
+      responses:
+        "200": {$ref: "#/components/responses/Fault"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/faults/{id}/remove:
+    post:
+      operationId: removeFault
+      summary: Remove a request fault.
+      parameters:
+        - $ref: "#/components/parameters/faultId"
+      responses:
+        "200": {$ref: "#/components/responses/Fault"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/links/{action}:
+    post:
+      operationId: changeLink
+      summary: Add or remove a link fault.
+      parameters:
+        - $ref: "#/components/parameters/linkAction"
+      requestBody: {content: {application/json: {schema: {$ref: "#/components/schemas/LinkRequest"}}}}
+      responses:
+        "200": {$ref: "#/components/responses/Empty"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/brokers/{group}/{id}/{action}:
+    post:
+      operationId: controlBroker
+      summary: Kill, restart, pause or resume a broker.
+      parameters:
+        - $ref: "#/components/parameters/brokerGroup"
+        - $ref: "#/components/parameters/brokerId"
+        - $ref: "#/components/parameters/action"
+      responses:
+        "200": {$ref: "#/components/responses/Empty"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/brokers/{group}/{id}/delay:
+    post:
+      operationId: delayBroker
+      summary: Delay each send at a broker. 0s ends it.
+      parameters:
+        - $ref: "#/components/parameters/brokerGroup"
+        - $ref: "#/components/parameters/brokerId"
+      requestBody: {content: {application/json: {schema: {$ref: "#/components/schemas/DurationRequest"}}}}
+      responses:
+        "200": {$ref: "#/components/responses/Empty"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/nameservers/{index}/{action}:
+    post:
+      operationId: controlNameServer
+      summary: Kill, restart, pause or resume a name server.
+      parameters:
+        - $ref: "#/components/parameters/index"
+        - $ref: "#/components/parameters/action"
+      responses:
+        "200": {$ref: "#/components/responses/Empty"}
+        default: {$ref: "#/components/responses/Error"}
+
+components:
+  securitySchemes:
+    token: {type: http, scheme: bearer, description: Required if the console has a token.}
+
+  parameters:
+    topic: {name: topic, in: path, required: true, schema: {type: string}}
+    group: {name: group, in: path, required: true, schema: {type: string}, description: A consumer group.}
+    offsetId: {name: id, in: path, required: true, schema: {type: string}, description: The offsetId of a message.}
+    faultId: {name: id, in: path, required: true, schema: {type: integer, format: int64, minimum: 0}}
+    brokerGroup: {name: group, in: path, required: true, schema: {type: string}, description: A broker group.}
+    brokerId: {name: id, in: path, required: true, schema: {type: integer, format: int64, minimum: 0}, description: "The configured ID, also after a failover."}
+    index: {name: index, in: path, required: true, schema: {type: integer, format: int64, minimum: 0}}
+    action: {name: action, in: path, required: true, schema: {type: string, enum: [kill, restart, pause, resume]}}
+    linkAction: {name: action, in: path, required: true, schema: {type: string, enum: [cut, cut-one-way, drop, delay, heal, heal-all]}}
+    after: {name: after, in: query, schema: {type: integer, format: int64, minimum: 0}, description: Skips the events up to this seq.}
+    messageId: {name: id, in: query, schema: {type: string}, description: The id or offsetId of a message.}
+    key: {name: key, in: query, schema: {type: string}}
+    from: {name: from, in: query, schema: {type: string, format: date-time}}
+    to: {name: to, in: query, schema: {type: string, format: date-time}}
+    limit: {name: limit, in: query, schema: {type: integer, minimum: 1, maximum: 1000, default: 50}}
+    atLeast: {name: atLeast, in: query, schema: {type: integer, minimum: 0, default: 0}, description: The number to wait for.}
+    timeout: {name: timeout, in: query, schema: {$ref: "#/components/schemas/Duration"}, description: "At most 1h. Without it a wait lasts 45 s, and ends earlier if it cannot succeed."}
+
+  responses:
+    Error:
+      description: |
+        400, 413, 414: the request is invalid or too large. 401, 403: an access rule refuses it.
+        404: no such topic, group, message, fault or member. 409: not possible in this state.
+        503: the cluster cannot serve it now. 504: a wait has failed, and the error says why.
+      content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}
+    Consumer: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/Consumer"}}}}
+    Empty: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/Empty"}}}}
+    EventList: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/EventList"}}}}
+    Fault: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/Fault"}}}}
+    FaultList: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/FaultList"}}}}
+    Forwarded: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/Forwarded"}}}}
+    Group: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/Group"}}}}
+    Message: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/Message"}}}}
+    MessageList: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/MessageList"}}}}
+    Offsets: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/Offsets"}}}}
+    Overview: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/Overview"}}}}
+    Partial: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/Partial"}}}}
+    Sent: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/Sent"}}}}
+    Topic: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/Topic"}}}}
+
+  schemas:
+    Duration: {type: string, description: "A number with the unit ms, s, m or h, or several.", example: 1m30s}
+    Empty: {type: object, properties: {}}
+    Error:
+      type: object
+      required: [error]
+      properties:
+        error: {type: string}
+    Partial:
+      type: object
+      properties:
+        warning: {type: string, description: Why the result or the change may be incomplete.}
+    Queue:
+      type: object
+      properties:
+        topic: {type: string}
+        broker: {type: string}
+        queue: {type: integer}
+    Content:
+      type: object
+      properties:
+        tag: {type: string}
+        keys: {type: array, items: {type: string}}
+        shardingKey: {type: string, description: Messages with equal keys keep their order.}
+        properties: {type: object, additionalProperties: {type: string}}
+        body: {type: string, description: Absent if the body is empty or not UTF-8.}
+        bodyBase64: {type: string, format: byte, description: Replaces body.}
+    SendRequest:
+      description: Give body or bodyBase64, and at most one of delay, delayLevel and deliverAt.
+      type: object
+      allOf: [{$ref: "#/components/schemas/Content"}]
+      properties:
+        delay: {$ref: "#/components/schemas/Duration"}
+        delayLevel: {type: integer, description: From 1.}
+        deliverAt: {type: string, format: date-time}
+    Sent:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Partial"}]
+      properties:
+        id: {type: string}
+        offsetId: {type: string}
+        location: {$ref: "#/components/schemas/Queue"}
+        offset: {type: integer, format: int64}
+    Message:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Content"}]
+      properties:
+        id: {type: string}
+        offsetId: {type: string}
+        topic: {type: string, description: The original topic of a retry or dead letter.}
+        location: {$ref: "#/components/schemas/Queue"}
+        offset: {type: integer, format: int64}
+        storeTime: {type: string, format: date-time}
+        bodySize: {type: integer}
+        truncated: {type: boolean, description: Only the first 4 KiB of the body are given.}
+        retries: {type: integer}
+        lastError: {type: string, description: Only PocketMQ's push consumer reports it.}
+        due: {type: string, format: date-time, description: Of a scheduled message.}
+        retryGroup: {type: string, description: Of a scheduled retry.}
+    MessageList:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Partial"}]
+      properties:
+        messages: {type: array, items: {$ref: "#/components/schemas/Message"}}
+    TopicRequest:
+      type: object
+      properties:
+        queues: {type: integer, description: Per broker group. The default is 8.}
+        type: {type: string, enum: [NORMAL, FIFO, DELAY, TRANSACTION, PRIORITY, MIXED, UNSPECIFIED], description: What gRPC clients may send.}
+        order: {type: boolean, description: Keeps each sharding key on its queue while a broker is down.}
+        compacted: {type: boolean}
+        brokers: {type: array, items: {type: string}, description: Broker groups. The default is all.}
+    Topic:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Partial"}]
+      properties:
+        queues: {type: array, items: {$ref: "#/components/schemas/TopicQueue"}}
+    TopicQueue:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Queue"}]
+      properties:
+        minOffset: {type: integer, format: int64}
+        maxOffset: {type: integer, format: int64}
+        lastStoreTime: {type: string, format: date-time}
+    GroupRequest:
+      type: object
+      properties:
+        fifo: {type: boolean, description: gRPC consumers receive each queue in order.}
+        maxRetries: {type: integer, description: The default is 16. A remoting consumer's own limit overrides it.}
+        retryDelays: {type: array, items: {$ref: "#/components/schemas/Duration"}, description: For gRPC push consumers. The last one repeats.}
+    Group:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Partial"}]
+      properties:
+        name: {type: string}
+        broadcasting: {type: boolean}
+        orderly: {type: boolean}
+        conflict: {type: string, description: How the members' subscriptions differ.}
+        members: {type: array, items: {$ref: "#/components/schemas/GroupMember"}}
+        queues: {type: array, items: {$ref: "#/components/schemas/GroupQueue"}}
+        lagUnknown: {type: string, description: Why queues are missing.}
+    GroupMember:
+      type: object
+      properties:
+        clientId: {type: string}
+        addr: {type: string}
+        subscriptions: {type: object, additionalProperties: {type: string}}
+    GroupQueue:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Queue"}]
+      properties:
+        owners: {type: array, items: {type: string}}
+        committed: {type: integer, format: int64}
+        maxOffset: {type: integer, format: int64}
+        lag: {type: integer, format: int64}
+    OffsetsRequest:
+      type: object
+      required: [topic, to]
+      properties:
+        topic: {type: string}
+        to: {type: string, description: "first, last or an RFC 3339 time."}
+    Offsets:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Partial"}]
+      properties:
+        offsets: {type: array, items: {$ref: "#/components/schemas/QueueOffset"}}
+    QueueOffset:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Queue"}]
+      properties:
+        offset: {type: integer, format: int64}
+    Consumer:
+      type: object
+      properties:
+        clientId: {type: string}
+    DurationRequest:
+      type: object
+      required: [duration]
+      properties:
+        duration: {$ref: "#/components/schemas/Duration"}
+    Forwarded:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Partial"}]
+      properties:
+        stalled: {type: array, items: {$ref: "#/components/schemas/StalledGroup"}, description: The groups that it stopped waiting for.}
+    StalledGroup:
+      type: object
+      properties:
+        group: {type: string}
+        reason: {type: string}
+    FaultRequest:
+      description: All given selectors must match. Give at most one of error, drop and dropReply. Without an action it only counts.
+      type: object
+      properties:
+        request: {type: string, enum: [send, pull, pop, ack, send-back, commit-offset, end-transaction, heartbeat, route]}
+        code: {type: integer, description: A remoting request code. Replaces request.}
+        node: {type: string, description: "The server, such as ns-0, broker-a/0 or broker-a."}
+        from: {type: string, description: The caller. Official remoting clients have no name.}
+        topic: {type: string}
+        group: {type: string}
+        times: {type: integer, description: How many requests it acts on. The default is all.}
+        error: {type: string, description: Fails the request with this text.}
+        errorCode: {type: integer, description: Fails the request with this remoting response code. The default is 1.}
+        drop: {type: boolean, description: The request is lost.}
+        dropReply: {type: boolean, description: The request is served and its response is lost.}
+        delay: {$ref: "#/components/schemas/Duration"}
+    Fault:
+      type: object
+      allOf: [{$ref: "#/components/schemas/FaultRequest"}]
+      properties:
+        id: {type: integer, format: int64}
+        hits: {type: integer}
+    FaultList:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Partial"}]
+      properties:
+        faults: {type: array, items: {$ref: "#/components/schemas/Fault"}}
+    LinkRequest:
+      description: An end is a node, a broker group, an address or `*`. Only cut-one-way has a direction, and heal-all has no fields.
+      type: object
+      properties:
+        from: {type: string}
+        to: {type: string}
+        duration: {allOf: [{$ref: "#/components/schemas/Duration"}], description: Only for delay.}
+    Overview:
+      description: The counters in and out restart with their broker.
+      type: object
+      properties:
+        time: {type: string, format: date-time}
+        cluster: {type: string}
+        allowChanges: {type: boolean}
+        demo: {type: boolean}
+        nameServers: {type: array, items: {$ref: "#/components/schemas/NameServer"}}
+        brokers: {type: array, items: {$ref: "#/components/schemas/Broker"}}
+        topics: {type: array, items: {$ref: "#/components/schemas/TopicSummary"}}
+        groups: {type: array, items: {$ref: "#/components/schemas/GroupSummary"}}
+    NameServer:
+      type: object
+      properties:
+        name: {type: string}
+        addr: {type: string}
+        state: {type: string, enum: [running, paused, stopped]}
+        brokers: {type: integer}
+    Broker:
+      type: object
+      properties:
+        group: {type: string}
+        id: {type: integer, format: int64}
+        addr: {type: string}
+        state: {type: string, enum: [running, paused, stopped]}
+        role: {type: string, enum: [master, slave]}
+        epoch: {type: integer, format: int64}
+        writable: {type: boolean}
+        problem: {type: string}
+        delayMs: {type: integer, format: int64}
+        in: {type: integer, format: int64}
+        out: {type: integer, format: int64}
+        scheduled: {type: integer, format: int64}
+        replication: {$ref: "#/components/schemas/Replication"}
+    Replication:
+      type: object
+      properties:
+        connected: {type: boolean}
+        inSync: {type: boolean}
+        lagMessages: {type: integer, format: int64}
+        lagMs: {type: integer, format: int64}
+    TopicSummary:
+      type: object
+      properties:
+        name: {type: string}
+        system: {type: boolean}
+        in: {type: integer, format: int64}
+    GroupSummary:
+      type: object
+      properties:
+        name: {type: string}
+        out: {type: integer, format: int64}
+        lag: {type: integer, format: int64}
+        inFlight: {type: integer, format: int64}
+        retries: {type: integer, format: int64}
+        deadLetters: {type: integer, format: int64}
+        lagUnknown: {type: string, description: Why lag is only the known part.}
+    EventList:
+      type: object
+      properties:
+        events: {type: array, items: {$ref: "#/components/schemas/Event"}}
+    Event:
+      type: object
+      properties:
+        seq: {type: integer, format: int64}
+        time: {type: string, format: date-time}
+        node: {type: string}
+        type: {type: string}
+        fields: {type: object, additionalProperties: {type: string}}
