@@ -492,6 +492,9 @@ var allowedCalls = map[string]map[string]string{
 	"store/append.go": {
 		"context.Background": "a leader in place of callers that left works for those that stayed",
 	},
+	"internal/vfs/retry.go": {
+		"time.Sleep": "file operations have no ctx, and nothing signals that another program has closed its handle",
+	},
 	"mqtest/goroutines.go": {
 		"time.Sleep": "goroutines that have been joined end within an instant that nothing signals",
 	},

@@ -312,7 +312,7 @@ func (s *Store) Discard() error {
 		s.endAppends(false)
 		err := errors.Join(s.log.closeFiles(s.log.closing()), s.extents.Close(), s.index.Close(), vfs.Unlock(s.lock))
 		s.lock = nil // the folder could not be removed on Windows
-		return errors.Join(err, os.RemoveAll(s.cfg.Dir))
+		return errors.Join(err, vfs.Volatile().Remove(s.cfg.Dir))
 	})
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 
 	"github.com/pocketmq/pocketmq/ha"
 	"github.com/pocketmq/pocketmq/internal/statefile"
@@ -62,7 +61,7 @@ func (c *Controller) setAsideCorruptState() error {
 	}
 	for _, path := range []string{c.cfg.Path, c.cfg.Path + ".bak"} {
 		to := path + ".damaged"
-		switch err := os.Rename(path, to); {
+		switch err := vfs.Volatile().Rename(path, to); {
 		case errors.Is(err, fs.ErrNotExist):
 		case err != nil:
 			return fmt.Errorf("controller of %s: %w", c.cfg.Group, err)

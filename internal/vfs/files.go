@@ -21,11 +21,11 @@ func (d FS) WriteFile(path string, data []byte, perm fs.FileMode) error {
 		return err
 	}
 	const flags = os.O_WRONLY | os.O_CREATE | os.O_EXCL
-	f, err := os.OpenFile(path, flags, perm)
+	f, err := d.openFile(path, flags, perm)
 	if errors.Is(err, fs.ErrNotExist) {
 		searchable := perm | (perm&0o444)>>2
 		if err = d.MkdirAll(filepath.Dir(path), searchable); err == nil {
-			f, err = os.OpenFile(path, flags, perm)
+			f, err = d.openFile(path, flags, perm)
 		}
 	}
 	if err != nil {
@@ -61,7 +61,7 @@ func (d FS) Link(from, to string) error {
 	if err := d.Unlink(to); err != nil {
 		return err
 	}
-	err := os.Link(from, to)
+	err := d.retry(func() error { return os.Link(from, to) })
 	if err == nil {
 		d.TrackEntry(to)
 	}
@@ -78,7 +78,8 @@ func (d FS) Replace(from, to string) error {
 
 // Unlink removes a file if it exists. That is not durable until the directory is synced.
 func (d FS) Unlink(path string) error {
-	if err := d.revertibly(path, func() error { return os.Remove(path) }); !errors.Is(err, fs.ErrNotExist) {
+	remove := func() error { return os.Remove(path) }
+	if err := d.revertibly(path, func() error { return d.retry(remove) }); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

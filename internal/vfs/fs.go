@@ -21,6 +21,8 @@ type FS struct {
 	BeforeWrite func(op, path string) error
 	// Tracker is nil unless a power loss may be simulated.
 	Tracker *Tracker
+
+	blocker func() error // in tests, fails an attempt as Windows would
 }
 
 // Durable returns an FS that calls fsync.
@@ -89,7 +91,7 @@ func (d FS) Create(path string) (*os.File, error) {
 	if err := d.beforeWrite("open", path); err != nil {
 		return nil, err
 	}
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o640)
+	f, err := d.openFile(path, os.O_CREATE|os.O_TRUNC|os.O_RDWR, 0o640)
 	if err == nil {
 		d.Track(path)
 	}
@@ -101,7 +103,7 @@ func (d FS) Create(path string) (*os.File, error) {
 func (d FS) Open(path string) (*os.File, error) { return d.open(path, os.O_RDWR) }
 
 func (d FS) open(path string, flags int) (*os.File, error) {
-	f, err := os.OpenFile(path, flags, 0)
+	f, err := d.openFile(path, flags, 0)
 	if err != nil || d.Tracker == nil {
 		return f, err
 	}
@@ -194,7 +196,7 @@ func (d FS) Rename(from, to string) error {
 		_, err := os.Lstat(to)
 		replaced = err == nil
 	}
-	err := os.Rename(from, to)
+	err := d.retry(func() error { return os.Rename(from, to) })
 	if err == nil && d.Tracker != nil {
 		d.Tracker.renamed(from, to, replaced)
 	}
@@ -203,7 +205,7 @@ func (d FS) Rename(from, to string) error {
 
 // Remove removes a file, or a directory with its content. A missing path is not an error.
 func (d FS) Remove(path string) error {
-	err := os.RemoveAll(path)
+	err := d.retry(func() error { return os.RemoveAll(path) })
 	if err == nil && d.Tracker != nil {
 		d.Tracker.removed(path)
 	}

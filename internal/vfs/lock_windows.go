@@ -6,9 +6,6 @@ import (
 	"syscall"
 )
 
-// errorSharingViolation is ERROR_SHARING_VIOLATION: the file is open without sharing.
-const errorSharingViolation syscall.Errno = 32
-
 // Lock opens or creates a file in share mode 0, which keeps others from opening it. The lock ends
 // when the file is closed or the process exits. It returns [ErrLocked] if the lock is held.
 func Lock(path string) (*os.File, error) { return openExclusive(path, syscall.OPEN_ALWAYS) }
