@@ -49,6 +49,7 @@ func Parse(data []byte) (*Config, error) {
 	var c Config
 	if err := mapping(root, readers{
 		"globalWhiteRemoteAddresses": addrs(&c.TrustedAddrs),
+		"dataVersion":                func(*yaml.Node) error { return nil }, // RocketMQ writes it when accounts change
 		"accounts": list(func(n *yaml.Node) error {
 			a, err := account(n)
 			c.Accounts = append(c.Accounts, a)

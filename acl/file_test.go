@@ -50,7 +50,7 @@ func TestLoadReadsEveryKeyHoweverItIsSaved(t *testing.T) {
 func TestParseRefusesWhatItCannotHonourWithoutQuotingASecret(t *testing.T) {
 	const secret = `secretKey: "s3cr3t: #1"`
 	for _, tc := range [][3]string{
-		{"accounts:", "dataVersion: 1\naccounts:", `line 4: unknown key "dataVersion"`},
+		{"accounts:", "version: 1\naccounts:", `line 4: unknown key "version"`},
 		{secret, "  secretKey=s3cr3t", `account "billing": the access key contains a space`},
 		{secret, "secretKey: ${s3cr3t}", "variables are not expanded"},
 		{"topicPerms", "topicperms", `line 14: unknown key "topicperms"`},
@@ -140,4 +140,12 @@ func TestOversizedFilesGetAShortError(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestParseIgnoresTheDataVersion(t *testing.T) {
+	want, err := acl.Parse([]byte(sample(t)))
+	require.NoError(t, err)
+	got, err := acl.Parse([]byte(sample(t) + "\ndataVersion:\n- counter: 3\n  timestamp: 1600000000000\n"))
+	require.NoError(t, err)
+	assert.Equal(t, want, got)
 }
