@@ -171,6 +171,21 @@ func TestTransactionOfAnAbsentGroupIsDiscardedForAgeOrSpace(t *testing.T) {
 	}
 }
 
+func TestAMessageMayShortenItsImmunity(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := loneBroker(t, "", pocketmq.BrokerConfig{Timings: pocketmq.Timings{TransactionScan: time.Second}})
+		answering(t, c, pocketmq.TransactionCommit)
+		prepareRaw(t, c, "T", "short", message.PropCheckImmunityTime, "5")
+		prepareRaw(t, c, "T", "unset", message.PropCheckImmunityTime, "-1")
+		time.Sleep(4 * time.Second)
+		assert.Empty(t, contentAt(t, c, 0))
+		time.Sleep(3 * time.Second)
+		assert.Equal(t, []string{"short"}, contentAt(t, c, 0))
+		time.Sleep(time.Minute)
+		assert.Equal(t, []string{"short", "unset"}, contentAt(t, c, 0))
+	})
+}
+
 func TestTX01_ImmunityUsesNoChecks(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := loneBroker(t, "", pocketmq.BrokerConfig{TransactionMaxChecks: 5})

@@ -87,9 +87,9 @@ func (s *Service) NextDue() (next time.Time) {
 
 // immuneUntil returns the earliest time of a transaction's first check.
 func (s *Service) immuneUntil(e logstate.Entry, v message.View) time.Time {
-	own, general := time.UnixMilli(e.Due), time.UnixMilli(v.StoreTime()).Add(s.Immunity.Get())
-	if own.After(general) {
-		general = own
+	immunity, own := ownImmunity(v)
+	if !own {
+		immunity = s.Immunity.Get()
 	}
-	return general.Add(-time.Duration(s.Shift(e.Position)) * time.Millisecond)
+	return time.UnixMilli(v.StoreTime()).Add(immunity).Add(-time.Duration(s.Shift(e.Position)) * time.Millisecond)
 }

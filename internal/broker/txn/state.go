@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
 	"github.com/pocketmq/pocketmq/internal/broker/mark"
@@ -31,6 +32,16 @@ func property(v message.View, name string) []byte {
 	return value
 }
 
+// ownImmunity returns the immunity that a message sets in place of the broker's. A negative one is not set.
+func ownImmunity(v message.View) (time.Duration, bool) {
+	text := property(v, message.PropCheckImmunityTime)
+	if len(text) == 0 {
+		return 0, false
+	}
+	seconds, err := strconv.ParseInt(string(text), 10, 64) // limited by the send
+	return time.Duration(seconds) * time.Second, err == nil && seconds >= 0
+}
+
 // Kind implements logstate.Machine.
 func (*State) Kind() mark.Kind { return mark.Transaction }
 
@@ -47,9 +58,8 @@ func (s *State) Apply(v message.View) {
 		return
 	}
 	e := logstate.Entry{Position: v.Position(), Due: v.StoreTime(), Hash: crc32.ChecksumIEEE(property(v, message.PropProducerGroup))}
-	if text := property(v, message.PropCheckImmunityTime); len(text) > 0 {
-		seconds, _ := strconv.ParseInt(string(text), 10, 64) // checked by the send
-		e.Due += max(seconds, 0) * 1000
+	if immunity, ok := ownImmunity(v); ok {
+		e.Due += immunity.Milliseconds()
 	}
 	s.table.Add(e, v.Topic())
 	s.nextIndex = v.QueueOffset() + 1
