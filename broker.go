@@ -111,6 +111,7 @@ type BrokerConfig struct {
 	SlaveReadBytes int64
 
 	DisableAutoCreateTopic bool // refuse sends to unknown topics (autoCreateTopicEnable)
+	DisableAutoCreateGroup bool // refuse consumer groups that were not created (autoCreateSubscriptionGroup)
 	DefaultTopicQueues     int  // maximum queues of an auto-created topic [8] (defaultTopicQueueNums)
 	// MaxMessageSize limits a body as received, or a whole batch, in bytes [4 MiB]. It
 	// is at most 64 MiB less 128 KiB, except in a Cluster's group without slaves. A
@@ -256,7 +257,8 @@ func (b *Broker) runConfig() broker.Config {
 		Metadata: metadata.Config{
 			Dir: filepath.Join(cfg.Dir, "config"), NoSync: w.ephemeral, Disk: w.disk, DelayLevels: len(t.DelayLevels) + len(t.RetryLevels),
 			Topics: cfg.Topics, Compacted: cfg.CompactedTopics, AutoCreate: !cfg.DisableAutoCreateTopic, DefaultQueues: cfg.DefaultTopicQueues,
-			Inherited: w.inherited,
+			NoAutoGroups: cfg.DisableAutoCreateGroup,
+			Inherited:    w.inherited,
 		},
 		Replication: replication.Config{
 			HAAddr: cfg.HAAddr, GroupSize: w.groupSize, SlaveHasLog: w.slaveHasLog, Ephemeral: w.ephemeral, Controller: w.controller, Closing: w.closing,

@@ -19,6 +19,16 @@ import (
 	"github.com/pocketmq/pocketmq/mqtest"
 )
 
+func TestAGroupMustExistIfBrokersCreateNone(t *testing.T) {
+	groups := []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{DisableAutoCreateGroup: true}}}
+	bubble(t, pocketmq.ClusterConfig{Groups: groups}, grpcproxy.Config{}, func(c *client) {
+		c.send(msg("T", "x"))
+		c.is(pb.Code_CONSUMER_GROUP_NOT_FOUND, c.receive(), "autoCreateSubscriptionGroup")
+		require.NoError(c, c.Admin().CreateGroup(c.ctx, pocketmq.GroupConfig{Name: "G"}))
+		assert.Equal(c, []string{"x"}, c.receive().bodies())
+	})
+}
+
 func TestSettingsComeFromTheGroup(t *testing.T) {
 	bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
 		assignments := func(group string) []*pb.Assignment {

@@ -38,7 +38,7 @@ func (b *Broker) settings() *settings.Table {
 		"autoCreateTopicEnable": settings.Fixed(strconv.FormatBool(cfg.Metadata.AutoCreate)),
 		"slaveReadEnable":       settings.Fixed(strconv.FormatBool(cfg.SlaveReadBytes > 0)),
 
-		"autoCreateSubscriptionGroup":   on,
+		"autoCreateSubscriptionGroup":   settings.Fixed(strconv.FormatBool(!cfg.Metadata.NoAutoGroups)),
 		"enablePropertyFilter":          on,
 		"recallMessageEnable":           on,
 		protocol.SettingServerSideReset: on,

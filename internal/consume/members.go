@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -95,7 +96,7 @@ func (al *allocator) queryMembers(ctx context.Context, rd *round, broker string)
 		members = membership{rank: slices.Index(ids, al.cfg.ClientID), count: len(ids), ids: ids}
 		return nil
 	})
-	if err != nil && !client.IsServerError(err) {
+	if err != nil && !client.IsServerError(err) || groupRefused(err) {
 		return membership{}, err
 	}
 	rd.members[broker] = members
@@ -110,4 +111,10 @@ func (al *allocator) reregister(ctx context.Context, rd *round, brokers []string
 			rd.down[broker] = err
 		}
 	}
+}
+
+// groupRefused reports whether a broker lacks the consumer group and will not create it. The code
+// alone does not tell: it also answers a commit that precedes the group's first heartbeat.
+func groupRefused(err error) bool {
+	return client.ErrorCode(err) == protocol.SubscriptionGroupNotExist && strings.Contains(err.Error(), "autoCreateSubscriptionGroup is false")
 }

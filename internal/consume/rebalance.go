@@ -168,7 +168,7 @@ func permanent(err error) bool {
 	case protocol.NoPermission, protocol.RequestCodeNotSupported, protocol.InvalidParameter, protocol.MessageIllegal, protocol.IllegalOperation:
 		return true
 	}
-	return errors.Is(err, errStrategy) || errors.Is(err, errOffsetFile) || errors.Is(err, protocol.ErrAccessDenied)
+	return groupRefused(err) || errors.Is(err, errStrategy) || errors.Is(err, errOffsetFile) || errors.Is(err, protocol.ErrAccessDenied)
 }
 
 // startError returns the error of a join whose ctx ended after the failure last.

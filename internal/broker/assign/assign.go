@@ -35,6 +35,9 @@ func Register(mux node.Mux, h Handlers) {
 //
 // Differs: an unknown strategy is an error. RocketMQ responds without an assignment.
 func (h *Handlers) queryAssignment(ctx context.Context, _ *node.Session, q *protocol.QueryAssignmentRequest) (*protocol.QueryAssignmentResponse, error) {
+	if err := h.Meta.AdmitGroup(q.Group); err != nil {
+		return nil, err
+	}
 	if err := h.Meta.CheckGroupName(q.Group); err != nil {
 		return nil, err
 	}
@@ -130,7 +133,7 @@ func (h *Handlers) setRequestMode(_ context.Context, _ *node.Session, q *protoco
 		return nil, protocol.Errorf(protocol.NoPermission, "retry topic %s is always pulled: set the mode of the original topic", clip.Name(q.Topic))
 	}
 	_, topicErr := h.Meta.Topic(q.Topic)
-	if err := cmp.Or(h.Meta.CheckGroupName(q.Group), topicErr); err != nil {
+	if err := cmp.Or(h.Meta.CheckGroupName(q.Group), h.Meta.AdmitGroup(q.Group), topicErr); err != nil {
 		return nil, err
 	}
 	if err := h.Meta.SetRequestMode(q.GroupRequestMode); err != nil {

@@ -88,7 +88,7 @@ func (h *Handlers) createGroups(consumers []protocol.ConsumerData) error {
 	return h.Meta.CreateSystemTopics(missing...)
 }
 
-// validEntries returns a copy of a heartbeat without illegal names, so one bad
+// validEntries returns a copy of a heartbeat without illegal names and refused groups, so one bad
 // group does not affect the others of the same client.
 func (h *Handlers) validEntries(q *protocol.HeartbeatRequest) *protocol.HeartbeatRequest {
 	valid := *q
@@ -111,6 +111,10 @@ func (h *Handlers) validEntries(q *protocol.HeartbeatRequest) *protocol.Heartbea
 	}
 	for _, c := range consumers {
 		if err := message.ValidateGroup(c.Group); err != nil {
+			skip("consumer group", c.Group, err)
+			continue
+		}
+		if err := h.Meta.AdmitGroup(c.Group); err != nil {
 			skip("consumer group", c.Group, err)
 			continue
 		}

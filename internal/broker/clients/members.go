@@ -25,6 +25,9 @@ func (h *Handlers) unregisterClient(_ context.Context, session *node.Session, q 
 }
 
 func (h *Handlers) getConsumerList(_ context.Context, _ *node.Session, q *protocol.GetConsumerListRequest) (*protocol.GetConsumerListResponse, error) {
+	if err := h.Meta.AdmitGroup(q.Group); err != nil {
+		return nil, err
+	}
 	if rank, members, ok := h.Members.Rank(q.Group, q.RankOf); ok {
 		return &protocol.GetConsumerListResponse{Rank: rank, Members: members}, nil
 	}

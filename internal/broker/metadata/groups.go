@@ -36,11 +36,30 @@ func (m *Metadata) RequireGroup(name string) error {
 	if _, ok := m.Groups.Get(name); ok {
 		return nil
 	}
+	if err := m.AdmitGroup(name); err != nil {
+		return err
+	}
 	return protocol.Errorf(protocol.SubscriptionGroupNotExist, "subscription group [%s] does not exist on %s: start a consumer of it, or create it with Admin.CreateGroup", name, m.env.Name)
 }
 
-// UseGroup returns the settings of a consumer group, creating it on first use.
+// AdmitGroup refuses a consumer group that does not exist, unless its first use may create it.
+func (m *Metadata) AdmitGroup(name string) error {
+	if !m.cfg.NoAutoGroups || message.IsSystemGroup(name) {
+		return nil
+	}
+	if _, ok := m.Groups.Get(name); ok {
+		return nil
+	}
+	return protocol.Errorf(protocol.SubscriptionGroupNotExist,
+		"subscription group [%.*s] does not exist on %s, and autoCreateSubscriptionGroup is false: create it with Admin.CreateGroup, pocketmq group create or mqadmin updateSubGroup",
+		message.MaxGroupLength, name, m.env.Name)
+}
+
+// UseGroup returns the settings of a consumer group, creating it on first use if AdmitGroup allows.
 func (m *Metadata) UseGroup(name string) (protocol.GroupConfig, error) {
+	if err := m.AdmitGroup(name); err != nil {
+		return protocol.GroupConfig{}, err
+	}
 	c, created, err := m.Groups.Ensure(time.Now(), name)
 	switch {
 	case created && m.slave.Load(): // lasts until the next sync

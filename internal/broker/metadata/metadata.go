@@ -34,6 +34,7 @@ type Config struct {
 	Topics        map[string]int // configured topics and their queue counts
 	Compacted     map[string]int // likewise
 	AutoCreate    bool
+	NoAutoGroups  bool // a consumer group must be created before its first use
 	DefaultQueues int
 	DelayLevels   int // number of levels
 }
