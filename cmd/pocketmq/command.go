@@ -125,6 +125,7 @@ func visibleCommands(parent *cobra.Command) []*cobra.Command {
 
 // run is the program without its process. It returns the exit code.
 func run(ctx context.Context, env *environment, args []string) int {
+	ctx = withHostNames(ctx, args)
 	root := rootCommand(env)
 	if len(args) > 0 && (args[0] == "-version" || args[0] == "--version") {
 		args = append([]string{"version"}, args[1:]...)

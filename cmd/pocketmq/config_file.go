@@ -174,12 +174,15 @@ func checkText(value string) error {
 type sharedValue struct{ origin, value string }
 
 // load adds the servers of one section to s, and applies its process-wide keys. A section
-// with a key that only brokers have is a broker.
-func (s *settings) load(ctx context.Context, sec section) error {
+// with a key that only brokers have is a broker. The error names every bad key.
+func (s *settings) load(ctx context.Context, f *serveFlags, sec section) error {
 	b, n := newBrokerSpec(sec.origin), newNameServerSpec(sec.origin)
 	b.fromFile, n.fromFile = true, true
 	brokerKeys, nameServerKeys, processKeys := b.keys(ctx), n.keys(ctx), s.process.keys()
 	var ofBroker, ofNameServer, ofEither, ofProcess string // a key of each kind
+	var problems []error
+	var dropped []string // by -local
+	unnumbered := f.local && sec.value("brokerId") == "-1" && strings.EqualFold(sec.value("enableControllerMode"), "true")
 	for _, a := range sec.settings {
 		bk, isBroker := findKey(brokerKeys, a.key)
 		nk, isNameServer := findKey(nameServerKeys, a.key)
@@ -187,8 +190,8 @@ func (s *settings) load(ctx context.Context, sec section) error {
 		var targets []key
 		switch {
 		case isProcess:
-			if other, ok := s.shared[pk.name]; ok && a.value != "" && other.value != a.value && (isSecretKey(a.key) || !strings.EqualFold(other.value, a.value)) {
-				return fmt.Errorf("%s: %s applies to the whole process, but %s gives it another value", sec.origin, a.key, other.origin)
+			if other, ok := s.shared[pk.name]; ok && !f.localIgnores(pk.name) && a.value != "" && other.value != a.value && (isSecretKey(a.key) || !strings.EqualFold(other.value, a.value)) {
+				problems = append(problems, fmt.Errorf("%s: %s applies to the whole process, but %s gives it another value", sec.origin, a.key, other.origin))
 			} else if a.value != "" {
 				s.shared[pk.name] = sharedValue{sec.origin, a.value}
 			}
@@ -207,15 +210,30 @@ func (s *settings) load(ctx context.Context, sec section) error {
 				ofBroker = a.key
 			}
 		}
-		for _, k := range targets {
-			if err := k.setFromFile(a.value); err != nil && isSecretKey(a.key) {
-				return fmt.Errorf("%s: %s: %w", sec.origin, a.key, err)
-			} else if err != nil {
-				return fmt.Errorf("%s: %s=%s: %w", sec.origin, a.key, printable(strings.ReplaceAll(clip.To(a.value, 300), string(strayBackslash), `\`)), err)
+		if targets == nil || a.value == "" || f.sets(targets[0].name) {
+			continue
+		}
+		switch name := targets[0].name; {
+		case f.local && name == "namesrvAddr":
+			s.keepNameServerPorts(sec)
+			dropped = append(dropped, "the hosts of namesrvAddr")
+		case f.localIgnores(name), unnumbered && (name == "brokerId" || name == "brokerRole"):
+			dropped = append(dropped, name)
+		default:
+			if err := a.apply(targets); err != nil {
+				problems = append(problems, fmt.Errorf("%s: %w", sec.origin, err))
 			}
 		}
 	}
+	if dropped != nil {
+		s.notes = append(s.notes, fmt.Sprintf("%s: -local ignores %s", sec.origin, strings.Join(dropped, ", ")))
+	}
+	if unnumbered {
+		s.numberMember(b, sec)
+	}
 	switch {
+	case problems != nil:
+		return errors.Join(problems...)
 	case ofBroker != "" && ofNameServer != "":
 		return fmt.Errorf("%s: %s is a broker's key and %s a name server's: use two files, or a line %s between the servers", sec.origin, ofBroker, ofNameServer, separator)
 	case ofBroker != "":
@@ -228,14 +246,22 @@ func (s *settings) load(ctx context.Context, sec section) error {
 	return nil
 }
 
-func (k key) setFromFile(value string) error {
-	if value == "" {
+// apply sets the keys to a file's value.
+func (a assignment) apply(keys []key) error {
+	err := checkText(a.value)
+	for _, k := range keys {
+		if err == nil {
+			err = k.set(a.value)
+		}
+	}
+	switch {
+	case err == nil:
 		return nil
+	case isSecretKey(a.key):
+		return fmt.Errorf("%s: %w", a.key, err)
 	}
-	if err := checkText(value); err != nil {
-		return err
-	}
-	return k.set(value)
+	value := printable(strings.ReplaceAll(clip.To(a.value, 300), string(strayBackslash), `\`))
+	return fmt.Errorf("%s=%s: %w%s", a.key, value, err, remedyFor(keys[0].name, a.value))
 }
 
 // printConfig writes the effective settings as a config file.

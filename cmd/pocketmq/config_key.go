@@ -90,7 +90,7 @@ func hostKey(ctx context.Context, name string, v *netip.Addr) key {
 			if !v.IsValid() {
 				return ""
 			}
-			return v.String()
+			return hostNamesOf(ctx).restore(v.String())
 		}}
 }
 

@@ -73,6 +73,7 @@ func (n *nameServerSpec) keys(ctx context.Context) []key {
 		boolKey("notifyMinBrokerIdChanged", "", &n.notify),
 
 		fixedKey("orderMessageEnable", "true", "routes always carry their order configuration; remove the key"),
+		fixedKey("supportActingMaster", "false", "for failover, set enableControllerMode=true in the brokers' files; remove the key"),
 		fixedKey("clusterTest", "false", "remove the key"),
 		fixedKey("enableControllerInNamesrv", "false", "the controller runs with the brokers; set enableControllerMode there"),
 	}
@@ -132,7 +133,8 @@ func (b *brokerSpec) keys(ctx context.Context) []key {
 		sizeKey("maxMessageSize", "MaxMessageSize", &c.MaxMessageSize, 4<<20),
 		countKey("maxTransferCountOnMessageInMemory", "MaxPullMessages", &c.MaxPullMessages, 1024).printedIf(c.MaxPullMessages != 0),
 
-		b.autoCreateKey(),
+		negatedKey("autoCreateTopicEnable", &c.DisableAutoCreateTopic),
+		negatedKey("autoCreateSubscriptionGroup", &c.DisableAutoCreateGroup),
 		countKey("defaultTopicQueueNums", "DefaultTopicQueues", &c.DefaultTopicQueues, defaultQueues),
 		boolKey("traceTopicEnable", "", &b.trace).printedIf(false),
 		topicsKey("pocketmq.topics", "Topics", &c.Topics),
@@ -206,6 +208,7 @@ func unsupportedBrokerKeys() []key {
 		fixedKey("enableDLegerCommitLog", "false", failover),
 		fixedKey("enableSlaveActingMaster", "false", failover),
 		refusedKey("controllerAddr", failover),
+		refusedKey("brokerConfigPaths", "pass each of those files with -c, in place of this one"),
 		fixedKey("brokerPermission", "6", "set permissions on topics, or use mqadmin wipeWritePerm"),
 		fixedKey("enableAutoInSyncReplicas", "false", "use minInSyncReplicas with enableControllerMode"),
 		fixedKey("allAckInSyncStateSet", "true", "with enableControllerMode, brokerRole=SYNC_MASTER waits for the whole in-sync set; remove the key"),
@@ -213,7 +216,7 @@ func unsupportedBrokerKeys() []key {
 		fixedKey("msgTraceTopicName", message.TraceTopic, "create another trace topic with pocketmq.topics"),
 	}
 	for _, name := range []string{
-		"autoCreateSubscriptionGroup", "enablePropertyFilter", "longPollingEnable", "messageIndexEnable", "timerWheelEnable",
+		"enablePropertyFilter", "longPollingEnable", "messageIndexEnable", "timerWheelEnable",
 		"recallMessageEnable", "useServerSideResetOffset", "enableCompaction", "enableLmq", "enableMultiDispatch",
 	} {
 		keys = append(keys, fixedKey(name, "true", always))
@@ -303,14 +306,15 @@ func (b *brokerSpec) retentionKey() key {
 	return k
 }
 
-func (b *brokerSpec) autoCreateKey() key {
-	return key{name: "autoCreateTopicEnable",
+// negatedKey is a switch whose field has the opposite meaning.
+func negatedKey(name string, off *bool) key {
+	return key{name: name,
 		set: func(text string) error {
 			on, err := parseBool(text)
-			b.cfg.DisableAutoCreateTopic = !on
+			*off = !on
 			return err
 		},
-		get: func() string { return strconv.FormatBool(!b.cfg.DisableAutoCreateTopic) }}
+		get: func() string { return strconv.FormatBool(!*off) }}
 }
 
 func (b *brokerSpec) levelsKey() key {
@@ -343,12 +347,12 @@ func (b *brokerSpec) resolve() error {
 	}
 	switch {
 	case b.haHost.IsValid() && b.haHost != cmp.Or(b.advertise, b.host):
-		return errors.New("brokerIP2 must equal brokerIP1, which slaves dial too: remove the key")
+		return errors.New("brokerIP2 must equal brokerIP1, which slaves dial too: remove the key, or " + localRemedy)
 	case !b.fromFile: // settings.checkListens names the flags
 	case b.host.IsUnspecified() && !b.advertise.IsValid():
-		return fmt.Errorf("bindAddress=%v listens on all interfaces: set the host for clients with brokerIP1 or -advertise", b.host)
+		return fmt.Errorf("bindAddress=%v listens on all interfaces: set the host for clients with brokerIP1 or -advertise, or %s", b.host, localRemedy)
 	case b.host.IsLoopback() && b.advertise.IsValid() && b.advertise != b.host:
-		return fmt.Errorf("bindAddress=%v cannot be reached at brokerIP1=%v: remove bindAddress", b.host, b.advertise)
+		return fmt.Errorf("bindAddress=%v cannot be reached at brokerIP1=%v: remove bindAddress, or %s", b.host, b.advertise, localRemedy)
 	}
 	if b.role == roleSyncMaster {
 		c.Replication = pocketmq.SyncReplication

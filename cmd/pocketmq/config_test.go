@@ -128,7 +128,7 @@ func TestBadConfigFilesAreRefusedWithFileAndKey(t *testing.T) {
 		"storePathRootDir=${HOME}/store", `storePathRootDir=D:\data\store`, `storePathRootDir="/data"`, "storePathRootDir=/\xca\xfd", "storePathRootDir=/a\nstorePathCommitLog=/b",
 		"storePathIndex=D:\\index\\\nflushDiskType=SYNC_FLUSH", "storePathRootDir=$HOME/store",
 		"inSyncReplicas=2", "brokerRole=SYNC_MASTER\ninSyncReplicas=1", "haTransferBatchSize=10", "haSendHeartbeatInterval=2000\nhaHousekeepingInterval=1000", "pocketmq.slaveReadBytes=1M",
-		"pocketmq.topics=TBW102", "pocketmq.updatableKeys=brokerName", "enableDLegerCommitLog=true", "controllerAddr=127.0.0.1:9878", "autoCreateSubscriptionGroup=false", "brokerName=a\naclEnable=true",
+		"pocketmq.topics=TBW102", "pocketmq.updatableKeys=brokerName", "enableDLegerCommitLog=true", "controllerAddr=127.0.0.1:9878", "enablePropertyFilter=false", "brokerName=a\naclEnable=true",
 		`innerClientAuthenticationCredentials={"secretKey":"hunter2"}`, "kvConfigPath=/a/kv.txt", "brokerName=a\nkvConfigPath=kvConfig.json", "enableControllerMode=true",
 		"brokerName=a\n#---\nbrokerName=a", "brokerName=a\nlistenPort=7000\n#---\nbrokerName=b\nhaListenPort=7000", "pocketmq.dir=a\n#---\npocketmq.dir=b",
 		"storePathRootDir=a\n#---\nbrokerName=b\nstorePathRootDir=a", "enableControllerMode=true\n#---\nbrokerId=1", "enableControllerMode=true\n#---\nbrokerId=2\nenableControllerMode=true",

@@ -42,6 +42,8 @@ for files to close.
 Each -c file describes one name server or broker in RocketMQ's properties format.
 -namesrv and -group add servers to those of the files. Other flags override the
 files' keys, except that -dir holds only the servers without a path of their own.
+-local runs files that were written for containers or other machines. A broker
+is ready once a name server has accepted it.
 
 ADDR is HOST:PORT. Port 0 picks a free port. An empty HOST means all interfaces.
 Without -acl there is no authentication: listen only on a trusted interface.`
@@ -100,10 +102,13 @@ func (f *serveFlags) run(ctx context.Context, env *environment) error {
 	}
 	s, err := f.resolve(ctx)
 	if err != nil {
-		return usageError{err}
+		return usageError{errors.New(hostNamesOf(ctx).restore(err.Error()))}
 	}
 	note := func(format string, args ...any) {
 		fmt.Fprintf(env.err, "pocketmq serve: %s\n", plain(fmt.Sprintf(format, args...)))
+	}
+	for _, text := range s.notes {
+		note("%s", text)
 	}
 	if len(s.ignored) > 0 {
 		note("ignoring keys that PocketMQ does not have: %s", clip.To(strings.Join(s.ignored, ", "), 16<<10))
@@ -137,6 +142,12 @@ func (f *serveFlags) run(ctx context.Context, env *environment) error {
 		}
 	}
 	s.warn(run, note)
+	if err := run.awaitRegistration(ctx, note); err != nil {
+		if ctx.Err() != nil {
+			err = nil
+		}
+		return errors.Join(err, run.stop(context.WithoutCancel(ctx)))
+	}
 	var grpc *grpcServer
 	if f.grpc.addr.IsValid() {
 		grpc, err = f.grpc.start(ctx, run.cluster, s.grpcConfig(run, log), s.advertise)
@@ -166,7 +177,7 @@ func (s *settings) warn(run *servers, note func(format string, args ...any)) {
 		if status := b.Status(); errors.Is(status.Err, pocketmq.ErrDiskFull) {
 			note("broker %s %d stores nothing while the disk of %s has less than %s free: %s", b.Name(), b.ID(), b.Dir(), size(cmp.Or(spec.cfg.MinFreeBytes, defaultMinFree)), diskRemedy)
 		}
-		if spec.fromFile && spec.cfg.Dir == "" && s.process.dir == "" {
+		if spec.fromFile && spec.cfg.Dir == "" && s.process.dir == "" && !s.local {
 			temporary = append(temporary, spec.origin)
 		}
 		if len(s.nameServers) == 0 {
@@ -175,6 +186,9 @@ func (s *settings) warn(run *servers, note func(format string, args ...any)) {
 	}
 	if temporary != nil {
 		note("data is deleted on exit: add -dir, or set storePathRootDir in %s", strings.Join(temporary, ", "))
+	}
+	if s.local && s.allTemporary() {
+		note("data is deleted on exit: add -dir")
 	}
 	if slices.Sort(remote); remote != nil {
 		note("no name server runs in this process; the brokers register with %s", strings.Join(slices.Compact(remote), ";"))
@@ -228,7 +242,7 @@ func (s *settings) explain(err error) error {
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "listen" && op.Addr != nil {
 		origin := s.listens.originOf(op.Addr.String())
 		if neterr.IsForeignAddr(err) {
-			return fmt.Errorf("%s: %v; listen on an address of this machine, and set the address for clients with -advertise", origin, op)
+			return fmt.Errorf("%s: %v; listen on an address of this machine, and set the address for clients with -advertise%s", origin, op, s.localHint())
 		}
 		return fmt.Errorf("%s: %v; stop the process that uses it, or choose another address or port 0", origin, op)
 	}
@@ -245,9 +259,17 @@ func (s *settings) explain(err error) error {
 		return fmt.Errorf("%w; %s", err, diskRemedy)
 	case errors.Is(err, pocketmq.ErrFenced): // it names the remedy
 	case ok && origin != "":
-		return fmt.Errorf("%s: %w; choose a writable directory", origin, path)
+		return fmt.Errorf("%s: %w; choose a writable directory%s", origin, path, s.localHint())
 	}
 	return err
+}
+
+// localHint suggests -local for an error that a file's host or path may have caused.
+func (s *settings) localHint() string {
+	if s.local || !slices.ContainsFunc(s.brokers, func(b *brokerSpec) bool { return b.fromFile }) {
+		return ""
+	}
+	return "; or " + localRemedy
 }
 
 // dirOrigin returns the key or flag that chose the directory which err is about, or "".

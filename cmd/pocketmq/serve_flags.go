@@ -35,6 +35,7 @@ type serveFlags struct {
 
 	log         slog.Level
 	printConfig bool
+	local       bool
 	http        httpFlags
 	grpc        grpcFlags
 }
@@ -69,6 +70,7 @@ func (f *serveFlags) define(cmd *cobra.Command) {
 	}
 
 	flags.StringArrayVarP(&f.files, "config", "c", nil, "run the name server or broker of a RocketMQ properties `FILE`, or of each one in a directory; repeatable")
+	flags.BoolVar(&f.local, "local", false, "run the -c files as a whole cluster on 127.0.0.1: keep their ports, but ignore their hosts and, without -dir, their store paths")
 	flags.BoolVar(&f.printConfig, "print-config", false, "print the effective settings as a config file, and exit")
 	flags.Func("namesrv", "run a name server at `ADDR`; repeatable (default: 127.0.0.1:9876)", func(text string) error {
 		return f.addNameServers(cmd.Context(), text)
@@ -94,6 +96,8 @@ func (f *serveFlags) define(cmd *cobra.Command) {
 		return parseTopics(text, f.topics)
 	})
 	keyFlag("levels", "", "messageDelayLevel", `delay `+"`LEVELS`"+` for delayed messages and retries (default: "1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h")`)
+	keyFlag("tx-timeout", "", "transactionTimeOut", "check an open transaction once it is `TIME` old; RocketMQ's default is 6s (default: 60s)")
+	keyFlag("tx-interval", "", "transactionCheckInterval", "look for transactions to check every `TIME`; RocketMQ 5's default is 30s (default: 60s)")
 
 	flags.Func("dir", "keep data in `DIR` (default: temporary, removed on exit)", func(text string) error {
 		if f.ofProcess = append(f.ofProcess, assignment{"pocketmq.dir", text}); text == "" {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -31,9 +32,32 @@ func (w *registrationWatch) DialNameServer(ctx context.Context, d protocol.Dial)
 
 // refusal returns a name server's denial of access, unless one has accepted the broker.
 // A name server that is down may return, so it is no refusal.
-func (w *registrationWatch) refusal() error {
+func (w *registrationWatch) refusal(b *pocketmq.Broker) error {
 	if err := w.denied.Load(); err != nil && !w.accepted.Load() {
-		return *err
+		return fmt.Errorf("broker %s %d cannot register: %w; %s", b.Name(), b.ID(), *err, registrationRemedy)
+	}
+	return nil
+}
+
+// awaitRegistration waits until a name server has accepted each broker. Until then no client
+// can find it.
+func (run *servers) awaitRegistration(ctx context.Context, note func(format string, args ...any)) error {
+	const poll = 50 * time.Millisecond
+	for i, w := range run.watches {
+		b := run.brokers[i]
+		if !w.accepted.Load() {
+			note("broker %s %d is not ready until a name server accepts it: start one at its namesrvAddr, or %s", b.Name(), b.ID(), localRemedy)
+		}
+		for !w.accepted.Load() {
+			if err := w.refusal(b); err != nil {
+				return err
+			}
+			select {
+			case <-time.After(poll):
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
 	}
 	return nil
 }

@@ -30,6 +30,7 @@ type servers struct {
 	cluster     *pocketmq.Cluster
 	nameServers []*pocketmq.NameServer
 	brokers     []*pocketmq.Broker
+	watches     []*registrationWatch // of brokers
 	transport   pocketmq.Transport
 	tempDir     string // removed by stop
 }
@@ -99,9 +100,9 @@ func (run *servers) startEach(ctx context.Context, s *settings, dir string, t po
 		if err != nil {
 			return err
 		}
-		run.brokers = append(run.brokers, broker)
-		if err := registration.refusal(); err != nil {
-			return fmt.Errorf("broker %s %d cannot register: %w; %s", broker.Name(), broker.ID(), err, registrationRemedy)
+		run.brokers, run.watches = append(run.brokers, broker), append(run.watches, registration)
+		if err := registration.refusal(broker); err != nil {
+			return err
 		}
 	}
 	for limit := time.Now().Add(joinLimit); !run.slavesJoined() && time.Now().Before(limit); {

@@ -34,17 +34,27 @@ type settings struct {
 	listens listens
 	shared  map[string]sharedValue // the process-wide keys of the files
 	ignored []string               // unknown keys of the files
+
+	local            bool              // -local
+	localNameServers []*nameServerSpec // at the ports of namesrvAddr, for a process without others
+	notes            []string          // what -local has changed
 }
 
 // resolve combines the files and flags, and checks the result. It starts nothing.
 func (f *serveFlags) resolve(ctx context.Context) (*settings, error) {
-	s := &settings{listens: f.listens, advertise: f.advertise, shared: make(map[string]sharedValue)}
-	if err := s.loadFiles(ctx, f.files); err != nil {
+	s := &settings{listens: f.listens, advertise: f.advertise, shared: make(map[string]sharedValue), local: f.local}
+	if err := f.checkLocal(); err != nil {
+		return nil, err
+	}
+	if err := s.loadFiles(ctx, f); err != nil {
 		return nil, err
 	}
 	inFiles := len(s.nameServers) + len(s.brokers)
 	s.nameServers, s.brokers = append(s.nameServers, f.nameServers...), append(s.brokers, f.brokers...)
-	defaultBroker := inFiles == 0 && len(s.brokers) == 0
+	if len(s.nameServers) == 0 {
+		s.nameServers = s.localNameServers
+	}
+	defaultBroker := (inFiles == 0 || f.local) && len(s.brokers) == 0
 	if defaultBroker {
 		b := newBrokerSpec("-group broker-a@127.0.0.1:10911 (the default)")
 		b.host, b.port = loopback(), defaultBrokerPort
@@ -53,6 +63,7 @@ func (f *serveFlags) resolve(ctx context.Context) (*settings, error) {
 	for _, step := range []func() error{
 		func() error { return f.override(ctx, s) },
 		s.sortGroups,
+		func() error { return f.completeGroups(s) },
 		s.placeNameServers,
 		func() error { return s.placeBrokers(defaultBroker) },
 		func() error { return f.overrideReplication(s) },
@@ -71,8 +82,10 @@ func (f *serveFlags) resolve(ctx context.Context) (*settings, error) {
 	return s, nil
 }
 
-func (s *settings) loadFiles(ctx context.Context, paths []string) error {
-	for _, path := range paths {
+func (s *settings) loadFiles(ctx context.Context, f *serveFlags) error {
+	const maxProblems = 20 // sections with errors
+	var problems []error
+	for _, path := range f.files {
 		files, err := configFiles(expandHome(path))
 		if err != nil {
 			return err
@@ -83,13 +96,15 @@ func (s *settings) loadFiles(ctx context.Context, paths []string) error {
 				return err
 			}
 			for _, sec := range sections {
-				if err := s.load(ctx, sec); err != nil {
-					return err
+				if err := s.load(ctx, f, sec); err != nil {
+					if problems = append(problems, err); len(problems) == maxProblems {
+						return errors.Join(problems...)
+					}
 				}
 			}
 		}
 	}
-	return nil
+	return errors.Join(problems...)
 }
 
 // override applies the flags that stand for keys.
@@ -154,7 +169,7 @@ func (s *settings) claim(e *endpoint, def int) error {
 	origin := fmt.Sprintf("%s: listenPort=%d", e.origin, e.port)
 	err := s.listens.add(origin, e.addr())
 	if err != nil && !isDefault {
-		return fmt.Errorf("%s: %w", origin, err)
+		return s.yieldPort(origin, &e.port, err)
 	} else if err != nil {
 		e.port = 0
 	}
@@ -208,7 +223,9 @@ func (s *settings) placeBrokers(defaultBroker bool) error {
 		}
 		if origin := fmt.Sprintf("%s: haListenPort=%d", b.origin, b.haPort); b.haPort > 0 {
 			if err := s.listens.add(origin, netip.AddrPortFrom(b.host, uint16(b.haPort))); err != nil {
-				return fmt.Errorf("%s: %w", origin, err)
+				if err := s.yieldPort(origin, &b.haPort, err); err != nil {
+					return err
+				}
 			}
 		}
 	}
@@ -283,7 +300,7 @@ func (s *settings) checkDirs() error {
 			return fmt.Errorf("%s: storePathRootDir=%s: want a directory, found a file", b.origin, dir)
 		}
 		if j := slices.IndexFunc(s.brokers[:i], func(o *brokerSpec) bool { return o.cfg.Dir == dir }); j >= 0 {
-			return fmt.Errorf("%s and %s both have storePathRootDir=%s: each broker needs its own", s.brokers[j].origin, b.origin, dir)
+			return fmt.Errorf("%s and %s both have storePathRootDir=%s: each broker needs its own; -local without -dir ignores the key", s.brokers[j].origin, b.origin, dir)
 		}
 		if b.cfg.Failover && s.process.dir == "" {
 			return fmt.Errorf("%s: enableControllerMode needs a directory for the controller's state: add -dir", b.origin)

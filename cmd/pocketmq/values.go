@@ -171,6 +171,9 @@ func parseHost(ctx context.Context, host string) (netip.Addr, error) {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return ip.Unmap(), nil
 	}
+	if names := hostNamesOf(ctx); names != nil {
+		return names.addr(host)
+	}
 	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err != nil {
 		return netip.Addr{}, fmt.Errorf("%w; use an IP address", err)
