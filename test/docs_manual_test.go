@@ -105,8 +105,12 @@ func TestREADMELinksToEveryPage(t *testing.T) {
 
 func TestREADMEProgramAndTestRun(t *testing.T) {
 	t.Parallel()
-	blocks := goBlocks(markdownPages(t)["README.md"])
+	pages := markdownPages(t)
+	blocks := goBlocks(pages["README.md"])
 	require.Len(t, blocks, 2, "a program and a test")
+	comment := regexp.MustCompile(`// .*`)
+	code := func(blocks []string) string { return comment.ReplaceAllString(strings.Join(blocks, ""), "//") }
+	assert.Equal(t, code(blocks), code(goBlocks(pages["README.zh-CN.md"])), "the translation differs only in its comments")
 	files := map[string]string{"main.go": blocks[0], "main_test.go": blocks[1]}
 	assert.Equal(t, "hello\n", runSnippets(t, files, "build"))
 	assert.Contains(t, testSnippets(t, files), "--- PASS: TestReminder ")

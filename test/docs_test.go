@@ -148,7 +148,7 @@ func TestDocsNameWhatExists(t *testing.T) {
 	runtimePath := regexp.MustCompile(`^(?:commitlog|config|DIR|test/testdata)/`)
 	for page, text := range pages {
 		// The interop pages name the APIs of other clients.
-		if page != "README.md" && !strings.HasPrefix(page, "docs/") || strings.HasPrefix(page, "docs/interop") {
+		if !strings.HasPrefix(page, "README.") && !strings.HasPrefix(page, "docs/") || strings.HasPrefix(page, "docs/interop") {
 			continue
 		}
 		qualified := page == "docs/concepts.md" || page == "docs/glossary.md"
