@@ -27,7 +27,7 @@ import (
 
 var (
 	soakFor      = flag.Duration("soak.for", 0, "duration of TestSoak after its warm-up; 0 = skip it")
-	soakWarmUp   = flag.Duration("soak.warmup", 20*time.Minute, "time in which the caches and logs of TestSoak fill")
+	soakWarmUp   = flag.Duration("soak.warmup", 30*time.Minute, "time in which the caches and logs of TestSoak fill")
 	soakVirtual  = flag.Bool("soak.virtual", false, "run TestSoak in virtual time over the in-memory transport")
 	soakProfiles = flag.String("soak.profiles", "", "directory for the heap profiles of TestSoak after the warm-up and at the end")
 )
