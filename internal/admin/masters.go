@@ -94,7 +94,7 @@ func oneCluster(groups []protocol.BrokerData) error {
 	return nil
 }
 
-// groupsToQuery is BrokerGroups after the elections that are under way.
+// groupsToQuery is BrokerGroups after any running elections have ended.
 func (a *Admin) groupsToQuery(ctx context.Context) ([]protocol.BrokerData, error) {
 	return a.awaitMasters(ctx, forQuery, nil, func() ([]protocol.BrokerData, error) { return a.BrokerGroups(ctx) })
 }
