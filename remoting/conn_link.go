@@ -189,6 +189,10 @@ func (l *link) finish(limit time.Duration) {
 // alive reports whether something can be written.
 func (l *link) alive() bool { return l.ctx.Err() == nil && !l.deaf.Load() }
 
+// peerGone reports whether the peer will read no further response. It checks both contexts,
+// because a goroutine that ctx wakes may run before the cancellation reaches reader.
+func (l *link) peerGone() bool { return l.ctx.Err() != nil || l.reader.Err() != nil }
+
 // quiet reports whether for d no whole frame has crossed and none is awaited.
 func (l *link) quiet(d time.Duration) bool {
 	if l.rested() < d {

@@ -288,7 +288,7 @@ func (r *reservation) Reserve(ctx context.Context, bytes int) error {
 	if err == nil && !r.making.TryAcquire(n) {
 		err = r.making.Acquire(ctx, n)
 	}
-	if err == nil && r.link.reader.Err() != nil {
+	if err == nil && r.link.peerGone() {
 		r.making.Release(n)
 		err = context.Canceled // as ctx is, or will be
 	}

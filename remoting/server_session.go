@@ -184,7 +184,7 @@ func (s *session) reserving() (context.Context, *reservation) {
 // pointless reports whether cmd only produces a response that the client will not
 // read.
 func (s *session) pointless(cmd codec) bool {
-	return !cmd.has(lasting) && s.link.reader.Err() != nil
+	return !cmd.has(lasting) && s.link.peerGone()
 }
 
 // busy reports whether the session has work in flight. Call it only after a complete

@@ -18,6 +18,7 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/semaphore"
 )
 
 func TestWhatIsLastingIsKnown(t *testing.T) {
@@ -175,6 +176,19 @@ func TestAnswersAreCountedBeforeTheyAreMade(t *testing.T) {
 		assert.True(t, lis.making.TryAcquire(3*size), "all is given back")
 		require.NoError(t, lis.Close())
 	})
+}
+
+// The end of a link wakes its waiters before it reaches the contexts derived from it.
+func TestNoResponseIsBuiltForALinkThatHasJustEnded(t *testing.T) {
+	conn, _ := net.Pipe()
+	defer conn.Close()
+	l := newLink(conn, time.Minute)
+	l.reads, l.reader = make(chan struct{}, 1), t.Context()
+	l.cancel()
+	making := semaphore.NewWeighted(100)
+	assert.ErrorIs(t, (&reservation{link: l, making: making, most: 100}).Reserve(l.reader, 10), context.Canceled)
+	assert.True(t, making.TryAcquire(100))
+	assert.Empty(t, l.reads)
 }
 
 // worst returns the most bytes that a server holds per connection and in shared pools.
