@@ -179,6 +179,18 @@ func (c *Controller) Others(id int64) (addrs []string, electable bool) {
 	return addrs, electable
 }
 
+// ClientAddr returns a replica's client address, or "" if it is unknown.
+func (c *Controller) ClientAddr(id int64) string {
+	if in := c.Running(); in != nil {
+		for _, r := range in.State().Replicas {
+			if r.ID == id {
+				return r.ClientAddr
+			}
+		}
+	}
+	return ""
+}
+
 // Err returns the error of the last attempt to store the state, if that failed.
 func (c *Controller) Err() error {
 	if err := c.saveErr.Load(); err != nil {

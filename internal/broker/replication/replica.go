@@ -50,6 +50,8 @@ type Controller interface {
 	// Others returns the client addresses of the connected replicas other than id, and
 	// whether one of them could be elected. It is a hint: no safety rule relies on it.
 	Others(id int64) (addrs []string, electable bool)
+	// ClientAddr returns a replica's client address, or "" if it is unknown.
+	ClientAddr(id int64) string
 }
 
 // MasterService is background work that only a master does.
@@ -99,6 +101,11 @@ type Replica struct {
 	listener  *haListener     // nil if the broker can never have slaves
 	elections *ha.Participant // nil without failover
 
+	// firstCopy ends when the tables hold what no log record may carry: the configured topics,
+	// and the changes before the start of the log. See awaitFirstCopy.
+	firstCopy    context.Context
+	endFirstCopy context.CancelFunc
+
 	// Used only by the goroutine that changes roles.
 	roleTasks    *node.Tasks
 	runBegun     bool              // see beginStaticRun
@@ -129,6 +136,7 @@ func New(env node.Env, cfg Config, state *State, s *storage.Storage, m *metadata
 		env: env, cfg: cfg, state: state, storage: s, meta: m, registrar: reg, events: events,
 		advanced: make(chan struct{}, 1), syncNow: make(chan struct{}, 1), restoring: statefile.NewTurn(),
 	}
+	r.firstCopy, r.endFirstCopy = context.WithCancel(context.Background())
 	r.role.Store(&Role{Fenced: true, Epoch: r.lastEpoch(), RouteID: -1})
 	return r
 }
@@ -137,6 +145,9 @@ func New(env node.Env, cfg Config, state *State, s *storage.Storage, m *metadata
 // after an error.
 func (r *Replica) Start(ctx context.Context, addr netip.AddrPort, hooks Hooks) error {
 	r.addr, r.hooks = addr, hooks
+	if first, end := (replicaLog{r}).Bounds(); !r.Failover() || !r.groupStarting() && first <= end {
+		r.endFirstCopy()
+	}
 	if !r.Failover() && r.env.ID != protocol.MasterID {
 		return r.startStaticSlave()
 	}
