@@ -4,12 +4,14 @@ import (
 	"context"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/settle"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -23,6 +25,9 @@ func requireLagViewsAgree(t testing.TB, c *pocketmq.Cluster, group string) {
 // agreedLag is requireLagViewsAgree, and returns the lag.
 func agreedLag(t testing.TB, c *pocketmq.Cluster, group string) (total int64) {
 	t.Helper()
+	if settle.InBubble() {
+		synctest.Wait() // work that is due at this instant would run between two views
+	}
 	ctx := context.Background()
 	queues, err := c.Admin().Lag(ctx, group)
 	require.NoError(t, err, "Admin.Lag")
@@ -117,5 +122,27 @@ func TestAQueueKeepsItsOwnerWhenAFormerOneStopsPulling(t *testing.T) {
 		time.Sleep(time.Millisecond)
 		g, _ := c.Master("broker-a").Group("g")
 		assert.Len(t, g.Members[0].Assigned, 1)
+	})
+}
+
+// Retention clears LastConsumed, so two views differ if it runs between them.
+func TestViewsOfLagAgreeAtTheInstantOfRetention(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1, "filler": 1}, Groups: pair(0, pocketmq.BrokerConfig{CommitLogFileSize: smallFile, Retention: 35 * time.Second})})
+		tick, p := time.Now().Add(40*time.Second), producer(t, c, pocketmq.ProducerConfig{})
+		replicated(t, p, 0, 1)
+		require.NoError(t, c.Admin().SetOffset(t.Context(), "g", queue("T", "broker-a", 0), 1))
+		for range 5 {
+			_, err := p.Send(t.Context(), &pocketmq.Message{Topic: "filler", Body: make([]byte, 3000)})
+			require.NoError(t, err)
+		}
+		sleepUntil(tick.Add(-time.Nanosecond))
+		before := mergedGroup(t, c, "g").Queues
+		time.Sleep(time.Nanosecond)
+		requireLagViewsAgree(t, c, "g")
+		require.Len(t, before, 1)
+		require.NotZero(t, before[0].LastConsumed)
+		before[0].LastConsumed = time.Time{}
+		assert.Equal(t, before, mergedGroup(t, c, "g").Queues)
 	})
 }
