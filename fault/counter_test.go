@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -42,8 +43,7 @@ func TestQueuesArePickedInTurn(t *testing.T) {
 
 // Every pick is right whatever the counter's value, around the wraps too.
 func TestPickAvoidsTheLastBrokerWheneverItCan(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	starts := []int32{math.MaxInt32, math.MinInt32, -1, 0}
 	for range 20_000 {

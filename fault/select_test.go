@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -71,8 +72,7 @@ func model(cfg Config, tracker *Tracker, brokers []string, last string, now time
 // of the best step that has any, the last broker comes again only when nothing
 // else can be reached, and the route stays as it was.
 func TestFT01_FT02_SelectionIsThatOfTheThreeSteps(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	starts := []int32{math.MaxInt32, math.MinInt32, -1, 0}
 	for range 5_000 {

@@ -7,6 +7,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/testenv"
 )
 
 func TestASlaveKeepsWhatItsMasterHasToo(t *testing.T) {
@@ -76,8 +78,7 @@ func TestARefusalNamesTheNumbersOfBothSides(t *testing.T) {
 // Logs grow as masters come and go, and lose their beginnings; each record remembers
 // the epoch that wrote it. What Diverge keeps is what both have.
 func TestWhatIsKeptIsTheLongestPartInCommon(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	type replica struct {
 		first   int64

@@ -16,6 +16,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/testenv"
 )
 
 func TestHA06_OnlyWholeRecordsReachTheSlaveWhateverTheLinkDoes(t *testing.T) {
@@ -550,9 +552,8 @@ func must[T any](v T, err error) T {
 // quiet every log is that of the last master, and what was confirmed to a slave was never
 // taken back.
 func TestLogsAgreeAfterWhateverHappened(t *testing.T) {
-	for range 8 {
-		seed := rand.Uint64()
-		bubble(t, fmt.Sprintf("seed %d", seed), func(t *testing.T) { agree(t, rand.New(rand.NewPCG(seed, 0))) })
+	for _, seed := range testenv.Seeds(testenv.Random, 8) {
+		bubble(t, fmt.Sprintf("seed %d", seed), func(t *testing.T) { agree(t, rand.New(rand.NewPCG(testenv.Record(t, seed).Seed, 0))) })
 	}
 }
 

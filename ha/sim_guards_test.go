@@ -165,12 +165,13 @@ func TestScriptsOfGuardsFindNothing(t *testing.T) {
 // TestEachGuardIsMissed takes one rule away at a time, and makes the table of
 // docs/internals/replication-tests.md:
 //
-//	go test -tags mutate ./ha -run TestEachGuardIsMissed -v -ha.count 3000
+//	POCKETMQ_SEEDS=6000 go test -tags mutate ./ha -run TestEachGuardIsMissed -v
 func TestEachGuardIsMissed(t *testing.T) {
 	if !mutating {
 		t.Skip("needs the build tag mutate")
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(1000))
+	seeds := simSeeds()
 	for g := guardNone + 1; g < guardCount; g++ {
 		if *simGuard > 0 && g != guard(*simGuard) {
 			continue
@@ -181,8 +182,8 @@ func TestEachGuardIsMissed(t *testing.T) {
 				noticed = "script: " + err.Error()
 			}
 		}
-		for k := 1; k <= *simCount && noticed == ""; k++ {
-			seed := *simSeed + uint64(k) - 1
+		for k := 1; k <= len(seeds) && noticed == ""; k++ {
+			seed := seeds[k-1]
 			run := runSeed
 			if g >= guardRollCall { // what happens at the beginning, and without a state
 				run = runUnled
@@ -192,7 +193,7 @@ func TestEachGuardIsMissed(t *testing.T) {
 			}
 		}
 		if noticed == "" {
-			t.Errorf("| %s | not missed in %d seeds |", guardNames()[g], *simCount)
+			t.Errorf("| %s | not missed in %d seeds |", guardNames()[g], len(seeds))
 			continue
 		}
 		t.Logf("| %s | %d | %s |", guardNames()[g], found, noticed)

@@ -2,18 +2,28 @@ package ha
 
 import (
 	flags "flag"
-	"fmt"
 	"runtime/debug"
 	"testing"
 	"time"
+
+	"github.com/pocketmq/pocketmq/internal/testenv"
 )
 
-var (
-	simSeed  = flags.Uint64("ha.seed", 1, "first seed of the simulator")
-	simCount = flags.Int("ha.count", 200, "how many seeds the simulator runs")
-	simGuard = flags.Int("ha.guard", 0, "the only guard to take away, by number; 0: each")
-	simTrace = flags.Bool("ha.trace", false, "print what happens")
-)
+var simGuard = flags.Int("ha.guard", 0, "the only guard to take away, by number; 0: each")
+
+func simSeeds() []uint64 { return testenv.Seeds(1, 200) }
+
+// simulate fails the test on a violation. The simulator is deterministic, so it is traced only then.
+func simulate(t *testing.T, run func(uint64, simConfig) *sim, seed uint64) *sim {
+	cfg := simFor(seed, guardNone)
+	s := run(seed, cfg)
+	if s.violated != nil {
+		cfg.trace = testenv.Record(t, seed).Op
+		run(seed, cfg)
+		t.Fatalf("seed %d: %v", seed, s.violated)
+	}
+	return s
+}
 
 // simFor is the configuration that a seed chooses.
 func simFor(seed uint64, g guard) simConfig {
@@ -238,20 +248,14 @@ func TestSimulatorFindsNothing(t *testing.T) {
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(1000)) // small worlds, soon gone
 	var oks, alone, unknown, elections, unclean, stuck int
-	for seed := *simSeed; seed < *simSeed+uint64(*simCount); seed++ {
-		cfg := simFor(seed, guardNone)
-		if *simTrace {
-			cfg.trace = func(format string, args ...any) { fmt.Printf(format+"\n", args...) }
-		}
-		s := runSeed(seed, cfg)
-		if s.violated != nil {
-			t.Fatalf("seed %d: %v\nrepeat with: go test ./ha -run TestSimulatorFindsNothing -ha.seed %d -ha.count 1 -ha.trace", seed, s.violated, seed)
-		}
+	seeds := simSeeds()
+	for _, seed := range seeds {
+		s := simulate(t, runSeed, seed)
 		oks, alone, unknown, elections = oks+s.oks, alone+s.oksAsync, unknown+s.unknown, elections+s.elections
 		unclean += len(s.lossEpochs)
 		if !s.electable() {
 			stuck++
 		}
 	}
-	t.Logf("%d seeds: %d answered, %d alone, %d unknown, %d elections, %d of them unclean; %d ended with nobody clean in the set", *simCount, oks, alone, unknown, elections, unclean, stuck)
+	t.Logf("%d seeds: %d answered, %d alone, %d unknown, %d elections, %d of them unclean; %d ended with nobody clean in the set", len(seeds), oks, alone, unknown, elections, unclean, stuck)
 }

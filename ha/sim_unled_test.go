@@ -2,7 +2,6 @@ package ha
 
 import (
 	"cmp"
-	"fmt"
 	"runtime/debug"
 	"testing"
 	"time"
@@ -185,19 +184,13 @@ func TestSimulatorOfGroupsThatBeginFindsNothing(t *testing.T) {
 	}
 	defer debug.SetGCPercent(debug.SetGCPercent(1000)) // small worlds, soon gone
 	var oks, elections, unclean, behind int
-	for seed := *simSeed; seed < *simSeed+uint64(*simCount); seed++ {
-		cfg := simFor(seed, guardNone)
-		if *simTrace {
-			cfg.trace = func(format string, args ...any) { fmt.Printf(format+"\n", args...) }
-		}
-		s := runUnled(seed, cfg)
-		if s.violated != nil {
-			t.Fatalf("seed %d: %v\nrepeat with: go test ./ha -run TestSimulatorOfGroups -ha.seed %d -ha.count 1 -ha.trace", seed, s.violated, seed)
-		}
+	seeds := simSeeds()
+	for _, seed := range seeds {
+		s := simulate(t, runUnled, seed)
 		oks, elections, unclean = oks+s.oks+s.oksAsync, elections+s.elections, unclean+len(s.lossEpochs)
 		if s.ahead {
 			behind++
 		}
 	}
-	t.Logf("%d seeds: %d answered, %d elections, %d of them unclean; %d began with a slave that had more than its master", *simCount, oks, elections, unclean, behind)
+	t.Logf("%d seeds: %d answered, %d elections, %d of them unclean; %d began with a slave that had more than its master", len(seeds), oks, elections, unclean, behind)
 }

@@ -9,6 +9,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/testenv"
 )
 
 func TestUpperHexIsThatOfFmt(t *testing.T) {
@@ -24,7 +26,7 @@ func TestUpperHexIsThatOfFmt(t *testing.T) {
 }
 
 func TestOffsetMsgIDsComeBack(t *testing.T) {
-	seed := rand.Uint64()
+	seed := testenv.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	for range 200 {
 		position := int64(rnd.Uint64())

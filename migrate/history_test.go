@@ -2,7 +2,6 @@ package migrate_test
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
 	"strconv"
 	"testing"
@@ -21,17 +20,17 @@ import (
 // TestHistories interrupts runs while the source is in use, and moves back and forth. After the last run each group must get
 // from the target what it would get from the source, with the same attempts.
 func TestHistories(t *testing.T) {
-	first := rand.Uint64()
-	for seed := first; seed < first+testenv.Size[uint64](4, 300); seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { bubble(t, func(t *testing.T) { history(t, rand.New(rand.NewPCG(seed, 0))) }) })
-	}
+	testenv.Histories(t, testenv.Seeds(testenv.Random, testenv.Size(4, 300)), history)
 }
 
-func history(t *testing.T, random *rand.Rand) {
+func history(t *testing.T, rec *testenv.Run) {
+	random := rand.New(rand.NewPCG(rec.Seed, 0))
 	names := []string{"a", "b", "c"}
-	from := start(t, orders(1+random.IntN(3), names[:1+random.IntN(2)]...))
+	source := orders(1+random.IntN(3), names[:1+random.IntN(2)]...)
+	source.Logger = rec.Logger().With("started", "first")
+	from := start(t, source)
 	target := orders(0, names[:1+random.IntN(3)]...)
-	target.Topics = nil
+	target.Topics, target.Logger = nil, rec.Logger().With("started", "second")
 	to := start(t, target)
 	members := []pocketmq.ConsumerConfig{{Group: "pull", MaxReconsume: 1 + random.IntN(2)}, {Group: "pop", Pop: true, MaxReconsume: 2}}
 	n := 0
@@ -39,26 +38,32 @@ func history(t *testing.T, random *rand.Rand) {
 		switch random.IntN(8) {
 		case 0, 1:
 			more := random.IntN(8)
+			rec.Op("send %d messages from number %d", more, n)
 			from.send(n, n+more)
 			n += more
 		case 2:
+			rec.Op("schedule messages %d and %d", n, n+1)
 			from.publish(timer(strconv.Itoa(n), time.Duration(1+random.IntN(60))*time.Second),
 				&pocketmq.Message{Topic: "orders", Body: []byte(strconv.Itoa(n + 1)), DelayLevel: 1 + random.IntN(5)})
 			n += 2
 		case 3, 4:
 			failing := []string{strconv.Itoa(n - 1), strconv.Itoa(n - 3), strconv.Itoa(random.IntN(n + 1))}
-			from.consume(members[random.IntN(2)], time.Duration(random.IntN(20))*time.Second+333*time.Microsecond, failing...)
+			member := members[random.IntN(2)]
+			rec.Op("run group %s, which fails %v", member.Group, failing)
+			from.consume(member, time.Duration(random.IntN(20))*time.Second+333*time.Microsecond, failing...)
 		case 5:
 			time.Sleep(time.Duration(random.IntN(30)) * time.Second)
 		case 6:
 			fault := to.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Delay: time.Duration(1+random.IntN(300)) * time.Millisecond, DropReply: random.IntN(4) == 0})
 			ctx, cancel := context.WithTimeout(t.Context(), time.Duration(random.IntN(4000))*time.Millisecond)
-			if _, err := migrate.Run(ctx, from.endpoint(), to.endpoint(), migrate.Options{}); err != nil {
+			_, err := migrate.Run(ctx, from.endpoint(), to.endpoint(), migrate.Options{})
+			if rec.Op("migrate with a deadline: %v", err); err != nil {
 				require.ErrorIs(t, err, context.DeadlineExceeded)
 			}
 			cancel()
 			fault.Remove()
 		case 7:
+			rec.Op("migrate, and swap source and target")
 			from.moveTo(to)
 			from, to = to, from
 		}

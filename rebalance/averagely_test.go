@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -87,8 +88,7 @@ func TestRB01_QueueTenComesAfterQueueTwo(t *testing.T) {
 }
 
 func TestRB01_SharesFitTogetherInAnyOrderAndArgumentsStay(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 300 {
 		queues := queuesOf(1+rng.IntN(12), []string{"a", "b", "c"}[:1+rng.IntN(3)]...)

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -104,8 +105,7 @@ func checkPromise(t *testing.T, p promise, queues []message.Queue, members []str
 func TestRB01_SharesOfEveryStrategyAreDisjointAndComplete(t *testing.T) {
 	for _, p := range promises() {
 		t.Run(p.name, func(t *testing.T) {
-			seed := rand.Uint64()
-			t.Logf("seed %d", seed)
+			seed := testenv.Seed(t)
 			rng := rand.New(rand.NewPCG(seed, 0))
 			for q := 1; q <= 20; q++ {
 				for c := 1; c <= 20; c++ {
@@ -119,8 +119,7 @@ func TestRB01_SharesOfEveryStrategyAreDisjointAndComplete(t *testing.T) {
 
 // Whoever lists them first: once sorted, lists give the same shares.
 func TestRB01_SharesDoNotDependOnTheOrderOfWhatBrokersAnswer(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for _, p := range promises() {
 		t.Run(p.name, func(t *testing.T) {
@@ -296,8 +295,7 @@ func TestMissingArgumentsAreErrorsThatNameTheGroup(t *testing.T) {
 }
 
 func TestConsistentHashMovesOnlyWhatItMust(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	s := ConsistentHash(DefaultVirtualNodes)
 	owners := func(queues []message.Queue, members []string) map[message.Queue]string {

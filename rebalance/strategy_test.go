@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -34,8 +35,7 @@ func TestDiff(t *testing.T) {
 }
 
 func TestDiffTurnsHeldIntoAssigned(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	all := queuesOf(8, "a", "b")
 	pick := func() []message.Queue {
@@ -60,8 +60,7 @@ func TestDiffTurnsHeldIntoAssigned(t *testing.T) {
 }
 
 func TestMembersSortByUTF16(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	alphabet := []rune("aZ0#@éߐ\u0800\uD7FF\uE000\uEFFF\uFF5E\uFFFD\U00010000😀\U0010FFFF")
 	text := func() string {

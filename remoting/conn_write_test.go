@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -59,8 +60,7 @@ func TestAFrameThatIsAloneIsWrittenByWhoAddsIt(t *testing.T) {
 // TestWhatIsWrittenInPartsArrivesInOrder: some bytes at once, the rest by the
 // writing goroutine, and others add frames meanwhile.
 func TestWhatIsWrittenInPartsArrivesInOrder(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 1))
 	synctest.Test(t, func(t *testing.T) {
 		const senders, each = 4, 200

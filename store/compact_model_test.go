@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -16,17 +15,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/message"
-)
-
-var (
-	compactSeed  = flag.Uint64("compact.seed", 1, "first seed of TestModelOfCompactionAndLightQueues")
-	compactCount = flag.Uint64("compact.count", 6, "number of its seeds")
 )
 
 // compactModel runs random operations on a master and on a replica that confirms records.
 type compactModel struct {
 	*testing.T
+	rec             *testenv.Run
 	rand            *rand.Rand
 	master, replica *Store
 	cfgs            map[**Store]Config
@@ -36,24 +32,21 @@ type compactModel struct {
 }
 
 func TestModelOfCompactionAndLightQueues(t *testing.T) {
-	for seed := *compactSeed; seed < *compactSeed+*compactCount; seed++ {
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				m := &compactModel{T: t, rand: rand.New(rand.NewPCG(seed, 0)), light: map[string][]string{}, cfgs: map[**Store]Config{}}
-				for _, s := range []**Store{&m.master, &m.replica} {
-					cfg := testConfig(t)
-					cfg.Retention, cfg.CleanInterval, cfg.Confirming = 30*time.Minute, time.Minute, s == &m.replica
-					cfg.rollBlocks, cfg.tableEntries = 2, 32
-					m.cfgs[s], *s = cfg, mustOpen(t, cfg)
-				}
-				for range 80 {
-					m.step()
-					m.verify(m.master)
-				}
-				m.replicate()
-			})
-		})
-	}
+	testenv.Histories(t, testenv.Seeds(1, 6), func(t *testing.T, rec *testenv.Run) {
+		m := &compactModel{T: t, rec: rec, rand: rand.New(rand.NewPCG(rec.Seed, 0)), light: map[string][]string{}, cfgs: map[**Store]Config{}}
+		for _, s := range []**Store{&m.master, &m.replica} {
+			cfg := testConfig(t)
+			cfg.Retention, cfg.CleanInterval, cfg.Confirming = 30*time.Minute, time.Minute, s == &m.replica
+			cfg.rollBlocks, cfg.tableEntries = 2, 32
+			cfg.Logger = rec.Logger().With("replica", cfg.Confirming)
+			m.cfgs[s], *s = cfg, mustOpen(t, cfg)
+		}
+		for range 80 {
+			m.step()
+			m.verify(m.master)
+		}
+		m.replicate()
+	})
 }
 
 func (m *compactModel) step() {
@@ -69,11 +62,14 @@ func (m *compactModel) step() {
 	case n < 88:
 		m.crash(&m.replica)
 	case n < 98:
+		m.rec.Op("replicate")
 		m.replicate()
 	case n < 99:
+		m.rec.Op("drop the topic")
 		require.NoError(m, m.master.DropTopic(m.Context(), table.Topic))
 		m.sent = nil
 	default:
+		m.rec.Op("drop light queue a")
 		require.NoError(m, m.master.DropTopic(m.Context(), message.LightQueue("a")))
 		delete(m.light, "a")
 	}
@@ -97,6 +93,7 @@ func (m *compactModel) send() {
 		records = append(records, withLight(tableRecord(key, value), names...))
 		m.sent = append(m.sent, fmt.Sprintf("%d:%s=%s", len(m.sent), key, value))
 	}
+	m.rec.Op("append %v", m.sent[len(m.sent)-len(records):])
 	appendRecords(m, m.master, records...)
 	require.NoError(m, m.master.Sync(m.Context()))
 }
@@ -117,6 +114,7 @@ func (m *compactModel) compact() {
 		return write(ctx, b)
 	}
 	err := m.master.Compact(m.Context(), c)
+	m.rec.Op("compact up to position %d: %v", c.UpTo, err)
 	if !errors.Is(err, errStopped) {
 		require.NoError(m, err)
 	}
@@ -126,7 +124,9 @@ func (m *compactModel) compact() {
 }
 
 func (m *compactModel) crash(s **Store) {
-	end := []func(*Store) error{(*Store).Kill, (*Store).PowerOff, (*Store).Close}[m.rand.IntN(3)]
+	how := m.rand.IntN(3)
+	m.rec.Op("%s, replica: %t", []string{"kill", "power off", "close"}[how], s == &m.replica)
+	end := []func(*Store) error{(*Store).Kill, (*Store).PowerOff, (*Store).Close}[how]
 	require.NoError(m, end(*s))
 	if m.rand.IntN(3) == 0 {
 		require.NoError(m, os.RemoveAll(filepath.Join(m.cfgs[s].Dir, checkpointName)))

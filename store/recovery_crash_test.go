@@ -13,11 +13,12 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/testenv"
 )
 
 var (
 	crashRoundsFlag = flag.Int("crash.rounds", 3, "rounds of the crash tests and of the random model test")
-	seedFlag        = flag.Uint64("store.seed", 0, "seed of the random tests; 0 draws one")
 )
 
 func crashRounds(t *testing.T) int {
@@ -29,12 +30,7 @@ func crashRounds(t *testing.T) int {
 
 // newSeed makes a random generator whose seed is shown when the test fails.
 func newSeed(t *testing.T) *rand.Rand {
-	seed := *seedFlag
-	if seed == 0 {
-		seed = rand.Uint64()
-	}
-	t.Logf("seed %d", seed)
-	return rand.New(rand.NewPCG(seed, 0))
+	return rand.New(rand.NewPCG(testenv.Seed(t), 0))
 }
 
 // appendUntilKilled is the child of the crash test: four senders, one queue

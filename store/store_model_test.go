@@ -46,7 +46,7 @@ func (p placed) keyed(position int) keyed {
 }
 
 // Random things are done with a store and with a map, which must agree. The seed
-// is in the output of a failure; -store.seed sets it.
+// is in the output of a failure; POCKETMQ_SEED sets it.
 func TestModelOfRandomUseAndCrashes(t *testing.T) {
 	t.Parallel()
 	for range crashRounds(t) {

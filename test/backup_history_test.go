@@ -2,7 +2,6 @@ package pocketmq_test
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -20,20 +19,12 @@ import (
 	"github.com/pocketmq/pocketmq/internal/testenv"
 )
 
-var (
-	backupSeed  = flag.Uint64("backup.seed", 1, "first seed of TestBackupHistories")
-	backupCount = flag.Int("backup.count", testenv.Size(3, 6), "number of seeds of TestBackupHistories")
-)
-
 // TestBackupHistories takes backups at random moments of a workload with every kind of state,
 // while retention and compaction run and members of one broker group fail. It opens each backup
 // and looks for all that was confirmed before it.
 func TestBackupHistories(t *testing.T) {
 	t.Parallel()
-	for i := range uint64(*backupCount) {
-		seed := *backupSeed + i
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { bubble(t, func(t *testing.T) { runBackupHistory(t, seed) }) })
-	}
+	testenv.Histories(t, testenv.Seeds(1, testenv.Size(3, 6)), runBackupHistory)
 }
 
 // confirmed is what a backup must hold. The maps of messages are keyed by body.
@@ -46,6 +37,7 @@ type confirmed struct {
 
 type backupHistory struct {
 	t   *testing.T
+	rec *testenv.Run
 	cfg pocketmq.ClusterConfig
 	c   *pocketmq.Cluster
 
@@ -64,16 +56,16 @@ func commitAll(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState
 	return pocketmq.TransactionCommit, nil
 }
 
-func runBackupHistory(t *testing.T, seed uint64) {
-	members := int64(seed%3) + 1
+func runBackupHistory(t *testing.T, rec *testenv.Run) {
+	members := int64(rec.Seed%3) + 1
 	stored := pocketmq.BrokerConfig{CommitLogFileSize: 8 << 10, MinFreeBytes: -1, TransactionMaxChecks: 1000, Retention: 5 * time.Second, KeepUnconsumed: true}
 	failing := stored
 	if failing.Failover = members == 3; members > 1 {
 		failing.Replication = pocketmq.SyncReplication
 	}
-	h := &backupHistory{t: t, ackTried: map[string]bool{}, confirmed: confirmed{sent: map[string]bool{}, acked: map[string]bool{}, values: map[string]int{}}}
+	h := &backupHistory{t: t, rec: rec, ackTried: map[string]bool{}, confirmed: confirmed{sent: map[string]bool{}, acked: map[string]bool{}, values: map[string]int{}}}
 	h.cfg = pocketmq.ClusterConfig{
-		Dir: t.TempDir(), Topics: map[string]int{"T": 2, "relayed": 1, "filler": 1}, CompactedTopics: map[string]int{"KV": 1},
+		Logger: rec.Logger(), Dir: t.TempDir(), Topics: map[string]int{"T": 2, "relayed": 1, "filler": 1}, CompactedTopics: map[string]int{"KV": 1},
 		Groups: append(pair(int(members-1), failing), pocketmq.BrokerGroup{Name: "broker-b", Config: stored}),
 		Timings: pocketmq.Timings{
 			TransactionScan: 5 * time.Second, TransactionImmunity: 5 * time.Second, Compaction: 5 * time.Second,
@@ -85,7 +77,7 @@ func runBackupHistory(t *testing.T, seed uint64) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	actor := func(n uint64, most int, step func(*rand.Rand, int)) {
-		rng := rand.New(rand.NewPCG(seed, n))
+		rng := rand.New(rand.NewPCG(rec.Seed, n))
 		wg.Go(func() {
 			for i := 0; time.Now().Before(end); i++ {
 				pauseOnGrid(rng, most)
@@ -98,7 +90,7 @@ func runBackupHistory(t *testing.T, seed uint64) {
 	actor(1, 1, h.pop())
 	actor(2, 1, h.send())
 	actor(3, 2, h.put())
-	faults := stateHistory{t: t, c: h.c, members: members, failover: failing.Failover}
+	faults := stateHistory{t: t, rec: rec, c: h.c, members: members, failover: failing.Failover}
 	actor(4, 16, func(rng *rand.Rand, _ int) { faults.fault(rng) })
 	actor(5, 24, func(*rand.Rand, int) { h.backUp(&wg) })
 }
@@ -132,7 +124,8 @@ func (h *backupHistory) send() func(*rand.Rand, int) {
 					return p.SendInTransaction(ctx, m, func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil })
 				}
 			}
-			if _, err := send(ctx, m); err == nil {
+			_, err := send(ctx, m)
+			if h.rec.Op("send %s with delay %v, level %d: %v", m.Body, m.Delay, m.DelayLevel, err); err == nil {
 				h.note(func() { h.sent[string(m.Body)] = true })
 			}
 		}
@@ -153,7 +146,8 @@ func (h *backupHistory) pop() func(*rand.Rand, int) {
 		for _, m := range msgs {
 			if rng.IntN(3) > 0 {
 				h.note(func() { h.ackTried[string(m.Body)] = true })
-				if co.Ack(ctx, m) == nil {
+				err := co.Ack(ctx, m)
+				if h.rec.Op("acknowledge %s: %v", m.Body, err); err == nil {
 					h.note(func() { h.acked[string(m.Body)] = true })
 				}
 			}
@@ -165,7 +159,9 @@ func (h *backupHistory) put() func(*rand.Rand, int) {
 	table, err := h.c.StartTable(h.t.Context(), pocketmq.TableConfig{Topic: "KV"})
 	require.NoError(h.t, err)
 	return func(rng *rand.Rand, version int) {
-		if key := fmt.Sprint(rng.IntN(1 + rng.IntN(12))); table.Put(h.t.Context(), key, fmt.Append(nil, version)) == nil {
+		key := fmt.Sprint(rng.IntN(1 + rng.IntN(12)))
+		err := table.Put(h.t.Context(), key, fmt.Append(nil, version))
+		if h.rec.Op("put %s = %d: %v", key, version, err); err == nil {
 			h.note(func() { h.values[key] = version })
 		}
 	}
@@ -185,7 +181,9 @@ func (h *backupHistory) backUp(checks *sync.WaitGroup) {
 		}
 	}
 	cfg.Dir = filepath.Join(h.t.TempDir(), "backup")
-	if err := h.c.Backup(h.t.Context(), cfg.Dir); err != nil {
+	cfg.Logger = cfg.Logger.With("backup", filepath.Base(filepath.Dir(cfg.Dir)))
+	err := h.c.Backup(h.t.Context(), cfg.Dir)
+	if h.rec.Op("back up to %s: %v", cfg.Dir, err); err != nil {
 		assert.ErrorIs(h.t, err, pocketmq.ErrNotMaster)
 		return
 	}

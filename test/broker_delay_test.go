@@ -18,6 +18,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -319,7 +320,7 @@ func TestDelayedMessagesSurviveCrashes(t *testing.T) {
 	t.Parallel()
 	for _, flush := range []pocketmq.FlushMode{pocketmq.AsyncFlush, pocketmq.SyncFlush} {
 		t.Run(flush.String(), func(t *testing.T) {
-			seed := rand.Uint64()
+			seed := testenv.Seed(t)
 			bubble(t, func(t *testing.T) {
 				rnd := rand.New(rand.NewPCG(seed, 0))
 				levels := []time.Duration{500 * time.Millisecond, 2 * time.Second, 20 * time.Second}

@@ -2,8 +2,6 @@ package pocketmq_test
 
 import (
 	"context"
-	"flag"
-	"fmt"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -21,24 +19,15 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-var (
-	compactionSeed  = flag.Uint64("compaction.seed", 1, "first seed of TestCompactionHistories")
-	compactionCount = flag.Uint64("compaction.count", testenv.Size[uint64](1, 3), "number of seeds of TestCompactionHistories")
-)
-
 // TestCompactionHistories updates and deletes keys of two queues under kills, power loss,
 // failover, compaction and retention. Every member must end with a map's content.
 func TestCompactionHistories(t *testing.T) {
 	t.Parallel()
-	for seed := *compactionSeed; seed < *compactionSeed+*compactionCount; seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				h := newCompactionHistory(t, seed)
-				h.runWorkload(seed)
-				h.check()
-			})
-		})
-	}
+	testenv.Histories(t, testenv.Seeds(1, testenv.Size(1, 3)), func(t *testing.T, rec *testenv.Run) {
+		h := newCompactionHistory(t, rec)
+		h.runWorkload(rec.Seed)
+		h.check()
+	})
 }
 
 // keyUpdate is a send. Its number is the message's Flag.
@@ -55,14 +44,14 @@ type compactionHistory struct {
 	light    bool // each queue's messages also enter a light queue
 }
 
-func newCompactionHistory(t *testing.T, seed uint64) *compactionHistory {
-	h := &compactionHistory{stateHistory: stateHistory{t: t, members: int64(seed%3) + 1}, light: seed%2 == 0}
+func newCompactionHistory(t *testing.T, rec *testenv.Run) *compactionHistory {
+	h := &compactionHistory{stateHistory: stateHistory{t: t, rec: rec, members: int64(rec.Seed%3) + 1}, light: rec.Seed%2 == 0}
 	cfg := pocketmq.BrokerConfig{Flush: pocketmq.SyncFlush, CommitLogFileSize: 4 << 10, Retention: 30 * time.Second, TombstoneRetention: 10 * time.Second, MinFreeBytes: -1}
 	if h.failover = h.members == 3; h.failover {
 		cfg.Failover, cfg.Replication = true, pocketmq.SyncReplication
 	}
 	h.c = run(t, pocketmq.ClusterConfig{
-		Dir: t.TempDir(), CompactedTopics: map[string]int{"T": 2}, Groups: pair(int(h.members-1), cfg),
+		Logger: rec.Logger(), Dir: t.TempDir(), CompactedTopics: map[string]int{"T": 2}, Groups: pair(int(h.members-1), cfg),
 		Timings: pocketmq.Timings{Compaction: 7 * time.Second},
 	})
 	h.p = producer(t, h.c, pocketmq.ProducerConfig{Retries: -1})
@@ -94,7 +83,7 @@ func (h *compactionHistory) runWorkload(seed uint64) {
 		every(1, 12, func(*rand.Rand) {
 			ctx, cancel := context.WithTimeout(h.t.Context(), 2*time.Second)
 			defer cancel()
-			_ = h.c.Admin().Compact(ctx, "T") // there may be no master
+			h.rec.Op("compact: %v", h.c.Admin().Compact(ctx, "T")) // there may be no master
 		})
 	})
 	every(0, 16, h.fault)
@@ -112,6 +101,7 @@ func (h *compactionHistory) update(rng *rand.Rand, id int, number int32) {
 		u.offset = res.QueueOffset
 		h.possible[id][key] = slices.DeleteFunc(h.possible[id][key], func(u keyUpdate) bool { return u.offset >= 0 })
 	}
+	h.rec.Op("update key %s of queue %d: %+v", key, id, u)
 	h.possible[id][key] = append(h.possible[id][key], u)
 }
 

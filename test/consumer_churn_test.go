@@ -25,7 +25,6 @@ import (
 )
 
 var (
-	churnSeed     = flag.Uint64("churn.seed", 0, "seed of TestChurn; 0 = a new one")
 	churnMessages = flag.Int("churn.messages", 2000, "messages of each TestChurn; a fifth of them with -race or without POCKETMQ_LONG")
 )
 
@@ -55,13 +54,9 @@ var (
 func TestChurn(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []churnKind{{name: "concurrent"}, {name: "orderly", orderly: true}, {name: "concurrent, brokers crash", crashes: true}, {name: "orderly, brokers crash", orderly: true, crashes: true}} {
-		seed := *churnSeed
-		if seed == 0 {
-			seed = rand.Uint64()
-		}
 		t.Run(kind.name+" in a bubble", func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
-				newChurn(t, seed, kind, true).run()
+				newChurn(t, kind, true).run()
 			})
 		})
 		if kind.crashes {
@@ -69,7 +64,7 @@ func TestChurn(t *testing.T) {
 		}
 		t.Run(kind.name+" in real time", func(t *testing.T) {
 			t.Parallel()
-			newChurn(t, seed, kind, false).run()
+			newChurn(t, kind, false).run()
 		})
 	}
 }
@@ -97,6 +92,7 @@ type churn struct {
 	churnKind
 	t        *testing.T
 	rnd      *rand.Rand // of the steps; what senders and handlers do is drawn from the seed and the message
+	rec      *testenv.Run
 	seed     uint64
 	virtual  bool
 	messages int
@@ -158,9 +154,11 @@ type churnKey struct {
 	dead     []bool // by number: a handler wanted it to be a dead letter
 }
 
-func newChurn(t *testing.T, seed uint64, kind churnKind, virtual bool) *churn {
+func newChurn(t *testing.T, kind churnKind, virtual bool) *churn {
+	rec := testenv.Record(t, testenv.Seeds(testenv.Random, 1)[0])
+	seed := rec.Seed
 	c := &churn{
-		churnKind: kind, t: t, seed: seed, virtual: virtual, messages: rounds(*churnMessages),
+		rec: rec, churnKind: kind, t: t, seed: seed, virtual: virtual, messages: rounds(*churnMessages),
 		rnd: rand.New(rand.NewPCG(seed, 1)), gone: make(chan struct{}),
 		faults: make(map[churnLink][]*churnFault), queues: make(map[pocketmq.MessageQueue]*churnQueue),
 	}
@@ -182,7 +180,7 @@ func newChurn(t *testing.T, seed uint64, kind churnKind, virtual bool) *churn {
 
 func (c *churn) run() {
 	c.begin = time.Now()
-	c.cluster = run(c.t, pocketmq.ClusterConfig{Groups: groups(churnBrokers...), Topics: map[string]int{churnTopic: churnQueues}, Timings: c.tm})
+	c.cluster = run(c.t, pocketmq.ClusterConfig{Groups: groups(churnBrokers...), Topics: map[string]int{churnTopic: churnQueues}, Timings: c.tm, Logger: c.rec.Logger()})
 	links(c.t, c.cluster) // it is about them
 	defer func() {
 		if c.t.Failed() {
@@ -245,6 +243,7 @@ func (c *churn) complainOfLocksLocked(format string, args ...any) {
 func (c *churn) upTo(d time.Duration) time.Duration { return time.Duration(c.rnd.Int64N(int64(d))) }
 
 func (c *churn) note(format string, args ...any) {
+	c.rec.Op(format, args...)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.story = append(c.story, c.now()+fmt.Sprintf(format, args...))
@@ -256,7 +255,7 @@ func (c *churn) complainLocked(format string, args ...any) {
 	c.wrong = append(c.wrong, c.now()+fmt.Sprintf(format, args...))
 }
 
-func (c *churn) what() string { return fmt.Sprintf("-churn.seed %d", c.seed) }
+func (c *churn) what() string { return fmt.Sprintf("seed %d", c.seed) }
 
 // send sends the share of one sender, key by key in order: a message that may not
 // have been stored is sent again before the next one.

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 )
 
 // orderBook watches the handlers of an orderly group: what it demands of every
@@ -119,7 +120,7 @@ func (b *orderBook) check(t *testing.T, seed uint64) {
 func TestOrderlyMembersJoinLeaveAndDieAndQueuesStayInOrder(t *testing.T) {
 	t.Parallel()
 	for i := range rounds(3) {
-		seed := rand.Uint64()
+		seed := testenv.Seed(t)
 		t.Run(fmt.Sprint("run ", i), func(t *testing.T) {
 			bubble(t, func(t *testing.T) { orderlyChurn(t, seed) })
 		})
@@ -212,7 +213,7 @@ func orderlyChurn(t *testing.T, seed uint64) {
 // twice, and never by two at once.
 func TestOrderlyHandOversLoseNothingAndRepeatNothing(t *testing.T) {
 	t.Parallel()
-	seed := rand.Uint64()
+	seed := testenv.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 1))
 	c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 4}})
 	p := producer(t, c, pocketmq.ProducerConfig{})

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -587,13 +588,8 @@ func TestNoFailedMessageIsLostInChurn(t *testing.T) {
 	t.Parallel()
 	for round := range rounds(3) {
 		t.Run(fmt.Sprint("round ", round), func(t *testing.T) {
-			seed := rand.Uint64()
+			seed := testenv.Seed(t)
 			bubble(t, func(t *testing.T) {
-				defer func() {
-					if t.Failed() {
-						t.Logf("seed %d", seed)
-					}
-				}()
 				rnd := rand.New(rand.NewPCG(seed, 0))
 				var timings pocketmq.Timings
 				timings.DelayLevels = []time.Duration{time.Second, 2 * time.Second, 3 * time.Second, 5 * time.Second, 8 * time.Second}

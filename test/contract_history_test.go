@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -25,6 +26,7 @@ const (
 // invisible time, while its consumers are closed, replaced, and change their filter and mode.
 type changingGroup struct {
 	t    *testing.T
+	rec  *testenv.Run
 	c    *pocketmq.Cluster
 	wg   sync.WaitGroup
 	dead inbox
@@ -46,26 +48,27 @@ type changingMessage struct {
 }
 
 // startChangingGroup sends and changes the consumers until end. The last one keeps running.
-func startChangingGroup(t *testing.T, c *pocketmq.Cluster, seed uint64, end time.Time) *changingGroup {
-	g := &changingGroup{t: t, c: c, rng: rand.New(rand.NewPCG(seed, 20)), messages: map[string]*changingMessage{}}
+func startChangingGroup(t *testing.T, c *pocketmq.Cluster, rec *testenv.Run, end time.Time) *changingGroup {
+	g := &changingGroup{t: t, rec: rec, c: c, rng: rand.New(rand.NewPCG(rec.Seed, 20)), messages: map[string]*changingMessage{}}
 	dlq := message.DLQTopic(changingName)
 	require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: changingName, ReadQueues: 2}))
 	consumer(t, c, pocketmq.ConsumerConfig{Group: "collector", Subscriptions: all(dlq), From: pocketmq.FromFirstOffset, Handler: g.dead.handler("")})
 	p := producer(t, c, pocketmq.ProducerConfig{Retries: -1})
 	g.wg.Go(func() {
-		for i, rng := 0, rand.New(rand.NewPCG(seed, 21)); time.Now().Before(end); i++ {
+		for i, rng := 0, rand.New(rand.NewPCG(rec.Seed, 21)); time.Now().Before(end); i++ {
 			m, body, tag := &changingMessage{sent: time.Now()}, fmt.Sprint(i), []string{"all", "all", "some"}[i%3]
 			g.mu.Lock()
 			g.messages[body] = m
 			g.mu.Unlock()
 			_, err := p.Send(t.Context(), &pocketmq.Message{Topic: changingName, Tag: tag, Body: []byte(body)})
+			rec.Op("send %s to %s with tag %s: %v", body, changingName, tag, err)
 			g.mu.Lock()
 			m.due = m.due || err == nil && tag == "all"
 			g.mu.Unlock()
 			pauseOnGrid(rng, 8)
 		}
 	})
-	g.wg.Go(func() { g.change(rand.New(rand.NewPCG(seed, 22)), end) })
+	g.wg.Go(func() { g.change(rand.New(rand.NewPCG(rec.Seed, 22)), end) })
 	return g
 }
 
@@ -78,9 +81,11 @@ func (g *changingGroup) change(rng *rand.Rand, end time.Time) {
 	for co == nil || time.Now().Before(end) {
 		switch kind := rng.IntN(4); {
 		case co != nil && kind == 0:
-			_ = co.Subscribe(ctx, changingName, filter()) // after an error the old filter stays
+			f := filter()
+			g.rec.Op("subscribe with %v: %v", f, co.Subscribe(ctx, changingName, f)) // after an error the old filter stays
 		case co != nil && kind == 1:
-			_ = g.c.Admin().SetConsumeMode(ctx, changingName, changingName, pocketmq.ConsumeMode{Pop: rng.IntN(2) == 0}) // so does the mode
+			mode := pocketmq.ConsumeMode{Pop: rng.IntN(2) == 0}
+			g.rec.Op("set the mode %+v: %v", mode, g.c.Admin().SetConsumeMode(ctx, changingName, changingName, mode)) // so does the mode
 		default:
 			if co != nil {
 				assert.NoError(g.t, co.Close())
@@ -93,7 +98,9 @@ func (g *changingGroup) change(rng *rand.Rand, end time.Time) {
 			cfg.MaxReconsume, cfg.Handler = changingRetries, func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
 				return g.handle(ctx, msgs, cfg.Orderly && !cfg.Pop)
 			}
-			co, _ = g.c.StartConsumer(ctx, cfg) // nil after an error
+			var err error
+			co, err = g.c.StartConsumer(ctx, cfg) // nil after an error
+			g.rec.Op("replace the consumer with Pop %t, Orderly %t, BrokerAssignment %t, %v: %v", cfg.Pop, cfg.Orderly, cfg.BrokerAssignment, cfg.Subscriptions, err)
 		}
 		pauseOnGrid(rng, 12)
 	}
@@ -104,6 +111,7 @@ func (g *changingGroup) handle(ctx context.Context, msgs []*pocketmq.MessageExt,
 	m, takes, fails := g.messages[string(msgs[0].Body)], time.Duration(g.rng.IntN(4)/3*4)*time.Second, g.rng.IntN(2) == 0
 	m.retried = m.retried || msgs[0].ReconsumeTimes > 0
 	g.mu.Unlock()
+	g.rec.Op("handle %s with count %d for %v, failing: %t", msgs[0].Body, msgs[0].ReconsumeTimes, takes, fails)
 	if err := succeedAfter(takes)(ctx, ""); err != nil {
 		return err
 	}

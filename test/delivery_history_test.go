@@ -2,7 +2,6 @@ package pocketmq_test
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -19,11 +18,6 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-var (
-	deliverySeed  = flag.Uint64("delivery.seed", 1, "first seed of TestDeliveryHistories")
-	deliveryCount = flag.Int("delivery.count", testenv.Size(2, 4), "number of seeds of TestDeliveryHistories")
-)
-
 // TestDeliveryHistories runs sends and admin changes on a lone broker, both kinds of pair
 // and a group with failover, under kills, power loss and name-server restarts. Every
 // message that is stored in the end must have reached every subscribed reader. A
@@ -32,25 +26,21 @@ func TestDeliveryHistories(t *testing.T) {
 	t.Parallel()
 	synchronous := pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication}
 	layouts := [][]pocketmq.BrokerGroup{pair(0, pocketmq.BrokerConfig{}), pair(1, pocketmq.BrokerConfig{}), pair(1, synchronous), trio()}
-	for i := range uint64(*deliveryCount) {
-		seed := *deliverySeed + i
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				groups := layouts[seed%uint64(len(layouts))]
-				cfg := pocketmq.ClusterConfig{Groups: groups, Topics: map[string]int{"T": 1}, Dir: t.TempDir()}
-				if seed%3 == 1 {
-					cfg.Topics = journaledTopics(cfg.Topics)
-				}
-				h := &deliveryHistory{t: t, c: run(t, cfg), group: groups[0], queues: make(map[string]int)}
-				h.run(seed)
-				h.check()
-			})
-		})
-	}
+	testenv.Histories(t, testenv.Seeds(1, testenv.Size(2, 4)), func(t *testing.T, rec *testenv.Run) {
+		groups := layouts[rec.Seed%uint64(len(layouts))]
+		cfg := pocketmq.ClusterConfig{Groups: groups, Topics: map[string]int{"T": 1}, Dir: t.TempDir(), Logger: rec.Logger()}
+		if rec.Seed%3 == 1 {
+			cfg.Topics = journaledTopics(cfg.Topics)
+		}
+		h := &deliveryHistory{t: t, rec: rec, c: run(t, cfg), group: groups[0], queues: make(map[string]int)}
+		h.run(rec.Seed)
+		h.check()
+	})
 }
 
 type deliveryHistory struct {
 	t     *testing.T
+	rec   *testenv.Run
 	c     *pocketmq.Cluster
 	group pocketmq.BrokerGroup
 
@@ -68,14 +58,15 @@ func (h *deliveryHistory) run(seed uint64) {
 	end := time.Now().Add(time.Minute)
 	ctx, cancel := context.WithDeadline(t.Context(), end.Add(80*time.Second))
 	defer cancel()
-	changing := startChangingGroup(t, c, seed, end)
+	changing := startChangingGroup(t, c, h.rec, end)
 	defer changing.check(false)
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { h.readLikeAnOfficialClient(ctx) })
 	wg.Go(func() {
 		for i := 0; time.Now().Before(end); i++ {
-			if _, err := p.Send(ctx, text("T", "%d", i)); err == nil {
+			_, err := p.Send(ctx, text("T", "%d", i))
+			if h.rec.Op("send %d to T: %v", i, err); err == nil {
 				h.acked = append(h.acked, fmt.Sprint(i))
 			}
 			time.Sleep(130 * time.Millisecond)
@@ -99,6 +90,7 @@ func (h *deliveryHistory) change(ctx context.Context, topic string, queues int) 
 	} else {
 		err = h.c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: topic, ReadQueues: queues, WriteQueues: queues})
 	}
+	h.rec.Op("give topic %s %d queues: %v", topic, queues, err)
 	if h.queues[topic] = queues; err != nil {
 		delete(h.queues, topic) // the outcome is unknown
 	}
@@ -113,13 +105,16 @@ func (h *deliveryHistory) fault(rng *rand.Rand) {
 	}
 	switch kind {
 	case 0:
+		h.rec.Op("kill the name server for %v", down)
 		require.NoError(t, c.KillNameServer(0))
 		time.Sleep(down)
 		require.NoError(t, c.RestartNameServer(t.Context(), 0))
 		return
 	case 1:
+		h.rec.Op("kill member %d for %v", id, down)
 		require.NoError(t, c.Kill("broker-a", id))
 	default:
+		h.rec.Op("power off member %d for %v", id, down)
 		require.NoError(t, c.PowerOff("broker-a", id))
 	}
 	time.Sleep(down)

@@ -8,12 +8,10 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
-	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -124,9 +122,7 @@ func (r *historyRun) breakThings(sum *historySum) {
 				sum.did(s.kind)
 			}
 			r.add(history.Entry{Kind: history.Fault, At: at, Until: r.now(), Text: done})
-			if *failoverLog {
-				r.t.Logf("%v %s", at, done)
-			}
+			r.rec.Op("%s", done)
 		}
 	}
 	time.Sleep(r.pace(time.Second))
@@ -468,24 +464,4 @@ func (r *historyRun) mend() {
 		}
 	}
 	*st = faultState{}
-}
-
-// testLogger shows what is logged, with the time since begin.
-func testLogger(t *testing.T, begin time.Time) *slog.Logger {
-	return slog.New(slog.NewTextHandler(logWriter{t}, &slog.HandlerOptions{
-		Level: slog.LevelDebug,
-		ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
-			if a.Key == slog.TimeKey {
-				return slog.Duration("at", a.Value.Time().Sub(begin))
-			}
-			return a
-		},
-	}))
-}
-
-type logWriter struct{ t *testing.T }
-
-func (w logWriter) Write(b []byte) (int, error) {
-	w.t.Log(string(b[:len(b)-1]))
-	return len(b), nil
 }

@@ -22,6 +22,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/history"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -29,12 +30,8 @@ import (
 )
 
 var (
-	failoverSeed  = flag.Uint64("failover.seed", 0, "first seed of TestFailoverHistories; 0 = a new one")
-	failoverCount = flag.Int("failover.count", 1, "seeds of each kind of TestFailoverHistories")
 	failoverKind  = flag.String("failover.kind", "", "only the kinds of TestFailoverHistories whose names begin so")
 	failoverFor   = flag.Duration("failover.for", 5*time.Second, "how long TestFailoverInRealTime goes on")
-	failoverKeep  = flag.String("failover.keep", "", "folder for the histories of failures [testdata/failover]; with it all of them are kept")
-	failoverLog   = flag.Bool("failover.log", false, "show what the brokers log")
 	failoverBreak = flag.String("failover.break", "", "numbers of rules in ha/guard.go to take away, such as 8,20; with the build tag mutate")
 	historyFile   = flag.String("history.file", "", "judge this history again")
 )
@@ -88,19 +85,16 @@ func historyKinds() []historyKind {
 // TestFailoverHistories lets producers and consumers work while members of their broker
 // group are killed and links are cut, until all is quiet, and judges what they saw:
 //
-//	go test ./test -run TestFailoverHistories -failover.seed 7 -failover.count 100 -failover.kind power
+//	POCKETMQ_SEED=7 POCKETMQ_SEEDS=100 go test ./test -run TestFailoverHistories -failover.kind power
 //
 // A seed fixes what is sent, what is broken when, and all that is drawn; which of two
 // goroutines that are ready comes first it does not. What is wrong with a history, and
 // why that is no misunderstanding, is told at history.Check. The history of a failure
 // is kept and can be judged again:
 //
-//	go test ./test -run TestHistoryFile -history.file testdata/failover/power-7.jsonl
+//	go test ./test -run TestHistoryFile -history.file FILE
 func TestFailoverHistories(t *testing.T) {
-	first := *failoverSeed
-	if first == 0 {
-		first = rand.Uint64N(1 << 40)
-	}
+	seeds := testenv.Seeds(testenv.Random, 1)
 	for _, text := range strings.FieldsFunc(*failoverBreak, func(r rune) bool { return r == ',' }) {
 		rule, err := strconv.Atoi(text)
 		require.NoError(t, err, "-failover.break")
@@ -109,13 +103,10 @@ func TestFailoverHistories(t *testing.T) {
 	var sum historySum
 	t.Run("seeds", func(t *testing.T) {
 		for _, kind := range historyKinds() {
-			if !strings.HasPrefix(kind.name, *failoverKind) {
-				continue
-			}
-			for i := range uint64(*failoverCount) {
-				seed := first + i
-				t.Run(fmt.Sprintf("%s/%d", kind.name, seed), func(t *testing.T) {
-					bubble(t, func(t *testing.T) { newHistoryRun(t, kind, seed, true).run(&sum) })
+			if strings.HasPrefix(kind.name, *failoverKind) {
+				t.Run(kind.name, func(t *testing.T) {
+					t.Parallel()
+					testenv.Histories(t, seeds, func(t *testing.T, rec *testenv.Run) { newHistoryRun(t, kind, rec, true).run(&sum) })
 				})
 			}
 		}
@@ -131,18 +122,12 @@ func TestFailoverHistories(t *testing.T) {
 // are as they are: members are killed, stopped and started, and their disks fail.
 func TestFailoverInRealTime(t *testing.T) {
 	t.Parallel()
-	kinds := historyKinds()
+	kinds := slices.DeleteFunc(historyKinds(), func(k historyKind) bool { return !strings.HasPrefix(k.name, *failoverKind) })
+	require.NotEmpty(t, kinds, "-failover.kind")
 	var sum historySum
 	for begin, n := time.Now(), 0; n == 0 || time.Since(begin) < *failoverFor; n++ {
-		kind := kinds[n%len(kinds)]
-		if !strings.HasPrefix(kind.name, *failoverKind) {
-			continue
-		}
-		seed := *failoverSeed + uint64(n)
-		if *failoverSeed == 0 {
-			seed = rand.Uint64N(1 << 40)
-		}
-		if !t.Run(fmt.Sprintf("%s/%d", kind.name, seed), func(t *testing.T) { newHistoryRun(t, kind, seed, false).run(&sum) }) {
+		kind, seed := kinds[n%len(kinds)], testenv.Seeds(testenv.Random, 1)[0]
+		if !t.Run(fmt.Sprintf("%s/%d", kind.name, seed), func(t *testing.T) { newHistoryRun(t, kind, testenv.Record(t, seed), false).run(&sum) }) {
 			break
 		}
 	}
@@ -196,6 +181,7 @@ func (s *historySum) String() string {
 type historyRun struct {
 	historyKind
 	t       *testing.T
+	rec     *testenv.Run
 	seed    uint64
 	virtual bool
 	rnd     *rand.Rand // of the schedule
@@ -213,9 +199,9 @@ type historyRun struct {
 	h  history.History
 }
 
-func newHistoryRun(t *testing.T, kind historyKind, seed uint64, virtual bool) *historyRun {
+func newHistoryRun(t *testing.T, kind historyKind, rec *testenv.Run, virtual bool) *historyRun {
 	r := &historyRun{
-		historyKind: kind, t: t, seed: seed, virtual: virtual, rnd: rand.New(rand.NewPCG(seed, 0)),
+		historyKind: kind, t: t, rec: rec, seed: rec.Seed, virtual: virtual, rnd: rand.New(rand.NewPCG(rec.Seed, 0)),
 		dirs: make(map[int64]string), byAddr: make(map[netip.AddrPort]int64), tm: pocketmq.DefaultTimings(),
 	}
 	for id := range int64(1 + kind.slaves) {
@@ -241,6 +227,7 @@ func (r *historyRun) pace(d time.Duration) time.Duration {
 }
 
 func (r *historyRun) run(sum *historySum) {
+	r.t.Cleanup(r.saveIfFailed)
 	r.start()
 	closed := false
 	defer func() {
@@ -282,7 +269,7 @@ func (r *historyRun) start() {
 	}
 	r.add(history.Entry{Kind: history.Run, Text: r.what(), Promise: &promise})
 	cfg := pocketmq.ClusterConfig{
-		Groups: pair(r.slaves, r.config), Topics: map[string]int{historyTopic: historyQueues}, Timings: r.tm, OnEvent: r.happened,
+		Groups: pair(r.slaves, r.config), Topics: map[string]int{historyTopic: historyQueues}, Timings: r.tm, OnEvent: r.happened, Logger: r.rec.Logger(),
 	}
 	cfg.NameServers = 1 + int(r.seed%3) // faults hit the first one
 	if r.seed%4 == 0 {
@@ -294,9 +281,6 @@ func (r *historyRun) start() {
 	}
 	if !r.virtual {
 		cfg.Transport = pocketmq.TCP("127.0.0.1")
-	}
-	if *failoverLog {
-		cfg.Logger = testLogger(r.t, r.begin)
 	}
 	var err error
 	r.cluster, err = pocketmq.StartCluster(r.t.Context(), cfg)
@@ -558,7 +542,7 @@ func (r *historyRun) read() {
 	}
 }
 
-// judge judges the history, and keeps it when something is wrong.
+// judge checks the history and adds it to sum.
 func (r *historyRun) judge(sum *historySum) {
 	if r.virtual {
 		synctest.Wait()
@@ -589,12 +573,15 @@ func (r *historyRun) judge(sum *historySum) {
 	if r.t.Failed() {
 		sum.failures.Add(1)
 	}
-	if r.t.Failed() || *failoverKeep != "" {
-		dir := *failoverKeep
-		if dir == "" {
-			dir = filepath.Join("testdata", "failover")
-		}
-		path, err := r.h.Save(dir, fmt.Sprintf("%s-%d.jsonl", r.name, r.seed))
+}
+
+// saveIfFailed keeps the sends and deliveries beside the record, which has the faults.
+func (r *historyRun) saveIfFailed() {
+	if r.t.Failed() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		path, err := r.h.Save(filepath.Split(r.rec.Path() + ".jsonl"))
+		r.rec.Op("save the history in %s: %v", path, err)
 		r.t.Logf("the history is in %s (%v)", path, err)
 	}
 }

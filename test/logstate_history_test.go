@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -31,27 +30,17 @@ import (
 	"github.com/pocketmq/pocketmq/store"
 )
 
-var (
-	logStateSeed  = flag.Uint64("logstate.seed", 1, "first seed of TestLogStateHistories")
-	logStateCount = flag.Int("logstate.count", testenv.Size(1, 3), "number of seeds of TestLogStateHistories")
-)
-
 // TestLogStateHistories is the suite of all state derived from the log. Each seed sends
 // transactions, timers and delay levels, and pops, under kills, power loss, failover and
 // retention. It then checks the deliveries, and that live, replayed, restored and slave state agree.
 func TestLogStateHistories(t *testing.T) {
 	t.Parallel()
-	for i := range uint64(*logStateCount) {
-		seed := *logStateSeed + i
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				h := newStateHistory(t, seed, pocketmq.SyncFlush)
-				h.runWorkload(seed)
-				h.checkDeliveries()
-				h.checkStates()
-			})
-		})
-	}
+	testenv.Histories(t, testenv.Seeds(1, testenv.Size(1, 3)), func(t *testing.T, rec *testenv.Run) {
+		h := newStateHistory(t, rec, pocketmq.SyncFlush)
+		h.runWorkload(rec.Seed)
+		h.checkDeliveries()
+		h.checkStates()
+	})
 }
 
 // expectation is what a history knows about one message.
@@ -63,6 +52,7 @@ type expectation struct {
 
 type stateHistory struct {
 	t        *testing.T
+	rec      *testenv.Run
 	c        *pocketmq.Cluster
 	p        *pocketmq.Producer
 	members  int64
@@ -76,14 +66,14 @@ type stateHistory struct {
 	expected map[string]expectation
 }
 
-func newStateHistory(t *testing.T, seed uint64, flush pocketmq.FlushMode) *stateHistory {
-	h := &stateHistory{t: t, synced: flush == pocketmq.SyncFlush, members: int64(seed%3) + 1, delivered: map[string][]time.Time{}, expected: map[string]expectation{}}
+func newStateHistory(t *testing.T, rec *testenv.Run, flush pocketmq.FlushMode) *stateHistory {
+	h := &stateHistory{t: t, rec: rec, synced: flush == pocketmq.SyncFlush, members: int64(rec.Seed%3) + 1, delivered: map[string][]time.Time{}, expected: map[string]expectation{}}
 	cfg := pocketmq.BrokerConfig{Flush: flush, CommitLogFileSize: 8 << 10, Retention: stateHistoryRetention, MinFreeBytes: -1, TransactionMaxChecks: 1000}
 	if h.failover = h.members == 3; h.failover {
 		cfg.Failover, cfg.Replication = true, pocketmq.SyncReplication
 	}
 	h.c = run(t, pocketmq.ClusterConfig{
-		Dir: t.TempDir(), Topics: map[string]int{"T": 1, "filler": 1, "popped": 2}, Groups: pair(int(h.members-1), cfg),
+		Logger: rec.Logger(), Dir: t.TempDir(), Topics: map[string]int{"T": 1, "filler": 1, "popped": 2}, Groups: pair(int(h.members-1), cfg),
 		Timings: pocketmq.Timings{TransactionScan: 3 * time.Second, TransactionImmunity: 2 * time.Second, DelayLevels: []time.Duration{time.Second, 5 * time.Second, time.Minute, time.Hour}},
 	})
 	h.p = producer(t, h.c, pocketmq.ProducerConfig{Group: "shop", Retries: -1, CheckTransaction: func(_ context.Context, m *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
@@ -98,6 +88,7 @@ func (h *stateHistory) expect(id string, e expectation) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.expected[id] = e
+	h.rec.Op("expect %d to %d deliveries of %s from %s, decision %v", e.min, e.max, id, e.notBefore.Format(time.StampMilli), e.decision)
 }
 
 const (
@@ -153,6 +144,7 @@ func (h *stateHistory) send(rng *rand.Rand, id string, recalls *sync.WaitGroup) 
 		e.notBefore = time.Now().Add(m.Delay)
 	}
 	res, err := h.p.Send(ctx, m)
+	h.rec.Op("send %s with delay %v, level %d: %v", id, m.Delay, m.DelayLevel, err)
 	if err == nil {
 		e.min = 1
 	}
@@ -160,7 +152,9 @@ func (h *stateHistory) send(rng *rand.Rand, id string, recalls *sync.WaitGroup) 
 	if wait := m.Delay * time.Duration(rng.IntN(12)) / 4; err == nil && m.Delay > 0 && wait <= m.Delay {
 		recalls.Go(func() {
 			time.Sleep(wait)
-			switch _, err := h.p.Recall(ctx, "T", res.RecallHandle); {
+			_, err := h.p.Recall(ctx, "T", res.RecallHandle)
+			h.rec.Op("recall %s: %v", id, err)
+			switch {
 			case err == nil:
 				e.min, e.max = 0, 0
 			case !errors.Is(err, pocketmq.ErrIllegalOperation):
@@ -174,7 +168,7 @@ func (h *stateHistory) send(rng *rand.Rand, id string, recalls *sync.WaitGroup) 
 func (h *stateHistory) transact(rng *rand.Rand, m *pocketmq.Message) {
 	id, e := string(m.Body), expectation{decision: pocketmq.TransactionRollback}
 	// An error changes nothing: the checks must carry out the local decision.
-	_, _ = h.p.SendInTransaction(h.t.Context(), m, func(context.Context) (pocketmq.TransactionState, error) {
+	_, err := h.p.SendInTransaction(h.t.Context(), m, func(context.Context) (pocketmq.TransactionState, error) {
 		time.Sleep(time.Duration(rng.IntN(3)) * 500 * time.Millisecond)
 		if rng.IntN(3) > 0 {
 			e = expectation{min: 1, max: 1, notBefore: time.Now(), decision: pocketmq.TransactionCommit}
@@ -185,6 +179,7 @@ func (h *stateHistory) transact(rng *rand.Rand, m *pocketmq.Message) {
 		}
 		return e.decision, nil
 	})
+	h.rec.Op("send %s in a transaction: %v", id, err)
 	h.expect(id, e)
 }
 
@@ -194,7 +189,7 @@ func (h *stateHistory) fault(rng *rand.Rand) {
 	if h.failover && kind == 0 {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
-		_ = c.Elect(ctx, "broker-a", id) // refused unless it is in sync
+		h.rec.Op("elect member %d: %v", id, c.Elect(ctx, "broker-a", id)) // refused unless it is in sync
 		return
 	}
 	if master := c.Master("broker-a"); rng.IntN(2) == 0 && master != nil {
@@ -202,15 +197,19 @@ func (h *stateHistory) fault(rng *rand.Rand) {
 	}
 	switch {
 	case kind == 1:
+		h.rec.Op("pause member %d for %v", id, down)
 		require.NoError(t, c.Pause("broker-a", id))
 		time.Sleep(down)
 		require.NoError(t, c.Resume("broker-a", id))
 		return
 	case kind == 2:
+		h.rec.Op("close member %d for %v", id, down)
 		require.NoError(t, c.Broker("broker-a", id).Close())
 	case (kind == 3 || kind == 4) && h.synced:
+		h.rec.Op("power off member %d for %v", id, down)
 		require.NoError(t, c.PowerOff("broker-a", id))
 	default:
+		h.rec.Op("kill member %d for %v", id, down)
 		require.NoError(t, c.Kill("broker-a", id))
 	}
 	time.Sleep(down)

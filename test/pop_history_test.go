@@ -4,13 +4,11 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -22,32 +20,22 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-var (
-	popSeed  = flag.Uint64("pop.seed", 1, "first seed of TestPopHistories")
-	popCount = flag.Int("pop.count", testenv.Size(2, 4), "number of seeds of TestPopHistories")
-)
-
 // TestPopHistories runs the POP workload of TestLogStateHistories with asynchronous flush.
 // Every fourth seed has no faults, and the others have all but power loss. Every fifth pops
 // in order. A changingGroup consumes at the same time.
 func TestPopHistories(t *testing.T) {
 	t.Parallel()
-	for i := range uint64(*popCount) {
-		seed := *popSeed + i
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				h := newStateHistory(t, seed, pocketmq.AsyncFlush)
-				end := time.Now().Add(time.Minute)
-				pops, changing := startPopHistory(h, seed, end), startChangingGroup(t, h.c, seed, end)
-				for rng := rand.New(rand.NewPCG(seed, 0)); seed%4 != 0 && time.Now().Before(end); {
-					pauseOnGrid(rng, 16)
-					changing.during(func() { h.fault(rng) })
-				}
-				pops.check(seed%4 == 0)
-				changing.check(true)
-			})
-		})
-	}
+	testenv.Histories(t, testenv.Seeds(1, testenv.Size(2, 4)), func(t *testing.T, rec *testenv.Run) {
+		h, seed := newStateHistory(t, rec, pocketmq.AsyncFlush), rec.Seed
+		end := time.Now().Add(time.Minute)
+		pops, changing := startPopHistory(h, seed, end), startChangingGroup(t, h.c, rec, end)
+		for rng := rand.New(rand.NewPCG(seed, 0)); seed%4 != 0 && time.Now().Before(end); {
+			pauseOnGrid(rng, 16)
+			changing.during(func() { h.fault(rng) })
+		}
+		pops.check(seed%4 == 0)
+		changing.check(true)
+	})
 }
 
 const popHistoryRetries = 2
@@ -80,7 +68,8 @@ func startPopHistory(s *stateHistory, seed uint64, end time.Time) *popHistory {
 	h.wg.Go(func() {
 		rng := rand.New(rand.NewPCG(seed, 10))
 		for i := 0; time.Now().Before(end); i++ {
-			if _, err := h.p.Send(h.t.Context(), text("popped", "%d", i)); err == nil {
+			_, err := h.p.Send(h.t.Context(), text("popped", "%d", i))
+			if h.rec.Op("send %d to popped: %v", i, err); err == nil {
 				h.sent = append(h.sent, fmt.Sprint(i))
 			}
 			if h.ordered {
@@ -125,12 +114,14 @@ func (h *popHistory) consume(p rawPopper, rng *rand.Rand) error {
 	waits := map[int]bool{} // by queue
 	for _, m := range msgs {
 		d := &popDelivery{early: waits[m.Receipt.QueueID], failed: m.ReconsumeTimes, at: m.Receipt.PopTime, hiddenUntil: hiddenUntil(m.Receipt, received)}
+		h.rec.Op("pop %s with count %d, invisible until %s", m.Body, d.failed, d.hiddenUntil.Format(time.StampMilli))
 		d.expiring = received.Sub(m.StoreTime) > stateHistoryRetention
 		h.mu.Lock()
 		h.deliveries[string(m.Body)] = append(h.deliveries[string(m.Body)], d)
 		h.mu.Unlock()
 		time.Sleep(ticks(2))
 		if invisible, asked := ticks(5), time.Now(); rng.IntN(3) == 0 {
+			h.rec.Op("hide %s for %v", m.Body, invisible)
 			switch m, err = p.change(m, invisible); {
 			case err == nil:
 				d.hiddenUntil = hiddenUntil(m.Receipt, time.Now())
@@ -140,6 +131,7 @@ func (h *popHistory) consume(p rawPopper, rng *rand.Rand) error {
 		}
 		if rng.IntN(3) > 0 {
 			err := p.ack(m)
+			h.rec.Op("acknowledge %s: %v", m.Body, err)
 			d.acked, d.mayBe = err == nil, !errors.Is(err, protocol.ErrInvalidReceipt)
 		}
 		waits[m.Receipt.QueueID] = h.ordered && (d.early || !d.acked)
@@ -172,7 +164,6 @@ func (h *popHistory) collectDeadLetters(p rawPopper) error {
 func (h *popHistory) check(everySeen bool) {
 	t := h.t
 	h.wg.Wait()
-	synctest.Wait() // retention at this instant would change the lag between two views
 	require.NotEmpty(t, h.sent)
 	for _, id := range h.sent {
 		all := h.deliveries[id]

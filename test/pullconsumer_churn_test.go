@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/mqtest"
 )
 
@@ -126,9 +127,10 @@ func TestRB07_PullConsumersLoseNothingWhileMembersChange(t *testing.T) {
 // commit by hand, some leave their last messages, links come and go.
 func TestRB07_PullConsumersLoseNothingWhenMembersDie(t *testing.T) {
 	t.Parallel()
-	for _, seed := range []uint64{1, 2, 3, rand.Uint64()} {
+	for _, seed := range append([]uint64{1, 2, 3}, testenv.Seeds(testenv.Random, 1)...) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
+				testenv.Record(t, seed)
 				rng := rand.New(rand.NewPCG(seed, 7))
 				c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 4}})
 				p := producer(t, c, pocketmq.ProducerConfig{})

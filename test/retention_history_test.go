@@ -3,8 +3,6 @@ package pocketmq_test
 import (
 	"context"
 	"errors"
-	"flag"
-	"fmt"
 	"math/rand/v2"
 	"os"
 	"strconv"
@@ -20,26 +18,19 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
-var (
-	retentionSeed  = flag.Uint64("retention.seed", 1, "first seed of TestRetentionHistories")
-	retentionCount = flag.Uint64("retention.count", testenv.Size[uint64](3, 12), "number of seeds of TestRetentionHistories")
-)
-
 // TestRetentionHistories runs consumer groups that stop for longer than the retention, under
 // kills, power loss and failover. With KeepUnconsumed each group must receive every acknowledged
 // message, and every member must keep the dead letters and the backlog of a group that never
 // returns. Without it, every member must keep a topic that has a longer retention.
 func TestRetentionHistories(t *testing.T) {
 	t.Parallel()
-	for seed := *retentionSeed; seed < *retentionSeed+*retentionCount; seed++ {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				h := newRetentionHistory(t, seed)
-				h.runWorkload(seed)
-				h.check()
-			})
-		})
-	}
+	testenv.Histories(t, testenv.Seeds(1, testenv.Size(3, 12)), runRetentionHistory)
+}
+
+func runRetentionHistory(t *testing.T, rec *testenv.Run) {
+	h := newRetentionHistory(t, rec)
+	h.runWorkload(rec.Seed)
+	h.check()
 }
 
 type retentionHistory struct {
@@ -52,9 +43,10 @@ type retentionHistory struct {
 	checking bool
 }
 
-func newRetentionHistory(t *testing.T, seed uint64) *retentionHistory {
+func newRetentionHistory(t *testing.T, rec *testenv.Run) *retentionHistory {
+	seed := rec.Seed
 	h := &retentionHistory{
-		stateHistory: stateHistory{t: t, members: int64(seed%3) + 1}, keep: seed%4 != 3,
+		stateHistory: stateHistory{t: t, rec: rec, members: int64(seed%3) + 1}, keep: seed%4 != 3,
 		acked: make(map[string][]string), received: make(map[string]map[string]bool),
 	}
 	cfg := pocketmq.BrokerConfig{Flush: pocketmq.SyncFlush, CommitLogFileSize: smallFile, Retention: 15 * time.Second, KeepUnconsumed: h.keep, MinFreeBytes: -1}
@@ -70,7 +62,7 @@ func newRetentionHistory(t *testing.T, seed uint64) *retentionHistory {
 		cfg.Retention, cfg.RetentionBytes, retention = -1, 4*smallFile, nil
 	}
 	h.c = run(t, pocketmq.ClusterConfig{
-		Dir: t.TempDir(), Topics: map[string]int{"T": 1, "work": 2, "noise": 1}, TopicRetention: retention, Groups: pair(int(h.members-1), cfg),
+		Logger: rec.Logger(), Dir: t.TempDir(), Topics: map[string]int{"T": 1, "work": 2, "noise": 1}, TopicRetention: retention, Groups: pair(int(h.members-1), cfg),
 	})
 	h.p = producer(t, h.c, pocketmq.ProducerConfig{Retries: -1})
 	for _, r := range []pocketmq.ConsumerConfig{
@@ -93,6 +85,7 @@ func (h *retentionHistory) handler(group string) func(context.Context, []*pocket
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		body := string(msgs[0].Body)
+		h.rec.Op("group %s receives %s", group, body)
 		if h.received[group][body] = true; group == "pull" && body[len(body)-1] == '0' {
 			return pocketmq.DeadLetter(errors.New("bad"))
 		}
@@ -105,7 +98,8 @@ func (h *retentionHistory) handler(group string) func(context.Context, []*pocket
 }
 
 func (h *retentionHistory) consume(cfg pocketmq.ConsumerConfig, d time.Duration) {
-	if c, err := h.c.StartConsumer(h.t.Context(), cfg); err == nil { // there may be no master
+	c, err := h.c.StartConsumer(h.t.Context(), cfg)
+	if h.rec.Op("run group %s for %v: %v", cfg.Group, d, err); err == nil { // there may be no master
 		time.Sleep(d + time.Millisecond)
 		_ = c.Close() // likewise
 	}
@@ -131,7 +125,8 @@ func (h *retentionHistory) runWorkload(seed uint64) {
 		if rng.IntN(3) > 0 {
 			m.Topic, m.LightQueues = "work", []string{lightQueueOf(0)}
 		}
-		if _, err := h.p.Send(h.t.Context(), m); err == nil {
+		_, err := h.p.Send(h.t.Context(), m)
+		if h.rec.Op("send %s to %s: %v", m.Body, m.Topic, err); err == nil {
 			h.acked[m.Topic] = append(h.acked[m.Topic], string(m.Body))
 		}
 		_, _ = h.p.Send(h.t.Context(), &pocketmq.Message{Topic: "noise", Body: make([]byte, 3000)}) // it only takes space
@@ -186,10 +181,6 @@ func (h *retentionHistory) check() {
 
 // In this history a member loses power with a checkpoint that lies between copies and their sweep.
 func TestCopiesSurviveACheckpointBeforeTheirSweep(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		const seed = 50
-		h := newRetentionHistory(t, seed)
-		h.runWorkload(seed)
-		h.check()
-	})
+	t.Parallel()
+	testenv.Histories(t, []uint64{50}, runRetentionHistory)
 }

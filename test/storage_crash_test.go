@@ -17,11 +17,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 )
 
 var (
 	crashRounds = flag.Int("crash.rounds", 3, "how often TestCrash kills a process, for each way to flush")
-	crashSeed   = flag.Uint64("crash.seed", 0, "seed of TestCrash; 0 = a new one")
 )
 
 // crashEnv holds what a child process of TestCrash does: flush mode and folder.
@@ -40,10 +40,7 @@ func crashConfig(dir string, flush pocketmq.FlushMode) pocketmq.ClusterConfig {
 // A process that sends to a cluster in a real folder is killed at a random
 // moment, again and again: what was acknowledged is there, whatever the moment.
 func TestCrash(t *testing.T) {
-	seed := *crashSeed
-	if seed == 0 {
-		seed = rand.Uint64()
-	}
+	seed := testenv.Seed(t)
 	for _, flush := range []pocketmq.FlushMode{pocketmq.AsyncFlush, pocketmq.SyncFlush} {
 		t.Run(flush.String(), func(t *testing.T) {
 			t.Parallel()
@@ -52,7 +49,7 @@ func TestCrash(t *testing.T) {
 			acked := make(map[pocketmq.MessageQueue]map[int64]string) // queue -> offset -> message id
 			n := 0
 			for round := range *crashRounds {
-				what := fmt.Sprintf("round %d, -crash.seed %d", round, seed)
+				what := fmt.Sprintf("round %d, seed %d", round, seed)
 				late := n == 0 && round == *crashRounds-1 // or the whole test has seen nothing
 				n += crashOnce(t, rnd, dir, flush, acked, late, what)
 				verifyCrash(t, dir, flush, acked, what)
@@ -60,8 +57,8 @@ func TestCrash(t *testing.T) {
 					t.FailNow()
 				}
 			}
-			assert.Positive(t, n, "messages acknowledged, -crash.seed %d", seed)
-			t.Logf("%d messages acknowledged, %d kills, -crash.seed %d", n, *crashRounds, seed)
+			assert.Positive(t, n, "messages acknowledged, seed %d", seed)
+			t.Logf("%d messages acknowledged, %d kills, seed %d", n, *crashRounds, seed)
 		})
 	}
 }

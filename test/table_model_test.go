@@ -2,7 +2,6 @@ package pocketmq_test
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -18,28 +17,20 @@ import (
 	"github.com/pocketmq/pocketmq/internal/testenv"
 )
 
-var (
-	tableSeed  = flag.Uint64("table.seed", 1, "first seed of TestTableAgainstAMap")
-	tableCount = flag.Int("table.count", testenv.Size(1, 3), "number of seeds of TestTableAgainstAMap")
-)
-
 // TestTableAgainstAMap writes through two tables under kills, power loss, failover,
 // compaction and retention. Every table, and a map kept from a watch, must equal the model.
 func TestTableAgainstAMap(t *testing.T) {
 	t.Parallel()
-	for i := range uint64(*tableCount) {
-		seed := *tableSeed + i
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { bubble(t, func(t *testing.T) { runTableModel(t, seed) }) })
-	}
+	testenv.Histories(t, testenv.Seeds(1, testenv.Size(1, 3)), runTableModel)
 }
 
-func runTableModel(t *testing.T, seed uint64) {
-	rng, members := rand.New(rand.NewPCG(seed, 0)), int64(seed%3)+1
+func runTableModel(t *testing.T, rec *testenv.Run) {
+	rng, members := rand.New(rand.NewPCG(rec.Seed, 0)), int64(rec.Seed%3)+1
 	cfg := pocketmq.BrokerConfig{Flush: pocketmq.SyncFlush, CommitLogFileSize: 8 << 10, Retention: 30 * time.Second, MinFreeBytes: -1, TombstoneRetention: time.Second}
 	if members == 3 {
 		cfg.Failover, cfg.Replication = true, pocketmq.SyncReplication
 	}
-	c := tableCluster(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: pair(int(members-1), cfg)}, 2)
+	c := tableCluster(t, pocketmq.ClusterConfig{Logger: rec.Logger(), Dir: t.TempDir(), Groups: pair(int(members-1), cfg)}, 2)
 	writers, follower := []*pocketmq.Table{startTable(t, c), startTable(t, c)}, startTable(t, c)
 
 	var wg sync.WaitGroup
@@ -71,6 +62,7 @@ func runTableModel(t *testing.T, seed uint64) {
 		}
 		for attempt := 0; ; attempt++ {
 			err := change()
+			rec.Op("step %d: write %s, deleting: %t: %v", step, key, deletes, err)
 			if err == nil {
 				break
 			}
@@ -91,6 +83,7 @@ func runTableModel(t *testing.T, seed uint64) {
 			if rng.IntN(2) == 0 {
 				stop = c.PowerOff
 			}
+			rec.Op("step %d: stop member %d for %v", step, id, down)
 			require.NoError(t, stop("broker-a", id))
 			var restart sync.WaitGroup
 			restart.Go(func() {
@@ -101,15 +94,18 @@ func runTableModel(t *testing.T, seed uint64) {
 			restart.Wait()
 			awaitGroup(t, c)
 		case 1:
+			rec.Op("step %d: compact", step)
 			time.Sleep(2 * time.Second) // expires the tombstones
 			require.NoError(t, c.Admin().Compact(ctx, "KV"))
 		case 2:
 			time.Sleep(time.Duration(rng.IntN(60)) * time.Second)
 		case 3:
+			rec.Op("step %d: replace the first table", step)
 			require.NoError(t, writers[0].Close())
 			writers[0] = startTable(t, c)
 			require.Equal(t, model, tableContent(writers[0]), "step %d: a new table", step)
 		case 4:
+			rec.Op("step %d: sync the second table", step)
 			require.NoError(t, writers[1].Sync(ctx))
 			require.Equal(t, model, tableContent(writers[1]), "step %d: after Sync", step)
 		default:

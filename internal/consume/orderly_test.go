@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -65,7 +66,7 @@ func TestAProcessQueuePassesOverWhatAnotherMemberHasFinished(t *testing.T) {
 // TestAProcessQueueInOrderIsTheModel drives a queue as an orderly engine does
 // and compares it with a plain list.
 func TestAProcessQueueInOrderIsTheModel(t *testing.T) {
-	seed := rand.Uint64()
+	seed := testenv.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	p := newProcessQueue(0)
 	type entry struct {

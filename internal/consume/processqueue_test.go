@@ -6,10 +6,11 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/testenv"
 )
 
 // check verifies the invariants that processQueue states.
@@ -56,13 +57,10 @@ func (p *processQueue) check() error {
 }
 
 func TestProcessQueueAgreesWithAMapOverRandomHistories(t *testing.T) {
-	for round := range 30 {
-		seed := uint64(round)
-		if round == 0 {
-			seed = uint64(time.Now().UnixNano())
-		}
-		runHistory(t, seed)
+	for seed := range uint64(29) {
+		runHistory(t, 1+seed)
 	}
+	runHistory(t, testenv.Seed(t))
 }
 
 // runHistory drives a processQueue and a map of offsets with the same calls.

@@ -2,10 +2,8 @@ package keyindex
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -17,6 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
@@ -236,10 +235,6 @@ func TestEmptyIndexHoldsNoMemory(t *testing.T) {
 	assert.Equal(t, firstChunk, cap(x.table.tail))
 }
 
-var seedFlag = flag.Uint64("seed", 0, "seed of the random tests; 0 = random")
-
 func newSeed(t *testing.T) *rand.Rand {
-	seed := cmp.Or(*seedFlag, rand.Uint64())
-	t.Logf("seed %d", seed)
-	return rand.New(rand.NewPCG(seed, 0))
+	return rand.New(rand.NewPCG(testenv.Seed(t), 0))
 }

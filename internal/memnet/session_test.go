@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -333,8 +334,7 @@ func TestSessionThatEndsDuringConnectIsClosedAtTheServer(t *testing.T) {
 
 // LK-03: using sessions while links are cut and listeners close.
 func TestLK03_UseDuringCutAndClose(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rounds := 40
 	if testing.Short() {
 		rounds = 10

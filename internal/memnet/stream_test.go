@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -242,8 +243,7 @@ func TestKindsOfServersAreToldApart(t *testing.T) {
 // TestStreamsLoseNothing writes and reads pieces of any size under rules that
 // come and go.
 func TestStreamsLoseNothing(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	synctest.Test(t, func(t *testing.T) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		w := newStreamWorld(t)

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
@@ -289,8 +290,7 @@ func TestConcurrentSavesAndLoadsSeeWholeVersions(t *testing.T) {
 }
 
 func TestRandomDamageIsNeverReturnedAsContent(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	good := fmt.Appendf([]byte("some state of a broker"), trailerFormat, checksum([]byte("some state of a broker")))
 	for range 5_000 {

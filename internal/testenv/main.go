@@ -1,6 +1,7 @@
 package testenv
 
 import (
+	"cmp"
 	"flag"
 	"os"
 	"runtime"
@@ -18,6 +19,7 @@ func Main(m interface{ Run() int }) {
 	if root := memoryDir(); root != "" && !Long() && os.Getenv("TMPDIR") == "" {
 		if dir, err := os.MkdirTemp(root, "pocketmq-test-"); err == nil { // otherwise the disk will do
 			defer os.RemoveAll(dir)
+			must(os.Setenv(failuresVariable, cmp.Or(os.Getenv(failuresVariable), os.TempDir()))) // records outlive dir
 			must(os.Setenv("TMPDIR", dir))
 		}
 	}

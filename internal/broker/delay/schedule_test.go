@@ -7,6 +7,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/testenv"
 )
 
 func newSchedule(delays ...time.Duration) *Schedule {
@@ -134,7 +136,7 @@ func TestADelayIsNeverRoundedDown(t *testing.T) {
 // Whatever happens in whatever order, every message is delivered once, in the
 // order of its level, not before it is due, and at once when it is.
 func TestRandomSchedules(t *testing.T) {
-	seed := rand.Uint64()
+	seed := testenv.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	for range 300 {
 		const levels = 3

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -347,7 +348,7 @@ func (brokenSync) Sync(context.Context) error { return errors.New("broken") }
 // At a random moment power is lost: what was not synced is gone, progress is as
 // it was saved last. Nothing is lost, whatever the moment.
 func TestALossOfPowerRepeatsDeliveriesAndLosesNone(t *testing.T) {
-	seed := rand.Uint64()
+	seed := testenv.Seed(t)
 	for round := range uint64(100) {
 		synctest.Test(t, func(t *testing.T) {
 			rnd := rand.New(rand.NewPCG(seed, round))

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -382,8 +383,7 @@ func TestSnapshot(t *testing.T) {
 // Random lives of a few clients against a plain model: a client is a member
 // while one of its sessions is registered.
 func TestRandomLivesAgainstAModel(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	type place struct {
 		session uint64

@@ -12,6 +12,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/testenv"
 )
 
 const suspend = 15 * time.Second
@@ -225,8 +227,7 @@ func TestThousandsOfWaitersWithAndWithoutFilters(t *testing.T) {
 // leave between them, also the one where the next round begins, do not matter.
 func TestFiltersMayEndOtherWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		seed := rand.Uint64()
-		t.Logf("seed %d", seed)
+		seed := testenv.Seed(t)
 		rng := rand.New(rand.NewPCG(seed, 0))
 		for range 30 {
 			w := New()

@@ -1,7 +1,6 @@
 package offsets
 
 import (
-	"flag"
 	"fmt"
 	"maps"
 	"math"
@@ -13,12 +12,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/protocol"
-)
-
-var (
-	ownSeed  = flag.Uint64("own.seed", 0, "first seed of TestHA04_RandomHistories; 0 = random")
-	ownCount = flag.Int("own.count", 20, "how many seeds TestHA04_RandomHistories tries")
 )
 
 func endless(string, int) int64 { return math.MaxInt64 }
@@ -299,30 +294,24 @@ type pair struct {
 }
 
 func TestHA04_RandomHistories(t *testing.T) {
-	seed := *ownSeed
-	if seed == 0 {
-		seed = rand.Uint64()
-	}
-	dir := t.TempDir()
-	for i := range uint64(*ownCount) {
-		t.Logf("-own.seed %d", seed+i)
-		p := &pair{T: t, rng: rand.New(rand.NewPCG(seed+i, 0)), dir: filepath.Join(dir, fmt.Sprint(i)),
-			moved: make(map[groupQueue]int), born: make(map[int64]int), queue: make(map[int64]groupQueue)}
-		p.master, p.slave = p.open("master"), p.open("slave")
-		p.slave.Follow()
-		for range 60 {
-			p.step()
-			p.check()
-		}
-		p.way, p.knew, p.given = nil, nil, nil
-		exchange(t, p.master, p.slave)
-		theirs, _ := p.master.snapshot()
-		ours, own := p.slave.snapshot()
-		require.Equal(t, theirs, ours)
-		require.Empty(t, own)
-		if t.Failed() {
-			return
-		}
+	for _, seed := range testenv.Seeds(testenv.Random, 20) {
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			testenv.Record(t, seed)
+			p := &pair{T: t, rng: rand.New(rand.NewPCG(seed, 0)), dir: t.TempDir(),
+				moved: make(map[groupQueue]int), born: make(map[int64]int), queue: make(map[int64]groupQueue)}
+			p.master, p.slave = p.open("master"), p.open("slave")
+			p.slave.Follow()
+			for range 60 {
+				p.step()
+				p.check()
+			}
+			p.way, p.knew, p.given = nil, nil, nil
+			exchange(t, p.master, p.slave)
+			theirs, _ := p.master.snapshot()
+			ours, own := p.slave.snapshot()
+			require.Equal(t, theirs, ours)
+			require.Empty(t, own)
+		})
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 )
 
 func open(t *testing.T, o Options) *Table {
@@ -243,8 +244,7 @@ func TestForeignContentIsAnErrorThatNamesTheFile(t *testing.T) {
 }
 
 func TestRandomTablesComeBackWhole(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	path := filepath.Join(t.TempDir(), "consumerOffset.json")
 	table, model := open(t, Options{File: path, NoSync: true}), make(map[string]map[Key]int64)

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -100,7 +101,7 @@ func TestExpiredLocksDoNotPileUp(t *testing.T) {
 // TestTheTableIsTheModel compares random calls with the rule written down
 // plainly.
 func TestTheTableIsTheModel(t *testing.T) {
-	seed := rand.Uint64()
+	seed := testenv.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	l := New(expire)
 	model := make(map[message.Queue]lock)

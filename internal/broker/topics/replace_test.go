@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -200,8 +201,7 @@ func TestTopicsOfWhichOnlyMessagesHaveArrivedAreMadeAnew(t *testing.T) {
 }
 
 func TestRandomTablesAreReplacedWhole(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	master, slave := open(t), open(t)
 	for range 300 {

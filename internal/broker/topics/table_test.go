@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -420,8 +421,7 @@ func TestForeignContentIsAnErrorThatNamesTheFile(t *testing.T) {
 
 // Random changes against a map; every other reopening.
 func TestRandomChangesAreWhatIsReadBack(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	path := filepath.Join(t.TempDir(), "topics.json")
 	table, model := open(t, file(path)), make(map[string]protocol.TopicConfig)

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -491,8 +492,7 @@ func TestSameBrokerNameInTwoClustersIsStillRemovable(t *testing.T) {
 // live broker is routable, and Topics of a change covers every route that
 // differs.
 func TestRandomLivesKeepTheTablesConsistent(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testenv.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	for range 20 {
 		table, now := New(), t0
