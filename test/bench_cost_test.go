@@ -10,7 +10,6 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -31,10 +30,8 @@ type cost struct{ allocations, bytes float64 }
 // A costPath prepares a cluster, and returns a function that passes costRound messages.
 type costPath func(*testing.T, *pocketmq.Cluster) func()
 
-// Virtual time stops all periodic work, one thread runs, and no collection empties the pools, so
-// the figures of one sender repeat exactly. With several goroutines they vary a little on a busy
-// machine: a consumer may need one more buffer, which adds 50 bytes per message. Those limits have
-// room for that, but none for an allocation per message. -v prints the figures.
+// The figures repeat on a busy machine because virtual time stops all periodic work, one thread
+// runs, no collection empties the pools, and consumers advance in fixed steps. -v prints them.
 func TestCostPerMessageDoesNotRise(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	for _, tc := range []struct {
@@ -49,10 +46,11 @@ func TestCostPerMessageDoesNotRise(t *testing.T) {
 		{"Send with a slave", sendingOneByOne, 1, cost{27.2, 2190}, cost{36.2, 3420}, 271},
 		{"SendBatch", sendingBatches, 0, cost{0.2, 150}, cost{0.3, 190}, 271},
 		{"SendAsync", sendingAsync, 0, cost{2.3, 320}, cost{2.3, 360}, 271},
-		{"default consumer", consuming(pocketmq.ConsumerConfig{}), 0, cost{4.5, 930}, cost{4.5, 940}, 0},
-		{"ReuseMessages", consuming(pocketmq.ConsumerConfig{ReuseMessages: true}), 0, cost{0.5, 310}, cost{0.5, 320}, 0},
-		{"batches of 32", consuming(pocketmq.ConsumerConfig{BatchSize: 32}), 0, cost{0.6, 970}, cost{0.6, 990}, 0},
-		{"batches of 32, reused", consuming(pocketmq.ConsumerConfig{BatchSize: 32, ReuseMessages: true}), 0, cost{0.5, 310}, cost{0.5, 320}, 0},
+		{"default consumer", consuming(pocketmq.ConsumerConfig{}), 0, cost{4.2, 840}, cost{4.3, 850}, 0},
+		{"ReuseMessages", consuming(pocketmq.ConsumerConfig{ReuseMessages: true}), 0, cost{0.3, 180}, cost{0.3, 200}, 0},
+		// Twenty blocked handlers would hold most of the cache, and leave room only for small pulls.
+		{"batches of 32", consuming(pocketmq.ConsumerConfig{BatchSize: 32, Concurrency: 4}), 0, cost{0.4, 890}, cost{0.4, 900}, 0},
+		{"batches of 32, reused", consuming(pocketmq.ConsumerConfig{BatchSize: 32, Concurrency: 4, ReuseMessages: true}), 0, cost{0.3, 180}, cost{0.3, 200}, 0},
 		{"POP", popping, 0, cost{1.7, 1830}, cost{4.3, 2610}, 14},
 	} {
 		for name, limit := range map[string]cost{"memory": tc.memory, "frames": tc.frames} {
@@ -150,26 +148,25 @@ var sendingAsync = sending(func(ctx context.Context, p *pocketmq.Producer, msgs 
 	return nil
 })
 
-// consuming returns a path in which a consumer handles the next messages of a backlog.
+// consuming returns a path in which a consumer handles the next messages of a backlog. One handler
+// call returns at a time, and all that it causes ends before the next. Otherwise preemption
+// decides how large the pulls are, and each new size takes another buffer.
 func consuming(cfg pocketmq.ConsumerConfig) costPath {
 	return func(t *testing.T, c *pocketmq.Cluster) func() {
 		sendingBatches(t, c)
-		allowed, cfg := make(chan struct{}, costRound), cfg
+		finish, cfg := make(chan int), cfg
 		cfg.Group, cfg.Subscriptions, cfg.From = "g", all("T"), pocketmq.FromFirstOffset
 		cfg.Handler = func(_ context.Context, msgs []*pocketmq.MessageExt) error {
-			for range msgs {
-				<-allowed
+			select {
+			case finish <- len(msgs):
+			case <-t.Context().Done():
 			}
 			return nil
 		}
 		consumer(t, c, cfg)
-		t.Cleanup(func() { close(allowed) })
 		return func() {
-			for range costRound {
-				allowed <- struct{}{}
-			}
-			for synctest.Wait(); len(allowed) > 0; synctest.Wait() {
-				time.Sleep(10 * time.Millisecond) // the consumer's pause for a full cache
+			for handled := 0; handled < costRound; handled += <-finish {
+				synctest.Wait()
 			}
 		}
 	}
