@@ -124,7 +124,7 @@ func (pl *puller) pull(ctx context.Context, h *heldQueue) time.Duration {
 	conn, err := pl.cfg.client.Broker(callCtx, addr)
 	if err != nil {
 		h.from = protocol.MasterID
-		return pl.failed(ctx, h, fmt.Errorf("%s at %s: %w", broker, addr, err))
+		return pl.unlessReplaced(h, addr, id, pl.failed(ctx, h, fmt.Errorf("%s at %s: %w", broker, addr, err)))
 	}
 
 	pl.table.mu.Lock()
@@ -183,7 +183,11 @@ func (pl *puller) pull(ctx context.Context, h *heldQueue) time.Duration {
 		if isCorrupt(err) {
 			return pl.pullCorrupt(ctx, h, offset, cmp.Or(epoch, protocol.AskEpoch), err)
 		}
-		return pl.refused(ctx, h, addr, conn, err)
+		wait := pl.refused(ctx, h, addr, conn, err)
+		if client.IsServerError(err) {
+			return wait
+		}
+		return pl.unlessReplaced(h, addr, id, wait)
 	}
 	h.from, h.corruptSince = resp.SuggestBrokerID, time.Time{}
 	if h.failing {
@@ -321,6 +325,14 @@ func (pl *puller) pullElsewhere(ctx context.Context, h *heldQueue, former string
 	}
 	h.elsewhere = true
 	return 0
+}
+
+// unlessReplaced returns wait, or 0 if the replica that was unreachable is a former master.
+func (pl *puller) unlessReplaced(h *heldQueue, addr string, id int64, wait time.Duration) time.Duration {
+	if id == protocol.MasterID && pl.brokers.masterChanged(h.queue.BrokerName, addr) {
+		return 0
+	}
+	return wait
 }
 
 // lookForMaster dials the master of a broker group while a pull waits at a slave, which may be
