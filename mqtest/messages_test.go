@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"runtime"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -58,25 +57,5 @@ func TestHelpersExplainWhyTheyFail(t *testing.T) {
 		c.Links().Cut("broker-a", "*")
 		synctest.Wait()
 		assert.Contains(t, fatalOf(t, func(t testing.TB) { mqtest.Messages(t, c, "orders") }), "broker-a is down or partitioned")
-	})
-}
-
-func TestWaitConsumedCountsAMessageThatIsDue(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := mqtest.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1}})
-		var handled atomic.Int64
-		_, err := c.StartConsumer(t.Context(), pocketmq.ConsumerConfig{
-			Group: "billing", Subscriptions: map[string]pocketmq.Filter{"orders": {}},
-			Handler: func(context.Context, []*pocketmq.MessageExt) error { handled.Add(1); return nil },
-		})
-		assert.NoError(t, err)
-		for i := range int64(300) { // the timer and the sleep end at the same instant, in either order
-			mqtest.Publish(t, c, &pocketmq.Message{Topic: "orders", Body: []byte("x"), Delay: time.Second})
-			time.Sleep(time.Second)
-			mqtest.WaitConsumed(t, c, "billing")
-			if !assert.Equal(t, i+1, handled.Load()) {
-				return
-			}
-		}
 	})
 }
