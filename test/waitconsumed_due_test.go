@@ -137,3 +137,21 @@ func TestWaitConsumedCountsAMessageThatBecomesDueWithoutAMaster(t *testing.T) {
 		}
 	}
 }
+
+func TestWaitConsumedCountsADueMessageWhoseQueueWasRemoved(t *testing.T) {
+	t.Parallel()
+	for kind, m := range scheduledKinds {
+		t.Run(kind, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				d := startDueMessage(t, withoutSlaves(), m)
+				require.NoError(t, d.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1, WriteQueues: 1}))
+				sleepUntil(d.due.Add(-time.Millisecond))
+				require.NoError(t, d.c.FullDisk("broker-a", 0, true))
+				sleepUntil(d.due.Add(time.Millisecond))
+				assert.ErrorContains(t, d.wait(t, 50*time.Millisecond), "scheduled messages that are due and not delivered: 1")
+				require.NoError(t, d.c.FullDisk("broker-a", 0, false))
+				d.assertWaits(t)
+			})
+		})
+	}
+}

@@ -45,6 +45,14 @@ func (b *Broker) ScheduledRecord(s Scheduled) ([]byte, error) {
 	return message.AppendRecord(nil, &r)
 }
 
+// DeliveryQueue returns the queue that a scheduled record would enter now. Its topic may
+// have fewer queues than when it was sent.
+func (b *Broker) DeliveryQueue(v message.View) message.Queue {
+	topic := string(v.Topic())
+	id, _ := b.meta.DeliveryQueue(topic, v.QueueID()) // no group reads a deleted topic
+	return message.Queue{Topic: topic, BrokerName: b.env.Name, QueueID: int(id)}
+}
+
 // A page of scheduled messages ends after reading this many records or bytes.
 const (
 	scheduledRecords = 1000

@@ -126,8 +126,7 @@ func pending(ctx context.Context, masters []*broker.Broker, group string, queues
 		if err != nil {
 			return nil, 0, err
 		}
-		q := message.Queue{Topic: string(s.Record.Topic()), BrokerName: s.Broker, QueueID: int(s.Record.QueueID())}
-		if _, read := queues[q]; q.Topic == message.RetryTopic(group) {
+		if _, read := queues[s.Queue]; s.Queue.Topic == message.RetryTopic(group) {
 			retries = append(retries, s.Due)
 		} else if read && s.Due.Before(soon) {
 			overdue++

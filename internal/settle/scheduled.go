@@ -17,7 +17,8 @@ import (
 type Message struct {
 	Broker string
 	Due    time.Time
-	Record message.View // with the topic and queue that it will enter
+	Queue  message.Queue // that it would enter now
+	Record message.View  // with the topic and queue that it was sent to
 }
 
 // Scheduled yields the pending messages by due time. It reads each record on demand.
@@ -46,7 +47,11 @@ func Scheduled(ctx context.Context, masters []*broker.Broker) iter.Seq2[Message,
 			if err == nil && record == nil || errors.Is(err, store.ErrNoRecord) { // delivered and deleted meanwhile
 				continue
 			}
-			if !yield(Message{p.at.Name(), p.Due, record}, err) || err != nil {
+			if err != nil {
+				yield(Message{}, err)
+				return
+			}
+			if !yield(Message{p.at.Name(), p.Due, p.at.DeliveryQueue(record), record}, nil) {
 				return
 			}
 		}
