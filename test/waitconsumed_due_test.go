@@ -155,3 +155,25 @@ func TestWaitConsumedCountsADueMessageWhoseQueueWasRemoved(t *testing.T) {
 		})
 	}
 }
+
+// The check waits for a slow slave, and the message becomes due meanwhile.
+func TestWaitConsumedCountsAMessageThatBecomesDueDuringACheck(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		d := startDueMessage(t, trio(), scheduledKinds["timer"])
+		p := producer(t, d.c, pocketmq.ProducerConfig{})
+		sleepUntil(d.due.Add(-10 * time.Millisecond))
+		require.NoError(t, d.c.SlowDisk("broker-a", 1, 20*time.Millisecond))
+		later := &pocketmq.Message{Topic: "T", Body: []byte("later"), Delay: time.Hour}
+		require.NoError(t, p.SendAsync(t.Context(), later, func(*pocketmq.SendResult, error) {}))
+		time.Sleep(5 * time.Millisecond)
+		done := make(chan error, 1)
+		go func() { done <- d.wait(t, 50*time.Millisecond) }()
+		sleepUntil(d.due.Add(time.Millisecond))
+		require.Empty(t, done, "the check waits")
+		require.NoError(t, d.c.FullDisk("broker-a", 0, true))
+		require.NoError(t, d.c.SlowDisk("broker-a", 1, 0))
+		assert.ErrorContains(t, <-done, "scheduled messages that are due and not delivered: 1")
+		require.NoError(t, d.c.FullDisk("broker-a", 0, false))
+		d.assertWaits(t)
+	})
+}

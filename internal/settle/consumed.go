@@ -111,28 +111,35 @@ func consumed(ctx context.Context, masters []*broker.Broker, total TotalLag, gro
 			return false, nil
 		}
 	}
-	retries, overdue, err := pending(ctx, masters, group, before)
-	if err = cmp.Or(err, unknownLag(ctx, masters, total, group)); err != nil || len(retries)+overdue > 0 || len(before) == 0 {
+	retries, others, err := pending(ctx, masters, group, before)
+	if err = cmp.Or(err, unknownLag(ctx, masters, total, group)); err != nil || len(retries) > 0 || len(before) == 0 {
 		return false, err
 	}
-	return maps.Equal(before, groupProgress(ctx, masters, group)), nil // a retry may have become due in between
+	after := groupProgress(ctx, masters, group)                    // a message may have been delivered in between
+	return maps.Equal(before, after) && countDue(others) == 0, nil // last, because the calls above may block
 }
 
-// pending returns the due times of a group's retries, sorted, and the number of other
-// messages that are due but have not entered one of its queues yet.
-func pending(ctx context.Context, masters []*broker.Broker, group string, queues map[message.Queue]progress) (retries []time.Time, overdue int, _ error) {
+// countDue returns how many of the sorted due times have been reached.
+func countDue(times []time.Time) int {
 	soon := time.Now().Add(time.Millisecond) // due times are rounded up to milliseconds
+	n, _ := slices.BinarySearchFunc(times, soon, time.Time.Compare)
+	return n
+}
+
+// pending returns the sorted due times of a group's retries, and of the other scheduled
+// messages that will enter one of its queues.
+func pending(ctx context.Context, masters []*broker.Broker, group string, queues map[message.Queue]progress) (retries, others []time.Time, _ error) {
 	for s, err := range Scheduled(ctx, masters) {
 		if err != nil {
-			return nil, 0, err
+			return nil, nil, err
 		}
 		if _, read := queues[s.Queue]; s.Queue.Topic == message.RetryTopic(group) {
 			retries = append(retries, s.Due)
-		} else if read && s.Due.Before(soon) {
-			overdue++
+		} else if read {
+			others = append(others, s.Due)
 		}
 	}
-	return retries, overdue, nil
+	return retries, others, nil
 }
 
 // describe lists a group's members, their queues, its lag and its pending retries.
@@ -177,8 +184,8 @@ func describe(ctx context.Context, masters []*broker.Broker, group string) strin
 		}
 	}
 	fmt.Fprintf(&text, "\n  queues with lag: %d of %d", lagging, len(queues))
-	retries, overdue, err := pending(ctx, masters, group, queues)
-	if overdue > 0 {
+	retries, others, err := pending(ctx, masters, group, queues)
+	if overdue := countDue(others); overdue > 0 {
 		fmt.Fprintf(&text, "\n  scheduled messages that are due and not delivered: %d; see the broker's log and status", overdue)
 	}
 	switch {
