@@ -65,6 +65,12 @@ func unknownLag(ctx context.Context, masters []*broker.Broker, total TotalLag, g
 		if why := scope.UnknownToAll(); why != "" {
 			return fmt.Errorf("its lag is unknown: %s", why)
 		}
+		for _, name := range scope.Brokers {
+			listed := slices.ContainsFunc(masters, func(m *broker.Broker) bool { return m.Name() == name })
+			if !listed && !slices.Contains(scope.Outside, name) {
+				return fmt.Errorf("its lag is unknown: the master of %s has only just started", name)
+			}
+		}
 		outside = append(outside, scope.Outside...)
 	}
 	if len(outside) == 0 {
