@@ -109,6 +109,7 @@ func TestWaitConsumedReportsADueMessageThatCannotBeDelivered(t *testing.T) {
 	}
 }
 
+// The new master delivers at the instant it starts, so a check may come before or after that.
 func TestWaitConsumedCountsAMessageThatBecomesDueWithoutAMaster(t *testing.T) {
 	t.Parallel()
 	for kind, m := range scheduledKinds {
