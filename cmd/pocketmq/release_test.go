@@ -6,9 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"maps"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,6 +16,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -26,11 +26,13 @@ import (
 
 var (
 	releaseProgram = flag.String("release.program", "", "a released pocketmq whose interface is recorded")
+	releaseTree    = flag.String("release.tree", "../..", "the source tree of that program")
 	releaseOut     = flag.String("release.out", "", "the file for that record")
 )
 
 // testdata/releases lists what scripts can rely on in each release: commands, flags, default
-// settings, ready lines, exit codes, JSON fields, routes and metrics. .ci/fixtures writes the lists.
+// settings, ready lines, exit codes, JSON fields, routes, metrics and span attributes. .ci/fixtures
+// writes the lists, and TestEveryReleaseIsRecorded in ../../test requires one for each release.
 func TestCommandKeepsTheInterfaceOfEveryRelease(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("needs signals")
@@ -44,6 +46,7 @@ func TestCommandKeepsTheInterfaceOfEveryRelease(t *testing.T) {
 	exe, err := os.Executable()
 	require.NoError(t, err)
 	facts := probeInterface(t, exe)
+	assertProbed(t, facts, rootCommand(&environment{}))
 	releases, err := filepath.Glob("testdata/releases/*.txt")
 	require.NoError(t, err)
 	require.NotEmpty(t, releases)
@@ -52,6 +55,21 @@ func TestCommandKeepsTheInterfaceOfEveryRelease(t *testing.T) {
 		require.NoError(t, err)
 		lost := slices.DeleteFunc(strings.Split(strings.TrimSpace(string(data)), "\n"), func(fact string) bool { return facts[fact] })
 		assert.Empty(t, lost, "no longer true of %s", release)
+	}
+}
+
+// assertProbed checks that the help shows the probe every command and flag.
+func assertProbed(t *testing.T, facts map[string]bool, parent *cobra.Command) {
+	for _, cmd := range parent.Commands() {
+		name := strings.TrimPrefix(cmd.CommandPath(), "pocketmq ")
+		assert.True(t, facts[name+": command"], name)
+		for _, flags := range []*pflag.FlagSet{cmd.LocalFlags(), cmd.InheritedFlags()} {
+			flags.VisitAll(func(f *pflag.Flag) {
+				assert.True(t, facts[name+": flag -"+f.Name], "%s --%s", name, f.Name)
+				assert.True(t, f.Shorthand == "" || facts[name+": flag -"+f.Shorthand], "%s -%s", name, f.Shorthand)
+			})
+		}
+		assertProbed(t, facts, cmd)
 	}
 }
 
@@ -66,6 +84,7 @@ type probe struct {
 func probeInterface(t *testing.T, program string) map[string]bool {
 	p := &probe{t: t, program: program, env: []string{asProgram + "=1", "GORACE=atexit_sleep_ms=0"}, facts: map[string]bool{}}
 	p.help()
+	p.telemetry(*releaseTree)
 	for _, line := range []string{"version", "version a", "unknown", "serve -unknown", "serve -replication never", "inspect"} {
 		p.run(line)
 	}
@@ -84,12 +103,7 @@ func probeInterface(t *testing.T, program string) map[string]bool {
 		args, servers = append(args, "-http", "127.0.0.1:0", "-http-write"), servers+1
 	}
 	server := startProgram(t, program, p.env, args...)
-	addrs := map[string]string{}
-	for i := range servers {
-		words := strings.Fields(server.line())
-		addrs[words[0]], words[len(words)-2] = words[len(words)-2], "ADDR"
-		p.add("serve: line %d is %s", i+1, strings.Join(words, " "))
-	}
+	addrs := p.readyLines(server, "serve", servers)
 	p.env = append(p.env, "NAMESRV_ADDR="+addrs["namesrv"])
 	id := deadLetterAt(t, addrs["namesrv"])
 	if addrs["http"] != "" {
@@ -98,10 +112,37 @@ func probeInterface(t *testing.T, program string) map[string]bool {
 	if p.facts["topic: command"] {
 		p.operate(id)
 	}
+	if p.facts["migrate: command"] {
+		p.moveData(addrs["namesrv"])
+	}
 	p.add("serve: exit code %d after SIGINT", server.end(os.Interrupt))
 	p.run("inspect --json DIR", "DIR", filepath.Join(dir, "broker-a-0"))
 	p.run("inspect MISSING", "MISSING", filepath.Join(dir, "missing"))
+	if p.facts["serve: flag -grpc"] { // the release that added the test API
+		p.serveTests()
+		p.demo()
+	}
 	return p.facts
+}
+
+// serveTests probes a server as the test kits run it. It is a second one, because a reset deletes the data.
+func (p *probe) serveTests() {
+	server := startProgram(p.t, p.program, p.env, "serve", "-namesrv", "127.0.0.1:0", "-group", "broker-a", "-topic", "orders:1",
+		"-grpc", "127.0.0.1:0", "-http", "127.0.0.1:0", "-http-write")
+	addrs := p.readyLines(server, "serve -grpc", 4)
+	p.testAPI("http://"+addrs["http"], deadLetterAt(p.t, addrs["namesrv"]))
+	p.add("serve -grpc: exit code %d after SIGINT", server.end(os.Interrupt))
+}
+
+// readyLines records n lines of a server, and returns their addresses by first word.
+func (p *probe) readyLines(server *process, name string, n int) map[string]string {
+	addrs := map[string]string{}
+	for i := range n {
+		words := strings.Fields(server.line())
+		addrs[words[0]], words[len(words)-2] = words[len(words)-2], "ADDR"
+		p.add("%s: line %d is %s", name, i+1, strings.Join(words, " "))
+	}
+	return addrs
 }
 
 func (p *probe) add(format string, args ...any) { p.facts[fmt.Sprintf(format, args...)] = true }
@@ -165,33 +206,18 @@ func (p *probe) operate(id string) {
 	}
 }
 
-func (p *probe) routes(base, id string) {
-	for _, route := range []string{
-		"GET /", "GET /healthz", "POST /api/topics/orders/messages {\"body\":\"later\",\"delay\":\"1h\"}",
-		"GET /api/overview", "GET /api/topics/orders", "GET /api/topics/orders/messages", "GET /api/messages/ID",
-		"GET /api/groups/billing", "GET /api/groups/billing/dead-letters", "GET /api/scheduled", "GET /api/events", "GET /metrics",
-		"POST /api/dead-letters/ID/resend", "POST /api/groups/billing/reset {\"topic\":\"orders\",\"to\":\"last\"}", "POST /api/fast-forward {\"duration\":\"1s\"}",
-		"POST /api/brokers/broker-a/1/delay {\"duration\":\"0s\"}", "POST /api/brokers/broker-a/1/resume", "POST /api/nameservers/0/resume", "GET /api/unknown",
+// moveData runs the commands that copy data, and the queries that came with them.
+func (p *probe) moveData(nameServer string) {
+	dir := p.t.TempDir()
+	for _, line := range []string{
+		"topic create later", "send later --tag t --key k --delay 1h hello", "query scheduled later --json", // unlike a retry, it stays pending
+		"query offset orders broker-a/0@0 --json", "query transactions --json", "group lag --all --json",
+		"export orders -o FILE --json", "import FILE --into replay --json", "backup BACKUP --json",
+		"migrate --from NAMESRV --to NAMESRV --to-namespace copy --topic replay --json",
 	} {
-		words := append(strings.Fields(route), "")
-		req, err := http.NewRequestWithContext(p.t.Context(), words[0], base+strings.Replace(words[1], "ID", id, 1), strings.NewReader(words[2]))
-		require.NoError(p.t, err)
-		req.Header.Set("Content-Type", "application/json")
-		resp, err := http.DefaultClient.Do(req)
-		require.NoError(p.t, err)
-		body, err := io.ReadAll(resp.Body)
-		require.NoError(p.t, errors.Join(err, resp.Body.Close()))
-		name := words[0] + " " + words[1]
-		p.add("%s: status %d", name, resp.StatusCode)
-		switch {
-		case words[1] == "/metrics":
-			for _, m := range regexp.MustCompile(`(?m)^((?:rocketmq|pocketmq)_\w+)(\{.*\})? `).FindAllStringSubmatch(string(body), -1) {
-				p.add("metric %s%s", m[1], regexp.MustCompile(`="[^"]*"`).ReplaceAllString(m[2], ""))
-			}
-		case strings.HasPrefix(words[1], "/api/") && words[1] != "/api/events": // its fields depend on timing
-			p.jsonFields(name, string(body))
-		}
+		p.run(line, "FILE", filepath.Join(dir, "orders.jsonl"), "BACKUP", filepath.Join(dir, "backup"), "NAMESRV", nameServer)
 	}
+	p.jsonFields("export orders", p.run("export orders"))
 }
 
 // jsonFields records the path and type of each value in a stream of JSON documents.
