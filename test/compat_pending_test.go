@@ -18,7 +18,6 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/protocol"
-	"github.com/pocketmq/pocketmq/store"
 )
 
 const (
@@ -42,10 +41,11 @@ func writeKilledPending(t *testing.T, dir string, group pocketmq.BrokerGroup) {
 	for _, name := range pendingTables {
 		require.FileExists(t, filepath.Join(f.Master("broker-a").Dir(), "config", name+".journal"))
 	}
-	for b := range f.Brokers() {
-		require.NoError(t, f.Kill(b.Name(), b.ID()))
-	}
-	require.NoError(t, f.Close())
+	killFixture(f, dir)
+}
+
+func writePendingBackup(t *testing.T, dir string, group pocketmq.BrokerGroup) {
+	backUpFixture(writePending(t, dir, group), dir)
 }
 
 func writePending(t *testing.T, dir string, group pocketmq.BrokerGroup) fixture {
@@ -188,14 +188,10 @@ func (f fixture) writeMetadata(phase string) {
 
 func verifyPending(t *testing.T, dir string, group pocketmq.BrokerGroup) {
 	time.Sleep(56 * time.Minute) // after the last write, before anything is due
-	for id := range group.Slaves + 1 {
-		brokerDir := filepath.Join(dir, fmt.Sprint("broker-a-", id))
+	for _, brokerDir := range inspectFixture(t, dir, group) {
 		format, err := os.ReadFile(filepath.Join(brokerDir, "FORMAT"))
 		require.NoError(t, err)
 		assert.NotContains(t, string(format), `"format":1,`)
-		found, err := store.Inspect(t.Context(), brokerDir)
-		require.NoError(t, err)
-		assert.Empty(t, found.Findings)
 	}
 	f := openFixture(t, dir, group)
 	f.verifyMetadata()

@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -30,15 +31,21 @@ import (
 
 var fixturesOut = flag.String("fixtures.out", "", "directory in which TestFixtureWriter keeps its fixtures")
 
-// fixtureKind is a data directory that each release writes, stored as <name>.zip.
+// fixtureKind is a directory that each release writes, stored as <name>.zip.
 type fixtureKind struct {
 	name          string
-	format        int // the storage format that a release needs to write it
+	since         int // the first release that has it, counted from 1
 	group         pocketmq.BrokerGroup
-	write, verify func(t *testing.T, dir string, group pocketmq.BrokerGroup)
+	write, verify fixtureStep
 }
 
-func fixtureKinds() (kinds []fixtureKind) {
+type (
+	fixtureStep  func(t *testing.T, dir string, group pocketmq.BrokerGroup)
+	fixtureStart func(t *testing.T, dir string, group pocketmq.BrokerGroup) fixture // leaves the cluster running
+)
+
+func fixtureKinds() []fixtureKind {
+	kinds := []fixtureKind{{"export", 3, pocketmq.BrokerGroup{Name: "broker-a"}, writeExport, verifyExport}}
 	for name, group := range map[string]pocketmq.BrokerGroup{
 		"single":   {},
 		"failover": {Slaves: 2, Config: pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication}},
@@ -50,7 +57,27 @@ func fixtureKinds() (kinds []fixtureKind) {
 		kinds = append(kinds,
 			fixtureKind{name, 1, group, writeFixture, verifyFixture},
 			fixtureKind{name + "-pending-closed", 2, group, writeClosedPending, verifyPending},
-			fixtureKind{name + "-pending-killed", 2, synced, writeKilledPending, verifyPending})
+			fixtureKind{name + "-pending-killed", 2, synced, writeKilledPending, verifyPending},
+			fixtureKind{name + "-pending-backup", 3, group, writePendingBackup, verifyPending},
+			fixtureKind{name + "-migration-killed", 3, synced, writeMigration(true), verifyMigration})
+		if !group.Config.Failover { // three replicas of each would add size, and no other state
+			kinds = append(kinds,
+				fixtureKind{name + "-migration-closed", 3, group, writeMigration(false), verifyMigration},
+				fixtureKind{name + "-import-closed", 3, group, writeImport(false), verifyImport},
+				fixtureKind{name + "-import-killed", 3, synced, writeImport(true), verifyImport})
+		}
+		for ending, end := range map[string]func(fixture, string){"closed": closeFixture, "killed": killFixture, "backup": backUpFixture} {
+			group := group
+			if ending == "killed" {
+				group = synced
+			}
+			group.Config.Retention = movedRetention
+			keeping := group
+			keeping.Config.KeepUnconsumed = true
+			kinds = append(kinds,
+				fixtureKind{name + "-moved-" + ending, 3, keeping, withContents(writeMoved, movedTopics, movedGroups, end), verifyMoved},
+				fixtureKind{name + "-retention-" + ending, 3, group, withContents(writeRetention, retentionTopics, nil, end), verifyRetention})
+		}
 	}
 	return kinds
 }
@@ -61,11 +88,43 @@ const (
 	fixtureDelay    = 17 // the level of one hour
 )
 
+// fixtureReleases returns the short names of the releases in .ci/stages, oldest first.
+func fixtureReleases(t *testing.T) (names []string) {
+	script, err := os.ReadFile(filepath.Join("..", ".ci", "stages"))
+	require.NoError(t, err)
+	list := regexp.MustCompile(`(?m)^releases=\(([^)]+)\)`).FindSubmatch(script)
+	require.NotNil(t, list, ".ci/stages lists no releases")
+	for commit := range strings.FieldsSeq(string(list[1])) {
+		names = append(names, commit[:7])
+	}
+	return names
+}
+
+// The comparison also fails for a record that no test reads.
+func TestEveryReleaseIsRecorded(t *testing.T) {
+	t.Parallel()
+	data, interfaces := filepath.Join("testdata", "compat"), filepath.Join("..", "cmd", "pocketmq", "testdata", "releases")
+	var want []string
+	for i, release := range fixtureReleases(t) {
+		want = append(want, filepath.Join(interfaces, release+".txt"))
+		for _, kind := range fixtureKinds() {
+			if kind.since <= i+1 {
+				want = append(want, filepath.Join(data, release, kind.name+".zip"))
+			}
+		}
+	}
+	archives, err := filepath.Glob(filepath.Join(data, "*", "*.zip"))
+	require.NoError(t, err)
+	lists, err := filepath.Glob(filepath.Join(interfaces, "*.txt"))
+	require.NoError(t, err)
+	assert.ElementsMatch(t, want, append(archives, lists...), "run .ci/fixtures for each release in .ci/stages")
+}
+
 func TestDataOfEveryReleaseOpens(t *testing.T) {
 	t.Parallel()
-	for release, format := range map[string]int{"7d00167": 1, "c6cf71d": 2} {
+	for i, release := range fixtureReleases(t) {
 		for _, kind := range fixtureKinds() {
-			if kind.format > format {
+			if kind.since > i+1 {
 				continue
 			}
 			t.Run(release+"/"+kind.name, func(t *testing.T) {
@@ -221,8 +280,12 @@ func openFixture(t *testing.T, dir string, group pocketmq.BrokerGroup) fixture {
 func fixtureConfig(t *testing.T, dir string, group pocketmq.BrokerGroup) pocketmq.ClusterConfig {
 	return pocketmq.ClusterConfig{Dir: dir, Groups: []pocketmq.BrokerGroup{group}, OnEvent: func(e pocketmq.Event) {
 		switch e.(type) {
-		case pocketmq.StoreFenced, pocketmq.StoreRepaired, pocketmq.DamageFound, pocketmq.MessagesDeleted, pocketmq.Truncated, pocketmq.LogRestarted:
+		case pocketmq.StoreFenced, pocketmq.StoreRepaired, pocketmq.DamageFound, pocketmq.Truncated, pocketmq.UnconsumedDeleted:
 			t.Errorf("unexpected event %v", e)
+		case pocketmq.MessagesDeleted, pocketmq.LogRestarted: // a restored slave starts at its master's oldest file
+			if group.Config.Retention == 0 {
+				t.Errorf("unexpected event %v", e)
+			}
 		}
 	}}
 }
@@ -235,6 +298,60 @@ func newFixture(t *testing.T, c *pocketmq.Cluster) fixture {
 	t.Cleanup(func() { assert.NoError(t, names.Close()) })
 	time.Sleep(2 * time.Second) // slaves learn the confirmed position
 	return fixture{c, t, p, names}
+}
+
+// reopenAfter closes the cluster for a time, which is quicker than letting it run. It then waits for
+// retention and due timers.
+func (f fixture) reopenAfter(pause time.Duration, dir string, group pocketmq.BrokerGroup) fixture {
+	require.NoError(f.t, f.Close())
+	time.Sleep(pause)
+	f = openFixture(f.t, dir, group)
+	time.Sleep(20 * time.Second)
+	return f
+}
+
+// kill stops all brokers as a crash would.
+func (f fixture) kill() {
+	for b := range f.Brokers() {
+		require.NoError(f.t, f.Kill(b.Name(), b.ID()))
+	}
+}
+
+func closeFixture(f fixture, _ string) { require.NoError(f.t, f.Close()) }
+
+func killFixture(f fixture, _ string) {
+	f.kill()
+	require.NoError(f.t, f.Close())
+}
+
+// backUpFixture replaces the cluster's directories in dir with a backup that was taken while it ran.
+func backUpFixture(f fixture, dir string) {
+	backup := f.t.TempDir()
+	require.NoError(f.t, f.Backup(f.t.Context(), backup))
+	require.NoError(f.t, f.Close())
+	entries, err := os.ReadDir(dir)
+	require.NoError(f.t, err)
+	for _, e := range entries {
+		if filepath.Ext(e.Name()) != ".json" { // those are the test's
+			require.NoError(f.t, os.RemoveAll(filepath.Join(dir, e.Name())))
+		}
+	}
+	require.NoError(f.t, os.CopyFS(dir, os.DirFS(backup)))
+}
+
+// inspectFixture verifies the brokers' directories, and returns them. A backup has only that of broker 0.
+func inspectFixture(t *testing.T, dir string, group pocketmq.BrokerGroup) (dirs []string) {
+	if strings.HasSuffix(t.Name(), "-backup") {
+		require.NoDirExists(t, filepath.Join(dir, "broker-a-1"))
+		group.Slaves = 0
+	}
+	for id := range group.Slaves + 1 {
+		dirs = append(dirs, filepath.Join(dir, fmt.Sprint("broker-a-", id)))
+		found, err := store.Inspect(t.Context(), dirs[id])
+		require.NoError(t, err)
+		assert.Empty(t, found.Findings)
+	}
+	return dirs
 }
 
 func (f fixture) dial(b *pocketmq.Broker) protocol.BrokerConn {
