@@ -131,6 +131,7 @@ func TestViewsOfLagAgreeAtTheInstantOfRetention(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1, "filler": 1}, Groups: pair(0, pocketmq.BrokerConfig{CommitLogFileSize: smallFile, Retention: 35 * time.Second})})
 		tick, p := time.Now().Add(40*time.Second), producer(t, c, pocketmq.ProducerConfig{})
 		replicated(t, p, 0, 1)
+		require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g"}))
 		require.NoError(t, c.Admin().SetOffset(t.Context(), "g", queue("T", "broker-a", 0), 1))
 		for range 5 {
 			_, err := p.Send(t.Context(), &pocketmq.Message{Topic: "filler", Body: make([]byte, 3000)})
