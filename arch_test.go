@@ -691,7 +691,7 @@ func TestOtherModulesLieBehindOnePackageEach(t *testing.T) {
 
 func TestOnlyMqtestImportsTesting(t *testing.T) {
 	for _, f := range sources(t) {
-		if f.test || strings.HasPrefix(f.pkg, "mqtest") || f.pkg == "contrib/grpcproxy/grpctest" {
+		if f.test || strings.HasPrefix(f.pkg, "mqtest") || f.pkg == "contrib/grpcproxy/grpctest" || f.pkg == "internal/testenv" {
 			continue
 		}
 		for _, imported := range f.imports {

@@ -31,7 +31,7 @@ func TestCIPatternsMatchTests(t *testing.T) {
 			}
 			for _, m := range patternFlag.FindAllStringSubmatch(line, -1) {
 				kind, pattern := m[1], m[2]
-				if pattern == "^$" {
+				if pattern == "^$" || regexp.MustCompile(`\$\w`).MatchString(pattern) { // no test, or a variable
 					continue
 				}
 				matches := func(pattern, pkg string) bool {

@@ -3,7 +3,6 @@ package pocketmq_test
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -80,7 +79,6 @@ func TestWaitConsumedCountsATimerFromItsDueTimeOn(t *testing.T) {
 				require.NoError(t, tc.change(t.Context(), d.c))
 				require.NoError(t, d.wait(t, dueAfter/2), "the message is not due yet")
 				sleepUntil(d.due)
-				synctest.Wait()
 				require.Empty(t, d.in.bodies())
 				d.assertWaits(t)
 			})

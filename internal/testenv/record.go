@@ -1,6 +1,7 @@
 package testenv
 
 import (
+	"bytes"
 	"flag"
 	"fmt"
 	"log/slog"
@@ -38,7 +39,7 @@ func Record(t testing.TB, seed uint64) *Run {
 		if err := file.Close(); err != nil {
 			t.Error(err)
 		}
-		if t.Failed() {
+		if t.Failed() || panicking() {
 			t.Logf("seed %d is recorded in %s\nreplay: %s", seed, file.Name(), replay)
 		} else if err := os.Remove(file.Name()); err != nil {
 			t.Error(err)
@@ -46,6 +47,9 @@ func Record(t testing.TB, seed uint64) *Run {
 	})
 	return &Run{seed, file}
 }
+
+// panicking reports whether a panic runs the caller. Cleanups run before it marks a test as failed.
+func panicking() bool { return bytes.Contains(debug.Stack(), []byte("\npanic(")) }
 
 // Path returns the name of the record's file.
 func (r *Run) Path() string { return r.file.Name() }

@@ -152,7 +152,7 @@ func (r *Replica) promote(epoch int64, set []ha.Member, setEpoch int64) (*ha.Sla
 	if err := r.suspectUncleanElection(); err != nil {
 		return nil, err
 	}
-	if r.groupStarting() || r.firstCopy.Err() == nil { // later this would undo an administrator's changes
+	if r.groupStarting() || r.lacksFirstCopy() { // later this would undo an administrator's changes
 		if err := r.meta.CreateConfiguredTopics(); err != nil {
 			return nil, err
 		}

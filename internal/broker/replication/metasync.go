@@ -84,10 +84,19 @@ func (r *Replica) syncMetadata(ctx context.Context) {
 // with its group. Otherwise it could catch up, and be elected, without the master's tables.
 func (r *Replica) awaitFirstCopy(ctx context.Context) error {
 	select {
-	case <-r.firstCopy.Done():
+	case <-r.firstCopy:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
+	}
+}
+
+func (r *Replica) lacksFirstCopy() bool {
+	select {
+	case <-r.firstCopy:
+		return false
+	default:
+		return true
 	}
 }
 

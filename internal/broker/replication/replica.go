@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -101,10 +102,10 @@ type Replica struct {
 	listener  *haListener     // nil if the broker can never have slaves
 	elections *ha.Participant // nil without failover
 
-	// firstCopy ends when the tables hold what no log record may carry: the configured topics,
-	// and the changes before the start of the log. See awaitFirstCopy.
-	firstCopy    context.Context
-	endFirstCopy context.CancelFunc
+	// firstCopy is closed when the tables hold what the log may lack: the configured topics,
+	// and the changes before its first record. See awaitFirstCopy.
+	firstCopy    chan struct{}
+	endFirstCopy func() // closes it once
 
 	// Used only by the goroutine that changes roles.
 	roleTasks    *node.Tasks
@@ -136,7 +137,7 @@ func New(env node.Env, cfg Config, state *State, s *storage.Storage, m *metadata
 		env: env, cfg: cfg, state: state, storage: s, meta: m, registrar: reg, events: events,
 		advanced: make(chan struct{}, 1), syncNow: make(chan struct{}, 1), restoring: statefile.NewTurn(),
 	}
-	r.firstCopy, r.endFirstCopy = context.WithCancel(context.Background())
+	r.firstCopy, r.endFirstCopy = make(chan struct{}), sync.OnceFunc(func() { close(r.firstCopy) })
 	r.role.Store(&Role{Fenced: true, Epoch: r.lastEpoch(), RouteID: -1})
 	return r
 }
