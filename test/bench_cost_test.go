@@ -1,4 +1,4 @@
-//go:build !race
+//go:build !race && !yield
 
 package pocketmq_test
 
