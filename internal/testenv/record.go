@@ -30,7 +30,7 @@ func Record(t testing.TB, seed uint64) *Run {
 	name := regexp.MustCompile(`\W+`).ReplaceAllString(t.Name(), "-")
 	file, err := os.CreateTemp(os.Getenv(failuresVariable), fmt.Sprintf("pocketmq-%.100s-*.log", name))
 	if err != nil {
-		t.Fatalf("create the record of seed %d: %v; set %s to a writable directory", seed, err, failuresVariable)
+		t.Fatalf("create the record of seed %d: %v; set %s to the absolute path of a writable directory", seed, err, failuresVariable)
 	}
 	replay := replayCommand(t.Name(), seed)
 	fmt.Fprintf(file, "test: %s\nseed: %d\nreplay: %s\n", t.Name(), seed, replay)

@@ -152,11 +152,10 @@ func (r *Replica) promote(epoch int64, set []ha.Member, setEpoch int64) (*ha.Sla
 	if err := r.suspectUncleanElection(); err != nil {
 		return nil, err
 	}
-	if r.groupStarting() || r.lacksFirstCopy() { // later this would undo an administrator's changes
+	if !r.cfg.Controller.GroupStarted() { // later this would undo an administrator's changes
 		if err := r.meta.CreateConfiguredTopics(); err != nil {
 			return nil, err
 		}
-		r.endFirstCopy()
 	}
 	in := ha.InSyncConfig{Epoch: epoch, Set: set, SetEpoch: setEpoch, Controlled: true, MaxGone: r.cfg.LeaseExpire}
 	if r.cfg.Sync {

@@ -63,9 +63,6 @@ func (r *Replica) dispatchedSinceElection() int64 {
 }
 
 func (l replicaLog) Append(ctx context.Context, b ha.Batch) error {
-	if err := l.awaitFirstCopy(ctx); err != nil {
-		return err
-	}
 	// Offsets beyond the end of the old epoch refer to messages that were lost.
 	if b.Epoch > l.lastEpoch() {
 		l.meta.ClampOffsets()

@@ -56,8 +56,6 @@ func (r *Replica) syncMetadata(ctx context.Context) {
 		if _, responded := errors.AsType[*protocol.Error](err); err != nil && !responded {
 			link.close()
 			r.registrar.ForgetMaster()
-		} else if full && link.conn != nil && !errors.Is(err, protocol.ErrNotMaster) {
-			r.endFirstCopy() // a table that the master cannot send must not stop replication
 		}
 		if full && !r.metaSynced.Swap(true) {
 			r.env.Watch.Changed(node.Roles)
@@ -80,41 +78,6 @@ func (r *Replica) syncMetadata(ctx context.Context) {
 	}
 }
 
-// awaitFirstCopy holds back the first append of a slave with failover that is new or has started
-// with its group. Otherwise it could catch up, and be elected, without the master's tables.
-func (r *Replica) awaitFirstCopy(ctx context.Context) error {
-	select {
-	case <-r.firstCopy:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-func (r *Replica) lacksFirstCopy() bool {
-	select {
-	case <-r.firstCopy:
-		return false
-	default:
-		return true
-	}
-}
-
-// masterClientAddr returns where the master serves requests. With failover, a slave that
-// replicates needs no name server for it, and the master may not have registered yet.
-func (r *Replica) masterClientAddr(ctx context.Context, link ha.ReceiverStatus) (string, error) {
-	if r.Failover() && link.Connected {
-		if addr := r.cfg.Controller.ClientAddr(link.MasterID); addr != "" {
-			return addr, nil
-		}
-	}
-	master, err := r.registrar.FindMaster(ctx)
-	if err != nil {
-		return "", err
-	}
-	return master.Client, nil
-}
-
 // syncOnce connects if necessary. Unless full, it only imports pending tables.
 func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full bool) error {
 	status, _ := r.MasterLink()
@@ -124,20 +87,20 @@ func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full bool) e
 	if r.storage.ReadOnly() {
 		return r.store().Err() // so do these, until the log is copied again
 	}
-	addr, err := r.masterClientAddr(ctx, status)
+	master, err := r.registrar.FindMaster(ctx)
 	if err != nil {
 		return err
 	}
 	timeout := max(r.cfg.SyncInterval, time.Second)
-	if link.conn == nil || link.addr != addr {
+	if link.conn == nil || link.addr != master.Client {
 		link.close()
 		ctx, cancel := context.WithTimeout(ctx, timeout)
-		conn, err := r.dialBroker(ctx, addr)
+		conn, err := r.dialBroker(ctx, master.Client)
 		cancel()
 		if err != nil {
 			return err
 		}
-		*link = metadataLink{addr, conn, r.meta.NewSyncer(conn)}
+		*link = metadataLink{master.Client, conn, r.meta.NewSyncer(conn)}
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -51,8 +50,6 @@ type Controller interface {
 	// Others returns the client addresses of the connected replicas other than id, and
 	// whether one of them could be elected. It is a hint: no safety rule relies on it.
 	Others(id int64) (addrs []string, electable bool)
-	// ClientAddr returns a replica's client address, or "" if it is unknown.
-	ClientAddr(id int64) string
 }
 
 // MasterService is background work that only a master does.
@@ -102,11 +99,6 @@ type Replica struct {
 	listener  *haListener     // nil if the broker can never have slaves
 	elections *ha.Participant // nil without failover
 
-	// firstCopy is closed when the tables hold what the log may lack: the configured topics,
-	// and the changes before its first record. See awaitFirstCopy.
-	firstCopy    chan struct{}
-	endFirstCopy func() // closes it once
-
 	// Used only by the goroutine that changes roles.
 	roleTasks    *node.Tasks
 	runBegun     bool              // see beginStaticRun
@@ -137,7 +129,6 @@ func New(env node.Env, cfg Config, state *State, s *storage.Storage, m *metadata
 		env: env, cfg: cfg, state: state, storage: s, meta: m, registrar: reg, events: events,
 		advanced: make(chan struct{}, 1), syncNow: make(chan struct{}, 1), restoring: statefile.NewTurn(),
 	}
-	r.firstCopy, r.endFirstCopy = make(chan struct{}), sync.OnceFunc(func() { close(r.firstCopy) })
 	r.role.Store(&Role{Fenced: true, Epoch: r.lastEpoch(), RouteID: -1})
 	return r
 }
@@ -146,9 +137,6 @@ func New(env node.Env, cfg Config, state *State, s *storage.Storage, m *metadata
 // after an error.
 func (r *Replica) Start(ctx context.Context, addr netip.AddrPort, hooks Hooks) error {
 	r.addr, r.hooks = addr, hooks
-	if first, end := (replicaLog{r}).Bounds(); !r.Failover() || !r.groupStarting() && first <= end {
-		r.endFirstCopy()
-	}
 	if !r.Failover() && r.env.ID != protocol.MasterID {
 		return r.startStaticSlave()
 	}
