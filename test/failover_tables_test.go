@@ -1,7 +1,12 @@
 package pocketmq_test
 
+// An elected slave must have the settings that its log lacks: the configured ones, which are in no
+// record, and those whose records retention has deleted.
+
 import (
+	"errors"
 	"os"
+	"slices"
 	"testing"
 	"time"
 
@@ -12,71 +17,133 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Configured topics are in no log record, so a slave learns them only by copying the table.
-
 func configuredDuo(t *testing.T) pocketmq.ClusterConfig {
 	return pocketmq.ClusterConfig{
-		Groups: duo(pocketmq.BrokerConfig{}), Dir: t.TempDir(), Transport: pocketmq.InMemory(),
-		Topics: map[string]int{"T": 4, "empty": 2}, TopicRetention: map[string]time.Duration{"T": -1},
+		Groups: duo(pocketmq.BrokerConfig{Retention: time.Minute}), Dir: t.TempDir(), Transport: pocketmq.InMemory(),
+		Topics: map[string]int{"T": 4, "empty": 2, "deleted": 1}, TopicRetention: map[string]time.Duration{"empty": time.Hour},
 	}
 }
 
-// topicsAt returns a member's configs of the topics of configuredDuo.
-func topicsAt(t *testing.T, c *pocketmq.Cluster, id int64) (configs []protocol.TopicConfig) {
-	resp, err := dialMember(t, c, "broker-a", id).GetAllTopicConfig(t.Context(), &protocol.GetAllTopicConfigRequest{})
+// changeSettings overrides the config of configuredDuo, and adds a topic and a group.
+func changeSettings(t *testing.T, c *pocketmq.Cluster) {
+	require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "empty", ReadQueues: 2, Retention: -1}))
+	require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "added", ReadQueues: 3}))
+	require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "added", MaxReconsume: 2}))
+	require.NoError(t, c.Admin().DeleteTopic(t.Context(), "deleted"))
+}
+
+func expireLog(t *testing.T, c *pocketmq.Cluster) {
+	sleepUntil(time.Now().Add(90 * time.Second))
+	st := c.Master("broker-a").Status()
+	require.Greater(t, st.MinPosition, st.WrittenPosition)
+}
+
+type memberSettings struct {
+	topics []protocol.TopicConfig
+	groups []protocol.GroupConfig
+}
+
+func settingsAt(t *testing.T, c *pocketmq.Cluster, id int64) memberSettings {
+	conn, ours := dialMember(t, c, "broker-a", id), []string{"T", "empty", "deleted", "added"}
+	topics, err := conn.GetAllTopicConfig(t.Context(), &protocol.GetAllTopicConfigRequest{})
 	require.NoError(t, err)
-	for _, config := range resp.Topics {
-		if config.Name == "T" || config.Name == "empty" {
-			configs = append(configs, config)
-		}
+	groups, err := conn.GetAllGroupConfig(t.Context(), &protocol.GetAllGroupConfigRequest{})
+	require.NoError(t, err)
+	return memberSettings{
+		slices.DeleteFunc(topics.Topics, func(c protocol.TopicConfig) bool { return !slices.Contains(ours, c.Name) }),
+		slices.DeleteFunc(groups.Groups, func(c protocol.GroupConfig) bool { return !slices.Contains(ours, c.Name) }),
 	}
-	return configs
 }
 
-func replaceDisk(t *testing.T, c *pocketmq.Cluster, id int64) {
-	require.NoError(t, c.Kill("broker-a", id))
-	require.NoError(t, os.RemoveAll(c.Broker("broker-a", id).Dir()))
-	require.NoError(t, c.Restart(t.Context(), "broker-a", id))
-}
-
-func TestASlaveThatReachesNoNameServerHasTheTopicsAtTheStart(t *testing.T) {
+func TestASlaveThatReachesNoNameServerCopiesTheMetadata(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		cfg := configuredDuo(t)
 		cfg.Transport.(*pocketmq.MemoryNetwork).Cut("broker-a/1", "ns-0")
 		c := run(t, cfg)
-		require.Len(t, topicsAt(t, c, 0), 2)
-		assert.Equal(t, topicsAt(t, c, 0), topicsAt(t, c, 1))
+		require.Len(t, settingsAt(t, c, 0).topics, 3)
+		assert.Equal(t, settingsAt(t, c, 0), settingsAt(t, c, 1))
+
+		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 10)
+		commitInEpoch(t, c, 0, 5, 1)
+		commitInEpoch(t, c, 0, 7, 1) // is in no log record
+		sleepUntil(time.Now().Add(5 * time.Second))
+		g, _ := c.Broker("broker-a", 1).Group("g")
+		require.NotEmpty(t, g.Queues)
+		assert.EqualValues(t, 7, g.Queues[0].Committed)
 	})
 }
 
-func TestAReplacedSlaveIsElectedOnlyWithTheTopics(t *testing.T) {
+func TestASlaveIsElectedOnlyWithTheSettings(t *testing.T) {
 	t.Parallel()
-	loseRequests := func(c *pocketmq.Cluster) func() {
-		return c.Inject(pocketmq.Fault{Code: protocol.CodeGetAllTopicConfig, From: "broker-a/1", Drop: true}).Remove
+	inject := func(f pocketmq.Fault) func(*pocketmq.Cluster) func() {
+		f.From = "broker-a/1"
+		return func(c *pocketmq.Cluster) func() { return c.Inject(f).Remove }
 	}
-	for name, tc := range map[string]struct {
-		messages int
-		impair   func(*pocketmq.Cluster) (heal func())
+	for fault, tc := range map[string]struct {
+		impair func(*pocketmq.Cluster) (heal func())
+		blocks bool // a slave that has to skip the start of the log
 	}{
-		"no name server": {10, func(c *pocketmq.Cluster) func() { c.Links().Cut("broker-a/1", "ns-0"); return c.Links().HealAll }},
-		"lost requests":  {10, loseRequests},
-		"empty log":      {0, loseRequests},
+		"no name server": {func(c *pocketmq.Cluster) func() { c.Links().Cut("broker-a/1", "ns-0"); return c.Links().HealAll }, false},
+		"slow link": {func(c *pocketmq.Cluster) func() {
+			c.Links().Delay("broker-a/1", "broker-a/0", 400*time.Millisecond)
+			return c.Links().HealAll
+		}, false},
+		"offsets lost":   {inject(pocketmq.Fault{Code: protocol.CodeGetAllConsumerOffset, Drop: true}), false},
+		"topics lost":    {inject(pocketmq.Fault{Code: protocol.CodeGetAllTopicConfig, Drop: true}), true},
+		"topics refused": {inject(pocketmq.Fault{Code: protocol.CodeGetAllTopicConfig, Err: errors.New("busy")}), true},
+		"groups refused": {inject(pocketmq.Fault{Code: protocol.CodeGetAllGroupConfig, Err: errors.New("busy")}), true},
 	} {
-		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				c := run(t, configuredDuo(t))
-				replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, tc.messages)
-				want, heal := topicsAt(t, c, 0), tc.impair(c)
-				replaceDisk(t, c, 1)
-				sleepUntil(time.Now().Add(10 * time.Second))
-				if !c.Broker("broker-a", 0).Status().Slaves[0].InSync {
-					heal()
+		for name, slave := range map[string]struct{ replaced, changes, expired bool }{
+			"replaced, empty log": {true, false, false}, "replaced": {true, true, false}, "replaced, expired log": {true, true, true}, "returns to an expired log": {false, true, true},
+		} {
+			t.Run(fault+"/"+name, func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					c := run(t, configuredDuo(t))
+					if slave.changes {
+						replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 10)
+					}
 					awaitGroup(t, c)
-				}
-				require.EqualValues(t, 1, killAndElect(t, c))
-				heal()
-				assert.Equal(t, want, topicsAt(t, c, 1))
+					require.NoError(t, c.Kill("broker-a", 1))
+					if slave.replaced {
+						require.NoError(t, os.RemoveAll(c.Broker("broker-a", 1).Dir()))
+					}
+					if slave.changes {
+						changeSettings(t, c)
+					}
+					if slave.expired {
+						expireLog(t, c)
+					}
+					want, heal := settingsAt(t, c, 0), tc.impair(c)
+					require.NoError(t, c.Restart(t.Context(), "broker-a", 1))
+					sleepUntil(time.Now().Add(25 * time.Second))
+					inSync := slices.ContainsFunc(c.Broker("broker-a", 0).Status().Slaves, func(s pocketmq.SlaveStatus) bool { return s.InSync })
+					if !assert.Equal(t, !(tc.blocks && slave.expired), inSync) || !inSync {
+						assert.ErrorContains(t, c.Broker("broker-a", 1).Status().Master.Err, "of the master")
+						heal()
+						awaitGroup(t, c)
+					}
+					require.EqualValues(t, 1, killAndElect(t, c))
+					heal()
+					assert.Equal(t, want, settingsAt(t, c, 1))
+				})
 			})
-		})
+		}
 	}
+}
+
+func TestARestartWithAnExpiredLogUndoesNoSetting(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, configuredDuo(t))
+		changeSettings(t, c)
+		expireLog(t, c)
+		want := settingsAt(t, c, 0)
+		for id := range int64(2) {
+			require.NoError(t, c.Kill("broker-a", id))
+		}
+		for id := range int64(2) {
+			require.NoError(t, c.Restart(t.Context(), "broker-a", id))
+		}
+		awaitGroup(t, c)
+		assert.Equal(t, want, settingsAt(t, c, masterOf(c)))
+	})
 }

@@ -63,9 +63,6 @@ func hasDefaults(c protocol.GroupConfig) bool {
 // inherit applies Config.Inherited to the groups, and to the topics that exist here.
 func (m *Metadata) inherit() error {
 	in := m.cfg.Inherited
-	for r := range in.restarts[m.env.Name] {
-		m.Offsets.Restart(r.Group, r.Topic, r.Queue)
-	}
 	var groups []protocol.GroupConfig
 	for name, c := range in.groups {
 		own, _ := m.Groups.Get(name)

@@ -33,8 +33,12 @@ func (m *Metadata) NewSyncer(master protocol.Handler) *Syncer {
 // position that the master's log had before the call. A failed table does not stop
 // the others.
 func (s *Syncer) Sync(ctx context.Context, masterEnd int64) error {
-	return errors.Join(s.ApplyPending(ctx), s.syncTopics(ctx, masterEnd), s.syncGroups(ctx),
-		s.fetchOffsets(ctx), s.fetchDelays(ctx), s.ApplyPending(ctx))
+	return errors.Join(s.ApplyPending(ctx), s.SyncSettings(ctx, masterEnd), s.fetchOffsets(ctx), s.fetchDelays(ctx), s.ApplyPending(ctx))
+}
+
+// SyncSettings is the part of Sync that imports topics and groups.
+func (s *Syncer) SyncSettings(ctx context.Context, masterEnd int64) error {
+	return errors.Join(s.syncTopics(ctx, masterEnd), s.syncGroups(ctx))
 }
 
 // Pending reports whether a fetched table waits for the log.

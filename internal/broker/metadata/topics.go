@@ -38,9 +38,20 @@ func (m *Metadata) CheckPerm(need protocol.Perm) error {
 	return protocol.Errorf(protocol.NoPermission, "%s is not %s: its brokerPermission was set to %d", m.env.Name, what, perm)
 }
 
-// CreateConfiguredTopics applies Config.Topics, Config.Compacted, Config.Inherited and
-// Config.Retention at a master. It never removes queues.
+// CreateConfiguredTopics is ApplyConfig at a master, which also restarts the inherited readers.
 func (m *Metadata) CreateConfiguredTopics() error {
+	if err := m.ApplyConfig(); err != nil {
+		return err
+	}
+	for r := range m.cfg.Inherited.restarts[m.env.Name] {
+		m.Offsets.Restart(r.Group, r.Topic, r.Queue)
+	}
+	return nil
+}
+
+// ApplyConfig applies Config.Topics, Config.Compacted, Config.Retention and the settings of
+// Config.Inherited. It never removes queues.
+func (m *Metadata) ApplyConfig() error {
 	var configs []protocol.TopicConfig
 	for _, name := range slices.Sorted(maps.Keys(m.cfg.Topics)) {
 		configs = append(configs, PlainTopic(name, m.cfg.Topics[name]))

@@ -25,6 +25,13 @@ func (r *Replica) joinElections() error {
 	if err != nil {
 		return err
 	}
+	// The config is in no log record, and this replica may be elected before it has copied a
+	// master's tables. A later start must not undo an administrator's changes.
+	if r.groupStarting() || end == 0 {
+		if err := r.meta.ApplyConfig(); err != nil {
+			r.env.Log.Error("configured topics not created until the next metadata sync", "err", err)
+		}
+	}
 	r.elections = ha.NewParticipant(ha.ParticipantConfig{
 		Replica: ha.ReplicaConfig{
 			ID: r.env.ID, Addr: r.HAAddr(), ClientAddr: r.addr.String(),
@@ -83,7 +90,7 @@ func (r transitions) Fence() {
 // Follow begins the slave role under an epoch that the broker has promised.
 func (r transitions) Follow(epoch, master int64, addr string, lossEpoch int64) {
 	first, end := replicaLog(r).Bounds()
-	err := r.startSlave(&Role{Epoch: epoch, RouteID: slaveRouteID(r.env.ID, master), MasterHA: addr}, ha.ReceiverConfig{
+	err := r.startSlave(&Role{Epoch: epoch, RouteID: slaveRouteID(r.env.ID, master), MasterHA: addr, MasterID: master}, ha.ReceiverConfig{
 		Incarnation: r.Incarnation(), Promises: controllerEpochs{r.elections}, LossEpoch: lossEpoch,
 		KeepOld: end >= first && !r.renounced.Load(), // only a new incarnation may drop acknowledged records
 		Dial:    func(ctx context.Context) (net.Conn, error) { return r.dialStream(ctx, addr) },

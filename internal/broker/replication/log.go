@@ -108,6 +108,11 @@ func (l replicaLog) Begin(ctx context.Context, position int64, state []byte) err
 			return fmt.Errorf("the master's log begins at %d, but its start state %q is invalid: %w", position, clip.Name(string(state)), store.ErrDamaged)
 		}
 	}
+	if l.Failover() && position > 1 {
+		if err := l.copySettings(ctx); err != nil {
+			return fmt.Errorf("copy the metadata that precedes it: %w", err)
+		}
+	}
 	return l.rewrite(ctx, 0, position-1, func(cfg *store.Config) error {
 		err := store.Clear(*cfg)
 		cfg.Begin = b

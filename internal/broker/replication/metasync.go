@@ -78,6 +78,38 @@ func (r *Replica) syncMetadata(ctx context.Context) {
 	}
 }
 
+// copySettings imports the master's topics and groups. A slave with failover does so before it
+// skips the start of the master's log, or it could be elected without the changes logged there.
+func (r *Replica) copySettings(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, r.cfg.Housekeeping)
+	defer cancel()
+	addr, err := r.masterClientAddr(ctx, true)
+	if err != nil {
+		return err
+	}
+	conn, err := r.dialBroker(ctx, addr)
+	if err != nil {
+		return err
+	}
+	defer conn.Close()
+	return r.meta.NewSyncer(conn).SyncSettings(ctx, 0)
+}
+
+// masterClientAddr returns where the master serves requests. serving means that it has accepted
+// this slave's connection, so its tables are final even if no name server knows it.
+func (r *Replica) masterClientAddr(ctx context.Context, serving bool) (string, error) {
+	if role := r.Role(); serving && role.MasterHA != "" {
+		if addr := r.cfg.Controller.ClientAddr(role.MasterID); addr != "" {
+			return addr, nil
+		}
+	}
+	master, err := r.registrar.FindMaster(ctx)
+	if err != nil {
+		return "", err
+	}
+	return master.Client, nil
+}
+
 // syncOnce connects if necessary. Unless full, it only imports pending tables.
 func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full bool) error {
 	status, _ := r.MasterLink()
@@ -87,20 +119,20 @@ func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full bool) e
 	if r.storage.ReadOnly() {
 		return r.store().Err() // so do these, until the log is copied again
 	}
-	master, err := r.registrar.FindMaster(ctx)
+	addr, err := r.masterClientAddr(ctx, status.Connected)
 	if err != nil {
 		return err
 	}
 	timeout := max(r.cfg.SyncInterval, time.Second)
-	if link.conn == nil || link.addr != master.Client {
+	if link.conn == nil || link.addr != addr {
 		link.close()
 		ctx, cancel := context.WithTimeout(ctx, timeout)
-		conn, err := r.dialBroker(ctx, master.Client)
+		conn, err := r.dialBroker(ctx, addr)
 		cancel()
 		if err != nil {
 			return err
 		}
-		*link = metadataLink{master.Client, conn, r.meta.NewSyncer(conn)}
+		*link = metadataLink{addr, conn, r.meta.NewSyncer(conn)}
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

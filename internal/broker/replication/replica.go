@@ -50,6 +50,8 @@ type Controller interface {
 	// Others returns the client addresses of the connected replicas other than id, and
 	// whether one of them could be elected. It is a hint: no safety rule relies on it.
 	Others(id int64) (addrs []string, electable bool)
+	// ClientAddr returns a replica's client address, or "" if it is unknown.
+	ClientAddr(id int64) string
 }
 
 // MasterService is background work that only a master does.
@@ -81,6 +83,7 @@ type Role struct {
 	Epoch    int64  // 0 until the log has been replicated
 	RouteID  int64  // broker ID in the routes: 0 for the master, -1 before the first role
 	MasterHA string // of a slave with failover: the master's replication address
+	MasterID int64  // of a slave with failover
 }
 
 // Replica is one member of a broker group.
