@@ -1,7 +1,7 @@
 package pocketmq_test
 
-// An elected slave must have the settings that its log lacks: the configured ones, which are in no
-// record, and those whose records retention has deleted.
+// An elected slave must have the settings that its log lacks: those of the first config, which are
+// in no record, and those whose records retention has deleted.
 
 import (
 	"errors"
@@ -81,7 +81,7 @@ func TestASlaveIsElectedOnlyWithTheSettings(t *testing.T) {
 	}
 	for fault, tc := range map[string]struct {
 		impair func(*pocketmq.Cluster) (heal func())
-		blocks bool // a slave that has to skip the start of the log
+		blocks bool // a slave that has records to copy
 	}{
 		"no name server": {func(c *pocketmq.Cluster) func() { c.Links().Cut("broker-a/1", "ns-0"); return c.Links().HealAll }, false},
 		"slow link": {func(c *pocketmq.Cluster) func() {
@@ -117,7 +117,7 @@ func TestASlaveIsElectedOnlyWithTheSettings(t *testing.T) {
 					require.NoError(t, c.Restart(t.Context(), "broker-a", 1))
 					sleepUntil(time.Now().Add(25 * time.Second))
 					inSync := slices.ContainsFunc(c.Broker("broker-a", 0).Status().Slaves, func(s pocketmq.SlaveStatus) bool { return s.InSync })
-					if !assert.Equal(t, !(tc.blocks && slave.expired), inSync) || !inSync {
+					if !assert.Equal(t, !(tc.blocks && slave.changes), inSync) || !inSync {
 						assert.ErrorContains(t, c.Broker("broker-a", 1).Status().Master.Err, "of the master")
 						heal()
 						awaitGroup(t, c)
@@ -145,5 +145,30 @@ func TestARestartWithAnExpiredLogUndoesNoSetting(t *testing.T) {
 		}
 		awaitGroup(t, c)
 		assert.Equal(t, want, settingsAt(t, c, masterOf(c)))
+	})
+}
+
+// The new slave replays the older changes, and the master dies before the next periodic copy.
+func TestAConfigThatOverridesLoggedChangesSurvivesAFailover(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cfg := configuredDuo(t)
+		c := run(t, cfg)
+		changeSettings(t, c)
+		changed := settingsAt(t, c, 0)
+		stop(t, c)
+		c = run(t, cfg)
+		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 10)
+		master := masterOf(c)
+		want, slave := settingsAt(t, c, master), 1-master
+		require.NotEqual(t, changed, want)
+
+		require.NoError(t, c.Kill("broker-a", slave))
+		require.NoError(t, os.RemoveAll(c.Broker("broker-a", slave).Dir()))
+		require.NoError(t, c.SlowDisk("broker-a", slave, 10*time.Millisecond)) // the copy precedes the replay
+		require.NoError(t, c.Restart(t.Context(), "broker-a", slave))
+		awaitGroup(t, c)
+		require.Equal(t, slave, killAndElect(t, c))
+		require.NoError(t, c.SlowDisk("broker-a", slave, 0))
+		assert.Equal(t, want, settingsAt(t, c, slave))
 	})
 }

@@ -39,9 +39,21 @@ func (m *Metadata) CheckPerm(need protocol.Perm) error {
 }
 
 // CreateConfiguredTopics is ApplyConfig at a master, which also restarts the inherited readers.
+// The topics that it changes go into the next Change, which follows older ones in the log.
 func (m *Metadata) CreateConfiguredTopics() error {
+	before, _ := m.Topics.Snapshot()
 	if err := m.ApplyConfig(); err != nil {
 		return err
+	}
+	unchanged := make(map[protocol.TopicConfig]bool, len(before))
+	for _, c := range before {
+		unchanged[c] = true
+	}
+	after, _ := m.Topics.Snapshot()
+	for _, c := range after {
+		if !unchanged[c] {
+			m.logTopic(c.Name)
+		}
 	}
 	for r := range m.cfg.Inherited.restarts[m.env.Name] {
 		m.Offsets.Restart(r.Group, r.Topic, r.Queue)

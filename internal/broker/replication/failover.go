@@ -25,9 +25,9 @@ func (r *Replica) joinElections() error {
 	if err != nil {
 		return err
 	}
-	// The config is in no log record, and this replica may be elected before it has copied a
-	// master's tables. A later start must not undo an administrator's changes.
-	if r.groupStarting() || end == 0 {
+	// The first config is in no log record, and this replica may be elected before it has copied a
+	// master's tables. The master logs what a later config changes.
+	if end == 0 {
 		if err := r.meta.ApplyConfig(); err != nil {
 			r.env.Log.Error("configured topics not created until the next metadata sync", "err", err)
 		}
@@ -131,6 +131,9 @@ func (r transitions) Serve(epoch int64, set []ha.Member, setEpoch int64) error {
 		return err
 	}
 	r.role.Store(&Role{Master: true, Epoch: epoch})
+	if _, err := r.LogChanges(); err != nil { // those of the config
+		r.env.Log.Warn("configured topics are not replicated yet", "err", err)
+	}
 	r.hooks.RoleChanged()
 	tasks, l := r.newRoleTasks(), r.nextListener
 	r.nextListener = nil

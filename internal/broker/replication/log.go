@@ -63,6 +63,11 @@ func (r *Replica) dispatchedSinceElection() int64 {
 }
 
 func (l replicaLog) Append(ctx context.Context, b ha.Batch) error {
+	if b.First == 1 && !l.settingsCopied.Load() {
+		if err := l.copySettings(ctx); err != nil {
+			return err
+		}
+	}
 	// Offsets beyond the end of the old epoch refer to messages that were lost.
 	if b.Epoch > l.lastEpoch() {
 		l.meta.ClampOffsets()
@@ -108,10 +113,8 @@ func (l replicaLog) Begin(ctx context.Context, position int64, state []byte) err
 			return fmt.Errorf("the master's log begins at %d, but its start state %q is invalid: %w", position, clip.Name(string(state)), store.ErrDamaged)
 		}
 	}
-	if l.Failover() && position > 1 {
-		if err := l.copySettings(ctx); err != nil {
-			return fmt.Errorf("copy the metadata that precedes it: %w", err)
-		}
+	if err := l.copySettings(ctx); err != nil {
+		return err
 	}
 	return l.rewrite(ctx, 0, position-1, func(cfg *store.Config) error {
 		err := store.Clear(*cfg)

@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/pocketmq/pocketmq/ha"
@@ -78,18 +79,21 @@ func (r *Replica) syncMetadata(ctx context.Context) {
 	}
 }
 
-// copySettings imports the master's topics and groups. A slave with failover does so before it
-// skips the start of the master's log, or it could be elected without the changes logged there.
+// copySettings imports the master's topics and groups before a slave with failover begins its
+// log. Otherwise it could be elected without the settings that precede its first record.
 func (r *Replica) copySettings(ctx context.Context) error {
+	if !r.Failover() {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Housekeeping)
 	defer cancel()
 	addr, err := r.masterClientAddr(ctx, true)
-	if err != nil {
-		return err
+	var conn protocol.Conn
+	if err == nil {
+		conn, err = r.dialBroker(ctx, addr)
 	}
-	conn, err := r.dialBroker(ctx, addr)
 	if err != nil {
-		return err
+		return fmt.Errorf("topics and groups of the master: %w", err)
 	}
 	defer conn.Close()
 	return r.meta.NewSyncer(conn).SyncSettings(ctx, 0)
@@ -142,5 +146,6 @@ func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full bool) e
 	if err := link.syncer.Sync(ctx, status.MasterEnd); err != nil {
 		return err
 	}
+	r.settingsCopied.Store(true)
 	return r.state.tablesRestored()
 }

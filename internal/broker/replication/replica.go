@@ -109,16 +109,17 @@ type Replica struct {
 	nextListener *epochListener    // holds slaves that connect during a promotion
 	snapshot     metadata.Snapshot // from the master that hands over
 
-	role          atomic.Pointer[Role]
-	slaves        atomic.Pointer[ha.Slaves]   // nil unless it serves replication
-	receiver      atomic.Pointer[ha.Receiver] // nil unless it is a slave
-	writes        node.InFlight               // master-only requests
-	handoverEpoch atomic.Int64                // the epoch being handed over; 0 = none
-	announced     atomic.Bool                 // it has tried to register in its current role
-	metaSynced    atomic.Bool                 // it has tried one metadata sync with its current master
-	renounced     atomic.Bool                 // the log is too far behind or corrupt, and may be dropped
-	noEpoch       atomic.Pointer[error]       // why a master without failover cannot begin its epoch
-	stateErr      atomic.Pointer[error]       // why the election state cannot be saved
+	role           atomic.Pointer[Role]
+	slaves         atomic.Pointer[ha.Slaves]   // nil unless it serves replication
+	receiver       atomic.Pointer[ha.Receiver] // nil unless it is a slave
+	writes         node.InFlight               // master-only requests
+	handoverEpoch  atomic.Int64                // the epoch being handed over; 0 = none
+	announced      atomic.Bool                 // it has tried to register in its current role
+	metaSynced     atomic.Bool                 // it has tried one metadata sync with its current master
+	settingsCopied atomic.Bool                 // a metadata sync has succeeded since the start
+	renounced      atomic.Bool                 // the log is too far behind or corrupt, and may be dropped
+	noEpoch        atomic.Pointer[error]       // why a master without failover cannot begin its epoch
+	stateErr       atomic.Pointer[error]       // why the election state cannot be saved
 
 	restoring statefile.Turn // serializes RestoreTables
 	confirmed node.Watch     // a master has dispatched more, or was fenced
