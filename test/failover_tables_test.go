@@ -5,6 +5,7 @@ package pocketmq_test
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 	"testing"
@@ -98,7 +99,10 @@ func TestASlaveIsElectedOnlyWithTheSettings(t *testing.T) {
 		} {
 			t.Run(fault+"/"+name, func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
-					c := run(t, configuredDuo(t))
+					var events eventLog
+					cfg := configuredDuo(t)
+					cfg.OnEvent = events.add
+					c := run(t, cfg)
 					if slave.changes {
 						replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 10)
 					}
@@ -118,7 +122,7 @@ func TestASlaveIsElectedOnlyWithTheSettings(t *testing.T) {
 					sleepUntil(time.Now().Add(25 * time.Second))
 					inSync := slices.ContainsFunc(c.Broker("broker-a", 0).Status().Slaves, func(s pocketmq.SlaveStatus) bool { return s.InSync })
 					if !assert.Equal(t, !(tc.blocks && slave.changes), inSync) || !inSync {
-						assert.ErrorContains(t, c.Broker("broker-a", 1).Status().Master.Err, "of the master")
+						assert.Regexp(t, "(topics|groups) of the master", fmt.Sprint(eventsOf[pocketmq.MasterLost](&events)))
 						heal()
 						awaitGroup(t, c)
 					}

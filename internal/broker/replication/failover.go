@@ -131,8 +131,10 @@ func (r transitions) Serve(epoch int64, set []ha.Member, setEpoch int64) error {
 		return err
 	}
 	r.role.Store(&Role{Master: true, Epoch: epoch})
-	if _, err := r.LogChanges(); err != nil { // those of the config
-		r.env.Log.Warn("configured topics are not replicated yet", "err", err)
+	if r.storage.Written() > 0 { // else each replica has applied the config itself
+		if _, err := r.LogChanges(); err != nil {
+			r.env.Log.Warn("configured topics are not replicated yet", "err", err)
+		}
 	}
 	r.hooks.RoleChanged()
 	tasks, l := r.newRoleTasks(), r.nextListener
