@@ -257,5 +257,5 @@ func TestSimulatorFindsNothing(t *testing.T) {
 			stuck++
 		}
 	}
-	t.Logf("%d seeds: %d answered, %d alone, %d unknown, %d elections, %d of them unclean; %d ended with nobody clean in the set", len(seeds), oks, alone, unknown, elections, unclean, stuck)
+	t.Logf("%d seeds: %d acknowledged, %d alone, %d unknown, %d elections, %d of them unclean; %d ended with nobody clean in the set", len(seeds), oks, alone, unknown, elections, unclean, stuck)
 }
