@@ -55,6 +55,7 @@ type stateHistory struct {
 	rec      *testenv.Run
 	c        *pocketmq.Cluster
 	p        *pocketmq.Producer
+	events   eventLog
 	members  int64
 	failover bool
 	synced   bool // a power loss takes nothing back
@@ -73,7 +74,7 @@ func newStateHistory(t *testing.T, rec *testenv.Run, flush pocketmq.FlushMode) *
 		cfg.Failover, cfg.Replication = true, pocketmq.SyncReplication
 	}
 	h.c = run(t, pocketmq.ClusterConfig{
-		Logger: rec.Logger(), Dir: t.TempDir(), Topics: map[string]int{"T": 1, "filler": 1, "popped": 2}, Groups: pair(int(h.members-1), cfg),
+		Logger: rec.Logger(), OnEvent: h.events.add, Dir: t.TempDir(), Topics: map[string]int{"T": 1, "filler": 1, "popped": 2}, Groups: pair(int(h.members-1), cfg),
 		Timings: pocketmq.Timings{TransactionScan: 3 * time.Second, TransactionImmunity: 2 * time.Second, DelayLevels: []time.Duration{time.Second, 5 * time.Second, time.Minute, time.Hour}},
 	})
 	h.p = producer(t, h.c, pocketmq.ProducerConfig{Group: "shop", Retries: -1, CheckTransaction: func(_ context.Context, m *pocketmq.MessageExt) (pocketmq.TransactionState, error) {

@@ -165,6 +165,7 @@ func (h *popHistory) check(everySeen bool) {
 	t := h.t
 	h.wg.Wait()
 	require.NotEmpty(t, h.sent)
+	var undelivered []string
 	for _, id := range h.sent {
 		all := h.deliveries[id]
 		slices.SortFunc(all, func(a, b *popDelivery) int { return a.at.Compare(b.at) })
@@ -191,11 +192,20 @@ func (h *popHistory) check(everySeen bool) {
 			assert.Zero(t, dead, "message %s was acknowledged and is a dead letter", id)
 		case !everySeen && (mayBe || len(all) > 0 && all[0].expiring):
 			assert.LessOrEqual(t, dead, 1, "dead letters of message %s", id)
+		case !everySeen && h.ordered && dead == 0 && len(all) == 0:
+			undelivered = append(undelivered, id) // restarts can block the queue for the whole retention time
 		default:
 			assert.Equal(t, 1, dead, "dead letters of unacknowledged message %s", id)
 			assert.True(t, !everySeen || attempts == 1+popHistoryRetries, "message %s is a dead letter after %d attempts", id, attempts)
 		}
 	}
+	var reported int64
+	for _, e := range eventsOf[pocketmq.UnconsumedDeleted](&h.events) {
+		if e.Group == "g" && e.Topic == "popped" {
+			reported += e.Messages
+		}
+	}
+	assert.LessOrEqual(t, int64(len(undelivered)), reported, "messages %v were neither delivered nor reported as deleted", undelivered)
 	lags, err := h.c.Admin().Lag(t.Context(), "g")
 	require.NoError(t, err)
 	for _, q := range lags {

@@ -389,3 +389,22 @@ func TestACancelledReceiveHandsItsMessagesBack(t *testing.T) {
 		assert.Zero(t, got[0].ReconsumeTimes)
 	})
 }
+
+// A master makes no dead letter in its first seconds, and an ordered queue waits for one.
+func TestRetentionReportsWhatAnOrderedQueueHeldBackDuringRestarts(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRetentionRig(t, pocketmq.BrokerConfig{}, inDir(t))
+		require.NoError(t, r.c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g", MaxReconsume: pocketmq.NoRetries}))
+		r.send("T", 0, 3, 5)
+		ordered := protocol.PopMessageRequest{Order: true, MaxMessages: 1, Invisible: time.Second}
+		require.Equal(t, []string{"0"}, poppedBodies(newRawPopper(t, r.c).pop(ordered)))
+		for end := time.Now().Add(pastRetention); time.Now().Before(end); {
+			crashAndRestart(t, r.c)
+			time.Sleep(8 * time.Second)
+			require.Empty(t, newRawPopper(t, r.c).pop(ordered))
+		}
+		time.Sleep(pastRetention)
+		assert.Empty(t, newRawPopper(t, r.c).pop(ordered))
+		assert.Equal(t, map[string]int64{"g T age": 2, "g %DLQ%g age": 1}, r.lost())
+	})
+}
