@@ -4,6 +4,7 @@ package pocketmq_test
 // in no record, and those whose records retention has deleted.
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -15,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -174,5 +176,73 @@ func TestAConfigThatOverridesLoggedChangesSurvivesAFailover(t *testing.T) {
 		require.Equal(t, slave, killAndElect(t, c))
 		require.NoError(t, c.SlowDisk("broker-a", slave, 0))
 		assert.Equal(t, want, settingsAt(t, c, slave))
+	})
+}
+
+// replayAndElect has the slave replay what history logs, and kills the master before the next periodic copy.
+func replayAndElect(t *testing.T, c *pocketmq.Cluster, wipe bool, history func()) {
+	slave := 1 - masterOf(c)
+	require.NoError(t, c.Kill("broker-a", slave))
+	time.Sleep(10 * time.Second)
+	if history(); wipe {
+		require.NoError(t, os.RemoveAll(c.Broker("broker-a", slave).Dir()))
+	}
+	require.NoError(t, c.SlowDisk("broker-a", slave, 10*time.Millisecond)) // the copy precedes the replay
+	require.NoError(t, c.Restart(t.Context(), "broker-a", slave))
+	awaitGroup(t, c)
+	require.Equal(t, slave, killAndElect(t, c))
+	require.NoError(t, c.SlowDisk("broker-a", slave, 0))
+}
+
+func TestRetryAndDeadLetterTopicsThatWereCreatedAgainSurviveAFailover(t *testing.T) {
+	t.Parallel()
+	for _, wipe := range []bool{false, true} {
+		t.Run(fmt.Sprintf("wipe %v", wipe), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := run(t, pocketmq.ClusterConfig{Groups: duo(pocketmq.BrokerConfig{}), Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
+				p := producer(t, c, pocketmq.ProducerConfig{})
+				failOne := func(verdict error) {
+					_, err := p.Send(t.Context(), text("T", "m"))
+					require.NoError(t, err)
+					co := consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset,
+						Handler: func(context.Context, []*pocketmq.MessageExt) error { return verdict }})
+					time.Sleep(time.Second)
+					require.NoError(t, co.Close())
+				}
+				failOne(pocketmq.DeadLetter(errTrial))
+				replayAndElect(t, c, wipe, func() {
+					require.NoError(t, c.Admin().DeleteGroup(t.Context(), "g"))
+					require.NoError(t, c.Admin().DeleteTopic(t.Context(), message.DLQTopic("g")))
+					failOne(pocketmq.DeadLetter(errTrial))
+					failOne(errTrial)
+				})
+				time.Sleep(time.Minute) // the retry is due
+				for topic, want := range map[string]int64{message.DLQTopic("g"): 2, message.RetryTopic("g"): 1} {
+					stats, err := c.Admin().TopicStats(t.Context(), topic)
+					assert.NoError(t, err)
+					assert.Equal(t, want, stats[queue(topic, "broker-a", 0)].MaxOffset, topic)
+				}
+			})
+		})
+	}
+}
+
+// Without failover, and in earlier releases, the log has a topic's deletion but not its next creation.
+func TestAReplayedDeletionSparesTheLaterTopicOfItsName(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cfg := pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{}), Dir: t.TempDir(), Topics: map[string]int{"T": 1}}
+		c := run(t, cfg)
+		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 1)
+		require.NoError(t, c.Admin().DeleteTopic(t.Context(), "T"))
+		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1, Retention: -1}))
+		replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 0, 10)
+		time.Sleep(10 * time.Second)
+		stop(t, c)
+
+		cfg.Groups = duo(pocketmq.BrokerConfig{})
+		c = run(t, cfg)
+		want := settingsAt(t, c, masterOf(c))
+		replayAndElect(t, c, true, func() {})
+		assert.Equal(t, want, settingsAt(t, c, masterOf(c)))
 	})
 }

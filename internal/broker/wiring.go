@@ -139,7 +139,7 @@ func (b *Broker) wireCore() error {
 			b.pullers.DeleteTopic(topic)
 			b.stats.DropTopic(topic)
 		},
-		TopicCreated: func() { _, _ = b.replica.LogChanges() }, // the send's own append meets the same error
+		TopicCreated: func() { b.replica.ReplicateCommit(b.env.Tasks.Context(), false) },
 	})
 	cfg.Replication.Transport, cfg.Replication.Advertise, cfg.Replication.NameServers = outgoing, cfg.Advertise, cfg.NameServers
 	b.replica = replication.New(b.env, cfg.Replication, b.state, b.storage, b.meta, b.registrar, cfg.Events)

@@ -106,7 +106,8 @@ func (m *Metadata) Apply(c *Change, position int64) error {
 	defer m.changing.Unlock()
 	defer m.env.Watch.Changed(node.Everything)
 	var errs [3]error
-	if len(c.Topics)+len(c.DeletedTopics) > 0 {
+	// A copy of the topics from a later position has this change, and maybe a later one that is in no record.
+	if len(c.Topics)+len(c.DeletedTopics) > 0 && position > m.topicsAt.Load() {
 		m.applied.Add(1)
 		for _, config := range c.Topics {
 			m.configAt[config.Name] = position

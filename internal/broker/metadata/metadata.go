@@ -77,7 +77,7 @@ type Hooks struct {
 	QueueChanged func(topic string, queue int) // its topic changed, or a group was reset in it
 	GroupChanged func(group string)            // its settings changed
 	TopicDropped func(topic string)
-	TopicCreated func() // or extended, by a send whose message is not stored yet
+	TopicCreated func() // or extended, before its first message is stored
 }
 
 // Metadata keeps the tables consistent with each other, the log and the routes.

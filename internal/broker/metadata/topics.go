@@ -176,7 +176,9 @@ func (m *Metadata) CreateSystemTopics(configs ...protocol.TopicConfig) error {
 	}
 	for _, c := range configs {
 		m.env.Log.Info("topic created", "topic", c.Name, "queues", c.WriteQueues)
+		m.logTopic(c.Name) // the log may have a deletion of it
 	}
+	m.hooks.TopicCreated()
 	m.RegisterChanges()
 	return nil
 }

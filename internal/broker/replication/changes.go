@@ -61,7 +61,7 @@ func (r *Replica) ReplicateCommit(ctx context.Context, wait bool) {
 		err = r.awaitChanges(ctx)
 	}
 	if err != nil && ctx.Err() == nil {
-		r.env.Log.Warn("a first or lowered consumer offset is not replicated yet", "err", err)
+		r.env.Log.Warn("a metadata change is not replicated yet", "err", err)
 	}
 }
 

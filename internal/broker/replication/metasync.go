@@ -87,6 +87,7 @@ func (r *Replica) copySettings(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.Housekeeping)
 	defer cancel()
+	status, _ := r.MasterLink()
 	addr, err := r.masterClientAddr(ctx, true)
 	var conn protocol.Conn
 	if err == nil {
@@ -96,7 +97,7 @@ func (r *Replica) copySettings(ctx context.Context) error {
 		return fmt.Errorf("topics and groups of the master: %w", err)
 	}
 	defer conn.Close()
-	return r.meta.NewSyncer(conn).SyncSettings(ctx, 0)
+	return r.meta.NewSyncer(conn).SyncSettings(ctx, status.MasterEnd)
 }
 
 // masterClientAddr returns where the master serves requests. serving means that it has accepted
