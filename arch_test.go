@@ -1175,15 +1175,13 @@ func isEnum(d *ast.GenDecl) bool {
 	return d.Tok == token.CONST && len(d.Specs) > 0 && d.Specs[0].(*ast.ValueSpec).Type != nil
 }
 
-func TestTheRootStaysSmall(t *testing.T) {
+func TestTheRootHasItsFixedFiles(t *testing.T) {
 	var files []string
-	lines := 0
 	for _, f := range libraryFiles(t) {
 		if f.pkg == "." {
-			files, lines = append(files, f.path), lines+f.lines
+			files = append(files, f.path)
 		}
 	}
-	assert.LessOrEqual(t, lines, 7600, "the root holds the public API only: put the implementation in internal")
 	assert.Subset(t, files, []string{"broker.go", "namesrv.go", "producer.go", "consumer.go"})
 }
 

@@ -62,6 +62,9 @@ type BrokerConfig struct {
 	CompactedTopics map[string]int
 	// TopicRetention sets TopicConfig.Retention for some of Topics, whenever the broker becomes master.
 	TopicRetention map[string]time.Duration
+	// Subscriptions maps consumer groups to the topics that they read. It creates the groups, and
+	// has the effect of Admin.CreateSubscription whenever the broker becomes master.
+	Subscriptions map[string][]string
 
 	Flush FlushMode // when a send is acknowledged [AsyncFlush] (flushDiskType)
 
@@ -142,8 +145,8 @@ type BrokerConfig struct {
 	// No retention rule deletes a message that is delayed, waits for a retry or is in an
 	// open transaction, or the latest one of a key in a compacted topic. See BrokerStatus.PinnedPosition.
 	Retention time.Duration
-	// KeepUnconsumed keeps dead letters, and messages that a subscribed consumer group has not
-	// finished, from every retention rule. A full disk refuses sends instead. A broadcasting group
+	// KeepUnconsumed keeps dead letters, and the unfinished messages of every Subscription,
+	// from every retention rule. A full disk refuses sends instead. A broadcasting group
 	// counts only while it is connected. Set it on all members. See BrokerStatus.Kept.
 	KeepUnconsumed bool
 	// RetentionBytes deletes the oldest log files while the log is larger [no limit];
@@ -265,7 +268,7 @@ func (b *Broker) runConfig() broker.Config {
 			Dir: filepath.Join(cfg.Dir, "config"), NoSync: w.ephemeral, Disk: w.disk, DelayLevels: len(t.DelayLevels) + len(t.RetryLevels),
 			Topics: cfg.Topics, Compacted: cfg.CompactedTopics, AutoCreate: !cfg.DisableAutoCreateTopic, DefaultQueues: cfg.DefaultTopicQueues,
 			NoAutoGroups: cfg.DisableAutoCreateGroup, Retention: cfg.TopicRetention, KeepUnconsumed: cfg.KeepUnconsumed,
-			Inherited: w.inherited,
+			Subscriptions: cfg.Subscriptions, Inherited: w.inherited,
 		},
 		Replication: replication.Config{
 			HAAddr: cfg.HAAddr, GroupSize: w.groupSize, SlaveHasLog: w.slaveHasLog, Ephemeral: w.ephemeral, Controller: w.controller, Closing: w.closing,

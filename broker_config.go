@@ -1,6 +1,7 @@
 package pocketmq
 
 import (
+	"cmp"
 	"maps"
 	"net/netip"
 	"slices"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/ha"
+	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/pull"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/clip"
@@ -60,6 +62,7 @@ func (cfg BrokerConfig) withDefaults(p *configErrors) BrokerConfig {
 	}
 	cfg.Topics, cfg.CompactedTopics = checkTopics(p, cfg.Topics, cfg.CompactedTopics, cfg.Cluster, cfg.Name)
 	cfg.TopicRetention = checkTopicRetention(p, cfg.TopicRetention, cfg.Topics)
+	cfg.Subscriptions = checkDeclared(p, cfg.Subscriptions)
 	cfg.Timings.validate(p)
 	cfg.Timings = cfg.Timings.withDefaults()
 	return cfg
@@ -200,6 +203,22 @@ func checkTopicRetention(p *configErrors, in map[string]time.Duration, declared 
 			p.add("TopicRetention: %q is not in Topics; add it there", name)
 		}
 		out[name] = checkRetention(p, "TopicRetention["+strconv.Quote(name)+"]", in[name])
+	}
+	return out
+}
+
+// checkDeclared returns a copy of the field Subscriptions.
+func checkDeclared(p *configErrors, in map[string][]string) map[string][]string {
+	out := make(map[string][]string, len(in))
+	for _, group := range slices.Sorted(maps.Keys(in)) {
+		field := "Subscriptions[" + strconv.Quote(group) + "]"
+		if len(in[group]) == 0 {
+			p.add("%s has no topics: name one, or remove the entry", field)
+		}
+		for _, topic := range in[group] {
+			p.check(field, cmp.Or(message.ValidateGroup(group), message.ValidateTopic(topic), groups.CheckRecordable(group, topic)))
+		}
+		out[group] = slices.Clone(in[group])
 	}
 	return out
 }

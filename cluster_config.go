@@ -30,6 +30,8 @@ type ClusterConfig struct {
 	CompactedTopics map[string]int
 	// TopicRetention sets TopicConfig.Retention for some of Topics. A group's own Config.TopicRetention wins.
 	TopicRetention map[string]time.Duration
+	// Subscriptions maps consumer groups to the topics that they read; see BrokerConfig.Subscriptions.
+	Subscriptions map[string][]string
 
 	// Dir is the data directory. Brokers use <Dir>/<group>-<id>, name servers
 	// <Dir>/namesrv/ns-<number>. StartCluster resolves a relative path. With "" the
@@ -59,8 +61,8 @@ type BrokerGroup struct {
 	Dirs, HAAddrs []string
 	// Config applies to every member. Name, ID, Cluster, Addr, HAAddr, Dir,
 	// NameServers, Transport, ACL, Credentials and OnEvent are set by the cluster and
-	// must be zero. Fields of Timings and Logger, when set, replace the cluster's. Topics are added
-	// to the cluster's. AdvertiseAddr is a host without a port: each member has its own.
+	// must be zero. Fields of Timings and Logger, when set, replace the cluster's. Topics and Subscriptions
+	// are added to the cluster's. AdvertiseAddr is a host without a port: each member has its own.
 	Config BrokerConfig
 }
 
@@ -86,6 +88,7 @@ func (cfg ClusterConfig) withDefaults() (ClusterConfig, error) {
 	cfg.NameServerAddrs = slices.Clone(cfg.NameServerAddrs)
 	cfg.Topics, cfg.CompactedTopics = checkTopics(&p, cfg.Topics, cfg.CompactedTopics, cfg.Name, "")
 	cfg.TopicRetention = checkTopicRetention(&p, cfg.TopicRetention, cfg.Topics)
+	cfg.Subscriptions = checkDeclared(&p, cfg.Subscriptions)
 	cfg.Timings.validate(&p)
 	cfg.Timings = cfg.Timings.withDefaults()
 	if cfg.Transport == nil {
@@ -188,6 +191,10 @@ func (c *Cluster) memberConfig(g BrokerGroup, id int64) BrokerConfig {
 	cfg.Topics = mergeTopics(c.cfg.Topics, cfg.Topics)
 	cfg.TopicRetention = maps.Clone(c.cfg.TopicRetention)
 	maps.Copy(cfg.TopicRetention, g.Config.TopicRetention)
+	cfg.Subscriptions = maps.Clone(c.cfg.Subscriptions)
+	for group, topics := range g.Config.Subscriptions {
+		cfg.Subscriptions[group] = slices.Concat(cfg.Subscriptions[group], topics)
+	}
 	compacted := maps.Clone(c.cfg.CompactedTopics)
 	maps.DeleteFunc(compacted, func(topic string, _ int) bool { return !slices.Contains(c.compacted[topic], g.Name) })
 	cfg.CompactedTopics = mergeTopics(compacted, cfg.CompactedTopics)

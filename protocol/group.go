@@ -39,6 +39,9 @@ type GroupConfig struct {
 	// Subscribed is kept by the broker, and reported only for WithSubscribed. An update with
 	// version 0 keeps the current one. It is a PocketMQ extension.
 	Subscribed LastSubscription `json:"subscribed,omitzero"`
+	// Records are the group's durable subscriptions, sorted by topic. They are reported only for
+	// WithSubscribed, and changed only by UpdateSubscriptionRequest. It is a PocketMQ extension.
+	Records []SubscriptionRecord `json:"subscriptionRecords,omitempty"`
 }
 
 // LastSubscription is what a consumer group last subscribed to. It decides which topics
@@ -184,14 +187,14 @@ type GetGroupConfigRequest struct{ Group string }
 func (*GetGroupConfigRequest) response(*GetGroupConfigResponse) {}
 func (q *GetGroupConfigRequest) Info() Info                     { return Info{Code: CodeGetGroupConfig, Group: q.Group} }
 
-// GetGroupConfigResponse holds the settings, without Subscribed.
+// GetGroupConfigResponse holds the settings, without Subscribed and Records.
 type GetGroupConfigResponse struct{ Config GroupConfig }
 
 // GetAllGroupConfigRequest queries a broker for the settings of its groups. Java:
 // GetAllSubscriptionGroupRequestHeader.
 type GetAllGroupConfigRequest struct {
 	Page           *Page // nil = all
-	WithSubscribed bool  // requests GroupConfig.Subscribed; a PocketMQ extension
+	WithSubscribed bool  // requests GroupConfig.Subscribed and Records; a PocketMQ extension
 }
 
 func (*GetAllGroupConfigRequest) response(*GetAllGroupConfigResponse) {}

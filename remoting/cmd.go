@@ -261,7 +261,7 @@ func (c *command[Q, R]) result(f *Frame) (any, error) {
 func allCommands() []codec {
 	return slices.Concat(
 		sendCommands(), pullCommands(), clientCommands(), lockCommands(), offsetCommands(), queryCommands(),
-		topicCommands(), groupCommands(), relayCommands(), haCommands(), metadataCommands(),
+		topicCommands(), groupCommands(), subscriptionCommands(), relayCommands(), haCommands(), metadataCommands(),
 		registerCommands(), routeCommands(), topicListCommands(), kvConfigCommands(), replyCommands(),
 		transactionCommands(), pendingCommands(), brokerConfigCommands(), popCommands(), assignmentCommands(),
 		statsCommands(), inspectCommands(), accountCommands(), cleanupCommands(),

@@ -106,6 +106,9 @@ func groupConfig(o object, g *protocol.GroupConfig) {
 			o.long("version", &s.Version)
 		})
 	}
+	if o.has(memberRecords, len(g.Records) > 0) {
+		list(o, memberRecords, &g.Records, subscriptionRecord)
+	}
 	o.long("whichBrokerWhenConsumeSlowly", &g.WhichBrokerWhenConsumeSlowly)
 }
 
@@ -139,6 +142,7 @@ const (
 	memberFinished     = "finished"
 	memberSkipped      = "skipped" // how far the queue's consumerOffset is beyond the committed offset
 	memberSubscribed   = "subscribed"
+	memberRecords      = "subscriptionRecords"
 	memberBrokers      = "brokers"
 	memberPassed       = "passed" // finished messages that consumerOffset includes; a released broker sends memberFinished
 	memberUnknown      = "unknown"

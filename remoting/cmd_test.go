@@ -169,6 +169,10 @@ func examplesOf() []example {
 		exchange(protocol.DeleteGroupRequest{Group: "G", CleanOffsets: true}, protocol.DeleteGroupResponse{}),
 		exchange(protocol.GetGroupConfigRequest{Group: "G"}, protocol.GetGroupConfigResponse{Config: withPolicy}),
 		exchange(protocol.GetTopicConsumersRequest{Topic: "T"}, protocol.GetTopicConsumersResponse{Groups: []string{"G", "H"}}),
+		exchange(protocol.UpdateSubscriptionRequest{Group: "G", Topic: "T", State: protocol.SubscriptionDeclared, FromStart: true}, protocol.UpdateSubscriptionResponse{}),
+		exchange(protocol.ListSubscriptionsRequest{Group: "G"}, protocol.ListSubscriptionsResponse{Subscriptions: []protocol.SubscriptionBacklog{
+			{Group: "G", Backlog: 3, Record: protocol.SubscriptionRecord{Topic: "T", State: protocol.SubscriptionActive, FromStart: true, UnusedMillis: 5, Version: 7}},
+		}}),
 		exchange(protocol.CompactTopicRequest{Topic: "T"}, protocol.CompactTopicResponse{}),
 		exchange(protocol.DeleteTopicRequest{Topic: "T"}, protocol.DeleteTopicResponse{}),
 		exchange(protocol.GetConsumeStatsRequest{Group: "G", Topic: "T", TopicList: "A;B", WithScope: true},

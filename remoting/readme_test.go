@@ -46,6 +46,7 @@ func requestCodes() (brokers, nameServers, clients []requestCode) {
 		{31004, "READ_REPLICA (PocketMQ only)"}, {31010, "COMPACT_TOPIC (PocketMQ only)"},
 		{31030, "LIST_SCHEDULED (PocketMQ only)"}, {31031, "LIST_UNFINISHED (PocketMQ only)"},
 		{31040, "READ_BACKUP (PocketMQ only)"},
+		{31060, "UPDATE_SUBSCRIPTION (PocketMQ only)"}, {31061, "LIST_SUBSCRIPTIONS (PocketMQ only)"},
 		{200050, "POP_MESSAGE"}, {200051, "ACK_MESSAGE"}, {200052, "PEEK_MESSAGE"}, {200053, "CHANGE_MESSAGE_INVISIBLETIME"}, {200054, "NOTIFICATION"},
 		{200055, "POLLING_INFO"}, {200151, "BATCH_ACK_MESSAGE"},
 	}

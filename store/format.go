@@ -17,7 +17,8 @@ const (
 	baseFormat    = 1 // of a new directory
 	stateFormat   = 2 // from its first state record on
 	carryFormat   = 3 // from its first record of Store.Carry on
-	currentFormat = carryFormat
+	recordFormat  = 4 // only by Store.RequireFormat
+	currentFormat = recordFormat
 )
 
 // logFileFormat is the version in the header of a commit-log file.

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/pocketmq/pocketmq/message"
 )
@@ -67,11 +68,39 @@ func (s *Store) ReplayState(ctx context.Context, after int64, f func(StateChange
 // raiseFormat precedes the write of a record that needs a format. An older build would misread or
 // ignore the record, so it must refuse the directory.
 func (s *Store) raiseFormat(format int) error {
+	if err := s.saveFormat(format); err != nil {
+		return s.fence(err)
+	}
+	return nil
+}
+
+// RequireFormat raises the directory's storage format to at least format, so that builds which do
+// not know it refuse the directory. The owner calls it before it saves state that they would mishandle.
+//
+// Errors: ErrNewerFormat for a format that this build does not know, ErrClosed, or that of the write.
+func (s *Store) RequireFormat(format int) error {
+	switch {
+	case int64(format) <= s.format.Load():
+		return nil
+	case format > currentFormat:
+		return fmt.Errorf("store: format %d is required, this build writes %d: %w", format, currentFormat, ErrNewerFormat)
+	case s.closed.Load():
+		return ErrClosed
+	}
+	return s.saveFormat(format)
+}
+
+func (s *Store) saveFormat(format int) error {
+	if int64(format) <= s.format.Load() {
+		return nil
+	}
+	s.savingFormat <- struct{}{}
+	defer func() { <-s.savingFormat }()
 	if int64(format) <= s.format.Load() {
 		return nil
 	}
 	if err := s.cfg.identity(format).save(s.cfg.Dir, s.log.disk); err != nil {
-		return s.fence(err)
+		return err
 	}
 	s.format.Store(int64(format))
 	return nil

@@ -33,8 +33,9 @@ type Store struct {
 	index   keyindex.Index
 	cut     int
 
-	newRetention atomic.Int64 // see SetRetention
-	format       atomic.Int64 // of the directory
+	newRetention atomic.Int64  // see SetRetention
+	format       atomic.Int64  // of the directory
+	savingFormat chan struct{} // one slot, held while FORMAT is replaced
 
 	// live is false while Open replays: nobody is told then.
 	live bool
@@ -155,6 +156,7 @@ func open(cfg Config, disk vfs.FS) (_ *Store, err error) {
 	if err != nil {
 		return nil, err
 	}
+	s.savingFormat = make(chan struct{}, 1)
 	if s.format.Store(baseFormat); id != nil {
 		s.format.Store(int64(id.Format))
 	}

@@ -227,7 +227,7 @@ func folderErrors(t *testing.T, e *errorTexts) {
 	e.add("folder: of another broker", open("DefaultCluster", "broker-c", "b"))
 	e.add("folder: of another cluster", open("other", "broker-b", "b"))
 	format := filepath.Join(root, "b", "FORMAT")
-	require.NoError(t, os.WriteFile(format, []byte(`{"format":4,"cluster":"DefaultCluster","broker":"broker-b","id":0}`), 0o600))
+	require.NoError(t, os.WriteFile(format, []byte(`{"format":5,"cluster":"DefaultCluster","broker":"broker-b","id":0}`), 0o600))
 	e.add("folder: of a newer format", open("DefaultCluster", "broker-b", "b"))
 	require.NoError(t, os.WriteFile(format, []byte("what?"), 0o600))
 	e.add("folder: with a strange FORMAT", open("DefaultCluster", "broker-b", "b"))

@@ -143,6 +143,7 @@ func (b *brokerSpec) keys(ctx context.Context) []key {
 		topicsKey("pocketmq.topics", "Topics", &c.Topics),
 		topicsKey("pocketmq.compactedTopics", "CompactedTopics", &c.CompactedTopics),
 		b.topicRetentionKey().printedIf(len(c.TopicRetention) > 0),
+		b.subscriptionsKey().printedIf(len(c.Subscriptions) > 0),
 		durationKey("pocketmq.tombstoneRetention", "", &c.TombstoneRetention, day, time.Hour),
 
 		b.levelsKey(),
@@ -326,6 +327,30 @@ func (b *brokerSpec) topicRetentionKey() key {
 			var list []string
 			for _, topic := range slices.Sorted(maps.Keys(b.cfg.TopicRetention)) {
 				list = append(list, topic+":"+formatTopicRetention(b.cfg.TopicRetention[topic]))
+			}
+			return strings.Join(list, ";")
+		}}
+}
+
+func (b *brokerSpec) subscriptionsKey() key {
+	return key{"pocketmq.subscriptions", "Subscriptions",
+		func(text string) error {
+			b.cfg.Subscriptions = make(map[string][]string)
+			for _, entry := range splitList(text) {
+				group, topic, ok := strings.Cut(entry, ":")
+				if group = strings.TrimSpace(group); !ok {
+					return fmt.Errorf("%s: want GROUP:TOPIC", entry)
+				}
+				b.cfg.Subscriptions[group] = append(b.cfg.Subscriptions[group], strings.TrimSpace(topic))
+			}
+			return nil
+		},
+		func() string {
+			var list []string
+			for _, group := range slices.Sorted(maps.Keys(b.cfg.Subscriptions)) {
+				for _, topic := range b.cfg.Subscriptions[group] {
+					list = append(list, group+":"+topic)
+				}
 			}
 			return strings.Join(list, ";")
 		}}

@@ -110,6 +110,11 @@ func (f *serveFlags) define(cmd *cobra.Command) {
 	keyFlag("retention", "", "fileReservedTime", "delete messages older than `TIME`, such as 90m, 7d or never (default: 72h)")
 	keyFlag("retention-size", "", "pocketmq.retentionBytes", "delete the oldest messages while a broker's log exceeds `SIZE`, such as 10G (default: none)")
 	flags.BoolFunc("keep-unconsumed", "never delete dead letters, or messages that a consumer group has not finished; a full disk refuses sends instead", setKey("pocketmq.keepUnconsumed"))
+	var subscriptions []string
+	flags.Func("subscription", "declare that a consumer group reads a topic, as `GROUP:TOPIC`; repeatable. With -keep-unconsumed its backlog is kept", func(text string) error {
+		subscriptions = append(subscriptions, text)
+		return setKey("pocketmq.subscriptions")(strings.Join(subscriptions, ";"))
+	})
 	keyFlag("min-free", "", "pocketmq.minFreeBytes", "refuse sends while the disk has less than `SIZE` free; 0 disables the check (default: 256M with -dir)")
 
 	keyFlag("acl", "", "pocketmq.aclFile", "allow only the accounts of `FILE`, in the format of RocketMQ's plain_acl.yml")

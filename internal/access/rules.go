@@ -177,3 +177,19 @@ func BatchAck(c *Caller, q *protocol.BatchAckRequest) error {
 	}
 	return nil
 }
+
+// UpdateSubscription lets a consumer begin its subscription. Other changes need an admin.
+func UpdateSubscription(c *Caller, q *protocol.UpdateSubscriptionRequest) error {
+	if q.State == protocol.SubscriptionActive && !q.FromStart {
+		return DescribeGroup(c, q)
+	}
+	return Admin(c, q)
+}
+
+// ListSubscriptions is DescribeGroup for one group, and Admin for all.
+func ListSubscriptions(c *Caller, q *protocol.ListSubscriptionsRequest) error {
+	if q.Group == "" {
+		return Admin(c, q)
+	}
+	return DescribeGroup(c, q)
+}

@@ -155,6 +155,7 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 	env.Tasks.Every(cfg.PersistInterval, b.persist)
 	env.Tasks.Every(cfg.PersistInterval, b.remoteFetcher())
 	env.Tasks.Every(cfg.ClientScan, b.expireClients)
+	env.Tasks.Every(cfg.PersistInterval, b.recordMaintainer())
 	env.Log.Info("broker started", "addr", b.addr, "dir", cfg.Store.Dir)
 	return b, nil
 }

@@ -155,10 +155,23 @@ func (b *Broker) remoteFetcher() func(context.Context, time.Time) {
 	}
 }
 
+// recordMaintainer returns the task that maintains the subscription records.
+func (b *Broker) recordMaintainer() func(context.Context, time.Time) {
+	maintain := b.progress.Maintainer()
+	return func(ctx context.Context, _ time.Time) {
+		if b.gate.Pass(ctx) != nil {
+			return
+		}
+		if err := maintain(ctx, time.Now()); err != nil && ctx.Err() == nil {
+			b.env.Log.Error("subscriptions not persisted", "err", err)
+		}
+	}
+}
+
 // isConsumed reports whether any consumer group has a topic.
 func (b *Broker) isConsumed() bool {
 	for s := range b.progress.Scopes() {
-		if len(s.Topics) > 0 {
+		if len(s.Topics) > 0 || len(b.meta.Records(s.Group)) > 0 {
 			return true
 		}
 	}

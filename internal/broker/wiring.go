@@ -106,6 +106,7 @@ func (b *Broker) openStorage() (err error) {
 func (b *Broker) wireCore() error {
 	cfg := &b.cfg
 	cfg.Metadata.Failover, cfg.Metadata.FS = cfg.Store.Confirming, &b.disk
+	cfg.Metadata.RequireFormat = func(format int) error { return b.storage.Store().RequireFormat(format) }
 	intact, damaged := cfg.Metadata.Inspect()
 	b.state.NoteTables(intact, damaged)
 	cfg.Metadata.Intact = intact
@@ -160,17 +161,20 @@ func (b *Broker) wireFeatures() {
 		PopFailures: b.popState.Failures, OnlyAssigned: func(group, topic string) bool { return b.pull.OnlyAssigned(group, topic) },
 	})
 	b.retention = &retain.Policy{Pops: b.popState, Stats: b.stats, Events: cfg.Events}
-	b.pop = pop.New(b.mux, pop.Config{Log: log, State: b.popState, Scanner: scanner, DeadLetter: b.send.DeadLetter, Lost: b.retention.Lost, AwaitResume: b.gate.Hold})
+	b.progress = &progress.Tracker{
+		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Pullers: b.pullers,
+		Sources: b.lagSources, Paused: b.gate.Paused, Popped: b.popState.Progress,
+	}
+	b.pop = pop.New(b.mux, pop.Config{
+		Log: log, State: b.popState, Scanner: scanner, DeadLetter: b.send.DeadLetter, Lost: b.retention.Lost, AwaitResume: b.gate.Hold,
+		Use: b.progress.Read, FromStart: b.progress.FromStart,
+	})
 	b.pull = pull.New(b.env, b.mux, pull.Config{
 		SlaveReadBytes: cfg.SlaveReadBytes, MaxMessages: cfg.MaxPullMessages,
 		Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Pullers: b.pullers, Waiters: b.waiters, Scanner: scanner,
-		Stats: b.stats, Unfinished: b.pop.Unfinished, Replayed: b.pop.Replayed,
+		Stats: b.stats, Unfinished: b.pop.Unfinished, Replayed: b.pop.Replayed, Use: b.progress.Read,
 	})
-	b.progress = &progress.Tracker{
-		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Pullers: b.pullers,
-		Sources: b.lagSources, Paused: b.gate.Paused, Popped: b.popState.Progress, Pulled: b.pull.Offset,
-	}
-	b.retention.Tracker = b.progress
+	b.progress.Pulled, b.retention.Tracker = b.pull.Offset, b.progress
 	assign.Register(b.mux, assign.Handlers{Env: b.env, Meta: b.meta, Members: b.members, Registrar: b.registrar})
 	b.clients = clients.New(b.env, b.mux, clients.Config{
 		ClientExpire: cfg.ClientExpire, Events: cfg.Events, Resubscribed: b.pull.GroupChanged, BeforeCommit: b.pop.BeforeCommit, KeepWindow: b.pop.KeepWindow,

@@ -1,11 +1,14 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -57,4 +60,40 @@ func (c *Client) allMasters(ctx context.Context) ([]string, error) {
 		return nil
 	})
 	return slices.Collect(maps.Keys(addrs)), err
+}
+
+// recordTimeout limits RecordSubscription.
+const recordTimeout = 3 * time.Second
+
+// RecordSubscription has a master record that a consumer group reads a topic: one of the topic's,
+// or any if it has no route. It returns at the first success, because masters copy each other's records.
+func (c *Client) RecordSubscription(ctx context.Context, group, topic string) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
+	defer cancel()
+	var masters []string
+	if route := c.Cached(topic); route == nil {
+		masters, err = c.allMasters(ctx)
+	} else {
+		for _, b := range route.TopicRoute.Brokers {
+			if addr, ok := b.Addrs[protocol.MasterID]; ok {
+				masters = append(masters, addr)
+			}
+		}
+	}
+	if len(masters) == 0 {
+		return cmp.Or(err, protocol.ErrUnreachable)
+	}
+	var recorded atomic.Bool
+	err = node.Each(masters, func(addr string) error {
+		_, err := Call(ctx, c, addr, &protocol.UpdateSubscriptionRequest{Group: group, Topic: topic, State: protocol.SubscriptionActive})
+		if err == nil {
+			recorded.Store(true)
+			cancel()
+		}
+		return err
+	})
+	if recorded.Load() {
+		return nil
+	}
+	return err
 }

@@ -46,6 +46,8 @@ type Client interface {
 	HeartbeatAll(ctx context.Context) error
 	// HeartbeatTo registers them with one broker.
 	HeartbeatTo(ctx context.Context, addr string) error
+	// RecordSubscription has a master record that a consumer group reads a topic.
+	RecordSubscription(ctx context.Context, group, topic string) error
 	// Unregister removes the client from its groups at every broker.
 	Unregister(ctx context.Context, producerGroup, consumerGroup string)
 }

@@ -30,6 +30,7 @@ type rebalancer struct {
 	puller     *puller
 	starts     *startOffsets
 	allocator  *allocator
+	recorder   recorder
 	triggered  chan struct{} // one slot: reasons is not empty
 
 	// Used only by rounds.
@@ -282,6 +283,7 @@ func (rb *rebalancer) round(ctx context.Context, rd *round) outcome {
 	rb.releaseRevoked(ctx)
 	out.lost = rb.dropUnsubscribed()
 	rb.watch()
+	rb.recorder.forget()
 	_ = rb.announce(ctx) // the requests of this round meet the same denial
 	for _, sub := range rb.subs.all() {
 		topic := sub.topic
@@ -301,6 +303,7 @@ func (rb *rebalancer) round(ctx context.Context, rd *round) outcome {
 				}
 				log("subscribed topic has no route; waiting for it", "topic", topic, "delay", rb.cfg.RouteRetry)
 			}
+			rb.recorder.record(ctx, sub, false)
 			continue
 		case err != nil:
 			rd.lookupErr, fatal = err, true
@@ -309,6 +312,7 @@ func (rb *rebalancer) round(ctx context.Context, rd *round) outcome {
 			continue
 		}
 		delete(rb.unrouted, topic)
+		rb.recorder.record(ctx, sub, true)
 		err = rb.rebalance(ctx, rd, route, sub)
 		served = served || rd.served[topic] && !sub.internal
 		if err != nil {

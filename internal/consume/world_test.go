@@ -918,3 +918,5 @@ func start(t *testing.T, e *Consumer) {
 	require.NoError(t, e.Start(t.Context()))
 	t.Cleanup(func() { require.NoError(t, e.Close()) })
 }
+
+func (c *fakeClient) RecordSubscription(context.Context, string, string) error { return nil }

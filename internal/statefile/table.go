@@ -20,14 +20,18 @@ type TableConfig[V any] struct {
 	NoSync bool         // survive a process crash but not a power loss
 	Disk   *vfs.FS      // nil = the operating system
 	Logger *slog.Logger // nil = silent
+	// BeforeSave is called for each new or changed value. Its error refuses the change. It may be nil.
+	BeforeSave    func(V) error
+	BeforeJournal func() error // see Journaled
 }
 
 // Table is a persistent map from names to values, with a data version. A change is saved before
 // it becomes visible, except by Add. Values are shared, and must not be modified. Safe for
 // concurrent use. Readers never wait for file I/O.
 type Table[V any] struct {
-	format Format[V]
-	file   *Journaled // nil = memory only
+	format     Format[V]
+	file       *Journaled // nil = memory only
+	beforeSave func(V) error
 
 	byName sync.Map // name -> *entry[V]; written under mu
 
@@ -51,9 +55,10 @@ type entry[V any] struct {
 // it logs that and loads the backup, which lacks the last change. If both are corrupt, the error
 // is ErrDamaged and names the files.
 func OpenTable[V any](cfg TableConfig[V], boot func(*Tx[V])) (*Table[V], error) {
-	t := &Table[V]{format: cfg.Format, turn: NewTurn()}
+	t := &Table[V]{format: cfg.Format, beforeSave: cfg.BeforeSave, turn: NewTurn()}
 	if cfg.File != "" {
 		t.file = NewJournaled(cfg.File, cfg.NoSync, cfg.Disk)
+		t.file.BeforeJournal = cfg.BeforeJournal
 		data, changes, found, err := t.file.Load()
 		if err != nil {
 			return nil, t.wrap(err)
@@ -155,6 +160,14 @@ func (t *Table[V]) Update(now time.Time, edit func(*Tx[V]) error) (Diff[V], erro
 	t.mu.RUnlock()
 	if !tx.Changed() && tx.version == base && len(added) == 0 {
 		return Diff[V]{}, nil
+	}
+	for _, e := range tx.edits {
+		if e == nil || t.beforeSave == nil {
+			continue
+		}
+		if err := t.beforeSave(e.value); err != nil {
+			return Diff[V]{}, t.wrap(err)
+		}
 	}
 	if t.file != nil {
 		change := func() []byte { return t.format.encodeChange(tx.version, added, tx.edits) }

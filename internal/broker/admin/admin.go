@@ -45,6 +45,7 @@ func Register(mux node.Mux, h Handlers) {
 	h.handleConfig(mux)
 	h.handleTopics(mux)
 	h.handleGroups(mux)
+	h.handleSubscriptions(mux)
 	h.handleOffsets(mux)
 	h.handleProgress(mux)
 	h.handleQueries(mux)

@@ -87,7 +87,7 @@ func (h *Handlers) getGroupConfig(_ context.Context, _ *node.Session, q *protoco
 	if err != nil {
 		return nil, err
 	}
-	c.Subscribed = protocol.LastSubscription{}
+	c.Subscribed, c.Records = protocol.LastSubscription{}, nil
 	return &protocol.GetGroupConfigResponse{Config: c}, nil
 }
 
@@ -100,7 +100,7 @@ func (h *Handlers) getAllGroupConfig(ctx context.Context, _ *node.Session, q *pr
 	first, end := q.Page.Of(len(all), version)
 	for i := first; i < end; i++ {
 		if c := &all[i]; !q.WithSubscribed {
-			c.Subscribed = protocol.LastSubscription{}
+			c.Subscribed, c.Records = protocol.LastSubscription{}, nil
 		} else if c.Subscribed.Version == 0 {
 			c.Subscribed = h.Progress.Saved(c.Name)
 		}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
@@ -43,11 +44,16 @@ func (h *Handlers) checkRemovedQueues(c protocol.TopicConfig) error {
 	if topics.IsCompacted(old.Attributes) {
 		return r.refuse("it is compacted, so those queues hold current values; delete their keys and compact it first")
 	}
-	groups := h.consumersOf(c.Name)
-	if len(groups) == 0 {
+	readers := h.consumersOf(c.Name)
+	for s := range h.Progress.Scopes() {
+		if groups.Keeps(h.Progress.Subscriptions(s).Of(c.Name)) && !slices.Contains(readers, s.Group) {
+			readers = append(readers, s.Group)
+		}
+	}
+	if len(readers) == 0 {
 		h.Env.Log.Warn("removed queues hold messages: raise the read queues to consume them", "topic", c.Name, "messages", stored, "readQueues", c.ReadQueues)
 	}
-	for _, group := range groups {
+	for _, group := range readers {
 		if err := h.checkGroupDone(r, group); err != nil {
 			return err
 		}

@@ -17,13 +17,15 @@ func (h *Handlers) handleOffsets(mux node.Mux) {
 }
 
 // queryConsumerOffset returns a committed offset. Unless q.CommittedOnly is set, a
-// group without one gets 0 while the queue still starts there.
+// group without one gets 0 while the queue still starts there. With a subscription that is
+// declared or older than its topic it gets the oldest message, and a member always does.
 // Java: ConsumerManageProcessor.queryConsumerOffset.
 //
 // Differs: RocketMQ returns no offset for an empty queue. Clients then query the
 // queue's end, and skip what is sent between the two requests.
 func (h *Handlers) queryConsumerOffset(_ context.Context, session *node.Session, q *protocol.QueryConsumerOffsetRequest) (*protocol.QueryConsumerOffsetResponse, error) {
-	if h.Members.IsMember(q.Group, session.ID) {
+	member := h.Members.IsMember(q.Group, session.ID)
+	if member {
 		h.Meta.Offsets.Started(q.Group, q.Topic, q.QueueID)
 	}
 	st := h.Storage.Store()
@@ -31,8 +33,11 @@ func (h *Handlers) queryConsumerOffset(_ context.Context, session *node.Session,
 	if offset, ok := h.Meta.Offsets.Query(q.Group, q.Topic, q.QueueID); ok {
 		return &protocol.QueryConsumerOffsetResponse{Offset: offset, Epoch: epoch}, nil
 	}
-	if topic, ok := h.Meta.Topics.Get(q.Topic); ok && q.QueueID < topic.ReadQueues && !q.CommittedOnly && st.MinOffset(q.Topic, q.QueueID) == 0 {
-		return &protocol.QueryConsumerOffsetResponse{Offset: 0}, nil
+	if topic, ok := h.Meta.Topics.Get(q.Topic); ok && q.QueueID < topic.ReadQueues {
+		first, starts := st.MinOffset(q.Topic, q.QueueID), member || !q.CommittedOnly
+		if first == 0 && !q.CommittedOnly || starts && h.Progress.FromStart(q.Group, q.Topic) {
+			return &protocol.QueryConsumerOffsetResponse{Offset: first}, nil
+		}
 	}
 	return nil, protocol.Errorf(protocol.QueryNotFound, "group %s has no offset of topic %s queue %d", q.Group, q.Topic, q.QueueID)
 }

@@ -19,6 +19,10 @@ type SettingsOptions struct {
 	NoSync bool         // survive a process crash but not a power loss
 	Disk   *vfs.FS      // nil = the operating system
 	Logger *slog.Logger // nil = silent
+
+	// See statefile.TableConfig.
+	BeforeSave    func(protocol.GroupConfig) error
+	BeforeJournal func() error
 }
 
 // Settings holds the consumer group configs of one broker. A group is created on first use. The
@@ -56,7 +60,9 @@ func bootGroups() []string {
 // OpenSettings loads the settings and adds the boot groups. See statefile.OpenTable for a
 // corrupt file.
 func OpenSettings(o SettingsOptions) (*Settings, error) {
-	cfg := statefile.TableConfig[protocol.GroupConfig]{Format: format(), File: o.File, NoSync: o.NoSync, Disk: o.Disk, Logger: o.Logger}
+	cfg := statefile.TableConfig[protocol.GroupConfig]{
+		Format: format(), File: o.File, NoSync: o.NoSync, Disk: o.Disk, Logger: o.Logger, BeforeSave: o.BeforeSave, BeforeJournal: o.BeforeJournal,
+	}
 	table, err := statefile.OpenTable(cfg, func(tx *tx) {
 		for _, name := range bootGroups() {
 			if _, ok := tx.Get(name); !ok {
@@ -75,6 +81,7 @@ func cloneConfig(c protocol.GroupConfig) protocol.GroupConfig {
 	c.Attributes, c.RequestModes = maps.Clone(c.Attributes), maps.Clone(c.RequestModes)
 	c.RetryPolicy = c.RetryPolicy.Clone()
 	c.Subscribed.Topics = append([]string(nil), c.Subscribed.Topics...)
+	c.Records = append([]protocol.SubscriptionRecord(nil), c.Records...)
 	if len(c.RequestModes) == 0 {
 		c.RequestModes = nil
 	}
@@ -103,7 +110,7 @@ func (s *Settings) Ensure(now time.Time, name string) (c protocol.GroupConfig, c
 	return c, created, nil
 }
 
-// Put creates a group or replaces its settings. It keeps the request modes if c has nil.
+// Put creates a group or replaces its settings. It keeps the records, and the request modes if c has nil.
 // c is not retained. With RetryMaxTimes <= 0, every failed message becomes a dead letter
 // immediately.
 // Java: SubscriptionGroupManager.updateSubscriptionGroupConfig.
@@ -121,6 +128,7 @@ func (s *Settings) Put(now time.Time, c protocol.GroupConfig) (changed bool, err
 		if c.Subscribed.Version == 0 {
 			c.Subscribed = old.Subscribed
 		}
+		c.Records = old.Records
 		return c
 	})
 }

@@ -43,7 +43,7 @@ func (in *Inherited) Add(t Tables) {
 				c = earlier
 			}
 		}
-		if c.RequestModes, c.Subscribed = modes, (protocol.LastSubscription{}); len(modes) > 0 || !hasDefaults(c) {
+		if c.RequestModes, c.Subscribed, c.Records = modes, (protocol.LastSubscription{}), nil; len(modes) > 0 || !hasDefaults(c) {
 			in.groups[c.Name] = c
 		}
 	}
@@ -66,7 +66,7 @@ func (m *Metadata) inherit() error {
 	var groups []protocol.GroupConfig
 	for name, c := range in.groups {
 		own, _ := m.Groups.Get(name)
-		c.Subscribed = own.Subscribed
+		c.Subscribed, c.Records = own.Subscribed, own.Records
 		groups = append(groups, c)
 		m.logGroup(name)
 	}

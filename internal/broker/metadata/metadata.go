@@ -17,6 +17,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
 
@@ -27,6 +28,8 @@ type Config struct {
 	Disk   *store.Disk // injects faults; nil outside a Cluster
 	FS     *vfs.FS     // writes the files; the broker derives it from Disk
 
+	RequireFormat func(format int) error // store.Store.RequireFormat
+
 	Failover  bool      // a master logs its changes
 	Intact    TableSet  // the result of Inspect
 	Inherited Inherited // for the first start of an added broker group
@@ -34,6 +37,7 @@ type Config struct {
 	Topics         map[string]int           // configured topics and their queue counts
 	Compacted      map[string]int           // likewise
 	Retention      map[string]time.Duration // of some of Topics; see topics.Retention
+	Subscriptions  map[string][]string      // declared topics, by consumer group
 	KeepUnconsumed bool
 	AutoCreate     bool
 	NoAutoGroups   bool // a consumer group must be created before its first use
@@ -53,16 +57,23 @@ type Tables struct {
 
 // OpenTables loads the tables from cfg.Dir.
 func OpenTables(env node.Env, cfg Config) (t Tables, err error) {
+	beforeJournal := func() error { return cfg.RequireFormat(journalFormat) }
 	if t.Topics, err = topics.Open(time.Now(), topics.Options{
 		File: cfg.file(TopicTable), NoSync: cfg.NoSync, Disk: cfg.FS, Logger: env.Log,
 		Cluster: env.Cluster, Broker: env.Name, AutoCreate: cfg.AutoCreate, DefaultQueues: cfg.DefaultQueues,
+		BeforeSave: func(c protocol.TopicConfig) error { return cfg.RequireFormat(topicFormat(c)) }, BeforeJournal: beforeJournal,
 	}); err != nil {
 		return t, err
 	}
-	if t.Offsets, err = offsets.Open(offsets.Options{File: cfg.file(OffsetTable), LogMoves: cfg.Failover, NoSync: cfg.NoSync, Disk: cfg.FS, Logger: env.Log}); err != nil {
+	if t.Offsets, err = offsets.Open(offsets.Options{
+		File: cfg.file(OffsetTable), LogMoves: cfg.Failover, NoSync: cfg.NoSync, Disk: cfg.FS, Logger: env.Log, BeforeJournal: beforeJournal,
+	}); err != nil {
 		return t, err
 	}
-	if t.Groups, err = groups.OpenSettings(groups.SettingsOptions{File: cfg.file(GroupTable), NoSync: cfg.NoSync, Disk: cfg.FS, Logger: env.Log}); err != nil {
+	if t.Groups, err = groups.OpenSettings(groups.SettingsOptions{
+		File: cfg.file(GroupTable), NoSync: cfg.NoSync, Disk: cfg.FS, Logger: env.Log,
+		BeforeSave: func(c protocol.GroupConfig) error { return cfg.RequireFormat(groupFormat(c)) }, BeforeJournal: beforeJournal,
+	}); err != nil {
 		return t, err
 	}
 	if t.Delays, err = delay.OpenProgress(filepath.Join(cfg.Dir, delaysName), cfg.NoSync, env.Log); err != nil {
@@ -99,6 +110,7 @@ type Metadata struct {
 	lostTailFile   *statefile.File
 	savingLostTail statefile.Turn
 
+	format     int // that the directory needed at the start
 	deletions  deletions
 	retentions atomic.Pointer[retentions]
 
@@ -125,6 +137,10 @@ func New(env node.Env, cfg Config, t Tables, s *storage.Storage, r *registrar.Re
 	if err := m.loadDeletions(); err != nil {
 		env.Log.Error("the list of interrupted deletions is unusable: repeat any deletion that has failed", "err", err)
 	}
+	m.format = m.formatAtOpen()
+	if err := cfg.RequireFormat(m.format); err != nil { // on a full disk, consumers must still drain it
+		env.Log.Error("storage format not raised yet: do not open the directory with an earlier release", "err", err)
+	}
 	// A corrupt log ends early until it is salvaged, so offsets beyond it are kept.
 	if !s.ReadOnly() {
 		m.OffsetsLowered = m.ClampOffsets()
@@ -135,7 +151,7 @@ func New(env node.Env, cfg Config, t Tables, s *storage.Storage, r *registrar.Re
 // Persist saves the offsets, the groups created on first use and the readers of a lost
 // tail. Topics are saved when they change, and delay progress by the delay service.
 func (m *Metadata) Persist() error {
-	return errors.Join(m.Offsets.Persist(), m.Groups.Persist(), m.PersistLostTail())
+	return errors.Join(m.cfg.RequireFormat(m.format), m.Offsets.Persist(), m.Groups.Persist(), m.PersistLostTail())
 }
 
 // Compact is Persist for a clean close: it also leaves each table whole in its file.

@@ -61,8 +61,8 @@ func (m *Metadata) CreateConfiguredTopics() error {
 	return nil
 }
 
-// ApplyConfig applies Config.Topics, Config.Compacted, Config.Retention and the settings of
-// Config.Inherited. It never removes queues.
+// ApplyConfig applies Config.Topics, Config.Compacted, Config.Retention, Config.Subscriptions
+// and the settings of Config.Inherited. It never removes queues.
 func (m *Metadata) ApplyConfig() error {
 	var configs []protocol.TopicConfig
 	for _, name := range slices.Sorted(maps.Keys(m.cfg.Topics)) {
@@ -83,7 +83,7 @@ func (m *Metadata) ApplyConfig() error {
 	if _, err := m.Topics.Ensure(time.Now(), configs...); err != nil {
 		return err
 	}
-	if err := m.inherit(); err != nil {
+	if err := cmp.Or(m.inherit(), m.declareSubscriptions()); err != nil {
 		return err
 	}
 	configs = nil

@@ -30,6 +30,8 @@ type Options struct {
 	Disk   *vfs.FS      // nil = the operating system
 	Logger *slog.Logger // nil = silent
 
+	BeforeJournal func() error // see statefile.Journaled
+
 	LogMoves bool // a master writes its moves to its log; see Unlogged
 }
 
@@ -96,7 +98,7 @@ func Open(o Options) (*Table, error) {
 		return t, nil
 	}
 	t.file = statefile.NewJournaled(o.File, o.NoSync, o.Disk)
-	t.file.MinSize = minJournaled
+	t.file.MinSize, t.file.BeforeJournal = minJournaled, o.BeforeJournal
 	data, changes, found, err := t.file.Load()
 	if err != nil {
 		return nil, fmt.Errorf("consumer offsets: %w", err)

@@ -28,6 +28,9 @@ type Config struct {
 	DeadLetter func(group string, v message.View) (message.Record, error)
 	// Lost reports unacknowledged messages that are given up to retention.
 	Lost func(group, topic string, messages int64, why store.DeletionReason)
+	// Use renews a subscription, and FromStart reports whether its first start skips nothing.
+	Use       func(group, topic string)
+	FromStart func(group, topic string) bool
 	// AwaitResume blocks while the broker is paused.
 	AwaitResume func(context.Context) error
 }

@@ -21,11 +21,11 @@ func (s *Service) start(ctx context.Context, r *request) error {
 		_, ok := meta.Offsets.Query(r.Group, r.Topic, id)
 		return ok
 	}
-	if known(max(r.Queue, 0)) {
+	if s.Use(r.Group, r.Topic); known(max(r.Queue, 0)) {
 		return nil
 	}
 	err := s.locked(ctx, s.lockOf(r.Group, r.Topic, allLanes), func(lock) error {
-		fromLast := r.fromLast && !message.IsRetryTopic(r.Topic)
+		fromLast := r.fromLast && !message.IsRetryTopic(r.Topic) && !s.FromStart(r.Group, r.Topic)
 		for id := range r.topic.ReadQueues {
 			fromLast = fromLast && !known(id) && !meta.Offsets.ResetWaits(r.Group, r.Topic, id)
 		}

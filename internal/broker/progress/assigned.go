@@ -52,9 +52,10 @@ func (a *assignments) subscribed(group string, topics []string) {
 	maps.DeleteFunc(a.byGroup[group], func(topic string, _ *assignment) bool { return slices.Contains(topics, topic) })
 }
 
-// Committed makes a topic count if the session subscribes to nothing. Such a consumer has
-// assigned queues, and only its commits show what it reads.
+// Committed renews the subscription. It makes the topic count if the session subscribes to nothing.
+// Such a consumer has assigned queues, and only its commits show what it reads.
 func (t *Tracker) Committed(group, topic string, session uint64) {
+	t.Use(group, topic)
 	if message.IsRetryTopic(topic) || t.Members.Subscribes(group, session) {
 		return
 	}
@@ -93,6 +94,7 @@ func (t *Tracker) Closed(session uint64) {
 
 // Forget removes a deleted consumer group.
 func (t *Tracker) Forget(group string) {
+	t.forgetRecords(group)
 	t.assignments.mu.Lock()
 	defer t.assignments.mu.Unlock()
 	delete(t.assignments.byGroup, group)

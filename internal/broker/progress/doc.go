@@ -6,5 +6,9 @@
 // seen with the group's settings, and reads those of the other broker groups through a
 // Source. The brokers of one Cluster read each other directly. For other brokers they use Remotes.
 //
+// What a group keeps is a separate matter, because it must outlast a change of its members. Each
+// subscription has a record in the group's settings. Every master copies the records of the
+// others, and groups.MergeRecord decides between them. docs/retention.md states the rules.
+//
 // Differs: RocketMQ counts the topics with a committed offset, at each broker separately.
 package progress

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -23,12 +24,14 @@ type Remotes struct {
 // remote is a copy of one master's Knowledge. Its maps are read-only.
 type remote struct {
 	saved   map[string]protocol.LastSubscription
+	records map[string]groups.Records
 	topics  map[string]bool
 	fetched time.Time
 }
 
 func (r remote) Groups() []string                             { return slices.Collect(maps.Keys(r.saved)) }
 func (r remote) Saved(group string) protocol.LastSubscription { return r.saved[group] }
+func (r remote) Records(group string) groups.Records          { return r.records[group] }
 func (r remote) HasTopic(topic string) bool                   { return r.topics[topic] }
 func (remote) Assigned(string) (connected, only []string)     { return nil, nil }
 func (remote) Unpulled(string) []string                       { return nil }
@@ -38,7 +41,7 @@ func (remote) Connected(string) (protocol.LastSubscription, bool) {
 
 // Fetch replaces the copy of a broker group. After an error the previous one stays.
 func (r *Remotes) Fetch(ctx context.Context, name string, master protocol.Handler) error {
-	groups, err := protocol.Call(ctx, master, &protocol.GetAllGroupConfigRequest{WithSubscribed: true})
+	configs, err := protocol.Call(ctx, master, &protocol.GetAllGroupConfigRequest{WithSubscribed: true})
 	if err != nil {
 		return err
 	}
@@ -46,9 +49,9 @@ func (r *Remotes) Fetch(ctx context.Context, name string, master protocol.Handle
 	if err != nil {
 		return err
 	}
-	next := remote{make(map[string]protocol.LastSubscription), make(map[string]bool), time.Now()}
-	for _, g := range groups.Groups {
-		next.saved[g.Name] = g.Subscribed
+	next := remote{make(map[string]protocol.LastSubscription), make(map[string]groups.Records), make(map[string]bool), time.Now()}
+	for _, g := range configs.Groups {
+		next.saved[g.Name], next.records[g.Name] = g.Subscribed, g.Records
 	}
 	for _, t := range topics.Topics {
 		next.topics[t.Name] = t.ReadQueues > 0
@@ -67,8 +70,9 @@ func (r *Remotes) Forget(group string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for name, c := range r.copies {
-		c.saved = maps.Clone(c.saved)
+		c.saved, c.records = maps.Clone(c.saved), maps.Clone(c.records)
 		delete(c.saved, group)
+		delete(c.records, group)
 		r.copies[name] = c
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -18,6 +19,8 @@ type Knowledge interface {
 	// Saved returns a group's last subscription. Without one, it returns the topics that
 	// have a committed offset, with version 0.
 	Saved(group string) protocol.LastSubscription
+	// Records returns a group's saved subscription records.
+	Records(group string) groups.Records
 	HasTopic(topic string) bool
 	// Assigned returns the topics that a group's connected consumers read without a
 	// subscription, and those that it has only ever read so.
@@ -48,6 +51,7 @@ type Scope struct {
 	newest          protocol.LastSubscription // of the saved ones
 	subscribed      []string                  // by the connected members
 	assigned        []string                  // of Topics, those in which only pulled or committed queues count
+	reading         []string                  // by connected consumers with assigned queues
 	neverSubscribed bool
 	sources         []Source
 }
@@ -57,11 +61,10 @@ type Scope struct {
 // connected consumers with assigned queues always count.
 func scopeOf(group string, sources []Source) Scope {
 	s := Scope{Group: group, sources: sources}
-	var reading []string
 	hasRetry := false // a subscriber leaves this topic, also if its subscription was not saved
 	for _, src := range sources {
 		connected, only := src.Assigned(group)
-		reading, s.assigned = append(reading, connected...), append(s.assigned, only...)
+		s.reading, s.assigned = append(s.reading, connected...), append(s.assigned, only...)
 		hasRetry = hasRetry || src.HasTopic(message.RetryTopic(group))
 		if now, ok := src.Connected(group); ok && !src.Down {
 			s.Connected, s.Topics, s.Broadcasting = true, append(s.Topics, now.Topics...), s.Broadcasting || now.Broadcasting
@@ -76,7 +79,7 @@ func scopeOf(group string, sources []Source) Scope {
 	if s.subscribed = slices.Clone(s.Topics); !s.Connected {
 		s.Topics, s.Broadcasting = slices.Clone(s.newest.Topics), s.newest.Broadcasting
 	}
-	s.Topics = withoutRetry(group, append(s.Topics, reading...))
+	s.Topics = withoutRetry(group, append(s.Topics, s.reading...))
 	if s.neverSubscribed = !s.Connected && s.newest.Version == 0 && !hasRetry; s.neverSubscribed {
 		s.assigned = slices.Clone(s.Topics)
 	}
@@ -101,6 +104,12 @@ func (s Scope) Counted() []string {
 		return s.Topics
 	}
 	return sortedSet(append(slices.Clone(s.Topics), message.RetryTopic(s.Group)))
+}
+
+// runsWithout reports whether the group has connected consumers, of which none commits in a topic.
+func (s Scope) runsWithout(topic string) bool {
+	reads := slices.Contains(s.reading, topic) || !s.Broadcasting && slices.Contains(s.subscribed, topic)
+	return !reads && (s.Connected || len(s.reading) > 0)
 }
 
 // Positionless reports whether no broker knows how far the group has read.

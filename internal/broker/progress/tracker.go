@@ -38,6 +38,7 @@ type Tracker struct {
 	Pulled func(group, topic string, queue int) int64
 
 	assignments assignments
+	records     recordState
 }
 
 // Scope returns what counts for a consumer group.
@@ -127,6 +128,11 @@ func (t *Tracker) Queue(s Scope, topic string, id int) protocol.ConsumeStats {
 
 // MembersChanged saves the subscriptions of the groups' connected members, if they are new.
 func (t *Tracker) MembersChanged(names ...string) {
+	for _, name := range names {
+		if !t.Members.Broadcasts(name) {
+			t.Use(name, t.Members.MemberTopics(name)...)
+		}
+	}
 	t.save(names, func(s Scope) ([]string, bool) {
 		t.assignments.subscribed(s.Group, s.subscribed)
 		return s.Topics, s.Connected
@@ -136,6 +142,7 @@ func (t *Tracker) MembersChanged(names ...string) {
 // OffsetsSet makes topics count for a group without subscribers, after an operator has set
 // its offsets.
 func (t *Tracker) OffsetsSet(group string, topics ...string) {
+	t.Use(group, topics...)
 	if _, connected := t.Connected(group); !connected {
 		t.save([]string{group}, func(s Scope) ([]string, bool) {
 			return withoutRetry(group, slices.Concat(s.Topics, topics)), !s.Connected && (s.newest.Version > 0 || s.neverSubscribed) // otherwise every commit counts

@@ -3,7 +3,6 @@ package retain
 import (
 	"cmp"
 	"fmt"
-	"iter"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -44,36 +43,6 @@ type Backlog struct {
 	Messages     int64
 }
 
-// reader is a consumer group's position in a queue.
-type reader struct {
-	group string
-	queue store.QueueID
-	// next is the first unfinished offset, which may have been deleted. lag counts the stored messages.
-	next, lag int64
-}
-
-// readers yields the queues that count for the lag of each consumer group, and its dead letters.
-func (p *Policy) readers() iter.Seq[reader] {
-	return func(yield func(reader) bool) {
-		for s := range p.Scopes() {
-			for q := range p.Queues(s) {
-				r := reader{s.Group, store.QueueID{Topic: q.Topic, ID: q.QueueID}, max(q.ConsumerOffset, 0), q.Lag()}
-				if s.Broadcasting {
-					r.next = max(p.Pulled(s.Group, q.Topic, q.QueueID), 0)
-				}
-				if q.Topic != message.DLQTopic(s.Group) && !yield(r) {
-					return
-				}
-			}
-		}
-		for q, stored := range p.Storage.Store().Queues() {
-			if group, ok := strings.CutPrefix(q.Topic, message.DLQPrefix); ok && !yield(reader{group, q, 0, stored.Max - stored.Min}) {
-				return
-			}
-		}
-	}
-}
-
 // Ready reports whether the broker knows its rules. A slave that starts may have old tables.
 func (p *Policy) Ready() bool {
 	role := p.Replica.Role()
@@ -108,7 +77,9 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 	}
 	if p.Meta.KeepsUnconsumed() {
 		for r := range p.readers() {
-			hold(r.group, r.queue, r.next)
+			if !r.expired {
+				hold(r.group, r.queue, r.next)
+			}
 		}
 	}
 	return rules
@@ -119,7 +90,12 @@ func (p *Policy) Kept() []Backlog {
 	if !p.Meta.KeepsUnconsumed() {
 		return nil
 	}
-	return p.sum(func(r reader) int64 { return r.lag })
+	return p.sum(func(r reader) int64 {
+		if r.expired {
+			return 0
+		}
+		return r.lag
+	})
 }
 
 // Describe returns the first entries of Kept as text, for operators' tools.

@@ -32,6 +32,10 @@ type Options struct {
 	AutoCreate    bool    // a send may create its topic
 	DefaultQueues int     // queues of the template; 0 = 8
 	Logger        *slog.Logger
+
+	// See statefile.TableConfig.
+	BeforeSave    func(protocol.TopicConfig) error
+	BeforeJournal func() error
 }
 
 // Table is the topics of one broker. Safe for concurrent use. Reads never wait for file I/O.
@@ -71,7 +75,9 @@ func Open(now time.Time, o Options) (_ *Table, err error) {
 		}
 	}
 	t := &Table{o: o}
-	cfg := statefile.TableConfig[protocol.TopicConfig]{Format: format(), File: o.File, NoSync: o.NoSync, Disk: o.Disk, Logger: o.Logger}
+	cfg := statefile.TableConfig[protocol.TopicConfig]{
+		Format: format(), File: o.File, NoSync: o.NoSync, Disk: o.Disk, Logger: o.Logger, BeforeSave: o.BeforeSave, BeforeJournal: o.BeforeJournal,
+	}
 	t.stored, err = statefile.OpenTable(cfg, func(tx *tx) {
 		if !o.AutoCreate { // Differs: RocketMQ keeps a template once it is saved.
 			tx.Delete(message.AutoCreateTopic)

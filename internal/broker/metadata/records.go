@@ -1,0 +1,46 @@
+package metadata
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/broker/groups"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// Records returns the saved subscription records of a consumer group. It takes no lock.
+func (m *Metadata) Records(group string) groups.Records {
+	c, _ := m.Groups.Get(group)
+	return c.Records
+}
+
+// EditRecords saves what edit makes of the subscription records of existing groups.
+func (m *Metadata) EditRecords(names []string, edit func(group string, old groups.Records) groups.Records) error {
+	changed, err := m.Groups.EditRecords(time.Now(), names, edit)
+	for _, name := range changed {
+		m.logGroup(name)
+	}
+	return err
+}
+
+// declareSubscriptions applies Config.Subscriptions. It creates their groups.
+func (m *Metadata) declareSubscriptions() error {
+	now, names := time.Now(), slices.Sorted(maps.Keys(m.cfg.Subscriptions))
+	for _, name := range names {
+		if _, _, err := m.Groups.Ensure(now, name); err != nil {
+			return err
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	return m.EditRecords(names, func(group string, records groups.Records) groups.Records {
+		for _, topic := range m.cfg.Subscriptions[group] {
+			if old := records.Of(topic); old.State != protocol.SubscriptionDeclared {
+				records = records.Merge(groups.NextRecord(old, protocol.SubscriptionDeclared, now))
+			}
+		}
+		return records
+	})
+}

@@ -1,0 +1,249 @@
+package progress
+
+import (
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/broker/groups"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// maxRecords limits the saved subscription records of one group. Beyond it, a topic is kept only
+// while it has a committed offset or is in the last subscription.
+const maxRecords = 10_000
+
+// subscriptionKey names a subscription.
+type subscriptionKey struct{ group, topic string }
+
+// recordState is what a Tracker knows about records besides the group table. The zero value is empty.
+type recordState struct {
+	mu      sync.Mutex                    // guards the rest; a leaf
+	unsaved map[string]groups.Records     // by group; they are in force
+	deleted map[string]int64              // by group: other brokers' records up to this version are obsolete
+	drained map[subscriptionKey]time.Time // since when an expired subscription has no backlog left here
+}
+
+func (s *recordState) of(group string) (unsaved groups.Records, obsoleteUpTo int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if version, ok := s.deleted[group]; ok {
+		return s.unsaved[group], version
+	}
+	return s.unsaved[group], -1
+}
+
+func (s *recordState) add(group string, records ...protocol.SubscriptionRecord) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.unsaved == nil {
+		s.unsaved = make(map[string]groups.Records)
+	}
+	s.unsaved[group] = s.unsaved[group].Merge(records...)
+}
+
+// Records implements Knowledge.
+func (t *Tracker) Records(group string) groups.Records { return t.Meta.Records(group) }
+
+// recorded merges the saved and unsaved records of a group at all sources. With a topic, it
+// returns at most that one.
+func (t *Tracker) recorded(group, topic string, sources []Source) groups.Records {
+	only := func(all groups.Records) groups.Records {
+		if topic == "" {
+			return all
+		} else if r := all.Of(topic); r.State != "" {
+			return groups.Records{r}
+		}
+		return nil
+	}
+	unsaved, obsoleteUpTo := t.records.of(group)
+	merged := only(t.Records(group)).Merge(only(unsaved)...)
+	for _, src := range sources {
+		for _, r := range only(src.Records(group)) {
+			if r.Version > obsoleteUpTo {
+				merged = merged.Merge(r)
+			}
+		}
+	}
+	return merged
+}
+
+// implied returns the topics that a group's offsets and last subscriptions show it to read. They
+// stand in for missing records, as in a directory of an earlier release.
+func (t *Tracker) implied(group string, sources []Source) (topics []string) {
+	if _, exists := t.Meta.Groups.Get(group); exists {
+		topics = t.Meta.Offsets.TopicsOf(group)
+	}
+	_, obsoleteUpTo := t.records.of(group)
+	for _, src := range sources {
+		if last := src.Saved(group); !last.Broadcasting && last.Version > obsoleteUpTo {
+			topics = append(topics, last.Topics...)
+		}
+	}
+	return slices.DeleteFunc(sortedSet(topics), func(topic string) bool { return !groups.Recordable(group, topic) })
+}
+
+// allRecords returns the cluster's view of a group's subscriptions, in every state.
+func (t *Tracker) allRecords(s Scope) groups.Records {
+	records := t.recorded(s.Group, "", s.sources)
+	var missing groups.Records
+	for _, topic := range t.implied(s.Group, s.sources) {
+		if records.Of(topic).State == "" {
+			missing = append(missing, protocol.SubscriptionRecord{Topic: topic, State: protocol.SubscriptionActive})
+		}
+	}
+	return records.Merge(missing...)
+}
+
+// Subscriptions returns the records of a group that are in force, and the expired ones whose
+// backlog this broker may still have.
+func (t *Tracker) Subscriptions(s Scope) groups.Records {
+	records := slices.Clone(t.allRecords(s))
+	t.records.mu.Lock()
+	defer t.records.mu.Unlock()
+	return slices.DeleteFunc(records, func(r protocol.SubscriptionRecord) bool {
+		at, drained := t.records.drained[subscriptionKey{s.Group, r.Topic}]
+		reported := drained && time.Since(at) > time.Second // a report may follow its deletion
+		return r.State == protocol.SubscriptionDeleted || r.State == protocol.SubscriptionExpired && reported
+	})
+}
+
+// Backlog returns a group's progress in every read queue of a topic, by its committed offsets.
+func (t *Tracker) Backlog(group, topic string) []protocol.ConsumeStats {
+	config, _ := t.Meta.Topics.Get(topic)
+	queues := make([]protocol.ConsumeStats, config.ReadQueues)
+	for id := range queues {
+		queues[id] = t.Queue(Scope{Group: group}, topic, id)
+	}
+	return queues
+}
+
+// FromStart reports whether a group without an offset starts at a queue's oldest message.
+func (t *Tracker) FromStart(group, topic string) bool {
+	return t.recorded(group, topic, t.Sources()).Of(topic).FromStart
+}
+
+// Read is Use for a pull or pop. A broadcasting group keeps nothing, even before its first heartbeat here.
+func (t *Tracker) Read(group, topic string) {
+	if c, _ := t.Meta.Groups.Get(group); !c.Subscribed.Broadcasting && !t.Members.Broadcasts(group) {
+		t.Use(group, topic)
+	}
+}
+
+// Use begins or renews the subscriptions of an existing group. If they are up to date, it neither
+// locks nor allocates. It only logs an error: the records are in force, and Maintain saves them.
+func (t *Tracker) Use(group string, topics ...string) {
+	if err := t.use(group, topics...); err != nil {
+		t.Env.Log.Warn("a subscription is in force but not saved yet", "group", group, "err", err)
+	}
+}
+
+func (t *Tracker) use(group string, topics ...string) error {
+	saved, changed := t.Records(group), false
+	current := func(r protocol.SubscriptionRecord) bool { return groups.Keeps(r) && r.UnusedMillis == 0 }
+	for _, topic := range topics {
+		own := saved.Of(topic)
+		if current(own) || !groups.Recordable(group, topic) || !t.Replica.Role().Master {
+			continue
+		}
+		if unsaved, _ := t.records.of(group); current(groups.MergeRecord(own, unsaved.Of(topic))) || own.State == "" && len(saved)+len(unsaved) >= maxRecords {
+			continue
+		}
+		sources := t.Sources()
+		next := t.recorded(group, topic, sources).Of(topic)
+		if !current(next) {
+			next = t.successor(group, next, protocol.SubscriptionActive)
+			next.FromStart = next.FromStart || !slices.ContainsFunc(sources, func(src Source) bool { return src.HasTopic(topic) })
+		}
+		t.records.add(group, next)
+		changed = true
+	}
+	if !changed || len(saved) > maxSavedTopics { // each save writes all of them, so large groups wait for Maintain
+		return nil
+	}
+	return t.saveRecords()
+}
+
+// successor is groups.NextRecord with a version that a deletion of the group does not cover.
+func (t *Tracker) successor(group string, old protocol.SubscriptionRecord, state protocol.SubscriptionState) protocol.SubscriptionRecord {
+	_, obsoleteUpTo := t.records.of(group)
+	old.Version = max(old.Version, obsoleteUpTo)
+	return groups.NextRecord(old, state, time.Now())
+}
+
+// saveRecords moves the unsaved records into the group table.
+func (t *Tracker) saveRecords() error {
+	t.records.mu.Lock()
+	unsaved := maps.Clone(t.records.unsaved)
+	t.records.mu.Unlock()
+	if len(unsaved) == 0 {
+		return nil
+	}
+	merge := func(group string, old groups.Records) groups.Records {
+		current, _ := t.records.of(group) // none if the group was deleted meanwhile
+		return old.Merge(current...)
+	}
+	if err := t.Meta.EditRecords(slices.Collect(maps.Keys(unsaved)), merge); err != nil {
+		return err
+	}
+	t.records.mu.Lock()
+	maps.DeleteFunc(t.records.unsaved, func(group string, now groups.Records) bool { return slices.Equal(now, unsaved[group]) })
+	t.records.mu.Unlock()
+	t.Replica.ReplicateCommit(t.Env.Tasks.Context(), false)
+	return nil
+}
+
+// Update serves an UpdateSubscriptionRequest with legal names at a master.
+func (t *Tracker) Update(q *protocol.UpdateSubscriptionRequest) error {
+	s := t.Scope(q.Group)
+	next := t.recorded(q.Group, q.Topic, s.sources).Of(q.Topic)
+	switch q.State {
+	case protocol.SubscriptionActive, protocol.SubscriptionDeclared:
+		if err := groups.CheckRecordable(q.Group, q.Topic); err != nil {
+			return protocol.Errorf(protocol.InvalidParameter, "%v", err)
+		}
+		if next.State == "" && len(t.Records(q.Group)) >= maxRecords {
+			return protocol.Errorf(protocol.InvalidParameter, "group %s has the maximum of %d subscriptions: use another group", q.Group, maxRecords)
+		}
+	case protocol.SubscriptionExpired, protocol.SubscriptionDeleted:
+		if !s.Broadcasting && slices.Contains(s.subscribed, q.Topic) {
+			return protocol.Errorf(protocol.IllegalOperation, "a member of group %s subscribes to topic %s, and would begin the subscription again: stop it first", q.Group, q.Topic)
+		}
+		if t.allRecords(s).Of(q.Topic).State == "" && q.State == protocol.SubscriptionDeleted {
+			return nil
+		}
+	default:
+		return protocol.Errorf(protocol.InvalidParameter, "subscription state %.30q is unknown: use active, declared, expired or deleted", q.State)
+	}
+	if _, err := t.Meta.UseGroup(q.Group); err != nil {
+		return err
+	}
+	if q.State == protocol.SubscriptionActive && !q.FromStart {
+		return t.use(q.Group, q.Topic)
+	}
+	if next.State != q.State || q.FromStart && !next.FromStart {
+		next = t.successor(q.Group, next, q.State)
+		next.FromStart = next.FromStart || q.FromStart && groups.Keeps(next)
+		t.Env.Log.Info("subscription changed", "group", q.Group, "topic", q.Topic, "state", q.State)
+	}
+	return t.Meta.EditRecords([]string{q.Group}, func(_ string, old groups.Records) groups.Records { return old.Merge(next) })
+}
+
+// forgetRecords discards what other brokers still record about a deleted group.
+func (t *Tracker) forgetRecords(group string) {
+	upTo := time.Now().UnixMilli()
+	for _, src := range t.Sources() {
+		upTo = max(upTo, src.Saved(group).Version)
+		for _, r := range src.Records(group) {
+			upTo = max(upTo, r.Version)
+		}
+	}
+	t.records.mu.Lock()
+	defer t.records.mu.Unlock()
+	if t.records.deleted == nil {
+		t.records.deleted = make(map[string]int64)
+	}
+	t.records.deleted[group] = upTo
+	delete(t.records.unsaved, group)
+}

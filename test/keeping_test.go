@@ -1,0 +1,294 @@
+package pocketmq_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// newKeepingRig is a retentionRig with KeepUnconsumed, a directory and a second topic U.
+func newKeepingRig(t *testing.T, change ...func(*pocketmq.ClusterConfig)) *retentionRig {
+	return newRetentionRig(t, pocketmq.BrokerConfig{KeepUnconsumed: true}, append([]func(*pocketmq.ClusterConfig){func(cfg *pocketmq.ClusterConfig) {
+		cfg.Dir, cfg.Topics["U"] = t.TempDir(), 1
+	}}, change...)...)
+}
+
+func withFailover(cfg *pocketmq.ClusterConfig) {
+	g := &cfg.Groups[0]
+	g.Slaves, g.Config.Failover, g.Config.Replication = 2, true, pocketmq.SyncReplication
+}
+
+// outlastRetention waits until retention has deleted everything that nothing keeps.
+func (r *retentionRig) outlastRetention() {
+	r.noise(20)
+	time.Sleep(3 * pastRetention)
+}
+
+// runFor runs a consumer of group g that finishes everything.
+func (r *retentionRig) runFor(d time.Duration, topics ...string) {
+	var in inbox
+	c := consumer(r.t, r.c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all(topics...), Handler: in.handler("c")})
+	time.Sleep(d)
+	require.NoError(r.t, c.Close())
+}
+
+func (r *retentionRig) receive(topic string) []string {
+	return r.consume(pocketmq.ConsumerConfig{Group: "g", Subscriptions: all(topic)})
+}
+
+func TestAShortVisitToOneTopicKeepsTheBacklogOfAnother(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		change func(*pocketmq.ClusterConfig)
+		then   func(*retentionRig)
+	}{
+		"running": {func(*pocketmq.ClusterConfig) {}, func(*retentionRig) {}},
+		"crash":   {func(*pocketmq.ClusterConfig) {}, func(r *retentionRig) { crashAndRestart(r.t, r.c) }},
+		"failover": {withFailover, func(r *retentionRig) {
+			require.NoError(r.t, r.c.Kill("broker-a", r.c.Master("broker-a").ID()))
+			time.Sleep(time.Minute)
+		}},
+		"many visits": {func(*pocketmq.ClusterConfig) {}, func(r *retentionRig) {
+			for range 40 {
+				time.Sleep(11 * time.Second)
+				r.receive("T")
+			}
+		}},
+		"broadcasting visit": {func(*pocketmq.ClusterConfig) {}, func(r *retentionRig) {
+			r.consume(pocketmq.ConsumerConfig{Group: "g", Model: pocketmq.Broadcasting})
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				r := newKeepingRig(t, tc.change)
+				r.runFor(time.Second, "T", "U")
+				r.send("U", 0, 20, 1)
+				r.receive("T")
+				tc.then(r)
+				r.outlastRetention()
+				assert.Less(t, r.stored("noise"), int64(10), "of 40")
+				assert.ElementsMatch(t, numbers(20), r.receive("U"))
+				assert.Empty(t, r.lost())
+			})
+		})
+	}
+}
+
+func TestAGroupThatRunsWithoutATopicReleasesItWithAReport(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newKeepingRig(t)
+		r.runFor(time.Second, "T", "U")
+		r.send("U", 0, 20, 1)
+		r.runFor(40*time.Second, "T")
+		r.outlastRetention()
+		require.EqualValues(t, 20, r.stored("U"), "the group has run for less than the retention time")
+
+		crashAndRestart(t, r.c)
+		r.runFor(45*time.Second, "T")
+		r.outlastRetention()
+		assert.Zero(t, r.stored("U"))
+		assert.Equal(t, map[string]int64{"g U age": 20}, r.lost())
+
+		r.send("U", 0, 20, 1)
+		r.outlastRetention()
+		assert.Equal(t, map[string]int64{"g U age": 20}, r.lost(), "later messages were never the group's")
+	})
+}
+
+func TestReadingATopicAgainRestartsTheTimeWithoutIt(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newKeepingRig(t)
+		for range 3 {
+			r.runFor(time.Second, "T", "U")
+			r.runFor(50*time.Second, "T")
+		}
+		r.send("U", 0, 20, 1)
+		r.outlastRetention()
+		assert.ElementsMatch(t, numbers(20), r.receive("U"))
+	})
+}
+
+func TestAnAssignmentKeepsItsTopic(t *testing.T) {
+	t.Parallel()
+	for name, assign := range map[string]func(*retentionRig){
+		"with a commit in another queue": func(r *retentionRig) {
+			_, err := r.p.SendTo(r.t.Context(), queue("U", "broker-a", 0), text("U", "first"))
+			require.NoError(r.t, err)
+			c, err := r.c.StartPullConsumer(r.t.Context(), pocketmq.PullConsumerConfig{Group: "g"})
+			require.NoError(r.t, err)
+			require.NoError(r.t, c.Assign(r.t.Context(), queue("U", "broker-a", 0), queue("U", "broker-a", 1)))
+			_, err = c.Poll(r.t.Context())
+			require.NoError(r.t, err)
+			require.NoError(r.t, c.Commit(r.t.Context()))
+			require.NoError(r.t, c.Close())
+		},
+		"without a poll": func(r *retentionRig) {
+			c, err := r.c.StartPullConsumer(r.t.Context(), pocketmq.PullConsumerConfig{Group: "g", ManualCommit: true})
+			require.NoError(r.t, err)
+			require.NoError(r.t, c.Assign(r.t.Context(), queue("U", "broker-a", 1)))
+			require.NoError(r.t, c.Close())
+		},
+		"by a client that only pulls": func(r *retentionRig) {
+			_, err := protocol.Call(r.t.Context(), newRawPopper(r.t, r.c).conn,
+				&protocol.PullMessageRequest{Group: "g", Topic: "U", QueueID: 1, MaxMessages: 1, HasExpression: true, Expression: "*"})
+			require.NoError(r.t, err)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				r := newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) { cfg.Topics["U"] = 2 })
+				assign(r)
+				crashAndRestart(t, r.c)
+				for _, body := range numbers(20) {
+					_, err := r.p.SendTo(t.Context(), queue("U", "broker-a", 1), text("U", "%s", body))
+					require.NoError(t, err)
+					r.noise(1)
+				}
+				r.outlastRetention()
+				assert.ElementsMatch(t, numbers(20), r.receive("U"))
+			})
+		})
+	}
+}
+
+func TestAConsumerThatStartsBeforeItsTopicKeepsIt(t *testing.T) {
+	t.Parallel()
+	push := func(cfg pocketmq.ConsumerConfig) func(*retentionRig) []string {
+		cfg.Group, cfg.Subscriptions = "g", all("late")
+		return func(r *retentionRig) []string { return r.consume(cfg) }
+	}
+	for name, consume := range map[string]func(*retentionRig) []string{
+		"pull":         push(pocketmq.ConsumerConfig{}),
+		"pop":          push(pocketmq.ConsumerConfig{Pop: true}),
+		"from the end": push(pocketmq.ConsumerConfig{From: pocketmq.FromEnd}),
+		"assigned": func(r *retentionRig) (bodies []string) {
+			c, err := r.c.StartPullConsumer(r.t.Context(), pocketmq.PullConsumerConfig{Group: "g"})
+			require.NoError(r.t, err)
+			defer func() { require.NoError(r.t, c.Close()) }()
+			require.NoError(r.t, c.Assign(r.t.Context(), queue("late", "broker-a", 0)))
+			ctx, cancel := context.WithTimeout(r.t.Context(), 2*time.Second)
+			defer cancel()
+			for m, err := range c.Messages(ctx) {
+				if err == nil {
+					bodies = append(bodies, string(m.Body))
+				}
+			}
+			return bodies
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				r := newKeepingRig(t)
+				require.Empty(t, consume(r))
+				crashAndRestart(t, r.c)
+				require.NoError(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "late", ReadQueues: 1}))
+				r.send("late", 0, 20, 1)
+				r.outlastRetention()
+				assert.ElementsMatch(t, numbers(20), consume(r))
+			})
+		})
+	}
+}
+
+func TestAnAddedBrokerGroupKeepsASubscriptionWithoutTheOthers(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		var cfg pocketmq.ClusterConfig
+		r := newKeepingRig(t, func(c *pocketmq.ClusterConfig) { cfg = *c })
+		r.runFor(time.Second, "T", "U")
+		r.receive("T")
+		added := pocketmq.BrokerGroup{Name: "broker-b", Config: cfg.Groups[0].Config}
+		require.NoError(t, r.c.AddGroup(t.Context(), added))
+		time.Sleep(10 * time.Second)
+		stop(t, r.c)
+
+		cfg.Groups = []pocketmq.BrokerGroup{added}
+		r.c = run(t, cfg)
+		r.p = producer(t, r.c, pocketmq.ProducerConfig{})
+		r.send("U", 0, 20, 1)
+		r.outlastRetention()
+		assert.ElementsMatch(t, numbers(20), r.receive("U"))
+	})
+}
+
+func TestABackupHasTheSubscriptions(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		var cfg pocketmq.ClusterConfig
+		r := newKeepingRig(t, func(c *pocketmq.ClusterConfig) { cfg = *c })
+		r.runFor(time.Second, "T", "U")
+		r.receive("T")
+		cfg.Dir = t.TempDir()
+		require.NoError(t, r.c.Backup(t.Context(), cfg.Dir))
+		stop(t, r.c)
+
+		r.c = run(t, cfg)
+		r.p = producer(t, r.c, pocketmq.ProducerConfig{})
+		r.send("U", 0, 20, 1)
+		r.outlastRetention()
+		assert.ElementsMatch(t, numbers(20), r.receive("U"))
+	})
+}
+
+func TestQueuesWithAKeptBacklogCannotBeRemoved(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) { cfg.Topics["U"] = 2 })
+		r.runFor(time.Second, "T", "U")
+		r.receive("T")
+		r.send("U", 0, 4, 0)
+		assert.ErrorIs(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U", ReadQueues: 1}), pocketmq.ErrIllegalOperation)
+	})
+}
+
+func storageFormat(t *testing.T, b *pocketmq.Broker) int {
+	data, err := os.ReadFile(filepath.Join(b.Dir(), "FORMAT"))
+	require.NoError(t, err)
+	var file struct{ Format int }
+	require.NoError(t, json.Unmarshal(data, &file))
+	return file.Format
+}
+
+func TestADirectoryGetsTheFormatOfItsSettingsAtOnce(t *testing.T) {
+	t.Parallel()
+	create := func(topics ...pocketmq.TopicConfig) func(*retentionRig) {
+		return func(r *retentionRig) {
+			for _, topic := range topics {
+				require.NoError(r.t, r.c.Admin().CreateTopic(r.t.Context(), topic))
+			}
+		}
+	}
+	var many []pocketmq.TopicConfig
+	for i := range 150 {
+		many = append(many, pocketmq.TopicConfig{Name: fmt.Sprintf("topic-%d", i), ReadQueues: 1})
+	}
+	for name, tc := range map[string]struct {
+		keep   bool
+		use    func(*retentionRig)
+		format int
+	}{
+		"a consumer":      {false, func(r *retentionRig) { r.send("T", 0, 3, 0); r.receive("T") }, 1},
+		"a journal":       {false, create(many...), 2},
+		"compaction":      {false, create(pocketmq.TopicConfig{Name: "KV", Compacted: true}), 2},
+		"topic retention": {false, create(pocketmq.TopicConfig{Name: "audit", Retention: -1}), 3},
+		"KeepUnconsumed":  {true, create(), 4},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				r := newRetentionRig(t, pocketmq.BrokerConfig{KeepUnconsumed: tc.keep}, inDir(t), func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 1 })
+				tc.use(r)
+				assert.Equal(t, tc.format, storageFormat(t, r.c.Broker("broker-a", 0)))
+				if time.Sleep(15 * time.Second); name != "a journal" { // a slave rewrites its files
+					assert.Equal(t, tc.format, storageFormat(t, r.c.Broker("broker-a", 1)), "slave")
+				}
+			})
+		})
+	}
+}
