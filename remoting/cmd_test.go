@@ -77,6 +77,7 @@ func examplesOf() []example {
 	group.RequestModes = map[string]protocol.RequestMode{"T": mode, "U": {}}
 	group.Subscribed = protocol.LastSubscription{Topics: []string{"T", "U"}, Broadcasting: true, Version: 7}
 	withPolicy := group
+	withPolicy.Records = []protocol.SubscriptionRecord{{Topic: "T", State: protocol.SubscriptionActive, FromStart: true, UnusedMillis: 5, Version: 7}}
 	withPolicy.RetryPolicy = &protocol.RetryPolicy{
 		Type: protocol.RetryExponential, Customized: &protocol.CustomizedRetry{Next: []int64{1000, 5000}}, Exponential: &protocol.ExponentialRetry{Initial: 1, Max: 9, Multiplier: 3},
 	}

@@ -38,7 +38,7 @@ func TestWhatIsLastingIsKnown(t *testing.T) {
 	assert.Equal(t, []string{
 		"AckMessage", "BatchAck", "ChangeInvisibleTime",
 		"CleanUnusedTopics", "CloneGroupOffset", "ConsumerSendMsgBack", "CreateTopic", "CreateTopicList", "DeleteExpired", "DeleteGroup", "DeleteTopic", "EndTransaction", "NotifyMinBrokerID",
-		"RecallMessage", "ResetOffset", "ResumeCheckHalfMessage", "SendMessage", "SendReply", "SetRequestMode", "UnlockQueues", "UnregisterClient", "UpdateBrokerConfig", "UpdateConsumerOffset", "UpdateGroup", "UpdateGroupList",
+		"RecallMessage", "ResetOffset", "ResumeCheckHalfMessage", "SendMessage", "SendReply", "SetRequestMode", "UnlockQueues", "UnregisterClient", "UpdateBrokerConfig", "UpdateConsumerOffset", "UpdateGroup", "UpdateGroupList", "UpdateSubscription",
 	}, broker)
 	assert.Equal(t, []string{
 		"AddWritePerm", "DeleteKVConfig", "DeleteTopic", "PutKVConfig", "RegisterBroker", "RegisterTopic", "UnregisterBroker", "UpdateNameServerConfig", "WipeWritePerm",

@@ -2,11 +2,8 @@ package pocketmq_test
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
-	"os"
-	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -148,6 +145,7 @@ func TestAnAssignmentKeepsItsTopic(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				r := newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) { cfg.Topics["U"] = 2 })
 				assign(r)
+				synctest.Wait() // a pull does not wait for the save
 				crashAndRestart(t, r.c)
 				for _, body := range numbers(20) {
 					_, err := r.p.SendTo(t.Context(), queue("U", "broker-a", 1), text("U", "%s", body))
@@ -246,49 +244,4 @@ func TestQueuesWithAKeptBacklogCannotBeRemoved(t *testing.T) {
 		r.send("U", 0, 4, 0)
 		assert.ErrorIs(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U", ReadQueues: 1}), pocketmq.ErrIllegalOperation)
 	})
-}
-
-func storageFormat(t *testing.T, b *pocketmq.Broker) int {
-	data, err := os.ReadFile(filepath.Join(b.Dir(), "FORMAT"))
-	require.NoError(t, err)
-	var file struct{ Format int }
-	require.NoError(t, json.Unmarshal(data, &file))
-	return file.Format
-}
-
-func TestADirectoryGetsTheFormatOfItsSettingsAtOnce(t *testing.T) {
-	t.Parallel()
-	create := func(topics ...pocketmq.TopicConfig) func(*retentionRig) {
-		return func(r *retentionRig) {
-			for _, topic := range topics {
-				require.NoError(r.t, r.c.Admin().CreateTopic(r.t.Context(), topic))
-			}
-		}
-	}
-	var many []pocketmq.TopicConfig
-	for i := range 150 {
-		many = append(many, pocketmq.TopicConfig{Name: fmt.Sprintf("topic-%d", i), ReadQueues: 1})
-	}
-	for name, tc := range map[string]struct {
-		keep   bool
-		use    func(*retentionRig)
-		format int
-	}{
-		"a consumer":      {false, func(r *retentionRig) { r.send("T", 0, 3, 0); r.receive("T") }, 1},
-		"a journal":       {false, create(many...), 2},
-		"compaction":      {false, create(pocketmq.TopicConfig{Name: "KV", Compacted: true}), 2},
-		"topic retention": {false, create(pocketmq.TopicConfig{Name: "audit", Retention: -1}), 3},
-		"KeepUnconsumed":  {true, create(), 4},
-	} {
-		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				r := newRetentionRig(t, pocketmq.BrokerConfig{KeepUnconsumed: tc.keep}, inDir(t), func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 1 })
-				tc.use(r)
-				assert.Equal(t, tc.format, storageFormat(t, r.c.Broker("broker-a", 0)))
-				if time.Sleep(15 * time.Second); name != "a journal" { // a slave rewrites its files
-					assert.Equal(t, tc.format, storageFormat(t, r.c.Broker("broker-a", 1)), "slave")
-				}
-			})
-		})
-	}
 }

@@ -44,7 +44,7 @@ func usagef(format string, args ...any) error { return usageError{fmt.Errorf(for
 func rootCommand(env *environment) *cobra.Command {
 	root := parentCommand("pocketmq", "",
 		serveCommand(env), demoCommand(env), inspectCommand(env), backupCommand(env), versionCommand(env),
-		topicCommand(env), groupCommand(env), brokerCommand(env), sendCommand(env), consumeCommand(env), queryCommand(env),
+		topicCommand(env), groupCommand(env), subscriptionCommand(env), brokerCommand(env), sendCommand(env), consumeCommand(env), queryCommand(env),
 		migrateCommand(env), exportCommand(env), importCommand(env))
 	root.Long = "Flags take one dash or two: -dir and --dir are the same."
 	root.Example = `  pocketmq serve

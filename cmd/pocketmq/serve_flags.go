@@ -111,7 +111,7 @@ func (f *serveFlags) define(cmd *cobra.Command) {
 	keyFlag("retention-size", "", "pocketmq.retentionBytes", "delete the oldest messages while a broker's log exceeds `SIZE`, such as 10G (default: none)")
 	flags.BoolFunc("keep-unconsumed", "never delete dead letters, or messages that a consumer group has not finished; a full disk refuses sends instead", setKey("pocketmq.keepUnconsumed"))
 	var subscriptions []string
-	flags.Func("subscription", "declare that a consumer group reads a topic, as `GROUP:TOPIC`; repeatable. With -keep-unconsumed its backlog is kept", func(text string) error {
+	flags.Func("subscription", "declare a `PAIR`, GROUP:TOPIC, of a consumer group and a topic that it reads; repeatable. With -keep-unconsumed its backlog is kept", func(text string) error {
 		subscriptions = append(subscriptions, text)
 		return setKey("pocketmq.subscriptions")(strings.Join(subscriptions, ";"))
 	})

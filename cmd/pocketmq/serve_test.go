@@ -571,7 +571,7 @@ func helpExamples(t *testing.T) (examples []string) {
 }
 
 func isClientExample(line string) bool {
-	return slices.Contains([]string{"topic", "group", "broker", "send", "consume", "query", "backup"}, split(line)[0])
+	return slices.Contains([]string{"topic", "group", "subscription", "broker", "send", "consume", "query", "backup"}, split(line)[0])
 }
 
 // TestExamplesOfHelpTextsWork runs the examples that need no cluster. Their ports become

@@ -237,6 +237,20 @@ func TestOverviewNamesTheGroupsThatHoldDataBack(t *testing.T) {
 	})
 }
 
+func TestSubscriptionsAreCreatedListedAndDeleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, a := start(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1}}, console.Config{AllowChanges: true})
+		a.post("groups/audit/subscriptions/orders/create", "")
+		a.post("groups/other/subscriptions/orders/create", "")
+		mqtest.Publish(t, c, &pocketmq.Message{Topic: "orders", Body: []byte("x")})
+		assert.JSONEq(t, `{"subscriptions": [{"group": "audit", "topic": "orders", "backlog": 1, "declared": true, "expired": false, "unused": "0s"}]}`,
+			a.do("GET", "/api/groups/audit/subscriptions", "").Body.String())
+		a.post("groups/audit/subscriptions/orders/delete", "")
+		assert.Equal(t, []struct{ Group string }{{"other"}}, fetch[struct{ Subscriptions []struct{ Group string } }](a, "subscriptions").Subscriptions)
+		a.call(400, "POST", "groups/audit/subscriptions/a%20b/create", "")
+	})
+}
+
 func TestAMessageIsTrackedThroughAResendAndABroadcast(t *testing.T) {
 	operate(t, func(c *pocketmq.Cluster, a api) {
 		var fixed atomic.Bool

@@ -177,7 +177,7 @@ func (b *Broker) Drain(ctx context.Context) {
 // Close stops the broker and saves everything.
 func (b *Broker) Close() error {
 	return b.stop(nil, func(st *store.Store) error {
-		saveErr := errors.Join(b.meta.Compact(), b.delays.close(), b.replica.Persist())
+		saveErr := errors.Join(b.progress.SaveRecords(), b.meta.Compact(), b.delays.close(), b.replica.Persist())
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(b.env.Tasks.Context()), b.cfg.Store.FlushTimeout)
 		defer cancel()
 		b.warnNoSnapshot(b.runner.Save(ctx))

@@ -237,6 +237,42 @@ paths:
       responses:
         "200": {$ref: "#/components/responses/Partial"}
         default: {$ref: "#/components/responses/Error"}
+  /api/subscriptions:
+    get:
+      operationId: subscriptions
+      summary: List the subscriptions of all consumer groups with their backlog.
+      responses:
+        "200": {$ref: "#/components/responses/SubscriptionList"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/groups/{group}/subscriptions:
+    get:
+      operationId: groupSubscriptions
+      summary: List the subscriptions of a consumer group with their backlog.
+      parameters:
+        - $ref: "#/components/parameters/group"
+      responses:
+        "200": {$ref: "#/components/responses/SubscriptionList"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/groups/{group}/subscriptions/{topic}/create:
+    post:
+      operationId: createSubscription
+      summary: Declare a subscription, which then lasts until it is deleted.
+      parameters:
+        - $ref: "#/components/parameters/group"
+        - $ref: "#/components/parameters/topic"
+      responses:
+        "200": {$ref: "#/components/responses/Partial"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/groups/{group}/subscriptions/{topic}/delete:
+    post:
+      operationId: deleteSubscription
+      summary: End a subscription and give up its backlog.
+      parameters:
+        - $ref: "#/components/parameters/group"
+        - $ref: "#/components/parameters/topic"
+      responses:
+        "200": {$ref: "#/components/responses/Partial"}
+        default: {$ref: "#/components/responses/Error"}
   /api/groups/{group}/consumed:
     get:
       operationId: waitConsumed
@@ -483,6 +519,7 @@ components:
     DeliveryList: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/DeliveryList"}}}}
     Trace: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/Trace"}}}}
     GroupSettingsList: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/GroupSettingsList"}}}}
+    SubscriptionList: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/SubscriptionList"}}}}
     TopicSettingsList: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/TopicSettingsList"}}}}
     TransactionList: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/TransactionList"}}}}
     Topic: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/Topic"}}}}
@@ -686,6 +723,22 @@ components:
         fifo: {type: boolean}
         maxRetries: {type: integer}
         retryDelays: {type: array, items: {$ref: "#/components/schemas/Duration"}, description: An empty list restores the delay levels.}
+    SubscriptionList:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Partial"}]
+      required: [subscriptions]
+      properties:
+        subscriptions: {type: array, items: {$ref: "#/components/schemas/Subscription"}}
+    Subscription:
+      type: object
+      required: [group, topic, backlog, declared, expired, unused]
+      properties:
+        group: {type: string}
+        topic: {type: string}
+        backlog: {type: integer, format: int64}
+        declared: {type: boolean}
+        expired: {type: boolean}
+        unused: {$ref: "#/components/schemas/Duration"}
     GroupSettingsList:
       type: object
       allOf: [{$ref: "#/components/schemas/Partial"}]

@@ -54,6 +54,22 @@ function keptTable(s, keep) {
     table(['Group', 'Topic', 'Broker group', 'Messages'], rows.slice(0, pageRows).map(k => [link('groups', k.group), link('topics', k.topic), k.broker, k.messages]), ''));
 }
 
+/** @type {(s: State, group: string) => Promise<Child>} */
+async function subscriptionTable(s, group) {
+  const path = `groups/${escape(group)}/subscriptions`;
+  const list = await /** @type {Promise<Schemas['SubscriptionList']>} */ (cached(path, settingsMaxAgeMs)).catch((/** @type {unknown} */ e) => ({subscriptions: [], warning: reason(e)}));
+  /** @type {(sub: Schemas['Subscription'] & {name: string}) => Child[]} */
+  const row = sub => [
+    link('topics', sub.topic), sub.declared ? 'declared' : sub.expired ? 'expired' : 'active', sub.backlog, brief(sub.unused),
+    action(s, 'End', `${path}/${escape(sub.topic)}/delete`, {
+      done: `Ended the subscription to ${sub.topic}.`, question: `End the subscription of ${group} to ${sub.topic}? Retention may then delete its backlog without a report.`,
+    }),
+  ];
+  const items = list.subscriptions.map(sub => ({...sub, name: sub.topic}));
+  return el('div', {'data-key': 'subscribed'}, heading('Subscriptions'), list.warning && warning(list.warning),
+    longTable(s, {kind: 'subscriptions', heads: ['Topic', 'State', 'Backlog', 'Unused for', ''], items, row}));
+}
+
 /** @type {(s: State, keep?: (name: string) => boolean) => Child} */
 function groupCharts(s, keep) {
   return [chart('Fetched per second', s.history.lines('fetched', keep), s.events), chart('Lag in messages', s.history.lines('lag', keep), s.events)];
@@ -121,7 +137,7 @@ export const pages = {
         ownership(s, g), el('div', {class: 'charts'}, groupCharts(s, other => other === name)),
         table(['Topic', 'Queue', 'Owner', 'Committed', 'Next offset', 'Lag'], g.queues.map(q => [q.topic, queueName(q), q.owners.join(', '), q.committed < 0 ? noNumber : q.committed, q.maxOffset, q.lag]), 'No queues.'),
       ] : el('p', {class: 'muted'}, 'It has no members and no offsets.')),
-      keptTable(s, k => k.group === name),
+      await subscriptionTable(s, name), keptTable(s, k => k.group === name),
       settings && el('p', {class: 'muted', 'data-key': 'settings'}, [!settings.consume && 'May not consume', settings.fifo && 'FIFO', `Up to ${count(settings.maxRetries)} retries, unless a consumer sets its own limit`,
         settings.exponential && 'Exponential retry delays', settings.retryDelays && `Retry delays ${settings.retryDelays.map(brief).join(' ')}`].filter(Boolean).join(' · ')),
       heading('Dead letters'), el('div', {class: 'row filters', 'data-key': 'filter'}, filterField(s, 'Tag', `tag ${name}`)), el('div', {'data-key': 'dead'}, dead),

@@ -55,7 +55,7 @@ func (a *assignments) subscribed(group string, topics []string) {
 // Committed renews the subscription. It makes the topic count if the session subscribes to nothing.
 // Such a consumer has assigned queues, and only its commits show what it reads.
 func (t *Tracker) Committed(group, topic string, session uint64) {
-	t.Use(group, topic)
+	t.UseLater(group, topic)
 	if message.IsRetryTopic(topic) || t.Members.Subscribes(group, session) {
 		return
 	}

@@ -84,7 +84,7 @@ func (m *maintenance) run() error {
 	}
 	maps.DeleteFunc(m.records.deleted, func(_ string, version int64) bool { return m.now.Sub(time.UnixMilli(version)) > forgetAfter })
 	m.records.mu.Unlock()
-	if err := m.saveRecords(); err != nil || !master || len(obsolete) == 0 {
+	if err := m.SaveRecords(); err != nil || !master || len(obsolete) == 0 {
 		return err
 	}
 	return m.Meta.EditRecords(slices.Collect(maps.Keys(obsolete)), func(group string, old groups.Records) groups.Records {

@@ -1,6 +1,7 @@
 package progress
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"sync"
@@ -124,22 +125,40 @@ func (t *Tracker) FromStart(group, topic string) bool {
 	return t.recorded(group, topic, t.Sources()).Of(topic).FromStart
 }
 
-// Read is Use for a pull or pop. A broadcasting group keeps nothing, even before its first heartbeat here.
+// Read is UseLater for a pull or pop. A broadcasting group keeps nothing, even before its first heartbeat here.
 func (t *Tracker) Read(group, topic string) {
 	if c, _ := t.Meta.Groups.Get(group); !c.Subscribed.Broadcasting && !t.Members.Broadcasts(group) {
-		t.Use(group, topic)
+		t.UseLater(group, topic)
+	}
+}
+
+// UseLater is Use for a request that must not wait for the disk: it saves in the background.
+func (t *Tracker) UseLater(group, topic string) {
+	if t.renew(group, topic) {
+		t.Env.Tasks.Go(func(ctx context.Context) {
+			if ctx.Err() == nil {
+				t.warnUnsaved(t.SaveRecords())
+			}
+		})
 	}
 }
 
 // Use begins or renews the subscriptions of an existing group. If they are up to date, it neither
-// locks nor allocates. It only logs an error: the records are in force, and Maintain saves them.
+// locks nor allocates. It only logs an error: the records are in force, and the Maintainer saves them.
 func (t *Tracker) Use(group string, topics ...string) {
-	if err := t.use(group, topics...); err != nil {
-		t.Env.Log.Warn("a subscription is in force but not saved yet", "group", group, "err", err)
+	if t.renew(group, topics...) {
+		t.warnUnsaved(t.SaveRecords())
 	}
 }
 
-func (t *Tracker) use(group string, topics ...string) error {
+func (t *Tracker) warnUnsaved(err error) {
+	if err != nil {
+		t.Env.Log.Warn("a subscription is in force but not saved yet", "err", err)
+	}
+}
+
+// renew puts subscriptions into force, and reports whether to save them now.
+func (t *Tracker) renew(group string, topics ...string) (save bool) {
 	saved, changed := t.Records(group), false
 	current := func(r protocol.SubscriptionRecord) bool { return groups.Keeps(r) && r.UnusedMillis == 0 }
 	for _, topic := range topics {
@@ -159,10 +178,7 @@ func (t *Tracker) use(group string, topics ...string) error {
 		t.records.add(group, next)
 		changed = true
 	}
-	if !changed || len(saved) > maxSavedTopics { // each save writes all of them, so large groups wait for Maintain
-		return nil
-	}
-	return t.saveRecords()
+	return changed && len(saved) <= maxSavedTopics // each save writes all of them, so large groups wait for the Maintainer
 }
 
 // successor is groups.NextRecord with a version that a deletion of the group does not cover.
@@ -172,12 +188,12 @@ func (t *Tracker) successor(group string, old protocol.SubscriptionRecord, state
 	return groups.NextRecord(old, state, time.Now())
 }
 
-// saveRecords moves the unsaved records into the group table.
-func (t *Tracker) saveRecords() error {
+// SaveRecords moves the unsaved records into the group table.
+func (t *Tracker) SaveRecords() error {
 	t.records.mu.Lock()
 	unsaved := maps.Clone(t.records.unsaved)
 	t.records.mu.Unlock()
-	if len(unsaved) == 0 {
+	if len(unsaved) == 0 || !t.Replica.Role().Master {
 		return nil
 	}
 	merge := func(group string, old groups.Records) groups.Records {
@@ -220,7 +236,10 @@ func (t *Tracker) Update(q *protocol.UpdateSubscriptionRequest) error {
 		return err
 	}
 	if q.State == protocol.SubscriptionActive && !q.FromStart {
-		return t.use(q.Group, q.Topic)
+		if t.renew(q.Group, q.Topic); len(t.Records(q.Group)) > maxSavedTopics {
+			return nil
+		}
+		return t.SaveRecords() // also what a pull has begun
 	}
 	if next.State != q.State || q.FromStart && !next.FromStart {
 		next = t.successor(q.Group, next, q.State)

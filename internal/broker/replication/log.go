@@ -116,6 +116,7 @@ func (l replicaLog) Begin(ctx context.Context, position int64, state []byte) err
 	if err := l.copySettings(ctx); err != nil {
 		return err
 	}
+	defer l.forgetLostRecords() // the log may now end before the confirmed position
 	return l.rewrite(ctx, 0, position-1, func(cfg *store.Config) error {
 		err := store.Clear(*cfg)
 		cfg.Begin = b

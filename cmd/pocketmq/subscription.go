@@ -1,0 +1,87 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pocketmq/pocketmq"
+)
+
+func subscriptionCommand(env *environment) *cobra.Command {
+	f := &clientFlags{env: env}
+	change := func(name, short string, act action) *cobra.Command {
+		return f.command(&cobra.Command{
+			Use: name + " GROUP TOPIC", Short: short, Args: wantArgs("group", "topic"), Example: "  pocketmq subscription " + name + " billing orders",
+		}, act, (*session).groupNames, (*session).topicNames)
+	}
+	cmd := parentCommand("subscription", "list and manage which consumer group keeps which topic",
+		subscriptionListCommand(f),
+		change("create", "declare a subscription, which then lasts until it is deleted", createSubscription),
+		change("delete", "end a subscription and give up its backlog", deleteSubscription))
+	cmd.Example = "  pocketmq subscription list\n  pocketmq subscription create audit orders"
+	return f.define(cmd)
+}
+
+type subscriptionView struct {
+	Group    string `json:"group"`
+	Topic    string `json:"topic"`
+	State    string `json:"state"`
+	Backlog  int64  `json:"backlog"`
+	UnusedMs int64  `json:"unusedMs"`
+}
+
+func subscriptionListCommand(f *clientFlags) *cobra.Command {
+	var group string
+	cmd := &cobra.Command{Use: "list", Short: "list subscriptions with their backlog", Args: wantArgs(), Example: "  pocketmq subscription list --group billing"}
+	cmd.Flags().StringVar(&group, "group", "", "list only those of consumer group `NAME`")
+	return f.command(cmd, func(ctx context.Context, s *session, _ []string) error {
+		if group != "" {
+			if _, err := s.groupSettings(ctx, group); err != nil {
+				return err
+			}
+		}
+		list, err := s.admin.Subscriptions(ctx, group)
+		if err != nil && len(list) == 0 {
+			return err
+		}
+		views, t := []subscriptionView{}, newTable("GROUP | TOPIC | STATE | BACKLOG | UNUSED")
+		for _, sub := range list {
+			state := "active"
+			if sub.Declared {
+				state = "declared"
+			} else if sub.Expired {
+				state = "expired"
+			}
+			views = append(views, subscriptionView{sub.Group, sub.Topic, state, sub.Backlog, sub.Unused.Milliseconds()})
+			t.add(sub.Group, sub.Topic, state, sub.Backlog, sub.Unused.Round(time.Second).String())
+		}
+		return errors.Join(err, s.show(views, t))
+	})
+}
+
+func createSubscription(ctx context.Context, s *session, args []string) error {
+	if err := s.admin.CreateSubscription(ctx, args[0], args[1]); err != nil {
+		return err
+	}
+	return s.done("created", "subscription", args[0]+":"+args[1])
+}
+
+func deleteSubscription(ctx context.Context, s *session, args []string) error {
+	group, topic := args[0], args[1]
+	list, err := s.admin.Subscriptions(ctx, group)
+	if err == nil && !slices.ContainsFunc(list, func(sub pocketmq.Subscription) bool { return sub.Topic == topic }) {
+		err = fmt.Errorf("group %s has no subscription to topic %s: see pocketmq subscription list", group, topic)
+	}
+	if err == nil {
+		err = s.admin.DeleteSubscription(ctx, group, topic)
+	}
+	if err != nil {
+		return err
+	}
+	return s.done("deleted", "subscription", group+":"+topic)
+}

@@ -1,0 +1,321 @@
+package pocketmq_test
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testenv"
+)
+
+// TestKeepingHistories varies what users and operators do. Its model knows only what they know:
+// what was sent, who subscribed, what was consumed, and which losses were reported. A group must
+// receive what was sent during its subscription, or get a report. With KeepUnconsumed, only a
+// subscription that may have expired can lose messages at all.
+func TestKeepingHistories(t *testing.T) {
+	t.Parallel()
+	testenv.Histories(t, testenv.Seeds(1, testenv.Size(4, 12)), func(t *testing.T, rec *testenv.Run) {
+		h := newKeepingHistory(t, rec)
+		operations := []func(){
+			h.send, h.send, h.send, h.send, h.runGroup, h.runGroup, h.runGroup, h.visit, h.wait, h.wait,
+			h.declare, h.giveUp, h.grow, h.fillDisk, h.restartMember, h.restartMember, h.restoreBackup,
+		}
+		for range 30 {
+			pick(h.rng, operations)()
+		}
+		h.check()
+	})
+}
+
+func pick[T any](rng *rand.Rand, from []T) T { return from[rng.IntN(len(from))] }
+
+// subscriptionModel is what a user knows about one group and topic.
+type subscriptionModel struct {
+	begun, declared bool
+	unused          time.Duration   // for which the group has run since it read the topic
+	owed            map[string]bool // by body; true: it must not even be lost with a report
+}
+
+// certain reports whether the subscription is in force.
+func (s *subscriptionModel) certain() bool {
+	return s.begun && (s.declared || s.unused < shortRetention)
+}
+
+type groupTopic struct{ group, topic string }
+
+type keepingHistory struct {
+	t      *testing.T
+	rec    *testenv.Run
+	rng    *rand.Rand
+	cfg    pocketmq.ClusterConfig
+	c      *pocketmq.Cluster
+	p      *pocketmq.Producer
+	events eventLog
+
+	groups, topics []string
+	hasLate        bool // topic "late" exists
+	sent           int
+
+	mu    sync.Mutex // guards owed, while consumers run
+	model map[groupTopic]*subscriptionModel
+}
+
+func newKeepingHistory(t *testing.T, rec *testenv.Run) *keepingHistory {
+	h := &keepingHistory{
+		t: t, rec: rec, rng: rand.New(rand.NewPCG(rec.Seed, 0)), model: make(map[groupTopic]*subscriptionModel),
+		groups: []string{"g", "h"}, topics: []string{"T", "U", "late"},
+	}
+	for _, group := range h.groups {
+		for _, topic := range h.topics {
+			h.model[groupTopic{group, topic}] = &subscriptionModel{owed: make(map[string]bool)}
+		}
+	}
+	broker := pocketmq.BrokerConfig{Flush: pocketmq.SyncFlush, CommitLogFileSize: smallFile, Retention: shortRetention, KeepUnconsumed: rec.Seed%4 != 0}
+	h.cfg = pocketmq.ClusterConfig{
+		Logger: rec.Logger(), OnEvent: h.events.add, Dir: t.TempDir(), Topics: map[string]int{"T": 1, "U": 2, "noise": 1},
+		Groups: pair(int(rec.Seed%3), broker),
+	}
+	if rec.Seed%3 == 2 {
+		withFailover(&h.cfg)
+	}
+	h.start()
+	return h
+}
+
+func (h *keepingHistory) start() {
+	h.c = run(h.t, h.cfg)
+	h.p = producer(h.t, h.c, pocketmq.ProducerConfig{})
+}
+
+func (h *keepingHistory) keeps() bool { return h.cfg.Groups[0].Config.KeepUnconsumed }
+
+func (h *keepingHistory) exists(topic string) bool { return topic != "late" || h.hasLate }
+
+func (h *keepingHistory) send() {
+	topic := pick(h.rng, h.topics)
+	if !h.exists(topic) {
+		h.rec.Op("create topic late")
+		require.NoError(h.t, h.c.Admin().CreateTopic(h.t.Context(), pocketmq.TopicConfig{Name: topic, ReadQueues: 2}))
+		h.hasLate = true
+	}
+	for range 1 + h.rng.IntN(6) {
+		h.sent++
+		body := fmt.Sprint(h.sent)
+		_, err := h.p.Send(h.t.Context(), text(topic, "%s", body))
+		h.rec.Op("send %s to %s: %v", body, topic, err)
+		for _, group := range h.groups {
+			if s := h.model[groupTopic{group, topic}]; err == nil && s.certain() {
+				s.owed[body] = h.keeps()
+			}
+		}
+		_, _ = h.p.Send(h.t.Context(), &pocketmq.Message{Topic: "noise", Body: make([]byte, 2000)}) // it only takes space
+	}
+}
+
+func (h *keepingHistory) wait() {
+	d := time.Duration(1+h.rng.IntN(150)) * time.Second
+	h.rec.Op("wait %v", d)
+	time.Sleep(d)
+}
+
+func (h *keepingHistory) received(group string, msgs []*pocketmq.MessageExt) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, m := range msgs {
+		h.rec.Op("group %s receives %s", group, m.Body)
+		delete(h.model[groupTopic{group, m.Topic}].owed, string(m.Body))
+	}
+}
+
+// ran notes that a group has read some topics since a time, and no others.
+func (h *keepingHistory) ran(group string, topics []string, since time.Time) {
+	for _, topic := range h.topics {
+		s := h.model[groupTopic{group, topic}]
+		if slices.Contains(topics, topic) {
+			s.begun, s.unused = true, 0
+		} else if s.unused += time.Since(since); !s.certain() {
+			for body := range s.owed {
+				s.owed[body] = false
+			}
+		}
+	}
+}
+
+func (h *keepingHistory) runGroup() {
+	topics := slices.DeleteFunc(slices.Clone(h.topics), func(string) bool { return h.rng.IntN(2) == 0 })
+	if len(topics) == 0 {
+		topics = h.topics[:1]
+	}
+	group, d := pick(h.rng, h.groups), pick(h.rng, []time.Duration{0, time.Second, 3 * time.Second, 25 * time.Second, 90 * time.Second})
+	if kind := h.rng.IntN(3); kind < 2 {
+		h.push(group, topics, kind == 1, d)
+	} else {
+		h.assign(group, topics, d)
+	}
+}
+
+func (h *keepingHistory) push(group string, topics []string, pop bool, d time.Duration) {
+	h.rec.Op("run group %s on %v for %v, pop %v", group, topics, d, pop)
+	defer h.ran(group, topics, time.Now())
+	c := consumer(h.t, h.c, pocketmq.ConsumerConfig{Group: group, Subscriptions: all(topics...), Pop: pop, Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+		h.received(group, msgs)
+		return nil
+	}})
+	time.Sleep(d)
+	require.NoError(h.t, c.Close())
+}
+
+// assign gives a consumer one queue of each topic.
+func (h *keepingHistory) assign(group string, topics []string, d time.Duration) {
+	var queues []pocketmq.MessageQueue
+	for _, topic := range topics {
+		queues = append(queues, queue(topic, "broker-a", 0))
+	}
+	h.rec.Op("assign %v to group %s for %v", queues, group, d)
+	defer h.ran(group, topics, time.Now())
+	c, err := h.c.StartPullConsumer(h.t.Context(), pocketmq.PullConsumerConfig{Group: group})
+	require.NoError(h.t, err)
+	require.NoError(h.t, c.Assign(h.t.Context(), queues...))
+	for end := time.Now().Add(d); time.Now().Before(end); {
+		h.poll(group, c)
+	}
+	require.NoError(h.t, c.Close())
+}
+
+func (h *keepingHistory) poll(group string, c *pocketmq.PullConsumer) {
+	ctx, cancel := context.WithTimeout(h.t.Context(), 2*time.Second)
+	defer cancel()
+	msgs, _ := c.Poll(ctx) // there may be none
+	h.received(group, msgs)
+}
+
+// visit does what pocketmq consume --group does.
+func (h *keepingHistory) visit() {
+	group, topic := pick(h.rng, h.groups), pick(h.rng, h.topics[:2])
+	h.rec.Op("visit %s as group %s", topic, group)
+	defer h.ran(group, []string{topic}, time.Now())
+	c, err := h.c.StartPullConsumer(h.t.Context(), pocketmq.PullConsumerConfig{Group: group, From: pocketmq.FromFirstOffset, Subscriptions: all(topic)})
+	require.NoError(h.t, err)
+	h.poll(group, c)
+	require.NoError(h.t, c.Commit(h.t.Context()))
+	require.NoError(h.t, c.Close())
+}
+
+func (h *keepingHistory) declare() {
+	at := groupTopic{pick(h.rng, h.groups), pick(h.rng, h.topics)}
+	h.rec.Op("declare %v", at)
+	require.NoError(h.t, h.c.Admin().CreateSubscription(h.t.Context(), at.group, at.topic))
+	h.model[at].begun, h.model[at].declared = true, true
+}
+
+func (h *keepingHistory) giveUp() {
+	ctx, admin, at := h.t.Context(), h.c.Admin(), groupTopic{pick(h.rng, h.groups), pick(h.rng, h.topics)}
+	end := func(topic string) {
+		h.model[groupTopic{at.group, topic}] = &subscriptionModel{owed: make(map[string]bool)}
+	}
+	switch kind := h.rng.IntN(4); {
+	case kind == 0:
+		h.rec.Op("delete group %s", at.group)
+		require.NoError(h.t, admin.DeleteGroup(ctx, at.group))
+		for _, topic := range h.topics {
+			end(topic)
+		}
+	case kind == 1 && h.exists(at.topic):
+		err := admin.SkipBacklog(ctx, at.group, at.topic) // a broker may not know the group
+		h.rec.Op("skip the backlog of %v: %v", at, err)
+		clear(h.model[at].owed)
+	default:
+		h.rec.Op("delete the subscription %v", at)
+		require.NoError(h.t, admin.DeleteSubscription(ctx, at.group, at.topic))
+		end(at.topic)
+	}
+}
+
+// grow adds a broker group, or else a queue.
+func (h *keepingHistory) grow() {
+	if len(h.cfg.Groups) == 1 {
+		h.rec.Op("add broker-b")
+		g := pocketmq.BrokerGroup{Name: "broker-b", Config: h.cfg.Groups[0].Config}
+		g.Config.Failover, g.Config.Replication = false, pocketmq.AsyncReplication
+		require.NoError(h.t, h.c.AddGroup(h.t.Context(), g))
+		h.cfg.Groups = append(h.cfg.Groups, g)
+	} else {
+		h.cfg.Topics["T"]++
+		h.rec.Op("give T %d queues", h.cfg.Topics["T"])
+		require.NoError(h.t, h.c.Admin().CreateTopic(h.t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: h.cfg.Topics["T"]}))
+	}
+	h.p = producer(h.t, h.c, pocketmq.ProducerConfig{}) // it has the new routes
+}
+
+func (h *keepingHistory) fillDisk() {
+	id := h.c.Master("broker-a").ID()
+	h.rec.Op("fill the disk of member %d", id)
+	require.NoError(h.t, h.c.FullDisk("broker-a", id, true))
+	h.wait()
+	require.NoError(h.t, h.c.FullDisk("broker-a", id, false))
+	h.settle()
+}
+
+// settle waits until every member serves again, and clients know it.
+func (h *keepingHistory) settle() {
+	time.Sleep(35 * time.Second)
+	ctx, cancel := context.WithTimeout(h.t.Context(), time.Minute)
+	defer cancel()
+	_, err := h.c.WaitInSync(ctx, "broker-a")
+	require.NoError(h.t, err)
+}
+
+func (h *keepingHistory) restartMember() {
+	g := pick(h.rng, h.cfg.Groups)
+	id, kind := h.rng.Int64N(int64(g.Slaves)+1), h.rng.IntN(3)
+	if h.rng.IntN(2) == 0 {
+		id = h.c.Master(g.Name).ID()
+	}
+	h.rec.Op("%s %s/%d", []string{"kill", "power off", "close"}[kind], g.Name, id)
+	require.NoError(h.t, []func(string, int64) error{
+		h.c.Kill, h.c.PowerOff, func(group string, id int64) error { return h.c.Broker(group, id).Close() },
+	}[kind](g.Name, id))
+	h.wait()
+	require.NoError(h.t, h.c.Restart(h.t.Context(), g.Name, id))
+	h.settle()
+}
+
+func (h *keepingHistory) restoreBackup() {
+	h.rec.Op("back up")
+	h.cfg.Dir = h.t.TempDir()
+	require.NoError(h.t, h.c.Backup(h.t.Context(), h.cfg.Dir))
+	stop(h.t, h.c)
+	h.wait()
+	h.start()
+}
+
+func (h *keepingHistory) check() {
+	time.Sleep(2 * pastRetention)
+	for b := range h.c.Brokers() {
+		assert.Less(h.t, b.Metrics().Store.LogBytes, int64(60<<10), "%s/%d keeps the noise", b.Name(), b.ID())
+	}
+	for _, group := range h.groups {
+		h.push(group, h.topics, h.rng.IntN(2) == 0, 5*time.Second)
+	}
+	synctest.Wait()
+	reported := make(map[groupTopic]int)
+	for _, e := range eventsOf[pocketmq.UnconsumedDeleted](&h.events) {
+		reported[groupTopic{e.Group, e.Topic}] += int(e.Messages)
+	}
+	for at, s := range h.model {
+		lost := slices.Sorted(maps.Keys(s.owed))
+		assert.LessOrEqual(h.t, len(lost), reported[at], "%v has lost %v without a report", at, lost)
+		assert.Empty(h.t, slices.DeleteFunc(lost, func(body string) bool { return !s.owed[body] }), "%v has lost kept messages", at)
+	}
+	check(h.t, h.c)
+}
