@@ -262,7 +262,9 @@ type MessagesDeleted struct {
 }
 
 // UnconsumedDeleted reports that a master deleted messages that a consumer group had not
-// finished, or its dead letters. See BrokerConfig.KeepUnconsumed.
+// finished, or its dead letters. See BrokerConfig.KeepUnconsumed. With an empty Group, it reports
+// that the size or free-space rule deleted messages before their topic's own retention ended.
+// The event precedes the deletion, so a crash or a failover can repeat it.
 type UnconsumedDeleted struct {
 	EventBase
 	Group, Topic string

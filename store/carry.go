@@ -82,23 +82,19 @@ func (e need) count(first, end int64) int64 {
 }
 
 // expire removes expired records from the queues whose files do not tell their age.
-func (c *carrier) expire() (errs error) {
-	removed := make(map[QueueID]Range)
+func (c *carrier) expire() error {
+	r := removal{why: DeletedForAge, rules: c.rules, below: make(map[*queue]int64)}
 	for _, q := range c.queues {
-		rule := c.rules[q.key]
-		if part, _ := q.sparseFrom(0, 1); rule.Retention <= 0 && len(part.list) == 0 {
-			continue
+		if part, _ := q.sparseFrom(0, 1); c.rules[q.key].Retention > 0 || len(part.list) > 0 {
+			r.below[q] = q.bounds().Max
 		}
-		first := q.readable().Min
-		from, err := c.s.keptFrom(q, rule, DeletedForAge)
-		if from = min(from, q.bounds().Max); err == nil && from > first {
-			if err = c.sweep(q, sweepRecord{floor: from, from: from}); err == nil {
-				removed[q.key] = Range{first, from}
-			}
-		}
-		errs = errors.Join(errs, c.unlessDropped(q, err))
 	}
-	c.s.reportRemoved(DeletedForAge, removed)
+	errs := c.s.admit(&r)
+	for _, q := range c.queues {
+		if from := r.below[q]; from > 0 && from > q.readable().Min {
+			errs = errors.Join(errs, c.s.unlessDropped(q, c.sweep(q, sweepRecord{floor: from, from: from})))
+		}
+	}
 	return errs
 }
 
@@ -109,7 +105,7 @@ func (c *carrier) reclaim() error {
 		if part, _ := q.sparseFrom(0, 0); c.rules[q.key].Retention > 0 {
 			units, err := c.s.denseUnits(q, part.end-1, 1)
 			if err != nil {
-				return c.unlessDropped(q, err)
+				return c.s.unlessDropped(q, err)
 			}
 			if len(units) > 0 {
 				last = max(last, units[0].Position)
@@ -154,12 +150,10 @@ func (c *carrier) carry(wanted Deletion) error {
 		return err
 	}
 	upTo := files[n].base - 1
-	removed := make(map[QueueID]Range)
-	defer c.s.reportRemoved(wanted.Reason, removed)
 	if wanted.Reason == DeletedForCompaction && compacted > 0 && compacted <= upTo && c.s.cfg.CompactionDue != nil {
 		c.s.cfg.CompactionDue(Deletion{Reason: wanted.Reason, Files: n, First: files[0].base, Last: upTo})
 	}
-	return c.move(slices.DeleteFunc(needs, func(e need) bool { return e.pin > upTo }), upTo, removed)
+	return c.move(slices.DeleteFunc(needs, func(e need) bool { return e.pin > upTo }), upTo, wanted.Reason)
 }
 
 // step returns how many of the first n files to empty now, or 0 if copying is not worth it or
@@ -242,7 +236,7 @@ func (s *Store) measure(needs []need, files []*logFile) (originals, bytes int64,
 
 // move copies the needed records up to a position, and sweeps their queues. A queue that fails
 // does not stop the others.
-func (c *carrier) move(needs []need, upTo int64, removed map[QueueID]Range) (errs error) {
+func (c *carrier) move(needs []need, upTo int64, why DeletionReason) (errs error) {
 	if len(needs) == 0 {
 		return nil
 	}
@@ -250,25 +244,22 @@ func (c *carrier) move(needs []need, upTo int64, removed map[QueueID]Range) (err
 	c.s.janitor.roll.Store(true)
 	c.s.trimmer.pin()
 	defer c.s.unpin()
-	floors := make(map[*queue]int64)
+	floors, below := make(map[*queue]int64), make(map[*queue]int64)
 	for _, e := range needs {
 		floor, err := c.copy(e, upTo)
-		if errs = errors.Join(errs, c.unlessDropped(e.q, err)); err == nil {
-			floors[e.q] = floor
+		if errs = errors.Join(errs, c.s.unlessDropped(e.q, err)); err == nil {
+			floors[e.q], below[e.q] = floor, e.from
 		}
 	}
 	if err := c.s.Sync(c.ctx); err != nil { // see compactor.run
 		return errors.Join(errs, err)
 	}
+	errs = errors.Join(errs, c.s.admit(&removal{why: why, rules: c.s.rules(), below: below}))
 	for _, e := range needs {
 		floor, copied := floors[e.q]
-		if !copied {
-			continue
-		}
-		first := e.q.readable().Min
-		err := c.sweep(e.q, sweepRecord{upTo: upTo, floor: floor, from: max(e.from, first)})
-		if errs = errors.Join(errs, c.unlessDropped(e.q, err)); err == nil && e.from > first {
-			removed[e.q.key] = Range{first, e.from}
+		from := max(e.from, e.q.readable().Min)
+		if copied && from == max(below[e.q], e.q.readable().Min) { // else a rule has begun to keep more than was copied
+			errs = errors.Join(errs, c.s.unlessDropped(e.q, c.sweep(e.q, sweepRecord{upTo: upTo, floor: floor, from: from})))
 		}
 	}
 	return errs
@@ -312,14 +303,6 @@ func (c *carrier) sweep(q *queue, w sweepRecord) error {
 
 func (c *carrier) compactor(q *queue) *compactor {
 	return &compactor{Compaction: Compaction{Queue: q.key, Append: c.write}, s: c.s, q: q, carries: true}
-}
-
-// unlessDropped returns err, or nil if the queue's topic was deleted meanwhile.
-func (c *carrier) unlessDropped(q *queue, err error) error {
-	if err != nil && c.s.queues.get(q.key) != q {
-		return nil
-	}
-	return err
 }
 
 // ruledQueues returns the queues to which a Rule applies. The owner of the store keeps the

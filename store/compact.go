@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -67,8 +68,12 @@ func (s *Store) Compact(ctx context.Context, c Compaction) error {
 		return nil
 	}
 	c.UpTo = min(c.UpTo, s.dispatched.Load())
-	err := (&compactor{Compaction: c, s: s, q: q, now: nowMillis(), held: s.rules()[c.Queue].heldFrom()}).run(ctx)
-	if err != nil && s.queues.get(c.Queue) == q { // else its topic was deleted meanwhile
+	r := removal{why: DeletedForCompaction, rules: s.rules(), below: map[*queue]int64{q: math.MaxInt64}}
+	err := s.admit(&r)
+	if err == nil {
+		err = (&compactor{Compaction: c, s: s, q: q, now: nowMillis(), held: r.below[q]}).run(ctx)
+	}
+	if s.unlessDropped(q, err) != nil {
 		return fmt.Errorf("store: compact topic %q queue %d: %w", c.Queue.Topic, c.Queue.ID, err)
 	}
 	return nil

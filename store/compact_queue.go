@@ -107,7 +107,7 @@ func (c *survivors) sweep(w *sweepRecord, position int64) {
 func (s *Store) dispatchCompaction(q *queue, r *slot, trimmed bool) {
 	s.compactedAt.Store(r.unit.position) // first: see fillCheckpoint
 	if r.sweep != nil {
-		s.sweptAt.Store(r.unit.position) // first: see Store.unneededByCompacted
+		s.sweptAt.Store(r.unit.position) // first: see Store.limitByCompacted
 		if s.live {
 			defer s.wakeJanitor()
 		}
@@ -227,6 +227,25 @@ func (q *queue) survivorCount() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return len(q.sparseLocked().list)
+}
+
+// minAfterTrim returns the first readable offset after t and trimCarried.
+func (q *queue) minAfterTrim(t queueTrim, before int64) int64 {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	p := q.sparseLocked()
+	if t.min > p.end {
+		return t.min
+	}
+	if len(p.list) > 0 && q.sparse.Load().oldest < before {
+		for i, e := range slices.Backward(p.list) {
+			if e.position < before {
+				p.list = p.list[i+1:]
+				break
+			}
+		}
+	}
+	return p.min()
 }
 
 // trimCarried follows the trim of a queue whose ordinary records began at offset dense. In a

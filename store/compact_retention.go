@@ -111,30 +111,6 @@ func (s *Store) compactedAway(files []*logFile) int {
 	return n
 }
 
-// unneededByCompacted returns how many of the first n files compacted queues allow to be
-// deleted, and asks for a compaction if that is fewer.
-func (s *Store) unneededByCompacted(files []*logFile, n int, why DeletionReason) int {
-	if n == 0 || s.compactedAt.Load() == 0 {
-		return n
-	}
-	pin, err := s.CompactionPin()
-	if err != nil {
-		s.retainFailed(err)
-		return 0
-	}
-	// After the pin was read: it may rest on a sweep or topic deletion that a crash would undo.
-	if durable := s.indexUpTo(); s.dropped.Load() > durable || pin > 0 && s.sweptAt.Load() > durable {
-		return 0
-	}
-	if pin == 0 || pin >= files[n].base {
-		return n
-	}
-	if s.cfg.CompactionDue != nil {
-		s.cfg.CompactionDue(Deletion{Reason: why, Files: n, First: files[0].base, Last: files[n].base - 1})
-	}
-	return max(s.log.search(files, pin), 0)
-}
-
 // rollMillis is the least time between two log files that compactions start.
 const rollMillis = 1000
 

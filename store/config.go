@@ -128,8 +128,9 @@ type Config struct {
 	Rules func() map[QueueID]Rule
 	// CarryDue is called like KeepFrom when [Store.Carry] may have work. It must not block.
 	CarryDue func()
-	// Removed is called like Rules with the offsets that retention has just removed from queues.
-	// It omits compacted queues.
+	// Removed is called like Rules with the offsets that retention is about to remove from queues,
+	// so that a crash cannot leave a removal unreported. If the removal fails, the offsets are
+	// reported again only after the next Open. It omits compacted queues.
 	Removed func(DeletionReason, map[QueueID]Range)
 	// Synced is called after each fsync of the log with the last synced position, on the
 	// goroutine that syncs. It must not block. An ephemeral store never calls it.

@@ -83,6 +83,8 @@ type queue struct {
 	first  int64    // position of that record; 0 while there is none
 
 	sparse atomic.Pointer[survivors] // nil unless compacted or carried; set once, and may be tested without mu
+
+	reported atomic.Int64 // Config.Removed has had the offsets below it
 }
 
 func (q *queue) tailBaseLocked() int64 { return q.base + int64(len(q.blocks))*blockUnits }

@@ -19,6 +19,7 @@ import (
 // leaves a store that opens as one before or after the whole:
 //
 //	nothing at or above p has to change; all below p is synced
+//	Store.admit reports what the queues lose
 //	commitlog/first says p                  from here on it has happened
 //	the queues forget their units below p   readers get "too small" from here on
 //	the list of files becomes shorter
@@ -83,29 +84,27 @@ func (s *Store) retain(ticked bool) {
 	s.warnAhead()
 	files := *s.log.files.Load()
 	aged, forced, force, idle := s.expired(files)
-	n, why := aged, DeletedForAge
+	r := removal{why: DeletedForAge, files: files, n: aged}
 	if forced > aged {
-		n, why = forced, force
-	} else if n == 0 {
-		n, why = s.compactedAway(files), DeletedForCompaction
+		r.n, r.why = forced, force
+	} else if aged == 0 {
+		r.n, r.why = s.compactedAway(files), DeletedForCompaction
 	}
-	var rules map[QueueID]Rule
-	if n > 0 || ticked {
-		rules = s.rules()
+	if r.n > 0 || ticked {
+		r.rules = s.rules()
 	}
-	deletable := func(n int, why DeletionReason) int {
-		return s.unneededByCompacted(files, s.unpinned(files, s.unneededByRules(files, n, why, rules), why), why)
+	err := s.admit(&r)
+	if r.n == 0 && forced > 0 && r.why == DeletedForAge && len(r.rules) > 0 {
+		r.n, r.why = forced, force // a queue's own retention yields to these reasons
+		err = s.admit(&r)
 	}
-	if n = deletable(n, why); n == 0 && forced > 0 && why == DeletedForAge && len(rules) > 0 {
-		n, why = deletable(forced, force), force // a queue's own retention yields to these reasons
+	if r.n > 0 {
+		err = s.trim(files[r.n], r.why)
 	}
-	if n > 0 {
-		if err := s.trim(files[n], why); err != nil {
-			s.retainFailed(err)
-			return
-		}
+	if err != nil {
+		s.retainFailed(err)
 	}
-	if s.cfg.CarryDue != nil && (s.blocked.Load() != nil || (ticked || n > 0) && (len(rules) > 0 || s.carried.Load())) {
+	if s.cfg.CarryDue != nil && (s.blocked.Load() != nil || (ticked || r.n > 0) && (len(r.rules) > 0 || s.carried.Load())) {
 		s.cfg.CarryDue()
 	}
 	if idle {
@@ -198,11 +197,9 @@ func (s *Store) newestIn(f *logFile, behind []*logFile) int64 {
 }
 
 // trim makes file the first of the log and deletes all before it, unless a
-// reader has pinned them.
+// reader has pinned them since Store.admit.
 func (s *Store) trim(file *logFile, why DeletionReason) error {
-	removed := make(map[QueueID]Range)
-	gone, err := s.moveFirst(file, removed)
-	defer s.reportRemoved(why, removed)
+	gone, err := s.moveFirst(file)
 	if err != nil || len(gone) == 0 {
 		return err
 	}
@@ -238,9 +235,8 @@ func (s *Store) trim(file *logFile, why DeletionReason) error {
 }
 
 // moveFirst moves the beginning of the log, of its queues and of the list of
-// files, and returns the files that are not in it any more. It notes in removed what
-// the queues lose.
-func (s *Store) moveFirst(file *logFile, removed map[QueueID]Range) ([]*logFile, error) {
+// files, and returns the files that are not in it any more.
+func (s *Store) moveFirst(file *logFile) ([]*logFile, error) {
 	s.trimmer.mu.Lock()
 	defer s.trimmer.mu.Unlock()
 	if s.trimmer.pinnedLocked(file.base) {
@@ -268,7 +264,7 @@ func (s *Store) moveFirst(file *logFile, removed map[QueueID]Range) ([]*logFile,
 		return nil, fmt.Errorf("write %s: %w", firstName, err)
 	}
 	for _, t := range trims {
-		first, dense := t.q.readable().Min, t.q.bounds().Min
+		dense := t.q.bounds().Min
 		if !t.apply() {
 			if err := t.q.trim(&s.extents, file.base); err != nil {
 				// The mark stands: the next open does the rest.
@@ -276,9 +272,6 @@ func (s *Store) moveFirst(file *logFile, removed map[QueueID]Range) ([]*logFile,
 			}
 		}
 		t.q.trimCarried(file.base, dense)
-		if now := t.q.readable().Min; now > first && !t.q.isCompacted() {
-			removed[t.q.key] = Range{first, now}
-		}
 	}
 	return s.log.dropBefore(file), nil
 }

@@ -40,6 +40,8 @@ func (s *Store) rules() map[QueueID]Rule {
 func (s *Store) keptFrom(q *queue, rule Rule, why DeletionReason) (int64, error) {
 	retention := cmp.Or(rule.Retention, s.retention())
 	switch {
+	case q.isCompacted():
+		return rule.heldFrom(), nil
 	case why == DeletedForCompaction || why == DeletedForAge && retention < 0:
 		return 0, nil
 	case why != DeletedForAge || rule.Retention == 0 && q.sparse.Load() == nil: // then its files tell the age
@@ -74,43 +76,4 @@ func (s *Store) needs(queues []*queue, rules map[QueueID]Rule, why DeletionReaso
 		}
 	}
 	return list, nil
-}
-
-// release is a position before which the rules need no record, once the log is durable up to
-// asOf. A crash could otherwise lose the copy or the retry that let a rule advance.
-type release struct{ before, asOf int64 }
-
-// unneededByRules returns how many of the first n files the rules allow to be deleted. If that
-// is fewer, it leaves the rest to Store.Carry.
-func (s *Store) unneededByRules(files []*logFile, n int, why DeletionReason, rules map[QueueID]Rule) int {
-	if n == 0 || why == DeletedForCompaction || len(rules) == 0 && !s.carried.Load() {
-		return n
-	}
-	needs, err := s.needs(s.ruledQueues(), rules, why)
-	if err != nil {
-		s.retainFailed(err)
-		return 0
-	}
-	now := release{before: files[n].base, asOf: s.log.written.Load()}
-	for _, e := range needs {
-		now.before = min(now.before, e.pin)
-	}
-	if now.before < files[n].base {
-		s.blocked.Store(&Deletion{Reason: why, Files: n, First: files[0].base, Last: files[n].base - 1})
-	}
-	first, earlier := int64(0), s.janitor.releases[why]
-	switch durable := s.indexUpTo(); {
-	case now.asOf <= durable:
-		first = now.before
-	case earlier.asOf <= durable:
-		first, s.janitor.releases[why] = min(earlier.before, now.before), now
-	}
-	return max(s.log.search(files, first), 0)
-}
-
-// reportRemoved calls Config.Removed.
-func (s *Store) reportRemoved(why DeletionReason, removed map[QueueID]Range) {
-	if s.cfg.Removed != nil && len(removed) > 0 {
-		s.cfg.Removed(why, removed)
-	}
 }

@@ -105,12 +105,3 @@ func (s *Store) saveFormat(format int) error {
 	s.format.Store(int64(format))
 	return nil
 }
-
-// unpinned returns how many of the first n files the owner allows to be deleted.
-func (s *Store) unpinned(files []*logFile, n int, why DeletionReason) int {
-	if n == 0 || s.cfg.KeepFrom == nil {
-		return n
-	}
-	first := s.cfg.KeepFrom(Deletion{Reason: why, Files: n, First: files[0].base, Last: files[n].base - 1})
-	return min(n, max(s.log.search(files, first), 0))
-}

@@ -63,6 +63,9 @@ func Sentence(event pocketmq.Event) string {
 	case pocketmq.MessagesDeleted:
 		return say("%s deleted %s from the start of its log, because %s.", e.Node, count(e.To-e.From+1, "record"), because(e.Reason))
 	case pocketmq.UnconsumedDeleted:
+		if e.Group == "" {
+			return say("%s deleted %s of %s before the topic's retention ended, because %s.", e.Node, count(e.Messages, "message"), e.Topic, because(e.Reason))
+		}
 		return say("%s deleted %s of %s that the group %s had not finished, because %s.", e.Node, count(e.Messages, "message"), e.Topic, e.Group, because(e.Reason))
 	case pocketmq.DamageFound:
 		return say("%s found corrupt data, so consumers need another replica for it or skip it: %v.", e.Node, e.Err)

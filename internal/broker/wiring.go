@@ -166,7 +166,7 @@ func (b *Broker) wireFeatures() {
 		Sources: b.lagSources, Paused: b.gate.Paused, Popped: b.popState.Progress,
 	}
 	b.pop = pop.New(b.mux, pop.Config{
-		Log: log, State: b.popState, Scanner: scanner, DeadLetter: b.send.DeadLetter, Lost: b.retention.Lost, AwaitResume: b.gate.Hold,
+		Log: log, State: b.popState, Scanner: scanner, DeadLetter: b.send.DeadLetter, AwaitResume: b.gate.Hold,
 		Use: b.progress.Read, FromStart: b.progress.FromStart,
 	})
 	b.pull = pull.New(b.env, b.mux, pull.Config{
@@ -196,12 +196,7 @@ func (b *Broker) wireFeatures() {
 		CompactionDue: b.compact.Due,
 		Written:       b.replica.OnWritten, Synced: b.replica.OnSynced, Dropped: b.replica.OnTopicDropped,
 		Rules: b.retention.Rules, CarryDue: b.compact.CarryDue, Removed: b.retention.Removed, WhyFull: b.retention.WhyFull,
-		KeepFrom: func(wanted store.Deletion) int64 {
-			if !b.retention.Ready() {
-				return 0
-			}
-			return b.runner.KeepFrom(wanted)
-		},
+		KeepFrom: func(wanted store.Deletion) int64 { return min(b.retention.KeepFrom(wanted), b.runner.KeepFrom(wanted)) },
 		StateChanged: func(c store.StateChange) {
 			b.runner.Apply(c)
 			b.replica.OnStateChanged(c)

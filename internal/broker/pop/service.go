@@ -16,7 +16,6 @@ import (
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/message"
-	"github.com/pocketmq/pocketmq/store"
 )
 
 // Config holds the broker parts that POP uses.
@@ -26,8 +25,6 @@ type Config struct {
 	Scanner *scan.Scanner
 	// DeadLetter returns the copy of a message for a group's %DLQ% topic, which it creates.
 	DeadLetter func(group string, v message.View) (message.Record, error)
-	// Lost reports unacknowledged messages that are given up to retention.
-	Lost func(group, topic string, messages int64, why store.DeletionReason)
 	// Use renews a subscription, and FromStart reports whether its first start skips nothing.
 	Use       func(group, topic string)
 	FromStart func(group, topic string) bool

@@ -143,10 +143,9 @@ func (w *worker) deadLetter(lock lock, k Key) error {
 	return err
 }
 
-// sweep releases the log. It closes the entries that a pull consumer has finished, and
-// those in the wanted files that nobody pops any more: like any unconsumed message they are
-// subject to retention. Entries whose messages may outlive their files are written again
-// instead, until the messages are gone. It forgets
+// sweep releases the log. It closes the entries that a pull consumer has finished or whose
+// messages retention has deleted. It writes an entry in the wanted files again if its message may
+// outlive them, or if no consumer pops it any more: retention then decides and reports. It forgets
 // the queues without entries whose last pop is at or before idleUpTo, once their offsets
 // are safe in the offset table.
 func (w *worker) sweep(idleUpTo int64, wanted store.Deletion) error {
@@ -163,9 +162,7 @@ func (w *worker) sweep(idleUpTo int64, wanted store.Deletion) error {
 			return
 		}
 		floor, _ := meta.Offsets.Query(k.Group, k.Topic, k.Queue)
-		if carries {
-			floor = max(floor, min(st.MinOffset(k.Topic, k.Queue), q.next))
-		}
+		floor = max(floor, min(st.MinOffset(k.Topic, k.Queue), q.next))
 		if floor > q.committed() {
 			c.floor = floor
 		}
@@ -174,14 +171,12 @@ func (w *worker) sweep(idleUpTo int64, wanted store.Deletion) error {
 		for e := range q.all() {
 			switch {
 			case e.pin > wanted.Last || e.offset < c.floor:
-			case compacted || carries:
+			case compacted || carries || settled && !e.final() && e.deadline <= abandoned.UnixMilli():
 				e.pin = 0
 				c.next, c.attempt, c.leased = q.next, q.attempt, append(c.leased, e)
-			case settled && !e.final() && e.deadline <= abandoned.UnixMilli():
-				c.closed = append(c.closed, e.offset)
 			}
 		}
-		if c.floor > 0 || len(c.closed)+len(c.leased) > 0 {
+		if c.floor > 0 || len(c.leased) > 0 {
 			changes = append(changes, c)
 		}
 	})
@@ -191,13 +186,7 @@ func (w *worker) sweep(idleUpTo int64, wanted store.Deletion) error {
 			changes = append(changes, idle...)
 		}
 	}
-	if err := w.appendAll(changes); err != nil {
-		return errors.Join(unsaved, err)
-	}
-	for _, c := range changes {
-		w.Lost(c.Group, c.Topic, int64(len(c.closed)), wanted.Reason)
-	}
-	return unsaved
+	return errors.Join(unsaved, w.appendAll(changes))
 }
 
 // saveOffsets makes the offsets of queues as durable as the records that follow.

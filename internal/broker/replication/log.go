@@ -128,6 +128,7 @@ func (l replicaLog) Begin(ctx context.Context, position int64, state []byte) err
 // leaves a log that ends at end. With failover it lowers the saved confirmed
 // position first, and again afterwards in case Persist has raised it meanwhile.
 func (l replicaLog) rewrite(ctx context.Context, kept, end int64, change func(*store.Config) error) error {
+	l.masterFirst.Store(0) // it may be that of another log
 	if !l.Failover() {
 		return l.storage.Reopen(ctx, change)
 	}

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/pocketmq/pocketmq/ha"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 // firstRetry is the first back-off after a failed metadata sync or registration.
@@ -144,9 +146,35 @@ func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full bool) e
 	if !full {
 		return link.syncer.ApplyPending(ctx)
 	}
-	if err := link.syncer.Sync(ctx, status.MasterEnd); err != nil {
+	first, err := r.readMasterFirst(ctx, link.conn) // before the tables, which then are as new as its deletions
+	if err := errors.Join(err, link.syncer.Sync(ctx, status.MasterEnd)); err != nil {
 		return err
 	}
 	r.settingsCopied.Store(true)
+	if r.masterFirst.Swap(first) != first && first > r.store().Positions().Min {
+		r.store().DeleteExpired()
+	}
 	return r.state.tablesRestored()
+}
+
+// readMasterFirst returns the first position of the master's log.
+func (r *Replica) readMasterFirst(ctx context.Context, master protocol.Handler) (int64, error) {
+	log, err := protocol.Call(ctx, master, &protocol.ReadReplicaRequest{})
+	switch {
+	case errors.Is(err, protocol.ErrNotSupported): // an old master or a custom transport: the slave's rules decide
+		return math.MaxInt64, nil
+	case err != nil:
+		return 0, fmt.Errorf("start of the master's log: %w", err)
+	}
+	return log.First, nil
+}
+
+// MasterFirst returns the position at which the master's log began at a slave's last metadata
+// sync, or 0. If that blocks a deletion for lack of space, the next sync starts at once.
+func (r *Replica) MasterFirst(wanted store.Deletion) int64 {
+	first := r.masterFirst.Load()
+	if first <= wanted.Last && wanted.Reason == store.DeletedForSpace {
+		node.Signal(r.syncNow)
+	}
+	return first
 }

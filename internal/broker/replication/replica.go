@@ -116,6 +116,7 @@ type Replica struct {
 	handoverEpoch  atomic.Int64                // the epoch being handed over; 0 = none
 	announced      atomic.Bool                 // it has tried to register in its current role
 	metaSynced     atomic.Bool                 // it has tried one metadata sync with its current master
+	masterFirst    atomic.Int64                // see MasterFirst
 	settingsCopied atomic.Bool                 // a metadata sync has succeeded since the start
 	renounced      atomic.Bool                 // the log is too far behind or corrupt, and may be dropped
 	noEpoch        atomic.Pointer[error]       // why a master without failover cannot begin its epoch

@@ -30,6 +30,7 @@ func (r *Replica) startSlave(role *Role, cfg ha.ReceiverConfig) error {
 	r.role.Store(role)
 	r.receiver.Store(receiver)
 	r.metaSynced.Store(false)
+	r.masterFirst.Store(0)
 	r.meta.Demote()
 	if r.Failover() {
 		tasks.Go(r.announceRole)

@@ -1,4 +1,5 @@
 // Package retain tells the store which messages of a queue must outlive their log files, and
-// reports the unconsumed messages that retention deletes. A slave applies the same rules to its
-// copies of the topics and offsets. Only a master carries messages forward: see package compact.
+// reports the messages that retention deletes too early. A slave applies the same rules to its
+// copies of the topics and offsets, and deletes no file that its master still has. Only a master
+// carries messages forward: see package compact.
 package retain

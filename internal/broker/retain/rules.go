@@ -28,6 +28,8 @@ type Policy struct {
 	Events Events
 
 	whyFull atomic.Pointer[reason]
+	decided atomic.Bool               // the last KeepFrom did not follow a master
+	stuckAt atomic.Pointer[time.Time] // since when the broker has had a full disk and no role
 }
 
 // reason is the last result of WhyFull.
@@ -41,12 +43,6 @@ type reason struct {
 type Backlog struct {
 	Group, Topic string
 	Messages     int64
-}
-
-// Ready reports whether the broker knows its rules. A slave that starts may have old tables.
-func (p *Policy) Ready() bool {
-	role := p.Replica.Role()
-	return role.Master || role.Fenced || p.Replica.MetadataSynced()
 }
 
 // Rules is the store's hook of that name.
@@ -76,9 +72,18 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 		hold(k.Group, store.QueueID{Topic: k.Topic, ID: k.Queue}, from)
 	}
 	if p.Meta.KeepsUnconsumed() {
+		var expired []reader
 		for r := range p.readers() {
-			if !r.expired {
+			if r.expired {
+				expired = append(expired, r)
+			} else {
 				hold(r.group, r.queue, r.next)
+			}
+		}
+		for _, r := range expired { // a gap would take their messages without a report
+			if rule, ok := rules[r.queue]; ok {
+				rule.SparseTo = min(rule.SparseTo, r.next)
+				rules[r.queue] = rule
 			}
 		}
 	}
@@ -141,34 +146,4 @@ func (p *Policy) WhyFull() string {
 	}
 	p.whyFull.Store(&why)
 	return why.text
-}
-
-// Removed is the store's hook of that name. A slave reports nothing: its offsets are behind.
-func (p *Policy) Removed(why store.DeletionReason, queues map[store.QueueID]store.Range) {
-	if !p.Replica.Role().Master {
-		return
-	}
-	for _, lost := range p.sum(func(r reader) int64 {
-		gone := queues[r.queue]
-		first := max(gone.Min, r.next)
-		if first >= gone.Max {
-			return 0
-		}
-		_, finished := p.Popped(r.group, r.queue.Topic, r.queue.ID, first)
-		_, later := p.Popped(r.group, r.queue.Topic, r.queue.ID, gone.Max)
-		return gone.Max - first - (finished - later)
-	}) {
-		p.Lost(lost.Group, lost.Topic, lost.Messages, why)
-	}
-}
-
-// Lost reports that retention has deleted messages that a consumer group had not finished.
-func (p *Policy) Lost(group, topic string, messages int64, why store.DeletionReason) {
-	if messages == 0 {
-		return
-	}
-	p.Env.Log.Warn("retention deleted unconsumed messages: consume them sooner, keep them longer or set KeepUnconsumed",
-		"group", group, "topic", topic, "messages", messages, "reason", why)
-	p.Stats.Group(group, topic).Deleted.Add(messages)
-	p.Events.UnconsumedDeleted(group, topic, messages, string(why))
 }

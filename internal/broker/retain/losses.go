@@ -1,0 +1,77 @@
+package retain
+
+import (
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/pocketmq/pocketmq/store"
+)
+
+// stuckPatience is how long a broker with a full disk waits for a role before it deletes on its own.
+const stuckPatience = time.Minute
+
+// KeepFrom returns the first position that the broker's role requires it to keep. The tables of a
+// replica may be outdated, so it deletes only what its master has deleted and reported. The
+// exception is a replica whose full disk keeps it from getting a role.
+func (p *Policy) KeepFrom(wanted store.Deletion) int64 {
+	role := p.Replica.Role()
+	decides := p.isStuck(role.Fenced) || role.Master
+	p.decided.Store(decides)
+	switch {
+	case decides:
+		return math.MaxInt64
+	case role.Fenced:
+		return 0
+	}
+	return p.Replica.MasterFirst(wanted)
+}
+
+func (p *Policy) isStuck(fenced bool) bool {
+	if !fenced || !store.IsDiskFull(p.Storage.Store().Err()) && !store.IsDiskFull(p.Replica.StateErr()) {
+		p.stuckAt.Store(nil)
+		return false
+	}
+	now := time.Now()
+	p.stuckAt.CompareAndSwap(nil, &now)
+	since := p.stuckAt.Load()
+	return since != nil && now.Sub(*since) >= stuckPatience
+}
+
+// Removed is the store's hook of that name. It reports what consumer groups have not finished, and
+// what a topic loses before its own retention ends.
+func (p *Policy) Removed(why store.DeletionReason, queues map[store.QueueID]store.Range) {
+	if role := p.Replica.Role(); !role.Master && !role.Fenced && !p.decided.Load() {
+		return // the master has reported them
+	}
+	for _, lost := range p.sum(func(r reader) int64 {
+		gone := queues[r.queue]
+		first := max(gone.Min, r.next)
+		if first >= gone.Max {
+			return 0
+		}
+		_, finished := p.Popped(r.group, r.queue.Topic, r.queue.ID, first)
+		_, later := p.Popped(r.group, r.queue.Topic, r.queue.ID, gone.Max)
+		return gone.Max - first - (finished - later)
+	}) {
+		p.Env.Log.Warn("retention deleted unconsumed messages: consume them sooner, keep them longer or set KeepUnconsumed",
+			"group", lost.Group, "topic", lost.Topic, "messages", lost.Messages, "reason", why)
+		p.Stats.Group(lost.Group, lost.Topic).Deleted.Add(lost.Messages)
+		p.Events.UnconsumedDeleted(lost.Group, lost.Topic, lost.Messages, string(why))
+	}
+	if why != store.DeletedForSize && why != store.DeletedForSpace {
+		return
+	}
+	early, retentions := make(map[string]int64), p.Meta.Retentions()
+	for q, gone := range queues {
+		if retentions[q.Topic] != 0 {
+			early[q.Topic] += gone.Max - gone.Min
+		}
+	}
+	for _, topic := range slices.Sorted(maps.Keys(early)) {
+		p.Env.Log.Warn("messages deleted before their topic's retention ended: raise RetentionBytes or free disk space",
+			"topic", topic, "messages", early[topic], "reason", why)
+		p.Events.UnconsumedDeleted("", topic, early[topic], string(why))
+	}
+}

@@ -1,0 +1,112 @@
+package pocketmq_test
+
+import (
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+)
+
+func TestADeletionBeforeATopicsOwnRetentionIsReportedWithoutAGroup(t *testing.T) {
+	t.Parallel()
+	for name, retention := range map[string]time.Duration{"forever": -1, "an hour": time.Hour} {
+		for _, reason := range []string{"size", "space"} {
+			t.Run(name+" "+reason, func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					var free atomic.Int64
+					free.Store(1 << 30)
+					broker := pocketmq.BrokerConfig{MinFreeBytes: 16 << 10, FreeBytes: func(string) (int64, error) { return free.Load(), nil }}
+					if reason == "size" {
+						broker.RetentionBytes = 4 * smallFile
+					}
+					r := newRetentionRig(t, broker, inDir(t), func(cfg *pocketmq.ClusterConfig) {
+						cfg.TopicRetention, cfg.Groups[0].Slaves = map[string]time.Duration{"T": retention}, 1
+					})
+					r.send("T", 0, 10, 5)
+					if reason == "space" {
+						free.Store(48 << 10)
+					}
+					time.Sleep(30 * time.Second)
+					gone := 10 - r.stored("T")
+					require.Positive(t, gone)
+					assert.Equal(t, map[string]int64{" T " + reason: gone}, r.lost())
+				})
+			})
+		}
+	}
+}
+
+func TestAReplicaWithOldTablesDeletesNothingWithoutItsMaster(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*pocketmq.ClusterConfig){
+		"slave":    func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 1 },
+		"failover": withFailover,
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				r := newRetentionRig(t, pocketmq.BrokerConfig{}, inDir(t), change)
+				r.send("T", 0, 10, 2)
+				time.Sleep(15 * time.Second)
+				members := int64(len(slices.Collect(r.c.Brokers())))
+				require.NoError(t, r.c.Kill("broker-a", 1))
+				time.Sleep(20 * time.Second)
+				require.NoError(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1, Retention: -1}))
+				for id := range members {
+					if id != 1 {
+						require.NoError(t, r.c.Kill("broker-a", id))
+					}
+				}
+				require.NoError(t, r.c.Restart(t.Context(), "broker-a", 1))
+				time.Sleep(2 * pastRetention)
+				assert.EqualValues(t, 1, r.c.Broker("broker-a", 1).Status().MinPosition)
+
+				require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
+				time.Sleep(2 * pastRetention)
+				assert.Equal(t, numbers(10), contentAt(t, r.c, 1))
+				assert.Less(t, r.c.Broker("broker-a", 1).Metrics().Store.LogBytes, int64(3*smallFile), "it follows its master's deletions")
+			})
+		})
+	}
+}
+
+func TestASlaveWithLittleSpaceKeepsWhatItsMasterHas(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRetentionRig(t, pocketmq.BrokerConfig{Retention: time.Hour, MinFreeBytes: 16 << 10, FreeBytes: func(dir string) (int64, error) {
+			if strings.HasSuffix(dir, "-0") {
+				return 1 << 30, nil
+			}
+			return 48 << 10, nil
+		}}, inDir(t), withFailover)
+		r.send("T", 0, 10, 5)
+		time.Sleep(time.Minute)
+		assert.Equal(t, numbers(10), contentAt(t, r.c, 1))
+		time.Sleep(time.Hour)
+		assert.Empty(t, contentAt(t, r.c, 1))
+	})
+}
+
+func TestAbandonedPoppedMessagesAreReportedOnceWhenTheirFilesAreDeleted(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRetentionRig(t, pocketmq.BrokerConfig{}, inDir(t))
+		popper, err := r.c.StartSimpleConsumer(t.Context(), pocketmq.SimpleConsumerConfig{Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset})
+		require.NoError(t, err)
+		r.send("T", 0, 10, 2)
+		popped, err := popper.Receive(t.Context(), 4, 20*time.Second)
+		require.NoError(t, err)
+		require.Len(t, popped, 4)
+		require.NoError(t, popper.Ack(t.Context(), popped[1]))
+		require.NoError(t, popper.Close())
+		for range 60 {
+			time.Sleep(10 * time.Second)
+		}
+		assert.Zero(t, r.stored("T"))
+		assert.Equal(t, map[string]int64{"g T age": 9}, r.lost())
+		assert.Less(t, r.logBytes(), int64(smallFile))
+	})
+}
