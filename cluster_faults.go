@@ -162,7 +162,8 @@ func (c *Cluster) SlowDisk(group string, id int64, perOperation time.Duration) e
 // FullDisk makes a broker's writes fail with ENOSPC, also after a Restart, until it
 // is called with false. Sends fail with ErrDiskFull, topics and groups cannot be
 // changed, and commits stay in memory until there is space. Reads and syncs
-// continue.
+// continue. So does retention: the log files that it deletes become free space, and with
+// BrokerConfig.KeepUnconsumed a backlog can still be given up.
 //
 // With ClusterConfig.Dir the broker notices within 10 s (BrokerConfig.MinFreeBytes);
 // otherwise, or if a send comes first, a write fails. It recovers within 10 s after

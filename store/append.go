@@ -148,6 +148,9 @@ func (s *Store) appendBatch(ctx context.Context, b *Batch, wait bool, opt Append
 	s.mu.Lock()
 	if err := s.mu.refuse; err != nil && !s.reserveLeftLocked(b, opt) {
 		s.mu.Unlock()
+		if (opt.Frees || opt.UseReserve && b.compacts != nil) && s.repairInReserve(ctx.Done()) {
+			return s.appendBatch(ctx, b, wait, opt)
+		}
 		b.recycle()
 		// There may be space again. The janitor itself asks for the records that free space,
 		// so their refusal must not wake it.
@@ -598,10 +601,16 @@ func (s *Store) wrote(rolled bool) {
 // get their positions; act does not run when it fails, nor when ctx is over before
 // its turn comes.
 func (s *Store) alone(ctx context.Context, before, act func() error) error {
+	return s.aloneFreeing(ctx, 0, before, act)
+}
+
+// aloneFreeing is alone for a write of some bytes that frees space, as with AppendOptions.Frees.
+// 0 bytes means any other write.
+func (s *Store) aloneFreeing(ctx context.Context, bytes int64, before, act func() error) error {
 	s.mu.Lock()
 	err := s.mu.refuse
-	if errors.Is(err, ErrNoEpoch) {
-		err = nil // that is for appends
+	if errors.Is(err, ErrNoEpoch) || bytes > 0 && s.fitsLocked(bytes) { // an epoch is for appends
+		err = nil
 	}
 	if _, guarded := err.(*DiskFullError); guarded && s.cfg.ReplicateInReserve && s.guard.free.Load() >= s.cfg.MinFreeBytes/4 {
 		err = nil

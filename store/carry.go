@@ -36,7 +36,7 @@ func (s *Store) Carry(ctx context.Context, write func(context.Context, *Batch) e
 	c := carrier{s: s, ctx: ctx, write: write, queues: queues, rules: s.rules()}
 	err := c.expire()
 	if wanted := s.blocked.Swap(nil); wanted != nil {
-		err = errors.Join(err, c.carry(*wanted))
+		err = errors.Join(err, s.WithReserve(func() error { return c.carry(*wanted) }))
 	}
 	if !c.moved {
 		err = errors.Join(err, c.reclaim())
@@ -182,7 +182,7 @@ func (c *carrier) step(files []*logFile, n int, needs []need, why DeletionReason
 		}
 	}
 	space := int64(math.MaxInt64)
-	if free := c.s.guard.free.Load(); free > 0 { // most of the reserve stays for acknowledgements
+	if free := c.s.usableBytes(); free > 0 { // most of the reserve stays for acknowledgements
 		space = max(free-c.s.cfg.MinFreeBytes/8*5, free/8)
 	}
 	for n = min(n, stretch); n > 0; n /= 2 {

@@ -128,7 +128,7 @@ func (c *commitLog) add(buf []byte, at, size int, pos, synced int64) {
 func (c *commitLog) commit() error {
 	f := c.active
 	c.faults.Delay()
-	err := c.faults.CheckSpace("write", f.path)
+	err := c.faults.UseSpace(f.path, c.pending)
 	if err == nil {
 		err = f.log.Load().WriteBatch(&c.batch)
 	}

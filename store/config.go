@@ -66,6 +66,7 @@ type Config struct {
 	MinFreeBytes int64
 	// ReplicateInReserve lets [Store.Replicate] and [Store.BeginEpoch] go on until a quarter of
 	// MinFreeBytes is left. With Rules that hold records, space is freed only by further records.
+	// Batches that add no message to a queue are replicated while they fit; see [Store.WithReserve].
 	ReplicateInReserve bool
 	// FreeBytes returns the bytes available to an unprivileged user on the disk of dir. Nil
 	// queries the operating system. It runs on its own goroutine, one call at a time. While it

@@ -16,7 +16,8 @@ type Disk struct{ state vfs.Faults }
 func (d *Disk) Slow(perOperation time.Duration) { d.state.Slow(perOperation) }
 
 // Full(true) makes every operation that needs space fail as on a full disk, and makes
-// Config.FreeBytes count as 0. Reads and fsyncs still work. After Full(false), the store
+// Config.FreeBytes count as 0. Reads and fsyncs still work. The log files that retention deletes
+// meanwhile become free space, which appends use up again. After Full(false), the store
 // detects the free space as it would on a real disk.
 func (d *Disk) Full(full bool) { d.state.Full(full) }
 

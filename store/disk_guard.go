@@ -10,9 +10,8 @@ import (
 )
 
 // The disk guard looks how much space is left, and refuses appends before the
-// disk is full: a full disk takes down more than this store, and what still has
-// to be written then, such as the mark of a deletion that would make room,
-// cannot be. Below four times the limit the oldest files are deleted, if that
+// disk is full: a full disk takes down more than this store.
+// Below four times the limit the oldest files are deleted, if that
 // makes enough room. Reads go on, and so do appends as soon as there is space
 // again.
 //
@@ -105,12 +104,14 @@ func (s *Store) measureDisk() {
 				look.err = fmt.Errorf("FreeBytes panicked: %v", p)
 			}
 		}()
-		look.err = errNoAnswer // should it end the goroutine
-		if s.log.faults.CheckSpace("statfs", s.cfg.Dir) != nil {
-			look.free, look.err = 0, nil
-			return
+		look.err = errNoAnswer   // should it end the goroutine
+		lent := s.reserve.Lent() // not for ordinary appends
+		if free, full := s.log.faults.Free(); full {
+			look.free, look.err = free, nil
+		} else {
+			look.free, look.err = s.cfg.FreeBytes(s.cfg.Dir)
 		}
-		look.free, look.err = s.cfg.FreeBytes(s.cfg.Dir)
+		look.free = max(look.free-max(lent, s.reserve.Lent()), 0)
 	}()
 }
 
@@ -239,15 +240,11 @@ func (s *Store) refuseLocked() {
 // reserveLeftLocked reports whether only the guard refuses appends, and enough of its minimum
 // is free for a batch that may use it. Store.Carry has checked the space for its batches, which free more.
 func (s *Store) reserveLeftLocked(b *Batch, opt AppendOptions) bool {
-	least := s.cfg.MinFreeBytes / 2
-	switch {
-	case opt.Frees || opt.UseReserve && b.compacts != nil && !b.rolls:
-		least = min(least, 4*int64(b.bytes))
-	case !opt.UseReserve:
-		return false
+	if opt.Frees || opt.UseReserve && b.compacts != nil && !b.rolls {
+		return s.fitsLocked(int64(b.bytes))
 	}
 	_, guarded := s.mu.refuse.(*DiskFullError)
-	return guarded && !s.mu.noEpoch && s.guard.free.Load() >= least
+	return opt.UseReserve && guarded && !s.mu.noEpoch && s.guard.free.Load() >= s.cfg.MinFreeBytes/2
 }
 
 // lacksSpace reports whether an error of the file system goes away when there is

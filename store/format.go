@@ -182,7 +182,7 @@ func checkNew(dir string) error {
 	}
 	for _, e := range entries {
 		switch e.Name() {
-		case lockName, configName, formatName + tempSuffix, "lost+found": // the last one is a new disk's
+		case lockName, configName, reserveName, formatName + tempSuffix, "lost+found": // the last one is a new disk's
 		default:
 			return fmt.Errorf("store: directory %s is not empty and has no %s file (it holds %q); choose an empty directory: %w", dir, formatName, e.Name(), ErrNotAStore)
 		}

@@ -24,11 +24,12 @@ type janitor struct {
 	checkpoint atomic.Bool // it knows of something for a checkpoint, and will write one within the interval
 
 	// Owned by the goroutine.
-	dropped   bool // the checkpoint no longer holds the queues; see dropStale
-	leftovers []leftover
-	releases  map[DeletionReason]release
-	ahead     bool   // that store times are ahead of the clock has been logged
-	complaint string // the last error that was logged about deleting files
+	dropped    bool // the checkpoint no longer holds the queues; see dropStale
+	leftovers  []leftover
+	reservedAt int64 // first position of the last file when the reserve was measured
+	releases   map[DeletionReason]release
+	ahead      bool   // that store times are ahead of the clock has been logged
+	complaint  string // the last error that was logged about deleting files
 }
 
 func (j *janitor) init() {
@@ -112,6 +113,7 @@ func (s *Store) watching() bool {
 // ticked means that it is time for what is not done at once, and checkpointDue
 // that it is time for a checkpoint.
 func (s *Store) tidy(ticked, checkpointDue bool) {
+	s.keepReserve(checkpointDue)
 	s.prepareFile()
 	s.rollDerived()
 	s.writeIndex()

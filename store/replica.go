@@ -31,7 +31,15 @@ func (s *Store) Replicate(ctx context.Context, b LogBatch) error {
 		}
 	}
 	// Its positions are given out before its turn comes, so it takes the turn.
-	err = s.alone(context.WithoutCancel(ctx), func() error { return s.giveOutReceivedLocked(r) }, func() error { return s.writeReceived(r) })
+	write := func(freeing int64) error {
+		return s.aloneFreeing(context.WithoutCancel(ctx), freeing, func() error { return s.giveOutReceivedLocked(r) }, func() error { return s.writeReceived(r) })
+	}
+	if err = write(0); s.cfg.ReplicateInReserve && errors.Is(err, ErrDiskFull) && r.freeingBytes() > 0 {
+		err = s.WithReserve(func() error {
+			s.repairInReserve(ctx.Done())
+			return write(r.freeingBytes())
+		})
+	}
 	if err != nil || !s.cfg.SyncFlush {
 		return err
 	}
@@ -43,6 +51,18 @@ type receivedBatch struct {
 	LogBatch
 	slots []slot
 	time  int64 // store time of the last record
+}
+
+// freeingBytes returns the size of a batch that adds no message to a queue, or else 0. The master
+// may need its acknowledgement to delete files.
+func (b *receivedBatch) freeingBytes() (bytes int64) {
+	for i, r := range b.slots {
+		if !r.silent && !r.drop {
+			return 0
+		}
+		bytes += int64(len(b.Records[i]))
+	}
+	return bytes
 }
 
 func received(b LogBatch) (*receivedBatch, error) {

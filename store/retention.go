@@ -108,7 +108,11 @@ func (s *Store) retain(ticked bool) {
 		s.cfg.CarryDue()
 	}
 	if idle {
-		s.rollIdle()
+		_ = s.WithReserve(func() error {
+			s.repairInReserve(s.janitor.stop)
+			s.rollIdle()
+			return nil
+		})
 	}
 }
 
@@ -200,6 +204,10 @@ func (s *Store) newestIn(f *logFile, behind []*logFile) int64 {
 // reader has pinned them since Store.admit.
 func (s *Store) trim(file *logFile, why DeletionReason) error {
 	gone, err := s.moveFirst(file)
+	if IsDiskFull(err) {
+		defer s.reserve.Lend(0)() // until the files are removed
+		gone, err = s.moveFirst(file)
+	}
 	if err != nil || len(gone) == 0 {
 		return err
 	}
@@ -218,9 +226,12 @@ func (s *Store) trim(file *logFile, why DeletionReason) error {
 		s.cfg.Deleted(d)
 	}
 	for _, f := range gone {
-		s.janitor.leftovers = append(s.janitor.leftovers, leftover{f.dir, f.path})
+		s.janitor.leftovers = append(s.janitor.leftovers, leftover{f.dir, f.path, f.size.Load()})
 	}
 	s.removeLeftovers()
+	if s.guard.full.Load() != nil {
+		s.wakeJanitor() // to look at the disk again
+	}
 	if err := s.extents.Retire(s.queues.lowestBlock(s.extents.nextBlock()) / extentBlocks); err != nil {
 		return err
 	}
@@ -314,7 +325,10 @@ func (c *commitLog) dropBefore(file *logFile) []*logFile {
 }
 
 // leftover is a deleted log file that may still be on disk.
-type leftover struct{ dir, path string }
+type leftover struct {
+	dir, path string
+	size      int64
+}
 
 // removeLeftovers removes deleted log files from disk, but not more of them than
 // can be done before the store has to end, and looks after the next file in
@@ -330,6 +344,8 @@ func (s *Store) removeLeftovers() {
 		if err := s.log.handles.Remove(s.log.disk, f.path, f.dir); err != nil {
 			s.retainFailed(err)
 			kept = append(kept, f)
+		} else {
+			s.log.faults.Freed(f.size)
 		}
 	}
 	s.janitor.leftovers = kept
@@ -360,7 +376,7 @@ type Deletion struct {
 // so only when nobody else writes: then the log is not idle.
 func (s *Store) rollIdle() {
 	s.mu.Lock()
-	if s.mu.refuse != nil || s.mu.writing {
+	if s.mu.refuse != nil && !s.fitsLocked(reserveSlack) || s.mu.writing {
 		s.mu.Unlock()
 		return
 	}

@@ -22,7 +22,8 @@ type Store struct {
 	//
 	// Lock order: Store.mu, queueTable.mu; trimmer.mu, queue.mu, extents.Mu; logFile.indexMu, the
 	// lock of vfs.Handles. flusher.mu, the key index's lock, blockCache.mu and damages.mu are taken
-	// alone. The lock of vfs.Tracker is always last, also after commitLog.prepare. No code waits for
+	// alone. The lock of vfs.Reserve may follow Store.mu or trimmer.mu.
+	// The lock of vfs.Tracker is always last, also after commitLog.prepare. No code waits for
 	// a channel, a timer or user code under any of them.
 
 	cfg     Config
@@ -88,6 +89,8 @@ type Store struct {
 	backpressure backpressure
 	janitor      janitor
 	guard        diskGuard
+	reserve      *vfs.Reserve
+	configBytes  atomic.Int64 // size of the owner's files, for the reserve
 	trimmer      trimmer
 	damages      damages
 
@@ -141,6 +144,11 @@ func open(cfg Config, disk vfs.FS) (_ *Store, err error) {
 	s.log.dir = filepath.Join(cfg.Dir, commitLogName)
 	s.log.fileSize, s.log.throwaway = cfg.FileSize, cfg.Throwaway
 	s.log.disk, s.log.faults = disk, cfg.Disk.faults()
+	reserve := filepath.Join(cfg.Dir, reserveName)
+	if cfg.Throwaway {
+		reserve = ""
+	}
+	s.reserve = vfs.NewReserve(reserve, reserveWork+2*reserveSlack, s.log.faults)
 	s.log.blocks.budget = cfg.CacheBytes
 	s.locateDerived(cfg.Dir, disk)
 	s.index.TableEntries, s.index.FileBlocks = cfg.tableEntries, cfg.indexBlocks
@@ -359,6 +367,7 @@ func (s *Store) endAppends(sync bool) {
 	}
 	s.background.Wait()
 	s.janitor.end()
+	s.reserve.Close()
 	s.flusher.last = sync
 	close(s.flusher.stop)
 	<-s.flusher.done

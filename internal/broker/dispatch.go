@@ -129,10 +129,22 @@ func (c *conn) serve(ctx context.Context, route node.Route, role *replication.Ro
 	if err := c.checkLease(route, role); err != nil {
 		return nil, protocol.Errorf(protocol.ServiceNotAvailable, "%s %s", protocol.RemarkRole, protocol.AsError(err).Remark)
 	}
+	if route.Traits&node.GivesUp != 0 && c.broker.meta.KeepsUnconsumed() {
+		return c.serveInReserve(ctx, route, q)
+	}
 	if route.Traits&(node.Replicated|node.ExportsTables) != 0 {
 		return c.serveMetadata(ctx, route, q)
 	}
 	return route.Serve(ctx, c.session, q)
+}
+
+// serveInReserve is serveMetadata with the disk space that the store holds back.
+func (c *conn) serveInReserve(ctx context.Context, route node.Route, q protocol.Request) (resp any, err error) {
+	err = c.broker.storage.Store().WithReserve(func() (err error) {
+		resp, err = c.serveMetadata(ctx, route, q)
+		return err
+	})
+	return resp, err
 }
 
 // serveMetadata keeps the replicas' tables in step with a request that reads or changes them.

@@ -27,6 +27,8 @@ const (
 	Replicated
 	// ExportsTables marks a request with whose response a slave replaces its own copy.
 	ExportsTables
+	// GivesUp marks a Replicated request that can release kept messages. It works on a full disk.
+	GivesUp
 )
 
 // Route is the handler of one command.

@@ -12,7 +12,8 @@ import (
 type Faults struct {
 	state atomic.Pointer[faultState] // nil = no fault
 
-	mu sync.Mutex // serialises changes of state
+	mu    sync.Mutex // serialises changes of state, and guards freed
+	freed int64      // bytes that deletions have freed on a full disk
 }
 
 // faultState is an immutable set of faults.
@@ -28,8 +29,8 @@ func (d *Faults) Slow(perOperation time.Duration) {
 	d.change(func(s *faultState) { s.slow = max(perOperation, 0) })
 }
 
-// Full sets whether CheckSpace fails.
-func (d *Faults) Full(full bool) { d.change(func(s *faultState) { s.full = full }) }
+// Full sets whether the disk has no space other than what [Faults.Freed] returns to it.
+func (d *Faults) Full(full bool) { d.change(func(s *faultState) { s.full, d.freed = full, 0 }) }
 
 // Hold blocks writes and syncs until Release.
 func (d *Faults) Hold() { d.change(func(s *faultState) { s.held, s.abandoned = true, false }) }
@@ -121,12 +122,45 @@ func (d *Faults) BeforeSync() {
 	d.Delay()
 }
 
-// CheckSpace returns an error that wraps [ErrNoSpace] while the disk is full.
+// CheckSpace returns an error that wraps [ErrNoSpace] while the disk has no free byte.
 func (d *Faults) CheckSpace(op, path string) error {
-	if s := d.load(); s != nil && s.full {
+	if free, full := d.Free(); full && free == 0 {
 		return &fs.PathError{Op: op, Path: path, Err: ErrNoSpace}
 	}
 	return nil
+}
+
+// UseSpace is CheckSpace for a write of a known size. A write that does not fit uses up the space.
+func (d *Faults) UseSpace(path string, bytes int64) error {
+	if d.take(bytes) < bytes {
+		return &fs.PathError{Op: "write", Path: path, Err: ErrNoSpace}
+	}
+	return nil
+}
+
+// Freed returns the bytes of a deleted file to a full disk.
+func (d *Faults) Freed(bytes int64) { d.take(-bytes) }
+
+// Free returns the free bytes of a full disk, and whether it is one.
+func (d *Faults) Free() (bytes int64, full bool) {
+	if s := d.load(); s == nil || !s.full {
+		return 0, false
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.freed, true
+}
+
+// take uses as many of the bytes as the disk has, and returns their number.
+func (d *Faults) take(bytes int64) int64 {
+	if s := d.load(); s == nil || !s.full {
+		return bytes
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	bytes = min(bytes, d.freed)
+	d.freed -= bytes
+	return bytes
 }
 
 // Active reports whether any fault is set.

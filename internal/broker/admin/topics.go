@@ -18,7 +18,7 @@ import (
 func (h *Handlers) handleTopics(mux node.Mux) {
 	node.Handle(mux, h.createTopic, access.Admin, node.MasterOnly, node.Replicated)
 	node.Handle(mux, h.createTopicList, access.Admin, node.MasterOnly, node.Replicated)
-	node.Handle(mux, h.deleteTopic, access.Admin, node.MasterOnly, node.Replicated)
+	node.Handle(mux, h.deleteTopic, access.Admin, node.MasterOnly, node.Replicated, node.GivesUp)
 	node.Handle(mux, h.getTopicConfig, access.DescribeTopic)
 	node.Handle(mux, h.getAllTopicConfig, access.Admin, node.ExportsTables)
 	node.Handle(mux, h.getTopicStats, access.DescribeTopic)
@@ -58,7 +58,7 @@ func (h *Handlers) putTopics(configs ...protocol.TopicConfig) error {
 // may be stored after the deletion, as the first message of a new topic of that name.
 func (h *Handlers) deleteTopic(ctx context.Context, _ *node.Session, q *protocol.DeleteTopicRequest) (*protocol.DeleteTopicResponse, error) {
 	st := h.Storage.Store()
-	if err := st.Err(); err != nil && !(h.Meta.KeepsUnconsumed() && h.Storage.HasReserve()) { // deleting is how kept messages are freed
+	if err := st.Err(); err != nil && !(h.Meta.KeepsUnconsumed() && errors.Is(err, store.ErrDiskFull)) { // deleting is how kept messages are freed
 		return nil, h.Storage.WriteError(err)
 	}
 	delays := h.Delays()

@@ -68,7 +68,7 @@ func (l *Log) Append(records ...message.Record) error {
 	return l.AppendAs(replication.Internal, records...)
 }
 
-// AppendAs is Append with replication.Internal or replication.Frees.
+// AppendAs is Append with replication.Internal, Frees or Unpins.
 func (l *Log) AppendAs(kind replication.Wait, records ...message.Record) error {
 	for len(records) > 0 {
 		batch, topic, queue := l.Storage.Store().NewBatch(), records[0].Topic, records[0].QueueID

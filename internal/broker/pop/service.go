@@ -201,7 +201,7 @@ func (s *Service) appendRecords(kind replication.Wait, lock lock, records ...mes
 func (s *Service) appendAll(changes []change) error {
 	slices.SortFunc(changes, func(a, b change) int { return compareKeys(a.Key, b.Key) })
 	first := lock{&s.stripes[0], allLanes}
-	err := s.appendAs(replication.Frees, first, changes)
+	err := s.appendAs(replication.Unpins, first, changes)
 	for _, c := range changes {
 		s.lockOf(c.Group, c.Topic, laneOf(c.Queue)).wrote(first.written())
 	}

@@ -87,7 +87,13 @@ func (w *worker) round(ctx context.Context) (time.Time, error) {
 	}
 	if idleUpTo > 0 || wanted.Last > 0 {
 		if err := w.asMaster(ctx, func() error {
-			return w.lockedAll(ctx, func() error { return w.sweep(max(idleUpTo, wanted.Last), wanted) })
+			sweep := func() error {
+				return w.lockedAll(ctx, func() error { return w.sweep(max(idleUpTo, wanted.Last), wanted) })
+			}
+			if wanted.Last == 0 {
+				return sweep()
+			}
+			return w.Log.Storage.Store().WithReserve(sweep)
 		}); err != nil {
 			return now, err
 		}

@@ -29,6 +29,8 @@ const (
 	// Frees is Internal for a small record that lets retention delete what KeepUnconsumed keeps.
 	// With that setting it may use all of the reserve.
 	Frees
+	// Unpins is Frees for a record that releases a pin of the log, also without KeepUnconsumed.
+	Unpins
 )
 
 // Appended describes a stored batch.
@@ -52,7 +54,7 @@ func (r *Replica) Append(ctx context.Context, batch *store.Batch, wait Wait) (_ 
 	records := int64(batch.Len())
 	// A failed message that cannot be sent back would hold its queue on a full disk for good.
 	reserve := wait >= Internal || wait == WaitIfFailover && r.meta.KeepsUnconsumed()
-	at, err := r.store().Append(ctx, batch, store.AppendOptions{NoWait: noWait, UseReserve: reserve, Frees: wait == Frees && r.meta.KeepsUnconsumed()})
+	at, err := r.store().Append(ctx, batch, store.AppendOptions{NoWait: noWait, UseReserve: reserve, Frees: wait == Unpins || wait == Frees && r.meta.KeepsUnconsumed()})
 	if err != nil && !errors.Is(err, store.ErrFlushTimeout) {
 		return Appended{}, r.writeError(err)
 	}

@@ -147,7 +147,12 @@ func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full bool) e
 		return link.syncer.ApplyPending(ctx)
 	}
 	first, err := r.readMasterFirst(ctx, link.conn) // before the tables, which then are as new as its deletions
-	if err := errors.Join(err, link.syncer.Sync(ctx, status.MasterEnd)); err != nil {
+	sync := func() error { return link.syncer.Sync(ctx, status.MasterEnd) }
+	syncErr := sync()
+	if store.IsDiskFull(syncErr) && first > r.store().Positions().Min { // old tables would keep the disk full
+		syncErr = r.store().WithReserve(sync)
+	}
+	if err := errors.Join(err, syncErr); err != nil {
 		return err
 	}
 	r.settingsCopied.Store(true)

@@ -24,12 +24,6 @@ func withSentinel(err error) error {
 	return protocol.Tagged(err.Error(), protocol.ErrDiskFull, protocol.ErrFenced, err)
 }
 
-// HasReserve reports whether only the disk guard refuses writes, and a topic's deletion still fits.
-func (s *Storage) HasReserve() bool {
-	full, guarded := s.Store().Err().(*store.DiskFullError)
-	return guarded && full.Free >= min(full.Min/2, 4<<10)
-}
-
 // Refusal describes an error that blocks writes, for producers and the status.
 func (s *Storage) Refusal(err error) string {
 	var full *store.DiskFullError
