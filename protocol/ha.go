@@ -111,6 +111,8 @@ type ReadReplicaResponse struct {
 	Beginning []byte   // the state that precedes the log; empty if the log begins at position 1
 	Records   [][]byte // log entries starting at From, all of one epoch
 	Epoch     int64    // the epoch of Records
+
+	Pauses [][2]time.Time // start and end of the periods that do not count towards the age of messages
 }
 
 // ReadBackupRequest reads the next part of a backup of all broker groups in the broker's process.

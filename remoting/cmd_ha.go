@@ -3,6 +3,9 @@ package remoting
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
+	"strings"
+	"time"
 
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -51,6 +54,7 @@ func readReplicaResponse(b *binder, r *protocol.ReadReplicaResponse) {
 	b.long("lastEpoch", &r.LastEpoch)
 	b.long("promised", &r.Promised)
 	b.long("epoch", &r.Epoch)
+	b.periods("pauses", &r.Pauses)
 	if !b.decoding {
 		for _, part := range append([][]byte{r.Beginning}, r.Records...) {
 			b.f.Body = append(binary.BigEndian.AppendUint32(b.f.Body, uint32(len(part))), part...)
@@ -69,6 +73,26 @@ func readReplicaResponse(b *binder, r *protocol.ReadReplicaResponse) {
 			r.Beginning = rest[4:end]
 		}
 		rest = rest[end:]
+	}
+}
+
+// periods binds an optional list of periods in Unix milliseconds, as in "5 9,20 30".
+func (b *binder) periods(name string, v *[][2]time.Time) {
+	var parts []string
+	for _, p := range *v {
+		parts = append(parts, fmt.Sprint(p[0].UnixMilli(), p[1].UnixMilli()))
+	}
+	text := strings.Join(parts, ",")
+	if b.text(name, &text, omitZero); !b.decoding || text == "" {
+		return
+	}
+	for part := range strings.SplitSeq(text, ",") {
+		var from, to int64
+		if _, err := fmt.Sscan(part, &from, &to); err != nil {
+			b.check(fmt.Errorf("field %s is not a list of periods: %w", name, err))
+			return
+		}
+		*v = append(*v, [2]time.Time{time.UnixMilli(from), time.UnixMilli(to)})
 	}
 }
 

@@ -125,6 +125,7 @@ func examplesOf() []example {
 		}, protocol.NoResponse{}),
 		exchange(protocol.ReadReplicaRequest{From: 1, Beginning: true, ProbeDisk: true, ProbeNameServers: true}, protocol.ReadReplicaResponse{
 			First: 1, End: 2, Confirmed: 3, LastEpoch: 4, Promised: 5, Epoch: 6, Beginning: []byte("{}"), Records: [][]byte{[]byte("a"), []byte("bc")},
+			Pauses: [][2]time.Time{{time.UnixMilli(5), time.UnixMilli(9)}, {time.UnixMilli(20), time.UnixMilli(30)}},
 		}),
 		exchange(protocol.ListScheduledRequest{Topic: "T", After: 1}, protocol.ListScheduledResponse{
 			Messages: []protocol.ScheduledRecord{{Topic: "T", Due: at, Record: []byte("record")}}, Next: 2,

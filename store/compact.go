@@ -162,7 +162,7 @@ func (c *compactor) see(rec []byte) {
 	}
 	if v.SysFlag()&message.FlagCompacted == 0 {
 		// The topic was deleted during a send, and created again with another policy.
-		if retention := c.s.retention(); retention < 0 || e.offset >= c.held || c.now-v.StoreTime() < retention.Milliseconds() {
+		if retention := c.s.retention(); retention < 0 || e.offset >= c.held || v.StoreTime() > c.s.cutoff(retention) {
 			c.latest = append(c.latest, e)
 		}
 		return

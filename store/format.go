@@ -17,7 +17,7 @@ const (
 	baseFormat    = 1 // of a new directory
 	stateFormat   = 2 // from its first state record on
 	carryFormat   = 3 // from its first record of Store.Carry on
-	recordFormat  = 4 // only by Store.RequireFormat
+	recordFormat  = 4 // by Store.RequireFormat, or from its first pause on
 	currentFormat = recordFormat
 )
 

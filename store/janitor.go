@@ -121,6 +121,7 @@ func (s *Store) tidy(ticked, checkpointDue bool) {
 	s.measureDisk()
 	s.retain(ticked)
 	if ticked {
+		s.savePauses()
 		s.repairIfTransient()
 	}
 	if checkpointDue {

@@ -157,7 +157,7 @@ func (s *Store) expired(files []*logFile) (aged, forced int, force DeletionReaso
 	}
 	synced := s.indexUpTo() // of a log that has to be confirmed, what is in the queues
 	retention := s.retention()
-	cutoff := nowMillis() - retention.Milliseconds()
+	cutoff := s.cutoff(retention)
 	for n := range len(files) - 1 {
 		f, next := files[n], files[n+1]
 		if f.log.Load() != nil || next.base-1 > synced {

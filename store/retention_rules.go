@@ -47,7 +47,7 @@ func (s *Store) keptFrom(q *queue, rule Rule, why DeletionReason) (int64, error)
 	case why != DeletedForAge || rule.Retention == 0 && q.sparse.Load() == nil: // then its files tell the age
 		return rule.heldFrom(), nil
 	}
-	cutoff := time.UnixMilli(nowMillis()).Add(-retention)
+	cutoff := time.UnixMilli(s.cutoff(retention))
 	if first, err := s.EarliestStoreTime(q.key.Topic, q.key.ID); err == nil && !first.Before(cutoff) {
 		return 0, nil
 	}

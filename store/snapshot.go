@@ -18,6 +18,7 @@ import (
 
 // Snapshot is the content of a running store at one instant, as the files of a data directory
 // for broker ID 0. It omits the consume queues and the key index, which [Open] rebuilds.
+// The time until that Open does not count towards the age of the records.
 //
 // Appends, compaction and retention continue while it is read. Retention only waits with the
 // log files that have not been read yet, so read a Snapshot to its end or close it. It is not
@@ -116,6 +117,7 @@ func (p *Snapshot) list(log []*logFile, lastSize int64) error {
 	mark := make([]byte, syncedSize)
 	copy(mark, syncedSlotOf(p.last, 0))
 	add(path.Join(commitLogName, syncedName), mark)
+	add(pausesName, encodePauses(nowMillis(), s.pauses.all()))
 
 	id, err := readIdentity(s.cfg.Dir) // the format is raised before a record needs it
 	if id == nil {

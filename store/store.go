@@ -92,6 +92,7 @@ type Store struct {
 	reserve      *vfs.Reserve
 	configBytes  atomic.Int64 // size of the owner's files, for the reserve
 	trimmer      trimmer
+	pauses       pauses
 	damages      damages
 
 	checkpointed lastCheckpoint
@@ -179,6 +180,9 @@ func open(cfg Config, disk vfs.FS) (_ *Store, err error) {
 		return nil, fmt.Errorf("store: open %s: %w", cfg.Dir, err)
 	}
 	if err := s.startAppends(); err != nil {
+		return nil, fmt.Errorf("store: open %s: %w", cfg.Dir, err)
+	}
+	if err := s.loadPauses(); err != nil {
 		return nil, fmt.Errorf("store: open %s: %w", cfg.Dir, err)
 	}
 	s.flusher.wake = make(chan struct{}, 1)

@@ -99,6 +99,9 @@ func (r *Replica) copySettings(ctx context.Context) error {
 		return fmt.Errorf("topics and groups of the master: %w", err)
 	}
 	defer conn.Close()
+	if _, err := r.readMasterLog(ctx, conn); err != nil {
+		return err
+	}
 	return r.meta.NewSyncer(conn).SyncSettings(ctx, status.MasterEnd)
 }
 
@@ -146,7 +149,7 @@ func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full bool) e
 	if !full {
 		return link.syncer.ApplyPending(ctx)
 	}
-	first, err := r.readMasterFirst(ctx, link.conn) // before the tables, which then are as new as its deletions
+	first, err := r.readMasterLog(ctx, link.conn) // before the tables, which then are as new as its deletions
 	sync := func() error { return link.syncer.Sync(ctx, status.MasterEnd) }
 	syncErr := sync()
 	if store.IsDiskFull(syncErr) && first > r.store().Positions().Min { // old tables would keep the disk full
@@ -162,8 +165,8 @@ func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full bool) e
 	return r.state.tablesRestored()
 }
 
-// readMasterFirst returns the first position of the master's log.
-func (r *Replica) readMasterFirst(ctx context.Context, master protocol.Handler) (int64, error) {
+// readMasterLog copies the pauses of the master's log, and returns its first position.
+func (r *Replica) readMasterLog(ctx context.Context, master protocol.Handler) (int64, error) {
 	log, err := protocol.Call(ctx, master, &protocol.ReadReplicaRequest{})
 	switch {
 	case errors.Is(err, protocol.ErrNotSupported): // an old master or a custom transport: the slave's rules decide
@@ -171,6 +174,7 @@ func (r *Replica) readMasterFirst(ctx context.Context, master protocol.Handler) 
 	case err != nil:
 		return 0, fmt.Errorf("start of the master's log: %w", err)
 	}
+	r.store().AddPauses(log.Pauses)
 	return log.First, nil
 }
 

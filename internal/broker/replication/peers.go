@@ -100,11 +100,12 @@ func (r *Replica) listedSlaves(ctx context.Context) (_ []string, reached bool) {
 // maxReadBytes limits the records of one ReadReplica response, apart from the last one.
 const maxReadBytes = 1 << 20
 
-// ReadReplica serves a master that inspects this replica or restores records from it.
+// ReadReplica serves another replica that inspects this one or restores records from it.
 func (r *Replica) ReadReplica(ctx context.Context, _ *node.Session, q *protocol.ReadReplicaRequest) (*protocol.ReadReplicaResponse, error) {
 	log := replicaLog{r}
 	resp := &protocol.ReadReplicaResponse{LastEpoch: r.lastEpoch(), Promised: localEpochs{r.state}.Highest(), Confirmed: log.Confirmed()}
 	resp.First, resp.End = log.Bounds()
+	resp.Pauses = r.store().Pauses()
 	if q.ProbeDisk {
 		if err := errors.Join(r.storage.Err(), r.state.update(func(*savedState) bool { return true })); err != nil {
 			return nil, r.storage.WriteError(err)

@@ -52,6 +52,7 @@ func (r *Replica) restoreFromSlaves(ctx context.Context, before func()) (asked b
 		if p.log.End > end && !r.storage.ReadOnly() && (r.cfg.Sync || r.state.wasCut || r.state.newLog || p.log.Confirmed > end) {
 			before()
 			r.store().AwaitEpoch()
+			r.store().AddPauses(p.log.Pauses)
 			switch extended, err := r.copyLog(ctx, p, end); {
 			case err != nil:
 				return fmt.Errorf("restore the log from the slave at %s: %w", p.addr, err)

@@ -1,0 +1,177 @@
+package store
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/vfs"
+)
+
+const (
+	pausesName    = "pauses"
+	pausesMagic   = 0x504D5150 // "PMQP"
+	pausesVersion = 1
+	// minPause is the shortest pause that is worth a newer storage format, in milliseconds.
+	minPause = 1000
+)
+
+// pause is a period that does not count towards the age of earlier records, in Unix milliseconds.
+type pause struct{ from, to int64 }
+
+// pauses is the content of the file "pauses".
+//
+//	magic 4, version 4, time of the snapshot or 0 once it was opened 8, number of pauses 4
+//	per pause: from 8, to 8
+//	CRC-32C of all before 4
+type pauses struct {
+	list atomic.Pointer[[]pause] // sorted and disjoint
+
+	mu      sync.Mutex // serializes changes and writes of the file
+	unsaved atomic.Bool
+}
+
+// Pauses returns the start and end of the periods that do not count towards the age of records:
+// each lasts from a [Snapshot] to the first Open of its files.
+func (s *Store) Pauses() (list [][2]time.Time) {
+	for _, p := range s.pauses.all() {
+		list = append(list, [2]time.Time{time.UnixMilli(p.from), time.UnixMilli(p.to)})
+	}
+	return list
+}
+
+// AddPauses merges the [Store.Pauses] of another replica of the log into this store's. If they
+// cannot be saved, they apply nevertheless and the store tries again.
+func (s *Store) AddPauses(list [][2]time.Time) {
+	for _, p := range list {
+		s.pauses.add(pause{max(millisOf(p[0]), 0), millisOf(p[1])})
+	}
+	if !s.closed.Load() {
+		s.savePauses()
+	}
+}
+
+func (p *pauses) all() []pause {
+	if list := p.list.Load(); list != nil {
+		return *list
+	}
+	return nil
+}
+
+func (p *pauses) add(added pause) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if added.to < added.from || added.to-added.from < minPause {
+		return
+	}
+	var merged []pause
+	all := append(slices.Clone(p.all()), added)
+	slices.SortFunc(all, func(a, b pause) int { return cmp.Compare(a.from, b.from) })
+	for _, next := range all {
+		if last := len(merged) - 1; last >= 0 && next.from <= merged[last].to {
+			merged[last].to = max(merged[last].to, next.to)
+		} else {
+			merged = append(merged, next)
+		}
+	}
+	if !slices.Equal(merged, p.all()) {
+		p.list.Store(&merged)
+		p.unsaved.Store(true)
+	}
+}
+
+// cutoff returns the store time before which records are older than a retention.
+func (s *Store) cutoff(retention time.Duration) int64 {
+	now := nowMillis()
+	cutoff := now - retention.Milliseconds()
+	for _, p := range slices.Backward(s.pauses.all()) {
+		if to := min(p.to, now); cutoff < to && p.from < to {
+			cutoff -= to - p.from
+		}
+	}
+	return cutoff
+}
+
+// loadPauses reads the file when the store opens, and ends the pause of a snapshot.
+func (s *Store) loadPauses() error {
+	path := filepath.Join(s.cfg.Dir, pausesName)
+	data, err := vfs.ReadFile(path)
+	since, list, ok := parsePauses(data)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		// Earlier releases did not record the time. Only a snapshot has a mark with sequence 0.
+		if ok = true; s.mark.whole && s.mark.sequence == 0 {
+			since = s.mu.storeTime
+		}
+	case err != nil:
+		return fmt.Errorf("read %s: %w", pausesName, err)
+	}
+	if !ok {
+		s.cfg.Logger.Warn("store: a corrupt file is replaced; the age of all records restarts", "file", path)
+		since = 1
+	}
+	s.pauses.list.Store(&list)
+	if s.pauses.unsaved.Store(since > 0); since > 0 && s.log.written.Load() >= s.log.min() {
+		s.pauses.add(pause{since, nowMillis()})
+	}
+	s.savePauses()
+	return nil
+}
+
+// savePauses saves what has changed. The janitor repeats it after an error.
+func (s *Store) savePauses() {
+	p := &s.pauses
+	if !p.unsaved.Load() || s.damage != nil {
+		return
+	}
+	var err error
+	if len(p.all()) > 0 { // earlier releases would delete the records too early
+		err = s.saveFormat(recordFormat)
+	}
+	p.mu.Lock()
+	if err == nil && (len(p.all()) == 0 || s.format.Load() >= recordFormat) { // else one was added meanwhile
+		err = replaceFile(filepath.Join(s.cfg.Dir, pausesName), encodePauses(0, p.all()), s.log.disk)
+		p.unsaved.Store(err != nil)
+	}
+	p.mu.Unlock()
+	if err != nil && !IsDiskFull(err) { // a full disk is reported anyway
+		s.cfg.Logger.Warn("store: cannot save the time for which a backup lay unused; retrying later", "dir", s.cfg.Dir, "err", err)
+	}
+}
+
+func encodePauses(snapshotAt int64, list []pause) []byte {
+	be := binary.BigEndian
+	b := be.AppendUint32(be.AppendUint32(nil, pausesMagic), pausesVersion)
+	b = be.AppendUint32(be.AppendUint64(b, uint64(snapshotAt)), uint32(len(list)))
+	for _, p := range list {
+		b = be.AppendUint64(be.AppendUint64(b, uint64(p.from)), uint64(p.to))
+	}
+	return be.AppendUint32(b, crc32.Checksum(b, castagnoli))
+}
+
+func parsePauses(b []byte) (snapshotAt int64, list []pause, ok bool) {
+	if len(b) < 4 {
+		return 0, nil, false
+	}
+	body, sum := b[:len(b)-4], binary.BigEndian.Uint32(b[len(b)-4:])
+	r := checkpointReader{b: body}
+	if r.u32() != pausesMagic || r.u32() != pausesVersion || crc32.Checksum(body, castagnoli) != sum {
+		return 0, nil, false
+	}
+	snapshotAt = r.i64()
+	for range r.count(8 + 8) {
+		list = append(list, pause{r.i64(), r.i64()})
+	}
+	if r.bad || len(r.b) > 0 {
+		return 0, nil, false
+	}
+	return snapshotAt, list, true
+}
