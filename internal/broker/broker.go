@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -91,6 +92,8 @@ type Broker struct {
 	lastSession atomic.Uint64
 	conns       atomic.Int64
 	puts, gets  rate
+
+	missedDeletions sync.Map // names of topics that were deleted since this broker stopped
 }
 
 // Start recovers the store, listens, takes a role and registers with the name
@@ -156,6 +159,7 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 	env.Tasks.Every(cfg.PersistInterval, b.remoteFetcher())
 	env.Tasks.Every(cfg.ClientScan, b.expireClients)
 	env.Tasks.Every(cfg.PersistInterval, b.recordMaintainer())
+	env.Tasks.Every(cfg.PersistInterval, b.inheritConfigured)
 	env.Log.Info("broker started", "addr", b.addr, "dir", cfg.Store.Dir)
 	return b, nil
 }

@@ -7,9 +7,17 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 )
 
-// Inherited collects the settings for an added broker group from the master of each other
-// group, or else from its member with the latest table. The brokers may have stopped.
+// Inherited collects the settings for an added broker group. The brokers may have stopped.
 func Inherited(brokers []*Broker) (in metadata.Inherited) {
+	for _, b := range settingsSources(brokers) {
+		in.Add(b.meta.Tables, b.missedDeletion)
+	}
+	return in
+}
+
+// settingsSources returns the master of each broker group, or else its member with the latest
+// table. Stopped brokers come last, because they may have missed changes.
+func settingsSources(brokers []*Broker) (ordered []*Broker) {
 	rank := func(b *Broker) []int64 {
 		_, version := b.meta.Groups.Snapshot()
 		var master int64
@@ -22,14 +30,14 @@ func Inherited(brokers []*Broker) (in metadata.Inherited) {
 		return cmp.Or(cmp.Compare(a.env.Name, b.env.Name), slices.Compare(rank(b), rank(a)))
 	})
 	sources := slices.CompactFunc(sorted, func(a, b *Broker) bool { return a.env.Name == b.env.Name })
-	for _, stopped := range []bool{false, true} { // a stopped broker may have missed changes
+	for _, stopped := range []bool{false, true} {
 		for _, b := range sources {
-			if stopped == (b.env.Tasks.Context().Err() != nil) {
-				in.Add(b.meta.Tables)
+			if stopped == b.stopped() {
+				ordered = append(ordered, b)
 			}
 		}
 	}
-	return in
+	return ordered
 }
 
 // Readers collects the queues in which consumers may hold an offset, for the empty brokers that

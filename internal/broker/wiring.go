@@ -107,6 +107,7 @@ func (b *Broker) wireCore() error {
 	cfg := &b.cfg
 	cfg.Metadata.Failover, cfg.Metadata.FS = cfg.Store.Confirming, &b.disk
 	cfg.Metadata.RequireFormat = func(format int) error { return b.storage.Store().RequireFormat(format) }
+	cfg.Metadata.Elsewhere = b.attributesElsewhere
 	intact, damaged := cfg.Metadata.Inspect()
 	b.state.NoteTables(intact, damaged)
 	cfg.Metadata.Intact = intact
@@ -139,6 +140,7 @@ func (b *Broker) wireCore() error {
 			b.locks.DropTopic(topic)
 			b.pullers.DeleteTopic(topic)
 			b.stats.DropTopic(topic)
+			b.noteDeletion(topic)
 		},
 		TopicCreated: func() { b.replica.ReplicateCommit(b.env.Tasks.Context(), false) },
 	})

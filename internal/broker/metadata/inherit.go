@@ -1,10 +1,11 @@
 package metadata
 
 import (
+	"errors"
 	"maps"
 	"reflect"
+	"time"
 
-	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -29,8 +30,8 @@ func (in *Inherited) Restart(broker, group, topic string, queue int) {
 }
 
 // Add takes the settings of one broker. Those of an earlier one win, unless they are defaults.
-// Queue counts and permissions are each broker's own.
-func (in *Inherited) Add(t Tables) {
+// Queue counts and permissions are each broker's own. It skips the topics that are deleted.
+func (in *Inherited) Add(t Tables, deleted func(topic string) bool) {
 	if in.groups == nil {
 		in.groups, in.attributes = make(map[string]protocol.GroupConfig), make(map[string]protocol.Attributes)
 	}
@@ -49,7 +50,7 @@ func (in *Inherited) Add(t Tables) {
 	}
 	configs, _ := t.Topics.Snapshot()
 	for _, c := range configs {
-		if in.attributes[c.Name] == "" && c.Attributes != "" {
+		if in.attributes[c.Name] == "" && c.Attributes != "" && !deleted(c.Name) {
 			in.attributes[c.Name] = c.Attributes
 		}
 	}
@@ -70,19 +71,42 @@ func (m *Metadata) inherit() error {
 		groups = append(groups, c)
 		m.logGroup(name)
 	}
-	var configs []protocol.TopicConfig
-	for name, attributes := range in.attributes {
-		if c, ok := m.Topics.Stored(name); ok && topics.IsCompacted(c.Attributes) == topics.IsCompacted(attributes) {
-			c.Attributes = attributes
-			configs = append(configs, c)
-			m.logTopic(name)
+	if len(groups) > 0 {
+		if err := m.editGroups(groups, nil); err != nil {
+			return err
 		}
 	}
-	if len(groups)+len(configs) == 0 {
+	_, err := m.inheritAttributes(in.attributes)
+	return err
+}
+
+// InheritConfigured gives the topics that ApplyConfig has created the attributes that lookUp finds in
+// other broker groups. Call it periodically after the start, when those can be reached. It does
+// nothing once it has succeeded, or at a slave.
+func (m *Metadata) InheritConfigured(lookUp func(names []string) (map[string]protocol.Attributes, error)) error {
+	names := m.configured.Swap(nil)
+	if names == nil || m.slave.Load() {
 		return nil
 	}
-	if err := m.editGroups(groups, nil); err != nil {
-		return err
+	elsewhere, lookUpErr := lookUp(*names)
+	changed, err := m.inheritAttributes(elsewhere)
+	if changed {
+		m.hooks.TopicCreated()
 	}
-	return m.editTopics(configs, nil)
+	if err = errors.Join(lookUpErr, err); err != nil {
+		m.configured.CompareAndSwap(nil, names)
+	}
+	return err
+}
+
+func (m *Metadata) inheritAttributes(elsewhere map[string]protocol.Attributes) (changed bool, err error) {
+	if len(elsewhere) == 0 {
+		return false, nil
+	}
+	configs, err := m.Topics.Inherit(time.Now(), elsewhere)
+	for _, c := range configs {
+		m.logTopic(c.Name)
+		m.TopicChanged(c.Name, c.ReadQueues)
+	}
+	return len(configs) > 0, err
 }

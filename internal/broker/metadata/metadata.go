@@ -28,7 +28,8 @@ type Config struct {
 	Disk   *store.Disk // injects faults; nil outside a Cluster
 	FS     *vfs.FS     // writes the files; the broker derives it from Disk
 
-	RequireFormat func(format int) error // store.Store.RequireFormat
+	RequireFormat func(format int) error                              // store.Store.RequireFormat
+	Elsewhere     func(names []string) map[string]protocol.Attributes // see topics.Options
 
 	Failover  bool      // a master logs its changes
 	Intact    TableSet  // the result of Inspect
@@ -60,7 +61,7 @@ func OpenTables(env node.Env, cfg Config) (t Tables, err error) {
 	beforeJournal := func() error { return cfg.RequireFormat(journalFormat) }
 	if t.Topics, err = topics.Open(time.Now(), topics.Options{
 		File: cfg.file(TopicTable), NoSync: cfg.NoSync, Disk: cfg.FS, Logger: env.Log,
-		Cluster: env.Cluster, Broker: env.Name, AutoCreate: cfg.AutoCreate, DefaultQueues: cfg.DefaultQueues,
+		Cluster: env.Cluster, Broker: env.Name, AutoCreate: cfg.AutoCreate, DefaultQueues: cfg.DefaultQueues, Elsewhere: cfg.Elsewhere,
 		BeforeSave: func(c protocol.TopicConfig) error { return cfg.RequireFormat(topicFormat(c)) }, BeforeJournal: beforeJournal,
 	}); err != nil {
 		return t, err
@@ -113,6 +114,7 @@ type Metadata struct {
 	format     int // that the directory needed at the start
 	deletions  deletions
 	retentions atomic.Pointer[retentions]
+	configured atomic.Pointer[[]string] // topics that ApplyConfig has created; see InheritConfigured
 
 	unlogged     unlogged
 	unregistered atomic.Bool      // a slave has applied topic changes since its last sync

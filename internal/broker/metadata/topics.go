@@ -73,15 +73,21 @@ func (m *Metadata) ApplyConfig() error {
 		c.Attributes = topics.Compacted
 		configs = append(configs, c)
 	}
+	var created []string
 	for _, c := range configs {
 		name, n := c.Name, c.WriteQueues
-		if had, ok := m.Topics.Get(name); ok && max(had.ReadQueues, had.WriteQueues) > n {
+		if had, ok := m.Topics.Get(name); !ok {
+			created = append(created, name)
+		} else if max(had.ReadQueues, had.WriteQueues) > n {
 			m.env.Log.Warn("a topic keeps more queues than are configured: use Admin.CreateTopic to reduce them",
 				"topic", name, "readQueues", had.ReadQueues, "writeQueues", had.WriteQueues, "configured", n)
 		}
 	}
 	if _, err := m.Topics.Ensure(time.Now(), configs...); err != nil {
 		return err
+	}
+	if len(created) > 0 {
+		m.configured.Store(&created)
 	}
 	if err := cmp.Or(m.inherit(), m.declareSubscriptions()); err != nil {
 		return err

@@ -33,6 +33,10 @@ type Options struct {
 	DefaultQueues int     // queues of the template; 0 = 8
 	Logger        *slog.Logger
 
+	// Elsewhere, if not nil, returns the attributes of those topics that other broker groups have.
+	// It is called without a lock before a request creates topics here, and may block.
+	Elsewhere func(names []string) map[string]protocol.Attributes
+
 	// See statefile.TableConfig.
 	BeforeSave    func(protocol.TopicConfig) error
 	BeforeJournal func() error
@@ -204,7 +208,7 @@ func (t *Table) Ensure(now time.Time, configs ...protocol.TopicConfig) (changed 
 }
 
 // Put atomically creates topics or replaces their configs. Attributes are applied as
-// changes to the existing ones. An identical config is not a change, and the last config
+// changes to the existing ones, or to those of Options.Elsewhere. An identical config is not a change, and the last config
 // with a name wins. Java: TopicConfigManager.updateTopicConfig, updateTopicConfigList.
 //
 // Errors: InvalidParameter for an illegal name, a system topic or a config out of range,
@@ -215,9 +219,13 @@ func (t *Table) Put(now time.Time, configs ...protocol.TopicConfig) (changed boo
 			return false, err
 		}
 	}
+	elsewhere := t.elsewhere(configs...)
 	diff, err := t.Update(now, func(tx *tx) (err error) {
 		for _, c := range configs {
 			old, exists := tx.Get(c.Name)
+			if theirs, ok := elsewhere[c.Name]; ok && !exists {
+				old.Attributes, c.Attributes = applyRemovals(theirs, c.Attributes)
+			}
 			if c.Attributes, err = alter(c.Name, old.Attributes, c.Attributes, !exists); err != nil {
 				return err
 			}
@@ -248,10 +256,12 @@ func (t *Table) AutoCreate(now time.Time, name, defaultTopic string, clientQueue
 		return protocol.TopicConfig{}, false, protocol.Errorf(protocol.NoPermission,
 			"topic[%s] is reserved for the system, and a send cannot create it; send to another topic", name)
 	}
+	elsewhere := t.elsewhere(protocol.TopicConfig{Name: name})
 	diff, err := t.Update(now, func(tx *tx) (err error) {
 		var exists bool
 		if config, exists = tx.Get(name); !exists {
 			config, err = t.fromTemplate(name, defaultTopic, clientQueues)
+			config.Attributes = elsewhere[name]
 		}
 		tx.Put(config)
 		return err
@@ -306,9 +316,11 @@ func (t *Table) Make(now time.Time, configs ...protocol.TopicConfig) (created bo
 	if !missing {
 		return false, nil
 	}
+	elsewhere := t.elsewhere(configs...)
 	diff, err := t.Update(now, func(tx *tx) error {
 		for _, c := range configs {
 			if _, ok := tx.Get(c.Name); !ok {
+				c.Attributes = cmp.Or(c.Attributes, elsewhere[c.Name])
 				tx.Put(c)
 			}
 		}
