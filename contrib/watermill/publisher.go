@@ -47,14 +47,15 @@ func NewPublisher(ctx context.Context, cfg PublisherConfig) (p *Publisher, err e
 	return p, nil
 }
 
-// Publish sends the messages in order, each under its own context, and returns when they are
-// stored. It stops at the first error.
+// Publish sends the messages in order, and returns when they are stored. It stops at the first
+// error. Producer.SendTimeout limits each send. A message's context supplies only values, because
+// middleware such as Timeout cancels it before the router publishes the message.
 func (p *Publisher) Publish(topic string, messages ...*message.Message) error {
 	for _, msg := range messages {
 		m, err := encode(topic, msg)
 		if err == nil {
 			m.ShardingKey = p.shardingKey(topic, msg)
-			_, err = p.producer.Send(msg.Context(), m)
+			_, err = p.producer.Send(context.WithoutCancel(msg.Context()), m)
 		}
 		if err != nil {
 			return fmt.Errorf("publish message %q: %w", msg.UUID, err)

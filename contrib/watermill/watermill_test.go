@@ -2,12 +2,14 @@ package watermill_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/components/delay"
 	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/ThreeDotsLabs/watermill/message/router/middleware"
 	"github.com/ThreeDotsLabs/watermill/pubsub/tests"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -112,6 +114,45 @@ func TestDelayComponentSetsTheTimeOfDelivery(t *testing.T) {
 		assert.InDelta(t, 600, time.Since(began).Seconds(), 1)
 		msg.Metadata.Set(delay.DelayedUntilKey, "soon")
 		require.ErrorIs(t, pub.Publish("T", msg), pocketmq.ErrIllegalMessage)
+	})
+}
+
+func TestAMessageIsPublishedAgainAfterTheTimeoutMiddleware(t *testing.T) {
+	for name, handler := range map[string]message.HandlerFunc{
+		"by the router":  message.PassthroughHandler,
+		"by PoisonQueue": func(*message.Message) ([]*message.Message, error) { return nil, errors.New("bad") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := mqtest.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"in": 1, "out": 1}})
+				pub, sub := pubSub(t, watermill.SubscriberConfig{Cluster: c, Group: "g"})
+				router, err := message.NewRouter(message.RouterConfig{}, nil)
+				require.NoError(t, err)
+				poison, err := middleware.PoisonQueue(pub, "out")
+				require.NoError(t, err)
+				router.AddMiddleware(poison, middleware.Timeout(time.Second))
+				router.AddHandler("h", "in", sub, "out", pub, handler)
+				go func() { assert.NoError(t, router.Run(t.Context())) }()
+				<-router.Running()
+				require.NoError(t, pub.Publish("in", message.NewMessage("1", nil), message.NewMessage("2", nil)))
+				time.Sleep(3 * time.Second)
+				assert.Len(t, mqtest.Messages(t, c, "out"), 2)
+				require.NoError(t, router.Close())
+			})
+		})
+	}
+}
+
+func TestSendTimeoutLimitsAPublish(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := mqtest.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		pub, err := watermill.NewPublisher(t.Context(), watermill.PublisherConfig{Cluster: c, Producer: pocketmq.ProducerConfig{SendTimeout: 2 * time.Second}})
+		require.NoError(t, err)
+		require.NoError(t, c.Pause("broker-a", 0))
+		began := time.Now()
+		assert.ErrorIs(t, pub.Publish("T", message.NewMessage("1", nil)), pocketmq.ErrTimeout)
+		assert.LessOrEqual(t, time.Since(began), 2*time.Second)
+		require.NoError(t, c.Resume("broker-a", 0))
 	})
 }
 
