@@ -78,6 +78,9 @@ type GetAllConsumerOffsetRequest struct {
 	Own []OwnOffset
 	// Epoch is the last epoch of the log that Own refers to; 0 = unknown.
 	Epoch int64
+	// OnlyOwn requests GetAllConsumerOffsetResponse.Own in place of the table. A starting
+	// master sends it to its slaves.
+	OnlyOwn bool
 }
 
 func (*GetAllConsumerOffsetRequest) response(*GetAllConsumerOffsetResponse) {}
@@ -89,6 +92,8 @@ type GetAllConsumerOffsetResponse struct {
 	// Position is a log position at or after every message that the offsets cover. It is 0
 	// if the broker does not report it.
 	Position int64
+	// Own lists the offsets that a slave has not passed to its master, if the request has OnlyOwn.
+	Own []OwnOffset
 }
 
 // DelayProgress is a broker's progress in delivering delayed messages.

@@ -23,18 +23,23 @@ func metadataCommands() []codec {
 
 func allOffsetsRequest(b *binder, q *protocol.GetAllConsumerOffsetRequest) {
 	b.long(fieldEpoch, &q.Epoch, omitZero)
+	b.bool("onlyOwn", &q.OnlyOwn, omitZero)
 	if len(q.Own) == 0 && len(b.f.Body) == 0 {
 		return // no body to write or to read
 	}
-	b.object(func(o object) {
-		list(o, "ownOffsets", &q.Own, func(o object, own *protocol.OwnOffset) {
-			decoded(b, &own.GroupOffset, protocol.GroupOffset{QueueID: -1, Offset: -1})
-			o.text("group", &own.Group)
-			o.long("moved", &own.Moved)
-			o.long("offset", &own.Offset)
-			o.int("queueId", &own.QueueID)
-			o.text("topic", &own.Topic)
-		})
+	b.object(func(o object) { o.ownOffsets(&q.Own) })
+}
+
+const memberOwnOffsets = "ownOffsets"
+
+func (o object) ownOffsets(all *[]protocol.OwnOffset) {
+	list(o, memberOwnOffsets, all, func(o object, own *protocol.OwnOffset) {
+		decoded(o.b, &own.GroupOffset, protocol.GroupOffset{QueueID: -1, Offset: -1})
+		o.text("group", &own.Group)
+		o.long("moved", &own.Moved)
+		o.long("offset", &own.Offset)
+		o.int("queueId", &own.QueueID)
+		o.text("topic", &own.Topic)
 	})
 }
 
@@ -49,6 +54,9 @@ func allOffsetsResponse(b *binder, r *protocol.GetAllConsumerOffsetResponse) {
 			member(o, "movedTable", &r.Moves, (*writer).groupOffsets, groupOffsetsOf)
 			o.long("moved", &r.Moved)
 			o.long("movedBefore", &r.MovedBefore)
+		}
+		if o.has(memberOwnOffsets, len(r.Own) > 0) {
+			o.ownOffsets(&r.Own)
 		}
 	})
 	b.position(&r.Position)

@@ -193,6 +193,8 @@ func examplesOf() []example {
 		exchange(protocol.GetAllGroupConfigRequest{Page: page, WithSubscribed: true}, protocol.GetAllGroupConfigResponse{Groups: []protocol.GroupConfig{group, protocol.DefaultGroupConfig("H")}, Version: version, Total: 7}),
 		exchange(protocol.GetAllConsumerOffsetRequest{Epoch: 3, Own: []protocol.OwnOffset{{GroupOffset: protocol.GroupOffset{Group: "G", Topic: "T", QueueID: 1, Offset: 12345678901}, Moved: 3}, {GroupOffset: protocol.GroupOffset{Group: "G", Topic: "T", QueueID: 2}}}},
 			protocol.GetAllConsumerOffsetResponse{OffsetTable: exampleOffsets(version), Position: 9}),
+		exchange(protocol.GetAllConsumerOffsetRequest{OnlyOwn: true},
+			protocol.GetAllConsumerOffsetResponse{Own: []protocol.OwnOffset{{GroupOffset: protocol.GroupOffset{Group: "G", Topic: "T", QueueID: 1, Offset: 7}, Moved: 3}}}),
 		exchange(protocol.NotifyMinBrokerIDRequest{BrokerName: "b", MinBrokerID: 1, MinBrokerAddr: "127.0.0.1:1", OfflineAddr: "127.0.0.1:2", HAAddr: "127.0.0.1:3", Oneway: true}, protocol.NotifyMinBrokerIDResponse{}),
 		exchange(protocol.GetBrokerConfigRequest{}, protocol.GetBrokerConfigResponse{Settings: map[string]string{"brokerName": "b", "x": "a=b"}}),
 		exchange(protocol.GetHAStatusRequest{}, protocol.GetHAStatusResponse{

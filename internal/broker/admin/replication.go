@@ -25,6 +25,9 @@ func (h *Handlers) getAllConsumerOffset(_ context.Context, _ *node.Session, q *p
 	if err := h.Meta.MergeOffsets(q.Own, q.Epoch); err != nil {
 		return nil, err
 	}
+	if q.OnlyOwn {
+		return &protocol.GetAllConsumerOffsetResponse{Own: h.Meta.Offsets.Own(0)}, nil
+	}
 	all, err := h.Meta.Offsets.Export()
 	if err != nil {
 		return nil, protocol.Errorf(protocol.SystemError, "%v", err)

@@ -18,9 +18,9 @@ import (
 // epoch it copies what it lacks from the slave with the latest log. If that is impossible,
 // the slave keeps its confirmed records and refuses to follow.
 
-// restoreFromSlaves completes the log. asked is false if no slave responded, or too few for
-// a lost tail. It calls before ahead of the first change. Appends are then refused until an
-// epoch begins.
+// restoreFromSlaves completes the log and the offsets. asked is false if no slave responded, or
+// too few for a lost tail. It calls before ahead of the first change of the log. Appends are then
+// refused until an epoch begins.
 func (r *Replica) restoreFromSlaves(ctx context.Context, before func()) (asked bool, _ error) {
 	first, end := replicaLog{r}.Bounds()
 	q := protocol.ReadReplicaRequest{From: end, Beginning: end < first}
@@ -30,50 +30,76 @@ func (r *Replica) restoreFromSlaves(ctx context.Context, before func()) (asked b
 		if !asked || len(peers) == 0 {
 			return nil
 		}
-		p, tables := peers[0], r.state.saved.Load().LostTables
-		if p.log.Promised == 0 {
-			return nil // it has never followed a master
+		follows, err := r.restoreFrom(ctx, peers, end, before)
+		if follows && err == nil {
+			r.takeCommits(ctx, peers)
 		}
-		for _, p := range peers { // the next epoch must exceed theirs
-			if promises := (localEpochs{r.state}); p.log.Promised > promises.Highest() {
-				if err := promises.Promise(ctx, p.log.Promised); err != nil {
-					return err
-				}
-			}
-		}
-		if r.storage.ReadOnly() && r.coversCorruption(ctx, peers, end) {
-			before()
-			before = func() {}
-			if err := r.cutCorruption(ctx, end); err != nil {
-				return fmt.Errorf("remove the corrupt end of the log: %w", err)
-			}
-		}
-		// Asynchronous replication promises no more than the master had synced.
-		if p.log.End > end && !r.storage.ReadOnly() && (r.cfg.Sync || r.state.wasCut || r.state.newLog || p.log.Confirmed > end) {
-			before()
-			r.store().AwaitEpoch()
-			r.store().AddPauses(p.log.Pauses)
-			switch extended, err := r.copyLog(ctx, p, end); {
-			case err != nil:
-				return fmt.Errorf("restore the log from the slave at %s: %w", p.addr, err)
-			case !extended:
-				return nil
-			case r.state.tailLost: // the tables are intact, but the offsets were lowered
-				tables |= metadata.OffsetTable
-			default:
-				tables = metadata.AllTables
-			}
-			r.meta.ClampOffsets() // a corrupt log has kept those beyond its end
-			r.env.Log.Warn("log restored from a slave", "addr", p.addr, "from", end, "to", r.storage.Written())
-		} else if r.state.newLog {
-			tables = metadata.AllTables
-		}
-		if tables == 0 {
-			return nil
-		}
-		return errors.Join(r.restoreTables(ctx, p, tables, r.state.newLog), r.meta.InferTopicsAfter(end))
+		return err
 	})
 	return asked, err
+}
+
+// restoreFrom copies what follows end, and any lost tables, from the first peer. follows is false
+// if that peer is known not to have this master's log.
+func (r *Replica) restoreFrom(ctx context.Context, peers []peer, end int64, before func()) (follows bool, _ error) {
+	p, tables := peers[0], r.state.saved.Load().LostTables
+	if p.log.Promised == 0 {
+		return false, nil // it has never followed a master
+	}
+	for _, p := range peers { // the next epoch must exceed theirs
+		if promises := (localEpochs{r.state}); p.log.Promised > promises.Highest() {
+			if err := promises.Promise(ctx, p.log.Promised); err != nil {
+				return false, err
+			}
+		}
+	}
+	if r.storage.ReadOnly() && r.coversCorruption(ctx, peers, end) {
+		before()
+		before = func() {}
+		if err := r.cutCorruption(ctx, end); err != nil {
+			return false, fmt.Errorf("remove the corrupt end of the log: %w", err)
+		}
+	}
+	// Asynchronous replication promises no more than the master had synced.
+	if p.log.End > end && !r.storage.ReadOnly() && (r.cfg.Sync || r.state.wasCut || r.state.newLog || p.log.Confirmed > end) {
+		before()
+		r.store().AwaitEpoch()
+		r.store().AddPauses(p.log.Pauses)
+		switch extended, err := r.copyLog(ctx, p, end); {
+		case err != nil:
+			return false, fmt.Errorf("restore the log from the slave at %s: %w", p.addr, err)
+		case !extended:
+			return false, nil
+		case r.state.tailLost: // the tables are intact, but the offsets were lowered
+			tables |= metadata.OffsetTable
+		default:
+			tables = metadata.AllTables
+		}
+		r.meta.ClampOffsets() // a corrupt log has kept those beyond its end
+		r.env.Log.Warn("log restored from a slave", "addr", p.addr, "from", end, "to", r.storage.Written())
+	} else if r.state.newLog {
+		tables = metadata.AllTables
+	}
+	if tables == 0 {
+		return true, nil
+	}
+	return true, errors.Join(r.restoreTables(ctx, p, tables, r.state.newLog), r.meta.InferTopicsAfter(end))
+}
+
+// takeCommits merges the offsets that slaves accepted while the master was down, so that it
+// serves no older ones. A failure only delays that until the slave's next sync.
+func (r *Replica) takeCommits(ctx context.Context, peers []peer) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	if err := node.Each(peers, func(p peer) error {
+		resp, err := protocol.Call(ctx, p.conn, &protocol.GetAllConsumerOffsetRequest{OnlyOwn: true})
+		if err != nil {
+			return fmt.Errorf("slave at %s: %w", p.addr, err)
+		}
+		return r.meta.MergeOffsets(resp.Own, p.log.LastEpoch)
+	}); err != nil && !r.stopping() {
+		r.env.Log.Warn("commits at a slave not taken over until its next sync: their messages may be redelivered", "err", err)
+	}
 }
 
 // coversCorruption reports whether the first peer can replace all that follows end in a log that
