@@ -199,7 +199,7 @@ type ConsumerIdle struct {
 
 // OffsetJumped reports, at a consumer, that a queue resumes at another offset than
 // requested. Either the group was reset, or the offset was outside the queue because
-// of retention, a truncated log or a Seek.
+// of retention, a truncated log or a Seek, or the topic was created again.
 type OffsetJumped struct {
 	EventBase
 	Group    string

@@ -24,6 +24,8 @@ type QueryConsumerOffsetRequest struct {
 	// such a group gets 0 while the queue still has its first message. On the wire:
 	// setZeroIfNotFound = false.
 	CommittedOnly bool
+	// WithIncarnation requests QueryConsumerOffsetResponse.Incarnation. RocketMQ's brokers ignore it.
+	WithIncarnation bool
 }
 
 func (*QueryConsumerOffsetRequest) response(*QueryConsumerOffsetResponse) {}
@@ -36,6 +38,8 @@ func (q *QueryConsumerOffsetRequest) Info() Info {
 type QueryConsumerOffsetResponse struct {
 	Offset int64
 	Epoch  int64 // log epoch of Offset, as in PullMessageResponse; 0 = unknown
+
+	Incarnation string // of the queue, as in PullMessageResponse; "" = unknown
 }
 
 // UpdateConsumerOffsetRequest commits a consumer offset, which may be lower than the
@@ -47,6 +51,8 @@ type UpdateConsumerOffsetRequest struct {
 	Offset  int64
 	Oneway  bool
 	Epoch   int64 // the PullMessageResponse.Epoch of Offset; 0 = unknown
+	// Incarnation is the PullMessageResponse.Incarnation of Offset; "" = unknown.
+	Incarnation string
 	// Window is set by a consumer that gives up the queue. RocketMQ's broker ignores it.
 	Window *Window
 	// Replay is set by a consumer that has chosen its offset. The consumer group then reads every

@@ -22,6 +22,7 @@ type PullMessageRequest struct {
 	ExpressionType string        // "TAG" or "SQL92"; "" = "TAG"
 	SubVersion     int64         // the client's subscription version; 0 = any
 	Epoch          int64         // the PullMessageResponse.Epoch of Offset and CommitOffset, or AskEpoch; 0 = unknown
+	Incarnation    string        // the PullMessageResponse.Incarnation of those offsets, or AskIncarnation; "" = no check
 
 	// Resume marks a pull with HasExpression by a member that continues from the group's
 	// committed offset. Like a pull without an expression, it skips the messages that the
@@ -41,6 +42,10 @@ func (q *PullMessageRequest) Info() Info {
 // AskEpoch, as PullMessageRequest.Epoch, requests the current epoch. A broker that knows
 // it responds immediately, without a long poll.
 const AskEpoch = -1
+
+// AskIncarnation, as PullMessageRequest.Incarnation, requests the queue's incarnation. Above
+// offset 0, a broker that knows it responds immediately, without a long poll.
+const AskIncarnation = "?"
 
 // PullMessageResponse is the result of a pull, with or without messages.
 type PullMessageResponse struct {
@@ -62,6 +67,12 @@ type PullMessageResponse struct {
 	// reused their offsets, it rewinds the caller with PullOffsetMoved. MaxOffset is then
 	// the end of the queue in the request's epoch.
 	Epoch int64
+
+	// Incarnation is an opaque value that tells the queue from earlier and later ones of its
+	// name. It is set only if the request has another one, and never by RocketMQ's brokers.
+	// Pass it in later requests. If the topic has since been created again, the master ignores
+	// the caller's commits and moves it to the first message with PullOffsetMoved.
+	Incarnation string
 
 	// Cluster is set if the broker has honoured OmitOrigin. Pass it to
 	// [message.Codec.SetCluster] before decoding the records.

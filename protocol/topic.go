@@ -66,6 +66,11 @@ type TopicConfig struct {
 	// Attributes are additional settings. In a create or update request they are changes:
 	// "+name" sets one, "-name" removes one, and the others are kept.
 	Attributes Attributes `json:"attributes,omitempty"`
+
+	// Incarnation tells the topic from earlier and later ones of its name in a broker group.
+	// PocketMQ's broker chooses it when it creates the topic, and ignores it in a create or
+	// update request. Only GetAllTopicConfigRequest.WithIncarnations returns it.
+	Incarnation string `json:"incarnation,omitempty"`
 }
 
 // GetTopicStatsRequest requests the offset ranges of a topic's queues on one broker.
@@ -122,7 +127,10 @@ type GetTopicConfigResponse struct{ Config TopicConfig }
 
 // GetAllTopicConfigRequest queries a broker for its topics. Java:
 // GetAllTopicConfigRequestHeader.
-type GetAllTopicConfigRequest struct{ Page *Page } // nil = all
+type GetAllTopicConfigRequest struct {
+	Page             *Page // nil = all
+	WithIncarnations bool  // requests TopicConfig.Incarnation; a PocketMQ extension
+}
 
 func (*GetAllTopicConfigRequest) response(*GetAllTopicConfigResponse) {}
 func (*GetAllTopicConfigRequest) Info() Info                          { return Info{Code: CodeGetAllTopicConfig} }

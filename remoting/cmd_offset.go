@@ -25,10 +25,12 @@ func offsetCommands() []codec {
 					b.bool("setZeroIfNotFound", &setZero, optional)
 					decoded(b, &q.CommittedOnly, !setZero)
 				}
+				b.bool("withIncarnation", &q.WithIncarnation, omitZero)
 			},
 			func(b *binder, r *protocol.QueryConsumerOffsetResponse) {
 				b.long("offset", &r.Offset)
 				b.long(fieldEpoch, &r.Epoch, omitZero)
+				b.text(fieldIncarnation, &r.Incarnation, omitZero)
 			}),
 
 		// Java: UpdateConsumerOffsetRequestHeader.
@@ -41,6 +43,7 @@ func offsetCommands() []codec {
 				b.queue(&q.Topic, &q.QueueID)
 				b.long("commitOffset", &q.Offset)
 				b.long(fieldEpoch, &q.Epoch, omitZero)
+				b.text(fieldIncarnation, &q.Incarnation, omitZero)
 				b.window(&q.Window)
 				b.bool("replay", &q.Replay, omitZero)
 				b.oneway(&q.Oneway)

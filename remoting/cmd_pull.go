@@ -58,7 +58,7 @@ func encodePull(q *protocol.PullMessageRequest, f *Frame) {
 	if q.HasExpression {
 		flag |= pullSubscription
 	}
-	f.Ext = slices.Grow(f.Ext, 14)
+	f.Ext = slices.Grow(f.Ext, 15)
 	f.put("consumerGroup", q.Group)
 	f.put("topic", q.Topic)
 	f.putInt("queueId", q.QueueID)
@@ -71,6 +71,7 @@ func encodePull(q *protocol.PullMessageRequest, f *Frame) {
 	f.putLong("subVersion", q.SubVersion)
 	f.putIfAny("expressionType", q.ExpressionType)
 	f.putEpoch(q.Epoch)
+	f.putIfAny(fieldIncarnation, q.Incarnation)
 	if q.Resume {
 		f.put("resume", "true")
 	}
@@ -95,6 +96,7 @@ func decodePull(f *Frame) (*protocol.PullMessageRequest, error) {
 		ExpressionType: h.text("expressionType"),
 		SubVersion:     h.long("subVersion"),
 		Epoch:          h.epoch(),
+		Incarnation:    h.text(fieldIncarnation),
 		Resume:         h.text("resume") == "true",
 		OmitOrigin:     h.text("omitOrigin") == "true",
 	}
@@ -112,6 +114,7 @@ func encodePullResponse(_ site, _ *protocol.PullMessageRequest, r *protocol.Pull
 	f.putLong("minOffset", r.MinOffset)
 	f.putLong("maxOffset", r.MaxOffset)
 	f.putEpoch(r.Epoch)
+	f.putIfAny(fieldIncarnation, r.Incarnation)
 	f.putIfAny("cluster", r.Cluster)
 	f.parts, f.release = r.Records, r.Release
 }
@@ -127,6 +130,7 @@ func decodePullResponse(f *Frame) (*protocol.PullMessageResponse, error) {
 		MaxOffset:       h.long("maxOffset"),
 		SuggestBrokerID: h.long("suggestWhichBrokerId"),
 		Epoch:           h.epoch(),
+		Incarnation:     h.text(fieldIncarnation),
 		Cluster:         h.text("cluster"),
 	}
 	var err error

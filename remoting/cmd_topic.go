@@ -41,7 +41,10 @@ func topicCommands() []codec {
 
 		// Java: AdminBrokerProcessor.getAllTopicConfig.
 		define(spec{to: toBroker},
-			func(b *binder, q *protocol.GetAllTopicConfigRequest) { b.page("topicSeq", "maxTopicNum", &q.Page) },
+			func(b *binder, q *protocol.GetAllTopicConfigRequest) {
+				b.page("topicSeq", "maxTopicNum", &q.Page)
+				b.bool("withIncarnations", &q.WithIncarnations, omitZero)
+			},
 			allTopicsResponse),
 	}
 }
@@ -66,6 +69,7 @@ func topicConfig(o object, t *protocol.TopicConfig) {
 	} else if v := o.v.Get("attributes"); v.Len() > 0 {
 		t.Attributes = protocol.AttributesOf(textMapOf(v))
 	}
+	o.text("incarnation", &t.Incarnation, omitZero)
 	o.bool("order", &t.Order)
 	integer(o, "perm", &t.Perm)
 	o.int("readQueueNums", &t.ReadQueues)

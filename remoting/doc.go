@@ -28,6 +28,9 @@
 //	             ends then
 //	pmq.epoch    the log epoch that the offsets refer to, in pulls, their responses and
 //	             commits. -1 in a pull requests the current epoch
+//	pmq.incarnation
+//	             the incarnation of the queue that the offsets refer to, in the same frames.
+//	             "?" in a pull requests it
 //	pmq.elected  in a notification to consumers: the broker has become master
 //	pmq.rankOf   when listing a consumer group: a client ID. If that client is a member, the
 //	             response has its index in pmq.rank and the count in pmq.members, and no IDs

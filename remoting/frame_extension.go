@@ -16,6 +16,8 @@ const (
 	fieldRank    = "pmq.rank"
 	fieldMembers = "pmq.members"
 
+	fieldIncarnation = "pmq.incarnation"
+
 	fieldToCluster = "pmq.cluster"
 	fieldToBroker  = "pmq.broker"
 )

@@ -291,7 +291,7 @@ func (bc *brokerCalls) committedOffset(ctx context.Context, conn protocol.Conn, 
 
 // queryOffset returns a group's offset in q; nil when there is none.
 func queryOffset(ctx context.Context, conn protocol.Conn, group string, q message.Queue, committedOnly bool) (*protocol.QueryConsumerOffsetResponse, error) {
-	resp, err := protocol.Call(ctx, conn, &protocol.QueryConsumerOffsetRequest{Group: group, Topic: q.Topic, QueueID: q.QueueID, CommittedOnly: committedOnly})
+	resp, err := protocol.Call(ctx, conn, &protocol.QueryConsumerOffsetRequest{Group: group, Topic: q.Topic, QueueID: q.QueueID, CommittedOnly: committedOnly, WithIncarnation: true})
 	switch {
 	case client.ErrorCode(err) == protocol.QueryNotFound:
 		return nil, nil

@@ -14,7 +14,7 @@
 //	startOffsets  decides where a new queue starts            start.go
 //	workerPool    calls the handler                           workers.go, orderly.go, pop_workers.go
 //	poller        serves Poll and Receive                     poll.go
-//	puller        fills each queue's processQueue             pull.go, seek.go, corrupt.go
+//	puller        fills each queue's processQueue             pull.go, seek.go, incarnation.go, corrupt.go
 //	popper        pops and acknowledges                       pop.go, pop_ack.go, pop_lease.go, pop_inner.go
 //	redelivery    sends failed messages back                  sendback.go, retry.go, overdue.go
 //	decoder       decodes records, reports unreadable ones    unreadable.go
@@ -48,6 +48,8 @@
 //     unlocked. If Close gives up on the handler, the lock is left to expire.
 //   - A broker that has missed a new version of a subscription refuses the pull, and is sent
 //     another heartbeat.
+//   - Pulls and commits name the queue's incarnation, so no offset of a deleted queue counts in a
+//     new one. RocketMQ's brokers report none.
 //   - No loop polls. An idle consumer wakes only for its timers and to renew long polls.
 //
 // # Locks

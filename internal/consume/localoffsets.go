@@ -32,8 +32,12 @@ type localOffsets struct {
 	changed bool // since the last save
 }
 
-// localOffset is an offset and the epoch of the broker's log in which it counts; 0 = unknown.
-type localOffset struct{ offset, epoch int64 }
+// localOffset is an offset, with the epoch of the broker's log and the incarnation of the queue in
+// which it counts. Their zero values mean unknown.
+type localOffset struct {
+	offset, epoch int64
+	incarnation   string
+}
 
 // openLocalOffsets reads the file at path. With no path, or a missing file, the table is empty.
 func openLocalOffsets(path string) (*localOffsets, error) {
@@ -135,19 +139,26 @@ type wireQueue struct {
 
 // encodeOffsets returns {"offsetTable":{"{\"brokerName\":...}":12}}, sorted:
 // what RocketMQ's Go client writes. Java's has the keys as bare objects, which
-// is no JSON. Known epochs follow in an "epochTable" of the same form.
+// is no JSON. Known epochs and incarnations follow in an "epochTable" and an "incarnationTable"
+// of the same form.
 func encodeOffsets(offsets map[message.Queue]localOffset) []byte {
-	var table, epochs []string
+	var table, epochs, incarnations []string
 	for _, q := range slices.SortedFunc(maps.Keys(offsets), message.Queue.Compare) {
 		key := quoted(fmt.Sprintf(`{"brokerName":%s,"queueId":%d,"topic":%s}`, quoted(q.BrokerName), q.QueueID, quoted(q.Topic)))
 		table = append(table, fmt.Sprintf("\n%s:%d", key, offsets[q].offset))
 		if epoch := offsets[q].epoch; epoch > 0 {
 			epochs = append(epochs, fmt.Sprintf("\n%s:%d", key, epoch))
 		}
+		if incarnation := offsets[q].incarnation; incarnation != "" {
+			incarnations = append(incarnations, fmt.Sprintf("\n%s:%s", key, quoted(incarnation)))
+		}
 	}
 	text := `{"offsetTable":{` + strings.Join(table, ",") + "\n}"
 	if len(epochs) > 0 {
 		text += `,"epochTable":{` + strings.Join(epochs, ",") + "\n}"
+	}
+	if len(incarnations) > 0 {
+		text += `,"incarnationTable":{` + strings.Join(incarnations, ",") + "\n}"
 	}
 	return []byte(text + "}\n")
 }
@@ -164,10 +175,21 @@ func decodeOffsets(data []byte) (map[message.Queue]localOffset, error) {
 	if !s.skip("{") {
 		return nil, s.unexpected("{")
 	}
-	table, err := s.table(`"offsetTable"`)
+	if !s.skip(`"offsetTable"`) {
+		return nil, s.unexpected(`"offsetTable"`)
+	}
+	table, err := scanTable[int64](&s)
 	var epochs map[message.Queue]int64
-	if err == nil && s.skip(",") {
-		epochs, err = s.table(`"epochTable"`)
+	var incarnations map[message.Queue]string
+	for err == nil && s.skip(",") {
+		switch {
+		case epochs == nil && s.skip(`"epochTable"`):
+			epochs, err = scanTable[int64](&s)
+		case incarnations == nil && s.skip(`"incarnationTable"`):
+			incarnations, err = scanTable[string](&s)
+		default:
+			err = s.unexpected(`"epochTable" or "incarnationTable"`)
+		}
 	}
 	if err != nil {
 		return nil, err
@@ -180,7 +202,7 @@ func decodeOffsets(data []byte) (map[message.Queue]localOffset, error) {
 	}
 	offsets := make(map[message.Queue]localOffset, len(table))
 	for q, offset := range table {
-		offsets[q] = localOffset{offset, epochs[q]}
+		offsets[q] = localOffset{offset, epochs[q], incarnations[q]}
 	}
 	return offsets, nil
 }
@@ -210,14 +232,14 @@ func (s *scanner) value(v any) error {
 	return nil
 }
 
-// table decodes a named object that has a number for each queue.
-func (s *scanner) table(name string) (map[message.Queue]int64, error) {
-	for _, want := range []string{name, ":", "{"} {
+// scanTable decodes what follows the name of an object that has a value for each queue.
+func scanTable[V int64 | string](s *scanner) (map[message.Queue]V, error) {
+	for _, want := range []string{":", "{"} {
 		if !s.skip(want) {
 			return nil, s.unexpected(want)
 		}
 	}
-	table := make(map[message.Queue]int64)
+	table := make(map[message.Queue]V)
 	for !s.skip("}") {
 		if len(table) > 0 && !s.skip(",") {
 			return nil, s.unexpected(",")
@@ -229,12 +251,12 @@ func (s *scanner) table(name string) (map[message.Queue]int64, error) {
 		if !s.skip(":") {
 			return nil, s.unexpected(":")
 		}
-		var n int64
+		var n, zero V
 		if err := s.value(&n); err != nil {
 			return nil, err
 		}
-		if _, twice := table[q]; twice || n < 0 {
-			return nil, fmt.Errorf("invalid offset table: the entry of %v is repeated or negative (%d)", q, n)
+		if _, twice := table[q]; twice || n < zero {
+			return nil, fmt.Errorf("invalid offset table: the entry of %v is repeated or negative (%v)", q, n)
 		}
 		table[q] = n
 	}

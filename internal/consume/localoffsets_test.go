@@ -39,7 +39,7 @@ func TestOffsetsAreReadInEachOfRocketMQsForms(t *testing.T) {
 }
 
 func FuzzDecodeOffsets(f *testing.F) {
-	f.Add(encodeOffsets(map[message.Queue]localOffset{{Topic: "t", BrokerName: "b", QueueID: 1}: {7, 2}}))
+	f.Add(encodeOffsets(map[message.Queue]localOffset{{Topic: "t", BrokerName: "b", QueueID: 1}: {7, 2, "A"}}))
 	f.Add([]byte(`{"offsetTable":{{"brokerName":"a","queueId":0,"topic":"t"}:12}}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		offsets, err := decodeOffsets(data)
@@ -58,13 +58,13 @@ func TestLocalOffsetsSurviveAndADamagedFileIsNamed(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, l.save())
 	assert.NoFileExists(t, path, "nothing to save")
-	l.put(queueOf("a", 0), localOffset{5, 3})
+	l.put(queueOf("a", 0), localOffset{5, 3, "A"})
 	require.NoError(t, l.save())
 	l, err = openLocalOffsets(path)
 	require.NoError(t, err)
 	offset, found := l.get(queueOf("a", 0))
 	assert.True(t, found)
-	assert.Equal(t, localOffset{5, 3}, offset)
+	assert.Equal(t, localOffset{5, 3, "A"}, offset)
 
 	require.NoError(t, os.WriteFile(path, []byte(`{"offsetTable":{{"brokerName":"a","queueId":0,"topic":"orders"}:9}}`), 0o644))
 	l, err = openLocalOffsets(path)

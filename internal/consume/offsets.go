@@ -307,7 +307,7 @@ func (cm *committer) commit(ctx context.Context, h *heldQueue) error {
 	cm.table.mu.Lock()
 	q := commitRequest(cm.cfg.Group, h.queue, h.commitLocked(), h.pq.epoch)
 	known := q.Offset == h.committed
-	q.Window, q.Replay = h.window, h.poll.sought
+	q.Incarnation, q.Window, q.Replay = h.incarnation, h.window, h.poll.sought
 	seeks, announces := h.seeks, h.poll.announces()
 	cm.table.mu.Unlock()
 	if !known || q.Window != nil || announces {
@@ -326,7 +326,9 @@ func (cm *committer) commit(ctx context.Context, h *heldQueue) error {
 		}
 	}
 	cm.table.mu.Lock()
-	h.committed, h.noTopic, h.noTopicLogged = q.Offset, false, false
+	if h.noTopic, h.noTopicLogged = false, false; q.Incarnation == "" || q.Incarnation == h.incarnation {
+		h.committed = q.Offset
+	}
 	h.poll.announced = h.poll.announced || announces && seeks == h.seeks
 	if h.window == q.Window {
 		h.window = nil
@@ -344,7 +346,7 @@ func (cm *committer) commitLocal(queues []*heldQueue) error {
 	cm.table.mu.Lock()
 	for i, h := range queues {
 		offsets[i] = h.commitLocked()
-		cm.local.put(h.queue, localOffset{offsets[i], h.pq.epoch}) // under the lock: the newest is put last
+		cm.local.put(h.queue, localOffset{offsets[i], h.pq.epoch, h.incarnation}) // under the lock: the newest is put last
 	}
 	cm.table.mu.Unlock()
 	if err := cm.local.save(); err != nil {

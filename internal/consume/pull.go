@@ -129,6 +129,10 @@ func (pl *puller) pull(ctx context.Context, h *heldQueue) time.Duration {
 
 	pl.table.mu.Lock()
 	offset, commit, epoch := h.pq.end, h.commitLocked(), h.pq.epoch
+	incarnation := h.incarnation
+	if incarnation == "" || h.unchecked {
+		incarnation = protocol.AskIncarnation
+	}
 	begun := time.Now()
 	owned := pl.locks.ownsLocked(h, begun)
 	h.lastPull, h.pulling, h.forMaster = begun, true, ""
@@ -167,6 +171,7 @@ func (pl *puller) pull(ctx context.Context, h *heldQueue) time.Duration {
 		ExpressionType: h.filter.expressionType(),
 		SubVersion:     h.version,
 		Epoch:          cmp.Or(epoch, protocol.AskEpoch),
+		Incarnation:    incarnation,
 		OmitOrigin:     true,
 		Resume:         h.poll.on && !sought && pl.subs.member() && pl.cfg.Model == protocol.Clustering,
 	})
@@ -194,7 +199,13 @@ func (pl *puller) pull(ctx context.Context, h *heldQueue) time.Duration {
 		h.failing = false
 		pl.log.Info("pulls work again", "queue", h.queue)
 	}
+	if resp.Incarnation != "" && pl.learnIncarnation(ctx, h, offset, resp) {
+		return 0
+	}
 	wait := pl.pulled(ctx, h, resp, offset, time.Since(begun))
+	if resp.Incarnation != "" && resp.Incarnation != incarnation && resp.Code == protocol.PullNotFound {
+		return 0 // the broker has responded at once to report it
+	}
 	if _, next, _ := pl.cfg.client.MemberAddr(broker, h.from); resp.Code == protocol.PullRetryImmediately && next != id {
 		return 0 // the slave lacks the message and suggests another replica
 	}

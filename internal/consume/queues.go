@@ -69,7 +69,7 @@ func (rb *rebalancer) take(ctx context.Context, rd *round, route *client.Route, 
 			h.pop.notBefore = time.Now().Add(switchDelay)
 		}
 	}
-	h.pq.epoch = start.epoch
+	h.pq.epoch, h.incarnation = start.epoch, start.incarnation
 	rb.table.mu.Lock()
 	h.blocked = rb.table.blockedLocked(q)
 	halted := rb.tasks.halted

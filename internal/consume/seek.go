@@ -61,7 +61,7 @@ func (pl *puller) seek(q message.Queue, offset int64, commit, own bool) bool {
 	pl.table.cached -= h.pq.reset(offset)
 	pl.redelivery.forgetLocked(h)
 	cancelPull := h.moveLocked(offset, commit)
-	h.poll.sought, h.poll.announced = own, false
+	h.poll.sought, h.poll.announced, h.unchecked = own, false, true
 	wake := pl.flow.roomLocked(nil, h)
 	pl.table.mu.Unlock()
 	if cancelPull != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
@@ -204,6 +205,8 @@ func (so *startOffsets) deferStart(rd *round, topic string) {
 type queueStart struct {
 	offset int64
 	epoch  int64 // of the broker's log in which offset counts; 0 = unknown
+	// incarnation is that of the queue in which offset counts; "" = unknown.
+	incarnation string
 	// committed is the offset known to be committed, or -1. A broker's 0 may mean that there is
 	// none, so it counts only for an internal topic.
 	committed int64
@@ -225,7 +228,7 @@ func (so *startOffsets) resolve(ctx context.Context, rd *round, q message.Queue,
 	if so.commits.local != nil {
 		var own localOffset
 		own, err = so.localStart(ctx, rd, q, sub)
-		at = queueStart{offset: own.offset, epoch: own.epoch, committed: own.offset}
+		at = queueStart{offset: own.offset, epoch: own.epoch, incarnation: own.incarnation, committed: own.offset}
 	} else {
 		err = so.brokers.callInRound(ctx, rd, q.BrokerName, func(ctx context.Context, conn protocol.Conn) (err error) {
 			at, err = so.sharedStart(ctx, conn, q, sub)
@@ -252,7 +255,7 @@ func (so *startOffsets) sharedStart(ctx context.Context, conn protocol.Conn, q m
 		return at, err
 	}
 	if found != nil {
-		at.offset, at.epoch = found.Offset, found.Epoch
+		at.offset, at.epoch, at.incarnation = found.Offset, found.Epoch, strings.Clone(found.Incarnation)
 	}
 	if at.offset <= 0 {
 		at.offset = 0

@@ -72,6 +72,8 @@ type heldQueue struct {
 	pullSeeks    int                // seeks when the pull in flight began
 	cancelPull   context.CancelFunc // cancels that pull; for a polled queue also the pause after it
 	committed    int64              // the broker's offset; -1 if unknown
+	incarnation  string             // of the queue in which its offsets count; "" = unknown
+	unchecked    bool               // the next pull's offset is from a seek, and so of the broker's present queue
 	window       *protocol.Window   // of a dropped queue, until it is committed
 	flow
 	running       int           // handler calls

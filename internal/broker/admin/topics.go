@@ -8,6 +8,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
+	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/metrics"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
@@ -85,20 +86,21 @@ func (h *Handlers) removeTopic(ctx context.Context, delays *delay.Service, topic
 		return h.Storage.WriteError(err)
 	}
 	queues = max(queues, config.ReadQueues, config.WriteQueues)
+	renewErr := h.Meta.RenewIncarnation(topic)
 	h.Meta.DropTopic(topic)
 	h.restartConsumers(topic, queues)
 	h.Meta.TopicChanged(topic, queues)
 	if deleted {
 		h.Env.Log.Info("topic deleted", "topic", topic)
 	}
-	if err := h.Meta.SaveOffsets(node.Everything); err != nil {
+	if err := errors.Join(renewErr, h.Meta.SaveOffsets(node.Everything)); err != nil {
 		return err
 	}
 	return h.Replica.ReplicateChanges(ctx) // before slaves can copy the topic table again
 }
 
 // restartConsumers keeps running consumers from using their old offsets in a new topic of
-// the same name.
+// the same name. It is for official clients and light queues, which have no incarnations.
 func (h *Handlers) restartConsumers(topic string, queues int) {
 	if message.IsLightQueue(topic) {
 		queues = 1 // also without messages at this broker, so that the offsets committed afterwards expire
@@ -142,6 +144,7 @@ func (h *Handlers) getTopicConfig(_ context.Context, _ *node.Session, q *protoco
 	if err != nil {
 		return nil, err
 	}
+	config.Incarnation = ""
 	return &protocol.GetTopicConfigResponse{Config: config}, nil
 }
 
@@ -150,6 +153,9 @@ func (h *Handlers) getAllTopicConfig(ctx context.Context, _ *node.Session, q *pr
 	var version protocol.DataVersion
 	if err := h.Meta.BetweenDeletions(ctx, func() { all, version = h.Meta.Topics.Snapshot() }); err != nil {
 		return nil, err
+	}
+	if !q.WithIncarnations {
+		all = topics.WithoutIncarnations(all)
 	}
 	first, end := q.Page.Of(len(all), version)
 	return &protocol.GetAllTopicConfigResponse{Topics: all[first:end], Version: version, Total: len(all)}, nil

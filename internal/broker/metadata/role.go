@@ -33,6 +33,7 @@ func (m *Metadata) ApplyTopicDrop(topic string, position int64) {
 	m.DropTopic(topic)                // imported offsets predate the deletion
 	m.offsetsChanged(node.Everything) // saves them before its position is saved as confirmed
 	if !m.cfg.Failover {
+		m.forgetIncarnation(topic)
 		return
 	}
 	if err := errors.Join(m.Apply(&Change{DeletedTopics: []string{topic}}, position), m.dropDelayed(topic, position)); err != nil {

@@ -21,7 +21,7 @@ type Snapshot struct {
 // FetchSnapshot returns the tables that it could fetch, even with an error.
 func FetchSnapshot(ctx context.Context, master protocol.Handler) (s Snapshot, _ error) {
 	var errs [4]error
-	s.topics, errs[0] = protocol.Call(ctx, master, &protocol.GetAllTopicConfigRequest{})
+	s.topics, errs[0] = protocol.Call(ctx, master, &protocol.GetAllTopicConfigRequest{WithIncarnations: true})
 	s.groups, errs[1] = protocol.Call(ctx, master, &protocol.GetAllGroupConfigRequest{WithSubscribed: true})
 	s.offsets, errs[2] = protocol.Call(ctx, master, &protocol.GetAllConsumerOffsetRequest{})
 	s.delays, errs[3] = protocol.Call(ctx, master, &protocol.GetAllDelayOffsetRequest{})

@@ -67,7 +67,7 @@ func (s *Syncer) ApplyPending(ctx context.Context) (err error) {
 func (s *Syncer) syncTopics(ctx context.Context, masterEnd int64) error {
 	m := s.meta
 	applied := m.applied.Load()
-	resp, err := protocol.Call(ctx, s.master, &protocol.GetAllTopicConfigRequest{})
+	resp, err := protocol.Call(ctx, s.master, &protocol.GetAllTopicConfigRequest{WithIncarnations: true})
 	if err != nil {
 		return fmt.Errorf("topics of the master: %w", err)
 	}

@@ -105,7 +105,17 @@ func (h *Handlers) pull(ctx context.Context, session *node.Session, q *protocol.
 	if held := h.Pullers.Offset(q.Group, q.Topic, q.QueueID) >= 0; h.notePuller(session, q) && held {
 		defer h.restorePuller(ctx, q)
 	}
-	if resp := h.pendingReset(session, q); resp != nil {
+	incarnation := h.Meta.Incarnation(q.Topic)
+	resp, err := h.serve(ctx, session, q, sel, incarnation)
+	if err != nil {
+		return nil, err
+	}
+	return h.withIncarnation(q, resp, incarnation), nil
+}
+
+// serve is pull for a valid request, which began in the given incarnation of its queue.
+func (h *Handlers) serve(ctx context.Context, session *node.Session, q *protocol.PullMessageRequest, sel scan.Filter, incarnation string) (*protocol.PullMessageResponse, error) {
+	if resp := h.redirect(session, q); resp != nil {
 		return resp, nil
 	}
 	role := h.Replica.Role()
@@ -119,8 +129,11 @@ func (h *Handlers) pull(ctx context.Context, session *node.Session, q *protocol.
 		}
 	}
 	resp, err := h.read(ctx, session, q, sel)
-	if err != nil || resp.Code != protocol.PullNotFound || q.Suspend <= 0 || q.Epoch == protocol.AskEpoch && resp.Epoch > 0 {
+	if err != nil || resp.Code != protocol.PullNotFound || q.Suspend <= 0 {
 		return resp, err
+	}
+	if q.Epoch == protocol.AskEpoch && resp.Epoch > 0 || q.Incarnation == protocol.AskIncarnation && incarnation != "" && q.Offset > 0 {
+		return resp, nil
 	}
 	return h.longPoll(ctx, session, q, sel, role)
 }
@@ -185,7 +198,7 @@ func (h *Handlers) longPoll(ctx context.Context, session *node.Session, q *proto
 				h.notePuller(session, q)
 			}
 		}
-		if resp := h.pendingReset(session, q); resp != nil {
+		if resp := h.redirect(session, q); resp != nil {
 			return resp, nil
 		}
 		if outcome == longpoll.Timeout && until.Equal(check) && check.Before(deadline) {
@@ -233,21 +246,4 @@ func (h *Handlers) skipTags(ctx context.Context, q *protocol.PullMessageRequest,
 			seen.Next = got.Next
 		}
 	}
-}
-
-// pendingReset returns the response that delivers a pending offset reset, or nil.
-func (h *Handlers) pendingReset(session *node.Session, q *protocol.PullMessageRequest) *protocol.PullMessageResponse {
-	next, toStart, ok := h.Meta.Offsets.TakeReset(q.Group, q.Topic, q.QueueID)
-	if !ok {
-		return nil
-	}
-	st := h.Storage.Store()
-	first := st.MinOffset(q.Topic, q.QueueID)
-	if toStart {
-		if next = first; q.Offset == first {
-			return nil // the consumer is already there
-		}
-	}
-	h.Pullers.Served(q.Group, q.Topic, q.QueueID, session.ID, next)
-	return &protocol.PullMessageResponse{Code: protocol.PullOffsetMoved, NextBeginOffset: next, MinOffset: first, MaxOffset: st.MaxOffset(q.Topic, q.QueueID)}
 }

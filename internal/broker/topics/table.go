@@ -38,8 +38,9 @@ type Options struct {
 	Elsewhere func(names []string) map[string]protocol.Attributes
 
 	// See statefile.TableConfig.
-	BeforeSave    func(protocol.TopicConfig) error
-	BeforeJournal func() error
+	BeforeSave     func(protocol.TopicConfig) error
+	BeforeJournal  func() error
+	NewIncarnation func() string // returns that of a created topic; nil = topics have none
 }
 
 // Table is the topics of one broker. Safe for concurrent use. Reads never wait for file I/O.
@@ -69,6 +70,9 @@ func format() statefile.Format[protocol.TopicConfig] {
 func Open(now time.Time, o Options) (_ *Table, err error) {
 	if o.DefaultQueues == 0 {
 		o.DefaultQueues = DefaultQueues
+	}
+	if o.NewIncarnation == nil {
+		o.NewIncarnation = func() string { return "" }
 	}
 	for _, name := range []string{o.Cluster, o.Broker} {
 		if name == "" {
@@ -199,6 +203,8 @@ func (t *Table) Ensure(now time.Time, configs ...protocol.TopicConfig) (changed 
 				}
 				old.ReadQueues, old.WriteQueues = max(old.ReadQueues, c.ReadQueues), max(old.WriteQueues, c.WriteQueues)
 				c = old
+			} else {
+				c.Incarnation = t.o.NewIncarnation()
 			}
 			tx.Put(c)
 		}
@@ -228,6 +234,9 @@ func (t *Table) Put(now time.Time, configs ...protocol.TopicConfig) (changed boo
 			}
 			if c.Attributes, err = alter(c.Name, old.Attributes, c.Attributes, !exists); err != nil {
 				return err
+			}
+			if c.Incarnation = old.Incarnation; !exists {
+				c.Incarnation = t.o.NewIncarnation()
 			}
 			tx.Put(c)
 		}
@@ -262,6 +271,7 @@ func (t *Table) AutoCreate(now time.Time, name, defaultTopic string, clientQueue
 		if config, exists = tx.Get(name); !exists {
 			config, err = t.fromTemplate(name, defaultTopic, clientQueues)
 			config.Attributes = elsewhere[name]
+			config.Incarnation = t.o.NewIncarnation()
 		}
 		tx.Put(config)
 		return err
@@ -321,12 +331,35 @@ func (t *Table) Make(now time.Time, configs ...protocol.TopicConfig) (created bo
 		for _, c := range configs {
 			if _, ok := tx.Get(c.Name); !ok {
 				c.Attributes = cmp.Or(c.Attributes, elsewhere[c.Name])
+				c.Incarnation = t.o.NewIncarnation()
 				tx.Put(c)
 			}
 		}
 		return nil
 	})
 	return diff.Changed(), err
+}
+
+// SetIncarnation changes the incarnation of a topic that has one. The version stays, because name
+// servers do not get it. The error is the save error.
+func (t *Table) SetIncarnation(name, incarnation string) error {
+	_, err := t.Update(time.Time{}, func(tx *tx) error {
+		if c, _ := tx.Get(name); c.Incarnation != "" {
+			c.Incarnation = incarnation
+			tx.Put(c)
+			tx.SetVersion(tx.Version())
+		}
+		return nil
+	})
+	return err
+}
+
+// WithoutIncarnations clears the incarnations of configs that leave the broker group.
+func WithoutIncarnations(configs []protocol.TopicConfig) []protocol.TopicConfig {
+	for i := range configs {
+		configs[i].Incarnation = ""
+	}
+	return configs
 }
 
 // Delete removes a topic and returns its config, or false if it is unknown.

@@ -1,0 +1,241 @@
+package pocketmq_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// everyReader has the consumers that hold an offset in queue 0 of T. Each returns its client ID.
+var everyReader = map[string]func(t *testing.T, c *pocketmq.Cluster, in *inbox) string{
+	"push": waysToRead["push"], "poll": waysToRead["poll"], "assigned": waysToRead["assigned"],
+	"manual": func(t *testing.T, c *pocketmq.Cluster, in *inbox) string {
+		co := polling(t, c, in, pocketmq.PullConsumerConfig{Group: "g", From: pocketmq.FromFirstOffset, ManualCommit: true})
+		require.NoError(t, co.Assign(t.Context(), queue("T", "broker-a", 0)))
+		return co.ClientID()
+	},
+	"orderly": func(t *testing.T, c *pocketmq.Cluster, in *inbox) string {
+		return consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Orderly: true, Handler: in.handler("g")}).ClientID()
+	},
+	"broadcasting": func(t *testing.T, c *pocketmq.Cluster, in *inbox) string {
+		cfg := pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Model: pocketmq.Broadcasting, From: pocketmq.FromFirstOffset, InstanceName: "other", Handler: new(inbox).handler("other")}
+		consumer(t, c, cfg)
+		cfg.InstanceName, cfg.Handler = "this", in.handler("g")
+		return consumer(t, c, cfg).ClientID()
+	},
+}
+
+var everyBrokerGroup = map[string][]pocketmq.BrokerGroup{
+	"alone": pair(0, pocketmq.BrokerConfig{}), "pair": pair(1, pocketmq.BrokerConfig{}), "failover": pair(2, pocketmq.BrokerConfig{Failover: true}),
+}
+
+func recreateT(t *testing.T, c *pocketmq.Cluster) {
+	require.NoError(t, c.Admin().DeleteTopic(t.Context(), "T"))
+	require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1, WriteQueues: 1}))
+}
+
+// fillT sends n numbers to queue 0 of T, with a producer that has no earlier connection.
+func fillT(t *testing.T, c *pocketmq.Cluster, from, n int) {
+	p := producer(t, c, pocketmq.ProducerConfig{})
+	replicated(t, p, from, n)
+	require.NoError(t, p.Close())
+}
+
+func TestAConsumerReadsANewQueueFromItsBeginning(t *testing.T) {
+	t.Parallel()
+	for reader, read := range everyReader {
+		for layout, groups := range everyBrokerGroup {
+			for _, how := range []string{"reset", "recreated", "recreated while disconnected"} {
+				for _, n := range []int{3, 5, 9} { // shorter than the old queue, as long, and longer
+					if layout != "alone" && n != 9 {
+						continue
+					}
+					t.Run(fmt.Sprint(reader, "/", layout, "/", how, "/", n), func(t *testing.T) {
+						bubble(t, func(t *testing.T) {
+							c := run(t, pocketmq.ClusterConfig{Groups: groups, Topics: map[string]int{"T": 1}})
+							var in inbox
+							fillT(t, c, 0, 5)
+							id := read(t, c, &in)
+							time.Sleep(time.Second)
+							require.True(t, once(t, &in, 5))
+							if how == "recreated while disconnected" {
+								links(t, c).Cut(id, "*")
+								time.Sleep(time.Second)
+							}
+							if how == "reset" {
+								require.NoError(t, c.Reset(t.Context()))
+							} else {
+								recreateT(t, c)
+							}
+							fillT(t, c, 5, n)
+							links(t, c).HealAll()
+							time.Sleep(time.Minute)
+							assert.True(t, once(t, &in, 5+n))
+						})
+					})
+				}
+			}
+		}
+	}
+}
+
+// pollFor returns the bodies that co gets in some time.
+func pollFor(t *testing.T, co *pocketmq.PullConsumer, d time.Duration) (bodies []string) {
+	ctx, cancel := context.WithTimeout(t.Context(), d)
+	defer cancel()
+	for m, err := range co.Messages(ctx) {
+		if err == nil {
+			bodies = append(bodies, string(m.Body))
+		}
+	}
+	return bodies
+}
+
+// manualAtFive returns an assigned consumer that has polled the five messages of T, and not committed.
+func manualAtFive(t *testing.T, c *pocketmq.Cluster) *pocketmq.PullConsumer {
+	fillT(t, c, 0, 5)
+	co, err := c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "g", From: pocketmq.FromFirstOffset, ManualCommit: true})
+	require.NoError(t, err)
+	require.NoError(t, co.Assign(t.Context(), queue("T", "broker-a", 0)))
+	require.Equal(t, numbers(5), pollFor(t, co, time.Second))
+	return co
+}
+
+func TestAnOffsetOfADeletedQueueIsNotCommittedInTheNewOne(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
+		co := manualAtFive(t, c)
+		recreateT(t, c)
+		fillT(t, c, 0, 9)
+		require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g"}))
+		require.NoError(t, co.Commit(t.Context()))
+		assert.LessOrEqual(t, committedOn(c, 0, "g"), int64(0))
+		assert.Equal(t, numbers(9), pollFor(t, co, time.Minute))
+		assert.LessOrEqual(t, committedOn(c, 0, "g"), int64(0))
+		require.NoError(t, co.Commit(t.Context()))
+		assert.EqualValues(t, 9, committedOn(c, 0, "g"))
+	})
+}
+
+func TestASeekAppliesToTheQueueThatExistsThen(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		co := manualAtFive(t, c)
+		require.NoError(t, co.Commit(t.Context()))
+		recreateT(t, c)
+		fillT(t, c, 0, 9)
+		require.NoError(t, co.Seek(t.Context(), queue("T", "broker-a", 0), 7))
+		assert.Equal(t, []string{"7", "8"}, pollFor(t, co, time.Minute))
+		assert.LessOrEqual(t, committedOn(c, 0, "g"), int64(0), "the commit was for the old queue")
+	})
+}
+
+func TestAConsumerThatHasNotPulledYetNoticesANewQueue(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 1}})
+		first, q := manualAtFive(t, c), queue("T", "broker-a", 0)
+		require.NoError(t, first.Commit(t.Context()))
+		require.NoError(t, first.Close())
+		co, err := c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "g"})
+		require.NoError(t, err)
+		co.Pause(q)
+		require.NoError(t, co.Assign(t.Context(), q))
+		recreateT(t, c)
+		fillT(t, c, 0, 9)
+		co.Resume(q)
+		assert.Equal(t, numbers(9), pollFor(t, co, time.Minute))
+	})
+}
+
+func TestSavedOffsetsOfABroadcastingConsumerDoNotApplyToANewQueue(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		var in inbox
+		cfg := pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Model: pocketmq.Broadcasting, From: pocketmq.FromFirstOffset, OffsetDir: t.TempDir(), InstanceName: "one", Handler: in.handler("g")}
+		visit := func() {
+			co := consumer(t, c, cfg)
+			time.Sleep(time.Second)
+			require.NoError(t, co.Close())
+		}
+		fillT(t, c, 0, 5)
+		visit()
+		recreateT(t, c)
+		fillT(t, c, 5, 9)
+		visit()
+		visit()
+		assert.True(t, once(t, &in, 14))
+	})
+}
+
+func TestAQueueStaysTheSameUntilItsTopicIsDeleted(t *testing.T) {
+	t.Parallel()
+	for layout, groups := range everyBrokerGroup {
+		t.Run(layout, func(t *testing.T) {
+			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+				c := run(t, pocketmq.ClusterConfig{Transport: over, Dir: t.TempDir(), Groups: groups, Topics: map[string]int{"T": 1}})
+				ctx, co, next := t.Context(), manualAtFive(t, c), 5
+				continues := func(after string) {
+					time.Sleep(15 * time.Second)
+					fillT(t, c, next, 1)
+					assert.Equal(t, []string{fmt.Sprint(next)}, pollFor(t, co, 10*time.Second), after)
+					next++
+				}
+				for range 2 {
+					master := c.Master("broker-a").ID()
+					require.NoError(t, c.Kill("broker-a", master))
+					assert.Empty(t, pollFor(t, co, 30*time.Second))
+					require.NoError(t, c.Restart(ctx, "broker-a", master))
+					continues("a crash")
+					require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: next, WriteQueues: 1}))
+					continues("a change of the topic")
+					recreateT(t, c)
+					continues("its deletion")
+				}
+				require.NoError(t, c.AddGroup(ctx, pocketmq.BrokerGroup{Name: "added"}))
+				continues("an added broker group")
+			})
+		})
+	}
+}
+
+func TestASlaveServesANewQueueBeforeItHasCopiedTheTopic(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}})
+		co := manualAtFive(t, c)
+		c.Inject(pocketmq.Fault{Code: protocol.CodeGetAllTopicConfig, Drop: true})
+		recreateT(t, c)
+		fillT(t, c, 0, 2)
+		require.Equal(t, numbers(2), pollFor(t, co, 10*time.Second))
+		co.Pause(queue("T", "broker-a", 0))
+		time.Sleep(time.Minute) // ends the long poll
+		fillT(t, c, 2, 2)
+		synctest.Wait()
+		require.NoError(t, c.Kill("broker-a", 0))
+		co.Resume(queue("T", "broker-a", 0))
+		assert.Equal(t, []string{"2", "3"}, pollFor(t, co, time.Minute))
+	})
+}
+
+func TestASlaveDoesNotServeANewQueueAtAnOffsetOfTheOldOne(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}})
+		co := manualAtFive(t, c)
+		links(t, c).Cut(co.ClientID(), "*")
+		recreateT(t, c)
+		fillT(t, c, 0, 9)
+		time.Sleep(10 * time.Second)
+		require.NoError(t, c.Kill("broker-a", 0))
+		links(t, c).HealAll()
+		assert.Empty(t, pollFor(t, co, time.Minute))
+		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+		assert.Equal(t, numbers(9), pollFor(t, co, time.Minute))
+	})
+}
