@@ -3,6 +3,7 @@ package store
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 
 	"github.com/pocketmq/pocketmq/message"
 )
@@ -49,6 +50,37 @@ func messageOf(rec []byte) message.View {
 		return rec[copyFixed:]
 	}
 	return rec
+}
+
+// keepsPosition reports whether readers get the message with its first position. That holds for
+// a carried message, which the key index finds by that position after any number of moves.
+func (c copyRecord) keepsPosition() bool {
+	return c.light == 0 && !isCompacted(c.message.SysFlag(), string(c.message.Topic()))
+}
+
+// appendOriginal appends the message as it was first stored.
+func (c copyRecord) appendOriginal(dst []byte) []byte {
+	dst = append(dst, c.message...)
+	binary.BigEndian.PutUint64(dst[len(dst)-len(c.message)+recordPositionAt:], uint64(c.origin))
+	return dst
+}
+
+// asMessages replaces verified message records and copies by the messages that readers get.
+func asMessages(records [][]byte) {
+	size := 0
+	for _, rec := range records {
+		if isCopy(rec) && copyOf(rec).keepsPosition() {
+			size += len(rec) - copyFixed
+		}
+	}
+	own := make([]byte, 0, size) // the records are shared
+	for i, rec := range records {
+		if records[i] = messageOf(rec); size > 0 && isCopy(rec) && copyOf(rec).keepsPosition() {
+			at := len(own)
+			own = copyOf(rec).appendOriginal(own)
+			records[i] = slices.Clip(own[at:])
+		}
+	}
 }
 
 func (c copyRecord) appendTo(dst []byte) []byte {

@@ -33,7 +33,8 @@ type KeyQuery struct {
 // QueryKey returns the records that match q, newest first. It omits prepared and rolled-back
 // transaction records, and returns a record that compaction has moved only once. The records are shared
 // as those of GetResult.Records are. It reads from disk once per 65,536 keys in the time range, and
-// once per record found. Java: DefaultMessageStore.queryMessage, IndexService.queryOffset.
+// once per record found. To return any that [Store.Carry] has moved, it reads all records of the key.
+// Java: DefaultMessageStore.queryMessage, IndexService.queryOffset.
 //
 // Errors: [ErrClosed], the error of ctx, file system errors, and [ErrDamaged] with the file and
 // position. With ErrDamaged it also returns the readable records.
@@ -65,12 +66,16 @@ func (s *Store) QueryKey(ctx context.Context, q KeyQuery) ([][]byte, error) {
 		Hash: keyindex.KeyHash(keyindex.TopicHash(q.Topic), q.Key), From: search.from, To: search.to,
 		Below: math.MaxInt64, LogStart: s.log.min,
 	}
-	if q.Below > 0 {
-		entries.Below = q.Below
+	if search.below = math.MaxInt64; q.Below > 0 {
+		search.below = q.Below
 	}
-	compacted := s.compactedAt.Load() > 0 && slices.ContainsFunc(s.queues.all(), func(c *queue) bool { return c.key.Topic == q.Topic && c.sparse.Load() != nil })
+	hasCopies := func(c *queue) bool { return c.key.Topic == q.Topic && c.sparse.Load() != nil }
+	compacted := s.compactedAt.Load() > 0 && slices.ContainsFunc(s.queues.all(), hasCopies)
 	if compacted {
 		entries.To = math.MaxInt64 // the index has the times of the copies
+	}
+	if !compacted || !slices.ContainsFunc(s.queues.all(), func(c *queue) bool { return hasCopies(c) && !c.isCompacted() }) {
+		entries.Below = search.below // else it applies to the first positions of the copies
 	}
 	var failed error
 	err := s.index.Search(ctx, entries, func(position int64) bool {
@@ -83,6 +88,11 @@ func (s *Store) QueryKey(ctx context.Context, q KeyQuery) ([][]byte, error) {
 	}
 	if err == nil {
 		err = search.damage
+	}
+	for _, v := range search.carried { // they precede the log, and so all other records
+		if !search.done() {
+			search.add(v)
+		}
 	}
 	switch {
 	case err == nil:
@@ -111,7 +121,9 @@ type keySearch struct {
 	from, to          int64 // store times of the messages, milliseconds
 	max               int
 	bytes             int // what may still be added, and then one more
+	below             int64
 	found             [][]byte
+	carried           []message.View // the newest matches that have their first positions, newest first
 	damage            error          // of the first record that is damaged
 	first, dispatched int64          // positions of the log when the search began
 	copies            map[int64]bool // found, by origin
@@ -151,9 +163,33 @@ func (q *keySearch) look(position int64) error {
 		}
 		q.copies[origin] = true
 	}
-	if at := v.StoreTime(); at >= q.from && at <= q.to && string(v.Topic()) == q.topic && indexedOf(string(v.Properties())).has(q.key) {
-		q.found = append(q.found, v)
-		q.bytes -= len(v)
+	if at := v.StoreTime(); at < q.from || at > q.to || string(v.Topic()) != q.topic || !indexedOf(string(v.Properties())).has(q.key) {
+		return nil
+	}
+	if isCopy(rec) && copyOf(rec).keepsPosition() {
+		q.addCarried(copyOf(rec))
+	} else if position < q.below {
+		q.add(v)
 	}
 	return nil
+}
+
+func (q *keySearch) add(v message.View) {
+	q.found = append(q.found, v)
+	q.bytes -= len(v)
+}
+
+// addCarried sorts a copy in by its first position, and keeps only what fits the limits. The
+// index has copies in the order of their moves.
+func (q *keySearch) addCarried(c copyRecord) {
+	at, _ := slices.BinarySearchFunc(q.carried, c.origin, func(v message.View, origin int64) int { return cmp.Compare(origin, v.Position()) })
+	if c.origin >= q.below || at >= q.max {
+		return
+	}
+	q.carried = slices.Insert(q.carried, at, c.appendOriginal(nil))
+	n := 0
+	for room := q.bytes; n < min(len(q.carried), q.max) && room > 0; n++ {
+		room -= len(q.carried[n])
+	}
+	q.carried = slices.Delete(q.carried, n, len(q.carried))
 }

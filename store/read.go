@@ -108,9 +108,7 @@ func (s *Store) Get(r GetRequest) (res GetResult, err error) {
 		res, err = s.getDense(q, r)
 	} else {
 		res, err = s.getCompacted(q, r)
-		for i, rec := range res.Records {
-			res.Records[i] = messageOf(rec)
-		}
+		asMessages(res.Records)
 	}
 	if q.key.isLight() {
 		for i, rec := range res.Records {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/keyindex"
@@ -14,7 +13,8 @@ import (
 
 // Record returns the record at a log position, even if it is in no queue. It may read from disk. The
 // record is shared as those of GetResult.Records are. Java: DefaultMessageStore.lookMessageByOffset.
-// A record that [Store.Carry] has moved is also found at its first position.
+// A record that [Store.Carry] has moved is also found at its first position, which is the one that
+// [Store.Get] and [Store.QueryKey] report.
 //
 // Errors: [ErrNoRecord] for a position outside Positions.Min to Positions.Written, a lost record (see
 // [PlanSalvage]) or a topic deletion; [ErrDamaged] with the file and position; [ErrClosed]; file system
@@ -38,8 +38,7 @@ func (s *Store) carriedFrom(origin int64) (found message.View) {
 	copies := keyindex.Query{Hash: originHash(origin), From: math.MinInt64, To: math.MaxInt64, Below: math.MaxInt64, LogStart: s.log.min}
 	_ = s.index.SearchUntil(func() error { return nil }, copies, func(position int64) bool { // after an error it is not found
 		if rec, err := s.messageEntry(position); err == nil && isCopy(rec) && copyOf(rec).origin == origin {
-			found = slices.Clone(messageOf(rec))
-			message.PatchRecord(found, found.QueueOffset(), origin, found.StoreTime())
+			found = copyOf(rec).appendOriginal(nil)
 		}
 		return found == nil
 	})

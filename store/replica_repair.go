@@ -125,5 +125,8 @@ func RecordIn(topic string, entry []byte) []byte {
 	if err != nil {
 		return nil
 	}
+	if c := copyOf(entry); isCopy(entry) && c.keepsPosition() {
+		v = c.appendOriginal(nil)
+	}
 	return asLightRecord(v, topic)
 }

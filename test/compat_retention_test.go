@@ -183,9 +183,8 @@ func (f fixture) verifyMovedOrders(dir string, orders []fixtureMessage) {
 		require.Len(t, byKey, 1)
 		assert.Equal(t, fixtureOrder(i), byKey[0].Message)
 		assert.Equal(t, []fixtureMessage{want, want}, []fixtureMessage{newFixtureMessage(byID), newFixtureMessage(byKey[0])})
-		const position = 16 // the last hex digits of an ID
-		first, now := ids[i], byKey[0].OffsetMsgID
-		assert.Less(t, first[len(first)-position:], now[len(now)-position:], "order %d was moved", i)
+		assert.Equal(t, ids[i], byKey[0].OffsetMsgID)
+		assert.Less(t, byID.CommitLogOffset, f.Master("broker-a").Status().MinPosition, "order %d was moved", i)
 	}
 }
 

@@ -263,12 +263,25 @@ func (s *Service) chooseNew(r *request, sel *selection, p *picked, now int64) er
 		return s.Log.Storage.ReadError(err)
 	}
 	p.next = max(p.next, got.Next)
+	logStart := st.Positions().Min
 	for _, record := range got.Records {
 		if v := message.View(record); r.matchesTag(v) {
-			sel.add(p, entry{offset: v.QueueOffset(), pin: v.Position(), deliveries: 1}, v)
+			sel.add(p, entry{offset: v.QueueOffset(), pin: pinOf(st, logStart, p.Key, v), deliveries: 1}, v)
 		}
 	}
 	return nil
+}
+
+// pinOf returns where the log has a message. A carried message has its first position, which may
+// precede the log.
+func pinOf(st *store.Store, logStart int64, k Key, v message.View) int64 {
+	if v.Position() >= logStart {
+		return v.Position()
+	}
+	if units, _ := st.Units(k.Topic, k.Queue, v.QueueOffset(), 1); len(units) == 1 {
+		return units[0].Position
+	}
+	return 0 // it was deleted meanwhile
 }
 
 func (sel *selection) add(p *picked, e entry, v message.View) {

@@ -95,6 +95,7 @@ func (s *Service) windowChanges(k Key, from int64, w *protocol.Window) ([]change
 	if !applies {
 		return nil, nil
 	}
+	st := s.Log.Storage.Store()
 	for _, offset := range slices.Sorted(maps.Keys(w.Unfinished)) {
 		e, known := open[offset]
 		if offset < next && (!known || e.deadline > now && c.attempt != neverPopped) { // a member that pops has finished it, or has it
@@ -108,7 +109,7 @@ func (s *Service) windowChanges(k Key, from int64, w *protocol.Window) ([]change
 		if v != nil {
 			failures := max(e.failures(now), w.Unfinished[offset]-v.ReconsumeTimes())
 			deadline := min(max(now, w.Due[offset].UnixMilli()), now+maxWindowDelay.Milliseconds())
-			c.leased = append(c.leased, entry{offset: offset, pin: v.Position(), popTime: e.popTime, deadline: deadline, deliveries: failures, changed: deadline > now})
+			c.leased = append(c.leased, entry{offset: offset, pin: pinOf(st, st.Positions().Min, k, v), popTime: e.popTime, deadline: deadline, deliveries: failures, changed: deadline > now})
 		}
 	}
 	c.pinCompacted(topic, 0)
