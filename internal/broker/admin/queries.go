@@ -72,7 +72,7 @@ func (h *Handlers) queryMessage(ctx context.Context, _ *node.Session, q *protoco
 	if len(resp.Records) == 0 {
 		return nil, protocol.Errorf(protocol.QueryNotFound, "can not find message, maybe time range not correct")
 	}
-	if rec, err := h.Storage.Record(resp.IndexPosition); err == nil { // retention may have deleted it
+	if rec, err := h.Storage.Store().Record(resp.IndexPosition); err == nil { // retention may have deleted it
 		if v, err := message.ParseView(rec); err == nil {
 			resp.IndexTime = time.UnixMilli(v.StoreTime())
 		}

@@ -151,11 +151,7 @@ func (h *Handlers) DeadLetter(group string, v message.View) (message.Record, err
 //
 // Differs: RocketMQ does not check the message's identity.
 func (h *Handlers) failedMessage(q *protocol.ConsumerSendMsgBackRequest) (message.View, error) {
-	raw, err := h.Storage.Store().Record(q.Position)
-	if err != nil {
-		return nil, err
-	}
-	v, err := message.ParseView(raw)
+	v, err := h.Storage.Message(q.Position)
 	if err != nil {
 		return nil, err
 	}

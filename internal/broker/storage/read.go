@@ -2,16 +2,32 @@ package storage
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"time"
 
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
 
-// Record returns the record at a position, or a wire error.
-func (s *Storage) Record(position int64) ([]byte, error) {
+// Message returns the message at a position that a client names. Its errors are the store's. The
+// broker's own state records, which are rolled back and have a mark, are no messages.
+func (s *Storage) Message(position int64) (message.View, error) {
 	record, err := s.Store().Record(position)
+	if err != nil {
+		return nil, err
+	}
+	v, err := message.ParseView(record)
+	if err == nil && v.SysFlag()&message.FlagTransactionMask == message.FlagTransactionRollback && v.PreparedTransactionOffset() != 0 {
+		return nil, fmt.Errorf("position %d: %w: the entry is a change of the broker's state", position, store.ErrNoRecord)
+	}
+	return v, err
+}
+
+// Record is Message with wire errors.
+func (s *Storage) Record(position int64) ([]byte, error) {
+	record, err := s.Message(position)
 	if errors.Is(err, store.ErrNoRecord) {
 		return nil, protocol.Errorf(protocol.SystemError, "%s %d", protocol.RemarkNoMessage, position)
 	}
