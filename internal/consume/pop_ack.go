@@ -169,7 +169,14 @@ func (pp *popper) retryLimit(ctx context.Context, h *heldQueue, p Popped) int {
 		return limit
 	}
 	err := pp.brokers.callMaster(ctx, h.queue.BrokerName, popTimeout, func(ctx context.Context, conn protocol.Conn) error {
-		resp, err := protocol.Call(ctx, conn, &protocol.GetAllGroupConfigRequest{})
+		one, err := protocol.Call(ctx, conn, &protocol.GetGroupConfigRequest{Group: pp.cfg.Group})
+		if err == nil {
+			limit = one.Config.RetryMaxTimes
+		}
+		if !client.IsServerError(err) && !errors.Is(err, protocol.ErrNotSupported) {
+			return err
+		}
+		resp, err := protocol.Call(ctx, conn, &protocol.GetAllGroupConfigRequest{}) // it needs an administrator
 		if err != nil {
 			return err
 		}
