@@ -4,7 +4,7 @@ project_name: pocketmq
 dist: dist/release
 
 git:
-  ignore_tags: ["interop/go/*"] # the nested module's tags are on the same commits
+  ignore_tags: ["interop/go/*", "contrib/watermill/*"] # the nested modules' tags are on the same commits
 
 builds:
   - main: ./cmd/pocketmq

@@ -4,7 +4,7 @@ go 1.26.0
 
 require (
 	github.com/ThreeDotsLabs/watermill v1.5.3
-	github.com/pocketmq/pocketmq v0.0.0
+	github.com/pocketmq/pocketmq v0.0.0-20261226230043-8c7a00b6fe15
 	github.com/stretchr/testify v1.12.1
 )
 
@@ -30,4 +30,5 @@ require (
 	golang.org/x/sys v0.50.0 // indirect
 )
 
+// Importers ignore this line, so the version required above must be a real commit.
 replace github.com/pocketmq/pocketmq => ../..
