@@ -3,6 +3,8 @@ package pocketmq_test
 import (
 	"context"
 	"fmt"
+	"path/filepath"
+	"regexp"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,6 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -236,6 +240,46 @@ func TestASlaveDoesNotServeANewQueueAtAnOffsetOfTheOldOne(t *testing.T) {
 		links(t, c).HealAll()
 		assert.Empty(t, pollFor(t, co, time.Minute))
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+		assert.Equal(t, numbers(9), pollFor(t, co, time.Minute))
+	})
+}
+
+func TestATopicOfAnEarlierReleaseIsToldFromItsSuccessor(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}})
+		b := c.Master("broker-a")
+		require.NoError(t, b.Close())
+		file := statefile.New(filepath.Join(b.Dir(), "config", "topics.json"), true)
+		data, _, err := file.Load()
+		require.NoError(t, err)
+		require.Contains(t, string(data), `"incarnation"`)
+		require.NoError(t, file.Save(regexp.MustCompile(`,"incarnation":"\w+"`).ReplaceAll(data, nil)))
+		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+
+		co := manualAtFive(t, c)
+		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 2, WriteQueues: 2}))
+		assert.Empty(t, pollFor(t, co, time.Minute))
+		recreateT(t, c)
+		fillT(t, c, 0, 9)
+		assert.Equal(t, numbers(9), pollFor(t, co, time.Minute))
+	})
+}
+
+func TestANewQueueIsNoticedInANamespaceWithAccessControl(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c, ctx := tenants(t, over), t.Context()
+		fill := func(n int) {
+			for i := range n {
+				mqtest.Publish(t, c, text("dev%orders", "%d", i))
+			}
+		}
+		co, err := c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", Namespace: "dev", Credentials: keyOf("dev")})
+		require.NoError(t, err)
+		require.NoError(t, co.Assign(ctx, queue("orders", "broker-a", 0)))
+		fill(5)
+		require.Equal(t, numbers(5), pollFor(t, co, time.Second))
+		require.NoError(t, c.Reset(ctx))
+		fill(9)
 		assert.Equal(t, numbers(9), pollFor(t, co, time.Minute))
 	})
 }
