@@ -142,16 +142,15 @@ func examplesOf() []example {
 			Next: 3,
 		}),
 		exchange(protocol.PullMessageRequest{
-			Resume: true, OmitOrigin: true, Epoch: 3, Group: "G", Topic: "T", QueueID: 1, Offset: 2, MaxMessages: 3, Commit: true, CommitOffset: 4, Suspend: 15 * time.Second,
+			Resume: true, OmitOrigin: true, Epoch: 3, Incarnation: "A", Group: "G", Topic: "T", QueueID: 1, Offset: 2, MaxMessages: 3, Commit: true, CommitOffset: 4, Suspend: 15 * time.Second,
 			HasExpression: true, Expression: "A || B", ExpressionType: "TAG", SubVersion: 5,
-		}, protocol.PullMessageResponse{Epoch: 3, Cluster: "C", Code: protocol.PullRetryImmediately, NextBeginOffset: 1, MinOffset: 2, MaxOffset: 3, SuggestBrokerID: 4, Records: records, Private: true}),
+		}, protocol.PullMessageResponse{Epoch: 3, Incarnation: "B", Cluster: "C", Code: protocol.PullRetryImmediately, NextBeginOffset: 1, MinOffset: 2, MaxOffset: 3, SuggestBrokerID: 4, Records: records, Private: true}),
 		exchange(protocol.HeartbeatRequest{
 			ClientID: "id", Language: "CPP", Version: 317, Producers: []string{"P", "Q"}, Fingerprint: -7, WithoutSubscriptions: true,
 			Consumers: []protocol.ConsumerData{{Group: "G", Model: protocol.Broadcasting, From: protocol.ConsumeFromTime, Passive: true, UnitMode: true, Subscriptions: []protocol.Subscription{sub}}},
 		}, protocol.HeartbeatResponse{SubscriptionsWanted: true}),
 		exchange(protocol.UnregisterClientRequest{ClientID: "id", ProducerGroup: "P", ConsumerGroup: "G"}, protocol.UnregisterClientResponse{}),
 		exchange(protocol.GetConsumerListRequest{Group: "G", RankOf: "b"}, protocol.GetConsumerListResponse{ClientIDs: []string{"b", "a"}, Rank: 1, Members: 2}),
-		exchange(protocol.PullMessageRequest{Group: "G", Topic: "T", Incarnation: "A"}, protocol.PullMessageResponse{Code: protocol.PullOffsetMoved, Incarnation: "B"}),
 		exchange(protocol.QueryConsumerOffsetRequest{Group: "G", Topic: "T", QueueID: 1, CommittedOnly: true, WithIncarnation: true}, protocol.QueryConsumerOffsetResponse{Offset: 7, Epoch: 2, Incarnation: "A"}),
 		exchange(protocol.UpdateConsumerOffsetRequest{Epoch: 3, Incarnation: "A", Group: "G", Topic: "T", QueueID: 1, Offset: 12345678901, Oneway: true,
 			Replay: true, Window: &protocol.Window{Position: 7, End: 12345678909, Unfinished: map[int64]int32{12345678901: 2, 12345678903: 0}, Due: map[int64]time.Time{12345678901: at}}}, protocol.UpdateConsumerOffsetResponse{Ignored: true}),
@@ -189,14 +188,11 @@ func examplesOf() []example {
 		exchange(protocol.CheckClientConfigRequest{ClientID: "id", Group: "G", Namespace: "N", Subscription: sub}, protocol.CheckClientConfigResponse{}),
 		exchange(protocol.CreateTopicListRequest{Configs: []protocol.TopicConfig{topic, {Name: "U"}}}, protocol.CreateTopicListResponse{}),
 		exchange(protocol.GetTopicConfigRequest{Topic: "T"}, protocol.GetTopicConfigResponse{Config: topic}),
-		exchange(protocol.GetAllTopicConfigRequest{Page: page}, protocol.GetAllTopicConfigResponse{Topics: []protocol.TopicConfig{topic, {Name: "U"}}, Version: version, Total: 7}),
-		exchange(protocol.GetAllTopicConfigRequest{WithIncarnations: true}, protocol.GetAllTopicConfigResponse{Topics: []protocol.TopicConfig{{Name: "U", Incarnation: "A"}}, Version: version, Total: 1}),
+		exchange(protocol.GetAllTopicConfigRequest{Page: page, WithIncarnations: true}, protocol.GetAllTopicConfigResponse{Topics: []protocol.TopicConfig{topic, {Name: "U", Incarnation: "A"}}, Version: version, Total: 7}),
 		exchange(protocol.UpdateGroupListRequest{Configs: []protocol.GroupConfig{group, protocol.DefaultGroupConfig("H")}}, protocol.UpdateGroupListResponse{}),
 		exchange(protocol.GetAllGroupConfigRequest{Page: page, WithSubscribed: true}, protocol.GetAllGroupConfigResponse{Groups: []protocol.GroupConfig{group, protocol.DefaultGroupConfig("H")}, Version: version, Total: 7}),
-		exchange(protocol.GetAllConsumerOffsetRequest{Epoch: 3, Own: []protocol.OwnOffset{{GroupOffset: protocol.GroupOffset{Group: "G", Topic: "T", QueueID: 1, Offset: 12345678901}, Moved: 3}, {GroupOffset: protocol.GroupOffset{Group: "G", Topic: "T", QueueID: 2}}}},
-			protocol.GetAllConsumerOffsetResponse{OffsetTable: exampleOffsets(version), Position: 9}),
-		exchange(protocol.GetAllConsumerOffsetRequest{OnlyOwn: true},
-			protocol.GetAllConsumerOffsetResponse{Own: []protocol.OwnOffset{{GroupOffset: protocol.GroupOffset{Group: "G", Topic: "T", QueueID: 1, Offset: 7}, Moved: 3}}}),
+		exchange(protocol.GetAllConsumerOffsetRequest{OnlyOwn: true, Epoch: 3, Own: []protocol.OwnOffset{{GroupOffset: protocol.GroupOffset{Group: "G", Topic: "T", QueueID: 1, Offset: 12345678901}, Moved: 3}, {GroupOffset: protocol.GroupOffset{Group: "G", Topic: "T", QueueID: 2}}}},
+			protocol.GetAllConsumerOffsetResponse{OffsetTable: exampleOffsets(version), Position: 9, Own: []protocol.OwnOffset{{GroupOffset: protocol.GroupOffset{Group: "G", Topic: "T", QueueID: 1, Offset: 7}, Moved: 3}}}),
 		exchange(protocol.NotifyMinBrokerIDRequest{BrokerName: "b", MinBrokerID: 1, MinBrokerAddr: "127.0.0.1:1", OfflineAddr: "127.0.0.1:2", HAAddr: "127.0.0.1:3", Oneway: true}, protocol.NotifyMinBrokerIDResponse{}),
 		exchange(protocol.GetBrokerConfigRequest{}, protocol.GetBrokerConfigResponse{Settings: map[string]string{"brokerName": "b", "x": "a=b"}}),
 		exchange(protocol.GetHAStatusRequest{}, protocol.GetHAStatusResponse{
@@ -342,6 +338,9 @@ func zeroFields(v reflect.Value) (names []string) {
 	}
 	for i := range v.NumField() {
 		f := v.Field(i)
+		if v.Type() == reflect.TypeFor[protocol.TopicConfig]() && v.Type().Field(i).Name == "Incarnation" {
+			continue // only the table of all topics has it
+		}
 		if f.IsZero() && f.Kind() != reflect.Func {
 			names = append(names, v.Type().Field(i).Name)
 			continue

@@ -55,7 +55,7 @@ func TestPullCarriesTheRequestThatBrokersExpect(t *testing.T) {
 		pulls := w.pulls(q)
 		require.Len(t, pulls, 3)
 		first := protocol.PullMessageRequest{Group: testGroup, Topic: testTopic, MaxMessages: 32, Suspend: 15 * time.Second,
-			ExpressionType: "TAG", Epoch: protocol.AskEpoch, SubVersion: started.UnixMilli(), OmitOrigin: true}
+			ExpressionType: "TAG", Epoch: protocol.AskEpoch, Incarnation: protocol.AskIncarnation, SubVersion: started.UnixMilli(), OmitOrigin: true}
 		assert.Equal(t, first, pulls[0].req, "nothing to commit at offset 0")
 		assert.Equal(t, int64(3), pulls[1].req.Offset)
 		assert.Equal(t, int64(3), pulls[2].req.Offset)
