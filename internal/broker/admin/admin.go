@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"crypto/rand"
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
@@ -14,6 +15,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/settings"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // Handlers holds the broker parts that the admin commands use.
@@ -37,11 +39,15 @@ type Handlers struct {
 	// in between. Every administrative change of offsets goes through it.
 	ForgetPopped func(ctx context.Context, match func(group, topic string, queue int) bool, move func()) error
 	Backlog      func() stats.Backlog
-	Kept         func() string // what KeepUnconsumed spares; "" = nothing
+	Kept         func() string                // what KeepUnconsumed spares; "" = nothing
+	Registered   func() *protocol.DataVersion // see registrar.Registrar.Registered
+
+	processID string // random; tells this start of the broker from every other broker
 }
 
 // Register registers the handlers with mux.
 func Register(mux node.Mux, h Handlers) {
+	h.processID = rand.Text()
 	h.handleConfig(mux)
 	h.handleTopics(mux)
 	h.handleGroups(mux)

@@ -30,6 +30,10 @@ func (h *Handlers) getRuntimeInfo(context.Context, *node.Session, *protocol.GetR
 	r["brokerVersionDesc"] = protocol.VersionName
 	r.int("brokerVersion", protocol.ClientVersion)
 	r.int("bootTimestamp", h.Stats.Began.UnixMilli())
+	r["processId"] = h.processID // this and the next are PocketMQ's own, for package migrate
+	if v := h.Registered(); v != nil {
+		r["registeredVersion"] = fmt.Sprintf("%d/%d", v.Timestamp, v.Counter)
+	}
 	h.addTraffic(r, now)
 	h.addLatencies(r)
 	h.addStore(r)

@@ -51,7 +51,8 @@ type Registrar struct {
 	env node.Env
 	cfg Config
 
-	master       atomic.Pointer[Addrs] // nil = unknown
+	master       atomic.Pointer[Addrs]                // nil = unknown
+	registered   atomic.Pointer[protocol.DataVersion] // nil = none yet
 	unregistered atomic.Bool
 	unlisted     atomic.Bool
 	denied       atomic.Int32 // the protocol.Perm that no topic has
@@ -215,6 +216,9 @@ func (r *Registrar) send(ctx context.Context, links []*link, timeout time.Durati
 // Unlisted reports whether no name server is known to have the broker's registration.
 func (r *Registrar) Unlisted() bool { return r.unlisted.Load() }
 
+// Registered returns the version of the last registration that a name server has accepted, or nil.
+func (r *Registrar) Registered() *protocol.DataVersion { return r.registered.Load() }
+
 // updateUnlisted follows a change of the links. The caller holds turn.
 func (r *Registrar) updateUnlisted() {
 	r.unlisted.Store(!slices.ContainsFunc(r.links, func(l *link) bool { return l.conn != nil && l.acked != unknownVersion }))
@@ -251,6 +255,7 @@ func (r *Registrar) registerAt(ctx context.Context, l *link) error {
 	if err != nil {
 		return err
 	}
+	r.registered.Store(&version)
 	l.acked, l.ordered, l.master = version.Counter, resp.OrderTopics, Addrs{resp.MasterAddr, resp.HAAddr}
 	return nil
 }
