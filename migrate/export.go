@@ -52,7 +52,7 @@ type exporter struct {
 }
 
 func (e *exporter) run(ctx context.Context) error {
-	if err := e.source.load(ctx); err != nil {
+	if err := e.source.connect(ctx); err != nil {
 		return err
 	}
 	if err := e.source.checkNames(e.Topics); err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/pipenet"
 	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/migrate"
@@ -56,6 +57,13 @@ func orders(queues int, groups ...string) pocketmq.ClusterConfig {
 }
 
 func (c cluster) endpoint() pocketmq.AdminConfig { return migrate.Endpoint(c.Cluster) }
+
+// connect returns a client for raw requests.
+func (c cluster) connect() *client.Client {
+	conn := client.New(client.Config{Node: "test", Transport: c.Transport(), NameServers: c.NameServerAddrs()})
+	c.t.Cleanup(func() { require.NoError(c.t, conn.Close()) })
+	return conn
+}
 
 func (c cluster) moveTo(to cluster) *migrate.Report {
 	c.t.Helper()

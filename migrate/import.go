@@ -90,7 +90,7 @@ type inlet struct {
 const maxMisses = 3
 
 func (im *importer) run(ctx context.Context, r io.Reader) error {
-	if err := im.target.load(ctx); err != nil {
+	if err := im.target.connect(ctx); err != nil {
 		return err
 	}
 	if err := im.timers.list(ctx, im.target, func(string) bool { return !im.NewIDs }); err != nil {

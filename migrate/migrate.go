@@ -72,6 +72,9 @@ const (
 // and dead letters. It changes nothing at the source. With access control it needs an admin
 // account at each side. AdminConfig.Timeout limits each request.
 //
+// Before it writes, it verifies that each broker's address leads to that broker, and that the
+// sides differ. Otherwise the error matches pocketmq.ErrInvalidConfig.
+//
 // A run continues where an earlier one has stopped, without duplicates, and never lowers an
 // offset. It waits up to 45 s for a failover at either side. It blocks until it has read the
 // copies back, or ctx ends.

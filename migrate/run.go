@@ -61,15 +61,16 @@ func (m *migration) connect(ctx context.Context) error {
 			return err
 		}
 	}
-	if m.source.ns == m.target.ns && m.source.shares(m.target) {
-		return fmt.Errorf("%w: the source and the target are the same cluster and namespace", protocol.ErrInvalidConfig)
+	if b := m.source.sharedWith(m.target); b != nil && m.source.ns == m.target.ns {
+		return fmt.Errorf("%w: source broker %s at %s and target broker %[2]s at %[4]s are the same broker; choose another target or namespace, or %s",
+			protocol.ErrInvalidConfig, b.name, b.addr, m.target.broker(b.name).addr, advertiseFix)
 	}
-	return nil
+	return each(ctx, slices.Concat(m.source.brokers, m.target.brokers), (*broker).verify)
 }
 
 // choose selects the topics, and drops the consumer groups that read none of them.
 func (m *migration) choose(ctx context.Context) error {
-	all, shared := m.source.topicNames(), m.source.shares(m.target)
+	all, shared := m.source.topicNames(), m.source.sharedWith(m.target) != nil
 	if err := m.source.checkNames(m.Topics); err != nil {
 		return err
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -43,6 +42,7 @@ type broker struct {
 	name, cluster, addr string
 
 	settings map[string]string
+	process  string // identifies the running broker, whichever address leads to it
 	apache   bool
 	current  bool                            // a PocketMQ broker that lists what is pending, stores windows, and takes born times in a batch
 	topics   map[string]protocol.TopicConfig // those of users
@@ -130,17 +130,6 @@ func (s *site) broker(name string) *broker {
 	return nil
 }
 
-// shares reports whether two sites have a broker in common. In-memory networks reuse addresses.
-func (s *site) shares(o *site) bool {
-	overTCP := func(t protocol.Transport) bool {
-		tcp, ok := t.(interface{ OverTCP() bool })
-		return ok && tcp.OverTCP()
-	}
-	a, b := s.cfg.Transport, o.cfg.Transport
-	connected := overTCP(a) && overTCP(b) || reflect.ValueOf(a).Comparable() && a == b
-	return connected && slices.ContainsFunc(s.brokers, func(b *broker) bool { return o.broker(b.name) != nil && o.broker(b.name).addr == b.addr })
-}
-
 // topicNames returns the topics of all brokers, sorted.
 func (s *site) topicNames() []string {
 	names := make(map[string]bool)
@@ -182,6 +171,9 @@ func (b *broker) load(ctx context.Context) error {
 		return err
 	}
 	b.settings, b.apache = config.Settings, config.Settings["mappedFileSizeConsumeQueueExt"] != ""
+	if err := b.identify(ctx); err != nil {
+		return err
+	}
 	if !b.apache {
 		_, err := call(ctx, b, &protocol.ListUnfinishedRequest{Group: message.ToolsGroup, Topic: message.AutoCreateTopic})
 		if b.current = err == nil; err != nil && !errors.Is(err, protocol.ErrNotSupported) {
