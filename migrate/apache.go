@@ -123,7 +123,7 @@ func (m *migration) popRetriesIn(retryTopic string) (group, topic string, ok boo
 			continue
 		}
 		topic, _ := m.source.ns.Unwrap(rest[i+1:])
-		if slices.ContainsFunc(m.source.brokers, func(b *broker) bool { return b.apache && b.topics[topic].Name != "" }) && m.readers[[2]string{rest[:i], topic}] {
+		if slices.ContainsFunc(m.source.brokers, func(b *broker) bool { return b.apache && b.topics[topic].Name != "" }) && m.readers[topic][rest[:i]] {
 			return rest[:i], topic, true
 		}
 	}

@@ -1,8 +1,13 @@
 package migrate_test
 
 import (
+	"context"
 	"crypto/rand"
+	"fmt"
+	"hash/crc32"
+	"math"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -12,6 +17,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/migrate"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // failToMove returns what an incomplete run names.
@@ -242,5 +248,57 @@ func TestADroppedTopicIsNotKeptAtTheTarget(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		assert.Empty(t, to.Master("a").Status().Kept)
 		assert.ElementsMatch(t, numbers(2, 4), to.consume(group("g"), time.Second), "the offset is carried")
+	})
+}
+
+func callNameServer[R any](c cluster, q protocol.RequestOf[R]) (r *R) {
+	c.t.Helper()
+	require.NoError(c.t, c.connect().EachNameServer(c.t.Context(), func(ctx context.Context, conn protocol.Conn) (err error) {
+		r, err = protocol.Call(ctx, conn, q)
+		return err
+	}))
+	return r
+}
+
+func TestCheckpointsOfRunsWithOtherTopicsAreKept(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		from, to := start(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1, "left": 1, "right": 1}}), start(t, forgetful())
+		from.send(0, 2)
+		run := func(topic string) {
+			from.publish(&pocketmq.Message{Topic: topic, Body: []byte("x")})
+			_, err := migrate.Run(t.Context(), from.endpoint(), to.endpoint(), migrate.Options{Topics: []string{topic}})
+			assert.NoError(t, err)
+		}
+		from.moveTo(to)
+		for range 3 {
+			var runs sync.WaitGroup
+			for _, topic := range []string{"left", "right", "orders"} {
+				runs.Go(func() { run(topic) })
+			}
+			runs.Wait()
+		}
+		run("left")
+		to.expire()
+		for _, c := range from.moveTo(to).Topics {
+			assert.Zero(t, c.Messages.Copied, c.Topic)
+		}
+		list := callNameServer(to, &protocol.ListKVConfigRequest{Namespace: "POCKETMQ_MIGRATE"})
+		assert.LessOrEqual(t, len(list.Table), 3, "replaced entries are deleted")
+	})
+}
+
+func TestTheCheckpointOfAReleaseIsRead(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		from, to := start(t, orders(1, "a")), start(t, forgetful())
+		from.send(0, 1)
+		refused := to.Inject(pocketmq.Fault{Code: protocol.CodePutKVConfig, Err: protocol.Errorf(protocol.SystemError, "full")})
+		assert.Contains(t, strings.Join(from.moveTo(to).Warnings, "\n"), "no checkpoint was saved")
+		refused.Remove()
+		m := from.stored("orders")[0]
+		callNameServer(to, &protocol.PutKVConfigRequest{Namespace: "POCKETMQ_MIGRATE", Key: "orders", Value: fmt.Sprintf(
+			`[{"Token":"t","From":"a","To":"a","FromQueue":0,"ToQueue":0,"Copied":{"Last":{"Offset":0,"Stored":%d,"Born":%d,"CRC":%d},"Latest":%[1]d},"End":1}]`,
+			m.StoreTime.UnixMilli(), m.BornTime.UnixMilli(), crc32.ChecksumIEEE(m.Body)&math.MaxInt32)})
+		to.expire()
+		assert.Zero(t, counts(t, from.moveTo(to), "orders").Messages.Copied)
 	})
 }

@@ -59,9 +59,9 @@ func (e *exporter) run(ctx context.Context) error {
 		return err
 	}
 	e.began = time.Now()
-	readers := make(map[string][]*reader)
+	readers, selected := make(map[string][]*reader), setOf(e.Topics)
 	for _, topic := range e.source.topicNames() {
-		if len(e.Topics) == 0 && message.IsRetryTopic(topic) || len(e.Topics) > 0 && !slices.Contains(e.Topics, topic) || !e.source.checkReadable(ctx, e.tally, topic) {
+		if len(e.Topics) == 0 && message.IsRetryTopic(topic) || len(e.Topics) > 0 && !selected[topic] || !e.source.checkReadable(ctx, e.tally, topic) {
 			continue
 		}
 		if err := e.source.checkPresent(ctx, topic); err != nil {

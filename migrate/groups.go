@@ -13,22 +13,22 @@ import (
 
 // group is a consumer group of the source.
 type group struct {
-	config  protocol.GroupConfig // from the first broker that has one
-	reads   map[string]bool      // topics
-	offsets map[queue]int64
-	modes   map[string]protocol.RequestMode // by topic
+	config     protocol.GroupConfig // from the first broker that has one
+	reads      map[string]bool      // topics
+	subscribed map[string]bool      // config.Subscribed.Topics
+	offsets    map[queue]int64
+	modes      map[string]protocol.RequestMode // by topic
 	// retries holds RocketMQ's unconsumed POP retries by topic and message ID.
 	retries map[[2]string]*unfinished
 }
 
 // dropped reports whether the group has left a topic, in which it may still have offsets.
 func (g *group) dropped(topic string, source *site) bool {
-	last := g.config.Subscribed
-	return last.Version > 0 && !message.IsRetryTopic(topic) && !slices.Contains(last.Topics, source.ns.Wrap(topic))
+	return g.config.Subscribed.Version > 0 && !message.IsRetryTopic(topic) && !g.subscribed[source.ns.Wrap(topic)]
 }
 
 func (m *migration) readGroups(ctx context.Context) error {
-	m.groups, m.readers = make(map[string]*group), make(map[[2]string]bool)
+	m.groups, m.readers = make(map[string]*group), make(map[string]map[string]bool)
 	for _, b := range m.source.brokers {
 		configs, err := allPages(func(p *protocol.Page) ([]protocol.GroupConfig, protocol.DataVersion, int, error) {
 			r, err := call(ctx, b, &protocol.GetAllGroupConfigRequest{Page: p, WithSubscribed: true})
@@ -69,8 +69,10 @@ func (m *migration) readGroups(ctx context.Context) error {
 			}
 		}
 	}
-	for name := range m.groups { // RocketMQ makes a group of the name of a POP retry topic that gets a send
-		if _, _, pop := m.popRetriesIn(message.RetryTopic(name)); pop && len(m.groups[name].offsets) == 0 {
+	for name, g := range m.groups {
+		g.subscribed = setOf(g.config.Subscribed.Topics)
+		// RocketMQ makes a group of the name of a POP retry topic that gets a send.
+		if _, _, pop := m.popRetriesIn(message.RetryTopic(name)); pop && len(g.offsets) == 0 {
 			delete(m.groups, name)
 		}
 	}
@@ -101,9 +103,16 @@ func (m *migration) reader(b *broker, wireGroup, wireTopic string) (*group, stri
 	g := m.groupAt(b, protocol.DefaultGroupConfig(wireGroup))
 	if g != nil {
 		name, _ := b.userGroup(wireGroup)
-		g.reads[topic], m.readers[[2]string{name, topic}] = true, true
+		m.addReader(name, topic)
 	}
 	return g, topic
+}
+
+func (m *migration) addReader(group, topic string) {
+	if m.readers[topic] == nil {
+		m.readers[topic] = make(map[string]bool)
+	}
+	m.groups[group].reads[topic], m.readers[topic][group] = true, true
 }
 
 // subscriptions returns the topics of a group's connected members at any broker; nil without members.

@@ -2,7 +2,6 @@ package migrate
 
 import (
 	"context"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -73,7 +72,7 @@ func (m *migration) readMarks(ctx context.Context) error {
 			k := &mark{group: g, name: name, end: offset, open: make(map[int64]*unfinished), popped: g.modes[q.topic].Pop}
 			m.marks[q.key()], all = append(m.marks[q.key()], k), append(all, placed{k, q})
 		}
-		g.reads[message.RetryTopic(name)] = true // also before its first commit there
+		m.addReader(name, message.RetryTopic(name)) // also before its first commit there
 		for topic := range g.reads {
 			for _, q := range m.source.queues(topic) {
 				if _, started := g.offsets[q]; !started {
@@ -148,7 +147,7 @@ func (m *migration) readPopState(ctx context.Context, b *broker) error {
 	}
 	for retryTopic, c := range b.topics {
 		name, topic, ok := m.popRetriesIn(retryTopic)
-		if !ok || m.groups[name] == nil || !slices.Contains(m.topics, topic) {
+		if !ok || m.groups[name] == nil || !m.carries(topic) {
 			continue
 		}
 		for q := range m.groups[name].offsets {

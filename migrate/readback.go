@@ -85,8 +85,8 @@ func (a *arrival) readBack(ctx context.Context) error {
 	s := a.stream
 	if s == nil { // the groups of the topic, without offsets
 		s = &stream{passed: make(map[string]int64)}
-		for name, g := range a.m.groups {
-			if g.reads[a.topic] {
+		for name := range a.m.readers[a.topic] {
+			if g := a.m.groups[name]; g != nil {
 				s.marks = append(s.marks, &mark{group: g, name: name, popped: g.modes[a.topic].Pop, unstarted: true})
 			}
 		}

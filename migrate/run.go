@@ -21,10 +21,10 @@ type migration struct {
 
 	topics  []string // sorted
 	groups  map[string]*group
-	readers map[[2]string]bool        // the groups and topics that belong together, selected or not
-	marks   map[message.Queue][]*mark // by source queue
-	streams map[string][]*stream      // by topic, in the order of site.queues
-	tables  map[string]table          // by topic: what the compacted queues of the source hold
+	readers map[string]map[string]bool // by topic: its consumer groups, selected or not
+	marks   map[message.Queue][]*mark  // by source queue
+	streams map[string][]*stream       // by topic, in the order of site.queues
+	tables  map[string]table           // by topic: what the compacted queues of the source hold
 	timers  *timers
 }
 
@@ -74,18 +74,20 @@ func (m *migration) choose(ctx context.Context) error {
 	if err := m.source.checkNames(m.Topics); err != nil {
 		return err
 	}
+	selected := setOf(m.Topics)
 	isTargets := func(name string) bool { return shared && m.target.ns.Contains(m.source.ns.Wrap(name)) }
 	for name, g := range m.groups {
-		chosen := func(topic string) bool {
-			return g.reads[topic] || topic == message.RetryTopic(name) || topic == message.DLQTopic(name)
+		chosen := selected[message.RetryTopic(name)] || selected[message.DLQTopic(name)]
+		for topic := range g.reads {
+			chosen = chosen || selected[topic]
 		}
-		if isTargets(name) || len(m.Topics) > 0 && !slices.ContainsFunc(m.Topics, chosen) {
+		if isTargets(name) || len(m.Topics) > 0 && !chosen {
 			delete(m.groups, name)
 		}
 	}
 	for _, topic := range all {
 		owner, internal := groupOf(topic)
-		if _, _, pop := m.popRetriesIn(topic); pop || isTargets(topic) || len(m.Topics) > 0 && !slices.Contains(m.Topics, topic) && (!internal || m.groups[owner] == nil) {
+		if _, _, pop := m.popRetriesIn(topic); pop || isTargets(topic) || len(m.Topics) > 0 && !selected[topic] && (!internal || m.groups[owner] == nil) {
 			continue
 		}
 		if err := message.ValidateTopic(m.target.ns.Wrap(topic)); err != nil {
@@ -103,11 +105,17 @@ func (m *migration) choose(ctx context.Context) error {
 	})
 }
 
+// carries reports whether choose has selected a topic.
+func (m *migration) carries(topic string) bool {
+	_, found := slices.BinarySearch(m.topics, topic)
+	return found
+}
+
 // checkNames fails for a topic that the site does not have.
 func (s *site) checkNames(topics []string) error {
 	all := s.topicNames()
 	for _, topic := range topics {
-		if !slices.Contains(all, topic) {
+		if _, found := slices.BinarySearch(all, topic); !found {
 			hint := ""
 			if similar := client.SimilarNames(topic, all); len(similar) > 0 {
 				hint = "; did you mean " + strings.Join(similar, " or ") + "?"
@@ -140,7 +148,7 @@ func (s *site) checkReadable(ctx context.Context, t *tally, topic string) bool {
 func (m *migration) findTransactions(ctx context.Context) error {
 	return each(ctx, m.source.brokers, func(b *broker, ctx context.Context) error {
 		name := func(wireTopic, id, producers string) {
-			if topic, ok := b.userTopic(wireTopic); ok && slices.Contains(m.topics, topic) {
+			if topic, ok := b.userTopic(wireTopic); ok && m.carries(topic) {
 				m.missMessage("open transaction %s of topic %s: let producer group %s decide it, and run again", id, topic, producers)
 			}
 		}
@@ -250,5 +258,5 @@ func (m *migration) finish(ctx context.Context) error {
 		}
 	}
 	m.warnOfPending()
-	return each(ctx, m.topics, m.saveCheckpoint)
+	return m.saveCheckpoints(ctx)
 }

@@ -2,8 +2,6 @@ package migrate
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"maps"
 	"slices"
 )
@@ -72,11 +70,16 @@ func (m *migration) plan(ctx context.Context) error {
 	for _, s := range all {
 		byTopic[s.topic] = append(byTopic[s.topic], s.found...)
 	}
+	atTarget, err := m.target.readCheckpoints(ctx)
+	if err != nil {
+		return err
+	}
+	atSource, err := m.source.readCheckpoints(ctx)
+	if err != nil {
+		return err
+	}
 	return each(ctx, m.topics, func(topic string, ctx context.Context) error {
-		list, err := m.target.checkpoints(ctx, topic)
-		if err != nil {
-			return err
-		}
+		list := atTarget.of(topic)
 		saved, err := m.deletedLineages(ctx, topic, list)
 		if err != nil {
 			return err
@@ -92,14 +95,13 @@ func (m *migration) plan(ctx context.Context) error {
 				}
 			}
 		}
-		return m.pairWithHomes(ctx, topic)
+		return m.pairWithHomes(ctx, topic, atSource.of(topic))
 	})
 }
 
 // pairWithHomes leads the streams that have no queue yet back to the queues that an earlier move
 // has copied to them, so that a queue's old and new messages stay in one order.
-func (m *migration) pairWithHomes(ctx context.Context, topic string) error {
-	list, err := m.source.checkpoints(ctx, topic)
+func (m *migration) pairWithHomes(ctx context.Context, topic string, list []checkpoint) error {
 	streams := m.streams[topic]
 	for _, c := range list {
 		i := slices.IndexFunc(streams, func(s *stream) bool { return s.from.name == c.To && s.from.id == c.ToQueue })
@@ -113,7 +115,7 @@ func (m *migration) pairWithHomes(ctx context.Context, topic string) error {
 			streams[i].to = home
 		}
 	}
-	return err
+	return nil
 }
 
 // resume opens the stream, and continues the lineage whose originals the source queue has.
@@ -158,33 +160,6 @@ func (s *stream) recognize(ctx context.Context, h *held) (score int, _ error) {
 	return score, nil
 }
 
-// checkpointSpace holds a checkpoint for each topic in the KV config of the target's name servers.
-// It stands in for the last copies once retention or compaction has deleted them.
-const checkpointSpace = "POCKETMQ_MIGRATE"
-
-// checkpoint is the last copy of a stream.
-type checkpoint struct {
-	Token, From, To    string // From and To are broker groups
-	FromQueue, ToQueue int
-	Copied             frontier
-	End                int64 // of the target queue
-	// Passed has, by group, the target offset below which runs have skipped finished messages.
-	Passed map[string]int64 `json:",omitempty"`
-}
-
-func (s *site) checkpoints(ctx context.Context, topic string) (list []checkpoint, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
-	defer cancel()
-	text, found, err := s.client.KVConfig(ctx, checkpointSpace, s.ns.Wrap(topic))
-	if err != nil && !rejected(err) {
-		return nil, fmt.Errorf("%s: read the checkpoint of topic %s: %w", s.role, topic, err)
-	}
-	if found && json.Unmarshal([]byte(text), &list) != nil {
-		return nil, nil // the copies themselves decide
-	}
-	return list, nil
-}
-
 // deletedLineages returns the saved lineages whose copies may have been deleted. A topic that was
 // created again has no such queue.
 func (m *migration) deletedLineages(ctx context.Context, topic string, list []checkpoint) (found []*held, _ error) {
@@ -202,31 +177,4 @@ func (m *migration) deletedLineages(ctx context.Context, topic string, list []ch
 		}
 	}
 	return found, nil
-}
-
-func (m *migration) saveCheckpoint(topic string, ctx context.Context) error {
-	old, err := m.target.checkpoints(ctx, topic)
-	if err != nil {
-		return err
-	}
-	list := slices.Clone(old)
-	for _, s := range m.streams[topic] {
-		c := checkpoint{s.token, s.from.name, s.to.name, s.from.id, s.to.id, s.copied.frontier, s.copiesEnd, s.passed}
-		switch i := slices.IndexFunc(list, func(o checkpoint) bool { return o.To == c.To && o.ToQueue == c.ToQueue }); {
-		case c.End > 0 && i >= 0:
-			list[i] = c
-		case c.End > 0:
-			list = append(list, c)
-		case i >= 0 && list[i].Token == c.Token: // the target has deleted all copies
-			list[i].Passed = c.Passed
-		}
-	}
-	text, _ := json.Marshal(list) // numbers and strings always encode
-	if before, _ := json.Marshal(old); slices.Equal(text, before) {
-		return nil
-	}
-	if err := m.target.putKV(ctx, checkpointSpace, m.target.ns.Wrap(topic), string(text)); err != nil {
-		m.warn("topic %s: no checkpoint was saved, so a run after the target has deleted the copies repeats them: %v", topic, err)
-	}
-	return ctx.Err()
 }

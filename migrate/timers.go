@@ -129,10 +129,7 @@ func (b *broker) scheduled(ctx context.Context, t *tally, f func(scheduled) erro
 func (m *migration) listTargetTimers(ctx context.Context) error {
 	m.timers = newTimers()
 	m.timers.withImports = true
-	return m.timers.list(ctx, m.target, func(topic string) bool {
-		_, chosen := slices.BinarySearch(m.topics, topic)
-		return chosen || message.IsRetryTopic(topic)
-	})
+	return m.timers.list(ctx, m.target, func(topic string) bool { return m.carries(topic) || message.IsRetryTopic(topic) })
 }
 
 // copyTimers schedules the source's pending messages at the target, in the queues of their streams.
