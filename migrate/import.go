@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -35,8 +36,8 @@ const defaultQueues = 4
 // It creates missing topics, and needs an admin account with access control. A line has at most
 // 128 MiB. Empty lines, CRLF and a byte order mark are accepted.
 //
-// It skips the lines that an earlier Import of the same input has stored, so it can be repeated
-// after any error. Lines without an ID are stored each time.
+// It skips the lines that the target has, by topic, ID and attempts, so it can be repeated after
+// any error or refusal. Lines without an ID are stored each time.
 //
 // A bad line ends it with an error that has the line's number and matches
 // pocketmq.ErrIllegalMessage. The lines before it are stored. Import does not interrupt a
@@ -54,8 +55,9 @@ func Import(ctx context.Context, to pocketmq.AdminConfig, r io.Reader, opts Impo
 	}
 	t := newTally(opts.Options)
 	im := &importer{
-		ImportOptions: opts, tally: t, target: target, writer: newWriter(t, opts.DryRun), timers: newTimers(),
-		topics: make(map[string][]*inlet), selected: make(map[string]bool), keys: message.NewUniqKeys(netip.IPv4Unspecified(), uint16(rand.Uint32()), rand.Uint32()),
+		ImportOptions: opts, tally: t, target: target, writer: newWriter(t, opts.DryRun), inventory: newInventory(target),
+		topics: make(map[string][]queue), selected: setOf(opts.Topics), unused: setOf(opts.Topics),
+		keys: message.NewUniqKeys(netip.IPv4Unspecified(), uint16(rand.Uint32()), rand.Uint32()),
 	}
 	if err := im.run(ctx, r); err != nil {
 		return nil, withCause(ctx, err)
@@ -66,35 +68,31 @@ func Import(ctx context.Context, to pocketmq.AdminConfig, r io.Reader, opts Impo
 type importer struct {
 	ImportOptions
 	*tally
-	target   *site
-	writer   *writer
-	timers   *timers
-	keys     *message.UniqKeys
-	topics   map[string][]*inlet
-	selected map[string]bool // the names of Options.Topics that a line has had
-	turn     int             // of the lines that name no queue
+	target    *site
+	writer    *writer
+	inventory *inventory
+	keys      *message.UniqKeys
+	topics    map[string][]queue
+	selected  map[string]bool // Options.Topics
+	unused    map[string]bool // those that no line has had
+	turn      int             // of the lines that name no queue
 
 	edited, firstEdited int // the skipped lines that differ from the stored message, and the first one's number
 }
-
-// inlet is a target queue. Its earlier content is read in step with the lines: a line is there
-// already if it follows the previous line that was. After maxMisses lines in a row that are
-// not, all others are new.
-type inlet struct {
-	queue
-	earlier *reader // nil once it is exhausted
-	misses  int
-}
-
-// maxMisses lets a search pass lines that the target has refused. Each miss reads the rest of the queue.
-const maxMisses = 3
 
 func (im *importer) run(ctx context.Context, r io.Reader) error {
 	if err := im.target.connect(ctx); err != nil {
 		return err
 	}
-	if err := im.timers.list(ctx, im.target, func(string) bool { return !im.NewIDs }); err != nil {
-		return err
+	if !im.NewIDs {
+		if im.target.brokers[0].apache && !im.DryRun { // it may not have indexed the last sends of a killed import yet
+			if err := node.Sleep(ctx, settleTime); err != nil {
+				return err
+			}
+		}
+		if err := im.inventory.addPending(ctx); err != nil {
+			return err
+		}
 	}
 	lines := bufio.NewScanner(readerFunc(func(b []byte) (int, error) {
 		if err := im.writer.flush(ctx); err != nil { // the read may block for long
@@ -126,10 +124,8 @@ func (im *importer) run(ctx context.Context, r io.Reader) error {
 	if im.edited > 0 {
 		im.warn("line %d and %d more were skipped, although they differ from the stored message with the same ID; remove the id to store such a line", im.firstEdited, im.edited-1)
 	}
-	for _, topic := range im.Topics {
-		if !im.selected[topic] {
-			im.miss("topic %s: the input has no such line", topic)
-		}
+	for topic := range im.unused {
+		im.miss("topic %s: the input has no such line", topic)
 	}
 	return cmp.Or(flushErr, im.finish(ctx))
 }
@@ -162,65 +158,65 @@ func (im *importer) store(ctx context.Context, n int, text []byte) error {
 	switch {
 	case err != nil:
 		return badLine(err)
-	case l == nil || len(im.Topics) > 0 && !slices.Contains(im.Topics, l.Topic):
+	case l == nil || len(im.Topics) > 0 && !im.selected[l.Topic]:
 		return nil
-	case len(im.Topics) > 0:
-		im.selected[l.Topic] = true
 	}
+	delete(im.unused, l.Topic)
 	l.Topic = cmp.Or(im.Into, l.Topic)
 	if err := checkTopic(l.Topic); err != nil {
 		return badLine(err)
 	}
-	inlets, err := im.inlets(ctx, l)
+	queues, err := im.queues(ctx, l)
 	if err != nil {
 		return err
 	}
-	to, isNew, born := im.choose(l, inlets), im.NewIDs || l.ID == "", l.Born
+	to, isNew, born := im.choose(l, queues), im.NewIDs || l.ID == "", l.Born
 	if im.NewIDs || born.IsZero() {
 		l.Born.Time = time.Now()
 	}
 	if isNew {
 		l.ID = im.keys.Next(time.Now())
 	}
-	out, err := l.outgoing(to.queue)
+	out, err := l.outgoing(to)
 	if err != nil {
 		return err
 	}
 	out.line = n
-	id := newTimerID(l.Topic, l.ID, born.UnixMilli(), l.ReconsumeTimes)
-	if !l.DeliverAt.IsZero() {
+	found, repeat := absent, 0
+	if !isNew {
+		found, repeat = im.inventory.match(l, out, to.compacted())
+	}
+	if found == edited {
+		im.edited, im.firstEdited = im.edited+1, cmp.Or(im.firstEdited, n)
+	}
+	c := Count{Source: 1}
+	if found != absent {
+		c.Target = 1
+	}
+	if l.DeliverAt.IsZero() {
+		if im.count(l.Topic, c, Count{}); found != absent {
+			return nil
+		}
+		if !isNew {
+			out.sign(l.Topic, origin{imported: true, repeat: repeat})
+		}
+		return im.writer.add(ctx, to, out)
+	}
+	if found == absent {
 		if err := im.writer.flush(ctx); err != nil {
 			return err
 		}
-		c, err := im.timers.copy(ctx, im.writer, to.queue, id, out, l.DeliverAt.Time)
-		im.count(l.Topic, Count{}, c)
-		return err
+		out.sign(l.Topic, origin{timer: newTimerID(l.Topic, l.ID, born.UnixMilli(), l.ReconsumeTimes), repeat: repeat})
+		c, err = im.writer.schedule(ctx, to, out, l.DeliverAt.Time)
 	}
-	present := im.timers.get(id) != nil // an earlier export had it as scheduled
-	if !isNew && !present && len(out.body) <= to.maxBody() {
-		rec, err := to.find(ctx, l.ID, l.ReconsumeTimes)
-		if err != nil {
-			return err
-		}
-		if present = rec.View != nil; present && !l.sameContent(rec, im.target) {
-			im.edited, im.firstEdited = im.edited+1, cmp.Or(im.firstEdited, n)
-		}
-	}
-	if present {
-		im.count(l.Topic, Count{Source: 1, Target: 1}, Count{})
-		return nil
-	}
-	im.count(l.Topic, Count{Source: 1}, Count{})
-	if !isNew {
-		out.sign(l.Topic, origin{imported: true})
-	}
-	return im.writer.add(ctx, to.queue, out)
+	im.count(l.Topic, Count{}, c)
+	return err
 }
 
-// inlets returns the queues of a line's topic, which it creates like the source's.
-func (im *importer) inlets(ctx context.Context, l *line) ([]*inlet, error) {
-	if inlets, ok := im.topics[l.Topic]; ok {
-		return inlets, nil
+// queues returns the queues of a line's topic, which it creates like the source's.
+func (im *importer) queues(ctx context.Context, l *line) ([]queue, error) {
+	if queues, ok := im.topics[l.Topic]; ok {
+		return queues, nil
 	}
 	if err := im.target.checkPresent(ctx, l.Topic); err != nil {
 		return nil, err
@@ -235,70 +231,42 @@ func (im *importer) inlets(ctx context.Context, l *line) ([]*inlet, error) {
 			return nil, err
 		}
 	}
-	for _, q := range im.target.queues(l.Topic) {
-		in := &inlet{queue: q}
-		if len(existing) > 0 && !im.NewIDs {
-			_, err := survey(ctx, q, im.timers, nil)
-			if err == nil {
-				in.earlier, err = q.reader(ctx, 0)
-			}
-			if err != nil {
-				return nil, err
-			}
+	for _, q := range existing {
+		if im.NewIDs {
+			break
 		}
-		im.topics[l.Topic] = append(im.topics[l.Topic], in)
+		if err := im.inventory.addQueue(ctx, q); err != nil {
+			return nil, err
+		}
 	}
+	im.topics[l.Topic] = im.target.queues(l.Topic)
 	return im.topics[l.Topic], nil
 }
 
 // choose returns the queue of a line. A line with an ID gets the same one each time.
-func (im *importer) choose(l *line, inlets []*inlet) *inlet {
-	byHash := func(key string) *inlet { // as a producer does
+func (im *importer) choose(l *line, queues []queue) queue {
+	byHash := func(key string) queue { // as a producer does
 		h := fnv.New32a()
 		h.Write([]byte(key))
-		return inlets[h.Sum32()%uint32(len(inlets))]
+		return queues[h.Sum32()%uint32(len(queues))]
 	}
 	switch {
-	case l.Slots == len(inlets):
-		return inlets[l.Slot]
+	case l.Slots == len(queues):
+		return queues[l.Slot]
 	case l.ShardingKey != "":
 		return byHash(l.ShardingKey)
 	case l.Slots > 0:
-		return inlets[l.Slot%len(inlets)]
+		return queues[l.Slot%len(queues)]
 	case l.Queue != nil:
-		if i := slices.IndexFunc(inlets, func(in *inlet) bool { return in.name == l.Broker && in.id == *l.Queue }); i >= 0 {
-			return inlets[i]
+		if i := slices.IndexFunc(queues, func(q queue) bool { return q.name == l.Broker && q.id == *l.Queue }); i >= 0 {
+			return queues[i]
 		}
-		return inlets[*l.Queue%len(inlets)]
+		return queues[*l.Queue%len(queues)]
 	case l.ID != "":
 		return byHash(l.ID)
 	}
 	im.turn++
-	return inlets[im.turn%len(inlets)]
-}
-
-// find reads the earlier content up to a message. The View is nil if it is not there.
-func (in *inlet) find(ctx context.Context, id string, attempts int32) (record, error) {
-	if in.earlier == nil {
-		return record{}, nil
-	}
-	start := in.earlier.next
-	if len(in.earlier.fetched) > 0 {
-		start = in.earlier.fetched[0].offset
-	}
-	for {
-		rec, err := in.earlier.peek(ctx)
-		if rec.View == nil {
-			if in.earlier.next, in.misses = start, in.misses+1; in.misses == maxMisses {
-				in.earlier = nil
-			}
-			return record{}, err
-		}
-		if in.earlier.pop(); rec.id() == id && rec.ReconsumeTimes() == attempts {
-			in.misses = 0
-			return rec, nil
-		}
-	}
+	return queues[im.turn%len(queues)]
 }
 
 // readerFunc is an io.Reader.

@@ -7,8 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
-	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -88,7 +86,7 @@ func lineOf(rec record, from *site) (*line, error) {
 		case name == message.PropTags:
 			l.Tag = value
 		case name == message.PropKeys:
-			l.Keys = strings.FieldsFunc(value, func(r rune) bool { return r == ' ' })
+			l.Keys = splitKeys(value)
 		case name == message.PropShardingKey:
 			l.ShardingKey = value
 		case name == message.PropLastError:
@@ -120,11 +118,8 @@ func (l *line) body() []byte {
 	return l.BodyBase64
 }
 
-// sameContent reports whether a record has the line's body, tag, keys and properties. In doubt it has.
-func (l *line) sameContent(rec record, at *site) bool {
-	o, err := lineOf(rec, at)
-	return err != nil || bytes.Equal(l.body(), o.body()) && l.Tag == o.Tag && l.ShardingKey == o.ShardingKey &&
-		slices.Equal(l.Keys, o.Keys) && maps.Equal(l.Properties, o.Properties)
+func splitKeys(value string) []string {
+	return strings.FieldsFunc(value, func(r rune) bool { return r == ' ' })
 }
 
 // parseLine returns nil for an empty line.

@@ -41,6 +41,8 @@ func FuzzParseLine(f *testing.F) {
 func FuzzOrigin(f *testing.F) {
 	f.Add("token:1:2:3:4,5:broker:a")
 	f.Add("00112233445566778899aabbccddeeff")
+	f.Add("00112233445566778899aabbccddeeff#2")
+	f.Add("import#1")
 	f.Fuzz(func(t *testing.T, text string) {
 		read := func(properties []byte) origin {
 			raw, err := message.AppendRecord(nil, &message.Record{Topic: "t", Body: []byte("x"), Properties: string(properties)})
@@ -50,7 +52,7 @@ func FuzzOrigin(f *testing.F) {
 			return newRecord(raw, "t").origin()
 		}
 		check := originCheck("t", 0, 0)
-		if o := read(message.AppendProperty(nil, message.PropMigratedFrom, strconv.FormatUint(check, 36)+":"+text)); o.token != "" || o.timer != (timerID{}) {
+		if o := read(message.AppendProperty(nil, message.PropMigratedFrom, strconv.FormatUint(check, 36)+":"+text)); o.token != "" || o.imported || o.timer != (timerID{}) {
 			require.Equal(t, o, read(o.appendProperty(nil, check)))
 			require.Zero(t, read(o.appendProperty(nil, originCheck("t", 0, 1))), "a retry is not a copy")
 		}

@@ -101,6 +101,8 @@ func (r record) timerID(o origin) timerID {
 //	check:timerID                                     the copy of a scheduled message
 //	check:import                                      a line that Import has stored with its ID
 //
+// Import appends "#n" to the last two if n earlier lines had the same topic, ID and attempts.
+//
 // Retries, dead letters and forwarded messages inherit the property. The check covers the topic,
 // the born time and the attempts, so that they are not mistaken for copies.
 type origin struct {
@@ -109,6 +111,7 @@ type origin struct {
 	light          string // the source's message.PropInnerMultiQueueOffset
 	timer          timerID
 	imported       bool
+	repeat         int
 }
 
 const importedText = "import"
@@ -126,10 +129,16 @@ func originCheck(topic string, born int64, attempts int32) uint64 {
 
 func (o *origin) appendProperty(b []byte, check uint64) []byte {
 	b = append(strconv.AppendUint(append(b, message.PropMigratedFrom+"\x01"...), check, 36), ':')
-	if o.imported {
-		return append(b, importedText+"\x02"...)
-	} else if o.token == "" {
-		return append(hex.AppendEncode(b, o.timer[:]), 2)
+	if o.token == "" {
+		if o.imported {
+			b = append(b, importedText...)
+		} else {
+			b = hex.AppendEncode(b, o.timer[:])
+		}
+		if o.repeat > 0 {
+			b = strconv.AppendInt(append(b, '#'), int64(o.repeat), 10)
+		}
+		return append(b, 2)
 	}
 	b = append(append(b, o.token...), ':')
 	for _, n := range [...]int64{int64(o.queue), o.offset, o.stored} {
@@ -157,6 +166,13 @@ func (r record) origin() (o origin) {
 	}
 	if check := number(36); !ok || uint64(check) != originCheck(r.topic, r.BornTime(), r.ReconsumeTimes()) {
 		return o
+	}
+	if head, repeat, found := strings.Cut(text, "#"); found && !strings.Contains(head, ":") {
+		n, err := strconv.ParseUint(repeat, 10, 31)
+		if err != nil {
+			return o
+		}
+		text, o.repeat = head, int(n)
 	}
 	if text == importedText {
 		o.imported = true

@@ -33,7 +33,7 @@ func survey(ctx context.Context, q queue, fired *timers, progress *tally) (found
 				byLineage[o.lineage], found = h, append(found, h)
 			}
 			h.copied.advance(rec.sampleOfCopy(o))
-		case rec.isTimer(o), o.imported && fired.withImports:
+		case rec.isTimer(o), o.imported:
 			if fired.add(rec.timerID(o), ""); o.imported {
 				fired.hasImports.Store(true)
 			}

@@ -19,9 +19,8 @@ type timers struct {
 	// recent holds the latest deliveries at a RocketMQ source, whose topics do not show which
 	// overdue timers are still pending.
 	recent map[timerID]bool
-	// withImports makes imported messages count as delivered timers: both are known only by their ID.
-	withImports bool
-	hasImports  atomic.Bool
+	// Imported messages count as delivered timers: both are known only by their ID.
+	hasImports atomic.Bool
 }
 
 // timer is a scheduled message at the target.
@@ -128,7 +127,6 @@ func (b *broker) scheduled(ctx context.Context, t *tally, f func(scheduled) erro
 
 func (m *migration) listTargetTimers(ctx context.Context) error {
 	m.timers = newTimers()
-	m.timers.withImports = true
 	return m.timers.list(ctx, m.target, func(topic string) bool { return m.carries(topic) || message.IsRetryTopic(topic) })
 }
 
@@ -160,16 +158,13 @@ func (t *timers) copy(ctx context.Context, w *writer, to queue, id timerID, out 
 		return Count{Source: 1, Target: 1}, nil
 	}
 	out.sign(to.topic, origin{timer: id})
-	switch stored, err := w.schedule(ctx, to, out, due); {
-	case !stored:
-		return Count{Source: 1}, err
-	case w.dryRun:
-		return Count{Source: 1, Copied: 1}, nil
+	c, err := w.schedule(ctx, to, out, due)
+	if c.Target > 0 {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.atTarget[id] = &timer{atSource: true}
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.atTarget[id] = &timer{atSource: true}
-	return Count{Source: 1, Target: 1, Copied: 1}, nil
+	return c, err
 }
 
 // warnOfPending counts the pending copies whose originals are gone or consumed.
