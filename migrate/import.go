@@ -24,8 +24,8 @@ type ImportOptions struct {
 	Options
 	// Into replaces the topic of every line, after Options.Topics has selected it.
 	Into string
-	// NewIDs stores every line as a new message, with a new ID and the present born time. The
-	// same input can then be replayed many times.
+	// NewIDs stores every line as a new message, with a new ID, the present born time and no
+	// failed attempts. The same input can then be replayed many times.
 	NewIDs bool
 }
 
@@ -162,7 +162,9 @@ func (im *importer) store(ctx context.Context, n int, text []byte) error {
 		return nil
 	}
 	delete(im.unused, l.Topic)
-	l.Topic = cmp.Or(im.Into, l.Topic)
+	if l.moveTo(cmp.Or(im.Into, l.Topic)); im.NewIDs {
+		l.renew()
+	}
 	if err := checkTopic(l.Topic); err != nil {
 		return badLine(err)
 	}

@@ -16,7 +16,9 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/testenv"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/migrate"
+	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -144,4 +146,53 @@ func importHistory(t *testing.T, rec *testenv.Run) {
 		latest[m.Keys[0]] = string(m.Body)
 	}
 	assert.True(t, maps.Equal(prices, latest), "the table differs")
+}
+
+func TestImportRefusesABodyThatConsumersCannotDecompress(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := start(t, orders(1))
+		line := func(size int) string { return `{"topic":"orders","body":"` + strings.Repeat("x", size) + "\"}\n" }
+		missing := c.failToLoad(line(message.DefaultInflateLimit) + line(message.DefaultInflateLimit+1))
+		require.Len(t, missing, 1)
+		assert.Regexp(t, "in line 2: .*16777217 bytes", missing[0])
+		got := c.consume(group("g"), time.Second)
+		require.Len(t, got, 1)
+		assert.Equal(t, message.DefaultInflateLimit, len(got[0]))
+	})
+}
+
+func TestAReplayedDeadLetterIsAMessageOfItsNewTopic(t *testing.T) {
+	for name, c := range map[string]struct {
+		newIDs bool
+		want   []string
+	}{
+		"new IDs":  {true, []string{"replay 0", "replay 1", "replay 2", "replay 3"}},
+		"same IDs": {false, []string{"replay 2", "replay 3"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				at := start(t, orders(1))
+				at.send(0, 1)
+				at.consume(pocketmq.ConsumerConfig{Group: "g", MaxReconsume: 1}, time.Minute, "0")
+				at.load(at.export("%DLQ%g"), migrate.ImportOptions{Into: "replay", NewIDs: c.newIDs})
+				if m := at.stored("replay")[0]; c.newIDs {
+					assert.Empty(t, m.LastError())
+					assert.Empty(t, m.Property(message.PropOriginMessageID))
+				}
+				var got []string
+				member, err := at.StartConsumer(t.Context(), pocketmq.ConsumerConfig{
+					Group: "h", MaxReconsume: 3, From: pocketmq.FromFirstOffset, Subscriptions: map[string]pocketmq.Filter{"replay": {}},
+					Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+						got = append(got, fmt.Sprint(msgs[0].Topic, " ", msgs[0].ReconsumeTimes))
+						return assert.AnError
+					},
+				})
+				require.NoError(t, err)
+				time.Sleep(10 * time.Minute)
+				require.NoError(t, member.Close())
+				assert.Equal(t, c.want, got)
+				assert.Len(t, mqtest.DeadLetters(t, at.Cluster, "h"), 1)
+			})
+		})
+	}
 }

@@ -189,6 +189,33 @@ func (l *line) message() *message.Message {
 	return &message.Message{Tag: l.Tag, Keys: l.Keys, ShardingKey: l.ShardingKey, Properties: l.Properties, Tombstone: l.Tombstone}
 }
 
+// moveTo changes the line's topic. In an ordinary topic, a former retry or dead letter must not name
+// its first topic, under which its next retry would arrive.
+func (l *line) moveTo(topic string) {
+	if topic != l.Topic && !message.HoldsCopies(topic) {
+		delete(l.Reserved, message.PropRetryTopic)
+		delete(l.Reserved, message.PropDLQOriginTopic)
+	}
+	l.Topic = topic
+}
+
+// renew removes what earlier sends and deliveries have recorded. A message in a retry or
+// dead-letter topic keeps its first topic, which consumers need.
+func (l *line) renew() {
+	l.ReconsumeTimes, l.LastError = 0, ""
+	for name := range l.Reserved {
+		switch name {
+		case message.PropRetryTopic, message.PropDLQOriginTopic:
+			if !message.HoldsCopies(l.Topic) {
+				delete(l.Reserved, name)
+			}
+		case message.PropOriginMessageID, message.PropDLQOriginMessage, message.PropFirstPopTime, message.PropConsumeStartTime,
+			message.PropTransactionID, message.PropBornTimestamp, message.PropBornHost:
+			delete(l.Reserved, name)
+		}
+	}
+}
+
 // compressFrom is the size from which producers compress a body.
 const compressFrom = 4 << 10
 
@@ -201,7 +228,7 @@ func (l *line) outgoing(to queue) (outgoing, error) {
 	if l.LastError != "" {
 		out.addProperty(message.PropLastError, l.LastError, to)
 	}
-	if len(out.body) >= compressFrom {
+	if len(out.body) >= compressFrom && len(out.body) <= message.DefaultInflateLimit { // consumers decompress no more
 		packed, sysFlag, err := to.codec.Compress(nil, out.body, message.Zlib)
 		if err != nil || len(packed) >= len(out.body) {
 			return out, err
