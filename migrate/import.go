@@ -2,6 +2,7 @@ package migrate
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -101,6 +102,7 @@ func (im *importer) run(ctx context.Context, r io.Reader) error {
 		return r.Read(b)
 	}))
 	lines.Buffer(make([]byte, batchBytes), maxLine)
+	lines.Split(newLineSplitter())
 	n, err := 0, error(nil)
 	for err == nil && lines.Scan() {
 		if n++; n%pullMessages == 0 {
@@ -269,6 +271,19 @@ func (im *importer) choose(l *line, queues []queue) queue {
 	}
 	im.turn++
 	return queues[im.turn%len(queues)]
+}
+
+// newLineSplitter returns a bufio.ScanLines that searches each byte once, however many reads a line takes.
+func newLineSplitter() bufio.SplitFunc {
+	searched := 0
+	return func(data []byte, atEOF bool) (int, []byte, error) {
+		if !atEOF && bytes.IndexByte(data[searched:], '\n') < 0 {
+			searched = len(data)
+			return 0, nil, nil
+		}
+		searched = 0
+		return bufio.ScanLines(data, atEOF)
+	}
 }
 
 // readerFunc is an io.Reader.

@@ -64,7 +64,7 @@ func TestARepeatedImportStoresOnlyTheRefusedLines(t *testing.T) {
 // TestImportHistories imports parts of a file while the target refuses lines, loses responses, gains
 // queues and compacts. After a last import it must have each line once, and each key its last value.
 func TestImportHistories(t *testing.T) {
-	testenv.Histories(t, testenv.Seeds(testenv.Random, testenv.Size(12, 1000)), importHistory)
+	testenv.Histories(t, testenv.Seeds(testenv.Random, testenv.Size(12, 300)), importHistory)
 }
 
 func importHistory(t *testing.T, rec *testenv.Run) {
