@@ -47,6 +47,9 @@ func allOffsetsResponse(b *binder, r *protocol.GetAllConsumerOffsetResponse) {
 	b.object(func(o object) {
 		nested(o, "dataVersion", &r.Version, dataVersion) // Java slaves require it
 		member(o, "offsetTable", &r.Offsets, (*writer).groupOffsets, groupOffsetsOf)
+		if o.decoding {
+			r.Offsets = withLightOffsets(r.Offsets, o.v.Get("lmqOffsetTable"))
+		}
 		if o.decoding || len(r.Resets) > 0 {
 			member(o, "resetOffsetTable", &r.Resets, (*writer).groupOffsets, groupOffsetsOf)
 		}
@@ -123,6 +126,27 @@ func groupOffsetsOf(table Value) []protocol.GroupOffset {
 			}
 		})
 	})
+	return latestOffsets(all)
+}
+
+// withLightOffsets adds the offsets of RocketMQ's consumer groups named %LMQ%..., which have one
+// number for each topic. Java: LmqConsumerOffsetManager.
+func withLightOffsets(all []protocol.GroupOffset, table Value) []protocol.GroupOffset {
+	before := len(all)
+	table.Each(func(name, offset Value) {
+		topic, group, ok := strings.Cut(name.Text(), groupSeparator)
+		if n, isNumber := parseInteger(offset.Text()); ok && isNumber {
+			all = append(all, protocol.GroupOffset{Group: group, Topic: topic, Offset: n})
+		}
+	})
+	if len(all) == before {
+		return all
+	}
+	return latestOffsets(all)
+}
+
+// latestOffsets sorts offsets in place, and keeps the last one for each queue.
+func latestOffsets(all []protocol.GroupOffset) []protocol.GroupOffset {
 	slices.SortStableFunc(all, compareGroupQueues)
 	last := all[:0]
 	for i, o := range all {

@@ -28,6 +28,15 @@ func TestTablesOfJavasBrokersAreRead(t *testing.T) {
 	assert.Equal(t, &protocol.GetAllDelayOffsetResponse{}, d)
 }
 
+func TestOffsetsOfJavasLightGroupsBelongToQueue0(t *testing.T) {
+	r, err := commandOf[*protocol.GetAllConsumerOffsetRequest]().read(&Frame{Flag: FlagResponse, Body: []byte(
+		`{"lmqOffsetTable":{"%LMQ%inbox@%LMQ%g":5,"no group":1,"T@%LMQ%g":"x"},"offsetTable":{"T@G":{1:7}}}`)})
+	require.NoError(t, err)
+	assert.Equal(t, &protocol.GetAllConsumerOffsetResponse{OffsetTable: protocol.OffsetTable{
+		Offsets: []protocol.GroupOffset{{Group: "%LMQ%g", Topic: "%LMQ%inbox", Offset: 5}, {Group: "G", Topic: "T", QueueID: 1, Offset: 7}},
+	}}, r)
+}
+
 func TestTablesWithoutABodyAreRefused(t *testing.T) {
 	for _, body := range []string{"", "[]", `"x"`, "{"} {
 		_, err := commandOf[*protocol.GetAllConsumerOffsetRequest]().read(&Frame{Flag: FlagResponse, Body: []byte(body)})
