@@ -302,3 +302,32 @@ func TestTheCheckpointOfAReleaseIsRead(t *testing.T) {
 		assert.Zero(t, counts(t, from.moveTo(to), "orders").Messages.Copied)
 	})
 }
+
+func TestATopicWithTheNameOfATargetsBrokerGroupIsNamed(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		from, to := start(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1, "east": 1}}), start(t, orders(1, "east"))
+		from.send(0, 2)
+		assert.Contains(t, from.failToMove(to, migrate.Options{}), "topic east: it is a system topic at the target")
+		assert.Len(t, to.stored("orders"), 2)
+	})
+}
+
+func TestConsumersBehindAProxyCountUntilTheyLeaveOrExpire(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		from, to := start(t, orders(1)), start(t, orders(1))
+		beat := func(client, subscriptions string) {
+			to.publish(&pocketmq.Message{Topic: "DefaultHeartBeatSyncerTopic", Body: fmt.Appendf(nil, `{"group":"g","clientId":%q%s}`, client, subscriptions)})
+			time.Sleep(time.Second)
+		}
+		const subscribed = `,"subscriptionDataSet":[{"topic":"orders"}]`
+		from.send(0, 2)
+		from.consume(group("g"), time.Second)
+		beat("killed", subscribed)
+		_, err := migrate.Run(t.Context(), from.endpoint(), to.endpoint(), migrate.Options{})
+		assert.ErrorIs(t, err, pocketmq.ErrIllegalOperation)
+		time.Sleep(2 * time.Minute)
+		beat("stopped", subscribed)
+		beat("stopped", "")
+		from.moveTo(to)
+	})
+}

@@ -115,8 +115,15 @@ func (m *migration) addReader(group, topic string) {
 	m.groups[group].reads[topic], m.readers[topic][group] = true, true
 }
 
-// subscriptions returns the topics of a group's connected members at any broker; nil without members.
-func (s *site) subscriptions(ctx context.Context, group string) (topics map[string]bool, _ error) {
+// subscriptions returns the topics of a group's members at any broker or in proxied; nil without members.
+func (s *site) subscriptions(ctx context.Context, group string, proxied map[string][]string) (topics map[string]bool, _ error) {
+	if wire := proxied[s.ns.Wrap(group)]; wire != nil {
+		topics = make(map[string]bool)
+		for _, topic := range wire {
+			topic, _ = s.ns.Unwrap(topic)
+			topics[topic] = true
+		}
+	}
 	for _, b := range s.brokers {
 		online, err := call(ctx, b, &protocol.GetConsumerConnectionRequest{Group: s.ns.Wrap(group)})
 		if client.ErrorCode(err) == protocol.ConsumerNotOnline || err == nil && len(online.Members) == 0 {
@@ -138,13 +145,21 @@ func (s *site) subscriptions(ctx context.Context, group string) (topics map[stri
 // checkConsumers fails if running consumers of the target would get messages that their group has
 // finished. They would read each copy as it arrives, before the offsets are set.
 func (m *migration) checkConsumers(ctx context.Context) error {
+	atSource, err := m.source.proxied(ctx)
+	if err != nil {
+		return err
+	}
+	atTarget, err := m.target.proxied(ctx)
+	if err != nil {
+		return err
+	}
 	return each(ctx, sortedKeys(m.groups), func(name string, ctx context.Context) error {
-		if running, err := m.source.subscriptions(ctx, name); err != nil {
+		if running, err := m.source.subscriptions(ctx, name, atSource); err != nil {
 			return err
 		} else if running != nil {
 			m.warn("group %s has running consumers at the source: stop them and run again, or the target repeats what they consume from now on", name)
 		}
-		running, err := m.target.subscriptions(ctx, name)
+		running, err := m.target.subscriptions(ctx, name, atTarget)
 		for topic := range running {
 			for _, s := range m.streams[topic] {
 				next := s.reader.first
@@ -152,7 +167,11 @@ func (m *migration) checkConsumers(ctx context.Context) error {
 					next = max(next, s.copied.Last.Offset+1)
 				}
 				if slices.ContainsFunc(s.marks, func(k *mark) bool { return k.name == name && k.end > next }) {
-					return fmt.Errorf("%w: group %s has running consumers at the target, which would get messages of topic %s that it has finished; stop them first", protocol.ErrIllegalOperation, name, topic)
+					fix := "stop them first"
+					if atTarget[m.target.ns.Wrap(name)] != nil {
+						fix += fmt.Sprintf(", and wait %v if they were killed", heartbeatExpiry)
+					}
+					return fmt.Errorf("%w: group %s has running consumers at the target, which would get messages of topic %s that it has finished; %s", protocol.ErrIllegalOperation, name, topic, fix)
 				}
 			}
 		}
@@ -211,7 +230,7 @@ func (m *migration) writeGroup(ctx context.Context, b *broker, name string) erro
 	if b.apache {
 		c.Subscribed = protocol.LastSubscription{}
 	}
-	if _, v5 := b.settings[protocol.SettingTimers]; !v5 && c.RetryPolicy.Clone() != nil {
+	if !b.isVersion5() && c.RetryPolicy.Clone() != nil {
 		m.warn("group %s: RocketMQ 4 has no retry policies", name)
 	}
 	_, err := call(ctx, b, &protocol.UpdateGroupRequest{Config: c})

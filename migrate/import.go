@@ -231,16 +231,15 @@ func (im *importer) queues(ctx context.Context, l *line) ([]queue, error) {
 		if l.Compacted {
 			like.Attributes = protocol.AttributesOf(map[string]string{attrCleanup: "COMPACTION"})
 		}
-		if err := im.target.ensureTopic(ctx, im.tally, like, spread(cmp.Or(l.Slots, defaultQueues), len(im.target.brokers), nil), im.DryRun); err != nil {
+		if err := im.target.ensureTopic(ctx, im.tally, im.target.withAnyType(like), spread(cmp.Or(l.Slots, defaultQueues), len(im.target.brokers), nil), im.DryRun); err != nil {
 			return nil, err
 		}
 	}
-	for _, q := range existing {
-		if im.NewIDs {
-			break
-		}
-		if err := im.inventory.addQueue(ctx, q); err != nil {
-			return nil, err
+	if !im.NewIDs {
+		for _, q := range existing {
+			if err := im.inventory.addQueue(ctx, q); err != nil {
+				return nil, err
+			}
 		}
 	}
 	im.topics[l.Topic] = im.target.queues(l.Topic)

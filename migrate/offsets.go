@@ -244,8 +244,28 @@ func (m *migration) lightSource(rec record, in queue) (message.Queue, int64) {
 	return message.Queue{}, 0
 }
 
+// holdsOffsetsOf reports whether the broker can store a group's offset in each queue of a topic.
+// RocketMQ has one number for all of them if the group's name is like a light queue's.
+func (b *broker) holdsOffsetsOf(group, topic string) bool {
+	return !b.apache || b.settings["enableLmq"] != "true" || !message.IsLightQueue(group) || b.topics[topic].ReadQueues <= 1
+}
+
+// nameLostOffsets names the offsets that the target cannot store.
+func (m *migration) nameLostOffsets() {
+	for name, g := range m.groups {
+		for q := range g.offsets {
+			if m.carries(q.topic) && slices.ContainsFunc(m.target.brokers, func(b *broker) bool { return !b.holdsOffsetsOf(name, q.topic) }) {
+				m.miss("the offsets of group %s in topic %s: RocketMQ keeps one for all queues of a group whose name starts with %s; clone them to a group with another name", name, q.topic, message.LightQueuePrefix)
+			}
+		}
+	}
+}
+
 // commit stores a placement, unless the group is as far already.
 func (m *migration) commit(p *placement, ctx context.Context) error {
+	if !p.to.holdsOffsetsOf(p.name, p.to.topic) {
+		return nil // see nameLostOffsets
+	}
 	q := &protocol.UpdateConsumerOffsetRequest{Group: p.to.ns.Wrap(p.name), Topic: p.to.wireTopic(), QueueID: p.to.id, Offset: p.queueEnd}
 	if p.first != nil {
 		q.Offset = p.first.offset

@@ -142,10 +142,7 @@ const (
 // pull advances r.next, unless it fails.
 func (r *reader) pull(ctx context.Context) error {
 	for began := time.Now(); ; {
-		got, err := call(ctx, r.broker, &protocol.PullMessageRequest{
-			Group: message.ToolsGroup, Topic: r.wireTopic(), QueueID: r.id, Offset: r.next, MaxMessages: int(min(r.end-r.next, pullMessages)),
-			HasExpression: true, Expression: "*", ExpressionType: "TAG",
-		})
+		records, next, err := r.fetch(ctx, r.next, int(min(r.end-r.next, pullMessages)))
 		switch {
 		case isCorrupt(err):
 			r.skip(r.next, err)
@@ -153,9 +150,9 @@ func (r *reader) pull(ctx context.Context) error {
 			return nil
 		case err != nil:
 			return fmt.Errorf("read %v at offset %d: %w", r.queue, r.next, err)
-		case got.NextBeginOffset > r.next:
-			r.take(got.Records)
-			r.next = min(got.NextBeginOffset, r.end)
+		case next > r.next:
+			r.take(records)
+			r.next = min(next, r.end)
 			return nil
 		case time.Since(began) > r.cfg.Timeout:
 			return fmt.Errorf("%w: %s %v has no message at offset %d, below its end %d", protocol.ErrTimeout, r.role, r.queue, r.next, r.end)
@@ -164,6 +161,48 @@ func (r *reader) pull(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// fetch returns up to n records from an offset, and the offset after them.
+func (q queue) fetch(ctx context.Context, offset int64, n int) (records [][]byte, next int64, _ error) {
+	if q.apache && (q.topic == wheelTopic || q.topic == message.ScheduleTopic) && q.id >= q.otherTopics[q.topic] {
+		return q.fetchFromLog(ctx, offset, n)
+	}
+	got, err := call(ctx, q.broker, &protocol.PullMessageRequest{
+		Group: message.ToolsGroup, Topic: q.wireTopic(), QueueID: q.id, Offset: offset, MaxMessages: n,
+		HasExpression: true, Expression: "*", ExpressionType: "TAG",
+	})
+	if err != nil {
+		return nil, 0, err
+	}
+	return got.Records, got.NextBeginOffset, nil
+}
+
+// logMessages limits the records that fetchFromLog holds in memory.
+const logMessages = 64
+
+// fetchFromLog reads a queue that RocketMQ uses, but has in no topic config, and so refuses to
+// pull: the timers before 5.3.1, and the delay levels above 18. Each record takes a request.
+func (q queue) fetchFromLog(ctx context.Context, offset int64, n int) (records [][]byte, next int64, _ error) {
+	got, err := call(ctx, q.broker, &protocol.QueryConsumeQueueRequest{Topic: q.topic, QueueID: q.id, Offset: offset, Count: min(n, logMessages)})
+	if err != nil {
+		return nil, 0, err
+	}
+	if offset < got.MinOffset {
+		return nil, got.MinOffset, nil
+	}
+	records, indexes := make([][]byte, len(got.Entries)), make([]int, len(got.Entries))
+	for i := range indexes {
+		indexes[i] = i
+	}
+	err = each(ctx, indexes, func(i int, ctx context.Context) error {
+		found, err := call(ctx, q.broker, &protocol.ViewMessageRequest{Position: got.Entries[i].Position})
+		if err == nil {
+			records[i] = found.Record
+		}
+		return err
+	})
+	return records, offset + int64(len(records)), err
 }
 
 // isCorrupt reports whether a PocketMQ broker cannot read the first record of a pull.

@@ -90,7 +90,7 @@ func (m *migration) choose(ctx context.Context) error {
 		if _, _, pop := m.popRetriesIn(topic); pop || isTargets(topic) || len(m.Topics) > 0 && !selected[topic] && (!internal || m.groups[owner] == nil) {
 			continue
 		}
-		if err := message.ValidateTopic(m.target.ns.Wrap(topic)); err != nil {
+		if err := m.target.checkNewName(topic); err != nil {
 			m.miss("topic %s: %v", topic, err)
 		} else if m.source.checkReadable(ctx, m.tally, topic) {
 			m.topics = append(m.topics, topic)
@@ -109,6 +109,17 @@ func (m *migration) choose(ctx context.Context) error {
 func (m *migration) carries(topic string) bool {
 	_, found := slices.BinarySearch(m.topics, topic)
 	return found
+}
+
+// checkNewName fails for a name that no user's topic can have at the site, such as a broker group's.
+func (s *site) checkNewName(topic string) error {
+	err := message.ValidateTopic(s.ns.Wrap(topic))
+	for _, b := range s.brokers {
+		if err == nil && message.IsSystemTopic(s.ns.Wrap(topic), b.cluster, b.name) {
+			err = fmt.Errorf("it is a system topic at the %s; copy it with export, and import it into another topic", s.role)
+		}
+	}
+	return err
 }
 
 // checkNames fails for a topic that the site does not have.
@@ -200,6 +211,7 @@ func (m *migration) create(ctx context.Context) error {
 			}
 		}
 	}
+	m.nameLostOffsets()
 	return m.writeGroups(ctx)
 }
 

@@ -41,11 +41,12 @@ type broker struct {
 	*site
 	name, cluster, addr string
 
-	settings map[string]string
-	process  string // identifies the running broker, whichever address leads to it
-	apache   bool
-	current  bool                            // a PocketMQ broker that lists what is pending, stores windows, and takes born times in a batch
-	topics   map[string]protocol.TopicConfig // those of users
+	settings    map[string]string
+	process     string // identifies the running broker, whichever address leads to it
+	apache      bool
+	current     bool                            // a PocketMQ broker that lists what is pending, stores windows, and takes born times in a batch
+	topics      map[string]protocol.TopicConfig // those of users
+	otherTopics map[string]int                  // the read queues of the rest, by their names on the wire
 }
 
 // open contacts no server.
@@ -190,11 +191,13 @@ func (b *broker) load(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.topics = make(map[string]protocol.TopicConfig)
+	b.topics, b.otherTopics = make(map[string]protocol.TopicConfig), make(map[string]int)
 	for _, c := range all {
 		if name, ok := b.userTopic(c.Name); ok {
 			c.Name = name
 			b.topics[name] = c
+		} else {
+			b.otherTopics[c.Name] = c.ReadQueues
 		}
 	}
 	return nil
@@ -219,7 +222,7 @@ func (b *broker) userTopic(wire string) (string, bool) {
 		return "", false
 	}
 	name, inside := b.ns.Unwrap(wire)
-	return name, inside && !message.IsSystemTopic(wire, b.cluster, b.name) && !strings.HasPrefix(wire, "RMQ_SYS_") && wire != "DefaultHeartBeatSyncerTopic"
+	return name, inside && !message.IsSystemTopic(wire, b.cluster, b.name) && !strings.HasPrefix(wire, "RMQ_SYS_") && wire != heartbeatTopic
 }
 
 // userGroup is userTopic for a consumer group.
@@ -256,6 +259,9 @@ func (b *broker) duration(setting string, unit time.Duration) time.Duration {
 	n, _ := strconv.ParseFloat(b.settings[setting], 64)
 	return time.Duration(n * float64(unit))
 }
+
+// isVersion5 reports whether the broker has the features of RocketMQ 5, as PocketMQ does.
+func (b *broker) isVersion5() bool { return b.settings[protocol.SettingTimers] != "" }
 
 func (b *broker) hasTimers() bool { return b.settings[protocol.SettingTimers] == "true" }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -19,10 +20,24 @@ const (
 	attrQueueType = "queue.type"
 	attrRetention = "retention.ms"
 	attrType      = "message.type"
+
+	typeMixed = "MIXED"
 )
 
 func isCompacted(c protocol.TopicConfig) bool {
 	return strings.Contains(string(c.Attributes), `"`+attrCleanup+`":"COMPACTION"`)
+}
+
+// withAnyType returns the config for a topic that accepts every type of message unless it names one.
+// RocketMQ 5 takes a topic without a type as NORMAL.
+func (s *site) withAnyType(c protocol.TopicConfig) protocol.TopicConfig {
+	attributes := make(map[string]string)
+	maps.Copy(attributes, c.Attributes.Map())
+	if kind := attributes[attrType]; s.brokers[0].apache && s.brokers[0].isVersion5() && !message.HoldsCopies(c.Name) && (kind == "" || kind == "UNSPECIFIED") {
+		attributes[attrType] = typeMixed
+		c.Attributes = protocol.AttributesOf(attributes)
+	}
+	return c
 }
 
 // spread divides n queues among the target's brokers. A source with the same number of broker
@@ -66,6 +81,10 @@ func (s *site) ensureTopic(ctx context.Context, t *tally, like protocol.TopicCon
 			if _, set := had[name]; set || exists && (name == attrCleanup || name == attrQueueType) { // these are fixed at creation
 				delete(added, name)
 			}
+		}
+		if added[attrType] == typeMixed && b.apache && b.isVersion5() && b.settings["enableMixedMessageType"] != "true" {
+			delete(added, attrType)
+			t.warn("topic %s: the target's proxy will accept only normal messages; for other types, give the topic a type, or set enableMixedMessageType=true at the brokers (RocketMQ 5.1.4 or later) and run again", like.Name)
 		}
 		if want == have && len(added) == 0 {
 			continue
@@ -167,7 +186,9 @@ func (m *migration) layOut(ctx context.Context, topic string) error {
 	for _, b := range m.source.brokers {
 		c, ok := b.topics[topic]
 		if perBroker, n, writable = append(perBroker, c.ReadQueues), n+c.ReadQueues, writable+c.WriteQueues; ok && like.Name == "" {
-			like = c
+			if like = c; !b.apache || !b.isVersion5() {
+				like = m.target.withAnyType(c)
+			}
 		}
 		if ok && c.Perm&protocol.PermWrite == 0 {
 			m.warn("topic %s is read-only at the source, and writable at the target", topic)

@@ -86,6 +86,7 @@ type apache struct {
 	server
 	names, broker process
 	startBroker   func()
+	startProxy    func() (endpoint string) // in cluster mode, in a JVM of its own
 }
 
 // startApache returns when the broker has registered and the proxy listens. The proxy cannot be
@@ -121,6 +122,13 @@ func startApache(t *testing.T, account acl.Credentials, jvm []string, brokerSett
 	a.startAdmin(t)
 	a.startBroker = func() {
 		a.broker = start(a.endpoint, "org.apache.rocketmq.proxy.ProxyStartup", "-pc", filepath.Join(home, "proxy.json"))
+	}
+	a.startProxy = func() string {
+		ports := freePorts(t, 2)
+		require.NoError(t, os.WriteFile(filepath.Join(home, "cluster.json"), fmt.Appendf(nil, `{"rocketMQClusterName": "DefaultCluster", "proxyMode": "cluster", "namesrvAddr": %q,
+			"localServeAddr": "127.0.0.1", "remotingAccessAddr": "127.0.0.1", "grpcServerPort": %d, "remotingListenPort": %d}`, a.nameServers[0], ports[0], ports[1]), 0o600))
+		start(loopback(ports[0]), "org.apache.rocketmq.proxy.ProxyStartup", "-pc", filepath.Join(home, "cluster.json"))
+		return loopback(ports[0])
 	}
 	a.startBroker()
 	require.Eventually(t, func() bool {

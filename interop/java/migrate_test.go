@@ -26,13 +26,23 @@ import (
 // TestAServiceMovesToRocketMQAndBack moves a backlog, timers, retries and a dead letter with the
 // command, which is killed once. Each group then gets exactly its remaining messages.
 func TestAServiceMovesToRocketMQAndBack(t *testing.T) {
-	k := needKit(t)
+	needKit(t)
 	program := filepath.Join(t.TempDir(), "pocketmq")
 	built, err := exec.Command("go", "build", "-C", "../..", "-o", program, "./cmd/pocketmq").CombinedOutput()
 	require.NoError(t, err, "%s", built)
-	for _, version := range []string{"5.5.0", "4.9.7"} {
+	settings := []string{"messageDelayLevel=1s 1s 1s 1s 5s 30m 1h 2h", "enableLmq=true", "enableMultiDispatch=true", "enableMixedMessageType=true"}
+	eachVersion(t, settings, func(m *move) {
+		summary(m.T, "migrate/"+m.version)
+		m.program = program
+		m.thereAndBack()
+	})
+}
+
+// eachVersion runs f with each version of RocketMQ that migrate supports, one at a time.
+func eachVersion(t *testing.T, brokerSettings []string, f func(*move)) {
+	k := needKit(t)
+	for _, version := range []string{"5.5.0", "5.1.4", "4.9.7"} {
 		t.Run(version, func(t *testing.T) {
-			summary(t, "migrate/"+version)
 			mvn, err := exec.LookPath("mvn")
 			require.NoError(t, err)
 			jars, err := maven(t.Context(), mvn, t.TempDir(), "-Drocketmq.version="+version)
@@ -40,8 +50,7 @@ func TestAServiceMovesToRocketMQAndBack(t *testing.T) {
 			classes, _, _ := strings.Cut(k.servers, string(filepath.ListSeparator))
 			k := k
 			k.servers = classes + string(filepath.ListSeparator) + jars
-			apache := k.startRocketMQ(t, "", acl.Credentials{}, "messageDelayLevel=1s 1s 1s 1s 5s 30m 1h 2h", "enableLmq=true", "enableMultiDispatch=true")
-			(&move{T: t, program: program, apache: apache, v5: version[0] == '5'}).thereAndBack()
+			f(&move{T: t, apache: k.startRocketMQ(t, "", acl.Credentials{}, brokerSettings...), version: version, v5: version[0] == '5'})
 		})
 	}
 }
@@ -50,6 +59,7 @@ type move struct {
 	*testing.T
 	program string
 	apache  *rocketmq
+	version string
 	v5      bool
 }
 
@@ -122,6 +132,16 @@ func (m *move) pop(at *rocketmq, n int, invisible time.Duration, keep ...string)
 	return got
 }
 
+// readInbox returns what a group gets of a light queue: n messages, and those of one more second.
+func (m *move) readInbox(at *rocketmq, group string, n int) []string {
+	var in inbox
+	c := at.consumer(m.T, pocketmq.ConsumerConfig{Group: group, LightParent: "chat", Subscriptions: everything("%LMQ%inbox"), From: pocketmq.FromFirstOffset, Handler: in.add})
+	in.await(m.T, n)
+	time.Sleep(time.Second)
+	require.NoError(m, c.Close())
+	return bodies(in.await(m.T, 0))
+}
+
 // kept lists what a move must keep of each message of "orders" that was not scheduled, by sharding key.
 func (m *move) kept(c *pocketmq.Cluster) map[string][]string {
 	byKey := make(map[string][]string)
@@ -180,17 +200,9 @@ func (m *move) thereAndBack() {
 		send(p, &pocketmq.Message{Topic: "jobs", Body: []byte("job" + all[i])})
 	}
 	m.pop(home, 4, 10*time.Second, "job1")
-	readInbox := func(at *rocketmq, n int) []string {
-		var in inbox
-		c := at.consumer(m.T, pocketmq.ConsumerConfig{Group: "reader", LightParent: "chat", Subscriptions: everything("%LMQ%inbox"), From: pocketmq.FromFirstOffset, Handler: in.add})
-		in.await(m.T, n)
-		time.Sleep(time.Second)
-		require.NoError(m, c.Close())
-		return bodies(in.await(m.T, 0))
-	}
 	for i := range 12 {
 		if send(p, &pocketmq.Message{Topic: "chat", ShardingKey: "room", LightQueues: []string{"%LMQ%inbox"}, Body: []byte(all[i])}); i == 5 {
-			readInbox(home, 6)
+			m.readInbox(home, "reader", 6)
 		}
 	}
 	table, err := first.StartTable(ctx, pocketmq.TableConfig{Topic: "prices"})
@@ -235,8 +247,10 @@ func (m *move) thereAndBack() {
 	jobs := []string{"job1", "job2", "job3", "job4", "job5"} // RocketMQ 4 has no POP, and knows only the offset
 	if m.v5 {
 		send(p, &pocketmq.Message{Topic: "orders", Body: []byte("new timer"), Delay: time.Hour})
-		_, err = p.Recall(ctx, "orders", send(p, &pocketmq.Message{Topic: "orders", Body: []byte("recalled"), Delay: time.Hour}).RecallHandle)
-		require.NoError(m, err)
+		if m.version != "5.1.4" { // it cannot recall
+			_, err = p.Recall(ctx, "orders", send(p, &pocketmq.Message{Topic: "orders", Body: []byte("recalled"), Delay: time.Hour}).RecallHandle)
+			require.NoError(m, err)
+		}
 		later = append(later, "new timer")
 		assert.ElementsMatch(m, []string{"job1+", "job4", "job5"}, m.pop(m.apache, 3, 10*time.Minute, "job1", "job5"))
 		jobs = []string{"job1++", "job5+"}
@@ -260,7 +274,7 @@ func (m *move) thereAndBack() {
 	m.expect(back, "billing", slices.Concat(all[finished:], later, []string{"soon", "13+++"}))
 	assert.ElementsMatch(m, jobs, m.pop(back, len(jobs), time.Minute))
 	mqtest.WaitConsumed(m.T, second, "workers")
-	assert.ElementsMatch(m, all[6:12], readInbox(back, 6))
+	assert.ElementsMatch(m, all[6:12], m.readInbox(back, "reader", 6))
 	if m.v5 { // RocketMQ 4 has no compaction, so the topic returns as an ordinary one
 		table, err = second.StartTable(ctx, pocketmq.TableConfig{Topic: "prices"})
 		require.NoError(m, err)
