@@ -124,6 +124,8 @@ func startApache(t *testing.T, account acl.Credentials, jvm []string, brokerSett
 		a.broker = start(a.endpoint, "org.apache.rocketmq.proxy.ProxyStartup", "-pc", filepath.Join(home, "proxy.json"))
 	}
 	a.startProxy = func() string {
+		// A cold proxy may time out when it creates this topic, and then exits.
+		require.NoError(t, a.admin.CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "DefaultHeartBeatSyncerTopic", ReadQueues: 1}))
 		ports := freePorts(t, 2)
 		require.NoError(t, os.WriteFile(filepath.Join(home, "cluster.json"), fmt.Appendf(nil, `{"rocketMQClusterName": "DefaultCluster", "proxyMode": "cluster", "namesrvAddr": %q,
 			"localServeAddr": "127.0.0.1", "remotingAccessAddr": "127.0.0.1", "grpcServerPort": %d, "remotingListenPort": %d}`, a.nameServers[0], ports[0], ports[1]), 0o600))
