@@ -237,12 +237,13 @@ func TestAShorterRetentionAtTheTargetIsAWarning(t *testing.T) {
 	})
 }
 
-func TestADroppedTopicIsNotKeptAtTheTarget(t *testing.T) {
+func TestADeletedSubscriptionIsNotKeptAtTheTarget(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		from, to := start(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1, "other": 1}}), start(t, configured(pocketmq.BrokerConfig{KeepUnconsumed: true}))
 		from.send(0, 2)
 		from.consume(group("g"), time.Second)
 		from.consume(pocketmq.ConsumerConfig{Group: "g", Subscriptions: map[string]pocketmq.Filter{"other": {}}}, time.Second)
+		require.NoError(t, from.Admin().DeleteSubscription(t.Context(), "g", "orders"))
 		from.send(2, 4)
 		from.moveTo(to)
 		time.Sleep(20 * time.Second)

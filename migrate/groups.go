@@ -13,9 +13,10 @@ import (
 
 // group is a consumer group of the source.
 type group struct {
-	config     protocol.GroupConfig // from the first broker that has one
-	reads      map[string]bool      // topics
-	subscribed map[string]bool      // config.Subscribed.Topics
+	config     protocol.GroupConfig                   // from the first broker that has one
+	reads      map[string]bool                        // topics
+	subscribed map[string]bool                        // config.Subscribed.Topics
+	records    map[string]protocol.SubscriptionRecord // by topic
 	offsets    map[queue]int64
 	modes      map[string]protocol.RequestMode // by topic
 	// retries holds RocketMQ's unconsumed POP retries by topic and message ID.
@@ -57,6 +58,7 @@ func (m *migration) readGroups(ctx context.Context) error {
 			for _, topic := range c.Subscribed.Topics {
 				m.reader(b, c.Name, topic)
 			}
+			m.readRecords(b, c)
 		}
 		for _, o := range offsets.Offsets {
 			if g, topic := m.reader(b, o.Group, o.Topic); g != nil && o.Offset >= 0 {
@@ -84,7 +86,7 @@ func (m *migration) groupAt(b *broker, c protocol.GroupConfig) *group {
 	name, ok := b.userGroup(c.Name)
 	if ok && m.groups[name] == nil {
 		m.groups[name] = &group{
-			config: c, reads: make(map[string]bool), offsets: make(map[queue]int64),
+			config: c, reads: make(map[string]bool), offsets: make(map[queue]int64), records: make(map[string]protocol.SubscriptionRecord),
 			modes: make(map[string]protocol.RequestMode), retries: make(map[[2]string]*unfinished),
 		}
 	}
@@ -193,7 +195,7 @@ func (m *migration) writeGroups(ctx context.Context) error {
 	return m.putGroups(ctx, sortedKeys(m.groups))
 }
 
-// restoreSubscriptions undoes that a commit makes a dropped topic count for its group, and keep its messages.
+// restoreSubscriptions undoes that a commit makes a dropped topic count for its group's lag.
 func (m *migration) restoreSubscriptions(ctx context.Context) error {
 	return m.putGroups(ctx, slices.DeleteFunc(sortedKeys(m.groups), func(name string) bool {
 		g := m.groups[name]
@@ -217,6 +219,7 @@ func (m *migration) putGroups(ctx context.Context, names []string) error {
 func (m *migration) writeGroup(ctx context.Context, b *broker, name string) error {
 	g := m.groups[name]
 	c := g.config
+	c.Records = nil // see putRecords
 	c.Name, c.RequestModes, c.Subscribed.Topics, c.Attributes = b.ns.Wrap(name), nil, nil, make(map[string]string)
 	for _, topic := range g.config.Subscribed.Topics {
 		c.Subscribed.Topics = append(c.Subscribed.Topics, b.ns.Wrap(m.source.plainNames(message.PropRetryTopic, topic)))

@@ -114,7 +114,7 @@ func (a *arrival) readBack(ctx context.Context) error {
 	}
 	for _, p := range a.placed {
 		switch {
-		case p.absent <= 0 || !a.expired || a.compacted() || p.dropped(a.topic, a.m.source):
+		case p.absent <= 0 || !a.expired || a.compacted() || p.released(a.topic, a.m.source):
 		case p.from > s.passed[p.name] && p.from >= r.first:
 			p.ahead += p.absent
 		default:

@@ -19,13 +19,14 @@ type migration struct {
 	*tally
 	source, target *site
 
-	topics  []string // sorted
-	groups  map[string]*group
-	readers map[string]map[string]bool // by topic: its consumer groups, selected or not
-	marks   map[message.Queue][]*mark  // by source queue
-	streams map[string][]*stream       // by topic, in the order of site.queues
-	tables  map[string]table           // by topic: what the compacted queues of the source hold
-	timers  *timers
+	topics      []string // sorted
+	groups      map[string]*group
+	readers     map[string]map[string]bool // by topic: its consumer groups, selected or not
+	targetKeeps map[[2]string]bool         // its subscriptions before this run, by group and topic; nil if it records none
+	marks       map[message.Queue][]*mark  // by source queue
+	streams     map[string][]*stream       // by topic, in the order of site.queues
+	tables      map[string]table           // by topic: what the compacted queues of the source hold
+	timers      *timers
 }
 
 func (m *migration) run(ctx context.Context) error {
@@ -45,7 +46,7 @@ func (m *migration) run(ctx context.Context) error {
 	// in between is then found in its queue.
 	for _, step := range []func(context.Context) error{
 		m.readGroups, m.choose, m.readMarks, m.findTransactions,
-		m.listTargetTimers, m.plan, m.checkConsumers, m.create,
+		m.listTargetTimers, m.plan, m.checkConsumers, m.create, m.beginSubscriptions,
 		m.copyMessages, m.copyTimers, m.copyMessages, m.finish,
 	} {
 		if err := step(ctx); err != nil {
@@ -243,6 +244,9 @@ func (m *migration) finish(ctx context.Context) error {
 		return err
 	}
 	if err := m.restoreSubscriptions(ctx); err != nil {
+		return err
+	}
+	if err := m.endSubscriptions(ctx); err != nil {
 		return err
 	}
 	if err := each(ctx, m.topics, m.compareTable); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -20,28 +21,49 @@ type subscriptionKey struct{ group, topic string }
 
 // recordState is what a Tracker knows about records besides the group table. The zero value is empty.
 type recordState struct {
-	mu      sync.Mutex                    // guards the rest; a leaf
-	unsaved map[string]groups.Records     // by group; they are in force
-	deleted map[string]int64              // by group: other brokers' records up to this version are obsolete
-	drained map[subscriptionKey]time.Time // since when an expired subscription has no backlog left here
+	mu      sync.Mutex                                        // guards the rest; a leaf
+	unsaved map[string]map[string]protocol.SubscriptionRecord // by group and topic; they are in force
+	deleted map[string]int64                                  // by group: other brokers' records up to this version are obsolete
+	drained map[subscriptionKey]time.Time                     // since when an expired subscription has no backlog left here
 }
 
-func (s *recordState) of(group string) (unsaved groups.Records, obsoleteUpTo int64) {
+// obsoleteUpTo returns the version up to which other brokers' records of a group do not count, or -1.
+func (s *recordState) obsoleteUpTo(group string) int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if version, ok := s.deleted[group]; ok {
-		return s.unsaved[group], version
+		return version
 	}
-	return s.unsaved[group], -1
+	return -1
+}
+
+// of returns a group's unsaved records, or at most that of a topic, and how many it has in all.
+func (s *recordState) of(group, topic string) (unsaved groups.Records, total int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	byTopic := s.unsaved[group]
+	if topic == "" {
+		for _, topic := range slices.Sorted(maps.Keys(byTopic)) {
+			unsaved = append(unsaved, byTopic[topic])
+		}
+	} else if r, ok := byTopic[topic]; ok {
+		unsaved = groups.Records{r}
+	}
+	return unsaved, len(byTopic)
 }
 
 func (s *recordState) add(group string, records ...protocol.SubscriptionRecord) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.unsaved == nil {
-		s.unsaved = make(map[string]groups.Records)
+		s.unsaved = make(map[string]map[string]protocol.SubscriptionRecord)
 	}
-	s.unsaved[group] = s.unsaved[group].Merge(records...)
+	if s.unsaved[group] == nil {
+		s.unsaved[strings.Clone(group)] = make(map[string]protocol.SubscriptionRecord) // do not retain the request
+	}
+	for _, r := range records {
+		s.unsaved[group][r.Topic] = groups.MergeRecord(r, s.unsaved[group][r.Topic])
+	}
 }
 
 // Records implements Knowledge.
@@ -58,8 +80,8 @@ func (t *Tracker) recorded(group, topic string, sources []Source) groups.Records
 		}
 		return nil
 	}
-	unsaved, obsoleteUpTo := t.records.of(group)
-	merged := only(t.Records(group)).Merge(only(unsaved)...)
+	unsaved, _ := t.records.of(group, topic)
+	merged, obsoleteUpTo := only(t.Records(group)).Merge(unsaved...), t.records.obsoleteUpTo(group)
 	for _, src := range sources {
 		for _, r := range only(src.Records(group)) {
 			if r.Version > obsoleteUpTo {
@@ -76,7 +98,7 @@ func (t *Tracker) implied(group string, sources []Source) (topics []string) {
 	if _, exists := t.Meta.Groups.Get(group); exists {
 		topics = t.Meta.Offsets.TopicsOf(group)
 	}
-	_, obsoleteUpTo := t.records.of(group)
+	obsoleteUpTo := t.records.obsoleteUpTo(group)
 	for _, src := range sources {
 		if last := src.Saved(group); !last.Broadcasting && last.Version > obsoleteUpTo {
 			topics = append(topics, last.Topics...)
@@ -166,7 +188,8 @@ func (t *Tracker) renew(group string, topics ...string) (save bool) {
 		if current(own) || !groups.Recordable(group, topic) || !t.Replica.Role().Master {
 			continue
 		}
-		if unsaved, _ := t.records.of(group); current(groups.MergeRecord(own, unsaved.Of(topic))) || own.State == "" && len(saved)+len(unsaved) >= maxRecords {
+		unsaved, total := t.records.of(group, topic)
+		if current(groups.MergeRecord(own, unsaved.Of(topic))) || own.State == "" && len(saved)+total >= maxRecords {
 			continue
 		}
 		sources := t.Sources()
@@ -183,28 +206,35 @@ func (t *Tracker) renew(group string, topics ...string) (save bool) {
 
 // successor is groups.NextRecord with a version that a deletion of the group does not cover.
 func (t *Tracker) successor(group string, old protocol.SubscriptionRecord, state protocol.SubscriptionState) protocol.SubscriptionRecord {
-	_, obsoleteUpTo := t.records.of(group)
-	old.Version = max(old.Version, obsoleteUpTo)
+	old.Version = max(old.Version, t.records.obsoleteUpTo(group))
 	return groups.NextRecord(old, state, time.Now())
 }
 
 // SaveRecords moves the unsaved records into the group table.
 func (t *Tracker) SaveRecords() error {
 	t.records.mu.Lock()
-	unsaved := maps.Clone(t.records.unsaved)
+	names := slices.Collect(maps.Keys(t.records.unsaved))
 	t.records.mu.Unlock()
-	if len(unsaved) == 0 || !t.Replica.Role().Master {
+	if len(names) == 0 || !t.Replica.Role().Master {
 		return nil
 	}
-	merge := func(group string, old groups.Records) groups.Records {
-		current, _ := t.records.of(group) // none if the group was deleted meanwhile
-		return old.Merge(current...)
-	}
-	if err := t.Meta.EditRecords(slices.Collect(maps.Keys(unsaved)), merge); err != nil {
+	if err := t.Meta.EditRecords(names, func(group string, old groups.Records) groups.Records {
+		unsaved, _ := t.records.of(group, "")
+		return old.Merge(unsaved...)
+	}); err != nil {
 		return err
 	}
 	t.records.mu.Lock()
-	maps.DeleteFunc(t.records.unsaved, func(group string, now groups.Records) bool { return slices.Equal(now, unsaved[group]) })
+	for _, name := range names {
+		c, exists := t.Meta.Groups.Get(name)
+		maps.DeleteFunc(t.records.unsaved[name], func(topic string, r protocol.SubscriptionRecord) bool {
+			saved := groups.Records(c.Records).Of(topic)
+			return !exists || groups.MergeRecord(saved, r) == saved
+		})
+		if len(t.records.unsaved[name]) == 0 {
+			delete(t.records.unsaved, name)
+		}
+	}
 	t.records.mu.Unlock()
 	t.Replica.ReplicateCommit(t.Env.Tasks.Context(), false)
 	return nil
@@ -212,8 +242,7 @@ func (t *Tracker) SaveRecords() error {
 
 // Update serves an UpdateSubscriptionRequest with legal names at a master.
 func (t *Tracker) Update(q *protocol.UpdateSubscriptionRequest) error {
-	s := t.Scope(q.Group)
-	next := t.recorded(q.Group, q.Topic, s.sources).Of(q.Topic)
+	next := t.recorded(q.Group, q.Topic, t.Sources()).Of(q.Topic)
 	switch q.State {
 	case protocol.SubscriptionActive, protocol.SubscriptionDeclared:
 		if err := groups.CheckRecordable(q.Group, q.Topic); err != nil {
@@ -223,6 +252,7 @@ func (t *Tracker) Update(q *protocol.UpdateSubscriptionRequest) error {
 			return protocol.Errorf(protocol.InvalidParameter, "group %s has the maximum of %d subscriptions: use another group", q.Group, maxRecords)
 		}
 	case protocol.SubscriptionExpired, protocol.SubscriptionDeleted:
+		s := t.Scope(q.Group)
 		if !s.Broadcasting && slices.Contains(s.subscribed, q.Topic) {
 			return protocol.Errorf(protocol.IllegalOperation, "a member of group %s subscribes to topic %s, and would begin the subscription again: stop it first", q.Group, q.Topic)
 		}
