@@ -68,7 +68,6 @@ func (m *move) refusesAnotherBroker() {
 		require.NoError(m, broker.Start(m.Context()))
 
 		to := other.endpoint()
-		to.Timeout = 5 * time.Second
 		_, err = migrate.Run(m.Context(), m.apache.endpoint(), to, only("own"))
 		assert.ErrorIs(m, err, pocketmq.ErrInvalidConfig, name)
 		_, err = migrate.Import(m.Context(), to, strings.NewReader(`{"topic":"own","body":"x"}`), migrate.ImportOptions{})
