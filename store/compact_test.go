@@ -185,7 +185,7 @@ func TestRetentionWaitsForACompaction(t *testing.T) {
 
 func dirBytes(t testing.TB, dir string) (bytes int64) {
 	require.NoError(t, filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
-		if err != nil || e.IsDir() {
+		if err != nil || e.IsDir() || e.Name() == reserveName {
 			return err
 		}
 		info, err := e.Info()

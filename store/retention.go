@@ -229,9 +229,6 @@ func (s *Store) trim(file *logFile, why DeletionReason) error {
 		s.janitor.leftovers = append(s.janitor.leftovers, leftover{f.dir, f.path, f.size.Load()})
 	}
 	s.removeLeftovers()
-	if s.guard.full.Load() != nil {
-		s.wakeJanitor() // to look at the disk again
-	}
 	if err := s.extents.Retire(s.queues.lowestBlock(s.extents.nextBlock()) / extentBlocks); err != nil {
 		return err
 	}

@@ -147,7 +147,7 @@ func (s *Store) report(r *removal, starts map[*queue]int64) {
 	byReason := map[DeletionReason]map[QueueID]Range{DeletedForAge: {}, r.why: {}}
 	for q, start := range starts {
 		first := max(q.readable().Min, q.reported.Load())
-		if start <= first || q.isCompacted() || s.queues.get(q.key) != q {
+		if start = min(start, q.bounds().Max); start <= first || q.isCompacted() || s.queues.get(q.key) != q {
 			continue
 		}
 		if own := r.rules[q.key].Retention; own > 0 && r.why != DeletedForAge {

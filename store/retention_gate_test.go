@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -55,4 +56,49 @@ func TestOffsetsAreReportedOnceAndBeforeTheyAreRemoved(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestPausesAreMergedAndSurviveACrash(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := testConfig(t)
+		s := mustOpen(t, cfg)
+		ago := func(hours time.Duration) time.Time {
+			return time.UnixMilli(time.Now().Add(-hours * time.Hour).UnixMilli())
+		}
+		s.AddPauses([][2]time.Time{{ago(5), ago(3)}, {ago(20), ago(10)}, {ago(4), ago(2)}, {ago(1), ago(30)}})
+		mustKill(t, s)
+		s = mustOpen(t, cfg)
+		assert.Equal(t, [][2]time.Time{{ago(20), ago(10)}, {ago(5), ago(2)}}, s.Pauses())
+		for retention, hours := range map[time.Duration]time.Duration{1: 1, 3: 6, 8: 21} {
+			assert.Equal(t, ago(hours).UnixMilli(), s.cutoff(retention*time.Hour), "%d h", retention)
+		}
+		mustClose(t, s)
+	})
+}
+
+func TestACorruptFileOfPausesRestartsTheAgeOfAllRecords(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := testConfig(t)
+		cfg.Retention = time.Minute
+		s := mustOpen(t, cfg)
+		put(t, s, "T", 0, "a")
+		mustClose(t, s)
+		writeFile(t, filepath.Join(cfg.Dir, pausesName), []byte("corrupt"))
+		time.Sleep(time.Hour)
+		s = mustOpen(t, cfg)
+		pass(50 * time.Second)
+		assert.Zero(t, s.MinOffset("T", 0))
+		pass(time.Minute)
+		assert.EqualValues(t, 1, s.MinOffset("T", 0))
+		mustClose(t, s)
+	})
+}
+
+func FuzzParsePauses(f *testing.F) {
+	f.Add(encodePauses(1, []pause{{2, 3}}))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		if at, list, ok := parsePauses(data); ok {
+			assert.Equal(t, data, encodePauses(at, list))
+		}
+	})
 }

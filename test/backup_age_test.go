@@ -75,7 +75,7 @@ func TestTheTimeForWhichABackupLayUnusedDoesNotCountAsAge(t *testing.T) {
 				tc.then(r)
 				r.expectAfter(5*time.Minute, 10, 10)
 				r.expectAfter(2*time.Minute, 0, 10)
-				r.send("T", 0, 1, 0)
+				r.send("T", 0, 1, 5)
 				r.expectAfter(8*time.Minute, 1, 10)
 				r.expectAfter(3*time.Minute, 0, 0)
 			})

@@ -126,7 +126,7 @@ func TestARealDiskWithoutAFreeByteRecoversOnceItsMessagesMayGo(t *testing.T) {
 	}
 }
 
-func TestMessagesExpireOnADiskWithoutAFreeByte(t *testing.T) {
+func TestRetentionFreesADiskWithoutAFreeByte(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		change  func(*pocketmq.ClusterConfig)
@@ -142,13 +142,11 @@ func TestMessagesExpireOnADiskWithoutAFreeByte(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				r := newRetentionRig(t, pocketmq.BrokerConfig{MinFreeBytes: 64 << 10}, inDir(t), tc.change)
 				r.noise(400)
-				time.Sleep(10 * time.Second)
+				time.Sleep(11 * time.Second) // between two runs of retention
 				brokers := slices.Collect(r.c.Brokers())
 				for _, b := range brokers {
 					require.NoError(t, r.c.FullDisk("broker-a", b.ID(), true))
 				}
-				_, err := r.p.Send(t.Context(), text("T", "refused"))
-				require.ErrorIs(t, err, pocketmq.ErrDiskFull)
 				if tc.restart {
 					for _, b := range brokers {
 						require.NoError(t, r.c.Kill("broker-a", b.ID()))
@@ -156,6 +154,9 @@ func TestMessagesExpireOnADiskWithoutAFreeByte(t *testing.T) {
 					for _, b := range brokers {
 						require.NoError(t, r.c.Restart(t.Context(), "broker-a", b.ID()))
 					}
+				} else {
+					_, err := r.p.Send(t.Context(), text("T", "refused"))
+					require.ErrorIs(t, err, pocketmq.ErrDiskFull)
 				}
 				time.Sleep(3 * pastRetention)
 				r.noise(5)

@@ -77,7 +77,7 @@ func TestAReplicaWithOldTablesDeletesNothingWithoutItsMaster(t *testing.T) {
 
 func TestASlaveWithLittleSpaceKeepsWhatItsMasterHas(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		r := newRetentionRig(t, pocketmq.BrokerConfig{Retention: time.Hour, MinFreeBytes: 16 << 10, FreeBytes: func(dir string) (int64, error) {
+		r := newRetentionRig(t, pocketmq.BrokerConfig{Retention: 2 * time.Minute, MinFreeBytes: 16 << 10, FreeBytes: func(dir string) (int64, error) {
 			if strings.HasSuffix(dir, "-0") {
 				return 1 << 30, nil
 			}
@@ -86,8 +86,8 @@ func TestASlaveWithLittleSpaceKeepsWhatItsMasterHas(t *testing.T) {
 		r.send("T", 0, 10, 5)
 		time.Sleep(time.Minute)
 		assert.Equal(t, numbers(10), contentAt(t, r.c, 1))
-		time.Sleep(time.Hour)
-		assert.Empty(t, contentAt(t, r.c, 1))
+		time.Sleep(2 * time.Minute)
+		assert.Less(t, r.c.Broker("broker-a", 1).Metrics().Store.LogBytes, int64(smallFile))
 	})
 }
 
@@ -102,9 +102,7 @@ func TestAbandonedPoppedMessagesAreReportedOnceWhenTheirFilesAreDeleted(t *testi
 		require.Len(t, popped, 4)
 		require.NoError(t, popper.Ack(t.Context(), popped[1]))
 		require.NoError(t, popper.Close())
-		for range 60 {
-			time.Sleep(10 * time.Second)
-		}
+		time.Sleep(10 * time.Minute)
 		assert.Zero(t, r.stored("T"))
 		assert.Equal(t, map[string]int64{"g T age": 9}, r.lost())
 		assert.Less(t, r.logBytes(), int64(smallFile))

@@ -99,7 +99,7 @@ func fetchAttributes(ctx context.Context, master protocol.Handler, names []strin
 
 // noteDeletion keeps the stopped brokers of the Cluster from passing on a deleted topic's attributes.
 func (b *Broker) noteDeletion(topic string) {
-	if !b.serving.Load() { // it replays an old deletion
+	if !b.serving.Load() || !b.replica.Role().Master { // it may replay an old deletion
 		return
 	}
 	for _, other := range b.cluster() {

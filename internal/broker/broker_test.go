@@ -52,8 +52,11 @@ func TestCommandsKeepTheirTraits(t *testing.T) {
 			protocol.CodeSendMessage, protocol.CodeConsumerSendMsgBack, protocol.CodeLockQueues, protocol.CodeUnlockQueues,
 		},
 		node.MasterOnly | node.Replicated: {
-			protocol.CodeCreateTopic, protocol.CodeCreateTopicList, protocol.CodeDeleteTopic, protocol.CodeResetOffset,
-			protocol.CodeUpdateGroup, protocol.CodeUpdateGroupList, protocol.CodeDeleteGroup, protocol.CodeCloneGroupOffset,
+			protocol.CodeCreateTopic, protocol.CodeCreateTopicList,
+			protocol.CodeUpdateGroup, protocol.CodeUpdateGroupList, protocol.CodeCloneGroupOffset,
+		},
+		node.MasterOnly | node.Replicated | node.GivesUp: {
+			protocol.CodeDeleteTopic, protocol.CodeResetOffset, protocol.CodeDeleteGroup, protocol.CodeUpdateSubscription,
 		},
 		node.MasterOnlyAtShutdown | node.Replicated: {protocol.CodeUpdateConsumerOffset},
 		node.ExportsTables:                          {protocol.CodeGetAllTopicConfig, protocol.CodeGetAllGroupConfig, protocol.CodeGetAllConsumerOffset},
