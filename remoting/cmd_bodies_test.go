@@ -186,7 +186,7 @@ func filled(typ reflect.Type, n int) any {
 	fill = func(v reflect.Value) {
 		next++
 		switch v.Interface().(type) {
-		case []byte, netip.AddrPort: // not part of a JSON body
+		case []byte, netip.AddrPort, [][2]time.Time: // not part of a JSON body
 			return
 		case time.Time:
 			v.Set(reflect.ValueOf(time.UnixMilli(1700000000000 + next)))

@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -35,7 +34,7 @@ type pause struct{ from, to int64 }
 type pauses struct {
 	list atomic.Pointer[[]pause] // sorted and disjoint
 
-	mu      sync.Mutex // serializes changes and writes of the file
+	turn    chan struct{} // one slot, held for a change and for a write of the file
 	unsaved atomic.Bool
 }
 
@@ -67,8 +66,8 @@ func (p *pauses) all() []pause {
 }
 
 func (p *pauses) add(added pause) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	p.turn <- struct{}{}
+	defer func() { <-p.turn }()
 	if added.to < added.from || added.to-added.from < minPause {
 		return
 	}
@@ -136,12 +135,12 @@ func (s *Store) savePauses() {
 	if len(p.all()) > 0 { // earlier releases would delete the records too early
 		err = s.saveFormat(recordFormat)
 	}
-	p.mu.Lock()
+	p.turn <- struct{}{}
 	if err == nil && (len(p.all()) == 0 || s.format.Load() >= recordFormat) { // else one was added meanwhile
 		err = replaceFile(filepath.Join(s.cfg.Dir, pausesName), encodePauses(0, p.all()), s.log.disk)
 		p.unsaved.Store(err != nil)
 	}
-	p.mu.Unlock()
+	<-p.turn
 	if err != nil && !IsDiskFull(err) { // a full disk is reported anyway
 		s.cfg.Logger.Warn("store: cannot save the time for which a backup lay unused; retrying later", "dir", s.cfg.Dir, "err", err)
 	}

@@ -165,7 +165,7 @@ func open(cfg Config, disk vfs.FS) (_ *Store, err error) {
 	if err != nil {
 		return nil, err
 	}
-	s.savingFormat = make(chan struct{}, 1)
+	s.savingFormat, s.pauses.turn = make(chan struct{}, 1), make(chan struct{}, 1)
 	if s.format.Store(baseFormat); id != nil {
 		s.format.Store(int64(id.Format))
 	}

@@ -31,7 +31,7 @@ func TestMigrateCopiesToAnotherCluster(t *testing.T) {
 		o.ok("consume orders -g audit -c 1")
 
 		o.fails("migrate --from "+source, exitUsage, "missing --to")
-		o.fails("migrate --from "+source+" --to "+source, exitUsage, "the same cluster")
+		o.fails("migrate --from "+source+" --to "+source, exitUsage, "are the same broker")
 		o.fails(move+" --topic=", exitUsage, "want one or more topics")
 		o.fails(move, exitFailure, "set --to-access-key and --to-secret-key")
 		o.fails(move+" --from-tls-cert c.pem", exitUsage, "--from-tls-cert and --from-tls-key require each other")
