@@ -52,6 +52,7 @@ func TestConnectingToARestartedBrokerIsNoJoin(t *testing.T) {
 		c, a := start(t, mq.ClusterConfig{Groups: brokerGroups("a", "b"), Topics: map[string]int{"T": 1}}, console.Config{AllowChanges: true})
 		consume(t, c, "g", "x", "T")
 		time.Sleep(time.Minute)
+		synctest.Wait() // the route refresh of this instant would otherwise find the broker gone, and rebalance
 		a.post("brokers/a/0/kill", "")
 		a.post("brokers/a/0/restart", "")
 		time.Sleep(time.Minute)
