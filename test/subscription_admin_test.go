@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -86,7 +87,7 @@ func TestADeletedSubscriptionStaysDeleted(t *testing.T) {
 				r.send("U", 0, 20, 1)
 				require.NoError(t, end(r))
 				crashAndRestart(t, r.c)
-				time.Sleep(25 * time.Hour)
+				time.Sleep(testenv.Size(10*time.Minute, 25*time.Hour)) // after a day, unneeded records are removed
 				assert.Empty(t, subscriptionsOf(t, r.c.Admin(), ""))
 				assert.Zero(t, r.stored("U"))
 				assert.Empty(t, r.lost())

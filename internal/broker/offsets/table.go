@@ -287,16 +287,16 @@ func (t *Table) Group(group string) map[Key]int64 {
 }
 
 // TopicsOf returns the topics in which a group has an offset, sorted.
-func (t *Table) TopicsOf(group string) []string {
-	topics := make(map[string]bool)
+func (t *Table) TopicsOf(group string) (topics []string) {
 	t.mu.RLock()
 	for at := range t.index[allOf(group, "")] {
 		if c := t.cells[at]; c != nil && c.Load() != none {
-			topics[at.topic] = true
+			topics = append(topics, at.topic)
 		}
 	}
 	t.mu.RUnlock()
-	return slices.Sorted(maps.Keys(topics))
+	slices.Sort(topics)
+	return slices.Compact(topics)
 }
 
 // all iterates over the committed offsets, under the lock.

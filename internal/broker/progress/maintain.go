@@ -47,9 +47,13 @@ func (m *maintenance) run() error {
 	master := m.Replica.Role().Master
 	drained, obsolete := make(map[subscriptionKey]time.Time), make(map[string][]protocol.SubscriptionRecord)
 	for s := range m.Scopes() {
+		records := m.allRecords(s)
+		if len(records) == 0 {
+			continue
+		}
 		saved, implied := m.Records(s.Group), m.implied(s.Group, s.sources)
 		var changes groups.Records
-		for _, r := range m.allRecords(s) {
+		for _, r := range records {
 			if master {
 				r = m.age(s, r)
 			}
