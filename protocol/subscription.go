@@ -25,6 +25,9 @@ type SubscriptionRecord struct {
 	// FromStart makes a queue without a committed offset start at its oldest message. It is set
 	// for a subscription that was declared, or is older than its topic.
 	FromStart bool `json:"fromStart,omitempty"`
+	// Since is when the subscription began, in Unix milliseconds, or 0 if that is unknown. A queue
+	// without a committed offset starts no later than at its first message after that.
+	Since int64 `json:"since,omitempty"`
 	// UnusedMillis is how long the group's consumers have run since one of them read the topic.
 	UnusedMillis int64 `json:"unusedMillis,omitempty"`
 	// Version is the time of the last change in Unix milliseconds, raised above every earlier

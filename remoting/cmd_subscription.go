@@ -28,6 +28,7 @@ func subscriptionCommands() []codec {
 
 func subscriptionRecord(o object, r *protocol.SubscriptionRecord) {
 	o.bool("fromStart", &r.FromStart)
+	o.long("since", &r.Since)
 	o.text("state", (*string)(&r.State))
 	o.text("topic", &r.Topic)
 	o.long("unusedMillis", &r.UnusedMillis)

@@ -77,7 +77,7 @@ func examplesOf() []example {
 	group.RequestModes = map[string]protocol.RequestMode{"T": mode, "U": {}}
 	group.Subscribed = protocol.LastSubscription{Topics: []string{"T", "U"}, Broadcasting: true, Version: 7}
 	withPolicy := group
-	withPolicy.Records = []protocol.SubscriptionRecord{{Topic: "T", State: protocol.SubscriptionActive, FromStart: true, UnusedMillis: 5, Version: 7}}
+	withPolicy.Records = []protocol.SubscriptionRecord{{Topic: "T", State: protocol.SubscriptionActive, FromStart: true, Since: 3, UnusedMillis: 5, Version: 7}}
 	withPolicy.RetryPolicy = &protocol.RetryPolicy{
 		Type: protocol.RetryExponential, Customized: &protocol.CustomizedRetry{Next: []int64{1000, 5000}}, Exponential: &protocol.ExponentialRetry{Initial: 1, Max: 9, Multiplier: 3},
 	}
@@ -173,7 +173,7 @@ func examplesOf() []example {
 		exchange(protocol.GetTopicConsumersRequest{Topic: "T"}, protocol.GetTopicConsumersResponse{Groups: []string{"G", "H"}}),
 		exchange(protocol.UpdateSubscriptionRequest{Group: "G", Topic: "T", State: protocol.SubscriptionDeclared, FromStart: true}, protocol.UpdateSubscriptionResponse{}),
 		exchange(protocol.ListSubscriptionsRequest{Group: "G"}, protocol.ListSubscriptionsResponse{Subscriptions: []protocol.SubscriptionBacklog{
-			{Group: "G", Backlog: 3, Record: protocol.SubscriptionRecord{Topic: "T", State: protocol.SubscriptionActive, FromStart: true, UnusedMillis: 5, Version: 7}},
+			{Group: "G", Backlog: 3, Record: protocol.SubscriptionRecord{Topic: "T", State: protocol.SubscriptionActive, FromStart: true, Since: 3, UnusedMillis: 5, Version: 7}},
 		}}),
 		exchange(protocol.CompactTopicRequest{Topic: "T"}, protocol.CompactTopicResponse{}),
 		exchange(protocol.DeleteTopicRequest{Topic: "T"}, protocol.DeleteTopicResponse{}),

@@ -2,6 +2,7 @@ package pocketmq_test
 
 import (
 	"context"
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -244,4 +245,24 @@ func TestQueuesWithAKeptBacklogCannotBeRemoved(t *testing.T) {
 		r.send("U", 0, 4, 0)
 		assert.ErrorIs(t, r.c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U", ReadQueues: 1}), pocketmq.ErrIllegalOperation)
 	})
+}
+
+func TestAQueueWithoutAnOffsetSkipsNothingOfItsSubscription(t *testing.T) {
+	t.Parallel()
+	for _, pop := range []bool{false, true} {
+		t.Run(fmt.Sprintf("pop %v", pop), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				r := newKeepingRig(t)
+				r.send("U", 100, 102, 5)
+				r.outlastRetention() // the queue no longer starts at 0
+				r.send("U", 102, 104, 0)
+				_, err := protocol.Call(t.Context(), newRawPopper(t, r.c).conn,
+					&protocol.PullMessageRequest{Group: "g", Topic: "U", Offset: 4, MaxMessages: 1, HasExpression: true, Expression: "*"})
+				require.NoError(t, err)
+				time.Sleep(time.Second)
+				r.send("U", 0, 5, 0)
+				assert.ElementsMatch(t, numbers(5), r.consume(pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("U"), Pop: pop}))
+			})
+		})
+	}
 }

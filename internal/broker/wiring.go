@@ -169,7 +169,7 @@ func (b *Broker) wireFeatures() {
 	}
 	b.pop = pop.New(b.mux, pop.Config{
 		Log: log, State: b.popState, Scanner: scanner, DeadLetter: b.send.DeadLetter, AwaitResume: b.gate.Hold,
-		Use: b.progress.Read, FromStart: b.progress.FromStart,
+		Use: b.progress.Read, StartOffset: b.progress.StartOffset,
 	})
 	b.pull = pull.New(b.env, b.mux, pull.Config{
 		SlaveReadBytes: cfg.SlaveReadBytes, MaxMessages: cfg.MaxPullMessages,

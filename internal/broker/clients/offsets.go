@@ -16,9 +16,7 @@ func (h *Handlers) handleOffsets(mux node.Mux) {
 	node.Handle(mux, h.updateConsumerOffset, access.Consume, node.MasterOnlyAtShutdown, node.Replicated)
 }
 
-// queryConsumerOffset returns a committed offset. Unless q.CommittedOnly is set, a
-// group without one gets 0 while the queue still starts there. With a subscription that is
-// declared or older than its topic it gets the oldest message, and a member always does.
+// queryConsumerOffset returns a committed offset. A group without one may get its startOffset.
 // Java: ConsumerManageProcessor.queryConsumerOffset.
 //
 // Differs: RocketMQ returns no offset for an empty queue. Clients then query the
@@ -38,12 +36,28 @@ func (h *Handlers) queryConsumerOffset(_ context.Context, session *node.Session,
 		return &protocol.QueryConsumerOffsetResponse{Offset: offset, Epoch: epoch, Incarnation: incarnation}, nil
 	}
 	if topic, ok := h.Meta.Topics.Get(q.Topic); ok && q.QueueID < topic.ReadQueues {
-		first, starts := st.MinOffset(q.Topic, q.QueueID), member || !q.CommittedOnly
-		if first == 0 && !q.CommittedOnly || starts && h.Progress.FromStart(q.Group, q.Topic) {
-			return &protocol.QueryConsumerOffsetResponse{Offset: first}, nil
+		if offset, ok := h.startOffset(q, member); ok {
+			return &protocol.QueryConsumerOffsetResponse{Offset: offset}, nil
 		}
 	}
 	return nil, protocol.Errorf(protocol.QueryNotFound, "group %s has no offset of topic %s queue %d", q.Group, q.Topic, q.QueueID)
+}
+
+// startOffset returns where a group without an offset starts, unless its consumer decides that.
+// With CommittedOnly the caller is a tool, or a consumer with an explicit start.
+func (h *Handlers) startOffset(q *protocol.QueryConsumerOffsetRequest, member bool) (offset int64, ok bool) {
+	first := h.Storage.Store().MinOffset(q.Topic, q.QueueID)
+	if q.CommittedOnly {
+		return first, member && h.Progress.FromStart(q.Group, q.Topic)
+	}
+	if first == 0 {
+		return 0, true
+	}
+	offset, ok = h.Progress.StartOffset(q.Group, q.Topic, q.QueueID, member && h.Members.StartsAtEnd(q.Group))
+	if ok && offset > first { // the member takes it for committed, and a pop would start at first
+		_, _ = h.Meta.Advance(metadata.Offset{Group: q.Group, Topic: q.Topic, Queue: q.QueueID, Offset: offset}) // a failure only repeats messages
+	}
+	return offset, ok
 }
 
 func (h *Handlers) updateConsumerOffset(ctx context.Context, session *node.Session, q *protocol.UpdateConsumerOffsetRequest) (*protocol.UpdateConsumerOffsetResponse, error) {

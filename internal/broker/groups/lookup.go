@@ -25,6 +25,14 @@ func (g *Registry) Subscribes(name string, sessionID uint64) bool {
 		slices.ContainsFunc(gr.registrations[sessionID].subscriptions, func(s protocol.Subscription) bool { return !message.IsRetryTopic(s.Topic) })
 }
 
+// StartsAtEnd reports whether a group's last heartbeat asks to start at the end of the queues.
+func (g *Registry) StartsAtEnd(name string) bool {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	gr := g.consumers[name]
+	return gr != nil && gr.from == protocol.ConsumeFromLast
+}
+
 // ClientID returns the ID under which a session has registered in a consumer group, or "".
 func (g *Registry) ClientID(name string, sessionID uint64) string {
 	g.mu.RLock()

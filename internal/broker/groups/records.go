@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -58,7 +59,7 @@ func MergeRecord(a, b protocol.SubscriptionRecord) protocol.SubscriptionRecord {
 		return b
 	}
 	if Keeps(a) && Keeps(b) {
-		a.FromStart = a.FromStart || b.FromStart
+		a.FromStart, a.Since = a.FromStart || b.FromStart, min(cmp.Or(a.Since, b.Since), cmp.Or(b.Since, a.Since))
 	}
 	return a
 }
@@ -95,7 +96,14 @@ func Keeps(r protocol.SubscriptionRecord) bool {
 // NextRecord returns the successor of a record in a state.
 func NextRecord(old protocol.SubscriptionRecord, state protocol.SubscriptionState, now time.Time) protocol.SubscriptionRecord {
 	next := protocol.SubscriptionRecord{Topic: strings.Clone(old.Topic), State: state, Version: max(now.UnixMilli(), old.Version+1)}
-	next.FromStart = state == protocol.SubscriptionDeclared || old.FromStart && Keeps(next)
+	switch {
+	case state == protocol.SubscriptionDeleted:
+	case old.State == "" || old.State == protocol.SubscriptionDeleted:
+		next.Since = now.UnixMilli()
+	default: // also after an expiry, a consumer that returns skips nothing that is left
+		next.Since, next.FromStart = old.Since, old.FromStart
+	}
+	next.FromStart = next.FromStart || state == protocol.SubscriptionDeclared
 	return next
 }
 

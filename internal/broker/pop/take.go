@@ -25,7 +25,7 @@ func (s *Service) start(ctx context.Context, r *request) error {
 		return nil
 	}
 	err := s.locked(ctx, s.lockOf(r.Group, r.Topic, allLanes), func(lock) error {
-		fromLast := r.fromLast && !message.IsRetryTopic(r.Topic) && !s.FromStart(r.Group, r.Topic)
+		fromLast := r.fromLast && !message.IsRetryTopic(r.Topic)
 		for id := range r.topic.ReadQueues {
 			fromLast = fromLast && !known(id) && !meta.Offsets.ResetWaits(r.Group, r.Topic, id)
 		}
@@ -36,6 +36,9 @@ func (s *Service) start(ctx context.Context, r *request) error {
 			offset := st.MinOffset(r.Topic, id)
 			if fromLast && offset > 0 { // a young queue is read from its start
 				offset = st.MaxOffset(r.Topic, id)
+				if earlier, ok := s.StartOffset(r.Group, r.Topic, id, true); ok {
+					offset = min(offset, earlier)
+				}
 			}
 			meta.Offsets.TakeReset(r.Group, r.Topic, id)
 			if _, err := meta.Commit(metadata.Offset{Group: r.Group, Topic: r.Topic, Queue: id, Offset: offset}); err != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 // maxRecords limits the saved subscription records of one group. Beyond it, a topic is kept only
@@ -145,6 +146,22 @@ func (t *Tracker) Backlog(group, topic string) []protocol.ConsumeStats {
 // FromStart reports whether a group without an offset starts at a queue's oldest message.
 func (t *Tracker) FromStart(group, topic string) bool {
 	return t.recorded(group, topic, t.Sources()).Of(topic).FromStart
+}
+
+// StartOffset returns where a group without an offset must start in a queue, so that it skips no
+// message of its subscription. Unless it would otherwise start at the end, older messages leave the
+// choice to the consumer.
+func (t *Tracker) StartOffset(group, topic string, id int, fromLast bool) (offset int64, ok bool) {
+	r, st := t.recorded(group, topic, t.Sources()).Of(topic), t.Storage.Store()
+	first, end := st.MinOffset(topic, id), st.MaxOffset(topic, id)
+	if r.FromStart || r.Since == 0 {
+		return first, r.FromStart
+	}
+	offset, err := st.OffsetByTime(topic, id, time.UnixMilli(r.Since+1), store.LowerBoundary)
+	if err != nil {
+		return first, true // repeat rather than skip
+	}
+	return max(offset, first), offset < end && (offset <= first || fromLast)
 }
 
 // Read is UseLater for a pull or pop. A broadcasting group keeps nothing, even before its first heartbeat here.
