@@ -3,7 +3,6 @@ package store
 import (
 	"errors"
 	"os"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -134,24 +133,27 @@ func TestFlushTimeoutAfter5sReturnsAValidAppended(t *testing.T) {
 }
 
 func TestManySyncedAppendersShareFsyncs(t *testing.T) {
-	t.Parallel()
-	var disk faultyDisk
-	cfg := testConfig(t)
-	cfg.Dir = t.TempDir() // on a disk, where an fsync takes its time
-	cfg.SyncFlush = true
-	real := disk.syncer()
-	slow := vfs.FS{SyncFile: func(f *os.File) error { return errors.Join(real.SyncFile(f), f.Sync()) }, SyncDir: real.SyncDir}
-	s := mustOpenOn(t, cfg, slow)
-	var wg sync.WaitGroup
-	for range 32 {
-		wg.Go(func() {
-			for range 10 {
-				put(t, s, "T", 0, "x")
+	synctest.Test(t, func(t *testing.T) {
+		var disk faultyDisk
+		cfg := testConfig(t)
+		cfg.SyncFlush, cfg.FileSize = true, DefaultFileSize // a new file would take fsyncs too
+		s := mustOpenOn(t, cfg, disk.syncer())
+		for round := range 10 {
+			before, hang := disk.syncs.Load(), make(chan struct{})
+			disk.hang.Store(&hang)
+			var waiting []<-chan error
+			for range 32 {
+				waiting = append(waiting, start(t.Context(), t, s, "T", "x"))
 			}
-		})
-	}
-	wg.Wait()
-	assert.Less(t, disk.syncs.Load(), int64(160), "fsyncs for 320 appends")
+			disk.hang.Store(nil)
+			close(hang)
+			for _, done := range waiting {
+				require.NoError(t, <-done)
+			}
+			assert.Equal(t, int64(2), disk.syncs.Load()-before, "round %d: all that arrive during an fsync share the next", round)
+		}
+		mustClose(t, s)
+	})
 }
 
 func TestH9_FailedFsyncFencesAndFailsAllWaiters(t *testing.T) {
