@@ -51,16 +51,22 @@ func TestMigrationBehindApachesProxy(t *testing.T) {
 		require.NoError(s, home.Admin().SetOffset(s.ctx, "billing", pocketmq.MessageQueue{Topic: "orders", BrokerName: "broker-a"}, 1))
 		c := s.simple("billing", "orders", rmq.SUB_ALL)
 		require.Empty(s, s.poll(c, 1, time.Minute))
-		time.Sleep(2 * time.Second) // the proxy stores its heartbeat in the background
-
-		report, err := migrate.Run(s.ctx, theirs, ours, migrate.Options{DryRun: true})
-		require.NoError(s, err)
-		assert.Contains(s, strings.Join(report.Warnings, "\n"), "group billing has running consumers at the source")
-		_, err = migrate.Run(s.ctx, ours, theirs, migrate.Options{})
+		awaitRunning := func(want bool) { // the proxy stores its heartbeats in the background
+			for {
+				report, err := migrate.Run(s.ctx, theirs, ours, migrate.Options{DryRun: true})
+				require.NoError(s, err, "waiting for running = %v", want)
+				if strings.Contains(strings.Join(report.Warnings, "\n"), "group billing has running consumers at the source") == want {
+					return
+				}
+				time.Sleep(200 * time.Millisecond)
+			}
+		}
+		awaitRunning(true)
+		_, err := migrate.Run(s.ctx, ours, theirs, migrate.Options{})
 		require.ErrorIs(s, err, pocketmq.ErrIllegalOperation)
 
 		require.NoError(s, c.GracefulStop())
-		time.Sleep(2 * time.Second)
+		awaitRunning(false)
 		_, err = migrate.Run(s.ctx, ours, theirs, migrate.Options{})
 		require.NoError(s, err)
 		assert.Equal(s, "open", string(s.take(s.simple("billing", "orders", rmq.SUB_ALL), 1)[0].GetBody()))

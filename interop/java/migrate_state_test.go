@@ -110,7 +110,7 @@ func (m *move) carriesLightGroups() {
 	send(all[:5])
 	m.readInbox(m.apache, "%LMQ%reader", 5)
 	send(all[5:])
-	time.Sleep(time.Second) // RocketMQ indexes in the background
+	m.apache.awaitStored(m.T, "chat", len(all))
 	_, to := m.ours(pocketmq.ClusterConfig{})
 	assert.Equal(m, []migrate.GroupCounts{{Group: "%LMQ%reader", Source: 3, Target: 3}}, m.run(m.apache, to, migrate.Options{}).Groups)
 	assert.ElementsMatch(m, all[5:], m.readInbox(to, "%LMQ%reader", 3))
@@ -162,7 +162,9 @@ func (m *move) carriesScheduled(topic string, delay time.Duration, more ...*pock
 		_, err := m.apache.producer(m.T, pocketmq.ProducerConfig{}).Send(m.Context(), msg)
 		require.NoError(m, err)
 	}
-	time.Sleep(time.Second) // RocketMQ indexes in the background
+	for deadline := time.Now().Add(time.Minute); len(m.exported(topic)) < 1+len(more); time.Sleep(100 * time.Millisecond) {
+		require.True(m, time.Now().Before(deadline), "RocketMQ has not indexed the messages")
+	}
 	assert.Len(m, m.exported(topic), 1+len(more))
 	second, back := m.ours(pocketmq.ClusterConfig{})
 	for range 2 {
