@@ -117,7 +117,8 @@ func (a *Admin) reset(ctx context.Context, group, topic string, to time.Time) (m
 
 // CloneOffsets copies the committed offsets of group from to group to on every broker,
 // for one topic or for all (""). Connected members of to move immediately. Pending
-// retries are not copied, and queues in which from has no commit are unchanged.
+// retries are not copied, and queues in which from has no commit are unchanged. The group
+// also gets the subscriptions of from.
 //
 // If a broker cannot save the offsets, the call returns an error. The change is then in
 // effect, but a crash would undo it.

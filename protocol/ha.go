@@ -112,8 +112,11 @@ type ReadReplicaResponse struct {
 	Records   [][]byte // log entries starting at From, all of one epoch
 	Epoch     int64    // the epoch of Records
 
-	Pauses [][2]time.Time // start and end of the periods that do not count towards the age of messages
+	Pauses []Period // these do not count towards the age of messages
 }
+
+// Period is a span of time. It is identical to store.Period.
+type Period = struct{ From, To time.Time }
 
 // ReadBackupRequest reads the next part of a backup of all broker groups in the broker's process.
 // The parts must be read in order over one connection. Their format is private to the command

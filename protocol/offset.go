@@ -26,6 +26,9 @@ type QueryConsumerOffsetRequest struct {
 	CommittedOnly bool
 	// WithIncarnation requests QueryConsumerOffsetResponse.Incarnation. RocketMQ's brokers ignore it.
 	WithIncarnation bool
+	// FromLast says that without an offset the caller starts at the end of the queue. It then gets the
+	// start of the group's subscription, if that is earlier. RocketMQ's brokers ignore it.
+	FromLast bool
 }
 
 func (*QueryConsumerOffsetRequest) response(*QueryConsumerOffsetResponse) {}

@@ -43,6 +43,9 @@ type UpdateSubscriptionRequest struct {
 	Group, Topic string
 	State        SubscriptionState
 	FromStart    bool // sets SubscriptionRecord.FromStart; it needs an admin
+	// Deferred puts the state into force, and leaves its save to the next request without Deferred or
+	// to the broker's periodic save. Each save writes all records of the group.
+	Deferred bool
 }
 
 func (*UpdateSubscriptionRequest) response(*UpdateSubscriptionResponse) {}

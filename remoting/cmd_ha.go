@@ -77,10 +77,10 @@ func readReplicaResponse(b *binder, r *protocol.ReadReplicaResponse) {
 }
 
 // periods binds an optional list of periods in Unix milliseconds, as in "5 9,20 30".
-func (b *binder) periods(name string, v *[][2]time.Time) {
+func (b *binder) periods(name string, v *[]protocol.Period) {
 	var parts []string
 	for _, p := range *v {
-		parts = append(parts, fmt.Sprint(p[0].UnixMilli(), p[1].UnixMilli()))
+		parts = append(parts, fmt.Sprint(p.From.UnixMilli(), p.To.UnixMilli()))
 	}
 	text := strings.Join(parts, ",")
 	if b.text(name, &text, omitZero); !b.decoding || text == "" {
@@ -92,7 +92,7 @@ func (b *binder) periods(name string, v *[][2]time.Time) {
 			b.check(fmt.Errorf("field %s is not a list of periods: %w", name, err))
 			return
 		}
-		*v = append(*v, [2]time.Time{time.UnixMilli(from), time.UnixMilli(to)})
+		*v = append(*v, protocol.Period{From: time.UnixMilli(from), To: time.UnixMilli(to)})
 	}
 }
 

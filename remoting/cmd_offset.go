@@ -26,6 +26,7 @@ func offsetCommands() []codec {
 					decoded(b, &q.CommittedOnly, !setZero)
 				}
 				b.bool("withIncarnation", &q.WithIncarnation, omitZero)
+				b.bool("fromLast", &q.FromLast, omitZero)
 			},
 			func(b *binder, r *protocol.QueryConsumerOffsetResponse) {
 				b.long("offset", &r.Offset)

@@ -10,6 +10,7 @@ func subscriptionCommands() []codec {
 				b.text("topic", &q.Topic)
 				b.text("state", (*string)(&q.State))
 				b.bool("fromStart", &q.FromStart, omitZero)
+				b.bool("deferred", &q.Deferred, omitZero)
 			}, nil),
 
 		define(spec{to: toBroker},

@@ -125,7 +125,7 @@ func examplesOf() []example {
 		}, protocol.NoResponse{}),
 		exchange(protocol.ReadReplicaRequest{From: 1, Beginning: true, ProbeDisk: true, ProbeNameServers: true}, protocol.ReadReplicaResponse{
 			First: 1, End: 2, Confirmed: 3, LastEpoch: 4, Promised: 5, Epoch: 6, Beginning: []byte("{}"), Records: [][]byte{[]byte("a"), []byte("bc")},
-			Pauses: [][2]time.Time{{time.UnixMilli(5), time.UnixMilli(9)}, {time.UnixMilli(20), time.UnixMilli(30)}},
+			Pauses: []protocol.Period{{From: time.UnixMilli(5), To: time.UnixMilli(9)}, {From: time.UnixMilli(20), To: time.UnixMilli(30)}},
 		}),
 		exchange(protocol.ListScheduledRequest{Topic: "T", After: 1}, protocol.ListScheduledResponse{
 			Messages: []protocol.ScheduledRecord{{Topic: "T", Due: at, Record: []byte("record")}}, Next: 2,
@@ -151,7 +151,7 @@ func examplesOf() []example {
 		}, protocol.HeartbeatResponse{SubscriptionsWanted: true}),
 		exchange(protocol.UnregisterClientRequest{ClientID: "id", ProducerGroup: "P", ConsumerGroup: "G"}, protocol.UnregisterClientResponse{}),
 		exchange(protocol.GetConsumerListRequest{Group: "G", RankOf: "b"}, protocol.GetConsumerListResponse{ClientIDs: []string{"b", "a"}, Rank: 1, Members: 2}),
-		exchange(protocol.QueryConsumerOffsetRequest{Group: "G", Topic: "T", QueueID: 1, CommittedOnly: true, WithIncarnation: true}, protocol.QueryConsumerOffsetResponse{Offset: 7, Epoch: 2, Incarnation: "A"}),
+		exchange(protocol.QueryConsumerOffsetRequest{Group: "G", Topic: "T", QueueID: 1, CommittedOnly: true, WithIncarnation: true, FromLast: true}, protocol.QueryConsumerOffsetResponse{Offset: 7, Epoch: 2, Incarnation: "A"}),
 		exchange(protocol.UpdateConsumerOffsetRequest{Epoch: 3, Incarnation: "A", Group: "G", Topic: "T", QueueID: 1, Offset: 12345678901, Oneway: true,
 			Replay: true, Window: &protocol.Window{Position: 7, End: 12345678909, Unfinished: map[int64]int32{12345678901: 2, 12345678903: 0}, Due: map[int64]time.Time{12345678901: at}}}, protocol.UpdateConsumerOffsetResponse{Ignored: true}),
 		exchange(protocol.GetMaxOffsetRequest{Topic: "T", QueueID: 1}, protocol.GetMaxOffsetResponse{Offset: 7}),
@@ -171,7 +171,7 @@ func examplesOf() []example {
 		exchange(protocol.DeleteGroupRequest{Group: "G", CleanOffsets: true}, protocol.DeleteGroupResponse{}),
 		exchange(protocol.GetGroupConfigRequest{Group: "G"}, protocol.GetGroupConfigResponse{Config: withPolicy}),
 		exchange(protocol.GetTopicConsumersRequest{Topic: "T"}, protocol.GetTopicConsumersResponse{Groups: []string{"G", "H"}}),
-		exchange(protocol.UpdateSubscriptionRequest{Group: "G", Topic: "T", State: protocol.SubscriptionDeclared, FromStart: true}, protocol.UpdateSubscriptionResponse{}),
+		exchange(protocol.UpdateSubscriptionRequest{Group: "G", Topic: "T", State: protocol.SubscriptionDeclared, FromStart: true, Deferred: true}, protocol.UpdateSubscriptionResponse{}),
 		exchange(protocol.ListSubscriptionsRequest{Group: "G"}, protocol.ListSubscriptionsResponse{Subscriptions: []protocol.SubscriptionBacklog{
 			{Group: "G", Backlog: 3, Record: protocol.SubscriptionRecord{Topic: "T", State: protocol.SubscriptionActive, FromStart: true, Since: 3, UnusedMillis: 5, Version: 7}},
 		}}),

@@ -65,10 +65,10 @@ func TestPausesAreMergedAndSurviveACrash(t *testing.T) {
 		ago := func(hours time.Duration) time.Time {
 			return time.UnixMilli(time.Now().Add(-hours * time.Hour).UnixMilli())
 		}
-		s.AddPauses([][2]time.Time{{ago(5), ago(3)}, {ago(20), ago(10)}, {ago(4), ago(2)}, {ago(1), ago(30)}})
+		s.AddPauses([]Period{{ago(5), ago(3)}, {ago(20), ago(10)}, {ago(4), ago(2)}, {ago(1), ago(30)}})
 		mustKill(t, s)
 		s = mustOpen(t, cfg)
-		assert.Equal(t, [][2]time.Time{{ago(20), ago(10)}, {ago(5), ago(2)}}, s.Pauses())
+		assert.Equal(t, []Period{{ago(20), ago(10)}, {ago(5), ago(2)}}, s.Pauses())
 		for retention, hours := range map[time.Duration]time.Duration{1: 1, 3: 6, 8: 21} {
 			assert.Equal(t, ago(hours).UnixMilli(), s.cutoff(retention*time.Hour), "%d h", retention)
 		}

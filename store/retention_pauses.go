@@ -38,20 +38,23 @@ type pauses struct {
 	unsaved atomic.Bool
 }
 
-// Pauses returns the start and end of the periods that do not count towards the age of records:
-// each lasts from a [Snapshot] to the first Open of its files.
-func (s *Store) Pauses() (list [][2]time.Time) {
+// Period is a span of time.
+type Period = struct{ From, To time.Time }
+
+// Pauses returns the periods that do not count towards the age of records. Each lasts
+// from a [Snapshot] to the first Open of its files.
+func (s *Store) Pauses() (list []Period) {
 	for _, p := range s.pauses.all() {
-		list = append(list, [2]time.Time{time.UnixMilli(p.from), time.UnixMilli(p.to)})
+		list = append(list, Period{time.UnixMilli(p.from), time.UnixMilli(p.to)})
 	}
 	return list
 }
 
 // AddPauses merges the [Store.Pauses] of another replica of the log into this store's. If they
 // cannot be saved, they apply nevertheless and the store tries again.
-func (s *Store) AddPauses(list [][2]time.Time) {
+func (s *Store) AddPauses(list []Period) {
 	for _, p := range list {
-		s.pauses.add(pause{max(millisOf(p[0]), 0), millisOf(p[1])})
+		s.pauses.add(pause{max(millisOf(p.From), 0), millisOf(p.To)})
 	}
 	if !s.closed.Load() {
 		s.savePauses()

@@ -1,6 +1,7 @@
 package pocketmq_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -29,6 +30,7 @@ func TestKeepingHistories(t *testing.T) {
 		operations := []func(){
 			h.send, h.send, h.send, h.send, h.runGroup, h.runGroup, h.runGroup, h.visit, h.wait, h.wait,
 			h.declare, h.giveUp, h.grow, h.fillDisk, h.restartMember, h.restartMember, h.restoreBackup,
+			h.deleteTopic, h.setRetention, h.whileConsuming, h.whileConsuming,
 		}
 		for range 30 {
 			pick(h.rng, operations)()
@@ -104,21 +106,57 @@ func (h *keepingHistory) exists(topic string) bool { return topic != "late" || h
 func (h *keepingHistory) send() {
 	topic := pick(h.rng, h.topics)
 	if !h.exists(topic) {
-		h.rec.Op("create topic late")
-		require.NoError(h.t, h.c.Admin().CreateTopic(h.t.Context(), pocketmq.TopicConfig{Name: topic, ReadQueues: 2}))
-		h.hasLate = true
+		h.putTopic(topic, 0)
 	}
 	for range 1 + h.rng.IntN(6) {
 		h.sent++
 		body := fmt.Sprint(h.sent)
-		_, err := h.p.Send(h.t.Context(), text(topic, "%s", body))
-		h.rec.Op("send %s to %s: %v", body, topic, err)
-		for _, group := range h.groups {
-			if s := h.model[groupTopic{group, topic}]; err == nil && s.certain() {
+		h.eachGroup(topic, func(s *subscriptionModel) { // first, because a consumer may be running
+			if s.certain() {
 				s.owed[body] = h.keeps()
 			}
+		})
+		_, err := h.p.Send(h.t.Context(), text(topic, "%s", body))
+		if h.rec.Op("send %s to %s: %v", body, topic, err); err != nil {
+			h.eachGroup(topic, func(s *subscriptionModel) { delete(s.owed, body) })
 		}
 		_, _ = h.p.Send(h.t.Context(), &pocketmq.Message{Topic: "noise", Body: make([]byte, 2000)}) // it only takes space
+	}
+}
+
+func (h *keepingHistory) eachGroup(topic string, f func(*subscriptionModel)) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, group := range h.groups {
+		f(h.model[groupTopic{group, topic}])
+	}
+}
+
+// putTopic creates or updates a topic. A retention of 0 changes none.
+func (h *keepingHistory) putTopic(topic string, retention time.Duration) {
+	config := pocketmq.TopicConfig{Name: topic, ReadQueues: cmp.Or(h.cfg.Topics[topic], 2), Retention: retention}
+	h.rec.Op("give %s %d queues and the retention %v", topic, config.ReadQueues, retention)
+	require.NoError(h.t, h.c.Admin().CreateTopic(h.t.Context(), config))
+	h.hasLate = h.hasLate || topic == "late"
+}
+
+func (h *keepingHistory) setRetention() {
+	h.putTopic(pick(h.rng, h.topics), pick(h.rng, []time.Duration{5 * time.Second, 3 * shortRetention, -1}))
+}
+
+// deleteTopic gives up the messages of a topic, but not its subscriptions. U is created again at once.
+func (h *keepingHistory) deleteTopic() {
+	topic := pick(h.rng, h.topics[1:])
+	if !h.exists(topic) {
+		return
+	}
+	h.rec.Op("delete topic %s", topic)
+	require.NoError(h.t, h.c.Admin().DeleteTopic(h.t.Context(), topic))
+	h.eachGroup(topic, func(s *subscriptionModel) { clear(s.owed) })
+	if topic == "late" {
+		h.hasLate = false
+	} else {
+		h.putTopic(topic, 0)
 	}
 }
 
@@ -139,6 +177,8 @@ func (h *keepingHistory) received(group string, msgs []*pocketmq.MessageExt) {
 
 // ran notes that a group has read some topics since a time, and no others.
 func (h *keepingHistory) ran(group string, topics []string, since time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
 	for _, topic := range h.topics {
 		s := h.model[groupTopic{group, topic}]
 		if slices.Contains(topics, topic) {
@@ -151,12 +191,15 @@ func (h *keepingHistory) ran(group string, topics []string, since time.Time) {
 	}
 }
 
-func (h *keepingHistory) runGroup() {
-	topics := slices.DeleteFunc(slices.Clone(h.topics), func(string) bool { return h.rng.IntN(2) == 0 })
-	if len(topics) == 0 {
-		topics = h.topics[:1]
+func (h *keepingHistory) someTopics() []string {
+	if topics := slices.DeleteFunc(slices.Clone(h.topics), func(string) bool { return h.rng.IntN(2) == 0 }); len(topics) > 0 {
+		return topics
 	}
-	group, d := pick(h.rng, h.groups), pick(h.rng, []time.Duration{0, time.Second, 3 * time.Second, 25 * time.Second, 90 * time.Second})
+	return h.topics[:1]
+}
+
+func (h *keepingHistory) runGroup() {
+	group, topics, d := pick(h.rng, h.groups), h.someTopics(), pick(h.rng, []time.Duration{0, time.Second, 3 * time.Second, 25 * time.Second, 90 * time.Second})
 	if kind := h.rng.IntN(3); kind < 2 {
 		h.push(group, topics, kind == 1, d)
 	} else {
@@ -165,14 +208,30 @@ func (h *keepingHistory) runGroup() {
 }
 
 func (h *keepingHistory) push(group string, topics []string, pop bool, d time.Duration) {
-	h.rec.Op("run group %s on %v for %v, pop %v", group, topics, d, pop)
-	defer h.ran(group, topics, time.Now())
+	h.pushDuring(group, topics, pop, func() { time.Sleep(d) })
+}
+
+// pushDuring runs a consumer of a group during some operations.
+func (h *keepingHistory) pushDuring(group string, topics []string, pop bool, operations ...func()) {
+	h.rec.Op("start group %s on %v, pop %v", group, topics, pop)
+	since := time.Now()
 	c := consumer(h.t, h.c, pocketmq.ConsumerConfig{Group: group, Subscriptions: all(topics...), Pop: pop, Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 		h.received(group, msgs)
 		return nil
 	}})
-	time.Sleep(d)
+	for _, operation := range operations {
+		h.ran(group, topics, since)
+		since = time.Now()
+		operation()
+	}
+	h.rec.Op("stop group %s", group)
 	require.NoError(h.t, c.Close())
+	h.ran(group, topics, since)
+}
+
+func (h *keepingHistory) whileConsuming() {
+	change := pick(h.rng, []func(){h.deleteTopic, h.deleteTopic, h.setRetention, h.grow, h.fillDisk, h.restartMember})
+	h.pushDuring(pick(h.rng, h.groups), h.someTopics(), h.rng.IntN(2) == 0, h.send, change, h.send, func() { time.Sleep(time.Second) })
 }
 
 // assign gives a consumer one queue of each topic.
@@ -251,8 +310,7 @@ func (h *keepingHistory) grow() {
 		h.cfg.Groups = append(h.cfg.Groups, g)
 	} else {
 		h.cfg.Topics["T"]++
-		h.rec.Op("give T %d queues", h.cfg.Topics["T"])
-		require.NoError(h.t, h.c.Admin().CreateTopic(h.t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: h.cfg.Topics["T"]}))
+		h.putTopic("T", 0)
 	}
 	h.p = producer(h.t, h.c, pocketmq.ProducerConfig{}) // it has the new routes
 }

@@ -2,9 +2,7 @@ package pocketmq_test
 
 import (
 	"context"
-	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -145,8 +143,9 @@ func TestAnAssignmentKeepsItsTopic(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				r := newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) { cfg.Topics["U"] = 2 })
+				require.NoError(t, r.c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g"}))
+				require.NoError(t, r.c.SlowDisk("broker-a", 0, 10*time.Millisecond)) // a save in the background would come too late
 				assign(r)
-				synctest.Wait() // a pull does not wait for the save
 				crashAndRestart(t, r.c)
 				for _, body := range numbers(20) {
 					_, err := r.p.SendTo(t.Context(), queue("U", "broker-a", 1), text("U", "%s", body))
@@ -160,31 +159,37 @@ func TestAnAssignmentKeepsItsTopic(t *testing.T) {
 	}
 }
 
+// consumersOf returns each kind of consumer of group g. It reads a topic for two seconds.
+func consumersOf(topic string) map[string]func(*retentionRig) []string {
+	push := func(pop bool) func(*retentionRig) []string {
+		return func(r *retentionRig) []string {
+			return r.consume(pocketmq.ConsumerConfig{Group: "g", Subscriptions: all(topic), Pop: pop})
+		}
+	}
+	assigned := func(r *retentionRig) (bodies []string) {
+		c, err := r.c.StartPullConsumer(r.t.Context(), pocketmq.PullConsumerConfig{Group: "g"})
+		require.NoError(r.t, err)
+		defer func() { require.NoError(r.t, c.Close()) }()
+		require.NoError(r.t, c.Assign(r.t.Context(), queue(topic, "broker-a", 0)))
+		ctx, cancel := context.WithTimeout(r.t.Context(), 2*time.Second)
+		defer cancel()
+		for m, err := range c.Messages(ctx) {
+			if err == nil {
+				bodies = append(bodies, string(m.Body))
+			}
+		}
+		return bodies
+	}
+	return map[string]func(*retentionRig) []string{"pull": push(false), "pop": push(true), "assigned": assigned}
+}
+
 func TestAConsumerThatStartsBeforeItsTopicKeepsIt(t *testing.T) {
 	t.Parallel()
-	push := func(cfg pocketmq.ConsumerConfig) func(*retentionRig) []string {
-		cfg.Group, cfg.Subscriptions = "g", all("late")
-		return func(r *retentionRig) []string { return r.consume(cfg) }
+	consumers := consumersOf("late")
+	consumers["from the end"] = func(r *retentionRig) []string {
+		return r.consume(pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("late"), From: pocketmq.FromEnd})
 	}
-	for name, consume := range map[string]func(*retentionRig) []string{
-		"pull":         push(pocketmq.ConsumerConfig{}),
-		"pop":          push(pocketmq.ConsumerConfig{Pop: true}),
-		"from the end": push(pocketmq.ConsumerConfig{From: pocketmq.FromEnd}),
-		"assigned": func(r *retentionRig) (bodies []string) {
-			c, err := r.c.StartPullConsumer(r.t.Context(), pocketmq.PullConsumerConfig{Group: "g"})
-			require.NoError(r.t, err)
-			defer func() { require.NoError(r.t, c.Close()) }()
-			require.NoError(r.t, c.Assign(r.t.Context(), queue("late", "broker-a", 0)))
-			ctx, cancel := context.WithTimeout(r.t.Context(), 2*time.Second)
-			defer cancel()
-			for m, err := range c.Messages(ctx) {
-				if err == nil {
-					bodies = append(bodies, string(m.Body))
-				}
-			}
-			return bodies
-		},
-	} {
+	for name, consume := range consumers {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				r := newKeepingRig(t)
@@ -249,19 +254,20 @@ func TestQueuesWithAKeptBacklogCannotBeRemoved(t *testing.T) {
 
 func TestAQueueWithoutAnOffsetSkipsNothingOfItsSubscription(t *testing.T) {
 	t.Parallel()
-	for _, pop := range []bool{false, true} {
-		t.Run(fmt.Sprintf("pop %v", pop), func(t *testing.T) {
+	for name, consume := range consumersOf("U") {
+		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				r := newKeepingRig(t)
 				r.send("U", 100, 102, 5)
 				r.outlastRetention() // the queue no longer starts at 0
 				r.send("U", 102, 104, 0)
+				time.Sleep(time.Second)
 				_, err := protocol.Call(t.Context(), newRawPopper(t, r.c).conn,
 					&protocol.PullMessageRequest{Group: "g", Topic: "U", Offset: 4, MaxMessages: 1, HasExpression: true, Expression: "*"})
 				require.NoError(t, err)
-				time.Sleep(time.Second)
 				r.send("U", 0, 5, 0)
-				assert.ElementsMatch(t, numbers(5), r.consume(pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("U"), Pop: pop}))
+				time.Sleep(time.Second)
+				assert.ElementsMatch(t, numbers(5), consume(r))
 			})
 		})
 	}

@@ -337,11 +337,11 @@ func (b *brokerSpec) subscriptionsKey() key {
 		func(text string) error {
 			b.cfg.Subscriptions = make(map[string][]string)
 			for _, entry := range splitList(text) {
-				group, topic, ok := strings.Cut(entry, ":")
-				if group = strings.TrimSpace(group); !ok {
+				group, topic, _ := strings.Cut(entry, ":")
+				if group, topic = strings.TrimSpace(group), strings.TrimSpace(topic); group == "" || topic == "" {
 					return fmt.Errorf("%s: want GROUP:TOPIC", entry)
 				}
-				b.cfg.Subscriptions[group] = append(b.cfg.Subscriptions[group], strings.TrimSpace(topic))
+				b.cfg.Subscriptions[group] = append(b.cfg.Subscriptions[group], topic)
 			}
 			return nil
 		},

@@ -243,7 +243,7 @@ func (s *session) pulled(ctx context.Context, group string, queues []pocketmq.Qu
 	return pulled
 }
 
-const noOffsets = "the group has no offsets and no subscriptions"
+const noOffsets = "the group has no offsets and no consumer that subscribes"
 
 // lagOf takes the reason why queues is incomplete, or "".
 func (s *session) lagOf(ctx context.Context, group string, queues []pocketmq.QueueLag, unknown string) (lagView, []*table) {

@@ -68,6 +68,9 @@ func createSubscription(ctx context.Context, s *session, args []string) error {
 	if err := s.admin.CreateSubscription(ctx, args[0], args[1]); err != nil {
 		return err
 	}
+	if _, err := s.route(ctx, args[1]); errors.Is(err, pocketmq.ErrNoRoute) {
+		fmt.Fprintf(s.env.err, "warning: topic %s does not exist yet\n", args[1])
+	}
 	return s.done("created", "subscription", args[0]+":"+args[1])
 }
 

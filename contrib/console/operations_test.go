@@ -245,6 +245,7 @@ func TestSubscriptionsAreCreatedListedAndDeleted(t *testing.T) {
 		mqtest.Publish(t, c, &pocketmq.Message{Topic: "orders", Body: []byte("x")})
 		assert.JSONEq(t, `{"subscriptions": [{"group": "audit", "topic": "orders", "backlog": 1, "declared": true, "expired": false, "unused": "0s"}]}`,
 			a.do("GET", "/api/groups/audit/subscriptions", "").Body.String())
+		a.call(200, "GET", "groups/audit", "")
 		a.post("groups/audit/subscriptions/orders/delete", "")
 		assert.Equal(t, []struct{ Group string }{{"other"}}, fetch[struct{ Subscriptions []struct{ Group string } }](a, "subscriptions").Subscriptions)
 		a.call(400, "POST", "groups/audit/subscriptions/a%20b/create", "")

@@ -101,7 +101,9 @@ func (c *Console) group(ctx context.Context, r *http.Request) (groupDetail, erro
 	}
 	unknown := c.cluster.UnknownLag()[st.Name]
 	if len(st.Members)+len(st.Queues) == 0 && unknown == "" {
-		return groupDetail{}, refuse(http.StatusNotFound, "group %s has no members and no offsets", st.Name)
+		if list, _ := c.cluster.Admin().Subscriptions(ctx, st.Name); len(list) == 0 { // a partial list is enough
+			return groupDetail{}, refuse(http.StatusNotFound, "group %s has no members and no offsets", st.Name)
+		}
 	}
 	g := groupDetail{st.Name, st.Model == pocketmq.Broadcasting, st.Orderly, st.Differ, []groupMember{}, []groupQueue{}, unknown, c.missing()}
 	owners := make(map[pocketmq.MessageQueue][]string)

@@ -67,7 +67,8 @@ const recordTimeout = 3 * time.Second
 
 // RecordSubscription has a master record that a consumer group reads a topic: one of the topic's,
 // or any if it has no route. It returns at the first success, because masters copy each other's records.
-func (c *Client) RecordSubscription(ctx context.Context, group, topic string) (err error) {
+// With deferred, the master saves it later.
+func (c *Client) RecordSubscription(ctx context.Context, group, topic string, deferred bool) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
 	var masters []string
@@ -85,7 +86,7 @@ func (c *Client) RecordSubscription(ctx context.Context, group, topic string) (e
 	}
 	var recorded atomic.Bool
 	err = node.Each(masters, func(addr string) error {
-		_, err := Call(ctx, c, addr, &protocol.UpdateSubscriptionRequest{Group: group, Topic: topic, State: protocol.SubscriptionActive})
+		_, err := Call(ctx, c, addr, &protocol.UpdateSubscriptionRequest{Group: group, Topic: topic, State: protocol.SubscriptionActive, Deferred: deferred})
 		if err == nil {
 			recorded.Store(true)
 			cancel()

@@ -56,12 +56,12 @@ func (s *endless) AbsentBrokers(context.Context, string) ([]string, error) { ret
 func (s *endless) MemberAddr(string, int64) (string, int64, bool) {
 	return "a", protocol.MasterID, true
 }
-func (s *endless) Broker(context.Context, string) (protocol.Conn, error)    { return s, nil }
-func (s *endless) Current(string, protocol.Conn) bool                       { return true }
-func (s *endless) RecordSubscription(context.Context, string, string) error { return nil }
-func (s *endless) HeartbeatAll(context.Context) error                       { return nil }
-func (s *endless) HeartbeatTo(context.Context, string) error                { return nil }
-func (s *endless) Unregister(context.Context, string, string)               {}
+func (s *endless) Broker(context.Context, string) (protocol.Conn, error)          { return s, nil }
+func (s *endless) Current(string, protocol.Conn) bool                             { return true }
+func (s *endless) RecordSubscription(context.Context, string, string, bool) error { return nil }
+func (s *endless) HeartbeatAll(context.Context) error                             { return nil }
+func (s *endless) HeartbeatTo(context.Context, string) error                      { return nil }
+func (s *endless) Unregister(context.Context, string, string)                     {}
 
 func (s *endless) GetConsumerList(context.Context, *protocol.GetConsumerListRequest) (*protocol.GetConsumerListResponse, error) {
 	return &protocol.GetConsumerListResponse{ClientIDs: []string{"c1"}}, nil

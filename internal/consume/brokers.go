@@ -47,7 +47,7 @@ type Client interface {
 	// HeartbeatTo registers them with one broker.
 	HeartbeatTo(ctx context.Context, addr string) error
 	// RecordSubscription has a master record that a consumer group reads a topic.
-	RecordSubscription(ctx context.Context, group, topic string) error
+	RecordSubscription(ctx context.Context, group, topic string, deferred bool) error
 	// Unregister removes the client from its groups at every broker.
 	Unregister(ctx context.Context, producerGroup, consumerGroup string)
 }
@@ -286,12 +286,21 @@ func (bc *brokerCalls) boundsByPull(ctx context.Context, conn protocol.Conn, q m
 
 // committedOffset returns the consumer group's offset in q, or nil if there is none.
 func (bc *brokerCalls) committedOffset(ctx context.Context, conn protocol.Conn, q message.Queue) (*protocol.QueryConsumerOffsetResponse, error) {
-	return queryOffset(ctx, conn, bc.cfg.Group, q, bc.cfg.exactStart())
+	query := commitQuery(bc.cfg.Group, q)
+	if !bc.cfg.exactStart() {
+		query.CommittedOnly, query.FromLast = false, bc.cfg.From == protocol.ConsumeFromLast
+	}
+	return queryOffset(ctx, conn, query)
 }
 
-// queryOffset returns a group's offset in q; nil when there is none.
-func queryOffset(ctx context.Context, conn protocol.Conn, group string, q message.Queue, committedOnly bool) (*protocol.QueryConsumerOffsetResponse, error) {
-	resp, err := protocol.Call(ctx, conn, &protocol.QueryConsumerOffsetRequest{Group: group, Topic: q.Topic, QueueID: q.QueueID, CommittedOnly: committedOnly, WithIncarnation: true})
+// commitQuery asks for a group's committed offset in q, and for no substitute.
+func commitQuery(group string, q message.Queue) *protocol.QueryConsumerOffsetRequest {
+	return &protocol.QueryConsumerOffsetRequest{Group: group, Topic: q.Topic, QueueID: q.QueueID, CommittedOnly: true, WithIncarnation: true}
+}
+
+// queryOffset returns nil when there is no offset.
+func queryOffset(ctx context.Context, conn protocol.Conn, query *protocol.QueryConsumerOffsetRequest) (*protocol.QueryConsumerOffsetResponse, error) {
+	resp, err := protocol.Call(ctx, conn, query)
 	switch {
 	case client.ErrorCode(err) == protocol.QueryNotFound:
 		return nil, nil

@@ -265,7 +265,7 @@ func (ql *queueLocks) request(ctx context.Context, broker string, queues []messa
 func (ql *queueLocks) committedNow(ctx context.Context, q message.Queue, l queueLock) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, offsetTimeout)
 	defer cancel()
-	resp, err := queryOffset(ctx, l.conn, ql.cfg.Group, q, true)
+	resp, err := queryOffset(ctx, l.conn, commitQuery(ql.cfg.Group, q))
 	switch {
 	case err != nil:
 		return -1, fmt.Errorf("%v: %w", q, err)

@@ -118,12 +118,12 @@ func (so *startOffsets) findCommits(ctx context.Context, rd *round, queues []mes
 	for _, q := range queues {
 		var resp *protocol.QueryConsumerOffsetResponse
 		err := so.brokers.callInRound(ctx, rd, q.BrokerName, func(ctx context.Context, conn protocol.Conn) (err error) {
-			resp, err = queryOffset(ctx, conn, so.cfg.Group, q, true)
+			resp, err = queryOffset(ctx, conn, commitQuery(so.cfg.Group, q))
 			if resp == nil || resp.Offset > 0 || found.any {
 				return err
 			}
 			if _, known := truthful[q.BrokerName]; !known { // RocketMQ 4 returns 0 for any group in a young queue
-				other, err := queryOffset(ctx, conn, unusedGroup, q, true)
+				other, err := queryOffset(ctx, conn, commitQuery(unusedGroup, q))
 				if err != nil && !client.IsServerError(err) {
 					return err
 				}

@@ -919,4 +919,4 @@ func start(t *testing.T, e *Consumer) {
 	t.Cleanup(func() { require.NoError(t, e.Close()) })
 }
 
-func (c *fakeClient) RecordSubscription(context.Context, string, string) error { return nil }
+func (c *fakeClient) RecordSubscription(context.Context, string, string, bool) error { return nil }

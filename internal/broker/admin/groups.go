@@ -7,6 +7,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
+	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -102,7 +103,7 @@ func (h *Handlers) getAllGroupConfig(ctx context.Context, _ *node.Session, q *pr
 		if c := &all[i]; !q.WithSubscribed {
 			c.Subscribed, c.Records = protocol.LastSubscription{}, nil
 		} else if c.Subscribed.Version == 0 {
-			c.Subscribed = h.Progress.Saved(c.Name)
+			c.Subscribed = h.Progress.Saved(c.Name, progress.AllTopics)
 		}
 	}
 	return &protocol.GetAllGroupConfigResponse{Groups: all[first:end], Version: version, Total: len(all)}, nil

@@ -149,6 +149,7 @@ func (h *Handlers) cloneGroupOffset(ctx context.Context, _ *node.Session, q *pro
 	}); err != nil {
 		return nil, err
 	}
+	h.Progress.CloneSubscriptions(q.From, q.To, q.Topic)
 	if q.Topic != "" && len(moves) > 0 {
 		h.Progress.OffsetsSet(q.To, q.Topic)
 	} else if q.Topic == "" {

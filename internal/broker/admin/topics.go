@@ -74,8 +74,9 @@ func (h *Handlers) deleteTopic(ctx context.Context, _ *node.Session, q *protocol
 	return &protocol.DeleteTopicResponse{}, nil
 }
 
-// removeTopic takes the steps of a deletion. The config goes first, which stops sends and pulls.
+// removeTopic takes the steps of a deletion. The config goes before the messages, which stops sends and pulls.
 func (h *Handlers) removeTopic(ctx context.Context, delays *delay.Service, topic string) error {
+	h.Progress.DeletingTopic(topic)
 	config, deleted, err := h.Meta.Topics.Delete(time.Now(), topic)
 	if err != nil {
 		return err

@@ -14,6 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -85,7 +86,10 @@ func (h *Handlers) createGroups(consumers []protocol.ConsumerData) error {
 		})
 		missing = append(missing, retry)
 	}
-	return h.Meta.CreateSystemTopics(missing...)
+	if err := h.Meta.CreateSystemTopics(missing...); !vfs.IsDiskFull(err) {
+		return err
+	}
+	return nil // consuming frees the disk. A later heartbeat or the first retry creates the topics
 }
 
 // validEntries returns a copy of a heartbeat without illegal names and refused groups, so one bad

@@ -53,8 +53,8 @@ func (h *Handlers) startOffset(q *protocol.QueryConsumerOffsetRequest, member bo
 	if first == 0 {
 		return 0, true
 	}
-	offset, ok = h.Progress.StartOffset(q.Group, q.Topic, q.QueueID, member && h.Members.StartsAtEnd(q.Group))
-	if ok && offset > first { // the member takes it for committed, and a pop would start at first
+	offset, ok = h.Progress.StartOffset(q.Group, q.Topic, q.QueueID, q.FromLast || member && h.Members.StartsAtEnd(q.Group))
+	if ok && member && offset > first { // the member takes it for committed, and a pop would start at first
 		_, _ = h.Meta.Advance(metadata.Offset{Group: q.Group, Topic: q.Topic, Queue: q.QueueID, Offset: offset}) // a failure only repeats messages
 	}
 	return offset, ok
@@ -93,7 +93,7 @@ func (h *Handlers) updateConsumerOffset(ctx context.Context, session *node.Sessi
 	if stored && q.Window != nil && q.Window.End > previous && h.inLog(at, q.Window.End) {
 		h.KeepWindow(ctx, q)
 	}
-	h.Progress.Committed(q.Group, q.Topic, session.ID)
+	h.Progress.Committed(ctx, q.Group, q.Topic, session.ID)
 	return &protocol.UpdateConsumerOffsetResponse{Ignored: !stored}, nil
 }
 

@@ -128,6 +128,8 @@ func (m *Metadata) MergeOffsets(own []protocol.OwnOffset, epoch int64) error {
 	for _, o := range merged {
 		if _, ok := m.Topics.Get(o.Topic); !ok { // deleted meanwhile
 			m.Offsets.Drop(o.Group, o.Topic, o.QueueID)
+		} else if err := m.beginSubscription(o.Group, o.Topic); err != nil {
+			m.env.Log.Warn("the subscription of a commit at a slave is not saved", "group", o.Group, "topic", o.Topic, "err", err)
 		}
 		m.hooks.QueueChanged(o.Topic, o.QueueID) // the merge may have ended a reset
 		m.env.Watch.Changed(o.Group)

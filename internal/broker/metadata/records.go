@@ -24,6 +24,19 @@ func (m *Metadata) EditRecords(names []string, edit func(group string, old group
 	return err
 }
 
+// beginSubscription records the subscription of a commit that a slave has accepted.
+func (m *Metadata) beginSubscription(group, topic string) error {
+	if groups.Keeps(m.Records(group).Of(topic)) || !groups.Recordable(group, topic) {
+		return nil
+	}
+	if _, err := m.UseGroup(group); err != nil {
+		return err
+	}
+	return m.EditRecords([]string{group}, func(_ string, old groups.Records) groups.Records {
+		return old.Merge(groups.NextRecord(old.Of(topic), protocol.SubscriptionActive, time.Now()))
+	})
+}
+
 // declareSubscriptions applies Config.Subscriptions. It creates their groups.
 func (m *Metadata) declareSubscriptions() error {
 	now, names := time.Now(), slices.Sorted(maps.Keys(m.cfg.Subscriptions))

@@ -26,7 +26,7 @@ type Config struct {
 	// DeadLetter returns the copy of a message for a group's %DLQ% topic, which it creates.
 	DeadLetter func(group string, v message.View) (message.Record, error)
 	// Use renews a subscription, and StartOffset returns where it begins in a queue.
-	Use         func(group, topic string)
+	Use         func(ctx context.Context, group, topic string)
 	StartOffset func(group, topic string, queue int, fromLast bool) (offset int64, ok bool)
 	// AwaitResume blocks while the broker is paused.
 	AwaitResume func(context.Context) error

@@ -21,7 +21,7 @@ func (s *Service) start(ctx context.Context, r *request) error {
 		_, ok := meta.Offsets.Query(r.Group, r.Topic, id)
 		return ok
 	}
-	if s.Use(r.Group, r.Topic); known(max(r.Queue, 0)) {
+	if s.Use(ctx, r.Group, r.Topic); known(max(r.Queue, 0)) {
 		return nil
 	}
 	err := s.locked(ctx, s.lockOf(r.Group, r.Topic, allLanes), func(lock) error {

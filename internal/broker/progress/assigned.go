@@ -1,6 +1,7 @@
 package progress
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"strings"
@@ -54,29 +55,38 @@ func (a *assignments) subscribed(group string, topics []string) {
 
 // Committed renews the subscription. It makes the topic count if the session subscribes to nothing.
 // Such a consumer has assigned queues, and only its commits show what it reads.
-func (t *Tracker) Committed(group, topic string, session uint64) {
-	t.UseLater(group, topic)
+func (t *Tracker) Committed(ctx context.Context, group, topic string, session uint64) {
+	t.useSoon(ctx, group, topic)
 	if message.IsRetryTopic(topic) || t.Members.Subscribes(group, session) {
 		return
 	}
+	s := scopeOf(group, topic, t.Sources())
 	if !t.assignments.has(group, topic, session) {
-		s := t.Scope(group)
 		t.assignments.add(group, topic, session, slices.Contains(s.assigned, topic) || !slices.Contains(s.Topics, topic))
 	}
-	t.save([]string{group}, func(s Scope) ([]string, bool) { return s.Topics, s.newest.Version > 0 }) // without one, every commit counts
+	if s.newest.Version > 0 { // without a saved subscription, every commit counts
+		t.save([]string{group}, func(s Scope) ([]string, bool) { return s.Topics, true })
+	}
 }
 
 // Assigned implements Knowledge.
-func (t *Tracker) Assigned(group string) (connected, only []string) {
+func (t *Tracker) Assigned(group, topic string) (connected, only []string) {
 	t.assignments.mu.Lock()
 	defer t.assignments.mu.Unlock()
-	for topic, at := range t.assignments.byGroup[group] {
+	add := func(topic string, at *assignment) {
 		if len(at.sessions) > 0 {
 			connected = append(connected, topic)
 		}
 		if at.only {
 			only = append(only, topic)
 		}
+	}
+	if byTopic := t.assignments.byGroup[group]; topic == AllTopics {
+		for topic, at := range byTopic {
+			add(topic, at)
+		}
+	} else if at := byTopic[topic]; at != nil {
+		add(topic, at)
 	}
 	return connected, only
 }

@@ -51,7 +51,7 @@ func (m *maintenance) run() error {
 		if len(records) == 0 {
 			continue
 		}
-		saved, implied := m.Records(s.Group), m.implied(s.Group, s.sources)
+		saved, implied := m.Records(s.Group), m.implied(s)
 		var changes groups.Records
 		for _, r := range records {
 			if master {
@@ -72,9 +72,7 @@ func (m *maintenance) run() error {
 			}
 		}
 		if master && len(changes) > 0 {
-			if _, err := m.Meta.UseGroup(s.Group); err == nil { // a refused group's records still count from their source
-				m.records.add(s.Group, changes...)
-			}
+			m.adopt(s.Group, changes...)
 		}
 	}
 	m.records.mu.Lock()

@@ -17,6 +17,10 @@ import (
 // while it has a committed offset or is in the last subscription.
 const maxRecords = 10_000
 
+// savePatience is how long a pull, pop or commit waits for the save of the subscription that it
+// begins. Reads must go on with a stalled disk.
+const savePatience = 500 * time.Millisecond
+
 // subscriptionKey names a subscription.
 type subscriptionKey struct{ group, topic string }
 
@@ -43,7 +47,7 @@ func (s *recordState) of(group, topic string) (unsaved groups.Records, total int
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	byTopic := s.unsaved[group]
-	if topic == "" {
+	if topic == AllTopics {
 		for _, topic := range slices.Sorted(maps.Keys(byTopic)) {
 			unsaved = append(unsaved, byTopic[topic])
 		}
@@ -73,8 +77,8 @@ func (t *Tracker) Records(group string) groups.Records { return t.Meta.Records(g
 // recorded merges the saved and unsaved records of a group at all sources. With a topic, it
 // returns at most that one.
 func (t *Tracker) recorded(group, topic string, sources []Source) groups.Records {
-	only := func(all groups.Records) groups.Records {
-		if topic == "" {
+	selected := func(all groups.Records) groups.Records {
+		if topic == AllTopics {
 			return all
 		} else if r := all.Of(topic); r.State != "" {
 			return groups.Records{r}
@@ -82,9 +86,9 @@ func (t *Tracker) recorded(group, topic string, sources []Source) groups.Records
 		return nil
 	}
 	unsaved, _ := t.records.of(group, topic)
-	merged, obsoleteUpTo := only(t.Records(group)).Merge(unsaved...), t.records.obsoleteUpTo(group)
+	merged, obsoleteUpTo := selected(t.Records(group)).Merge(unsaved...), t.records.obsoleteUpTo(group)
 	for _, src := range sources {
-		for _, r := range only(src.Records(group)) {
+		for _, r := range selected(src.Records(group)) {
 			if r.Version > obsoleteUpTo {
 				merged = merged.Merge(r)
 			}
@@ -95,13 +99,14 @@ func (t *Tracker) recorded(group, topic string, sources []Source) groups.Records
 
 // implied returns the topics that a group's offsets and last subscriptions show it to read. They
 // stand in for missing records, as in a directory of an earlier release.
-func (t *Tracker) implied(group string, sources []Source) (topics []string) {
+func (t *Tracker) implied(s Scope) (topics []string) {
+	group := s.Group
 	if _, exists := t.Meta.Groups.Get(group); exists {
-		topics = t.Meta.Offsets.TopicsOf(group)
+		topics = t.committedIn(group, s.topic)
 	}
 	obsoleteUpTo := t.records.obsoleteUpTo(group)
-	for _, src := range sources {
-		if last := src.Saved(group); !last.Broadcasting && last.Version > obsoleteUpTo {
+	for _, src := range s.sources {
+		if last := src.Saved(group, s.topic); !last.Broadcasting && last.Version > obsoleteUpTo {
 			topics = append(topics, last.Topics...)
 		}
 	}
@@ -110,9 +115,9 @@ func (t *Tracker) implied(group string, sources []Source) (topics []string) {
 
 // allRecords returns the cluster's view of a group's subscriptions, in every state.
 func (t *Tracker) allRecords(s Scope) groups.Records {
-	records := t.recorded(s.Group, "", s.sources)
+	records := t.recorded(s.Group, s.topic, s.sources)
 	var missing groups.Records
-	for _, topic := range t.implied(s.Group, s.sources) {
+	for _, topic := range t.implied(s) {
 		if records.Of(topic).State == "" {
 			missing = append(missing, protocol.SubscriptionRecord{Topic: topic, State: protocol.SubscriptionActive})
 		}
@@ -157,29 +162,39 @@ func (t *Tracker) StartOffset(group, topic string, id int, fromLast bool) (offse
 	if r.FromStart || r.Since == 0 {
 		return first, r.FromStart
 	}
-	offset, err := st.OffsetByTime(topic, id, time.UnixMilli(r.Since+1), store.LowerBoundary)
+	since := r.Since // a message of that millisecond may be the subscription's, unless it begins just now
+	if since >= time.Now().UnixMilli() {
+		since++
+	}
+	offset, err := st.OffsetByTime(topic, id, time.UnixMilli(since), store.LowerBoundary)
 	if err != nil {
 		return first, true // repeat rather than skip
 	}
 	return max(offset, first), offset < end && (offset <= first || fromLast)
 }
 
-// Read is UseLater for a pull or pop. A broadcasting group keeps nothing, even before its first heartbeat here.
-func (t *Tracker) Read(group, topic string) {
+// Read renews the subscription of a pull or pop. A broadcasting group keeps nothing, even before its
+// first heartbeat here.
+func (t *Tracker) Read(ctx context.Context, group, topic string) {
 	if c, _ := t.Meta.Groups.Get(group); !c.Subscribed.Broadcasting && !t.Members.Broadcasts(group) {
-		t.UseLater(group, topic)
+		t.useSoon(ctx, group, topic)
 	}
 }
 
-// UseLater is Use for a request that must not wait for the disk: it saves in the background.
-func (t *Tracker) UseLater(group, topic string) {
-	if t.renew(group, topic) {
-		t.Env.Tasks.Go(func(ctx context.Context) {
-			if ctx.Err() == nil {
-				t.warnUnsaved(t.SaveRecords())
-			}
-		})
+// useSoon is Use, but waits for the save only for savePatience.
+func (t *Tracker) useSoon(ctx context.Context, group, topic string) {
+	if !t.renew(group, topic) {
+		return
 	}
+	wait, saved := context.WithTimeout(ctx, savePatience)
+	defer saved()
+	t.Env.Tasks.Go(func(ctx context.Context) {
+		defer saved()
+		if ctx.Err() == nil {
+			t.warnUnsaved(t.SaveRecords())
+		}
+	})
+	<-wait.Done()
 }
 
 // Use begins or renews the subscriptions of an existing group. If they are up to date, it neither
@@ -227,6 +242,14 @@ func (t *Tracker) successor(group string, old protocol.SubscriptionRecord, state
 	return groups.NextRecord(old, state, time.Now())
 }
 
+// adopt puts records into force for a group that only other brokers may know. If this broker refuses
+// the group, they still count from their source.
+func (t *Tracker) adopt(group string, records ...protocol.SubscriptionRecord) {
+	if _, err := t.Meta.UseGroup(group); err == nil {
+		t.records.add(group, records...)
+	}
+}
+
 // SaveRecords moves the unsaved records into the group table.
 func (t *Tracker) SaveRecords() error {
 	t.records.mu.Lock()
@@ -236,7 +259,7 @@ func (t *Tracker) SaveRecords() error {
 		return nil
 	}
 	if err := t.Meta.EditRecords(names, func(group string, old groups.Records) groups.Records {
-		unsaved, _ := t.records.of(group, "")
+		unsaved, _ := t.records.of(group, AllTopics)
 		return old.Merge(unsaved...)
 	}); err != nil {
 		return err
@@ -255,61 +278,4 @@ func (t *Tracker) SaveRecords() error {
 	t.records.mu.Unlock()
 	t.Replica.ReplicateCommit(t.Env.Tasks.Context(), false)
 	return nil
-}
-
-// Update serves an UpdateSubscriptionRequest with legal names at a master.
-func (t *Tracker) Update(q *protocol.UpdateSubscriptionRequest) error {
-	next := t.recorded(q.Group, q.Topic, t.Sources()).Of(q.Topic)
-	switch q.State {
-	case protocol.SubscriptionActive, protocol.SubscriptionDeclared:
-		if err := groups.CheckRecordable(q.Group, q.Topic); err != nil {
-			return protocol.Errorf(protocol.InvalidParameter, "%v", err)
-		}
-		if next.State == "" && len(t.Records(q.Group)) >= maxRecords {
-			return protocol.Errorf(protocol.InvalidParameter, "group %s has the maximum of %d subscriptions: use another group", q.Group, maxRecords)
-		}
-	case protocol.SubscriptionExpired, protocol.SubscriptionDeleted:
-		s := t.Scope(q.Group)
-		if !s.Broadcasting && slices.Contains(s.subscribed, q.Topic) {
-			return protocol.Errorf(protocol.IllegalOperation, "a member of group %s subscribes to topic %s, and would begin the subscription again: stop it first", q.Group, q.Topic)
-		}
-		if t.allRecords(s).Of(q.Topic).State == "" && q.State == protocol.SubscriptionDeleted {
-			return nil
-		}
-	default:
-		return protocol.Errorf(protocol.InvalidParameter, "subscription state %.30q is unknown: use active, declared, expired or deleted", q.State)
-	}
-	if _, err := t.Meta.UseGroup(q.Group); err != nil {
-		return err
-	}
-	if q.State == protocol.SubscriptionActive && !q.FromStart {
-		if t.renew(q.Group, q.Topic); len(t.Records(q.Group)) > maxSavedTopics {
-			return nil
-		}
-		return t.SaveRecords() // also what a pull has begun
-	}
-	if next.State != q.State || q.FromStart && !next.FromStart {
-		next = t.successor(q.Group, next, q.State)
-		next.FromStart = next.FromStart || q.FromStart && groups.Keeps(next)
-		t.Env.Log.Info("subscription changed", "group", q.Group, "topic", q.Topic, "state", q.State)
-	}
-	return t.Meta.EditRecords([]string{q.Group}, func(_ string, old groups.Records) groups.Records { return old.Merge(next) })
-}
-
-// forgetRecords discards what other brokers still record about a deleted group.
-func (t *Tracker) forgetRecords(group string) {
-	upTo := time.Now().UnixMilli()
-	for _, src := range t.Sources() {
-		upTo = max(upTo, src.Saved(group).Version)
-		for _, r := range src.Records(group) {
-			upTo = max(upTo, r.Version)
-		}
-	}
-	t.records.mu.Lock()
-	defer t.records.mu.Unlock()
-	if t.records.deleted == nil {
-		t.records.deleted = make(map[string]int64)
-	}
-	t.records.deleted[group] = upTo
-	delete(t.records.unsaved, group)
 }

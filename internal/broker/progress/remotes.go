@@ -29,12 +29,14 @@ type remote struct {
 	fetched time.Time
 }
 
-func (r remote) Groups() []string                             { return slices.Collect(maps.Keys(r.saved)) }
-func (r remote) Saved(group string) protocol.LastSubscription { return r.saved[group] }
-func (r remote) Records(group string) groups.Records          { return r.records[group] }
-func (r remote) HasTopic(topic string) bool                   { return r.topics[topic] }
-func (remote) Assigned(string) (connected, only []string)     { return nil, nil }
-func (remote) Unpulled(string) []string                       { return nil }
+func (r remote) Groups() []string                              { return slices.Collect(maps.Keys(r.saved)) }
+func (r remote) Records(group string) groups.Records           { return r.records[group] }
+func (r remote) HasTopic(topic string) bool                    { return r.topics[topic] }
+func (remote) Assigned(_, _ string) (connected, only []string) { return nil, nil }
+func (remote) Unpulled(string) []string                        { return nil }
+func (r remote) Saved(group, topic string) protocol.LastSubscription {
+	return only(topic, r.saved[group])
+}
 func (remote) Connected(string) (protocol.LastSubscription, bool) {
 	return protocol.LastSubscription{}, false
 }

@@ -10,7 +10,11 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Knowledge is what one broker knows about consumer groups. It does not block.
+// AllTopics is the topic argument that omits no topic.
+const AllTopics = ""
+
+// Knowledge is what one broker knows about consumer groups. It does not block. A method with a
+// topic argument omits all other topics, and its cost does not grow with their number.
 type Knowledge interface {
 	// Groups lists the consumer groups.
 	Groups() []string
@@ -18,13 +22,13 @@ type Knowledge interface {
 	Connected(group string) (protocol.LastSubscription, bool)
 	// Saved returns a group's last subscription. Without one, it returns the topics that
 	// have a committed offset, with version 0.
-	Saved(group string) protocol.LastSubscription
+	Saved(group, topic string) protocol.LastSubscription
 	// Records returns a group's saved subscription records.
 	Records(group string) groups.Records
 	HasTopic(topic string) bool
 	// Assigned returns the topics that a group's connected consumers read without a
 	// subscription, and those that it has only ever read so.
-	Assigned(group string) (connected, only []string)
+	Assigned(group, topic string) (connected, only []string)
 	// Unpulled returns the topics in which a member has not pulled a queue that has messages.
 	Unpulled(group string) []string
 }
@@ -48,6 +52,7 @@ type Scope struct {
 	Down         []string // those of Brokers that have no master
 	Outside      []string // those of Brokers that are not in this broker's Cluster
 
+	topic           string                    // the only one that was considered, or AllTopics
 	newest          protocol.LastSubscription // of the saved ones
 	subscribed      []string                  // by the connected members
 	assigned        []string                  // of Topics, those in which only pulled or committed queues count
@@ -58,18 +63,19 @@ type Scope struct {
 
 // scopeOf takes the topics of the connected members. Without members it takes the newest
 // saved subscription, and without that the topics with a committed offset. The topics of
-// connected consumers with assigned queues always count.
-func scopeOf(group string, sources []Source) Scope {
-	s := Scope{Group: group, sources: sources}
+// connected consumers with assigned queues always count. Unless topic is AllTopics, the result
+// holds only for that topic.
+func scopeOf(group, topic string, sources []Source) Scope {
+	s := Scope{Group: group, topic: topic, sources: sources}
 	hasRetry := false // a subscriber leaves this topic, also if its subscription was not saved
 	for _, src := range sources {
-		connected, only := src.Assigned(group)
-		s.reading, s.assigned = append(s.reading, connected...), append(s.assigned, only...)
+		connected, unsubscribed := src.Assigned(group, topic)
+		s.reading, s.assigned = append(s.reading, connected...), append(s.assigned, unsubscribed...)
 		hasRetry = hasRetry || src.HasTopic(message.RetryTopic(group))
 		if now, ok := src.Connected(group); ok && !src.Down {
 			s.Connected, s.Topics, s.Broadcasting = true, append(s.Topics, now.Topics...), s.Broadcasting || now.Broadcasting
 		}
-		switch saved := src.Saved(group); {
+		switch saved := src.Saved(group, topic); {
 		case saved.Version > s.newest.Version:
 			s.newest = saved
 		case saved.Version == s.newest.Version:
@@ -145,6 +151,18 @@ func (s Scope) UnknownToAll() string {
 func withoutRetry(group string, topics []string) []string {
 	retry := message.RetryTopic(group)
 	return slices.DeleteFunc(sortedSet(topics), func(topic string) bool { return topic == retry })
+}
+
+// only returns a last subscription without the topics other than the given one.
+func only(topic string, last protocol.LastSubscription) protocol.LastSubscription {
+	if topic != AllTopics {
+		i, found := slices.BinarySearch(last.Topics, topic)
+		if !found {
+			return protocol.LastSubscription{Broadcasting: last.Broadcasting, Version: last.Version}
+		}
+		last.Topics = last.Topics[i : i+1 : i+1]
+	}
+	return last
 }
 
 func sortedSet(names []string) []string {

@@ -42,22 +42,26 @@ type Tracker struct {
 }
 
 // Scope returns what counts for a consumer group.
-func (t *Tracker) Scope(group string) Scope { return scopeOf(group, t.Sources()) }
+func (t *Tracker) Scope(group string) Scope { return scopeOf(group, AllTopics, t.Sources()) }
 
 // Scopes yields the Scope of every consumer group that any source knows, sorted.
 func (t *Tracker) Scopes() iter.Seq[Scope] {
 	return func(yield func(Scope) bool) {
-		var names []string
 		sources := t.Sources()
-		for _, src := range sources {
-			names = append(names, src.Groups()...)
-		}
-		for _, name := range sortedSet(names) {
-			if !yield(scopeOf(name, sources)) {
+		for _, name := range groupNames(sources) {
+			if !yield(scopeOf(name, AllTopics, sources)) {
 				return
 			}
 		}
 	}
+}
+
+// groupNames returns the consumer groups that any source knows, sorted.
+func groupNames(sources []Source) (names []string) {
+	for _, src := range sources {
+		names = append(names, src.Groups()...)
+	}
+	return sortedSet(names)
 }
 
 // Queues yields a group's progress in the queues of this broker that count, sorted. It omits
@@ -160,7 +164,7 @@ func (t *Tracker) save(names []string, choose func(Scope) (topics []string, ok b
 	sources, now := t.Sources(), time.Now().UnixMilli()
 	changes := make(map[string]protocol.LastSubscription)
 	for _, name := range names {
-		s := scopeOf(name, sources)
+		s := scopeOf(name, AllTopics, sources)
 		topics, ok := choose(s)
 		next := protocol.LastSubscription{Topics: topics, Broadcasting: s.Broadcasting && s.Connected, Version: max(now, s.newest.Version+1)}
 		same := func(old protocol.LastSubscription) bool {
@@ -220,11 +224,25 @@ func (t *Tracker) Unpulled(group string) (topics []string) {
 }
 
 // Saved implements Knowledge.
-func (t *Tracker) Saved(group string) protocol.LastSubscription {
+func (t *Tracker) Saved(group, topic string) protocol.LastSubscription {
 	if config, _ := t.Meta.Groups.Get(group); config.Subscribed.Version > 0 {
-		return config.Subscribed
+		return only(topic, config.Subscribed)
 	}
-	return protocol.LastSubscription{Topics: t.Meta.Offsets.TopicsOf(group)}
+	return protocol.LastSubscription{Topics: t.committedIn(group, topic)}
+}
+
+// committedIn returns the topics in which a group has a committed offset, or at most the given one.
+func (t *Tracker) committedIn(group, topic string) []string {
+	if topic == AllTopics {
+		return t.Meta.Offsets.TopicsOf(group)
+	}
+	config, _ := t.Meta.Topics.Get(topic)
+	for id := range config.ReadQueues {
+		if _, ok := t.Meta.Offsets.Query(group, topic, id); ok {
+			return []string{topic}
+		}
+	}
+	return nil
 }
 
 // HasTopic implements Knowledge.

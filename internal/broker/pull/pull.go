@@ -34,7 +34,7 @@ type Config struct {
 	Stats   *stats.Stats
 
 	// Use renews a subscription. Only a pull shows what another client has assigned.
-	Use func(group, topic string)
+	Use func(ctx context.Context, group, topic string)
 	// Unfinished reads in place of Scanner at an offset that the group has popped.
 	Unfinished func(group string, r store.GetRequest, f scan.Filter) (_ store.GetResult, popped bool, _ error)
 	// Replayed reports a consumer that follows a queue from an offset of its own choice.
@@ -101,7 +101,7 @@ func (h *Handlers) pull(ctx context.Context, session *node.Session, q *protocol.
 	if err != nil {
 		return nil, err
 	}
-	h.Use(q.Group, q.Topic)
+	h.Use(ctx, q.Group, q.Topic)
 	if held := h.Pullers.Offset(q.Group, q.Topic, q.QueueID) >= 0; h.notePuller(session, q) && held {
 		defer h.restorePuller(ctx, q)
 	}

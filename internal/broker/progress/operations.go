@@ -1,0 +1,103 @@
+package progress
+
+import (
+	"slices"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/broker/groups"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// Update serves an UpdateSubscriptionRequest with legal names at a master.
+func (t *Tracker) Update(q *protocol.UpdateSubscriptionRequest) error {
+	next := t.recorded(q.Group, q.Topic, t.Sources()).Of(q.Topic)
+	switch q.State {
+	case protocol.SubscriptionActive, protocol.SubscriptionDeclared:
+		if err := groups.CheckRecordable(q.Group, q.Topic); err != nil {
+			return protocol.Errorf(protocol.InvalidParameter, "%v", err)
+		}
+		if _, unsaved := t.records.of(q.Group, q.Topic); next.State == "" && len(t.Records(q.Group))+unsaved >= maxRecords {
+			return protocol.Errorf(protocol.InvalidParameter, "group %s has the maximum of %d subscriptions: use another group", q.Group, maxRecords)
+		}
+	case protocol.SubscriptionExpired, protocol.SubscriptionDeleted:
+		s := scopeOf(q.Group, q.Topic, t.Sources())
+		if !s.Broadcasting && slices.Contains(s.subscribed, q.Topic) {
+			return protocol.Errorf(protocol.IllegalOperation, "a member of group %s subscribes to topic %s, and would begin the subscription again: stop it first", q.Group, q.Topic)
+		}
+		if t.allRecords(s).Of(q.Topic).State == "" && q.State == protocol.SubscriptionDeleted {
+			return nil
+		}
+	default:
+		return protocol.Errorf(protocol.InvalidParameter, "subscription state %.30q is unknown: use active, declared, expired or deleted", q.State)
+	}
+	if _, err := t.Meta.UseGroup(q.Group); err != nil {
+		return err
+	}
+	if q.State == protocol.SubscriptionActive && !q.FromStart {
+		if t.renew(q.Group, q.Topic); q.Deferred {
+			return nil
+		}
+		return t.SaveRecords() // also what a pull has begun
+	}
+	if next.State != q.State || q.FromStart && !next.FromStart {
+		next = t.successor(q.Group, next, q.State)
+		next.FromStart = next.FromStart || q.FromStart && groups.Keeps(next)
+		t.Env.Log.Info("subscription changed", "group", q.Group, "topic", q.Topic, "state", q.State)
+	}
+	if q.Deferred {
+		t.records.add(q.Group, next)
+		return nil
+	}
+	if err := t.Meta.EditRecords([]string{q.Group}, func(_ string, old groups.Records) groups.Records { return old.Merge(next) }); err != nil {
+		return err
+	}
+	t.warnUnsaved(t.SaveRecords())
+	return nil
+}
+
+// DeletingTopic precedes the deletion of a topic at a master. That drops the offsets, and makes the
+// subscriptions older than the next topic of this name.
+func (t *Tracker) DeletingTopic(topic string) {
+	sources := t.Sources()
+	for _, group := range groupNames(sources) {
+		if r := t.allRecords(scopeOf(group, topic, sources)).Of(topic); groups.Keeps(r) && !r.FromStart {
+			r.FromStart, r.Version = true, max(r.Version, 1)
+			t.adopt(group, r)
+		}
+	}
+	t.warnUnsaved(t.SaveRecords())
+}
+
+// CloneSubscriptions gives a group the subscriptions of another, or only that to a topic. Queues
+// without an offset then start at the same message for both.
+func (t *Tracker) CloneSubscriptions(from, to, topic string) {
+	sources := t.Sources()
+	for _, r := range t.allRecords(scopeOf(from, topic, sources)) {
+		if !groups.Keeps(r) || !groups.Recordable(to, r.Topic) {
+			continue
+		}
+		own := t.recorded(to, r.Topic, sources).Of(r.Topic)
+		next := t.successor(to, own, protocol.SubscriptionActive)
+		next.Since, next.FromStart = r.Since, r.FromStart
+		t.records.add(to, groups.MergeRecord(own, next))
+	}
+	t.warnUnsaved(t.SaveRecords())
+}
+
+// forgetRecords discards what other brokers still record about a deleted group.
+func (t *Tracker) forgetRecords(group string) {
+	upTo := time.Now().UnixMilli()
+	for _, src := range t.Sources() {
+		upTo = max(upTo, src.Saved(group, AllTopics).Version)
+		for _, r := range src.Records(group) {
+			upTo = max(upTo, r.Version)
+		}
+	}
+	t.records.mu.Lock()
+	defer t.records.mu.Unlock()
+	if t.records.deleted == nil {
+		t.records.deleted = make(map[string]int64)
+	}
+	t.records.deleted[group] = upTo
+	delete(t.records.unsaved, group)
+}

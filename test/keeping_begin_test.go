@@ -1,0 +1,135 @@
+package pocketmq_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+)
+
+func TestASubscriptionIsOlderThanItsRecreatedTopic(t *testing.T) {
+	t.Parallel()
+	for name, cfg := range map[string]pocketmq.ConsumerConfig{
+		"pull":    {From: pocketmq.FromEnd},
+		"pop":     {From: pocketmq.FromEnd, Pop: true},
+		"by time": {From: pocketmq.FromTime(time.Date(2100, 1, 1, 0, 0, 0, 0, time.UTC))},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				r := newKeepingRig(t)
+				cfg.Group, cfg.Subscriptions = "g", all("U")
+				require.Empty(t, r.consume(cfg))
+				require.NoError(t, r.c.Admin().DeleteTopic(t.Context(), "U"))
+				crashAndRestart(t, r.c) // the config creates it again
+				r.send("U", 0, 8, 0)
+				assert.ElementsMatch(t, numbers(8), r.consume(cfg))
+			})
+		})
+	}
+}
+
+func TestACommitAtASlaveBeginsASubscription(t *testing.T) {
+	t.Parallel()
+	for name, before := range map[string]func(*retentionRig){
+		"of a new group": func(*retentionRig) {},
+		"after its deletion": func(r *retentionRig) {
+			r.receive("U")
+			require.NoError(r.t, r.c.Admin().DeleteSubscription(r.t.Context(), "g", "U"))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				r := newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 1 })
+				before(r)
+				r.send("U", 100, 104, 0)
+				time.Sleep(15 * time.Second)
+				require.NoError(t, r.c.Kill("broker-a", 0))
+				time.Sleep(2 * time.Second)
+				r.runFor(8*time.Second, "U")
+				require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
+				r.p = producer(t, r.c, pocketmq.ProducerConfig{})
+				r.send("U", 0, 8, 1)
+				r.outlastRetention()
+				assert.ElementsMatch(t, numbers(8), r.receive("U"))
+			})
+		})
+	}
+}
+
+func TestAGroupsFirstConsumerStartsOnAFullDisk(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newKeepingRig(t)
+		require.NoError(t, r.c.Admin().CreateSubscription(t.Context(), "g", "U"))
+		r.send("U", 0, 500, 0)
+		require.NoError(t, r.c.FullDisk("broker-a", 0, true))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var in inbox
+		c, err := r.c.StartConsumer(ctx, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("U"), Handler: in.handler("c")})
+		require.NoError(t, err)
+		time.Sleep(5 * time.Second)
+		assert.Len(t, in.bodies(), 500)
+
+		require.NoError(t, r.c.FullDisk("broker-a", 0, false))
+		time.Sleep(time.Minute)
+		_, err = r.c.Admin().TopicStats(t.Context(), "%RETRY%g")
+		assert.NoError(t, err, "a later heartbeat creates the retry topic")
+		require.NoError(t, c.Close())
+	})
+}
+
+func TestAPausedAssignmentDoesNotExpire(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newKeepingRig(t)
+		c, err := r.c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "g"})
+		require.NoError(t, err)
+		require.NoError(t, c.Assign(t.Context(), queue("U", "broker-a", 0)))
+		c.Pause(queue("U", "broker-a", 0))
+		r.runFor(3*shortRetention, "T")
+		require.NoError(t, c.Close())
+		r.send("U", 0, 8, 1)
+		r.outlastRetention()
+		assert.ElementsMatch(t, numbers(8), r.receive("U"))
+	})
+}
+
+func TestCloningOffsetsClonesTheSubscription(t *testing.T) {
+	t.Parallel()
+	for _, topic := range []string{"U", ""} {
+		t.Run(topic, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				r := newKeepingRig(t)
+				r.send("U", 100, 102, 5)
+				r.outlastRetention() // the queue no longer starts at 0
+				require.NoError(t, r.c.Admin().CreateSubscription(t.Context(), "old", "U"))
+				r.send("U", 0, 8, 1)
+				time.Sleep(time.Second)
+				require.NoError(t, r.c.Admin().CloneOffsets(t.Context(), "old", "g", topic))
+				require.NoError(t, r.c.Admin().DeleteGroup(t.Context(), "old"))
+				r.outlastRetention()
+				assert.ElementsMatch(t, numbers(8), r.receive("U"))
+			})
+		})
+	}
+}
+
+func TestASlaveReplicatesAfterItsMasterWasDownForTheRetentionTime(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRetentionRig(t, pocketmq.BrokerConfig{}, inDir(t), func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 1 })
+		r.noise(20)
+		time.Sleep(10 * time.Second)
+		require.NoError(t, r.c.Kill("broker-a", 0))
+		time.Sleep(2 * pastRetention)
+		require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
+		r.p = producer(t, r.c, pocketmq.ProducerConfig{})
+		r.noise(1)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		_, err := r.c.WaitInSync(ctx, "broker-a")
+		require.NoError(t, err)
+	})
+}
