@@ -198,7 +198,7 @@ func TestImportedMessagesAreNotCopiedAgain(t *testing.T) {
 		text := from.export("orders")
 		assert.Empty(t, to.load(text, migrate.ImportOptions{}).Warnings)
 		assert.Empty(t, to.load(text, migrate.ImportOptions{}).Warnings)
-		assert.Regexp(t, `^line \d and 0 more were skipped`, to.load(strings.Replace(text, `"body":"3"`, `"body":"edited"`, 1), migrate.ImportOptions{}).Warnings[0])
+		assert.Regexp(t, `^line \d was skipped`, to.load(strings.Replace(text, `"body":"3"`, `"body":"edited"`, 1), migrate.ImportOptions{}).Warnings[0])
 		from.send(8, 10)
 		assert.Equal(t, count(10, 10, 2), counts(t, from.moveTo(to), "orders").Messages)
 		assert.ElementsMatch(t, numbers(0, 10), bodies(to.stored("orders")))
@@ -330,5 +330,16 @@ func TestConsumersBehindAProxyCountUntilTheyLeaveOrExpire(t *testing.T) {
 		beat("stopped", subscribed)
 		beat("stopped", "")
 		from.moveTo(to)
+	})
+}
+
+func TestCopiesInRemovedQueuesAreNotRepeated(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		from, to := start(t, orders(2)), start(t, pocketmq.ClusterConfig{})
+		from.send(0, 10)
+		from.moveTo(to)
+		require.NoError(t, to.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "orders", ReadQueues: 1}))
+		from.moveTo(to)
+		assert.Equal(t, from.contents("orders"), to.contents("orders"))
 	})
 }

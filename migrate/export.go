@@ -55,7 +55,7 @@ func (e *exporter) run(ctx context.Context) error {
 	if err := e.source.connect(ctx); err != nil {
 		return err
 	}
-	if err := e.source.checkNames(e.Topics); err != nil {
+	if err := e.source.checkSelection(ctx, e.Topics); err != nil {
 		return err
 	}
 	e.began = time.Now()

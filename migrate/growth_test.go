@@ -23,19 +23,25 @@ const maxGrowth = 15
 // job prepares work of a size, and returns the part to measure.
 type job func(t testing.TB, size int) (work func())
 
-// moveTopics migrates topics with four messages each. Each has a consumer group with an offset.
+// moveTopics migrates topics with four messages each. Each has an offset of its own consumer group,
+// and of one that reads them all. That group has declared half of its subscriptions.
 func moveTopics(t testing.TB, topics int) func() {
-	cfg := pocketmq.ClusterConfig{Topics: make(map[string]int)}
+	cfg := pocketmq.ClusterConfig{Topics: make(map[string]int), Subscriptions: make(map[string][]string)}
 	var msgs []*pocketmq.Message
 	for i := range 4 * topics {
 		msgs = append(msgs, &pocketmq.Message{Topic: fmt.Sprint("topic", i/4), Body: []byte("x")})
 		cfg.Topics[msgs[i].Topic] = 1
 	}
+	for i := 0; i < topics; i += 2 {
+		cfg.Subscriptions["all"] = append(cfg.Subscriptions["all"], fmt.Sprint("topic", i))
+	}
 	from, to := start(t, cfg), start(t, pocketmq.ClusterConfig{})
 	from.publish(msgs...)
 	for topic := range cfg.Topics {
 		require.NoError(t, from.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: topic}))
-		require.NoError(t, from.Admin().SetOffset(t.Context(), topic, pocketmq.MessageQueue{Topic: topic, BrokerName: "broker-a"}, 1))
+		for _, group := range []string{topic, "all"} {
+			require.NoError(t, from.Admin().SetOffset(t.Context(), group, pocketmq.MessageQueue{Topic: topic, BrokerName: "broker-a"}, 1))
+		}
 	}
 	return func() {
 		require.Len(t, from.moveTo(to).Topics, topics)

@@ -124,7 +124,7 @@ func (im *importer) run(ctx context.Context, r io.Reader) error {
 	}
 	im.advance(int64(n % pullMessages))
 	if im.edited > 0 {
-		im.warn("line %d and %d more were skipped, although they differ from the stored message with the same ID; remove the id to store such a line", im.firstEdited, im.edited-1)
+		im.warn("line %d was skipped, although it differs from the stored message with the same ID (%d such lines in all); remove the id to store such a line", im.firstEdited, im.edited)
 	}
 	for topic := range im.unused {
 		im.miss("topic %s: the input has no such line", topic)

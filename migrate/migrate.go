@@ -103,7 +103,7 @@ func Run(ctx context.Context, from, to pocketmq.AdminConfig, opts Options) (*Rep
 			since = time.Now()
 		}
 		reached := errors.Is(err, protocol.ErrNotMaster) || source.loaded && target.loaded
-		if ctx.Err() != nil || !reached || !temporary(err) || time.Since(since) > patience {
+		if ctx.Err() != nil || !reached || !temporary(err) && !errors.Is(err, errUnsurveyed) || time.Since(since) > patience {
 			return nil, withCause(ctx, err)
 		}
 		target.log.Warn("migration starts over", "err", err)

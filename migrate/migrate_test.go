@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"errors"
+	"io"
 	"maps"
 	"slices"
 	"strconv"
@@ -496,13 +498,31 @@ func TestNamespacesAndAccounts(t *testing.T) {
 }
 
 func TestABrokerGroupThatIsDownFailsTheRun(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		from, to := start(t, orders(1, "a", "b")), start(t, pocketmq.ClusterConfig{})
-		require.NoError(t, from.Kill("b", 0))
-		time.Sleep(time.Second)
-		_, err := migrate.Run(t.Context(), from.endpoint(), to.endpoint(), migrate.Options{})
-		assert.ErrorContains(t, err, "source: broker group b has no master")
-	})
+	for name, stop := range map[string]func(from cluster){
+		"killed": func(from cluster) { require.NoError(from.t, from.Kill("b", 0)) },
+		"unknown to the name server": func(from cluster) {
+			require.NoError(from.t, errors.Join(from.Kill("b", 0), from.KillNameServer(0), from.RestartNameServer(from.t.Context(), 0)))
+		},
+		"outside the Cluster, with its own topic": func(from cluster) {
+			b, err := pocketmq.NewBroker(pocketmq.BrokerConfig{
+				Name: "b2", Dir: from.t.TempDir(), NameServers: from.NameServerAddrs(), Transport: from.Transport(), Topics: map[string]int{"own": 1},
+			})
+			require.NoError(from.t, err)
+			require.NoError(from.t, errors.Join(b.Start(from.t.Context()), b.Close()))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				from, to := start(t, orders(1, "a", "b")), start(t, pocketmq.ClusterConfig{})
+				stop(from)
+				time.Sleep(40 * time.Second)
+				_, err := migrate.Run(t.Context(), from.endpoint(), to.endpoint(), migrate.Options{})
+				assert.Regexp(t, "source: broker group b2? has no master", err)
+				_, err = migrate.Export(t.Context(), from.endpoint(), io.Discard, migrate.Options{})
+				assert.Regexp(t, "source: broker group b2? has no master", err)
+			})
+		})
+	}
 }
 
 func TestASourceThatReusesOffsetsIsNotSkipped(t *testing.T) {

@@ -2,6 +2,7 @@ package migrate
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -72,7 +73,7 @@ func (m *migration) connect(ctx context.Context) error {
 // choose selects the topics, and drops the consumer groups that read none of them.
 func (m *migration) choose(ctx context.Context) error {
 	all, shared := m.source.topicNames(), m.source.sharedWith(m.target) != nil
-	if err := m.source.checkNames(m.Topics); err != nil {
+	if err := m.source.checkSelection(ctx, m.Topics); err != nil {
 		return err
 	}
 	selected := setOf(m.Topics)
@@ -123,8 +124,14 @@ func (s *site) checkNewName(topic string) error {
 	return err
 }
 
-// checkNames fails for a topic that the site does not have.
-func (s *site) checkNames(topics []string) error {
+// checkSelection fails for a topic that the site does not have. An empty list selects all, so it
+// fails if any broker group is down: the others may lack some of its topics.
+func (s *site) checkSelection(ctx context.Context, topics []string) error {
+	if len(topics) == 0 {
+		return each(ctx, s.brokers, func(b *broker, ctx context.Context) error {
+			return s.checkBrokersOf(ctx, b.cluster) // each broker has a topic of that name
+		})
+	}
 	all := s.topicNames()
 	for _, topic := range topics {
 		if _, found := slices.BinarySearch(all, topic); !found {
@@ -187,10 +194,14 @@ func (m *migration) findTransactions(ctx context.Context) error {
 // create makes the target's topics and groups, and gives each stream without a queue a free one.
 func (m *migration) create(ctx context.Context) error {
 	for _, topic := range m.topics {
+		surveyed := m.target.queues(topic)
 		if err := m.layOut(ctx, topic); err != nil {
 			return err
 		}
 		streams, queues := m.streams[topic], m.target.queues(topic)
+		if err := m.checkAdded(ctx, surveyed, queues); err != nil {
+			return err
+		}
 		taken := make(map[queue]bool)
 		for _, s := range streams {
 			taken[s.to] = true
@@ -214,6 +225,27 @@ func (m *migration) create(ctx context.Context) error {
 	}
 	m.nameLostOffsets()
 	return m.writeGroups(ctx)
+}
+
+// errUnsurveyed makes a run start over.
+var errUnsurveyed = errors.New("a queue that was not readable has messages")
+
+// checkAdded fails if a topic has grown by a queue that it had before, which may hold copies.
+func (m *migration) checkAdded(ctx context.Context, surveyed, now []queue) error {
+	if len(surveyed) == 0 || len(surveyed) == len(now) || m.DryRun {
+		return nil
+	}
+	for _, q := range now {
+		if slices.Contains(surveyed, q) {
+			continue
+		}
+		if end, err := q.end(ctx); err != nil {
+			return err
+		} else if end > 0 {
+			return fmt.Errorf("%v: %w", q, errUnsurveyed)
+		}
+	}
+	return nil
 }
 
 // allStreams returns the streams of all topics.

@@ -100,6 +100,11 @@ func (s *site) load(ctx context.Context) error {
 	if err := each(ctx, brokers, (*broker).load); err != nil {
 		return err
 	}
+	for _, b := range brokers {
+		if down, _, _ := strings.Cut(b.settings["brokerGroupsWithoutMaster"], ";"); down != "" {
+			return protocol.Tagged(fmt.Sprintf("%s: broker group %s has no master; start it", s.role, down), protocol.ErrNotMaster)
+		}
+	}
 	s.loaded = true
 	return nil
 }
@@ -110,12 +115,16 @@ func (s *site) noMaster(group string) error {
 
 // checkPresent fails if a broker group that had the topic is down. Only PocketMQ's name servers know that.
 func (s *site) checkPresent(ctx context.Context, topic string) error {
+	return s.checkBrokersOf(ctx, s.ns.Wrap(topic))
+}
+
+func (s *site) checkBrokersOf(ctx context.Context, wireTopic string) error {
 	if s.brokers[0].apache {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 	defer cancel()
-	absent, _ := s.client.AbsentBrokers(ctx, s.ns.Wrap(topic)) // an older name server lacks the request
+	absent, _ := s.client.AbsentBrokers(ctx, wireTopic) // an older name server lacks the request
 	for _, name := range absent {
 		if s.broker(name) == nil {
 			return s.noMaster(name)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -28,6 +29,10 @@ func (g *group) released(topic string, source *site) bool {
 
 // beginSubscriptions gives the target the subscriptions that are in force, before it gets their messages.
 func (m *migration) beginSubscriptions(ctx context.Context) error {
+	keeps := func(b *broker) bool { return b.settings["keepUnconsumed"] == "true" }
+	if slices.ContainsFunc(m.source.brokers, keeps) && slices.ContainsFunc(m.target.brokers, func(b *broker) bool { return !keeps(b) }) {
+		m.warn("the source has KeepUnconsumed and the target does not report it, so the target's retention may delete unconsumed messages")
+	}
 	m.targetKeeps = make(map[[2]string]bool)
 	for _, b := range m.target.brokers {
 		var listed *protocol.ListSubscriptionsResponse
@@ -72,13 +77,14 @@ func (m *migration) putRecords(ctx context.Context, wanted func(group, topic str
 		records := m.groups[name].records
 		for _, topic := range sortedKeys(records) {
 			if r := records[topic]; (len(selected) == 0 || selected[topic]) && wanted(name, topic, r) {
-				list = append(list, protocol.UpdateSubscriptionRequest{Group: ns.Wrap(name), Topic: ns.Wrap(topic), State: r.State, FromStart: r.FromStart})
+				list = append(list, protocol.UpdateSubscriptionRequest{Group: ns.Wrap(name), Topic: ns.Wrap(topic), State: r.State, FromStart: r.FromStart, Deferred: true})
 			}
 		}
 	}
-	if m.DryRun || m.targetKeeps == nil {
+	if m.DryRun || m.targetKeeps == nil || len(list) == 0 {
 		return nil
 	}
+	list[len(list)-1].Deferred = false // it saves all
 	return each(ctx, m.target.brokers, func(b *broker, ctx context.Context) error {
 		for _, q := range list {
 			switch _, err := call(ctx, b, &q); {

@@ -33,3 +33,12 @@ func TestSubscriptionsAreCarried(t *testing.T) {
 		assert.Len(t, subscriptions(to), 4, "a later run ends nothing that the target has")
 	})
 }
+
+func TestATargetThatKeepsLessIsAWarning(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		keeping := configured(pocketmq.BrokerConfig{KeepUnconsumed: true})
+		from := start(t, keeping)
+		assert.Empty(t, from.moveTo(start(t, keeping)).Warnings)
+		assert.Regexp(t, "source has KeepUnconsumed", from.moveTo(start(t, pocketmq.ClusterConfig{})).Warnings)
+	})
+}

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
@@ -122,6 +123,19 @@ func mastersOf(brokers []*Broker) map[string]*Broker {
 // isSibling reports whether a broker group is in this broker's Cluster.
 func (b *Broker) isSibling(group string) bool {
 	return b.cfg.Siblings != nil && slices.ContainsFunc(b.cfg.Siblings(), func(other *Broker) bool { return other.env.Name == group })
+}
+
+// siblingsDown lists the broker groups of this broker's Cluster that have no master, separated by ";".
+// A name server that has restarted does not know them.
+func (b *Broker) siblingsDown() string {
+	var names []string
+	for _, src := range b.lagSources() {
+		if src.Down {
+			names = append(names, src.Name)
+		}
+	}
+	slices.Sort(names)
+	return strings.Join(slices.Compact(names), ";")
 }
 
 // Scope returns what counts for a consumer group.

@@ -54,6 +54,12 @@ func (b *Broker) settings() *settings.Table {
 	if b.replica.Failover() {
 		keys["enableControllerMode"] = on
 	}
+	if cfg.Siblings != nil {
+		keys["brokerGroupsWithoutMaster"] = settings.Key{Get: b.siblingsDown}
+	}
+	if cfg.Metadata.KeepUnconsumed {
+		keys["keepUnconsumed"] = on
+	}
 	return settings.New(b.name, "BrokerConfig", keys, cfg.UpdatableKeys)
 }
 
