@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -86,8 +85,8 @@ func (im *importer) run(ctx context.Context, r io.Reader) error {
 		return err
 	}
 	if !im.NewIDs {
-		if im.target.brokers[0].apache && !im.DryRun { // it may not have indexed the last sends of a killed import yet
-			if err := node.Sleep(ctx, settleTime); err != nil {
+		if !im.DryRun {
+			if err := im.target.settle(ctx); err != nil {
 				return err
 			}
 		}

@@ -61,12 +61,8 @@ func Endpoint(c *pocketmq.Cluster) pocketmq.AdminConfig {
 	return pocketmq.AdminConfig{NameServers: c.NameServerAddrs(), Transport: c.Transport(), Credentials: c.Credentials()}
 }
 
-const (
-	// patience is how long Run starts over without copying anything, as during a failover.
-	patience = 45 * time.Second
-	// settleTime lets a send with an unknown outcome become readable.
-	settleTime = time.Second
-)
+// patience is how long Run starts over without copying anything, as during a failover.
+const patience = 45 * time.Second
 
 // Run copies topics, consumer group settings, messages, offsets, scheduled messages, retries
 // and dead letters. It changes nothing at the source. With access control it needs an admin
@@ -107,6 +103,7 @@ func Run(ctx context.Context, from, to pocketmq.AdminConfig, opts Options) (*Rep
 			return nil, withCause(ctx, err)
 		}
 		target.log.Warn("migration starts over", "err", err)
+		target.reconnect() // the broker then abandons the sends that it has not accepted yet
 		if err := node.Sleep(ctx, settleTime); err != nil {
 			return nil, err
 		}

@@ -35,10 +35,13 @@ func (m *migration) run(ctx context.Context) error {
 	if err := m.connect(ctx); err != nil {
 		return err
 	}
-	// A target that responds again may be storing a send that had timed out. RocketMQ may not have
-	// indexed the last sends of a killed run yet.
-	if again || m.target.brokers[0].apache && !m.DryRun {
+	if again { // a target that responds again may only now read a send that had timed out
 		if err := node.Sleep(ctx, settleTime); err != nil {
+			return err
+		}
+	}
+	if !m.DryRun {
+		if err := m.target.settle(ctx); err != nil {
 			return err
 		}
 	}

@@ -56,11 +56,21 @@ func open(role string, cfg pocketmq.AdminConfig) (*site, error) {
 	}
 	cfg.Timeout = cmp.Or(cfg.Timeout, 5*time.Second)
 	s := &site{role: role, cfg: cfg, ns: namespace.Name(cfg.Namespace), log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), codec: message.NewCodec()}
-	s.client = client.New(client.Config{
-		Node: "pocketmq-migrate", Transport: access.Transport(cfg.Transport, cfg.Credentials, nil), Logger: s.log,
-		NameServers: strings.Fields(strings.NewReplacer(";", " ", ",", " ").Replace(strings.Join(cfg.NameServers, " "))),
-	})
+	s.client = s.newClient()
 	return s, nil
+}
+
+func (s *site) newClient() *client.Client {
+	return client.New(client.Config{
+		Node: "pocketmq-migrate", Transport: access.Transport(s.cfg.Transport, s.cfg.Credentials, nil), Logger: s.log,
+		NameServers: strings.Fields(strings.NewReplacer(";", " ", ",", " ").Replace(strings.Join(s.cfg.NameServers, " "))),
+	})
+}
+
+// reconnect closes all connections. No request may be running.
+func (s *site) reconnect() {
+	_ = s.client.Close() // nothing is buffered
+	s.client = s.newClient()
 }
 
 func (s *site) close() {

@@ -30,9 +30,13 @@ func (h *Handlers) getRuntimeInfo(context.Context, *node.Session, *protocol.GetR
 	r["brokerVersionDesc"] = protocol.VersionName
 	r.int("brokerVersion", protocol.ClientVersion)
 	r.int("bootTimestamp", h.Stats.Began.UnixMilli())
-	r["processId"] = h.processID // this and the next are PocketMQ's own, for package migrate
+	r["processId"] = h.processID // this and the next three are PocketMQ's own, for package migrate
 	if v := h.Registered(); v != nil {
 		r["registeredVersion"] = fmt.Sprintf("%d/%d", v.Timestamp, v.Counter)
+	}
+	if st := h.Storage.Store(); st.Err() == nil { // after an error, the assigned positions are never written
+		r.int("assignedPosition", st.Assigned())
+		r.int("dispatchedPosition", st.Positions().Dispatched)
 	}
 	h.addTraffic(r, now)
 	h.addLatencies(r)
