@@ -55,7 +55,8 @@ func (a *Admin) CreateSubscription(ctx context.Context, group, topic string) err
 }
 
 // DeleteSubscription gives up a group's backlog in a topic: retention deletes it without a report.
-// The offsets stay, and the group's next consumer of the topic begins the subscription again. So does
+// The offsets stay, and the group's next consumer of the topic begins the subscription again. So do
+// a consumer that is still assigned one of its queues, commits that a returning slave hands over, and
 // the restart of a broker whose config declares it. Deleting a missing subscription succeeds.
 //
 // Errors: those of Subscriptions; ErrIllegalOperation while a member subscribes to the topic.

@@ -2,6 +2,7 @@ package pocketmq_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -58,6 +59,26 @@ func TestACommitAtASlaveBeginsASubscription(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestASlaveSavesAGroupsFirstCommitAtOnce(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, r := t.Context(), newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 1 })
+		r.send("U", 100, 104, 0)
+		time.Sleep(15 * time.Second)
+		require.NoError(t, r.c.Kill("broker-a", 0))
+		time.Sleep(2 * time.Second)
+		c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", Subscriptions: all("U"), ManualCommit: true})
+		require.NoError(t, err)
+		_, err = c.Poll(ctx)
+		require.NoError(t, errors.Join(err, c.Commit(ctx), r.c.Kill("broker-a", 1)))
+		_ = c.Close() // no broker is left
+		require.NoError(t, errors.Join(r.c.Restart(ctx, "broker-a", 1), r.c.Restart(ctx, "broker-a", 0)))
+		time.Sleep(15 * time.Second)
+		list, err := r.c.Admin().Subscriptions(ctx, "g")
+		require.NoError(t, err)
+		assert.Len(t, list, 1)
+	})
 }
 
 func TestAGroupsFirstConsumerStartsOnAFullDisk(t *testing.T) {

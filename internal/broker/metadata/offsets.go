@@ -18,7 +18,11 @@ func (m *Metadata) Commit(o Offset) (stored bool, err error) {
 	stored, err = m.commit(o, (*offsets.Table).Commit)
 	// Losing a first or a lowered offset could skip messages.
 	switch {
-	case !stored || ok && o.Offset >= had || m.slave.Load():
+	case !stored || ok && o.Offset >= had:
+	case m.slave.Load():
+		if first { // it is the only trace of a subscription
+			m.offsetsChanged(o.Group)
+		}
 	case m.cfg.Failover:
 		m.Offsets.Decide(o.Group, o.Topic, o.Queue)
 	case first || ok: // with one offset in a topic, a group reads its other queues from the start

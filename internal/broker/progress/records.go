@@ -17,8 +17,8 @@ import (
 // while it has a committed offset or is in the last subscription.
 const maxRecords = 10_000
 
-// savePatience is how long a pull, pop or commit waits for the save of the subscription that it
-// begins. Reads must go on with a stalled disk.
+// savePatience is how long a pull, pop or commit waits with KeepUnconsumed for the save of the
+// subscription that it begins. Reads must go on with a stalled disk.
 const savePatience = 500 * time.Millisecond
 
 // subscriptionKey names a subscription.
@@ -181,7 +181,7 @@ func (t *Tracker) Read(ctx context.Context, group, topic string) {
 	}
 }
 
-// useSoon is Use, but waits for the save only for savePatience.
+// useSoon is Use with the save in the background. It waits at most savePatience for it.
 func (t *Tracker) useSoon(ctx context.Context, group, topic string) {
 	if !t.renew(group, topic) {
 		return
@@ -194,7 +194,9 @@ func (t *Tracker) useSoon(ctx context.Context, group, topic string) {
 			t.warnUnsaved(t.SaveRecords())
 		}
 	})
-	<-wait.Done()
+	if t.Meta.KeepsUnconsumed() {
+		<-wait.Done()
+	}
 }
 
 // Use begins or renews the subscriptions of an existing group. If they are up to date, it neither
