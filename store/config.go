@@ -125,7 +125,7 @@ type Config struct {
 	// [Store.Compact] releases them. It must not block.
 	CompactionDue func(wanted Deletion)
 	// Rules is called like KeepFrom, and by [Store.Carry] and [Store.Compact]. It returns the
-	// queues whose records have a [Rule].
+	// queues whose records have a [Rule]. Retention follows those returned after KeepFrom.
 	Rules func() map[QueueID]Rule
 	// CarryDue is called like KeepFrom when [Store.Carry] may have work. It must not block.
 	CarryDue func()

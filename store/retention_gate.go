@@ -23,7 +23,9 @@ type removal struct {
 //
 // A queue that causes an error loses nothing. Only the janitor asks for files.
 func (s *Store) admit(r *removal) (errs error) {
-	for _, limit := range []func(*removal) (int64, error){s.limitByRules, s.limitByOwner, s.limitByCompacted, s.limitByReaders} {
+	for _, limit := range []func(*removal) (int64, error){
+		s.limitByRules, s.limitByOwner, s.limitByCurrentRules, s.limitByCompacted, s.limitByReaders,
+	} {
 		if r.n == 0 {
 			break
 		}
@@ -68,27 +70,43 @@ func (r *removal) deletion() Deletion {
 
 // Each limit returns the first position that a deletion of files must keep.
 
-// release is a position before which the rules need no record, once the log is durable up to
-// asOf. A crash could otherwise lose the copy or the retry that let a rule advance.
-type release struct{ before, asOf int64 }
-
 // limitByRules leaves the files that the rules need to Store.Carry.
 func (s *Store) limitByRules(r *removal) (int64, error) {
-	if r.why == DeletedForCompaction || len(r.rules) == 0 && !s.carried.Load() {
+	if !s.hasRules(r) {
 		return r.end(), nil
 	}
 	needs, err := s.needs(s.ruledQueues(), r.rules, r.why)
 	if err != nil {
 		return 0, err
 	}
-	now := release{before: r.end(), asOf: s.log.written.Load()}
+	first := r.end()
 	for _, e := range needs {
-		now.before = min(now.before, e.pin)
+		first = min(first, e.pin)
 	}
-	if now.before < r.end() {
+	if first < r.end() {
 		wanted := r.deletion()
 		s.blocked.Store(&wanted)
 	}
+	return first, nil
+}
+
+func (s *Store) hasRules(r *removal) bool {
+	return r.why != DeletedForCompaction && (len(r.rules) > 0 || s.carried.Load())
+}
+
+// release is a position before which the rules need no record, once the log is durable up to
+// asOf. A crash could otherwise lose the copy or the retry that let a rule advance.
+type release struct{ before, asOf int64 }
+
+// limitByCurrentRules reads the rules again: the owner may have been starting when it gave the
+// earlier ones. Its consent shows that they are complete now.
+func (s *Store) limitByCurrentRules(r *removal) (int64, error) {
+	r.rules = s.rules()
+	first, err := s.limitByRules(r)
+	if err != nil || !s.hasRules(r) {
+		return first, err
+	}
+	now := release{before: first, asOf: s.log.written.Load()}
 	switch durable, earlier := s.indexUpTo(), s.janitor.releases[r.why]; {
 	case now.asOf <= durable:
 		return now.before, nil

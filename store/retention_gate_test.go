@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -100,5 +101,34 @@ func FuzzParsePauses(f *testing.F) {
 		if at, list, ok := parsePauses(data); ok {
 			assert.Equal(t, data, encodePauses(at, list))
 		}
+	})
+}
+
+// An owner that is still starting knows no rules and allows no deletion. It may finish starting
+// between the two questions.
+func TestRulesThatTheOwnerLearnsBeforeItAllowsADeletionApply(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var started atomic.Bool
+		cfg := testConfig(t)
+		cfg.FileSize, cfg.Retention = MinFileSize, time.Minute
+		cfg.Rules = func() map[QueueID]Rule {
+			if !started.Load() {
+				return nil
+			}
+			return map[QueueID]Rule{{"T", 0}: {Hold: true}}
+		}
+		cfg.KeepFrom = func(wanted Deletion) int64 {
+			started.Store(true)
+			return wanted.Last + 1
+		}
+		s := mustOpen(t, cfg)
+		for range 3 {
+			require.NoError(t, tryPut(t, s, strings.Repeat("x", 3000)))
+		}
+		pass(cfg.Retention + 3*DefaultCleanInterval)
+		require.True(t, started.Load())
+		assert.Zero(t, s.MinOffset("T", 0))
+		mustClose(t, s)
 	})
 }
