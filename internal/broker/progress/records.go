@@ -42,8 +42,15 @@ func (s *recordState) obsoleteUpTo(group string) int64 {
 	return -1
 }
 
-// of returns a group's unsaved records, or at most that of a topic, and how many it has in all.
-func (s *recordState) of(group, topic string) (unsaved groups.Records, total int) {
+// of returns a group's unsaved record of a topic, if any, and how many it has in all.
+func (s *recordState) of(group, topic string) (unsaved protocol.SubscriptionRecord, total int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.unsaved[group][topic], len(s.unsaved[group])
+}
+
+// list returns a group's unsaved records, or at most that of a topic.
+func (s *recordState) list(group, topic string) (unsaved groups.Records) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	byTopic := s.unsaved[group]
@@ -54,7 +61,7 @@ func (s *recordState) of(group, topic string) (unsaved groups.Records, total int
 	} else if r, ok := byTopic[topic]; ok {
 		unsaved = groups.Records{r}
 	}
-	return unsaved, len(byTopic)
+	return unsaved
 }
 
 func (s *recordState) add(group string, records ...protocol.SubscriptionRecord) {
@@ -85,8 +92,7 @@ func (t *Tracker) recorded(group, topic string, sources []Source) groups.Records
 		}
 		return nil
 	}
-	unsaved, _ := t.records.of(group, topic)
-	merged, obsoleteUpTo := selected(t.Records(group)).Merge(unsaved...), t.records.obsoleteUpTo(group)
+	merged, obsoleteUpTo := selected(t.Records(group)).Merge(t.records.list(group, topic)...), t.records.obsoleteUpTo(group)
 	for _, src := range sources {
 		for _, r := range selected(src.Records(group)) {
 			if r.Version > obsoleteUpTo {
@@ -223,7 +229,7 @@ func (t *Tracker) renew(group string, topics ...string) (save bool) {
 			continue
 		}
 		unsaved, total := t.records.of(group, topic)
-		if current(groups.MergeRecord(own, unsaved.Of(topic))) || own.State == "" && len(saved)+total >= maxRecords {
+		if current(groups.MergeRecord(own, unsaved)) || own.State == "" && len(saved)+total >= maxRecords {
 			continue
 		}
 		sources := t.Sources()
@@ -261,8 +267,7 @@ func (t *Tracker) SaveRecords() error {
 		return nil
 	}
 	if err := t.Meta.EditRecords(names, func(group string, old groups.Records) groups.Records {
-		unsaved, _ := t.records.of(group, AllTopics)
-		return old.Merge(unsaved...)
+		return old.Merge(t.records.list(group, AllTopics)...)
 	}); err != nil {
 		return err
 	}
