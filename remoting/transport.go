@@ -11,6 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/pocketmq/pocketmq/internal/linkfault"
 	"github.com/pocketmq/pocketmq/internal/target"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -56,7 +58,7 @@ func NewTransport(host string, n Network) *Transport { return NewTransportWith(h
 func NewTransportWith(host string, n Network, o Options) *Transport {
 	t := &Transport{host: host, net: n, secure: newSecurity(o), commands: tableOf(allCommands()), files: newFileBudget(n), links: linkfault.NewTable(), claims: make(map[claim]*claim)}
 	if o.VIPChannel {
-		t.vips = new(vipListeners)
+		t.vips = &vipListeners{turn: semaphore.NewWeighted(1)}
 	}
 	if _, _, err := net.SplitHostPort(host); t.secure.err == nil && (err == nil || strings.HasPrefix(host, "[")) {
 		t.secure.err = fmt.Errorf("%w: the host of a TCP transport is %q: want only a host, without a port or brackets, such as 127.0.0.1 or ::1", protocol.ErrInvalidConfig, host)
@@ -288,7 +290,7 @@ func (t *Transport) bind(ctx context.Context, addr netip.AddrPort) (net.Listener
 			}
 		}
 	} else if t.vips != nil {
-		t.vips.yield(addr)
+		return t.vips.yield(ctx, t.net, addr)
 	}
 	return t.net.Listen(ctx, addr.String())
 }

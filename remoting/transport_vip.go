@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/netip"
 	"slices"
-	"sync"
+
+	"golang.org/x/sync/semaphore"
 
 	"github.com/pocketmq/pocketmq/internal/linkfault"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -21,7 +23,9 @@ const defaultBrokerPort = 10911
 // vipListeners are the second listeners of a Transport's brokers. One is closed when a server of
 // the Transport is to listen on its port.
 type vipListeners struct {
-	mu   sync.Mutex // guards list
+	// turn guards list, and is held during each listen on a given port. Otherwise a channel
+	// could take a port between its release and the listen of the server that needs it.
+	turn *semaphore.Weighted
 	list []*vipListener
 }
 
@@ -30,29 +34,18 @@ type vipListener struct {
 	bind netip.AddrPort
 }
 
-// take removes the listeners that match, and closes them.
-func (v *vipListeners) take(match func(*vipListener) bool) (err error) {
-	var taken []*vipListener
-	v.mu.Lock()
-	v.list = slices.DeleteFunc(v.list, func(l *vipListener) bool {
-		if match(l) {
-			taken = append(taken, l)
-		}
-		return match(l)
-	})
-	v.mu.Unlock()
-	for _, l := range taken {
-		err = errors.Join(err, l.Close())
+// yield closes the channel on addr, if there is one, and listens there for a server.
+func (v *vipListeners) yield(ctx context.Context, n Network, addr netip.AddrPort) (net.Listener, error) {
+	if err := v.turn.Acquire(ctx, 1); err != nil {
+		return nil, err
 	}
-	return err
-}
-
-// yield frees addr for a server.
-func (v *vipListeners) yield(addr netip.AddrPort) {
-	_ = v.take(func(l *vipListener) bool { // the server's listen reports a port that is still in use
-		own := l.bind.Addr()
-		return l.bind.Port() == addr.Port() && (own == addr.Addr() || own.IsUnspecified() || addr.Addr().IsUnspecified())
-	})
+	defer v.turn.Release(1)
+	for _, l := range v.list {
+		if own := l.bind.Addr(); l.bind.Port() == addr.Port() && (own == addr.Addr() || own.IsUnspecified() || addr.Addr().IsUnspecified()) {
+			_ = l.Close() // the listen reports a port that is still in use
+		}
+	}
+	return n.Listen(ctx, addr.String())
 }
 
 // withVIP is a broker's listener with its VIP channel.
@@ -70,14 +63,16 @@ func (t *Transport) addVIP(ctx context.Context, main *remembered, at protocol.Li
 		return w
 	}
 	bind := netip.AddrPortFrom(own.Addr(), own.Port()-vipDistance)
+	if w.err = t.vips.turn.Acquire(ctx, 1); w.err != nil {
+		return w
+	}
+	defer t.vips.turn.Release(1)
 	ln, err := t.net.Listen(ctx, bind.String())
 	if w.err = err; err != nil {
 		return w
 	}
 	faulty := t.withFaults(bound{net: ln, told: main.Addr()}, at, linkfault.Requests)
 	w.vip = &vipListener{serve(faulty, main.Addr(), e, t.commands, t.secure, t.limits()), bind}
-	t.vips.mu.Lock()
-	defer t.vips.mu.Unlock()
 	t.vips.list = append(t.vips.list, w.vip)
 	return w
 }
@@ -93,10 +88,12 @@ func (w *withVIP) Drain(ctx context.Context) {
 }
 
 // Close implements protocol.Listener.
-func (w *withVIP) Close() error {
-	err := w.t.vips.take(func(l *vipListener) bool { return l == w.vip })
-	if w.vip != nil && err == nil {
-		_ = w.vip.Close() // waits if it is being closed for another server
+func (w *withVIP) Close() (err error) {
+	if v := w.t.vips; w.vip != nil {
+		err = w.vip.Close()
+		_ = v.turn.Acquire(context.Background(), 1) // cannot fail
+		v.list = slices.DeleteFunc(v.list, func(l *vipListener) bool { return l == w.vip })
+		v.turn.Release(1)
 	}
 	return errors.Join(w.remembered.Close(), err)
 }
