@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"path/filepath"
 	"runtime"
 	"strings"
 	"sync/atomic"
@@ -354,5 +355,15 @@ func TestARefusedAppendThatWouldFreeSpaceDoesNotWakeTheJanitor(t *testing.T) {
 			synctest.Wait()
 			assert.Equal(t, before, looks.Load(), "%+v", opt)
 		}
+	})
+}
+
+// The disk may fill up before the janitor's first round.
+func TestTheReserveExistsWhenOpenReturns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cfg := testConfig(t)
+		s := mustOpen(t, cfg)
+		assert.Greater(t, len(readFile(t, filepath.Join(cfg.Dir, reserveName))), reserveWork)
+		mustClose(t, s)
 	})
 }

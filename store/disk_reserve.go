@@ -46,7 +46,7 @@ func (s *Store) markBytes() int64 {
 }
 
 // keepReserve refills the reserve, and adjusts its size when the log has another file or measure
-// is set. It is a job of the janitor.
+// is set. After Open it is a job of the janitor.
 func (s *Store) keepReserve(measure bool) {
 	if s.damage != nil {
 		return

@@ -189,6 +189,7 @@ func open(cfg Config, disk vfs.FS) (_ *Store, err error) {
 	s.flusher.stop = make(chan struct{})
 	s.flusher.done = make(chan struct{})
 	s.janitor.init()
+	s.keepReserve(true)
 	s.measureFirst()
 	go s.runFlusher()
 	go s.runJanitor()
