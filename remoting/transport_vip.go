@@ -91,7 +91,7 @@ func (w *withVIP) Drain(ctx context.Context) {
 func (w *withVIP) Close() (err error) {
 	if v := w.t.vips; w.vip != nil {
 		err = w.vip.Close()
-		_ = v.turn.Acquire(context.Background(), 1) // cannot fail
+		_ = v.turn.Acquire(context.WithoutCancel(w.vip.ctx), 1) // cannot fail
 		v.list = slices.DeleteFunc(v.list, func(l *vipListener) bool { return l == w.vip })
 		v.turn.Release(1)
 	}
