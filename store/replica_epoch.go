@@ -109,7 +109,7 @@ func (c *commitLog) beginEpoch(now, number int64) error {
 // opening the log anew helps.
 func (c *commitLog) replaceEmpty(now int64) error {
 	old := c.active
-	if err := errors.Join(old.closeUnsynced(), c.disk.Remove(old.dir)); err != nil {
+	if err := errors.Join(old.closeUnsynced(), c.handles.Remove(c.disk, old.path, old.dir)); err != nil {
 		return err
 	}
 	h := old.header

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -116,6 +117,23 @@ func TestAnEpochIsDurableWhenItHasBegun(t *testing.T) {
 	assert.Equal(t, append(want, Epoch{8, 4}), s.Epochs())
 	assert.Equal(t, []string{"a", "b", "c"}, bodies(t, s, "T", 0))
 	mustClose(t, s)
+}
+
+// A search by time opens the last file if it comes while an epoch replaces that file.
+func TestAReaderOfAReplacedFileLeavesNoHandleToIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := mustOpen(t, testConfig(t))
+		require.NoError(t, s.BeginEpoch(t.Context(), 1))
+		_, err := s.log.firstRecord(s.log.active)
+		require.Error(t, err, "the file has only its header")
+		require.NoError(t, s.BeginEpoch(t.Context(), 2))
+		put(t, s, "T", 0, "a", "b")
+		require.NoError(t, s.BeginEpoch(t.Context(), 3))
+		time.Sleep(time.Minute) // the flusher closes the full file
+		require.True(t, s.log.onDisk(1))
+		assertBodies(t, s, "T", 0, []string{"a", "b"})
+		mustClose(t, s)
+	})
 }
 
 func TestWhatDoesNotFitIsNotReplicated(t *testing.T) {
