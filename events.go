@@ -264,7 +264,8 @@ type MessagesDeleted struct {
 // UnconsumedDeleted reports that a master deleted messages that a consumer group had not
 // finished, or its dead letters. See BrokerConfig.KeepUnconsumed. With an empty Group, it reports
 // that the size or free-space rule deleted messages before their topic's own retention ended.
-// The event precedes the deletion, so a crash or a failover can repeat it.
+// The event precedes the deletion, so a crash or a failover can repeat it. It follows the deletion,
+// with an empty Reason, if only a slave knew the group's offset at that time.
 type UnconsumedDeleted struct {
 	EventBase
 	Group, Topic string

@@ -81,6 +81,28 @@ func TestASlaveSavesAGroupsFirstCommitAtOnce(t *testing.T) {
 	})
 }
 
+func TestAMasterReportsWhatItDeletedBeforeASlaveBroughtAFirstCommit(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, r := t.Context(), newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 1 })
+		r.send("U", 0, 10, 1)
+		time.Sleep(15 * time.Second)
+		require.NoError(t, r.c.Kill("broker-a", 0))
+		time.Sleep(2 * time.Second)
+		c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", Subscriptions: all("U"), ManualCommit: true, PullBatchSize: 4})
+		require.NoError(t, err)
+		got, err := c.Poll(ctx)
+		require.NoError(t, errors.Join(err, c.Commit(ctx), r.c.Kill("broker-a", 1)))
+		require.Len(t, got, 4)
+		_ = c.Close() // no broker is left
+		require.NoError(t, r.c.Restart(ctx, "broker-a", 0))
+		time.Sleep(3 * pastRetention)
+		require.Zero(t, r.stored("U"))
+		require.NoError(t, r.c.Restart(ctx, "broker-a", 1))
+		time.Sleep(pastRetention)
+		assert.Equal(t, map[string]int64{"g U ": 6}, r.lost())
+	})
+}
+
 func TestAGroupsFirstConsumerStartsOnAFullDisk(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newKeepingRig(t)

@@ -66,6 +66,9 @@ func Sentence(event pocketmq.Event) string {
 		if e.Group == "" {
 			return say("%s deleted %s of %s before the topic's retention ended, because %s.", e.Node, count(e.Messages, "message"), e.Topic, because(e.Reason))
 		}
+		if e.Reason == "" {
+			return say("%s had deleted %s of %s before a slave told it that the group %s had not finished them.", e.Node, count(e.Messages, "message"), e.Topic, e.Group)
+		}
 		return say("%s deleted %s of %s that the group %s had not finished, because %s.", e.Node, count(e.Messages, "message"), e.Topic, e.Group, because(e.Reason))
 	case pocketmq.DamageFound:
 		return say("%s found corrupt data, so consumers need another replica for it or skip it: %v.", e.Node, e.Err)

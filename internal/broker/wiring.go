@@ -136,6 +136,7 @@ func (b *Broker) wireCore() error {
 			b.pull.GroupChanged(group)
 			b.pop.GroupChanged(group)
 		},
+		Missed: func(group, topic string, messages int64) { b.retention.Missed(group, topic, messages) },
 		TopicDropped: func(topic string) {
 			b.locks.DropTopic(topic)
 			b.pullers.DeleteTopic(topic)

@@ -90,6 +90,8 @@ type Hooks struct {
 	GroupChanged func(group string)            // its settings changed
 	TopicDropped func(topic string)
 	TopicCreated func() // or extended, before its first message is stored
+	// Missed reports messages that were deleted before a group's first offset arrived from a slave.
+	Missed func(group, topic string, messages int64)
 }
 
 // Metadata keeps the tables consistent with each other, the log and the routes.

@@ -111,6 +111,11 @@ func (m *Metadata) MergeOffsets(own []protocol.OwnOffset, epoch int64) error {
 	if len(own) == 0 {
 		return nil
 	}
+	first := make(map[Offset]bool) // by group and queue: this master had no offset
+	for _, o := range own {
+		_, had := m.Offsets.Query(o.Group, o.Topic, o.QueueID)
+		first[Offset{Group: o.Group, Topic: o.Topic, Queue: o.QueueID}] = !had
+	}
 	merged, err := m.Offsets.Merge(own, func(topic string, queue int) int64 {
 		if config, ok := m.Topics.Get(topic); !ok || queue >= config.ReadQueues {
 			return -1
@@ -134,6 +139,9 @@ func (m *Metadata) MergeOffsets(own []protocol.OwnOffset, epoch int64) error {
 			m.Offsets.Drop(o.Group, o.Topic, o.QueueID)
 		} else if err := m.beginSubscription(o.Group, o.Topic); err != nil {
 			m.env.Log.Warn("the subscription of a commit at a slave is not saved", "group", o.Group, "topic", o.Topic, "err", err)
+		}
+		if gone := m.storage.Store().MinOffset(o.Topic, o.QueueID) - o.Offset; gone > 0 && first[Offset{Group: o.Group, Topic: o.Topic, Queue: o.QueueID}] {
+			m.hooks.Missed(o.Group, o.Topic, gone)
 		}
 		m.hooks.QueueChanged(o.Topic, o.QueueID) // the merge may have ended a reset
 		m.env.Watch.Changed(o.Group)

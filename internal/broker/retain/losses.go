@@ -55,10 +55,7 @@ func (p *Policy) Removed(why store.DeletionReason, queues map[store.QueueID]stor
 		_, later := p.Popped(r.group, r.queue.Topic, r.queue.ID, gone.Max)
 		return gone.Max - first - (finished - later)
 	}) {
-		p.Env.Log.Warn("retention deleted unconsumed messages: consume them sooner, keep them longer or set KeepUnconsumed",
-			"group", lost.Group, "topic", lost.Topic, "messages", lost.Messages, "reason", why)
-		p.Stats.Group(lost.Group, lost.Topic).Deleted.Add(lost.Messages)
-		p.Events.UnconsumedDeleted(lost.Group, lost.Topic, lost.Messages, string(why))
+		p.report(lost, why)
 	}
 	if why != store.DeletedForSize && why != store.DeletedForSpace {
 		return
@@ -74,4 +71,16 @@ func (p *Policy) Removed(why store.DeletionReason, queues map[store.QueueID]stor
 			"topic", topic, "messages", early[topic], "reason", why)
 		p.Events.UnconsumedDeleted("", topic, early[topic], string(why))
 	}
+}
+
+// Missed is the metadata's hook of that name. The reason for the deletion is no longer known.
+func (p *Policy) Missed(group, topic string, messages int64) {
+	p.report(Backlog{group, topic, messages}, "")
+}
+
+func (p *Policy) report(lost Backlog, why store.DeletionReason) {
+	p.Env.Log.Warn("retention deleted unconsumed messages: consume them sooner, keep them longer or set KeepUnconsumed",
+		"group", lost.Group, "topic", lost.Topic, "messages", lost.Messages, "reason", why)
+	p.Stats.Group(lost.Group, lost.Topic).Deleted.Add(lost.Messages)
+	p.Events.UnconsumedDeleted(lost.Group, lost.Topic, lost.Messages, string(why))
 }
