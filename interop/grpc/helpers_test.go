@@ -1,6 +1,7 @@
 package grpc
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -42,6 +43,7 @@ type scenario struct {
 	ctx      context.Context
 	endpoint string
 	account  credentials.SessionCredentials
+	longPoll time.Duration // of simple consumers [500 ms]; Apache's proxy refuses less than 5 s
 
 	mu        sync.Mutex // guards delivered
 	delivered []*rmq.MessageView
@@ -86,7 +88,7 @@ func (s *scenario) producer(topic string, opts ...rmq.ProducerOption) rmq.Produc
 
 func (s *scenario) simple(group, topic string, filter *rmq.FilterExpression) rmq.SimpleConsumer {
 	s.Helper()
-	c, err := rmq.NewSimpleConsumer(s.config(group), rmq.WithSimpleAwaitDuration(500*time.Millisecond),
+	c, err := rmq.NewSimpleConsumer(s.config(group), rmq.WithSimpleAwaitDuration(cmp.Or(s.longPoll, 500*time.Millisecond)),
 		rmq.WithSimpleSubscriptionExpressions(map[string]*rmq.FilterExpression{topic: filter}))
 	return started(s, c, err)
 }

@@ -31,7 +31,7 @@ func TestMigrationBehindApachesProxy(t *testing.T) {
 		ok := t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), patience)
 			defer cancel()
-			f(&scenario{T: t, ctx: ctx, endpoint: endpoint})
+			f(&scenario{T: t, ctx: ctx, endpoint: endpoint, longPoll: 5 * time.Second})
 		})
 		if ok {
 			fmt.Printf("interop: gRPC Go SDK: migrate/%s: ok\n", name)
