@@ -67,7 +67,7 @@ func Sentence(event pocketmq.Event) string {
 			return say("%s deleted %s of %s before the topic's retention ended, because %s.", e.Node, count(e.Messages, "message"), e.Topic, because(e.Reason))
 		}
 		if e.Reason == "" {
-			return say("%s had deleted %s of %s before a slave told it that the group %s had not finished them.", e.Node, count(e.Messages, "message"), e.Topic, e.Group)
+			return say("%s deleted %s of %s that the group %s had not finished, while only a slave knew the group's offset.", e.Node, count(e.Messages, "message"), e.Topic, e.Group)
 		}
 		return say("%s deleted %s of %s that the group %s had not finished, because %s.", e.Node, count(e.Messages, "message"), e.Topic, e.Group, because(e.Reason))
 	case pocketmq.DamageFound:
