@@ -3,6 +3,7 @@ package pocketmq_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -101,6 +102,47 @@ func TestAMasterReportsWhatItDeletedBeforeASlaveBroughtAFirstCommit(t *testing.T
 		time.Sleep(pastRetention)
 		assert.Equal(t, map[string]int64{"g U ": 6}, r.lost())
 	})
+}
+
+func TestAMasterReportsEveryQueueOfASubscriptionThatBeganAtASlave(t *testing.T) {
+	t.Parallel()
+	for name, slaveFirst := range map[string]bool{"the master starts first": false, "the slave starts first": true} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				ctx, r := t.Context(), newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) {
+					cfg.Groups[0].Slaves, cfg.Groups[0].Config.KeepUnconsumed, cfg.Topics["U"] = 1, false, 2
+				})
+				r.send("U", 100, 106, 1) // deleted before the subscription
+				r.outlastRetention()
+				r.send("U", 0, 10, 1)
+				time.Sleep(2 * time.Second)
+				require.NoError(t, r.c.Kill("broker-a", 0))
+				time.Sleep(2 * time.Second)
+				c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", From: pocketmq.FromFirstOffset, ManualCommit: true})
+				require.NoError(t, err)
+				require.NoError(t, c.Assign(ctx, pocketmq.MessageQueue{Topic: "U", BrokerName: "broker-a"}))
+				got, err := c.Poll(ctx)
+				require.NoError(t, errors.Join(err, c.Commit(ctx), r.c.Kill("broker-a", 1)))
+				require.Len(t, got, 5)
+				_ = c.Close() // no broker is left
+				time.Sleep(pastRetention)
+				order := []int64{0, 1}
+				if slaveFirst {
+					slices.Reverse(order)
+				}
+				for _, id := range order {
+					require.NoError(t, r.c.Restart(ctx, "broker-a", id))
+					time.Sleep(3 * pastRetention)
+				}
+				require.Zero(t, r.stored("U"))
+				var lost int64
+				for _, n := range r.lost() {
+					lost += n
+				}
+				assert.EqualValues(t, 5, lost, "%v", r.lost())
+			})
+		})
+	}
 }
 
 func TestAGroupsFirstConsumerStartsOnAFullDisk(t *testing.T) {

@@ -37,6 +37,43 @@ func (m *Metadata) beginSubscription(group, topic string) error {
 	})
 }
 
+// recordBacklog follows a commit at a slave. If the commit begins a subscription, the master does
+// not keep its messages yet, so the slave records where they start in each queue. It reports
+// whether the record is new.
+func (m *Metadata) recordBacklog(o Offset) bool {
+	if groups.Keeps(m.Records(o.Group).Of(o.Topic)) || !groups.Recordable(o.Group, o.Topic) {
+		return false
+	}
+	set := func(id int) (had bool) {
+		committed, _ := m.Offsets.Query(o.Group, o.Topic, id)
+		return m.Offsets.SetBacklog(o.Group, o.Topic, id, max(committed, m.storage.Store().MinOffset(o.Topic, id)))
+	}
+	if set(o.Queue) {
+		return false
+	}
+	config, _ := m.Topics.Get(o.Topic)
+	for id := range config.ReadQueues {
+		set(id)
+	}
+	return true
+}
+
+// reportBacklogs reports what this master has deleted of the backlogs that a slave has recorded.
+func (m *Metadata) reportBacklogs(own []protocol.OwnOffset) {
+	for _, o := range own {
+		if !o.Backlog || !groups.Keeps(m.Records(o.Group).Of(o.Topic)) {
+			continue
+		}
+		if _, seen := m.backlogs.LoadOrStore(o, struct{}{}); seen {
+			continue
+		}
+		committed, _ := m.Offsets.Query(o.Group, o.Topic, o.QueueID)
+		if gone := m.storage.Store().MinOffset(o.Topic, o.QueueID) - max(o.Offset, committed); gone > 0 {
+			m.hooks.Missed(o.Group, o.Topic, gone)
+		}
+	}
+}
+
 // declareSubscriptions applies Config.Subscriptions. It creates their groups.
 func (m *Metadata) declareSubscriptions() error {
 	now, names := time.Now(), slices.Sorted(maps.Keys(m.cfg.Subscriptions))

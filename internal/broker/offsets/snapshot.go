@@ -47,8 +47,13 @@ func (t *Table) Export() (protocol.OffsetTable, error) {
 // Encode returns the whole table in the format of its file. Unlike Export, it saves nothing.
 func (t *Table) Encode() []byte { return encode(t.snapshot()) }
 
-// snapshot returns the table, and the last known move of each own offset.
-func (t *Table) snapshot() (all protocol.OffsetTable, own []protocol.GroupOffset) {
+// ownEntries is what a slave has not passed to its master.
+type ownEntries struct {
+	moves    []protocol.GroupOffset // the last known move of each own offset
+	backlogs []protocol.GroupOffset
+}
+
+func (t *Table) snapshot() (all protocol.OffsetTable, own ownEntries) {
 	t.mu.RLock()
 	all = protocol.OffsetTable{
 		Version: protocol.DataVersion{StateVersion: t.state, Counter: t.moves.count},
@@ -59,11 +64,11 @@ func (t *Table) snapshot() (all protocol.OffsetTable, own []protocol.GroupOffset
 			all.Offsets = append(all.Offsets, at.with(offset))
 		}
 	}
-	resets, moved, mine := maps.Clone(t.resets), maps.Clone(t.moves.last), maps.Clone(t.own)
+	resets, moved, mine, backlogs := maps.Clone(t.resets), maps.Clone(t.moves.last), maps.Clone(t.own), maps.Clone(t.backlogs)
 	t.mu.RUnlock()
 	slices.SortFunc(all.Offsets, compare)
 	all.Resets, all.Moves = list(resets), list(moved)
-	return all, list(mine)
+	return all, ownEntries{list(mine), list(backlogs)}
 }
 
 // Replace atomically copies a master's table to a slave. It keeps the own offsets that win
