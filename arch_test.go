@@ -33,6 +33,7 @@ var allowedImports = map[string]map[string]string{
 		"message":              "the names in permissions are validated",
 	},
 	"internal/addrpattern": {},
+	"internal/apache":      {"internal/clip": "untrusted names in warnings", "protocol": "response codes"},
 	"internal/namespace": {
 		"internal/reuse": "the memory of converted records",
 		"message":        "system names, properties and stored records",
@@ -99,6 +100,7 @@ var allowedImports = map[string]map[string]string{
 	"internal/node": {
 		"acl":              "the credentials of a session",
 		"internal/access":  "every handler has an access rule",
+		"internal/apache":  "all parts share the broker's policy",
 		"protocol":         "sentinel errors, sessions and requests",
 		"internal/metrics": "request times",
 	},
@@ -193,6 +195,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol":         "pulls and sentinel errors",
 	},
 	".": {
+		"internal/apache":             "the policy of a mode",
 		"internal/vfs":                "removes data directories",
 		"internal/namespace":          "wiring: the Namespace of a client",
 		"acl":                         "accounts and credentials in the configs",
@@ -223,7 +226,6 @@ var allowedImports = map[string]map[string]string{
 		"internal/broker":             "the running Broker",
 		"internal/broker/groups":      "the limit of retry queues; subscription conflicts",
 		"internal/broker/metadata":    "its part of BrokerConfig",
-		"internal/broker/pull":        "the limit of a pull",
 		"internal/broker/replication": "its part of BrokerConfig; a Cluster watches roles",
 		"internal/broker/stats":       "Broker.Metrics",
 		"internal/metrics":            "histograms and rates of the snapshots",
@@ -406,7 +408,7 @@ var serverLayers = [][]string{
 	},
 	{"internal/inject", "internal/settings", "internal/broker/mark", "internal/namesrv/routetable", "internal/namesrv/kvconfig"},
 	{"internal/backup"},
-	{"internal/datadir", "internal/abspath", "internal/deadline", "internal/node", "internal/metrics", "internal/statefile", "internal/vfs", "internal/clip", "internal/origin", "internal/target", "internal/neterr", "internal/recall", "internal/access", "acl", "store", "ha", "protocol", "rebalance", "filter", "internal/sql92", "message"},
+	{"internal/apache", "internal/datadir", "internal/abspath", "internal/deadline", "internal/node", "internal/metrics", "internal/statefile", "internal/vfs", "internal/clip", "internal/origin", "internal/target", "internal/neterr", "internal/recall", "internal/access", "acl", "store", "ha", "protocol", "rebalance", "filter", "internal/sql92", "message"},
 }
 
 // layerOf returns a package's index in serverLayers, or -1.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
@@ -115,6 +116,14 @@ type BrokerConfig struct {
 	// Differs: RocketMQ's threshold is a fraction of the machine's memory.
 	SlaveReadBytes int64
 
+	// Strict makes the broker behave like a default Apache RocketMQ 5.5 wherever it is otherwise
+	// more lenient, so that a test finds what would fail there. It can skip messages where
+	// RocketMQ does. See docs/compatibility.md.
+	Strict bool
+	// EnabledKeys lists the features that a Strict broker has although RocketMQ turns them off
+	// by default [none]: enablePropertyFilter and recallMessageEnable. Other brokers have all.
+	EnabledKeys []string
+
 	DisableAutoCreateTopic bool // refuse sends to unknown topics (autoCreateTopicEnable)
 	DisableAutoCreateGroup bool // refuse consumer groups that were not created (autoCreateSubscriptionGroup)
 	DefaultTopicQueues     int  // maximum queues of an auto-created topic [8] (defaultTopicQueueNums)
@@ -123,7 +132,7 @@ type BrokerConfig struct {
 	// request over TCP is limited to 16 MiB (maxMessageSize).
 	MaxMessageSize int
 	// MaxPullMessages limits the messages of one pull response, which also ends at 256 KiB
-	// [1024] (maxTransferCountOnMessageInMemory; 32).
+	// [1024; with Strict 32] (maxTransferCountOnMessageInMemory).
 	MaxPullMessages int
 	// CommitLogFileSize is the soft limit of a log file in bytes, at least 4 KiB
 	// [4 MiB] (mappedFileSizeCommitLog). The newest file is kept in memory, which takes 2 to 4
@@ -250,7 +259,7 @@ func (b *Broker) runConfig() broker.Config {
 	return broker.Config{
 		Addr: cfg.Addr, Advertise: cfg.AdvertiseAddr, NameServers: cfg.NameServers, MustRegister: w.mustRegister, Siblings: w.siblings, ClusterDir: w.clusterDir,
 		MaxMessageSize: cfg.MaxMessageSize, MaxPullMessages: cfg.MaxPullMessages, SlaveReadBytes: cfg.SlaveReadBytes, MaxDelay: cfg.MaxDelay, UpdatableKeys: cfg.UpdatableKeys,
-		TransactionScan: t.TransactionScan, TransactionImmunity: t.TransactionImmunity, TransactionMaxChecks: cfg.TransactionMaxChecks,
+		Policy: apache.PolicyOf(cfg.Strict, cfg.EnabledKeys), TransactionScan: t.TransactionScan, TransactionImmunity: t.TransactionImmunity, TransactionMaxChecks: cfg.TransactionMaxChecks,
 		RetryLevels: len(t.RetryLevels), CompactionInterval: t.Compaction, TombstoneRetention: cfg.TombstoneRetention,
 		RegisterInterval: t.BrokerRegister, BrokerExpire: t.BrokerExpire, PersistInterval: t.OffsetPersist,
 		ClientScan: t.ClientScan, ClientExpire: t.ClientExpire, LockExpire: t.LockExpire,

@@ -6,11 +6,12 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/pocketmq/pocketmq/ha"
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
-	"github.com/pocketmq/pocketmq/internal/broker/pull"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/message"
@@ -40,7 +41,7 @@ func (cfg BrokerConfig) withDefaults(p *configErrors) BrokerConfig {
 	cfg.checkReplication(p)
 	positive(p, "DefaultTopicQueues", &cfg.DefaultTopicQueues, topics.DefaultQueues)
 	positive(p, "MaxMessageSize", &cfg.MaxMessageSize, defaultMaxMessageSize)
-	positive(p, "MaxPullMessages", &cfg.MaxPullMessages, pull.MaxMessages)
+	positive(p, "MaxPullMessages", &cfg.MaxPullMessages, apache.PolicyOf(cfg.Strict, nil).MaxPullMessages)
 	positive(p, "TombstoneRetention", &cfg.TombstoneRetention, 24*time.Hour)
 	positive(p, "MaxDelay", &cfg.MaxDelay, 72*time.Hour)
 	positive(p, "TransactionMaxChecks", &cfg.TransactionMaxChecks, 15)
@@ -64,8 +65,20 @@ func (cfg BrokerConfig) withDefaults(p *configErrors) BrokerConfig {
 	cfg.TopicRetention = checkTopicRetention(p, cfg.TopicRetention, cfg.Topics)
 	cfg.Subscriptions = checkDeclared(p, cfg.Subscriptions)
 	cfg.Timings.validate(p)
-	cfg.Timings = cfg.Timings.withDefaults()
+	cfg.Timings = cfg.Timings.over(defaultTimingsOf(cfg.Strict))
+	cfg.EnabledKeys = slices.Clone(cfg.EnabledKeys)
+	for _, key := range cfg.EnabledKeys {
+		if !slices.Contains(apache.Keys(), key) {
+			p.add("EnabledKeys has %q, but may have only %s", clip.Name(key), strings.Join(apache.Keys(), ", "))
+		}
+	}
 	return cfg
+}
+
+func defaultTimingsOf(strict bool) Timings {
+	t, policy := DefaultTimings(), apache.PolicyOf(strict, nil)
+	t.TransactionScan, t.TransactionImmunity = policy.TransactionScan, policy.TransactionImmunity
+	return t
 }
 
 // checkReplication checks the replication settings and fills in their defaults.

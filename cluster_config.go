@@ -33,6 +33,9 @@ type ClusterConfig struct {
 	// Subscriptions maps consumer groups to the topics that they read; see BrokerConfig.Subscriptions.
 	Subscriptions map[string][]string
 
+	// Strict sets BrokerConfig.Strict on every broker, and grpcproxy.Config.Strict on every endpoint.
+	Strict bool
+
 	// Dir is the data directory. Brokers use <Dir>/<group>-<id>, name servers
 	// <Dir>/namesrv/ns-<number>. StartCluster resolves a relative path. With "" the
 	// cluster is ephemeral: it never syncs, and Close removes its temporary directory.
@@ -60,7 +63,7 @@ type BrokerGroup struct {
 	// entries take the default. Dirs needs ClusterConfig.Dir, and HAAddrs needs Slaves.
 	Dirs, HAAddrs []string
 	// Config applies to every member. Name, ID, Cluster, Addr, HAAddr, Dir,
-	// NameServers, Transport, ACL, Credentials and OnEvent are set by the cluster and
+	// NameServers, Transport, ACL, Credentials, Strict and OnEvent are set by the cluster and
 	// must be zero. Fields of Timings and Logger, when set, replace the cluster's. Topics and Subscriptions
 	// are added to the cluster's. AdvertiseAddr is a host without a port: each member has its own.
 	Config BrokerConfig
@@ -90,7 +93,7 @@ func (cfg ClusterConfig) withDefaults() (ClusterConfig, error) {
 	cfg.TopicRetention = checkTopicRetention(&p, cfg.TopicRetention, cfg.Topics)
 	cfg.Subscriptions = checkDeclared(&p, cfg.Subscriptions)
 	cfg.Timings.validate(&p)
-	cfg.Timings = cfg.Timings.withDefaults()
+	cfg.Timings = cfg.Timings.over(defaultTimingsOf(cfg.Strict))
 	if cfg.Transport == nil {
 		cfg.Transport = InMemory()
 	}
@@ -132,7 +135,7 @@ func (cfg ClusterConfig) checkGroup(p *configErrors, g BrokerGroup) BrokerGroup 
 		name string
 		set  bool
 	}{
-		{"Name", g.Config.Name != ""}, {"ID", g.Config.ID != 0}, {"HAAddr", g.Config.HAAddr != ""}, {"Cluster", g.Config.Cluster != ""}, {"Addr", g.Config.Addr != ""},
+		{"Strict", g.Config.Strict}, {"Name", g.Config.Name != ""}, {"ID", g.Config.ID != 0}, {"HAAddr", g.Config.HAAddr != ""}, {"Cluster", g.Config.Cluster != ""}, {"Addr", g.Config.Addr != ""},
 		{"Dir", g.Config.Dir != ""}, {"NameServers", g.Config.NameServers != nil}, {"Transport", g.Config.Transport != nil},
 		{"OnEvent", g.Config.OnEvent != nil}, {"ACL", g.Config.ACL != nil}, {"Credentials", !g.Config.Credentials.IsZero()},
 	} {
@@ -179,7 +182,7 @@ func (cfg ClusterConfig) checkGroup(p *configErrors, g BrokerGroup) BrokerGroup 
 
 func (c *Cluster) memberConfig(g BrokerGroup, id int64) BrokerConfig {
 	cfg := g.Config
-	cfg.Cluster, cfg.Name, cfg.ID = c.cfg.Name, g.Name, id
+	cfg.Cluster, cfg.Name, cfg.ID, cfg.Strict = c.cfg.Name, g.Name, id, c.cfg.Strict
 	cfg.Addr, cfg.HAAddr = entryOr(g.Addrs, id, ""), entryOr(g.HAAddrs, id, "")
 	cfg.Dir = entryOr(g.Dirs, id, datadir.Broker(c.dir, g.Name, id))
 	cfg.NameServers = c.NameServerAddrs()

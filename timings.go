@@ -51,8 +51,8 @@ type Timings struct {
 	LeaseExpire        time.Duration // Failover: a master stops serving after this long without renewal, and is replaced within two more LeaseRenew; at least two LeaseRenew [5 s] (controllerHeartBeatTimeoutMills)
 	SlaveSync          time.Duration // between a slave's copies of its master's topics, groups and offsets [3 s] (SlaveSynchronize)
 
-	TransactionScan     time.Duration // between a master's checks of open transactions [60 s] (transactionCheckInterval; 30 s in 5.x)
-	TransactionImmunity time.Duration // minimum age of a transaction at its first check [60 s] (transactionTimeOut; 6 s in 5.x)
+	TransactionScan     time.Duration // between a master's checks of open transactions [60 s; in strict mode 30 s] (transactionCheckInterval)
+	TransactionImmunity time.Duration // minimum age of a transaction at its first check [60 s; in strict mode 6 s] (transactionTimeOut)
 
 	Compaction time.Duration // between a master's checks whether to compact; such a compaction skips newer messages [15 min] (compactionScheduleInternal)
 

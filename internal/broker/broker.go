@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker/clients"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/registrar"
@@ -40,6 +41,7 @@ type Config struct {
 	Metadata    metadata.Config
 	Replication replication.Config
 
+	Policy          apache.Policy
 	UpdatableKeys   []string // a subset of the function's
 	MaxMessageSize  int
 	MaxPullMessages int
@@ -102,6 +104,7 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 	env := node.Env{
 		Cluster: cfg.Store.Cluster, Name: cfg.Store.Broker, ID: cfg.Store.ID,
 		Log: cfg.Store.Logger, Watch: cfg.Watch, Tasks: node.NewTasks(context.WithoutCancel(ctx)),
+		Policy: &cfg.Policy, Warnings: apache.NewWarnings(cfg.Store.Logger),
 	}
 	b := &Broker{cfg: cfg, env: env, name: env.Node(), gate: inject.Gate{Disk: cfg.Store.Disk}, mux: node.Mux{}}
 	b.stats = &stats.Stats{Began: time.Now()}

@@ -28,7 +28,7 @@ func startBroker(t *testing.T) (*Broker, protocol.BrokerConn) {
 		},
 		Metadata:       metadata.Config{Dir: filepath.Join(dir, "config"), NoSync: true, Topics: map[string]int{"T": 1}, AutoCreate: true, DefaultQueues: 8, DelayLevels: 1},
 		Replication:    replication.Config{GroupSize: 1},
-		MaxMessageSize: 1 << 20, Transport: network, Events: memberEvents{},
+		MaxMessageSize: 1 << 20, MaxPullMessages: 32, Transport: network, Events: memberEvents{},
 		RegisterInterval: time.Minute, PersistInterval: time.Minute, ClientScan: time.Minute, ClientExpire: time.Hour, TransactionScan: time.Minute, CompactionInterval: time.Minute,
 	})
 	require.NoError(t, err)

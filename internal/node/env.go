@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"log/slog"
 
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -15,6 +16,9 @@ type Env struct {
 	Log     *slog.Logger
 	Watch   *Watch // nil outside a Cluster
 	Tasks   *Tasks // end when the broker stops
+
+	Policy   *apache.Policy
+	Warnings *apache.Warnings
 }
 
 // Node returns the broker's node name.

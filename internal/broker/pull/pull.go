@@ -1,7 +1,6 @@
 package pull
 
 import (
-	"cmp"
 	"context"
 	"sync/atomic"
 	"time"
@@ -22,7 +21,7 @@ import (
 // Config holds the settings and the broker parts that pulls use.
 type Config struct {
 	SlaveReadBytes int64 // lag beyond which a consumer is sent to a slave; 0 = never
-	MaxMessages    int   // of one response; 0 = the default. Java: maxTransferCountOnMessageInMemory
+	MaxMessages    int   // of one response. Java: maxTransferCountOnMessageInMemory
 
 	Storage *storage.Storage
 	Meta    *metadata.Metadata
@@ -50,7 +49,6 @@ type Handlers struct {
 
 // New registers the handlers with mux.
 func New(env node.Env, mux node.Mux, cfg Config) *Handlers {
-	cfg.MaxMessages = cmp.Or(cfg.MaxMessages, MaxMessages)
 	h := &Handlers{Config: cfg, env: env}
 	node.Handle(mux, h.pull, access.Consume)
 	node.Handle(mux, h.checkClientConfig, access.Consume, node.NoLease)

@@ -15,9 +15,6 @@ import (
 	"github.com/pocketmq/pocketmq/store"
 )
 
-// MaxMessages is the default of Config.MaxMessages.
-const MaxMessages = 1024
-
 // read reads from the store once, without waiting for messages.
 func (h *Handlers) read(ctx context.Context, session *node.Session, q *protocol.PullMessageRequest, sel scan.Filter) (*protocol.PullMessageResponse, error) {
 	if err := protocol.ReserveAnswer(ctx, scan.MaxBytes+h.Storage.MaxRecord()); err != nil {

@@ -1,0 +1,65 @@
+package apache
+
+import (
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/pocketmq/pocketmq/internal/clip"
+)
+
+// LogKey is the attribute by which mqtest and the test kits recognize a warning. Its value names
+// the mistake.
+const LogKey = "mistake"
+
+// maxWarnings limits the memory of one Warnings. Further mistakes are not logged.
+const maxWarnings = 1000
+
+// Mistake is something that works here and fails at Apache RocketMQ.
+type Mistake struct {
+	Name string // stable, such as "sql-filter"
+	Of   string // what makes it: "group" or "topic"
+	Text string // the mistake, its effect at Apache, and the fix
+}
+
+// Warnings logs each mistake once per group or topic. It is safe for concurrent use.
+type Warnings struct {
+	log *slog.Logger
+
+	mu   sync.RWMutex // guards seen; a leaf
+	seen map[warning]struct{}
+}
+
+type warning struct{ mistake, subject string }
+
+func NewWarnings(log *slog.Logger) *Warnings {
+	return &Warnings{log: log, seen: make(map[warning]struct{})}
+}
+
+// Warn logs a mistake of a group or topic, unless it has done so before. A repetition without
+// details does not allocate.
+func (w *Warnings) Warn(m Mistake, subject string, details ...slog.Attr) {
+	w.mu.RLock()
+	_, seen := w.seen[warning{m.Name, subject}]
+	full := len(w.seen) >= maxWarnings
+	w.mu.RUnlock()
+	if seen || full {
+		return
+	}
+	key := warning{m.Name, strings.Clone(subject)}
+	w.mu.Lock()
+	_, seen = w.seen[key]
+	w.seen[key] = struct{}{}
+	w.mu.Unlock()
+	if !seen {
+		w.log.Warn(m.Text, LogKey, m.Name, m.Of, clip.Name(key.subject), slog.GroupAttrs("", slices.Clone(details)...))
+	}
+}
+
+// Forget lets every mistake be logged again.
+func (w *Warnings) Forget() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	clear(w.seen)
+}
