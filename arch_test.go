@@ -81,22 +81,28 @@ var allowedImports = map[string]map[string]string{
 		"message":            "queues, and the hash of tags",
 		"protocol":           "each command is a method of a service",
 	},
-	"ha":                 {},
-	"internal/abspath":   {},
-	"internal/clip":      {},
-	"internal/datadir":   {"internal/statefile": "the broker groups of compacted topics"},
-	"internal/deadline":  {},
-	"internal/metrics":   {},
-	"internal/neterr":    {},
-	"internal/reuse":     {},
-	"internal/origin":    {},
-	"internal/statefile": {"internal/vfs": "its files", "protocol": "a table has a data version"},
-	"internal/vfs":       {},
-	"internal/keyindex":  {"internal/vfs": "its files"},
-	"internal/testenv":   {}, // of tests only
-	"internal/pipenet":   {},
-	"internal/recall":    {},
-	"internal/history":   {}, // of tests only
+	"ha":                    {},
+	"internal/abspath":      {},
+	"internal/clip":         {},
+	"internal/datadir":      {"internal/statefile": "the broker groups of compacted topics"},
+	"internal/deadline":     {},
+	"internal/metrics":      {},
+	"internal/neterr":       {},
+	"internal/reuse":        {},
+	"internal/origin":       {},
+	"internal/statefile":    {"internal/vfs": "its files", "protocol": "a table has a data version"},
+	"internal/vfs":          {},
+	"internal/keyindex":     {"internal/vfs": "its files"},
+	"internal/testenv":      {}, // of tests only
+	"internal/pipenet":      {},
+	"internal/recall":       {},
+	"internal/history":      {}, // of tests only
+	"internal/differential": {}, // of tests only
+	"internal/differential/wire": {
+		"internal/differential": "its outcomes",
+		"message":               "batches and stored records",
+		"remoting":              "raw frames",
+	},
 	"internal/node": {
 		"acl":              "the credentials of a session",
 		"internal/access":  "every handler has an access rule",
@@ -435,13 +441,14 @@ var allowedModules = map[string]map[string]string{
 	"golang.org/x/sys":                             {"internal/broker/replication": "the boot ID of Windows"},
 	"github.com/magiconair/properties":             {"cmd/pocketmq": "RocketMQ's config files"},
 	"golang.org/x/sync": {"migrate": "a limited number of queues at once, until the first error",
-		".":                        "errgroup: members start, and are asked, at the same time",
-		"internal/backup":          "errgroup: files are synced during the copy",
-		"internal/broker/clients":  "errgroup: members are queried concurrently",
-		"internal/broker/metadata": "singleflight: a topic is created once",
-		"internal/produce":         "semaphore: the number and bytes of asynchronous sends",
-		"remoting":                 "semaphore: the bytes of large requests",
-		"store":                    "singleflight: a block is read once for all who want it; errgroup: an open reads the headers of the log's files side by side",
+		".":                          "errgroup: members start, and are asked, at the same time",
+		"internal/backup":            "errgroup: files are synced during the copy",
+		"internal/broker/clients":    "errgroup: members are queried concurrently",
+		"internal/broker/metadata":   "singleflight: a topic is created once",
+		"internal/differential/wire": "errgroup: a limited number of scenarios at once",
+		"internal/produce":           "semaphore: the number and bytes of asynchronous sends",
+		"remoting":                   "semaphore: the bytes of large requests",
+		"store":                      "singleflight: a block is read once for all who want it; errgroup: an open reads the headers of the log's files side by side",
 	},
 }
 
@@ -1085,7 +1092,9 @@ func sources(t *testing.T) []*source {
 // examples, no commands.
 func libraryFiles(t *testing.T) []*source {
 	t.Helper()
-	return slices.DeleteFunc(slices.Clone(sources(t)), func(f *source) bool { return f.test || isProgram(f.pkg) || f.pkg == "internal/testenv" })
+	return slices.DeleteFunc(slices.Clone(sources(t)), func(f *source) bool {
+		return f.test || isProgram(f.pkg) || f.pkg == "internal/testenv" || strings.HasPrefix(f.pkg, "internal/differential")
+	})
 }
 
 func isProgram(pkg string) bool {

@@ -1,0 +1,57 @@
+package wire_test
+
+import (
+	"flag"
+	"maps"
+	"regexp"
+	"slices"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/differential"
+	"github.com/pocketmq/pocketmq/internal/differential/wire"
+	"github.com/pocketmq/pocketmq/internal/pipenet"
+	"github.com/pocketmq/pocketmq/internal/testenv"
+	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/remoting"
+)
+
+var (
+	update = flag.Bool("update", false, "rewrite the list of differences and docs/compatibility.md")
+	only   = flag.String("scenario", "", "run the scenarios that match this `regexp`, and log their outcomes instead of checking them")
+)
+
+func TestMain(m *testing.M) { testenv.Main(m) }
+
+func TestOutcomesAreApachesOrListed(t *testing.T) {
+	match, err := regexp.Compile(*only)
+	require.NoError(t, err)
+	ours := make(map[differential.Mode]differential.Outcomes)
+	for _, mode := range differential.Modes() {
+		synctest.Test(t, func(t *testing.T) {
+			network := pipenet.New()
+			c := mqtest.Run(t, pocketmq.ClusterConfig{Transport: remoting.NewTransport("127.0.0.1", network), Strict: mode == differential.Strict})
+			ours[mode], err = wire.Run(t.Context(), wire.Server{NameServer: c.NameServerAddrs()[0], Dial: network.Dial, Concurrency: -1}, match)
+			require.NoError(t, err)
+		})
+	}
+	if *only != "" {
+		recorded, err := differential.Recorded(differential.Remoting)
+		require.NoError(t, err)
+		for _, name := range slices.Sorted(maps.Keys(ours[differential.Default])) {
+			for _, mode := range differential.Modes() {
+				t.Logf("%s, %s mode (- Apache, + PocketMQ):\n%s", name, mode, differential.Diff(recorded[name], ours[mode][name]))
+			}
+		}
+		return
+	}
+	if *update {
+		require.NoError(t, differential.Update(differential.Remoting, ours))
+	}
+	if err := differential.Check(differential.Remoting, ours); err != nil {
+		t.Error(err)
+	}
+}
