@@ -170,6 +170,7 @@ type ClientMetrics struct {
 	Version  int    // RocketMQ's version number
 	Push     bool   // consumers with a handler
 	Count    int
+	GRPC     bool // clients of the gRPC endpoint
 }
 
 // Metrics returns a snapshot. It reads the oldest message of each queue with a backlog,

@@ -23,6 +23,10 @@ type HeartbeatRequest struct {
 	// then keeps the ones it has. Java: heartbeat V2.
 	Fingerprint          int32
 	WithoutSubscriptions bool
+
+	// GRPCAddr marks a heartbeat that the gRPC endpoint sends for a client. It is that client's
+	// address, which brokers only list. Differs: an extension.
+	GRPCAddr string
 }
 
 func (*HeartbeatRequest) response(*HeartbeatResponse) {}

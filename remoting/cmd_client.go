@@ -60,6 +60,7 @@ func heartbeatRequest(b *binder, q *protocol.HeartbeatRequest) {
 	} else if q.Language != "" {
 		b.f.Language, b.f.Version = languageOf(q.Language), int32(q.Version)
 	}
+	b.text("grpcAddr", &q.GRPCAddr, omitZero)
 	b.object(func(o object) {
 		o.text("clientID", &q.ClientID)
 		list(o, "consumerDataSet", &q.Consumers, func(o object, c *protocol.ConsumerData) {

@@ -146,7 +146,7 @@ func examplesOf() []example {
 			HasExpression: true, Expression: "A || B", ExpressionType: "TAG", SubVersion: 5,
 		}, protocol.PullMessageResponse{Epoch: 3, Incarnation: "B", Cluster: "C", Code: protocol.PullRetryImmediately, NextBeginOffset: 1, MinOffset: 2, MaxOffset: 3, SuggestBrokerID: 4, Records: records, Private: true}),
 		exchange(protocol.HeartbeatRequest{
-			ClientID: "id", Language: "CPP", Version: 317, Producers: []string{"P", "Q"}, Fingerprint: -7, WithoutSubscriptions: true,
+			ClientID: "id", Language: "CPP", Version: 317, Producers: []string{"P", "Q"}, Fingerprint: -7, WithoutSubscriptions: true, GRPCAddr: "1.2.3.4:5",
 			Consumers: []protocol.ConsumerData{{Group: "G", Model: protocol.Broadcasting, From: protocol.ConsumeFromTime, Passive: true, UnitMode: true, Subscriptions: []protocol.Subscription{sub}}},
 		}, protocol.HeartbeatResponse{SubscriptionsWanted: true}),
 		exchange(protocol.UnregisterClientRequest{ClientID: "id", ProducerGroup: "P", ConsumerGroup: "G"}, protocol.UnregisterClientResponse{}),

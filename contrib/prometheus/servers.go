@@ -62,7 +62,7 @@ func broker(out sink, m pocketmq.BrokerMetrics) {
 		group(out.with("topic", g.Topic, "consumer_group", g.Group), &m, g)
 	}
 	for _, c := range m.Clients {
-		clients(out.with("protocol_type", "remoting", "language", c.Language, "version", strconv.Itoa(c.Version)), c)
+		clients(out.with("language", c.Language, "version", strconv.Itoa(c.Version)), c)
 	}
 }
 
@@ -151,6 +151,11 @@ func group(out sink, m *pocketmq.BrokerMetrics, g pocketmq.GroupMetrics) {
 }
 
 func clients(out sink, c pocketmq.ClientMetrics) {
+	protocol := "remoting"
+	if c.GRPC {
+		protocol = "grpc"
+	}
+	out = out.with("protocol_type", protocol)
 	if c.Group == "" {
 		out.gauge("rocketmq_producer_connections", "Connected producers.", float64(c.Count))
 		return

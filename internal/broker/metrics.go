@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
@@ -54,24 +55,24 @@ type Clients struct {
 	Version         int
 	Push            bool
 	Count           int
+	GRPC            bool
 }
 
 // Clients counts the connected producers and consumers.
 func (b *Broker) Clients() []Clients {
 	counts := make(map[Clients]int)
-	for _, producers := range b.members.AllProducers() {
-		for _, p := range producers {
-			counts[Clients{Language: p.Language, Version: p.Version}]++
-		}
+	for kind, n := range b.members.CountProducers() {
+		counts[Clients{Language: kind.Language, Version: kind.Version, GRPC: kind.GRPC}] = n
 	}
 	for _, name := range b.members.Names() {
 		group, _ := b.members.Snapshot(name)
 		for _, m := range group.Members {
-			counts[Clients{Group: name, Language: m.Language, Version: m.Version, Push: group.Passive}]++
+			counts[Clients{Group: name, Language: m.Language, Version: m.Version, Push: group.Passive, GRPC: m.GRPC}]++
 		}
 	}
 	list := slices.SortedFunc(maps.Keys(counts), func(a, b Clients) int {
-		return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Language, b.Language), cmp.Compare(a.Version, b.Version))
+		return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Language, b.Language), cmp.Compare(a.Version, b.Version),
+			cmp.Compare(strconv.FormatBool(a.GRPC), strconv.FormatBool(b.GRPC)))
 	})
 	for i, c := range list {
 		list[i].Count = counts[c]

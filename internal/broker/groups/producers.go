@@ -42,6 +42,26 @@ func (g *Registry) ProducerGroupPeers(group string) []protocol.Handler {
 	return peers
 }
 
+// ProducerKind is what the producers of one connection have in common.
+type ProducerKind struct {
+	Language string
+	Version  int
+	GRPC     bool
+}
+
+// CountProducers counts each connection once per producer group.
+func (g *Registry) CountProducers() map[ProducerKind]int {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	counts := make(map[ProducerKind]int)
+	for _, s := range g.sessions {
+		if len(s.producers) > 0 {
+			counts[ProducerKind{s.language, s.version, s.grpc}] += len(s.producers)
+		}
+	}
+	return counts
+}
+
 // AllProducers lists the connections of each producer group, sorted by client ID and
 // address. Java: ProducerManager.getProducerTable.
 func (g *Registry) AllProducers() map[string][]protocol.ProducerConnection {

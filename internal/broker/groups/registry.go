@@ -61,6 +61,7 @@ type Member struct {
 	Remote        netip.AddrPort
 	Language      string // "" if not reported
 	Version       int    // the client's RocketMQ version
+	GRPC          bool   // it is a client of the gRPC endpoint
 	Model         protocol.MessageModel
 	LastHeartbeat time.Time
 	Subscriptions []protocol.Subscription // its own, sorted by topic
@@ -92,6 +93,7 @@ type session struct {
 	remote   netip.AddrPort
 	language string
 	version  int
+	grpc     bool
 	bytes    int // charged for its registrations
 	// The session is removed when both maps are empty.
 	consumers map[string]struct{}
@@ -119,6 +121,7 @@ type registration struct {
 	remote        netip.AddrPort
 	language      string
 	version       int
+	grpc          bool
 	model         protocol.MessageModel
 	joined, last  time.Time
 	subscriptions []protocol.Subscription // sorted by topic; immutable
@@ -170,6 +173,11 @@ func (g *Registry) Heartbeat(now time.Time, sessionID uint64, peer protocol.Hand
 		s = &session{order: g.order + 1, peer: peer, last: now, consumers: make(map[string]struct{}), producers: make(map[string]string)}
 	} else {
 		return nil, false, 0
+	}
+	if s.grpc = r.GRPCAddr != ""; s.grpc {
+		if own, err := netip.ParseAddrPort(r.GRPCAddr); err == nil { // else it has not connected over TCP
+			remote = netip.AddrPortFrom(own.Addr().WithZone(""), own.Port())
+		}
 	}
 	s.remote, s.language, s.version = remote, strings.Clone(r.Language), r.Version
 	clientID := strings.Clone(r.ClientID)
@@ -271,7 +279,7 @@ func (g *Registry) joinLocked(now time.Time, sessionID uint64, s *session, clien
 	}
 	known := len(change.Joined)+len(change.Replaced) == 0
 	different := known && reg.model != c.Model
-	reg.peer, reg.remote, reg.language, reg.version, reg.model, reg.last = s.peer, remote, r.Language, r.Version, c.Model, now
+	reg.peer, reg.remote, reg.language, reg.version, reg.grpc, reg.model, reg.last = s.peer, remote, r.Language, r.Version, s.grpc, c.Model, now
 	if reg.fingerprint != 0 && reg.fingerprint != r.Fingerprint {
 		what |= joinWanted
 	}
@@ -475,7 +483,7 @@ func (g *Registry) Snapshot(name string) (Group, bool) {
 		at := members[id]
 		reg := gr.registrations[at]
 		snap.Members = append(snap.Members, Member{
-			ClientID: id, Session: at, Remote: reg.remote, Language: reg.language, Version: reg.version, Model: reg.model,
+			ClientID: id, Session: at, Remote: reg.remote, Language: reg.language, Version: reg.version, GRPC: reg.grpc, Model: reg.model,
 			LastHeartbeat: reg.last, Subscriptions: reg.subscriptions, Untold: !reg.subscribed, kind: reg.kind,
 		})
 	}
