@@ -162,6 +162,10 @@ func waiting(d time.Duration) func(*pb.ReceiveMessageRequest) {
 	return func(q *pb.ReceiveMessageRequest) { q.LongPollingTimeout = durationpb.New(d) }
 }
 
+func invisible(d time.Duration) func(*pb.ReceiveMessageRequest) {
+	return func(q *pb.ReceiveMessageRequest) { q.InvisibleDuration = durationpb.New(d) }
+}
+
 func handleOf(m *pb.Message) string { return m.SystemProperties.GetReceiptHandle() }
 
 func (c *client) ack(handles ...string) *pb.AckMessageResponse {

@@ -21,9 +21,6 @@ import (
 
 const (
 	maxInvisible = 12 * time.Hour
-	maxWait      = 5 * time.Minute
-	// pushWait is short because the SDKs wait for their polls when they stop.
-	pushWait = 2 * time.Second
 	// sdkTimeout is what the SDKs add to a wait, by default, to get the call's deadline.
 	sdkTimeout = 3 * time.Second
 	maxFilter  = 16 << 10
@@ -31,10 +28,6 @@ const (
 	// Limits of the bodies in running receives. A receive runs until its client has read them.
 	maxUnread           = 256 << 20
 	maxConnectionUnread = 32 << 20
-
-	strictMinInvisible = 10 * time.Second
-	strictMinWait      = 5 * time.Second
-	strictMaxWait      = 20 * time.Second
 )
 
 func subscriptionOf(topic *pb.Resource, e *pb.FilterExpression) (sub protocol.Subscription, err error) {
@@ -60,6 +53,17 @@ func subscriptionOf(topic *pb.Resource, e *pb.FilterExpression) (sub protocol.Su
 	return sub, nil
 }
 
+// sdkFaults are those of an SDK's push consumer that a response can avoid.
+type sdkFaults struct {
+	// In a FIFO batch, Go and C# continue while a failed message waits, and C++ retries it without limit.
+	breaksFIFOBatch bool
+	pausesIfEmpty   bool // for 1 s after MESSAGE_NOT_FOUND
+}
+
+func pushFaultsOf(language string) sdkFaults {
+	return sdkFaults{breaksFIFOBatch: language == "GO" || language == "DOTNET" || language == "CPP", pausesIfEmpty: language == "GO"}
+}
+
 // ReceiveMessage sends a status, the messages and the time.
 func (s *service) ReceiveMessage(q *pb.ReceiveMessageRequest, stream pb.MessagingService_ReceiveMessageServer) error {
 	ctx, cancel := s.untilClose(stream.Context())
@@ -78,10 +82,11 @@ func (s *service) ReceiveMessage(q *pb.ReceiveMessageRequest, stream pb.Messagin
 		if err != nil {
 			return err
 		}
-		// Go's push consumer continues a FIFO batch while a failed message waits, and pauses for
-		// 1 s after MESSAGE_NOT_FOUND.
-		goPush := q.AutoRenew && session.Language() == "GO" && !s.strict
-		r.OneIfFIFO, r.Connection = goPush, conn.id
+		var faults sdkFaults
+		if q.AutoRenew && s.policy.AvoidSDKFaults {
+			faults = pushFaultsOf(session.Language())
+		}
+		r.OneIfFIFO, r.Connection = faults.breaksFIFOBatch, conn.id
 		err = session.Receive(ctx, r, func(d proxy.Delivery) error {
 			if s.unread.Load() >= maxUnread || conn.unread.Load() >= maxConnectionUnread {
 				return proxy.ErrNoRoom
@@ -101,7 +106,7 @@ func (s *service) ReceiveMessage(q *pb.ReceiveMessageRequest, stream pb.Messagin
 		case begun:
 		case s.closing.Err() != nil:
 			return refuse(pb.Code_INTERNAL_SERVER_ERROR, "the endpoint is closing")
-		case err == nil && !goPush:
+		case err == nil && !faults.pausesIfEmpty:
 			return refuse(pb.Code_MESSAGE_NOT_FOUND, "no new message")
 		}
 		return err
@@ -125,8 +130,8 @@ func (s *service) receiveOf(ctx context.Context, q *pb.ReceiveMessageRequest) (r
 		return r, refuse(pb.Code_BAD_REQUEST, "the batch size is %d, must be at least 1", r.Max)
 	}
 	least := time.Millisecond
-	if s.strict {
-		least = strictMinInvisible
+	if !s.policy.Lenient {
+		least = proxy.ApacheMinInvisible
 	}
 	if !r.Renew {
 		if err := checkInvisible(r.Invisible, least); err != nil {
@@ -137,16 +142,20 @@ func (s *service) receiveOf(ctx context.Context, q *pb.ReceiveMessageRequest) (r
 	return r, err
 }
 
+// checkInvisible begins its texts with Apache's phrases, which tests of applications match.
 func checkInvisible(d, least time.Duration) error {
-	if d < least || d > maxInvisible {
-		return refuse(pb.Code_ILLEGAL_INVISIBLE_TIME, "the invisible time is %v, must be %v to %v", d, least, maxInvisible)
+	switch {
+	case d < least:
+		return refuse(pb.Code_ILLEGAL_INVISIBLE_TIME, "the invisibleTime is too small: it is %v, must be %v to %v", d, least, maxInvisible)
+	case d > maxInvisible:
+		return refuse(pb.Code_ILLEGAL_INVISIBLE_TIME, "the invisibleTime is too large: it is %v, must be %v to %v", d, least, maxInvisible)
 	}
 	return nil
 }
 
 // waitOf returns how long a receive waits. It always ends before the call's deadline.
 func (s *service) waitOf(ctx context.Context, asked *durationpb.Duration) (time.Duration, error) {
-	wait, left := asked.AsDuration(), maxWait+sdkTimeout
+	wait, left := asked.AsDuration(), s.policy.MaxWait+sdkTimeout
 	deadline, limited := ctx.Deadline()
 	if limited {
 		left = time.Until(deadline)
@@ -154,18 +163,15 @@ func (s *service) waitOf(ctx context.Context, asked *durationpb.Duration) (time.
 	switch {
 	case wait < 0:
 		return 0, refuse(pb.Code_ILLEGAL_POLLING_TIME, "the long polling timeout is %v, must not be negative", wait)
-	case s.strict && left < strictMinWait:
-		return 0, refuse(pb.Code_ILLEGAL_POLLING_TIME, "the call's deadline is in %v, and a receive needs at least %v: wait longer", left.Round(time.Millisecond), strictMinWait)
+	case !s.policy.Lenient && left < proxy.ApacheMinWait:
+		return 0, refuse(pb.Code_ILLEGAL_POLLING_TIME, "the call's deadline is in %v, and a receive needs at least %v: wait longer", left.Round(time.Millisecond), proxy.ApacheMinWait)
 	case asked != nil:
 	case limited:
 		wait = max(left-sdkTimeout, 0)
 	default:
-		wait = strictMaxWait
+		wait = proxy.ApacheMaxWait
 	}
-	if s.strict {
-		wait = min(max(wait, strictMinWait), strictMaxWait)
-	}
-	return min(wait, maxWait, left-min(left/4, time.Second)), nil
+	return min(max(wait, s.policy.MinWait), s.policy.MaxWait, left-min(left/4, time.Second)), nil
 }
 
 // messageOf converts a stored message. Protobuf refuses strings that are not UTF-8, which

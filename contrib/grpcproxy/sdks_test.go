@@ -71,3 +71,59 @@ func TestRouteLetsPythonSendTheFirstPriority(t *testing.T) {
 		assert.NotContains(c, python.route("M").MessageQueues[0].AcceptMessageTypes, pb.MessageType_PRIORITY)
 	})
 }
+
+// assigned is the receive of a push consumer for one of its assignments.
+func assigned(queue int32) func(*pb.ReceiveMessageRequest) {
+	return func(q *pb.ReceiveMessageRequest) {
+		q.AutoRenew, q.MessageQueue.Id, q.MessageQueue.Broker = true, queue, &pb.Broker{Name: "broker-a"}
+	}
+}
+
+// A push consumer works through each response in order, so one message could stop all queues.
+func TestAFIFOAssignmentReceivesOnlyItsQueue(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
+		require.NoError(c, c.Admin().CreateGroup(c.ctx, pocketmq.GroupConfig{Name: "G", FIFO: true}))
+		for i := range 16 {
+			c.send(msg("T", fmt.Sprint(i)))
+		}
+		queuesOf := func(r received) (ids []int32) {
+			for _, m := range r.messages {
+				ids = append(ids, m.SystemProperties.QueueId)
+			}
+			return ids
+		}
+		for id := range int32(6) {
+			assert.Equal(c, []int32{id, id}, queuesOf(c.receive(assigned(id))))
+		}
+		assert.ElementsMatch(c, []int32{6, 6, 7, 7}, queuesOf(c.receive(assigned(8))), "an outdated assignment reads all queues")
+	})
+}
+
+func TestSDKsThatMishandleAFIFOBatchGetSingleMessages(t *testing.T) {
+	for language, want := range map[string][2]int{"GO": {1, 2}, "DOTNET": {1, 2}, "CPP": {1, 2}, "JAVA": {2, 2}} {
+		for i, strict := range []bool{false, true} {
+			t.Run(fmt.Sprint(language, " strict ", strict), func(t *testing.T) {
+				bubble(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}, grpcproxy.Config{Strict: strict}, func(c *client) {
+					require.NoError(c, c.Admin().CreateGroup(c.ctx, pocketmq.GroupConfig{Name: "G", FIFO: true}))
+					c.send(msg("T", "1"), msg("T", "2"))
+					c = c.as("consumer", "x-mq-language", language)
+					must(c.settings(consumerOf("G", "T")))
+					assert.Len(c, c.receive(assigned(0)).messages, want[i])
+				})
+			})
+		}
+	}
+}
+
+// Apache's end-to-end tests match these phrases.
+func TestRefusalsContainApachesPhrases(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}, grpcproxy.Config{Strict: true}, func(c *client) {
+		must(c.settings(consumerOf("G", "T")))
+		c.is(pb.Code_ILLEGAL_INVISIBLE_TIME, c.receive(invisible(9999*time.Millisecond)), "the invisibleTime is too small", "9.999s", "10s")
+		c.is(pb.Code_ILLEGAL_INVISIBLE_TIME, c.receive(invisible(12*time.Hour+time.Millisecond)), "the invisibleTime is too large", "12h0m0.001s")
+		c.send(msg("T", "m"))
+		handle := handleOf(c.receiveOne())
+		time.Sleep(time.Minute)
+		c.is(pb.Code_INVALID_RECEIPT_HANDLE, c.ack(handle), "INVALID_RECEIPT_HANDLE", "expired")
+	})
+}

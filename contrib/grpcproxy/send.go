@@ -29,9 +29,9 @@ const (
 	maxSendBytes     = 256 << 20 // of the bodies in flight
 	maxProperties    = 128
 	maxPropertyBytes = 16 << 10 // with the tag and the keys
+	maxContextBytes  = 12 << 10 // of the born host and the trace context; all properties must fit 32 KiB
 	maxMessageGroup  = 63
 	maxRecovery      = time.Hour
-	strictMaxDelay   = 24 * time.Hour
 )
 
 const propPriority = "_SYS_MSG_PRIORITY_"
@@ -144,8 +144,8 @@ func (s *service) typeOf(sys *pb.SystemProperties) (proxy.Type, error) {
 		return "", errLite()
 	case at != nil && !at.IsValid():
 		return "", refuse(pb.Code_ILLEGAL_DELIVERY_TIME, "the delivery time is invalid: %v", at.CheckValid())
-	case at != nil && s.strict && time.Until(at.AsTime()) > strictMaxDelay:
-		return "", refuse(pb.Code_ILLEGAL_DELIVERY_TIME, "the delivery time %v is more than %v ahead", at.AsTime(), strictMaxDelay)
+	case at != nil && !s.policy.Lenient && time.Until(at.AsTime()) > proxy.ApacheMaxDelay:
+		return "", refuse(pb.Code_ILLEGAL_DELIVERY_TIME, "the delivery time %v is more than %v ahead", at.AsTime(), proxy.ApacheMaxDelay)
 	case recovery < 0 || recovery > maxRecovery:
 		return "", refuse(pb.Code_BAD_REQUEST, "the transaction's recovery duration is %v, must be 0 to %v", recovery, maxRecovery)
 	case sys.GetPriority() < 0:
@@ -166,7 +166,7 @@ func checkProperties(user map[string]string, sys *pb.SystemProperties) error {
 	hasControl := func(text string) bool { return strings.ContainsFunc(text, unicode.IsControl) }
 	invalid := func(text string) bool { return isBlank(text) || hasControl(text) }
 	tag, group := sys.GetTag(), sys.GetMessageGroup()
-	size := len(tag) + len(sys.GetTraceContext()) + len(sys.BornHost)
+	size := len(tag)
 	for name, value := range user {
 		switch size += len(name) + len(value); {
 		case invalid(name) || value == "" || hasControl(value):
@@ -177,13 +177,15 @@ func checkProperties(user map[string]string, sys *pb.SystemProperties) error {
 		}
 	}
 	for _, key := range sys.Keys {
-		if size += len(key) + 1; invalid(key) {
+		if size += len(key); invalid(key) {
 			return refuse(pb.Code_ILLEGAL_MESSAGE_KEY, "key %q is blank or has a control character", clip.Name(key))
 		}
 	}
 	switch {
 	case len(user) > maxProperties || size > maxPropertyBytes:
 		return refuse(pb.Code_MESSAGE_PROPERTIES_TOO_LARGE, "the message has %d properties, which take %d bytes with its tag and keys; the limits are %d and %d: move content to the body", len(user), size, maxProperties, maxPropertyBytes)
+	case len(sys.BornHost)+len(sys.GetTraceContext()) > maxContextBytes:
+		return refuse(pb.Code_MESSAGE_PROPERTIES_TOO_LARGE, "the born host and the trace context have more than %d bytes: shorten them", maxContextBytes)
 	case tag != "" && (invalid(tag) || strings.Contains(tag, "|")):
 		return refuse(pb.Code_ILLEGAL_MESSAGE_TAG, "tag %q is blank, or has a vertical bar or a control character", clip.Name(tag))
 	case group != "" && (invalid(group) || len(group) > maxMessageGroup):

@@ -219,3 +219,19 @@ func TestInjectedFaultsReachTheClient(t *testing.T) {
 		c.is(pb.Code_PROXY_TIMEOUT, c.within(3*time.Second).trySend(msg("T", "m")), "broker-a")
 	})
 }
+
+func TestPropertiesAreCountedAsAtApache(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
+		of := func(value, host, trace int) *pb.Message {
+			m := msg("T", "m", func(p *pb.SystemProperties) {
+				p.Tag, p.Keys, p.BornHost, p.TraceContext = new("é"), []string{"a", "b"}, strings.Repeat("h", host), new(strings.Repeat("t", trace))
+			})
+			m.UserProperties = map[string]string{strings.Repeat("n", 8192): strings.Repeat("v", value)}
+			return m
+		}
+		c.send(of(8188, 255, 4096))
+		assert.Equal(c, of(8188, 0, 0).UserProperties, c.receiveOne().UserProperties)
+		c.is(pb.Code_MESSAGE_PROPERTIES_TOO_LARGE, c.trySend(of(8189, 0, 0)), "16385 bytes")
+		c.is(pb.Code_MESSAGE_PROPERTIES_TOO_LARGE, c.trySend(of(1, 255, 16<<10)), "trace context")
+	})
+}

@@ -43,7 +43,8 @@ type Config struct {
 	Listener net.Listener
 
 	// Strict behaves like Apache's proxy. Topics are not created, a topic without a message type
-	// accepts only normal messages, and Apache's limits on waits and delays apply.
+	// accepts only normal messages, and Apache's limits on waits and delays apply. The endpoint
+	// of a strict Cluster is always strict.
 	Strict bool
 
 	// MaxMessageSize is the largest body in bytes [the largest of the Cluster's brokers, or 4 MiB].
@@ -97,6 +98,7 @@ func Start(ctx context.Context, c *pocketmq.Cluster, cfg Config) (s *Server, err
 	}
 	if err := c.StartService(ctx, func(ctx context.Context, of pocketmq.ClusterConfig) (pocketmq.Service, error) {
 		cfg.Remote = &Remote{Transport: of.Transport, ACL: of.ACL, Credentials: of.Credentials, Timings: of.Timings}
+		cfg.Strict = cfg.Strict || of.Strict
 		largest := 0
 		for _, g := range of.Groups {
 			largest = max(largest, cmp.Or(g.Config.MaxMessageSize, defaultMaxMessageSize))
@@ -170,14 +172,14 @@ func start(ctx context.Context, cfg Config, nameServers func() []string) (_ *Ser
 	t, defaults := cfg.Remote.Timings, pocketmq.DefaultTimings()
 	log := cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("node", proxy.Node)
 	closing, stop := context.WithCancel(context.WithoutCancel(ctx))
-	svc := &service{strict: cfg.Strict, maxBody: cmp.Or(cfg.MaxMessageSize, defaultMaxMessageSize), log: log, closing: closing}
+	svc := &service{policy: proxy.PolicyOf(cfg.Strict), maxBody: cmp.Or(cfg.MaxMessageSize, defaultMaxMessageSize), log: log, closing: closing}
 	for _, levels := range [][]time.Duration{defaults.DelayLevels, t.DelayLevels, t.RetryLevels} {
 		if len(levels) > 0 {
 			svc.retryDelays = slices.Clone(levels)
 		}
 	}
 	svc.proxy = proxy.Start(ctx, proxy.Config{
-		NameServers: nameServers, Transport: cfg.Remote.Transport, Policy: access.NewPolicy(cfg.Remote.ACL), Credentials: cfg.Remote.account(), Strict: cfg.Strict, Logger: log,
+		NameServers: nameServers, Transport: cfg.Remote.Transport, Access: access.NewPolicy(cfg.Remote.ACL), Credentials: cfg.Remote.account(), Policy: svc.policy, Logger: log,
 		RouteRefresh: cmp.Or(max(t.RouteRefresh, 0), defaults.RouteRefresh), RouteRetry: cmp.Or(max(t.RouteRetry, 0), defaults.RouteRetry),
 		Heartbeat: t.ClientHeartbeat, ClientExpire: cmp.Or(t.ClientExpire, defaults.ClientExpire),
 	})

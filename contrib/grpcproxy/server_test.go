@@ -7,6 +7,8 @@ import (
 	"crypto/tls"
 	"fmt"
 	"log/slog"
+	"net"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
@@ -26,8 +28,10 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/contrib/console"
 	"github.com/pocketmq/pocketmq/contrib/grpcproxy"
 	"github.com/pocketmq/pocketmq/contrib/grpcproxy/grpctest"
+	"github.com/pocketmq/pocketmq/contrib/prometheus"
 	"github.com/pocketmq/pocketmq/mqtest"
 )
 
@@ -209,12 +213,59 @@ func TestTheNumberOfClientsIsLimited(t *testing.T) {
 	bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
 		beat := func(i int) response { return must(c.stub.Heartbeat(c.as(fmt.Sprint(i)).ctx, &pb.HeartbeatRequest{})) }
 		for i := range 4096 {
-			c.is(pb.Code_OK, beat(i))
+			if i%1000 == 0 {
+				c = c.reconnected()
+			}
+			must(c.as(fmt.Sprint(i)).settings(&pb.Settings{PubSub: &pb.Settings_Publishing{Publishing: new(pb.Publishing)}}))
 		}
 		c.is(pb.Code_TOO_MANY_REQUESTS, beat(4096), "4096 clients")
 		must(c.stub.NotifyClientTermination(c.as("0").ctx, &pb.NotifyClientTerminationRequest{}))
 		c.is(pb.Code_OK, beat(4096))
 	})
+}
+
+func TestIdleClientsMakeRoomForNewOnes(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
+		c.send(msg("T", "held"))
+		held, streaming := c.receiveOne(renewing), c.as("streaming")
+		must(streaming.settings(consumerOf("G", "T")))
+		for i := range 4200 {
+			page := c.as(fmt.Sprint("page", i))
+			if time.Sleep(time.Millisecond); i < 4000 {
+				require.Equal(c, pb.Code_OK, must(c.stub.Heartbeat(page.ctx, &pb.HeartbeatRequest{})).Status.Code)
+			} else {
+				page.send(msg("U", "m"))
+			}
+		}
+		time.Sleep(90 * time.Second) // longer than a message stays invisible without renewal
+		assert.Len(c, must(c.Admin().Members(c.ctx, "G")), 2)
+		c.is(pb.Code_OK, c.ack(handleOf(held)))
+	})
+}
+
+func TestBrokersListAClientWithItsProtocolAndAddress(t *testing.T) {
+	t.Parallel()
+	cluster := mqtest.Run(t, pocketmq.ClusterConfig{Transport: pocketmq.TCP("127.0.0.1")})
+	require.NoError(t, cluster.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "G", FIFO: true}))
+	socket := must(net.Dial("tcp", grpctest.Endpoint(t, cluster)))
+	conn := must(grpc.NewClient("passthrough:///socket", grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return socket, nil })))
+	defer conn.Close()
+	c := &client{T: t, Cluster: cluster, stub: pb.NewMessagingServiceClient(conn)}
+	must(c.as("consumer", "x-mq-language", "JAVA").settings(consumerOf("G", "T")))
+	must(c.as("producer", "x-mq-language", "PYTHON").settings(producerOf("T")))
+
+	assert.Equal(t, socket.LocalAddr().String(), must(cluster.Admin().Members(t.Context(), "G"))[0].Addr)
+	scrape := httptest.NewRecorder()
+	prometheus.Handler(cluster).ServeHTTP(scrape, httptest.NewRequest("GET", "/metrics", nil))
+	assert.Regexp(t, `rocketmq_consumer_connections{.*protocol_type="grpc"`, scrape.Body.String())
+	assert.Regexp(t, `rocketmq_producer_connections{.*protocol_type="grpc"`, scrape.Body.String())
+	c = c.as("consumer")
+	c.send(msg("T", "m"))
+	c.receiveOne(renewing)
+	page := httptest.NewRecorder()
+	must(console.New(cluster, console.Config{})).ServeHTTP(page, httptest.NewRequest("GET", "http://localhost/api/groups/G", nil))
+	assert.Contains(t, page.Body.String(), `"orderly":true`)
 }
 
 func TestAPushConsumerHoldsALimitedNumberOfMessages(t *testing.T) {
@@ -231,5 +282,11 @@ func TestAPushConsumerHoldsALimitedNumberOfMessages(t *testing.T) {
 		c.is(pb.Code_TOO_MANY_REQUESTS, c.receive(renewing), "16384")
 		c.is(pb.Code_OK, c.ack(handleOf(last.messages[0])))
 		c.is(pb.Code_OK, c.receive(renewing))
+	})
+}
+
+func TestTheEndpointOfAStrictClusterIsStrict(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{Strict: true}, grpcproxy.Config{}, func(c *client) {
+		c.is(pb.Code_TOPIC_NOT_FOUND, c.route("T"))
 	})
 }

@@ -33,7 +33,7 @@ const (
 type service struct {
 	pb.UnimplementedMessagingServiceServer
 	proxy       *proxy.Proxy
-	strict      bool
+	policy      proxy.Policy
 	maxBody     int
 	retryDelays []time.Duration // of a group without a retry policy
 	log         *slog.Logger
@@ -91,6 +91,9 @@ func addrOf(ctx context.Context) netip.Addr {
 
 func identityOf(ctx context.Context) (proxy.Identity, error) {
 	id := proxy.Identity{Addr: addrOf(ctx), ClientID: header(ctx, "x-mq-client-id"), Language: clip.To(header(ctx, "x-mq-language"), 32)}
+	if p, ok := peer.FromContext(ctx); ok {
+		id.From = p.Addr.String()
+	}
 	if isBlank(id.ClientID) || len(id.ClientID) > maxID {
 		return id, refuse(pb.Code_CLIENT_ID_REQUIRED, "the header x-mq-client-id has %d bytes, must be a client ID of 1 to %d", len(id.ClientID), maxID)
 	}

@@ -77,13 +77,16 @@ func codeOf(err error) pb.Code {
 	return pb.Code_INTERNAL_SERVER_ERROR
 }
 
-// merged returns the outer status of a response with one more entry.
+// merged returns the outer status of a response with one more entry. As at Apache's proxy, its
+// text has the code's name, because the SDKs show only this status.
 func merged(outer, entry *pb.Status) *pb.Status {
 	switch {
-	case outer == nil:
+	case outer == nil && entry.Code == pb.Code_OK:
 		return entry
+	case outer == nil:
+		return &pb.Status{Code: entry.Code, Message: entry.Code.String() + ": " + entry.Message}
 	case outer.Code == entry.Code:
 		return outer
 	}
-	return &pb.Status{Code: pb.Code_MULTIPLE_RESULTS, Message: "the entries have different results"}
+	return &pb.Status{Code: pb.Code_MULTIPLE_RESULTS, Message: "MULTIPLE_RESULTS: the entries have different results"}
 }

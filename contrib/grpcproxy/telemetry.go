@@ -145,7 +145,7 @@ func (s *service) completeProducer(ctx context.Context, session *proxy.Session, 
 	}
 	// The endpoint checks types in any case. A client that does so too would refuse the first
 	// message with a priority, and would take 30 s to see a changed type.
-	publishing.MaxBodySize, publishing.ValidateMessageType = int32(s.maxBody), s.strict
+	publishing.MaxBodySize, publishing.ValidateMessageType = int32(s.maxBody), !s.policy.Lenient
 	set.BackoffPolicy = exponential(3, protocol.ExponentialRetry{Initial: 10, Max: 1000, Multiplier: 2})
 	return session.Publish(ctx, topics...)
 }
@@ -171,11 +171,7 @@ func (s *service) completeConsumer(ctx context.Context, session *proxy.Session, 
 	if err != nil {
 		return err
 	}
-	wait := pushWait
-	if s.strict {
-		wait = strictMaxWait
-	}
-	subscription.Fifo, subscription.ReceiveBatchSize, subscription.LongPollingTimeout = &group.ConsumeMessageOrderly, new(int32(protocol.MaxPopMessages)), durationpb.New(wait)
+	subscription.Fifo, subscription.ReceiveBatchSize, subscription.LongPollingTimeout = &group.ConsumeMessageOrderly, new(int32(protocol.MaxPopMessages)), durationpb.New(s.policy.PushWait)
 	set.BackoffPolicy = s.retryPolicy(group, set.UserAgent)
 	return nil
 }

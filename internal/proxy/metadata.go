@@ -45,7 +45,7 @@ func (s *Session) Route(ctx context.Context, topic string) (*client.Route, []Typ
 	}
 	kind, err := s.topicType(ctx, topic, true)
 	// Python checks types until its settings arrive, which its first send can overtake.
-	if kind == Unspecified && !s.proxy.cfg.Strict && s.Language() == "PYTHON" {
+	if kind == Unspecified && s.proxy.cfg.Policy.AvoidSDKFaults && s.Language() == "PYTHON" {
 		kind = Priority
 	}
 	return route, s.accepted(kind), err
@@ -81,12 +81,12 @@ func (s *Session) Group(ctx context.Context, group, topic string) (protocol.Grou
 // accepted lists the message types of a topic. It omits Priority unless the topic has that
 // type, because older SDKs fail on a type that they do not know.
 func (s *Session) accepted(topic Type) []Type {
-	switch strict := s.proxy.cfg.Strict; {
-	case topic == Unspecified && strict:
+	switch lenient := s.proxy.cfg.Policy.Lenient; {
+	case topic == Unspecified && !lenient:
 		return []Type{Normal}
 	case topic == Unspecified || topic == Mixed:
 		return []Type{Normal, FIFO, Delay, Transaction}
-	case topic == Priority && !strict:
+	case topic == Priority && lenient:
 		return []Type{Normal, FIFO, Delay, Transaction, Priority}
 	}
 	return []Type{topic}
@@ -105,7 +105,7 @@ func (s *Session) checkType(ctx context.Context, topic string, kind Type) error 
 	switch {
 	case err != nil || slices.Contains(s.accepted(has), kind):
 		return err
-	case has == Unspecified && kind == Priority && !s.proxy.cfg.Strict:
+	case has == Unspecified && kind == Priority && s.proxy.cfg.Policy.Lenient:
 		return s.enablePriorities(ctx, topic)
 	}
 	return fmt.Errorf("%w: topic %s has type %s and accepts no %s message; use another topic, or run pocketmq topic update %s --type %s",
@@ -143,7 +143,7 @@ func (s *Session) topicType(ctx context.Context, topic string, fresh bool) (Type
 			return "", err
 		}
 		resp, err := callAny(ctx, s, topic, &protocol.GetTopicConfigRequest{Topic: topic})
-		if errors.Is(err, protocol.ErrNoRoute) && !s.proxy.cfg.Strict {
+		if errors.Is(err, protocol.ErrNoRoute) && s.proxy.cfg.Policy.Lenient {
 			return Unspecified, nil // it was deleted, and a send creates it again
 		}
 		if err != nil {
@@ -171,7 +171,7 @@ func (s *Session) freshRoute(ctx context.Context, topic string) (*client.Route, 
 	if errors.Is(err, protocol.ErrNoRoute) {
 		if absent, _ := s.client.AbsentBrokers(ctx, topic); len(absent) > 0 { // with an error, none is known to be
 			err = fmt.Errorf("%w: the brokers of topic %s are down: %s", protocol.ErrUnreachable, topic, strings.Join(absent, ", "))
-		} else if !s.proxy.cfg.Strict && !message.IsRetryTopic(topic) {
+		} else if s.proxy.cfg.Policy.Lenient && !message.IsRetryTopic(topic) {
 			route, err = s.createTopic(ctx, topic, err)
 		}
 	}

@@ -42,9 +42,9 @@ var (
 type Config struct {
 	NameServers func() []string
 	Transport   protocol.Transport
-	Policy      *access.Policy  // nil = no access control
-	Credentials acl.Credentials // of an administrator; zero without a Policy
-	Strict      bool
+	Access      *access.Policy  // nil = no access control
+	Credentials acl.Credentials // of an administrator; zero without Access
+	Policy      Policy
 	Logger      *slog.Logger
 
 	RouteRefresh, RouteRetry, Heartbeat, ClientExpire time.Duration
@@ -53,7 +53,8 @@ type Config struct {
 // Identity is what a request says of its sender.
 type Identity struct {
 	ClientID, Language string
-	Addr               netip.Addr
+	Addr               netip.Addr // invalid unless it has connected over TCP
+	From               string     // its connection's address
 	AccessKey          string
 	Signed             func(acl.Secret) bool // reports whether the request's signature matches
 }
@@ -90,30 +91,55 @@ func (p *Proxy) Close() error {
 
 // Enter authenticates a request and returns its sender's session. Call Leave afterwards.
 func (p *Proxy) Enter(id Identity) (*Session, error) {
-	caller := p.cfg.Policy.IdentifyBy(id.Addr, id.AccessKey, id.Signed)
+	caller := p.cfg.Access.IdentifyBy(id.Addr, id.AccessKey, id.Signed)
 	account, err := caller.Credentials()
 	if err != nil {
 		return nil, err
 	}
+	s, evicted, err := p.enter(id, caller, account)
+	if evicted != nil {
+		if err := evicted.close(false); err != nil {
+			evicted.log.Debug("the session of an idle gRPC client did not close cleanly", "err", err)
+		}
+	}
+	return s, err
+}
+
+// enter also returns the session that has made room, if any. The caller closes it.
+func (p *Proxy) enter(id Identity, caller *access.Caller, account acl.Credentials) (s, evicted *Session, err error) {
 	key := sessionKey{id.ClientID, account.AccessKey}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s := p.sessions[key]
-	if s == nil {
+	if s = p.sessions[key]; s == nil {
 		if len(p.sessions) >= maxSessions {
-			return nil, busy("%d clients are connected, which is the limit; close some, or start another endpoint", maxSessions)
+			if evicted = p.evictLocked(); evicted == nil {
+				return nil, nil, busy("%d clients have a stream, a running call or unacknowledged messages, which is the limit; close some, or start another endpoint", maxSessions)
+			}
 		}
 		if account.IsZero() { // a trusted address, or no access control
 			account = p.cfg.Credentials
 		}
 		if s, err = p.newSession(id, caller, account); err != nil { // it does not block
-			return nil, err
+			return nil, evicted, err
 		}
 		p.sessions[key] = s
 	}
 	s.calls++
+	s.from.Store(new(id.From))
 	s.returned() // it does not block
-	return s, nil
+	return s, evicted, nil
+}
+
+// evictLocked removes and returns the least recently used session that is only a cache, or nil.
+func (p *Proxy) evictLocked() (oldest *Session) {
+	var at sessionKey
+	for key, s := range p.sessions {
+		if s.calls == 0 && (oldest == nil || s.lastUse.Before(oldest.lastUse)) && !s.hasStream() && s.leases.count() == 0 {
+			at, oldest = key, s
+		}
+	}
+	delete(p.sessions, at) // no session has the zero key
+	return oldest
 }
 
 // Leave ends a request.

@@ -28,6 +28,7 @@ type Receive struct {
 	Group        string
 	Subscription protocol.Subscription
 	Broker       string // any broker of the topic if it has no such one
+	Queue        int    // of the client's assignment
 	Max          int
 	Invisible    time.Duration // ignored with Renew
 	Wait         time.Duration
@@ -39,7 +40,6 @@ type Receive struct {
 	OneIfFIFO bool
 
 	// With Renew, these show whether the client has got its previous response.
-	Queue      int
 	Connection uint64
 	Deadline   time.Time // of the call; zero = none
 }
@@ -83,6 +83,10 @@ func (s *Session) Receive(ctx context.Context, r Receive, deliver func(Delivery)
 	if q.Order {
 		if q.AttemptID = r.AttemptID; r.OneIfFIFO {
 			q.MaxMessages = 1
+		}
+		// The SDKs work through a response in order, so a slow message would stop other queues.
+		if r.Renew && s.proxy.cfg.Policy.SeparateQueues && s.isReadable(message.Queue{Topic: topic, BrokerName: r.Broker, QueueID: r.Queue}) {
+			q.QueueID = r.Queue
 		}
 	}
 	if r.Renew {
@@ -131,6 +135,11 @@ func (s *Session) readableBroker(ctx context.Context, topic, wanted string) (str
 	return route.Subscribe[rand.IntN(len(route.Subscribe))].BrokerName, nil
 }
 
+func (s *Session) isReadable(q message.Queue) bool {
+	route := s.client.Cached(q.Topic)
+	return route != nil && slices.Contains(route.Subscribe, q)
+}
+
 // popOnce pops q's topic, or the group's retry topic, which holds resent dead letters and the
 // failures of consumers that pull. It returns the request that it sent.
 func (s *Session) popOnce(ctx context.Context, broker string, q *protocol.PopMessageRequest, wait time.Duration) (*protocol.PopMessageRequest, *protocol.PopMessageResponse, error) {
@@ -152,7 +161,7 @@ func (s *Session) popOnce(ctx context.Context, broker string, q *protocol.PopMes
 		return err == nil && resp.HasMessages, nil // the group may have no retry topic
 	})
 	if waiting {
-		own.Topic, own.Poll, own.Expression, own.ExpressionType, own.Order, own.AttemptID = retry, 0, "", "", false, ""
+		own.Topic, own.QueueID, own.Poll, own.Expression, own.ExpressionType, own.Order, own.AttemptID = retry, protocol.AllQueues, 0, "", "", false, ""
 	}
 	resp, err := client.Call(ctx, s.client, addr, &own)
 	return &own, resp, err

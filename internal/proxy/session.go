@@ -33,8 +33,9 @@ type Session struct {
 	client   *client.Client // the producer's
 	codec    *message.Codec
 	tasks    *node.Tasks
-	detached atomic.Bool // it had a stream and has none now
-	absent   atomic.Bool // it has sent no request since its stream ended
+	from     atomic.Pointer[string] // Identity.From of its latest request
+	detached atomic.Bool            // it had a stream and has none now
+	absent   atomic.Bool            // it has sent no request since its stream ended
 
 	calls   int // running requests
 	lastUse time.Time
@@ -65,9 +66,10 @@ func (p *Proxy) newSession(id Identity, caller *access.Caller, account acl.Crede
 		proxy: p, id: id, caller: caller, log: cfg.Client.Logger, started: time.Now(), codec: message.NewCodec(),
 		publishes: make(map[string]bool), subscriptions: make(map[subscriptionKey]protocol.Subscription),
 	}
+	s.from.Store(new(id.From))
 	s.types.maxAge, s.groups.maxAge = min(sweepInterval, p.cfg.RouteRefresh), min(sweepInterval, p.cfg.RouteRefresh)
 	s.retries.maxAge = min(time.Second, p.cfg.RouteRetry)
-	if cfg.Client.HeartbeatData, cfg.Client.Peer = s.heartbeat, (*peer)(s); !p.cfg.Strict {
+	if cfg.Client.HeartbeatData, cfg.Client.Peer = s.heartbeat, (*peer)(s); p.cfg.Policy.Lenient {
 		cfg.DefaultTopicQueues = topicQueues
 	}
 	ctx := context.WithoutCancel(p.tasks.Context())
@@ -203,7 +205,7 @@ func (s *Session) announce(ctx context.Context) {
 func (s *Session) heartbeat() *protocol.HeartbeatRequest {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	q := &protocol.HeartbeatRequest{ClientID: s.id.ClientID, Language: s.id.Language}
+	q := &protocol.HeartbeatRequest{ClientID: s.id.ClientID, Language: s.id.Language, GRPCAddr: *s.from.Load()}
 	if s.stream != nil {
 		q.Producers = slices.Sorted(maps.Keys(s.publishes))
 	}

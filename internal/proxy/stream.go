@@ -39,6 +39,12 @@ func (s *Session) OpenStream(ctx context.Context) *Stream {
 	return st
 }
 
+func (s *Session) hasStream() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.stream != nil
+}
+
 // Checks delivers the brokers' checks. Pass each one to Decode.
 func (st *Stream) Checks() <-chan *protocol.CheckTransactionStateRequest { return st.checks }
 

@@ -53,6 +53,7 @@ var sdkScenarios = []sdkScenario{
 	{name: "fifo", run: fifo, group: pocketmq.GroupConfig{FIFO: true, MaxReconsume: 2}, messageType: pocketmq.MessageTypeFIFO, skip: map[string]string{
 		"Go": "the SDK continues a batch after a failure", "Node": "the SDK gives up at the first failure",
 	}},
+	{name: "fifo-queues", run: fifoQueues, group: pocketmq.GroupConfig{FIFO: true}, skip: map[string]string{"": "a response has the messages of all queues"}},
 	{name: "remoting", run: acrossProtocols, skip: map[string]string{"Node": "the proxy labels a zlib body as gzip, which the SDK cannot read"}},
 	{name: "credentials", run: credentialsAreChecked, cluster: pocketmq.ClusterConfig{ACL: &acl.Config{Accounts: []acl.Account{
 		{AccessKey: shop.AccessKey, SecretKey: shop.SecretKey, DefaultTopic: acl.Pub | acl.Sub, DefaultGroup: acl.Sub},
@@ -203,6 +204,25 @@ func fifo(r *sdkRun) {
 		got[d.fields["messageGroup"]] = append(got[d.fields["messageGroup"]], d.fields["body"])
 	}
 	assert.Equal(r, want, got)
+}
+
+// Four queues have a message each. The listener does not finish the first before it has seen all.
+func fifoQueues(r *sdkRun) {
+	want := numbered("m", 4)
+	r.producer().send(want...)
+	var first atomic.Bool
+	meanwhile := make(chan []string, 1)
+	r.start("push", nil, func(fields) bool {
+		if !first.Swap(true) {
+			for end := time.Now().Add(30 * time.Second); len(r.deliveries()) < len(want) && time.Now().Before(end); {
+				time.Sleep(100 * time.Millisecond)
+			}
+			meanwhile <- r.bodies()
+		}
+		return true
+	})
+	r.settled(len(want))
+	assert.ElementsMatch(r, want, <-meanwhile)
 }
 
 func acrossProtocols(r *sdkRun) {
