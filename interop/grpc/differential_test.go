@@ -41,7 +41,7 @@ func TestDifferentialRemoting(t *testing.T) {
 	needInstalled(t)
 	a := startApache(t, acl.Credentials{}, append([]string{"-Xmx1g"}, quickJVM...))
 	outcomes, err := wire.Run(t.Context(), wire.Server{
-		NameServer: a.nameServers[0], Asynchronous: true, Concurrency: 24,
+		NameServer: a.nameServers[0], Asynchronous: true, Concurrency: 32,
 		Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, "tcp", addr)
 		},

@@ -43,7 +43,7 @@ func (c *conn) read() {
 		}
 		c.requests <- f
 		if !f.Oneway() {
-			response := &remoting.Frame{Flag: remoting.FlagResponse, Opaque: f.Opaque, Version: remoting.Version}
+			response := &remoting.Frame{Flag: remoting.FlagResponse, Opaque: f.Opaque, Version: remoting.Version, Body: []byte("{}")}
 			if c.refuses.Load() {
 				response.Code = 1
 			}

@@ -29,6 +29,7 @@
 //	@code=10     set the frame's code; also @version, @language, @binary and @oneway
 //	+name        show this field, member, property or attribute; a.*.b is a path
 //	?name        show only whether it is present
+//	~text        show whether the remark contains this text
 //	!name        do not show it
 //
 // The other steps are "wait 3s", "close", "expect CODE 5s" for a request from the broker, and

@@ -17,9 +17,15 @@ import (
 // describe returns what a client reads in a frame: its code, the shown fields and its messages.
 func (q *request) describe(f *remoting.Frame) string {
 	words := []string{fmt.Sprint(f.Code)}
+	shown := slices.DeleteFunc(slices.Clone(q.shown), func(name string) bool {
+		if name[0] == '~' {
+			words = append(words, fmt.Sprint("remark=", strings.Contains(f.Remark, name[1:])))
+		}
+		return name[0] == '~'
+	})
 	// Clients read only the code of an error. Codes 19 to 21 are results of a pull.
 	if f.Response() && f.Code != 0 && (f.Code < 19 || f.Code > 21) {
-		return words[0]
+		return strings.Join(words, " ")
 	}
 	var records []message.View
 	for rest := f.Body; q.records && len(rest) > 0; {
@@ -29,7 +35,7 @@ func (q *request) describe(f *remoting.Frame) string {
 		}
 		records, rest = append(records, v), rest[v.Size():]
 	}
-	if q.code == 200050 || q.code == 200052 { // the order of queues is random
+	if (q.code == 200050 || q.code == 200052) && !q.orderly() { // the order of queues is random
 		slices.SortStableFunc(records, func(a, b message.View) int {
 			return cmp.Or(cmp.Compare(a.ReconsumeTimes(), b.ReconsumeTimes()), cmp.Compare(a.QueueID(), b.QueueID()))
 		})
@@ -39,10 +45,10 @@ func (q *request) describe(f *remoting.Frame) string {
 	body, _ := remoting.ParseBody(f.Body) // any other body has no members
 	properties := message.DecodeProperties(ext(f, "properties"))
 	var ofRecords []string
-	for _, shown := range q.shown {
-		name := shown[1:]
-		path := strings.Split(q.expand(name), ".")
-		value, ok := f.Ext.Get(name)
+	for _, shown := range shown {
+		path := strings.Split(shown[1:], ".")
+		name := path[len(path)-1]
+		value, ok := f.Ext.Get(path[0])
 		switch {
 		case ok:
 		case len(records) > 0:
@@ -53,7 +59,6 @@ func (q *request) describe(f *remoting.Frame) string {
 		case properties[name] != "":
 			value, ok = properties[name], true
 		case !body.Get(path[0]).Null():
-			name = path[len(path)-1]
 			if value := q.member(body, path); shown[0] == '+' || value == "null" {
 				words = append(words, name+"="+value)
 				continue
@@ -64,7 +69,7 @@ func (q *request) describe(f *remoting.Frame) string {
 	}
 	for i, v := range records {
 		if len(records) <= 6 || i == 0 || i == len(records)-1 {
-			words = append(words, q.record(v, ofRecords))
+			words = append(words, q.record(f, v, ofRecords))
 		} else if i == 1 {
 			words = append(words, fmt.Sprintf("(%d more)", len(records)-2))
 		}
@@ -84,9 +89,16 @@ func (q *request) show(shown, value string, ok bool) string {
 
 // record shows a message's body, its place, the attributes that are not 0, and the application's
 // properties: TAGS, KEYS and those that begin with a lower-case letter.
-func (q *request) record(v message.View, shown []string) string {
+func (q *request) record(f *remoting.Frame, v message.View, shown []string) string {
 	words := []string{q.text(string(v.Body())), fmt.Sprintf("%d@%d", v.QueueID(), v.QueueOffset())}
-	if topic := string(v.Topic()); topic != ext(q.frame, "topic") {
+	requested := ext(q.frame, "topic")
+	switch {
+	case q.frame.Code == 39: // a half message is in a queue that all scenarios share
+		words, requested = words[:1], q.variable("T")
+	case q.code == 200050 && !q.orderly() && v.ReconsumeTimes() > 0: // clients acknowledge it by its receipt
+		words = words[:1]
+	}
+	if topic := string(v.Topic()); topic != requested {
 		words = append(words, q.show("+topic", topic, true))
 	}
 	values := make(map[string]string)
@@ -95,7 +107,7 @@ func (q *request) record(v message.View, shown []string) string {
 			values[name] = value
 		}
 	}
-	for name, n := range map[string]int32{"flag": v.Flag(), "reconsumeTimes": v.ReconsumeTimes()} {
+	for name, n := range map[string]int32{"flag": v.Flag(), "reconsumeTimes": reconsumeTimes(f, v)} {
 		if n != 0 {
 			values[name] = fmt.Sprint(n)
 		}
@@ -105,12 +117,28 @@ func (q *request) record(v message.View, shown []string) string {
 			words = append(words, q.show("+"+q.text(name), values[name], true))
 		}
 	}
-	maps.Copy(values, map[string]string{"sysFlag": fmt.Sprint(v.SysFlag()), "bornTimestamp": fmt.Sprint(v.BornTime()), "bodyCRC": fmt.Sprint(v.BodyCRC())})
+	maps.Copy(values, map[string]string{
+		"sysFlag": fmt.Sprint(v.SysFlag()), "bornTimestamp": fmt.Sprint(v.BornTime()), "bodyCRC": fmt.Sprint(v.BodyCRC()),
+		"queueId": fmt.Sprint(v.QueueID()), "queueOffset": fmt.Sprint(v.QueueOffset()),
+	})
 	for _, name := range shown {
 		value, ok := values[name[1:]]
 		words = append(words, q.show(name, value, ok))
 	}
 	return "[" + strings.Join(words, " ") + "]"
+}
+
+func (q *request) orderly() bool { return ext(q.frame, "order") == "true" }
+
+// reconsumeTimes prefers the count in the header of an orderly pop, as Java's client does.
+func reconsumeTimes(f *remoting.Frame, v message.View) int32 {
+	for item := range strings.SplitSeq(ext(f, "orderCountInfo"), ";") {
+		count, ok := strings.CutPrefix(item, fmt.Sprintf("0 qo%d%%%d ", v.QueueID(), v.QueueOffset()))
+		if n, err := strconv.ParseInt(count, 10, 32); ok && err == nil && n > 0 {
+			return int32(n)
+		}
+	}
+	return v.ReconsumeTimes()
 }
 
 // member shows the JSON value at a path, in which "*" is every item or member. It sorts lists,

@@ -92,7 +92,7 @@ func (r *run) request(s step) (*request, error) {
 	for _, arg := range s.args {
 		f := parseField(arg)
 		switch {
-		case arg[0] == '+' || arg[0] == '?':
+		case arg[0] == '+' || arg[0] == '?' || arg[0] == '~':
 			q.shown = append(q.shown, arg)
 		case arg[0] == '!':
 			q.shown = slices.DeleteFunc(q.shown, func(name string) bool { return name[1:] == arg[1:] })

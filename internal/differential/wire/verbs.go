@@ -81,7 +81,7 @@ var verbs = map[string]verb{
 	"unregister":  {code: 35, header: "clientID=$client consumerGroup=$G -producerGroup bname=broker-a"},
 	"consumers":   {code: 38, header: "consumerGroup=$G bname=broker-a", show: "+consumerIdList"},
 	"checkconfig": {code: 46, json: []string{"clientId=$client group=$G subscriptionData=@", subscriptionJSON}},
-	"lock":        {code: 41, json: []string{lockJSON, queueJSON}, show: "+lockOKMQSet"},
+	"lock":        {code: 41, json: []string{lockJSON, queueJSON}, show: "+lockOKMQSet.*.queueId"},
 	"unlock":      {code: 42, json: []string{lockJSON, queueJSON}},
 
 	"offset":    {code: 14, header: groupHeader + " -setZeroIfNotFound", show: "+offset"},
