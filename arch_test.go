@@ -336,6 +336,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol": "long polls among the request codes",
 	},
 	"cmd/pocketmq": {
+		"internal/apache":     "the keys and defaults of strict mode",
 		"internal/vfs":        "removes the temporary directory",
 		"internal/linkfault":  "link faults with -advertise",
 		"internal/clip":       "limits files and error texts",
@@ -523,6 +524,7 @@ var goroutineOwners = map[string]string{
 // allowedCalls lists calls that library code otherwise does not make: file ->
 // call -> why.
 var allowedCalls = map[string]map[string]string{
+	"mqtest/run.go": {"os.Stderr": "the warnings of a passed test, whose log is not shown"},
 	"cluster_faults.go": {
 		"context.Background": "Kill, PowerOff and KillNameServer take no ctx: they wait for nothing but the end of another change",
 	},

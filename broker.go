@@ -120,8 +120,9 @@ type BrokerConfig struct {
 	// more lenient, so that a test finds what would fail there. It can skip messages where
 	// RocketMQ does. See docs/compatibility.md.
 	Strict bool
-	// EnabledKeys lists the features that a Strict broker has although RocketMQ turns them off
-	// by default [none]: enablePropertyFilter and recallMessageEnable. Other brokers have all.
+	// EnabledKeys lists the features that are off at a default RocketMQ, and on at yours [none]:
+	// any of enablePropertyFilter, recallMessageEnable and enableLmq. A Strict broker lacks the
+	// others. Any other broker has them, and logs a warning when they are used.
 	EnabledKeys []string
 
 	DisableAutoCreateTopic bool // refuse sends to unknown topics (autoCreateTopicEnable)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/abspath"
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
@@ -38,6 +39,7 @@ type Cluster struct {
 	compacted map[string][]string // the broker groups of each of cfg.CompactedTopics
 	wire      wiring
 	log       *slog.Logger
+	warnings  apache.Recorder
 	label     string // pprof label of all its goroutines
 	admin     *Admin
 	life      node.Lifecycle

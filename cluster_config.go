@@ -188,9 +188,7 @@ func (c *Cluster) memberConfig(g BrokerGroup, id int64) BrokerConfig {
 	cfg.NameServers = c.NameServerAddrs()
 	cfg.Transport, cfg.ACL, cfg.Credentials = c.transport, c.cfg.ACL, c.cfg.Credentials
 	cfg.Timings = cfg.Timings.over(c.cfg.Timings)
-	if cfg.Logger == nil {
-		cfg.Logger = c.cfg.Logger
-	}
+	cfg.Logger = c.warnings.Logger(cmp.Or(cfg.Logger, c.log))
 	cfg.Topics = mergeTopics(c.cfg.Topics, cfg.Topics)
 	cfg.TopicRetention = maps.Clone(c.cfg.TopicRetention)
 	maps.Copy(cfg.TopicRetention, g.Config.TopicRetention)

@@ -43,6 +43,11 @@ func (c *Cluster) CheckFaults() error {
 	return c.findUnmatched(false)
 }
 
+// Warnings describes what clients have done that would fail at a default Apache RocketMQ, each
+// mistake once per consumer group or topic, up to 1,000. The log has them too. Reset clears
+// them. It also works after Close.
+func (c *Cluster) Warnings() []string { return c.warnings.Texts() }
+
 // reportUnmatched logs and keeps the result of CheckFaults. The next cluster on the same
 // Transport does not report these names again.
 func (c *Cluster) reportUnmatched() {

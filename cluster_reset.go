@@ -43,6 +43,7 @@ func (c *Cluster) Reset(ctx context.Context) error {
 			return err
 		}
 		c.wire.faults.Reset()
+		c.warnings.Clear()
 		for _, cl := range c.startedClients() {
 			if s, ok := cl.service.(*runningService); ok {
 				s.forget()

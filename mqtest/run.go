@@ -34,6 +34,9 @@ const clusterLabel = "pocketmq-cluster"
 //     label and by their start in this module. Goroutines of other clusters, the test or
 //     other libraries do not count.
 //
+// It also prints [pocketmq.Cluster.Warnings], which do not fail the test. If you deploy on
+// Apache RocketMQ, set cfg.Strict.
+//
 // Any problem fails the test, including ErrHandlersRunning or another error from Close. A
 // failed test prints the last 1,000 lines of the cluster's log, at debug level. cfg.Logger,
 // if set, also gets the log.
@@ -102,6 +105,18 @@ func (r *run) finish(t testing.TB) {
 	}
 	r.checkGoroutines(t)
 	r.showLog(t)
+	r.showWarnings(t)
+}
+
+func (r *run) showWarnings(t testing.TB) {
+	t.Helper()
+	for _, text := range r.cluster.Warnings() {
+		if t.Failed() || testing.Verbose() {
+			t.Logf("mqtest: warning: %s", text)
+		} else { // the log of a passed test is not shown
+			fmt.Fprintf(os.Stderr, "%s: mqtest: warning: %s\n", t.Name(), text)
+		}
+	}
 }
 
 // checkStore verifies a broker's store, through the broker when it runs.

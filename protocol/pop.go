@@ -18,7 +18,7 @@ const (
 	AllQueues = -1
 	// MaxPopMessages is the largest MaxMessages of a pop or peek.
 	MaxPopMessages = 32
-	// MaxInvisible is the longest invisible time at PocketMQ's brokers.
+	// MaxInvisible is the longest invisible time of PocketMQ's consumers.
 	MaxInvisible = 24 * time.Hour
 	// MaxBatchAcks is the largest number of receipts in a BatchAckRequest.
 	MaxBatchAcks = 4096
@@ -26,15 +26,14 @@ const (
 
 // PopMessageRequest receives messages and hides them from the rest of the group until
 // they are acknowledged or Invisible has passed. Java: PopMessageRequestHeader.
-//
-// Differs: Poll counts from the request's arrival, so the client's clock is irrelevant.
 type PopMessageRequest struct {
 	Group          string
 	Topic          string
 	QueueID        int // or AllQueues
 	MaxMessages    int // 1 to MaxPopMessages
 	Invisible      time.Duration
-	Poll           time.Duration // long poll timeout; 0 = respond immediately
+	Poll           time.Duration // long poll timeout, from the request's arrival; 0 = respond immediately
+	BornTime       time.Time     // by the client's clock; optional. RocketMQ and strict brokers deliver nothing once Poll has passed since
 	FromLast       bool          // initMode 1: a group without an offset starts at the end of a queue, unless the queue still has offset 0
 	Expression     string        // tags or an SQL92 condition; "" = all messages
 	ExpressionType string        // "TAG" or "SQL92"; "" = "TAG"

@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -28,7 +29,10 @@ import (
 //	member             the fields that change when one member is absent, null or of a wrong type
 //
 // A commit that changes the file (-update) says why the new bytes are right.
-func TestJSONBodiesMatchGolden(t *testing.T) {
+// It runs in a bubble, because a default is the current time.
+func TestJSONBodiesMatchGolden(t *testing.T) { synctest.Test(t, jsonBodiesMatchGolden) }
+
+func jsonBodiesMatchGolden(t *testing.T) {
 	const file = "testdata/bodies.txt"
 	got := make(map[string]string)
 	for _, e := range examplesOf() {

@@ -3,8 +3,8 @@ package remoting
 import (
 	"cmp"
 	"strings"
+	"time"
 
-	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -68,7 +68,10 @@ func heartbeatRequest(b *binder, q *protocol.HeartbeatRequest) {
 			enum(o, "consumeType", &c.Passive, nameOfType, isPassive)
 			o.text("groupName", &c.Group)
 			enum(o, "messageModel", &c.Model, protocol.MessageModel.String, modelOf)
-			list(o, "subscriptionDataSet", &c.Subscriptions, subscription)
+			list(o, "subscriptionDataSet", &c.Subscriptions, func(o object, s *protocol.Subscription) {
+				decoded(b, &s.Version, time.Now().UnixMilli()) // the default, as in Java
+				subscription(o, s)
+			})
 			o.bool("unitMode", &c.UnitMode)
 		})
 		integer(o, "heartbeatFingerprint", &q.Fingerprint)
@@ -150,10 +153,4 @@ func subscription(o object, s *protocol.Subscription) {
 	o.texts("tagsSet", &s.Tags)
 	o.text("topic", &s.Topic)
 	decoded(o.b, &s.ExpressionType, cmp.Or(s.ExpressionType, protocol.ExpressionTag))
-	if o.decoding && s.ExpressionType == protocol.ExpressionTag && len(s.Tags) > 0 {
-		s.Codes = make([]int32, len(s.Tags))
-		for i, tag := range s.Tags {
-			s.Codes[i] = message.TagHash(tag)
-		}
-	}
 }

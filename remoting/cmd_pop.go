@@ -53,7 +53,7 @@ func popCommands() []codec {
 		define(spec{to: toBroker, traits: held},
 			func(b *binder, q *protocol.NotificationRequest) {
 				b.groupQueue(&q.Group, &q.Topic, &q.QueueID)
-				b.poll(&q.Poll, &q.Order, &q.AttemptID)
+				b.poll(&q.Poll, new(time.Time), &q.Order, &q.AttemptID)
 			},
 			func(b *binder, r *protocol.NotificationResponse) {
 				b.bool("hasMsg", &r.HasMessages)
@@ -79,7 +79,7 @@ func popRequest(b *binder, q *protocol.PopMessageRequest) {
 	b.groupQueue(&q.Group, &q.Topic, &q.QueueID)
 	b.int("maxMsgNums", &q.MaxMessages)
 	b.duration("invisibleTime", &q.Invisible)
-	b.poll(&q.Poll, &q.Order, &q.AttemptID)
+	b.poll(&q.Poll, &q.BornTime, &q.Order, &q.AttemptID)
 	initMode := 0
 	if q.FromLast {
 		initMode = 1
@@ -144,9 +144,9 @@ func (b *binder) duration(name string, v *time.Duration, p ...presence) {
 }
 
 // poll binds the fields that a pop shares with a notification.
-func (b *binder) poll(timeout *time.Duration, order *bool, attemptID *string) {
+func (b *binder) poll(timeout *time.Duration, born *time.Time, order *bool, attemptID *string) {
 	b.duration("pollTime", timeout)
-	b.constant("bornTime", "0") // RocketMQ substitutes the time of arrival
+	b.time("bornTime", born, toMillis, fromMillis, optional) // for 0, RocketMQ substitutes the time of arrival
 	b.bool("order", order)
 	b.text("attemptId", attemptID, omitZero)
 }

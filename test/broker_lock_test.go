@@ -1,6 +1,7 @@
 package pocketmq_test
 
 import (
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -29,7 +30,7 @@ func unlock(t testing.TB, conn protocol.BrokerConn, group, client string, queues
 	require.NoError(t, err)
 }
 
-func TestABrokerLocksItsOwnQueuesForOneClientEach(t *testing.T) {
+func TestABrokerLocksAQueueForOneClient(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 2}})
 		conn := dial(t, c, "broker-a")
@@ -37,8 +38,7 @@ func TestABrokerLocksItsOwnQueuesForOneClientEach(t *testing.T) {
 
 		assert.Equal(t, []pocketmq.MessageQueue{q0}, lock(t, conn, "g", "c1", q0))
 		assert.Equal(t, []pocketmq.MessageQueue{q1}, lock(t, conn, "g", "c2", q0, q1))
-		assert.Empty(t, lock(t, conn, "g", "c1", queue("T", "broker-b", 0), queue("T", "broker-a", 2), queue("T", "broker-a", -1), queue("U", "broker-a", 0)),
-			"queues that the broker does not have")
+		assert.Empty(t, lock(t, conn, "g", "c1", queue(strings.Repeat("T", 600), "broker-a", 0)), "an overlong name")
 		g, ok := c.Broker("broker-a", 0).Group("g")
 		assert.False(t, ok, "locks alone make no group: %v", g)
 

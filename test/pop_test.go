@@ -265,7 +265,7 @@ func TestPopRefusesBadRequests(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: pair(1, pocketmq.BrokerConfig{})})
 		p := newRawPopper(t, c)
 		for want, q := range map[string]protocol.PopMessageRequest{
-			"1 to 32": {MaxMessages: 33}, "time is -1s": {Invisible: -time.Second}, "time is 25h": {Invisible: 25 * time.Hour},
+			"1 to 32":    {MaxMessages: 33},
 			"queue 1 of": {QueueID: 1}, "queue -2 of": {QueueID: -2}, "attempt ID": {AttemptID: strings.Repeat("x", 129)},
 			"parse": {Expression: "a >", ExpressionType: "SQL92"}, "by XPATH": {Expression: "a", ExpressionType: "XPATH"},
 		} {

@@ -96,6 +96,18 @@ func TestTransactionFlags(t *testing.T) {
 	assert.Contains(t, printed(t, "-tx-timeout", "6s", "-tx-interval", "30s"), "transactionCheckInterval=30000\ntransactionTimeOut=6000\n")
 }
 
+func TestStrictModeHasApachesDefaultsUnlessASettingOverridesThem(t *testing.T) {
+	inDir(t, map[string]string{"b": "brokerName=a\nenablePropertyFilter=false\nrecallMessageEnable=true\ntransactionTimeOut=1000"})
+	got := printed(t, "-strict")
+	assert.Contains(t, got, "pocketmq.strict=true\n")
+	assert.Contains(t, got, "transactionCheckInterval=30000\ntransactionTimeOut=6000\n")
+	got = printed(t, "-strict", "-c", "b", "-namesrv", "127.0.0.1:0", "-enable", "enableLmq")
+	assert.Contains(t, got, "transactionTimeOut=1000\n")
+	assert.Contains(t, got, "recallMessageEnable=true\nenableLmq=true\n")
+	assert.NotContains(t, got, "enablePropertyFilter")
+	assert.Contains(t, call(t, "", "serve", "-enable", "sql").err, "want any of enablePropertyFilter")
+}
+
 func TestLocalIgnoresADisabledPropertyFilter(t *testing.T) {
 	inDir(t, map[string]string{"off": "enablePropertyFilter=false", "on": "enablePropertyFilter=true"})
 	got := call(t, "", "serve", "-print-config", "-local", "-c", "off")

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/ha"
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -105,6 +106,7 @@ type brokerSpec struct {
 	haHost           netip.Addr
 	commitLog        string
 	slaveRead, trace bool
+	disabled         []string // feature keys that are false
 }
 
 func newBrokerSpec(origin string) *brokerSpec {
@@ -134,8 +136,9 @@ func (b *brokerSpec) keys(ctx context.Context) []key {
 		limitKey("pocketmq.cacheBytes", "CacheBytes", &c.CacheBytes, store.DefaultCacheBytes),
 		b.fileSizeKey(),
 		sizeKey("maxMessageSize", "MaxMessageSize", &c.MaxMessageSize, 4<<20),
-		countKey("maxTransferCountOnMessageInMemory", "MaxPullMessages", &c.MaxPullMessages, 1024).printedIf(c.MaxPullMessages != 0),
+		countKey("maxTransferCountOnMessageInMemory", "MaxPullMessages", &c.MaxPullMessages, apache.PolicyOf(c.Strict, nil).MaxPullMessages).printedIf(c.MaxPullMessages != 0),
 
+		boolKey("pocketmq.strict", "Strict", &c.Strict).printedIf(c.Strict),
 		negatedKey("autoCreateTopicEnable", &c.DisableAutoCreateTopic),
 		negatedKey("autoCreateSubscriptionGroup", &c.DisableAutoCreateGroup),
 		countKey("defaultTopicQueueNums", "DefaultTopicQueues", &c.DefaultTopicQueues, defaultQueues),
@@ -154,8 +157,26 @@ func (b *brokerSpec) keys(ctx context.Context) []key {
 			func() string { return strings.Join(c.UpdatableKeys, ";") }},
 	}
 	keys = append(keys, b.replicationKeys()...)
-	keys = append(keys, timingKeys(&c.Timings)...)
+	keys = append(keys, timingKeys(&c.Timings, apache.PolicyOf(c.Strict, nil))...)
+	for _, name := range apache.Keys() {
+		keys = append(keys, b.featureKey(name))
+	}
 	return append(keys, unsupportedBrokerKeys()...)
+}
+
+// featureKey is one of apache.Keys.
+func (b *brokerSpec) featureKey(name string) key {
+	return key{name, "", func(text string) error {
+		on, err := parseBool(text)
+		same := func(other string) bool { return other == name }
+		b.cfg.EnabledKeys, b.disabled = slices.DeleteFunc(b.cfg.EnabledKeys, same), slices.DeleteFunc(b.disabled, same)
+		if on {
+			b.cfg.EnabledKeys = append(b.cfg.EnabledKeys, name)
+		} else {
+			b.disabled = append(b.disabled, name)
+		}
+		return err
+	}, func() string { return "true" }}.printedIf(slices.Contains(b.cfg.EnabledKeys, name))
 }
 
 func (b *brokerSpec) replicationKeys() []key {
@@ -176,7 +197,7 @@ func (b *brokerSpec) replicationKeys() []key {
 	}
 }
 
-func timingKeys(t *pocketmq.Timings) []key {
+func timingKeys(t *pocketmq.Timings, policy apache.Policy) []key {
 	all := pocketmq.DefaultTimings().With(*t)
 	ms := func(name, field string, v *time.Duration, effective time.Duration) key {
 		return durationKey(name, "Timings."+field, v, effective, time.Millisecond)
@@ -195,8 +216,8 @@ func timingKeys(t *pocketmq.Timings) []key {
 		ms("haMaxTimeSlaveNotCatchup", "HAMaxLag", &t.HAMaxLag, all.HAMaxLag),
 		ms("brokerHeartbeatInterval", "LeaseRenew", &t.LeaseRenew, all.LeaseRenew),
 		ms("controllerHeartBeatTimeoutMills", "LeaseExpire", &t.LeaseExpire, all.LeaseExpire),
-		ms("transactionCheckInterval", "TransactionScan", &t.TransactionScan, all.TransactionScan),
-		ms("transactionTimeOut", "TransactionImmunity", &t.TransactionImmunity, all.TransactionImmunity),
+		ms("transactionCheckInterval", "TransactionScan", &t.TransactionScan, policy.TransactionScan),
+		ms("transactionTimeOut", "TransactionImmunity", &t.TransactionImmunity, policy.TransactionImmunity),
 		ms("compactionScheduleInternal", "Compaction", &t.Compaction, all.Compaction),
 	}
 }
@@ -221,8 +242,7 @@ func unsupportedBrokerKeys() []key {
 		fixedKey("msgTraceTopicName", message.TraceTopic, "create another trace topic with pocketmq.topics"),
 	}
 	for _, name := range []string{
-		"enablePropertyFilter", "longPollingEnable", "messageIndexEnable", "timerWheelEnable",
-		"recallMessageEnable", "useServerSideResetOffset", "enableCompaction", "enableLmq", "enableMultiDispatch",
+		"longPollingEnable", "messageIndexEnable", "timerWheelEnable", "useServerSideResetOffset", "enableCompaction", "enableMultiDispatch",
 	} {
 		keys = append(keys, fixedKey(name, "true", always))
 	}
@@ -391,6 +411,8 @@ func (b *brokerSpec) resolve() error {
 		return errors.New("storePathCommitLog must be the directory commitlog in storePathRootDir: remove the key")
 	case c.SlaveReadBytes > 0 && !b.slaveRead:
 		return errors.New("pocketmq.slaveReadBytes needs slaveReadEnable=true")
+	case len(b.disabled) > 0 && !c.Strict:
+		return fmt.Errorf("%s=false needs -strict: otherwise the feature is always on; remove the key", b.disabled[0])
 	}
 	if !b.host.IsValid() {
 		b.host = hostFor(b.advertise)
@@ -445,7 +467,7 @@ func (b *brokerSpec) haAddr() string { return netip.AddrPortFrom(b.host, uint16(
 // sharedConfig returns the settings that a Cluster takes for a whole group.
 func (b *brokerSpec) sharedConfig() pocketmq.BrokerConfig {
 	c := b.cfg
-	c.Cluster, c.Name, c.ID, c.Dir, c.NameServers = "", "", 0, "", nil
+	c.Cluster, c.Name, c.ID, c.Dir, c.NameServers, c.Strict = "", "", 0, "", nil, false
 	if b.advertise.IsValid() {
 		c.AdvertiseAddr = b.advertise.String()
 	}
@@ -455,7 +477,7 @@ func (b *brokerSpec) sharedConfig() pocketmq.BrokerConfig {
 // ownConfig returns the config of a broker that runs outside a Cluster.
 func (b *brokerSpec) ownConfig(dir string, nameServers []string, t pocketmq.Transport) pocketmq.BrokerConfig {
 	c := b.sharedConfig()
-	c.Cluster, c.Name, c.ID, c.Dir = b.cfg.Cluster, b.cfg.Name, b.cfg.ID, cmp.Or(b.cfg.Dir, dir)
+	c.Cluster, c.Name, c.ID, c.Dir, c.Strict = b.cfg.Cluster, b.cfg.Name, b.cfg.ID, cmp.Or(b.cfg.Dir, dir), b.cfg.Strict
 	c.Addr, c.HAAddr, c.NameServers, c.Transport = b.addr().String(), b.haAddr(), b.cfg.NameServers, t
 	if c.NameServers == nil {
 		c.NameServers = nameServers

@@ -34,6 +34,8 @@ func (s *settings) fitsCluster(ctx context.Context) error {
 			switch first := s.brokers[0]; {
 			case b.cfg.Cluster != first.cfg.Cluster:
 				return fmt.Errorf("%s and %s differ in brokerClusterName", first.origin, b.origin)
+			case b.cfg.Strict != first.cfg.Strict:
+				return fmt.Errorf("%s and %s differ in pocketmq.strict", first.origin, b.origin)
 			case b.cfg.ID != int64(id):
 				return fmt.Errorf("%s has no broker %d: add its file, or number the members from 0", b.cfg.Name, id)
 			case b.cfg.NameServers != nil && !s.namesOwnServers(ctx, b.cfg.NameServers):
@@ -81,7 +83,7 @@ func differingKey(ctx context.Context, a, b *brokerSpec) string {
 // clusterConfig expresses settings that fit a Cluster.
 func (s *settings) clusterConfig(dir string, t pocketmq.Transport) pocketmq.ClusterConfig {
 	cfg := pocketmq.ClusterConfig{Name: s.brokers[0].cfg.Cluster, Dir: dir, Transport: t, Timings: pocketmq.Timings{BrokerScan: s.nameServers[0].scan}}
-	cfg.ACL, cfg.Credentials = s.acl, s.process.credentials
+	cfg.ACL, cfg.Credentials, cfg.Strict = s.acl, s.process.credentials, s.brokers[0].cfg.Strict
 	for _, n := range s.nameServers {
 		cfg.NameServerAddrs = append(cfg.NameServerAddrs, n.addr().String())
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/apache"
 )
 
 // maxSlaves limits the slaves of a group, as the library does.
@@ -96,9 +97,19 @@ func (f *serveFlags) define(cmd *cobra.Command) {
 	flags.Func("topic", "create a `TOPIC`, NAME[:QUEUES], on each group; repeatable (default: 8 queues). Other topics are created by their first send", func(text string) error {
 		return parseTopics(text, f.topics)
 	})
+	flags.BoolFunc("strict", "behave like a default Apache RocketMQ 5.5 wherever PocketMQ is more lenient, so that tests find what would fail there. Implies -grpc-strict", setKey("pocketmq.strict"))
+	flags.Func("enable", "turn on `KEYS` that your Apache RocketMQ has on: "+strings.Join(apache.Keys(), ", ")+". Otherwise -strict lacks these features, and the default mode warns about them", func(text string) error {
+		for _, name := range splitList(text) {
+			if !slices.Contains(apache.Keys(), name) {
+				return fmt.Errorf("want any of %s", strings.Join(apache.Keys(), ", "))
+			}
+			f.ofBrokers = append(f.ofBrokers, assignment{name, "true"})
+		}
+		return nil
+	})
 	keyFlag("levels", "", "messageDelayLevel", `delay `+"`LEVELS`"+` for delayed messages and retries (default: "1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h")`)
-	keyFlag("tx-timeout", "", "transactionTimeOut", "check an open transaction once it is `TIME` old; RocketMQ's default is 6s (default: 60s)")
-	keyFlag("tx-interval", "", "transactionCheckInterval", "look for transactions to check every `TIME`; RocketMQ 5's default is 30s (default: 60s)")
+	keyFlag("tx-timeout", "", "transactionTimeOut", "check an open transaction once it is `TIME` old (default: 60s; with -strict 6s)")
+	keyFlag("tx-interval", "", "transactionCheckInterval", "look for transactions to check every `TIME` (default: 60s; with -strict 30s)")
 
 	flags.Func("dir", "keep data in `DIR` (default: temporary, removed on exit)", func(text string) error {
 		if f.ofProcess = append(f.ofProcess, assignment{"pocketmq.dir", text}); text == "" {

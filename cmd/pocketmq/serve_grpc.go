@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -48,7 +49,7 @@ func (g *grpcFlags) start(ctx context.Context, c *pocketmq.Cluster, cfg grpcprox
 	if err != nil {
 		return nil, fmt.Errorf("-grpc %v: %w; choose another address, or port 0", g.addr, err)
 	}
-	cfg.Listener, cfg.Strict = listener, g.strict
+	cfg.Listener, cfg.Strict = listener, cfg.Strict || g.strict
 	server, err := grpcproxy.Start(context.WithoutCancel(ctx), c, cfg)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("-grpc %v: %w", g.addr, err), listener.Close())
@@ -62,10 +63,12 @@ func (g *grpcFlags) start(ctx context.Context, c *pocketmq.Cluster, cfg grpcprox
 
 // grpcConfig gives the endpoint the servers' TLS and, without a Cluster, what that would tell it.
 func (s *settings) grpcConfig(run *servers, log *slog.Logger) grpcproxy.Config {
-	cfg := grpcproxy.Config{TLS: s.tcp.TLS, ServerTLS: s.tcp.ServerTLS, Logger: log}
+	cfg := grpcproxy.Config{TLS: s.tcp.TLS, ServerTLS: s.tcp.ServerTLS}
+	cfg.Strict = slices.ContainsFunc(s.brokers, func(b *brokerSpec) bool { return b.cfg.Strict })
 	if run.cluster != nil {
 		return cfg
 	}
+	cfg.Logger = log
 	cfg.Remote = &grpcproxy.Remote{NameServers: run.nameServerAddrs(), Transport: run.transport, ACL: s.acl}
 	if s.acl != nil {
 		cfg.Remote.Credentials = s.process.credentials

@@ -225,6 +225,9 @@ func topicUpdateCommand(f *clientFlags) *cobra.Command {
 				MessageType: cmp.Or(change.MessageType, pocketmq.MessageType(old.Config.Attributes.Map()["message.type"])),
 				Retention:   cmp.Or(change.Retention, retentionOf(old.Config.Attributes)),
 			}
+			if t.Perm == 0 || t.ReadQueues == 0 || t.WriteQueues == 0 { // CreateTopic would take its defaults
+				return fmt.Errorf("topic %s is out of service on %s, with no permissions or no queues: give --perm and --queues too", t.Name, name)
+			}
 			if cmd.Flags().Changed("order") {
 				t.Order = change.Order
 			}

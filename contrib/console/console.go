@@ -111,6 +111,7 @@ func New(cluster *pocketmq.Cluster, cfg Config) (*Console, error) {
 	query(c, "groups", c.groupSettings)
 	query(c, "brokers/{group}/{id}/settings", c.brokerSettings)
 	query(c, "faults", c.listFaults)
+	query(c, "warnings", c.warnings)
 	wait(c, "faults/{id}", c.awaitFault)
 	wait(c, "topics/{topic}/all-messages", c.allMessages)
 	wait(c, "groups/{group}/all-dead-letters", c.allDeadLetters)

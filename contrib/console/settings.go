@@ -110,6 +110,9 @@ func (c *Console) updateTopic(ctx context.Context, r *http.Request, q topicChang
 	}
 	names := slices.Sorted(maps.Keys(configs))
 	for _, name := range names {
+		if old := configs[name]; old.Perm == 0 || q.Queues == nil && (old.ReadQueues == 0 || old.WriteQueues == 0 && q.WriteQueues == nil) { // CreateTopic would take its defaults
+			return partial{}, refuse(http.StatusConflict, "the topic is out of service on %s, with no permissions or no queues: use pocketmq topic update", name)
+		}
 		if read := *cmp.Or(q.Queues, new(configs[name].ReadQueues)); q.WriteQueues != nil && *q.WriteQueues > read {
 			return partial{}, refuse(http.StatusBadRequest, "writeQueues is %d, but consumers read only %d queues of %s: raise queues too", *q.WriteQueues, read, name)
 		}

@@ -59,6 +59,14 @@ func (c *Console) deleteGroup(ctx context.Context, r *http.Request, _ none) (par
 	return c.missing(), c.cluster.Admin().DeleteGroup(ctx, r.PathValue("group"))
 }
 
+type warningList struct {
+	Warnings []string `json:"warnings"`
+}
+
+func (c *Console) warnings(context.Context, *http.Request) (warningList, error) {
+	return warningList{append([]string{}, c.cluster.Warnings()...)}, nil
+}
+
 // resetCluster warns of the faults that had no effect, for which mqtest would fail the test.
 func (c *Console) resetCluster(ctx context.Context, _ *http.Request, _ none) (partial, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout) // a caller that leaves must not leave servers down

@@ -11,10 +11,20 @@ import (
 const (
 	KeyPropertyFilter = "enablePropertyFilter"
 	KeyRecall         = "recallMessageEnable"
+	KeyLightQueues    = "enableLmq"
 )
 
-// Keys lists the keys that turn on a feature in strict mode.
-func Keys() []string { return []string{KeyPropertyFilter, KeyRecall} }
+// Keys lists the keys that enable a Feature.
+func Keys() []string { return []string{KeyPropertyFilter, KeyRecall, KeyLightQueues} }
+
+// Feature is the state of a feature that RocketMQ's broker has only with a key.
+type Feature uint8
+
+const (
+	Enabled Feature = iota
+	Warned          // it works, with a warning
+	Disabled
+)
 
 // Policy is the behaviour of a broker in one mode. A true switch means RocketMQ's behaviour.
 type Policy struct {
@@ -22,20 +32,19 @@ type Policy struct {
 	MaxPullMessages                      int
 	TransactionScan, TransactionImmunity time.Duration
 
-	NoSQLFilters bool
-	NoRecall     bool
+	SQLFilters, Recall, LightQueues Feature
 
 	InvalidBody         protocol.Code // for a send whose body is empty, or whose batch is too large
 	DropEmptyProperties bool
 	IgnoreDelayInBatch  bool // of one of its messages
 	IgnoreWritePerm     bool // of a topic: only its route stops producers
 	KeepReadQueues      bool // after a send to a write queue beyond them
-	RefuseLateCommit    bool // of a transaction, after its own immunity time
+	RefuseLateDecision  bool // of a transaction, after its own immunity time
 
 	GroupFilter          bool // the group's newest subscription filters the pulls of all members
 	OnlyCodes            bool // only the hashes of a subscription select tags
 	ListConnections      bool // a consumer list has a client ID once per connection
-	NoOffsetInEmptyQueue bool
+	ClientChoosesStart   bool // in a queue without an offset, unless that has its first message
 	NegativeCommitErases bool
 	DropOverduePops      bool // whose poll time has ended by the client's clock
 	AcceptInvalidAck     bool // it succeeds without effect
@@ -43,13 +52,20 @@ type Policy struct {
 
 // PolicyOf returns the policy of a mode. enabled is a subset of Keys.
 func PolicyOf(strict bool, enabled []string) Policy {
-	if !strict {
-		return Policy{MaxPullMessages: 1024, TransactionScan: time.Minute, TransactionImmunity: time.Minute, InvalidBody: protocol.MessageIllegal}
+	p, unset := Policy{MaxPullMessages: 1024, TransactionScan: time.Minute, TransactionImmunity: time.Minute, InvalidBody: protocol.MessageIllegal}, Warned
+	if strict {
+		p, unset = Policy{
+			MaxPullMessages: 32, TransactionScan: 30 * time.Second, TransactionImmunity: 6 * time.Second,
+			InvalidBody: protocol.SystemError, DropEmptyProperties: true, IgnoreDelayInBatch: true, IgnoreWritePerm: true, KeepReadQueues: true, RefuseLateDecision: true,
+			GroupFilter: true, OnlyCodes: true, ListConnections: true, ClientChoosesStart: true, NegativeCommitErases: true, DropOverduePops: true, AcceptInvalidAck: true,
+		}, Disabled
 	}
-	return Policy{
-		MaxPullMessages: 32, TransactionScan: 30 * time.Second, TransactionImmunity: 6 * time.Second,
-		NoSQLFilters: !slices.Contains(enabled, KeyPropertyFilter), NoRecall: !slices.Contains(enabled, KeyRecall),
-		InvalidBody: protocol.SystemError, DropEmptyProperties: true, IgnoreDelayInBatch: true, IgnoreWritePerm: true, KeepReadQueues: true, RefuseLateCommit: true,
-		GroupFilter: true, OnlyCodes: true, ListConnections: true, NoOffsetInEmptyQueue: true, NegativeCommitErases: true, DropOverduePops: true, AcceptInvalidAck: true,
+	feature := func(key string) Feature {
+		if slices.Contains(enabled, key) {
+			return Enabled
+		}
+		return unset
 	}
+	p.SQLFilters, p.Recall, p.LightQueues = feature(KeyPropertyFilter), feature(KeyRecall), feature(KeyLightQueues)
+	return p
 }

@@ -9,19 +9,11 @@ import (
 	"github.com/pocketmq/pocketmq/internal/clip"
 )
 
-// LogKey is the attribute by which mqtest and the test kits recognize a warning. Its value names
-// the mistake.
+// LogKey is the attribute that marks a warning in a log. Its value names the mistake.
 const LogKey = "mistake"
 
 // maxWarnings limits the memory of one Warnings. Further mistakes are not logged.
 const maxWarnings = 1000
-
-// Mistake is something that works here and fails at Apache RocketMQ.
-type Mistake struct {
-	Name string // stable, such as "sql-filter"
-	Of   string // what makes it: "group" or "topic"
-	Text string // the mistake, its effect at Apache, and the fix
-}
 
 // Warnings logs each mistake once per group or topic. It is safe for concurrent use.
 type Warnings struct {
@@ -53,8 +45,17 @@ func (w *Warnings) Warn(m Mistake, subject string, details ...slog.Attr) {
 	w.seen[key] = struct{}{}
 	w.mu.Unlock()
 	if !seen {
-		w.log.Warn(m.Text, LogKey, m.Name, m.Of, clip.Name(key.subject), slog.GroupAttrs("", slices.Clone(details)...))
+		// Recorder relies on the order. A group without a name is inlined.
+		w.log.Warn(m.Text, LogKey, m.Name, m.Of, clip.Name(key.subject), slog.GroupAttrs("", slices.Clone(details)...), "advice", m.Advice)
 	}
+}
+
+// Use reports whether a group or topic may use a feature, and warns if the feature calls for it.
+func (w *Warnings) Use(f Feature, m Mistake, subject string) bool {
+	if f == Warned {
+		w.Warn(m, subject)
+	}
+	return f != Disabled
 }
 
 // Forget lets every mistake be logged again.

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/memnet"
@@ -28,7 +29,7 @@ func startBroker(t *testing.T) (*Broker, protocol.BrokerConn) {
 		},
 		Metadata:       metadata.Config{Dir: filepath.Join(dir, "config"), NoSync: true, Topics: map[string]int{"T": 1}, AutoCreate: true, DefaultQueues: 8, DelayLevels: 1},
 		Replication:    replication.Config{GroupSize: 1},
-		MaxMessageSize: 1 << 20, MaxPullMessages: 32, Transport: network, Events: memberEvents{},
+		MaxMessageSize: 1 << 20, MaxPullMessages: 32, Policy: apache.PolicyOf(false, nil), Transport: network, Events: memberEvents{},
 		RegisterInterval: time.Minute, PersistInterval: time.Minute, ClientScan: time.Minute, ClientExpire: time.Hour, TransactionScan: time.Minute, CompactionInterval: time.Minute,
 	})
 	require.NoError(t, err)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/settings"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -24,6 +25,7 @@ const maxHours = 100 * 365 * 24
 // that RocketMQ's brokers can lack. The features must exist.
 func (b *Broker) settings() *settings.Table {
 	cfg, on := &b.cfg, settings.Fixed("true")
+	feature := func(f apache.Feature) settings.Key { return settings.Fixed(strconv.FormatBool(f != apache.Disabled)) }
 	flush := "ASYNC_FLUSH"
 	if cfg.Store.SyncFlush {
 		flush = "SYNC_FLUSH"
@@ -39,8 +41,8 @@ func (b *Broker) settings() *settings.Table {
 		"slaveReadEnable":       settings.Fixed(strconv.FormatBool(cfg.SlaveReadBytes > 0)),
 
 		"autoCreateSubscriptionGroup":   settings.Fixed(strconv.FormatBool(!cfg.Metadata.NoAutoGroups)),
-		"enablePropertyFilter":          on,
-		"recallMessageEnable":           on,
+		apache.KeyPropertyFilter:        feature(cfg.Policy.SQLFilters),
+		apache.KeyRecall:                feature(cfg.Policy.Recall),
 		protocol.SettingServerSideReset: on,
 		protocol.SettingTimers:          on,
 
@@ -56,6 +58,9 @@ func (b *Broker) settings() *settings.Table {
 	}
 	if cfg.Siblings != nil {
 		keys["brokerGroupsWithoutMaster"] = settings.Key{Get: b.siblingsDown}
+	}
+	if cfg.Policy.LightQueues == apache.Disabled {
+		keys[apache.KeyLightQueues] = feature(apache.Disabled)
 	}
 	if cfg.Metadata.KeepUnconsumed {
 		keys["keepUnconsumed"] = on

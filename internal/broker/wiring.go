@@ -137,6 +137,11 @@ func (b *Broker) wireCore() error {
 			b.pop.GroupChanged(group)
 		},
 		Missed: func(group, topic string, messages int64) { b.retention.Missed(group, topic, messages) },
+		TopicChanged: func(topic string) {
+			if b.serving.Load() {
+				b.clients.TopicChanged(topic)
+			}
+		},
 		TopicDropped: func(topic string) {
 			b.locks.DropTopic(topic)
 			b.pullers.DeleteTopic(topic)
@@ -156,7 +161,7 @@ func (b *Broker) wireFeatures() {
 	cfg := &b.cfg
 	b.origin = origin.Of(b.env.Cluster)
 	b.stats.OriginBytes = len(b.origin)
-	log, scanner := b.wireLogState(), scan.New(b.env.Log, b.replica.Get, b.origin)
+	log, scanner := b.wireLogState(), scan.New(b.env.Log, b.replica.Get, b.origin, cfg.Policy.OnlyCodes)
 	b.send = send.New(b.env, b.mux, send.Config{
 		Addr: b.addr, MaxMessageSize: settings.NewValue(cfg.MaxMessageSize), DelayLevels: len(cfg.Store.DelayLevels), FlushTimeout: cfg.Store.FlushTimeout,
 		Storage: b.storage, Meta: b.meta, Replica: b.replica, Locks: b.locks, Members: b.members,

@@ -47,6 +47,13 @@ paths:
       responses:
         "200": {$ref: "#/components/responses/EventList"}
         default: {$ref: "#/components/responses/Error"}
+  /api/warnings:
+    get:
+      operationId: warnings
+      summary: List what clients have done since the last reset that would fail at a default Apache RocketMQ.
+      responses:
+        "200": {$ref: "#/components/responses/WarningList"}
+        default: {$ref: "#/components/responses/Error"}
   /api/reset:
     post:
       operationId: resetCluster
@@ -503,6 +510,7 @@ components:
     Consumer: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/Consumer"}}}}
     Empty: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/Empty"}}}}
     EventList: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/EventList"}}}}
+    WarningList: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/WarningList"}}}}
     Fault: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/Fault"}}}}
     FaultList: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/FaultList"}}}}
     Forwarded: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/Forwarded"}}}}
@@ -1041,6 +1049,11 @@ components:
         lagUnknown: {type: string, description: Why lag is only the known part.}
         acked: {type: integer, format: int64, description: Popped messages that were acknowledged.}
         outByBroker: {type: object, additionalProperties: {type: integer, format: int64}}
+    WarningList:
+      type: object
+      required: [warnings]
+      properties:
+        warnings: {type: array, items: {type: string}}
     EventList:
       type: object
       required: [events]

@@ -2,6 +2,7 @@ package clients
 
 import (
 	"context"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -44,6 +45,7 @@ type Handlers struct {
 	env       node.Env
 	conflicts subscriptionConflicts
 	skipped   skipLog
+	deleted   sync.Map     // the names of deleted topics that still have subscribers
 	directs   atomic.Int64 // ConsumeMessageDirectly requests in flight
 }
 
@@ -64,6 +66,7 @@ func (h *Handlers) SessionClosed(id uint64) { h.membersChanged(h.Members.ConnClo
 // Expire drops unresponsive clients and expired locks. Java: ClientHousekeepingService.
 func (h *Handlers) Expire(now time.Time) {
 	h.membersChanged(h.Members.Expire(now, h.ClientExpire))
+	h.forgetDeletedTopics()
 	if h.Locks.Sweep(now) == queuelock.MaxLocks {
 		h.env.Log.Warn("queue lock limit reached: new orderly consumers wait until others close", "locks", queuelock.MaxLocks)
 	}

@@ -8,7 +8,6 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/queuelock"
 	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -19,20 +18,12 @@ func (h *Handlers) handleLocks(mux node.Mux) {
 
 // lockQueues grants or renews an orderly consumer's locks. The response omits
 // queues that another member holds. Java: AdminBrokerProcessor.lockBatchMQ.
-//
-// Differs: queues that do not exist are not locked, which limits the table's size.
+// A queue need not exist.
 func (h *Handlers) lockQueues(_ context.Context, _ *node.Session, q *protocol.LockQueuesRequest) (*protocol.LockQueuesResponse, error) {
 	if err := h.checkLockOwner(q.Group, q.ClientID); err != nil {
 		return nil, err
 	}
-	existing := make([]message.Queue, 0, len(q.Queues))
-	for _, mq := range q.Queues {
-		topic, ok := h.Meta.Topics.Get(mq.Topic)
-		if ok && mq.BrokerName == h.env.Name && mq.QueueID >= 0 && mq.QueueID < topic.ReadQueues {
-			existing = append(existing, mq)
-		}
-	}
-	locked := h.Locks.Lock(q.Group, q.ClientID, existing, time.Now())
+	locked := h.Locks.Lock(q.Group, q.ClientID, q.Queues, time.Now())
 	h.env.Watch.Changed(q.Group)
 	return &protocol.LockQueuesResponse{Locked: locked}, nil
 }

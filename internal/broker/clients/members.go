@@ -3,10 +3,12 @@ package clients
 import (
 	"context"
 	"hash/maphash"
+	"log/slog"
 	"slices"
 	"sync"
 
 	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -24,14 +26,20 @@ func (h *Handlers) unregisterClient(_ context.Context, session *node.Session, q 
 	return &protocol.UnregisterClientResponse{}, nil
 }
 
-func (h *Handlers) getConsumerList(_ context.Context, _ *node.Session, q *protocol.GetConsumerListRequest) (*protocol.GetConsumerListResponse, error) {
+func (h *Handlers) getConsumerList(_ context.Context, session *node.Session, q *protocol.GetConsumerListRequest) (*protocol.GetConsumerListResponse, error) {
 	if err := h.Meta.AdmitGroup(q.Group); err != nil {
 		return nil, err
 	}
-	if rank, members, ok := h.Members.Rank(q.Group, q.RankOf); ok {
+	if d := h.Members.Superseded(q.Group, session.ID); d != nil { // it rebalances as soon as the other one joins
+		h.warnDuplicate(q.Group, d)
+	}
+	list := h.Members.Members
+	if h.env.Policy.ListConnections {
+		list = h.Members.Connections
+	} else if rank, members, ok := h.Members.Rank(q.Group, q.RankOf); ok {
 		return &protocol.GetConsumerListResponse{Rank: rank, Members: members}, nil
 	}
-	ids := h.Members.Members(q.Group)
+	ids := list(q.Group)
 	if len(ids) == 0 {
 		return nil, protocol.Errorf(protocol.SystemError, "no consumer for this group, %s", q.Group)
 	}
@@ -73,10 +81,8 @@ func (h *Handlers) membersChanged(changes []groups.Change) {
 			h.Events.MemberLeft(c.Group, id, c.Reason)
 		}
 		if d := c.Duplicate; d != nil {
-			addrs := []string{d.Older.String(), d.Newer.String()}
-			h.env.Log.Warn("two consumers have one client ID and read the same queues: give them different instance names",
-				"group", c.Group, "client", clip.Name(d.ClientID), "addrs", addrs)
-			h.Events.DuplicateClient(c.Group, d.ClientID, addrs)
+			h.warnDuplicate(c.Group, d)
+			h.Events.DuplicateClient(c.Group, d.ClientID, d.Addrs())
 		}
 		if len(c.Resubscribed) > 0 {
 			h.Resubscribed(c.Group)
@@ -91,6 +97,10 @@ func (h *Handlers) membersChanged(changes []groups.Change) {
 	}
 }
 
+func (h *Handlers) warnDuplicate(group string, d *groups.Duplicate) {
+	h.env.Warnings.Warn(apache.DuplicateClientID(), group, slog.String("client", clip.Name(d.ClientID)), slog.Any("addrs", d.Addrs()))
+}
+
 // reportConflict reports a subscription conflict when it begins, changes or ends.
 func (h *Handlers) reportConflict(group string) {
 	switch how, changed := h.conflicts.update(h.Members, group); {
@@ -98,7 +108,7 @@ func (h *Handlers) reportConflict(group string) {
 	case how == "":
 		h.env.Log.Info("the members of the group have the same subscriptions again", "group", group)
 	default:
-		h.env.Log.Warn("consumers of this group subscribe differently; messages may be skipped", "reason", how)
+		h.env.Warnings.Warn(apache.DifferentSubscriptions(), group, slog.String("reason", how))
 		h.Events.SubscriptionsDiffer(group, how)
 	}
 }

@@ -18,9 +18,6 @@ func (h *Handlers) handleOffsets(mux node.Mux) {
 
 // queryConsumerOffset returns a committed offset. A group without one may get its startOffset.
 // Java: ConsumerManageProcessor.queryConsumerOffset.
-//
-// Differs: RocketMQ returns no offset for an empty queue. Clients then query the
-// queue's end, and skip what is sent between the two requests.
 func (h *Handlers) queryConsumerOffset(_ context.Context, session *node.Session, q *protocol.QueryConsumerOffsetRequest) (*protocol.QueryConsumerOffsetResponse, error) {
 	member := h.Members.IsMember(q.Group, session.ID)
 	if member {
@@ -50,7 +47,8 @@ func (h *Handlers) startOffset(q *protocol.QueryConsumerOffsetRequest, member bo
 	if q.CommittedOnly {
 		return first, member && h.Progress.FromStart(q.Group, q.Topic)
 	}
-	if first == 0 {
+	// Without an offset in an empty queue, clients query its end, and skip what is sent in between.
+	if first == 0 && (h.Progress.ChoosesStart(q.Group, q.Topic) || h.Storage.Store().MaxOffset(q.Topic, q.QueueID) > 0) {
 		return 0, true
 	}
 	offset, ok = h.Progress.StartOffset(q.Group, q.Topic, q.QueueID, q.FromLast || member && h.Members.StartsAtEnd(q.Group))
@@ -73,6 +71,10 @@ func (h *Handlers) updateConsumerOffset(ctx context.Context, session *node.Sessi
 		return nil, err
 	case q.QueueID < 0 || q.QueueID >= topic.ReadQueues:
 		return nil, h.Meta.NoQueue(topic.Name, q.QueueID, topic.ReadQueues)
+	case q.Offset < 0 && h.env.Policy.NegativeCommitErases:
+		h.Meta.Offsets.Drop(q.Group, q.Topic, q.QueueID)
+		h.env.Watch.Changed(q.Group)
+		return &protocol.UpdateConsumerOffsetResponse{}, nil
 	case q.Offset < 0:
 		return nil, protocol.Errorf(protocol.InvalidParameter, "offset %d of topic %s queue %d is negative", q.Offset, q.Topic, q.QueueID)
 	case !validWindow(q):

@@ -43,6 +43,38 @@ func (g *Registry) ClientID(name string, sessionID uint64) string {
 	return ""
 }
 
+// Connections is Members with a client ID once for each of its sessions, which shifts every
+// assignment. Java: ConsumerGroupInfo.getAllClientId.
+func (g *Registry) Connections(name string) (ids []string) {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	if gr := g.consumers[name]; gr != nil {
+		for _, id := range gr.ids {
+			ids = append(ids, slices.Repeat([]string{id}, gr.clients[id])...)
+		}
+	}
+	return ids
+}
+
+// Superseded describes the newer session with the same client ID, or returns nil. A client that
+// has reconnected no longer uses its older session.
+func (g *Registry) Superseded(name string, sessionID uint64) *Duplicate {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	gr := g.consumers[name]
+	if gr == nil {
+		return nil
+	}
+	reg := gr.registrations[sessionID]
+	if reg == nil || gr.clients[reg.clientID] == 1 {
+		return nil
+	}
+	if newest := gr.registrations[gr.members()[reg.clientID]]; newest != reg {
+		return &Duplicate{ClientID: reg.clientID, Older: reg.remote, Newer: newest.remote}
+	}
+	return nil
+}
+
 // Peer returns the peer of a consumer's newest session, if it has one.
 // Java: ConsumerManager.findChannel.
 func (g *Registry) Peer(name, clientID string) (protocol.Handler, bool) {

@@ -44,6 +44,9 @@ type Duplicate struct {
 	Older, Newer netip.AddrPort
 }
 
+// Addrs returns the older address, then the newer.
+func (d *Duplicate) Addrs() []string { return []string{d.Older.String(), d.Newer.String()} }
+
 // Group is a snapshot of a consumer group.
 type Group struct {
 	Name          string
@@ -429,10 +432,6 @@ func (g *Registry) forgetLocked(sessionID uint64, s *session) {
 }
 
 // Members lists a consumer group's distinct client ids, sorted. An unknown group has none.
-// Java: ConsumerGroupInfo.getAllClientId.
-//
-// Differs: RocketMQ lists a client with two connections twice, which shifts every
-// assignment.
 func (g *Registry) Members(name string) []string {
 	g.mu.RLock()
 	defer g.mu.RUnlock()

@@ -49,6 +49,7 @@ func (m *Metadata) logsChanges() bool { return m.cfg.Failover && !m.slave.Load()
 // logTopic and logGroup are also called for a request that changed nothing: it may repeat
 // one that a former master applied and did not log.
 func (m *Metadata) logTopic(name string) {
+	m.hooks.TopicChanged(name)
 	if m.logsChanges() {
 		m.unlogged.add([]string{name}, nil)
 	}

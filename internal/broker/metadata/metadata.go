@@ -89,6 +89,7 @@ func OpenTables(env node.Env, cfg Config) (t Tables, err error) {
 type Hooks struct {
 	QueueChanged func(topic string, queue int) // its topic changed, or a group was reset in it
 	GroupChanged func(group string)            // its settings changed
+	TopicChanged func(topic string)            // or created, or deleted
 	TopicDropped func(topic string)
 	TopicCreated func() // or extended, before its first message is stored
 	// Missed reports messages that were deleted before a subscription arrived from a slave.

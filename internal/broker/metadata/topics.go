@@ -2,10 +2,12 @@ package metadata
 
 import (
 	"cmp"
+	"log/slog"
 	"maps"
 	"slices"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker/registrar"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -153,16 +155,14 @@ func (m *Metadata) PutTopics(configs ...protocol.TopicConfig) error {
 
 // OpenWriteQueues makes all write queues of a topic readable, ahead of a send to one that is
 // not. A topic without read queues is closed on purpose.
-//
-// Differs: RocketMQ stores the message where no consumer looks.
 func (m *Metadata) OpenWriteQueues(topic protocol.TopicConfig) error {
-	if topic.ReadQueues == 0 {
+	if topic.ReadQueues == 0 || m.env.Policy.KeepReadQueues {
 		return nil
 	}
 	topic.ReadQueues = topic.WriteQueues
 	changed, err := m.Topics.Ensure(time.Now(), topic)
 	if changed {
-		m.env.Log.Warn("read queues raised, because a message was sent to a queue that consumers did not read", "topic", topic.Name, "readQueues", topic.ReadQueues)
+		m.env.Warnings.Warn(apache.UnreadQueue(), topic.Name, slog.Int("readQueues", topic.ReadQueues))
 		m.logTopic(topic.Name)
 		m.hooks.TopicCreated()
 		m.RegisterChanges()

@@ -13,8 +13,8 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// maxInvisible limits how long one request keeps retention from deleting a message.
-const maxInvisible = protocol.MaxInvisible
+// maxChangedInvisible limits a change of the invisible time. Java: timerMaxDelaySec.
+const maxChangedInvisible = 72 * time.Hour
 
 // ack acknowledges one message. Java: AckMessageProcessor.
 func (s *Service) ack(ctx context.Context, _ *node.Session, q *protocol.AckMessageRequest) (*protocol.AckMessageResponse, error) {
@@ -93,7 +93,7 @@ func (s *Service) closeAll(ctx context.Context, acks []protocol.Ack, refuse func
 					accepted, closed = append(accepted, receipt(i)), append(closed, e.offset)
 				}
 			})
-			if err != nil && (e != nil || !lock.acked.has(receipt(i))) {
+			if err != nil && (e != nil || !lock.acked.has(receipt(i))) && !s.ignoresInvalid(&acks[i]) {
 				refuse(i, err)
 			}
 		}
@@ -111,6 +111,13 @@ func (s *Service) closeAll(ctx context.Context, acks []protocol.Ack, refuse func
 		s.Log.Stats.Acknowledged(time.UnixMilli(now), acks[0].Group, acks[0].Topic, len(accepted))
 	}
 	return lock.written(), nil
+}
+
+// ignoresInvalid reports whether the acknowledgement of an invalid receipt succeeds without
+// effect. RocketMQ checks only that its offset is in the queue.
+func (s *Service) ignoresInvalid(a *protocol.Ack) bool {
+	st, r := s.Log.Storage.Store(), &a.Receipt
+	return s.Log.Env.Policy.AcceptInvalidAck && r.Offset >= st.MinOffset(a.Topic, r.QueueID) && r.Offset <= st.MaxOffset(a.Topic, r.QueueID)
 }
 
 // ackID identifies an acknowledgement. That of a former epoch may have left the log.
@@ -173,10 +180,10 @@ func (s *Service) lookup(q *queue, a *protocol.Ack, now int64) (*entry, error) {
 // changeInvisibleTime gives an entry a new deadline and, unless it is a renewal, a new
 // receipt. It does not count as a delivery. Java: ChangeInvisibleTimeProcessor.
 func (s *Service) changeInvisibleTime(ctx context.Context, _ *node.Session, q *protocol.ChangeInvisibleTimeRequest) (*protocol.ChangeInvisibleTimeResponse, error) {
-	invisible, err := checkInvisible(q.Invisible, 0)
-	if err != nil {
-		return nil, err
+	if q.Invisible < 0 || q.Invisible > maxChangedInvisible {
+		return nil, protocol.Errorf(protocol.InvalidParameter, "the invisible time is %v, it must be 0s to %v", q.Invisible, maxChangedInvisible)
 	}
+	invisible := roundUp(q.Invisible)
 	resp := &protocol.ChangeInvisibleTimeResponse{Invisible: invisible, ReviveQueueID: q.Receipt.ReviveQueueID}
 	var written int64
 	if err := s.lockedQueue(ctx, keyOf(&q.Ack), func(lock lock) error {
@@ -217,13 +224,9 @@ func (s *Service) changeInvisibleTime(ctx context.Context, _ *node.Session, q *p
 	return resp, nil
 }
 
-// checkInvisible returns d rounded up to milliseconds, as on the wire.
-func checkInvisible(d, least time.Duration) (time.Duration, error) {
-	rounded := (d + time.Millisecond - 1).Truncate(time.Millisecond)
-	if d < 0 || d > maxInvisible || rounded < least {
-		return 0, protocol.Errorf(protocol.InvalidParameter, "the invisible time is %v, it must be %v to %v", d, least, maxInvisible)
-	}
-	return rounded, nil
+// roundUp returns d in whole milliseconds, as on the wire.
+func roundUp(d time.Duration) time.Duration {
+	return (d + time.Millisecond - 1).Truncate(time.Millisecond)
 }
 
 // deadlineAfter rounds up, so that no message is visible early.

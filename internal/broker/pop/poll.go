@@ -19,6 +19,10 @@ const (
 	maxOvertime = 16
 	// maxTurn is how long a poll whose client does not read may hold up its line.
 	maxTurn = 100 * time.Millisecond
+	// maxPopInvisible keeps deadlines far from an overflow.
+	maxPopInvisible = 100 * 365 * 24 * time.Hour
+	// clockSlack is how late a pop may arrive. Java: PopMessageRequestHeader.isTimeoutTooMuch.
+	clockSlack = 500 * time.Millisecond
 )
 
 // request is what pops, peeks and notifications have in common.
@@ -51,13 +55,21 @@ func (r *request) retryLimit() int {
 
 // pop delivers messages, and long-polls if there are none. Java: PopMessageProcessor.
 func (s *Service) pop(ctx context.Context, _ *node.Session, q *protocol.PopMessageRequest) (resp *protocol.PopMessageResponse, err error) {
-	r := &request{lineKey: lineKey{Key: Key{q.Group, q.Topic, q.QueueID}, ordered: q.Order}, attemptID: q.AttemptID, limit: q.MaxMessages, fromLast: q.FromLast, retries: q.MaxReconsumeTimes}
-	invisible, err := checkInvisible(q.Invisible, time.Millisecond)
-	if err != nil {
-		return nil, err
+	r := &request{lineKey: lineKey{Key: Key{q.Group, q.Topic, q.QueueID}, ordered: q.Order}, attemptID: q.AttemptID, limit: max(q.MaxMessages, 1), fromLast: q.FromLast, retries: q.MaxReconsumeTimes}
+	invisible := roundUp(min(max(q.Invisible, 0), maxPopInvisible))
+	if q.Expression != "" {
+		if r.filter, r.tags, err = s.Scanner.Parse(q.Expression, q.ExpressionType); err != nil {
+			return nil, err
+		}
 	}
-	if err := s.parseFilter(r, q.Expression, q.ExpressionType); err != nil {
-		return nil, err
+	if s.Log.Env.Policy.DropOverduePops && !q.BornTime.IsZero() && time.Since(q.BornTime)-q.Poll > clockSlack {
+		return &protocol.PopMessageResponse{}, nil
+	}
+	if q.MaxMessages < 1 {
+		if err := s.check(r); err != nil {
+			return nil, err
+		}
+		return &protocol.PopMessageResponse{}, node.Sleep(ctx, q.Poll)
 	}
 	err = s.poll(ctx, r, q.Poll, func() (found bool, err error) {
 		resp, err = s.take(ctx, r, invisible)
@@ -118,21 +130,6 @@ func (s *Service) pollingInfo(_ context.Context, _ *node.Session, q *protocol.Po
 		return nil, err
 	}
 	return &protocol.PollingInfoResponse{Waiting: s.waiters.pops(r.Key)}, nil
-}
-
-func (s *Service) parseFilter(r *request, expression, kind string) (err error) {
-	if expression == "" {
-		return nil
-	}
-	sub := protocol.Subscription{Expression: expression, ExpressionType: kind}
-	if filter.IsTagType(kind) {
-		if r.tags, err = filter.ParseTags(expression); err != nil {
-			return scan.ParseFailed(err)
-		}
-		sub.Codes = r.tags.Codes()
-	}
-	r.filter, err = s.Scanner.Filter(sub)
-	return err
 }
 
 // check validates a request against its topic and group, and notes their settings in it.

@@ -154,15 +154,24 @@ func (t *Tracker) Backlog(group, topic string) []protocol.ConsumeStats {
 	return queues
 }
 
+// ChoosesStart reports whether the broker, rather than the client, chooses where a group without
+// an offset starts. A strict broker does so only where its settings promise the backlog.
+func (t *Tracker) ChoosesStart(group, topic string) bool {
+	return !t.Env.Policy.ClientChoosesStart || t.Meta.KeepsUnconsumed() || t.Meta.Records(group).Of(topic).State == protocol.SubscriptionDeclared
+}
+
 // FromStart reports whether a group without an offset starts at a queue's oldest message.
 func (t *Tracker) FromStart(group, topic string) bool {
-	return t.recorded(group, topic, t.Sources()).Of(topic).FromStart
+	return t.ChoosesStart(group, topic) && t.recorded(group, topic, t.Sources()).Of(topic).FromStart
 }
 
 // StartOffset returns where a group without an offset must start in a queue, so that it skips no
 // message of its subscription. Unless it would otherwise start at the end, older messages leave the
 // choice to the consumer.
 func (t *Tracker) StartOffset(group, topic string, id int, fromLast bool) (offset int64, ok bool) {
+	if !t.ChoosesStart(group, topic) {
+		return 0, false
+	}
 	r, st := t.recorded(group, topic, t.Sources()).Of(topic), t.Storage.Store()
 	first, end := st.MinOffset(topic, id), st.MaxOffset(topic, id)
 	if r.FromStart || r.Since == 0 {

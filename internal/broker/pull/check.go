@@ -5,9 +5,11 @@ import (
 	"context"
 
 	"github.com/pocketmq/pocketmq/filter"
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/sql92"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -35,6 +37,19 @@ func (h *Handlers) check(session *node.Session, q *protocol.PullMessageRequest) 
 	case q.QueueID < 0 || q.QueueID >= topic.ReadQueues:
 		return scan.Filter{}, h.Meta.NoQueue(topic.Name, q.QueueID, topic.ReadQueues)
 	}
+	sel, err := h.filterOf(session, q)
+	if err == nil && sel.SQL != "" {
+		err = h.allowSQL(q.Group)
+	}
+	return sel, err
+}
+
+// filterOf returns the pull's own filter, or else that of a heartbeat.
+func (h *Handlers) filterOf(session *node.Session, q *protocol.PullMessageRequest) (scan.Filter, error) {
+	if q.HasExpression {
+		sel, _, err := h.Scanner.Parse(q.Expression, q.ExpressionType)
+		return sel, err
+	}
 	sub, err := h.subscription(session, q)
 	if err != nil {
 		return scan.Filter{}, err
@@ -42,27 +57,22 @@ func (h *Handlers) check(session *node.Session, q *protocol.PullMessageRequest) 
 	return h.Scanner.Filter(sub)
 }
 
-// subscription returns the pull's own filter, or else that of the session's heartbeats.
-//
-// Differs: RocketMQ filters the pulls of all members by the group's newest subscription.
-func (h *Handlers) subscription(session *node.Session, q *protocol.PullMessageRequest) (sub protocol.Subscription, err error) {
-	if q.HasExpression {
-		sub.Expression, sub.ExpressionType = q.Expression, q.ExpressionType
-		if filter.IsTagType(q.ExpressionType) {
-			tags, err := filter.ParseTags(q.Expression)
-			if err != nil {
-				return sub, scan.ParseFailed(err)
-			}
-			sub.Codes = tags.Codes()
-		}
-		return sub, nil
+func (h *Handlers) allowSQL(group string) error {
+	if h.env.Warnings.Use(h.env.Policy.SQLFilters, apache.SQLFilter(), group) {
+		return nil
 	}
+	return scan.Unsupported(sql92.Type)
+}
+
+// subscription returns that of the session's heartbeats or, with Policy.GroupFilter, the
+// group's newest.
+func (h *Handlers) subscription(session *node.Session, q *protocol.PullMessageRequest) (sub protocol.Subscription, err error) {
 	if !h.Members.Known(q.Group) {
 		return sub, protocol.Errorf(protocol.SubscriptionNotExist, "group %s has no members at %s: send a heartbeat first", q.Group, h.env.Name)
 	}
 	var ok bool
 	declared, member := h.Members.Declared(q.Group, session.ID)
-	if member {
+	if member && !h.env.Policy.GroupFilter {
 		sub, ok = declared.Of(q.Topic)
 	} else {
 		sub, ok = h.Members.Subscription(q.Group, q.Topic)
@@ -72,18 +82,23 @@ func (h *Handlers) subscription(session *node.Session, q *protocol.PullMessageRe
 		return sub, protocol.Errorf(protocol.SubscriptionNotExist, "group %s does not subscribe to %s", q.Group, q.Topic)
 	case sub.Version < q.SubVersion:
 		return sub, protocol.Errorf(protocol.SubscriptionNotLatest, "the subscription of group %s to %s is not the latest", q.Group, q.Topic)
-	case member || sub.Version == q.SubVersion:
+	case member || h.env.Policy.GroupFilter || sub.Version == q.SubVersion:
 		return sub, nil
 	case filter.IsTagType(q.ExpressionType):
 		// A client that has reconnected pulls before its next heartbeat, and the group's
 		// filter may be another member's. Clients match tags themselves.
-		return protocol.Subscription{}, nil
+		return protocol.Subscription{Expression: "*"}, nil
 	}
 	return sub, protocol.Errorf(protocol.SubscriptionNotExist, "this connection has sent no subscription of group %s to %s: send a heartbeat first", q.Group, q.Topic)
 }
 
 // checkClientConfig tells a client whether the broker can apply its filter.
 func (h *Handlers) checkClientConfig(_ context.Context, _ *node.Session, q *protocol.CheckClientConfigRequest) (*protocol.CheckClientConfigResponse, error) {
+	if q.Subscription.ExpressionType == sql92.Type {
+		if err := h.allowSQL(q.Group); err != nil {
+			return nil, err
+		}
+	}
 	if _, err := h.Scanner.Filter(q.Subscription); err != nil {
 		return nil, err
 	}

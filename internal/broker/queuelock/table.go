@@ -29,6 +29,7 @@ type lock struct {
 const (
 	MaxLocks    = 1 << 17 // over all groups; at the limit, locks can only be renewed or reassigned
 	MaxClientID = 512     // bytes; enforced by Lock's callers
+	maxNames    = 512     // bytes of a queue's topic and broker name
 )
 
 // smallMap is the capacity of the smallest Go map.
@@ -49,7 +50,7 @@ func (t *Table) Lock(group, client string, queues []message.Queue, now time.Time
 	locked := make([]message.Queue, 0, len(queues))
 	for _, q := range queues {
 		held, ok := t.groups[group][q]
-		if ok && held.client != client && t.aliveLocked(held, now) || !ok && t.size == MaxLocks {
+		if ok && held.client != client && t.aliveLocked(held, now) || !ok && (t.size == MaxLocks || len(q.Topic)+len(q.BrokerName) > maxNames) {
 			continue
 		}
 		q.Topic, q.BrokerName = strings.Clone(q.Topic), strings.Clone(q.BrokerName)

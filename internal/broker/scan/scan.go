@@ -1,8 +1,10 @@
 package scan
 
 import (
+	"cmp"
 	"log/slog"
 	"slices"
+	"unicode/utf8"
 
 	"github.com/pocketmq/pocketmq/filter"
 	"github.com/pocketmq/pocketmq/internal/clip"
@@ -49,34 +51,71 @@ type Scanner struct {
 	sql    *sqlCache
 	get    GetFunc
 	origin origin.Origin
+
+	onlyCodes bool // see apache.Policy
 }
 
 // GetFunc reads as Store.Get does.
 type GetFunc func(*store.Store, store.GetRequest) (store.GetResult, error)
 
 // New returns a Scanner with an empty cache of expressions.
-func New(log *slog.Logger, get GetFunc, of origin.Origin) *Scanner {
-	return &Scanner{newSQLCache(log), get, of}
+func New(log *slog.Logger, get GetFunc, of origin.Origin, onlyCodes bool) *Scanner {
+	return &Scanner{newSQLCache(log), get, of, onlyCodes}
 }
 
 // Filter validates the filter of a subscription. Its errors are wire errors.
 func (s *Scanner) Filter(sub protocol.Subscription) (Filter, error) {
-	switch codes := sub.Codes; {
+	switch {
 	case sub.ExpressionType == sql92.Type:
 		if _, err := s.sql.compile(sub.Expression); err != nil {
-			return Filter{}, ParseFailed(err)
+			return Filter{}, parseFailed(err)
 		}
 		return Filter{SQL: sub.Expression}, nil
 	case !filter.IsTagType(sub.ExpressionType):
-		return Filter{}, protocol.Errorf(protocol.SystemError, "The broker does not support consumer to filter message by %s", clip.Name(sub.ExpressionType))
-	case len(codes) > 0:
-		return Filter{Tags: func(code int64) bool { return slices.Contains(codes, int32(code)) }}, nil
+		return Filter{}, Unsupported(sub.ExpressionType)
+	case sub.Expression == "*":
+		return Filter{}, nil
 	}
-	return Filter{}, nil
+	codes := sub.Codes
+	if !s.onlyCodes {
+		if codes = completeCodes(sub); len(codes) == 0 {
+			return Filter{}, nil
+		}
+	}
+	return Filter{Tags: func(code int64) bool { return slices.Contains(codes, int32(code)) }}, nil
 }
 
-// ParseFailed is the wire error for a malformed expression.
-func ParseFailed(err error) error {
+// completeCodes adds the hashes that a client has left out, and those of non-ASCII tags: the
+// official Go client hashes their bytes, where Java hashes characters.
+func completeCodes(sub protocol.Subscription) []int32 {
+	codes := slices.Clip(sub.Codes)
+	for _, tag := range sub.Tags {
+		if len(sub.Codes) == 0 || utf8.RuneCountInString(tag) != len(tag) {
+			codes = append(codes, message.TagHash(tag))
+		}
+	}
+	return codes
+}
+
+// Parse is Filter for the expression of a request. It also returns the exact tags, if any.
+func (s *Scanner) Parse(expression, kind string) (f Filter, tags filter.Tags, err error) {
+	sub := protocol.Subscription{Expression: expression, ExpressionType: kind}
+	if filter.IsTagType(kind) {
+		if tags, err = filter.ParseTags(expression); err != nil {
+			return f, tags, parseFailed(err)
+		}
+		sub.Expression, sub.Codes = cmp.Or(expression, "*"), tags.Codes()
+	}
+	f, err = s.Filter(sub)
+	return f, tags, err
+}
+
+// Unsupported is the wire error for a type of expression. It begins like RocketMQ's.
+func Unsupported(kind string) error {
+	return protocol.Errorf(protocol.SystemError, "The broker does not support consumer to filter message by %s", clip.Name(kind))
+}
+
+func parseFailed(err error) error {
 	return protocol.Errorf(protocol.SubscriptionParseFailed, "parse the consumer's subscription failed: %v", err)
 }
 

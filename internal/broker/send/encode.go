@@ -9,6 +9,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
 	"github.com/pocketmq/pocketmq/internal/broker/mark"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
@@ -25,7 +26,7 @@ const delayOverhead = 1 << 10
 func (h *Handlers) encode(b *store.Batch, rec *message.Record, q *protocol.SendMessageRequest, writeQueues int, deadLetter bool) (options, error) {
 	switch {
 	case len(q.Body) == 0 && (q.Batch || !isTombstone(q.Properties)):
-		return options{}, protocol.Errorf(protocol.MessageIllegal, "the body is empty")
+		return options{}, protocol.Errorf(h.env.Policy.InvalidBody, "the body is empty")
 	case len(q.Body) > h.MaxMessageSize.Get():
 		return options{}, h.bodyTooBig(q)
 	case q.Batch:
@@ -54,10 +55,7 @@ func (h *Handlers) encodeSingle(b *store.Batch, rec *message.Record, q *protocol
 		}
 	}
 	opts.queueID = int(rec.QueueID)
-	props := terminated(q.Properties)
-	if opts.hasOrigin {
-		props = withoutOrigin(props)
-	}
+	props := h.storedProperties(q.Topic, q.Properties, &opts)
 	if opts.popReceipt {
 		m := message.DecodeProperties(props)
 		delete(m, message.PropPopCK)
@@ -137,10 +135,11 @@ func (h *Handlers) encodeBatch(b *store.Batch, rec *message.Record, q *protocol.
 		}
 		// The string aliases the request, which does not change before Add has copied it.
 		props := unsafe.String(unsafe.SliceData(item.Properties), len(item.Properties))
-		switch opts, err := h.parseOptions(q.Topic, props); {
+		opts, err := h.parseOptions(q.Topic, props)
+		switch {
 		case err != nil:
 			return err
-		case opts.delayed():
+		case opts.delayed() && !h.env.Policy.IgnoreDelayInBatch:
 			return protocol.Errorf(protocol.MessageIllegal, "a message of a batch can't be delayed")
 		case opts.transaction:
 			return protocol.Errorf(protocol.MessageIllegal, "a message of a batch can't be part of a transaction")
@@ -148,13 +147,12 @@ func (h *Handlers) encodeBatch(b *store.Batch, rec *message.Record, q *protocol.
 			return protocol.Errorf(protocol.MessageIllegal, "a message of a batch can't have a priority")
 		case checkKey(rec, &opts) != nil:
 			return checkKey(rec, &opts)
-		case opts.hasOrigin:
-			props = withoutOrigin(props)
 		}
+		props = h.storedProperties(q.Topic, props, &opts)
 		if len(item.Body) == 0 && rec.SysFlag&message.FlagCompacted != 0 { // RocketMQ's way to delete a key
 			props = string(message.AppendProperty(message.AppendWithout(nil, props, message.PropTombstone), message.PropTombstone, "true"))
 		}
-		rec.Flag, rec.Body, rec.Properties = item.Flag, item.Body, terminated(props)
+		rec.Flag, rec.Body, rec.Properties = item.Flag, item.Body, props
 		if err := b.Add(rec); err != nil {
 			return err
 		}
@@ -194,7 +192,11 @@ func terminated(props string) string {
 }
 
 func (h *Handlers) bodyTooBig(q *protocol.SendMessageRequest) error {
-	return protocol.Errorf(protocol.MessageIllegal, "%s body of %d bytes, %s takes at most %d (BrokerConfig.MaxMessageSize)", protocol.RemarkBodyTooBig, len(q.Body), h.env.Name, h.MaxMessageSize.Get())
+	code, remark := protocol.MessageIllegal, protocol.RemarkBodyTooBig
+	if q.Batch && h.env.Policy.InvalidBody != code {
+		code, remark = h.env.Policy.InvalidBody, "message body size exceeded:" // RocketMQ's words, by which producers split a batch
+	}
+	return protocol.Errorf(code, "%s body of %d bytes, %s takes at most %d (BrokerConfig.MaxMessageSize)", remark, len(q.Body), h.env.Name, h.MaxMessageSize.Get())
 }
 
 func propertiesTooLong(topic string, size, limit int) error {
@@ -207,6 +209,25 @@ func illegalMessage(err error) error {
 		return err
 	}
 	return protocol.Errorf(protocol.MessageIllegal, "%v", err)
+}
+
+// storedProperties returns the terminated properties that a message keeps.
+func (h *Handlers) storedProperties(topic, props string, opts *options) string {
+	props = terminated(props)
+	if opts.hasOrigin {
+		props = withoutOrigin(props)
+	}
+	if opts.lightQueues && !h.env.Warnings.Use(h.env.Policy.LightQueues, apache.LightQueue(), topic) {
+		props = string(message.AppendWithout(nil, props, message.PropInnerMultiDispatch))
+	}
+	if h.env.Policy.DropEmptyProperties && strings.Contains(props, "\x01\x02") {
+		var kept []byte
+		for name, value := range message.Properties(props) { // it skips empty values
+			kept = message.AppendProperty(kept, name, value)
+		}
+		props = string(kept)
+	}
+	return props
 }
 
 // withoutOrigin removes the origin from the properties of a message that was delivered before.

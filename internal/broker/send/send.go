@@ -184,7 +184,7 @@ func (h *Handlers) queueOf(q *protocol.SendMessageRequest, topic *protocol.Topic
 		return 0, h.Meta.NoQueue(q.Topic, id, queues)
 	case id < 0 && topic.WriteQueues == 0:
 		return 0, protocol.Errorf(protocol.NoPermission, "topic %s has no writable queue on %s", q.Topic, h.env.Name)
-	case topic.Perm&protocol.PermWrite == 0:
+	case topic.Perm&protocol.PermWrite == 0 && !h.env.Policy.IgnoreWritePerm:
 		return 0, protocol.Errorf(protocol.NoPermission, "topic %s is not writable on %s", q.Topic, h.env.Name)
 	case id < 0:
 		return rand.IntN(topic.WriteQueues), nil

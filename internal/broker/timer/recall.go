@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker/mark"
 	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -17,6 +18,9 @@ import (
 // Differs: success means that the message will not be delivered. In RocketMQ it means
 // that a cancellation was stored.
 func (s *Service) recall(ctx context.Context, _ *node.Session, q *protocol.RecallMessageRequest) (*protocol.RecallMessageResponse, error) {
+	if env := s.log.Env; !env.Warnings.Use(env.Policy.Recall, apache.Recall(), q.Topic) {
+		return nil, protocol.Errorf(protocol.NoPermission, "recall failed, operation is forbidden: set %s=true", apache.KeyRecall)
+	}
 	if _, err := s.log.Meta.Topic(q.Topic); err != nil {
 		return nil, err
 	}

@@ -20,13 +20,13 @@ func (t *Table) check(c protocol.TopicConfig) error {
 	return checkSize(c)
 }
 
-// checkSize validates queue counts and permissions.
+// checkSize validates queue counts and permissions. Zeros take a topic out of service.
 func checkSize(c protocol.TopicConfig) error {
-	if c.ReadQueues < 0 || c.WriteQueues < 0 || c.ReadQueues > MaxQueues || c.WriteQueues > MaxQueues || c.ReadQueues+c.WriteQueues == 0 {
+	if c.ReadQueues < 0 || c.WriteQueues < 0 || c.ReadQueues > MaxQueues || c.WriteQueues > MaxQueues {
 		return protocol.Errorf(protocol.InvalidParameter,
-			"topic[%s]: %d read and %d write queues; each must be 0 to %d and not both 0", c.Name, c.ReadQueues, c.WriteQueues, MaxQueues)
+			"topic[%s]: %d read and %d write queues; each must be 0 to %d", c.Name, c.ReadQueues, c.WriteQueues, MaxQueues)
 	}
-	if !c.Perm.Valid() || c.Perm == 0 {
+	if !c.Perm.Valid() {
 		return protocol.Errorf(protocol.InvalidParameter,
 			"topic[%s]: permission %d; it is a sum of 4 (read), 2 (write) and 1 (inherit)", c.Name, c.Perm)
 	}

@@ -181,8 +181,6 @@ func TestOutsidersMayNotTouchIllegalOrSystemTopics(t *testing.T) {
 	for _, c := range []protocol.TopicConfig{
 		{Name: "orders", ReadQueues: -1, WriteQueues: 1, Perm: 6},
 		{Name: "orders", ReadQueues: 1, WriteQueues: MaxQueues + 1, Perm: 6},
-		{Name: "orders", Perm: 6},
-		{Name: "orders", ReadQueues: 1, WriteQueues: 1},
 		{Name: "orders", ReadQueues: 1, WriteQueues: 1, Perm: 8},
 		{Name: "orders", ReadQueues: 1, WriteQueues: 1, Perm: -1},
 	} {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker/mark"
 	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -66,7 +67,13 @@ func (s *Service) decide(ctx context.Context, q *protocol.EndTransactionRequest)
 		return err
 	case !s.State.isOpen(q.Position):
 		return s.checkRepeated(ctx, v, commit)
-	case !commit:
+	case !q.FromCheck && s.isLate(v):
+		if s.Log.Env.Policy.RefuseLateDecision {
+			return protocol.Errorf(protocol.IllegalOperation, "the transaction is older than its %s, so only a check can decide it", message.PropCheckImmunityTime)
+		}
+		s.Log.Env.Warnings.Warn(apache.LateDecision(), string(v.Topic()))
+	}
+	if !commit {
 		if err = s.Log.Append(mark.Transaction.Cancel(v)); err == nil {
 			s.Log.Stats.Topic(string(v.Topic())).RolledBack.Add(1)
 		}
@@ -80,6 +87,17 @@ func (s *Service) decide(ctx context.Context, q *protocol.EndTransactionRequest)
 		s.Log.Stats.Topic(rec.Topic).Committed.Add(1)
 	}
 	return err
+}
+
+// isLate reports whether a transaction is older than its own immunity time, if it has one, and
+// than the broker's. Java: EndTransactionProcessor.rejectCommitOrRollback.
+func (s *Service) isLate(v message.View) bool {
+	own, ok := ownImmunity(v)
+	least := apache.PolicyOf(true, nil).TransactionImmunity
+	if s.Log.Env.Policy.RefuseLateDecision {
+		least = s.Immunity.Get()
+	}
+	return ok && time.Since(time.UnixMilli(v.BornTime())) > max(own, least)
 }
 
 // prepared returns the record that a request names. The remarks begin like RocketMQ's.

@@ -104,6 +104,11 @@ class PocketMQ:
         """The last 1,000 log lines since the reset."""
         return "\n".join(list(self._server.log))
 
+    @property
+    def warnings(self) -> list[str]:
+        """What clients have done since the reset that would fail at a default Apache RocketMQ."""
+        return list(self.request("GET", "warnings")["warnings"])
+
     def reset(self) -> None:
         """Removes all messages, topics, groups and faults. It replaces a server that has crashed.
 

@@ -1,17 +1,22 @@
 """The pytest fixtures. Installing the wheel registers them."""
 
+import contextlib
 import os
 import sys
+import warnings
 from collections.abc import Generator, Iterator
 from typing import Any
 
 import pytest
 
-from . import PocketMQ
+from . import PocketMQ, PocketMQError
+
+_SHOWN = pytest.StashKey[int]()  # the number of warnings since the reset
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addini("pocketmq_flags", "more flags for pocketmq serve, such as -topic orders:4", type="args")
+    parser.addini("pocketmq_strict", "behave like a default Apache RocketMQ", type="bool", default=False)
 
 
 def _keep_sdk_local() -> None:
@@ -20,23 +25,37 @@ def _keep_sdk_local() -> None:
         misc._Misc__LOCAL_IP = "127.0.0.1"
 
 
+def _show_warnings(config: pytest.Config, server: PocketMQ, of: str) -> None:
+    """Adds the server's new warnings to pytest's summary."""
+    with contextlib.suppress(PocketMQError):  # the test may have ended the server
+        texts = server.warnings
+        shown, config.stash[_SHOWN] = config.stash.get(_SHOWN, 0), len(texts)
+        for text in texts[shown:]:
+            warnings.warn(f"pocketmq: in {of}: {text}", stacklevel=1)
+
+
 @pytest.fixture(scope="session")
 def pocketmq_server(pytestconfig: pytest.Config) -> Iterator[PocketMQ]:
     """The server of this pytest process, without a reset. For fixtures that outlive a test."""
     _keep_sdk_local()
-    with pytest.MonkeyPatch.context() as patch, PocketMQ(*pytestconfig.getini("pocketmq_flags")) as server:
+    flags = ["-strict"] if pytestconfig.getini("pocketmq_strict") else []
+    with pytest.MonkeyPatch.context() as patch, PocketMQ(*flags, *pytestconfig.getini("pocketmq_flags")) as server:
         # gRPC would use a configured proxy even for loopback.
         direct = os.environ.get("no_grpc_proxy", os.environ.get("no_proxy", ""))  # noqa: SIM112
         patch.setenv("no_grpc_proxy", f"{direct},127.0.0.1".lstrip(","))
         yield server
+        _show_warnings(pytestconfig, server, "the session")
 
 
 @pytest.fixture
-def pocketmq(pocketmq_server: PocketMQ) -> PocketMQ:
+def pocketmq(pocketmq_server: PocketMQ, request: pytest.FixtureRequest) -> Iterator[PocketMQ]:
     """An empty RocketMQ-compatible server. Give clients pocketmq.grpc or pocketmq.namesrv."""
     _keep_sdk_local()
+    _show_warnings(request.config, pocketmq_server, "an earlier test or fixture")
     pocketmq_server.reset()
-    return pocketmq_server
+    request.config.stash[_SHOWN] = 0
+    yield pocketmq_server
+    _show_warnings(request.config, pocketmq_server, request.node.nodeid)
 
 
 @pytest.hookimpl(hookwrapper=True)

@@ -145,6 +145,18 @@ def test_it(pocketmq, n):
     assert "pocketmq log" in output
 
 
+def test_a_passed_test_shows_warnings_and_strict_mode_refuses(tmp_path: Path) -> None:
+    source = """
+def test_it(pocketmq):
+    pocketmq.publish("t", "x", properties={"INNER_MULTI_DISPATCH": "%LMQ%a"})
+    assert len(pocketmq.messages("%LMQ%a")) == 1
+"""
+    output = run_pytest(tmp_path, source)
+    assert "1 passed, 1 warning" in output
+    assert "test_it.py::test_it: topic t: a message names light queues" in output
+    assert "1 failed" in run_pytest(tmp_path, source, "-o", "pocketmq_strict=true")
+
+
 def test_the_sdk_stays_on_loopback_whatever_the_environment(tmp_path: Path) -> None:
     source = """
 from rocketmq import ClientConfiguration, Credentials, Message, Producer

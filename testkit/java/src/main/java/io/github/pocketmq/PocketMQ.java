@@ -21,6 +21,8 @@ public final class PocketMQ implements AutoCloseable {
 
     /** Held during a test, so that parallel tests do not reset each other's server. */
     final ReentrantLock inUse = new ReentrantLock();
+    /** The number of warnings printed since the reset. Guarded by inUse. */
+    int warningsShown;
     private final List<String> flags;
     private volatile Server server;
 
@@ -58,6 +60,13 @@ public final class PocketMQ implements AutoCloseable {
     /** Returns the last 1,000 log lines since the reset. */
     public String log() {
         return server.log(1000);
+    }
+
+    /** Returns what clients have done since the reset that would fail at a default Apache RocketMQ. */
+    public List<String> warnings() {
+        List<String> texts = new ArrayList<>();
+        ((List<?>) get("warnings").get("warnings")).forEach(text -> texts.add((String) text));
+        return texts;
     }
 
     /**

@@ -1,5 +1,6 @@
 package io.github.pocketmq;
 
+import java.util.List;
 import org.junit.jupiter.api.extension.AfterEachCallback;
 import org.junit.jupiter.api.extension.BeforeEachCallback;
 import org.junit.jupiter.api.extension.ExtensionContext;
@@ -8,7 +9,8 @@ import org.junit.jupiter.api.extension.ParameterResolver;
 
 /**
  * Resolves parameters of the type {@link PocketMQ} to a server that all tests share. It resets the server before each
- * test, and prints its log after a failed one. Tests that use one server run one at a time.
+ * test, prints its warnings after each, and its log after a failed one. Tests that use one server run one at a time.
+ * With the configuration parameter {@code pocketmq.strict=true} the server behaves like a default Apache RocketMQ.
  */
 public class PocketMQExtension implements BeforeEachCallback, AfterEachCallback, ParameterResolver {
     private static final ExtensionContext.Namespace NAMESPACE = ExtensionContext.Namespace.create(PocketMQ.class);
@@ -19,7 +21,8 @@ public class PocketMQExtension implements BeforeEachCallback, AfterEachCallback,
 
     /** Returns the server of a test. */
     protected PocketMQ server(ExtensionContext context) {
-        return context.getRoot().getStore(NAMESPACE).getOrComputeIfAbsent(Shared.class, c -> new Shared(), Shared.class).server;
+        String strict = context.getConfigurationParameter("pocketmq.strict").orElse("false");
+        return context.getRoot().getStore(NAMESPACE).getOrComputeIfAbsent(Shared.class, c -> new Shared(strict), Shared.class).server;
     }
 
     @Override
@@ -27,7 +30,19 @@ public class PocketMQExtension implements BeforeEachCallback, AfterEachCallback,
         PocketMQ server = server(context);
         server.inUse.lockInterruptibly();
         context.getStore(NAMESPACE).put(this, server);
+        printWarnings(server, "before " + context.getDisplayName()); // a Spring context's listeners have started
         server.reset();
+        server.warningsShown = 0;
+    }
+
+    private static void printWarnings(PocketMQ server, String when) {
+        try {
+            List<String> texts = server.warnings();
+            texts.stream().skip(server.warningsShown).forEach(text -> System.err.println("PocketMQ's warning " + when + ": " + text));
+            server.warningsShown = texts.size();
+        } catch (PocketMQException e) {
+            System.err.println("PocketMQ's warnings are unknown: the server does not respond");
+        }
     }
 
     @Override
@@ -35,6 +50,7 @@ public class PocketMQExtension implements BeforeEachCallback, AfterEachCallback,
         PocketMQ server = context.getStore(NAMESPACE).remove(this, PocketMQ.class);
         if (server != null) {
             context.getExecutionException().ifPresent(e -> System.err.println("PocketMQ's log:\n" + server.log()));
+            printWarnings(server, "in " + context.getDisplayName());
             server.inUse.unlock();
         }
     }
@@ -51,7 +67,11 @@ public class PocketMQExtension implements BeforeEachCallback, AfterEachCallback,
 
     /** JUnit closes it after the last test: as a CloseableResource before 5.13, and then as an AutoCloseable. */
     private static final class Shared implements ExtensionContext.Store.CloseableResource, AutoCloseable {
-        final PocketMQ server = PocketMQ.start();
+        final PocketMQ server;
+
+        Shared(String strict) {
+            server = PocketMQ.start("-strict=" + strict); // it refuses a value that is no boolean
+        }
 
         @Override
         public void close() {

@@ -21,4 +21,7 @@ import org.junit.jupiter.api.extension.ExtendWith;
 public @interface AutoConfigurePocketMQ {
     /** More flags for {@code pocketmq serve}, such as {@code {"-topic", "orders:4"}}. */
     String[] flags() default {};
+
+    /** Whether the server behaves like a default Apache RocketMQ wherever it is otherwise more lenient. */
+    boolean strict() default false;
 }

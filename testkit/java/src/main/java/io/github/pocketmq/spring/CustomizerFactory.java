@@ -5,6 +5,7 @@ import java.util.Arrays;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.stream.Stream;
 import org.springframework.beans.factory.support.DefaultSingletonBeanRegistry;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.core.env.MapPropertySource;
@@ -19,7 +20,11 @@ final class CustomizerFactory implements ContextCustomizerFactory {
     @Override
     public ContextCustomizer createContextCustomizer(Class<?> test, List<ContextConfigurationAttributes> attributes) {
         AutoConfigurePocketMQ annotation = TestContextAnnotationUtils.findMergedAnnotation(test, AutoConfigurePocketMQ.class);
-        return annotation == null ? null : new Customizer(annotation.flags());
+        if (annotation == null) {
+            return null;
+        }
+        Stream<String> strict = annotation.strict() ? Stream.of("-strict") : Stream.empty();
+        return new Customizer(Stream.concat(strict, Arrays.stream(annotation.flags())).toArray(String[]::new));
     }
 
     /** Part of the key of Spring's context cache. */

@@ -1,0 +1,51 @@
+package apache
+
+// Mistake is something that works here and fails at Apache RocketMQ.
+type Mistake struct {
+	Name   string // stable, such as "sql-filter"
+	Of     string // what makes it: "group" or "topic"
+	Text   string // the message of the log
+	Advice string // its effect at Apache, and the fix
+}
+
+// The mistakes that a broker notices.
+
+func DifferentSubscriptions() Mistake {
+	return Mistake{"different-subscriptions", "group", "consumers of this group subscribe differently; messages may be skipped",
+		"Apache RocketMQ filters all of them by the newest subscription, and refuses pulls of its other topics: give all the same subscriptions, or use another group"}
+}
+
+func DuplicateClientID() Mistake {
+	return Mistake{"duplicate-client-id", "group", "two consumers have one client ID and read the same queues: give them different instance names",
+		"At Apache RocketMQ the other queues get no consumer"}
+}
+
+func RecreatedTopic() Mistake {
+	return Mistake{"recreated-topic", "topic", "a topic was deleted and created again while a consumer group subscribed to it",
+		"At Apache RocketMQ its consumers can skip the first new messages: stop them first, and start them from the first offset"}
+}
+
+func UnreadQueue() Mistake {
+	return Mistake{"unread-queue", "topic", "read queues raised, because a message was sent to a queue that consumers did not read",
+		"At Apache RocketMQ nobody gets that message: give the topic as many read queues as write queues"}
+}
+
+func LateDecision() Mistake {
+	return Mistake{"late-transaction", "topic", "a transaction was decided after its CHECK_IMMUNITY_TIME_IN_SECONDS",
+		"Apache RocketMQ ignores the decision and waits for a check: set a longer time"}
+}
+
+func SQLFilter() Mistake {
+	return Mistake{"sql-filter", "group", "a consumer uses an SQL filter",
+		"A default Apache RocketMQ refuses it: filter by tags, or set enablePropertyFilter=true there and here"}
+}
+
+func Recall() Mistake {
+	return Mistake{"recall", "topic", "a producer recalls a message",
+		"A default Apache RocketMQ refuses that: set recallMessageEnable=true there and here"}
+}
+
+func LightQueue() Mistake {
+	return Mistake{"light-queue", "topic", "a message names light queues",
+		"A default Apache RocketMQ ignores them: set enableLmq=true and enableMultiDispatch=true there and here"}
+}

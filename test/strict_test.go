@@ -1,0 +1,145 @@
+package pocketmq_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/remoting"
+)
+
+// The differential suite compares both modes with RocketMQ. These tests cover the warnings, and
+// the settings that override strict mode.
+
+const everything = `"subString":"*","subVersion":1`
+
+func TestTheDefaultModeWarnsOnceOfEachMistake(t *testing.T) {
+	t.Parallel()
+	for want, mistake := range map[string]func(*testing.T, *wire){
+		"group g: consumers of this group subscribe differently": func(t *testing.T, w *wire) {
+			w.broker(t).subscribeRaw("a", everything)
+			w.broker(t).subscribeRaw("b", `"subString":"x","tagsSet":["x"],"codeSet":[120],"subVersion":2`)
+		},
+		"group g: two consumers have one client ID": func(t *testing.T, w *wire) {
+			older := w.broker(t)
+			older.subscribeRaw("a", everything)
+			w.broker(t).subscribeRaw("a", everything)
+			older.ok(38, ext("consumerGroup", "g"), "")
+		},
+		"group g: a consumer uses an SQL filter": func(t *testing.T, w *wire) {
+			w.broker(t).ok(46, nil, `{"clientId":"a","group":"g","subscriptionData":{"topic":"T","subString":"a > 1","expressionType":"SQL92"}}`)
+		},
+		"topic T: a topic was deleted and created again": func(t *testing.T, w *wire) {
+			w.broker(t).subscribeRaw(t.Name()+time.Now().String(), everything)
+			require.NoError(t, w.Admin().DeleteTopic(t.Context(), "T"))
+			require.NoError(t, w.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T"}))
+		},
+		"topic T: read queues raised": func(t *testing.T, w *wire) {
+			c := w.broker(t)
+			c.ok(17, ext("topic", "T", "defaultTopic", "TBW102", "readQueueNums", 1, "writeQueueNums", 2, "perm", 6, "topicFilterType", "SINGLE_TAG", "order", false), "")
+			c.ok(10, goSend("T", 1, ""), "x")
+		},
+		"topic T: a message names light queues": func(t *testing.T, w *wire) {
+			w.broker(t).ok(10, goSend("T", 0, "INNER_MULTI_DISPATCH\x01%LMQ%a\x02"), "x")
+		},
+		"topic T: a producer recalls a message": func(t *testing.T, w *wire) {
+			p := producer(t, w.Cluster, pocketmq.ProducerConfig{})
+			sent, err := p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("x"), Delay: time.Hour})
+			require.NoError(t, err)
+			_, err = p.Recall(t.Context(), "T", sent.RecallHandle)
+			require.NoError(t, err)
+		},
+		"topic T: a transaction was decided after": func(t *testing.T, w *wire) {
+			c := w.broker(t)
+			send := goSend("T", 0, "TRAN_MSG\x01true\x02PGROUP\x01p\x02CHECK_IMMUNITY_TIME_IN_SECONDS\x011\x02")
+			send[slices.IndexFunc(send, func(f remoting.Field) bool { return f.Name == "bornTimestamp" })].Value = fmt.Sprint(time.Now().UnixMilli())
+			f := c.ok(10, send, "x")
+			time.Sleep(7 * time.Second)
+			c.ok(37, ext("producerGroup", "p", "tranStateTableOffset", get(f, "queueOffset"), "commitLogOffset", mustPosition(t, get(f, "msgId")),
+				"commitOrRollback", 8, "msgId", get(f, "msgId")), "")
+		},
+	} {
+		t.Run(want, func(t *testing.T) {
+			onWire(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}, func(t *testing.T, w *wire) {
+				for range 2 {
+					mistake(t, w)
+					time.Sleep(time.Second)
+				}
+				require.Len(t, w.Warnings(), 1)
+				assert.True(t, strings.HasPrefix(w.Warnings()[0], want), w.Warnings()[0])
+				assert.Contains(t, w.Warnings()[0], "Apache RocketMQ")
+				require.NoError(t, w.Reset(t.Context()))
+				assert.Empty(t, w.Warnings())
+			})
+		})
+	}
+}
+
+func TestAReconnectionAndARecreationWithoutSubscribersAreNoMistakes(t *testing.T) {
+	onWire(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}, func(t *testing.T, w *wire) {
+		require.NoError(t, w.Admin().DeleteTopic(t.Context(), "T"))
+		w.broker(t).subscribeRaw("a", everything)
+		require.NoError(t, w.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T"}))
+		newer := w.broker(t)
+		newer.subscribeRaw("a", everything)
+		newer.ok(38, ext("consumerGroup", "g"), "")
+		assert.Empty(t, w.Warnings())
+	})
+}
+
+func TestEnabledKeysTurnAFeatureOnWithoutAWarning(t *testing.T) {
+	start := func(t *testing.T, strict bool, keys ...string) (*pocketmq.Cluster, error) {
+		c := run(t, pocketmq.ClusterConfig{Strict: strict, Topics: map[string]int{"T": 1}, Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{EnabledKeys: keys}}}})
+		_, err := c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "g", Subscriptions: map[string]pocketmq.Filter{"T": pocketmq.SQL("a > 1")}})
+		return c, err
+	}
+	bubble(t, func(t *testing.T) {
+		_, err := start(t, true)
+		require.ErrorIs(t, err, pocketmq.ErrNotSupported)
+		for _, strict := range []bool{true, false} {
+			c, err := start(t, strict, "enablePropertyFilter")
+			require.NoError(t, err)
+			assert.Empty(t, c.Warnings())
+		}
+		_, err = pocketmq.StartCluster(t.Context(), pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "a", Config: pocketmq.BrokerConfig{EnabledKeys: []string{"sql"}}}}})
+		assert.ErrorContains(t, err, `EnabledKeys has "sql", but may have only enablePropertyFilter`)
+	})
+}
+
+func TestAStrictBrokerKeepsWhatItsSettingsPromise(t *testing.T) {
+	t.Parallel()
+	for name, promise := range map[string]func(*pocketmq.ClusterConfig){
+		"declared":       func(cfg *pocketmq.ClusterConfig) { cfg.Subscriptions = map[string][]string{"g": {"T"}} },
+		"KeepUnconsumed": func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Config.KeepUnconsumed = true },
+	} {
+		t.Run(name, func(t *testing.T) {
+			cfg := pocketmq.ClusterConfig{Strict: true, Topics: map[string]int{"T": 1}, Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}}}
+			promise(&cfg)
+			onWire(t, cfg, func(t *testing.T, w *wire) {
+				assert.Equal(t, "0", get(w.broker(t).ok(14, ext("consumerGroup", "g", "topic", "T", "queueId", 0), ""), "offset"))
+			})
+		})
+	}
+}
+
+func TestAStrictBrokerChecksATransactionAsEarlyAsRocketMQ(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c, began, checked := run(t, pocketmq.ClusterConfig{Strict: true, Topics: map[string]int{"T": 1}}), time.Now(), make(chan time.Time, 1)
+		p := producer(t, c, pocketmq.ProducerConfig{Group: "p", CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+			checked <- time.Now()
+			return pocketmq.TransactionCommit, nil
+		}})
+		_, err := p.SendInTransaction(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("x")}, func(context.Context) (pocketmq.TransactionState, error) {
+			return pocketmq.TransactionUnknown, nil
+		})
+		require.NoError(t, err)
+		assert.WithinRange(t, <-checked, began.Add(6*time.Second), began.Add(36*time.Second))
+	})
+}
