@@ -49,20 +49,27 @@ func Run(ctx context.Context, server Server, match *regexp.Regexp) (differential
 		return nil, err
 	}
 	results := make([][]string, len(all))
-	var g errgroup.Group
-	g.SetLimit(server.Concurrency)
-	for i, s := range all {
-		g.Go(func() (err error) {
-			r := newRun(server, broker, s.name)
-			defer r.close()
-			if results[i], err = r.scenario(ctx, s); err != nil {
-				return fmt.Errorf("scenario %s: %w", s.name, err)
+	for _, alone := range []bool{true, false} {
+		var g errgroup.Group
+		if g.SetLimit(server.Concurrency); alone {
+			g.SetLimit(1)
+		}
+		for i, s := range all {
+			if s.runsAlone() != alone {
+				continue
 			}
-			return nil
-		})
-	}
-	if err := g.Wait(); err != nil {
-		return nil, err
+			g.Go(func() (err error) {
+				r := newRun(server, broker, s.name)
+				defer r.close()
+				if results[i], err = r.scenario(ctx, s); err != nil {
+					return fmt.Errorf("scenario %s: %w", s.name, err)
+				}
+				return nil
+			})
+		}
+		if err := g.Wait(); err != nil {
+			return nil, err
+		}
 	}
 	outcomes := make(differential.Outcomes)
 	for i, s := range all {

@@ -28,6 +28,15 @@ type step struct {
 	args         []string
 }
 
+// runsAlone reports whether a scenario changes a topic and reads its route. Apache's name server
+// misses such a change if a concurrent registration has already brought its data version.
+func (s scenario) runsAlone() bool {
+	has := func(verbs ...string) bool {
+		return slices.ContainsFunc(s.steps, func(s step) bool { return slices.Contains(verbs, s.verb) })
+	}
+	return has("topic", "deleteroute") && has("route", "assignment")
+}
+
 // scenarios fails if two have the same name or the same steps.
 func scenarios() ([]scenario, error) {
 	names, err := fs.Glob(files, "scenarios/*.txt")

@@ -59,6 +59,7 @@ var verbs = map[string]verb{
 	// A push consumer's pull relies on the subscription in its heartbeat.
 	"pushpull": {code: 11, header: pullHeader + " sysFlag=0 -subscription subVersion=1000", show: "+nextBeginOffset", records: true},
 
+	// bornTime is ahead, because Apache drops a pop that is 500 ms late. A long poll sets bornTime=$now.
 	"pop": {code: 200050, records: true, stores: true,
 		header: groupHeader + " queueId=-1 maxMsgNums=32 invisibleTime=60000 pollTime=0 bornTime=${now+5000} initMode=0 expType=TAG exp=* order=false -attemptId"},
 	"peek":   {code: 200052, header: groupHeader + " maxMsgNums=32", records: true},
