@@ -82,7 +82,7 @@ func (s *site) ensureTopic(ctx context.Context, t *tally, like protocol.TopicCon
 				delete(added, name)
 			}
 		}
-		if added[attrType] == typeMixed && b.apache && b.isVersion5() && b.settings["enableMixedMessageType"] != "true" {
+		if mixed := b.settings["enableMixedMessageType"]; added[attrType] == typeMixed && (mixed == "false" || b.apache && b.isVersion5() && mixed != "true") {
 			delete(added, attrType)
 			t.warn("topic %s: the target's proxy will accept only normal messages; for other types, give the topic a type, or set enableMixedMessageType=true at the brokers (RocketMQ 5.1.4 or later) and run again", like.Name)
 		}

@@ -145,7 +145,8 @@ func nameOfType(passive bool) string {
 // subscription recomputes the tag codes when decoding. The Go client hashes a tag's bytes,
 // but stored messages have RocketMQ's hash of its characters. Java: SubscriptionData.
 func subscription(o object, s *protocol.Subscription) {
-	o.bool("classFilterMode", new(false))
+	var byClass bool
+	o.bool("classFilterMode", &byClass)
 	member(o, "codeSet", &s.Codes, writeNumbers, func(v Value) []int32 { return itemsOf(v, func(c Value) int32 { return int32(c.Int(0)) }) })
 	o.text("expressionType", &s.ExpressionType)
 	o.text("subString", &s.Expression)
@@ -153,4 +154,7 @@ func subscription(o object, s *protocol.Subscription) {
 	o.texts("tagsSet", &s.Tags)
 	o.text("topic", &s.Topic)
 	decoded(o.b, &s.ExpressionType, cmp.Or(s.ExpressionType, protocol.ExpressionTag))
+	if byClass { // no broker runs such a filter, so it matches everything
+		s.Expression, s.Tags, s.Codes = "*", nil, nil
+	}
 }

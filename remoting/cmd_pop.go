@@ -76,8 +76,10 @@ func foundOrNot(code protocol.Code) outcome {
 }
 
 func popRequest(b *binder, q *protocol.PopMessageRequest) {
-	b.groupQueue(&q.Group, &q.Topic, &q.QueueID)
-	b.int("maxMsgNums", &q.MaxMessages)
+	b.text("consumerGroup", &q.Group)
+	b.text("topic", &q.Topic)
+	b.int("queueId", &q.QueueID, optional)
+	b.int("maxMsgNums", &q.MaxMessages, optional)
 	b.duration("invisibleTime", &q.Invisible)
 	b.poll(&q.Poll, &q.BornTime, &q.Order, &q.AttemptID)
 	initMode := 0
@@ -145,7 +147,7 @@ func (b *binder) duration(name string, v *time.Duration, p ...presence) {
 
 // poll binds the fields that a pop shares with a notification.
 func (b *binder) poll(timeout *time.Duration, born *time.Time, order *bool, attemptID *string) {
-	b.duration("pollTime", timeout)
+	b.duration("pollTime", timeout, optional)
 	b.time("bornTime", born, toMillis, fromMillis, optional) // for 0, RocketMQ substitutes the time of arrival
 	b.bool("order", order)
 	b.text("attemptId", attemptID, omitZero)

@@ -90,17 +90,17 @@ func decodePull(f *Frame) (*protocol.PullMessageRequest, error) {
 		Offset:         h.long("queueOffset"),
 		MaxMessages:    h.int("maxMsgNums"),
 		Commit:         flag&pullCommit != 0,
-		CommitOffset:   h.long("commitOffset"),
+		CommitOffset:   h.longOr("commitOffset", 0),
 		HasExpression:  flag&pullSubscription != 0,
 		Expression:     h.text("subscription"),
 		ExpressionType: h.text("expressionType"),
-		SubVersion:     h.long("subVersion"),
+		SubVersion:     h.longOr("subVersion", 0),
 		Epoch:          h.epoch(),
 		Incarnation:    h.text(fieldIncarnation),
 		Resume:         h.text("resume") == "true",
 		OmitOrigin:     h.text("omitOrigin") == "true",
 	}
-	if wait := duration(h.long("suspendTimeoutMillis")); flag&pullSuspend != 0 {
+	if wait := duration(h.longOr("suspendTimeoutMillis", 0)); flag&pullSuspend != 0 {
 		q.Suspend = wait
 	}
 	return q, h.err

@@ -134,7 +134,7 @@ func encodeSend(q *protocol.SendMessageRequest, f *Frame) {
 func decodeSend(f *Frame) (*protocol.SendMessageRequest, error) {
 	n, h := namesOfSend(f.Code), f.lettered()
 	q := &protocol.SendMessageRequest{
-		ProducerGroup:      h.must(n.group),
+		ProducerGroup:      h.text(n.group),
 		Topic:              h.must(n.topic),
 		DefaultTopic:       h.text(n.defaultTopic),
 		DefaultTopicQueues: h.intOr(n.defaultTopicQueues, 0),

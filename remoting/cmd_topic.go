@@ -64,6 +64,7 @@ func nameOfFilter(multi bool) string {
 
 // Java: TopicConfig.
 func topicConfig(o object, t *protocol.TopicConfig) {
+	decoded(o.b, t, protocol.TopicConfig{Name: t.Name, ReadQueues: 16, WriteQueues: 16, Perm: protocol.PermRead | protocol.PermWrite}) // Java's defaults
 	if o = o.strict(); !o.decoding {
 		o.w.textMap("attributes", t.Attributes.Map())
 	} else if v := o.v.Get("attributes"); v.Len() > 0 {

@@ -266,7 +266,7 @@ func TestPopRefusesBadRequests(t *testing.T) {
 		p := newRawPopper(t, c)
 		for want, q := range map[string]protocol.PopMessageRequest{
 			"1 to 32":    {MaxMessages: 33},
-			"queue 1 of": {QueueID: 1}, "queue -2 of": {QueueID: -2}, "attempt ID": {AttemptID: strings.Repeat("x", 129)},
+			"queue 1 of": {QueueID: 1}, "attempt ID": {AttemptID: strings.Repeat("x", 129)},
 			"parse": {Expression: "a >", ExpressionType: "SQL92"}, "by XPATH": {Expression: "a", ExpressionType: "XPATH"},
 		} {
 			_, err := p.tryPop(t.Context(), q)

@@ -247,7 +247,7 @@ func TestARefusedSendTellsRegionAndTracingToo(t *testing.T) {
 			"a topic that takes no sends":  {goSend("SELF_TEST_TOPIC", 0, ""), "x", protocol.NoPermission},
 			"a topic without a template":   {noTemplate, "x", protocol.TopicNotExist},
 			"a batch to a retry topic":     {append(goSend("%RETRY%g", 0, "")[:12], ext("batch", true)...), "x", protocol.MessageIllegal},
-			"a field that is missing":      {goSend("T", 0, "")[1:], "x", protocol.SystemError},
+			"a field that is missing":      {goSend("T", 0, "")[2:], "x", protocol.SystemError},
 			"a message without a body":     {goSend("T", 0, ""), "", protocol.MessageIllegal},
 			"a body that is larger than 4": {goSend("T", 0, ""), strings.Repeat("x", 4<<20+1), protocol.MessageIllegal},
 		} {

@@ -49,3 +49,17 @@ func LightQueue() Mistake {
 	return Mistake{"light-queue", "topic", "a message names light queues",
 		"A default Apache RocketMQ ignores them: set enableLmq=true and enableMultiDispatch=true there and here"}
 }
+
+func MixedType() Mistake {
+	return Mistake{"mixed-type", "topic", "a topic gets the message type MIXED",
+		"A default Apache RocketMQ refuses that: use one topic per type, or set enableMixedMessageType=true there and here"}
+}
+
+func EmptyReply() Mistake {
+	return Mistake{"empty-reply", "topic", "a reply has no body", "Apache RocketMQ refuses it: give the reply a body"}
+}
+
+func ReplyWithoutHeartbeat() Mistake {
+	return Mistake{"reply-without-heartbeat", "topic", "a requester got a reply before its producer had sent this broker a heartbeat",
+		"At Apache RocketMQ the request times out: repeat requests that fail soon after the producer's start"}
+}

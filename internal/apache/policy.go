@@ -11,13 +11,14 @@ import (
 const (
 	KeyPropertyFilter = "enablePropertyFilter"
 	KeyRecall         = "recallMessageEnable"
+	KeyMixedType      = "enableMixedMessageType"
 	KeyLightQueues    = "enableLmq"
 )
 
 // Keys lists the keys that enable a Feature.
-func Keys() []string { return []string{KeyPropertyFilter, KeyRecall, KeyLightQueues} }
+func Keys() []string { return []string{KeyPropertyFilter, KeyRecall, KeyLightQueues, KeyMixedType} }
 
-// Feature is the state of a feature that RocketMQ's broker has only with a key.
+// Feature is the state of a feature that a default RocketMQ lacks.
 type Feature uint8
 
 const (
@@ -32,32 +33,44 @@ type Policy struct {
 	MaxPullMessages                      int
 	TransactionScan, TransactionImmunity time.Duration
 
-	SQLFilters, Recall, LightQueues Feature
+	SQLFilters, Recall, LightQueues, MixedType Feature
 
-	InvalidBody         protocol.Code // for a send whose body is empty, or whose batch is too large
-	DropEmptyProperties bool
-	IgnoreDelayInBatch  bool // of one of its messages
-	IgnoreWritePerm     bool // of a topic: only its route stops producers
-	KeepReadQueues      bool // after a send to a write queue beyond them
-	RefuseLateDecision  bool // of a transaction, after its own immunity time
+	// Sends.
+	MalformedSend                         protocol.Code // for an empty body, a malformed or too large batch, and a delay level that is no number
+	DropEmptyProperties                   bool          // outside a batch
+	PlainBatches                          bool          // the delay or transaction of a batch's message is ignored
+	IgnoreWritePerm                       bool          // of a topic: only its route stops producers
+	KeepReadQueues                        bool          // after a send to a write queue beyond them
+	RefuseLateDecision                    bool          // of a transaction, after its own immunity time
+	EmptyReplies, RepliesWithoutHeartbeat Feature       // no key enables these
 
+	// Consumers.
 	GroupFilter          bool // the group's newest subscription filters the pulls of all members
 	OnlyCodes            bool // only the hashes of a subscription select tags
 	ListConnections      bool // a consumer list has a client ID once per connection
 	ClientChoosesStart   bool // in a queue without an offset, unless that has its first message
 	NegativeCommitErases bool
-	DropOverduePops      bool // whose poll time has ended by the client's clock
-	AcceptInvalidAck     bool // it succeeds without effect
+	AlwaysForceReset     bool // also a reset that should only move backward
+
+	// POP.
+	DropOverduePops   bool // whose poll time has ended by the client's clock
+	AcceptInvalidAck  bool // it succeeds without effect, except for an ordered pop that was not repeated
+	EndlessRedelivery bool // unless a pop names its retry limit
 }
 
 // PolicyOf returns the policy of a mode. enabled is a subset of Keys.
 func PolicyOf(strict bool, enabled []string) Policy {
-	p, unset := Policy{MaxPullMessages: 1024, TransactionScan: time.Minute, TransactionImmunity: time.Minute, InvalidBody: protocol.MessageIllegal}, Warned
+	p, unset := Policy{
+		MaxPullMessages: 1024, TransactionScan: time.Minute, TransactionImmunity: time.Minute,
+		MalformedSend: protocol.MessageIllegal, EmptyReplies: Warned, RepliesWithoutHeartbeat: Warned,
+	}, Warned
 	if strict {
 		p, unset = Policy{
 			MaxPullMessages: 32, TransactionScan: 30 * time.Second, TransactionImmunity: 6 * time.Second,
-			InvalidBody: protocol.SystemError, DropEmptyProperties: true, IgnoreDelayInBatch: true, IgnoreWritePerm: true, KeepReadQueues: true, RefuseLateDecision: true,
-			GroupFilter: true, OnlyCodes: true, ListConnections: true, ClientChoosesStart: true, NegativeCommitErases: true, DropOverduePops: true, AcceptInvalidAck: true,
+			MalformedSend: protocol.SystemError, EmptyReplies: Disabled, RepliesWithoutHeartbeat: Disabled,
+			DropEmptyProperties: true, PlainBatches: true, IgnoreWritePerm: true, KeepReadQueues: true, RefuseLateDecision: true,
+			GroupFilter: true, OnlyCodes: true, ListConnections: true, ClientChoosesStart: true, NegativeCommitErases: true, AlwaysForceReset: true,
+			DropOverduePops: true, AcceptInvalidAck: true, EndlessRedelivery: true,
 		}, Disabled
 	}
 	feature := func(key string) Feature {
@@ -66,6 +79,6 @@ func PolicyOf(strict bool, enabled []string) Policy {
 		}
 		return unset
 	}
-	p.SQLFilters, p.Recall, p.LightQueues = feature(KeyPropertyFilter), feature(KeyRecall), feature(KeyLightQueues)
+	p.SQLFilters, p.Recall, p.LightQueues, p.MixedType = feature(KeyPropertyFilter), feature(KeyRecall), feature(KeyLightQueues), feature(KeyMixedType)
 	return p
 }

@@ -59,8 +59,10 @@ func (b *Broker) settings() *settings.Table {
 	if cfg.Siblings != nil {
 		keys["brokerGroupsWithoutMaster"] = settings.Key{Get: b.siblingsDown}
 	}
-	if cfg.Policy.LightQueues == apache.Disabled {
-		keys[apache.KeyLightQueues] = feature(apache.Disabled)
+	for name, f := range map[string]apache.Feature{apache.KeyLightQueues: cfg.Policy.LightQueues, apache.KeyMixedType: cfg.Policy.MixedType} {
+		if f == apache.Disabled { // for migrate
+			keys[name] = feature(f)
+		}
 	}
 	if cfg.Metadata.KeepUnconsumed {
 		keys["keepUnconsumed"] = on

@@ -79,6 +79,7 @@ func (s *Session) Receive(ctx context.Context, r Receive, deliver func(Delivery)
 	q := &protocol.PopMessageRequest{
 		Group: r.Group, Topic: topic, QueueID: protocol.AllQueues, MaxMessages: min(r.Max, protocol.MaxPopMessages), Invisible: r.Invisible, FromLast: true,
 		Expression: r.Subscription.Expression, ExpressionType: r.Subscription.ExpressionType, Order: group.ConsumeMessageOrderly,
+		MaxReconsumeTimes: new(int32(-1)), // the group's, also at a strict broker
 	}
 	if q.Order {
 		if q.AttemptID = r.AttemptID; r.OneIfFIFO {

@@ -49,7 +49,7 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 		}
 		targets[id] = offset
 	}
-	backwardOnly := q.BackwardOnly && q.Offset == nil // Java never sets isForce with an offset
+	backwardOnly := q.BackwardOnly && q.Offset == nil && !h.Env.Policy.AlwaysForceReset // Java never sets isForce with an offset
 	if h.Members.Broadcasts(q.Group) {
 		if backwardOnly {
 			return nil, protocol.Errorf(protocol.RequestCodeNotSupported, "reset of broadcasting group %s: only its members know their offsets; set isForce=true", q.Group)

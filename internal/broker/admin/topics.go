@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
@@ -49,6 +50,9 @@ func (h *Handlers) putTopics(configs ...protocol.TopicConfig) error {
 	for _, c := range configs {
 		if err := h.checkRemovedQueues(c); err != nil {
 			return err
+		}
+		if c.Attributes.Map()["+message.type"] == "MIXED" && !h.Env.Warnings.Use(h.Env.Policy.MixedType, apache.MixedType(), c.Name) {
+			return protocol.Errorf(protocol.InvalidParameter, "MIXED message type is not supported: set %s=true, or choose another type", apache.KeyMixedType)
 		}
 	}
 	return h.Meta.PutTopics(configs...)

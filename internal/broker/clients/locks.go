@@ -2,12 +2,14 @@ package clients
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/queuelock"
 	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -23,7 +25,8 @@ func (h *Handlers) lockQueues(_ context.Context, _ *node.Session, q *protocol.Lo
 	if err := h.checkLockOwner(q.Group, q.ClientID); err != nil {
 		return nil, err
 	}
-	locked := h.Locks.Lock(q.Group, q.ClientID, q.Queues, time.Now())
+	queues := slices.Compact(slices.SortedFunc(slices.Values(q.Queues), message.Queue.Compare))
+	locked := h.Locks.Lock(q.Group, q.ClientID, queues, time.Now())
 	h.env.Watch.Changed(q.Group)
 	return &protocol.LockQueuesResponse{Locked: locked}, nil
 }

@@ -21,6 +21,9 @@ func (s *Service) ack(ctx context.Context, _ *node.Session, q *protocol.AckMessa
 	if _, err := s.Log.Meta.Topic(q.Topic); err != nil {
 		return nil, err
 	}
+	if st, r := s.Log.Storage.Store(), &q.Receipt; s.Log.Env.Policy.AcceptInvalidAck && (r.Offset < st.MinOffset(q.Topic, r.QueueID) || r.Offset > st.MaxOffset(q.Topic, r.QueueID)) {
+		return nil, protocol.Errorf(protocol.NoMessage, "offset %d is outside of topic %s queue %d", r.Offset, q.Topic, r.QueueID) // all that RocketMQ checks
+	}
 	if _, err := s.batchAck(ctx, nil, &protocol.BatchAckRequest{Acks: []protocol.Ack{q.Ack}}); err != nil {
 		return nil, err
 	}
@@ -46,7 +49,9 @@ func (s *Service) batchAck(ctx context.Context, _ *node.Session, q *protocol.Bat
 			end++
 		}
 		position, err := s.closeAll(ctx, q.Acks[first:end], func(i int, err error) {
-			resp.Refused, refusal = append(resp.Refused, first+i), cmp.Or(refusal, err)
+			if !s.Log.Env.Policy.AcceptInvalidAck {
+				resp.Refused, refusal = append(resp.Refused, first+i), cmp.Or(refusal, err)
+			}
 		})
 		if err != nil {
 			return nil, err
@@ -87,13 +92,17 @@ func (s *Service) closeAll(ctx context.Context, acks []protocol.Ack, refuse func
 			var err error
 			s.State.viewAny(k, func(q *queue) { // up to the next invalid receipt, which takes longer
 				for ; i < end; i++ {
-					if e, err = s.lookup(q, &acks[i], now); err != nil {
+					validAt := now
+					if s.Log.Env.Policy.AcceptInvalidAck && acks[i].Receipt.ReviveQueueID == protocol.OrderedReviveQueueID {
+						validAt = 0
+					}
+					if e, err = s.lookup(q, &acks[i], validAt); err != nil {
 						return
 					}
 					accepted, closed = append(accepted, receipt(i)), append(closed, e.offset)
 				}
 			})
-			if err != nil && (e != nil || !lock.acked.has(receipt(i))) && !s.ignoresInvalid(&acks[i]) {
+			if err != nil && (e != nil || !lock.acked.has(receipt(i))) {
 				refuse(i, err)
 			}
 		}
@@ -111,13 +120,6 @@ func (s *Service) closeAll(ctx context.Context, acks []protocol.Ack, refuse func
 		s.Log.Stats.Acknowledged(time.UnixMilli(now), acks[0].Group, acks[0].Topic, len(accepted))
 	}
 	return lock.written(), nil
-}
-
-// ignoresInvalid reports whether the acknowledgement of an invalid receipt succeeds without
-// effect. RocketMQ checks only that its offset is in the queue.
-func (s *Service) ignoresInvalid(a *protocol.Ack) bool {
-	st, r := s.Log.Storage.Store(), &a.Receipt
-	return s.Log.Env.Policy.AcceptInvalidAck && r.Offset >= st.MinOffset(a.Topic, r.QueueID) && r.Offset <= st.MaxOffset(a.Topic, r.QueueID)
 }
 
 // ackID identifies an acknowledgement. That of a former epoch may have left the log.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"github.com/pocketmq/pocketmq/filter"
@@ -32,6 +33,7 @@ type request struct {
 	limit     int // of messages
 	fromLast  bool
 	retries   *int32 // the consumer's limit; see retryLimit
+	endless   bool   // no message becomes a dead letter
 	filter    scan.Filter
 	tags      filter.Tags // exact, where filter compares hashes
 
@@ -45,6 +47,8 @@ type request struct {
 // ordered consumer with its own limit needs no retry queue.
 func (r *request) retryLimit() int {
 	switch own := r.retries != nil && *r.retries >= 0; {
+	case r.endless:
+		return math.MaxInt32
 	case r.group.RetryQueues <= 0 && !(own && r.ordered):
 		return 0
 	case own:
@@ -55,7 +59,8 @@ func (r *request) retryLimit() int {
 
 // pop delivers messages, and long-polls if there are none. Java: PopMessageProcessor.
 func (s *Service) pop(ctx context.Context, _ *node.Session, q *protocol.PopMessageRequest) (resp *protocol.PopMessageResponse, err error) {
-	r := &request{lineKey: lineKey{Key: Key{q.Group, q.Topic, q.QueueID}, ordered: q.Order}, attemptID: q.AttemptID, limit: max(q.MaxMessages, 1), fromLast: q.FromLast, retries: q.MaxReconsumeTimes}
+	r := &request{lineKey: lineKey{Key: Key{q.Group, q.Topic, max(q.QueueID, protocol.AllQueues)}, ordered: q.Order}, attemptID: q.AttemptID, limit: q.MaxMessages}
+	r.fromLast, r.retries, r.endless = q.FromLast, q.MaxReconsumeTimes, q.MaxReconsumeTimes == nil && s.Log.Env.Policy.EndlessRedelivery
 	invisible := roundUp(min(max(q.Invisible, 0), maxPopInvisible))
 	if q.Expression != "" {
 		if r.filter, r.tags, err = s.Scanner.Parse(q.Expression, q.ExpressionType); err != nil {
@@ -65,7 +70,8 @@ func (s *Service) pop(ctx context.Context, _ *node.Session, q *protocol.PopMessa
 	if s.Log.Env.Policy.DropOverduePops && !q.BornTime.IsZero() && time.Since(q.BornTime)-q.Poll > clockSlack {
 		return &protocol.PopMessageResponse{}, nil
 	}
-	if q.MaxMessages < 1 {
+	if q.MaxMessages == 0 {
+		r.limit = 1
 		if err := s.check(r); err != nil {
 			return nil, err
 		}

@@ -22,7 +22,7 @@ func (s *Service) start(ctx context.Context, r *request) error {
 		return ok
 	}
 	if s.Use(ctx, r.Group, r.Topic); known(max(r.Queue, 0)) {
-		return nil
+		return s.lowerOffsets(r)
 	}
 	err := s.locked(ctx, s.lockOf(r.Group, r.Topic, allLanes), func(lock) error {
 		fromLast := r.fromLast && !message.IsRetryTopic(r.Topic)
@@ -49,6 +49,24 @@ func (s *Service) start(ctx context.Context, r *request) error {
 	})
 	s.Log.Replica.ReplicateCommit(ctx, true)
 	return err
+}
+
+// lowerOffsets corrects offsets that were committed beyond the end of a queue, which would skip
+// its next messages.
+func (s *Service) lowerOffsets(r *request) error {
+	meta, st := s.Log.Meta, s.Log.Storage.Store()
+	for id := range r.queueIDs(0) {
+		committed, _ := meta.Offsets.Query(r.Group, r.Topic, id) // read first: the queue only grows
+		if committed <= st.MaxOffset(r.Topic, id) {
+			continue
+		}
+		if end := st.NextOffset(r.Topic, id); committed > end {
+			if _, err := meta.Commit(metadata.Offset{Group: r.Group, Topic: r.Topic, Queue: id, Offset: end}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // take leases the messages that a pop finds now. It returns once that is dispatched.

@@ -28,7 +28,7 @@ func (h *Handlers) check(session *node.Session, q *protocol.PullMessageRequest) 
 		return scan.Filter{}, err
 	case !group.ConsumeEnable:
 		return scan.Filter{}, protocol.Errorf(protocol.NoPermission, "subscription group no permission, %s: its consumption is disabled on %s", q.Group, h.env.Name)
-	case !group.ConsumeBroadcastEnable && h.Members.Broadcasts(q.Group):
+	case !group.ConsumeBroadcastEnable && !q.HasExpression && h.Members.Broadcasts(q.Group):
 		return scan.Filter{}, protocol.Errorf(protocol.NoPermission, "the consumer group[%s] can not consume by broadcast way on %s", q.Group, h.env.Name)
 	case !ok:
 		return scan.Filter{}, metadata.NoTopic(q.Topic)
@@ -37,28 +37,29 @@ func (h *Handlers) check(session *node.Session, q *protocol.PullMessageRequest) 
 	case q.QueueID < 0 || q.QueueID >= topic.ReadQueues:
 		return scan.Filter{}, h.Meta.NoQueue(topic.Name, q.QueueID, topic.ReadQueues)
 	}
-	sel, err := h.filterOf(session, q)
-	if err == nil && sel.SQL != "" {
-		err = h.allowSQL(q.Group)
-	}
-	return sel, err
+	return h.filterOf(session, q)
 }
 
 // filterOf returns the pull's own filter, or else that of a heartbeat.
 func (h *Handlers) filterOf(session *node.Session, q *protocol.PullMessageRequest) (scan.Filter, error) {
 	if q.HasExpression {
 		sel, _, err := h.Scanner.Parse(q.Expression, q.ExpressionType)
+		if q.Expression != "" {
+			err = cmp.Or(h.checkType(q.Group, q.ExpressionType), err)
+		}
 		return sel, err
 	}
 	sub, err := h.subscription(session, q)
 	if err != nil {
 		return scan.Filter{}, err
 	}
-	return h.Scanner.Filter(sub)
+	sel, err := h.Scanner.Filter(sub)
+	return sel, cmp.Or(err, h.checkType(q.Group, sub.ExpressionType))
 }
 
-func (h *Handlers) allowSQL(group string) error {
-	if h.env.Warnings.Use(h.env.Policy.SQLFilters, apache.SQLFilter(), group) {
+// checkType refuses SQL filters if they are disabled.
+func (h *Handlers) checkType(group, kind string) error {
+	if kind != sql92.Type || h.env.Warnings.Use(h.env.Policy.SQLFilters, apache.SQLFilter(), group) {
 		return nil
 	}
 	return scan.Unsupported(sql92.Type)
@@ -94,10 +95,8 @@ func (h *Handlers) subscription(session *node.Session, q *protocol.PullMessageRe
 
 // checkClientConfig tells a client whether the broker can apply its filter.
 func (h *Handlers) checkClientConfig(_ context.Context, _ *node.Session, q *protocol.CheckClientConfigRequest) (*protocol.CheckClientConfigResponse, error) {
-	if q.Subscription.ExpressionType == sql92.Type {
-		if err := h.allowSQL(q.Group); err != nil {
-			return nil, err
-		}
+	if err := h.checkType(q.Group, q.Subscription.ExpressionType); err != nil {
+		return nil, err
 	}
 	if _, err := h.Scanner.Filter(q.Subscription); err != nil {
 		return nil, err

@@ -26,7 +26,7 @@ const delayOverhead = 1 << 10
 func (h *Handlers) encode(b *store.Batch, rec *message.Record, q *protocol.SendMessageRequest, writeQueues int, deadLetter bool) (options, error) {
 	switch {
 	case len(q.Body) == 0 && (q.Batch || !isTombstone(q.Properties)):
-		return options{}, protocol.Errorf(h.env.Policy.InvalidBody, "the body is empty")
+		return options{}, protocol.Errorf(h.env.Policy.MalformedSend, "the body is empty")
 	case len(q.Body) > h.MaxMessageSize.Get():
 		return options{}, h.bodyTooBig(q)
 	case q.Batch:
@@ -49,6 +49,9 @@ func (h *Handlers) encodeSingle(b *store.Batch, rec *message.Record, q *protocol
 	if err := checkKey(rec, &opts); err != nil {
 		return opts, err
 	}
+	if q.ReconsumeTimes > 0 && opts.delayLevel > 0 { // a consumer's copy of a committed message
+		opts.transaction = false
+	}
 	if opts.priority != "" && !message.IsRetryTopic(q.Topic) {
 		if rec.QueueID, err = priorityQueue(q.Properties, opts.priority, writeQueues); err != nil {
 			return opts, err
@@ -56,6 +59,13 @@ func (h *Handlers) encodeSingle(b *store.Batch, rec *message.Record, q *protocol
 	}
 	opts.queueID = int(rec.QueueID)
 	props := h.storedProperties(q.Topic, q.Properties, &opts)
+	if h.env.Policy.DropEmptyProperties && strings.Contains(props, "\x01\x02") {
+		var kept []byte
+		for name, value := range message.Properties(props) { // it skips empty values
+			kept = message.AppendProperty(kept, name, value)
+		}
+		props = string(kept)
+	}
 	if opts.popReceipt {
 		m := message.DecodeProperties(props)
 		delete(m, message.PropPopCK)
@@ -128,7 +138,7 @@ func (h *Handlers) encodeBatch(b *store.Batch, rec *message.Record, q *protocol.
 	rest := q.Body
 	for item, err := range message.BatchItems(q.Body) {
 		if err != nil {
-			return err
+			return protocol.Errorf(h.env.Policy.MalformedSend, "%v", err)
 		}
 		if born == "items" { // see protocol.SendMessageRequest.Batch
 			rec.BornTime, rest = int64(binary.BigEndian.Uint64(rest[4:])), rest[binary.BigEndian.Uint32(rest):]
@@ -139,9 +149,9 @@ func (h *Handlers) encodeBatch(b *store.Batch, rec *message.Record, q *protocol.
 		switch {
 		case err != nil:
 			return err
-		case opts.delayed() && !h.env.Policy.IgnoreDelayInBatch:
+		case opts.delayed() && !h.env.Policy.PlainBatches:
 			return protocol.Errorf(protocol.MessageIllegal, "a message of a batch can't be delayed")
-		case opts.transaction:
+		case opts.transaction && !h.env.Policy.PlainBatches:
 			return protocol.Errorf(protocol.MessageIllegal, "a message of a batch can't be part of a transaction")
 		case opts.priority != "":
 			return protocol.Errorf(protocol.MessageIllegal, "a message of a batch can't have a priority")
@@ -193,8 +203,8 @@ func terminated(props string) string {
 
 func (h *Handlers) bodyTooBig(q *protocol.SendMessageRequest) error {
 	code, remark := protocol.MessageIllegal, protocol.RemarkBodyTooBig
-	if q.Batch && h.env.Policy.InvalidBody != code {
-		code, remark = h.env.Policy.InvalidBody, "message body size exceeded:" // RocketMQ's words, by which producers split a batch
+	if q.Batch && h.env.Policy.MalformedSend != code {
+		code, remark = h.env.Policy.MalformedSend, "message body size exceeded:" // RocketMQ's words, by which producers split a batch
 	}
 	return protocol.Errorf(code, "%s body of %d bytes, %s takes at most %d (BrokerConfig.MaxMessageSize)", remark, len(q.Body), h.env.Name, h.MaxMessageSize.Get())
 }
@@ -219,13 +229,6 @@ func (h *Handlers) storedProperties(topic, props string, opts *options) string {
 	}
 	if opts.lightQueues && !h.env.Warnings.Use(h.env.Policy.LightQueues, apache.LightQueue(), topic) {
 		props = string(message.AppendWithout(nil, props, message.PropInnerMultiDispatch))
-	}
-	if h.env.Policy.DropEmptyProperties && strings.Contains(props, "\x01\x02") {
-		var kept []byte
-		for name, value := range message.Properties(props) { // it skips empty values
-			kept = message.AppendProperty(kept, name, value)
-		}
-		props = string(kept)
 	}
 	return props
 }

@@ -79,7 +79,7 @@ func (h *Handlers) parseOptions(topic, props string) (opts options, err error) {
 		case message.PropDelay:
 			level, err := strconv.ParseInt(value, 10, 32)
 			if err != nil {
-				return opts, protocol.Errorf(protocol.MessageIllegal, "property %s is %q, it must be a number: a level of at least 1, or 0 for no delay", message.PropDelay, value)
+				return opts, protocol.Errorf(h.env.Policy.MalformedSend, "property %s is %q, it must be a number: a level of at least 1, or 0 for no delay", message.PropDelay, value)
 			}
 			opts.delayLevel = max(int(level), 0)
 		case message.PropTimerDelaySec, message.PropTimerDelayMs, message.PropTimerDeliverMs:

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
@@ -43,8 +44,8 @@ func (h *Handlers) reply(ctx context.Context, session *node.Session, q *protocol
 	return resp, nil
 }
 
-// checkReply returns the requester's client ID. It accepts an empty body, because the
-// official Go client's CreateReplyMessage sets none.
+// checkReply returns the requester's client ID. The default mode accepts an empty body, because
+// the official Go client's CreateReplyMessage sets none.
 func (h *Handlers) checkReply(m *protocol.SendMessageRequest) (clientID string, _ error) {
 	opts, err := h.parseOptions(m.Topic, m.Properties)
 	switch {
@@ -52,6 +53,8 @@ func (h *Handlers) checkReply(m *protocol.SendMessageRequest) (clientID string, 
 		return "", err
 	case m.Batch || opts.delayed() || opts.transaction || m.SysFlag&message.FlagTransactionMask != 0:
 		return "", protocol.Errorf(protocol.MessageIllegal, "a reply can't be a batch, delayed or part of a transaction")
+	case len(m.Body) == 0 && !h.env.Warnings.Use(h.env.Policy.EmptyReplies, apache.EmptyReply(), m.Topic):
+		return "", protocol.Errorf(protocol.SystemError, "the body of the reply is empty")
 	case len(m.Body) > h.MaxMessageSize.Get():
 		return "", h.bodyTooBig(m)
 	case len(m.Properties) > message.MaxPropertiesLength:
@@ -67,7 +70,9 @@ func (h *Handlers) checkReply(m *protocol.SendMessageRequest) (clientID string, 
 func (h *Handlers) push(ctx context.Context, clientID string, q *protocol.PushReplyRequest) error {
 	peers := h.Members.ProducerPeers(clientID)
 	if len(peers) == 0 {
-		peers = h.requesters.peers(clientID)
+		if known := h.requesters.peers(clientID); known != nil && h.env.Warnings.Use(h.env.Policy.RepliesWithoutHeartbeat, apache.ReplyWithoutHeartbeat(), q.Topic) {
+			peers = known
+		}
 	}
 	pushCtx, cancel := context.WithTimeout(ctx, pushTimeout)
 	defer cancel()

@@ -8,6 +8,7 @@ import (
 	"iter"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
@@ -186,9 +187,10 @@ func (p *pass) visit(ctx context.Context, e logstate.Entry, n int) (asked bool, 
 		return false, nil
 	}
 	t := p.describe(v)
+	added := origin.Origin(message.AppendProperty([]byte(origin.Of(p.Log.Env.Cluster)), message.PropTransactionCheckTimes, strconv.Itoa(n+1)))
 	err = group.send(ctx, &protocol.CheckTransactionStateRequest{
 		Topic: t.Topic, BrokerName: p.Log.Env.Name, TableIndex: t.TableIndex, Position: t.Position,
-		MsgID: t.TransactionID, TransactionID: t.TransactionID, OffsetMsgID: t.OffsetMsgID, Record: mark.Release(v, origin.Of(p.Log.Env.Cluster)),
+		MsgID: t.TransactionID, TransactionID: t.TransactionID, OffsetMsgID: t.OffsetMsgID, Record: mark.Release(v, added),
 	})
 	if errors.Is(err, protocol.ErrAccessDenied) { // for this topic, the group is offline
 		switch {
