@@ -1,5 +1,6 @@
 """The server's process and its HTTP API."""
 
+import contextlib
 import http.client
 import json
 import os
@@ -94,6 +95,9 @@ class Server:
             text = response.read().decode(errors="replace")
         except (OSError, http.client.HTTPException) as error:
             self._reader.join(0.5)  # a server that has crashed may still be writing the cause
+            if not self._reader.is_alive():  # its output closes before it has an exit status
+                with contextlib.suppress(subprocess.TimeoutExpired):
+                    self.process.wait(PATIENCE)
             raise self.error(f"{method} {path}: {error}", NoResponseError) from None
         finally:
             connection.close()

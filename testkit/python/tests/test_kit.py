@@ -148,13 +148,12 @@ def test_it(pocketmq, n):
 def test_a_passed_test_shows_warnings_and_strict_mode_refuses(tmp_path: Path) -> None:
     source = """
 def test_it(pocketmq):
-    pocketmq.publish("t", "x", properties={"INNER_MULTI_DISPATCH": "%LMQ%a"})
-    assert len(pocketmq.messages("%LMQ%a")) == 1
+    pocketmq.request("POST", "topics/t/create", {"type": "MIXED"})
 """
     output = run_pytest(tmp_path, source)
     assert "1 passed, 1 warning" in output
-    assert "test_it.py::test_it: topic t: a message names light queues" in output
-    assert "1 failed" in run_pytest(tmp_path, source, "-o", "pocketmq_strict=true")
+    assert "test_it.py::test_it: topic t: a topic gets the message type MIXED" in output
+    assert "MIXED message type is not supported" in run_pytest(tmp_path, source, "-o", "pocketmq_strict=true")
 
 
 def test_the_sdk_stays_on_loopback_whatever_the_environment(tmp_path: Path) -> None:

@@ -73,6 +73,12 @@ class PlainClientTest {
         producer.shutdown();
     }
 
+    @Test
+    void mistakeIsAWarning(PocketMQ mq) {
+        mq.post("topics/mixed/create", Map.of("type", "MIXED"));
+        assertTrue(mq.warnings().stream().anyMatch(text -> text.startsWith("topic mixed: ")), mq.warnings().toString());
+    }
+
     @RepeatedTest(10)
     void runningConsumersGetEachMessageOfEachTest(PocketMQ mq, RepetitionInfo repetition) throws Exception {
         assertEquals(List.of(), mq.messages("events"));
