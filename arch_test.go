@@ -81,23 +81,24 @@ var allowedImports = map[string]map[string]string{
 		"message":            "queues, and the hash of tags",
 		"protocol":           "each command is a method of a service",
 	},
-	"ha":                    {},
-	"internal/abspath":      {},
-	"internal/clip":         {},
-	"internal/datadir":      {"internal/statefile": "the broker groups of compacted topics"},
-	"internal/deadline":     {},
-	"internal/metrics":      {},
-	"internal/neterr":       {},
-	"internal/reuse":        {},
-	"internal/origin":       {},
-	"internal/statefile":    {"internal/vfs": "its files", "protocol": "a table has a data version"},
-	"internal/vfs":          {},
-	"internal/keyindex":     {"internal/vfs": "its files"},
-	"internal/testenv":      {}, // of tests only
-	"internal/pipenet":      {},
-	"internal/recall":       {},
-	"internal/history":      {}, // of tests only
-	"internal/differential": {}, // of tests only
+	"ha":                        {},
+	"internal/abspath":          {},
+	"internal/clip":             {},
+	"internal/datadir":          {"internal/statefile": "the broker groups of compacted topics"},
+	"internal/deadline":         {},
+	"internal/metrics":          {},
+	"internal/neterr":           {},
+	"internal/reuse":            {},
+	"internal/origin":           {},
+	"internal/statefile":        {"internal/vfs": "its files", "protocol": "a table has a data version"},
+	"internal/vfs":              {},
+	"internal/keyindex":         {"internal/vfs": "its files"},
+	"internal/testenv":          {}, // of tests only
+	"internal/pipenet":          {},
+	"internal/recall":           {},
+	"internal/history":          {}, // of tests only
+	"internal/differential":     {}, // of tests only
+	"internal/differential/rpc": {"internal/differential": "its outcomes", "protocol": "its topics and groups"},
 	"internal/differential/wire": {
 		"internal/differential": "its outcomes",
 		"message":               "batches and stored records",
@@ -283,6 +284,7 @@ var allowedImports = map[string]map[string]string{
 	},
 	"contrib/grpcproxy/grpctest": {".": "it takes a Cluster", "contrib/grpcproxy": "it starts an endpoint"},
 	"internal/proxy": {
+		"internal/apache":  "warnings of what Apache's proxy refuses",
 		"acl":              "the account of a session",
 		"internal/access":  "it applies the brokers' rules",
 		"internal/client":  "routes and sessions",
@@ -426,9 +428,9 @@ func layerOf(pkg string) int {
 // allowedModules is the same for other modules: each lies behind types of ours,
 // so that it can be replaced in one place.
 var allowedModules = map[string]map[string]string{
-	"github.com/apache/rocketmq-clients/golang/v5": {"contrib/grpcproxy": "the published stubs of the gRPC API"},
-	"google.golang.org/grpc":                       {"contrib/grpcproxy": "the server"},
-	"google.golang.org/protobuf":                   {"contrib/grpcproxy": "times and durations of the API"},
+	"github.com/apache/rocketmq-clients/golang/v5": {"contrib/grpcproxy": "the published stubs of the gRPC API", "internal/differential/rpc": "the client of its scenarios"},
+	"google.golang.org/grpc":                       {"contrib/grpcproxy": "the server", "internal/differential/rpc": "the client of its scenarios"},
+	"google.golang.org/protobuf":                   {"contrib/grpcproxy": "times and durations of the API", "internal/differential/rpc": "the client of its scenarios"},
 	"golang.org/x/net":                             {"contrib/grpcproxy": "the limit of connections"},
 	"github.com/dgraph-io/ristretto/v2":            {"store": "the cache of blocks for random reads of old files"},
 	"github.com/klauspost/compress":                {"message": "zlib and zstd bodies"},
@@ -446,6 +448,7 @@ var allowedModules = map[string]map[string]string{
 		"internal/backup":            "errgroup: files are synced during the copy",
 		"internal/broker/clients":    "errgroup: members are queried concurrently",
 		"internal/broker/metadata":   "singleflight: a topic is created once",
+		"internal/differential/rpc":  "errgroup: a limited number of scenarios at once",
 		"internal/differential/wire": "errgroup: a limited number of scenarios at once",
 		"internal/produce":           "semaphore: the number and bytes of asynchronous sends",
 		"remoting":                   "semaphore: the bytes of large requests",
@@ -737,10 +740,14 @@ func TestTheModuleGraphStaysSmall(t *testing.T) {
 	}
 }
 
+// grpcSuite is outside the library, because only tests import it. It is not under contrib/, where
+// interop/grpc could import it only as a public package.
+const grpcSuite = "internal/differential/rpc"
+
 // isOptional reports whether a package is outside the core library.
 func isOptional(pkg string) bool {
 	top, _, _ := strings.Cut(pkg, "/")
-	return slices.Contains([]string{"cmd", "contrib", "examples", "test"}, top)
+	return slices.Contains([]string{"cmd", "contrib", "examples", "test"}, top) || pkg == grpcSuite
 }
 
 func TestHeavyImportsStayInContribAndCmd(t *testing.T) {
@@ -754,7 +761,7 @@ func TestHeavyImportsStayInContribAndCmd(t *testing.T) {
 				t.Errorf("%s imports %s: the core library must not depend on contrib/", f.path, imported)
 			}
 			for prefix, home := range homes {
-				if strings.HasPrefix(imported, prefix) && !strings.HasPrefix(f.path, home) && f.path != "cmd/pocketmq/serve_grpc_test.go" {
+				if strings.HasPrefix(imported, prefix) && !strings.HasPrefix(f.path, home) && f.path != "cmd/pocketmq/serve_grpc_test.go" && f.pkg != grpcSuite {
 					t.Errorf("%s imports %s, which is allowed only in %s", f.path, imported, home)
 				}
 			}

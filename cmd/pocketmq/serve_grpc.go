@@ -27,7 +27,7 @@ func (g *grpcFlags) define(cmd *cobra.Command, usage string) {
 		g.addr, err = parseAddr(cmd.Context(), text)
 		return err
 	})
-	cmd.Flags().BoolVar(&g.strict, "grpc-strict", false, "behave like Apache's proxy: create no topics for gRPC clients, and accept only normal messages in a topic without a type")
+	cmd.Flags().BoolVar(&g.strict, "grpc-strict", false, "behave like Apache's proxy: create no topics or groups for gRPC clients, and accept only normal messages in a topic without a type")
 }
 
 func (g *grpcFlags) check() error {

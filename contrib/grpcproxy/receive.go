@@ -78,12 +78,12 @@ func (s *service) ReceiveMessage(q *pb.ReceiveMessageRequest, stream pb.Messagin
 		return stream.Send(&pb.ReceiveMessageResponse{Content: &pb.ReceiveMessageResponse_Status{Status: statusOf(err)}})
 	}
 	if err := begin(s.serve(ctx, func(ctx context.Context, session *proxy.Session) error {
-		r, err := s.receiveOf(stream.Context(), q)
+		r, err := s.receiveOf(stream.Context(), session, q)
 		if err != nil {
 			return err
 		}
 		var faults sdkFaults
-		if q.AutoRenew && s.policy.AvoidSDKFaults {
+		if q.AutoRenew && !s.policy.IgnoreSDKFaults {
 			faults = pushFaultsOf(session.Language())
 		}
 		r.OneIfFIFO, r.Connection = faults.breaksFIFOBatch, conn.id
@@ -98,7 +98,7 @@ func (s *service) ReceiveMessage(q *pb.ReceiveMessageRequest, stream pb.Messagin
 			if err := begin(nil); err != nil {
 				return err
 			}
-			m := messageOf(d.Ext, q.MessageQueue.Topic.ResourceNamespace)
+			m := s.messageOf(d.Ext, q.MessageQueue.Topic.ResourceNamespace)
 			m.SystemProperties.ReceiptHandle, m.SystemProperties.InvisibleDuration = &d.Handle, durationpb.New(d.Invisible)
 			return stream.Send(&pb.ReceiveMessageResponse{Content: &pb.ReceiveMessageResponse_Message{Message: m}})
 		})
@@ -116,7 +116,10 @@ func (s *service) ReceiveMessage(q *pb.ReceiveMessageRequest, stream pb.Messagin
 	return stream.Send(&pb.ReceiveMessageResponse{Content: &pb.ReceiveMessageResponse_DeliveryTimestamp{DeliveryTimestamp: timestamppb.Now()}})
 }
 
-func (s *service) receiveOf(ctx context.Context, q *pb.ReceiveMessageRequest) (r proxy.Receive, err error) {
+func (s *service) receiveOf(ctx context.Context, session *proxy.Session, q *pb.ReceiveMessageRequest) (r proxy.Receive, err error) {
+	if s.policy.NeedSettings && session.Role() == proxy.Undeclared {
+		return r, errNoSettings(pb.Code_INTERNAL_SERVER_ERROR)
+	}
 	r = proxy.Receive{
 		Group: q.Group.GetName(), Broker: q.MessageQueue.GetBroker().GetName(), Max: int(q.BatchSize),
 		Invisible: q.InvisibleDuration.AsDuration(), Renew: q.AutoRenew, AttemptID: q.GetAttemptId(), Queue: int(q.MessageQueue.GetId()),
@@ -129,14 +132,17 @@ func (s *service) receiveOf(ctx context.Context, q *pb.ReceiveMessageRequest) (r
 	if r.Max < 1 {
 		return r, refuse(pb.Code_BAD_REQUEST, "the batch size is %d, must be at least 1", r.Max)
 	}
-	least := time.Millisecond
-	if !s.policy.Lenient {
-		least = proxy.ApacheMinInvisible
-	}
 	if !r.Renew {
+		least := time.Millisecond
+		if r.Invisible < proxy.ApacheMinInvisible && !session.Tolerates(proxy.ShortInvisible(), r.Group) {
+			least = proxy.ApacheMinInvisible
+		}
 		if err := checkInvisible(r.Invisible, least); err != nil {
 			return r, err
 		}
+	}
+	if left := time.Until(r.Deadline); !r.Deadline.IsZero() && left < proxy.ApacheMinWait && !session.Tolerates(proxy.ShortPoll(), r.Group) {
+		return r, refuse(pb.Code_ILLEGAL_POLLING_TIME, "the call's deadline is in %v, and a receive needs at least %v: wait longer", left.Round(time.Millisecond), proxy.ApacheMinWait)
 	}
 	r.Wait, err = s.waitOf(ctx, q.LongPollingTimeout)
 	return r, err
@@ -146,9 +152,9 @@ func (s *service) receiveOf(ctx context.Context, q *pb.ReceiveMessageRequest) (r
 func checkInvisible(d, least time.Duration) error {
 	switch {
 	case d < least:
-		return refuse(pb.Code_ILLEGAL_INVISIBLE_TIME, "the invisibleTime is too small: it is %v, must be %v to %v", d, least, maxInvisible)
+		return refuse(pb.Code_ILLEGAL_INVISIBLE_TIME, "the invisibleTime is too small: it is %v, must be at least %v", d, least)
 	case d > maxInvisible:
-		return refuse(pb.Code_ILLEGAL_INVISIBLE_TIME, "the invisibleTime is too large: it is %v, must be %v to %v", d, least, maxInvisible)
+		return refuse(pb.Code_ILLEGAL_INVISIBLE_TIME, "the invisibleTime is too large: it is %v, must be at most %v", d, maxInvisible)
 	}
 	return nil
 }
@@ -163,8 +169,6 @@ func (s *service) waitOf(ctx context.Context, asked *durationpb.Duration) (time.
 	switch {
 	case wait < 0:
 		return 0, refuse(pb.Code_ILLEGAL_POLLING_TIME, "the long polling timeout is %v, must not be negative", wait)
-	case !s.policy.Lenient && left < proxy.ApacheMinWait:
-		return 0, refuse(pb.Code_ILLEGAL_POLLING_TIME, "the call's deadline is in %v, and a receive needs at least %v: wait longer", left.Round(time.Millisecond), proxy.ApacheMinWait)
 	case asked != nil:
 	case limited:
 		wait = max(left-sdkTimeout, 0)
@@ -176,7 +180,7 @@ func (s *service) waitOf(ctx context.Context, asked *durationpb.Duration) (time.
 
 // messageOf converts a stored message. Protobuf refuses strings that are not UTF-8, which
 // remoting clients can store.
-func messageOf(m *message.Ext, namespace string) *pb.Message {
+func (s *service) messageOf(m *message.Ext, namespace string) *pb.Message {
 	text := func(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }
 	optional := func(s string) *string {
 		if s == "" {
@@ -215,6 +219,17 @@ func messageOf(m *message.Ext, namespace string) *pb.Message {
 	}
 	if origin := cmp.Or(m.Property(message.PropDLQOriginTopic), m.Property(message.PropRetryTopic)); origin != "" && message.IsDLQTopic(m.Topic) {
 		sys.DeadLetterQueue = &pb.DeadLetterQueue{Topic: text(origin), MessageId: text(cmp.Or(m.Property(message.PropDLQOriginMessage), m.MsgID))}
+	}
+	if s.policy.ApacheFields {
+		for _, name := range [...]string{message.PropShardingKey, message.PropTraceContext, message.PropTransactionCheckTimes, message.PropCheckImmunityTime} {
+			if value := m.Property(name); value != "" {
+				user[name] = text(value)
+			}
+		}
+		if keys := strings.TrimRight(m.Property(message.PropKeys), " "); keys != "" {
+			sys.Keys = strings.Split(text(keys), " ")
+		}
+		namespace, sys.DeadLetterQueue = "", nil
 	}
 	switch {
 	case m.Property(message.PropTransactionPrepared) == "true" || m.SysFlag&message.FlagTransactionMask != 0 && m.TransactionID != "":

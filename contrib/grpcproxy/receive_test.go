@@ -239,3 +239,16 @@ func TestADeletedTopicReturnsWithItsNextUse(t *testing.T) {
 		assert.Equal(c, []string{"new"}, c.receive().bodies())
 	})
 }
+
+// A strict endpoint refuses a handle by its time, which a renewal does not change.
+func TestAStrictEndpointAcceptsARenewedHandle(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Strict: true}, grpcproxy.Config{}, func(c *client) {
+		require.NoError(c, c.Admin().CreateGroup(c.ctx, pocketmq.GroupConfig{Name: "G"}))
+		must(c.settings(consumerOf("G", "T")))
+		c.send(msg("T", "m"))
+		m := c.receiveOne(renewing)
+		time.Sleep(100 * time.Second)
+		c.is(pb.Code_OK, c.ack(handleOf(m)))
+		mqtest.WaitConsumed(c, c.Cluster, "G")
+	})
+}

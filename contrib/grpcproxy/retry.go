@@ -30,7 +30,7 @@ func (s *service) retryPolicy(group protocol.GroupConfig, sdk *pb.UA) *pb.RetryP
 		}
 	}
 	switch {
-	case !s.policy.AvoidSDKFaults:
+	case s.policy.IgnoreSDKFaults:
 	case sdk.GetLanguage() == pb.Language_PYTHON: // it follows only a list, and cuts to whole seconds
 		if len(delays) == 0 {
 			delays = delaysOf(e)

@@ -117,7 +117,8 @@ func TestSDKsThatMishandleAFIFOBatchGetSingleMessages(t *testing.T) {
 
 // Apache's end-to-end tests match these phrases.
 func TestRefusalsContainApachesPhrases(t *testing.T) {
-	bubble(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}, grpcproxy.Config{Strict: true}, func(c *client) {
+	bubble(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Strict: true}, grpcproxy.Config{}, func(c *client) {
+		require.NoError(c, c.Admin().CreateGroup(c.ctx, pocketmq.GroupConfig{Name: "G"}))
 		must(c.settings(consumerOf("G", "T")))
 		c.is(pb.Code_ILLEGAL_INVISIBLE_TIME, c.receive(invisible(9999*time.Millisecond)), "the invisibleTime is too small", "9.999s", "10s")
 		c.is(pb.Code_ILLEGAL_INVISIBLE_TIME, c.receive(invisible(12*time.Hour+time.Millisecond)), "the invisibleTime is too large", "12h0m0.001s")

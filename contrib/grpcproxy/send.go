@@ -47,7 +47,7 @@ func (s *service) SendMessage(ctx context.Context, q *pb.SendMessageRequest) (*p
 		defer func() { s.sendBytes.Add(-held) }()
 		messages := make([]*proxy.Outgoing, len(q.Messages))
 		for i, m := range q.Messages {
-			out, err := s.outgoing(ctx, m)
+			out, err := s.outgoing(ctx, session, m)
 			if err != nil {
 				return err
 			}
@@ -82,14 +82,20 @@ func (s *service) SendMessage(ctx context.Context, q *pb.SendMessageRequest) (*p
 }
 
 // outgoing validates and encodes a message.
-func (s *service) outgoing(ctx context.Context, m *pb.Message) (*proxy.Outgoing, error) {
+func (s *service) outgoing(ctx context.Context, session *proxy.Session, m *pb.Message) (*proxy.Outgoing, error) {
 	sys := cmp.Or(m.GetSystemProperties(), new(pb.SystemProperties))
-	if err := cmp.Or(checkTopic(m.GetTopic()), checkProperties(m.GetUserProperties(), sys)); err != nil {
+	if err := cmp.Or(checkTopic(m.GetTopic()), s.checkProperties(m.GetUserProperties(), sys)); err != nil {
 		return nil, err
 	}
-	kind, err := s.typeOf(sys)
+	kind, err := typeOf(sys)
 	if err != nil {
 		return nil, err
+	}
+	if at := sys.DeliveryTimestamp; at != nil && time.Until(at.AsTime()) > proxy.ApacheMaxDelay && !session.Tolerates(proxy.FarDelivery(), m.Topic.Name) {
+		return nil, refuse(pb.Code_ILLEGAL_DELIVERY_TIME, "the delivery time %v is more than %v ahead", at.AsTime(), proxy.ApacheMaxDelay)
+	}
+	if s.policy.ApacheFields && kind == proxy.Normal && m.UserProperties[message.PropShardingKey] != "" {
+		kind = proxy.FIFO
 	}
 	body, err := s.bodyOf(m.Body, sys.BodyEncoding)
 	if err != nil {
@@ -99,7 +105,7 @@ func (s *service) outgoing(ctx context.Context, m *pb.Message) (*proxy.Outgoing,
 	out := &proxy.Outgoing{Type: kind, Topic: m.Topic.Name, MsgID: sys.MessageId, ShardingKey: cmp.Or(sys.GetMessageGroup(), user[message.PropShardingKey]), Body: body}
 	out.Properties = make([]byte, 0, 256)
 	add := func(name, value string) {
-		if value != "" {
+		if name != "" && value != "" {
 			out.Properties = message.AppendProperty(out.Properties, name, value)
 		}
 	}
@@ -137,15 +143,13 @@ func (s *service) outgoing(ctx context.Context, m *pb.Message) (*proxy.Outgoing,
 }
 
 // typeOf returns the first type that applies to a message.
-func (s *service) typeOf(sys *pb.SystemProperties) (proxy.Type, error) {
+func typeOf(sys *pb.SystemProperties) (proxy.Type, error) {
 	at, recovery := sys.DeliveryTimestamp, sys.OrphanedTransactionRecoveryDuration.AsDuration()
 	switch {
 	case sys.GetLiteTopic() != "" || sys.MessageType == pb.MessageType_LITE:
 		return "", errLite()
 	case at != nil && !at.IsValid():
 		return "", refuse(pb.Code_ILLEGAL_DELIVERY_TIME, "the delivery time is invalid: %v", at.CheckValid())
-	case at != nil && !s.policy.Lenient && time.Until(at.AsTime()) > proxy.ApacheMaxDelay:
-		return "", refuse(pb.Code_ILLEGAL_DELIVERY_TIME, "the delivery time %v is more than %v ahead", at.AsTime(), proxy.ApacheMaxDelay)
 	case recovery < 0 || recovery > maxRecovery:
 		return "", refuse(pb.Code_BAD_REQUEST, "the transaction's recovery duration is %v, must be 0 to %v", recovery, maxRecovery)
 	case sys.GetPriority() < 0:
@@ -162,14 +166,15 @@ func (s *service) typeOf(sys *pb.SystemProperties) (proxy.Type, error) {
 	return proxy.Normal, nil
 }
 
-func checkProperties(user map[string]string, sys *pb.SystemProperties) error {
+func (s *service) checkProperties(user map[string]string, sys *pb.SystemProperties) error {
 	hasControl := func(text string) bool { return strings.ContainsFunc(text, unicode.IsControl) }
 	invalid := func(text string) bool { return isBlank(text) || hasControl(text) }
+	refuseEmpty := !s.policy.ApacheFields
 	tag, group := sys.GetTag(), sys.GetMessageGroup()
 	size := len(tag)
 	for name, value := range user {
 		switch size += len(name) + len(value); {
-		case invalid(name) || value == "" || hasControl(value):
+		case hasControl(name) || hasControl(value) || refuseEmpty && (isBlank(name) || value == ""):
 			return refuse(pb.Code_ILLEGAL_MESSAGE_PROPERTY_KEY, "the name or the value of property %q is empty or has a control character: omit or encode it", clip.Name(name))
 		case name == message.PropShardingKey, name == message.PropTraceContext, name == message.PropCheckImmunityTime, name == message.PropTransactionID: // Apache allows these
 		case message.IsReserved(name) || name == propPriority:
@@ -177,7 +182,7 @@ func checkProperties(user map[string]string, sys *pb.SystemProperties) error {
 		}
 	}
 	for _, key := range sys.Keys {
-		if size += len(key); invalid(key) {
+		if size += len(key); invalid(key) && (refuseEmpty || key != "") {
 			return refuse(pb.Code_ILLEGAL_MESSAGE_KEY, "key %q is blank or has a control character", clip.Name(key))
 		}
 	}

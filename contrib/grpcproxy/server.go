@@ -42,9 +42,9 @@ type Config struct {
 	// The Server closes it.
 	Listener net.Listener
 
-	// Strict behaves like Apache's proxy. Topics are not created, a topic without a message type
-	// accepts only normal messages, and Apache's limits on waits and delays apply. The endpoint
-	// of a strict Cluster is always strict.
+	// Strict behaves like Apache's proxy. Topics and groups are not created, a topic without a
+	// message type accepts only normal messages, and Apache's limits on waits and delays apply.
+	// docs/grpc.md lists the rest. The endpoint of a strict Cluster is always strict.
 	Strict bool
 
 	// MaxMessageSize is the largest body in bytes [the largest of the Cluster's brokers, or 4 MiB].

@@ -1,6 +1,7 @@
 package grpcproxy
 
 import (
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/sha1"
@@ -149,18 +150,44 @@ func checkClientType(kind pb.ClientType) error {
 	return refuse(pb.Code_UNRECOGNIZED_CLIENT_TYPE, "client type %v is not supported: use a producer, a push consumer or a simple consumer", kind)
 }
 
+// checkSender checks that a client's settings have arrived, and that a consumer names its group.
+func checkSender(session *proxy.Session, group *pb.Resource) error {
+	switch session.Role() {
+	case proxy.Undeclared:
+		return errNoSettings(pb.Code_UNRECOGNIZED_CLIENT_TYPE)
+	case proxy.Consumer:
+		return checkGroup(group)
+	}
+	return nil
+}
+
+func errNoSettings(code pb.Code) error {
+	return refuse(code, "the endpoint has no settings of this client: send them on the telemetry stream first")
+}
+
 func (s *service) Heartbeat(ctx context.Context, q *pb.HeartbeatRequest) (*pb.HeartbeatResponse, error) {
-	return &pb.HeartbeatResponse{Status: statusOf(s.serve(ctx, func(context.Context, *proxy.Session) error {
-		if q.ClientType == pb.ClientType_PUSH_CONSUMER || q.ClientType == pb.ClientType_SIMPLE_CONSUMER {
+	return &pb.HeartbeatResponse{Status: statusOf(s.serve(ctx, func(_ context.Context, session *proxy.Session) error {
+		switch session.WarnIfUnchecked(); {
+		case s.policy.NeedSettings:
+			return checkSender(session, q.Group)
+		case isConsumer(q.ClientType):
 			return checkGroup(q.Group)
 		}
 		return checkClientType(q.ClientType)
 	}))}, nil
 }
 
-func (s *service) NotifyClientTermination(ctx context.Context, _ *pb.NotifyClientTerminationRequest) (*pb.NotifyClientTerminationResponse, error) {
-	err := s.serve(ctx, func(_ context.Context, session *proxy.Session) error { return session.Terminate() })
-	return &pb.NotifyClientTerminationResponse{Status: statusOf(err)}, nil
+func isConsumer(kind pb.ClientType) bool {
+	return kind == pb.ClientType_PUSH_CONSUMER || kind == pb.ClientType_SIMPLE_CONSUMER
+}
+
+func (s *service) NotifyClientTermination(ctx context.Context, q *pb.NotifyClientTerminationRequest) (*pb.NotifyClientTerminationResponse, error) {
+	return &pb.NotifyClientTerminationResponse{Status: statusOf(s.serve(ctx, func(_ context.Context, session *proxy.Session) (err error) {
+		if s.policy.NeedSettings {
+			err = checkSender(session, q.Group)
+		}
+		return cmp.Or(err, session.Terminate())
+	}))}, nil
 }
 
 func (s *service) SyncLiteSubscription(context.Context, *pb.SyncLiteSubscriptionRequest) (*pb.SyncLiteSubscriptionResponse, error) {

@@ -59,7 +59,7 @@ func (s *service) Telemetry(stream pb.MessagingService_TelemetryServer) error {
 				continue
 			}
 			reply.Command = &pb.TelemetryCommand_RecoverOrphanedTransactionCommand{RecoverOrphanedTransactionCommand: &pb.RecoverOrphanedTransactionCommand{
-				Message: messageOf(m, header(ctx, "x-mq-namespace")), TransactionId: check.TransactionID,
+				Message: s.messageOf(m, header(ctx, "x-mq-namespace")), TransactionId: check.TransactionID,
 			}}
 		}
 		if err := stream.Send(reply); err != nil {
@@ -145,15 +145,22 @@ func (s *service) completeProducer(ctx context.Context, session *proxy.Session, 
 	}
 	// The endpoint checks types in any case. A client that does so too would refuse the first
 	// message with a priority, and would take 30 s to see a changed type.
-	publishing.MaxBodySize, publishing.ValidateMessageType = int32(s.maxBody), !s.policy.Lenient
+	publishing.MaxBodySize, publishing.ValidateMessageType = int32(s.maxBody), s.policy.RefuseMistakes
 	set.BackoffPolicy = exponential(3, protocol.ExponentialRetry{Initial: 10, Max: 1000, Multiplier: 2})
-	return session.Publish(ctx, topics...)
+	if err := session.Publish(ctx, topics...); err != nil {
+		return err
+	}
+	session.Declare(proxy.Producer)
+	return nil
 }
 
 func (s *service) completeConsumer(ctx context.Context, session *proxy.Session, set *pb.Settings) error {
 	subscription := set.GetSubscription()
 	if err := checkGroup(subscription.Group); err != nil {
 		return err
+	}
+	if s.policy.NeedSettings && !isConsumer(set.GetClientType()) {
+		return refuse(pb.Code_UNRECOGNIZED_CLIENT_TYPE, "the settings have a subscription, but the client type %v", set.GetClientType())
 	}
 	var subs []protocol.Subscription
 	var topic string
@@ -164,6 +171,9 @@ func (s *service) completeConsumer(ctx context.Context, session *proxy.Session, 
 		}
 		subs, topic = append(subs, sub), sub.Topic
 	}
+	if err := session.CheckGroup(ctx, subscription.Group.Name, topic); err != nil {
+		return err
+	}
 	if err := session.Subscribe(ctx, subscription.Group.Name, set.GetClientType() == pb.ClientType_PUSH_CONSUMER, true, subs...); err != nil {
 		return err
 	}
@@ -173,5 +183,6 @@ func (s *service) completeConsumer(ctx context.Context, session *proxy.Session, 
 	}
 	subscription.Fifo, subscription.ReceiveBatchSize, subscription.LongPollingTimeout = &group.ConsumeMessageOrderly, new(int32(protocol.MaxPopMessages)), durationpb.New(s.policy.PushWait)
 	set.BackoffPolicy = s.retryPolicy(group, set.UserAgent)
+	session.Declare(proxy.Consumer)
 	return nil
 }

@@ -14,12 +14,13 @@ type Relayed struct {
 	Properties           string
 	SysFlag              int32
 	Body                 []byte
+	Selector             Selector // replaces the choice by ShardingKey, and gets no message; may be nil
 }
 
 // Relay is Send for a Relayed message. After a broker's refusal it tries only other brokers.
 func (p *Producer) Relay(ctx context.Context, m Relayed) (*Result, error) {
 	return p.send(ctx, func() (*outgoing, error) {
-		out := &outgoing{req: p.request(m.Topic, m.Body, time.Now()), target: Target{key: m.ShardingKey}, msgID: m.MsgID, relayed: true}
+		out := &outgoing{req: p.request(m.Topic, m.Body, time.Now()), target: Target{key: m.ShardingKey, selector: m.Selector}, msgID: m.MsgID, relayed: true}
 		out.req.ProducerGroup, out.req.Properties, out.req.SysFlag = m.ProducerGroup, m.Properties, m.SysFlag
 		return out, nil
 	})

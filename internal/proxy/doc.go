@@ -9,6 +9,7 @@
 //     clients continue after a restart of the proxy.
 //   - The broker counts attempts, makes dead letters and checks receipts. The proxy only
 //     renews the invisible times of push consumers.
+//   - A [Policy] holds all that strict mode changes.
 //   - The proxy applies the access rules itself, to the client's address and account, because
 //     a broker may trust the proxy's address. It then calls the broker with that account.
 //   - The only requests with the proxy's own account are those that make a topic ready for

@@ -3,6 +3,7 @@ package proxy
 // Forget drops what the sessions know of messages and settings, after the brokers were replaced
 // by empty ones. The clients stay connected.
 func (p *Proxy) Forget() {
+	p.warnings.Forget()
 	for _, s := range p.all() {
 		s.leases.forget()
 		s.transactions.forget()

@@ -80,6 +80,14 @@ func (l *leases) update(a protocol.Ack, edit func(*lease) (keep bool)) {
 
 func (l *leases) drop(a protocol.Ack) { l.update(a, func(*lease) bool { return false }) }
 
+func (l *leases) holds(a protocol.Ack) (held bool) {
+	l.update(a, func(*lease) bool {
+		held = true
+		return true
+	})
+	return held
+}
+
 // all returns the leases, which stay.
 func (l *leases) all() (all []protocol.Ack) {
 	l.mu.Lock()

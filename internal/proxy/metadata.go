@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -45,7 +46,7 @@ func (s *Session) Route(ctx context.Context, topic string) (*client.Route, []Typ
 	}
 	kind, err := s.topicType(ctx, topic, true)
 	// Python checks types until its settings arrive, which its first send can overtake.
-	if kind == Unspecified && s.proxy.cfg.Policy.AvoidSDKFaults && s.Language() == "PYTHON" {
+	if kind == Unspecified && !s.proxy.cfg.Policy.IgnoreSDKFaults && s.Language() == "PYTHON" {
 		kind = Priority
 	}
 	return route, s.accepted(kind), err
@@ -56,7 +57,8 @@ func (s *Session) Assignment(ctx context.Context, group, topic string) (route *c
 	if err := s.caller.Authorize(access.Consume, &protocol.PopMessageRequest{Group: group, Topic: topic}); err != nil {
 		return nil, c, err
 	}
-	if route, err = s.freshRoute(ctx, topic); err == nil {
+	// A refused group is not created here, or the client's next settings would be accepted.
+	if route, err = s.freshRoute(ctx, topic); err == nil && !errors.Is(s.CheckGroup(ctx, group, topic), &protocol.Error{Code: protocol.SubscriptionGroupNotExist}) {
 		c, err = s.Group(ctx, group, topic)
 	}
 	return route, c, err
@@ -70,7 +72,7 @@ func (s *Session) Group(ctx context.Context, group, topic string) (protocol.Grou
 		return protocol.GroupConfig{}, err
 	}
 	return s.groups.get(ctx, group, false, func(ctx context.Context) (protocol.GroupConfig, error) {
-		resp, err := callAny(ctx, s, topic, q)
+		resp, err := callAny(ctx, s, s.client, topic, q)
 		if err != nil {
 			return protocol.GroupConfig{}, err
 		}
@@ -78,18 +80,44 @@ func (s *Session) Group(ctx context.Context, group, topic string) (protocol.Grou
 	})
 }
 
+// CheckGroup fails for a consumer group that does not exist, unless that is tolerated. Call it before
+// the other methods, which create the group.
+func (s *Session) CheckGroup(ctx context.Context, group, topic string) error {
+	if err := s.caller.Authorize(access.DescribeGroup, &protocol.GetGroupConfigRequest{Group: group}); err != nil || s.groups.peek(group).Name != "" {
+		return err
+	}
+	all, err := callAny(ctx, s, s.proxy.own, topic, &protocol.GetAllGroupConfigRequest{})
+	if err != nil { // the next request reports an outage
+		return nil
+	}
+	if slices.ContainsFunc(all.Groups, func(g protocol.GroupConfig) bool { return g.Name == group }) || s.Tolerates(missingGroup(), group) {
+		return nil
+	}
+	return protocol.Errorf(protocol.SubscriptionGroupNotExist, "consumer group %s does not exist: run pocketmq group create %s", group, group)
+}
+
+// acceptedAtApache lists the message types of a topic at Apache's proxy.
+func acceptedAtApache(topic Type) []Type {
+	switch topic {
+	case Unspecified:
+		return []Type{Normal}
+	case Mixed:
+		return []Type{Normal, FIFO, Delay, Transaction}
+	}
+	return []Type{topic}
+}
+
 // accepted lists the message types of a topic. It omits Priority unless the topic has that
 // type, because older SDKs fail on a type that they do not know.
 func (s *Session) accepted(topic Type) []Type {
-	switch lenient := s.proxy.cfg.Policy.Lenient; {
-	case topic == Unspecified && !lenient:
-		return []Type{Normal}
-	case topic == Unspecified || topic == Mixed:
-		return []Type{Normal, FIFO, Delay, Transaction}
-	case topic == Priority && lenient:
-		return []Type{Normal, FIFO, Delay, Transaction, Priority}
+	switch {
+	case s.proxy.cfg.Policy.RefuseMistakes:
+	case topic == Unspecified:
+		return acceptedAtApache(Mixed)
+	case topic == Priority:
+		return append(acceptedAtApache(Mixed), Priority)
 	}
-	return []Type{topic}
+	return acceptedAtApache(topic)
 }
 
 // checkType refuses a message that its topic does not accept. The first message with a
@@ -102,14 +130,16 @@ func (s *Session) checkType(ctx context.Context, topic string, kind Type) error 
 	if err == nil && !slices.Contains(s.accepted(has), kind) {
 		has, err = s.topicType(ctx, topic, true) // it may have changed
 	}
-	switch {
-	case err != nil || slices.Contains(s.accepted(has), kind):
+	switch first := has == Unspecified && kind == Priority; {
+	case err != nil || slices.Contains(acceptedAtApache(has), kind):
 		return err
-	case has == Unspecified && kind == Priority && s.proxy.cfg.Policy.Lenient:
+	case !first && !slices.Contains(s.accepted(has), kind) || !s.Tolerates(wrongType(), topic, slog.String("type", string(kind))):
+		return fmt.Errorf("%w: topic %s has type %s and accepts no %s message; use another topic, or run pocketmq topic update %s --type %s",
+			ErrMessageType, topic, has, kind, topic, strings.ToLower(string(kind)))
+	case first:
 		return s.enablePriorities(ctx, topic)
 	}
-	return fmt.Errorf("%w: topic %s has type %s and accepts no %s message; use another topic, or run pocketmq topic update %s --type %s",
-		ErrMessageType, topic, has, kind, topic, strings.ToLower(string(kind)))
+	return nil
 }
 
 func (s *Session) enablePriorities(ctx context.Context, topic string) error {
@@ -142,8 +172,8 @@ func (s *Session) topicType(ctx context.Context, topic string, fresh bool) (Type
 		if _, err := s.route(ctx, topic); err != nil {
 			return "", err
 		}
-		resp, err := callAny(ctx, s, topic, &protocol.GetTopicConfigRequest{Topic: topic})
-		if errors.Is(err, protocol.ErrNoRoute) && s.proxy.cfg.Policy.Lenient {
+		resp, err := callAny(ctx, s, s.client, topic, &protocol.GetTopicConfigRequest{Topic: topic})
+		if errors.Is(err, protocol.ErrNoRoute) && s.Tolerates(missingTopic(), topic) {
 			return Unspecified, nil // it was deleted, and a send creates it again
 		}
 		if err != nil {
@@ -161,7 +191,7 @@ func (s *Session) route(ctx context.Context, topic string) (*client.Route, error
 	return s.freshRoute(ctx, topic)
 }
 
-// freshRoute asks a name server, and creates a missing topic unless the proxy is strict.
+// freshRoute asks a name server, and creates a missing topic if that is tolerated.
 // During an outage it returns the cached route.
 func (s *Session) freshRoute(ctx context.Context, topic string) (*client.Route, error) {
 	if err := s.caller.Authorize(access.DescribeTopic, &protocol.GetTopicConfigRequest{Topic: topic}); err != nil {
@@ -171,7 +201,7 @@ func (s *Session) freshRoute(ctx context.Context, topic string) (*client.Route, 
 	if errors.Is(err, protocol.ErrNoRoute) {
 		if absent, _ := s.client.AbsentBrokers(ctx, topic); len(absent) > 0 { // with an error, none is known to be
 			err = fmt.Errorf("%w: the brokers of topic %s are down: %s", protocol.ErrUnreachable, topic, strings.Join(absent, ", "))
-		} else if s.proxy.cfg.Policy.Lenient && !message.IsRetryTopic(topic) {
+		} else if !message.IsRetryTopic(topic) && s.Tolerates(missingTopic(), topic) {
 			route, err = s.createTopic(ctx, topic, err)
 		}
 	}
@@ -210,8 +240,9 @@ func (s *Session) createTopic(ctx context.Context, topic string, missing error) 
 	return route, err
 }
 
-// callAny sends a query to the brokers of a topic, masters first, until one responds.
-func callAny[R any](ctx context.Context, s *Session, topic string, q protocol.RequestOf[R]) (resp *R, err error) {
+// callAny sends a query to the brokers of a topic, masters first, until one responds. by
+// determines the account.
+func callAny[R any](ctx context.Context, s *Session, by *client.Client, topic string, q protocol.RequestOf[R]) (resp *R, err error) {
 	var brokers []protocol.BrokerData
 	if route := s.client.Cached(topic); route != nil {
 		brokers = route.Brokers
@@ -231,7 +262,7 @@ func callAny[R any](ctx context.Context, s *Session, topic string, q protocol.Re
 	err = fmt.Errorf("%w: no broker is registered", protocol.ErrUnreachable)
 	for _, addr := range append(masters, slaves...) {
 		call, cancel := context.WithTimeout(ctx, callTimeout/3)
-		resp, err = client.Call(call, s.client, addr, q)
+		resp, err = client.Call(call, by, addr, q)
 		if cancel(); !transient(err) {
 			return resp, err
 		}

@@ -10,25 +10,35 @@ const (
 	ApacheMaxDelay     = 24 * time.Hour
 )
 
-// Policy is the behaviour of an endpoint in one mode.
+// Policy is the behaviour of an endpoint in one mode. A true switch means that of Apache's proxy.
 type Policy struct {
-	// Lenient serves the requests that only Apache's proxy refuses. It creates missing topics,
-	// and lets a topic without a type accept every type.
-	Lenient bool
-	// AvoidSDKFaults shapes settings and responses so that known faults of the SDKs do no harm.
-	AvoidSDKFaults bool
-	// SeparateQueues limits a FIFO push consumer's receive to the queue of its assignment.
-	SeparateQueues bool
-
 	MinWait, MaxWait time.Duration // of a receive
 	PushWait         time.Duration // that push consumers are told to use
+
+	RefuseMistakes bool // see Session.Tolerates
+	// NeedSettings serves heartbeats, receives and terminations only after a client's settings.
+	NeedSettings bool
+	// IgnoreSDKFaults does not shape settings and responses around the known faults of the SDKs.
+	IgnoreSDKFaults bool
+	// ApacheFields drops empty properties instead of refusing them, and gives a received message the
+	// fields that it has there.
+	ApacheFields bool
+
+	JoinQueues         bool // a FIFO push consumer receives from all queues, not only that of its assignment
+	JumpHash           bool // selects the queue of a message group
+	LeavingUsesAttempt bool // of the messages that a push consumer holds when it shuts down
+	CheckExpiry        bool // of a handle before its acknowledgement, which a strict broker would accept
+	EndOnce            bool // the first decision on a transaction succeeds, even if it is too late to count, and a repeated one fails
 }
 
 // PolicyOf returns the policy of a mode.
 func PolicyOf(strict bool) Policy {
-	if strict {
-		return Policy{MinWait: ApacheMinWait, MaxWait: ApacheMaxWait, PushWait: ApacheMaxWait}
+	if !strict {
+		return Policy{MaxWait: 5 * time.Minute, PushWait: 2 * time.Second} // the SDKs wait for their polls when they stop
 	}
-	// PushWait is short because the SDKs wait for their polls when they stop.
-	return Policy{Lenient: true, AvoidSDKFaults: true, SeparateQueues: true, MaxWait: 5 * time.Minute, PushWait: 2 * time.Second}
+	return Policy{
+		MinWait: ApacheMinWait, MaxWait: ApacheMaxWait, PushWait: ApacheMaxWait,
+		RefuseMistakes: true, NeedSettings: true, IgnoreSDKFaults: true, ApacheFields: true,
+		JoinQueues: true, JumpHash: true, LeavingUsesAttempt: true, CheckExpiry: true, EndOnce: true,
+	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -61,9 +62,10 @@ type Identity struct {
 
 // Proxy holds the sessions of gRPC clients. Safe for concurrent use.
 type Proxy struct {
-	cfg   Config
-	own   *client.Client // has the proxy's account
-	tasks *node.Tasks
+	cfg      Config
+	own      *client.Client // has the proxy's account
+	tasks    *node.Tasks
+	warnings *apache.Warnings
 
 	nameServers int // how many the last sweep saw
 
@@ -76,7 +78,7 @@ type sessionKey struct{ clientID, account string }
 
 // Start starts a proxy. ctx only passes on its values.
 func Start(ctx context.Context, cfg Config) *Proxy {
-	p := &Proxy{cfg: cfg, sessions: make(map[sessionKey]*Session), tasks: node.NewTasks(context.WithoutCancel(ctx))}
+	p := &Proxy{cfg: cfg, sessions: make(map[sessionKey]*Session), tasks: node.NewTasks(context.WithoutCancel(ctx)), warnings: apache.NewWarnings(cfg.Logger)}
 	p.own = client.New(p.clientConfig(Node, cfg.Credentials))
 	p.own.Start()
 	p.tasks.Every(sweepInterval, p.sweep)

@@ -86,7 +86,7 @@ func (s *Session) Receive(ctx context.Context, r Receive, deliver func(Delivery)
 			q.MaxMessages = 1
 		}
 		// The SDKs work through a response in order, so a slow message would stop other queues.
-		if r.Renew && s.proxy.cfg.Policy.SeparateQueues && s.isReadable(message.Queue{Topic: topic, BrokerName: r.Broker, QueueID: r.Queue}) {
+		if r.Renew && !s.proxy.cfg.Policy.JoinQueues && s.isReadable(message.Queue{Topic: topic, BrokerName: r.Broker, QueueID: r.Queue}) {
 			q.QueueID = r.Queue
 		}
 	}

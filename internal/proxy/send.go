@@ -38,12 +38,17 @@ func (s *Session) Send(ctx context.Context, m *Outgoing) (*Sent, error) {
 	}
 	out, props := produce.Relayed{Topic: m.Topic, ProducerGroup: m.Topic, MsgID: m.MsgID, ShardingKey: m.ShardingKey, Body: m.Body}, m.Properties
 	if m.Type == Transaction {
-		if err := s.Publish(ctx, m.Topic); err != nil {
+		if err := s.expectChecks(ctx, m.Topic); err != nil {
 			return nil, err
 		}
 		props = message.AppendProperty(props, message.PropTransactionPrepared, "true")
 		props = message.AppendProperty(props, message.PropProducerGroup, m.Topic)
 		out.SysFlag = message.FlagTransactionPrepared
+	}
+	if s.proxy.cfg.Policy.JumpHash && m.ShardingKey != "" {
+		out.Selector = func(_ *message.Message, queues []message.Queue) (message.Queue, error) {
+			return queues[jumpHash(m.ShardingKey, len(queues))], nil
+		}
 	}
 	out.Properties = string(props)
 	res, err := s.producer.Relay(ctx, out)
@@ -56,6 +61,16 @@ func (s *Session) Send(ctx context.Context, m *Outgoing) (*Sent, error) {
 		}
 	}
 	return &Sent{res.QueueOffset, res.RecallHandle}, err
+}
+
+// jumpHash returns one of n buckets, by the jump consistent hash of a key's Java hash code.
+// Java: SendMessageQueueSelector.
+func jumpHash(key string, n int) (bucket int) {
+	for state, next := uint64(message.TagHash(key)), 0.0; next >= 0 && next < float64(n); {
+		bucket, state = int(next), state*2862933555777941757+1
+		next = float64(bucket+1) * (1 << 31) / float64(int32(state>>33)+1)
+	}
+	return bucket
 }
 
 // Recall cancels a timer message and returns its ID.

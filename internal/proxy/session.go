@@ -52,7 +52,19 @@ type Session struct {
 	publishes     map[string]bool
 	subscriptions map[subscriptionKey]protocol.Subscription
 	push          bool
+	role          Role
+	transacts     string // the topic of its latest transaction
 }
+
+// Role is what a client's settings have declared it to be.
+type Role int
+
+// The roles. A client is Undeclared until its first settings.
+const (
+	Undeclared Role = iota
+	Producer
+	Consumer
+)
 
 type subscriptionKey struct{ group, topic string }
 
@@ -69,7 +81,7 @@ func (p *Proxy) newSession(id Identity, caller *access.Caller, account acl.Crede
 	s.from.Store(new(id.From))
 	s.types.maxAge, s.groups.maxAge = min(sweepInterval, p.cfg.RouteRefresh), min(sweepInterval, p.cfg.RouteRefresh)
 	s.retries.maxAge = min(time.Second, p.cfg.RouteRetry)
-	if cfg.Client.HeartbeatData, cfg.Client.Peer = s.heartbeat, (*peer)(s); p.cfg.Policy.Lenient {
+	if cfg.Client.HeartbeatData, cfg.Client.Peer = s.heartbeat, (*peer)(s); !p.cfg.Policy.RefuseMistakes {
 		cfg.DefaultTopicQueues = topicQueues
 	}
 	ctx := context.WithoutCancel(p.tasks.Context())
@@ -82,8 +94,8 @@ func (p *Proxy) newSession(id Identity, caller *access.Caller, account acl.Crede
 	return s, nil
 }
 
-// handBack closes the session so that its unsettled messages use up no attempt.
-func (s *Session) handBack() error { return s.close(true) }
+// handBack closes the session after an orderly shutdown.
+func (s *Session) handBack() error { return s.close(!s.proxy.cfg.Policy.LeavingUsesAttempt) }
 
 func (s *Session) close(suspend bool) error {
 	s.tasks.Stop(nil)
@@ -96,6 +108,20 @@ func (s *Session) close(suspend bool) error {
 
 // Language returns the client's language as it names it.
 func (s *Session) Language() string { return s.id.Language }
+
+// Declare records the role of accepted settings.
+func (s *Session) Declare(role Role) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.role = role
+}
+
+// Role returns the role of the latest settings.
+func (s *Session) Role() Role {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.role
+}
 
 // Publish registers a producer of topics, so that brokers check its transactions. As in
 // RocketMQ, the producer group is the topic's name.

@@ -38,6 +38,9 @@ type Settle struct{ Group, Topic, Handle string }
 // protocol.ErrInvalidReceipt if repeating the call cannot help.
 func (s *Session) Ack(ctx context.Context, d Settle) error {
 	return s.settle(ctx, d, func(h handle) error {
+		if end := h.Receipt.PopTime.Add(h.Receipt.Invisible); s.proxy.cfg.Policy.CheckExpiry && !time.Now().Before(end) && !s.leases.holds(h.Ack) {
+			return fmt.Errorf("%w: the handle expired at %s; use a longer invisible time, or extend it", protocol.ErrInvalidReceipt, end.UTC().Format(time.RFC3339))
+		}
 		_, err := produce.CallMaster(ctx, &s.producer, h.Receipt.BrokerName, &protocol.AckMessageRequest{Ack: h.Ack})
 		return err
 	})

@@ -2,7 +2,9 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
 
 	"github.com/pocketmq/pocketmq/internal/access"
@@ -48,6 +50,37 @@ func (t *transactions) get(topic, id string) (at prepared, ok bool) {
 	return at, ok
 }
 
+func (t *transactions) delete(topic, id string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.recent, transactionKey{topic, id})
+	delete(t.old, transactionKey{topic, id})
+}
+
+// expectChecks registers the producer of a transactional message. Apache's proxy knows only the
+// topics of its settings, which a send can overtake.
+func (s *Session) expectChecks(ctx context.Context, topic string) error {
+	s.mu.Lock()
+	undeclared := s.role != Undeclared && !s.publishes[topic]
+	s.transacts = topic
+	s.mu.Unlock()
+	if s.WarnIfUnchecked(); undeclared && !s.Tolerates(undeclaredTopic(), topic) {
+		return nil
+	}
+	return s.Publish(ctx, topic)
+}
+
+// WarnIfUnchecked warns of a running producer of transactions that has no stream. Go's SDK opens one
+// only to send its settings, and no response can make it do that.
+func (s *Session) WarnIfUnchecked() {
+	s.mu.Lock()
+	topic, open := s.transacts, s.stream != nil
+	s.mu.Unlock()
+	if topic != "" && !open && s.Language() == "GO" {
+		s.proxy.warnings.Warn(lostStream(), topic, slog.String("client", s.id.ClientID))
+	}
+}
+
 // End sends the decision about a transaction, which another session may have prepared.
 func (s *Session) End(ctx context.Context, topic, id string, state protocol.TransactionState) error {
 	q := &protocol.EndTransactionRequest{Topic: topic, ProducerGroup: topic, State: state, MsgID: id, TransactionID: id}
@@ -63,7 +96,15 @@ func (s *Session) End(ctx context.Context, topic, id string, state protocol.Tran
 		s.transactions.put(topic, id, at)
 	}
 	q.TableIndex, q.Position, q.FromCheck = at.index, at.position, at.checked
-	_, err = produce.CallMaster(ctx, &s.producer, at.broker, q)
+	if _, err = produce.CallMaster(ctx, &s.producer, at.broker, q); !s.proxy.cfg.Policy.EndOnce {
+		return err
+	}
+	if errors.Is(err, &protocol.Error{Code: protocol.IllegalOperation}) { // if it is still open, the decision was late
+		_, err = s.findPrepared(ctx, topic, id)
+	}
+	if err == nil {
+		s.transactions.delete(topic, id)
+	}
 	return err
 }
 

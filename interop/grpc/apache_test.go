@@ -85,6 +85,7 @@ func (s *server) startAdmin(t *testing.T) {
 type apache struct {
 	server
 	names, broker process
+	brokerAddr    string
 	startBroker   func()
 	startProxy    func() (endpoint string) // in cluster mode, in a JVM of its own
 }
@@ -93,7 +94,7 @@ type apache struct {
 // bound to one address, so run it in a network namespace.
 func startApache(t *testing.T, account acl.Credentials, jvm []string, brokerSettings ...string) *apache {
 	home, ports := t.TempDir(), freePorts(t, 5)
-	a := &apache{server: server{endpoint: loopback(ports[1]), nameServers: []string{loopback(ports[0])}, account: account}}
+	a := &apache{server: server{endpoint: loopback(ports[1]), nameServers: []string{loopback(ports[0])}, account: account}, brokerAddr: loopback(ports[2])}
 	broker := append([]string{
 		"brokerClusterName=DefaultCluster", "brokerName=broker-a", "brokerIP1=127.0.0.1", "brokerIP2=127.0.0.1", "bindAddress=127.0.0.1", "namesrvAddr=" + a.nameServers[0],
 		fmt.Sprint("listenPort=", ports[2]), fmt.Sprint("haListenPort=", ports[3]), "storePathRootDir=" + filepath.Join(home, "store"), "diskMaxUsedSpaceRatio=99",

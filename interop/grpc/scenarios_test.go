@@ -33,8 +33,10 @@ var (
 	doubledDelay = &pocketmq.RetryPolicy{Initial: 2 * time.Second, Max: time.Minute, Multiplier: 2}
 )
 
-// Why a scenario fails behind Apache's proxy.
+// Why a scenario fails behind Apache's proxy. All but the first two reasons also hold in strict mode.
 const (
+	oneBroker  = "it has one broker"
+	zlibAsGzip = "the proxy labels a zlib body as gzip, which the SDK cannot read"
 	tooEarly   = "the SDK misreads the policy and retries too early"
 	noSettings = "a restarted proxy refuses receives until the SDK resends its settings, within 5 minutes"
 )
@@ -54,12 +56,12 @@ var sdkScenarios = []sdkScenario{
 		"Go": "the SDK continues a batch after a failure", "Node": "the SDK gives up at the first failure",
 	}},
 	{name: "fifo-queues", run: fifoQueues, group: pocketmq.GroupConfig{FIFO: true}, skip: map[string]string{"": "a response has the messages of all queues"}},
-	{name: "remoting", run: acrossProtocols, skip: map[string]string{"Node": "the proxy labels a zlib body as gzip, which the SDK cannot read"}},
+	{name: "remoting", run: acrossProtocols, skip: map[string]string{"Node": zlibAsGzip}},
 	{name: "credentials", run: credentialsAreChecked, cluster: pocketmq.ClusterConfig{ACL: &acl.Config{Accounts: []acl.Account{
 		{AccessKey: shop.AccessKey, SecretKey: shop.SecretKey, DefaultTopic: acl.Pub | acl.Sub, DefaultGroup: acl.Sub},
 	}}}},
 	{name: "restart", run: outage(restart), exclusive: true, skip: map[string]string{"Go": noSettings, "Python": noSettings}},
-	{name: "failover", run: outage(failover), skip: map[string]string{"": "it has one broker"}, cluster: pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{
+	{name: "failover", run: outage(failover), skip: map[string]string{"": oneBroker}, cluster: pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{
 		{Name: "broker-a", Slaves: 2, Config: pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication}},
 	}}},
 }

@@ -22,11 +22,14 @@ import (
 
 var onApache = flag.Bool("apache", false, "run TestSDKs against Apache RocketMQ, to confirm its expectations")
 
+var strict = flag.Bool("strict", false, "run TestSDKs against PocketMQ in strict mode")
+
 const secretKey = "secret-of-the-shop"
 
 var shop = acl.Credentials{AccessKey: "shop", SecretKey: acl.NewSecret(secretKey)}
 
-// TestSDKs runs every scenario with every SDK. PocketMQ gets a cluster for each, and no topics.
+// TestSDKs runs every scenario with every SDK. PocketMQ gets a cluster for each, and no topics
+// unless it is strict.
 // Apache RocketMQ is started once, and always requires credentials.
 func TestSDKs(t *testing.T) {
 	needInstalled(t)
@@ -40,7 +43,7 @@ func TestSDKs(t *testing.T) {
 			d := startDriver(t, sdk)
 			for _, sc := range sdkScenarios {
 				t.Run(sc.name, func(t *testing.T) {
-					if why := cmp.Or(sc.skip[sdk], sc.skip[""]); reference != nil && why != "" {
+					if why := cmp.Or(sc.skip[sdk], sc.skip[""]); why != "" && (reference != nil || *strict && why != oneBroker && why != zlibAsGzip) {
 						fmt.Printf("interop: gRPC %s SDK: %s: skipped: %s\n", sdk, sc.name, why)
 						t.SkipNow()
 					}
@@ -98,22 +101,34 @@ func newRun(t *testing.T, d *driver, sc sdkScenario, reference *apache) *sdkRun 
 	})
 	if reference != nil {
 		r.server = reference.server
-		require.NoError(t, r.admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: r.name, ReadQueues: 4, MessageType: sc.messageType}))
 	} else {
 		cfg := sc.cluster
 		cfg.Transport, cfg.Timings = pocketmq.TCP("127.0.0.1"), pocketmq.Timings{TransactionScan: time.Second, TransactionImmunity: 6 * time.Second}
+		if cfg.Strict = *strict; cfg.Strict {
+			if cfg.Groups = slices.Clone(cfg.Groups); cfg.Groups == nil {
+				cfg.Groups = []pocketmq.BrokerGroup{{Name: "broker-a"}}
+			}
+			for i := range cfg.Groups {
+				cfg.Groups[i].Config.EnabledKeys = []string{"recallMessageEnable"}
+			}
+		}
 		r.cluster = mqtest.Run(t, cfg)
 		r.startProxy()
 		if r.nameServers, r.admin = r.cluster.NameServerAddrs(), r.cluster.Admin(); cfg.ACL != nil {
 			r.account = shop
 		}
 	}
-	if group := sc.group; group != (pocketmq.GroupConfig{}) || reference != nil {
+	if r.likeApache() {
+		require.NoError(t, r.admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: r.name, ReadQueues: 4, MessageType: sc.messageType}))
+	}
+	if group := sc.group; group != (pocketmq.GroupConfig{}) || r.likeApache() {
 		group.Name = r.name
 		require.NoError(t, r.admin.CreateGroup(ctx, group))
 	}
 	return r
 }
+
+func (r *sdkRun) likeApache() bool { return r.apache != nil || *strict }
 
 // startProxy starts the endpoint, at its previous address if it had one.
 func (r *sdkRun) startProxy() {
@@ -170,7 +185,7 @@ func (r *sdkRun) start(kind string, options fields, verdict func(m fields) bool)
 		c, err = r.tryStart(kind, options, verdict)
 	}
 	require.NoError(r, err)
-	if r.apache != nil && r.driver.sdk == "Python" {
+	if r.likeApache() && r.driver.sdk == "Python" {
 		time.Sleep(5 * time.Second) // Apache's proxy fails a receive that overtakes the settings
 	}
 	return c
