@@ -33,7 +33,7 @@ type ClusterConfig struct {
 	// Subscriptions maps consumer groups to the topics that they read; see BrokerConfig.Subscriptions.
 	Subscriptions map[string][]string
 
-	// Strict sets BrokerConfig.Strict on every broker, and grpcproxy.Config.Strict on every endpoint.
+	// Strict sets BrokerConfig.Strict on every broker, and makes every gRPC endpoint as strict.
 	Strict bool
 
 	// Dir is the data directory. Brokers use <Dir>/<group>-<id>, name servers

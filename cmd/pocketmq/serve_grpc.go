@@ -27,7 +27,7 @@ func (g *grpcFlags) define(cmd *cobra.Command, usage string) {
 		g.addr, err = parseAddr(cmd.Context(), text)
 		return err
 	})
-	cmd.Flags().BoolVar(&g.strict, "grpc-strict", false, "behave like Apache's proxy: create no topics or groups for gRPC clients, and accept only normal messages in a topic without a type")
+	cmd.Flags().BoolVar(&g.strict, "grpc-strict", false, "behave like Apache's proxy: create no topics for gRPC clients, and accept only normal messages in a topic without a type")
 }
 
 func (g *grpcFlags) check() error {
@@ -49,7 +49,7 @@ func (g *grpcFlags) start(ctx context.Context, c *pocketmq.Cluster, cfg grpcprox
 	if err != nil {
 		return nil, fmt.Errorf("-grpc %v: %w; choose another address, or port 0", g.addr, err)
 	}
-	cfg.Listener, cfg.Strict = listener, cfg.Strict || g.strict
+	cfg.Listener, cfg.Strict = listener, g.strict
 	server, err := grpcproxy.Start(context.WithoutCancel(ctx), c, cfg)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("-grpc %v: %w", g.addr, err), listener.Close())
@@ -64,12 +64,12 @@ func (g *grpcFlags) start(ctx context.Context, c *pocketmq.Cluster, cfg grpcprox
 // grpcConfig gives the endpoint the servers' TLS and, without a Cluster, what that would tell it.
 func (s *settings) grpcConfig(run *servers, log *slog.Logger) grpcproxy.Config {
 	cfg := grpcproxy.Config{TLS: s.tcp.TLS, ServerTLS: s.tcp.ServerTLS}
-	cfg.Strict = slices.ContainsFunc(s.brokers, func(b *brokerSpec) bool { return b.cfg.Strict })
 	if run.cluster != nil {
 		return cfg
 	}
 	cfg.Logger = log
 	cfg.Remote = &grpcproxy.Remote{NameServers: run.nameServerAddrs(), Transport: run.transport, ACL: s.acl}
+	cfg.Remote.Strict = slices.ContainsFunc(s.brokers, func(b *brokerSpec) bool { return b.cfg.Strict })
 	if s.acl != nil {
 		cfg.Remote.Credentials = s.process.credentials
 	}

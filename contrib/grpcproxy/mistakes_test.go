@@ -28,7 +28,7 @@ func (l *syncLog) mistakes() (all []string) {
 // withWarnings runs a test with the topic T, which has no type, a topic for each of two types, and the group G.
 func withWarnings(t *testing.T, strict bool, test func(c *client, log *syncLog)) {
 	log := new(syncLog)
-	bubble(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}, grpcproxy.Config{Strict: strict, Logger: slog.New(slog.NewTextHandler(log, nil))}, func(c *client) {
+	bubble(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Strict: strict}, grpcproxy.Config{Logger: slog.New(slog.NewTextHandler(log, nil))}, func(c *client) {
 		require.NoError(c, c.Admin().CreateGroup(c.ctx, pocketmq.GroupConfig{Name: "G"}))
 		for _, kind := range []pocketmq.MessageType{pocketmq.MessageTypeDelay, pocketmq.MessageTypeTransaction} {
 			require.NoError(c, c.Admin().CreateTopic(c.ctx, pocketmq.TopicConfig{Name: string(kind), MessageType: kind}))

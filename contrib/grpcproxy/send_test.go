@@ -143,8 +143,6 @@ func TestStrictBehavesLikeApachesProxy(t *testing.T) {
 		c.is(pb.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE, c.trySend(msg("T", "m", inGroup)))
 		c.is(pb.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE, c.trySend(msg("T", "m", urgent)))
 		c.is(pb.Code_ILLEGAL_DELIVERY_TIME, c.trySend(msg("T", "m", after(25*time.Hour))))
-		require.NoError(c, c.Admin().CreateGroup(c.ctx, pocketmq.GroupConfig{Name: "G"}))
-		must(c.settings(consumerOf("G", "T")))
 		c.is(pb.Code_ILLEGAL_INVISIBLE_TIME, c.receive(func(q *pb.ReceiveMessageRequest) { q.InvisibleDuration = durationpb.New(9 * time.Second) }))
 		began := time.Now()
 		c.is(pb.Code_MESSAGE_NOT_FOUND, c.receive())

@@ -42,9 +42,9 @@ type Config struct {
 	// The Server closes it.
 	Listener net.Listener
 
-	// Strict behaves like Apache's proxy. Topics and groups are not created, a topic without a
-	// message type accepts only normal messages, and Apache's limits on waits and delays apply.
-	// docs/grpc.md lists the rest. The endpoint of a strict Cluster is always strict.
+	// Strict applies the limits of Apache's proxy. Topics are not created, a topic without a message
+	// type accepts only normal messages, and its limits on waits and delays apply. The endpoint of
+	// a strict Cluster has these and all its other rules; see docs/grpc.md.
 	Strict bool
 
 	// MaxMessageSize is the largest body in bytes [the largest of the Cluster's brokers, or 4 MiB].
@@ -75,6 +75,8 @@ type Remote struct {
 
 	// Timings set the intervals of routes and heartbeats, and the default retry delays.
 	Timings pocketmq.Timings
+	// Strict is BrokerConfig.Strict of the brokers. It has the effect of a strict Cluster.
+	Strict bool
 }
 
 // Server is a running gRPC endpoint. Safe for concurrent use.
@@ -97,8 +99,7 @@ func Start(ctx context.Context, c *pocketmq.Cluster, cfg Config) (s *Server, err
 		return start(ctx, cfg, func() []string { return addrs })
 	}
 	if err := c.StartService(ctx, func(ctx context.Context, of pocketmq.ClusterConfig) (pocketmq.Service, error) {
-		cfg.Remote = &Remote{Transport: of.Transport, ACL: of.ACL, Credentials: of.Credentials, Timings: of.Timings}
-		cfg.Strict = cfg.Strict || of.Strict
+		cfg.Remote = &Remote{Transport: of.Transport, ACL: of.ACL, Credentials: of.Credentials, Timings: of.Timings, Strict: of.Strict}
 		largest := 0
 		for _, g := range of.Groups {
 			largest = max(largest, cmp.Or(g.Config.MaxMessageSize, defaultMaxMessageSize))
@@ -172,7 +173,7 @@ func start(ctx context.Context, cfg Config, nameServers func() []string) (_ *Ser
 	t, defaults := cfg.Remote.Timings, pocketmq.DefaultTimings()
 	log := cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)).With("node", proxy.Node)
 	closing, stop := context.WithCancel(context.WithoutCancel(ctx))
-	svc := &service{policy: proxy.PolicyOf(cfg.Strict), maxBody: cmp.Or(cfg.MaxMessageSize, defaultMaxMessageSize), log: log, closing: closing}
+	svc := &service{policy: proxy.PolicyOf(cfg.Strict, cfg.Remote.Strict), maxBody: cmp.Or(cfg.MaxMessageSize, defaultMaxMessageSize), log: log, closing: closing}
 	for _, levels := range [][]time.Duration{defaults.DelayLevels, t.DelayLevels, t.RetryLevels} {
 		if len(levels) > 0 {
 			svc.retryDelays = slices.Clone(levels)

@@ -90,7 +90,7 @@ func (s *Session) CheckGroup(ctx context.Context, group, topic string) error {
 	if err != nil { // the next request reports an outage
 		return nil
 	}
-	if slices.ContainsFunc(all.Groups, func(g protocol.GroupConfig) bool { return g.Name == group }) || s.Tolerates(missingGroup(), group) {
+	if slices.ContainsFunc(all.Groups, func(g protocol.GroupConfig) bool { return g.Name == group }) || s.toleratesUndeclared(missingGroup(), group) {
 		return nil
 	}
 	return protocol.Errorf(protocol.SubscriptionGroupNotExist, "consumer group %s does not exist: run pocketmq group create %s", group, group)

@@ -16,6 +16,8 @@ type Policy struct {
 	PushWait         time.Duration // that push consumers are told to use
 
 	RefuseMistakes bool // see Session.Tolerates
+	// NeedDeclarations creates no consumer group, and passes checks only for the topics of a producer's settings.
+	NeedDeclarations bool
 	// NeedSettings serves heartbeats, receives and terminations only after a client's settings.
 	NeedSettings bool
 	// IgnoreSDKFaults does not shape settings and responses around the known faults of the SDKs.
@@ -31,14 +33,16 @@ type Policy struct {
 	EndOnce            bool // the first decision on a transaction succeeds, even if it is too late to count, and a repeated one fails
 }
 
-// PolicyOf returns the policy of a mode.
-func PolicyOf(strict bool) Policy {
-	if !strict {
+// PolicyOf returns the policy of an endpoint. One that is strict alone has Apache's limits, but
+// its other rules only with strict brokers.
+func PolicyOf(strict, strictBrokers bool) Policy {
+	if !strict && !strictBrokers {
 		return Policy{MaxWait: 5 * time.Minute, PushWait: 2 * time.Second} // the SDKs wait for their polls when they stop
 	}
-	return Policy{
-		MinWait: ApacheMinWait, MaxWait: ApacheMaxWait, PushWait: ApacheMaxWait,
-		RefuseMistakes: true, NeedSettings: true, IgnoreSDKFaults: true, ApacheFields: true,
-		JoinQueues: true, JumpHash: true, LeavingUsesAttempt: true, CheckExpiry: true, EndOnce: true,
+	p := Policy{MinWait: ApacheMinWait, MaxWait: ApacheMaxWait, PushWait: ApacheMaxWait, RefuseMistakes: true, IgnoreSDKFaults: true, JoinQueues: true}
+	if strictBrokers {
+		p.NeedDeclarations, p.NeedSettings, p.ApacheFields = true, true, true
+		p.JumpHash, p.LeavingUsesAttempt, p.CheckExpiry, p.EndOnce = true, true, true, true
 	}
+	return p
 }

@@ -64,7 +64,7 @@ func (s *Session) expectChecks(ctx context.Context, topic string) error {
 	undeclared := s.role != Undeclared && !s.publishes[topic]
 	s.transacts = topic
 	s.mu.Unlock()
-	if s.WarnIfUnchecked(); undeclared && !s.Tolerates(undeclaredTopic(), topic) {
+	if s.WarnIfUnchecked(); undeclared && !s.toleratesUndeclared(undeclaredTopic(), topic) {
 		return nil
 	}
 	return s.Publish(ctx, topic)
