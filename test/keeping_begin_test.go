@@ -106,7 +106,9 @@ func TestAMasterReportsWhatItDeletedBeforeASlaveBroughtAFirstCommit(t *testing.T
 
 func TestAMasterReportsEveryQueueOfASubscriptionThatBeganAtASlave(t *testing.T) {
 	t.Parallel()
-	for name, slaveFirst := range map[string]bool{"the master starts first": false, "the slave starts first": true} {
+	for name, how := range map[string]struct{ slaveFirst, fullDisk bool }{
+		"the master starts first": {}, "the slave starts first": {slaveFirst: true}, "the master cannot save the subscription": {fullDisk: true},
+	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				ctx, r := t.Context(), newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) {
@@ -127,12 +129,21 @@ func TestAMasterReportsEveryQueueOfASubscriptionThatBeganAtASlave(t *testing.T) 
 				_ = c.Close() // no broker is left
 				time.Sleep(pastRetention)
 				order := []int64{0, 1}
-				if slaveFirst {
+				if how.slaveFirst {
 					slices.Reverse(order)
 				}
 				for _, id := range order {
 					require.NoError(t, r.c.Restart(ctx, "broker-a", id))
+					if id == 0 && how.fullDisk { // so that the backlog is deleted first
+						r.p = producer(t, r.c, pocketmq.ProducerConfig{})
+						r.outlastRetention()
+						require.Zero(t, r.stored("U"))
+					}
 					time.Sleep(3 * pastRetention)
+					if how.fullDisk { // while the slave returns
+						require.NoError(t, r.c.FullDisk("broker-a", 0, id == 0))
+						time.Sleep(12 * time.Second)
+					}
 				}
 				require.Zero(t, r.stored("U"))
 				var lost int64

@@ -61,7 +61,7 @@ func (m *Metadata) recordBacklog(o Offset) bool {
 // reportBacklogs reports what this master has deleted of the backlogs that a slave has recorded.
 func (m *Metadata) reportBacklogs(own []protocol.OwnOffset) {
 	for _, o := range own {
-		if !o.Backlog || !groups.Keeps(m.Records(o.Group).Of(o.Topic)) {
+		if _, exists := m.Topics.Get(o.Topic); !o.Backlog || !exists { // a full disk may have left the subscription unsaved
 			continue
 		}
 		if _, seen := m.backlogs.LoadOrStore(o, struct{}{}); seen {
