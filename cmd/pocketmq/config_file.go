@@ -18,6 +18,7 @@ import (
 
 	"github.com/magiconair/properties"
 
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/clip"
 )
 
@@ -220,6 +221,8 @@ func (s *settings) load(ctx context.Context, f *serveFlags, sec section) error {
 		case f.localIgnores(name), unnumbered && (name == "brokerId" || name == "brokerRole"),
 			f.local && name == "enablePropertyFilter" && strings.EqualFold(a.value, "false"):
 			dropped = append(dropped, name)
+		case name == apache.KeyMixedType && strings.EqualFold(a.value, "false"): // earlier releases start with it
+			s.notes = append(s.notes, fmt.Sprintf("%s: %s=false has an effect only with -strict", sec.origin, name))
 		default:
 			if err := a.apply(targets); err != nil {
 				problems = append(problems, fmt.Errorf("%s: %w", sec.origin, err))

@@ -108,6 +108,13 @@ func TestStrictModeHasApachesDefaultsUnlessASettingOverridesThem(t *testing.T) {
 	assert.Contains(t, call(t, "", "serve", "-enable", "sql").err, "want any of enablePropertyFilter")
 }
 
+func TestAFileThatDisablesMixedTopicsStillStarts(t *testing.T) {
+	inDir(t, map[string]string{"b": "brokerName=a\nenableMixedMessageType=false"})
+	got := call(t, "", "serve", "-print-config", "-local", "-c", "b")
+	assert.Equal(t, exitClean, got.code)
+	assert.Contains(t, got.err, "enableMixedMessageType")
+}
+
 func TestLocalIgnoresADisabledPropertyFilter(t *testing.T) {
 	inDir(t, map[string]string{"off": "enablePropertyFilter=false", "on": "enablePropertyFilter=true"})
 	got := call(t, "", "serve", "-print-config", "-local", "-c", "off")
