@@ -82,6 +82,14 @@ func TestTheDefaultModeWarnsOnceOfEachMistake(t *testing.T) {
 	}
 }
 
+func TestAStrictBrokerWarnsOfLightQueuesThatItIgnores(t *testing.T) {
+	onWire(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Strict: true}, func(t *testing.T, w *wire) {
+		w.broker(t).ok(10, goSend("T", 0, "INNER_MULTI_DISPATCH\x01%LMQ%a\x02"), "x")
+		require.Len(t, w.Warnings(), 1)
+		assert.Contains(t, w.Warnings()[0], "light queues")
+	})
+}
+
 func TestAReconnectionAndARecreationWithoutSubscribersAreNoMistakes(t *testing.T) {
 	onWire(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}, func(t *testing.T, w *wire) {
 		require.NoError(t, w.Admin().DeleteTopic(t.Context(), "T"))

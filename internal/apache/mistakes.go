@@ -27,7 +27,7 @@ func RecreatedTopic() Mistake {
 
 func UnreadQueue() Mistake {
 	return Mistake{"unread-queue", "topic", "read queues raised, because a message was sent to a queue that consumers did not read",
-		"At Apache RocketMQ nobody gets that message: give the topic as many read queues as write queues"}
+		"At Apache RocketMQ no consumer gets that message: give the topic as many read queues as write queues"}
 }
 
 func LateDecision() Mistake {

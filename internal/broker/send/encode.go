@@ -228,6 +228,7 @@ func (h *Handlers) storedProperties(topic, props string, opts *options) string {
 		props = withoutOrigin(props)
 	}
 	if opts.lightQueues && !h.env.Warnings.Use(h.env.Policy.LightQueues, apache.LightQueue(), topic) {
+		h.env.Warnings.Warn(apache.LightQueue(), topic) // the send succeeds, so no error reports it
 		props = string(message.AppendWithout(nil, props, message.PropInnerMultiDispatch))
 	}
 	return props
