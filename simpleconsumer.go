@@ -139,9 +139,6 @@ func (c *SimpleConsumer) Receive(ctx context.Context, max int, invisible time.Du
 	if invisible = cmp.Or(invisible, c.invisible); max < 1 || invisible < time.Millisecond {
 		return nil, protocol.Tagged(fmt.Sprintf("receive of %d messages, invisible for %v: request at least 1 message and 1ms", max, invisible), ErrInvalidConfig)
 	}
-	if err := checkLongest(invisible); err != nil {
-		return nil, err
-	}
 	received, err := c.impl.Receive(ctx, max, invisible)
 	if err != nil {
 		return nil, err
@@ -211,18 +208,8 @@ func (c *SimpleConsumer) ChangeInvisibleDuration(ctx context.Context, m *Receive
 	if d < 0 {
 		return protocol.Tagged(fmt.Sprintf("invisible duration %v: it must not be negative", d), ErrInvalidConfig)
 	}
-	if err := checkLongest(d); err != nil {
-		return err
-	}
 	m.Receipt, err = c.impl.ChangeInvisible(ctx, ack, max(d, time.Millisecond))
 	return err
-}
-
-func checkLongest(invisible time.Duration) error {
-	if invisible <= protocol.MaxInvisible {
-		return nil
-	}
-	return protocol.Errorf(protocol.InvalidParameter, "the invisible time is %v, it must be at most %v", invisible, protocol.MaxInvisible)
 }
 
 func (c *SimpleConsumer) ackOf(m *ReceivedMessage) (protocol.Ack, error) {

@@ -18,7 +18,7 @@ const (
 	AllQueues = -1
 	// MaxPopMessages is the largest MaxMessages of a pop or peek.
 	MaxPopMessages = 32
-	// MaxInvisible is the longest invisible time of PocketMQ's consumers.
+	// MaxInvisible is the longest invisible time in the config of a consumer.
 	MaxInvisible = 24 * time.Hour
 	// MaxBatchAcks is the largest number of receipts in a BatchAckRequest.
 	MaxBatchAcks = 4096
