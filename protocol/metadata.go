@@ -47,9 +47,6 @@ type GroupOffset struct {
 type OwnOffset struct {
 	GroupOffset
 	Moved int64 // the slave's OffsetTable.Moved
-	// Backlog means that the entry is no commit. Offset is the first unconsumed message of
-	// a subscription that began at the slave.
-	Backlog bool
 }
 
 // OffsetTable is a broker's consumer offset state. Its lists are sorted by topic, group

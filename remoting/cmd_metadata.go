@@ -35,9 +35,6 @@ const memberOwnOffsets = "ownOffsets"
 func (o object) ownOffsets(all *[]protocol.OwnOffset) {
 	list(o, memberOwnOffsets, all, func(o object, own *protocol.OwnOffset) {
 		decoded(o.b, &own.GroupOffset, protocol.GroupOffset{QueueID: -1, Offset: -1})
-		if o.has("backlog", own.Backlog) {
-			o.bool("backlog", &own.Backlog)
-		}
 		o.text("group", &own.Group)
 		o.long("moved", &own.Moved)
 		o.long("offset", &own.Offset)

@@ -3,7 +3,8 @@ package pocketmq_test
 import (
 	"context"
 	"errors"
-	"slices"
+	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -62,6 +63,54 @@ func TestACommitAtASlaveBeginsASubscription(t *testing.T) {
 	}
 }
 
+func TestASlaveConfirmsNoCommitWhoseBacklogNothingKeeps(t *testing.T) {
+	t.Parallel()
+	subscribe := func(r *retentionRig) { r.receive("U") }
+	for name, tc := range map[string]struct {
+		before         func(*retentionRig)
+		keep, recorded bool
+		want           error
+	}{
+		"a new group": {before: func(*retentionRig) {}, keep: true, want: pocketmq.ErrNotMaster},
+		"a deleted subscription": {before: func(r *retentionRig) {
+			subscribe(r)
+			require.NoError(r.t, r.c.Admin().DeleteSubscription(r.t.Context(), "g", "U"))
+		}, keep: true, want: pocketmq.ErrNotMaster},
+		"a recorded subscription": {before: subscribe, keep: true, recorded: true},
+		"without KeepUnconsumed":  {before: func(*retentionRig) {}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				var log lockedBuffer
+				ctx, r := t.Context(), newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) {
+					cfg.Groups[0].Slaves, cfg.Groups[0].Config.KeepUnconsumed, cfg.Logger = 1, tc.keep, slog.New(slog.NewTextHandler(&log, nil))
+				})
+				tc.before(r)
+				r.send("U", 0, 4, 0)
+				time.Sleep(15 * time.Second)
+				require.NoError(t, r.c.Kill("broker-a", 0))
+				time.Sleep(2 * time.Second)
+				c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", Subscriptions: all("U"), ManualCommit: true, PullBatchSize: 2})
+				require.NoError(t, err)
+				for range 2 { // the first commit must not count as a record
+					_, err = c.Poll(ctx)
+					require.NoError(t, err)
+					assert.ErrorIs(t, c.Commit(ctx), tc.want)
+				}
+				assert.Equal(t, tc.recorded, !strings.Contains(log.String(), "the master has not recorded"))
+				assert.LessOrEqual(t, strings.Count(log.String(), "a slave cannot begin a subscription"), 1)
+
+				require.NoError(t, r.c.Restart(ctx, "broker-a", 0))
+				time.Sleep(35 * time.Second)
+				require.NoError(t, errors.Join(c.Commit(ctx), c.Close()))
+				list, err := r.c.Admin().Subscriptions(ctx, "g")
+				require.NoError(t, err)
+				assert.Len(t, list, 1)
+			})
+		})
+	}
+}
+
 func TestASlaveSavesAGroupsFirstCommitAtOnce(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		ctx, r := t.Context(), newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 1 })
@@ -72,7 +121,9 @@ func TestASlaveSavesAGroupsFirstCommitAtOnce(t *testing.T) {
 		c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", Subscriptions: all("U"), ManualCommit: true})
 		require.NoError(t, err)
 		_, err = c.Poll(ctx)
-		require.NoError(t, errors.Join(err, c.Commit(ctx), r.c.Kill("broker-a", 1)))
+		require.NoError(t, err)
+		require.ErrorIs(t, c.Commit(ctx), pocketmq.ErrNotMaster)
+		require.NoError(t, r.c.Kill("broker-a", 1))
 		_ = c.Close() // no broker is left
 		require.NoError(t, errors.Join(r.c.Restart(ctx, "broker-a", 1), r.c.Restart(ctx, "broker-a", 0)))
 		time.Sleep(15 * time.Second)
@@ -92,7 +143,9 @@ func TestAMasterReportsWhatItDeletedBeforeASlaveBroughtAFirstCommit(t *testing.T
 		c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", Subscriptions: all("U"), ManualCommit: true, PullBatchSize: 4})
 		require.NoError(t, err)
 		got, err := c.Poll(ctx)
-		require.NoError(t, errors.Join(err, c.Commit(ctx), r.c.Kill("broker-a", 1)))
+		require.NoError(t, err)
+		require.ErrorIs(t, c.Commit(ctx), pocketmq.ErrNotMaster)
+		require.NoError(t, r.c.Kill("broker-a", 1))
 		require.Len(t, got, 4)
 		_ = c.Close() // no broker is left
 		require.NoError(t, r.c.Restart(ctx, "broker-a", 0))
@@ -102,58 +155,6 @@ func TestAMasterReportsWhatItDeletedBeforeASlaveBroughtAFirstCommit(t *testing.T
 		time.Sleep(pastRetention)
 		assert.Equal(t, map[string]int64{"g U ": 6}, r.lost())
 	})
-}
-
-func TestAMasterReportsEveryQueueOfASubscriptionThatBeganAtASlave(t *testing.T) {
-	t.Parallel()
-	for name, how := range map[string]struct{ slaveFirst, fullDisk bool }{
-		"the master starts first": {}, "the slave starts first": {slaveFirst: true}, "the master cannot save the subscription": {fullDisk: true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				ctx, r := t.Context(), newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) {
-					cfg.Groups[0].Slaves, cfg.Groups[0].Config.KeepUnconsumed, cfg.Topics["U"] = 1, false, 2
-				})
-				r.send("U", 100, 106, 1) // deleted before the subscription
-				r.outlastRetention()
-				r.send("U", 0, 10, 1)
-				time.Sleep(2 * time.Second)
-				require.NoError(t, r.c.Kill("broker-a", 0))
-				time.Sleep(2 * time.Second)
-				c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", From: pocketmq.FromFirstOffset, ManualCommit: true})
-				require.NoError(t, err)
-				require.NoError(t, c.Assign(ctx, pocketmq.MessageQueue{Topic: "U", BrokerName: "broker-a"}))
-				got, err := c.Poll(ctx)
-				require.NoError(t, errors.Join(err, c.Commit(ctx), r.c.Kill("broker-a", 1)))
-				require.Len(t, got, 5)
-				_ = c.Close() // no broker is left
-				time.Sleep(pastRetention)
-				order := []int64{0, 1}
-				if how.slaveFirst {
-					slices.Reverse(order)
-				}
-				for _, id := range order {
-					require.NoError(t, r.c.Restart(ctx, "broker-a", id))
-					if id == 0 && how.fullDisk { // so that the backlog is deleted first
-						r.p = producer(t, r.c, pocketmq.ProducerConfig{})
-						r.outlastRetention()
-						require.Zero(t, r.stored("U"))
-					}
-					time.Sleep(3 * pastRetention)
-					if how.fullDisk { // while the slave returns
-						require.NoError(t, r.c.FullDisk("broker-a", 0, id == 0))
-						time.Sleep(12 * time.Second)
-					}
-				}
-				require.Zero(t, r.stored("U"))
-				var lost int64
-				for _, n := range r.lost() {
-					lost += n
-				}
-				assert.EqualValues(t, 5, lost, "%v", r.lost())
-			})
-		})
-	}
 }
 
 func TestAGroupsFirstConsumerStartsOnAFullDisk(t *testing.T) {

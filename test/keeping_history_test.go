@@ -3,6 +3,7 @@ package pocketmq_test
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -30,7 +31,7 @@ func TestKeepingHistories(t *testing.T) {
 		operations := []func(){
 			h.send, h.send, h.send, h.send, h.runGroup, h.runGroup, h.runGroup, h.visit, h.wait, h.wait,
 			h.declare, h.giveUp, h.grow, h.fillDisk, h.restartMember, h.restartMember, h.restoreBackup,
-			h.deleteTopic, h.setRetention, h.whileConsuming, h.whileConsuming,
+			h.deleteTopic, h.setRetention, h.whileConsuming, h.whileConsuming, h.visitSlave,
 		}
 		for range 30 {
 			pick(h.rng, operations)()
@@ -103,8 +104,9 @@ func (h *keepingHistory) keeps() bool { return h.cfg.Groups[0].Config.KeepUncons
 
 func (h *keepingHistory) exists(topic string) bool { return topic != "late" || h.hasLate }
 
-func (h *keepingHistory) send() {
-	topic := pick(h.rng, h.topics)
+func (h *keepingHistory) send() { h.sendTo(pick(h.rng, h.topics)) }
+
+func (h *keepingHistory) sendTo(topic string) {
 	if !h.exists(topic) {
 		h.putTopic(topic, 0)
 	}
@@ -251,11 +253,12 @@ func (h *keepingHistory) assign(group string, topics []string, d time.Duration) 
 	require.NoError(h.t, c.Close())
 }
 
-func (h *keepingHistory) poll(group string, c *pocketmq.PullConsumer) {
+func (h *keepingHistory) poll(group string, c *pocketmq.PullConsumer) (read bool) {
 	ctx, cancel := context.WithTimeout(h.t.Context(), 2*time.Second)
 	defer cancel()
 	msgs, _ := c.Poll(ctx) // there may be none
 	h.received(group, msgs)
+	return len(msgs) > 0
 }
 
 // visit does what pocketmq consume --group does.
@@ -268,6 +271,36 @@ func (h *keepingHistory) visit() {
 	h.poll(group, c)
 	require.NoError(h.t, c.Commit(h.t.Context()))
 	require.NoError(h.t, c.Close())
+}
+
+// visitSlave reads and commits while the master is down. The master then runs without that slave for a
+// while. With KeepUnconsumed, a commit that succeeds shows that the subscription is in force.
+func (h *keepingHistory) visitSlave() {
+	if h.cfg.Groups[0].Slaves != 1 {
+		return
+	}
+	ctx, at := h.t.Context(), groupTopic{pick(h.rng, h.groups), pick(h.rng, h.topics[:2])}
+	h.sendTo(at.topic)
+	h.settle()
+	require.NoError(h.t, h.c.Kill("broker-a", 0))
+	time.Sleep(2 * time.Second)
+	since := time.Now()
+	c, err := h.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: at.group, From: pocketmq.FromFirstOffset, ManualCommit: true})
+	require.NoError(h.t, err)
+	require.NoError(h.t, c.Assign(ctx, queue(at.topic, "broker-a", 0)))
+	read := h.poll(at.group, c)
+	err = c.Commit(ctx)
+	h.rec.Op("commit %v at the slave: %v", at, err)
+	require.NoError(h.t, errors.Join(c.Close(), h.c.Kill("broker-a", 1), h.c.Restart(ctx, "broker-a", 0)))
+	h.ran(at.group, nil, since)
+	if read && err == nil && h.keeps() {
+		h.model[at].begun = true
+	}
+	h.p = producer(h.t, h.c, pocketmq.ProducerConfig{}) // it has the new routes
+	h.sendTo(at.topic)
+	h.wait()
+	require.NoError(h.t, h.c.Restart(ctx, "broker-a", 1))
+	h.settle()
 }
 
 func (h *keepingHistory) declare() {

@@ -3,7 +3,6 @@ package metadata
 import (
 	"errors"
 	"path/filepath"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -92,7 +91,7 @@ type Hooks struct {
 	TopicChanged func(topic string)            // or created, or deleted
 	TopicDropped func(topic string)
 	TopicCreated func() // or extended, before its first message is stored
-	// Missed reports messages that were deleted before a subscription arrived from a slave.
+	// Missed reports messages that were deleted before a group's first offset arrived from a slave.
 	Missed func(group, topic string, messages int64)
 }
 
@@ -110,7 +109,6 @@ type Metadata struct {
 
 	slave    atomic.Bool
 	topicsAt node.HighWater // a slave's topics reflect the master's log up to this position
-	backlogs sync.Map       // the set of protocol.OwnOffset that reportBacklogs has seen; slaves repeat them
 
 	lostTail       atomic.Pointer[lostTail] // nil unless the log may have lost records
 	lostTailFile   *statefile.File

@@ -15,13 +15,14 @@ import (
 func (m *Metadata) Commit(o Offset) (stored bool, err error) {
 	had, ok := m.Offsets.Query(o.Group, o.Topic, o.Queue)
 	first := !ok && !m.hasOffsets(o.Group, o.Topic)
+	unrecorded := m.unrecordedAtSlave(o.Group, o.Topic) && !m.Offsets.IsOwn(o.Group, o.Topic, o.Queue)
 	stored, err = m.commit(o, (*offsets.Table).Commit)
-	if stored && m.slave.Load() && m.recordBacklog(o) {
-		m.offsetsChanged(o.Group) // it is the only trace of a subscription
-		return true, nil
-	}
 	// Losing a first or a lowered offset could skip messages.
 	switch {
+	case stored && unrecorded:
+		m.env.Log.Warn("a slave cannot begin a subscription, and the master has not recorded this one: nothing keeps or reports its backlog until a master has this offset",
+			"group", o.Group, "topic", o.Topic, "queue", o.Queue)
+		m.offsetsChanged(o.Group)
 	case !stored || ok && o.Offset >= had || m.slave.Load():
 	case m.cfg.Failover:
 		m.Offsets.Decide(o.Group, o.Topic, o.Queue)
@@ -111,6 +112,11 @@ func (m *Metadata) MergeOffsets(own []protocol.OwnOffset, epoch int64) error {
 	if len(own) == 0 {
 		return nil
 	}
+	first := make(map[Offset]bool) // by group and queue: this master had no offset
+	for _, o := range own {
+		_, had := m.Offsets.Query(o.Group, o.Topic, o.QueueID)
+		first[Offset{Group: o.Group, Topic: o.Topic, Queue: o.QueueID}] = !had
+	}
 	merged, err := m.Offsets.Merge(own, func(topic string, queue int) int64 {
 		if config, ok := m.Topics.Get(topic); !ok || queue >= config.ReadQueues {
 			return -1
@@ -135,10 +141,12 @@ func (m *Metadata) MergeOffsets(own []protocol.OwnOffset, epoch int64) error {
 		} else if err := m.beginSubscription(o.Group, o.Topic); err != nil {
 			m.env.Log.Warn("the subscription of a commit at a slave is not saved", "group", o.Group, "topic", o.Topic, "err", err)
 		}
+		if gone := m.storage.Store().MinOffset(o.Topic, o.QueueID) - o.Offset; gone > 0 && first[Offset{Group: o.Group, Topic: o.Topic, Queue: o.QueueID}] {
+			m.hooks.Missed(o.Group, o.Topic, gone)
+		}
 		m.hooks.QueueChanged(o.Topic, o.QueueID) // the merge may have ended a reset
 		m.env.Watch.Changed(o.Group)
 	}
-	m.reportBacklogs(own)
 	if len(merged) > 0 {
 		m.env.Log.Info("offsets merged from a slave", "offsets", len(merged))
 	}

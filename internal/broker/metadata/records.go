@@ -37,41 +37,19 @@ func (m *Metadata) beginSubscription(group, topic string) error {
 	})
 }
 
-// recordBacklog follows a commit at a slave. If the commit begins a subscription, the master does
-// not keep its messages yet, so the slave records where they start in each queue. It reports
-// whether the record is new.
-func (m *Metadata) recordBacklog(o Offset) bool {
-	if groups.Keeps(m.Records(o.Group).Of(o.Topic)) || !groups.Recordable(o.Group, o.Topic) {
-		return false
-	}
-	set := func(id int) (had bool) {
-		committed, _ := m.Offsets.Query(o.Group, o.Topic, id)
-		return m.Offsets.SetBacklog(o.Group, o.Topic, id, max(committed, m.storage.Store().MinOffset(o.Topic, id)))
-	}
-	if set(o.Queue) {
-		return false
-	}
-	config, _ := m.Topics.Get(o.Topic)
-	for id := range config.ReadQueues {
-		set(id)
-	}
-	return true
+// unrecordedAtSlave reports whether this broker is a slave that lacks a subscription. Only a master
+// begins one, because only a master decides what is deleted.
+func (m *Metadata) unrecordedAtSlave(group, topic string) bool {
+	return m.slave.Load() && groups.Recordable(group, topic) && !groups.Keeps(m.Records(group).Of(topic))
 }
 
-// reportBacklogs reports what this master has deleted of the backlogs that a slave has recorded.
-func (m *Metadata) reportBacklogs(own []protocol.OwnOffset) {
-	for _, o := range own {
-		if _, exists := m.Topics.Get(o.Topic); !o.Backlog || !exists { // a full disk may have left the subscription unsaved
-			continue
-		}
-		if _, seen := m.backlogs.LoadOrStore(o, struct{}{}); seen {
-			continue
-		}
-		committed, _ := m.Offsets.Query(o.Group, o.Topic, o.QueueID)
-		if gone := m.storage.Store().MinOffset(o.Topic, o.QueueID) - max(o.Offset, committed); gone > 0 {
-			m.hooks.Missed(o.Group, o.Topic, gone)
-		}
+// CheckKept follows a commit. It fails if KeepUnconsumed does not keep the messages after that offset yet.
+func (m *Metadata) CheckKept(group, topic string) error {
+	if !m.KeepsUnconsumed() || !m.unrecordedAtSlave(group, topic) {
+		return nil
 	}
+	return protocol.Errorf(protocol.SlaveNotAvailable, "%s the slave %s has the offset, but KeepUnconsumed keeps nothing of topic %s for group %s yet: commit again when %s has a master",
+		protocol.RemarkRole, m.env.Node(), topic, group, m.env.Name)
 }
 
 // declareSubscriptions applies Config.Subscriptions. It creates their groups.

@@ -94,7 +94,7 @@ func (t *Table) coveredLocked(all groupQueue) []groupQueue {
 	return slices.Collect(maps.Keys(t.index[all]))
 }
 
-// replaceLocked replaces one of the tables of numbers.
+// replaceLocked replaces the resets or the moves.
 func (t *Table) replaceLocked(table *map[groupQueue]int64, next map[groupQueue]int64) {
 	old := *table
 	*table = next

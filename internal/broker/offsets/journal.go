@@ -16,9 +16,9 @@ type change struct {
 	Deleted contents `json:"deleted,omitzero"`
 }
 
-// tables returns the offsets, resets, moves, own offsets and backlogs.
-func (c *contents) tables() [5]*fileTable {
-	return [5]*fileTable{&c.OffsetTable, &c.Resets, &c.Moves, &c.Own, &c.Backlogs}
+// tables returns the offsets, resets, moves and own offsets.
+func (c *contents) tables() [4]*fileTable {
+	return [4]*fileTable{&c.OffsetTable, &c.Resets, &c.Moves, &c.Own}
 }
 
 func (f *fileTable) set(name string, queue int, n int64) {
@@ -55,7 +55,7 @@ func (c *contents) apply(record []byte) error {
 
 // written is what the file and its journal hold, unless the last save failed.
 type written struct {
-	tables [5]map[groupQueue]int64 // in the order of contents.tables
+	tables [4]map[groupQueue]int64 // in the order of contents.tables
 	moved  int64
 }
 
@@ -66,7 +66,7 @@ func (t *Table) encodeWhole() []byte {
 	t.mu.RUnlock()
 	all, own := t.snapshot()
 	t.written.moved = all.Moved
-	for i, entries := range [][]protocol.GroupOffset{all.Offsets, all.Resets, all.Moves, own.moves, own.backlogs} {
+	for i, entries := range [][]protocol.GroupOffset{all.Offsets, all.Resets, all.Moves, own} {
 		t.written.tables[i] = make(map[groupQueue]int64, len(entries))
 		for _, e := range entries {
 			t.written.tables[i][groupQueueOf(e)] = e.Offset
@@ -87,7 +87,7 @@ func (t *Table) encodeChange() []byte {
 			offset = cell.Load()
 		}
 		c.diff(&t.written, 0, at, offset, offset != none)
-		for i, m := range [...]map[groupQueue]int64{t.resets, t.moves.last, t.own, t.backlogs} {
+		for i, m := range [...]map[groupQueue]int64{t.resets, t.moves.last, t.own} {
 			n, exists := m[at]
 			c.diff(&t.written, i+1, at, n, exists)
 		}

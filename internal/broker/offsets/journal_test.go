@@ -69,7 +69,6 @@ func TestTheJournalAndTheIndexFollowEveryOperation(t *testing.T) {
 		operations := []func(){
 			func() { either.Commit(group, topic, 0, offset) },
 			func() { slave.Commit(group, topic, 0, offset) },
-			func() { either.SetBacklog(group, topic, 0, offset) },
 			func() { either.Advance(group, topic, 0, offset) },
 			func() { either.TakeReset(group, topic, 0) },
 			func() { either.Started(group, topic, 0) },

@@ -45,8 +45,10 @@ func (t *Table) Lead(state int64) {
 	defer t.mu.Unlock()
 	t.following = false
 	clear(t.unlogged) // of deletions replayed at the start
-	t.replaceLocked(&t.own, make(map[groupQueue]int64))
-	t.replaceLocked(&t.backlogs, make(map[groupQueue]int64))
+	for at := range t.own {
+		delete(t.own, at)
+		t.changedLocked(at)
+	}
 	if state > t.state {
 		t.state, t.moves.count = state, max(t.moves.count, state<<stateShift)
 		t.dirty.Store(true)
@@ -64,22 +66,16 @@ func (t *Table) ownLocked(at groupQueue) {
 	}
 }
 
-// SetBacklog records the first unconsumed offset of a subscription that the master does not
-// know. It is no commit. It reports whether the queue had such an entry.
-func (t *Table) SetBacklog(group, topic string, queue int, offset int64) (had bool) {
-	at := groupQueue{group, topic, queue}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	_, had = t.backlogs[at]
-	if t.following {
-		t.backlogs[at] = offset
-		t.changedLocked(at)
-	}
-	return had
+// IsOwn reports whether a queue's offset is the slave's own.
+func (t *Table) IsOwn(group, topic string, queue int) bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	_, own := t.own[groupQueue{group, topic, queue}]
+	return own
 }
 
-// Own returns a sorted copy of the own offsets, followed by the backlogs: at most limit entries;
-// 0 = all. Pass them to the master's Merge, and to Given after it responds.
+// Own returns a sorted copy of up to limit own offsets; 0 = all. Pass them to the master's
+// Merge, and to Given after it responds.
 func (t *Table) Own(limit int) []protocol.OwnOffset {
 	t.mu.RLock()
 	own := make([]protocol.OwnOffset, 0, len(t.own))
@@ -88,37 +84,31 @@ func (t *Table) Own(limit int) []protocol.OwnOffset {
 			own = append(own, protocol.OwnOffset{GroupOffset: at.with(cell.Load()), Moved: known})
 		}
 	}
-	backlogs, moved := list(t.backlogs), t.moves.count
 	t.mu.RUnlock()
 	slices.SortFunc(own, func(a, b protocol.OwnOffset) int { return compare(a.GroupOffset, b.GroupOffset) })
-	for _, o := range backlogs {
-		own = append(own, protocol.OwnOffset{GroupOffset: o, Moved: moved, Backlog: true})
-	}
 	if limit > 0 && limit < len(own) {
 		own = slices.Clip(own[:limit])
 	}
 	return own
 }
 
-// Given removes the backlogs that the master has received. It unmarks own offsets that the
-// master has accepted or rejected, unless they have changed since Own.
+// Given unmarks own offsets that the master has accepted or rejected, unless they have
+// changed since Own.
 func (t *Table) Given(own []protocol.OwnOffset) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, o := range own {
 		at := groupQueueOf(o.GroupOffset)
 		known, ok := t.own[at]
-		if o.Backlog {
-			delete(t.backlogs, at)
-		} else if cell := t.cells[at]; ok && known == o.Moved && cell != nil && cell.Load() == o.Offset {
+		if cell := t.cells[at]; ok && known == o.Moved && cell != nil && cell.Load() == o.Offset {
 			delete(t.own, at)
+			t.changedLocked(at)
 		}
-		t.changedLocked(at)
 	}
 }
 
 // Merge applies a slave's own offsets by the rule above. It returns the offsets that
-// advanced or ended a pending reset. It skips backlogs. It is idempotent and order-independent.
+// advanced or ended a pending reset. It is idempotent and order-independent.
 //
 // limit returns the end of a queue, since a slave's log may have been longer. A negative
 // limit means an unknown queue, which is skipped. It runs without a lock.
@@ -137,7 +127,7 @@ func (t *Table) Merge(own []protocol.OwnOffset, limit func(topic string, queue i
 	}
 	for i, o := range own {
 		at := groupQueueOf(o.GroupOffset)
-		if o.Backlog || at.queue < 0 || o.Offset < 0 || ends[i] < 0 || t.moves.since(at, o.Moved) {
+		if at.queue < 0 || o.Offset < 0 || ends[i] < 0 || t.moves.since(at, o.Moved) {
 			continue
 		}
 		_, waits := t.resets[at]

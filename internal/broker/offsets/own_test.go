@@ -310,7 +310,7 @@ func TestHA04_RandomHistories(t *testing.T) {
 			theirs, _ := p.master.snapshot()
 			ours, own := p.slave.snapshot()
 			require.Equal(t, theirs, ours)
-			require.Empty(t, own.moves)
+			require.Empty(t, own)
 		})
 	}
 }

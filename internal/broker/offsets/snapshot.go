@@ -47,13 +47,8 @@ func (t *Table) Export() (protocol.OffsetTable, error) {
 // Encode returns the whole table in the format of its file. Unlike Export, it saves nothing.
 func (t *Table) Encode() []byte { return encode(t.snapshot()) }
 
-// ownEntries is what a slave has not passed to its master.
-type ownEntries struct {
-	moves    []protocol.GroupOffset // the last known move of each own offset
-	backlogs []protocol.GroupOffset
-}
-
-func (t *Table) snapshot() (all protocol.OffsetTable, own ownEntries) {
+// snapshot returns the table, and the last known move of each own offset.
+func (t *Table) snapshot() (all protocol.OffsetTable, own []protocol.GroupOffset) {
 	t.mu.RLock()
 	all = protocol.OffsetTable{
 		Version: protocol.DataVersion{StateVersion: t.state, Counter: t.moves.count},
@@ -64,11 +59,11 @@ func (t *Table) snapshot() (all protocol.OffsetTable, own ownEntries) {
 			all.Offsets = append(all.Offsets, at.with(offset))
 		}
 	}
-	resets, moved, mine, backlogs := maps.Clone(t.resets), maps.Clone(t.moves.last), maps.Clone(t.own), maps.Clone(t.backlogs)
+	resets, moved, mine := maps.Clone(t.resets), maps.Clone(t.moves.last), maps.Clone(t.own)
 	t.mu.RUnlock()
 	slices.SortFunc(all.Offsets, compare)
 	all.Resets, all.Moves = list(resets), list(moved)
-	return all, ownEntries{list(mine), list(backlogs)}
+	return all, list(mine)
 }
 
 // Replace atomically copies a master's table to a slave. It keeps the own offsets that win

@@ -46,7 +46,6 @@ type Table struct {
 	moves     moves
 	index     map[groupQueue]map[groupQueue]struct{} // by allOf key: the keys of cells, resets, moves and own
 	own       map[groupQueue]int64                   // offsets that the master lacks -> the last move known at commit
-	backlogs  map[groupQueue]int64                   // see SetBacklog
 	unlogged  map[groupQueue]int64                   // numbers of moves that the log lacks; nil without Options.LogMoves
 	following bool                                   // slave role
 	state     int64                                  // the broker group's epoch; 0 without failover
@@ -82,7 +81,6 @@ type contents struct {
 	Resets       fileTable `json:"resetOffsetTable,omitempty"` // -1 = restart
 	Moves        fileTable `json:"movedTable,omitempty"`       // move numbers
 	Own          fileTable `json:"ownTable,omitempty"`         // last known moves
-	Backlogs     fileTable `json:"backlogTable,omitempty"`     // first unconsumed offsets
 	Moved        int64     `json:"moved,omitempty"`
 	MovedBefore  int64     `json:"movedBefore,omitempty"`
 	StateVersion int64     `json:"stateVersion,omitempty"`
@@ -92,7 +90,7 @@ type contents struct {
 // it logs that and loads the backup, so some messages are redelivered. If both are
 // corrupt, the error is statefile.ErrDamaged and names the files.
 func Open(o Options) (*Table, error) {
-	t := &Table{cells: make(map[groupQueue]*cell), resets: make(map[groupQueue]int64), own: make(map[groupQueue]int64), backlogs: make(map[groupQueue]int64), restarted: make(map[groupQueue]struct{}), moves: newMoves(), index: make(map[groupQueue]map[groupQueue]struct{}), saving: statefile.NewTurn()}
+	t := &Table{cells: make(map[groupQueue]*cell), resets: make(map[groupQueue]int64), own: make(map[groupQueue]int64), restarted: make(map[groupQueue]struct{}), moves: newMoves(), index: make(map[groupQueue]map[groupQueue]struct{}), saving: statefile.NewTurn()}
 	if o.LogMoves {
 		t.unlogged = make(map[groupQueue]int64)
 	}
@@ -149,7 +147,6 @@ func (t *Table) decode(data []byte, changes ...[]byte) error {
 				t.own[at] = known
 			}
 		}},
-		{c.Backlogs, func(at groupQueue, offset int64) { t.backlogs[at] = offset }},
 	} {
 		if err := each(part.table, func(at groupQueue, n int64) {
 			part.load(at, n)
@@ -383,7 +380,7 @@ func (t *Table) Compact() error {
 }
 
 // encode writes one line per topic and group, for readable diffs.
-func encode(t protocol.OffsetTable, own ownEntries) []byte {
+func encode(t protocol.OffsetTable, own []protocol.GroupOffset) []byte {
 	out := encodeTable([]byte(`{"offsetTable":{`), t.Offsets)
 	if len(t.Resets) > 0 {
 		out = encodeTable(append(out, `,"resetOffsetTable":{`...), t.Resets)
@@ -392,11 +389,8 @@ func encode(t protocol.OffsetTable, own ownEntries) []byte {
 		out = encodeTable(append(out, `,"movedTable":{`...), t.Moves)
 		out = fmt.Appendf(out, `,"moved":%d,"movedBefore":%d`, t.Moved, t.MovedBefore)
 	}
-	if len(own.moves) > 0 {
-		out = encodeTable(append(out, `,"ownTable":{`...), own.moves)
-	}
-	if len(own.backlogs) > 0 {
-		out = encodeTable(append(out, `,"backlogTable":{`...), own.backlogs)
+	if len(own) > 0 {
+		out = encodeTable(append(out, `,"ownTable":{`...), own)
 	}
 	if t.Version.StateVersion > 0 {
 		out = fmt.Appendf(out, `,"stateVersion":%d`, t.Version.StateVersion)
