@@ -42,7 +42,6 @@ func TestAMistakeIsLoggedOnceOrRefused(t *testing.T) {
 	polled := func(r received) bool { return r.status.Code == pb.Code_MESSAGE_NOT_FOUND }
 	for want, served := range map[string]func(c *client) bool{
 		"missing-topic topic=U":         func(c *client) bool { return c.route("U").Status.Code == pb.Code_OK },
-		"missing-group group=H":         func(c *client) bool { _, err := c.settings(consumerOf("H", "T")); return err == nil },
 		"message-type topic=T":          func(c *client) bool { return sent(c, msg("T", "m", inGroup)) },
 		"far-delivery-time topic=DELAY": func(c *client) bool { return sent(c, msg("DELAY", "m", after(25*time.Hour))) },
 		"short-invisible-time group=G":  func(c *client) bool { return polled(c.receive(invisible(9 * time.Second))) },
@@ -70,6 +69,23 @@ func TestAMistakeIsLoggedOnceOrRefused(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+// Apache's proxy creates the group in cluster mode, and refuses the consumer in local mode.
+func TestAMissingGroupIsCreatedAndLoggedInBothModes(t *testing.T) {
+	for mode, strict := range map[string]bool{"default": false, "strict": true} {
+		t.Run(mode, func(t *testing.T) {
+			withWarnings(t, strict, func(c *client, log *syncLog) {
+				for _, id := range []string{"first", "second"} {
+					_, err := c.as(id).settings(consumerOf("H", "T"))
+					require.NoError(c, err)
+				}
+				_, err := c.Admin().Group(c.ctx, "H")
+				assert.NoError(c, err)
+				assert.Equal(c, []string{"missing-group group=H"}, log.mistakes())
+			})
+		})
 	}
 }
 

@@ -171,9 +171,7 @@ func (s *service) completeConsumer(ctx context.Context, session *proxy.Session, 
 		}
 		subs, topic = append(subs, sub), sub.Topic
 	}
-	if err := session.CheckGroup(ctx, subscription.Group.Name, topic); err != nil {
-		return err
-	}
+	session.WarnIfGroupIsMissing(ctx, subscription.Group.Name, topic)
 	if err := session.Subscribe(ctx, subscription.Group.Name, set.GetClientType() == pb.ClientType_PUSH_CONSUMER, true, subs...); err != nil {
 		return err
 	}

@@ -57,8 +57,8 @@ func (s *Session) Assignment(ctx context.Context, group, topic string) (route *c
 	if err := s.caller.Authorize(access.Consume, &protocol.PopMessageRequest{Group: group, Topic: topic}); err != nil {
 		return nil, c, err
 	}
-	// A refused group is not created here, or the client's next settings would be accepted.
-	if route, err = s.freshRoute(ctx, topic); err == nil && !errors.Is(s.CheckGroup(ctx, group, topic), &protocol.Error{Code: protocol.SubscriptionGroupNotExist}) {
+	if route, err = s.freshRoute(ctx, topic); err == nil {
+		s.WarnIfGroupIsMissing(ctx, group, topic)
 		c, err = s.Group(ctx, group, topic)
 	}
 	return route, c, err
@@ -80,20 +80,17 @@ func (s *Session) Group(ctx context.Context, group, topic string) (protocol.Grou
 	})
 }
 
-// CheckGroup fails for a consumer group that does not exist, unless that is tolerated. Call it before
-// the other methods, which create the group.
-func (s *Session) CheckGroup(ctx context.Context, group, topic string) error {
-	if err := s.caller.Authorize(access.DescribeGroup, &protocol.GetGroupConfigRequest{Group: group}); err != nil || s.groups.peek(group).Name != "" {
-		return err
+// WarnIfGroupIsMissing warns in every mode, because Apache's proxy creates a consumer group only in
+// cluster mode. Call it before the other methods, which create the group, and which report a denial
+// or an outage.
+func (s *Session) WarnIfGroupIsMissing(ctx context.Context, group, topic string) {
+	if s.caller.Authorize(access.DescribeGroup, &protocol.GetGroupConfigRequest{Group: group}) != nil || s.groups.peek(group).Name != "" {
+		return
 	}
 	all, err := callAny(ctx, s, s.proxy.own, topic, &protocol.GetAllGroupConfigRequest{})
-	if err != nil { // the next request reports an outage
-		return nil
+	if err == nil && !slices.ContainsFunc(all.Groups, func(g protocol.GroupConfig) bool { return g.Name == group }) {
+		s.proxy.warnings.Warn(missingGroup(), group)
 	}
-	if slices.ContainsFunc(all.Groups, func(g protocol.GroupConfig) bool { return g.Name == group }) || s.toleratesUndeclared(missingGroup(), group) {
-		return nil
-	}
-	return protocol.Errorf(protocol.SubscriptionGroupNotExist, "consumer group %s does not exist: run pocketmq group create %s", group, group)
 }
 
 // acceptedAtApache lists the message types of a topic at Apache's proxy.

@@ -16,15 +16,6 @@ func (s *Session) Tolerates(m apache.Mistake, subject string, details ...slog.At
 	return true
 }
 
-// toleratesUndeclared is Tolerates for the mistakes of Policy.NeedDeclarations.
-func (s *Session) toleratesUndeclared(m apache.Mistake, subject string) bool {
-	if s.proxy.cfg.Policy.NeedDeclarations {
-		return false
-	}
-	s.proxy.warnings.Warn(m, subject)
-	return true
-}
-
 func missingTopic() apache.Mistake {
 	return apache.Mistake{Name: "missing-topic", Of: "topic", Text: "a gRPC client uses a topic that does not exist",
 		Advice: "Apache RocketMQ's proxy creates none, so the client fails with 40402: create the topic first, with its message type"}

@@ -16,7 +16,7 @@ type Policy struct {
 	PushWait         time.Duration // that push consumers are told to use
 
 	RefuseMistakes bool // see Session.Tolerates
-	// NeedDeclarations creates no consumer group, and passes checks only for the topics of a producer's settings.
+	// NeedDeclarations passes transaction checks only for the topics of a producer's settings.
 	NeedDeclarations bool
 	// NeedSettings serves heartbeats, receives and terminations only after a client's settings.
 	NeedSettings bool

@@ -64,8 +64,11 @@ func (s *Session) expectChecks(ctx context.Context, topic string) error {
 	undeclared := s.role != Undeclared && !s.publishes[topic]
 	s.transacts = topic
 	s.mu.Unlock()
-	if s.WarnIfUnchecked(); undeclared && !s.toleratesUndeclared(undeclaredTopic(), topic) {
-		return nil
+	if s.WarnIfUnchecked(); undeclared {
+		if s.proxy.cfg.Policy.NeedDeclarations {
+			return nil
+		}
+		s.proxy.warnings.Warn(undeclaredTopic(), topic)
 	}
 	return s.Publish(ctx, topic)
 }
