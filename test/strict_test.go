@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/remoting"
 )
 
@@ -55,6 +56,20 @@ func TestTheDefaultModeWarnsOnceOfEachMistake(t *testing.T) {
 			require.NoError(t, err)
 			_, err = p.Recall(t.Context(), "T", sent.RecallHandle)
 			require.NoError(t, err)
+		},
+		"topic DefaultCluster_REPLY_TOPIC: a reply has no body": func(t *testing.T, w *wire) {
+			w.broker(t).call(324, goSend("DefaultCluster_REPLY_TOPIC", 0, "REPLY_TO_CLIENT\x01a\x02"), "")
+		},
+		"topic DefaultCluster_REPLY_TOPIC: a requester got a reply before": func(t *testing.T, w *wire) {
+			w.Inject(pocketmq.Fault{Code: protocol.CodeHeartbeat, Group: "requester", Err: pocketmq.ErrBrokerBusy})
+			replier := producer(t, w.Cluster, pocketmq.ProducerConfig{})
+			c := consumer(t, w.Cluster, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
+				_, err := replier.Reply(ctx, msgs[0], &pocketmq.Message{Body: []byte("x")})
+				return err
+			}})
+			_, err := producer(t, w.Cluster, pocketmq.ProducerConfig{Group: "requester"}).Request(t.Context(), text("T", "x"))
+			require.NoError(t, err)
+			require.NoError(t, c.Close())
 		},
 		"topic T: a transaction was decided after": func(t *testing.T, w *wire) {
 			c := w.broker(t)

@@ -30,6 +30,8 @@ import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.RepeatedTest;
 import org.junit.jupiter.api.RepetitionInfo;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.condition.DisabledIfSystemProperty;
+import org.junit.jupiter.api.condition.EnabledIfSystemProperty;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.io.TempDir;
 
@@ -74,6 +76,13 @@ class PlainClientTest {
     }
 
     @Test
+    @EnabledIfSystemProperty(named = "pocketmq.strict", matches = "true")
+    void mistakeIsRefused(PocketMQ mq) {
+        assertThrows(PocketMQException.class, () -> mq.post("topics/mixed/create", Map.of("type", "MIXED")));
+    }
+
+    @Test
+    @DisabledIfSystemProperty(named = "pocketmq.strict", matches = "true")
     void mistakeIsAWarning(PocketMQ mq) {
         mq.post("topics/mixed/create", Map.of("type", "MIXED"));
         assertTrue(mq.warnings().stream().anyMatch(text -> text.startsWith("topic mixed: ")), mq.warnings().toString());
