@@ -3,8 +3,6 @@ package pocketmq_test
 import (
 	"context"
 	"errors"
-	"log/slog"
-	"strings"
 	"testing"
 	"time"
 
@@ -58,54 +56,6 @@ func TestACommitAtASlaveBeginsASubscription(t *testing.T) {
 				r.send("U", 0, 8, 1)
 				r.outlastRetention()
 				assert.ElementsMatch(t, numbers(8), r.receive("U"))
-			})
-		})
-	}
-}
-
-func TestASlaveConfirmsNoCommitWhoseBacklogNothingKeeps(t *testing.T) {
-	t.Parallel()
-	subscribe := func(r *retentionRig) { r.receive("U") }
-	for name, tc := range map[string]struct {
-		before         func(*retentionRig)
-		keep, recorded bool
-		want           error
-	}{
-		"a new group": {before: func(*retentionRig) {}, keep: true, want: pocketmq.ErrNotMaster},
-		"a deleted subscription": {before: func(r *retentionRig) {
-			subscribe(r)
-			require.NoError(r.t, r.c.Admin().DeleteSubscription(r.t.Context(), "g", "U"))
-		}, keep: true, want: pocketmq.ErrNotMaster},
-		"a recorded subscription": {before: subscribe, keep: true, recorded: true},
-		"without KeepUnconsumed":  {before: func(*retentionRig) {}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				var log lockedBuffer
-				ctx, r := t.Context(), newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) {
-					cfg.Groups[0].Slaves, cfg.Groups[0].Config.KeepUnconsumed, cfg.Logger = 1, tc.keep, slog.New(slog.NewTextHandler(&log, nil))
-				})
-				tc.before(r)
-				r.send("U", 0, 4, 0)
-				time.Sleep(15 * time.Second)
-				require.NoError(t, r.c.Kill("broker-a", 0))
-				time.Sleep(2 * time.Second)
-				c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", Subscriptions: all("U"), ManualCommit: true, PullBatchSize: 2})
-				require.NoError(t, err)
-				for range 2 { // the first commit must not count as a record
-					_, err = c.Poll(ctx)
-					require.NoError(t, err)
-					assert.ErrorIs(t, c.Commit(ctx), tc.want)
-				}
-				assert.Equal(t, tc.recorded, !strings.Contains(log.String(), "the master has not recorded"))
-				assert.LessOrEqual(t, strings.Count(log.String(), "a slave cannot begin a subscription"), 1)
-
-				require.NoError(t, r.c.Restart(ctx, "broker-a", 0))
-				time.Sleep(35 * time.Second)
-				require.NoError(t, errors.Join(c.Commit(ctx), c.Close()))
-				list, err := r.c.Admin().Subscriptions(ctx, "g")
-				require.NoError(t, err)
-				assert.Len(t, list, 1)
 			})
 		})
 	}

@@ -56,6 +56,7 @@ func (b *Broker) openBackup(ctx context.Context) (*backup.Stream, error) {
 		stream.AddFiles("", "", shared)
 	}
 	for _, master := range masters {
+		master.progress.SavePending(ctx)
 		var slaves []*replication.Replica
 		for _, other := range b.cluster() {
 			if other != master && other.env.Name == master.env.Name && !other.stopped() {

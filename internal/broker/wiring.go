@@ -252,6 +252,7 @@ func (b *Broker) roleHooks(started <-chan struct{}) replication.Hooks {
 		Started:         started,
 		RoleChanged:     b.recheckLongPolls, // they depend on the master's lease
 		Demoted:         b.locks.Clear,
+		HandingOver:     b.progress.SavePending,
 		MasterAnnounced: b.clients.NotifyElected,
 		Pinned:          func() int64 { return b.runner.Pin().Position },
 		// The delays go last: their Freeze waits until the slaves have the whole log.

@@ -96,7 +96,7 @@ func (h *Handlers) updateConsumerOffset(ctx context.Context, session *node.Sessi
 		h.KeepWindow(ctx, q)
 	}
 	h.Progress.Committed(ctx, q.Group, q.Topic, session.ID)
-	if err := h.Meta.CheckKept(q.Group, q.Topic); err != nil {
+	if err := h.Progress.CheckKept(ctx, q.Group, q.Topic, !q.Oneway); err != nil {
 		return nil, err
 	}
 	return &protocol.UpdateConsumerOffsetResponse{Ignored: !stored}, nil

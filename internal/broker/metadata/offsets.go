@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/offsets"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/message"
@@ -15,15 +16,14 @@ import (
 func (m *Metadata) Commit(o Offset) (stored bool, err error) {
 	had, ok := m.Offsets.Query(o.Group, o.Topic, o.Queue)
 	first := !ok && !m.hasOffsets(o.Group, o.Topic)
-	unrecorded := m.unrecordedAtSlave(o.Group, o.Topic) && !m.Offsets.IsOwn(o.Group, o.Topic, o.Queue)
 	stored, err = m.commit(o, (*offsets.Table).Commit)
 	// Losing a first or a lowered offset could skip messages.
 	switch {
-	case stored && unrecorded:
-		m.env.Log.Warn("a slave cannot begin a subscription, and the master has not recorded this one: nothing keeps or reports its backlog until a master has this offset",
-			"group", o.Group, "topic", o.Topic, "queue", o.Queue)
-		m.offsetsChanged(o.Group)
-	case !stored || ok && o.Offset >= had || m.slave.Load():
+	case !stored || ok && o.Offset >= had:
+	case m.slave.Load():
+		if first { // it is the only trace of a subscription
+			m.offsetsChanged(o.Group)
+		}
 	case m.cfg.Failover:
 		m.Offsets.Decide(o.Group, o.Topic, o.Queue)
 	case first || ok: // with one offset in a topic, a group reads its other queues from the start
@@ -112,10 +112,10 @@ func (m *Metadata) MergeOffsets(own []protocol.OwnOffset, epoch int64) error {
 	if len(own) == 0 {
 		return nil
 	}
-	first := make(map[Offset]bool) // by group and queue: this master had no offset
+	first := make(map[Offset]bool) // by group and queue: this master had no offset, and has reported nothing
 	for _, o := range own {
 		_, had := m.Offsets.Query(o.Group, o.Topic, o.QueueID)
-		first[Offset{Group: o.Group, Topic: o.Topic, Queue: o.QueueID}] = !had
+		first[Offset{Group: o.Group, Topic: o.Topic, Queue: o.QueueID}] = !had && !groups.Keeps(m.Records(o.Group).Of(o.Topic))
 	}
 	merged, err := m.Offsets.Merge(own, func(topic string, queue int) int64 {
 		if config, ok := m.Topics.Get(topic); !ok || queue >= config.ReadQueues {

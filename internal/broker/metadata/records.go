@@ -37,21 +37,6 @@ func (m *Metadata) beginSubscription(group, topic string) error {
 	})
 }
 
-// unrecordedAtSlave reports whether this broker is a slave that lacks a subscription. Only a master
-// begins one, because only a master decides what is deleted.
-func (m *Metadata) unrecordedAtSlave(group, topic string) bool {
-	return m.slave.Load() && groups.Recordable(group, topic) && !groups.Keeps(m.Records(group).Of(topic))
-}
-
-// CheckKept follows a commit. It fails if KeepUnconsumed does not keep the messages after that offset yet.
-func (m *Metadata) CheckKept(group, topic string) error {
-	if !m.KeepsUnconsumed() || !m.unrecordedAtSlave(group, topic) {
-		return nil
-	}
-	return protocol.Errorf(protocol.SlaveNotAvailable, "%s the slave %s has the offset, but KeepUnconsumed keeps nothing of topic %s for group %s yet: commit again when %s has a master",
-		protocol.RemarkRole, m.env.Node(), topic, group, m.env.Name)
-}
-
 // declareSubscriptions applies Config.Subscriptions. It creates their groups.
 func (m *Metadata) declareSubscriptions() error {
 	now, names := time.Now(), slices.Sorted(maps.Keys(m.cfg.Subscriptions))

@@ -66,14 +66,6 @@ func (t *Table) ownLocked(at groupQueue) {
 	}
 }
 
-// IsOwn reports whether a queue's offset is the slave's own.
-func (t *Table) IsOwn(group, topic string, queue int) bool {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	_, own := t.own[groupQueue{group, topic, queue}]
-	return own
-}
-
 // Own returns a sorted copy of up to limit own offsets; 0 = all. Pass them to the master's
 // Merge, and to Given after it responds.
 func (t *Table) Own(limit int) []protocol.OwnOffset {

@@ -32,6 +32,7 @@ func (t *Tracker) Maintainer() func(context.Context, time.Time) error {
 		m := maintenance{Tracker: t, now: now, before: absences, absences: make(map[subscriptionKey]absence)}
 		waitErr := t.Meta.BetweenDeletions(ctx, func() { err = m.run() }) // or it could recreate a deleted group
 		absences = m.absences
+		t.confirmSoon()
 		return cmp.Or(waitErr, err)
 	}
 }

@@ -193,15 +193,25 @@ func (t *Tracker) StartOffset(group, topic string, id int, fromLast bool) (offse
 func (t *Tracker) Read(ctx context.Context, group, topic string) {
 	if c, _ := t.Meta.Groups.Get(group); !c.Subscribed.Broadcasting && !t.Members.Broadcasts(group) {
 		t.useSoon(ctx, group, topic)
+		if link, isSlave := t.Replica.MasterLink(); isSlave && !link.Connected { // else the record is on its way
+			t.unrecordedAtSlave(group, topic)
+		}
 	}
 }
 
-// useSoon is Use with the save in the background. It waits at most savePatience for it.
+// useSoon is Use with the save in the background. It waits for that only with KeepUnconsumed.
 func (t *Tracker) useSoon(ctx context.Context, group, topic string) {
-	if !t.renew(group, topic) {
-		return
+	if t.renew(group, topic) {
+		t.saveSoon(ctx, t.Meta.KeepsUnconsumed())
 	}
-	wait, saved := context.WithTimeout(ctx, savePatience)
+}
+
+// SavePending saves the records that wait for the Maintainer, before a backup or a handover. It
+// only logs an error, and waits at most savePatience.
+func (t *Tracker) SavePending(ctx context.Context) { t.saveSoon(ctx, true) }
+
+func (t *Tracker) saveSoon(ctx context.Context, wait bool) {
+	patience, saved := context.WithTimeout(ctx, savePatience)
 	defer saved()
 	t.Env.Tasks.Go(func(ctx context.Context) {
 		defer saved()
@@ -209,8 +219,8 @@ func (t *Tracker) useSoon(ctx context.Context, group, topic string) {
 			t.warnUnsaved(t.SaveRecords())
 		}
 	})
-	if t.Meta.KeepsUnconsumed() {
-		<-wait.Done()
+	if wait {
+		<-patience.Done()
 	}
 }
 
@@ -243,6 +253,9 @@ func (t *Tracker) renew(group string, topics ...string) (save bool) {
 		}
 		sources := t.Sources()
 		next := t.recorded(group, topic, sources).Of(topic)
+		if t.Replica.Failover() && !groups.Keeps(own) {
+			t.unconfirmed.add(subscriptionKey{group, topic}, false)
+		}
 		if !current(next) {
 			next = t.successor(group, next, protocol.SubscriptionActive)
 			next.FromStart = next.FromStart || !slices.ContainsFunc(sources, func(src Source) bool { return src.HasTopic(topic) })
@@ -293,5 +306,6 @@ func (t *Tracker) SaveRecords() error {
 	}
 	t.records.mu.Unlock()
 	t.Replica.ReplicateCommit(t.Env.Tasks.Context(), false)
+	t.confirmSoon()
 	return nil
 }

@@ -39,6 +39,7 @@ type Tracker struct {
 
 	assignments assignments
 	records     recordState
+	unconfirmed unconfirmed
 }
 
 // Scope returns what counts for a consumer group.

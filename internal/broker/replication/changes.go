@@ -65,6 +65,21 @@ func (r *Replica) ReplicateCommit(ctx context.Context, wait bool) {
 	}
 }
 
+// ConfirmChanges is ReplicateChanges outside a write. It fails at once if too few slaves are connected.
+func (r *Replica) ConfirmChanges(ctx context.Context) error {
+	if _, err := r.BeginWrite(protocol.CodeUpdateConsumerOffset); err != nil {
+		return err
+	}
+	defer r.EndWrite()
+	if _, err := r.LogChanges(); err != nil {
+		return err
+	}
+	if tooFew, refused := r.checkReplicas(r.slaves.Load()); tooFew || refused != nil {
+		return r.slaveNotAvailable()
+	}
+	return r.awaitChanges(ctx)
+}
+
 func (r *Replica) awaitChanges(ctx context.Context) error {
 	if !r.Failover() || !r.cfg.Sync {
 		return nil

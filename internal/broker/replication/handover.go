@@ -29,6 +29,7 @@ func (r *Replica) BeginHandover(ctx context.Context) (abort func()) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.LeaseRenew)
 	defer cancel()
+	r.hooks.HandingOver(ctx)
 	r.handoverEpoch.Store(role.Epoch)
 	r.writes.Wait(ctx)
 	var undo node.Undo

@@ -1,0 +1,192 @@
+package pocketmq_test
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+)
+
+const notConfirmed = "a subscription is not confirmed"
+
+func TestASlaveConfirmsNoCommitWhoseBacklogNothingKeeps(t *testing.T) {
+	t.Parallel()
+	subscribe := func(r *retentionRig) { r.receive("U") }
+	for name, tc := range map[string]struct {
+		before   func(*retentionRig)
+		keep     bool
+		warnings int
+		want     error
+	}{
+		"a new group": {before: func(*retentionRig) {}, keep: true, warnings: 1, want: pocketmq.ErrNotMaster},
+		"a deleted subscription": {before: func(r *retentionRig) {
+			subscribe(r)
+			require.NoError(r.t, r.c.Admin().DeleteSubscription(r.t.Context(), "g", "U"))
+		}, keep: true, warnings: 1, want: pocketmq.ErrNotMaster},
+		"a recorded subscription": {before: subscribe, keep: true},
+		"without KeepUnconsumed":  {before: func(*retentionRig) {}, warnings: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				var log lockedBuffer
+				ctx, r := t.Context(), newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) {
+					cfg.Groups[0].Slaves, cfg.Groups[0].Config.KeepUnconsumed, cfg.Logger = 1, tc.keep, slog.New(slog.NewTextHandler(&log, nil))
+				})
+				tc.before(r)
+				r.send("U", 0, 4, 0)
+				time.Sleep(15 * time.Second)
+				require.NoError(t, r.c.Kill("broker-a", 0))
+				time.Sleep(2 * time.Second)
+				c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", Subscriptions: all("U"), ManualCommit: true, PullBatchSize: 2})
+				require.NoError(t, err)
+				for range 2 { // the first commit must not count as a record
+					_, err = c.Poll(ctx)
+					require.NoError(t, err)
+					assert.ErrorIs(t, c.Commit(ctx), tc.want)
+				}
+				assert.Equal(t, tc.warnings, strings.Count(log.String(), notConfirmed))
+
+				require.NoError(t, r.c.Restart(ctx, "broker-a", 0))
+				time.Sleep(35 * time.Second)
+				require.NoError(t, errors.Join(c.Commit(ctx), c.Close()))
+				list, err := r.c.Admin().Subscriptions(ctx, "g")
+				require.NoError(t, err)
+				assert.Len(t, list, 1)
+			})
+		})
+	}
+}
+
+func TestASlaveWarnsOfANewGroupThatOnlyReads(t *testing.T) {
+	t.Parallel()
+	for name, warnings := range map[string]int{"without its master": 1, "far behind, with its master": 0} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				var log lockedBuffer
+				r := newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) {
+					cfg.Groups[0].Slaves, cfg.Groups[0].Config.SlaveReadBytes, cfg.Logger = 1, 1, slog.New(slog.NewTextHandler(&log, nil))
+				})
+				r.send("U", 0, 100, 0)
+				time.Sleep(15 * time.Second)
+				if warnings > 0 {
+					require.NoError(t, r.c.Kill("broker-a", 0))
+					time.Sleep(2 * time.Second)
+				}
+				c, err := r.c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "g", From: pocketmq.FromFirstOffset, ManualCommit: true})
+				require.NoError(t, err)
+				require.NoError(t, c.Assign(t.Context(), queue("U", "broker-a", 0)))
+				for got := 0; got < 100; {
+					msgs, err := c.Poll(t.Context())
+					require.NoError(t, err)
+					got += len(msgs)
+				}
+				time.Sleep(time.Minute)
+				assert.Equal(t, warnings, strings.Count(log.String(), notConfirmed))
+			})
+		})
+	}
+}
+
+func TestAMasterConfirmsNoCommitOfASubscriptionThatAFailoverWouldLose(t *testing.T) {
+	t.Parallel()
+	for _, keep := range []bool{true, false} {
+		t.Run(fmt.Sprint("KeepUnconsumed=", keep), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				var log lockedBuffer
+				ctx, r := t.Context(), newKeepingRig(t, withFailover, func(cfg *pocketmq.ClusterConfig) {
+					cfg.Groups[0].Config.KeepUnconsumed, cfg.Logger = keep, slog.New(slog.NewTextHandler(&log, nil))
+				})
+				read := func(group string) *pocketmq.PullConsumer {
+					c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: group, Subscriptions: all("U"), ManualCommit: true})
+					require.NoError(t, err)
+					_, err = c.Poll(ctx)
+					require.NoError(t, err)
+					return c
+				}
+				r.send("U", 0, 4, 0)
+				established := read("old")
+				time.Sleep(time.Second)
+				require.NoError(t, errors.Join(r.c.Kill("broker-a", 1), r.c.Kill("broker-a", 2)))
+				c := read("g")
+				if err := c.Commit(ctx); keep {
+					assert.ErrorContains(t, err, "KeepUnconsumed")
+				} else {
+					assert.NoError(t, err)
+				}
+				assert.NoError(t, established.Commit(ctx))
+				time.Sleep(time.Minute)
+				assert.Equal(t, 1, strings.Count(log.String(), notConfirmed))
+
+				require.NoError(t, errors.Join(r.c.Restart(ctx, "broker-a", 1), r.c.Restart(ctx, "broker-a", 2)))
+				_, err := r.c.WaitInSync(ctx, "broker-a")
+				require.NoError(t, errors.Join(err, c.Commit(ctx), c.Close(), r.c.Kill("broker-a", 0)))
+				time.Sleep(time.Minute)
+				list, err := r.c.Admin().Subscriptions(ctx, "g")
+				require.NoError(t, err)
+				assert.Len(t, list, 1)
+			})
+		})
+	}
+}
+
+func TestASubscriptionThatWaitsForThePeriodicSaveSurvives(t *testing.T) {
+	t.Parallel()
+	for name, then := range map[string]func(*retentionRig, pocketmq.ClusterConfig) *pocketmq.Cluster{
+		"a handover": func(r *retentionRig, _ pocketmq.ClusterConfig) *pocketmq.Cluster {
+			require.NoError(r.t, r.c.Elect(r.t.Context(), "broker-a", 1))
+			return r.c
+		},
+		"a backup": func(r *retentionRig, cfg pocketmq.ClusterConfig) *pocketmq.Cluster {
+			cfg.Dir = r.t.TempDir()
+			require.NoError(r.t, r.c.Backup(r.t.Context(), cfg.Dir))
+			stop(r.t, r.c)
+			return run(r.t, cfg)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				var config pocketmq.ClusterConfig
+				ctx, r := t.Context(), newKeepingRig(t, withFailover, func(cfg *pocketmq.ClusterConfig) { config = *cfg })
+				topics := all("T")
+				for i := range 260 {
+					topics[fmt.Sprint("X", i)] = pocketmq.Filter{}
+				}
+				c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", Subscriptions: topics})
+				require.NoError(t, err)
+				time.Sleep(11 * time.Second)
+				require.NoError(t, errors.Join(c.Subscribe(ctx, "U", pocketmq.Filter{}), c.Close()))
+				list, err := then(r, config).Admin().Subscriptions(ctx, "g")
+				require.NoError(t, err)
+				assert.Equal(t, len(topics)+1, len(list))
+			})
+		})
+	}
+}
+
+func TestALateOffsetFromASlaveRepeatsNoReport(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, r := t.Context(), newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) {
+			cfg.Groups[0].Slaves, cfg.Groups[0].Config.KeepUnconsumed = 1, false
+		})
+		require.NoError(t, r.c.Admin().CreateSubscription(ctx, "g", "U"))
+		r.send("U", 0, 10, 1)
+		time.Sleep(15 * time.Second)
+		require.NoError(t, r.c.Kill("broker-a", 0))
+		time.Sleep(2 * time.Second)
+		c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", Subscriptions: all("U"), ManualCommit: true, PullBatchSize: 4})
+		require.NoError(t, err)
+		_, err = c.Poll(ctx)
+		require.NoError(t, errors.Join(err, c.Commit(ctx), c.Close(), r.c.Broker("broker-a", 1).Close(), r.c.Restart(ctx, "broker-a", 0)))
+		time.Sleep(3 * pastRetention)
+		require.NoError(t, r.c.Restart(ctx, "broker-a", 1))
+		time.Sleep(pastRetention)
+		assert.Equal(t, map[string]int64{"g U age": 10}, r.lost())
+	})
+}
