@@ -465,7 +465,7 @@ var goroutineOwners = map[string]string{
 	"internal/broker/clients/relay.go":        "one request per member: joined before the handler returns",
 	"internal/broker/compact/service.go":      "compaction: joined when the master role ends",
 	"internal/broker/delay.go":                "delivery of delayed messages: joined when the master role ends",
-	"internal/broker/progress/confirm.go":     "the broker, through Env.Tasks",
+	"internal/broker/progress/confirm.go":     "confirmations of new subscriptions: joined when the broker stops",
 	"internal/broker/progress/records.go":     "saves of new subscriptions: joined when the broker stops",
 	"internal/broker/pop/service.go":          "dead letters and sweeps of POP: joined when the master role ends",
 	"internal/broker/txn/service.go":          "the transaction scan: joined when the master role ends",
