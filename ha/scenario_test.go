@@ -63,7 +63,7 @@ func (s *sim) isolate(n *simNode) {
 	}
 }
 
-// Rows of the table in docs/internals/replication-tests.md: FO01 is its row 1, and so on. FO10 needs whole
+// Rows of the table in docs/internals/failover-safety.md: FO01 is its row 1, and so on. FO10 needs whole
 // brokers, and is with the tests of clusters. Each has the rule that keeps it.
 
 func TestFO01_SlaveAcksThenLosesPowerAndIsNotElected(t *testing.T) { // rule 4

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 )
 
-// guardNames are the rules that can be taken away, as docs/internals/replication-tests.md has them.
+// guardNames are the rules that can be taken away, as docs/internals/failover-safety.md has them.
 func guardNames() map[guard]string {
 	return map[guard]string{
 		guardAckBound: "an ack beyond what was sent is refused", guardAckEpoch: "an ack under another epoch is refused",
@@ -163,7 +163,7 @@ func TestScriptsOfGuardsFindNothing(t *testing.T) {
 }
 
 // TestEachGuardIsMissed takes one rule away at a time, and makes the table of
-// docs/internals/replication-tests.md:
+// docs/internals/failover-safety.md:
 //
 //	POCKETMQ_SEEDS=6000 go test -tags mutate ./ha -run TestEachGuardIsMissed -v
 func TestEachGuardIsMissed(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -94,13 +95,22 @@ func TestDocsOverviewsAreShort(t *testing.T) {
 	assert.LessOrEqual(t, len(strings.Fields(pages["DESIGN.md"])), 1800, "reasons that concern one package belong in that package")
 }
 
-func TestREADMELinksToEveryPage(t *testing.T) {
+func TestDocsIndexLinksToEveryPage(t *testing.T) {
 	pages := markdownPages(t)
 	for name := range pages {
-		if path.Dir(name) == "docs" {
-			assert.True(t, strings.Contains(pages["README.md"], "]("+name+")"), name)
+		if path.Dir(name) == "docs" && name != "docs/README.md" {
+			assert.True(t, strings.Contains(pages["docs/README.md"], "]("+path.Base(name)+")"), name)
 		}
 	}
+}
+
+func TestDocsTutorialPrintsItsOutput(t *testing.T) {
+	t.Parallel()
+	pages := markdownPages(t)
+	page, translation := pages["docs/tutorial.md"], pages["docs/tutorial.zh-CN.md"]
+	assert.Equal(t, fencedBlock.FindAllString(page, -1), fencedBlock.FindAllString(translation, -1))
+	out := runSnippets(t, map[string]string{"main.go": strings.Join(goBlocks(page), "\n")}, "build")
+	assert.Contains(t, page, "```text\n"+out+"```")
 }
 
 func TestREADMEProgramAndTestRun(t *testing.T) {
@@ -210,8 +220,8 @@ func TestDocsSnippetsCompileAndTheirTestsPass(t *testing.T) {
 	t.Parallel()
 	source := snippetScope
 	for name, page := range markdownPages(t) {
-		// TestDocsTroubleshootingIsTested and the modules in interop cover these.
-		if !strings.HasPrefix(name, "docs/") || name == "docs/troubleshooting.md" || name == "docs/interop-go.md" || name == "docs/grpc.md" {
+		testedElsewhere := []string{"docs/troubleshooting.md", "docs/interop-go.md", "docs/grpc.md", "docs/tutorial.md", "docs/tutorial.zh-CN.md"}
+		if !strings.HasPrefix(name, "docs/") || slices.Contains(testedElsewhere, name) {
 			continue
 		}
 		for _, block := range goBlocks(page) {

@@ -37,7 +37,7 @@ func TestDocsNameTestsThatExist(t *testing.T) {
 	for page, text := range pages {
 		named := regexp.MustCompile("`((?:Test|Benchmark|Fuzz)\\w+)`").FindAllStringSubmatch(text, -1)
 		switch page {
-		case "docs/performance.md", "docs/internals/storage.md", "docs/internals/replication-tests.md":
+		case "docs/performance.md", "docs/internals/storage.md", "docs/internals/failover-safety.md":
 			require.NotEmpty(t, named, page)
 		}
 		for _, m := range named {

@@ -14,5 +14,5 @@
 // The scenarios of clients are in src/main/java: the tests build that, start a
 // virtual machine for many scenarios, and tell it by lines of text which to run.
 // What a scenario sent, a test checks with our clients, and the other way round.
-// docs/interop-java.md says what they show.
+// docs/interop.md says what they show.
 package java
