@@ -118,3 +118,30 @@ func TestAGoProducerWithoutItsStreamIsLogged(t *testing.T) {
 		assert.Equal(c, []string{"lost-stream topic=TRANSACTION"}, log.mistakes())
 	})
 }
+
+// Go's SDK opens its first stream without waiting for a response.
+func TestASendThatOvertakesTheFirstStreamIsNotLogged(t *testing.T) {
+	withWarnings(t, false, func(c *client, log *syncLog) {
+		p := c.as("producer", "x-mq-language", "GO")
+		p.send(msg("TRANSACTION", "first", transactional))
+		stream, cancel := p.open(producerOf("TRANSACTION"))
+		must(stream.Recv())
+		c.is(pb.Code_OK, must(p.stub.Heartbeat(p.ctx, &pb.HeartbeatRequest{})))
+		assert.Empty(c, log.mistakes())
+
+		cancel()
+		synctest.Wait()
+		p.send(msg("TRANSACTION", "second", transactional))
+		assert.Equal(c, []string{"lost-stream topic=TRANSACTION"}, log.mistakes())
+	})
+}
+
+// A restarted endpoint has never seen the producer's stream.
+func TestAGoProducerThatOpensNoStreamIsLoggedAtItsHeartbeat(t *testing.T) {
+	withWarnings(t, false, func(c *client, log *syncLog) {
+		p := c.as("producer", "x-mq-language", "GO")
+		p.send(msg("TRANSACTION", "m", transactional))
+		must(p.stub.Heartbeat(p.ctx, &pb.HeartbeatRequest{}))
+		assert.Equal(c, []string{"lost-stream topic=TRANSACTION"}, log.mistakes())
+	})
+}

@@ -64,7 +64,10 @@ func (s *Session) expectChecks(ctx context.Context, topic string) error {
 	undeclared := s.role != Undeclared && !s.publishes[topic]
 	s.transacts = topic
 	s.mu.Unlock()
-	if s.WarnIfUnchecked(); undeclared {
+	if s.detached.Load() { // a send can also overtake the first stream
+		s.WarnIfUnchecked()
+	}
+	if undeclared {
 		if s.proxy.cfg.Policy.NeedDeclarations {
 			return nil
 		}
