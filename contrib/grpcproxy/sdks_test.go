@@ -3,6 +3,7 @@ package grpcproxy_test
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	pb "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/contrib/grpcproxy"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 func TestRetryPolicyHasAFormThatTheSDKFollows(t *testing.T) {
@@ -126,5 +128,19 @@ func TestRefusalsContainApachesPhrases(t *testing.T) {
 		handle := handleOf(c.receiveOne())
 		time.Sleep(time.Minute)
 		c.is(pb.Code_INVALID_RECEIPT_HANDLE, c.ack(handle), "INVALID_RECEIPT_HANDLE", "expired")
+	})
+}
+
+// Apache's proxy stores a consumer's settings before it calls a broker. Some SDKs receive without
+// waiting for the response.
+func TestAStrictEndpointServesAReceiveWhileItRegistersTheConsumer(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Strict: true}, grpcproxy.Config{}, func(c *client) {
+		c.as("producer").send(msg("T", "m"))
+		c.Inject(pocketmq.Fault{Code: protocol.CodeHeartbeat, From: "client-1", Times: 1, Delay: 500 * time.Millisecond})
+		stream, cancel := c.open(consumerOf("G", "T"))
+		defer cancel()
+		synctest.Wait()
+		c.receiveOne()
+		must(stream.Recv())
 	})
 }

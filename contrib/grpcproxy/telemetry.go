@@ -171,6 +171,7 @@ func (s *service) completeConsumer(ctx context.Context, session *proxy.Session, 
 		}
 		subs, topic = append(subs, sub), sub.Topic
 	}
+	session.Declare(proxy.Consumer) // before any call to a broker, as at Apache: an SDK may already be receiving
 	session.WarnIfGroupIsMissing(ctx, subscription.Group.Name, topic)
 	if err := session.Subscribe(ctx, subscription.Group.Name, set.GetClientType() == pb.ClientType_PUSH_CONSUMER, true, subs...); err != nil {
 		return err
@@ -181,6 +182,5 @@ func (s *service) completeConsumer(ctx context.Context, session *proxy.Session, 
 	}
 	subscription.Fifo, subscription.ReceiveBatchSize, subscription.LongPollingTimeout = &group.ConsumeMessageOrderly, new(int32(protocol.MaxPopMessages)), durationpb.New(s.policy.PushWait)
 	set.BackoffPolicy = s.retryPolicy(group, set.UserAgent)
-	session.Declare(proxy.Consumer)
 	return nil
 }

@@ -109,7 +109,7 @@ func (s *Session) close(suspend bool) error {
 // Language returns the client's language as it names it.
 func (s *Session) Language() string { return s.id.Language }
 
-// Declare records the role of accepted settings.
+// Declare records the role of well-formed settings.
 func (s *Session) Declare(role Role) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
