@@ -1,9 +1,6 @@
 package main
 
 import (
-	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -11,70 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-
-	"github.com/pocketmq/pocketmq/internal/clip"
 )
-
-// Exit codes.
-const (
-	exitClean    = 0
-	exitFailure  = 1
-	exitUsage    = 2
-	exitFindings = 1 // inspect: action needed
-	exitError    = 2 // inspect and version: any failure
-)
-
-// exitCodes is the key of the annotation that describes a command's exit codes.
-const exitCodes = "exit codes"
-
-// exitStatus is an error that selects the exit code. With a nil err nothing is printed.
-type exitStatus struct {
-	code int
-	err  error
-}
-
-func (e exitStatus) Error() string { return fmt.Sprint(e.err) }
-func (e exitStatus) Unwrap() error { return e.err }
-
-// usageError is a mistake on the command line or in a config file.
-type usageError struct{ error }
-
-func usagef(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
-
-func rootCommand(env *environment) *cobra.Command {
-	root := parentCommand("pocketmq", "",
-		serveCommand(env), demoCommand(env), inspectCommand(env), backupCommand(env), versionCommand(env),
-		topicCommand(env), groupCommand(env), subscriptionCommand(env), brokerCommand(env), sendCommand(env), consumeCommand(env), queryCommand(env),
-		migrateCommand(env), exportCommand(env), importCommand(env))
-	root.Long = "Flags take one dash or two: -dir and --dir are the same."
-	root.Example = `  pocketmq serve
-  pocketmq demo
-  pocketmq send orders hello
-  pocketmq consume orders
-  pocketmq inspect ./data/broker-a-0
-  pocketmq help serve`
-	root.SilenceErrors, root.SilenceUsage = true, true
-	root.SetIn(env.in)
-	root.SetOut(env.out)
-	root.SetErr(env.err)
-	root.PersistentFlags().BoolP("help", "h", false, "show this help")
-	root.SetFlagErrorFunc(flagError)
-	root.SetHelpFunc(func(cmd *cobra.Command, _ []string) {
-		if !isMistyped(cmd) {
-			printHelp(env.out, cmd)
-		}
-	})
-	root.SetHelpCommand(helpCommand(env))
-	root.InitDefaultHelpCmd()
-	root.InitDefaultCompletionCmd()
-	for _, cmd := range root.Commands() {
-		if cmd.Name() == "completion" {
-			cmd.Short, cmd.Long = "print a shell completion script", "Prints a script that completes commands, flags, and the names of topics and groups."
-			cmd.Example, cmd.Args, cmd.RunE = "  pocketmq completion bash", cobra.ArbitraryArgs, missingCommand
-		}
-	}
-	return root
-}
 
 // parentCommand returns a command that only has subcommands.
 func parentCommand(name, short string, children ...*cobra.Command) *cobra.Command {
@@ -99,105 +33,8 @@ func missingCommand(cmd *cobra.Command, args []string) error {
 	return exitStatus{code: exitUsage}
 }
 
-func helpCommand(env *environment) *cobra.Command {
-	return &cobra.Command{
-		Use: "help [COMMAND]", Short: "show help for a command", Example: "  pocketmq help inspect",
-		ValidArgsFunction: func(cmd *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
-			if parent, _, err := cmd.Root().Find(args); err == nil {
-				for _, c := range visibleCommands(parent) {
-					names = append(names, c.Name())
-				}
-			}
-			return names, cobra.ShellCompDirectiveNoFileComp
-		},
-		RunE: func(cmd *cobra.Command, args []string) error {
-			subject, rest, err := cmd.Root().Find(args)
-			if err != nil {
-				return usageError{err}
-			}
-			if len(rest) > 0 && subject.HasSubCommands() {
-				return missingCommand(subject, rest)
-			}
-			printHelp(env.out, subject)
-			return nil
-		},
-	}
-}
-
 func visibleCommands(parent *cobra.Command) []*cobra.Command {
 	return slices.DeleteFunc(slices.Clone(parent.Commands()), func(c *cobra.Command) bool { return c.Hidden })
-}
-
-// run is the program without its process. It returns the exit code.
-func run(ctx context.Context, env *environment, args []string) int {
-	ctx = withHostNames(ctx, args)
-	root := rootCommand(env)
-	if len(args) > 0 && (args[0] == "-version" || args[0] == "--version") {
-		args = append([]string{"version"}, args[1:]...)
-	}
-	root.SetArgs(normalizeFlags(root, args))
-	cmd, err := root.ExecuteContextC(ctx)
-	if err == nil && isMistyped(cmd) {
-		err = missingCommand(cmd, cmd.Flags().Args())
-	}
-	if err == nil {
-		return exitClean
-	}
-	code, hint := exitFailure, ""
-	if status, ok := errors.AsType[exitStatus](err); ok {
-		code, err = status.code, status.err
-	} else if _, ok := errors.AsType[usageError](err); ok {
-		code, hint = exitUsage, fmt.Sprintf(" (see %s -h)", cmd.CommandPath())
-	}
-	if err != nil { // the text may come from a server
-		fmt.Fprintf(env.err, "%s: %s%s\n", cmd.CommandPath(), plain(clip.Message(err.Error())), hint)
-	}
-	return code
-}
-
-// normalizeFlags rewrites the spellings of Go's flag package for pflag: -dir becomes --dir,
-// and --h becomes -h. Values of flags and arguments after -- stay unchanged.
-func normalizeFlags(root *cobra.Command, args []string) []string {
-	out := append([]string{}, args...) // with nil, cobra would read os.Args
-	cmd, words := root, out
-	if len(args) > 1 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) {
-		words = out[1 : len(out)-1] // the last one is incomplete
-	}
-	for i := 0; i < len(words) && words[i] != "--"; i++ {
-		word := words[i]
-		if len(word) < 2 || word[0] != '-' {
-			if j := slices.IndexFunc(cmd.Commands(), func(c *cobra.Command) bool { return c.Name() == word || c.HasAlias(word) }); j >= 0 {
-				cmd = cmd.Commands()[j]
-			}
-			continue
-		}
-		word = strings.TrimPrefix(word[1:], "-")
-		name, _, hasValue := strings.Cut(word, "=")
-		flag := cmd.Flag(name)
-		words[i] = "--" + word
-		if len(name) == 1 {
-			words[i] = "-" + word
-			flag = cmp.Or(cmd.LocalFlags().ShorthandLookup(name), cmd.InheritedFlags().ShorthandLookup(name))
-		}
-		if flag != nil && flag.NoOptDefVal == "" && !hasValue {
-			i++
-		}
-	}
-	return out
-}
-
-// flagError words pflag's errors as Go's flag package does.
-func flagError(_ *cobra.Command, err error) error {
-	if e, ok := errors.AsType[*pflag.NotExistError](err); ok {
-		return usagef("flag provided but not defined: -%s", e.GetSpecifiedName())
-	}
-	if e, ok := errors.AsType[*pflag.ValueRequiredError](err); ok {
-		return usagef("flag needs an argument: -%s", e.GetSpecifiedName())
-	}
-	if e, ok := errors.AsType[*pflag.InvalidValueError](err); ok {
-		return usagef("invalid value %q for flag -%s: %w", e.GetValue(), e.GetFlag().Name, e.Unwrap())
-	}
-	return usageError{err}
 }
 
 // wantArgs requires one argument for each name.

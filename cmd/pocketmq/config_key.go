@@ -106,13 +106,7 @@ func portKey(name string, v *int) key {
 // countKey holds a positive number, or 0 for def.
 func countKey(name, field string, v *int, def int) key {
 	return key{name, field,
-		func(text string) error {
-			n, err := strconv.ParseInt(text, 10, 32)
-			if *v = int(n); err != nil || n <= 0 {
-				return errors.New("want a positive whole number")
-			}
-			return nil
-		},
+		func(text string) error { return parsePositive(text, v) },
 		func() string { return strconv.Itoa(cmp.Or(*v, def)) }}
 }
 

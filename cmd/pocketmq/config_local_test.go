@@ -127,7 +127,7 @@ func TestAnAddressOfAnotherMachineIsNoted(t *testing.T) {
 	inDir(t, map[string]string{"other": "brokerIP1=192.0.2.50", "own": "brokerIP1=127.0.0.2"})
 	notes := func(args ...string) string {
 		var all []string
-		resolved(t, args...).warn(new(servers), func(format string, a ...any) { all = append(all, fmt.Sprintf(format, a...)) })
+		warnOfSettings(resolved(t, args...), new(servers), func(format string, a ...any) { all = append(all, fmt.Sprintf(format, a...)) })
 		return strings.Join(all, "\n")
 	}
 	assert.Regexp(t, `other: brokerIP1=192.0.2.50 is not an address of this machine.*-local`, notes("-c", "other"))

@@ -35,8 +35,6 @@ const (
 	kvConfigName          = "kvConfig.json"
 )
 
-func loopback() netip.Addr { return netip.AddrFrom4([4]byte{127, 0, 0, 1}) }
-
 // endpoint is where a server listens, and what asked for the server.
 type endpoint struct {
 	origin   string // a flag with its value, or a file

@@ -54,11 +54,11 @@ func runDemo(ctx context.Context, env *environment, h *httpFlags, g *grpcFlags) 
 	defer func() { err = errors.Join(err, demo.Close()) }()
 	c := demo.Cluster()
 	log := slog.New(slog.NewTextHandler(env.err, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	grpc, err := g.start(ctx, c, grpcproxy.Config{}, netip.Addr{}) // it is closed with the cluster
+	grpc, err := startGRPC(ctx, g, c, grpcproxy.Config{}, netip.Addr{}) // it is closed with the cluster
 	if err != nil {
 		return err
 	}
-	web, err := h.start(ctx, c, console.Config{Demo: demo, Events: demo.Events()}, log)
+	web, err := startHTTP(ctx, h, c, console.Config{Demo: demo, Events: demo.Events()}, log)
 	if err != nil {
 		return err
 	}

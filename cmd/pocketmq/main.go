@@ -14,29 +14,19 @@ package main
 
 import (
 	"context"
-	"io"
 	"os"
 	"os/signal"
 	"strings"
 	"syscall"
 	"time"
-
-	"github.com/pocketmq/pocketmq"
 )
-
-// environment is what a command sees of the world.
-type environment struct {
-	in          io.Reader
-	out, err    io.Writer
-	terminal    bool               // in is one, so a question can be answered
-	outTerminal bool               // out is one
-	vars        map[string]string  // the environment variables
-	transport   pocketmq.Transport // of the client commands; nil = TCP
-}
 
 func main() {
 	ctx, stop := untilSignal()
-	env := &environment{in: os.Stdin, out: os.Stdout, err: os.Stderr, terminal: isTerminal(os.Stdin), outTerminal: isTerminal(os.Stdout), vars: make(map[string]string)}
+	env := &environment{
+		in: os.Stdin, out: os.Stdout, err: os.Stderr, terminal: isTerminal(os.Stdin), outTerminal: isTerminal(os.Stdout),
+		vars: make(map[string]string), version: buildVersion,
+	}
 	for _, entry := range os.Environ() {
 		name, value, _ := strings.Cut(entry, "=")
 		env.vars[name] = value
@@ -82,3 +72,6 @@ func isTerminal(f *os.File) bool {
 	info, err := f.Stat()
 	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }
+
+// buildVersion replaces the module version. A release sets it with -ldflags "-X main.buildVersion=v1.2.3".
+var buildVersion string

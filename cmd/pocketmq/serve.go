@@ -76,9 +76,9 @@ func serveCommand(env *environment) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if withStdin {
 				defer removeKitDir()
-				return f.run(untilEOF(cmd.Context(), env.in), env)
+				return runServe(untilEOF(cmd.Context(), env.in), &f, env)
 			}
-			return f.run(cmd.Context(), env)
+			return runServe(cmd.Context(), &f, env)
 		},
 	}
 	f.define(cmd)
@@ -106,8 +106,8 @@ func untilEOF(ctx context.Context, in io.Reader) context.Context {
 	return ctx
 }
 
-// run serves until ctx ends.
-func (f *serveFlags) run(ctx context.Context, env *environment) error {
+// runServe serves until ctx ends.
+func runServe(ctx context.Context, f *serveFlags, env *environment) error {
 	if err := cmp.Or(f.http.resolve(env), f.grpc.check()); err != nil {
 		return usageError{err}
 	}
@@ -139,20 +139,20 @@ func (f *serveFlags) run(ctx context.Context, env *environment) error {
 	}
 	s.tcp.VIPChannel = f.vip
 	release := holdPorts(f.grpc.addr, f.http.addr)
-	run, err := s.start(ctx, log)
+	run, err := startServers(ctx, s, log)
 	release()
 	if err != nil {
 		if ctx.Err() != nil { // the signal came early, and nothing is left
 			return nil
 		}
-		return s.explain(err)
+		return explain(s, err)
 	}
 	if f.log > slog.LevelWarn && run.cluster != nil { // otherwise the log has them
 		for _, u := range run.cluster.Status().Unconfigured {
 			note("%s holds broker %d of group %s, which is not served: name it with -group, or remove the directory", u.Dir, u.ID, u.Group)
 		}
 	}
-	s.warn(run, note)
+	warnOfSettings(s, run, note)
 	if err := run.awaitRegistration(ctx, note); err != nil {
 		if ctx.Err() != nil {
 			err = nil
@@ -161,17 +161,17 @@ func (f *serveFlags) run(ctx context.Context, env *environment) error {
 	}
 	var grpc *grpcServer
 	if f.grpc.addr.IsValid() {
-		grpc, err = f.grpc.start(ctx, run.cluster, s.grpcConfig(run, log), s.advertise)
+		grpc, err = startGRPC(ctx, &f.grpc, run.cluster, grpcConfig(s, run, log), s.advertise)
 	}
 	var web *webServer
 	if err == nil && f.http.addr.IsValid() {
 		if s.allTemporary() {
 			ctx = datadir.WithTemporary(ctx)
 		}
-		web, err = f.http.start(ctx, run.cluster, console.Config{Events: &events}, log)
+		web, err = startHTTP(ctx, &f.http, run.cluster, console.Config{Events: &events}, log)
 	}
 	if err == nil {
-		_, err = io.WriteString(env.out, readyLines(s.advertised(run.nameServerAddrs()), run.allBrokers(), grpc, web))
+		_, err = io.WriteString(env.out, readyLines(advertisedAddr(s, run.nameServerAddrs()), run.allBrokers(), grpc, web))
 	}
 	if err == nil {
 		err = web.wait(ctx)
@@ -183,8 +183,8 @@ func (f *serveFlags) run(ctx context.Context, env *environment) error {
 	return errors.Join(err, grpc.close(), run.stop(context.WithoutCancel(ctx)))
 }
 
-// warn reports what the ready lines would hide.
-func (s *settings) warn(run *servers, note func(format string, args ...any)) {
+// warnOfSettings reports what the ready lines would hide.
+func warnOfSettings(s *settings, run *servers, note func(format string, args ...any)) {
 	var temporary, remote []string
 	for i, b := range run.allBrokers() {
 		spec := s.brokers[i]
@@ -244,8 +244,8 @@ func holdPorts(addrs ...netip.AddrPort) (release func()) {
 	}
 }
 
-// advertised changes the name servers' addresses to those that clients dial.
-func (s *settings) advertised(addrs []string) []string {
+// advertisedAddr changes the name servers' addresses to those that clients dial.
+func advertisedAddr(s *settings, addrs []string) []string {
 	for i, addr := range addrs {
 		if at, err := netip.ParseAddrPort(addr); err == nil && s.advertise.IsValid() && s.nameServers[i].host.IsUnspecified() {
 			addrs[i] = netip.AddrPortFrom(s.advertise, at.Port()).String()
@@ -266,15 +266,15 @@ func readyLines(nameServers []string, brokers []*pocketmq.Broker, grpc *grpcServ
 }
 
 // explain names the flag or key behind an error of the start, and the remedy.
-func (s *settings) explain(err error) error {
+func explain(s *settings, err error) error {
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "listen" && op.Addr != nil {
 		origin := s.listens.originOf(op.Addr.String())
 		if neterr.IsForeignAddr(err) {
-			return fmt.Errorf("%s: %v; listen on an address of this machine, and set the address for clients with -advertise%s", origin, op, s.localHint())
+			return fmt.Errorf("%s: %v; listen on an address of this machine, and set the address for clients with -advertise%s", origin, op, localHint(s))
 		}
 		return fmt.Errorf("%s: %v; stop the process that uses it, or choose another address or port 0", origin, op)
 	}
-	origin := s.dirOrigin(err)
+	origin := dirOrigin(s, err)
 	for _, kind := range []error{store.ErrInUse, store.ErrForeign, store.ErrNewerFormat, store.ErrNotAStore} {
 		if origin != "" && errors.Is(err, kind) {
 			return fmt.Errorf("%s: %w", origin, err)
@@ -287,13 +287,13 @@ func (s *settings) explain(err error) error {
 		return fmt.Errorf("%w; %s", err, diskRemedy)
 	case errors.Is(err, pocketmq.ErrFenced): // it names the remedy
 	case ok && origin != "":
-		return fmt.Errorf("%s: %w; choose a writable directory%s", origin, path, s.localHint())
+		return fmt.Errorf("%s: %w; choose a writable directory%s", origin, path, localHint(s))
 	}
 	return err
 }
 
 // localHint suggests -local for an error that a file's host or path may have caused.
-func (s *settings) localHint() string {
+func localHint(s *settings) string {
 	if s.local || !slices.ContainsFunc(s.brokers, func(b *brokerSpec) bool { return b.fromFile }) {
 		return ""
 	}
@@ -301,7 +301,7 @@ func (s *settings) localHint() string {
 }
 
 // dirOrigin returns the key or flag that chose the directory which err is about, or "".
-func (s *settings) dirOrigin(err error) string {
+func dirOrigin(s *settings, err error) string {
 	var best *brokerSpec // the longest match: one path may begin with another
 	for _, b := range s.brokers {
 		if dir := b.cfg.Dir; dir != "" && strings.Contains(err.Error(), filepath.Clean(dir)) && (best == nil || len(dir) > len(best.cfg.Dir)) {

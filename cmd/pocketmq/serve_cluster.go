@@ -105,3 +105,11 @@ func (s *settings) clusterConfig(dir string, t pocketmq.Transport) pocketmq.Clus
 	}
 	return cfg
 }
+
+// canBeEphemeral reports whether a Cluster without a Dir, which neither syncs nor watches
+// the disk, honours the settings.
+func (s *settings) canBeEphemeral() bool {
+	return s.asCluster && s.allTemporary() && !slices.ContainsFunc(s.brokers, func(b *brokerSpec) bool {
+		return b.cfg.Flush == pocketmq.SyncFlush || b.cfg.MinFreeBytes != none
+	})
+}

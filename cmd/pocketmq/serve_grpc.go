@@ -10,32 +10,9 @@ import (
 	"net/netip"
 	"slices"
 
-	"github.com/spf13/cobra"
-
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/contrib/grpcproxy"
 )
-
-// grpcFlags configure the gRPC endpoint of serve and demo.
-type grpcFlags struct {
-	addr   netip.AddrPort // invalid = no endpoint
-	strict bool
-}
-
-func (g *grpcFlags) define(cmd *cobra.Command, usage string) {
-	cmd.Flags().Func("grpc", usage, func(text string) (err error) {
-		g.addr, err = parseAddr(cmd.Context(), text)
-		return err
-	})
-	cmd.Flags().BoolVar(&g.strict, "grpc-strict", false, "behave like Apache's proxy: create no topics for gRPC clients, and accept only normal messages in a topic without a type")
-}
-
-func (g *grpcFlags) check() error {
-	if g.strict && !g.addr.IsValid() {
-		return errors.New("-grpc-strict requires -grpc")
-	}
-	return nil
-}
 
 // grpcServer is a running gRPC endpoint. A nil one stands for none.
 type grpcServer struct {
@@ -43,8 +20,8 @@ type grpcServer struct {
 	addr   netip.AddrPort // for clients
 }
 
-// start serves c, or cfg.Remote. cfg holds what the flags do not.
-func (g *grpcFlags) start(ctx context.Context, c *pocketmq.Cluster, cfg grpcproxy.Config, advertise netip.Addr) (*grpcServer, error) {
+// startGRPC serves c, or cfg.Remote. cfg holds what the flags do not.
+func startGRPC(ctx context.Context, g *grpcFlags, c *pocketmq.Cluster, cfg grpcproxy.Config, advertise netip.Addr) (*grpcServer, error) {
 	listener, err := net.Listen("tcp", g.addr.String())
 	if err != nil {
 		return nil, fmt.Errorf("-grpc %v: %w; choose another address, or port 0", g.addr, err)
@@ -62,7 +39,7 @@ func (g *grpcFlags) start(ctx context.Context, c *pocketmq.Cluster, cfg grpcprox
 }
 
 // grpcConfig gives the endpoint the servers' TLS and, without a Cluster, what that would tell it.
-func (s *settings) grpcConfig(run *servers, log *slog.Logger) grpcproxy.Config {
+func grpcConfig(s *settings, run *servers, log *slog.Logger) grpcproxy.Config {
 	cfg := grpcproxy.Config{TLS: s.tcp.TLS, ServerTLS: s.tcp.ServerTLS}
 	if run.cluster != nil {
 		return cfg

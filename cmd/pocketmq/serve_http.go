@@ -1,65 +1,18 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
 	"net/netip"
-	"strings"
 	"time"
-
-	"github.com/spf13/cobra"
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/contrib/console"
 	"github.com/pocketmq/pocketmq/contrib/prometheus"
 )
-
-const tokenVariable = "POCKETMQ_HTTP_TOKEN"
-
-// httpFlags configure the console of serve and demo.
-type httpFlags struct {
-	addr  netip.AddrPort // invalid = no console
-	write bool
-	token string
-	hosts []string
-}
-
-func (h *httpFlags) define(cmd *cobra.Command, usage string) {
-	flags := cmd.Flags()
-	flags.Func("http", usage, func(text string) (err error) {
-		if h.addr, err = parseAddr(cmd.Context(), text); err != nil {
-			return err
-		}
-		if host, _, _ := net.SplitHostPort(strings.TrimSpace(text)); host != "" && host != h.addr.Addr().String() {
-			h.hosts = append(h.hosts, host)
-		}
-		return nil
-	})
-	flags.StringVar(&h.token, "http-token", "", "require this bearer `TOKEN`; needed unless -http is a loopback address. Other users can see flags, so prefer $"+tokenVariable)
-	flags.Func("http-host", "accept `NAME` in the Host header, as behind a proxy; repeatable", func(text string) error {
-		h.hosts = append(h.hosts, splitList(text)...)
-		return nil
-	})
-}
-
-// resolve adds the token of the environment and checks the flags.
-func (h *httpFlags) resolve(env *environment) error {
-	if !h.addr.IsValid() {
-		if h.write || h.token != "" || h.hosts != nil {
-			return errors.New("-http-write, -http-token and -http-host require -http")
-		}
-		return nil
-	}
-	if h.token = strings.TrimSpace(cmp.Or(h.token, env.vars[tokenVariable])); h.token == "" && !h.addr.Addr().IsLoopback() {
-		return fmt.Errorf("-http %v is not a loopback address: set -http-token or %s", h.addr, tokenVariable)
-	}
-	return nil
-}
 
 // webServer serves a console.
 type webServer struct {
@@ -68,8 +21,8 @@ type webServer struct {
 	failed <-chan error // receives the result of Serve, then is closed
 }
 
-// start serves the console of c. cfg holds what the flags do not. Requests get the values of ctx.
-func (h *httpFlags) start(ctx context.Context, c *pocketmq.Cluster, cfg console.Config, log *slog.Logger) (*webServer, error) {
+// startHTTP serves the console of c. cfg holds what the flags do not. Requests get the values of ctx.
+func startHTTP(ctx context.Context, h *httpFlags, c *pocketmq.Cluster, cfg console.Config, log *slog.Logger) (*webServer, error) {
 	cfg.AllowChanges, cfg.Token, cfg.Hosts, cfg.Metrics = h.write, h.token, h.hosts, prometheus.Handler(c)
 	handler, err := console.New(c, cfg)
 	if err != nil {

@@ -36,8 +36,8 @@ type servers struct {
 	tempDir     string // removed by stop
 }
 
-// start starts all servers. After an error none is left running.
-func (s *settings) start(ctx context.Context, log *slog.Logger) (_ *servers, err error) {
+// startServers starts all servers. After an error none is left running.
+func startServers(ctx context.Context, s *settings, log *slog.Logger) (_ *servers, err error) {
 	run := new(servers)
 	defer func() {
 		if err != nil {
@@ -60,14 +60,6 @@ func (s *settings) start(ctx context.Context, log *slog.Logger) (_ *servers, err
 	cfg.Logger, cfg.OnEvent = log, s.onEvent
 	run.cluster, err = pocketmq.StartCluster(ctx, cfg)
 	return run, err
-}
-
-// canBeEphemeral reports whether a Cluster without a Dir, which neither syncs nor watches
-// the disk, honours the settings.
-func (s *settings) canBeEphemeral() bool {
-	return s.asCluster && s.allTemporary() && !slices.ContainsFunc(s.brokers, func(b *brokerSpec) bool {
-		return b.cfg.Flush == pocketmq.SyncFlush || b.cfg.MinFreeBytes != none
-	})
 }
 
 // startEach starts the servers one by one, with the directories of a Cluster.

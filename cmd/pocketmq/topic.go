@@ -141,30 +141,6 @@ func retentionOf(a protocol.Attributes) time.Duration {
 	return max(d, none)
 }
 
-func parseTopicRetention(text string) (time.Duration, error) {
-	if _, err := oneOf(text, "broker"); err == nil {
-		return pocketmq.RetentionOfBroker, nil
-	}
-	if isNone(text) {
-		return none, nil
-	}
-	d, err := parseDuration(text, 0)
-	if err == nil && d < time.Second {
-		err = errors.New("must be at least 1s, never or broker")
-	}
-	return d, err
-}
-
-func formatTopicRetention(d time.Duration) string {
-	switch d {
-	case 0, pocketmq.RetentionOfBroker:
-		return "broker"
-	case none:
-		return "never"
-	}
-	return formatDuration(d, 0)
-}
-
 func topicCreateCommand(f *clientFlags) *cobra.Command {
 	var t pocketmq.TopicConfig
 	var ifMissing bool

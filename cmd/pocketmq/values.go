@@ -15,6 +15,7 @@ import (
 	"time"
 	"unicode"
 
+	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -235,7 +236,16 @@ func parseTopics(text string, topics map[string]int) error {
 
 // positiveFlag parses a flag's value into v.
 func positiveFlag(v *int) func(string) error {
-	return func(text string) error { return countKey("", "", v, 0).set(strings.TrimSpace(text)) }
+	return func(text string) error { return parsePositive(strings.TrimSpace(text), v) }
+}
+
+// parsePositive parses a number of at least 1 into v.
+func parsePositive(text string, v *int) error {
+	n, err := strconv.ParseInt(text, 10, 32)
+	if *v = int(n); err != nil || n <= 0 {
+		return errors.New("want a positive whole number")
+	}
+	return nil
 }
 
 // parseTime reads a time, in the local zone if it has none. A duration counts from now, into
@@ -263,3 +273,29 @@ func parseTime(text string, sign time.Duration) (time.Time, error) {
 	}
 	return time.Time{}, errors.New(`want a time such as "2026-01-31 14:30", 2026-01-31T14:30:00Z, 1769869800000 or 10m`)
 }
+
+func parseTopicRetention(text string) (time.Duration, error) {
+	if _, err := oneOf(text, "broker"); err == nil {
+		return pocketmq.RetentionOfBroker, nil
+	}
+	if isNone(text) {
+		return none, nil
+	}
+	d, err := parseDuration(text, 0)
+	if err == nil && d < time.Second {
+		err = errors.New("must be at least 1s, never or broker")
+	}
+	return d, err
+}
+
+func formatTopicRetention(d time.Duration) string {
+	switch d {
+	case 0, pocketmq.RetentionOfBroker:
+		return "broker"
+	case none:
+		return "never"
+	}
+	return formatDuration(d, 0)
+}
+
+func loopback() netip.Addr { return netip.AddrFrom4([4]byte{127, 0, 0, 1}) }

@@ -14,9 +14,6 @@ import (
 // release names protocol.ClientVersion. Java: MQVersion.V5_3_3.
 const release = "5.3.3"
 
-// buildVersion replaces the module version. A release sets it with -ldflags "-X main.buildVersion=v1.2.3".
-var buildVersion string
-
 func versionCommand(env *environment) *cobra.Command {
 	return &cobra.Command{
 		Use: "version", Short: "print the program, Go and protocol versions",
@@ -34,8 +31,8 @@ appears if the build recorded it.`,
 		Args:        wantArgs(), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(*cobra.Command, []string) error {
 			info, _ := debug.ReadBuildInfo()
-			if info != nil && buildVersion != "" {
-				info.Main.Version = buildVersion
+			if info != nil && env.version != "" {
+				info.Main.Version = env.version
 			}
 			if _, err := fmt.Fprint(env.out, versionText(info)); err != nil {
 				return exitStatus{exitError, err}
