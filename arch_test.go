@@ -337,7 +337,8 @@ var allowedImports = map[string]map[string]string{
 		"message":  "system, retry and dead-letter topics",
 		"protocol": "long polls among the request codes",
 	},
-	"cmd/pocketmq": {
+	"cmd/pocketmq": {"internal/cli": "the command tree"},
+	"internal/cli": { // with its subpackages
 		"internal/apache":     "the keys and defaults of strict mode",
 		"internal/vfs":        "removes the temporary directory",
 		"internal/linkfault":  "link faults with -advertise",
@@ -437,12 +438,12 @@ var allowedModules = map[string]map[string]string{
 	"go.opentelemetry.io/otel":                     {"contrib/otel": "spans and their propagation"},
 	"github.com/pierrec/lz4":                       {"message": "lz4 bodies"},
 	"github.com/prometheus/client_golang":          {"contrib/prometheus": "collectors and the exposition format"},
-	"github.com/spf13/cobra":                       {"cmd/pocketmq": "commands, help and shell completion"},
-	"github.com/spf13/pflag":                       {"cmd/pocketmq": "cobra's flags"},
+	"github.com/spf13/cobra":                       {"internal/cli": "commands, help and shell completion"},
+	"github.com/spf13/pflag":                       {"internal/cli": "cobra's flags"},
 	"github.com/tidwall/wal":                       {"store": "the files of the commit log"},
 	"go.yaml.in/yaml/v3":                           {"acl": "plain_acl.yml"},
 	"golang.org/x/sys":                             {"internal/broker/replication": "the boot ID of Windows"},
-	"github.com/magiconair/properties":             {"cmd/pocketmq": "RocketMQ's config files"},
+	"github.com/magiconair/properties":             {"internal/cli": "RocketMQ's config files"},
 	"golang.org/x/sync": {"migrate": "a limited number of queues at once, until the first error",
 		".":                          "errgroup: members start, and are asked, at the same time",
 		"internal/backup":            "errgroup: files are synced during the copy",
@@ -621,41 +622,42 @@ var allowedVars = map[string]map[string]string{
 // undocumented are methods that the standard library gives a meaning to.
 var undocumented = []string{"String", "Error", "Unwrap", "Is", "Len", "Less", "Swap", "Push", "Pop", "Info"}
 
-func TestImportsFollowTheMapOfTheHouse(t *testing.T) {
+func TestImportsFollowTheAllowedGraph(t *testing.T) {
 	used := make(map[string]map[string]bool)
 	for _, f := range sources(t) {
 		if f.test {
 			continue
 		}
-		allowed, known := allowedImports[f.pkg]
-		assert.True(t, known || layerOf(f.pkg) >= 0, "add package %s to allowedImports or serverLayers", f.pkg)
+		pkg := unitOf(f.pkg)
+		allowed, known := allowedImports[pkg]
+		assert.True(t, known || layerOf(pkg) >= 0, "add package %s to allowedImports or serverLayers", pkg)
 		for _, imported := range f.imports {
 			to, ours := inModule(imported)
-			if !ours {
+			if to = unitOf(to); !ours || to == pkg {
 				continue
 			}
 			if !known {
-				assert.Greater(t, layerOf(to), layerOf(f.pkg), "%s imports %s, which is not below it in serverLayers: use a hook", f.path, to)
+				assert.Greater(t, layerOf(to), layerOf(pkg), "%s imports %s, which is not below it in serverLayers: use a hook", f.path, to)
 			} else if allowed[to] == "" {
 				t.Errorf("%s imports %s: no such arrow in allowedImports. The packages are a strict order, so that each can be read and tested with what is below it only", f.path, to)
 			}
-			if used[f.pkg] == nil {
-				used[f.pkg] = make(map[string]bool)
+			if used[pkg] == nil {
+				used[pkg] = make(map[string]bool)
 			}
-			used[f.pkg][to] = true
+			used[pkg][to] = true
 		}
 	}
 	for pkg, arrows := range allowedImports {
 		for to := range arrows {
-			assert.True(t, used[pkg][to], "allowedImports lets %s import %s, which it does not: a map with roads that do not exist misleads", pkg, to)
+			assert.True(t, used[pkg][to], "allowedImports lets %s import %s, which it does not: remove the entry", pkg, to)
 		}
 	}
 }
 
-func TestImportsHaveNoCircleAndOrgansNoNeighbours(t *testing.T) {
+func TestImportsHaveNoCycleAndPublicLeavesStandAlone(t *testing.T) {
 	var visit func(pkg string, above []string)
 	visit = func(pkg string, above []string) {
-		require.NotContains(t, above, pkg, "allowedImports has a circle")
+		require.NotContains(t, above, pkg, "allowedImports has a cycle")
 		for to := range allowedImports[pkg] {
 			visit(to, append(slices.Clone(above), pkg))
 		}
@@ -673,12 +675,13 @@ func TestImportsHaveNoCircleAndOrgansNoNeighbours(t *testing.T) {
 	}
 }
 
-func TestOtherModulesLieBehindOnePackageEach(t *testing.T) {
+func TestEachDependencyIsImportedOnlyByItsOwners(t *testing.T) {
 	used := make(map[string]map[string]bool)
 	for _, f := range sources(t) {
 		if f.test {
 			continue
 		}
+		pkg := unitOf(f.pkg)
 		for _, imported := range f.imports {
 			if _, ours := inModule(imported); ours || !strings.Contains(strings.Split(imported, "/")[0], ".") {
 				continue
@@ -690,14 +693,14 @@ func TestOtherModulesLieBehindOnePackageEach(t *testing.T) {
 					module = m
 				}
 			}
-			if allowedModules[module][f.pkg] == "" {
-				t.Errorf("%s imports %s, which allowedModules does not let package %s do: a dependency is used behind one of our types, by the package that owns it", f.path, imported, f.pkg)
+			if allowedModules[module][pkg] == "" {
+				t.Errorf("%s imports %s, which allowedModules does not let package %s do: a dependency is used behind one of our types, by the package that owns it", f.path, imported, pkg)
 				continue
 			}
 			if used[module] == nil {
 				used[module] = make(map[string]bool)
 			}
-			used[module][f.pkg] = true
+			used[module][pkg] = true
 		}
 	}
 	for module, pkgs := range allowedModules {
@@ -745,24 +748,35 @@ func TestTheModuleGraphStaysSmall(t *testing.T) {
 // interop/grpc could import it only as a public package.
 const grpcSuite = "internal/differential/rpc"
 
+// unitOf returns the name of a package in allowedImports and allowedModules.
+func unitOf(pkg string) string {
+	if strings.HasPrefix(pkg, "internal/cli/") {
+		return "internal/cli"
+	}
+	return pkg
+}
+
 // isOptional reports whether a package is outside the core library.
 func isOptional(pkg string) bool {
 	top, _, _ := strings.Cut(pkg, "/")
-	return slices.Contains([]string{"cmd", "contrib", "examples", "test"}, top) || pkg == grpcSuite
+	return slices.Contains([]string{"cmd", "contrib", "examples", "test"}, top) || pkg == grpcSuite || isProgram(pkg)
 }
 
 func TestHeavyImportsStayInContribAndCmd(t *testing.T) {
 	homes := map[string]string{ // import prefix -> the only directory that may use it
 		"google.golang.org/": "contrib/", "github.com/prometheus/": "contrib/", "go.opentelemetry.io/": "contrib/",
-		"github.com/spf13/": "cmd/", modulePath + "/cmd/": "cmd/",
+		"github.com/spf13/": "internal/cli/", modulePath + "/cmd/": "cmd/",
 	}
 	for _, f := range sources(t) {
 		for _, imported := range f.imports {
 			if strings.HasPrefix(imported, modulePath+"/contrib/") && !isOptional(f.pkg) {
 				t.Errorf("%s imports %s: the core library must not depend on contrib/", f.path, imported)
 			}
+			if to, _ := inModule(imported); unitOf(to) == "internal/cli" && !isProgram(f.pkg) {
+				t.Errorf("%s imports %s, which belongs to the command", f.path, imported)
+			}
 			for prefix, home := range homes {
-				if strings.HasPrefix(imported, prefix) && !strings.HasPrefix(f.path, home) && f.path != "cmd/pocketmq/serve_grpc_test.go" && f.pkg != grpcSuite {
+				if strings.HasPrefix(imported, prefix) && !strings.HasPrefix(f.path, home) && !(f.test && f.pkg == "cmd/pocketmq") && f.pkg != grpcSuite {
 					t.Errorf("%s imports %s, which is allowed only in %s", f.path, imported, home)
 				}
 			}
@@ -1108,7 +1122,7 @@ func libraryFiles(t *testing.T) []*source {
 }
 
 func isProgram(pkg string) bool {
-	return strings.HasPrefix(pkg, "examples/") || strings.HasPrefix(pkg, "cmd/")
+	return strings.HasPrefix(pkg, "examples/") || strings.HasPrefix(pkg, "cmd/") || unitOf(pkg) == "internal/cli"
 }
 
 // inModule returns the folder of an imported package of this module.

@@ -10,10 +10,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/cli/command"
+	"github.com/pocketmq/pocketmq/internal/cli/transfer"
 )
 
 // backUp runs the command, and returns its result and the messages of "orders" in the backup.
-func (o *operator) backUp(groups ...string) (result backupResult, messages int64) {
+func (o *operator) backUp(groups ...string) (result transfer.BackupResult, messages int64) {
 	dir := filepath.Join(o.TempDir(), "backup")
 	got := o.runWith(o.Context(), nil, "backup", dir, "--json")
 	require.Zero(o, got.code, got.err)
@@ -37,7 +39,7 @@ func (o *operator) backUp(groups ...string) (result backupResult, messages int64
 }
 
 func TestBackupCopiesTheBrokersOfAllProcesses(t *testing.T) {
-	operate(t, pocketmq.ClusterConfig{}, func(o *operator) {
+	operating(t, pocketmq.ClusterConfig{}, func(o *operator) {
 		other, err := pocketmq.NewBroker(pocketmq.BrokerConfig{
 			Name: "broker-c", Dir: o.TempDir(), NameServers: o.c.NameServerAddrs(), Transport: o.c.Transport(), Topics: map[string]int{"orders": 1},
 		})
@@ -67,14 +69,14 @@ func TestBackupCopiesTheBrokersOfAllProcesses(t *testing.T) {
 }
 
 func TestBackupThatFailsIsMarked(t *testing.T) {
-	operate(t, pocketmq.ClusterConfig{}, func(o *operator) {
+	operating(t, pocketmq.ClusterConfig{}, func(o *operator) {
 		dir := o.TempDir()
 		require.NoError(o, o.c.Kill("broker-b", 0))
 		got := o.runWith(o.Context(), nil, "backup", dir)
-		assert.Equal(o, exitFailure, got.code)
+		assert.Equal(o, command.ExitFailure, got.code)
 		assert.Contains(o, got.err, "broker-b has no running master")
 		assert.Contains(o, o.runWith(o.Context(), nil, "inspect", dir).err, "incomplete backup")
-		o.fails("backup --namespace n unused", exitUsage, "all namespaces")
-		o.fails("backup .", exitUsage, "not empty")
+		o.fails("backup --namespace n unused", command.ExitUsage, "all namespaces")
+		o.fails("backup .", command.ExitUsage, "not empty")
 	})
 }

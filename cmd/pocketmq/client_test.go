@@ -18,6 +18,10 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/internal/cli"
+	"github.com/pocketmq/pocketmq/internal/cli/command"
+	"github.com/pocketmq/pocketmq/internal/cli/format"
+	"github.com/pocketmq/pocketmq/internal/cli/operate"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -25,11 +29,11 @@ import (
 type operator struct {
 	*testing.T
 	c   *pocketmq.Cluster
-	env environment
+	env command.Env
 }
 
-// operate runs f in virtual time, with two broker groups and a topic "orders".
-func operate(t *testing.T, cfg pocketmq.ClusterConfig, f func(o *operator)) {
+// operating runs f in virtual time, with two broker groups and a topic "orders".
+func operating(t *testing.T, cfg pocketmq.ClusterConfig, f func(o *operator)) {
 	t.Helper()
 	if cfg.Groups == nil {
 		cfg.Groups = []pocketmq.BrokerGroup{{Name: "broker-a"}, {Name: "broker-b"}}
@@ -41,15 +45,15 @@ func operate(t *testing.T, cfg pocketmq.ClusterConfig, f func(o *operator)) {
 		c, err := pocketmq.StartCluster(t.Context(), cfg)
 		require.NoError(t, err)
 		defer func() { assert.NoError(t, c.Close()) }()
-		f(&operator{t, c, environment{transport: c.Transport(), vars: map[string]string{"NAMESRV_ADDR": c.NameServerAddrs()[0]}}})
+		f(&operator{t, c, command.Env{Transport: c.Transport(), Vars: map[string]string{"NAMESRV_ADDR": c.NameServerAddrs()[0]}}})
 	})
 }
 
 func (o *operator) runWith(ctx context.Context, in io.Reader, args ...string) told {
 	var out, errs strings.Builder
 	env := o.env
-	env.in, env.out, env.err = in, &out, &errs
-	code := run(ctx, &env, args)
+	env.In, env.Out, env.Err = in, &out, &errs
+	code := cli.Run(ctx, &env, args)
 	return told{code, out.String(), errs.String()}
 }
 
@@ -103,7 +107,7 @@ func (o *operator) failAll() {
 	require.NoError(o, co.Close())
 }
 
-func bodiesOf(views []messageView) (list []string) {
+func bodiesOf(views []operate.MessageView) (list []string) {
 	for _, v := range views {
 		list = append(list, *v.Body)
 	}
@@ -111,18 +115,21 @@ func bodiesOf(views []messageView) (list []string) {
 }
 
 func TestTopicCommands(t *testing.T) {
-	operate(t, pocketmq.ClusterConfig{}, func(o *operator) {
+	operating(t, pocketmq.ClusterConfig{}, func(o *operator) {
 		assert.Equal(o, "created topic prices\n", o.ok("topic create prices --queues 2 --compacted --order --broker broker-a"))
-		o.fails("topic create prices", exitFailure, "topic prices exists")
+		o.fails("topic create prices", command.ExitFailure, "topic prices exists")
 		assert.Equal(o, "kept topic prices\n", o.ok("topic create prices -if-missing"))
 		assert.Equal(o, "orders\nprices\n", o.ok("topic list"))
 		assert.Contains(o, decoded[[]string](o, "topic list --all"), "TBW102")
 
 		o.ok("topic update prices --perm 4")
 		o.ok("topic update prices --broker broker-b --queues 3")
-		view := decoded[topicView](o, "topic describe prices")
+		view := decoded[operate.TopicView](o, "topic describe prices")
 		compacted := map[string]string{"cleanup.policy": "COMPACTION"}
-		assert.Equal(o, []topicBrokerView{{"broker-a", 2, 2, "R--", compacted}, {"broker-b", 3, 3, "R--", compacted}}, view.Brokers)
+		assert.Equal(o, []operate.TopicBrokerView{
+			{Broker: "broker-a", ReadQueues: 2, WriteQueues: 2, Perm: "R--", Attributes: compacted},
+			{Broker: "broker-b", ReadQueues: 3, WriteQueues: 3, Perm: "R--", Attributes: compacted},
+		}, view.Brokers)
 		assert.True(o, view.Ordered)
 
 		o.publish("1", "2", "3")
@@ -130,87 +137,92 @@ func TestTopicCommands(t *testing.T) {
 		golden(o.T, "topic-describe", "", o.run("topic describe orders"))
 
 		assert.Equal(o, map[string]string{"topic": "prices", "result": "deleted"}, decoded[map[string]string](o, "topic delete prices"))
-		o.fails("topic delete prices", exitFailure, "prices")
-		o.fails("topic update prices", exitFailure, "prices")
-		o.fails("topic create a/b", exitUsage, "a/b")
-		o.fails("topic create", exitUsage, "missing topic")
-		o.fails("topic lisst --all", exitUsage, `unknown command "lisst"`)
-		o.fails("topic list --cluster other", exitFailure, "no broker of cluster other")
+		o.fails("topic delete prices", command.ExitFailure, "prices")
+		o.fails("topic update prices", command.ExitFailure, "prices")
+		o.fails("topic create a/b", command.ExitUsage, "a/b")
+		o.fails("topic create", command.ExitUsage, "missing topic")
+		o.fails("topic lisst --all", command.ExitUsage, `unknown command "lisst"`)
+		o.fails("topic list --cluster other", command.ExitFailure, "no broker of cluster other")
 		assert.Equal(o, "orders\n", o.ok("topic list --cluster DefaultCluster"))
 	})
 }
 
 func TestGroupCommands(t *testing.T) {
-	operate(t, pocketmq.ClusterConfig{}, func(o *operator) {
+	operating(t, pocketmq.ClusterConfig{}, func(o *operator) {
 		o.publish("1", "2", "3", "4")
 		o.ok("group create billing --max-reconsume 0 --broadcast=false")
-		o.fails("group create billing", exitFailure, "exists")
+		o.fails("group create billing", command.ExitFailure, "exists")
 		o.ok("group update billing --retry-queues 2")
-		assert.Equal(o, []groupSettingsView{{"billing", true, false, 0, 2}}, decoded[[]groupSettingsView](o, "group list"))
+		assert.Equal(o, []operate.GroupSettingsView{
+			{Group: "billing", Consume: true, Broadcast: false, MaxReconsume: 0, RetryQueues: 2},
+		}, decoded[[]operate.GroupSettingsView](o, "group list"))
 
-		lag := func() int64 { return decoded[lagView](o, "group lag billing").Lag }
-		assert.Equal(o, []resetView{{"broker-a", 0, -1, 2}, {"broker-b", 0, -1, 2}}, decoded[[]resetView](o, "group reset billing orders --to last"))
-		want := []resetView{{"broker-a", 0, 2, 1}, {"broker-b", 0, 2, 0}}
-		assert.Equal(o, want, decoded[[]resetView](o, "group reset billing orders --to 3s --dry-run"))
+		lag := func() int64 { return decoded[operate.LagView](o, "group lag billing").Lag }
+		assert.Equal(o, []operate.ResetView{
+			{Broker: "broker-a", Queue: 0, From: -1, To: 2},
+			{Broker: "broker-b", Queue: 0, From: -1, To: 2},
+		}, decoded[[]operate.ResetView](o, "group reset billing orders --to last"))
+		want := []operate.ResetView{{Broker: "broker-a", Queue: 0, From: 2, To: 1}, {Broker: "broker-b", Queue: 0, From: 2, To: 0}}
+		assert.Equal(o, want, decoded[[]operate.ResetView](o, "group reset billing orders --to 3s --dry-run"))
 		assert.Zero(o, lag())
-		assert.Equal(o, want, decoded[[]resetView](o, "group reset billing orders --to 3s"))
+		assert.Equal(o, want, decoded[[]operate.ResetView](o, "group reset billing orders --to 3s"))
 		assert.EqualValues(o, 3, lag())
 		golden(o.T, "group-describe", "", o.run("group describe billing"))
 		o.ok("group reset billing orders --to FIRST")
 		assert.EqualValues(o, 4, lag())
-		o.fails("group reset billing orders", exitUsage, "missing --to")
+		o.fails("group reset billing orders", command.ExitUsage, "missing --to")
 
 		member, err := o.c.StartPullConsumer(o.Context(), pocketmq.PullConsumerConfig{Group: "billing", Subscriptions: map[string]pocketmq.Filter{"orders": pocketmq.Tags("a")}})
 		require.NoError(o, err)
-		members := decoded[[]memberView](o, "group members billing")
+		members := decoded[[]operate.MemberView](o, "group members billing")
 		require.Len(o, members, 1)
-		assert.Equal(o, memberView{member.ClientID(), members[0].Addr, map[string]string{"orders": "a"}, []string{"orders/broker-a/0", "orders/broker-b/0"}}, members[0])
-		o.fails("group delete billing", exitFailure, "has 1 member")
+		assert.Equal(o, operate.MemberView{ClientID: member.ClientID(), Addr: members[0].Addr, Subscriptions: map[string]string{"orders": "a"}, Queues: []string{"orders/broker-a/0", "orders/broker-b/0"}}, members[0])
+		o.fails("group delete billing", command.ExitFailure, "has 1 member")
 		require.NoError(o, member.Close())
 		o.ok("group delete billing")
-		for _, command := range []string{"describe", "lag", "members", "delete", "update", "dead-letters"} {
-			o.fails("group "+command+" billing", exitFailure, "no broker has a group billing")
+		for _, verb := range []string{"describe", "lag", "members", "delete", "update", "dead-letters"} {
+			o.fails("group "+verb+" billing", command.ExitFailure, "no broker has a group billing")
 		}
 	})
 }
 
 func TestDeadLettersAreListedWithTheirError(t *testing.T) {
-	operate(t, pocketmq.ClusterConfig{}, func(o *operator) {
+	operating(t, pocketmq.ClusterConfig{}, func(o *operator) {
 		o.ok("group create idle")
 		assert.Equal(o, "[]\n", o.ok("group dead-letters idle --json"))
 		o.publish("1", "2")
 		o.failAll()
-		assert.ElementsMatch(o, []string{"1", "2"}, bodiesOf(decoded[[]messageView](o, "group dead-letters billing")))
+		assert.ElementsMatch(o, []string{"1", "2"}, bodiesOf(decoded[[]operate.MessageView](o, "group dead-letters billing")))
 		got := o.run("group dead-letters billing --count 1")
 		assert.Regexp(o, `LAST ERROR\n.*funds"?\n$`, got.out)
 		assert.NotContains(o, got.out, "\x1b")
 		assert.Equal(o, "more than 1 message: raise --count, or use --all\n", got.err)
 
-		letter := decoded[[]messageView](o, "group dead-letters billing")[0]
-		o.fails("group resend billing", exitUsage, "IDs or --all")
-		o.fails("group resend billing "+letter.ID+" 00", exitFailure, "no dead letter 00")
+		letter := decoded[[]operate.MessageView](o, "group dead-letters billing")[0]
+		o.fails("group resend billing", command.ExitUsage, "IDs or --all")
+		o.fails("group resend billing "+letter.ID+" 00", command.ExitFailure, "no dead letter 00")
 		assert.Equal(o, "resent "+letter.ID+"\n", o.ok("group resend billing "+letter.ID))
 		assert.Equal(o, *letter.Body+"\n", o.ok("consume %RETRY%billing --body --wait 5s"))
 	})
 }
 
 func TestBrokerCommands(t *testing.T) {
-	operate(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1}, {Name: "broker-b"}}}, func(o *operator) {
+	operating(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1}, {Name: "broker-b"}}}, func(o *operator) {
 		o.publish("1")
-		assert.Equal(o, []brokerView{
-			{"DefaultCluster", "broker-a", 0, "master", o.c.Broker("broker-a", 0).Addr()},
-			{"DefaultCluster", "broker-a", 1, "slave", o.c.Broker("broker-a", 1).Addr()},
-			{"DefaultCluster", "broker-b", 0, "master", o.c.Broker("broker-b", 0).Addr()},
-		}, decoded[[]brokerView](o, "broker list"))
+		assert.Equal(o, []operate.BrokerView{
+			{Cluster: "DefaultCluster", Name: "broker-a", ID: 0, Role: "master", Addr: o.c.Broker("broker-a", 0).Addr()},
+			{Cluster: "DefaultCluster", Name: "broker-a", ID: 1, Role: "slave", Addr: o.c.Broker("broker-a", 1).Addr()},
+			{Cluster: "DefaultCluster", Name: "broker-b", ID: 0, Role: "master", Addr: o.c.Broker("broker-b", 0).Addr()},
+		}, decoded[[]operate.BrokerView](o, "broker list"))
 		assert.Regexp(o, `log end  1\n\nSLAVE CONNECTION +ACKED +LAG +IN SYNC\n\S+ +1 +0 +yes\n$`, o.ok("broker describe broker-a"))
 		assert.Equal(o, "1", decoded[map[string]string](o, "broker config broker-a --id 1")["brokerId"])
-		stats := decoded[[]brokerStatsView](o, "broker stats")
+		stats := decoded[[]operate.BrokerStatsView](o, "broker stats")
 		require.Len(o, stats, 3)
 		assert.Equal(o, time.Now().Add(-time.Second).UTC(), stats[0].Oldest)
 		assert.Positive(o, stats[0].PutRate)
 		assert.Zero(o, stats[2].PutRate)
-		o.fails("broker config broker-b --id 1", exitFailure, "no member 1")
-		o.fails("broker describe broker-c", exitFailure, "no broker group broker-c")
+		o.fails("broker config broker-b --id 1", command.ExitFailure, "no member 1")
+		o.fails("broker describe broker-c", command.ExitFailure, "no broker group broker-c")
 
 		o.ok("broker disable-writes broker-a")
 		assert.NotContains(o, o.ok("send orders 1 2 3 4"), "broker-a")
@@ -222,40 +234,40 @@ func TestBrokerCommands(t *testing.T) {
 func TestSendTakesArgumentsLinesAndFiles(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "body")
 	require.NoError(t, os.WriteFile(file, []byte("\xff\n\x00"), 0o600))
-	operate(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}}}, func(o *operator) {
+	operating(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}}}, func(o *operator) {
 		o.ok(`send orders "a b" -- -c`)
 		assert.Zero(o, o.runWith(o.Context(), strings.NewReader("\ufeffd\r\n\ne"), "send", "orders").code)
 		assert.Zero(o, o.runWith(o.Context(), strings.NewReader("f\ng"), "send", "orders", "-file", "-").code)
 		assert.Equal(o, "a b\n-c\nd\ne\nf\ng\n", o.ok("consume orders --body"))
 
-		sent := decoded[sentView](o, `send orders -tag -n --key "k1 k2" -p a=b=c --sharding-key s --file `+file)
+		sent := decoded[operate.SentView](o, `send orders -tag -n --key "k1 k2" -p a=b=c --sharding-key s --file `+file)
 		for _, id := range []string{sent.ID, sent.ID + " --topic orders", sent.OffsetID} {
-			m := decoded[messageView](o, "query id "+id)
-			assert.Equal(o, messageView{
+			m := decoded[operate.MessageView](o, "query id "+id)
+			assert.Equal(o, operate.MessageView{
 				Topic: "orders", Broker: "broker-a", Offset: 5, ID: sent.ID, OffsetID: sent.OffsetID, Tag: "-n", Keys: []string{"k1", "k2"}, ShardingKey: "s",
 				Properties: map[string]string{"a": "b=c"}, Born: m.Born, BornHost: m.BornHost, Stored: time.Now().UTC(), BodyBase64: []byte("\xff\n\x00"),
 			}, m)
 		}
-		o.fails("query id 7F000001000100000000000000000001", exitFailure, "found no message")
+		o.fails("query id 7F000001000100000000000000000001", command.ExitFailure, "found no message")
 
 		o.ok("send orders --delay 1m later")
 		assert.Equal(o, "later\n", o.ok("consume orders --from last --wait 61s --body"))
 
-		o.fails("send orders", exitFailure, "nothing to send")
-		o.fails("send orders x --file "+file, exitUsage, "exclude each other")
-		o.fails("send orders x --delay 1s --delay-level 1", exitUsage, "Delay")
-		o.fails("send orders x -p KEYS=1", exitUsage, "KEYS")
+		o.fails("send orders", command.ExitFailure, "nothing to send")
+		o.fails("send orders x --file "+file, command.ExitUsage, "exclude each other")
+		o.fails("send orders x --delay 1s --delay-level 1", command.ExitUsage, "Delay")
+		o.fails("send orders x -p KEYS=1", command.ExitUsage, "KEYS")
 
 		ctx, cancel := context.WithTimeout(o.Context(), time.Second)
 		defer cancel()
 		blocked, w := io.Pipe()
 		defer w.Close()
-		assert.Equal(o, exitFailure, o.runWith(ctx, blocked, "send", "orders").code, "a signal ends a blocked read")
+		assert.Equal(o, command.ExitFailure, o.runWith(ctx, blocked, "send", "orders").code, "a signal ends a blocked read")
 	})
 }
 
 func TestConsumeAndQuerySelectMessages(t *testing.T) {
-	operate(t, pocketmq.ClusterConfig{}, func(o *operator) {
+	operating(t, pocketmq.ClusterConfig{}, func(o *operator) {
 		o.publish("1", "2", "3", "4", "5")
 		for flags, want := range map[string]string{
 			"": "12345", "-c 2": "12", "--from 2s": "45", "--from last": "", "--from 2000-01-01T00:00:01Z --count 1": "2",
@@ -264,11 +276,11 @@ func TestConsumeAndQuerySelectMessages(t *testing.T) {
 			assert.Equal(o, want, strings.ReplaceAll(o.ok("consume orders --body "+flags), "\n", ""), flags)
 		}
 		assert.Regexp(o, `^2000-01-01T00:00:00.000Z  broker-a/0@0  \w+  t1  k,k1  1\n$`, o.ok("consume orders -c 1"))
-		assert.Equal(o, []string{"2", "3", "4"}, bodiesOf(decoded[[]messageView](o, "query time orders --from 4s --to 2s")))
-		assert.Equal(o, []string{"5", "4", "3"}, bodiesOf(decoded[[]messageView](o, "query key orders k --from 3s --all")))
-		o.fails("query time orders --from 1s --to 2s", exitUsage, "is after")
-		o.fails("consume orders --from yesterday", exitUsage, "want a time")
-		o.fails("consume orders --sql =", exitUsage, "-sql")
+		assert.Equal(o, []string{"2", "3", "4"}, bodiesOf(decoded[[]operate.MessageView](o, "query time orders --from 4s --to 2s")))
+		assert.Equal(o, []string{"5", "4", "3"}, bodiesOf(decoded[[]operate.MessageView](o, "query key orders k --from 3s --all")))
+		o.fails("query time orders --from 1s --to 2s", command.ExitUsage, "is after")
+		o.fails("consume orders --from yesterday", command.ExitUsage, "want a time")
+		o.fails("consume orders --sql =", command.ExitUsage, "-sql")
 
 		require.NoError(o, o.c.Kill("broker-b", 0))
 		assert.Equal(o, "1\n3\n5\n", o.run("consume orders --body").out)
@@ -276,7 +288,7 @@ func TestConsumeAndQuerySelectMessages(t *testing.T) {
 }
 
 func TestConsumeFollowsNewQueuesAndRestartsUntilASignal(t *testing.T) {
-	operate(t, pocketmq.ClusterConfig{}, func(o *operator) {
+	operating(t, pocketmq.ClusterConfig{}, func(o *operator) {
 		o.publish("old")
 		ctx, signal := context.WithCancel(o.Context())
 		result := make(chan told, 1)
@@ -291,28 +303,28 @@ func TestConsumeFollowsNewQueuesAndRestartsUntilASignal(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		signal()
 		got := <-result
-		assert.Equal(o, exitClean, got.code, got.err)
+		assert.Equal(o, command.ExitClean, got.code, got.err)
 		assert.Equal(o, "1\n2\n2\n2\n2\n", got.out)
 	})
 }
 
 func TestConsumeAsAGroupCommitsExactlyWhatItPrints(t *testing.T) {
-	operate(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}}}, func(o *operator) {
+	operating(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}}}, func(o *operator) {
 		o.ok("send orders 1 2 3 4 5")
 		assert.Equal(o, "1\n2\n", o.ok("consume orders -g g --body -c 2"))
 		var errs strings.Builder
 		env := o.env
-		env.out, env.err = full{}, &errs
-		assert.Equal(o, exitFailure, run(o.Context(), &env, split("consume orders -g g")))
+		env.Out, env.Err = full{}, &errs
+		assert.Equal(o, command.ExitFailure, cli.Run(o.Context(), &env, split("consume orders -g g")))
 		assert.Equal(o, "3\n4\n5\n", o.ok("consume orders -g g --body"))
 		assert.Empty(o, o.ok("consume orders -g g --body"))
 		o.ok("group update g --consume=false")
-		o.fails("consume orders -g g", exitFailure, "permission")
+		o.fails("consume orders -g g", command.ExitFailure, "permission")
 	})
 }
 
 func TestGroupLagCountsPulledMessagesAsInFlight(t *testing.T) {
-	operate(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}}}, func(o *operator) {
+	operating(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}}}, func(o *operator) {
 		o.ok("group create g")
 		assert.Contains(o, o.ok("group lag g"), "no offsets")
 		_, err := o.c.StartConsumer(o.Context(), pocketmq.ConsumerConfig{
@@ -322,20 +334,20 @@ func TestGroupLagCountsPulledMessagesAsInFlight(t *testing.T) {
 		require.NoError(o, err)
 		o.ok("send orders 1 2 3")
 		time.Sleep(7 * time.Second)
-		assert.EqualValues(o, 3, decoded[lagView](o, "group lag g").Queues[0].InFlight)
+		assert.EqualValues(o, 3, decoded[operate.LagView](o, "group lag g").Queues[0].InFlight)
 	})
 }
 
 func TestSendRefusesFlagsThatItCannotHonour(t *testing.T) {
-	operate(t, pocketmq.ClusterConfig{}, func(o *operator) {
+	operating(t, pocketmq.ClusterConfig{}, func(o *operator) {
 		for flags, want := range map[string]string{"--tag a --tag b": "one tag", "--tag a||b": "one tag", "-p a=1 -p a=2": "already", "--at 1999-01-01": "has passed"} {
-			o.fails("send orders x "+flags, exitUsage, want)
+			o.fails("send orders x "+flags, command.ExitUsage, want)
 		}
 	})
 }
 
 func TestCommandsThatLookChangeNothing(t *testing.T) {
-	operate(t, pocketmq.ClusterConfig{}, func(o *operator) {
+	operating(t, pocketmq.ClusterConfig{}, func(o *operator) {
 		o.publish("1", "2")
 		o.ok("consume orders -g billing -c 1")
 		state := func() string {
@@ -359,25 +371,25 @@ func TestCommandsThatLookChangeNothing(t *testing.T) {
 
 func TestMessagesCannotControlTheTerminal(t *testing.T) {
 	const hostile = "a\x1b[2J\u009b\u202e\x7f\nb"
-	operate(t, pocketmq.ClusterConfig{}, func(o *operator) {
+	operating(t, pocketmq.ClusterConfig{}, func(o *operator) {
 		require.Equal(o, told{}, told{err: o.runWith(o.Context(), nil, "send", "orders", "--tag", hostile, "--key", "k", "-p", "p="+hostile, hostile).err})
-		m := decoded[messageView](o, "consume orders")
+		m := decoded[operate.MessageView](o, "consume orders")
 		assert.Equal(o, hostile, *m.Body)
 		assert.Equal(o, hostile+"\n", o.ok("consume orders --body"), "a pipe gets the bytes")
-		o.env.outTerminal = true
+		o.env.OutTerminal = true
 		for _, line := range []string{"consume orders", "consume orders --body", "consume orders --json", "query key orders k", "query time orders --json", "query id " + m.ID} {
 			out := o.ok(line)
 			assert.False(o, strings.ContainsAny(out, "\x1b\u009b\u202e\x7f") || strings.Contains(out, "\nb\n"), "%s: %q", line, out)
 		}
-		assert.Equal(o, `订单 "1"`, escaped(`订单 "1"`))
+		assert.Equal(o, `订单 "1"`, format.Escaped(`订单 "1"`))
 	})
 }
 
 func TestCompletionOffersLiveNames(t *testing.T) {
-	operate(t, pocketmq.ClusterConfig{}, func(o *operator) {
+	operating(t, pocketmq.ClusterConfig{}, func(o *operator) {
 		o.ok("group create billing")
-		addr := o.env.vars["NAMESRV_ADDR"]
-		o.env.vars["NAMESRV_ADDR"] = "127.0.0.1:1"
+		addr := o.env.Vars["NAMESRV_ADDR"]
+		o.env.Vars["NAMESRV_ADDR"] = "127.0.0.1:1"
 		for line, want := range map[string]string{
 			`topic describe -n ADDR ""`: "orders\n", `group reset -namesrv ADDR b`: "billing\n", `group reset -n ADDR billing o`: "orders\n",
 			`consume -n ADDR orders --group ""`: "billing\n", `broker -n ADDR config ""`: "broker-a\nbroker-b\n", `send -n ADDR orders ""`: "",
@@ -385,10 +397,10 @@ func TestCompletionOffersLiveNames(t *testing.T) {
 		} {
 			assert.Equal(o, want+":4\n", o.run("__complete "+strings.ReplaceAll(line, "ADDR", addr)).out, line)
 		}
-		o.fails("topic list", exitFailure, "check -n or NAMESRV_ADDR")
+		o.fails("topic list", command.ExitFailure, "check -n or NAMESRV_ADDR")
 		assert.Equal(o, "orders\n", o.ok(`topic list -n " 127.0.0.1:1; `+addr+`;"`))
-		o.env.vars["NAMESRV_ADDR"] = "9876"
-		o.fails("topic list", exitUsage, "NAMESRV_ADDR=9876: want HOST:PORT")
+		o.env.Vars["NAMESRV_ADDR"] = "9876"
+		o.fails("topic list", command.ExitUsage, "NAMESRV_ADDR=9876: want HOST:PORT")
 	})
 }
 
@@ -397,10 +409,10 @@ func TestClientCommandsSignTheirRequests(t *testing.T) {
 		{AccessKey: "root", SecretKey: acl.NewSecret("hunter2"), Admin: true},
 		{AccessKey: "app", SecretKey: acl.NewSecret("hunter3"), DefaultTopic: acl.Pub | acl.Sub, DefaultGroup: acl.Sub},
 	}}
-	operate(t, pocketmq.ClusterConfig{ACL: accounts}, func(o *operator) {
-		o.fails("group list", exitFailure, "set --access-key and --secret-key")
+	operating(t, pocketmq.ClusterConfig{ACL: accounts}, func(o *operator) {
+		o.fails("group list", command.ExitFailure, "set --access-key and --secret-key")
 		o.ok("group list --access-key root --secret-key hunter2")
-		o.env.vars["POCKETMQ_ACCESS_KEY"], o.env.vars["POCKETMQ_SECRET_KEY"] = "app", "hunter3"
+		o.env.Vars["POCKETMQ_ACCESS_KEY"], o.env.Vars["POCKETMQ_SECRET_KEY"] = "app", "hunter3"
 		o.ok("send orders 1")
 		for _, line := range []string{"consume orders --body", "consume orders --body -g g"} {
 			assert.Equal(o, "1\n", o.ok(line))
@@ -409,7 +421,7 @@ func TestClientCommandsSignTheirRequests(t *testing.T) {
 		o.ok("group describe g")
 		for _, line := range []string{"topic create T", "send orders 1 --secret-key hunter4", "send orders --secretkey=hunter4", "help send"} {
 			got := o.run(line)
-			assert.Equal(o, line == "help send", got.code == exitClean, line)
+			assert.Equal(o, line == "help send", got.code == command.ExitClean, line)
 			assert.NotContains(o, got.out+got.err, "hunter", line)
 		}
 	})
@@ -420,8 +432,8 @@ func TestExamplesOfClientCommandsWork(t *testing.T) {
 		if !isClientExample(line) {
 			continue
 		}
-		operate(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}}}, func(o *operator) {
-			id := decoded[sentView](o, "send orders 1").ID
+		operating(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}}}, func(o *operator) {
+			id := decoded[operate.SentView](o, "send orders 1").ID
 			o.failAll()
 			ctx, signal := context.WithCancel(o.Context())
 			defer time.AfterFunc(time.Second, signal).Stop()
@@ -437,32 +449,32 @@ func TestExamplesOfClientCommandsWork(t *testing.T) {
 func TestTimesAreReadAsPeopleWriteThem(t *testing.T) {
 	local := time.Date(2026, 1, 31, 14, 30, 0, 0, time.Local)
 	for _, text := range []string{"2026-01-31 14:30", " 2026-01-31T14:30:00", "2026/01/31 14:30:00.000", "2026-01-31#14:30:00", local.UTC().Format(time.RFC3339), fmt.Sprint(local.UnixMilli())} {
-		got, err := parseTime(text, -1)
+		got, err := format.ParseTime(text, -1)
 		require.NoError(t, err, text)
 		assert.True(t, local.Equal(got), text)
 	}
 	for _, text := range []string{"", "10", "1769869800", "01/02/2026"} {
-		_, err := parseTime(text, -1)
+		_, err := format.ParseTime(text, -1)
 		assert.Error(t, err, text)
 	}
 }
 
 func TestANamespaceHidesOtherNames(t *testing.T) {
-	operate(t, pocketmq.ClusterConfig{}, func(o *operator) {
+	operating(t, pocketmq.ClusterConfig{}, func(o *operator) {
 		o.ok("group create outside")
-		o.env.vars["POCKETMQ_NAMESPACE"] = "dev"
+		o.env.Vars["POCKETMQ_NAMESPACE"] = "dev"
 		o.ok("topic create prices --queues 1")
 		o.ok("send prices 1")
 		for _, line := range []string{"consume prices --body --from 1h", "consume prices --body -g billing"} {
 			assert.Equal(o, "1\n", o.ok(line))
 		}
 		assert.Equal(o, "prices\n", o.ok("topic list"))
-		assert.Equal(o, []string{"billing"}, decoded[topicView](o, "topic describe prices").Groups)
+		assert.Equal(o, []string{"billing"}, decoded[operate.TopicView](o, "topic describe prices").Groups)
 		assert.Equal(o, "billing\n:4\n", o.run(`__complete group lag ""`).out)
 		o.ok("group describe billing")
 
-		clear(o.env.vars)
-		o.env.vars["NAMESRV_ADDR"] = o.c.NameServerAddrs()[0]
+		clear(o.env.Vars)
+		o.env.Vars["NAMESRV_ADDR"] = o.c.NameServerAddrs()[0]
 		assert.Equal(o, "dev%prices\norders\n", o.ok("topic list"))
 		assert.Equal(o, "dev%billing\noutside\n:4\n", o.run(`__complete group lag ""`).out)
 	})

@@ -9,6 +9,10 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/cli"
+	"github.com/pocketmq/pocketmq/internal/cli/command"
+	"github.com/pocketmq/pocketmq/internal/cli/serve"
 )
 
 const dockerConfig = "brokerName=b\nlistenPort=7000\nbrokerIP1=broker.invalid\nbrokerIP2=${IP}\nnamesrvAddr=a.invalid:7001;b.invalid:7001\n" +
@@ -17,7 +21,7 @@ const dockerConfig = "brokerName=b\nlistenPort=7000\nbrokerIP1=broker.invalid\nb
 func TestLocalKeepsPortsAndIgnoresHosts(t *testing.T) {
 	inDir(t, map[string]string{"docker": dockerConfig, "other": "brokerName=c\nlistenPort=7000", "ip": "brokerIP1=0.0.0.0", "ns": "listenPort=7002"})
 	got := call(t, "", "serve", "-print-config", "-local", "-c", "docker", "-c", "other")
-	require.Equal(t, exitClean, got.code, got.err)
+	require.Equal(t, command.ExitClean, got.code, got.err)
 	assert.Contains(t, got.err, "docker: -local ignores brokerIP1, brokerIP2, the hosts of namesrvAddr, storePathRootDir, storePathCommitLog\n")
 	assert.Contains(t, got.err, "other: listenPort=7000 is taken")
 	assert.Equal(t, 1, strings.Count(got.out, "# name server\nbindAddress=127.0.0.1\nlistenPort=7001\n"))
@@ -28,7 +32,7 @@ func TestLocalKeepsPortsAndIgnoresHosts(t *testing.T) {
 	assert.Regexp(t, `(?s)listenPort=9876\n.*listenPort=10911\n`, printed(t, "-local", "-c", "ip"))
 	assert.Regexp(t, `(?s)listenPort=7002\n.*listenPort=10911\n`, printed(t, "-local", "-c", "ns"))
 	for _, args := range [][]string{{}, {"-c", "ip", "-advertise", "192.0.2.7"}, {"-c", "ip", "-n", "127.0.0.1:1"}} {
-		assert.Equal(t, exitUsage, call(t, "", append([]string{"serve", "-print-config", "-local"}, args...)...).code, args)
+		assert.Equal(t, command.ExitUsage, call(t, "", append([]string{"serve", "-print-config", "-local"}, args...)...).code, args)
 	}
 }
 
@@ -44,7 +48,7 @@ func TestLocalCompletesTheCluster(t *testing.T) {
 		s := served(t, "-local", "-c", name, "-namesrv", "127.0.0.1:0")
 		require.Len(t, s.ready, 3, name)
 		got := call(t, "", "send", "-n", s.addr(0), "T", "x")
-		require.Equal(t, exitClean, got.code, got.err)
+		require.Equal(t, command.ExitClean, got.code, got.err)
 		assert.Equal(t, "x\n", call(t, "", "consume", "T", "--body", "-n", s.addr(0)).out, name)
 		s.stop()
 	}
@@ -69,14 +73,14 @@ func TestABrokerIsNotReadyBeforeItRegisters(t *testing.T) {
 	defer signal()
 	var out, errs syncBuffer
 	code := make(chan int)
-	go func() { code <- run(ctx, &environment{out: &out, err: &errs}, []string{"serve", "-c", "a"}) }()
+	go func() { code <- cli.Run(ctx, &command.Env{Out: &out, Err: &errs}, []string{"serve", "-c", "a"}) }()
 	assert.Eventually(t, func() bool {
 		errs.mu.Lock()
 		defer errs.mu.Unlock()
 		return strings.Contains(errs.text.String(), "-local")
 	}, 10*time.Second, 5*time.Millisecond)
 	signal()
-	assert.Equal(t, exitClean, <-code)
+	assert.Equal(t, command.ExitClean, <-code)
 	assert.Empty(t, out.text.String())
 }
 
@@ -85,10 +89,10 @@ func TestServeWithoutAutomaticGroups(t *testing.T) {
 	assert.Contains(t, printed(t, "-c", "a"), "autoCreateSubscriptionGroup=false\n")
 	s := served(t, "-c", "a", "-namesrv", "127.0.0.1:0")
 	at := func(args ...string) told { return call(t, "", append(args, "-n", s.addr(0))...) }
-	require.Equal(t, exitClean, at("send", "T", "x").code)
+	require.Equal(t, command.ExitClean, at("send", "T", "x").code)
 	assert.Equal(t, told{out: "x\n"}, told{out: at("consume", "T", "--body").out})
 	got := at("group", "create", "G")
-	require.Equal(t, exitClean, got.code, got.err)
+	require.Equal(t, command.ExitClean, got.code, got.err)
 	assert.Equal(t, "x\n", at("consume", "T", "--body", "--group", "G", "--count", "1").out)
 }
 
@@ -111,14 +115,14 @@ func TestStrictModeHasApachesDefaultsUnlessASettingOverridesThem(t *testing.T) {
 func TestAFileThatDisablesMixedTopicsStillStarts(t *testing.T) {
 	inDir(t, map[string]string{"b": "brokerName=a\nenableMixedMessageType=false"})
 	got := call(t, "", "serve", "-print-config", "-local", "-c", "b")
-	assert.Equal(t, exitClean, got.code)
+	assert.Equal(t, command.ExitClean, got.code)
 	assert.Contains(t, got.err, "enableMixedMessageType")
 }
 
 func TestLocalIgnoresADisabledPropertyFilter(t *testing.T) {
 	inDir(t, map[string]string{"off": "enablePropertyFilter=false", "on": "enablePropertyFilter=true"})
 	got := call(t, "", "serve", "-print-config", "-local", "-c", "off")
-	assert.Equal(t, exitClean, got.code)
+	assert.Equal(t, command.ExitClean, got.code)
 	assert.Contains(t, got.err, "off: -local ignores enablePropertyFilter\n")
 	assert.Empty(t, call(t, "", "serve", "-print-config", "-local", "-c", "on").err)
 }
@@ -127,7 +131,7 @@ func TestAnAddressOfAnotherMachineIsNoted(t *testing.T) {
 	inDir(t, map[string]string{"other": "brokerIP1=192.0.2.50", "own": "brokerIP1=127.0.0.2"})
 	notes := func(args ...string) string {
 		var all []string
-		warnOfSettings(resolved(t, args...), new(servers), func(format string, a ...any) { all = append(all, fmt.Sprintf(format, a...)) })
+		serve.WarnOfSettings(resolved(t, args...), new(serve.Servers), func(format string, a ...any) { all = append(all, fmt.Sprintf(format, a...)) })
 		return strings.Join(all, "\n")
 	}
 	assert.Regexp(t, `other: brokerIP1=192.0.2.50 is not an address of this machine.*-local`, notes("-c", "other"))

@@ -23,6 +23,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/cli"
+	"github.com/pocketmq/pocketmq/internal/cli/command"
+	"github.com/pocketmq/pocketmq/internal/cli/conf"
 )
 
 // inDir makes a temporary directory with the files the working directory.
@@ -38,7 +41,7 @@ func inDir(t *testing.T, files map[string]string) {
 func printed(t *testing.T, args ...string) string {
 	t.Helper()
 	got := call(t, "", append([]string{"serve", "-print-config"}, args...)...)
-	require.Equal(t, exitClean, got.code, got.err)
+	require.Equal(t, command.ExitClean, got.code, got.err)
 	return got.out
 }
 
@@ -70,12 +73,12 @@ func runUntilReady(t *testing.T, vars map[string]string, args ...string) (s serv
 	var errs syncBuffer
 	code := make(chan int, 1)
 	go func() {
-		code <- run(ctx, &environment{out: w, err: &errs, vars: vars}, args)
+		code <- cli.Run(ctx, &command.Env{Out: w, Err: &errs, Vars: vars}, args)
 		_ = w.Close()
 	}()
 	s.stop = sync.OnceValue(func() string {
 		signal()
-		assert.Equal(t, exitClean, <-code, "%s", &errs.text)
+		assert.Equal(t, command.ExitClean, <-code, "%s", &errs.text)
 		return errs.text.String()
 	})
 	t.Cleanup(func() { s.stop() })
@@ -137,11 +140,11 @@ func TestBadConfigFilesAreRefusedWithFileAndKey(t *testing.T) {
 		file := filepath.Join(dir, "x.conf")
 		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
 		got := call(t, "", "serve", "-print-config", "-c", file)
-		assert.Equal(t, told{code: exitUsage, err: got.err}, got, text)
+		assert.Equal(t, told{code: command.ExitUsage, err: got.err}, got, text)
 		assert.NotContains(t, got.err, "hunter2")
 		fmt.Fprintf(&all, "%q\n%s", text, strings.ReplaceAll(got.err, file, "x.conf"))
 	}
-	golden(t, "config-refuses", "", told{out: all.String(), code: exitUsage})
+	golden(t, "config-refuses", "", told{out: all.String(), code: command.ExitUsage})
 }
 
 func TestUnknownKeysAreListedOnce(t *testing.T) {
@@ -156,7 +159,7 @@ func TestEveryBrokerKeyReachesTheLibrary(t *testing.T) {
 	require.NoError(t, err)
 	inDir(t, map[string]string{"a": string(text)})
 	s, ms := resolved(t, "-c", "a"), time.Millisecond
-	assert.Empty(t, s.ignored)
+	assert.Empty(t, s.Ignored)
 	assert.Equal(t, pocketmq.BrokerConfig{
 		Cluster: "C", Name: "b", Addr: "0.0.0.0:7001", HAAddr: "0.0.0.0:7002", AdvertiseAddr: "192.0.2.7", Dir: "store", NameServers: []string{"a:1", "b:2"},
 		Topics: map[string]int{"T": 2, "U": 8, "RMQ_SYS_TRACE_TOPIC": 1}, CompactedTopics: map[string]int{"K": 1},
@@ -169,7 +172,7 @@ func TestEveryBrokerKeyReachesTheLibrary(t *testing.T) {
 			HAHeartbeat: 9 * ms, HAHousekeeping: 10 * ms, HAMaxLag: 11 * ms, LeaseRenew: 12 * ms, LeaseExpire: 130 * ms, TransactionScan: 14 * ms, TransactionImmunity: 15 * ms, Compaction: 16 * ms,
 			DelayLevels: []time.Duration{100 * ms, 48 * time.Hour},
 		},
-	}, s.brokers[0].ownConfig("", nil, nil))
+	}, s.Brokers[0].OwnConfig("", nil, nil))
 }
 
 func TestPrintedConfigLoadsAgain(t *testing.T) {
@@ -209,9 +212,9 @@ func TestFlagsAcceptWhatPeopleType(t *testing.T) {
 func TestDocsListEveryKey(t *testing.T) {
 	page, err := os.ReadFile("../../docs/configuration.md")
 	require.NoError(t, err)
-	for _, keys := range [][]key{new(processSpec).keys(), newNameServerSpec("").keys(t.Context()), newBrokerSpec("").keys(t.Context())} {
+	for _, keys := range [][]conf.Key{new(conf.ProcessSpec).Keys(), conf.NewNameServerSpec("").Keys(t.Context()), conf.NewBrokerSpec("").Keys(t.Context())} {
 		for _, k := range keys {
-			assert.True(t, strings.Contains(string(page), k.name), k.name)
+			assert.True(t, strings.Contains(string(page), k.Name), k.Name)
 		}
 	}
 }
@@ -220,7 +223,7 @@ func TestDocsListEveryKey(t *testing.T) {
 func withFreePorts(t *testing.T, example string) string {
 	t.Helper()
 	dir := t.TempDir()
-	files, err := configFiles("../../examples/conf/" + example)
+	files, err := conf.ConfigFiles("../../examples/conf/" + example)
 	require.NoError(t, err)
 	for _, file := range files {
 		text, err := os.ReadFile(file)
@@ -238,7 +241,7 @@ func TestExampleConfigsRun(t *testing.T) {
 		got := call(t, "", "serve", "-c", "../../examples/conf/"+example, "-print-config")
 		assert.Empty(t, got.err)
 		assert.Equal(t, 2, strings.Count(got.out, "brokerRole="+role))
-		assert.NoError(t, resolved(t, "-c", "../../examples/conf/"+example).fitsCluster(t.Context()))
+		assert.NoError(t, resolved(t, "-c", "../../examples/conf/"+example).FitsCluster(t.Context()))
 
 		s := served(t, "-c", withFreePorts(t, example), "-topic", "T:1")
 		require.Len(t, s.ready, 5)
@@ -268,15 +271,15 @@ func TestServersOfSeveralProcessesFormOneCluster(t *testing.T) {
 	master := served(t, "-c", "master", "-n", ns.addr(0))
 	require.Equal(t, []string{"broker broker-a 0 " + master.addr(0)}, master.ready)
 	got := call(t, "", "send", "-n", ns.addr(0), "T", "1")
-	assert.Equal(t, exitFailure, got.code, "no slave has it")
+	assert.Equal(t, command.ExitFailure, got.code, "no slave has it")
 	assert.Contains(t, got.out, "broker-a/0@0", "but it is stored")
 
 	got = call(t, "", "serve", "-c", "master", "-n", ns.addr(0))
-	assert.Equal(t, exitFailure, got.code)
+	assert.Equal(t, command.ExitFailure, got.code)
 	assert.Contains(t, got.err, "master: storePathRootDir=m: ")
 
 	slave := served(t, "-c", "slave", "-n", ns.addr(0))
-	require.Eventually(t, func() bool { return call(t, "", "send", "-n", ns.addr(0), "T", "2").code == exitClean }, 20*time.Second, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return call(t, "", "send", "-n", ns.addr(0), "T", "2").code == command.ExitClean }, 20*time.Second, 10*time.Millisecond)
 	assert.Contains(t, master.stop(), "no name server runs in this process; the brokers register with "+ns.addr(0))
 	slave.stop()
 	assert.Regexp(t, `\n +T +0 +0 +[1-9]`, call(t, "", "inspect", "s").out)
@@ -293,7 +296,7 @@ func TestFilesWithFailoverRunAsACluster(t *testing.T) {
 
 func TestServeNamesMinFreeOnAFullDisk(t *testing.T) {
 	s := served(t, append([]string{"-min-free", "1000000T"}, freePorts...)...)
-	assert.Equal(t, exitFailure, call(t, "", "send", "-n", s.addr(0), "T", "1").code)
+	assert.Equal(t, command.ExitFailure, call(t, "", "send", "-n", s.addr(0), "T", "1").code)
 	assert.Regexp(t, `pocketmq serve: broker broker-a 0 stores nothing .* lower -min-free\n`, s.stop())
 }
 
@@ -308,7 +311,7 @@ func TestServeChecksTheAccountsOfItsACL(t *testing.T) {
 		args = append([]string{"-acl", "acl.yml"}, args...)
 		assert.NotContains(t, printed(t, args...), "hunter2")
 		s := served(t, args...)
-		for secret, want := range map[string]int{"hunter2": exitClean, "wrong": exitFailure} {
+		for secret, want := range map[string]int{"hunter2": command.ExitClean, "wrong": command.ExitFailure} {
 			assert.Equal(t, want, call(t, "", "send", "T", "1", "-n", s.addr(0), "-access-key", "root", "-secret-key", secret).code, args)
 		}
 		assert.NotContains(t, s.stop(), "hunter2")
@@ -327,7 +330,7 @@ func TestABrokerThatEveryNameServerRefusesIsNotReady(t *testing.T) {
 	for file, cause := range map[string]string{"unsigned": "an unsigned request", "wrong": "secret key is wrong"} {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		var out, errs syncBuffer
-		assert.Equal(t, exitFailure, run(ctx, &environment{out: &out, err: &errs}, []string{"serve", "-c", file, "-n", secured}))
+		assert.Equal(t, command.ExitFailure, cli.Run(ctx, &command.Env{Out: &out, Err: &errs}, []string{"serve", "-c", file, "-n", secured}))
 		cancel()
 		assert.Empty(t, out.text.String())
 		assert.Regexp(t, "broker a 0 cannot register: name server "+secured+".*"+cause+".*set innerClientAuthenticationCredentials", errs.text.String())
@@ -359,7 +362,7 @@ func TestServeAndClientsUseTLSFiles(t *testing.T) {
 	assert.Empty(t, send("--tls-insecure --tls-cert cert --tls-key key").err)
 	assert.Contains(t, send("--tls-ca other --tls-cert cert --tls-key key").err, "set --tls-ca")
 	for _, flags := range []string{"", "--tls-ca cert"} {
-		assert.Equal(t, exitFailure, send(flags).code, flags)
+		assert.Equal(t, command.ExitFailure, send(flags).code, flags)
 	}
 }
 
@@ -367,7 +370,7 @@ func FuzzParseConfig(f *testing.F) {
 	f.Add([]byte(cleanConfig))
 	f.Add([]byte("a\\\n#---\nb=\\u12"))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		sections, err := parseConfig("f", data)
+		sections, err := conf.ParseConfig("f", data)
 		assert.Equal(t, err == nil, len(sections) > 0)
 	})
 }

@@ -10,11 +10,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/cli/command"
+	"github.com/pocketmq/pocketmq/internal/cli/operate"
 )
 
 func TestGroupLagIsRightOrUnknown(t *testing.T) {
 	t.Parallel()
-	operate(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1, "old": 1}}, func(o *operator) {
+	operating(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 1, "old": 1}}, func(o *operator) {
 		deploy := func(group, topic string, model pocketmq.MessageModel) {
 			co, err := o.c.StartConsumer(o.Context(), pocketmq.ConsumerConfig{
 				Group: group, Model: model, Subscriptions: map[string]pocketmq.Filter{topic: {}},
@@ -33,17 +35,17 @@ func TestGroupLagIsRightOrUnknown(t *testing.T) {
 
 		expect := func(group string, code int, lag int64, unknown string) {
 			o.Helper()
-			for _, command := range []string{"group lag ", "group describe "} {
-				var view lagView
-				got := o.run(command + group + " --json")
+			for _, verb := range []string{"group lag ", "group describe "} {
+				var view operate.LagView
+				got := o.run(verb + group + " --json")
 				require.NoError(o, json.Unmarshal([]byte(got.out), &view), got.err)
-				assert.Equal(o, code, got.code, command)
-				assert.Equal(o, lag, view.Lag, command)
-				if text := o.run(command + group).out; unknown == "" {
-					assert.Empty(o, view.Unknown, command)
+				assert.Equal(o, code, got.code, verb)
+				assert.Equal(o, lag, view.Lag, verb)
+				if text := o.run(verb + group).out; unknown == "" {
+					assert.Empty(o, view.Unknown, verb)
 					assert.Regexp(o, `total lag +\d`, text)
 				} else {
-					assert.Contains(o, view.Unknown, unknown, command)
+					assert.Contains(o, view.Unknown, unknown, verb)
 					assert.Regexp(o, `total lag +unknown: .*`+unknown, text)
 				}
 			}
@@ -52,6 +54,6 @@ func TestGroupLagIsRightOrUnknown(t *testing.T) {
 		expect("cache", 0, 0, "broadcasts")
 		require.NoError(o, o.c.Kill("broker-b", 0))
 		synctest.Wait()
-		expect("billing", exitFailure, 2, "broker-b")
+		expect("billing", command.ExitFailure, 2, "broker-b")
 	})
 }

@@ -20,6 +20,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/cli"
+	"github.com/pocketmq/pocketmq/internal/cli/command"
+	"github.com/pocketmq/pocketmq/internal/cli/format"
+	"github.com/pocketmq/pocketmq/internal/cli/offline"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/store"
@@ -37,8 +41,8 @@ type told struct {
 func call(t *testing.T, answer string, args ...string) told {
 	t.Helper()
 	var out, errs bytes.Buffer
-	env := &environment{in: strings.NewReader(answer), out: &out, err: &errs, terminal: answer != ""}
-	code := run(t.Context(), env, args)
+	env := &command.Env{In: strings.NewReader(answer), Out: &out, Err: &errs, Terminal: answer != ""}
+	code := cli.Run(t.Context(), env, args)
 	return told{code: code, out: out.String(), err: errs.String()}
 }
 
@@ -175,7 +179,7 @@ func TestInspectRefusesAFolderInUse(t *testing.T) {
 	require.NoError(t, err)
 	golden(t, "in-use", dir, call(t, "", "inspect", dir))
 	require.NoError(t, s.Close())
-	assert.Equal(t, exitClean, call(t, "", "inspect", dir).code)
+	assert.Equal(t, command.ExitClean, call(t, "", "inspect", dir).code)
 }
 
 func TestInspectOfNoFolder(t *testing.T) {
@@ -202,7 +206,7 @@ func TestInspectEndsWithItsContext(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	var out, errs bytes.Buffer
-	assert.Equal(t, exitError, run(ctx, &environment{out: &out, err: &errs}, []string{"inspect", dir}))
+	assert.Equal(t, command.ExitError, cli.Run(ctx, &command.Env{Out: &out, Err: &errs}, []string{"inspect", dir}))
 	assert.Contains(t, errs.String(), context.Canceled.Error())
 }
 
@@ -214,7 +218,7 @@ func (full) Write([]byte) (int, error) { return 0, errors.New("no space left on 
 func TestOutputThatCannotBeWrittenIsAnError(t *testing.T) {
 	dir := folder(t, (*store.Store).Close)
 	var errs bytes.Buffer
-	assert.Equal(t, exitError, run(t.Context(), &environment{out: full{}, err: &errs}, []string{"inspect", dir}))
+	assert.Equal(t, command.ExitError, cli.Run(t.Context(), &command.Env{Out: full{}, Err: &errs}, []string{"inspect", dir}))
 	assert.Contains(t, errs.String(), "no space left")
 }
 
@@ -233,8 +237,8 @@ func TestNamesCannotForgeWhatInspectPrints(t *testing.T) {
 	assert.Contains(t, got.out, `"evil\x1b[2J\nfound        no problems"`)
 	assert.NotContains(t, got.out, "\x1b")
 	assert.Equal(t, 1, strings.Count(got.out, "\nfound        no problems"), "its own")
-	assert.Equal(t, "name-1%|", printable("name-1%|"))
-	assert.Equal(t, "a\ufffd\nb", plain("a\x1b\nb"))
+	assert.Equal(t, "name-1%|", format.Printable("name-1%|"))
+	assert.Equal(t, "a\ufffd\nb", format.Plain("a\x1b\nb"))
 }
 
 // stoppedCluster returns the directory of a cluster with every kind of state file.
@@ -266,10 +270,10 @@ func TestInspectFailsForTheStateFilesThatStopAStart(t *testing.T) {
 			}
 			got := call(t, "", "inspect", cfg.Dir)
 			assert.Contains(t, got.out, "state: "+path)
-			want := exitFindings
+			want := command.ExitFindings
 			synctest.Test(t, func(t *testing.T) {
 				if c, err := pocketmq.StartCluster(t.Context(), cfg); err == nil {
-					want = exitClean
+					want = command.ExitClean
 					assert.NoError(t, c.Close())
 				}
 			})
@@ -281,7 +285,7 @@ func TestInspectFailsForTheStateFilesThatStopAStart(t *testing.T) {
 func TestInspectOfAClusterReportsEveryBroker(t *testing.T) {
 	dir := stoppedCluster(t).Dir
 	got := call(t, "", "inspect", "-json", dir)
-	require.Equal(t, exitClean, got.code, got.err)
+	require.Equal(t, command.ExitClean, got.code, got.err)
 	var all struct{ Brokers []struct{ ID int } }
 	require.NoError(t, json.Unmarshal([]byte(got.out), &all))
 	assert.Equal(t, []struct{ ID int }{{0}, {1}}, all.Brokers)
@@ -290,12 +294,12 @@ func TestInspectOfAClusterReportsEveryBroker(t *testing.T) {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, "a-1", "config", name), nil, 0o600))
 	}
 	got = call(t, "", "inspect", filepath.Join(dir, "a-1"))
-	assert.Equal(t, exitFindings, got.code)
+	assert.Equal(t, command.ExitFindings, got.code)
 	assert.Contains(t, got.out, "the broker refuses to start")
 
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "a-0", "FORMAT"), nil, 0o600))
 	got = call(t, "", "inspect", dir)
-	assert.Equal(t, exitError, got.code)
+	assert.Equal(t, command.ExitError, got.code)
 	assert.Contains(t, got.out, "  a-0: not inspected\n  a-1: action needed\n")
 	assert.Contains(t, got.err, "FORMAT")
 }
@@ -303,10 +307,10 @@ func TestInspectOfAClusterReportsEveryBroker(t *testing.T) {
 func TestOnlyALongInspectionShowsProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out strings.Builder
-		progress := progressPrinter(&out, "data")
+		progress := offline.ProgressPrinter(&out, "data")
 		for done := range int64(5) {
 			progress(store.InspectProgress{Pass: "records", Done: done, Total: 4})
-			time.Sleep(progressInterval / 2)
+			time.Sleep(offline.ProgressInterval / 2)
 		}
 		assert.Equal(t, "data: checking records, 50%\ndata: checking records, 100%\n", out.String())
 	})
@@ -320,7 +324,7 @@ func TestInspectDoesNotCountADeletedTopicAsDamage(t *testing.T) {
 	require.NoError(t, c.Admin().DeleteTopic(t.Context(), "T"))
 	require.NoError(t, c.Close())
 	got := call(t, "", "inspect", dir)
-	assert.Equal(t, exitClean, got.code)
+	assert.Equal(t, command.ExitClean, got.code)
 	assert.NotContains(t, got.out, "unreadable")
 }
 
@@ -352,12 +356,12 @@ func TestInspectReportsDamagedJournalsAsAStartFindsThem(t *testing.T) {
 
 	spoil(t, journal, 60, 1)
 	got := call(t, "", "inspect", dir)
-	assert.Equal(t, exitClean, got.code)
+	assert.Equal(t, command.ExitClean, got.code)
 	assert.Contains(t, got.out, journal+" is corrupt, but no change is lost")
 
 	spoil(t, journal+".bak", 60, 1)
 	got = call(t, "", "inspect", dir)
-	assert.Equal(t, exitFindings, got.code)
+	assert.Equal(t, command.ExitFindings, got.code)
 	for _, want := range []string{journal + " and its copy are both corrupt", "move both and topics.json away", "the broker refuses to start"} {
 		assert.Contains(t, got.out, want)
 	}

@@ -19,41 +19,43 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/pocketmq/pocketmq/internal/cli"
+	"github.com/pocketmq/pocketmq/internal/cli/command"
 )
 
 func main() {
 	ctx, stop := untilSignal()
-	env := &environment{
-		in: os.Stdin, out: os.Stdout, err: os.Stderr, terminal: isTerminal(os.Stdin), outTerminal: isTerminal(os.Stdout),
-		vars: make(map[string]string), version: buildVersion,
+	env := &command.Env{
+		In: os.Stdin, Out: os.Stdout, Err: os.Stderr, Terminal: isTerminal(os.Stdin), OutTerminal: isTerminal(os.Stdout),
+		Vars: make(map[string]string), Version: buildVersion,
 	}
 	for _, entry := range os.Environ() {
 		name, value, _ := strings.Cut(entry, "=")
-		env.vars[name] = value
+		env.Vars[name] = value
 	}
-	code := run(ctx, env, os.Args[1:])
+	code := cli.Run(ctx, env, os.Args[1:])
 	stop()
 	os.Exit(code)
 }
 
-// signalEcho is for how long more signals count as the first one: timeout(1) and others
-// signal a process, and then its group.
+// signalEcho is how long further signals count as the first: timeout(1) and others signal a
+// process, and then its group.
 const signalEcho = 250 * time.Millisecond
 
-// untilSignal returns a context that ends with the first SIGINT, SIGTERM or SIGHUP,
-// the last one unless whoever started the program had it ignored, as nohup does. A
-// second one, signalEcho later or more, ends the process, as does the first after stop.
-// stop waits for the goroutine that listens.
+// untilSignal returns a context that ends with the first SIGINT, SIGTERM or SIGHUP. An ignored
+// SIGHUP, as under nohup, stays ignored. A signal after signalEcho or after stop ends the process.
+// stop waits for the listening goroutine.
 func untilSignal() (ctx context.Context, stop func()) {
-	listening, deafen := context.WithCancel(context.Background())
+	listening, stopListening := context.WithCancel(context.Background())
 	ctx, cancel := context.WithCancel(listening)
-	signals, over := make(chan os.Signal, 1), make(chan struct{}) // 1: none is lost before it is looked at
+	signals, done := make(chan os.Signal, 1), make(chan struct{}) // buffered, so that no signal is lost
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
 	if !signal.Ignored(syscall.SIGHUP) {
 		signal.Notify(signals, syscall.SIGHUP)
 	}
 	go func() {
-		defer close(over)
+		defer close(done)
 		select {
 		case <-signals:
 		case <-ctx.Done():
@@ -65,7 +67,7 @@ func untilSignal() (ctx context.Context, stop func()) {
 		}
 		signal.Stop(signals)
 	}()
-	return ctx, func() { deafen(); <-over }
+	return ctx, func() { stopListening(); <-done }
 }
 
 func isTerminal(f *os.File) bool {

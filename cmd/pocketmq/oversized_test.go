@@ -6,17 +6,19 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/assert"
+
+	"github.com/pocketmq/pocketmq/internal/cli/conf"
 )
 
 func TestOversizedFilesAndValuesGetAShortError(t *testing.T) {
 	var keys strings.Builder
-	for i := range maxConfigKeys + 1 {
+	for i := range conf.MaxConfigKeys + 1 {
 		fmt.Fprintf(&keys, "k%d=1\n", i)
 	}
 	long := strings.Repeat("x ", 50<<10)
 	inDir(t, map[string]string{
-		"log": strings.Repeat("a line of a log\n", 300_000), "keys": keys.String(), "blank": strings.Repeat("\n", maxConfigMiB<<20),
-		"sections": strings.Repeat("listenPort=0\n#---\n", maxSections+1), "value": "brokerId=" + long, "key": "brokerName=a\n" + strings.Repeat("x", 100<<10) + "=1",
+		"log": strings.Repeat("a line of a log\n", 300_000), "keys": keys.String(), "blank": strings.Repeat("\n", conf.MaxConfigMiB<<20),
+		"sections": strings.Repeat("listenPort=0\n#---\n", conf.MaxSections+1), "value": "brokerId=" + long, "key": "brokerName=a\n" + strings.Repeat("x", 100<<10) + "=1",
 	})
 	for args, want := range map[string]string{
 		"serve -print-config -c log":                             "larger than 1 MiB",

@@ -22,6 +22,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/cli"
+	"github.com/pocketmq/pocketmq/internal/cli/command"
 )
 
 var (
@@ -46,7 +48,7 @@ func TestCommandKeepsTheInterfaceOfEveryRelease(t *testing.T) {
 	exe, err := os.Executable()
 	require.NoError(t, err)
 	facts := probeInterface(t, exe)
-	assertProbed(t, facts, rootCommand(&environment{}))
+	assertProbed(t, facts, cli.Root(&command.Env{}))
 	releases, err := filepath.Glob("testdata/releases/*.txt")
 	require.NoError(t, err)
 	require.NotEmpty(t, releases)
@@ -110,7 +112,7 @@ func probeInterface(t *testing.T, program string) map[string]bool {
 		p.routes("http://"+addrs["http"], id)
 	}
 	if p.facts["topic: command"] {
-		p.operate(id)
+		p.operating(id)
 	}
 	if p.facts["migrate: command"] {
 		p.moveData(addrs["namesrv"])
@@ -192,7 +194,7 @@ func (p *probe) run(line string, values ...string) string {
 	return out
 }
 
-func (p *probe) operate(id string) {
+func (p *probe) operating(id string) {
 	for _, line := range []string{
 		"topic create jobs --queues 2", "topic create jobs", "topic update jobs --queues 3", "topic list", "topic describe orders", "topic describe missing",
 		"send orders --tag paid --key k hello", "consume orders", "consume orders --group audit --count 1",

@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc/metadata"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/cli/command"
+	"github.com/pocketmq/pocketmq/internal/cli/operate"
 )
 
 func queryRoute(t *testing.T, addr, topic string) pb.Code {
@@ -44,24 +46,28 @@ func TestServeGRPC(t *testing.T) {
 }
 
 func TestCommandsSetWhatGRPCClientsUse(t *testing.T) {
-	operate(t, pocketmq.ClusterConfig{}, func(o *operator) {
-		attributes := func() map[string]string { return decoded[topicView](o, "topic describe T").Brokers[0].Attributes }
+	operating(t, pocketmq.ClusterConfig{}, func(o *operator) {
+		attributes := func() map[string]string {
+			return decoded[operate.TopicView](o, "topic describe T").Brokers[0].Attributes
+		}
 		o.ok("topic create T --type FIFO")
 		o.ok("topic update T --queues 9")
 		assert.Equal(o, map[string]string{"message.type": "FIFO"}, attributes())
 		o.ok("topic update T --type mixed")
 		assert.Equal(o, map[string]string{"message.type": "MIXED"}, attributes())
-		o.fails("topic update T --type lite", exitUsage, "normal")
+		o.fails("topic update T --type lite", command.ExitUsage, "normal")
 
 		o.ok("group create G --fifo")
 		for given, shown := range map[string]string{"1s,1m": "1s,1m0s", "exponential": "exponential:5s,2h0m0s,2", "exponential:1s,9s,3": "exponential:1s,9s,3", "default": ""} {
 			o.ok("group update G --retry-policy " + given)
 			o.ok("group update G --max-reconsume 3")
-			assert.Equal(o, []groupView{{groupSettingsView{"G", true, true, 3, 1}, true, shown}}, decoded[[]groupView](o, "group list"))
+			assert.Equal(o, []operate.GroupView{
+				{GroupSettingsView: operate.GroupSettingsView{Group: "G", Consume: true, Broadcast: true, MaxReconsume: 3, RetryQueues: 1}, FIFO: true, RetryPolicy: shown},
+			}, decoded[[]operate.GroupView](o, "group list"))
 		}
 		assert.Contains(o, o.ok("group list"), "FIFO")
 		for _, bad := range []string{"soon", "0s", "exponential:1s", "exponential:1s,2s,x"} {
-			o.fails("group update G --retry-policy "+bad, exitUsage, "want delays")
+			o.fails("group update G --retry-policy "+bad, command.ExitUsage, "want delays")
 		}
 	})
 }

@@ -9,6 +9,9 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/cli/command"
+	"github.com/pocketmq/pocketmq/internal/cli/conf"
 )
 
 // fetch returns the status and body of a request to the console in s's last ready line.
@@ -47,7 +50,7 @@ func TestServeHTTPIsReadOnlyByDefault(t *testing.T) {
 }
 
 func TestServeHTTPWritesWithTheTokenOfTheEnvironment(t *testing.T) {
-	s := runUntilReady(t, map[string]string{tokenVariable: "hunter2"}, append(split("serve -http localhost:0 -http-write -topic T"), freePorts...)...)
+	s := runUntilReady(t, map[string]string{conf.TokenVariable: "hunter2"}, append(split("serve -http localhost:0 -http-write -topic T"), freePorts...)...)
 	for token, want := range map[string]int{"": http.StatusUnauthorized, "hunter3": http.StatusUnauthorized, "hunter2": http.StatusOK} {
 		status, body := fetch(t, s, "POST", sendPath, token)
 		assert.Equal(t, want, status, body)
@@ -61,7 +64,7 @@ func TestServeNamesHTTPIfItsPortIsTaken(t *testing.T) {
 	require.NoError(t, err)
 	defer taken.Close()
 	got := call(t, "", append([]string{"serve", "-http", taken.Addr().String()}, freePorts...)...)
-	assert.Equal(t, told{code: exitFailure, err: got.err}, got)
+	assert.Equal(t, told{code: command.ExitFailure, err: got.err}, got)
 	assert.Contains(t, got.err, "-http "+taken.Addr().String()+": ")
 }
 

@@ -11,6 +11,8 @@ import (
 	pb "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq/internal/cli/command"
 )
 
 func TestServeResetsAtTheSameAddresses(t *testing.T) {
@@ -24,7 +26,7 @@ func TestServeResetsAtTheSameAddresses(t *testing.T) {
 		}
 		post("topics/T/messages", `{"body": "old"}`)
 		post("links/cut", `{"from": "*", "to": "broker-a"}`)
-		assert.NotEqual(t, exitClean, call(t, "", "topic", "create", "U", "-n", s.addr(0)).code)
+		assert.NotEqual(t, command.ExitClean, call(t, "", "topic", "create", "U", "-n", s.addr(0)).code)
 		post("reset", "")
 		post("topics/T/messages", `{"body": "new"}`)
 		assert.Equal(t, "new\n", call(t, "", "consume", "T", "--body", "-n", s.addr(0)).out)

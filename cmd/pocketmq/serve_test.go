@@ -25,6 +25,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/cli"
+	"github.com/pocketmq/pocketmq/internal/cli/command"
+	"github.com/pocketmq/pocketmq/internal/cli/conf"
+	"github.com/pocketmq/pocketmq/internal/cli/serve"
 	"github.com/pocketmq/pocketmq/internal/testenv"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -211,7 +215,7 @@ func TestServeSaysWhereItServesAndEndsWithASignal(t *testing.T) {
 			require.NoError(t, err)
 			assert.NotEmpty(t, r.MsgID)
 
-			assert.Equal(t, exitClean, p.end(end))
+			assert.Equal(t, command.ExitClean, p.end(end))
 			assert.Empty(t, p.errs.String())
 		})
 	}
@@ -249,7 +253,7 @@ func TestServeReplicates(t *testing.T) {
 				_, err := producer.SendTo(t.Context(), pocketmq.MessageQueue{Topic: "orders", BrokerName: group}, &pocketmq.Message{Topic: "orders", Body: []byte("one")})
 				require.NoError(t, err, group)
 			}
-			assert.Equal(t, exitClean, p.end(os.Interrupt))
+			assert.Equal(t, command.ExitClean, p.end(os.Interrupt))
 			assert.NotContains(t, p.errs.String(), "ERROR")
 			for id := range 3 {
 				assert.DirExists(t, filepath.Join(dir, fmt.Sprintf("broker-a-%d", id)))
@@ -263,7 +267,7 @@ func TestServeReplicates(t *testing.T) {
 func TestSlavesFindTheirMasterWhateverClientsAreTold(t *testing.T) {
 	s := resolved(t, "-namesrv", ":0", "-group", "broker-a:1@:0,:0", "-replication", "sync", "-advertise", "192.0.2.7")
 	followed := make(chan pocketmq.MasterFollowed, 1)
-	cfg := s.clusterConfig("", &throughLoopback{Transport: pocketmq.TCPWith(s.tcp)})
+	cfg := s.ClusterConfig("", &serve.ThroughLoopback{Transport: pocketmq.TCPWith(s.TCP)})
 	cfg.OnEvent = func(e pocketmq.Event) {
 		if e, ok := e.(pocketmq.MasterFollowed); ok {
 			select {
@@ -301,7 +305,7 @@ func TestASecondSignalEndsTheProcessUnlessItEchoesTheFirst(t *testing.T) {
 
 func TestMembersReachEachOtherWhateverIsAdvertised(t *testing.T) {
 	c, err := pocketmq.StartCluster(t.Context(), pocketmq.ClusterConfig{
-		Transport: &throughLoopback{Transport: pocketmq.TCP("127.0.0.1")}, Topics: map[string]int{"T": 1},
+		Transport: &serve.ThroughLoopback{Transport: pocketmq.TCP("127.0.0.1")}, Topics: map[string]int{"T": 1},
 		Groups: []pocketmq.BrokerGroup{{Name: "a", Slaves: 1, Addrs: []string{"0.0.0.0:0", "0.0.0.0:0"}, Config: pocketmq.BrokerConfig{AdvertiseAddr: "203.0.113.7"}}},
 	})
 	require.NoError(t, err)
@@ -334,7 +338,7 @@ func TestServeWithADirKeepsMessagesOverAKill(t *testing.T) {
 	ns = p.ready("namesrv")
 	p.ready("broker broker-a 0")
 	assert.EqualValues(t, total, stored(t, ns, "orders"))
-	assert.Equal(t, exitClean, p.end(os.Interrupt))
+	assert.Equal(t, command.ExitClean, p.end(os.Interrupt))
 }
 
 func TestServeReportsAGroupThatIsNoLongerNamed(t *testing.T) {
@@ -346,7 +350,7 @@ func TestServeReportsAGroupThatIsNoLongerNamed(t *testing.T) {
 		p := start(t, "1", append([]string{"serve", "-dir", dir, "-log", level}, freePorts...)...)
 		p.ready("namesrv")
 		p.ready("broker broker-a 0")
-		assert.Equal(t, exitClean, p.end(os.Interrupt))
+		assert.Equal(t, command.ExitClean, p.end(os.Interrupt))
 		assert.Equal(t, 1, strings.Count(p.errs.String(), "old-0"), p.errs.String())
 		assert.Contains(t, p.errs.String(), "not served")
 	}
@@ -358,20 +362,20 @@ func TestServeRefusesAFolderInUse(t *testing.T) {
 	p.ready("namesrv")
 	p.ready("broker broker-a 0")
 	got := call(t, "", append([]string{"serve", "-dir", dir}, freePorts...)...)
-	assert.Equal(t, exitFailure, got.code)
+	assert.Equal(t, command.ExitFailure, got.code)
 	assert.Empty(t, got.out)
 	assert.Regexp(t, `^pocketmq serve: -dir `+regexp.QuoteMeta(dir)+`: .*`+regexp.QuoteMeta(filepath.Join(dir, "broker-a-0"))+` is in use .*choose another directory.*\n$`, got.err)
-	assert.Equal(t, exitClean, p.end(os.Interrupt))
+	assert.Equal(t, command.ExitClean, p.end(os.Interrupt))
 }
 
 func TestServeRefusesADirThatIsAFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	require.NoError(t, os.WriteFile(file, nil, 0o600))
 	got := call(t, "", append([]string{"serve", "-dir", file}, freePorts...)...)
-	assert.Equal(t, exitUsage, got.code)
+	assert.Equal(t, command.ExitUsage, got.code)
 	assert.Regexp(t, `^pocketmq serve: -dir `+regexp.QuoteMeta(file)+`: want a directory, found a file .*\n$`, got.err)
 	got = call(t, "", append([]string{"serve", "-dir", filepath.Join(file, "data")}, freePorts...)...)
-	assert.Equal(t, exitFailure, got.code)
+	assert.Equal(t, command.ExitFailure, got.code)
 	assert.Regexp(t, `^pocketmq serve: -dir `+regexp.QuoteMeta(filepath.Join(file, "data"))+`: .*`+regexp.QuoteMeta(syscall.ENOTDIR.Error())+`; choose a writable directory\n$`, got.err)
 }
 
@@ -385,7 +389,7 @@ func TestServeNamesTheFlagWhosePortIsTaken(t *testing.T) {
 		"-group broker-a@" + addr: {"-namesrv", "127.0.0.1:0", "-group", "broker-a@" + addr},
 	} {
 		got := call(t, "", append([]string{"serve"}, args...)...)
-		assert.Equal(t, exitFailure, got.code)
+		assert.Equal(t, command.ExitFailure, got.code)
 		assert.Empty(t, got.out)
 		assert.Regexp(t, `^pocketmq serve: `+regexp.QuoteMeta(flag)+`: .*bind: .*; stop the process that uses it, or choose another address or port 0\n$`, got.err)
 	}
@@ -461,7 +465,7 @@ func TestServeRefusesWhatCannotWork(t *testing.T) {
 		{"-print-config", "-http", "127.0.0.1:0", "-n", "127.0.0.1:1"},
 	} {
 		got := call(t, "", append([]string{"serve"}, args...)...)
-		assert.Equal(t, exitUsage, got.code, args)
+		assert.Equal(t, command.ExitUsage, got.code, args)
 		assert.Empty(t, got.out, args)
 		assert.Equal(t, 1, strings.Count(got.err, "\n"), "%q: one line, not\n%s", args, got.err)
 		fmt.Fprintf(&all, "serve %s\n", strings.Join(args, " "))
@@ -469,7 +473,7 @@ func TestServeRefusesWhatCannotWork(t *testing.T) {
 	}
 	// What the resolver of this machine says of a name that nobody has.
 	text := regexp.MustCompile(`lookup no-such-host.invalid[^;]*;`).ReplaceAllString(all.String(), "lookup no-such-host.invalid: no such host;")
-	golden(t, "serve-refuses", "", told{out: text, code: exitUsage})
+	golden(t, "serve-refuses", "", told{out: text, code: command.ExitUsage})
 }
 
 // TestServeTellsTheAdvertisedHost: brokers that listen on every interface tell
@@ -485,7 +489,7 @@ func TestServeTellsTheAdvertisedHost(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, route.Brokers, 1)
 	assert.Equal(t, broker, route.Brokers[0].Addrs[0])
-	assert.Equal(t, exitClean, p.end(os.Interrupt))
+	assert.Equal(t, command.ExitClean, p.end(os.Interrupt))
 }
 
 // TestServeTakesTLSOnTheSamePort: its certificate is its own.
@@ -499,7 +503,7 @@ func TestServeTakesTLSOnTheSamePort(t *testing.T) {
 		require.NoError(t, err)
 	}
 	assert.EqualValues(t, 2, stored(t, ns, "orders"))
-	assert.Equal(t, exitClean, p.end(os.Interrupt))
+	assert.Equal(t, command.ExitClean, p.end(os.Interrupt))
 }
 
 func TestServeDelaysByItsLevels(t *testing.T) {
@@ -522,14 +526,14 @@ func TestServeDelaysByItsLevels(t *testing.T) {
 	require.NoError(t, co.Start(t.Context()))
 	assert.GreaterOrEqual(t, (<-got).Sub(begin), time.Second)
 	require.NoError(t, co.Close())
-	assert.Equal(t, exitClean, p.end(os.Interrupt))
+	assert.Equal(t, command.ExitClean, p.end(os.Interrupt))
 }
 
 func TestServeLogsToStandardError(t *testing.T) {
 	p := start(t, "1", append([]string{"serve", "-log", "info"}, freePorts...)...)
 	p.ready("namesrv")
 	p.ready("broker broker-a 0")
-	assert.Equal(t, exitClean, p.end(os.Interrupt))
+	assert.Equal(t, command.ExitClean, p.end(os.Interrupt))
 	assert.Contains(t, p.errs.String(), `msg="broker started"`)
 }
 
@@ -538,15 +542,15 @@ func TestServeWhoseStartIsCutShortLeavesNothing(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	var out, errs strings.Builder
-	code := run(ctx, &environment{out: &out, err: &errs}, append([]string{"serve", "-dir", dir}, freePorts...))
-	assert.Equal(t, exitClean, code)
+	code := cli.Run(ctx, &command.Env{Out: &out, Err: &errs}, append([]string{"serve", "-dir", dir}, freePorts...))
+	assert.Equal(t, command.ExitClean, code)
 	assert.Empty(t, out.String()+errs.String())
 	assert.NoDirExists(t, filepath.Join(dir, "broker-a-0"))
 }
 
 func TestServeThatCannotTellIsAnError(t *testing.T) {
 	var errs strings.Builder
-	assert.Equal(t, exitFailure, run(t.Context(), &environment{out: full{}, err: &errs}, append([]string{"serve"}, freePorts...)))
+	assert.Equal(t, command.ExitFailure, cli.Run(t.Context(), &command.Env{Out: full{}, Err: &errs}, append([]string{"serve"}, freePorts...)))
 	assert.Contains(t, errs.String(), "no space left")
 }
 
@@ -560,13 +564,13 @@ func helpExamples(t *testing.T) (examples []string) {
 				examples = append(examples, words)
 			}
 		}
-		for _, c := range visibleCommands(cmd) {
+		for _, c := range command.Visible(cmd) {
 			if cmd.Name() != "completion" {
 				visit(c)
 			}
 		}
 	}
-	visit(rootCommand(new(environment)))
+	visit(cli.Root(new(command.Env)))
 	return examples
 }
 
@@ -592,7 +596,7 @@ func TestExamplesOfHelpTextsWork(t *testing.T) {
 			args := split(strings.ReplaceAll(words, "examples/", "../../examples/"))
 			if args[0] != "serve" || slices.Contains(args, "-print-config") {
 				got := call(t, "", args...)
-				assert.Equal(t, exitClean, got.code, got.err)
+				assert.Equal(t, command.ExitClean, got.code, got.err)
 				return
 			}
 			for flag := range slices.Chunk(freePorts, 2) { // the defaults are ports that may be taken
@@ -610,7 +614,7 @@ func TestExamplesOfHelpTextsWork(t *testing.T) {
 			if strings.Contains(words, "broker-b") {
 				p.ready("broker broker-b 0")
 			}
-			assert.Equal(t, exitClean, p.end(os.Interrupt))
+			assert.Equal(t, command.ExitClean, p.end(os.Interrupt))
 			if strings.Contains(words, "-failover") { // slaves may come before their master is ready for them
 				assert.NotContains(t, p.errs.String(), "ERROR")
 				return
@@ -637,22 +641,22 @@ func split(line string) (words []string) {
 // broker, which may be taken on this machine.
 func TestDefaultsAreThoseOfRocketMQ(t *testing.T) {
 	s := resolved(t)
-	assert.True(t, s.canBeEphemeral())
+	assert.True(t, s.CanBeEphemeral())
 	assert.Equal(t, pocketmq.ClusterConfig{
 		Name: "DefaultCluster", NameServerAddrs: []string{"127.0.0.1:9876"},
 		Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Addrs: []string{"127.0.0.1:10911"}, Config: pocketmq.BrokerConfig{MinFreeBytes: -1}}},
-	}, s.clusterConfig("", nil))
+	}, s.ClusterConfig("", nil))
 }
 
 // resolved returns the settings of a command line of serve.
-func resolved(t *testing.T, args ...string) *settings {
+func resolved(t *testing.T, args ...string) *conf.Settings {
 	t.Helper()
-	var f serveFlags
+	var f conf.Flags
 	cmd := new(cobra.Command)
 	cmd.SetContext(t.Context())
-	f.define(cmd)
-	require.NoError(t, cmd.ParseFlags(normalizeFlags(cmd, args)))
-	s, err := f.resolve(t.Context())
+	f.Define(cmd)
+	require.NoError(t, cmd.ParseFlags(cli.NormalizeFlags(cmd, args)))
+	s, err := f.Resolve(t.Context())
 	require.NoError(t, err)
 	return s
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/cli/command"
 )
 
 func limitOpenFiles() error {
@@ -39,6 +40,6 @@ func TestServeStoresWhileClientsHoldMoreConnectionsThanItHasFiles(t *testing.T) 
 		_, err := producer.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, 1<<20)})
 		require.NoError(t, err)
 	}
-	assert.Equal(t, exitClean, p.end(os.Interrupt))
+	assert.Equal(t, command.ExitClean, p.end(os.Interrupt))
 	assert.NotContains(t, p.errs.String(), "too many open files")
 }

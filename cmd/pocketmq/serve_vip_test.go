@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/cli/command"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -53,12 +54,12 @@ func TestServeOpensVIPChannelsOnlyOnPortsThatNoServerNeeds(t *testing.T) {
 	for addr, want := range map[string]string{at[1]: "a", at[2]: "b", at[3]: "b", at[4]: "c", at[6]: "d"} {
 		assert.Equal(t, want, brokerAt(t, addr), addr)
 	}
-	assert.Equal(t, exitClean, p.end(os.Interrupt))
+	assert.Equal(t, command.ExitClean, p.end(os.Interrupt))
 	assert.Regexp(t, `no VIP channel.*node=a/0.*`+at[0], p.errs.String())
 
 	p = start(t, "1", "serve", "-namesrv", at[0], "-group", "a@"+at[2], "-vip=false")
 	p.ready("namesrv")
 	p.ready("broker a 0")
 	assert.Empty(t, brokerAt(t, at[1]))
-	assert.Equal(t, exitClean, p.end(os.Interrupt))
+	assert.Equal(t, command.ExitClean, p.end(os.Interrupt))
 }

@@ -8,6 +8,9 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/assert"
+
+	"github.com/pocketmq/pocketmq/internal/cli"
+	"github.com/pocketmq/pocketmq/internal/cli/command"
 )
 
 func TestVersionSaysWhatThisProgramIs(t *testing.T) {
@@ -23,12 +26,12 @@ func TestVersionSaysWhatThisProgramIs(t *testing.T) {
 		"version v0.1.0 (revision abc, modified)": main("v0.1.0", revision, modified),
 		"version unknown":                         nil,
 	} {
-		assert.Equal(t, want+rest, versionText(info))
+		assert.Equal(t, want+rest, cli.VersionText(info))
 	}
 
 	for _, args := range [][]string{{"version"}, {"--version"}, {"-version"}} {
 		got := call(t, "", args...)
-		assert.Equal(t, exitClean, got.code, args)
+		assert.Equal(t, command.ExitClean, got.code, args)
 		assert.Contains(t, got.out, rest, args)
 		assert.Empty(t, got.err, args)
 	}
@@ -36,6 +39,6 @@ func TestVersionSaysWhatThisProgramIs(t *testing.T) {
 
 func TestVersionThatCannotBePrintedIsAnError(t *testing.T) {
 	var errs bytes.Buffer
-	assert.Equal(t, exitError, run(t.Context(), &environment{out: full{}, err: &errs}, []string{"version"}))
+	assert.Equal(t, command.ExitError, cli.Run(t.Context(), &command.Env{Out: full{}, Err: &errs}, []string{"version"}))
 	assert.Contains(t, errs.String(), "no space left")
 }

@@ -1,0 +1,302 @@
+package operate
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/cli/command"
+	"github.com/pocketmq/pocketmq/internal/cli/conf"
+	"github.com/pocketmq/pocketmq/internal/cli/format"
+	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/namespace"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+const clientExitCodes = `  0  success
+  1  a request failed; results of the brokers that responded are still printed
+  2  usage error`
+
+// completionTimeout keeps the shell responsive when the cluster is down.
+const completionTimeout = time.Second
+
+// ClientFlags are the flags of all commands that talk to a cluster.
+type ClientFlags struct {
+	Env  *command.Env
+	Side string // "from" or "to" in a command with two clusters; it prefixes flags and variables
+
+	NameServers          []string
+	cluster, Namespace   string
+	accessKey, secretKey string
+	Timeout              time.Duration
+	JSON                 bool
+
+	tls, insecure                         bool
+	caFile, certFile, keyFile, serverName string
+}
+
+// Define adds the flags to cmd and its subcommands.
+func (f *ClientFlags) Define(cmd *cobra.Command) *cobra.Command {
+	flags := cmd.PersistentFlags()
+	flags.SortFlags = false
+	f.DefineNameServers(flags, "namesrv", "n", "name server `ADDRS`, as a:9876;b:9876 (default: $NAMESRV_ADDR, or 127.0.0.1:9876)")
+	flags.BoolVar(&f.JSON, "json", false, "print JSON")
+	f.DefineAccess(flags)
+	DefineTimeout(flags, &f.Timeout)
+	f.DefineTLS(flags)
+	return cmd
+}
+
+// sided adds the side to the flags and environment variables in a text.
+func (f *ClientFlags) sided(text string) string {
+	if f.Side == "" {
+		return text
+	}
+	return strings.NewReplacer(
+		"--tls", "--"+f.Side+"-tls", "--access-key", "--"+f.Side+"-access-key", "--secret-key", "--"+f.Side+"-secret-key",
+		"-n or NAMESRV_ADDR", "--"+f.Side, "POCKETMQ_", "POCKETMQ_"+strings.ToUpper(f.Side)+"_",
+	).Replace(text)
+}
+
+// flagName adds the side to the name of a flag.
+func (f *ClientFlags) flagName(name string) string { return strings.TrimPrefix(f.Side+"-"+name, "-") }
+
+func (f *ClientFlags) DefineNameServers(flags *pflag.FlagSet, name, shorthand, usage string) {
+	flags.FuncP(name, shorthand, usage, func(text string) error {
+		list, err := format.ParseNameServers(text)
+		f.NameServers = append(f.NameServers, list...)
+		return err
+	})
+}
+
+func (f *ClientFlags) DefineAccess(flags *pflag.FlagSet) {
+	text := func(v *string, name, usage string) { flags.StringVar(v, f.flagName(name), "", f.sided(usage)) }
+	text(&f.cluster, "cluster", "use only the brokers of the cluster `NAME`")
+	text(&f.Namespace, "namespace", "`NAME` that prefixes topics and groups (default: $POCKETMQ_NAMESPACE)")
+	text(&f.accessKey, "access-key", "sign requests as the account `NAME` (default: $POCKETMQ_ACCESS_KEY)")
+	text(&f.secretKey, "secret-key", "the account's `SECRET`. Other users can see flags, so prefer $POCKETMQ_SECRET_KEY")
+}
+
+func DefineTimeout(flags *pflag.FlagSet, timeout *time.Duration) {
+	flags.Func("timeout", "`TIME` allowed for each request (default: 5s)", func(text string) (err error) {
+		*timeout, err = format.ParseDuration(text, time.Second)
+		return err
+	})
+}
+
+func (f *ClientFlags) DefineTLS(flags *pflag.FlagSet) {
+	text := func(v *string, name, usage string) { flags.StringVar(v, f.flagName(name), "", f.sided(usage)) }
+	flags.BoolVar(&f.tls, f.flagName("tls"), false, f.sided("connect with TLS; implied by the other --tls flags"))
+	text(&f.caFile, "tls-ca", "trust the CAs in the PEM `FILE` instead of the system's")
+	text(&f.certFile, "tls-cert", "present the client certificate in the PEM `FILE`")
+	text(&f.keyFile, "tls-key", "the PEM key `FILE` of --tls-cert")
+	text(&f.serverName, "tls-server-name", "`NAME` that the servers' certificates must have (default: the dialled host)")
+	flags.BoolVar(&f.insecure, f.flagName("tls-insecure"), false, "accept any server certificate, such as a self-signed one")
+}
+
+// action is the body of a command that talks to a cluster.
+type action func(ctx context.Context, s *Session, args []string) error
+
+// Command completes cmd: it runs act in a session, and completes its arguments in order.
+func (f *ClientFlags) Command(cmd *cobra.Command, act action, complete ...lister) *cobra.Command {
+	cmd.Flags().SortFlags = false
+	cmd.Annotations = map[string]string{command.ExitCodes: clientExitCodes}
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		s, err := f.Open(cmd.Context())
+		if err != nil {
+			return command.UsageError{Err: err}
+		}
+		defer s.Close()
+		return s.Explain(act(cmd.Context(), s, args))
+	}
+	cmd.ValidArgsFunction = func(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+		if len(args) >= len(complete) {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+		return f.Completion(complete[len(args)])(cmd, args, prefix)
+	}
+	return cmd
+}
+
+// lister returns the names of one kind that a cluster has.
+type lister func(s *Session, ctx context.Context) ([]string, error)
+
+func (f *ClientFlags) Completion(list lister) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, _ []string, prefix string) ([]string, cobra.ShellCompDirective) {
+		ctx, cancel := context.WithTimeout(cmd.Context(), completionTimeout)
+		defer cancel()
+		s, err := f.Open(ctx)
+		if err != nil {
+			return nil, cobra.ShellCompDirectiveNoFileComp
+		}
+		defer s.Close()
+		names, _ := list(s, ctx) // a shell has no place for errors
+		return slices.DeleteFunc(names, func(name string) bool {
+			return !strings.HasPrefix(name, prefix) || format.CheckName(name, "") != nil // shells evaluate completions
+		}), cobra.ShellCompDirectiveNoFileComp
+	}
+}
+
+// Session is one command's access to a cluster.
+type Session struct {
+	ClientFlags // with the environment's values and the defaults
+	transport   pocketmq.Transport
+	credentials acl.Credentials
+	Config      pocketmq.AdminConfig
+	admin       *pocketmq.Admin
+	Direct      *client.Client // for the queries that Admin lacks
+}
+
+// Open checks the flags. It contacts no server.
+func (f *ClientFlags) Open(ctx context.Context) (_ *Session, err error) {
+	vars := f.Env.Vars
+	s := &Session{ClientFlags: *f}
+	s.Timeout, s.Namespace = cmp.Or(f.Timeout, 5*time.Second), cmp.Or(f.Namespace, vars[f.sided("POCKETMQ_NAMESPACE")])
+	if s.NameServers == nil {
+		text := cmp.Or(strings.TrimSpace(vars["NAMESRV_ADDR"]), "127.0.0.1:9876")
+		if s.NameServers, err = format.ParseNameServers(text); err != nil {
+			return nil, fmt.Errorf("NAMESRV_ADDR=%s: %w", text, err)
+		}
+	}
+	accessKey, secretKey := cmp.Or(f.accessKey, vars[f.sided("POCKETMQ_ACCESS_KEY")]), cmp.Or(f.secretKey, vars[f.sided("POCKETMQ_SECRET_KEY")])
+	if (accessKey == "") != (secretKey == "") {
+		return nil, errors.New(f.sided("--access-key and --secret-key (POCKETMQ_ACCESS_KEY, POCKETMQ_SECRET_KEY) require each other"))
+	}
+	s.credentials = acl.NewCredentials(accessKey, secretKey)
+	dialTLS, err := f.tlsConfig()
+	if err != nil {
+		return nil, protocol.Tagged(f.sided(err.Error()), err)
+	}
+	if s.transport = f.Env.Transport; s.transport == nil {
+		s.transport = pocketmq.TCPWith(pocketmq.TCPConfig{DialTLS: dialTLS})
+	}
+	s.Config = pocketmq.AdminConfig{
+		NameServers: s.NameServers, Transport: s.transport, Credentials: s.credentials, Namespace: s.Namespace, Cluster: s.cluster, Timeout: s.Timeout,
+	}
+	if s.admin, err = pocketmq.NewAdmin(s.Config); err != nil {
+		return nil, err
+	}
+	if err := s.admin.Start(context.WithoutCancel(ctx)); err != nil {
+		return nil, err
+	}
+	s.Direct = client.New(client.Config{
+		Node: "pocketmq-cli", NameServers: s.NameServers, Logger: slog.New(slog.DiscardHandler),
+		Transport: namespace.Name(s.Namespace).Transport(access.Transport(s.transport, s.credentials, nil)),
+	})
+	s.Direct.Start()
+	return s, nil
+}
+
+// tlsConfig returns nil for plain connections.
+func (f *ClientFlags) tlsConfig() (cfg *tls.Config, err error) {
+	switch {
+	case !f.tls && !f.insecure && f.caFile+f.certFile+f.keyFile+f.serverName == "":
+		return nil, nil
+	case (f.certFile == "") != (f.keyFile == ""):
+		return nil, errors.New("--tls-cert and --tls-key require each other")
+	case f.insecure && f.caFile != "":
+		return nil, errors.New("--tls-insecure would ignore --tls-ca: use one of them")
+	}
+	cfg = &tls.Config{InsecureSkipVerify: f.insecure, ServerName: f.serverName}
+	if f.caFile != "" {
+		if cfg.RootCAs, err = conf.LoadCA(format.ExpandHome(f.caFile)); err != nil {
+			return nil, fmt.Errorf("--tls-ca: %w", err)
+		}
+	}
+	if f.certFile != "" {
+		cert, err := conf.LoadKeyPair(format.ExpandHome(f.certFile), format.ExpandHome(f.keyFile))
+		if err != nil {
+			return nil, fmt.Errorf("--tls-cert %s: %w", f.certFile, err)
+		}
+		cfg.Certificates = []tls.Certificate{cert}
+	}
+	return cfg, nil
+}
+
+// Close drops its errors: the command's work is done, and nothing is buffered.
+func (s *Session) Close() {
+	_ = s.Direct.Close()
+	_ = s.admin.Close()
+}
+
+// Explain adds the flag that remedies err, and marks mistakes in the arguments.
+func (s *Session) Explain(err error) error {
+	if err != nil { // the library names its own remedies
+		err = protocol.Tagged(strings.NewReplacer(
+			"create it with Admin.CreateTopic or ClusterConfig.Topics", "see pocketmq topic list",
+			"Create it with Admin.CreateTopic or ClusterConfig.Topics", "See pocketmq topic list",
+			"ProducerConfig.SendTimeout", "--timeout", "AdminConfig.Timeout", "--timeout",
+		).Replace(err.Error()), err)
+	}
+	switch {
+	case err == nil:
+	case strings.Contains(err.Error(), "tls: failed to verify certificate"): // route lookups keep only the text
+		return fmt.Errorf("%w; %s", err, s.sided("set --tls-ca, --tls-server-name or --tls-insecure"))
+	case errors.Is(err, pocketmq.ErrAccessDenied) && s.credentials.IsZero():
+		return fmt.Errorf("%w; %s", err, s.sided("set --access-key and --secret-key"))
+	case errors.Is(err, pocketmq.ErrIllegalName), errors.Is(err, pocketmq.ErrInvalidConfig):
+		return command.UsageError{Err: err}
+	case errors.Is(err, pocketmq.ErrUnreachable) && strings.Contains(err.Error(), s.NameServers[0]):
+		return fmt.Errorf("%w; %s", err, s.sided("check -n or NAMESRV_ADDR, and --tls if the server enforces it"))
+	}
+	return err
+}
+
+// Show prints v with --json, and otherwise the tables.
+func (s *Session) Show(v any, tables ...*format.Table) error {
+	if s.JSON {
+		return format.WriteJSON(s.Env.Out, v)
+	}
+	return format.WriteTables(s.Env.Out, tables...)
+}
+
+// done reports a change, such as "created" of "topic" orders.
+func (s *Session) done(change, kind, name string) error {
+	return s.Show(map[string]string{kind: name, "result": change}, format.NewTable("").Add(change+" "+kind+" "+name))
+}
+
+// BrokerGroups returns the broker groups of the chosen cluster, sorted.
+func (s *Session) BrokerGroups(ctx context.Context) ([]protocol.BrokerData, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
+	defer cancel()
+	groups, err := s.Direct.ClusterInfo(ctx)
+	groups = slices.DeleteFunc(slices.Clone(groups), func(g protocol.BrokerData) bool { return s.cluster != "" && g.Cluster != s.cluster })
+	if err == nil && len(groups) == 0 && s.cluster != "" {
+		err = fmt.Errorf("no broker of cluster %s is registered", s.cluster)
+	}
+	return groups, err
+}
+
+// Request sends q to the broker at addr.
+func Request[R any](ctx context.Context, s *Session, addr string, q protocol.RequestOf[R]) (*R, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.Timeout)
+	defer cancel()
+	r, err := client.Call(ctx, s.Direct, addr, q)
+	if err != nil {
+		return nil, fmt.Errorf("broker at %s: %w", addr, err)
+	}
+	return r, nil
+}
+
+// ReadableAddr returns the master's address, or else that of the first slave.
+func ReadableAddr(addrs map[int64]string) (addr string) {
+	lowest := int64(-1)
+	for id, a := range addrs {
+		if lowest < 0 || id < lowest {
+			lowest, addr = id, a
+		}
+	}
+	return addr
+}

@@ -1,0 +1,75 @@
+package serve
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"slices"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/contrib/grpcproxy"
+	"github.com/pocketmq/pocketmq/internal/cli/conf"
+)
+
+// grpcServer is a running gRPC endpoint. A nil one stands for none.
+type grpcServer struct {
+	server *grpcproxy.Server
+	addr   netip.AddrPort // for clients
+}
+
+// startGRPC serves c, or cfg.Remote. cfg holds what the flags do not.
+func startGRPC(ctx context.Context, g *conf.GRPCFlags, c *pocketmq.Cluster, cfg grpcproxy.Config, advertise netip.Addr) (*grpcServer, error) {
+	listener, err := net.Listen("tcp", g.Addr.String())
+	if err != nil {
+		return nil, fmt.Errorf("-grpc %v: %w; choose another address, or port 0", g.Addr, err)
+	}
+	cfg.Listener, cfg.Strict = listener, g.Strict
+	server, err := grpcproxy.Start(context.WithoutCancel(ctx), c, cfg)
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("-grpc %v: %w", g.Addr, err), listener.Close())
+	}
+	host := g.Addr.Addr()
+	if host.IsUnspecified() {
+		host = cmp.Or(advertise, host)
+	}
+	return &grpcServer{server, netip.AddrPortFrom(host, listener.Addr().(*net.TCPAddr).AddrPort().Port())}, nil
+}
+
+// grpcConfig gives the endpoint the servers' TLS and, without a Cluster, what that would tell it.
+func grpcConfig(s *conf.Settings, run *Servers, log *slog.Logger) grpcproxy.Config {
+	cfg := grpcproxy.Config{TLS: s.TCP.TLS, ServerTLS: s.TCP.ServerTLS}
+	if run.cluster != nil {
+		return cfg
+	}
+	cfg.Logger = log
+	cfg.Remote = &grpcproxy.Remote{NameServers: run.nameServerAddrs(), Transport: run.transport, ACL: s.ACL}
+	cfg.Remote.Strict = slices.ContainsFunc(s.Brokers, func(b *conf.BrokerSpec) bool { return b.Config.Strict })
+	if s.ACL != nil {
+		cfg.Remote.Credentials = s.Process.Credentials
+	}
+	for _, b := range s.Brokers {
+		cfg.MaxMessageSize, cfg.Remote.Timings = max(cfg.MaxMessageSize, cmp.Or(b.Config.MaxMessageSize, 4<<20)), b.Config.Timings
+		if len(b.Config.NameServers) > 0 {
+			cfg.Remote.NameServers = b.Config.NameServers
+		}
+	}
+	return cfg
+}
+
+func (e *grpcServer) readyLine() string {
+	if e == nil {
+		return ""
+	}
+	return "grpc " + e.addr.String() + " ready\n"
+}
+
+func (e *grpcServer) close() error {
+	if e == nil {
+		return nil
+	}
+	return e.server.Close()
+}

@@ -1,0 +1,321 @@
+package serve
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"net"
+	"net/netip"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/contrib/console"
+	"github.com/pocketmq/pocketmq/internal/cli/command"
+	"github.com/pocketmq/pocketmq/internal/cli/conf"
+	"github.com/pocketmq/pocketmq/internal/cli/format"
+	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/datadir"
+	"github.com/pocketmq/pocketmq/internal/neterr"
+	"github.com/pocketmq/pocketmq/store"
+)
+
+const serveHelp = `Runs name servers and brokers over TCP for RocketMQ clients.
+
+When all servers are ready, it prints one line for each to standard output:
+name servers first, then brokers by group. Broker 0 is the initial master.
+
+  namesrv ADDR ready
+  broker NAME ID ADDR ready
+  grpc ADDR ready             (with -grpc)
+  http ADDR ready             (with -http)
+
+Give clients a name server's address, and gRPC clients that of -grpc. SIGINT,
+SIGTERM or SIGHUP shuts the servers down. A second signal exits without waiting
+for files to close.
+
+Each -c file describes one name server or broker in RocketMQ's properties format.
+-namesrv and -group add servers to those of the files. Other flags override the
+files' keys, except that -dir holds only the servers without a path of their own.
+-local runs files that were written for containers or other machines. A broker
+is ready once a name server has accepted it.
+
+ADDR is HOST:PORT. Port 0 picks a free port. An empty HOST means all interfaces.
+Without -acl there is no authentication: listen only on a trusted interface.`
+
+const serveExamples = `  pocketmq serve
+  pocketmq serve -dir ./data -topic orders:8
+  pocketmq serve -namesrv 127.0.0.1:0 -group broker-a -group broker-b
+  pocketmq serve -levels "1s 2s 3s"
+  pocketmq serve -group broker-a:2@127.0.0.1:10911 -replication sync -failover
+  pocketmq serve -namesrv :9876 -group broker-a@:10911 -advertise 127.0.0.1
+  pocketmq serve -c examples/conf/2m-2s-sync -print-config
+
+The first suits most tests. The third uses free ports, shown in the ready lines.
+The fifth keeps three copies of each message. The sixth is for a container that
+publishes ports 9876 and 10911 under the same numbers.`
+
+const serveExitCodes = `  0  stopped by a signal, or by -exit-with-stdin
+  1  failed to start or to close its files
+  2  usage error, or an invalid config file`
+
+func Command(env *command.Env) *cobra.Command {
+	var f conf.Flags
+	var withStdin bool
+	cmd := &cobra.Command{
+		Use: "serve", Short: "run name servers and brokers for RocketMQ clients", Long: serveHelp, Example: serveExamples,
+		Annotations: map[string]string{command.ExitCodes: serveExitCodes},
+		Args:        command.WantArgs(), ValidArgsFunction: cobra.NoFileCompletions,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if withStdin {
+				defer removeKitDir()
+				return runServe(untilEOF(cmd.Context(), env.In), &f, env)
+			}
+			return runServe(cmd.Context(), &f, env)
+		},
+	}
+	f.Define(cmd)
+	cmd.Flags().BoolVar(&withStdin, "exit-with-stdin", false, "shut down at the end of standard input. A parent that holds a pipe to it ends the servers with itself, even if it is killed")
+	return cmd
+}
+
+// removeKitDir removes the temporary directory that a test kit made for this process, if it is
+// empty. A kit whose process is killed cannot.
+func removeKitDir() {
+	if dir := os.TempDir(); strings.HasPrefix(filepath.Base(dir), "pocketmq-kit-") {
+		_ = os.Remove(dir) // the kit may have been first
+	}
+}
+
+// untilEOF returns a context that also ends with in. A read cannot be interrupted, so its
+// goroutine may last as long as the process.
+func untilEOF(ctx context.Context, in io.Reader) context.Context {
+	signal.Ignore(syscall.SIGPIPE) // a log line to a dead parent would end the process before its cleanup
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		defer cancel()
+		_, _ = io.Copy(io.Discard, in) // an error also ends the input
+	}()
+	return ctx
+}
+
+// runServe serves until ctx ends.
+func runServe(ctx context.Context, f *conf.Flags, env *command.Env) error {
+	if err := cmp.Or(f.HTTP.Resolve(env), f.GRPC.Check()); err != nil {
+		return command.UsageError{Err: err}
+	}
+	s, err := f.Resolve(ctx)
+	if err != nil {
+		return command.UsageError{Err: errors.New(format.HostNamesOf(ctx).Restore(err.Error()))}
+	}
+	note := func(text string, args ...any) {
+		fmt.Fprintf(env.Err, "pocketmq serve: %s\n", format.Plain(fmt.Sprintf(text, args...)))
+	}
+	for _, text := range s.Notes {
+		note("%s", text)
+	}
+	if len(s.Ignored) > 0 {
+		note("ignoring keys that PocketMQ does not have: %s", clip.To(strings.Join(s.Ignored, ", "), 16<<10))
+	}
+	if slices.ContainsFunc(s.Brokers, func(b *conf.BrokerSpec) bool { return b.FileSizeLowered }) {
+		note("mappedFileSizeCommitLog is lowered to %s: PocketMQ keeps the newest log file in memory", format.Size(conf.MaxLogFileSize))
+	}
+	if f.PrintConfig {
+		return s.PrintConfig(ctx, env.Out)
+	}
+	level := new(slog.LevelVar)
+	level.Set(f.Log)
+	log := slog.New(slog.NewTextHandler(env.Err, &slog.HandlerOptions{Level: level}))
+	var events console.Events
+	if f.HTTP.Addr.IsValid() {
+		s.OnEvent = events.Record
+	}
+	s.TCP.VIPChannel = f.VIP
+	release := holdPorts(f.GRPC.Addr, f.HTTP.Addr)
+	run, err := startServers(ctx, s, log)
+	release()
+	if err != nil {
+		if ctx.Err() != nil { // the signal came early, and nothing is left
+			return nil
+		}
+		return explain(s, err)
+	}
+	if f.Log > slog.LevelWarn && run.cluster != nil { // otherwise the log has them
+		for _, u := range run.cluster.Status().Unconfigured {
+			note("%s holds broker %d of group %s, which is not served: name it with -group, or remove the directory", u.Dir, u.ID, u.Group)
+		}
+	}
+	WarnOfSettings(s, run, note)
+	if err := run.awaitRegistration(ctx, note); err != nil {
+		if ctx.Err() != nil {
+			err = nil
+		}
+		return errors.Join(err, run.stop(context.WithoutCancel(ctx)))
+	}
+	var grpc *grpcServer
+	if f.GRPC.Addr.IsValid() {
+		grpc, err = startGRPC(ctx, &f.GRPC, run.cluster, grpcConfig(s, run, log), s.Advertise)
+	}
+	var web *webServer
+	if err == nil && f.HTTP.Addr.IsValid() {
+		if s.AllTemporary() {
+			ctx = datadir.WithTemporary(ctx)
+		}
+		web, err = startHTTP(ctx, &f.HTTP, run.cluster, console.Config{Events: &events}, log)
+	}
+	if err == nil {
+		_, err = io.WriteString(env.Out, readyLines(advertisedAddr(s, run.nameServerAddrs()), run.allBrokers(), grpc, web))
+	}
+	if err == nil {
+		err = web.wait(ctx)
+	}
+	web.close()
+	if f.Log == slog.LevelWarn { // servers losing each other is expected now
+		level.Set(slog.LevelError)
+	}
+	return errors.Join(err, grpc.close(), run.stop(context.WithoutCancel(ctx)))
+}
+
+// WarnOfSettings reports what the ready lines would hide.
+func WarnOfSettings(s *conf.Settings, run *Servers, note func(format string, args ...any)) {
+	var temporary, remote []string
+	for i, b := range run.allBrokers() {
+		spec := s.Brokers[i]
+		if status := b.Status(); errors.Is(status.Err, pocketmq.ErrDiskFull) {
+			note("broker %s %d stores nothing while the disk of %s has less than %s free: %s", b.Name(), b.ID(), b.Dir(), format.Size(cmp.Or(spec.Config.MinFreeBytes, conf.DefaultMinFree)), diskRemedy)
+		}
+		if spec.FromFile && spec.Config.Dir == "" && s.Process.Dir == "" && !s.Local {
+			temporary = append(temporary, spec.Origin)
+		}
+		if len(s.NameServers) == 0 {
+			remote = append(remote, spec.Config.NameServers...)
+		}
+	}
+	for _, b := range s.Brokers {
+		if b.Advertise.IsValid() && !s.AdvertiseFlag && isForeign(b.Advertise) {
+			note("%s: brokerIP1=%v is not an address of this machine, so clients reach the broker only if it is forwarded here; otherwise %s", b.Origin, b.Advertise, conf.LocalRemedy)
+		}
+	}
+	if temporary != nil {
+		note("data is deleted on exit: add -dir, or set storePathRootDir in %s", strings.Join(temporary, ", "))
+	}
+	if s.Local && s.AllTemporary() {
+		note("data is deleted on exit: add -dir")
+	}
+	if slices.Sort(remote); remote != nil {
+		note("no name server runs in this process; the brokers register with %s", strings.Join(slices.Compact(remote), ";"))
+	}
+}
+
+// isForeign reports whether host is known to belong to no interface of this machine.
+func isForeign(host netip.Addr) bool {
+	own, err := net.InterfaceAddrs()
+	return err == nil && !host.IsLoopback() && !slices.ContainsFunc(own, func(a net.Addr) bool {
+		n, ok := a.(*net.IPNet)
+		return ok && n.IP.Equal(host.AsSlice())
+	})
+}
+
+const diskRemedy = "free some space, or lower -min-free"
+
+// holdPorts keeps VIP channels off the addresses of servers that start after the brokers. Such a
+// server reports an address that cannot be used.
+func holdPorts(addrs ...netip.AddrPort) (release func()) {
+	var held []net.Listener
+	for _, addr := range addrs {
+		if addr.Port() == 0 {
+			continue
+		}
+		if ln, err := net.Listen("tcp", addr.String()); err == nil {
+			held = append(held, ln)
+		}
+	}
+	return func() {
+		for _, ln := range held {
+			_ = ln.Close() // it has accepted nothing
+		}
+	}
+}
+
+// advertisedAddr changes the name servers' addresses to those that clients dial.
+func advertisedAddr(s *conf.Settings, addrs []string) []string {
+	for i, addr := range addrs {
+		if at, err := netip.ParseAddrPort(addr); err == nil && s.Advertise.IsValid() && s.NameServers[i].Host.IsUnspecified() {
+			addrs[i] = netip.AddrPortFrom(s.Advertise, at.Port()).String()
+		}
+	}
+	return addrs
+}
+
+func readyLines(nameServers []string, brokers []*pocketmq.Broker, grpc *grpcServer, web *webServer) string {
+	var lines strings.Builder
+	for _, addr := range nameServers {
+		fmt.Fprintf(&lines, "namesrv %s ready\n", addr)
+	}
+	for _, b := range brokers {
+		fmt.Fprintf(&lines, "broker %s %d %s ready\n", b.Name(), b.ID(), b.Addr())
+	}
+	return lines.String() + grpc.readyLine() + web.readyLine()
+}
+
+// explain names the flag or key behind an error of the start, and the remedy.
+func explain(s *conf.Settings, err error) error {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "listen" && op.Addr != nil {
+		origin := s.Listens.OriginOf(op.Addr.String())
+		if neterr.IsForeignAddr(err) {
+			return fmt.Errorf("%s: %v; listen on an address of this machine, and set the address for clients with -advertise%s", origin, op, localHint(s))
+		}
+		return fmt.Errorf("%s: %v; stop the process that uses it, or choose another address or port 0", origin, op)
+	}
+	origin := dirOrigin(s, err)
+	for _, kind := range []error{store.ErrInUse, store.ErrForeign, store.ErrNewerFormat, store.ErrNotAStore} {
+		if origin != "" && errors.Is(err, kind) {
+			return fmt.Errorf("%s: %w", origin, err)
+		}
+	}
+	switch path, ok := errors.AsType[*fs.PathError](err); {
+	case errors.Is(err, pocketmq.ErrInvalidConfig):
+		return command.ExitStatus{Code: command.ExitUsage, Err: err}
+	case errors.Is(err, pocketmq.ErrDiskFull):
+		return fmt.Errorf("%w; %s", err, diskRemedy)
+	case errors.Is(err, pocketmq.ErrFenced): // it names the remedy
+	case ok && origin != "":
+		return fmt.Errorf("%s: %w; choose a writable directory%s", origin, path, localHint(s))
+	}
+	return err
+}
+
+// localHint suggests -local for an error that a file's host or path may have caused.
+func localHint(s *conf.Settings) string {
+	if s.Local || !slices.ContainsFunc(s.Brokers, func(b *conf.BrokerSpec) bool { return b.FromFile }) {
+		return ""
+	}
+	return "; or " + conf.LocalRemedy
+}
+
+// dirOrigin returns the key or flag that chose the directory which err is about, or "".
+func dirOrigin(s *conf.Settings, err error) string {
+	var best *conf.BrokerSpec // the longest match: one path may begin with another
+	for _, b := range s.Brokers {
+		if dir := b.Config.Dir; dir != "" && strings.Contains(err.Error(), filepath.Clean(dir)) && (best == nil || len(dir) > len(best.Config.Dir)) {
+			best = b
+		}
+	}
+	switch {
+	case best != nil:
+		return fmt.Sprintf("%s: storePathRootDir=%s", best.Origin, best.Config.Dir)
+	case s.Process.Dir != "":
+		return "-dir " + s.Process.Dir
+	}
+	return ""
+}

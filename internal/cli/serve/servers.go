@@ -1,0 +1,175 @@
+package serve
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/cli/conf"
+	"github.com/pocketmq/pocketmq/internal/datadir"
+	"github.com/pocketmq/pocketmq/internal/vfs"
+)
+
+const (
+	// shutdownLimit limits how long brokers finish sends in flight and unregister.
+	shutdownLimit = 3 * time.Second
+	// joinLimit limits the wait for slaves whose master is in the same process. They find
+	// it through a name server, which may be down.
+	joinLimit = 5 * time.Second
+	joinPoll  = 5 * time.Millisecond
+)
+
+// Servers are what serve has started: a Cluster, or servers of their own.
+type Servers struct {
+	cluster     *pocketmq.Cluster
+	nameServers []*pocketmq.NameServer
+	brokers     []*pocketmq.Broker
+	watches     []*registrationWatch // of brokers
+	transport   pocketmq.Transport
+	tempDir     string // removed by stop
+}
+
+// startServers starts all servers. After an error none is left running.
+func startServers(ctx context.Context, s *conf.Settings, log *slog.Logger) (_ *Servers, err error) {
+	run := new(Servers)
+	defer func() {
+		if err != nil {
+			_ = run.stop(context.WithoutCancel(ctx)) // the start's error matters more
+		}
+	}()
+	if s.Process.Dir == "" && !s.CanBeEphemeral() {
+		if run.tempDir, err = os.MkdirTemp("", "pocketmq-"); err != nil {
+			return nil, err
+		}
+	}
+	dir, transport := cmp.Or(s.Process.Dir, run.tempDir), pocketmq.TCPWith(s.TCP)
+	if s.Advertise.IsValid() {
+		transport = &ThroughLoopback{Transport: transport, remoteSlaves: !s.AsCluster}
+	}
+	if run.transport = transport; !s.AsCluster {
+		return run, run.startEach(ctx, s, dir, transport, log)
+	}
+	cfg := s.ClusterConfig(dir, transport)
+	cfg.Logger, cfg.OnEvent = log, s.OnEvent
+	run.cluster, err = pocketmq.StartCluster(ctx, cfg)
+	return run, err
+}
+
+// startEach starts the servers one by one, with the directories of a Cluster.
+func (run *Servers) startEach(ctx context.Context, s *conf.Settings, dir string, t pocketmq.Transport, log *slog.Logger) error {
+	for i, n := range s.NameServers {
+		name := fmt.Sprintf("ns-%d", i)
+		cfg := pocketmq.NameServerConfig{
+			Name: name, Addr: n.Addr().String(), Dir: datadir.NameServer(dir, name), NotifyMinBrokerID: n.Notify,
+			Transport: t, ACL: s.ACL, Credentials: s.Process.Credentials, Timings: pocketmq.Timings{BrokerScan: n.Scan}, Logger: log,
+		}
+		if n.KVConfig != "" {
+			cfg.Dir = filepath.Dir(n.KVConfig)
+		}
+		server, err := pocketmq.NewNameServer(cfg)
+		if err == nil {
+			err = server.Start(ctx)
+		}
+		if err != nil {
+			return err
+		}
+		run.nameServers = append(run.nameServers, server)
+	}
+	for _, b := range s.Brokers {
+		registration := &registrationWatch{Transport: t}
+		cfg := b.OwnConfig(datadir.Broker(dir, b.Config.Name, b.Config.ID), run.nameServerAddrs(), registration)
+		cfg.ACL, cfg.Credentials, cfg.Logger = s.ACL, s.Process.Credentials, log
+		broker, err := pocketmq.NewBroker(cfg)
+		if err == nil {
+			err = broker.Start(ctx)
+		}
+		if err != nil {
+			return err
+		}
+		run.brokers, run.watches = append(run.brokers, broker), append(run.watches, registration)
+		if err := registration.refusal(broker); err != nil {
+			return err
+		}
+	}
+	for limit := time.Now().Add(joinLimit); !run.slavesJoined() && time.Now().Before(limit); {
+		select {
+		case <-time.After(joinPoll):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+// slavesJoined reports whether each master can count on its slaves in this process.
+func (run *Servers) slavesJoined() bool {
+	for _, slave := range run.brokers {
+		i := slices.IndexFunc(run.brokers, func(b *pocketmq.Broker) bool { return b.Name() == slave.Name() && b.ID() == 0 })
+		if slave.ID() != 0 && i >= 0 && !slices.ContainsFunc(run.brokers[i].Status().Slaves, func(s pocketmq.SlaveStatus) bool {
+			return s.ID == slave.ID() && s.Connected && (s.InSync || s.LagMessages > 0)
+		}) {
+			return false
+		}
+	}
+	return true
+}
+
+func (run *Servers) nameServerAddrs() (addrs []string) {
+	if run.cluster != nil {
+		return run.cluster.NameServerAddrs()
+	}
+	for _, n := range run.nameServers {
+		addrs = append(addrs, n.Addr())
+	}
+	return addrs
+}
+
+// allBrokers returns a new slice, in the order of settings.brokers.
+func (run *Servers) allBrokers() []*pocketmq.Broker {
+	if run.cluster != nil {
+		return slices.Collect(run.cluster.Brokers())
+	}
+	return slices.Clone(run.brokers)
+}
+
+// stop shuts the brokers down, then the name servers. Masters go before their slaves, for
+// which sends in flight may wait. A group with failover then has another master, which
+// goes next.
+func (run *Servers) stop(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, shutdownLimit)
+	defer cancel()
+	left := run.allBrokers()
+	var errs []error
+	for len(left) > 0 {
+		next := slices.DeleteFunc(slices.Clone(left), func(b *pocketmq.Broker) bool { return b.Role() != pocketmq.RoleMaster })
+		if len(next) == 0 {
+			next = left
+		}
+		left = slices.DeleteFunc(slices.Clone(left), func(b *pocketmq.Broker) bool { return slices.Contains(next, b) })
+		each := make([]error, len(next))
+		var ending sync.WaitGroup
+		for i, b := range next {
+			ending.Go(func() { each[i] = b.Shutdown(ctx) })
+		}
+		ending.Wait()
+		errs = append(errs, each...)
+	}
+	if run.cluster != nil {
+		errs = append(errs, run.cluster.Close())
+	}
+	for _, n := range run.nameServers {
+		errs = append(errs, n.Close())
+	}
+	if run.tempDir != "" {
+		errs = append(errs, vfs.RemoveAll(run.tempDir))
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,2 @@
+// Package transfer has the commands backup, migrate, export and import.
+package transfer
