@@ -9,8 +9,8 @@ import (
 
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/admin"
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -85,7 +85,7 @@ func (a *Admin) withTimeout(ctx context.Context, what string, f func(context.Con
 	defer cancel()
 	err := f(within)
 	if err == nil || errors.Is(err, ErrInvalidConfig) || errors.Is(err, ErrIllegalName) || errors.Is(err, ErrNoRoute) {
-		return clip.Error(err) // already names the subject
+		return truncate.Error(err) // already names the subject
 	}
 	text, kinds := what+": "+err.Error(), []error{err}
 	switch {
@@ -98,7 +98,7 @@ func (a *Admin) withTimeout(ctx context.Context, what string, f func(context.Con
 		text += fmt.Sprintf(" (AdminConfig.Timeout is %v)", a.cfg.Timeout)
 		kinds = append(kinds, ErrTimeout)
 	}
-	return protocol.Tagged(clip.Message(text), kinds...)
+	return protocol.Tagged(truncate.Message(text), kinds...)
 }
 
 // resultWithin is Admin.withTimeout for a function with a result, which may accompany an error.

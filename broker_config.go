@@ -13,7 +13,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -69,7 +69,7 @@ func (cfg BrokerConfig) withDefaults(p *configErrors) BrokerConfig {
 	cfg.EnabledKeys = slices.Clone(cfg.EnabledKeys)
 	for _, key := range cfg.EnabledKeys {
 		if !slices.Contains(apache.Keys(), key) {
-			p.add("EnabledKeys has %q, but may have only %s", clip.Name(key), strings.Join(apache.Keys(), ", "))
+			p.add("EnabledKeys has %q, but may have only %s", truncate.Name(key), strings.Join(apache.Keys(), ", "))
 		}
 	}
 	return cfg
@@ -175,7 +175,7 @@ func checkAdvertised(p *configErrors, field, addr string) string {
 	}
 	switch {
 	case err != nil:
-		p.add("%s %q is not an IP literal with an optional port, which message IDs require", field, clip.Name(addr))
+		p.add("%s %q is not an IP literal with an optional port, which message IDs require", field, truncate.Name(addr))
 		return ""
 	case at.Addr().IsUnspecified():
 		p.add("%s %q is a wildcard, which clients cannot dial: give an address of this machine", field, addr)
@@ -190,7 +190,7 @@ func checkName(p *configErrors, field, name string) {
 	case name == "":
 		p.add("%s is empty", field)
 	case message.ValidateTopic(name) != nil:
-		p.add("%s %q must be at most %d characters of a-z A-Z 0-9 _ - %% |", field, clip.Name(name), message.MaxTopicLength)
+		p.add("%s %q must be at most %d characters of a-z A-Z 0-9 _ - %% |", field, truncate.Name(name), message.MaxTopicLength)
 		p.kinds = append(p.kinds, ErrIllegalName)
 	}
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/client"
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/namespace"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/remoting"
 )
@@ -27,7 +27,7 @@ func newIdentity(t Transport, clientIP, instance string) client.Identity {
 // checkIdentity checks a client's group and its optional address and instance name.
 func checkIdentity(p *configErrors, group, clientIP, instance string) {
 	if ip, err := netip.ParseAddr(clientIP); clientIP != "" && (err != nil || ip.Zone() != "") {
-		p.add("ClientIP %q is not an IP literal without a port or zone", clip.Name(clientIP))
+		p.add("ClientIP %q is not an IP literal without a port or zone", truncate.Name(clientIP))
 	}
 	p.check("Group", message.ValidateGroup(group))
 	if strings.ContainsFunc(instance, func(r rune) bool { return r < 0x21 || r == 0x7f }) {

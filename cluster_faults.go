@@ -9,9 +9,9 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker"
 	"github.com/pocketmq/pocketmq/internal/controller"
+	"github.com/pocketmq/pocketmq/internal/faulttarget"
 	"github.com/pocketmq/pocketmq/internal/inject"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/target"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -65,7 +65,7 @@ func (c *Cluster) findUnmatched(forget bool) error {
 	var found []string
 	add := func(what string, targets, nodes []string) {
 		for _, t := range targets {
-			if !slices.ContainsFunc(nodes, func(n string) bool { return target.Matches(t, n) }) {
+			if !slices.ContainsFunc(nodes, func(n string) bool { return faulttarget.Matches(t, n) }) {
 				found = append(found, fmt.Sprintf(what, t))
 			}
 		}

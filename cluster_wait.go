@@ -11,7 +11,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
-	"github.com/pocketmq/pocketmq/internal/settle"
+	"github.com/pocketmq/pocketmq/internal/clusterwait"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -37,7 +37,7 @@ func (c *Cluster) WaitConsumed(ctx context.Context, group string) error {
 			}
 			return lag, err
 		}
-		return settle.WithTrouble(settle.WaitConsumed(ctx, c.masters, total, group), c.log, group)
+		return clusterwait.WithTrouble(clusterwait.WaitConsumed(ctx, c.masters, total, group), c.log, group)
 	})
 }
 
@@ -75,7 +75,7 @@ func (c *Cluster) FastForwardAndReport(ctx context.Context, d time.Duration) (st
 		return nil, protocol.Tagged(fmt.Sprintf("fast-forward by %v: the duration must not be negative", d), ErrInvalidConfig)
 	}
 	err = c.whileOpen(ctx, func(ctx context.Context) error {
-		reasons, err := settle.FastForward(ctx, c.masters, c.announceConsumers, min(d, maxInterval))
+		reasons, err := clusterwait.FastForward(ctx, c.masters, c.announceConsumers, min(d, maxInterval))
 		for _, group := range slices.Sorted(maps.Keys(reasons)) {
 			c.log.Warn("a fast-forward stopped waiting for a consumer group", "group", group, "reason", reasons[group])
 			stalled = append(stalled, StalledGroup{group, reasons[group]})
@@ -108,7 +108,7 @@ func (c *Cluster) Scheduled(ctx context.Context) iter.Seq2[ScheduledMessage, err
 			if err != nil {
 				return err
 			}
-			for s, err := range settle.Scheduled(ctx, masters) {
+			for s, err := range clusterwait.Scheduled(ctx, masters) {
 				m := ScheduledMessage{Due: s.Due}
 				if err == nil {
 					m.MessageExt, err = codec.DecodeExt(s.Record, s.Broker, "")

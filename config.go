@@ -13,7 +13,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/ha"
 	"github.com/pocketmq/pocketmq/internal/abspath"
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -40,7 +40,7 @@ type configErrors struct {
 }
 
 func (p *configErrors) add(format string, args ...any) {
-	p.list = append(p.list, clip.Message(fmt.Sprintf(format, args...)))
+	p.list = append(p.list, truncate.Message(fmt.Sprintf(format, args...)))
 }
 
 // check adds err under a field's name and keeps its sentinel.
@@ -83,7 +83,7 @@ func checkAddr(p *configErrors, field, addr string) {
 		return
 	}
 	if _, err := netip.ParseAddrPort(addr); err != nil {
-		p.add("%s %q is not host:port with an IP literal", field, clip.Name(addr))
+		p.add("%s %q is not host:port with an IP literal", field, truncate.Name(addr))
 	}
 }
 
@@ -110,7 +110,7 @@ func checkNameServers(p *configErrors, addrs []string) []string {
 			host, port, err := net.SplitHostPort(a)
 			n, bad := strconv.ParseUint(port, 10, 16)
 			if err != nil || bad != nil || n == 0 || host == "" || strings.ContainsAny(host, " /@") {
-				p.add("NameServers %q is not host:port", clip.Name(a))
+				p.add("NameServers %q is not host:port", truncate.Name(a))
 				continue
 			}
 			out = append(out, a)

@@ -11,10 +11,10 @@ import (
 
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/fault"
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/clusterwait"
 	"github.com/pocketmq/pocketmq/internal/inject"
 	"github.com/pocketmq/pocketmq/internal/produce"
-	"github.com/pocketmq/pocketmq/internal/settle"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -185,7 +185,7 @@ func newProducer(cfg ProducerConfig, events *emitter, faults *inject.Faults) (*P
 	}
 	id := newIdentity(cfg.Transport, cfg.ClientIP, cfg.InstanceName)
 	log := loggerOf(cfg.Logger, "client", id.ID, "group", cfg.Group)
-	shares := overWire(cfg.Transport) || networkOf(cfg.Transport) != nil && !settle.InBubble() // in memory, sharing would shift virtual times
+	shares := overWire(cfg.Transport) || networkOf(cfg.Transport) != nil && !clusterwait.InBubble() // in memory, sharing would shift virtual times
 	pr := new(Producer)
 	pr.impl.Init(produce.Config{
 		Group: cfg.Group, Keys: id.UniqKeys(), Client: clientConfig(id.ID, cfg.NameServers, clientTransport(cfg.Transport, cfg.Credentials, cfg.Namespace), cfg.Timings.withDefaults(), log),
@@ -271,7 +271,7 @@ func (p *Producer) Send(ctx context.Context, m *Message) (*SendResult, error) {
 // ErrIllegalMessage.
 func (p *Producer) SendTo(ctx context.Context, q MessageQueue, m *Message) (*SendResult, error) {
 	if m != nil && q.Topic != m.Topic {
-		return nil, fmt.Errorf("%w: queue %v does not belong to the message's topic %q", ErrIllegalMessage, q, clip.Name(m.Topic))
+		return nil, fmt.Errorf("%w: queue %v does not belong to the message's topic %q", ErrIllegalMessage, q, truncate.Name(m.Topic))
 	}
 	return sendResult(p.impl.Send(ctx, m, produce.Target{Queue: &q}))
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/pocketmq/pocketmq/internal/addrpattern"
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -93,7 +93,7 @@ func (c *Config) Validate() error {
 	if problems == nil {
 		return nil
 	}
-	return errors.New(clip.Message(strings.Join(problems, "; ")))
+	return errors.New(truncate.Message(strings.Join(problems, "; ")))
 }
 
 // label is the access key up to its first space: in a misindented file, the secret follows.

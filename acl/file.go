@@ -13,7 +13,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/pocketmq/pocketmq/internal/addrpattern"
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 )
 
 // Limits of a file, and of its expandedSize.
@@ -24,7 +24,7 @@ const (
 
 // Load reads a file in the format of RocketMQ's plain_acl.yml; see Parse.
 func Load(path string) (*Config, error) {
-	data, err := clip.ReadFile(path, maxFileMiB, "a plain_acl.yml")
+	data, err := truncate.ReadFile(path, maxFileMiB, "a plain_acl.yml")
 	if err != nil {
 		return nil, fmt.Errorf("read ACL file: %w", err)
 	}
@@ -56,7 +56,7 @@ func Parse(data []byte) (*Config, error) {
 			return err
 		}),
 	}); err != nil {
-		return nil, clip.Error(err)
+		return nil, truncate.Error(err)
 	}
 	if err := c.Validate(); err != nil {
 		return nil, err
@@ -97,7 +97,7 @@ func document(data []byte) (*yaml.Node, error) {
 		case err == io.EOF:
 			return root, nil
 		case err != nil:
-			return nil, clip.Error(syntaxError(err, string(data)))
+			return nil, truncate.Error(syntaxError(err, string(data)))
 		case isNull(doc.Content[0]):
 		case root != nil:
 			return nil, lineError(&doc, "a second YAML document begins: merge it into the first")

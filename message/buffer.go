@@ -3,7 +3,7 @@ package message
 import (
 	"slices"
 
-	"github.com/pocketmq/pocketmq/internal/reuse"
+	"github.com/pocketmq/pocketmq/internal/bufpool"
 )
 
 // textChunk is the size of the allocations that the strings of an ExtBuffer's messages share.
@@ -63,7 +63,7 @@ func (b *ExtBuffer) Decode(c *Codec, rec []byte, brokerName, topic string) (*Ext
 // their bodies with 0xDB.
 func (b *ExtBuffer) Reset() {
 	for _, e := range b.exts[:b.used] {
-		reuse.Poison(e.body)
+		bufpool.Poison(e.body)
 		clear(e.properties)
 		e.keyedExt, e.body = keyedExt{}, nil
 	}

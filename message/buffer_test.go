@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/pocketmq/pocketmq/internal/reuse"
+	"github.com/pocketmq/pocketmq/internal/bufpool"
 )
 
 func TestExtBufferDecodesLikeDecodeExt(t *testing.T) {
@@ -53,7 +53,7 @@ func TestExtBufferDecodesLikeDecodeExt(t *testing.T) {
 		got[0].Properties, got[0].Body = foreign, []byte("replaced")
 		b.Reset()
 		assert.Zero(t, *got[0])
-		if reuse.Poisons {
+		if bufpool.Poisons {
 			assert.Equal(t, len(body), bytes.Count(body, []byte{0xDB}))
 		}
 		records = append(records[1:], records[0])

@@ -4,12 +4,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pocketmq/pocketmq/internal/origin"
+	"github.com/pocketmq/pocketmq/internal/originprops"
 )
 
 type brokerOrigin struct {
 	broker, cluster string
-	origin          origin.Origin
+	origin          originprops.Origin
 }
 
 // SetCluster names the cluster of a PocketMQ broker group. Its records that lack the properties
@@ -21,7 +21,7 @@ func (c *Codec) SetCluster(brokerName, cluster string) {
 		if o := findOrigin(old, brokerName); o != nil && o.cluster == cluster {
 			return
 		}
-		list := []brokerOrigin{{strings.Clone(brokerName), strings.Clone(cluster), origin.Of(cluster)}}
+		list := []brokerOrigin{{strings.Clone(brokerName), strings.Clone(cluster), originprops.Of(cluster)}}
 		if old != nil {
 			list = append(list, slices.DeleteFunc(slices.Clone(*old), func(o brokerOrigin) bool { return o.broker == brokerName })...)
 		}
@@ -31,7 +31,7 @@ func (c *Codec) SetCluster(brokerName, cluster string) {
 	}
 }
 
-func (c *Codec) originOf(brokerName string) origin.Origin {
+func (c *Codec) originOf(brokerName string) originprops.Origin {
 	if o := findOrigin(c.origins.Load(), brokerName); o != nil {
 		return o.origin
 	}

@@ -11,7 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -67,7 +67,7 @@ func (t *instant) UnmarshalJSON(quoted []byte) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("the time %q is not like 2026-01-31T12:00:00Z", clip.Name(text))
+	return fmt.Errorf("the time %q is not like 2026-01-31T12:00:00Z", truncate.Name(text))
 }
 
 // lineOf converts a record, without its place.
@@ -132,13 +132,13 @@ func parseLine(text []byte) (*line, error) {
 	case !utf8.Valid(text):
 		return nil, errors.New("the text is not UTF-8; convert it, and put a binary body in bodyBase64")
 	case text[0] != '{':
-		return nil, fmt.Errorf("%q is not a JSON object; write one message on each line", clip.To(string(text[:min(len(text), 40)]), 40))
+		return nil, fmt.Errorf("%q is not a JSON object; write one message on each line", truncate.To(string(text[:min(len(text), 40)]), 40))
 	}
 	l, d := new(line), json.NewDecoder(bytes.NewReader(text))
 	d.DisallowUnknownFields()
 	err := d.Decode(l)
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		return nil, fmt.Errorf("the field %s cannot be the JSON %s", clip.Name(wrong.Field), clip.Name(wrong.Value))
+		return nil, fmt.Errorf("the field %s cannot be the JSON %s", truncate.Name(wrong.Field), truncate.Name(wrong.Value))
 	}
 	if _, ok := errors.AsType[*json.SyntaxError](err); ok {
 		return nil, fmt.Errorf("it is not valid JSON: %w", err)
@@ -150,7 +150,7 @@ func parseLine(text []byte) (*line, error) {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return nil, errors.New("the JSON object does not end; the input is truncated, or a message spans several lines")
 	case err != nil:
-		return nil, errors.New(clip.Message(strings.TrimPrefix(err.Error(), "json: ")))
+		return nil, errors.New(truncate.Message(strings.TrimPrefix(err.Error(), "json: ")))
 	case d.InputOffset() != int64(len(text)):
 		return nil, errors.New("text follows the JSON object; write one message on each line")
 	}
@@ -177,7 +177,7 @@ func (l *line) check() error {
 			return fmt.Errorf("the reserved property %s has a field of its own", name)
 		}
 		if !message.IsReserved(name) || isControl(name) || value == "" || strings.ContainsAny(name+value, "\x01\x02") {
-			return fmt.Errorf("the reserved property %q cannot be set to %q", clip.Name(name), clip.Name(value))
+			return fmt.Errorf("the reserved property %q cannot be set to %q", truncate.Name(name), truncate.Name(value))
 		}
 	}
 	m := l.message()

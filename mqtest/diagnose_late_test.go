@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/probe"
+	"github.com/pocketmq/pocketmq/internal/testwait"
 )
 
 func TestAGroupOnTCPHasTheWholeTimeoutToStart(t *testing.T) {
@@ -16,7 +16,7 @@ func TestAGroupOnTCPHasTheWholeTimeoutToStart(t *testing.T) {
 		c := Run(t, pocketmq.ClusterConfig{Transport: over})
 		ctx, cancel := waitContext(t)
 		defer cancel()
-		return probe.DiagnoseGroup(c, "billing")(ctx, 40*time.Second)
+		return testwait.DiagnoseGroup(c, "billing")(ctx, 40*time.Second)
 	}
 	assert.NoError(t, diagnose(pocketmq.TCP("127.0.0.1")))
 	assert.ErrorContains(t, diagnose(pocketmq.InMemory()), `no broker knows consumer group "billing"`)

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/settle"
+	"github.com/pocketmq/pocketmq/internal/clusterwait"
 )
 
 // endWithin is how long goroutines may take to end after Close has joined
@@ -25,7 +25,7 @@ type goroutines struct {
 // goroutinesLeft returns the goroutines of the cluster with this label, once
 // those that are just ending are gone.
 func goroutinesLeft(label string) []goroutines {
-	if settle.InBubble() {
+	if clusterwait.InBubble() {
 		synctest.Wait() // whatever can end has ended then
 		return labelled(profile(), label)
 	}

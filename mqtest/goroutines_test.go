@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/assert"
 
-	"github.com/pocketmq/pocketmq/internal/settle"
+	"github.com/pocketmq/pocketmq/internal/clusterwait"
 )
 
 const exampleProfile = `goroutine profile: total 9
@@ -45,12 +45,12 @@ func TestOnlyGoroutinesWithTheLabelThatThisModuleStartedCount(t *testing.T) {
 }
 
 func TestABubbleIsDetected(t *testing.T) {
-	assert.False(t, settle.InBubble())
+	assert.False(t, clusterwait.InBubble())
 	synctest.Test(t, func(t *testing.T) {
-		assert.True(t, settle.InBubble())
+		assert.True(t, clusterwait.InBubble())
 		done := make(chan bool)
-		go func() { done <- settle.InBubble() }()
+		go func() { done <- clusterwait.InBubble() }()
 		assert.True(t, <-done)
 	})
-	assert.False(t, settle.InBubble())
+	assert.False(t, clusterwait.InBubble())
 }

@@ -3,7 +3,7 @@ package mqtest_test
 import (
 	"testing"
 
-	"github.com/pocketmq/pocketmq/internal/testenv"
+	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 )
 
 func TestMain(m *testing.M) {

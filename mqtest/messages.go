@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/probe"
+	"github.com/pocketmq/pocketmq/internal/testwait"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -23,13 +23,13 @@ func Publish(t testing.TB, c *pocketmq.Cluster, msgs ...*pocketmq.Message) []*po
 	defer p.Close()
 	results := make([]*pocketmq.SendResult, len(msgs))
 	for i, m := range msgs {
-		if m != nil && probe.CheckRoutes(c) != nil {
+		if m != nil && testwait.CheckRoutes(c) != nil {
 			if _, err := c.Admin().Route(ctx, m.Topic); err != nil { // else other brokers take it
-				probe.AwaitRoutes(ctx, c)
+				testwait.AwaitRoutes(ctx, c)
 			}
 		}
 		if results[i], err = p.Send(ctx, m); err != nil {
-			err = errors.Join(err, probe.CheckRoutes(c))
+			err = errors.Join(err, testwait.CheckRoutes(c))
 			t.Fatalf("mqtest: publish message %d of %d: %v", i+1, len(msgs), err)
 		}
 	}
@@ -46,7 +46,7 @@ func Messages(t testing.TB, c *pocketmq.Cluster, topic string) []*pocketmq.Messa
 	t.Helper()
 	ctx, cancel := waitContext(t)
 	defer cancel()
-	msgs, err := probe.Messages(ctx, c, topic, probe.Limit{}, func(check func() error) {
+	msgs, err := testwait.Messages(ctx, c, topic, testwait.Limit{}, func(check func() error) {
 		t.Cleanup(func() {
 			t.Helper()
 			if err := check(); err != nil {
@@ -65,9 +65,9 @@ func Messages(t testing.TB, c *pocketmq.Cluster, topic string) []*pocketmq.Messa
 // topics that have messages.
 func WaitMessages(t testing.TB, c *pocketmq.Cluster, topic string, n int) []*pocketmq.MessageExt {
 	t.Helper()
-	ctx, stop := watch(t, probe.DiagnoseTopic(c, topic, n))
+	ctx, stop := watch(t, testwait.DiagnoseTopic(c, topic, n))
 	defer stop()
-	msgs, err := probe.WaitMessages(ctx, c, topic, n, probe.Limit{})
+	msgs, err := testwait.WaitMessages(ctx, c, topic, n, testwait.Limit{})
 	if err != nil {
 		t.Fatalf("mqtest: %v", err)
 	}
@@ -79,9 +79,9 @@ func WaitMessages(t testing.TB, c *pocketmq.Cluster, topic string, n int) []*poc
 // members, their queues, its lag, its pending retries and its handler's last error.
 func WaitConsumed(t testing.TB, c *pocketmq.Cluster, group string) {
 	t.Helper()
-	ctx, stop := watch(t, probe.DiagnoseGroup(c, group))
+	ctx, stop := watch(t, testwait.DiagnoseGroup(c, group))
 	defer stop()
-	if err := probe.WaitConsumed(ctx, c, group); err != nil {
+	if err := testwait.WaitConsumed(ctx, c, group); err != nil {
 		t.Fatalf("mqtest: %v", err)
 	}
 }
@@ -126,6 +126,6 @@ func FastForward(t testing.TB, c *pocketmq.Cluster, d time.Duration) {
 		t.Logf("mqtest: the fast-forward by %v stopped waiting for consumer group %s: %s", d, s.Group, s.Reason)
 	}
 	if err != nil {
-		t.Fatalf("mqtest: %s", probe.WithCause(ctx, err))
+		t.Fatalf("mqtest: %s", testwait.WithCause(ctx, err))
 	}
 }

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/settle"
+	"github.com/pocketmq/pocketmq/internal/clusterwait"
 	"github.com/pocketmq/pocketmq/store"
 )
 
@@ -52,15 +52,15 @@ const clusterLabel = "pocketmq-cluster"
 // pass the bubble's own t. Run refuses a TCP transport there.
 func Run(t testing.TB, cfg pocketmq.ClusterConfig) *pocketmq.Cluster {
 	t.Helper()
-	if reflect.ValueOf(cfg.Timings).IsZero() && !settle.InBubble() {
+	if reflect.ValueOf(cfg.Timings).IsZero() && !clusterwait.InBubble() {
 		cfg.Timings = Fast()
 	}
-	if tr, ok := cfg.Transport.(interface{ OverTCP() bool }); ok && tr.OverTCP() && settle.InBubble() {
+	if tr, ok := cfg.Transport.(interface{ OverTCP() bool }); ok && tr.OverTCP() && clusterwait.InBubble() {
 		t.Fatalf("mqtest: TCP does not work in a synctest bubble, whose time stands still while a goroutine waits for a socket: leave ClusterConfig.Transport unset, or run the test in real time")
 	}
 	log, panics := &logTail{}, &panicLog{t: t, seen: make(map[string]bool)}
 	t.Cleanup(panics.close) // runs after finish
-	cfg.Logger = settle.Observe(log.logger(cfg.Logger), panics.print)
+	cfg.Logger = clusterwait.Observe(log.logger(cfg.Logger), panics.print)
 	r := &run{cfg: cfg, log: log, label: rand.Text()}
 
 	var err error
@@ -146,7 +146,7 @@ func (r *run) checkStore(ctx context.Context, b *pocketmq.Broker) error {
 
 func (r *run) checkGoroutines(t testing.TB) {
 	t.Helper()
-	if t.Context().Value(settle.BubbleFindsLeaks{}) != nil && settle.InBubble() {
+	if t.Context().Value(clusterwait.BubbleFindsLeaks{}) != nil && clusterwait.InBubble() {
 		return
 	}
 	if left := goroutinesLeft(r.label); len(left) > 0 {

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/probe"
-	"github.com/pocketmq/pocketmq/internal/settle"
+	"github.com/pocketmq/pocketmq/internal/clusterwait"
+	"github.com/pocketmq/pocketmq/internal/testwait"
 )
 
 // virtualTimeout is how long the helpers wait in a bubble. It outlasts 16 retries at the default
@@ -41,7 +41,7 @@ type timed struct {
 
 // waitContext limits a helper, and leaves the test time to print a failure.
 func waitContext(t testing.TB) (context.Context, context.CancelFunc) {
-	ctx, virtual, limit := context.WithoutCancel(t.Context()), settle.InBubble(), probe.Timeout // helpers also work in a Cleanup
+	ctx, virtual, limit := context.WithoutCancel(t.Context()), clusterwait.InBubble(), testwait.Timeout // helpers also work in a Cleanup
 	if own, ok := t.(timed); ok {
 		t, limit = own.TB, own.limit
 	} else if virtual {
@@ -58,12 +58,12 @@ func waitContext(t testing.TB) (context.Context, context.CancelFunc) {
 // watch is waitContext for a helper that waits for the code under test. The context also
 // ends, with a cause, when the test has failed or diagnose returns an error. diagnose may be
 // nil. It is not used with WithTimeout, or in a bubble, where hours may pass as intended.
-func watch(t testing.TB, diagnose probe.Diagnosis) (_ context.Context, stop func()) {
+func watch(t testing.TB, diagnose testwait.Diagnosis) (_ context.Context, stop func()) {
 	ctx, release := waitContext(t)
-	if _, own := t.(timed); own || settle.InBubble() {
+	if _, own := t.(timed); own || clusterwait.InBubble() {
 		diagnose = nil
 	}
-	ctx, end := probe.Watch(ctx, diagnose, func() error {
+	ctx, end := testwait.Watch(ctx, diagnose, func() error {
 		if t.Failed() {
 			return errTestFailed
 		}

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -89,7 +89,7 @@ func (o object) mode(pop *bool) {
 		o.text("mode", &mode)
 	}
 	if mode != "POP" && mode != "PULL" {
-		o.b.check(fmt.Errorf("%w: mode is %q: use PULL or POP", errBadBody, clip.To(mode, maxQuoted)))
+		o.b.check(fmt.Errorf("%w: mode is %q: use PULL or POP", errBadBody, truncate.To(mode, maxQuoted)))
 	}
 	decoded(o.b, pop, mode == "POP")
 }

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -38,7 +38,7 @@ func offsetCommands() []codec {
 		define(spec{to: toBroker, traits: lasting | ordered},
 			func(b *binder, q *protocol.UpdateConsumerOffsetRequest) {
 				if b.decoding && (b.h.text("queueId") == "" || b.h.text("commitOffset") == "") {
-					b.check(protocol.Errorf(protocol.InvalidParameter, "QueueId and offset can't be null, topic=%s", clip.To(b.h.text("topic"), maxQuoted)))
+					b.check(protocol.Errorf(protocol.InvalidParameter, "QueueId and offset can't be null, topic=%s", truncate.To(b.h.text("topic"), maxQuoted)))
 				}
 				b.text("consumerGroup", &q.Group)
 				b.queue(&q.Topic, &q.QueueID)
@@ -200,6 +200,6 @@ func (b *binder) window(v **protocol.Window) {
 	}
 	*v = w
 	if err != nil {
-		b.check(protocol.Errorf(protocol.InvalidParameter, "the field %s is %q, it must be position:end followed by offset:count pairs", name, clip.To(text, maxQuoted)))
+		b.check(protocol.Errorf(protocol.InvalidParameter, "the field %s is %q, it must be position:end followed by offset:count pairs", name, truncate.To(text, maxQuoted)))
 	}
 }

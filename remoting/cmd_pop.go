@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -106,7 +106,7 @@ func popResponse(b *binder, r *protocol.PopMessageResponse) {
 	if b.decoding {
 		var ok bool
 		if r.Queues, ok = parsePoppedQueues(starts, offsets, counts); !ok {
-			b.check(fmt.Errorf("%w: malformed offsets of a pop: %q, %q, %q", errBadHeader, clip.To(starts, maxQuoted), clip.To(offsets, maxQuoted), clip.To(counts, maxQuoted)))
+			b.check(fmt.Errorf("%w: malformed offsets of a pop: %q, %q, %q", errBadHeader, truncate.To(starts, maxQuoted), truncate.To(offsets, maxQuoted), truncate.To(counts, maxQuoted)))
 		}
 	}
 	b.foundRecords(&r.Records, protocol.PollingTimeout)
@@ -192,7 +192,7 @@ func (b *binder) ack(a *protocol.Ack) {
 	}
 	r, err := protocol.ParseReceipt(text)
 	if err == nil && (r.QueueID != id || r.Offset != offset) {
-		err = protocol.Errorf(protocol.NoMessage, "malformed receipt %q: the request names offset %d of queue %d", clip.To(text, 2*maxQuoted), offset, id)
+		err = protocol.Errorf(protocol.NoMessage, "malformed receipt %q: the request names offset %d of queue %d", truncate.To(text, 2*maxQuoted), offset, id)
 	}
 	b.check(err)
 	a.Topic, a.Receipt = strings.TrimPrefix(topic, r.Source.TopicPrefix(a.Group)), r

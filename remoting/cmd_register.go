@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -160,14 +160,14 @@ func readCompressedTopics(q *protocol.RegisterBrokerRequest, body []byte) error 
 func topicOf(text string) (t protocol.TopicConfig, err error) {
 	part := strings.SplitN(text, " ", 6)
 	if len(part) < 5 {
-		return t, fmt.Errorf("%w: malformed topic entry %q", errBadHeader, clip.To(text, maxQuoted))
+		return t, fmt.Errorf("%w: malformed topic entry %q", errBadHeader, truncate.To(text, maxQuoted))
 	}
 	t.Name = strings.Clone(part[0]) // a name server keeps it, and the attributes may be megabytes
 	var perm int
 	for i, to := range []*int{&t.ReadQueues, &t.WriteQueues, &perm} {
 		n, err := strconv.ParseInt(part[i+1], 10, 32)
 		if err != nil {
-			return t, fmt.Errorf("%w: malformed topic entry %q", errBadHeader, clip.To(text, maxQuoted))
+			return t, fmt.Errorf("%w: malformed topic entry %q", errBadHeader, truncate.To(text, maxQuoted))
 		}
 		*to = int(n)
 	}

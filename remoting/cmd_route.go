@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -118,7 +118,7 @@ func (o object) brokerAddrs(addrs *map[int64]string) {
 			table.v.Each(func(id, addr Value) {
 				n, err := strconv.ParseInt(id.Text(), 10, 64)
 				if err != nil {
-					o.b.h.fail("broker %q has an address with the invalid broker ID %q", clip.To(o.v.Get("brokerName").Text(), maxQuoted), clip.To(id.Text(), maxQuoted))
+					o.b.h.fail("broker %q has an address with the invalid broker ID %q", truncate.To(o.v.Get("brokerName").Text(), maxQuoted), truncate.To(id.Text(), maxQuoted))
 				}
 				(*addrs)[n] = addr.Text()
 			})

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"strings"
 
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -112,7 +112,7 @@ func (h *header) changesOf(name string) protocol.Attributes {
 		case len(key) < 2 || known,
 			set != strings.HasPrefix(key, "+"),
 			!set && !strings.HasPrefix(key, "-"):
-			h.fail("the field %s is %q: use +name=value,-name and list each name once", name, clip.To(text, maxQuoted))
+			h.fail("the field %s is %q: use +name=value,-name and list each name once", name, truncate.To(text, maxQuoted))
 			return ""
 		}
 		changes[key] = value
@@ -135,7 +135,7 @@ func createTopicRequest(b *binder, q *protocol.CreateTopicRequest) {
 	if b.decoding {
 		t.Perm, t.MultiTag, t.Attributes = protocol.Perm(perm), filter == multiTag, b.h.changesOf("attributes")
 		if filter != singleTag && filter != multiTag {
-			b.h.fail("the field topicFilterType is %q: use %s or %s", clip.To(filter, maxQuoted), singleTag, multiTag)
+			b.h.fail("the field topicFilterType is %q: use %s or %s", truncate.To(filter, maxQuoted), singleTag, multiTag)
 		}
 	} else if t.Attributes != "" {
 		b.f.put("attributes", formatChanges(t.Attributes))

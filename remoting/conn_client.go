@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/acl"
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/linkfault"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -97,7 +97,7 @@ func (c *client) request(f *Frame, _ *lease) bool {
 	case f.Code == int32(codeOurs):
 		c.cancels.known()
 	case f.Code == int32(codeOtherBroker):
-		c.link.end(otherBrokerError(clip.Name(f.Remark)))
+		c.link.end(otherBrokerError(truncate.Name(f.Remark)))
 	case f.Code == int32(codeCancel):
 		c.serving.cancel(f)
 	case c.peer == nil || cmd == nil:

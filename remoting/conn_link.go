@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/bufpool"
 	"github.com/pocketmq/pocketmq/internal/linkfault"
-	"github.com/pocketmq/pocketmq/internal/reuse"
 )
 
 // Bounds of one connection.
@@ -105,8 +105,8 @@ type link struct {
 	timers  sync.Pool // of *time.Timer: stopped
 	loops   sync.WaitGroup
 
-	largeBuffers sync.Pool   // of *[]byte, between maxSpare and maxPooled
-	pool         *reuse.Pool // for incoming frames; created by the reader at the first large body
+	largeBuffers sync.Pool     // of *[]byte, between maxSpare and maxPooled
+	pool         *bufpool.Pool // for incoming frames; created by the reader at the first large body
 }
 
 func newLink(conn net.Conn, idle time.Duration) *link {

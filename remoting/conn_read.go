@@ -10,7 +10,7 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/reuse"
+	"github.com/pocketmq/pocketmq/internal/bufpool"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -129,7 +129,7 @@ func (l *link) next(charge func(int) (*lease, error)) (f *Frame, taken *lease, e
 	if err != nil {
 		return nil, nil, err
 	}
-	var buffer *reuse.Buffer
+	var buffer *bufpool.Buffer
 	grow := growNew
 	if l.hasLargeBody(n) {
 		grow = func(b []byte, size int) []byte {
@@ -178,12 +178,12 @@ func (l *link) next(charge func(int) (*lease, error)) (f *Frame, taken *lease, e
 func (l *link) hasLargeBody(n int) bool {
 	words, _ := l.in.Peek(8)
 	_, head, _ := splitHead(words[4:], n)
-	return n-head >= reuse.MinSize
+	return n-head >= bufpool.MinSize
 }
 
-func (l *link) bodies() *reuse.Pool {
+func (l *link) bodies() *bufpool.Pool {
 	if l.pool == nil {
-		l.pool = new(reuse.Pool)
+		l.pool = new(bufpool.Pool)
 	}
 	return l.pool
 }

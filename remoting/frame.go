@@ -9,7 +9,7 @@ import (
 	"sync"
 	"unsafe"
 
-	"github.com/pocketmq/pocketmq/internal/reuse"
+	"github.com/pocketmq/pocketmq/internal/bufpool"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -66,7 +66,7 @@ type Frame struct {
 	// release frees the memory of parts once they are copied for writing. It may be nil.
 	release func()
 	// buffer holds a large frame that was read. It may be nil.
-	buffer *reuse.Buffer
+	buffer *bufpool.Buffer
 	// bodies bounds what is made of bodies that are read; nil: nothing does.
 	bodies *bodies
 }

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 )
 
 // errBadHeader reports a missing or malformed header field or binary body. A server
@@ -105,7 +105,7 @@ func (h *header) parse(name, text string, bits int) int64 {
 	}
 	n, err := strconv.ParseInt(text, 10, bits)
 	if err != nil {
-		h.fail("the field %s is %q, not a %d-bit integer", name, clip.To(text, maxQuoted), bits)
+		h.fail("the field %s is %q, not a %d-bit integer", name, truncate.To(text, maxQuoted), bits)
 		return 0
 	}
 	return n

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/pocketmq/pocketmq/internal/pipenet"
+	"github.com/pocketmq/pocketmq/internal/testutil/pipenet"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/stretchr/testify/require"
 )

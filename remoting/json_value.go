@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 )
 
 // kind is what a value of a body is.
@@ -222,7 +222,7 @@ func (m *members) number(of Value, name string, def, low, high int64, bits int) 
 	}
 	n, ok := parseInteger(v.text)
 	if !ok || n < low || n > high {
-		m.fail("%s is %q, not a %d-bit integer", name, clip.To(v.written(), maxQuoted), bits)
+		m.fail("%s is %q, not a %d-bit integer", name, truncate.To(v.written(), maxQuoted), bits)
 		return def
 	}
 	return n

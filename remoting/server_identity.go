@@ -3,7 +3,7 @@ package remoting
 import (
 	"fmt"
 
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -38,7 +38,7 @@ func (s *session) refuseMisdirected(f *Frame) bool {
 		}
 	}
 	if group, _ := f.Ext.Get(f.brokerField()); differs(group, s.l.broker) {
-		refuse(s.link, f, protocol.SystemError, "the request is for broker group %q, but %s; refresh the route", clip.Name(group), s.l.identity())
+		refuse(s.link, f, protocol.SystemError, "the request is for broker group %q, but %s; refresh the route", truncate.Name(group), s.l.identity())
 		return true
 	}
 	return false

@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/pocketmq/pocketmq/internal/faulttarget"
 	"github.com/pocketmq/pocketmq/internal/linkfault"
-	"github.com/pocketmq/pocketmq/internal/target"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -205,7 +205,7 @@ func (t *Transport) limits() limits {
 
 // withFaults returns the listener of b, subject to link faults.
 func (t *Transport) withFaults(b bound, at protocol.Listen, traffic linkfault.Traffic) net.Listener {
-	node := target.Node{Name: at.Node, Addrs: []string{b.told, b.net.Addr().String()}}
+	node := faulttarget.Node{Name: at.Node, Addrs: []string{b.told, b.net.Addr().String()}}
 	return t.links.Listen(b.net, node, traffic, at.Owner)
 }
 

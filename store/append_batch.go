@@ -6,8 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/pocketmq/pocketmq/internal/keyindex"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/store/internal/keyindex"
 )
 
 // maxBatchKeep is the largest buffer that a batch keeps for its next use.

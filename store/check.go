@@ -9,8 +9,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/pocketmq/pocketmq/internal/keyindex"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/store/internal/keyindex"
 )
 
 // maxProblems bounds what one Check reports.

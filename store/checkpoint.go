@@ -14,8 +14,8 @@ import (
 	"path/filepath"
 	"sync/atomic"
 
-	"github.com/pocketmq/pocketmq/internal/keyindex"
 	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/store/internal/keyindex"
 )
 
 const (

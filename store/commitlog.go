@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/reuse"
+	"github.com/pocketmq/pocketmq/internal/bufpool"
 	"github.com/tidwall/wal"
 
 	"github.com/pocketmq/pocketmq/internal/vfs"
@@ -470,7 +470,7 @@ func (c *commitLog) search(files []*logFile, pos int64) int {
 // Those from the memory of a wal alias it and are not verified again; those
 // from disk are, and are copies, in into if it has room. private means that all
 // came from disk.
-func (c *commitLog) read(units []unit, out [][]byte, into *reuse.Buffer) (_ [][]byte, private bool, err error) {
+func (c *commitLog) read(units []unit, out [][]byte, into *bufpool.Buffer) (_ [][]byte, private bool, err error) {
 	c.noteReader()
 	files, private := *c.files.Load(), true
 	for goesOn := false; len(units) > 0; goesOn = true {

@@ -8,7 +8,7 @@ import (
 	"math"
 	"runtime"
 
-	"github.com/pocketmq/pocketmq/internal/reuse"
+	"github.com/pocketmq/pocketmq/internal/bufpool"
 )
 
 const (
@@ -86,7 +86,7 @@ type sealedFile struct {
 	// log that can be written is not: its wal is just being closed, and nothing
 	// that is read of it may be kept.
 	final bool
-	into  *reuse.Buffer // for the records that are read; may be nil
+	into  *bufpool.Buffer // for the records that are read; may be nil
 }
 
 // read fills b from a byte offset on, for the entry of a position.
@@ -158,7 +158,7 @@ func (c *commitLog) openSealed(lf *logFile, end int64, final bool) (_ *sealedFil
 // readSealed appends the records of units, which lie in file i of the log in
 // ascending order, to out. goesOn tells that the reader comes from the file
 // before.
-func (c *commitLog) readSealed(files []*logFile, i int, units []unit, goesOn bool, out [][]byte, into *reuse.Buffer) ([][]byte, error) {
+func (c *commitLog) readSealed(files []*logFile, i int, units []unit, goesOn bool, out [][]byte, into *bufpool.Buffer) ([][]byte, error) {
 	f, done, err := c.sealed(files, i)
 	if err != nil {
 		return out, err

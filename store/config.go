@@ -6,7 +6,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/keyindex"
+	"github.com/pocketmq/pocketmq/store/internal/keyindex"
 )
 
 // Defaults and limits of [Config].

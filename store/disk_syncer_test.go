@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/pocketmq/pocketmq/internal/testenv"
+	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
@@ -173,7 +173,7 @@ func TestFilesAreMadeMovedAndRemovedThroughVFSOnly(t *testing.T) {
 	}
 	files, err := filepath.Glob("*.go")
 	require.NoError(t, err)
-	index, err := filepath.Glob("../internal/keyindex/*.go")
+	index, err := filepath.Glob("../store/internal/keyindex/*.go")
 	require.NoError(t, err)
 	for _, name := range append(files, index...) {
 		if strings.HasSuffix(name, "_test.go") || allowed[name] {

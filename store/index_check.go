@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/pocketmq/pocketmq/internal/keyindex"
+	"github.com/pocketmq/pocketmq/store/internal/keyindex"
 )
 
 // index compares one record of the log with its entries.

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/pocketmq/pocketmq/internal/keyindex"
+	"github.com/pocketmq/pocketmq/store/internal/keyindex"
 )
 
 // indexedFolder fills a store with several index files of several runs, sealed

@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/keyindex"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/store/internal/keyindex"
 )
 
 // KeyQuery selects records by key.

@@ -17,9 +17,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/pocketmq/pocketmq/internal/keyindex"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/store/internal/keyindex"
 )
 
 // indexConfig is a store whose tables are full after 100 keys, and whose index

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/pocketmq/pocketmq/internal/reuse"
+	"github.com/pocketmq/pocketmq/internal/bufpool"
 )
 
 // minScan is how many bytes of units one Get looks at, at least. Java:
@@ -168,7 +168,7 @@ func (s *Store) getDense(q *queue, r GetRequest) (GetResult, error) {
 const fewRecords = 32
 
 // bufferFor returns reusable memory for the records of units, or nil if they need little.
-func (s *Store) bufferFor(q *queue, r GetRequest, units []unit) *reuse.Buffer {
+func (s *Store) bufferFor(q *queue, r GetRequest, units []unit) *bufpool.Buffer {
 	if !r.Reuse || q.key.isLight() { // Get replaces the records of a light queue
 		return nil
 	}
@@ -180,7 +180,7 @@ func (s *Store) bufferFor(q *queue, r GetRequest, units []unit) *reuse.Buffer {
 			}
 		}
 	}
-	if size >= reuse.MinSize || size == 0 && len(units) > fewRecords {
+	if size >= bufpool.MinSize || size == 0 && len(units) > fewRecords {
 		return s.responses.Get(size)
 	}
 	return nil

@@ -6,8 +6,8 @@ import (
 	"math"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/keyindex"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/store/internal/keyindex"
 	"github.com/tidwall/wal"
 )
 

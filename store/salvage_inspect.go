@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/keyindex"
 	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/store/internal/keyindex"
 )
 
 // OpenOutcome predicts what [Open] does with a directory.

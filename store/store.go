@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 
 	"github.com/pocketmq/pocketmq/internal/abspath"
-	"github.com/pocketmq/pocketmq/internal/keyindex"
-	"github.com/pocketmq/pocketmq/internal/reuse"
+	"github.com/pocketmq/pocketmq/internal/bufpool"
 	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/store/internal/keyindex"
 )
 
 // Store is an open data directory: a commit log with its consume queues and key index. [Open] creates
@@ -104,7 +104,7 @@ type Store struct {
 	// synctest bubbles together.
 	batches, turns, timers sync.Pool
 	chosen                 unitPool
-	responses              reuse.Pool
+	responses              bufpool.Pool
 
 	closeDone chan struct{} // closed when the store is closed
 	closeErr  error         // result of closing; set before closeDone is closed

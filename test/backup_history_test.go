@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/testenv"
+	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 )
 
 // TestBackupHistories takes backups at random moments of a workload with every kind of state,

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/pipenet"
+	"github.com/pocketmq/pocketmq/internal/testutil/pipenet"
 	"github.com/pocketmq/pocketmq/remoting"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"

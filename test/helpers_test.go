@@ -17,9 +17,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/pipenet"
-	"github.com/pocketmq/pocketmq/internal/settle"
-	"github.com/pocketmq/pocketmq/internal/testenv"
+	"github.com/pocketmq/pocketmq/internal/clusterwait"
+	"github.com/pocketmq/pocketmq/internal/testutil/pipenet"
+	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -67,7 +67,7 @@ func run(t testing.TB, cfg pocketmq.ClusterConfig) *pocketmq.Cluster {
 type quickLeakCheck struct{ testing.TB }
 
 func (t quickLeakCheck) Context() context.Context {
-	return context.WithValue(t.TB.Context(), settle.BubbleFindsLeaks{}, true)
+	return context.WithValue(t.TB.Context(), clusterwait.BubbleFindsLeaks{}, true)
 }
 
 // transport is what clusters of tests talk over that do not say so themselves.

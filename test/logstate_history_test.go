@@ -19,12 +19,12 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
+	"github.com/pocketmq/pocketmq/internal/broker/fastforward"
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
 	"github.com/pocketmq/pocketmq/internal/broker/pop"
-	"github.com/pocketmq/pocketmq/internal/broker/shift"
 	"github.com/pocketmq/pocketmq/internal/broker/timer"
 	"github.com/pocketmq/pocketmq/internal/broker/txn"
-	"github.com/pocketmq/pocketmq/internal/testenv"
+	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -321,7 +321,7 @@ func loadState(t *testing.T, b *pocketmq.Broker, snapshot []byte) (states [][]by
 	cfg.Dir = t.TempDir()
 	require.NoError(t, os.Mkdir(filepath.Join(cfg.Dir, store.StateDir), 0o750))
 	require.NoError(t, os.WriteFile(snapshotPath(cfg.Dir), snapshot, 0o640))
-	machines := []logstate.Machine{new(txn.State), timer.NewState(), delay.NewState(nil, nil), pop.NewState(), new(shift.State)}
+	machines := []logstate.Machine{new(txn.State), timer.NewState(), delay.NewState(nil, nil), pop.NewState(), new(fastforward.State)}
 	r := logstate.NewRunner(cfg, machines...)
 	r.Load(t.Context(), st)
 	require.NoError(t, r.Err())

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/origin"
+	"github.com/pocketmq/pocketmq/internal/originprops"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -104,7 +104,7 @@ func TestMetricsCountSendsByTypeAndSize(t *testing.T) {
 		assert.Equal(t, []int64{1, 1}, []int64{m.PendingDelayed, int64(orders.PendingTimers)})
 		sends := requestsOf(m.Requests, protocol.CodeSendMessage)
 		assert.Equal(t, []int64{7, 1, 1}, []int64{sends.Time.Count, sends.Failed, m.ReadTime.Count})
-		assert.GreaterOrEqual(t, m.Store.LogBytes, m.In.Bytes-m.In.Messages*int64(len(origin.Of("DefaultCluster"))))
+		assert.GreaterOrEqual(t, m.Store.LogBytes, m.In.Bytes-m.In.Messages*int64(len(originprops.Of("DefaultCluster"))))
 		assert.Equal(t, int64(6), p.Metrics().SendTime.Count)
 
 		time.Sleep(70 * time.Second)

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/settle"
+	"github.com/pocketmq/pocketmq/internal/clusterwait"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -25,7 +25,7 @@ func requireLagViewsAgree(t testing.TB, c *pocketmq.Cluster, group string) {
 // agreedLag is requireLagViewsAgree, and returns the lag.
 func agreedLag(t testing.TB, c *pocketmq.Cluster, group string) (total int64) {
 	t.Helper()
-	if settle.InBubble() {
+	if clusterwait.InBubble() {
 		synctest.Wait() // work that is due at this instant would run between two views
 	}
 	ctx := context.Background()

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/target"
+	"github.com/pocketmq/pocketmq/internal/faulttarget"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -72,7 +72,7 @@ func (c *injections) noteLinks(action string, by time.Duration, from string, to 
 		return
 	}
 	covers := func(given, ruled string) bool { // as in MemoryNetwork.Heal
-		return given == ruled || given != target.Any && target.Matches(given, ruled)
+		return given == ruled || given != faulttarget.Any && faulttarget.Matches(given, ruled)
 	}
 	for _, other := range to {
 		switch {
@@ -88,18 +88,18 @@ func (c *injections) noteLinks(action string, by time.Duration, from string, to 
 		"cut": "%s was cut off from %s.", "drop": "%s was cut off from %s, without an error at either end.", "heal": "The link between %s and %s was healed.",
 		"cut-one-way": "What %s sends to %s is now discarded.", "delay": "The link between %s and %s now has a delay of " + by.String() + ".",
 	}[action]
-	c.log.note(strings.ReplaceAll(fmt.Sprintf(format, from, strings.Join(to, ", ")), target.Any, "every other node"))
+	c.log.note(strings.ReplaceAll(fmt.Sprintf(format, from, strings.Join(to, ", ")), faulttarget.Any, "every other node"))
 }
 
 // cutFrom returns the other targets of the cuts that name a broker, its group or its address.
 func (c *injections) cutFrom(b *pocketmq.Broker) (others []string) {
-	node := target.Node{Name: nodeName(b), Addrs: []string{b.Addr()}}
+	node := faulttarget.Node{Name: nodeName(b), Addrs: []string{b.Addr()}}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, o := range c.cuts {
-		if o.a != target.Any && node.Is(o.a) {
+		if o.a != faulttarget.Any && node.Is(o.a) {
 			others = append(others, o.b)
-		} else if o.b != target.Any && node.Is(o.b) {
+		} else if o.b != faulttarget.Any && node.Is(o.b) {
 			others = append(others, o.a)
 		}
 	}

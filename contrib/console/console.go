@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 )
 
 //go:embed assets
@@ -289,7 +289,7 @@ func refuse(status int, format string, args ...any) error {
 }
 
 func fail(w http.ResponseWriter, err error) {
-	write(w, statusOf(err), map[string]string{"error": clip.Message(err.Error())})
+	write(w, statusOf(err), map[string]string{"error": truncate.Message(err.Error())})
 }
 
 func statusOf(err error) int {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/contrib/eventtext"
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 )
 
 // Limits of Events.
@@ -171,7 +171,7 @@ func (l *Events) note(text string) int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.endAvoidances(time.Now())
-	l.add(event{Time: time.Now(), Node: "console", Type: actionType, Text: clip.To(text, maxFieldRunes), Fields: map[string]string{}})
+	l.add(event{Time: time.Now(), Node: "console", Type: actionType, Text: truncate.To(text, maxFieldRunes), Fields: map[string]string{}})
 	return l.last
 }
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/probe"
+	"github.com/pocketmq/pocketmq/internal/testwait"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -188,7 +188,7 @@ func (c *Console) changeLink(ctx context.Context, r *http.Request, q linkRequest
 	if strings.HasPrefix(action, "heal") {
 		ctx, cancel := context.WithTimeout(ctx, rejoinTimeout)
 		defer cancel()
-		probe.AwaitRoutes(ctx, c.cluster)
+		testwait.AwaitRoutes(ctx, c.cluster)
 	}
 	return none{}, nil
 }

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/lesson"
+	"github.com/pocketmq/pocketmq/contrib/console/internal/lesson"
 )
 
 // lessons runs one lesson of a Demo at a time. The zero value is ready to use.

@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq/contrib/console"
-	"github.com/pocketmq/pocketmq/internal/lesson"
-	"github.com/pocketmq/pocketmq/internal/testenv"
+	"github.com/pocketmq/pocketmq/contrib/console/internal/lesson"
+	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 )
 
 type lessonRun struct {

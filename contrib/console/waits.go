@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/internal/probe"
+	"github.com/pocketmq/pocketmq/internal/testwait"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -21,8 +21,8 @@ const (
 
 // await runs wait until the parameter timeout ends. Without one it uses mqtest's timeout, and
 // diagnose may end it earlier.
-func await(ctx context.Context, p *queryParameters, diagnose probe.Diagnosis, wait func(context.Context) error) error {
-	limit := probe.Timeout
+func await(ctx context.Context, p *queryParameters, diagnose testwait.Diagnosis, wait func(context.Context) error) error {
+	limit := testwait.Timeout
 	if text := p.Get("timeout"); text != "" {
 		var err error
 		if limit, err = time.ParseDuration(text); err != nil || limit <= 0 || limit > maxWait {
@@ -35,7 +35,7 @@ func await(ctx context.Context, p *queryParameters, diagnose probe.Diagnosis, wa
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	ctx, stop := probe.Watch(ctx, diagnose, nil)
+	ctx, stop := testwait.Watch(ctx, diagnose, nil)
 	defer stop()
 	err := wait(ctx)
 	if err != nil && ctx.Err() != nil {
@@ -58,14 +58,14 @@ func (c *Console) allDeadLetters(ctx context.Context, r *http.Request) (messageL
 // readAll returns a whole topic, once it has as many messages as the parameter atLeast says.
 func (c *Console) readAll(ctx context.Context, r *http.Request, topic string) (messageList, error) {
 	p := parameters(r, "atLeast", "timeout")
-	n, limit := int(p.number("atLeast", 0, 0, maxReadMessages)), probe.Limit{Messages: maxReadMessages, Bytes: maxReadBytes}
+	n, limit := int(p.number("atLeast", 0, 0, maxReadMessages)), testwait.Limit{Messages: maxReadMessages, Bytes: maxReadBytes}
 	list := messageList{Messages: []storedMessage{}}
-	err := await(ctx, p, probe.DiagnoseTopic(c.cluster, topic, n), func(ctx context.Context) (err error) {
+	err := await(ctx, p, testwait.DiagnoseTopic(c.cluster, topic, n), func(ctx context.Context) (err error) {
 		var msgs []*pocketmq.MessageExt
 		if n > 0 {
-			msgs, err = probe.WaitMessages(ctx, c.cluster, topic, n, limit)
+			msgs, err = testwait.WaitMessages(ctx, c.cluster, topic, n, limit)
 		} else {
-			msgs, err = probe.Messages(ctx, c.cluster, topic, limit, func(check func() error) {
+			msgs, err = testwait.Messages(ctx, c.cluster, topic, limit, func(check func() error) {
 				if err := check(); err != nil {
 					list.Warning = err.Error()
 				}
@@ -84,7 +84,7 @@ func (c *Console) consumed(ctx context.Context, r *http.Request) (none, error) {
 	if err := errors.Join(p.err, message.ValidateGroup(group)); err != nil {
 		return none{}, err
 	}
-	return none{}, await(ctx, p, probe.DiagnoseGroup(c.cluster, group), func(ctx context.Context) error {
-		return probe.WaitConsumed(ctx, c.cluster, group)
+	return none{}, await(ctx, p, testwait.DiagnoseGroup(c.cluster, group), func(ctx context.Context) error {
+		return testwait.WaitConsumed(ctx, c.cluster, group)
 	})
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -19,9 +19,9 @@ func say(format string, args ...any) string {
 	for i, arg := range args {
 		switch v := arg.(type) {
 		case error:
-			args[i] = clip.To(strings.TrimPrefix(strings.TrimSuffix(v.Error(), "."), "ha: "), 300)
+			args[i] = truncate.To(strings.TrimPrefix(strings.TrimSuffix(v.Error(), "."), "ha: "), 300)
 		case string:
-			args[i] = clip.To(v, 600)
+			args[i] = truncate.To(v, 600)
 		case time.Duration:
 			unit := time.Millisecond
 			if v >= time.Second {

@@ -17,8 +17,8 @@ import (
 
 	pb "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/proxy"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -175,15 +175,15 @@ func (s *service) checkProperties(user map[string]string, sys *pb.SystemProperti
 	for name, value := range user {
 		switch size += len(name) + len(value); {
 		case hasControl(name) || hasControl(value) || refuseEmpty && (isBlank(name) || value == ""):
-			return refuse(pb.Code_ILLEGAL_MESSAGE_PROPERTY_KEY, "the name or the value of property %q is empty or has a control character: omit or encode it", clip.Name(name))
+			return refuse(pb.Code_ILLEGAL_MESSAGE_PROPERTY_KEY, "the name or the value of property %q is empty or has a control character: omit or encode it", truncate.Name(name))
 		case name == message.PropShardingKey, name == message.PropTraceContext, name == message.PropCheckImmunityTime, name == message.PropTransactionID: // Apache allows these
 		case message.IsReserved(name) || name == propPriority:
-			return refuse(pb.Code_ILLEGAL_MESSAGE_PROPERTY_KEY, "property %q is reserved: choose another name", clip.Name(name))
+			return refuse(pb.Code_ILLEGAL_MESSAGE_PROPERTY_KEY, "property %q is reserved: choose another name", truncate.Name(name))
 		}
 	}
 	for _, key := range sys.Keys {
 		if size += len(key); invalid(key) && (refuseEmpty || key != "") {
-			return refuse(pb.Code_ILLEGAL_MESSAGE_KEY, "key %q is blank or has a control character", clip.Name(key))
+			return refuse(pb.Code_ILLEGAL_MESSAGE_KEY, "key %q is blank or has a control character", truncate.Name(key))
 		}
 	}
 	switch {
@@ -192,11 +192,11 @@ func (s *service) checkProperties(user map[string]string, sys *pb.SystemProperti
 	case len(sys.BornHost)+len(sys.GetTraceContext()) > maxContextBytes:
 		return refuse(pb.Code_MESSAGE_PROPERTIES_TOO_LARGE, "the born host and the trace context have more than %d bytes: shorten them", maxContextBytes)
 	case tag != "" && (invalid(tag) || strings.Contains(tag, "|")):
-		return refuse(pb.Code_ILLEGAL_MESSAGE_TAG, "tag %q is blank, or has a vertical bar or a control character", clip.Name(tag))
+		return refuse(pb.Code_ILLEGAL_MESSAGE_TAG, "tag %q is blank, or has a vertical bar or a control character", truncate.Name(tag))
 	case group != "" && (invalid(group) || len(group) > maxMessageGroup):
-		return refuse(pb.Code_ILLEGAL_MESSAGE_GROUP, "message group %q is blank, has a control character or has more than %d bytes", clip.Name(group), maxMessageGroup)
+		return refuse(pb.Code_ILLEGAL_MESSAGE_GROUP, "message group %q is blank, has a control character or has more than %d bytes", truncate.Name(group), maxMessageGroup)
 	case invalid(sys.MessageId) || len(sys.MessageId) > maxID:
-		return refuse(pb.Code_ILLEGAL_MESSAGE_ID, "message ID %q is blank, has a control character or has more than %d bytes", clip.Name(sys.MessageId), maxID)
+		return refuse(pb.Code_ILLEGAL_MESSAGE_ID, "message ID %q is blank, has a control character or has more than %d bytes", truncate.Name(sys.MessageId), maxID)
 	case hasControl(sys.BornHost) || hasControl(sys.GetTraceContext()):
 		return refuse(pb.Code_BAD_REQUEST, "the born host or the trace context has a control character")
 	}

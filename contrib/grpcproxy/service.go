@@ -19,8 +19,8 @@ import (
 	"google.golang.org/grpc/peer"
 
 	"github.com/pocketmq/pocketmq/acl"
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/proxy"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -91,7 +91,7 @@ func addrOf(ctx context.Context) netip.Addr {
 }
 
 func identityOf(ctx context.Context) (proxy.Identity, error) {
-	id := proxy.Identity{Addr: addrOf(ctx), ClientID: header(ctx, "x-mq-client-id"), Language: clip.To(header(ctx, "x-mq-language"), 32)}
+	id := proxy.Identity{Addr: addrOf(ctx), ClientID: header(ctx, "x-mq-client-id"), Language: truncate.To(header(ctx, "x-mq-language"), 32)}
 	if p, ok := peer.FromContext(ctx); ok {
 		id.From = p.Addr.String()
 	}

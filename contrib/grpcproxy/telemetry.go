@@ -10,8 +10,8 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/proxy"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -100,7 +100,7 @@ func (s *service) untilClose(ctx context.Context) (context.Context, func()) {
 
 // refuseStream also logs the cause, because some SDKs report only that the stream has ended.
 func (s *service) refuseStream(stream pb.MessagingService_TelemetryServer, err error) error {
-	s.log.Warn("the settings of a gRPC client are refused", "client", clip.Name(header(stream.Context(), "x-mq-client-id")), "err", err)
+	s.log.Warn("the settings of a gRPC client are refused", "client", truncate.Name(header(stream.Context(), "x-mq-client-id")), "err", err)
 	return streamError(err)
 }
 

@@ -18,7 +18,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/examples/internal/walk"
 	"github.com/pocketmq/pocketmq/fault"
-	"github.com/pocketmq/pocketmq/internal/testenv"
+	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 )
 
 // listen runs the walkthrough and returns what it printed.

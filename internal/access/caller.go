@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/pocketmq/pocketmq/acl"
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -74,7 +74,7 @@ func (c *Caller) Topic(topic string, need acl.Perm) error {
 	if c.grants(perm, need) {
 		return nil
 	}
-	return c.deny("%s on topic %q", strings.ReplaceAll(need.String(), "|", " or "), clip.Name(topic))
+	return c.deny("%s on topic %q", strings.ReplaceAll(need.String(), "|", " or "), truncate.Name(topic))
 }
 
 // listsGroup reports whether an entry other than "*" decides the permission on a group.
@@ -85,7 +85,7 @@ func (c *Caller) Group(group string) error {
 	if c.account != nil && (group != "" || c.account.admin) && c.grants(c.account.groups.of(group), acl.Sub) {
 		return nil
 	}
-	return c.deny("SUB on group %q", clip.Name(group))
+	return c.deny("SUB on group %q", truncate.Name(group))
 }
 
 // Consume requires the permission to read a topic as a group.
@@ -103,7 +103,7 @@ func (c *Caller) grants(perm, need acl.Perm) bool {
 // deny returns the error for a missing permission. An unknown account looks like a wrong
 // key, so that account names cannot be probed.
 func (c *Caller) deny(format string, args ...any) error {
-	missing, name := fmt.Sprintf(format, args...), clip.Name(c.name)
+	missing, name := fmt.Sprintf(format, args...), truncate.Name(c.name)
 	switch {
 	case c.account != nil:
 		return denied("account %q lacks %s: grant it in the server's ACL", name, missing)

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/pocketmq/pocketmq/acl"
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -62,7 +62,7 @@ func (c *Caller) listsLightQueue(properties string) bool {
 }
 
 func (c *Caller) denyCopy(holder string) error {
-	return c.deny("SUB on the original topic of a message in %q, or an entry that names this topic or its group", clip.Name(holder))
+	return c.deny("SUB on the original topic of a message in %q, or an entry that names this topic or its group", truncate.Name(holder))
 }
 
 // AuthorizeRecords checks the messages that an authorized request has read. isMember reports

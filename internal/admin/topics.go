@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -144,7 +144,7 @@ func (a *Admin) SetWritePerm(ctx context.Context, broker string, writable bool) 
 		return err
 	})
 	if err == nil && topics.Load() == 0 {
-		return fmt.Errorf("no name server knows a topic of broker group %q: %w", clip.Name(broker), protocol.ErrNotFound)
+		return fmt.Errorf("no name server knows a topic of broker group %q: %w", truncate.Name(broker), protocol.ErrNotFound)
 	}
 	return err
 }

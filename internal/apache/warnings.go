@@ -6,7 +6,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 )
 
 // LogKey is the attribute that marks a warning in a log. Its value names the mistake.
@@ -46,7 +46,7 @@ func (w *Warnings) Warn(m Mistake, subject string, details ...slog.Attr) {
 	w.mu.Unlock()
 	if !seen {
 		// Recorder relies on the order. A group without a name is inlined.
-		w.log.Warn(m.Text, LogKey, m.Name, m.Of, clip.Name(key.subject), slog.GroupAttrs("", slices.Clone(details)...), "advice", m.Advice)
+		w.log.Warn(m.Text, LogKey, m.Name, m.Of, truncate.Name(key.subject), slog.GroupAttrs("", slices.Clone(details)...), "advice", m.Advice)
 	}
 }
 

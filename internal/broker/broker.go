@@ -22,7 +22,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/txn"
 	"github.com/pocketmq/pocketmq/internal/inject"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/origin"
+	"github.com/pocketmq/pocketmq/internal/originprops"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -81,7 +81,7 @@ type Events interface {
 type Broker struct {
 	cfg      Config
 	env      node.Env
-	origin   origin.Origin
+	origin   originprops.Origin
 	name     string // node name
 	gate     inject.Gate
 	mux      node.Mux

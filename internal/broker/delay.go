@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
+	"github.com/pocketmq/pocketmq/internal/broker/fastforward"
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
-	"github.com/pocketmq/pocketmq/internal/broker/shift"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
@@ -80,7 +80,7 @@ func (d *delayService) close() error {
 type delayLog struct {
 	*logstate.Log
 	configured int // levels
-	shifts     *shift.State
+	shifts     *fastforward.State
 }
 
 func (l delayLog) Levels() int {

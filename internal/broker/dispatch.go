@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 
 	"github.com/pocketmq/pocketmq/internal/access"
-	"github.com/pocketmq/pocketmq/internal/broker/mark"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
+	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/inject"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -110,9 +110,9 @@ func (c *conn) releaseRecords(caller *access.Caller, q protocol.Request, info pr
 	case *protocol.QueryMessageResponse:
 		records = r.Records
 	case *protocol.ViewMessageResponse: // its rule has checked the record
-		r.Record = mark.Release(r.Record, added)
+		r.Record = statemark.Release(r.Record, added)
 	}
-	mark.ReleaseAll(records, added)
+	statemark.ReleaseAll(records, added)
 	return caller.AuthorizeRecords(info, records, func(group string) bool { return c.broker.members.IsMember(group, c.session.ID) })
 }
 

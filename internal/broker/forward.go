@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
-	"github.com/pocketmq/pocketmq/internal/broker/shift"
+	"github.com/pocketmq/pocketmq/internal/broker/fastforward"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -96,7 +96,7 @@ func (b *Broker) FastForward(ctx context.Context, d time.Duration) error {
 		// The locks keep the services from acting on due times read before the record.
 		if err := delays.Exclusively(ctx, func() error {
 			return b.timers.Exclusively(ctx, func() error {
-				record := shift.Record(b.env.Name, d)
+				record := fastforward.Record(b.env.Name, d)
 				record.BornHost = b.addr
 				if err := b.log.Append(record); err != nil {
 					return err

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
-	"github.com/pocketmq/pocketmq/internal/broker/mark"
+	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -86,7 +86,7 @@ func (b *Broker) listScheduled(ctx context.Context, _ *node.Session, q *protocol
 			return nil, b.storage.ReadError(err)
 		}
 		if v := message.View(record); v != nil && (q.Topic == "" || q.Topic == string(v.Topic())) {
-			resp.Messages = append(resp.Messages, protocol.ScheduledRecord{Topic: string(v.Topic()), Due: s.Due, Record: mark.Release(v, b.origin)})
+			resp.Messages = append(resp.Messages, protocol.ScheduledRecord{Topic: string(v.Topic()), Due: s.Due, Record: statemark.Release(v, b.origin)})
 		}
 		if bytes += len(record); bytes >= scheduledBytes || i == scheduledRecords-1 {
 			resp.Next = s.cursor()

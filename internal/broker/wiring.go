@@ -10,6 +10,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/clients"
 	"github.com/pocketmq/pocketmq/internal/broker/compact"
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
+	"github.com/pocketmq/pocketmq/internal/broker/fastforward"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
 	"github.com/pocketmq/pocketmq/internal/broker/longpoll"
@@ -23,14 +24,13 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/retain"
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
 	"github.com/pocketmq/pocketmq/internal/broker/send"
-	"github.com/pocketmq/pocketmq/internal/broker/shift"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/broker/timer"
 	"github.com/pocketmq/pocketmq/internal/broker/txn"
 	"github.com/pocketmq/pocketmq/internal/datadir"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/origin"
+	"github.com/pocketmq/pocketmq/internal/originprops"
 	"github.com/pocketmq/pocketmq/internal/settings"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
@@ -54,7 +54,7 @@ type parts struct {
 
 	log          *logstate.Log
 	runner       *logstate.Runner
-	shifts       *shift.State
+	shifts       *fastforward.State
 	transactions *txn.Service
 	timerState   *timer.State
 	timers       *timer.Service
@@ -159,7 +159,7 @@ func (b *Broker) wireCore() error {
 // broker's address, which is part of every record.
 func (b *Broker) wireFeatures() {
 	cfg := &b.cfg
-	b.origin = origin.Of(b.env.Cluster)
+	b.origin = originprops.Of(b.env.Cluster)
 	b.stats.OriginBytes = len(b.origin)
 	log, scanner := b.wireLogState(), scan.New(b.env.Log, b.replica.Get, b.origin, cfg.Policy.OnlyCodes)
 	b.send = send.New(b.env, b.mux, send.Config{
@@ -229,7 +229,7 @@ func (b *Broker) wireFeatures() {
 func (b *Broker) wireLogState() *logstate.Log {
 	cfg := &b.cfg
 	log := &logstate.Log{Env: b.env, Addr: b.addr, Storage: b.storage, Meta: b.meta, Replica: b.replica, Stats: b.stats}
-	b.log, b.shifts = log, &shift.State{Applied: b.shifted, LogStart: func() int64 { return b.storage.Store().Positions().Min }}
+	b.log, b.shifts = log, &fastforward.State{Applied: b.shifted, LogStart: func() int64 { return b.storage.Store().Positions().Min }}
 	levels := delayLog{log, len(cfg.Store.DelayLevels), b.shifts}
 	b.delays = &delayService{
 		env: b.env, levels: cfg.Store.DelayLevels, flushTimeout: cfg.Store.FlushTimeout,

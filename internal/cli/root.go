@@ -17,7 +17,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/cli/operate"
 	"github.com/pocketmq/pocketmq/internal/cli/serve"
 	"github.com/pocketmq/pocketmq/internal/cli/transfer"
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 )
 
 func Root(env *command.Env) *cobra.Command {
@@ -102,7 +102,7 @@ func Run(ctx context.Context, env *command.Env, args []string) int {
 		code, hint = command.ExitUsage, fmt.Sprintf(" (see %s -h)", cmd.CommandPath())
 	}
 	if err != nil { // the text may come from a server
-		fmt.Fprintf(env.Err, "%s: %s%s\n", cmd.CommandPath(), format.Plain(clip.Message(err.Error())), hint)
+		fmt.Fprintf(env.Err, "%s: %s%s\n", cmd.CommandPath(), format.Plain(truncate.Message(err.Error())), hint)
 	}
 	return code
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -62,7 +62,7 @@ func (p *peer) Handle(ctx context.Context, q protocol.Request) (any, error) {
 
 func (p *peer) checkGroup(group string) error {
 	if own := p.consumer.cfg.Group; group != own {
-		return protocol.Errorf(protocol.SystemError, "this client is not a member of consumer group %s, but of %s", clip.Name(group), own)
+		return protocol.Errorf(protocol.SystemError, "this client is not a member of consumer group %s, but of %s", truncate.Name(group), own)
 	}
 	return nil
 }

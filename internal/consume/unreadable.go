@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/pocketmq/pocketmq/filter"
+	"github.com/pocketmq/pocketmq/internal/bufpool"
 	"github.com/pocketmq/pocketmq/internal/client"
-	"github.com/pocketmq/pocketmq/internal/reuse"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -31,7 +31,7 @@ func unreadableError(q message.Queue, offset int64, cause error) error {
 // decoder turns stored records into messages and reports those that are unreadable.
 type decoder struct {
 	shared
-	buffers reuse.Pool // for the copies that accept makes
+	buffers bufpool.Pool // for the copies that accept makes
 }
 
 // accept parses the response to a pull at offset, splits inner batches, applies the
@@ -89,7 +89,7 @@ func (d *decoder) accept(records []record, q message.Queue, offset int64, tags f
 		size += len(records[i].data)
 	}
 	var buf []byte
-	if size < reuse.MinSize {
+	if size < bufpool.MinSize {
 		buf = make([]byte, 0, size)
 	} else {
 		b := d.buffers.Get(size)

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/faulttarget"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/target"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -107,7 +107,9 @@ func selects[T comparable](selector, v T) bool {
 	return selector == unset || selector == v
 }
 
-func selectsNode(selector, name string) bool { return selector == "" || target.Matches(selector, name) }
+func selectsNode(selector, name string) bool {
+	return selector == "" || faulttarget.Matches(selector, name)
+}
 
 // ServeFunc serves a request that a fault lets through.
 type ServeFunc func(context.Context, protocol.Request) (any, error)

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/target"
+	"github.com/pocketmq/pocketmq/internal/faulttarget"
 )
 
 // Network is what Rules act on. Its lock guards them.
@@ -26,7 +26,7 @@ type Network interface {
 type Rules struct {
 	net     Network
 	set     atomic.Pointer[Set]
-	targets target.Tracker
+	targets faulttarget.Tracker
 }
 
 // NewRules returns an empty set of rules for n.
@@ -106,7 +106,7 @@ func (r *Rules) Unmatched(forget bool) (targets []string) {
 func (r *Rules) Waiting() bool { return r.targets.Waiting() }
 
 // Observe records that a node exists. It needs the network's lock.
-func (r *Rules) Observe(n target.Node) { r.targets.Observe(n) }
+func (r *Rules) Observe(n faulttarget.Node) { r.targets.Observe(n) }
 
 // Current returns the rules in force. It is one atomic load.
 func (r *Rules) Current() *Set { return r.set.Load() }
@@ -124,7 +124,7 @@ func (s *Set) Len() int {
 }
 
 // Between returns the link from a caller to a server.
-func (s *Set) Between(caller, server target.Node) (l Link) {
+func (s *Set) Between(caller, server faulttarget.Node) (l Link) {
 	if s == nil {
 		return l
 	}
@@ -149,15 +149,15 @@ func (s *Set) Between(caller, server target.Node) (l Link) {
 
 // joins reports whether from matches the caller and to the server. "*" does not
 // separate a node from itself, nor a group's members from each other.
-func joins(from, to string, caller, server target.Node) bool {
+func joins(from, to string, caller, server faulttarget.Node) bool {
 	if !caller.Is(from) || !server.Is(to) {
 		return false
 	}
-	if from != target.Any && to != target.Any {
+	if from != faulttarget.Any && to != faulttarget.Any {
 		return true
 	}
 	within := func(t string) bool {
-		return t != target.Any && target.Matches(t, caller.Name) && target.Matches(t, server.Name)
+		return t != faulttarget.Any && faulttarget.Matches(t, caller.Name) && faulttarget.Matches(t, server.Name)
 	}
 	self := caller.Name != "" && caller.Name == server.Name
 	return !self && !within(from) && !within(to)
@@ -182,7 +182,7 @@ func (r *Rules) remove(a, b string, of func(kind) bool) {
 			return t
 		}
 		covers := func(given, ruled string) bool {
-			return given == ruled || given != target.Any && target.Matches(name(given), name(ruled))
+			return given == ruled || given != faulttarget.Any && faulttarget.Matches(name(given), name(ruled))
 		}
 		return slices.DeleteFunc(rules, func(o rule) bool {
 			return of(o.kind) && (covers(a, o.a) && covers(b, o.b) || covers(b, o.a) && covers(a, o.b))

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/target"
+	"github.com/pocketmq/pocketmq/internal/faulttarget"
 )
 
 // Table applies Rules to the listeners and dials of one transport. Safe for concurrent
@@ -43,7 +43,7 @@ func (c *Caller) Reset() bool { return c != nil && c.reset.Load() }
 
 // server is a listener's node. Immutable.
 type server struct {
-	target.Node
+	faulttarget.Node
 	traffic Traffic
 	owner   <-chan struct{}
 }
@@ -69,7 +69,7 @@ func NewTable() *Table {
 
 // Listen returns ln with the rules applied to its connections, which are of type *Conn.
 // Once owner is closed, they close without regard to the rules; see Release.
-func (t *Table) Listen(ln net.Listener, node target.Node, traffic Traffic, owner <-chan struct{}) net.Listener {
+func (t *Table) Listen(ln net.Listener, node faulttarget.Node, traffic Traffic, owner <-chan struct{}) net.Listener {
 	s := &server{node, traffic, owner}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -188,21 +188,21 @@ func (t *Table) linkOfDial(caller, addr string) (Link, <-chan struct{}) {
 	return link, t.changed
 }
 
-func (t *Table) serverLocked(addr string) target.Node {
+func (t *Table) serverLocked(addr string) faulttarget.Node {
 	if s := t.servers[addr]; s != nil {
 		return s.Node
 	}
-	return target.Node{Addrs: []string{addr}}
+	return faulttarget.Node{Addrs: []string{addr}}
 }
 
 // callerLocked returns a calling node. A server's addresses also name its dials.
-func (t *Table) callerLocked(name string, addrs ...string) target.Node {
+func (t *Table) callerLocked(name string, addrs ...string) faulttarget.Node {
 	for addr, s := range t.servers {
 		if name != "" && s.Name == name {
 			addrs = append(addrs, addr)
 		}
 	}
-	return target.Node{Name: name, Addrs: addrs}
+	return faulttarget.Node{Name: name, Addrs: addrs}
 }
 
 // nameLocked sets the caller of c, unless name is "", and applies the rules.

@@ -4,8 +4,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/pocketmq/pocketmq/internal/faulttarget"
 	"github.com/pocketmq/pocketmq/internal/linkfault"
-	"github.com/pocketmq/pocketmq/internal/target"
 )
 
 // link is what one version of the rules means for one session. Immutable.
@@ -63,7 +63,7 @@ func (n *Network) linkLocked(s *session) *link {
 }
 
 // caller returns the dialling node with all its addresses. It needs Network.mu.
-func (s *session) caller() target.Node {
+func (s *session) caller() faulttarget.Node {
 	n := s.client.node.target()
 	n.Addrs = append(n.Addrs, s.client.addr)
 	return n
@@ -71,8 +71,8 @@ func (s *session) caller() target.Node {
 
 // callee returns the server with the addresses of this listener only, so that two
 // servers of one name can be told apart. It needs Network.mu.
-func (s *session) callee() target.Node {
-	n := target.Node{Name: s.server.node.target().Name, Addrs: []string{s.server.addr}}
+func (s *session) callee() faulttarget.Node {
+	n := faulttarget.Node{Name: s.server.node.target().Name, Addrs: []string{s.server.addr}}
 	if s.lis != nil {
 		n.Addrs = append(n.Addrs, s.lis.bound...)
 	}
@@ -80,9 +80,9 @@ func (s *session) callee() target.Node {
 }
 
 // target returns nd, which may be nil, as rules see it.
-func (nd *node) target() target.Node {
+func (nd *node) target() faulttarget.Node {
 	if nd == nil {
-		return target.Node{}
+		return faulttarget.Node{}
 	}
-	return target.Node{Name: nd.name, Addrs: slices.Collect(maps.Keys(nd.addrs))}
+	return faulttarget.Node{Name: nd.name, Addrs: slices.Collect(maps.Keys(nd.addrs))}
 }

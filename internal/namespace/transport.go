@@ -7,7 +7,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/pocketmq/pocketmq/internal/reuse"
+	"github.com/pocketmq/pocketmq/internal/bufpool"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -26,7 +26,7 @@ type transport struct {
 	// replyTopics is the set of the clusters' reply topics, which all namespaces share. A name does
 	// not show whether it is one, so they are learned from the name servers.
 	replyTopics sync.Map
-	buffers     reuse.Pool // for the records of pulls
+	buffers     bufpool.Pool // for the records of pulls
 }
 
 func (t *transport) wrap(name string) (string, bool) {
@@ -114,9 +114,9 @@ func (t *transport) unwrapPull(resp protocol.PullMessageResponse) *protocol.Pull
 	if size == 0 {
 		return &resp
 	}
-	var b *reuse.Buffer
-	if size < reuse.MinSize {
-		b = &reuse.Buffer{Bytes: make([]byte, 0, size)}
+	var b *bufpool.Buffer
+	if size < bufpool.MinSize {
+		b = &bufpool.Buffer{Bytes: make([]byte, 0, size)}
 	} else {
 		b = t.buffers.Get(size)
 	}

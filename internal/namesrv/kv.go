@@ -7,10 +7,10 @@ import (
 	"path/filepath"
 
 	"github.com/pocketmq/pocketmq/internal/access"
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/datadir"
 	"github.com/pocketmq/pocketmq/internal/namesrv/kvconfig"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -39,7 +39,7 @@ func (s *Server) putKVConfig(_ context.Context, _ *node.Session, q *protocol.Put
 		return nil, err
 	}
 	if changed {
-		s.cfg.Log.Info("KV configuration changed", "namespace", clip.Name(q.Namespace), "key", clip.Name(q.Key), "value", clip.Name(q.Value))
+		s.cfg.Log.Info("KV configuration changed", "namespace", truncate.Name(q.Namespace), "key", truncate.Name(q.Key), "value", truncate.Name(q.Value))
 		s.orderChanged(q.Namespace, q.Key)
 	}
 	return &protocol.PutKVConfigResponse{}, nil
@@ -48,7 +48,7 @@ func (s *Server) putKVConfig(_ context.Context, _ *node.Session, q *protocol.Put
 func (s *Server) getKVConfig(_ context.Context, _ *node.Session, q *protocol.GetKVConfigRequest) (*protocol.GetKVConfigResponse, error) {
 	value, ok := s.kv.Get(q.Namespace, q.Key)
 	if !ok {
-		return nil, protocol.Errorf(protocol.QueryNotFound, "No config item, Namespace: %s Key: %s", clip.Name(q.Namespace), clip.Name(q.Key))
+		return nil, protocol.Errorf(protocol.QueryNotFound, "No config item, Namespace: %s Key: %s", truncate.Name(q.Namespace), truncate.Name(q.Key))
 	}
 	return &protocol.GetKVConfigResponse{Value: value}, nil
 }
@@ -59,7 +59,7 @@ func (s *Server) deleteKVConfig(_ context.Context, _ *node.Session, q *protocol.
 		return nil, err
 	}
 	if deleted {
-		s.cfg.Log.Info("KV configuration deleted", "namespace", clip.Name(q.Namespace), "key", clip.Name(q.Key))
+		s.cfg.Log.Info("KV configuration deleted", "namespace", truncate.Name(q.Namespace), "key", truncate.Name(q.Key))
 		s.orderChanged(q.Namespace, q.Key)
 	}
 	return &protocol.DeleteKVConfigResponse{}, nil
@@ -68,7 +68,7 @@ func (s *Server) deleteKVConfig(_ context.Context, _ *node.Session, q *protocol.
 func (s *Server) listKVConfig(_ context.Context, _ *node.Session, q *protocol.ListKVConfigRequest) (*protocol.ListKVConfigResponse, error) {
 	table, ok := s.kv.List(q.Namespace)
 	if !ok {
-		return nil, protocol.Errorf(protocol.QueryNotFound, "No config item, Namespace: %s", clip.Name(q.Namespace))
+		return nil, protocol.Errorf(protocol.QueryNotFound, "No config item, Namespace: %s", truncate.Name(q.Namespace))
 	}
 	return &protocol.ListKVConfigResponse{Table: table}, nil
 }

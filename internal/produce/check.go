@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -59,7 +59,7 @@ func (p *Producer) startChecks() {
 // enqueueCheck passes a check to the workers without blocking.
 func (p *Producer) enqueueCheck(addr string, q *protocol.CheckTransactionStateRequest) {
 	if p.cfg.CheckTransaction == nil {
-		p.log.Warn("transaction check dropped: set CheckTransaction on every producer of the group", "broker", addr, "transaction", clip.Name(q.MsgID))
+		p.log.Warn("transaction check dropped: set CheckTransaction on every producer of the group", "broker", addr, "transaction", truncate.Name(q.MsgID))
 		return
 	}
 	running, aborted := p.transactions.lookup(q.MsgID)
@@ -67,7 +67,7 @@ func (p *Producer) enqueueCheck(addr string, q *protocol.CheckTransactionStateRe
 		return // SendInTransaction sends the decision
 	}
 	if !p.checks.add(&check{addr, protocol.Detached(q), aborted}) {
-		p.log.Warn("transaction check dropped: the queue is full", "broker", addr, "transaction", clip.Name(q.MsgID))
+		p.log.Warn("transaction check dropped: the queue is full", "broker", addr, "transaction", truncate.Name(q.MsgID))
 	}
 }
 
@@ -81,7 +81,7 @@ func (p *Producer) serveCheck(ctx context.Context, c *check) {
 		return
 	}
 	if err := p.resolve(ctx, c, done); err != nil && ctx.Err() == nil {
-		p.log.Warn("transaction check failed", "broker", c.addr, "transaction", clip.Name(c.req.MsgID), "err", err)
+		p.log.Warn("transaction check failed", "broker", c.addr, "transaction", truncate.Name(c.req.MsgID), "err", err)
 	}
 }
 
@@ -94,7 +94,7 @@ func (p *Producer) resolve(ctx context.Context, c *check, done func()) error {
 		return err
 	}
 	if group := m.Property(message.PropProducerGroup); group != p.cfg.Group {
-		return fmt.Errorf("it belongs to producer group %q", clip.Name(group))
+		return fmt.Errorf("it belongs to producer group %q", truncate.Name(group))
 	}
 	end := &protocol.EndTransactionRequest{
 		Topic: m.Queue.Topic, ProducerGroup: p.cfg.Group, TableIndex: q.TableIndex, Position: q.Position,

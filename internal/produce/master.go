@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/deadline"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -24,7 +24,7 @@ func callMaster[R any](ctx context.Context, p *Producer, broker string, q protoc
 		var err error
 		addr, ok := p.client.MasterAddr(broker)
 		if !ok {
-			err = fmt.Errorf("broker %q has %w", clip.Name(broker), errNoMaster)
+			err = fmt.Errorf("broker %q has %w", truncate.Name(broker), errNoMaster)
 		} else if resp, err = client.Call(budget, p.client, addr, q); err == nil {
 			return resp, nil
 		}

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/recall"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -25,13 +25,13 @@ func (p *Producer) Recall(ctx context.Context, topic, handle string) (msgID stri
 	case err != nil:
 		return "", fmt.Errorf("%w: %w", protocol.ErrIllegalMessage, err)
 	case handles[0].Topic != topic && !strings.HasSuffix(handles[0].Topic, "%"+topic): // the broker compares the namespace
-		return "", fmt.Errorf("%w: the recall handle belongs to topic %q, not %q", protocol.ErrIllegalMessage, clip.Name(handles[0].Topic), topic)
+		return "", fmt.Errorf("%w: the recall handle belongs to topic %q, not %q", protocol.ErrIllegalMessage, truncate.Name(handles[0].Topic), topic)
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.SendTimeout)
 	defer cancel()
 	for _, h := range handles {
 		if err := p.recallAt(ctx, topic, h); err != nil {
-			return "", fmt.Errorf("recall message %q: %w", clip.Name(h.UniqKey), err)
+			return "", fmt.Errorf("recall message %q: %w", truncate.Name(h.UniqKey), err)
 		}
 	}
 	return handles[0].UniqKey, nil

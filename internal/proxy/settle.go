@@ -11,8 +11,8 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/client"
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/produce"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -108,7 +108,7 @@ func (s *Session) settle(ctx context.Context, d Settle, call func(handle) error)
 		return err
 	}
 	if h.position, err = strconv.ParseInt(d.Handle[strings.LastIndexByte(d.Handle, ' ')+1:], 10, 64); err != nil || h.position < 0 || strings.Count(d.Handle, " ") != 8 {
-		return fmt.Errorf("%w: %q is malformed; pass the handle as it was received", protocol.ErrInvalidReceipt, clip.Name(d.Handle))
+		return fmt.Errorf("%w: %q is malformed; pass the handle as it was received", protocol.ErrInvalidReceipt, truncate.Name(d.Handle))
 	}
 	if h.Receipt.Source == protocol.FromRetry {
 		h.Topic, h.Receipt.Source = message.RetryTopic(d.Group), protocol.FromTopic
@@ -139,5 +139,5 @@ func (s *Session) findBroker(ctx context.Context, topic, broker string) error {
 	if absent, err := s.client.AbsentBrokers(ctx, topic); err != nil || slices.Contains(absent, broker) {
 		return err
 	}
-	return fmt.Errorf("%w: topic %s is not on broker %q", protocol.ErrNoRoute, topic, clip.Name(broker))
+	return fmt.Errorf("%w: topic %s is not on broker %q", protocol.ErrNoRoute, topic, truncate.Name(broker))
 }

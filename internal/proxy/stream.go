@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -104,5 +104,5 @@ func (s *Session) enqueueCheck(q *protocol.CheckTransactionStateRequest) {
 		}
 	}
 	st.bytes.Add(-size)
-	s.log.Warn("transaction check dropped: the gRPC client does not read its stream", "transaction", clip.Name(q.TransactionID))
+	s.log.Warn("transaction check dropped: the gRPC client does not read its stream", "transaction", truncate.Name(q.TransactionID))
 }

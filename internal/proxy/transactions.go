@@ -9,8 +9,8 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/client"
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/produce"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -120,7 +120,7 @@ func (s *Session) findPrepared(ctx context.Context, topic, id string) (prepared,
 	if err != nil {
 		return prepared{}, err
 	}
-	notFound := fmt.Errorf("%w: topic %s has no open transaction %q; it has ended, or the ID is wrong", ErrTransaction, topic, clip.Name(id))
+	notFound := fmt.Errorf("%w: topic %s has no open transaction %q; it has ended, or the ID is wrong", ErrTransaction, topic, truncate.Name(id))
 	for _, b := range route.Brokers {
 		addr, ok := b.Addrs[protocol.MasterID]
 		if !ok {

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -62,11 +62,11 @@ func (t *Table) Update(ctx context.Context, properties string) (map[string]strin
 		name, text = strings.TrimSpace(name), strings.TrimSpace(text)
 		if !slices.Contains(t.allowed, name) {
 			return nil, protocol.Errorf(protocol.NoPermission, "setting %q of %s cannot be changed, nothing was changed; %s.UpdatableKeys allows %s",
-				clip.Name(name), t.server, t.config, strings.Join(t.allowed, ", "))
+				truncate.Name(name), t.server, t.config, strings.Join(t.allowed, ", "))
 		}
 		apply, err := t.keys[name].Parse(text)
 		if err != nil {
-			return nil, protocol.Errorf(protocol.InvalidParameter, "setting %s of %s is %q, it %v; nothing was changed", name, t.server, clip.Name(text), err)
+			return nil, protocol.Errorf(protocol.InvalidParameter, "setting %s of %s is %q, it %v; nothing was changed", name, t.server, truncate.Name(text), err)
 		}
 		changes[name], values[name] = apply, text
 	}

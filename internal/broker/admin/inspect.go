@@ -5,8 +5,8 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -46,7 +46,7 @@ func (h *Handlers) getProducerConnection(_ context.Context, _ *node.Session, q *
 		resp.Members = append(resp.Members, p.Connection)
 	}
 	if len(resp.Members) == 0 {
-		return nil, protocol.Errorf(protocol.SystemError, "the producer group[%s] not exist: no member has sent a heartbeat to %s", clip.Name(q.Group), h.Env.Name)
+		return nil, protocol.Errorf(protocol.SystemError, "the producer group[%s] not exist: no member has sent a heartbeat to %s", truncate.Name(q.Group), h.Env.Name)
 	}
 	return resp, nil
 }

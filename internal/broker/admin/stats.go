@@ -7,9 +7,9 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/metrics"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -26,7 +26,7 @@ func (h *Handlers) handleStats(mux node.Mux) {
 func (h *Handlers) getStats(_ context.Context, _ *node.Session, q *protocol.GetStatsRequest) (*protocol.GetStatsResponse, error) {
 	meters, ok := h.meters(q.Name, q.Key)
 	if !ok {
-		return nil, protocol.Errorf(protocol.SystemError, "The stats <%s> <%s> not exist", clip.Name(q.Name), clip.Name(q.Key))
+		return nil, protocol.Errorf(protocol.SystemError, "The stats <%s> <%s> not exist", truncate.Name(q.Name), truncate.Name(q.Key))
 	}
 	now := time.Now()
 	item := func(span metrics.Span) protocol.StatsItem {

@@ -9,8 +9,8 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/registrar"
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/rebalance"
@@ -122,7 +122,7 @@ func strategyNamed(name string) (rebalance.Strategy, error) {
 			return s, nil
 		}
 	}
-	return nil, protocol.Errorf(protocol.RequestCodeNotSupported, "the broker can't allocate with strategy %q: use AVG, AVG_BY_CIRCLE, CONSISTENT_HASH or STICKY, or allocate at the client", clip.Name(name))
+	return nil, protocol.Errorf(protocol.RequestCodeNotSupported, "the broker can't allocate with strategy %q: use AVG, AVG_BY_CIRCLE, CONSISTENT_HASH or STICKY, or allocate at the client", truncate.Name(name))
 }
 
 // setRequestMode stores a mode and tells the members to query their assignments.
@@ -130,7 +130,7 @@ func strategyNamed(name string) (rebalance.Strategy, error) {
 // Differs: a group that does not exist is created, as by its first use.
 func (h *Handlers) setRequestMode(_ context.Context, _ *node.Session, q *protocol.SetRequestModeRequest) (*protocol.SetRequestModeResponse, error) {
 	if message.IsRetryTopic(q.Topic) {
-		return nil, protocol.Errorf(protocol.NoPermission, "retry topic %s is always pulled: set the mode of the original topic", clip.Name(q.Topic))
+		return nil, protocol.Errorf(protocol.NoPermission, "retry topic %s is always pulled: set the mode of the original topic", truncate.Name(q.Topic))
 	}
 	_, topicErr := h.Meta.Topic(q.Topic)
 	if err := cmp.Or(h.Meta.CheckGroupName(q.Group), h.Meta.AdmitGroup(q.Group), topicErr); err != nil {

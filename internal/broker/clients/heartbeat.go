@@ -12,8 +12,8 @@ import (
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -138,12 +138,12 @@ func (h *Handlers) validEntries(q *protocol.HeartbeatRequest) *protocol.Heartbea
 
 // logSkipped logs a skipped heartbeat entry once.
 func (h *Handlers) logSkipped(client, kind, name string, err error) {
-	entry := skippedEntry{strings.Clone(clip.Name(client)), kind, strings.Clone(clip.Name(name))}
+	entry := skippedEntry{strings.Clone(truncate.Name(client)), kind, strings.Clone(truncate.Name(name))}
 	added, full := h.skipped.add(entry)
 	if !added {
 		return
 	}
-	h.env.Log.Warn("invalid heartbeat entry skipped", "client", entry.client, "kind", kind, "name", entry.name, "bytes", len(name), "reason", clip.Name(err.Error()))
+	h.env.Log.Warn("invalid heartbeat entry skipped", "client", entry.client, "kind", kind, "name", entry.name, "bytes", len(name), "reason", truncate.Name(err.Error()))
 	if full {
 		h.env.Log.Warn("too many invalid heartbeat entries: further ones are not logged")
 	}

@@ -7,8 +7,8 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/queuelock"
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -42,10 +42,10 @@ func (h *Handlers) unlockQueues(_ context.Context, _ *node.Session, q *protocol.
 
 func (h *Handlers) checkLockOwner(group, clientID string) error {
 	if clientID == "" {
-		return protocol.Errorf(protocol.InvalidParameter, "queue locks of group %s: the client id is empty", clip.Name(group))
+		return protocol.Errorf(protocol.InvalidParameter, "queue locks of group %s: the client id is empty", truncate.Name(group))
 	}
 	if len(clientID) > queuelock.MaxClientID {
-		return protocol.Errorf(protocol.InvalidParameter, "queue locks of group %s: the client id has %d bytes, at most %d are allowed; choose a shorter instance name", clip.Name(group), len(clientID), queuelock.MaxClientID)
+		return protocol.Errorf(protocol.InvalidParameter, "queue locks of group %s: the client id has %d bytes, at most %d are allowed; choose a shorter instance name", truncate.Name(group), len(clientID), queuelock.MaxClientID)
 	}
 	return h.Meta.CheckGroupName(group)
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -49,7 +49,7 @@ func (h *Handlers) getConsumerList(_ context.Context, session *node.Session, q *
 func (h *Handlers) getConsumerConnection(_ context.Context, _ *node.Session, q *protocol.GetConsumerConnectionRequest) (*protocol.GetConsumerConnectionResponse, error) {
 	g, ok := h.Members.Snapshot(q.Group)
 	if !ok {
-		return nil, protocol.Errorf(protocol.ConsumerNotOnline, "the consumer group[%s] not online", clip.Name(q.Group))
+		return nil, protocol.Errorf(protocol.ConsumerNotOnline, "the consumer group[%s] not online", truncate.Name(q.Group))
 	}
 	topics := h.Members.MemberTopics(q.Group) // the group's view may still have those of a former member
 	g.Subscriptions = slices.DeleteFunc(g.Subscriptions, func(s protocol.Subscription) bool {
@@ -98,7 +98,7 @@ func (h *Handlers) membersChanged(changes []groups.Change) {
 }
 
 func (h *Handlers) warnDuplicate(group string, d *groups.Duplicate) {
-	h.env.Warnings.Warn(apache.DuplicateClientID(), group, slog.String("client", clip.Name(d.ClientID)), slog.Any("addrs", d.Addrs()))
+	h.env.Warnings.Warn(apache.DuplicateClientID(), group, slog.String("client", truncate.Name(d.ClientID)), slog.Any("addrs", d.Addrs()))
 }
 
 // reportConflict reports a subscription conflict when it begins, changes or ends.

@@ -8,10 +8,10 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
-	"github.com/pocketmq/pocketmq/internal/broker/mark"
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/origin"
+	"github.com/pocketmq/pocketmq/internal/originprops"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -39,13 +39,13 @@ func callMember[R any](ctx context.Context, members *groups.Registry, group, cli
 	defer cancel()
 	resp, err := protocol.Call(callCtx, peer, q)
 	if err != nil && callCtx.Err() != nil && ctx.Err() == nil {
-		return nil, protocol.Errorf(protocol.ConsumeMsgTimeout, "consumer <%s> <%s> did not respond within %v", clip.Name(group), clip.Name(clientID), timeout)
+		return nil, protocol.Errorf(protocol.ConsumeMsgTimeout, "consumer <%s> <%s> did not respond within %v", truncate.Name(group), truncate.Name(clientID), timeout)
 	}
 	return resp, err
 }
 
 func notOnline(group, clientID string) error {
-	return protocol.Errorf(protocol.SystemError, "The Consumer <%s> <%s> not online", clip.Name(group), clip.Name(clientID))
+	return protocol.Errorf(protocol.SystemError, "The Consumer <%s> <%s> not online", truncate.Name(group), truncate.Name(clientID))
 }
 
 func (h *Handlers) getConsumerRunningInfo(ctx context.Context, _ *node.Session, q *protocol.GetConsumerRunningInfoRequest) (*protocol.GetConsumerRunningInfoResponse, error) {
@@ -60,7 +60,7 @@ func (h *Handlers) consumeDirectly(ctx context.Context, _ *node.Session, q *prot
 	}
 	_, position, err := message.ParseOffsetMsgID(q.MsgID)
 	if err != nil {
-		return nil, protocol.Errorf(protocol.SystemError, "message %q: %v; use the offset message ID", clip.Name(q.MsgID), err)
+		return nil, protocol.Errorf(protocol.SystemError, "message %q: %v; use the offset message ID", truncate.Name(q.MsgID), err)
 	}
 	defer h.directs.Add(-1)
 	if h.directs.Add(1) > maxDirects {
@@ -71,7 +71,7 @@ func (h *Handlers) consumeDirectly(ctx context.Context, _ *node.Session, q *prot
 	if relayed.Record, err = h.Storage.Record(position); err != nil {
 		return nil, err
 	}
-	relayed.Record = mark.Release(relayed.Record, origin.Of(h.env.Cluster))
+	relayed.Record = statemark.Release(relayed.Record, originprops.Of(h.env.Cluster))
 	if topic, ok := h.Meta.Topics.Get(q.Topic); ok {
 		relayed.TopicSysFlag = topic.SysFlag
 	}
@@ -87,7 +87,7 @@ func (h *Handlers) getConsumerStatus(ctx context.Context, _ *node.Session, q *pr
 	ids := []string{q.ClientID}
 	if q.ClientID == "" {
 		if ids = h.Members.Members(q.Group); len(ids) == 0 {
-			return nil, protocol.Errorf(protocol.SystemError, "No Any Consumer online in the consumer group: [%s]", clip.Name(q.Group))
+			return nil, protocol.Errorf(protocol.SystemError, "No Any Consumer online in the consumer group: [%s]", truncate.Name(q.Group))
 		}
 	}
 	statuses := make([]*protocol.PeerConsumerStatusResponse, len(ids))

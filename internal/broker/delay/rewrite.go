@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/pocketmq/pocketmq/internal/broker/mark"
+	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -34,7 +34,7 @@ const originRoom = 256
 // keep the level and destination, unless they are then too long for Java to read.
 // Java: ScheduleMessageService.messageTimeUp.
 func Restore(v message.View) (message.Record, error) {
-	r := mark.DelayLevel.Copy(v, v.SysFlag()&message.FlagTransactionMask)
+	r := statemark.DelayLevel.Copy(v, v.SysFlag()&message.FlagTransactionMask)
 	topic, _ := message.Property(r.Properties, message.PropRealTopic)
 	queue, _ := message.Property(r.Properties, message.PropRealQueueID)
 	id, err := strconv.ParseInt(queue, 10, 32)

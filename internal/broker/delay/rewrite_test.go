@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/pocketmq/pocketmq/internal/broker/mark"
+	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -37,7 +37,7 @@ func TestARestoredRecordIsTheOneThatWasDeferred(t *testing.T) {
 	got, err := Restore(v)
 	require.NoError(t, err)
 	want.Properties = "TAGS\x01a\x02WAIT\x01false\x02DELAY\x013\x02REAL_TOPIC\x01T\x02REAL_QID\x013\x02"
-	want.Accepted, want.PreparedTransactionOffset = true, mark.DelayLevel.Closing(v.Position())
+	want.Accepted, want.PreparedTransactionOffset = true, statemark.DelayLevel.Closing(v.Position())
 	assert.Equal(t, want, got)
 
 	assert.Equal(t, int32(17), deferred(t, record(""), 99).QueueID(), "above the highest")

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/pocketmq/pocketmq/internal/broker/mark"
+	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -30,7 +30,7 @@ func NewState(log Log, progress *Progress) *State {
 }
 
 // Kind implements logstate.Machine.
-func (*State) Kind() mark.Kind { return mark.DelayLevel }
+func (*State) Kind() statemark.Kind { return statemark.DelayLevel }
 
 // Name implements logstate.Machine.
 func (*State) Name() string { return "delay level" }
@@ -42,7 +42,7 @@ func (s *State) Apply(v message.View) {
 	if level, err := strconv.Atoi(string(text)); err == nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.delivered[level-1] = mark.Closes(v)
+		s.delivered[level-1] = statemark.Closes(v)
 	}
 }
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -22,7 +22,7 @@ func CheckRetryPolicy(p *protocol.RetryPolicy) error {
 		return nil
 	}
 	if p.Type != protocol.RetryCustomized && p.Type != protocol.RetryExponential {
-		return fmt.Errorf("the type is %q, must be %s or %s", clip.Name(p.Type), protocol.RetryCustomized, protocol.RetryExponential)
+		return fmt.Errorf("the type is %q, must be %s or %s", truncate.Name(p.Type), protocol.RetryCustomized, protocol.RetryExponential)
 	}
 	var delays []int64
 	if c := p.Customized; c != nil {

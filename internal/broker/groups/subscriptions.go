@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -102,7 +102,7 @@ func Differ(name string, members []Member) string {
 	}
 	texts := make([]string, 0, len(shown)+1)
 	for i, l := range shown {
-		who := clip.To(l.first.ClientID, shownID)
+		who := truncate.To(l.first.ClientID, shownID)
 		if l.more > 0 {
 			who = fmt.Sprintf("%s and %d more", who, l.more)
 		}
@@ -112,7 +112,7 @@ func Differ(name string, members []Member) string {
 			what = slices.DeleteFunc(what, func(s string) bool { return in[s] == len(shown) })
 			same = len(described[i]) - len(what)
 		}
-		text := who + ": " + l.first.Model.String() + clip.To(strings.Join(what, ""), shownBytes)
+		text := who + ": " + l.first.Model.String() + truncate.To(strings.Join(what, ""), shownBytes)
 		if same > 0 {
 			text += fmt.Sprintf(" and %d that all of these have", same)
 		}
@@ -122,7 +122,7 @@ func Differ(name string, members []Member) string {
 		texts = append(texts, fmt.Sprintf("%d more kinds", rest))
 	}
 	return fmt.Sprintf("members of group %q subscribe differently: %s; give all of them the same subscriptions, or use another group",
-		clip.To(name, shownID), strings.Join(texts, "; "))
+		truncate.To(name, shownID), strings.Join(texts, "; "))
 }
 
 // kind is equal for members that agree. sum excludes the group's retry topic.

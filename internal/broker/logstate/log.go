@@ -7,9 +7,9 @@ import (
 	"net/netip"
 	"sync/atomic"
 
-	"github.com/pocketmq/pocketmq/internal/broker/mark"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
+	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -94,7 +94,7 @@ func (l *Log) AppendAs(kind replication.Wait, records ...message.Record) error {
 // Delivery returns the record that closes v and delivers it. It fails while the topic is
 // being deleted.
 func (l *Log) Delivery(v message.View, transactionFlag int32) (message.Record, error) {
-	rec := mark.KindOf(v).Copy(v, transactionFlag)
+	rec := statemark.KindOf(v).Copy(v, transactionFlag)
 	var ok bool
 	if rec.QueueID, ok = l.Meta.DeliveryQueue(rec.Topic, rec.QueueID); !ok {
 		return rec, metadata.NoTopic(rec.Topic)

@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"sync"
 
-	"github.com/pocketmq/pocketmq/internal/broker/mark"
+	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
@@ -18,7 +18,7 @@ import (
 
 // Machine is one kind of derived state. Its methods are safe for concurrent use.
 type Machine interface {
-	Kind() mark.Kind
+	Kind() statemark.Kind
 	// Name describes the records that it pins, for the status.
 	Name() string
 	// Apply applies a record of its kind, in log order. It uses no clock, does not block
@@ -123,7 +123,7 @@ func (r *Runner) apply(c store.StateChange) {
 		switch {
 		case c.Record == nil:
 			m.DropTopic(c.DroppedTopic)
-		case m.Kind() == mark.KindOf(c.Record):
+		case m.Kind() == statemark.KindOf(c.Record):
 			m.Apply(c.Record)
 		}
 	}

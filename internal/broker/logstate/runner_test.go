@@ -5,7 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/pocketmq/pocketmq/internal/broker/mark"
+	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
 	"github.com/stretchr/testify/require"
@@ -17,9 +17,9 @@ type tableMachine struct {
 	applied int
 }
 
-func (*tableMachine) Kind() mark.Kind    { return mark.Timer }
-func (*tableMachine) Name() string       { return "test" }
-func (m *tableMachine) Snapshot() []byte { return m.Append(nil) }
+func (*tableMachine) Kind() statemark.Kind { return statemark.Timer }
+func (*tableMachine) Name() string         { return "test" }
+func (m *tableMachine) Snapshot() []byte   { return m.Append(nil) }
 
 func (m *tableMachine) Restore(b []byte) (err error) {
 	m.Table, err = ParseTable(b)
@@ -29,7 +29,7 @@ func (m *tableMachine) Restore(b []byte) (err error) {
 
 func (m *tableMachine) Apply(v message.View) {
 	m.applied++
-	if m.Close(mark.Closes(v)); mark.Opens(v) {
+	if m.Close(statemark.Closes(v)); statemark.Opens(v) {
 		m.Add(Entry{Position: v.Position()}, v.Topic())
 	}
 }
@@ -47,7 +47,7 @@ func openRunner(t *testing.T) (*Runner, *tableMachine, func(closes int64)) {
 	r.Load(t.Context(), st)
 	return r, m, func(closes int64) {
 		b := st.NewBatch()
-		require.NoError(t, b.Add(&message.Record{Topic: "T", SysFlag: message.FlagTransactionPrepared, PreparedTransactionOffset: mark.Timer.Closing(closes)}))
+		require.NoError(t, b.Add(&message.Record{Topic: "T", SysFlag: message.FlagTransactionPrepared, PreparedTransactionOffset: statemark.Timer.Closing(closes)}))
 		_, err := st.Append(t.Context(), b, store.AppendOptions{})
 		require.NoError(t, err)
 	}

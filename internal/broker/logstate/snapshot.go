@@ -9,7 +9,7 @@ import (
 	"hash/crc32"
 	"io/fs"
 
-	"github.com/pocketmq/pocketmq/internal/broker/mark"
+	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -37,7 +37,7 @@ type header struct {
 }
 
 type sectionHeader struct {
-	Kind mark.Kind
+	Kind statemark.Kind
 	Size uint64
 }
 

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -176,7 +176,7 @@ func (s *Service) lookup(q *queue, a *protocol.Ack, now int64) (*entry, error) {
 	default:
 		return e, nil
 	}
-	return e, protocol.Errorf(protocol.NoMessage, "the receipt of group %s for offset %d of topic %s queue %d %s", clip.Name(a.Group), r.Offset, clip.Name(a.Topic), r.QueueID, why)
+	return e, protocol.Errorf(protocol.NoMessage, "the receipt of group %s for offset %d of topic %s queue %d %s", truncate.Name(a.Group), r.Offset, truncate.Name(a.Topic), r.QueueID, why)
 }
 
 // changeInvisibleTime gives an entry a new deadline and, unless it is a renewal, a new

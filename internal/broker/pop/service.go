@@ -10,9 +10,9 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
-	"github.com/pocketmq/pocketmq/internal/broker/mark"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
+	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/message"
@@ -168,7 +168,7 @@ func (s *Service) appendAs(kind replication.Wait, lock lock, changes []change) e
 	body := make([]byte, 0, 512)
 	flush := func() {
 		records, body = append(records, message.Record{
-			Topic: s.Log.Env.Name, SysFlag: message.FlagTransactionRollback, PreparedTransactionOffset: mark.Pop.Closing(0),
+			Topic: s.Log.Env.Name, SysFlag: message.FlagTransactionRollback, PreparedTransactionOffset: statemark.Pop.Closing(0),
 			BornTime: time.Now().UnixMilli(), BornHost: s.Log.Addr, Body: body,
 		}), nil
 	}

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/broker/mark"
+	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
@@ -36,7 +36,7 @@ func NewState() *State {
 }
 
 // Kind implements logstate.Machine.
-func (*State) Kind() mark.Kind { return mark.Pop }
+func (*State) Kind() statemark.Kind { return statemark.Pop }
 
 // Name implements logstate.Machine.
 func (*State) Name() string { return "popped message" }
@@ -45,7 +45,7 @@ func (*State) Name() string { return "popped message" }
 func (s *State) Apply(v message.View) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if mark.Closes(v) != 0 {
+	if statemark.Closes(v) != 0 {
 		s.apply(deadLetterChange(v), v.Position())
 		return
 	}

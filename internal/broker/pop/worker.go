@@ -6,9 +6,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/broker/mark"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
+	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -133,7 +133,7 @@ func (w *worker) deadLetter(lock lock, k Key) error {
 		}
 		rec.Properties = message.WithLastError(rec.Properties, expiredReason)
 		markDeadLetter(&rec, k, e.offset)
-		rec.ReconsumeTimes, rec.PreparedTransactionOffset = v.ReconsumeTimes()+e.deliveries, mark.Pop.Closing(e.pin)
+		rec.ReconsumeTimes, rec.PreparedTransactionOffset = v.ReconsumeTimes()+e.deliveries, statemark.Pop.Closing(e.pin)
 		records, bytes = append(records, rec), bytes+len(v)
 	}
 	if len(c.leased) == 0 && !hasTopic { // otherwise next tells this change from an acknowledgement

@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/broker/mark"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
+	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -25,7 +25,7 @@ func (r *Replica) LogChanges() (logged bool, err error) {
 		}
 		batch := r.store().NewBatch()
 		if err := batch.Add(&message.Record{
-			Topic: r.env.Name, SysFlag: message.FlagTransactionRollback, PreparedTransactionOffset: mark.Metadata.Closing(0),
+			Topic: r.env.Name, SysFlag: message.FlagTransactionRollback, PreparedTransactionOffset: statemark.Metadata.Closing(0),
 			BornTime: time.Now().UnixMilli(), BornHost: r.addr, StoreHost: r.addr, Body: body,
 		}); err != nil {
 			return err
@@ -94,7 +94,7 @@ func (r *Replica) awaitChanges(ctx context.Context) error {
 // OnStateChanged is the store's hook for state records. Like a topic deletion, a metadata
 // change is saved before its position counts as dispatched.
 func (r *Replica) OnStateChanged(c store.StateChange) {
-	if c.Record == nil || mark.KindOf(c.Record) != mark.Metadata || r.Role().Master || c.Position <= r.state.confirmed.Load() {
+	if c.Record == nil || statemark.KindOf(c.Record) != statemark.Metadata || r.Role().Master || c.Position <= r.state.confirmed.Load() {
 		return
 	}
 	var change metadata.Change

@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/pocketmq/pocketmq/ha"
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/store"
 )
 
@@ -110,7 +110,7 @@ func (l replicaLog) Begin(ctx context.Context, position int64, state []byte) err
 	if len(state) > 0 {
 		b = new(store.Beginning)
 		if err := json.Unmarshal(state, b); err != nil || b.Position != position {
-			return fmt.Errorf("the master's log begins at %d, but its start state %q is invalid: %w", position, clip.Name(string(state)), store.ErrDamaged)
+			return fmt.Errorf("the master's log begins at %d, but its start state %q is invalid: %w", position, truncate.Name(string(state)), store.ErrDamaged)
 		}
 	}
 	if err := l.copySettings(ctx); err != nil {

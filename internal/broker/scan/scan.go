@@ -7,9 +7,9 @@ import (
 	"unicode/utf8"
 
 	"github.com/pocketmq/pocketmq/filter"
-	"github.com/pocketmq/pocketmq/internal/clip"
-	"github.com/pocketmq/pocketmq/internal/origin"
+	"github.com/pocketmq/pocketmq/internal/originprops"
 	"github.com/pocketmq/pocketmq/internal/sql92"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -50,7 +50,7 @@ func (c *Cursor) exhausted() bool { return c.Next >= c.stop || c.bytes <= 0 }
 type Scanner struct {
 	sql    *sqlCache
 	get    GetFunc
-	origin origin.Origin
+	origin originprops.Origin
 
 	onlyCodes bool // see apache.Policy
 }
@@ -59,7 +59,7 @@ type Scanner struct {
 type GetFunc func(*store.Store, store.GetRequest) (store.GetResult, error)
 
 // New returns a Scanner with an empty cache of expressions.
-func New(log *slog.Logger, get GetFunc, of origin.Origin, onlyCodes bool) *Scanner {
+func New(log *slog.Logger, get GetFunc, of originprops.Origin, onlyCodes bool) *Scanner {
 	return &Scanner{newSQLCache(log), get, of, onlyCodes}
 }
 
@@ -112,7 +112,7 @@ func (s *Scanner) Parse(expression, kind string) (f Filter, tags filter.Tags, er
 
 // Unsupported is the wire error for a type of expression. It begins like RocketMQ's.
 func Unsupported(kind string) error {
-	return protocol.Errorf(protocol.SystemError, "The broker does not support consumer to filter message by %s", clip.Name(kind))
+	return protocol.Errorf(protocol.SystemError, "The broker does not support consumer to filter message by %s", truncate.Name(kind))
 }
 
 func parseFailed(err error) error {

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/sql92"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 )
 
 // The cache is limited by source text. A compiled expression is up to 100 times larger.
@@ -45,7 +45,7 @@ func (c *sqlCache) compile(src string) (*sql92.Expr, error) {
 		src = strings.Clone(src) // do not retain the request
 		entry.expr, entry.err = sql92.Compile(src)
 		if c.add(src, entry) && entry.err == nil && entry.expr.Trailing() != nil {
-			c.log.Warn("the end of an SQL filter is ignored", "expression", clip.Name(src), "reason", entry.expr.Trailing())
+			c.log.Warn("the end of an SQL filter is ignored", "expression", truncate.Name(src), "reason", entry.expr.Trailing())
 		}
 	}
 	return entry.expr, entry.err

@@ -11,9 +11,9 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
-	"github.com/pocketmq/pocketmq/internal/broker/mark"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
-	"github.com/pocketmq/pocketmq/internal/origin"
+	"github.com/pocketmq/pocketmq/internal/broker/statemark"
+	"github.com/pocketmq/pocketmq/internal/originprops"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -104,7 +104,7 @@ func (h *Handlers) encodeSingle(b *store.Batch, rec *message.Record, q *protocol
 			return opts, err
 		}
 		rec.SysFlag |= message.FlagTransactionPrepared
-		rec.PreparedTransactionOffset = mark.Timer.Closing(0)
+		rec.PreparedTransactionOffset = statemark.Timer.Closing(0)
 	case opts.delayLevel > 0:
 		if err := h.schedule(rec, opts.delayLevel); err != nil {
 			return opts, err
@@ -236,6 +236,6 @@ func (h *Handlers) storedProperties(topic, props string, opts *options) string {
 
 // withoutOrigin removes the origin from the properties of a message that was delivered before.
 func withoutOrigin(props string) string {
-	names := origin.Names()
+	names := originprops.Names()
 	return string(message.AppendWithout(nil, props, names[:]...))
 }

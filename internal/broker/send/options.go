@@ -8,8 +8,8 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
-	"github.com/pocketmq/pocketmq/internal/clip"
-	"github.com/pocketmq/pocketmq/internal/origin"
+	"github.com/pocketmq/pocketmq/internal/originprops"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -57,7 +57,7 @@ func (o *options) messageType() stats.Type {
 
 func (h *Handlers) parseOptions(topic, props string) (opts options, err error) {
 	var timer, fired bool
-	originNames := origin.Names()
+	originNames := originprops.Names()
 	for name, value := range message.Properties(props) {
 		switch name {
 		case message.PropUniqKey:
@@ -125,7 +125,7 @@ func dueTime(props string, now time.Time, limit time.Duration) (int64, error) {
 		}
 		switch n, err := strconv.ParseInt(text, 10, 64); {
 		case err != nil:
-			return 0, protocol.Errorf(protocol.MessageIllegal, "property %s is %q, it must be a 64-bit integer", p.name, clip.Name(text))
+			return 0, protocol.Errorf(protocol.MessageIllegal, "property %s is %q, it must be a 64-bit integer", p.name, truncate.Name(text))
 		case n > (start+limit.Milliseconds()-p.base)/p.unit:
 			return 0, protocol.Errorf(protocol.MessageIllegal, "the delay (%s=%d) exceeds the maximum of %v (BrokerConfig.MaxDelay)", p.name, n, limit)
 		case n <= 0 || p.base+n*p.unit <= now.UnixMilli():
@@ -170,7 +170,7 @@ func checkTransaction(props string, opts *options) error {
 	if text, ok := message.Property(props, message.PropCheckImmunityTime); ok {
 		const limit = int64(maxImmunity / time.Second)
 		if n, err := strconv.ParseInt(text, 10, 64); err != nil || n > limit {
-			return protocol.Errorf(protocol.MessageIllegal, "property %s is %q, it must be an integer of at most %d", message.PropCheckImmunityTime, clip.Name(text), limit)
+			return protocol.Errorf(protocol.MessageIllegal, "property %s is %q, it must be an integer of at most %d", message.PropCheckImmunityTime, truncate.Name(text), limit)
 		}
 	}
 	return nil
@@ -183,7 +183,7 @@ func checkTransaction(props string, opts *options) error {
 func priorityQueue(props, priority string, writeQueues int) (int32, error) {
 	n, err := strconv.ParseInt(priority, 10, 32)
 	if err != nil || n < 0 {
-		return 0, protocol.Errorf(protocol.MessageIllegal, "property %s is %q, it must be a non-negative number", propPriority, clip.Name(priority))
+		return 0, protocol.Errorf(protocol.MessageIllegal, "property %s is %q, it must be a non-negative number", propPriority, truncate.Name(priority))
 	}
 	for _, name := range []string{message.PropShardingKey, message.PropShardingKeyGo} {
 		if _, ok := message.Property(props, name); ok {

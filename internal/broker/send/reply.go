@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/apache"
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -38,7 +38,7 @@ func (h *Handlers) reply(ctx context.Context, session *node.Session, q *protocol
 	}
 	resp, err := h.storeReply(ctx, session, m)
 	if resp == nil { // an error would make the replier repeat a delivered reply
-		h.env.Log.Debug("reply delivered but not stored", "topic", clip.Name(m.Topic), "err", err)
+		h.env.Log.Debug("reply delivered but not stored", "topic", truncate.Name(m.Topic), "err", err)
 		resp = &protocol.SendMessageResponse{MsgID: "0", QueueID: max(m.QueueID, 0), Region: protocol.DefaultRegion, TraceOn: true}
 	}
 	return resp, nil
@@ -76,7 +76,7 @@ func (h *Handlers) push(ctx context.Context, clientID string, q *protocol.PushRe
 	}
 	pushCtx, cancel := context.WithTimeout(ctx, pushTimeout)
 	defer cancel()
-	failure := protocol.Errorf(protocol.SystemError, "%s <%s> not found.", protocol.RemarkNoRequester, clip.Name(clientID))
+	failure := protocol.Errorf(protocol.SystemError, "%s <%s> not found.", protocol.RemarkNoRequester, truncate.Name(clientID))
 	for _, peer := range peers {
 		switch _, err := protocol.Call(pushCtx, peer, q); {
 		case err == nil:
@@ -84,7 +84,7 @@ func (h *Handlers) push(ctx context.Context, clientID string, q *protocol.PushRe
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case protocol.AsError(err).Code != protocol.QueryNotFound: // that is another producer
-			failure = protocol.Errorf(protocol.SystemError, "push reply to <%s>: %v", clip.Name(clientID), err)
+			failure = protocol.Errorf(protocol.SystemError, "push reply to <%s>: %v", truncate.Name(clientID), err)
 		}
 	}
 	return failure

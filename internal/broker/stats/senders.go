@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 )
 
 // recentSeconds is the number of whole seconds, before the current one, that Sender.Rate covers.
@@ -38,7 +38,7 @@ func (s *Senders) Sent(now time.Time, session *node.Session, group string, n int
 		if s.groups == nil {
 			s.groups = make(map[*node.Session]string)
 		}
-		s.groups[session] = clip.To(group, 255)
+		s.groups[session] = truncate.To(group, 255)
 	})
 }
 

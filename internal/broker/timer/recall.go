@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/apache"
-	"github.com/pocketmq/pocketmq/internal/broker/mark"
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/recall"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -29,7 +29,7 @@ func (s *Service) recall(ctx context.Context, _ *node.Session, q *protocol.Recal
 	case err != nil:
 		return nil, protocol.Errorf(protocol.IllegalOperation, "recall failed: %v", err)
 	case h.Topic != q.Topic || h.Broker != s.log.Env.Name:
-		return nil, protocol.Errorf(protocol.IllegalOperation, "recall failed: the handle is for topic %q on %q, not %s on %s", clip.Name(h.Topic), clip.Name(h.Broker), q.Topic, s.log.Env.Name)
+		return nil, protocol.Errorf(protocol.IllegalOperation, "recall failed: the handle is for topic %q on %q, not %s on %s", truncate.Name(h.Topic), truncate.Name(h.Broker), q.Topic, s.log.Env.Name)
 	}
 	if err := s.Exclusively(ctx, func() error { return s.cancel(h) }); err != nil {
 		return nil, err
@@ -53,7 +53,7 @@ func (s *Service) cancel(h recall.Handle) error {
 			return s.log.Storage.ReadError(err)
 		}
 		if key, _ := message.PropertyBytes(v.Properties(), message.PropUniqKey); string(key) == h.UniqKey && string(v.Topic()) == h.Topic {
-			records = append(records, mark.Timer.Cancel(v))
+			records = append(records, statemark.Timer.Cancel(v))
 		}
 	}
 	if len(records) == 0 && h.Due-s.state.advancedBy() <= time.Now().UnixMilli() {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
-	"github.com/pocketmq/pocketmq/internal/broker/mark"
+	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/message"
@@ -202,7 +202,7 @@ func (w *worker) move() error {
 		if _, ok := w.log.Meta.Topics.Get(string(v.Topic())); !ok {
 			break // a copy after the topic's deletion would reopen the timer
 		}
-		rec := mark.Timer.Copy(v, message.FlagTransactionPrepared)
+		rec := statemark.Timer.Copy(v, message.FlagTransactionPrepared)
 		rec.QueueOffset = cmp.Or(v.QueueOffset(), e.Position)                                                              // see origins
 		if stored, _ := message.Property(rec.Properties, message.PropTimerOutMs); stored != strconv.FormatInt(e.Due, 10) { // fast-forwarded
 			others := message.AppendWithout(nil, rec.Properties, message.PropTimerOutMs)

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
-	"github.com/pocketmq/pocketmq/internal/broker/mark"
+	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
@@ -39,7 +39,7 @@ func NewState() *State {
 }
 
 // Kind implements logstate.Machine.
-func (*State) Kind() mark.Kind { return mark.Timer }
+func (*State) Kind() statemark.Kind { return statemark.Timer }
 
 // Name implements logstate.Machine.
 func (*State) Name() string { return "timer" }
@@ -48,9 +48,9 @@ func (*State) Name() string { return "timer" }
 func (s *State) Apply(v message.View) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.table.Close(mark.Closes(v))
+	s.table.Close(statemark.Closes(v))
 	s.compact()
-	if !mark.Opens(v) {
+	if !statemark.Opens(v) {
 		return
 	}
 	key, _ := message.PropertyBytes(v.Properties(), message.PropUniqKey)
@@ -58,7 +58,7 @@ func (s *State) Apply(v message.View) {
 	due, _ := strconv.ParseInt(string(text), 10, 64) // the broker wrote it
 	slot := int32(len(s.table.Slots()))
 	s.table.Add(logstate.Entry{Position: v.Position(), Due: due, Hash: crc32.ChecksumIEEE(key)}, v.Topic())
-	if origin := v.QueueOffset(); origin > 0 && mark.Closes(v) > 0 {
+	if origin := v.QueueOffset(); origin > 0 && statemark.Closes(v) > 0 {
 		s.origins = append(s.origins, moved{v.Position(), origin})
 	}
 	s.byHash.extend(s.table.Slots())

@@ -4,11 +4,11 @@ import (
 	"context"
 	"strconv"
 
-	"github.com/pocketmq/pocketmq/internal/broker/mark"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -23,7 +23,7 @@ func (s *Service) discard(ctx context.Context, v message.View, reason string) er
 		return err
 	}
 	t := s.describe(v)
-	rec := mark.Transaction.Copy(v, 0)
+	rec := statemark.Transaction.Copy(v, 0)
 	props := withoutDiscardProperties(rec.Properties)
 	props = message.AppendProperty(props, message.PropRealTopic, t.Topic)
 	props = message.AppendProperty(props, message.PropRealQueueID, strconv.Itoa(t.QueueID))
@@ -36,7 +36,7 @@ func (s *Service) discard(ctx context.Context, v message.View, reason string) er
 		if err := s.Log.Append(rec); err != nil {
 			return err
 		}
-		s.Log.Env.Log.Warn("unresolved transaction moved to "+rec.Topic, "topic", t.Topic, "group", t.ProducerGroup, "id", clip.Name(t.TransactionID), "reason", reason)
+		s.Log.Env.Log.Warn("unresolved transaction moved to "+rec.Topic, "topic", t.Topic, "group", t.ProducerGroup, "id", truncate.Name(t.TransactionID), "reason", reason)
 		s.Events.TransactionDiscarded(t, reason)
 		return nil
 	})
@@ -85,7 +85,7 @@ func (s *Service) preparedAgain(id string) (rec message.Record, _ error) {
 		return rec, protocol.Errorf(protocol.SystemError, "message %s is not a discarded transaction of %s: use the offset message ID of a message in topic %s", id, s.Log.Env.Name, message.DiscardedTransactionTopic)
 	}
 	queue, _ := strconv.Atoi(string(property(v, message.PropRealQueueID))) // discard wrote it
-	rec = mark.Transaction.Copy(v, message.FlagTransactionPrepared)
+	rec = statemark.Transaction.Copy(v, message.FlagTransactionPrepared)
 	rec.Topic, rec.QueueID = string(property(v, message.PropRealTopic)), int32(queue)
 	rec.StoreHost, rec.PreparedTransactionOffset, rec.Properties = s.Log.Addr, 0, string(withoutDiscardProperties(rec.Properties))
 	_, err = s.Log.Meta.Topic(rec.Topic)

@@ -8,9 +8,9 @@ import (
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/apache"
-	"github.com/pocketmq/pocketmq/internal/broker/mark"
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -51,7 +51,7 @@ func (s *Service) end(ctx context.Context, _ *node.Session, q *protocol.EndTrans
 	case err == nil && !q.Oneway:
 		err = s.Log.Replica.AwaitDurable(ctx)
 	case err != nil && q.Oneway:
-		s.Log.Env.Log.Warn("one-way END_TRANSACTION failed", "group", clip.Name(q.ProducerGroup), "position", q.Position, "err", err)
+		s.Log.Env.Log.Warn("one-way END_TRANSACTION failed", "group", truncate.Name(q.ProducerGroup), "position", q.Position, "err", err)
 	}
 	if err != nil {
 		return nil, err
@@ -74,7 +74,7 @@ func (s *Service) decide(ctx context.Context, q *protocol.EndTransactionRequest)
 		s.Log.Env.Warnings.Warn(apache.LateDecision(), string(v.Topic()))
 	}
 	if !commit {
-		if err = s.Log.Append(mark.Transaction.Cancel(v)); err == nil {
+		if err = s.Log.Append(statemark.Transaction.Cancel(v)); err == nil {
 			s.Log.Stats.Topic(string(v.Topic())).RolledBack.Add(1)
 		}
 		return err
@@ -106,10 +106,10 @@ func (s *Service) prepared(q *protocol.EndTransactionRequest) (message.View, err
 	switch {
 	case err != nil && !errors.Is(err, store.ErrNoRecord):
 		return nil, s.Log.Storage.ReadError(err)
-	case err != nil || !mark.Opens(v) || mark.KindOf(v) != mark.Transaction:
+	case err != nil || !statemark.Opens(v) || statemark.KindOf(v) != statemark.Transaction:
 		return nil, protocol.Errorf(protocol.SystemError, "Find prepared transaction message failed: %s has none at position %d", s.Log.Env.Name, q.Position)
 	case string(property(v, message.PropProducerGroup)) != q.ProducerGroup:
-		return nil, protocol.Errorf(protocol.SystemError, "The producer group wrong: group %q did not prepare the message at position %d", clip.Name(q.ProducerGroup), q.Position)
+		return nil, protocol.Errorf(protocol.SystemError, "The producer group wrong: group %q did not prepare the message at position %d", truncate.Name(q.ProducerGroup), q.Position)
 	case v.QueueOffset() != q.TableIndex:
 		return nil, protocol.Errorf(protocol.SystemError, "The transaction state table offset wrong: the message at position %d has %d, not %d", q.Position, v.QueueOffset(), q.TableIndex)
 	case !identifies(q, v):
@@ -130,7 +130,7 @@ func identifies(q *protocol.EndTransactionRequest, v message.View) bool {
 // checkRepeated compares a decision with the one that closed v.
 func (s *Service) checkRepeated(ctx context.Context, v message.View, commit bool) error {
 	committed, err := s.wasCommitted(ctx, v)
-	id := clip.Name(string(property(v, message.PropUniqKey)))
+	id := truncate.Name(string(property(v, message.PropUniqKey)))
 	switch {
 	case err != nil:
 		return s.Log.Storage.ReadError(err)
@@ -152,7 +152,7 @@ func (s *Service) wasCommitted(ctx context.Context, v message.View) (bool, error
 			return false, err
 		}
 		later := message.View(found[0])
-		if later.PreparedTransactionOffset() == mark.Transaction.Closing(v.Position()) {
+		if later.PreparedTransactionOffset() == statemark.Transaction.Closing(v.Position()) {
 			return true, nil
 		}
 		if err != nil {

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
-	"github.com/pocketmq/pocketmq/internal/broker/mark"
+	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/origin"
+	"github.com/pocketmq/pocketmq/internal/originprops"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -187,10 +187,10 @@ func (p *pass) visit(ctx context.Context, e logstate.Entry, n int) (asked bool, 
 		return false, nil
 	}
 	t := p.describe(v)
-	added := origin.Origin(message.AppendProperty([]byte(origin.Of(p.Log.Env.Cluster)), message.PropTransactionCheckTimes, strconv.Itoa(n+1)))
+	added := originprops.Origin(message.AppendProperty([]byte(originprops.Of(p.Log.Env.Cluster)), message.PropTransactionCheckTimes, strconv.Itoa(n+1)))
 	err = group.send(ctx, &protocol.CheckTransactionStateRequest{
 		Topic: t.Topic, BrokerName: p.Log.Env.Name, TableIndex: t.TableIndex, Position: t.Position,
-		MsgID: t.TransactionID, TransactionID: t.TransactionID, OffsetMsgID: t.OffsetMsgID, Record: mark.Release(v, added),
+		MsgID: t.TransactionID, TransactionID: t.TransactionID, OffsetMsgID: t.OffsetMsgID, Record: statemark.Release(v, added),
 	})
 	if errors.Is(err, protocol.ErrAccessDenied) { // for this topic, the group is offline
 		switch {

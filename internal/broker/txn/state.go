@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
-	"github.com/pocketmq/pocketmq/internal/broker/mark"
+	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -43,7 +43,7 @@ func ownImmunity(v message.View) (time.Duration, bool) {
 }
 
 // Kind implements logstate.Machine.
-func (*State) Kind() mark.Kind { return mark.Transaction }
+func (*State) Kind() statemark.Kind { return statemark.Transaction }
 
 // Name implements logstate.Machine.
 func (*State) Name() string { return "transaction" }
@@ -52,8 +52,8 @@ func (*State) Name() string { return "transaction" }
 func (s *State) Apply(v message.View) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !mark.Opens(v) {
-		s.table.Close(mark.Closes(v))
+	if !statemark.Opens(v) {
+		s.table.Close(statemark.Closes(v))
 		s.table.Compact()
 		return
 	}

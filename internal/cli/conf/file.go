@@ -20,7 +20,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 )
 
 // separator is the line between two servers in one file.
@@ -61,7 +61,7 @@ func ConfigFiles(path string) ([]string, error) {
 }
 
 func readConfig(path string) ([]section, error) {
-	data, err := clip.ReadFile(path, MaxConfigMiB, "a properties file")
+	data, err := truncate.ReadFile(path, MaxConfigMiB, "a properties file")
 	if err != nil {
 		return nil, err
 	}
@@ -205,7 +205,7 @@ func (s *Settings) load(ctx context.Context, f *Flags, sec section) error {
 		case isNameServer:
 			targets, ofNameServer = []Key{nk}, a.key
 		default:
-			if name := clip.Name(a.key); !slices.Contains(s.Ignored, name) {
+			if name := truncate.Name(a.key); !slices.Contains(s.Ignored, name) {
 				s.Ignored = append(s.Ignored, name)
 			}
 			if a.key == "deleteWhen" || strings.HasPrefix(a.key, "storePath") || strings.HasPrefix(a.key, "broker") { // of RocketMQ's broker
@@ -265,7 +265,7 @@ func (a assignment) apply(keys []Key) error {
 	case IsSecretKey(a.key):
 		return fmt.Errorf("%s: %w", a.key, err)
 	}
-	value := format.Printable(strings.ReplaceAll(clip.To(a.value, 300), string(strayBackslash), `\`))
+	value := format.Printable(strings.ReplaceAll(truncate.To(a.value, 300), string(strayBackslash), `\`))
 	return fmt.Errorf("%s=%s: %w%s", a.key, value, err, remedyFor(keys[0].Name, a.value))
 }
 

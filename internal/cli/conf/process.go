@@ -12,7 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
-	"github.com/pocketmq/pocketmq/internal/clip"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 )
 
 // clientAuth is the key tls.server.need.client.auth.
@@ -159,7 +159,7 @@ func verifyChain(chain []*x509.Certificate, roots *x509.CertPool, usage x509.Ext
 	return err
 }
 
-func readPEM(file string) ([]byte, error) { return clip.ReadFile(file, 4, "a PEM file") }
+func readPEM(file string) ([]byte, error) { return truncate.ReadFile(file, 4, "a PEM file") }
 
 func LoadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 	cert, certErr := readPEM(certFile)

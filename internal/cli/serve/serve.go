@@ -24,9 +24,9 @@ import (
 	"github.com/pocketmq/pocketmq/internal/cli/command"
 	"github.com/pocketmq/pocketmq/internal/cli/conf"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/datadir"
 	"github.com/pocketmq/pocketmq/internal/neterr"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/store"
 )
 
@@ -125,7 +125,7 @@ func runServe(ctx context.Context, f *conf.Flags, env *command.Env) error {
 		note("%s", text)
 	}
 	if len(s.Ignored) > 0 {
-		note("ignoring keys that PocketMQ does not have: %s", clip.To(strings.Join(s.Ignored, ", "), 16<<10))
+		note("ignoring keys that PocketMQ does not have: %s", truncate.To(strings.Join(s.Ignored, ", "), 16<<10))
 	}
 	if slices.ContainsFunc(s.Brokers, func(b *conf.BrokerSpec) bool { return b.FileSizeLowered }) {
 		note("mappedFileSizeCommitLog is lowered to %s: PocketMQ keeps the newest log file in memory", format.Size(conf.MaxLogFileSize))

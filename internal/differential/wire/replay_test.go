@@ -13,8 +13,8 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/differential"
 	"github.com/pocketmq/pocketmq/internal/differential/wire"
-	"github.com/pocketmq/pocketmq/internal/pipenet"
-	"github.com/pocketmq/pocketmq/internal/testenv"
+	"github.com/pocketmq/pocketmq/internal/testutil/pipenet"
+	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/remoting"
 )

@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"unicode/utf8"
 
-	"github.com/pocketmq/pocketmq/internal/clip"
 	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 )
 
 // MaxBytes limits the total size of names and values, plus entryBytes per entry and
@@ -94,10 +94,10 @@ func (t *Table) List(namespace string) (table map[string]string, ok bool) {
 // Differs: RocketMQ keeps an unsaved change until it restarts.
 func (t *Table) Put(namespace, key, value string) (changed bool, err error) {
 	if namespace == "" || key == "" {
-		return false, fmt.Errorf("namespace or key is empty: namespace %q, key %q", clip.To(namespace, 64), clip.To(key, 64))
+		return false, fmt.Errorf("namespace or key is empty: namespace %q, key %q", truncate.To(namespace, 64), truncate.To(key, 64))
 	}
 	if !utf8.ValidString(namespace) || !utf8.ValidString(key) || !utf8.ValidString(value) {
-		return false, fmt.Errorf("namespace %q, key %q: not UTF-8", clip.To(namespace, 64), clip.To(key, 64))
+		return false, fmt.Errorf("namespace %q, key %q: not UTF-8", truncate.To(namespace, 64), truncate.To(key, 64))
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -108,7 +108,7 @@ func (t *Table) Put(namespace, key, value string) (changed bool, err error) {
 	s := old.with(namespace)
 	s[namespace][key] = value
 	if size := s.size(); size > MaxBytes && size > old.size() {
-		return false, fmt.Errorf("namespace %q, key %q: the KV configuration would have %d bytes, at most %d are allowed; delete what is not needed", clip.To(namespace, 64), clip.To(key, 64), size, MaxBytes)
+		return false, fmt.Errorf("namespace %q, key %q: the KV configuration would have %d bytes, at most %d are allowed; delete what is not needed", truncate.To(namespace, 64), truncate.To(key, 64), size, MaxBytes)
 	}
 	if err := t.commitLocked(s); err != nil {
 		return false, err

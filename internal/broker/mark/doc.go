@@ -1,6 +1,0 @@
-// Package mark encodes how a record changes state that is derived from the log.
-//
-// The mark is stored in the record's PreparedTransactionOffset, which clients cannot set
-// and retry copies do not inherit. It names the kind of state and the entry that the
-// record closes. A record with the prepared flag also opens an entry.
-package mark

@@ -1,3 +1,0 @@
-// Package shift records fast-forwards. Each is a state record that makes everything
-// stored before it due earlier, so it is replicated and survives a restart.
-package shift

@@ -1,0 +1,6 @@
+//go:build !race
+
+package bufpool
+
+// Poisons reports whether released memory is overwritten.
+const Poisons = false

@@ -1,2 +1,0 @@
-// Package clip shortens untrusted strings for errors and logs.
-package clip

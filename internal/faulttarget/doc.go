@@ -1,0 +1,3 @@
+// Package faulttarget matches the names in fault rules against nodes, and finds names
+// that match none.
+package faulttarget

@@ -1,3 +1,0 @@
-// Package probe reads topics and waits for a Cluster on behalf of a test, and explains a wait
-// that fails. mqtest and the console's API share it, so both report the same causes.
-package probe

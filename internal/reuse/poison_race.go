@@ -1,6 +1,0 @@
-//go:build race
-
-package reuse
-
-// Poisons reports whether released memory is overwritten.
-const Poisons = true

@@ -1,3 +1,0 @@
-// Package target matches the names in fault rules against nodes, and finds names
-// that match none.
-package target

@@ -1,0 +1,2 @@
+// Package truncate shortens untrusted strings for errors and logs.
+package truncate
