@@ -136,6 +136,64 @@ func TestAMasterConfirmsNoCommitOfASubscriptionThatAFailoverWouldLose(t *testing
 	}
 }
 
+func TestASubscriptionThatBeginsDuringAHandoverIsKeptOrWarnedOf(t *testing.T) {
+	t.Parallel()
+	for _, assigned := range []bool{false, true} {
+		for _, stay := range []time.Duration{0, 5 * time.Second} {
+			t.Run(fmt.Sprintf("assigned=%v,stay=%v", assigned, stay), func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					var log lockedBuffer
+					ctx, r := t.Context(), newKeepingRig(t, withFailover, func(cfg *pocketmq.ClusterConfig) { cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+					time.Sleep(5 * time.Second)
+					for id := range int64(3) {
+						require.NoError(t, r.c.SlowDisk("broker-a", id, 2*time.Millisecond))
+					}
+					elected := make(chan error)
+					go func() { elected <- r.c.Elect(ctx, "broker-a", 1) }()
+					time.Sleep(5 * time.Millisecond)
+					cfg := pocketmq.PullConsumerConfig{Group: "g", ManualCommit: true}
+					if !assigned {
+						cfg.Subscriptions = all("U")
+					}
+					c, err := r.c.StartPullConsumer(ctx, cfg)
+					require.NoError(t, err)
+					if assigned {
+						require.NoError(t, c.Assign(ctx, queue("U", "broker-a", 0)))
+					}
+					time.Sleep(stay)
+					require.NoError(t, errors.Join(c.Close(), <-elected))
+					time.Sleep(time.Minute)
+					list, err := r.c.Admin().Subscriptions(ctx, "g")
+					require.NoError(t, err)
+					kept, warned := len(list) == 1, strings.Contains(log.String(), notConfirmed)
+					if stay > 0 {
+						assert.Equal(t, [2]bool{true, false}, [2]bool{kept, warned})
+					} else { // its last request may have had no response, so it may do both
+						assert.True(t, kept || warned)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestASlaveWarnsOfAConsumerThatCannotReachTheMaster(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		var log lockedBuffer
+		r := newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) {
+			cfg.Groups[0].Slaves, cfg.Logger = 1, slog.New(slog.NewTextHandler(&log, nil))
+		})
+		time.Sleep(5 * time.Second)
+		r.c.Links().Cut("127.0.0.1@far", "broker-a/0")
+		c, err := r.c.StartPullConsumer(t.Context(), pocketmq.PullConsumerConfig{Group: "g", InstanceName: "far", Subscriptions: all("U")})
+		require.NoError(t, err)
+		time.Sleep(5 * time.Second)
+		require.NoError(t, c.Close())
+		time.Sleep(time.Minute)
+		assert.Equal(t, 1, strings.Count(log.String(), notConfirmed))
+	})
+}
+
 func TestASubscriptionThatWaitsForThePeriodicSaveSurvives(t *testing.T) {
 	t.Parallel()
 	for name, then := range map[string]func(*retentionRig, pocketmq.ClusterConfig) *pocketmq.Cluster{
@@ -153,7 +211,10 @@ func TestASubscriptionThatWaitsForThePeriodicSaveSurvives(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				var config pocketmq.ClusterConfig
-				ctx, r := t.Context(), newKeepingRig(t, withFailover, func(cfg *pocketmq.ClusterConfig) { config = *cfg })
+				var log lockedBuffer
+				ctx, r := t.Context(), newKeepingRig(t, withFailover, func(cfg *pocketmq.ClusterConfig) {
+					config, cfg.Logger = *cfg, slog.New(slog.NewTextHandler(&log, nil))
+				})
 				topics := all("T")
 				for i := range 260 {
 					topics[fmt.Sprint("X", i)] = pocketmq.Filter{}
@@ -165,6 +226,8 @@ func TestASubscriptionThatWaitsForThePeriodicSaveSurvives(t *testing.T) {
 				list, err := then(r, config).Admin().Subscriptions(ctx, "g")
 				require.NoError(t, err)
 				assert.Equal(t, len(topics)+1, len(list))
+				time.Sleep(time.Minute)
+				assert.NotContains(t, log.String(), notConfirmed)
 			})
 		})
 	}

@@ -96,5 +96,8 @@ func (c *Client) RecordSubscription(ctx context.Context, group, topic string, de
 	if recorded.Load() {
 		return nil
 	}
+	if errors.Is(err, protocol.ErrNotMaster) {
+		_, _, _ = c.Refresh(ctx, topic) // for the next attempt
+	}
 	return err
 }

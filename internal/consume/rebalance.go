@@ -85,7 +85,7 @@ func (rb *rebalancer) trigger(why reasons) {
 
 // outcome is what a round left undone.
 type outcome struct {
-	missing bool             // some topic has no route
+	missing bool             // some topic has no route, or one to a former master
 	refused bool             // another member still has the lock of an assigned queue
 	err     error            // nil if everything is settled
 	partial bool             // Start may return despite err: only some brokers fail, and have for brokerPatience
@@ -190,6 +190,8 @@ func (rb *rebalancer) loop(last outcome) {
 		if !ended { // a strategy called runtime.Goexit
 			rb.log.Error("allocation strategy called runtime.Goexit, restarting the rebalance loop", "strategy", fmt.Sprintf("%T", rb.cfg.Strategy))
 			rb.tasks.spawn(func() { rb.loop(outcome{err: errStrategy}) })
+		} else {
+			rb.recorder.warn()
 		}
 	}()
 	defer func() { ended = rb.tasks.ctx.Err() != nil }()
@@ -312,7 +314,7 @@ func (rb *rebalancer) round(ctx context.Context, rd *round) outcome {
 			continue
 		}
 		delete(rb.unrouted, topic)
-		rb.recorder.record(ctx, sub, true)
+		out.missing = rb.recorder.record(ctx, sub, true) || out.missing
 		err = rb.rebalance(ctx, rd, route, sub)
 		served = served || rd.served[topic] && !sub.internal
 		if err != nil {

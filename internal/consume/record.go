@@ -3,6 +3,7 @@ package consume
 import (
 	"context"
 	"errors"
+	"maps"
 	"time"
 
 	"github.com/pocketmq/pocketmq/message"
@@ -17,39 +18,57 @@ const maxAwaitedRecords = 256
 type recorder struct {
 	shared
 	recorded    map[string]time.Time // by topic
+	failed      map[string]error     // by topic, unless it has been recorded
 	unsupported bool                 // the brokers are RocketMQ's, or of an earlier release
 }
 
+func newRecorder(s shared) recorder {
+	return recorder{shared: s, recorded: make(map[string]time.Time), failed: make(map[string]error)}
+}
+
 // record is called in every round. It repeats the request, because a consumer that is paused or has
-// no route sends nothing else that renews the subscription. The next round retries a failure.
-func (r *recorder) record(ctx context.Context, sub subscription, routed bool) {
+// no route sends nothing else that renews the subscription. The next round retries a failure;
+// soon asks for an early one, because the master is changing.
+func (r *recorder) record(ctx context.Context, sub subscription, routed bool) (soon bool) {
 	at, done := r.recorded[sub.topic]
 	switch {
 	case r.unsupported || sub.internal || r.cfg.Model != protocol.Clustering || r.cfg.Group == message.ToolsGroup:
-		return
+		return false
 	case routed && sub.queues == nil:
-		return
+		delete(r.failed, sub.topic)
+		return false
 	case done && !at.Before(sub.since) && time.Since(at) < r.cfg.Rebalance/2:
-		return
+		return false
 	}
 	err := r.cfg.client.RecordSubscription(ctx, r.cfg.Group, sub.topic, len(r.recorded) >= maxAwaitedRecords)
 	if r.unsupported = errors.Is(err, protocol.ErrNotSupported); err != nil {
 		r.log.Debug("subscription not recorded", "topic", sub.topic, "error", err)
 		if !permanent(err) {
-			return
+			if !done && ctx.Err() == nil {
+				r.failed[sub.topic] = err
+			}
+			return !done && errors.Is(err, protocol.ErrNotMaster)
 		}
 	}
-	if r.recorded == nil {
-		r.recorded = make(map[string]time.Time)
-	}
+	delete(r.failed, sub.topic)
 	r.recorded[sub.topic] = time.Now()
+	return false
+}
+
+// warn names the subscriptions that no master has recorded when the consumer stops.
+func (r *recorder) warn() {
+	for topic, err := range r.failed {
+		r.log.Warn("a subscription is not confirmed, so its backlog may be deleted without a report: run a consumer again when the broker group is complete",
+			"topic", topic, "error", err)
+	}
 }
 
 // forget discards the topics that are no longer subscribed.
 func (r *recorder) forget() {
-	for topic := range r.recorded {
-		if _, subscribed := r.subs.get(topic); !subscribed {
-			delete(r.recorded, topic)
-		}
+	gone := func(topic string) bool {
+		_, subscribed := r.subs.get(topic)
+		return !subscribed
 	}
+	maps.DeleteFunc(r.recorded, func(topic string, _ time.Time) bool { return gone(topic) })
+	maps.DeleteFunc(r.failed, func(topic string, _ error) bool { return gone(topic) })
 }

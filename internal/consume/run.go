@@ -63,7 +63,7 @@ func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *paus
 	r.allocator = &allocator{shared: s, checked: make(map[string]checkedShares), absent: make(map[string]string), idle: make(map[string]bool)}
 	r.rebalancer = &rebalancer{
 		shared: s, flow: r.flow, locks: r.locks, commits: r.commits, redelivery: r.redelivery, popper: r.popper, puller: r.puller, starts: starts, allocator: r.allocator,
-		recorder: recorder{shared: s}, triggered: make(chan struct{}, 1), registered: make(map[string]int64), lists: make(map[string]membership),
+		recorder: newRecorder(s), triggered: make(chan struct{}, 1), registered: make(map[string]int64), lists: make(map[string]membership),
 		served: make(map[string]bool), unrouted: make(map[string]bool), watched: make(map[string]bool),
 	}
 	return r

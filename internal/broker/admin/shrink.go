@@ -34,6 +34,9 @@ func (r removal) refuse(format string, args ...any) error {
 func (h *Handlers) checkRemovedQueues(c protocol.TopicConfig) error {
 	old, _ := h.Meta.Topics.Get(c.Name)
 	r := removal{c.Name, old.ReadQueues, c.ReadQueues}
+	if c.ReadQueues > 0 {
+		r.from = h.Meta.BacklogQueues(c.Name)
+	}
 	var stored int64
 	for id, st := r.to, h.Storage.Store(); r.to >= 0 && id < r.from; id++ {
 		stored += st.MaxOffset(c.Name, id) - st.MinOffset(c.Name, id)

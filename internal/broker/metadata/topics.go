@@ -240,6 +240,16 @@ func (m *Metadata) TopicChanged(topic string, n int) {
 	}
 }
 
+// BacklogQueues returns how many queues of a topic can hold a consumer's backlog: its read queues. A
+// topic without any is only closed, and still gets messages, so there all stored queues count.
+func (m *Metadata) BacklogQueues(topic string) int {
+	config, ok := m.Topics.Get(topic)
+	if ok && config.ReadQueues == 0 {
+		return m.storage.Store().QueueCount(topic)
+	}
+	return config.ReadQueues
+}
+
 // DeliveryQueue returns a readable queue for a message that was sent to queue id and is
 // delivered now. The topic may have fewer queues by now. It returns false without the topic.
 func (m *Metadata) DeliveryQueue(topic string, id int32) (int32, bool) {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -16,42 +17,56 @@ import (
 // subscription, and with it the report of its backlog's deletion. So brokers warn once of each,
 // and with KeepUnconsumed they fail its commits.
 
+// recordPatience is how long a slave waits for the record of a subscription before it warns. It
+// covers the master's periodic save and the slave's copy of it.
+const recordPatience = 20 * time.Second
+
+const onlyMasters = "only a master begins a subscription"
+
 // unconfirmed is the set of such subscriptions at one broker. The zero value is empty.
 type unconfirmed struct {
-	mu     sync.Mutex // guards warned; a leaf
-	warned map[subscriptionKey]bool
+	mu      sync.Mutex // guards entries; a leaf
+	entries map[subscriptionKey]unconfirmedEntry
+}
+
+type unconfirmedEntry struct {
+	since  time.Time
+	warned bool
 }
 
 // add enters a subscription, and reports whether to warn of it now.
 func (u *unconfirmed) add(key subscriptionKey, warn bool) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	warned := u.warned[key]
-	if u.warned == nil {
-		u.warned = make(map[subscriptionKey]bool)
+	e, known := u.entries[key]
+	if known && (e.warned || !warn) {
+		return false
 	}
-	u.warned[subscriptionKey{strings.Clone(key.group), strings.Clone(key.topic)}] = warn // do not retain the request
-	return warn && !warned
+	if u.entries == nil {
+		u.entries = make(map[subscriptionKey]unconfirmedEntry)
+	}
+	u.entries[subscriptionKey{strings.Clone(key.group), strings.Clone(key.topic)}] = unconfirmedEntry{time.Now(), warn} // do not retain the request
+	return warn
 }
 
 func (u *unconfirmed) has(key subscriptionKey) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	_, ok := u.warned[key]
+	_, ok := u.entries[key]
 	return ok
 }
 
-func (u *unconfirmed) list() []subscriptionKey {
+func (u *unconfirmed) all() map[subscriptionKey]unconfirmedEntry {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	return slices.Collect(maps.Keys(u.warned))
+	return maps.Clone(u.entries)
 }
 
 func (u *unconfirmed) remove(keys ...subscriptionKey) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, key := range keys {
-		delete(u.warned, key)
+		delete(u.entries, key)
 	}
 }
 
@@ -67,28 +82,30 @@ func (t *Tracker) unrecordedAtSlave(group, topic string) bool {
 	if t.Replica.Role().Master || !groups.Recordable(group, topic) || groups.Keeps(t.Records(group).Of(topic)) {
 		return false
 	}
-	t.warnUnconfirmed(subscriptionKey{group, topic}, "only a master begins a subscription")
+	t.warnUnconfirmed(subscriptionKey{group, topic}, onlyMasters)
 	return true
 }
 
 // CheckKept follows a commit. With KeepUnconsumed it fails if the subscription is not confirmed.
 // With wait, it waits for the slaves of a master.
 func (t *Tracker) CheckKept(ctx context.Context, group, topic string, wait bool) error {
-	const format = "%s has the offset, but KeepUnconsumed may not keep topic %s for group %s yet: commit again when %s"
+	const format = "%s has the offset, but KeepUnconsumed may not keep topic %s for group %s yet, so commit again later: %v"
 	atSlave, key := t.unrecordedAtSlave(group, topic), subscriptionKey{group, topic}
 	switch {
 	case !t.Meta.KeepsUnconsumed():
 	case atSlave:
-		return protocol.Errorf(protocol.SlaveNotAvailable, protocol.RemarkRole+" the slave "+format, t.Env.Node(), topic, group, "there is a master")
-	case wait && t.Replica.Role().Master && t.unconfirmed.has(key) && t.confirm(ctx, key) != nil:
-		return protocol.Errorf(protocol.SlaveNotAvailable, format, t.Env.Node(), topic, group, "its slaves are back")
+		return protocol.Errorf(protocol.SlaveNotAvailable, protocol.RemarkRole+" "+format, t.Env.Node(), topic, group, onlyMasters)
+	case wait && t.Replica.Role().Master && t.unconfirmed.has(key):
+		if err := t.confirm(ctx, key); err != nil {
+			return protocol.Errorf(protocol.SlaveNotAvailable, format, t.Env.Node(), topic, group, err)
+		}
 	}
 	return nil
 }
 
 // confirm waits until the slaves have what this master has saved of some subscriptions.
 func (t *Tracker) confirm(ctx context.Context, keys ...subscriptionKey) error {
-	saved := slices.DeleteFunc(keys, func(key subscriptionKey) bool {
+	saved := slices.DeleteFunc(slices.Clone(keys), func(key subscriptionKey) bool {
 		unsaved, _ := t.records.of(key.group, key.topic)
 		return unsaved.State != ""
 	})
@@ -96,27 +113,31 @@ func (t *Tracker) confirm(ctx context.Context, keys ...subscriptionKey) error {
 	if err == nil {
 		t.unconfirmed.remove(saved...)
 	} else if t.Env.Tasks.Context().Err() == nil {
-		for _, key := range saved {
+		for _, key := range keys {
 			t.warnUnconfirmed(key, err.Error())
 		}
 	}
 	return err
 }
 
-// confirmSoon confirms all subscriptions in the background. A slave forgets those that it has
-// received, and at the cost of repeated warnings all others if they are many.
+// confirmSoon makes a master confirm its new subscriptions in the background. Of those that a broker
+// saw as a slave, it forgets the ones whose record has arrived, or all if they are too many.
 func (t *Tracker) confirmSoon() {
-	keys := t.unconfirmed.list()
-	switch {
-	case len(keys) == 0:
-	case t.Replica.Role().Master:
-		t.Env.Tasks.Go(func(ctx context.Context) { _ = t.confirm(ctx, keys...) }) // it has warned
-	default:
-		for _, key := range keys {
-			t.warnUnconfirmed(key, "the broker is no longer master")
-			if len(keys) > maxRecords || groups.Keeps(t.Records(key.group).Of(key.topic)) {
-				t.unconfirmed.remove(key)
-			}
+	var begun []subscriptionKey
+	entries, master := t.unconfirmed.all(), t.Replica.Role().Master
+	for key, e := range entries {
+		unsaved, _ := t.records.of(key.group, key.topic)
+		r := groups.MergeRecord(t.Records(key.group).Of(key.topic), unsaved)
+		switch {
+		case master && groups.Keeps(r):
+			begun = append(begun, key)
+		case groups.Keeps(r) || r.Version >= e.since.UnixMilli() || len(entries) > maxRecords:
+			t.unconfirmed.remove(key)
+		case time.Since(e.since) >= recordPatience:
+			t.warnUnconfirmed(key, onlyMasters)
 		}
+	}
+	if len(begun) > 0 {
+		t.Env.Tasks.Go(func(ctx context.Context) { _ = t.confirm(ctx, begun...) }) // it has warned
 	}
 }

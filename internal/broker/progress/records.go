@@ -144,10 +144,9 @@ func (t *Tracker) Subscriptions(s Scope) groups.Records {
 	})
 }
 
-// Backlog returns a group's progress in every read queue of a topic, by its committed offsets.
+// Backlog returns a group's progress in the BacklogQueues of a topic, by its committed offsets.
 func (t *Tracker) Backlog(group, topic string) []protocol.ConsumeStats {
-	config, _ := t.Meta.Topics.Get(topic)
-	queues := make([]protocol.ConsumeStats, config.ReadQueues)
+	queues := make([]protocol.ConsumeStats, t.Meta.BacklogQueues(topic))
 	for id := range queues {
 		queues[id] = t.Queue(Scope{Group: group}, topic, id)
 	}
@@ -193,7 +192,7 @@ func (t *Tracker) StartOffset(group, topic string, id int, fromLast bool) (offse
 func (t *Tracker) Read(ctx context.Context, group, topic string) {
 	if c, _ := t.Meta.Groups.Get(group); !c.Subscribed.Broadcasting && !t.Members.Broadcasts(group) {
 		t.useSoon(ctx, group, topic)
-		if link, isSlave := t.Replica.MasterLink(); isSlave && !link.Connected { // else the record is on its way
+		if link, isSlave := t.Replica.MasterLink(); isSlave && !link.Connected && link.Err != nil { // else the record may be on its way
 			t.unrecordedAtSlave(group, topic)
 		}
 	}
@@ -244,7 +243,13 @@ func (t *Tracker) renew(group string, topics ...string) (save bool) {
 	current := func(r protocol.SubscriptionRecord) bool { return groups.Keeps(r) && r.UnusedMillis == 0 }
 	for _, topic := range topics {
 		own := saved.Of(topic)
-		if current(own) || !groups.Recordable(group, topic) || !t.Replica.Role().Master {
+		if current(own) || !groups.Recordable(group, topic) {
+			continue
+		}
+		if !t.Replica.Role().Master {
+			if !groups.Keeps(own) {
+				t.unconfirmed.add(subscriptionKey{group, topic}, false)
+			}
 			continue
 		}
 		unsaved, total := t.records.of(group, topic)

@@ -67,6 +67,9 @@ func (r *Replica) ReplicateCommit(ctx context.Context, wait bool) {
 
 // ConfirmChanges is ReplicateChanges outside a write. It fails at once if too few slaves are connected.
 func (r *Replica) ConfirmChanges(ctx context.Context) error {
+	if role := r.Role(); role.Master && (!r.Failover() || r.handoverEpoch.Load() == role.Epoch) {
+		return nil // no other master follows, or it copies the tables
+	}
 	if _, err := r.BeginWrite(protocol.CodeUpdateConsumerOffset); err != nil {
 		return err
 	}
