@@ -194,6 +194,25 @@ func TestASlaveWarnsOfAConsumerThatCannotReachTheMaster(t *testing.T) {
 	})
 }
 
+func TestASlaveDoesNotWarnOfAGroupThatWasDeletedAtOnce(t *testing.T) {
+	t.Parallel()
+	for name, layout := range map[string]func(*pocketmq.ClusterConfig){
+		"slave": func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 1 }, "failover": withFailover,
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				var log lockedBuffer
+				r := newKeepingRig(t, layout, func(cfg *pocketmq.ClusterConfig) { cfg.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+				time.Sleep(5 * time.Second)
+				r.runFor(100*time.Millisecond, "U")
+				require.NoError(t, r.c.Admin().DeleteGroup(t.Context(), "g"))
+				time.Sleep(time.Minute)
+				assert.Zero(t, strings.Count(log.String(), notConfirmed))
+			})
+		})
+	}
+}
+
 func TestASubscriptionThatWaitsForThePeriodicSaveSurvives(t *testing.T) {
 	t.Parallel()
 	for name, then := range map[string]func(*retentionRig, pocketmq.ClusterConfig) *pocketmq.Cluster{

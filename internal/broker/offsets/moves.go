@@ -67,6 +67,20 @@ func (m *moves) since(at groupQueue, known int64) bool {
 	return known < m.floor || known < max(m.last[at], m.last[slotOf(allOf("", at.topic))], m.last[slotOf(allOf(at.group, ""))])
 }
 
+// Moves returns the number of the last move that the table knows.
+func (t *Table) Moves() int64 {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.moves.count
+}
+
+// GroupDeletedSince reports whether a group, or a name that shares its slot, was deleted after a move.
+func (t *Table) GroupDeletedSince(group string, move int64) bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.moves.last[slotOf(allOf(group, ""))] > move
+}
+
 // movedLocked records a local move.
 func (t *Table) movedLocked(at groupQueue) {
 	if !t.following {

@@ -31,11 +31,12 @@ type unconfirmed struct {
 
 type unconfirmedEntry struct {
 	since  time.Time
+	moves  int64 // offsets.Table.Moves at that time
 	warned bool
 }
 
 // add enters a subscription, and reports whether to warn of it now.
-func (u *unconfirmed) add(key subscriptionKey, warn bool) bool {
+func (u *unconfirmed) add(key subscriptionKey, moves int64, warn bool) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	e, known := u.entries[key]
@@ -45,7 +46,8 @@ func (u *unconfirmed) add(key subscriptionKey, warn bool) bool {
 	if u.entries == nil {
 		u.entries = make(map[subscriptionKey]unconfirmedEntry)
 	}
-	u.entries[subscriptionKey{strings.Clone(key.group), strings.Clone(key.topic)}] = unconfirmedEntry{time.Now(), warn} // do not retain the request
+	key = subscriptionKey{strings.Clone(key.group), strings.Clone(key.topic)} // do not retain the request
+	u.entries[key] = unconfirmedEntry{time.Now(), moves, warn}
 	return warn
 }
 
@@ -71,29 +73,35 @@ func (u *unconfirmed) remove(keys ...subscriptionKey) {
 }
 
 func (t *Tracker) warnUnconfirmed(key subscriptionKey, why string) {
-	if t.unconfirmed.add(key, true) {
+	if t.unconfirmed.add(key, t.Meta.Offsets.Moves(), true) {
 		t.Env.Log.Warn("a subscription is not confirmed, so its backlog may be deleted without a report: run a consumer again when the broker group is complete",
 			"group", key.group, "topic", key.topic, "reason", why)
 	}
 }
 
-// unrecordedAtSlave reports whether this broker is no master and lacks a subscription. It warns of that.
+// unrecordedAtSlave reports whether this broker is no master and lacks a subscription.
 func (t *Tracker) unrecordedAtSlave(group, topic string) bool {
-	if t.Replica.Role().Master || !groups.Recordable(group, topic) || groups.Keeps(t.Records(group).Of(topic)) {
-		return false
+	return !t.Replica.Role().Master && groups.Recordable(group, topic) && !groups.Keeps(t.Records(group).Of(topic))
+}
+
+// warnIfMasterIsDown warns without recordPatience, because no record can be on its way.
+func (t *Tracker) warnIfMasterIsDown(group, topic string) {
+	if !t.unrecordedAtSlave(group, topic) {
+		return
 	}
-	t.warnUnconfirmed(subscriptionKey{group, topic}, onlyMasters)
-	return true
+	if link, _ := t.Replica.MasterLink(); !link.Connected && link.Err != nil {
+		t.warnUnconfirmed(subscriptionKey{group, topic}, onlyMasters)
+	}
 }
 
 // CheckKept follows a commit. With KeepUnconsumed it fails if the subscription is not confirmed.
 // With wait, it waits for the slaves of a master.
 func (t *Tracker) CheckKept(ctx context.Context, group, topic string, wait bool) error {
 	const format = "%s has the offset, but KeepUnconsumed may not keep topic %s for group %s yet, so commit again later: %v"
-	atSlave, key := t.unrecordedAtSlave(group, topic), subscriptionKey{group, topic}
+	key := subscriptionKey{group, topic}
 	switch {
 	case !t.Meta.KeepsUnconsumed():
-	case atSlave:
+	case t.unrecordedAtSlave(group, topic):
 		return protocol.Errorf(protocol.SlaveNotAvailable, protocol.RemarkRole+" "+format, t.Env.Node(), topic, group, onlyMasters)
 	case wait && t.Replica.Role().Master && t.unconfirmed.has(key):
 		if err := t.confirm(ctx, key); err != nil {
@@ -121,17 +129,18 @@ func (t *Tracker) confirm(ctx context.Context, keys ...subscriptionKey) error {
 }
 
 // confirmSoon makes a master confirm its new subscriptions in the background. Of those that a broker
-// saw as a slave, it forgets the ones whose record has arrived, or all if they are too many.
+// saw as a slave, it forgets the ones that have arrived or ended, or all if they are too many.
 func (t *Tracker) confirmSoon() {
 	var begun []subscriptionKey
 	entries, master := t.unconfirmed.all(), t.Replica.Role().Master
 	for key, e := range entries {
 		unsaved, _ := t.records.of(key.group, key.topic)
 		r := groups.MergeRecord(t.Records(key.group).Of(key.topic), unsaved)
+		ended := r.Version >= e.since.UnixMilli() || t.Meta.Offsets.GroupDeletedSince(key.group, e.moves)
 		switch {
 		case master && groups.Keeps(r):
 			begun = append(begun, key)
-		case groups.Keeps(r) || r.Version >= e.since.UnixMilli() || len(entries) > maxRecords:
+		case groups.Keeps(r) || ended || len(entries) > maxRecords:
 			t.unconfirmed.remove(key)
 		case time.Since(e.since) >= recordPatience:
 			t.warnUnconfirmed(key, onlyMasters)

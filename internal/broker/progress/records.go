@@ -192,9 +192,6 @@ func (t *Tracker) StartOffset(group, topic string, id int, fromLast bool) (offse
 func (t *Tracker) Read(ctx context.Context, group, topic string) {
 	if c, _ := t.Meta.Groups.Get(group); !c.Subscribed.Broadcasting && !t.Members.Broadcasts(group) {
 		t.useSoon(ctx, group, topic)
-		if link, isSlave := t.Replica.MasterLink(); isSlave && !link.Connected && link.Err != nil { // else the record may be on its way
-			t.unrecordedAtSlave(group, topic)
-		}
 	}
 }
 
@@ -203,6 +200,7 @@ func (t *Tracker) useSoon(ctx context.Context, group, topic string) {
 	if t.renew(group, topic) {
 		t.saveSoon(ctx, t.Meta.KeepsUnconsumed())
 	}
+	t.warnIfMasterIsDown(group, topic)
 }
 
 // SavePending saves the records that wait for the Maintainer, before a backup or a handover. It
@@ -248,7 +246,7 @@ func (t *Tracker) renew(group string, topics ...string) (save bool) {
 		}
 		if !t.Replica.Role().Master {
 			if !groups.Keeps(own) {
-				t.unconfirmed.add(subscriptionKey{group, topic}, false)
+				t.unconfirmed.add(subscriptionKey{group, topic}, t.Meta.Offsets.Moves(), false)
 			}
 			continue
 		}
@@ -259,7 +257,7 @@ func (t *Tracker) renew(group string, topics ...string) (save bool) {
 		sources := t.Sources()
 		next := t.recorded(group, topic, sources).Of(topic)
 		if t.Replica.Failover() && !groups.Keeps(own) {
-			t.unconfirmed.add(subscriptionKey{group, topic}, false)
+			t.unconfirmed.add(subscriptionKey{group, topic}, t.Meta.Offsets.Moves(), false)
 		}
 		if !current(next) {
 			next = t.successor(group, next, protocol.SubscriptionActive)
