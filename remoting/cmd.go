@@ -105,9 +105,9 @@ type site struct {
 type outcome byte
 
 const (
-	failed   outcome = iota // an *Error
-	answered                // a response
-	both                    // a response and an *Error
+	failed    outcome = iota // an *Error
+	responded                // a response
+	both                     // a response and an *Error
 )
 
 func (c *command[Q, R]) outcomeOf(code protocol.Code) outcome {
@@ -115,7 +115,7 @@ func (c *command[Q, R]) outcomeOf(code protocol.Code) outcome {
 	case c.outcome != nil:
 		return c.outcome(code)
 	case code == protocol.Success:
-		return answered
+		return responded
 	}
 	return failed
 }
@@ -147,7 +147,7 @@ func (c *command[Q, R]) read(f *Frame) (*R, error) {
 	code := protocol.Code(f.Code)
 	kind := c.outcomeOf(code)
 	var err error
-	if kind != answered {
+	if kind != responded {
 		e := &protocol.Error{Code: code, Remark: f.Remark}
 		for _, field := range []string{fieldBroker, fieldNameServer} {
 			if name, ok := f.Ext.Get(field); ok {
@@ -173,7 +173,7 @@ func (c *command[Q, R]) read(f *Frame) (*R, error) {
 // serve passes a request to srv and returns the response frame. It returns nil for a
 // one-way request, or if the handler gave up because ctx ended.
 func (c *command[Q, R]) serve(ctx context.Context, srv protocol.Handler, at site, req *Frame) *Frame {
-	f := at.frames.get().answer(req)
+	f := at.frames.get().initResponse(req)
 	var r *R
 	var q Q
 	made, err := req.bodies.reserve(ctx, c.body, req.Body)
@@ -197,7 +197,7 @@ func (c *command[Q, R]) serve(ctx context.Context, srv protocol.Handler, at site
 	if req.Oneway() || err != nil && ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 		return nil
 	}
-	kind := answered
+	kind := responded
 	if err != nil {
 		e := protocol.AsError(err)
 		f.Code, f.Remark = int32(e.Code), e.Remark
@@ -217,11 +217,11 @@ func (c *command[Q, R]) serve(ctx context.Context, srv protocol.Handler, at site
 	return f
 }
 
-// answerTo returns an empty successful response in the request's header format.
-func answerTo(req *Frame) *Frame { return new(Frame).answer(req) }
+// responseTo returns an empty successful response in the request's header format.
+func responseTo(req *Frame) *Frame { return new(Frame).initResponse(req) }
 
-// answer is answerTo for an existing empty frame.
-func (f *Frame) answer(req *Frame) *Frame {
+// initResponse is responseTo for an existing empty frame.
+func (f *Frame) initResponse(req *Frame) *Frame {
 	f.Flag, f.Opaque, f.Serialize, f.Language, f.Version = FlagResponse, req.Opaque, req.Serialize, LanguageGo, Version
 	return f
 }

@@ -84,7 +84,13 @@ func aclsResponse(b *binder, r *protocol.ListACLsResponse) {
 	for _, a := range acls {
 		for _, p := range a.Policies {
 			for _, e := range p.Entries {
-				r.Entries = append(r.Entries, protocol.ACLEntry{Subject: a.Subject, Resource: e.Resource, Actions: e.Actions, Allow: e.Decision == "Allow", Default: p.Type == "Default"})
+				r.Entries = append(r.Entries, protocol.ACLEntry{
+					Subject:  a.Subject,
+					Resource: e.Resource,
+					Actions:  e.Actions,
+					Allow:    e.Decision == "Allow",
+					Default:  p.Type == "Default",
+				})
 			}
 		}
 	}

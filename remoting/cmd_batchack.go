@@ -35,7 +35,7 @@ func batchAck() codec {
 	c.outcome = func(code protocol.Code) outcome {
 		switch code {
 		case protocol.Success:
-			return answered
+			return responded
 		case protocol.NoMessage:
 			return both
 		}

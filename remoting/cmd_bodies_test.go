@@ -84,7 +84,7 @@ func (c *command[Q, R]) bodyCodecs(q protocol.Request) (request, response bodyCo
 		}, bodyCodec{
 			typ: reflect.TypeFor[R](),
 			encode: func(v any) *Frame {
-				f := answerTo(&Frame{})
+				f := responseTo(&Frame{})
 				c.encodeResponse(site{broker: "broker-a"}, q.(Q), v.(*R), f)
 				return f
 			},

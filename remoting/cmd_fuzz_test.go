@@ -8,13 +8,13 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// FuzzRequests has every command read what may be a request of its own, and
-// what it has understood written and read once more.
+// FuzzRequests decodes the input with every command, then encodes and decodes each valid request
+// again.
 func FuzzRequests(f *testing.F) {
 	fuzzCommands(f, func(e *example) func(*testing.T, *Frame) { return e.request })
 }
 
-// FuzzResponses is the same for answers.
+// FuzzResponses is the same for responses.
 func FuzzResponses(f *testing.F) {
 	fuzzCommands(f, func(e *example) func(*testing.T, *Frame) { return e.response })
 }
@@ -22,7 +22,7 @@ func FuzzResponses(f *testing.F) {
 func fuzzCommands(f *testing.F, of func(*example) func(*testing.T, *Frame)) {
 	examples := examplesOf()
 	for i := range examples {
-		for _, frame := range []*Frame{examples[i].frame, examples[i].answer} {
+		for _, frame := range []*Frame{examples[i].frame, examples[i].reply} {
 			for _, form := range []Serialize{JSON, Binary} {
 				if form == Binary && !frame.fitsBinary() {
 					continue
@@ -37,8 +37,8 @@ func fuzzCommands(f *testing.F, of func(*example) func(*testing.T, *Frame)) {
 			}
 		}
 	}
-	// What Java and Go have written, for the command whose code it has; and every
-	// body that they have written for every command.
+	// Seeds: each frame from Java and Go for the command with its code, and each of their bodies
+	// for every command.
 	g := golden(f)
 	wires := make([]string, 0, len(g.Java)+len(g.Go))
 	for _, row := range g.Java {

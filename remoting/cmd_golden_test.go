@@ -21,8 +21,7 @@ type goldenMeaning struct {
 	decoded func(f *Frame) (any, error)
 	encoded func() *Frame
 	want    any
-	// left names the fields that Java writes and we do not, because nobody reads
-	// them.
+	// left names the fields that Java writes and we do not, because no receiver reads them.
 	left []string
 }
 
@@ -51,7 +50,7 @@ func responseMeans[Q, R any, P requestPtr[Q, R]](c *command[P, R], want R) golde
 			return *r, nil
 		},
 		encoded: func() *Frame {
-			f := answerTo(&Frame{})
+			f := responseTo(&Frame{})
 			c.encodeResponse(site{}, nil, &want, f)
 			return f
 		},
@@ -59,7 +58,7 @@ func responseMeans[Q, R any, P requestPtr[Q, R]](c *command[P, R], want R) golde
 	}
 }
 
-// errorMeans is an answer without a response; its remark is the row's.
+// errorMeans is an error response with the row's remark.
 func errorMeans(code protocol.Code) goldenMeaning {
 	want := protocol.Error{Code: code}
 	return goldenMeaning{
@@ -68,7 +67,7 @@ func errorMeans(code protocol.Code) goldenMeaning {
 			return *err.(*protocol.Error), nil
 		},
 		encoded: func() *Frame {
-			f := answerTo(&Frame{})
+			f := responseTo(&Frame{})
 			f.Code, f.Remark = int32(want.Code), want.Remark
 			return f
 		},
@@ -97,7 +96,7 @@ func goldenMeanings() map[string]goldenMeaning {
 			HasExpression: true, Expression: "TagA || TagB", ExpressionType: "TAG", SubVersion: 1700000000000,
 		}, "bname"),
 		"GET_ROUTEINFO_BY_TOPIC": requestMeans(commandOf[*protocol.GetRouteRequest](), protocol.GetRouteRequest{Topic: "TopicTest"}),
-		// We write what strict readers can read, whoever asks.
+		// We write strict JSON for every client.
 		"GET_ROUTEINFO_BY_TOPIC acceptStandardJsonOnly": requestMeans(commandOf[*protocol.GetRouteRequest](), protocol.GetRouteRequest{Topic: "TopicTest"}, "acceptStandardJsonOnly"),
 		"HEART_BEAT": requestMeans(commandOf[*protocol.HeartbeatRequest](), protocol.HeartbeatRequest{
 			ClientID: "192.168.0.1@1234", Language: "JAVA", Version: 479, Producers: []string{"PG"},
@@ -126,7 +125,7 @@ func goldenMeanings() map[string]goldenMeaning {
 	}
 }
 
-// leftAlone are golden rows that no command of ours has a meaning for.
+// leftAlone are golden rows that match none of our commands.
 func leftAlone() map[string]string {
 	return map[string]string{
 		"END_TRANSACTION":                            "no command of ours yet",
@@ -143,7 +142,7 @@ func leftAlone() map[string]string {
 	}
 }
 
-func TestGoldenCommandsOfJavaMeanWhatWeWrite(t *testing.T) {
+func TestGoldenJavaCommandsMatchOurEncoding(t *testing.T) {
 	meanings, passed, skipped := goldenMeanings(), 0, 0
 	for _, row := range golden(t).Java {
 		if leftAlone()[row.Name] != "" {
@@ -218,7 +217,7 @@ func TestGoldenPullFound(t *testing.T) {
 		f, err := Read(bytes.NewReader(b))
 		require.NoError(t, err)
 		_, err = pullMessage().read(f)
-		assert.ErrorIs(t, err, errBadHeader, "three bytes are no record")
+		assert.ErrorIs(t, err, errBadHeader, "three bytes are not a record")
 		f.Body = []byte{0, 0, 0, 5, 9}
 		r, err := pullMessage().read(f)
 		require.NoError(t, err)
@@ -261,8 +260,8 @@ func TestGoldenBodies(t *testing.T) {
 	t.Logf("json_bodies: %d passed, 0 skipped", len(golden(t).Bodies))
 }
 
-// TestGoldenHeaderChecks: what RocketMQ refuses we refuse. Where it goes on with
-// a field that is null, and fails a little later, we refuse at once.
+// We refuse the headers that RocketMQ refuses. Where it continues with a null field and fails
+// later, we refuse at once.
 func TestGoldenHeaderChecks(t *testing.T) {
 	decode := func(code int32, fields map[string]string) error {
 		f := &Frame{Code: code}

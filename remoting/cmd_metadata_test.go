@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// What Java's brokers write: numbers as names, and nothing of ours.
-func TestTablesOfJavasBrokersAreRead(t *testing.T) {
+// Java's brokers write numeric keys and none of our extensions.
+func TestJavaBrokerTablesAreDecoded(t *testing.T) {
 	version := protocol.DataVersion{StateVersion: 1, Timestamp: 2, Counter: 3}
 	r, err := commandOf[*protocol.GetAllConsumerOffsetRequest]().read(&Frame{Flag: FlagResponse, Body: []byte(
 		`{"dataVersion":{"counter":3,"stateVersion":1,"timestamp":2},"offsetTable":{"t@g":{1:"7", 0:5,"x":1,2:null,-2:4,4294967296:1},"nobody":{0:1},"t@h":{},"t@G":{0:1},"T@g":{3:9,3:8}},"groupTopicMap":{"g":["t"]}}`)})
@@ -53,7 +53,7 @@ func TestTablesWithoutABodyAreRefused(t *testing.T) {
 	assert.ErrorIs(t, err, errBadHeader)
 }
 
-func TestAnOwnOffsetWithoutAQueueOrNumberIsNone(t *testing.T) {
+func TestOwnOffsetWithoutQueueOrNumberIsIgnored(t *testing.T) {
 	q, err := commandOf[*protocol.GetAllConsumerOffsetRequest]().decodeRequest(&Frame{Body: []byte(`{"ownOffsets":[{"group":"g","topic":"t"},{"group":"g","topic":"t","queueId":1,"offset":2,"moved":3}]}`)})
 	require.NoError(t, err)
 	assert.Equal(t, &protocol.GetAllConsumerOffsetRequest{Own: []protocol.OwnOffset{

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestBodiesOfNameServersAreCompactAndAsJavaWritesThem(t *testing.T) {
+func TestNameServerBodiesAreCompactAndMatchJava(t *testing.T) {
 	for _, c := range []struct {
 		want string
 		f    *Frame
@@ -35,9 +35,8 @@ func TestBodiesOfNameServersAreCompactAndAsJavaWritesThem(t *testing.T) {
 	}
 }
 
-// TestAnswersOfJavaNameServersAreRead: they write numbers as names without
-// quotes, and leave out what is null.
-func TestAnswersOfJavaNameServersAreRead(t *testing.T) {
+// Java's name servers write unquoted numeric keys and omit null members.
+func TestJavaNameServerResponsesAreDecoded(t *testing.T) {
 	g, err := commandOf[*protocol.GetBrokerMemberGroupRequest]().read(&Frame{Body: []byte(`{"brokerMemberGroup":{"brokerAddrs":{0:"h:0",1:"h:1"},"brokerName":"b","cluster":"c"}}`)})
 	require.NoError(t, err)
 	assert.Equal(t, &protocol.GetBrokerMemberGroupResponse{Cluster: "c", BrokerName: "b", Addrs: map[int64]string{0: "h:0", 1: "h:1"}}, g)
@@ -81,7 +80,7 @@ func TestAnswersOfJavaNameServersAreRead(t *testing.T) {
 	assert.ErrorContains(t, err, "the field addTopicCount is missing")
 }
 
-func TestUnitTopicsHaveACodeForEachQuestion(t *testing.T) {
+func TestUnitTopicsHaveACodeForEachQuery(t *testing.T) {
 	for code, which := range map[int32]protocol.UnitTopics{311: protocol.UnitTopicsOwn, 312: protocol.UnitTopicsSubscribed, 313: protocol.UnitTopicsForeign} {
 		f := commandOf[*protocol.GetUnitTopicsRequest]().request(&protocol.GetUnitTopicsRequest{Which: which})
 		assert.Equal(t, code, f.Code)
@@ -94,9 +93,9 @@ func TestUnitTopicsHaveACodeForEachQuestion(t *testing.T) {
 	assert.ErrorIs(t, err, errBadHeader)
 }
 
-// TestWhatNameServersCannotDoWithoutIsNamed: in both header forms, where the
-// binary one tells an empty field from an absent one for us, though not for Java.
-func TestWhatNameServersCannotDoWithoutIsNamed(t *testing.T) {
+// This covers both header encodings. In the binary one we distinguish an empty field from an absent
+// one, but Java does not.
+func TestMissingNameServerFieldsAreNamed(t *testing.T) {
 	rows := tableOf(commandsOf(toNameServer))
 	for code, fields := range map[protocol.Code][]string{
 		100: {"namespace", "key", "value"}, 101: {"namespace", "key"}, 102: {"namespace", "key"}, 219: {"namespace"},
@@ -110,15 +109,15 @@ func TestWhatNameServersCannotDoWithoutIsNamed(t *testing.T) {
 						f.put(name, "x")
 					}
 				}
-				answer := rows[code].serve(t.Context(), nil, site{}, wire(t, f))
-				assert.EqualValues(t, protocol.SystemError, answer.Code)
-				assert.Contains(t, answer.Remark, "the field "+fields[missing]+" is missing", "%d", code)
+				reply := rows[code].serve(t.Context(), nil, site{}, wire(t, f))
+				assert.EqualValues(t, protocol.SystemError, reply.Code)
+				assert.Contains(t, reply.Remark, "the field "+fields[missing]+" is missing", "%d", code)
 			}
 		}
 	}
 }
 
-// registered answers registrations of topics with what was asked.
+// registered is a name server that records topic registrations.
 type registered struct {
 	got protocol.Request
 }
@@ -128,7 +127,7 @@ func (s *registered) Handle(_ context.Context, q protocol.Request) (any, error) 
 	return &protocol.RegisterTopicResponse{}, nil
 }
 
-func TestTheQueuesOfATopicThatIsRegisteredComeInABody(t *testing.T) {
+func TestRegisterTopicCarriesQueuesInBody(t *testing.T) {
 	want := []protocol.QueueData{{BrokerName: "b", ReadQueues: 8, WriteQueues: 4, Perm: 6}}
 	for body, queues := range map[string][]protocol.QueueData{
 		`{"brokerDatas":[],"filterServerTable":{},"queueDatas":[{"brokerName":"b","perm":6,"readQueueNums":8,"topicSysFlag":0,"writeQueueNums":4}]}`: want,
@@ -136,12 +135,12 @@ func TestTheQueuesOfATopicThatIsRegisteredComeInABody(t *testing.T) {
 		`{"queueDatas":null}`: nil, `{}`: nil, ``: nil,
 	} {
 		srv := &registered{}
-		answer := commandOf[*protocol.RegisterTopicRequest]().serve(t.Context(), srv, site{}, &Frame{Code: 217, Ext: Fields{{"topic", "T"}}, Body: []byte(body)})
-		require.EqualValues(t, protocol.Success, answer.Code, body)
+		reply := commandOf[*protocol.RegisterTopicRequest]().serve(t.Context(), srv, site{}, &Frame{Code: 217, Ext: Fields{{"topic", "T"}}, Body: []byte(body)})
+		require.EqualValues(t, protocol.Success, reply.Code, body)
 		assert.Equal(t, &protocol.RegisterTopicRequest{Topic: "T", Queues: queues}, srv.got, body)
 	}
-	answer := commandOf[*protocol.RegisterTopicRequest]().serve(t.Context(), &registered{}, site{}, &Frame{Code: 217, Ext: Fields{{"topic", "T"}}, Body: []byte(`{`)})
-	assert.EqualValues(t, protocol.SystemError, answer.Code)
+	reply := commandOf[*protocol.RegisterTopicRequest]().serve(t.Context(), &registered{}, site{}, &Frame{Code: 217, Ext: Fields{{"topic", "T"}}, Body: []byte(`{`)})
+	assert.EqualValues(t, protocol.SystemError, reply.Code)
 }
 
 func TestZonesAreInTheFieldsOfRequestsAndInRoutes(t *testing.T) {

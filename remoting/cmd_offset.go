@@ -200,6 +200,7 @@ func (b *binder) window(v **protocol.Window) {
 	}
 	*v = w
 	if err != nil {
-		b.check(protocol.Errorf(protocol.InvalidParameter, "the field %s is %q, it must be position:end followed by offset:count pairs", name, truncate.To(text, maxQuoted)))
+		b.check(protocol.Errorf(protocol.InvalidParameter, "the field %s is %q, it must be position:end followed by offset:count pairs",
+			name, truncate.To(text, maxQuoted)))
 	}
 }

@@ -70,7 +70,7 @@ func popCommands() []codec {
 func foundOrNot(code protocol.Code) outcome {
 	switch code {
 	case protocol.Success, protocol.PollingTimeout, protocol.PullNotFound:
-		return answered
+		return responded
 	}
 	return failed
 }
@@ -106,7 +106,8 @@ func popResponse(b *binder, r *protocol.PopMessageResponse) {
 	if b.decoding {
 		var ok bool
 		if r.Queues, ok = parsePoppedQueues(starts, offsets, counts); !ok {
-			b.check(fmt.Errorf("%w: malformed offsets of a pop: %q, %q, %q", errBadHeader, truncate.To(starts, maxQuoted), truncate.To(offsets, maxQuoted), truncate.To(counts, maxQuoted)))
+			b.check(fmt.Errorf("%w: malformed offsets of a pop: %q, %q, %q",
+				errBadHeader, truncate.To(starts, maxQuoted), truncate.To(offsets, maxQuoted), truncate.To(counts, maxQuoted)))
 		}
 	}
 	b.foundRecords(&r.Records, protocol.PollingTimeout)

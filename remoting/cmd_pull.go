@@ -40,7 +40,7 @@ func pullMessage() *command[*protocol.PullMessageRequest, protocol.PullMessageRe
 		outcome: func(code protocol.Code) outcome {
 			switch code {
 			case protocol.Success, protocol.PullNotFound, protocol.PullRetryImmediately, protocol.PullOffsetMoved:
-				return answered
+				return responded
 			}
 			return failed
 		},

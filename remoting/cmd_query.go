@@ -58,7 +58,8 @@ func decodeIndexType(h *header, q *protocol.QueryMessageRequest) error {
 	case "U":
 		q.Unique = true
 	default:
-		return protocol.Errorf(protocol.RequestCodeNotSupported, "indexType %q is not supported; query by key (K) or unique key (U)", truncate.To(kind, maxQuoted))
+		return protocol.Errorf(protocol.RequestCodeNotSupported, "indexType %q is not supported; query by key (K) or unique key (U)",
+			truncate.To(kind, maxQuoted))
 	}
 	if h.text("lastKey") != "" {
 		return protocol.Errorf(protocol.RequestCodeNotSupported, "lastKey is not supported; continue a query with an earlier endTimestamp")

@@ -31,7 +31,7 @@ func compressedRegistration(body []byte) *Frame {
 	return f
 }
 
-// lengthsBefore writes texts with their lengths, and numbers.
+// lengthsBefore writes length-prefixed strings and numbers.
 func lengthsBefore(parts ...any) (b []byte) {
 	for _, p := range parts {
 		switch p := p.(type) {
@@ -70,12 +70,12 @@ func TestCompressedRegistrations(t *testing.T) {
 	assert.ErrorIs(t, err, errBadHeader)
 }
 
-func TestARegistrationProvesItsBody(t *testing.T) {
+func TestRegistrationVerifiesBodyChecksum(t *testing.T) {
 	f := commandOf[*protocol.RegisterBrokerRequest]().request(&protocol.RegisterBrokerRequest{Cluster: "c", BrokerName: "b", Addr: "127.0.0.1:1", Topics: []protocol.TopicConfig{{Name: "T"}}})
 	f.Body = bytes.Replace(f.Body, []byte(`"T"`), []byte(`"U"`), 1)
-	answer := commandOf[*protocol.RegisterBrokerRequest]().serve(t.Context(), nil, site{}, f)
-	assert.EqualValues(t, protocol.SystemError, answer.Code)
-	assert.Contains(t, answer.Remark, "crc32 not match")
+	reply := commandOf[*protocol.RegisterBrokerRequest]().serve(t.Context(), nil, site{}, f)
+	assert.EqualValues(t, protocol.SystemError, reply.Code)
+	assert.Contains(t, reply.Remark, "crc32 not match")
 }
 
 func TestRegistrationsOfOlderBrokers(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// documented are bodies as RocketMQ's protocol has them, by what they are of. Each
-// is what we write, and means to us what it says.
+// documented holds bodies in RocketMQ's format, by subject. Each must match our encoding and decode
+// to the given value.
 func documented() map[string]struct {
 	body  string
 	ours  func(*testing.T) *Frame
@@ -125,7 +125,7 @@ func responseAgain[Q, R any, P requestPtr[Q, R]](c *command[P, R]) func(*testing
 	}
 }
 
-func TestBodiesAreWrittenAsTheProtocolHasThem(t *testing.T) {
+func TestBodiesMatchProtocolFormat(t *testing.T) {
 	passed := 0
 	for name, row := range documented() {
 		for form, formName := range map[Serialize]string{JSON: "JSON", Binary: "binary"} {
@@ -143,7 +143,7 @@ func TestBodiesAreWrittenAsTheProtocolHasThem(t *testing.T) {
 	t.Logf("bodies of the protocol pages: %d of %d passed, 0 skipped", passed, 2*len(documented()))
 }
 
-func TestOffsetsByQueueAreReadInEveryFormThereIs(t *testing.T) {
+func TestOffsetsByQueueAreDecodedFromEveryFormat(t *testing.T) {
 	want := map[message.Queue]int64{{Topic: "t", BrokerName: "b", QueueID: 1}: 5, {Topic: "t", BrokerName: "b", QueueID: 2}: 0}
 	for _, table := range []string{
 		`{{"brokerName":"b","queueId":1,"topic":"t"}:5,{"brokerName":"b","queueId":2,"topic":"t"}:0}`,                   // Java
@@ -157,7 +157,7 @@ func TestOffsetsByQueueAreReadInEveryFormThereIs(t *testing.T) {
 		q, err := commandOf[*protocol.ResetConsumerOffsetRequest]().decodeRequest(f)
 		require.NoError(t, err, table)
 		assert.Equal(t, want, q.Offsets, table)
-		assert.True(t, q.Time.IsZero(), "-1 is none")
+		assert.True(t, q.Time.IsZero(), "-1 means no offset")
 	}
 }
 
@@ -174,7 +174,7 @@ func TestResultsOfOneMessageAreReadAsJavaAndGoWriteThem(t *testing.T) {
 	assert.Equal(t, "consume result 9", protocol.ConsumeResult(9).String())
 }
 
-func TestOldClientsDoNotSayHowOftenAMessageIsConsumed(t *testing.T) {
+func TestOldClientsSendNoRedeliveryLimit(t *testing.T) {
 	four := int32(4)
 	send := sendMessage().request(&protocol.SendMessageRequest{ProducerGroup: "P", Topic: "%RETRY%g", BornTime: time.UnixMilli(1), MaxReconsumeTimes: &four})
 	back := commandOf[*protocol.ConsumerSendMsgBackRequest]().request(&protocol.ConsumerSendMsgBackRequest{Group: "g", MaxReconsumeTimes: &four})
@@ -191,10 +191,10 @@ func TestOldClientsDoNotSayHowOftenAMessageIsConsumed(t *testing.T) {
 	send = sendMessage().request(&protocol.SendMessageRequest{ProducerGroup: "P", Topic: "T", BornTime: time.UnixMilli(1), MaxReconsumeTimes: zero})
 	s, err := sendMessage().decodeRequest(wire(t, send))
 	require.NoError(t, err)
-	assert.Equal(t, zero, s.MaxReconsumeTimes, "0 is none, and not absent")
+	assert.Equal(t, zero, s.MaxReconsumeTimes, "0 means no redeliveries, not an absent limit")
 }
 
-func TestPagesAreAskedForOnlyByWhoKnowsOfThem(t *testing.T) {
+func TestOnlyNewerClientsRequestPages(t *testing.T) {
 	decode := func(fields ...Field) (*protocol.Page, error) {
 		q, err := commandOf[*protocol.GetAllTopicConfigRequest]().decodeRequest(&Frame{Ext: fields})
 		if err != nil {
@@ -224,7 +224,7 @@ func TestAHeartbeatKeepsLanguageAndVersionOfItsClient(t *testing.T) {
 		assert.Equal(t, &protocol.HeartbeatRequest{ClientID: "c", Language: want, Version: 400, Fingerprint: -5, WithoutSubscriptions: true}, q)
 	}
 	f := commandOf[*protocol.HeartbeatRequest]().request(&protocol.HeartbeatRequest{ClientID: "c"})
-	assert.Equal(t, []any{LanguageGo, int32(Version)}, []any{f.Language, f.Version}, "of the frame where the client does not say")
+	assert.Equal(t, []any{LanguageGo, int32(Version)}, []any{f.Language, f.Version}, "taken from the frame if the client sets none")
 }
 
 func TestAResetReachesEachClientInItsForm(t *testing.T) {
@@ -269,15 +269,15 @@ func TestChangesOfAttributesAreReadAsJavaReadsThem(t *testing.T) {
 	}
 }
 
-// goRunningInfo is what an official Go client answers: queues are keys, as in
-// Java's, but "dropped" has another spelling.
+// goRunningInfo is the response of an official Go client. Queues are keys, as in Java, but
+// "dropped" is spelled differently.
 const goRunningInfo = `{"properties":{"PROP_CLIENT_VERSION":"v2.1.1","PROP_CONSUMEORDERLY":"true","PROP_CONSUMER_START_TIMESTAMP":"1796040821997","PROP_CONSUME_TYPE":"CONSUME_PASSIVELY","PROP_NAMESERVER_ADDR":"127.0.0.1:9876;","PROP_THREADPOOL_CORE_SIZE":"-1"},` +
 	`"statusTable":{"T":{"pullRT":0,"pullTPS":0,"consumeRT":0,"consumeOKTPS":0,"consumeFailedTPS":0,"consumeFailedMsgs":0}},` +
 	`"subscriptionSet":[{"classFilterMode":false,"topic":"T","subString":"*","tagsSet":[],"codeSet":[],"subVersion":1796040822017412507,"expressionType":"TAG"}],` +
 	`"mqTable":{{"topic":"T","brokerName":"broker-a","queueId":0}:{"commitOffset":5,"cachedMsgMinOffset":5,"cachedMsgMaxOffset":7,"cachedMsgCount":3,"cachedMsgSizeInMiB":0,"transactionMsgMinOffset":0,"transactionMsgMaxOffset":0,"transactionMsgCount":0,"locked":true,"tryUnlockTimes":0,"lastLockTimestamp":1796040822000,"dropped":false,"lastPullTimestamp":1796040822001,"lastConsumeTimestamp":1796040822002},` +
 	`{"topic":"T","brokerName":"broker-a","queueId":1}:{"commitOffset":0,"locked":false,"dropped":true}}, "jstack":"" }`
 
-func TestTheRunningInfoOfAnOfficialGoClientIsUnderstood(t *testing.T) {
+func TestOfficialGoClientRunningInfoIsDecoded(t *testing.T) {
 	r, err := commandOf[*protocol.GetConsumerRunningInfoRequest]().read(&Frame{Flag: FlagResponse, Body: []byte(goRunningInfo)})
 	require.NoError(t, err)
 	assert.Equal(t, &protocol.GetConsumerRunningInfoResponse{
@@ -293,9 +293,9 @@ func TestTheRunningInfoOfAnOfficialGoClientIsUnderstood(t *testing.T) {
 	}, r)
 }
 
-// TestAMemberThatCannotTellSaysWhy: an official Go client divides by zero while it
-// has one sample of its statistics, and answers with a success without a body.
-func TestAMemberThatCannotTellSaysWhy(t *testing.T) {
+// An official Go client divides by zero while its statistics have one sample, and responds with a
+// success without a body.
+func TestRunningInfoFailureReportsRemark(t *testing.T) {
 	_, err := commandOf[*protocol.GetConsumerRunningInfoRequest]().read(&Frame{Flag: FlagResponse, Remark: "json marshal error: json: unsupported value: NaN"})
 	require.ErrorContains(t, err, "unsupported value: NaN")
 }

@@ -118,7 +118,8 @@ func (o object) brokerAddrs(addrs *map[int64]string) {
 			table.v.Each(func(id, addr Value) {
 				n, err := strconv.ParseInt(id.Text(), 10, 64)
 				if err != nil {
-					o.b.h.fail("broker %q has an address with the invalid broker ID %q", truncate.To(o.v.Get("brokerName").Text(), maxQuoted), truncate.To(id.Text(), maxQuoted))
+					broker := truncate.To(o.v.Get("brokerName").Text(), maxQuoted)
+					o.b.h.fail("broker %q has an address with the invalid broker ID %q", broker, truncate.To(id.Text(), maxQuoted))
 				}
 				(*addrs)[n] = addr.Text()
 			})

@@ -13,11 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestGoldenRoutesAreReadAsJavaReadsThem: and where Java reads nothing, or
-// fails, we fail.
+// Decoding must also fail where Java reads nothing or fails.
 //
-// Differs: the Go client's name of topicSysFlag is known to us, to Java it is
-// not.
+// Differs: we accept the Go client's name for topicSysFlag, and Java does not.
 func TestGoldenRoutesAreReadAsJavaReadsThem(t *testing.T) {
 	passed := 0
 	for _, row := range goldenRoutes(t) {
@@ -34,7 +32,7 @@ func TestGoldenRoutesAreReadAsJavaReadsThem(t *testing.T) {
 			}
 			slices.SortStableFunc(want.Queues, func(a, b protocol.QueueData) int { return cmp.Compare(a.BrokerName, b.BrokerName) })
 			slices.SortStableFunc(want.Brokers, compareBrokers)
-			got.Route.FilterServers = nil // the rows do not tell of filter servers and zones
+			got.Route.FilterServers = nil // the rows have no filter servers or zones
 			for i := range got.Route.Brokers {
 				got.Route.Brokers[i].Zone = ""
 			}
@@ -54,7 +52,7 @@ func TestRoutesAreWrittenAsTheGoClientReadsThem(t *testing.T) {
 	for _, row := range goldenRoutes(t) {
 		route, means := row.javaMeaning(t)
 		if !means || strings.Contains(row.Name, "address with comma") {
-			skipped++ // no name server of ours takes an address that is no IP literal
+			skipped++ // our name servers accept only IP literals
 			continue
 		}
 		got, err := readAsGo(string(bodyOf(commandOf[*protocol.GetRouteRequest](), protocol.GetRouteResponse{Route: route})))

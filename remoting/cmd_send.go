@@ -100,7 +100,7 @@ func sendMessage() *command[*protocol.SendMessageRequest, protocol.SendMessageRe
 		outcome: func(code protocol.Code) outcome {
 			switch code {
 			case protocol.Success:
-				return answered
+				return responded
 			case protocol.FlushDiskTimeout, protocol.SlaveNotAvailable, protocol.FlushSlaveTimeout:
 				return both
 			}

@@ -30,14 +30,13 @@ import (
 
 // example is a request and a response of one command with nothing left out.
 type example struct {
-	name          string
-	cmd           codec
-	q             protocol.Request
-	r             any    // a pointer to the response
-	frame, answer *Frame // the request, and what may answer it
-	both          func(t *testing.T, form Serialize)
-	// request and response decode a frame and, when it has a meaning, write and
-	// read it once more.
+	name         string
+	cmd          codec
+	q            protocol.Request
+	r            any    // a pointer to the response
+	frame, reply *Frame // the request and a possible response
+	both         func(t *testing.T, form Serialize)
+	// request and response decode a frame and, if it is valid, encode and decode it again.
 	request, response func(t *testing.T, f *Frame)
 }
 
@@ -263,7 +262,7 @@ func examplesOf() []example {
 	}
 }
 
-// bodyOf is how a response is written.
+// bodyOf returns the encoded body of a response.
 func bodyOf[Q, R any, P requestPtr[Q, R]](c *command[P, R], r R) []byte {
 	return responseOf(c, new(Q), &r).Body
 }
@@ -280,12 +279,12 @@ func wire(t *testing.T, f *Frame) *Frame {
 
 func exchange[Q, R any, P requestPtr[Q, R]](q Q, r R) example {
 	c := commandOf[P, R]()
-	answer := answerTo(&Frame{})
-	c.encodeResponse(site{broker: "broker-a"}, &q, &r, answer)
+	reply := responseTo(&Frame{})
+	c.encodeResponse(site{broker: "broker-a"}, &q, &r, reply)
 	return example{
 		name: strings.TrimSuffix(reflect.TypeFor[Q]().Name(), "Request"),
 		cmd:  c, q: P(&q), r: &r,
-		frame: c.request(&q), answer: answer,
+		frame: c.request(&q), reply: reply,
 		both: func(t *testing.T, form Serialize) {
 			require.Empty(t, zeroFields(reflect.ValueOf(q)), "an example leaves nothing out")
 			require.Empty(t, zeroFields(reflect.ValueOf(r)), "an example leaves nothing out")
@@ -295,10 +294,10 @@ func exchange[Q, R any, P requestPtr[Q, R]](q Q, r R) example {
 			require.NoError(t, err)
 			assert.Equal(t, q, *back)
 
-			answer := answerTo(f)
-			c.encodeResponse(site{broker: "broker-a"}, &q, &r, answer)
-			assert.Equal(t, form, answer.Serialize, "answered in the request's form")
-			got, err := c.read(wire(t, answer))
+			reply := responseTo(f)
+			c.encodeResponse(site{broker: "broker-a"}, &q, &r, reply)
+			assert.Equal(t, form, reply.Serialize, "the response uses the request's header format")
+			got, err := c.read(wire(t, reply))
 			require.NoError(t, err)
 			assert.Equal(t, r, *got)
 		},
@@ -323,16 +322,16 @@ func exchange[Q, R any, P requestPtr[Q, R]](q Q, r R) example {
 			if err != nil {
 				return
 			}
-			answer := answerTo(&Frame{})
-			c.encodeResponse(site{broker: "broker-a"}, new(Q), r, answer)
-			_, err = answer.Append(nil)
+			reply := responseTo(&Frame{})
+			c.encodeResponse(site{broker: "broker-a"}, new(Q), r, reply)
+			_, err = reply.Append(nil)
 			require.NoError(t, err)
 		},
 	}
 }
 
-// zeroFields lists the fields of a struct that have no value. An element of a
-// list counts as told by the first one.
+// zeroFields lists the fields of a struct that have no value. Only the first element of a list is
+// checked.
 func zeroFields(v reflect.Value) (names []string) {
 	if t := v.Type(); t.Kind() != reflect.Struct || t == reflect.TypeFor[time.Time]() || t == reflect.TypeFor[netip.AddrPort]() {
 		return nil
@@ -456,15 +455,15 @@ func TestEveryRequestHasACodecAndAnExample(t *testing.T) {
 func TestHandleCarriesEveryCommandToItsReceiversOnly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		got := make(chan protocol.Request, 1)
-		var answer atomic.Pointer[any]
+		var reply atomic.Pointer[any]
 		srv := handlerFunc(func(_ context.Context, q protocol.Request) (any, error) {
 			got <- protocol.DetachRequest(q)
-			return *answer.Load(), nil
+			return *reply.Load(), nil
 		})
 		tr := NewTransport("127.0.0.1", pipenet.New())
 		check := func(to receiver, h protocol.Handler) {
 			for _, e := range examplesOf() {
-				answer.Store(&e.r)
+				reply.Store(&e.r)
 				r, err := h.Handle(t.Context(), e.q)
 				synctest.Wait()
 				switch {
@@ -515,12 +514,12 @@ func TestFieldsThatAreMissingOrWrongAreNamed(t *testing.T) {
 		{Fields{{"a", strings.Repeat("P", 1000)}, {"b", "T"}, {"e", strings.Repeat("9", 1000)}}, "..."},
 	} {
 		f := &Frame{Code: codeSendMessageV2, Ext: c.fields}
-		answer := sendMessage().serve(t.Context(), nil, site{}, f)
-		require.NotNil(t, answer)
-		assert.EqualValues(t, protocol.SystemError, answer.Code)
-		assert.Contains(t, answer.Remark, c.want)
-		assert.Contains(t, answer.Remark, "SendMessage: ")
-		assert.Less(t, len(answer.Remark), 200)
+		reply := sendMessage().serve(t.Context(), nil, site{}, f)
+		require.NotNil(t, reply)
+		assert.EqualValues(t, protocol.SystemError, reply.Code)
+		assert.Contains(t, reply.Remark, c.want)
+		assert.Contains(t, reply.Remark, "SendMessage: ")
+		assert.Less(t, len(reply.Remark), 200)
 	}
 }
 
@@ -545,10 +544,10 @@ func TestAnErrorKeepsItsCodeRemarkAndServer(t *testing.T) {
 		cancel()
 		return nil, ctx.Err()
 	}
-	assert.Nil(t, c.serve(ctx, srv, site{}, f), "a handler that gave up answers nothing")
+	assert.Nil(t, c.serve(ctx, srv, site{}, f), "a handler that gave up sends no response")
 }
 
-func TestAStoredMessageComesBesideItsError(t *testing.T) {
+func TestStoredSendReturnsResponseWithError(t *testing.T) {
 	for _, code := range []protocol.Code{protocol.FlushDiskTimeout, protocol.SlaveNotAvailable, protocol.FlushSlaveTimeout} {
 		c := sendMessage()
 		want := &protocol.SendMessageResponse{MsgID: "id", QueueID: 1, QueueOffset: 2}
@@ -562,7 +561,7 @@ func TestAStoredMessageComesBesideItsError(t *testing.T) {
 	}
 }
 
-func TestOnewayRequestsAreNeverAnswered(t *testing.T) {
+func TestOnewayRequestsGetNoResponse(t *testing.T) {
 	r := &recorder{}
 	f := sendMessage().request(&protocol.SendMessageRequest{ProducerGroup: "P", Topic: "T", BornTime: time.UnixMilli(1), Oneway: true})
 	assert.True(t, wire(t, f).Oneway())
@@ -594,12 +593,12 @@ func TestEmptyListsAreWritten(t *testing.T) {
 }
 
 func responseOf[Q, R any, P requestPtr[Q, R]](c *command[P, R], q *Q, r *R) *Frame {
-	f := answerTo(&Frame{})
+	f := responseTo(&Frame{})
 	c.encodeResponse(site{broker: "broker-a"}, q, r, f)
 	return f
 }
 
-func TestBordersOfTimes(t *testing.T) {
+func TestTimeBoundaryValues(t *testing.T) {
 	q, err := commandOf[*protocol.QueryMessageRequest]().decodeRequest(wire(t, commandOf[*protocol.QueryMessageRequest]().request(&protocol.QueryMessageRequest{Topic: "T", Key: "k"})))
 	require.NoError(t, err)
 	assert.True(t, q.From.IsZero() && q.To.IsZero(), "no bound")
@@ -615,7 +614,7 @@ func TestBordersOfTimes(t *testing.T) {
 	pull := protocol.PullMessageRequest{Group: "G", Topic: "T", Suspend: time.Nanosecond}
 	p, err := pullMessage().decodeRequest(pullMessage().request(&pull))
 	require.NoError(t, err)
-	assert.Equal(t, time.Millisecond, p.Suspend, "what is held is held")
+	assert.Equal(t, time.Millisecond, p.Suspend, "a long poll stays a long poll")
 	f := pullMessage().request(&pull)
 	for i, x := range f.Ext {
 		if x.Name == "suspendTimeoutMillis" {
@@ -643,14 +642,14 @@ func TestAPullNeedsAllItsOffsets(t *testing.T) {
 	}
 }
 
-func TestAnErrorBesideNothingIsTheError(t *testing.T) {
+func TestErrorResponseWithoutFieldsReturnsTheError(t *testing.T) {
 	r, err := sendMessage().read(&Frame{Flag: FlagResponse, Code: int32(protocol.FlushDiskTimeout), Remark: "late"})
 	assert.Nil(t, r)
 	assert.ErrorIs(t, err, &protocol.Error{Code: protocol.FlushDiskTimeout, Remark: "late"})
 	_, err = sendMessage().read(&Frame{Flag: FlagResponse, Code: int32(protocol.Success)})
 	require.Error(t, err)
 	var e *protocol.Error
-	assert.False(t, errors.As(err, &e), "an answer that is none")
+	assert.False(t, errors.As(err, &e), "a malformed response")
 }
 
 // A layout gets pointers in both directions, and callers share what they send. The

@@ -81,11 +81,11 @@ type calls struct {
 	link    *link
 	ctx     context.Context // under which requests are served
 	workers *workers
-	slots   chan struct{} // a slot for each request that is served or whose answer waits to be written
+	slots   chan struct{} // one slot per request that is being served or whose response awaits writing
 	own     int64         // requests that need no shared slot
-	shared  chan struct{} // a slot for each request beyond; nil with an own that is never reached
+	shared  chan struct{} // one slot per request beyond own; nil if own is never reached
 	served  atomic.Int64  // requests that are being served
-	freed   chan struct{} // capacity 1: one was served; a second signal would say no more
+	freed   chan struct{} // capacity 1: signals that a request has finished
 	done    sync.WaitGroup
 }
 
@@ -94,15 +94,15 @@ func newCalls(ctx context.Context, l *link, w *workers, slots, own int, shared c
 	return &calls{link: l, ctx: ctx, workers: w, slots: make(chan struct{}, slots), own: int64(own), shared: shared, freed: make(chan struct{}, 1)}
 }
 
-// slot is the result of asking for capacity to serve a request.
+// slot is the result of trying to acquire capacity for a request.
 type slot byte
 
 const (
 	slotNone   slot = iota
-	slotOwn         // one of the connection
-	slotShared      // one of the connection, and one that all share
-	slotFull        // none: all of the connection are taken
-	slotBusy        // none: all that are shared are taken
+	slotOwn         // a connection slot
+	slotShared      // a connection slot and a server-wide slot
+	slotFull        // none: all connection slots are taken
+	slotBusy        // none: all server-wide slots are taken
 )
 
 // try takes a slot if there is one.
@@ -179,13 +179,21 @@ func (c *calls) leave(t *task) {
 	}
 }
 
-// answer writes the response f and recycles the frame. A response too large for a
-// frame is replaced by an error.
-func (c *calls) answer(f *Frame, later bool, made *reservation) {
+// respond writes the response f and recycles the frame. A response too large for a frame is
+// replaced by an error.
+func (c *calls) respond(f *Frame, later bool, made *reservation) {
 	err := c.link.add(c.link.ctx, f, later, made)
-	if errors.Is(err, ErrBadFrame) { // else nothing can be written any more
-		short := &Frame{Flag: f.Flag, Opaque: f.Opaque, Serialize: f.Serialize, Language: f.Language, Version: f.Version, Code: int32(protocol.SystemError), Remark: err.Error()}
-		_ = c.link.send(c.link.ctx, short) // The link is over, or somebody will end it.
+	if errors.Is(err, ErrBadFrame) { // any other error means that the link cannot write
+		short := &Frame{
+			Flag:      f.Flag,
+			Opaque:    f.Opaque,
+			Serialize: f.Serialize,
+			Language:  f.Language,
+			Version:   f.Version,
+			Code:      int32(protocol.SystemError),
+			Remark:    err.Error(),
+		}
+		_ = c.link.send(c.link.ctx, short) // On failure the link is closed or about to be.
 	}
 	if f.release != nil {
 		f.release()
@@ -196,18 +204,18 @@ func (c *calls) answer(f *Frame, later bool, made *reservation) {
 func (c *calls) wait() { c.done.Wait() }
 
 const (
-	// idleWorkers is how many workers of a server may wait for something to do.
+	// idleWorkers is the maximum number of idle workers per server.
 	idleWorkers = 128
-	// workerRest is how long one waits before it ends: long enough that a server
-	// that has something to do keeps those that it needs.
+	// workerRest is how long an idle worker waits before it exits. It is long enough for a busy
+	// server to keep the workers it needs.
 	workerRest = 100 * time.Millisecond
 )
 
 // workers is an unbounded goroutine pool. Reusing goroutines avoids growing a new
 // stack for each request. Surplus and idle workers exit.
 type workers struct {
-	work  chan task     // to one that waits
-	idle  chan struct{} // a slot for each that waits
+	work  chan task     // hands a task to an idle worker
+	idle  chan struct{} // one slot per idle worker
 	quit  chan struct{} // closed by close
 	once  sync.Once     // closes quit
 	loops sync.WaitGroup
@@ -260,19 +268,19 @@ func (w *workers) close() {
 	w.loops.Wait()
 }
 
-// task is a request that has a slot among the calls of a connection.
+// task is a request that holds one of its connection's call slots.
 type task struct {
 	calls *calls
 	slot  slot
-	after chan struct{} // closed when it may begin; nil: at once
+	after chan struct{} // closed when the task may start; nil means at once
 	serve func(context.Context) *Frame
-	lease *lease       // of its bytes, given back when it was served and before its answer is written
-	held  func()       // the same for a pull; nil: nothing
-	made  *reservation // of its answer; nil: it is not counted before
-	later bool         // its answer is written when there is nothing more to read
+	lease *lease       // the request's bytes; released after serving, before the response is written
+	held  func()       // the equivalent of lease for a pull; may be nil
+	made  *reservation // for the response; nil if it is not counted in advance
+	later bool         // defer writing the response until there is nothing more to read
 }
 
-// ready reports whether it may begin.
+// ready reports whether the task may start.
 func (t *task) ready() bool {
 	if t.after == nil {
 		return true
@@ -289,15 +297,15 @@ func (t *task) run() {
 	defer t.calls.done.Done()
 	defer t.made.Release()
 	defer func() { <-t.calls.slots }()
-	if f := t.answer(); f != nil {
-		t.calls.answer(f, t.later, t.made)
+	if f := t.response(); f != nil {
+		t.calls.respond(f, t.later, t.made)
 	}
 }
 
-func (t *task) answer() *Frame {
+func (t *task) response() *Frame {
 	defer t.calls.leave(t)
 	if t.after != nil {
-		<-t.after // the serial queue serves everything that is in it, also when the link has ended
+		<-t.after // the serial queue runs all its requests, even after the link has closed
 	}
 	return t.serve(t.calls.ctx)
 }

@@ -21,7 +21,7 @@ func goroutine() string {
 	return string(bytes.Fields(b[:runtime.Stack(b, false)])[1])
 }
 
-func TestRequestsOneAfterTheOtherHaveOneWorker(t *testing.T) {
+func TestSequentialRequestsReuseOneWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		on := make(map[string]int)
 		p := newPair(t, &fakeBroker{maximum: func(context.Context, *protocol.GetMaxOffsetRequest) (*protocol.GetMaxOffsetResponse, error) {
@@ -38,7 +38,7 @@ func TestRequestsOneAfterTheOtherHaveOneWorker(t *testing.T) {
 	})
 }
 
-func TestWorkersThatAreTooManyToWaitEnd(t *testing.T) {
+func TestSurplusIdleWorkersExit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorkers(2)
 		c := newCalls(t.Context(), newLink(nil, idleLimit), w, 10, 10, nil)
@@ -53,11 +53,11 @@ func TestWorkersThatAreTooManyToWaitEnd(t *testing.T) {
 		synctest.Wait()
 		assert.Len(t, w.idle, 2)
 		w.close()
-		w.close() // once more: all have ended
+		w.close() // a second close: all workers have exited
 	})
 }
 
-// TestCallsThatShareFramesDoNotMix: what is used again is nobody's any more.
+// A recycled frame must have no other user.
 func TestCallsThatShareFramesDoNotMix(t *testing.T) {
 	p := newPair(t, &fakeBroker{
 		send: func(_ context.Context, q *protocol.SendMessageRequest) (*protocol.SendMessageResponse, error) {
@@ -95,19 +95,19 @@ func TestCallsThatShareFramesDoNotMix(t *testing.T) {
 	p.close(t)
 }
 
-func TestAFrameThatIsUsedAgainIsEmpty(t *testing.T) {
+func TestRecycledFrameIsEmpty(t *testing.T) {
 	var p framePool
 	f := &Frame{Code: 1, Opaque: 2, Flag: FlagOneway, Remark: "r", Body: []byte("b"), Serialize: Binary, Ext: Fields{{"a", "b"}}, parts: [][]byte{{1}}}
 	ext := f.Ext
 	p.put(f)
 	assert.Equal(t, &Frame{Ext: Fields{}}, f)
-	assert.Equal(t, Fields{{}}, ext, "its texts are let go")
+	assert.Equal(t, Fields{{}}, ext, "its strings are released")
 	var none *framePool
 	none.put(f)
 	assert.Equal(t, &Frame{}, none.get())
 }
 
-// later is a context that says what it is made of, as those of sends do.
+// later is a context that exposes its parent and deadline, as those of sends do.
 type later struct {
 	context.Context
 	at time.Time

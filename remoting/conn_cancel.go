@@ -29,11 +29,10 @@ func ownCommand(code protocol.Code) *Frame {
 	return &Frame{Code: int32(code), Flag: FlagOneway, Serialize: Binary, Language: LanguageGo, Version: Version}
 }
 
-// serving are the requests of a connection that the other side may cancel. They are
-// found by their ids, in lists of those whose ids end with the same bits: a map costs
-// three times as much, and every request would pay for it.
+// serving holds a connection's requests that the peer may cancel. They are kept in lists indexed by
+// the low bits of their IDs, because a map would cost every request three times as much.
 type serving struct {
-	mu    sync.Mutex // guards lists and what is in them; leaf
+	mu    sync.Mutex // guards lists and their entries; leaf
 	lists *[64]*cancellable
 }
 
@@ -48,8 +47,8 @@ func (s *serving) listLocked(opaque int32) **cancellable {
 	return &s.lists[uint32(opaque)%uint32(len(s.lists))]
 }
 
-// begin makes the ctx of a request, which ends when its caller cancels, or at until
-// unless that is zero, or with the given one. It has to be given to end.
+// begin derives a request's context from the given one. It also ends when the caller cancels, or at
+// until if that is not zero. The result must be passed to end.
 func (s *serving) begin(ctx context.Context, opaque int32, until time.Time) *cancellable {
 	c := &cancellable{opaque: opaque}
 	c.SetCancellable(ctx, until)
@@ -74,12 +73,12 @@ func (s *serving) end(c *cancellable) {
 	s.mu.Unlock()
 }
 
-// cancel ends the ctx of the request that f names, if that is still served.
+// cancel cancels the request that f names, if it is still being served.
 func (s *serving) cancel(f *Frame) {
 	text, _ := f.Ext.Get(fieldOpaque)
 	opaque, err := strconv.ParseInt(text, 10, 32)
 	if err != nil {
-		return // it names none
+		return // f names no request
 	}
 	s.mu.Lock()
 	var c *cancellable
@@ -93,26 +92,25 @@ func (s *serving) cancel(f *Frame) {
 	}
 }
 
-// cancels tells the server of a client which calls were cancelled, once it is known
-// to understand that.
+// cancels notifies a client's server of cancelled calls, once the server is known to support that.
 type cancels struct {
 	link *link
 
 	mu    sync.Mutex // guards the fields below; taken before the link's mu
 	ours  bool
-	early []int32 // what was cancelled before
+	early []int32 // calls cancelled before support was known
 }
 
-// maxEarly is how many cancelled calls are remembered for a server of which it is not
-// known yet what it is; of one that is not ours that remains so.
+// maxEarly limits the cancelled calls remembered while the server's support is unknown. For a
+// server other than PocketMQ it stays unknown.
 const maxEarly = 64
 
-// known is told that the server is ours.
+// known records that the server is a PocketMQ server.
 func (c *cancels) known() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, opaque := range c.early {
-		c.link.sayCancelled(opaque)
+		c.link.sendCancel(opaque)
 	}
 	c.ours, c.early = true, nil
 }
@@ -122,25 +120,25 @@ func (c *cancels) cancel(opaque int32) {
 	defer c.mu.Unlock()
 	switch {
 	case c.ours:
-		c.link.sayCancelled(opaque)
+		c.link.sendCancel(opaque)
 	case len(c.early) < maxEarly:
 		c.early = append(c.early, opaque)
 	}
 }
 
-// sayCancelled tells the other side that nobody waits for the answer to a request any
-// more. It waits for no room: these are few bytes, and no more often than requests for
-// which there was room. They are lost with the connection only.
-func (l *link) sayCancelled(opaque int32) {
+// sendCancel notifies the peer that the caller no longer waits for a response. It does not wait for
+// buffer space: the frame is small, and there is at most one per request that had space. It is lost
+// only with the connection.
+func (l *link) sendCancel(opaque int32) {
 	f := ownCommand(codeCancel)
 	f.Ext = Fields{{fieldOpaque, strconv.Itoa(int(opaque))}}
 	l.mu.Lock()
 	_ = l.addLocked(f, f.size(), true)
-	l.awake() // the caller has a lock: others write
+	l.awake() // the caller holds a lock, so another goroutine writes
 }
 
-// serveUntil is cmd.serve for f with a ctx that ends at until, unless that is
-// zero. What has not begun by then is not served at all.
+// serveUntil is cmd.serve for f with the deadline until, if that is not zero. A request that has
+// not started by then is dropped.
 func serveUntil(ctx context.Context, until time.Time, cmd codec, srv protocol.Handler, at site, f *Frame) *Frame {
 	if until.IsZero() {
 		return serveAlive(ctx, cmd, srv, at, f)

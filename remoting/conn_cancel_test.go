@@ -72,7 +72,7 @@ func (s *scripted) cancelled() int32 {
 	return f.Opaque
 }
 
-// said is what the client has sent until everybody waits.
+// said returns the frames that the client has sent once all goroutines are blocked.
 func (s *scripted) said() (cancels []int32) {
 	s.t.Helper()
 	synctest.Wait()
@@ -92,7 +92,7 @@ func (s *scripted) close() {
 	require.NoError(s.t, errors.Join(s.conn.Close(), s.server.Close()))
 }
 
-func TestAServerThatIsNotOursHearsOfNoCancel(t *testing.T) {
+func TestForeignServerReceivesNoCancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScripted(t)
 		for range 3 * maxEarly {
@@ -104,11 +104,11 @@ func TestAServerThatIsNotOursHearsOfNoCancel(t *testing.T) {
 	})
 }
 
-func TestAServerThatIsOursHearsOfEachCancel(t *testing.T) {
+func TestPocketMQServerReceivesEachCancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScripted(t)
 		early := []int32{s.cancelled(), s.cancelled()}
-		assert.Empty(t, s.said(), "it has not said yet that it is ours")
+		assert.Empty(t, s.said(), "the server has not announced support yet")
 		write(t, s.server, ownCommand(codeOurs))
 		assert.Equal(t, early, s.said())
 		for range 3 * maxEarly {
@@ -119,9 +119,8 @@ func TestAServerThatIsOursHearsOfEachCancel(t *testing.T) {
 	})
 }
 
-// TestStrangersAreToldNothingOfOurs: an official client gets no frame that RocketMQ
-// would not send, and cannot cancel.
-func TestStrangersAreToldNothingOfOurs(t *testing.T) {
+// An official client gets no frame that RocketMQ would not send, and cannot cancel.
+func TestOfficialClientsReceiveNoExtensionFrames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		released := make(chan struct{})
 		lis, raw := limited(t, &fakeBroker{maximum: func(ctx context.Context, _ *protocol.GetMaxOffsetRequest) (*protocol.GetMaxOffsetResponse, error) {
@@ -150,7 +149,7 @@ func TestStrangersAreToldNothingOfOurs(t *testing.T) {
 	})
 }
 
-func TestACancelOfNothingIsPassedOver(t *testing.T) {
+func TestCancelOfUnknownRequestIsIgnored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var ends atomic.Int64
 		lis, raw := limited(t, &fakeBroker{pull: func(ctx context.Context, _ *protocol.PullMessageRequest) (*protocol.PullMessageResponse, error) {
@@ -180,10 +179,10 @@ func TestACancelOfNothingIsPassedOver(t *testing.T) {
 		synctest.Wait()
 		assert.EqualValues(t, 1, ends.Load())
 		for s := range lis.sessions {
-			assert.Equal(t, new([64]*cancellable), s.serving.lists, "nothing is remembered of what has ended")
+			assert.Equal(t, new([64]*cancellable), s.serving.lists, "finished requests are not tracked")
 		}
 
-		// The same id twice, as no client of ours would: each ends with the connection.
+		// A duplicate ID, which our clients never send: both requests end with the connection.
 		write(t, conn, pull, pull)
 		synctest.Wait()
 		require.NoError(t, conn.Close())
@@ -193,9 +192,9 @@ func TestACancelOfNothingIsPassedOver(t *testing.T) {
 	})
 }
 
-// TestACommitThatHangsDoesNotKeepWhatComesAfterIt: of a client that does not say how
-// long it waits, for as long as official ones wait.
-func TestACommitThatHangsDoesNotKeepWhatComesAfterIt(t *testing.T) {
+// If the client sends no timeout, a hanging commit blocks later requests only for the official
+// clients' timeout.
+func TestHangingCommitDoesNotBlockLaterRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lis, raw := limited(t, &fakeBroker{commit: func(ctx context.Context, _ *protocol.UpdateConsumerOffsetRequest) (*protocol.UpdateConsumerOffsetResponse, error) {
 			<-ctx.Done()
@@ -215,7 +214,7 @@ func TestACommitThatHangsDoesNotKeepWhatComesAfterIt(t *testing.T) {
 			write(t, conn, tc.commit, next)
 			f, err := Read(conn)
 			require.NoError(t, err)
-			assert.EqualValues(t, 7, f.Opaque, "nobody waits for the first")
+			assert.EqualValues(t, 7, f.Opaque, "the first request gets no response")
 			assert.Equal(t, tc.takes, time.Since(start))
 			require.NoError(t, conn.Close())
 		}
@@ -223,8 +222,8 @@ func TestACommitThatHangsDoesNotKeepWhatComesAfterIt(t *testing.T) {
 	})
 }
 
-// BenchmarkServing is what it costs a server that a request can be cancelled, while
-// others are served, and what a deadline alone costs.
+// BenchmarkServing measures the server's cost of making a request cancellable while others are
+// served, and of a deadline alone.
 func BenchmarkServing(b *testing.B) {
 	until := time.Now().Add(time.Hour)
 	b.Run("deadline", func(b *testing.B) {

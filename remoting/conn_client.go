@@ -14,12 +14,12 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// maxPeerCalls bounds how many requests of a server a client answers at a time.
-// One more is refused as busy.
+// maxPeerCalls limits the server requests that a client serves concurrently. Further ones are
+// refused as busy.
 const maxPeerCalls = 16
 
-// client is the caller's side of a connection. Requests are pipelined, and what
-// several callers send at a time is written at once.
+// client is the caller's side of a connection. Requests are pipelined, and concurrent ones share a
+// write.
 type client struct {
 	addr     string
 	link     *link
@@ -39,7 +39,14 @@ type client struct {
 
 // newClient serves conn, which was dialled for d, until it ends or Close.
 func newClient(conn net.Conn, d protocol.Dial, commands table) *client {
-	c := &client{addr: d.Addr, link: newLink(conn, idleLimit), peer: protocol.FromPeer(d.Peer), commands: commands, broker: d.Broker, credentials: d.Credentials}
+	c := &client{
+		addr:        d.Addr,
+		link:        newLink(conn, idleLimit),
+		peer:        protocol.FromPeer(d.Peer),
+		commands:    commands,
+		broker:      d.Broker,
+		credentials: d.Credentials,
+	}
 	c.cancels.link = c.link
 	c.serial = newSerialQueue()
 	c.calls = newCalls(c.link.ctx, c.link, newWorkers(0), maxPeerCalls, maxPeerCalls, nil)
@@ -61,13 +68,11 @@ func newClient(conn net.Conn, d protocol.Dial, commands table) *client {
 	return c
 }
 
-// closeLimit bounds how long a client that closes waits for what it has sent
-// oneway to leave.
+// closeLimit is how long Close waits for queued one-way requests to be written.
 const closeLimit = time.Second
 
-// Close ends the connection: calls in flight fail, what was sent before still
-// leaves, and the server learns of the end at once. It returns when nothing of
-// the connection runs any more.
+// Close closes the connection. Calls in flight fail, queued requests are still written, and the
+// server sees the close at once. It returns when all the connection's goroutines have exited.
 func (c *client) Close() error {
 	c.link.finish(closeLimit)
 	c.link.wait()
@@ -81,8 +86,8 @@ func (c *client) Close() error {
 // unknown. No keep-alive is needed.
 const restLimit = idleLimit - 20*time.Second
 
-// Alive is false once the connection is over, and ends one that the server may
-// be about to end. It never comes back: dial again.
+// Alive reports whether the connection is usable. It closes an idle one that the server may be
+// about to close. A false result is permanent: dial again.
 func (c *client) Alive() bool {
 	if c.link.alive() && (c.caller.Reset() || c.link.quiet(restLimit)) {
 		c.link.end(nil)
@@ -147,13 +152,13 @@ func (c *client) Handle(ctx context.Context, q protocol.Request) (any, error) {
 		f.putLeft(at.Sub(start))
 	}
 	c.complete(f)
-	answer, err := c.link.ask(ctx, f)
+	reply, err := c.link.call(ctx, f)
 	opaque := f.Opaque
 	c.link.frames.put(f)
 	if err != nil {
 		return nil, c.notSent(err)
 	}
-	got, err := await(ctx, c.link, answer)
+	got, err := await(ctx, c.link, reply)
 	switch {
 	case err == errLinkEnded && c.misdirected():
 		return nil, errGone(c.addr, c.whyEnded())
@@ -161,10 +166,10 @@ func (c *client) Handle(ctx context.Context, q protocol.Request) (any, error) {
 		return nil, errLost(c.addr, c.whyEnded())
 	case err != nil:
 		c.link.forget(opaque)
-		if !errors.Is(err, context.DeadlineExceeded) { // of a deadline the server has been told
+		if !errors.Is(err, context.DeadlineExceeded) { // the server already knows the deadline
 			c.cancels.cancel(opaque)
 		}
-		return nil, errUnanswered(c.addr, time.Since(start), err)
+		return nil, errNoResponse(c.addr, time.Since(start), err)
 	}
 	r, err := cmd.result(got)
 	old := got.fromRocketMQ4()
@@ -212,12 +217,12 @@ type deadlined interface {
 	Parent() context.Context
 }
 
-// await waits for an answer. One that has come counts, whatever has ended since.
-func await(ctx context.Context, l *link, answer chan *Frame) (*Frame, error) {
-	l.lead(answer)
+// await waits for a response. One that has arrived is returned even if the context or the link has ended since.
+func await(ctx context.Context, l *link, reply chan *Frame) (*Frame, error) {
+	l.lead(reply)
 	select {
-	case f := <-answer:
-		l.answers.Put(answer)
+	case f := <-reply:
+		l.replyChans.Put(reply)
 		return f, nil
 	default:
 	}
@@ -231,8 +236,8 @@ func await(ctx context.Context, l *link, answer chan *Frame) (*Frame, error) {
 		ctx, late = d.Parent(), t.C
 	}
 	select {
-	case f := <-answer:
-		l.answers.Put(answer)
+	case f := <-reply:
+		l.replyChans.Put(reply)
 		return f, nil
 	case <-l.ctx.Done():
 		err = errLinkEnded
@@ -242,8 +247,8 @@ func await(ctx context.Context, l *link, answer chan *Frame) (*Frame, error) {
 		err = ctx.Err()
 	}
 	select {
-	case f := <-answer:
-		l.answers.Put(answer)
+	case f := <-reply:
+		l.replyChans.Put(reply)
 		return f, nil
 	default:
 		return nil, err
@@ -256,16 +261,16 @@ func (c *client) misdirected() bool {
 	return errors.As(cause, new(otherBrokerError))
 }
 
-// whyEnded says why the connection is over, for an error.
+// whyEnded describes why the connection closed, for an error text.
 func (c *client) whyEnded() string {
 	after, cause := c.link.why()
-	if cause == nil { // this side wanted it
+	if cause == nil { // closed locally
 		return ""
 	}
 	return whyEnded(cause, c.hint(after, cause))
 }
 
-// hint is what may be wrong when a server closes soon and without a word.
+// hint suggests a cause when a server closes the connection early without sending anything.
 func (c *client) hint(after time.Duration, cause error) string {
 	if c.link.heard.Load() || after >= time.Second || !errors.Is(cause, io.EOF) && !isReset(cause) {
 		return ""
@@ -276,7 +281,7 @@ func (c *client) hint(after time.Duration, cause error) string {
 	return "if the server accepts only TLS (TLSEnforcing), set DialTLS"
 }
 
-// notSent turns an error of a link's send into one of a call.
+// notSent converts an error of link.send to a call error.
 func (c *client) notSent(err error) error {
 	switch {
 	case err == errLinkEnded:
@@ -287,14 +292,14 @@ func (c *client) notSent(err error) error {
 	return errNotSent(c.addr, err)
 }
 
-// refuse answers a request that is not served. It does not wait: what cannot be
-// written at once is as lost as the request.
+// refuse sends an error response to a request that is not served. It does not block: if the
+// response cannot be queued at once, it is dropped.
 func refuse(l *link, req *Frame, code protocol.Code, format string, args ...any) {
 	if req.Oneway() {
 		return
 	}
 	e := protocol.Errorf(code, format, args...)
-	f := answerTo(req)
+	f := responseTo(req)
 	f.Code, f.Remark = int32(e.Code), e.Remark
 	_ = l.trySend(f)
 }

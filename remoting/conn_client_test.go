@@ -38,7 +38,7 @@ func callAll[S any](t *testing.T, to receiver, client S) {
 	}
 }
 
-func TestEveryMethodOfAClientReachesTheOneOfTheServer(t *testing.T) {
+func TestEveryClientMethodReachesItsServerMethod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t, &fakeBroker{}, nil)
 		callAll(t, toBroker, p.conn)
@@ -59,7 +59,7 @@ func TestEveryMethodOfAClientReachesTheOneOfTheServer(t *testing.T) {
 	})
 }
 
-func TestCallsAreServedSideBySide(t *testing.T) {
+func TestCallsAreServedConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t, &fakeBroker{
 			pull: func(ctx context.Context, q *protocol.PullMessageRequest) (*protocol.PullMessageResponse, error) {
@@ -81,7 +81,7 @@ func TestCallsAreServedSideBySide(t *testing.T) {
 			go func() {
 				r, err := p.conn.PullMessage(t.Context(), &protocol.PullMessageRequest{Group: "G", Topic: "T", Offset: int64(i), Suspend: time.Duration(20-i) * time.Second})
 				if err == nil && r.NextBeginOffset != int64(i) {
-					err = errors.New("somebody else's answer")
+					err = errors.New("got another caller's response")
 				}
 				held <- err
 			}()
@@ -92,7 +92,7 @@ func TestCallsAreServedSideBySide(t *testing.T) {
 			require.NoError(t, err)
 			require.EqualValues(t, i, r.Offset)
 		}
-		assert.Zero(t, time.Since(start), "nobody waits for what is held")
+		assert.Zero(t, time.Since(start), "a long poll blocks no other call")
 		for range 10 {
 			assert.NoError(t, <-held)
 		}
@@ -100,7 +100,7 @@ func TestCallsAreServedSideBySide(t *testing.T) {
 	})
 }
 
-func TestErrorsWithoutAnAnswer(t *testing.T) {
+func TestErrorsOfCallsWithoutResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t, &fakeBroker{
 			pull: func(ctx context.Context, _ *protocol.PullMessageRequest) (*protocol.PullMessageResponse, error) {
@@ -117,7 +117,7 @@ func TestErrorsWithoutAnAnswer(t *testing.T) {
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		assert.EqualError(t, err, "no response from "+p.lis.Addr()+" within 3s: context deadline exceeded")
 		_, err = p.conn.PullMessage(ctx, pull)
-		require.ErrorIs(t, err, protocol.ErrUnreachable, "nothing has left")
+		require.ErrorIs(t, err, protocol.ErrUnreachable, "nothing was sent")
 		assert.NotErrorIs(t, err, protocol.ErrUnknownOutcome)
 
 		_, err = p.conn.SendMessage(t.Context(), &protocol.SendMessageRequest{Body: make([]byte, MaxFrame)})
@@ -157,7 +157,7 @@ func TestErrorsWithoutAnAnswer(t *testing.T) {
 	})
 }
 
-func TestWhatComesAfterAOnewayRequestIsServedAfterIt(t *testing.T) {
+func TestRequestsDoNotOvertakeOnewayRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var committed atomic.Int64
 		p := newPair(t, &fakeBroker{
@@ -181,7 +181,7 @@ func TestWhatComesAfterAOnewayRequestIsServedAfterIt(t *testing.T) {
 	})
 }
 
-func TestAClientThatLeavesIsGoneAtOnceAndHeard(t *testing.T) {
+func TestClientCloseIsImmediateAndDeliversOnewayRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var closed atomic.Bool
 		var got []int64
@@ -218,7 +218,7 @@ func TestAClientThatLeavesIsGoneAtOnceAndHeard(t *testing.T) {
 		synctest.Wait()
 		assert.True(t, closed.Load())
 		assert.Zero(t, time.Since(start))
-		assert.Equal(t, want, got, "oneway requests in their order, all of them")
+		assert.Equal(t, want, got, "all one-way requests, in order")
 		require.NoError(t, p.lis.Close())
 	})
 }
@@ -254,14 +254,14 @@ func TestServersReachTheirClients(t *testing.T) {
 		for _, g := range []string{"G", "H", "I"} {
 			assert.Equal(t, g, <-client.notices)
 		}
-		ask := &protocol.GetConsumerRunningInfoRequest{Group: "G", ClientID: "id"}
-		r, err := peer.GetConsumerRunningInfo(t.Context(), ask)
+		call := &protocol.GetConsumerRunningInfoRequest{Group: "G", ClientID: "id"}
+		r, err := peer.GetConsumerRunningInfo(t.Context(), call)
 		require.NoError(t, err)
 		assert.Equal(t, 7, r.Concurrency)
 
 		require.NoError(t, p.conn.Close())
 		synctest.Wait()
-		_, err = peer.GetConsumerRunningInfo(t.Context(), ask)
+		_, err = peer.GetConsumerRunningInfo(t.Context(), call)
 		var e *protocol.Error
 		require.ErrorAs(t, err, &e)
 		assert.EqualValues(t, protocol.SystemError, e.Code)
@@ -269,9 +269,9 @@ func TestServersReachTheirClients(t *testing.T) {
 		peer.NotifyConsumerIDsChanged(&protocol.NotifyConsumerIDsChangedRequest{Group: "G"})
 		require.NoError(t, p.lis.Close())
 	})
-	synctest.Test(t, func(t *testing.T) { // a client that wants no calls, and one that does not answer
+	synctest.Test(t, func(t *testing.T) { // a client without a handler, and one that does not respond
 		p := newPair(t, &fakeBroker{}, nil)
-		require.NoError(t, ask(t, p.conn))
+		require.NoError(t, call(t, p.conn))
 		_, err := p.broker.session.Peer.GetConsumerRunningInfo(t.Context(), &protocol.GetConsumerRunningInfoRequest{Group: "G", ClientID: "id"})
 		assert.ErrorIs(t, err, protocol.ErrNotSupported)
 		p.close(t)
@@ -279,7 +279,7 @@ func TestServersReachTheirClients(t *testing.T) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}})
-		require.NoError(t, ask(t, p.conn))
+		require.NoError(t, call(t, p.conn))
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		_, err = p.broker.session.Peer.GetConsumerRunningInfo(ctx, &protocol.GetConsumerRunningInfoRequest{Group: "G", ClientID: "id"})
@@ -288,7 +288,7 @@ func TestServersReachTheirClients(t *testing.T) {
 	})
 }
 
-func TestSilentConnectionsEndAfterTheIdleLimit(t *testing.T) {
+func TestIdleConnectionsCloseAfterIdleLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t, &fakeBroker{}, nil)
 		start := time.Now()
@@ -325,13 +325,13 @@ func TestSilentConnectionsEndAfterTheIdleLimit(t *testing.T) {
 		assert.False(t, clientOf(p.conn).link.alive())
 		p.close(t)
 	})
-	synctest.Test(t, func(t *testing.T) { // whoever is about to send gives a rested one up first
+	synctest.Test(t, func(t *testing.T) { // a sender first discards an idle connection
 		p := newPair(t, &fakeBroker{pull: func(ctx context.Context, _ *protocol.PullMessageRequest) (*protocol.PullMessageResponse, error) {
 			time.Sleep(restLimit + time.Second)
 			return &protocol.PullMessageResponse{}, nil
 		}}, nil)
 		_, err := p.conn.PullMessage(t.Context(), &protocol.PullMessageRequest{Group: "G", Topic: "T"})
-		require.NoError(t, err, "not one on which something is awaited")
+		require.NoError(t, err, "a connection with a pending call stays open")
 		time.Sleep(restLimit - 1)
 		require.True(t, clientOf(p.conn).Alive())
 		time.Sleep(time.Nanosecond)
@@ -343,7 +343,7 @@ func TestSilentConnectionsEndAfterTheIdleLimit(t *testing.T) {
 	})
 }
 
-func TestWhatIsNoFrameEndsItsConnectionOnly(t *testing.T) {
+func TestMalformedFrameClosesOnlyItsConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t, &fakeBroker{}, nil)
 		for _, bytes := range []string{
@@ -357,12 +357,12 @@ func TestWhatIsNoFrameEndsItsConnectionOnly(t *testing.T) {
 			assert.Empty(t, all, "%q", bytes)
 		}
 		_, err := p.conn.GetMinOffset(t.Context(), &protocol.GetMinOffsetRequest{Topic: "T"})
-		assert.NoError(t, err, "the others are unharmed")
+		assert.NoError(t, err, "other connections are unaffected")
 		p.close(t)
 	})
 }
 
-func TestUnknownCodesAreAnsweredSo(t *testing.T) {
+func TestUnknownCodesAreRefusedAsUnsupported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t, &fakeBroker{}, nil)
 		conn := p.raw(t)
@@ -375,15 +375,15 @@ func TestUnknownCodesAreAnsweredSo(t *testing.T) {
 		f, err := Read(conn)
 		require.NoError(t, err)
 		assert.Equal(t, &Frame{Code: 3, Flag: FlagResponse, Opaque: -5, Serialize: Binary, Language: LanguageGo, Version: Version, Remark: " request type 4711 not supported"}, f,
-			"the first two are not answered")
+			"the first two get no response")
 		require.NoError(t, conn.Close())
 		p.close(t)
 	})
 }
 
-// What many callers send, or are answered, at a time is more than may wait on
-// the connection: they take turns.
-func TestManyLargeMessagesAtATimeDoNotCutAConnection(t *testing.T) {
+// Concurrent requests or responses exceed the connection's write buffer, so senders must wait their
+// turn.
+func TestConcurrentLargeMessagesKeepConnectionOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const callers, size = 40, 2 << 20
 		record := make([]byte, size)
@@ -398,7 +398,7 @@ func TestManyLargeMessagesAtATimeDoNotCutAConnection(t *testing.T) {
 				if pulls.Add(1) == callers {
 					close(all)
 				}
-				<-all // they are answered together
+				<-all // all responses are sent together
 				return &protocol.PullMessageResponse{Records: [][]byte{record}}, nil
 			},
 		}, nil)
@@ -427,9 +427,9 @@ func TestManyLargeMessagesAtATimeDoNotCutAConnection(t *testing.T) {
 	})
 }
 
-// An answer that no frame can hold is an error that says so, and the connection stays:
-// the offsets of a broker with hundreds of thousands of them are one.
-func TestAnAnswerThatIsTooLargeIsAnError(t *testing.T) {
+// A response over the frame limit becomes an error, and the connection stays open. An example is a
+// table of hundreds of thousands of offsets.
+func TestOversizedResponseBecomesError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t, &fakeBroker{offsets: func() *protocol.GetAllConsumerOffsetResponse {
 			r := &protocol.GetAllConsumerOffsetResponse{}
@@ -439,9 +439,9 @@ func TestAnAnswerThatIsTooLargeIsAnError(t *testing.T) {
 			return r
 		}}, nil)
 		_, err := p.conn.GetAllConsumerOffset(t.Context(), &protocol.GetAllConsumerOffsetRequest{})
-		var answer *protocol.Error
-		require.ErrorAs(t, err, &answer)
-		assert.Equal(t, protocol.SystemError, answer.Code)
+		var reply *protocol.Error
+		require.ErrorAs(t, err, &reply)
+		assert.Equal(t, protocol.SystemError, reply.Code)
 		assert.ErrorContains(t, err, "exceed the limit of 16777216")
 		_, err = p.conn.GetMaxOffset(t.Context(), &protocol.GetMaxOffsetRequest{Topic: "T"})
 		assert.NoError(t, err)

@@ -4,5 +4,5 @@ package remoting
 
 import "net"
 
-// directOf is nil: a goroutine of the link writes.
+// directOf returns nil, so the link's writer goroutine does all writing.
 func directOf(net.Conn) nonblocking { return nil }

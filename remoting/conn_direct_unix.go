@@ -8,17 +8,17 @@ import (
 	"syscall"
 )
 
-// direct writes to a connection what the system takes at once, without waiting.
-// It is for one goroutine at a time.
+// direct writes as much to a connection as the OS accepts without blocking. It is not safe for
+// concurrent use.
 type direct struct {
 	raw syscall.RawConn
-	try func(fd uintptr) bool // made once
+	try func(fd uintptr) bool // allocated once
 	b   []byte
 	n   int
 	err error
 }
 
-// directOf is nil for a connection that cannot be written to without waiting.
+// directOf returns nil for a connection that does not support non-blocking writes.
 func directOf(conn net.Conn) nonblocking {
 	c, ok := conn.(*net.TCPConn)
 	if !ok {
@@ -31,7 +31,7 @@ func directOf(conn net.Conn) nonblocking {
 	d := &direct{raw: raw}
 	d.try = func(fd uintptr) bool {
 		d.n, d.err = syscall.Write(int(fd), d.b)
-		return true // or raw would wait until it can be written to
+		return true // otherwise raw would wait until the socket is writable
 	}
 	return d
 }

@@ -15,95 +15,93 @@ import (
 	"github.com/pocketmq/pocketmq/internal/linkfault"
 )
 
-// Bounds of one connection.
+// Limits of one connection.
 const (
 	// idleLimit is how long a connection may be without a whole frame in either
 	// direction, and how long one write may take. Java:
 	// serverChannelMaxIdleTimeSeconds, clientChannelMaxIdleTimeSeconds.
 	idleLimit = 120 * time.Second
-	// maxPending is how many bytes may wait to be written before whoever adds
-	// more has to wait.
+	// maxPending is how many unwritten bytes may be queued before senders block.
 	maxPending = 256 << 10
-	// readBuffer is what is read ahead, firstBuffer until a whole frame has come.
+	// readBuffer is the size of the read buffer. firstBuffer is its size until the first complete frame.
 	readBuffer  = 16 << 10
 	firstBuffer = 1 << 10
-	// firstPiece is what is allocated for the first frame before more of it has
-	// arrived. Who has sent a frame gets a whole piece at once.
+	// firstPiece is the initial allocation for a connection's first frame. Later frames get a whole
+	// piece at once.
 	firstPiece = 4 << 10
-	// turnFrames is how many frames that have come already are served before others
-	// have their turn: who sends more than is served keeps no processor.
+	// turnFrames is how many buffered frames the reader serves before it yields, so that a fast
+	// sender cannot monopolize a processor.
 	turnFrames = 32
-	// maxSpare is how large a buffer of written bytes may be to be kept for the
-	// next ones.
+	// maxSpare is the largest write buffer that is kept for reuse.
 	maxSpare = 64 << 10
 	// maxPooled is the largest buffer that is reused until the next collections.
 	maxPooled = 512 << 10
 )
 
-// errLinkEnded is a frame that was not written because the connection is over.
+// errLinkEnded reports a frame that was not written because the connection is closed.
 var errLinkEnded = errors.New("connection closed")
 
-// link is one connection: frames in both directions, each side with ids of its
-// own. One goroutine reads, see readRight, one writes what others do not write
-// themselves; end ends them, wait joins them.
+// link is one connection. Frames flow in both directions, and each side has its own request IDs.
+// One goroutine reads (see readRight), and one writes what senders do not write directly. end stops
+// them, and wait joins them.
 type link struct {
 	conn    net.Conn
 	stream  net.Conn        // conn, or TLS over it; fixed before the first frame
 	faults  *linkfault.Conn // conn, if a Transport accepted it; else nil
 	idle    time.Duration
 	leaving atomic.Bool  // last is set
-	deaf    atomic.Bool  // the other side takes nothing more: nothing is written; set with mu
+	deaf    atomic.Bool  // the peer no longer reads, so nothing is written; set under mu
 	active  atomic.Int64 // when the last whole frame crossed, in ns since begun
 	begun   time.Time
-	heard   atomic.Bool // a whole frame has come
-	coming  atomic.Bool // some of a large one has
+	heard   atomic.Bool // a complete frame has arrived
+	coming  atomic.Bool // part of a large frame has arrived
 
-	// Of who has the right to read.
-	right      readRight
-	in         *bufio.Reader
-	hurried    bool          // a deadline is one, however short the link was idle
-	large      *lease        // of the large frame that is being read
-	unsaid     int           // frames added to be written later: that is before more is read
-	loneCall   bool          // nobody waited for another answer than the last one that came
-	answeredAt time.Duration // when that came, since begun
-	inTurn     int           // frames since others had their turn
-	loneStreak int           // answers in a row that came soon after the one before, and nobody else waited
+	// Owned by the holder of the right to read.
+	right       readRight
+	in          *bufio.Reader
+	hurried     bool          // a read timeout counts even if the link was not idle for long
+	large       *lease        // of the large frame that is being read
+	deferred    int           // deferred frames, which are written before the next read
+	loneCall    bool          // no other call was pending when the last response arrived
+	respondedAt time.Duration // when that response arrived, since begun
+	inTurn      int           // frames since the reader last yielded
+	loneStreak  int           // consecutive responses that arrived promptly with no other call pending
 
 	ctx    context.Context // ended by end
 	cancel context.CancelFunc
-	reader context.Context // also ended by unheard: nobody reads what is written
+	reader context.Context // also ended by stopWriting, when the peer no longer reads
 	deafen context.CancelFunc
-	wake   chan struct{} // capacity 1: out has bytes; a second signal would say no more
+	wake   chan struct{} // capacity 1: signals that out has bytes
 
 	service service
-	backlog *backlog      // of a server's links; nil: nobody counts
-	reads   chan struct{} // a slot for each request that makes a large answer; of a server's links
+	backlog *backlog      // shared by a server's links; nil means no accounting
+	reads   chan struct{} // one slot per request that builds a large response; only on a server
 	direct  nonblocking   // nil: only the writing goroutine writes
 
-	mu         sync.Mutex // guards what follows; never held during a read or a write
-	over       bool
-	cause      error         // why it is over; nil: this side wanted it
-	ended      time.Duration // when, since begun
-	last       bool          // the link ends once out is written
-	goodbye    time.Time     // and by then; set with last
-	out        []byte        // frames that wait to be written
-	added      int           // how many these are
-	single     int           // writes in a row that had one frame each
-	spare      []byte        // for the next out
-	writing    int           // bytes that are being written
-	since      time.Time     // when that began
-	room       chan struct{} // closed and replaced when out was taken; nil while nobody waits
-	blocked    int           // bytes that wait for room
-	charged    int           // what backlog counts of all these
-	opaque     int32         // of our last request
-	greeting   Fields        // goes out with the first request; nil afterwards
-	waiting    map[int32]chan *Frame
-	unanswered int // requests that were asked and not answered, awaited or not
+	mu          sync.Mutex // guards what follows; never held during a read or a write
+	over        bool
+	cause       error         // why the link closed; nil if it was closed locally
+	ended       time.Duration // when, since begun
+	last        bool          // the link ends once out is written
+	closeBy     time.Time     // deadline for that; set with last
+	out         []byte        // frames that wait to be written
+	added       int           // number of frames in out
+	single      int           // writes in a row that had one frame each
+	spare       []byte        // for the next out
+	writing     int           // bytes that are being written
+	since       time.Time     // when that began
+	room        chan struct{} // closed and replaced when out is taken; nil without waiters
+	blocked     int           // bytes that wait for room
+	charged     int           // the part of these bytes that backlog counts
+	opaque      int32         // of our last request
+	greeting    Fields        // goes out with the first request; nil afterwards
+	waiting     map[int32]chan *Frame
+	outstanding int // requests without a response yet, including abandoned ones
 
-	frames  framePool
-	answers sync.Pool // of chan *Frame: empty, and nobody has them
-	timers  sync.Pool // of *time.Timer: stopped
-	loops   sync.WaitGroup
+	frames     framePool
+	replyChans sync.Pool // of chan *Frame: empty and unused
+	timers     sync.Pool // of *time.Timer: stopped
+	loops      sync.WaitGroup
 
 	largeBuffers sync.Pool     // of *[]byte, between maxSpare and maxPooled
 	pool         *bufpool.Pool // for incoming frames; created by the reader at the first large body
@@ -124,23 +122,23 @@ func newLink(conn net.Conn, idle time.Duration) *link {
 	return l
 }
 
-// service is what a link does for its owner, called by who has the right to read.
+// service holds the callbacks of a link's owner. The holder of the right to read calls them.
 type service struct {
 	begin  func() error                   // before the first frame; may be nil
-	charge func(size int) (*lease, error) // before a large frame is read to its end; nil: it always may
+	charge func(size int) (*lease, error) // before the rest of a large frame is read; nil means no limit
 	late   func()                         // the last request has lost the right to read; may be nil
-	done   func()                         // at last
+	done   func()                         // called last
 
-	// request serves a request that has come, with what charge took, or sees to it.
-	// It is false when it has lost the right to read.
+	// request serves or schedules a request, with the lease from charge. It reports false if it has
+	// lost the right to read.
 	request func(f *Frame, taken *lease) bool
 }
 
 // wait returns when the goroutines have ended, after end.
 func (l *link) wait() { l.loops.Wait() }
 
-// end ends the link; the first cause counts. Whoever waits for an answer learns
-// of it through ctx.
+// end closes the link and keeps the first cause. Callers waiting for a response are notified
+// through ctx.
 func (l *link) end(cause error) {
 	l.mu.Lock()
 	over := l.over
@@ -153,29 +151,28 @@ func (l *link) end(cause error) {
 		return
 	}
 	l.cancel()
-	// Without a word of TLS before it, for which a peer that does not read could
-	// make us wait. The link is over: there is nobody to tell of an error.
+	// Send no TLS close alert, which could block on a peer that does not read. The link is closed,
+	// so there is no caller to report an error to.
 	_ = l.conn.Close()
-	if l.right.again() { // nobody reads who could find the end
+	if l.right.again() { // there is no reader to notice the close
 		go l.read(nil, nil)
 	}
 }
 
-// why is the cause of the end, and after which time that came.
+// why returns the cause of the close and the link's age at that time.
 func (l *link) why() (after time.Duration, cause error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.ended, l.cause
 }
 
-// finish is end, but what was sent before is written first, as far as that is
-// possible within the limit.
+// finish is like end, but first writes the queued frames, as far as the limit allows.
 func (l *link) finish(limit time.Duration) {
 	l.leaving.Store(true)
 	l.mu.Lock()
 	l.last = true
-	l.goodbye = time.Now().Add(limit)
-	err := l.conn.SetDeadline(l.goodbye) // under mu, as in write and rearm, which come before or know of it
+	l.closeBy = time.Now().Add(limit)
+	err := l.conn.SetDeadline(l.closeBy) // under mu, as in write and rearm, which either run earlier or see it
 	l.mu.Unlock()
 	if err != nil {
 		l.end(nil)
@@ -203,13 +200,12 @@ func (l *link) quiet(d time.Duration) bool {
 	return len(l.waiting) == 0 && len(l.out) == 0
 }
 
-// rested is for how long no whole frame has crossed.
+// rested returns the time since the last complete frame in either direction.
 func (l *link) rested() time.Duration {
 	return time.Since(l.begun) - time.Duration(l.active.Load())
 }
 
-// busy reports whether an answer is awaited, a frame is to be written, or a large
-// one is coming.
+// busy reports whether a response is awaited, a frame is queued, or a large frame is arriving.
 func (l *link) busy() bool {
 	if l.coming.Load() {
 		return true
@@ -221,14 +217,14 @@ func (l *link) busy() bool {
 
 func (l *link) touch() { l.active.Store(int64(time.Since(l.begun))) }
 
-// use makes what crosses the connection cross stream instead, which lies over
-// it. Only before the first frame.
+// use routes the link's traffic through stream, which wraps the connection. Call it only before the
+// first frame.
 func (l *link) use(stream net.Conn) {
 	l.stream, l.direct = stream, nil
 	l.in.Reset(idleReader{l})
 }
 
-// within runs f, of which a read or a write fails when the limit is over.
+// within runs f with a deadline of limit on reads and writes.
 func (l *link) within(limit time.Duration, f func() error) error {
 	l.hurried = true
 	err := l.conn.SetDeadline(time.Now().Add(limit))
@@ -245,30 +241,29 @@ func (l *link) within(limit time.Duration, f func() error) error {
 	return err
 }
 
-// ask sends a request under an id of its own. The answer comes through the
-// channel; forget ends the wait for it.
-func (l *link) ask(ctx context.Context, f *Frame) (answer chan *Frame, err error) {
-	answer, _ = l.answers.Get().(chan *Frame)
-	if answer == nil {
-		answer = make(chan *Frame, 1) // the reader never waits for whoever asked
+// call sends a request with a new ID. The response arrives on the channel, and forget abandons it.
+func (l *link) call(ctx context.Context, f *Frame) (reply chan *Frame, err error) {
+	reply, _ = l.replyChans.Get().(chan *Frame)
+	if reply == nil {
+		reply = make(chan *Frame, 1) // the reader never blocks on the caller
 	}
 	l.mu.Lock()
 	l.opaque++
 	f.Opaque = l.opaque
-	l.waiting[f.Opaque] = answer
-	l.unanswered++
+	l.waiting[f.Opaque] = reply
+	l.outstanding++
 	l.mu.Unlock()
 	opaque := f.Opaque
 	if err = l.send(ctx, f); err != nil {
 		l.mu.Lock()
 		delete(l.waiting, opaque)
-		l.unanswered--
+		l.outstanding--
 		l.mu.Unlock()
 	}
-	return answer, err
+	return reply, err
 }
 
-// timer is a new timer, or one of timers.
+// timer returns a new or pooled timer.
 func (l *link) timer(d time.Duration) *time.Timer {
 	t, ok := l.timers.Get().(*time.Timer)
 	if !ok {
@@ -284,23 +279,22 @@ func (l *link) forget(opaque int32) {
 	delete(l.waiting, opaque)
 }
 
-// answered hands an answer to whoever waits for it. One that nobody waits for,
-// or not any more, is dropped.
-func (l *link) answered(f *Frame) {
+// deliver passes a response to its caller. It drops a response that no caller waits for.
+func (l *link) deliver(f *Frame) {
 	l.mu.Lock()
-	answer := l.waiting[f.Opaque]
+	reply := l.waiting[f.Opaque]
 	delete(l.waiting, f.Opaque)
-	l.unanswered--
+	l.outstanding--
 	l.loneCall = len(l.waiting) == 0
 	l.mu.Unlock()
 	now := time.Duration(l.active.Load())
-	if l.backlog == nil && l.loneCall && now-l.answeredAt < overdue {
+	if l.backlog == nil && l.loneCall && now-l.respondedAt < overdue {
 		l.loneStreak++
 	} else {
 		l.loneStreak = 0
 	}
-	l.answeredAt = now
-	if answer != nil {
-		answer <- f
+	l.respondedAt = now
+	if reply != nil {
+		reply <- f
 	}
 }

@@ -29,9 +29,8 @@ func overLoopback(t *testing.T, b *fakeBroker) (lis protocol.Listener, conn prot
 	return lis, conn
 }
 
-// A connection that is closed with an answer unread is reset, and the system throws
-// away what it has not sent.
-func TestWhatIsSentOnewayBeforeAClientClosesArrivesAlsoWhileAnAnswerIsDue(t *testing.T) {
+// Closing a connection with an unread response resets it, and the OS discards unsent data.
+func TestOnewayRequestsSurviveCloseWithPendingResponse(t *testing.T) {
 	const many, rounds = 60, 5
 	for range rounds {
 		served := make(chan struct{}, many)
@@ -43,7 +42,7 @@ func TestWhatIsSentOnewayBeforeAClientClosesArrivesAlsoWhileAnAnswerIsDue(t *tes
 			},
 			maximum: func(context.Context, *protocol.GetMaxOffsetRequest) (*protocol.GetMaxOffsetResponse, error) {
 				close(asked)
-				<-closed // it is answered when the client is about to go
+				<-closed // respond when the client is about to close
 				return &protocol.GetMaxOffsetResponse{}, nil
 			},
 		})
@@ -62,14 +61,14 @@ func TestWhatIsSentOnewayBeforeAClientClosesArrivesAlsoWhileAnAnswerIsDue(t *tes
 			select {
 			case <-served:
 			case <-time.After(10 * time.Second):
-				require.FailNow(t, "some are lost", "%d of %d came", n, many)
+				require.FailNow(t, "some are lost", "%d of %d arrived", n, many)
 			}
 		}
 		require.NoError(t, lis.Close())
 	}
 }
 
-func TestDrainedSessionsAreAnswered(t *testing.T) {
+func TestDrainDeliversPendingResponses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release, begun := make(chan struct{}), make(chan struct{})
 		lis, raw := limited(t, &fakeBroker{send: func(ctx context.Context, _ *protocol.SendMessageRequest) (*protocol.SendMessageResponse, error) {
@@ -90,7 +89,7 @@ func TestDrainedSessionsAreAnswered(t *testing.T) {
 		assert.False(t, drained.Load())
 		close(release)
 		synctest.Wait()
-		assert.False(t, drained.Load(), "the answer has not left: nobody has read it")
+		assert.False(t, drained.Load(), "the response is unread, so it has not been written")
 		f, err := Read(conn)
 		require.NoError(t, err)
 		r, err := sendMessage().read(f)
@@ -98,7 +97,7 @@ func TestDrainedSessionsAreAnswered(t *testing.T) {
 		assert.EqualValues(t, 7, r.QueueOffset)
 		synctest.Wait()
 		assert.True(t, drained.Load())
-		assert.Empty(t, lis.openSessions(), "nor does one that says nothing stay")
+		assert.Empty(t, lis.openSessions(), "a connection that sent nothing is closed too")
 		require.NoError(t, errors.Join(conn.Close(), silent.Close(), lis.Close()))
 	})
 }
@@ -115,7 +114,7 @@ func TestDrainingEndsWithItsContext(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 		defer cancel()
 		start := time.Now()
-		go func() { // what hangs ends with Close
+		go func() { // Close ends the hanging handler
 			lis.Drain(ctx)
 			assert.Equal(t, 5*time.Second, time.Since(start))
 		}()
@@ -124,17 +123,17 @@ func TestDrainingEndsWithItsContext(t *testing.T) {
 	})
 }
 
-func TestAnswersOfClientsAreBounded(t *testing.T) {
+func TestClientResponsesAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var asked atomic.Int64
 		release := make(chan struct{})
 		large := []byte(`"` + strings.Repeat("x", maxBodyText) + `"`)
-		ask := func(peer protocol.Peer) error {
+		call := func(peer protocol.Peer) error {
 			_, err := peer.GetConsumerRunningInfo(t.Context(), &protocol.GetConsumerRunningInfoRequest{Group: "G", ClientID: "id"})
 			return err
 		}
 		b := &fakeBroker{}
-		lis, raw := limited(t, b, func(l *limits) { l.asks = 2 })
+		lis, raw := limited(t, b, func(l *limits) { l.peerCalls = 2 })
 		conn := raw()
 		c := newClient(conn, protocol.Dial{Addr: "broker", Peer: fakePeer{info: func(context.Context) (*protocol.GetConsumerRunningInfoResponse, error) {
 			asked.Add(1)
@@ -143,24 +142,24 @@ func TestAnswersOfClientsAreBounded(t *testing.T) {
 		}}}, testTable)
 		_, err := protocol.AsBrokerConn(c).GetMaxOffset(t.Context(), &protocol.GetMaxOffsetRequest{Topic: "T"})
 		require.NoError(t, err)
-		answers := make(chan error, 3)
+		responses := make(chan error, 3)
 		for range 3 {
-			go func() { answers <- ask(b.session.Peer) }()
+			go func() { responses <- call(b.session.Peer) }()
 		}
 		synctest.Wait()
 		assert.EqualValues(t, 2, asked.Load(), "the third waits")
 		close(release)
 		for range 3 {
-			require.ErrorContains(t, <-answers, "exceeds the limit of 1048576 bytes")
+			require.ErrorContains(t, <-responses, "exceeds the limit of 1048576 bytes")
 		}
 		assert.EqualValues(t, 3, asked.Load())
 		require.NoError(t, errors.Join(c.Close(), lis.Close()))
 	})
 }
 
-// hungUp is a client's connection whose other side says something and is gone: a
-// write fails, and what was said is read after that. It does not say more, or that
-// it is over, until it is closed or nobody waits any longer.
+// hungUp is a client connection whose peer sends data and disconnects. A write fails, and the data
+// is read after that. Further reads block, without EOF, until the connection is closed or times
+// out.
 type hungUp struct {
 	net.Conn
 	writes int
@@ -197,8 +196,8 @@ func pipe(t *testing.T) (near, far net.Conn) {
 	return near, far
 }
 
-func TestAnswersThatCameBeforeAWriteFailsCount(t *testing.T) {
-	for name, goodbye := range map[string]bool{"the end is seen": true, "the end is not seen": false} {
+func TestResponsesReceivedBeforeWriteFailureAreDelivered(t *testing.T) {
+	for name, closeBy := range map[string]bool{"the end is seen": true, "the end is not seen": false} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				near, far := pipe(t)
@@ -212,14 +211,14 @@ func TestAnswersThatCameBeforeAWriteFailsCount(t *testing.T) {
 				})
 				asked, err := Read(far)
 				require.NoError(t, err)
-				answer := answerTo(asked)
-				commandOf[*protocol.GetMaxOffsetRequest]().encodeResponse(site{}, &protocol.GetMaxOffsetRequest{}, &protocol.GetMaxOffsetResponse{Offset: 7}, answer)
-				said, err := answer.Append(nil)
+				reply := responseTo(asked)
+				commandOf[*protocol.GetMaxOffsetRequest]().encodeResponse(site{}, &protocol.GetMaxOffsetRequest{}, &protocol.GetMaxOffsetResponse{Offset: 7}, reply)
+				said, err := reply.Append(nil)
 				require.NoError(t, err)
 				calls.Go(func() {
 					_, err := far.Write(said)
 					assert.NoError(t, err)
-					if goodbye {
+					if closeBy {
 						assert.NoError(t, far.Close())
 					}
 				})
@@ -227,15 +226,15 @@ func TestAnswersThatCameBeforeAWriteFailsCount(t *testing.T) {
 				start := time.Now()
 				_, err = c.GetMinOffset(t.Context(), &protocol.GetMinOffsetRequest{Topic: "T"})
 				require.ErrorIs(t, err, protocol.ErrUnknownOutcome)
-				if goodbye {
+				if closeBy {
 					assert.Zero(t, time.Since(start))
 				} else {
-					assert.Equal(t, unheardLimit, time.Since(start))
+					assert.Equal(t, readOnlyLimit, time.Since(start))
 				}
 				calls.Wait()
 				assert.False(t, clientOf(c).Alive())
 				require.NoError(t, c.Close())
-				if !goodbye {
+				if !closeBy {
 					require.NoError(t, far.Close())
 				}
 			})
@@ -243,7 +242,7 @@ func TestAnswersThatCameBeforeAWriteFailsCount(t *testing.T) {
 	}
 }
 
-func TestNothingIsAskedOfASideThatTakesNothingMore(t *testing.T) {
+func TestNoRequestIsSentAfterPeerStopsReading(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := pipe(t)
 		c := protocol.AsBrokerConn(newClient(&hungUp{Conn: near, writes: 1, failed: make(chan struct{})}, protocol.Dial{Addr: "broker"}, testTable))

@@ -19,12 +19,12 @@ func (l *link) start(s service) {
 	l.service = s
 	l.right.timer = time.AfterFunc(overdue, l.late)
 	l.right.timer.Stop()
-	l.loops.Add(1) // for the right to read, whoever has it; done by who finds the end
+	l.loops.Add(1) // stands for the right to read; the reader that sees the close calls Done
 	go func() {
 		err := l.begin()
 		if err == nil {
 			l.loops.Go(func() {
-				if err := l.write(); !l.unheard(err) && !l.linger(err) {
+				if err := l.write(); !l.stopWriting(err) && !l.linger(err) {
 					l.end(err)
 				}
 			})
@@ -43,9 +43,8 @@ func (l *link) begin() error {
 	return l.service.begin()
 }
 
-// read reads frames until one cannot be, or somebody else goes on. It begins
-// with a frame, or an error, that was read already. It is called by who has the
-// right to read.
+// read reads frames until a read fails or another goroutine takes over. It starts with a frame or
+// error that was already read. The caller holds the right to read.
 func (l *link) read(f *Frame, err error) {
 	var taken *lease
 	if l.right.lost {
@@ -69,14 +68,14 @@ func (l *link) read(f *Frame, err error) {
 		if f.Response() && l.faults.LosesIncoming() {
 			taken.release()
 		} else if f.Response() {
-			if l.backlog != nil && len(f.Body) > maxBodyText { // a server has slots for requests, not for answers
+			if l.backlog != nil && len(f.Body) > maxBodyText { // a server has slots for requests, not for responses
 				f.Code, f.Ext, f.Body = int32(protocol.SystemError), nil, nil
 				f.Remark = fmt.Sprintf("the client's response exceeds the limit of %d bytes", maxBodyText)
 			}
 			taken.release()
-			l.answered(f)
+			l.deliver(f)
 			if l.loneStreak >= readAlone && l.in.Buffered() == 0 {
-				l.right.free() // who asks next reads the answer
+				l.right.free() // the next caller reads its own response
 				return
 			}
 		} else {
@@ -95,7 +94,7 @@ func (l *link) read(f *Frame, err error) {
 	}
 }
 
-// noteFrame notes that a whole frame has come.
+// noteFrame records that a complete frame has arrived.
 func (l *link) noteFrame() {
 	l.touch()
 	if !l.heard.Load() {
@@ -103,14 +102,13 @@ func (l *link) noteFrame() {
 	}
 }
 
-// errGiveBack ends the read of a caller that is to give back the right to read.
-var errGiveBack = errors.New("read interrupted to hand the connection to its reader")
+// errYieldRead interrupts the read of a caller that must give up the right to read.
+var errYieldRead = errors.New("read interrupted to hand the connection to its reader")
 
 // responsePiece is a client's first piece. It holds a full pull response.
 const responsePiece = 5 * piece
 
-// next reads a frame. Of a large one no more than the first piece is read
-// before charge allows it.
+// next reads a frame. It reads only the first piece of a large one until charge allows the rest.
 func (l *link) next(charge func(int) (*lease, error)) (f *Frame, taken *lease, err error) {
 	first := firstPiece
 	if l.heard.Load() {
@@ -160,7 +158,7 @@ func (l *link) next(charge func(int) (*lease, error)) (f *Frame, taken *lease, e
 		return nil
 	})
 	l.large = nil
-	l.touch() // it has rested for long, perhaps
+	l.touch() // the link may have been idle for long
 	l.coming.Store(false)
 	if err == nil {
 		f = l.frames.get()
@@ -188,8 +186,7 @@ func (l *link) bodies() *bufpool.Pool {
 	return l.pool
 }
 
-// head looks at the first words of a frame, without taking them, and returns how
-// many bytes follow the first one.
+// head peeks at the first words of a frame and returns the number of bytes after the length.
 func (l *link) head() (n int, err error) {
 	b, err := l.peek(4)
 	if err != nil {
@@ -208,8 +205,8 @@ func (l *link) head() (n int, err error) {
 	return n, err
 }
 
-// small reads a frame that fits into the buffer, and at a server is a smallFrame. It is nil
-// for a larger one, of which nothing is taken then. Nor is it when there is an error.
+// small reads a frame that fits the buffer and, on a server, is at most smallFrame. It returns nil
+// for a larger frame. It consumes nothing then, or on an error.
 func (l *link) small() (*Frame, error) {
 	n, err := l.head()
 	if err != nil || 4+n > l.in.Size() || l.backlog != nil && n > smallFrame {
@@ -227,8 +224,8 @@ func (l *link) small() (*Frame, error) {
 	return f, err
 }
 
-// peek returns the next n bytes without taking them. io.EOF is the end before the
-// first of them.
+// peek returns the next n bytes without consuming them. It returns io.EOF if the stream ends before
+// the first.
 func (l *link) peek(n int) ([]byte, error) {
 	b, err := l.in.Peek(n)
 	if err == io.EOF && len(b) > 0 {
@@ -237,18 +234,17 @@ func (l *link) peek(n int) ([]byte, error) {
 	return b, err
 }
 
-// idleReader reads from a link's connection. It gives up when for the idle
-// limit no whole frame has crossed in either direction; single bytes do not
-// keep a connection.
+// idleReader reads from a link's connection. It fails when no complete frame has crossed in either
+// direction for the idle limit. Single bytes do not keep a connection open.
 type idleReader struct{ l *link }
 
 func (r idleReader) Read(b []byte) (int, error) {
-	if r.l.unsaid > 0 {
+	if r.l.deferred > 0 {
 		r.l.flush()
-		if r.l.unsaid > 1 {
-			runtime.Gosched() // who sends much at a time does not keep a processor
+		if r.l.deferred > 1 {
+			runtime.Gosched() // a fast sender must not monopolize a processor
 		}
-		r.l.unsaid = 0
+		r.l.deferred = 0
 	}
 	for {
 		n, err := r.l.stream.Read(b)
@@ -261,8 +257,8 @@ func (r idleReader) Read(b []byte) (int, error) {
 		if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
 		}
-		if r.l.right.asked() {
-			return 0, errGiveBack
+		if r.l.right.recalled() {
+			return 0, errYieldRead
 		}
 		if r.l.hurried || !r.l.rearm() {
 			return 0, err
@@ -270,16 +266,15 @@ func (r idleReader) Read(b []byte) (int, error) {
 	}
 }
 
-// rearm moves the deadline of reads to when the link will have been idle for
-// too long, or to when a large frame is looked at again. It is false when it
-// has been idle for too long.
+// rearm moves the read deadline to the idle limit, or to the next pace check of a large frame. It
+// reports false if the idle limit has passed.
 func (l *link) rearm() bool {
 	now := time.Now()
 	at := l.begun.Add(time.Duration(l.active.Load()) + l.idle)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.goodbye.IsZero() && l.goodbye.Before(at) {
-		at = l.goodbye
+	if !l.closeBy.IsZero() && l.closeBy.Before(at) {
+		at = l.closeBy
 	}
 	if !now.Before(at) {
 		return false

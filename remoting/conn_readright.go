@@ -7,10 +7,10 @@ import (
 
 // States of the right to read a link. Only its holder reads frames.
 const (
-	rightHeld  int32 = iota // a goroutine of the link has it
-	rightFree               // nobody has it: it is whose who takes it first
-	rightLent               // a caller that waits for its answer has it
-	rightAsked              // the same, and the caller is to give it to the link
+	rightHeld     int32 = iota // a goroutine of the link has it
+	rightFree                  // unheld: the first goroutine to take it has it
+	rightLent                  // held by a caller that waits for its response
+	rightRecalled              // like rightLent, but the caller must hand it to the link
 )
 
 // overdue is how long the right to read may be free or lent.
@@ -27,17 +27,16 @@ const overdue = time.Millisecond
 type readRight struct {
 	state atomic.Int32
 	timer *time.Timer
-	lost  bool // by who had it before, who was late; of who has it
+	lost  bool // the previous holder was overdue and lost it; owned by the current holder
 }
 
-// free lets go of the right.
+// free releases the right.
 func (r *readRight) free() {
 	r.state.Store(rightFree)
 	r.timer.Reset(overdue)
 }
 
-// again takes the right that free has let go. It is false when another one has
-// it.
+// again retakes the right after free. It reports false if another goroutine has it.
 func (r *readRight) again() bool { return r.state.CompareAndSwap(rightFree, rightHeld) }
 
 // borrow takes the right for a caller if it is free.
@@ -49,12 +48,12 @@ func (r *readRight) borrow() bool {
 	return true
 }
 
-// giveBack is free for a caller. It is false when the caller still has the
-// right and has to give it to the link.
-func (r *readRight) giveBack() bool { return r.state.CompareAndSwap(rightLent, rightFree) }
+// release is free for a caller. It reports false if the caller still has the right and must hand it
+// to the link.
+func (r *readRight) release() bool { return r.state.CompareAndSwap(rightLent, rightFree) }
 
-// asked reports whether who reads is a caller that is not to go on.
-func (r *readRight) asked() bool { return r.state.Load() == rightAsked }
+// recalled reports whether the reader is a caller that must stop reading.
+func (r *readRight) recalled() bool { return r.state.Load() == rightRecalled }
 
 // late runs when the right was free, or lent, for too long.
 func (l *link) late() {
@@ -63,13 +62,13 @@ func (l *link) late() {
 		case rightFree:
 			if l.right.again() {
 				l.right.lost = true
-				l.flush() // what was not written yet because more was to come soon
+				l.flush() // frames that were deferred because more were expected
 				l.read(nil, nil)
 				return
 			}
 		case rightLent:
-			if l.right.state.CompareAndSwap(rightLent, rightAsked) {
-				_ = l.conn.SetReadDeadline(l.begun) // The read ends now, or the link is over.
+			if l.right.state.CompareAndSwap(rightLent, rightRecalled) {
+				_ = l.conn.SetReadDeadline(l.begun) // This interrupts the read, unless the link is closed.
 				return
 			}
 		default:
@@ -78,35 +77,34 @@ func (l *link) late() {
 	}
 }
 
-// readAlone is how many callers of a client in a row were alone with their request,
-// and were answered soon, before the next one reads its answer itself: another
-// goroutine would have to wake it.
+// readAlone is the number of consecutive lone calls with prompt responses after which a caller
+// reads its own response. That saves a wake-up by another goroutine.
 const readAlone = 8
 
-// lead has a caller read until its answer has come, or for a moment, if nobody
-// reads. What bounds a server's reading is for its own goroutines.
-func (l *link) lead(answer chan *Frame) {
-	if l.backlog != nil || len(answer) > 0 || !l.right.borrow() {
+// lead lets a caller read briefly, until its response arrives, if there is no other reader. A
+// server's read limits apply only to its own goroutines.
+func (l *link) lead(reply chan *Frame) {
+	if l.backlog != nil || len(reply) > 0 || !l.right.borrow() {
 		return
 	}
-	for len(answer) == 0 {
+	for len(reply) == 0 {
 		f, err := l.small()
-		if f == nil || err != nil || !f.Response() || l.right.asked() {
+		if f == nil || err != nil || !f.Response() || l.right.recalled() {
 			l.handOver(f, err)
 			return
 		}
 		l.noteFrame()
-		l.answered(f)
+		l.deliver(f)
 	}
-	if !l.loneCall || l.in.Buffered() > 0 || !l.right.giveBack() {
+	if !l.loneCall || l.in.Buffered() > 0 || !l.right.release() {
 		l.handOver(nil, nil)
 	}
 }
 
-// handOver has another goroutine go on reading, behind a frame or an error that
-// the caller has read.
+// handOver resumes reading on another goroutine, starting with a frame or error that the caller has
+// read.
 func (l *link) handOver(f *Frame, err error) {
-	if err == errGiveBack {
+	if err == errYieldRead {
 		err = nil
 	}
 	l.right.lost = true

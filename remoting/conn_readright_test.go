@@ -15,25 +15,24 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// prompt has a connection make so many requests that what comes next is served by
-// who reads.
+// prompt sends enough requests on a connection that the reader serves the next one inline.
 func prompt(t *testing.T, conn net.Conn) {
 	t.Helper()
 	for range inlineRest {
-		answerOf(t, conn, commandOf[*protocol.GetMinOffsetRequest]().request(&protocol.GetMinOffsetRequest{Topic: "T"}))
+		readResponse(t, conn, commandOf[*protocol.GetMinOffsetRequest]().request(&protocol.GetMinOffsetRequest{Topic: "T"}))
 	}
 }
 
-// answerOf is the answer to a request.
-func answerOf(t *testing.T, conn net.Conn, f *Frame) *Frame {
+// readResponse returns the response to a request.
+func readResponse(t *testing.T, conn net.Conn, f *Frame) *Frame {
 	t.Helper()
 	write(t, conn, f)
-	answer, err := Read(conn)
+	reply, err := Read(conn)
 	require.NoError(t, err)
-	return answer
+	return reply
 }
 
-func TestARequestThatBlocksHoldsUpItsConnectionForAnInstantOnly(t *testing.T) {
+func TestBlockingRequestDelaysConnectionOnlyBriefly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var running atomic.Int64
 		var closed atomic.Bool
@@ -51,11 +50,11 @@ func TestARequestThatBlocksHoldsUpItsConnectionForAnInstantOnly(t *testing.T) {
 		require.NoError(t, err)
 		assert.EqualValues(t, 77, f.Opaque)
 		synctest.Wait()
-		assert.EqualValues(t, 2, running.Load(), "as long as one blocks the others are served side by side")
+		assert.EqualValues(t, 2, running.Load(), "while one request blocks, the others are served concurrently")
 		assert.Equal(t, overdue, time.Since(start))
 		require.NoError(t, conn.Close())
 		synctest.Wait()
-		assert.True(t, closed.Load(), "they do not hide the end")
+		assert.True(t, closed.Load(), "blocked requests do not hide the close")
 		require.NoError(t, lis.Close())
 		assert.Zero(t, running.Load())
 	})
@@ -85,7 +84,7 @@ func TestTheEndOfAConnectionIsNoticedWhileARequestBlocks(t *testing.T) {
 	})
 }
 
-func TestAServerThatClosesDoesNotWaitForWhoReads(t *testing.T) {
+func TestServerCloseDoesNotWaitForReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var running atomic.Int64
 		lis, raw := limited(t, blocking(&running), func(*limits) {})
@@ -102,8 +101,8 @@ func TestAServerThatClosesDoesNotWaitForWhoReads(t *testing.T) {
 	})
 }
 
-// A goroutine that serves is one that reads: no two requests overlap.
-func TestQuickRequestsAreServedByWhoReadsAndSlowOnesSideBySide(t *testing.T) {
+// The reader goroutine serves inline, so no two requests overlap.
+func TestQuickRequestsRunInlineAndSlowOnesConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var takes atomic.Int64
 		on := make(chan string, 1000)
@@ -129,10 +128,10 @@ func TestQuickRequestsAreServedByWhoReadsAndSlowOnesSideBySide(t *testing.T) {
 		_, goroutines := many()
 		assert.Equal(t, 1, goroutines)
 
-		takes.Store(int64(400 * time.Microsecond)) // a flush, say
+		takes.Store(int64(400 * time.Microsecond)) // such as a flush
 		took, _ := many()
 		slow := int(inlineMost/(400*time.Microsecond-inlineUsual)) + 1
-		assert.Equal(t, time.Duration(slow+1)*400*time.Microsecond, took, "the first ones in turn, the others side by side")
+		assert.Equal(t, time.Duration(slow+1)*400*time.Microsecond, took, "the first requests run in sequence, the rest concurrently")
 		took, goroutines = many()
 		assert.Equal(t, 400*time.Microsecond, took)
 		assert.Equal(t, 40, goroutines)
@@ -140,7 +139,7 @@ func TestQuickRequestsAreServedByWhoReadsAndSlowOnesSideBySide(t *testing.T) {
 	})
 }
 
-func TestWhoWasSlowIsTriedAgainEachTimeLater(t *testing.T) {
+func TestInlineServingBacksOffAfterSlowRequests(t *testing.T) {
 	h := newInlinePolicy()
 	var gaps []int
 	gap := 0
@@ -157,7 +156,7 @@ func TestWhoWasSlowIsTriedAgainEachTimeLater(t *testing.T) {
 		h.rest = 0
 		h.took(inlineUsual)
 	}
-	assert.Equal(t, inlineRest, h.again, "what was long ago does not count")
+	assert.Equal(t, inlineRest, h.again, "old slow requests do not count")
 	for range 100 {
 		for h.rest = 0; h.rest == 0; {
 			h.took(time.Hour)
@@ -166,13 +165,13 @@ func TestWhoWasSlowIsTriedAgainEachTimeLater(t *testing.T) {
 	assert.Equal(t, inlineLongest, h.rest)
 }
 
-// soonAsked is a client that reads by itself: its caller was alone, and was answered
-// soon, often enough.
-func soonAsked(t *testing.T, b *fakeBroker, peer protocol.Peer) (*pair, *link) {
+// selfReading returns a client whose callers read their own responses, after enough lone calls with
+// prompt responses.
+func selfReading(t *testing.T, b *fakeBroker, peer protocol.Peer) (*pair, *link) {
 	t.Helper()
 	p := newPair(t, b, peer)
 	for range readAlone + 2 {
-		require.NoError(t, ask(t, p.conn))
+		require.NoError(t, call(t, p.conn))
 	}
 	synctest.Wait()
 	l := clientOf(p.conn).link
@@ -180,20 +179,20 @@ func soonAsked(t *testing.T, b *fakeBroker, peer protocol.Peer) (*pair, *link) {
 	return p, l
 }
 
-func TestACallerThatIsAloneReadsItsAnswer(t *testing.T) {
+func TestLoneCallerReadsItsOwnResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p, l := soonAsked(t, &fakeBroker{}, nil)
+		p, l := selfReading(t, &fakeBroker{}, nil)
 		time.Sleep(overdue)
 		synctest.Wait()
-		assert.Equal(t, rightHeld, l.right.state.Load(), "nobody asked for a while: the link reads")
+		assert.Equal(t, rightHeld, l.right.state.Load(), "after a pause in calls, the link reads")
 		p.close(t)
 	})
 }
 
-func TestACallerThatReadsGivesUpInTime(t *testing.T) {
+func TestReadingCallerTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		asked := make(chan struct{}, 1)
-		p, l := soonAsked(t, &fakeBroker{maximum: func(ctx context.Context, _ *protocol.GetMaxOffsetRequest) (*protocol.GetMaxOffsetResponse, error) {
+		p, l := selfReading(t, &fakeBroker{maximum: func(ctx context.Context, _ *protocol.GetMaxOffsetRequest) (*protocol.GetMaxOffsetResponse, error) {
 			asked <- struct{}{}
 			<-ctx.Done()
 			return nil, ctx.Err()
@@ -207,7 +206,7 @@ func TestACallerThatReadsGivesUpInTime(t *testing.T) {
 		assert.Equal(t, rightHeld, l.right.state.Load())
 
 		p.close(t)
-		p, _ = soonAsked(t, p.broker, nil)
+		p, _ = selfReading(t, p.broker, nil)
 		cancelled, stop := context.WithCancel(t.Context())
 		go func() {
 			<-asked
@@ -222,7 +221,7 @@ func TestACallerThatReadsGivesUpInTime(t *testing.T) {
 	})
 }
 
-func TestACallerThatReadsHandsOverWhatIsNotForIt(t *testing.T) {
+func TestReadingCallerHandsOverOtherFrames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 2 * readBuffer
 		client := fakePeer{notices: make(chan string, 1)}
@@ -235,7 +234,7 @@ func TestACallerThatReadsHandsOverWhatIsNotForIt(t *testing.T) {
 			b.session.Peer.NotifyConsumerIDsChanged(&protocol.NotifyConsumerIDsChangedRequest{Group: "G"})
 			return &protocol.GetMaxOffsetResponse{Offset: 5}, nil
 		}
-		p, _ := soonAsked(t, b, client)
+		p, _ := selfReading(t, b, client)
 		start := time.Now()
 		got, err := p.conn.GetMaxOffset(t.Context(), &protocol.GetMaxOffsetRequest{Topic: "T"})
 		require.NoError(t, err)
@@ -243,7 +242,7 @@ func TestACallerThatReadsHandsOverWhatIsNotForIt(t *testing.T) {
 		assert.Equal(t, "G", <-client.notices)
 		p.close(t)
 
-		p, _ = soonAsked(t, b, client)
+		p, _ = selfReading(t, b, client)
 		pulled, err := p.conn.PullMessage(t.Context(), &protocol.PullMessageRequest{Group: "G", Topic: "T"})
 		require.NoError(t, err)
 		assert.Equal(t, [][]byte{record}, pulled.Records)
@@ -252,10 +251,10 @@ func TestACallerThatReadsHandsOverWhatIsNotForIt(t *testing.T) {
 	})
 }
 
-func TestNoticesArriveAlsoWhenNobodyReads(t *testing.T) {
+func TestNotificationsArriveWithoutActiveReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client := fakePeer{notices: make(chan string, 1)}
-		p, _ := soonAsked(t, &fakeBroker{}, client)
+		p, _ := selfReading(t, &fakeBroker{}, client)
 		start := time.Now()
 		p.broker.session.Peer.NotifyConsumerIDsChanged(&protocol.NotifyConsumerIDsChangedRequest{Group: "G"})
 		assert.Equal(t, "G", <-client.notices)
@@ -264,9 +263,9 @@ func TestNoticesArriveAlsoWhenNobodyReads(t *testing.T) {
 	})
 }
 
-func TestAConnectionThatNobodyReadsEnds(t *testing.T) {
+func TestConnectionClosesWithoutActiveReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // for the other side
-		p, l := soonAsked(t, &fakeBroker{}, nil)
+		p, l := selfReading(t, &fakeBroker{}, nil)
 		require.NoError(t, p.lis.Close())
 		time.Sleep(overdue)
 		synctest.Wait()
@@ -276,7 +275,7 @@ func TestAConnectionThatNobodyReadsEnds(t *testing.T) {
 		require.NoError(t, p.conn.Close())
 	})
 	synctest.Test(t, func(t *testing.T) { // for this side
-		p, l := soonAsked(t, &fakeBroker{}, nil)
+		p, l := selfReading(t, &fakeBroker{}, nil)
 		start := time.Now()
 		require.NoError(t, p.conn.Close())
 		assert.Zero(t, time.Since(start))

@@ -44,7 +44,7 @@ func newAuthority(t testing.TB) authority {
 	return authority{cert, key}
 }
 
-// sign makes a certificate for 127.0.0.1 that is valid until a time.
+// sign creates a certificate for 127.0.0.1 that is valid until the given time.
 func (a authority) sign(t testing.TB, until time.Time) tls.Certificate {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -90,7 +90,7 @@ func newSecuredOn(t *testing.T, n Network, o Options) *securedPair {
 	}}
 }
 
-func ask(t *testing.T, conn protocol.BrokerConn) error {
+func call(t *testing.T, conn protocol.BrokerConn) error {
 	t.Helper()
 	_, err := conn.GetMinOffset(t.Context(), &protocol.GetMinOffsetRequest{Topic: "T"})
 	return err
@@ -105,7 +105,7 @@ func TestOnePortServesWithAndWithoutTLS(t *testing.T) {
 			conn, err := s.dial(o)
 			require.NoError(t, err)
 			for range 3 {
-				require.NoError(t, ask(t, conn))
+				require.NoError(t, call(t, conn))
 			}
 			// More than one record of TLS, and more than one write.
 			_, err = conn.SendMessage(t.Context(), &protocol.SendMessageRequest{Topic: "T", Body: make([]byte, 4<<20)})
@@ -116,7 +116,7 @@ func TestOnePortServesWithAndWithoutTLS(t *testing.T) {
 	})
 }
 
-func TestWhoClosesOverTLSIsHeard(t *testing.T) {
+func TestRequestsSentBeforeTLSCloseAreServed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSecured(t, Options{})
 		var got atomic.Int64
@@ -152,7 +152,7 @@ func TestModesOfTLS(t *testing.T) {
 				s := newSecured(t, Options{TLS: mode})
 				conn, err := s.dial(Options{})
 				require.NoError(t, err)
-				err = ask(t, conn)
+				err = call(t, conn)
 				if want.plain == "" {
 					assert.NoError(t, err)
 				} else {
@@ -164,7 +164,7 @@ func TestModesOfTLS(t *testing.T) {
 				conn, err = s.dial(Options{DialTLS: anybody})
 				if want.secured == "" {
 					require.NoError(t, err)
-					assert.NoError(t, ask(t, conn))
+					assert.NoError(t, call(t, conn))
 					require.NoError(t, conn.Close())
 				} else {
 					assert.ErrorIs(t, err, protocol.ErrUnreachable)
@@ -185,7 +185,7 @@ func TestModesOfTLS(t *testing.T) {
 	assert.Equal(t, "TLSMode(7)", TLSMode(7).String())
 }
 
-func TestAHelloThatDoesNotGoOnHarmsNobody(t *testing.T) {
+func TestStalledTLSHelloDoesNotAffectOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSecured(t, Options{})
 		start := time.Now()
@@ -202,7 +202,7 @@ func TestAHelloThatDoesNotGoOnHarmsNobody(t *testing.T) {
 		}()
 		conn, err := s.dial(Options{})
 		require.NoError(t, err)
-		require.NoError(t, ask(t, conn))
+		require.NoError(t, call(t, conn))
 		assert.Zero(t, time.Since(start), "others do not wait")
 		for _, c := range []net.Conn{silent, trickle} {
 			_, err = io.Copy(io.Discard, c)
@@ -217,7 +217,7 @@ func TestAHelloThatDoesNotGoOnHarmsNobody(t *testing.T) {
 		assert.Zero(t, time.Since(closing))
 		time.Sleep(time.Minute)
 	})
-	synctest.Test(t, func(t *testing.T) { // a server that does not answer a hello
+	synctest.Test(t, func(t *testing.T) { // a server that does not respond to a hello
 		n := pipenet.New()
 		lis, err := n.Listen(t.Context(), "127.0.0.1:0")
 		require.NoError(t, err)
@@ -245,7 +245,7 @@ func TestAHelloThatDoesNotGoOnHarmsNobody(t *testing.T) {
 	})
 }
 
-func TestCertificatesThatAreRefusedSayWhatToDo(t *testing.T) {
+func TestCertificateErrorsSuggestFix(t *testing.T) {
 	// Over TCP: on a pipe without a buffer both sides of a failed handshake write.
 	ours, theirs := newAuthority(t), newAuthority(t)
 	good := ours.sign(t, time.Now().Add(time.Hour))
@@ -255,8 +255,8 @@ func TestCertificatesThatAreRefusedSayWhatToDo(t *testing.T) {
 		as             any
 		says           string
 	}{
-		"nobody signed it": {nil, &tls.Config{RootCAs: ours.pool()}, false, new(x509.UnknownAuthorityError), "to DialTLS.RootCAs"},
-		"somebody else signed it": {
+		"self-signed": {nil, &tls.Config{RootCAs: ours.pool()}, false, new(x509.UnknownAuthorityError), "to DialTLS.RootCAs"},
+		"another CA signed it": {
 			&tls.Config{Certificates: []tls.Certificate{theirs.sign(t, time.Now().Add(time.Hour))}}, &tls.Config{RootCAs: ours.pool()}, false,
 			new(x509.UnknownAuthorityError), "to DialTLS.RootCAs",
 		},
@@ -281,7 +281,7 @@ func TestCertificatesThatAreRefusedSayWhatToDo(t *testing.T) {
 		conn, err := s.dial(Options{DialTLS: c.client})
 		if c.late {
 			require.NoError(t, err, what)
-			err = ask(t, conn)
+			err = call(t, conn)
 			assert.True(t, errors.Is(err, protocol.ErrUnknownOutcome) || errors.Is(err, protocol.ErrUnreachable), what)
 			require.NoError(t, conn.Close())
 		} else {
@@ -292,21 +292,21 @@ func TestCertificatesThatAreRefusedSayWhatToDo(t *testing.T) {
 		if c.as != nil {
 			assert.ErrorAs(t, err, c.as, what)
 		}
-		// Nobody else is harmed.
+		// Other clients are unaffected.
 		conn, err = s.dial(Options{})
 		require.NoError(t, err)
-		require.NoError(t, ask(t, conn))
+		require.NoError(t, call(t, conn))
 		require.NoError(t, errors.Join(conn.Close(), s.lis.Close()))
 	}
 
 	s := newSecuredOn(t, TCP{}, Options{TLS: TLSEnforcing, ServerTLS: &tls.Config{Certificates: []tls.Certificate{good}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: ours.pool()}})
 	conn, err := s.dial(Options{DialTLS: &tls.Config{RootCAs: ours.pool(), Certificates: []tls.Certificate{ours.sign(t, time.Now().Add(time.Hour))}}})
 	require.NoError(t, err)
-	assert.NoError(t, ask(t, conn))
+	assert.NoError(t, call(t, conn))
 	require.NoError(t, conn.Close())
 	conn, err = s.t.DialBroker(t.Context(), protocol.Dial{Addr: s.lis.Addr()})
 	require.NoError(t, err, "of the same transport, with its certificate on both sides")
-	assert.NoError(t, ask(t, conn))
+	assert.NoError(t, call(t, conn))
 	require.NoError(t, errors.Join(conn.Close(), s.lis.Close()))
 }
 
@@ -314,7 +314,7 @@ func TestMembersOfAnEnforcingTransportTrustEachOtherOnly(t *testing.T) {
 	s := newSecuredOn(t, TCP{}, Options{TLS: TLSEnforcing})
 	conn, err := s.t.DialBroker(t.Context(), protocol.Dial{Addr: s.lis.Addr()})
 	require.NoError(t, err)
-	assert.NoError(t, ask(t, conn))
+	assert.NoError(t, call(t, conn))
 	require.NoError(t, conn.Close())
 	_, err = s.dial(Options{TLS: TLSEnforcing})
 	assert.ErrorIs(t, err, protocol.ErrUnreachable)
@@ -322,7 +322,7 @@ func TestMembersOfAnEnforcingTransportTrustEachOtherOnly(t *testing.T) {
 	require.NoError(t, s.lis.Close())
 }
 
-func TestACertificateIsMadeOnceAndNotBeforeAHello(t *testing.T) {
+func TestCertificateIsGeneratedOnceAtFirstHello(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSecured(t, Options{})
 		made := 0
@@ -333,7 +333,7 @@ func TestACertificateIsMadeOnceAndNotBeforeAHello(t *testing.T) {
 		}
 		conn, err := s.dial(Options{})
 		require.NoError(t, err)
-		require.NoError(t, ask(t, conn))
+		require.NoError(t, call(t, conn))
 		require.NoError(t, conn.Close())
 		assert.Zero(t, made)
 		second, err := s.t.ListenBroker(t.Context(), protocol.Listen{Node: "broker-b/0"}, s.broker)
@@ -354,14 +354,14 @@ func TestACertificateIsMadeOnceAndNotBeforeAHello(t *testing.T) {
 	})
 }
 
-func TestSilenceOverTLSEndsAfterTheIdleLimit(t *testing.T) {
+func TestIdleTLSConnectionClosesAfterIdleLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSecured(t, Options{})
 		conn, err := s.dial(Options{DialTLS: anybody})
 		require.NoError(t, err)
-		for range 3 { // deadlines pass within a read of TLS, and it goes on
+		for range 3 { // deadlines expire within a TLS read, which then resumes
 			time.Sleep(restLimit - time.Second)
-			require.NoError(t, ask(t, conn))
+			require.NoError(t, call(t, conn))
 		}
 		time.Sleep(idleLimit)
 		synctest.Wait()

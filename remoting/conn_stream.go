@@ -17,11 +17,10 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// streamMark is what a stream without TLS begins with. No frame begins so, nor a
-// TLS hello, so that neither is taken for the other.
+// streamMark starts a plaintext stream. It differs from the start of a frame and of a TLS hello.
 const streamMark = "PMQ\x01"
 
-// errNoStream is a connection that does not begin as a stream does.
+// errNoStream reports a connection that does not start like a stream.
 var errNoStream = errors.New("not a PocketMQ stream: unexpected first bytes")
 
 // ListenStream listens for streams, as ListenBroker does for sessions. Options.TLS applies
@@ -32,15 +31,15 @@ func (t *Transport) ListenStream(ctx context.Context, at protocol.Listen) (net.L
 	if err != nil {
 		return nil, err
 	}
-	told, err := netip.ParseAddrPort(b.told)
+	advertised, err := netip.ParseAddrPort(b.advertised)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("listen for %s: %w", at.Node, err), b.net.Close())
 	}
-	return &streamListener{Listener: t.withFaults(b, at, linkfault.Stream), t: t, at: b.at, told: told}, nil
+	return &streamListener{Listener: t.withFaults(b, at, linkfault.Stream), t: t, at: b.at, advertised: advertised}, nil
 }
 
-// streamsOf is what the listener for the streams of a node is remembered by. No
-// node has such a name.
+// streamsOf returns the key under which a node's stream address is remembered. It is never a node
+// name.
 func streamsOf(node string) string {
 	if node == "" {
 		return ""
@@ -64,12 +63,12 @@ func (t *Transport) DialStream(ctx context.Context, d protocol.Dial) (net.Conn, 
 // dialled is the dialling side of a stream without TLS.
 type dialled struct {
 	net.Conn
-	first  chan struct{} // 1 slot: who holds it writes the mark, and owns mark
-	mark   []byte        // what is left of it
+	first  chan struct{} // capacity 1: the holder writes the mark and owns mark
+	mark   []byte        // the unwritten rest
 	marked atomic.Bool
 }
 
-// Write implements net.Conn. The first one says what this is.
+// Write implements net.Conn. The first call sends streamMark.
 func (c *dialled) Write(b []byte) (int, error) {
 	if c.marked.Load() {
 		return c.Conn.Write(b)
@@ -101,16 +100,15 @@ func (c securedStream) Close() error {
 // streamListener is a net.Listener for streams.
 type streamListener struct {
 	net.Listener
-	t    *Transport
-	at   closedAddr
-	told netip.AddrPort
+	t          *Transport
+	at         closedAddr
+	advertised netip.AddrPort
 
 	mu     sync.Mutex  // guards silent
 	silent []*accepted // streams that may not have begun yet, oldest first
 }
 
-// Accept waits for a connection, or for Close. It does not wait for what the
-// connection says.
+// Accept waits for a connection, or for Close. It does not wait for the connection's first bytes.
 func (l *streamListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	if err != nil {
@@ -137,25 +135,24 @@ func (l *streamListener) limitSilent(c *accepted) {
 	}
 }
 
-// Addr is a *net.TCPAddr: what peers dial.
-func (l *streamListener) Addr() net.Addr { return net.TCPAddrFromAddrPort(l.told) }
+// Addr returns the *net.TCPAddr that peers dial.
+func (l *streamListener) Addr() net.Addr { return net.TCPAddrFromAddrPort(l.advertised) }
 
-// Close frees the address, for the node to get it again.
+// Close releases the address, which the node can get again.
 func (l *streamListener) Close() error {
 	err := l.Listener.Close()
 	l.t.closed.remember(l.at)
 	return err
 }
 
-// accepted is the accepting side of a stream. Its first Read or Write finds out
-// whether it is one with TLS.
+// accepted is the accepting side of a stream. Its first Read or Write detects whether it uses TLS.
 type accepted struct {
 	net.Conn // as it was accepted
 	secure   *security
 
 	handshake chan struct{}            // capacity 1: the holder reads the first bytes and owns begin
-	begin     []byte                   // what was read of it
-	ready     atomic.Pointer[net.Conn] // set once that is known
+	begin     []byte                   // the first bytes read so far
+	ready     atomic.Pointer[net.Conn] // set once TLS or plaintext is detected
 }
 
 // Read implements net.Conn.
@@ -167,7 +164,7 @@ func (c *accepted) Read(b []byte) (int, error) {
 	return conn.Read(b)
 }
 
-// Write implements net.Conn. It waits until the dialler has said something.
+// Write implements net.Conn. It waits until the dialler has sent its first bytes.
 func (c *accepted) Write(b []byte) (int, error) {
 	conn, err := c.conn()
 	if err != nil {
@@ -184,8 +181,8 @@ func (c *accepted) Close() error {
 	return c.Conn.Close()
 }
 
-// conn is the connection behind its beginning. An error of the network, that of a
-// deadline among them, leaves it to the next call to go on.
+// conn returns the connection after its first bytes. After a network error, including a timeout,
+// the next call resumes.
 func (c *accepted) conn() (net.Conn, error) {
 	if conn := c.ready.Load(); conn != nil {
 		return *conn, nil

@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// acceptOne serves one stream: it answers what it reads with serve.
+// acceptOne accepts one stream and handles it with serve.
 func acceptOne(t *testing.T, l net.Listener, serve func(net.Conn) error) <-chan error {
 	t.Helper()
 	done := make(chan error, 1)
@@ -37,7 +37,7 @@ func echo(c net.Conn) error {
 	return err
 }
 
-func TestStreamsComeWithAndWithoutTLS(t *testing.T) {
+func TestStreamsWorkWithAndWithoutTLS(t *testing.T) {
 	for _, c := range []struct {
 		listen, dial Options
 		works        bool
@@ -61,7 +61,7 @@ func TestStreamsComeWithAndWithoutTLS(t *testing.T) {
 					if err == nil {
 						_, err = io.ReadFull(conn, make([]byte, 5))
 					}
-					_ = conn.Close() // the case is over
+					_ = conn.Close() // the case has finished
 				} else {
 					assert.ErrorIs(t, err, protocol.ErrUnreachable)
 				}
@@ -79,7 +79,7 @@ func TestStreamsComeWithAndWithoutTLS(t *testing.T) {
 }
 
 func TestAnEnforcingTransportHasStreamsOfItsOwn(t *testing.T) {
-	n := TCP{} // on a pipe both sides would be heard only when the other listens
+	n := TCP{} // on a pipe, each side's write would block until the other reads
 	own := NewTransportWith("127.0.0.1", n, Options{TLS: TLSEnforcing})
 	l, err := own.ListenStream(t.Context(), protocol.Listen{Node: "a/0"})
 	require.NoError(t, err)
@@ -97,7 +97,7 @@ func TestAnEnforcingTransportHasStreamsOfItsOwn(t *testing.T) {
 	require.NoError(t, l.Close())
 }
 
-func TestWhatIsNoStreamIsRefused(t *testing.T) {
+func TestConnectionWithoutStreamMarkIsRefused(t *testing.T) {
 	for said, want := range map[string]error{
 		"\x00\x00\x00\x20\x00\x00\x00\x10{}": errNoStream, // a frame
 		"PROXY TCP4 1.2.3.4 5.6.7.8 1 2\r\n": errNoStream,
@@ -130,15 +130,15 @@ func TestAStreamThatBeginsSlowlyIsNotLost(t *testing.T) {
 				assert.ErrorIs(t, err, os.ErrDeadlineExceeded)
 			}
 			require.NoError(t, c.SetReadDeadline(time.Time{}))
-			var answered sync.WaitGroup
-			answered.Go(func() { // it waits for the beginning
+			var responded sync.WaitGroup
+			responded.Go(func() { // it waits for the first bytes
 				_, err := c.Write([]byte("up?"))
 				assert.NoError(t, err)
 			})
 			b := make([]byte, 2)
 			_, err := io.ReadFull(c, b)
 			assert.Equal(t, "hi", string(b))
-			answered.Wait()
+			responded.Wait()
 			return err
 		})
 		conn, err := n.Dial(t.Context(), l.Addr().String())
@@ -194,8 +194,8 @@ func TestTheFirstWritesOfAStreamKeepItsMarkInFront(t *testing.T) {
 	})
 }
 
-func TestAStreamThatIsNotTrustedSaysWhatToDo(t *testing.T) {
-	n := TCP{} // on a pipe both sides would be heard only when the other listens
+func TestUntrustedStreamErrorSuggestsFix(t *testing.T) {
+	n := TCP{} // on a pipe, each side's write would block until the other reads
 	l, err := NewTransport("127.0.0.1", n).ListenStream(t.Context(), protocol.Listen{Node: "a/0"})
 	require.NoError(t, err)
 	done := acceptOne(t, l, echo)

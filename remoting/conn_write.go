@@ -10,13 +10,11 @@ import (
 	"time"
 )
 
-// send adds a frame to what is written next. It waits for room, at most as long
-// as ctx and the link last.
+// send queues a frame for writing. It waits for room until ctx or the link ends.
 func (l *link) send(ctx context.Context, f *Frame) error { return l.add(ctx, f, false, nil) }
 
-// add is send. With later, which is for who has the right to read, the frame is
-// written when there is nothing more to read, together with those that have come
-// until then. What made holds is given back once the frame is counted.
+// add is send with options. later, which only the reader may set, defers the write until there is
+// nothing more to read, so that frames are batched. made is released once the frame is counted.
 func (l *link) add(ctx context.Context, f *Frame, later bool, made *reservation) error {
 	defer made.Release()
 	size := f.size()
@@ -28,9 +26,8 @@ func (l *link) add(ctx context.Context, f *Frame, later bool, made *reservation)
 	return l.addLocked(f, size, later)
 }
 
-// roomLocked waits, unlocked, until there is room for a frame, or nothing is written
-// any more. Meanwhile size bytes of the caller's count as waiting, too, and what made
-// holds is given back.
+// roomLocked unlocks and waits until there is room for a frame or writing has stopped. Meanwhile
+// the caller's size bytes count as backlog, and made is released.
 func (l *link) roomLocked(ctx context.Context, size int, made *reservation) error {
 	for !l.over && !l.last && !l.deaf.Load() && len(l.out) > maxPending {
 		if l.room == nil {
@@ -41,7 +38,7 @@ func (l *link) roomLocked(ctx context.Context, size int, made *reservation) erro
 		much := l.countLocked()
 		l.mu.Unlock()
 		made.Release()
-		l.awake() // some of it may wait for its turn
+		l.awake() // some queued frames may be deferred
 		if much {
 			l.backlog.relieve()
 		}
@@ -62,18 +59,18 @@ func (l *link) roomLocked(ctx context.Context, size int, made *reservation) erro
 	return nil
 }
 
-// awaitRoom waits until whoever answers would not have to wait, or the link is over.
-// It fails when ctx ends before.
+// awaitRoom waits until a response could be queued without blocking, or the link closes. It fails
+// if ctx ends first.
 func (l *link) awaitRoom(ctx context.Context) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.roomLocked(ctx, 0, nil)
 }
 
-// errNotRead is the end of a side that does not read what it lets come.
+// errNotRead closes the connection of a peer that does not read its responses.
 var errNotRead = errors.New("the peer is not reading: too many bytes are queued")
 
-// trySend is send for what may be lost: it does not wait.
+// trySend is a non-blocking send, for frames that may be dropped.
 func (l *link) trySend(f *Frame) error {
 	l.mu.Lock()
 	if len(l.out) > maxPending {
@@ -83,7 +80,7 @@ func (l *link) trySend(f *Frame) error {
 	return l.addLocked(f, f.size(), false)
 }
 
-// addLocked adds a frame of about a size, and unlocks.
+// addLocked queues a frame of roughly the given size, and unlocks.
 func (l *link) addLocked(f *Frame, size int, later bool) (err error) {
 	if len(l.out) == 0 && size > maxSpare && size <= maxPooled {
 		if b, ok := l.largeBuffers.Get().(*[]byte); ok {
@@ -109,7 +106,7 @@ func (l *link) addLocked(f *Frame, size int, later bool) (err error) {
 	if err == nil {
 		l.added++
 		switch {
-		case l.writing > 0: // who writes looks again
+		case l.writing > 0: // the current writer checks again
 			l.single = 0
 		case later && len(l.out) <= maxSpare:
 		case l.direct != nil && l.single >= writeAlone && l.added == 1:
@@ -132,7 +129,7 @@ func (l *link) addLocked(f *Frame, size int, later bool) (err error) {
 	return err
 }
 
-// awake has the writing goroutine look what there is to be written.
+// awake wakes the writer goroutine.
 func (l *link) awake() {
 	select {
 	case l.wake <- struct{}{}:
@@ -140,8 +137,8 @@ func (l *link) awake() {
 	}
 }
 
-// countLocked has the backlog count what waits. It is true when that has become
-// too much.
+// countLocked updates the backlog with the link's unwritten bytes. It reports whether the backlog
+// is over its limit.
 func (l *link) countLocked() bool {
 	if l.backlog == nil {
 		return false
@@ -158,8 +155,7 @@ func (l *link) countLocked() bool {
 	return l.backlog.add(more)
 }
 
-// takeLocked takes what was added, for who is going to write it: until wroteLocked
-// nobody else does.
+// takeLocked takes the queued bytes. The caller is the only writer until it calls wroteLocked.
 func (l *link) takeLocked() []byte {
 	b := l.out
 	l.out, l.spare = l.spare, nil
@@ -177,8 +173,8 @@ func (l *link) takeLocked() []byte {
 	return b
 }
 
-// wroteLocked ends what takeLocked began, after a write of the first n bytes of
-// b. It is true when there is more to do.
+// wroteLocked completes takeLocked after the first n bytes of b were written. It reports whether
+// more work remains.
 func (l *link) wroteLocked(b []byte, n int) (more bool) {
 	l.writing = 0
 	if rest := b[n:]; len(rest) > 0 && !l.over && !l.deaf.Load() {
@@ -193,7 +189,7 @@ func (l *link) wroteLocked(b []byte, n int) (more bool) {
 	return len(l.out) > 0 || l.last
 }
 
-// write writes what was added, all of it at once, until the link ends.
+// write writes the queued frames in batches until the link closes.
 func (l *link) write() error {
 	for {
 		select {
@@ -204,7 +200,7 @@ func (l *link) write() error {
 		for more := true; more; {
 			runtime.Gosched() // concurrent calls add their frames and share one write
 			l.mu.Lock()
-			if l.writing > 0 || len(l.out) == 0 && !l.last { // who writes wakes this one again
+			if l.writing > 0 || len(l.out) == 0 && !l.last { // the current writer wakes this goroutine again
 				l.mu.Unlock()
 				break
 			}
@@ -222,7 +218,7 @@ func (l *link) write() error {
 				l.touch()
 			}
 			if err != nil || last {
-				n = len(b) // what was not written never is
+				n = len(b) // the unwritten rest is dropped
 			}
 			l.mu.Lock()
 			more = l.wroteLocked(b, n)
@@ -243,27 +239,26 @@ func (l *link) farewell(err error) error {
 	return err
 }
 
-// unheardLimit is how long a client goes on reading that cannot write any more. What
-// has come by then lies here: to read it takes no time.
-const unheardLimit = time.Second
+// readOnlyLimit is how long a client keeps reading after it can no longer write. The data has
+// already arrived, so reading it is fast.
+const readOnlyLimit = time.Second
 
-// unheard goes on without writing, after a write that failed because the other
-// side has closed the connection: what it had said before that still lies here to
-// be read. A server does of it what has an effect, a client takes its answers. The
-// reading goroutine finds the end behind that. It is false for a link that has to end
-// now, as one whose other side is only slow.
-func (l *link) unheard(cause error) bool {
+// stopWriting keeps the link reading after a write failed because the peer closed the connection,
+// since the peer's earlier frames are still buffered. A server serves those that change state, and
+// a client takes its responses. The reader then sees the close. stopWriting reports false if the
+// link must close now, for example because the peer is only slow.
+func (l *link) stopWriting(cause error) bool {
 	if cause == nil || errors.Is(cause, os.ErrDeadlineExceeded) {
 		return false
 	}
-	l.deafen() // before whoever waits for room goes on
+	l.deafen() // before senders that wait for room resume
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.backlog == nil {
-		if l.goodbye.IsZero() {
-			l.goodbye = time.Now().Add(unheardLimit)
+		if l.closeBy.IsZero() {
+			l.closeBy = time.Now().Add(readOnlyLimit)
 		}
-		if l.over || l.conn.SetReadDeadline(l.goodbye) != nil {
+		if l.over || l.conn.SetReadDeadline(l.closeBy) != nil {
 			return false
 		}
 	}
@@ -283,13 +278,13 @@ func (l *link) unheard(cause error) bool {
 // for a connection that cannot be half-closed.
 func (l *link) linger(cause error) bool {
 	l.mu.Lock()
-	unanswered, goodbye := l.unanswered, l.goodbye
+	outstanding, closeBy := l.outstanding, l.closeBy
 	l.mu.Unlock()
 	half, ok := l.conn.(interface{ CloseWrite() error })
-	if cause != nil || goodbye.IsZero() || l.backlog == nil && unanswered <= 0 || !ok {
+	if cause != nil || closeBy.IsZero() || l.backlog == nil && outstanding <= 0 || !ok {
 		return false
 	}
-	return half.CloseWrite() == nil && l.conn.SetReadDeadline(goodbye) == nil
+	return half.CloseWrite() == nil && l.conn.SetReadDeadline(closeBy) == nil
 }
 
 // nonblocking writes as much as a connection takes without waiting. An error means
@@ -321,7 +316,7 @@ func (l *link) writeDirect(b []byte) {
 // flush writes the deferred frames.
 func (l *link) flush() {
 	l.mu.Lock()
-	if l.writing > 0 || len(l.out) == 0 { // who writes looks again
+	if l.writing > 0 || len(l.out) == 0 { // the current writer checks again
 		l.mu.Unlock()
 		return
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// some writes as much of what it gets as its function says.
+// some writes as many bytes as its function returns.
 type some func(b []byte) (int, error)
 
 func (s some) write(b []byte) (int, error) { return s(b) }
@@ -37,7 +37,7 @@ func wired(direct nonblocking) (*link, net.Conn) {
 // numbered is a frame with a number.
 func numbered(n int) *Frame { return &Frame{Opaque: int32(n), Body: make([]byte, n%100)} }
 
-func TestAFrameThatIsAloneIsWrittenByWhoAddsIt(t *testing.T) {
+func TestCallerWritesSingleFrame(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var on []string
 		l, theirs := wired(some(func(b []byte) (int, error) {
@@ -50,16 +50,16 @@ func TestAFrameThatIsAloneIsWrittenByWhoAddsIt(t *testing.T) {
 			synctest.Wait()
 		}
 		me := goroutine()
-		assert.Equal(t, []string{me, me, me, me, me}, on, "first it had to be seen that they are")
+		assert.Equal(t, []string{me, me, me, me, me}, on, "direct writes start only after several single frames")
 		l.end(nil)
 		l.wait()
 		require.NoError(t, theirs.Close())
 	})
 }
 
-// TestWhatIsWrittenInPartsArrivesInOrder: some bytes at once, the rest by the
-// writing goroutine, and others add frames meanwhile.
-func TestWhatIsWrittenInPartsArrivesInOrder(t *testing.T) {
+// The sender writes some bytes directly and the writer goroutine the rest, while other senders add
+// frames.
+func TestPartialWritesArriveInOrder(t *testing.T) {
 	seed := testenv.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 1))
 	synctest.Test(t, func(t *testing.T) {
@@ -71,7 +71,7 @@ func TestWhatIsWrittenInPartsArrivesInOrder(t *testing.T) {
 			case 0:
 				n = len(b)
 			case 1:
-				return 0, syscall.EPIPE // what that means the writing goroutine finds
+				return 0, syscall.EPIPE // the writer goroutine handles the error
 			default:
 				n = r.IntN(len(b))
 			}
@@ -123,7 +123,7 @@ func TestWhatIsWrittenInPartsArrivesInOrder(t *testing.T) {
 	})
 }
 
-func TestAClientThatReadsLateGetsAllAnswersInOrder(t *testing.T) {
+func TestLateReaderGetsAllResponsesInOrder(t *testing.T) {
 	record := make([]byte, 64<<10)
 	binary.BigEndian.PutUint32(record, uint32(len(record)))
 	lis, conn := overLoopback(t, &fakeBroker{

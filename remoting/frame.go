@@ -17,9 +17,9 @@ import (
 // Java: com.rocketmq.remoting.frameMaxLength.
 const MaxFrame = 16 << 20
 
-// maxHeader is the most bytes of a header that a server takes; that of a message is hardly
-// larger than its properties, 32 KiB. Clients take more: the answer to a batch has an id for
-// each message.
+// maxHeader is the largest header that a server accepts, in bytes. A message's header is barely
+// larger than its properties, 32 KiB. Clients accept more, because the response to a batch has an
+// ID for each message.
 //
 // Differs: in RocketMQ a header may be as large as a frame.
 const maxHeader = 1 << 20
@@ -60,14 +60,13 @@ type Frame struct {
 	Body      []byte // nil if empty
 	Serialize Serialize
 
-	// parts go over the wire in place of Body when there are any, one behind the
-	// other. They are for reading.
+	// parts, if any, are sent in order in place of Body. They are read-only.
 	parts [][]byte
 	// release frees the memory of parts once they are copied for writing. It may be nil.
 	release func()
 	// buffer holds a large frame that was read. It may be nil.
 	buffer *bufpool.Buffer
-	// bodies bounds what is made of bodies that are read; nil: nothing does.
+	// bodies limits the memory of decoded bodies. nil means no limit.
 	bodies *bodies
 }
 
@@ -93,7 +92,7 @@ func (f Fields) Get(name string) (value string, ok bool) {
 	return "", false
 }
 
-// size is about how many bytes the frame has.
+// size returns the approximate size of the frame in bytes.
 func (f *Frame) size() int {
 	n := 64 + len(f.Remark) + len(f.Body)
 	for _, x := range f.Ext {
@@ -164,8 +163,8 @@ func Length(word [4]byte) (int, error) {
 	return int(n), nil
 }
 
-// splitHead checks the word behind the length of a frame, of which size bytes
-// follow the length: the form of the header, and how long that is.
+// splitHead validates the word after a frame's length, which holds the header's encoding and
+// length. size is the number of bytes after the frame's length.
 func splitHead(b []byte, size int) (form Serialize, head int, err error) {
 	word := binary.BigEndian.Uint32(b)
 	form, head = Serialize(word>>24), int(word&0xFFFFFF)
@@ -188,9 +187,8 @@ func Parse(b []byte) (*Frame, error) {
 	return f, nil
 }
 
-// parse is Parse into an empty frame. With own set nobody else has b, nor ever
-// writes what lies before the body: the texts of a frame that is small or has no body
-// are then parts of b, too.
+// parse is Parse into an empty frame. own means that b is not shared and its bytes before the body
+// are never modified. The strings of a small or bodiless frame then alias b too.
 func (f *Frame) parse(b []byte, own bool) error {
 	if len(b) < 4 {
 		return badFrame("%d bytes are too short for a header", len(b))
@@ -252,7 +250,7 @@ func Read(r io.Reader) (*Frame, error) {
 	return Parse(b)
 }
 
-// piece is what is allocated for a frame at most before more of it has arrived.
+// piece is the most that is allocated for a frame before more of it has arrived.
 const piece = 64 << 10
 
 // growFunc returns size bytes that begin with a copy of b.
@@ -264,8 +262,8 @@ func growNew(b []byte, size int) []byte {
 	return larger
 }
 
-// readPieces reads n bytes into a buffer that grows with what arrives, from
-// first bytes. large is asked when a piece has arrived and more is to come.
+// readPieces reads n bytes into a buffer that starts at first bytes and grows as data arrives. It
+// calls large when a piece has arrived and more is expected.
 func readPieces(r io.Reader, n, first int, grow growFunc, large func() error) ([]byte, error) {
 	b := grow(nil, min(n, first))
 	for at := 0; ; {

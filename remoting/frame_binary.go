@@ -12,7 +12,7 @@ const binaryFixed = 21
 // appendBinary appends the header in binary form. Java:
 // RocketMQSerializable.rocketMQProtocolEncode.
 //
-// Differs: a code that does not fit into 16 bits is refused; Java cuts it off.
+// Differs: a code that does not fit into 16 bits is refused; Java truncates it.
 func (f *Frame) appendBinary(dst []byte) ([]byte, error) {
 	be := binary.BigEndian
 	if !f.fitsBinary() {
@@ -42,9 +42,8 @@ func (f *Frame) appendBinary(dst []byte) ([]byte, error) {
 	return dst, nil
 }
 
-// parseBinary reads a header in binary form; its texts are parts of b. Java:
-// RocketMQSerializable.rocketMQProtocolDecode. A value without bytes is "";
-// Java reads null.
+// parseBinary reads a header in binary form; its strings alias b. Java:
+// RocketMQSerializable.rocketMQProtocolDecode. An empty value is ""; Java reads null.
 func (f *Frame) parseBinary(b string) error {
 	if len(b) < binaryFixed {
 		return badFrame("a binary header of %d bytes, at least %d are needed", len(b), binaryFixed)
@@ -72,8 +71,8 @@ func (f *Frame) parseBinary(b string) error {
 	return nil
 }
 
-// binaryReader takes numbers and texts off b. Beyond its end everything is
-// empty, and bad is set.
+// binaryReader consumes numbers and strings from b. Past the end it returns zero values and sets
+// bad.
 type binaryReader struct {
 	b   string
 	bad bool

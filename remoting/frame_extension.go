@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Fields of requests between members of this library; see the package's
-// documentation. Servers of RocketMQ pass over what they do not know.
+// Extension fields of PocketMQ; see the package documentation. RocketMQ's servers ignore unknown
+// fields.
 const (
 	fieldNode    = "pmq.node"
 	fieldLeft    = "pmq.left"
@@ -22,27 +22,27 @@ const (
 	fieldToBroker  = "pmq.broker"
 )
 
-// putEpoch says in which epoch of a log the offsets of a frame count, if that is known.
+// putEpoch writes the log epoch that a frame's offsets refer to, if it is known.
 func (f *Frame) putEpoch(epoch int64) {
 	if epoch != 0 {
 		f.putLong(fieldEpoch, epoch)
 	}
 }
 
-// epoch is what putEpoch has said, 0 when that is nothing.
+// epoch reads the field of putEpoch, or 0 if it is absent.
 func (h *header) epoch() int64 { return h.longOr(fieldEpoch, 0) }
 
-// maxNode is how long a node's name may be; a longer one is none.
+// maxNode is the maximum length of a node name. A longer name is ignored.
 const maxNode = 255
 
-// putLeft says how much longer somebody waits for the answer, in milliseconds,
-// rounded up: a server that gives up must not be the first to do so.
+// putLeft writes the caller's remaining timeout in milliseconds. It rounds up, so that the server
+// does not time out before the caller.
 func (f *Frame) putLeft(left time.Duration) {
 	ms := int64((left + time.Millisecond - 1) / time.Millisecond)
 	f.Ext = append(f.Ext, Field{fieldLeft, strconv.FormatInt(max(ms, 1), 10)})
 }
 
-// left is what putLeft has said. It is false when nothing was said.
+// left reads the field of putLeft. It reports false if the field is absent.
 func (f *Frame) left() (time.Duration, bool) {
 	text, ok := f.Ext.Get(fieldLeft)
 	if !ok {
@@ -55,7 +55,7 @@ func (f *Frame) left() (time.Duration, bool) {
 	return duration(ms), true
 }
 
-// node is the name of the node that sends a request, "" for one that says none.
+// node returns the name of the sending node, or "" if the request has none.
 func (f *Frame) node() string {
 	name, _ := f.Ext.Get(fieldNode)
 	if len(name) > maxNode {
@@ -64,7 +64,7 @@ func (f *Frame) node() string {
 	return name
 }
 
-// until is when the caller, as it says, has given up; zero when it says nothing.
+// until returns the caller's deadline, or zero if the request has none.
 func (f *Frame) until() time.Time {
 	if left, ok := f.left(); ok {
 		return time.Now().Add(left)

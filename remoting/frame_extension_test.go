@@ -40,13 +40,13 @@ func TestTheFirstRequestOfAConnectionNamesItsCaller(t *testing.T) {
 			for i := range 3 {
 				f, err := Read(server)
 				require.NoError(t, err)
-				name, told := f.Ext.Get(fieldNode)
-				assert.Equal(t, i == 0 && node != "", told)
-				if told {
+				name, present := f.Ext.Get(fieldNode)
+				assert.Equal(t, i == 0 && node != "", present)
+				if present {
 					assert.Equal(t, node, name)
 				}
-				_, told = f.Ext.Get(fieldLeft)
-				assert.False(t, told, "nobody waits for the answer to a oneway request")
+				_, present = f.Ext.Get(fieldLeft)
+				assert.False(t, present, "a one-way request has no deadline to send")
 			}
 			require.NoError(t, errors.Join(server.Close(), conn.Close()))
 		}
@@ -54,7 +54,7 @@ func TestTheFirstRequestOfAConnectionNamesItsCaller(t *testing.T) {
 	})
 }
 
-func TestWhatAFrameCannotHoldDoesNotCostTheName(t *testing.T) {
+func TestOversizedFirstRequestDoesNotLoseNodeName(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPair(t, &fakeBroker{}, nil)
 		_, err := p.conn.SendMessage(t.Context(), &protocol.SendMessageRequest{Body: make([]byte, MaxFrame)})
@@ -86,7 +86,7 @@ func TestAHandlersCtxEndsWhenItsCallerHasGivenUp(t *testing.T) {
 	})
 }
 
-func TestWhatWaitedTooLongIsNotServed(t *testing.T) {
+func TestExpiredQueuedRequestIsNotServed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		served := 0
 		release := make(chan struct{})
@@ -109,7 +109,7 @@ func TestWhatWaitedTooLongIsNotServed(t *testing.T) {
 	})
 }
 
-func TestTimesThatNobodyCouldMeanAreNone(t *testing.T) {
+func TestInvalidTimeoutsAreIgnored(t *testing.T) {
 	for text, want := range map[string]time.Duration{"": 0, "x": 0, "-5": 0, "0": 0, "1": time.Millisecond, "9223372036854775807": duration(1 << 62)} {
 		left, ok := (&Frame{Ext: Fields{{fieldLeft, text}}}).left()
 		assert.Equal(t, want > 0, ok, text)
@@ -122,7 +122,7 @@ func TestTimesThatNobodyCouldMeanAreNone(t *testing.T) {
 	assert.Equal(t, time.Millisecond, left)
 }
 
-func TestAStrangerThatSaysNothingIsNoSession(t *testing.T) {
+func TestClientThatSendsNothingGetsNoSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		opened, closed := 0, 0
 		b := &fakeBroker{close: func() { closed++ }}

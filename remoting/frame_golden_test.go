@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// goldenFrames are what RocketMQ's Java and Go code made of frames.
+// goldenFrames are frames as RocketMQ's Java and Go code encoded and decoded them.
 type goldenFrames struct {
 	Java []struct {
 		Name      string
@@ -67,8 +67,8 @@ func readGolden(t testing.TB, file string, to any) {
 	require.NoError(t, json.Unmarshal(text, to))
 }
 
-// is compares a frame with what Java made of it. A text that is null there, or
-// empty, is empty or absent here.
+// is compares a frame with Java's decoding. A string that is null or empty there is empty or absent
+// here.
 func (d goldenDecoded) is(t *testing.T, f *Frame) {
 	t.Helper()
 	assert.Equal(t, d.Code, f.Code)
@@ -107,7 +107,7 @@ func frameOf(header string) []byte {
 	return append(b, header...)
 }
 
-func TestGoldenFramesOfJavaMeanTheSame(t *testing.T) {
+func TestGoldenJavaFramesDecodeIdentically(t *testing.T) {
 	g := golden(t)
 	passed := 0
 	for _, row := range g.Java {
@@ -128,7 +128,7 @@ func TestGoldenFramesOfJavaMeanTheSame(t *testing.T) {
 				require.NoError(t, err)
 				assert.Equal(t, f, back)
 				if row.Serialize == "ROCKETMQ" {
-					assert.Equal(t, wire, again, "the binary form has one text")
+					assert.Equal(t, wire, again, "the binary form has one encoding")
 				} else if row.Decoded.Remark == nil || f.Remark != "" { // we leave an empty one out
 					assert.Len(t, again, len(wire), "the same members, in some order")
 				}
@@ -184,7 +184,7 @@ func TestGoldenFramesOfGoAreRead(t *testing.T) {
 	passed, skipped := 0, 0
 	for _, row := range g.Go {
 		if row.Kind != "go_encode" {
-			skipped++ // what Go makes of Java's frames says nothing about us
+			skipped++ // Go's decoding of Java's frames does not test our code
 			continue
 		}
 		wire, err := hex.DecodeString(row.Frame)

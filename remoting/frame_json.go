@@ -6,7 +6,7 @@ import (
 	"unicode/utf8"
 )
 
-// Fields of a frame: at most, and of most.
+// The maximum and the typical number of fields in a frame.
 const (
 	maxFields   = 4096
 	usualFields = 16
@@ -51,7 +51,7 @@ func (f *Frame) appendJSON(dst []byte) []byte {
 
 const hexDigits = "0123456789abcdef"
 
-// appendQuoted appends a JSON text. What is not UTF-8 becomes U+FFFD.
+// appendQuoted appends a JSON string. Invalid UTF-8 becomes U+FFFD.
 func appendQuoted(dst []byte, s string) []byte {
 	dst = append(dst, '"')
 	start := 0
@@ -91,9 +91,8 @@ func appendQuoted(dst []byte, s string) []byte {
 	return append(dst, '"')
 }
 
-// parseJSON reads a header as JSON; most of its texts are parts of text.
-// Unknown members are passed over, and what is absent is 0 or empty; the
-// language is then Java, as there.
+// parseJSON reads a JSON header. Most of its strings alias text. Unknown members are skipped, and
+// absent ones are 0 or empty. An absent language is Java, as in RocketMQ.
 //
 // Differs: an absent opaque is 0; Java takes the next number of its own.
 func (f *Frame) parseJSON(text string) error {
@@ -140,7 +139,7 @@ func (f *Frame) member(c *scanner, name string) (err error) {
 	return err
 }
 
-// int32 reads a number; null leaves what is there.
+// int32 reads a number. null keeps the current value.
 func (c *scanner) int32(to *int32) error {
 	n, ok, err := c.integer()
 	if err != nil || !ok {
@@ -176,7 +175,7 @@ func (c *scanner) language() (Language, error) {
 	return languageOf(text), nil
 }
 
-// fields reads an object of texts. Members that are null are left out.
+// fields reads an object of strings. It omits null members.
 func (c *scanner) fields() (fields Fields, err error) {
 	if c.peek() != '{' {
 		if _, ok, err := c.scalar(); err != nil || ok {

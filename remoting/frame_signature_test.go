@@ -30,7 +30,7 @@ func TestASignatureCoversTheValuesInTheOrderOfTheirNamesAndTheBody(t *testing.T)
 	assert.True(t, valid(func(f *Frame) { f.put("topic", "T") }), "Java repeats fields in a binary header")
 	assert.True(t, valid(uniqueQuery(version493)))
 	assert.False(t, valid(uniqueQuery(version5)))
-	assert.False(t, valid(func(f *Frame) { f.put("topic", "U") }), "the last of a name is the one that is served")
+	assert.False(t, valid(func(f *Frame) { f.put("topic", "U") }), "the last value of a repeated field is served")
 	assert.False(t, valid(func(f *Frame) { f.Body = []byte("other") }))
 	assert.Nil(t, new(Frame).signature())
 

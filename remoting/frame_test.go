@@ -22,14 +22,14 @@ func TestLengthsOutsideTheLimitsAreRefusedUnread(t *testing.T) {
 	assert.Equal(t, MaxFrame, n+4, "the limit counts the length word")
 }
 
-// failing is a reader that must not be asked.
+// failing is a reader that must not be read.
 type failing struct{}
 
 var errAsked = errors.New("read beyond the length")
 
 func (failing) Read([]byte) (int, error) { return 0, errAsked }
 
-func TestAFrameThatClaimsMuchCostsLittle(t *testing.T) {
+func TestLargeDeclaredLengthAllocatesLittle(t *testing.T) {
 	wire := append([]byte{0, 0xFF, 0xFF, 0xFC}, make([]byte, 100)...)
 	r := bytes.NewReader(wire)
 	used := testing.AllocsPerRun(1, func() {
@@ -51,7 +51,7 @@ type zeros struct{}
 
 func (zeros) Read(b []byte) (int, error) { return len(b), nil }
 
-func TestTheEndBetweenFramesIsNoError(t *testing.T) {
+func TestEOFBetweenFramesIsClean(t *testing.T) {
 	_, err := Read(strings.NewReader(""))
 	assert.Equal(t, io.EOF, err)
 	_, err = Read(bytes.NewReader([]byte{0, 0}))
@@ -95,7 +95,7 @@ func TestHostileJSONHeaders(t *testing.T) {
 	}
 }
 
-func TestTextsOfAHeader(t *testing.T) {
+func TestHeaderStrings(t *testing.T) {
 	f, err := Parse(frameOf(`{'remark':"\ud83d\ude00 \ud83d x \u00e9\/\q",extFields:{n:'a"b',"m":[1,{"x":2}],k:1.50}}`)[4:])
 	require.NoError(t, err)
 	assert.Equal(t, "😀 \ufffd x é/q", f.Remark)
@@ -141,11 +141,11 @@ func FuzzFrame(f *testing.F) {
 		require.NoError(t, err)
 		once, err := back.Append(nil)
 		require.NoError(t, err)
-		require.Equal(t, again, once, "what was written once reads as what it was")
+		require.Equal(t, again, once, "a re-encoded frame decodes to the same value")
 	})
 }
 
-func TestTextsOfASmallFrameAreItsBytes(t *testing.T) {
+func TestSmallFrameStringsAliasItsBytes(t *testing.T) {
 	for _, form := range []Serialize{JSON, Binary} {
 		for _, size := range []int{0, 1, 100, smallFrame - 200, smallFrame, piece} {
 			f := &Frame{Code: 310, Serialize: form, Remark: "r", Ext: Fields{{"a", "first"}, {"b", ""}, {"A", "no letter"}, {"a", "last"}}, Body: make([]byte, size)}

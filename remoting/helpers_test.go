@@ -56,8 +56,7 @@ func (r *recorder) Handle(_ context.Context, q protocol.Request) (any, error) {
 	return cmd.(interface{ zeroResponse() any }).zeroResponse(), nil
 }
 
-// fakeBroker is a broker whose methods are functions of the test; those that
-// are nil note their name.
+// fakeBroker is a broker whose methods are functions of the test; nil ones record their name.
 type fakeBroker struct {
 	r          recorder
 	connecting sync.Mutex // guards session against another one

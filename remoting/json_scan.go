@@ -7,9 +7,9 @@ import (
 	"unicode/utf8"
 )
 
-// scanner reads JSON as leniently as the fastjson of RocketMQ's servers does:
-// names without quotes or in single ones, objects as names, and a comma before
-// a closing bracket are all legal. Texts that need no unescaping are parts of s.
+// scanner reads JSON as leniently as the fastjson of RocketMQ's servers does: names without quotes
+// or in single ones, objects as names, and a comma before a closing bracket are all legal. Strings
+// that need no unescaping alias s.
 type scanner struct {
 	s     string
 	i     int
@@ -17,7 +17,7 @@ type scanner struct {
 	in    error // matched by its errors; nil is ErrBadFrame
 }
 
-// maxDepth bounds how deep values may lie in each other.
+// maxDepth limits the nesting of values.
 const maxDepth = 64
 
 func (c *scanner) fail(what string) error {
@@ -28,7 +28,7 @@ func (c *scanner) fail(what string) error {
 	return fmt.Errorf("%w: JSON: %s at byte %d", in, what, c.i)
 }
 
-// peek skips blanks and returns the next byte; 0 at the end.
+// peek skips white space and returns the next byte; 0 at the end.
 func (c *scanner) peek() byte {
 	for c.i < len(c.s) {
 		switch b := c.s[c.i]; b {
@@ -41,7 +41,7 @@ func (c *scanner) peek() byte {
 	return 0
 }
 
-// accept takes b if it comes next.
+// accept consumes b if it is the next byte.
 func (c *scanner) accept(b byte) bool {
 	if c.peek() != b || c.i >= len(c.s) {
 		return false
@@ -50,8 +50,8 @@ func (c *scanner) accept(b byte) bool {
 	return true
 }
 
-// each calls f at the start of every item between brackets; open has been
-// looked at and comes next. f has to consume the item.
+// each calls f at the start of every item between brackets; open is the next byte. f has to consume
+// the item.
 func (c *scanner) each(open, shut byte, f func() error) error {
 	if !c.accept(open) {
 		return c.fail("expected " + string(rune(open)))
@@ -78,7 +78,7 @@ func (c *scanner) each(open, shut byte, f func() error) error {
 	}
 }
 
-// name reads a name that is a text, and the colon behind it.
+// name reads a string key and the colon after it.
 func (c *scanner) name() (string, error) {
 	var name string
 	var err error
@@ -94,7 +94,7 @@ func (c *scanner) name() (string, error) {
 	return name, err
 }
 
-// bare reads a text without quotes: a number, true, false, null, or a name.
+// bare reads an unquoted token: a number, true, false, null, or a name.
 func (c *scanner) bare() (string, error) {
 	c.peek()
 	start := c.i
@@ -107,7 +107,7 @@ func (c *scanner) bare() (string, error) {
 	return c.s[start:c.i], nil
 }
 
-// quoted reads a text in quotes.
+// quoted reads a quoted string.
 func (c *scanner) quoted() (string, error) {
 	quote := c.peek()
 	c.i++
@@ -126,7 +126,7 @@ func (c *scanner) quoted() (string, error) {
 	return "", c.fail("unterminated string")
 }
 
-// escaped goes on where a text that begins at start has its first backslash.
+// escaped continues the string that begins at start from its first backslash.
 func (c *scanner) escaped(start int, quote byte) (string, error) {
 	var b strings.Builder
 	for c.i < len(c.s) {
@@ -148,7 +148,7 @@ func (c *scanner) escaped(start int, quote byte) (string, error) {
 	return "", c.fail("unterminated string")
 }
 
-// escape reads what begins with a backslash.
+// escape reads an escape sequence.
 func (c *scanner) escape(b *strings.Builder) error {
 	if c.i+1 >= len(c.s) {
 		return c.fail("unterminated string")
@@ -188,7 +188,7 @@ func (c *scanner) escape(b *strings.Builder) error {
 			r = utf8.RuneError
 		}
 		b.WriteRune(r)
-	default: // " \ / and what fastjson takes as it is
+	default: // " \ / and the characters that fastjson takes literally
 		b.WriteByte(ch)
 	}
 	return nil
@@ -206,8 +206,8 @@ func (c *scanner) hex4() (rune, error) {
 	return rune(n), nil
 }
 
-// scalar reads a text, a number, true or false as a text; ok is false for null.
-// A list or an object is returned as it is written.
+// scalar reads a string, number or boolean as a string. ok is false for null. A list or an object
+// is returned verbatim.
 func (c *scanner) scalar() (text string, ok bool, err error) {
 	switch c.peek() {
 	case '"', '\'':
@@ -222,7 +222,7 @@ func (c *scanner) scalar() (text string, ok bool, err error) {
 	return text, text != "null", err
 }
 
-// integer reads a number, which may stand in quotes or have a fraction of 0.
+// integer reads a number, which may be quoted or have a fraction of 0.
 func (c *scanner) integer() (n int64, ok bool, err error) {
 	text, ok, err := c.scalar()
 	if err != nil || !ok || text == "" {
@@ -235,9 +235,10 @@ func (c *scanner) integer() (n int64, ok bool, err error) {
 	return n, true, nil
 }
 
-// parseInteger reads a whole number of 64 bits, exactly. 1E3, -0 and 7.0 are such,
-// as they are to fastjson where a long is meant. Differs: of what is no long
-// fastjson drops the fraction, and the bits beyond 64; here it is no number.
+// parseInteger parses a 64-bit integer exactly. It accepts 1E3, -0 and 7.0, as fastjson does for a
+// long.
+//
+// Differs: fastjson drops a fraction and the bits beyond 64. Here such a value is invalid.
 func parseInteger(text string) (n int64, ok bool) {
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err == nil {
@@ -271,10 +272,10 @@ func parseInteger(text string) (n int64, ok bool) {
 	return n, err == nil
 }
 
-// maxDigits are the digits of the largest numbers of 64 bits.
+// maxDigits is the number of digits of the largest 64-bit integers.
 const maxDigits = 19
 
-// skip passes over a value of any kind.
+// skip skips a value of any kind.
 func (c *scanner) skip() error {
 	switch c.peek() {
 	case '"', '\'':

@@ -11,7 +11,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/truncate"
 )
 
-// kind is what a value of a body is.
+// kind is the type of a JSON value.
 type kind byte
 
 const (
@@ -27,8 +27,8 @@ const (
 // methods of a null Value return zero values or their defaults.
 type Value struct {
 	kind kind
-	text string // of a text, number, true or false
-	// Of a list its items, of an object its names and values, alternating.
+	text string // of a string, number or boolean
+	// A list's items, or an object's alternating names and values.
 	items []Value
 }
 
@@ -36,8 +36,8 @@ type Value struct {
 // gigabytes.
 const maxValues = 1 << 19
 
-// yieldValues is after how many values of a body others may run: whoever sends
-// large ones must not hold a processor for long.
+// yieldValues is the number of values after which the parser yields, so that large bodies cannot
+// monopolize a processor.
 const yieldValues = 1 << 10
 
 // ParseBody parses a JSON body. An empty body is null.
@@ -56,7 +56,7 @@ func ParseBody(b []byte) (Value, error) {
 type bodyReader struct {
 	scanner
 	count int
-	own   bool // texts are copied, so that one that is kept does not keep the whole body
+	own   bool // copy strings, so that a retained one does not pin the whole body
 }
 
 func (r *bodyReader) value() (v Value, err error) {
@@ -103,8 +103,7 @@ func (r *bodyReader) value() (v Value, err error) {
 	return v, err
 }
 
-// add adds items. A list that grows doubles: what it leaves behind is then no
-// more than what it has, however many items there are.
+// add appends items. The capacity doubles, so the garbage never exceeds the list's own size.
 func (v *Value) add(items ...Value) {
 	if len(v.items)+len(items) > cap(v.items) {
 		v.items = slices.Grow(v.items, max(len(items), len(v.items)))
@@ -145,7 +144,7 @@ func (v Value) Int(def int64) int64 {
 	return def
 }
 
-// int32 is Int for 32 bits; what lies beyond is def.
+// int32 is Int for 32 bits. It returns def for a value out of range.
 func (v Value) int32(def int) int {
 	n := v.Int(int64(def))
 	if n != int64(int32(n)) {

@@ -9,12 +9,11 @@ import (
 	"github.com/pocketmq/pocketmq/message"
 )
 
-// writer writes a JSON body without blanks: the Go client cuts some bodies by
-// string operations and keeps blanks. Commas come by themselves.
+// writer writes a JSON body without spaces, because the Go client splits some bodies with string
+// operations and keeps spaces. It inserts commas automatically.
 type writer struct{ b []byte }
 
-// next puts the comma before everything but the first in its brackets, and
-// what follows a name.
+// next writes a comma, except before the first item in brackets and after a name.
 func (w *writer) next() {
 	if n := len(w.b); n > 0 {
 		switch w.b[n-1] {
@@ -32,7 +31,7 @@ func (w *writer) open(bracket byte) {
 
 func (w *writer) close(bracket byte) { w.b = append(w.b, bracket) }
 
-// colon ends a name that is no text.
+// colon ends a name that is not a string.
 func (w *writer) colon() { w.b = append(w.b, ':') }
 
 func (w *writer) name(s string) {
@@ -96,7 +95,7 @@ func (w *writer) list(name string) {
 	w.open('[')
 }
 
-// texts writes a list of texts, [] for none.
+// texts writes a list of strings, [] for none.
 func (w *writer) texts(name string, items []string) {
 	w.list(name)
 	for _, s := range items {

@@ -21,8 +21,8 @@ type requestCode struct {
 	name string
 }
 
-// requestCodes are the requests that each kind of server, and clients, may get in
-// RocketMQ, as far as there is anything to say about them here.
+// requestCodes are the RocketMQ requests to each kind of server, and to clients, that the docs
+// list.
 func requestCodes() (brokers, nameServers, clients []requestCode) {
 	brokers = []requestCode{
 		{10, "SEND_MESSAGE"}, {11, "PULL_MESSAGE"}, {12, "QUERY_MESSAGE"}, {14, "QUERY_CONSUMER_OFFSET"}, {15, "UPDATE_CONSUMER_OFFSET"},
@@ -73,11 +73,11 @@ func codesTable(t *testing.T, to string, known []requestCode, rows []codec) stri
 	var b strings.Builder
 	for i, c := range known {
 		require.False(t, i > 0 && c.code <= known[i-1].code, "%d: sorted, and each once", c.code)
-		answer := "no"
+		reply := "no"
 		if served[c.code] != nil {
-			answer = "yes"
+			reply = "yes"
 		}
-		fmt.Fprintf(&b, "| %d | %s | %s | %s |\n", c.code, c.name, to, answer)
+		fmt.Fprintf(&b, "| %d | %s | %s | %s |\n", c.code, c.name, to, reply)
 		delete(served, c.code)
 	}
 	for code, r := range served {

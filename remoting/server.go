@@ -50,11 +50,11 @@ type listener struct {
 	heldBytes *semaphore.Weighted
 	large     *budget
 	bodies    *bodies
-	turns     chan struct{} // a slot for each connection with more pulls than one whose pull is begun
-	asks      chan struct{} // a slot for each question to a client whose answer is awaited
+	turns     chan struct{} // one slot per connection that has several pulls and is starting one
+	peerCalls chan struct{} // one slot per request to a client that awaits its response
 	workers   *workers
 	making    *semaphore.Weighted
-	answers   backlog
+	responses backlog
 
 	ctx     context.Context // ends with Close
 	cancel  context.CancelFunc
@@ -65,7 +65,7 @@ type listener struct {
 	mu       sync.Mutex // guards what follows
 	closed   bool
 	sessions map[*session]struct{}
-	evicted  int // sessions that were ended for others and are still there
+	evicted  int // evicted sessions that have not ended yet
 }
 
 var _ protocol.Listener = (*listener)(nil)
@@ -84,12 +84,12 @@ func serve(ln net.Listener, addr string, e endpoint, commands table, secure *sec
 		large:     newBudget(lim.large),
 		bodies:    newBodies(lim.decoders, lim.made),
 		turns:     make(chan struct{}, runtime.GOMAXPROCS(0)),
-		asks:      make(chan struct{}, lim.asks),
+		peerCalls: make(chan struct{}, lim.peerCalls),
 		workers:   newWorkers(idleWorkers),
 		making:    semaphore.NewWeighted(lim.making),
 		sessions:  make(map[*session]struct{}),
 	}
-	l.answers.most, l.answers.cut = lim.answers, l.cutSlowest
+	l.responses.most, l.responses.cut = lim.responses, l.cutSlowest
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	lim.files.add(l)
 	l.loop.Go(l.accept)
@@ -128,7 +128,7 @@ func (l *listener) Close() error {
 	return err
 }
 
-// drainLimit bounds how long a session that is drained may take to end.
+// drainLimit is how long draining a session may take.
 const drainLimit = time.Second
 
 // Drain implements protocol.Drainer.
@@ -156,8 +156,8 @@ func (l *listener) accept() {
 		if l.ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
 			return
 		}
-		// Out of file handles, say: later there may be some, or at once, those of
-		// connections that nobody uses.
+		// For example, out of file descriptors. Some may be free later, or at once if idle
+		// connections are evicted.
 		if l.evict() {
 			pause = first
 		}
@@ -183,7 +183,7 @@ func (l *listener) conns() int {
 func (l *listener) open(conn net.Conn) {
 	refused := l.conns() >= l.limits.conns && !l.evict() || !l.limits.files.admit()
 	s := &session{l: l, link: newLink(conn, l.limits.idle)}
-	s.link.backlog, s.link.reads = &l.answers, make(chan struct{}, readsPerConn)
+	s.link.backlog, s.link.reads = &l.responses, make(chan struct{}, readsPerConn)
 	s.at = site{broker: l.broker, frames: &s.link.frames, signatures: l.signatures}
 	s.calls = newCalls(l.ctx, s.link, l.workers, l.limits.connServed, l.limits.ownServed, l.served)
 	s.pulls = newCalls(s.link.reader, s.link, l.workers, l.limits.connHeld, l.limits.ownHeld, l.held)

@@ -9,8 +9,8 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// nameCaller tells the link faults who the client is. node is "" for official clients,
-// which only their heartbeats name.
+// nameCaller identifies the client to the link faults. node is "" for official clients, which are
+// identified only by their heartbeats.
 func (s *session) nameCaller(node string) {
 	switch faults := s.link.faults; {
 	case faults == nil:

@@ -51,7 +51,7 @@ func TestListenersShareTheLimitOfOpenFiles(t *testing.T) {
 		}
 		assert.Equal(t, 4, flooded.conns())
 		for range 4 {
-			require.NoError(t, request(dial(other)), "a silent connection of the other listener makes room")
+			require.NoError(t, request(dial(other)), "an unused connection of the other listener is evicted")
 		}
 		assert.Equal(t, []int{0, 4}, []int{flooded.conns(), other.conns()})
 		assert.Error(t, request(dial(flooded)), "all four are in use")

@@ -31,7 +31,7 @@ const http2Preface = "PRI * HTTP/2"
 
 var errGRPC = errors.New("the client speaks gRPC")
 
-// refuseGRPC makes a TLS server fail with errGRPC if the client asks for HTTP/2 but not for
+// refuseGRPC makes a TLS server fail with errGRPC if the client offers HTTP/2 but not
 // HTTP/1.1, as gRPC clients do.
 func refuseGRPC(cfg *tls.Config) {
 	next := cfg.GetConfigForClient
@@ -54,7 +54,7 @@ func (s *security) handshake(l *link) (from netip.AddrPort, err error) {
 	if err != nil {
 		return from, err
 	}
-	if ahead, _ := l.in.Peek(l.in.Buffered()); bytes.HasPrefix(ahead, []byte(http2Preface)) { // buffered bytes are there
+	if ahead, _ := l.in.Peek(l.in.Buffered()); bytes.HasPrefix(ahead, []byte(http2Preface)) { // peeking at buffered bytes cannot fail
 		return from, errGRPC
 	}
 	if s.proxy && (first[0] == proxyText[0] || first[0] == proxyBinary[0]) {
@@ -71,7 +71,7 @@ func (s *security) handshake(l *link) (from netip.AddrPort, err error) {
 	case !hello && s.mode == TLSEnforcing:
 		return from, errPlain
 	}
-	return from, nil // a hello that is not welcome is no frame either
+	return from, nil // a refused hello then fails as a malformed frame
 }
 
 // startTLS switches l to TLS.
@@ -107,15 +107,14 @@ const (
 	proxyBinary = "\r\n\r\n\x00\r\nQUIT\n"
 )
 
-// maxProxyText is the most bytes of a preamble in text form, its end included.
+// maxProxyText is the maximum size of a text preamble in bytes, including its line ending.
 const maxProxyText = 107
 
-// errProxy is matched by the errors of preambles that cannot be understood.
+// errProxy reports a malformed preamble.
 var errProxy = errors.New("bad PROXY preamble")
 
-// readProxy takes a PROXY preamble off r, if there is one. Of where it comes
-// from it returns the source; an invalid address when the preamble does not
-// tell, as one of a health check, and when there is none.
+// readProxy consumes a PROXY preamble from r, if there is one, and returns its source address. The
+// address is invalid if there is no preamble or it has no source, as in a health check.
 func readProxy(r *bufio.Reader) (from netip.AddrPort, err error) {
 	first, err := r.Peek(1)
 	if err != nil {

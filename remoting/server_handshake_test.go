@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// proxyV2 makes a preamble in binary form.
+// proxyV2 builds a preamble in binary form.
 func proxyV2(command, family byte, rest string) string {
 	return proxyBinary + string([]byte{command, family}) + string(binary.BigEndian.AppendUint16(nil, uint16(len(rest)))) + rest
 }
@@ -66,7 +66,7 @@ func TestPreamblesNameTheirSource(t *testing.T) {
 	}
 }
 
-func TestPreamblesThatAreNoneAreErrors(t *testing.T) {
+func TestMalformedPreamblesAreErrors(t *testing.T) {
 	for _, preamble := range []string{
 		"PRI * HTTP/2.0\r\n", "PROXY\r\n", "PROXY \r\n", "PROXY TCP4\r\n", "PROXY TCP4 10.0.0.7 127.0.0.1 12345\r\n", "PROXY TCP4 10.0.0.7 127.0.0.1 65536 1\r\n",
 		"PROXY TCP4 x 127.0.0.1 1 1\r\n", "PROXY TCP4 ::1 ::1 1 1\r\n", "PROXY TCP6 10.0.0.7 127.0.0.1 1 1\r\n", "PROXY UDP4 10.0.0.7 127.0.0.1 1 1\r\n",
@@ -97,7 +97,7 @@ func FuzzProxy(f *testing.F) {
 	})
 }
 
-func TestAPreambleIsTheClientsAddressWhereItIsWelcome(t *testing.T) {
+func TestPreambleSetsClientAddressWhenEnabled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSecured(t, Options{ProxyProtocol: true})
 		request := commandOf[*protocol.GetMinOffsetRequest]().request(&protocol.GetMinOffsetRequest{Topic: "T"})
@@ -123,7 +123,7 @@ func TestAPreambleIsTheClientsAddressWhereItIsWelcome(t *testing.T) {
 				require.NoError(t, conn.Close())
 			}
 		}
-		// A part of a preamble, and one that is none.
+		// A partial preamble, and a malformed one.
 		start := time.Now()
 		conn := s.raw(t)
 		_, err := conn.Write([]byte("PROXY TCP4 10.0"))
@@ -143,7 +143,7 @@ func TestAPreambleIsTheClientsAddressWhereItIsWelcome(t *testing.T) {
 		conn := s.raw(t)
 		go func() { _, _ = conn.Write([]byte("PROXY TCP4 10.0.0.7 127.0.0.1 12345 10911\r\n")) }()
 		_, err := conn.Read(make([]byte, 1))
-		assert.Equal(t, io.EOF, err, "it is no frame")
+		assert.Equal(t, io.EOF, err, "the preamble is a malformed frame")
 		require.NoError(t, errors.Join(conn.Close(), s.lis.Close()))
 	})
 }

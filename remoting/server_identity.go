@@ -44,7 +44,7 @@ func (s *session) refuseMisdirected(f *Frame) bool {
 	return false
 }
 
-// differs reports whether a caller expects a name, and another one.
+// differs reports whether the caller expects a name and the actual one is different.
 func differs(expected, name string) bool { return expected != "" && expected != name }
 
 func (e *endpoint) identity() string {

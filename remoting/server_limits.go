@@ -22,52 +22,52 @@ import (
 //	served * piece + large                                      bytes of requests,
 //	held * smallFrame + heldBytes                               bytes of pulls,
 //	decoders * mostMade                                         bytes of bodies that are being read,
-//	made + (conns + served) * smallMade                         bytes of what has become of them, as long as handlers have it,
+//	made + (conns + served) * smallMade                         bytes of decoded bodies that handlers hold,
 //	conns * registeredOwn + registeredShared                    bytes of groups that clients have registered, see internal/broker/groups,
 //	brokerHeld                                                  bytes of locks and of messages for members,
-//	asks * 2 * maxBodyText                                      bytes of what clients have answered,
-//	answers + 2 * making                                        bytes of answers, those that are being made twice,
+//	peerCalls * 2 * maxBodyText                                 bytes of responses from clients,
+//	responses + 2 * making                                      bytes of responses, counted twice while being built,
 //
 // with 3 * conns + (conns + served) + (conns * ownHeld + held) goroutines, and
-// idleWorkers that wait for the next request. A connection of
-// which no whole frame has come holds about 10 KiB, one with TLS 50 KiB more.
+// idleWorkers that wait for the next request. A connection without a complete
+// frame holds about 10 KiB, and 50 KiB more with TLS.
 type limits struct {
 	idle       time.Duration
-	conns      int         // connections; for one more another is closed, see evict, or the new one
+	conns      int         // connections; at the limit, an old one (see evict) or the new one is closed
 	files      *fileBudget // connections of all listeners; nil = no limit
-	connServed int         // requests of a connection that are served or whose answers wait to be written; then it is not read, nor is its end noticed
+	connServed int         // a connection's requests being served or with unwritten responses; at the limit, reading stops and a close goes unnoticed
 	ownServed  int         // requests of a connection that need no slot among served
-	served     int         // requests of all connections that are served, beyond their own; then nobody's are
+	served     int         // requests being served on all connections, beyond their own; at the limit, further ones wait
 	connHeld   int         // pulls of a connection; one more is refused as busy
 	ownHeld    int         // pulls of a connection that need no slot among held
 	held       int         // pulls of all connections, beyond their own; one more is refused as busy
 	heldBytes  int64       // bytes of pulls that are larger than smallFrame; one more is refused as busy
 	large      int64       // bytes of requests that are larger than a piece
 	decoders   int         // bodies larger than smallFrame, or compressed ones, that are being read at a time
-	made       int64       // bytes of what has become of bodies that were read, beyond smallMade each; one more waits
-	asks       int         // questions to clients whose answers are awaited; one more waits
-	making     int64       // bytes of answers that are being made; one more waits
-	answers    int64       // bytes of answers that wait to be written, beyond freeBacklog of each connection; then the slowest reader is cut off
+	made       int64       // bytes of decoded bodies, beyond smallMade each; further ones wait
+	peerCalls  int         // requests to clients that await a response; further ones wait
+	making     int64       // bytes of responses being built; further ones wait
+	responses  int64       // bytes of unwritten responses, beyond each connection's freeBacklog; at the limit, the slowest reader is disconnected
 }
 
 func defaultLimits() limits {
 	return limits{
 		idle: idleLimit, conns: 10_000, connServed: 256, ownServed: 1, served: 4096, connHeld: 8192, ownHeld: 16, held: 32_768,
-		heldBytes: 64 << 20, large: 256 << 20, decoders: 1, made: 256 << 20, asks: 32, making: 128 << 20, answers: 256 << 20,
+		heldBytes: 64 << 20, large: 256 << 20, decoders: 1, made: 256 << 20, peerCalls: 32, making: 128 << 20, responses: 256 << 20,
 	}
 }
 
-// What clients may register: internal/broker/groups bounds it.
+// Limits on client registrations, enforced by internal/broker/groups.
 const (
 	registeredOwn    = 32 << 10  // for each connection
-	registeredShared = 256 << 20 // beyond
+	registeredShared = 256 << 20 // shared by all connections, beyond their own
 )
 
-// brokerHeld is what a broker bounds by itself: locks of queues (internal/broker/queuelock), and
-// messages of 4 MiB that wait to be consumed directly.
+// brokerHeld is the memory that a broker limits itself: queue locks (internal/broker/queuelock),
+// and 4 MiB messages that wait to be consumed directly.
 const brokerHeld = (256 + 64) << 20
 
-// goroutineBytes is about what a goroutine of a connection or a request takes.
+// goroutineBytes is the approximate memory of a connection's or request's goroutine.
 const goroutineBytes = 8 << 10
 
 // smallFrame is the largest request whose memory is not accounted individually.
@@ -82,7 +82,7 @@ const (
 	paceRate  = 64 << 10
 )
 
-// errSlow is a large request that came too slowly while others waited.
+// errSlow reports a large request that arrived too slowly while others waited.
 var errSlow = errors.New("a large request arrived too slowly")
 
 // budget limits the bytes of large requests that a server holds. Waiters are served in
@@ -92,7 +92,7 @@ var errSlow = errors.New("a large request arrived too slowly")
 // A request reserves its full size at once, because partial reservations could deadlock.
 // Larger size classes get only part of the budget, so they cannot block smaller ones.
 type budget struct {
-	shares []*share // a request needs each that is for its size, in this order
+	shares []*share // a request acquires each that applies to its size, in this order
 }
 
 // share is the combined limit of all requests above a size.
@@ -109,7 +109,7 @@ func newBudget(most int64) *budget {
 	return &budget{shares: []*share{of(5<<20, most/2), of(1<<20, most/4*3), of(0, most)}}
 }
 
-// part is what a request of a size takes of the share.
+// part returns how much of the share a request of the given size takes.
 func (s *share) part(size int64) int64 { return min(size, s.most) }
 
 // take acquires size bytes, capped at each share's limit. It waits until ctx ends or
@@ -147,10 +147,10 @@ func (s *share) acquire(ctx context.Context, size int64, until time.Time) error 
 type lease struct {
 	size   int64
 	shares []*share
-	due    time.Time // from then on it is too slow, unless more has arrived
+	due    time.Time // the request is too slow after this time, unless more has arrived
 }
 
-// release gives the bytes back.
+// release returns the bytes to the budget.
 func (l *lease) release() {
 	if l == nil {
 		return
@@ -170,7 +170,7 @@ func (l *lease) arrived(n int) error {
 	earned := time.Duration(n) * min(paceWhole/time.Duration(l.size), time.Second/paceRate)
 	ahead := min(l.due.Sub(now)+earned, paceGrace)
 	if !slices.ContainsFunc(l.shares, func(s *share) bool { return s.waiting.Load() > 0 }) {
-		ahead = max(ahead, paceGrace/2) // to be late has harmed nobody
+		ahead = max(ahead, paceGrace/2) // the delay has blocked no other request
 	}
 	if l.due = now.Add(ahead); ahead <= 0 {
 		return errSlow
@@ -188,8 +188,8 @@ const freeBacklog = 64 << 10
 type backlog struct {
 	most  int64
 	bytes atomic.Int64
-	busy  atomic.Bool // somebody is cutting off
-	cut   func() bool // cuts one off; false: there is none
+	busy  atomic.Bool // a goroutine is closing connections
+	cut   func() bool // closes one connection; false if there is none
 }
 
 // add reports whether adding bytes leaves the backlog over its limit.
@@ -206,13 +206,12 @@ func (b *backlog) relieve() {
 }
 
 const (
-	// mostMade bounds what a body becomes when it is read: it has no more than
-	// maxValues values.
+	// mostMade is the maximum decoded size of a body, which has at most maxValues values.
 	mostMade = 128 << 20
-	// smallMade is up to what it is not counted.
+	// smallMade is the largest decoded size that is not counted.
 	smallMade = 16 << 10
-	// madeValue is the most that becomes of a value that takes two bytes in a body, a
-	// subscription without members say, in a list that has grown.
+	// madeValue is the maximum decoded size of a two-byte value, such as an empty subscription, in
+	// a list that has grown.
 	madeValue = 192
 )
 
@@ -275,8 +274,7 @@ type reservation struct {
 	bytes  int64               // 0: nothing
 }
 
-// Reserve implements protocol.Answers. Nothing is read for a client whose answers
-// wait to be written.
+// Reserve implements protocol.Answers. Nothing is read for a client that has unwritten responses.
 func (r *reservation) Reserve(ctx context.Context, bytes int) error {
 	select {
 	case r.link.reads <- struct{}{}:

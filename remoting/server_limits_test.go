@@ -20,8 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// What has become of a body is many times its size, and is held for as long as its
-// handler waits.
+// A decoded body is many times its encoded size, and is held while its handler waits.
 func TestBodiesThatWaitInHandlersAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const most = 8 << 20
@@ -56,7 +55,7 @@ func TestBodiesThatWaitInHandlersAreBounded(t *testing.T) {
 		assert.NotZero(t, running.Load())
 		assert.Less(t, live()-before, int64(most+clients*each*3*len(large.Body)))
 
-		small := raw() // it needs no room of others
+		small := raw() // it needs no shared budget
 		n := running.Load()
 		write(t, small, &Frame{Code: int32(protocol.CodeHeartbeat), Body: []byte(`{"clientID":"x","consumerDataSet":[{"groupName":"g"}]}`)})
 		synctest.Wait()
@@ -74,13 +73,13 @@ func TestBodiesThatWaitInHandlersAreBounded(t *testing.T) {
 		require.NoError(t, err)
 		synctest.Wait()
 		assert.EqualValues(t, clients*each+1, served.Load())
-		require.True(t, lis.bodies.made.TryAcquire(most), "all is given back")
+		require.True(t, lis.bodies.made.TryAcquire(most), "the whole budget is released")
 		lis.bodies.made.Release(most)
 		require.NoError(t, errors.Join(small.Close(), lis.Close()))
 	})
 }
 
-func TestWhatABodyBecomesIsNoMoreThanIsCounted(t *testing.T) {
+func TestDecodedBodyDoesNotExceedItsEstimate(t *testing.T) {
 	for name, body := range map[string]string{
 		"topics":  `{"consumerDataSet":[{"subscriptionDataSet":[` + strings.Repeat(`{},`, 20_000) + `]}]}`,
 		"groups":  `{"consumerDataSet":[` + strings.Repeat(`{},`, 20_000) + `]}`,
@@ -103,12 +102,12 @@ func TestWhatABodyBecomesIsNoMoreThanIsCounted(t *testing.T) {
 	assert.EqualValues(t, mostMade, madeOf(bodyTable, []byte(strings.Repeat("[", 1<<20))))
 }
 
-func TestTheBoundsOfGroupsAreCounted(t *testing.T) {
+func TestGroupLimitsAreCounted(t *testing.T) {
 	assert.EqualValues(t, groups.OwnBytes, registeredOwn)
 	assert.EqualValues(t, groups.SharedBytes, registeredShared)
 }
 
-func TestEveryConnectionHasPlacesOfItsOwn(t *testing.T) {
+func TestEveryConnectionHasItsOwnSlots(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var running atomic.Int64
 		lis, raw := limited(t, blocking(&running), func(l *limits) { l.ownServed, l.served, l.ownHeld, l.held = 1, 3, 2, 4 })
@@ -127,7 +126,7 @@ func TestEveryConnectionHasPlacesOfItsOwn(t *testing.T) {
 		synctest.Wait()
 		require.EqualValues(t, 4+6, running.Load())
 
-		// Whoever comes now has its own, again and again.
+		// A new connection still has its own slots, and can reuse them.
 		late := raw()
 		for i := range 10 {
 			write(t, late, commandOf[*protocol.GetMinOffsetRequest]().request(&protocol.GetMinOffsetRequest{Topic: "T", QueueID: i}))
@@ -148,7 +147,7 @@ func TestEveryConnectionHasPlacesOfItsOwn(t *testing.T) {
 	})
 }
 
-func TestAPlaceThatIsGivenBackServesWhoWaits(t *testing.T) {
+func TestReleasedSlotGoesToWaitingRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
 		var running atomic.Int64
@@ -182,24 +181,24 @@ func TestAPlaceThatIsGivenBackServesWhoWaits(t *testing.T) {
 	})
 }
 
-func TestTheSlowestReaderGoesWhenTooMuchWaits(t *testing.T) {
+func TestSlowestReaderIsClosedWhenBacklogIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		record := make([]byte, 100<<10)
 		record[1], record[2] = 0x01, 0x90
 		lis, raw := limited(t, &fakeBroker{pull: func(context.Context, *protocol.PullMessageRequest) (*protocol.PullMessageResponse, error) {
 			return &protocol.PullMessageResponse{Records: [][]byte{record}}, nil
-		}}, func(l *limits) { l.answers = 1 << 20 })
+		}}, func(l *limits) { l.responses = 1 << 20 })
 		pull := pullMessage().request(&protocol.PullMessageRequest{Group: "G", Topic: "T"})
 		var conns []net.Conn
-		for range 4 { // each less than it all, together more
+		for range 4 { // each is below the limit, but together they exceed it
 			conn := raw()
 			conns = append(conns, conn)
 			write(t, conn, manyOf(pull, 4)...)
 			synctest.Wait()
 			time.Sleep(time.Second)
 		}
-		assert.LessOrEqual(t, lis.answers.bytes.Load(), int64(1<<20))
-		assert.Len(t, lis.openSessions(), 3, "the first has let its answers wait longest")
+		assert.LessOrEqual(t, lis.responses.bytes.Load(), int64(1<<20))
+		assert.Len(t, lis.openSessions(), 3, "the first connection's responses have waited longest")
 		go func() { _, _ = conns[0].Write(make([]byte, 1)) }()
 		_, err := conns[0].Read(make([]byte, 10<<20))
 		assert.Error(t, err)
@@ -212,12 +211,12 @@ func TestTheSlowestReaderGoesWhenTooMuchWaits(t *testing.T) {
 			require.NoError(t, conn.Close())
 		}
 		synctest.Wait()
-		assert.Zero(t, lis.answers.bytes.Load(), "what was cut off is not counted, and what was written neither")
+		assert.Zero(t, lis.responses.bytes.Load(), "neither closed connections nor written bytes are counted")
 		require.NoError(t, lis.Close())
 	})
 }
 
-func TestWhatConnectionsHoldWhenTheyAreQuietIsLittle(t *testing.T) {
+func TestIdleConnectionsHoldLittleMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		record := make([]byte, 1<<20)
 		record[1] = 0x10
@@ -232,7 +231,7 @@ func TestWhatConnectionsHoldWhenTheyAreQuietIsLittle(t *testing.T) {
 		}
 		synctest.Wait()
 		s := lis.openSessions()[0].link
-		assert.LessOrEqual(t, cap(s.out), 64<<10, "buffers of large answers are not kept")
+		assert.LessOrEqual(t, cap(s.out), 64<<10, "buffers of large responses are not kept")
 		require.NoError(t, errors.Join(conn.Close(), lis.Close()))
 	})
 }
@@ -266,7 +265,7 @@ func TestOnewayRequestsThatWaitAreBoundedByTheirBytes(t *testing.T) {
 	})
 }
 
-func TestThoseWhoClaimMuchAndFallSilentKeepNobodyOut(t *testing.T) {
+func TestStalledLargeRequestsDoNotBlockOthers(t *testing.T) {
 	for size, waits := range map[int]time.Duration{100 << 10: 0, 4 << 20: 0, 15 << 20: 3 * paceGrace} {
 		synctest.Test(t, func(t *testing.T) {
 			lis, raw := limited(t, &fakeBroker{}, func(*limits) {})
@@ -286,19 +285,19 @@ func TestThoseWhoClaimMuchAndFallSilentKeepNobodyOut(t *testing.T) {
 	}
 }
 
-func TestAClientThatDoesNotAnswerLeavesQuestionsForOthers(t *testing.T) {
+func TestUnresponsiveClientLeavesPeerCallSlotsForOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &fakeBroker{}
 		lis, raw := limited(t, b, func(*limits) {})
 		write(t, raw(), commandOf[*protocol.GetMaxOffsetRequest]().request(&protocol.GetMaxOffsetRequest{Topic: "T"}))
 		synctest.Wait()
-		for range 2 * cap(lis.asks) {
+		for range 2 * cap(lis.peerCalls) {
 			go func() {
 				_, _ = b.session.Peer.GetConsumerRunningInfo(t.Context(), &protocol.GetConsumerRunningInfoRequest{})
 			}()
 		}
 		synctest.Wait()
-		assert.LessOrEqual(t, len(lis.asks), cap(lis.asks)/8)
+		assert.LessOrEqual(t, len(lis.peerCalls), cap(lis.peerCalls)/8)
 		require.NoError(t, lis.Close())
 	})
 }
@@ -310,7 +309,7 @@ func TestARegisteredTopicDoesNotKeepItsAttributes(t *testing.T) {
 	assert.NotSame(t, unsafe.StringData(text), unsafe.StringData(topic.Name))
 }
 
-func TestALargeRequestThatComesSlowlyGivesWay(t *testing.T) {
+func TestSlowLargeRequestYieldsToWaiters(t *testing.T) {
 	large := sendMessage().request(&protocol.SendMessageRequest{ProducerGroup: "P", Topic: "T", Body: make([]byte, 1<<20)})
 	wire, err := large.Append(nil)
 	require.NoError(t, err)
@@ -332,7 +331,7 @@ func TestALargeRequestThatComesSlowlyGivesWay(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		return lis, raw, slow, gone
 	}
-	synctest.Test(t, func(t *testing.T) { // as long as nobody waits it may
+	synctest.Test(t, func(t *testing.T) { // it may be slow while no other request waits
 		lis, _, slow, gone := serve(t)
 		assert.NoError(t, <-gone)
 		require.NoError(t, errors.Join(slow.Close(), lis.Close()))
@@ -347,9 +346,9 @@ func TestALargeRequestThatComesSlowlyGivesWay(t *testing.T) {
 		assert.LessOrEqual(t, time.Since(start), paceGrace)
 		assert.Error(t, <-gone)
 		require.NoError(t, errors.Join(conn.Close(), slow.Close(), lis.Close()))
-		require.True(t, isWhole(lis.large), "all is given back")
+		require.True(t, isWhole(lis.large), "the whole budget is released")
 	})
-	synctest.Test(t, func(t *testing.T) { // a claim alone holds nothing
+	synctest.Test(t, func(t *testing.T) { // a declared length alone holds nothing
 		lis, raw := limited(t, &fakeBroker{}, func(l *limits) { l.large = 1 << 20 })
 		var conns []net.Conn
 		for range 100 {
@@ -367,7 +366,7 @@ func TestALargeRequestThatComesSlowlyGivesWay(t *testing.T) {
 	})
 }
 
-func TestOneConnectionTooManyEndsOneThatSaysNothing(t *testing.T) {
+func TestConnectionLimitEvictsUnusedConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lis, raw := limited(t, &fakeBroker{}, func(l *limits) { l.conns = 3 })
 		request := commandOf[*protocol.GetMinOffsetRequest]().request(&protocol.GetMinOffsetRequest{Topic: "T"})
@@ -390,12 +389,12 @@ func TestOneConnectionTooManyEndsOneThatSaysNothing(t *testing.T) {
 
 		late := raw()
 		require.NoError(t, alive(late), "one more")
-		assert.Error(t, alive(silent), "the oldest of those that have said nothing")
+		assert.Error(t, alive(silent), "the oldest connection that has sent nothing")
 		later := raw()
 		require.NoError(t, alive(later))
 		assert.Error(t, alive(half))
 		require.NoError(t, alive(talker))
-		assert.Error(t, alive(raw()), "all others have said something, and not long ago")
+		assert.Error(t, alive(raw()), "all others have sent a frame recently")
 		for _, conn := range []net.Conn{talker, late, later} {
 			require.NoError(t, alive(conn))
 			require.NoError(t, conn.Close())
@@ -407,7 +406,7 @@ func TestOneConnectionTooManyEndsOneThatSaysNothing(t *testing.T) {
 	})
 }
 
-func TestOneConnectionTooManyEndsTheOneThatWasIdleLongest(t *testing.T) {
+func TestConnectionLimitEvictsLongestIdleConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
 		var commits atomic.Int64
@@ -436,7 +435,7 @@ func TestOneConnectionTooManyEndsTheOneThatWasIdleLongest(t *testing.T) {
 			require.NoError(t, alive(conn))
 			return conn
 		}
-		// What is not idle, though nothing has come for long.
+		// Connections that are not idle, although nothing has arrived for long.
 		registered := open()
 		write(t, registered, commandOf[*protocol.HeartbeatRequest]().request(&protocol.HeartbeatRequest{ClientID: "c"}))
 		_, err := Read(registered)
@@ -473,7 +472,7 @@ func TestOneConnectionTooManyEndsTheOneThatWasIdleLongest(t *testing.T) {
 		assert.Error(t, alive(first))
 		fourth := raw()
 		require.NoError(t, alive(fourth))
-		assert.Error(t, alive(silent), "whoever has said nothing goes first")
+		assert.Error(t, alive(silent), "a connection that has sent nothing is evicted first")
 
 		close(release)
 		for _, conn := range []net.Conn{registered, committing, third, fourth} {
@@ -496,10 +495,10 @@ func TestOneConnectionTooManyEndsTheOneThatWasIdleLongest(t *testing.T) {
 	})
 }
 
-func TestOnlySoManyLargeBodiesAreReadAtATime(t *testing.T) {
+func TestConcurrentDecodingOfLargeBodiesIsLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lis, raw := limited(t, &fakeBroker{}, func(l *limits) { l.decoders = 1 })
-		lis.bodies.reading <- struct{}{} // somebody is at it
+		lis.bodies.reading <- struct{}{} // another body is being decoded
 		beat := func(clientID string) *Frame {
 			return commandOf[*protocol.HeartbeatRequest]().request(&protocol.HeartbeatRequest{ClientID: clientID})
 		}
@@ -509,15 +508,15 @@ func TestOnlySoManyLargeBodiesAreReadAtATime(t *testing.T) {
 		_, err := Read(small)
 		require.NoError(t, err, "small ones do not wait")
 		synctest.Wait()
-		answered := make(chan error, 1)
+		responded := make(chan error, 1)
 		go func() {
 			_, err := Read(large)
-			answered <- err
+			responded <- err
 		}()
 		synctest.Wait()
-		require.Empty(t, answered)
+		require.Empty(t, responded)
 		<-lis.bodies.reading
-		require.NoError(t, <-answered)
+		require.NoError(t, <-responded)
 
 		write(t, large, beat(strings.Repeat("x", maxBodyText)))
 		f, err := Read(large)
@@ -543,13 +542,13 @@ func TestLargePullsHoldLittleTogether(t *testing.T) {
 		assert.EqualValues(t, 2, running.Load())
 		write(t, conn, manyOf(pullMessage().request(&protocol.PullMessageRequest{Group: "G", Topic: "T"}), 100)...)
 		synctest.Wait()
-		assert.EqualValues(t, 102, running.Load(), "small ones are counted, not weighed")
+		assert.EqualValues(t, 102, running.Load(), "small pulls are limited by count, not by size")
 		require.NoError(t, errors.Join(conn.Close(), lis.Close()))
-		assert.True(t, lis.heldBytes.TryAcquire(50<<10), "all is given back")
+		assert.True(t, lis.heldBytes.TryAcquire(50<<10), "the whole budget is released")
 	})
 }
 
-func TestHeadersHaveBounds(t *testing.T) {
+func TestHeaderLimits(t *testing.T) {
 	_, err := Parse(append([]byte{0, 0x10, 0, 1}, make([]byte, 2<<20)...))
 	assert.ErrorIs(t, err, ErrBadFrame)
 	many := &Frame{Serialize: Binary}
@@ -563,7 +562,7 @@ func TestHeadersHaveBounds(t *testing.T) {
 	assert.ErrorContains(t, err, fmt.Sprint(maxFields))
 }
 
-func TestWhatIsKeptOfALargeFrameDoesNotKeepTheFrame(t *testing.T) {
+func TestRetainedStringsDoNotPinLargeFrame(t *testing.T) {
 	for _, form := range []Serialize{JSON, Binary} {
 		f := &Frame{Serialize: form, Ext: Fields{{"topic", "kept"}, {"x", strings.Repeat("x", 900<<10)}}}
 		b, err := f.Append(nil)
@@ -628,7 +627,7 @@ func TestOnewayRequestsThatWaitAreCounted(t *testing.T) {
 	})
 }
 
-func TestAClientAnswersSoManyQuestionsAtATime(t *testing.T) {
+func TestClientLimitsConcurrentServerRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var running atomic.Int64
 		p := newPair(t, &fakeBroker{}, fakePeer{info: func(ctx context.Context) (*protocol.GetConsumerRunningInfoResponse, error) {
@@ -636,18 +635,18 @@ func TestAClientAnswersSoManyQuestionsAtATime(t *testing.T) {
 			<-ctx.Done()
 			return nil, ctx.Err()
 		}})
-		require.NoError(t, ask(t, p.conn))
+		require.NoError(t, call(t, p.conn))
 		peer := protocol.FromPeer(p.broker.session.Peer).(*peer)
-		peer.ownAsks = make(chan struct{}, 2*maxPeerCalls) // a server that asks more than ours
-		answers := make(chan error, 2*maxPeerCalls)
+		peer.ownCalls = make(chan struct{}, 2*maxPeerCalls) // a server that sends more requests than ours
+		responses := make(chan error, 2*maxPeerCalls)
 		for range maxPeerCalls + 3 {
 			go func() {
 				_, err := protocol.AsPeer(peer).GetConsumerRunningInfo(t.Context(), &protocol.GetConsumerRunningInfoRequest{Group: "G", ClientID: "id"})
-				answers <- err
+				responses <- err
 			}()
 		}
 		for range 3 {
-			assert.ErrorIs(t, <-answers, protocol.ErrBrokerBusy)
+			assert.ErrorIs(t, <-responses, protocol.ErrBrokerBusy)
 		}
 		synctest.Wait()
 		assert.EqualValues(t, maxPeerCalls, running.Load())
@@ -655,7 +654,7 @@ func TestAClientAnswersSoManyQuestionsAtATime(t *testing.T) {
 	})
 }
 
-func TestBodiesHaveBounds(t *testing.T) {
+func TestBodyLimits(t *testing.T) {
 	_, err := ParseBody([]byte("[" + strings.Repeat("1,", maxValues) + "]"))
 	assert.ErrorIs(t, err, errBadBody)
 	assert.ErrorContains(t, err, "too many values")
@@ -667,7 +666,7 @@ func TestBodiesHaveBounds(t *testing.T) {
 	assert.NoError(t, err)
 }
 
-func TestNoPullIsBegunForAClientThatDoesNotRead(t *testing.T) {
+func TestNoPullStartsForClientThatDoesNotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const many = 100
 		record := make([]byte, 100<<10)
@@ -689,13 +688,13 @@ func TestNoPullIsBegunForAClientThatDoesNotRead(t *testing.T) {
 			}
 		}()
 		time.Sleep(time.Second)
-		assert.LessOrEqual(t, begun.Load(), int64(2*(maxPending/len(record)+2)), "what is written, and what waits")
+		assert.LessOrEqual(t, begun.Load(), int64(2*(maxPending/len(record)+2)), "responses being written and queued")
 		for range many {
 			f, err := Read(conn)
 			require.NoError(t, err)
 			require.Len(t, f.Body, len(record))
 		}
-		assert.EqualValues(t, many, begun.Load(), "one that reads late gets all")
+		assert.EqualValues(t, many, begun.Load(), "a late reader gets all responses")
 
 		write(t, conn, manyOf(pullMessage().request(&protocol.PullMessageRequest{Group: "G", Topic: "T"}), many)...)
 		synctest.Wait()
@@ -706,7 +705,7 @@ func TestNoPullIsBegunForAClientThatDoesNotRead(t *testing.T) {
 	})
 }
 
-// isWhole tells whether nobody holds anything of a budget.
+// isWhole reports whether a budget is entirely free.
 func isWhole(b *budget) bool {
 	for _, s := range b.shares {
 		if !s.bytes.TryAcquire(s.most) {
@@ -717,7 +716,7 @@ func isWhole(b *budget) bool {
 	return true
 }
 
-func TestASlowRequestThatIsInNobodysWayGoesOn(t *testing.T) {
+func TestSlowRequestContinuesWhileItBlocksNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBudget(256 << 20)
 		for range 9 { // the last one waits for the others

@@ -14,16 +14,16 @@ type peer struct {
 	link     *link
 	commands table
 	remote   string
-	ours     bool // it knows fields of our own; set before the session begins
+	ours     bool // the client supports PocketMQ's extensions; set before the session begins
 	closing  *atomic.Bool
 	language atomic.Int32 // of the client's last request
 
-	ownAsks       chan struct{} // a slot for each question to this client
-	asks, reading chan struct{} // the listener's
+	ownCalls           chan struct{} // one slot per request to this client
+	peerCalls, reading chan struct{} // the listener's
 }
 
-// asksPerConn is how many of limits.asks one client can keep by not answering.
-const asksPerConn = 2
+// peerCallsPerConn is how many of limits.peerCalls one unresponsive client can hold.
+const peerCallsPerConn = 2
 
 // Handle sends a request to the client. A one-way request never blocks: it
 // fails if it cannot be queued at once.
@@ -33,7 +33,7 @@ func (p *peer) Handle(ctx context.Context, q protocol.Request) (any, error) {
 		return nil, err
 	}
 	if !q.Info().Oneway {
-		return p.ask(ctx, cmd, q)
+		return p.call(ctx, cmd, q)
 	}
 	if p.closing.Load() {
 		return nil, errLinkEnded
@@ -41,10 +41,10 @@ func (p *peer) Handle(ctx context.Context, q protocol.Request) (any, error) {
 	return nil, p.link.trySend(cmd.encode(new(Frame), q, Language(p.language.Load())))
 }
 
-// ask sends a request and waits for the client's response. A disconnected client
-// gives an *Error, as in RocketMQ.
-func (p *peer) ask(ctx context.Context, cmd codec, q protocol.Request) (any, error) {
-	for _, slots := range []chan struct{}{p.ownAsks, p.asks} {
+// call sends a request and waits for the client's response. A disconnected client gives an *Error,
+// as in RocketMQ.
+func (p *peer) call(ctx context.Context, cmd codec, q protocol.Request) (any, error) {
+	for _, slots := range []chan struct{}{p.ownCalls, p.peerCalls} {
 		select {
 		case slots <- struct{}{}:
 			defer func() { <-slots }()
@@ -56,10 +56,10 @@ func (p *peer) ask(ctx context.Context, cmd codec, q protocol.Request) (any, err
 	if at, ok := ctx.Deadline(); ok && p.ours {
 		f.putLeft(time.Until(at))
 	}
-	answer, err := p.link.ask(ctx, f)
+	reply, err := p.link.call(ctx, f)
 	if err == nil {
 		var got *Frame
-		if got, err = await(ctx, p.link, answer); err == nil {
+		if got, err = await(ctx, p.link, reply); err == nil {
 			if len(got.Body) > smallFrame {
 				p.reading <- struct{}{} // holders never block, so the wait is short
 				defer func() { <-p.reading }()
@@ -73,7 +73,7 @@ func (p *peer) ask(ctx context.Context, cmd codec, q protocol.Request) (any, err
 		}
 		p.link.forget(f.Opaque)
 		if p.ours && err != errLinkEnded && !errors.Is(err, context.DeadlineExceeded) {
-			p.link.sayCancelled(f.Opaque)
+			p.link.sendCancel(f.Opaque)
 		}
 	}
 	if err == errLinkEnded {

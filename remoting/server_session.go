@@ -29,18 +29,18 @@ func remoteOf(conn net.Conn) netip.AddrPort {
 type session struct {
 	l           *listener
 	link        *link
-	remote      netip.AddrPort // where it comes from; set by begin
+	remote      netip.AddrPort // the client's address; set by begin
 	peer        *peer          // set by begin
 	srv         protocol.Conn
 	connected   bool        // there is an srv; owned by the reader goroutine
 	misdirected bool        // the first request named another broker; owned by the reader goroutine
 	evicted     bool        // guarded by l.mu
-	bound       atomic.Bool // a pinsConn command has come
+	bound       atomic.Bool // a pinsConn command has arrived
 	at          site
 	serial      *serialQueue
 	calls       *calls
 	pulls       *calls
-	serving     serving      // of calls and pulls, of a client that is ours
+	serving     serving      // cancellable calls and pulls of a PocketMQ client
 	inline      inlinePolicy // owned by the reader goroutine
 }
 
@@ -48,7 +48,8 @@ type session struct {
 func (s *session) begin() error {
 	from, err := s.l.secure.handshake(s.link)
 	if errors.Is(err, errGRPC) && s.l.log != nil && !s.l.sawGRPC.Swap(true) {
-		s.l.log.Warn("a gRPC client has dialled a remoting port: give it the address of pocketmq serve -grpc or of grpcproxy.Start; further ones are not logged",
+		s.l.log.Warn("a gRPC client has dialled a remoting port: "+
+			"give it the address of pocketmq serve -grpc or of grpcproxy.Start; further ones are not logged",
 			"client", remoteOf(s.link.conn), "addr", s.l.addr)
 	}
 	if err != nil {
@@ -58,7 +59,15 @@ func (s *session) begin() error {
 		from = remoteOf(s.link.conn)
 	}
 	s.remote = from
-	s.peer = &peer{link: s.link, commands: s.l.commands, remote: from.String(), closing: &s.l.closing, ownAsks: make(chan struct{}, asksPerConn), asks: s.l.asks, reading: s.l.bodies.reading}
+	s.peer = &peer{
+		link:      s.link,
+		commands:  s.l.commands,
+		remote:    from.String(),
+		closing:   &s.l.closing,
+		ownCalls:  make(chan struct{}, peerCallsPerConn),
+		peerCalls: s.l.peerCalls,
+		reading:   s.l.bodies.reading,
+	}
 	return nil
 }
 
@@ -74,7 +83,7 @@ func (s *session) connect(first *Frame) {
 	s.srv = s.l.connect(protocol.Session{Node: node, Remote: s.remote, Peer: protocol.AsPeer(s.peer)})
 	s.nameCaller(node)
 	if s.peer.ours {
-		_ = s.link.trySend(ownCommand(codeOurs)) // nothing waits to be written before it
+		_ = s.link.trySend(ownCommand(codeOurs)) // the write queue is still empty
 	}
 }
 
@@ -86,7 +95,7 @@ func (s *session) charge(size int) (*lease, error) {
 // request serves or schedules a request. It reports false if another goroutine has
 // taken over reading.
 func (s *session) request(f *Frame, taken *lease) bool {
-	if s.link.leaving.Load() || s.refuseMisdirected(f) { // while leaving, nobody could be told
+	if s.link.leaving.Load() || s.refuseMisdirected(f) { // a closing link cannot send a response
 		taken.release()
 		return true
 	}
@@ -142,13 +151,13 @@ func (s *session) request(f *Frame, taken *lease) bool {
 		}
 		if !s.serial.add(s.l.ctx, f.size(), func() {
 			defer taken.release()
-			answer := cmd.serve(ctx, s.srv, s.at, f) // whatever has become of ctx
+			reply := cmd.serve(ctx, s.srv, s.at, f) // even if ctx has ended
 			if own != nil {
 				s.serving.end(own)
 			}
 			s.link.frames.put(f)
-			if answer != nil {
-				s.calls.answer(answer, false, nil)
+			if reply != nil {
+				s.calls.respond(reply, false, nil)
 			}
 		}) {
 			taken.release()
@@ -160,7 +169,7 @@ func (s *session) request(f *Frame, taken *lease) bool {
 	if !cmd.has(lasting) {
 		ctx, made = s.reserving()
 	}
-	serve := s.serve(ctx, cmd, f) // how long its caller waits counts from now
+	serve := s.serve(ctx, cmd, f) // the caller's timeout counts from now
 	p := s.calls.take()
 	if p == slotNone {
 		taken.release()
@@ -199,23 +208,23 @@ func (s *session) serve(ctx context.Context, cmd codec, f *Frame) func(context.C
 	until := f.until()
 	if !s.peer.ours {
 		return func(context.Context) *Frame {
-			answer := serveUntil(ctx, until, cmd, s.srv, s.at, f)
+			reply := serveUntil(ctx, until, cmd, s.srv, s.at, f)
 			s.link.frames.put(f)
-			return answer
+			return reply
 		}
 	}
 	own := s.serving.begin(ctx, f.Opaque, until)
 	return func(context.Context) *Frame {
-		answer := serveAlive(&own.Context, cmd, s.srv, s.at, f)
+		reply := serveAlive(&own.Context, cmd, s.srv, s.at, f)
 		s.serving.end(own)
 		s.link.frames.put(f)
-		return answer
+		return reply
 	}
 }
 
 // hold serves a long poll, or refuses it as busy.
 func (s *session) hold(cmd codec, f *Frame) {
-	_ = s.link.awaitRoom(s.link.ctx) // nothing is made ready for a client that does not read
+	_ = s.link.awaitRoom(s.link.ctx) // build no response for a client that does not read
 	if s.pointless(cmd) {
 		s.link.frames.put(f)
 		return
@@ -231,10 +240,9 @@ func (s *session) hold(cmd codec, f *Frame) {
 	}
 	p := s.pulls.try()
 	if p != slotFull && p != slotBusy {
-		// Nothing bounds how many pulls look for messages before they are held. So
-		// each does before the next is read, and of connections that have asked for
-		// more already only some go on at a time: requests of others would queue
-		// behind thousands.
+		// No limit covers the pulls that search for messages before they are held. So each pull
+		// searches before the next is read, and only a few connections with further pulls proceed
+		// at a time. Otherwise other clients' requests would queue behind thousands.
 		if s.link.in.Buffered() > 0 {
 			s.l.turns <- struct{}{} // holders never block, so the wait is short
 			defer func() { <-s.l.turns }()
@@ -254,8 +262,8 @@ func (s *session) hold(cmd codec, f *Frame) {
 	}
 }
 
-// drain ends the session once every request that was read, but for pulls, has been
-// answered and the answers have left, or ctx ends.
+// drain closes the session once the responses to all requests read so far, except pulls, are
+// written, or when ctx ends.
 func (s *session) drain(ctx context.Context) {
 	if !s.link.heard.Load() {
 		s.link.end(nil)
@@ -263,7 +271,7 @@ func (s *session) drain(ctx context.Context) {
 	taken := 0
 	for more := true; more && taken < cap(s.calls.slots); {
 		select {
-		case s.calls.slots <- struct{}{}: // a request has its slot until its answer waits to be written
+		case s.calls.slots <- struct{}{}: // a request holds its slot until its response is queued
 			taken++
 		case <-ctx.Done():
 			more = false
@@ -284,7 +292,7 @@ func (s *session) end() {
 	s.serial.close()
 	s.serial.wait()
 	if s.connected {
-		_ = s.srv.Close() // The session is over: nobody is left who could be told.
+		_ = s.srv.Close() // The session has ended, so there is no caller to report an error to.
 	}
 	s.calls.wait()
 	s.pulls.wait()
@@ -297,12 +305,12 @@ func (s *session) end() {
 }
 
 const (
-	// inlineRest is how many requests of a connection are served by workers before
-	// one is served by the reader, at first; inlineLongest is the most that it becomes.
+	// inlineRest is the initial number of a connection's requests that workers serve before the
+	// reader tries one. inlineLongest is the maximum.
 	inlineRest    = 32
 	inlineLongest = 1 << 16
-	// inlineUsual is how long a request may take that is served by the reader, and
-	// inlineMost by how much such requests may be late together.
+	// inlineUsual is the expected duration of an inline request. inlineMost limits the total by
+	// which such requests may exceed it.
 	inlineUsual = 50 * time.Microsecond
 	inlineMost  = 4 * time.Millisecond
 )
@@ -314,9 +322,9 @@ const (
 // exponentially growing number of requests after inline ones were slow.
 type inlinePolicy struct {
 	rest  int           // requests before the next try
-	again int           // what rest is when that fails
+	again int           // the value of rest if that try fails
 	good  int           // requests that were served inline since again has changed
-	over  time.Duration // by how much they took too long
+	over  time.Duration // their total excess duration
 }
 
 func newInlinePolicy() inlinePolicy { return inlinePolicy{rest: inlineRest, again: inlineRest} }
@@ -353,6 +361,6 @@ func (s *session) serveInline(t task) bool {
 		return false
 	}
 	s.inline.took(time.Since(begun))
-	s.link.unsaid++
+	s.link.deferred++
 	return true
 }

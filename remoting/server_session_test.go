@@ -21,7 +21,7 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-func TestWhatIsLastingIsKnown(t *testing.T) {
+func TestSetOfLastingCommands(t *testing.T) {
 	var broker, names []string
 	for _, r := range commandsOf(toBroker) {
 		if r.has(lasting) {
@@ -45,10 +45,10 @@ func TestWhatIsLastingIsKnown(t *testing.T) {
 	}, names)
 }
 
-// Of what lies unread when a client has gone.
-func TestOnlyWhatHasAnEffectIsDoneForAClientThatIsGone(t *testing.T) {
+// This concerns the requests that are still unread when a client disconnects.
+func TestOnlyLastingRequestsAreServedAfterDisconnect(t *testing.T) {
 	if runtime.GOOS != "linux" {
-		t.Skip("other systems may throw away at a reset what was not read")
+		t.Skip("other systems may discard unread data on a reset")
 	}
 	const rounds = 20
 	var (
@@ -72,7 +72,7 @@ func TestOnlyWhatHasAnEffectIsDoneForAClientThatIsGone(t *testing.T) {
 			case 1:
 				<-gone
 			case 2:
-				<-lis.openSessions()[0].link.reader.Done() // the answer before could not be written
+				<-lis.openSessions()[0].link.reader.Done() // the previous response could not be written
 			}
 			return &protocol.SendMessageResponse{}, nil
 		},
@@ -113,7 +113,7 @@ func TestOnlyWhatHasAnEffectIsDoneForAClientThatIsGone(t *testing.T) {
 	}
 	_, err = conn.Write(all)
 	require.NoError(t, err)
-	_, err = conn.(*net.TCPConn).Read(make([]byte, 1)) // the rest of the first answer makes of the close a reset
+	_, err = conn.(*net.TCPConn).Read(make([]byte, 1)) // the unread rest of the first response turns the close into a reset
 	require.NoError(t, err)
 	require.Equal(t, 1, <-sends)
 	require.NoError(t, conn.Close())
@@ -129,11 +129,11 @@ func TestOnlyWhatHasAnEffectIsDoneForAClientThatIsGone(t *testing.T) {
 	require.Eventually(t, func() bool { return len(lis.openSessions()) == 0 }, 20*time.Second, time.Millisecond)
 	assert.Equal(t, rounds, done["commit"])
 	assert.Zero(t, done["pull"])
-	assert.LessOrEqual(t, done["maximum"], 2, "those that were read before an answer could not be written")
+	assert.LessOrEqual(t, done["maximum"], 2, "those read before a response failed to be written")
 }
 
-// The bytes of answers that are being made are those of the server, not of its clients.
-func TestAnswersAreCountedBeforeTheyAreMade(t *testing.T) {
+// The budget for responses being built is per server, not per client.
+func TestResponsesAreCountedBeforeTheyAreBuilt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size, clients = 4 << 20, 20
 		record := make([]byte, size)
@@ -146,9 +146,9 @@ func TestAnswersAreCountedBeforeTheyAreMade(t *testing.T) {
 			most.Store(max(most.Load(), reading.Add(1)))
 			defer reading.Add(-1)
 			read.Add(1)
-			time.Sleep(time.Second) // a disk
+			time.Sleep(time.Second) // a slow disk
 			return &protocol.PullMessageResponse{Records: [][]byte{record}}, nil
-		}}, func(l *limits) { l.making, l.answers = 3*size, clients*4*size })
+		}}, func(l *limits) { l.making, l.responses = 3*size, clients*4*size })
 		pulls := manyOf(pullMessage().request(&protocol.PullMessageRequest{Group: "G", Topic: "T"}), 50)
 		var conns []net.Conn
 		for range clients {
@@ -159,11 +159,11 @@ func TestAnswersAreCountedBeforeTheyAreMade(t *testing.T) {
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		assert.EqualValues(t, 3, most.Load())
-		assert.LessOrEqual(t, read.Load(), int64(clients*(2+readsPerConn)), "what is written to each, what waits for that, and what waits for room")
-		assert.LessOrEqual(t, lis.answers.bytes.Load(), int64(clients*4*(size+100)))
-		require.True(t, lis.making.TryAcquire(3*size), "answers that wait are not being made any more")
+		assert.LessOrEqual(t, read.Load(), int64(clients*(2+readsPerConn)), "per connection: responses being written, queued, and waiting for room")
+		assert.LessOrEqual(t, lis.responses.bytes.Load(), int64(clients*4*(size+100)))
+		require.True(t, lis.making.TryAcquire(3*size), "queued responses no longer count as being built")
 		lis.making.Release(3 * size)
-		for range pulls { // who reads gets all
+		for range pulls { // a client that reads gets all responses
 			f, err := Read(conns[0])
 			require.NoError(t, err)
 			require.Len(t, f.Body, size)
@@ -173,7 +173,7 @@ func TestAnswersAreCountedBeforeTheyAreMade(t *testing.T) {
 		}
 		synctest.Wait()
 		assert.Empty(t, lis.openSessions())
-		assert.True(t, lis.making.TryAcquire(3*size), "all is given back")
+		assert.True(t, lis.making.TryAcquire(3*size), "the whole budget is released")
 		require.NoError(t, lis.Close())
 	})
 }
@@ -198,11 +198,11 @@ func (l limits) worst() (each, shared int64) {
 	each = 3*piece + readBuffer + 2*maxSpare + freeBacklog + int64(l.ownHeld)*smallFrame + int64(3+1+l.ownHeld)*goroutineBytes +
 		int64(l.ownServed)*smallMade + registeredOwn
 	shared = int64(l.served)*(piece+smallMade) + l.large + int64(l.held)*smallFrame + l.heldBytes + int64(l.decoders)*mostMade + l.made +
-		int64(l.asks)*2*maxBodyText + l.answers + 2*l.making + int64(l.served+l.held)*goroutineBytes + registeredShared + brokerHeld
+		int64(l.peerCalls)*2*maxBodyText + l.responses + 2*l.making + int64(l.served+l.held)*goroutineBytes + registeredShared + brokerHeld
 	return each, shared
 }
 
-func TestTheREADMESaysHowMuchAServerHoldsAtMost(t *testing.T) {
+func TestDocsStateServerMemoryLimit(t *testing.T) {
 	readme, err := os.ReadFile("../docs/internals/limits.md")
 	require.NoError(t, err)
 	says := func(what string) { assert.True(t, strings.Contains(string(readme), what), what) }
@@ -214,8 +214,8 @@ func TestTheREADMESaysHowMuchAServerHoldsAtMost(t *testing.T) {
 	says(fmt.Sprintf("a server holds at most %d GiB", whole))
 }
 
-// What a client does not take of its answers bounds what is served for it.
-func TestAClientThatTakesNoAnswersIsNotRead(t *testing.T) {
+// A client's unread responses limit how many of its requests are served.
+func TestServerStopsReadingClientThatReadsNoResponses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const asked, most = 10_000, 4000
 		var served atomic.Int64
@@ -227,7 +227,7 @@ func TestAClientThatTakesNoAnswersIsNotRead(t *testing.T) {
 		write(t, conn, manyOf(commandOf[*protocol.GetMaxOffsetRequest]().request(&protocol.GetMaxOffsetRequest{Topic: "T"}), asked)...)
 		synctest.Wait()
 		assert.Positive(t, served.Load())
-		assert.Less(t, served.Load(), int64(most), "answers of maxPending bytes, twice, and those that are served")
+		assert.Less(t, served.Load(), int64(most), "responses of maxPending bytes, twice, and those that are served")
 		require.NoError(t, errors.Join(conn.Close(), lis.Close()))
 	})
 }

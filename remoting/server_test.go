@@ -33,7 +33,7 @@ func limited(t *testing.T, b *fakeBroker, change func(*limits)) (lis *listener, 
 	}
 }
 
-// write writes a frame beside the test; whatever becomes of it.
+// write writes a frame concurrently with the test, and ignores the result.
 func write(t *testing.T, conn net.Conn, frames ...*Frame) {
 	t.Helper()
 	var b []byte
@@ -71,7 +71,7 @@ func manyOf(f *Frame, n int) (frames []*Frame) {
 	return frames
 }
 
-func TestPullsBeyondTheBoundsAreRefusedAsBusy(t *testing.T) {
+func TestPullsBeyondLimitsAreRefusedAsBusy(t *testing.T) {
 	pull := pullMessage().request(&protocol.PullMessageRequest{Group: "G", Topic: "T"})
 	for what, change := range map[string]func(*limits){
 		"the connection has reached its limit of 3 long polls": func(l *limits) { l.connHeld = 3 },
@@ -90,20 +90,20 @@ func TestPullsBeyondTheBoundsAreRefusedAsBusy(t *testing.T) {
 			}
 			synctest.Wait()
 			assert.EqualValues(t, 3, running.Load())
-			// Everything else goes on.
+			// Other requests are still served.
 			write(t, conn, commandOf[*protocol.GetMinOffsetRequest]().request(&protocol.GetMinOffsetRequest{Topic: "T"}))
 			f, err := Read(conn)
 			require.NoError(t, err)
 			assert.EqualValues(t, protocol.Success, f.Code)
 			require.NoError(t, conn.Close())
 			synctest.Wait()
-			assert.Zero(t, running.Load(), "a client that is gone holds nothing")
+			assert.Zero(t, running.Load(), "a disconnected client holds nothing")
 			require.NoError(t, lis.Close())
 		})
 	}
 }
 
-func TestAConnectionWithEnoughToDoIsNotRead(t *testing.T) {
+func TestConnectionAtRequestLimitIsNotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var running atomic.Int64
 		lis, raw := limited(t, blocking(&running), func(l *limits) { l.connServed, l.ownServed, l.served = 3, 0, 5 })
@@ -139,7 +139,7 @@ func TestOneConnectionTooManyIsClosed(t *testing.T) {
 	})
 }
 
-func TestAClientThatNeverReadsIsCutOff(t *testing.T) {
+func TestClientThatNeverReadsIsDisconnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		record := make([]byte, 2<<20)
 		record[1] = 0x20
@@ -147,16 +147,16 @@ func TestAClientThatNeverReadsIsCutOff(t *testing.T) {
 		lis, raw := limited(t, &fakeBroker{pull: func(context.Context, *protocol.PullMessageRequest) (*protocol.PullMessageResponse, error) {
 			<-arrived
 			return &protocol.PullMessageResponse{Records: [][]byte{record}}, nil
-		}}, func(l *limits) { l.answers = 64 << 20 })
+		}}, func(l *limits) { l.responses = 64 << 20 })
 		conn := raw()
 		write(t, conn, manyOf(pullMessage().request(&protocol.PullMessageRequest{Group: "G", Topic: "T"}), 100)...)
 		synctest.Wait()
-		close(arrived) // all are answered at a time
+		close(arrived) // all responses are sent together
 		synctest.Wait()
-		require.Empty(t, lis.openSessions(), "its answers were more than may wait")
+		require.Empty(t, lis.openSessions(), "its responses exceeded the backlog limit")
 		require.NoError(t, conn.Close())
 
-		// One that asks for little stays until a write has taken too long.
+		// A client with few responses stays connected until a write times out.
 		conn = raw()
 		start := time.Now()
 		write(t, conn, manyOf(pullMessage().request(&protocol.PullMessageRequest{Group: "G", Topic: "T"}), 5)...)
@@ -180,7 +180,7 @@ func (l *listener) openSessions() (open []*session) {
 	return open
 }
 
-func TestLargeRequestsShareWhatThereIsForThem(t *testing.T) {
+func TestLargeRequestsShareOneBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var running atomic.Int64
 		release := make(chan struct{})
@@ -211,7 +211,7 @@ func TestLargeRequestsShareWhatThereIsForThem(t *testing.T) {
 			assert.EqualValues(t, protocol.Success, f.Code)
 			require.NoError(t, conn.Close())
 		}
-		// Whoever claims much and sends nothing of it goes after the idle limit.
+		// A client that declares a large frame and sends none of it is closed after the idle limit.
 		start := time.Now()
 		var claimers []net.Conn
 		for range 4 {
@@ -226,14 +226,13 @@ func TestLargeRequestsShareWhatThereIsForThem(t *testing.T) {
 		}
 		assert.Less(t, time.Since(start), 2*idleLimit+time.Second)
 		require.NoError(t, lis.Close())
-		require.True(t, isWhole(lis.large), "all is given back")
+		require.True(t, isWhole(lis.large), "the whole budget is released")
 	})
 }
 
-// TestWhatAClientSaysLastIsDone: an official Go client marks nothing as oneway,
-// and closes the connection behind its last commits and messages without waiting
-// for the answers.
-func TestWhatAClientSaysLastIsDone(t *testing.T) {
+// An official Go client marks nothing as one-way. It closes the connection after its last commits
+// and messages without waiting for the responses.
+func TestLastRequestsBeforeCloseAreServed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex // guards the next two
 		var offsets []int64
@@ -297,19 +296,19 @@ func TestWhatAClientSaysLastIsDone(t *testing.T) {
 		mu.Lock()
 		defer mu.Unlock()
 		assert.Equal(t, want, offsets, "commits, in their order")
-		assert.Len(t, want, atEnd, "before the other members of the group are told that this one has left")
+		assert.Len(t, want, atEnd, "before the consumer group's other members are notified that this one has left")
 		assert.EqualValues(t, 20, sent.Load())
 		require.NoError(t, lis.Close())
 	})
 }
 
-// TestWhatLiesUnreadWhenAClientClosesIsDone: over TCP, where the answers that the
-// client has not read make of its close a reset, and of the next answer an error.
-func TestWhatLiesUnreadWhenAClientClosesIsDone(t *testing.T) {
+// Over TCP, unread responses turn the client's close into a reset, so writing the next response
+// fails.
+func TestUnreadRequestsAreServedAfterClientCloses(t *testing.T) {
 	if runtime.GOOS != "linux" {
-		t.Skip("other systems may throw away at a reset what was not read")
+		t.Skip("other systems may discard unread data on a reset")
 	}
-	const n = 40 // with their bodies more than is read ahead, and less than what lies in a socket
+	const n = 40 // with their bodies, more than the read buffer and less than the socket buffer
 	served, gate := make(chan int, n), make(chan struct{})
 	count := 0
 	b := &fakeBroker{
@@ -339,7 +338,7 @@ func TestWhatLiesUnreadWhenAClientClosesIsDone(t *testing.T) {
 	require.NoError(t, err)
 	late := time.After(20 * time.Second)
 	for want := 1; want <= n; want++ {
-		if want == 3 { // the answer to the first one has arrived, and is not read
+		if want == 3 { // the first response has arrived and is not read
 			_, err := conn.(*net.TCPConn).Read(make([]byte, 1))
 			require.NoError(t, err)
 			require.NoError(t, conn.Close())
@@ -354,7 +353,7 @@ func TestWhatLiesUnreadWhenAClientClosesIsDone(t *testing.T) {
 	}
 }
 
-// A consumer that closes gives back what it has asked for without waiting for that answer.
+// A closing consumer unlocks the queues that it has requested without waiting for the lock response.
 func TestAnUnlockDoesNotOvertakeALock(t *testing.T) {
 	for _, oneway := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {

@@ -56,12 +56,21 @@ func NewTransport(host string, n Network) *Transport { return NewTransportWith(h
 // NewTransportWith is NewTransport with options. If they are invalid, listening and
 // dialling fail with protocol.ErrInvalidConfig.
 func NewTransportWith(host string, n Network, o Options) *Transport {
-	t := &Transport{host: host, net: n, secure: newSecurity(o), commands: tableOf(allCommands()), files: newFileBudget(n), links: linkfault.NewTable(), claims: make(map[claim]*claim)}
+	t := &Transport{
+		host:     host,
+		net:      n,
+		secure:   newSecurity(o),
+		commands: tableOf(allCommands()),
+		files:    newFileBudget(n),
+		links:    linkfault.NewTable(),
+		claims:   make(map[claim]*claim),
+	}
 	if o.VIPChannel {
 		t.vips = &vipListeners{turn: semaphore.NewWeighted(1)}
 	}
 	if _, _, err := net.SplitHostPort(host); t.secure.err == nil && (err == nil || strings.HasPrefix(host, "[")) {
-		t.secure.err = fmt.Errorf("%w: the host of a TCP transport is %q: want only a host, without a port or brackets, such as 127.0.0.1 or ::1", protocol.ErrInvalidConfig, host)
+		t.secure.err = fmt.Errorf("%w: the host of a TCP transport is %q: want only a host, without a port or brackets, such as 127.0.0.1 or ::1",
+			protocol.ErrInvalidConfig, host)
 	}
 	return t
 }
@@ -190,7 +199,7 @@ func (t *Transport) listen(ctx context.Context, at protocol.Listen, e endpoint) 
 		return nil, err
 	}
 	e.signatures, e.log = at.Signatures, at.Logger
-	l := &remembered{serve(t.withFaults(b, at, linkfault.Requests), b.told, e, t.commands, t.secure, t.limits()), t, b.at}
+	l := &remembered{serve(t.withFaults(b, at, linkfault.Requests), b.advertised, e, t.commands, t.secure, t.limits()), t, b.at}
 	if t.vips != nil && e.kind == toBroker {
 		return t.addVIP(ctx, l, at, e), nil
 	}
@@ -205,20 +214,20 @@ func (t *Transport) limits() limits {
 
 // withFaults returns the listener of b, subject to link faults.
 func (t *Transport) withFaults(b bound, at protocol.Listen, traffic linkfault.Traffic) net.Listener {
-	node := faulttarget.Node{Name: at.Node, Addrs: []string{b.told, b.net.Addr().String()}}
+	node := faulttarget.Node{Name: at.Node, Addrs: []string{b.advertised, b.net.Addr().String()}}
 	return t.links.Listen(b.net, node, traffic, at.Owner)
 }
 
-// bound is a listener of the network, with where it listens and what peers dial.
+// bound is a network listener with its local and advertised addresses.
 type bound struct {
-	net  net.Listener
-	at   closedAddr
-	told string
+	net        net.Listener
+	at         closedAddr
+	advertised string
 }
 
-// listenAt listens where at says, without it where who is remembered by key has
-// listened before if that is free, or on a free port. told says that name servers publish the address.
-func (t *Transport) listenAt(ctx context.Context, at protocol.Listen, told bool, key string) (b bound, err error) {
+// listenAt listens on at. If at is empty, it uses the previous address of key if that is free, or else
+// a free port. published means that name servers publish the address.
+func (t *Transport) listenAt(ctx context.Context, at protocol.Listen, published bool, key string) (b bound, err error) {
 	if err := ctx.Err(); err != nil {
 		return b, fmt.Errorf("listen for %s: %w", at.Node, err)
 	}
@@ -228,7 +237,7 @@ func (t *Transport) listenAt(ctx context.Context, at protocol.Listen, told bool,
 	if previous := t.closed.previous(key, at.Owner); at.Addr == "" && previous.IsValid() {
 		again := at
 		again.Addr = previous.String()
-		if b, err := t.listenAt(ctx, again, told, key); err == nil {
+		if b, err := t.listenAt(ctx, again, published, key); err == nil {
 			return b, nil
 		}
 	}
@@ -243,7 +252,7 @@ func (t *Transport) listenAt(ctx context.Context, at protocol.Listen, told bool,
 		}
 	}
 	if bind.Addr().IsUnspecified() && !advertised.IsValid() {
-		if told {
+		if published {
 			return b, protocol.WildcardAddr(bind, at.Node)
 		}
 		advertised = netip.AddrPortFrom(protocol.LoopbackOf(bind.Addr()), 0)
@@ -264,7 +273,7 @@ func (t *Transport) listenAt(ctx context.Context, at protocol.Listen, told bool,
 			dialled = netip.AddrPortFrom(dialled.Addr(), bind.Port())
 		}
 	}
-	b = bound{net: ln, at: closedAddr{key, at.Owner, bind}, told: dialled.String()}
+	b = bound{net: ln, at: closedAddr{key, at.Owner, bind}, advertised: dialled.String()}
 	t.closed.forget(b.at)
 	return b, nil
 }
@@ -277,7 +286,7 @@ const (
 	portTries = 16
 )
 
-// bind listens on addr, for port 0 on one that is free.
+// bind listens on addr. Port 0 selects a free port.
 func (t *Transport) bind(ctx context.Context, addr netip.AddrPort) (net.Listener, error) {
 	if addr.Port() == 0 {
 		for range portTries {
@@ -309,7 +318,7 @@ func (r *remembered) Close() error {
 	return err
 }
 
-// bindAddr is where a node is to listen.
+// bindAddr returns the address that a node listens on.
 func (t *Transport) bindAddr(ctx context.Context, at protocol.Listen) (netip.AddrPort, error) {
 	if at.Addr != "" {
 		addr, err := netip.ParseAddrPort(at.Addr)
@@ -331,7 +340,7 @@ func (t *Transport) bindAddr(ctx context.Context, at protocol.Listen) (netip.Add
 	}
 	best := ips[0]
 	for _, ip := range ips {
-		if ip.Unmap().Is4() { // RocketMQ's clients know IPv4 best
+		if ip.Unmap().Is4() { // RocketMQ's clients support IPv4 best
 			best = ip
 			break
 		}
@@ -339,7 +348,7 @@ func (t *Transport) bindAddr(ctx context.Context, at protocol.Listen) (netip.Add
 	return netip.AddrPortFrom(best.Unmap(), 0), nil
 }
 
-// errAddress is an address that no socket could have.
+// errAddress reports an invalid socket address.
 func errAddress(what, addr string) error {
 	return fmt.Errorf("%w: %s %q: want an IP literal with a port, such as 127.0.0.1:10911", protocol.ErrInvalidConfig, what, addr)
 }

@@ -70,7 +70,7 @@ func TestNodesOfOneNameMayListenAtTheSameTime(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, first.Close())
 	first, err = tr.ListenBroker(t.Context(), protocol.Listen{Node: node.Node, Addr: first.Addr()}, &fakeBroker{})
-	require.NoError(t, err, "started again where it was")
+	require.NoError(t, err, "restarted at the same address")
 	second, err := tr.ListenBroker(t.Context(), node, &fakeBroker{})
 	require.NoError(t, err, "of another cluster")
 	assert.NotEqual(t, first.Addr(), second.Addr())
@@ -90,7 +90,7 @@ func TestClaims(t *testing.T) {
 	require.NoError(t, err)
 	release()
 	_, err = tr.Claim("G", "id")
-	require.ErrorIs(t, err, protocol.ErrDuplicateClient, "an old release says nothing about a later claim")
+	require.ErrorIs(t, err, protocol.ErrDuplicateClient, "an old release does not affect a later claim")
 	again()
 }
 
@@ -126,7 +126,7 @@ func BenchmarkCallOverLoopback(b *testing.B) {
 	require.NoError(b, errors.Join(conn.Close(), lis.Close()))
 }
 
-func TestTheHostOfATransportIsAHostAlone(t *testing.T) {
+func TestTransportHostMustNotHavePort(t *testing.T) {
 	for _, host := range []string{"127.0.0.1:80", "[::1]", "[::1]:80", "localhost:0"} {
 		_, err := NewTransport(host, TCP{}).ListenBroker(t.Context(), protocol.Listen{}, &fakeBroker{})
 		assert.ErrorIs(t, err, protocol.ErrInvalidConfig, host)

@@ -71,7 +71,7 @@ func (t *Transport) addVIP(ctx context.Context, main *remembered, at protocol.Li
 	if w.err = err; err != nil {
 		return w
 	}
-	faulty := t.withFaults(bound{net: ln, told: main.Addr()}, at, linkfault.Requests)
+	faulty := t.withFaults(bound{net: ln, advertised: main.Addr()}, at, linkfault.Requests)
 	w.vip = &vipListener{serve(faulty, main.Addr(), e, t.commands, t.secure, t.limits()), bind}
 	t.vips.list = append(t.vips.list, w.vip)
 	return w
