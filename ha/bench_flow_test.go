@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// The log of a benchmark: one buffer of records, over and over.
+// The benchmark's log repeats one buffer of records.
 type ringLog struct {
 	records [][]byte
 	end     atomic.Int64
@@ -91,8 +91,8 @@ func benchPair(b *testing.B, master, slave *ringLog, acks Acks) *Slaves {
 	return s
 }
 
-// How many bytes a second go to a slave that has everything to catch up with, beside a
-// raw copy over the same kind of connection.
+// Measures catch-up throughput to an empty slave, compared with a raw copy over the same kind of
+// connection.
 func BenchmarkCatchUp(b *testing.B) {
 	for _, size := range []int{128, 1 << 10, 16 << 10} {
 		b.Run(fmt.Sprintf("records of %d", size), func(b *testing.B) {
@@ -150,7 +150,7 @@ func BenchmarkCatchUp(b *testing.B) {
 	})
 }
 
-// How long one record takes to a slave and its ack back, beside a byte that is echoed.
+// Measures the round trip of one record and its ack, compared with an echoed byte.
 func BenchmarkRoundTrip(b *testing.B) {
 	b.Run("record of 128", func(b *testing.B) {
 		master, slave := newRingLog(128), newRingLog(128)
@@ -196,7 +196,7 @@ func BenchmarkRoundTrip(b *testing.B) {
 	})
 }
 
-// What a write to the log costs the master when nobody waits for anything.
+// Measures the master's cost of a log write when there are no waiters.
 func BenchmarkWritten(b *testing.B) {
 	s, err := NewSlaves(SlavesConfig{Log: newRingLog(128), InSync: InSyncConfig{Epoch: 1}})
 	if err != nil {

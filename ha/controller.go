@@ -210,7 +210,7 @@ func (c *Controller) Step(now time.Time, m Message) Output {
 		if e != nil && slices.Contains(e.Former, m.Incarnation) {
 			why = RefusedFormer
 		}
-		c.answer(&out, m, why)
+		c.respond(&out, m, why)
 		return out
 	}
 	c.heard[m.From] = now
@@ -266,10 +266,10 @@ func (c *Controller) register(now time.Time, m Message, out *Output) {
 			e.Addr, e.ClientAddr = m.Addr, m.ClientAddr
 			c.store(out)
 		}
-		c.answer(out, m, "")
+		c.respond(out, m, "")
 		return
 	case e != nil && slices.Contains(e.Former, m.Incarnation):
-		c.answer(out, m, RefusedFormer)
+		c.respond(out, m, RefusedFormer)
 		return
 	}
 	c.enrol(m)
@@ -294,7 +294,7 @@ func (c *Controller) register(now time.Time, m Message, out *Output) {
 	case c.state.Master == m.From:
 		c.leaseOver = true
 	}
-	c.answer(out, m, "")
+	c.respond(out, m, "")
 }
 
 // enrol records a replica's new incarnation, and whether it is unclean.
@@ -329,7 +329,7 @@ func (c *Controller) enrol(m Message) {
 
 // renew responds with the current state, and grants a lease if the sender is the master.
 func (c *Controller) renew(now time.Time, m Message, out *Output) {
-	a := c.answer(out, m, "")
+	a := c.respond(out, m, "")
 	if c.isMaster(m.From, m.MasterEpoch) {
 		c.leaseFrom, c.leaseOver, c.serving = now, false, true
 		a.Leased = true
@@ -339,7 +339,7 @@ func (c *Controller) renew(now time.Time, m Message, out *Output) {
 // alter applies the master's request to change the in-sync set.
 func (c *Controller) alter(m Message, out *Output) {
 	refuse := func(why Refusal) {
-		a := c.answer(out, m, why)
+		a := c.respond(out, m, why)
 		a.Base = m.SetEpoch
 	}
 	switch {
@@ -374,7 +374,7 @@ func (c *Controller) alter(m Message, out *Output) {
 	c.state.Set = set
 	c.state.SetEpoch++
 	c.store(out)
-	c.answer(out, m, "")
+	c.respond(out, m, "")
 }
 
 // confirmed handles a candidate's confirmation, which makes it the master.
@@ -401,11 +401,11 @@ func (c *Controller) confirmed(now time.Time, m Message, out *Output) {
 			}
 		}
 	default:
-		c.answer(out, m, RefusedEpoch)
+		c.respond(out, m, RefusedEpoch)
 		return
 	}
 	c.leaseFrom, c.leaseOver, c.serving = now, false, true
-	c.answer(out, m, "").Leased = true
+	c.respond(out, m, "").Leased = true
 }
 
 // resigned ends the term of a master or an elected candidate.
@@ -583,8 +583,8 @@ func (c *Controller) lastHeard(id int64) time.Time {
 	return c.begun
 }
 
-// answer appends the response to m.
-func (c *Controller) answer(out *Output, m Message, why Refusal) *Message {
+// respond appends the response to m.
+func (c *Controller) respond(out *Output, m Message, why Refusal) *Message {
 	a := c.view(m.From)
 	a.Answers, a.Refusal, a.Incarnation, a.Stamp = m.Kind, why, m.Incarnation, m.Stamp
 	out.Send = append(out.Send, a)

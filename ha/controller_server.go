@@ -95,8 +95,8 @@ func (s *ControllerServer) publish(state ControllerState) { s.state.Store(&state
 // State returns the stored state. The caller must not modify it.
 func (s *ControllerServer) State() *ControllerState { return s.state.Load() }
 
-// LeaseEnd returns when the last lease that was granted runs out, including
-// ControllerConfig.Drift. No election begins before, unless the master gives its lease up.
+// LeaseEnd returns when the last lease that was granted expires, including ControllerConfig.Drift.
+// No election begins earlier, unless the master releases its lease.
 func (s *ControllerServer) LeaseEnd() time.Time { return *s.leaseEnd.Load() }
 
 // Stuck returns the reason why the controller needs an operator, or "". See

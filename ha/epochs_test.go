@@ -11,7 +11,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 )
 
-func TestASlaveKeepsWhatItsMasterHasToo(t *testing.T) {
+func TestDivergeKeepsRecordsSharedWithMaster(t *testing.T) {
 	type log struct {
 		epochs     []Epoch
 		first, end int64
@@ -23,35 +23,35 @@ func TestASlaveKeepsWhatItsMasterHasToo(t *testing.T) {
 		err           error
 	}{
 		{"an empty slave keeps nothing", log{[]Epoch{{3, 10}}, 10, 20}, log{nil, 1, 0}, 0, nil},
-		{"so does one that has an epoch and no record", log{[]Epoch{{3, 10}}, 10, 20}, log{[]Epoch{{0, 7}}, 7, 6}, 0, nil},
+		{"a slave with an epoch and no record keeps nothing", log{[]Epoch{{3, 10}}, 10, 20}, log{[]Epoch{{0, 7}}, 7, 6}, 0, nil},
 		{"records without an epoch are refused", log{[]Epoch{{1, 1}}, 1, 20}, log{nil, 1, 5}, 0, ErrDiverged},
 		{"a slave behind keeps all", log{[]Epoch{{1, 1}}, 1, 20}, log{[]Epoch{{1, 1}}, 1, 5}, 5, nil},
-		{"a slave ahead is cut to its master's end", log{[]Epoch{{1, 1}}, 1, 20}, log{[]Epoch{{1, 1}}, 1, 25}, 20, nil},
-		{"an old master's tail is cut", log{[]Epoch{{1, 1}, {2, 11}}, 1, 20}, log{[]Epoch{{1, 1}}, 1, 15}, 10, nil},
+		{"a slave ahead is truncated to its master's end", log{[]Epoch{{1, 1}}, 1, 20}, log{[]Epoch{{1, 1}}, 1, 25}, 20, nil},
+		{"an old master's tail is truncated", log{[]Epoch{{1, 1}, {2, 11}}, 1, 20}, log{[]Epoch{{1, 1}}, 1, 15}, 10, nil},
 		{"a slave that missed an epoch keeps all", log{[]Epoch{{1, 1}, {2, 11}, {3, 15}}, 1, 20}, log{[]Epoch{{1, 1}}, 1, 8}, 8, nil},
 		{"two tails: the older common epoch decides", log{[]Epoch{{1, 1}, {3, 11}}, 1, 20}, log{[]Epoch{{1, 1}, {2, 13}}, 1, 40}, 10, nil},
 		{"the slave's epoch ended earlier", log{[]Epoch{{1, 1}, {3, 11}}, 1, 20}, log{[]Epoch{{1, 1}, {2, 8}}, 1, 40}, 7, nil},
-		{"one number, two beginnings: not the same epoch", log{[]Epoch{{1, 1}, {2, 11}}, 1, 20}, log{[]Epoch{{1, 1}, {2, 8}}, 1, 20}, 7, nil},
+		{"the same number with different starts is a different epoch", log{[]Epoch{{1, 1}, {2, 11}}, 1, 20}, log{[]Epoch{{1, 1}, {2, 8}}, 1, 20}, 7, nil},
 		{"an epoch that wrote nothing counts", log{[]Epoch{{1, 1}, {2, 11}, {3, 11}}, 1, 20}, log{[]Epoch{{1, 1}, {2, 11}}, 1, 15}, 10, nil},
 		{"retention of the master shortens its oldest epoch", log{[]Epoch{{1, 6}, {2, 11}}, 6, 20}, log{[]Epoch{{1, 1}}, 1, 8}, 8, nil},
-		{"as retention of the slave does", log{[]Epoch{{1, 1}, {2, 11}}, 1, 20}, log{[]Epoch{{1, 6}}, 6, 8}, 8, nil},
-		{"even a newer epoch of it", log{[]Epoch{{1, 1}, {2, 5}}, 1, 20}, log{[]Epoch{{2, 6}}, 6, 8}, 8, nil},
-		{"an oldest epoch that begins before the real one is another", log{[]Epoch{{1, 1}, {2, 8}}, 1, 20}, log{[]Epoch{{2, 6}}, 6, 9}, 0, ErrDiverged},
-		{"behind what the master keeps, as the positions show", log{[]Epoch{{1, 10}, {2, 15}}, 10, 20}, log{[]Epoch{{1, 1}}, 1, 8}, 0, ErrTooFarBehind},
-		{"up to the last record before it all is well", log{[]Epoch{{1, 10}, {2, 15}}, 10, 20}, log{[]Epoch{{1, 1}}, 1, 9}, 9, nil},
-		{"behind what the master keeps, as the epochs show", log{[]Epoch{{4, 10}}, 10, 20}, log{[]Epoch{{1, 1}}, 1, 9}, 0, ErrTooFarBehind},
-		{"even if it is longer", log{[]Epoch{{4, 10}}, 10, 20}, log{[]Epoch{{1, 1}}, 1, 99}, 0, ErrTooFarBehind},
-		{"nothing written in the slave's first epoch stayed", log{[]Epoch{{2, 1}}, 1, 20}, log{[]Epoch{{1, 1}}, 1, 5}, 0, nil},
-		{"nor in that of one begun later", log{[]Epoch{{1, 1}, {3, 5}}, 1, 20}, log{[]Epoch{{1, 7}}, 7, 9}, 0, nil},
+		{"retention of the slave shortens its oldest epoch", log{[]Epoch{{1, 1}, {2, 11}}, 1, 20}, log{[]Epoch{{1, 6}}, 6, 8}, 8, nil},
+		{"retention of the slave shortens a newer epoch", log{[]Epoch{{1, 1}, {2, 5}}, 1, 20}, log{[]Epoch{{2, 6}}, 6, 8}, 8, nil},
+		{"an oldest epoch that starts before the real one is a different epoch", log{[]Epoch{{1, 1}, {2, 8}}, 1, 20}, log{[]Epoch{{2, 6}}, 6, 9}, 0, ErrDiverged},
+		{"too far behind, by position", log{[]Epoch{{1, 10}, {2, 15}}, 10, 20}, log{[]Epoch{{1, 1}}, 1, 8}, 0, ErrTooFarBehind},
+		{"a slave that ends just before the master's oldest record is accepted", log{[]Epoch{{1, 10}, {2, 15}}, 10, 20}, log{[]Epoch{{1, 1}}, 1, 9}, 9, nil},
+		{"too far behind, by epoch", log{[]Epoch{{4, 10}}, 10, 20}, log{[]Epoch{{1, 1}}, 1, 9}, 0, ErrTooFarBehind},
+		{"too far behind, even if the slave's log is longer", log{[]Epoch{{4, 10}}, 10, 20}, log{[]Epoch{{1, 1}}, 1, 99}, 0, ErrTooFarBehind},
+		{"no record of the slave's first epoch survived", log{[]Epoch{{2, 1}}, 1, 20}, log{[]Epoch{{1, 1}}, 1, 5}, 0, nil},
+		{"no record survived of a first epoch that started later", log{[]Epoch{{1, 1}, {3, 5}}, 1, 20}, log{[]Epoch{{1, 7}}, 7, 9}, 0, nil},
 		{"a newer slave without anything in common is refused", log{[]Epoch{{2, 1}}, 1, 20}, log{[]Epoch{{3, 1}}, 1, 5}, 0, ErrDiverged},
 		{"a foreign log is refused", log{[]Epoch{{1, 1}, {4, 9}}, 1, 20}, log{[]Epoch{{2, 5}, {3, 9}}, 5, 10}, 0, ErrDiverged},
-		{"without elections a master that lost all does not empty its slave", log{[]Epoch{{0, 1}}, 1, 0}, log{[]Epoch{{0, 1}}, 1, 500}, 0, ErrDiverged},
-		{"but one that lost its tail cuts it", log{[]Epoch{{0, 1}}, 1, 480}, log{[]Epoch{{0, 1}}, 1, 500}, 480, nil},
+		{"without elections a master that lost its log does not empty its slave", log{[]Epoch{{0, 1}}, 1, 0}, log{[]Epoch{{0, 1}}, 1, 500}, 0, ErrDiverged},
+		{"without elections a master that lost its tail truncates its slave", log{[]Epoch{{0, 1}}, 1, 480}, log{[]Epoch{{0, 1}}, 1, 500}, 480, nil},
 		{"a failover group may begin over a common log", log{[]Epoch{{0, 1}, {1, 30}}, 1, 40}, log{[]Epoch{{0, 1}}, 1, 35}, 29, nil},
 		{"numbers that descend", log{[]Epoch{{2, 1}, {1, 5}}, 1, 9}, log{[]Epoch{{1, 1}}, 1, 3}, 0, ErrBadEpochs},
 		{"numbers below 0", log{[]Epoch{{1, 1}}, 1, 9}, log{[]Epoch{{-1, 1}}, 1, 3}, 0, ErrBadEpochs},
 		{"positions that descend", log{[]Epoch{{1, 1}}, 1, 9}, log{[]Epoch{{1, 3}, {2, 2}}, 3, 5}, 0, ErrBadEpochs},
-		{"positions behind the end", log{[]Epoch{{1, 1}}, 1, 9}, log{[]Epoch{{1, 1}, {2, 5}}, 1, 3}, 0, ErrBadEpochs},
+		{"positions after the end", log{[]Epoch{{1, 1}}, 1, 9}, log{[]Epoch{{1, 1}, {2, 5}}, 1, 3}, 0, ErrBadEpochs},
 		{"a master without a history", log{nil, 1, 9}, log{[]Epoch{{1, 1}}, 1, 3}, 0, ErrBadEpochs},
 		{"a master that ends before it begins", log{[]Epoch{{1, 5}}, 5, 2}, log{[]Epoch{{1, 1}}, 1, 3}, 0, ErrBadEpochs},
 	} {
@@ -63,7 +63,7 @@ func TestASlaveKeepsWhatItsMasterHasToo(t *testing.T) {
 	}
 }
 
-func TestARefusalNamesTheNumbersOfBothSides(t *testing.T) {
+func TestDivergeErrorDescribesBothLogs(t *testing.T) {
 	_, err := Diverge([]Epoch{{1, 10}, {2, 15}}, 10, 20, []Epoch{{1, 1}}, 8)
 	require.ErrorIs(t, err, ErrTooFarBehind)
 	assert.EqualError(t, err, "ha: slave at 1..8 (epochs 1@1), master at 10..20 (epochs 1@10 2@15): the slave needs position 9, but the master's oldest is 10: the slave is too far behind")
@@ -75,9 +75,9 @@ func TestARefusalNamesTheNumbersOfBothSides(t *testing.T) {
 	assert.Equal(t, "1@1 2@2 3@3 4@4 ... (12 more) 17@17 18@18 19@19 20@20", epochsText(long))
 }
 
-// Logs grow as masters come and go, and lose their beginnings; each record remembers
-// the epoch that wrote it. What Diverge keeps is what both have.
-func TestWhatIsKeptIsTheLongestPartInCommon(t *testing.T) {
+// Logs grow under changing masters and lose their oldest records. Each record stores the epoch that
+// wrote it. Diverge must keep exactly the records that both logs have.
+func TestDivergeKeepsLongestCommonPrefix(t *testing.T) {
 	seed := testenv.Seed(t)
 	r := rand.New(rand.NewPCG(seed, 0))
 	type replica struct {
@@ -152,7 +152,7 @@ func TestWhatIsKeptIsTheLongestPartInCommon(t *testing.T) {
 				}
 			}
 			if p := replicas[r.IntN(3)]; r.IntN(3) == 0 && end(p) > p.first {
-				// As a log of files, one of which begins with each epoch, tells it.
+				// The history as a file-based log reports it, where each epoch starts a file.
 				p.first += r.Int64N(end(p) - p.first)
 				for len(p.epochs) > 1 && p.epochs[1].First <= p.first {
 					p.epochs = p.epochs[1:]
@@ -165,7 +165,7 @@ func TestWhatIsKeptIsTheLongestPartInCommon(t *testing.T) {
 	assert.Positive(t, cut)
 }
 
-// Whatever histories two sides claim to have: no panic, and never more than both have.
+// For any two histories, Diverge must not panic or keep more than both logs have.
 func FuzzDiverge(f *testing.F) {
 	f.Add([]byte{1, 1, 2, 10}, int64(20), []byte{1, 1}, int64(15))
 	f.Add([]byte{3, 10}, int64(20), []byte{1, 1, 2, 10}, int64(15))
@@ -191,12 +191,12 @@ func FuzzDiverge(f *testing.F) {
 		if keep > 0 {
 			require.LessOrEqual(t, keep, min(masterEnd, slaveEnd))
 			require.GreaterOrEqual(t, keep, max(first-1, s[0].First))
-			for len(s) > 0 && s[len(s)-1].First > keep+1 { // cut
+			for len(s) > 0 && s[len(s)-1].First > keep+1 { // truncate
 				s = s[:len(s)-1]
 			}
 			again, err := Diverge(m, first, masterEnd, s, keep)
 			require.NoError(t, err)
-			require.Equal(t, keep, again, "what was kept is kept")
+			require.Equal(t, keep, again, "a second Diverge keeps the same records")
 		}
 	})
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// body of the frame that b is.
+// body returns the body of the frame b.
 func body(t testing.TB, b []byte, want frameKind) []byte {
 	t.Helper()
 	kind, size, err := parseHeader(b, func(frameKind) int { return math.MaxInt32 })
@@ -37,7 +37,7 @@ func someMasterHello() *masterHello {
 	}
 }
 
-func TestFramesSayWhatWasPutIn(t *testing.T) {
+func TestFramesRoundTrip(t *testing.T) {
 	h, err := parseSlaveHello(body(t, appendSlaveHello(nil, someSlaveHello()), kindSlaveHello))
 	require.NoError(t, err)
 	assert.Equal(t, someSlaveHello(), h)
@@ -76,7 +76,7 @@ func TestFramesSayWhatWasPutIn(t *testing.T) {
 }
 
 // A frame's bytes are a contract with replicas of other builds.
-func TestTheBytesOfAFrame(t *testing.T) {
+func TestFrameWireBytes(t *testing.T) {
 	assert.Equal(t, []byte{
 		0x70, 0x48, 1, byte(kindAck), 0, 0, 0, 16,
 		0x0c, 0xfe, 0x92, 0xd6,
@@ -86,7 +86,7 @@ func TestTheBytesOfAFrame(t *testing.T) {
 	}, appendAck(nil, ackBody{0x102, 3}))
 }
 
-func TestWhatIsNoFrameIsRefused(t *testing.T) {
+func TestMalformedFramesAreRefused(t *testing.T) {
 	header := func(change func([]byte)) error {
 		b := appendAck(nil, ackBody{1, 1})
 		change(b)
@@ -140,13 +140,13 @@ func TestWhatIsNoFrameIsRefused(t *testing.T) {
 	hello := appendSlaveHello(nil, someSlaveHello())[headerBytes:]
 	for n := range hello {
 		_, err := parseSlaveHello(hello[:n])
-		require.ErrorIs(t, err, ErrBadFrame, "cut to %d bytes", n)
+		require.ErrorIs(t, err, ErrBadFrame, "truncated to %d bytes", n)
 	}
 	_, err := parseSlaveHello(append(hello, 0))
 	assert.ErrorIs(t, err, ErrBadFrame)
 }
 
-func TestEachReasonIsOneError(t *testing.T) {
+func TestEachReasonMapsToOneError(t *testing.T) {
 	seen := make(map[error]reason)
 	for r := reasonDiverged; r <= reasonOther; r++ {
 		err := r.sentinel()
@@ -161,7 +161,7 @@ func TestEachReasonIsOneError(t *testing.T) {
 	assert.ErrorIs(t, refusedBy("10.0.0.1:1", goodbye{reason: 200}), errOther)
 }
 
-// What a decoder accepts is what its encoder makes, byte for byte.
+// Any input that a decoder accepts must re-encode to the same bytes.
 func FuzzFrameBodies(f *testing.F) {
 	for _, b := range [][]byte{
 		appendSlaveHello(nil, someSlaveHello()),
@@ -217,8 +217,8 @@ func FuzzFrameBodies(f *testing.F) {
 	})
 }
 
-// Whatever comes in whatever pieces, reading it ends, takes no more memory than came,
-// and gives frames with a right checksum only.
+// For any input in any pieces, reading terminates, allocates no more than it received, and returns
+// only frames with a valid checksum.
 func FuzzWire(f *testing.F) {
 	whole := appendAck(appendData(nil, dataHead{first: 1, end: 2}, [][]byte{[]byte("ab"), []byte("c")}), ackBody{2, 0})
 	f.Add(whole, uint16(7))

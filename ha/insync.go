@@ -304,7 +304,8 @@ func (s *InSync) Ack(now time.Time, conn ConnID, epoch, position int64) error {
 	case f == nil:
 		return fmt.Errorf("ha: acknowledgement of position %d on connection %d: %w", position, conn, ErrStaleConnection)
 	case epoch != s.cfg.Epoch && !s.lacks(guardAckEpoch):
-		return fmt.Errorf("ha: replica %d acknowledges position %d under epoch %d, but the master's epoch is %d: %w", f.id, position, epoch, s.cfg.Epoch, ErrOldEpoch)
+		return fmt.Errorf("ha: replica %d acknowledges position %d under epoch %d, but the master's epoch is %d: %w",
+			f.id, position, epoch, s.cfg.Epoch, ErrOldEpoch)
 	case (position < 0 || position > f.sent || position > s.end) && !s.lacks(guardAckBound):
 		return fmt.Errorf("ha: replica %d acknowledges position %d, but was sent the log only up to %d: %w", f.id, position, f.sent, ErrImpossibleAck)
 	case position < f.acked && !s.lacks(guardAckBound):
@@ -521,7 +522,8 @@ func (s *InSync) Answer(position int64) error {
 	}
 	// The set may have shrunk since MayAppend, so check MinInSync again.
 	if s.tooFew() {
-		return fmt.Errorf("ha: acknowledge position %d: the in-sync set has %d replicas, but %d are required: %w", position, len(s.required), s.cfg.MinInSync, ErrTooFewReplicas)
+		return fmt.Errorf("ha: acknowledge position %d: the in-sync set has %d replicas, but %d are required: %w",
+			position, len(s.required), s.cfg.MinInSync, ErrTooFewReplicas)
 	}
 	who := fmt.Sprintf("the %d in-sync replicas", len(s.required))
 	if s.cfg.Acks == AckCount {

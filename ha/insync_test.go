@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// ack is an ack in the epoch of cfg, of a slave that was sent what it says.
+// ack marks a position as sent to a slave and acknowledges it under the epoch of cfg.
 func ack(t *testing.T, s *InSync, now time.Time, conn ConnID, position int64) {
 	t.Helper()
 	s.Sent(conn, position)
@@ -62,7 +62,7 @@ func TestHA01_ImpossibleAcksAreRefusedAndChangeNothing(t *testing.T) {
 	s.Disconnect(start, conn)
 	conn = connect(t, s, start, 2, 12)
 	ack(t, s, start, conn, 20)
-	assert.NoError(t, s.Answer(20), "a real slave replicates as if nothing had been")
+	assert.NoError(t, s.Answer(20), "a real slave still replicates normally")
 }
 
 func TestOneSlaveWithTwoConnectionsIsOneReplica(t *testing.T) {
@@ -98,13 +98,13 @@ func TestALeavingMemberIsRequiredUntilTheSmallerSetIsStored(t *testing.T) {
 	require.ErrorIs(t, s.Answer(20), ErrNotAcknowledged)
 	require.EqualError(t, s.Answer(20), "ha: the 3 in-sync replicas have reached position 10, not 20: not acknowledged by all required replicas")
 	s.Stored(start, []Member{{1, 101}, {2, 102}, {3, 103}}, 3)
-	require.ErrorIs(t, s.Answer(20), ErrNotAcknowledged, "what was stored before proves nothing")
+	require.ErrorIs(t, s.Answer(20), ErrNotAcknowledged, "an earlier stored version proves nothing")
 	s.Stored(start, change.Set, 4)
 	assert.NoError(t, s.Answer(20))
 	assert.Equal(t, int64(20), s.Confirmed())
 }
 
-func TestARefusedChangeCountsUntilItCannotBeStoredAnyMore(t *testing.T) {
+func TestRefusedChangeCountsUntilItCannotBeStored(t *testing.T) {
 	s := NewInSync(start, controlled(Member{1, 101}))
 	two := connect(t, s, start, 2, 10)
 	ack(t, s, start, two, 10)
@@ -118,7 +118,7 @@ func TestARefusedChangeCountsUntilItCannotBeStoredAnyMore(t *testing.T) {
 	again, ok = s.Asked()
 	require.True(t, ok)
 	assert.Equal(t, Change{3, []Member{{1, 101}}}, again, "the stored set, to use up its version")
-	assert.Equal(t, []int64{1, 2}, s.Required(), "a copy of the request may be on its way")
+	assert.Equal(t, []int64{1, 2}, s.Required(), "a duplicate of the request may be in flight")
 	s.Disconnect(start, two)
 	s.Stored(start, []Member{{1, 101}}, 4)
 	assert.Equal(t, []int64{1}, s.Required())
@@ -126,20 +126,20 @@ func TestARefusedChangeCountsUntilItCannotBeStoredAnyMore(t *testing.T) {
 	assert.False(t, ok)
 }
 
-func TestAJoinerHasAllThatWasAnsweredBeforeItIsAskedFor(t *testing.T) {
+func TestJoinerHasAllAcknowledgedAppendsBeforeItIsRequested(t *testing.T) {
 	s := NewInSync(start, controlled(Member{1, 101}, Member{2, 102}))
 	two := connect(t, s, start, 2, 10)
 	write(s, start, 30)
 	ack(t, s, start, two, 30)
 	require.NoError(t, s.Answer(30))
 	three := connect(t, s, start, 3, 10)
-	ack(t, s, after(time.Second), three, 29) // of 30 that are answered, and not soon after it came
+	ack(t, s, after(time.Second), three, 29) // of 30 acknowledged records, and long after it connected
 	_, ok := s.Asked()
 	require.False(t, ok)
-	assert.Equal(t, []int64{1, 2}, s.Required(), "it does not follow closely: nobody waits for it")
+	assert.Equal(t, []int64{1, 2}, s.Required(), "it lags too much to be required")
 	write(s, after(time.Second), 40)
 	ack(t, s, after(time.Second), two, 40)
-	ack(t, s, after(2*time.Second), three, 30) // all there was when it acknowledged 29, 1 s ago
+	ack(t, s, after(2*time.Second), three, 30) // the log end when it acknowledged 29, 1 s ago
 	assert.Equal(t, []int64{1, 2}, s.Required())
 	ack(t, s, after(2*time.Second), three, 40)
 	change, ok := s.Asked()
@@ -147,20 +147,20 @@ func TestAJoinerHasAllThatWasAnsweredBeforeItIsAskedFor(t *testing.T) {
 	assert.Equal(t, []Member{{1, 101}, {2, 102}, {3, 103}}, change.Set)
 	write(s, after(2*time.Second), 41)
 	ack(t, s, after(2*time.Second), two, 41)
-	assert.ErrorIs(t, s.Answer(41), ErrNotAcknowledged, "it counts from before it is asked for")
+	assert.ErrorIs(t, s.Answer(41), ErrNotAcknowledged, "it is required before its addition is requested")
 	assert.NoError(t, s.Answer(40))
 }
 
-func TestAJoinThatTakesTooLongStopsHoldingAnswers(t *testing.T) {
+func TestTimedOutJoinStopsBlockingAcknowledgements(t *testing.T) {
 	s := NewInSync(start, controlled(Member{1, 101}, Member{2, 102}))
 	two, three := connect(t, s, start, 2, 10), connect(t, s, start, 3, 10)
 	write(s, start, 50)
 	ack(t, s, start, two, 50)
-	ack(t, s, after(100*time.Millisecond), three, 20) // more than there was when it came, and quickly
+	ack(t, s, after(100*time.Millisecond), three, 20) // beyond the log end at its connection, and promptly
 	assert.Equal(t, []int64{1, 2, 3}, s.Required())
 	_, ok := s.Asked()
-	require.False(t, ok, "it lacks what was answered")
-	assert.Equal(t, int64(50), s.Confirmed(), "never goes back")
+	require.False(t, ok, "it lacks acknowledged appends")
+	assert.Equal(t, int64(50), s.Confirmed(), "the confirmed position never decreases")
 	at := s.Deadline()
 	assert.Equal(t, after(1100*time.Millisecond), at)
 	s.Tick(at)
@@ -184,8 +184,8 @@ func TestAMemberThatLagsForTooLongLeaves(t *testing.T) {
 	assert.Equal(t, []Member{{1, 101}, {2, 102}}, change.Set)
 }
 
-// A slave whose disk is full comes again and again, and gets no further.
-func TestAMemberThatComesAndGoesAndGetsNothingLeaves(t *testing.T) {
+// A slave with a full disk reconnects repeatedly and makes no progress.
+func TestMemberThatReconnectsWithoutProgressLeaves(t *testing.T) {
 	s := NewInSync(start, controlled(Member{1, 101}, Member{2, 102}, Member{3, 103}))
 	two, three := connect(t, s, start, 2, 10), connect(t, s, start, 3, 10)
 	ack(t, s, start, two, 10)
@@ -208,7 +208,7 @@ func TestAMemberThatComesAndGoesAndGetsNothingLeaves(t *testing.T) {
 	require.True(t, asked)
 	assert.Equal(t, []Member{{1, 101}, {2, 102}}, change.Set)
 
-	// One that catches up has been away for nothing.
+	// A slave that catches up no longer counts as gone.
 	s = NewInSync(start, controlled(Member{1, 101}, Member{2, 102}, Member{3, 103}))
 	two, three = connect(t, s, start, 2, 10), connect(t, s, start, 3, 10)
 	ack(t, s, start, two, 10)
@@ -224,7 +224,7 @@ func TestAMemberThatComesAndGoesAndGetsNothingLeaves(t *testing.T) {
 	assert.False(t, asked)
 }
 
-func TestAMemberThatSaysThatItGoesLeavesAtOnce(t *testing.T) {
+func TestMemberThatAnnouncesItsStopLeavesImmediately(t *testing.T) {
 	s := NewInSync(start, controlled(Member{1, 101}, Member{2, 102}, Member{3, 103}))
 	two, three := connect(t, s, start, 2, 10), connect(t, s, start, 3, 10)
 	ack(t, s, start, two, 10)
@@ -243,7 +243,7 @@ func TestAMemberThatSaysThatItGoesLeavesAtOnce(t *testing.T) {
 	_, asked = s.Asked()
 	assert.False(t, asked, "the set would be too small")
 
-	// Who has come back stays.
+	// A slave that has reconnected stays in the set.
 	s = NewInSync(start, controlled(Member{1, 101}, Member{2, 102}, Member{3, 103}))
 	two, three = connect(t, s, start, 2, 10), connect(t, s, start, 3, 10)
 	s.Leave(start, two)
@@ -258,7 +258,7 @@ func TestAMemberThatSaysThatItGoesLeavesAtOnce(t *testing.T) {
 	assert.False(t, asked)
 }
 
-func TestASetTooSmallToAnswerIsNotAskedFor(t *testing.T) {
+func TestSetBelowMinInSyncIsNotRequested(t *testing.T) {
 	s := NewInSync(start, controlled(Member{1, 101}, Member{2, 102}))
 	two := connect(t, s, start, 2, 10)
 	ack(t, s, start, two, 10)
@@ -267,23 +267,23 @@ func TestASetTooSmallToAnswerIsNotAskedFor(t *testing.T) {
 	require.ErrorIs(t, s.MayAppend(), ErrTooFewReplicas)
 	s.Tick(after(time.Hour))
 	_, ok := s.Asked()
-	assert.False(t, ok, "replica 2 has all that was answered: it stays one that can be elected")
+	assert.False(t, ok, "replica 2 has all acknowledged appends, so it stays electable")
 	assert.True(t, s.Deadline().IsZero())
 }
 
-func TestASetThatShrinksToTheMasterDuringAWaitAnswersNothing(t *testing.T) {
+func TestSetThatShrinksToMasterDuringWaitAcknowledgesNothing(t *testing.T) {
 	s := NewInSync(start, controlled(Member{1, 101}, Member{2, 102}))
 	two := connect(t, s, start, 2, 10)
 	ack(t, s, start, two, 10)
 	require.NoError(t, s.MayAppend())
 	write(s, start, 20)
 	s.Disconnect(start, two)
-	s.Stored(start, []Member{{1, 101}}, 4) // the controller has taken replica 2 out: it came back having lost records
+	s.Stored(start, []Member{{1, 101}}, 4) // the controller has removed replica 2, which restarted with lost records
 	assert.ErrorIs(t, s.Answer(20), ErrTooFewReplicas)
-	assert.Equal(t, int64(20), s.Confirmed(), "all of the set has it")
+	assert.Equal(t, int64(20), s.Confirmed(), "every replica in the set has it")
 }
 
-func TestAnAnswerRestsOnWhatTheModeSays(t *testing.T) {
+func TestAcknowledgementFollowsAckMode(t *testing.T) {
 	for name, c := range map[string]struct {
 		acks       Acks
 		count, min int
@@ -308,14 +308,14 @@ func TestAnAnswerRestsOnWhatTheModeSays(t *testing.T) {
 	}
 }
 
-func TestSlavesThatAreGoneAreRememberedUpToABound(t *testing.T) {
+func TestRememberedDisconnectedSlavesAreLimited(t *testing.T) {
 	s := NewInSync(start, controlled(Member{1, 101}, Member{2, 102}))
 	for i := range int64(3 * maxKnown) {
 		conn := connect(t, s, after(time.Duration(i)*time.Second), 10+i, 10)
 		s.Disconnect(after(time.Duration(i)*time.Second), conn)
 	}
 	known := s.Slaves()
-	require.Len(t, known, 1+maxKnown+1, "the member of the set, those that were gone when the last one came, and that one")
-	assert.Equal(t, int64(2), known[0].ID, "a member counts, however long it has been away")
+	require.Len(t, known, 1+maxKnown+1, "the set member, the slaves that had disconnected when the last one connected, and that one")
+	assert.Equal(t, int64(2), known[0].ID, "a set member is kept, however long it has been disconnected")
 	assert.Equal(t, int64(10+3*maxKnown-1), known[len(known)-1].ID)
 }

@@ -20,16 +20,16 @@ type memLog struct {
 	mu        sync.Mutex // guards what follows
 	first     int64
 	records   [][]byte
-	history   []Epoch // as it was, whatever first is
+	history   []Epoch // complete, regardless of first
 	confirmed int64
-	begun     string // state that it began with
+	begun     string // the state passed to Begin
 
-	// What Append does to a slave.
+	// Faults that Append injects on a slave.
 	slow    time.Duration
 	fail    error
 	batches int
 
-	written func(int64) // a master's
+	written func(int64) // set on a master
 }
 
 func newMemLog() *memLog { return &memLog{first: 1} }
@@ -70,7 +70,7 @@ func (l *memLog) endLocked() int64 { return l.first + int64(len(l.records)) - 1 
 
 func (l *memLog) end() int64 { _, end := l.Bounds(); return end }
 
-// trim deletes what is older than a position.
+// trim deletes the records before a position.
 func (l *memLog) trim(first int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -198,15 +198,15 @@ func (l *memLog) Begin(_ context.Context, position int64, state []byte) error {
 	return nil
 }
 
-// set changes what Append does.
+// set changes the faults of Append.
 func (l *memLog) set(slow time.Duration, fail error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.slow, l.fail = slow, fail
 }
 
-// requireSame checks that a log ends as another one does, record for record, from where
-// it begins.
+// requireSame checks that a log matches another record for record, from its first position to their
+// common end position.
 func requireSame(t testing.TB, want, got *memLog) {
 	t.Helper()
 	first, end := got.Bounds()

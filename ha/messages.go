@@ -182,7 +182,8 @@ func ReadMessage(r io.Reader) (Message, error) {
 		return Message{}, err
 	}
 	if magic := binary.BigEndian.Uint32(head[:]); magic != messageMagic {
-		return Message{}, fmt.Errorf("ha: message starts with %08x, want %08x; both sides need the same version of pocketmq: %w", magic, messageMagic, ErrBadMessage)
+		return Message{}, fmt.Errorf("ha: message starts with %08x, want %08x; both sides need the same version of pocketmq: %w",
+			magic, messageMagic, ErrBadMessage)
 	}
 	size := binary.BigEndian.Uint32(head[4:])
 	if size > maxMessageBody {

@@ -27,7 +27,7 @@ func sampleMessages() []Message {
 	}
 }
 
-func TestMessagesComeAsTheyWereSent(t *testing.T) {
+func TestMessagesRoundTrip(t *testing.T) {
 	var wire []byte
 	for _, m := range sampleMessages() {
 		var err error
@@ -44,12 +44,12 @@ func TestMessagesComeAsTheyWereSent(t *testing.T) {
 	assert.ErrorIs(t, err, io.EOF)
 }
 
-func TestWhatIsNoMessageIsRefused(t *testing.T) {
+func TestMalformedMessagesAreRefused(t *testing.T) {
 	good, err := AppendMessage(nil, sampleMessages()[0])
 	require.NoError(t, err)
 	for k := 1; k < len(good); k++ {
 		_, err := ReadMessage(bytes.NewReader(good[:k]))
-		require.ErrorIs(t, err, io.ErrUnexpectedEOF, "cut to %d bytes", k)
+		require.ErrorIs(t, err, io.ErrUnexpectedEOF, "truncated to %d bytes", k)
 		bad := bytes.Clone(good)
 		bad[k] ^= 1
 		_, err = ReadMessage(bytes.NewReader(bad))
@@ -61,14 +61,14 @@ func TestWhatIsNoMessageIsRefused(t *testing.T) {
 	require.ErrorIs(t, err, ErrBadMessage, "refused before anything is allocated")
 
 	for name, body := range map[string]string{
-		"a field nobody knows": `{"kind":"renew","from":1,"to":-1,"incarnation":1,"more":1}`,
-		"something behind it":  `{"kind":"renew","from":1,"to":-1,"incarnation":1} {}`,
-		"no kind":              `{"kind":"hello","from":1,"to":-1,"incarnation":1}`,
-		"no life":              `{"kind":"renew","from":1,"to":-1}`,
-		"below 0":              `{"kind":"renew","from":1,"to":-1,"incarnation":1,"seen":-1}`,
-		"the wrong direction":  `{"kind":"state","from":1,"to":-1}`,
-		"a set not sorted":     `{"kind":"alter","from":1,"to":-1,"incarnation":1,"set":[{"ID":2,"Incarnation":1},{"ID":1,"Incarnation":1}]}`,
-		"no JSON":              `{`,
+		"an unknown field":    `{"kind":"renew","from":1,"to":-1,"incarnation":1,"more":1}`,
+		"something behind it": `{"kind":"renew","from":1,"to":-1,"incarnation":1} {}`,
+		"no kind":             `{"kind":"hello","from":1,"to":-1,"incarnation":1}`,
+		"no life":             `{"kind":"renew","from":1,"to":-1}`,
+		"below 0":             `{"kind":"renew","from":1,"to":-1,"incarnation":1,"seen":-1}`,
+		"the wrong direction": `{"kind":"state","from":1,"to":-1}`,
+		"a set not sorted":    `{"kind":"alter","from":1,"to":-1,"incarnation":1,"set":[{"ID":2,"Incarnation":1},{"ID":1,"Incarnation":1}]}`,
+		"no JSON":             `{`,
 	} {
 		b := binary.BigEndian.AppendUint32(nil, messageMagic)
 		b = binary.BigEndian.AppendUint32(b, uint32(len(body)))
@@ -101,7 +101,7 @@ func FuzzReadMessage(f *testing.F) {
 		third, err := AppendMessage(nil, twin)
 		require.NoError(t, err)
 		require.Equal(t, again, third)
-		// No core fails on what a decoder lets through.
+		// No state machine may fail on a message that the decoder accepts.
 		c, err := NewController(start, ControllerConfig{}, nil)
 		require.NoError(t, err)
 		c.Step(start, m)

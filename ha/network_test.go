@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// testNet is a network of one listener, in which everything can go wrong. All its
-// connections are cut at the end of the test.
+// testNet is a network with one listener and injectable faults. All its connections are reset at
+// the end of the test.
 type testNet struct {
 	conns  chan net.Conn
 	closed chan struct{}
@@ -24,7 +24,7 @@ type testNet struct {
 	frozen [2]bool
 	change chan struct{} // closed when frozen changes
 	delay  time.Duration
-	piece  int // bytes that cross at a time; 0: any
+	piece  int // bytes delivered at a time; 0 means no limit
 	spoil  func(b []byte)
 	number int
 }
@@ -92,7 +92,7 @@ type namedConn struct {
 
 func (c namedConn) RemoteAddr() net.Addr { return c.remote }
 
-var errNobody = errors.New("nobody listens")
+var errNoListener = errors.New("no listener")
 
 func (n *testNet) dial(ctx context.Context) (net.Conn, error) {
 	n.mu.Lock()
@@ -101,7 +101,7 @@ func (n *testNet) dial(ctx context.Context) (net.Conn, error) {
 	name := testAddr(fmt.Sprintf("slave:%d", n.number))
 	n.mu.Unlock()
 	if refuse {
-		return nil, errNobody
+		return nil, errNoListener
 	}
 	mine, near := net.Pipe()
 	far, theirs := net.Pipe()
@@ -109,7 +109,7 @@ func (n *testNet) dial(ctx context.Context) (net.Conn, error) {
 	select {
 	case conns <- namedConn{theirs, name}:
 	case <-closed:
-		return nil, errNobody
+		return nil, errNoListener
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
@@ -134,7 +134,7 @@ func (l *testLink) pump(from, to net.Conn, way int) {
 		n, err := from.Read(buf[:piece])
 		if err != nil {
 			if errors.Is(err, io.EOF) {
-				l.net.pass(way) // an end crosses as bytes do
+				l.net.pass(way) // a close is delayed like data
 			}
 			_, _ = from.Close(), to.Close()
 			return
@@ -163,7 +163,7 @@ func (n *testNet) pass(way int) {
 		n.mu.Lock()
 	}
 	n.mu.Unlock()
-	if delay > 0 { // none is no reason to wait for a timer
+	if delay > 0 { // no timer for a zero delay
 		time.Sleep(delay)
 	}
 }
@@ -197,7 +197,7 @@ func (n *testNet) cut() {
 	}
 }
 
-// scripted is a connection from which certain bytes come, in pieces.
+// scripted is a connection that delivers given bytes in pieces.
 type scripted struct {
 	net.Conn
 	in    []byte

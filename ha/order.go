@@ -54,23 +54,23 @@ func (c *Controller) designate(now time.Time, m Message, out *Output) {
 		c.adopt(now, m, out)
 		return
 	case e == nil || !c.responsive(now, m.ID):
-		c.answer(out, m, RefusedAbsent)
+		c.respond(out, m, RefusedAbsent)
 		return
 	case !clean && !m.Unclean && e.Unclean:
-		c.answer(out, m, RefusedUnclean)
+		c.respond(out, m, RefusedUnclean)
 		return
 	case !clean && !m.Unclean:
-		c.answer(out, m, RefusedOutside)
+		c.respond(out, m, RefusedOutside)
 		return
 	}
 	if m.ID == c.state.Master && c.state.Epoch == c.state.MasterEpoch {
-		c.answer(out, m, "")
+		c.respond(out, m, "")
 		return
 	}
 	c.elect(now, out)
 	c.wanted, c.unclean = m.ID, !clean
-	delete(c.failed, m.ID) // the operator knows better
-	c.answer(out, m, "")
+	delete(c.failed, m.ID) // the operator's request overrides the failure
+	c.respond(out, m, "")
 	c.advance(now, out)
 }
 
@@ -79,7 +79,7 @@ func (c *Controller) designate(now time.Time, m Message, out *Output) {
 func (c *Controller) withdraw(now time.Time, m Message, out *Output) {
 	switch {
 	case c.state.Master == m.ID && c.state.MasterEpoch == m.Epoch:
-		c.answer(out, m, RefusedTaken)
+		c.respond(out, m, RefusedTaken)
 		return
 	case c.state.Epoch != m.Epoch: // the request has lapsed
 	case c.state.PendingUnclean && c.state.Pending == m.ID:
@@ -87,7 +87,7 @@ func (c *Controller) withdraw(now time.Time, m Message, out *Output) {
 	case c.wanted == m.ID:
 		c.wanted, c.unclean = NoReplica, false
 	}
-	c.answer(out, m, "")
+	c.respond(out, m, "")
 	c.advance(now, out)
 }
 

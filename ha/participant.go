@@ -61,16 +61,16 @@ type ParticipantConfig struct {
 type Participant struct {
 	cfg   ParticipantConfig
 	inbox chan Message
-	wake  chan struct{} // capacity 1: todo or ask has changed
+	wake  chan struct{} // capacity 1: todo or changeDue has changed
 	out   chan Message  // to the controller; drops the oldest when full, which the protocol tolerates
 
 	tenure    atomic.Pointer[tenure] // as of core's last step; nil unless master
 	lossEpoch atomic.Int64           // highest that the controller has announced
 
-	mu   sync.Mutex // guards what follows
-	core *Replica
-	todo []Ready // work for Run, in step order
-	ask  bool    // a set change should be sent
+	mu        sync.Mutex // guards what follows
+	core      *Replica
+	todo      []Ready // work for Run, in step order
+	changeDue bool    // a set change should be sent
 
 	unsaved bool // the last Save failed; only Run's goroutine uses it
 }
@@ -174,7 +174,7 @@ func (p *Participant) Renounce(incarnation int64) {
 // Ask signals that [Duties.Asked] has a new request for the controller. It does not block.
 func (p *Participant) Ask() {
 	p.mu.Lock()
-	p.ask = true
+	p.changeDue = true
 	p.mu.Unlock()
 	signal(p.wake)
 }
@@ -224,7 +224,7 @@ func (p *Participant) Run(ctx context.Context) {
 func (p *Participant) tick() {
 	p.step(func(r *Replica) Ready {
 		ready := r.Tick(time.Now())
-		p.ask = p.ask || len(ready.Send) > 0
+		p.changeDue = p.changeDue || len(ready.Send) > 0
 		return ready
 	})
 }
@@ -233,12 +233,12 @@ func (p *Participant) tick() {
 func (p *Participant) carryOut(ctx context.Context) {
 	for ctx.Err() == nil {
 		p.mu.Lock()
-		ask := p.ask
+		changeDue := p.changeDue
 		if len(p.todo) == 0 {
-			p.ask = false
+			p.changeDue = false
 			p.mu.Unlock()
-			if ask {
-				p.askFor()
+			if changeDue {
+				p.sendChange()
 			}
 			return
 		}
@@ -306,8 +306,8 @@ func (p *Participant) do(ctx context.Context, a Action) {
 	}
 }
 
-// askFor sends the pending set change to the controller.
-func (p *Participant) askFor() {
+// sendChange sends the pending set change to the controller.
+func (p *Participant) sendChange() {
 	change, ok := p.cfg.Duties.Asked()
 	if !ok {
 		return
@@ -345,7 +345,7 @@ func (p *Participant) link(ctx context.Context) {
 		if err == nil {
 			p.connected(nil)
 			pause = 0
-			err = p.talk(ctx, conn)
+			err = p.exchange(ctx, conn)
 		}
 		if ctx.Err() != nil {
 			return
@@ -364,8 +364,8 @@ func (p *Participant) connected(err error) {
 	}
 }
 
-// talk sends and receives on one connection until it fails.
-func (p *Participant) talk(ctx context.Context, conn net.Conn) error {
+// exchange sends and receives on one connection until it fails.
+func (p *Participant) exchange(ctx context.Context, conn net.Conn) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() }) // the reason is in ctx
 	defer stop()

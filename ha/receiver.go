@@ -63,7 +63,8 @@ func (c *ReceiverConfig) validate() error {
 			errs = append(errs, fmt.Errorf("ha: "+format, args...))
 		}
 	}
-	check(len(c.Cluster) <= maxNameBytes && len(c.Group) <= maxNameBytes, "Cluster and Group must have at most %d bytes, not %d and %d", maxNameBytes, len(c.Cluster), len(c.Group))
+	check(len(c.Cluster) <= maxNameBytes && len(c.Group) <= maxNameBytes, "Cluster and Group must have at most %d bytes, not %d and %d",
+		maxNameBytes, len(c.Cluster), len(c.Group))
 	check(c.ID >= 0, "ID must be 0 or more, not %d", c.ID)
 	check(c.Log != nil && c.Promises != nil && c.Dial != nil, "Log, Promises or Dial is missing")
 	check(c.Heartbeat > 0 && c.Redial > 0, "Heartbeat and Redial must be positive, not %v and %v", c.Heartbeat, c.Redial)
@@ -212,7 +213,8 @@ func (r *Receiver) connect(ctx context.Context) (followed bool, addr string, err
 		err = endOf(ctx) // the same error whether the log or the connection noticed first
 	}
 	if errors.Is(err, ErrConfirmedMissing) || errors.Is(err, ErrDiverged) {
-		err = fmt.Errorf("%w; to keep the slave's log, stop the master, move its directory away and start it again; to keep the master's, do that with the slave", err)
+		err = fmt.Errorf("%w; to keep the slave's log, stop the master, move its directory away and start it again; "+
+			"to keep the master's, do that with the slave", err)
 	}
 	r.lost(err)
 	w.close(err)
@@ -326,7 +328,8 @@ func (f *follower) handshake() (mine *slaveHello, err error) {
 func (f *follower) agree(ctx context.Context, mine *slaveHello) error {
 	cfg, m := &f.r.cfg, f.master
 	if m.id == cfg.ID || m.id < 0 {
-		return fmt.Errorf("ha: the master at %s has id %d and this slave has id %d; give each replica its own id, 0 or more: %w", f.wire.peer(), m.id, cfg.ID, ErrWrongGroup)
+		return fmt.Errorf("ha: the master at %s has id %d and this slave has id %d; give each replica its own id, 0 or more: %w",
+			f.wire.peer(), m.id, cfg.ID, ErrWrongGroup)
 	}
 	if m.epoch < cfg.Promises.Highest() {
 		return f.oldEpoch()
@@ -343,7 +346,8 @@ func (f *follower) agree(ctx context.Context, mine *slaveHello) error {
 	case divergeErr != nil:
 		return divergeErr
 	case keep != m.keep || keep == 0 && m.begin == 0 && (mine.end > 0 || mine.first > 1) || keep > 0 && m.begin > 0:
-		return fmt.Errorf("ha: the master at %s expects this log to end at %d and restart at %d, but the epoch histories match up to %d: %w", f.wire.peer(), m.keep, m.begin, keep, ErrBadEpochs)
+		return fmt.Errorf("ha: the master at %s expects this log to end at %d and restart at %d, but the epoch histories match up to %d: %w",
+			f.wire.peer(), m.keep, m.begin, keep, ErrBadEpochs)
 	}
 	if keep > 0 {
 		common, err := f.compare(keep)
@@ -351,7 +355,8 @@ func (f *follower) agree(ctx context.Context, mine *slaveHello) error {
 			return err
 		}
 		if common < keep && (m.epoch > 0 || common < mine.first) {
-			return fmt.Errorf("ha: the epoch histories of this slave (%s) and the master at %s (%s) match up to position %d, but the records differ; if one log is from another group or was salvaged, clear it: %w",
+			return fmt.Errorf("ha: the epoch histories of this slave (%s) and the master at %s (%s) match up to position %d, but the records differ; "+
+				"if one log is from another group or was salvaged, clear it: %w",
 				epochsText(mine.epochs), f.wire.peer(), epochsText(m.epochs), keep, ErrDiverged)
 		}
 		keep = common
@@ -361,7 +366,8 @@ func (f *follower) agree(ctx context.Context, mine *slaveHello) error {
 		lost = confirmed - keep
 	}
 	if lost > 0 && !givenUp {
-		return fmt.Errorf("ha: the log of the master at %s (epoch %d) matches this slave's only up to position %d, but records up to %d are confirmed: %w", f.wire.peer(), m.epoch, keep, confirmed, ErrConfirmedMissing)
+		return fmt.Errorf("ha: the log of the master at %s (epoch %d) matches this slave's only up to position %d, but records up to %d are confirmed: %w",
+			f.wire.peer(), m.epoch, keep, confirmed, ErrConfirmedMissing)
 	}
 	// Rule 3: promise the epoch before the first ack under it, so that no older master is
 	// followed afterwards.

@@ -20,7 +20,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 )
 
-func TestHA06_OnlyWholeRecordsReachTheSlaveWhateverTheLinkDoes(t *testing.T) {
+func TestHA06_SlaveWritesOnlyWholeRecordsUnderLinkFaults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNet(t)
 		n.set(func(n *testNet) { n.piece, n.delay = 1<<10, 20*time.Millisecond })
@@ -40,7 +40,7 @@ func TestHA06_OnlyWholeRecordsReachTheSlaveWhateverTheLinkDoes(t *testing.T) {
 	})
 }
 
-// requirePrefix checks that all a log has is what another one has there.
+// requirePrefix checks that each record of a log matches the other log's record at that position.
 func requirePrefix(t testing.TB, want, got *memLog) {
 	t.Helper()
 	want.mu.Lock()
@@ -53,7 +53,7 @@ func requirePrefix(t testing.TB, want, got *memLog) {
 	}
 }
 
-func TestHA02_ASlaveBehindTheMastersLogBeginsAnew(t *testing.T) {
+func TestHA02_SlaveTooFarBehindRestartsItsLog(t *testing.T) {
 	build := func(t *testing.T, n *testNet, change func(*ReceiverConfig)) (*testMaster, *testSlave) {
 		l := newMemLog()
 		m := startMaster(t, l, n, 0, nil)
@@ -64,7 +64,7 @@ func TestHA02_ASlaveBehindTheMastersLogBeginsAnew(t *testing.T) {
 		s.stop()
 		m.log.writeMany(0, 40)
 		m.log.trim(41)
-		s.log.confirmed = 0 // as of one that takes nothing back
+		s.log.confirmed = 0 // so that discarding the log loses nothing confirmed
 		return m, startSlave(t, s.log, n, 1, change)
 	}
 	bubble(t, "where the master's log begins", func(t *testing.T) {
@@ -79,7 +79,7 @@ func TestHA02_ASlaveBehindTheMastersLogBeginsAnew(t *testing.T) {
 		assert.Equal(t, Restarted{From: 20, Position: 41}, restarted[0])
 		assert.True(t, lastOf[SlaveConnected](&m.rec).Anew)
 	})
-	bubble(t, "unless it is to keep what it has", func(t *testing.T) {
+	bubble(t, "unless KeepOld is set", func(t *testing.T) {
 		m, s := build(t, newTestNet(t), func(c *ReceiverConfig) { c.KeepOld = true })
 		time.Sleep(time.Minute)
 		assert.EqualValues(t, 20, s.log.end())
@@ -87,9 +87,9 @@ func TestHA02_ASlaveBehindTheMastersLogBeginsAnew(t *testing.T) {
 			assert.ErrorIs(t, err, ErrTooFarBehind)
 			assert.ErrorContains(t, err, "the slave needs position 21, but the master's oldest is 41")
 		}
-		assert.Len(t, eventsOf[MasterDisconnected](&s.rec), 1, "told once")
+		assert.Len(t, eventsOf[MasterDisconnected](&s.rec), 1, "reported once")
 	})
-	bubble(t, "or something is confirmed that the master does not have", func(t *testing.T) {
+	bubble(t, "unless the master lacks confirmed records", func(t *testing.T) {
 		n := newTestNet(t)
 		l := newMemLog()
 		l.writeMany(3, 50)
@@ -124,7 +124,7 @@ func TestHA02_ASlaveBehindTheMastersLogBeginsAnew(t *testing.T) {
 	})
 }
 
-func TestHA02_ASlaveAheadOfItsMasterIsCutToIt(t *testing.T) {
+func TestHA02_SlaveAheadOfItsMasterIsTruncated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNet(t)
 		master, slave := newMemLog(), newMemLog()
@@ -141,9 +141,9 @@ func TestHA02_ASlaveAheadOfItsMasterIsCutToIt(t *testing.T) {
 	})
 }
 
-// Without elections nothing but the records tells that a master has lost its tail, and
-// has written others since.
-func TestAMasterThatHasLostItsTailAndWroteOnIsFollowed(t *testing.T) {
+// Without elections, only the records show that a master has lost its tail and written others
+// since.
+func TestSlaveFollowsMasterThatRewroteItsLostTail(t *testing.T) {
 	for _, c := range []struct{ common, lost, anew int }{{100, 1, 1}, {100, 1, 50}, {100, 40, 7}, {100, 40, 200}, {1, 30, 30}, {0, 30, 30}, {0, 1, 1}} {
 		bubble(t, fmt.Sprint(c), func(t *testing.T) {
 			n := newTestNet(t)
@@ -169,7 +169,7 @@ func TestAMasterThatHasLostItsTailAndWroteOnIsFollowed(t *testing.T) {
 			requireSame(t, master, slave)
 			cut := lastOf[Truncated](&s.rec)
 			assert.LessOrEqual(t, cut.To, int64(c.common))
-			assert.GreaterOrEqual(t, cut.To, int64(c.common-min(c.lost, c.anew)), "about as much as had to go")
+			assert.GreaterOrEqual(t, cut.To, int64(c.common-min(c.lost, c.anew)), "it truncates about as much as necessary")
 			m.log.writeMany(0, 3)
 			synctest.Wait()
 			requireSame(t, master, slave)
@@ -209,8 +209,8 @@ func TestANewSlaveBeginsWithTheOldestFileOrTheLastOne(t *testing.T) {
 	}
 }
 
-// The old master comes back with a tail that nobody else has.
-func TestATailThatNobodyHasIsCutOnJoining(t *testing.T) {
+// The old master returns with a tail that no other replica has.
+func TestUnreplicatedTailIsTruncatedOnJoining(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNet(t)
 		elected, old := newMemLog(), newMemLog()
@@ -230,14 +230,14 @@ func TestATailThatNobodyHasIsCutOnJoining(t *testing.T) {
 	})
 }
 
-func TestASlaveKeepsWhatCannotBeTakenBack(t *testing.T) {
+func TestSlaveRefusesUnsafeTruncation(t *testing.T) {
 	type logs struct{ master, slave *memLog }
 	for name, c := range map[string]struct {
 		build func(l logs)
 		epoch int64
 		err   error
 	}{
-		"confirmed records behind the cut": {func(l logs) {
+		"confirmed records after the truncation point": {func(l logs) {
 			l.master.writeMany(1, 5)
 			l.slave.writeMany(1, 9)
 			l.slave.confirmed = 6
@@ -246,14 +246,14 @@ func TestASlaveKeepsWhatCannotBeTakenBack(t *testing.T) {
 			l.slave.writeMany(1, 9)
 			l.slave.confirmed = 1
 		}, 2, ErrConfirmedMissing},
-		"without elections, a master that lost all": {func(l logs) {
+		"without elections, a master that lost its log": {func(l logs) {
 			l.slave.writeMany(0, 9)
 		}, 0, ErrDiverged},
 		"no epoch in common": {func(l logs) {
 			l.master.writeMany(1, 9)
 			l.slave.writeMany(2, 9)
-		}, 3, nil}, // both begin at 1: nothing of it is confirmed
-		"records that differ under one name": {func(l logs) {
+		}, 3, nil}, // both start at 1, and nothing is confirmed
+		"different records in the same epoch": {func(l logs) {
 			l.master.write(1, 100, 100, 100)
 			l.slave.write(1, 200, 200)
 		}, 2, ErrDiverged},
@@ -299,8 +299,8 @@ func TestAnEpochIsPromisedBeforeTheFirstAckUnderIt(t *testing.T) {
 	})
 }
 
-// A promise of a later epoch ends what was acknowledged under the former one, whoever
-// makes it, and whenever.
+// Promising a later epoch stops acks under the former one, regardless of which goroutine promises,
+// and when.
 func TestNothingIsAcknowledgedAfterALaterPromise(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNet(t)
@@ -314,7 +314,7 @@ func TestNothingIsAcknowledgedAfterALaterPromise(t *testing.T) {
 		require.NoError(t, s.promises.Promise(context.Background(), 6))
 		synctest.Wait()
 		time.Sleep(2 * time.Second)
-		assert.EqualValues(t, 4, s.log.end(), "written it was")
+		assert.EqualValues(t, 4, s.log.end(), "the record was written")
 		assert.ErrorIs(t, s.Status().Err, ErrOldEpoch)
 		for _, f := range m.Status().Slaves {
 			assert.EqualValues(t, 3, f.Acked)
@@ -332,7 +332,7 @@ func TestNothingIsAcknowledgedAfterALaterPromise(t *testing.T) {
 	})
 }
 
-func TestASlaveDialsAgainAtLongerAndLongerIntervals(t *testing.T) {
+func TestSlaveRedialsWithExponentialBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNet(t)
 		n.refuse = true
@@ -352,7 +352,7 @@ func TestASlaveDialsAgainAtLongerAndLongerIntervals(t *testing.T) {
 		ms := time.Millisecond
 		assert.Equal(t, []time.Duration{0, 100 * ms, 300 * ms, 700 * ms, 1500 * ms, 3100 * ms, 6300 * ms, 11300 * ms, 16300 * ms}, tries)
 		mu.Unlock()
-		assert.ErrorIs(t, s.Status().Err, errNobody)
+		assert.ErrorIs(t, s.Status().Err, errNoListener)
 		assert.Equal(t, []MasterDisconnected{{Err: s.Status().Err, Retry: 100 * ms}}, eventsOf[MasterDisconnected](&s.rec))
 		n.set(func(n *testNet) { n.refuse = false })
 		m := startMaster(t, newMemLog(), n, 0, nil)
@@ -386,9 +386,9 @@ func TestASlaveWhoseLogFailsTriesAgain(t *testing.T) {
 	})
 }
 
-// A slave that takes long for its disk is behind, alive, and shares each write among
-// all that came meanwhile.
-func TestASlowSlaveWritesAllThatCameAtOnce(t *testing.T) {
+// A slave with a slow disk lags but stays connected, and batches the records that arrived during
+// each write.
+func TestSlowSlaveBatchesPendingRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNet(t)
 		m := startMaster(t, newMemLog(), n, 0, nil)
@@ -405,7 +405,7 @@ func TestASlowSlaveWritesAllThatCameAtOnce(t *testing.T) {
 	})
 }
 
-func TestALineThatSpoilsBytesLosesNothing(t *testing.T) {
+func TestCorruptingLinkLosesNoRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNet(t)
 		m := startMaster(t, newMemLog(), n, 0, nil)
@@ -437,7 +437,7 @@ func tooLarge() []byte {
 	return b
 }
 
-// rawMaster answers one slave by hand.
+// rawMaster is a scripted master for one slave.
 func rawMaster(t testing.TB, l net.Listener) *rawPeer {
 	conn, err := l.Accept()
 	require.NoError(t, err)
@@ -446,7 +446,7 @@ func rawMaster(t testing.TB, l net.Listener) *rawPeer {
 	return p
 }
 
-func TestASlaveBelievesNoMasterThatContradictsItself(t *testing.T) {
+func TestSlaveRefusesInconsistentMaster(t *testing.T) {
 	fine := func() *masterHello {
 		return &masterHello{id: 0, epoch: 5, first: 1, end: 10, confirmed: 3, keep: 4, epochs: []Epoch{{4, 1}, {5, 9}}}
 	}
@@ -462,30 +462,30 @@ func TestASlaveBelievesNoMasterThatContradictsItself(t *testing.T) {
 		data  []byte
 		err   error
 	}{
-		"the same id":                   {func(h *masterHello) { h.id = 1 }, nil, ErrWrongGroup},
-		"an id below 0":                 {func(h *masterHello) { h.id = -1 }, nil, ErrWrongGroup},
-		"a lower epoch":                 {func(h *masterHello) { h.epoch = 4; h.epochs = h.epochs[:1] }, nil, ErrOldEpoch},
-		"a log of a later epoch":        {func(h *masterHello) { h.epochs[1].Number = 6 }, nil, ErrBadEpochs},
-		"no epochs":                     {func(h *masterHello) { h.epochs = nil }, nil, ErrBadEpochs},
-		"a shorter keep":                {func(h *masterHello) { h.keep = 2 }, nil, ErrBadEpochs},
-		"a longer keep":                 {func(h *masterHello) { h.keep = 5 }, nil, ErrBadEpochs},
-		"to begin anew":                 {func(h *masterHello) { h.keep, h.begin = 0, 5 }, nil, ErrBadEpochs},
-		"to begin anew and to keep":     {func(h *masterHello) { h.begin = 5 }, nil, ErrBadEpochs},
-		"another record":                {func(h *masterHello) { h.sums = []recordSum{{4, 1}, {2, 1}} }, nil, ErrDiverged},
-		"a shorter log":                 {func(h *masterHello) { h.end, h.keep, h.epochs = 2, 2, h.epochs[:1] }, nil, ErrConfirmedMissing},
-		"records behind a gap":          {nil, data(6, 4, 3, 10, 1), ErrBadFrame},
-		"records once more":             {nil, data(4, 4, 3, 10, 1), ErrBadFrame},
-		"records of no epoch":           {nil, data(5, 3, 3, 10, 1), ErrBadFrame},
-		"records of the wrong epoch":    {nil, data(5, 5, 3, 10, 1), ErrBadFrame},
-		"records over two epochs":       {nil, data(5, 4, 3, 20, 9), ErrBadFrame},
-		"confirmed beyond the end":      {nil, data(5, 4, 11, 10, 1), ErrBadFrame},
-		"an end that goes back":         {nil, data(5, 4, 3, 9, 1), ErrBadFrame},
-		"a heartbeat behind a gap":      {nil, data(6, 5, 3, 10, 0), ErrBadFrame},
-		"a heartbeat of another epoch":  {nil, data(5, 4, 3, 10, 0), ErrBadFrame},
-		"an ack":                        {nil, appendAck(nil, ackBody{4, 5}), ErrBadFrame},
-		"goodbye without a reason":      {nil, appendGoodbye(nil, goodbye{}), ErrStopped},
-		"goodbye with one":              {nil, appendGoodbye(nil, goodbye{reason: reasonStopped}), ErrStopped},
-		"a frame larger than agreed to": {nil, tooLarge(), ErrFrameTooLarge},
+		"the same id":                     {func(h *masterHello) { h.id = 1 }, nil, ErrWrongGroup},
+		"an id below 0":                   {func(h *masterHello) { h.id = -1 }, nil, ErrWrongGroup},
+		"a lower epoch":                   {func(h *masterHello) { h.epoch = 4; h.epochs = h.epochs[:1] }, nil, ErrOldEpoch},
+		"a log of a later epoch":          {func(h *masterHello) { h.epochs[1].Number = 6 }, nil, ErrBadEpochs},
+		"no epochs":                       {func(h *masterHello) { h.epochs = nil }, nil, ErrBadEpochs},
+		"a shorter keep":                  {func(h *masterHello) { h.keep = 2 }, nil, ErrBadEpochs},
+		"a longer keep":                   {func(h *masterHello) { h.keep = 5 }, nil, ErrBadEpochs},
+		"a log restart":                   {func(h *masterHello) { h.keep, h.begin = 0, 5 }, nil, ErrBadEpochs},
+		"a log restart with kept records": {func(h *masterHello) { h.begin = 5 }, nil, ErrBadEpochs},
+		"another record":                  {func(h *masterHello) { h.sums = []recordSum{{4, 1}, {2, 1}} }, nil, ErrDiverged},
+		"a shorter log":                   {func(h *masterHello) { h.end, h.keep, h.epochs = 2, 2, h.epochs[:1] }, nil, ErrConfirmedMissing},
+		"records after a gap":             {nil, data(6, 4, 3, 10, 1), ErrBadFrame},
+		"repeated records":                {nil, data(4, 4, 3, 10, 1), ErrBadFrame},
+		"records of no epoch":             {nil, data(5, 3, 3, 10, 1), ErrBadFrame},
+		"records of the wrong epoch":      {nil, data(5, 5, 3, 10, 1), ErrBadFrame},
+		"records over two epochs":         {nil, data(5, 4, 3, 20, 9), ErrBadFrame},
+		"confirmed beyond the end":        {nil, data(5, 4, 11, 10, 1), ErrBadFrame},
+		"a decreasing end":                {nil, data(5, 4, 3, 9, 1), ErrBadFrame},
+		"a heartbeat after a gap":         {nil, data(6, 5, 3, 10, 0), ErrBadFrame},
+		"a heartbeat of another epoch":    {nil, data(5, 4, 3, 10, 0), ErrBadFrame},
+		"an ack":                          {nil, appendAck(nil, ackBody{4, 5}), ErrBadFrame},
+		"goodbye without a reason":        {nil, appendGoodbye(nil, goodbye{}), ErrStopped},
+		"goodbye with one":                {nil, appendGoodbye(nil, goodbye{reason: reasonStopped}), ErrStopped},
+		"a frame larger than agreed to":   {nil, tooLarge(), ErrFrameTooLarge},
 	} {
 		bubble(t, name, func(t *testing.T) {
 			n := newTestNet(t)
@@ -517,7 +517,7 @@ func TestASlaveBelievesNoMasterThatContradictsItself(t *testing.T) {
 			assert.EqualValues(t, 5, promises.Highest())
 		})
 	}
-	bubble(t, "and one that does not", func(t *testing.T) {
+	bubble(t, "a consistent master is accepted", func(t *testing.T) {
 		n := newTestNet(t)
 		own := newMemLog()
 		own.writeMany(4, 4)
@@ -526,7 +526,7 @@ func TestASlaveBelievesNoMasterThatContradictsItself(t *testing.T) {
 		p := rawMaster(t, l)
 		p.send(appendMasterHello(nil, fine()))
 		assert.Equal(t, ackBody{4, 5}, must(parseAck(p.read(kindAck))))
-		// All at once, over an epoch's end: two writes, one ack.
+		// One burst across an epoch boundary gives two writes and one ack.
 		p.send(append(append(data(5, 4, 3, 10, 4), data(9, 5, 8, 10, 2)...), data(11, 5, 9, 10, 0)...))
 		assert.Equal(t, ackBody{10, 5}, must(parseAck(p.read(kindAck))))
 		assert.Equal(t, []Epoch{{4, 1}, {5, 9}}, own.Epochs())
@@ -548,10 +548,9 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// Masters come and go, links do what they want, logs lose their beginnings: once all is
-// quiet every log is that of the last master, and what was confirmed to a slave was never
-// taken back.
-func TestLogsAgreeAfterWhateverHappened(t *testing.T) {
+// Masters change, links fail and logs lose their oldest records. Once the faults stop, every log
+// must match the last master's, and no record confirmed to a slave may have been truncated.
+func TestLogsConvergeAfterFaults(t *testing.T) {
 	for _, seed := range testenv.Seeds(testenv.Random, 8) {
 		bubble(t, fmt.Sprintf("seed %d", seed), func(t *testing.T) { agree(t, rand.New(rand.NewPCG(testenv.Record(t, seed).Seed, 0))) })
 	}
@@ -579,7 +578,7 @@ func agree(t *testing.T, r *rand.Rand) {
 		stop()
 		epoch++
 		best := r.IntN(3)
-		for i, l := range logs { // who has all that was confirmed
+		for i, l := range logs { // find the replicas that have every confirmed record
 			if pos(l, logs[best]) > 0 {
 				best = i
 			}
@@ -616,7 +615,7 @@ func agree(t *testing.T, r *rand.Rand) {
 		case 6:
 			n.thaw()
 		case 7:
-			if first, _ := m.log.Bounds(); m.Confirmed() > first { // only what all have is deleted
+			if first, _ := m.log.Bounds(); m.Confirmed() > first { // delete only records that all replicas have
 				m.log.trim(first + r.Int64N(m.Confirmed()-first))
 			}
 		default:

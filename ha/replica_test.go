@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// registeredAfter is what a controller that knows life 1 of replica 1 thinks of it after
-// more lives, of which it hears only now.
+// registeredAfter returns the entry for replica 1 in a controller that knows its incarnation 1,
+// after it registers following several incarnations that the controller never saw.
 func registeredAfter(t *testing.T, lives int64, lossIn int64) ReplicaEntry {
 	t.Helper()
 	c, err := NewController(start, ControllerConfig{}, &ControllerState{
@@ -27,14 +27,14 @@ func registeredAfter(t *testing.T, lives int64, lossIn int64) ReplicaEntry {
 	return *c.entry(1)
 }
 
-// Each life without the controller is remembered or counted: however many there are, they
-// go on from the one that it knows.
-func TestManyLivesWithoutAControllerLeaveAReplicaClean(t *testing.T) {
+// Each incarnation without the controller is remembered or counted, so any number of them still
+// descends from the known one.
+func TestManyIncarnationsWithoutControllerLeaveReplicaClean(t *testing.T) {
 	for _, lives := range []int64{1, maxBefore - 1, maxBefore, maxBefore + 1, 10 * maxBefore} {
 		e := registeredAfter(t, lives, -1)
 		assert.False(t, e.Unclean, "%d lives", lives)
 		assert.Equal(t, lives+1, e.Incarnation)
 		assert.Contains(t, e.Former, int64(1))
-		assert.True(t, registeredAfter(t, lives, lives/2).Unclean, "it has lost something in one of %d lives", lives)
+		assert.True(t, registeredAfter(t, lives, lives/2).Unclean, "it has lost records in one of %d incarnations", lives)
 	}
 }

@@ -24,14 +24,14 @@ func (c *Controller) rollCall(now time.Time, m Message, out *Output) {
 	switch was, came := c.roll[m.From]; {
 	case m.Kind != MessageRegister && came && was.Incarnation == m.Incarnation:
 		c.heard[m.From] = now
-		c.answer(out, m, cmp.Or(c.Stuck(), RefusedEarly))
+		c.respond(out, m, cmp.Or(c.Stuck(), RefusedEarly))
 		return
 	case m.Kind != MessageRegister || m.Life != c.cfg.Life && !c.lacks(guardLife):
-		c.answer(out, m, RefusedUnknown).Life = c.cfg.Life
+		c.respond(out, m, RefusedUnknown).Life = c.cfg.Life
 		return
 	}
 	if e := c.entry(m.From); e != nil && slices.Contains(e.Former, m.Incarnation) {
-		c.answer(out, m, RefusedFormer)
+		c.respond(out, m, RefusedFormer)
 		return
 	}
 	c.heard[m.From] = now
@@ -40,7 +40,7 @@ func (c *Controller) rollCall(now time.Time, m Message, out *Output) {
 		c.begin(now, out)
 	}
 	if c.lost > 0 || c.state.Epoch == 0 {
-		c.answer(out, m, cmp.Or(c.Stuck(), RefusedEarly))
+		c.respond(out, m, cmp.Or(c.Stuck(), RefusedEarly))
 	}
 }
 
@@ -73,7 +73,7 @@ func (c *Controller) begin(now time.Time, out *Output) {
 	c.state.Epoch = known
 	for _, m := range c.takeRoll() {
 		c.enrol(m)
-		c.answer(out, m, "")
+		c.respond(out, m, "")
 	}
 	c.state.Set, c.state.SetEpoch = []int64{c.cfg.First}, 1
 	c.leaseOver = true // no lease was ever granted
@@ -91,13 +91,13 @@ func (c *Controller) adopt(now time.Time, m Message, out *Output) {
 	_, came := c.roll[m.ID]
 	switch {
 	case !came || !c.responsive(now, m.ID):
-		c.answer(out, m, RefusedAbsent)
+		c.respond(out, m, RefusedAbsent)
 		return
 	case c.lost == 0 || !c.allRegistered():
-		c.answer(out, m, RefusedEarly)
+		c.respond(out, m, RefusedEarly)
 		return
 	case !m.Unclean:
-		c.answer(out, m, c.Stuck())
+		c.respond(out, m, c.Stuck())
 		return
 	}
 	for _, r := range c.roll {
@@ -120,7 +120,7 @@ func (c *Controller) adopt(now time.Time, m Message, out *Output) {
 	c.leaseFrom, c.leaseOver = now, false // a master from the lost state may hold a lease
 	c.elect(now, out)
 	c.wanted, c.unclean = m.ID, true
-	c.answer(out, m, "")
+	c.respond(out, m, "")
 	c.advance(now, out)
 }
 

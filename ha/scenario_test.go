@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// script is a simulator in which nothing goes wrong but what the script does.
+// script is a simulator whose only faults are those that the test injects.
 func script(t *testing.T, replicas int, syncAcks bool, g guard) *sim {
 	t.Helper()
 	s := newSim(1, simConfig{
@@ -23,12 +23,12 @@ func script(t *testing.T, replicas int, syncAcks bool, g guard) *sim {
 			assert.NoError(t, s.violated)
 		}
 	})
-	require.True(t, s.until(time.Second, func() bool { return s.inSync(replicas) }), "everybody is in sync")
+	require.True(t, s.until(time.Second, func() bool { return s.inSync(replicas) }), "all replicas are in sync")
 	require.Equal(t, s.nodes[0], s.master())
 	return s
 }
 
-// inSync tells whether the set has so many members, and everybody knows.
+// inSync reports whether the set has the given size and all nodes know that.
 func (s *sim) inSync(n int) bool {
 	m := s.master()
 	if m == nil {
@@ -38,7 +38,7 @@ func (s *sim) inSync(n int) bool {
 	return len(set) == n && len(m.in.Required()) == n
 }
 
-// sends makes n appends that wait, and tells how many were answered.
+// sends makes n appends that wait for replication, and returns how many were acknowledged.
 func (s *sim) sends(n *simNode, count int) int {
 	before := s.oks
 	for range count {
@@ -48,15 +48,15 @@ func (s *sim) sends(n *simNode, count int) int {
 	return s.oks - before
 }
 
-// takesOver waits for a master other than that one, and tells how long it took.
+// takesOver waits for a master other than the given one, and returns how long that took.
 func (s *sim) takesOver(t *testing.T, was *simNode) (*simNode, time.Duration) {
 	t.Helper()
 	from := s.now
-	require.True(t, s.until(20*time.Second, func() bool { m := s.master(); return m != nil && m != was }), "another one takes over")
+	require.True(t, s.until(20*time.Second, func() bool { m := s.master(); return m != nil && m != was }), "another replica takes over")
 	return s.master(), time.Duration(s.now - from)
 }
 
-// isolate cuts a node off from everybody.
+// isolate partitions a node from all others.
 func (s *sim) isolate(n *simNode) {
 	for _, m := range append([]*simNode{s.ctl}, s.nodes...) {
 		s.cut[[2]int64{n.id, m.id}], s.cut[[2]int64{m.id, n.id}] = true, true
@@ -64,27 +64,27 @@ func (s *sim) isolate(n *simNode) {
 }
 
 // Rows of the table in docs/internals/failover-safety.md: FO01 is its row 1, and so on. FO10 needs whole
-// brokers, and is with the tests of clusters. Each has the rule that keeps it.
+// brokers, and is among the cluster tests. Each test cites the rule that makes it safe.
 
 func TestFO01_SlaveAcksThenLosesPowerAndIsNotElected(t *testing.T) { // rule 4
 	s := script(t, 3, false, guardNone)
 	require.Equal(t, 5, s.sends(s.nodes[0], 5))
 	require.Equal(t, int64(5), s.nodes[1].disk.end())
-	s.nodes[1].disk.synced = 0 // nothing of it has reached the disk
+	s.nodes[1].disk.synced = 0 // nothing was synced
 	s.powerOff(s.nodes[1])
 	s.kill(s.nodes[0])
 	s.kill(s.nodes[2])
 	s.start(s.nodes[1])
 	s.runFor(20 * time.Second)
-	assert.Nil(t, s.master(), "who may have lost something serves nobody")
+	assert.Nil(t, s.master(), "a replica that may have lost records must not serve")
 	s.start(s.nodes[2])
 	m, _ := s.takesOver(t, nil)
 	assert.Equal(t, s.nodes[2], m)
-	require.True(t, s.until(5*time.Second, func() bool { return s.inSync(2) }), "the other one joins anew")
+	require.True(t, s.until(5*time.Second, func() bool { return s.inSync(2) }), "the other replica rejoins")
 	assert.NoError(t, s.violated)
 }
 
-func TestFO02_MasterThatLosesPowerAndComesRightBackEndsItsTime(t *testing.T) { // rule 4
+func TestFO02_MasterThatLosesPowerAndRestartsEndsItsTerm(t *testing.T) { // rule 4
 	s := script(t, 3, true, guardNone)
 	require.Equal(t, 5, s.sends(s.nodes[0], 5))
 	s.nodes[0].slow = int64(time.Hour)
@@ -97,18 +97,18 @@ func TestFO02_MasterThatLosesPowerAndComesRightBackEndsItsTime(t *testing.T) { /
 	s.powerOff(s.nodes[0])
 	s.start(s.nodes[0])
 	m, took := s.takesOver(t, s.nodes[0])
-	assert.Less(t, took, time.Second, "nobody waits for a lease of one that is gone")
-	assert.Equal(t, int64(10), m.disk.end(), "the longest log wins: what was not answered stays, too")
+	assert.Less(t, took, time.Second, "the election does not wait for the lease of an exited process")
+	assert.Equal(t, int64(10), m.disk.end(), "the longest log wins, so unacknowledged appends survive too")
 	assert.Equal(t, int64(2), m.epoch)
 	require.True(t, s.until(5*time.Second, func() bool { return s.inSync(3) }))
 	assert.Equal(t, m.disk.log, s.nodes[0].disk.log)
 }
 
-func TestFO03_ChangeThatIsStoredAndNotAnsweredCounts(t *testing.T) { // rule 1
+func TestFO03_StoredChangeCountsWithoutResponse(t *testing.T) { // rule 1
 	s := script(t, 3, true, guardNone)
 	s.kill(s.nodes[2])
 	require.True(t, s.until(20*time.Second, func() bool { return s.inSync(2) }))
-	s.ctl.crashes = true // stores the set with replica 2, and says nothing
+	s.ctl.crashes = true // stores the set with replica 2, and crashes before it responds
 	s.start(s.nodes[2])
 	require.True(t, s.until(5*time.Second, func() bool { return !s.ctl.up }))
 	for s.ctl.stored.Set[len(s.ctl.stored.Set)-1] != 2 { // its registration was the first to be stored
@@ -131,13 +131,13 @@ func TestFO03_ChangeThatIsStoredAndNotAnsweredCounts(t *testing.T) { // rule 1
 	assert.Nil(t, s.master(), "replica 2 has left the set")
 }
 
-func TestFO04_JoinerHasWhatIsAnsweredWhileItJoins(t *testing.T) { // rule 1
+func TestFO04_JoinerHasAppendsAcknowledgedDuringJoin(t *testing.T) { // rule 1
 	for delay := range 40 {
 		s := script(t, 3, true, guardNone)
 		s.kill(s.nodes[2])
 		require.True(t, s.until(20*time.Second, func() bool { return s.inSync(2) }))
 		s.start(s.nodes[2])
-		// Appends are answered all the time; the master dies at any moment of it.
+		// Appends are acknowledged continuously, and the master dies at varying points.
 		for range delay {
 			s.write(s.nodes[0], true)
 			s.runFor(time.Millisecond)
@@ -153,7 +153,7 @@ func TestFO05_SlaveWithTwoConnectionsIsOne(t *testing.T) { // rule 2
 	s := script(t, 3, true, guardNone)
 	s.isolate(s.nodes[2])
 	m := s.nodes[0]
-	// Replica 1 dials once more, and the old connection speaks on.
+	// Replica 1 dials again, and the old connection keeps sending.
 	old := m.out[1].conn
 	s.nodes[1].rcv.conn = 0
 	s.nodes[1].hello()
@@ -165,32 +165,32 @@ func TestFO05_SlaveWithTwoConnectionsIsOne(t *testing.T) { // rule 2
 	assert.Zero(t, s.oks, "replica 2 has not acknowledged")
 }
 
-func TestFO06_SetThatShrinksDuringAWaitIsTooSmallForAnAnswer(t *testing.T) { // rule 2
+func TestFO06_SetThatShrinksDuringWaitIsTooSmallToAcknowledge(t *testing.T) { // rule 2
 	s := script(t, 2, false, guardNone)
 	s.isolate(s.nodes[1])
 	require.NotNil(t, s.write(s.nodes[0], true), "two are in sync when it is appended")
 	s.powerOff(s.nodes[1])
 	s.nodes[1].clean = false
 	clear(s.cut)
-	s.cut[[2]int64{0, 1}] = true // it registers as unclean: the controller takes it out
+	s.cut[[2]int64{0, 1}] = true // it registers as unclean, so the controller removes it
 	s.start(s.nodes[1])
 	require.True(t, s.until(3*time.Second, func() bool { return s.inSync(1) }))
 	s.runFor(time.Second)
 	assert.Zero(t, s.oks)
 }
 
-func TestFO07_MasterThatPausesBeforeItsAnswerIsSafe(t *testing.T) { // rule 5
+func TestFO07_MasterThatPausesBeforeAcknowledgingIsSafe(t *testing.T) { // rule 5
 	s := script(t, 3, true, guardNone)
 	old := s.nodes[0]
 	s.write(old, true)
-	// The lease is tested, the record is on its way: now nothing runs here any more.
+	// The master pauses after it has checked the lease and sent the record.
 	s.pause(old)
 	m, _ := s.takesOver(t, old)
 	s.runFor(time.Second)
 	s.sends(m, 3)
 	s.resume(old)
 	s.runFor(time.Second)
-	assert.NoError(t, s.violated, "what it answers rests on who was elected")
+	assert.NoError(t, s.violated, "its acknowledgement depends on the elected replica's ack")
 	require.True(t, s.until(5*time.Second, func() bool { return s.inSync(3) }))
 	role, _ := old.r.Role()
 	assert.Equal(t, RoleSlave, role)
@@ -219,7 +219,7 @@ func TestFO09_OldMasterReturnsWithAnExtraTail(t *testing.T) { // rule 6
 	require.Equal(t, 3, s.sends(old, 3))
 	s.isolate(old)
 	for range 4 {
-		s.write(old, true) // nobody else has them
+		s.write(old, true) // no other replica has them
 	}
 	m, _ := s.takesOver(t, old)
 	require.True(t, s.until(20*time.Second, func() bool { return s.inSync(2) }))
@@ -231,7 +231,7 @@ func TestFO09_OldMasterReturnsWithAnExtraTail(t *testing.T) { // rule 6
 	assert.Equal(t, m.disk.epochs[len(m.disk.epochs)-1], old.disk.epochs[len(old.disk.epochs)-1])
 }
 
-func TestFO11_ElectedNodeThatDiesBeforeItKnowsIsReplaced(t *testing.T) { // rule 3
+func TestFO11_ElectedNodeThatDiesBeforeConfirmingIsReplaced(t *testing.T) { // rule 3
 	s := script(t, 3, true, guardNone)
 	require.Equal(t, 3, s.sends(s.nodes[0], 3))
 	s.kill(s.nodes[0])
@@ -253,7 +253,7 @@ func TestFO12_ControllerThatRestartsInsideALeaseWaits(t *testing.T) { // rule 5
 	s.startController()
 	restarted := s.now
 	for s.master() == old || s.master() == nil {
-		s.write(old, false) // answered while the lease runs
+		s.write(old, false) // acknowledged while the lease is valid
 		s.runFor(50 * time.Millisecond)
 		require.NoError(t, s.violated)
 		require.Less(t, s.now-restarted, int64(20*time.Second))
@@ -262,19 +262,19 @@ func TestFO12_ControllerThatRestartsInsideALeaseWaits(t *testing.T) { // rule 5
 	assert.Positive(t, s.oksAsync)
 }
 
-func TestMasterThatIsCutOffIsReplacedInTime(t *testing.T) { // rule 5
+func TestPartitionedMasterIsReplacedInTime(t *testing.T) { // rule 5
 	s := script(t, 3, true, guardNone)
 	old := s.nodes[0]
 	require.Equal(t, 3, s.sends(old, 3))
 	s.isolate(old)
 	m, took := s.takesOver(t, old)
 	assert.LessOrEqual(t, took, 7*time.Second, "LeaseExpire + 2 x LeaseRenew")
-	assert.Zero(t, s.sends(old, 3), "the old master answers nothing")
+	assert.Zero(t, s.sends(old, 3), "the old master acknowledges nothing")
 	require.True(t, s.until(5*time.Second, func() bool { return s.inSync(2) }))
 	assert.Equal(t, 3, s.sends(m, 3))
 }
 
-func TestHandOverOfALivingMasterTakesNoLease(t *testing.T) { // rule 5
+func TestPlannedHandoverDoesNotWaitForLease(t *testing.T) { // rule 5
 	s := script(t, 3, true, guardNone)
 	require.Equal(t, 3, s.sends(s.nodes[0], 3))
 	s.ctl.output(s.ctl.c.Step(s.ctl.clock(), Message{Kind: MessageDesignate, From: NoReplica, To: NoReplica, ID: 2}))
@@ -287,9 +287,9 @@ func TestHandOverOfALivingMasterTakesNoLease(t *testing.T) { // rule 5
 	assert.Less(t, took, 2*time.Second)
 }
 
-// What a master has beside its log is copied from it when it has left by itself, and only
-// then: one that is gone would be waited for, and files may be older than copies.
-func TestWhoIsElectedInheritsFromAMasterThatHasLeft(t *testing.T) {
+// Broker metadata is copied only from a master that stepped down. A dead master would delay the
+// promotion, and a restarted one's files may be older than the slaves' copies.
+func TestElectedReplicaInheritsFromMasterThatSteppedDown(t *testing.T) {
 	s := script(t, 3, true, guardNone)
 	s.ctl.output(s.ctl.c.Step(s.ctl.clock(), Message{Kind: MessageDesignate, From: NoReplica, To: NoReplica, ID: 2}))
 	m, _ := s.takesOver(t, s.nodes[0])
@@ -302,26 +302,26 @@ func TestWhoIsElectedInheritsFromAMasterThatHasLeft(t *testing.T) {
 	dead := m
 	s.kill(dead)
 	m, _ = s.takesOver(t, dead)
-	assert.Empty(t, m.heirOf, "it is gone")
+	assert.Empty(t, m.heirOf, "the old master is dead")
 	s.start(dead)
 
 	require.True(t, s.until(5*time.Second, func() bool { return s.inSync(3) }))
 	s.kill(m)
 	s.start(m)
 	m, _ = s.takesOver(t, nil)
-	assert.Empty(t, m.heirOf, "it has begun anew")
+	assert.Empty(t, m.heirOf, "the old master has restarted")
 
-	// The lease of who cannot be heard runs out before it promises.
+	// An unreachable master's lease expires before it promises.
 	require.True(t, s.until(5*time.Second, func() bool { return s.inSync(3) }))
 	s.cut[[2]int64{m.id, NoReplica}] = true
 	require.True(t, s.until(10*time.Second, func() bool { return s.ctl.stored.Epoch > s.ctl.stored.MasterEpoch }))
 	s.cut[[2]int64{m.id, NoReplica}] = false
 	m, _ = s.takesOver(t, nil)
-	assert.Empty(t, m.heirOf, "its lease had run out")
+	assert.Empty(t, m.heirOf, "its lease had expired")
 }
 
-// When who was elected is lost, the next one is told, too.
-func TestWhoIsElectedNextInheritsToo(t *testing.T) {
+// If the elected replica is lost, the next one also gets the old master's address.
+func TestNextElectedReplicaAlsoInherits(t *testing.T) {
 	s := script(t, 3, true, guardNone)
 	s.ctl.output(s.ctl.c.Step(s.ctl.clock(), Message{Kind: MessageDesignate, From: NoReplica, To: NoReplica, ID: 2}))
 	require.True(t, s.until(time.Second, func() bool { return s.ctl.stored.Pending == 2 }))
@@ -348,14 +348,14 @@ func TestControllerThatLostItsStateDoesNothing(t *testing.T) { // rule 8
 	s.ctl.stored = nil
 	s.startController()
 	s.runFor(20 * time.Second)
-	assert.Nil(t, s.master(), "nobody renews a lease by a state that is lost")
+	assert.Nil(t, s.master(), "a controller that lost its state renews no lease")
 	assert.Equal(t, int64(1), s.ctl.c.Lost())
 	s.ctl.output(s.ctl.c.Step(s.ctl.clock(), Message{Kind: MessageDesignate, From: NoReplica, To: NoReplica, ID: 1}))
 	s.runFor(10 * time.Second)
-	assert.Nil(t, s.master(), "an operator has to say that answers may be lost")
+	assert.Nil(t, s.master(), "an operator must allow the loss of acknowledged appends")
 }
 
-func TestUncleanElectionIsAnOperatorsAndStaysOnRecord(t *testing.T) { // rule 2
+func TestUncleanElectionNeedsOperatorAndIsRecorded(t *testing.T) { // rule 2
 	s := script(t, 3, false, guardNone)
 	require.Equal(t, 3, s.sends(s.nodes[0], 3))
 	s.isolate(s.nodes[1])
@@ -364,14 +364,14 @@ func TestUncleanElectionIsAnOperatorsAndStaysOnRecord(t *testing.T) { // rule 2
 	s.kill(s.nodes[2])
 	clear(s.cut)
 	s.runFor(20 * time.Second)
-	require.Nil(t, s.master(), "who is left is not in the set")
+	require.Nil(t, s.master(), "the remaining replica is not in the set")
 	require.Positive(t, s.designate(1, true))
 	require.True(t, s.until(10*time.Second, func() bool { return s.master() == s.nodes[1] }))
 	epoch := s.nodes[1].epoch
 	assert.Equal(t, []Loss{{Epoch: epoch, ID: 1}}, s.ctl.stored.Losses)
 }
 
-func TestOthersFollowTheOneThatWasElectedUnclean(t *testing.T) { // rules 2 and 6
+func TestSlavesFollowUncleanlyElectedMaster(t *testing.T) { // rules 2 and 6
 	s := script(t, 3, true, guardNone)
 	require.Equal(t, 3, s.sends(s.nodes[0], 3))
 	s.isolate(s.nodes[2])
@@ -387,17 +387,17 @@ func TestOthersFollowTheOneThatWasElectedUnclean(t *testing.T) { // rules 2 and 
 	assert.Equal(t, []Loss{{Epoch: epoch, ID: 2}}, s.ctl.stored.Losses)
 	s.runFor(2 * time.Second)
 	clear(s.cut)
-	require.True(t, s.until(10*time.Second, func() bool { return s.inSync(3) }), "they give up what they know to be confirmed")
+	require.True(t, s.until(10*time.Second, func() bool { return s.inSync(3) }), "they truncate records that they know to be confirmed")
 	assert.Equal(t, int64(3), s.nodes[0].disk.end())
 
 	assert.True(t, GivenUp([]Epoch{{1, 1}}, 6, epoch, epoch))
 	assert.True(t, GivenUp([]Epoch{{1, 1}}, 6, epoch, epoch+3), "by a later master, too")
-	assert.False(t, GivenUp([]Epoch{{1, 1}, {epoch, 4}}, 6, epoch, epoch+3), "what was confirmed since has to be there")
-	assert.False(t, GivenUp([]Epoch{{1, 1}}, 6, epoch, epoch-1), "the master is of a time before")
-	assert.False(t, GivenUp([]Epoch{{1, 1}}, 6, 0, epoch), "nobody was elected unclean")
+	assert.False(t, GivenUp([]Epoch{{1, 1}, {epoch, 4}}, 6, epoch, epoch+3), "records confirmed since that election must be kept")
+	assert.False(t, GivenUp([]Epoch{{1, 1}}, 6, epoch, epoch-1), "the master's epoch precedes the unclean election")
+	assert.False(t, GivenUp([]Epoch{{1, 1}}, 6, 0, epoch), "there was no unclean election")
 }
 
-func TestOrderThatIsWithdrawnIsNeverCarriedOut(t *testing.T) { // rule 2
+func TestWithdrawnElectionRequestIsNeverCarriedOut(t *testing.T) { // rule 2
 	for _, when := range []string{"asked", "pending", "restarted"} {
 		s := script(t, 3, true, guardNone)
 		s.isolate(s.nodes[2])
@@ -419,12 +419,12 @@ func TestOrderThatIsWithdrawnIsNeverCarriedOut(t *testing.T) { // rule 2
 			if when == "pending" {
 				s.withdraw(2, epoch)
 			} else {
-				s.kill(s.ctl) // nobody can withdraw it any more
+				s.kill(s.ctl) // the request can no longer be withdrawn
 				delete(s.orders, epoch)
 				s.startController()
 			}
 		}
-		assert.Empty(t, s.ctl.told.Refusal)
+		assert.Empty(t, s.ctl.lastResponse.Refusal)
 		clear(s.cut)
 		m, _ := s.takesOver(t, s.nodes[2])
 		assert.NotEqual(t, s.nodes[2], m, when)
@@ -433,14 +433,14 @@ func TestOrderThatIsWithdrawnIsNeverCarriedOut(t *testing.T) { // rule 2
 	}
 }
 
-func TestOrderForOneThatIsGoneIsRefused(t *testing.T) {
+func TestElectionRequestForAbsentReplicaIsRefused(t *testing.T) {
 	s := script(t, 3, true, guardNone)
 	s.kill(s.nodes[2])
 	s.runFor(10 * time.Second)
 	for _, unclean := range []bool{true, false} {
 		for _, id := range []int64{2, 7} {
 			assert.Zero(t, s.designate(id, unclean))
-			assert.Equal(t, RefusedAbsent, s.ctl.told.Refusal)
+			assert.Equal(t, RefusedAbsent, s.ctl.lastResponse.Refusal)
 		}
 	}
 	assert.Equal(t, s.nodes[0], s.master())
@@ -448,11 +448,11 @@ func TestOrderForOneThatIsGoneIsRefused(t *testing.T) {
 	s.cut[[2]int64{2, 0}] = true
 	s.runFor(2 * time.Second)
 	assert.Zero(t, s.designate(2, false))
-	assert.Equal(t, RefusedOutside, s.ctl.told.Refusal)
+	assert.Equal(t, RefusedOutside, s.ctl.lastResponse.Refusal)
 }
 
-// asUnled is a world of a group that was replicated without elections: the first node has
-// so many records, the others fewer, all of epoch 1.
+// asUnled returns a simulation of a broker group that has replicated without elections. The first
+// node has the given number of records and the others fewer, all of epoch 1.
 func asUnled(t *testing.T, records ...int) *sim {
 	t.Helper()
 	s := newSim(1, simConfig{
@@ -462,7 +462,7 @@ func asUnled(t *testing.T, records ...int) *sim {
 			log := make([]*simRecord, slices.Max(records))
 			for k := range log {
 				log[k] = &simRecord{id: -1 - int64(k), epoch: 1}
-				s.answered[int64(k)+1] = log[k]
+				s.acknowledged[int64(k)+1] = log[k]
 			}
 			for k, n := range s.nodes {
 				n.disk = simDisk{log: slices.Clone(log[:records[k]]), epochs: []Epoch{{1, 1}}, unelected: 1, synced: records[k]}
@@ -474,11 +474,11 @@ func asUnled(t *testing.T, records ...int) *sim {
 	return s
 }
 
-func TestFirstMasterHasWhatWasAnsweredWithoutElections(t *testing.T) { // rule 7
+func TestFirstMasterHasAppendsAcknowledgedBeforeFailover(t *testing.T) { // rule 7
 	s := asUnled(t, 9, 4, 0)
 	require.True(t, s.until(5*time.Second, func() bool { return s.inSync(3) }))
 	assert.Equal(t, s.nodes[0], s.master())
-	assert.Equal(t, int64(2), s.nodes[0].epoch, "above what there was")
+	assert.Equal(t, int64(2), s.nodes[0].epoch, "above all earlier epochs")
 	assert.Equal(t, s.nodes[0].disk.log, s.nodes[2].disk.log)
 
 	s = asUnled(t, 4, 9, 0)
@@ -487,7 +487,7 @@ func TestFirstMasterHasWhatWasAnsweredWithoutElections(t *testing.T) { // rule 7
 	assert.Equal(t, RefusedBehind, s.ctl.c.Stuck())
 	assert.Zero(t, s.ctl.stored.Epoch)
 	require.Zero(t, s.designate(1, false))
-	assert.Equal(t, RefusedBehind, s.ctl.told.Refusal)
+	assert.Equal(t, RefusedBehind, s.ctl.lastResponse.Refusal)
 	epoch := s.designate(1, true)
 	require.Positive(t, epoch)
 	require.True(t, s.until(20*time.Second, func() bool { return s.inSync(3) }))
@@ -498,13 +498,13 @@ func TestFirstMasterHasWhatWasAnsweredWithoutElections(t *testing.T) { // rule 7
 	s.nodes[2].disk.unelected = 2
 	s.kill(s.nodes[2])
 	s.runFor(20 * time.Second)
-	assert.Nil(t, s.master(), "not all have been heard")
+	assert.Nil(t, s.master(), "not all replicas have registered")
 	s.start(s.nodes[2])
 	s.runFor(20 * time.Second)
 	assert.Equal(t, RefusedBehind, s.ctl.c.Stuck(), "node 2 has followed a later master than node 0 was")
 }
 
-func TestStateThatIsLostIsReplacedByAnOrder(t *testing.T) { // rule 8
+func TestElectionRequestReplacesLostState(t *testing.T) { // rule 8
 	s := script(t, 3, true, guardNone)
 	require.Equal(t, 3, s.sends(s.nodes[0], 3))
 	s.kill(s.nodes[0])
@@ -515,7 +515,7 @@ func TestStateThatIsLostIsReplacedByAnOrder(t *testing.T) { // rule 8
 	s.startController()
 	s.runFor(10 * time.Second)
 	require.Zero(t, s.designate(was.id, true), "node 0 may have promised more")
-	assert.Equal(t, RefusedEarly, s.ctl.told.Refusal)
+	assert.Equal(t, RefusedEarly, s.ctl.lastResponse.Refusal)
 	s.start(s.nodes[0])
 	s.runFor(2 * time.Second)
 	assert.Nil(t, s.master())
@@ -527,8 +527,8 @@ func TestStateThatIsLostIsReplacedByAnOrder(t *testing.T) { // rule 8
 	assert.Equal(t, []Loss{{Epoch: epoch, ID: was.id}}, s.ctl.stored.Losses)
 	assert.Len(t, was.disk.log, 3)
 
-	// An order that nobody waits for any more leaves nobody clean, and no way back to the
-	// time before.
+	// An abandoned election request leaves no replica clean, and the earlier state cannot be
+	// restored.
 	s.kill(s.ctl)
 	s.ctl.stored = nil
 	s.startController()

@@ -15,13 +15,13 @@ import (
 // sender is the master's side of one connection. The goroutine that serves it reads, and a
 // second one writes.
 type sender struct {
-	s     *Slaves
-	wire  *wire
-	hello *slaveHello
-	conn  ConnID
-	anew  bool        // the slave restarts its log
-	sums  []recordSum // checksums sent in the hello
-	since time.Time
+	s        *Slaves
+	wire     *wire
+	hello    *slaveHello
+	conn     ConnID
+	restarts bool        // the slave restarts its log
+	sums     []recordSum // checksums sent in the hello
+	since    time.Time
 
 	wake  chan struct{} // capacity 1: what idle or wants waits for has happened
 	idle  atomic.Bool   // the writer waits for records
@@ -88,7 +88,7 @@ func (p *sender) run() error {
 	if err := p.acked(a); err != nil {
 		return err
 	}
-	p.s.cfg.OnEvent(SlaveConnected{ID: p.hello.id, Addr: p.wire.peer(), Position: a.position, Anew: p.anew})
+	p.s.cfg.OnEvent(SlaveConnected{ID: p.hello.id, Addr: p.wire.peer(), Position: a.position, Anew: p.restarts})
 	var writer sync.WaitGroup
 	writer.Go(func() {
 		if err := p.send(); err != nil {
@@ -118,9 +118,9 @@ func (p *sender) handshake() error {
 		return fmt.Errorf("ha: from %s: %w", p.wire.peer(), err)
 	}
 	p.hello = h
-	answer, state, err := p.s.judge(h)
+	reply, state, err := p.s.negotiate(h)
 	if err == nil {
-		err = p.join(answer)
+		err = p.join(reply)
 	}
 	if err != nil {
 		if h.highest > p.s.cfg.InSync.Epoch && errors.Is(err, ErrOldEpoch) {
@@ -128,24 +128,26 @@ func (p *sender) handshake() error {
 		}
 		return err
 	}
-	b := appendMasterHello(nil, answer)
-	if answer.begin > 0 {
+	b := appendMasterHello(nil, reply)
+	if reply.begin > 0 {
 		b = appendState(b, state)
 	}
 	return p.wire.write(b, p.s.cfg.Housekeeping)
 }
 
-// judge validates a slave's hello, and decides where its log is truncated or restarted.
-func (s *Slaves) judge(h *slaveHello) (*masterHello, []byte, error) {
+// negotiate validates a slave's hello, and decides where its log is truncated or restarted.
+func (s *Slaves) negotiate(h *slaveHello) (*masterHello, []byte, error) {
 	switch epoch := s.cfg.InSync.Epoch; {
 	case h.cluster != s.cfg.Cluster || h.group != s.cfg.Group:
-		return nil, nil, fmt.Errorf("ha: replica %d belongs to group %q in cluster %q, but the master to %q in %q: %w", h.id, h.group, h.cluster, s.cfg.Group, s.cfg.Cluster, ErrWrongGroup)
+		return nil, nil, fmt.Errorf("ha: replica %d belongs to group %q in cluster %q, but the master to %q in %q: %w",
+			h.id, h.group, h.cluster, s.cfg.Group, s.cfg.Cluster, ErrWrongGroup)
 	case h.id == s.id || h.id < 0:
 		return nil, nil, fmt.Errorf("ha: the slave has id %d and the master has id %d; give each replica its own id, 0 or more: %w", h.id, s.id, ErrWrongGroup)
 	case h.highest > epoch:
 		return nil, nil, fmt.Errorf("ha: replica %d knows epoch %d, but the master's epoch is %d: %w", h.id, h.highest, epoch, ErrOldEpoch)
 	case h.first < 1 || h.end < h.first-1 || len(h.epochs) > 0 && h.epochs[0].First != h.first:
-		return nil, nil, fmt.Errorf("ha: replica %d: %w: the log begins at %d and ends at %d, its epochs are %s", h.id, ErrBadEpochs, h.first, h.end, epochsText(h.epochs))
+		return nil, nil, fmt.Errorf("ha: replica %d: %w: the log begins at %d and ends at %d, its epochs are %s",
+			h.id, ErrBadEpochs, h.first, h.end, epochsText(h.epochs))
 	}
 	// Retention may delete files at any time, so take the first position from the epochs.
 	epochs := s.cfg.Log.Epochs()
@@ -173,7 +175,8 @@ func (s *Slaves) judge(h *slaveHello) (*masterHello, []byte, error) {
 	case begin < 1 || begin > end+1:
 		return nil, nil, fmt.Errorf("ha: the log ends at position %d, so a slave cannot start at %d", end, begin)
 	case len(state) > s.cfg.MaxFrameBytes:
-		return nil, nil, fmt.Errorf("ha: the state at position %d has %d bytes, but MaxFrameBytes is %d: %w", begin, len(state), s.cfg.MaxFrameBytes, ErrFrameTooLarge)
+		return nil, nil, fmt.Errorf("ha: the state at position %d has %d bytes, but MaxFrameBytes is %d: %w",
+			begin, len(state), s.cfg.MaxFrameBytes, ErrFrameTooLarge)
 	}
 	a.begin = begin
 	return a, state, nil
@@ -229,7 +232,7 @@ func sumOf(l Log, position int64) (sum uint32, ok bool, err error) {
 // previous connection.
 func (p *sender) join(a *masterHello) error {
 	s := p.s
-	p.next, p.anew, p.sums = max(a.keep+1, a.begin), a.begin > 0, a.sums
+	p.next, p.restarts, p.sums = max(a.keep+1, a.begin), a.begin > 0, a.sums
 	var older *sender
 	now := time.Now()
 	s.mu.Lock()
@@ -401,7 +404,8 @@ func (p *sender) sendBatch() (sent bool, err error) {
 		if len(b.Records) == 0 {
 			return false, fmt.Errorf("ha: the log has no record at position %d, but should end at %d", p.next, end)
 		}
-		return false, fmt.Errorf("ha: the record at position %d has %d bytes, but MaxFrameBytes is %d: %w", p.next, len(b.Records[0]), s.cfg.MaxFrameBytes, ErrFrameTooLarge)
+		return false, fmt.Errorf("ha: the record at position %d has %d bytes, but MaxFrameBytes is %d: %w",
+			p.next, len(b.Records[0]), s.cfg.MaxFrameBytes, ErrFrameTooLarge)
 	}
 	last := p.next + int64(len(records)) - 1
 	p.sentConfirmed = min(s.confirmed.Load(), end)

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// rawPeer speaks frames by hand.
+// rawPeer is a scripted peer that reads and writes frames.
 type rawPeer struct {
 	t    testing.TB
 	wire *wire
@@ -37,7 +37,7 @@ func (p *rawPeer) read(want frameKind) []byte {
 	return body
 }
 
-// goodbye is why the other side ends the connection.
+// goodbye returns the peer's reason for closing the connection.
 func (p *rawPeer) goodbye() error {
 	for {
 		kind, body, err := p.wire.next(time.Time{})
@@ -57,7 +57,7 @@ func helloOf(id int64) *slaveHello {
 	return &slaveHello{cluster: "c", group: "g", id: id, first: 1}
 }
 
-// follow makes a slave with an empty log that has everything.
+// follow connects a slave with an empty log and lets it catch up.
 func (p *rawPeer) follow(h *slaveHello, epoch int64) {
 	p.send(appendSlaveHello(nil, h))
 	p.read(kindMasterHello)
@@ -65,15 +65,15 @@ func (p *rawPeer) follow(h *slaveHello, epoch int64) {
 	p.read(kindData)
 }
 
-func TestHA01_FalseAcksCountForNothing(t *testing.T) {
+func TestHA01_FalseAcksAreNotCounted(t *testing.T) {
 	for name, lie := range map[string]func(end int64) []ackBody{
-		"beyond the end":         func(end int64) []ackBody { return []ackBody{{end + 1<<20, 3}} },
-		"one beyond the end":     func(end int64) []ackBody { return []ackBody{{end + 1, 3}} },
-		"the largest":            func(int64) []ackBody { return []ackBody{{math.MaxInt64, 3}} },
-		"below 0":                func(int64) []ackBody { return []ackBody{{-1, 3}} },
-		"going back":             func(end int64) []ackBody { return []ackBody{{end, 3}, {end - 1, 3}} },
-		"under a former epoch":   func(end int64) []ackBody { return []ackBody{{end, 2}} },
-		"under an epoch to come": func(end int64) []ackBody { return []ackBody{{end, 4}} },
+		"beyond the end":       func(end int64) []ackBody { return []ackBody{{end + 1<<20, 3}} },
+		"one beyond the end":   func(end int64) []ackBody { return []ackBody{{end + 1, 3}} },
+		"the largest":          func(int64) []ackBody { return []ackBody{{math.MaxInt64, 3}} },
+		"below 0":              func(int64) []ackBody { return []ackBody{{-1, 3}} },
+		"going back":           func(end int64) []ackBody { return []ackBody{{end, 3}, {end - 1, 3}} },
+		"under a former epoch": func(end int64) []ackBody { return []ackBody{{end, 2}} },
+		"under a future epoch": func(end int64) []ackBody { return []ackBody{{end, 4}} },
 	} {
 		bubble(t, name, func(t *testing.T) {
 			n := newTestNet(t)
@@ -98,7 +98,7 @@ func TestHA01_FalseAcksCountForNothing(t *testing.T) {
 			p := m.log.writeMany(3, 1)
 			ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 			defer cancel()
-			assert.Error(t, m.Wait(ctx, p), "nobody has it")
+			assert.Error(t, m.Wait(ctx, p), "no slave has the record")
 			s := startSlave(t, newMemLog(), n, 1, nil)
 			synctest.Wait()
 			requireSame(t, m.log, s.log)
@@ -107,7 +107,7 @@ func TestHA01_FalseAcksCountForNothing(t *testing.T) {
 	}
 }
 
-func TestHA01_TheFirstAckIsTheEndThatWasAgreed(t *testing.T) {
+func TestHA01_FirstAckMustMatchAgreedEnd(t *testing.T) {
 	for _, first := range []int64{-1, 1, 10, math.MaxInt64} {
 		bubble(t, "", func(t *testing.T) {
 			n := newTestNet(t)
@@ -123,7 +123,7 @@ func TestHA01_TheFirstAckIsTheEndThatWasAgreed(t *testing.T) {
 	}
 }
 
-func TestHA01_ThreeBytesAndSilence(t *testing.T) {
+func TestHA01_PartialHelloTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNet(t)
 		m := startMaster(t, newMemLog(), n, 3, nil)
@@ -133,7 +133,7 @@ func TestHA01_ThreeBytesAndSilence(t *testing.T) {
 		liar.send([]byte{0x70, 0x48, 1})
 		assert.ErrorIs(t, liar.goodbye(), ErrSilent)
 		assert.Equal(t, DefaultHousekeeping, time.Since(begun))
-		// However it drips: the hello as a whole has the housekeeping time.
+		// The housekeeping timeout covers the whole hello, however slowly it arrives.
 		liar = rawSlave(t, n)
 		begun = time.Now()
 		hello := appendSlaveHello(nil, helloOf(1))
@@ -151,22 +151,22 @@ func TestHA01_ThreeBytesAndSilence(t *testing.T) {
 	})
 }
 
-func TestAMasterRefusesSlavesThatAreNotItsOwn(t *testing.T) {
+func TestMasterRefusesMismatchedSlaves(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*slaveHello)
 		err    error
 	}{
-		"of another group":       {func(h *slaveHello) { h.group = "other" }, ErrWrongGroup},
-		"of another cluster":     {func(h *slaveHello) { h.cluster = "other" }, ErrWrongGroup},
-		"with the master's id":   {func(h *slaveHello) { h.id = 0 }, ErrWrongGroup},
-		"with an id below 0":     {func(h *slaveHello) { h.id = -1 }, ErrWrongGroup},
-		"of a later epoch":       {func(h *slaveHello) { h.highest = 4 }, ErrOldEpoch},
-		"that begin nowhere":     {func(h *slaveHello) { h.first = 0 }, ErrBadEpochs},
-		"that end before":        {func(h *slaveHello) { h.first, h.end = 10, 3 }, ErrBadEpochs},
-		"with foreign beginning": {func(h *slaveHello) { h.end, h.epochs = 5, []Epoch{{1, 3}} }, ErrBadEpochs},
-		"without epochs":         {func(h *slaveHello) { h.end = 5 }, ErrDiverged},
-		"that have diverged":     {func(h *slaveHello) { h.end, h.epochs = 5, []Epoch{{9, 1}} }, ErrDiverged},
-		"with a bad history":     {func(h *slaveHello) { h.end, h.epochs = 5, []Epoch{{2, 1}, {1, 3}} }, ErrBadEpochs},
+		"of another group":                     {func(h *slaveHello) { h.group = "other" }, ErrWrongGroup},
+		"of another cluster":                   {func(h *slaveHello) { h.cluster = "other" }, ErrWrongGroup},
+		"with the master's id":                 {func(h *slaveHello) { h.id = 0 }, ErrWrongGroup},
+		"with an id below 0":                   {func(h *slaveHello) { h.id = -1 }, ErrWrongGroup},
+		"of a later epoch":                     {func(h *slaveHello) { h.highest = 4 }, ErrOldEpoch},
+		"with an invalid first position":       {func(h *slaveHello) { h.first = 0 }, ErrBadEpochs},
+		"that end before their first position": {func(h *slaveHello) { h.first, h.end = 10, 3 }, ErrBadEpochs},
+		"with foreign beginning":               {func(h *slaveHello) { h.end, h.epochs = 5, []Epoch{{1, 3}} }, ErrBadEpochs},
+		"without epochs":                       {func(h *slaveHello) { h.end = 5 }, ErrDiverged},
+		"that have diverged":                   {func(h *slaveHello) { h.end, h.epochs = 5, []Epoch{{9, 1}} }, ErrDiverged},
+		"with a bad history":                   {func(h *slaveHello) { h.end, h.epochs = 5, []Epoch{{2, 1}, {1, 3}} }, ErrBadEpochs},
 	} {
 		bubble(t, name, func(t *testing.T) {
 			n := newTestNet(t)
@@ -239,8 +239,8 @@ func TestAMasterClosesConnectionsOfOtherProtocols(t *testing.T) {
 	})
 }
 
-// What a slave does not read holds up nobody but itself, and not for ever.
-func TestASlaveThatReadsNothingIsGivenUp(t *testing.T) {
+// A slave that does not read blocks only its own connection, until that times out.
+func TestSlaveThatDoesNotReadIsDisconnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNet(t)
 		m := startMaster(t, newMemLog(), n, 3, nil)
@@ -255,7 +255,7 @@ func TestASlaveThatReadsNothingIsGivenUp(t *testing.T) {
 		begun := time.Now()
 		for m.Status().Slaves[0].ID == 1 {
 			time.Sleep(time.Second)
-			if p.wire.write(appendAck(nil, ackBody{0, 3}), time.Second) != nil { // alive it is
+			if p.wire.write(appendAck(nil, ackBody{0, 3}), time.Second) != nil { // it still sends acks
 				break
 			}
 		}
@@ -278,8 +278,8 @@ func TestARecordLargerThanAFrameIsNamed(t *testing.T) {
 	})
 }
 
-// A log that fails is the end of a connection, not of the master.
-func TestAMasterGoesOnWhenItsLogCannotBeRead(t *testing.T) {
+// A log read error closes a connection but does not stop the master.
+func TestMasterSurvivesLogReadError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNet(t)
 		broken := &brokenLog{memLog: newMemLog()}
@@ -316,8 +316,8 @@ func (l *brokenLog) Read(from int64, maxBytes int) (Batch, error) {
 	return l.memLog.Read(from, maxBytes)
 }
 
-// Hellos are read before it is known who speaks: so only so many at a time.
-func TestThereAreOnlySoManyConnections(t *testing.T) {
+// Hellos are read before the peer is identified, so the number of connections is limited.
+func TestConnectionsAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNet(t)
 		startMaster(t, newMemLog(), n, 3, nil)

@@ -10,28 +10,28 @@ import (
 	"github.com/stretchr/testify/assert"
 )
 
-// guardNames are the rules that can be taken away, as docs/internals/failover-safety.md has them.
+// guardNames describes the guards that mutation tests disable; see docs/internals/failover-safety.md.
 func guardNames() map[guard]string {
 	return map[guard]string{
 		guardAckBound: "an ack beyond what was sent is refused", guardAckEpoch: "an ack under another epoch is refused",
 		guardDistinct: "two connections of a replica are one replica", guardUnion: "a leaving member counts until the smaller set is stored",
-		guardUnknown: "a request with an unknown outcome counts", guardJoinOrder: "a joiner counts before the last answer is read",
-		guardSecondMin: "the smallest set is checked again at the answer", guardFence: "who has promised an epoch acknowledges under no lower one",
+		guardUnknown: "a request with an unknown outcome counts", guardJoinOrder: "a joiner is required before its target position is read",
+		guardSecondMin: "MinInSync is checked again before the response", guardFence: "a replica acknowledges under no epoch below its promise",
 		guardPersist: "a promise is durable before it is given", guardReport: "the log is reported after the receiver has stopped",
-		guardIncarnation: "what a former life says does not count", guardClean: "who may have lost records cannot be elected",
+		guardIncarnation: "messages from an earlier incarnation are ignored", guardClean: "an unclean replica cannot be elected",
 		guardResume: "a restart ends mastership", guardMembers: "only members of the set can be elected",
-		guardLongest: "the longest log is elected", guardPending: "the set stays the old one until the elected confirms",
-		guardStored: "nothing is said before it is stored", guardAlterEpoch: "a former master changes no set",
-		guardSetEpoch: "a change stands on the stored set", guardLease: "the lease is tested right before an answer",
-		guardLeaseSent: "a lease counts from before its renewal is sent", guardLeaseWait: "nobody is elected while a lease may run",
-		guardRestartWait: "a restarted controller waits for leases", guardConfirmFirst: "who is elected serves after its confirmation",
-		guardRollCall: "without a state all are heard before one is elected", guardLife: "a registration counts for the life that asked for it",
-		guardBehind: "the first master has what the others have", guardAdopt: "epochs after a lost state are above all that was promised",
+		guardLongest: "the longest log is elected", guardPending: "the old set stays until the candidate confirms",
+		guardStored: "the controller stores its state before it announces it", guardAlterEpoch: "a former master changes no set",
+		guardSetEpoch: "a set change must name the stored version", guardLease: "the lease is checked just before each response",
+		guardLeaseSent: "a lease counts from before its renewal is sent", guardLeaseWait: "no master is elected while a lease may be valid",
+		guardRestartWait: "a restarted controller waits for leases", guardConfirmFirst: "a candidate serves only after its confirmation",
+		guardRollCall: "a controller without state waits for all replicas to register", guardLife: "a registration counts only for the controller incarnation that requested it",
+		guardBehind: "the first master has every record that the others have", guardAdopt: "epochs after a lost state are above all that was promised",
 	}
 }
 
-// guardScripts judge rules that are hard to miss by chance, or whose loss costs no
-// answered record: each returns what is wrong without the guard.
+// guardScripts test the guards that random runs rarely exercise, or whose absence loses no
+// acknowledged record. Each script returns the violation that occurs without its guard.
 func guardScripts() map[guard]func(guard) error {
 	return map[guard]func(guard) error{
 		guardAckEpoch: scriptAckEpoch, guardPersist: scriptPersist, guardReport: scriptReport, guardLongest: scriptLongest,
@@ -49,7 +49,7 @@ func scriptAckEpoch(g guard) error {
 	s.Appended(start, 20)
 	s.Durable(start, 20)
 	s.Sent(conn, 20)
-	// What it had of another log, whose last record had this position too.
+	// An ack for another log, whose last record had the same position.
 	if s.Ack(start, conn, 6, 20) == nil && s.Answer(20) == nil {
 		return errors.New("an ack of another log counts")
 	}
@@ -76,12 +76,12 @@ func scriptReport(g guard) error {
 	r.guards = guardsWithout(g)
 	out := r.Step(start, Message{Kind: MessagePromise, From: NoReplica, To: 1, Incarnation: 1, Epoch: 5})
 	if out.Do[0].Do != DoFence {
-		return errors.New("it reports its log before it has stopped to follow")
+		return errors.New("it reports its log before it has stopped following")
 	}
 	return nil
 }
 
-// calmWorld is a world in which everybody is in sync and nothing happens.
+// calmWorld returns a simulation with all replicas in sync and no faults.
 func calmWorld(g guard) *sim {
 	s := newSim(1, simConfig{
 		replicas: 3, minInSync: 2, syncAcks: true, guard: g, calm: true, leaseless: true,
@@ -101,7 +101,7 @@ func scriptLongest(g guard) error {
 	s.kill(s.nodes[0])
 	s.until(10*time.Second, func() bool { return s.master() != nil })
 	if m := s.master(); m == nil || m.disk.end() != 5 {
-		return errors.New("the elected has not the longest log")
+		return errors.New("the elected replica does not have the longest log")
 	}
 	return s.violated
 }
@@ -112,28 +112,28 @@ func scriptPending(g guard) error {
 	s.until(10*time.Second, func() bool { return s.ctl.stored.Pending != NoReplica })
 	s.kill(s.nodes[s.ctl.stored.Pending])
 	if !s.until(20*time.Second, func() bool { return s.master() != nil }) {
-		return errors.New("nobody takes the place of the elected that died")
+		return errors.New("the elected replica died and was not replaced")
 	}
 	return s.violated
 }
 
 func scriptAlterEpoch(g guard) error {
 	s := calmWorld(g)
-	// Neither the master nor replica 1 hear the controller, which elects replica 2.
+	// Neither the master nor replica 1 can reach the controller, which elects replica 2.
 	s.cut[[2]int64{NoReplica, 0}], s.cut[[2]int64{NoReplica, 1}] = true, true
 	s.ctl.output(s.ctl.c.Step(s.ctl.clock(), Message{Kind: MessageDesignate, From: NoReplica, To: NoReplica, ID: 2}))
 	s.until(10*time.Second, func() bool { return s.ctl.stored.Pending == 2 })
-	// The master does not know, and wants to go on without replica 2, who is silent.
+	// The master is unaware of that, and tries to continue without the unresponsive replica 2.
 	m := s.nodes[0]
 	s.write(m, true)
 	m.in.Stored(m.clock(), []Member{{0, 1}, {1, 2}, {2, 3}}, s.ctl.stored.SetEpoch)
 	change := Change{s.ctl.stored.SetEpoch, []Member{{0, 1}, {1, 2}}}
 	alter, ok := m.r.Alter(change)
 	if !ok {
-		return errors.New("the old master has heard of the election")
+		return errors.New("the old master has learned of the election")
 	}
 	if out := s.ctl.c.Step(s.ctl.clock(), alter); out.Send[0].Refusal == "" {
-		return errors.New("the former master drops the elected from the set, and can answer without it")
+		return errors.New("the former master drops the elected replica from the set, and can acknowledge without it")
 	}
 	return s.violated
 }
@@ -148,25 +148,25 @@ func scriptLife(g guard) error {
 		c.Step(start, Message{Kind: MessageRegister, From: id, To: NoReplica, Incarnation: 1 + id, Life: 1})
 	}
 	if c.State().Epoch > 0 {
-		return errors.New("registrations for a former life, after which much may have been promised, begin an election")
+		return errors.New("registrations for an earlier incarnation start an election, although later promises may exist")
 	}
 	return nil
 }
 
-func TestScriptsOfGuardsFindNothing(t *testing.T) {
+func TestGuardScriptsPassWithAllGuards(t *testing.T) {
 	if mutating {
-		t.Skip("guards are taken away in this build")
+		t.Skip("guards are disabled in this build")
 	}
 	for g, run := range guardScripts() {
 		assert.NoError(t, run(g), guardNames()[g])
 	}
 }
 
-// TestEachGuardIsMissed takes one rule away at a time, and makes the table of
+// TestSimulatorDetectsEachDisabledGuard disables one guard at a time, and prints the table of
 // docs/internals/failover-safety.md:
 //
-//	POCKETMQ_SEEDS=6000 go test -tags mutate ./ha -run TestEachGuardIsMissed -v
-func TestEachGuardIsMissed(t *testing.T) {
+//	POCKETMQ_SEEDS=6000 go test -tags mutate ./ha -run TestSimulatorDetectsEachDisabledGuard -v
+func TestSimulatorDetectsEachDisabledGuard(t *testing.T) {
 	if !mutating {
 		t.Skip("needs the build tag mutate")
 	}
@@ -177,7 +177,7 @@ func TestEachGuardIsMissed(t *testing.T) {
 			continue
 		}
 		noticed, found := "", 0
-		if run := guardScripts()[g]; run != nil { // chance is not asked then
+		if run := guardScripts()[g]; run != nil { // the script replaces random runs
 			if err := run(g); err != nil {
 				noticed = "script: " + err.Error()
 			}
@@ -185,7 +185,7 @@ func TestEachGuardIsMissed(t *testing.T) {
 		for k := 1; k <= len(seeds) && noticed == ""; k++ {
 			seed := seeds[k-1]
 			run := runSeed
-			if g >= guardRollCall { // what happens at the beginning, and without a state
+			if g >= guardRollCall { // guards for the first election and for lost state
 				run = runUnled
 			}
 			if s := run(seed, simFor(seed, g)); s.violated != nil {
@@ -193,7 +193,7 @@ func TestEachGuardIsMissed(t *testing.T) {
 			}
 		}
 		if noticed == "" {
-			t.Errorf("| %s | not missed in %d seeds |", guardNames()[g], len(seeds))
+			t.Errorf("| %s | not detected in %d seeds |", guardNames()[g], len(seeds))
 			continue
 		}
 		t.Logf("| %s | %d | %s |", guardNames()[g], found, noticed)

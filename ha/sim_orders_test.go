@@ -1,47 +1,47 @@
 package ha
 
-// An operator of a simulated world may have a replica elected that lacks what was
-// answered. What it lacks is lost then, and no later master has to have it.
+// In a simulation, an operator may elect a replica that lacks acknowledged appends. Those are then
+// lost, and later masters need not have them.
 
-// designate is what an operator orders, and under which epoch; 0: it was refused.
+// designate sends an operator's election request and returns its epoch, or 0 if it was refused.
 func (s *sim) designate(id int64, unclean bool) int64 {
 	if !s.ctl.up || s.ctl.paused {
 		return 0
 	}
 	s.trace("an operator designates %d, unclean %v", id, unclean)
-	s.ctl.told = Message{}
+	s.ctl.lastResponse = Message{}
 	out := s.ctl.c.Step(s.ctl.clock(), Message{Kind: MessageDesignate, From: NoReplica, To: NoReplica, ID: id, Unclean: unclean})
 	if unclean && out.Send[0].Refusal == "" {
 		s.orders[out.Send[0].Epoch] = id
 	}
 	s.ctl.output(out)
-	if s.ctl.told.Refusal != "" {
-		s.trace("refused: %s", s.ctl.told.Refusal)
+	if s.ctl.lastResponse.Refusal != "" {
+		s.trace("refused: %s", s.ctl.lastResponse.Refusal)
 		return 0
 	}
-	return s.ctl.told.Epoch
+	return s.ctl.lastResponse.Epoch
 }
 
-// withdraw takes an order back.
+// withdraw cancels an election request.
 func (s *sim) withdraw(id, epoch int64) {
 	if !s.ctl.up || s.ctl.paused {
 		return
 	}
 	s.trace("an operator withdraws %d of epoch %d", id, epoch)
-	s.ctl.told = Message{}
+	s.ctl.lastResponse = Message{}
 	s.ctl.output(s.ctl.c.Step(s.ctl.clock(), Message{Kind: MessageWithdraw, From: NoReplica, To: NoReplica, ID: id, Epoch: epoch}))
-	if s.ctl.told.Kind != "" && s.ctl.told.Refusal == "" {
+	if s.ctl.lastResponse.Kind != "" && s.ctl.lastResponse.Refusal == "" {
 		delete(s.orders, epoch)
 	}
 }
 
-// checkLosses wants an order in force for each unclean election.
+// checkLosses requires an active election request for each unclean election.
 func (s *sim) checkLosses(state *ControllerState) {
 	for _, l := range state.Losses {
 		if l.Epoch > s.topLoss() {
 			s.lossEpochs = append(s.lossEpochs, l.Epoch)
 			if id, ok := s.orders[l.Epoch]; !ok || id != l.ID {
-				s.fail("O: node %d is elected unclean under epoch %d, which nobody has ordered", l.ID, l.Epoch)
+				s.fail("O: node %d is elected unclean under epoch %d, which no operator requested", l.ID, l.Epoch)
 			}
 		}
 	}
@@ -55,8 +55,8 @@ func (s *sim) topLoss() int64 {
 	return s.lossEpochs[len(s.lossEpochs)-1]
 }
 
-// forgive gives up what the elected lacks of what was answered and confirmed, if it was
-// elected unclean, or takes the place of one who was, and has not served.
+// forgive stops requiring the acknowledged and confirmed records that the elected replica lacks. It
+// applies if that was elected unclean, or replaces such a replica that never served.
 func (s *sim) forgive(n *simNode, epoch int64) {
 	loss := s.topLoss()
 	if loss <= s.forgiven || loss > epoch {
@@ -66,9 +66,9 @@ func (s *sim) forgive(n *simNode, epoch int64) {
 	lacks := func(position int64, rec *simRecord) bool {
 		return position > n.disk.end() || n.disk.log[position-1] != rec
 	}
-	for position, rec := range s.answered {
+	for position, rec := range s.acknowledged {
 		if lacks(position, rec) {
-			delete(s.answered, position)
+			delete(s.acknowledged, position)
 		}
 	}
 	for k, rec := range s.confirmed {
@@ -77,5 +77,5 @@ func (s *sim) forgive(n *simNode, epoch int64) {
 			break
 		}
 	}
-	s.trace("what node %d lacks is given up, %d are confirmed", n.id, len(s.confirmed))
+	s.trace("the records that node %d lacks are written off, %d are confirmed", n.id, len(s.confirmed))
 }

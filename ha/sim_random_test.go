@@ -9,7 +9,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 )
 
-var simGuard = flags.Int("ha.guard", 0, "the only guard to take away, by number; 0: each")
+var simGuard = flags.Int("ha.guard", 0, "the only guard to disable, by number; 0: each")
 
 func simSeeds() []uint64 { return testenv.Seeds(1, 200) }
 
@@ -33,8 +33,8 @@ func simFor(seed uint64, g guard) simConfig {
 	}
 }
 
-// runSeed is one random run: trouble for some seconds, then quiet, in which a master
-// must come, and everybody in sync.
+// runSeed is one random run: some seconds of faults, then none. A master must then be elected, and
+// all replicas must get in sync.
 func runSeed(seed uint64, cfg simConfig) *sim {
 	s := newSim(seed, cfg)
 	s.at(0, nil, -1, s.senders)
@@ -47,10 +47,10 @@ func runSeed(seed uint64, cfg simConfig) *sim {
 	if s.violated != nil || !s.electable() {
 		return s
 	}
-	// The promise to those who wait: with every link whole and everybody up.
+	// Liveness, once all links are healed and all nodes are up.
 	within := cfg.lease + 2*cfg.renew
 	if !s.until(within, func() bool { return s.master() != nil }) && s.electable() {
-		s.fail("P: nobody is master %v after the trouble ended", within)
+		s.fail("P: there is no master %v after the faults ended", within)
 		return s
 	}
 	from := s.now
@@ -65,7 +65,7 @@ func runSeed(seed uint64, cfg simConfig) *sim {
 		return true
 	}
 	if !s.until(3*cfg.lease, settled) && s.electable() {
-		s.fail("P: not everybody is in sync %v after the trouble ended", 3*cfg.lease)
+		s.fail("P: not all replicas are in sync %v after the faults ended", 3*cfg.lease)
 	}
 	return s
 }
@@ -88,7 +88,7 @@ func (s *sim) calmDown() {
 	}
 }
 
-// senders call whoever says that it is master.
+// senders write to every node that claims to be master.
 func (s *sim) senders() {
 	n := s.nodes[s.rng.IntN(len(s.nodes))]
 	for k := 0; n.in == nil && k < len(s.nodes); k++ {
@@ -100,7 +100,7 @@ func (s *sim) senders() {
 	s.at(int64(5+s.rng.IntN(40))*ms, nil, -1, s.senders)
 }
 
-// trouble makes one thing go wrong, and the next one soon after.
+// trouble injects one fault and schedules the next.
 func (s *sim) trouble() {
 	if s.quiet {
 		return
@@ -119,7 +119,7 @@ func (s *sim) trouble() {
 	}
 	kind := s.rng.IntN(27)
 	if kind == 7 && s.cfg.unled && len(s.served) == 0 {
-		kind = 0 // what only one has is lost with its disk, elections or not
+		kind = 0 // a record with one copy is lost with its disk, with or without elections
 	}
 	switch kind {
 	case 0, 1, 2:
@@ -170,14 +170,14 @@ func (s *sim) trouble() {
 	case 20:
 		s.designate(n.id, false)
 	case 25, 26:
-		// Answers that look at no lease are not what an unclean election can end.
+		// An unclean election cannot stop acknowledgements that ignore the lease.
 		if !s.cfg.leaseless {
 			if epoch := s.designate(n.id, true); epoch > 0 && s.rng.IntN(2) == 0 {
 				later(600, func() { s.withdraw(n.id, epoch) })
 			}
 		}
 	case 22, 23:
-		// The master cannot hear the controller, and an operator wants another one.
+		// The master cannot reach the controller, and an operator requests another master.
 		if m := s.master(); m != nil {
 			s.cut[[2]int64{NoReplica, m.id}] = true
 			s.trace("cut %v", [2]int64{NoReplica, m.id})
@@ -187,7 +187,7 @@ func (s *sim) trouble() {
 			})
 		}
 	case 24:
-		// A slave that lies.
+		// A slave that sends a false ack.
 		if m := s.master(); m != nil && m.out[n.id] != nil {
 			lie := m.disk.end() + int64(s.rng.IntN(40)) - 5
 			s.trace("node %d claims to have %d of %d", n.id, lie, m.disk.end())
@@ -204,7 +204,7 @@ func (s *sim) trouble() {
 	s.at(int64(20+s.rng.IntN(700))*ms, nil, -1, s.trouble)
 }
 
-// cutRandomly cuts links of a node, in one direction or both, for a while.
+// cutRandomly partitions a node for a while, in one direction or both.
 func (s *sim) cutRandomly(n *simNode, later func(int, func())) {
 	kind := s.rng.IntN(4)
 	var gone [][2]int64
@@ -242,11 +242,11 @@ func (s *sim) cutRandomly(n *simNode, later func(int, func())) {
 	})
 }
 
-func TestSimulatorFindsNothing(t *testing.T) {
+func TestSimulatorFindsNoViolation(t *testing.T) {
 	if mutating {
-		t.Skip("guards are taken away in this build")
+		t.Skip("guards are disabled in this build")
 	}
-	defer debug.SetGCPercent(debug.SetGCPercent(1000)) // small worlds, soon gone
+	defer debug.SetGCPercent(debug.SetGCPercent(1000)) // simulations are small and short-lived
 	var oks, alone, unknown, elections, unclean, stuck int
 	seeds := simSeeds()
 	for _, seed := range seeds {
@@ -257,5 +257,5 @@ func TestSimulatorFindsNothing(t *testing.T) {
 			stuck++
 		}
 	}
-	t.Logf("%d seeds: %d acknowledged, %d alone, %d unknown, %d elections, %d of them unclean; %d ended with nobody clean in the set", len(seeds), oks, alone, unknown, elections, unclean, stuck)
+	t.Logf("%d seeds: %d acknowledged, %d alone, %d unknown, %d elections, %d of them unclean; %d ended with no clean replica in the set", len(seeds), oks, alone, unknown, elections, unclean, stuck)
 }

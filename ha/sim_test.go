@@ -9,17 +9,16 @@ import (
 )
 
 // The simulator runs a controller and some replicas on virtual time; one seed decides
-// everything. Cores are the real ones; logs, disks, the network and the shells are
-// models of what may happen to them:
+// everything. The state machines are the real ones. Logs, disks, the network and the
+// drivers are models with these faults:
 //
-//	disk      written and synced; a kill keeps what is written, a loss of power what
-//	          is synced and some of the rest, a wipe nothing
-//	network   each message takes its own time, comes late, twice or never; the
-//	          messages of one replication connection keep their order or end; links are
-//	          cut in one direction
-//	clocks    run at different rates, within the controller's drift
-//	pause     nothing runs and nothing is received, the clock goes on
-//	controller  its state is stored, or not, or the write fails and it is not known
+//	disk        a kill keeps written data, a power failure keeps synced data and some of
+//	            the rest, and a wipe keeps nothing
+//	network     messages are delayed, duplicated or lost; a replication connection
+//	            delivers in order or closes; partitions may be one-way
+//	clocks      run at different rates, within the controller's drift
+//	pause       the node runs and receives nothing, but its clock advances
+//	controller  a write of its state succeeds, fails, or has an unknown outcome
 //
 // After each step of a replica the invariants are checked (see sim.violation).
 
@@ -28,16 +27,16 @@ const ms = int64(time.Millisecond)
 type simConfig struct {
 	replicas  int
 	minInSync int
-	leaseless bool // answers that rest on acks do not look at the lease: they need not
+	leaseless bool // replicated appends are acknowledged without the lease, which they do not need
 	syncAcks  bool // acks stand for synced records, else for written ones
 	guard     guard
 	lease     time.Duration
 	renew     time.Duration
 	maxLag    time.Duration
 	maxGone   time.Duration
-	calm      bool       // no random trouble in the network: for scripts
+	calm      bool       // no random network faults; for scripts
 	unled     bool       // the group has replicated without elections before
-	disks     func(*sim) // what the disks hold at the beginning, for scripts
+	disks     func(*sim) // sets the initial disk contents; for scripts
 	trace     func(string, ...any)
 }
 
@@ -53,17 +52,17 @@ func (c simConfig) controller(life int) ControllerConfig {
 type simRecord struct {
 	id    int64
 	epoch int64
-	ever  uint16 // replicas that had it as durable as an ack means
+	ever  uint16 // replicas that ever had it durably enough to acknowledge
 }
 
-// simDisk is what outlives a process.
+// simDisk is the state that outlives a process.
 type simDisk struct {
 	log       []*simRecord
 	synced    int
 	epochs    []Epoch
 	state     *ReplicaState
-	confirmed int64 // told by masters, within the log
-	unelected int64 // the highest epoch of masters that nobody elected
+	confirmed int64 // as reported by masters, within the log
+	unelected int64 // the highest epoch from before failover
 }
 
 func (d *simDisk) end() int64 { return int64(len(d.log)) }
@@ -86,7 +85,7 @@ func (d *simDisk) history() []Epoch {
 	return slices.Clone(d.epochs)
 }
 
-// cut keeps the log up to a position. Epochs that begin after it go.
+// cut truncates the log to a position, and removes the epochs that start after it.
 func (d *simDisk) cut(keep int64, join bool) {
 	d.log = d.log[:keep:keep]
 	d.synced = min(d.synced, int(keep))
@@ -101,8 +100,8 @@ func (d *simDisk) cut(keep int64, join bool) {
 }
 
 type simEvent struct {
-	to   *simNode // nil: the world
-	life int      // of to; -1: whichever
+	to   *simNode // nil: a global event
+	life int      // incarnation of to; -1 for any
 	do   func()
 }
 
@@ -169,20 +168,20 @@ type sim struct {
 	cut   map[[2]int64]bool // from, to
 
 	nextRecord, nextLife int64
-	registered           map[int64]int64 // the latest incarnation of each that has come
+	registered           map[int64]int64 // each replica's latest incarnation whose registration has arrived
 
-	served                            map[int64]*simTerm   // epoch -> who
+	served                            map[int64]*simTerm   // master's term by epoch
 	topEpoch                          int64                // the highest that was served
-	answered                          map[int64]*simRecord // position -> what a sender was told is there
+	acknowledged                      map[int64]*simRecord // acknowledged records by position
 	confirmed                         []*simRecord         // what consumers may have read, by position - 1
 	oks, oksAsync, unknown, elections int
 	violated                          error
 	lastOK                            int64
 	quiet                             bool
 
-	orders     map[int64]int64 // of operators, by epoch: who may lack what was answered
+	orders     map[int64]int64 // operators' election requests by epoch: the replica that may lack acknowledged appends
 	lossEpochs []int64         // of unclean elections, as they were stored
-	forgiven   int64           // the last of lossEpochs for which losses were given up
+	forgiven   int64           // the last of lossEpochs whose losses were written off
 	ahead      bool            // a slave had more than the first master, before the first election
 }
 
@@ -191,7 +190,7 @@ type simTerm struct {
 	life int
 }
 
-// simNode is a replica, or the controller, with its shell.
+// simNode is a replica, or the controller, with its driver.
 type simNode struct {
 	s       *sim
 	id      int64
@@ -203,27 +202,27 @@ type simNode struct {
 	slow    int64   // its disk takes that much longer
 
 	// Of the controller.
-	stored   *ControllerState
-	c        *Controller
-	failNext bool    // the next write fails
-	crashes  bool    // the write after which it crashes before anything is sent
-	told     Message // what it has told an operator last
+	stored       *ControllerState
+	c            *Controller
+	failNext     bool    // the next write fails
+	crashes      bool    // the write after which it crashes before anything is sent
+	lastResponse Message // its last response to an operator
 
 	// Of a replica.
-	heard   int // the latest life of the controller from which something has come
+	heard   int // the latest controller incarnation that it has received a message from
 	disk    simDisk
 	r       *Replica
 	actions []Action
 	acting  bool
-	heirOf  string // whom it has inherited from at its last promotion
+	heirOf  string // the old master that it inherited from at its last promotion
 	syncing bool
-	clean   bool // of the last end of its process
+	clean   bool // whether its process last exited cleanly
 
 	in      *InSync
 	epoch   int64
 	out     map[int64]*simOut // by slave
 	waiting []*simWait
-	asked   Change // the change that was asked for last
+	asked   Change // the last requested change
 	askedAt int64
 
 	rcv *simIn
@@ -246,11 +245,11 @@ type simIn struct {
 	conn          ConnID // 0: not yet
 	heard         int64
 	asked         int64
-	lane, dial    *simLane // dial: of the connection that is being made, or is there
+	lane, dial    *simLane // dial belongs to the pending or current connection
 }
 
-// simLane keeps the messages of one direction of a connection in order: one lost, and
-// nothing more comes.
+// simLane keeps the messages of one direction of a connection in order. After one is lost, no more
+// arrive.
 type simLane struct {
 	last   int64
 	broken bool
@@ -265,7 +264,7 @@ type simWait struct {
 func newSim(seed uint64, cfg simConfig) *sim {
 	s := &sim{
 		cfg: cfg, rng: rand.New(rand.NewPCG(seed, 0x9e3779b97f4a7c15)),
-		cut: make(map[[2]int64]bool), served: make(map[int64]*simTerm), registered: make(map[int64]int64), answered: make(map[int64]*simRecord),
+		cut: make(map[[2]int64]bool), served: make(map[int64]*simTerm), registered: make(map[int64]int64), acknowledged: make(map[int64]*simRecord),
 		orders: make(map[int64]int64),
 	}
 	for id := range cfg.replicas {
@@ -314,7 +313,7 @@ func (s *sim) at(delay int64, to *simNode, life int, do func()) {
 	s.events.push(simTime{s.now + max(delay, 0), s.seq, slot})
 }
 
-// runFor runs what happens within a time, or until something is violated.
+// runFor runs the simulation for a duration, or until a violation.
 func (s *sim) runFor(d time.Duration) {
 	end := s.now + int64(d)
 	for s.violated == nil && len(s.events) > 0 && s.events[0].at <= end {
@@ -337,7 +336,7 @@ func (s *sim) runFor(d time.Duration) {
 	s.now = max(s.now, end)
 }
 
-// until runs until a condition holds, at most for a time.
+// until runs until a condition holds or a timeout expires.
 func (s *sim) until(d time.Duration, cond func() bool) bool {
 	for end := s.now + int64(d); !cond() && s.now < end && s.violated == nil; {
 		s.runFor(time.Millisecond)
@@ -349,7 +348,7 @@ func (n *simNode) clock() time.Time {
 	return start.Add(time.Duration(float64(n.s.now) * n.rate))
 }
 
-// after is a delay of the world for one of the node's clock.
+// after converts a delay on the node's clock to simulation time.
 func (n *simNode) after(t time.Time) int64 {
 	return int64(float64(t.Sub(start))/n.rate) - n.s.now + 1
 }
@@ -383,7 +382,7 @@ func (s *sim) startController() {
 	c.guards = guardsWithout(s.cfg.guard)
 	state := c.State()
 	n.c, n.stored = c, &state
-	s.trace("controller begins life %d", n.life)
+	s.trace("controller starts incarnation %d", n.life)
 	n.wake()
 }
 
@@ -431,21 +430,21 @@ func (n *simNode) output(o Output) {
 		s.trace("stored epoch %d masterEpoch %d master %d pending %d set %v/%d", o.State.Epoch, o.State.MasterEpoch, o.State.Master, o.State.Pending, o.State.Set, o.State.SetEpoch)
 		if n.crashes {
 			n.crashes = false
-			s.trace("controller crashes before it says so")
+			s.trace("controller crashes before it announces the state")
 			s.kill(n)
 			return
 		}
 	}
 	for _, m := range o.Send {
 		if m.To == NoReplica {
-			n.told = m // it is for the operator
+			n.lastResponse = m // it is for the operator
 		} else {
 			s.send(n, s.nodes[m.To], m)
 		}
 	}
 }
 
-// send is a message between a replica and the controller.
+// send delivers a message between a replica and the controller.
 func (s *sim) send(from, to *simNode, m Message) {
 	copies := 1
 	if !s.cfg.calm && !s.quiet {
@@ -473,11 +472,11 @@ func (s *sim) send(from, to *simNode, m Message) {
 				to.heard = life
 			}
 			if s.cut[[2]int64{from.id, to.id}] && (s.cfg.calm || s.rng.IntN(2) == 0) {
-				return // else it was through already
+				return // otherwise it was already delivered
 			}
 			if to == s.ctl {
-				// The newest connection of a replica replaces the others: who registers
-				// late has no connection any more. Other messages do come late here.
+				// A replica's newest connection replaces the others, so a late registration has no
+				// connection and is dropped. Other messages can arrive late here.
 				if m.Kind == MessageRegister && m.Incarnation < s.registered[m.From] {
 					return
 				}
@@ -491,9 +490,9 @@ func (s *sim) send(from, to *simNode, m Message) {
 	}
 }
 
-// --- lives
+// --- incarnations
 
-// start begins a life of a replica.
+// start starts a new incarnation of a replica.
 func (s *sim) start(n *simNode) {
 	n.life++
 	n.up, n.paused, n.backlog = true, false, nil
@@ -505,18 +504,18 @@ func (s *sim) start(n *simNode) {
 	n.disk.state = &state
 	n.r = NewReplica(n.clock(), ReplicaConfig{ID: n.id, Addr: fmt.Sprint("node", n.id), ClientAddr: fmt.Sprint("client", n.id), Lease: s.cfg.lease, Renew: s.cfg.renew, Unelected: n.disk.unelected}, state, n.disk.lastEpoch(), n.disk.end())
 	n.r.guards = guardsWithout(s.cfg.guard)
-	s.trace("node %d begins life %d (incarnation %d, before %v, clean %v, seen %d, end %d, last epoch %d)", n.id, n.life, state.Incarnation, state.Before, state.Clean, state.Seen, n.disk.end(), n.disk.lastEpoch())
+	s.trace("node %d starts run %d (incarnation %d, before %v, clean %v, seen %d, end %d, last epoch %d)", n.id, n.life, state.Incarnation, state.Before, state.Clean, state.Seen, n.disk.end(), n.disk.lastEpoch())
 	n.beat()
 }
 
-// beat is the timer of a replica's shell.
+// beat is the timer of a replica's driver.
 func (n *simNode) beat() {
 	n.ready(n.r.Tick(n.clock()))
 	n.housekeeping()
 	n.s.at(int64(n.s.cfg.renew)/4, n, n.life, n.beat)
 }
 
-// kill ends a process: what is written stays.
+// kill ends a process. Written data survives.
 func (s *sim) kill(n *simNode) {
 	if !n.up {
 		return
@@ -529,7 +528,7 @@ func (s *sim) kill(n *simNode) {
 	}
 }
 
-// powerOff ends a machine.
+// powerOff simulates a power failure.
 func (s *sim) powerOff(n *simNode) {
 	if n.up {
 		s.kill(n)
@@ -540,7 +539,7 @@ func (s *sim) powerOff(n *simNode) {
 	}
 	s.trace("node %d loses power: keeps %d of %d, synced %d", n.id, keep, len(n.disk.log), n.disk.synced)
 	n.disk.cut(int64(keep), false)
-	n.disk.synced = keep // what is there after that is durable
+	n.disk.synced = keep // the surviving records are durable
 	n.markDurable(0)
 	n.clean = n.clean && s.cfg.syncAcks
 }
@@ -552,7 +551,7 @@ func (s *sim) wipe(n *simNode) {
 	}
 	s.trace("node %d loses its disk", n.id)
 	n.disk = simDisk{}
-	n.clean = true // nothing is known of a life before
+	n.clean = true // no earlier incarnation is known
 }
 
 func (s *sim) pause(n *simNode) {
@@ -564,7 +563,7 @@ func (s *sim) pause(n *simNode) {
 
 func (s *sim) resume(n *simNode) {
 	if n.up && n.paused {
-		s.trace("node %d goes on", n.id)
+		s.trace("node %d resumes", n.id)
 		n.paused = false
 		backlog, life := n.backlog, n.life
 		n.backlog = nil
@@ -576,7 +575,7 @@ func (s *sim) resume(n *simNode) {
 	}
 }
 
-// --- the shell of a replica
+// --- the driver of a replica
 
 func (n *simNode) ready(r Ready) {
 	if r.State != nil {
@@ -623,7 +622,7 @@ func (n *simNode) perform(a Action) {
 		n.rcv, n.heirOf = nil, ""
 	case DoReport:
 		if n.r.lacks(guardReport) || n.r.lacks(guardFence) {
-			// The receiver may go on between the read and the answer.
+			// The receiver may continue between the read and the response.
 			last, end, epoch := n.disk.lastEpoch(), n.disk.end(), a.Epoch
 			s.at(5*ms, n, n.life, func() { n.ready(n.r.Reported(epoch, last, end)) })
 			return
@@ -631,7 +630,7 @@ func (n *simNode) perform(a Action) {
 		n.ready(n.r.Reported(a.Epoch, n.disk.lastEpoch(), n.disk.end()))
 	case DoFollow:
 		if role, epoch := n.r.Role(); role != RoleSlave || epoch != a.Epoch {
-			return // more has happened since
+			return // superseded
 		}
 		s.trace("node %d follows %d under epoch %d", n.id, a.Master, a.Epoch)
 		n.rcv = &simIn{master: a.Master, epoch: a.Epoch, lossEpoch: a.LossEpoch, addr: a.Addr, asked: -1}
@@ -673,7 +672,7 @@ func (n *simNode) perform(a Action) {
 func (n *simNode) serve(a Action) {
 	s := n.s
 	if n.in != nil && n.epoch == a.Epoch {
-		n.in.Stored(n.clock(), a.Set, a.SetEpoch) // the shell of a broken replica
+		n.in.Stored(n.clock(), a.Set, a.SetEpoch) // the driver of a mutated replica
 		return
 	}
 	s.elections++
@@ -684,7 +683,7 @@ func (n *simNode) serve(a Action) {
 	s.served[a.Epoch] = &simTerm{n, n.life}
 	s.topEpoch = max(s.topEpoch, a.Epoch)
 	s.forgive(n, a.Epoch)
-	if a.Epoch == s.topEpoch { // else it was paused, and what it answers is judged, see lateOK and okAlone
+	if a.Epoch == s.topEpoch { // otherwise it was paused, and lateOK and okAlone check its acknowledgements
 		s.checkElected(n)
 	}
 	n.rcv = nil
@@ -698,14 +697,14 @@ func (n *simNode) serve(a Action) {
 	n.settle()
 }
 
-// leave ends serving.
+// leave stops serving.
 func (n *simNode) leave() {
 	n.in, n.out = nil, nil
 	n.s.unknown += len(n.waiting)
 	n.waiting = nil
 }
 
-// housekeeping redials, sends heartbeats, and drops silent connections.
+// housekeeping redials, sends heartbeats, and drops unresponsive connections.
 func (n *simNode) housekeeping() {
 	s := n.s
 	silent := 4 * int64(s.cfg.renew)
@@ -728,7 +727,7 @@ func (n *simNode) housekeeping() {
 		o := n.out[id]
 		if s.now-o.heard > silent {
 			if s.rng.IntN(4) == 0 {
-				n.in.Leave(n.clock(), o.conn) // its last words have come
+				n.in.Leave(n.clock(), o.conn) // its goodbye has arrived
 			} else {
 				n.in.Disconnect(n.clock(), o.conn)
 			}
@@ -778,7 +777,7 @@ func (s *sim) carry(from, to *simNode, l *simLane, do func()) {
 	})
 }
 
-// welcome is the master's answer to a slave.
+// welcome is the master's response to a slave's hello.
 func (n *simNode) welcome(slave *simNode, rcv *simIn, back *simLane, history []Epoch, end, seen, incarnation int64) {
 	s := n.s
 	n.ready(n.r.Observe(seen))
@@ -801,27 +800,27 @@ func (n *simNode) welcome(slave *simNode, rcv *simIn, back *simLane, history []E
 	o := &simOut{conn: conn, slave: slave.id, next: keep + 1, heard: s.now, lane: &simLane{}}
 	n.out[slave.id] = o
 	epoch, confirmed := n.epoch, n.in.Confirmed()
-	s.trace("node %d takes in %d, which keeps %d, conn %d", n.id, slave.id, keep, conn)
+	s.trace("node %d accepts %d, which keeps %d, conn %d", n.id, slave.id, keep, conn)
 	s.carry(n, slave, o.lane, func() { slave.welcomed(rcv, back, epoch, conn, keep, confirmed) })
 	n.settle()
 	n.stream(o, false)
 }
 
-// welcomed is the slave's view of that.
+// welcomed handles that response on the slave.
 func (n *simNode) welcomed(rcv *simIn, dial *simLane, epoch int64, conn ConnID, keep, confirmed int64) {
 	s := n.s
 	if n.rcv != rcv || rcv.dial != dial || rcv.epoch != epoch {
 		return
 	}
 	if keep > n.disk.end() {
-		return // the log of another life
+		return // the log of another incarnation
 	}
 	if keep < n.disk.confirmed && !GivenUp(n.disk.history(), n.disk.confirmed, rcv.lossEpoch, epoch) {
-		s.fail("node %d would cut to %d what is confirmed up to %d", n.id, keep, n.disk.confirmed)
+		s.fail("node %d would truncate to %d, but records up to %d are confirmed", n.id, keep, n.disk.confirmed)
 		return
 	}
 	if keep < n.disk.end() {
-		s.trace("node %d cuts %d to %d", n.id, n.disk.end(), keep)
+		s.trace("node %d truncates %d to %d", n.id, n.disk.end(), keep)
 	}
 	n.disk.cut(keep, true)
 	rcv.conn, rcv.heard = conn, s.now
@@ -831,7 +830,7 @@ func (n *simNode) welcomed(rcv *simIn, dial *simLane, epoch int64, conn ConnID, 
 	n.sync()
 }
 
-// stream sends what a slave has not been sent.
+// stream sends a slave its unsent records.
 func (n *simNode) stream(o *simOut, heartbeat bool) {
 	s := n.s
 	slave := s.nodes[o.slave]
@@ -847,7 +846,7 @@ func (n *simNode) stream(o *simOut, heartbeat bool) {
 	}
 }
 
-// data comes from a master.
+// data handles records from a master.
 func (n *simNode) data(from, epoch int64, conn ConnID, first int64, batch []*simRecord, confirmed int64) {
 	s, rcv := n.s, n.rcv
 	if rcv == nil || rcv.master != from || rcv.conn != conn || rcv.epoch != epoch {
@@ -877,7 +876,7 @@ func (n *simNode) data(from, epoch int64, conn ConnID, first int64, batch []*sim
 	}
 }
 
-// acknowledge tells the master what is as durable as it has to be.
+// acknowledge reports to the master the records that are durable enough.
 func (n *simNode) acknowledge() {
 	rcv := n.rcv
 	if rcv == nil || rcv.conn == 0 {
@@ -890,8 +889,7 @@ func (n *simNode) acknowledge() {
 	master, conn, epoch, from := n.s.nodes[rcv.master], rcv.conn, rcv.epoch, n.id
 	n.s.carry(n, master, rcv.lane, func() { master.acked(from, conn, epoch, position) })
 	if !n.s.cfg.calm && !n.s.quiet && n.s.rng.IntN(10) == 0 {
-		// What a connection of a former epoch still carries, under a number that has
-		// been given out again.
+		// A late ack from a connection of an earlier epoch, whose number has been reused.
 		n.s.at(int64(n.s.rng.IntN(3000))*ms, master, -1, func() {
 			if o := master.out[from]; o != nil && master.epoch != epoch {
 				master.acked(from, o.conn, epoch, position)
@@ -921,7 +919,7 @@ func (n *simNode) acked(from int64, conn ConnID, epoch, position int64) {
 	n.settle()
 }
 
-// sync makes what is written durable, in its time.
+// sync makes the written records durable, after a delay.
 func (n *simNode) sync() {
 	if n.syncing || n.disk.synced == len(n.disk.log) {
 		return
@@ -961,7 +959,7 @@ func (n *simNode) markDurable(from int) {
 	}
 }
 
-// settle answers whoever can be answered, and asks for the set that is wanted.
+// settle acknowledges the appends that are ready, and requests the pending set change.
 func (n *simNode) settle() {
 	s := n.s
 	if n.in == nil {
@@ -990,7 +988,7 @@ func (n *simNode) settle() {
 	n.alter()
 }
 
-// alter asks the controller for the set that is wanted, and again.
+// alter sends the pending set change to the controller, and resends it.
 func (n *simNode) alter() {
 	change, ok := n.in.Asked()
 	if !ok {
@@ -1004,14 +1002,14 @@ func (n *simNode) alter() {
 		return
 	}
 	n.asked, n.askedAt = change, n.s.now
-	n.s.trace("node %d asks for %v", n.id, change)
+	n.s.trace("node %d requests %v", n.id, change)
 	n.s.send(n, n.s.ctl, m)
 }
 
 // --- senders
 
-// write is a sender's call at a node: it waits for the answer, or does not want one to
-// rest on more than the node.
+// write is a producer's call at a node. It either waits for replication, or is acknowledged by that
+// node alone.
 func (s *sim) write(n *simNode, wait bool) *simRecord {
 	if !n.up || n.paused || n.in == nil {
 		return nil
@@ -1043,43 +1041,44 @@ func (s *sim) write(n *simNode, wait bool) *simRecord {
 	return rec
 }
 
-// ok is an answer that rests on acknowledgements.
+// ok checks an acknowledgement that depends on the slaves' acks.
 func (s *sim) ok(n *simNode, w *simWait) {
 	s.oks++
 	s.lastOK = s.now
-	if was := s.answered[w.position]; was != nil && was != w.record {
-		s.fail("D: position %d was answered for record %d of epoch %d, node %d answers it for %d of epoch %d", w.position, was.id, was.epoch, n.id, w.record.id, w.record.epoch)
+	if was := s.acknowledged[w.position]; was != nil && was != w.record {
+		s.fail("D: position %d was acknowledged for record %d of epoch %d, node %d acknowledges it for %d of epoch %d", w.position, was.id, was.epoch, n.id, w.record.id, w.record.epoch)
 	}
-	s.answered[w.position] = w.record
+	s.acknowledged[w.position] = w.record
 	copies := 0
 	for k := range s.nodes {
 		copies += int(w.record.ever >> k & 1)
 	}
 	if copies < s.cfg.minInSync {
-		s.fail("C: node %d answers position %d, which %d replicas ever had, want %d", n.id, w.position, copies, s.cfg.minInSync)
+		s.fail("C: node %d acknowledges position %d, which %d replicas ever had, want %d", n.id, w.position, copies, s.cfg.minInSync)
 	}
 	if s.topEpoch > n.epoch {
 		s.lateOK(n, w)
 	}
 }
 
-// lateOK is an answer of a master after another one has begun to serve: it has to be
-// in the log of that one; or, when its disk may be lost since, of the next (checkElected).
+// lateOK checks an acknowledgement by a master after another has started to serve. The record must
+// be in the new master's log or, if that disk may since be lost, in the next master's
+// (checkElected).
 func (s *sim) lateOK(n *simNode, w *simWait) {
 	now := s.served[s.topEpoch].node
 	if !now.up || now.life != s.served[s.topEpoch].life {
 		return
 	}
 	if w.position > now.disk.end() || now.disk.log[w.position-1] != w.record {
-		s.fail("N: node %d answers position %d under epoch %d, node %d serves under %d without it", n.id, w.position, n.epoch, now.id, s.topEpoch)
+		s.fail("N: node %d acknowledges position %d under epoch %d, node %d serves under %d without it", n.id, w.position, n.epoch, now.id, s.topEpoch)
 	}
 }
 
-// okAlone is an answer that rests on the lease.
+// okAlone checks an acknowledgement that depends on the lease.
 func (s *sim) okAlone(n *simNode) {
 	s.oksAsync++
 	if s.topEpoch > n.epoch {
-		s.fail("L: node %d answers alone under epoch %d, epoch %d is served", n.id, n.epoch, s.topEpoch)
+		s.fail("L: node %d acknowledges alone under epoch %d, epoch %d is served", n.id, n.epoch, s.topEpoch)
 	}
 }
 
@@ -1088,19 +1087,18 @@ func (s *sim) noteConfirmed(n *simNode) {
 	c := min(n.in.Confirmed(), n.disk.end())
 	n.disk.confirmed = max(n.disk.confirmed, c)
 	if n.epoch < s.topLoss() {
-		return // nobody reads there any more: its lease has ended
+		return // no consumer reads there, because its lease has expired
 	}
 	for k := int64(len(s.confirmed)); k < c; k++ {
 		s.confirmed = append(s.confirmed, n.disk.log[k])
 	}
 }
 
-// checkElected wants all that was answered, and all that was read, in the log of who
-// is elected.
+// checkElected requires every acknowledged or consumed record in the elected replica's log.
 func (s *sim) checkElected(n *simNode) {
-	for position, rec := range s.answered {
+	for position, rec := range s.acknowledged {
 		if position > n.disk.end() || n.disk.log[position-1] != rec {
-			s.fail("N: node %d serves under epoch %d without record %d at position %d, which was answered", n.id, s.topEpoch, rec.id, position)
+			s.fail("N: node %d serves under epoch %d without record %d at position %d, which was acknowledged", n.id, s.topEpoch, rec.id, position)
 			return
 		}
 	}
@@ -1112,7 +1110,7 @@ func (s *sim) checkElected(n *simNode) {
 	}
 }
 
-// master is who serves with a lease, if anybody does.
+// master returns the node that serves with a lease, if there is one.
 func (s *sim) master() *simNode {
 	var found *simNode
 	for _, n := range s.nodes {
@@ -1123,7 +1121,7 @@ func (s *sim) master() *simNode {
 	return found
 }
 
-// electable tells whether the rules allow for a master at all.
+// electable reports whether the rules allow any replica to be elected.
 func (s *sim) electable() bool {
 	for _, e := range s.ctl.c.State().Replicas {
 		if s.ctl.c.canBeElected(e.ID) {

@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// A world may begin with a group that has replicated without elections: node 0 was its
-// master over some lives, answered alone, lost power now and then, and slaves copied what
-// they could. In it the controller may also lose its state.
+// A simulation may start with a broker group that has replicated without elections. Node 0 was its
+// master for several incarnations, acknowledged alone and sometimes lost power, and the slaves
+// copied what they could. The controller may also lose its state.
 
-// unled makes the disks of such a group.
+// unled builds the disks of such a group.
 func (s *sim) unled() {
 	master := s.nodes[0]
 	d := &master.disk
@@ -23,7 +23,7 @@ func (s *sim) unled() {
 		}
 		for _, n := range s.nodes[1:] {
 			if d.lastEpoch() > 0 && s.rng.IntN(3) > 0 {
-				n.copyFrom(d, -1) // what it has beyond is cut
+				n.copyFrom(d, -1) // its extra records are truncated
 			}
 		}
 		for range s.rng.IntN(20) {
@@ -43,11 +43,11 @@ func (s *sim) unled() {
 		d.cut(max(d.end()-int64(s.rng.IntN(8)), d.epochFirst()-1), false)
 		if life == lives-1 || s.rng.IntN(2) == 0 {
 			s.noteAhead(had)
-			break // it does not come back before the group elects
+			break // it does not restart before failover is enabled
 		}
 	}
 	for k, rec := range d.log {
-		s.answered[int64(k)+1] = rec
+		s.acknowledged[int64(k)+1] = rec
 	}
 	for _, n := range s.nodes {
 		n.disk.synced = len(n.disk.log)
@@ -63,7 +63,7 @@ func (d *simDisk) epochFirst() int64 {
 	return d.epochs[len(d.epochs)-1].First
 }
 
-// copyFrom makes a slave follow a master, and copy so many records.
+// copyFrom makes a slave follow a master, and copy the given number of records.
 func (n *simNode) copyFrom(master *simDisk, count int) {
 	d := &n.disk
 	d.unelected = max(d.unelected, master.unelected)
@@ -82,7 +82,7 @@ func (n *simNode) copyFrom(master *simDisk, count int) {
 	}
 }
 
-// noteAhead notes that slaves have answered records that the master has lost: they count.
+// noteAhead records that slaves have acknowledged appends that the master has lost. Those must survive.
 func (s *sim) noteAhead(had []*simRecord) {
 	for _, n := range s.nodes[1:] {
 		if n.disk.lastEpoch() != s.nodes[0].disk.lastEpoch() || n.disk.end() <= s.nodes[0].disk.end() {
@@ -90,12 +90,12 @@ func (s *sim) noteAhead(had []*simRecord) {
 		}
 		s.ahead = true
 		for k := s.nodes[0].disk.end(); k < n.disk.end(); k++ {
-			s.answered[k+1] = had[k]
+			s.acknowledged[k+1] = had[k]
 		}
 	}
 }
 
-// loseState takes the controller's file away.
+// loseState deletes the controller's state.
 func (s *sim) loseState() {
 	if s.quiet {
 		return
@@ -107,7 +107,7 @@ func (s *sim) loseState() {
 	s.at(int64(s.rng.IntN(3000))*ms, nil, -1, s.operate)
 }
 
-// operate is an operator who sees what there is, and has somebody elected.
+// operate simulates an operator who inspects the logs and requests an election.
 func (s *sim) operate() {
 	if s.quiet || !s.ctl.up || s.ctl.c.Stuck() == "" || s.cfg.leaseless {
 		return
@@ -115,7 +115,7 @@ func (s *sim) operate() {
 	s.designate(s.longest(), true)
 }
 
-// longest is who has the longest log.
+// longest returns the node with the longest log.
 func (s *sim) longest() (id int64) {
 	best := &s.nodes[0].disk
 	for _, n := range s.nodes {
@@ -126,15 +126,15 @@ func (s *sim) longest() (id int64) {
 	return id
 }
 
-// runUnled is as runSeed, with a group that has replicated before, and a controller that
-// may lose its state.
+// runUnled is like runSeed, with a group that has replicated before, and a controller that may lose
+// its state.
 func runUnled(seed uint64, cfg simConfig) *sim {
 	cfg.unled = true
 	s := newSim(seed, cfg)
 	s.at(0, nil, -1, s.senders)
 	s.at(int64(s.rng.IntN(900))*ms, nil, -1, s.trouble)
 	for range s.rng.IntN(3) {
-		if !cfg.leaseless { // else nobody could end that
+		if !cfg.leaseless { // otherwise nothing could stop the old master's acknowledgements
 			s.at(int64(s.rng.IntN(6000))*ms, nil, -1, s.loseState)
 		}
 	}
@@ -146,7 +146,7 @@ func runUnled(seed uint64, cfg simConfig) *sim {
 	within := cfg.lease + 2*cfg.renew
 	known := func() bool { return s.ctl.c.Stuck() != "" || s.ctl.c.Lost() == 0 && s.ctl.c.State().Epoch > 0 }
 	if !s.until(within, known) {
-		s.fail("P: the roll call has not ended %v after the trouble", within)
+		s.fail("P: the roll call has not ended %v after the faults", within)
 		return s
 	}
 	if s.ctl.c.Stuck() == RefusedBehind && !s.ahead {
@@ -160,7 +160,7 @@ func runUnled(seed uint64, cfg simConfig) *sim {
 		s.designate(s.longest(), true)
 	}
 	if !s.until(within+cfg.lease/5, func() bool { return s.master() != nil }) && s.electable() {
-		s.fail("P: nobody is master %v after the trouble ended", within)
+		s.fail("P: there is no master %v after the faults ended", within)
 		return s
 	}
 	from := s.now
@@ -173,16 +173,16 @@ func runUnled(seed uint64, cfg simConfig) *sim {
 		return len(set) == len(s.nodes)
 	}
 	if !s.until(3*cfg.lease, settled) && s.electable() {
-		s.fail("P: not everybody is in sync %v after the trouble ended", 3*cfg.lease)
+		s.fail("P: not all replicas are in sync %v after the faults ended", 3*cfg.lease)
 	}
 	return s
 }
 
-func TestSimulatorOfGroupsThatBeginFindsNothing(t *testing.T) {
+func TestSimulatorFindsNoViolationWhenFailoverIsEnabled(t *testing.T) {
 	if mutating {
-		t.Skip("guards are taken away in this build")
+		t.Skip("guards are disabled in this build")
 	}
-	defer debug.SetGCPercent(debug.SetGCPercent(1000)) // small worlds, soon gone
+	defer debug.SetGCPercent(debug.SetGCPercent(1000)) // simulations are small and short-lived
 	var oks, elections, unclean, behind int
 	seeds := simSeeds()
 	for _, seed := range seeds {
@@ -192,5 +192,5 @@ func TestSimulatorOfGroupsThatBeginFindsNothing(t *testing.T) {
 			behind++
 		}
 	}
-	t.Logf("%d seeds: %d answered, %d elections, %d of them unclean; %d began with a slave that had more than its master", len(seeds), oks, elections, unclean, behind)
+	t.Logf("%d seeds: %d acknowledged, %d elections, %d of them unclean; %d began with a slave that had more than its master", len(seeds), oks, elections, unclean, behind)
 }

@@ -28,8 +28,7 @@ const (
 	// confirmed position in a frame of its own.
 	DefaultConfirmDelay = 10 * time.Millisecond
 
-	// maxConns limits a server's connections. It reads from them before it knows who the
-	// peer is.
+	// maxConns limits a server's connections. It reads from them before it has identified the peer.
 	maxConns = 256
 
 	// unwatched is how long Wait ignores the cancellation of a lazyContext. Most waits are
@@ -94,7 +93,8 @@ func (c *SlavesConfig) validate() error {
 			errs = append(errs, fmt.Errorf("ha: "+format, args...))
 		}
 	}
-	check(len(c.Cluster) <= maxNameBytes && len(c.Group) <= maxNameBytes, "Cluster and Group must have at most %d bytes, not %d and %d", maxNameBytes, len(c.Cluster), len(c.Group))
+	check(len(c.Cluster) <= maxNameBytes && len(c.Group) <= maxNameBytes, "Cluster and Group must have at most %d bytes, not %d and %d",
+		maxNameBytes, len(c.Cluster), len(c.Group))
 	check(c.InSync.ID >= 0, "InSync.ID must be 0 or more, not %d", c.InSync.ID)
 	check(c.InSync.Epoch >= 0, "InSync.Epoch must be 0 or more, not %d", c.InSync.Epoch)
 	check(c.Log != nil, "Log is missing")
@@ -112,19 +112,19 @@ type Slaves struct {
 	cfg SlavesConfig
 	id  int64
 
-	end       atomic.Int64              // last position that may be sent; written under mu
-	confirmed atomic.Int64              // written under mu
-	senders   atomic.Pointer[[]*sender] // copied on write, under mu
-	look      chan struct{}             // capacity 1: wakes watch
-	tell      chan struct{}             // capacity 1: wakes notifyConfirmed
-	spare     sync.Pool                 // of *waiter
+	end        atomic.Int64              // last position that may be sent; written under mu
+	confirmed  atomic.Int64              // written under mu
+	senders    atomic.Pointer[[]*sender] // copied on write, under mu
+	look       chan struct{}             // capacity 1: wakes watch
+	wakeNotify chan struct{}             // capacity 1: wakes notifyConfirmed
+	spare      sync.Pool                 // of *waiter
 
 	mu       sync.Mutex // guards what follows
 	core     *InSync
 	waiters  []*waiter   // by position
 	reminder *time.Timer // calls remind; nil if no call is pending
 	asked    Change      // the last change passed to OnAsk
-	ask      bool        // asked is still pending
+	pending  bool        // asked is still pending
 	lookAt   time.Time   // when watch wakes next; zero for never
 	conns    int
 	closed   bool
@@ -138,7 +138,7 @@ func NewSlaves(cfg SlavesConfig) (*Slaves, error) {
 	}
 	s := &Slaves{
 		cfg: cfg, id: cfg.InSync.ID, core: NewInSync(time.Now(), cfg.InSync),
-		look: make(chan struct{}, 1), tell: make(chan struct{}, 1),
+		look: make(chan struct{}, 1), wakeNotify: make(chan struct{}, 1),
 	}
 	s.end.Store(s.core.End())
 	s.confirmed.Store(s.core.Confirmed())
@@ -307,7 +307,7 @@ func (s *Slaves) Wait(ctx context.Context, position int64) error {
 	}
 	s.mu.Lock()
 	at := slices.Index(s.waiters, w)
-	if at < 0 { // a result is already on its way
+	if at < 0 { // a result is already being sent
 		s.mu.Unlock()
 		return <-w.done
 	}
@@ -373,7 +373,7 @@ func (s *Slaves) change(do func(now time.Time)) {
 
 // notice lists the goroutines to wake once mu is released.
 type notice struct {
-	answered        *waiter // the first of a list
+	completed       *waiter // head of the list of waiters to complete
 	confirmed, look bool
 }
 
@@ -385,16 +385,16 @@ func (s *Slaves) reviewLocked() notice {
 		n.confirmed = true
 	}
 	if len(s.waiters) > 0 {
-		answered := s.waitersUpTo(s.core.Answerable())
-		for _, w := range slices.Backward(s.waiters[:answered]) {
-			n.answered, w.next = w, n.answered
+		completed := s.waitersUpTo(s.core.Answerable())
+		for _, w := range slices.Backward(s.waiters[:completed]) {
+			n.completed, w.next = w, n.completed
 		}
-		s.waiters = slices.Delete(s.waiters, 0, answered)
+		s.waiters = slices.Delete(s.waiters, 0, completed)
 	}
 	if at := s.core.Deadline(); !at.IsZero() && (s.lookAt.IsZero() || at.Before(s.lookAt)) {
 		s.lookAt, n.look = at, true
 	}
-	if change, ok := s.core.Asked(); ok != s.ask || ok && !change.same(s.asked) {
+	if change, ok := s.core.Asked(); ok != s.pending || ok && !change.same(s.asked) {
 		n.look = true
 	}
 	return n
@@ -413,7 +413,7 @@ func (c Change) same(as Change) bool {
 }
 
 func (s *Slaves) notify(n notice) {
-	for w := n.answered; w != nil; {
+	for w := n.completed; w != nil; {
 		done := w.done
 		w = w.next // first, because the result frees w
 		done <- nil
@@ -423,7 +423,7 @@ func (s *Slaves) notify(n notice) {
 	}
 	if n.confirmed {
 		if s.cfg.OnConfirmed != nil {
-			signal(s.tell)
+			signal(s.wakeNotify)
 		}
 		for _, p := range *s.senders.Load() {
 			p.wakeUp(&p.wants)
@@ -452,8 +452,8 @@ func (s *Slaves) watch(ctx context.Context) {
 		s.lookAt = time.Time{}
 		n := s.reviewLocked()
 		change, ok := s.core.Asked()
-		fresh := ok && !(s.ask && change.same(s.asked))
-		s.asked, s.ask = change, ok
+		fresh := ok && !(s.pending && change.same(s.asked))
+		s.asked, s.pending = change, ok
 		at := s.lookAt
 		s.mu.Unlock()
 		n.look = false
@@ -479,16 +479,16 @@ func (s *Slaves) notifyConfirmed(ctx context.Context) {
 	if s.cfg.OnConfirmed == nil {
 		return
 	}
-	for told := int64(0); ; {
-		if c := s.confirmed.Load(); c > told {
+	for notified := int64(0); ; {
+		if c := s.confirmed.Load(); c > notified {
 			s.cfg.OnConfirmed(c)
-			told = c
+			notified = c
 			continue
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-s.tell:
+		case <-s.wakeNotify:
 		}
 	}
 }
@@ -515,7 +515,7 @@ func (s *Slaves) waitersUpTo(position int64) int {
 	return n
 }
 
-// remind ends the waits whose unwatched time is over. One timer thus serves all waiters.
+// remind ends the waits whose unwatched time has expired. One timer thus serves all waiters.
 func (s *Slaves) remind() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -14,12 +14,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// recorder keeps what happened.
+// recorder collects events.
 type recorder struct {
-	mu     sync.Mutex // guards what follows
-	events []Event
-	asked  []Change
-	told   int64
+	mu       sync.Mutex // guards what follows
+	events   []Event
+	asked    []Change
+	notified int64
 }
 
 func (r *recorder) add(e Event) {
@@ -28,7 +28,7 @@ func (r *recorder) add(e Event) {
 	r.events = append(r.events, e)
 }
 
-// eventsOf are those of a type, oldest first.
+// eventsOf returns the events of a type, oldest first.
 func eventsOf[E Event](r *recorder) []E {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -66,7 +66,7 @@ func startMaster(t testing.TB, l *memLog, n *testNet, epoch int64, change func(*
 		Cluster: "c", Group: "g", Log: l,
 		InSync:      InSyncConfig{ID: 0, Epoch: epoch, End: l.end(), MaxLag: 15 * time.Second},
 		OnEvent:     m.rec.add,
-		OnConfirmed: func(p int64) { m.rec.mu.Lock(); m.rec.told = p; m.rec.mu.Unlock() },
+		OnConfirmed: func(p int64) { m.rec.mu.Lock(); m.rec.notified = p; m.rec.mu.Unlock() },
 		OnAsk:       func(c Change) { m.rec.mu.Lock(); m.rec.asked = append(m.rec.asked, c); m.rec.mu.Unlock() },
 	}
 	if change != nil {
@@ -162,8 +162,8 @@ func TestASlaveGetsAllThatIsWrittenAtOnce(t *testing.T) {
 	})
 }
 
-// A connection that has nothing to say says so every 5 s, on both sides, and lives.
-func TestIdleConnectionsLiveByHeartbeats(t *testing.T) {
+// Both sides of an idle connection send a heartbeat every 5 s, which keeps it open.
+func TestHeartbeatsKeepIdleConnectionsOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNet(t)
 		m := startMaster(t, newMemLog(), n, 0, nil)
@@ -175,9 +175,8 @@ func TestIdleConnectionsLiveByHeartbeats(t *testing.T) {
 	})
 }
 
-// A network that takes everything and delivers nothing is noticed by both sides, after
-// the housekeeping time without bytes.
-func TestASilentPeerIsGivenUp(t *testing.T) {
+// Both sides detect a network that drops everything, after the housekeeping timeout.
+func TestUnresponsivePeerIsDisconnected(t *testing.T) {
 	for _, both := range []bool{true, false} {
 		bubble(t, fmt.Sprintf("both ways %v", both), func(t *testing.T) {
 			n := newTestNet(t)
@@ -304,11 +303,11 @@ func TestWaitEndsWithTheAcksItNeeds(t *testing.T) {
 		begun := time.Now()
 		p := m.log.writeMany(0, 3)
 		assert.NoError(t, wait(p, time.Second))
-		assert.Equal(t, 40*time.Millisecond, time.Since(begun), "there and back")
-		assert.NoError(t, wait(p, 0), "it is known")
+		assert.Equal(t, 40*time.Millisecond, time.Since(begun), "one round trip")
+		assert.NoError(t, wait(p, 0), "already acknowledged")
 
 		var all sync.WaitGroup
-		for p := range int64(50) { // answered in whatever order they were asked
+		for p := range int64(50) { // completed regardless of the order of the calls
 			all.Go(func() { assert.NoError(t, wait(53-p, time.Second)) })
 		}
 		synctest.Wait()
@@ -334,7 +333,7 @@ func TestWaitEndsWithTheAcksItNeeds(t *testing.T) {
 	})
 }
 
-// With SyncFlush the master's own part counts when it is on its disk.
+// With SyncFlush the master's own copy counts only once it is synced.
 func TestTheMasterCountsWhenItIsDurable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNet(t)
@@ -353,8 +352,8 @@ func TestTheMasterCountsWhenItIsDurable(t *testing.T) {
 	})
 }
 
-// What is confirmed goes with the next records; without any, it is sent a moment later.
-func TestASlaveLearnsWhatIsConfirmed(t *testing.T) {
+// The confirmed position is sent with the next records, or shortly afterwards if there are none.
+func TestSlaveLearnsConfirmedPosition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNet(t)
 		m := startMaster(t, newMemLog(), n, 1, func(c *SlavesConfig) {
@@ -370,19 +369,19 @@ func TestASlaveLearnsWhatIsConfirmed(t *testing.T) {
 		synctest.Wait()
 		assert.Equal(t, p, s.log.Confirmed())
 		m.rec.mu.Lock()
-		assert.Equal(t, p, m.rec.told)
+		assert.Equal(t, p, m.rec.notified)
 		m.rec.mu.Unlock()
 
-		n.set(func(n *testNet) { n.delay = time.Second }) // the ack comes long after
+		n.set(func(n *testNet) { n.delay = time.Second }) // the ack arrives much later
 		p = m.log.writeMany(1, 5)
 		time.Sleep(3*time.Second + time.Millisecond)
 		synctest.Wait()
-		assert.Equal(t, p, s.log.Confirmed(), "not at the next heartbeat only")
+		assert.Equal(t, p, s.log.Confirmed(), "sooner than the next heartbeat")
 	})
 }
 
-// The set changes by asking the controller, one change at a time, each asked for once.
-func TestTheControllerIsAskedForTheSet(t *testing.T) {
+// The master requests set changes from the controller one at a time, and each once.
+func TestSetChangesAreRequestedFromController(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNet(t)
 		m := startMaster(t, newMemLog(), n, 1, func(c *SlavesConfig) {
@@ -403,7 +402,7 @@ func TestTheControllerIsAskedForTheSet(t *testing.T) {
 		assert.False(t, ok)
 		assert.Equal(t, change.Set, m.Status().Set)
 
-		s.log.set(time.Hour, nil) // it lags, alive or not
+		s.log.set(time.Hour, nil) // it lags although it is connected
 		m.log.writeMany(1, 1)
 		time.Sleep(time.Minute)
 		m.rec.mu.Lock()
@@ -413,13 +412,13 @@ func TestTheControllerIsAskedForTheSet(t *testing.T) {
 		m.Refused(1)
 		synctest.Wait()
 		asked, ok = m.Asked()
-		assert.True(t, ok, "what is stored, with a higher version")
+		assert.True(t, ok, "the stored set, with a higher version")
 		m.Stored(asked.Set, 2)
 		m.stop()
 	})
 }
 
-func TestStatusTellsHowFarEachSlaveIs(t *testing.T) {
+func TestStatusReportsEachSlavesProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNet(t)
 		m := startMaster(t, newMemLog(), n, 0, nil)
@@ -458,8 +457,8 @@ func TestStatusTellsHowFarEachSlaveIs(t *testing.T) {
 	})
 }
 
-// A crash says nothing, and waits for nobody.
-func TestAnEndWithACauseBreaksOff(t *testing.T) {
+// A crash sends no goodbye and waits for no peer.
+func TestCancelWithCauseDropsConnectionsWithoutGoodbye(t *testing.T) {
 	for _, crash := range []bool{false, true} {
 		bubble(t, fmt.Sprintf("crash %v", crash), func(t *testing.T) {
 			n := newTestNet(t)
@@ -490,7 +489,7 @@ func TestAnEndWithACauseBreaksOff(t *testing.T) {
 	}
 }
 
-func TestConfigsNameAllThatIsWrongWithThem(t *testing.T) {
+func TestConfigErrorsListAllViolations(t *testing.T) {
 	_, err := NewSlaves(SlavesConfig{
 		InSync: InSyncConfig{ID: -1, Epoch: -1}, Group: string(make([]byte, 300)), Heartbeat: -1, Housekeeping: -2,
 		ConfirmDelay: -1, TransferBytes: -1, MaxFrameBytes: -2,
@@ -504,7 +503,7 @@ func TestConfigsNameAllThatIsWrongWithThem(t *testing.T) {
 	}
 }
 
-// A listener that fails ends the master's part; one that fails for a moment does not.
+// A permanent listener error ends Serve, and a temporary one does not.
 func TestServeEndsWithItsListener(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNet(t)

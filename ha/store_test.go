@@ -25,8 +25,8 @@ import (
 	"github.com/pocketmq/pocketmq/store"
 )
 
-// storeLog makes a log of a store. What a master and a slave need is there already: no
-// record is copied on its way.
+// storeLog adapts a store as a log. The store has all that a master and a slave need, so no record
+// is copied.
 type storeLog struct {
 	cfg     store.Config
 	written func(int64)
@@ -90,7 +90,7 @@ func (l *storeLog) await(t testing.TB, position int64) {
 	select {
 	case <-reached:
 	case <-time.After(30 * time.Second):
-		require.FailNow(t, "the slave does not get there", "%d, it is at %+v", position, l.store().Positions())
+		require.FailNow(t, "the slave does not reach the position", "%d, it is at %+v", position, l.store().Positions())
 	}
 }
 
@@ -151,7 +151,7 @@ func (l *storeLog) Begin(_ context.Context, _ int64, state []byte) error {
 	})
 }
 
-// reopen does something to the folder of the store.
+// reopen closes the store, applies a function to its directory and opens it again.
 func (l *storeLog) reopen(change func() error) error {
 	if err := l.store().Close(); err != nil {
 		return err
@@ -181,7 +181,7 @@ func (l *storeLog) put(t testing.TB, n, size int) {
 	require.NoError(t, err)
 }
 
-// overTCP is a place where a master listens.
+// overTCP is a master's listening address.
 func overTCP(t testing.TB) (net.Listener, func(ctx context.Context) (net.Conn, error)) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -226,7 +226,7 @@ func (l *storeLog) follow(t testing.TB, dial func(ctx context.Context) (net.Conn
 	return rec, stop
 }
 
-// requireSameStore compares two logs from the later beginning on, and checks both.
+// requireSameStore compares two logs from the later first position, and checks both.
 func requireSameStore(t testing.TB, want, got *storeLog) {
 	t.Helper()
 	w, g := want.store().Positions(), got.store().Positions()
@@ -261,7 +261,7 @@ func TestStoresReplicateOverTCP(t *testing.T) {
 	slave.await(t, 1150) // the wait may have been for the master alone, before the slave joined
 	requireSameStore(t, master, slave)
 
-	// The slave is elected; the old master comes back with records that nobody has.
+	// The slave is elected; the old master returns with records that no other replica has.
 	stopSlave()
 	stopMaster()
 	master.put(t, 7, 10)
@@ -276,7 +276,7 @@ func TestStoresReplicateOverTCP(t *testing.T) {
 	assert.Equal(t, []Truncated{{From: 1157, To: 1150, Epoch: 2}}, eventsOf[Truncated](rec))
 }
 
-func TestAStoreThatIsTooFarBehindBeginsAnew(t *testing.T) {
+func TestStoreTooFarBehindRestartsItsLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNet(t)
 		master := openStoreLog(t, "0", func(c *store.Config) { c.RetentionBytes = 8 << 10 })
@@ -289,7 +289,7 @@ func TestAStoreThatIsTooFarBehindBeginsAnew(t *testing.T) {
 		for range 100 {
 			master.put(t, 5, 200)
 		}
-		time.Sleep(store.DefaultFlushInterval + time.Minute) // the janitor comes
+		time.Sleep(store.DefaultFlushInterval + time.Minute) // the janitor runs
 		require.Greater(t, master.store().Positions().Min, int64(6))
 		rec, _ := slave.follow(t, n.dial)
 		slave.await(t, 505)
@@ -300,12 +300,12 @@ func TestAStoreThatIsTooFarBehindBeginsAnew(t *testing.T) {
 			master.put(t, 5, 200)
 		}
 		slave.await(t, 605)
-		synctest.Wait() // the master's janitor has come
+		synctest.Wait() // the master's janitor has run
 		requireSameStore(t, master, slave)
 	})
 }
 
-// The streams of clusters in memory, under the rules of their links.
+// Replication over the streams of an in-memory cluster, with link faults.
 func TestSlavesFollowOverStreamsInMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New()
@@ -355,7 +355,7 @@ func TestSlavesFollowOverStreamsInMemory(t *testing.T) {
 	})
 }
 
-// How fast a new slave gets the log of its master, as a ratio to copying its files.
+// Measures how fast a new slave copies its master's log, relative to copying the files.
 func BenchmarkNewSlave(b *testing.B) {
 	const size = 64 << 20
 	master := openStoreLog(b, "0", func(c *store.Config) { c.FileSize = store.DefaultFileSize })

@@ -19,7 +19,7 @@ func wirePair(t testing.TB, size int, silence time.Duration) (near, far *wire) {
 	return newWire(a, size, silence, anyFrame), newWire(b, size, silence, anyFrame)
 }
 
-func TestOnlyWaitingCountsAsSilence(t *testing.T) {
+func TestOnlyTimeInReadCountsTowardsTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := wirePair(t, ackReadBytes, 20*time.Second)
 		next := func(within time.Duration) error {
@@ -93,7 +93,7 @@ func TestFramesInTheBufferAreTakenWithoutReading(t *testing.T) {
 	})
 }
 
-func TestTheFirstReasonToStopIsThatOfBothSides(t *testing.T) {
+func TestBothSidesReportFirstStopReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		near, _ := wirePair(t, ackReadBytes, time.Minute)
 		read, wrote := make(chan error, 1), make(chan error, 1)
@@ -109,12 +109,12 @@ func TestTheFirstReasonToStopIsThatOfBothSides(t *testing.T) {
 		assert.ErrorIs(t, err, ErrStopped)
 		assert.ErrorIs(t, near.write([]byte{1}, time.Minute), ErrStopped)
 		near.close(ErrStopped)
-		assert.Zero(t, time.Since(begun), "no last words in the middle of a frame")
+		assert.Zero(t, time.Since(begun), "no goodbye in the middle of a frame")
 	})
 }
 
-// Over TCP the last words arrive although the other side has sent what nobody read.
-func TestLastWordsCrossWhatIsOnItsWay(t *testing.T) {
+// Over TCP the goodbye arrives although the peer has sent unread data.
+func TestGoodbyeArrivesDespiteUnreadData(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer func() { assert.NoError(t, l.Close()) }()
