@@ -12,7 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-func TestAServerAsksItsClientAcrossTheLink(t *testing.T) {
+func TestServerCallsItsClientAcrossTheLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		peer := w.broker.session(0).Peer
@@ -26,7 +26,7 @@ func TestAServerAsksItsClientAcrossTheLink(t *testing.T) {
 		took, err := ask()
 		require.NoError(t, err)
 		assert.Zero(t, took)
-		assert.Equal(t, []string{"asked g"}, w.peer.told())
+		assert.Equal(t, []string{"asked g"}, w.peer.notified())
 
 		w.Delay("*", "*", 2*time.Second)
 		took, err = ask()
@@ -38,7 +38,7 @@ func TestAServerAsksItsClientAcrossTheLink(t *testing.T) {
 		took, err = ask()
 		assert.ErrorIs(t, err, context.DeadlineExceeded)
 		assert.Equal(t, time.Minute, took)
-		assert.Len(t, w.peer.told(), 2, "what is lost does not arrive")
+		assert.Len(t, w.peer.notified(), 2, "a dropped request does not arrive")
 
 		w.HealAll()
 		require.NoError(t, w.conn.Close())

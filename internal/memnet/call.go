@@ -14,15 +14,15 @@ type conn struct {
 	srv protocol.Conn
 }
 
-// Close ends the session. Calls in flight fail; the server learns of it at
-// once unless the way there is silent.
+// Close closes the session. Calls in flight fail. The server sees the close at once, unless the
+// link to it drops traffic.
 func (c *conn) Close() error {
 	c.s.net.hangUp(c.s, true, false)
 	return nil
 }
 
-// Alive tells whether the caller's side knows of no end of the session. What
-// is not alive never comes back: dial again. It does not block.
+// Alive reports whether the caller's side of the session is still open. A false result is
+// permanent: dial again. It does not block.
 func (c *conn) Alive() bool { return !c.s.dead.Load() }
 
 // Handle carries a request to the server and its response back, on the caller's
@@ -36,7 +36,7 @@ func (c *conn) Handle(ctx context.Context, req protocol.Request) (any, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, errNotSent(&s.server, err)
 	}
-	var start time.Time // stays zero on the fast path, where nobody may need it
+	var start time.Time // stays zero on the fast path, where it may not be needed
 	if s.net.Current() != nil {
 		l := s.rules()
 		if oneway && (l.SilentTo || l.Delay > 0) {
@@ -47,7 +47,7 @@ func (c *conn) Handle(ctx context.Context, req protocol.Request) (any, error) {
 		}
 		start = time.Now()
 		if err := s.travel(ctx, l.SilentTo, l.Delay); err != nil {
-			return nil, s.unanswered(start, err)
+			return nil, s.callError(start, err)
 		}
 	}
 	resp, since, err, served := c.serve(ctx, req)
@@ -63,19 +63,19 @@ func (c *conn) Handle(ctx context.Context, req protocol.Request) (any, error) {
 	if s.net.Current() != nil {
 		l := s.rules()
 		if err := s.travel(ctx, l.SilentBack, l.Delay); err != nil {
-			return nil, s.unanswered(start, err)
+			return nil, s.callError(start, err)
 		}
 	}
 	if s.dead.Load() {
 		return nil, errLost(&s.server)
 	}
 	if err != nil {
-		return s.answer(ctx, start, resp, err)
+		return s.result(ctx, start, resp, err)
 	}
 	return resp, nil
 }
 
-// serve runs the handler. served is false when the server's side was over.
+// serve runs the handler. served is false if the server's side was closed.
 func (c *conn) serve(ctx context.Context, req protocol.Request) (resp any, since time.Time, err error, served bool) {
 	s := c.s
 	if !s.enter() {
@@ -88,18 +88,16 @@ func (c *conn) serve(ctx context.Context, req protocol.Request) (resp any, since
 	return resp, since, err, true
 }
 
-// postpone has a copy of a oneway request served d from now. The caller may
-// reuse the request at once.
+// postpone serves a copy of a one-way request after d. The caller may reuse the request at once.
 func (c *conn) postpone(ctx context.Context, d time.Duration, req protocol.Request) {
 	later := protocol.DetachRequest(req)
 	ctx = context.WithoutCancel(ctx)
 	c.s.toServer.post(d, func() { c.serve(ctx, later) })
 }
 
-// answer turns what a handler returned beside its response into what the
-// caller gets. Over a wire only an *Error arrives, so every error becomes one,
-// except that of a handler that gave up because ctx ended.
-func (s *session) answer(ctx context.Context, start time.Time, resp any, err error) (any, error) {
+// result converts a handler's results for the caller. Only an *Error can cross a wire, so every
+// error becomes one, except that of a handler that gave up because ctx ended.
+func (s *session) result(ctx context.Context, start time.Time, resp any, err error) (any, error) {
 	var e *protocol.Error
 	if errors.As(err, &e) {
 		return resp, e
@@ -107,10 +105,10 @@ func (s *session) answer(ctx context.Context, start time.Time, resp any, err err
 	if isContextError(err) {
 		cause := ctx.Err()
 		if at, ok := ctx.Deadline(); cause == nil && ok && !time.Now().Before(at) {
-			cause = context.DeadlineExceeded // The handler's own timer was the first of two for one instant.
+			cause = context.DeadlineExceeded // The handler's own timer fired first for the same deadline.
 		}
 		if cause != nil {
-			return nil, errUnanswered(&s.server, start, cause)
+			return nil, errNoResponse(&s.server, start, cause)
 		}
 	}
 	e = protocol.AsError(err)
@@ -118,8 +116,8 @@ func (s *session) answer(ctx context.Context, start time.Time, resp any, err err
 	return nil, e
 }
 
-// undelivered ends a call that found the server's side over: at once when the
-// caller's side has been told, otherwise nobody answers.
+// undelivered ends a call that found the server's side closed. It fails at once if the caller's
+// side has seen the close, and otherwise gets no response.
 func (s *session) undelivered(ctx context.Context, start time.Time) error {
 	if s.dead.Load() {
 		return errGone(&s.server)
@@ -127,15 +125,15 @@ func (s *session) undelivered(ctx context.Context, start time.Time) error {
 	if start.IsZero() {
 		start = time.Now()
 	}
-	return s.unanswered(start, s.travel(ctx, true, 0))
+	return s.callError(start, s.travel(ctx, true, 0))
 }
 
-// unanswered turns an error of travel into one of a call.
-func (s *session) unanswered(start time.Time, err error) error {
+// callError converts an error of travel to a call error.
+func (s *session) callError(start time.Time, err error) error {
 	if err == errDead {
 		return errLost(&s.server)
 	}
-	return errUnanswered(&s.server, start, err)
+	return errNoResponse(&s.server, start, err)
 }
 
 // peer carries a server's requests to the client of one session.
@@ -146,13 +144,13 @@ func (p peer) Handle(ctx context.Context, req protocol.Request) (any, error) {
 		p.s.notify(ctx, req)
 		return nil, nil
 	}
-	return p.s.ask(ctx, req)
+	return p.s.callPeer(ctx, req)
 }
 
-// notify carries one notice of the server to the caller's Peer. It does not
-// block. A notice that cannot be delivered is lost, as the contract says.
+// notify delivers a server's notification to the caller's Peer. It does not block. An undeliverable
+// notification is dropped, as the contract allows.
 func (s *session) notify(ctx context.Context, notice protocol.Request) {
-	if s.peer == nil || s.dead.Load() || s.over() {
+	if s.peer == nil || s.dead.Load() || s.serverClosed() {
 		return
 	}
 	if s.net.Current() != nil {
@@ -169,14 +167,13 @@ func (s *session) notify(ctx context.Context, notice protocol.Request) {
 	_, _ = s.peer.Handle(ctx, notice)
 }
 
-// ask carries one request of the server to the caller's Peer and its answer
-// back, on the server's goroutine. A client that is not there any more is an
-// *Error, as RocketMQ's brokers answer.
-func (s *session) ask(ctx context.Context, req protocol.Request) (any, error) {
+// callPeer carries a server's request to the caller's Peer and returns the response, on the
+// server's goroutine. A disconnected client gives an *Error, as in RocketMQ.
+func (s *session) callPeer(ctx context.Context, req protocol.Request) (any, error) {
 	gone := func() error {
 		return protocol.Errorf(protocol.SystemError, "client %s is not online", s.client.name())
 	}
-	if s.peer == nil || s.dead.Load() || s.over() {
+	if s.peer == nil || s.dead.Load() || s.serverClosed() {
 		return nil, gone()
 	}
 	cross := func(silent func(*link) bool) error {

@@ -13,7 +13,7 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// bare is the cheapest server: what is measured is the transport.
+// bare is the cheapest server, so that only the transport is measured.
 type bare struct{ protocol.BrokerConn }
 
 func (bare) Connect(protocol.Session) protocol.BrokerConn { return bare{} }
@@ -34,8 +34,8 @@ func bareConn(tb testing.TB) protocol.BrokerConn {
 	return c
 }
 
-func TestAnswersPassThrough(t *testing.T) {
-	type answer struct {
+func TestResponsesPassThrough(t *testing.T) {
+	type result struct {
 		resp *protocol.SendMessageResponse
 		err  error
 	}
@@ -44,15 +44,15 @@ func TestAnswersPassThrough(t *testing.T) {
 	late := &protocol.Error{Code: protocol.FlushDiskTimeout, Remark: "slow", Broker: "broker-a"}
 	for _, c := range []struct {
 		name      string
-		got, want answer
+		got, want result
 	}{
-		{"result", answer{stored, nil}, answer{stored, nil}},
-		{"nothing", answer{}, answer{}},
-		{"error", answer{nil, refusal}, answer{nil, refusal}},
-		{"error with a result", answer{stored, late}, answer{stored, late}},
-		{"wrapped error", answer{nil, fmt.Errorf("more: %w", refusal)}, answer{nil, refusal}},
-		{"any other error", answer{stored, protocol.ErrNoRoute}, answer{nil, &protocol.Error{Code: protocol.SystemError, Remark: "no route", Broker: "broker-a/0"}}},
-		{"the handler's own timeout", answer{nil, context.DeadlineExceeded}, answer{nil, &protocol.Error{Code: protocol.SystemError, Remark: "context deadline exceeded", Broker: "broker-a/0"}}},
+		{"result", result{stored, nil}, result{stored, nil}},
+		{"nothing", result{}, result{}},
+		{"error", result{nil, refusal}, result{nil, refusal}},
+		{"error with a result", result{stored, late}, result{stored, late}},
+		{"wrapped error", result{nil, fmt.Errorf("more: %w", refusal)}, result{nil, refusal}},
+		{"any other error", result{stored, protocol.ErrNoRoute}, result{nil, &protocol.Error{Code: protocol.SystemError, Remark: "no route", Broker: "broker-a/0"}}},
+		{"the handler's own timeout", result{nil, context.DeadlineExceeded}, result{nil, &protocol.Error{Code: protocol.SystemError, Remark: "context deadline exceeded", Broker: "broker-a/0"}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newWorld(t)
@@ -60,21 +60,21 @@ func TestAnswersPassThrough(t *testing.T) {
 				return c.got.resp, c.got.err
 			}
 			r, err := send(t.Context(), w.conn, "m")
-			assert.Equal(t, c.want, answer{r, err})
+			assert.Equal(t, c.want, result{r, err})
 			w.Delay("c", "*", 1)
 			r, err = send(t.Context(), w.conn, "m")
-			assert.Equal(t, c.want, answer{r, err}, "with a rule")
+			assert.Equal(t, c.want, result{r, err}, "with a rule")
 
 			w.HealAll()
 			r, err = w.conn.SendMessage(t.Context(), &protocol.SendMessageRequest{Oneway: true})
-			assert.NoError(t, err, "a oneway request has no answer")
+			assert.NoError(t, err, "a oneway request has no response")
 			assert.Nil(t, r)
 			assert.Len(t, w.broker.handled(), 3)
 		})
 	}
 }
 
-func TestUnansweredCallNamesServerAndTimeWaited(t *testing.T) {
+func TestCallWithoutResponseNamesServerAndTimeWaited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.broker.send = hold
@@ -113,11 +113,11 @@ func TestCallWithAnEndedContextIsNotSent(t *testing.T) {
 	assert.Empty(t, w.broker.handled())
 }
 
-func TestAnswerCountsWhenTheDeadlineHasJustPassed(t *testing.T) {
+func TestResponseCountsWhenDeadlineHasJustPassed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.broker.send = func(context.Context, protocol.Session, *protocol.SendMessageRequest) (*protocol.SendMessageResponse, error) {
-			time.Sleep(2 * time.Second) // a disk that does not look at contexts
+			time.Sleep(2 * time.Second) // a disk that ignores contexts
 			return sent, nil
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)

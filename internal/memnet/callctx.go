@@ -6,9 +6,8 @@ import (
 	"time"
 )
 
-// callCtx is the context that a handler gets: the caller's, ended also by the
-// end of either side of the session and by the end of the call. Only a handler
-// that asks for Done, because it is about to wait, pays for being told.
+// callCtx is a handler's context. It derives from the caller's, and also ends when either side of
+// the session closes or the call returns. Only a handler that calls Done pays for the notification.
 type callCtx struct {
 	parent context.Context
 	s      *session
@@ -17,8 +16,8 @@ type callCtx struct {
 
 var _ context.Context = (*callCtx)(nil)
 
-// wait is the cancellable context that stands behind a callCtx once somebody
-// waits for it. Immutable.
+// wait is the cancellable context behind a callCtx, created by the first call of Done. It is
+// immutable.
 type wait struct {
 	ctx    context.Context
 	cancel context.CancelFunc
@@ -33,14 +32,14 @@ func (c *callCtx) Err() error {
 	if w := c.wait.Load(); w != nil {
 		return w.ctx.Err()
 	}
-	if c.s.dead.Load() || c.s.over() {
+	if c.s.dead.Load() || c.s.serverClosed() {
 		return context.Canceled
 	}
 	return c.parent.Err()
 }
 
-// Value answers through the cancellable context once there is one, so that
-// contexts derived from c find it and need no goroutine to follow it.
+// Value delegates to the cancellable context once there is one, so that contexts derived from c
+// find it and need no goroutine to follow it.
 func (c *callCtx) Value(key any) any {
 	if w := c.wait.Load(); w != nil && w != c.s.net.finished {
 		return w.ctx.Value(key)
@@ -65,8 +64,8 @@ func (c *callCtx) waiter() *wait {
 	return w
 }
 
-// finish ends c: its call has returned. It tells since when the handler had
-// waited, the zero time if it never did.
+// finish ends c after its call has returned. It returns when the handler began to wait, or the zero
+// time if it never did.
 func (c *callCtx) finish() (since time.Time) {
 	w := c.wait.Swap(c.s.net.finished)
 	if w == nil {
@@ -77,7 +76,7 @@ func (c *callCtx) finish() (since time.Time) {
 	return w.since
 }
 
-// watch has w cancelled when either side of s ends, at once if one has.
+// watch cancels w when either side of s closes, or at once if one is closed.
 func (s *session) watch(c *callCtx, w *wait) {
 	s.mu.Lock()
 	if s.waiting == nil {
@@ -85,7 +84,7 @@ func (s *session) watch(c *callCtx, w *wait) {
 	}
 	s.waiting[c] = w
 	s.mu.Unlock()
-	if s.dead.Load() || s.over() {
+	if s.dead.Load() || s.serverClosed() {
 		w.cancel()
 	}
 }
@@ -96,8 +95,7 @@ func (s *session) unwatch(c *callCtx) {
 	delete(s.waiting, c)
 }
 
-// cancelCalls wakes the handlers that wait. Those that begin to wait later
-// find in watch that s is over.
+// cancelCalls wakes the waiting handlers. Those that wait later see in watch that s is closed.
 func (s *session) cancelCalls() {
 	s.mu.Lock()
 	waits := make([]*wait, 0, len(s.waiting))

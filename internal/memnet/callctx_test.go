@@ -23,7 +23,7 @@ func TestHandlerSeesTheCallersContext(t *testing.T) {
 	var kept context.Context
 	w.broker.send = func(ctx context.Context, _ protocol.Session, r *protocol.SendMessageRequest) (*protocol.SendMessageResponse, error) {
 		kept = ctx
-		for range 2 { // before and after Done was asked for
+		for range 2 { // before and after Done was called
 			at, ok := ctx.Deadline()
 			assert.True(t, ok)
 			assert.Equal(t, deadline, at)
@@ -72,7 +72,7 @@ func TestDerivedContextsNeedNoGoroutine(t *testing.T) {
 	_, err := send(ctx, w.conn, "m")
 	require.NoError(t, err)
 	assert.Contains(t, stacks, "TestDerivedContextsNeedNoGoroutine")
-	assert.NotContains(t, stacks, "propagateCancel", "what package context starts to follow a foreign parent")
+	assert.NotContains(t, stacks, "propagateCancel", "goroutines that package context starts to follow a foreign parent")
 }
 
 func TestContextOfADeadSessionIsEnded(t *testing.T) {
@@ -93,7 +93,7 @@ func TestContextOfADeadSessionIsEnded(t *testing.T) {
 	}
 }
 
-// A broker asks a name server with the context of the request it serves.
+// A broker calls a name server with the context of the request it serves.
 func TestNestedCallEndsWithTheOuterSession(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -115,6 +115,6 @@ func TestNestedCallEndsWithTheOuterSession(t *testing.T) {
 		assert.ErrorIs(t, innerErr, context.Canceled)
 		inner.send = nil
 		_, err = send(t.Context(), c, "m")
-		assert.NoError(t, err, "the inner session lives on")
+		assert.NoError(t, err, "the inner session stays open")
 	})
 }

@@ -1,11 +1,11 @@
 // Package memnet is the in-memory [protocol.Transport]: members of a cluster
 // that live in one process call each other directly, over links that a test
-// can cut, silence and slow down.
+// can cut, drop and delay.
 //
 // A session forwards every command, in both directions, through
 // Handle. A call runs on the caller's goroutine and costs two atomic additions
 // and one small allocation over the bare method call while no fault rule
-// exists. There are no goroutines, only timers for what a rule delays.
+// exists. There are no goroutines, only timers for delayed traffic.
 //
 //	caller                     link                       server
 //	conn.Handle            --> rules as the request leaves --> Conn.Handle
@@ -14,29 +14,27 @@
 //
 // # Names and addresses
 //
-// A node is whoever listens or dials under one name. A node that listens
-// without an address gets an IPv4 literal of its own, 127.1.x.y, with the port
-// RocketMQ uses (9876, 10911); it is a label only and the node keeps it when
-// it closes and listens again. Callers get such a label as their born host.
-// Where several live nodes share a name, each has an address of its own, but a
-// rule that names a caller reaches all of that name.
+// A node is the set of listeners and callers with one name. A node that listens
+// without an address gets its own IPv4 literal, 127.1.x.y, with RocketMQ's port
+// (9876, 10911). That is only a label, and the node keeps it when it closes and
+// listens again. Callers get such a label as their born host. Live nodes that
+// share a name each have their own address, but a rule that names a caller
+// applies to all callers of that name.
 //
-// # Silence is silence
+// # Dropped traffic
 //
-// A rule that loses what goes one way also loses the news that a side is gone:
-// while a link is dropped, a killed server looks alive to its callers and a
-// closed client looks alive to its server. The news arrives when the link is
-// healed, as TCP's retransmission would bring it. A cut is different:
-// it resets, so both sides know at once.
+// A rule that drops traffic in one direction also drops closes. While a link is
+// dropped, a killed server looks alive to its callers, and a closed client looks
+// alive to its server. The close arrives when the link is healed, as with TCP's
+// retransmission. A cut instead resets the session, so both sides see it at once.
 //
 // # Streams
 //
-// A stream is a pair of buffers under the same rules, each of 64 KiB: a writer
-// waits for a slow reader. Here silence loses nothing for good, as TCP sends
-// again what is not acknowledged: what leaves while the link is silent, news of
-// the end included, is held by its sender and arrives after Heal. Where only the
-// way back is silent bytes arrive, but their sender does not learn of it, and
-// waits behind 64 KiB. A cut resets: what is under way is lost.
+// A stream is a pair of 64 KiB buffers under the same rules, so a writer blocks
+// on a slow reader. A dropped link loses no stream data, because TCP would
+// retransmit it: the sender holds the bytes and any close, which arrive after
+// Heal. If only the reverse direction is dropped, bytes arrive unacknowledged, and
+// the sender blocks after 64 KiB. A cut resets the stream and loses the bytes in flight.
 //
 // # Lock order
 //
@@ -45,6 +43,5 @@
 // # What is not modelled
 //
 // Bandwidth, loss of single packets, and half-open connections after a crash
-// of the network itself. A request that a silent link swallowed stays lost
-// after Heal.
+// of the network itself. A dropped request stays lost after Heal.
 package memnet

@@ -10,8 +10,7 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// fakeBroker answers sends with what send does and remembers its sessions.
-// Methods that no test calls are nil.
+// fakeBroker handles sends with send and records its sessions. Methods that no test calls are nil.
 type fakeBroker struct {
 	send func(ctx context.Context, s protocol.Session, r *protocol.SendMessageRequest) (*protocol.SendMessageResponse, error)
 
@@ -67,7 +66,7 @@ func (b *fakeBroker) session(i int) protocol.Session {
 	return b.sessions[i]
 }
 
-// closes tells how often each session was closed, by its number.
+// closes returns how often each session was closed, by its number.
 func (b *fakeBroker) closes() []int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -78,13 +77,13 @@ func (b *fakeBroker) closes() []int {
 	return counts
 }
 
-// hold is a send that waits until its ctx ends, as a held request does.
+// hold is a send that waits until its ctx ends, as a long poll does.
 func hold(ctx context.Context, _ protocol.Session, _ *protocol.SendMessageRequest) (*protocol.SendMessageResponse, error) {
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
 
-// fakePeer remembers the groups it was told of.
+// fakePeer records the groups that it was notified of.
 type fakePeer struct {
 	mu     sync.Mutex // guards groups
 	groups []string
@@ -115,13 +114,13 @@ func (p *fakePeer) ConsumeMessageDirectly(_ context.Context, r *protocol.Consume
 	return &protocol.ConsumeMessageDirectlyResponse{Remark: "done"}, nil
 }
 
-func (p *fakePeer) told() []string {
+func (p *fakePeer) notified() []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return append([]string(nil), p.groups...)
 }
 
-// fakeNameServer answers route lookups with its own name.
+// fakeNameServer responds to route lookups with its own name.
 type fakeNameServer struct{ name string }
 
 type fakeNameServerConn struct {

@@ -9,21 +9,20 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// listener is a served address. All but sessions is set before it is
-// published.
+// listener is a served address. All fields but sessions are set before it is published.
 type listener struct {
 	net   *Network
 	node  *node
-	ip    netip.Addr // the host its node's own dials come from
+	ip    netip.Addr // the source address of its node's dials
 	addr  string     // what peers dial
-	bound []string   // its keys in Network.listeners: addr, and Listen.Addr where that is another
+	bound []string   // its keys in Network.listeners: addr, and Listen.Addr if that differs
 
 	kind    serverKind
 	cluster string                               // of a broker; "" = dials are not checked against its names
 	connect func(protocol.Session) protocol.Conn // nil for kindStreams
 	queue   *acceptQueue                         // only for kindStreams
 
-	sessions map[*session]struct{} // those with a handler running or to come. Guarded by Network.mu
+	sessions map[*session]struct{} // sessions that may still run a handler. Guarded by Network.mu
 }
 
 var _ protocol.Listener = (*listener)(nil)
@@ -57,7 +56,7 @@ func (n *Network) freeLocked(addr netip.AddrPort, at protocol.Listen) bool {
 	}
 }
 
-// listen publishes l, of which the service is set.
+// listen publishes l, whose service is already set.
 func (n *Network) listen(ctx context.Context, at protocol.Listen, port uint16, l *listener) (*listener, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("listen for %s: %w", at.Node, err)
@@ -130,7 +129,7 @@ func (n *Network) listenLocked(at protocol.Listen, addr, advertised netip.AddrPo
 		l.bound = append(l.bound, a.String())
 	}
 	nd.listening = append(nd.listening, l)
-	// Rules may name the address that has just found its node.
+	// Existing rules may name the address that now belongs to this node.
 	n.Observe(nd.target())
 	if n.Current() != nil {
 		n.Renew()
@@ -175,10 +174,9 @@ func (l *listener) serves(d protocol.Dial) bool {
 // Addr is the address that peers dial.
 func (l *listener) Addr() string { return l.addr }
 
-// Close stops accepting, ends every session on the server's side, cancels the
-// calls in flight and returns when the last handler has returned. Callers
-// learn of it at once unless the way to them is silent. A second Close waits
-// as the first does. A handler must not call it: it would wait for itself.
+// Close stops accepting, closes the server's side of every session, cancels the calls in flight and
+// waits for all handlers to return. Callers see the close at once, unless the link to them drops
+// traffic. A second Close also waits. A handler must not call it, because it would wait for itself.
 func (l *listener) Close() error {
 	n := l.net
 	n.mu.Lock()
@@ -198,7 +196,7 @@ func (l *listener) Close() error {
 	return nil
 }
 
-// withdrawLocked takes l out of the network: it is dialled no more.
+// withdrawLocked removes l from the network, so that it can no longer be dialled.
 func (l *listener) withdrawLocked() {
 	for _, a := range l.bound {
 		if l.net.listeners[a] == l {

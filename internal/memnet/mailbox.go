@@ -5,14 +5,14 @@ import (
 	"time"
 )
 
-// mailbox delivers what a rule delays in one direction of a session, in the
-// order in which it was posted. The zero value is ready. It has a timer while
-// something is under way and runs deliveries on that timer's goroutine.
+// mailbox delivers the delayed messages of one direction of a session, in posting order. The zero
+// value is ready to use. It has a timer while a message is in flight, and runs deliveries on that
+// timer's goroutine.
 type mailbox struct {
 	mu      sync.Mutex // guards what follows; not held during a delivery
-	queue   []parcel   // in order of due
+	queue   []parcel   // sorted by due
 	timer   *time.Timer
-	running bool // deliver is at work
+	running bool // deliver is running
 	closed  bool
 }
 
@@ -21,8 +21,8 @@ type parcel struct {
 	deliver func()
 }
 
-// post has deliver called d from now, or later if something posted before is
-// due later. After close nothing is delivered any more.
+// post schedules deliver after d, or later if an earlier post is due later. Nothing is delivered
+// after close.
 func (m *mailbox) post(d time.Duration, deliver func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -61,7 +61,7 @@ func (m *mailbox) deliver() {
 	}
 }
 
-// close drops what is still under way. A delivery that has begun goes on.
+// close drops the messages in flight. A delivery that has begun completes.
 func (m *mailbox) close() {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -12,10 +12,9 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Network is a protocol.Transport inside one process, with faults on its
-// links: Cut, CutOneWay, Drop, Delay, Heal, HealAll. It may be shared by
-// several clusters. Safe for concurrent use. It has no goroutines and needs no
-// Close: all it holds belongs to listeners and sessions.
+// Network is a protocol.Transport inside one process, with faults on its links: Cut, CutOneWay,
+// Drop, Delay, Heal, HealAll. It may be shared by several clusters. Safe for concurrent use. It has
+// no goroutines and needs no Close: listeners and sessions own all resources.
 type Network struct {
 	*linkfault.Rules       // without any, the hot path is one atomic load
 	finished         *wait // marks a callCtx whose call has returned
@@ -33,7 +32,7 @@ type Network struct {
 
 var _ protocol.Transport = (*Network)(nil)
 
-// claim is a client of a group.
+// claim identifies a client in a group.
 type claim struct{ group, clientID string }
 
 // New returns a network without nodes and without rules.
@@ -52,21 +51,18 @@ func New() *Network {
 	return n
 }
 
-// ListenNameServer serves s for the node l.Node until the listener is closed.
-// l.Addr "" means the node's own label with port 9876, the same one again
-// after a Close. An explicit l.Addr is an IP literal with a port; port 0 means
-// the first free one from 9876 on. Peers reach the server under l.Addr and
-// under l.Advertise, where port 0 is the one listened on. A wildcard address
-// that is not advertised as another one is dialled as the loopback's. An address that somebody serves is refused by name, a
-// malformed one with protocol.ErrInvalidConfig. It does not block.
+// ListenNameServer serves s for the node l.Node until the listener is closed. An empty l.Addr selects the node's own
+// label with port 9876, which stays the same after a Close. Otherwise l.Addr is an IP literal with a port, and port 0
+// selects the first free one from 9876. Peers reach the server at l.Addr and at l.Advertise, where port 0 stands for
+// the listening port. A wildcard address without l.Advertise is dialled as the loopback address. An address in use
+// fails with an error that names its owner, and a malformed one with protocol.ErrInvalidConfig. It does not block.
 func (n *Network) ListenNameServer(ctx context.Context, l protocol.Listen, s protocol.NameServer) (protocol.Listener, error) {
 	connect := func(from protocol.Session) protocol.Conn { return protocol.FromNameServerConn(s.Connect(from)) }
 	return served(n.listen(ctx, l, nameServerPort, &listener{kind: kindNameServer, connect: connect}))
 }
 
-// ListenBroker is ListenNameServer for a broker; the port is 10911, and a
-// wildcard address that is not advertised as another one is refused with
-// protocol.ErrInvalidConfig: clients are told where brokers are.
+// ListenBroker is ListenNameServer for a broker, with port 10911. A wildcard address without
+// l.Advertise fails with protocol.ErrInvalidConfig, because clients receive broker addresses.
 func (n *Network) ListenBroker(ctx context.Context, l protocol.Listen, s protocol.Broker) (protocol.Listener, error) {
 	connect := func(from protocol.Session) protocol.Conn { return protocol.FromBrokerConn(s.Connect(from)) }
 	return served(n.listen(ctx, l, brokerPort, &listener{kind: kindBroker, cluster: l.Cluster, connect: connect}))
@@ -80,17 +76,17 @@ func served(l *listener, err error) (protocol.Listener, error) {
 	return l, nil
 }
 
-// DialNameServer opens a session with the name server at d.Addr. Without
-// delays it does not block. A refused dial, and one that ctx ends, match
-// protocol.ErrUnreachable, the latter ctx's error as well.
+// DialNameServer opens a session with the name server at d.Addr. Without delays it does not block.
+// A refused dial and an ended ctx both match protocol.ErrUnreachable. The latter also matches ctx's
+// error.
 func (n *Network) DialNameServer(ctx context.Context, d protocol.Dial) (protocol.NameServerConn, error) {
 	c, err := n.dial(ctx, d, kindNameServer)
 	return protocol.AsNameServerConn(c), err
 }
 
-// DialBroker is DialNameServer for a broker. Notices of the broker come
-// through d.Peer on goroutines of the broker or, when a rule delays them, of a
-// timer. One that is under way while the session is closed may still arrive.
+// DialBroker is DialNameServer for a broker. d.Peer receives the broker's notifications on the
+// broker's goroutines, or on a timer's if a rule delays them. One that is in flight when the
+// session closes may still arrive.
 func (n *Network) DialBroker(ctx context.Context, d protocol.Dial) (protocol.BrokerConn, error) {
 	c, err := n.dial(ctx, d, kindBroker)
 	return protocol.AsBrokerConn(c), err
@@ -138,7 +134,7 @@ func (n *Network) dial(ctx context.Context, d protocol.Dial, want serverKind) (p
 	return &conn{s: s, srv: srv}, nil
 }
 
-// reach opens a session with who listens at d.Addr, for which welcome takes it.
+// reach opens a session with the listener at d.Addr. welcome accepts it on the server's side.
 func (n *Network) reach(ctx context.Context, d protocol.Dial, stream bool, welcome func(*session, *listener) error) (*session, error) {
 	addr, err := netip.ParseAddrPort(d.Addr)
 	if err != nil {
@@ -159,7 +155,7 @@ func (n *Network) reach(ctx context.Context, d protocol.Dial, stream bool, welco
 	if err := ctx.Err(); err != nil {
 		return fail(err)
 	}
-	// A handshake needs both ways: one that is silent leaves it open for ever.
+	// A handshake needs both directions, so it never completes if either drops traffic.
 	if err := s.travel(ctx, l.SilentTo || l.SilentBack, l.Delay); err != nil {
 		return fail(s.dialError(err))
 	}
@@ -181,8 +177,7 @@ func (n *Network) reach(ctx context.Context, d protocol.Dial, stream bool, welco
 	return s, nil
 }
 
-// accept makes the server's side of s. It is false when the server went away
-// meanwhile.
+// accept creates the server's side of s. It reports false if the server has closed meanwhile.
 func accept(s *session, credentials acl.Credentials, connect func(protocol.Session) protocol.Conn) (srv protocol.Conn, ok bool) {
 	if !s.enter() {
 		return srv, false
@@ -190,7 +185,7 @@ func accept(s *session, credentials acl.Credentials, connect func(protocol.Sessi
 	defer s.exit()
 	srv = connect(protocol.Session{Node: s.client.node.name, Remote: s.born, Peer: protocol.AsPeer(peer{s}), Credentials: credentials})
 	if !s.attach(srv.Close) {
-		_ = srv.Close() // The session is over: nobody is left who could be told.
+		_ = srv.Close() // The session is closed, so there is no caller to report an error to.
 		return srv, false
 	}
 	return srv, true
@@ -238,7 +233,7 @@ func (n *Network) arrive(s *session) *listener {
 		return nil
 	}
 	s.lis = l
-	if s.stream == nil { // what was accepted outlives a listener for streams
+	if s.stream == nil { // an accepted stream outlives its listener
 		l.sessions[s] = struct{}{}
 	}
 	return l

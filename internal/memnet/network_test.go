@@ -27,7 +27,7 @@ func TestRB03_SecondClientOfOneIDIsRefused(t *testing.T) {
 	require.NoError(t, err)
 	release()
 	_, err = n.Claim("orders", "10.0.0.1@blue")
-	assert.ErrorIs(t, err, protocol.ErrDuplicateClient, "an old release lets go of nothing")
+	assert.ErrorIs(t, err, protocol.ErrDuplicateClient, "an old release does not affect a later claim")
 }
 
 func TestNameServerIsServed(t *testing.T) {

@@ -6,8 +6,7 @@ import (
 	"slices"
 )
 
-// Ports that listeners get when they ask for none, and the first one of a
-// caller. Java: NamesrvConfig, BrokerConfig,
+// Default listening ports, and a caller's first source port. Java: NamesrvConfig, BrokerConfig,
 // MessageStoreConfig.haListenPort; RFC 6335 dynamic ports.
 const (
 	nameServerPort = 9876
@@ -16,21 +15,21 @@ const (
 	firstBornPort  = 49152
 )
 
-// node is whoever listens or dials under one name. Guarded by Network.mu,
-// except name, which never changes.
+// node holds the listeners and callers of one name. Guarded by Network.mu, except name, which never
+// changes.
 type node struct {
 	name      string              // "" for a caller without a name
 	labels    []netip.Addr        // IPs given to it, oldest first
 	addrs     map[string]struct{} // every address it has ever listened on
 	listening []*listener
-	callers   int // its sessions, as the dialling side, that are not over
+	callers   int // its open sessions as the dialling side
 	bornPort  uint16
 }
 
 // end is one side of a link. Immutable.
 type end struct {
-	node *node  // nil: an address that nobody has ever listened on
-	addr string // the dialled address; of a caller: its born host
+	node *node  // nil for an address that never had a listener
+	addr string // the dialled address, or a caller's born host
 }
 
 func (e *end) String() string {
@@ -48,12 +47,12 @@ func (e *end) name() string {
 	return e.node.name
 }
 
-// book knows all nodes and hands out addresses. Guarded by Network.mu.
+// book tracks all nodes and assigns addresses. Guarded by Network.mu.
 type book struct {
 	nodes  map[string]*node
 	owners map[netip.Addr]*node // labels, and the IPs of explicit addresses
-	byAddr map[string]*node     // who listens, or listened last, on an address
-	next   uint32               // the label handed out last, as an offset from 127.1.0.0
+	byAddr map[string]*node     // the current or last node that listened on an address
+	next   uint32               // the last assigned label, as an offset from 127.1.0.0
 }
 
 func newBook() book {
@@ -76,15 +75,15 @@ func (b *book) node(name string) *node {
 	return nd
 }
 
-// label gives nd one more IP that is nobody's. Labels run from 127.1.0.1 to
-// 127.255.255.254 and are reused, once forgotten, only after all of them were.
+// label assigns an unused IP to nd. Labels run from 127.1.0.1 to 127.255.255.254. A forgotten label
+// is reused only after the whole range was assigned.
 func (b *book) label(nd *node) netip.Addr {
 	const size = 255 << 16
 	for range size {
 		b.next = (b.next + 1) % size
 		x, y := byte(b.next>>8), byte(b.next)
 		if y == 0 || y == 255 {
-			continue // reads like a network or a broadcast address
+			continue // looks like a network or broadcast address
 		}
 		ip := netip.AddrFrom4([4]byte{127, byte(1 + b.next>>16), x, y})
 		if b.owners[ip] == nil {
@@ -113,8 +112,8 @@ func (b *book) born(nd *node) netip.AddrPort {
 	return netip.AddrPortFrom(b.label(nd), port)
 }
 
-// forget lets go of a caller that never listened and has no session left, so
-// that a long-lived network does not grow with every client it has seen.
+// forget removes a caller that never listened and has no session left, so that a long-lived network
+// does not grow with every client it has seen.
 func (b *book) forget(nd *node) {
 	if nd.callers > 0 || len(nd.addrs) > 0 {
 		return
@@ -128,7 +127,7 @@ func (b *book) forget(nd *node) {
 	}
 }
 
-// bind notes that nd listens on addr from now on.
+// bind records that nd listens on addr.
 func (b *book) bind(nd *node, addr netip.AddrPort) {
 	if b.owners[addr.Addr()] == nil {
 		b.owners[addr.Addr()] = nd
@@ -137,7 +136,7 @@ func (b *book) bind(nd *node, addr netip.AddrPort) {
 	nd.addrs[addr.String()] = struct{}{}
 }
 
-// unlisten takes l out of nd's live listeners.
+// unlisten removes l from nd's live listeners.
 func (nd *node) unlisten(l *listener) {
 	nd.listening = slices.DeleteFunc(nd.listening, func(o *listener) bool { return o == l })
 }

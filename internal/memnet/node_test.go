@@ -113,7 +113,7 @@ func TestServersSeeWhereCallersComeFrom(t *testing.T) {
 	for i := range 5 {
 		s := b.session(i)
 		require.NotNil(t, s.Peer)
-		s.Peer.NotifyConsumerIDsChanged(&protocol.NotifyConsumerIDsChangedRequest{}) // a nil Dial.Peer takes it
+		s.Peer.NotifyConsumerIDsChanged(&protocol.NotifyConsumerIDsChangedRequest{}) // a nil Dial.Peer drops it
 		got = append(got, fmt.Sprint(s.Node, "=", s.Remote))
 	}
 	assert.Equal(t, []string{

@@ -7,14 +7,13 @@ import (
 	"time"
 )
 
-// streamBuffer is how many bytes of one direction of a stream may be under way,
-// at its reader unread, or read without its writer's knowledge.
+// streamBuffer limits the bytes in one direction of a stream that are in flight, unread, or read
+// but not yet acknowledged to the writer.
 const streamBuffer = 64 << 10
 
-// pipe is one direction of a stream. Everything that waits waits for one of its
-// two conditions, so that it is durably blocked in a testing/synctest bubble;
-// timers run only for deadlines, and for a reader that waits for what a rule
-// delays.
+// pipe is one direction of a stream. Every wait is on one of its two condition variables, so that
+// it is durably blocked in a testing/synctest bubble. Timers run only for deadlines, and for a
+// reader that waits for delayed bytes.
 type pipe struct {
 	s  *session
 	up bool // from the caller to the server
@@ -26,23 +25,22 @@ type pipe struct {
 	//
 	//	acked <= read <= arrived <= left <= written <= acked + streamBuffer
 	written int64
-	left    int64 // what is behind it waits at the sender for a link that lets it through
+	left    int64 // later bytes wait at the sender until the link passes them
 	arrived int64
 	read    int64
-	acked   int64       // what the writer knows to be read
-	transit []departure // what left and has not arrived, oldest first
+	acked   int64       // the writer knows that bytes up to here were read
+	transit []departure // bytes in flight, oldest first
 	ring    []byte      // holds read to written; its length is a power of two, or 0
 
-	writing  bool  // a Write is at work: others wait for their turn
-	ended    bool  // the writer is gone: io.EOF behind what it wrote
+	writing  bool  // a Write is in progress, and others wait
+	ended    bool  // the writer has closed: io.EOF follows its data
 	readErr  error // why nothing more can be read
 	writeErr error // why nothing more can be written
 	readBy   deadline
 	writeBy  deadline
 }
 
-// departure is bytes that a rule delays: those before end, and behind the
-// departure before.
+// departure is a run of delayed bytes, from the previous departure up to end.
 type departure struct {
 	end int64
 	due time.Time
@@ -53,8 +51,7 @@ func (p *pipe) init(s *session, up bool) {
 	p.canRead.L, p.canWrite.L = &p.mu, &p.mu
 }
 
-// way is what the rules are for bytes that leave now, and for the news that they
-// were read.
+// way returns the current rules for outgoing bytes and for their acknowledgements.
 func (p *pipe) way() (silent, unheard bool, d time.Duration) {
 	if p.s.net.Current() == nil {
 		return false, false, 0
@@ -66,7 +63,7 @@ func (p *pipe) way() (silent, unheard bool, d time.Duration) {
 	return l.SilentBack, l.SilentTo, l.Delay
 }
 
-// moveLocked has leave, arrive and become known what may.
+// moveLocked sends, delivers and acknowledges as many bytes as the rules allow.
 func (p *pipe) moveLocked() {
 	silent, unheard, d := p.way()
 	if p.left < p.written && !silent {
@@ -151,8 +148,8 @@ func (p *pipe) takeLocked(b []byte) int {
 	return n
 }
 
-// heldLocked is what the ring holds between two positions: up to its end, and on
-// from its beginning.
+// heldLocked returns the ring's bytes between two positions, in two parts: before and after the
+// wrap-around.
 func (p *pipe) heldLocked(from, to int64) [2][]byte {
 	if from == to {
 		return [2][]byte{}
@@ -162,7 +159,7 @@ func (p *pipe) heldLocked(from, to int64) [2][]byte {
 	return [2][]byte{p.ring[at : at+first], p.ring[:n-first]}
 }
 
-// send writes all of b, and waits for room as often as it has to.
+// send writes all of b, waiting for room as needed.
 func (p *pipe) send(b []byte) (n int, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -220,8 +217,8 @@ func (p *pipe) storeLocked(at int64, b []byte) {
 	}
 }
 
-// fail ends reading and writing with the errors that are not nil; own is that of
-// one's own Close, which hides what was before.
+// fail ends reading and writing with the errors that are not nil. own marks a local Close, whose
+// errors replace earlier ones.
 func (p *pipe) fail(readErr, writeErr error, own bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -234,12 +231,12 @@ func (p *pipe) fail(readErr, writeErr error, own bool) {
 		p.writeBy.stop()
 	}
 	if p.readErr != nil && p.writeErr != nil {
-		p.ring = nil // nobody comes for it
+		p.ring = nil // it can no longer be read or written
 	}
 	p.wakeLocked()
 }
 
-// finish says that the writer is gone: behind what it wrote there is no more.
+// finish records that the writer has closed, so no more data follows.
 func (p *pipe) finish() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -247,7 +244,7 @@ func (p *pipe) finish() {
 	p.wakeLocked()
 }
 
-// deadline of the reader or the writer of a pipe, guarded by its mu.
+// deadline is the read or write deadline of a pipe. The pipe's mu guards it.
 type deadline struct {
 	timer  *time.Timer
 	passed bool
@@ -278,7 +275,7 @@ func (p *pipe) limit(d *deadline, at time.Time) {
 	t = time.AfterFunc(left, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if d.timer == t { // or it was replaced
+		if d.timer == t { // otherwise it was replaced
 			d.passed = true
 			p.wakeLocked()
 		}

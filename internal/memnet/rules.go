@@ -8,7 +8,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/linkfault"
 )
 
-// link is what one version of the rules means for one session. Immutable.
+// link is the effect of one version of the rules on one session. It is immutable.
 type link struct {
 	linkfault.Link
 	set *linkfault.Set
@@ -32,9 +32,9 @@ func (n *Network) Update(change func(nameAt func(addr string) string)) {
 	finish(ends)
 }
 
-// reviewLocked looks at all sessions after the rules, or the addresses they
-// are matched against, have changed: a link may be cut now, or one side may
-// now learn that the other is gone, or get what a stream has held back.
+// reviewLocked checks all sessions after the rules, or the addresses that they match, have changed.
+// A link may now be cut, one side may see the other's close, or a stream may deliver bytes that it
+// held back.
 func (n *Network) reviewLocked() []ending {
 	var ends []ending
 	for s := range n.sessions {
@@ -69,8 +69,8 @@ func (s *session) caller() faulttarget.Node {
 	return n
 }
 
-// callee returns the server with the addresses of this listener only, so that two
-// servers of one name can be told apart. It needs Network.mu.
+// callee returns the server with the addresses of this listener only, so that two servers of one
+// name can be distinguished. It needs Network.mu.
 func (s *session) callee() faulttarget.Node {
 	n := faulttarget.Node{Name: s.server.node.target().Name, Addrs: []string{s.server.addr}}
 	if s.lis != nil {

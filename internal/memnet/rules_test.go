@@ -15,7 +15,7 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// outcome is what one exchange over a link came to, and when.
+// outcome is the result and time of one exchange over a link.
 type outcome struct {
 	result string
 	after  time.Duration
@@ -35,14 +35,13 @@ func verdict(start time.Time, err error) outcome {
 	return o
 }
 
-// leftOrNot tells whether err says either that nothing left or that the
-// outcome is unknown.
+// leftOrNot reports whether err means either that nothing was sent or that the outcome is unknown.
 func leftOrNot(err error) bool {
 	return errors.Is(err, protocol.ErrUnreachable) != errors.Is(err, protocol.ErrUnknownOutcome)
 }
 
-// TestFaultRules looks at every kind of exchange under every kind of rule, the
-// two nodes named in every way.
+// TestFaultRules checks every kind of exchange under every kind of rule, with every way of naming
+// the two nodes.
 func TestFaultRules(t *testing.T) {
 	const d = 100 * time.Millisecond
 	ok := outcome{"ok", 0}
@@ -92,7 +91,7 @@ func TestFaultRules(t *testing.T) {
 			{"*", "broker-a/0"}, {"*", "ADDR"}, {"c", "*"}, {"*", "*"},
 		} {
 			if strings.HasPrefix(c.name, "CutOneWay") && names == [2]string{"*", "*"} {
-				continue // that is both ways
+				continue // that matches both directions
 			}
 			t.Run(fmt.Sprint(c.name, "/", names), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
@@ -142,7 +141,7 @@ func TestFaultRules(t *testing.T) {
 						time.Sleep(c.later - 1)
 						synctest.Wait()
 						assert.Len(t, w.broker.handled(), before)
-						assert.Empty(t, w.peer.told())
+						assert.Empty(t, w.peer.notified())
 						time.Sleep(time.Nanosecond)
 						synctest.Wait()
 					}
@@ -152,7 +151,7 @@ func TestFaultRules(t *testing.T) {
 					} else {
 						assert.Len(t, w.broker.handled(), before)
 					}
-					assert.Equal(t, c.noticed, len(w.peer.told()) == 1, "noticed")
+					assert.Equal(t, c.noticed, len(w.peer.notified()) == 1, "noticed")
 					time.Sleep(time.Hour)
 					synctest.Wait()
 					assert.Equal(t, c.onewayServed, len(w.broker.handled()) == before+1, "nothing arrives later")
@@ -175,7 +174,7 @@ func TestHealRemovesOnlyWhatItNames(t *testing.T) {
 	w.Heal("c", "x")
 	assert.Equal(t, 5, count())
 	w.Heal(w.listener.Addr(), "c")
-	assert.Equal(t, 2, count(), "by address heals what was made by name")
+	assert.Equal(t, 2, count(), "healing by address removes a rule set by name")
 	w.Heal("broker-b/0", "*")
 	assert.Equal(t, 2, count())
 	w.Heal("broker-a/0", "*")
@@ -184,7 +183,7 @@ func TestHealRemovesOnlyWhatItNames(t *testing.T) {
 	assert.Nil(t, w.Network.Current(), "the fast path is back")
 }
 
-func TestRulesHoldForNodesToCome(t *testing.T) {
+func TestRulesApplyToFutureNodes(t *testing.T) {
 	n := New()
 	n.Cut("c", "127.1.0.1:10911")
 	n.Cut("x", "broker-a/0")
@@ -204,7 +203,7 @@ func TestRulesHoldForNodesToCome(t *testing.T) {
 	assert.NoError(t, err)
 }
 
-func TestRuleReachesTheSessionOfANodeThatFindsItsAddressLater(t *testing.T) {
+func TestRuleAppliesToSessionOfNodeThatListensLater(t *testing.T) {
 	n := New()
 	ns, err := n.ListenNameServer(t.Context(), protocol.Listen{Node: "ns-0"}, &fakeNameServer{})
 	require.NoError(t, err)
@@ -219,7 +218,7 @@ func TestRuleReachesTheSessionOfANodeThatFindsItsAddressLater(t *testing.T) {
 	assert.ErrorIs(t, err, protocol.ErrUnreachable)
 }
 
-func TestNodeIsNotCutOffFromItself(t *testing.T) {
+func TestNodeIsNotPartitionedFromItself(t *testing.T) {
 	n := New()
 	b := &fakeBroker{}
 	l, err := n.ListenBroker(t.Context(), protocol.Listen{Node: "broker-a/0"}, b)
@@ -235,7 +234,7 @@ func TestNodeIsNotCutOffFromItself(t *testing.T) {
 	assert.ErrorIs(t, err, protocol.ErrUnreachable)
 }
 
-func TestTwoServersOfOneNameAreToldApartByAddress(t *testing.T) {
+func TestServersOfOneNameAreDistinguishedByAddress(t *testing.T) {
 	n := New()
 	var conns []protocol.BrokerConn
 	var addrs []string
@@ -253,9 +252,8 @@ func TestTwoServersOfOneNameAreToldApartByAddress(t *testing.T) {
 	assert.NoError(t, err)
 }
 
-// The rules are looked at when the request leaves and again when the reply
-// leaves.
-func TestReplyMeetsTheRulesOfItsOwnTime(t *testing.T) {
+// The rules are evaluated when the request is sent, and again when the reply is sent.
+func TestReplyObeysRulesAtItsSendTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.broker.send = func(context.Context, protocol.Session, *protocol.SendMessageRequest) (*protocol.SendMessageResponse, error) {
@@ -287,8 +285,8 @@ func TestWaitingCallIsWokenByACut(t *testing.T) {
 	}{
 		{"request lost", func(n *Network) { n.CutOneWay("c", "broker-a/0") }},
 		{"reply lost", func(n *Network) { n.CutOneWay("broker-a/0", "c") }},
-		{"request under way", func(n *Network) { n.Delay("c", "broker-a/0", time.Minute) }},
-		{"reply under way", func(n *Network) { n.Delay("c", "broker-a/0", 800*time.Millisecond) }},
+		{"request in flight", func(n *Network) { n.Delay("c", "broker-a/0", time.Minute) }},
+		{"reply in flight", func(n *Network) { n.Delay("c", "broker-a/0", 800*time.Millisecond) }},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -312,8 +310,8 @@ func TestWaitingDialIsRefusedByACut(t *testing.T) {
 		kept int // sessions the broker has accepted, of which all are closed
 	}{
 		{"dropped", func(n *Network) { n.Drop("c", "broker-a/0") }, 0},
-		{"under way", func(n *Network) { n.Delay("c", "broker-a/0", time.Minute) }, 0},
-		{"accept under way", func(n *Network) { n.Delay("c", "broker-a/0", 800*time.Millisecond) }, 1},
+		{"in flight", func(n *Network) { n.Delay("c", "broker-a/0", time.Minute) }, 0},
+		{"accept in flight", func(n *Network) { n.Delay("c", "broker-a/0", 800*time.Millisecond) }, 1},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -332,7 +330,7 @@ func TestWaitingDialIsRefusedByACut(t *testing.T) {
 	}
 }
 
-func TestDelayedDialFindsWhoListensWhenItArrives(t *testing.T) {
+func TestDelayedDialReachesListenerPresentOnArrival(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.Delay("c", "*", time.Second)
@@ -347,8 +345,8 @@ func TestDelayedDialFindsWhoListensWhenItArrives(t *testing.T) {
 	})
 }
 
-func TestArrivalInTheInstantOfTheDeadlineCounts(t *testing.T) {
-	for range 20 { // which of two timers of one instant is first is not fixed
+func TestArrivalAtDeadlineCounts(t *testing.T) {
+	for range 20 { // two timers for the same instant fire in any order
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t)
 			w.Delay("c", "*", 500*time.Millisecond)

@@ -12,13 +12,12 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// ended is the bit of session.state that says that the server's side is over.
-// The bits below count the server code that runs for the session.
+// ended is the bit of session.state that marks the server's side as closed. The lower bits count
+// the server code that is running for the session.
 const ended = int64(1) << 62
 
-// session is one connection. Its two sides end separately, since the news may
-// not get through: done and dead are what the caller knows, state what the
-// server knows.
+// session is one connection. Its two sides close separately, because a close may not reach the
+// other side. done and dead are the caller's view, and state is the server's.
 type session struct {
 	net    *Network
 	id     uint64 // in the order of dialling
@@ -27,38 +26,37 @@ type session struct {
 	born   netip.AddrPort
 	peer   protocol.Handler // may be nil
 	lost   chan<- struct{}  // protocol.Dial.Lost
-	stream *stream          // nil but for a stream
+	stream *stream          // nil unless the session is a stream
 
 	state atomic.Int64 // handlers running, and ended
-	dead  atomic.Bool  // the caller's side is over; set before done is closed
+	dead  atomic.Bool  // the caller's side is closed; set before done is closed
 	link  atomic.Pointer[link]
 
 	done    chan struct{} // closed with dead
-	drained chan struct{} // closed when the server's side is over and its last handler has returned
+	drained chan struct{} // closed once the server's side is closed and its last handler has returned
 
 	// Guarded by Network.mu.
 	lis                    *listener // nil until the dial has arrived
 	clientGone, serverGone bool      // this side has hung up, whether or not the other knows
-	reset                  bool      // of a stream: what is under way is lost
-	forgotten              bool      // both sides are over: out of Network.sessions
+	reset                  bool      // of a stream: bytes in flight are lost
+	forgotten              bool      // both sides are closed, and it was removed from Network.sessions
 
-	toServer, toClient mailbox // what a rule delays: oneway requests, notices
+	toServer, toClient mailbox // delayed one-way requests and notifications
 
 	// mu guards what follows. It is never held while other code runs.
 	mu          sync.Mutex
 	closeServer func() error       // ends the server's side; nil until Connect has returned, and once it is called
-	waiting     map[*callCtx]*wait // calls whose handler has asked to be told of their end
+	waiting     map[*callCtx]*wait // calls whose handler has called Done
 }
 
-// ending is what hanging up means for each side of a session.
+// ending is the effect of a hang-up on each side of a session.
 type ending struct {
 	s              *session
 	client, server bool
 	reset          bool
 }
 
-// hangUp ends the given sides of s; the other side follows unless the way
-// there is silent.
+// hangUp closes the given sides of s. The other side follows, unless the link to it drops traffic.
 func (n *Network) hangUp(s *session, client, server bool) {
 	n.mu.Lock()
 	s.clientGone = s.clientGone || client
@@ -68,7 +66,7 @@ func (n *Network) hangUp(s *session, client, server bool) {
 	finish([]ending{e})
 }
 
-// verdictLocked tells which sides of s know by now that it is over.
+// verdictLocked returns which sides of s have seen the close by now.
 func (n *Network) verdictLocked(s *session) ending {
 	l := n.linkLocked(s)
 	e := ending{
@@ -86,11 +84,9 @@ func (n *Network) verdictLocked(s *session) ending {
 	return e
 }
 
-// finish carries out endings, outside of Network.mu and in the order in which
-// the sessions were dialled, so that runs repeat. The callers' sides come
-// first: a call that the server's end interrupts finds its session dead, and a
-// server that goes away with all its sessions cannot send notices about one to
-// the others.
+// finish applies endings outside Network.mu, in dial order, so that runs are repeatable. The
+// callers' sides close first. A call that the server's close interrupts then finds its session
+// dead, and a server that closes all its sessions cannot notify some about the others.
 func finish(ends []ending) {
 	slices.SortFunc(ends, func(a, b ending) int { return cmp.Compare(a.s.id, b.s.id) })
 	for _, e := range ends {
@@ -142,24 +138,23 @@ func (s *session) endServer(reset bool) {
 	s.closeServer = nil
 	s.mu.Unlock()
 	if closeServer != nil {
-		_ = closeServer() // The session is over: nobody is left who could be told.
+		_ = closeServer() // The session is closed, so there is no caller to report an error to.
 	}
 }
 
-// attach says how to end the server's side. It is false when that is over
-// already; the caller then ends it.
+// attach sets the function that closes the server's side. It reports false if that side is already
+// closed, and the caller must then call the function.
 func (s *session) attach(closeServer func() error) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.over() {
+	if s.serverClosed() {
 		return false
 	}
 	s.closeServer = closeServer
 	return true
 }
 
-// enter counts server code that is about to run. It is false when the
-// server's side is over.
+// enter counts server code that is about to run. It reports false if the server's side is closed.
 func (s *session) enter() bool {
 	if s.state.Add(1)&ended != 0 {
 		s.exit()
@@ -168,7 +163,7 @@ func (s *session) enter() bool {
 	return true
 }
 
-// exit undoes enter. The last one after the end tells who waits for that.
+// exit undoes enter. The last exit from a closed session closes drained.
 func (s *session) exit() {
 	if s.state.Add(-1) == ended {
 		s.drain()
@@ -179,7 +174,7 @@ func (s *session) drain() {
 	s.net.mu.Lock()
 	defer s.net.mu.Unlock()
 	select {
-	case <-s.drained: // a late enter has come and gone
+	case <-s.drained: // already closed; this exit follows a late enter
 	default:
 		close(s.drained)
 		if s.lis != nil {
@@ -188,10 +183,10 @@ func (s *session) drain() {
 	}
 }
 
-// over tells whether the server's side is over.
-func (s *session) over() bool { return s.state.Load()&ended != 0 }
+// serverClosed reports whether the server's side is closed.
+func (s *session) serverClosed() bool { return s.state.Load()&ended != 0 }
 
-// rules returns the link as the present rules have it.
+// rules returns the link under the current rules.
 func (s *session) rules() *link {
 	if l := s.link.Load(); l != nil && l.set == s.net.Current() {
 		return l
@@ -201,9 +196,8 @@ func (s *session) rules() *link {
 	return s.net.linkLocked(s)
 }
 
-// travel waits until something has crossed the link, d after it left. It
-// returns ctx's error when that ends first, the only end for what is lost in
-// silence, and errDead when the caller's side ends.
+// travel waits for the link's delay d, or indefinitely if the link drops traffic (silent). It returns
+// ctx's error if ctx ends first, and errDead if the caller's side closes.
 func (s *session) travel(ctx context.Context, silent bool, d time.Duration) error {
 	switch {
 	case silent:
@@ -227,12 +221,12 @@ func (s *session) travel(ctx context.Context, silent bool, d time.Duration) erro
 		if time.Now().Before(due) {
 			return ctx.Err()
 		}
-		// Arrived in the very instant in which ctx ended: it counts.
+		// An arrival at the instant when ctx ends counts.
 	}
 	return nil
 }
 
-// dialError turns an error of travel into one of a dial.
+// dialError converts an error of travel to a dial error.
 func (s *session) dialError(err error) error {
 	if err == errDead {
 		return errRefused(&s.server)

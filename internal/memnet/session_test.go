@@ -25,7 +25,7 @@ func TestFT05_LossWakesTheWaitingCaller(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		end  func(w *world)
-		left bool // the session can still be dialled anew
+		left bool // the server can still be dialled again
 	}{
 		{"Cut", func(w *world) { w.Cut("c", "broker-a/0") }, false},
 		{"Listener.Close", func(w *world) { _ = w.listener.Close() }, false},
@@ -105,7 +105,7 @@ func TestListenerCloseWaitsForTheLastHandler(t *testing.T) {
 	})
 }
 
-// Also a handler whose session was cut before counts.
+// Close also waits for a handler whose session was cut earlier.
 func TestListenerCloseWaitsForHandlersOfDeadSessions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
@@ -147,8 +147,8 @@ func TestCutSessionStaysDeadAfterHeal(t *testing.T) {
 	assert.NoError(t, err)
 }
 
-// A silent link hides that the server is gone until it is healed.
-func TestSilenceHidesTheEndOfTheServer(t *testing.T) {
+// A link that drops traffic hides the server's close until it is healed.
+func TestDroppedLinkHidesServerClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.broker.send = hold
@@ -172,12 +172,12 @@ func TestSilenceHidesTheEndOfTheServer(t *testing.T) {
 		_, err = w.conn.SendMessage(t.Context(), &protocol.SendMessageRequest{Oneway: true})
 		assert.NoError(t, err)
 
-		// One way only: requests arrive where nobody is, and nobody says so.
+		// With a one-way drop, requests reach a closed server and get no error back.
 		w.CutOneWay("broker-a/0", "*")
 		w.Heal("c", "broker-a/0")
 		assert.ErrorIs(t, call(time.Second), context.DeadlineExceeded)
 
-		// A call that waits learns of the end as soon as it can be heard.
+		// A waiting call sees the close as soon as the link is healed.
 		start = time.Now()
 		time.AfterFunc(time.Second, w.HealAll)
 		assert.EqualError(t, call(time.Minute), lost)
@@ -187,8 +187,8 @@ func TestSilenceHidesTheEndOfTheServer(t *testing.T) {
 	})
 }
 
-// The server of a silent client keeps the session, as after a power cut.
-func TestSilenceHidesTheEndOfTheClient(t *testing.T) {
+// The server keeps the session of an unreachable client, as after a power failure.
+func TestDroppedLinkHidesClientClose(t *testing.T) {
 	for _, heal := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t)
@@ -201,10 +201,10 @@ func TestSilenceHidesTheEndOfTheClient(t *testing.T) {
 			synctest.Wait()
 			w.CutOneWay("c", "broker-a/0")
 			require.NoError(t, w.conn.Close())
-			assert.EqualError(t, <-inFlight, lost, "its own calls end all the same")
+			assert.EqualError(t, <-inFlight, lost, "its own calls still fail")
 			assert.Equal(t, []int{0}, w.broker.closes())
 			w.broker.session(0).Peer.NotifyConsumerIDsChanged(&protocol.NotifyConsumerIDsChangedRequest{Group: "g"})
-			assert.Empty(t, w.peer.told())
+			assert.Empty(t, w.peer.notified())
 			if heal {
 				w.HealAll()
 			} else {
@@ -216,7 +216,7 @@ func TestSilenceHidesTheEndOfTheClient(t *testing.T) {
 	}
 }
 
-// A server that goes away with all its sessions tells nobody about anybody.
+// A server that closes all its sessions sends no notifications about them.
 func TestNoNoticesFromAServerThatCloses(t *testing.T) {
 	n := New()
 	b := &gossip{fakeBroker: &fakeBroker{}}
@@ -229,12 +229,12 @@ func TestNoNoticesFromAServerThatCloses(t *testing.T) {
 		require.NoError(t, err)
 	}
 	require.NoError(t, last.Close())
-	assert.Len(t, p.told(), 2, "the others are told of one that leaves")
+	assert.Len(t, p.notified(), 2, "the others are notified when one leaves")
 	require.NoError(t, l.Close())
-	assert.Len(t, p.told(), 2)
+	assert.Len(t, p.notified(), 2)
 }
 
-// gossip tells every session of every session that closes.
+// gossip notifies every session whenever a session closes.
 type gossip struct{ *fakeBroker }
 
 type gossipConn struct {
@@ -257,7 +257,7 @@ func (c *gossipConn) Close() error {
 	return err
 }
 
-func TestWhatIsDelayedIsDroppedAtClose(t *testing.T) {
+func TestDelayedMessagesAreDroppedAtClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.Delay("c", "*", time.Second)
@@ -268,7 +268,7 @@ func TestWhatIsDelayedIsDroppedAtClose(t *testing.T) {
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		assert.Empty(t, w.broker.handled())
-		assert.Empty(t, w.peer.told())
+		assert.Empty(t, w.peer.notified())
 	})
 }
 
@@ -287,21 +287,21 @@ func TestListenerCloseWaitsForDelayedOnewayHandlers(t *testing.T) {
 		_, err := w.conn.SendMessage(ctx, &protocol.SendMessageRequest{Oneway: true})
 		require.NoError(t, err)
 		time.Sleep(5 * time.Second)
-		assert.False(t, ended.Load(), "the caller's deadline ends the wait for an answer, not the request")
+		assert.False(t, ended.Load(), "the caller's deadline ends the wait for a response, not the request")
 		require.NoError(t, w.listener.Close())
 		assert.True(t, ended.Load())
 	})
 }
 
-// slowConnect tells when it is asked and waits until it may answer.
+// slowConnect signals when Connect is called, and blocks until it is released.
 type slowConnect struct {
 	*fakeBroker
-	asked, answer chan struct{}
+	called, proceed chan struct{}
 }
 
 func (b *slowConnect) Connect(s protocol.Session) protocol.BrokerConn {
-	close(b.asked)
-	<-b.answer
+	close(b.called)
+	<-b.proceed
 	return b.fakeBroker.Connect(s)
 }
 
@@ -320,10 +320,10 @@ func TestSessionThatEndsDuringConnectIsClosedAtTheServer(t *testing.T) {
 				_, err := n.DialBroker(t.Context(), protocol.Dial{Node: "c", Addr: l.Addr()})
 				assert.ErrorIs(t, err, protocol.ErrUnreachable)
 			})
-			<-b.asked
+			<-b.called
 			wg.Go(func() { end(n, l) })
 			synctest.Wait()
-			close(b.answer)
+			close(b.proceed)
 			wg.Wait()
 			assert.Equal(t, []int{1}, b.closes())
 			require.NoError(t, l.Close())
@@ -344,7 +344,7 @@ func TestLK03_UseDuringCutAndClose(t *testing.T) {
 	for range rounds {
 		useDuringClose(t, rng.IntN(3), rng.IntN(200))
 	}
-	// The timers of the callers' contexts run on goroutines that nobody can join.
+	// The timers of the callers' contexts run on goroutines that cannot be joined.
 	for limit := time.Now().Add(10 * time.Second); runtime.NumGoroutine() > before+1 && time.Now().Before(limit); {
 		runtime.Gosched()
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// acceptBacklog is how many streams may wait to be accepted; who dials one more
-// waits. Linux: net.core.somaxconn of old.
+// acceptBacklog is how many streams may wait to be accepted. Further dials block. Linux: the former
+// default of net.core.somaxconn.
 const acceptBacklog = 128
 
 // stream is a session that carries bytes.
@@ -32,7 +32,7 @@ func newStream(s *session) *stream {
 	return st
 }
 
-// move lets through what the rules, which have changed, have kept back.
+// move delivers the bytes that were held back, after the rules have changed.
 func (st *stream) move() {
 	st.up.move()
 	st.down.move()
@@ -43,7 +43,7 @@ type streamConn struct {
 	s             *session
 	in, out       *pipe
 	local, remote netip.AddrPort
-	accepted      bool // it is the server's
+	accepted      bool // this is the server's end
 
 	mu     sync.Mutex // guards closed
 	closed bool
@@ -51,7 +51,7 @@ type streamConn struct {
 
 var _ net.Conn = (*streamConn)(nil)
 
-// end tells this end that the stream is over.
+// end notifies this end that the stream is closed.
 func (c *streamConn) end(reset bool) {
 	if reset {
 		c.in.fail(syscall.ECONNRESET, nil, false)
@@ -68,15 +68,14 @@ func (c *streamConn) Read(b []byte) (int, error) {
 	return n, c.error("read", err)
 }
 
-// Write implements net.Conn. It waits while 64 KiB before it are not read, or not
-// known to be. What it has taken may be lost when the stream is cut.
+// Write implements net.Conn. It blocks while 64 KiB are unread or unacknowledged. Written bytes may
+// be lost if the stream is cut.
 func (c *streamConn) Write(b []byte) (int, error) {
 	n, err := c.out.send(b)
 	return n, c.error("write", err)
 }
 
-// Close ends the stream. The other side gets what was written, and learns of it
-// then.
+// Close closes the stream. The peer receives the written bytes and then sees the close.
 func (c *streamConn) Close() error {
 	c.mu.Lock()
 	closed := c.closed
@@ -129,7 +128,7 @@ func (c *streamConn) isClosed() bool {
 	return c.closed
 }
 
-// error is err as package net has it.
+// error wraps err as package net does.
 func (c *streamConn) error(op string, err error) error {
 	if err == nil || err == io.EOF {
 		return err
@@ -137,14 +136,14 @@ func (c *streamConn) error(op string, err error) error {
 	return &net.OpError{Op: op, Net: "tcp", Source: c.LocalAddr(), Addr: c.RemoteAddr(), Err: err}
 }
 
-// acceptQueue is the streams of a listener that wait to be accepted.
+// acceptQueue holds a listener's streams until they are accepted.
 type acceptQueue struct {
 	waiting chan *streamConn
 	once    sync.Once
 	closed  chan struct{}
 }
 
-// add has c accepted. It waits while the queue is full.
+// add queues c for Accept. It blocks while the queue is full.
 func (q *acceptQueue) add(ctx context.Context, c *streamConn) error {
 	select {
 	case <-q.closed:
@@ -162,13 +161,13 @@ func (q *acceptQueue) add(ctx context.Context, c *streamConn) error {
 	}
 	select {
 	case <-q.closed:
-		q.refuse() // Close may have looked before c came
+		q.refuse() // Close may have emptied the queue before c was added
 	default:
 	}
 	return nil
 }
 
-// refuse resets what nobody will accept.
+// refuse resets the streams that will never be accepted.
 func (q *acceptQueue) refuse() {
 	for {
 		select {
@@ -193,9 +192,8 @@ type streamListener struct {
 
 var _ net.Listener = streamListener{}
 
-// ListenStream listens for streams, as ListenBroker does for sessions; the port
-// is 10912. A node that listens for streams more than once at a time has to say
-// where, to get its addresses again.
+// ListenStream listens for streams, as ListenBroker does for sessions; the port is 10912. A node
+// with several stream listeners at once must give their addresses to get the same ones again.
 func (n *Network) ListenStream(ctx context.Context, l protocol.Listen) (net.Listener, error) {
 	q := &acceptQueue{waiting: make(chan *streamConn, acceptBacklog), closed: make(chan struct{})}
 	at, err := n.listen(ctx, l, streamPort, &listener{kind: kindStreams, queue: q})
@@ -219,14 +217,14 @@ func (l streamListener) Accept() (net.Conn, error) {
 	return nil, &net.OpError{Op: "accept", Net: "tcp", Addr: l.Addr(), Err: net.ErrClosed}
 }
 
-// Addr is a *net.TCPAddr: what peers dial.
+// Addr returns the *net.TCPAddr that peers dial.
 func (l streamListener) Addr() net.Addr {
-	at, _ := netip.ParseAddrPort(l.at.addr) // listen has made it
+	at, _ := netip.ParseAddrPort(l.at.addr) // listen has built a valid address
 	return net.TCPAddrFromAddrPort(at)
 }
 
-// Close frees the address and resets what was not accepted. Streams that were
-// accepted go on, as package net has it.
+// Close releases the address and resets the streams that were not accepted. Accepted streams stay
+// open, as in package net.
 func (l streamListener) Close() error {
 	err := net.ErrClosed
 	l.q.once.Do(func() {
@@ -240,9 +238,8 @@ func (l streamListener) Close() error {
 	return err
 }
 
-// DialStream opens a stream with who listens for streams at d.Addr. Without
-// delays it blocks only while 128 wait to be accepted there. Its errors are those
-// of DialBroker.
+// DialStream opens a stream to the stream listener at d.Addr. Without delays it blocks only while
+// 128 streams wait to be accepted there. Its errors are those of DialBroker.
 func (n *Network) DialStream(ctx context.Context, d protocol.Dial) (net.Conn, error) {
 	s, err := n.reach(ctx, d, true, func(s *session, l *listener) error {
 		if l.queue == nil {

@@ -51,8 +51,8 @@ func (w *streamWorld) dial(ctx context.Context) (net.Conn, error) {
 	return w.DialStream(ctx, protocol.Dial{Node: "a/1", Addr: w.listener.Addr().String()})
 }
 
-// said reads one time, for a minute at most, and tells what came and when.
-func said(c net.Conn) string {
+// readOnce reads once, for at most a minute, and describes what arrived and when.
+func readOnce(c net.Conn) string {
 	start := time.Now()
 	_ = c.SetReadDeadline(start.Add(time.Minute))
 	b := make([]byte, 1<<20)
@@ -70,14 +70,13 @@ func said(c net.Conn) string {
 	return fmt.Sprintf("%s after %v", b[:n], time.Since(start))
 }
 
-// TestStreamsObeyTheRules has both sides say something under a rule, and the
-// rule healed five seconds later.
+// TestStreamsObeyTheRules writes from both sides under a rule, which is healed five seconds later.
 func TestStreamsObeyTheRules(t *testing.T) {
 	const nothing = "i/o timeout after 1m0s"
 	for _, c := range []struct {
 		name                 string
 		rule                 func(n *Network)
-		atMaster, atSlave    string // what arrives of what is said under the rule
+		atMaster, atSlave    string // what arrives of the data written under the rule
 		masterLate, slaveNow string // the same, when the rule is healed after 5 s
 		dial                 string
 	}{
@@ -103,8 +102,8 @@ func TestStreamsObeyTheRules(t *testing.T) {
 						wantMaster, wantSlave = c.masterLate, c.slaveNow
 					}
 					master := make(chan string, 1)
-					go func() { master <- said(w.master) }()
-					assert.Equal(t, wantSlave, said(w.slave))
+					go func() { master <- readOnce(w.master) }()
+					assert.Equal(t, wantSlave, readOnce(w.slave))
 					assert.Equal(t, wantMaster, <-master)
 					if healed {
 						return
@@ -129,7 +128,7 @@ func TestStreamsObeyTheRules(t *testing.T) {
 	}
 }
 
-func TestTheEndOfAStreamIsNewsThatCanBeLate(t *testing.T) {
+func TestStreamCloseIsHeldBackUntilHeal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newStreamWorld(t)
 		w.Drop("a/0", "a/1")
@@ -137,18 +136,18 @@ func TestTheEndOfAStreamIsNewsThatCanBeLate(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, w.slave.Close())
 		assert.ErrorIs(t, w.slave.Close(), net.ErrClosed)
-		assert.Equal(t, "i/o timeout after 1m0s", said(w.master), "nothing tells the master")
+		assert.Equal(t, "i/o timeout after 1m0s", readOnce(w.master), "the master does not see the close")
 		_, err = w.master.Write([]byte("to nobody"))
 		require.NoError(t, err)
 		w.Heal("a/0", "a/1")
-		assert.Equal(t, "last words after 0s", said(w.master))
-		assert.Equal(t, "end after 0s", said(w.master))
+		assert.Equal(t, "last words after 0s", readOnce(w.master))
+		assert.Equal(t, "end after 0s", readOnce(w.master))
 		_, err = w.master.Write([]byte("x"))
 		assert.ErrorIs(t, err, syscall.EPIPE)
 	})
 }
 
-func TestWhatIsUnderWayArrivesBeforeTheEnd(t *testing.T) {
+func TestInFlightDataArrivesBeforeEOF(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newStreamWorld(t)
 		w.Delay("a/0", "a/1", time.Second)
@@ -158,12 +157,12 @@ func TestWhatIsUnderWayArrivesBeforeTheEnd(t *testing.T) {
 		_, err = w.slave.Write([]byte(" and late"))
 		require.NoError(t, err)
 		require.NoError(t, w.slave.Close())
-		assert.Equal(t, "slow and late after 1s", said(w.master), "nothing overtakes what left before it")
-		assert.Equal(t, "end after 0s", said(w.master))
+		assert.Equal(t, "slow and late after 1s", readOnce(w.master), "bytes arrive in the order sent")
+		assert.Equal(t, "end after 0s", readOnce(w.master))
 	})
 }
 
-func TestACutLosesWhatIsUnderWayAndWakesWhoWaits(t *testing.T) {
+func TestCutDropsInFlightDataAndUnblocksCallers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newStreamWorld(t)
 		wrote := make(chan error, 1)
@@ -172,18 +171,18 @@ func TestACutLosesWhatIsUnderWayAndWakesWhoWaits(t *testing.T) {
 			wrote <- err
 		}()
 		read := make(chan string, 1)
-		go func() { read <- said(w.slave) }()
+		go func() { read <- readOnce(w.slave) }()
 		synctest.Wait()
 		w.Cut("a/1", "*")
 		assert.ErrorIs(t, <-wrote, syscall.ECONNRESET)
 		assert.Equal(t, "reset after 0s", <-read)
-		assert.Equal(t, "reset after 0s", said(w.master), "64 KiB had arrived")
+		assert.Equal(t, "reset after 0s", readOnce(w.master), "64 KiB had arrived")
 		w.HealAll()
-		assert.Equal(t, "reset after 0s", said(w.master), "what is cut stays so")
+		assert.Equal(t, "reset after 0s", readOnce(w.master), "a cut stream stays reset")
 	})
 }
 
-func TestAWriterWaitsForAReaderItCannotHear(t *testing.T) {
+func TestWriterBlocksWhenAcknowledgementsAreDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newStreamWorld(t)
 		w.CutOneWay("a/0", "a/1") // the master's acknowledgements are lost
@@ -195,14 +194,14 @@ func TestAWriterWaitsForAReaderItCannotHear(t *testing.T) {
 			wrote <- time.Since(start)
 		}()
 		synctest.Wait()
-		assert.Equal(t, "65536 bytes after 0s", said(w.master))
+		assert.Equal(t, "65536 bytes after 0s", readOnce(w.master))
 		time.AfterFunc(time.Second, w.HealAll)
-		assert.Equal(t, "\x00 after 1s", said(w.master), "the rest comes when the writer has learnt that there is room")
+		assert.Equal(t, "\x00 after 1s", readOnce(w.master), "the rest arrives once the writer learns that there is room")
 		assert.Equal(t, time.Second, <-wrote)
 	})
 }
 
-func TestStreamsThatNobodyAcceptsWaitAndAreReset(t *testing.T) {
+func TestUnacceptedStreamsWaitAndAreReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newStreamWorld(t)
 		var conns []net.Conn
@@ -223,16 +222,16 @@ func TestStreamsThatNobodyAcceptsWaitAndAreReset(t *testing.T) {
 		assert.ErrorIs(t, w.listener.Close(), net.ErrClosed)
 		assert.ErrorIs(t, <-dialled, protocol.ErrUnreachable)
 		for _, c := range conns {
-			assert.Equal(t, "reset after 0s", said(c))
+			assert.Equal(t, "reset after 0s", readOnce(c))
 			require.NoError(t, c.Close())
 		}
 		_, err = w.slave.Write([]byte("accepted"))
 		require.NoError(t, err)
-		assert.Equal(t, "accepted after 0s", said(w.master))
+		assert.Equal(t, "accepted after 0s", readOnce(w.master))
 	})
 }
 
-func TestKindsOfServersAreToldApart(t *testing.T) {
+func TestServerKindsAreDistinguished(t *testing.T) {
 	w := newStreamWorld(t)
 	_, err := w.DialBroker(t.Context(), protocol.Dial{Addr: w.listener.Addr().String()})
 	assert.ErrorIs(t, err, protocol.ErrUnreachable)
@@ -240,8 +239,7 @@ func TestKindsOfServersAreToldApart(t *testing.T) {
 	assert.Equal(t, "127.1.0.1:10912", w.listener.Addr().String())
 }
 
-// TestStreamsLoseNothing writes and reads pieces of any size under rules that
-// come and go.
+// TestStreamsLoseNothing writes and reads pieces of any size under changing rules.
 func TestStreamsLoseNothing(t *testing.T) {
 	seed := testenv.Seed(t)
 	synctest.Test(t, func(t *testing.T) {
@@ -279,7 +277,7 @@ func TestStreamsLoseNothing(t *testing.T) {
 			select {
 			case got := <-done:
 				tick.Stop()
-				assert.True(t, bytes.Equal(want, got), "%d of %d bytes arrived, or others", len(got), len(want))
+				assert.True(t, bytes.Equal(want, got), "%d of %d bytes arrived, or they differ", len(got), len(want))
 				return
 			case <-tick.C:
 				switch r.IntN(5) {
