@@ -309,6 +309,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol":             "errors that match a sentinel",
 	},
 	"mqtest": {
+		"internal/apache":             "the warnings from before a reset",
 		".":                           "it runs clusters",
 		"message":                     "the names of dead-letter topics",
 		"mqtest/internal/conformance": "the transport suite",

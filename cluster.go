@@ -93,7 +93,7 @@ func StartCluster(ctx context.Context, cfg ClusterConfig) (*Cluster, error) {
 		return nil, fmt.Errorf("start cluster %s: %w", cfg.Name, err)
 	}
 	c := &Cluster{controllers: make(map[string]*controller.Controller), cfg: cfg, dir: cfg.Dir, log: loggerOf(cfg.Logger), turn: make(chan struct{}, 1)}
-	c.network = networkOf(cfg.Transport)
+	c.network, c.warnings.Copy = networkOf(cfg.Transport), apache.CopyOf(ctx)
 	c.life.Name, c.wire.inCluster = "cluster "+cfg.Name, true
 	if l, ok := pprof.Label(ctx, clusterLabel); ok {
 		c.label = l

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/clusterwait"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -34,8 +35,8 @@ const clusterLabel = "pocketmq-cluster"
 //     label and by their start in this module. Goroutines of other clusters, the test or
 //     other libraries do not count.
 //
-// It also prints [pocketmq.Cluster.Warnings], which do not fail the test. If you deploy on
-// Apache RocketMQ, set cfg.Strict.
+// It also prints [pocketmq.Cluster.Warnings], including those from before a Reset. They do not
+// fail the test. If you deploy on Apache RocketMQ, set cfg.Strict.
 //
 // Any problem fails the test, including ErrHandlersRunning or another error from Close. A
 // failed test prints the last 1,000 lines of the cluster's log, at debug level. cfg.Logger,
@@ -66,7 +67,7 @@ func Run(t testing.TB, cfg pocketmq.ClusterConfig) *pocketmq.Cluster {
 	var err error
 	// pprof.Do removes the label from the test's goroutine when StartCluster returns.
 	pprof.Do(t.Context(), pprof.Labels(clusterLabel, r.label), func(ctx context.Context) {
-		r.cluster, err = pocketmq.StartCluster(ctx, cfg)
+		r.cluster, err = pocketmq.StartCluster(apache.WithCopy(ctx, &r.warnings), cfg)
 	})
 	if err != nil {
 		t.Errorf("mqtest: %v", err)
@@ -83,10 +84,11 @@ func Run(t testing.TB, cfg pocketmq.ClusterConfig) *pocketmq.Cluster {
 
 // run is one call of Run.
 type run struct {
-	cfg     pocketmq.ClusterConfig
-	cluster *pocketmq.Cluster
-	log     *logTail
-	label   string // value of clusterLabel
+	cfg      pocketmq.ClusterConfig
+	cluster  *pocketmq.Cluster
+	log      *logTail
+	label    string          // value of clusterLabel
+	warnings apache.Recorder // also those that a Reset has cleared
 }
 
 func (r *run) finish(t testing.TB) {
@@ -110,7 +112,7 @@ func (r *run) finish(t testing.TB) {
 
 func (r *run) showWarnings(t testing.TB) {
 	t.Helper()
-	for _, text := range r.cluster.Warnings() {
+	for _, text := range r.warnings.Texts() {
 		if t.Failed() || testing.Verbose() {
 			t.Logf("mqtest: warning: %s", text)
 		} else { // the log of a passed test is not shown

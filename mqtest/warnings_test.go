@@ -18,6 +18,10 @@ func TestRunPrintsTheWarningsOfAPassedTest(t *testing.T) {
 	if os.Getenv("MQTEST_MISTAKE") != "" {
 		c := mqtest.Run(t, pocketmq.ClusterConfig{})
 		mqtest.Publish(t, c, &pocketmq.Message{Topic: "T", Body: []byte("x"), LightQueues: []string{"%LMQ%a"}})
+		for _, topic := range []string{"U", "U", "V"} {
+			require.NoError(t, c.Reset(t.Context()))
+			mqtest.Publish(t, c, &pocketmq.Message{Topic: topic, Body: []byte("x"), LightQueues: []string{"%LMQ%a"}})
+		}
 		return
 	}
 	for _, verbose := range []string{"false", "true"} {
@@ -25,6 +29,8 @@ func TestRunPrintsTheWarningsOfAPassedTest(t *testing.T) {
 		cmd.Env = append(os.Environ(), "MQTEST_MISTAKE=1")
 		out, err := cmd.CombinedOutput()
 		require.NoError(t, err, "%s", out)
-		assert.Equal(t, 1, strings.Count(string(out), "mqtest: warning: topic T: a message names light queues"), "%s", out)
+		for _, topic := range []string{"T", "U", "V"} { // a Reset has followed all but the last
+			assert.Equal(t, 1, strings.Count(string(out), "mqtest: warning: topic "+topic+": a message names light queues"), "%s", out)
+		}
 	}
 }

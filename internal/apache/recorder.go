@@ -13,9 +13,26 @@ import (
 // Recorder collects the warnings that the servers of a cluster log. The zero value is ready. It
 // is safe for concurrent use.
 type Recorder struct {
+	// Copy, if set before the first use, gets each warning too. Clear does not affect it.
+	Copy *Recorder
+
 	mu    sync.Mutex // guards the fields below; a leaf
 	seen  []warning
 	texts []string
+}
+
+type copyKey struct{}
+
+// WithCopy returns a context for pocketmq.StartCluster. That cluster copies its warnings to r,
+// where they outlast a reset.
+func WithCopy(ctx context.Context, r *Recorder) context.Context {
+	return context.WithValue(ctx, copyKey{}, r)
+}
+
+// CopyOf returns the Recorder of WithCopy, or nil.
+func CopyOf(ctx context.Context) *Recorder {
+	r, _ := ctx.Value(copyKey{}).(*Recorder)
+	return r
 }
 
 // Logger returns a logger that records warnings, and writes everything to log.
@@ -76,8 +93,8 @@ func (h recording) Enabled(ctx context.Context, level slog.Level) bool {
 }
 
 func (h recording) Handle(ctx context.Context, rec slog.Record) error {
-	if rec.Level == slog.LevelWarn {
-		h.to.record(rec)
+	for to := h.to; to != nil && rec.Level == slog.LevelWarn; to = to.Copy {
+		to.record(rec)
 	}
 	if !h.next.Enabled(ctx, rec.Level) {
 		return nil

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 import warnings
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -68,6 +69,8 @@ class PocketMQ:
         """Starts a server. The flags are added to those of `pocketmq serve`."""
         self._flags = flags
         self._server = Server(flags, {})
+        self._collected = 0  # the number of the server's warnings since the reset that have entered _unshown
+        self._unshown: list[str] = []
 
     def __enter__(self) -> PocketMQ:
         return self
@@ -109,11 +112,24 @@ class PocketMQ:
         """What clients have done since the reset that would fail at a default Apache RocketMQ."""
         return list(self.request("GET", "warnings")["warnings"])
 
+    def _collect_warnings(self) -> None:
+        with contextlib.suppress(PocketMQError):  # the test may have ended the server
+            texts = self.warnings
+            self._unshown += texts[self._collected :]
+            self._collected = len(texts)
+
+    def _take_warnings(self) -> list[str]:
+        """Returns the warnings since the last call, also those that a reset has cleared."""
+        self._collect_warnings()
+        texts, self._unshown = self._unshown, []
+        return texts
+
     def reset(self) -> None:
         """Removes all messages, topics, groups and faults. It replaces a server that has crashed.
 
         It raises if the server refuses, as it does with -dir.
         """
+        self._collect_warnings()
         try:
             self._server.request("POST", "reset", None, 0)
         except NoResponseError:
@@ -123,6 +139,7 @@ class PocketMQ:
             except PocketMQError:  # another program has taken a port
                 self._server = Server(self._flags, {})
             self._server.request("POST", "reset", None, 0)  # it refuses if it has kept data
+        self._collected = 0
         self._server.log.clear()
 
     def request(

@@ -1,6 +1,5 @@
 """The pytest fixtures. Installing the wheel registers them."""
 
-import contextlib
 import os
 import sys
 import warnings
@@ -9,9 +8,7 @@ from typing import Any
 
 import pytest
 
-from . import PocketMQ, PocketMQError
-
-_SHOWN = pytest.StashKey[int]()  # the number of warnings since the reset
+from . import PocketMQ
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -25,13 +22,10 @@ def _keep_sdk_local() -> None:
         misc._Misc__LOCAL_IP = "127.0.0.1"
 
 
-def _show_warnings(config: pytest.Config, server: PocketMQ, of: str) -> None:
+def _show_warnings(server: PocketMQ, of: str) -> None:
     """Adds the server's new warnings to pytest's summary."""
-    with contextlib.suppress(PocketMQError):  # the test may have ended the server
-        texts = server.warnings
-        shown, config.stash[_SHOWN] = config.stash.get(_SHOWN, 0), len(texts)
-        for text in texts[shown:]:
-            warnings.warn(f"pocketmq: in {of}: {text}", stacklevel=1)
+    for text in server._take_warnings():
+        warnings.warn(f"pocketmq: in {of}: {text}", stacklevel=1)
 
 
 @pytest.fixture(scope="session")
@@ -44,18 +38,17 @@ def pocketmq_server(pytestconfig: pytest.Config) -> Iterator[PocketMQ]:
         direct = os.environ.get("no_grpc_proxy", os.environ.get("no_proxy", ""))  # noqa: SIM112
         patch.setenv("no_grpc_proxy", f"{direct},127.0.0.1".lstrip(","))
         yield server
-        _show_warnings(pytestconfig, server, "the session")
+        _show_warnings(server, "the session")
 
 
 @pytest.fixture
 def pocketmq(pocketmq_server: PocketMQ, request: pytest.FixtureRequest) -> Iterator[PocketMQ]:
     """An empty RocketMQ-compatible server. Give clients pocketmq.grpc or pocketmq.namesrv."""
     _keep_sdk_local()
-    _show_warnings(request.config, pocketmq_server, "an earlier test or fixture")
     pocketmq_server.reset()
-    request.config.stash[_SHOWN] = 0
+    _show_warnings(pocketmq_server, "an earlier test or fixture")
     yield pocketmq_server
-    _show_warnings(request.config, pocketmq_server, request.node.nodeid)
+    _show_warnings(pocketmq_server, request.node.nodeid)
 
 
 @pytest.hookimpl(hookwrapper=True)

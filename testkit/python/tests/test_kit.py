@@ -156,6 +156,18 @@ def test_it(pocketmq):
     assert "MIXED message type is not supported" in run_pytest(tmp_path, source, "-o", "pocketmq_strict=true")
 
 
+def test_a_reset_inside_a_test_hides_no_warning(tmp_path: Path) -> None:
+    source = """
+def test_it(pocketmq):
+    pocketmq.request("POST", "topics/before/create", {"type": "MIXED"})
+    pocketmq.reset()
+    pocketmq.request("POST", "topics/after/create", {"type": "MIXED"})
+"""
+    output = run_pytest(tmp_path, source)
+    assert "1 passed, 2 warnings" in output
+    assert "test_it.py::test_it: topic before: " in output
+
+
 def test_the_sdk_stays_on_loopback_whatever_the_environment(tmp_path: Path) -> None:
     source = """
 from rocketmq import ClientConfiguration, Credentials, Message, Producer

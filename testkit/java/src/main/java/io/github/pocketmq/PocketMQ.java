@@ -21,8 +21,10 @@ public final class PocketMQ implements AutoCloseable {
 
     /** Held during a test, so that parallel tests do not reset each other's server. */
     final ReentrantLock inUse = new ReentrantLock();
-    /** The number of warnings printed since the reset. Guarded by inUse. */
-    int warningsShown;
+    /** The warnings that are not printed yet. It guards itself and collected. */
+    private final List<String> unshown = new ArrayList<>();
+    /** The number of the server's warnings since the reset that have entered unshown. */
+    private int collected;
     private final List<String> flags;
     private volatile Server server;
 
@@ -69,11 +71,34 @@ public final class PocketMQ implements AutoCloseable {
         return texts;
     }
 
+    private void collectWarnings() {
+        synchronized (unshown) {
+            try {
+                List<String> texts = warnings();
+                texts.stream().skip(collected).forEach(unshown::add);
+                collected = texts.size();
+            } catch (PocketMQException e) {
+                System.err.println("PocketMQ's warnings are unknown: the server does not respond");
+            }
+        }
+    }
+
+    /** Returns the warnings since the last call, also those that a reset has cleared. */
+    List<String> takeWarnings() {
+        synchronized (unshown) {
+            collectWarnings();
+            List<String> texts = new ArrayList<>(unshown);
+            unshown.clear();
+            return texts;
+        }
+    }
+
     /**
      * Removes all messages, topics, groups and faults, and replaces a server that has crashed. Remoting clients
      * that run in this JVM continue at once: their consumers get empty topics. It throws if the server refuses, as with -dir.
      */
     public void reset() {
+        collectWarnings();
         RemotingClients clients = new RemotingClients(namesrv());
         clients.dropQueues(); // so that a handler that is still running reports no result
         try {
@@ -85,6 +110,9 @@ public final class PocketMQ implements AutoCloseable {
             server.close();
             server = new Server(flags, server.addresses);
             server.request("reset", NONE, Duration.ZERO); // it refuses if it has kept data
+        }
+        synchronized (unshown) {
+            collected = 0;
         }
         server.clearLog();
         clients.failRequests();

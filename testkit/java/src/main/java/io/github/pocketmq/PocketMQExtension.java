@@ -1,6 +1,5 @@
 package io.github.pocketmq;
 
-import java.util.List;
 import org.junit.jupiter.api.extension.AfterEachCallback;
 import org.junit.jupiter.api.extension.BeforeEachCallback;
 import org.junit.jupiter.api.extension.ExtensionContext;
@@ -30,19 +29,12 @@ public class PocketMQExtension implements BeforeEachCallback, AfterEachCallback,
         PocketMQ server = server(context);
         server.inUse.lockInterruptibly();
         context.getStore(NAMESPACE).put(this, server);
-        printWarnings(server, "before " + context.getDisplayName()); // a Spring context's listeners have started
         server.reset();
-        server.warningsShown = 0;
+        printWarnings(server, "before " + context.getDisplayName()); // a Spring context's listeners have started
     }
 
     private static void printWarnings(PocketMQ server, String when) {
-        try {
-            List<String> texts = server.warnings();
-            texts.stream().skip(server.warningsShown).forEach(text -> System.err.println("PocketMQ's warning " + when + ": " + text));
-            server.warningsShown = texts.size();
-        } catch (PocketMQException e) {
-            System.err.println("PocketMQ's warnings are unknown: the server does not respond");
-        }
+        server.takeWarnings().forEach(text -> System.err.println("PocketMQ's warning " + when + ": " + text));
     }
 
     @Override
