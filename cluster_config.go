@@ -34,6 +34,9 @@ type ClusterConfig struct {
 	Subscriptions map[string][]string
 
 	// Strict sets BrokerConfig.Strict on every broker, and makes every gRPC endpoint as strict.
+	// Transactions are checked at strict mode's times also if Timings comes from DefaultTimings,
+	// Timings.With or mqtest.FastRetries: if all its intervals are set, a TransactionScan or
+	// TransactionImmunity of 60 s counts as unset. A broker group's own Timings always apply.
 	Strict bool
 
 	// Dir is the data directory. Brokers use <Dir>/<group>-<id>, name servers
@@ -93,7 +96,7 @@ func (cfg ClusterConfig) withDefaults() (ClusterConfig, error) {
 	cfg.TopicRetention = checkTopicRetention(&p, cfg.TopicRetention, cfg.Topics)
 	cfg.Subscriptions = checkDeclared(&p, cfg.Subscriptions)
 	cfg.Timings.validate(&p)
-	cfg.Timings = cfg.Timings.over(defaultTimingsOf(cfg.Strict))
+	cfg.Timings = cfg.Timings.withoutPresetChecks().over(defaultTimingsOf(cfg.Strict))
 	if cfg.Transport == nil {
 		cfg.Transport = InMemory()
 	}

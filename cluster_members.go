@@ -35,9 +35,15 @@ type member struct {
 // member of the group runs, and the call may be repeated.
 //
 // The group gets the cluster's configured topics with their attributes, and all settings of
-// consumer groups. Extend other topics to it with Admin.CreateTopic.
+// consumer groups. Extend other topics to it with Admin.CreateTopic. If g.Config.EnabledKeys is
+// nil, the group gets those of all ClusterConfig.Groups.
 func (c *Cluster) AddGroup(ctx context.Context, g BrokerGroup) error {
 	p := configErrors{what: "BrokerGroup"}
+	if g.Config.EnabledKeys == nil {
+		for _, other := range c.cfg.Groups {
+			g.Config.EnabledKeys = append(g.Config.EnabledKeys, other.Config.EnabledKeys...)
+		}
+	}
 	g = c.cfg.checkGroup(&p, g)
 	if c.hasGroup(g.Name) {
 		p.add("the cluster already has a broker group %q", g.Name)

@@ -1,6 +1,7 @@
 package pocketmq
 
 import (
+	"slices"
 	"time"
 )
 
@@ -166,6 +167,22 @@ const maxInterval = 100 * 365 * 24 * time.Hour
 
 // withDefaults returns t with zero fields filled in; it shares no slice with t.
 func (t Timings) withDefaults() Timings { return t.over(DefaultTimings()) }
+
+// withoutPresetChecks clears the transaction timings that a preset has filled in with the default
+// mode's values, so that the mode chooses them. A preset sets every interval.
+func (t Timings) withoutPresetChecks() Timings {
+	if slices.ContainsFunc(t.fields(), func(e timing) bool { return *e.d == 0 }) {
+		return t
+	}
+	preset := DefaultTimings()
+	if t.TransactionScan == preset.TransactionScan {
+		t.TransactionScan = 0
+	}
+	if t.TransactionImmunity == preset.TransactionImmunity {
+		t.TransactionImmunity = 0
+	}
+	return t
+}
 
 // over returns a deep copy of t with zero fields taken from base and all values capped
 // at maxInterval. Inherited values are adjusted to fit those that t sets.

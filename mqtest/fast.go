@@ -50,7 +50,8 @@ func Fast() pocketmq.Timings {
 
 // FastRetries is [Fast] with RocketMQ's DelayLevels and TransactionImmunity. Of the times
 // that messages wait, it shortens only those of retries, to 1/100. A delay level then lasts
-// as long as in production, like Message.Delay and the argument of [FastForward].
+// as long as in production, like Message.Delay and the argument of [FastForward]. In a
+// strict cluster a transaction's first check comes after 6 s, as at Apache RocketMQ 5.
 func FastRetries() pocketmq.Timings {
 	t, normal := Fast(), pocketmq.DefaultTimings()
 	t.RetryLevels, t.DelayLevels, t.TransactionImmunity = t.DelayLevels, normal.DelayLevels, normal.TransactionImmunity
