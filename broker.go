@@ -121,8 +121,9 @@ type BrokerConfig struct {
 	// RocketMQ does. See docs/compatibility.md.
 	Strict bool
 	// EnabledKeys lists the features that are off at a default RocketMQ, and on at yours [none]:
-	// any of enablePropertyFilter, recallMessageEnable, enableLmq and enableMixedMessageType. A
-	// Strict broker lacks the others. Any other broker has them, and warns when they are used.
+	// any of enablePropertyFilter, recallMessageEnable, enableMixedMessageType and, for light
+	// queues, both enableLmq and enableMultiDispatch. A Strict broker lacks the other features. Any
+	// other broker has them, and warns when they are used.
 	EnabledKeys []string
 
 	DisableAutoCreateTopic bool // refuse sends to unknown topics (autoCreateTopicEnable)

@@ -13,10 +13,13 @@ const (
 	KeyRecall         = "recallMessageEnable"
 	KeyMixedType      = "enableMixedMessageType"
 	KeyLightQueues    = "enableLmq"
+	KeyMultiDispatch  = "enableMultiDispatch" // light queues need it too
 )
 
 // Keys lists the keys that enable a Feature.
-func Keys() []string { return []string{KeyPropertyFilter, KeyRecall, KeyLightQueues, KeyMixedType} }
+func Keys() []string {
+	return []string{KeyPropertyFilter, KeyRecall, KeyLightQueues, KeyMultiDispatch, KeyMixedType}
+}
 
 // Feature is the state of a feature that a default RocketMQ lacks.
 type Feature uint8
@@ -34,6 +37,10 @@ type Policy struct {
 	TransactionScan, TransactionImmunity time.Duration
 
 	SQLFilters, Recall, LightQueues, MixedType Feature
+
+	// Administration.
+	FixedQueueType       bool // only the creation of a topic may name queue.type
+	KnownGroupAttributes bool // others are refused
 
 	// Sends.
 	MalformedSend                         protocol.Code // for an empty body, a malformed or too large batch, and a delay level that is no number
@@ -70,15 +77,18 @@ func PolicyOf(strict bool, enabled []string) Policy {
 			MalformedSend: protocol.SystemError, EmptyReplies: Disabled, RepliesWithoutHeartbeat: Disabled,
 			DropEmptyProperties: true, PlainBatches: true, IgnoreWritePerm: true, KeepReadQueues: true, RefuseLateDecision: true,
 			GroupFilter: true, OnlyCodes: true, ListConnections: true, ClientChoosesStart: true, NegativeCommitErases: true, AlwaysForceReset: true,
+			FixedQueueType: true, KnownGroupAttributes: true,
 			DropOverduePops: true, AcceptInvalidAck: true, EndlessRedelivery: true,
 		}, Disabled
 	}
-	feature := func(key string) Feature {
-		if slices.Contains(enabled, key) {
-			return Enabled
+	feature := func(keys ...string) Feature {
+		for _, key := range keys {
+			if !slices.Contains(enabled, key) {
+				return unset
+			}
 		}
-		return unset
+		return Enabled
 	}
-	p.SQLFilters, p.Recall, p.LightQueues, p.MixedType = feature(KeyPropertyFilter), feature(KeyRecall), feature(KeyLightQueues), feature(KeyMixedType)
+	p.SQLFilters, p.Recall, p.LightQueues, p.MixedType = feature(KeyPropertyFilter), feature(KeyRecall), feature(KeyLightQueues, KeyMultiDispatch), feature(KeyMixedType)
 	return p
 }

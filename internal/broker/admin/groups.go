@@ -1,14 +1,17 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -22,6 +25,9 @@ func (h *Handlers) handleGroups(mux node.Mux) {
 }
 
 func (h *Handlers) updateGroup(_ context.Context, _ *node.Session, q *protocol.UpdateGroupRequest) (*protocol.UpdateGroupResponse, error) {
+	if err := h.checkAttributes(q.Config); err != nil {
+		return nil, err
+	}
 	if err := h.Meta.PutGroup(q.Config); err != nil {
 		return nil, err
 	}
@@ -31,7 +37,7 @@ func (h *Handlers) updateGroup(_ context.Context, _ *node.Session, q *protocol.U
 // updateGroupList checks all settings before it changes any group.
 func (h *Handlers) updateGroupList(_ context.Context, _ *node.Session, q *protocol.UpdateGroupListRequest) (*protocol.UpdateGroupListResponse, error) {
 	for _, c := range q.Configs {
-		if err := groups.CheckConfig(c); err != nil {
+		if err := cmp.Or(groups.CheckConfig(c), h.checkAttributes(c)); err != nil {
 			return nil, err
 		}
 	}
@@ -41,6 +47,26 @@ func (h *Handlers) updateGroupList(_ context.Context, _ *node.Session, q *protoc
 		}
 	}
 	return &protocol.UpdateGroupListResponse{}, nil
+}
+
+// checkAttributes applies Policy.KnownGroupAttributes. Attributes that the group already has pass,
+// because tools send them back with any other change. Java: SubscriptionGroupAttributes.
+func (h *Handlers) checkAttributes(c protocol.GroupConfig) error {
+	if !h.Env.Policy.KnownGroupAttributes {
+		return nil
+	}
+	stored, _ := h.Meta.Groups.Get(c.Name)
+	for key := range c.Attributes {
+		switch name := strings.TrimLeft(key, "+-"); name {
+		case "priority.factor", "lite.bind.topic", "lite.sub.model", "lite.sub.reset.offset.exclusive", "lite.sub.reset.offset.unsubscribe",
+			"lite.sub.client.quota", "lite.sub.client.max.event.cnt", "lite.sub.wildcard":
+		default:
+			if _, has := stored.Attributes[key]; !has {
+				return protocol.Errorf(protocol.SystemError, "group[%s]: unsupported key: %s", truncate.Name(c.Name), truncate.Name(name))
+			}
+		}
+	}
+	return nil
 }
 
 // deleteGroup deletes a group's settings and optionally its offsets. Its next use

@@ -53,6 +53,14 @@ func HasPriorities(a protocol.Attributes) bool {
 	return strings.Contains(string(a), `"`+attrMessageType+`":"PRIORITY"`)
 }
 
+// NamesQueueType reports whether attribute changes set or remove the queue type.
+func NamesQueueType(changes protocol.Attributes) bool {
+	all := changes.Map()
+	_, set := all["+"+attrQueueType]
+	_, removed := all["-"+attrQueueType]
+	return set || removed
+}
+
 // MaxRetention keeps durations, and sums of them, far from an overflow.
 const MaxRetention = 100 * 365 * 24 * time.Hour
 
