@@ -127,6 +127,25 @@ func TestLocalIgnoresADisabledPropertyFilter(t *testing.T) {
 	assert.Empty(t, call(t, "", "serve", "-print-config", "-local", "-c", "on").err)
 }
 
+func TestAFileMayStateApachesDefaultOfEachFeature(t *testing.T) {
+	for _, key := range []string{"enablePropertyFilter", "recallMessageEnable", "enableLmq", "enableMultiDispatch", "enableMixedMessageType"} {
+		inDir(t, map[string]string{"off": "brokerName=a\n" + key + "=false"})
+		for flags, notice := range map[string]string{"-strict": "", "-strict -local": "", "-local": "off: -local ignores " + key + "\n"} {
+			got := call(t, "", append([]string{"serve", "-print-config", "-c", "off"}, strings.Fields(flags)...)...)
+			assert.Equal(t, command.ExitClean, got.code, "%s %s: %s", key, flags, got.err)
+			assert.Equal(t, notice, strings.TrimPrefix(got.err, "pocketmq serve: "), "%s %s", key, flags)
+		}
+	}
+}
+
+func TestOneKeyOfLightQueuesIsNoted(t *testing.T) {
+	inDir(t, map[string]string{"one": "enableLmq=true"})
+	got := call(t, "", "serve", "-print-config", "-strict", "-c", "one")
+	assert.Equal(t, command.ExitClean, got.code)
+	assert.Contains(t, got.err, "light queues need enableLmq=true and enableMultiDispatch=true")
+	assert.Empty(t, call(t, "", "serve", "-print-config", "-strict", "-c", "one", "-enable", "enableMultiDispatch").err)
+}
+
 func TestAnAddressOfAnotherMachineIsNoted(t *testing.T) {
 	inDir(t, map[string]string{"other": "brokerIP1=192.0.2.50", "own": "brokerIP1=127.0.0.2"})
 	notes := func(args ...string) string {

@@ -18,7 +18,6 @@ import (
 
 	"github.com/magiconair/properties"
 
-	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 )
@@ -219,11 +218,8 @@ func (s *Settings) load(ctx context.Context, f *Flags, sec section) error {
 		case f.local && name == "namesrvAddr":
 			s.keepNameServerPorts(sec)
 			dropped = append(dropped, "the hosts of namesrvAddr")
-		case f.localIgnores(name), unnumbered && (name == "brokerId" || name == "brokerRole"),
-			f.local && name == "enablePropertyFilter" && strings.EqualFold(a.value, "false"):
+		case f.localIgnores(name), unnumbered && (name == "brokerId" || name == "brokerRole"):
 			dropped = append(dropped, name)
-		case name == apache.KeyMixedType && strings.EqualFold(a.value, "false"): // earlier releases start with it
-			s.Notes = append(s.Notes, fmt.Sprintf("%s: %s=false has an effect only with -strict", sec.origin, name))
 		default:
 			if err := a.apply(targets); err != nil {
 				problems = append(problems, fmt.Errorf("%s: %w", sec.origin, err))

@@ -178,6 +178,27 @@ func (b *BrokerSpec) featureKey(name string) Key {
 	}, func() string { return "true" }}.printedIf(slices.Contains(b.Config.EnabledKeys, name))
 }
 
+// checkFeatures reports the feature keys that do not have the effect that they have at RocketMQ. It
+// runs when the mode is known: only strict mode can turn a feature off.
+func (s *Settings) checkFeatures(b *BrokerSpec) error {
+	note := func(text string) { s.Notes = append(s.Notes, b.Origin+": "+text) }
+	if on := b.Config.EnabledKeys; slices.Contains(on, apache.KeyLightQueues) != slices.Contains(on, apache.KeyMultiDispatch) && b.Config.Strict {
+		note(fmt.Sprintf("light queues need %s=true and %s=true, so they are off", apache.KeyLightQueues, apache.KeyMultiDispatch))
+	}
+	for _, name := range b.disabled {
+		switch {
+		case b.Config.Strict:
+		case s.Local:
+			note("-local ignores " + name)
+		case name == apache.KeyMixedType: // earlier releases start with it
+			note(name + "=false has an effect only with -strict")
+		default:
+			return fmt.Errorf("%s=false needs -strict: otherwise the feature is always on; remove the key", name)
+		}
+	}
+	return nil
+}
+
 func (b *BrokerSpec) replicationKeys() []Key {
 	c := &b.Config
 	waits, least := b.isMaster() && c.Replication == pocketmq.SyncReplication, 1
@@ -241,7 +262,7 @@ func unsupportedBrokerKeys() []Key {
 		fixedKey("msgTraceTopicName", message.TraceTopic, "create another trace topic with pocketmq.topics"),
 	}
 	for _, name := range []string{
-		"longPollingEnable", "messageIndexEnable", "timerWheelEnable", "useServerSideResetOffset", "enableCompaction", "enableMultiDispatch",
+		"longPollingEnable", "messageIndexEnable", "timerWheelEnable", "useServerSideResetOffset", "enableCompaction",
 	} {
 		keys = append(keys, fixedKey(name, "true", always))
 	}
@@ -413,8 +434,6 @@ func (b *BrokerSpec) resolve() error {
 		return errors.New("storePathCommitLog must be the directory commitlog in storePathRootDir: remove the key")
 	case c.SlaveReadBytes > 0 && !b.slaveRead:
 		return errors.New("pocketmq.slaveReadBytes needs slaveReadEnable=true")
-	case len(b.disabled) > 0 && !c.Strict:
-		return fmt.Errorf("%s=false needs -strict: otherwise the feature is always on; remove the key", b.disabled[0])
 	}
 	if !b.Host.IsValid() {
 		b.Host = hostFor(b.Advertise)

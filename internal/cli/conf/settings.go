@@ -40,7 +40,7 @@ type Settings struct {
 
 	Local            bool              // -local
 	localNameServers []*nameServerSpec // at the ports of namesrvAddr, for a process without others
-	Notes            []string          // what -local has changed
+	Notes            []string          // what -local has changed, and keys without effect
 }
 
 // Resolve combines the files and flags, and checks the result. It starts nothing.
@@ -125,7 +125,7 @@ func (f *Flags) override(ctx context.Context, s *Settings) error {
 	for _, b := range s.Brokers {
 		b.Advertise = cmp.Or(f.advertise, b.Advertise)
 		b.addTopics(f.topics)
-		if err := cmp.Or(apply(b.Keys(ctx), f.ofBrokers), b.resolve()); err != nil {
+		if err := cmp.Or(apply(b.Keys(ctx), f.ofBrokers), b.resolve(), s.checkFeatures(b)); err != nil {
 			return fmt.Errorf("%s: %w", b.Origin, err)
 		}
 		s.Advertise = cmp.Or(s.Advertise, b.Advertise)
