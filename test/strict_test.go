@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/remoting"
 )
@@ -33,6 +34,11 @@ func TestTheDefaultModeWarnsOnceOfEachMistake(t *testing.T) {
 			older.subscribeRaw("a", everything)
 			w.broker(t).subscribeRaw("a", everything)
 			older.ok(38, ext("consumerGroup", "g"), "")
+		},
+		"group g: a consumer's subscription lacks the hash": func(t *testing.T, w *wire) {
+			c := w.broker(t)
+			c.subscribeRaw("a", `"subString":"中","tagsSet":["中"],"codeSet":[224985],"subVersion":1`)
+			c.pullBySubscription()
 		},
 		"group g: a consumer uses an SQL filter": func(t *testing.T, w *wire) {
 			w.broker(t).ok(46, nil, `{"clientId":"a","group":"g","subscriptionData":{"topic":"T","subString":"a > 1","expressionType":"SQL92"}}`)
@@ -164,5 +170,160 @@ func TestAStrictBrokerChecksATransactionAsEarlyAsRocketMQ(t *testing.T) {
 		})
 		require.NoError(t, err)
 		assert.WithinRange(t, <-checked, began.Add(6*time.Second), began.Add(36*time.Second))
+	})
+}
+
+func TestAPresetOfTimingsKeepsTheTransactionTimingOfTheMode(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		strict   bool
+		timings  pocketmq.Timings
+		from, to time.Duration
+	}{
+		"FastRetries":    {true, mqtest.FastRetries(), 6 * time.Second, 7 * time.Second},
+		"With":           {true, mqtest.FastRetries().With(pocketmq.Timings{Rebalance: time.Second}), 6 * time.Second, 7 * time.Second},
+		"DefaultTimings": {true, pocketmq.DefaultTimings(), 6 * time.Second, 36 * time.Second},
+		"own value":      {true, pocketmq.Timings{TransactionImmunity: time.Minute}, time.Minute, 90 * time.Second},
+		"default mode":   {false, mqtest.FastRetries(), time.Minute, 61 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c, checked := run(t, pocketmq.ClusterConfig{Strict: tc.strict, Timings: tc.timings, Topics: map[string]int{"T": 1}}), make(chan time.Time, 1)
+				p := producer(t, c, pocketmq.ProducerConfig{Group: "p", CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+					checked <- time.Now()
+					return pocketmq.TransactionCommit, nil
+				}})
+				began := time.Now()
+				_, err := p.SendInTransaction(t.Context(), text("T", "x"), func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil })
+				require.NoError(t, err)
+				assert.WithinRange(t, <-checked, began.Add(tc.from), began.Add(tc.to))
+			})
+		})
+	}
+}
+
+// pullBySubscription pulls T for group g with the filter of the connection's heartbeat.
+func (c *rawClient) pullBySubscription() {
+	c.t.Helper()
+	c.call(11, ext("consumerGroup", "g", "topic", "T", "queueId", 0, "queueOffset", 0, "maxMsgNums", 1, "sysFlag", 0, "commitOffset", 0, "suspendTimeoutMillis", 0, "subVersion", 1), "")
+}
+
+func TestBothModesWarnOfASubscriptionWithoutTheRightHashes(t *testing.T) {
+	t.Parallel()
+	for subscription, warnings := range map[string]int{
+		`"subString":"中","tagsSet":["中"],"codeSet":[224985]`:          1,
+		`"subString":"a||b","tagsSet":["a","b"],"codeSet":[97]`:       1,
+		`"subString":"a","tagsSet":["a"]`:                             1,
+		`"subString":"a"`:                                             1,
+		`"subString":""`:                                              1,
+		`"subString":"中||a","tagsSet":["中","a"],"codeSet":[97,20013]`: 0,
+		`"subString":"a","codeSet":[97]`:                              0,
+		`"subString":"*","tagsSet":["*"]`:                             0,
+	} {
+		for _, strict := range []bool{false, true} {
+			t.Run(fmt.Sprint(subscription, " strict=", strict), func(t *testing.T) {
+				onWire(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Strict: strict}, func(t *testing.T, w *wire) {
+					c := w.broker(t)
+					c.subscribeRaw("a", subscription+`,"subVersion":1`)
+					c.pullBySubscription()
+					assert.Len(t, w.Warnings(), warnings)
+				})
+			})
+		}
+	}
+}
+
+func TestAPullWithAnEmptyExpressionTypeIsAMistake(t *testing.T) {
+	onWire(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}, func(t *testing.T, w *wire) {
+		for warnings, expression := range []string{"*", "a"} {
+			w.broker(t).call(11, ext("consumerGroup", "g", "topic", "T", "queueId", 0, "queueOffset", 0, "maxMsgNums", 1, "sysFlag", 4, "subscription", expression, "expressionType", ""), "")
+			if w.form == remoting.Binary { // an empty field is a missing one
+				warnings = 0
+			}
+			assert.Len(t, w.Warnings(), warnings)
+		}
+	})
+}
+
+func TestAStrictBrokerWarnsOfASendToAnUnreadQueue(t *testing.T) {
+	onWire(t, pocketmq.ClusterConfig{Strict: true}, func(t *testing.T, w *wire) {
+		require.NoError(t, w.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1, WriteQueues: 2}))
+		w.broker(t).ok(10, goSend("T", 1, ""), "x")
+		require.Len(t, w.Warnings(), 1)
+		assert.Contains(t, w.Warnings()[0], "topic T: a message was sent to a queue that consumers do not read")
+	})
+}
+
+func TestAnAddedBrokerGroupInheritsEnabledKeys(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Strict: true, Topics: map[string]int{"T": 1},
+			Groups: []pocketmq.BrokerGroup{{Name: "a", Config: pocketmq.BrokerConfig{EnabledKeys: []string{"enablePropertyFilter"}}}}})
+		var in inbox
+		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: map[string]pocketmq.Filter{"T": pocketmq.SQL("x IS NULL")}, Handler: in.handler("one")})
+		require.NoError(t, c.AddGroup(t.Context(), pocketmq.BrokerGroup{Name: "b"}))
+		p := producer(t, c, pocketmq.ProducerConfig{})
+		for i := range 4 {
+			_, err := p.Send(t.Context(), text("T", "%d", i))
+			require.NoError(t, err)
+		}
+		time.Sleep(2 * time.Minute)
+		assert.Len(t, in.arrivals(), 4)
+	})
+}
+
+func TestLightQueuesNeedBothOfApachesKeys(t *testing.T) {
+	for warnings, keys := range [][]string{{"enableLmq", "enableMultiDispatch"}, {"enableLmq"}} {
+		cfg := pocketmq.ClusterConfig{Strict: true, Topics: map[string]int{"T": 1}, Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{EnabledKeys: keys}}}}
+		t.Run(strings.Join(keys, ","), func(t *testing.T) {
+			onWire(t, cfg, func(t *testing.T, w *wire) {
+				w.broker(t).ok(10, goSend("T", 0, "INNER_MULTI_DISPATCH\x01%LMQ%a\x02"), "x")
+				assert.Len(t, w.Warnings(), warnings)
+			})
+		})
+	}
+}
+
+func TestConsumersThatSubscribeAfterTheirStartMakeNoMistake(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2, "U": 2}})
+		var in inbox
+		start := func() *pocketmq.Consumer {
+			return consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: in.handler("any")})
+		}
+		for range 2 {
+			require.NoError(t, start().Subscribe(t.Context(), "U", pocketmq.Filter{}))
+		}
+		time.Sleep(time.Minute)
+		assert.Empty(t, c.Warnings())
+
+		require.NoError(t, start().Close())
+		assert.Len(t, c.Warnings(), 1, "a consumer that differs until it leaves, however soon")
+	})
+}
+
+func TestGRPCConsumersOfAGroupMayReadDifferentTopics(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{})
+		join := func(id, topic, expression string) {
+			_, err := protocol.Call(t.Context(), protocol.FromBrokerConn(dial(t, c, "broker-a")), &protocol.HeartbeatRequest{ClientID: id, GRPCAddr: "127.0.0.1:1",
+				Consumers: []protocol.ConsumerData{{Group: "g", Subscriptions: []protocol.Subscription{protocol.SubscriptionOf(topic, expression, nil, nil, 1)}}}})
+			require.NoError(t, err)
+			time.Sleep(5 * time.Second)
+		}
+		join("a", "T", "*")
+		join("b", "U", "*")
+		assert.Empty(t, c.Warnings())
+		join("c", "U", "x")
+		assert.Len(t, c.Warnings(), 1, "two filters of one topic")
+	})
+}
+
+func TestDeletingARunningConsumerGroupRecreatesNoTopicByMistake(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		consumer(t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: all("T"), Handler: new(inbox).handler("one")})
+		require.NoError(t, c.Admin().DeleteGroup(t.Context(), "g"))
+		time.Sleep(2 * time.Minute)
+		assert.Empty(t, c.Warnings())
 	})
 }

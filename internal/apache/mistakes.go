@@ -25,8 +25,18 @@ func RecreatedTopic() Mistake {
 		"At Apache RocketMQ its consumers can skip the first new messages: stop them first, and start them from the first offset"}
 }
 
-func UnreadQueue() Mistake {
-	return Mistake{"unread-queue", "topic", "read queues raised, because a message was sent to a queue that consumers did not read",
+func TagHashes() Mistake {
+	return Mistake{"tag-hashes", "group", "a consumer's subscription lacks the hash of a tag, or its type",
+		"Apache RocketMQ skips the messages with that tag: name the type TAG, and subscribe to * or to tags. With the official Go client use only ASCII tags"}
+}
+
+// UnreadQueue is the same mistake whether or not the broker has raised the read queues.
+func UnreadQueue(raised bool) Mistake {
+	text := "a message was sent to a queue that consumers do not read"
+	if raised {
+		text = "read queues raised, because a message was sent to a queue that consumers did not read"
+	}
+	return Mistake{"unread-queue", "topic", text,
 		"At Apache RocketMQ no consumer gets that message: give the topic as many read queues as write queues"}
 }
 

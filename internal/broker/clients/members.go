@@ -2,10 +2,8 @@ package clients
 
 import (
 	"context"
-	"hash/maphash"
 	"log/slog"
 	"slices"
-	"sync"
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/apache"
@@ -87,7 +85,7 @@ func (h *Handlers) membersChanged(changes []groups.Change) {
 		if len(c.Resubscribed) > 0 {
 			h.Resubscribed(c.Group)
 		}
-		h.reportConflict(c.Group)
+		h.reportConflict(c.Group, len(c.Left) > 0)
 		if settings, ok := h.Meta.Groups.Get(c.Group); ok && !settings.NotifyConsumerIDsChangedEnable {
 			continue
 		}
@@ -99,40 +97,4 @@ func (h *Handlers) membersChanged(changes []groups.Change) {
 
 func (h *Handlers) warnDuplicate(group string, d *groups.Duplicate) {
 	h.env.Warnings.Warn(apache.DuplicateClientID(), group, slog.String("client", truncate.Name(d.ClientID)), slog.Any("addrs", d.Addrs()))
-}
-
-// reportConflict reports a subscription conflict when it begins, changes or ends.
-func (h *Handlers) reportConflict(group string) {
-	switch how, changed := h.conflicts.update(h.Members, group); {
-	case !changed:
-	case how == "":
-		h.env.Log.Info("the members of the group have the same subscriptions again", "group", group)
-	default:
-		h.env.Warnings.Warn(apache.DifferentSubscriptions(), group, slog.String("reason", how))
-		h.Events.SubscriptionsDiffer(group, how)
-	}
-}
-
-// subscriptionConflicts remembers the last conflict reported for each group.
-type subscriptionConflicts struct {
-	mu     sync.Mutex // guards the fields below
-	seed   maphash.Seed
-	hashes map[string]uint64 // of the description, by group
-}
-
-// update returns the group's conflict, "" for none, and whether it has changed.
-func (c *subscriptionConflicts) update(members *groups.Registry, group string) (how string, changed bool) {
-	c.mu.Lock() // held during Differ, so that the newest result is stored last
-	defer c.mu.Unlock()
-	_, how = members.Differ(group)
-	old, known := c.hashes[group]
-	if how == "" {
-		delete(c.hashes, group)
-		return how, known
-	}
-	if c.hashes == nil {
-		c.hashes, c.seed = make(map[string]uint64), maphash.MakeSeed()
-	}
-	c.hashes[group] = maphash.String(c.seed, how)
-	return how, !known || old != c.hashes[group]
 }

@@ -4,11 +4,15 @@ import (
 	"log/slog"
 
 	"github.com/pocketmq/pocketmq/internal/apache"
+	"github.com/pocketmq/pocketmq/message"
 )
 
 // TopicChanged follows the creation, change or deletion of a topic. It warns about one that
-// is created again under its subscribers.
+// is created again under its subscribers, except a retry topic, which the broker creates itself.
 func (h *Handlers) TopicChanged(topic string) {
+	if message.IsRetryTopic(topic) {
+		return
+	}
 	if _, exists := h.Meta.Topics.Get(topic); !exists {
 		if len(h.Members.Subscribers(topic)) > 0 {
 			h.deleted.Store(topic, struct{}{})

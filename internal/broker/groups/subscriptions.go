@@ -35,6 +35,27 @@ func (g *Registry) Differ(name string) (bool, string) {
 	return how != "", how
 }
 
+// DifferHarmlessly reports whether all members are gRPC clients, and no two filter one topic
+// differently. Such members share no queues of a topic that only some of them read.
+func (g *Registry) DifferHarmlessly(name string) bool {
+	snap, _ := g.Snapshot(name)
+	filters := make(map[string]string) // by topic
+	for _, m := range snap.Members {
+		if !m.GRPC {
+			return false
+		}
+		for i, sub := range m.Subscriptions {
+			for text := range describe(m.Subscriptions[i:i+1], "") {
+				if other, ok := filters[sub.Topic]; ok && other != text {
+					return false
+				}
+				filters[sub.Topic] = text
+			}
+		}
+	}
+	return true
+}
+
 // Agree reports whether all of a group's sessions are of one kind. That usual case needs
 // no snapshot.
 func (g *Registry) Agree(name string) bool {

@@ -156,13 +156,17 @@ func (m *Metadata) PutTopics(configs ...protocol.TopicConfig) error {
 // OpenWriteQueues makes all write queues of a topic readable, ahead of a send to one that is
 // not. A topic without read queues is closed on purpose.
 func (m *Metadata) OpenWriteQueues(topic protocol.TopicConfig) error {
-	if topic.ReadQueues == 0 || m.env.Policy.KeepReadQueues {
+	if topic.ReadQueues == 0 {
+		return nil
+	}
+	if m.env.Policy.KeepReadQueues {
+		m.env.Warnings.Warn(apache.UnreadQueue(false), topic.Name)
 		return nil
 	}
 	topic.ReadQueues = topic.WriteQueues
 	changed, err := m.Topics.Ensure(time.Now(), topic)
 	if changed {
-		m.env.Warnings.Warn(apache.UnreadQueue(), topic.Name, slog.Int("readQueues", topic.ReadQueues))
+		m.env.Warnings.Warn(apache.UnreadQueue(true), topic.Name, slog.Int("readQueues", topic.ReadQueues))
 		m.logTopic(topic.Name)
 		m.hooks.TopicCreated()
 		m.RegisterChanges()

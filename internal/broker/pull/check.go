@@ -47,11 +47,20 @@ func (h *Handlers) filterOf(session *node.Session, q *protocol.PullMessageReques
 		if q.Expression != "" {
 			err = cmp.Or(h.checkType(q.Group, q.ExpressionType), err)
 		}
+		if err == nil && q.EmptyType && sel.Tags != nil { // RocketMQ computes no hashes for it
+			h.env.Warnings.Warn(apache.TagHashes(), q.Group)
+			if h.env.Policy.OnlyCodes {
+				return h.Scanner.Filter(protocol.Subscription{Expression: q.Expression})
+			}
+		}
 		return sel, err
 	}
 	sub, err := h.subscription(session, q)
 	if err != nil {
 		return scan.Filter{}, err
+	}
+	if scan.LacksHashes(sub) {
+		h.env.Warnings.Warn(apache.TagHashes(), q.Group)
 	}
 	sel, err := h.Scanner.Filter(sub)
 	return sel, cmp.Or(err, h.checkType(q.Group, sub.ExpressionType))

@@ -97,6 +97,18 @@ func completeCodes(sub protocol.Subscription) []int32 {
 	return codes
 }
 
+// LacksHashes reports whether a broker that trusts only the hashes of a subscription would skip
+// messages that it asks for. It examines the first maxCheckedTags tags, because each pull calls it.
+func LacksHashes(sub protocol.Subscription) bool {
+	const maxCheckedTags = 64
+	if sub.Expression == "*" || !filter.IsTagType(sub.ExpressionType) {
+		return false
+	}
+	return len(sub.Codes) == 0 || slices.ContainsFunc(sub.Tags[:min(len(sub.Tags), maxCheckedTags)], func(tag string) bool {
+		return !slices.Contains(sub.Codes, message.TagHash(tag))
+	})
+}
+
 // Parse is Filter for the expression of a request. It also returns the exact tags, if any.
 func (s *Scanner) Parse(expression, kind string) (f Filter, tags filter.Tags, err error) {
 	sub := protocol.Subscription{Expression: expression, ExpressionType: kind}
