@@ -32,10 +32,6 @@ type PullMessageRequest struct {
 	// OmitOrigin lets the broker leave the properties CLUSTER, MSG_REGION and TRACE_ON out of
 	// the records: see PullMessageResponse.Cluster. RocketMQ's brokers ignore it.
 	OmitOrigin bool
-
-	// EmptyType marks an ExpressionType of "" that a JSON header sends rather than omits.
-	// RocketMQ's brokers, and those in strict mode, then match no tag.
-	EmptyType bool
 }
 
 func (*PullMessageRequest) response(*PullMessageResponse) {}

@@ -69,9 +69,7 @@ func encodePull(q *protocol.PullMessageRequest, f *Frame) {
 	f.putLong("suspendTimeoutMillis", (q.Suspend + time.Millisecond - 1).Milliseconds())
 	f.putIfAny("subscription", q.Expression)
 	f.putLong("subVersion", q.SubVersion)
-	if q.ExpressionType != "" || q.EmptyType {
-		f.put("expressionType", q.ExpressionType)
-	}
+	f.putIfAny("expressionType", q.ExpressionType)
 	f.putEpoch(q.Epoch)
 	f.putIfAny(fieldIncarnation, q.Incarnation)
 	if q.Resume {
@@ -85,7 +83,6 @@ func encodePull(q *protocol.PullMessageRequest, f *Frame) {
 func decodePull(f *Frame) (*protocol.PullMessageRequest, error) {
 	h := f.header()
 	flag := h.int("sysFlag")
-	kind, hasKind := h.get("expressionType")
 	q := &protocol.PullMessageRequest{
 		Group:          h.must("consumerGroup"),
 		Topic:          h.must("topic"),
@@ -96,8 +93,7 @@ func decodePull(f *Frame) (*protocol.PullMessageRequest, error) {
 		CommitOffset:   h.longOr("commitOffset", 0),
 		HasExpression:  flag&pullSubscription != 0,
 		Expression:     h.text("subscription"),
-		ExpressionType: kind,
-		EmptyType:      hasKind && kind == "" && f.Serialize == JSON, // Java reads an empty binary field as null
+		ExpressionType: h.text("expressionType"),
 		SubVersion:     h.longOr("subVersion", 0),
 		Epoch:          h.epoch(),
 		Incarnation:    h.text(fieldIncarnation),

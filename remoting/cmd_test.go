@@ -341,9 +341,6 @@ func zeroFields(v reflect.Value) (names []string) {
 		if v.Type() == reflect.TypeFor[protocol.TopicConfig]() && v.Type().Field(i).Name == "Incarnation" {
 			continue // only the table of all topics has it
 		}
-		if v.Type() == reflect.TypeFor[protocol.PullMessageRequest]() && v.Type().Field(i).Name == "EmptyType" {
-			continue // it excludes an ExpressionType
-		}
 		if f.IsZero() && f.Kind() != reflect.Func {
 			names = append(names, v.Type().Field(i).Name)
 			continue
@@ -360,18 +357,6 @@ func TestEveryCommandSurvivesTheWire(t *testing.T) {
 				continue
 			}
 			t.Run(e.name+" "+name, func(t *testing.T) { e.both(t, form) })
-		}
-	}
-}
-
-func TestOnlyJSONTellsAnEmptyExpressionTypeFromNone(t *testing.T) {
-	for _, form := range []Serialize{JSON, Binary} {
-		for _, empty := range []bool{false, true} {
-			f := pullMessage().request(&protocol.PullMessageRequest{Group: "G", Topic: "T", EmptyType: empty})
-			f.Serialize = form
-			back, err := pullMessage().decodeRequest(wire(t, f))
-			require.NoError(t, err)
-			assert.Equal(t, empty && form == JSON, back.EmptyType)
 		}
 	}
 }

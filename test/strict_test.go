@@ -233,18 +233,6 @@ func TestBothModesWarnOfASubscriptionWithoutTheRightHashes(t *testing.T) {
 	}
 }
 
-func TestAPullWithAnEmptyExpressionTypeIsAMistake(t *testing.T) {
-	onWire(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}, func(t *testing.T, w *wire) {
-		for warnings, expression := range []string{"*", "a"} {
-			w.broker(t).call(11, ext("consumerGroup", "g", "topic", "T", "queueId", 0, "queueOffset", 0, "maxMsgNums", 1, "sysFlag", 4, "subscription", expression, "expressionType", ""), "")
-			if w.form == remoting.Binary { // an empty field is a missing one
-				warnings = 0
-			}
-			assert.Len(t, w.Warnings(), warnings)
-		}
-	})
-}
-
 func TestAStrictBrokerWarnsOfASendToAnUnreadQueue(t *testing.T) {
 	onWire(t, pocketmq.ClusterConfig{Strict: true}, func(t *testing.T, w *wire) {
 		require.NoError(t, w.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1, WriteQueues: 2}))

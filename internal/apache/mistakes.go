@@ -26,8 +26,8 @@ func RecreatedTopic() Mistake {
 }
 
 func TagHashes() Mistake {
-	return Mistake{"tag-hashes", "group", "a consumer's subscription lacks the hash of a tag, or its type",
-		"Apache RocketMQ skips the messages with that tag: name the type TAG, and subscribe to * or to tags. With the official Go client use only ASCII tags"}
+	return Mistake{"tag-hashes", "group", "a consumer's subscription lacks the hash of a tag",
+		"Apache RocketMQ skips the messages with that tag: subscribe to * or to tags. With the official Go client use only ASCII tags"}
 }
 
 // UnreadQueue is the same mistake whether or not the broker has raised the read queues.

@@ -47,12 +47,6 @@ func (h *Handlers) filterOf(session *node.Session, q *protocol.PullMessageReques
 		if q.Expression != "" {
 			err = cmp.Or(h.checkType(q.Group, q.ExpressionType), err)
 		}
-		if err == nil && q.EmptyType && sel.Tags != nil { // RocketMQ computes no hashes for it
-			h.env.Warnings.Warn(apache.TagHashes(), q.Group)
-			if h.env.Policy.OnlyCodes {
-				return h.Scanner.Filter(protocol.Subscription{Expression: q.Expression})
-			}
-		}
 		return sel, err
 	}
 	sub, err := h.subscription(session, q)
