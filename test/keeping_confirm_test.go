@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 const notConfirmed = "a subscription is not confirmed"
@@ -270,5 +271,28 @@ func TestALateOffsetFromASlaveRepeatsNoReport(t *testing.T) {
 		require.NoError(t, r.c.Restart(ctx, "broker-a", 1))
 		time.Sleep(pastRetention)
 		assert.Equal(t, map[string]int64{"g U age": 10}, r.lost())
+	})
+}
+
+func TestASlaveWarnsOfEachOfVeryManySubscriptions(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const groups, topics = 11, 1000
+		var log lockedBuffer
+		r := newKeepingRig(t, func(cfg *pocketmq.ClusterConfig) {
+			cfg.Groups[0].Slaves, cfg.Logger = 1, slog.New(slog.NewTextHandler(&log, nil))
+		})
+		time.Sleep(5 * time.Second)
+		for g := range groups { // one connection has no room for all
+			conn, err := r.c.Transport().DialBroker(t.Context(), protocol.Dial{Addr: r.c.Broker("broker-a", 1).Addr()})
+			require.NoError(t, err)
+			member := protocol.ConsumerData{Group: fmt.Sprint("g", g), Model: protocol.Clustering}
+			for i := range topics {
+				member.Subscriptions = append(member.Subscriptions, protocol.Subscription{Topic: fmt.Sprint("X", i), Expression: "*", Version: 1})
+			}
+			_, err = conn.Heartbeat(t.Context(), &protocol.HeartbeatRequest{ClientID: "c", Consumers: []protocol.ConsumerData{member}})
+			require.NoError(t, errors.Join(err, conn.Close()))
+		}
+		time.Sleep(time.Minute)
+		assert.Equal(t, groups*topics, strings.Count(log.String(), notConfirmed))
 	})
 }

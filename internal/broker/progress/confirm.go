@@ -129,7 +129,7 @@ func (t *Tracker) confirm(ctx context.Context, keys ...subscriptionKey) error {
 }
 
 // confirmSoon makes a master confirm its new subscriptions in the background. Of those that a broker
-// saw as a slave, it forgets the ones that have arrived or ended, or all if they are too many.
+// saw as a slave, it forgets the ones that have arrived or ended, and if they are many the warned ones.
 func (t *Tracker) confirmSoon() {
 	var begun []subscriptionKey
 	entries, master := t.unconfirmed.all(), t.Replica.Role().Master
@@ -140,7 +140,7 @@ func (t *Tracker) confirmSoon() {
 		switch {
 		case master && groups.Keeps(r):
 			begun = append(begun, key)
-		case groups.Keeps(r) || ended || len(entries) > maxRecords:
+		case groups.Keeps(r) || ended || e.warned && len(entries) > maxRecords:
 			t.unconfirmed.remove(key)
 		case time.Since(e.since) >= recordPatience:
 			t.warnUnconfirmed(key, onlyMasters)
