@@ -245,6 +245,7 @@ var allowedImports = map[string]map[string]string{
 		"internal/metrics":            "histograms and rates of the snapshots",
 		"internal/broker/topics":      "the limits of queue counts",
 		"internal/controller":         "a Cluster runs one per group with failover",
+		"internal/chaos":              "Cluster.SetChaos",
 		"internal/inject":             "Cluster.Inject",
 		"internal/namesrv":            "the running NameServer",
 	},
@@ -423,6 +424,7 @@ var serverLayers = [][]string{
 		"internal/broker/queuelock", "internal/broker/longpoll", "internal/broker/delay", "internal/broker/fastforward", "internal/broker/scan", "internal/broker/stats",
 		"internal/namesrv",
 	},
+	{"internal/chaos"},
 	{"internal/inject", "internal/settings", "internal/broker/statemark", "internal/namesrv/routetable", "internal/namesrv/kvconfig"},
 	{"internal/backup"},
 	{"internal/apache", "internal/datadir", "internal/abspath", "internal/deadline", "internal/node", "internal/metrics", "internal/statefile", "internal/vfs", "internal/truncate", "internal/originprops", "internal/faulttarget", "internal/neterr", "internal/recall", "internal/access", "acl", "store", "ha", "protocol", "rebalance", "filter", "internal/sql92", "message"},
@@ -453,6 +455,7 @@ var allowedModules = map[string]map[string]string{
 	"github.com/magiconair/properties":             {"internal/cli": "RocketMQ's config files"},
 	"golang.org/x/sync": {"migrate": "a limited number of queues at once, until the first error",
 		".":                          "errgroup: members are started and queried concurrently",
+		"internal/chaos":             "semaphore: a restart excludes fast-forwards",
 		"internal/backup":            "errgroup: files are synced during the copy",
 		"internal/broker/clients":    "errgroup: members are queried concurrently",
 		"internal/broker/metadata":   "singleflight: a topic is created once",
@@ -467,6 +470,7 @@ var allowedModules = map[string]map[string]string{
 // goroutineOwners lists the files that start goroutines, by a go statement or a
 // Go method, with what stops them. Every goroutine has an owner that joins it.
 var goroutineOwners = map[string]string{
+	"internal/chaos/engine.go":                   "Engine.Stop",
 	"migrate/site.go":                            "queues and brokers in parallel: joined before each returns",
 	"internal/access/stream.go":                  "the handshakes of streams: joined by the listener's Close",
 	"internal/backup/writer.go":                  "syncs of files: joined before the function returns",
@@ -536,7 +540,8 @@ var goroutineOwners = map[string]string{
 // allowedCalls lists calls that library code otherwise does not make: file ->
 // call -> why.
 var allowedCalls = map[string]map[string]string{
-	"mqtest/run.go": {"os.Stderr": "the warnings of a passed test, whose log is not shown"},
+	"mqtest/chaos.go": {"os.Getenv": "one switch for a whole suite, and the way to repeat a seed", "os.Stderr": "a passed test that ran without chaos"},
+	"mqtest/run.go":   {"os.Stderr": "the warnings of a passed test, whose log is not shown"},
 	"cluster_faults.go": {
 		"context.Background": "Kill, PowerOff and KillNameServer take no ctx: they wait for nothing but the end of another change",
 	},

@@ -266,7 +266,7 @@ func (b *Broker) runConfig() broker.Config {
 		RetryLevels: len(t.RetryLevels), CompactionInterval: t.Compaction, TombstoneRetention: cfg.TombstoneRetention,
 		RegisterInterval: t.BrokerRegister, BrokerExpire: t.BrokerExpire, PersistInterval: t.OffsetPersist,
 		ClientScan: t.ClientScan, ClientExpire: t.ClientExpire, LockExpire: t.LockExpire,
-		Transport: access.Transport(cfg.Transport, cfg.Credentials, policy), Access: policy, Faults: w.faults, Watch: w.watch,
+		Transport: access.Transport(cfg.Transport, cfg.Credentials, policy), Access: policy, Faults: w.faults, Chaos: w.chaos, Watch: w.watch,
 		Events: serverEvents{cmp.Or(w.events, b.ownEvents), node.BrokerName(cfg.Name, cfg.ID)},
 		Store: store.Config{
 			Dir: cfg.Dir, Cluster: cfg.Cluster, Broker: cfg.Name, ID: cfg.ID,

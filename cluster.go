@@ -20,6 +20,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
+	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/internal/controller"
 	"github.com/pocketmq/pocketmq/internal/datadir"
 	"github.com/pocketmq/pocketmq/internal/inject"
@@ -61,6 +62,7 @@ type Cluster struct {
 type wiring struct {
 	events    *emitter
 	faults    *inject.Faults
+	chaos     *chaos.Engine
 	watch     *node.Watch
 	closing   <-chan struct{} // closed when the cluster begins to close
 	ephemeral bool            // the directory is temporary, so nothing is synced
@@ -95,7 +97,7 @@ func StartCluster(ctx context.Context, cfg ClusterConfig) (*Cluster, error) {
 	}
 	c := &Cluster{controllers: make(map[string]*controller.Controller), cfg: cfg, dir: cfg.Dir, log: loggerOf(cfg.Logger), turn: make(chan struct{}, 1)}
 	c.network, c.warnings.Copy = networkOf(cfg.Transport), apache.CopyOf(ctx)
-	c.life.Name, c.wire.inCluster = "cluster "+cfg.Name, true
+	c.life.Name, c.wire.inCluster, c.wire.chaos = "cluster "+cfg.Name, true, c.newChaos()
 	if l, ok := pprof.Label(ctx, clusterLabel); ok {
 		c.label = l
 	} else {
@@ -350,6 +352,7 @@ func (c *Cluster) closeClients() error {
 
 func (c *Cluster) closeAll() error {
 	c.cancel()
+	c.wire.chaos.Stop()
 	c.mu.Lock()
 	members, servers, controllers := slices.Clone(c.members), slices.Clone(c.servers), maps.Clone(c.controllers)
 	c.mu.Unlock()

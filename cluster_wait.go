@@ -74,7 +74,7 @@ func (c *Cluster) FastForwardAndReport(ctx context.Context, d time.Duration) (st
 	if d < 0 {
 		return nil, protocol.Tagged(fmt.Sprintf("fast-forward by %v: the duration must not be negative", d), ErrInvalidConfig)
 	}
-	err = c.whileOpen(ctx, func(ctx context.Context) error {
+	err = c.withSameBrokers(ctx, func(ctx context.Context) error {
 		reasons, err := clusterwait.FastForward(ctx, c.masters, c.announceConsumers, min(d, maxInterval))
 		for _, group := range slices.Sorted(maps.Keys(reasons)) {
 			c.log.Warn("a fast-forward stopped waiting for a consumer group", "group", group, "reason", reasons[group])
@@ -106,13 +106,14 @@ func scheduledMessage(m *MessageExt, due time.Time) ScheduledMessage {
 }
 
 // Scheduled yields the scheduled messages by due time, as of its start. Popped messages
-// that are invisible are not among them; see QueueLag.InFlight. An error ends the
-// sequence; it is one of FastForward's.
+// that are invisible are not among them; see QueueLag.InFlight. Nor are copies due to chaos.
+// An error ends the sequence; it is one of FastForward's.
 func (c *Cluster) Scheduled(ctx context.Context) iter.Seq2[ScheduledMessage, error] {
 	return func(yield func(ScheduledMessage, error) bool) {
 		codec := message.NewCodec()
 		defer codec.Close()
-		if err := c.whileOpen(ctx, func(ctx context.Context) error {
+		isCopy := c.wire.chaos.CopyFilter()
+		if err := c.withSameBrokers(ctx, func(ctx context.Context) error {
 			masters, err := c.masters()
 			if err != nil {
 				return err
@@ -125,7 +126,7 @@ func (c *Cluster) Scheduled(ctx context.Context) iter.Seq2[ScheduledMessage, err
 				if err != nil {
 					return err
 				}
-				if !yield(scheduledMessage(m, s.Due), nil) {
+				if !isCopy(m) && !yield(scheduledMessage(m, s.Due), nil) {
 					break
 				}
 			}
@@ -134,6 +135,11 @@ func (c *Cluster) Scheduled(ctx context.Context) iter.Seq2[ScheduledMessage, err
 			yield(ScheduledMessage{}, err)
 		}
 	}
+}
+
+// withSameBrokers is whileOpen, and keeps chaos from restarting a broker meanwhile.
+func (c *Cluster) withSameBrokers(ctx context.Context, f func(context.Context) error) error {
+	return c.whileOpen(ctx, func(ctx context.Context) error { return c.wire.chaos.WithoutRestarts(ctx, f) })
 }
 
 // announceConsumers makes the cluster's consumers known to brokers that have just restarted

@@ -50,6 +50,8 @@ const clusterLabel = "pocketmq-cluster"
 // bubble. If it is partly set, the other fields get RocketMQ's defaults. See Fast for how
 // to change a single timing.
 //
+// The environment variable POCKETMQ_CHAOS turns on [Chaos].
+//
 // Run may be called several times, from parallel tests and from benchmarks. In a bubble,
 // pass the bubble's own t. Run refuses a TCP transport there.
 func Run(t testing.TB, cfg pocketmq.ClusterConfig) *pocketmq.Cluster {
@@ -81,6 +83,7 @@ func Run(t testing.TB, cfg pocketmq.ClusterConfig) *pocketmq.Cluster {
 		t.Helper()
 		r.finish(t)
 	})
+	chaosFromEnvironment(t, r.cluster)
 	return r.cluster
 }
 
@@ -96,6 +99,10 @@ type run struct {
 func (r *run) finish(t testing.TB) {
 	t.Helper()
 	ctx := context.WithoutCancel(t.Context()) // t.Context is cancelled before cleanups run
+	setting := r.cluster.Chaos().Setting
+	if setting != "off" {
+		_ = r.cluster.SetChaos(ctx, "off") // it waits for a restart, and fails only after Close
+	}
 	for b := range r.cluster.Brokers() {
 		if err := r.checkStore(ctx, b); err != nil {
 			t.Errorf("mqtest: check the store of broker %s in directory %s: %v", b.Name(), b.Dir(), err)
@@ -110,6 +117,7 @@ func (r *run) finish(t testing.TB) {
 	r.checkGoroutines(t)
 	r.showLog(t)
 	r.showWarnings(t)
+	r.showChaos(t, setting)
 }
 
 func (r *run) showWarnings(t testing.TB) {

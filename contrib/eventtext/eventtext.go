@@ -38,6 +38,8 @@ func Sentence(event pocketmq.Event) string {
 			e.Node, e.Position, cmp.Or(sayIf(e.Err != nil, "is unusable: %v", e.Err), "was empty"))
 	case pocketmq.UnconfiguredBrokerFound:
 		return say("%s has data in %s but is not configured, so its messages are not served.", e.Node, e.Dir)
+	case pocketmq.ChaosInjected:
+		return "Chaos: " + e.Text
 	case pocketmq.MemberJoined:
 		return say("%s joined the group %s at %s.", e.Client, e.Group, e.Node)
 	case pocketmq.MemberLeft:

@@ -20,6 +20,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/broker/txn"
+	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/internal/inject"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/originprops"
@@ -61,6 +62,7 @@ type Config struct {
 	Transport protocol.Transport
 	Access    *access.Policy // nil = no access control
 	Faults    *inject.Faults // may be nil
+	Chaos     *chaos.Engine  // may be nil
 	Watch     *node.Watch    // may be nil
 	Events    Events
 	// Siblings returns the latest instance of every broker of a Cluster; nil outside one.
@@ -89,11 +91,12 @@ type Broker struct {
 	addr     netip.AddrPort
 	parts
 
-	serving     atomic.Bool // all parts exist; requests are refused until then
-	draining    atomic.Bool
-	lastSession atomic.Uint64
-	conns       atomic.Int64
-	puts, gets  rate
+	serving      atomic.Bool // all parts exist; requests are refused until then
+	draining     atomic.Bool
+	lastSession  atomic.Uint64
+	conns        atomic.Int64
+	unnamedConns atomic.Int64 // of conns, those of official clients
+	puts, gets   rate
 
 	missedDeletions sync.Map // names of topics that were deleted since this broker stopped
 }

@@ -25,8 +25,14 @@ type conn struct {
 
 // Connect implements protocol.Broker.
 func (b *Broker) Connect(peer protocol.Session) protocol.BrokerConn {
-	b.conns.Add(1)
+	b.countConn(peer.Node, 1)
 	return protocol.AsBrokerConn(&conn{broker: b, session: node.NewSession(b.lastSession.Add(1), peer, b.cfg.Access)})
+}
+
+func (b *Broker) countConn(caller string, change int64) {
+	if b.conns.Add(change); caller == "" {
+		b.unnamedConns.Add(change)
+	}
 }
 
 // Handle is the path of every request: pause, access rule, role, injected faults,
@@ -75,7 +81,7 @@ func (c *conn) admit(ctx context.Context, caller *access.Caller, route node.Rout
 		}
 		defer b.replica.EndWrite()
 	}
-	if fault := b.cfg.Faults.Match(b.name, c.session.Node, info); fault != nil {
+	if fault := b.cfg.Faults.Match(b.name, c.session.Node, info); fault != nil || b.chaos.On() {
 		resp, err = c.serveWithFault(ctx, route, role, q, fault)
 	} else {
 		resp, err = c.serve(ctx, route, role, q)
@@ -116,11 +122,18 @@ func (c *conn) releaseRecords(caller *access.Caller, q protocol.Request, info pr
 	return caller.AuthorizeRecords(info, records, func(group string) bool { return c.broker.members.IsMember(group, c.session.ID) })
 }
 
-// serveWithFault is separate so that its closure costs other requests no allocation.
+// serveWithFault applies a fault, which may be nil, and then chaos. It is separate so that its
+// closures cost other requests no allocation.
 func (c *conn) serveWithFault(ctx context.Context, route node.Route, role *replication.Role, q protocol.Request, fault *inject.Fault) (any, error) {
-	return fault.Apply(ctx, q, c.broker.env.Tasks, func(ctx context.Context, q protocol.Request) (any, error) {
-		return c.serve(ctx, route, role, q)
-	})
+	serve := func(ctx context.Context, q protocol.Request) (any, error) {
+		return c.broker.chaos.Serve(ctx, c.session, q, func(ctx context.Context, q protocol.Request) (any, error) {
+			return c.serve(ctx, route, role, q)
+		})
+	}
+	if fault == nil {
+		return serve(ctx, q)
+	}
+	return fault.Apply(ctx, q, c.broker.env.Tasks, serve)
 }
 
 // serve runs the handler if the lease is valid. RemarkRole tells the client that a
@@ -197,7 +210,7 @@ func (c *conn) Close() error {
 }
 
 func (c *conn) end() {
-	c.broker.conns.Add(-1)
+	c.broker.countConn(c.session.Node, -1)
 	c.session.End()
 	if c.broker.serving.Load() {
 		c.broker.stats.Senders.Closed(c.session)

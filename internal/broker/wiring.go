@@ -28,6 +28,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/broker/timer"
 	"github.com/pocketmq/pocketmq/internal/broker/txn"
+	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/internal/datadir"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/originprops"
@@ -44,6 +45,7 @@ type parts struct {
 	locks   *queuelock.Table
 	waiters *longpoll.Waiters
 	stats   *stats.Stats
+	chaos   chaos.Hooks
 
 	disk      vfs.FS // for all files that are not the store's; it outlasts a reopened store
 	storage   *storage.Storage
@@ -159,12 +161,13 @@ func (b *Broker) wireCore() error {
 // broker's address, which is part of every record.
 func (b *Broker) wireFeatures() {
 	cfg := &b.cfg
+	b.chaos = chaos.Hooks{Engine: cfg.Chaos, Broker: chaosTarget{b}}
 	b.origin = originprops.Of(b.env.Cluster)
 	b.stats.OriginBytes = len(b.origin)
 	log, scanner := b.wireLogState(), scan.New(b.env.Log, b.replica.Get, b.origin, cfg.Policy.OnlyCodes)
 	b.send = send.New(b.env, b.mux, send.Config{
 		Addr: b.addr, MaxMessageSize: settings.NewValue(cfg.MaxMessageSize), DelayLevels: len(cfg.Store.DelayLevels), FlushTimeout: cfg.Store.FlushTimeout,
-		Storage: b.storage, Meta: b.meta, Replica: b.replica, Locks: b.locks, Members: b.members,
+		Storage: b.storage, Meta: b.meta, Replica: b.replica, Locks: b.locks, Members: b.members, Chaos: b.chaos,
 		RetryLevels: cfg.RetryLevels, MaxDelay: settings.NewValue(cfg.MaxDelay), State: log, Stats: b.stats, TransactionIndex: &b.transactions.State.NextIndex,
 		PopFailures: b.popState.Failures, OnlyAssigned: func(group, topic string) bool { return b.pull.OnlyAssigned(group, topic) },
 	})
@@ -175,12 +178,12 @@ func (b *Broker) wireFeatures() {
 	}
 	b.pop = pop.New(b.mux, pop.Config{
 		Log: log, State: b.popState, Scanner: scanner, DeadLetter: b.send.DeadLetter, AwaitResume: b.gate.Hold,
-		Use: b.progress.Read, StartOffset: b.progress.StartOffset,
+		Use: b.progress.Read, StartOffset: b.progress.StartOffset, Chaos: b.chaos,
 	})
 	b.pull = pull.New(b.env, b.mux, pull.Config{
 		SlaveReadBytes: cfg.SlaveReadBytes, MaxMessages: cfg.MaxPullMessages,
 		Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Pullers: b.pullers, Waiters: b.waiters, Scanner: scanner,
-		Stats: b.stats, Unfinished: b.pop.Unfinished, Replayed: b.pop.Replayed, Use: b.progress.Read,
+		Stats: b.stats, Unfinished: b.pop.Unfinished, Replayed: b.pop.Replayed, Use: b.progress.Read, Chaos: b.chaos,
 	})
 	b.progress.Pulled, b.retention.Tracker = b.pull.Offset, b.progress
 	assign.Register(b.mux, assign.Handlers{Env: b.env, Meta: b.meta, Members: b.members, Registrar: b.registrar})
@@ -228,7 +231,7 @@ func (b *Broker) wireFeatures() {
 // wireLogState builds the features whose state is derived from the log.
 func (b *Broker) wireLogState() *logstate.Log {
 	cfg := &b.cfg
-	log := &logstate.Log{Env: b.env, Addr: b.addr, Storage: b.storage, Meta: b.meta, Replica: b.replica, Stats: b.stats}
+	log := &logstate.Log{Env: b.env, Addr: b.addr, Storage: b.storage, Meta: b.meta, Replica: b.replica, Stats: b.stats, Chaos: b.chaos}
 	b.log, b.shifts = log, &fastforward.State{Applied: b.shifted, LogStart: func() int64 { return b.storage.Store().Positions().Min }}
 	levels := delayLog{log, len(cfg.Store.DelayLevels), b.shifts}
 	b.delays = &delayService{

@@ -111,6 +111,9 @@ func WaitConsumed(ctx context.Context, current Masters, total TotalLag, group st
 }
 
 func consumed(ctx context.Context, masters []*broker.Broker, total TotalLag, group string) (bool, error) {
+	if delayedByChaos(masters, group) { // a reassignment may still repeat messages
+		return false, nil
+	}
 	before := groupProgress(ctx, masters, group)
 	for _, p := range before {
 		if p.done < p.end {
@@ -123,6 +126,10 @@ func consumed(ctx context.Context, masters []*broker.Broker, total TotalLag, gro
 	}
 	after := groupProgress(ctx, masters, group)                    // a message may have been delivered in between
 	return maps.Equal(before, after) && countDue(others) == 0, nil // last, because the calls above may block
+}
+
+func delayedByChaos(masters []*broker.Broker, group string) bool {
+	return len(masters) > 0 && masters[0].ChaosDelays(group)
 }
 
 // countDue returns how many of the sorted due times have been reached.

@@ -144,7 +144,7 @@ func (f *forward) observe(ctx context.Context) {
 			continue
 		}
 		now := groupProgress(ctx, f.masters, name)
-		if !maps.EqualFunc(now, g.queues, func(a, b progress) bool {
+		if delayedByChaos(f.masters, name) || !maps.EqualFunc(now, g.queues, func(a, b progress) bool {
 			return a.done == b.done && a.inFlight == b.inFlight && a.postponed == b.postponed
 		}) {
 			g.since, g.stalled = time.Now(), false

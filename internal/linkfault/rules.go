@@ -61,6 +61,17 @@ type Link struct {
 // Cut resets the connections between a and b and refuses dials.
 func (r *Rules) Cut(a, b string) { r.add(rule{kind: cut, a: a, b: b}) }
 
+// Break resets the connections between a and b once, and leaves the rules as they were.
+func (r *Rules) Break(a, b string) {
+	n := rule{kind: cut, a: canonical(a), b: canonical(b)}
+	r.net.Update(func(func(string) string) { r.publish(append(r.rules(), n)) })
+	r.net.Update(func(func(string) string) {
+		if i := slices.Index(r.rules(), n); i >= 0 {
+			r.publish(slices.Delete(r.rules(), i, i+1))
+		}
+	})
+}
+
 // CutOneWay silently loses all that from sends to to, as a caller or as a server.
 func (r *Rules) CutOneWay(from, to string) { r.add(rule{kind: cutOneWay, a: from, b: to}) }
 

@@ -82,6 +82,9 @@ func Start(ctx context.Context, cfg Config) (_ *Server, err error) {
 	return s, nil
 }
 
+// AwaitReady makes requests about routes wait for Ready again. It needs Config.AwaitReady.
+func (s *Server) AwaitReady() { s.warmup.over.Store(false) }
+
 // Ready declares that the running brokers have registered.
 func (s *Server) Ready() { s.warmup.end() }
 

@@ -15,6 +15,9 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
+// restartTime is how long a read is repeated while chaos may be restarting a broker.
+const restartTime = 2 * time.Second
+
 // Limit is the most that is read of a topic. The zero value is no limit.
 type Limit struct{ Messages, Bytes int }
 
@@ -31,7 +34,11 @@ func Messages(ctx context.Context, c *pocketmq.Cluster, topic string, limit Limi
 	}
 	defer r.consumer.Close()
 	AwaitRoutes(ctx, c)
-	if err = r.readNew(ctx); err == nil && len(r.msgs) == 0 {
+	err = r.readNew(ctx)
+	for end := time.Now().Add(restartTime); err != nil && c.Chaos().Setting != "off" && time.Now().Before(end) && node.Sleep(ctx, 10*time.Millisecond) == nil; {
+		err = r.readNew(ctx)
+	}
+	if err == nil && len(r.msgs) == 0 {
 		err = checkName(ctx, c, topic, later)
 	}
 	if err != nil {
@@ -53,7 +60,9 @@ func WaitMessages(ctx context.Context, c *pocketmq.Cluster, topic string, n int,
 			err = readErr
 		}
 		if len(r.msgs) >= n && err == nil {
-			return r.sorted(), nil
+			if msgs := r.sorted(); len(msgs) >= n {
+				return msgs, nil
+			}
 		} else if errors.Is(err, ErrTooLarge) {
 			return nil, fmt.Errorf("messages of topic %s: %w", topic, err)
 		}
@@ -63,7 +72,7 @@ func WaitMessages(ctx context.Context, c *pocketmq.Cluster, topic string, n int,
 				cause = fmt.Sprintf(": %v", context.Cause(ctx))
 			}
 			return nil, fmt.Errorf("topic %s has %d of %d messages after %v%s%s",
-				topic, len(r.msgs), n, time.Since(began).Round(time.Second), cause, r.explain(ctx, c, err))
+				topic, len(r.sorted()), n, time.Since(began).Round(time.Second), cause, r.explain(ctx, c, err))
 		}
 	}
 }
@@ -150,12 +159,12 @@ func AwaitRoutes(ctx context.Context, c *pocketmq.Cluster) {
 	}
 }
 
-// sorted merges the brokers' messages by store time.
+// sorted merges the brokers' messages by store time, and leaves out the copies due to chaos.
 func (r *reader) sorted() []*pocketmq.MessageExt {
 	slices.SortFunc(r.msgs, func(a, b *pocketmq.MessageExt) int {
 		return cmp.Or(a.StoreTime.Compare(b.StoreTime), cmp.Compare(a.Queue.BrokerName, b.Queue.BrokerName), cmp.Compare(a.CommitLogOffset, b.CommitLogOffset))
 	})
-	return r.msgs
+	return r.cluster.WithoutChaosCopies(r.msgs)
 }
 
 // explain describes where else the topic's messages may be.

@@ -29,13 +29,13 @@ func (g *Registry) ProducerPeers(clientID string) []protocol.Handler {
 	return peers
 }
 
-// ProducerGroupPeers scans all sessions for the peers of a producer group.
-func (g *Registry) ProducerGroupPeers(group string) []protocol.Handler {
+// ProducerGroupPeers scans all sessions, except the given ones, for the peers of a producer group.
+func (g *Registry) ProducerGroupPeers(group string, except ...uint64) []protocol.Handler {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	var peers []protocol.Handler
-	for _, s := range g.sessions {
-		if _, ok := s.producers[group]; ok && s.peer != nil {
+	for id, s := range g.sessions {
+		if _, ok := s.producers[group]; ok && s.peer != nil && !slices.Contains(except, id) {
 			peers = append(peers, s.peer)
 		}
 	}

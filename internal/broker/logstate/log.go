@@ -12,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
+	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -28,6 +29,7 @@ type Log struct {
 	Meta    *metadata.Metadata
 	Replica *replication.Replica
 	Stats   *stats.Stats
+	Chaos   chaos.Hooks
 }
 
 // Err returns a wire error if the state is incomplete.
@@ -65,7 +67,23 @@ func (l *Log) Read(position int64) (message.View, error) {
 // prefix may be written. It takes no context, because CatchUp would miss an abandoned
 // append that is written later. A record that enters no queue keeps its QueueOffset.
 func (l *Log) Append(records ...message.Record) error {
-	return l.AppendAs(replication.Internal, records...)
+	if !l.Chaos.On() {
+		return l.AppendAs(replication.Internal, records...)
+	}
+	for _, rec := range records {
+		list, twice, appended := []message.Record{rec}, false, func(error) {}
+		if flag := rec.SysFlag & message.FlagTransactionMask; flag == 0 || flag == message.FlagTransactionCommit { // it enters its queue
+			twice, appended = l.Chaos.Entering(&rec, false)
+		}
+		if twice {
+			list = append(list, rec) // closing an entry again has no effect
+		}
+		err := l.AppendAs(replication.Internal, list...)
+		if appended(err); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // AppendAs is Append with replication.Internal, Frees or Unpins.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
+	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -109,6 +110,9 @@ func (s *Service) orderOf(r *request) order {
 // without a new message or change.
 func (s *Service) inspect(r *request, id int, now int64, limit int) (p picked, visibleAt int64) {
 	p.Key, visibleAt = Key{r.Group, r.Topic, id}, never
+	if s.draining.Load() {
+		return p, visibleAt
+	}
 	committed, _ := s.Log.Meta.Offsets.Query(r.Group, r.Topic, id)
 	p.start = committed
 	s.State.view(p.Key, func(q *queue) {
@@ -132,6 +136,11 @@ func (s *Service) inspect(r *request, id int, now int64, limit int) (p picked, v
 	p.next, p.end = p.start, st.MaxOffset(r.Topic, id)
 	if r.notification && p.start < p.end && st.MinOffset(r.Topic, id) == p.end {
 		p.end = p.start // retention has deleted the backlog
+	}
+	if s.Chaos.On() && !p.blocked && p.start < p.end {
+		if p.end = s.Chaos.Limit(nil, r.Group, r.Topic, id, p.start, p.end); p.end == p.start {
+			visibleAt = min(visibleAt, time.Now().Add(chaos.Poll).UnixMilli())
+		}
 	}
 	return p, visibleAt
 }
@@ -261,6 +270,9 @@ func (s *Service) chooseNew(r *request, sel *selection, p *picked, now int64) er
 	}
 	if err != nil {
 		return s.Log.Storage.ReadError(err)
+	}
+	if s.Chaos.On() {
+		scan.Truncate(&got, p.end)
 	}
 	p.next = max(p.next, got.Next)
 	logStart := st.Positions().Min

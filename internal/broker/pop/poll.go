@@ -79,6 +79,8 @@ func (s *Service) pop(ctx context.Context, _ *node.Session, q *protocol.PopMessa
 		return &protocol.PopMessageResponse{}, node.Sleep(ctx, q.Poll)
 	}
 	err = s.poll(ctx, r, q.Poll, func() (found bool, err error) {
+		s.pops.Enter()
+		defer s.pops.Leave()
 		resp, err = s.take(ctx, r, invisible)
 		return err == nil && len(resp.Records) > 0, err
 	})

@@ -13,6 +13,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
+	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/message"
@@ -23,6 +24,7 @@ type Config struct {
 	Log     *logstate.Log
 	State   *State
 	Scanner *scan.Scanner
+	Chaos   chaos.Hooks
 	// DeadLetter returns the copy of a message for a group's %DLQ% topic, which it creates.
 	DeadLetter func(group string, v message.View) (message.Record, error)
 	// Use renews a subscription, and StartOffset returns where it begins in a queue.
@@ -41,6 +43,8 @@ type Service struct {
 	stripes    [32]stripe
 	rotation   atomic.Uint32 // selects the queue that a pop reads first
 	selections sync.Pool     // of *selection
+	pops       node.InFlight // those that are taking messages
+	draining   atomic.Bool
 }
 
 // New registers the handlers with mux.
@@ -80,6 +84,12 @@ func (s *Service) Freeze(context.Context) (thaw func(), err error) { return func
 
 // Stop implements replication.MasterService.
 func (s *Service) Stop() { s.State.observe(nil) }
+
+// Drain makes pops find no more messages, and waits for those that have found some.
+func (s *Service) Drain(ctx context.Context) {
+	s.draining.Store(true)
+	s.pops.Wait(ctx)
+}
 
 // Waiting returns the number of long polls.
 func (s *Service) Waiting() int { return int(s.waiters.count.Load()) }

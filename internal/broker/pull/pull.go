@@ -13,6 +13,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
+	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -31,6 +32,7 @@ type Config struct {
 	Waiters *longpoll.Waiters
 	Scanner *scan.Scanner
 	Stats   *stats.Stats
+	Chaos   chaos.Hooks
 
 	// Use renews a subscription. Only a pull shows what another client has assigned.
 	Use func(ctx context.Context, group, topic string)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
+	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -25,6 +26,9 @@ func (h *Handlers) read(ctx context.Context, session *node.Session, q *protocol.
 	h.Stats.ReadTime.Observe(time.Since(began))
 	if err != nil {
 		return nil, h.readError(err)
+	}
+	if h.Chaos.On() && (got.Status == store.GetFound || got.Status == store.GetNoMatch) {
+		h.holdBack(ctx, session, q, &got)
 	}
 	if got.Partial && !h.Replica.Role().Master { // the consumer would miss keys that the master has
 		got.Status, got.Records, got.Next = store.GetTooSmall, nil, q.Offset
@@ -69,6 +73,21 @@ func (h *Handlers) read(ctx context.Context, session *node.Session, q *protocol.
 		Code: code, NextBeginOffset: got.Next, MinOffset: got.Min, MaxOffset: got.Max,
 		Records: got.Records, Private: got.Private, Release: got.Release, Epoch: epoch, SuggestBrokerID: h.suggestBroker(q.Group, got.Records),
 	}, nil
+}
+
+// holdBack waits while chaos holds a queue, and ends a result where it does so next. A push
+// consumer is made to pull again instead, because a hold may wait for its commit.
+func (h *Handlers) holdBack(ctx context.Context, session *node.Session, q *protocol.PullMessageRequest, got *store.GetResult) {
+	for got.Next > q.Offset {
+		if end := h.Chaos.Limit(session, q.Group, q.Topic, q.QueueID, q.Offset, got.Next); end > q.Offset {
+			scan.Truncate(got, end)
+			return
+		}
+		if node.Sleep(ctx, chaos.Poll) != nil || q.Suspend > 0 && q.Offset > 0 && !q.HasExpression {
+			scan.Truncate(got, q.Offset)
+			got.Max = q.Offset
+		}
+	}
 }
 
 // get reads the records of a pull, without those that its group has finished with POP. A

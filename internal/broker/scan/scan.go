@@ -201,3 +201,13 @@ func (s *Scanner) scan(st *store.Store, topic string, queueID int, sql string, c
 		}
 	}
 }
+
+// Truncate removes the records from offset end on from a result.
+func Truncate(got *store.GetResult, end int64) {
+	got.Next = min(got.Next, end)
+	for n := len(got.Records); n > 0 && message.View(got.Records[n-1]).QueueOffset() >= end; n-- {
+		if got.Records = got.Records[:n-1]; n == 1 {
+			got.Status = store.GetNoMatch
+		}
+	}
+}

@@ -113,6 +113,18 @@ func (h *Handlers) encodeSingle(b *store.Batch, rec *message.Record, q *protocol
 	return opts, b.Add(rec)
 }
 
+// applyChaos adds the records of an encoded send to b once more if chaos duplicates them.
+func (h *Handlers) applyChaos(b *store.Batch, rec message.Record, q *protocol.SendMessageRequest) (appended func(error), err error) {
+	rec.Body = q.Body
+	twice, appended := h.Chaos.Entering(&rec, q.Batch)
+	if twice && q.Batch {
+		err = h.encodeBatch(b, &rec, q, &options{})
+	} else if twice {
+		err = b.Add(&rec)
+	}
+	return appended, err
+}
+
 // withTransactionID adds the property in which gRPC consumers find a transaction's ID.
 func withTransactionID(props, id string) string {
 	return string(message.AppendProperty(message.AppendWithout(nil, props, message.PropTransactionID), message.PropTransactionID, id))

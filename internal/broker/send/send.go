@@ -19,6 +19,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
+	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/recall"
 	"github.com/pocketmq/pocketmq/internal/settings"
@@ -42,6 +43,7 @@ type Config struct {
 	Members *groups.Registry
 	State   *logstate.Log
 	Stats   *stats.Stats
+	Chaos   chaos.Hooks
 
 	TransactionIndex *atomic.Int64 // of the next prepared transaction
 	// PopFailures returns the attempts that a group has used up on a message that its record does not show.
@@ -134,8 +136,14 @@ func (h *Handlers) send(ctx context.Context, session *node.Session, q *protocol.
 		h.requesters.add(session, opts.replyTo)
 	}
 	n, bytes := batch.Len(), batch.Bytes()
+	appended := func(error) {}
+	if h.Chaos.On() && !opts.transaction && !opts.delayed() { // logstate.Log delivers the others
+		if appended, err = h.applyChaos(batch, rec, q); err != nil {
+			return nil, illegalMessage(err)
+		}
+	}
 	at, err := h.Replica.Append(ctx, batch, opts.wait)
-	if err != nil {
+	if appended(err); err != nil {
 		return nil, err
 	}
 	h.Stats.Stored(at.StoreTime, topic.Name, opts.messageType(), n, bytes)

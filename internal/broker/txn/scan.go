@@ -186,12 +186,7 @@ func (p *pass) visit(ctx context.Context, e logstate.Entry, n int) (asked bool, 
 		p.leftAt[e.Hash] = cmp.Or(p.leftAt[e.Hash], e.Position)
 		return false, nil
 	}
-	t := p.describe(v)
-	added := originprops.Origin(message.AppendProperty([]byte(originprops.Of(p.Log.Env.Cluster)), message.PropTransactionCheckTimes, strconv.Itoa(n+1)))
-	err = group.send(ctx, &protocol.CheckTransactionStateRequest{
-		Topic: t.Topic, BrokerName: p.Log.Env.Name, TableIndex: t.TableIndex, Position: t.Position,
-		MsgID: t.TransactionID, TransactionID: t.TransactionID, OffsetMsgID: t.OffsetMsgID, Record: statemark.Release(v, added),
-	})
+	err = group.send(ctx, p.checkOf(v, n))
 	if errors.Is(err, protocol.ErrAccessDenied) { // for this topic, the group is offline
 		switch {
 		case e.Position <= p.discardUpTo:
@@ -207,6 +202,16 @@ func (p *pass) visit(ctx context.Context, e logstate.Entry, n int) (asked bool, 
 	p.sent.Add(1)
 	group.asked = append(group.asked, e.Position)
 	return true, nil
+}
+
+// checkOf returns the check of a transaction that has been checked n times.
+func (s *Service) checkOf(v message.View, n int) *protocol.CheckTransactionStateRequest {
+	t := s.describe(v)
+	added := originprops.Origin(message.AppendProperty([]byte(originprops.Of(s.Log.Env.Cluster)), message.PropTransactionCheckTimes, strconv.Itoa(n+1)))
+	return &protocol.CheckTransactionStateRequest{
+		Topic: t.Topic, BrokerName: s.Log.Env.Name, TableIndex: t.TableIndex, Position: t.Position,
+		MsgID: t.TransactionID, TransactionID: t.TransactionID, OffsetMsgID: t.OffsetMsgID, Record: statemark.Release(v, added),
+	}
 }
 
 // awaitWindow reports whether a group can take another check.

@@ -1,0 +1,82 @@
+package chaos
+
+import (
+	"context"
+	"errors"
+	"math"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/node"
+)
+
+// grace precedes an outage, so that one-way requests and responses in transit arrive. A lost POP
+// response would hide its messages for their invisible time.
+const grace = 20 * time.Millisecond
+
+// interrupt ends the connection of a send that is not stored yet, and reports whether it has.
+// A disconnect replaces a restart that cannot be done.
+func (r *run) interrupt(ctx context.Context, b Broker, s *node.Session, m *tracked, k kinds) bool {
+	restarted := make(chan bool, 1) // 1: the restart cancels this request, and waits for it
+	if k == restart && r.spawn(func(ctx context.Context) { restarted <- r.restart(ctx, b, m) }) {
+		select {
+		case ok := <-restarted:
+			if ok {
+				return true
+			}
+		case <-ctx.Done():
+			return true
+		}
+	}
+	// An official consumer registers again only with its next heartbeat, up to 30 s later.
+	if !r.spec.kinds.has(disconnect) || r.cfg.Disconnect == nil || s.Node == "" && b.Consumes(s) && !r.spec.named {
+		return false
+	}
+	r.awaitQuiet(ctx)
+	r.report(b, m, disconnect, "was being sent when its producer's connection to %s broke", b.Env().Name)
+	r.mu.Lock()
+	r.broken[s] = true
+	r.mu.Unlock()
+	if ctx.Err() == nil { // else another outage was first
+		r.cfg.Disconnect(s, b.Env().Node())
+	}
+	return true
+}
+
+func (r *run) restart(ctx context.Context, b Broker, m *tracked) (begun bool) {
+	name := b.Env().Name
+	var err error
+	switch {
+	case b.HasOfficialClients() && !r.spec.named:
+		return false
+	case !r.pins.TryAcquire(math.MaxInt64):
+		err = errors.New("a fast-forward or another restart is running")
+	default:
+		defer r.pins.Release(math.MaxInt64)
+		err = r.cfg.Restart(ctx, name, func() {
+			r.report(b, m, restart, "was being sent when %s restarted", name)
+			begun = true
+			r.setRestarting(b)
+			b.Quiesce(ctx)
+			r.awaitQuiet(ctx)
+		})
+		r.setRestarting(nil)
+	}
+	if err != nil && ctx.Err() == nil && (begun || r.spec.named) {
+		r.report(b, m, restart, "did not get its restart of %s: %v", name, err)
+	}
+	return begun
+}
+
+// awaitQuiet waits for the grace period, and for early checks: their sends could not be repeated.
+func (r *run) awaitQuiet(ctx context.Context) {
+	for node.Sleep(ctx, grace) == nil && !node.IsClosed(r.checks.Idle()) {
+		r.checks.Wait(ctx)
+	}
+}
+
+func (r *run) setRestarting(b Broker) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.restarting = b
+	r.restarts++
+}

@@ -1,0 +1,155 @@
+package chaos
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
+)
+
+const (
+	// Poll is how often a reader that is held back should call Limit again.
+	Poll = 10 * time.Millisecond
+	// slowFor is how long a slow queue holds back a consumer group, from its first read.
+	slowFor = 300 * time.Millisecond
+	// copyPatience is how long a duplicate waits for a consumer group to commit the original.
+	copyPatience = 500 * time.Millisecond
+)
+
+// mark is a fault at an offset of a queue. It acts once on each consumer group.
+type mark struct {
+	offset  int64
+	kind    kinds
+	message *tracked
+	groups  map[string]*visit
+}
+
+// visit is a consumer group's arrival at a mark.
+type visit struct {
+	since  time.Time
+	waited bool // it waits for no time or commit any more
+	passed bool
+}
+
+// Entering plans the faults of a record that is about to be appended to its queue. With batch,
+// rec.Body is a batch body. If twice is true, the caller appends the record or batch twice. It
+// calls done with the result of the append.
+func (e Hooks) Entering(rec *message.Record, batch bool) (twice bool, done func(error)) {
+	r, b, items := e.current(), e.Broker, itemsOf(rec.Topic, rec.Properties, rec.Body, batch)
+	queue := message.Queue{Topic: strings.Clone(rec.Topic), BrokerName: b.Env().Name, QueueID: int(rec.QueueID)}
+	offset := b.NextOffset(queue.Topic, queue.QueueID) // a concurrent append only makes a hold begin early
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if r == nil || r.topics[rec.Topic] == nil {
+		return false, func(error) {}
+	}
+	t := r.topics[rec.Topic]
+	var added []*mark
+	add := func(m *tracked, k kinds, index int) {
+		added = append(added, &mark{offset + int64(index), k, m, make(map[string]*visit)})
+	}
+	var original *tracked
+	for i, it := range items {
+		m := cmp.Or(t.messages[it.identity], t.messages[identify(rec.Topic, "", it.body)]) // the broker may have added the key
+		if m == nil {
+			continue
+		}
+		for _, k := range [...]kinds{slowQueue, rebalance} {
+			if m.faults.has(k) {
+				add(m, k, i)
+			}
+		}
+		// Message 1 may be delayed, rolled back or never repeated.
+		if original == nil && (m.faults.has(duplicate) || !t.duplicated && r.spec.kinds.has(duplicate)) {
+			original, t.duplicated = m, true
+			add(m, duplicate, len(items))
+			for _, it := range items {
+				e.copies[it.identity]++
+			}
+		}
+		m.faults &^= slowQueue | rebalance | duplicate
+	}
+	t.marks[queue] = append(t.marks[queue], added...)
+	slices.SortStableFunc(t.marks[queue], func(a, b *mark) int { return cmp.Compare(a.offset, b.offset) })
+	return original != nil, func(err error) {
+		if err != nil {
+			r.unmark(t, queue, added)
+		} else if original != nil {
+			r.report(b, original, duplicate, "is delivered twice to each consumer group, with the same message ID and another offset%s", withBatch(len(items)))
+		}
+	}
+}
+
+// unmark leaves the faults of a failed append to the next attempt.
+func (r *run) unmark(t *topic, queue message.Queue, marks []*mark) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	t.marks[queue] = slices.DeleteFunc(t.marks[queue], func(k *mark) bool { return slices.Contains(marks, k) })
+	for _, k := range marks {
+		k.message.faults |= k.kind
+		t.duplicated = t.duplicated && k.kind != duplicate
+	}
+}
+
+// Limit returns where a consumer group's read of the offsets from to end must stop. That is from
+// itself while the group is held back. s is nil for POP.
+func (e Hooks) Limit(s *node.Session, group, topic string, queue int, from, end int64) int64 {
+	r, b := e.current(), e.Broker
+	if r == nil || group == message.ToolsGroup {
+		return end
+	}
+	var ahead []*mark
+	e.mu.Lock()
+	if t := r.topics[topic]; t != nil {
+		for _, k := range t.marks[message.Queue{Topic: topic, BrokerName: b.Env().Name, QueueID: queue}] {
+			if v := k.groups[group]; from <= k.offset && k.offset < end && (v == nil || !v.passed) {
+				ahead = append(ahead, k)
+			}
+		}
+	}
+	e.mu.Unlock()
+	for _, k := range ahead {
+		if k.offset > from || r.holds(b, s, k, strings.Clone(group), b.Reader(group, topic, queue, s)) {
+			return k.offset
+		}
+	}
+	return end
+}
+
+// holds injects the fault of a mark that a reader has reached, and reports whether it must wait.
+func (r *run) holds(b Broker, s *node.Session, k *mark, group string, reader Reader) bool {
+	now := time.Now()
+	r.mu.Lock()
+	v, known := k.groups[group]
+	if !known {
+		v = &visit{since: now}
+		k.groups[group] = v
+	}
+	age := now.Sub(v.since)
+	held := !v.waited && (k.kind == slowQueue && age < slowFor || k.kind == duplicate && age < copyPatience && reader.Committed < k.offset)
+	released := !held && !v.waited
+	v.waited = !held
+	r.mu.Unlock()
+
+	switch {
+	case k.kind == slowQueue && !known:
+		r.report(b, k.message, slowQueue, "and the rest of its queue reached consumer group %s %v late, while other queues continued", group, slowFor)
+	case k.kind == rebalance && released && r.reassign(b, s, group, reader):
+		r.report(b, k.message, rebalance, "was in flight when its consumer in group %s lost its queues for a moment", group)
+	case k.kind == duplicate && released && len(b.Members(group)) > 1 && r.spec.kinds.has(rebalance) && r.reassign(b, s, group, reader):
+		r.report(b, k.message, rebalance, "had its queue reassigned to another member of consumer group %s before its second delivery", group)
+	}
+
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if a := r.reassigned[group]; k.kind == duplicate && a != nil && !a.returned && a.from == reader.Member {
+		held = true // the next owner gets the duplicate
+	}
+	if v.passed = v.passed || !held; held {
+		r.heldUntil[group] = now.Add(2 * Poll)
+	}
+	return held
+}
