@@ -373,6 +373,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol":            "its Transport redirects an advertised host",
 		"store":               "it inspects and salvages data directories",
 	},
+	"examples/chaos": {".": "the public API"},
 	"examples/delay": {
 		".": "an example uses what a user would",
 	},

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // grace precedes an outage, so that one-way requests and responses in transit arrive. A lost POP
@@ -65,6 +66,24 @@ func (r *run) restart(ctx context.Context, b Broker, m *tracked) (begun bool) {
 		r.report(b, m, restart, "did not get its restart of %s: %v", name, err)
 	}
 	return begun
+}
+
+// awaitRestart delays a send until a restart has ended, so that its retries meet no stopped broker.
+func (r *run) awaitRestart(ctx context.Context, b Broker, s *node.Session) error {
+	for {
+		r.mu.Lock()
+		restarting := r.restarting
+		r.mu.Unlock()
+		switch {
+		case restarting == nil:
+			return nil
+		case restarting == b && s.Node != "": // PocketMQ's producers then wait for the route, and use up no attempt
+			return protocol.Errorf(protocol.ServiceNotAvailable, "%s %s is restarting (injected by chaos)", protocol.RemarkRole, b.Env().Name)
+		}
+		if err := node.Sleep(ctx, Poll); err != nil {
+			return err
+		}
+	}
 }
 
 // awaitQuiet waits for the grace period, and for early checks: their sends could not be repeated.

@@ -21,10 +21,11 @@ const (
 
 // mark is a fault at an offset of a queue. It acts once on each consumer group.
 type mark struct {
-	offset  int64
-	kind    kinds
-	message *tracked
-	groups  map[string]*visit
+	offset   int64
+	kind     kinds
+	message  *tracked
+	repeated bool // the message has entered a queue before
+	groups   map[string]*visit
 }
 
 // visit is a consumer group's arrival at a mark.
@@ -49,7 +50,7 @@ func (e Hooks) Entering(rec *message.Record, batch bool) (twice bool, done func(
 	t := r.topics[rec.Topic]
 	var added []*mark
 	add := func(m *tracked, k kinds, index int) {
-		added = append(added, &mark{offset + int64(index), k, m, make(map[string]*visit)})
+		added = append(added, &mark{offset + int64(index), k, m, m.entered, make(map[string]*visit)})
 	}
 	var original *tracked
 	for i, it := range items {
@@ -70,7 +71,8 @@ func (e Hooks) Entering(rec *message.Record, batch bool) (twice bool, done func(
 				e.copies[it.identity]++
 			}
 		}
-		m.faults &^= slowQueue | rebalance | duplicate
+		m.entered = true
+		m.faults &^= rebalance | duplicate // a repeated send is slow in its queue too
 	}
 	t.marks[queue] = append(t.marks[queue], added...)
 	slices.SortStableFunc(t.marks[queue], func(a, b *mark) int { return cmp.Compare(a.offset, b.offset) })
@@ -89,7 +91,7 @@ func (r *run) unmark(t *topic, queue message.Queue, marks []*mark) {
 	defer r.mu.Unlock()
 	t.marks[queue] = slices.DeleteFunc(t.marks[queue], func(k *mark) bool { return slices.Contains(marks, k) })
 	for _, k := range marks {
-		k.message.faults |= k.kind
+		k.message.faults, k.message.entered = k.message.faults|k.kind, k.repeated
 		t.duplicated = t.duplicated && k.kind != duplicate
 	}
 }
@@ -128,6 +130,9 @@ func (r *run) holds(b Broker, s *node.Session, k *mark, group string, reader Rea
 		v = &visit{since: now}
 		k.groups[group] = v
 	}
+	if k.kind == slowQueue && r.reassigned[group] != nil { // the other queues are not advancing
+		v.since = now
+	}
 	age := now.Sub(v.since)
 	held := !v.waited && (k.kind == slowQueue && age < slowFor || k.kind == duplicate && age < copyPatience && reader.Committed < k.offset)
 	released := !held && !v.waited
@@ -135,8 +140,8 @@ func (r *run) holds(b Broker, s *node.Session, k *mark, group string, reader Rea
 	r.mu.Unlock()
 
 	switch {
-	case k.kind == slowQueue && !known:
-		r.report(b, k.message, slowQueue, "and the rest of its queue reached consumer group %s %v late, while other queues continued", group, slowFor)
+	case k.kind == slowQueue && !known && !k.repeated:
+		r.report(b, k.message, slowQueue, "and the rest of its queue reached consumer group %s late, while other queues continued", group)
 	case k.kind == rebalance && released && r.reassign(b, s, group, reader):
 		r.report(b, k.message, rebalance, "was in flight when its consumer in group %s lost its queues for a moment", group)
 	case k.kind == duplicate && released && len(b.Members(group)) > 1 && r.spec.kinds.has(rebalance) && r.reassign(b, s, group, reader):

@@ -71,6 +71,7 @@ type tracked struct {
 	// Engine.mu guards the rest.
 	faults   kinds         // not injected yet
 	served   bool          // an attempt may have stored it
+	entered  bool          // it is in a queue
 	failed   bool          // its last attempt has not succeeded
 	session  *node.Session // of that attempt
 	restarts int           // run.restarts at that attempt
@@ -79,11 +80,12 @@ type tracked struct {
 // send injects the faults of a send. Those of the queues follow in Entering.
 func (r *run) send(ctx context.Context, b Broker, s *node.Session, q *protocol.SendMessageRequest, serve inject.ServeFunc) (any, error) {
 	env := b.Env()
-	r.mu.Lock()
-	if r.restarting == b && !q.Oneway && s.Node != "" { // PocketMQ's producers wait for the route, and use up no attempt
-		r.mu.Unlock()
-		return nil, protocol.Errorf(protocol.ServiceNotAvailable, "%s %s is restarting (injected by chaos)", protocol.RemarkRole, env.Name)
+	if !q.Oneway {
+		if err := r.awaitRestart(ctx, b, s); err != nil {
+			return nil, err
+		}
 	}
+	r.mu.Lock()
 	var msgs []*tracked
 	if !message.HoldsCopies(q.Topic) && !message.IsSystemTopic(q.Topic, env.Cluster, env.Name) {
 		msgs = r.trackLocked(s, q)

@@ -1,0 +1,124 @@
+package shop
+
+import (
+	"strconv"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/mqtest"
+)
+
+// The ordinary tests know nothing of chaos. Each passes with its bug.
+var ordinary = map[bug]func(*testing.T, *assert.Assertions, *pocketmq.Cluster, *shop){
+	notIdempotent: orderIsChargedOnce, offsetAsKey: orderIsChargedOnce, orderAcrossQueues: statusIsTrackedInOrder,
+	hastyRollback: refundIsPublished, ignoredError: receiptsAreSent,
+}
+
+func orderIsChargedOnce(t *testing.T, check *assert.Assertions, c *pocketmq.Cluster, s *shop) {
+	require.NoError(t, s.place(t.Context(), "order-1"))
+	mqtest.WaitConsumed(t, c, "billing")
+	s.db.mu.Lock()
+	defer s.db.mu.Unlock()
+	check.Equal([]string{"order-1"}, s.db.charges)
+}
+
+func statusIsTrackedInOrder(t *testing.T, check *assert.Assertions, c *pocketmq.Cluster, s *shop) {
+	steps := []string{"paid", "packed", "shipped"}
+	for _, status := range steps {
+		require.NoError(t, s.report(t.Context(), "order-1", status))
+		time.Sleep(10 * time.Millisecond) // the work between two steps
+	}
+	mqtest.WaitConsumed(t, c, "tracking")
+	s.db.mu.Lock()
+	defer s.db.mu.Unlock()
+	check.Equal(steps, s.db.status["order-1"])
+}
+
+func refundIsPublished(t *testing.T, check *assert.Assertions, c *pocketmq.Cluster, s *shop) {
+	check.NoError(s.refund(t.Context(), "order-1"))
+	check.Len(mqtest.Messages(t, c, "refunds"), 1)
+}
+
+func receiptsAreSent(t *testing.T, check *assert.Assertions, c *pocketmq.Cluster, s *shop) {
+	orders := []string{"order-1", "order-2", "order-3"}
+	for _, order := range orders {
+		s.mail(t.Context(), order, 20)
+	}
+	s.mails.Wait()
+	var sent []string
+	for _, m := range mqtest.Messages(t, c, "receipts") {
+		sent = append(sent, string(m.Body))
+	}
+	check.Subset(sent, orders)
+}
+
+// run runs the ordinary test of a bug against two instances of a shop, in virtual time. Failed
+// checks go to failures, or to the test if that is nil.
+func run(t *testing.T, test, planted bug, chaos string, failures assert.TestingT) {
+	synctest.Test(t, func(t *testing.T) {
+		c := mqtest.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 4, "status": 4, "refunds": 4, "receipts": 4}})
+		if chaos != "" {
+			mqtest.Chaos(t, c, chaos)
+		}
+		db := newDatabase()
+		var s *shop
+		for range 2 {
+			var err error
+			s, err = start(t.Context(), c, db, planted, func(order string, err error) { t.Errorf("receipt of %s: %v", order, err) })
+			require.NoError(t, err)
+		}
+		time.Sleep(5 * time.Second) // the instances divide the queues
+		if failures == nil {
+			failures = t
+		}
+		ordinary[test](t, assert.New(failures), c, s)
+	})
+}
+
+func eachBug(t *testing.T, f func(*testing.T, bug)) {
+	for b := range ordinary {
+		t.Run(string(b), func(t *testing.T) {
+			t.Parallel()
+			f(t, b)
+		})
+	}
+}
+
+func TestShopWithBugs(t *testing.T) {
+	eachBug(t, func(t *testing.T, b bug) { run(t, b, b, "", nil) })
+}
+
+func TestCorrectedShop(t *testing.T) {
+	eachBug(t, func(t *testing.T, b bug) { run(t, b, "", "", nil) })
+}
+
+type outcome struct{ failed bool }
+
+func (o *outcome) Errorf(string, ...any) { o.failed = true }
+
+func TestChaosFindsEachBug(t *testing.T) {
+	eachBug(t, func(t *testing.T, b bug) {
+		found := 0
+		for seed := range 10 {
+			var o outcome
+			if run(t, b, b, strconv.Itoa(seed), &o); o.failed {
+				found++
+			}
+		}
+		t.Logf("found with %d of 10 seeds", found)
+		assert.GreaterOrEqual(t, found, 8)
+	})
+}
+
+func TestCorrectionsPass200Seeds(t *testing.T) {
+	eachBug(t, func(t *testing.T, b bug) {
+		for seed := range 200 {
+			run(t, b, "", strconv.Itoa(seed), nil)
+		}
+	})
+}
