@@ -43,9 +43,9 @@ func (c *Cluster) CheckFaults() error {
 	return c.findUnmatched(false)
 }
 
-// Warnings describes what clients have done that would fail at a default Apache RocketMQ, each
-// mistake once per consumer group or topic, up to 1,000. The log has them too. Reset clears
-// them. It also works after Close.
+// Warnings describes what clients have done that would fail at a default Apache RocketMQ, and the
+// mistakes of a test that Reset and Inject describe. It has each mistake once per consumer group or
+// topic, up to 1,000. The log has them too. Reset clears them. It also works after Close.
 func (c *Cluster) Warnings() []string { return c.warnings.Texts() }
 
 // reportUnmatched logs and keeps the result of CheckFaults. The next cluster on the same

@@ -22,7 +22,8 @@ import (
 //
 // Clients and services keep running, and reconnect as after a restart. A running consumer resumes
 // at the start of its queues; docs/testkits.md has the limits for official clients and light
-// queues. Messages that consumers have already fetched still reach their handlers.
+// queues. Messages that consumers have already fetched still reach their handlers. Warnings names
+// a running consumer once a newer one joins its consumer group.
 //
 // A cluster with ClusterConfig.Dir keeps its data and returns ErrNotSupported. After other errors
 // servers may be down: call Reset again.

@@ -107,3 +107,35 @@ func TestClusterResetKeepsADataDirectory(t *testing.T) {
 		assert.ErrorIs(t, c.Reset(t.Context()), pocketmq.ErrClosed)
 	})
 }
+
+func TestAConsumerFromBeforeAResetIsReportedWhenItSharesItsGroup(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := mqtest.Run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 2}, Groups: groups("a", "b")})
+		start := func(group, name string) *pocketmq.Consumer {
+			cfg := pocketmq.ConsumerConfig{Group: group, InstanceName: name, Subscriptions: all("T"), Handler: new(inbox).handler(name)}
+			if group == "broadcast" {
+				cfg.Model = pocketmq.Broadcasting
+			}
+			return consumer(t, c, cfg)
+		}
+		leftover, restarted := start("G", "leftover"), start("restarted", "one")
+		start("listeners", "one")
+		start("listeners", "two")
+		start("broadcast", "one")
+		for range 2 { // the consumers need not register in between
+			require.NoError(t, c.Reset(t.Context()))
+		}
+		time.Sleep(time.Minute)
+		require.NoError(t, restarted.Close())
+		start("restarted", "one")
+		start("restarted", "two")
+		start("broadcast", "two")
+		assert.Empty(t, c.Warnings())
+
+		newer := start("G", "newer")
+		require.Len(t, c.Warnings(), 1)
+		assert.Contains(t, c.Warnings()[0], "group G: a consumer from before the reset")
+		assert.Contains(t, c.Warnings()[0], leftover.ClientID())
+		assert.NotContains(t, c.Warnings()[0], newer.ClientID())
+	})
+}

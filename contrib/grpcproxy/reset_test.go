@@ -36,3 +36,13 @@ func TestAClusterResetDropsCachedSettings(t *testing.T) {
 		c.is(pb.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE, c.trySend(msg("T", "x", fifo)))
 	})
 }
+
+func TestAConsumerFromBeforeAResetIsReported(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
+		c.as("leftover").receive(waiting(time.Second))
+		require.NoError(c, c.Reset(c.Context()))
+		c.as("newer").receive(waiting(time.Second))
+		c.as("leftover").receive(waiting(time.Second))
+		assert.Regexp(c, `before the reset.*client=leftover`, c.Warnings())
+	})
+}

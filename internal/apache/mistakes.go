@@ -1,11 +1,11 @@
 package apache
 
-// Mistake is something that works here and fails at Apache RocketMQ.
+// Mistake is something that works here and fails at Apache RocketMQ, or that makes a test unreliable.
 type Mistake struct {
 	Name   string // stable, such as "sql-filter"
 	Of     string // what makes it: "group" or "topic"
 	Text   string // the message of the log
-	Advice string // its effect at Apache, and the fix
+	Advice string // its effect, and the fix
 }
 
 // The mistakes that a broker notices.
@@ -73,4 +73,11 @@ func EmptyReply() Mistake {
 func ReplyWithoutHeartbeat() Mistake {
 	return Mistake{"reply-without-heartbeat", "topic", "a requester got a reply before its producer had sent this broker a heartbeat",
 		"At Apache RocketMQ the request times out: repeat requests that fail soon after the producer's start"}
+}
+
+// The mistakes of a test.
+
+func LeftoverConsumer() Mistake {
+	return Mistake{"leftover-consumer", "group", "a consumer from before the reset still runs, and shares this group with a newer one",
+		"It takes some of the messages: stop it at the end of its test, or use another group"}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 )
 
@@ -40,10 +41,12 @@ func settingsSources(brokers []*Broker) (ordered []*Broker) {
 	return ordered
 }
 
-// Readers collects the queues in which consumers may hold an offset, for the empty brokers that
-// replace these. Such a consumer would skip the new messages. The brokers may have stopped.
+// Readers collects the consumers and the queues in which they may hold an offset, for the empty brokers
+// that replace these. Such a consumer would skip the new messages. The brokers may have stopped.
 func Readers(brokers []*Broker) (in metadata.Inherited) {
+	in.Leftovers = new(groups.Leftovers)
 	for _, b := range brokers {
+		in.Leftovers.Add(b.members, b.meta.Leftovers())
 		restart := func(group, topic string, queue int) { in.Restart(b.env.Name, group, topic, queue) }
 		b.meta.Offsets.Advanced(restart)
 		for _, group := range b.members.Names() { // they may not have committed yet

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"strings"
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/apache"
@@ -21,6 +22,7 @@ func (h *Handlers) handleMembers(mux node.Mux) {
 
 func (h *Handlers) unregisterClient(_ context.Context, session *node.Session, q *protocol.UnregisterClientRequest) (*protocol.UnregisterClientResponse, error) {
 	h.membersChanged(h.Members.Unregister(session.ID, q))
+	h.Meta.Leftovers().Remove(q.ConsumerGroup, q.ClientID)
 	return &protocol.UnregisterClientResponse{}, nil
 }
 
@@ -71,6 +73,7 @@ func (h *Handlers) membersChanged(changes []groups.Change) {
 		h.env.Watch.Changed(c.Group)
 		for _, id := range c.Joined {
 			h.Events.MemberJoined(c.Group, id)
+			h.warnLeftovers(c.Group)
 		}
 		if h.env.Tasks.Context().Err() != nil {
 			c.Reason = "broker stopped"
@@ -97,4 +100,10 @@ func (h *Handlers) membersChanged(changes []groups.Change) {
 
 func (h *Handlers) warnDuplicate(group string, d *groups.Duplicate) {
 	h.env.Warnings.Warn(apache.DuplicateClientID(), group, slog.String("client", truncate.Name(d.ClientID)), slog.Any("addrs", d.Addrs()))
+}
+
+func (h *Handlers) warnLeftovers(group string) {
+	if ids := h.Meta.Leftovers().Competing(h.Members, group); len(ids) > 0 {
+		h.env.Warnings.Warn(apache.LeftoverConsumer(), group, slog.String("client", truncate.Message(strings.Join(ids, ", "))))
+	}
 }

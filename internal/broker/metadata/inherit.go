@@ -6,12 +6,15 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // Inherited is what an added broker group takes over from the others, or an empty broker from the
 // one that it replaces. The zero value is empty.
 type Inherited struct {
+	Leftovers *groups.Leftovers // shared by all brokers
+
 	groups     map[string]protocol.GroupConfig
 	attributes map[string]protocol.Attributes // by topic
 	restarts   map[string]map[reader]bool     // by broker group
@@ -60,6 +63,9 @@ func hasDefaults(c protocol.GroupConfig) bool {
 	c.RequestModes = nil
 	return reflect.DeepEqual(c, protocol.DefaultGroupConfig(c.Name))
 }
+
+// Leftovers returns the consumers from before the cluster's reset.
+func (m *Metadata) Leftovers() *groups.Leftovers { return m.cfg.Inherited.Leftovers }
 
 // inherit applies Config.Inherited to the groups, and to the topics that exist here.
 func (m *Metadata) inherit() error {
