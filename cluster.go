@@ -339,6 +339,7 @@ func (c *Cluster) Close() error {
 		c.cancel()
 		c.turn <- struct{}{} // a change in progress was cancelled
 		defer func() { <-c.turn }()
+		c.warnOfUnknownNames()
 		defer c.reportUnmatched()
 		return c.closeAll()
 	}, func() error { return errors.Join(c.closeClients(), c.wire.events.close()) })

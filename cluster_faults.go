@@ -3,11 +3,14 @@ package pocketmq
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker"
+	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/controller"
 	"github.com/pocketmq/pocketmq/internal/faulttarget"
 	"github.com/pocketmq/pocketmq/internal/inject"
@@ -46,7 +49,35 @@ func (c *Cluster) CheckFaults() error {
 // Warnings describes what clients have done that would fail at a default Apache RocketMQ, and the
 // mistakes of a test that Reset and Inject describe. It has each mistake once per consumer group or
 // topic, up to 1,000. The log has them too. Reset clears them. It also works after Close.
-func (c *Cluster) Warnings() []string { return c.warnings.Texts() }
+func (c *Cluster) Warnings() []string {
+	c.warnOfUnknownNames()
+	return c.warnings.Texts()
+}
+
+// warnOfUnknownNames reports the topics and groups of faults that are likely misspelt. They are no
+// error of CheckFaults, because a test may count the requests for a topic that must never appear.
+func (c *Cluster) warnOfUnknownNames() {
+	unused := c.wire.faults.TakeUnused()
+	if len(unused) == 0 {
+		return
+	}
+	known := make(map[string][]string)
+	for _, b := range c.instances() {
+		topics, groups := b.Names()
+		known["topic"], known["group"] = append(known["topic"], topics...), append(known["group"], groups...)
+	}
+	warnings := apache.NewWarnings(c.warnings.Logger(c.log))
+	for _, name := range unused {
+		if slices.Contains(known[name.Of], name.Value) {
+			continue
+		}
+		var details []slog.Attr
+		if similar := client.SimilarNames(name.Value, known[name.Of]); len(similar) > 0 {
+			details = append(details, slog.String("similar", slices.Min(similar)))
+		}
+		warnings.Warn(apache.UnknownFaultName(name.Of), name.Value, details...)
+	}
+}
 
 // reportUnmatched logs and keeps the result of CheckFaults. The next cluster on the same
 // Transport does not report these names again.
@@ -363,7 +394,8 @@ func (c *Cluster) withController(group string, do func(*controller.Controller)) 
 }
 
 // Inject applies a Fault to the requests of all name servers and brokers.
-// CheckFaults reports a Node or From that matches no node.
+// CheckFaults reports a Node or From that matches no node. Warnings, Reset and Close warn of a
+// Topic or Group that does not exist by then and that no request has named.
 func (c *Cluster) Inject(f Fault) *FaultHandle {
 	if f.From != "" && c.network != nil {
 		c.network.rules.Track(f.From) // the network sees all callers

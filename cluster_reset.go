@@ -40,6 +40,7 @@ func (c *Cluster) Reset(ctx context.Context) error {
 			c.network.HealAll() // first: a rule would delay the closing of connections
 			c.network.rules.Unmatched(true)
 		}
+		c.warnOfUnknownNames()
 		readers := broker.Readers(c.instances())
 		if err := c.discardServers(); err != nil {
 			return err

@@ -22,6 +22,7 @@ func TestRunPrintsTheWarningsOfAPassedTest(t *testing.T) {
 			require.NoError(t, c.Reset(t.Context()))
 			mqtest.Publish(t, c, &pocketmq.Message{Topic: topic, Body: []byte("x"), LightQueues: []string{"%LMQ%a"}})
 		}
+		c.Inject(pocketmq.Fault{Topic: "misspelt"})
 		return
 	}
 	for _, verbose := range []string{"false", "true"} {
@@ -29,6 +30,7 @@ func TestRunPrintsTheWarningsOfAPassedTest(t *testing.T) {
 		cmd.Env = append(os.Environ(), "MQTEST_MISTAKE=1")
 		out, err := cmd.CombinedOutput()
 		require.NoError(t, err, "%s", out)
+		assert.Contains(t, string(out), "mqtest: warning: topic misspelt: a fault had no effect")
 		for _, topic := range []string{"T", "U", "V"} { // a Reset has followed all but the last
 			assert.Equal(t, 1, strings.Count(string(out), "mqtest: warning: topic "+topic+": a message names light queues"), "%s", out)
 		}

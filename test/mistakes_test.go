@@ -174,3 +174,35 @@ func warningsOfARun(t *testing.T, cfg pocketmq.ClusterConfig, stop func(*pocketm
 	require.NoError(t, stop(c, t.Context()))
 	return log.String()
 }
+
+func TestAFaultWithAnUnknownTopicOrGroupIsAWarning(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		for _, end := range []string{"Warnings", "Reset", "Close"} {
+			var log warningLines
+			c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"idle": 1}, Logger: log.logger()})
+			require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "billing"}))
+			c.Inject(pocketmq.Fault{}) // takes the hits of all others
+			c.Inject(pocketmq.Fault{Topic: "idle", Group: "billing"})
+			c.Inject(pocketmq.Fault{Topic: "orders", Group: "shop"})
+			c.Inject(pocketmq.Fault{Topic: "ordrs", Drop: true})
+			c.Inject(pocketmq.Fault{Group: "biling"}).Remove()
+			p := producer(t, c, pocketmq.ProducerConfig{Group: "shop"})
+			_, err := p.Send(t.Context(), text("orders", "x"))
+			require.NoError(t, err)
+			require.NoError(t, p.Close())
+
+			switch end {
+			case "Warnings":
+				assert.Len(t, c.Warnings(), 2)
+			case "Reset":
+				require.NoError(t, c.Reset(t.Context()))
+				assert.Empty(t, c.Warnings())
+			}
+			require.NoError(t, c.Close())
+			assert.NoError(t, c.CheckFaults(), "a test may expect no hits")
+			assert.Equal(t, 2, strings.Count(log.String(), "mistake=unknown-fault-"), end)
+			assert.Contains(t, log.String(), "topic=ordrs similar=orders", end)
+			assert.Contains(t, log.String(), "group=biling similar=billing", end)
+		}
+	})
+}

@@ -173,3 +173,11 @@ func TestAReadOnlyConsoleWaitsButChangesNothing(t *testing.T) {
 		}
 	})
 }
+
+func TestAFaultWithAMisspeltTopicIsAWarning(t *testing.T) {
+	inBubble(t, func(_ *pocketmq.Cluster, a api) {
+		a.do("POST", "/api/faults", `{"topic": "ordrs", "drop": true}`)
+		a.post("topics/orders/messages", `{"body": "x"}`)
+		assert.Regexp(a, `topic ordrs: a fault had no effect.*similar=orders`, a.do("GET", "/api/warnings", "").Body.String())
+	})
+}

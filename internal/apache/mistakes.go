@@ -81,3 +81,9 @@ func LeftoverConsumer() Mistake {
 	return Mistake{"leftover-consumer", "group", "a consumer from before the reset still runs, and shares this group with a newer one",
 		"It takes some of the messages: stop it at the end of its test, or use another group"}
 }
+
+// UnknownFaultName is about a fault's "topic" or "group".
+func UnknownFaultName(of string) Mistake {
+	return Mistake{"unknown-fault-" + of, of, "a fault had no effect, because its " + of + " does not exist and no request has named it",
+		"Check the spelling and the namespace"}
+}

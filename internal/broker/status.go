@@ -158,3 +158,19 @@ func (r *rate) perSecond(now time.Time, counter *metrics.Meter) float64 {
 	r.start, r.base = now, n
 	return r.value
 }
+
+// Names returns the broker's topics, and its consumer and producer groups. It may have stopped.
+func (b *Broker) Names() (topicNames, groupNames []string) {
+	configs, _ := b.meta.Topics.Snapshot()
+	for _, c := range configs {
+		topicNames = append(topicNames, c.Name)
+	}
+	consumers, _ := b.meta.Groups.Snapshot()
+	for _, c := range consumers {
+		groupNames = append(groupNames, c.Name)
+	}
+	for name := range b.members.AllProducers() {
+		groupNames = append(groupNames, name)
+	}
+	return topicNames, groupNames
+}

@@ -1,6 +1,7 @@
 package inject
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,8 +29,15 @@ type Fault struct {
 // Faults are the injected faults of one cluster.
 type Faults struct {
 	list  atomic.Pointer[[]*Handle] // copied on write, so that Match takes no lock
-	mu    sync.Mutex                // serialises changes of list, and guards nodes
+	mu    sync.Mutex                // serialises changes of list, and guards the fields below
 	nodes []string                  // see Nodes
+	names map[Name]*atomic.Bool     // whether a request has had the name; see TakeUnused
+}
+
+// Name is the Topic or Group of a fault.
+type Name struct {
+	Of    string // "topic" or "group"
+	Value string
 }
 
 // Any reports whether a fault is injected. s may be nil.
@@ -48,16 +56,17 @@ func (s *Faults) Add(f Fault) *Handle {
 		if f.Node != "" && !slices.Contains(s.nodes, f.Node) {
 			s.nodes = append(s.nodes, f.Node)
 		}
+		h.topicUsed, h.groupUsed = s.trackLocked(Name{"topic", f.Topic}), s.trackLocked(Name{"group", f.Group})
 		return append(list, h)
 	})
 	return h
 }
 
-// Reset removes all faults, and forgets their Nodes.
+// Reset removes all faults, and forgets their selectors.
 func (s *Faults) Reset() {
 	s.mu.Lock()
 	handles := s.handles()
-	s.nodes = nil
+	s.nodes, s.names = nil, nil
 	s.mu.Unlock()
 	for _, h := range handles {
 		h.Remove()
@@ -69,6 +78,28 @@ func (s *Faults) Nodes() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.nodes)
+}
+
+// TakeUnused returns the names that no request has had while their fault was injected. It returns
+// each once, and includes those of removed faults.
+func (s *Faults) TakeUnused() (unused []Name) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for name, used := range s.names {
+		if name.Value != "" && !used.Swap(true) {
+			unused = append(unused, name)
+		}
+	}
+	slices.SortFunc(unused, func(a, b Name) int { return cmp.Compare(a.Of+a.Value, b.Of+b.Value) })
+	return unused
+}
+
+func (s *Faults) trackLocked(name Name) *atomic.Bool {
+	if s.names == nil {
+		s.names = make(map[Name]*atomic.Bool)
+	}
+	s.names[name] = cmp.Or(s.names[name], new(atomic.Bool))
+	return s.names[name]
 }
 
 func (s *Faults) update(change func([]*Handle) []*Handle) {
@@ -87,18 +118,24 @@ func (s *Faults) handles() []*Handle {
 
 // Match returns the fault that acts on a request, or nil, and counts the hit.
 // A nil *Faults matches nothing.
-func (s *Faults) Match(server, caller string, q protocol.Info) *Fault {
+func (s *Faults) Match(server, caller string, q protocol.Info) (first *Fault) {
 	if s == nil {
 		return nil
 	}
 	for _, h := range s.handles() {
 		f := &h.fault
-		if selects(f.Code, q.Code) && selectsNode(f.Node, server) && selectsNode(f.From, caller) &&
+		if f.Topic == q.Topic {
+			h.topicUsed.Store(true)
+		}
+		if f.Group == q.Group {
+			h.groupUsed.Store(true)
+		}
+		if first == nil && selects(f.Code, q.Code) && selectsNode(f.Node, server) && selectsNode(f.From, caller) &&
 			selects(f.Topic, q.Topic) && selects(f.Group, q.Group) && h.claim() {
-			return f
+			first = f
 		}
 	}
-	return nil
+	return first
 }
 
 // selects reports whether a selector is unset or equals v.
@@ -154,6 +191,8 @@ func (f *Fault) apply(ctx context.Context, q protocol.Request, serve ServeFunc) 
 type Handle struct {
 	fault Fault
 	set   *Faults
+
+	topicUsed, groupUsed *atomic.Bool // in set.names
 
 	mu      sync.Mutex // guards the fields below
 	hits    int
