@@ -71,6 +71,7 @@ var allowedImports = map[string]map[string]string{
 		"message":                     "the log holds message's stored records and assigns their offsets",
 	},
 	"remoting": {
+		"internal/advice":      "texts without Go names",
 		"internal/bufpool":     "the memory of pull responses",
 		"acl":                  "requests are signed",
 		"internal/linkfault":   "link faults act on accepted connections and on dials",
@@ -84,6 +85,7 @@ var allowedImports = map[string]map[string]string{
 	},
 	"ha":                          {},
 	"internal/abspath":            {},
+	"internal/advice":             {},
 	"internal/truncate":           {},
 	"internal/datadir":            {"internal/statefile": "the broker groups of compacted topics"},
 	"internal/deadline":           {},
@@ -268,6 +270,7 @@ var allowedImports = map[string]map[string]string{
 		"rebalance":     "the lesson on strategies",
 	},
 	"contrib/console": {
+		"internal/advice":                 "texts without Go names",
 		"contrib/console/internal/lesson": "the demo's lessons",
 		"contrib/eventtext":               "the text of an event",
 		"contrib/msgtrace":                "the trace of a message",
@@ -280,6 +283,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol":                        "the code of the requests that it delays",
 	},
 	"contrib/grpcproxy": {
+		"internal/advice":                  "texts without Go names",
 		".":                                "it serves a Cluster",
 		"acl":                              "accounts and signatures",
 		"filter":                           "subscriptions are validated",
@@ -351,6 +355,7 @@ var allowedImports = map[string]map[string]string{
 	},
 	"cmd/pocketmq": {"internal/cli": "the command tree"},
 	"internal/cli": { // with its subpackages
+		"internal/advice":     "texts without Go names",
 		"internal/apache":     "the keys and defaults of strict mode",
 		"internal/vfs":        "removes the temporary directory",
 		"internal/linkfault":  "link faults with -advertise",

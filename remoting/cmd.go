@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/pocketmq/pocketmq/internal/advice"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -209,12 +210,20 @@ func (c *command[Q, R]) serve(ctx context.Context, srv protocol.Handler, at site
 		if kind = c.outcomeOf(e.Code); kind == failed && c.onFailure != nil {
 			c.onFailure(f)
 		}
+		if kind == failed && !req.fromPocketMQ() {
+			f.Remark = advice.WithoutGo(f.Remark)
+		}
 	}
 	if r != nil && kind != failed {
 		at.request = req
 		c.encodeResponse(at, q, r, f)
 	}
 	return f
+}
+
+// fromPocketMQ reports whether this package has sent the frame. The official Go client has an older version.
+func (f *Frame) fromPocketMQ() bool {
+	return f.Language == LanguageGo && (f.Version == Version || f.Version == version493)
 }
 
 // responseTo returns an empty successful response in the request's header format.

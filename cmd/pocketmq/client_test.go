@@ -255,7 +255,7 @@ func TestSendTakesArgumentsLinesAndFiles(t *testing.T) {
 
 		o.fails("send orders", command.ExitFailure, "nothing to send")
 		o.fails("send orders x --file "+file, command.ExitUsage, "exclude each other")
-		o.fails("send orders x --delay 1s --delay-level 1", command.ExitUsage, "Delay")
+		o.fails("send orders x --delay 1s --delay-level 1", command.ExitUsage, "--delay-level, --delay and --at")
 		o.fails("send orders x -p KEYS=1", command.ExitUsage, "KEYS")
 
 		ctx, cancel := context.WithTimeout(o.Context(), time.Second)

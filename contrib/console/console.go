@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/advice"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 )
 
@@ -290,7 +291,7 @@ func refuse(status int, format string, args ...any) error {
 }
 
 func fail(w http.ResponseWriter, err error) {
-	write(w, statusOf(err), map[string]string{"error": truncate.Message(err.Error())})
+	write(w, statusOf(err), map[string]string{"error": truncate.Message(advice.WithoutGo(err.Error()))})
 }
 
 func statusOf(err error) int {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/contrib/eventtext"
+	"github.com/pocketmq/pocketmq/internal/advice"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 )
 
@@ -77,7 +78,7 @@ func isDetail(e pocketmq.Event) bool {
 
 // Record keeps e. Use it as ClusterConfig.OnEvent, or call it from there.
 func (l *Events) Record(e pocketmq.Event) {
-	v, text := reflect.Indirect(reflect.ValueOf(e)), eventtext.Sentence(e)
+	v, text := reflect.Indirect(reflect.ValueOf(e)), advice.WithoutGo(eventtext.Sentence(e))
 	kept := event{
 		Time: e.Base().Time, Node: e.Base().Node, Type: v.Type().Name(), Text: text, Detail: isDetail(e),
 		Fields: make(map[string]string), subject: subjectOf(e, text),

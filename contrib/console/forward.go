@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
+
+	"github.com/pocketmq/pocketmq/internal/advice"
 )
 
 type forwardResponse struct {
@@ -25,6 +27,7 @@ func (c *Console) fastForward(ctx context.Context, _ *http.Request, q durationRe
 	stalled, err := c.cluster.FastForwardAndReport(ctx, d)
 	var warnings []string
 	for _, s := range stalled {
+		s.Reason = advice.WithoutGo(s.Reason)
 		resp.Stalled = append(resp.Stalled, stalledGroup(s))
 		warnings = append(warnings, fmt.Sprintf("stopped waiting for consumer group %s: %s", s.Group, s.Reason))
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/advice"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -230,9 +231,9 @@ func (c *Console) describe(b *pocketmq.Broker, m pocketmq.BrokerMetrics) broker 
 	switch {
 	case !m.Running:
 	case st.Role == pocketmq.RoleMaster:
-		d.Role, d.Problem, d.Scheduled = "master", st.Reason, m.PendingDelayed+int64(st.PendingTimers)
+		d.Role, d.Problem, d.Scheduled = "master", advice.WithoutGo(st.Reason), m.PendingDelayed+int64(st.PendingTimers)
 	case st.Master.Err != nil:
-		d.Role, d.Problem = "slave", st.Master.Err.Error()
+		d.Role, d.Problem = "slave", advice.WithoutGo(st.Master.Err.Error())
 	default:
 		d.Role = "slave"
 	}

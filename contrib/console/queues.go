@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/advice"
 )
 
 type queue struct {
@@ -42,7 +43,7 @@ func (c *Console) missing() (p partial) {
 // accept turns err into a warning if some results came with it.
 func (p *partial) accept(results int, err error) error {
 	if err != nil && results > 0 {
-		p.Warning, err = err.Error(), nil
+		p.Warning, err = advice.WithoutGo(err.Error()), nil
 	}
 	return err
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/advice"
 	"github.com/pocketmq/pocketmq/internal/testwait"
 	"github.com/pocketmq/pocketmq/message"
 )
@@ -67,7 +68,7 @@ func (c *Console) readAll(ctx context.Context, r *http.Request, topic string) (m
 		} else {
 			msgs, err = testwait.Messages(ctx, c.cluster, topic, limit, func(check func() error) {
 				if err := check(); err != nil {
-					list.Warning = err.Error()
+					list.Warning = advice.WithoutGo(err.Error())
 				}
 			})
 		}

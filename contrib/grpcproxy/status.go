@@ -9,6 +9,7 @@ import (
 	pb "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 
 	"github.com/pocketmq/pocketmq/contrib/grpcproxy/internal/proxy"
+	"github.com/pocketmq/pocketmq/internal/advice"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -36,7 +37,7 @@ func statusOf(err error) *pb.Status {
 	if err == nil {
 		return &pb.Status{Code: pb.Code_OK, Message: "OK"}
 	}
-	return &pb.Status{Code: codeOf(err), Message: strings.ToValidUTF8(truncate.To(err.Error(), maxStatusText), "?")}
+	return &pb.Status{Code: codeOf(err), Message: strings.ToValidUTF8(truncate.To(advice.WithoutGo(err.Error()), maxStatusText), "?")}
 }
 
 func codeOf(err error) pb.Code {

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/pocketmq/pocketmq/internal/advice"
 	"github.com/pocketmq/pocketmq/internal/cli/command"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
 	"github.com/pocketmq/pocketmq/internal/cli/offline"
@@ -103,7 +104,7 @@ func Run(ctx context.Context, env *command.Env, args []string) int {
 		code, hint = command.ExitUsage, fmt.Sprintf(" (see %s -h)", cmd.CommandPath())
 	}
 	if err != nil { // the text may come from a server
-		fmt.Fprintf(env.Err, "%s: %s%s\n", cmd.CommandPath(), format.Plain(truncate.Message(err.Error())), hint)
+		fmt.Fprintf(env.Err, "%s: %s%s\n", cmd.CommandPath(), format.Plain(truncate.Message(advice.WithoutGo(err.Error()))), hint)
 	}
 	return code
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/internal/advice"
 	"github.com/pocketmq/pocketmq/internal/cli/command"
 	"github.com/pocketmq/pocketmq/internal/cli/conf"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
@@ -229,13 +230,8 @@ func (s *Session) warnOfStoppedBrokers(ctx context.Context) {
 
 // Explain adds the flag that remedies err, and marks mistakes in the arguments.
 func (s *Session) Explain(err error) error {
-	if err != nil { // the library names its own remedies
-		err = protocol.Tagged(strings.NewReplacer(
-			"create it with Admin.CreateTopic or ClusterConfig.Topics", "see pocketmq topic list",
-			"Create it with Admin.CreateTopic or ClusterConfig.Topics", "See pocketmq topic list",
-			"ProducerConfig.SendTimeout", "--timeout", "AdminConfig.Timeout", "--timeout",
-			"AdminConfig.Cluster", "--"+s.flagName("cluster"), "BackupOptions.SkipAbsent", "--skip-absent",
-		).Replace(err.Error()), err)
+	if err != nil {
+		err = protocol.Tagged(s.textOf(err), err)
 	}
 	switch {
 	case err == nil:
@@ -251,6 +247,11 @@ func (s *Session) Explain(err error) error {
 		return fmt.Errorf("%w; %s", err, s.sided("check -n or NAMESRV_ADDR, and --tls if the server enforces it"))
 	}
 	return err
+}
+
+// textOf returns the text of err, with flags and commands in place of Go names.
+func (s *Session) textOf(err error) string {
+	return advice.WithFlags(err.Error(), "--"+s.flagName("cluster"))
 }
 
 // Show prints v with --json, and otherwise the tables.

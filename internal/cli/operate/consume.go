@@ -157,7 +157,7 @@ func (c *consumeFlags) read(ctx context.Context, s *Session, topic string) error
 		case time.Since(last) >= c.wait:
 			return failure
 		case failure != nil && !reported:
-			fmt.Fprintf(s.Env.Err, "retrying: %s\n", format.Plain(failure.Error()))
+			fmt.Fprintf(s.Env.Err, "retrying: %s\n", format.Plain(s.textOf(failure)))
 		}
 		reported = failure != nil
 		if err := node.Sleep(ctx, followInterval); err != nil {

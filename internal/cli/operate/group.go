@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/advice"
 	"github.com/pocketmq/pocketmq/internal/cli/command"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
 	"github.com/pocketmq/pocketmq/message"
@@ -224,7 +225,7 @@ func showAllLags(ctx context.Context, s *Session) error {
 		lag := "unknown"
 		switch {
 		case err != nil:
-			if v.Unknown = err.Error(); !errors.Is(err, pocketmq.ErrNotFound) {
+			if v.Unknown = s.textOf(err); !errors.Is(err, pocketmq.ErrNotFound) {
 				failure = cmp.Or(failure, err)
 			}
 		case len(queues) == 0:
@@ -245,11 +246,11 @@ func showLag(ctx context.Context, s *Session, args []string) error {
 	case isUnknownGroup(err):
 		return err
 	case errors.Is(err, pocketmq.ErrNotFound): // a broadcasting group has stopped; nothing has failed
-		unknown, err = err.Error(), nil
+		unknown, err = s.textOf(err), nil
 	case err != nil && len(queues) == 0:
 		return fmt.Errorf("the lag is unknown: %w", err)
 	case err != nil:
-		unknown = err.Error()
+		unknown = s.textOf(err)
 	}
 	view, tables := lagOf(queues, unknown)
 	return errors.Join(err, s.Show(view, tables...))
@@ -294,7 +295,7 @@ func describeGroup(ctx context.Context, s *Session, args []string) error {
 		settings = settingsViewOf(configs[i])
 	}
 	members, memberTable := membersOf(g)
-	lag, lagTables := lagOf(g.Queues, g.LagUnknown)
+	lag, lagTables := lagOf(g.Queues, advice.WithoutGo(g.LagUnknown))
 	view := struct {
 		Group    string       `json:"group"`
 		Model    string       `json:"model"`

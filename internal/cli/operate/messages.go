@@ -146,7 +146,7 @@ func (s *Session) warnIfSkipped(err error) error {
 	if !errors.Is(err, pocketmq.ErrUnreadable) {
 		return err
 	}
-	fmt.Fprintln(s.Env.Err, "warning:", format.Plain(err.Error()))
+	fmt.Fprintln(s.Env.Err, "warning:", format.Plain(s.textOf(err)))
 	return nil
 }
 

@@ -99,7 +99,7 @@ func (r *reader) fetch(ctx context.Context, c *cursor) error {
 		cancel()
 		switch {
 		case errors.Is(err, pocketmq.ErrUnreadable):
-			fmt.Fprintf(r.s.Env.Err, "skipping %s: %s\n", format.Escaped(place(c.queue, c.next)), format.Plain(err.Error()))
+			fmt.Fprintf(r.s.Env.Err, "skipping %s: %s\n", format.Escaped(place(c.queue, c.next)), format.Plain(r.s.textOf(err)))
 			c.next++
 		case err != nil:
 			c.end = c.next

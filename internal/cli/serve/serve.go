@@ -21,6 +21,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/contrib/console"
+	"github.com/pocketmq/pocketmq/internal/advice"
 	"github.com/pocketmq/pocketmq/internal/cli/command"
 	"github.com/pocketmq/pocketmq/internal/cli/conf"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
@@ -136,7 +137,7 @@ func runServe(ctx context.Context, f *conf.Flags, env *command.Env) error {
 	}
 	level := new(slog.LevelVar)
 	level.Set(f.Log)
-	log := slog.New(slog.NewTextHandler(env.Err, &slog.HandlerOptions{Level: level}))
+	log := slog.New(slog.NewTextHandler(env.Err, &slog.HandlerOptions{Level: level, ReplaceAttr: withoutGo}))
 	var events console.Events
 	if f.HTTP.Addr.IsValid() {
 		s.OnEvent = events.Record
@@ -321,4 +322,12 @@ func dirOrigin(s *conf.Settings, err error) string {
 		return "-dir " + s.Process.Dir
 	}
 	return ""
+}
+
+// withoutGo rewrites the Go names in a log record's message, error and reason.
+func withoutGo(_ []string, a slog.Attr) slog.Attr {
+	if a.Key == slog.MessageKey || a.Key == "err" || a.Key == "reason" {
+		return slog.String(a.Key, advice.WithoutGo(a.Value.String()))
+	}
+	return a
 }

@@ -1,0 +1,89 @@
+package advice
+
+import "strings"
+
+// A rule replaces a phrase, and earlier rules apply first. Each phrase has a dot or a space, so
+// that it never matches inside the name of a topic or group.
+type rule struct{ phrase, with string }
+
+// WithoutGo returns text with commands and config keys in place of Go names.
+func WithoutGo(text string) string {
+	return apply(text, []rule{
+		{"Admin.CreateTopic or ClusterConfig.Topics", "pocketmq topic create or serve -topic"},
+		{"add it to ClusterConfig.Topics", "create it with pocketmq topic create or serve -topic"},
+		{"Admin.CreateTopic to reduce", "pocketmq topic update to reduce"},
+		{"Admin.CreateTopic", "pocketmq topic create"},
+		{"Admin.CreateGroup, ", ""}, // the commands follow
+		{"Admin.CreateGroup", "pocketmq group create"},
+		{"Admin.AddWritePerm", "pocketmq broker enable-writes"},
+		{"Admin.Lag", "pocketmq group lag"},
+		{"Admin.MessageByUniqueKey", "pocketmq query id"},
+		{"TopicConfig.Perm", "pocketmq topic update --perm"},
+		{"TopicConfig.WriteQueues", "pocketmq topic update --write-queues"},
+		{"set TopicConfig.Compacted when you create a topic", "use pocketmq topic create --compacted"},
+
+		{"Cluster.FastForward", "fast-forward"},
+		{"until Cluster.Resume", "until it is resumed"},
+		{"call Kill or Close first", "kill it first"},
+		{"call KillNameServer first", "kill it first"},
+		{"choose the master with Cluster.ElectUnclean", "elect a master with pocketmq serve -elect-unclean"},
+		{" (Cluster.ElectUnclean elects it anyway)", ""},
+		{"Fault.Node", "node"},
+		{"leave ClusterConfig.Dir unset, or ", ""},
+		{"set ClusterConfig.Dir", "run pocketmq serve with -dir"},
+
+		{"BrokerConfig.ElectUncleanMaster", "enableElectUncleanMaster"},
+		{"BrokerConfig.Failover", "enableControllerMode"},
+		{"without Failover", "without failover"},
+		{"BrokerConfig.InSyncReplicas", "inSyncReplicas"},
+		{"BrokerConfig.MinInSyncReplicas", "minInSyncReplicas"},
+		{"with AsyncReplication", "with brokerRole=ASYNC_MASTER"},
+		{"SyncFlush from", "flushDiskType=SYNC_FLUSH from"},
+		{"BrokerConfig.KeepUnconsumed", "pocketmq.keepUnconsumed"},
+		{"set KeepUnconsumed", "set pocketmq.keepUnconsumed"},
+		{"but KeepUnconsumed", "but pocketmq.keepUnconsumed"},
+		{"raise RetentionBytes", "raise pocketmq.retentionBytes"},
+		{"BrokerConfig.MinFreeBytes", "pocketmq.minFreeBytes"},
+		{"Config.MinFreeBytes", "pocketmq.minFreeBytes"}, // the store's
+		{"BrokerConfig.MaxDelay", "timerMaxDelaySec"},
+		{"BrokerConfig.MaxMessageSize", "maxMessageSize"},
+		{"BrokerConfig.UpdatableKeys", "pocketmq.updatableKeys"},
+		{"; allow some keys in NameServerConfig.UpdatableKeys", ""}, // it has no key
+		{", or BrokerConfig.AdvertiseAddr", ""},
+
+		{" (ProducerConfig.MaxMessageSize)", ""},
+		{"ProducerConfig.SendTimeout", "the send timeout"},
+		{"AdminConfig.Timeout", "the timeout"},
+		{", and set the consumer's LightParent", ""},
+		{"Message.LightQueues", "the property INNER_MULTI_DISPATCH"},
+		{"Message.Keys", "the message's keys"},
+		{"Message.Tag", "the message's tag"},
+		{"Message.ShardingKey", "the message's sharding key"},
+		{"Message.DelayLevel", "the message's delay level"},
+		{"Message.Delay", "the message's delay"},
+		{"Message.DeliverAt", "the message's delivery time"},
+		{"DelayLevel, Delay and DeliverAt", "delay level, delay and delivery time"},
+		{"Message.NoWait", "another name"},
+		{"Message.Tombstone", "another name"},
+	})
+}
+
+// WithFlags is WithoutGo for a client command, which has flags for some of the names.
+func WithFlags(text, clusterFlag string) string {
+	return WithoutGo(apply(text, []rule{
+		{"ProducerConfig.SendTimeout", "--timeout"},
+		{"AdminConfig.Timeout", "--timeout"},
+		{"AdminConfig.Cluster", clusterFlag},
+		{"BackupOptions.SkipAbsent", "--skip-absent"},
+		{"Delay and DeliverAt need", "--delay and --at need"},
+		{"DelayLevel, Delay and DeliverAt", "--delay-level, --delay and --at"},
+		{"use DelayLevel", "use --delay-level"},
+	}))
+}
+
+func apply(text string, rules []rule) string {
+	for _, r := range rules {
+		text = strings.ReplaceAll(text, r.phrase, r.with)
+	}
+	return text
+}
