@@ -11,7 +11,8 @@
 // goroutines. Tests may run in parallel, and one test may run several clusters.
 //
 // [Publish], [Messages], [WaitMessages], [WaitConsumed] and [DeadLetters] send and inspect
-// messages. [TestTransport] is a conformance suite for custom transports.
+// messages. [Chaos] injects the faults of production. [TestTransport] is
+// a conformance suite for custom transports.
 //
 // # Waits
 //

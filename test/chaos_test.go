@@ -153,7 +153,7 @@ func TestChaosLetsALaterMessagePassASlowQueue(t *testing.T) {
 			time.Sleep(250 * time.Millisecond)
 			assert.Len(t, got.bodies(), 2)
 			mqtest.WaitConsumed(t, c, "billing")
-			assert.Equal(t, numbers(3)[c.Chaos().Faults[0].Number-1], got.bodies()[2])
+			assert.Equal(t, numbers(3)[c.Chaos().Faults[0].Number-1], string(got.arrivals()[2].msg.Body))
 		}
 	})
 }
