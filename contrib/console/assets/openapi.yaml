@@ -61,6 +61,20 @@ paths:
       responses:
         "200": {$ref: "#/components/responses/Partial"}
         default: {$ref: "#/components/responses/Error"}
+  /api/chaos:
+    get:
+      operationId: chaos
+      summary: Return the chaos setting and the injected faults.
+      responses:
+        "200": {$ref: "#/components/responses/Chaos"}
+        default: {$ref: "#/components/responses/Error"}
+    post:
+      operationId: setChaos
+      summary: Turn chaos on or off, and number the messages from 1 again. A cluster with a data directory refuses it.
+      requestBody: {required: true, content: {application/json: {schema: {$ref: "#/components/schemas/ChaosRequest"}}}}
+      responses:
+        "200": {$ref: "#/components/responses/Chaos"}
+        default: {$ref: "#/components/responses/Error"}
   /api/fast-forward:
     post:
       operationId: fastForward
@@ -507,6 +521,7 @@ components:
         404: no such topic, group, message, fault or member. 409: not possible in this state.
         503: the cluster cannot serve it now. 504: a wait has failed, and the error says why.
       content: {application/json: {schema: {$ref: "#/components/schemas/Error"}}}
+    Chaos: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/Chaos"}}}}
     Consumer: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/Consumer"}}}}
     Empty: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/Empty"}}}}
     EventList: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/EventList"}}}}
@@ -540,6 +555,27 @@ components:
       required: [error]
       properties:
         error: {type: string}
+    ChaosRequest:
+      type: object
+      required: [setting]
+      properties:
+        setting: {type: string, description: "off, or a seed or random with optional kinds.", example: "7:duplicate,busy"}
+    Chaos:
+      type: object
+      required: [setting, faults]
+      properties:
+        setting: {type: string, description: "Repeats the run: a seed replaces random. It is off without chaos."}
+        faults: {type: array, items: {$ref: "#/components/schemas/ChaosFault"}, description: "The first 1,000 since the start or a reset, oldest first."}
+    ChaosFault:
+      type: object
+      required: [time, kind, topic, number, msgId, text]
+      properties:
+        time: {type: string, format: date-time}
+        kind: {type: string, example: duplicate}
+        topic: {type: string}
+        number: {type: integer, description: "Of the message in its topic, from 1."}
+        msgId: {type: string, description: Empty if the producer has set none.}
+        text: {type: string, description: What was done. The wording may change.}
     Lesson:
       type: object
       required: [id, title, about, conclusion, chart]
