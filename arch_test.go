@@ -357,6 +357,7 @@ var allowedImports = map[string]map[string]string{
 	"internal/cli": { // with its subpackages
 		"internal/advice":     "texts without Go names",
 		"internal/apache":     "the keys and defaults of strict mode",
+		"internal/chaos":      "checks serve -chaos before anything starts",
 		"internal/vfs":        "removes the temporary directory",
 		"internal/linkfault":  "link faults with -advertise",
 		"internal/truncate":   "limits files and error texts",

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/apache"
+	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/internal/cli/command"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
 )
@@ -38,6 +39,7 @@ type Flags struct {
 
 	Log         slog.Level
 	PrintConfig bool
+	Chaos       chaos.Spec
 	local       bool
 	HTTP        HTTPFlags
 	GRPC        GRPCFlags
@@ -112,6 +114,11 @@ func (f *Flags) Define(cmd *cobra.Command) {
 			f.ofBrokers = append(f.ofBrokers, assignment{name, "true"})
 		}
 		return nil
+	})
+	flags.Func("chaos", "inject duplicates, failed sends and other faults that RocketMQ's guarantees allow; not with -dir. "+
+		"`SETTING` is a seed or random, with optional kinds, as in 7:duplicate,busy or random:-restart (default: off)", func(text string) (err error) {
+		f.Chaos, err = chaos.Parse(text)
+		return err
 	})
 	keyFlag("levels", "", "messageDelayLevel",
 		`delay `+"`LEVELS`"+` for delayed messages and retries (default: "1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h")`)

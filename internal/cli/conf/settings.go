@@ -70,12 +70,13 @@ func (f *Flags) Resolve(ctx context.Context) (*Settings, error) {
 		s.placeNameServers,
 		func() error { return s.placeBrokers(defaultBroker) },
 		func() error { return f.overrideReplication(s) },
+		func() error { return f.checkChaos(s) },
 		s.checkDirs,
 		func() error { return f.checkListens(s) },
 		func() error { return f.checkTopics(s) },
 		func() (err error) { s.TCP, err = s.Process.tcpConfig(); return err },
 		func() (err error) { s.ACL, err = s.Process.loadACL(s.shared); return err },
-		func() error { return s.chooseMode(ctx, inFiles > 0, f.HTTP.Addr.IsValid()) },
+		func() error { return s.chooseMode(ctx, f, inFiles > 0) },
 		func() error { return s.validate(ctx) },
 	} {
 		if err := step(); err != nil {
@@ -283,6 +284,20 @@ func (s *Settings) AllTemporary() bool {
 	return s.Process.Dir == "" && !slices.ContainsFunc(s.Brokers, func(b *BrokerSpec) bool { return b.Config.Dir != "" })
 }
 
+// checkChaos keeps injected duplicates out of data that outlives the process.
+func (f *Flags) checkChaos(s *Settings) error {
+	switch i := slices.IndexFunc(s.Brokers, func(b *BrokerSpec) bool { return b.Config.Dir != "" }); {
+	case !f.Chaos.On():
+	case s.Process.Dir != "":
+		return fmt.Errorf("-chaos would store duplicates in %s: remove -dir or pocketmq.dir to use a temporary directory", s.Process.Dir)
+	case i >= 0:
+		return fmt.Errorf("%s: -chaos would store duplicates in storePathRootDir=%s: remove the key, or add -local", s.Brokers[i].Origin, s.Brokers[i].Config.Dir)
+	case f.PrintConfig:
+		s.Notes = append(s.Notes, fmt.Sprintf("config files have no key for chaos: add -chaos %v when you serve this one", f.Chaos))
+	}
+	return nil
+}
+
 func (s *Settings) checkDirs() error {
 	isFile := func(path string) bool {
 		info, err := os.Stat(path)
@@ -346,11 +361,13 @@ func (f *Flags) checkTopics(s *Settings) error {
 	return nil
 }
 
-// chooseMode sets asCluster. Failover and the console need a Cluster.
+// chooseMode sets asCluster. Failover, chaos and the console need a Cluster.
 // Otherwise files and -n mean that other processes may take part.
-func (s *Settings) chooseMode(ctx context.Context, hasFiles, console bool) error {
+func (s *Settings) chooseMode(ctx context.Context, f *Flags, hasFiles bool) error {
 	needsCluster := ""
-	if console {
+	if f.Chaos.On() {
+		needsCluster = "-chaos"
+	} else if f.HTTP.Addr.IsValid() {
 		needsCluster = "-http"
 	}
 	for _, b := range s.Brokers {

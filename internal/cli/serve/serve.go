@@ -158,7 +158,14 @@ func runServe(ctx context.Context, f *conf.Flags, env *command.Env) error {
 		}
 	}
 	WarnOfSettings(s, run, note)
-	if err := run.awaitRegistration(ctx, note); err != nil {
+	if s.AllTemporary() {
+		ctx = datadir.WithTemporary(ctx)
+	}
+	if err = run.awaitRegistration(ctx, note); err == nil && f.Chaos.On() {
+		note("chaos is on; repeat this run with -chaos %v", f.Chaos)
+		err = run.cluster.SetChaos(ctx, f.Chaos.String())
+	}
+	if err != nil {
 		if ctx.Err() != nil {
 			err = nil
 		}
@@ -170,9 +177,6 @@ func runServe(ctx context.Context, f *conf.Flags, env *command.Env) error {
 	}
 	var web *webServer
 	if err == nil && f.HTTP.Addr.IsValid() {
-		if s.AllTemporary() {
-			ctx = datadir.WithTemporary(ctx)
-		}
 		web, err = startHTTP(ctx, &f.HTTP, run.cluster, console.Config{Events: &events}, log)
 	}
 	if err == nil {

@@ -142,10 +142,13 @@ func (run *Servers) allBrokers() []*pocketmq.Broker {
 // which sends in flight may wait. A group with failover then has another master, which
 // goes next.
 func (run *Servers) stop(ctx context.Context) error {
+	var errs []error
+	if run.cluster != nil && run.cluster.Chaos().Setting != "off" { // it could restart a broker
+		errs = append(errs, run.cluster.SetChaos(ctx, "off"))
+	}
 	ctx, cancel := context.WithTimeout(ctx, shutdownLimit)
 	defer cancel()
 	left := run.allBrokers()
-	var errs []error
 	for len(left) > 0 {
 		next := slices.DeleteFunc(slices.Clone(left), func(b *pocketmq.Broker) bool { return b.Role() != pocketmq.RoleMaster })
 		if len(next) == 0 {
