@@ -61,6 +61,11 @@ func TestBrowserTakesTheLessons(t *testing.T) {
 			{"Cut off the master of broker-async", [2]string{".replica", "cut off from its master"}, `took over.* [1-9]\d* never reached`},
 			{"Cut off the master of broker-sync", [2]string{".lease", "runs out"}, `took over.* 0 never reached`},
 		}},
+		{"duplicates", "0", []pageStep{
+			{"Charge every delivery", [2]string{".events", "is delivered twice"}, `paid \d+ extra charges`},
+			{"Deduplicate by offset", [2]string{}, `paid \d+ extra charges`},
+			{"Deduplicate by order number", [2]string{}, `\d+ duplicates.* paid no extra charge`},
+		}},
 	}
 	for _, l := range lessons[:testenv.Size(1, len(lessons))] {
 		t.Run(l.id, func(t *testing.T) {

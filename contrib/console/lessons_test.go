@@ -166,6 +166,16 @@ func TestLessonFailoverLosesMessagesOnlyWithAsynchronousReplication(t *testing.T
 	})
 }
 
+func TestLessonDuplicatesAreChargedUnlessABusinessKeyIsUsed(t *testing.T) {
+	withLearner(t, func(l learner) {
+		steps, counts := l.finish("duplicates")
+		for i, charges := range []int{108, 108, 100} {
+			assert.Equal(l, []int{100, 108, charges}, steps[i].Figures, steps[i].Title)
+		}
+		assert.Equal(l, lesson.Counts{Sent: 300, Delivered: 300, Duplicated: 24}, counts)
+	})
+}
+
 func TestLessonStepsRunOnceAndInOrder(t *testing.T) {
 	withLearner(t, func(l learner) {
 		l.call(404, "POST", "lessons/other/start", "")

@@ -22,7 +22,7 @@ import (
 const demoHelp = `Runs a temporary cluster with steady traffic, and the web console with changes
 allowed. Open the printed address to add a consumer, slow a broker or kill a
 master, and watch the result. Its Lessons page explains rebalancing, a consumer
-that hangs, slow brokers, name servers and failover, step by step.
+that hangs, slow brokers, name servers, failover and duplicates, step by step.
 
 The servers listen on free ports of 127.0.0.1, shown in ready lines as with serve,
 so the other commands and RocketMQ clients, including gRPC ones, can connect.`

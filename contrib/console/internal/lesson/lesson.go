@@ -25,7 +25,7 @@ type Lesson struct {
 
 // All returns the lessons in their suggested order.
 func All() []Lesson {
-	return []Lesson{strategies(), hang(), slowBroker(), nameServers(), failover()}
+	return []Lesson{strategies(), hang(), slowBroker(), nameServers(), failover(), duplicates()}
 }
 
 type step struct {
