@@ -33,7 +33,7 @@ func (c *Console) chaos(context.Context, *http.Request) (chaosStatus, error) {
 }
 
 func (c *Console) setChaos(ctx context.Context, r *http.Request, q chaosRequest) (chaosStatus, error) {
-	if err := c.cluster.SetChaos(ctx, q.Setting); err != nil {
+	if err := c.cfg.Events.act("Chaos was set to "+q.Setting+".", func() error { return c.cluster.SetChaos(ctx, q.Setting) }); err != nil {
 		return chaosStatus{}, err
 	}
 	return c.chaos(ctx, r)

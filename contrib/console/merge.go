@@ -49,6 +49,8 @@ func subjectOf(e pocketmq.Event, text string) subject {
 		return subject{"moves " + e.Group + " " + e.Topic, text}
 	case pocketmq.Rebalanced:
 		return subject{"assignment " + e.Group + " " + node, text}
+	case pocketmq.ChaosInjected: // a new setting repeats the numbers in the text
+		return subject{text, e.MsgID + e.Time.String()}
 	case pocketmq.StoreFenced, pocketmq.StoreRepaired:
 		return subject{"store " + node, text}
 	}

@@ -23,6 +23,7 @@ type overview struct {
 	AllowChanges bool           `json:"allowChanges"`
 	Demo         bool           `json:"demo"`
 	Lessons      bool           `json:"lessons"`
+	Chaos        string         `json:"chaos"`
 	NameServers  []nameServer   `json:"nameServers"`
 	Brokers      []broker       `json:"brokers"`
 	Leases       []lease        `json:"leases"`
@@ -126,6 +127,7 @@ func nodeName(b *pocketmq.Broker) string { return fmt.Sprintf("%s/%d", b.Name(),
 
 func (c *Console) overview(ctx context.Context, _ *http.Request) (overview, error) {
 	o := overview{Time: time.Now(), AllowChanges: c.cfg.AllowChanges, Demo: c.cfg.Demo != nil, Lessons: c.lessons != nil, Leases: []lease{}}
+	o.Chaos = c.cluster.Chaos().Setting
 	for i, addr := range c.cluster.NameServerAddrs() {
 		s := c.cluster.NameServer(i)
 		if s == nil { // a reset has just removed it

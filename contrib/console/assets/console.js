@@ -48,6 +48,7 @@ async function draw() {
   byId('cluster').textContent = now.cluster;
   byId('lessons-link').hidden = !now.lessons;
   byId('mode').textContent = now.allowChanges ? 'changes allowed' : 'read-only';
+  show('chaos', now.chaos === 'off' ? '' : `Chaos is on, with the setting ${now.chaos}. The events list the injected faults.`, false);
   patch(byId('topic-names'), now.topics.filter(t => !t.system).map(t => el('option', {value: t.name})));
   for (const a of document.querySelectorAll('nav a')) a.ariaCurrent = a.getAttribute('href') === `#${page}` ? 'page' : null;
   for (const form of document.forms) {

@@ -11,6 +11,7 @@ import {clock, count, el, shortName} from './dom.js';
  * @param {Schemas['Event']} e
  */
 export function sentence(e) {
+  if (e.type === 'ChaosInjected') return e.text; // it quotes a key or body, which may look like a client ID
   const clientId = /[^\s@(]+@[^\s,]+/g, ids = new Set(e.text.match(clientId));
   return new Set([...ids].map(shortName)).size < ids.size ? e.text : e.text.replace(clientId, shortName);
 }

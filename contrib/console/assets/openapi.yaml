@@ -940,13 +940,14 @@ components:
     Overview:
       description: The counters in and out restart with their broker.
       type: object
-      required: [time, cluster, allowChanges, demo, lessons, nameServers, brokers, leases, producers, topics, groups]
+      required: [time, cluster, allowChanges, demo, lessons, chaos, nameServers, brokers, leases, producers, topics, groups]
       properties:
         time: {type: string, format: date-time}
         cluster: {type: string}
         allowChanges: {type: boolean}
         demo: {type: boolean}
         lessons: {type: boolean, description: The routes for lessons exist.}
+        chaos: {type: string, description: "The chaos setting, or off."}
         nameServers: {type: array, items: {$ref: "#/components/schemas/NameServer"}}
         brokers: {type: array, items: {$ref: "#/components/schemas/Broker"}}
         leases: {type: array, items: {$ref: "#/components/schemas/Lease"}}
