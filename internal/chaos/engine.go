@@ -216,6 +216,9 @@ func (e *Engine) CopyFilter() func(*message.Ext) bool {
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		copies := e.copies[at.identity]
+		if len(e.faults) > 0 && message.HoldsCopies(at.in) && at.key != "" {
+			copies = math.MaxInt - 1 // a rebalance or restart repeats any message, and each delivery may fail
+		}
 		if copies > 0 {
 			seen[at]++
 		}

@@ -171,7 +171,7 @@ func (t *topic) add(spec Spec, q *protocol.SendMessageRequest, it item) *tracked
 	if keys := strings.TrimSpace(property(message.PropKeys)); keys != "" {
 		m.label = fmt.Sprintf(" (key %q)", truncate.To(keys, maxLabel))
 	} else if q.SysFlag&message.FlagCompressed == 0 {
-		m.label = fmt.Sprintf(" (body %q)", truncate.To(string(it.body), maxLabel))
+		m.label = fmt.Sprintf(" (body %#q)", truncate.To(string(it.body), maxLabel))
 	}
 	switch {
 	case q.Oneway:

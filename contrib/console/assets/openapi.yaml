@@ -50,7 +50,7 @@ paths:
   /api/warnings:
     get:
       operationId: warnings
-      summary: List what clients have done since the last reset that would fail at a default Apache RocketMQ.
+      summary: List what clients have done since the last reset that would fail at a default Apache RocketMQ, and the mistakes of a test.
       responses:
         "200": {$ref: "#/components/responses/WarningList"}
         default: {$ref: "#/components/responses/Error"}
