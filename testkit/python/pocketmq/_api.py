@@ -71,6 +71,9 @@ class PocketMQ:
         self._server = Server(flags, {})
         self._collected = 0  # the number of the server's warnings since the reset that have entered _unshown
         self._unshown: list[str] = []
+        self._chaos: str = self.request("GET", "chaos")["setting"]
+        self._general_chaos = ""  # the setting for all tests, if any
+        self._used_chaos = ""  # the test's last setting other than off
 
     def __enter__(self) -> PocketMQ:
         return self
@@ -139,6 +142,7 @@ class PocketMQ:
             except PocketMQError:  # another program has taken a port
                 self._server = Server(self._flags, {})
             self._server.request("POST", "reset", None, 0)  # it refuses if it has kept data
+            self._post("chaos", setting=self._chaos)
         self._collected = 0
         self._server.log.clear()
 
@@ -251,6 +255,23 @@ class PocketMQ:
             delay=_duration(delay),
         )
         return Fault(self, fault["id"])
+
+    def set_chaos(self, setting: int | str = "random") -> str:
+        """Injects duplicates and other faults, as with 7 or "7:duplicate", or ends that with "off".
+
+        It returns the setting with its seed. "random" takes the seed of --pocketmq-chaos. A reset keeps the setting.
+        """
+        seed, colon, kinds = str(setting).partition(":")
+        if seed == "random" and (general := self._general_chaos):
+            setting = f"{general.partition(':')[0]}:{kinds}" if colon and general != "off" else general
+        self._chaos = str(self._post("chaos", setting=str(setting))["setting"])
+        if self._chaos != "off":
+            self._used_chaos = self._chaos
+        return self._chaos
+
+    def chaos_faults(self) -> list[str]:
+        """Returns what chaos has done since the reset, oldest first, each as "kind: sentence"."""
+        return [f"{fault['kind']}: {fault['text']}" for fault in self.request("GET", "chaos")["faults"]]
 
     def kill_broker(self) -> None:
         """Stops broker 0 of the first group as in a crash. It keeps its messages."""

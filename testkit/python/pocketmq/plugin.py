@@ -2,7 +2,9 @@
 
 from __future__ import annotations  # pytest 6 does not export some of the types
 
+import contextlib
 import os
+import shlex
 import sys
 import warnings
 from collections.abc import Generator, Iterator
@@ -10,12 +12,19 @@ from typing import Any
 
 import pytest
 
-from . import PocketMQ
+from . import PocketMQ, PocketMQError
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addini("pocketmq_flags", "more flags for pocketmq serve, such as -topic orders:4", type="args")
     parser.addini("pocketmq_strict", "behave like a default Apache RocketMQ", type="bool", default=False)
+    chaos = "inject duplicates and other faults into all tests: random, a seed, SEED:KINDS or off"
+    parser.addini("pocketmq_chaos", chaos)
+    parser.addoption("--pocketmq-chaos", metavar="SETTING", help=chaos)
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "pocketmq_chaos(setting='random'): inject duplicates and other faults")
 
 
 def _keep_sdk_local() -> None:
@@ -28,6 +37,35 @@ def _show_warnings(server: PocketMQ, of: str) -> None:
     """Adds the server's new warnings to pytest's summary."""
     for text in server._take_warnings():
         warnings.warn(f"pocketmq: in {of}: {text}", stacklevel=1)
+
+
+def _how_to_repeat(server: PocketMQ, item: pytest.Item) -> str:
+    config = item.config
+    path = getattr(item, "path", None) or item.fspath  # pytest 6
+    with contextlib.suppress(ValueError):  # on another drive
+        path = os.path.relpath(path, config.invocation_params.dir)
+    words = ["pytest", f"{path}::{item.nodeid.partition('::')[2]}", f"--pocketmq-chaos={server._used_chaos}"]
+    words += ["-c", config.option.inifilename] if config.option.inifilename else []
+    words += [f"--override-ini={setting}" for setting in config.option.override_ini or ()]
+    return f"To repeat this run: {shlex.join(words)}"
+
+
+@contextlib.contextmanager
+def _chaos(server: PocketMQ, item: pytest.Item) -> Iterator[None]:
+    """Applies a test's setting, and then restores the server's own."""
+    before, server._used_chaos = server._chaos, ""
+    general = item.config.getoption("pocketmq_chaos") or item.config.getini("pocketmq_chaos")
+    server._general_chaos = str(general or ("" if before == "off" else before))
+    if marker := item.get_closest_marker("pocketmq_chaos"):
+        server.set_chaos(*marker.args, **marker.kwargs)
+    elif server._general_chaos:
+        server.set_chaos(server._general_chaos)
+    if server._used_chaos:
+        print(f"pocketmq: chaos is on. {_how_to_repeat(server, item)}")
+    yield
+    server._chaos = before
+    with contextlib.suppress(PocketMQError):  # after a crash, the next reset applies it
+        server._post("chaos", setting=before)
 
 
 @pytest.fixture(scope="session")
@@ -49,8 +87,19 @@ def pocketmq(pocketmq_server: PocketMQ, request: pytest.FixtureRequest) -> Itera
     _keep_sdk_local()
     pocketmq_server.reset()
     _show_warnings(pocketmq_server, "an earlier test or fixture")
-    yield pocketmq_server
+    with _chaos(pocketmq_server, request.node):
+        yield pocketmq_server
     _show_warnings(pocketmq_server, request.node.nodeid)
+
+
+@pytest.fixture(autouse=True)
+def _pocketmq_chaos(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Covers the tests without the fixture pocketmq."""
+    shared = "pocketmq_server" in request.fixturenames and "pocketmq" not in request.fixturenames
+    with _chaos(request.getfixturevalue("pocketmq_server"), request.node) if shared else contextlib.nullcontext():
+        yield
+    if not shared and "pocketmq" not in request.fixturenames and request.node.get_closest_marker("pocketmq_chaos"):
+        warnings.warn("pocketmq: the marker pocketmq_chaos has no effect without the fixture pocketmq", stacklevel=1)
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -59,3 +108,13 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
     server = getattr(item, "funcargs", {}).get("pocketmq_server")
     if report.failed and isinstance(server, PocketMQ):
         report.sections.append(("pocketmq log", server.log))
+        if server._used_chaos:
+            lines = []
+            with contextlib.suppress(PocketMQError):  # the test may have ended the server
+                if faults := server.chaos_faults():
+                    lines = ["Chaos injected these faults, which can also occur in production:", *faults]
+            section = "pocketmq chaos", "\n".join([*lines, _how_to_repeat(server, item)])
+            if hasattr(report.longrepr, "addsection"):  # directly below the traceback, ahead of the SDK's long log
+                report.longrepr.addsection(*section)
+            else:
+                report.sections.append(section)

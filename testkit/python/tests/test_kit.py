@@ -1,6 +1,8 @@
 """Tests of the installed wheel."""
 
 import os
+import re
+import shlex
 import socket
 import subprocess
 import sys
@@ -225,3 +227,135 @@ def test_a_crashed_server_leaves_no_files(tmp_path: Path, monkeypatch: pytest.Mo
 def test_an_oversized_message_is_refused(pocketmq: PocketMQ) -> None:
     with pytest.raises(PocketMQError, match="exceeds 8 MiB"):
         pocketmq.publish("t", b"x" * 20 * 2**20)
+
+
+BILLING = """
+import pytest
+from rocketmq import *
+
+class Billing(MessageListener):
+    def __init__(self):
+        self.bills, self.by_order = [], {}
+
+    def consume(self, message):
+        self.bills.append(int(message.body))  # not idempotent
+        self.by_order[min(message.keys)] = int(message.body)
+        return ConsumeResult.SUCCESS
+
+@pytest.fixture
+def billing(pocketmq):
+    pocketmq.create_topic("orders")
+    pocketmq.create_group("billing")
+    config, billing = ClientConfiguration(pocketmq.grpc, Credentials()), Billing()
+    producer = Producer(config, ["orders"])
+    consumer = PushConsumer(config, "billing", billing, {"orders": FilterExpression()})
+    producer.startup()
+    consumer.startup()
+    try:
+        for n in range(3):
+            message = Message()
+            message.topic, message.keys, message.body = "orders", f"order-{n}", b"10"
+            producer.send(message)
+        pocketmq.wait_consumed("billing")
+        assert len(pocketmq.messages("orders")) == 3
+        yield billing
+    finally:
+        producer.shutdown()
+        consumer.shutdown()
+
+chaos = pytest.mark.pocketmq_chaos("7:-busy")  # this SDK does not repeat a send after TOO_MANY_REQUESTS
+
+@chaos
+def test_faulty_with_chaos(billing):
+    assert sum(billing.bills) == 30
+
+def test_faulty(billing):
+    assert sum(billing.bills) == 30
+
+@chaos
+def test_corrected(billing):
+    assert sum(billing.by_order.values()) == 30
+"""
+
+
+@pytest.mark.parametrize("strict", [False, True])
+def test_chaos_finds_a_handler_that_is_not_idempotent(tmp_path: Path, strict: bool) -> None:
+    output = run_pytest(tmp_path, BILLING, "--show-capture=no", "-o", f"pocketmq_strict={strict}")
+    assert "1 failed, 2 passed" in output
+    explanation = output.partition("- pocketmq chaos -")[2]
+    assert re.search(r'\nduplicate: .*key "order-0"', explanation)
+    command = "pytest test_it.py::test_faulty_with_chaos --pocketmq-chaos=7:-busy"
+    assert f"\nTo repeat this run: {command} --override-ini=pocketmq_strict={strict}\n" in explanation
+
+
+@pytest.mark.parametrize(
+    ("args", "settings"),
+    [
+        ("", r"0 off \d+ \d+:busy off 1 off 2 off"),
+        ("-o 'pocketmq_flags=-chaos 5'", "0 off 5 5:busy 5 1 5 2 5"),
+        ("-o 'pocketmq_flags=-chaos 5' -o pocketmq_chaos=6:-busy", "0 off 6:-busy 6:busy 6:-busy 1 6:-busy 2 6:-busy"),
+        ("-o pocketmq_chaos=6 --pocketmq-chaos=off", "0 off off off off 1 off 2 off"),
+    ],
+)
+def test_the_closest_chaos_setting_applies_to_one_test(tmp_path: Path, args: str, settings: str) -> None:
+    source = """
+import os, pytest
+chaos = pytest.mark.pocketmq_chaos
+
+def under(*marks):
+    return pytest.mark.parametrize("_", [pytest.param(0, marks=m) for m in marks])
+
+def show(server):
+    print("setting", server.request("GET", "chaos")["setting"])
+
+@under(chaos(0), chaos(setting="off"), chaos, chaos("random:busy"), ())
+def test_it(pocketmq, _):
+    show(pocketmq)
+    pocketmq.set_chaos(9)
+
+@under(chaos(1), ())
+def test_without_reset(pocketmq_server, _):
+    show(pocketmq_server)
+
+@under(chaos(2), ())
+def test_crash(pocketmq, _):
+    os.kill(pocketmq.pid, 9)
+    pocketmq.reset()
+    show(pocketmq)
+    os.kill(pocketmq.pid, 9)
+"""
+    output = run_pytest(tmp_path, source, "-s", "--strict-markers", *shlex.split(args))
+    assert "9 passed in" in output
+    assert re.fullmatch(settings, " ".join(re.findall(r"setting (\S+)", output)))
+
+
+def test_the_printed_command_repeats_random_chaos(tmp_path: Path) -> None:
+    source = """
+import pytest
+
+@pytest.mark.pocketmq_chaos("random:duplicate")
+@pytest.mark.parametrize("body", ["it's paid"])
+def test_it(pocketmq, body):
+    pocketmq.publish("t", body)
+    assert not pocketmq.chaos_faults()
+"""
+    pattern = r"production:\n(.*)\nTo repeat this run: pytest (.*)"
+    (tmp_path / "pytest.ini").touch()
+    (folder := tmp_path / "below_the_root").mkdir()
+    [(fault, args)] = re.findall(pattern, run_pytest(folder, source))
+    assert re.findall(pattern, run_pytest(folder, source, *shlex.split(args))) == [(fault, args)]
+
+
+def test_chaos_without_effect_is_reported(tmp_path: Path) -> None:
+    source = """
+import pytest
+
+def test_bad_setting(pocketmq): pass
+
+@pytest.mark.pocketmq_chaos
+def test_no_server(): pass
+"""
+    output = run_pytest(tmp_path, source, "--pocketmq-chaos=7:typo")
+    assert "1 passed, 1 warning, 1 error" in output
+    assert 'unknown kind "typo"' in output
+    assert "no effect without the fixture" in output
