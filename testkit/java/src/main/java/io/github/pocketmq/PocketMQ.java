@@ -22,6 +22,12 @@ public final class PocketMQ implements AutoCloseable {
 
     /** Held during a test, so that parallel tests do not reset each other's server. */
     final ReentrantLock inUse = new ReentrantLock();
+    /** The chaos setting for all tests, or "". */
+    volatile String generalChaos = "";
+    /** The test's last chaos setting other than off, or null. */
+    volatile String usedChaos;
+    /** The current chaos setting. */
+    volatile String chaos;
     /** The warnings that are not printed yet. It guards itself and collected. */
     private final List<String> unshown = new ArrayList<>();
     /** The number of the server's warnings since the reset that have entered unshown. */
@@ -33,6 +39,7 @@ public final class PocketMQ implements AutoCloseable {
         this.flags = flags;
         server = new Server(flags, Collections.emptyMap());
         ClientGuard.allow(namesrv());
+        chaos = (String) get("chaos").get("setting");
     }
 
     /** Starts a server. The flags are added to those of {@code pocketmq serve}. */
@@ -112,6 +119,7 @@ public final class PocketMQ implements AutoCloseable {
             server.close();
             server = new Server(flags, server.addresses);
             server.request("reset", NONE, Duration.ZERO); // it refuses if it has kept data
+            setChaos(chaos);
         }
         synchronized (unshown) {
             collected = 0;
@@ -202,6 +210,31 @@ public final class PocketMQ implements AutoCloseable {
     /** Injects a request fault with the fields of the API's FaultRequest, such as request, times and drop. */
     public Fault injectFault(Map<String, ?> fault) {
         return new Fault("faults/" + post("faults", fault).get("id"));
+    }
+
+    /**
+     * Injects duplicates and other faults, and returns the setting with its seed. {@link Chaos#value} describes the
+     * setting. A reset keeps it.
+     */
+    public String setChaos(String setting) {
+        if (setting.matches("random(:.*)?") && !generalChaos.isEmpty()) {
+            String kinds = setting.substring("random".length());
+            setting = kinds.isEmpty() || generalChaos.equals("off") ? generalChaos : generalChaos.split(":", 2)[0] + kinds;
+        }
+        chaos = (String) post("chaos", fields("setting", setting)).get("setting");
+        if (!chaos.equals("off")) {
+            usedChaos = chaos;
+        }
+        return chaos;
+    }
+
+    /** Returns what chaos has done since the reset, oldest first, each as "kind: sentence". */
+    public List<String> chaosFaults() {
+        List<String> texts = new ArrayList<>();
+        for (Object fault : (List<?>) get("chaos").get("faults")) {
+            texts.add(((Map<?, ?>) fault).get("kind") + ": " + ((Map<?, ?>) fault).get("text"));
+        }
+        return texts;
     }
 
     /** Stops broker 0 of the first group as in a crash. It keeps its messages. */

@@ -25,4 +25,7 @@ public @interface AutoConfigurePocketMQ {
 
     /** Whether the server behaves like a default Apache RocketMQ wherever it is otherwise more lenient. */
     boolean strict() default false;
+
+    /** A setting such as "random", as in {@link io.github.pocketmq.Chaos}, which overrides it. It needs no new context. */
+    String chaos() default "";
 }
