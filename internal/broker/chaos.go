@@ -46,10 +46,6 @@ func (b chaosTarget) Members(group string) map[string]protocol.Handler {
 	return members
 }
 
-func (b chaosTarget) Consumes(s *node.Session) bool {
-	return slices.ContainsFunc(b.members.Names(), func(group string) bool { return b.members.IsMember(group, s.ID) })
-}
-
 func (b chaosTarget) CheckTransaction(ctx context.Context, position int64, sender *node.Session) int {
 	return b.transactions.CheckTwice(ctx, position, sender)
 }

@@ -26,8 +26,6 @@ type Broker interface {
 	Reader(group, topic string, queue int, session *node.Session) Reader
 	// Members returns the members of a consumer group by client ID, also after a restart.
 	Members(group string) map[string]protocol.Handler
-	// Consumes reports whether a session is a member of a consumer group.
-	Consumes(*node.Session) bool
 	// CheckTransaction checks a prepared message twice, and returns the number of responses.
 	CheckTransaction(ctx context.Context, position int64, sender *node.Session) int
 	// HasOfficialClients reports whether a remoting client other than PocketMQ's is connected.

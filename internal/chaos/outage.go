@@ -28,8 +28,8 @@ func (r *run) interrupt(ctx context.Context, b Broker, s *node.Session, m *track
 			return true
 		}
 	}
-	// An official consumer registers again only with its next heartbeat, up to 30 s later.
-	if !r.spec.kinds.has(disconnect) || r.cfg.Disconnect == nil || s.Node == "" && b.Consumes(s) && !r.spec.named {
+	// The official Go producer waits for its send timeout, and official consumers for a heartbeat.
+	if !r.spec.kinds.has(disconnect) || r.cfg.Disconnect == nil || s.Node == "" && !r.spec.named {
 		return false
 	}
 	r.awaitQuiet(ctx)
