@@ -1114,6 +1114,9 @@ var parsed = sync.OnceValues(func() ([]*source, error) {
 			if base := d.Name(); name != "." && (strings.HasPrefix(base, ".") || strings.HasPrefix(base, "_") || base == "testdata") {
 				return fs.SkipDir
 			}
+			if name == "interop" {
+				return fs.SkipDir // nested modules, and a helper of their tests
+			}
 			if _, err := os.Stat(filepath.Join(name, "go.mod")); err == nil && name != "." {
 				return fs.SkipDir // a module of its own
 			}

@@ -41,6 +41,7 @@ func TestSDKs(t *testing.T) {
 	for _, sdk := range []string{"Go", "Java", "Python", "Node"} {
 		t.Run(sdk, func(t *testing.T) {
 			d := startDriver(t, sdk)
+			t.Run("chaos", func(t *testing.T) { underChaos(t, d) })
 			for _, sc := range sdkScenarios {
 				t.Run(sc.name, func(t *testing.T) {
 					if why := cmp.Or(sc.skip[sdk], sc.skip[""]); why != "" && (reference != nil || *strict && why != oneBroker && why != zlibAsGzip) {

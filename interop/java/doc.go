@@ -2,7 +2,7 @@
 // client and tools (mqadmin) as the clients of a PocketMQ cluster, and, the other
 // way round, PocketMQ's clients at RocketMQ's own name server and broker. All of
 // them are unmodified, as Maven Central has them; pom.xml says which, and -rocketmq
-// selects another version of the servers.
+// selects another version of the servers, and of the client under chaos.
 //
 //	go test -v -args -java
 //	go test -v -run AtRocketMQ -args -java -rocketmq 4.9.7

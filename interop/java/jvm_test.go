@@ -24,7 +24,7 @@ import (
 
 var (
 	enabled       = flag.Bool("java", false, "run the tests; needs Maven and a JDK, downloads artifacts")
-	serverVersion = flag.String("rocketmq", "", "version of RocketMQ's name server and broker, such as 4.9.7 (default: that of pom.xml)")
+	serverVersion = flag.String("rocketmq", "", "version of RocketMQ's name server, broker and client under chaos, such as 4.9.7 (default: that of pom.xml)")
 )
 
 const (

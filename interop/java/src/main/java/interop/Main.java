@@ -35,16 +35,19 @@ public final class Main {
         PerThread.install();
         Clients clients = new Clients(argv[0]);
         Map<String, Scenario> scenarios = new TreeMap<>();
-        new Producing(clients).addTo(scenarios);
-        new Deferring(clients).addTo(scenarios);
-        new Streaming(clients).addTo(scenarios);
-        new Replying(clients).addTo(scenarios);
-        new Pushing(clients).addTo(scenarios);
-        new Popping(clients).addTo(scenarios);
-        new Pulling(clients).addTo(scenarios);
-        new Signing(clients).addTo(scenarios);
-        new Asking(clients).addTo(scenarios);
-        new Measuring(clients).addTo(scenarios);
+        Application.addTo(scenarios);
+        if (!Boolean.getBoolean("interop.applicationOnly")) { // the others need a 5.x client
+            new Producing(clients).addTo(scenarios);
+            new Deferring(clients).addTo(scenarios);
+            new Streaming(clients).addTo(scenarios);
+            new Replying(clients).addTo(scenarios);
+            new Pushing(clients).addTo(scenarios);
+            new Popping(clients).addTo(scenarios);
+            new Pulling(clients).addTo(scenarios);
+            new Signing(clients).addTo(scenarios);
+            new Asking(clients).addTo(scenarios);
+            new Measuring(clients).addTo(scenarios);
+        }
         ExecutorService pool = Executors.newCachedThreadPool();
         BufferedReader in = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
         for (String line = in.readLine(); line != null; line = in.readLine()) {
