@@ -18,7 +18,7 @@ const grace = 20 * time.Millisecond
 // A disconnect replaces a restart that cannot be done.
 func (r *run) interrupt(ctx context.Context, b Broker, s *node.Session, m *tracked, k kinds) bool {
 	restarted := make(chan bool, 1) // 1: the restart cancels this request, and waits for it
-	if k == restart && r.spawn(func(ctx context.Context) { restarted <- r.restart(ctx, b, m) }) {
+	if k == restart && r.spawn(func(ctx context.Context) { restarted <- r.restart(ctx, b, s, m) }) {
 		select {
 		case ok := <-restarted:
 			if ok {
@@ -43,7 +43,7 @@ func (r *run) interrupt(ctx context.Context, b Broker, s *node.Session, m *track
 	return true
 }
 
-func (r *run) restart(ctx context.Context, b Broker, m *tracked) (begun bool) {
+func (r *run) restart(ctx context.Context, b Broker, s *node.Session, m *tracked) (begun bool) {
 	name := b.Env().Name
 	var err error
 	switch {
@@ -59,6 +59,9 @@ func (r *run) restart(ctx context.Context, b Broker, m *tracked) (begun bool) {
 			r.setRestarting(b)
 			b.Quiesce(ctx)
 			r.awaitQuiet(ctx)
+			if r.cfg.Disconnect != nil { // an error from the closing broker would lead to a retry before it is back
+				r.cfg.Disconnect(s, b.Env().Node())
+			}
 		})
 		r.setRestarting(nil)
 	}
