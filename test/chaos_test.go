@@ -143,6 +143,20 @@ func TestChaosFailsOneSendOfThree(t *testing.T) {
 	}
 }
 
+func TestChaosFailsAMessageOnceEvenIfTheApplicationBuildsItAgain(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := runChaos(t, "1", pocketmq.ClusterConfig{})
+		p := producer(t, c, pocketmq.ProducerConfig{Retries: -1})
+		for n := range 3 {
+			_, err := p.Send(t.Context(), text("orders", "%d", n))
+			require.Error(t, err)
+			assert.NotErrorIs(t, err, &protocol.Error{Code: protocol.SystemBusy}, "some clients would not retry")
+			_, err = p.Send(t.Context(), text("orders", "%d", n))
+			require.NoError(t, err)
+		}
+	})
+}
+
 func TestChaosLetsALaterMessagePassASlowQueue(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		for _, pop := range []bool{false, true} {

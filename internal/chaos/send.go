@@ -34,6 +34,12 @@ type item struct {
 	body  []byte
 }
 
+// content is a checksum of the body and the keys.
+func (it item) content() uint32 {
+	keys, _ := message.Property(it.props, message.PropKeys)
+	return crc32.Update(crc32.ChecksumIEEE(it.body), crc32.IEEETable, []byte(keys))
+}
+
 func itemsOf(topic, props string, body []byte, batch bool) (items []item) {
 	add := func(props string, body []byte) {
 		key, _ := message.Property(props, message.PropUniqKey)
@@ -59,14 +65,16 @@ type topic struct {
 	checked    bool          // the current range has had its early check
 	duplicated bool          // some message has a duplicate
 	messages   map[identity]*tracked
+	failed     map[uint32]*tracked       // by content: those whose send was failed
 	marks      map[message.Queue][]*mark // sorted by offset
 }
 
 // tracked is a message with a number.
 type tracked struct {
 	identity
-	number int
-	label  string // how a reader recognizes it
+	number  int
+	content uint32 // see item.content
+	label   string // how a reader recognizes it
 
 	// Engine.mu guards the rest.
 	faults   kinds         // not injected yet
@@ -91,12 +99,21 @@ func (r *run) send(ctx context.Context, b Broker, s *node.Session, q *protocol.S
 		msgs = r.trackLocked(s, q)
 	}
 	victim, failure := takeFailure(msgs)
+	if failure != 0 {
+		for _, m := range msgs {
+			r.topics[q.Topic].failed[m.content] = m
+		}
+	}
 	r.mu.Unlock()
 
 	switch {
 	case failure == busy:
 		r.report(b, victim, busy, "was refused once, because the broker was busy%s", withBatch(len(msgs)))
-		return nil, protocol.Errorf(protocol.SystemBusy, "broker busy, start flow control for a while (injected by chaos): repeat the send")
+		code := protocol.SystemError // several official clients do not retry SystemBusy
+		if r.spec.named {
+			code = protocol.SystemBusy
+		}
+		return nil, protocol.Errorf(code, "broker busy, start flow control for a while (injected by chaos): repeat the send")
 	case failure.has(disconnect|restart) && r.interrupt(ctx, b, s, victim, failure):
 		return nil, protocol.Errorf(protocol.SystemError, "the connection has broken (injected by chaos): repeat the send")
 	}
@@ -138,7 +155,7 @@ func (r *run) update(msgs []*tracked, changes ...func(*tracked)) {
 func (r *run) trackLocked(s *node.Session, q *protocol.SendMessageRequest) (msgs []*tracked) {
 	t := r.topics[q.Topic]
 	if t == nil {
-		t = &topic{messages: make(map[identity]*tracked), marks: make(map[message.Queue][]*mark)}
+		t = &topic{messages: make(map[identity]*tracked), failed: make(map[uint32]*tracked), marks: make(map[message.Queue][]*mark)}
 		r.topics[strings.Clone(q.Topic)] = t
 	}
 	open := t.count < lastNumber
@@ -146,6 +163,11 @@ func (r *run) trackLocked(s *node.Session, q *protocol.SendMessageRequest) (msgs
 		// Java reuses the key when a Message is sent again. An outage may have lost a response.
 		if m := t.messages[it.identity]; m != nil && (m.failed || m.session != s && (r.broken[m.session] || m.restarts != r.restarts)) {
 			msgs = append(msgs, m)
+		} else if m := t.failed[it.content()]; m != nil && m.failed { // the application has built it again
+			delete(t.failed, m.content)
+			again := *m
+			again.identity, again.served, m.faults = it.identity, false, 0
+			msgs = append(msgs, &again)
 		} else if open {
 			msgs = append(msgs, t.add(r.spec, q, it))
 		}
@@ -162,7 +184,7 @@ func (t *topic) add(spec Spec, q *protocol.SendMessageRequest, it item) *tracked
 	if first, _ := rangeOf(t.count); first == t.count && first <= lastNumber {
 		t.plan, t.checked = spec.plan(q.Topic, first), false
 	}
-	m := &tracked{identity: it.identity, number: t.count, faults: t.plan[t.count]}
+	m := &tracked{identity: it.identity, number: t.count, content: it.content(), faults: t.plan[t.count]}
 	property := func(name string) string {
 		value, _ := message.Property(it.props, name)
 		return value
@@ -177,7 +199,10 @@ func (t *topic) add(spec Spec, q *protocol.SendMessageRequest, it item) *tracked
 	case q.Oneway:
 		m.faults &^= sendFailure
 	case !q.Batch && strings.EqualFold(property(message.PropTransactionPrepared), "true"):
-		m.faults &^= sendFailure &^ busy // an unknown outcome would stay open until a check
+		// An unknown outcome would stay open until a check, and only SystemBusy is a certain one.
+		if m.faults &^= sendFailure &^ busy; !spec.named {
+			m.faults &^= busy
+		}
 		if !t.checked && property(message.PropCheckImmunityTime) == "" {
 			t.checked, m.faults = true, m.faults|spec.kinds&earlyCheck
 		}

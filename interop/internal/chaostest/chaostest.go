@@ -92,8 +92,9 @@ func (a App) run(t *testing.T, c Case, setting string) time.Duration {
 				break
 			}
 			require.NotEqual(t, "off", setting, err)
+			require.True(t, c.Ordered || strings.Contains(setting, ":"), "by default only Java's send with a selector fails: %v", err)
 			t.Logf("the application repeats %s after: %.200q", sent[i], err)
-			require.Less(t, attempt, 3, "with a new ID, a message can be refused a second time, but no third")
+			require.Less(t, attempt, 3, "a named restart may fail a second attempt, but no third")
 		}
 	}
 	sending := time.Since(begin)

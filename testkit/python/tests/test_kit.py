@@ -263,7 +263,7 @@ def billing(pocketmq):
         producer.shutdown()
         consumer.shutdown()
 
-chaos = pytest.mark.pocketmq_chaos("7:-busy")  # this SDK does not repeat a send after TOO_MANY_REQUESTS
+chaos = pytest.mark.pocketmq_chaos(7)
 
 @chaos
 def test_faulty_with_chaos(billing):
@@ -284,7 +284,7 @@ def test_chaos_finds_a_handler_that_is_not_idempotent(tmp_path: Path, strict: bo
     assert "1 failed, 2 passed" in output
     explanation = output.partition("- pocketmq chaos -")[2]
     assert re.search(r'\nduplicate: .*key "order-0"', explanation)
-    command = "pytest test_it.py::test_faulty_with_chaos --pocketmq-chaos=7:-busy"
+    command = "pytest test_it.py::test_faulty_with_chaos --pocketmq-chaos=7"
     assert f"\nTo repeat this run: {command} --override-ini=pocketmq_strict={strict}\n" in explanation
 
 
