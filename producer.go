@@ -247,7 +247,8 @@ func (p *Producer) Queues(ctx context.Context, topic string) ([]MessageQueue, er
 }
 
 // Send stores m and returns its location. It blocks for at most SendTimeout, or until
-// ctx ends. The queue is chosen by m's ShardingKey, or else round robin.
+// ctx ends. The queue is chosen by m's ShardingKey, or else round robin. In a long burst
+// of concurrent sends, runs of messages share a queue.
 //
 // While no eligible broker group has a master and enough in-sync slaves, Send keeps
 // polling the name servers and brokers. Those requests store nothing and do not count

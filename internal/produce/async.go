@@ -22,8 +22,7 @@ type asyncSend struct {
 	done     Callback
 	observer Observer
 	stream   stream
-	weight   int64       // held in Producer.window
-	unwatch  func() bool // stops the watch of ctx; nil if ctx never ends
+	weight   int64 // held in Producer.window
 
 	// A message that may share a batch has item. Any other has out.
 	item  []byte // message.AppendBatch encoding
@@ -32,11 +31,14 @@ type asyncSend struct {
 	born  time.Time
 
 	// pipeline.mu guards these.
-	start    time.Time     // of its SendTimeout
-	batch    *asyncBatch   // in which it is being sent; nil while it waits
-	backlog  *backlog      // that counts it, if any
-	finished bool          // the outcome is set
-	passed   chan struct{} // closed when its lane is done with it; made by awaitStream
+	start      time.Time   // of its SendTimeout
+	batch      *asyncBatch // in which it is being sent; nil while it waits
+	backlog    *backlog    // that counts it, if any
+	finished   bool        // the outcome is set
+	abandoned  bool        // it has finished while its lane still refers to it
+	watch      *watch      // of ctx; nil if ctx never ends
+	watchIndex int
+	passed     chan struct{} // closed when its lane is done with it; made by awaitStream
 
 	result Result
 	stored bool
@@ -190,11 +192,9 @@ func (p *Producer) callBack(s *asyncSend) {
 		p.recovering("a SendInterceptor panicked", func() { s.observer(res, s.err) })
 	}
 	p.recovering("SendAsync callback panicked", func() { s.done.Done(res, s.err) })
-	if s.unwatch == nil { // otherwise the watch or a lane may still refer to it
+	if !s.abandoned {
 		*s = asyncSend{item: s.item}
 		p.asyncSends.Put(s)
-	} else {
-		s.unwatch()
 	}
 }
 

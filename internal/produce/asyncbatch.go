@@ -48,7 +48,7 @@ func (b *asyncBatch) seal(timeout time.Duration) {
 	watched := false
 	for _, s := range b.sends {
 		deadline := s.start.Add(timeout)
-		if s.unwatch != nil {
+		if s.watch != nil {
 			watched = true
 			if own, ok := s.ctx.Deadline(); ok && own.Before(deadline) {
 				deadline = own

@@ -34,7 +34,12 @@ func (pl *pipeline) backlogOf(broker string) *backlog {
 // assign chooses the queue of a message without a sharding key, and adds it to that backlog.
 func (pl *pipeline) assign(s *asyncSend, route *client.Route, now time.Time) message.Queue {
 	s.unassign()
-	q := pl.nextQueue(s.stream.topic, route, now)
+	var q message.Queue
+	if queues := pl.candidates(route, now); s.out == nil && pl.p.inFlight.Load() > 1 {
+		q = pl.p.stickyQueue(s.stream.topic, queues, len(s.item), now)
+	} else {
+		q = pl.p.nextQueue(s.stream.topic, queues, "")
+	}
 	if s.backlog = pl.backlogOf(q.BrokerName); s.backlog.weight == 0 {
 		s.backlog.progress = now
 	}
@@ -49,9 +54,9 @@ func (s *asyncSend) unassign() {
 	}
 }
 
-// nextQueue is Producer.nextQueue without the broker groups that are stalled or hold their
+// candidates returns the queues without the broker groups that are stalled or hold their
 // share of the window, unless that leaves none. So one of them cannot fill the window.
-func (pl *pipeline) nextQueue(topic string, route *client.Route, now time.Time) message.Queue {
+func (pl *pipeline) candidates(route *client.Route, now time.Time) []message.Queue {
 	queues, copied := route.Publish, false
 	for _, b := range pl.backlogs {
 		if len(route.Brokers) < 2 || b.weight == 0 ||
@@ -65,7 +70,7 @@ func (pl *pipeline) nextQueue(topic string, route *client.Route, now time.Time) 
 		queues = slices.DeleteFunc(queues, func(q message.Queue) bool { return q.BrokerName == b.broker })
 	}
 	if len(queues) == 0 {
-		queues = route.Publish
+		return route.Publish
 	}
-	return pl.p.nextQueue(topic, queues, "")
+	return queues
 }

@@ -195,6 +195,7 @@ func (d *delivery) left(now time.Time) time.Duration {
 // prepareRetry records a failed attempt. If a retry may help, it waits until one is due
 // and returns true.
 func (d *delivery) prepareRetry(err error) bool {
+	d.p.setbacks.Add(1)
 	d.tried = append(d.tried, attempt{d.queue.BrokerName, err})
 	if d.out.reply != nil && errors.Is(err, protocol.ErrNotFound) {
 		return d.seekRequester()

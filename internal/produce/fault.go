@@ -113,6 +113,7 @@ func (p *Producer) report(ctx context.Context, out *outgoing, broker string, sto
 	if !began {
 		return
 	}
+	p.setbacks.Add(1)
 	p.log.Info("broker avoided", "broker", broker, "latency", latency, "until", until, "err", err)
 	if !failed {
 		err = nil // the attempt was only slow

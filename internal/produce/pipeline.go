@@ -33,8 +33,11 @@ type pipeline struct {
 	lanes   map[laneID]*lane
 	streams map[stream]streamTail // of the sharding keys that have messages in a lane
 
+	watches    map[<-chan struct{}]*watch
+	spareSends []*asyncSend // empty; for the next watch
+
 	backlogs []*backlog
-	open     []message.Queue // scratch space of nextQueue
+	open     []message.Queue // scratch space of candidates
 }
 
 // stream identifies messages that keep their order. Without a key there is no order.
@@ -67,8 +70,8 @@ func (pl *pipeline) add(s *asyncSend) {
 	pl.mu.Lock()
 	defer pl.mu.Unlock()
 	s.start = s.born
-	if s.ctx.Done() != nil {
-		s.unwatch = context.AfterFunc(s.ctx, func() { pl.abandon(s) })
+	if done := s.ctx.Done(); done != nil {
+		pl.watch(s, done)
 	}
 	if s.stream.key == "" {
 		route := pl.routeOf(s.stream.topic)
@@ -132,6 +135,7 @@ func (pl *pipeline) serve(l *lane) {
 	pl.mu.Lock()
 	b, finished := pl.take(l)
 	if len(finished) > 0 || len(b.sends) == 0 {
+		pl.unwatch(finished)
 		pl.proceed(l)
 		pl.mu.Unlock()
 		pl.p.complete(finished)
@@ -150,6 +154,7 @@ func (pl *pipeline) serve(l *lane) {
 		l.progress = time.Now()
 	}
 	finished = b.finish()
+	pl.unwatch(finished)
 	for _, sends := range [...][]*asyncSend{b.sends, b.skipped} {
 		for _, s := range sends {
 			pl.pass(s)
@@ -208,7 +213,7 @@ func (pl *pipeline) take(l *lane) (b *asyncBatch, failed []*asyncSend) {
 	case l.id.keyed || !l.diverted:
 		b.queue = l.id.queue
 	case len(b.sends) > 0:
-		b.queue = pl.nextQueue(l.id.queue.Topic, route, now)
+		b.queue = pl.p.nextQueue(l.id.queue.Topic, pl.candidates(route, now), "")
 	}
 	b.seal(pl.p.cfg.SendTimeout)
 	return b, failed
@@ -255,25 +260,6 @@ func (pl *pipeline) pass(s *asyncSend) {
 	if s.passed != nil {
 		close(s.passed)
 	}
-}
-
-// abandon fails s because its context has ended. It stays in its lane or batch.
-func (pl *pipeline) abandon(s *asyncSend) {
-	pl.mu.Lock()
-	if s.finished || s.batch != nil && len(s.batch.sends) == 1 { // a single send has the context
-		pl.mu.Unlock()
-		return
-	}
-	s.finished = true
-	if s.batch == nil {
-		s.item, s.out = nil, nil
-		s.err = pl.p.unsentError(s.ctx, nil)
-	} else {
-		s.batch.leave()
-		s.err = withContext(s.ctx, fmt.Errorf("send abandoned while its batch is in flight: %w", protocol.ErrUnknownOutcome))
-	}
-	pl.mu.Unlock()
-	pl.p.complete([]*asyncSend{s})
 }
 
 // awaitStream waits for the asynchronous sends of a sharding key that precede the call.

@@ -75,9 +75,10 @@ type Producer struct {
 
 	requests     requests
 	faults       faultStrategy
-	cursors      sync.Map // topic -> *fault.Counter
-	timerBrokers sync.Map // addresses of brokers known to have timers
-	batchLimits  sync.Map // broker group -> loweredLimit
+	rotations    sync.Map     // topic -> *rotation
+	setbacks     atomic.Int64 // failed attempts and avoided brokers; each ends the bursts
+	timerBrokers sync.Map     // addresses of brokers known to have timers
+	batchLimits  sync.Map     // broker group -> loweredLimit
 	window       window
 	pipeline     pipeline
 	shared       sharedRequests
@@ -108,7 +109,7 @@ func (p *Producer) Init(cfg Config) {
 	p.requests.prefix = rand.Text() + "-"
 	p.cfg, p.log = cfg, cfg.Client.Logger
 	p.window = newWindow(cfg.MaxInFlight, cfg.MaxInFlightBytes)
-	p.pipeline = pipeline{p: p, lanes: make(map[laneID]*lane), streams: make(map[stream]streamTail)}
+	p.pipeline = pipeline{p: p, lanes: make(map[laneID]*lane), streams: make(map[stream]streamTail), watches: make(map[<-chan struct{}]*watch)}
 	p.shared.latest = make(map[destination]*sharedRequest)
 	p.outgoings.New = func() any { return &outgoing{pool: &p.outgoings} }
 	p.asyncSends.New = func() any { return new(asyncSend) }
@@ -132,7 +133,7 @@ func (p *Producer) Start(ctx context.Context) error {
 		p.release = release
 		p.codec = message.NewCodec()
 		p.ctx, p.cancel = context.WithCancel(context.WithoutCancel(ctx))
-		p.cfg.Client.RouteForgotten = func(topic string) { p.cursors.Delete(topic) }
+		p.cfg.Client.RouteForgotten = func(topic string) { p.rotations.Delete(topic) }
 		p.client = client.New(p.cfg.Client)
 		if p.cfg.CheckTransaction != nil {
 			p.startChecks()

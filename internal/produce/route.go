@@ -129,6 +129,8 @@ func (p *Producer) choose(out *outgoing, queues []message.Queue, failed string) 
 			queues = p.avoidUnwritable(out.req.Topic, c.key, queues)
 		}
 		return queueOfKey(c.key, queues), nil
+	case out.shareable && failed == "":
+		return p.stickyQueue(out.req.Topic, queues, len(out.req.Body)+len(out.req.Properties), out.req.BornTime), nil
 	}
 	return p.nextQueue(out.req.Topic, queues, failed), nil
 }
@@ -159,7 +161,7 @@ func (p *Producer) nextQueue(topic string, queues []message.Queue, failed string
 	if table.cfg.Enabled { // otherwise Select ignores the time
 		now = time.Now()
 	}
-	q, _ := table.Select(queues, failed, p.cursor(topic), now)
+	q, _ := table.Select(queues, failed, p.rotationOf(topic).next, now)
 	return q
 }
 
@@ -172,13 +174,13 @@ func callSelector(s Selector, m *message.Message, queues []message.Queue) (q mes
 	return s(m, queues)
 }
 
-// cursor is the topic's round-robin position, shared by all senders.
-func (p *Producer) cursor(topic string) *fault.Counter {
-	if c, ok := p.cursors.Load(topic); ok {
-		return c.(*fault.Counter)
+// rotationOf returns a topic's rotation, which all senders share.
+func (p *Producer) rotationOf(topic string) *rotation {
+	r, ok := p.rotations.Load(topic)
+	if !ok {
+		r, _ = p.rotations.LoadOrStore(topic, &rotation{next: fault.NewCounter(int32(rand.Uint32()))})
 	}
-	c, _ := p.cursors.LoadOrStore(topic, fault.NewCounter(int32(rand.Uint32())))
-	return c.(*fault.Counter)
+	return r.(*rotation)
 }
 
 // renewRoute reloads a route that seems stale. Concurrent callers share one lookup.
