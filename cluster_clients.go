@@ -52,7 +52,7 @@ func (c *Cluster) Producers() (running []*Producer) {
 // StartConsumer starts a consumer of this cluster; see StartProducer.
 func (c *Cluster) StartConsumer(ctx context.Context, cfg ConsumerConfig) (*Consumer, error) {
 	c.fillIn(&cfg.NameServers, &cfg.Transport, &cfg.Timings, &cfg.Logger)
-	cl, err := newConsumer(cfg, c.wire.events)
+	cl, err := newConsumer(cfg, c.wire.events, c.wire.faults)
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/consume"
+	"github.com/pocketmq/pocketmq/internal/inject"
 	"github.com/pocketmq/pocketmq/internal/namespace"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
@@ -222,9 +223,9 @@ type Consumer struct{ impl consume.Consumer }
 
 // NewConsumer validates cfg and starts nothing. ErrInvalidConfig lists all violations,
 // including bad filters. An illegal group or topic also matches ErrIllegalName.
-func NewConsumer(cfg ConsumerConfig) (*Consumer, error) { return newConsumer(cfg, nil) }
+func NewConsumer(cfg ConsumerConfig) (*Consumer, error) { return newConsumer(cfg, nil, nil) }
 
-func newConsumer(cfg ConsumerConfig, events *emitter) (*Consumer, error) {
+func newConsumer(cfg ConsumerConfig, events *emitter, faults *inject.Faults) (*Consumer, error) {
 	p := configErrors{what: "ConsumerConfig"}
 	cfg.checkShared(&p)
 	if cfg.Handler == nil {
@@ -261,6 +262,7 @@ func newConsumer(cfg ConsumerConfig, events *emitter) (*Consumer, error) {
 		MaxCached: cfg.MaxCached, MaxCachedBytes: cfg.MaxCachedBytes, MaxCachedTotal: cfg.MaxCachedTotal, MaxSpan: cfg.MaxSpan,
 		MaxReconsume: maxReconsume(cfg.MaxReconsume), ConsumeTimeout: cfg.ConsumeTimeout, CloseTimeout: cfg.CloseTimeout,
 		Pop: cfg.Pop, BrokerAssignment: cfg.BrokerAssignment, PopInOrder: cfg.Pop && cfg.Orderly, Invisible: cfg.InvisibleDuration,
+		AckEach: faults.Any, // tests count on a fault that acts on one acknowledgement per request
 	})
 	return c, nil
 }

@@ -62,6 +62,7 @@ type Config struct {
 	BrokerAssignment bool
 	Pop              bool
 	PopInOrder       bool            // the broker keeps each queue in order; no queue is locked
+	AckEach          func() bool     // reports whether workers must not share acknowledgements now; may be nil
 	Invisible        time.Duration   // of the messages that workers pop, and of each renewal
 	DelayLevels      []time.Duration // how long a popped message stays invisible after a failure
 

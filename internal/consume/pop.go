@@ -39,7 +39,7 @@ type popper struct {
 	idle       atomic.Int32 // their number
 
 	// Guarded by queueTable.mu.
-	leases map[*popBatch]bool // those that are being renewed
+	leases map[*popLease]bool // those that are being renewed
 	inner  innerBatches
 }
 
@@ -50,6 +50,8 @@ type popState struct {
 	fruitless int   // consecutive pops that received nothing and left remaining unchanged
 	remaining int64 // of the last pop
 	failing   bool  // only the first failure of a series is a warning
+
+	acks sharedAcks
 
 	notBefore time.Time // of the first pop; constant
 
@@ -232,7 +234,7 @@ func (pp *popper) pop(ctx context.Context, h *heldQueue, most int, invisible tim
 	for _, p := range foreign { // after a failure it returns when its invisible time ends
 		_, _ = pp.changeInvisible(ctx, protocol.ChangeInvisibleTimeRequest{Ack: pp.ackOf(h, p), Invisible: pp.retryDelay(foreignLevel, 0), Suspend: true})
 	}
-	if err := pp.acknowledge(ctx, finished); err != nil {
+	if _, err := pp.acknowledge(ctx, finished); err != nil {
 		pp.log.Warn("skipped messages were not acknowledged and are popped again", "queue", h.queue, "error", err)
 	}
 	pp.stats.countPull(h.queue.Topic, len(msgs), time.Since(began))

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
@@ -18,7 +19,7 @@ func (c *Consumer) Ack(ctx context.Context, acks []protocol.Ack) error {
 	r := c.run.Load()
 	ctx, cancel := r.tasks.within(ctx)
 	defer cancel()
-	if err := r.popper.acknowledge(ctx, acks); err != nil {
+	if _, err := r.popper.acknowledge(ctx, acks); err != nil {
 		return r.tasks.opError("ack", err)
 	}
 	for first, i := 0, 1; i <= len(acks); i++ {
@@ -66,10 +67,10 @@ func (pp *popper) ready(acks []protocol.Ack) bool {
 	return len(pp.inner.byItem) == 0
 }
 
-// acknowledge sends one request per broker.
-func (pp *popper) acknowledge(ctx context.Context, acks []protocol.Ack) error {
+// acknowledge sends one request per broker. With ErrInvalidReceipt, refused counts those receipts.
+func (pp *popper) acknowledge(ctx context.Context, acks []protocol.Ack) (refused int, _ error) {
 	if len(acks) == 0 {
-		return nil
+		return 0, nil
 	}
 	if !pp.ready(acks) {
 		acks = pp.wholeRecords(acks)
@@ -86,22 +87,45 @@ func (pp *popper) acknowledge(ctx context.Context, acks []protocol.Ack) error {
 		}
 		batches, acks = append(batches, acks[:n]), acks[n:]
 	}
-	return node.Each(batches, func(batch []protocol.Ack) (err error) {
+	var invalid atomic.Int64
+	err := node.Each(batches, func(batch []protocol.Ack) (err error) {
 		if len(batch) > 1 {
-			err = pp.callForReceipt(ctx, batch[0], sendOnly(&protocol.BatchAckRequest{Acks: batch}))
+			err = pp.callForReceipt(ctx, batch[0], func(ctx context.Context, conn protocol.Conn) error {
+				resp, err := protocol.Call(ctx, conn, &protocol.BatchAckRequest{Acks: batch})
+				if resp != nil {
+					invalid.Add(int64(len(resp.Refused)))
+				}
+				return err
+			})
 			if client.ErrorCode(err) != protocol.RequestCodeNotSupported { // RocketMQ serves it from 5.1.3
 				return err
 			}
 		}
-		var refused error
+		var first error
 		for _, a := range batch {
 			err := pp.callForReceipt(ctx, a, sendOnly(&protocol.AckMessageRequest{Ack: a}))
 			if movedAway(err) {
 				return err
 			}
-			refused = cmp.Or(refused, err)
+			if first = cmp.Or(first, err); err != nil {
+				invalid.Add(1)
+			}
 		}
-		return refused
+		return first
+	})
+	return int(invalid.Load()), err
+}
+
+// acknowledgeConsumed acknowledges and counts the messages that a handler has consumed; see persist.
+func (pp *popper) acknowledgeConsumed(ctx context.Context, h *heldQueue, acks []protocol.Ack) bool {
+	return pp.persist(ctx, h, func(ctx context.Context) error {
+		refused, err := pp.acknowledge(ctx, acks)
+		if err == nil || refused > 0 && !movedAway(err) {
+			pp.table.mu.Lock()
+			defer pp.table.mu.Unlock()
+			pp.stats.counters.Consumed += int64(len(acks) - refused)
+		}
+		return err
 	})
 }
 
@@ -210,17 +234,16 @@ func (pp *popper) settle(b *popBatch, handlerErr error) (finished bool) {
 		*counter += int64(n)
 	}
 	rest := b.msgs[v.done:]
-	finished = v.done == 0 || pp.persist(ctx, h, func(ctx context.Context) error {
-		acks := make([]protocol.Ack, v.done)
-		for i := range acks {
-			acks[i] = pp.ackOf(h, b.msgs[i])
-		}
-		err := pp.acknowledge(ctx, acks)
-		if err == nil {
-			count(&pp.stats.counters.Consumed, v.done)
-		}
-		return err
-	})
+	// An ordered queue continues only once the acknowledgement is stored.
+	if len(rest) == 0 && !cancelled && !pp.cfg.Orderly && (pp.cfg.AckEach == nil || !pp.cfg.AckEach()) {
+		pp.acknowledgeShared(ctx, h, b.msgs)
+		return true
+	}
+	acks := make([]protocol.Ack, v.done)
+	for i := range acks {
+		acks[i] = pp.ackOf(h, b.msgs[i])
+	}
+	finished = v.done == 0 || pp.acknowledgeConsumed(ctx, h, acks)
 	if len(rest) == 0 {
 		return finished
 	}
@@ -247,7 +270,7 @@ func (pp *popper) settle(b *popBatch, handlerErr error) (finished bool) {
 				stored = err == nil
 			}
 			if stored {
-				err = pp.acknowledge(ctx, []protocol.Ack{pp.ackOf(h, p)})
+				_, err = pp.acknowledge(ctx, []protocol.Ack{pp.ackOf(h, p)})
 			}
 			if err == nil {
 				count(&pp.stats.counters.SentBack, 1)

@@ -21,24 +21,68 @@ type popBatch struct {
 	next *popBatch // orderly: follows once this one is finished
 
 	// Guarded by queueTable.mu.
-	timer    *time.Timer
+	lease    *popLease     // nil once it is not renewed any more
+	timer    *time.Timer   // nil before the first renewal
 	renewing chan struct{} // closed when the renewal in flight ends; nil without one
 	overdue  time.Time     // when the handler times out; zero without a limit
 }
 
-// leaseLocked starts to renew b, whose invisible time began at the given time.
-func (pp *popper) leaseLocked(b *popBatch, began time.Time) {
-	pp.leases[b] = true
-	b.timer = time.AfterFunc(time.Until(began.Add(pp.cfg.Invisible/3)), func() { pp.renew(b) })
+// popLease is the batches of one pop. Most end before their first renewal, so they share a timer
+// until then. Guarded by queueTable.mu.
+type popLease struct {
+	batches []popBatch
+	open    int // those that are still renewed
+	timer   *time.Timer
+}
+
+// leaseLocked starts to renew the batches of a pop, whose invisible time began at the given time.
+func (pp *popper) leaseLocked(batches []popBatch, began time.Time) {
+	l := &popLease{batches: batches, open: len(batches)}
+	for i := range batches {
+		batches[i].lease = l
+	}
+	pp.leases[l] = true
+	l.timer = time.AfterFunc(time.Until(began.Add(pp.cfg.Invisible/3)), func() {
+		pp.table.mu.Lock()
+		defer pp.table.mu.Unlock()
+		pp.renewNowLocked(l)
+	})
+}
+
+func (pp *popper) renewNowLocked(l *popLease) {
+	l.timer.Stop()
+	for i := range l.batches {
+		switch b := &l.batches[i]; {
+		case b.lease == nil:
+		case b.timer == nil:
+			b.timer = time.AfterFunc(0, func() { pp.renew(b) })
+		default:
+			b.timer.Reset(0)
+		}
+	}
+}
+
+// unleaseLocked stops the renewals of b, and reports whether it had any to come.
+func (pp *popper) unleaseLocked(b *popBatch) bool {
+	l := b.lease
+	if l == nil {
+		return false
+	}
+	if b.lease = nil; b.timer != nil {
+		b.timer.Stop()
+	}
+	if l.open--; l.open == 0 {
+		l.timer.Stop()
+		delete(pp.leases, l)
+	}
+	return true
 }
 
 // endLease stops the renewals of b and waits for the one in flight. It returns false if the
 // messages were overdue, and so are settled already.
 func (pp *popper) endLease(b *popBatch) (held bool) {
 	pp.table.mu.Lock()
-	held, renewing := pp.leases[b], b.renewing
-	delete(pp.leases, b)
-	b.timer.Stop()
+	held, renewing := pp.unleaseLocked(b), b.renewing
 	pp.table.mu.Unlock()
 	if renewing != nil {
 		<-renewing
@@ -51,22 +95,22 @@ func (pp *popper) endLease(b *popBatch) (held bool) {
 func (pp *popper) renewAll() {
 	pp.table.mu.Lock()
 	defer pp.table.mu.Unlock()
-	for b := range pp.leases {
-		b.timer.Reset(0)
+	for l := range pp.leases {
+		pp.renewNowLocked(l)
 	}
 }
 
 // renew keeps the messages of b invisible, or fails them once their handler is overdue.
 func (pp *popper) renew(b *popBatch) {
 	pp.table.mu.Lock()
-	if !pp.leases[b] || b.renewing != nil || pp.tasks.settleCtx.Err() != nil {
+	if b.lease == nil || b.renewing != nil || pp.tasks.settleCtx.Err() != nil {
 		pp.table.mu.Unlock()
 		return
 	}
 	done, halted := make(chan struct{}), pp.tasks.halted
 	overdue := !halted && !b.overdue.IsZero() && !time.Now().Before(b.overdue)
 	if b.renewing = done; overdue {
-		delete(pp.leases, b)
+		pp.unleaseLocked(b)
 	}
 	pp.table.mu.Unlock()
 	defer close(done)
@@ -99,7 +143,7 @@ func (pp *popper) renew(b *popBatch) {
 	case !halted && !b.overdue.IsZero():
 		wait = min(wait, time.Until(b.overdue))
 	}
-	if b.renewing = nil; pp.leases[b] {
+	if b.renewing = nil; b.lease != nil {
 		b.timer.Reset(wait)
 	}
 }

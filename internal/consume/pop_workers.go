@@ -32,20 +32,25 @@ func (w *worker) claimPopLocked(h *heldQueue) func() {
 			wp.table.offerLocked(other)
 		}
 		wp.deferred = nil
+		if len(msgs) == 0 {
+			return
+		}
+		batches := make([]popBatch, 0, len(msgs)) // never grows, so pointers stay valid
 		for previous := (*popBatch)(nil); len(msgs) > 0; {
 			n := 1
 			for n < min(len(msgs), wp.cfg.BatchSize) && msgs[0].sameQueue(msgs[n]) {
 				n++
 			}
-			b := &popBatch{h: h, msgs: msgs[:n]}
+			batches = append(batches, popBatch{h: h, msgs: msgs[:n]})
+			b := &batches[len(batches)-1]
 			if wp.cfg.Orderly && previous != nil && previous.msgs[0].sameQueue(msgs[0]) { // of an inner batch
 				previous.next = b
 			} else {
 				wp.table.received = append(wp.table.received, b)
 			}
-			wp.popper.leaseLocked(b, began)
 			previous, msgs = b, msgs[n:]
 		}
+		wp.popper.leaseLocked(batches, began)
 	}
 }
 

@@ -56,7 +56,7 @@ func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *paus
 	rebalance := func() { r.rebalancer.trigger(retried) }
 	r.redelivery = &redelivery{shared: s, flow: r.flow, decoder: r.decoder, rebalance: rebalance,
 		sooner: make(chan struct{}, 1), lists: make(map[string]*sendBackList)}
-	r.popper = &popper{shared: s, decoder: r.decoder, redelivery: r.redelivery, calls: make(chan func()), leases: make(map[*popBatch]bool)}
+	r.popper = &popper{shared: s, decoder: r.decoder, redelivery: r.redelivery, calls: make(chan func()), leases: make(map[*popLease]bool)}
 	r.puller = &puller{shared: s, flow: r.flow, locks: r.locks, commits: r.commits, decoder: r.decoder, redelivery: r.redelivery, popper: r.popper}
 	r.poller = &poller{shared: s, flow: r.flow, decoder: r.decoder, redelivery: r.redelivery}
 	r.workers = &workerPool{shared: s, flow: r.flow, locks: r.locks, decoder: r.decoder, redelivery: r.redelivery, popper: r.popper, rebalance: rebalance}

@@ -25,7 +25,11 @@ func (s *Service) ack(ctx context.Context, _ *node.Session, q *protocol.AckMessa
 	if s.Log.Env.Policy.AcceptInvalidAck && (r.Offset < st.MinOffset(q.Topic, r.QueueID) || r.Offset > st.MaxOffset(q.Topic, r.QueueID)) {
 		return nil, protocol.Errorf(protocol.NoMessage, "offset %d is outside of topic %s queue %d", r.Offset, q.Topic, r.QueueID) // all that RocketMQ checks
 	}
-	if _, err := s.batchAck(ctx, nil, &protocol.BatchAckRequest{Acks: []protocol.Ack{q.Ack}}); err != nil {
+	if err := s.Log.Err(); err != nil {
+		return nil, err
+	}
+	closed := s.closeShared(ctx, &q.Ack)
+	if err := cmp.Or(closed.err, s.awaitDispatched(ctx, closed.written), closed.refusal); err != nil {
 		return nil, err
 	}
 	return &protocol.AckMessageResponse{}, nil
@@ -50,9 +54,7 @@ func (s *Service) batchAck(ctx context.Context, _ *node.Session, q *protocol.Bat
 			end++
 		}
 		position, err := s.closeAll(ctx, q.Acks[first:end], func(i int, err error) {
-			if !s.Log.Env.Policy.AcceptInvalidAck {
-				resp.Refused, refusal = append(resp.Refused, first+i), cmp.Or(refusal, err)
-			}
+			resp.Refused, refusal = append(resp.Refused, first+i), cmp.Or(refusal, err)
 		})
 		if err != nil {
 			return nil, err
@@ -103,7 +105,7 @@ func (s *Service) closeAll(ctx context.Context, acks []protocol.Ack, refuse func
 					accepted, closed = append(accepted, receipt(i)), append(closed, e.offset)
 				}
 			})
-			if err != nil && (e != nil || !lock.acked.has(receipt(i))) {
+			if err != nil && !s.Log.Env.Policy.AcceptInvalidAck && (e != nil || !lock.acked.has(receipt(i))) {
 				refuse(i, err)
 			}
 		}

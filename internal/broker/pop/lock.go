@@ -11,8 +11,9 @@ import (
 // stripe holds the locks of the groups and topics that hash to it; see logstate.Log. Stripes
 // and their lanes are locked in ascending order.
 type stripe struct {
-	lanes [laneCount]lane
-	acked recentAcks
+	lanes  [laneCount]lane
+	acked  recentAcks
+	shared sharedAcks
 	// minPopTime is the lowest pop time that may be issued next. Setting it takes all lanes.
 	minPopTime int64
 }
