@@ -29,6 +29,11 @@ type comparison struct {
 }
 
 var comparisons = []comparison{
+	{"ordinary-send", "pocketmq", "nats"}, {"ordinary-send", "pocketmq-tcp", "nats-tcp"},
+	{"ordinary-send64", "pocketmq", "nats"}, {"ordinary-send64", "pocketmq-tcp", "nats-tcp"},
+	{"ordinary-async", "pocketmq", "nats"}, {"ordinary-async", "pocketmq-tcp", "nats-tcp"},
+	{"ordinary-consume", "pocketmq", "nats"}, {"ordinary-consume", "pocketmq-tcp", "nats-tcp"},
+	{"ordinary-consume", "pocketmq-pop", "nats"}, {"ordinary-consume", "pocketmq-pop-tcp", "nats-tcp"},
 	{"send", "pocketmq", "nats"}, {"send", "pocketmq-tcp", "nats-tcp"},
 	{"send64", "pocketmq", "kfake"}, {"send64", "pocketmq-tcp", "kfake"},
 	{"batch", "pocketmq", "kfake"}, {"batch", "pocketmq-tcp", "kfake"},
@@ -41,7 +46,6 @@ var comparisons = []comparison{
 	{"catchup", "pocketmq", "kfake"}, {"catchup", "pocketmq-tcp", "kfake"},
 	{"groups", "pocketmq-reuse", "kfake"}, {"groups", "pocketmq-reuse-tcp", "kfake"},
 	{"catchup", "pocketmq-reuse", "kfake"}, {"catchup", "pocketmq-reuse-tcp", "kfake"},
-	{"default", "pocketmq", "nats"}, {"default", "pocketmq-tcp", "nats-tcp"},
 	{"default", "pocketmq-pop", "pocketmq"}, {"default", "pocketmq-pop-tcp", "pocketmq-tcp"},
 	{"send64", "pocketmq-slave", "pocketmq"},
 }
@@ -108,7 +112,7 @@ func usage() {
 	flag.PrintDefaults()
 	fmt.Fprintln(w, "\nRows, by workload/system:")
 	for _, c := range comparisons {
-		fmt.Fprintf(w, "  %-28s %s\n", c.name(), c.title())
+		fmt.Fprintf(w, "  %-34s %s\n", c.name(), c.title())
 	}
 }
 
@@ -202,7 +206,8 @@ func measureHere(name, profile string) error {
 	if err != nil && parts[0] == "memory" {
 		return err
 	}
-	b, err := open(setup{dir: dir, fsync: parts[0] == "fsync", defaults: parts[0] == "default"})
+	ordinary := strings.HasPrefix(parts[0], "ordinary-")
+	b, err := open(setup{dir: dir, fsync: parts[0] == "fsync", defaults: ordinary || parts[0] == "default", ordinary: ordinary})
 	if err != nil {
 		return err
 	}

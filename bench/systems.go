@@ -18,9 +18,10 @@ import (
 )
 
 const (
-	benchTopic   = "bench"
-	peerWindow   = 4096 // unacknowledged asynchronous sends of the peers
-	popReceivers = 4    // goroutines of a SimpleConsumer
+	benchTopic    = "bench"
+	peerWindow    = 4096 // unacknowledged asynchronous sends of the peers
+	defaultQueues = 8
+	popReceivers  = 4 // goroutines of a SimpleConsumer
 )
 
 // broker is one system with one topic on disk, and its client.
@@ -40,6 +41,7 @@ type setup struct {
 	// defaults gives PocketMQ 8 queues and a default ConsumerConfig, instead of one queue and
 	// one handler with batches of 32.
 	defaults bool
+	ordinary bool // see ordinary.go
 }
 
 var systems = map[string]func(setup) (*broker, error){
@@ -50,9 +52,9 @@ var systems = map[string]func(setup) (*broker, error){
 	"pocketmq-reuse":     variant{reuse: true}.open,
 	"pocketmq-reuse-tcp": variant{reuse: true, tcp: true}.open,
 	"pocketmq-slave":     variant{slave: true}.open,
-	"nats":               func(s setup) (*broker, error) { return openJetStream(s.dir, s.fsync, false) },
-	"nats-tcp":           func(s setup) (*broker, error) { return openJetStream(s.dir, s.fsync, true) },
-	"kfake":              func(s setup) (*broker, error) { return openKfake(s.dir, s.fsync) }, // always over TCP
+	"nats":               func(s setup) (*broker, error) { return openJetStream(s, false) },
+	"nats-tcp":           func(s setup) (*broker, error) { return openJetStream(s, true) },
+	"kfake":              openKfake, // always over TCP
 }
 
 func names[V any](m map[string]V) string { return strings.Join(slices.Sorted(maps.Keys(m)), ", ") }
@@ -79,7 +81,7 @@ func (a *acks) wait() error {
 // variant is one way to run PocketMQ.
 type variant struct {
 	tcp   bool
-	pop   bool // consume with a SimpleConsumer
+	pop   bool // consume with a SimpleConsumer; in ordinary workloads, with ConsumerConfig.Pop
 	reuse bool // ConsumerConfig.ReuseMessages
 	slave bool // wait for a slave in the same process
 }
@@ -97,7 +99,7 @@ func (v variant) open(s setup) (*broker, error) {
 		group.Config.Flush = pocketmq.SyncFlush
 	}
 	if s.defaults {
-		queues = 8
+		queues = defaultQueues
 	}
 	c, err := pocketmq.StartCluster(ctx,
 		pocketmq.ClusterConfig{Dir: s.dir, Transport: transport, Groups: []pocketmq.BrokerGroup{group}, Topics: map[string]int{benchTopic: queues}})
@@ -111,7 +113,7 @@ func (v variant) open(s setup) (*broker, error) {
 	var a acks
 	var receivers sync.WaitGroup
 	acked := func(_ *pocketmq.SendResult, err error) { a.done(err) }
-	return &broker{
+	b := &broker{
 		send: func(body []byte) error {
 			_, err := p.Send(ctx, &pocketmq.Message{Topic: benchTopic, Body: body})
 			return err
@@ -131,7 +133,7 @@ func (v variant) open(s setup) (*broker, error) {
 		},
 		consume: func(group string, handle func([]byte)) error {
 			topics := map[string]pocketmq.Filter{benchTopic: {}}
-			if v.pop {
+			if v.pop && !s.ordinary {
 				co, err := c.StartSimpleConsumer(ctx, pocketmq.SimpleConsumerConfig{Group: group, Subscriptions: topics, From: pocketmq.FromFirstOffset})
 				for i := 0; i < popReceivers && err == nil; i++ {
 					receivers.Go(func() { receive(ctx, co, handle) })
@@ -139,7 +141,7 @@ func (v variant) open(s setup) (*broker, error) {
 				return err
 			}
 			cfg := pocketmq.ConsumerConfig{
-				Group: group, Subscriptions: topics, From: pocketmq.FromFirstOffset, ReuseMessages: v.reuse,
+				Group: group, Subscriptions: topics, From: pocketmq.FromFirstOffset, ReuseMessages: v.reuse, Pop: v.pop,
 				Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 					for _, m := range msgs {
 						handle(m.Body)
@@ -154,7 +156,11 @@ func (v variant) open(s setup) (*broker, error) {
 			return err
 		},
 		close: func() { _ = c.Close(); receivers.Wait() }, // the directory is deleted next
-	}, nil
+	}
+	if s.ordinary {
+		b.sendOrdinary(p, &a)
+	}
+	return b, nil
 }
 
 // receive handles batches of 32 after acknowledging them. It stops at the first error, and
@@ -171,9 +177,9 @@ func receive(ctx context.Context, co *pocketmq.SimpleConsumer, handle func([]byt
 	}
 }
 
-func openJetStream(dir string, fsync, tcp bool) (*broker, error) {
+func openJetStream(set setup, tcp bool) (*broker, error) {
 	s, err := server.NewServer(&server.Options{Host: "127.0.0.1", Port: server.RANDOM_PORT,
-		DontListen: !tcp, JetStream: true, StoreDir: dir, SyncAlways: fsync, NoLog: true, NoSigs: true})
+		DontListen: !tcp, JetStream: true, StoreDir: set.dir, SyncAlways: set.fsync, NoLog: true, NoSigs: true})
 	if err != nil {
 		return nil, err
 	}
@@ -194,8 +200,12 @@ func openJetStream(dir string, fsync, tcp bool) (*broker, error) {
 		return nil, err
 	}
 	ctx := context.Background()
-	stream, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: benchTopic})
-	return &broker{
+	cfg := jetstream.StreamConfig{Name: benchTopic}
+	if set.ordinary {
+		cfg.Subjects = subjects()
+	}
+	stream, err := js.CreateStream(ctx, cfg)
+	b := &broker{
 		send: func(body []byte) error {
 			_, err := js.Publish(ctx, benchTopic, body)
 			return err
@@ -213,12 +223,19 @@ func openJetStream(dir string, fsync, tcp bool) (*broker, error) {
 			return err
 		},
 		close: func() { conn.Close(); s.Shutdown(); s.WaitForShutdown() },
-	}, err
+	}
+	if set.ordinary {
+		b.publishOrdinary(js)
+	}
+	return b, err
 }
 
-func openKfake(dir string, fsync bool) (*broker, error) {
-	options := []kfake.Opt{kfake.NumBrokers(1), kfake.DataDir(dir), kfake.SeedTopics(1, benchTopic)}
-	if fsync {
+func openKfake(s setup) (*broker, error) {
+	if s.ordinary {
+		return nil, errors.New("kfake has no ordinary workloads: use nats or pocketmq")
+	}
+	options := []kfake.Opt{kfake.NumBrokers(1), kfake.DataDir(s.dir), kfake.SeedTopics(1, benchTopic)}
+	if s.fsync {
 		options = append(options, kfake.SyncWrites())
 	}
 	c, err := kfake.NewCluster(options...)

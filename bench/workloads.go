@@ -31,6 +31,11 @@ type workload struct {
 }
 
 var workloads = map[string]workload{
+	"ordinary-send":    {"ordinary: one sender", "", 0, func(t trial) (float64, error) { return t.senders(1) }},
+	"ordinary-send64":  {"ordinary: 64 senders", "", 0, func(t trial) (float64, error) { return t.senders(64) }},
+	"ordinary-async":   {"ordinary: asynchronous sends", "", 0, trial.produce},
+	"ordinary-consume": {"ordinary: consumer", "", 250_000, trial.catchUp},
+
 	"send":    {"one sender", "", 0, func(t trial) (float64, error) { return t.senders(1) }},
 	"send64":  {"64 senders", "", 0, func(t trial) (float64, error) { return t.senders(64) }},
 	"fsync":   {"64 senders, fsync", "", 0, func(t trial) (float64, error) { return t.senders(64) }},

@@ -46,17 +46,21 @@ func TestCostPerMessageDoesNotRise(t *testing.T) {
 		{"Send with a slave", sendingOneByOne, 1, cost{27.2, 2190}, cost{36.2, 3420}, 271},
 		{"SendBatch", sendingBatches, 0, cost{0.2, 150}, cost{0.3, 190}, 271},
 		{"SendAsync", sendingAsync, 0, cost{2.3, 320}, cost{2.3, 360}, 271},
+		{"ordinary Send", sendingOrdinary(sendInTurn), 0, cost{6.2, 660}, cost{19.2, 2050}, 348},
+		{"ordinary 64 senders", sendingOrdinary(sendFrom64), 0, cost{7.3, 760}, cost{8.5, 1350}, 348},
+		{"ordinary SendAsync", sendingOrdinary(sendWithCallbacks), 0, cost{3, 400}, cost{3.4, 1700}, 348},
 		{"default consumer", consuming(pocketmq.ConsumerConfig{}), 0, cost{4.2, 840}, cost{4.3, 850}, 0},
 		{"ReuseMessages", consuming(pocketmq.ConsumerConfig{ReuseMessages: true}), 0, cost{0.3, 180}, cost{0.3, 200}, 0},
 		// Twenty blocked handlers would hold most of the cache, and leave room only for small pulls.
 		{"batches of 32", consuming(pocketmq.ConsumerConfig{BatchSize: 32, Concurrency: 4}), 0, cost{0.4, 890}, cost{0.4, 900}, 0},
 		{"batches of 32, reused", consuming(pocketmq.ConsumerConfig{BatchSize: 32, Concurrency: 4, ReuseMessages: true}), 0, cost{0.3, 180}, cost{0.3, 200}, 0},
+		{"push consumer on POP", poppingForHandlers, 0, cost{35, 3800}, cost{20, 3900}, 160},
 		{"POP", popping, 0, cost{1.7, 1830}, cost{4.3, 2610}, 14},
 	} {
 		for name, limit := range map[string]cost{"memory": tc.memory, "frames": tc.frames} {
 			t.Run(tc.name+"/"+name, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					cfg := pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}, Groups: groups("broker-a")}
+					cfg := pocketmq.ClusterConfig{Topics: map[string]int{"T": 1, "orders": 8}, Groups: groups("broker-a")}
 					if tc.slaves > 0 {
 						cfg.Groups[0].Slaves, cfg.Groups[0].Config.Replication = tc.slaves, pocketmq.SyncReplication
 					}
@@ -95,12 +99,32 @@ func measureCost(c *pocketmq.Cluster, round func()) (_ cost, logBytes float64) {
 
 // sending returns a path that calls send with the same 256 messages until a round is complete.
 func sending(send func(context.Context, *pocketmq.Producer, []*pocketmq.Message) error) costPath {
+	return sendingAs(false, send)
+}
+
+// sendingOrdinary is sending with 8 queues, a tag, a key, two properties, sharding keys and a
+// cancellable context.
+func sendingOrdinary(send func(context.Context, *pocketmq.Producer, []*pocketmq.Message) error) costPath {
+	return sendingAs(true, send)
+}
+
+func sendingAs(ordinary bool, send func(context.Context, *pocketmq.Producer, []*pocketmq.Message) error) costPath {
 	return func(t *testing.T, c *pocketmq.Cluster) func() {
 		p := producer(t, c, pocketmq.ProducerConfig{})
 		msgs := slices.Repeat([]*pocketmq.Message{{Topic: "T", Body: make([]byte, 128)}}, 256)
+		ctx := context.Background()
+		if ordinary {
+			ctx = t.Context()
+			for i, id := range numbers(len(msgs)) {
+				msgs[i] = &pocketmq.Message{
+					Topic: "orders", Body: msgs[i].Body, Tag: "created", Keys: []string{"order-" + id}, ShardingKey: id,
+					Properties: map[string]string{"region": "eu", "source": "checkout"},
+				}
+			}
+		}
 		round := func() {
 			for range costRound / len(msgs) {
-				require.NoError(t, send(context.Background(), p, msgs))
+				require.NoError(t, send(ctx, p, msgs))
 			}
 		}
 		for range 4 { // the second log file has its memory from the start
@@ -121,20 +145,24 @@ func sendInTurn(ctx context.Context, p *pocketmq.Producer, msgs []*pocketmq.Mess
 	return nil
 }
 
-var sendingConcurrently = sending(func(ctx context.Context, p *pocketmq.Producer, msgs []*pocketmq.Message) error {
+var sendingConcurrently = sending(sendFrom64)
+
+func sendFrom64(ctx context.Context, p *pocketmq.Producer, msgs []*pocketmq.Message) error {
 	var senders errgroup.Group
 	for own := range slices.Chunk(msgs, len(msgs)/64) {
 		senders.Go(func() error { return sendInTurn(ctx, p, own) })
 	}
 	return senders.Wait()
-})
+}
 
 var sendingBatches = sending(func(ctx context.Context, p *pocketmq.Producer, msgs []*pocketmq.Message) error {
 	_, err := p.SendBatch(ctx, msgs)
 	return err
 })
 
-var sendingAsync = sending(func(ctx context.Context, p *pocketmq.Producer, msgs []*pocketmq.Message) error {
+var sendingAsync = sending(sendWithCallbacks)
+
+func sendWithCallbacks(ctx context.Context, p *pocketmq.Producer, msgs []*pocketmq.Message) error {
 	var pending sync.WaitGroup
 	defer pending.Wait()
 	done := func(*pocketmq.SendResult, error) { pending.Done() }
@@ -146,7 +174,7 @@ var sendingAsync = sending(func(ctx context.Context, p *pocketmq.Producer, msgs 
 		}
 	}
 	return nil
-})
+}
 
 // consuming returns a path in which a consumer handles the next messages of a backlog. One handler
 // call returns at a time, and all that it causes ends before the next. Otherwise preemption
@@ -167,6 +195,31 @@ func consuming(cfg pocketmq.ConsumerConfig) costPath {
 		return func() {
 			for handled := 0; handled < costRound; handled += <-finish {
 				synctest.Wait()
+			}
+		}
+	}
+}
+
+// poppingForHandlers is consuming on POP. The handlers return together, so they share acknowledgements.
+func poppingForHandlers(t *testing.T, c *pocketmq.Cluster) func() {
+	const workers = 16
+	sendingBatches(t, c)
+	finish := make(chan struct{})
+	consumer(t, c, pocketmq.ConsumerConfig{
+		Group: "g", Subscriptions: all("T"), From: pocketmq.FromFirstOffset, Pop: true, Concurrency: workers,
+		Handler: func(context.Context, []*pocketmq.MessageExt) error {
+			select {
+			case <-finish:
+			case <-t.Context().Done():
+			}
+			return nil
+		},
+	})
+	return func() {
+		for range costRound / workers {
+			synctest.Wait()
+			for range workers {
+				finish <- struct{}{}
 			}
 		}
 	}
