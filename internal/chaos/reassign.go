@@ -71,6 +71,7 @@ func (r *run) reassign(b Broker, s *node.Session, group string, reader Reader) b
 		}
 	}
 	return idle && r.spawn(func(ctx context.Context) {
+		_ = node.Sleep(ctx, Poll) // or the notification could overtake the message
 		notify(ctx, false)
 		_ = node.Sleep(ctx, away) // the queues return also when chaos ends
 		notify(ctx, true)
