@@ -13,8 +13,10 @@ import (
 	"github.com/pocketmq/pocketmq/mqtest"
 )
 
+type shopTest func(*testing.T, *assert.Assertions, *pocketmq.Cluster, *shop)
+
 // The ordinary tests know nothing of chaos. Each passes with its bug.
-var ordinary = map[bug]func(*testing.T, *assert.Assertions, *pocketmq.Cluster, *shop){
+var ordinary = map[bug]shopTest{
 	notIdempotent: orderIsChargedOnce, offsetAsKey: orderIsChargedOnce, orderAcrossQueues: statusIsTrackedInOrder,
 	hastyRollback: refundIsPublished, ignoredError: receiptsAreSent,
 }
@@ -57,9 +59,9 @@ func receiptsAreSent(t *testing.T, check *assert.Assertions, c *pocketmq.Cluster
 	check.Subset(sent, orders)
 }
 
-// run runs the ordinary test of a bug against two instances of a shop, in virtual time. Failed
+// run runs tests against two instances of a shop, in virtual time. Failed
 // checks go to failures, or to the test if that is nil.
-func run(t *testing.T, test, planted bug, chaos string, failures assert.TestingT) {
+func run(t *testing.T, planted bug, chaos string, failures assert.TestingT, tests ...shopTest) {
 	synctest.Test(t, func(t *testing.T) {
 		c := mqtest.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 4, "status": 4, "refunds": 4, "receipts": 4}})
 		if chaos != "" {
@@ -76,7 +78,9 @@ func run(t *testing.T, test, planted bug, chaos string, failures assert.TestingT
 		if failures == nil {
 			failures = t
 		}
-		ordinary[test](t, assert.New(failures), c, s)
+		for _, test := range tests {
+			test(t, assert.New(failures), c, s)
+		}
 	})
 }
 
@@ -90,11 +94,11 @@ func eachBug(t *testing.T, f func(*testing.T, bug)) {
 }
 
 func TestShopWithBugs(t *testing.T) {
-	eachBug(t, func(t *testing.T, b bug) { run(t, b, b, "", nil) })
+	eachBug(t, func(t *testing.T, b bug) { run(t, b, "", nil, ordinary[b]) })
 }
 
 func TestCorrectedShop(t *testing.T) {
-	eachBug(t, func(t *testing.T, b bug) { run(t, b, "", "", nil) })
+	eachBug(t, func(t *testing.T, b bug) { run(t, "", "", nil, ordinary[b]) })
 }
 
 type outcome struct{ failed bool }
@@ -106,7 +110,7 @@ func TestChaosFindsEachBug(t *testing.T) {
 		found := 0
 		for seed := range 10 {
 			var o outcome
-			if run(t, b, b, strconv.Itoa(seed), &o); o.failed {
+			if run(t, b, strconv.Itoa(seed), &o, ordinary[b]); o.failed {
 				found++
 			}
 		}
@@ -116,9 +120,7 @@ func TestChaosFindsEachBug(t *testing.T) {
 }
 
 func TestCorrectionsPass200Seeds(t *testing.T) {
-	eachBug(t, func(t *testing.T, b bug) {
-		for seed := range 200 {
-			run(t, b, "", strconv.Itoa(seed), nil)
-		}
-	})
+	for seed := range 200 {
+		run(t, "", strconv.Itoa(seed), nil, orderIsChargedOnce, statusIsTrackedInOrder, refundIsPublished, receiptsAreSent)
+	}
 }
