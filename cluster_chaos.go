@@ -73,7 +73,7 @@ func chaosInjected(b EventBase, f chaos.Fault) ChaosInjected {
 }
 
 func (c *Cluster) newChaos() *chaos.Engine {
-	cfg := chaos.Config{Restart: c.restartForChaos, OnFault: func(f chaos.Fault) {
+	cfg := chaos.Config{Restart: c.restartForChaos, OwnFaults: c.hasOwnFaults, OnFault: func(f chaos.Fault) {
 		c.log.Warn("chaos injected a fault", "kind", f.Kind, "what", f.Text, "id", f.MsgID)
 		c.wire.events.emit(f.Node, func(b EventBase) Event { return chaosInjected(b, f) })
 	}}
@@ -89,26 +89,36 @@ func (c *Cluster) newChaos() *chaos.Engine {
 	return chaos.New(cfg)
 }
 
+// hasOwnFaults reports whether a request, link, process or disk fault is in effect.
+func (c *Cluster) hasOwnFaults() bool {
+	for b := range c.Brokers() {
+		if b.life.Check() != nil || b.Paused() || b.run.Load().Storage().Err() != nil {
+			return true
+		}
+	}
+	for i := range c.NameServerAddrs() {
+		if s := c.NameServer(i); s == nil || s.life.Check() != nil || s.Paused() {
+			return true
+		}
+	}
+	return c.wire.faults.Any() || c.network != nil && c.network.rules.Current() != nil
+}
+
 // restartForChaos implements chaos.Config.Restart. Route lookups wait meanwhile: a route without
 // the broker would move sharding keys to other queues.
 func (c *Cluster) restartForChaos(ctx context.Context, group string, begin func()) error {
 	err := c.change(ctx, func(ctx context.Context) error {
 		m, b := c.member(group, protocol.MasterID), c.Broker(group, protocol.MasterID)
 		switch {
-		case b == nil || b.life.Check() != nil || b.Paused() || b.Status().Err != nil || c.wire.faults.Any() || c.network != nil && c.network.rules.Current() != nil:
+		case b == nil || c.hasOwnFaults():
 			return errors.New("the test has injected faults of its own")
 		case m.groupSize > 1:
 			return errors.New("it has slaves")
-		case b.run.Load().SharesLocks():
-			return errors.New("an orderly consumer group with several members would lose its locks")
 		}
 		for i := range c.NameServerAddrs() {
-			s := c.NameServer(i)
-			if s.life.Check() != nil || s.Paused() {
-				return fmt.Errorf("%s is not running", s.Name())
-			}
-			s.run.Load().AwaitReady()
-			defer s.run.Load().Ready()
+			s := c.NameServer(i).run.Load()
+			s.AwaitReady()
+			defer s.Ready()
 		}
 		begin()
 		return errors.Join(b.Close(), c.startMember(ctx, m, false))

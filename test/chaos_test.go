@@ -106,7 +106,11 @@ func TestChaosDeliversTheDuplicateAfterTheOriginalToAnotherMember(t *testing.T) 
 				publishNumbers(t, c, 1)
 				mqtest.WaitConsumed(t, c, "billing")
 				synctest.Wait()
-				assert.Contains(t, []string{"a.b.", "b.a."}, strings.Join(steps, ""), chaosKinds(c))
+				want := []string{"a.b.", "b.a."}
+				if cfg.Pop { // any member may pop it
+					want = append(want, "a.a.", "b.b.")
+				}
+				assert.Contains(t, want, strings.Join(steps, ""), chaosKinds(c))
 			})
 		})
 	}
@@ -305,12 +309,32 @@ func TestChaosEndsAfter1000MessagesOfATopic(t *testing.T) {
 	})
 }
 
-func TestChaosReportsARestartThatItLeavesOut(t *testing.T) {
+func TestChaosReportsANamedFaultThatItLeavesOut(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		c := runChaos(t, "1:restart", pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "a", Slaves: 1}}})
-		publishNumbers(t, c, 3)
-		require.Len(t, c.Chaos().Faults, 1)
-		assert.Contains(t, c.Chaos().Faults[0].Text, "did not get its restart of a: it has slaves")
+		oneway := func(_ *pocketmq.Cluster, p *pocketmq.Producer) {
+			require.NoError(t, p.SendOneway(t.Context(), text("audit", "x")))
+		}
+		for _, tc := range []struct {
+			kind, why string
+			slaves    int
+			prepare   func(*pocketmq.Cluster, *pocketmq.Producer)
+		}{
+			{"restart", "it has slaves", 1, func(*pocketmq.Cluster, *pocketmq.Producer) {}},
+			{"restart", "queue locks", 0, func(c *pocketmq.Cluster, _ *pocketmq.Producer) { billing(t, c, pocketmq.ConsumerConfig{Orderly: true}) }},
+			{"restart", "one-way", 0, oneway},
+			{"disconnect", "one-way", 0, oneway},
+			{"busy", "faults of its own", 0, func(c *pocketmq.Cluster, _ *pocketmq.Producer) { c.Inject(pocketmq.Fault{Topic: "orders"}) }},
+		} {
+			c := runChaos(t, "1:"+tc.kind, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "a", Slaves: tc.slaves}}})
+			p := producer(t, c, pocketmq.ProducerConfig{Retries: -1})
+			tc.prepare(c, p)
+			for n := range 3 {
+				_, err := p.Send(t.Context(), text("orders", "%d", n))
+				require.NoError(t, err)
+			}
+			require.Len(t, c.Chaos().Faults, 1)
+			assert.Contains(t, c.Chaos().Faults[0].Text, tc.why)
+		}
 	})
 }
 

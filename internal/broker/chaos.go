@@ -14,13 +14,6 @@ import (
 // ChaosDelays reports whether an injected fault may be keeping a consumer group from its messages.
 func (b *Broker) ChaosDelays(group string) bool { return b.cfg.Chaos.Delays(group) }
 
-// SharesLocks reports whether a consumer group with several members holds queue locks.
-func (b *Broker) SharesLocks() bool {
-	return slices.ContainsFunc(b.members.Names(), func(group string) bool {
-		return len(b.members.Members(group)) > 1 && b.locks.Holds(group, time.Now())
-	})
-}
-
 // chaosTarget implements chaos.Broker.
 type chaosTarget struct{ *Broker }
 
@@ -51,6 +44,10 @@ func (b chaosTarget) CheckTransaction(ctx context.Context, position int64, sende
 }
 
 func (b chaosTarget) HasOfficialClients() bool { return b.unnamedConns.Load() > 0 }
+
+func (b chaosTarget) HasLocks() bool {
+	return slices.ContainsFunc(b.members.Names(), func(group string) bool { return b.locks.Holds(group, time.Now()) })
+}
 
 func (b chaosTarget) Quiesce(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 500*time.Millisecond) // half of a send's first attempt

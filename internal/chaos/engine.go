@@ -30,6 +30,8 @@ type Broker interface {
 	CheckTransaction(ctx context.Context, position int64, sender *node.Session) int
 	// HasOfficialClients reports whether a remoting client other than PocketMQ's is connected.
 	HasOfficialClients() bool
+	// HasLocks reports whether an orderly consumer holds a queue lock.
+	HasLocks() bool
 	// Quiesce refuses further pops, and waits for the sends and pops in flight.
 	Quiesce(context.Context)
 }
@@ -47,7 +49,9 @@ type Config struct {
 	Disconnect func(s *node.Session, broker string)
 	// Restart calls begin and restarts the master of a broker group, or returns why it cannot.
 	Restart func(ctx context.Context, group string, begin func()) error
-	OnFault func(Fault)
+	// OwnFaults reports whether the test has injected faults itself, which may need a send's retries.
+	OwnFaults func() bool
+	OnFault   func(Fault)
 }
 
 // Fault is an injected fault. pocketmq.ChaosInjected documents the fields.
@@ -81,14 +85,15 @@ type Hooks struct {
 // run is the state of one setting.
 type run struct {
 	*Engine
-	spec   Spec
-	tasks  *node.Tasks
-	checks node.InFlight // early ones
+	spec  Spec
+	tasks *node.Tasks
 
 	topics     map[string]*topic
 	reassigned map[string]*reassignment // by consumer group
 	heldUntil  map[string]time.Time     // by consumer group
 	broken     map[*node.Session]bool   // by a disconnect
+	noRetries  map[*node.Session]bool   // they have made sends that a client does not repeat
+	orderly    bool                     // a consumer group with queue locks has been reassigned
 	restarts   int                      // changes with each restart
 	restarting Broker                   // nil outside a restart
 }
@@ -108,7 +113,7 @@ func (e *Engine) Set(ctx context.Context, s Spec) error {
 	if s.On() {
 		e.run.Store(&run{
 			Engine: e, spec: s, tasks: node.NewTasks(context.WithoutCancel(ctx)),
-			topics: make(map[string]*topic), broken: make(map[*node.Session]bool),
+			topics: make(map[string]*topic), broken: make(map[*node.Session]bool), noRetries: make(map[*node.Session]bool),
 			reassigned: make(map[string]*reassignment), heldUntil: make(map[string]time.Time),
 		})
 	}

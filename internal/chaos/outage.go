@@ -14,9 +14,15 @@ import (
 // response would hide its messages for their invisible time.
 const grace = 20 * time.Millisecond
 
+var errNoRetries = errors.New("a transaction, a request or a one-way send could fail too")
+
 // interrupt ends the connection of a send that is not stored yet, and reports whether it has.
 // A disconnect replaces a restart that cannot be done.
 func (r *run) interrupt(ctx context.Context, b Broker, s *node.Session, m *tracked, k kinds) bool {
+	_ = node.Sleep(ctx, grace) // another outage may end the request
+	r.mu.Lock()
+	spared := r.noRetries[s]
+	r.mu.Unlock()
 	restarted := make(chan bool, 1) // 1: the restart cancels this request, and waits for it
 	if k == restart && r.spawn(func(ctx context.Context) { restarted <- r.restart(ctx, b, s, m) }) {
 		select {
@@ -32,7 +38,12 @@ func (r *run) interrupt(ctx context.Context, b Broker, s *node.Session, m *track
 	if !r.spec.kinds.has(disconnect) || r.cfg.Disconnect == nil || s.Node == "" && !r.spec.named {
 		return false
 	}
-	r.awaitQuiet(ctx)
+	if spared {
+		if r.spec.named {
+			r.report(b, m, disconnect, "was spared, because %v", errNoRetries)
+		}
+		return false
+	}
 	r.report(b, m, disconnect, "was being sent when its producer's connection to %s broke", b.Env().Name)
 	r.mu.Lock()
 	r.broken[s] = true
@@ -45,10 +56,17 @@ func (r *run) interrupt(ctx context.Context, b Broker, s *node.Session, m *track
 
 func (r *run) restart(ctx context.Context, b Broker, s *node.Session, m *tracked) (begun bool) {
 	name := b.Env().Name
+	r.mu.Lock()
+	orderly, spared := r.orderly, len(r.noRetries) > 0
+	r.mu.Unlock()
 	var err error
 	switch {
 	case b.HasOfficialClients() && !r.spec.named:
 		return false
+	case spared:
+		err = errNoRetries
+	case orderly || b.HasLocks():
+		err = errors.New("an orderly consumer would lose its queue locks")
 	case !r.pins.TryAcquire(math.MaxInt64):
 		err = errors.New("a fast-forward or another restart is running")
 	default:
@@ -58,7 +76,7 @@ func (r *run) restart(ctx context.Context, b Broker, s *node.Session, m *tracked
 			begun = true
 			r.setRestarting(b)
 			b.Quiesce(ctx)
-			r.awaitQuiet(ctx)
+			_ = node.Sleep(ctx, grace)   // Restart checks ctx
 			if r.cfg.Disconnect != nil { // an error from the closing broker would lead to a retry before it is back
 				r.cfg.Disconnect(s, b.Env().Node())
 			}
@@ -86,13 +104,6 @@ func (r *run) awaitRestart(ctx context.Context, b Broker, s *node.Session) error
 		if err := node.Sleep(ctx, Poll); err != nil {
 			return err
 		}
-	}
-}
-
-// awaitQuiet waits for the grace period, and for early checks: their sends could not be repeated.
-func (r *run) awaitQuiet(ctx context.Context) {
-	for node.Sleep(ctx, grace) == nil && !node.IsClosed(r.checks.Idle()) {
-		r.checks.Wait(ctx)
 	}
 }
 

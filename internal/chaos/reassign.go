@@ -28,8 +28,8 @@ type reassignment struct {
 	from string // the member's client ID
 
 	// Engine.mu guards the rest.
-	returned bool
-	pending  map[string]bool // members that have not queried since the last notification
+	begun, returned bool
+	pending         map[string]bool // members that have not queried since the last notification
 }
 
 // reassign starts a reassignment of a reader's queues, and reports whether it has.
@@ -44,6 +44,7 @@ func (r *run) reassign(b Broker, s *node.Session, group string, reader Reader) b
 	}
 	a := &reassignment{from: reader.Member, pending: make(map[string]bool)}
 	r.mu.Lock()
+	r.orderly = r.orderly || reader.Orderly
 	idle := r.reassigned[group] == nil
 	if idle {
 		r.reassigned[group] = a
@@ -52,7 +53,7 @@ func (r *run) reassign(b Broker, s *node.Session, group string, reader Reader) b
 	// notify returns when all members have begun to rebalance.
 	notify := func(ctx context.Context, returned bool) {
 		r.mu.Lock()
-		a.returned = returned
+		a.begun, a.returned = true, returned
 		r.mu.Unlock()
 		members := b.Members(group)
 		r.mu.Lock()
@@ -89,7 +90,7 @@ func (r *run) noteQuery(group, member string) *reassignment {
 	if a == nil {
 		return nil
 	}
-	if delete(a.pending, member); a.returned {
+	if delete(a.pending, member); !a.begun || a.returned {
 		return nil
 	}
 	return a

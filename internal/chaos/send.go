@@ -94,6 +94,10 @@ func (r *run) send(ctx context.Context, b Broker, s *node.Session, q *protocol.S
 		}
 	}
 	r.mu.Lock()
+	_, transaction := message.Property(q.Properties, message.PropTransactionPrepared)
+	if _, request := message.Property(q.Properties, message.PropReplyToClient); request || transaction || q.Oneway {
+		r.noRetries[s] = true
+	}
 	var msgs []*tracked
 	if !message.HoldsCopies(q.Topic) && !message.IsSystemTopic(q.Topic, env.Cluster, env.Name) {
 		msgs = r.trackLocked(s, q)
@@ -107,6 +111,11 @@ func (r *run) send(ctx context.Context, b Broker, s *node.Session, q *protocol.S
 	r.mu.Unlock()
 
 	switch {
+	case failure != 0 && r.cfg.OwnFaults():
+		if r.spec.named {
+			r.report(b, victim, failure, "was spared, because the test has injected faults of its own")
+		}
+		failure = 0
 	case failure == busy:
 		r.report(b, victim, busy, "was refused once, because the broker was busy%s", withBatch(len(msgs)))
 		code := protocol.SystemError // several official clients do not retry SystemBusy
@@ -161,7 +170,7 @@ func (r *run) trackLocked(s *node.Session, q *protocol.SendMessageRequest) (msgs
 	open := t.count < lastNumber
 	for _, it := range itemsOf(q.Topic, q.Properties, q.Body, q.Batch) {
 		// Java reuses the key when a Message is sent again. An outage may have lost a response.
-		if m := t.messages[it.identity]; m != nil && (m.failed || m.session != s && (r.broken[m.session] || m.restarts != r.restarts)) {
+		if m := t.messages[it.identity]; m != nil && (m.failed || m.session != s && (r.broken[m.session] || r.broken[s] || m.restarts != r.restarts)) {
 			msgs = append(msgs, m)
 		} else if m := t.failed[it.content()]; m != nil && m.failed { // the application has built it again
 			delete(t.failed, m.content)
@@ -238,8 +247,6 @@ func (r *run) checkEarly(ctx context.Context, b Broker, s *node.Session, m *trac
 	if err != nil {
 		return
 	}
-	r.checks.Enter()
-	defer r.checks.Leave()
 	outcome := ""
 	if b.CheckTransaction(ctx, position, s) == 0 {
 		outcome = ". No producer responded in time"
