@@ -32,9 +32,9 @@ func TestShutdownAndUnsubscribeWaitForSharedAcknowledgements(t *testing.T) {
 		for _, shutdown := range []bool{true, false} {
 			c, got := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 4}}), new(inbox)
 			publishNumbers(t, c, 1000)
-			c.Links().Delay("*", "broker-a", 5*time.Millisecond)
+			c.Links().Delay("*", "broker-a", 2*time.Millisecond)
 			co := consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: all("orders"), Pop: true, Handler: got.handler("")})
-			time.Sleep(203 * time.Millisecond)
+			time.Sleep(83 * time.Millisecond)
 			if shutdown {
 				require.NoError(t, co.Shutdown(t.Context()))
 			} else {
@@ -53,6 +53,28 @@ func TestShutdownAndUnsubscribeWaitForSharedAcknowledgements(t *testing.T) {
 			}
 			assert.Less(t, requests, int64(handled/4))
 		}
+	})
+}
+
+func TestALostAcknowledgementDelaysNoOther(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 4}})
+		publishNumbers(t, c, 16)
+		finish := make(chan struct{})
+		co := consumer(t, c, pocketmq.ConsumerConfig{
+			Group: "billing", Subscriptions: all("orders"), Pop: true,
+			Handler: func(context.Context, []*pocketmq.MessageExt) error { <-finish; return nil },
+		})
+		time.Sleep(time.Second)
+		c.Links().Drop(co.ClientID(), "broker-a")
+		finish <- struct{}{}
+		time.Sleep(time.Millisecond)
+		c.Links().HealAll()
+		close(finish)
+		time.Sleep(20 * time.Millisecond)
+		assert.EqualValues(t, 1, billingLag(t, c))
+		time.Sleep(10 * time.Second)
+		assert.Zero(t, billingLag(t, c), "the lost one is repeated")
 	})
 }
 

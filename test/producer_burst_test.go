@@ -94,6 +94,16 @@ func TestABurstFillsOneQueueAtATimeAndStaysEven(t *testing.T) {
 	}
 }
 
+func TestASlowStreamKeepsItsRunsShort(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		for pause, longest := range map[time.Duration]int{time.Millisecond: 1, 250 * time.Microsecond: 40} {
+			_, p := burstProducer(t, pocketmq.ProducerConfig{}, "a")
+			last := sendBurst(t, p, 0, 1000+400*longest, func(int) { time.Sleep(pause) })[400*longest:]
+			assert.GreaterOrEqual(t, len(slices.Compact(last)), 1000/longest)
+		}
+	})
+}
+
 func TestABurstLeavesAnUnresponsiveBroker(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		for senders, cfg := range map[int]pocketmq.ProducerConfig{0: {}, 64: {Fault: fault.V5()}} {

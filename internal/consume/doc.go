@@ -72,7 +72,8 @@
 //     returned after halt.
 //   - Up to Concurrency senders per broker group while send-backs are pending.
 //   - One goroutine per pop of a Receive, and per POP result that waits for a master. A renewal
-//     runs on a timer, and the worker of its batch waits for it.
+//     runs on a timer, and the worker of its batch waits for it. So do acknowledgements that have
+//     waited too long for a shared request.
 //
 // Commits and lock requests use one goroutine per broker group, which their caller joins.
 //

@@ -11,10 +11,11 @@ import (
 )
 
 const (
-	// A worker that finds this many acknowledgements waiting, or a request this old, sends them
-	// itself. So a lost request delays no later one, and a broker that stores none stops the workers.
+	// maxSharedAcks is the number of waiting acknowledgements at which any worker sends them.
 	maxSharedAcks = 128
-	maxSharedWait = 100 * time.Millisecond
+	// maxSharedWait limits the wait for an earlier request, because the messages are not renewed
+	// meanwhile. After it, each worker waits for its own request, so a slow broker slows the pops.
+	maxSharedWait = 10 * time.Millisecond
 )
 
 // sharedAcks lets the workers of a popped queue share requests. One worker sends until nothing is
@@ -44,7 +45,18 @@ func (pp *popper) acknowledgeShared(ctx context.Context, h *heldQueue, msgs []Po
 		pp.table.mu.Unlock()
 		runtime.Gosched() // lets the workers that are ready add theirs
 		pp.table.mu.Lock()
-		pp.sendWaitingLocked(ctx, h)
+		sent := make(chan struct{})
+		late := time.AfterFunc(maxSharedWait, func() {
+			defer close(sent)
+			pp.table.mu.Lock()
+			defer pp.table.mu.Unlock()
+			pp.sendWaitingLocked(ctx, h)
+		})
+		if pp.sendWaitingLocked(ctx, h); !late.Stop() {
+			pp.table.mu.Unlock()
+			<-sent
+			pp.table.mu.Lock()
+		}
 	}
 	s.since = time.Time{}
 }

@@ -35,7 +35,7 @@ func (pl *pipeline) backlogOf(broker string) *backlog {
 func (pl *pipeline) assign(s *asyncSend, route *client.Route, now time.Time) message.Queue {
 	s.unassign()
 	var q message.Queue
-	if queues := pl.candidates(route, now); s.out == nil && pl.p.inFlight.Load() > 1 {
+	if queues := pl.candidates(route, now); s.out == nil && pl.p.inFlight.Load() >= shareFrom {
 		q = pl.p.stickyQueue(s.stream.topic, queues, len(s.item), now)
 	} else {
 		q = pl.p.nextQueue(s.stream.topic, queues, "")

@@ -33,6 +33,7 @@ type burst struct {
 	last            time.Time
 	setbacks        int64 // Producer.setbacks at its start
 	messages, bytes int64
+	overlap         int64 // the most sends in flight since the round began
 
 	queue  message.Queue         // of the current run
 	index  int                   // where queue was last found among the candidates
@@ -53,6 +54,7 @@ func (p *Producer) stickyQueue(topic string, queues []message.Queue, size int, n
 		*b = burst{setbacks: setbacks}
 	}
 	b.last, b.messages, b.bytes = later(b.last, now), b.messages+1, b.bytes+int64(size)
+	b.overlap = max(b.overlap, p.inFlight.Load())
 	if b.left > 0 {
 		if b.index >= len(queues) || queues[b.index] != b.queue {
 			b.index = slices.Index(queues, b.queue)
@@ -63,7 +65,8 @@ func (p *Producer) stickyQueue(topic string, queues []message.Queue, size int, n
 		}
 		b.credit[b.queue], b.left, b.index = b.left, 0, 0
 	}
-	run := int(min(maxRun, b.messages/int64(len(queues)*runParts), maxBatchBytes/max(b.bytes/b.messages, 1)))
+	// A run much longer than the overlap would fill no batch, and overload its queue's consumer.
+	run := int(min(maxRun, 2*b.overlap, b.messages/int64(len(queues)*runParts), maxBatchBytes/max(b.bytes/b.messages, 1)))
 	q := p.nextQueue(topic, queues, "")
 	if run < 2 {
 		return q
@@ -80,7 +83,7 @@ func (p *Producer) stickyQueue(topic string, queues []message.Queue, size int, n
 
 // startRound gives each queue a run. A queue that was avoided does not save up more.
 func (b *burst) startRound(queues []message.Queue, run int) {
-	if b.credit == nil {
+	if b.overlap = 0; b.credit == nil {
 		b.credit = make(map[message.Queue]int, len(queues))
 	}
 	for _, q := range queues {

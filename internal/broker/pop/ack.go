@@ -78,6 +78,11 @@ func (s *Service) closeAll(ctx context.Context, acks []protocol.Ack, refuse func
 		return 0, err
 	}
 	defer lock.release()
+	return s.closeLocked(lock, acks, refuse)
+}
+
+// closeLocked is closeAll with the lanes of acks held.
+func (s *Service) closeLocked(lock lock, acks []protocol.Ack, refuse func(int, error)) (written int64, _ error) {
 	var changes []change
 	now, epoch := time.Now().UnixMilli(), s.Log.Replica.Role().Epoch
 	accepted := make([]uint64, 0, len(acks))

@@ -11,15 +11,15 @@ import (
 // stripe holds the locks of the groups and topics that hash to it; see logstate.Log. Stripes
 // and their lanes are locked in ascending order.
 type stripe struct {
-	lanes  [laneCount]lane
-	acked  recentAcks
-	shared sharedAcks
+	lanes [laneCount]lane
+	acked recentAcks
 	// minPopTime is the lowest pop time that may be issued next. Setting it takes all lanes.
 	minPopTime int64
 }
 
 // lane is the lock of the queues whose IDs are equal modulo laneCount.
 type lane struct {
+	acks           sharedAcks
 	statefile.Turn       // guards the rest
 	written        int64 // no record of the lane is beyond this position
 	lastPopTime    int64 // the highest one issued

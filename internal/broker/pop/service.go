@@ -52,7 +52,6 @@ func New(mux node.Mux, cfg Config) *Service {
 	s := &Service{Config: cfg, seed: maphash.MakeSeed(), waiters: waiters{byTopic: make(map[string][]*line)}}
 	s.selections.New = func() any { return new(selection) }
 	for i := range s.stripes {
-		s.stripes[i].shared.turn = statefile.NewTurn()
 		for j := range laneCount {
 			s.stripes[i].lanes[j].Turn = statefile.NewTurn()
 		}

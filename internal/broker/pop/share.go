@@ -5,19 +5,17 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// sharedAcks lets the concurrent single acknowledgements of a stripe share a record. The request
-// that has the turn closes the entries of all that wait for it.
+// sharedAcks lets the concurrent single acknowledgements of a lane share a record. The request
+// that has the lane closes the entries of all that wait for it.
 type sharedAcks struct {
-	turn    statefile.Turn // taken before the lanes
-	mu      sync.Mutex     // guards waiting; a leaf
+	mu      sync.Mutex // guards waiting; a leaf
 	waiting []*waitingAck
 }
 
-// waitingAck is one request. The turn guards its results.
+// waitingAck is one request. The lane guards its results.
 type waitingAck struct {
 	ack          *protocol.Ack
 	done         bool
@@ -27,17 +25,19 @@ type waitingAck struct {
 
 // closeShared is closeAll for one receipt.
 func (s *Service) closeShared(ctx context.Context, ack *protocol.Ack) *waitingAck {
-	shared, own := &s.lockOf(ack.Group, ack.Topic, 0).shared, &waitingAck{ack: ack}
+	lock := s.lockOf(ack.Group, ack.Topic, laneOf(ack.Receipt.QueueID))
+	lane := &lock.lanes[uint(ack.Receipt.QueueID)%laneCount]
+	shared, own := &lane.acks, &waitingAck{ack: ack}
 	shared.mu.Lock()
 	shared.waiting = append(shared.waiting, own)
 	shared.mu.Unlock()
-	if err := shared.turn.LockContext(ctx); err != nil {
+	if err := lane.LockContext(ctx); err != nil {
 		if len(shared.take(func(w *waitingAck) bool { return w == own })) > 0 {
 			return &waitingAck{err: err}
 		}
-		shared.turn.Lock() // another request is reading its receipt
+		lane.Lock() // another request is reading its receipt
 	}
-	defer shared.turn.Unlock()
+	defer lane.Unlock()
 	if own.done {
 		return own
 	}
@@ -46,10 +46,7 @@ func (s *Service) closeShared(ctx context.Context, ack *protocol.Ack) *waitingAc
 	for i, w := range calls {
 		acks[i] = *w.ack
 	}
-	if len(calls) > 1 {
-		ctx = s.Log.Env.Tasks.Context() // one caller's timeout must not fail the others
-	}
-	written, err := s.closeAll(ctx, acks, func(i int, err error) { calls[i].refusal = err })
+	written, err := s.closeLocked(lock, acks, func(i int, err error) { calls[i].refusal = err })
 	for _, w := range calls {
 		w.done, w.written, w.err = true, written, err
 	}
