@@ -96,8 +96,9 @@ func TestABurstFillsOneQueueAtATimeAndStaysEven(t *testing.T) {
 
 func TestASlowStreamKeepsItsRunsShort(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		for pause, longest := range map[time.Duration]int{time.Millisecond: 1, 250 * time.Microsecond: 40} {
-			_, p := burstProducer(t, pocketmq.ProducerConfig{}, "a")
+		for pause, longest := range map[time.Duration]int{20 * time.Millisecond: 1, time.Millisecond: 10} {
+			c, p := burstProducer(t, pocketmq.ProducerConfig{}, "a")
+			c.Links().Delay(p.ClientID(), "*", 200*time.Millisecond) // many sends overlap
 			last := sendBurst(t, p, 0, 1000+400*longest, func(int) { time.Sleep(pause) })[400*longest:]
 			assert.GreaterOrEqual(t, len(slices.Compact(last)), 1000/longest)
 		}

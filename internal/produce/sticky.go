@@ -14,6 +14,8 @@ const (
 	maxRun = 512
 	// runParts keeps a burst even: a round gives a queue at most this part of what it has had.
 	runParts = 24
+	// runTime limits a run to what the topic gets in that time. A longer one would overload one consumer.
+	runTime = 10 * time.Millisecond
 	// burstGap is the pause that ends a burst.
 	burstGap = 100 * time.Millisecond
 )
@@ -33,7 +35,9 @@ type burst struct {
 	last            time.Time
 	setbacks        int64 // Producer.setbacks at its start
 	messages, bytes int64
-	overlap         int64 // the most sends in flight since the round began
+
+	period        time.Time // the start of the current runTime
+	counted, pace int64     // messages in it, and in the one before
 
 	queue  message.Queue         // of the current run
 	index  int                   // where queue was last found among the candidates
@@ -54,7 +58,12 @@ func (p *Producer) stickyQueue(topic string, queues []message.Queue, size int, n
 		*b = burst{setbacks: setbacks}
 	}
 	b.last, b.messages, b.bytes = later(b.last, now), b.messages+1, b.bytes+int64(size)
-	b.overlap = max(b.overlap, p.inFlight.Load())
+	if now.Sub(b.period) >= runTime {
+		if b.period, b.pace, b.counted = now, b.counted, 0; b.pace < 2 {
+			b.left = 0
+		}
+	}
+	b.counted++
 	if b.left > 0 {
 		if b.index >= len(queues) || queues[b.index] != b.queue {
 			b.index = slices.Index(queues, b.queue)
@@ -65,8 +74,7 @@ func (p *Producer) stickyQueue(topic string, queues []message.Queue, size int, n
 		}
 		b.credit[b.queue], b.left, b.index = b.left, 0, 0
 	}
-	// A run much longer than the overlap would fill no batch, and overload its queue's consumer.
-	run := int(min(maxRun, 2*b.overlap, b.messages/int64(len(queues)*runParts), maxBatchBytes/max(b.bytes/b.messages, 1)))
+	run := int(min(maxRun, max(b.pace, b.counted), b.messages/int64(len(queues)*runParts), maxBatchBytes/max(b.bytes/b.messages, 1)))
 	q := p.nextQueue(topic, queues, "")
 	if run < 2 {
 		return q
@@ -83,7 +91,7 @@ func (p *Producer) stickyQueue(topic string, queues []message.Queue, size int, n
 
 // startRound gives each queue a run. A queue that was avoided does not save up more.
 func (b *burst) startRound(queues []message.Queue, run int) {
-	if b.overlap = 0; b.credit == nil {
+	if b.credit == nil {
 		b.credit = make(map[message.Queue]int, len(queues))
 	}
 	for _, q := range queues {
