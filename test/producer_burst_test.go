@@ -71,8 +71,9 @@ func TestABurstFillsOneQueueAtATimeAndStaysEven(t *testing.T) {
 		for _, brokers := range [][]string{{"a"}, {"a", "b"}, {"a", "b", "c", "d"}} {
 			t.Run(fmt.Sprint(senders, brokers), func(t *testing.T) {
 				bubble(t, func(t *testing.T) {
-					n := testenv.Size(10_000, 200_000)
-					_, p := burstProducer(t, pocketmq.ProducerConfig{}, brokers...)
+					// With a full window the brokers even out only over many windows.
+					n, window := testenv.Size(10_000, 200_000), testenv.Size(20_000, 0)
+					_, p := burstProducer(t, pocketmq.ProducerConfig{MaxInFlight: window}, brokers...)
 					queues, counts := sendBurst(t, p, senders, n, nil), make(map[pocketmq.MessageQueue]int)
 					for _, q := range queues {
 						counts[q]++

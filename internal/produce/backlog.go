@@ -56,11 +56,12 @@ func (s *asyncSend) unassign() {
 
 // candidates returns the queues without the broker groups that are stalled or hold their
 // share of the window, unless that leaves none. So one of them cannot fill the window.
+// Of n groups each has 1/(n-½): with exactly 1/n, a full window would leave no choice of queue.
 func (pl *pipeline) candidates(route *client.Route, now time.Time) []message.Queue {
 	queues, copied := route.Publish, false
 	for _, b := range pl.backlogs {
 		if len(route.Brokers) < 2 || b.weight == 0 ||
-			b.weight < pl.p.cfg.MaxInFlightBytes/int64(len(route.Brokers)) && now.Sub(b.progress) < stalledAfter {
+			b.weight < pl.p.cfg.MaxInFlightBytes/int64(2*len(route.Brokers)-1)*2 && now.Sub(b.progress) < stalledAfter {
 			continue
 		}
 		if !copied {

@@ -10,10 +10,14 @@ import (
 )
 
 const (
-	// maxRun is the most messages that one round gives a queue.
+	// maxRun is the most messages in a row for one queue.
 	maxRun = 512
-	// runParts keeps a burst even: a round gives a queue at most this part of what it has had.
+	// runParts keeps a burst even: a run is at most this part of what a queue has had.
 	runParts = 24
+	// savedRuns limits how far a queue catches up after its broker was avoided.
+	savedRuns = 8
+	// maxCandidates is how many queues of the rotation are compared for a run.
+	maxCandidates = 64
 	// runTime limits a run to what the topic gets in that time. A longer one would overload one consumer.
 	runTime = 10 * time.Millisecond
 	// burstGap is the pause that ends a burst.
@@ -29,8 +33,8 @@ type rotation struct {
 }
 
 // burst is a series of overlapping sends. It fills one queue's batch before it starts the next,
-// as Kafka's sticky partitioner does, and keeps the queues even by deficit round robin. Its runs
-// grow with it, so a short burst rotates message by message.
+// as Kafka's sticky partitioner does, and gives each run to the queue that has had the least. Its
+// runs grow with it, so a short burst rotates message by message.
 type burst struct {
 	last            time.Time
 	setbacks        int64 // Producer.setbacks at its start
@@ -39,10 +43,11 @@ type burst struct {
 	period        time.Time // the start of the current runTime
 	counted, pace int64     // messages in it, and in the one before
 
-	queue  message.Queue         // of the current run
-	index  int                   // where queue was last found among the candidates
-	left   int                   // of the run
-	credit map[message.Queue]int // messages that the other queues have left of this round
+	queue message.Queue         // of the current run
+	index int                   // where queue was last found among the candidates
+	left  int                   // of the run
+	sent  map[message.Queue]int // in runs, including all of the current one
+	most  int                   // the highest value of sent
 }
 
 // stickyQueue is nextQueue for a message that may share a batch with the sends in flight.
@@ -72,29 +77,22 @@ func (p *Producer) stickyQueue(topic string, queues []message.Queue, size int, n
 			b.left--
 			return b.queue
 		}
-		b.credit[b.queue], b.left, b.index = b.left, 0, 0
+		b.sent[b.queue], b.left, b.index = b.sent[b.queue]-b.left, 0, 0
 	}
 	run := int(min(maxRun, max(b.pace, b.counted), b.messages/int64(len(queues)*runParts), maxBatchBytes/max(b.bytes/b.messages, 1)))
 	q := p.nextQueue(topic, queues, "")
 	if run < 2 {
 		return q
 	}
-	for tries := 0; b.credit[q] == 0 && tries < len(queues); tries++ {
-		q = p.nextQueue(topic, queues, "")
+	for range min(len(queues), maxCandidates) - 1 {
+		if other := p.nextQueue(topic, queues, ""); b.sent[other] < b.sent[q] {
+			q = other
+		}
 	}
-	if b.credit[q] == 0 {
-		b.startRound(queues, run)
+	if b.sent == nil {
+		b.sent = make(map[message.Queue]int, len(queues))
 	}
-	b.queue, b.left, b.credit[q] = q, b.credit[q]-1, 0
+	b.sent[q] = max(b.sent[q], b.most-savedRuns*run) + run
+	b.queue, b.left, b.most = q, run-1, max(b.most, b.sent[q])
 	return q
-}
-
-// startRound gives each queue a run. A queue that was avoided does not save up more.
-func (b *burst) startRound(queues []message.Queue, run int) {
-	if b.credit == nil {
-		b.credit = make(map[message.Queue]int, len(queues))
-	}
-	for _, q := range queues {
-		b.credit[q] = run
-	}
 }
