@@ -46,6 +46,7 @@ var comparisons = []comparison{
 	{"catchup", "pocketmq", "kfake"}, {"catchup", "pocketmq-tcp", "kfake"},
 	{"groups", "pocketmq-reuse", "kfake"}, {"groups", "pocketmq-reuse-tcp", "kfake"},
 	{"catchup", "pocketmq-reuse", "kfake"}, {"catchup", "pocketmq-reuse-tcp", "kfake"},
+	{"default", "pocketmq", "nats"}, {"default", "pocketmq-tcp", "nats-tcp"},
 	{"default", "pocketmq-pop", "pocketmq"}, {"default", "pocketmq-pop-tcp", "pocketmq-tcp"},
 	{"send64", "pocketmq-slave", "pocketmq"},
 }
