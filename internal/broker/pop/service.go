@@ -119,8 +119,8 @@ func (s *Service) Forget(ctx context.Context, match func(group, topic string, qu
 		if len(changes) > 0 && s.Log.Err() == nil {
 			for i := range s.stripes {
 				stripe := &s.stripes[i]
-				for _, lane := range stripe.lanes {
-					stripe.minPopTime = max(stripe.minPopTime, lane.lastPopTime+1) // old receipts match no new entry
+				for j := range stripe.lanes {
+					stripe.minPopTime = max(stripe.minPopTime, stripe.lanes[j].lastPopTime+1) // old receipts match no new entry
 				}
 			}
 			if err := s.appendAll(changes); err != nil {
