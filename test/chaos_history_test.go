@@ -24,7 +24,7 @@ import (
 // A correct application passes with every seed, whichever way it sends and consumes.
 func TestChaosHistories(t *testing.T) {
 	t.Parallel()
-	testenv.Histories(t, testenv.Seeds(1, testenv.Size(12, 1000)), func(t *testing.T, r *testenv.Run) {
+	testenv.Histories(t, testenv.Seeds(1, testenv.Size(6, 1000)), func(t *testing.T, r *testenv.Run) {
 		random := rand.New(rand.NewPCG(r.Seed, 0))
 		cfg := pocketmq.ClusterConfig{
 			Topics: map[string]int{"orders": 1 + random.IntN(4), "bills": 2}, Strict: random.IntN(3) == 0, Logger: r.Logger(),

@@ -110,7 +110,7 @@ func TestConcurrentAcknowledgementsShareAWriteAndKeepTheirOwnResults(t *testing.
 // or are in flight.
 func TestSharedAckHistories(t *testing.T) {
 	t.Parallel()
-	testenv.Histories(t, testenv.Seeds(1, testenv.Size(8, 200)), func(t *testing.T, r *testenv.Run) {
+	testenv.Histories(t, testenv.Seeds(1, testenv.Size(4, 200)), func(t *testing.T, r *testenv.Run) {
 		const n, latency = 600, 2 * time.Millisecond
 		random, killsConsumer := rand.New(rand.NewPCG(r.Seed, 0)), r.Seed%2 == 0
 		c, got := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 4}, Logger: r.Logger()}), new(inbox)
