@@ -107,7 +107,8 @@ func (e Hooks) Limit(s *node.Session, group, topic string, queue int, from, end 
 	e.mu.Lock()
 	if t := r.topics[topic]; t != nil {
 		for _, k := range t.marks[message.Queue{Topic: topic, BrokerName: b.Env().Name, QueueID: queue}] {
-			if v := k.groups[group]; from <= k.offset && k.offset < end && (v == nil || !v.passed) {
+			// In a reassignment, the former owner may pull after the next one has passed.
+			if v := k.groups[group]; from <= k.offset && k.offset < end && (v == nil || !v.passed || r.reassigned[group] != nil) {
 				ahead = append(ahead, k)
 			}
 		}
