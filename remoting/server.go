@@ -24,6 +24,7 @@ type endpoint struct {
 	broker  string // name of the broker group; "" for a name server
 	cluster string // of a broker; "" = requests are not checked against its names
 	connect func(protocol.Session) protocol.Conn
+	adopt   func(*session, service) service // wraps a new session of a shared port; else nil
 
 	signatures bool         // protocol.Listen.Signatures
 	log        *slog.Logger // may be nil
@@ -132,12 +133,17 @@ const drainLimit = time.Second
 
 // Drain implements protocol.Drainer.
 func (l *listener) Drain(ctx context.Context) {
-	var draining sync.WaitGroup
 	l.mu.Lock()
-	for s := range l.sessions {
+	open := slices.Collect(maps.Keys(l.sessions))
+	l.mu.Unlock()
+	drainAll(ctx, open)
+}
+
+func drainAll(ctx context.Context, sessions []*session) {
+	var draining sync.WaitGroup
+	for _, s := range sessions {
 		draining.Go(func() { s.drain(ctx) })
 	}
-	l.mu.Unlock()
 	draining.Wait()
 }
 
@@ -181,10 +187,14 @@ func (l *listener) conns() int {
 // open begins a session.
 func (l *listener) open(conn net.Conn) {
 	refused := l.conns() >= l.limits.conns && !l.evict() || !l.limits.files.admit()
-	s := &session{l: l, link: newLink(conn, l.limits.idle)}
+	s := &session{l: l, ctx: l.ctx, link: newLink(conn, l.limits.idle)}
+	callbacks := service{begin: s.begin, charge: s.charge, request: s.request, late: func() { s.inline.took(overdue) }, done: s.end}
+	if l.adopt != nil && !refused {
+		callbacks = l.adopt(s, callbacks)
+	}
 	s.link.backlog, s.link.reads = &l.responses, make(chan struct{}, readsPerConn)
 	s.at = site{broker: l.broker, frames: &s.link.frames, signatures: l.signatures}
-	s.calls = newCalls(l.ctx, s.link, l.workers, l.limits.connServed, l.limits.ownServed, l.served)
+	s.calls = newCalls(s.ctx, s.link, l.workers, l.limits.connServed, l.limits.ownServed, l.served)
 	s.pulls = newCalls(s.link.reader, s.link, l.workers, l.limits.connHeld, l.limits.ownHeld, l.held)
 	s.inline = newInlinePolicy()
 	if !refused { // from now on Drain may find it
@@ -199,7 +209,7 @@ func (l *listener) open(conn net.Conn) {
 		return
 	}
 	s.serial = newSerialQueue()
-	s.link.start(service{begin: s.begin, charge: s.charge, request: s.request, late: func() { s.inline.took(overdue) }, done: s.end})
+	s.link.start(callbacks)
 }
 
 // evictRest is how long an active session must be idle before it can be evicted. A

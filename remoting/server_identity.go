@@ -30,10 +30,8 @@ func (s *session) refuseMisdirected(f *Frame) bool {
 	if !s.connected {
 		cluster, _ := f.Ext.Get(fieldToCluster)
 		group, _ := f.Ext.Get(fieldToBroker)
-		if s.misdirected = differs(cluster, s.l.cluster) || differs(group, s.l.broker); s.misdirected {
-			notice := ownCommand(codeOtherBroker)
-			notice.Remark = s.l.identity()
-			_ = s.link.trySend(notice) // the client ends the connection
+		if differs(cluster, s.l.cluster) || differs(group, s.l.broker) {
+			s.turnAway(s.l.identity())
 			return true
 		}
 	}
@@ -42,6 +40,14 @@ func (s *session) refuseMisdirected(f *Frame) bool {
 		return true
 	}
 	return false
+}
+
+// turnAway notifies a PocketMQ client that no request of this connection is served.
+func (s *session) turnAway(reason string) {
+	s.misdirected = true
+	notice := ownCommand(codeOtherBroker)
+	notice.Remark = reason
+	_ = s.link.trySend(notice) // the client ends the connection
 }
 
 // differs reports whether the caller expects a name and the actual one is different.

@@ -28,12 +28,13 @@ func remoteOf(conn net.Conn) netip.AddrPort {
 // session is one connection to a server.
 type session struct {
 	l           *listener
+	ctx         context.Context // ends when its server closes
 	link        *link
 	remote      netip.AddrPort // the client's address; set by begin
 	peer        *peer          // set by begin
 	srv         protocol.Conn
 	connected   bool        // there is an srv; owned by the reader goroutine
-	misdirected bool        // the first request named another broker; owned by the reader goroutine
+	misdirected bool        // the first request was for a server that is not here; owned by the reader goroutine
 	evicted     bool        // guarded by l.mu
 	bound       atomic.Bool // a pinsConn command has arrived
 	at          site
@@ -140,16 +141,16 @@ func (s *session) request(f *Frame, taken *lease) bool {
 	// response to a commit, and closes the connection right after its last ones.
 	if f.Oneway() || cmd.has(ordered) {
 		var own *cancellable
-		ctx := s.l.ctx
+		ctx := s.ctx
 		if !f.Oneway() {
 			until := f.until()
 			if until.IsZero() {
 				until = time.Now().Add(orderedLimit)
 			}
-			own = s.serving.begin(s.l.ctx, f.Opaque, until)
+			own = s.serving.begin(s.ctx, f.Opaque, until)
 			ctx = &own.Context
 		}
-		if !s.serial.add(s.l.ctx, f.size(), func() {
+		if !s.serial.add(s.ctx, f.size(), func() {
 			defer taken.release()
 			reply := cmd.serve(ctx, s.srv, s.at, f) // even if ctx has ended
 			if own != nil {

@@ -23,6 +23,7 @@ type Conn struct {
 	server  *server
 	route   route
 	caller  string      // guarded by Table.mu
+	callee  string      // the server's name; guarded by Table.mu
 	dialler *Caller     // nil unless dialled through the Table; guarded by Table.mu
 	unnamed atomic.Bool // it is in Table.unnamed, and no rule applies yet
 
@@ -51,6 +52,14 @@ func (c *Conn) SetCaller(name string) {
 	c.table.mu.Lock()
 	defer c.table.mu.Unlock()
 	c.table.nameLocked(c, name)
+}
+
+// SetServer names the node at this end of a connection to a shared port, and applies the rules for it.
+func (c *Conn) SetServer(name string) {
+	c.table.mu.Lock()
+	defer c.table.mu.Unlock()
+	c.callee = name
+	c.table.nameLocked(c, "")
 }
 
 // LosesIncoming reports whether a request that has just been read is to be discarded. It

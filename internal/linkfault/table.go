@@ -218,9 +218,10 @@ func (t *Table) nameLocked(c *Conn, name string) {
 func (t *Table) applyLocked(c *Conn) {
 	var link Link
 	if t.Current() != nil || t.Waiting() {
-		caller := t.callerLocked(c.caller, c.route.caller)
+		caller, callee := t.callerLocked(c.caller, c.route.caller), faulttarget.Node{Name: c.callee, Addrs: c.server.Addrs}
 		t.Observe(caller)
-		link = t.Current().Between(caller, c.server.Node)
+		t.Observe(callee)
+		link = t.Current().Between(caller, callee)
 	}
 	if d := c.dialler; d != nil && (link.Cut || d.Reset()) {
 		d.reset.Store(true)
@@ -259,7 +260,7 @@ func (l *listener) Accept() (net.Conn, error) {
 		return nil, err
 	}
 	t := l.table
-	c := &Conn{Conn: conn, table: t, server: l.server, route: route{conn.RemoteAddr().String(), conn.LocalAddr().String()}}
+	c := &Conn{Conn: conn, table: t, server: l.server, callee: l.server.Name, route: route{conn.RemoteAddr().String(), conn.LocalAddr().String()}}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.conns[c] = struct{}{}

@@ -29,9 +29,9 @@ func (g *GRPCFlags) Define(cmd *cobra.Command, usage string) {
 		"behave like Apache's proxy: create no topics for gRPC clients, and accept only normal messages in a topic without a type")
 }
 
-func (g *GRPCFlags) Check() error {
+func (g *GRPCFlags) check() error {
 	if g.Strict && !g.Addr.IsValid() {
-		return errors.New("-grpc-strict requires -grpc")
+		return errors.New("-grpc-strict requires -grpc or -listen")
 	}
 	return nil
 }

@@ -182,7 +182,7 @@ func (s *Settings) load(ctx context.Context, f *Flags, sec section) error {
 	brokerKeys, nameServerKeys, processKeys := b.Keys(ctx), n.Keys(ctx), s.Process.Keys()
 	var ofBroker, ofNameServer, ofEither, ofProcess string // a key of each kind
 	var problems []error
-	var dropped []string // by -local
+	var dropped []string // by -local or -listen
 	unnumbered := f.local && sec.value("brokerId") == "-1" && strings.EqualFold(sec.value("enableControllerMode"), "true")
 	for _, a := range sec.settings {
 		bk, isBroker := findKey(brokerKeys, a.key)
@@ -220,7 +220,7 @@ func (s *Settings) load(ctx context.Context, f *Flags, sec section) error {
 		case f.local && name == "namesrvAddr":
 			s.keepNameServerPorts(sec)
 			dropped = append(dropped, "the hosts of namesrvAddr")
-		case f.localIgnores(name), unnumbered && (name == "brokerId" || name == "brokerRole"):
+		case f.localIgnores(name), f.listenReplaces(name), unnumbered && (name == "brokerId" || name == "brokerRole"):
 			dropped = append(dropped, name)
 		default:
 			if err := a.apply(targets); err != nil {
@@ -228,7 +228,9 @@ func (s *Settings) load(ctx context.Context, f *Flags, sec section) error {
 			}
 		}
 	}
-	if dropped != nil {
+	if dropped != nil && !f.local {
+		s.Notes = append(s.Notes, fmt.Sprintf("%s: -listen replaces %s", sec.origin, strings.Join(dropped, ", ")))
+	} else if dropped != nil {
 		s.Notes = append(s.Notes, fmt.Sprintf("%s: -local ignores %s", sec.origin, strings.Join(dropped, ", ")))
 	}
 	if unnumbered {

@@ -28,11 +28,13 @@ type Flags struct {
 	nameServers []*nameServerSpec
 	brokers     []*BrokerSpec
 	listens     listens // of the two above
+	changed     func(flag string) bool
 
 	// These override the files.
 	ofProcess, ofBrokers []assignment
 	topics               map[string]int
 	advertise            netip.Addr // invalid = none
+	port                 PortFlags
 	replication          *pocketmq.ReplicationMode
 	failover, unclean    *bool
 	VIP                  bool
@@ -88,10 +90,7 @@ func (f *Flags) Define(cmd *cobra.Command) {
 		return f.addGroups(cmd.Context(), text)
 	})
 	keyFlag("namesrv-addr", "n", "namesrvAddr", "register the brokers with the name servers at `ADDRS` (default: those of this process)")
-	flags.Func("advertise", "`HOST` that clients connect to; required when a server listens on all interfaces", func(text string) (err error) {
-		f.advertise, err = parseAdvertised(cmd.Context(), text)
-		return err
-	})
+	f.definePort(cmd)
 	flags.BoolVar(&f.VIP, "vip", true, "brokers also listen on their port minus 2 if no other server needs it, for RocketMQ Dashboard and old Java clients")
 	flags.Func("replication", "`MODE` sync acknowledges a send after a slave has it; async does not wait (default: async)", func(text string) error {
 		i, err := format.OneOf(strings.TrimSuffix(strings.ToUpper(text), "_MASTER"), "sync", "async")

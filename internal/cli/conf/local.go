@@ -32,7 +32,7 @@ func (f *Flags) localIgnores(name string) bool {
 
 // sets reports whether a flag replaces a key of the files.
 func (f *Flags) sets(name string) bool {
-	return f.advertise.IsValid() && (name == "brokerIP1" || name == "brokerIP2") ||
+	return (f.advertise.IsValid() || f.port.File != "") && (name == "brokerIP1" || name == "brokerIP2") ||
 		slices.ContainsFunc(slices.Concat(f.ofProcess, f.ofBrokers), func(a assignment) bool { return a.key == name })
 }
 

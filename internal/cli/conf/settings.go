@@ -24,6 +24,7 @@ type Settings struct {
 	NameServers []*nameServerSpec
 	Brokers     []*BrokerSpec // by group, then by ID
 	Advertise   netip.Addr    // for name servers that listen on all interfaces; invalid = none
+	Port        PortFlags
 	TCP         pocketmq.TCPConfig
 	ACL         *acl.Config // nil = no access control
 
@@ -46,7 +47,8 @@ type Settings struct {
 // Resolve combines the files and flags, and checks the result. It starts nothing.
 func (f *Flags) Resolve(ctx context.Context) (*Settings, error) {
 	s := &Settings{Listens: f.listens, Advertise: f.advertise, shared: make(map[string]sharedValue), Local: f.local, AdvertiseFlag: f.advertise.IsValid()}
-	if err := f.checkLocal(); err != nil {
+	s.Port = f.port
+	if err := cmp.Or(f.checkPortFlags(), f.checkLocal()); err != nil {
 		return nil, err
 	}
 	if err := s.loadFiles(ctx, f); err != nil {
@@ -57,7 +59,7 @@ func (f *Flags) Resolve(ctx context.Context) (*Settings, error) {
 	if len(s.NameServers) == 0 {
 		s.NameServers = s.localNameServers
 	}
-	defaultBroker := (inFiles == 0 || f.local) && len(s.Brokers) == 0
+	defaultBroker := (inFiles == 0 || f.local || f.port.Listen.IsValid()) && len(s.Brokers) == 0
 	if defaultBroker {
 		b := NewBrokerSpec("-group broker-a@127.0.0.1:10911 (the default)")
 		b.Host, b.port = format.Loopback(), defaultBrokerPort
@@ -65,6 +67,8 @@ func (f *Flags) Resolve(ctx context.Context) (*Settings, error) {
 	}
 	for _, step := range []func() error{
 		func() error { return f.override(ctx, s) },
+		func() error { return f.checkOneBroker(s) },
+		func() error { return f.sharePort(s) },
 		s.sortGroups,
 		func() error { return f.completeGroups(s) },
 		s.placeNameServers,
@@ -330,6 +334,9 @@ func (s *Settings) checkDirs() error {
 
 // checkListens refuses to send clients to a host where a server of the flags does not listen.
 func (f *Flags) checkListens(s *Settings) error {
+	if f.port != (PortFlags{}) {
+		return f.checkForwarding(s)
+	}
 	var all []*endpoint
 	for _, n := range s.NameServers {
 		all = append(all, &n.endpoint)
@@ -361,11 +368,13 @@ func (f *Flags) checkTopics(s *Settings) error {
 	return nil
 }
 
-// chooseMode sets asCluster. Failover, chaos and the console need a Cluster.
+// chooseMode sets asCluster. Failover, chaos, a shared port and the console need a Cluster.
 // Otherwise files and -n mean that other processes may take part.
 func (s *Settings) chooseMode(ctx context.Context, f *Flags, hasFiles bool) error {
 	needsCluster := ""
-	if f.Chaos.On() {
+	if f.port.Listen.IsValid() {
+		needsCluster = "-listen"
+	} else if f.Chaos.On() {
 		needsCluster = "-chaos"
 	} else if f.HTTP.Addr.IsValid() {
 		needsCluster = "-http"

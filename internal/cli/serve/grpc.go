@@ -18,7 +18,7 @@ import (
 // grpcServer is a running gRPC endpoint. A nil one stands for none.
 type grpcServer struct {
 	server *grpcproxy.Server
-	addr   netip.AddrPort // for clients
+	addr   string // for clients
 }
 
 // startGRPC serves c, or cfg.Remote. cfg holds what the flags do not.
@@ -36,7 +36,17 @@ func startGRPC(ctx context.Context, g *conf.GRPCFlags, c *pocketmq.Cluster, cfg 
 	if host.IsUnspecified() {
 		host = cmp.Or(advertise, host)
 	}
-	return &grpcServer{server, netip.AddrPortFrom(host, listener.Addr().(*net.TCPAddr).AddrPort().Port())}, nil
+	return &grpcServer{server, netip.AddrPortFrom(host, listener.Addr().(*net.TCPAddr).AddrPort().Port()).String()}, nil
+}
+
+// shareGRPC is startGRPC for the port of -listen, which clients reach at addr.
+func (run *Servers) shareGRPC(ctx context.Context, g *conf.GRPCFlags, cfg grpcproxy.Config, addr string) (*grpcServer, error) {
+	cfg.Listener, cfg.Strict = run.port.GRPC(), g.Strict
+	server, err := grpcproxy.Start(context.WithoutCancel(ctx), run.cluster, cfg)
+	if err != nil {
+		return nil, fmt.Errorf("gRPC on the port of -listen: %w", err)
+	}
+	return &grpcServer{server, addr}, nil
 }
 
 // grpcConfig gives the endpoint the servers' TLS and, without a Cluster, the settings that a Cluster would supply.
@@ -64,7 +74,7 @@ func (e *grpcServer) readyLine() string {
 	if e == nil {
 		return ""
 	}
-	return "grpc " + e.addr.String() + " ready\n"
+	return "grpc " + e.addr + " ready\n"
 }
 
 func (e *grpcServer) close() error {

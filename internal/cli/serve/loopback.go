@@ -13,10 +13,11 @@ import (
 )
 
 // ThroughLoopback is a Transport over which the members of this process find each
-// other on this machine, whatever host is advertised.
+// other on this machine, whatever address is advertised.
 type ThroughLoopback struct {
 	pocketmq.Transport
 	remoteSlaves bool     // slaves of other processes need the advertised replication address
+	outer, inner string   // the only broker's addresses, if its port is shared or forwarded
 	local        sync.Map // advertised address -> address on this machine
 }
 
@@ -25,18 +26,22 @@ func (t *ThroughLoopback) WrappedLinks() *linkfault.Table {
 	return t.Transport.(interface{ Links() *linkfault.Table }).Links()
 }
 
-// localHost returns the host at which this machine reaches the listener l.
-func localHost(l protocol.Listen) netip.Addr {
-	at, _ := netip.ParseAddrPort(l.Addr) // without an address it is the transport's host
+// localAddr returns where this machine reaches a listener on at.
+func localAddr(at netip.AddrPort) string {
 	host := cmp.Or(at.Addr(), netip.IPv4Unspecified())
 	if host.IsUnspecified() {
-		return protocol.LoopbackOf(host)
+		host = protocol.LoopbackOf(host)
 	}
-	return host
+	return netip.AddrPortFrom(host, at.Port()).String()
 }
 
 // ListenBroker implements Transport.
 func (t *ThroughLoopback) ListenBroker(ctx context.Context, l protocol.Listen, b protocol.Broker) (protocol.Listener, error) {
+	if t.outer != "" {
+		l.Advertise = t.outer
+		t.local.Store(t.outer, t.inner)
+		return t.Transport.ListenBroker(ctx, l, b)
+	}
 	listener, err := t.Transport.ListenBroker(ctx, l, b)
 	if err != nil {
 		return nil, err
@@ -47,7 +52,8 @@ func (t *ThroughLoopback) ListenBroker(ctx context.Context, l protocol.Listen, b
 
 func (t *ThroughLoopback) note(l protocol.Listen, advertised string) {
 	if at, err := netip.ParseAddrPort(advertised); err == nil { // else the broker does not start
-		t.local.Store(advertised, netip.AddrPortFrom(localHost(l), at.Port()).String())
+		bind, _ := netip.ParseAddrPort(l.Addr) // without an address it is the transport's host
+		t.local.Store(advertised, localAddr(netip.AddrPortFrom(bind.Addr(), at.Port())))
 	}
 }
 

@@ -26,6 +26,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/cli/conf"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
 	"github.com/pocketmq/pocketmq/internal/datadir"
+	"github.com/pocketmq/pocketmq/internal/listen"
 	"github.com/pocketmq/pocketmq/internal/neterr"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/store"
@@ -38,12 +39,16 @@ name servers first, then brokers by group. Broker 0 is the initial master.
 
   namesrv ADDR ready
   broker NAME ID ADDR ready
-  grpc ADDR ready             (with -grpc)
+  grpc ADDR ready             (with -grpc or -listen)
   http ADDR ready             (with -http)
 
 Give clients a name server's address, and gRPC clients that of -grpc. SIGINT,
 SIGTERM or SIGHUP shuts the servers down. A second signal exits without waiting
 for files to close.
+
+-listen puts a name server, one broker and gRPC on one port, for a container or a
+tunnel. -advertise HOST:PORT names the outer address. If that is known only after
+the start, -advertise-file prints "listen ADDR waiting" and waits for it.
 
 Each -c file describes one name server or broker in RocketMQ's properties format.
 -namesrv and -group add servers to those of the files. Other flags override the
@@ -61,10 +66,12 @@ const serveExamples = `  pocketmq serve
   pocketmq serve -group broker-a:2@127.0.0.1:10911 -replication sync -failover
   pocketmq serve -namesrv :9876 -group broker-a@:10911 -advertise 127.0.0.1
   pocketmq serve -c examples/conf/2m-2s-sync -print-config
+  pocketmq serve -listen :9876 -advertise localhost:19876
 
 The first suits most tests. The third uses free ports, shown in the ready lines.
 The fifth keeps three copies of each message. The sixth is for a container that
-publishes ports 9876 and 10911 under the same numbers.`
+publishes ports 9876 and 10911 under the same numbers. The last is for one that
+publishes only port 9876, as 19876.`
 
 const serveExitCodes = `  0  stopped by a signal, or by -exit-with-stdin
   1  failed to start or to close its files
@@ -113,7 +120,7 @@ func untilEOF(ctx context.Context, in io.Reader) context.Context {
 
 // runServe serves until ctx ends.
 func runServe(ctx context.Context, f *conf.Flags, env *command.Env) error {
-	if err := cmp.Or(f.HTTP.Resolve(env), f.GRPC.Check()); err != nil {
+	if err := f.HTTP.Resolve(env); err != nil {
 		return command.UsageError{Err: err}
 	}
 	s, err := f.Resolve(ctx)
@@ -143,8 +150,16 @@ func runServe(ctx context.Context, f *conf.Flags, env *command.Env) error {
 		s.OnEvent = events.Record
 	}
 	s.TCP.VIPChannel = f.VIP
+	var port *listen.PortConfig
+	if s.Port.Listen.IsValid() {
+		if port, err = openPort(ctx, s, env.Out, note); err != nil && ctx.Err() != nil {
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
 	release := holdPorts(f.GRPC.Addr, f.HTTP.Addr)
-	run, err := startServers(ctx, s, log)
+	run, err := startServers(ctx, s, port, log)
 	release()
 	if err != nil {
 		if ctx.Err() != nil { // the signal came early, and nothing is left
@@ -172,7 +187,11 @@ func runServe(ctx context.Context, f *conf.Flags, env *command.Env) error {
 		return errors.Join(err, run.stop(context.WithoutCancel(ctx)))
 	}
 	var grpc *grpcServer
-	if f.GRPC.Addr.IsValid() {
+	nameServers := advertisedAddr(s, run.nameServerAddrs())
+	if port != nil {
+		nameServers[0] = port.Advertised
+		grpc, err = run.shareGRPC(ctx, &f.GRPC, grpcConfig(s, run, log), port.Advertised)
+	} else if f.GRPC.Addr.IsValid() {
 		grpc, err = startGRPC(ctx, &f.GRPC, run.cluster, grpcConfig(s, run, log), s.Advertise)
 	}
 	var web *webServer
@@ -180,7 +199,7 @@ func runServe(ctx context.Context, f *conf.Flags, env *command.Env) error {
 		web, err = startHTTP(ctx, &f.HTTP, run.cluster, console.Config{Events: &events}, log)
 	}
 	if err == nil {
-		_, err = io.WriteString(env.Out, readyLines(advertisedAddr(s, run.nameServerAddrs()), run.allBrokers(), grpc, web))
+		_, err = io.WriteString(env.Out, readyLines(nameServers, run.allBrokers(), grpc, web))
 	}
 	if err == nil {
 		err = web.wait(ctx)

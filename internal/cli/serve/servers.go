@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/cli/conf"
 	"github.com/pocketmq/pocketmq/internal/datadir"
+	"github.com/pocketmq/pocketmq/internal/listen"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 )
@@ -34,12 +36,14 @@ type Servers struct {
 	brokers     []*pocketmq.Broker
 	watches     []*registrationWatch // of brokers
 	transport   pocketmq.Transport
-	tempDir     string // removed by stop
+	port        listen.Port // nil without -listen
+	tempDir     string      // removed by stop
 }
 
-// startServers starts all servers. After an error none is left running.
-func startServers(ctx context.Context, s *conf.Settings, log *slog.Logger) (_ *Servers, err error) {
+// startServers starts all servers, on port unless that is nil. After an error none is left running.
+func startServers(ctx context.Context, s *conf.Settings, port *listen.PortConfig, log *slog.Logger) (_ *Servers, err error) {
 	run := new(Servers)
+	run.setTransport(s, port)
 	defer func() {
 		if err != nil {
 			_ = run.stop(context.WithoutCancel(ctx)) // the start's error matters more
@@ -50,17 +54,28 @@ func startServers(ctx context.Context, s *conf.Settings, log *slog.Logger) (_ *S
 			return nil, err
 		}
 	}
-	dir, transport := cmp.Or(s.Process.Dir, run.tempDir), pocketmq.TCPWith(s.TCP)
-	if s.Advertise.IsValid() {
-		transport = &ThroughLoopback{Transport: transport, remoteSlaves: !s.AsCluster}
-	}
-	if run.transport = transport; !s.AsCluster {
+	dir, transport := cmp.Or(s.Process.Dir, run.tempDir), run.transport
+	if !s.AsCluster {
 		return run, run.startEach(ctx, s, dir, transport, log)
 	}
 	cfg := s.ClusterConfig(dir, transport)
 	cfg.Logger, cfg.OnEvent = log, s.OnEvent
 	run.cluster, err = pocketmq.StartCluster(ctx, cfg)
 	return run, err
+}
+
+func (run *Servers) setTransport(s *conf.Settings, port *listen.PortConfig) {
+	tcp := pocketmq.TCPWith(s.TCP)
+	through := &ThroughLoopback{Transport: tcp, remoteSlaves: !s.AsCluster}
+	switch run.transport = through; {
+	case port != nil:
+		run.port = tcp.(listen.Sharer).SharePort(*port)
+		through.Transport, through.outer, through.inner = run.port, port.Advertised, port.Local
+	case s.Port.Advertised != 0:
+		through.outer, through.inner = netip.AddrPortFrom(s.Advertise, s.Port.Advertised).String(), localAddr(s.Brokers[0].Addr())
+	case !s.Advertise.IsValid():
+		run.transport = tcp
+	}
 }
 
 // startEach starts the servers one by one, with the directories of a Cluster.
@@ -162,6 +177,9 @@ func (run *Servers) stop(ctx context.Context) error {
 	}
 	for _, n := range run.nameServers {
 		errs = append(errs, n.Close())
+	}
+	if run.port != nil {
+		errs = append(errs, run.port.Close())
 	}
 	if run.tempDir != "" {
 		errs = append(errs, vfs.RemoveAll(run.tempDir))
