@@ -36,6 +36,7 @@ public final class Main {
         Clients clients = new Clients(argv[0]);
         Map<String, Scenario> scenarios = new TreeMap<>();
         Application.addTo(scenarios);
+        new OnePort().addTo(scenarios);
         if (!Boolean.getBoolean("interop.applicationOnly")) { // the others need a 5.x client
             new Producing(clients).addTo(scenarios);
             new Deferring(clients).addTo(scenarios);

@@ -41,7 +41,7 @@ final class Replying {
     }
 
     /** In 5.3.3, only the overloads with both a callback and a selector or queue wait for the reply. */
-    private static Message call(DefaultMQProducer p, Message m, int turn) throws Exception {
+    static Message call(DefaultMQProducer p, Message m, int turn) throws Exception {
         CompletableFuture<Message> reply = new CompletableFuture<>();
         p.request(m, (queues, msg, arg) -> queues.get(turn % queues.size()), null, new RequestCallback() {
             @Override

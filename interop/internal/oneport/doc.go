@@ -1,0 +1,2 @@
+// Package oneport runs pocketmq serve -listen behind a forwarded port, for the tests of official clients.
+package oneport
