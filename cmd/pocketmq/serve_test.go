@@ -586,6 +586,7 @@ func TestExamplesOfHelpTextsWork(t *testing.T) {
 		t.Run(words, func(t *testing.T) {
 			words := strings.ReplaceAll(port.ReplaceAllString(words, ":0"), "./data/broker-a-0", data)
 			words = strings.ReplaceAll(words, "./data", filepath.Join(dir, fmt.Sprint(n)))
+			words = strings.Replace(words, "-advertise localhost:0", "-advertise localhost", 1) // nothing is forwarded
 			if strings.HasPrefix(words, "demo") { // its default port may be taken; see TestDemoServesItsConsoleAndClients
 				words += " -h"
 			}
@@ -596,13 +597,16 @@ func TestExamplesOfHelpTextsWork(t *testing.T) {
 				return
 			}
 			for flag := range slices.Chunk(freePorts, 2) { // the defaults are ports that may be taken
-				if !slices.Contains(args, flag[0]) {
+				if !slices.Contains(args, flag[0]) && !slices.Contains(args, "-listen") {
 					args = append(args, flag...)
 				}
 			}
 			p := start(t, "1", args...)
 			p.ready("namesrv")
 			p.ready(`broker broker-\w 0`)
+			if slices.Contains(args, "-listen") {
+				p.ready("grpc")
+			}
 			if strings.Contains(words, "broker-a:2") {
 				p.ready("broker broker-a 1")
 				p.ready("broker broker-a 2")

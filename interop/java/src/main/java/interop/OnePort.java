@@ -53,7 +53,8 @@ final class OnePort implements TransactionListener {
         }
         producer = new TransactionMQProducer("P");
         producer.setNamesrvAddr(nameServer);
-        producer.setSendMsgTimeout(30_000);
+        producer.setSendMsgTimeout(Clients.PATIENCE_MS);
+        producer.setMqClientApiTimeout(Clients.PATIENCE_MS); // the first lookup includes loading the TLS classes
         producer.setHeartbeatBrokerInterval(1000);
         producer.setTransactionListener(this);
         producer.start();
