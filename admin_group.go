@@ -28,6 +28,8 @@ type GroupConfig struct {
 	FIFO bool
 	// RetryPolicy is for gRPC push consumers; nil = the delay levels (groupRetryPolicy).
 	RetryPolicy *RetryPolicy
+	// Lite binds the group to lite topics. Without it, an existing group keeps its binding.
+	Lite LiteGroup
 }
 
 // RetryPolicy is how long a gRPC push consumer waits before it retries a failed message.
@@ -104,12 +106,21 @@ func (a *Admin) CreateGroup(ctx context.Context, g GroupConfig) error {
 	}
 	c := protocol.DefaultGroupConfig(g.Name)
 	c.ConsumeMessageOrderly, c.RetryPolicy = g.FIFO, g.RetryPolicy.stored(&p)
+	binding := g.Lite.stored(&p)
 	if err := cmp.Or(a.life.Check(), p.err()); err != nil {
 		return err
 	}
 	c.ConsumeEnable, c.ConsumeBroadcastEnable = !g.ConsumeDisabled, !g.BroadcastDisabled
 	c.RetryQueues, c.RetryMaxTimes = g.RetryQueues, g.MaxReconsume
-	return a.withTimeout(ctx, "create group "+g.Name, func(ctx context.Context) error { return a.impl.CreateGroup(ctx, c) })
+	return a.withTimeout(ctx, "create group "+g.Name, func(ctx context.Context) error {
+		if binding.Parent != "" {
+			old, err := a.impl.GroupAttributes(ctx, g.Name)
+			if c.Attributes = binding.Changes(old); err != nil {
+				return err
+			}
+		}
+		return a.impl.CreateGroup(ctx, c)
+	})
 }
 
 // GroupUpdate is a change of a GroupConfig. A nil field keeps its setting.
@@ -117,7 +128,8 @@ type GroupUpdate struct {
 	Consume, Broadcast, FIFO  *bool
 	RetryQueues, MaxReconsume *int // 0 or -1 = none
 	RetryPolicy               *RetryPolicy
-	DefaultRetryPolicy        bool // removes the group's RetryPolicy
+	DefaultRetryPolicy        bool       // removes the group's RetryPolicy
+	Lite                      *LiteGroup // replaces all of these settings
 }
 
 // UpdateGroup changes some settings of a consumer group on every master, and keeps the others.
@@ -126,7 +138,7 @@ func (a *Admin) UpdateGroup(ctx context.Context, group string, u GroupUpdate) er
 	p := configErrors{what: "GroupUpdate"}
 	checkBetween(&p, "RetryQueues", u.RetryQueues, -1, groups.MaxRetryQueues)
 	checkBetween(&p, "MaxReconsume", u.MaxReconsume, NoRetries, 1<<31-1)
-	policy := u.RetryPolicy.stored(&p)
+	policy, binding := u.RetryPolicy.stored(&p), cmp.Or(u.Lite, new(LiteGroup)).stored(&p)
 	if policy != nil && u.DefaultRetryPolicy {
 		p.add("RetryPolicy conflicts with DefaultRetryPolicy: set one of them")
 	}
@@ -140,6 +152,11 @@ func (a *Admin) UpdateGroup(ctx context.Context, group string, u GroupUpdate) er
 			c.ConsumeMessageOrderly = *cmp.Or(u.FIFO, &c.ConsumeMessageOrderly)
 			if policy != nil || u.DefaultRetryPolicy {
 				c.RetryPolicy = policy
+			}
+			if u.Lite != nil {
+				c.Attributes = binding.Changes(c.Attributes)
+			} else {
+				c.Attributes = nil // each broker keeps its own
 			}
 		})
 	})
@@ -158,6 +175,7 @@ func (a *Admin) GroupConfigs(ctx context.Context, all bool) (list []GroupConfig,
 			list = append(list, GroupConfig{
 				Name: c.Name, ConsumeDisabled: !c.ConsumeEnable, BroadcastDisabled: !c.ConsumeBroadcastEnable, FIFO: c.ConsumeMessageOrderly,
 				RetryQueues: cmp.Or(c.RetryQueues, -1), MaxReconsume: cmp.Or(c.RetryMaxTimes, NoRetries), RetryPolicy: retryPolicyOf(c.RetryPolicy),
+				Lite: liteGroupOf(c.Attributes),
 			})
 		}
 	}

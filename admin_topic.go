@@ -46,6 +46,10 @@ type TopicConfig struct {
 	// MinFreeBytes still apply. An update without it keeps the topic's. A compacted topic cannot
 	// have one, and RocketMQ's brokers refuse or ignore it (attribute retention.ms).
 	Retention time.Duration
+
+	// LiteExpiration deletes a lite topic of this parent after that long without a message: whole minutes
+	// from 15 minutes to 30 days; -1 = never. An update without it keeps the topic's (lite.topic.expiration).
+	LiteExpiration time.Duration
 }
 
 // RetentionOfBroker, as TopicConfig.Retention, removes a topic's own retention.
@@ -62,6 +66,7 @@ const (
 	MessageTypeTransaction MessageType = "TRANSACTION"
 	MessageTypePriority    MessageType = "PRIORITY" // the same as TopicConfig.Priority
 	MessageTypeMixed       MessageType = "MIXED"    // normal, FIFO, delay and transaction
+	MessageTypeLite        MessageType = "LITE"     // with a lite topic
 )
 
 // TopicRoute lists the brokers and queues of a topic.
@@ -134,12 +139,15 @@ func (t TopicConfig) attributes(p *configErrors) map[string]string {
 	}
 	if t.MessageType != "" {
 		if !topics.IsMessageType(string(t.MessageType)) {
-			p.add("MessageType is %q, must be NORMAL, FIFO, DELAY, TRANSACTION, PRIORITY, MIXED or UNSPECIFIED", t.MessageType)
+			p.add("MessageType is %q, must be NORMAL, FIFO, DELAY, TRANSACTION, PRIORITY, LITE, MIXED or UNSPECIFIED", t.MessageType)
 		}
 		maps.Copy(attributes, topics.SetMessageType(string(t.MessageType)).Map())
 	}
 	if t.Retention != 0 {
 		maps.Copy(attributes, topics.SetRetention(checkRetention(p, "Retention", t.Retention)).Map())
+	}
+	if t.LiteExpiration != 0 {
+		maps.Copy(attributes, topics.SetLiteExpiration(liteMinutes(p, t.LiteExpiration)).Map())
 	}
 	return attributes
 }
@@ -156,13 +164,14 @@ type TopicUpdate struct {
 	Brokers []string
 	// RefuseUnreadQueues makes a WriteQueues above the read queues ErrInvalidConfig.
 	RefuseUnreadQueues bool
+	LiteExpiration     time.Duration
 }
 
 // UpdateTopic changes some settings of a topic, and keeps the others of each broker group.
 // AdminConfig.Timeout limits each step. Errors: those of CreateTopic; ErrNoRoute.
 func (a *Admin) UpdateTopic(ctx context.Context, topic string, u TopicUpdate) error {
 	p := configErrors{what: "TopicUpdate"}
-	attributes := TopicConfig{Name: topic, Perm: u.Perm, MessageType: u.MessageType, Retention: u.Retention}.attributes(&p)
+	attributes := TopicConfig{Name: topic, Perm: u.Perm, MessageType: u.MessageType, Retention: u.Retention, LiteExpiration: u.LiteExpiration}.attributes(&p)
 	checkBetween(&p, "ReadQueues", u.ReadQueues, 1, topics.MaxQueues)
 	checkBetween(&p, "WriteQueues", u.WriteQueues, 1, topics.MaxQueues)
 	if err := cmp.Or(a.life.Check(), p.err()); err != nil {
@@ -197,6 +206,7 @@ func (a *Admin) TopicSettings(ctx context.Context, topic string) (list []TopicSe
 			Name: topic, Brokers: []string{broker}, ReadQueues: c.ReadQueues, WriteQueues: c.WriteQueues, Perm: c.Perm, Order: c.Order,
 			Compacted: topics.IsCompacted(c.Attributes), Priority: topics.HasPriorities(c.Attributes),
 			MessageType: MessageType(all["message.type"]), Retention: topics.Retention(c.Attributes),
+			LiteExpiration: time.Duration(max(topics.LiteExpiration(c.Attributes), 0)) * time.Minute,
 		}, all})
 	}
 	return list, err

@@ -25,7 +25,7 @@ const modulePath = "github.com/pocketmq/pocketmq"
 // allowedImports maps package -> package it may import -> why. "." is the root.
 // An import that is not listed fails the test, and so does an unused entry.
 var allowedImports = map[string]map[string]string{
-	"message": {"internal/bufpool": "released bodies are overwritten under the race detector", "internal/originprops": "a consumer adds what the broker has left out"},
+	"message": {"internal/lite": "their queues are light queues", "internal/bufpool": "released bodies are overwritten under the race detector", "internal/originprops": "a consumer adds what the broker has left out"},
 	"acl": {
 		"internal/truncate":    "limits files and error texts",
 		"internal/addrpattern": "trusted addresses are validated",
@@ -34,6 +34,7 @@ var allowedImports = map[string]map[string]string{
 	"internal/addrpattern": {},
 	"internal/apache":      {"internal/truncate": "untrusted names in warnings", "protocol": "response codes"},
 	"internal/namespace": {
+		"internal/lite":    "the parents of lite topics",
 		"internal/bufpool": "the memory of converted records",
 		"message":          "system names, properties and stored records",
 		"protocol":         "it wraps a protocol.Transport",
@@ -93,6 +94,7 @@ var allowedImports = map[string]map[string]string{
 	"internal/metrics":            {},
 	"internal/neterr":             {},
 	"internal/bufpool":            {},
+	"internal/lite":               {},
 	"internal/originprops":        {},
 	"internal/statefile":          {"internal/vfs": "its files", "protocol": "a table has a data version"},
 	"internal/vfs":                {},
@@ -160,6 +162,7 @@ var allowedImports = map[string]map[string]string{
 		"internal/broker/statemark": "a delivery names the delayed record",
 	},
 	"internal/broker/groups": {
+		"internal/lite":      "the attributes of lite groups",
 		"internal/truncate":  "untrusted strings in errors",
 		"internal/vfs":       "the file system of its state file",
 		"internal/statefile": "the settings of groups outlive the broker",
@@ -212,6 +215,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol":          "pulls and sentinel errors",
 	},
 	".": {
+		"internal/lite":               "the names and group settings of lite topics",
 		"internal/apache":             "the policy of a mode",
 		"internal/vfs":                "removes data directories",
 		"internal/namespace":          "wiring: the Namespace of a client",
@@ -253,6 +257,8 @@ var allowedImports = map[string]map[string]string{
 		"internal/namesrv":            "the running NameServer",
 	},
 	"migrate": {
+		"internal/broker/topics": "the expiration of lite topics",
+		"internal/lite":          "the names and group settings of lite topics",
 		".":                      "each side is an AdminConfig",
 		"internal/access":        "signs its requests",
 		"internal/broker/groups": "the merging of subscription records",
@@ -284,6 +290,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol":                        "the code of the requests that it delays",
 	},
 	"contrib/grpcproxy": {
+		"internal/lite":                    "the names and group settings of lite topics",
 		"internal/advice":                  "texts without Go names",
 		".":                                "it serves a Cluster",
 		"acl":                              "accounts and signatures",
@@ -297,16 +304,18 @@ var allowedImports = map[string]map[string]string{
 	},
 	"contrib/grpcproxy/grpctest": {".": "it takes a Cluster", "contrib/grpcproxy": "it starts an endpoint"},
 	"contrib/grpcproxy/internal/proxy": {
-		"internal/apache":   "warnings of what Apache's proxy refuses",
-		"acl":               "the account of a session",
-		"internal/access":   "it applies the brokers' rules",
-		"internal/client":   "routes and sessions",
-		"internal/truncate": "untrusted strings in errors",
-		"internal/node":     "background tasks and concurrent calls",
-		"internal/produce":  "sends, and calls that follow a failover",
-		"internal/recall":   "a recall handle names its broker",
-		"message":           "records are decoded here",
-		"protocol":          "POP, transactions and settings",
+		"internal/lite":      "the names and group settings of lite topics",
+		"internal/statefile": "the turn of a set of lite topics",
+		"internal/apache":    "warnings of what Apache's proxy refuses",
+		"acl":                "the account of a session",
+		"internal/access":    "it applies the brokers' rules",
+		"internal/client":    "routes and sessions",
+		"internal/truncate":  "untrusted strings in errors",
+		"internal/node":      "background tasks and concurrent calls",
+		"internal/produce":   "sends, and calls that follow a failover",
+		"internal/recall":    "a recall handle names its broker",
+		"message":            "records are decoded here",
+		"protocol":           "POP, transactions and settings",
 	},
 	"internal/tlscert": {},
 	"contrib/msgtrace": {
@@ -338,6 +347,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol":        "it has its own servers and clients",
 	},
 	"internal/admin": {
+		"internal/lite":          "the names and group settings of lite topics",
 		"filter":                 "the tags of a search",
 		"internal/broker/admin":  "the limit of a query",
 		"internal/backup":        "Backup writes its directory",
@@ -422,6 +432,7 @@ var allowedImports = map[string]map[string]string{
 var serverLayers = [][]string{
 	{"internal/clusterwait", "internal/controller"},
 	{"internal/broker"},
+	{"internal/broker/litetopics"},
 	{"internal/broker/retain"},
 	{"internal/broker/send", "internal/broker/pull", "internal/broker/clients", "internal/broker/admin", "internal/broker/txn", "internal/broker/compact", "internal/broker/timer", "internal/broker/pop", "internal/broker/assign"},
 	{"internal/broker/logstate", "internal/broker/progress"},
@@ -429,14 +440,14 @@ var serverLayers = [][]string{
 	{"internal/broker/metadata"},
 	{"internal/broker/storage", "internal/broker/registrar"},
 	{
-		"internal/broker/topics", "internal/broker/offsets", "internal/broker/groups",
+		"internal/broker/topics", "internal/broker/offsets", "internal/broker/groups", "internal/broker/subscribers",
 		"internal/broker/queuelock", "internal/broker/longpoll", "internal/broker/delay", "internal/broker/fastforward", "internal/broker/scan", "internal/broker/stats",
 		"internal/namesrv",
 	},
 	{"internal/chaos"},
 	{"internal/inject", "internal/settings", "internal/broker/statemark", "internal/namesrv/routetable", "internal/namesrv/kvconfig"},
 	{"internal/backup"},
-	{"internal/apache", "internal/datadir", "internal/abspath", "internal/deadline", "internal/node", "internal/metrics", "internal/statefile", "internal/vfs", "internal/truncate", "internal/originprops", "internal/faulttarget", "internal/neterr", "internal/recall", "internal/access", "acl", "store", "ha", "protocol", "rebalance", "filter", "internal/sql92", "message"},
+	{"internal/apache", "internal/datadir", "internal/abspath", "internal/deadline", "internal/node", "internal/metrics", "internal/statefile", "internal/vfs", "internal/truncate", "internal/originprops", "internal/lite", "internal/faulttarget", "internal/neterr", "internal/recall", "internal/access", "acl", "store", "ha", "protocol", "rebalance", "filter", "internal/sql92", "message"},
 }
 
 // layerOf returns a package's index in serverLayers, or -1.
@@ -690,7 +701,7 @@ func TestImportsHaveNoCycleAndPublicLeavesStandAlone(t *testing.T) {
 	}
 	for _, leaf := range []string{"message", "protocol", "rebalance", "fault", "filter", "store", "ha"} {
 		for to := range allowedImports[leaf] {
-			if slices.Contains([]string{"internal/abspath", "internal/sql92", "internal/vfs", "store/internal/keyindex", "internal/bufpool", "internal/originprops"}, to) {
+			if slices.Contains([]string{"internal/abspath", "internal/sql92", "internal/vfs", "store/internal/keyindex", "internal/bufpool", "internal/originprops", "internal/lite"}, to) {
 				continue // these know nothing of messaging
 			}
 			assert.False(t, to == "." || strings.HasPrefix(to, "internal/"), "%s -> %s: a public leaf package must be self-contained, so that strategies and transports can be written without the rest", leaf, to)

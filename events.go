@@ -270,7 +270,7 @@ type UnconsumedDeleted struct {
 	EventBase
 	Group, Topic string
 	Messages     int64  // like the lag, it includes those that the group's filter would skip
-	Reason       string // as in MessagesDeleted; "age" includes TopicConfig.Retention
+	Reason       string // as in MessagesDeleted; "age" includes TopicConfig.Retention. "expiry" is that of lite topics
 }
 
 // DamageFound reports corrupt stored data, once per location. Sends continue. PocketMQ's

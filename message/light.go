@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/pocketmq/pocketmq/internal/lite"
 )
 
 // LightQueuePrefix is the prefix of a light queue's topic name. Java: MixAll.LMQ_PREFIX.
@@ -18,8 +20,8 @@ func LightQueue(name string) string { return LightQueuePrefix + name }
 func IsLightQueue(topic string) bool { return strings.HasPrefix(topic, LightQueuePrefix) }
 
 // ParseLightQueues splits the value of PropInnerMultiDispatch in a message to topic. It
-// fails with ErrIllegalMessage unless the names are light queues, are legal topic names,
-// and differ from each other and from topic.
+// fails with ErrIllegalMessage unless the names are light queues, are legal topic names
+// or the queues of lite topics, and differ from each other and from topic.
 func ParseLightQueues(topic, value string) ([]string, error) {
 	names := strings.Split(value, ",")
 	if problem := lightQueuesProblem(topic, names); problem != "" {
@@ -31,7 +33,8 @@ func ParseLightQueues(topic, value string) ([]string, error) {
 // lightQueuesProblem describes the first fault of names, or returns "".
 func lightQueuesProblem(topic string, names []string) string {
 	for _, name := range names {
-		switch {
+		switch parent, own, isLite := lite.Split(name); {
+		case isLite && CheckTopic(parent) == nil && lite.CheckName(own) == nil:
 		case !IsLightQueue(name) || name == LightQueuePrefix:
 			return fmt.Sprintf("light queue %.130q must be %s and a name; use message.LightQueue", name, LightQueuePrefix)
 		case hasIllegalByte(name) || len(name) > MaxTopicLength:

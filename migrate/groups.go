@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -25,7 +26,7 @@ type group struct {
 
 // dropped reports whether the group has left a topic, in which it may still have offsets.
 func (g *group) dropped(topic string, source *site) bool {
-	return g.config.Subscribed.Version > 0 && !message.IsRetryTopic(topic) && !g.subscribed[source.ns.Wrap(topic)]
+	return g.config.Subscribed.Version > 0 && !message.IsRetryTopic(topic) && !g.subscribed[source.ns.Wrap(lite.Parent(topic))]
 }
 
 func (m *migration) readGroups(ctx context.Context) error {
@@ -226,6 +227,9 @@ func (m *migration) writeGroup(ctx context.Context, b *broker, name string) erro
 		c.Subscribed.Topics = append(c.Subscribed.Topics, b.ns.Wrap(m.source.plainNames(message.PropRetryTopic, topic)))
 	}
 	for attribute, value := range g.config.Attributes {
+		if attribute == lite.AttrParent {
+			value = b.ns.Wrap(m.source.plainNames(message.PropRetryTopic, value))
+		}
 		if b.apache && attribute != "" && attribute[0] != '+' { // RocketMQ takes changes
 			attribute = "+" + attribute
 		}

@@ -129,6 +129,9 @@ func (m *migration) reportGroups(all []*placement) {
 		sums[name] = new(placement)
 	}
 	for _, p := range all {
+		if p.onlyLite(p.to.topic, m.source) {
+			continue
+		}
 		m.countGroup(p.name, 0, p.remaining+p.repeats)
 		sum := sums[p.name]
 		sum.repeats, sum.forgotten, sum.extra = sum.repeats+p.repeats, sum.forgotten+p.forgotten, sum.extra+p.extra

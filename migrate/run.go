@@ -51,7 +51,7 @@ func (m *migration) run(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{
 		m.readGroups, m.choose, m.readMarks, m.findTransactions,
 		m.listTargetTimers, m.plan, m.checkConsumers, m.create, m.beginSubscriptions,
-		m.copyMessages, m.copyTimers, m.copyMessages, m.finish,
+		m.copyMessages, m.copyTimers, m.copyMessages, m.dropExpiredMarks, m.finish,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -262,9 +262,11 @@ func (m *migration) allStreams() (all []*stream) {
 // finish reads the copies back, sets the offsets and compares the counts.
 func (m *migration) finish(ctx context.Context) error {
 	defer func() {
-		for _, marks := range m.marks {
+		for q, marks := range m.marks {
 			for _, k := range marks {
-				m.countGroup(k.name, k.remaining, 0)
+				if !k.onlyLite(q.Topic, m.source) {
+					m.countGroup(k.name, k.remaining, 0)
+				}
 			}
 		}
 	}()

@@ -22,6 +22,8 @@ type stream struct {
 	serial bool
 	// A message that came from the target is not copied back, whichever queue it is in now.
 	homes map[lineage]*home
+	// liteStarts has the store time of each lite topic's first message, read after the reader's end.
+	liteStarts map[string]int64
 
 	read      int64 // messages of the source
 	present   int64 // those that the target had before
@@ -71,6 +73,7 @@ func (s *stream) copyAlone(ctx context.Context) error {
 	if err := s.reader.extend(ctx); err != nil {
 		return err
 	}
+	s.liteStarts = make(map[string]int64)
 	if s.serial = s.serial || s.from.compacted(); s.serial {
 		return nil
 	}
@@ -119,6 +122,9 @@ func (s *stream) copy(ctx context.Context, w *writer, rec record) error {
 		s.token = strconv.FormatUint(uint64(uint32(rec.StoreTime())^rec.BodyCRC()), 36)
 	}
 	out := copyOf(rec, s.source, s.to, s.buf[:0])
+	if err := s.leaveExpired(ctx, rec, &out); err != nil {
+		return err
+	}
 	light := string(rec.lightOffsets)
 	lmq, dispatch := s.to.settings["enableLmq"], s.to.settings["enableMultiDispatch"]
 	if light != "" && (lmq == "false" || s.to.apache && (lmq != "true" || dispatch != "true")) {

@@ -45,6 +45,10 @@ type PopMessageRequest struct {
 	MaxReconsumeTimes *int32
 
 	OmitOrigin bool // as in PullMessageRequest
+
+	// LiteClient pops one of the lite topics of Topic that this client has named in a SyncLiteRequest,
+	// in order. The receipts are of its light queue. PocketMQ only.
+	LiteClient string
 }
 
 func (*PopMessageRequest) response(*PopMessageResponse) {}

@@ -273,7 +273,7 @@ func allCommands() []codec {
 		topicCommands(), groupCommands(), subscriptionCommands(), relayCommands(), haCommands(), metadataCommands(),
 		registerCommands(), routeCommands(), topicListCommands(), kvConfigCommands(), replyCommands(),
 		transactionCommands(), pendingCommands(), brokerConfigCommands(), popCommands(), assignmentCommands(),
-		statsCommands(), inspectCommands(), accountCommands(), cleanupCommands(),
+		statsCommands(), inspectCommands(), accountCommands(), cleanupCommands(), liteCommands(),
 	)
 }
 

@@ -81,7 +81,8 @@ func TestEveryRequestHasAHandler(t *testing.T) {
 		}
 		toBroker, toNameServer, toClient := remoting.RequestsByReceiver()
 		for _, q := range toClient {
-			assert.True(t, handles(q, peers...), "no client handles %T", q)
+			_, onlyGRPC := q.(*protocol.NotifyLiteTakeoverRequest) // see TestLiteTakeover in contrib/grpcproxy
+			assert.True(t, onlyGRPC || handles(q, peers...), "no client handles %T", q)
 		}
 		for _, q := range toBroker {
 			assert.True(t, handles(q, broker), "the broker does not handle %T", q)

@@ -92,6 +92,7 @@ func popRequest(b *binder, q *protocol.PopMessageRequest) {
 	b.text("exp", &q.Expression, omitZero)
 	b.retryLimit(&q.MaxReconsumeTimes)
 	b.bool("omitOrigin", &q.OmitOrigin, omitZero)
+	b.text("liteClient", &q.LiteClient, omitZero)
 }
 
 func popResponse(b *binder, r *protocol.PopMessageResponse) {

@@ -112,10 +112,12 @@ func (a *appender) appendBatch(ctx context.Context, b *Batch, wait bool, opt App
 		}
 		return Appended{}, err
 	}
-	if b.compacts != nil && b.compacts.Dropped {
-		a.mu.Unlock()
-		b.recycle()
-		return Appended{}, errQueueDropped
+	if b.compacts != nil || b.drop {
+		if err := a.outdatedLocked(b); err != nil {
+			a.mu.Unlock()
+			b.recycle()
+			return Appended{}, err
+		}
 	}
 	result := a.assignLocked(b, q, millis)
 	position := result.Position + int64(len(b.records)) - 1

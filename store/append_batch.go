@@ -29,6 +29,7 @@ type Batch struct {
 	prefix   uint32              // topicHash of topic
 	silent   int                 // records that get no queue offset
 	drop     bool                // its one record drops the topic
+	dropEnd  int64               // with drop: the highest next offset that queue 0 may have
 	format   int                 // the format that its records need; 0 = any
 	light    []lightTarget       // of all records
 	compacts *consumequeue.Queue // its entries are those of a compaction of this queue

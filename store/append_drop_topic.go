@@ -3,7 +3,9 @@ package store
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/pocketmq/pocketmq/store/internal/commitlog"
@@ -85,6 +87,22 @@ type unwrittenDrop struct {
 // Differs: RocketMQ removes the queues' files, and a replay of the log after a crash restores
 // their old records.
 func (s *Store) DropTopic(ctx context.Context, topic string) error {
+	return s.drop(ctx, topic, math.MaxInt64, !s.cfg.Throwaway)
+}
+
+// DropQueue is DropTopic for a topic with one queue, such as a light queue. It does nothing and returns false
+// if [Store.NextOffset] exceeds end, so it deletes no concurrent append. It does not wait for a sync.
+func (s *Store) DropQueue(ctx context.Context, topic string, end int64) (dropped bool, _ error) {
+	err := s.drop(ctx, topic, end, false)
+	if errors.Is(err, errQueueGrew) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+var errQueueGrew = errors.New("store: the queue has grown")
+
+func (s *Store) drop(ctx context.Context, topic string, end int64, sync bool) error {
 	if topic == "" || len(topic) > maxDropTopic {
 		return fmt.Errorf("store: delete a topic whose name has %d bytes: %w", len(topic), ErrBadBatch)
 	}
@@ -98,12 +116,23 @@ func (s *Store) DropTopic(ctx context.Context, topic string) error {
 		return nil
 	}
 	b := s.NewBatch()
-	b.drop, b.topic, b.queueID, b.silent = true, topic, 0, 1
+	b.drop, b.dropEnd, b.topic, b.queueID, b.silent = true, end, topic, 0, 1
 	b.buf = appendDrop(append(b.buf, make([]byte, commitlog.Headroom)...), topic)
 	b.bytes = len(b.buf) - commitlog.Headroom
 	b.records = append(b.records, batchRecord{at: commitlog.Headroom, size: b.bytes, silent: true})
-	_, err := s.appender.appendBatch(ctx, b, !s.cfg.Throwaway, AppendOptions{Frees: true})
+	_, err := s.appender.appendBatch(ctx, b, sync, AppendOptions{Frees: true})
 	return err
+}
+
+// outdatedLocked returns an error if the queue of a drop or a compaction has changed since it was prepared.
+func (a *appender) outdatedLocked(b *Batch) error {
+	if b.compacts != nil && b.compacts.Dropped {
+		return errQueueDropped
+	}
+	if q := a.queues.Find(b.topic, 0); b.drop && q != nil && q.Next > b.dropEnd {
+		return errQueueGrew
+	}
+	return nil
 }
 
 // maxDropTopic is the longest topic name that the length field can hold.

@@ -72,7 +72,7 @@ func TestUnsupportedOptionsAreRefused(t *testing.T) {
 			assert.EqualValues(t, protocol.RequestCodeNotSupported, f.Code, option)
 			assert.Contains(t, f.Remark, option)
 		}
-		refused(c.call(10, goSend("T", 0, "__LITE_TOPIC\x01x\x02"), "body"), "__LITE_TOPIC")
+		assert.EqualValues(t, protocol.MessageIllegal, c.call(10, goSend("T", 0, "__LITE_TOPIC\x01x y\x02"), "body").Code)
 		assert.Empty(t, queueContent(t, w.Cluster, queue("T", "broker-a", 0)))
 
 		c.ok(10, goSend("T", 0, "KEYS\x01k\x02TAGS\x01k\x02UNIQ_KEY\x01U\x02"), "body")

@@ -49,6 +49,8 @@ type topicSettings struct {
 	Order       bool      `json:"order"`
 	Compacted   bool      `json:"compacted"`
 	Retention   retention `json:"retention"`
+
+	LiteExpiration duration `json:"liteExpiration,omitzero"`
 }
 
 func (c *Console) topicSettings(ctx context.Context, r *http.Request) (topicSettingsList, error) {
@@ -57,7 +59,7 @@ func (c *Console) topicSettings(ctx context.Context, r *http.Request) (topicSett
 	for _, t := range found {
 		list.Brokers = append(list.Brokers, topicSettings{
 			t.Brokers[0], t.ReadQueues, t.WriteQueues, t.Perm.String(), string(cmp.Or(t.MessageType, pocketmq.MessageTypeUnspecified)),
-			t.Order, t.Compacted, retention(t.Retention),
+			t.Order, t.Compacted, retention(t.Retention), duration(t.LiteExpiration),
 		})
 	}
 	err = list.accept(len(found), err)
@@ -70,12 +72,14 @@ type topicChange struct {
 	Type        string    `json:"type"`
 	Order       *bool     `json:"order"`
 	Retention   retention `json:"retention"`
+
+	LiteExpiration retention `json:"liteExpiration"`
 }
 
 func (c *Console) updateTopic(ctx context.Context, r *http.Request, q topicChange) (partial, error) {
 	return c.missing(), c.cluster.Admin().UpdateTopic(ctx, r.PathValue("topic"), pocketmq.TopicUpdate{
 		ReadQueues: q.Queues, WriteQueues: q.WriteQueues, RefuseUnreadQueues: true, Order: q.Order,
-		MessageType: pocketmq.MessageType(strings.ToUpper(q.Type)), Retention: time.Duration(q.Retention),
+		MessageType: pocketmq.MessageType(strings.ToUpper(q.Type)), Retention: time.Duration(q.Retention), LiteExpiration: time.Duration(q.LiteExpiration),
 	})
 }
 
@@ -91,6 +95,7 @@ type groupSettings struct {
 	MaxRetries  int        `json:"maxRetries"`
 	RetryDelays []duration `json:"retryDelays,omitempty"`
 	Exponential bool       `json:"exponential,omitempty"`
+	Lite        liteGroup  `json:"lite,omitzero"`
 }
 
 // groupSettings includes the groups that the overview lacks, because they have never consumed.
@@ -98,7 +103,7 @@ func (c *Console) groupSettings(ctx context.Context, _ *http.Request) (groupSett
 	configs, err := c.cluster.Admin().GroupConfigs(ctx, false)
 	list := groupSettingsList{[]groupSettings{}, c.missing()}
 	for _, g := range configs {
-		s := groupSettings{Name: g.Name, Consume: !g.ConsumeDisabled, FIFO: g.FIFO, MaxRetries: max(g.MaxReconsume, 0)}
+		s := groupSettings{Name: g.Name, Consume: !g.ConsumeDisabled, FIFO: g.FIFO, MaxRetries: max(g.MaxReconsume, 0), Lite: liteGroup(g.Lite)}
 		if p := g.RetryPolicy; p != nil {
 			s.Exponential = p.Delays == nil
 			for _, d := range p.Delays {
@@ -118,10 +123,11 @@ type groupChange struct {
 	FIFO        *bool      `json:"fifo"`
 	MaxRetries  *int       `json:"maxRetries"`
 	RetryDelays []duration `json:"retryDelays"` // empty but not nil = the delay levels
+	Lite        *liteGroup `json:"lite"`
 }
 
 func (c *Console) updateGroup(ctx context.Context, r *http.Request, q groupChange) (partial, error) {
-	u := pocketmq.GroupUpdate{Consume: q.Consume, FIFO: q.FIFO, MaxReconsume: q.MaxRetries}
+	u := pocketmq.GroupUpdate{Consume: q.Consume, FIFO: q.FIFO, MaxReconsume: q.MaxRetries, Lite: (*pocketmq.LiteGroup)(q.Lite)}
 	if u.DefaultRetryPolicy = q.RetryDelays != nil && len(q.RetryDelays) == 0; !u.DefaultRetryPolicy {
 		u.RetryPolicy = retryPolicy(q.RetryDelays)
 	}

@@ -16,12 +16,14 @@ type topicRequest struct {
 	Compacted bool      `json:"compacted"`
 	Brokers   []string  `json:"brokers"`
 	Retention retention `json:"retention"`
+
+	LiteExpiration retention `json:"liteExpiration"`
 }
 
 func (c *Console) createTopic(ctx context.Context, r *http.Request, q topicRequest) (partial, error) {
 	return c.missing(), c.cluster.Admin().CreateTopic(ctx, pocketmq.TopicConfig{
 		Name: r.PathValue("topic"), ReadQueues: q.Queues, MessageType: pocketmq.MessageType(strings.ToUpper(q.Type)),
-		Order: q.Order, Compacted: q.Compacted, Brokers: q.Brokers, Retention: time.Duration(q.Retention),
+		Order: q.Order, Compacted: q.Compacted, Brokers: q.Brokers, Retention: time.Duration(q.Retention), LiteExpiration: time.Duration(q.LiteExpiration),
 	})
 }
 
@@ -33,10 +35,11 @@ type groupRequest struct {
 	FIFO        bool       `json:"fifo"`
 	MaxRetries  *int       `json:"maxRetries"`
 	RetryDelays []duration `json:"retryDelays"`
+	Lite        liteGroup  `json:"lite"`
 }
 
 func (c *Console) createGroup(ctx context.Context, r *http.Request, q groupRequest) (partial, error) {
-	g := pocketmq.GroupConfig{Name: r.PathValue("group"), FIFO: q.FIFO, RetryPolicy: retryPolicy(q.RetryDelays)}
+	g := pocketmq.GroupConfig{Name: r.PathValue("group"), FIFO: q.FIFO, RetryPolicy: retryPolicy(q.RetryDelays), Lite: pocketmq.LiteGroup(q.Lite)}
 	switch n := q.MaxRetries; {
 	case n == nil:
 	case *n < 0:

@@ -26,7 +26,7 @@ import (
 
 // client calls an endpoint with the raw stubs.
 type client struct {
-	*testing.T
+	testing.TB
 	*pocketmq.Cluster
 	server   *grpcproxy.Server
 	listener *bufconn.Listener
@@ -41,13 +41,13 @@ func bubble(t *testing.T, cluster pocketmq.ClusterConfig, cfg grpcproxy.Config, 
 	synctest.Test(t, func(t *testing.T) { test(connect(t, mqtest.Run(t, cluster), cfg)) })
 }
 
-func connect(t *testing.T, cluster *pocketmq.Cluster, cfg grpcproxy.Config) *client {
+func connect(t testing.TB, cluster *pocketmq.Cluster, cfg grpcproxy.Config) *client {
 	listener := bufconn.Listen(64 << 10)
 	cfg.Listener = listener
 	server, err := grpcproxy.Start(t.Context(), cluster, cfg)
 	require.NoError(t, err)
 	t.Cleanup(func() { assert.NoError(t, server.Close()) })
-	return (&client{T: t, Cluster: cluster, server: server, listener: listener}).as("client-1").reconnected()
+	return (&client{TB: t, Cluster: cluster, server: server, listener: listener}).as("client-1").reconnected()
 }
 
 // reconnected returns the client on a new connection.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/contrib/grpcproxy/internal/proxy"
 	"github.com/pocketmq/pocketmq/filter"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -83,7 +84,7 @@ func (s *service) ReceiveMessage(q *pb.ReceiveMessageRequest, stream pb.Messagin
 			return err
 		}
 		var faults sdkFaults
-		if q.AutoRenew && !s.policy.IgnoreSDKFaults {
+		if (q.AutoRenew || session.Role() == proxy.LitePushConsumer) && !s.policy.IgnoreSDKFaults {
 			faults = pushFaultsOf(session.Language())
 		}
 		r.OneIfFIFO, r.Connection = faults.breaksFIFOBatch, conn.id
@@ -213,6 +214,8 @@ func (s *service) messageOf(m *message.Ext, namespace string) *pb.Message {
 	for name, value := range m.Properties {
 		if n, err := strconv.ParseInt(value, 10, 32); name == propPriority && err == nil {
 			sys.Priority = new(int32(n))
+		} else if name == lite.Property {
+			sys.LiteTopic = optional(value)
 		} else {
 			user[text(name)] = text(value)
 		}
@@ -239,6 +242,8 @@ func (s *service) messageOf(m *message.Ext, namespace string) *pb.Message {
 		sys.MessageType = pb.MessageType_TRANSACTION
 	case sys.DeliveryTimestamp != nil || m.Property(message.PropDelay) != "" && m.ReconsumeTimes == 0:
 		sys.MessageType = pb.MessageType_DELAY
+	case sys.LiteTopic != nil:
+		sys.MessageType = pb.MessageType_LITE
 	case sys.MessageGroup != nil:
 		sys.MessageType = pb.MessageType_FIFO
 	case sys.Priority != nil:

@@ -49,9 +49,7 @@ func TestSettingsComeFromTheGroup(t *testing.T) {
 		for _, bad := range []pocketmq.RetryPolicy{{Delays: []time.Duration{}}, {Delays: []time.Duration{13 * time.Hour}}, {Delays: []time.Duration{time.Second}, Max: time.Hour}, {Multiplier: -1}, {Max: time.Second}} {
 			assert.ErrorIs(c, c.Admin().CreateGroup(c.ctx, pocketmq.GroupConfig{Name: "F", RetryPolicy: &bad}), pocketmq.ErrInvalidConfig)
 		}
-		lite := consumerOf("G", "T")
-		lite.ClientType = new(pb.ClientType_LITE_PUSH_CONSUMER)
-		for set, code := range map[*pb.Settings]codes.Code{{}: codes.InvalidArgument, consumerOf("a b", "T"): codes.InvalidArgument, producerOf(""): codes.InvalidArgument, lite: codes.Unimplemented} {
+		for set, code := range map[*pb.Settings]codes.Code{{}: codes.InvalidArgument, consumerOf("a b", "T"): codes.InvalidArgument, producerOf(""): codes.InvalidArgument} {
 			_, err := c.settings(set)
 			assert.Equal(c, code, status.Code(err), err)
 		}
@@ -100,7 +98,7 @@ func TestOnlyTheLatestHandleWorks(t *testing.T) {
 				c.is(pb.Code_INVALID_RECEIPT_HANDLE, r)
 			}
 		}
-		c = connect(c.T, c.Cluster, grpcproxy.Config{})
+		c = connect(c.TB, c.Cluster, grpcproxy.Config{})
 		both := c.ack(latest, expired)
 		c.is(pb.Code_MULTIPLE_RESULTS, both)
 		c.is(pb.Code_OK, both.Entries[0])
@@ -157,7 +155,7 @@ func TestAPushConsumerThatLeavesGivesItsMessagesBack(t *testing.T) {
 				assert.Equal(c, "client-1", must(c.Admin().Members(c.ctx, "G"))[0].ClientID)
 				began := time.Now()
 				leave.how(c, cancel)
-				other := connect(c.T, c.Cluster, grpcproxy.Config{}).as("client-2")
+				other := connect(c.TB, c.Cluster, grpcproxy.Config{}).as("client-2")
 				assert.Equal(c, leave.attempt, other.receiveOne(waiting(3*time.Minute)).SystemProperties.GetDeliveryAttempt())
 				assert.WithinDuration(c, began.Add(leave.after), time.Now(), 100*time.Millisecond)
 				time.Sleep(30 * time.Second)

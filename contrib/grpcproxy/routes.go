@@ -8,6 +8,7 @@ import (
 	pb "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 
 	"github.com/pocketmq/pocketmq/contrib/grpcproxy/internal/proxy"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -84,7 +85,7 @@ func (s *service) QueryAssignment(ctx context.Context, q *pb.QueryAssignmentRequ
 		for _, data := range route.Queues {
 			if permission := permission(data, 0); permission == pb.Permission_READ || permission == pb.Permission_READ_WRITE {
 				first, end := protocol.AllQueues, 0
-				if group.ConsumeMessageOrderly {
+				if group.ConsumeMessageOrderly && group.Attributes[lite.AttrParent] == "" && !session.Role().IsLite() {
 					first, end = 0, data.ReadQueues
 				}
 				for id := first; id < end; id++ {

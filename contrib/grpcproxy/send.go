@@ -18,6 +18,7 @@ import (
 	pb "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 
 	"github.com/pocketmq/pocketmq/contrib/grpcproxy/internal/proxy"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -119,6 +120,8 @@ func (s *service) outgoing(ctx context.Context, session *proxy.Session, m *pb.Me
 	add(message.PropKeys, strings.Join(sys.Keys, " "))
 	add(message.PropTags, sys.GetTag())
 	add(message.PropShardingKey, out.ShardingKey)
+	add(lite.Property, sys.GetLiteTopic())
+	out.ShardingKey = cmp.Or(sys.GetLiteTopic(), out.ShardingKey)
 	add(message.PropUniqKey, sys.MessageId)
 	add(message.PropTraceContext, cmp.Or(sys.GetTraceContext(), user[message.PropTraceContext]))
 	add(message.PropTransactionID, user[message.PropTransactionID])
@@ -148,14 +151,17 @@ func (s *service) outgoing(ctx context.Context, session *proxy.Session, m *pb.Me
 func typeOf(sys *pb.SystemProperties) (proxy.Type, error) {
 	at, recovery := sys.DeliveryTimestamp, sys.OrphanedTransactionRecoveryDuration.AsDuration()
 	switch {
-	case sys.GetLiteTopic() != "" || sys.MessageType == pb.MessageType_LITE:
-		return "", errLite()
 	case at != nil && !at.IsValid():
 		return "", refuse(pb.Code_ILLEGAL_DELIVERY_TIME, "the delivery time is invalid: %v", at.CheckValid())
 	case recovery < 0 || recovery > maxRecovery:
 		return "", refuse(pb.Code_BAD_REQUEST, "the transaction's recovery duration is %v, must be 0 to %v", recovery, maxRecovery)
 	case sys.GetPriority() < 0:
 		return "", refuse(pb.Code_BAD_REQUEST, "the priority is %d, must not be negative", sys.GetPriority())
+	case sys.GetLiteTopic() != "":
+		if at != nil || sys.GetMessageGroup() != "" || sys.Priority != nil || sys.MessageType == pb.MessageType_TRANSACTION {
+			return "", refuse(pb.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE, "a message with a lite topic can have no message group, delivery time, priority or transaction")
+		}
+		return proxy.Lite, checkLiteTopic(sys.GetLiteTopic())
 	case sys.MessageType == pb.MessageType_TRANSACTION:
 		return proxy.Transaction, nil
 	case at != nil:
@@ -181,7 +187,7 @@ func (s *service) checkProperties(user map[string]string, sys *pb.SystemProperti
 				truncate.Name(name))
 		case name == message.PropShardingKey, name == message.PropTraceContext, name == message.PropCheckImmunityTime, name == message.PropTransactionID:
 			// Apache allows these.
-		case message.IsReserved(name) || name == propPriority:
+		case message.IsReserved(name) || name == propPriority || name == lite.Property:
 			return refuse(pb.Code_ILLEGAL_MESSAGE_PROPERTY_KEY, "property %q is reserved: choose another name", truncate.Name(name))
 		}
 	}

@@ -67,14 +67,14 @@ func TestInvalidSendsGetTheirStatusCode(t *testing.T) {
 			pb.Code_MESSAGE_BODY_EMPTY:           {msg("T", "")},
 			pb.Code_MESSAGE_BODY_TOO_LARGE:       {msg("T", strings.Repeat("x", 1001))},
 			pb.Code_MESSAGE_PROPERTIES_TOO_LARGE: {with("p", strings.Repeat("x", 16<<10))},
-			pb.Code_ILLEGAL_MESSAGE_PROPERTY_KEY: {with("TAGS", "x"), with("INNER_MULTI_DISPATCH", "%LMQ%x"), with("p", "a\x02DELAY\x013"), with("", "x"), with("p", "")},
+			pb.Code_ILLEGAL_MESSAGE_PROPERTY_KEY: {with("TAGS", "x"), with("__LITE_TOPIC", "l"), with("INNER_MULTI_DISPATCH", "%LMQ%x"), with("p", "a\x02DELAY\x013"), with("", "x"), with("p", "")},
 			pb.Code_ILLEGAL_MESSAGE_TAG:          {msg("T", "m", func(p sys) { p.Tag = new("a|b") }), msg("T", "m", func(p sys) { p.Tag = new(" ") })},
 			pb.Code_ILLEGAL_MESSAGE_KEY:          {msg("T", "m", func(p sys) { p.Keys = []string{"a", ""} })},
 			pb.Code_ILLEGAL_MESSAGE_GROUP:        {msg("T", "m", func(p sys) { p.MessageGroup = new(strings.Repeat("g", 64)) })},
 			pb.Code_ILLEGAL_MESSAGE_ID:           {{Topic: named("T"), Body: []byte("m")}},
 			pb.Code_ILLEGAL_DELIVERY_TIME:        {msg("T", "m", after(100*time.Hour)), msg("T", "m", func(p sys) { p.DeliveryTimestamp = &timestamppb.Timestamp{Seconds: 1 << 60} })},
 			pb.Code_MESSAGE_CORRUPTED:            {msg("T", "m", func(p sys) { p.BodyEncoding = pb.Encoding_GZIP })},
-			pb.Code_NOT_IMPLEMENTED:              {msg("T", "m", func(p sys) { p.LiteTopic = new("l") }), with("__LITE_TOPIC", "l")},
+			pb.Code_ILLEGAL_LITE_TOPIC:           {msg("T", "m", func(p sys) { p.LiteTopic = new("l$") })},
 			pb.Code_BAD_REQUEST: {
 				msg("T", "m", transactional, after(time.Hour)), msg("T", "m", func(p sys) { p.BornHost = "a\x02" }),
 				msg("T", "m", func(p sys) { p.OrphanedTransactionRecoveryDuration = durationpb.New(2 * time.Hour) }),
@@ -128,7 +128,7 @@ func TestATopicWithATypeRefusesOthers(t *testing.T) {
 				}
 			}
 		}
-		for _, bad := range []pocketmq.TopicConfig{{Name: "T", MessageType: "LITE"}, {Name: "T", MessageType: pocketmq.MessageTypeFIFO, Priority: true}} {
+		for _, bad := range []pocketmq.TopicConfig{{Name: "T", MessageType: "HEAVY"}, {Name: "T", MessageType: pocketmq.MessageTypeFIFO, Priority: true}} {
 			assert.ErrorIs(c, c.Admin().CreateTopic(c.ctx, bad), pocketmq.ErrInvalidConfig)
 		}
 	})
@@ -173,7 +173,7 @@ func TestATransactionEndsThroughAnyEndpoint(t *testing.T) {
 		c.is(pb.Code_OK, c.end(first.TransactionId, pb.TransactionResolution_ROLLBACK))
 		c.is(pb.Code_BAD_REQUEST, c.end(first.TransactionId, pb.TransactionResolution_COMMIT), "rolled back")
 		require.NoError(c, c.server.Close())
-		c = connect(c.T, c.Cluster, grpcproxy.Config{})
+		c = connect(c.TB, c.Cluster, grpcproxy.Config{})
 		for range 2 {
 			c.is(pb.Code_OK, c.end(second.TransactionId, pb.TransactionResolution_COMMIT))
 		}

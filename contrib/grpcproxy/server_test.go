@@ -251,7 +251,7 @@ func TestBrokersListAClientWithItsProtocolAndAddress(t *testing.T) {
 	conn := must(grpc.NewClient("passthrough:///socket", grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) { return socket, nil })))
 	defer conn.Close()
-	c := &client{T: t, Cluster: cluster, stub: pb.NewMessagingServiceClient(conn)}
+	c := &client{TB: t, Cluster: cluster, stub: pb.NewMessagingServiceClient(conn)}
 	must(c.as("consumer", "x-mq-language", "JAVA").settings(consumerOf("G", "T")))
 	must(c.as("producer", "x-mq-language", "PYTHON").settings(producerOf("T")))
 

@@ -141,11 +141,8 @@ func checkGroup(group *pb.Resource) error {
 }
 
 func checkClientType(kind pb.ClientType) error {
-	switch kind {
-	case pb.ClientType_CLIENT_TYPE_UNSPECIFIED, pb.ClientType_PRODUCER, pb.ClientType_PUSH_CONSUMER, pb.ClientType_SIMPLE_CONSUMER:
+	if kind == pb.ClientType_CLIENT_TYPE_UNSPECIFIED || kind == pb.ClientType_PRODUCER || isConsumer(kind) {
 		return nil
-	case pb.ClientType_LITE_PUSH_CONSUMER, pb.ClientType_LITE_SIMPLE_CONSUMER:
-		return errLite()
 	}
 	return refuse(pb.Code_UNRECOGNIZED_CLIENT_TYPE, "client type %v is not supported: use a producer, a push consumer or a simple consumer", kind)
 }
@@ -155,7 +152,7 @@ func checkSender(session *proxy.Session, group *pb.Resource) error {
 	switch session.Role() {
 	case proxy.Undeclared:
 		return errNoSettings(pb.Code_UNRECOGNIZED_CLIENT_TYPE)
-	case proxy.Consumer:
+	case proxy.Consumer, proxy.LitePushConsumer, proxy.LiteSimpleConsumer:
 		return checkGroup(group)
 	}
 	return nil
@@ -178,7 +175,17 @@ func (s *service) Heartbeat(ctx context.Context, q *pb.HeartbeatRequest) (*pb.He
 }
 
 func isConsumer(kind pb.ClientType) bool {
-	return kind == pb.ClientType_PUSH_CONSUMER || kind == pb.ClientType_SIMPLE_CONSUMER
+	return kind == pb.ClientType_PUSH_CONSUMER || kind == pb.ClientType_SIMPLE_CONSUMER || consumerRole(kind).IsLite()
+}
+
+func consumerRole(kind pb.ClientType) proxy.Role {
+	switch kind {
+	case pb.ClientType_LITE_PUSH_CONSUMER:
+		return proxy.LitePushConsumer
+	case pb.ClientType_LITE_SIMPLE_CONSUMER:
+		return proxy.LiteSimpleConsumer
+	}
+	return proxy.Consumer
 }
 
 func (s *service) NotifyClientTermination(ctx context.Context, q *pb.NotifyClientTerminationRequest) (*pb.NotifyClientTerminationResponse, error) {
@@ -188,8 +195,4 @@ func (s *service) NotifyClientTermination(ctx context.Context, q *pb.NotifyClien
 		}
 		return cmp.Or(err, session.Terminate())
 	}))}, nil
-}
-
-func (s *service) SyncLiteSubscription(context.Context, *pb.SyncLiteSubscriptionRequest) (*pb.SyncLiteSubscriptionResponse, error) {
-	return &pb.SyncLiteSubscriptionResponse{Status: statusOf(errLite())}, nil
 }

@@ -11,10 +11,7 @@ import (
 )
 
 func settleOf(group, topic *pb.Resource, handle, liteTopic string) (proxy.Settle, error) {
-	if liteTopic != "" {
-		return proxy.Settle{}, errLite()
-	}
-	return proxy.Settle{Group: group.GetName(), Topic: topic.GetName(), Handle: handle}, cmp.Or(checkTopic(topic), checkGroup(group))
+	return proxy.Settle{Group: group.GetName(), Topic: topic.GetName(), LiteTopic: liteTopic, Handle: handle}, cmp.Or(checkTopic(topic), checkGroup(group))
 }
 
 func (s *service) AckMessage(ctx context.Context, q *pb.AckMessageRequest) (*pb.AckMessageResponse, error) {

@@ -28,10 +28,6 @@ func refuse(code pb.Code, format string, args ...any) error {
 	return &refusal{code, fmt.Sprintf(format, args...)}
 }
 
-func errLite() error {
-	return refuse(pb.Code_NOT_IMPLEMENTED, "lite topics are not supported: use an ordinary topic with tags or message groups")
-}
-
 // statusOf returns the status of a response. Failures travel in it, with the gRPC status OK.
 func statusOf(err error) *pb.Status {
 	if err == nil {
@@ -51,6 +47,9 @@ func codeOf(err error) pb.Code {
 		{protocol.ErrAccessDenied, pb.Code_UNAUTHORIZED},
 		{protocol.ErrInvalidReceipt, pb.Code_INVALID_RECEIPT_HANDLE},
 		{proxy.ErrMessageType, pb.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE},
+		{proxy.ErrLiteGroup, pb.Code_ILLEGAL_CONSUMER_GROUP},
+		{proxy.ErrLiteParent, pb.Code_ILLEGAL_TOPIC},
+		{&protocol.Error{Code: protocol.LiteQuotaExceeded}, pb.Code_LITE_SUBSCRIPTION_QUOTA_EXCEEDED},
 		{proxy.ErrTransaction, pb.Code_INVALID_TRANSACTION_ID},
 		{protocol.ErrFlushDiskTimeout, pb.Code_MASTER_PERSISTENCE_TIMEOUT},
 		{protocol.ErrFlushSlaveTimeout, pb.Code_SLAVE_PERSISTENCE_TIMEOUT},

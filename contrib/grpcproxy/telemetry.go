@@ -11,12 +11,13 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/pocketmq/pocketmq/contrib/grpcproxy/internal/proxy"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Telemetry responds to a client's settings and forwards transaction checks. Only this goroutine
-// writes to the stream.
+// Telemetry responds to a client's settings and forwards transaction checks and takeovers. Only this
+// goroutine writes to the stream.
 func (s *service) Telemetry(stream pb.MessagingService_TelemetryServer) error {
 	defer s.calls.Add(-1)
 	if s.calls.Add(1) > maxCalls {
@@ -52,6 +53,12 @@ func (s *service) Telemetry(stream pb.MessagingService_TelemetryServer) error {
 				return s.refuseStream(stream, err)
 			}
 			reply.Command = &pb.TelemetryCommand_Settings{Settings: set}
+		case <-checks.Takeovers():
+			name := checks.NextTakeover()
+			if name == "" {
+				continue
+			}
+			reply.Command = &pb.TelemetryCommand_NotifyUnsubscribeLiteCommand{NotifyUnsubscribeLiteCommand: &pb.NotifyUnsubscribeLiteCommand{LiteTopic: name}}
 		case check := <-checks.Checks():
 			m, err := checks.Decode(check)
 			if err != nil {
@@ -171,15 +178,18 @@ func (s *service) completeConsumer(ctx context.Context, session *proxy.Session, 
 		}
 		subs, topic = append(subs, sub), sub.Topic
 	}
-	session.Declare(proxy.Consumer) // before any call to a broker, as at Apache: an SDK may already be receiving
+	role := consumerRole(set.GetClientType())
+	session.Declare(role) // before any call to a broker, as at Apache: an SDK may already be receiving
 	session.WarnIfGroupIsMissing(ctx, subscription.Group.Name, topic)
-	if err := session.Subscribe(ctx, subscription.Group.Name, set.GetClientType() == pb.ClientType_PUSH_CONSUMER, true, subs...); err != nil {
-		return err
-	}
-	group, err := session.Group(ctx, subscription.Group.Name, topic)
+	group, err := session.CheckBinding(ctx, subscription.Group.Name, topic, role.IsLite())
 	if err != nil {
 		return err
 	}
+	push := set.GetClientType() == pb.ClientType_PUSH_CONSUMER || role == proxy.LitePushConsumer
+	if err := session.Subscribe(ctx, subscription.Group.Name, push, true, subs...); err != nil {
+		return err
+	}
+	subscription.LiteSubscriptionQuota, subscription.MaxLiteTopicSize = new(int32(lite.GroupOf(group.Attributes).Limit())), new(int32(lite.MaxName))
 	subscription.Fifo, subscription.ReceiveBatchSize = &group.ConsumeMessageOrderly, new(int32(protocol.MaxPopMessages))
 	subscription.LongPollingTimeout = durationpb.New(s.policy.PushWait)
 	set.BackoffPolicy = s.retryPolicy(group, set.UserAgent)

@@ -58,7 +58,7 @@ func (a *Admin) committedAt(ctx context.Context, m master, group, topic string) 
 // committedOffset returns the committed offset of q, or -1. RocketMQ's statistics use 0
 // for none, so 0 needs another query.
 func (a *Admin) committedOffset(ctx context.Context, m master, group string, q protocol.ConsumeStats) (int64, error) {
-	if q.ConsumerOffset != 0 {
+	if q.ConsumerOffset != 0 || q.QueueID == protocol.AllQueues {
 		return q.ConsumerOffset, nil
 	}
 	resp, err := callMaster(ctx, a, m, &protocol.QueryConsumerOffsetRequest{Group: group, Topic: q.Topic, QueueID: q.QueueID, CommittedOnly: true})
@@ -167,7 +167,9 @@ func (a *Admin) lagAt(ctx context.Context, m master, group string, topics []stri
 			if q.ConsumerOffset, err = a.committedOffset(ctx, m, group, q); err != nil {
 				return lags, err
 			}
-			q.Skipped += max(bounds.Queues[q.QueueID].MinOffset-q.Next(), 0) // RocketMQ does not count them
+			if q.QueueID >= 0 { // else it is the sum of the lite topics
+				q.Skipped += max(bounds.Queues[q.QueueID].MinOffset-q.Next(), 0) // RocketMQ does not count them
+			}
 			lags = append(lags, QueueProgress{q, message.Queue{Topic: q.Topic, BrokerName: m.name, QueueID: q.QueueID}})
 		}
 	}

@@ -99,6 +99,14 @@ func (a *Admin) progress(ctx context.Context, at master, group string, m *messag
 	if err != nil {
 		return d, err
 	}
+	if len(stats.Queues) == 1 && stats.Queues[0].QueueID == protocol.AllQueues { // the group reads only lite topics
+		own, err := a.inLiteTopic(ctx, at, m)
+		if own == nil {
+			d.State = passed
+			return d, err
+		}
+		return a.progress(ctx, at, group, own)
+	}
 	for _, q := range stats.Queues {
 		switch {
 		case q.Topic != m.Queue.Topic || q.QueueID != m.Queue.QueueID:

@@ -55,6 +55,9 @@ func (b *Broker) sources(ctx context.Context) (list []source, err error) {
 		for level, next := range levels {
 			list = append(list, source{next, func(limit int64, stop func(string) bool) int64 { return delays.LastDue(level, limit, stop) }})
 		}
+		if len(b.lite.Expirations()) > 0 { // every step expires lite topics, but none has to stop for that
+			list = append(list, source{next: time.Now().Add(math.MaxInt64)})
+		}
 		return errors.Join(levelErr, timerErr)
 	})
 	list = slices.DeleteFunc(list, func(s source) bool { return s.next.IsZero() })
@@ -106,6 +109,6 @@ func (b *Broker) FastForward(ctx context.Context, d time.Duration) error {
 		}); err != nil {
 			return err
 		}
-		return b.transactions.Advance(ctx, d)
+		return errors.Join(b.transactions.Advance(ctx, d), b.lite.Expire(ctx))
 	})
 }

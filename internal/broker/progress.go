@@ -41,7 +41,10 @@ func (b *Broker) Lags() map[metrics.Key]Lag {
 			add(s.Group, topic, Lag{Unknown: true})
 		}
 		for q := range b.progress.Queues(s) {
-			add(s.Group, q.Topic, b.queueLag(now, q))
+			add(s.Group, q.Topic, Lag{})
+			for part := range b.progress.Parts(s.Group, q) {
+				add(s.Group, q.Topic, b.queueLag(now, part))
+			}
 		}
 	}
 	return lags

@@ -83,7 +83,7 @@ type Group struct {
 type QueueProgress struct {
 	protocol.ConsumeStats
 	Queue     message.Queue
-	Postponed int64 // of InFlight, those whose invisible time was changed
+	Postponed int64 // see Broker.postponed
 }
 
 // Group returns a snapshot of a consumer group, or false if it is unknown.
@@ -100,9 +100,22 @@ func (b *Broker) Group(name string) (Group, bool) {
 	for q := range b.progress.Queues(scope) {
 		q.LastTime, _ = b.storage.StoreTimeBefore(q.Topic, q.QueueID, max(q.ConsumerOffset, 0)) // zero if unreadable
 		queue := message.Queue{Topic: q.Topic, BrokerName: b.env.Name, QueueID: q.QueueID}
-		g.Queues = append(g.Queues, QueueProgress{q, queue, b.popState.Postponed(name, q.Topic, q.QueueID)})
+		g.Queues = append(g.Queues, QueueProgress{q, queue, b.postponed(name, q)})
 	}
 	return g, true
+}
+
+// postponed counts the messages that a group is not working on and cannot get now: those whose
+// invisible time was changed, and all of a lite topic that has such a message or no subscriber.
+func (b *Broker) postponed(group string, q protocol.ConsumeStats) (sum int64) {
+	for part := range b.progress.Parts(group, q) {
+		n := b.popState.Postponed(group, part.Topic, part.QueueID)
+		if q.QueueID == protocol.AllQueues && (n > 0 || !b.progress.Lite.Reads(group, part.Topic)) {
+			n = part.Lag()
+		}
+		sum += n
+	}
+	return sum
 }
 
 // OnlineGroups returns the consumer groups that have members.

@@ -12,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
 	"github.com/pocketmq/pocketmq/internal/broker/fastforward"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
+	"github.com/pocketmq/pocketmq/internal/broker/litetopics"
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
 	"github.com/pocketmq/pocketmq/internal/broker/longpoll"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
@@ -26,6 +27,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/send"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
+	"github.com/pocketmq/pocketmq/internal/broker/subscribers"
 	"github.com/pocketmq/pocketmq/internal/broker/timer"
 	"github.com/pocketmq/pocketmq/internal/broker/txn"
 	"github.com/pocketmq/pocketmq/internal/chaos"
@@ -69,6 +71,7 @@ type parts struct {
 	send    *send.Handlers
 	pull    *pull.Handlers
 	pop     *pop.Service
+	lite    *litetopics.Service
 	clients *clients.Handlers
 	compact *compact.Service
 	backups remoteBackups
@@ -175,10 +178,11 @@ func (b *Broker) wireFeatures() {
 	b.progress = &progress.Tracker{
 		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Pullers: b.pullers,
 		Sources: b.lagSources, Paused: b.gate.Paused, Popped: b.popState.Progress,
+		Lite: subscribers.New(func(k subscribers.Key) { b.pop.WakeLite(k) }),
 	}
 	b.pop = pop.New(b.mux, pop.Config{
 		Log: log, State: b.popState, Scanner: scanner, DeadLetter: b.send.DeadLetter, AwaitResume: b.gate.Hold,
-		Use: b.progress.Read, StartOffset: b.progress.StartOffset, Chaos: b.chaos,
+		Use: b.progress.Read, StartOffset: b.progress.StartOffset, Chaos: b.chaos, Lite: b.progress.Lite,
 	})
 	b.pull = pull.New(b.env, b.mux, pull.Config{
 		SlaveReadBytes: cfg.SlaveReadBytes, MaxMessages: cfg.MaxPullMessages,
@@ -186,6 +190,7 @@ func (b *Broker) wireFeatures() {
 		Stats: b.stats, Unfinished: b.pop.Unfinished, Replayed: b.pop.Replayed, Use: b.progress.Read, Chaos: b.chaos,
 	})
 	b.progress.Pulled, b.retention.Tracker = b.pull.Offset, b.progress
+	b.lite = litetopics.New(b.mux, litetopics.Config{Policy: b.retention, Pop: b.pop, Shift: b.shifts.Since})
 	assign.Register(b.mux, assign.Handlers{Env: b.env, Meta: b.meta, Members: b.members, Registrar: b.registrar})
 	b.clients = clients.New(b.env, b.mux, clients.Config{
 		ClientExpire: cfg.ClientExpire, Events: cfg.Events, Resubscribed: b.pull.GroupChanged, BeforeCommit: b.pop.BeforeCommit, KeepWindow: b.pop.KeepWindow,
@@ -259,7 +264,7 @@ func (b *Broker) roleHooks(started <-chan struct{}) replication.Hooks {
 		MasterAnnounced: b.clients.NotifyElected,
 		Pinned:          func() int64 { return b.runner.Pin().Position },
 		// The delays go last: their Freeze waits until the slaves have the whole log.
-		Services: []replication.MasterService{b.compact, b.transactions, b.timers, b.pop, b.delays},
+		Services: []replication.MasterService{b.compact, b.transactions, b.timers, b.pop, b.lite, b.delays},
 	}
 }
 
@@ -276,5 +281,6 @@ func (b *Broker) sessionClosed(id uint64) {
 	b.progress.Closed(id)
 	b.meta.SessionClosed(id)
 	b.send.SessionClosed(id)
+	b.lite.SessionClosed(id)
 	b.clients.SessionClosed(id)
 }

@@ -3,10 +3,12 @@ package namespace
 import (
 	"bytes"
 	"encoding/binary"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
 
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -80,7 +82,15 @@ func (r renamer) fields(v reflect.Value) bool {
 		return namespace != protocol.NamespaceOrderTopic || r.text(v.FieldByName("Key"))
 	}
 	switch s := v.Addr().Interface().(type) {
-	case *protocol.TopicConfig, *protocol.GroupConfig:
+	case *protocol.GroupConfig:
+		s.Attributes = maps.Clone(s.Attributes)
+		for key, value := range s.Attributes {
+			if strings.TrimPrefix(key, "+") == lite.AttrParent {
+				s.Attributes[key], _ = r(value)
+			}
+		}
+		return r.text(v.FieldByName("Name"))
+	case *protocol.TopicConfig:
 		return r.text(v.FieldByName("Name"))
 	case *protocol.PutKVConfigRequest:
 		return orderKey(s.Namespace)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/rebalance"
 )
@@ -70,7 +71,7 @@ func (n Name) Allocate(s rebalance.Strategy, group, self string, queues []messag
 
 // cutKind splits off the prefix that stays in front of the namespace.
 func cutKind(name string) (kind, rest string) {
-	for _, kind := range [...]string{message.RetryPrefix, message.DLQPrefix, message.LightQueuePrefix} {
+	for _, kind := range [...]string{message.RetryPrefix, message.DLQPrefix, lite.Prefix, message.LightQueuePrefix} {
 		if rest, ok := strings.CutPrefix(name, kind); ok {
 			return kind, rest
 		}

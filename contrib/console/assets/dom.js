@@ -114,7 +114,7 @@ export const badge = (text, kind) => el('span', {class: `badge ${kind ?? ''}`}, 
 /** @param {string | undefined} text */
 export const warning = text => text && el('p', {class: 'banner bad'}, text);
 /** @param {{broker: string, queue: number}} q */
-export const queueName = q => `${q.broker}:${q.queue}`;
+export const queueName = q => `${q.broker}:${q.queue < 0 ? 'lite' : q.queue}`;
 
 /**
  * @typedef {object} Action

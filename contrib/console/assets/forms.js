@@ -47,7 +47,8 @@ async function change(path, body, done) {
 /** @typedef {Record<string, string | undefined>} Fields  of a form with data-diff, only those that the user has changed */
 
 /** @type {(f: Fields) => object} */
-const topicRequest = f => ({queues: number(f.queues), writeQueues: number(f.writeQueues), type: f.type || undefined, order: flag(f.order), compacted: flag(f.compacted), retention: f.retention?.trim() || undefined});
+const topicRequest = f => ({queues: number(f.queues), writeQueues: number(f.writeQueues), type: f.type || undefined, order: flag(f.order), compacted: flag(f.compacted), retention: f.retention?.trim() || undefined,
+  liteExpiration: f.liteExpiration?.trim() || undefined});
 /** @type {(f: Fields) => object} */
 const groupRequest = f => ({consume: flag(f.consume), fifo: flag(f.fifo), maxRetries: number(f.maxRetries), retryDelays: words(f.retryDelays)});
 

@@ -265,6 +265,15 @@ paths:
       responses:
         "200": {$ref: "#/components/responses/SubscriptionList"}
         default: {$ref: "#/components/responses/Error"}
+  /api/groups/{group}/lite-lag:
+    get:
+      operationId: liteLag
+      summary: The 100 lite topics in which a group lags most.
+      parameters:
+        - $ref: "#/components/parameters/group"
+      responses:
+        "200": {$ref: "#/components/responses/LiteLagList"}
+        default: {$ref: "#/components/responses/Error"}
   /api/groups/{group}/subscriptions:
     get:
       operationId: groupSubscriptions
@@ -543,6 +552,7 @@ components:
     Trace: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/Trace"}}}}
     GroupSettingsList: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/GroupSettingsList"}}}}
     SubscriptionList: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/SubscriptionList"}}}}
+    LiteLagList: {description: Lite topics., content: {application/json: {schema: {$ref: "#/components/schemas/LiteLagList"}}}}
     TopicSettingsList: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/TopicSettingsList"}}}}
     TransactionList: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/TransactionList"}}}}
     Topic: {description: Success, content: {application/json: {schema: {$ref: "#/components/schemas/Topic"}}}}
@@ -734,14 +744,40 @@ components:
         storeTime: {type: string, format: date-time}
         checks: {type: integer}
     Retention: {type: string, description: "A duration, never, or broker for the broker's retention.", example: 30d}
+    LiteExpiration: {type: string, description: "After how long without a message a lite topic is deleted: 15m to 30d, or never.", example: 1h}
+    LiteGroup:
+      type: object
+      description: How a group reads lite topics. A change replaces all of these settings.
+      properties:
+        parent: {type: string, description: The topic that the group is bound to.}
+        exclusive: {type: boolean}
+        wildcard: {type: boolean}
+        resetOnTakeover: {type: boolean}
+        resetOnUnsubscribe: {type: boolean}
+        quota: {type: integer, description: "Lite topics per client. The default is 2000, and -1 means no limit."}
+    LiteLagList:
+      type: object
+      allOf: [{$ref: "#/components/schemas/Partial"}]
+      required: [liteTopics]
+      properties:
+        liteTopics: {type: array, items: {$ref: "#/components/schemas/LiteLag"}}
+    LiteLag:
+      type: object
+      required: [name, broker, lag]
+      properties:
+        name: {type: string}
+        broker: {type: string}
+        lag: {type: integer, format: int64}
+        oldest: {type: string, format: date-time}
     TopicChange:
       type: object
       properties:
         writeQueues: {type: integer, description: "The queues that producers use. Without it, queues sets these too."}
         queues: {type: integer, description: Per broker group.}
-        type: {type: string, enum: [NORMAL, FIFO, DELAY, TRANSACTION, PRIORITY, MIXED, UNSPECIFIED]}
+        type: {type: string, enum: [NORMAL, FIFO, DELAY, TRANSACTION, PRIORITY, LITE, MIXED, UNSPECIFIED]}
         order: {type: boolean}
         retention: {$ref: "#/components/schemas/Retention"}
+        liteExpiration: {$ref: "#/components/schemas/LiteExpiration"}
     TopicSettingsList:
       type: object
       allOf: [{$ref: "#/components/schemas/Partial"}]
@@ -760,6 +796,7 @@ components:
         order: {type: boolean}
         compacted: {type: boolean}
         retention: {$ref: "#/components/schemas/Retention"}
+        liteExpiration: {$ref: "#/components/schemas/LiteExpiration"}
     GroupChange:
       type: object
       properties:
@@ -767,6 +804,7 @@ components:
         fifo: {type: boolean}
         maxRetries: {type: integer}
         retryDelays: {type: array, items: {$ref: "#/components/schemas/Duration"}, description: An empty list restores the delay levels.}
+        lite: {$ref: "#/components/schemas/LiteGroup"}
     SubscriptionList:
       type: object
       allOf: [{$ref: "#/components/schemas/Partial"}]
@@ -798,6 +836,7 @@ components:
         fifo: {type: boolean}
         maxRetries: {type: integer}
         retryDelays: {type: array, items: {$ref: "#/components/schemas/Duration"}}
+        lite: {$ref: "#/components/schemas/LiteGroup"}
         exponential: {type: boolean, description: The retry delays are an exponential back-off.}
     BrokerSettings:
       type: object
@@ -808,11 +847,12 @@ components:
       type: object
       properties:
         queues: {type: integer, description: Per broker group. The default is 8.}
-        type: {type: string, enum: [NORMAL, FIFO, DELAY, TRANSACTION, PRIORITY, MIXED, UNSPECIFIED], description: What gRPC clients may send.}
+        type: {type: string, enum: [NORMAL, FIFO, DELAY, TRANSACTION, PRIORITY, LITE, MIXED, UNSPECIFIED], description: What gRPC clients may send.}
         order: {type: boolean, description: Keeps each sharding key on its queue while a broker is down.}
         compacted: {type: boolean}
         brokers: {type: array, items: {type: string}, description: Broker groups. The default is all.}
         retention: {$ref: "#/components/schemas/Retention"}
+        liteExpiration: {$ref: "#/components/schemas/LiteExpiration"}
     Topic:
       type: object
       allOf: [{$ref: "#/components/schemas/Partial"}]
@@ -833,6 +873,7 @@ components:
         fifo: {type: boolean, description: gRPC consumers receive each queue in order.}
         maxRetries: {type: integer, description: The default is 16. A remoting consumer's own limit overrides it.}
         retryDelays: {type: array, items: {$ref: "#/components/schemas/Duration"}, description: For gRPC push consumers. The last one repeats.}
+        lite: {$ref: "#/components/schemas/LiteGroup"}
     Group:
       type: object
       allOf: [{$ref: "#/components/schemas/Partial"}]

@@ -212,7 +212,7 @@ function brokerGroupCard(s, name, members, reader) {
       el('span', {class: 'grow'}), lease && leaseRow(lease)),
     members.map(b => brokerRow(s, b)),
     reader && queues.length > 0 && el('div', {class: 'row'}, el('span', {class: 'muted'}, `queues of ${reader.name}`),
-      chips(queues, q => `${q.topic} ${q.queue}`, q => (shared ? '' : colorOf(reader, q.owners[0])))));
+      chips(queues, q => `${q.topic} ${q.queue < 0 ? 'lite' : q.queue}`, q => (shared ? '' : colorOf(reader, q.owners[0])))));
 }
 
 /** @type {Map<string, {offsets: string, since: number, seen: number}>} by group and member */

@@ -20,12 +20,13 @@ const choice = (label, name, value) => select(label, name, yesNo(value), ['no', 
  */
 export const brief = text => text.replace(/(?<=m)0s$/, '').replace(/(?<=h)0m$/, '').replace(/^\d+h$/, h => (parseInt(h) % 24 ? h : `${parseInt(h) / 24}d`));
 
-/** @param {Pick<Schemas['TopicSettings'], 'queues' | 'type' | 'order' | 'retention'> & {writeQueues?: number}} t */
+/** @param {Pick<Schemas['TopicSettings'], 'queues' | 'type' | 'order' | 'retention' | 'liteExpiration'> & {writeQueues?: number}} t */
 const topicFields = t => [
   input('Queues per broker group', 'queues', t.queues, {type: 'number', min: 1, required: true}),
   t.writeQueues !== undefined && input('Write queues', 'writeQueues', t.writeQueues, {type: 'number', min: 1, required: true}),
-  select('Type for gRPC', 'type', t.type, ['UNSPECIFIED', 'NORMAL', 'FIFO', 'DELAY', 'TRANSACTION', 'PRIORITY', 'MIXED']),
+  select('Type for gRPC', 'type', t.type, ['UNSPECIFIED', 'NORMAL', 'FIFO', 'DELAY', 'TRANSACTION', 'PRIORITY', 'LITE', 'MIXED']),
   choice('Ordered', 'order', t.order), input('Retention: 30d, never or broker', 'retention', brief(t.retention)),
+  t.type === 'LITE' && input('Lite topics expire: 1h or never', 'liteExpiration', brief(t.liteExpiration ?? 'never')),
 ];
 
 /** @param {Omit<Schemas['GroupSettings'], 'name' | 'consume'>} g */

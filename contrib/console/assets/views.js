@@ -54,6 +54,18 @@ function keptTable(s, keep) {
     table(['Group', 'Topic', 'Broker group', 'Messages'], rows.slice(0, pageRows).map(k => [link('groups', k.group), link('topics', k.topic), k.broker, k.messages]), ''));
 }
 
+/**
+ * @param {string} group
+ * @param {Schemas['LiteGroup']} lite
+ */
+async function liteTable(group, lite) {
+  const list = await /** @type {Promise<Schemas['LiteLagList']>} */ (cached(`groups/${escape(group)}/lite-lag`, 3000))
+    .catch((/** @type {unknown} */ e) => ({liteTopics: [], warning: reason(e)}));
+  return el('div', {'data-key': 'lite'}, heading('Lite topics with the most lag'), warning(list.warning),
+    el('p', {class: 'muted'}, [`Bound to ${lite.parent ?? ''}`, lite.wildcard && 'Receives every name', lite.exclusive ? 'Exclusive' : 'Shared'].filter(Boolean).join(' · ')),
+    table(['Lite topic', 'Broker group', 'Lag', 'Oldest message'], list.liteTopics.map(l => [l.name, l.broker, l.lag, moment(l.oldest)]), 'None.'));
+}
+
 /** @type {(s: State, group: string) => Promise<Child>} */
 async function subscriptionTable(s, group) {
   const path = `groups/${escape(group)}/subscriptions`;
@@ -108,7 +120,7 @@ export const pages = {
       table(['Queue', 'First offset', 'Next offset', 'Last stored'], topic.queues.map(q => [queueName(q), q.minOffset, q.maxOffset, moment(q.lastStoreTime)]), 'No queues.'),
       keptTable(s, k => k.topic === name), heading('Settings'),
       table(['Broker group', 'Queues', 'Write queues', 'Permission', 'Type', 'Ordered', 'Compacted', 'Retention'],
-        settings.brokers.map(t => [t.broker, t.queues, t.writeQueues, t.perm, t.type, yesNo(t.order), yesNo(t.compacted), brief(t.retention)]), 'Unknown.'),
+        settings.brokers.map(t => [t.broker, t.queues, t.writeQueues, t.perm, t.liteExpiration ? `${t.type}, expiring after ${brief(t.liteExpiration)}` : t.type, yesNo(t.order), yesNo(t.compacted), brief(t.retention)]), 'Unknown.'),
       s.now.allowChanges && (system ? name.startsWith('%DLQ%') && topicForms(undefined) : topicForms(settings.brokers[0])),
     ];
   },
@@ -137,7 +149,7 @@ export const pages = {
         ownership(s, g), el('div', {class: 'charts'}, groupCharts(s, other => other === name)),
         table(['Topic', 'Queue', 'Owner', 'Committed', 'Next offset', 'Lag'], g.queues.map(q => [q.topic, queueName(q), q.owners.join(', '), q.committed < 0 ? noNumber : q.committed, q.maxOffset, q.lag]), 'No queues.'),
       ] : el('p', {class: 'muted'}, 'It has no members and no offsets.')),
-      await subscriptionTable(s, name), keptTable(s, k => k.group === name),
+      settings?.lite && await liteTable(name, settings.lite), await subscriptionTable(s, name), keptTable(s, k => k.group === name),
       settings && el('p', {class: 'muted', 'data-key': 'settings'}, [!settings.consume && 'May not consume', settings.fifo && 'FIFO', `Up to ${count(settings.maxRetries)} retries, unless a consumer sets its own limit`,
         settings.exponential && 'Exponential retry delays', settings.retryDelays && `Retry delays ${settings.retryDelays.map(brief).join(' ')}`].filter(Boolean).join(' · ')),
       heading('Dead letters'), el('div', {class: 'row filters', 'data-key': 'filter'}, filterField(s, 'Tag', `tag ${name}`)), el('div', {'data-key': 'dead'}, dead),

@@ -4,14 +4,12 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -49,24 +47,8 @@ func (h *Handlers) updateGroupList(_ context.Context, _ *node.Session, q *protoc
 	return &protocol.UpdateGroupListResponse{}, nil
 }
 
-// checkAttributes applies Policy.KnownGroupAttributes. Attributes that the group already has pass,
-// because tools send them back with any other change. Java: SubscriptionGroupAttributes.
 func (h *Handlers) checkAttributes(c protocol.GroupConfig) error {
-	if !h.Env.Policy.KnownGroupAttributes {
-		return nil
-	}
-	stored, _ := h.Meta.Groups.Get(c.Name)
-	for key := range c.Attributes {
-		switch name := strings.TrimLeft(key, "+-"); name {
-		case "priority.factor", "lite.bind.topic", "lite.sub.model", "lite.sub.reset.offset.exclusive", "lite.sub.reset.offset.unsubscribe",
-			"lite.sub.client.quota", "lite.sub.client.max.event.cnt", "lite.sub.wildcard":
-		default:
-			if _, has := stored.Attributes[key]; !has {
-				return protocol.Errorf(protocol.SystemError, "group[%s]: unsupported key: %s", truncate.Name(c.Name), truncate.Name(name))
-			}
-		}
-	}
-	return nil
+	return h.Meta.Groups.CheckAttributes(c, h.Env.Policy.KnownGroupAttributes)
 }
 
 // deleteGroup deletes a group's settings and optionally its offsets. Its next use

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/offsets"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -30,7 +31,13 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 		return nil, err
 	}
 	first, last := 0, topic.ReadQueues-1
+	bound := h.Progress.IsBound(q.Group, q.Topic)
+	onlyLite := bound && !h.Progress.HasOffsets(q.Group, q.Topic)
 	switch {
+	case onlyLite && (q.QueueID >= 0 || q.Offset != nil):
+		return nil, protocol.Errorf(protocol.InvalidParameter, "group %s reads the lite topics of %s, not its queues: reset it to a time", q.Group, q.Topic)
+	case onlyLite:
+		last = -1
 	case q.QueueID > last:
 		return nil, h.Meta.NoQueue(topic.Name, q.QueueID, topic.ReadQueues)
 	case q.QueueID >= 0:
@@ -79,7 +86,13 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 	}); err != nil {
 		return nil, err
 	}
-	h.Progress.OffsetsSet(q.Group, q.Topic)
+	if bound && q.QueueID < 0 {
+		sum, err := h.resetLite(ctx, q, backwardOnly)
+		if targets[protocol.AllQueues] = sum; err != nil {
+			return nil, err
+		}
+	}
+	h.Progress.OffsetsSet(q.Group, lite.Parent(q.Topic))
 	h.Env.Log.Info("consumer group reset", "group", q.Group, "topic", q.Topic, "offsets", targets)
 	if err := h.Meta.SaveOffsets(q.Group); err != nil {
 		return nil, err
@@ -134,7 +147,7 @@ func (h *Handlers) cloneGroupOffset(ctx context.Context, _ *node.Session, q *pro
 	}
 	moves := h.Meta.Offsets.Group(q.From)
 	maps.DeleteFunc(moves, func(k offsets.Key, _ int64) bool {
-		return q.Topic != "" && k.Topic != q.Topic || q.From == q.To || k.Topic == message.RetryTopic(q.From)
+		return q.Topic != "" && lite.Parent(k.Topic) != q.Topic || q.From == q.To || k.Topic == message.RetryTopic(q.From)
 	})
 	if err := h.ForgetPopped(ctx, func(group, topic string, id int) bool {
 		_, moved := moves[offsets.Key{Topic: topic, Queue: id}]
@@ -145,7 +158,9 @@ func (h *Handlers) cloneGroupOffset(ctx context.Context, _ *node.Session, q *pro
 			move = h.Meta.ResetOffset
 		}
 		for k, offset := range moves {
-			move(q.To, k.Topic, k.Queue, offset)
+			if _, still := h.Meta.Offsets.Query(q.From, k.Topic, k.Queue); still { // a lite topic may have expired
+				move(q.To, k.Topic, k.Queue, offset)
+			}
 		}
 	}); err != nil {
 		return nil, err

@@ -66,7 +66,7 @@ func (h *Handlers) consumeStats(ctx context.Context, scope progress.Scope, topic
 	for _, name := range topics {
 		series[stats.KeyOf(name, scope.Group)] = true
 		topic, _ := h.Meta.Topics.Get(name)
-		for id := range topic.ReadQueues {
+		for id := range h.Progress.QueueIDs(scope.Group, name, topic.ReadQueues) {
 			if !h.Progress.Counts(scope, name, id) {
 				continue
 			}

@@ -65,6 +65,17 @@ func (h *Handlers) checkRemovedQueues(c protocol.TopicConfig) error {
 }
 
 func (h *Handlers) checkGroupDone(r removal, group string) error {
+	if h.Progress.IsBound(group, r.topic) && !h.Progress.HasOffsets(group, r.topic) { // lite topics stay readable while any queue is
+		if r.to > 0 {
+			return nil
+		}
+		return r.checkBacklog("group "+group, func(int) (lag int64) {
+			for _, q := range h.Progress.Backlog(group, r.topic) {
+				lag += q.Lag()
+			}
+			return lag
+		})
+	}
 	if !h.Members.Broadcasts(group) {
 		scope := h.Progress.Scope(group)
 		return r.checkBacklog("group "+group, func(id int) int64 { return h.Progress.Queue(scope, r.topic, id).Lag() })

@@ -10,6 +10,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/delay"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/metrics"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
@@ -133,10 +134,13 @@ func (h *Handlers) restartConsumers(topic string, queues int) {
 func (h *Handlers) dropMessages(delays *delay.Service, topic string) (queues int, err error) {
 	ctx, st := h.Env.Tasks.Context(), h.Storage.Store()
 	// A pop that has read the topic must be in the log before the deletion.
-	if err := h.ForgetPopped(ctx, func(_, popped string, _ int) bool { return popped == topic }, func() {}); err != nil {
+	if err := h.ForgetPopped(ctx, func(_, popped string, _ int) bool { return lite.Parent(popped) == topic }, func() {}); err != nil {
 		return 0, err
 	}
 	if err := delays.Delete(ctx, topic); err != nil {
+		return 0, err
+	}
+	if err := h.Meta.DropLiteTopicsOf(ctx, topic); err != nil {
 		return 0, err
 	}
 	queues = st.QueueCount(topic)

@@ -78,15 +78,12 @@ func OpenSettings(o SettingsOptions) (*Settings, error) {
 
 // cloneConfig returns c with its own maps, in the form that they have after a save.
 func cloneConfig(c protocol.GroupConfig) protocol.GroupConfig {
-	c.Attributes, c.RequestModes = maps.Clone(c.Attributes), maps.Clone(c.RequestModes)
+	c.Attributes, c.RequestModes = alter(nil, c.Attributes), maps.Clone(c.RequestModes) // earlier releases stored "+name"
 	c.RetryPolicy = c.RetryPolicy.Clone()
 	c.Subscribed.Topics = append([]string(nil), c.Subscribed.Topics...)
 	c.Records = append([]protocol.SubscriptionRecord(nil), c.Records...)
 	if len(c.RequestModes) == 0 {
 		c.RequestModes = nil
-	}
-	if c.Attributes == nil {
-		c.Attributes = map[string]string{}
 	}
 	return c
 }
@@ -111,7 +108,7 @@ func (s *Settings) Ensure(now time.Time, name string) (c protocol.GroupConfig, c
 }
 
 // Put creates a group or replaces its settings. It keeps the records, and the request modes if c has nil.
-// c is not retained. With RetryMaxTimes <= 0, every failed message becomes a dead letter
+// See alter for the attributes. c is not retained. With RetryMaxTimes <= 0, every failed message becomes a dead letter
 // immediately.
 // Java: SubscriptionGroupManager.updateSubscriptionGroupConfig.
 //
@@ -128,7 +125,7 @@ func (s *Settings) Put(now time.Time, c protocol.GroupConfig) (changed bool, err
 		if c.Subscribed.Version == 0 {
 			c.Subscribed = old.Subscribed
 		}
-		c.Records = old.Records
+		c.Records, c.Attributes = old.Records, alter(old.Attributes, c.Attributes)
 		return c
 	})
 }

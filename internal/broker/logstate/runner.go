@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
@@ -121,6 +122,7 @@ func (r *Runner) Apply(c store.StateChange) {
 func (r *Runner) apply(c store.StateChange) {
 	for _, m := range r.machines {
 		switch {
+		case c.Record == nil && m.Kind() != statemark.Pop && lite.IsQueue(c.DroppedTopic): // its records name the parent
 		case c.Record == nil:
 			m.DropTopic(c.DroppedTopic)
 		case m.Kind() == statemark.KindOf(c.Record):

@@ -109,11 +109,12 @@ func (m *Metadata) FinishDeletions() {
 			return m.Offsets.Persist()
 		}
 		m.DropTopic(d.Topic)
+		liteErr := m.DropLiteTopicsOf(m.env.Tasks.Context(), d.Topic)
 		err := m.storage.Store().DropTopic(m.env.Tasks.Context(), d.Topic)
 		if errors.Is(err, store.ErrFlushTimeout) {
 			err = nil
 		}
-		return errors.Join(err, m.dropDelayed(d.Topic, math.MaxInt64), m.Offsets.Persist())
+		return errors.Join(liteErr, err, m.dropDelayed(d.Topic, math.MaxInt64), m.Offsets.Persist())
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -30,6 +31,13 @@ func (m *Metadata) Demote() {
 // old queues must not apply to new ones. With failover the config and the delayed messages go
 // too, because the master may crash before it logs the Change. Otherwise they go with the next sync.
 func (m *Metadata) ApplyTopicDrop(topic string, position int64) {
+	if lite.IsQueue(topic) { // it has only offsets, and with failover an earlier record has deleted those
+		if len(m.Offsets.OfQueue(topic, 0)) > 0 {
+			m.Offsets.DeleteTopic(topic)
+			m.offsetsChanged(node.Everything)
+		}
+		return
+	}
 	m.DropTopic(topic)                // imported offsets predate the deletion
 	m.offsetsChanged(node.Everything) // saves them before its position is saved as confirmed
 	if !m.cfg.Failover {

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -287,17 +288,30 @@ func (t *Table) Group(group string) map[Key]int64 {
 	return offsets
 }
 
-// TopicsOf returns the topics in which a group has an offset, sorted.
-func (t *Table) TopicsOf(group string) (topics []string) {
+// TopicsOf returns the topics in which a group has an offset, sorted. Lite topics count as their parent.
+func (t *Table) TopicsOf(group string) []string {
+	topics := make(map[string]struct{})
 	t.mu.RLock()
 	for at := range t.index[allOf(group, "")] {
 		if c := t.cells[at]; c != nil && c.Load() != none {
-			topics = append(topics, at.topic)
+			topics[lite.Parent(at.topic)] = struct{}{}
 		}
 	}
 	t.mu.RUnlock()
-	slices.Sort(topics)
-	return slices.Compact(topics)
+	return slices.Sorted(maps.Keys(topics))
+}
+
+// OfQueue returns the offsets in a queue, by group.
+func (t *Table) OfQueue(topic string, queue int) map[string]int64 {
+	offsets := make(map[string]int64)
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	for at := range t.index[allOf("", topic)] {
+		if c := t.cells[at]; c != nil && at.queue == queue && c.Load() != none {
+			offsets[at.group] = c.Load()
+		}
+	}
+	return offsets
 }
 
 // all iterates over the committed offsets, under the lock.

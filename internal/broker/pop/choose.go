@@ -79,12 +79,8 @@ func (r *request) byPriority() bool {
 	if r.ordered || !topics.HasPriorities(r.topic.Attributes) {
 		return false
 	}
-	for _, name := range []string{"priority.factor", "+priority.factor"} {
-		if percent, err := strconv.Atoi(r.group.Attributes[name]); err == nil {
-			return rand.IntN(100) < percent
-		}
-	}
-	return true
+	percent, err := strconv.Atoi(r.group.Attributes["priority.factor"])
+	return err != nil || rand.IntN(100) < percent
 }
 
 // order is how a pop goes through the queues.
@@ -149,6 +145,9 @@ func (p *picked) ready() bool { return len(p.due) > 0 || p.floor > 0 || !p.block
 
 // visibleAt returns 0 if a request may find a message now, or else when it next may.
 func (s *Service) visibleAt(r *request, now int64) int64 {
+	if r.isLite() {
+		return s.Lite.VisibleAt(r.subscriber(), r.attemptID, now)
+	}
 	next := int64(never)
 	for id := range r.queueIDs(0) {
 		p, at := s.inspect(r, id, now, 1)

@@ -10,6 +10,7 @@ import (
 	"github.com/pocketmq/pocketmq/filter"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -29,13 +30,14 @@ const (
 // request is what pops, peeks and notifications have in common.
 type request struct {
 	lineKey
-	attemptID string
-	limit     int // of messages
-	fromLast  bool
-	retries   *int32 // the consumer's limit; see retryLimit
-	endless   bool   // no message becomes a dead letter
-	filter    scan.Filter
-	tags      filter.Tags // exact, where filter compares hashes
+	attemptID  string
+	liteClient string // see lite.go
+	limit      int    // of messages
+	fromLast   bool
+	retries    *int32 // the consumer's limit; see retryLimit
+	endless    bool   // no message becomes a dead letter
+	filter     scan.Filter
+	tags       filter.Tags // exact, where filter compares hashes
 
 	// The settings as of the last check.
 	group protocol.GroupConfig
@@ -59,8 +61,8 @@ func (r *request) retryLimit() int {
 
 // pop delivers messages, and long-polls if there are none. Java: PopMessageProcessor.
 func (s *Service) pop(ctx context.Context, _ *node.Session, q *protocol.PopMessageRequest) (resp *protocol.PopMessageResponse, err error) {
-	r := &request{lineKey: lineKey{Key: Key{q.Group, q.Topic, max(q.QueueID, protocol.AllQueues)}, ordered: q.Order},
-		attemptID: q.AttemptID, limit: q.MaxMessages}
+	r := &request{lineKey: lineKey{Key: Key{q.Group, q.Topic, max(q.QueueID, protocol.AllQueues)}, ordered: q.Order || q.LiteClient != ""},
+		attemptID: q.AttemptID, limit: q.MaxMessages, liteClient: q.LiteClient}
 	r.fromLast, r.retries, r.endless = q.FromLast, q.MaxReconsumeTimes, q.MaxReconsumeTimes == nil && s.Log.Env.Policy.EndlessRedelivery
 	invisible := roundUp(min(max(q.Invisible, 0), maxPopInvisible))
 	if q.Expression != "" {
@@ -166,6 +168,9 @@ func (s *Service) check(r *request) (err error) {
 	if !r.group.ConsumeEnable {
 		return protocol.Errorf(protocol.NoPermission, "subscription group no permission, %s: its consumption is disabled on %s", r.Group, name)
 	}
+	if r.isLite() {
+		return cmp.Or(s.Log.Err(), s.Lite.Require(r.subscriber(), r.Topic, lite.GroupOf(r.group.Attributes)))
+	}
 	return s.Log.Err()
 }
 
@@ -177,7 +182,7 @@ func (s *Service) poll(ctx context.Context, r *request, timeout time.Duration, r
 	defer func() { s.waiters.leave(place) }()
 	for overtime := 0; ; {
 		var visibleAt int64
-		if err := s.asMaster(ctx, func() (err error) {
+		if err := s.AsMaster(ctx, func() (err error) {
 			if err := s.check(r); err != nil {
 				return err
 			}
@@ -209,7 +214,7 @@ func (s *Service) poll(ctx context.Context, r *request, timeout time.Duration, r
 			return nil
 		}
 		if place == nil {
-			place = s.waiters.join(r.lineKey)
+			place = s.waiters.join(r.line())
 		}
 		until := replica.WithinLease(end)
 		if visibleAt < until.UnixMilli() && s.waiters.isFirst(place) {
@@ -240,7 +245,7 @@ func (s *Service) read(ctx context.Context, r *request, inLine bool, f func() (b
 		}
 		return false, err
 	}
-	err = s.asMaster(ctx, func() (err error) {
+	err = s.AsMaster(ctx, func() (err error) {
 		found, err = f()
 		return err
 	})
@@ -265,8 +270,8 @@ func (s *Service) wait(ctx context.Context, place *waiter, until time.Time) erro
 	return ctx.Err()
 }
 
-// asMaster runs f as the dispatcher runs a MasterOnly handler.
-func (s *Service) asMaster(ctx context.Context, f func() error) error {
+// AsMaster runs f as the dispatcher runs a MasterOnly handler.
+func (s *Service) AsMaster(ctx context.Context, f func() error) error {
 	if err := s.AwaitResume(ctx); err != nil {
 		return err
 	}

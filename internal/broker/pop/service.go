@@ -13,7 +13,9 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
+	"github.com/pocketmq/pocketmq/internal/broker/subscribers"
 	"github.com/pocketmq/pocketmq/internal/chaos"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/message"
@@ -25,6 +27,7 @@ type Config struct {
 	State   *State
 	Scanner *scan.Scanner
 	Chaos   chaos.Hooks
+	Lite    *subscribers.Table
 	// DeadLetter returns the copy of a message for a group's %DLQ% topic, which it creates.
 	DeadLetter func(group string, v message.View) (message.Record, error)
 	// Use renews a subscription, and StartOffset returns where it begins in a queue.
@@ -95,9 +98,15 @@ func (s *Service) Drain(ctx context.Context) {
 func (s *Service) Waiting() int { return int(s.waiters.count.Load()) }
 
 // QueueChanged wakes the long polls of a queue after a message, a reset or a change of
-// the topic. It does not block or allocate.
+// the topic. It does not block.
 func (s *Service) QueueChanged(topic string, queue int) {
-	s.waiters.wake(Key{Topic: topic, Queue: queue}, false)
+	s.wake(Key{Topic: topic, Queue: queue}, false)
+}
+
+func (s *Service) wake(k Key, orderedOnly bool) {
+	if s.waiters.wake(k, orderedOnly); lite.IsQueue(k.Topic) {
+		s.Lite.Changed(subscribers.Key{Group: k.Group}, k.Topic)
+	}
 }
 
 // GroupChanged makes a group's long polls check their permissions again.
@@ -109,13 +118,23 @@ func (s *Service) RoleChanged() { s.waiters.wakeGroup("") }
 // Forget ends the state of the matching queues, and then runs move, which changes their
 // offsets. No pop runs in between. Call it within BeginWrite.
 func (s *Service) Forget(ctx context.Context, match func(group, topic string, queue int) bool, move func()) error {
-	return s.lockedAll(ctx, func() error {
-		var changes []change
+	return s.ForgetKeys(ctx, func() (keys []Key) {
 		s.State.each(func(k Key, _ *queue) {
 			if match(k.Group, k.Topic, k.Queue) {
-				changes = append(changes, change{Key: k, forget: true})
+				keys = append(keys, k)
 			}
 		})
+		return keys
+	}, move)
+}
+
+// ForgetKeys is Forget for the queues that choose returns. No pop runs from that call on.
+func (s *Service) ForgetKeys(ctx context.Context, choose func() []Key, move func()) error {
+	return s.lockedAll(ctx, func() error {
+		var changes []change
+		for _, k := range choose() {
+			s.State.view(k, func(*queue) { changes = append(changes, change{Key: k, forget: true}) })
+		}
 		if len(changes) > 0 && s.Log.Err() == nil {
 			for i := range s.stripes {
 				stripe := &s.stripes[i]
@@ -144,7 +163,7 @@ func (s *Service) changed(c *change, committed int64) {
 		meta.Offsets.TakeReset(c.Group, c.Topic, c.Queue) // after a restart it may be pending again
 		meta.Offsets.Advance(c.Group, c.Topic, c.Queue, committed)
 	}
-	s.waiters.wake(c.Key, c.next == 0 && !c.forget)
+	s.wake(c.Key, c.next == 0 && !c.forget)
 	s.Log.Env.Watch.Changed(c.Group)
 }
 

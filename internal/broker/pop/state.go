@@ -22,6 +22,7 @@ type State struct {
 
 	mu      sync.Mutex // guards the rest; taken before the locks of changed
 	queues  map[Key]*queue
+	topics  map[string]int // the number of queues of each, so that most deletions need no scan
 	scratch change
 	planned int64 // the worker wakes by this deadline unasked
 	spared  int64 // no dead letter is made before this time; see reconnectTime
@@ -32,7 +33,7 @@ type State struct {
 
 // NewState returns a State without queues.
 func NewState() *State {
-	return &State{wake: make(chan struct{}, 1), queues: make(map[Key]*queue)}
+	return &State{wake: make(chan struct{}, 1), queues: make(map[Key]*queue), topics: make(map[string]int)}
 }
 
 // Kind implements logstate.Machine.
@@ -60,7 +61,11 @@ func (s *State) apply(c *change, position int64) {
 	q, committed := s.queues[c.Key], int64(-1)
 	switch {
 	case c.forget:
-		delete(s.queues, c.Key)
+		if delete(s.queues, c.Key); q != nil {
+			if s.topics[c.Topic]--; s.topics[c.Topic] == 0 {
+				delete(s.topics, c.Topic)
+			}
+		}
 	case q == nil && c.next == 0:
 		return
 	default:
@@ -70,6 +75,7 @@ func (s *State) apply(c *change, position int64) {
 			}
 			q = new(queue)
 			s.queues[c.Key] = q
+			s.topics[c.Topic]++
 		}
 		q.apply(c, position)
 		committed = q.committed()
@@ -87,7 +93,10 @@ func (s *State) apply(c *change, position int64) {
 func (s *State) DropTopic(topic string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.queues, func(k Key, _ *queue) bool { return k.Topic == topic })
+	if s.topics[topic] > 0 {
+		delete(s.topics, topic)
+		maps.DeleteFunc(s.queues, func(k Key, _ *queue) bool { return k.Topic == topic })
+	}
 }
 
 // Oldest implements logstate.Machine.
@@ -116,13 +125,14 @@ func compareKeys(a, b Key) int {
 func (s *State) Restore(snapshot []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.queues = make(map[Key]*queue)
+	s.queues, s.topics = make(map[Key]*queue), make(map[string]int)
 	d, c := decoder{rest: snapshot}, change{}
 	for len(d.rest) > 0 {
 		position := d.number()
 		d.change(&c)
 		s.queues[c.Key] = &queue{early: slices.Clone(c.closed)}
 		s.queues[c.Key].apply(&c, position)
+		s.topics[c.Topic]++
 	}
 	return d.err
 }

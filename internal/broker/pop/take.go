@@ -21,7 +21,10 @@ func (s *Service) start(ctx context.Context, r *request) error {
 		_, ok := meta.Offsets.Query(r.Group, r.Topic, id)
 		return ok
 	}
-	if s.Use(ctx, r.Group, r.Topic); known(max(r.Queue, 0)) {
+	if s.Use(ctx, r.Group, r.Topic); r.isLite() {
+		return nil
+	}
+	if known(max(r.Queue, 0)) {
 		return s.lowerOffsets(r)
 	}
 	err := s.locked(ctx, s.lockOf(r.Group, r.Topic, allLanes), func(lock) error {
@@ -74,6 +77,9 @@ func (s *Service) lowerOffsets(r *request) error {
 // If its first queue can fill the response, it locks only that lane, so the pops of a backlog run
 // in parallel. An ordered pop may repeat an attempt, which it must find in any queue.
 func (s *Service) take(ctx context.Context, r *request, invisible time.Duration) (*protocol.PopMessageResponse, error) {
+	if r.isLite() {
+		return s.takeLite(ctx, r, invisible)
+	}
 	order := s.orderOf(r)
 	if p, _ := s.inspect(r, order.first, 0, 0); r.Queue != protocol.AllQueues || !r.ordered && p.end-p.start >= int64(r.limit) {
 		if resp, err := s.takeFrom(ctx, r, order, laneOf(order.first), invisible); !errors.Is(err, errOtherLane) {

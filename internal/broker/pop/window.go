@@ -43,7 +43,7 @@ func (s *Service) BeforeCommit(ctx context.Context, q *protocol.UpdateConsumerOf
 }
 
 func (s *Service) forgetQueue(ctx context.Context, k Key) error {
-	return s.asMaster(ctx, func() error {
+	return s.AsMaster(ctx, func() error {
 		return s.Forget(ctx, func(group, topic string, queue int) bool { return k == Key{group, topic, queue} }, func() {})
 	})
 }
@@ -54,7 +54,7 @@ func (s *Service) KeepWindow(ctx context.Context, q *protocol.UpdateConsumerOffs
 	ctx, cancel := context.WithTimeout(ctx, windowTimeout)
 	defer cancel()
 	var written int64
-	err := s.asMaster(ctx, func() error {
+	err := s.AsMaster(ctx, func() error {
 		return s.lockedQueue(ctx, Key{q.Group, q.Topic, q.QueueID}, func(lock lock) error {
 			changes, err := s.windowChanges(Key{q.Group, q.Topic, q.QueueID}, q.Offset, q.Window)
 			if err == nil {

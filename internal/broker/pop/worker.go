@@ -74,7 +74,7 @@ func (w *worker) round(ctx context.Context) (time.Time, error) {
 		w.sweepAt, w.sweptUpTo = now.Add(sweepInterval), w.Log.Storage.Written()
 	}
 	for _, k := range keys {
-		if err := w.asMaster(ctx, func() error {
+		if err := w.AsMaster(ctx, func() error {
 			return w.lockedQueue(ctx, k, func(lock lock) error { return w.deadLetter(lock, k) })
 		}); err != nil {
 			return now, err
@@ -86,7 +86,7 @@ func (w *worker) round(ctx context.Context) (time.Time, error) {
 		idleUpTo, w.sweptUpTo, w.sweepAt = w.sweptUpTo, w.Log.Storage.Written(), now.Add(sweepInterval)
 	}
 	if idleUpTo > 0 || wanted.Last > 0 {
-		if err := w.asMaster(ctx, func() error {
+		if err := w.AsMaster(ctx, func() error {
 			sweep := func() error {
 				return w.lockedAll(ctx, func() error { return w.sweep(max(idleUpTo, wanted.Last), wanted) })
 			}

@@ -103,12 +103,12 @@ func (t *Tracker) recorded(group, topic string, sources []Source) groups.Records
 	return merged
 }
 
-// implied returns the topics that a group's offsets and last subscriptions show it to read. They
+// implied returns the topics that a group's offsets, binding and last subscriptions show it to read. They
 // stand in for missing records, as in a directory of an earlier release.
 func (t *Tracker) implied(s Scope) (topics []string) {
 	group := s.Group
 	if _, exists := t.Meta.Groups.Get(group); exists {
-		topics = t.committedIn(group, s.topic)
+		topics = t.committedOrBound(group, s.topic)
 	}
 	obsoleteUpTo := t.records.obsoleteUpTo(group)
 	for _, src := range s.sources {
@@ -145,10 +145,13 @@ func (t *Tracker) Subscriptions(s Scope) groups.Records {
 }
 
 // Backlog returns a group's progress in the BacklogQueues of a topic, by its committed offsets.
-func (t *Tracker) Backlog(group, topic string) []protocol.ConsumeStats {
-	queues := make([]protocol.ConsumeStats, t.Meta.BacklogQueues(topic))
-	for id := range queues {
-		queues[id] = t.Queue(Scope{Group: group}, topic, id)
+func (t *Tracker) Backlog(group, topic string) (queues []protocol.ConsumeStats) {
+	for id := range t.QueueIDs(group, topic, t.Meta.BacklogQueues(topic)) {
+		if id == protocol.AllQueues {
+			queues = append(queues, t.liteSum(group, topic, true))
+		} else {
+			queues = append(queues, t.Queue(Scope{Group: group}, topic, id))
+		}
 	}
 	return queues
 }

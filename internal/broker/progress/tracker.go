@@ -9,6 +9,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
+	"github.com/pocketmq/pocketmq/internal/broker/subscribers"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -27,6 +28,7 @@ type Tracker struct {
 	Replica *replication.Replica
 	Members *groups.Registry
 	Pullers *groups.Pullers
+	Lite    *subscribers.Table
 
 	// Sources returns the brokers that decide a Scope, including one of this broker group.
 	Sources func() []Source
@@ -46,11 +48,14 @@ type Tracker struct {
 func (t *Tracker) Scope(group string) Scope { return scopeOf(group, AllTopics, t.Sources()) }
 
 // Scopes yields the Scope of every consumer group that any source knows, sorted.
-func (t *Tracker) Scopes() iter.Seq[Scope] {
+func (t *Tracker) Scopes() iter.Seq[Scope] { return t.ScopesIn(AllTopics) }
+
+// ScopesIn is Scopes with results that hold only for one topic.
+func (t *Tracker) ScopesIn(topic string) iter.Seq[Scope] {
 	return func(yield func(Scope) bool) {
 		sources := t.Sources()
 		for _, name := range groupNames(sources) {
-			if !yield(scopeOf(name, AllTopics, sources)) {
+			if !yield(scopeOf(name, topic, sources)) {
 				return
 			}
 		}
@@ -74,7 +79,7 @@ func (t *Tracker) Queues(s Scope) iter.Seq[protocol.ConsumeStats] {
 		}
 		for _, topic := range s.Counted() {
 			config, _ := t.Meta.Topics.Get(topic)
-			for id := range config.ReadQueues {
+			for id := range t.QueueIDs(s.Group, topic, config.ReadQueues) {
 				if !t.Counts(s, topic, id) {
 					continue
 				}
@@ -89,7 +94,7 @@ func (t *Tracker) Queues(s Scope) iter.Seq[protocol.ConsumeStats] {
 // Counts reports false for a queue that the group has neither pulled nor committed, in a topic
 // that it has read only through assigned queues.
 func (t *Tracker) Counts(s Scope, topic string, id int) bool {
-	if _, assigned := slices.BinarySearch(s.assigned, topic); !assigned {
+	if _, assigned := slices.BinarySearch(s.assigned, topic); !assigned || id == protocol.AllQueues {
 		return true
 	}
 	_, committed := t.Meta.Offsets.Query(s.Group, topic, id)
@@ -115,6 +120,9 @@ func (t *Tracker) Left(s Scope) (queues []protocol.ConsumeStats) {
 
 // Queue returns a group's progress in one queue, without LastTime.
 func (t *Tracker) Queue(s Scope, topic string, id int) protocol.ConsumeStats {
+	if id == protocol.AllQueues {
+		return t.liteSum(s.Group, topic, false)
+	}
 	q := protocol.ConsumeStats{Topic: topic, QueueID: id, ConsumerOffset: -1}
 	st, pulled := t.Storage.Store(), t.Pulled(s.Group, topic, id)
 	committed, ok := t.Meta.Offsets.Query(s.Group, topic, id)
@@ -229,7 +237,7 @@ func (t *Tracker) Saved(group, topic string) protocol.LastSubscription {
 	if config, _ := t.Meta.Groups.Get(group); config.Subscribed.Version > 0 {
 		return only(topic, config.Subscribed)
 	}
-	return protocol.LastSubscription{Topics: t.committedIn(group, topic)}
+	return protocol.LastSubscription{Topics: t.committedOrBound(group, topic)}
 }
 
 // committedIn returns the topics in which a group has a committed offset, or at most the given one.

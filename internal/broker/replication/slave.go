@@ -5,6 +5,7 @@ import (
 	"net"
 
 	"github.com/pocketmq/pocketmq/ha"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -90,7 +91,7 @@ func (r *Replica) OnTopicDropped(topic string, position int64) {
 	if !r.Role().Master { // at a master the request handler updates the metadata
 		r.meta.ApplyTopicDrop(topic, position)
 	}
-	if r.Failover() {
+	if r.Failover() && !lite.IsQueue(topic) { // those are many, and a second deletion of offsets only repeats messages
 		if err := r.state.markDropApplied(position); err != nil {
 			r.env.Log.Error("replication state not persisted", "err", err)
 		}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -18,14 +19,16 @@ type reader struct {
 	// next is the first unfinished offset, which may have been deleted. lag counts the stored messages.
 	next, lag int64
 	expired   bool // KeepUnconsumed does not spare its messages
+	repeated  bool // another reader counts the same messages
 }
 
 // readers yields the queues of each consumer group's subscriptions, its retries and dead letters,
 // and what its connected broadcasting members pull.
 func (p *Policy) readers() iter.Seq[reader] {
 	return func(yield func(reader) bool) {
+		liteQueues := p.liteQueues()
 		for s := range p.Scopes() {
-			for _, r := range p.readersOf(s) {
+			for _, r := range p.readersOf(s, liteQueues) {
 				if r.queue.Topic != message.DLQTopic(s.Group) && !yield(r) {
 					return
 				}
@@ -39,12 +42,21 @@ func (p *Policy) readers() iter.Seq[reader] {
 	}
 }
 
-func (p *Policy) readersOf(s progress.Scope) (list []reader) {
+func (p *Policy) readersOf(s progress.Scope, liteQueues map[string][]string) (list []reader) {
 	add := func(q protocol.ConsumeStats, next int64, expired bool) {
-		list = append(list, reader{s.Group, store.QueueID{Topic: q.Topic, ID: q.QueueID}, max(next, 0), q.Lag(), expired})
+		if q.QueueID != protocol.AllQueues { // that is the sum of the lite topics
+			repeated := lite.IsQueue(q.Topic) && !p.IsBound(s.Group, lite.Parent(q.Topic))
+			list = append(list, reader{s.Group, store.QueueID{Topic: q.Topic, ID: q.QueueID}, max(next, 0), q.Lag(), expired, repeated})
+		}
 	}
 	for _, record := range p.Subscriptions(s) {
-		for _, q := range p.Backlog(s.Group, record.Topic) {
+		queues := p.Backlog(s.Group, record.Topic)
+		if names := liteQueues[record.Topic]; len(names) > 0 && p.coversLite(s.Group, record.Topic) {
+			for _, name := range names {
+				queues = append(queues, p.Queue(progress.Scope{Group: s.Group}, name, 0))
+			}
+		}
+		for _, q := range queues {
 			add(q, q.ConsumerOffset, !groups.Keeps(record))
 		}
 	}

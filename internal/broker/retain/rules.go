@@ -3,6 +3,7 @@ package retain
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -11,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/pop"
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -50,8 +52,11 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 	if !p.Meta.Carries() {
 		return nil
 	}
-	rules := make(map[store.QueueID]store.Rule)
+	rules, liteQueues := make(map[store.QueueID]store.Rule), p.liteQueues()
 	for topic, retention := range p.Meta.Retentions() {
+		for _, queue := range liteQueues[topic] {
+			rules[store.QueueID{Topic: queue}] = store.Rule{Retention: retention}
+		}
 		for id := range p.Storage.Store().QueueCount(topic) {
 			rules[store.QueueID{Topic: topic, ID: id}] = store.Rule{Retention: retention}
 		}
@@ -114,12 +119,20 @@ func (p *Policy) Describe() string {
 }
 
 // sum adds up a count of messages by group and topic, the largest first.
-func (p *Policy) sum(count func(reader) int64) (list []Backlog) {
-	sums := make(map[Backlog]int64)
-	for r := range p.readers() {
-		if n := count(r); n > 0 {
-			sums[Backlog{Group: r.group, Topic: r.queue.Topic}] += n
+func (p *Policy) sum(count func(reader) int64) []Backlog {
+	return total(func(yield func(Backlog) bool) {
+		for r := range p.readers() {
+			if n := count(r); n > 0 && !r.repeated && !yield(Backlog{r.group, lite.Parent(r.queue.Topic), n}) {
+				return
+			}
 		}
+	})
+}
+
+func total(parts iter.Seq[Backlog]) (list []Backlog) {
+	sums := make(map[Backlog]int64)
+	for part := range parts {
+		sums[Backlog{Group: part.Group, Topic: part.Topic}] += part.Messages
 	}
 	for b, n := range sums {
 		list = append(list, Backlog{b.Group, b.Topic, n})

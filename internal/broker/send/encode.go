@@ -143,7 +143,7 @@ func (h *Handlers) encodeBatch(b *store.Batch, rec *message.Record, q *protocol.
 		return protocol.Errorf(protocol.MessageIllegal, "a batch can't be delayed")
 	case whole.priority != "":
 		return protocol.Errorf(protocol.MessageIllegal, "a batch can't have a priority")
-	case whole.lightQueues:
+	case whole.lightQueues != "":
 		return protocol.Errorf(protocol.MessageIllegal, "a batch can't have light queues: name them in each of its messages")
 	}
 	born, _ := message.Property(q.Properties, message.PropBornTimestamp)
@@ -240,7 +240,10 @@ func (h *Handlers) storedProperties(topic, props string, opts *options) string {
 	if opts.hasOrigin {
 		props = withoutOrigin(props)
 	}
-	if opts.lightQueues && !h.env.Warnings.Use(h.env.Policy.LightQueues, apache.LightQueue(), topic) {
+	if opts.lite {
+		others := message.AppendWithout(nil, props, message.PropInnerMultiDispatch)
+		props = string(message.AppendProperty(others, message.PropInnerMultiDispatch, opts.lightQueues))
+	} else if opts.lightQueues != "" && !h.env.Warnings.Use(h.env.Policy.LightQueues, apache.LightQueue(), topic) {
 		h.env.Warnings.Warn(apache.LightQueue(), topic) // the send succeeds, so no error reports it
 		props = string(message.AppendWithout(nil, props, message.PropInnerMultiDispatch))
 	}

@@ -1,6 +1,7 @@
 package send
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/originprops"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
@@ -17,18 +19,16 @@ import (
 // maxImmunity limits CHECK_IMMUNITY_TIME_IN_SECONDS, because an open transaction pins the log.
 const maxImmunity = 72 * time.Hour
 
-// Properties of RocketMQ 5.5 that users may also set through Message.Properties.
-const (
-	propPriority  = "_SYS_MSG_PRIORITY_"
-	propLiteTopic = "__LITE_TOPIC"
-)
+// propPriority is a property of RocketMQ 5.5 that users may also set through Message.Properties.
+const propPriority = "_SYS_MSG_PRIORITY_"
 
 // options are the properties of a single message that the broker acts on.
 type options struct {
 	uniqKey     string
 	hasKey      bool
-	ordered     bool // it has a sharding key
-	lightQueues bool // it names some
+	ordered     bool   // it has a sharding key
+	lightQueues string // separated by commas
+	lite        bool   // lightQueues has its lite topic, and replaces the property
 	wait        replication.Wait
 	delayLevel  int    // 0 = no delay
 	due         int64  // of a timer, in Unix milliseconds; 0 = none
@@ -57,6 +57,7 @@ func (o *options) messageType() stats.Type {
 
 func (h *Handlers) parseOptions(topic, props string) (opts options, err error) {
 	var timer, fired bool
+	var liteTopic string
 	originNames := originprops.Names()
 	for name, value := range message.Properties(props) {
 		switch name {
@@ -91,20 +92,19 @@ func (h *Handlers) parseOptions(topic, props string) (opts options, err error) {
 			return opts, protocol.Errorf(protocol.MessageIllegal, "property %s is not accepted in a send: recall the message by its handle", name)
 		case propPriority:
 			opts.priority = value
-		case propLiteTopic:
-			if !message.IsRetryTopic(topic) { // a retry was accepted before
-				return opts, protocol.Errorf(protocol.RequestCodeNotSupported,
-					"property %s is not supported: there are no lite topics; use a light queue (Message.LightQueues)", name)
-			}
+		case lite.Property:
+			liteTopic = value
 		case message.PropInnerMultiDispatch:
-			opts.lightQueues = true
-			if err := checkLightQueues(topic, value, len(props)); err != nil {
-				return opts, err
-			}
+			opts.lightQueues = value
 		case message.PropTransactionPrepared: // old consumers keep it in a message that they retry
 			opts.transaction = strings.EqualFold(value, "true") && !message.IsRetryTopic(topic)
 		default:
 			opts.hasOrigin = opts.hasOrigin || slices.Contains(originNames[:], name)
+		}
+	}
+	if liteTopic != "" || opts.lightQueues != "" {
+		if err := h.setLightQueues(&opts, topic, liteTopic, len(props)); err != nil {
+			return opts, err
 		}
 	}
 	if timer && !fired && opts.delayLevel == 0 { // a level overrides the timer properties
@@ -137,6 +137,21 @@ func dueTime(props string, now time.Time, limit time.Duration) (int64, error) {
 		}
 	}
 	return 0, nil
+}
+
+// setLightQueues adds a message's lite topic, if any, to its light queues and validates them.
+func (h *Handlers) setLightQueues(opts *options, topic, liteTopic string, size int) (err error) {
+	switch {
+	case message.HoldsCopies(topic) && opts.lightQueues == "": // a copy enters no lite topic
+		return nil
+	case message.HoldsCopies(topic):
+	case liteTopic != "":
+		opts.lite = true
+		opts.lightQueues, err = h.liteQueues(topic, liteTopic, opts.lightQueues)
+	case strings.Contains(opts.lightQueues, lite.Prefix):
+		err = errLiteQueue()
+	}
+	return cmp.Or(err, checkLightQueues(topic, opts.lightQueues, size))
 }
 
 // checkLightQueues validates the light queues of a message whose properties take size bytes.

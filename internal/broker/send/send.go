@@ -20,6 +20,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/chaos"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/recall"
 	"github.com/pocketmq/pocketmq/internal/settings"
@@ -174,6 +175,9 @@ func (h *Handlers) send(ctx context.Context, session *node.Session, q *protocol.
 func (h *Handlers) topicOf(q *protocol.SendMessageRequest) (topic protocol.TopicConfig, deadLetter bool, err error) {
 	if message.IsNotSendable(q.Topic) {
 		return topic, false, protocol.Errorf(protocol.NoPermission, "topic %s is reserved and accepts no messages from producers", q.Topic)
+	}
+	if lite.IsQueue(q.Topic) {
+		return topic, false, errLiteQueue()
 	}
 	if message.IsRetryTopic(q.Topic) && !q.Batch { // encodeBatch refuses a batch
 		return h.retryOrDeadLetter(q)

@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/metrics"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
@@ -60,9 +61,9 @@ type Group struct {
 }
 
 // KeyOf returns the key of a topic's series, or with a group that of the group's. All
-// light queues share one, because there may be millions.
+// light queues share one, because there may be millions. Lite topics have their parent's.
 func KeyOf(topic, group string) metrics.Key {
-	if message.IsLightQueue(topic) {
+	if topic = lite.Parent(topic); message.IsLightQueue(topic) {
 		topic = message.LightQueuePrefix
 	}
 	return metrics.Key{Topic: topic, Group: group}

@@ -1,6 +1,7 @@
 package topics
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 	"time"
@@ -15,7 +16,8 @@ const (
 	attrQueueType   = "queue.type"
 	attrCleanup     = "cleanup.policy"
 	attrReserve     = "reserve.time"
-	attrRetention   = "retention.ms" // PocketMQ only; -1 = forever, and 0 removes it
+	attrExpiration  = "lite.topic.expiration" // in minutes
+	attrRetention   = "retention.ms"          // PocketMQ only; -1 = forever, and 0 removes it
 )
 
 // Compaction is the attribute change that creates a compacted topic.
@@ -33,10 +35,39 @@ func IsCompacted(a protocol.Attributes) bool {
 	return strings.Contains(string(a), `"`+attrCleanup+`":"COMPACTION"`)
 }
 
+// The message types whose topics can have lite topics.
+const (
+	Lite        = "LITE"
+	Unspecified = "UNSPECIFIED"
+)
+
+// MessageType returns the type in a topic's stored attributes.
+func MessageType(a protocol.Attributes) string { return cmp.Or(a.Map()[attrMessageType], Unspecified) }
+
+// The limits of LiteExpiration, in minutes. A shorter one acts as the minimum. Java: minLiteTTl.
+const (
+	MinLiteExpiration = 15
+	MaxLiteExpiration = 30 * 24 * 60
+)
+
+// LiteExpiration returns the expiration of a parent's lite topics in minutes. With 0 or -1 they stay.
+func LiteExpiration(a protocol.Attributes) int {
+	if !strings.Contains(string(a), `"`+attrExpiration+`":`) {
+		return -1
+	}
+	minutes, _ := strconv.Atoi(a.Map()[attrExpiration]) // alter has checked it
+	return minutes
+}
+
+// SetLiteExpiration returns the attribute change after which LiteExpiration returns minutes.
+func SetLiteExpiration(minutes int) protocol.Attributes {
+	return protocol.AttributesOf(map[string]string{"+" + attrExpiration: strconv.Itoa(minutes)})
+}
+
 // IsMessageType reports whether a topic can have that message type.
 func IsMessageType(value string) bool {
 	switch value {
-	case "NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "MIXED", "UNSPECIFIED":
+	case "NORMAL", "FIFO", "DELAY", "TRANSACTION", "PRIORITY", "MIXED", Lite, Unspecified:
 		return true
 	}
 	return false
@@ -95,6 +126,9 @@ func checkAttribute(name, value string) (known, ok bool) {
 		return true, value == "DELETE" || value == "COMPACTION"
 	case attrReserve:
 		return true, value == "-1"
+	case attrExpiration:
+		minutes, err := strconv.Atoi(value)
+		return true, err == nil && minutes >= -1 && minutes <= MaxLiteExpiration
 	case attrRetention:
 		millis, err := strconv.ParseInt(value, 10, 64)
 		return true, err == nil && millis >= -1 && millis <= MaxRetention.Milliseconds()
@@ -123,6 +157,8 @@ func alter(topic string, have, changes protocol.Attributes, create bool) (protoc
 			}
 			delete(all, name)
 			continue
+		case !ok && name == attrExpiration:
+			return "", protocol.Errorf(protocol.SystemError, "topic[%s]: attribute %s is %.40q, must be up to %d minutes, or -1 for none", topic, name, value, MaxLiteExpiration)
 		case !ok:
 			return "", protocol.Errorf(protocol.SystemError, "topic[%s]: value %q of attribute %s is not supported", topic, value, name)
 		}
@@ -136,6 +172,9 @@ func alter(topic string, have, changes protocol.Attributes, create bool) (protoc
 	}
 	if IsCompacted(altered) && Retention(altered) != 0 {
 		return "", protocol.Errorf(protocol.InvalidParameter, "topic[%s]: a compacted topic keeps its keys forever, and cannot have a retention", topic)
+	}
+	if IsCompacted(altered) && MessageType(altered) == Lite {
+		return "", protocol.Errorf(protocol.InvalidParameter, "topic[%s]: a compacted topic cannot have lite topics; use two topics", topic)
 	}
 	if IsCompacted(altered) && !MayCompact(topic) {
 		return "", protocol.Errorf(protocol.InvalidParameter, "topic[%s]: retry topics, dead-letter topics and light queues cannot be compacted", topic)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
@@ -141,10 +142,17 @@ func (t *Table) bootTopics() []protocol.TopicConfig {
 // Java: LmqTopicConfigManager.selectTopicConfig.
 func (t *Table) Get(name string) (protocol.TopicConfig, bool) {
 	c, ok := t.Stored(name)
-	if !ok && message.IsLightQueue(name) && message.ValidateTopic(name) == nil {
+	if !ok && message.IsLightQueue(name) && (message.ValidateTopic(name) == nil || t.hasParent(name)) {
 		return protocol.TopicConfig{Name: name, ReadQueues: 1, WriteQueues: 1, Perm: readWrite}, true
 	}
 	return c, ok
+}
+
+// hasParent reports whether a name is the queue of a lite topic whose parent exists.
+func (t *Table) hasParent(queue string) bool {
+	parent, name, _ := lite.Split(queue)
+	_, ok := t.Stored(parent)
+	return ok && lite.CheckName(name) == nil
 }
 
 // Stored is Get for the topics that are saved, replicated and routed.

@@ -28,7 +28,7 @@ func GroupCommand(env *command.Env) *cobra.Command {
 	cmd := command.Parent("group", "inspect and manage consumer groups",
 		groupListCommand(f), groupSettingsCommand(f, true), groupSettingsCommand(f, false), groupResetCommand(f), deadLettersCommand(f), resendCommand(f),
 		ofGroup("describe", "show a group's settings, members and lag", describeGroup),
-		groupLagCommand(f),
+		groupLagCommand(f), liteLagCommand(f),
 		ofGroup("members", "show a group's members and their queues", showMembers),
 		ofGroup("delete", "delete a group with its offsets and pending retries", deleteGroup))
 	cmd.Example = "  pocketmq group list\n  pocketmq group lag billing"
@@ -54,13 +54,14 @@ type GroupSettingsView struct {
 // GroupView adds the settings for gRPC consumers, which are shown only if they are set.
 type GroupView struct {
 	GroupSettingsView
-	FIFO        bool   `json:"fifo,omitempty"`
-	RetryPolicy string `json:"retryPolicy,omitempty"` // as for --retry-policy
+	FIFO        bool     `json:"fifo,omitempty"`
+	RetryPolicy string   `json:"retryPolicy,omitempty"` // as for --retry-policy
+	Lite        LiteView `json:"lite,omitzero"`
 }
 
 func settingsViewOf(c pocketmq.GroupConfig) *GroupView {
 	settings := GroupSettingsView{c.Name, !c.ConsumeDisabled, !c.BroadcastDisabled, max(c.MaxReconsume, 0), max(c.RetryQueues, 0)}
-	return &GroupView{settings, c.FIFO, formatRetryPolicy(c.RetryPolicy)}
+	return &GroupView{settings, c.FIFO, formatRetryPolicy(c.RetryPolicy), LiteView(c.Lite)}
 }
 
 func settingsTable(views ...*GroupView) *format.Table {
@@ -112,6 +113,7 @@ func groupSettingsCommand(f *ClientFlags, create bool) *cobra.Command {
 		policy, err = parseRetryPolicy(text)
 		return err
 	})
+	liteGroup := defineLiteFlags(cmd)
 	ifMissing, complete := false, []lister{(*Session).groupNames}
 	if create {
 		cmd.Use, cmd.Short = "create GROUP", "create a consumer group on every master"
@@ -120,16 +122,21 @@ func groupSettingsCommand(f *ClientFlags, create bool) *cobra.Command {
 		complete = nil
 	}
 	return f.Command(cmd, func(ctx context.Context, s *Session, args []string) error {
+		lite, err := liteGroup()
+		if err != nil {
+			return err
+		}
 		if create {
 			return s.created(s.Admin.CreateGroup(ctx, pocketmq.GroupConfig{
 				Name: args[0], ConsumeDisabled: !*consume, BroadcastDisabled: !*broadcast, FIFO: *fifo, RetryPolicy: policy,
 				MaxReconsume: cmp.Or(int(*maxReconsume), format.None), RetryQueues: cmp.Or(int(*retryQueues), format.None),
+				Lite: *cmp.Or(lite, new(pocketmq.LiteGroup)),
 			}), ifMissing, "group", args[0])
 		}
 		return s.done(s.Admin.UpdateGroup(ctx, args[0], pocketmq.GroupUpdate{
 			Consume: ifGiven(cmd, "consume", *consume), Broadcast: ifGiven(cmd, "broadcast", *broadcast), FIFO: ifGiven(cmd, "fifo", *fifo),
 			MaxReconsume: ifGiven(cmd, "max-reconsume", int(*maxReconsume)), RetryQueues: ifGiven(cmd, "retry-queues", int(*retryQueues)),
-			RetryPolicy: policy, DefaultRetryPolicy: policy == nil && flags.Changed("retry-policy"),
+			RetryPolicy: policy, DefaultRetryPolicy: policy == nil && flags.Changed("retry-policy"), Lite: lite,
 		}), "updated", "group", args[0])
 	}, complete...)
 }
@@ -309,6 +316,10 @@ func describeGroup(ctx context.Context, s *Session, args []string) error {
 	if settings != nil {
 		summary.Add("consume", settings.Consume).Add("broadcast", settings.Broadcast)
 		summary.Add("max reconsume", settings.MaxReconsume).Add("retry queues", settings.RetryQueues)
+		if l := settings.Lite; l.Parent != "" {
+			summary.Add("lite parent", l.Parent).Add("lite exclusive", l.Exclusive).Add("lite wildcard", l.Wildcard).Add("lite quota", l.Quota)
+			summary.Add("lite reset on takeover", l.ResetOnTakeover).Add("lite reset on unsubscribe", l.ResetOnUnsubscribe)
+		}
 	}
 	if g.Differ != "" {
 		summary.Add("conflict", g.Differ)

@@ -69,7 +69,7 @@ func defineTopicFlags(f *ClientFlags, cmd *cobra.Command, t *pocketmq.TopicConfi
 		return err
 	})
 	flags.BoolVar(&t.Order, "order", false, "keep each sharding key on its queue even while the broker is down")
-	types := []string{"normal", "fifo", "delay", "transaction", "priority", "mixed", "unspecified"}
+	types := []string{"normal", "fifo", "delay", "transaction", "priority", "lite", "mixed", "unspecified"}
 	flags.Func("type", "the message `TYPE` that gRPC clients may send: "+strings.Join(types, ", ")+" (new topics: unspecified)", func(text string) error {
 		i, err := format.OneOf(text, types...)
 		t.MessageType = pocketmq.MessageType(strings.ToUpper(types[i]))
@@ -79,6 +79,12 @@ func defineTopicFlags(f *ClientFlags, cmd *cobra.Command, t *pocketmq.TopicConfi
 	flags.Func("retention", "delete messages older than `TIME`, such as 90m, 30d, never or broker (new topics: broker)", func(text string) (err error) {
 		t.Retention, err = format.ParseTopicRetention(text)
 		return err
+	})
+	flags.Func("lite-expiration", "delete a lite topic after `TIME` without a message: 15m to 30d, or never (new topics: never)", func(text string) (err error) {
+		if t.LiteExpiration, err = format.ParseTopicRetention(text); err != nil || t.LiteExpiration == pocketmq.RetentionOfBroker {
+			return errors.New("want a time from 15m to 30d, or never")
+		}
+		return nil
 	})
 	flags.Func("broker", "use only the broker group `NAME`; repeatable", func(text string) error {
 		t.Brokers = append(t.Brokers, format.SplitList(text)...)
@@ -115,6 +121,7 @@ func topicUpdateCommand(f *ClientFlags) *cobra.Command {
 		return s.done(s.Admin.UpdateTopic(ctx, args[0], pocketmq.TopicUpdate{
 			ReadQueues: ifGiven(cmd, "queues", t.ReadQueues), WriteQueues: ifGiven(cmd, "write-queues", t.WriteQueues),
 			Order: ifGiven(cmd, "order", t.Order), Perm: t.Perm, MessageType: t.MessageType, Retention: t.Retention, Brokers: t.Brokers,
+			LiteExpiration: t.LiteExpiration,
 		}), "updated", "topic", args[0])
 	}, (*Session).TopicNames)
 }

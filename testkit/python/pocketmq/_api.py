@@ -206,20 +206,30 @@ class PocketMQ:
         """Lets time pass for delays, retries, transaction checks and invisible times."""
         self._post("fast-forward", duration=_duration(duration))
 
-    def create_topic(self, topic: str, queues: int | None = None, *, type: str | None = None) -> None:
+    def create_topic(
+        self, topic: str, queues: int | None = None, *, type: str | None = None, lite_expiration: Duration | None = None
+    ) -> None:
         """Creates or updates a topic, with 8 queues by default. A type, such as FIFO, restricts gRPC producers."""
-        self._post(f"topics/{_name(topic)}/create", queues=queues, type=type)
+        expiration = None if lite_expiration is None else _duration(lite_expiration)
+        self._post(f"topics/{_name(topic)}/create", queues=queues, type=type, liteExpiration=expiration)
 
     def delete_topic(self, topic: str) -> None:
         """Deletes a topic with its messages and offsets."""
         self._post(f"topics/{_name(topic)}/delete")
 
     def create_group(
-        self, group: str, *, fifo: bool = False, max_retries: int | None = None, retry_delays: Sequence[Duration] = ()
+        self,
+        group: str,
+        *,
+        fifo: bool = False,
+        max_retries: int | None = None,
+        retry_delays: Sequence[Duration] = (),
+        lite_parent: str | None = None,
     ) -> None:
         """Creates a consumer group or replaces its settings. Call it before the consumers start."""
         delays = [_duration(d) for d in retry_delays] or None
-        self._post(f"groups/{_name(group)}/create", fifo=fifo, maxRetries=max_retries, retryDelays=delays)
+        lite = None if lite_parent is None else {"parent": lite_parent}
+        self._post(f"groups/{_name(group)}/create", fifo=fifo, maxRetries=max_retries, retryDelays=delays, lite=lite)
 
     def delete_group(self, group: str) -> None:
         """Deletes a consumer group with its offsets and retries."""

@@ -359,3 +359,11 @@ def test_no_server(): pass
     assert "1 passed, 1 warning, 1 error" in output
     assert 'unknown kind "typo"' in output
     assert "no effect without the fixture" in output
+
+
+def test_lite_parent_and_group_are_created(pocketmq: PocketMQ) -> None:
+    pocketmq.create_topic("t", type="LITE", lite_expiration=HOUR)
+    pocketmq.create_group("g", lite_parent="t")
+    assert pocketmq.request("GET", "topics/t/settings")["brokers"][0]["liteExpiration"] == "1h0m0s"
+    assert pocketmq.request("GET", "groups")["groups"][0]["lite"]["parent"] == "t"
+    assert pocketmq.request("GET", "groups/g/lite-lag")["liteTopics"] == []

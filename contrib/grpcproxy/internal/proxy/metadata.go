@@ -32,6 +32,7 @@ const (
 	Delay       Type = "DELAY"
 	Transaction Type = "TRANSACTION"
 	Priority    Type = "PRIORITY"
+	Lite        Type = "LITE"
 	Mixed       Type = "MIXED"
 	Unspecified Type = "UNSPECIFIED"
 )
@@ -47,7 +48,7 @@ func (s *Session) Route(ctx context.Context, topic string) (*client.Route, []Typ
 	kind, err := s.topicType(ctx, topic, true)
 	// Python checks types until its settings arrive, which its first send can overtake.
 	if kind == Unspecified && !s.proxy.cfg.Policy.IgnoreSDKFaults && s.Language() == "PYTHON" {
-		kind = Priority
+		return route, append(s.accepted(Priority), Lite), err
 	}
 	return route, s.accepted(kind), err
 }
@@ -67,11 +68,15 @@ func (s *Session) Assignment(ctx context.Context, group, topic string) (route *c
 // Group returns a consumer group's settings at the brokers of a topic, or at any broker for
 // the topic "".
 func (s *Session) Group(ctx context.Context, group, topic string) (protocol.GroupConfig, error) {
+	return s.readGroup(ctx, group, topic, false)
+}
+
+func (s *Session) readGroup(ctx context.Context, group, topic string, fresh bool) (protocol.GroupConfig, error) {
 	q := &protocol.GetGroupConfigRequest{Group: group}
 	if err := s.caller.Authorize(access.DescribeGroup, q); err != nil {
 		return protocol.GroupConfig{}, err
 	}
-	return s.groups.get(ctx, group, false, func(ctx context.Context) (protocol.GroupConfig, error) {
+	return s.groups.get(ctx, group, fresh, func(ctx context.Context) (protocol.GroupConfig, error) {
 		resp, err := callAny(ctx, s, s.client, topic, q)
 		if err != nil {
 			return protocol.GroupConfig{}, err
@@ -104,7 +109,7 @@ func acceptedAtApache(topic Type) []Type {
 	return []Type{topic}
 }
 
-// accepted lists the message types of a topic. It omits Priority unless the topic has that
+// accepted lists the message types of a topic. It omits Priority and Lite unless the topic has that
 // type, because older SDKs fail on a type that they do not know.
 func (s *Session) accepted(topic Type) []Type {
 	switch {
@@ -124,13 +129,16 @@ func (s *Session) checkType(ctx context.Context, topic string, kind Type) error 
 		return nil
 	}
 	has, err := s.topicType(ctx, topic, false)
-	if err == nil && !slices.Contains(s.accepted(has), kind) {
+	accepts := func() bool {
+		return slices.Contains(s.accepted(has), kind) || has == Unspecified && kind == Lite && !s.proxy.cfg.Policy.RefuseMistakes
+	}
+	if err == nil && !accepts() {
 		has, err = s.topicType(ctx, topic, true) // it may have changed
 	}
 	switch first := has == Unspecified && kind == Priority; {
 	case err != nil || slices.Contains(acceptedAtApache(has), kind):
 		return err
-	case !first && !slices.Contains(s.accepted(has), kind) || !s.Tolerates(wrongType(), topic, slog.String("type", string(kind))):
+	case !first && !accepts() || !s.Tolerates(wrongType(), topic, slog.String("type", string(kind))):
 		return fmt.Errorf("%w: topic %s has type %s and accepts no %s message; use another topic, or run pocketmq topic update %s --type %s",
 			ErrMessageType, topic, has, kind, topic, strings.ToLower(string(kind)))
 	case first:

@@ -26,6 +26,11 @@ func missingGroup() apache.Mistake {
 		Advice: "Apache RocketMQ's proxy in local mode refuses the consumer's start: create the group first"}
 }
 
+func unboundGroup() apache.Mistake {
+	return apache.Mistake{Name: "unbound-group", Of: "group", Text: "a lite consumer uses a group that is not bound to its parent topic",
+		Advice: "Apache RocketMQ's proxy refuses the consumer's start: create the group with the attribute lite.bind.topic"}
+}
+
 func wrongType() apache.Mistake {
 	return apache.Mistake{Name: "message-type", Of: "topic", Text: "a gRPC producer uses a message type that its topic does not have",
 		Advice: "Apache RocketMQ's proxy refuses that with 40014: use one topic per message type, and create it with that type"}

@@ -69,8 +69,9 @@ type Proxy struct {
 
 	nameServers int // how many the last sweep saw
 
-	mu       sync.Mutex // guards sessions, and their fields calls and lastUse
-	sessions map[sessionKey]*Session
+	mu        sync.Mutex // guards the rest, and the fields calls and lastUse of each session
+	lastClaim int64
+	sessions  map[sessionKey]*Session
 }
 
 // sessionKey includes the account, so that a client cannot use another's session.

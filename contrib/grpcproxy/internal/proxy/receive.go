@@ -1,15 +1,19 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"math/rand/v2"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -21,6 +25,10 @@ const (
 	pollSlice = 2 * time.Second
 	// foreignDelay is how long a retry waits for a member that subscribes to its topic.
 	foreignDelay = 30 * time.Second
+	// sharedSlice replaces pollSlice in a receive that polls several broker groups in turn.
+	sharedSlice = 100 * time.Millisecond
+	// maxJoinedBytes is the size from which a response gets no further lite topic.
+	maxJoinedBytes = 1 << 20
 )
 
 // Receive is a request for messages.
@@ -38,6 +46,7 @@ type Receive struct {
 	Renew bool
 	// OneIfFIFO reduces Max to 1 in a FIFO group.
 	OneIfFIFO bool
+	lite      bool
 
 	// With Renew, these show whether the client has got its previous response.
 	Connection uint64
@@ -65,7 +74,9 @@ func (s *Session) Receive(ctx context.Context, r Receive, deliver func(Delivery)
 	if r.Renew {
 		s.release(ctx, s.leases.nextReceive(r.assignment(), r.Connection), 0)
 	}
-	if err := s.Subscribe(ctx, r.Group, r.Renew, false, r.Subscription); err != nil {
+	role := s.Role()
+	push := r.Renew || role == LitePushConsumer // Go's renews nothing
+	if err := s.Subscribe(ctx, r.Group, push, false, r.Subscription); err != nil {
 		return err
 	}
 	broker, err := s.readableBroker(ctx, topic, r.Broker)
@@ -76,12 +87,28 @@ func (s *Session) Receive(ctx context.Context, r Receive, deliver func(Delivery)
 	if err != nil {
 		return err
 	}
+	// Without settings, as after a restart of the endpoint, a lite consumer must not get the whole parent.
+	if r.lite = role.IsLite() || role == Undeclared && (s.hasLiteSet(r.Group) || group.Attributes[lite.AttrParent] != ""); r.lite {
+		if group, err = s.CheckBinding(ctx, r.Group, topic, true); err != nil {
+			return err
+		}
+	}
 	q := &protocol.PopMessageRequest{
 		Group: r.Group, Topic: topic, QueueID: protocol.AllQueues, MaxMessages: min(r.Max, protocol.MaxPopMessages), Invisible: r.Invisible, FromLast: true,
 		Expression: r.Subscription.Expression, ExpressionType: r.Subscription.ExpressionType, Order: group.ConsumeMessageOrderly,
 		MaxReconsumeTimes: new(int32(-1)), // the group's, also at a strict broker
 	}
-	if q.Order {
+	brokers, slice := []string{broker}, pollSlice
+	if r.lite {
+		if q.LiteClient, q.AttemptID = s.id.ClientID, r.AttemptID; r.OneIfFIFO {
+			q.MaxMessages = 1
+		}
+		if !push { // the SDKs' lite simple consumers name only the first broker group
+			if brokers = s.readableBrokers(topic, broker); len(brokers) > 1 {
+				slice = sharedSlice
+			}
+		}
+	} else if q.Order {
 		if q.AttemptID = r.AttemptID; r.OneIfFIFO {
 			q.MaxMessages = 1
 		}
@@ -95,11 +122,19 @@ func (s *Session) Receive(ctx context.Context, r Receive, deliver func(Delivery)
 			return busy("this client holds %d unacknowledged messages, which is the limit; acknowledge some first", maxLeases)
 		}
 	}
-	for pause := client.FirstMasterPause; ; {
-		popped, resp, err := s.popOnce(ctx, broker, q, min(time.Until(end), pollSlice))
+	for turn, pause := 1, client.FirstMasterPause; ; turn++ {
+		broker, wait := brokers[turn%len(brokers)], min(time.Until(end), slice)
+		if turn < len(brokers) {
+			wait = 0
+		}
+		first, err := s.popOnce(ctx, broker, q, wait)
 		if err == nil {
+			all := []popped{first}
+			if r.lite && (!push || s.proxy.cfg.Policy.JoinQueues) { // as with a FIFO group's queues
+				all = s.popMore(ctx, broker, *q, first)
+			}
 			var n int
-			if n, err = s.deliverAll(ctx, &r, broker, popped, resp, deliver); n > 0 || err != nil {
+			if n, err = s.deliverAll(ctx, &r, broker, all, deliver); n > 0 || err != nil {
 				return err
 			}
 		} else if transient(err) && ctx.Err() == nil {
@@ -109,7 +144,7 @@ func (s *Session) Receive(ctx context.Context, r Receive, deliver func(Delivery)
 		} else {
 			return err
 		}
-		if !time.Now().Before(end) || ctx.Err() != nil {
+		if !time.Now().Before(end) && turn >= len(brokers) || ctx.Err() != nil {
 			return err
 		}
 	}
@@ -136,17 +171,54 @@ func (s *Session) readableBroker(ctx context.Context, topic, wanted string) (str
 	return route.Subscribe[rand.IntN(len(route.Subscribe))].BrokerName, nil
 }
 
+// readableBrokers returns one and the other broker groups of a topic, in random order.
+func (s *Session) readableBrokers(topic, one string) []string {
+	names := []string{one}
+	for _, q := range cmp.Or(s.client.Cached(topic), new(client.Route)).Subscribe {
+		if !slices.Contains(names, q.BrokerName) {
+			names = slices.Insert(names, rand.IntN(len(names)+1), q.BrokerName)
+		}
+	}
+	return names
+}
+
 func (s *Session) isReadable(q message.Queue) bool {
 	route := s.client.Cached(q.Topic)
 	return route != nil && slices.Contains(route.Subscribe, q)
 }
 
+// popped is a response with the topic of its receipts.
+type popped struct {
+	topic string
+	*protocol.PopMessageResponse
+}
+
+// popMore fills a response from further lite topics. The next receive reports an error.
+func (s *Session) popMore(ctx context.Context, broker string, q protocol.PopMessageRequest, last popped) (all []popped) {
+	for attempt, bytes := q.AttemptID, 0; len(last.Records) > 0; {
+		for _, record := range last.Records {
+			bytes += len(record)
+		}
+		if all, q.MaxMessages = append(all, last), q.MaxMessages-len(last.Records); q.MaxMessages <= 0 || bytes >= maxJoinedBytes {
+			break
+		}
+		if attempt != "" {
+			q.AttemptID = attempt + "/" + strconv.Itoa(len(all))
+		}
+		var err error
+		if last, err = s.popOnce(ctx, broker, &q, 0); err != nil {
+			break
+		}
+	}
+	return all
+}
+
 // popOnce pops q's topic, or the group's retry topic, which holds resent dead letters and the
-// failures of consumers that pull. It returns the request that it sent.
-func (s *Session) popOnce(ctx context.Context, broker string, q *protocol.PopMessageRequest, wait time.Duration) (*protocol.PopMessageRequest, *protocol.PopMessageResponse, error) {
+// failures of consumers that pull.
+func (s *Session) popOnce(ctx context.Context, broker string, q *protocol.PopMessageRequest, wait time.Duration) (popped, error) {
 	addr, ok := s.client.MasterAddr(broker)
 	if !ok {
-		return nil, nil, fmt.Errorf("%w: broker group %s has none", protocol.ErrNotMaster, broker)
+		return popped{}, fmt.Errorf("%w: broker group %s has none", protocol.ErrNotMaster, broker)
 	}
 	own := *q
 	own.Poll = max(wait, 0)
@@ -163,35 +235,50 @@ func (s *Session) popOnce(ctx context.Context, broker string, q *protocol.PopMes
 	})
 	if waiting {
 		own.Topic, own.QueueID, own.Poll, own.Expression, own.ExpressionType, own.Order, own.AttemptID = retry, protocol.AllQueues, 0, "", "", false, ""
+		own.LiteClient = ""
 	}
-	resp, err := client.Call(ctx, s.client, addr, &own)
-	return &own, resp, err
+	if own.LiteClient == "" {
+		resp, err := client.Call(ctx, s.client, addr, &own)
+		return popped{own.Topic, resp}, err
+	}
+	resp, err := s.popLite(ctx, broker, addr, &own)
+	if err != nil || len(resp.Records) == 0 {
+		return popped{own.Topic, resp}, err
+	}
+	name, _ := message.PropertyBytes(message.View(resp.Records[0]).Properties(), lite.Property)
+	return popped{lite.Queue(own.Topic, string(name)), resp}, nil
 }
 
 // deliverAll returns the number of messages that it has passed to deliver.
-func (s *Session) deliverAll(ctx context.Context, r *Receive, broker string, q *protocol.PopMessageRequest, resp *protocol.PopMessageResponse, deliver func(Delivery) error) (n int, failed error) {
-	if q.Topic == r.Subscription.Topic { // the others are passed on only to a subscriber of their topic
-		if err := s.caller.AuthorizeRecords(q.Info(), resp.Records, func(string) bool { return true }); err != nil {
-			return 0, err
+func (s *Session) deliverAll(ctx context.Context, r *Receive, broker string, all []popped, deliver func(Delivery) error) (n int, failed error) {
+	for _, resp := range all {
+		if resp.topic == r.Subscription.Topic { // the others are passed on only to a subscriber of their topic
+			info := protocol.Info{Code: protocol.CodePopMessage, Group: r.Group, Topic: resp.topic}
+			if err := s.caller.AuthorizeRecords(info, resp.Records, func(string) bool { return true }); err != nil {
+				return 0, err
+			}
 		}
 	}
 	var acks, foreign []protocol.Ack
 	sent := &response{connection: r.Connection, deadline: r.Deadline}
-	for _, record := range resp.Records {
-		m, err := s.codec.DecodeExt(record, broker, q.Topic)
+	for resp, record := range recordsOf(all) {
+		m, err := s.codec.DecodeExt(record, broker, resp.topic)
 		var receipt protocol.Receipt
 		var origin string
 		if err == nil {
 			origin = m.Topic
-			receipt, err = resp.Resolve(q.Topic, m)
+			receipt, err = resp.Resolve(resp.topic, m)
 		}
 		if err != nil { // it expires until it is a dead letter
-			s.log.Warn("a popped message cannot be decoded", "topic", q.Topic, "broker", broker, "err", err)
+			s.log.Warn("a popped message cannot be decoded", "topic", resp.topic, "broker", broker, "err", err)
 			continue
 		}
-		ack := protocol.Ack{Group: q.Group, Topic: q.Topic, Receipt: receipt}
-		if q.Topic != r.Subscription.Topic {
-			if m.Topic = origin; !s.subscribes(q.Group, origin) {
+		ack := protocol.Ack{Group: r.Group, Topic: resp.topic, Receipt: receipt}
+		if lite.IsQueue(resp.topic) {
+			m.Topic = origin
+		} else if resp.topic != r.Subscription.Topic {
+			name := m.Property(lite.Property)
+			if m.Topic = origin; !s.subscribes(r.Group, origin) || r.lite && name != "" && !s.readsLite(r.Group, r.Subscription.Topic, name) {
 				foreign = append(foreign, ack)
 				continue
 			}
@@ -212,8 +299,24 @@ func (s *Session) deliverAll(ctx context.Context, r *Receive, broker string, q *
 		n = 0
 	}
 	s.release(ctx, acks[n:], 0)
-	s.release(ctx, foreign, foreignDelay)
+	delay := foreignDelay
+	if r.lite { // most members lack a given name, and the same one must not get it every time
+		delay = time.Second + rand.N(pollSlice)
+	}
+	s.release(ctx, foreign, delay)
 	return n, failed
+}
+
+func recordsOf(all []popped) iter.Seq2[popped, []byte] {
+	return func(yield func(popped, []byte) bool) {
+		for _, resp := range all {
+			for _, record := range resp.Records {
+				if !yield(resp, record) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // release hands back messages that the client has not got. They use up no attempt.

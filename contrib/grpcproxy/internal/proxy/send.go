@@ -16,7 +16,7 @@ import (
 type Outgoing struct {
 	Type               Type
 	Topic              string
-	MsgID, ShardingKey string // also in Properties
+	MsgID, ShardingKey string // also in Properties; the key of a lite message is its lite topic
 	Properties         []byte
 	Body               []byte
 }

@@ -51,6 +51,7 @@ type Session struct {
 	stream        *Stream    // the latest one, while it is open
 	publishes     map[string]bool
 	subscriptions map[subscriptionKey]protocol.Subscription
+	lite          map[string]*liteSet // by consumer group
 	push          bool
 	role          Role
 	transacts     string // the topic of its latest transaction
@@ -64,7 +65,12 @@ const (
 	Undeclared Role = iota
 	Producer
 	Consumer
+	LitePushConsumer
+	LiteSimpleConsumer
 )
+
+// IsLite reports whether the client consumes lite topics.
+func (r Role) IsLite() bool { return r == LitePushConsumer || r == LiteSimpleConsumer }
 
 type subscriptionKey struct{ group, topic string }
 
@@ -76,7 +82,7 @@ func (p *Proxy) newSession(id Identity, caller *access.Caller, account acl.Crede
 	}
 	s := &Session{
 		proxy: p, id: id, caller: caller, log: cfg.Client.Logger, started: time.Now(), codec: message.NewCodec(),
-		publishes: make(map[string]bool), subscriptions: make(map[subscriptionKey]protocol.Subscription),
+		publishes: make(map[string]bool), subscriptions: make(map[subscriptionKey]protocol.Subscription), lite: make(map[string]*liteSet),
 	}
 	s.from.Store(new(id.From))
 	s.types.maxAge, s.groups.maxAge = min(sweepInterval, p.cfg.RouteRefresh), min(sweepInterval, p.cfg.RouteRefresh)
@@ -262,6 +268,8 @@ func (p *peer) Handle(_ context.Context, q protocol.Request) (any, error) {
 	switch q := q.(type) {
 	case *protocol.CheckTransactionStateRequest:
 		s.enqueueCheck(q)
+	case *protocol.NotifyLiteTakeoverRequest:
+		s.takenOver(q)
 	case *protocol.GetConsumerRunningInfoRequest:
 		info := &protocol.GetConsumerRunningInfoResponse{Start: s.started, Orderly: s.groups.peek(q.Group).ConsumeMessageOrderly}
 		if beat := s.heartbeat(); beat != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/produce"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
@@ -18,7 +19,8 @@ import (
 )
 
 // handle is a receipt handle: a receipt and the position of its message. Its text has the
-// source FromRetry for a message of the group's retry topic. Java: ReceiptHandle.
+// source FromRetry for a message of the group's retry topic, and ends with the name of a lite topic.
+// Java: ReceiptHandle.
 type handle struct {
 	protocol.Ack
 	position int64
@@ -28,11 +30,15 @@ func (h handle) String() string {
 	if h.Topic == message.RetryTopic(h.Group) {
 		h.Receipt.Source = protocol.FromRetry
 	}
-	return h.Receipt.String() + " " + strconv.FormatInt(h.position, 10)
+	text := h.Receipt.String() + " " + strconv.FormatInt(h.position, 10)
+	if _, name, ok := lite.Split(h.Topic); ok {
+		text += " " + name
+	}
+	return text
 }
 
 // Settle names a delivery that a client acknowledges, postpones or gives up.
-type Settle struct{ Group, Topic, Handle string }
+type Settle struct{ Group, Topic, LiteTopic, Handle string }
 
 // Ack finishes a message. Here and in the next two methods, the error matches
 // protocol.ErrInvalidReceipt if repeating the call cannot help.
@@ -74,7 +80,7 @@ func (s *Session) DeadLetter(ctx context.Context, d Settle, reason string) error
 			return err
 		}
 		if !s.forwarded.peek(d.Handle) { // else only the acknowledgement has failed
-			back := &protocol.ConsumerSendMsgBackRequest{Group: d.Group, Topic: h.Topic, Position: h.position, DelayLevel: -1, LastError: reason}
+			back := &protocol.ConsumerSendMsgBackRequest{Group: d.Group, Topic: lite.Parent(h.Topic), Position: h.position, DelayLevel: -1, LastError: reason}
 			if _, err := produce.CallMaster(ctx, &s.producer, broker, back); err != nil {
 				return err
 			}
@@ -107,11 +113,17 @@ func (s *Session) settle(ctx context.Context, d Settle, call func(handle) error)
 	if err != nil {
 		return err
 	}
-	if h.Receipt, err = protocol.ParseReceipt(d.Handle); err != nil {
+	text := d.Handle
+	if at := strings.LastIndexByte(text, ' '); strings.Count(text, " ") == 9 && lite.CheckName(text[at+1:]) == nil {
+		if text, h.Topic = text[:at], lite.Queue(d.Topic, text[at+1:]); d.LiteTopic != "" && h.Topic != lite.Queue(d.Topic, d.LiteTopic) {
+			return fmt.Errorf("%w: the handle is not of lite topic %q; pass both as they were received", protocol.ErrInvalidReceipt, truncate.Name(d.LiteTopic))
+		}
+	}
+	if h.Receipt, err = protocol.ParseReceipt(text); err != nil {
 		return err
 	}
-	h.position, err = strconv.ParseInt(d.Handle[strings.LastIndexByte(d.Handle, ' ')+1:], 10, 64)
-	if err != nil || h.position < 0 || strings.Count(d.Handle, " ") != 8 {
+	h.position, err = strconv.ParseInt(text[strings.LastIndexByte(text, ' ')+1:], 10, 64)
+	if err != nil || h.position < 0 || strings.Count(text, " ") != 8 {
 		return fmt.Errorf("%w: %q is malformed; pass the handle as it was received", protocol.ErrInvalidReceipt, truncate.Name(d.Handle))
 	}
 	if h.Receipt.Source == protocol.FromRetry {

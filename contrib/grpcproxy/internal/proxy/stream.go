@@ -4,9 +4,11 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -18,16 +20,20 @@ const (
 	maxCheckBytes = 32 << 20
 )
 
-// Stream is a client's telemetry stream, which carries transaction checks.
+// Stream is a client's telemetry stream, which carries transaction checks and takeovers of lite topics.
 type Stream struct {
 	s      *Session
 	checks chan *protocol.CheckTransactionStateRequest // capacity maxChecks
 	bytes  atomic.Int64                                // of the records in checks
+
+	lost    map[string]bool // lite topics that were taken over; guarded by s.mu
+	hasLost chan struct{}   // capacity 1
 }
 
 // OpenStream directs the client's checks to a new stream. It does not keep the session alive.
 func (s *Session) OpenStream(ctx context.Context) *Stream {
-	st := &Stream{s: s, checks: make(chan *protocol.CheckTransactionStateRequest, maxChecks)}
+	st := &Stream{s: s, checks: make(chan *protocol.CheckTransactionStateRequest, maxChecks),
+		lost: make(map[string]bool), hasLost: make(chan struct{}, 1)}
 	s.mu.Lock()
 	s.stream = st
 	s.detached.Store(false)
@@ -47,6 +53,28 @@ func (s *Session) hasStream() bool {
 
 // Checks delivers the brokers' checks. Pass each one to Decode.
 func (st *Stream) Checks() <-chan *protocol.CheckTransactionStateRequest { return st.checks }
+
+// Takeovers signals that NextTakeover may have a name.
+func (st *Stream) Takeovers() <-chan struct{} { return st.hasLost }
+
+// NextTakeover returns a lite topic that the client has lost, or "".
+func (st *Stream) NextTakeover() string {
+	st.s.mu.Lock()
+	defer st.s.mu.Unlock()
+	for name := range st.lost {
+		delete(st.lost, name)
+		node.Signal(st.hasLost)
+		return name
+	}
+	return ""
+}
+
+func (st *Stream) addTakeover(name string) {
+	st.s.mu.Lock()
+	defer st.s.mu.Unlock()
+	st.lost[strings.Clone(name)] = true
+	node.Signal(st.hasLost)
+}
 
 // Ended is closed when the session ends.
 func (st *Stream) Ended() <-chan struct{} { return st.s.tasks.Context().Done() }

@@ -1,0 +1,238 @@
+package grpcproxy_test
+
+import (
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	pb "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/contrib/grpcproxy"
+	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
+	"github.com/pocketmq/pocketmq/migrate"
+	"github.com/pocketmq/pocketmq/mqtest"
+)
+
+// reporting returns a cluster that counts the reported losses of group G in topic T.
+func reporting(broker pocketmq.BrokerConfig) (pocketmq.ClusterConfig, *atomic.Int64) {
+	lost := new(atomic.Int64)
+	return pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: broker}}, OnEvent: func(e pocketmq.Event) {
+		if e, ok := e.(pocketmq.UnconsumedDeleted); ok && e.Group == "G" && e.Topic == "T" {
+			lost.Add(e.Messages)
+		}
+	}}, lost
+}
+
+func TestLiteExpiryReportsOrKeepsABacklog(t *testing.T) {
+	for _, keep := range []bool{false, true} {
+		t.Run(fmt.Sprint("keep=", keep), func(t *testing.T) {
+			cfg, lost := reporting(pocketmq.BrokerConfig{KeepUnconsumed: keep})
+			bubble(t, cfg, grpcproxy.Config{}, func(c *client) {
+				c.setUpLite(pocketmq.LiteGroup{})
+				c.sync(subscribe, "a", "f")
+				c.sendLite("a1", "a2", "b1", "b2", "c1")
+				c.drain()
+				c.sendLite("f1")
+				inFlight := handleOf(c.receiveOne(invisible(2 * time.Hour)))
+				require.NoError(c, c.FastForward(c.ctx, 59*time.Minute))
+				c.sendLite("c2")
+				assert.Zero(c, lost.Load())
+				time.Sleep(2 * time.Minute)
+				synctest.Wait()
+
+				c.is(pb.Code_OK, c.ack(inFlight))
+				c.sync(subscribe, "a")
+				c.sendLite("a3")
+				assert.Zero(c, c.receiveOne().SystemProperties.GetQueueOffset(), "the name begins again")
+				c.sync(wholeSet, "b", "c")
+				want, reported := []string{"c1", "c2"}, 2
+				if keep {
+					want, reported = []string{"b1", "b2", "c1", "c2"}, 0
+				}
+				assert.Equal(c, want, c.drain())
+				assert.EqualValues(c, reported, lost.Load())
+			})
+		})
+	}
+}
+
+func TestLiteRetentionReportsOrKeepsABacklog(t *testing.T) {
+	for _, mode := range []string{"report", "keep", "keep for a group that is bound later", "parent's retention"} {
+		t.Run(mode, func(t *testing.T) {
+			cfg, lost := reporting(pocketmq.BrokerConfig{KeepUnconsumed: strings.HasPrefix(mode, "keep"), Retention: time.Minute, CommitLogFileSize: 1 << 20})
+			cfg.Topics, cfg.Subscriptions = map[string]int{"T": 2}, map[string][]string{"G": {"T"}}
+			if mode == "parent's retention" {
+				cfg.TopicRetention = map[string]time.Duration{"T": time.Hour}
+			}
+			bubble(t, cfg, grpcproxy.Config{}, func(c *client) {
+				if !strings.HasSuffix(mode, "later") {
+					c.sync(subscribe, "a")
+					c.sendLite("a1")
+					c.drain()
+				}
+				c.sendLite("a2", "b1")
+				for range 4 {
+					c.send(msg("U", strings.Repeat("x", 600<<10)))
+				}
+				time.Sleep(10 * time.Minute)
+				assert.Empty(c, mqtest.Messages(c, c.Cluster, "U"), "the files are deleted")
+				c.sync(wholeSet, "a", "b")
+				want, reported := []string{"a2", "b1"}, 0
+				if mode == "report" {
+					want, reported = nil, 2
+				}
+				assert.Equal(c, want, c.drain())
+				assert.EqualValues(c, reported, lost.Load())
+			})
+		})
+	}
+}
+
+func TestLiteTopicsEndWithTheirParent(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
+		c.setUpLite(pocketmq.LiteGroup{})
+		c.sync(subscribe, "a", "b")
+		for _, end := range []func() error{func() error { return c.Admin().DeleteTopic(c.ctx, "T") }, func() error { return c.Reset(c.ctx) }} {
+			c.sendLite("a1", "a2")
+			c.drain()
+			c.sendLite("b1")
+			require.NoError(c, end())
+			c.sendLite("a3")
+			assert.Equal(c, []string{"a3"}, c.drain())
+		}
+	})
+}
+
+func TestLiteTopicsMoveWithTheirOffsets(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{Dir: t.TempDir()}, grpcproxy.Config{}, func(c *client) {
+		c.setUpLite(pocketmq.LiteGroup{Exclusive: true})
+		c.sync(subscribe, "a", "b", "x")
+		c.sendLite("a0", "x0")
+		c.drain()
+		time.Sleep(time.Second)
+		require.NoError(c, c.FastForward(c.ctx, time.Hour)) // both expire
+		c.sendLite("a1", "b1")
+		c.drain()
+		c.sendLite("a2", "c1")
+
+		between, target := mqtest.Run(c, pocketmq.ClusterConfig{}), mqtest.Run(c, twoBrokers())
+		namespaced := migrate.Endpoint(between)
+		namespaced.Namespace = "dev"
+		report := must(migrate.Run(c.ctx, migrate.Endpoint(c.Cluster), namespaced, migrate.Options{}))
+		assert.Contains(c, fmt.Sprint(report.Warnings), "expired lite topics")
+		assert.Equal(c, []migrate.GroupCounts{{Group: "G", Source: 1, Target: 1}}, report.Groups)
+		assert.Equal(c, "dev%T", must(between.Admin().GroupConfigs(c.ctx, false))[0].Lite.Parent)
+		must(migrate.Run(c.ctx, namespaced, migrate.Endpoint(target), migrate.Options{}))
+		check := func(cluster *pocketmq.Cluster) {
+			moved := connect(c.TB, cluster, grpcproxy.Config{})
+			assert.Equal(c, pocketmq.LiteGroup{Parent: "T", Exclusive: true, Quota: 2000}, must(cluster.Admin().GroupConfigs(c.ctx, false))[0].Lite)
+			assert.EqualValues(c, 1, moved.lag())
+			moved.sync(subscribe, "a", "b", "c", "x")
+			assert.ElementsMatch(c, []string{"a2", "c1"}, moved.drain())
+		}
+		check(target)
+
+		dir := filepath.Join(c.TempDir(), "backup")
+		require.NoError(c, c.Backup(c.ctx, dir))
+		for _, cluster := range []*pocketmq.Cluster{c.Cluster, between, target} {
+			require.NoError(c, cluster.Close())
+		}
+		time.Sleep(2 * time.Hour) // which does not count towards expiry
+		restored := mqtest.Run(c, pocketmq.ClusterConfig{Dir: dir})
+		time.Sleep(3 * time.Minute)
+		check(restored)
+	})
+}
+
+// Every acknowledged message is consumed, a dead letter, or reported. KeepUnconsumed excludes the last.
+func TestLiteHistories(t *testing.T) {
+	t.Parallel()
+	testenv.Histories(t, testenv.Seeds(1, testenv.Size(4, 100)), func(t *testing.T, run *testenv.Run) {
+		rnd, keep, failover := rand.New(rand.NewPCG(run.Seed, 0)), run.Seed%2 == 0, run.Seed%4 >= 2
+		broker := pocketmq.BrokerConfig{KeepUnconsumed: keep, Flush: pocketmq.SyncFlush}
+		cfg, reported := reporting(broker)
+		if cfg.Dir, cfg.Logger = t.TempDir(), run.Logger(); failover {
+			g := &cfg.Groups[0]
+			g.Slaves, g.Config.Failover, g.Config.Replication = 1, true, pocketmq.SyncReplication
+		}
+		c := connect(t, mqtest.Run(t, cfg), grpcproxy.Config{})
+		c.setUpLite(pocketmq.LiteGroup{Exclusive: rnd.IntN(2) == 0, ResetOnTakeover: rnd.IntN(2) == 0, ResetOnUnsubscribe: rnd.IntN(2) == 0})
+		clients, names := []*client{c, c.as("other")}, []string{"a", "b", "c", "d"}
+		open, seen, latest, added := map[string]bool{}, map[string]bool{}, map[string]string{}, false
+		for step := range 80 {
+			who, name, op := clients[rnd.IntN(2)], names[rnd.IntN(len(names))], rnd.IntN(24)
+			body, master := fmt.Sprintf("%s%03d", name, step), must(c.WaitInSync(c.ctx, "broker-a")).ID()
+			run.Op("%d: operation %d on %s, first client %v", step, op, name, who == c)
+			send := func() { open[body] = c.trySend(liteMsg(name, body)).Status.Code == pb.Code_OK }
+			switch op {
+			case 0, 1, 2, 3, 4, 5:
+				send()
+			case 6, 7, 8:
+				who.sync(subscribe, name)
+			case 9:
+				who.sync(unsubscribe, name)
+			case 10, 11: // a send races with expiry
+				var wg sync.WaitGroup
+				wg.Go(send)
+				require.NoError(t, c.FastForward(c.ctx, time.Hour))
+				wg.Wait()
+			case 12, 13:
+				require.NoError(t, []func(string, int64) error{c.Kill, c.PowerOff}[op-12]("broker-a", master))
+				time.Sleep(time.Duration(rnd.IntN(20)) * time.Second)
+				require.NoError(t, c.Restart(c.ctx, "broker-a", master))
+			case 14:
+				must(c.Admin().ResetOffsets(c.ctx, "G", "T", time.Time{}))
+			case 15:
+				if !added && step > 40 {
+					added = true
+					require.NoError(t, c.AddGroup(c.ctx, pocketmq.BrokerGroup{Name: "broker-b", Config: broker}))
+					require.NoError(t, c.Admin().UpdateTopic(c.ctx, "T", pocketmq.TopicUpdate{Brokers: []string{"broker-b"}}))
+					c.route("T")
+				}
+			case 16: // a scan finds idle names while the disk is full
+				if !failover {
+					require.NoError(t, c.FastForward(c.ctx, 59*time.Minute))
+					require.NoError(t, c.FullDisk("broker-a", master, true))
+					time.Sleep(3 * time.Minute)
+					require.NoError(t, c.FullDisk("broker-a", master, false))
+					time.Sleep(30 * time.Second)
+				}
+			default:
+				for _, m := range who.receive().messages {
+					got := string(m.Body)
+					if !seen[got] && !added {
+						assert.Greater(t, got, latest[got[:1]], "first deliveries are in order")
+						seen[got], latest[got[:1]] = true, got
+					}
+					if rnd.IntN(5) > 0 {
+						delete(open, got)
+						who.ack(handleOf(m))
+					}
+				}
+			}
+		}
+		must(c.WaitInSync(c.ctx, "broker-a"))
+		time.Sleep(2 * time.Minute)
+		c.sync(subscribe, names...)
+		for _, body := range c.drain() {
+			delete(open, body)
+		}
+		for _, m := range mqtest.DeadLetters(t, c.Cluster, "G") {
+			delete(open, string(m.Body))
+		}
+		maps.DeleteFunc(open, func(_ string, acknowledged bool) bool { return !acknowledged })
+		assert.LessOrEqual(t, int64(len(open)), reported.Load(), "missing: %v", open)
+		assert.False(t, keep && reported.Load() > 0)
+		assert.Zero(t, c.lag())
+	})
+}

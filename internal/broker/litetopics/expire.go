@@ -1,0 +1,127 @@
+package litetopics
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/broker/pop"
+	"github.com/pocketmq/pocketmq/internal/broker/retain"
+	"github.com/pocketmq/pocketmq/internal/broker/topics"
+	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/store"
+)
+
+const (
+	scanInterval = 2 * time.Minute // Java: liteTtlCheckInterval
+	// batchSize limits the lite topics that are deleted at once, while all pops wait.
+	batchSize = 128
+)
+
+// idleQueue is a lite topic that had no message after end for its parent's expiration.
+type idleQueue struct {
+	name string
+	end  int64
+}
+
+// Expirations returns after how long without a message lite topics are deleted, by parent.
+func (s *Service) Expirations() map[string]time.Duration {
+	limits := make(map[string]time.Duration)
+	configs, _ := s.Meta.Topics.Snapshot()
+	for _, c := range configs {
+		if minutes := topics.LiteExpiration(c.Attributes); minutes > 0 {
+			limits[c.Name] = time.Duration(max(minutes, topics.MinLiteExpiration)) * time.Minute
+		}
+	}
+	return limits
+}
+
+func (s *Service) scan(ctx context.Context, _ time.Time) {
+	if err := s.Expire(ctx); err != nil && ctx.Err() == nil {
+		s.Env.Log.Warn("idle lite topics not deleted: the next scan tries again", "err", err)
+	}
+}
+
+// Expire deletes the idle lite topics that retention allows. Their subscribers stay.
+// Java: AbstractLiteLifecycleManager.cleanExpiredLiteTopic.
+//
+// Differs: RocketMQ deletes a backlog without a report, also while a consumer works on it.
+func (s *Service) Expire(ctx context.Context) error {
+	for parent, limit := range s.Expirations() {
+		var idle []idleQueue
+		gate := s.LiteGate(parent)
+		for queue, stored := range s.Meta.LiteQueues(parent) {
+			if _, allowed := gate.Allows(queue); allowed && s.isIdle(queue, stored, limit) {
+				idle = append(idle, idleQueue{queue, stored.Max})
+			}
+		}
+		for batch := range slices.Chunk(idle, batchSize) {
+			if err := s.Pop.AsMaster(ctx, func() (err error) {
+				waitErr := s.Meta.BetweenDeletions(ctx, func() { err = s.delete(ctx, parent, batch) }) // which a backup excludes
+				return cmp.Or(waitErr, err)
+			}); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// isIdle reports whether the last message of a queue is older than limit, or was deleted by retention.
+func (s *Service) isIdle(queue string, stored store.Range, limit time.Duration) bool {
+	if stored.Min == stored.Max {
+		return true
+	}
+	st := s.Storage.Store()
+	last, _ := st.Units(queue, 0, stored.Max-1, 1) // an unreadable queue stays
+	at, err := st.StoreTime(queue, 0, stored.Max-1)
+	if err != nil || len(last) == 0 {
+		return false
+	}
+	age := time.Since(at) + time.Duration(s.Shift(last[0].Position))*time.Millisecond
+	for _, pause := range st.Pauses() {
+		if !at.After(pause.From) {
+			age -= pause.To.Sub(pause.From)
+		}
+	}
+	return age >= limit
+}
+
+// delete passes a batch through the gate again while no pop runs, and deletes it. As with
+// retention, the report precedes the deletion.
+func (s *Service) delete(ctx context.Context, parent string, batch []idleQueue) error {
+	st, gate, ends := s.Storage.Store(), s.LiteGate(parent), make(map[string]int64)
+	limit, expires := s.Expirations()[parent]
+	var lost []retain.Backlog
+	var dropped []string
+	var dropErr error
+	err := s.Pop.ForgetKeys(ctx, func() (keys []pop.Key) {
+		for _, q := range batch {
+			backlog, allowed := gate.Allows(q.name)
+			if allowed && expires && st.NextOffset(q.name, 0) == q.end && s.isIdle(q.name, store.Range{Min: st.MinOffset(q.name, 0), Max: q.end}, limit) {
+				ends[q.name], lost = q.end, append(lost, backlog...)
+				for group := range s.Meta.Offsets.OfQueue(q.name, 0) {
+					keys = append(keys, pop.Key{Group: group, Topic: q.name})
+				}
+			}
+		}
+		return keys
+	}, func() {
+		dropped, dropErr = s.Meta.DropLiteQueues(ctx, ends, func() error {
+			_, err := s.Replica.LogChanges()
+			if err == nil {
+				gate.Report(lost)
+			}
+			return err
+		})
+	})
+	if len(dropped) > 0 {
+		s.Env.Log.Info("idle lite topics deleted", "topic", parent, "liteTopics", len(dropped))
+		s.Env.Watch.Changed(node.Everything)
+	}
+	if err := cmp.Or(err, dropErr); err != nil {
+		return err
+	}
+	return s.Replica.Sync(ctx)
+}

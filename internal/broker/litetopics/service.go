@@ -1,0 +1,53 @@
+package litetopics
+
+import (
+	"context"
+
+	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/broker/pop"
+	"github.com/pocketmq/pocketmq/internal/broker/retain"
+	"github.com/pocketmq/pocketmq/internal/broker/subscribers"
+	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/statefile"
+)
+
+// Config holds the broker parts that lite topics use.
+type Config struct {
+	*retain.Policy
+	Pop *pop.Service
+	// Shift returns by how many milliseconds the record at a position has been fast-forwarded.
+	Shift func(position int64) int64
+}
+
+// Service serves the requests. It is also the replication.MasterService that expires lite topics.
+type Service struct {
+	Config
+	turn statefile.Turn // held for a whole change of subscriptions
+}
+
+// New registers the handlers with mux.
+func New(mux node.Mux, cfg Config) *Service {
+	s := &Service{Config: cfg, turn: statefile.NewTurn()}
+	node.Handle(mux, s.sync, access.Consume, node.MasterOnly)
+	node.Handle(mux, s.brokerInfo, access.Admin)
+	node.Handle(mux, s.parentInfo, access.Admin)
+	node.Handle(mux, s.topicInfo, access.Admin)
+	node.Handle(mux, s.clientInfo, access.DescribeGroup)
+	node.Handle(mux, s.groupInfo, access.DescribeGroup)
+	node.Handle(mux, s.triggerDispatch, access.Admin)
+	return s
+}
+
+// Start implements replication.MasterService.
+func (s *Service) Start(tasks *node.Tasks) { tasks.Every(scanInterval, s.scan) }
+
+// Freeze implements replication.MasterService. Every append is within BeginWrite.
+func (s *Service) Freeze(context.Context) (thaw func(), err error) { return func() {}, nil }
+
+// Stop implements replication.MasterService. Clients change their sets at the next master.
+func (s *Service) Stop() { s.Lite.Remove(func(subscribers.Key, subscribers.Conn) bool { return true }) }
+
+// SessionClosed forgets the clients of a connection.
+func (s *Service) SessionClosed(id uint64) {
+	s.Lite.Remove(func(_ subscribers.Key, c subscribers.Conn) bool { return c.Session == id })
+}

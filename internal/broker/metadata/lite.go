@@ -1,0 +1,64 @@
+package metadata
+
+import (
+	"context"
+	"iter"
+	"math"
+
+	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/store"
+)
+
+// LiteQueues yields the stored lite topics of a parent, or for "" of all, unordered. It scans all queues.
+func (m *Metadata) LiteQueues(parent string) iter.Seq2[string, store.Range] {
+	return func(yield func(string, store.Range) bool) {
+		for q, stored := range m.storage.Store().Queues() {
+			if own, _, ok := lite.Split(q.Topic); ok && (parent == "" || own == parent) && !yield(q.Topic, stored) {
+				return
+			}
+		}
+	}
+}
+
+// DropLiteQueues deletes lite topics with their offsets, except those that have grown beyond the
+// given ends. None may have POP state or be popped meanwhile. It does not sync the log.
+//
+// The next message of a name gets offset 0, which an old consumer offset would skip. The offsets
+// therefore go first, from the file and through replicate, and a crash only repeats messages.
+func (m *Metadata) DropLiteQueues(ctx context.Context, ends map[string]int64, replicate func() error) (dropped []string, err error) {
+	committed := make(map[string]map[string]int64)
+	for queue := range ends {
+		if committed[queue] = m.Offsets.OfQueue(queue, 0); len(committed[queue]) > 0 {
+			m.Offsets.DeleteTopic(queue)
+		}
+	}
+	if err = m.Offsets.Persist(); err == nil {
+		err = replicate()
+	}
+	for queue, end := range ends {
+		if err == nil {
+			var gone bool
+			if gone, err = m.storage.Store().DropQueue(ctx, queue, end); gone || err != nil { // an error leaves it unknown
+				dropped = append(dropped, queue)
+				continue
+			}
+		}
+		for group, offset := range committed[queue] {
+			m.Offsets.Set(group, queue, 0, offset)
+		}
+	}
+	return dropped, err
+}
+
+// DropLiteTopicsOf is DropLiteQueues for all lite topics of a deleted parent.
+func (m *Metadata) DropLiteTopicsOf(ctx context.Context, parent string) error {
+	ends := make(map[string]int64)
+	for queue := range m.LiteQueues(parent) {
+		ends[queue] = math.MaxInt64
+	}
+	if len(ends) == 0 || parent == "" {
+		return nil
+	}
+	_, err := m.DropLiteQueues(ctx, ends, func() error { return nil }) // the deletion replicates its changes
+	return err
+}

@@ -1,0 +1,69 @@
+package progress
+
+import (
+	"iter"
+
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// A consumer group that is bound to a parent has offsets in its lite topics. Views get their sum as
+// the queue protocol.AllQueues of the parent, so their size does not grow with the number of names.
+
+// IsBound reports whether a group reads the lite topics of a topic.
+func (t *Tracker) IsBound(group, topic string) bool { return t.Meta.Groups.Lite(group).Parent == topic }
+
+// HasOffsets reports whether a group has an offset in a topic's own queues.
+func (t *Tracker) HasOffsets(group, topic string) bool { return len(t.committedIn(group, topic)) > 0 }
+
+// committedOrBound is committedIn with the group's parent.
+func (t *Tracker) committedOrBound(group, topic string) []string {
+	topics := t.committedIn(group, topic)
+	if parent := t.Meta.Groups.Lite(group).Parent; parent != "" && (topic == AllTopics || topic == parent) {
+		return sortedSet(append(topics, parent))
+	}
+	return topics
+}
+
+// QueueIDs yields the queues that a group reads, of a topic that has n. Clients without lite topics
+// can still read the parent's own queues in a bound group.
+func (t *Tracker) QueueIDs(group, topic string, n int) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		if n > 0 && t.IsBound(group, topic) && (!yield(protocol.AllQueues) || !t.HasOffsets(group, topic)) {
+			return
+		}
+		for id := 0; id < n && yield(id); id++ {
+		}
+	}
+}
+
+// Parts yields the stored queues of a result of Queue.
+func (t *Tracker) Parts(group string, q protocol.ConsumeStats) iter.Seq[protocol.ConsumeStats] {
+	if q.QueueID == protocol.AllQueues {
+		return t.LiteQueues(group, q.Topic, false)
+	}
+	return func(yield func(protocol.ConsumeStats) bool) { yield(q) }
+}
+
+// LiteQueues yields a group's progress in all lite topics of a parent, or in those that count as
+// lag: it has an offset in them or subscribes to them.
+func (t *Tracker) LiteQueues(group, parent string, all bool) iter.Seq[protocol.ConsumeStats] {
+	all = all || t.Meta.Groups.Lite(group).Wildcard
+	return func(yield func(protocol.ConsumeStats) bool) {
+		for queue := range t.Meta.LiteQueues(parent) {
+			_, started := t.Meta.Offsets.Query(group, queue, 0)
+			if (all || started || t.Lite.Reads(group, queue)) && !yield(t.Queue(Scope{Group: group}, queue, 0)) {
+				return
+			}
+		}
+	}
+}
+
+func (t *Tracker) liteSum(group, parent string, all bool) protocol.ConsumeStats {
+	sum := protocol.ConsumeStats{Topic: parent, QueueID: protocol.AllQueues}
+	for q := range t.LiteQueues(group, parent, all) {
+		sum.BrokerOffset += q.BrokerOffset
+		sum.ConsumerOffset += q.BrokerOffset - q.Lag()
+		sum.InFlight += q.InFlight
+	}
+	return sum
+}
