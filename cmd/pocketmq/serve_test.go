@@ -587,7 +587,7 @@ func TestExamplesOfHelpTextsWork(t *testing.T) {
 			words := strings.ReplaceAll(port.ReplaceAllString(words, ":0"), "./data/broker-a-0", data)
 			words = strings.ReplaceAll(words, "./data", filepath.Join(dir, fmt.Sprint(n)))
 			words = strings.Replace(words, "-advertise localhost:0", "-advertise localhost", 1) // nothing is forwarded
-			if strings.HasPrefix(words, "demo") { // its default port may be taken; see TestDemoServesItsConsoleAndClients
+			if strings.HasPrefix(words, "demo") {                                               // its default port may be taken; see TestDemoServesItsConsoleAndClients
 				words += " -h"
 			}
 			args := split(strings.ReplaceAll(words, "examples/", "../../examples/"))
