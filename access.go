@@ -1,6 +1,7 @@
 package pocketmq
 
 import (
+	"context"
 	"crypto/rand"
 	"slices"
 
@@ -39,6 +40,14 @@ func (cfg *ClusterConfig) checkAccess(p *configErrors) {
 		}
 	}
 	cfg.ACL = checkAccess(p, cfg.ACL, &cfg.Credentials, false)
+}
+
+// sharing returns the context in which a server of a Cluster opens the cluster's accounts.
+func (w *wiring) sharing(ctx context.Context) context.Context {
+	if w.accounts == nil {
+		return ctx
+	}
+	return (&access.Process{Store: w.accounts}).Context(ctx)
 }
 
 // Credentials returns the credentials of the cluster's servers and its Admin, which have

@@ -47,7 +47,8 @@ type BrokerConfig struct {
 	Transport   Transport
 
 	// ACL turns on access control: a request is denied unless its account has permission. Set
-	// it on all members of a broker group (aclEnable, authenticationEnabled).
+	// it on all members of a broker group (aclEnable, authenticationEnabled). A broker outside
+	// a Cluster keeps its own runtime accounts, in Dir.
 	ACL *acl.Config
 	// Credentials sign the broker's requests to name servers and other brokers. They
 	// must be those of an admin account there [the first admin account of ACL]
@@ -242,8 +243,12 @@ func newBroker(cfg BrokerConfig, w wiring) (*Broker, error) {
 // holds foreign files is refused with an error that names the remedy.
 func (b *Broker) Start(ctx context.Context) error {
 	return b.life.Start(ctx, func(ctx context.Context) error {
+		accounts, err := access.Open(b.wire.sharing(ctx), b.cfg.ACL, filepath.Join(b.cfg.Dir, "config"))
+		if err != nil {
+			return err
+		}
 		b.ownEvents = newEmitter(b.cfg.OnEvent)
-		run, err := broker.Start(ctx, b.runConfig())
+		run, err := broker.Start(ctx, b.runConfig(accounts.Policy(b.cfg.Cluster, b.cfg.Name)))
 		if err != nil {
 			_ = b.ownEvents.close() // the start's error matters more
 			return err
@@ -255,9 +260,8 @@ func (b *Broker) Start(ctx context.Context) error {
 }
 
 // runConfig distributes the config over the broker's parts.
-func (b *Broker) runConfig() broker.Config {
+func (b *Broker) runConfig(policy *access.Policy) broker.Config {
 	cfg, t, w := &b.cfg, &b.cfg.Timings, &b.wire
-	policy := access.NewBrokerPolicy(cfg.ACL, cfg.Cluster, cfg.Name)
 	return broker.Config{
 		Addr: cfg.Addr, Advertise: cfg.AdvertiseAddr, NameServers: cfg.NameServers, MustRegister: w.mustRegister, Siblings: w.siblings,
 		MaxMessageSize: cfg.MaxMessageSize, MaxPullMessages: cfg.MaxPullMessages, SlaveReadBytes: cfg.SlaveReadBytes, MaxDelay: cfg.MaxDelay,

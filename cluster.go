@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/abspath"
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
@@ -61,6 +62,7 @@ type Cluster struct {
 // wiring is what a Cluster gives its servers. It is zero for a server started alone.
 type wiring struct {
 	events    *emitter
+	accounts  *access.Store
 	faults    *inject.Faults
 	chaos     *chaos.Engine
 	watch     *node.Watch
@@ -132,6 +134,9 @@ func (c *Cluster) open(ctx context.Context) (err error) {
 		return fmt.Errorf("%s is a file; ClusterConfig.Dir must be a directory or a path that does not exist yet", c.dir)
 	}
 	if c.stored, err = datadir.Members(c.dir); err != nil {
+		return err
+	}
+	if c.wire.accounts, err = access.Open(ctx, c.cfg.ACL, c.cfg.Dir); err != nil {
 		return err
 	}
 	var groups []string

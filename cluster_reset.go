@@ -18,7 +18,7 @@ import (
 
 // Reset returns the cluster to its state after StartCluster, for the next test. It replaces all
 // servers, also stopped and paused ones, with empty ones at the same addresses. It removes added
-// members, injected faults and all link rules of the Transport.
+// members, runtime accounts, injected faults and all link rules of the Transport.
 //
 // Clients and services keep running, and reconnect as after a restart. A running consumer resumes
 // at the start of its queues; docs/testkits.md has the limits for official clients and light
@@ -46,6 +46,7 @@ func (c *Cluster) Reset(ctx context.Context) error {
 			return err
 		}
 		c.wire.faults.Reset()
+		c.wire.accounts.Reset()
 		c.warnings.Clear()
 		c.wire.chaos.Reset(ctx)
 		for _, cl := range c.startedClients() {

@@ -147,7 +147,7 @@ type MemberJoined struct {
 type MemberLeft struct {
 	EventBase
 	Group, Client string
-	Reason        string // "unregistered", "connection closed", "broker stopped" or "silent" (see Timings.ClientExpire)
+	Reason        string // "unregistered", "connection closed", "broker stopped", "access revoked" or "silent" (see Timings.ClientExpire)
 }
 
 // Rebalanced reports that a consumer's assignment in a topic changed.

@@ -98,8 +98,12 @@ func newNameServer(cfg NameServerConfig, w wiring) (*NameServer, error) {
 // corrupt, the error names the files and the remedy.
 func (s *NameServer) Start(ctx context.Context) error {
 	return s.life.Start(ctx, func(ctx context.Context) error {
+		accounts, err := access.Open(s.wire.sharing(ctx), s.cfg.ACL, "")
+		if err != nil {
+			return err
+		}
 		s.ownEvents = newEmitter(s.cfg.OnEvent)
-		policy := access.NewPolicy(s.cfg.ACL)
+		policy := accounts.Policy("", "")
 		run, err := namesrv.Start(ctx, namesrv.Config{
 			Name: s.cfg.Name, Addr: s.cfg.Addr, Dir: s.cfg.Dir, NoSync: s.wire.ephemeral, UpdatableKeys: s.cfg.UpdatableKeys,
 			NotifyMinBrokerID: s.cfg.NotifyMinBrokerID, ScanDelay: s.cfg.Timings.BrokerScanDelay, Scan: s.cfg.Timings.BrokerScan,

@@ -23,7 +23,7 @@ func (c *Cluster) StartService(ctx context.Context, start func(context.Context, 
 	s := &runningService{cfg: c.cfg, start: start}
 	s.cfg.Timings, s.life.Name = c.cfg.Timings.withDefaults(), "service"
 	s.cfg.Logger = c.warnings.Logger(c.log)
-	_, err := startClient(ctx, c, s, clusterClient{life: &s.life, service: s, close: s.close, shutdown: func(context.Context) error { return s.close() }})
+	_, err := startClient(c.wire.sharing(ctx), c, s, clusterClient{life: &s.life, service: s, close: s.close, shutdown: func(context.Context) error { return s.close() }})
 	return err
 }
 

@@ -72,7 +72,7 @@ var (
 	ErrSlaveNotAvailable = protocol.ErrSlaveNotAvailable // stored, too few slaves are connected (11)
 	ErrOffsetOutOfRange  = protocol.ErrOffsetOutOfRange  // the offset is outside the queue (21)
 	ErrNotFound          = protocol.ErrNotFound          // no such message, offset, group or requester (22, 26)
-	ErrExists            = admin.ErrExists               // the topic or consumer group exists; see AdminConfig.Preconditions
+	ErrExists            = admin.ErrExists               // the account exists or, with AdminConfig.Preconditions, the topic or consumer group
 	ErrFenced            = protocol.ErrFenced            // the store refuses writes after a failed write or sync, or corruption
 	ErrDiskFull          = protocol.ErrDiskFull          // the broker refuses sends for lack of space
 	ErrHandlersRunning   = protocol.ErrHandlersRunning   // closed, but user code has not returned yet

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -195,6 +196,9 @@ func filled(typ reflect.Type, n int) any {
 		case time.Time:
 			v.Set(reflect.ValueOf(time.UnixMilli(1700000000000 + next)))
 			return
+		case acl.Secret:
+			v.Set(reflect.ValueOf(acl.NewSecret(fmt.Sprint("s", next))))
+			return
 		case time.Duration:
 			v.SetInt(next * int64(time.Millisecond))
 			return
@@ -252,7 +256,7 @@ func eachLeaf(path string, v reflect.Value, f func(path string, v reflect.Value)
 		for i := range v.Len() {
 			eachLeaf(path, v.Index(i), f)
 		}
-	case v.Kind() == reflect.Struct && v.Type() != reflect.TypeFor[time.Time]():
+	case v.Kind() == reflect.Struct && v.Type() != reflect.TypeFor[acl.Secret]() && v.Type() != reflect.TypeFor[time.Time]():
 		for field, value := range v.Fields() {
 			eachLeaf(path+"."+field.Name, value, f)
 		}
@@ -263,6 +267,9 @@ func eachLeaf(path string, v reflect.Value, f func(path string, v reflect.Value)
 
 // fieldLines lists the fields of v as path=value. It distinguishes nil from empty.
 func fieldLines(path string, v reflect.Value) (lines []string) {
+	if secret, ok := v.Interface().(acl.Secret); ok {
+		v = reflect.ValueOf(secret.Reveal())
+	}
 	switch x := v.Interface().(type) {
 	case []byte:
 		return []string{fmt.Sprintf("%s=%t", path, x != nil)}

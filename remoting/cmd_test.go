@@ -23,6 +23,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/testutil/pipenet"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -111,6 +112,20 @@ func examplesOf() []example {
 			ProducerGroup: "P", Topic: "c_REPLY_TOPIC", QueueID: 1, SysFlag: 1, Flag: -9, BornTime: at, StoreTime: at.Add(time.Second),
 			BornHost: netip.MustParseAddrPort("[::1]:2"), StoreHost: netip.MustParseAddrPort("127.0.0.1:1"), Properties: "TTL\x013\x02", Body: []byte("body"),
 		}, protocol.PushReplyResponse{}),
+		exchange(protocol.CreateUserRequest{User: protocol.User{Name: "a", Admin: true, Disabled: true}, Secret: acl.NewSecret("s")}, protocol.ChangeAccountResponse{Addrs: []string{"a:1", "b:2"}}),
+		exchange(protocol.UpdateUserRequest{Name: "a", Secret: acl.NewSecret("s"), Admin: new(false), Disabled: new(true)}, protocol.ChangeAccountResponse{Addrs: []string{"a:1", "b:2"}}),
+		exchange(protocol.DeleteUserRequest{Name: "a"}, protocol.ChangeAccountResponse{Addrs: []string{"a:1", "b:2"}}),
+		exchange(protocol.GetUserRequest{Name: "a"}, protocol.GetUserResponse{User: &protocol.User{Name: "a", Admin: true, Disabled: true}}),
+		exchange(protocol.CreateACLRequest{Subject: "User:a", Entries: []protocol.ACLEntry{
+			{Subject: "User:a", Resource: "Topic:T", Actions: []string{"Pub"}, SourceIPs: []string{"10.0.0.0/8"}, Allow: true, Default: true},
+		}}, protocol.ChangeAccountResponse{Addrs: []string{"a:1", "b:2"}}),
+		exchange(protocol.UpdateACLRequest{Subject: "User:a", Entries: []protocol.ACLEntry{
+			{Subject: "User:a", Resource: "Topic:T", Actions: []string{"Pub"}, SourceIPs: []string{"10.0.0.0/8"}, Allow: true, Default: true},
+		}}, protocol.ChangeAccountResponse{Addrs: []string{"a:1", "b:2"}}),
+		exchange(protocol.DeleteACLRequest{Subject: "User:a", Resource: "Topic:T", Default: true}, protocol.ChangeAccountResponse{Addrs: []string{"a:1", "b:2"}}),
+		exchange(protocol.GetACLRequest{Subject: "User:a"}, protocol.ListACLsResponse{Entries: []protocol.ACLEntry{
+			{Subject: "User:a", Resource: "Topic:T", Actions: []string{"Pub"}, SourceIPs: []string{"10.0.0.0/8"}, Allow: true, Default: true},
+		}}),
 		exchange(protocol.ListUsersRequest{Filter: "a"}, protocol.ListUsersResponse{Users: []protocol.User{{Name: "a", Admin: true}, {Name: "ab"}}}),
 		exchange(protocol.ListACLsRequest{SubjectFilter: "a", ResourceFilter: "T"}, protocol.ListACLsResponse{Entries: []protocol.ACLEntry{
 			{Subject: "User:a", Resource: "Topic:T", Actions: []string{"All"}}, {Subject: "User:a", Resource: "Topic:*", Actions: []string{"Pub", "Sub"}, Allow: true, Default: true},

@@ -46,6 +46,7 @@ type (
 
 func fixtureKinds() []fixtureKind {
 	kinds := []fixtureKind{{"export", 3, pocketmq.BrokerGroup{Name: "broker-a"}, writeExport, verifyExport}}
+	kinds = append(kinds, fixtureKind{"accounts", 4, pocketmq.BrokerGroup{Name: "broker-a"}, writeAccounts, verifyAccounts})
 	for name, group := range map[string]pocketmq.BrokerGroup{
 		"single":   {},
 		"failover": {Slaves: 2, Config: pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication}},

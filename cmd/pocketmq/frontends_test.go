@@ -40,6 +40,7 @@ type adminCase struct {
 
 	call    func(ctx context.Context, a *pocketmq.Admin, id string) (any, error)
 	command string
+	input   string // of the command
 	request string // "METHOD path body"
 
 	state        func(o *operator) string
@@ -353,7 +354,7 @@ func (c adminCase) through(o *operator, frontEnd string, want refusal) string {
 	ids := strings.NewReplacer("$ID", letter.MsgID, "$OFFSETID", letter.OffsetMsgID)
 	switch frontEnd {
 	case "command":
-		got := o.run(ids.Replace(c.command))
+		got := o.runWith(o.Context(), strings.NewReader(c.input), split(ids.Replace(c.command))...)
 		assert.Equal(o, want.exit, got.code, got.err)
 		return got.out
 	case "console":
@@ -364,17 +365,17 @@ func (c adminCase) through(o *operator, frontEnd string, want refusal) string {
 		assert.Equal(o, cmp.Or(want.status, 200), w.Code, w.Body.String())
 		return w.Body.String()
 	}
-	result, err := c.call(o.Context(), o.adminWith(pocketmq.AdminConfig{Preconditions: frontEnd == "preconditions"}), letter.MsgID)
+	result, err := c.call(o.Context(), o.adminWith(pocketmq.AdminConfig{Credentials: o.c.Credentials(), Preconditions: frontEnd == "preconditions"}), letter.MsgID)
 	assert.ErrorIs(o, err, want.err)
 	return fmt.Sprint(result)
 }
 
 func TestFrontEndsAgree(t *testing.T) {
 	t.Parallel()
-	for _, c := range adminCases() {
+	for _, c := range append(adminCases(), accountCases()...) {
 		guarded := cmp.Or(c.guarded, &c.want)
 		for frontEnd, want := range map[string]*outcome{"admin": &c.want, "preconditions": guarded, "command": guarded, "console": cmp.Or(c.console, &c.want)} {
-			if frontEnd == "command" && c.command == "" {
+			if frontEnd == "command" && c.command == "" || frontEnd == "console" && c.request == "" {
 				continue
 			}
 			t.Run(c.name+"/"+frontEnd, func(t *testing.T) {

@@ -68,7 +68,7 @@ type Remote struct {
 	Transport   pocketmq.Transport // required
 
 	// ACL has the same accounts as the servers'. With nil, all requests are unsigned, so a
-	// server that trusts the endpoint's address trusts all its clients.
+	// server that trusts the endpoint's address trusts all its clients. Runtime accounts are denied.
 	ACL *acl.Config
 	// Credentials are the endpoint's own, of an administrator [the first admin account of ACL].
 	Credentials acl.Credentials
@@ -164,6 +164,10 @@ func (r *Remote) account() acl.Credentials {
 }
 
 func start(ctx context.Context, cfg Config, nameServers func() []string) (_ *Server, err error) {
+	accounts, err := access.Open(ctx, cfg.Remote.ACL, "")
+	if err != nil {
+		return nil, err
+	}
 	listener := cfg.Listener
 	if listener == nil {
 		if listener, err = new(net.ListenConfig).Listen(ctx, "tcp", cmp.Or(cfg.Addr, "127.0.0.1:0")); err != nil {
@@ -181,7 +185,7 @@ func start(ctx context.Context, cfg Config, nameServers func() []string) (_ *Ser
 		}
 	}
 	svc.proxy = proxy.Start(ctx, proxy.Config{
-		NameServers: nameServers, Transport: cfg.Remote.Transport, Access: access.NewPolicy(cfg.Remote.ACL),
+		NameServers: nameServers, Transport: cfg.Remote.Transport, Access: accounts.Policy("", ""),
 		Credentials: cfg.Remote.account(), Policy: svc.policy, Logger: log,
 		RouteRefresh: cmp.Or(max(t.RouteRefresh, 0), defaults.RouteRefresh), RouteRetry: cmp.Or(max(t.RouteRetry, 0), defaults.RouteRetry),
 		Heartbeat: t.ClientHeartbeat, ClientExpire: cmp.Or(t.ClientExpire, defaults.ClientExpire),

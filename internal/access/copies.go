@@ -18,9 +18,9 @@ import (
 // checksCopies reports whether the caller's permission on a topic does not extend to its messages.
 func (c *Caller) checksCopies(topic string) bool {
 	if group, ok := strings.CutPrefix(topic, message.RetryPrefix); ok {
-		return c.account.topics.listed(topic, len(message.RetryPrefix)) == 0 && !c.listsGroup(group)
+		return c.perm(topicKind, topic, len(message.RetryPrefix), acl.Sub) == 0 && !c.listsGroup(group)
 	}
-	return strings.HasPrefix(topic, message.LightQueuePrefix) && c.account.topics.listed(topic, len(message.LightQueuePrefix)) == 0
+	return strings.HasPrefix(topic, message.LightQueuePrefix) && c.perm(topicKind, topic, len(message.LightQueuePrefix), acl.Sub) == 0
 }
 
 // origins returns the names that the original topic of a message may have. holder is the topic
@@ -40,7 +40,7 @@ func origins(holder, topic, properties string) []string {
 // deniesOrigin reports whether an entry other than "*" denies a message's original topic.
 func (c *Caller) deniesOrigin(holder, topic, properties string) bool {
 	return !c.listsLightQueue(properties) && slices.ContainsFunc(origins(holder, topic, properties), func(origin string) bool {
-		return c.account.topics.listed(origin, 1) == acl.Deny
+		return c.perm(topicKind, origin, 1, acl.Sub) == acl.Deny
 	})
 }
 
@@ -54,7 +54,7 @@ func (c *Caller) mayReadOrigin(holder, topic, properties string) bool {
 func (c *Caller) listsLightQueue(properties string) bool {
 	list, _ := message.Property(properties, message.PropInnerMultiDispatch)
 	for queue := range strings.SplitSeq(list, ",") {
-		if c.account.topics.listed(queue, len(message.LightQueuePrefix))&acl.Sub != 0 {
+		if c.perm(topicKind, queue, len(message.LightQueuePrefix), acl.Sub)&acl.Sub != 0 {
 			return true
 		}
 	}
@@ -68,7 +68,12 @@ func (c *Caller) denyCopy(holder string) error {
 // AuthorizeRecords checks the messages that an authorized request has read. isMember reports
 // whether the caller's connection is a member of a group. A nil Caller is allowed.
 func (c *Caller) AuthorizeRecords(q protocol.Info, records [][]byte, isMember func(group string) bool) error {
-	if c == nil || c.account == nil || len(records) == 0 || !c.checksCopies(q.Topic) {
+	if c == nil || c.account == nil || len(records) == 0 {
+		return nil
+	}
+	if c = c.current(); c.account == nil {
+		return c.deny("SUB on topic %q", truncate.Name(q.Topic))
+	} else if !c.checksCopies(q.Topic) {
 		return nil
 	}
 	ownRetries := q.Topic == message.RetryTopic(q.Group) && isMember(q.Group)
@@ -102,8 +107,12 @@ func (c *Caller) RecordAt(position int64, into string, read func(int64) ([]byte,
 		return err
 	}
 	topic, properties := string(v.Topic()), string(v.Properties())
+	need := acl.Sub
+	if into == "" {
+		need |= actGet
+	}
 	readable := func(topic string) bool {
-		return c.Topic(topic, acl.Sub) == nil && (!c.checksCopies(topic) || c.mayReadOrigin(topic, topic, properties))
+		return c.Topic(topic, need) == nil && (!c.checksCopies(topic) || c.mayReadOrigin(topic, topic, properties))
 	}
 	if into != "" && topic == message.RetryTopic(into) && c.Topic(topic, acl.Sub) == nil {
 		return nil

@@ -20,38 +20,87 @@ func isClusterAccount(name string) bool {
 	return ok && len(random) >= 26 && strings.Trim(random, "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567") == "" // as rand.Text
 }
 
-// Users lists the configured accounts that match q. A nil Policy has none.
-func (p *Policy) Users(q *protocol.ListUsersRequest) (users []protocol.User) {
+// listed returns the accounts that tools see. A nil Policy has none.
+func (p *Policy) listed() accounts {
 	if p == nil {
 		return nil
 	}
-	for _, name := range slices.Sorted(maps.Keys(p.accounts)) {
-		if strings.Contains(name, q.Filter) && !isClusterAccount(name) {
-			users = append(users, protocol.User{Name: name, Admin: p.accounts[name].admin})
+	all := maps.Clone(*p.store.runtime.Load())
+	maps.Copy(all, p.store.configured)
+	maps.DeleteFunc(all, func(name string, _ *account) bool { return isClusterAccount(name) })
+	return all
+}
+
+// User returns one account.
+func (p *Policy) User(q *protocol.GetUserRequest) (*protocol.GetUserResponse, error) {
+	if q.Name == "" {
+		return nil, errNoName()
+	}
+	resp := new(protocol.GetUserResponse)
+	if a := p.listed()[q.Name]; a != nil {
+		resp.User = &protocol.User{Name: q.Name, Admin: a.admin, Disabled: a.disabled}
+	}
+	return resp, nil
+}
+
+// Users lists the accounts that match q.
+func (p *Policy) Users(q *protocol.ListUsersRequest) (users []protocol.User) {
+	all := p.listed()
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if strings.Contains(name, q.Filter) {
+			users = append(users, protocol.User{Name: name, Admin: all[name].admin, Disabled: all[name].disabled})
 		}
 	}
 	return users
 }
 
-// Entries lists the configured permissions that match q, in the terms of RocketMQ 5.
+// ACL lists the permissions of one account.
+func (p *Policy) ACL(q *protocol.GetACLRequest) (*protocol.ListACLsResponse, error) {
+	name, err := nameOf(q.Subject)
+	if err != nil {
+		return nil, err
+	}
+	a := p.listed()[name]
+	if a == nil {
+		return nil, errNoAccount(name)
+	}
+	return &protocol.ListACLsResponse{Entries: a.list(name)}, nil
+}
+
+// Entries lists the permissions that match q.
 func (p *Policy) Entries(q *protocol.ListACLsRequest) (entries []protocol.ACLEntry) {
-	for _, user := range p.Users(&protocol.ListUsersRequest{}) {
-		a, subject := p.accounts[user.Name], "User:"+user.Name
-		add := func(resource string, perm acl.Perm, isDefault bool) {
-			if perm != 0 && strings.Contains(subject, q.SubjectFilter) && strings.Contains(resource, q.ResourceFilter) {
-				entries = append(entries, protocol.ACLEntry{Subject: subject, Resource: resource,
-					Actions: actionsOf(perm), Allow: perm != acl.Deny, Default: isDefault})
+	all := p.listed()
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		for _, e := range all[name].list(name) {
+			if strings.Contains(e.Subject, q.SubjectFilter) && strings.Contains(e.Resource, q.ResourceFilter) {
+				entries = append(entries, e)
 			}
 		}
-		for _, name := range slices.Sorted(maps.Keys(a.topics.entries)) {
-			add("Topic:"+name, a.topics.entries[name], false)
-		}
-		for _, name := range slices.Sorted(maps.Keys(a.groups.entries)) {
-			add("Group:"+name, a.groups.entries[name], false)
-		}
-		add("Topic:*", a.topics.fallback, true)
-		add("Group:*", a.groups.fallback, true)
 	}
+	return entries
+}
+
+// list returns the account's permissions in the terms of RocketMQ 5.
+func (a *account) list(name string) (entries []protocol.ACLEntry) {
+	subject := SubjectPrefix + name
+	for _, e := range a.entries {
+		entries = append(entries, protocol.ACLEntry{Subject: subject, Resource: e.Resource,
+			Actions: slices.Clone(e.Actions), SourceIPs: slices.Clone(e.SourceIPs), Allow: e.Allow, Default: e.Default})
+	}
+	add := func(resource string, perm acl.Perm, isDefault bool) {
+		if perm != 0 {
+			entries = append(entries, protocol.ACLEntry{Subject: subject, Resource: resource,
+				Actions: actionsOf(perm), Allow: perm != acl.Deny, Default: isDefault})
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(a.topics.entries)) {
+		add("Topic:"+name, a.topics.entries[name], false)
+	}
+	for _, name := range slices.Sorted(maps.Keys(a.groups.entries)) {
+		add("Group:"+name, a.groups.entries[name], false)
+	}
+	add("Topic:*", a.topics.fallback, true)
+	add("Group:*", a.groups.fallback, true)
 	return entries
 }
 

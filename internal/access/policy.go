@@ -13,42 +13,41 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Policy is a compiled acl.Config. It is immutable. A nil Policy means that access control
-// is off.
+// Policy is one server's view of a Store. A nil Policy means that access control is off.
 type Policy struct {
-	accounts map[string]*account
-	trusted  addrpattern.Set
+	store               *Store
+	configured          map[string]*Caller
+	cluster, replyTopic string
+	private             []string // topics that only an exact entry makes readable
 }
 
+// account is immutable.
 type account struct {
-	caller         Caller
 	secret         acl.Secret
-	admin          bool
+	admin, runtime bool
+
+	// Of a configured account.
 	topics, groups perms
 	trusted        addrpattern.Set
-	private        []string // topics that only an exact entry makes readable
-	replyTopic     string
+
+	// Of a runtime account.
+	disabled bool
+	entries  []entry // sorted byPrecedence
 }
 
-// NewPolicy compiles a valid config for a server that is no broker. It returns nil for nil.
-func NewPolicy(cfg *acl.Config) *Policy { return NewBrokerPolicy(cfg, "", "") }
+// NewPolicy returns the policy of a server that has only the accounts of a valid config, or nil for nil.
+func NewPolicy(cfg *acl.Config) *Policy { return newStore(cfg).Policy("", "") }
 
-// NewBrokerPolicy is NewPolicy for a broker of a cluster and a broker group. The cluster's reply
+// Policy returns the view of a broker, or with empty names of another server. The cluster's reply
 // topic holds replies to all topics, and the broker writes its own records under the group's name.
-func NewBrokerPolicy(cfg *acl.Config, cluster, broker string) *Policy {
-	if cfg = cfg.Clone(); cfg == nil {
+func (s *Store) Policy(cluster, broker string) *Policy {
+	if s == nil {
 		return nil
 	}
-	p := &Policy{accounts: make(map[string]*account)}
-	p.trusted, _ = addrpattern.Parse(cfg.TrustedAddrs) // validated
-	for _, from := range cfg.Accounts {
-		a := &account{secret: from.SecretKey, admin: from.Admin,
-			topics: newPerms(from.Topics, from.DefaultTopic), groups: newPerms(from.Groups, from.DefaultGroup)}
-		a.trusted, _ = addrpattern.Parse(from.TrustedAddrs) // validated
-		a.replyTopic = message.ReplyTopic(cluster)
-		a.private = []string{message.TraceTopic, a.replyTopic, broker}
-		a.caller = Caller{name: from.AccessKey, account: a}
-		p.accounts[from.AccessKey] = a
+	p := &Policy{store: s, configured: make(map[string]*Caller), cluster: cluster, replyTopic: message.ReplyTopic(cluster)}
+	p.private = []string{message.TraceTopic, p.replyTopic, broker}
+	for name, a := range s.configured {
+		p.configured[name] = &Caller{policy: p, name: name, account: a, proved: acl.Credentials{AccessKey: name, SecretKey: a.secret}}
 	}
 	return p
 }
@@ -72,13 +71,20 @@ func (p *Policy) IdentifyBy(from netip.Addr, name string, valid func(acl.Secret)
 	if p == nil {
 		return nil
 	}
-	if p.trusted.Contains(from) {
-		return &Caller{account: &account{admin: true}}
+	if p.store.trusted.Contains(from) {
+		return &Caller{policy: p, account: &account{admin: true}}
 	}
-	if a := p.accounts[name]; a != nil && (a.trusted.Contains(from) || valid(a.secret)) {
-		return &a.caller
+	if c := p.configured[name]; c != nil && (c.account.trusted.Contains(from) || valid(c.account.secret)) {
+		return c
 	}
-	return &Caller{name: name}
+	c := &Caller{policy: p, name: strings.Clone(name), from: from.Unmap().WithZone("")}
+	if a := (*p.store.runtime.Load())[name]; a != nil && valid(a.secret) {
+		c.proved = acl.Credentials{AccessKey: c.name, SecretKey: a.secret}
+		c.setAccount(a)
+	} else if former, ok := p.store.formerSelf(name); ok && valid(former.SecretKey) {
+		c.proved = former
+	}
+	return c
 }
 
 func equal(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }
@@ -101,24 +107,18 @@ func newPerms(entries map[string]acl.Perm, fallback acl.Perm) perms {
 	return p
 }
 
-// listed returns the permission of the best entry for name, or 0. Prefixes shorter than
-// minPrefix do not count.
-func (p *perms) listed(name string, minPrefix int) acl.Perm {
+// of is Caller.perm for a configured account. The best entry for the name decides all actions.
+func (p *perms) of(name string, specificity int) acl.Perm {
 	if perm, ok := p.entries[name]; ok {
 		return perm
 	}
 	for _, pattern := range p.prefixes {
-		if prefix := pattern[:len(pattern)-1]; len(prefix) >= minPrefix && strings.HasPrefix(name, prefix) {
+		if prefix := pattern[:len(pattern)-1]; len(prefix) >= specificity && strings.HasPrefix(name, prefix) {
 			return p.entries[pattern]
 		}
 	}
-	return 0
-}
-
-// of returns the permission on name, or 0 if it is unset.
-func (p *perms) of(name string) acl.Perm {
-	if perm := p.listed(name, 0); perm != 0 {
-		return perm
+	if specificity > 0 {
+		return 0
 	}
 	return p.fallback
 }

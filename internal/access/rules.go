@@ -31,8 +31,13 @@ func Typed[Q protocol.Request](rule func(*Caller, Q) error) Rule {
 func Account(*Caller, protocol.Request) error { return nil } // Authorize denies other callers
 
 // Admin allows administrators and servers. Use it for changes of settings, and for
-// queries that span topics or groups.
+// queries that span topics or groups. Caller.delegated lists those that an entry can allow too.
 func Admin(c *Caller, q protocol.Request) error {
+	if c.Revocable() && !c.IsAdmin() {
+		if ok, err := c.delegated(q); ok {
+			return err
+		}
+	}
 	switch info := q.Info(); {
 	case c.IsAdmin():
 		return nil
@@ -48,8 +53,8 @@ func Admin(c *Caller, q protocol.Request) error {
 // Publish needs PUB on the topic.
 func Publish(c *Caller, q protocol.Request) error { return c.Topic(q.Info().Topic, acl.Pub) }
 
-// Read needs SUB on the topic.
-func Read(c *Caller, q protocol.Request) error { return c.Topic(q.Info().Topic, acl.Sub) }
+// Read needs SUB or Get on the topic.
+func Read(c *Caller, q protocol.Request) error { return c.Topic(q.Info().Topic, acl.Sub|actGet) }
 
 // Consume needs SUB on the topic and on the group.
 func Consume(c *Caller, q protocol.Request) error {
@@ -57,25 +62,31 @@ func Consume(c *Caller, q protocol.Request) error {
 	return c.Consume(info.Group, info.Topic)
 }
 
-// DescribeTopic allows administrators, and accounts with any permission on the topic. Use
+// Commit needs SUB or Update on the topic and on the group.
+func Commit(c *Caller, q protocol.Request) error {
+	info := q.Info()
+	return c.both(info.Group, info.Topic, acl.Sub|actUpdate)
+}
+
+// DescribeTopic allows administrators, and accounts with PUB, SUB or Get on the topic. Use
 // it for queries that return no message.
 func DescribeTopic(c *Caller, q protocol.Request) error {
 	if c.IsAdmin() {
 		return nil
 	}
-	return c.Topic(q.Info().Topic, acl.Pub|acl.Sub)
+	return c.Topic(q.Info().Topic, acl.Pub|acl.Sub|actGet)
 }
 
-// DescribeGroup allows administrators, and accounts with SUB on the group and on the
+// DescribeGroup allows administrators, and accounts with SUB or Get on the group and on the
 // topic, if the request names one. Use it for queries that return no message.
 func DescribeGroup(c *Caller, q protocol.Request) error {
 	switch info := q.Info(); {
 	case c.IsAdmin():
 		return nil
 	case info.Topic == "":
-		return c.Group(info.Group)
+		return c.group(info.Group, acl.Sub|actGet)
 	default:
-		return c.Consume(info.Group, info.Topic)
+		return c.both(info.Group, info.Topic, acl.Sub|actGet)
 	}
 }
 
@@ -84,7 +95,7 @@ func Reply(c *Caller, q *protocol.SendReplyRequest) error {
 	if err := Send(c, &q.Message); err != nil {
 		return err
 	}
-	return c.Topic(c.account.replyTopic, acl.Pub)
+	return c.Topic(c.policy.replyTopic, acl.Pub)
 }
 
 // Send needs PUB on the topic and on every light queue. A retry must not be of a denied
@@ -180,8 +191,8 @@ func BatchAck(c *Caller, q *protocol.BatchAckRequest) error {
 
 // UpdateSubscription lets a consumer begin its subscription. Other changes need an admin.
 func UpdateSubscription(c *Caller, q *protocol.UpdateSubscriptionRequest) error {
-	if q.State == protocol.SubscriptionActive && !q.FromStart {
-		return DescribeGroup(c, q)
+	if q.State == protocol.SubscriptionActive && !q.FromStart && !c.IsAdmin() {
+		return Commit(c, q)
 	}
 	return Admin(c, q)
 }

@@ -86,13 +86,13 @@ func prove(conn net.Conn, c acl.Credentials) error {
 	case err != nil:
 		return fmt.Errorf("%w; the server is down, or has no ACL", err)
 	case !hmac.Equal(answer, proof(c.SecretKey, "accept", ours, theirs)):
-		return fmt.Errorf("%w: the server has no admin account %q with this secret key; replication and elections need one",
+		return fmt.Errorf("%w: the server has no configured admin account %q with this secret key; replication and elections need one",
 			protocol.ErrAccessDenied, c.AccessKey)
 	}
 	return nil
 }
 
-// verify is the listener's side. It accepts administrators only.
+// verify is the listener's side. It accepts configured administrators only, which no change revokes.
 func (p *Policy) verify(conn net.Conn) error {
 	magic, err := exchange(conn, nil, len(streamMagic))
 	if err != nil || string(magic) != streamMagic {
@@ -111,7 +111,7 @@ func (p *Policy) verify(conn net.Conn) error {
 	if err != nil {
 		return err
 	}
-	a := p.accounts[string(name)]
+	a := p.store.configured[string(name)]
 	if a == nil || !a.admin || !hmac.Equal(answer, proof(a.secret, "dial", theirs, ours)) {
 		_, _ = conn.Write(make([]byte, sha256.Size)) // the stream is closed either way
 		return protocol.ErrAccessDenied

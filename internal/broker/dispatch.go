@@ -21,6 +21,8 @@ type conn struct {
 	// lastDeferred is closed when the work queued during a pause is done; nil if
 	// there never was any.
 	lastDeferred atomic.Pointer[chan struct{}]
+	// watches has the function that stops the watch of each holding. session.Register guards it.
+	watches map[holding]func()
 }
 
 // Connect implements protocol.Broker.
@@ -81,7 +83,9 @@ func (c *conn) admit(ctx context.Context, caller *access.Caller, route node.Rout
 		}
 		defer b.replica.EndWrite()
 	}
-	if fault := b.cfg.Faults.Match(b.name, c.session.Node, info); fault != nil || b.chaos.On() {
+	if caller.Revocable() {
+		resp, err = c.serveRevocable(ctx, caller, route, role, q)
+	} else if fault := b.cfg.Faults.Match(b.name, c.session.Node, info); fault != nil || b.chaos.On() {
 		resp, err = c.serveWithFault(ctx, route, role, q, fault)
 	} else {
 		resp, err = c.serve(ctx, route, role, q)
@@ -212,6 +216,9 @@ func (c *conn) Close() error {
 func (c *conn) end() {
 	c.broker.countConn(c.session.Node, -1)
 	c.session.End()
+	for _, stop := range c.watches {
+		stop()
+	}
 	if c.broker.serving.Load() {
 		c.broker.stats.Senders.Closed(c.session)
 		c.broker.sessionClosed(c.session.ID)

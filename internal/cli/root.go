@@ -24,7 +24,7 @@ import (
 func Root(env *command.Env) *cobra.Command {
 	root := command.Parent("pocketmq", "",
 		serve.Command(env), serve.DemoCommand(env), offline.InspectCommand(env), transfer.BackupCommand(env), versionCommand(env),
-		operate.TopicCommand(env), operate.GroupCommand(env), operate.SubscriptionCommand(env), operate.BrokerCommand(env),
+		operate.TopicCommand(env), operate.GroupCommand(env), operate.SubscriptionCommand(env), operate.BrokerCommand(env), operate.AccountCommand(env),
 		operate.SendCommand(env), operate.ConsumeCommand(env), operate.QueryCommand(env),
 		transfer.MigrateCommand(env), transfer.ExportCommand(env), transfer.ImportCommand(env))
 	root.Long = "Flags take one dash or two: -dir and --dir are the same."

@@ -65,18 +65,20 @@ func (s *Session) Authorize(c *access.Caller, route Route, q protocol.Request, l
 	return err
 }
 
-// guardedPeer sends a transaction check, which contains the message, only to a client that
-// may publish to its topic. Any account can join a producer group.
+// guardedPeer sends nothing to a client whose account is revoked. A transaction check contains the
+// message, so it goes only to a client that may publish to its topic. Any account can join a producer group.
 type guardedPeer struct {
 	protocol.Handler
 	session *Session
 }
 
 func (p *guardedPeer) Handle(ctx context.Context, q protocol.Request) (any, error) {
+	rule := access.Account
 	if q.Info().Code == protocol.CodeCheckTransactionState {
-		if err := cmp.Or(p.session.caller.Load(), new(access.Caller)).Authorize(access.Publish, q); err != nil {
-			return nil, err
-		}
+		rule = access.Publish
+	}
+	if err := cmp.Or(p.session.caller.Load(), new(access.Caller)).Authorize(rule, q); err != nil {
+		return nil, err
 	}
 	return p.Handler.Handle(ctx, q)
 }

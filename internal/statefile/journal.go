@@ -152,7 +152,7 @@ func (j *Journaled) rewriteLocked(data []byte) error {
 // backUpLocked makes the backup a separate copy of the file.
 func (j *Journaled) backUpLocked() error {
 	f := j.file
-	data, err := read(f.path)
+	data, err := Read(f.path)
 	if err != nil {
 		return err
 	}

@@ -98,7 +98,7 @@ type step struct {
 // stepsLocked returns the steps that save data. The main file exists throughout.
 func (f *File) stepsLocked(data []byte) []step {
 	if f.main == mainUnknown {
-		_, err := read(f.path)
+		_, err := Read(f.path)
 		f.noteMain(err)
 	} else if _, err := os.Stat(f.path); errors.Is(err, fs.ErrNotExist) {
 		f.main = mainBad // removed by another process
@@ -128,7 +128,7 @@ func (f *File) link(name string) error {
 		return nil
 	}
 	// Some file systems have no hard links.
-	data, err := read(f.path)
+	data, err := Read(f.path)
 	if err != nil {
 		return err
 	}
@@ -157,7 +157,7 @@ func (f *File) Load() (data []byte, found bool, err error) {
 	f.turn.Lock()
 	defer f.turn.Unlock()
 	f.damaged = nil
-	data, mainErr := read(f.path)
+	data, mainErr := Read(f.path)
 	f.noteMain(mainErr)
 	if mainErr == nil {
 		return data, true, nil
@@ -165,7 +165,7 @@ func (f *File) Load() (data []byte, found bool, err error) {
 	if !unusable(mainErr) {
 		return nil, false, fmt.Errorf("state file %s: read: %w", f.path, mainErr)
 	}
-	data, backupErr := read(f.backup())
+	data, backupErr := Read(f.backup())
 	switch {
 	case backupErr == nil:
 		f.damaged = fmt.Errorf("state file %s: %w; its backup was used: %s", f.path, mainErr, f.backup())
@@ -212,8 +212,8 @@ func reason(err error) string {
 	return err.Error()
 }
 
-// read returns a file's content without its trailer.
-func read(path string) ([]byte, error) {
+// Read returns the content of a sealed file without its trailer.
+func Read(path string) ([]byte, error) {
 	raw, err := vfs.ReadFile(path)
 	if err != nil {
 		return nil, err

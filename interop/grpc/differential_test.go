@@ -39,13 +39,22 @@ func record(t *testing.T, p differential.Protocol, apache differential.Outcomes)
 
 func TestDifferentialRemoting(t *testing.T) {
 	needInstalled(t)
-	a := startApache(t, acl.Credentials{}, append([]string{"-Xmx1g"}, quickJVM...))
-	outcomes, err := wire.Run(t.Context(), wire.Server{
-		NameServer: a.nameServers[0], Asynchronous: true, Concurrency: 32,
-		Dial: func(ctx context.Context, addr string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "tcp", addr)
-		},
-	}, regexp.MustCompile(*onlyScenario))
-	require.NoError(t, err)
+	outcomes := make(differential.Outcomes)
+	run := func(name string, admin acl.Credentials, settings ...string) {
+		require.True(t, t.Run(name, func(t *testing.T) {
+			a := startApache(t, admin, append([]string{"-Xmx1g"}, quickJVM...), settings...)
+			some, err := wire.Run(t.Context(), wire.Server{
+				NameServer: a.nameServers[0], Asynchronous: true, Concurrency: 32, Admin: admin,
+				Dial: func(ctx context.Context, addr string) (net.Conn, error) {
+					return new(net.Dialer).DialContext(ctx, "tcp", addr)
+				},
+			}, regexp.MustCompile(*onlyScenario))
+			require.NoError(t, err)
+			maps.Copy(outcomes, some)
+		}))
+	}
+	run("default", acl.Credentials{})
+	run("accounts", acl.NewCredentials("root", secretKey), "authorizationEnabled=true",
+		"authorizationMetadataProvider=org.apache.rocketmq.auth.authorization.provider.LocalAuthorizationMetadataProvider")
 	record(t, differential.Remoting, outcomes)
 }

@@ -24,6 +24,7 @@ type Handlers struct {
 	Addr     string // that clients dial
 	Dir      string // of the store
 	Access   *access.Policy
+	Accounts access.Editor
 	Settings *settings.Table
 	Scanner  *scan.Scanner
 	Storage  *storage.Storage
@@ -56,6 +57,7 @@ func Register(mux node.Mux, h Handlers) {
 	h.handleProgress(mux)
 	h.handleQueries(mux)
 	h.handleInspection(mux)
+	h.handleAccounts(mux)
 	h.handleStats(mux)
 	h.handleCleanup(mux)
 	h.handleReplication(mux)

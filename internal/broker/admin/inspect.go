@@ -17,8 +17,6 @@ func (h *Handlers) handleInspection(mux node.Mux) {
 	node.Handle(mux, h.getProducers, access.Admin, node.NoLease)
 	node.Handle(mux, h.getProducerConnection, access.Admin, node.NoLease)
 	node.Handle(mux, h.getSubscription, access.DescribeGroup, node.NoLease)
-	node.Handle(mux, h.listUsers, access.Admin, node.NoLease)
-	node.Handle(mux, h.listACLs, access.Admin, node.NoLease)
 	node.Handle(mux, h.getBrokerSystemTopics, access.Admin, node.NoLease)
 	node.Handle(mux, h.queryConsumeQueue, func(c *access.Caller, q protocol.Request) error {
 		if q.Info().Group == "" {
@@ -26,14 +24,6 @@ func (h *Handlers) handleInspection(mux node.Mux) {
 		}
 		return access.DescribeGroup(c, q)
 	})
-}
-
-func (h *Handlers) listUsers(_ context.Context, _ *node.Session, q *protocol.ListUsersRequest) (*protocol.ListUsersResponse, error) {
-	return &protocol.ListUsersResponse{Users: h.Access.Users(q)}, nil
-}
-
-func (h *Handlers) listACLs(_ context.Context, _ *node.Session, q *protocol.ListACLsRequest) (*protocol.ListACLsResponse, error) {
-	return &protocol.ListACLsResponse{Entries: h.Access.Entries(q)}, nil
 }
 
 func (h *Handlers) getProducers(context.Context, *node.Session, *protocol.GetProducersRequest) (*protocol.GetProducersResponse, error) {

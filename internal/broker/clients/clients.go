@@ -2,6 +2,8 @@ package clients
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -12,6 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/queuelock"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -62,6 +65,21 @@ func New(env node.Env, mux node.Mux, cfg Config) *Handlers {
 
 // SessionClosed removes a connection's client from its groups.
 func (h *Handlers) SessionClosed(id uint64) { h.membersChanged(h.Members.ConnClosed(id)) }
+
+// Evict removes a connection from a producer or consumer group that its account may no longer use.
+func (h *Handlers) Evict(id uint64, producer, consumer string) {
+	changes := h.Members.Unregister(id, &protocol.UnregisterClientRequest{ProducerGroup: producer, ConsumerGroup: consumer})
+	for i := range changes {
+		changes[i].Reason = "access revoked"
+	}
+	h.membersChanged(changes)
+}
+
+// RevokeLocks frees queues that a client's account may no longer lock, and has the members take them.
+func (h *Handlers) RevokeLocks(group, client string, queues []message.Queue) {
+	h.Locks.Unlock(group, client, queues)
+	h.membersChanged([]groups.Change{{Group: group, Notify: slices.Collect(maps.Values(h.Members.Peers(group)))}})
+}
 
 // Expire drops unresponsive clients and expired locks. Java: ClientHousekeepingService.
 func (h *Handlers) Expire(now time.Time) {

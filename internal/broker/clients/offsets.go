@@ -13,7 +13,7 @@ import (
 
 func (h *Handlers) handleOffsets(mux node.Mux) {
 	node.Handle(mux, h.queryConsumerOffset, access.DescribeGroup)
-	node.Handle(mux, h.updateConsumerOffset, access.Consume, node.MasterOnlyAtShutdown, node.Replicated)
+	node.Handle(mux, h.updateConsumerOffset, access.Commit, node.MasterOnlyAtShutdown, node.Replicated)
 }
 
 // queryConsumerOffset returns a committed offset. A group without one may get its startOffset.

@@ -288,6 +288,9 @@ func (s *Settings) PrintConfig(ctx context.Context, w io.Writer) error {
 	if !s.Process.Credentials.IsZero() {
 		fmt.Fprintln(&out, "# innerClientAuthenticationCredentials is set, and not printed")
 	}
+	if !s.Process.initialUser.IsZero() {
+		fmt.Fprintln(&out, "# "+initialUserKey+" is set, and not printed")
+	}
 	for _, n := range s.NameServers {
 		write("name server", n.Keys(ctx))
 	}

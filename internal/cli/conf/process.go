@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/json"
 	"errors"
 	"fmt"
 
@@ -35,59 +34,18 @@ type ProcessSpec struct {
 	aclFile     string
 	aclSwitches [3]*bool // RocketMQ's keys that enable access control; nil = not set
 	Credentials acl.Credentials
+	initialUser acl.Credentials
 }
 
 func (p *ProcessSpec) Keys() []Key {
-	return []Key{
+	return append([]Key{
 		pathKey("pocketmq.dir", &p.Dir),
 		choiceKey("tls.server.mode", &p.tlsMode, "permissive", "enforcing", "disabled"),
 		pathKey("tls.server.certPath", &p.certFile),
 		pathKey("tls.server.keyPath", &p.keyFile),
 		pathKey("tls.server.trustCertPath", &p.caFile),
 		choiceKey("tls.server.need.client.auth", &p.clientAuth, "none", "optional", "require"),
-		pathKey("pocketmq.aclFile", &p.aclFile),
-		p.aclSwitch(0), p.aclSwitch(1), p.aclSwitch(2),
-		{Name: "innerClientAuthenticationCredentials", set: p.setCredentials},
-	}
-}
-
-func aclSwitchName(i int) string {
-	return []string{"aclEnable", "authenticationEnabled", "authorizationEnabled"}[i]
-}
-
-func (p *ProcessSpec) aclSwitch(i int) Key {
-	return Key{Name: aclSwitchName(i), set: func(text string) error {
-		on, err := format.ParseBool(text)
-		p.aclSwitches[i] = &on
-		return err
-	}}
-}
-
-func (p *ProcessSpec) setCredentials(text string) error {
-	var pair struct{ AccessKey, SecretKey string }
-	err := json.Unmarshal([]byte(text), &pair)
-	if p.Credentials = acl.NewCredentials(pair.AccessKey, pair.SecretKey); err != nil || p.Credentials.IsZero() || p.Credentials.Validate() != nil {
-		return errors.New(`want {"accessKey":"NAME","secretKey":"SECRET"}`) // the other errors could quote the secret
-	}
-	return nil
-}
-
-// loadACL returns nil if access control is off.
-func (p *ProcessSpec) loadACL(shared map[string]sharedValue) (*acl.Config, error) {
-	for i, on := range p.aclSwitches {
-		name := aclSwitchName(i)
-		switch origin := shared[name].origin; {
-		case on == nil:
-		case *on && p.aclFile == "":
-			return nil, fmt.Errorf("%s: %s=true needs accounts: name a plain_acl.yml with -acl or pocketmq.aclFile", origin, name)
-		case !*on && p.aclFile != "":
-			return nil, fmt.Errorf("%s: %s=false contradicts -acl or pocketmq.aclFile: remove one of them", origin, name)
-		}
-	}
-	if p.aclFile == "" {
-		return nil, nil
-	}
-	return acl.Load(p.aclFile)
+	}, p.accountKeys()...)
 }
 
 // tcpConfig loads the certificates.

@@ -79,7 +79,7 @@ func (f *Flags) Resolve(ctx context.Context) (*Settings, error) {
 		func() error { return f.checkListens(s) },
 		func() error { return f.checkTopics(s) },
 		func() (err error) { s.TCP, err = s.Process.tcpConfig(); return err },
-		func() (err error) { s.ACL, err = s.Process.loadACL(s.shared); return err },
+		s.loadACL,
 		func() error { return s.chooseMode(ctx, f, inFiles > 0) },
 		func() error { return s.validate(ctx) },
 	} {

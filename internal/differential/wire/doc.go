@@ -26,7 +26,7 @@
 //	body=text    set the raw body. The default of the nth message is mn
 //	item='...'   add a message with this body and these properties to a batch
 //	of=m2        refer to this message instead of the latest; m2#1 is its first delivery
-//	@code=10     set the frame's code; also @version, @language, @binary and @oneway
+//	@code=10     set the frame's code; also @version, @language, @binary, @oneway and @secret
 //	+name        show this field, member, property or attribute; a.*.b is a path
 //	?name        show only whether it is present
 //	~text        show whether the remark contains this text

@@ -58,7 +58,7 @@ func (q *request) describe(f *remoting.Frame) string {
 			value, ok = string(f.Body), true
 		case properties[name] != "":
 			value, ok = properties[name], true
-		case !body.Get(path[0]).Null():
+		case path[0] == "*" || !body.Get(path[0]).Null():
 			if value := q.member(body, path); shown[0] == '+' || value == "null" {
 				words = append(words, name+"="+value)
 				continue

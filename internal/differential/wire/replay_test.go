@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/differential"
 	"github.com/pocketmq/pocketmq/internal/differential/wire"
 	"github.com/pocketmq/pocketmq/internal/testutil/pipenet"
@@ -31,12 +32,16 @@ func TestOutcomesAreApachesOrListed(t *testing.T) {
 	require.NoError(t, err)
 	ours := make(map[differential.Mode]differential.Outcomes)
 	for _, mode := range differential.Modes() {
-		synctest.Test(t, func(t *testing.T) {
-			network := pipenet.New()
-			c := mqtest.Run(t, pocketmq.ClusterConfig{Transport: remoting.NewTransport("127.0.0.1", network), Strict: mode == differential.Strict})
-			ours[mode], err = wire.Run(t.Context(), wire.Server{NameServer: c.NameServerAddrs()[0], Dial: network.Dial, Concurrency: -1}, match)
-			require.NoError(t, err)
-		})
+		ours[mode] = make(differential.Outcomes)
+		for _, accounts := range []*acl.Config{nil, {Accounts: []acl.Account{{AccessKey: "root", SecretKey: acl.NewSecret("s"), Admin: true}}}} {
+			synctest.Test(t, func(t *testing.T) {
+				network := pipenet.New()
+				c := mqtest.Run(t, pocketmq.ClusterConfig{Transport: remoting.NewTransport("127.0.0.1", network), Strict: mode == differential.Strict, ACL: accounts})
+				outcomes, err := wire.Run(t.Context(), wire.Server{NameServer: c.NameServerAddrs()[0], Dial: network.Dial, Concurrency: -1, Admin: c.Credentials()}, match)
+				require.NoError(t, err)
+				maps.Copy(ours[mode], outcomes)
+			})
+		}
 	}
 	if *only != "" {
 		recorded, err := differential.Recorded(differential.Remoting)

@@ -84,7 +84,7 @@ func (r *run) request(s step) (*request, error) {
 	}
 	q := &request{
 		verb: v, run: r, client: s.client, fields: parseFields(v.header), shown: split(v.show),
-		options: parseFields("-body -of -@code @version=479 @language=0 -@binary -@oneway"),
+		options: parseFields("-body -of -@code @version=479 @language=0 -@binary -@oneway @secret=pw"),
 	}
 	for _, object := range v.json {
 		q.objects = append(q.objects, parseFields(object))
@@ -158,6 +158,7 @@ func (q *request) build() {
 		}
 		f.Ext = append(f.Ext, remoting.Field{Name: h.name, Value: h.value})
 	}
+	q.sign(f)
 	q.frame = f
 }
 

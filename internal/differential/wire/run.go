@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/differential"
 	"github.com/pocketmq/pocketmq/remoting"
 )
@@ -35,6 +36,8 @@ type Server struct {
 	// Asynchronous is set if a message becomes readable only some time after its send has succeeded.
 	Asynchronous bool
 	Concurrency  int // the number of scenarios that run at once; -1 = all
+	// Admin is set for a server with access control, which runs only the scenarios of accounts.txt.
+	Admin acl.Credentials
 }
 
 // Run runs the scenarios whose names match. It fails if a scenario is invalid or the server is unreachable.
@@ -43,7 +46,7 @@ func Run(ctx context.Context, server Server, match *regexp.Regexp) (differential
 	if err != nil {
 		return nil, err
 	}
-	all = slices.DeleteFunc(all, func(s scenario) bool { return !match.MatchString(s.name) })
+	all = slices.DeleteFunc(all, func(s scenario) bool { return !match.MatchString(s.name) || s.secured() == server.Admin.IsZero() })
 	broker, err := findBroker(ctx, server)
 	if err != nil {
 		return nil, err

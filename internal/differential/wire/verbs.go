@@ -29,6 +29,7 @@ const (
 
 	subscriptionJSON = "topic=$T subString=* tagsSet=[] codeSet=[] subVersion=1000 expressionType=TAG classFilterMode=false"
 	queueJSON        = "topic=$T brokerName=broker-a queueId=0"
+	entryJSON        = `resource=Topic:$T actions=["Pub"] -sourceIps decision=Allow`
 	lockJSON         = "consumerGroup=$G clientId=$client onlyThisBroker=false mqSet=[@]"
 	topicJSON        = "topicName=$U readQueueNums=2 writeQueueNums=2 perm=6 topicFilterType=SINGLE_TAG topicSysFlag=0 order=false attributes={}"
 	groupJSON        = "groupName=$G consumeEnable=true consumeFromMinEnable=true consumeBroadcastEnable=true consumeMessageOrderly=false " +
@@ -119,6 +120,18 @@ var verbs = map[string]verb{
 	"topicsof":    {code: 343, header: "group=$G", show: "+topicList"},
 	"subscribed":  {code: 345, header: "group=$G topic=$T", show: "+subscriptionData.subString"},
 	"runninginfo": {code: 307, header: "consumerGroup=$G clientId=$client jstackEnable=false"},
+
+	"user":       {code: 3001, header: "username=$U", json: []string{"password=pw -userType -userStatus"}},
+	"updateuser": {code: 3002, header: "username=$U", json: []string{"-password -userType -userStatus"}},
+	"deleteuser": {code: 3003, header: "username=$U"},
+	"getuser":    {code: 3004, header: "username=$U", show: "+username +userType +userStatus"},
+	"users":      {code: 3005, header: "filter=$U", show: "+*.username"},
+	"acl":        {code: 3006, header: "subject=User:$U", json: []string{"policies=[@]", "-policyType entries=[@]", entryJSON}},
+	"updateacl":  {code: 3007, header: "subject=User:$U", json: []string{"policies=[@]", "-policyType entries=[@]", entryJSON}},
+	"deleteacl":  {code: 3008, header: "subject=User:$U -policyType -resource"},
+	"getacl": {code: 3009, header: "subject=User:$U",
+		show: "+policies.*.policyType +policies.*.entries.*.resource +policies.*.entries.*.actions +policies.*.entries.*.decision"},
+	"acls": {code: 3010, header: "subjectFilter=$U -resourceFilter", show: "+*.policies.*.policyType"},
 
 	"route": {code: 105, nameServer: true, header: "topic=$T -acceptStandardJsonOnly",
 		show: "+queueDatas.*.readQueueNums +queueDatas.*.writeQueueNums +queueDatas.*.perm"},

@@ -12,6 +12,8 @@
 //   - A [Policy] holds all that strict mode changes.
 //   - The proxy applies the access rules itself, to the client's address and account, because
 //     a broker may trust the proxy's address. It then calls the broker with that account.
-//   - The only requests with the proxy's own account are those that make a topic ready for
+//   - For a runtime account it calls the broker with its own: the entries may depend on the client's
+//     address, and a revoked client's messages must be handed back. So every operation needs a rule here.
+//   - The only other requests with the proxy's own account are those that make a topic ready for
 //     use, and reads that it needs for a decision.
 package proxy

@@ -66,6 +66,7 @@ type Proxy struct {
 	own      *client.Client // has the proxy's account
 	tasks    *node.Tasks
 	warnings *apache.Warnings
+	revoked  chan struct{} // 1 slot: some session is revoked
 
 	nameServers int // how many the last sweep saw
 
@@ -75,7 +76,10 @@ type Proxy struct {
 }
 
 // sessionKey includes the account, so that a client cannot use another's session.
-type sessionKey struct{ clientID, account string }
+type sessionKey struct {
+	clientID string
+	account  access.Key
+}
 
 // Start starts a proxy. ctx only passes on its values.
 func Start(ctx context.Context, cfg Config) *Proxy {
@@ -83,6 +87,8 @@ func Start(ctx context.Context, cfg Config) *Proxy {
 	p.own = client.New(p.clientConfig(Node, cfg.Credentials))
 	p.own.Start()
 	p.tasks.Every(sweepInterval, p.sweep)
+	p.revoked = make(chan struct{}, 1)
+	p.tasks.Go(p.endRevoked)
 	return p
 }
 
@@ -110,7 +116,7 @@ func (p *Proxy) Enter(id Identity) (*Session, error) {
 
 // enter also returns the session that has made room, if any. The caller closes it.
 func (p *Proxy) enter(id Identity, caller *access.Caller, account acl.Credentials) (s, evicted *Session, err error) {
-	key := sessionKey{id.ClientID, account.AccessKey}
+	key := sessionKey{id.ClientID, caller.Key()}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if s = p.sessions[key]; s == nil {
@@ -119,7 +125,7 @@ func (p *Proxy) enter(id Identity, caller *access.Caller, account acl.Credential
 				return nil, nil, busy("%d clients have a stream, a running call or unacknowledged messages (the limit); close some, or add an endpoint", maxSessions)
 			}
 		}
-		if account.IsZero() { // a trusted address, or no access control
+		if account.IsZero() { // a trusted address, a runtime account, or no access control
 			account = p.cfg.Credentials
 		}
 		if s, err = p.newSession(id, caller, account); err != nil { // it does not block

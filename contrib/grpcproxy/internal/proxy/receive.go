@@ -70,6 +70,10 @@ type Delivery struct {
 // Receive passes the messages of one pop to deliver, and waits if there are none. After an
 // error of deliver it hands all of them back, because the SDKs discard an incomplete response.
 func (s *Session) Receive(ctx context.Context, r Receive, deliver func(Delivery) error) error {
+	return s.guard(ctx, r.Group, r.Subscription.Topic, func(ctx context.Context) error { return s.receive(ctx, r, deliver) })
+}
+
+func (s *Session) receive(ctx context.Context, r Receive, deliver func(Delivery) error) error {
 	end, topic := time.Now().Add(r.Wait), r.Subscription.Topic
 	if r.Renew {
 		s.release(ctx, s.leases.nextReceive(r.assignment(), r.Connection), 0)

@@ -36,6 +36,8 @@ type Session struct {
 	from     atomic.Pointer[string] // Identity.From of its latest request
 	detached atomic.Bool            // it had a stream and has none now
 	absent   atomic.Bool            // it has sent no request since its stream ended
+	revoked  atomic.Bool            // see watchAccount
+	unwatch  func()
 
 	calls   int // running requests
 	lastUse time.Time
@@ -97,6 +99,7 @@ func (p *Proxy) newSession(id Identity, caller *access.Caller, account acl.Crede
 	}
 	s.client, s.tasks = s.producer.Client(), node.NewTasks(ctx)
 	s.tasks.Every(sweepInterval, s.renew)
+	s.unwatch = s.watchAccount()
 	return s, nil
 }
 
@@ -104,6 +107,7 @@ func (p *Proxy) newSession(id Identity, caller *access.Caller, account acl.Crede
 func (s *Session) handBack() error { return s.close(!s.proxy.cfg.Policy.LeavingUsesAttempt) }
 
 func (s *Session) close(suspend bool) error {
+	s.unwatch()
 	s.tasks.Stop(nil)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.tasks.Context()), time.Second)
 	defer cancel()

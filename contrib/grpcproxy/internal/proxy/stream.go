@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
@@ -120,7 +121,7 @@ func (s *Session) enqueueCheck(q *protocol.CheckTransactionStateRequest) {
 	s.mu.Lock()
 	st, publishes := s.stream, s.publishes[q.Topic] // a remoting producer's group may be named like a topic
 	s.mu.Unlock()
-	if st == nil || !publishes {
+	if st == nil || !publishes || s.caller.Authorize(access.Publish, q) != nil {
 		return
 	}
 	size := int64(len(q.Record))

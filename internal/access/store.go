@@ -1,0 +1,218 @@
+package access
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/internal/addrpattern"
+	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// FileName is the name of the file with the runtime accounts.
+const FileName = "accounts.json"
+
+const (
+	fileVersion = 1
+	maxFileMiB  = 4 // so that a list of all entries fits in a response
+)
+
+// Store holds the configured and the runtime accounts of the servers that share it. A nil Store
+// means that access control is off. Safe for concurrent use.
+type Store struct {
+	configured map[string]*account
+	trusted    addrpattern.Set
+	path       string // "" = memory only
+	disk       vfs.FS
+	opened     accounts // the runtime accounts at the start
+	seeded     []string // the names that Process.Initial has ever had
+
+	turn    statefile.Turn // one change at a time
+	runtime atomic.Pointer[accounts]
+
+	mu      sync.Mutex // guards the fields below; held while the rules of watches run
+	brokers []string   // addresses
+	recent  map[string]*lastChange
+	watches map[string]map[*watch]bool // by account
+}
+
+// accounts is immutable, as are its values.
+type accounts map[string]*account
+
+// Process makes the servers that start with its context share one Store. They start one after
+// another, and with the same acl.Config.
+type Process struct {
+	Dir     string          // of the file; "" = memory only
+	Initial acl.Credentials // of a runtime admin that is created once; zero = none
+	Store   *Store          // set by the first Open
+}
+
+type processKey struct{}
+
+// Context returns ctx for the start of p's servers.
+func (p *Process) Context(ctx context.Context) context.Context {
+	return context.WithValue(ctx, processKey{}, p)
+}
+
+// Open returns the Store of ctx's Process, or else one with its file in dir. It writes nothing.
+// cfg is valid. The result is nil if cfg is.
+func Open(ctx context.Context, cfg *acl.Config, dir string) (*Store, error) {
+	if cfg == nil {
+		return nil, nil
+	}
+	p, shared := ctx.Value(processKey{}).(*Process)
+	if !shared {
+		p = &Process{Dir: dir}
+	}
+	if p.Store != nil {
+		return p.Store, nil
+	}
+	s := newStore(cfg)
+	if p.Dir != "" {
+		s.path = filepath.Join(p.Dir, FileName)
+		if err := s.load(); err != nil {
+			return nil, fmt.Errorf("read the accounts in %s: %w", s.path, err)
+		}
+	}
+	if name := p.Initial.AccessKey; name != "" && !slices.Contains(s.seeded, name) {
+		if err := errors.Join(checkName(name), checkSecret(p.Initial.SecretKey)); err != nil {
+			return nil, fmt.Errorf("the initial account: %w", err)
+		}
+		if s.seeded = append(s.seeded, name); s.account(name) == nil {
+			s.opened[name] = &account{runtime: true, admin: true, secret: p.Initial.SecretKey}
+		}
+	}
+	p.Store = s
+	return s, nil
+}
+
+func newStore(cfg *acl.Config) *Store {
+	if cfg = cfg.Clone(); cfg == nil {
+		return nil
+	}
+	s := &Store{configured: accounts{}, opened: accounts{}, disk: vfs.Durable(), turn: statefile.NewTurn(),
+		recent: make(map[string]*lastChange), watches: make(map[string]map[*watch]bool)}
+	s.runtime.Store(&s.opened)
+	s.trusted, _ = addrpattern.Parse(cfg.TrustedAddrs) // validated
+	for _, from := range cfg.Accounts {
+		a := &account{secret: from.SecretKey, admin: from.Admin,
+			topics: newPerms(from.Topics, from.DefaultTopic), groups: newPerms(from.Groups, from.DefaultGroup)}
+		a.trusted, _ = addrpattern.Parse(from.TrustedAddrs) // validated
+		s.configured[from.AccessKey] = a
+	}
+	return s
+}
+
+// Reset returns to the accounts of the start. It is for a Store in memory, while no broker runs.
+func (s *Store) Reset() {
+	if s == nil {
+		return
+	}
+	s.mu.Lock()
+	clear(s.recent)
+	s.mu.Unlock()
+	for name := range *s.runtime.Swap(&s.opened) {
+		s.recheck(name)
+	}
+}
+
+// account returns nil for an unknown name.
+func (s *Store) account(name string) *account {
+	if a := s.configured[name]; a != nil {
+		return a
+	}
+	return (*s.runtime.Load())[name]
+}
+
+type storedFile struct {
+	Version  int             `json:"version"`
+	Seeded   []string        `json:"seeded,omitempty"`
+	Accounts []storedAccount `json:"accounts"`
+}
+
+type storedAccount struct {
+	Name     string  `json:"name"`
+	Secret   string  `json:"secret"`
+	Admin    bool    `json:"admin,omitempty"`
+	Disabled bool    `json:"disabled,omitempty"`
+	Entries  []entry `json:"entries,omitempty"`
+}
+
+func (s *Store) load() error {
+	data, err := statefile.Read(s.path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return fmt.Errorf("%w; restore the file from a copy, or move it away and create the accounts again", err)
+	}
+	return s.decode(data)
+}
+
+func (s *Store) decode(data []byte) error {
+	var file storedFile
+	if json.Unmarshal(data, &file) != nil || file.Version != fileVersion { // the error could quote a secret
+		return fmt.Errorf("the file does not have version %d of the format: upgrade pocketmq", fileVersion)
+	}
+	s.seeded = file.Seeded
+	for _, from := range file.Accounts {
+		if s.account(from.Name) != nil {
+			return fmt.Errorf("account %q is also configured: start without the configured one, and delete this one first", from.Name)
+		}
+		a := &account{runtime: true, secret: acl.NewSecret(from.Secret), admin: from.Admin, disabled: from.Disabled, entries: from.Entries}
+		entries, err := parseEntries(a.list(from.Name))
+		if err := errors.Join(err, checkName(from.Name), checkSecret(a.secret)); err != nil {
+			return err
+		}
+		slices.SortStableFunc(entries, byPrecedence)
+		a.entries, s.opened[from.Name] = entries, a
+	}
+	return nil
+}
+
+func (s *Store) encode(all accounts) []byte {
+	file := storedFile{Version: fileVersion, Seeded: s.seeded}
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		a := all[name]
+		file.Accounts = append(file.Accounts, storedAccount{name, a.secret.Reveal(), a.admin, a.disabled, a.entries})
+	}
+	data, _ := json.Marshal(file) // strings and booleans cannot fail
+	return data
+}
+
+// save replaces the file. It keeps no former version, which would bring revoked secrets back.
+func (s *Store) save(all accounts, grows bool) error {
+	data := s.encode(all)
+	if grows && len(data) > maxFileMiB<<20 {
+		return protocol.Errorf(protocol.NoPermission, "the accounts would exceed %d MiB: delete some, or use prefixes in place of lists", maxFileMiB)
+	}
+	if s.path == "" {
+		return nil
+	}
+	replaced, err := s.write(data)
+	if err != nil && replaced {
+		_, undoErr := s.write(s.encode(*s.runtime.Load()))
+		err = errors.Join(err, undoErr)
+	}
+	return err
+}
+
+func (s *Store) write(data []byte) (replaced bool, err error) {
+	tmp := s.path + ".tmp"
+	if err = s.disk.WriteFile(tmp, statefile.Seal(data), 0o600); err == nil {
+		err = s.disk.Replace(tmp, s.path)
+	}
+	if err != nil {
+		return false, errors.Join(err, s.disk.Unlink(tmp))
+	}
+	return true, s.disk.SyncDir(filepath.Dir(s.path))
+}

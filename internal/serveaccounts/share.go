@@ -1,0 +1,30 @@
+package serveaccounts
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"os"
+	"path/filepath"
+
+	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/internal/access"
+)
+
+// Share returns the context in which to start the servers. Their file is in the first of dirs that has
+// one, or else in the first. Empty names do not count. initial is as in access.Process.
+func Share(ctx context.Context, dirs []string, initial acl.Credentials) context.Context {
+	p := &access.Process{Dir: cmp.Or(dirs...), Initial: initial}
+	for _, dir := range dirs {
+		if _, err := os.Stat(filepath.Join(dir, access.FileName)); dir != "" && err == nil {
+			p.Dir = dir
+			break
+		}
+	}
+	return p.Context(ctx)
+}
+
+// RandomCredentials returns those of an account for the servers, which tools do not list.
+func RandomCredentials() acl.Credentials {
+	return acl.NewCredentials(access.NewClusterAccount(), rand.Text())
+}

@@ -1,0 +1,302 @@
+package pocketmq_test
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+func allowing(resource string, actions ...string) pocketmq.Permission {
+	return pocketmq.Permission{Resource: resource, Actions: actions}
+}
+
+// createBob creates a runtime account that may use the topic orders and the group billing.
+func createBob(t *testing.T, a *pocketmq.Admin) acl.Credentials {
+	require.NoError(t, a.CreateAccount(t.Context(), pocketmq.AccountConfig{Name: "bob", SecretKey: keyOf("bob").SecretKey}))
+	require.NoError(t, a.SetPermissions(t.Context(), "bob", allowing("Topic:orders", "Pub", "Sub"), allowing("Group:billing", "Sub")))
+	return keyOf("bob")
+}
+
+// callAs sends one request on a new connection.
+func callAs(t *testing.T, over pocketmq.Transport, b *pocketmq.Broker, key acl.Credentials, q protocol.Request) error {
+	conn, err := over.DialBroker(t.Context(), protocol.Dial{Node: "probe", Addr: b.Addr(), Credentials: key})
+	require.NoError(t, err)
+	defer conn.Close()
+	_, err = protocol.FromBrokerConn(conn).Handle(t.Context(), q)
+	return err
+}
+
+func TestAccountRevocationEndsLongPollsMembershipAndLocks(t *testing.T) {
+	for name, revocation := range map[string]protocol.Request{
+		"disabled":   &protocol.UpdateUserRequest{Name: "bob", Disabled: new(true)},
+		"new secret": &protocol.UpdateUserRequest{Name: "bob", Secret: acl.NewSecret("new")},
+		"deleted":    &protocol.DeleteUserRequest{Name: "bob"},
+		"no group":   &protocol.DeleteACLRequest{Subject: "User:bob", Resource: "Group:billing"},
+		"no topic":   &protocol.UpdateACLRequest{Subject: "User:bob", Entries: []protocol.ACLEntry{{Resource: "Topic:orders", Actions: []string{"Sub"}}}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+				c, ctx := shop(t, over, groups("broker-a", "broker-b")...), t.Context()
+				bob, reader := sessionAs(t, c, createBob(t, c.Admin())), sessionAs(t, c, keyOf("reader"))
+				locks := func(conn protocol.Conn, client string) bool {
+					resp, err := protocol.Call(ctx, conn, &protocol.LockQueuesRequest{Group: "billing", ClientID: client, Queues: []message.Queue{queue("orders", "broker-a", 0)}})
+					require.NoError(t, err)
+					return len(resp.Locked) == 1
+				}
+				members := func() int {
+					synctest.Wait()
+					g, _ := c.Broker("broker-a", 0).Group("billing")
+					return len(g.Members)
+				}
+				_, err := bob.Handle(ctx, &protocol.HeartbeatRequest{ClientID: "bob", Consumers: []protocol.ConsumerData{
+					{Group: "billing", Subscriptions: []protocol.Subscription{protocol.SubscriptionOf("orders", "*", nil, nil, 1)}},
+				}})
+				require.NoError(t, err)
+				require.True(t, locks(bob, "bob"))
+				polls := []protocol.Request{
+					&protocol.PullMessageRequest{Group: "billing", Topic: "orders", MaxMessages: 1, HasExpression: true, Expression: "*", Suspend: 20 * time.Second},
+					&protocol.PopMessageRequest{Group: "billing", Topic: "orders", MaxMessages: 1, Invisible: time.Minute, Poll: 20 * time.Second},
+					&protocol.NotificationRequest{Group: "billing", Topic: "orders", Poll: 20 * time.Second},
+				}
+				ended := make(chan error, len(polls))
+				for _, q := range polls {
+					go func() { _, err := bob.Handle(ctx, q); ended <- err }()
+				}
+				time.Sleep(time.Second)
+				require.NoError(t, c.Admin().SetPermissions(ctx, "bob", allowing("Topic:other", "Pub")))
+				require.Equal(t, []any{1, 0, false}, []any{members(), len(ended), locks(reader, "reader")}, "another change takes nothing away")
+
+				start := time.Now()
+				require.NoError(t, callAs(t, over, c.Broker("broker-b", 0), keyOf("root"), revocation))
+				for range polls {
+					assert.ErrorIs(t, <-ended, pocketmq.ErrAccessDenied)
+				}
+				assert.Zero(t, members())
+				assert.True(t, locks(reader, "reader"))
+				assert.Zero(t, time.Since(start))
+			})
+		})
+	}
+}
+
+func TestAccountRevocationLosesNoMessage(t *testing.T) {
+	for name, cfg := range map[string]pocketmq.ConsumerConfig{"push": {}, "orderly": {Orderly: true}, "pop": {Pop: true}} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c, ctx := shop(t, nil), t.Context()
+				setDisabled := func(disabled bool) {
+					require.NoError(t, c.Admin().UpdateAccount(ctx, "bob", pocketmq.AccountUpdate{Disabled: &disabled}))
+				}
+				var atBob, atReader inbox
+				revoked := make(chan struct{})
+				cfg.Group, cfg.Subscriptions, cfg.From, cfg.Credentials = "billing", all("orders"), pocketmq.FromFirstOffset, createBob(t, c.Admin())
+				var repaired atomic.Bool
+				cfg.Handler = func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+					atBob.put("", msgs)
+					if <-revoked; repaired.Load() {
+						return nil
+					}
+					return errors.New("failed")
+				}
+				consumer(t, c, cfg)
+				mqtest.Publish(t, c, text("orders", "in flight"))
+				time.Sleep(5 * time.Second)
+				require.Equal(t, []string{"in flight"}, atBob.bodies())
+				setDisabled(true)
+				close(revoked)
+				mqtest.Publish(t, c, text("orders", "later"))
+				cfg.Credentials, cfg.Handler = keyOf("reader"), atReader.handler("")
+				reader := consumer(t, c, cfg)
+				time.Sleep(5 * time.Second)
+				assert.Contains(t, atReader.bodies(), "later")
+				time.Sleep(2 * time.Minute)
+				assert.ElementsMatch(t, []string{"in flight", "later"}, atReader.bodies())
+				assert.NotContains(t, atBob.bodies(), "later")
+
+				require.NoError(t, reader.Close())
+				repaired.Store(true)
+				setDisabled(false)
+				mqtest.Publish(t, c, text("orders", "again"))
+				time.Sleep(time.Minute)
+				assert.Contains(t, atBob.bodies(), "again")
+			})
+		})
+	}
+}
+
+func TestAccountRevocationStopsTransactionChecks(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c, ctx := shop(t, over), t.Context()
+		var checks atomic.Int32
+		p := producer(t, c, pocketmq.ProducerConfig{Credentials: createBob(t, c.Admin()), Group: "tx",
+			CheckTransaction: func(context.Context, *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+				checks.Add(1)
+				return pocketmq.TransactionCommit, nil
+			}})
+		_, err := p.SendInTransaction(ctx, text("orders", "x"), func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil })
+		require.NoError(t, err)
+		require.NoError(t, c.Admin().DeletePermissions(ctx, "bob", "", false))
+		time.Sleep(20 * time.Minute) // more than all checks take
+		assert.Zero(t, checks.Load())
+		require.NoError(t, c.Admin().SetPermissions(ctx, "bob", allowing("*", "Pub")))
+		time.Sleep(2 * time.Minute)
+		assert.Len(t, mqtest.Messages(t, c, "orders"), 1)
+	})
+}
+
+func TestAccountChangesMayGoToEveryBrokerInTurn(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := run(t, pocketmq.ClusterConfig{Transport: over, ACL: new(acl.Config), Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1}, {Name: "broker-b"}}})
+		brokers := slices.Collect(c.Brokers())
+		everywhere := func(key acl.Credentials, q protocol.Request, refusal string) {
+			t.Helper()
+			for _, b := range brokers {
+				if err := callAs(t, over, b, key, q); refusal == "" {
+					assert.NoError(t, err)
+				} else {
+					assert.ErrorContains(t, err, refusal)
+				}
+			}
+		}
+		ann, rotated := keyOf("ann"), acl.NewCredentials("ann", "new")
+		create := &protocol.CreateUserRequest{User: protocol.User{Name: "ann", Admin: true}, Secret: ann.SecretKey}
+		everywhere(c.Credentials(), create, "")
+		everywhere(c.Credentials(), create, "already exists")
+		createBob(t, c.Admin())
+		everywhere(ann, &protocol.DeleteACLRequest{Subject: "User:bob"}, "")
+		everywhere(ann, &protocol.DeleteACLRequest{Subject: "User:bob"}, "no permissions")
+
+		rotate := &protocol.UpdateUserRequest{Name: "ann", Secret: rotated.SecretKey}
+		require.NoError(t, callAs(t, over, brokers[0], ann, rotate))
+		everywhere(ann, &protocol.UpdateUserRequest{Name: "ann", Secret: ann.SecretKey}, protocol.RemarkAccessDenied)
+		everywhere(ann, &protocol.ListUsersRequest{}, protocol.RemarkAccessDenied)
+		everywhere(acl.NewCredentials("ann", "guess"), rotate, protocol.RemarkAccessDenied)
+		assert.NoError(t, callAs(t, over, brokers[1], ann, rotate), "the former secret only completes its own change")
+		time.Sleep(time.Minute)
+		everywhere(ann, rotate, protocol.RemarkAccessDenied)
+
+		everywhere(rotated, &protocol.DeleteUserRequest{Name: "ann"}, "last admin")
+		everywhere(rotated, &protocol.UpdateUserRequest{Name: "ann", Admin: new(false)}, "last admin")
+		everywhere(rotated, &protocol.UpdateUserRequest{Name: "ann", Disabled: new(true)}, "last admin")
+		everywhere(rotated, &protocol.DeleteUserRequest{Name: c.Credentials().AccessKey}, "read-only")
+		everywhere(rotated, &protocol.UpdateUserRequest{Name: "bob", Admin: new(true)}, "")
+		everywhere(rotated, &protocol.DeleteUserRequest{Name: "ann"}, "")
+	})
+}
+
+func TestAccountSecretsAreOnlyInTheirFile(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		root, ctx := t.TempDir(), t.Context()
+		var log lockedBuffer
+		cfg := pocketmq.ClusterConfig{Dir: filepath.Join(root, "data"), ACL: shopACL(), Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1}},
+			Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug}))}
+		send := func(c *pocketmq.Cluster) error {
+			_, err := producer(t, c, pocketmq.ProducerConfig{Credentials: keyOf("bob")}).Send(ctx, text("orders", "x"))
+			return err
+		}
+		c, file := run(t, cfg), filepath.Join(cfg.Dir, "accounts.json")
+		createBob(t, c.Admin())
+		require.NoError(t, send(c))
+		cfg.Dir = filepath.Join(root, "backup")
+		require.NoError(t, c.Backup(ctx, cfg.Dir))
+		stop(t, c)
+		assert.Contains(t, log.String(), "account=bob")
+		assert.NotContains(t, log.String(), "s3cr3t")
+		require.NoError(t, filepath.Walk(root, func(path string, info fs.FileInfo, err error) error {
+			if err != nil || info.IsDir() {
+				return err
+			}
+			data, err := os.ReadFile(path)
+			if path != file {
+				assert.NotContains(t, string(data), "s3cr3t", path)
+			} else if runtime.GOOS != "windows" {
+				assert.Equal(t, fs.FileMode(0o600), info.Mode())
+			}
+			return err
+		}))
+
+		c = run(t, cfg)
+		assert.ErrorIs(t, send(c), pocketmq.ErrAccessDenied)
+		stop(t, c)
+		require.NoError(t, os.Rename(file, filepath.Join(cfg.Dir, "accounts.json")))
+		assert.NoError(t, send(run(t, cfg)))
+	})
+}
+
+func TestAccountsReachPausedAndAddedBrokersUntilAReset(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c, ctx, q := shop(t, nil, groups("broker-a", "broker-b")...), t.Context(), &protocol.GetMaxOffsetRequest{Topic: "orders"}
+		require.NoError(t, c.Pause("broker-a", 0))
+		bob := createBob(t, c.Admin())
+		require.NoError(t, c.Resume("broker-a", 0))
+		require.NoError(t, c.AddGroup(ctx, pocketmq.BrokerGroup{Name: "broker-c"}))
+		for b := range c.Brokers() {
+			assert.NoError(t, callAs(t, c.Transport(), b, bob, q))
+		}
+		require.NoError(t, c.Reset(ctx))
+		assert.ErrorIs(t, callAs(t, c.Transport(), c.Broker("broker-a", 0), bob, q), pocketmq.ErrAccessDenied)
+		assert.NoError(t, callAs(t, c.Transport(), c.Broker("broker-a", 0), createBob(t, c.Admin()), q))
+	})
+}
+
+func TestAccountsOfSeparateServers(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		ctx := t.Context()
+		start := func(s interface {
+			Start(context.Context) error
+			Close() error
+		}, err error) {
+			require.NoError(t, err)
+			require.NoError(t, s.Start(ctx))
+			t.Cleanup(func() { assert.NoError(t, s.Close()) })
+		}
+		ns, err := pocketmq.NewNameServer(pocketmq.NameServerConfig{Transport: over, ACL: shopACL()})
+		start(ns, err)
+		names, root := []string{ns.Addr()}, t.TempDir()
+		broker := func(name string) *pocketmq.Broker {
+			b, err := pocketmq.NewBroker(pocketmq.BrokerConfig{Name: name, Dir: filepath.Join(root, name), NameServers: names, Transport: over, ACL: shopACL(), MinFreeBytes: -1})
+			start(b, err)
+			return b
+		}
+		a, b := broker("a"), broker("b")
+		admin, err := pocketmq.NewAdmin(pocketmq.AdminConfig{NameServers: names, Transport: over, Credentials: keyOf("root"), Namespace: "dev"})
+		start(admin, err)
+		bob, q := createBob(t, admin), &protocol.GetBrokerConfigRequest{}
+		require.NoError(t, a.Close())
+		assert.NoError(t, callAs(t, over, broker("a"), bob, q))
+		assert.NoError(t, callAs(t, over, b, bob, q))
+
+		var got inbox // the name server does not know bob, and the topic does not exist yet
+		start(pocketmq.NewConsumer(pocketmq.ConsumerConfig{NameServers: names, Transport: over, Credentials: bob,
+			Group: "billing", Subscriptions: all("orders"), From: pocketmq.FromFirstOffset, Handler: got.handler("")}))
+		p, err := pocketmq.NewProducer(pocketmq.ProducerConfig{Group: "shop", NameServers: names, Transport: over, Credentials: bob})
+		start(p, err)
+		_, err = p.Send(ctx, text("orders", "x"))
+		require.NoError(t, err)
+		time.Sleep(time.Minute)
+		assert.Equal(t, []string{"x"}, got.bodies())
+
+		late := broker("c")
+		assert.ErrorIs(t, callAs(t, over, late, bob, q), pocketmq.ErrAccessDenied)
+		assert.ErrorIs(t, admin.CreateAccount(ctx, pocketmq.AccountConfig{Name: "bob", SecretKey: bob.SecretKey}), pocketmq.ErrExists)
+		assert.NoError(t, callAs(t, over, late, bob, q), "a repeated change reaches it")
+	})
+}
