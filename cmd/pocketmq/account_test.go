@@ -81,6 +81,21 @@ func accountCases() []adminCase {
 	return cases
 }
 
+func TestExamplesOfAccountCommandsWork(t *testing.T) {
+	inDir(t, map[string]string{"billing.key": "s"})
+	for _, line := range helpExamples(t) {
+		if !isAccountExample(line) {
+			continue
+		}
+		operating(t, pocketmq.ClusterConfig{ACL: &acl.Config{TrustedAddrs: []string{"*"}}}, func(o *operator) {
+			if split(line)[1] != "create" {
+				commands("account create billing --secret-file billing.key", "account allow billing Sub Topic:orders")(o)
+			}
+			o.ok(line)
+		})
+	}
+}
+
 func TestAccountCommandsRefuseMistakes(t *testing.T) {
 	operating(t, pocketmq.ClusterConfig{}, func(o *operator) {
 		o.fails("account create bob", 2, "--secret-file")

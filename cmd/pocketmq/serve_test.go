@@ -570,6 +570,8 @@ func helpExamples(t *testing.T) (examples []string) {
 	return examples
 }
 
+func isAccountExample(line string) bool { return split(line)[0] == "account" }
+
 func isClientExample(line string) bool {
 	return slices.Contains([]string{"topic", "group", "subscription", "broker", "send", "consume", "query", "backup"}, split(line)[0])
 }
@@ -581,7 +583,7 @@ func TestExamplesOfHelpTextsWork(t *testing.T) {
 	data := storeDir(t, func(s *store.Store) error { return s.Close() })
 	port := regexp.MustCompile(`:\d{4,5}\b`)
 	n := 0
-	for _, words := range slices.DeleteFunc(slices.DeleteFunc(helpExamples(t), isClientExample), isMoveExample) {
+	for _, words := range slices.DeleteFunc(helpExamples(t), func(line string) bool { return isClientExample(line) || isMoveExample(line) || isAccountExample(line) }) {
 		n++
 		t.Run(words, func(t *testing.T) {
 			words := strings.ReplaceAll(port.ReplaceAllString(words, ":0"), "./data/broker-a-0", data)

@@ -168,7 +168,7 @@ func deleteAccount(ctx context.Context, s *Session, args []string) error {
 
 func accountPermitCommand(f *ClientFlags, decision string) *cobra.Command {
 	cmd := accountCommand(decision, decision+" actions on resources, in place of their former permissions",
-		"billing Pub,Sub 'Topic:orders*,Group:billing'", "account", "actions", "resources")
+		`billing Pub,Sub "Topic:orders*,Group:billing"`, "account", "actions", "resources")
 	p := pocketmq.Permission{Deny: decision == "deny"}
 	cmd.Flags().Func("source", "apply only to clients at `ADDRS`, as 10.0.0.1,10.1.0.0/16", func(text string) error {
 		p.SourceIPs = append(p.SourceIPs, strings.Split(text, ",")...)
