@@ -1,8 +1,10 @@
 package grpc
 
 import (
+	"maps"
 	"net/netip"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -19,7 +21,30 @@ import (
 
 func TestDifferentialGRPC(t *testing.T) {
 	needInstalled(t)
-	a := startApache(t, acl.Credentials{}, append([]string{"-Xmx1g"}, quickJVM...))
+	jvm, match, outcomes := append([]string{"-Xmx1g"}, quickJVM...), regexp.MustCompile(*onlyScenario), make(differential.Outcomes)
+	for _, lite := range []bool{false, true} {
+		var a *apache
+		if lite {
+			a = startLiteApache(t, jvm)
+			// A cold proxy can miss its 2 s limit for a sync. This scenario leaves no state.
+			runScenarios(t, a, func(name string) bool { return name == "lite/sync-bad-names-in-other-actions" })
+		} else {
+			a = startApache(t, acl.Credentials{}, jvm)
+		}
+		maps.Copy(outcomes, runScenarios(t, a, func(name string) bool { return match.MatchString(name) && strings.HasPrefix(name, "lite/") == lite }))
+		a.broker.kill()
+	}
+	record(t, differential.GRPC, outcomes)
+}
+
+// startLiteApache turns light queues on. Only a proxy in cluster mode delivers lite topics.
+func startLiteApache(t *testing.T, jvm []string) *apache {
+	a := startApache(t, acl.Credentials{}, jvm, "enableLmq=true", "enableMultiDispatch=true", "mappedFileSizeConsumeQueue=60000", "brokerFastFailureEnable=false")
+	a.endpoint = a.startProxy()
+	return a
+}
+
+func runScenarios(t *testing.T, a *apache, match func(name string) bool) differential.Outcomes {
 	conn, err := grpc.NewClient("passthrough:///"+a.endpoint, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
 	require.NoError(t, err)
 	defer conn.Close()
@@ -27,7 +52,7 @@ func TestDifferentialGRPC(t *testing.T) {
 	outcomes, err := rpc.Run(t.Context(), rpc.Server{
 		Conn: conn, Endpoint: &pb.Endpoints{Scheme: pb.AddressScheme_IPv4, Addresses: []*pb.Address{{Host: at.Addr().String(), Port: int32(at.Port())}}},
 		Transport: pocketmq.TCP("127.0.0.1"), Broker: a.brokerAddr, Lag: 500 * time.Millisecond, Concurrency: 48,
-	}, regexp.MustCompile(*onlyScenario))
+	}, match)
 	require.NoError(t, err)
-	record(t, differential.GRPC, outcomes)
+	return outcomes
 }

@@ -21,14 +21,16 @@ type client struct {
 // stream is a telemetry stream. No scenario fills its channels.
 type stream struct {
 	pb.MessagingService_TelemetryClient
-	settings chan *pb.TelemetryCommand
-	checks   chan *pb.RecoverOrphanedTransactionCommand
-	ended    chan error
+	settings  chan *pb.TelemetryCommand
+	checks    chan *pb.RecoverOrphanedTransactionCommand
+	evictions chan string
+	ended     chan error
 }
 
 var kinds = map[string]pb.ClientType{
 	"p": pb.ClientType_PRODUCER, "q": pb.ClientType_PRODUCER, "c": pb.ClientType_SIMPLE_CONSUMER, "d": pb.ClientType_SIMPLE_CONSUMER,
 	"x": pb.ClientType_PUSH_CONSUMER, "y": pb.ClientType_PUSH_CONSUMER,
+	"k": pb.ClientType_LITE_PUSH_CONSUMER, "l": pb.ClientType_LITE_PUSH_CONSUMER, "s": pb.ClientType_LITE_SIMPLE_CONSUMER,
 }
 
 func (r *run) clientOf(name string) (*client, error) {
@@ -88,7 +90,7 @@ func (c *call) open() error {
 	if err != nil {
 		return err
 	}
-	st := &stream{telemetry, make(chan *pb.TelemetryCommand, 64), make(chan *pb.RecoverOrphanedTransactionCommand, 64), make(chan error, 1)}
+	st := &stream{telemetry, make(chan *pb.TelemetryCommand, 64), make(chan *pb.RecoverOrphanedTransactionCommand, 64), make(chan string, 64), make(chan error, 1)}
 	c.stream = st
 	c.readers.Go(func() {
 		for {
@@ -98,6 +100,8 @@ func (c *call) open() error {
 				return
 			case command.GetSettings() != nil:
 				st.settings <- command
+			case command.GetNotifyUnsubscribeLiteCommand() != nil:
+				st.evictions <- command.GetNotifyUnsubscribeLiteCommand().LiteTopic
 			case command.GetRecoverOrphanedTransactionCommand() != nil:
 				st.checks <- command.GetRecoverOrphanedTransactionCommand()
 			}

@@ -17,6 +17,10 @@
 // A prefix selects the client. Before its first call, p or q sends the settings of a producer, c or
 // d those of a simple consumer, and x or y those of a push consumer. n and o send none.
 //
+// With the option lite, $T is a parent of lite topics and $G is bound to it. Messages then go to the
+// lite topic l, and the default consumer is l. k and l are lite push consumers, and s is a lite simple
+// consumer. lite=both also makes $U a parent and binds $H to $T. An option lite.* is an attribute of $G.
+//
 // The arguments change the defaults:
 //
 //	name=value   set a protobuf field, or a dotted path; quote spaces with '

@@ -65,6 +65,9 @@ func describeSettings(set *pb.Settings) string {
 	}
 	if s := set.GetSubscription(); s != nil {
 		text += fmt.Sprint(" fifo=", s.GetFifo(), " batch=", s.GetReceiveBatchSize(), " wait=", s.LongPollingTimeout.AsDuration())
+		if isLite(set.GetClientType()) {
+			text += fmt.Sprint(" quota=", s.GetLiteSubscriptionQuota(), " name=", s.GetMaxLiteTopicSize())
+		}
 	}
 	if set.GetMetric().GetOn() {
 		text += " metrics"
@@ -141,7 +144,11 @@ func (c *call) describe(m *pb.Message) string {
 	unless("body", body, strings.TrimSuffix(sys.MessageId, c.unique("")))
 	unless("topic", m.Topic.GetName(), c.unique("T"))
 	unless("namespace", m.Topic.GetResourceNamespace(), "")
-	unless("type", sys.MessageType.String(), "NORMAL")
+	usual := "NORMAL"
+	if c.isLite() {
+		usual = "LITE"
+	}
+	unless("type", sys.MessageType.String(), usual)
 	unless("attempt", fmt.Sprint(sys.GetDeliveryAttempt()), "1")
 	unless("encoding", sys.BodyEncoding.String(), "IDENTITY")
 	unless("digest", fmt.Sprint(sys.BodyDigest.GetType(), sys.BodyDigest.GetChecksum()), fmt.Sprint(pb.DigestType_MD5, fmt.Sprintf("%X", md5.Sum(m.Body))))
@@ -156,6 +163,9 @@ func (c *call) describe(m *pb.Message) string {
 	}
 	var properties []string
 	for _, name := range slices.Sorted(maps.Keys(m.UserProperties)) {
+		if name == "INNER_MULTI_DISPATCH" && c.isLite() && !slices.Contains(c.shown, "dispatch") { // Apache adds it to every lite message
+			continue
+		}
 		properties = append(properties, "."+short(name)+"="+short(m.UserProperties[name]))
 	}
 	text += list(properties)
@@ -183,7 +193,7 @@ func shownField(sys *pb.SystemProperties, name string) string {
 		return fmt.Sprint(sys.QueueId, "@", sys.GetQueueOffset())
 	case "queue":
 		return fmt.Sprint(sys.QueueId)
-	case "order", "seconds": // of the response
+	case "order", "seconds", "dispatch": // not system properties
 		return ""
 	}
 	panic("cannot show " + name)

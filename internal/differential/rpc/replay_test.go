@@ -8,6 +8,7 @@ import (
 	"net"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -32,8 +33,13 @@ var (
 
 func TestMain(m *testing.M) { testenv.Main(m) }
 
-func replay(t *testing.T, mode differential.Mode) differential.Outcomes {
-	c, listener := mqtest.Run(t, pocketmq.ClusterConfig{Strict: mode == differential.Strict}), bufconn.Listen(1<<20)
+// replay runs the scenarios of lite topics, which were recorded with light queues turned on, or the others.
+func replay(t *testing.T, mode differential.Mode, lite bool) differential.Outcomes {
+	cfg, match := pocketmq.ClusterConfig{Strict: mode == differential.Strict}, regexp.MustCompile(*only)
+	if lite && cfg.Strict {
+		cfg.Groups = []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{EnabledKeys: []string{"enableLmq", "enableMultiDispatch"}}}}
+	}
+	c, listener := mqtest.Run(t, cfg), bufconn.Listen(1<<20)
 	_, err := grpcproxy.Start(t.Context(), c, grpcproxy.Config{Listener: listener, Logger: slog.New(slog.DiscardHandler)}) // the scenarios make every mistake
 	require.NoError(t, err)
 	conn, err := grpc.NewClient("passthrough:///memory", grpc.WithTransportCredentials(insecure.NewCredentials()),
@@ -43,7 +49,7 @@ func replay(t *testing.T, mode differential.Mode) differential.Outcomes {
 	outcomes, err := rpc.Run(t.Context(), rpc.Server{
 		Conn: conn, Endpoint: &pb.Endpoints{Scheme: pb.AddressScheme_IPv4, Addresses: []*pb.Address{{Host: "127.0.0.1", Port: 8081}}},
 		Transport: c.Transport(), Broker: c.Broker("broker-a", 0).Addr(), Concurrency: -1,
-	}, regexp.MustCompile(*only))
+	}, func(name string) bool { return match.MatchString(name) && strings.HasPrefix(name, "lite/") == lite })
 	require.NoError(t, err)
 	return outcomes
 }
@@ -51,7 +57,10 @@ func replay(t *testing.T, mode differential.Mode) differential.Outcomes {
 func TestOutcomesAreApachesOrListed(t *testing.T) {
 	ours := make(map[differential.Mode]differential.Outcomes)
 	for _, mode := range differential.Modes() {
-		synctest.Test(t, func(t *testing.T) { ours[mode] = replay(t, mode) })
+		ours[mode] = make(differential.Outcomes)
+		for _, lite := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) { maps.Copy(ours[mode], replay(t, mode, lite)) })
+		}
 	}
 	if *only != "" {
 		recorded, err := differential.Recorded(differential.GRPC)

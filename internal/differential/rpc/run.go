@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,12 +31,15 @@ type Server struct {
 }
 
 // Run runs the scenarios whose names match.
-func Run(ctx context.Context, s Server, match *regexp.Regexp) (differential.Outcomes, error) {
+func Run(ctx context.Context, s Server, match func(name string) bool) (differential.Outcomes, error) {
 	all, err := readScenarios()
 	if err != nil {
 		return nil, err
 	}
-	all = slices.DeleteFunc(all, func(sc *scenario) bool { return !match.MatchString(sc.name) })
+	all = slices.DeleteFunc(all, func(sc *scenario) bool { return !match(sc.name) })
+	if len(all) == 0 {
+		return nil, nil
+	}
 	if err := create(ctx, s, all); err != nil {
 		return nil, fmt.Errorf("create the topics and groups: %w", err)
 	}
@@ -87,6 +89,12 @@ func (sc *scenario) configs() (topics []protocol.TopicConfig, groups []protocol.
 			if topic.Attributes = protocol.AttributesOf(map[string]string{"+message.type": value}); value == "" {
 				topic.Attributes = protocol.AttributesOf(nil)
 			}
+		case "lite":
+			topic.Attributes = protocol.AttributesOf(map[string]string{"+message.type": "LITE"})
+			group.Attributes["+lite.bind.topic"] = topic.Name
+			if value == "both" {
+				otherTopic.Attributes, otherGroup.Attributes["+lite.bind.topic"] = topic.Attributes, topic.Name
+			}
 		case "queues":
 			topic.ReadQueues, topic.WriteQueues = must(strconv.Atoi(value)), must(strconv.Atoi(cmp.Or(sc.options["write"], value)))
 		case "write":
@@ -106,7 +114,10 @@ func (sc *scenario) configs() (topics []protocol.TopicConfig, groups []protocol.
 					Exponential: &protocol.ExponentialRetry{Initial: 2000, Max: 8000, Multiplier: 2}}
 			}
 		default:
-			panic("unknown option " + name)
+			if !strings.HasPrefix(name, "lite.") {
+				panic("unknown option " + name)
+			}
+			group.Attributes["+"+name] = sc.words(value)[0]
 		}
 	}
 	if sc.mentions("U") {
@@ -134,6 +145,7 @@ type run struct {
 // known is what the responses have told of a message.
 type known struct {
 	transactionID, recallHandle string
+	liteTopic                   *string
 	handles                     []string // the oldest first
 }
 
@@ -167,7 +179,9 @@ func (sc *scenario) run(ctx context.Context, s Server) (lines []string, _ error)
 			return nil, fmt.Errorf("scenario %s: unknown verb %s", sc.name, words[0])
 		}
 		if !prefixed {
-			name = v.client
+			if name = v.client; name == "c" && sc.isLite() {
+				name = "l"
+			}
 		}
 		cl, err := r.clientOf(name)
 		if err != nil {

@@ -28,7 +28,7 @@ var verbs = map[string]struct {
 	"send": {"p", (*call).send}, "recall": {"p", (*call).recall}, "end": {"p", (*call).end}, "check": {"p", (*call).check},
 	"receive": {"c", (*call).receive}, "drain": {"c", (*call).drain}, "ack": {"c", (*call).ack},
 	"change": {"c", (*call).change}, "forward": {"c", (*call).forward},
-	"offset": {"c", (*call).offset}, "lite": {"c", (*call).lite},
+	"offset": {"c", (*call).offset}, "lite": {"c", (*call).lite}, "evicted": {"c", (*call).evicted}, "spread": {"p", (*call).spread},
 }
 
 // unary makes a call. Its outcome is the status code, and after it the result of details, if that is not nil.
@@ -106,6 +106,9 @@ func (c *call) send() string {
 			MessageId: c.unique(c.latest), MessageType: pb.MessageType_NORMAL,
 			BodyEncoding: pb.Encoding_IDENTITY, BornHost: "shop", BornTimestamp: timestamppb.Now(),
 		}}
+		if c.isLite() {
+			m.SystemProperties.MessageType, m.SystemProperties.LiteTopic = pb.MessageType_LITE, new("l")
+		}
 		for i := range must(strconv.Atoi(take(&args, "properties", "0"))) {
 			m.UserProperties[fmt.Sprint("p", i)] = "v"
 		}
@@ -163,7 +166,7 @@ func (c *call) receiveRequest() *pb.ReceiveMessageRequest {
 	}
 	q := &pb.ReceiveMessageRequest{
 		Group: c.resource("G"), MessageQueue: &pb.MessageQueue{Topic: c.resource("T"), Broker: &pb.Broker{Name: "broker-a"}}, FilterExpression: filterOf(&args),
-		BatchSize: 32, AutoRenew: c.kind == pb.ClientType_PUSH_CONSUMER,
+		BatchSize: 32, AutoRenew: c.kind == pb.ClientType_PUSH_CONSUMER || c.kind == pb.ClientType_LITE_PUSH_CONSUMER,
 		InvisibleDuration: duration("invisible", "5m"), LongPollingTimeout: duration("wait", "5s"),
 	}
 	edit(args, q, q.MessageQueue)
@@ -181,6 +184,7 @@ func (c *call) receiveOnce(q *pb.ReceiveMessageRequest) (status string, messages
 		} else if m := r.GetMessage(); m != nil {
 			k := c.message(m.SystemProperties.GetMessageId())
 			k.handles, messages = append(k.handles, m.SystemProperties.GetReceiptHandle()), append(messages, m)
+			k.liteTopic = m.SystemProperties.LiteTopic
 			c.latest = strings.TrimSuffix(m.SystemProperties.GetMessageId(), c.unique(""))
 		}
 	}
@@ -210,8 +214,8 @@ func (c *call) drain() string {
 		}
 		ack := &pb.AckMessageRequest{Group: q.Group, Topic: q.MessageQueue.Topic}
 		for _, m := range messages {
-			ack.Entries = append(ack.Entries,
-				&pb.AckMessageEntry{MessageId: m.SystemProperties.MessageId, ReceiptHandle: m.SystemProperties.GetReceiptHandle()})
+			id := m.SystemProperties.MessageId
+			ack.Entries = append(ack.Entries, &pb.AckMessageEntry{MessageId: id, ReceiptHandle: m.SystemProperties.GetReceiptHandle(), LiteTopic: c.liteTopicOf(id)})
 		}
 		if all, status = append(all, messages...), unary(c, c.stub.AckMessage, ack, nil); status != "OK" {
 			return "ack " + status + c.describeAll(all)
@@ -223,7 +227,7 @@ func (c *call) ack() string {
 	q := &pb.AckMessageRequest{Group: c.resource("G"), Topic: c.resource("T")}
 	for _, args := range c.parts {
 		id, _, handle := c.subject(&args)
-		e := &pb.AckMessageEntry{MessageId: id, ReceiptHandle: handle}
+		e := &pb.AckMessageEntry{MessageId: id, ReceiptHandle: handle, LiteTopic: c.liteTopicOf(id)}
 		q.Entries = append(q.Entries, e)
 		edit(args, q, e)
 	}
@@ -241,7 +245,7 @@ func (c *call) change() string {
 	id, k, handle := c.subject(&c.parts[0])
 	invisible := durationpb.New(must(time.ParseDuration(take(&c.parts[0], "invisible", "5m"))))
 	q := edited(c, &pb.ChangeInvisibleDurationRequest{Group: c.resource("G"),
-		Topic: c.resource("T"), MessageId: id, ReceiptHandle: handle, InvisibleDuration: invisible})
+		Topic: c.resource("T"), MessageId: id, ReceiptHandle: handle, InvisibleDuration: invisible, LiteTopic: c.liteTopicOf(id)})
 	return unary(c, c.stub.ChangeInvisibleDuration, q, func(r *pb.ChangeInvisibleDurationResponse) string {
 		if r.Status.GetCode() != pb.Code_OK {
 			return ""
@@ -254,7 +258,7 @@ func (c *call) change() string {
 func (c *call) forward() string {
 	id, _, handle := c.subject(&c.parts[0])
 	return unary(c, c.stub.ForwardMessageToDeadLetterQueue, edited(c, &pb.ForwardMessageToDeadLetterQueueRequest{
-		Group: c.resource("G"), Topic: c.resource("T"), MessageId: id, ReceiptHandle: handle, DeliveryAttempt: 17, MaxDeliveryAttempts: 17,
+		Group: c.resource("G"), Topic: c.resource("T"), MessageId: id, ReceiptHandle: handle, DeliveryAttempt: 17, MaxDeliveryAttempts: 17, LiteTopic: c.liteTopicOf(id),
 	}), nil)
 }
 
@@ -264,9 +268,4 @@ func (c *call) offset() string {
 	return unary(c, c.stub.UpdateOffset, &pb.UpdateOffsetRequest{Group: group, MessageQueue: queue}, nil) + ", " +
 		unary(c, c.stub.GetOffset, &pb.GetOffsetRequest{Group: group, MessageQueue: queue}, nil) + ", " +
 		unary(c, c.stub.QueryOffset, &pb.QueryOffsetRequest{MessageQueue: queue}, nil)
-}
-
-func (c *call) lite() string {
-	q := edited(c, &pb.SyncLiteSubscriptionRequest{Group: c.resource("G"), Topic: c.resource("T"), LiteTopicSet: []string{"l"}})
-	return unary(c, c.stub.SyncLiteSubscription, q, nil)
 }
