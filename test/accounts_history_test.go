@@ -42,7 +42,8 @@ func TestAccountHistories(t *testing.T) {
 	testenv.Histories(t, testenv.Seeds(1, testenv.Size(3, 100)), func(t *testing.T, record *testenv.Run) {
 		ctx, r := t.Context(), rand.New(rand.NewPCG(record.Seed, 0))
 		cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), ACL: shopACL(), Topics: map[string]int{"orders": 1}, Logger: record.Logger(), Groups: []pocketmq.BrokerGroup{
-			{Name: "broker-a", Slaves: 2, Config: pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication, Flush: pocketmq.SyncFlush}},
+			{Name: "broker-a", Slaves: 2, Config: pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication, Flush: pocketmq.SyncFlush,
+				EnabledKeys: []string{"recallMessageEnable"}}},
 		}}
 		c, model, secrets := run(t, cfg), map[string]modelAccount{}, map[acl.Credentials]bool{}
 		onAll := func(f func(group string, id int64) error) {
