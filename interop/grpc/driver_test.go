@@ -40,7 +40,10 @@ func needInstalled(t *testing.T) {
 //
 //	producer       endpoint, topic, [key, secret]
 //	simple, push   the same, and group, [tags | sql]
-//	send           topic, body, [tag, keys, n, messageGroup, due, priority, transaction] → messageId, recallHandle
+//	lite-push      as push, without a filter; Java and Python also have lite-simple
+//	subscribe      liteTopic, [from, at]: from is last, min, max, offset, tail or timestamp, in Java and Node.js
+//	unsubscribe    liteTopic
+//	send           topic, body, [tag, keys, n, messageGroup, liteTopic, due, priority, transaction] → messageId, recallHandle
 //	recall         topic, recallHandle → messageId
 //	commit         transaction
 //	rollback       transaction
@@ -50,8 +53,8 @@ func needInstalled(t *testing.T) {
 //	verdict        ref, ok: the result of a listener or transaction checker
 //	close
 //
-// A message has no id. It has client, ref, messageId, body, tag, keys, messageGroup, attempt
-// and the user property n.
+// A message has no id. It has client, ref, messageId, body, tag, keys, messageGroup, liteTopic,
+// attempt and the user property n.
 type fields map[string]string
 
 func (f fields) with(more fields) fields {

@@ -41,7 +41,7 @@ func (g *goDriver) request(q fields) {
 func (g *goDriver) report(client, ref string, m *rmq.MessageView) {
 	f := fields{
 		"client": client, "ref": ref, "messageId": m.GetMessageId(), "body": string(m.GetBody()), "n": m.GetProperties()["n"],
-		"keys": strings.Join(slices.Sorted(slices.Values(m.GetKeys())), " "), "attempt": fmt.Sprint(m.GetDeliveryAttempt()),
+		"keys": strings.Join(slices.Sorted(slices.Values(m.GetKeys())), " "), "attempt": fmt.Sprint(m.GetDeliveryAttempt()), "liteTopic": m.GetLiteTopic(),
 	}
 	for name, value := range map[string]*string{"tag": m.GetTag(), "messageGroup": m.GetMessageGroup()} {
 		if value != nil {
@@ -66,7 +66,7 @@ func (g *goDriver) ask(client string, m *rmq.MessageView) bool {
 func (g *goDriver) perform(q, response fields) (err error) {
 	name, invisible := q["client"], time.Duration(q.int("seconds"))*time.Second
 	switch q["op"] {
-	case "producer", "simple", "push":
+	case "producer", "simple", "push", "lite-push":
 		c, err := g.create(name, q)
 		if err != nil {
 			return err
@@ -98,6 +98,10 @@ func (g *goDriver) perform(q, response fields) (err error) {
 		return load[rmq.SimpleConsumer](&g.clients, name).Ack(g.ctx, load[*rmq.MessageView](&g.received, q["ref"]))
 	case "change":
 		return load[rmq.SimpleConsumer](&g.clients, name).ChangeInvisibleDuration(load[*rmq.MessageView](&g.received, q["ref"]), invisible)
+	case "subscribe":
+		return load[rmq.LitePushConsumer](&g.clients, name).SubscribeLite(q["liteTopic"])
+	case "unsubscribe":
+		return load[rmq.LitePushConsumer](&g.clients, name).UnSubscribeLite(q["liteTopic"])
 	case "verdict":
 		load[chan bool](&g.verdicts, q["ref"]) <- q["ok"] == "true"
 		return nil
@@ -135,12 +139,16 @@ func (g *goDriver) create(name string, q fields) (sdkClient, error) {
 	case "simple":
 		return rmq.NewSimpleConsumer(cfg, rmq.WithSimpleAwaitDuration(5*time.Second), rmq.WithSimpleSubscriptionExpressions(filters))
 	}
-	return rmq.NewPushConsumer(cfg, rmq.WithPushSubscriptionExpressions(filters), rmq.WithPushMessageListener(&rmq.FuncMessageListener{Consume: func(m *rmq.MessageView) rmq.ConsumerResult {
+	listener := rmq.WithPushMessageListener(&rmq.FuncMessageListener{Consume: func(m *rmq.MessageView) rmq.ConsumerResult {
 		if g.ask(name, m) {
 			return rmq.SUCCESS
 		}
 		return rmq.FAILURE
-	}}))
+	}})
+	if q["op"] == "lite-push" {
+		return rmq.NewLitePushConsumer(cfg, rmq.NewLitePushConsumerConfig(q["topic"], 30*time.Second), listener)
+	}
+	return rmq.NewPushConsumer(cfg, rmq.WithPushSubscriptionExpressions(filters), listener)
 }
 
 func (g *goDriver) send(p rmq.Producer, q fields) ([]*rmq.SendReceipt, error) {
@@ -155,6 +163,8 @@ func (g *goDriver) send(p rmq.Producer, q fields) ([]*rmq.SendReceipt, error) {
 			m.AddProperty(name, value)
 		case "messageGroup":
 			m.SetMessageGroup(value)
+		case "liteTopic":
+			m.SetLiteTopic(value)
 		case "due":
 			m.SetDelayTimestamp(time.UnixMilli(q.int(name)))
 		case "priority":

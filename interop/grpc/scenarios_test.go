@@ -261,20 +261,20 @@ func outage(cause func(*sdkRun)) func(*sdkRun) {
 		var sender sync.WaitGroup
 		defer sender.Wait()
 		sender.Go(func() {
-			p.sendWithRetries(want[:100])
+			p.sendWithRetries(want[:100], nil)
 		})
 		r.await("the first deliveries", func() bool { return len(r.deliveries()) >= 10 })
 		cause(r)
-		p.sendWithRetries(want[100:])
+		p.sendWithRetries(want[100:], nil)
 		r.await("every message", func() bool { return len(distinct(r.bodies())) >= len(want) })
 		assert.ElementsMatch(r, want, distinct(r.settled(len(want))))
 	}
 }
 
 // sendWithRetries sends ten times a second until all bodies are accepted.
-func (c *driven) sendWithRetries(bodies []string) {
+func (c *driven) sendWithRetries(bodies []string, options fields) {
 	for ; len(bodies) > 0 && c.run.ctx.Err() == nil; time.Sleep(100 * time.Millisecond) {
-		if _, err := c.try("send", fields{"body": bodies[0]}); err == nil {
+		if _, err := c.try("send", fields{"body": bodies[0]}.with(options)); err == nil {
 			bodies = bodies[1:]
 		}
 	}

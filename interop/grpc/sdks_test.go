@@ -96,7 +96,7 @@ func newRun(t *testing.T, d *driver, sc sdkScenario, reference *apache) *sdkRun 
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	r := &sdkRun{T: t, ctx: ctx, driver: d, name: d.sdk + "_" + sc.name, apache: reference}
 	t.Cleanup(func() {
-		if cancel(); !t.Failed() {
+		if cancel(); !t.Failed() && !t.Skipped() {
 			fmt.Printf("interop: gRPC %s SDK: %s: ok, %d delivered\n", d.sdk, sc.name, len(r.deliveries()))
 		}
 	})
@@ -110,7 +110,7 @@ func newRun(t *testing.T, d *driver, sc sdkScenario, reference *apache) *sdkRun 
 				cfg.Groups = []pocketmq.BrokerGroup{{Name: "broker-a"}}
 			}
 			for i := range cfg.Groups {
-				cfg.Groups[i].Config.EnabledKeys = []string{"recallMessageEnable"}
+				cfg.Groups[i].Config.EnabledKeys = []string{"recallMessageEnable", "enableLmq", "enableMultiDispatch"}
 			}
 		}
 		r.cluster = mqtest.Run(t, cfg)
@@ -155,7 +155,7 @@ func (r *sdkRun) tryStart(kind string, options fields, verdict func(m fields) bo
 			r.delivered = append(r.delivered, delivery{m, time.Now()})
 			r.mu.Unlock()
 		}
-		if kind == "simple" {
+		if kind == "simple" || kind == "lite-simple" {
 			c.received <- m
 			return
 		}

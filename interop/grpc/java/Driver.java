@@ -23,6 +23,10 @@ import org.apache.rocketmq.client.apis.StaticSessionCredentialsProvider;
 import org.apache.rocketmq.client.apis.consumer.ConsumeResult;
 import org.apache.rocketmq.client.apis.consumer.FilterExpression;
 import org.apache.rocketmq.client.apis.consumer.FilterExpressionType;
+import org.apache.rocketmq.client.apis.consumer.LitePushConsumer;
+import org.apache.rocketmq.client.apis.consumer.LiteSimpleConsumer;
+import org.apache.rocketmq.client.apis.consumer.MessageListener;
+import org.apache.rocketmq.client.apis.consumer.OffsetOption;
 import org.apache.rocketmq.client.apis.consumer.SimpleConsumer;
 import org.apache.rocketmq.client.apis.message.MessageBuilder;
 import org.apache.rocketmq.client.apis.message.MessageView;
@@ -63,7 +67,8 @@ public final class Driver {
         write(Map.of("client", client, "ref", ref, "messageId", m.getMessageId().toString(),
                 "body", UTF_8.decode(m.getBody()).toString(), "tag", m.getTag().orElse(""),
                 "keys", String.join(" ", new TreeSet<>(m.getKeys())), "messageGroup", m.getMessageGroup().orElse(""),
-                "n", m.getProperties().getOrDefault("n", ""), "attempt", Integer.toString(m.getDeliveryAttempt())));
+                "n", m.getProperties().getOrDefault("n", ""), "attempt", Integer.toString(m.getDeliveryAttempt()),
+                "liteTopic", m.getLiteTopic().orElse("")));
     }
 
     private boolean ask(String client, MessageView m) {
@@ -91,7 +96,7 @@ public final class Driver {
         Closeable client = clients.get(name);
         Duration invisible = Duration.ofSeconds(Long.parseLong(q.getOrDefault("seconds", "0")));
         switch (q.get("op")) {
-            case "producer", "simple", "push" -> clients.put(name, start(name, q));
+            case "producer", "simple", "push", "lite-simple", "lite-push" -> clients.put(name, start(name, q));
             case "send" -> {
                 SendReceipt receipt = send((Producer) client, q);
                 return Map.of("messageId", receipt.getMessageId().toString(), "recallHandle", receipt.getRecallHandle());
@@ -111,11 +116,38 @@ public final class Driver {
             }
             case "ack" -> ((SimpleConsumer) client).ack(received.get(q.get("ref")));
             case "change" -> ((SimpleConsumer) client).changeInvisibleDuration(received.get(q.get("ref")), invisible);
+            case "subscribe" -> {
+                if (client instanceof LiteSimpleConsumer simple) {
+                    simple.subscribeLite(q.get("liteTopic"), offsetOption(q));
+                } else {
+                    ((LitePushConsumer) client).subscribeLite(q.get("liteTopic"), offsetOption(q));
+                }
+            }
+            case "unsubscribe" -> {
+                if (client instanceof LiteSimpleConsumer simple) {
+                    simple.unsubscribeLite(q.get("liteTopic"));
+                } else {
+                    ((LitePushConsumer) client).unsubscribeLite(q.get("liteTopic"));
+                }
+            }
             case "verdict" -> verdicts.remove(q.get("ref")).complete(Boolean.parseBoolean(q.get("ok")));
             case "close" -> client.close();
             default -> throw new IllegalArgumentException("unknown operation " + q.get("op"));
         }
         return Map.of();
+    }
+
+    private static OffsetOption offsetOption(Map<String, String> q) {
+        long at = Long.parseLong(q.getOrDefault("at", "0"));
+        return switch (q.getOrDefault("from", "")) {
+            case "last" -> OffsetOption.LAST_OFFSET;
+            case "min" -> OffsetOption.MIN_OFFSET;
+            case "max" -> OffsetOption.MAX_OFFSET;
+            case "offset" -> OffsetOption.ofOffset(at);
+            case "tail" -> OffsetOption.ofTailN(at);
+            case "timestamp" -> OffsetOption.ofTimestamp(at);
+            default -> null;
+        };
     }
 
     private Closeable start(String name, Map<String, String> q) throws ClientException {
@@ -127,14 +159,18 @@ public final class Driver {
         Map<String, FilterExpression> filters = Map.of(q.get("topic"), q.containsKey("sql")
                 ? new FilterExpression(q.get("sql"), FilterExpressionType.SQL92)
                 : new FilterExpression(q.getOrDefault("tags", "*")));
+        MessageListener listener = m -> ask(name, m) ? ConsumeResult.SUCCESS : ConsumeResult.FAILURE;
         return switch (q.get("op")) {
             case "producer" -> sdk.newProducerBuilder().setClientConfiguration(config.build()).setTopics(q.get("topic"))
                     .setTransactionChecker(m -> ask(name, m) ? TransactionResolution.COMMIT : TransactionResolution.ROLLBACK).build();
             case "simple" -> sdk.newSimpleConsumerBuilder().setClientConfiguration(config.build()).setConsumerGroup(q.get("group"))
                     .setSubscriptionExpressions(filters).setAwaitDuration(Duration.ofSeconds(5)).build();
+            case "lite-simple" -> sdk.newLiteSimpleConsumerBuilder().setClientConfiguration(config.build()).setConsumerGroup(q.get("group"))
+                    .bindTopic(q.get("topic")).setAwaitDuration(Duration.ofSeconds(5)).build();
+            case "lite-push" -> sdk.newLitePushConsumerBuilder().setClientConfiguration(config.build()).setConsumerGroup(q.get("group"))
+                    .bindTopic(q.get("topic")).setMessageListener(listener).build();
             default -> sdk.newPushConsumerBuilder().setClientConfiguration(config.build()).setConsumerGroup(q.get("group"))
-                    .setSubscriptionExpressions(filters)
-                    .setMessageListener(m -> ask(name, m) ? ConsumeResult.SUCCESS : ConsumeResult.FAILURE).build();
+                    .setSubscriptionExpressions(filters).setMessageListener(listener).build();
         };
     }
 
@@ -144,6 +180,7 @@ public final class Driver {
         Optional.ofNullable(q.get("keys")).ifPresent(keys -> m.setKeys(keys.split(" ")));
         Optional.ofNullable(q.get("n")).ifPresent(n -> m.addProperty("n", n));
         Optional.ofNullable(q.get("messageGroup")).ifPresent(m::setMessageGroup);
+        Optional.ofNullable(q.get("liteTopic")).ifPresent(m::setLiteTopic);
         Optional.ofNullable(q.get("due")).map(Long::valueOf).ifPresent(m::setDeliveryTimestamp);
         Optional.ofNullable(q.get("priority")).map(Integer::valueOf).ifPresent(m::setPriority);
         if (!q.containsKey("transaction")) {

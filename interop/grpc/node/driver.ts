@@ -2,7 +2,7 @@
 import { randomUUID } from 'node:crypto';
 import { createInterface } from 'node:readline';
 import {
-  ConsumeResult, FilterExpression, type MessageView, Producer, PushConsumer, SimpleConsumer,
+  ConsumeResult, FilterExpression, LitePushConsumerImpl, type MessageView, OffsetOption, Producer, PushConsumer, SimpleConsumer,
 } from 'rocketmq-client-nodejs';
 import { FilterType, TransactionResolution } from 'rocketmq-client-nodejs/proto/apache/rocketmq/v2/definition_pb';
 
@@ -12,6 +12,7 @@ type Request = ReadonlyMap<string, string>;
 const producers = new Map<string, Producer>();
 const simples = new Map<string, SimpleConsumer>();
 const pushes = new Map<string, PushConsumer>();
+const lites = new Map<string, LitePushConsumerImpl>();
 const transactions = new Map<string, ReturnType<Producer['beginTransaction']>>();
 const received = new Map<string, MessageView>();
 const verdicts = new Map<string, (ok: boolean) => void>();
@@ -30,6 +31,7 @@ function report(client: string, ref: string, m: MessageView): void {
   write({
     client, ref, messageId: m.messageId, body: m.body.toString(), tag: m.tag ?? '', keys: [...m.keys].sort().join(' '),
     messageGroup: m.messageGroup ?? '', n: m.properties.get('n') ?? '', attempt: String(m.deliveryAttempt),
+    liteTopic: m.liteTopic ?? '',
   });
 }
 
@@ -59,6 +61,9 @@ function create(name: string, q: Request): Producer | SimpleConsumer | PushConsu
   }
   const consume = async (m: MessageView): Promise<ConsumeResult> =>
     await ask(name, m) ? ConsumeResult.SUCCESS : ConsumeResult.FAILURE;
+  if (q.get('op') === 'lite-push') {
+    return need(lites.set(name, new LitePushConsumerImpl({ ...consumer, bindTopic: topic, messageListener: { consume } })), name);
+  }
   return need(pushes.set(name, new PushConsumer({ ...consumer, messageListener: { consume } })), name);
 }
 
@@ -66,16 +71,25 @@ async function send(producer: Producer, q: Request): Promise<Fields> {
   const n = q.get('n'), due = q.get('due'), priority = q.get('priority'), transaction = q.get('transaction');
   const receipt = await producer.send({
     topic: need(q, 'topic'), body: Buffer.from(need(q, 'body')), tag: q.get('tag'), keys: q.get('keys')?.split(' '),
-    messageGroup: q.get('messageGroup'), properties: n ? new Map([['n', n]]) : undefined,
+    messageGroup: q.get('messageGroup'), liteTopic: q.get('liteTopic'), properties: n ? new Map([['n', n]]) : undefined,
     deliveryTimestamp: due ? new Date(Number(due)) : undefined, priority: priority ? Number(priority) : undefined,
   }, transaction ? need(transactions.set(transaction, producer.beginTransaction()), transaction) : undefined);
   return { messageId: receipt.messageId, recallHandle: receipt.recallHandle };
 }
 
+function subscribe(consumer: LitePushConsumerImpl, q: Request): Promise<void> {
+  const liteTopic = need(q, 'liteTopic'), from = q.get('from'), at = Number(q.get('at') ?? 0);
+  const options = new Map([
+    ['last', OffsetOption.LAST_OFFSET], ['min', OffsetOption.MIN_OFFSET], ['max', OffsetOption.MAX_OFFSET],
+    ['offset', OffsetOption.ofOffset(at)], ['tail', OffsetOption.ofTailN(at)], ['timestamp', OffsetOption.ofTimestamp(at)],
+  ]);
+  return from ? consumer.subscribeLite(liteTopic, need(options, from)) : consumer.subscribeLite(liteTopic);
+}
+
 async function perform(q: Request): Promise<Fields> {
   const name = need(q, 'client'), op = need(q, 'op'), invisible = 1000 * Number(q.get('seconds'));
   switch (op) {
-    case 'producer': case 'simple': case 'push':
+    case 'producer': case 'simple': case 'push': case 'lite-push':
       await create(name, q).startup();
       break;
     case 'send':
@@ -98,11 +112,17 @@ async function perform(q: Request): Promise<Fields> {
     case 'change':
       await need(simples, name).changeInvisibleDuration(need(received, need(q, 'ref')), invisible);
       break;
+    case 'subscribe':
+      await subscribe(need(lites, name), q);
+      break;
+    case 'unsubscribe':
+      await need(lites, name).unsubscribeLite(need(q, 'liteTopic'));
+      break;
     case 'verdict':
       need(verdicts, need(q, 'ref'))(q.get('ok') === 'true');
       break;
     case 'close':
-      await (producers.get(name) ?? simples.get(name) ?? need(pushes, name)).shutdown();
+      await (producers.get(name) ?? simples.get(name) ?? lites.get(name) ?? need(pushes, name)).shutdown();
       break;
     default:
       throw new Error(`unknown operation ${op}`);

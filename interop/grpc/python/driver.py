@@ -12,6 +12,8 @@ from rocketmq import (
     ConsumeResult,
     Credentials,
     FilterExpression,
+    LitePushConsumer,
+    LiteSimpleConsumer,
     Message,
     MessageListener,
     Producer,
@@ -28,6 +30,7 @@ Fields = dict[str, str]
 producers: dict[str, Producer] = {}
 simples: dict[str, SimpleConsumer] = {}
 pushes: dict[str, PushConsumer] = {}
+lites: dict[str, LitePushConsumer | LiteSimpleConsumer] = {}
 transactions: dict[str, Transaction] = {}
 received: dict[str, Message] = {}
 verdicts: dict[str, Future[bool]] = {}
@@ -50,6 +53,7 @@ def report(client: str, ref: str, m: Message) -> None:
             "tag": m.tag or "",
             "keys": " ".join(sorted(m.keys)),
             "messageGroup": m.message_group or "",
+            "liteTopic": m.lite_topic or "",
             "n": m.properties.get("n", ""),
             "attempt": str(m.delivery_attempt),
         }
@@ -84,6 +88,12 @@ def start(q: Fields) -> None:
     elif q["op"] == "simple":
         simples[name] = SimpleConsumer(config, q["group"], {q["topic"]: expression}, await_duration=5)
         simples[name].startup()
+    elif q["op"] == "lite-simple":
+        simples[name] = lites[name] = LiteSimpleConsumer(q["topic"], config, q["group"], await_duration=5)
+        simples[name].startup()
+    elif q["op"] == "lite-push":
+        pushes[name] = lites[name] = LitePushConsumer(config, q["group"], q["topic"], Callbacks(name))
+        pushes[name].startup()
     else:
         pushes[name] = PushConsumer(config, q["group"], Callbacks(name), {q["topic"]: expression})
         pushes[name].startup()
@@ -100,6 +110,8 @@ def send(producer: Producer, q: Fields) -> Fields:
         m.add_property("n", q["n"])
     if "messageGroup" in q:
         m.message_group = q["messageGroup"]
+    if "liteTopic" in q:
+        m.lite_topic = q["liteTopic"]
     if "due" in q:
         m.delivery_timestamp = int(q["due"]) // 1000
     if "priority" in q:
@@ -114,7 +126,7 @@ def send(producer: Producer, q: Fields) -> Fields:
 def perform(q: Fields) -> Fields:
     name = q["client"]
     match q["op"]:
-        case "producer" | "simple" | "push":
+        case "producer" | "simple" | "push" | "lite-simple" | "lite-push":
             start(q)
         case "send":
             return send(producers[name], q)
@@ -133,6 +145,10 @@ def perform(q: Fields) -> Fields:
             simples[name].ack(received[q["ref"]])
         case "change":
             simples[name].change_invisible_duration(received[q["ref"]], int(q["seconds"]))
+        case "subscribe":
+            lites[name].subscribe_lite(q["liteTopic"])  # type: ignore[no-untyped-call]
+        case "unsubscribe":
+            lites[name].unsubscribe_lite(q["liteTopic"])  # type: ignore[no-untyped-call]
         case "verdict":
             verdicts.pop(q["ref"]).set_result(q["ok"] == "true")
         case "close":
