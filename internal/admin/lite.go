@@ -63,13 +63,14 @@ func (a *Admin) GroupAttributes(ctx context.Context, group string) (map[string]s
 
 // inLiteTopic returns m at its place in its lite topic, or nil if it has none or that has expired.
 func (a *Admin) inLiteTopic(ctx context.Context, at master, m *message.Ext) (*message.Ext, error) {
-	i := slices.IndexFunc(m.LightQueues, lite.IsQueue)
+	queues := strings.Split(m.Property(message.PropInnerMultiDispatch), ",")
+	i := slices.IndexFunc(queues, lite.IsQueue)
 	offsets := strings.Split(m.Property(message.PropInnerMultiQueueOffset), ",")
 	if i < 0 || i >= len(offsets) {
 		return nil, nil
 	}
 	own := *m
-	own.Queue.Topic, own.Queue.QueueID = m.LightQueues[i], 0
+	own.Queue.Topic, own.Queue.QueueID = queues[i], 0
 	own.QueueOffset, _ = strconv.ParseInt(offsets[i], 10, 64) // the broker wrote it
 	// The lite topic may have expired and begun again.
 	next, err := callMaster(ctx, a, at, &protocol.SearchOffsetRequest{Topic: own.Queue.Topic, Time: m.StoreTime.Add(time.Millisecond)})
