@@ -60,6 +60,7 @@ func fixtureKinds() []fixtureKind {
 			fixtureKind{name + "-pending-closed", 2, group, writeClosedPending, verifyPending},
 			fixtureKind{name + "-pending-killed", 2, synced, writeKilledPending, verifyPending},
 			fixtureKind{name + "-pending-backup", 3, group, writePendingBackup, verifyPending},
+			fixtureKind{name + "-lite-killed", 4, synced, writeLite, verifyLite},
 			fixtureKind{name + "-migration-killed", 3, synced, writeMigration(true), verifyMigration})
 		if !group.Config.Failover { // three replicas of each would add size, and no other state
 			kinds = append(kinds,

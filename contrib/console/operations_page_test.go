@@ -173,3 +173,15 @@ func TestBrowserGivesEachDialogItsOwnResult(t *testing.T) {
 	b.until(`'answers' in window`)
 	assert.Equal(t, "[false,true,false]", b.eval("answers"))
 }
+
+func TestBrowserListsLiteTopics(t *testing.T) {
+	b := openBrowser(t)
+	c := mqtest.Run(t, pocketmq.ClusterConfig{})
+	require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "sessions", MessageType: pocketmq.MessageTypeLite}))
+	require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "agents", Lite: pocketmq.LiteGroup{Parent: "sessions", Wildcard: true}}))
+	mqtest.Publish(t, c, &pocketmq.Message{Topic: "sessions", Properties: map[string]string{"__LITE_TOPIC": "user-17"}, Body: []byte("hello")})
+	b.open(serve(t, c, console.Config{AllowChanges: true}) + "/#groups/agents")
+	b.see(`[data-key="lite"]`, "user-17")
+	b.see("td", "broker-a:lite")
+	b.screenshot("lite")
+}
