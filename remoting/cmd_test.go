@@ -83,8 +83,9 @@ func examplesOf() []example {
 	}
 	return []example{
 		exchange(protocol.PopMessageRequest{
-			BornTime: time.UnixMilli(1700000000123),
-			Group:    "G", Topic: "T", QueueID: -1, MaxMessages: 2, Invisible: time.Minute, Poll: time.Second, FromLast: true, Expression: "A", ExpressionType: "TAG", Order: true, AttemptID: "X", MaxReconsumeTimes: new(int32(-1)), OmitOrigin: true,
+			LiteClient: "id",
+			BornTime:   time.UnixMilli(1700000000123),
+			Group:      "G", Topic: "T", QueueID: -1, MaxMessages: 2, Invisible: time.Minute, Poll: time.Second, FromLast: true, Expression: "A", ExpressionType: "TAG", Order: true, AttemptID: "X", MaxReconsumeTimes: new(int32(-1)), OmitOrigin: true,
 		}, protocol.PopMessageResponse{PopTime: at, Invisible: time.Minute, ReviveQueueID: 999, Remaining: 5, Cluster: "C", MaxReconsumeTimes: new(int32(0)), Records: records, Queues: []protocol.PoppedQueue{
 			{QueueID: 1, StartOffset: 2, Offsets: []int64{3, 5}, Redeliveries: []int{0, 2}}, {Source: protocol.FromRetry, QueueID: 1, Offsets: []int64{0}, Redeliveries: []int{1}},
 		}}),

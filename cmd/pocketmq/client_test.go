@@ -436,6 +436,7 @@ func TestExamplesOfClientCommandsWork(t *testing.T) {
 		operating(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}}}, func(o *operator) {
 			id := decoded[operate.SentView](o, "send orders 1").ID
 			o.failAll()
+			o.ok("group create agents --lite-parent orders")
 			ctx, signal := context.WithCancel(o.Context())
 			defer time.AfterFunc(time.Second, signal).Stop()
 			got := o.runWith(ctx, nil, split(strings.NewReplacer("7F0000015A3C18B4AAC2000000000000", id, "./backups", o.TempDir()).Replace(line))...)

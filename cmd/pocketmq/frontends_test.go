@@ -17,6 +17,7 @@ import (
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/contrib/console"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -163,7 +164,29 @@ func adminCases() []adminCase {
 	})
 	second := time.Date(2000, 1, 1, 0, 0, 1, 0, time.UTC) // when a bubble's second message is stored
 
+	liteLag := func(ctx context.Context, a *pocketmq.Admin, _ string) (any, error) {
+		return a.LiteLag(ctx, "billing", 20)
+	}
 	return []adminCase{{
+		name: "bind a group to lite topics", setup: createBilling, call: updateGroup(pocketmq.GroupUpdate{Lite: &pocketmq.LiteGroup{Parent: "orders", Exclusive: true}}),
+		command: "group update billing --lite-parent orders --lite-exclusive", request: `POST groups/billing/update {"lite": {"parent": "orders", "exclusive": true}}`,
+		state: func(o *operator) string {
+			list, err := o.c.Admin().GroupConfigs(o.Context(), false)
+			require.NoError(o, err)
+			return fmt.Sprint(list[0].Lite)
+		}, want: outcome{state: "{orders true false false false 2000}"},
+	}, {
+		name: "lite expiration below the minimum", call: updateTopic("orders", pocketmq.TopicUpdate{LiteExpiration: time.Minute}),
+		command: "topic update orders --lite-expiration 1m", request: `POST topics/orders/update {"liteExpiration": "1m"}`, want: outcome{refusal: invalid},
+	}, {
+		name: "lite lag", setup: func(o *operator) {
+			o.ok("group create billing --lite-parent orders --lite-wildcard")
+			mqtest.Publish(o, o.c, &pocketmq.Message{Topic: "orders", Properties: map[string]string{"__LITE_TOPIC": "user-17"}, Body: []byte("m")})
+		}, call: liteLag, command: "group lite-lag billing", request: "GET groups/billing/lite-lag", shows: "user-17",
+	}, {
+		name: "lite lag of an ordinary group", setup: createBilling,
+		call: liteLag, command: "group lite-lag billing", request: "GET groups/billing/lite-lag", want: outcome{refusal: notFound},
+	}, {
 		name: "create a topic", state: topicState("prices"), call: createTopic(pocketmq.TopicConfig{Name: "prices", ReadQueues: 2, MessageType: "FIFO"}),
 		command: "topic create prices --queues 2 --type fifo", request: `POST topics/prices/create {"queues": 2, "type": "fifo"}`,
 		want: outcome{state: "broker-a 2/2 RW- FIFO, broker-b 2/2 RW- FIFO"},

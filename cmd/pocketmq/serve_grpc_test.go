@@ -55,7 +55,7 @@ func TestCommandsSetWhatGRPCClientsUse(t *testing.T) {
 		assert.Equal(o, map[string]string{"message.type": "FIFO"}, attributes())
 		o.ok("topic update T --type mixed")
 		assert.Equal(o, map[string]string{"message.type": "MIXED"}, attributes())
-		o.fails("topic update T --type lite", command.ExitUsage, "normal")
+		o.fails("topic update T --type heavy", command.ExitUsage, "normal")
 
 		o.ok("group create G --fifo")
 		for given, shown := range map[string]string{"1s,1m": "1s,1m0s", "exponential": "exponential:5s,2h0m0s,2", "exponential:1s,9s,3": "exponential:1s,9s,3", "default": ""} {

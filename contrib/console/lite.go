@@ -11,12 +11,12 @@ const maxLiteTopics = 100
 
 // liteGroup is a pocketmq.LiteGroup.
 type liteGroup struct {
-	Parent             string `json:"parent"`
-	Exclusive          bool   `json:"exclusive"`
-	Wildcard           bool   `json:"wildcard"`
-	ResetOnTakeover    bool   `json:"resetOnTakeover"`
-	ResetOnUnsubscribe bool   `json:"resetOnUnsubscribe"`
-	Quota              int    `json:"quota"`
+	Parent             string `json:"parent,omitempty"`
+	Exclusive          bool   `json:"exclusive,omitempty"`
+	Wildcard           bool   `json:"wildcard,omitempty"`
+	ResetOnTakeover    bool   `json:"resetOnTakeover,omitempty"`
+	ResetOnUnsubscribe bool   `json:"resetOnUnsubscribe,omitempty"`
+	Quota              int    `json:"quota,omitempty"`
 }
 
 type liteLagList struct {

@@ -95,7 +95,7 @@ func TestTopicsAndGroupsAreCreatedAndDeleted(t *testing.T) {
 		assert.Len(a, a.get("topics/T").Queues, 3)
 		a.post("topics/T/delete", "")
 		a.call(404, "GET", "topics/T", "")
-		a.call(400, "POST", "topics/T/create", `{"type": "lite"}`)
+		a.call(400, "POST", "topics/T/create", `{"type": "heavy"}`)
 
 		known := func() bool { _, ok := c.Broker("broker-a", 0).Group("G"); return ok }
 		a.post("groups/G/create", `{"fifo": true, "maxRetries": 0, "retryDelays": ["1s"]}`)

@@ -199,6 +199,15 @@ func TestLiteRefusedSyncChangesNothing(t *testing.T) {
 	})
 }
 
+func TestLiteConsumerDoesNotBindAnOrdinaryGroup(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
+		c.sendLite("a1")
+		c.drain()
+		c.is(pb.Code_ILLEGAL_TOPIC, c.as("lite").trySync(subscribe, nil, "a"), "reads ordinary topics")
+		assert.Zero(c, must(c.Admin().GroupConfigs(c.ctx, false))[0].Lite)
+	})
+}
+
 func TestLiteIdleNamesShareOneLongPoll(t *testing.T) {
 	bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
 		c.setUpLite(pocketmq.LiteGroup{})

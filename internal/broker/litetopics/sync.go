@@ -10,6 +10,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/subscribers"
 	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -52,7 +53,7 @@ func (s *Service) sync(ctx context.Context, session *node.Session, q *protocol.S
 		return nil, unknown
 	}
 	c := change{client: client, conn: subscribers.Conn{Session: session.ID, Peer: session.Peer, Settings: settings}}
-	if err := s.plan(&c, q); err != nil {
+	if err := cmp.Or(s.plan(&c, q), ctx.Err()); err != nil { // a late request must not undo newer ones
 		return nil, err
 	}
 	s.Use(q.Group, q.Topic)
@@ -82,6 +83,8 @@ func (s *Service) bind(ctx context.Context, q *protocol.SyncLiteRequest) (lite.G
 	c, err := s.Meta.UseGroup(q.Group)
 	switch parent := c.Attributes[lite.AttrParent]; {
 	case err != nil:
+	case parent == "" && s.readsQueues(q.Group): // a binding would shut out its gRPC consumers
+		err = protocol.Errorf(protocol.InvalidParameter, "group %s reads ordinary topics: use another group, or set its attribute %s", q.Group, lite.AttrParent)
 	case parent == "":
 		c.Attributes, c.RequestModes, c.Subscribed = map[string]string{"+" + lite.AttrParent: q.Topic}, nil, protocol.LastSubscription{}
 		if err = s.Meta.PutGroup(c); err == nil {
@@ -91,6 +94,10 @@ func (s *Service) bind(ctx context.Context, q *protocol.SyncLiteRequest) (lite.G
 		err = errOtherParent(q.Group, parent, q.Topic)
 	}
 	return s.Meta.Groups.Lite(q.Group), err
+}
+
+func (s *Service) readsQueues(group string) bool {
+	return slices.ContainsFunc(s.Meta.Offsets.TopicsOf(group), func(topic string) bool { return !message.IsRetryTopic(topic) && s.HasOffsets(group, topic) })
 }
 
 func errOtherParent(group, bound, wanted string) error {

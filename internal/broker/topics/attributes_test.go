@@ -28,7 +28,7 @@ func TestAttributesOfATopicAreChanged(t *testing.T) {
 	}
 	for code, changes := range map[protocol.Code][]map[string]string{
 		protocol.SystemError: {
-			{"-message.type": ""}, {"message.type": "FIFO"}, {"+unknown": "1"}, {"+message.type": "fifo"}, {"+message.type": "LITE"}, {"+queue.type": "batch"},
+			{"-message.type": ""}, {"message.type": "FIFO"}, {"+unknown": "1"}, {"+message.type": "fifo"}, {"+message.type": "HEAVY"}, {"+lite.topic.expiration": "43201"}, {"+queue.type": "batch"},
 			{"+cleanup.policy": "compact"}, {"+reserve.time": "5"}, {"++message.type": "FIFO"}, {"+": ""},
 		},
 	} {

@@ -72,10 +72,20 @@ func (s *Session) CheckBinding(ctx context.Context, group, topic string, isLite 
 		err = fmt.Errorf("%w: group %s is bound to the lite topics of %s; use a lite consumer, or another group", ErrLiteGroup, group, bound)
 	case bound != "" && topic != "":
 		err = fmt.Errorf("%w: group %s is bound to %s, not to %s; use one group per parent", ErrLiteParent, group, bound, topic)
-	case bound == "" && !s.Tolerates(unboundGroup(), group):
+	case bound == "" && (topic != "" && errors.Is(s.checkParent(ctx, topic), ErrLiteParent) || !s.Tolerates(unboundGroup(), group)):
 		err = fmt.Errorf("%w: group %s has no attribute %s; run pocketmq group update %s --lite-parent %s", ErrLiteGroup, group, lite.AttrParent, group, topic)
 	}
 	return c, err
+}
+
+// checkParent refuses a topic whose type admits no lite message.
+func (s *Session) checkParent(ctx context.Context, topic string) error {
+	cached := s.types.peek(topic)
+	kind, err := s.topicType(ctx, topic, cached != Lite && cached != Unspecified)
+	if err == nil && kind != Lite && kind != Unspecified {
+		return fmt.Errorf("%w: %s has type %s and no lite topics; use a topic of type LITE", ErrLiteParent, topic, kind)
+	}
+	return err
 }
 
 // SyncLite changes the client's lite topics. It fills in ClientID and the claims of q. It succeeds
@@ -173,6 +183,9 @@ func (s *Session) callSync(ctx context.Context, broker string, q *protocol.SyncL
 	ctx, cancel := context.WithTimeout(ctx, callTimeout/3) // the SDKs wait 3 s
 	defer cancel()
 	_, err := client.Call(ctx, s.client, addr, q)
+	if client.ErrorCode(err) == protocol.InvalidParameter { // the endpoint has checked all but the binding
+		return fmt.Errorf("%w: %v", ErrLiteParent, err)
+	}
 	return err
 }
 

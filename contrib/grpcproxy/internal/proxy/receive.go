@@ -93,7 +93,8 @@ func (s *Session) receive(ctx context.Context, r Receive, deliver func(Delivery)
 	}
 	// Without settings, as after a restart of the endpoint, a lite consumer must not get the whole parent.
 	if r.lite = role.IsLite() || role == Undeclared && (s.hasLiteSet(r.Group) || group.Attributes[lite.AttrParent] != ""); r.lite {
-		if group, err = s.CheckBinding(ctx, r.Group, topic, true); err != nil {
+		group, err = s.CheckBinding(ctx, r.Group, topic, true)
+		if err = cmp.Or(err, s.checkParent(ctx, topic)); err != nil {
 			return err
 		}
 	}
