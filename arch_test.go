@@ -45,6 +45,7 @@ var allowedImports = map[string]map[string]string{
 		"internal/access": "the store that it shares",
 	},
 	"internal/access": {
+		"internal/lite":        "a lite topic has the permissions of its parent",
 		"acl":                  "the config that it enforces",
 		"internal/statefile":   "the checksum of the accounts' file",
 		"internal/vfs":         "writes that file",

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/contrib/grpcproxy"
 	"github.com/pocketmq/pocketmq/mqtest"
 )
@@ -205,6 +206,24 @@ func TestLiteConsumerDoesNotBindAnOrdinaryGroup(t *testing.T) {
 		c.drain()
 		c.is(pb.Code_ILLEGAL_TOPIC, c.as("lite").trySync(subscribe, nil, "a"), "reads ordinary topics")
 		assert.Zero(c, must(c.Admin().GroupConfigs(c.ctx, false))[0].Lite)
+	})
+}
+
+func TestLiteAccessFollowsTheParent(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{ACL: &acl.Config{Accounts: []acl.Account{
+		{AccessKey: "parent", SecretKey: acl.NewSecret("s"), Topics: map[string]acl.Perm{"T": acl.Pub | acl.Sub}, DefaultGroup: acl.Sub},
+		{AccessKey: "light", SecretKey: acl.NewSecret("s"), Topics: map[string]acl.Perm{"%LMQ%*": acl.Pub | acl.Sub}, DefaultGroup: acl.Sub},
+	}}}, grpcproxy.Config{}, func(c *client) {
+		c.setUpLite(pocketmq.LiteGroup{})
+		parent, light := c.signed("parent", "s"), c.signed("light", "s")
+		parent.sync(subscribe, "a")
+		parent.sendLite("a1")
+		handle := handleOf(parent.receiveOne())
+		for _, r := range []response{light.trySend(liteMsg("a", "m")), light.trySync(subscribe, nil, "a"), light.receive(), light.ack(handle)} {
+			c.is(pb.Code_UNAUTHORIZED, r)
+		}
+		c.is(pb.Code_OK, parent.forward(handle))
+		assert.Zero(c, c.lag())
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -14,13 +15,14 @@ import (
 // through its defaults gets no message there that it may not read where it was sent. The
 // exception is a member of a group, whose retries may be of a topic that the group has left:
 // one such message would block all later retries. Only a denying entry stops a member.
+// A lite topic has only the permissions of its parent.
 
 // checksCopies reports whether the caller's permission on a topic does not extend to its messages.
 func (c *Caller) checksCopies(topic string) bool {
 	if group, ok := strings.CutPrefix(topic, message.RetryPrefix); ok {
 		return c.perm(topicKind, topic, len(message.RetryPrefix), acl.Sub) == 0 && !c.listsGroup(group)
 	}
-	return strings.HasPrefix(topic, message.LightQueuePrefix) && c.perm(topicKind, topic, len(message.LightQueuePrefix), acl.Sub) == 0
+	return message.IsLightQueue(topic) && !lite.IsQueue(topic) && c.perm(topicKind, topic, len(message.LightQueuePrefix), acl.Sub) == 0
 }
 
 // origins returns the names that the original topic of a message may have. holder is the topic
@@ -54,7 +56,7 @@ func (c *Caller) mayReadOrigin(holder, topic, properties string) bool {
 func (c *Caller) listsLightQueue(properties string) bool {
 	list, _ := message.Property(properties, message.PropInnerMultiDispatch)
 	for queue := range strings.SplitSeq(list, ",") {
-		if c.perm(topicKind, queue, len(message.LightQueuePrefix), acl.Sub)&acl.Sub != 0 {
+		if !lite.IsQueue(queue) && c.perm(topicKind, queue, len(message.LightQueuePrefix), acl.Sub)&acl.Sub != 0 {
 			return true
 		}
 	}
