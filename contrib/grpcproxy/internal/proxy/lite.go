@@ -26,6 +26,7 @@ import (
 var (
 	ErrLiteGroup  = errors.New("wrong kind of consumer group")
 	ErrLiteParent = errors.New("wrong parent topic")
+	errNoParent   = errors.New("not a parent topic") // Apache has no status code for it
 )
 
 func (s *Session) liteSetOf(group, parent string) (*liteSet, error) {
@@ -72,7 +73,7 @@ func (s *Session) CheckBinding(ctx context.Context, group, topic string, isLite 
 		err = fmt.Errorf("%w: group %s is bound to the lite topics of %s; use a lite consumer, or another group", ErrLiteGroup, group, bound)
 	case bound != "" && topic != "":
 		err = fmt.Errorf("%w: group %s is bound to %s, not to %s; use one group per parent", ErrLiteParent, group, bound, topic)
-	case bound == "" && (topic != "" && errors.Is(s.checkParent(ctx, topic), ErrLiteParent) || !s.Tolerates(unboundGroup(), group)):
+	case bound == "" && (topic != "" && errors.Is(s.checkParent(ctx, topic), errNoParent) || !s.Tolerates(unboundGroup(), group)):
 		err = fmt.Errorf("%w: group %s has no attribute %s; run pocketmq group update %s --lite-parent %s", ErrLiteGroup, group, lite.AttrParent, group, topic)
 	}
 	return c, err
@@ -83,7 +84,7 @@ func (s *Session) checkParent(ctx context.Context, topic string) error {
 	cached := s.types.peek(topic)
 	kind, err := s.topicType(ctx, topic, cached != Lite && cached != Unspecified)
 	if err == nil && kind != Lite && kind != Unspecified {
-		return fmt.Errorf("%w: %s has type %s and no lite topics; use a topic of type LITE", ErrLiteParent, topic, kind)
+		return fmt.Errorf("%w: %s has type %s and no lite topics; use a topic of type LITE", errNoParent, topic, kind)
 	}
 	return err
 }
