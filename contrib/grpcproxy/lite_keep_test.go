@@ -67,7 +67,7 @@ func TestLiteExpiryReportsOrKeepsABacklog(t *testing.T) {
 }
 
 func TestLiteRetentionReportsOrKeepsABacklog(t *testing.T) {
-	for _, mode := range []string{"report", "keep", "keep for a group that is bound later", "parent's retention"} {
+	for _, mode := range []string{"report", "keep", "keep for a group that is bound later", "keep while rebound", "keep and migrate", "parent's retention"} {
 		t.Run(mode, func(t *testing.T) {
 			cfg, lost := reporting(pocketmq.BrokerConfig{KeepUnconsumed: strings.HasPrefix(mode, "keep"), Retention: time.Minute, CommitLogFileSize: 1 << 20})
 			cfg.Topics, cfg.Subscriptions = map[string]int{"T": 2}, map[string][]string{"G": {"T"}}
@@ -81,11 +81,26 @@ func TestLiteRetentionReportsOrKeepsABacklog(t *testing.T) {
 					c.drain()
 				}
 				c.sendLite("a2", "b1")
+				bind := func(parent string) {
+					require.NoError(c, c.Admin().UpdateGroup(c.ctx, "G", pocketmq.GroupUpdate{Lite: &pocketmq.LiteGroup{Parent: parent}}))
+				}
+				if mode == "keep while rebound" {
+					bind("other")
+					must(c.Admin().ResetOffsets(c.ctx, "G", "T", time.Time{})) // offsets in the parent's own queues
+				}
 				for range 4 {
 					c.send(msg("U", strings.Repeat("x", 600<<10)))
 				}
 				time.Sleep(10 * time.Minute)
 				assert.Empty(c, mqtest.Messages(c, c.Cluster, "U"), "the files are deleted")
+				switch mode {
+				case "keep while rebound":
+					bind("T")
+				case "keep and migrate":
+					target := mqtest.Run(c, pocketmq.ClusterConfig{})
+					must(migrate.Run(c.ctx, migrate.Endpoint(c.Cluster), migrate.Endpoint(target), migrate.Options{}))
+					c = connect(c.TB, target, grpcproxy.Config{})
+				}
 				c.sync(wholeSet, "a", "b")
 				want, reported := []string{"a2", "b1"}, 0
 				if mode == "report" {

@@ -92,6 +92,9 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 			}
 		}
 	}
+	for q, from := range p.parentHolds(rules, liteQueues) {
+		hold("", q, from)
+	}
 	return rules
 }
 
