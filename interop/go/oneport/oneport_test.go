@@ -23,7 +23,7 @@ import (
 type commitWhenChecked struct{}
 
 func (commitWhenChecked) ExecuteLocalTransaction(*primitive.Message) primitive.LocalTransactionState {
-	return primitive.UnknowState
+	return primitive.RollbackMessageState + 1 // the unknown state, whose name differs between the versions
 }
 
 func (commitWhenChecked) CheckLocalTransaction(*primitive.MessageExt) primitive.LocalTransactionState {
