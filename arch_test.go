@@ -70,6 +70,7 @@ var allowedImports = map[string]map[string]string{
 		"internal/sql92": "the parser and evaluator behind SQL",
 	},
 	"store": {
+		"internal/lite":               "a lite topic has one queue",
 		"internal/bufpool":            "the memory of pulled records",
 		"internal/abspath":            "directories must survive os.Chdir",
 		"internal/vfs":                "files, syncs and disk faults",

@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/store/internal/commitlog"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
 )
@@ -188,4 +189,27 @@ func (a *appender) undoDropsLocked(written int64) {
 	}
 	a.mu.drops = nil
 	a.dispatcher.dropped.Store(min(a.dispatcher.dropped.Load(), written))
+}
+
+// keysOfTopic returns a topic's keys in m. Lite topics are deleted in large numbers, and need no
+// scan because they have only queue 0.
+func keysOfTopic[V any](m map[consumequeue.Key]V, topic string) (keys []consumequeue.Key) {
+	if only := (consumequeue.Key{Topic: topic}); lite.IsQueue(topic) {
+		if _, ok := m[only]; ok {
+			keys = append(keys, only)
+		}
+		return keys
+	}
+	for key := range m {
+		if key.Topic == topic {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+func deleteTopic[V any](m map[consumequeue.Key]V, topic string) {
+	for _, key := range keysOfTopic(m, topic) {
+		delete(m, key)
+	}
 }

@@ -279,10 +279,10 @@ func (c *checker) pastRecord(position int64, r slot, q *checkedQueue) error {
 // drop applies a topic's drop entry.
 func (c *checker) drop(topic string, position int64) error {
 	delete(c.orphans, topic)
-	maps.DeleteFunc(c.survivors, func(key consumequeue.Key, _ *consumequeue.Survivors) bool { return key.Topic == topic })
-	maps.DeleteFunc(c.past, func(key consumequeue.Key, _ pastQueue) bool { return key.Topic == topic })
-	for key, q := range c.queues {
-		if key.Topic == topic && q.view.First != 0 && q.view.First < position {
+	deleteTopic(c.survivors, topic)
+	deleteTopic(c.past, topic)
+	for _, key := range keysOfTopic(c.queues, topic) {
+		if q := c.queues[key]; q.view.First != 0 && q.view.First < position {
 			const text = "position %d: topic %q was deleted there, but its queue %d still holds the record at position %d"
 			if err := c.problem(text, position, topic, key.ID, q.view.First); err != nil {
 				return err

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"time"
 
 	"github.com/pocketmq/pocketmq/store/internal/commitlog"
@@ -119,7 +118,7 @@ func (a *appender) assignReceivedLocked(b *receivedBatch) error {
 		switch {
 		case r.drop:
 			recreated[r.key.Topic] = true
-			maps.DeleteFunc(next, func(key consumequeue.Key, _ int64) bool { return key.Topic == r.key.Topic })
+			deleteTopic(next, r.key.Topic)
 		case !r.silent:
 			err := follow(place{r.key, r.offset}, b.First+int64(i))
 			for _, at := range r.light {

@@ -125,6 +125,8 @@ func TestLiteTopicsEndWithTheirParent(t *testing.T) {
 			c.sendLite("a3")
 			assert.Equal(c, []string{"a3"}, c.drain())
 		}
+		require.NoError(c, c.Admin().DeleteGroup(c.ctx, "G"))
+		assert.Equal(c, []string{"a3"}, c.drain(), "a deleted group has no offsets")
 	})
 }
 

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"github.com/pocketmq/pocketmq/internal/lite"
 )
 
 // cell holds a committed offset.
@@ -73,25 +75,39 @@ func (t *Table) indexLocked(at groupQueue) {
 	} else if !used {
 		delete(t.restarted, at)
 	}
-	for _, all := range [...]groupQueue{allOf("", at.topic), allOf(at.group, "")} {
-		keys := t.index[all]
-		if !used {
-			if delete(keys, at); len(keys) == 0 {
-				delete(t.index, all)
-			}
-			continue
+	t.listLocked(allOf("", at.topic), at, used)
+	if lite.IsQueue(at.topic) { // a group lists one key for all lite topics of a parent
+		ofParent := allOf(at.group, lite.Parent(at.topic))
+		t.listLocked(ofParent, at, used)
+		at, used = ofParent, t.index[ofParent] != nil
+	}
+	t.listLocked(allOf(at.group, ""), at, used)
+}
+
+// listLocked adds a key to an entry of the index, or removes it.
+func (t *Table) listLocked(all, at groupQueue, listed bool) {
+	switch keys := t.index[all]; {
+	case !listed:
+		if delete(keys, at); len(keys) == 0 {
+			delete(t.index, all)
 		}
-		if keys == nil {
-			keys = make(map[groupQueue]struct{})
-			t.index[all] = keys
-		}
+	case keys == nil:
+		t.index[all] = map[groupQueue]struct{}{at: {}}
+	default:
 		keys[at] = struct{}{}
 	}
 }
 
 // coveredLocked returns the keys with entries that an allOf key covers.
-func (t *Table) coveredLocked(all groupQueue) []groupQueue {
-	return slices.Collect(maps.Keys(t.index[all]))
+func (t *Table) coveredLocked(all groupQueue) (keys []groupQueue) {
+	for at := range t.index[all] {
+		if at.queue < 0 {
+			keys = slices.AppendSeq(keys, maps.Keys(t.index[at]))
+		} else {
+			keys = append(keys, at)
+		}
+	}
+	return keys
 }
 
 // replaceLocked replaces the resets or the moves.

@@ -28,6 +28,7 @@ type moves struct {
 func newMoves() moves { return moves{last: make(map[groupQueue]int64)} }
 
 // allOf is the key of a whole topic or a whole group. The other argument is "".
+// With both, it is the index's key of a group's lite topics in a parent.
 func allOf(group, topic string) groupQueue { return groupQueue{group, topic, -1} }
 
 // slotOf returns the key in the history of a queue or of an allOf key.

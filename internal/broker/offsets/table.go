@@ -12,7 +12,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -293,8 +292,8 @@ func (t *Table) TopicsOf(group string) []string {
 	topics := make(map[string]struct{})
 	t.mu.RLock()
 	for at := range t.index[allOf(group, "")] {
-		if c := t.cells[at]; c != nil && c.Load() != none {
-			topics[lite.Parent(at.topic)] = struct{}{}
+		if c := t.cells[at]; at.queue < 0 || c != nil && c.Load() != none {
+			topics[at.topic] = struct{}{}
 		}
 	}
 	t.mu.RUnlock()
