@@ -94,6 +94,16 @@ func (m *migration) readMarks(ctx context.Context) error {
 	return nil
 }
 
+// markOf returns a group's mark in a source queue.
+func (m *migration) markOf(name string, q message.Queue) *mark {
+	for _, k := range m.marks[q] {
+		if k.name == name {
+			return k
+		}
+	}
+	return &mark{group: m.groups[name], name: name, open: make(map[int64]*unfinished)} // without an offset, everything is unfinished
+}
+
 // readWindow adds what PocketMQ knows beyond the committed offset.
 func (k *mark) readWindow(ctx context.Context, q queue) error {
 	first := true
@@ -120,19 +130,11 @@ func (k *mark) readWindow(ctx context.Context, q queue) error {
 // readPopState adds the messages that RocketMQ's POP will deliver again. It has committed offsets
 // beyond them, and keeps a copy of each expired one in a retry topic.
 func (m *migration) readPopState(ctx context.Context, b *broker) error {
-	markOf := func(name string, q message.Queue) *mark {
-		for _, k := range m.marks[q] {
-			if k.name == name {
-				return k
-			}
-		}
-		return &mark{open: make(map[int64]*unfinished)} // without an offset, everything is unfinished
-	}
 	if b.settings["popConsumerKVServiceEnable"] == "true" || b.settings["enablePopBufferMerge"] == "true" {
 		m.warn("%s does not show which popped messages are unacknowledged: stop POP consumers for their invisible time before the last run", b.name)
 	}
 	if err := b.invisible(ctx, func(name string, q message.Queue, offset int64, u *unfinished) {
-		k := markOf(name, q)
+		k := m.markOf(name, q)
 		k.open[offset], k.popped = u, true
 	}); err != nil {
 		return err
@@ -152,12 +154,12 @@ func (m *migration) readPopState(ctx context.Context, b *broker) error {
 		}
 		for q := range m.groups[name].offsets {
 			if q.topic == topic {
-				markOf(name, q.key()).popped = true
+				m.markOf(name, q.key()).popped = true
 			}
 		}
 		for id := range c.ReadQueues {
 			q := queue{b, retryTopic, id}
-			k := markOf(name, q.key())
+			k := m.markOf(name, q.key())
 			from := k.end
 			for offset := range k.open {
 				from = min(from, offset)

@@ -379,6 +379,39 @@ func TestLightQueuesKeepTheirOrderAndOffsets(t *testing.T) {
 	})
 }
 
+func TestLightMessagesThatHaveLeftTheirParentAreReported(t *testing.T) {
+	for _, how := range []string{"deleted", "expired"} {
+		t.Run(how, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				cfg := orders(2)
+				cfg.TopicRetention, cfg.Subscriptions = map[string]time.Duration{"orders": time.Minute}, map[string][]string{"unstarted": {"%LMQ%inbox"}}
+				from, to := start(t, cfg), start(t, pocketmq.ClusterConfig{})
+				send := func(first, end int) {
+					for _, body := range numbers(first, end) {
+						from.publish(&pocketmq.Message{Topic: "orders", Body: []byte(body), LightQueues: []string{"%LMQ%inbox"}})
+					}
+				}
+				reader := pocketmq.ConsumerConfig{Group: "g", Concurrency: 1, LightParent: "orders", Subscriptions: map[string]pocketmq.Filter{"%LMQ%inbox": {}}}
+				send(0, 2)
+				from.consume(reader, time.Second)
+				send(2, 5)
+				if how == "deleted" {
+					require.NoError(t, from.Admin().DeleteTopic(t.Context(), "orders"))
+				}
+				time.Sleep(2 * time.Minute)
+				send(5, 6)
+				report, err := migrate.Run(t.Context(), from.endpoint(), to.endpoint(), migrate.Options{})
+				require.ErrorIs(t, err, migrate.ErrIncomplete)
+				assert.Regexp(t, `group g does not get 3 messages of %LMQ%inbox.*group unstarted does not get 5 `, report.Missing)
+
+				assert.Equal(t, numbers(2, 6), from.consume(reader, time.Second))
+				require.NoError(t, from.Admin().DeleteGroup(t.Context(), "unstarted"))
+				from.moveTo(to)
+			})
+		})
+	}
+}
+
 func TestItemsThatCannotBeCopiedAreReported(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		from := start(t, orders(1))

@@ -3,10 +3,7 @@ package migrate
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/pocketmq/pocketmq/message"
@@ -178,74 +175,6 @@ func newPlacements(ctx context.Context, to queue, marks []*mark) (all []*placeme
 		all = append(all, &placement{mark: k, to: to, from: from, commits: !k.unstarted})
 	}
 	return all, nil
-}
-
-// placeInLightQueues is readBack for the light queues in which groups have offsets.
-func (m *migration) placeInLightQueues(ctx context.Context) (placed []*placement, _ error) {
-	byName := make(map[string]map[string]*mark) // one mark for each light queue and group
-	for q, marks := range m.marks {
-		for _, k := range marks {
-			if message.IsLightQueue(q.Topic) {
-				if byName[q.Topic] == nil {
-					byName[q.Topic] = make(map[string]*mark)
-				}
-				byName[q.Topic][k.name] = k
-			}
-		}
-	}
-	for name, marks := range byName {
-		for _, b := range m.target.brokers {
-			to := queue{b, name, 0}
-			r, err := to.reader(ctx, 0)
-			if err != nil {
-				return nil, err
-			}
-			if r.end <= 0 {
-				continue
-			}
-			all, err := newPlacements(ctx, to, slices.Collect(maps.Values(marks)))
-			if err != nil {
-				return nil, err
-			}
-			if err := r.each(ctx, func(rec record) error {
-				from, offset := m.lightSource(rec, to)
-				for _, p := range all {
-					u, open := (*unfinished)(nil), true
-					for _, k := range m.marks[from] {
-						if k.name == p.name {
-							if u, open = k.state(rec, offset); open {
-								k.remaining++
-							}
-						}
-					}
-					if from == (message.Queue{}) && rec.offset >= p.from {
-						p.extra++
-					}
-					p.add(rec, u, open)
-				}
-				return nil
-			}); err != nil {
-				return nil, err
-			}
-			for _, p := range all {
-				p.queueEnd = r.end
-			}
-			placed = append(placed, all...)
-		}
-	}
-	return placed, nil
-}
-
-// lightSource returns where a message of a target's light queue is at the source, or a zero queue.
-func (m *migration) lightSource(rec record, in queue) (message.Queue, int64) {
-	o := rec.origin()
-	i, offsets := slices.Index(strings.Split(rec.property(message.PropInnerMultiDispatch), ","), in.wireTopic()), strings.Split(o.light, ",")
-	if i >= 0 && i < len(offsets) && slices.ContainsFunc(m.streams[rec.topic], func(s *stream) bool { return s.lineage() == o.lineage }) {
-		if offset, err := strconv.ParseInt(offsets[i], 10, 64); err == nil {
-			return message.Queue{Topic: in.topic, BrokerName: o.broker}, offset
-		}
-	}
-	return message.Queue{}, 0
 }
 
 // holdsOffsetsOf reports whether the broker can store a group's offset in each queue of a topic.

@@ -28,6 +28,8 @@ type migration struct {
 	streams     map[string][]*stream       // by topic, in the order of site.queues
 	tables      map[string]table           // by topic: what the compacted queues of the source hold
 	timers      *timers
+
+	lightBacklogs []lightBacklog
 }
 
 func (m *migration) run(ctx context.Context) error {
@@ -49,7 +51,7 @@ func (m *migration) run(ctx context.Context) error {
 	// listed before its queues are read, and the source's before the last copy: a timer that fires
 	// in between is then found in its queue.
 	for _, step := range []func(context.Context) error{
-		m.readGroups, m.choose, m.readMarks, m.findTransactions,
+		m.readGroups, m.choose, m.readMarks, m.findLightBacklogs, m.findTransactions,
 		m.listTargetTimers, m.plan, m.checkConsumers, m.create, m.beginSubscriptions,
 		m.copyMessages, m.copyTimers, m.copyMessages, m.dropExpiredMarks, m.finish,
 	} {
@@ -284,6 +286,9 @@ func (m *migration) finish(ctx context.Context) error {
 		return err
 	}
 	if err := m.endSubscriptions(ctx); err != nil {
+		return err
+	}
+	if err := each(ctx, m.lightBacklogs, m.compareLightBacklog); err != nil {
 		return err
 	}
 	if err := each(ctx, m.topics, m.compareTable); err != nil {
