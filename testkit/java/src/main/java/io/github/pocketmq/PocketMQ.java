@@ -187,6 +187,12 @@ public final class PocketMQ implements AutoCloseable {
         refreshClients();
     }
 
+    /** Creates the parent of lite topics. A name expires after that long without a message, or with zero never. */
+    public void createLiteParent(String topic, Duration expiration) {
+        post("topics/" + escape(topic) + "/create", fields("type", "LITE", "liteExpiration", format(expiration)));
+        refreshClients();
+    }
+
     /** Deletes a topic with its messages and offsets. */
     public void deleteTopic(String topic) {
         post("topics/" + escape(topic) + "/delete", NONE);
@@ -195,6 +201,11 @@ public final class PocketMQ implements AutoCloseable {
     /** Creates a consumer group or replaces its settings, which apply to gRPC consumers that start later. */
     public void createGroup(String group, boolean fifo, int maxRetries) {
         post("groups/" + escape(group) + "/create", fields("fifo", fifo, "maxRetries", maxRetries));
+    }
+
+    /** As {@link #createGroup}, for a FIFO group that consumes the lite topics of a parent. */
+    public void createLiteGroup(String group, String parent, int maxRetries) {
+        post("groups/" + escape(group) + "/create", fields("fifo", true, "maxRetries", maxRetries, "lite", fields("parent", parent)));
     }
 
     /** Deletes a consumer group with its offsets and retries. */
