@@ -131,6 +131,21 @@ func TestDropOfAnUnknownTopicWritesNothing(t *testing.T) {
 	require.ErrorIs(t, s.DropTopic(context.Background(), "t"), ErrClosed)
 }
 
+func TestDropQueueSparesAQueueThatHasGrown(t *testing.T) {
+	t.Parallel()
+	s := mustOpen(t, testConfig(t))
+	put(t, s, "t", 0, "a", "b")
+	dropped, err := s.DropQueue(t.Context(), "t", 1)
+	require.NoError(t, err)
+	assert.False(t, dropped)
+	assert.EqualValues(t, 2, s.MaxOffset("t", 0))
+
+	dropped, err = s.DropQueue(t.Context(), "t", 2)
+	require.NoError(t, err)
+	assert.True(t, dropped)
+	requireNoQueue(t, s, "t")
+}
+
 func TestDropIsSyncedWhenItReturns(t *testing.T) {
 	t.Parallel()
 	s := mustOpen(t, testConfig(t))

@@ -376,7 +376,7 @@ func (in *inspector) bad(f *scannedFile, first, last, off int64, note string) {
 
 func (in *inspector) queues() {
 	t := &in.scan.queues
-	for _, key := range t.order {
+	for _, key := range t.keys() {
 		q := t.queues[key]
 		in.result.Queues = append(in.result.Queues, InspectedQueue{
 			Topic: key.Topic, ID: key.ID, Min: q.min, Max: q.next, Records: q.records, Lost: q.voids, Bad: q.missing, Copies: t.copies[key],

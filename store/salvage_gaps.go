@@ -20,7 +20,7 @@ import (
 type queueTracker struct {
 	trimmed  bool // the log does not begin at 1: a queue may begin at any offset
 	queues   map[consumequeue.Key]*trackedQueue
-	order    []consumequeue.Key         // in the order in which they were first seen
+	added    int                        // counts the queues that were ever added
 	dropped  map[string]int64           // topic -> position of its drop
 	copies   map[consumequeue.Key]int64 // made by compactions
 	seen     int64                      // position of the last entry
@@ -31,6 +31,7 @@ type queueTracker struct {
 
 // trackedQueue is the state of a queue according to the readable records.
 type trackedQueue struct {
+	number    int   // in the order in which the queues were first seen
 	min, next int64 // offsets [min, next)
 	last      int64 // position of its last entry
 	records   int64
@@ -57,7 +58,13 @@ func (t *queueTracker) add(key consumequeue.Key, q *trackedQueue) {
 		t.queues = make(map[consumequeue.Key]*trackedQueue)
 	}
 	t.queues[key] = q
-	t.order = append(t.order, key)
+	t.added++
+	q.number = t.added
+}
+
+// keys returns the queues in the order in which they were first seen.
+func (t *queueTracker) keys() []consumequeue.Key {
+	return slices.SortedFunc(maps.Keys(t.queues), func(a, b consumequeue.Key) int { return t.queues[a].number - t.queues[b].number })
 }
 
 func (t *queueTracker) see(position int64, s slot) {
@@ -127,9 +134,8 @@ func (t *queueTracker) follow(position int64, s slot) {
 
 // drop removes the queues of a topic, but keeps their gaps.
 func (t *queueTracker) drop(topic string, position int64) {
-	maps.DeleteFunc(t.queues, func(key consumequeue.Key, _ *trackedQueue) bool { return key.Topic == topic })
-	maps.DeleteFunc(t.copies, func(key consumequeue.Key, _ int64) bool { return key.Topic == topic })
-	t.order = slices.DeleteFunc(t.order, func(key consumequeue.Key) bool { return key.Topic == topic })
+	deleteTopic(t.queues, topic)
+	deleteTopic(t.copies, topic)
 	if t.dropped == nil {
 		t.dropped = make(map[string]int64)
 	}
