@@ -97,6 +97,22 @@ func TestAccountRevocationEndsLongPollsMembershipAndLocks(t *testing.T) {
 	}
 }
 
+func TestAccountRevocationEndsLiteSubscriptions(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c, ctx := shop(t, over), t.Context()
+		for client, key := range map[string]acl.Credentials{"bob": createBob(t, c.Admin()), "reader": keyOf("reader")} {
+			_, err := sessionAs(t, c, key).Handle(ctx, &protocol.SyncLiteRequest{Group: "billing", Topic: "orders", ClientID: client, Add: map[string]int64{"a": 1}, Replace: true})
+			require.NoError(t, err)
+		}
+		require.NoError(t, c.Admin().DeleteAccount(ctx, "bob"))
+		synctest.Wait()
+		info, err := protocol.Call(ctx, sessionAs(t, c, keyOf("root")), &protocol.GetLiteTopicInfoRequest{Topic: "orders", Name: "a"})
+		require.NoError(t, err)
+		require.Len(t, info.Subscribers, 1)
+		assert.Equal(t, "reader", info.Subscribers[0].ClientID)
+	})
+}
+
 func TestAccountRevocationLosesNoMessage(t *testing.T) {
 	for name, cfg := range map[string]pocketmq.ConsumerConfig{"push": {}, "orderly": {Orderly: true}, "pop": {Pop: true}} {
 		t.Run(name, func(t *testing.T) {

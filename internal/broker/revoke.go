@@ -11,11 +11,12 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// holding is something that a connection keeps after a request: a place in a group, or a queue's lock.
+// holding is something that a connection keeps after a request: a place in a group, a queue's lock, or lite topics.
 type holding struct {
 	producer, consumer string // groups
 	brief              bool   // from a heartbeat without subscriptions, which leaves the known ones
 	locked             message.Queue
+	liteParent         string
 }
 
 // serveRevocable serves a runtime account. A revocation ends its reads, which include all long
@@ -65,6 +66,11 @@ func (c *conn) watchHoldings(caller *access.Caller, request protocol.Request) {
 				c.broker.clients.RevokeLocks(group, client, own.Queues)
 			})
 		}
+	case *protocol.SyncLiteRequest:
+		own := &protocol.SyncLiteRequest{Group: strings.Clone(q.Group), Topic: strings.Clone(q.Topic)}
+		c.watch(caller, holding{consumer: own.Group, liteParent: own.Topic}, access.Consume, own, func() {
+			c.broker.lite.Evict(c.session.ID, own.Group, own.Topic)
+		})
 	case *protocol.UnlockQueuesRequest:
 		for _, queue := range q.Queues {
 			c.setWatch(holding{consumer: q.Group, locked: queue}, nil)

@@ -51,3 +51,10 @@ func (s *Service) Stop() { s.Lite.Remove(func(subscribers.Key, subscribers.Conn)
 func (s *Service) SessionClosed(id uint64) {
 	s.Lite.Remove(func(_ subscribers.Key, c subscribers.Conn) bool { return c.Session == id })
 }
+
+// Evict is SessionClosed for the clients of one consumer group and parent.
+func (s *Service) Evict(session uint64, group, parent string) {
+	s.Lite.Remove(func(k subscribers.Key, c subscribers.Conn) bool {
+		return c.Session == session && k.Group == group && c.Settings.Parent == parent
+	})
+}
