@@ -2,6 +2,7 @@ package migrate_test
 
 import (
 	"io"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -51,6 +52,14 @@ func TestAnAddressThatLeadsToAnotherBrokerIsRefused(t *testing.T) {
 		},
 		"import": func(t *testing.T, _, remote pocketmq.AdminConfig) (*migrate.Report, error) {
 			return migrate.Import(t.Context(), remote, strings.NewReader(`{"topic":"orders","body":"x"}`), migrate.ImportOptions{})
+		},
+		"backup": func(t *testing.T, _, remote pocketmq.AdminConfig) (*migrate.Report, error) {
+			admin, err := pocketmq.NewAdmin(remote)
+			require.NoError(t, err)
+			require.NoError(t, admin.Start(t.Context()))
+			defer admin.Close()
+			_, _, err = admin.Backup(t.Context(), filepath.Join(t.TempDir(), "backup"), pocketmq.BackupOptions{})
+			return nil, err
 		},
 		"export": func(t *testing.T, _, remote pocketmq.AdminConfig) (*migrate.Report, error) {
 			return migrate.Export(t.Context(), remote, io.Discard, migrate.Options{})

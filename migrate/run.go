@@ -70,7 +70,7 @@ func (m *migration) connect(ctx context.Context) error {
 	}
 	if b := m.source.sharedWith(m.target); b != nil && m.source.ns == m.target.ns {
 		return fmt.Errorf("%w: source broker %s at %s and target broker %[2]s at %[4]s are the same broker; choose another target or namespace, or %s",
-			protocol.ErrInvalidConfig, b.name, b.addr, m.target.broker(b.name).addr, advertiseFix)
+			protocol.ErrInvalidConfig, b.name, b.addr, m.target.broker(b.name).addr, client.AdvertiseFix)
 	}
 	return each(ctx, slices.Concat(m.source.brokers, m.target.brokers), (*broker).verify)
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/pocketmq/pocketmq/internal/backup"
+	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -31,7 +32,11 @@ func (a *Admin) Backup(ctx context.Context, dir string, skipAbsent bool, progres
 			if slices.Contains(copied, g.BrokerName) {
 				continue
 			}
-			m, err := w.Copy(ctx, &backupReader{ctx: ctx, admin: a, addr: replicasOf(g).addrs[0]}, progress)
+			addr := replicasOf(g).addrs[0]
+			if err := a.verifyAddr(ctx, g, addr); err != nil {
+				return err
+			}
+			m, err := w.Copy(ctx, &backupReader{ctx: ctx, admin: a, addr: addr}, progress)
 			if err != nil {
 				return err
 			}
@@ -40,6 +45,22 @@ func (a *Admin) Backup(ctx context.Context, dir string, skipAbsent bool, progres
 		return nil
 	})
 	return copied, size, err
+}
+
+// verifyAddr fails if a broker's address leads to another one from this machine.
+func (a *Admin) verifyAddr(ctx context.Context, g protocol.BrokerData, addr string) error {
+	q := protocol.QueryDataVersionRequest{Cluster: g.Cluster, BrokerName: g.BrokerName, Addr: addr}
+	ok, err := a.client.IsRegistered(ctx, q, a.cfg.Timeout, 0, func(ctx context.Context) (string, error) {
+		info, err := Request(ctx, a, addr, &protocol.GetRuntimeInfoRequest{})
+		if err != nil {
+			return "", fmt.Errorf("broker at %s: %w", addr, err)
+		}
+		return info.Values["registeredVersion"], nil
+	})
+	if ok || err != nil {
+		return err
+	}
+	return invalid("the address %s of broker %s leads to a broker whose registration the name servers do not have; %s", addr, g.BrokerName, client.AdvertiseFix)
 }
 
 // backupReader reads a backup.Stream from a broker.
