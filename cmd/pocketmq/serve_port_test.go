@@ -183,6 +183,7 @@ func TestOnePortRefusesWhatItCannotServe(t *testing.T) {
 		"L -advertise tcp://localhost:1":        "want the host and port",
 		"-c ns -advertise 127.0.0.1:1":          "only name servers",
 		"-advertise-file f":                     "requires -listen",
+		"L -advertise-file f -advertise [::1]":  "remove one",
 		"L -advertise-file f -advertise ::1":    "remove one",
 		"L -advertise-file .":                   "-advertise-file .: want a regular file",
 		"L -advertise-file bad":                 "-advertise-file bad: want one line with HOST:PORT",

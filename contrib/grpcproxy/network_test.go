@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/pocketmq/pocketmq"
@@ -133,5 +134,15 @@ func TestARefusedPriorityLeavesTheTopicsType(t *testing.T) {
 	bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
 		c.is(pb.Code_BAD_REQUEST, c.trySend(msg("T", "m", func(sys *pb.SystemProperties) { sys.Priority = new(int32(-1)) })))
 		assert.NotContains(c, c.route("T").MessageQueues[0].AcceptMessageTypes, pb.MessageType_PRIORITY)
+	})
+}
+
+// With one port, idle connections would use up the limit of the remoting clients too.
+func TestIdleConnectionIsClosed(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
+		c.send(msg("T", "first"))
+		time.Sleep(2*time.Minute + 10*time.Second)
+		assert.Equal(c, connectivity.Idle, c.conn.GetState())
+		c.send(msg("T", "second"))
 	})
 }

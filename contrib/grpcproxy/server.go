@@ -29,6 +29,8 @@ const (
 	maxConnections        = 8192
 	maxStreams            = 1024 // per connection
 	maxHeaderBytes        = 64 << 10
+	// maxIdle ends a connection without a call or stream, which counts against the connection limits.
+	maxIdle = 2 * time.Minute
 	// closeGrace is how long Close waits for sends and acknowledgements in flight.
 	closeGrace = time.Second
 )
@@ -196,7 +198,7 @@ func start(ctx context.Context, cfg Config, nameServers func() []string) (_ *Ser
 		grpc.MaxRecvMsgSize(svc.maxBody+requestRoom), grpc.MaxConcurrentStreams(maxStreams), grpc.MaxHeaderListSize(maxHeaderBytes),
 		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connectionWindow),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
-		grpc.KeepaliveParams(keepalive.ServerParameters{Time: time.Minute, Timeout: time.Minute}),
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: time.Minute, Timeout: time.Minute, MaxConnectionIdle: maxIdle}),
 	)
 	server.RegisterService(limitedService(), svc)
 	served := make(chan error, 1) // 1: Serve's result never blocks

@@ -114,7 +114,7 @@ func (s *State) CheckMode(failover bool) error {
 	if f := s.saved.Load().Failover; !failover && f != nil && f.Seen > 0 {
 		return fmt.Errorf("cannot start without Failover: its broker group has elected masters, up to epoch %d, "+
 			"and broker 0 would become master even if it lacks acknowledged messages; "+
-			"set BrokerConfig.Failover (pocketmq serve -failover) again, or start with an empty directory: %w", f.Seen, protocol.ErrNotMaster)
+			"set BrokerConfig.Failover (pocketmq serve -failover) again, or start with a backup or an empty directory: %w", f.Seen, protocol.ErrNotMaster)
 	}
 	return nil
 }

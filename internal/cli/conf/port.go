@@ -51,6 +51,9 @@ func (f *Flags) definePort(cmd *cobra.Command) {
 // parseOuterAddr reads HOST or HOST:PORT. The port of the first is 0.
 func parseOuterAddr(ctx context.Context, text string) (at netip.AddrPort, err error) {
 	host, port := strings.TrimSpace(text), uint16(0)
+	if strings.HasPrefix(host, "[") && strings.HasSuffix(host, "]") {
+		host = host[1 : len(host)-1]
+	}
 	if _, err := netip.ParseAddr(host); err != nil && (strings.Contains(host, ":") || strings.Trim(host, "0123456789") == "") {
 		var portText string
 		host, portText, _ = net.SplitHostPort(host) // both are empty after an error
@@ -130,8 +133,10 @@ func (f *Flags) checkOneBroker(s *Settings) error {
 	case len(s.Brokers) > 1:
 		return fmt.Errorf("%s with %d brokers: %s", flag, len(s.Brokers), ports.OneBroker)
 	case !f.port.Listen.IsValid():
-	case !b.isMaster() || b.haPort > 0 || *cmp.Or(f.failover, &c.Failover) || *cmp.Or(f.replication, &c.Replication) == pocketmq.SyncReplication:
-		return fmt.Errorf("-listen with replication (-failover, -replication, brokerRole, brokerId, haListenPort or enableControllerMode): %s", ports.OneBroker)
+	case b.haPort > 0:
+		return fmt.Errorf("%s: haListenPort is for slaves, so remove it with -listen: %s", b.Origin, ports.OneBroker)
+	case !b.isMaster() || *cmp.Or(f.failover, &c.Failover) || *cmp.Or(f.replication, &c.Replication) == pocketmq.SyncReplication:
+		return fmt.Errorf("%s: -listen needs brokerId 0, asynchronous replication (ASYNC_MASTER) and no failover: %s", b.Origin, ports.OneBroker)
 	case len(s.NameServers) > 1:
 		return fmt.Errorf("-listen serves one name server, but %s and %s describe two: remove one", s.NameServers[0].Origin, s.NameServers[1].Origin)
 	}
