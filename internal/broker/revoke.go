@@ -39,6 +39,9 @@ func (c *conn) watchHoldings(caller *access.Caller, request protocol.Request) {
 	member := func(h holding, consumers ...protocol.ConsumerData) {
 		c.watch(caller, h, access.Typed(access.Heartbeat), &protocol.HeartbeatRequest{Consumers: consumers}, func() {
 			c.broker.clients.Evict(c.session.ID, h.producer, h.consumer)
+			if h.consumer != "" && c.session.Peer != nil { // it must give up the queues that it may still read
+				c.broker.env.Notify(c.session.Peer, &protocol.NotifyConsumerIDsChangedRequest{Group: h.consumer})
+			}
 		})
 	}
 	switch q := request.(type) {

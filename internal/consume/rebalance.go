@@ -355,13 +355,17 @@ func (rb *rebalancer) round(ctx context.Context, rd *round) outcome {
 }
 
 // rebalance computes this member's assignment of a topic, and drops and takes queues to match.
-// Queues that an error concerns stay as they are.
+// Queues that an error concerns stay as they are, except after a denial: it has ended the
+// membership, so other members take them.
 //
 // Before it takes a queue, it announces a newer version of the subscriptions. Otherwise brokers
 // would keep the filter of a member that has left. Java: messageQueueChanged.
 func (rb *rebalancer) rebalance(ctx context.Context, rd *round, route *client.Route, sub subscription) error {
 	share, err := rb.allocator.assignment(ctx, rd, route, sub)
 	if err != nil {
+		if held := rb.table.assignment(route.Topic); len(held) > 0 && errors.Is(err, protocol.ErrAccessDenied) {
+			rb.commits.warn(rb.drop(held, false))
+		}
 		return err
 	}
 	if err := rb.starts.plan(ctx, rd, route, sub, share, rd.members[rb.allocator.lister].count); err != nil {
