@@ -28,13 +28,16 @@ type AccountStatus struct {
 	Name            string
 	Admin, Disabled bool
 	Permissions     []Permission
+	// OnlyAt has the addresses of the brokers that report the account like this. It is nil if all
+	// registered brokers do. The others have missed a change, or did not respond.
+	OnlyAt []string
 }
 
 // Permission allows or denies actions on a resource. Of those that match a request, the most
-// specific decides; see docs/security.md. Java: PolicyEntry.
+// specific decides; see docs/accounts.md. Java: PolicyEntry.
 type Permission struct {
 	// Resource is "*", or "Topic:", "Group:" or "Cluster:" with a name, a prefix followed by "*",
-	// or "*". AdminConfig.Namespace does not apply to it.
+	// or "*". The name includes its namespace, so an Admin with a Namespace refuses it.
 	Resource  string
 	Actions   []string // Pub, Sub, Create, Update, Delete, Get, List or All; at least one
 	SourceIPs []string // the IP literals and CIDR prefixes of the clients that it applies to [all]
@@ -42,19 +45,19 @@ type Permission struct {
 	Default   bool // it applies only if no other permission matches (policyType)
 }
 
-// Accounts returns the accounts of the first broker that responds, sorted by name. There are none
-// without access control.
+// Accounts returns the accounts of all brokers that respond, sorted by name. One that differs between
+// server processes is listed once for each form. There are none without access control.
 //
 // Errors: ErrAccessDenied, ErrUnreachable, ErrTimeout.
 func (a *Admin) Accounts(ctx context.Context) ([]AccountStatus, error) {
-	return resultWithin(ctx, a, "list accounts", func(ctx context.Context) (list []AccountStatus, _ error) {
-		users, entries, err := a.impl.Accounts(ctx)
-		bySubject := make(map[string][]Permission)
-		for _, e := range entries {
-			bySubject[e.Subject] = append(bySubject[e.Subject], Permission{e.Resource, e.Actions, e.SourceIPs, !e.Allow, e.Default})
-		}
-		for _, u := range users {
-			list = append(list, AccountStatus{u.Name, u.Admin, u.Disabled, bySubject[access.SubjectPrefix+u.Name]})
+	return callWithin(ctx, a, perRequest, "list accounts", func(ctx context.Context) (list []AccountStatus, _ error) {
+		accounts, err := a.impl.Accounts(ctx)
+		for _, u := range accounts {
+			status := AccountStatus{Name: u.Name, Admin: u.Admin, Disabled: u.Disabled, OnlyAt: u.OnlyAt}
+			for _, e := range u.Entries {
+				status.Permissions = append(status.Permissions, Permission{e.Resource, e.Actions, e.SourceIPs, !e.Allow, e.Default})
+			}
+			list = append(list, status)
 		}
 		return list, err
 	})
@@ -97,7 +100,7 @@ func (a *Admin) SetPermissions(ctx context.Context, account string, permissions 
 	for _, p := range permissions {
 		q.Entries = append(q.Entries, protocol.ACLEntry{Resource: p.Resource, Actions: p.Actions, SourceIPs: p.SourceIPs, Allow: !p.Deny, Default: p.Default})
 	}
-	return a.changeAccount(ctx, "set permissions of", account, q)
+	return a.changePermissions(ctx, "set", account, q)
 }
 
 // DeletePermissions deletes a runtime account's permissions with this Resource and Default. The
@@ -109,9 +112,16 @@ func (a *Admin) DeletePermissions(ctx context.Context, account, resource string,
 	if resource == "" && isDefault {
 		return fmt.Errorf("%w: name the resource of the default permission to delete", ErrInvalidConfig)
 	}
-	return a.changeAccount(ctx, "delete permissions of", account, &protocol.DeleteACLRequest{
+	return a.changePermissions(ctx, "delete", account, &protocol.DeleteACLRequest{
 		Subject: access.SubjectPrefix + account, Resource: resource, Default: isDefault,
 	})
+}
+
+func (a *Admin) changePermissions(ctx context.Context, verb, account string, q protocol.RequestOf[protocol.ChangeAccountResponse]) error {
+	if ns := a.cfg.Namespace; ns != "" {
+		return fmt.Errorf("%w: permissions span all namespaces: remove the namespace setting, and write resources as Topic:%s%%NAME", ErrInvalidConfig, ns)
+	}
+	return a.changeAccount(ctx, verb+" permissions of", account, q)
 }
 
 func (a *Admin) changeAccount(ctx context.Context, verb, name string, q protocol.RequestOf[protocol.ChangeAccountResponse]) error {

@@ -158,6 +158,35 @@ func TestAccountRevocationLosesNoMessage(t *testing.T) {
 	}
 }
 
+func TestAccountThatLosesOneTopicGivesUpAllQueues(t *testing.T) {
+	for name, cfg := range map[string]pocketmq.ConsumerConfig{"push": {}, "assigned": {BrokerAssignment: true}, "orderly": {Orderly: true}, "pop": {Pop: true}} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c, ctx := shop(t, nil), t.Context()
+				var atBob, atRoot inbox
+				cfg.Group, cfg.Subscriptions, cfg.Credentials, cfg.Handler = "billing", all("orders", "second"), createBob(t, c.Admin()), atBob.handler("")
+				require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "second"}))
+				require.NoError(t, c.Admin().SetPermissions(ctx, "bob", allowing("Topic:second", "Sub")))
+				consumer(t, c, cfg)
+				time.Sleep(3 * time.Second)
+				require.NoError(t, c.Admin().DeletePermissions(ctx, "bob", "Topic:second", false))
+				cfg.Credentials, cfg.Handler = keyOf("root"), atRoot.handler("")
+				other := consumer(t, c, cfg)
+				time.Sleep(2 * time.Second)
+				mqtest.Publish(t, c, text("orders", "revoked"))
+				time.Sleep(time.Minute)
+				assert.Equal(t, []string{"revoked"}, atRoot.bodies())
+
+				require.NoError(t, other.Close())
+				mqtest.Publish(t, c, text("orders", "1"), text("second", "2"))
+				require.NoError(t, c.Admin().SetPermissions(ctx, "bob", allowing("Topic:second", "Sub")))
+				time.Sleep(time.Minute)
+				assert.ElementsMatch(t, []string{"1", "2"}, atBob.bodies())
+			})
+		})
+	}
+}
+
 func TestAccountRevocationStopsTransactionChecks(t *testing.T) {
 	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c, ctx := shop(t, over), t.Context()
@@ -293,7 +322,7 @@ func TestAccountsOfSeparateServers(t *testing.T) {
 			return b
 		}
 		a, b := broker("a"), broker("b")
-		admin, err := pocketmq.NewAdmin(pocketmq.AdminConfig{NameServers: names, Transport: over, Credentials: keyOf("root"), Namespace: "dev"})
+		admin, err := pocketmq.NewAdmin(pocketmq.AdminConfig{NameServers: names, Transport: over, Credentials: keyOf("root")})
 		start(admin, err)
 		bob, q := createBob(t, admin), &protocol.GetBrokerConfigRequest{}
 		require.NoError(t, a.Close())
@@ -312,7 +341,16 @@ func TestAccountsOfSeparateServers(t *testing.T) {
 
 		late := broker("c")
 		assert.ErrorIs(t, callAs(t, over, late, bob, q), pocketmq.ErrAccessDenied)
-		assert.ErrorIs(t, admin.CreateAccount(ctx, pocketmq.AccountConfig{Name: "bob", SecretKey: bob.SecretKey}), pocketmq.ErrExists)
+		err = admin.CreateAccount(ctx, pocketmq.AccountConfig{Name: "bob", SecretKey: bob.SecretKey})
+		assert.ErrorIs(t, err, pocketmq.ErrExists)
+		assert.ErrorContains(t, err, "applied at "+late.Addr())
 		assert.NoError(t, callAs(t, over, late, bob, q), "a repeated change reaches it")
+
+		list, err := admin.Accounts(ctx)
+		require.NoError(t, err)
+		list = slices.DeleteFunc(list, func(a pocketmq.AccountStatus) bool { return a.OnlyAt == nil })
+		require.Len(t, list, 2, "the late broker lacks the permissions")
+		assert.Contains(t, list[0].OnlyAt, b.Addr())
+		assert.Equal(t, pocketmq.AccountStatus{Name: "bob", OnlyAt: []string{late.Addr()}}, list[1])
 	})
 }

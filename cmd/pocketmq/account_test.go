@@ -73,7 +73,7 @@ func accountCases() []adminCase {
 			list, err := o.c.Admin().Accounts(o.Context())
 			require.NoError(o, err)
 			for _, a := range list[1:] {
-				state += fmt.Sprint(a)
+				state += fmt.Sprintf("{%s %v %v %v}", a.Name, a.Admin, a.Disabled, a.Permissions)
 			}
 			return state
 		}
@@ -103,8 +103,24 @@ func TestAccountCommandsRefuseMistakes(t *testing.T) {
 		o.fails("account update bob", 2, "nothing to change")
 		o.fails("account allow bob Publish Topic:a", 2, `action "Publish" is unknown`)
 		o.fails("account allow bob Pub Topic:a --source=", 2, "source address")
+		o.fails("account deny bob Pub Topic:a --namespace dev", 2, "Topic:dev%")
+		o.fails("account unset bob all --namespace dev", 2, "Topic:dev%")
 		o.fails("account unset bob all --default", 2, "name the resource")
 		o.fails("account allow bob Pub Topic:a", 1, "access control is off")
+	})
+}
+
+func TestRuntimeAccountManagesItsTopicsAndGroups(t *testing.T) {
+	operating(t, pocketmq.ClusterConfig{ACL: new(acl.Config)}, func(o *operator) {
+		ctx, admin, actions := o.Context(), o.c.Admin(), []string{"Create", "Update", "Delete", "Get"}
+		require.NoError(o, admin.CreateAccount(ctx, pocketmq.AccountConfig{Name: "bob", SecretKey: acl.NewSecret("hunter2")}))
+		require.NoError(o, admin.SetPermissions(ctx, "bob", pocketmq.Permission{Resource: "Topic:own*", Actions: actions},
+			pocketmq.Permission{Resource: "Group:own", Actions: actions}, pocketmq.Permission{Resource: "Group:*", Actions: []string{"List"}},
+			pocketmq.Permission{Resource: "Topic:other", Actions: []string{"Get"}}))
+		o.env.Vars["POCKETMQ_ACCESS_KEY"], o.env.Vars["POCKETMQ_SECRET_KEY"] = "bob", "hunter2"
+		commands("topic create own", "topic create own2 --order", "topic update own --queues 16", "topic describe own", "group create own", "group update own --fifo",
+			"group reset own own --to first", "group delete own", "topic delete own", "topic delete own2")(o)
+		o.fails("topic create other", 1, `lacks Create on "Topic:other"`)
 	})
 }
 
@@ -133,6 +149,7 @@ func TestServeKeepsRuntimeAccounts(t *testing.T) {
 		assert.Empty(t, as("ann", "topic list"))
 		assert.Contains(t, as("root", "topic list"), "ACCESS_DENIED", "the initial user stays deleted")
 		s.stop()
+		assert.Contains(t, served(t, args[:len(args)-2]...).stop(), "has runtime accounts, but access control is off")
 	}
 }
 

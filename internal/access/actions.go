@@ -13,6 +13,12 @@ import (
 // reports false for one that only an admin may make.
 func (c *Caller) delegated(request protocol.Request) (_ bool, err error) {
 	need := func(action acl.Perm, k kind, name string) { err = cmp.Or(err, c.act(action, k, name)) }
+	order := func(namespace, topic string) (bool, error) { // tools update a topic's order when they create or delete it
+		if c.act(actDelete, topicKind, topic) != nil {
+			need(actCreate, topicKind, topic)
+		}
+		return namespace == protocol.NamespaceOrderTopic, err
+	}
 	info := request.Info()
 	switch q := request.(type) {
 	case *protocol.CreateTopicRequest:
@@ -31,6 +37,12 @@ func (c *Caller) delegated(request protocol.Request) (_ bool, err error) {
 		return len(q.Configs) > 0, err
 	case *protocol.DeleteTopicRequest, *protocol.DeleteTopicRouteRequest:
 		need(actDelete, topicKind, info.Topic)
+	case *protocol.GetKVConfigRequest:
+		return order(q.Namespace, q.Key)
+	case *protocol.PutKVConfigRequest:
+		return order(q.Namespace, q.Key)
+	case *protocol.DeleteKVConfigRequest:
+		return order(q.Namespace, q.Key)
 	case *protocol.DeleteGroupRequest:
 		need(actDelete, groupKind, info.Group)
 	case *protocol.ResetOffsetRequest, *protocol.SetRequestModeRequest, *protocol.UpdateSubscriptionRequest:

@@ -177,6 +177,8 @@ func (c *Caller) grants(perm, need acl.Perm) bool {
 func (c *Caller) deny(format string, args ...any) error {
 	missing, name := fmt.Sprintf(format, args...), truncate.Name(c.name)
 	switch {
+	case c.account != nil && c.account.runtime:
+		return denied("account %q lacks %s: have an admin grant it with pocketmq account", name, missing)
 	case c.account != nil:
 		return denied("account %q lacks %s: grant it in the server's ACL", name, missing)
 	case c.disabled:

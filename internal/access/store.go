@@ -1,6 +1,7 @@
 package access
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -149,7 +150,10 @@ type storedAccount struct {
 }
 
 func (s *Store) load() error {
-	data, err := statefile.Read(s.path)
+	data, err := vfs.ReadFile(s.path)
+	if err == nil { // a store for secrets may have changed the line ends
+		data, err = statefile.Unseal(append(bytes.TrimSpace(bytes.ReplaceAll(data, []byte("\r"), nil)), '\n'))
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {

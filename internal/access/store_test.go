@@ -79,6 +79,17 @@ func TestACorruptOrConflictingFileStopsTheStart(t *testing.T) {
 	assert.ErrorContains(t, err, "restore the file from a copy")
 }
 
+func TestARestoredFileMayHaveOtherLineEnds(t *testing.T) {
+	dir := t.TempDir()
+	require.NoError(t, change(t, openIn(t, dir), createBob()))
+	data, err := os.ReadFile(filepath.Join(dir, FileName))
+	require.NoError(t, err)
+	for _, text := range []string{strings.TrimSpace(string(data)), string(data) + "\n", strings.ReplaceAll(string(data), "\n", "\r\n")} {
+		require.NoError(t, os.WriteFile(filepath.Join(dir, FileName), []byte(text), 0o600))
+		assert.Contains(t, openIn(t, dir).listed(), "bob")
+	}
+}
+
 func TestWideEntriesOpenNoCopies(t *testing.T) {
 	p := openIn(t, "")
 	q := &protocol.CreateACLRequest{Subject: "User:bob"}

@@ -9,26 +9,66 @@ import (
 	"strings"
 
 	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Accounts returns the accounts and entries of the first broker that responds.
-func (a *Admin) Accounts(ctx context.Context) ([]protocol.User, []protocol.ACLEntry, error) {
+// Account is an account as some brokers report it. pocketmq.AccountStatus documents OnlyAt.
+type Account struct {
+	protocol.User
+	Entries []protocol.ACLEntry
+	OnlyAt  []string
+}
+
+// Accounts queries all brokers, because each process has its own accounts. It fails if none responds.
+func (a *Admin) Accounts(ctx context.Context) (all []Account, _ error) {
 	addrs, err := a.accountBrokers(ctx)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	brokers := &replicas{addrs: addrs}
-	users, err := callReplicas(ctx, a, brokers, &protocol.ListUsersRequest{})
+	lists, errs := make([][]Account, len(addrs)), make([]error, len(addrs))
+	_ = node.Each(addrs, func(addr string) error {
+		i := slices.Index(addrs, addr)
+		lists[i], errs[i] = a.accountsAt(ctx, addr)
+		return nil
+	})
+	if !slices.Contains(errs, nil) {
+		return nil, errs[0] // the first of many like it
+	}
+	index := make(map[string]int) // in all, by content
+	for i, list := range lists {
+		for _, account := range list {
+			content := fmt.Sprintf("%#v", account)
+			if _, known := index[content]; !known {
+				index[content], all = len(all), append(all, account)
+			}
+			at := &all[index[content]].OnlyAt
+			if *at = append(*at, addrs[i]); len(*at) == len(addrs) {
+				*at = nil
+			}
+		}
+	}
+	slices.SortStableFunc(all, func(a, b Account) int { return strings.Compare(a.Name, b.Name) })
+	return all, nil
+}
+
+func (a *Admin) accountsAt(ctx context.Context, addr string) (list []Account, _ error) {
+	users, err := Request(ctx, a, addr, &protocol.ListUsersRequest{})
 	if err != nil {
-		return nil, nil, brokers.masterErr // the first of many like it
+		return nil, err
 	}
-	acls, err := callReplicas(ctx, a, brokers, &protocol.ListACLsRequest{})
+	acls, err := Request(ctx, a, addr, &protocol.ListACLsRequest{})
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	slices.SortFunc(users.Users, func(a, b protocol.User) int { return strings.Compare(a.Name, b.Name) })
-	return users.Users, acls.Entries, nil
+	bySubject := make(map[string][]protocol.ACLEntry)
+	for _, e := range acls.Entries {
+		bySubject[e.Subject] = append(bySubject[e.Subject], e)
+	}
+	for _, u := range users.Users {
+		list = append(list, Account{User: u, Entries: bySubject[access.SubjectPrefix+u.Name]})
+	}
+	return list, nil
 }
 
 // ChangeAccount sends a change to one broker of each server process. It continues after a failure,
@@ -66,10 +106,14 @@ func (a *Admin) ChangeAccount(ctx context.Context, q protocol.RequestOf[protocol
 			errs = append(errs, failures[addr])
 		}
 	}
-	if err = errors.Join(errs...); err != nil && refusal == nil && changed != nil {
-		return fmt.Errorf("%w; the other brokers have the change, so repeat it", err)
+	switch err = errors.Join(errs...); {
+	case err == nil || changed == nil:
+		return err
+	case refusal != nil:
+		return fmt.Errorf("%w; but it was applied at %s, whose accounts differed: list the accounts", err,
+			strings.Join(slices.Compact(slices.Sorted(slices.Values(changed))), ", "))
 	}
-	return err
+	return fmt.Errorf("%w; the other brokers have the change, so repeat it", err)
 }
 
 // deletesNothing reports whether a request deletes something that a broker is known to lack. It would
@@ -93,7 +137,7 @@ func (a *Admin) deletesNothing(ctx context.Context, addr string, request protoco
 func (a *Admin) accountBrokers(ctx context.Context) (addrs []string, _ error) {
 	groups, err := a.BrokerGroups(ctx)
 	for _, g := range groups {
-		addrs = append(addrs, replicasOf(g).addrs...)
+		addrs = append(addrs, slices.DeleteFunc(replicasOf(g).addrs, func(addr string) bool { return slices.Contains(addrs, addr) })...)
 	}
 	if err != nil || len(addrs) == 0 {
 		return nil, cmp.Or(err, errNoMasters())

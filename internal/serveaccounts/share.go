@@ -14,14 +14,17 @@ import (
 // Share returns the context in which to start the servers. Their file is in the first of dirs that has
 // one, or else in the first. Empty names do not count. initial is as in access.Process.
 func Share(ctx context.Context, dirs []string, initial acl.Credentials) context.Context {
-	p := &access.Process{Dir: cmp.Or(dirs...), Initial: initial}
+	return (&access.Process{Dir: cmp.Or(Find(dirs), cmp.Or(dirs...)), Initial: initial}).Context(ctx)
+}
+
+// Find returns the first of dirs with runtime accounts, or "".
+func Find(dirs []string) string {
 	for _, dir := range dirs {
 		if _, err := os.Stat(filepath.Join(dir, access.FileName)); dir != "" && err == nil {
-			p.Dir = dir
-			break
+			return dir
 		}
 	}
-	return p.Context(ctx)
+	return ""
 }
 
 // RandomCredentials returns those of an account for the servers, which tools do not list.

@@ -218,11 +218,11 @@ func Read(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return decode(raw)
+	return Unseal(raw)
 }
 
-// decode verifies and removes the trailer.
-func decode(raw []byte) ([]byte, error) {
+// Unseal verifies and removes the trailer.
+func Unseal(raw []byte) ([]byte, error) {
 	if len(raw) == 0 {
 		return nil, corruption("the file is empty")
 	}

@@ -312,7 +312,7 @@ func TestRandomCorruptionIsNeverReturnedAsContent(t *testing.T) {
 		if bytes.Equal(raw, good) {
 			continue
 		}
-		_, err := decode(raw)
+		_, err := Unseal(raw)
 		assert.Error(t, err, "%q", raw)
 	}
 }
@@ -321,7 +321,7 @@ func FuzzDecode(f *testing.F) {
 	f.Add([]byte("{}\n#crc32c 00000000\n"))
 	f.Add(fmt.Appendf([]byte("{}"), trailerFormat, checksum([]byte("{}"))))
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		data, err := decode(raw)
+		data, err := Unseal(raw)
 		if err != nil {
 			return
 		}

@@ -125,7 +125,7 @@ func (p *ProcessSpec) loadACL(shared map[string]sharedValue) (cfg *acl.Config, e
 }
 
 // ShareAccounts returns the context in which the servers share their runtime accounts.
-func (s *Settings) ShareAccounts(ctx context.Context) context.Context {
+func (s *Settings) ShareAccounts(ctx context.Context, note func(format string, args ...any)) context.Context {
 	if len(s.Brokers) == 0 { // no change would reach them
 		return ctx
 	}
@@ -134,6 +134,9 @@ func (s *Settings) ShareAccounts(ctx context.Context) context.Context {
 		if b.Config.Dir != "" {
 			dirs = append(dirs, filepath.Join(b.Config.Dir, "config"))
 		}
+	}
+	if dir := serveaccounts.Find(dirs); dir != "" && s.ACL == nil {
+		note("%s has runtime accounts, but access control is off, so every client may do everything: set -acl or authenticationEnabled", dir)
 	}
 	return serveaccounts.Share(ctx, dirs, s.Process.initialUser)
 }

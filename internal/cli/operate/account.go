@@ -1,6 +1,7 @@
 package operate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -41,6 +42,7 @@ type accountView struct {
 	Admin       bool             `json:"admin"`
 	Disabled    bool             `json:"disabled"`
 	Permissions []permissionView `json:"permissions"`
+	OnlyAt      []string         `json:"onlyAt,omitempty"`
 }
 
 type permissionView struct {
@@ -52,14 +54,14 @@ type permissionView struct {
 }
 
 func accountViews(list ...pocketmq.AccountStatus) ([]accountView, *format.Table) {
-	views, t := []accountView{}, format.NewTable("ACCOUNT | ADMIN | DISABLED | PERMISSIONS")
+	views, t := []accountView{}, format.NewTable("ACCOUNT | ADMIN | DISABLED | PERMISSIONS | BROKERS")
 	for _, a := range list {
-		view := accountView{a.Name, a.Admin, a.Disabled, []permissionView{}}
+		view := accountView{a.Name, a.Admin, a.Disabled, []permissionView{}, a.OnlyAt}
 		for _, p := range a.Permissions {
 			view.Permissions = append(view.Permissions, permissionView(p))
 		}
 		views = append(views, view)
-		t.Add(a.Name, a.Admin, a.Disabled, len(a.Permissions))
+		t.Add(a.Name, a.Admin, a.Disabled, len(a.Permissions), cmp.Or(strings.Join(a.OnlyAt, ","), "all"))
 	}
 	return views, t
 }
@@ -69,7 +71,7 @@ func (s *Session) accountNames(ctx context.Context) (names []string, _ error) {
 	for _, a := range list {
 		names = append(names, a.Name)
 	}
-	return names, err
+	return slices.Compact(names), err
 }
 
 func listAccounts(ctx context.Context, s *Session, _ []string) error {
@@ -85,16 +87,21 @@ func describeAccount(ctx context.Context, s *Session, args []string) error {
 	if err != nil {
 		return err
 	}
-	i := slices.IndexFunc(list, func(a pocketmq.AccountStatus) bool { return a.Name == args[0] })
-	if i < 0 {
+	list = slices.DeleteFunc(list, func(a pocketmq.AccountStatus) bool { return a.Name != args[0] })
+	if len(list) == 0 {
 		return fmt.Errorf("account %q: %w: see pocketmq account list", args[0], pocketmq.ErrNotFound)
 	}
-	views, head := accountViews(list[i])
-	t := format.NewTable("RESOURCE | DECISION | ACTIONS | SOURCES | DEFAULT")
-	for _, p := range list[i].Permissions {
-		t.Add(p.Resource, map[bool]string{false: "allow", true: "deny"}[p.Deny], strings.Join(p.Actions, ","), strings.Join(p.SourceIPs, ","), p.Default)
+	var tables []*format.Table
+	for _, a := range list { // several if the processes differ
+		_, head := accountViews(a)
+		t := format.NewTable("RESOURCE | DECISION | ACTIONS | SOURCES | DEFAULT")
+		for _, p := range a.Permissions {
+			t.Add(p.Resource, map[bool]string{false: "allow", true: "deny"}[p.Deny], strings.Join(p.Actions, ","), strings.Join(p.SourceIPs, ","), p.Default)
+		}
+		tables = append(tables, head, t)
 	}
-	return s.Show(views[0], head, t)
+	views, _ := accountViews(list...)
+	return s.Show(views[0], tables...)
 }
 
 // accountFlags has no flag for the secret itself, because other users can see flags.

@@ -159,7 +159,7 @@ func runServe(ctx context.Context, f *conf.Flags, env *command.Env) error {
 		}
 	}
 	release := holdPorts(f.GRPC.Addr, f.HTTP.Addr)
-	ctx = s.ShareAccounts(ctx)
+	ctx = s.ShareAccounts(ctx, note)
 	run, err := startServers(ctx, s, port, log)
 	release()
 	if err != nil {
