@@ -9,7 +9,7 @@ import (
 
 func liteCommands() []codec {
 	return []codec{
-		define(spec{to: toBroker}, syncLiteRequest, nil),
+		define(spec{to: toBroker, body: bodyTable}, syncLiteRequest, nil),
 
 		define(spec{to: toClient},
 			func(b *binder, q *protocol.NotifyLiteTakeoverRequest) {

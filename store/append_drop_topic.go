@@ -154,12 +154,10 @@ func (a *appender) dropLocked(topic string, position int64) {
 func (a *appender) dropWritten(position int64) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.mu.drops = slices.DeleteFunc(a.mu.drops, func(d unwrittenDrop) bool {
-		if d.position == position {
-			a.queues.Free(d.queues)
-		}
-		return d.position == position
-	})
+	for len(a.mu.drops) > 0 && a.mu.drops[0].position <= position { // they are in log order
+		a.queues.Free(a.mu.drops[0].queues)
+		a.mu.drops[0], a.mu.drops = unwrittenDrop{}, a.mu.drops[1:]
+	}
 }
 
 // queueBeforeDrop is dispatcher.queueBefore for a position that precedes a topic deletion.

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,9 +19,11 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/contrib/grpcproxy"
+	"github.com/pocketmq/pocketmq/internal/testutil/pipenet"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/migrate"
 	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/remoting"
 )
 
 // reporting returns a cluster that counts the reported losses of group G in topic T.
@@ -127,6 +130,71 @@ func TestLiteTopicsEndWithTheirParent(t *testing.T) {
 		}
 		require.NoError(c, c.Admin().DeleteGroup(c.ctx, "G"))
 		assert.Equal(c, []string{"a3"}, c.drain(), "a deleted group has no offsets")
+	})
+}
+
+// These changes exclude all pops and deletions while they wait for the slave.
+func TestChangesOfPopStateGiveUpWithoutTheSlave(t *testing.T) {
+	for name, change := range map[string]func(*client) error{
+		"delete topic": func(c *client) error { return c.Admin().DeleteTopic(c.ctx, "T") },
+		"delete group": func(c *client) error { return c.Admin().DeleteGroup(c.ctx, "G") },
+		"expiry": func(c *client) error {
+			time.Sleep(64*time.Minute + 30*time.Second)
+			return c.Admin().DeleteTopic(c.ctx, "other")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			cfg, _ := reporting(pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication})
+			cfg.Dir, cfg.Groups[0].Slaves, cfg.Topics = t.TempDir(), 1, map[string]int{"other": 1}
+			bubble(t, cfg, grpcproxy.Config{}, func(c *client) {
+				c.setUpLite(pocketmq.LiteGroup{})
+				c.sync(subscribe, "a")
+				slave := 1 - must(c.WaitInSync(c.ctx, "broker-a")).ID()
+				c.sendLite("a1", "a2")
+				c.drain()
+				require.NoError(c, c.Kill("broker-a", slave))
+				assert.ErrorContains(c, change(c), "slave")
+
+				require.NoError(c, c.Restart(c.ctx, "broker-a", slave))
+				must(c.WaitInSync(c.ctx, "broker-a"))
+				require.NoError(c, c.Admin().DeleteTopic(c.ctx, "T"))
+				require.NoError(c, c.Elect(c.ctx, "broker-a", slave))
+				c.sendLite("a3")
+				c.sync(wholeSet, "a") // an idle session has ended
+				assert.Equal(c, []string{"a3"}, c.drain())
+			})
+		})
+	}
+}
+
+// The long run has more offsets than fit one metadata record.
+func TestLiteResetsOfManyNamesSurviveFailover(t *testing.T) {
+	cfg, _ := reporting(pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication})
+	cfg.Dir, cfg.Groups[0].Slaves, cfg.Transport = t.TempDir(), 1, remoting.NewTransport("127.0.0.1", pipenet.New())
+	bubble(t, cfg, grpcproxy.Config{}, func(c *client) {
+		c.setUpLite(pocketmq.LiteGroup{Wildcard: true})
+		messages := make([]*pb.Message, testenv.Size(100, 100_000))
+		for i := range messages {
+			messages[i] = liteMsg(fmt.Sprintf("%064d", i), fmt.Sprint(i))
+		}
+		for batch := range slices.Chunk(messages, 100) {
+			c.send(batch...)
+		}
+		lagAfterFailover := func() int64 {
+			master := must(c.WaitInSync(c.ctx, "broker-a")).ID()
+			require.NoError(c, c.PowerOff("broker-a", master))
+			time.Sleep(15 * time.Second)
+			require.NoError(c, c.Restart(c.ctx, "broker-a", master))
+			require.NotEqual(c, master, must(c.WaitInSync(c.ctx, "broker-a")).ID())
+			return c.lag()
+		}
+		require.NoError(c, c.Admin().SkipBacklog(c.ctx, "G", "T"))
+		assert.Zero(c, lagAfterFailover())
+		must(c.Admin().ResetOffsets(c.ctx, "G", "T", time.Time{}))
+		assert.EqualValues(c, len(messages), lagAfterFailover())
+		require.NoError(c, c.Admin().DeleteTopic(c.ctx, "T"))
+		c.send(messages[len(messages)-1])
+		assert.EqualValues(c, 1, lagAfterFailover())
 	})
 }
 

@@ -2,6 +2,7 @@ package grpcproxy_test
 
 import (
 	"fmt"
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -197,6 +198,19 @@ func TestLiteRefusedSyncChangesNothing(t *testing.T) {
 		require.NoError(c, c.Admin().UpdateGroup(c.ctx, "G", pocketmq.GroupUpdate{Lite: &pocketmq.LiteGroup{Parent: "T", Wildcard: true}}))
 		require.NoError(c, c.Admin().UpdateGroup(c.ctx, "G", pocketmq.GroupUpdate{FIFO: new(true)}))
 		assert.ElementsMatch(c, []string{"b1", "c1"}, c.drain(), "new settings apply to a running client")
+	})
+}
+
+func TestLiteSubscriptionsOfABrokerAreLimited(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
+		c.setUpLite(pocketmq.LiteGroup{Quota: 200_000})
+		names := make([]string, 100_000)
+		for i := range names {
+			names[i] = strconv.Itoa(i)
+		}
+		c.as("other").sync(subscribe, "a")
+		c.is(pb.Code_LITE_SUBSCRIPTION_QUOTA_EXCEEDED, c.trySync(wholeSet, nil, names...), "at most 100000")
+		c.sync(subscribe, "b")
 	})
 }
 

@@ -297,7 +297,12 @@ func liteRefusals(r *sdkRun) {
 	c.do("unsubscribe", fields{"liteTopic": "b"})
 	r.bind(r.name+"_other", pocketmq.LiteGroup{})
 	wrongParent := regexp.MustCompile("40002|ILLEGAL_TOPIC")
-	r.await("the endpoint to read the new binding", func() bool {
+	if r.apache == nil {
+		_, err = c.try("subscribe", fields{"liteTopic": "b"})
+		refused(wrongParent.String(), err)
+		return
+	}
+	r.await("Apache's proxy to read the new binding", func() bool {
 		if _, err = c.try("subscribe", fields{"liteTopic": "b"}); err == nil {
 			_, err = c.try("unsubscribe", fields{"liteTopic": "b"})
 		}

@@ -137,10 +137,10 @@ func (h *Handlers) dropMessages(delays *delay.Service, topic string) (queues int
 	if err := h.ForgetPopped(ctx, func(_, popped string, _ int) bool { return lite.Parent(popped) == topic }, func() {}); err != nil {
 		return 0, err
 	}
-	if err := delays.Delete(ctx, topic); err != nil {
+	if err := h.Replica.Limited(ctx, func(ctx context.Context) error { return delays.Delete(ctx, topic) }); err != nil {
 		return 0, err
 	}
-	if err := h.Meta.DropLiteTopicsOf(ctx, topic); err != nil {
+	if err := h.Meta.DropLiteTopicsOf(ctx, topic, h.Replica.LogChanges); err != nil {
 		return 0, err
 	}
 	queues = st.QueueCount(topic)

@@ -123,5 +123,5 @@ func (s *Service) delete(ctx context.Context, parent string, batch []idleQueue) 
 	if err := cmp.Or(err, dropErr); err != nil {
 		return err
 	}
-	return s.Replica.Sync(ctx)
+	return s.Replica.Limited(ctx, s.Replica.Sync)
 }

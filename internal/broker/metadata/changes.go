@@ -23,6 +23,10 @@ type Change struct {
 	Offsets       []offsets.Move         `json:"offsets,omitempty"`
 }
 
+// movesPerChange keeps a record within a replication frame when a reset or deletion moves the
+// offsets of all lite topics. A move has less than 1 KiB.
+const movesPerChange = 1 << 15
+
 // unlogged names the topics and groups that the next Change must contain.
 type unlogged struct {
 	mu             sync.Mutex // guards the rest; a leaf
@@ -90,6 +94,10 @@ func (m *Metadata) LogChanges(write func(*Change) error) error {
 	if len(c.Offsets) > 0 {
 		err = m.Offsets.Persist() // a master does not apply its own records
 	}
+	moves := c.Offsets
+	for ; err == nil && len(c.Offsets) > movesPerChange; c.Offsets = c.Offsets[movesPerChange:] {
+		err = write(&Change{Offsets: c.Offsets[:movesPerChange]})
+	}
 	if err == nil {
 		err = write(&c)
 	}
@@ -97,7 +105,7 @@ func (m *Metadata) LogChanges(write func(*Change) error) error {
 		m.unlogged.add(topics, groups)
 		return err
 	}
-	m.Offsets.Logged(c.Offsets)
+	m.Offsets.Logged(moves)
 	return nil
 }
 

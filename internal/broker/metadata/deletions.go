@@ -109,7 +109,7 @@ func (m *Metadata) FinishDeletions() {
 			return m.Offsets.Persist()
 		}
 		m.DropTopic(d.Topic)
-		liteErr := m.DropLiteTopicsOf(m.env.Tasks.Context(), d.Topic)
+		liteErr := m.DropLiteTopicsOf(m.env.Tasks.Context(), d.Topic, func() (bool, error) { return false, nil }) // slaves apply the drops
 		err := m.storage.Store().DropTopic(m.env.Tasks.Context(), d.Topic)
 		if errors.Is(err, store.ErrFlushTimeout) {
 			err = nil

@@ -51,7 +51,7 @@ func (m *Metadata) DropLiteQueues(ctx context.Context, ends map[string]int64, re
 }
 
 // DropLiteTopicsOf is DropLiteQueues for all lite topics of a deleted parent.
-func (m *Metadata) DropLiteTopicsOf(ctx context.Context, parent string) error {
+func (m *Metadata) DropLiteTopicsOf(ctx context.Context, parent string, replicate func() (bool, error)) error {
 	ends := make(map[string]int64)
 	for queue := range m.LiteQueues(parent) {
 		ends[queue] = math.MaxInt64
@@ -59,6 +59,6 @@ func (m *Metadata) DropLiteTopicsOf(ctx context.Context, parent string) error {
 	if len(ends) == 0 || parent == "" {
 		return nil
 	}
-	_, err := m.DropLiteQueues(ctx, ends, func() error { return nil }) // the deletion replicates its changes
+	_, err := m.DropLiteQueues(ctx, ends, func() error { _, err := replicate(); return err })
 	return err
 }

@@ -108,8 +108,9 @@ type Metadata struct {
 	creating singleflight.Group // auto-creation, by topic
 	unrouted atomic.Int64       // auto-created topics that may not be routable yet
 
-	slave    atomic.Bool
-	topicsAt node.HighWater // a slave's topics reflect the master's log up to this position
+	slave        atomic.Bool
+	topicsAt     node.HighWater // a slave's topics reflect the master's log up to this position
+	unsavedDrops atomic.Bool    // see SaveLiteDrops
 
 	lostTail       atomic.Pointer[lostTail] // nil unless the log may have lost records
 	lostTailFile   *statefile.File

@@ -34,7 +34,9 @@ func (m *Metadata) ApplyTopicDrop(topic string, position int64) {
 	if lite.IsQueue(topic) { // it has only offsets, and with failover an earlier record has deleted those
 		if len(m.Offsets.OfQueue(topic, 0)) > 0 {
 			m.Offsets.DeleteTopic(topic)
-			m.offsetsChanged(node.Everything)
+			if m.unsavedDrops.Store(true); m.cfg.Failover {
+				m.SaveLiteDrops()
+			}
 		}
 		return
 	}
@@ -46,6 +48,14 @@ func (m *Metadata) ApplyTopicDrop(topic string, position int64) {
 	}
 	if err := errors.Join(m.Apply(&Change{DeletedTopics: []string{topic}}, position), m.dropDelayed(topic, position)); err != nil {
 		m.env.Log.Error("topic deletion not applied until the next metadata sync", "topic", topic, "err", err)
+	}
+}
+
+// SaveLiteDrops saves what ApplyTopicDrop has changed for lite topics. A slave calls it once per
+// batch, because a sync for each of a parent's lite topics would stall replication.
+func (m *Metadata) SaveLiteDrops() {
+	if m.unsavedDrops.Swap(false) {
+		m.offsetsChanged(node.Everything)
 	}
 }
 

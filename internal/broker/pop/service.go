@@ -130,6 +130,10 @@ func (s *Service) Forget(ctx context.Context, match func(group, topic string, qu
 
 // ForgetKeys is Forget for the queues that choose returns. No pop runs from that call on.
 func (s *Service) ForgetKeys(ctx context.Context, choose func() []Key, move func()) error {
+	return s.Log.Replica.Limited(ctx, func(ctx context.Context) error { return s.forget(ctx, choose, move) })
+}
+
+func (s *Service) forget(ctx context.Context, choose func() []Key, move func()) error {
 	return s.lockedAll(ctx, func() error {
 		var changes []change
 		for _, k := range choose() {

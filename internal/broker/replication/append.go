@@ -124,12 +124,8 @@ func (r *Replica) awaitAcks(ctx context.Context, role *Role, slaves *ha.Slaves, 
 	if slaves == nil {
 		return nil // no epoch has begun, and checkReplicas needs no slave
 	}
-	limit := r.cfg.AckTimeout
 	now := time.Now()
-	if end, ok := ctx.Deadline(); ok {
-		// Respond before the producer times out, or its retry creates a duplicate.
-		limit = min(limit, end.Sub(now)*9/10)
-	}
+	limit := beforeDeadline(ctx, now, r.cfg.AckTimeout)
 	var limited deadline.Context
 	limited.Set(ctx, now.Add(limit))
 	defer limited.End()
@@ -146,6 +142,32 @@ func (r *Replica) awaitAcks(ctx context.Context, role *Role, slaves *ha.Slaves, 
 	}
 	return protocol.Errorf(protocol.FlushSlaveTimeout, "stored at %s, but not acknowledged by its slaves within %v: %v",
 		r.env.Name, limit.Round(time.Millisecond), err)
+}
+
+// beforeDeadline shortens a wait so that the caller gets the cause instead of a timeout, after
+// which a producer's retry would create a duplicate.
+func beforeDeadline(ctx context.Context, now time.Time, limit time.Duration) time.Duration {
+	if end, ok := ctx.Deadline(); ok {
+		return min(limit, end.Sub(now)*9/10)
+	}
+	return limit
+}
+
+// Limited runs a step that waits in Sync or AwaitDispatched while it blocks other requests.
+// With failover, those wait for as long as a required slave is down.
+func (r *Replica) Limited(ctx context.Context, step func(context.Context) error) error {
+	if !r.Failover() {
+		return step(ctx)
+	}
+	limit := beforeDeadline(ctx, time.Now(), r.cfg.FlushTimeout+r.cfg.AckTimeout)
+	limited, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	err := step(limited)
+	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
+		return protocol.Errorf(protocol.FlushSlaveTimeout, "the change is incomplete, because the log of %s was not flushed and replicated within %v: "+
+			"check its slaves, and repeat the change", r.env.Name, limit.Round(time.Millisecond))
+	}
+	return err
 }
 
 func (r *Replica) slaveNotAvailable() error {

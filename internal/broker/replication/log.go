@@ -76,6 +76,7 @@ func (l replicaLog) Append(ctx context.Context, b ha.Batch) error {
 		}
 	}
 	err := l.store().Replicate(ctx, store.LogBatch(b))
+	l.meta.SaveLiteDrops()
 	node.Signal(l.advanced)
 	return err
 }
