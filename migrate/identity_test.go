@@ -33,6 +33,24 @@ func misadvertised(t *testing.T) (local, remote cluster) {
 	return local, at("127.0.0.2")
 }
 
+func TestAnAddressThatLeadsToARestoredCopyIsRefused(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		network, dir := pipenet.New(), t.TempDir()
+		at := func(host string) cluster {
+			cfg := orders(1, "a")
+			cfg.Transport, cfg.Groups[0].Addrs, cfg.Groups[0].Config.AdvertiseAddr = remoting.NewTransport(host, network), []string{host + ":10911"}, "127.0.0.1"
+			cfg.Dir = filepath.Join(dir, host)
+			return start(t, cfg)
+		}
+		remote := at("127.0.0.2")
+		require.NoError(t, remote.Backup(t.Context(), filepath.Join(dir, "127.0.0.1")))
+		time.Sleep(time.Second)
+		at("127.0.0.1")
+		_, err := migrate.Export(t.Context(), remote.endpoint(), io.Discard, migrate.Options{})
+		assert.ErrorContains(t, err, "AdvertiseAddr")
+	})
+}
+
 func TestAnAddressThatLeadsToAnotherBrokerIsRefused(t *testing.T) {
 	for name, call := range map[string]func(t *testing.T, local, remote pocketmq.AdminConfig) (*migrate.Report, error){
 		"to the source": func(t *testing.T, local, remote pocketmq.AdminConfig) (*migrate.Report, error) {

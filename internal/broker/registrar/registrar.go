@@ -61,12 +61,14 @@ type Registrar struct {
 	turn   statefile.Turn // guards the fields below; keeps an older table from overtaking a newer one
 	links  []*link
 	closed bool
-	permAt int64 // when denied last changed, in Unix milliseconds
+	// minTime is the lowest timestamp of a registered version, in Unix milliseconds. It rises when denied
+	// changes. It begins just before the start, so that tools can tell a broker from a restored copy.
+	minTime int64
 }
 
 // New returns a Registrar that has not dialled yet.
 func New(env node.Env, cfg Config) *Registrar {
-	r := &Registrar{env: env, cfg: cfg, turn: statefile.NewTurn()}
+	r := &Registrar{env: env, cfg: cfg, turn: statefile.NewTurn(), minTime: time.Now().UnixMilli() - 1}
 	r.auto.pending, r.auto.created = make(map[string]*autoTopic), make(map[string]*autoTopic)
 	for _, addr := range cfg.NameServers {
 		r.links = append(r.links, newLink(addr))
@@ -135,7 +137,7 @@ func (r *Registrar) SetPerm(perm protocol.Perm) {
 	}
 	version := r.cfg.Topics.Version()
 	r.denied.Store(int32((protocol.PermRead | protocol.PermWrite) &^ perm))
-	r.permAt = max(time.Now().UnixMilli(), version.Timestamp+1, r.permAt+1)
+	r.minTime = max(time.Now().UnixMilli(), version.Timestamp+1, r.minTime+1)
 	r.resetVersionsLocked()
 }
 
@@ -234,7 +236,7 @@ func (r *Registrar) registerAt(ctx context.Context, l *link) error {
 		configs, version = r.cfg.Topics.Snapshot() // the name server may have lost some
 	}
 	configs = topics.WithoutIncarnations(configs)
-	version.Timestamp = max(version.Timestamp, r.permAt) // a name server updates topics only for a new version
+	version.Timestamp = max(version.Timestamp, r.minTime) // a name server updates topics only for a new version
 	if denied := protocol.Perm(r.denied.Load()); denied != 0 {
 		configs = slices.Clone(configs)
 		for i := range configs {
