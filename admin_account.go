@@ -45,8 +45,9 @@ type Permission struct {
 	Default   bool // it applies only if no other permission matches (policyType)
 }
 
-// Accounts returns the accounts of all brokers that respond, sorted by name. One that differs between
-// server processes is listed once for each form. There are none without access control.
+// Accounts returns the accounts of all brokers, sorted by name. One that differs between
+// server processes is listed once for each form. There are none without access control. If some brokers
+// fail, the accounts of the others accompany the error.
 //
 // Errors: ErrAccessDenied, ErrUnreachable, ErrTimeout.
 func (a *Admin) Accounts(ctx context.Context) ([]AccountStatus, error) {

@@ -187,6 +187,45 @@ func TestAccountThatLosesOneTopicGivesUpAllQueues(t *testing.T) {
 	}
 }
 
+func TestAccountDenialOfANewFilterKeepsTheSubscription(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c, ctx := shop(t, nil), t.Context()
+		var got inbox
+		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: all("orders"), Credentials: createBob(t, c.Admin()), Handler: got.handler("")})
+		require.NoError(t, c.Admin().DeletePermissions(ctx, "bob", "Topic:orders", false))
+		assert.ErrorIs(t, co.Subscribe(ctx, "orders", pocketmq.Tags("other")), pocketmq.ErrAccessDenied)
+		mqtest.Publish(t, c, text("orders", "x"))
+		require.NoError(t, c.Admin().SetPermissions(ctx, "bob", allowing("Topic:orders", "Sub")))
+		time.Sleep(time.Minute)
+		assert.Equal(t, []string{"x"}, got.bodies())
+	})
+}
+
+// A broker hands out a reset once, so a denial must not replace that response.
+func TestAccountRevocationLosesNoReset(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c, ctx := shop(t, nil), t.Context()
+		bob := sessionAs(t, c, createBob(t, c.Admin()))
+		_, err := sessionAs(t, c, keyOf("reader")).Handle(ctx, &protocol.HeartbeatRequest{ClientID: "reader", Consumers: []protocol.ConsumerData{{Group: "billing"}}})
+		require.NoError(t, err)
+		pull := func() (moved bool) {
+			resp, err := protocol.Call(ctx, bob, &protocol.PullMessageRequest{Group: "billing", Topic: "orders", MaxMessages: 1, HasExpression: true, Expression: "*", Suspend: time.Second})
+			return err == nil && resp.Code == protocol.PullOffsetMoved
+		}
+		for range 200 {
+			moved := make(chan bool, 1)
+			go func() { moved <- pull() }()
+			synctest.Wait()
+			_, err := c.Admin().ResetOffsets(ctx, "billing", "orders", time.Time{})
+			require.NoError(t, err)
+			for _, disabled := range []bool{true, false} {
+				require.NoError(t, c.Admin().UpdateAccount(ctx, "bob", pocketmq.AccountUpdate{Disabled: &disabled}))
+			}
+			require.True(t, <-moved || pull())
+		}
+	})
+}
+
 func TestAccountRevocationStopsTransactionChecks(t *testing.T) {
 	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
 		c, ctx := shop(t, over), t.Context()
@@ -291,6 +330,9 @@ func TestAccountsReachPausedAndAddedBrokersUntilAReset(t *testing.T) {
 		c, ctx, q := shop(t, nil, groups("broker-a", "broker-b")...), t.Context(), &protocol.GetMaxOffsetRequest{Topic: "orders"}
 		require.NoError(t, c.Pause("broker-a", 0))
 		bob := createBob(t, c.Admin())
+		list, err := c.Admin().Accounts(ctx)
+		assert.ErrorIs(t, err, pocketmq.ErrTimeout)
+		assert.Equal(t, []string{c.Broker("broker-b", 0).Addr()}, list[0].OnlyAt)
 		require.NoError(t, c.Resume("broker-a", 0))
 		require.NoError(t, c.AddGroup(ctx, pocketmq.BrokerGroup{Name: "broker-c"}))
 		for b := range c.Brokers() {

@@ -20,7 +20,8 @@ type Account struct {
 	OnlyAt  []string
 }
 
-// Accounts queries all brokers, because each process has its own accounts. It fails if none responds.
+// Accounts queries all brokers, because each process has its own accounts. If some fail, it returns
+// the accounts of the others with the first error.
 func (a *Admin) Accounts(ctx context.Context) (all []Account, _ error) {
 	addrs, err := a.accountBrokers(ctx)
 	if err != nil {
@@ -29,12 +30,11 @@ func (a *Admin) Accounts(ctx context.Context) (all []Account, _ error) {
 	lists, errs := make([][]Account, len(addrs)), make([]error, len(addrs))
 	_ = node.Each(addrs, func(addr string) error {
 		i := slices.Index(addrs, addr)
-		lists[i], errs[i] = a.accountsAt(ctx, addr)
+		if lists[i], errs[i] = a.accountsAt(ctx, addr); errs[i] != nil {
+			errs[i] = fmt.Errorf("broker at %s: %w", addr, errs[i])
+		}
 		return nil
 	})
-	if !slices.Contains(errs, nil) {
-		return nil, errs[0] // the first of many like it
-	}
 	index := make(map[string]int) // in all, by content
 	for i, list := range lists {
 		for _, account := range list {
@@ -49,7 +49,7 @@ func (a *Admin) Accounts(ctx context.Context) (all []Account, _ error) {
 		}
 	}
 	slices.SortStableFunc(all, func(a, b Account) int { return strings.Compare(a.Name, b.Name) })
-	return all, nil
+	return all, cmp.Or(errs...)
 }
 
 func (a *Admin) accountsAt(ctx context.Context, addr string) (list []Account, _ error) {

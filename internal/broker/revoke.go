@@ -30,6 +30,9 @@ func (c *conn) serveRevocable(ctx context.Context, caller *access.Caller, route 
 		err = serve(ctx)
 		c.watchHoldings(caller, q) // an injected fault may hide a success
 	} else if err = caller.Guard(ctx, route.Access, q, serve); err != nil {
+		if pulled, _ := resp.(*protocol.PullMessageResponse); pulled != nil && pulled.Code == protocol.PullOffsetMoved {
+			return resp, nil // a reset is handed out only once
+		}
 		return nil, err
 	}
 	return resp, err

@@ -38,12 +38,17 @@ func (c *Consumer) Subscribe(ctx context.Context, topic string, f Filter) error 
 	if err := c.checkFilter(ctx, topic, f); err != nil {
 		return err
 	}
+	before, subscribed := c.subs.get(topic)
 	if !c.subs.set(topic, f, time.Now()) {
 		return protocol.Tagged(fmt.Sprintf("%s: %s: the consumer has assigned queues and cannot also subscribe; use another PullConsumer",
 			c.Life.Name, op), protocol.ErrInvalidConfig)
 	}
 	err := c.awaitTopics(ctx, op, topic)
-	if errors.Is(err, protocol.ErrAccessDenied) {
+	switch {
+	case !errors.Is(err, protocol.ErrAccessDenied):
+	case subscribed && !before.internal:
+		c.subs.set(topic, before.filter, time.Now()) // the rebalancer repeats the denied round
+	default:
 		_ = c.Unsubscribe(ctx, topic) // or brokers would deny every heartbeat; the denial matters more
 	}
 	return err

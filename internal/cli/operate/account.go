@@ -76,20 +76,17 @@ func (s *Session) accountNames(ctx context.Context) (names []string, _ error) {
 
 func listAccounts(ctx context.Context, s *Session, _ []string) error {
 	list, err := s.Admin.Accounts(ctx)
-	if err != nil {
+	if err != nil && len(list) == 0 {
 		return err
 	}
-	return s.Show(accountViews(list...))
+	return cmp.Or(s.Show(accountViews(list...)), err)
 }
 
 func describeAccount(ctx context.Context, s *Session, args []string) error {
 	list, err := s.Admin.Accounts(ctx)
-	if err != nil {
-		return err
-	}
 	list = slices.DeleteFunc(list, func(a pocketmq.AccountStatus) bool { return a.Name != args[0] })
 	if len(list) == 0 {
-		return fmt.Errorf("account %q: %w: see pocketmq account list", args[0], pocketmq.ErrNotFound)
+		return cmp.Or(err, fmt.Errorf("account %q: %w: see pocketmq account list", args[0], pocketmq.ErrNotFound))
 	}
 	var tables []*format.Table
 	for _, a := range list { // several if the processes differ
@@ -101,7 +98,7 @@ func describeAccount(ctx context.Context, s *Session, args []string) error {
 		tables = append(tables, head, t)
 	}
 	views, _ := accountViews(list...)
-	return s.Show(views[0], tables...)
+	return cmp.Or(s.Show(views[0], tables...), err)
 }
 
 // accountFlags has no flag for the secret itself, because other users can see flags.
