@@ -107,7 +107,7 @@ var allowedImports = map[string]map[string]string{
 	"internal/statefile":          {"internal/vfs": "its files", "protocol": "a table has a data version"},
 	"internal/vfs":                {},
 	"store/internal/keyindex":     {"internal/vfs": "its files"},
-	"store/internal/consumequeue": {"internal/vfs": "its files"},
+	"store/internal/consumequeue": {"internal/vfs": "its files", "message": "counts light queues"},
 	"store/internal/commitlog": {
 		"internal/vfs": "its files", "internal/bufpool": "the memory of pulled records",
 		"store/internal/consumequeue": "records are read by their consume-queue entries, and compared with them",

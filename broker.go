@@ -147,6 +147,9 @@ type BrokerConfig struct {
 
 	// MaxDelay limits Message.Delay and Message.DeliverAt [72 h] (timerMaxDelaySec).
 	MaxDelay time.Duration
+	// MaxLightQueues refuses messages for new light queues and lite topics once the broker has this
+	// many [no limit] (maxLmqConsumeQueueNum with enableLmqQuota).
+	MaxLightQueues int
 	// TransactionMaxChecks is how many times a master checks an open transaction with producers
 	// before it discards it [15]; see TransactionDiscarded (transactionCheckMax).
 	TransactionMaxChecks int
@@ -265,7 +268,8 @@ func (b *Broker) runConfig(policy *access.Policy) broker.Config {
 	return broker.Config{
 		Addr: cfg.Addr, Advertise: cfg.AdvertiseAddr, NameServers: cfg.NameServers, MustRegister: w.mustRegister, Siblings: w.siblings,
 		MaxMessageSize: cfg.MaxMessageSize, MaxPullMessages: cfg.MaxPullMessages, SlaveReadBytes: cfg.SlaveReadBytes, MaxDelay: cfg.MaxDelay,
-		ClusterDir: w.clusterDir, UpdatableKeys: cfg.UpdatableKeys, Policy: apache.PolicyOf(cfg.Strict, cfg.EnabledKeys),
+		MaxLightQueues: cfg.MaxLightQueues,
+		ClusterDir:     w.clusterDir, UpdatableKeys: cfg.UpdatableKeys, Policy: apache.PolicyOf(cfg.Strict, cfg.EnabledKeys),
 		TransactionScan: t.TransactionScan, TransactionImmunity: t.TransactionImmunity, TransactionMaxChecks: cfg.TransactionMaxChecks,
 		RetryLevels: len(t.RetryLevels), CompactionInterval: t.Compaction, TombstoneRetention: cfg.TombstoneRetention,
 		RegisterInterval: t.BrokerRegister, BrokerExpire: t.BrokerExpire, PersistInterval: t.OffsetPersist,

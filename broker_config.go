@@ -42,6 +42,7 @@ func (cfg BrokerConfig) withDefaults(p *configErrors) BrokerConfig {
 	positive(p, "MaxPullMessages", &cfg.MaxPullMessages, apache.PolicyOf(cfg.Strict, nil).MaxPullMessages)
 	positive(p, "TombstoneRetention", &cfg.TombstoneRetention, 24*time.Hour)
 	positive(p, "MaxDelay", &cfg.MaxDelay, 72*time.Hour)
+	nonNegative(p, "MaxLightQueues", cfg.MaxLightQueues)
 	positive(p, "TransactionMaxChecks", &cfg.TransactionMaxChecks, 15)
 	positive(p, "CommitLogFileSize", &cfg.CommitLogFileSize, defaultFileSize)
 	if cfg.CommitLogFileSize > 0 && cfg.CommitLogFileSize < minFileSize {

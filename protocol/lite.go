@@ -14,6 +14,9 @@ const (
 	CodeTriggerLiteDispatch Code = 200079
 )
 
+// LightQueueQuotaExceeded is the response code for a send that would create too many light queues.
+const LightQueueQuotaExceeded Code = 2017
+
 // LiteQuotaExceeded is the response code for too many subscriptions to lite topics.
 const LiteQuotaExceeded Code = 2018
 
@@ -64,6 +67,7 @@ func (*GetBrokerLiteInfoRequest) Info() Info                          { return I
 // GetBrokerLiteInfoResponse holds a broker's totals. Java: GetBrokerLiteInfoResponseBody.
 type GetBrokerLiteInfoResponse struct {
 	Queues, LightQueues    int // stored ones; lite topics count as both
+	MaxLightQueues         int // -1 = no limit
 	Clients, Subscriptions int
 	Offsets, Blocked       int // pairs of a lite topic and a bound group: with an offset, and with a message in flight
 

@@ -93,7 +93,7 @@ func brokerLiteResponse(b *binder, r *protocol.GetBrokerLiteInfoResponse) {
 		o.int("eventMapSize", &r.Clients)
 		mapping(o, "groupMeta", &r.Bound, object.texts)
 		o.int("liteSubscriptionCount", &r.Subscriptions)
-		o.int("maxLmqNum", new(-1)) // no limit
+		o.int("maxLmqNum", &r.MaxLightQueues)
 		o.int("offsetTableSize", &r.Offsets)
 		o.int("orderInfoCount", &r.Blocked)
 		o.text("storeType", new("default"))

@@ -193,7 +193,7 @@ func examplesOf() []example {
 		}}),
 		exchange(protocol.SyncLiteRequest{Group: "G", Topic: "T", ClientID: "id", Add: map[string]int64{"a": 7}, Remove: []string{"b"}, Replace: true, Leave: true, Start: "back", At: 2}, protocol.SyncLiteResponse{}),
 		exchange(protocol.NotifyLiteTakeoverRequest{Group: "G", ClientID: "id", Name: "a", Claim: 7}, protocol.NoResponse{}),
-		exchange(protocol.GetBrokerLiteInfoRequest{}, protocol.GetBrokerLiteInfoResponse{Queues: 6, LightQueues: 5, Clients: 4, Subscriptions: 3, Offsets: 2, Blocked: 1,
+		exchange(protocol.GetBrokerLiteInfoRequest{}, protocol.GetBrokerLiteInfoResponse{MaxLightQueues: 9, Queues: 6, LightQueues: 5, Clients: 4, Subscriptions: 3, Offsets: 2, Blocked: 1,
 			Expirations: map[string]int{"T": -1}, Bound: map[string][]string{"T": {"G"}}}),
 		exchange(protocol.GetParentTopicInfoRequest{Topic: "T"}, protocol.GetParentTopicInfoResponse{Topic: "T", Expiration: 15, Groups: []string{"G"}, LiteTopics: 1, LightQueues: 2}),
 		exchange(protocol.GetLiteTopicInfoRequest{Topic: "T", Name: "a"}, protocol.GetLiteTopicInfoResponse{Topic: "T", Name: "a",

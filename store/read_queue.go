@@ -53,6 +53,9 @@ func (s *Store) Queues() iter.Seq2[QueueID, Range] {
 // QueueCount returns the highest queue ID of a topic plus one, or 0 if it has no queues.
 func (s *Store) QueueCount(topic string) (n int) { return s.queues.Count(topic) }
 
+// LightQueueCount returns the number of light queues, including empty ones.
+func (s *Store) LightQueueCount() int { return s.queues.Light() }
+
 // Unit is the consume-queue entry of one record. Java: CqUnit.
 type Unit struct {
 	Offset   int64

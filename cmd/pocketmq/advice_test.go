@@ -81,3 +81,20 @@ func TestTheLogOfServeHasNoGoNames(t *testing.T) {
 	served(t, append(args, "-topic", "T:4")...).stop()
 	assert.Contains(t, served(t, append(args, "-topic", "T:2", "-log", "info")...).stop(), "use pocketmq topic update to reduce them")
 }
+
+func TestLightQueueQuotaNeedsItsSwitch(t *testing.T) {
+	for _, on := range []string{"true", "false"} {
+		inDir(t, map[string]string{"quota": "maxLmqConsumeQueueNum=1\nenableLmqQuota=" + on})
+		s := served(t, "-c", "quota", "-listen", "127.0.0.1:0")
+		send := func(name string) string {
+			return call(t, "", "send", "orders", "x", "-p", "__LITE_TOPIC="+name, "-n", s.addr(0)).err
+		}
+		assert.Empty(t, send("a"))
+		if on == "true" {
+			assert.Contains(t, send("b"), "raise maxLmqConsumeQueueNum")
+		} else {
+			assert.Empty(t, send("b"))
+		}
+		s.stop()
+	}
+}

@@ -214,6 +214,33 @@ func TestLiteSubscriptionsOfABrokerAreLimited(t *testing.T) {
 	})
 }
 
+func TestLiteTopicsCountTowardsMaxLightQueues(t *testing.T) {
+	cfg, _ := reporting(pocketmq.BrokerConfig{MaxLightQueues: 2})
+	cfg.Dir = t.TempDir()
+	bubble(t, cfg, grpcproxy.Config{}, func(c *client) {
+		c.setUpLite(pocketmq.LiteGroup{})
+		c.sendLite("a1", "b1", "a2")
+		require.NoError(c, c.Kill("broker-a", 0))
+		require.NoError(c, c.Restart(c.ctx, "broker-a", 0))
+		c.is(pb.Code_LITE_TOPIC_QUOTA_EXCEEDED, c.trySend(liteMsg("c", "c1")), "limit of 2")
+		assert.Len(c, mqtest.Messages(c, c.Cluster, "T"), 3)
+
+		p, errs := must(c.StartProducer(c.ctx, pocketmq.ProducerConfig{Group: "P"})), make([]error, 20)
+		for i := range errs {
+			m := &pocketmq.Message{Topic: "U", Body: []byte("x"), LightQueues: []string{"%LMQ%new"}[:i%2]}
+			require.NoError(c, p.SendAsync(c.ctx, m, func(_ *pocketmq.SendResult, err error) { errs[i] = err }))
+		}
+		require.NoError(c, p.Shutdown(c.ctx))
+		for i, err := range errs {
+			assert.Equal(c, i%2 == 1, err != nil, "a refusal fails no other message: %v", err)
+		}
+
+		require.NoError(c, c.FastForward(c.ctx, time.Hour))
+		c.sendLite("c2", "d1")
+		c.is(pb.Code_LITE_TOPIC_QUOTA_EXCEEDED, c.trySend(liteMsg("a", "a3")))
+	})
+}
+
 func TestLiteConsumerDoesNotBindAnOrdinaryGroup(t *testing.T) {
 	bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
 		c.sendLite("a1")

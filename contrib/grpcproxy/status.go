@@ -49,6 +49,7 @@ func codeOf(err error) pb.Code {
 		{proxy.ErrMessageType, pb.Code_MESSAGE_PROPERTY_CONFLICT_WITH_TYPE},
 		{proxy.ErrLiteGroup, pb.Code_ILLEGAL_CONSUMER_GROUP},
 		{proxy.ErrLiteParent, pb.Code_ILLEGAL_TOPIC},
+		{&protocol.Error{Code: protocol.LightQueueQuotaExceeded}, pb.Code_LITE_TOPIC_QUOTA_EXCEEDED},
 		{&protocol.Error{Code: protocol.LiteQuotaExceeded}, pb.Code_LITE_SUBSCRIPTION_QUOTA_EXCEEDED},
 		{proxy.ErrTransaction, pb.Code_INVALID_TRANSACTION_ID},
 		{protocol.ErrFlushDiskTimeout, pb.Code_MASTER_PERSISTENCE_TIMEOUT},

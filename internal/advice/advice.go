@@ -45,6 +45,7 @@ func WithoutGo(text string) string {
 		{"raise RetentionBytes", "raise pocketmq.retentionBytes"},
 		{"BrokerConfig.MinFreeBytes", "pocketmq.minFreeBytes"},
 		{"Config.MinFreeBytes", "pocketmq.minFreeBytes"}, // the store's
+		{"BrokerConfig.MaxLightQueues", "maxLmqConsumeQueueNum"},
 		{"BrokerConfig.MaxDelay", "timerMaxDelaySec"},
 		{"BrokerConfig.MaxMessageSize", "maxMessageSize"},
 		{"BrokerConfig.UpdatableKeys", "pocketmq.updatableKeys"},

@@ -48,6 +48,7 @@ type Config struct {
 	MaxPullMessages int
 	SlaveReadBytes  int64
 	MaxDelay        time.Duration
+	MaxLightQueues  int
 	RetryLevels     int // how many of the last Store.DelayLevels are for retries only
 
 	TransactionScan, TransactionImmunity time.Duration

@@ -171,7 +171,8 @@ func (b *Broker) wireFeatures() {
 	b.send = send.New(b.env, b.mux, send.Config{
 		Addr: b.addr, MaxMessageSize: settings.NewValue(cfg.MaxMessageSize), DelayLevels: len(cfg.Store.DelayLevels), FlushTimeout: cfg.Store.FlushTimeout,
 		Storage: b.storage, Meta: b.meta, Replica: b.replica, Locks: b.locks, Members: b.members, Chaos: b.chaos,
-		RetryLevels: cfg.RetryLevels, MaxDelay: settings.NewValue(cfg.MaxDelay), State: log, Stats: b.stats, TransactionIndex: &b.transactions.State.NextIndex,
+		MaxLightQueues: cfg.MaxLightQueues,
+		RetryLevels:    cfg.RetryLevels, MaxDelay: settings.NewValue(cfg.MaxDelay), State: log, Stats: b.stats, TransactionIndex: &b.transactions.State.NextIndex,
 		PopFailures: b.popState.Failures, OnlyAssigned: func(group, topic string) bool { return b.pull.OnlyAssigned(group, topic) },
 	})
 	b.retention = &retain.Policy{Pops: b.popState, Stats: b.stats, Events: cfg.Events}
@@ -190,7 +191,7 @@ func (b *Broker) wireFeatures() {
 		Stats: b.stats, Unfinished: b.pop.Unfinished, Replayed: b.pop.Replayed, Use: b.progress.Read, Chaos: b.chaos,
 	})
 	b.progress.Pulled, b.retention.Tracker = b.pull.Offset, b.progress
-	b.lite = litetopics.New(b.mux, litetopics.Config{Policy: b.retention, Pop: b.pop, Shift: b.shifts.Since})
+	b.lite = litetopics.New(b.mux, litetopics.Config{Policy: b.retention, Pop: b.pop, Shift: b.shifts.Since, MaxLightQueues: cfg.MaxLightQueues})
 	assign.Register(b.mux, assign.Handlers{Env: b.env, Meta: b.meta, Members: b.members, Registrar: b.registrar})
 	b.clients = clients.New(b.env, b.mux, clients.Config{
 		ClientExpire: cfg.ClientExpire, Events: cfg.Events, Resubscribed: b.pull.GroupChanged, BeforeCommit: b.pop.BeforeCommit, KeepWindow: b.pop.KeepWindow,

@@ -10,7 +10,6 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -22,7 +21,10 @@ func first[T any](list []T, limit int) []T {
 
 func (s *Service) brokerInfo(context.Context, *node.Session, *protocol.GetBrokerLiteInfoRequest) (*protocol.GetBrokerLiteInfoResponse, error) {
 	resp := &protocol.GetBrokerLiteInfoResponse{Expirations: make(map[string]int), Bound: s.boundGroups()}
-	resp.Queues, resp.LightQueues = s.countQueues()
+	for range s.Storage.Store().Queues() {
+		resp.Queues++
+	}
+	resp.LightQueues, resp.MaxLightQueues = s.Storage.Store().LightQueueCount(), cmp.Or(s.MaxLightQueues, -1)
 	resp.Clients, resp.Subscriptions = s.Lite.Len()
 	configs, _ := s.Meta.Topics.Snapshot()
 	for _, c := range configs {
@@ -45,7 +47,7 @@ func (s *Service) parentInfo(_ context.Context, _ *node.Session, q *protocol.Get
 		return nil, err
 	}
 	resp := &protocol.GetParentTopicInfoResponse{Topic: q.Topic, Expiration: topics.LiteExpiration(c.Attributes), Groups: s.boundGroups()[q.Topic]}
-	_, resp.LightQueues = s.countQueues()
+	resp.LightQueues = s.Storage.Store().LightQueueCount()
 	for range s.Meta.LiteQueues(q.Topic) {
 		resp.LiteTopics++
 	}
@@ -168,13 +170,4 @@ func (s *Service) boundGroups() map[string][]string {
 		}
 	}
 	return bound
-}
-
-func (s *Service) countQueues() (all, light int) {
-	for q := range s.Storage.Store().Queues() {
-		if all++; message.IsLightQueue(q.Topic) {
-			light++
-		}
-	}
-	return all, light
 }

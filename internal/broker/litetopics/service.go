@@ -14,7 +14,8 @@ import (
 // Config holds the broker parts that lite topics use.
 type Config struct {
 	*retain.Policy
-	Pop *pop.Service
+	Pop            *pop.Service
+	MaxLightQueues int // only for queries; package send enforces it
 	// Shift returns by how many milliseconds the record at a position has been fast-forwarded.
 	Shift func(position int64) int64
 }

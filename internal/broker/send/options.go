@@ -151,13 +151,13 @@ func (h *Handlers) setLightQueues(opts *options, topic, liteTopic string, size i
 	case strings.Contains(opts.lightQueues, lite.Prefix):
 		err = errLiteQueue()
 	}
-	return cmp.Or(err, checkLightQueues(topic, opts.lightQueues, size))
+	return cmp.Or(err, h.checkLightQueues(topic, opts.lightQueues, size))
 }
 
 // checkLightQueues validates the light queues of a message whose properties take size bytes.
 //
 // Differs: RocketMQ skips a bad name, and gives a repeated one the same offset twice.
-func checkLightQueues(topic, list string, size int) error {
+func (h *Handlers) checkLightQueues(topic, list string, size int) error {
 	switch {
 	case message.IsRetryTopic(topic): // it entered them when it was first stored
 		return nil
@@ -172,6 +172,14 @@ func checkLightQueues(topic, list string, size int) error {
 	if size += len(names)*offsetSize + delayOverhead; size > message.MaxPropertiesLength {
 		return protocol.Errorf(protocol.MessageIllegal, "with the offsets of its %d light queues the properties of a message may take %d bytes, "+
 			"maximum %d; use fewer light queues", len(names), size, message.MaxPropertiesLength)
+	}
+	if st := h.Storage.Store(); h.MaxLightQueues > 0 && st.LightQueueCount() >= h.MaxLightQueues {
+		for _, name := range names {
+			if st.QueueCount(name) == 0 {
+				return protocol.Errorf(protocol.LightQueueQuotaExceeded, "%s is new, and %s has reached its limit of %d light queues and lite topics: "+
+					"delete some or let them expire, or raise BrokerConfig.MaxLightQueues", name, h.env.Name, h.MaxLightQueues)
+			}
+		}
 	}
 	return nil
 }

@@ -35,6 +35,7 @@ type Config struct {
 	DelayLevels    int                            // number of levels
 	RetryLevels    int                            // how many of the last levels are for retries only
 	MaxDelay       *settings.Value[time.Duration] // of a timer
+	MaxLightQueues int                            // 0 = no limit
 	FlushTimeout   time.Duration
 
 	Storage *storage.Storage

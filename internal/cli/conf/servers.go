@@ -32,6 +32,7 @@ const (
 const (
 	DefaultMinFree        = 256 << 20
 	defaultSlaveReadBytes = 1 << 30
+	defaultLightQuota     = 20_000
 	MaxLogFileSize        = 32 << 20
 	kvConfigName          = "kvConfig.json"
 )
@@ -105,6 +106,8 @@ type BrokerSpec struct {
 	haHost           netip.Addr
 	commitLog        string
 	slaveRead, trace bool
+	limitLight       bool
+	lightQuota       int      // applies only with limitLight
 	disabled         []string // feature keys that are false
 }
 
@@ -151,6 +154,8 @@ func (b *BrokerSpec) Keys(ctx context.Context) []Key {
 
 		b.levelsKey(),
 		durationKey("timerMaxDelaySec", "", &c.MaxDelay, 3*format.Day, time.Second),
+		boolKey("enableLmqQuota", "", &b.limitLight).printedIf(b.limitLight),
+		countKey("maxLmqConsumeQueueNum", "", &b.lightQuota, defaultLightQuota).printedIf(b.limitLight),
 		countKey("transactionCheckMax", "", &c.TransactionMaxChecks, 15),
 		{"pocketmq.updatableKeys", "UpdatableKeys",
 			func(text string) error { c.UpdatableKeys = format.SplitList(text); return nil },
@@ -453,6 +458,9 @@ func (b *BrokerSpec) resolve() error {
 	}
 	if b.slaveRead {
 		c.SlaveReadBytes = cmp.Or(c.SlaveReadBytes, defaultSlaveReadBytes)
+	}
+	if b.limitLight {
+		c.MaxLightQueues = cmp.Or(b.lightQuota, defaultLightQuota)
 	}
 	if b.trace {
 		b.addTopics(map[string]int{message.TraceTopic: max(c.Topics[message.TraceTopic], 1)})

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+
+	"github.com/pocketmq/pocketmq/message"
 )
 
 // Table holds the queues of a store.
@@ -17,6 +19,7 @@ type Table struct {
 	list    []*Queue    // by id; see setLocked
 	shared  atomic.Bool // All has returned list; set under the read lock
 	vacant  []uint32    // free IDs for new queues
+	light   int         // names of light queues in byTopic
 }
 
 // Get returns a queue, or nil.
@@ -44,6 +47,13 @@ func (t *Table) Count(topic string) (n int) {
 		n = max(n, q.Key.ID+1)
 	}
 	return n
+}
+
+// Light returns the number of light queues.
+func (t *Table) Light() int {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return t.light
 }
 
 // Ensure returns a queue, and creates it if it is missing.
@@ -80,6 +90,9 @@ func (t *Table) nameLocked(q *Queue) {
 	if t.byKey == nil {
 		t.byKey, t.byTopic = make(map[Key]*Queue), make(map[string][]*Queue)
 	}
+	if _, known := t.byTopic[q.Key.Topic]; !known && message.IsLightQueue(q.Key.Topic) {
+		t.light++
+	}
 	t.byKey[q.Key] = q
 	t.byTopic[q.Key.Topic] = append(t.byTopic[q.Key.Topic], q)
 }
@@ -104,7 +117,7 @@ func (t *Table) All() []*Queue {
 func (t *Table) Replace(list []*Queue) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.byKey, t.byTopic, t.list, t.vacant = nil, nil, nil, nil
+	t.byKey, t.byTopic, t.list, t.vacant, t.light = nil, nil, nil, nil, 0
 	for _, q := range list {
 		t.addLocked(q)
 	}
@@ -114,7 +127,9 @@ func (t *Table) Replace(list []*Queue) {
 func (t *Table) Drop(topic string) (gone []*Queue) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	gone = t.byTopic[topic]
+	if gone = t.byTopic[topic]; gone != nil && message.IsLightQueue(topic) {
+		t.light--
+	}
 	delete(t.byTopic, topic)
 	slices.SortFunc(gone, func(a, b *Queue) int { return cmp.Compare(a.ID, b.ID) })
 	for _, q := range gone {
