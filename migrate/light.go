@@ -3,12 +3,10 @@ package migrate
 import (
 	"context"
 	"maps"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
 
-	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -80,68 +78,4 @@ func (m *migration) lightSource(rec record, in queue) (message.Queue, int64) {
 		}
 	}
 	return message.Queue{}, 0
-}
-
-// lightBacklog is a source's light queue, up to its end before the run has copied any message.
-type lightBacklog struct {
-	*reader
-	marks []*mark // of the groups that read it, also without an offset
-}
-
-// findLightBacklogs notes the light queues with unfinished messages. It skips lite topics, whose
-// parents keep their messages.
-func (m *migration) findLightBacklogs(ctx context.Context) error {
-	m.lightBacklogs = nil
-	for topic, groups := range m.readers {
-		if !message.IsLightQueue(topic) || lite.IsQueue(topic) {
-			continue
-		}
-		for _, b := range m.source.brokers {
-			q, from := queue{b, topic, 0}, int64(math.MaxInt64)
-			var marks []*mark
-			for name := range groups {
-				if g := m.groups[name]; g != nil && !g.released(topic, m.source) {
-					marks, from = append(marks, m.markOf(name, q.key())), min(from, g.offsets[q])
-				}
-			}
-			if r, err := q.reader(ctx, from); err != nil {
-				return err
-			} else if r.next < r.end {
-				m.lightBacklogs = append(m.lightBacklogs, lightBacklog{r, marks})
-			}
-		}
-	}
-	return nil
-}
-
-// compareLightBacklog names the unfinished messages that the target's light queues lack. A light
-// queue keeps those that retention, compaction or a deletion has taken from their parent.
-func (m *migration) compareLightBacklog(backlog lightBacklog, ctx context.Context) error {
-	absent := make(map[string][]string) // the groups that need a message, by its ID
-	if err := backlog.each(ctx, func(rec record) error {
-		for _, k := range backlog.marks {
-			if _, open := k.state(rec, rec.offset); open && (len(m.Topics) == 0 || m.carries(rec.topic)) {
-				absent[rec.id()] = append(absent[rec.id()], k.name)
-			}
-		}
-		return nil
-	}); err != nil {
-		return err
-	}
-	for _, b := range m.target.brokers {
-		if err := (queue{b, backlog.topic, 0}).scan(ctx, 0, func(rec record) error { delete(absent, rec.id()); return nil }); err != nil {
-			return err
-		}
-	}
-	counts := make(map[string]int)
-	for _, groups := range absent {
-		for _, name := range groups {
-			counts[name]++
-		}
-	}
-	for name, n := range counts {
-		m.miss("group %s does not get %d messages of %v: their parent topic no longer has them, or the target has not kept their copies; "+
-			"consume or skip them at the source, and run again", name, n, backlog.queue)
-	}
-	return nil
 }

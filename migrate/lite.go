@@ -19,9 +19,29 @@ func (b *broker) expiresLite(parent string) bool {
 	return topics.LiteExpiration(b.topics[parent].Attributes) > 0
 }
 
+// coversLite reports whether a group that subscribes to a parent may read any of its lite topics,
+// by the rule of the brokers' retention.
+func (g *group) coversLite(parent string, source *site) bool {
+	return g.config.Attributes[lite.AttrParent] != "" || !slices.ContainsFunc(source.queues(parent), func(q queue) bool {
+		_, started := g.offsets[q]
+		return started
+	})
+}
+
+// noteLite records the lite topic of a message. No request lists them.
+func (s *stream) noteLite(rec record) {
+	if rec.lightOffsets == nil || !rec.has(lite.Property) {
+		return
+	}
+	if s.liteQueues == nil {
+		s.liteQueues = make(map[string]bool)
+	}
+	s.liteQueues[lite.Queue(rec.topic, rec.property(lite.Property))] = true
+}
+
 // leaveExpired takes a copy out of its lite topic if the original is no longer in it.
 func (s *stream) leaveExpired(ctx context.Context, rec record, out *outgoing) error {
-	if rec.lightOffsets == nil || !rec.has(lite.Property) || !s.from.expiresLite(rec.topic) {
+	if rec.lightOffsets == nil || !rec.has(lite.Property) {
 		return nil
 	}
 	name := rec.property(lite.Property)

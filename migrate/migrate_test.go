@@ -403,6 +403,8 @@ func TestLightMessagesThatHaveLeftTheirParentAreReported(t *testing.T) {
 				report, err := migrate.Run(t.Context(), from.endpoint(), to.endpoint(), migrate.Options{})
 				require.ErrorIs(t, err, migrate.ErrIncomplete)
 				assert.Regexp(t, `group g does not get 3 messages of %LMQ%inbox.*group unstarted does not get 5 `, report.Missing)
+				selected, _ := migrate.Run(t.Context(), from.endpoint(), to.endpoint(), migrate.Options{Topics: []string{"orders"}})
+				assert.Equal(t, report.Missing, selected.Missing)
 
 				assert.Equal(t, numbers(2, 6), from.consume(reader, time.Second))
 				require.NoError(t, from.Admin().DeleteGroup(t.Context(), "unstarted"))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -29,7 +30,8 @@ type migration struct {
 	tables      map[string]table           // by topic: what the compacted queues of the source hold
 	timers      *timers
 
-	lightBacklogs []lightBacklog
+	lightBacklogs []*lightBacklog
+	allGroups     map[string]*group // also those that choose has not selected
 }
 
 func (m *migration) run(ctx context.Context) error {
@@ -51,9 +53,9 @@ func (m *migration) run(ctx context.Context) error {
 	// listed before its queues are read, and the source's before the last copy: a timer that fires
 	// in between is then found in its queue.
 	for _, step := range []func(context.Context) error{
-		m.readGroups, m.choose, m.readMarks, m.findLightBacklogs, m.findTransactions,
+		m.readGroups, m.choose, m.readMarks, m.findTransactions,
 		m.listTargetTimers, m.plan, m.checkConsumers, m.create, m.beginSubscriptions,
-		m.copyMessages, m.copyTimers, m.copyMessages, m.dropExpiredMarks, m.finish,
+		m.copyMessages, m.copyTimers, m.findLightBacklogs, m.copyMessages, m.dropExpiredMarks, m.finish,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -83,12 +85,14 @@ func (m *migration) choose(ctx context.Context) error {
 	}
 	selected := setOf(m.Topics)
 	isTargets := func(name string) bool { return shared && m.target.ns.Contains(m.source.ns.Wrap(name)) }
+	maps.DeleteFunc(m.groups, func(name string, _ *group) bool { return isTargets(name) })
+	m.allGroups = maps.Clone(m.groups)
 	for name, g := range m.groups {
 		chosen := selected[message.RetryTopic(name)] || selected[message.DLQTopic(name)]
 		for topic := range g.reads {
 			chosen = chosen || selected[topic]
 		}
-		if isTargets(name) || len(m.Topics) > 0 && !chosen {
+		if len(m.Topics) > 0 && !chosen {
 			delete(m.groups, name)
 		}
 	}
@@ -288,7 +292,7 @@ func (m *migration) finish(ctx context.Context) error {
 	if err := m.endSubscriptions(ctx); err != nil {
 		return err
 	}
-	if err := each(ctx, m.lightBacklogs, m.compareLightBacklog); err != nil {
+	if err := m.compareLightBacklogs(ctx); err != nil {
 		return err
 	}
 	if err := each(ctx, m.topics, m.compareTable); err != nil {

@@ -23,6 +23,7 @@ type stream struct {
 	// A message that came from the target is not copied back, whichever queue it is in now.
 	homes map[lineage]*home
 	// liteStarts has the store time of each lite topic's first message, read after the reader's end.
+	liteQueues map[string]bool // of the messages that were read
 	liteStarts map[string]int64
 
 	read      int64 // messages of the source
@@ -101,6 +102,7 @@ func endCopy(ctx context.Context, w *writer, streams ...*stream) error {
 // copy passes a record to w, unless the target has it.
 func (s *stream) copy(ctx context.Context, w *writer, rec record) error {
 	s.read++
+	s.noteLite(rec)
 	o := rec.origin()
 	elsewhere, err := s.isHome(ctx, rec, o)
 	if err != nil {
