@@ -85,7 +85,7 @@ func TestTheLogOfServeHasNoGoNames(t *testing.T) {
 func TestLightQueueQuotaNeedsItsSwitch(t *testing.T) {
 	for _, on := range []string{"true", "false"} {
 		inDir(t, map[string]string{"quota": "maxLmqConsumeQueueNum=1\nenableLmqQuota=" + on})
-		s := served(t, "-c", "quota", "-listen", "127.0.0.1:0")
+		s := served(t, "-c", "quota", "-topic", "orders", "-listen", "127.0.0.1:0")
 		send := func(name string) string {
 			return call(t, "", "send", "orders", "x", "-p", "__LITE_TOPIC="+name, "-n", s.addr(0)).err
 		}

@@ -206,6 +206,7 @@ func TestLiteTopicsMoveWithTheirOffsets(t *testing.T) {
 		c.drain()
 		time.Sleep(time.Second)
 		require.NoError(c, c.FastForward(c.ctx, time.Hour)) // both expire
+		require.NoError(c, c.Admin().UpdateTopic(c.ctx, "T", pocketmq.TopicUpdate{LiteExpiration: -1}))
 		c.sendLite("a1", "b1")
 		c.drain()
 		c.sendLite("a2", "c1")
@@ -227,6 +228,7 @@ func TestLiteTopicsMoveWithTheirOffsets(t *testing.T) {
 		}
 		check(target)
 
+		require.NoError(c, c.Admin().UpdateTopic(c.ctx, "T", pocketmq.TopicUpdate{LiteExpiration: time.Hour}))
 		dir := filepath.Join(c.TempDir(), "backup")
 		require.NoError(c, c.Backup(c.ctx, dir))
 		for _, cluster := range []*pocketmq.Cluster{c.Cluster, between, target} {
@@ -237,6 +239,72 @@ func TestLiteTopicsMoveWithTheirOffsets(t *testing.T) {
 		time.Sleep(3 * time.Minute)
 		check(restored)
 	})
+}
+
+func TestLiteMigrationReportsDifferences(t *testing.T) {
+	for between, want := range map[string]string{
+		"nothing":               `^\[\] \[group G has running consumers`,
+		"expiry at the target":  `^\[group G does not get 2 messages of the lite topics of T`,
+		"reset at the source":   `^\[\] \[group G does not get 1 messages .* already passed`,
+		"skipped at the target": `^\[\] \[group G does not get 2 messages .* already passed`,
+	} {
+		t.Run(between, func(t *testing.T) {
+			bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
+				c.setUpLite(pocketmq.LiteGroup{})
+				c.sync(subscribe, "a")
+				c.sendLite("a0")
+				c.drain()
+				c.sendLite("a1", "b1")
+				target := mqtest.Run(c, pocketmq.ClusterConfig{})
+				must(migrate.Run(c.ctx, migrate.Endpoint(c.Cluster), migrate.Endpoint(target), migrate.Options{}))
+				switch between {
+				case "expiry at the target":
+					require.NoError(c, target.FastForward(c.ctx, time.Hour))
+				case "reset at the source":
+					must(c.Admin().ResetOffsets(c.ctx, "G", "T", time.Time{}))
+				case "skipped at the target":
+					require.NoError(c, target.Admin().SkipBacklog(c.ctx, "G", "T"))
+				}
+				c.sendLite("a2")
+				report, err := migrate.Run(c.ctx, migrate.Endpoint(c.Cluster), migrate.Endpoint(target), migrate.Options{})
+				assert.Equal(c, len(report.Missing) > 0, err != nil, err)
+				assert.Regexp(c, want, fmt.Sprint(report.Missing, report.Warnings))
+			})
+		})
+	}
+}
+
+func TestLiteMessagesStayInReadableQueues(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
+		c.setUpLite(pocketmq.LiteGroup{})
+		c.sendLite("a1", "b1", "c1")
+		lower := func() error { return c.Admin().UpdateTopic(c.ctx, "T", pocketmq.TopicUpdate{ReadQueues: new(1)}) }
+		assert.ErrorContains(c, lower(), "lite topics")
+		require.NoError(c, c.FastForward(c.ctx, time.Hour))
+		assert.NoError(c, lower())
+	})
+}
+
+func TestLiteOffsetsAndSubscriptionAreCloned(t *testing.T) {
+	for _, topic := range []string{"", "T"} {
+		t.Run("topic="+topic, func(t *testing.T) {
+			cfg, _ := reporting(pocketmq.BrokerConfig{KeepUnconsumed: true})
+			bubble(t, cfg, grpcproxy.Config{}, func(c *client) {
+				a := c.Admin()
+				c.setUpLite(pocketmq.LiteGroup{})
+				c.sendLite("a1")
+				require.NoError(c, a.SkipBacklog(c.ctx, "G", "T"))
+				c.sendLite("a2")
+				for _, groups := range [][2]string{{"G", "H"}, {"H", "G"}} {
+					require.NoError(c, a.CloneOffsets(c.ctx, groups[0], groups[1], topic))
+					require.NoError(c, a.DeleteGroup(c.ctx, groups[0]))
+					require.NoError(c, c.FastForward(c.ctx, time.Hour))
+				}
+				c.sync(subscribe, "a")
+				assert.Equal(c, []string{"a2"}, c.drain())
+			})
+		})
+	}
 }
 
 // Every acknowledged message is consumed, a dead letter, or reported. KeepUnconsumed excludes the last.
@@ -255,7 +323,7 @@ func TestLiteHistories(t *testing.T) {
 		clients, names := []*client{c, c.as("other")}, []string{"a", "b", "c", "d"}
 		open, seen, latest, added := map[string]bool{}, map[string]bool{}, map[string]string{}, false
 		for step := range 80 {
-			who, name, op := clients[rnd.IntN(2)], names[rnd.IntN(len(names))], rnd.IntN(24)
+			who, name, op := clients[rnd.IntN(2)], names[rnd.IntN(len(names))], rnd.IntN(25)
 			body, master := fmt.Sprintf("%s%03d", name, step), must(c.WaitInSync(c.ctx, "broker-a")).ID()
 			run.Op("%d: operation %d on %s, first client %v", step, op, name, who == c)
 			send := func() { open[body] = c.trySend(liteMsg(name, body)).Status.Code == pb.Code_OK }
@@ -292,6 +360,10 @@ func TestLiteHistories(t *testing.T) {
 					require.NoError(t, c.FullDisk("broker-a", master, false))
 					time.Sleep(30 * time.Second)
 				}
+			case 17:
+				require.NoError(t, c.Admin().CloneOffsets(c.ctx, "G", "H", ""))
+				require.NoError(t, c.Admin().CloneOffsets(c.ctx, "H", "G", ""))
+				require.NoError(t, c.Admin().DeleteGroup(c.ctx, "H"))
 			default:
 				for _, m := range who.receive().messages {
 					got := string(m.Body)

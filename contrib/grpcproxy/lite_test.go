@@ -186,6 +186,23 @@ func TestLiteOffsetOptions(t *testing.T) {
 	})
 }
 
+func TestLiteOffsetOptionChangesNothingWithoutAllMasters(t *testing.T) {
+	bubble(t, twoBrokers(), grpcproxy.Config{}, func(c *client) {
+		c.setUpLite(pocketmq.LiteGroup{Exclusive: true})
+		names := []string{"a", "b", "c", "d", "e", "f", "g", "h"}
+		c.sync(subscribe, names...)
+		c.sendLite(names...)
+		for _, broker := range []string{"broker-a", "broker-b"} {
+			require.NoError(c, c.Kill(broker, 0))
+			end := &pb.OffsetOption{OffsetType: &pb.OffsetOption_Policy_{Policy: pb.OffsetOption_MAX}}
+			assert.NotEqual(c, pb.Code_OK, c.as("other").trySync(subscribe, end, names...).GetStatus().Code)
+			require.NoError(c, c.Restart(c.ctx, broker, 0))
+			time.Sleep(35 * time.Second) // for the routes
+		}
+		assert.ElementsMatch(c, names, c.drain())
+	})
+}
+
 func TestLiteRefusedSyncChangesNothing(t *testing.T) {
 	bubble(t, twoBrokers(), grpcproxy.Config{}, func(c *client) {
 		c.setUpLite(pocketmq.LiteGroup{Quota: 2})

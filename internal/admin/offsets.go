@@ -207,8 +207,8 @@ func (a *Admin) CloneOffsets(ctx context.Context, from, to, topic string) (err e
 	return err
 }
 
-// cloneAt copies offsets on one broker. It names each topic, because RocketMQ copies
-// nothing for the topic "".
+// cloneAt copies offsets on one broker. It names each topic for RocketMQ, which copies
+// nothing for the topic "". Only PocketMQ reports a position.
 func (a *Admin) cloneAt(ctx context.Context, m master, from, to, topic string) error {
 	var topics []string
 	if topic == "" {
@@ -217,7 +217,7 @@ func (a *Admin) cloneAt(ctx context.Context, m master, from, to, topic string) e
 			return err
 		}
 		for _, o := range all.Offsets { // sorted by topic
-			if o.Group == from && o.Topic != message.RetryTopic(from) {
+			if all.Position == 0 && o.Group == from && o.Topic != message.RetryTopic(from) {
 				topics = append(topics, o.Topic)
 			}
 		}

@@ -47,6 +47,11 @@ func (h *Handlers) checkRemovedQueues(c protocol.TopicConfig) error {
 	if topics.IsCompacted(old.Attributes) {
 		return r.refuse("it is compacted, so those queues hold current values; delete their keys and compact it first")
 	}
+	for _, stored := range h.Meta.LiteQueues(c.Name) {
+		if r.to > 0 && stored.Min < stored.Max { // migrations and exports find lite messages only in readable queues
+			return r.refuse("its lite topics may have messages in those queues; lower only the write queues, and wait until retention has emptied the others")
+		}
+	}
 	readers := h.consumersOf(c.Name)
 	for s := range h.Progress.Scopes() {
 		if groups.Keeps(h.Progress.Subscriptions(s).Of(c.Name)) && !slices.Contains(readers, s.Group) {

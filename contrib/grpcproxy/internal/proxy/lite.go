@@ -109,28 +109,40 @@ func (s *Session) SyncLite(ctx context.Context, q protocol.SyncLiteRequest) erro
 	}
 	defer set.turn.Unlock()
 	q.ClientID = s.id.ClientID
-	set.begin(&q, s.proxy.nextClaim())
 	settings := lite.GroupOf(group.Attributes)
 	needsAll := q.Start != "" || len(q.Remove) > 0 && settings.ResetOnUnsubscribe
-	var reached []string
-	for pause := client.FirstMasterPause; ; pause *= 2 {
-		var failed error
-		reached, failed, err = s.syncAll(ctx, set, route, reached, &q)
-		if err != nil || failed == nil || len(reached) > 0 && !needsAll {
-			break
+	if needsAll { // moved offsets cannot be restored, so an empty change goes first
+		probe := protocol.SyncLiteRequest{Group: q.Group, Topic: q.Topic, ClientID: q.ClientID, Start: q.Start}
+		if _, err := s.syncMasters(ctx, set, route, &probe, true); err != nil {
+			return err
 		}
-		if pause > client.MaxMasterPause || node.Sleep(ctx, pause) != nil {
-			err = failed
-			break
-		}
-		_, _ = s.client.Renew(ctx, q.Topic) // the cached route stays
-		route = cmp.Or(s.client.Cached(q.Topic), route)
 	}
-	set.end(&q, reached, err == nil)
-	if err != nil {
-		_ = node.Each(reached, func(broker string) error { return s.sendSet(ctx, set, broker) }) // the next pop repeats it
+	set.begin(&q, s.proxy.nextClaim())
+	reached, err := s.syncMasters(ctx, set, route, &q, needsAll)
+	if set.end(&q, reached, err == nil); err == nil {
+		return nil
+	}
+	_ = node.Each(reached, func(broker string) error { return s.sendSet(ctx, set, broker) }) // the next pop repeats it
+	if needsAll && len(reached) > 0 {
+		return fmt.Errorf("%w; the offsets at %v have moved nevertheless", err, reached)
 	}
 	return err
+}
+
+// syncMasters repeats syncAll during an outage, until one master or all have the change.
+func (s *Session) syncMasters(ctx context.Context, set *liteSet, route *client.Route, q *protocol.SyncLiteRequest, needsAll bool) (reached []string, err error) {
+	for pause := client.FirstMasterPause; ; pause *= 2 {
+		var failed error
+		route = cmp.Or(s.client.Cached(q.Topic), route)
+		reached, failed, err = s.syncAll(ctx, set, route, reached, q)
+		if err != nil || failed == nil || len(reached) > 0 && !needsAll {
+			return reached, err
+		}
+		if pause > client.MaxMasterPause || node.Sleep(ctx, pause) != nil {
+			return reached, failed
+		}
+		_, _ = s.client.Renew(ctx, q.Topic) // the cached route stays
+	}
 }
 
 // syncAll sends a change to the masters that it has not reached. failed is an outage, and refused any other error.
