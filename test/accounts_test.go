@@ -201,6 +201,30 @@ func TestAccountDenialOfANewFilterKeepsTheSubscription(t *testing.T) {
 	})
 }
 
+func TestAccountDeniedFilterSkipsNoBroadcastMessage(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c, ctx := shop(t, nil), t.Context()
+		bob := createBob(t, c.Admin())
+		require.NoError(t, c.Admin().SetPermissions(ctx, "bob", allowing("Topic:salaries", "Sub")))
+		co, err := c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "billing", Model: pocketmq.Broadcasting, Subscriptions: all("orders", "salaries"), Credentials: bob})
+		require.NoError(t, err)
+		for range 20 {
+			require.NoError(t, c.Admin().DeletePermissions(ctx, "bob", "Topic:salaries", false))
+			synctest.Wait()
+			assert.ErrorIs(t, co.Subscribe(ctx, "orders", pocketmq.Tags("other")), pocketmq.ErrAccessDenied)
+			mqtest.Publish(t, c, text("orders", "x"))
+			synctest.Wait()
+			require.NoError(t, c.Admin().SetPermissions(ctx, "bob", allowing("Topic:salaries", "Sub")))
+			time.Sleep(40 * time.Second)
+			within, cancel := context.WithTimeout(ctx, time.Second)
+			got, err := co.Poll(within)
+			cancel()
+			require.NoError(t, err)
+			assert.Len(t, got, 1)
+		}
+	})
+}
+
 // A broker hands out a reset once, so a denial must not replace that response.
 func TestAccountRevocationLosesNoReset(t *testing.T) {
 	bubble(t, func(t *testing.T) {

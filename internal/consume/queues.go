@@ -251,6 +251,9 @@ func (rb *rebalancer) refilter(ctx context.Context, rd *round, sub subscription)
 			rd.fail(broker, err)
 			errs = append(errs, fmt.Errorf("send the new filter to the broker of %v: %w", h.queue, err))
 		}
+		if errors.Is(err, protocol.ErrAccessDenied) { // Subscribe undoes the change, so it must skip no message
+			continue
+		}
 		if h.stop != nil {
 			h.stop()
 			<-h.stopped
