@@ -12,6 +12,24 @@ import (
 
 // A message enters the target's light queues as the copy of its parent's message.
 
+// lightQueueHas reports whether a light queue has a message of one of the parents.
+func (s *site) lightQueueHas(ctx context.Context, name string, parents map[string]bool) (bool, error) {
+	for _, b := range s.brokers {
+		r, err := queue{b, name, 0}.reader(ctx, 0)
+		if err != nil {
+			return false, err
+		}
+		rec, err := r.peek(ctx)
+		for ; rec.View != nil && !parents[rec.topic]; rec, err = r.peek(ctx) {
+			r.pop()
+		}
+		if rec.View != nil || err != nil {
+			return err == nil, err
+		}
+	}
+	return false, nil
+}
+
 // placeInLightQueues is readBack for the light queues in which groups have offsets.
 func (m *migration) placeInLightQueues(ctx context.Context) (placed []*placement, _ error) {
 	byName := make(map[string]map[string]*mark) // one mark for each light queue and group

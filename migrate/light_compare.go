@@ -48,22 +48,17 @@ func (m *migration) findLightBacklogs(ctx context.Context) error {
 	})
 }
 
-// newLightBacklog includes the groups that were not selected: the parent of a light queue is unknown.
 func (m *migration) newLightBacklog(q queue) *lightBacklog {
 	b, parent := &lightBacklog{queue: q, from: math.MaxInt64}, lite.Parent(q.topic)
 	readers := make(map[string]bool)
 	maps.Copy(readers, m.readers[parent])
 	maps.Copy(readers, m.readers[q.topic])
 	for name := range readers {
-		g := m.allGroups[name]
+		g := m.groups[name]
 		if g == nil || g.released(parent, m.source) || !g.reads[q.topic] && !g.coversLite(parent, m.source) {
 			continue
 		}
-		k := m.markOf(name, q.key())
-		if m.groups[name] == nil {
-			k.group, k.end = g, g.offsets[q]
-		}
-		b.marks, b.from = append(b.marks, k), min(b.from, g.offsets[q])
+		b.marks, b.from = append(b.marks, m.markOf(name, q.key())), min(b.from, g.offsets[q])
 	}
 	return b
 }

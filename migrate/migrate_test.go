@@ -379,6 +379,36 @@ func TestLightQueuesKeepTheirOrderAndOffsets(t *testing.T) {
 	})
 }
 
+func TestASelectedParentBringsTheGroupsOfItsLightQueues(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		from, to := start(t, orders(1)), start(t, pocketmq.ClusterConfig{})
+		send := func(parent, body string) {
+			from.publish(&pocketmq.Message{Topic: parent, Body: []byte(body), LightQueues: []string{"%LMQ%" + parent}})
+		}
+		reader := func(parent string) pocketmq.ConsumerConfig {
+			return pocketmq.ConsumerConfig{Group: parent, LightParent: parent, Subscriptions: map[string]pocketmq.Filter{"%LMQ%" + parent: {}}}
+		}
+		for _, parent := range []string{"orders", "other"} {
+			send(parent, "finished")
+			from.consume(reader(parent), time.Second)
+			send(parent, "open")
+		}
+		report, err := migrate.Run(t.Context(), from.endpoint(), to.endpoint(), migrate.Options{Topics: []string{"orders"}})
+		require.NoError(t, err)
+		assert.Equal(t, []migrate.GroupCounts{{Group: "orders", Source: 1, Target: 1}}, report.Groups)
+		assert.Equal(t, []string{"open"}, to.consume(reader("orders"), time.Second))
+	})
+}
+
+func TestAnotherMessageTypeAtTheTargetIsAWarning(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		from, to := start(t, pocketmq.ClusterConfig{}), start(t, pocketmq.ClusterConfig{})
+		require.NoError(t, from.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", MessageType: pocketmq.MessageTypeLite}))
+		require.NoError(t, to.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", MessageType: pocketmq.MessageTypeNormal}))
+		assert.Regexp(t, "type LITE at the source and NORMAL at the target", from.moveTo(to).Warnings)
+	})
+}
+
 func TestLightMessagesThatHaveLeftTheirParentAreReported(t *testing.T) {
 	for _, how := range []string{"deleted", "expired"} {
 		t.Run(how, func(t *testing.T) {

@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -30,8 +30,8 @@ type migration struct {
 	tables      map[string]table           // by topic: what the compacted queues of the source hold
 	timers      *timers
 
+	selected      map[string]bool // Options.Topics and the light queues with their messages
 	lightBacklogs []*lightBacklog
-	allGroups     map[string]*group // also those that choose has not selected
 }
 
 func (m *migration) run(ctx context.Context) error {
@@ -84,15 +84,23 @@ func (m *migration) choose(ctx context.Context) error {
 		return err
 	}
 	selected := setOf(m.Topics)
+	m.selected = selected
 	isTargets := func(name string) bool { return shared && m.target.ns.Contains(m.source.ns.Wrap(name)) }
-	maps.DeleteFunc(m.groups, func(name string, _ *group) bool { return isTargets(name) })
-	m.allGroups = maps.Clone(m.groups)
+	for topic := range m.readers {
+		if len(m.Topics) > 0 && message.IsLightQueue(topic) && !lite.IsQueue(topic) {
+			found, err := m.source.lightQueueHas(ctx, topic, selected)
+			if err != nil {
+				return err
+			}
+			selected[topic] = found
+		}
+	}
 	for name, g := range m.groups {
 		chosen := selected[message.RetryTopic(name)] || selected[message.DLQTopic(name)]
 		for topic := range g.reads {
-			chosen = chosen || selected[topic]
+			chosen = chosen || selected[lite.Parent(topic)]
 		}
-		if len(m.Topics) > 0 && !chosen {
+		if isTargets(name) || len(m.Topics) > 0 && !chosen {
 			delete(m.groups, name)
 		}
 	}

@@ -72,7 +72,7 @@ func (m *migration) endSubscriptions(ctx context.Context) error {
 // putRecords sends the wanted records of the chosen topics to every target broker.
 func (m *migration) putRecords(ctx context.Context, wanted func(group, topic string, r protocol.SubscriptionRecord) bool) error {
 	var list []protocol.UpdateSubscriptionRequest
-	selected, ns := setOf(m.Topics), m.target.ns
+	selected, ns := m.selected, m.target.ns
 	for _, name := range sortedKeys(m.groups) {
 		records := m.groups[name].records
 		for _, topic := range sortedKeys(records) {

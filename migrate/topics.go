@@ -78,6 +78,9 @@ func (s *site) ensureTopic(ctx context.Context, t *tally, like protocol.TopicCon
 		}
 		added, had := make(map[string]string), have.Attributes.Map()
 		maps.Copy(added, like.Attributes.Map())
+		if own, other := added[attrType], had[attrType]; own != "" && other != "" && own != other && own != typeMixed && (other != typeMixed || own == "LITE") {
+			t.warn("topic %s has the message type %s at the source and %s at the target, whose gRPC endpoint may refuse its clients: change the type", like.Name, own, other)
+		}
 		for name := range added {
 			if _, set := had[name]; set || exists && (name == attrCleanup || name == attrQueueType) { // these are fixed at creation
 				delete(added, name)
