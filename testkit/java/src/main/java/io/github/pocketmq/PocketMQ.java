@@ -189,7 +189,8 @@ public final class PocketMQ implements AutoCloseable {
 
     /** Creates the parent of lite topics. A name expires after that long without a message, or with zero never. */
     public void createLiteParent(String topic, Duration expiration) {
-        post("topics/" + escape(topic) + "/create", fields("type", "LITE", "liteExpiration", format(expiration)));
+        String after = expiration.isZero() ? "never" : format(expiration);
+        post("topics/" + escape(topic) + "/create", fields("type", "LITE", "liteExpiration", after));
         refreshClients();
     }
 
