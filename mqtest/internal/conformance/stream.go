@@ -123,7 +123,12 @@ func streamCases() []transportCase {
 				var ends [2]net.Conn
 				ends[0], ends[1] = t.stream(l)
 				read := spawn(func() (int, error) { return ends[0].Read(make([]byte, 1)) })
-				written := spawn(func() (int, error) { return ends[0].Write(make([]byte, 64<<20)) })
+				written := spawn(func() (n int, err error) {
+					for piece := make([]byte, 256<<10); err == nil; { // Windows completes a first write of any size
+						n, err = ends[0].Write(piece)
+					}
+					return n, err
+				})
 				t.ok(ends[closer].Close(), "close")
 				r, w := await(t, read, "return of the read"), await(t, written, "return of the write")
 				if closer == 0 {
