@@ -18,22 +18,28 @@ func fixtureAccounts() []pocketmq.AccountStatus {
 	}}}
 }
 
-func openAccounts(t *testing.T, dir string, group pocketmq.BrokerGroup) *pocketmq.Cluster {
-	return mqtest.Run(t, pocketmq.ClusterConfig{Dir: dir, Groups: []pocketmq.BrokerGroup{group}, ACL: new(acl.Config)})
+func accountsConfig(dir string, group pocketmq.BrokerGroup) pocketmq.ClusterConfig {
+	return pocketmq.ClusterConfig{Dir: dir, Groups: []pocketmq.BrokerGroup{group}, ACL: new(acl.Config)}
 }
 
-func writeAccounts(t *testing.T, dir string, group pocketmq.BrokerGroup) {
-	admin := openAccounts(t, dir, group).Admin()
+func writeAccounts(t *testing.T, dir string, group pocketmq.BrokerGroup) fixture {
+	c, err := pocketmq.StartCluster(t.Context(), accountsConfig(dir, group))
+	require.NoError(t, err)
+	t.Cleanup(func() { assert.NoError(t, c.Close()) })
+	admin := c.Admin()
+	require.NoError(t, admin.CreateAccount(t.Context(), pocketmq.AccountConfig{Name: "revoked", SecretKey: acl.NewSecret("secret")}))
 	for _, a := range fixtureAccounts() {
 		require.NoError(t, admin.CreateAccount(t.Context(), pocketmq.AccountConfig{Name: a.Name, SecretKey: acl.NewSecret(`é"<`), Admin: a.Admin, Disabled: a.Disabled}))
 		for _, p := range a.Permissions {
 			require.NoError(t, admin.SetPermissions(t.Context(), a.Name, p))
 		}
 	}
+	require.NoError(t, admin.DeleteAccount(t.Context(), "revoked"))
+	return fixture{Cluster: c, t: t}
 }
 
 func verifyAccounts(t *testing.T, dir string, group pocketmq.BrokerGroup) {
-	c := openAccounts(t, dir, group)
+	c := mqtest.Run(t, accountsConfig(dir, group))
 	list, err := c.Admin().Accounts(t.Context())
 	require.NoError(t, err)
 	assert.Equal(t, fixtureAccounts(), list)

@@ -17,7 +17,7 @@ func (f fixture) sendLite(names ...string) {
 }
 
 // writeLite leaves an expired lite topic, one that has begun again, and one with an offset.
-func writeLite(t *testing.T, dir string, group pocketmq.BrokerGroup) {
+func writeLite(t *testing.T, dir string, group pocketmq.BrokerGroup) fixture {
 	f, ctx := startFixture(t, dir, group), t.Context()
 	require.NoError(t, f.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "sessions", MessageType: pocketmq.MessageTypeLite, LiteExpiration: 24 * time.Hour}))
 	require.NoError(t, f.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "agents", Lite: pocketmq.LiteGroup{Parent: "sessions", Wildcard: true}}))
@@ -27,10 +27,11 @@ func writeLite(t *testing.T, dir string, group pocketmq.BrokerGroup) {
 	f.sendLite("started")
 	require.NoError(t, f.Admin().SkipBacklog(ctx, "agents", "sessions"))
 	f.sendLite("again", "again", "started")
-	killFixture(f, dir)
+	return f
 }
 
 func verifyLite(t *testing.T, dir string, group pocketmq.BrokerGroup) {
+	inspectFixture(t, dir, group)
 	lags, err := openFixture(t, dir, group).Admin().LiteLag(t.Context(), "agents", 10)
 	require.NoError(t, err)
 	byName := map[string]int64{}

@@ -46,7 +46,6 @@ type (
 
 func fixtureKinds() []fixtureKind {
 	kinds := []fixtureKind{{"export", 3, pocketmq.BrokerGroup{Name: "broker-a"}, writeExport, verifyExport}}
-	kinds = append(kinds, fixtureKind{"accounts", 4, pocketmq.BrokerGroup{Name: "broker-a"}, writeAccounts, verifyAccounts})
 	for name, group := range map[string]pocketmq.BrokerGroup{
 		"single":   {},
 		"failover": {Slaves: 2, Config: pocketmq.BrokerConfig{Failover: true, Replication: pocketmq.SyncReplication}},
@@ -60,7 +59,6 @@ func fixtureKinds() []fixtureKind {
 			fixtureKind{name + "-pending-closed", 2, group, writeClosedPending, verifyPending},
 			fixtureKind{name + "-pending-killed", 2, synced, writeKilledPending, verifyPending},
 			fixtureKind{name + "-pending-backup", 3, group, writePendingBackup, verifyPending},
-			fixtureKind{name + "-lite-killed", 4, synced, writeLite, verifyLite},
 			fixtureKind{name + "-migration-killed", 3, synced, writeMigration(true), verifyMigration})
 		if !group.Config.Failover { // three replicas of each would add size, and no other state
 			kinds = append(kinds,
@@ -73,12 +71,24 @@ func fixtureKinds() []fixtureKind {
 			if ending == "killed" {
 				group = synced
 			}
+			if ending != "backup" {
+				kinds = append(kinds, fixtureKind{name + "-lite-" + ending, 4, group, endedBy(writeLite, end), verifyLite})
+			}
+			if ending != "backup" && !group.Config.Failover { // a cluster has one file of accounts, and a backup none
+				kinds = append(kinds, fixtureKind{name + "-accounts-" + ending, 4, group, endedBy(writeAccounts, end), verifyAccounts})
+			}
 			group.Config.Retention = movedRetention
 			keeping := group
 			keeping.Config.KeepUnconsumed = true
 			kinds = append(kinds,
 				fixtureKind{name + "-moved-" + ending, 3, keeping, withContents(writeMoved, movedTopics, movedGroups, end), verifyMoved},
 				fixtureKind{name + "-retention-" + ending, 3, group, withContents(writeRetention, retentionTopics, nil, end), verifyRetention})
+			if ending != "backup" {
+				subscriptions := withContents(writeSubscriptions, subscribedTopics, []string{"billing", "mover"}, end)
+				kinds = append(kinds,
+					fixtureKind{name + "-subscriptions-" + ending, 4, keeping, subscriptions, verifySubscriptions},
+					fixtureKind{name + "-restored-" + ending, 4, group, withContents(writeRestored, []string{"orders"}, nil, end), verifyRestored})
+			}
 		}
 	}
 	return kinds
@@ -150,6 +160,7 @@ func TestFixtureWriter(t *testing.T) {
 			dir := t.TempDir()
 			synctest.Test(t, func(t *testing.T) { kind.write(t, dir, kind.group) })
 			if *fixturesOut != "" {
+				clearReserves(t, dir)
 				var data bytes.Buffer
 				archive := zip.NewWriter(&data)
 				require.NoError(t, archive.AddFS(os.DirFS(dir)))
@@ -158,6 +169,17 @@ func TestFixtureWriter(t *testing.T) {
 			}
 			synctest.Test(t, func(t *testing.T) { kind.verify(t, dir, kind.group) })
 		})
+	}
+}
+
+// clearReserves fills each broker's reserve with zeros. Its random bytes have no meaning, and do not compress.
+func clearReserves(t *testing.T, dir string) {
+	names, err := filepath.Glob(filepath.Join(dir, "*", "reserve"))
+	require.NoError(t, err)
+	for _, name := range names {
+		info, err := os.Stat(name)
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(name, make([]byte, info.Size()), 0o644))
 	}
 }
 
@@ -317,6 +339,11 @@ func (f fixture) kill() {
 	for b := range f.Brokers() {
 		require.NoError(f.t, f.Kill(b.Name(), b.ID()))
 	}
+}
+
+// endedBy returns a writer that also ends the cluster.
+func endedBy(write fixtureStart, end func(f fixture, dir string)) fixtureStep {
+	return func(t *testing.T, dir string, group pocketmq.BrokerGroup) { end(write(t, dir, group), dir) }
 }
 
 func closeFixture(f fixture, _ string) { require.NoError(f.t, f.Close()) }

@@ -117,6 +117,14 @@ func probeInterface(t *testing.T, program string) map[string]bool {
 	if p.facts["migrate: command"] {
 		p.moveData(addrs["namesrv"])
 	}
+	if p.facts["subscription: command"] {
+		for _, line := range []string{
+			"subscription create audit orders", "subscription list", "subscription delete audit orders",
+			"topic create sessions --type lite", "group create agents --lite-parent sessions", "group lite-lag agents",
+		} {
+			p.run(line + " --json")
+		}
+	}
 	p.add("serve: exit code %d after SIGINT", server.end(os.Interrupt))
 	p.run("inspect --json DIR", "DIR", filepath.Join(dir, "broker-a-0"))
 	p.run("inspect MISSING", "MISSING", filepath.Join(dir, "missing"))
