@@ -355,6 +355,9 @@ func (cfg *ConsumerConfig) initShared(c *consume.Consumer, kind string, events *
 	e.OnUnreadable = func(u consume.Unreadable) {
 		events.emit(id, func(b EventBase) Event { return MessageUnreadable{b, group, u.Queue, u.Offset, u.DeadLetter, u.Err} })
 	}
+	e.OnUnconfirmed = func(topic string, cause error) {
+		events.emit(id, func(b EventBase) Event { return SubscriptionUnconfirmed{b, group, topic, cause} })
+	}
 	connection := clientConfig(id, cfg.NameServers, clientTransport(cfg.Transport, cfg.Credentials, cfg.Namespace), t, e.Logger)
 	connection.LightParent = cfg.LightParent
 	c.Init(kind, e, connection)

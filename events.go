@@ -273,6 +273,17 @@ type UnconsumedDeleted struct {
 	Reason       string // as in MessagesDeleted; "age" includes TopicConfig.Retention. "expiry" is that of lite topics
 }
 
+// SubscriptionUnconfirmed reports that a consumer began a subscription while its broker group
+// had no master or too few slaves. The consumer works and its commits succeed. But the next master
+// may lack the subscription, and then neither keeps nor reports its backlog. To confirm it, run
+// a consumer when the broker group is complete, or call Admin.CreateSubscription. Node is a broker,
+// or a consumer that stops without having reached a master.
+type SubscriptionUnconfirmed struct {
+	EventBase
+	Group, Topic string
+	Err          error // the cause
+}
+
 // DamageFound reports corrupt stored data, once per location. Sends continue. PocketMQ's
 // consumers read a corrupt message from another replica, or skip it with
 // MessageUnreadable. Other clients wait until the directory is salvaged or their offset
@@ -377,6 +388,10 @@ func (s serverEvents) MessagesDeleted(d store.Deletion) {
 
 func (s serverEvents) UnconsumedDeleted(group, topic string, messages int64, reason string) {
 	s.emit(func(b EventBase) Event { return UnconsumedDeleted{b, group, topic, messages, reason} })
+}
+
+func (s serverEvents) SubscriptionUnconfirmed(group, topic string, cause error) {
+	s.emit(func(b EventBase) Event { return SubscriptionUnconfirmed{b, group, topic, cause} })
 }
 
 func (s serverEvents) DamageFound(err error) {

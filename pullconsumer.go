@@ -340,10 +340,10 @@ type PullResult struct {
 }
 
 // Pull reads up to max messages (0 = PullBatchSize) of any queue, starting at offset.
-// It does not wait, commit or affect Poll, and needs no Assign. One call returns at
-// most 256 KiB or one message, and no more messages than the broker allows: by default
-// 1,024, and 32 at RocketMQ. It reads from the master, or from a slave if the master is
-// down. The filter of a subscribed topic applies.
+// It does not wait, commit, begin a subscription or affect Poll, and needs no Assign. One
+// call returns at most 256 KiB or one message, and no more messages than the broker allows:
+// by default 1,024, and 32 at RocketMQ. It reads from the master, or from a slave if the
+// master is down. The filter of a subscribed topic applies.
 //
 // An offset out of range, even a negative one, gives PullOffsetIllegal and no error. An
 // unknown topic is ErrNoRoute, a negative max ErrInvalidConfig.

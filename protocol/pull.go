@@ -29,6 +29,9 @@ type PullMessageRequest struct {
 	// group has finished with POP. RocketMQ's brokers ignore it.
 	Resume bool
 
+	// Peek marks a single read, which begins no subscription. RocketMQ's brokers ignore it.
+	Peek bool
+
 	// OmitOrigin lets the broker leave the properties CLUSTER, MSG_REGION and TRACE_ON out of
 	// the records: see PullMessageResponse.Cluster. RocketMQ's brokers ignore it.
 	OmitOrigin bool

@@ -75,6 +75,9 @@ func encodePull(q *protocol.PullMessageRequest, f *Frame) {
 	if q.Resume {
 		f.put("resume", "true")
 	}
+	if q.Peek {
+		f.put("peek", "true")
+	}
 	if q.OmitOrigin {
 		f.put("omitOrigin", "true")
 	}
@@ -98,6 +101,7 @@ func decodePull(f *Frame) (*protocol.PullMessageRequest, error) {
 		Epoch:          h.epoch(),
 		Incarnation:    h.text(fieldIncarnation),
 		Resume:         h.text("resume") == "true",
+		Peek:           h.text("peek") == "true",
 		OmitOrigin:     h.text("omitOrigin") == "true",
 	}
 	if wait := duration(h.longOr("suspendTimeoutMillis", 0)); flag&pullSuspend != 0 {

@@ -72,7 +72,7 @@ func TestASlaveSavesAGroupsFirstCommitAtOnce(t *testing.T) {
 		require.NoError(t, err)
 		_, err = c.Poll(ctx)
 		require.NoError(t, err)
-		require.ErrorIs(t, c.Commit(ctx), pocketmq.ErrNotMaster)
+		require.NoError(t, c.Commit(ctx))
 		require.NoError(t, r.c.Kill("broker-a", 1))
 		_ = c.Close() // no broker is left
 		require.NoError(t, errors.Join(r.c.Restart(ctx, "broker-a", 1), r.c.Restart(ctx, "broker-a", 0)))
@@ -94,7 +94,7 @@ func TestAMasterReportsWhatItDeletedBeforeASlaveBroughtAFirstCommit(t *testing.T
 		require.NoError(t, err)
 		got, err := c.Poll(ctx)
 		require.NoError(t, err)
-		require.ErrorIs(t, c.Commit(ctx), pocketmq.ErrNotMaster)
+		require.NoError(t, c.Commit(ctx))
 		require.NoError(t, r.c.Kill("broker-a", 1))
 		require.Len(t, got, 4)
 		_ = c.Close() // no broker is left

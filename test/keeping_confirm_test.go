@@ -1,36 +1,38 @@
 package pocketmq_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
 const notConfirmed = "a subscription is not confirmed"
 
-func TestASlaveConfirmsNoCommitWhoseBacklogNothingKeeps(t *testing.T) {
+func TestASlaveReportsACommitWhoseBacklogNothingKeeps(t *testing.T) {
 	t.Parallel()
 	subscribe := func(r *retentionRig) { r.receive("U") }
 	for name, tc := range map[string]struct {
 		before   func(*retentionRig)
 		keep     bool
 		warnings int
-		want     error
 	}{
-		"a new group": {before: func(*retentionRig) {}, keep: true, warnings: 1, want: pocketmq.ErrNotMaster},
+		"a new group": {before: func(*retentionRig) {}, keep: true, warnings: 1},
 		"a deleted subscription": {before: func(r *retentionRig) {
 			subscribe(r)
 			require.NoError(r.t, r.c.Admin().DeleteSubscription(r.t.Context(), "g", "U"))
-		}, keep: true, warnings: 1, want: pocketmq.ErrNotMaster},
+		}, keep: true, warnings: 1},
 		"a recorded subscription": {before: subscribe, keep: true},
 		"without KeepUnconsumed":  {before: func(*retentionRig) {}, warnings: 1},
 	} {
@@ -50,8 +52,10 @@ func TestASlaveConfirmsNoCommitWhoseBacklogNothingKeeps(t *testing.T) {
 				for range 2 { // the first commit must not count as a record
 					_, err = c.Poll(ctx)
 					require.NoError(t, err)
-					assert.ErrorIs(t, c.Commit(ctx), tc.want)
+					assert.NoError(t, c.Commit(ctx))
 				}
+				synctest.Wait()
+				assert.Len(t, eventsOf[pocketmq.SubscriptionUnconfirmed](&r.events), tc.warnings)
 				assert.Equal(t, tc.warnings, strings.Count(log.String(), notConfirmed))
 
 				require.NoError(t, r.c.Restart(ctx, "broker-a", 0))
@@ -95,7 +99,7 @@ func TestASlaveWarnsOfANewGroupThatOnlyReads(t *testing.T) {
 	}
 }
 
-func TestAMasterConfirmsNoCommitOfASubscriptionThatAFailoverWouldLose(t *testing.T) {
+func TestAMasterReportsASubscriptionThatAFailoverWouldLose(t *testing.T) {
 	t.Parallel()
 	for _, keep := range []bool{true, false} {
 		t.Run(fmt.Sprint("KeepUnconsumed=", keep), func(t *testing.T) {
@@ -116,13 +120,12 @@ func TestAMasterConfirmsNoCommitOfASubscriptionThatAFailoverWouldLose(t *testing
 				time.Sleep(time.Second)
 				require.NoError(t, errors.Join(r.c.Kill("broker-a", 1), r.c.Kill("broker-a", 2)))
 				c := read("g")
-				if err := c.Commit(ctx); keep {
-					assert.ErrorContains(t, err, "KeepUnconsumed")
-				} else {
-					assert.NoError(t, err)
-				}
-				assert.NoError(t, established.Commit(ctx))
+				assert.NoError(t, errors.Join(c.Commit(ctx), established.Commit(ctx)))
 				time.Sleep(time.Minute)
+				reports := eventsOf[pocketmq.SubscriptionUnconfirmed](&r.events)
+				require.Len(t, reports, 1)
+				assert.Equal(t, [3]string{"broker-a/0", "g", "U"}, [3]string{reports[0].Node, reports[0].Group, reports[0].Topic})
+				assert.ErrorContains(t, reports[0].Err, "slave")
 				assert.Equal(t, 1, strings.Count(log.String(), notConfirmed))
 
 				require.NoError(t, errors.Join(r.c.Restart(ctx, "broker-a", 1), r.c.Restart(ctx, "broker-a", 2)))
@@ -167,11 +170,89 @@ func TestASubscriptionThatBeginsDuringAHandoverIsKeptOrWarnedOf(t *testing.T) {
 					list, err := r.c.Admin().Subscriptions(ctx, "g")
 					require.NoError(t, err)
 					kept, warned := len(list) == 1, strings.Contains(log.String(), notConfirmed)
+					assert.Len(t, eventsOf[pocketmq.SubscriptionUnconfirmed](&r.events), strings.Count(log.String(), notConfirmed))
 					if stay > 0 {
 						assert.Equal(t, [2]bool{true, false}, [2]bool{kept, warned})
 					} else { // its last request may have had no response, so it may do both
 						assert.True(t, kept || warned)
 					}
+				})
+			})
+		}
+	}
+}
+
+// pairWithFailover is the smallest broker group in which a subscription needs a slave.
+func pairWithFailover(cfg *pocketmq.ClusterConfig) {
+	withFailover(cfg)
+	cfg.Groups[0].Slaves = 1
+}
+
+// readAndCommit runs a new consumer of the group g until it has committed some messages of U.
+func (r *retentionRig) readAndCommit(assigned bool, timeout time.Duration) {
+	ctx, cfg := r.t.Context(), pocketmq.PullConsumerConfig{Group: "g", From: pocketmq.FromFirstOffset, ManualCommit: true}
+	if !assigned {
+		cfg.Subscriptions = all("U")
+	}
+	c, err := r.c.StartPullConsumer(ctx, cfg)
+	require.NoError(r.t, err)
+	if assigned {
+		require.NoError(r.t, c.Assign(ctx, queue("U", "broker-a", 0)))
+	}
+	require.NoError(r.t, second(c.Poll(ctx)))
+	limited, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	assert.NoError(r.t, c.Commit(limited))
+	assert.NoError(r.t, c.Shutdown(ctx))
+}
+
+func TestTheCommitOfANewGroupWaitsForAHandover(t *testing.T) {
+	t.Parallel()
+	for _, assigned := range []bool{false, true} {
+		for after := time.Duration(0); after < 60*time.Millisecond; after += testenv.Size(7*time.Millisecond, time.Millisecond) {
+			t.Run(fmt.Sprintf("assigned=%v,after=%v", assigned, after), func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					ctx, r := t.Context(), newKeepingRig(t, pairWithFailover)
+					r.send("U", 0, 4, 0)
+					time.Sleep(5 * time.Second)
+					for id := range int64(2) {
+						require.NoError(t, r.c.SlowDisk("broker-a", id, 2*time.Millisecond))
+					}
+					elected := make(chan error, 1)
+					go func() { elected <- r.c.Elect(ctx, "broker-a", 1) }()
+					time.Sleep(after)
+					r.readAndCommit(assigned, time.Minute)
+					require.NoError(t, <-elected)
+					time.Sleep(time.Minute)
+					list, err := r.c.Admin().Subscriptions(ctx, "g")
+					require.NoError(t, err)
+					assert.Len(t, list, 1)
+					assert.Empty(t, eventsOf[pocketmq.SubscriptionUnconfirmed](&r.events))
+				})
+			})
+		}
+	}
+}
+
+func TestTheCommitOfANewGroupSucceedsInAnOutage(t *testing.T) {
+	t.Parallel()
+	for name, fault := range map[string]func(*pocketmq.Cluster) error{
+		"killed slave": func(c *pocketmq.Cluster) error { return c.Kill("broker-a", 1) },
+		"paused slave": func(c *pocketmq.Cluster) error { return c.Pause("broker-a", 1) },
+		"no master": func(c *pocketmq.Cluster) error {
+			return errors.Join(c.KillController("broker-a"), c.Kill("broker-a", 0))
+		},
+	} {
+		for _, timeout := range []time.Duration{100 * time.Millisecond, time.Minute} {
+			t.Run(fmt.Sprint(name, "/", timeout), func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					r := newKeepingRig(t, pairWithFailover)
+					r.send("U", 0, 4, 0)
+					time.Sleep(5 * time.Second)
+					require.NoError(t, fault(r.c))
+					r.readAndCommit(true, timeout)
+					synctest.Wait()
+					assert.NotEmpty(t, eventsOf[pocketmq.SubscriptionUnconfirmed](&r.events))
 				})
 			})
 		}

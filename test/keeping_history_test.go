@@ -31,7 +31,7 @@ func TestKeepingHistories(t *testing.T) {
 		operations := []func(){
 			h.send, h.send, h.send, h.send, h.runGroup, h.runGroup, h.runGroup, h.visit, h.wait, h.wait,
 			h.declare, h.giveUp, h.grow, h.fillDisk, h.restartMember, h.restartMember, h.restoreBackup,
-			h.deleteTopic, h.setRetention, h.whileConsuming, h.whileConsuming, h.visitSlave,
+			h.deleteTopic, h.setRetention, h.whileConsuming, h.whileConsuming, h.visitSlave, h.peek,
 		}
 		for range 30 {
 			pick(h.rng, operations)()
@@ -273,8 +273,17 @@ func (h *keepingHistory) visit() {
 	require.NoError(h.t, c.Close())
 }
 
+// peek reads the noise with Pull, which must not keep it.
+func (h *keepingHistory) peek() {
+	group := pick(h.rng, []string{"g", "viewer"})
+	h.rec.Op("pull noise as group %s", group)
+	c, err := h.c.StartPullConsumer(h.t.Context(), pocketmq.PullConsumerConfig{Group: group})
+	require.NoError(h.t, err)
+	require.NoError(h.t, errors.Join(second(c.Pull(h.t.Context(), queue("noise", "broker-a", 0), 0, 1)), c.Close()))
+}
+
 // visitSlave reads and commits while the master is down. The master then runs without that slave for a
-// while. With KeepUnconsumed, a commit that succeeds shows that the subscription is in force.
+// while. With KeepUnconsumed, a commit without a report shows that the subscription is in force.
 func (h *keepingHistory) visitSlave() {
 	if h.cfg.Groups[0].Slaves != 1 {
 		return
@@ -289,11 +298,15 @@ func (h *keepingHistory) visitSlave() {
 	require.NoError(h.t, err)
 	require.NoError(h.t, c.Assign(ctx, queue(at.topic, "broker-a", 0)))
 	read := h.poll(at.group, c)
-	err = c.Commit(ctx)
-	h.rec.Op("commit %v at the slave: %v", at, err)
+	require.NoError(h.t, c.Commit(ctx))
+	synctest.Wait()
+	reported := slices.ContainsFunc(eventsOf[pocketmq.SubscriptionUnconfirmed](&h.events), func(e pocketmq.SubscriptionUnconfirmed) bool {
+		return at == groupTopic{e.Group, e.Topic}
+	})
+	h.rec.Op("commit %v at the slave, unconfirmed: %v", at, reported)
 	require.NoError(h.t, errors.Join(c.Close(), h.c.Kill("broker-a", 1), h.c.Restart(ctx, "broker-a", 0)))
 	h.ran(at.group, nil, since)
-	if read && err == nil && h.keeps() {
+	if read && !reported && h.keeps() {
 		h.model[at].begun = true
 	}
 	h.p = producer(h.t, h.c, pocketmq.ProducerConfig{}) // it has the new routes
@@ -407,6 +420,11 @@ func (h *keepingHistory) check() {
 		lost := slices.Sorted(maps.Keys(s.owed))
 		assert.LessOrEqual(h.t, len(lost), reported[at], "%v has lost %v without a report", at, lost)
 		assert.Empty(h.t, slices.DeleteFunc(lost, func(body string) bool { return !s.owed[body] }), "%v has lost kept messages", at)
+	}
+	subscriptions, err := h.c.Admin().Subscriptions(h.t.Context(), "")
+	require.NoError(h.t, err)
+	for _, s := range subscriptions {
+		assert.NotEqual(h.t, "noise", s.Topic, "group %s", s.Group)
 	}
 	check(h.t, h.c)
 }

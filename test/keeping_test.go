@@ -101,6 +101,41 @@ func TestAGroupThatRunsWithoutATopicReleasesItWithAReport(t *testing.T) {
 	})
 }
 
+func (r *retentionRig) pull(group, topic string) {
+	c, err := r.c.StartPullConsumer(r.t.Context(), pocketmq.PullConsumerConfig{Group: group})
+	require.NoError(r.t, err)
+	res, err := c.Pull(r.t.Context(), queue(topic, "broker-a", 0), 0, 1)
+	require.NoError(r.t, err)
+	require.Len(r.t, res.Messages, 1)
+	require.NoError(r.t, c.Close())
+}
+
+func TestPullKeepsNothing(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newKeepingRig(t)
+		r.send("U", 0, 20, 1)
+		r.pull("viewer", "U")
+		require.Len(t, r.receive("U"), 20)
+		r.outlastRetention()
+		assert.Zero(t, r.stored("U"))
+		assert.Empty(t, r.lost())
+	})
+}
+
+func TestPullRenewsASubscription(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newKeepingRig(t)
+		r.runFor(time.Second, "T", "U")
+		r.send("U", 0, 20, 1)
+		for range 3 {
+			r.runFor(50*time.Second, "T")
+			r.pull("g", "U")
+		}
+		r.outlastRetention()
+		assert.EqualValues(t, 20, r.stored("U"))
+	})
+}
+
 func TestReadingATopicAgainRestartsTheTimeWithoutIt(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newKeepingRig(t)

@@ -81,6 +81,9 @@ func Sentence(event pocketmq.Event) string {
 		}
 		return say("%s deleted %s of %s that the group %s had not finished, because %s.",
 			e.Node, count(e.Messages, "message"), e.Topic, e.Group, because(e.Reason))
+	case pocketmq.SubscriptionUnconfirmed:
+		return say("%s could not confirm the subscription of the group %s to %s, so the next master may not keep its backlog: %v.",
+			e.Node, e.Group, e.Topic, e.Err)
 	case pocketmq.DamageFound:
 		return say("%s found corrupt data, so consumers need another replica for it or skip it: %v.", e.Node, e.Err)
 	case pocketmq.TransactionDiscarded:

@@ -14,6 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker/clients"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
+	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/broker/registrar"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/broker/retain"
@@ -78,6 +79,7 @@ type Events interface {
 	clients.Events
 	txn.Events
 	retain.Events
+	progress.Events
 }
 
 // Broker is a running broker. Java: BrokerController.

@@ -177,7 +177,7 @@ func (b *Broker) wireFeatures() {
 	})
 	b.retention = &retain.Policy{Pops: b.popState, Stats: b.stats, Events: cfg.Events}
 	b.progress = &progress.Tracker{
-		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Pullers: b.pullers,
+		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Pullers: b.pullers, Events: cfg.Events,
 		Sources: b.lagSources, Paused: b.gate.Paused, Popped: b.popState.Progress,
 		Lite: subscribers.New(func(k subscribers.Key) { b.pop.WakeLite(k) }),
 	}
@@ -188,7 +188,7 @@ func (b *Broker) wireFeatures() {
 	b.pull = pull.New(b.env, b.mux, pull.Config{
 		SlaveReadBytes: cfg.SlaveReadBytes, MaxMessages: cfg.MaxPullMessages,
 		Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Pullers: b.pullers, Waiters: b.waiters, Scanner: scanner,
-		Stats: b.stats, Unfinished: b.pop.Unfinished, Replayed: b.pop.Replayed, Use: b.progress.Read, Chaos: b.chaos,
+		Stats: b.stats, Unfinished: b.pop.Unfinished, Replayed: b.pop.Replayed, Use: b.progress.Read, Renew: b.progress.Peek, Chaos: b.chaos,
 	})
 	b.progress.Pulled, b.retention.Tracker = b.pull.Offset, b.progress
 	b.lite = litetopics.New(b.mux, litetopics.Config{Policy: b.retention, Pop: b.pop, Shift: b.shifts.Since, MaxLightQueues: cfg.MaxLightQueues})

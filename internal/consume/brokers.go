@@ -276,7 +276,8 @@ func (bc *brokerCalls) offsetBy(ctx context.Context, conn protocol.Conn, q messa
 // consume. RocketMQ 5 requires a further permission, Get, for the direct queries.
 func (bc *brokerCalls) boundsByPull(ctx context.Context, conn protocol.Conn, q message.Queue) (first, end int64, _ error) {
 	resp, err := protocol.Call(ctx, conn, &protocol.PullMessageRequest{
-		Group: bc.cfg.Group, Topic: q.Topic, QueueID: q.QueueID, MaxMessages: 1, HasExpression: true, Expression: "*", ExpressionType: protocol.ExpressionTag,
+		Group: bc.cfg.Group, Topic: q.Topic, QueueID: q.QueueID, MaxMessages: 1, Peek: true,
+		HasExpression: true, Expression: "*", ExpressionType: protocol.ExpressionTag,
 	})
 	if err != nil {
 		return 0, 0, fmt.Errorf("query offset range: %w", err)

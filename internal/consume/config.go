@@ -119,6 +119,9 @@ type Config struct {
 	// OnUnreadable reports an undeliverable message before the commit offset passes it.
 	OnUnreadable func(Unreadable)
 
+	// OnUnconfirmed reports, when the consumer stops, a subscription that no master has recorded.
+	OnUnconfirmed func(topic string, cause error)
+
 	// Set by Start, in the copy that a run uses.
 	client     Client
 	codec      *message.Codec

@@ -65,7 +65,7 @@ func (bc *brokerCalls) findCopy(ctx context.Context, q message.Queue, offset, ep
 		f = Filter{}
 	}
 	req := &protocol.PullMessageRequest{
-		Group: bc.cfg.Group, Topic: q.Topic, QueueID: q.QueueID, Offset: offset, MaxMessages: 1, Epoch: epoch,
+		Group: bc.cfg.Group, Topic: q.Topic, QueueID: q.QueueID, Offset: offset, MaxMessages: 1, Epoch: epoch, Peek: true,
 		HasExpression: true, Expression: f.expression(), ExpressionType: f.expressionType(),
 	}
 	addrs, size := bc.replicasOf(q), 0

@@ -89,7 +89,7 @@ func (c *Consumer) Pull(ctx context.Context, q message.Queue, offset int64, most
 	var resp *protocol.PullMessageResponse
 	read := func(ctx context.Context, conn protocol.Conn) (err error) {
 		resp, err = protocol.Call(ctx, conn, &protocol.PullMessageRequest{
-			Group: r.cfg.Group, Topic: q.Topic, QueueID: q.QueueID, Offset: offset, MaxMessages: most,
+			Group: r.cfg.Group, Topic: q.Topic, QueueID: q.QueueID, Offset: offset, MaxMessages: most, Peek: true,
 			HasExpression: true, Expression: sub.filter.expression(), ExpressionType: sub.filter.expressionType(),
 		})
 		return err

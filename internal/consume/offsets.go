@@ -304,7 +304,8 @@ func (cm *committer) commit(ctx context.Context, h *heldQueue) error {
 	q.Incarnation, q.Window, q.Replay = h.incarnation, h.window, h.poll.sought
 	seeks, announces := h.seeks, h.poll.announces()
 	cm.table.mu.Unlock()
-	if !known || q.Window != nil || announces {
+	sends := !known || q.Window != nil || announces
+	if sends {
 		if !cm.locks.owns(h) { // it could overwrite another member's offset
 			return fmt.Errorf("offset of %v not committed: %w", h.queue, errNotLocked)
 		}
@@ -320,6 +321,7 @@ func (cm *committer) commit(ctx context.Context, h *heldQueue) error {
 		}
 	}
 	cm.table.mu.Lock()
+	h.accepted = h.accepted || sends
 	if h.noTopic, h.noTopicLogged = false, false; q.Incarnation == "" || q.Incarnation == h.incarnation {
 		h.committed = q.Offset
 	}

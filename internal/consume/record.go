@@ -57,9 +57,19 @@ func (r *recorder) record(ctx context.Context, sub subscription, routed bool) (s
 
 // warn names the subscriptions that no master has recorded when the consumer stops.
 func (r *recorder) warn() {
+	r.table.mu.Lock()
+	for q, h := range r.table.held {
+		if h.accepted { // the broker of that commit has recorded the subscription, or reports it
+			delete(r.failed, q.Topic)
+		}
+	}
+	r.table.mu.Unlock()
 	for topic, err := range r.failed {
 		r.log.Warn("a subscription is not confirmed, so its backlog may be deleted without a report: run a consumer again when the broker group is complete",
 			"topic", topic, "error", err)
+		if r.cfg.OnUnconfirmed != nil {
+			r.cfg.OnUnconfirmed(topic, err)
+		}
 	}
 }
 

@@ -79,6 +79,7 @@ type heldQueue struct {
 	running       int           // handler calls
 	handlersDone  chan struct{} // closed when running reaches 0; nil without a waiter
 	wanted        bool          // assigned again while draining: rebalance after the last handler
+	accepted      bool          // a broker has accepted a commit
 	noTopic       bool          // the broker refused the last commit because it lacks the topic
 	noTopicLogged bool
 	lock          queueLock

@@ -97,8 +97,8 @@ func (h *Handlers) updateConsumerOffset(ctx context.Context, session *node.Sessi
 		h.KeepWindow(ctx, q)
 	}
 	h.Progress.Committed(ctx, q.Group, q.Topic, session.ID)
-	if err := h.Progress.CheckKept(ctx, q.Group, q.Topic, !q.Oneway); err != nil {
-		return nil, err
+	if !q.Oneway {
+		h.Progress.AwaitConfirmed(ctx, q.Group, q.Topic)
 	}
 	return &protocol.UpdateConsumerOffsetResponse{Ignored: !stored}, nil
 }

@@ -2,6 +2,7 @@ package progress
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -9,19 +10,28 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
-	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/internal/node"
 )
 
 // A subscription is confirmed once the next master is sure to have it. A slave begins none, and a
 // master with failover needs the acknowledgement of its slaves. Until then a failure can lose the
-// subscription, and with it the report of its backlog's deletion. So brokers warn once of each,
-// and with KeepUnconsumed they fail its commits.
+// subscription, and with it the report of its backlog's deletion. So brokers report each once,
+// with a warning and an event.
+
+// Events receives those reports. Its method must not block.
+type Events interface {
+	SubscriptionUnconfirmed(group, topic string, cause error)
+}
+
+// handoverPatience is how long a commit waits for the confirmation of a new subscription.
+const handoverPatience = 2 * time.Second
 
 // recordPatience is how long a slave waits for the record of a subscription before it warns. It
 // covers the master's periodic save and the slave's copy of it.
 const recordPatience = 20 * time.Second
 
-const onlyMasters = "only a master begins a subscription"
+var errNoMaster = errors.New("only a master begins a subscription")
 
 // unconfirmed is the set of such subscriptions at one broker. The zero value is empty.
 type unconfirmed struct {
@@ -51,11 +61,12 @@ func (u *unconfirmed) add(key subscriptionKey, moves int64, warn bool) bool {
 	return warn
 }
 
-func (u *unconfirmed) has(key subscriptionKey) bool {
+// unreported returns since when a subscription is unconfirmed, unless that has been reported.
+func (u *unconfirmed) unreported(key subscriptionKey) (since time.Time, ok bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	_, ok := u.entries[key]
-	return ok
+	e, ok := u.entries[key]
+	return e.since, ok && !e.warned
 }
 
 func (u *unconfirmed) all() map[subscriptionKey]unconfirmedEntry {
@@ -72,10 +83,11 @@ func (u *unconfirmed) remove(keys ...subscriptionKey) {
 	}
 }
 
-func (t *Tracker) warnUnconfirmed(key subscriptionKey, why string) {
+func (t *Tracker) warnUnconfirmed(key subscriptionKey, cause error) {
 	if t.unconfirmed.add(key, t.Meta.Offsets.Moves(), true) {
 		t.Env.Log.Warn("a subscription is not confirmed, so its backlog may be deleted without a report: rerun a consumer when the broker group is complete",
-			"group", key.group, "topic", key.topic, "reason", why)
+			"group", key.group, "topic", key.topic, "reason", cause)
+		t.Events.SubscriptionUnconfirmed(strings.Clone(key.group), strings.Clone(key.topic), cause)
 	}
 }
 
@@ -90,29 +102,59 @@ func (t *Tracker) warnIfMasterIsDown(group, topic string) {
 		return
 	}
 	if link, _ := t.Replica.MasterLink(); !link.Connected && link.Err != nil {
-		t.warnUnconfirmed(subscriptionKey{group, topic}, onlyMasters)
+		t.warnUnconfirmed(subscriptionKey{group, topic}, errNoMaster)
 	}
 }
 
-// CheckKept follows a commit. With KeepUnconsumed it fails if the subscription is not confirmed.
-// With wait, it waits for the slaves of a master.
-func (t *Tracker) CheckKept(ctx context.Context, group, topic string, wait bool) error {
-	const format = "%s has the offset, but KeepUnconsumed may not keep topic %s for group %s yet, so commit again later: %v"
-	key := subscriptionKey{group, topic}
-	switch {
-	case !t.Meta.KeepsUnconsumed():
-	case t.unrecordedAtSlave(group, topic):
-		return protocol.Errorf(protocol.SlaveNotAvailable, protocol.RemarkRole+" "+format, t.Env.Node(), topic, group, onlyMasters)
-	case wait && t.Replica.Role().Master && t.unconfirmed.has(key):
-		if err := t.confirm(ctx, key); err != nil {
-			return protocol.Errorf(protocol.SlaveNotAvailable, format, t.Env.Node(), topic, group, err)
+// AwaitConfirmed follows a commit. With KeepUnconsumed, it returns once the subscription is confirmed,
+// or reported as unconfirmed.
+func (t *Tracker) AwaitConfirmed(ctx context.Context, group, topic string) {
+	if !t.Meta.KeepsUnconsumed() {
+		return
+	}
+	key := subscriptionKey{group, lite.Parent(topic)}
+	since, ok := t.unconfirmed.unreported(key)
+	if !ok {
+		return
+	}
+	if !t.awaitRecord(ctx, key, handoverPatience-time.Since(since)) {
+		t.warnUnconfirmed(key, errNoMaster)
+	} else if t.Replica.Role().Master {
+		ctx, cancel := withinCommit(ctx, handoverPatience)
+		defer cancel()
+		t.useSoon(ctx, key.group, key.topic) // it may have been a slave at the commit
+		t.confirm(ctx, key)
+	}
+}
+
+// awaitRecord waits at a slave until it has a subscription or is the master, and reports that.
+func (t *Tracker) awaitRecord(ctx context.Context, key subscriptionKey, patience time.Duration) bool {
+	ctx, cancel := withinCommit(ctx, patience)
+	defer cancel()
+	changed, unsubscribe := t.Env.Watch.Subscribe(node.Roles) // also signalled when a record arrives
+	defer unsubscribe()
+	for t.unrecordedAtSlave(key.group, key.topic) {
+		if !t.Replica.Failover() || ctx.Err() != nil {
+			return false
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
 		}
 	}
-	return nil
+	return true
 }
 
-// confirm waits until the slaves have what this master has saved of some subscriptions.
-func (t *Tracker) confirm(ctx context.Context, keys ...subscriptionKey) error {
+// withinCommit limits a wait to half of a commit's remaining time, because its offset is stored.
+func withinCommit(ctx context.Context, patience time.Duration) (context.Context, context.CancelFunc) {
+	if end, ok := ctx.Deadline(); ok {
+		patience = min(patience, time.Until(end)/2)
+	}
+	return context.WithTimeout(ctx, patience)
+}
+
+// confirm waits until the slaves have what this master has saved of some subscriptions, or reports them.
+func (t *Tracker) confirm(ctx context.Context, keys ...subscriptionKey) {
 	saved := slices.DeleteFunc(slices.Clone(keys), func(key subscriptionKey) bool {
 		unsaved, _ := t.records.of(key.group, key.topic)
 		return unsaved.State != ""
@@ -122,10 +164,9 @@ func (t *Tracker) confirm(ctx context.Context, keys ...subscriptionKey) error {
 		t.unconfirmed.remove(saved...)
 	} else if t.Env.Tasks.Context().Err() == nil {
 		for _, key := range keys {
-			t.warnUnconfirmed(key, err.Error())
+			t.warnUnconfirmed(key, err)
 		}
 	}
-	return err
 }
 
 // confirmSoon makes a master confirm its new subscriptions in the background. Of those that a broker
@@ -143,10 +184,10 @@ func (t *Tracker) confirmSoon() {
 		case groups.Keeps(r) || ended || e.warned && len(entries) > maxRecords:
 			t.unconfirmed.remove(key)
 		case time.Since(e.since) >= recordPatience:
-			t.warnUnconfirmed(key, onlyMasters)
+			t.warnUnconfirmed(key, errNoMaster)
 		}
 	}
 	if len(begun) > 0 {
-		t.Env.Tasks.Go(func(ctx context.Context) { _ = t.confirm(ctx, begun...) }) // it has warned
+		t.Env.Tasks.Go(func(ctx context.Context) { t.confirm(ctx, begun...) })
 	}
 }

@@ -190,11 +190,18 @@ func (t *Tracker) StartOffset(group, topic string, id int, fromLast bool) (offse
 	return max(offset, first), offset < end && (offset <= first || fromLast)
 }
 
-// Read renews the subscription of a pull or pop. A broadcasting group keeps nothing, even before its
+// Read begins or renews the subscription of a pull or pop. A broadcasting group keeps nothing, even before its
 // first heartbeat here.
 func (t *Tracker) Read(ctx context.Context, group, topic string) {
 	if c, _ := t.Meta.Groups.Get(group); !c.Subscribed.Broadcasting && !t.Members.Broadcasts(group) {
 		t.useSoon(ctx, group, topic)
+	}
+}
+
+// Peek is Read for a pull with Peek. It begins no subscription.
+func (t *Tracker) Peek(ctx context.Context, group, topic string) {
+	if groups.Keeps(t.Records(group).Of(topic)) {
+		t.Read(ctx, group, topic)
 	}
 }
 

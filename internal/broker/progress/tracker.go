@@ -29,6 +29,7 @@ type Tracker struct {
 	Members *groups.Registry
 	Pullers *groups.Pullers
 	Lite    *subscribers.Table
+	Events  Events
 
 	// Sources returns the brokers that decide a Scope, including one of this broker group.
 	Sources func() []Source

@@ -34,8 +34,10 @@ type Config struct {
 	Stats   *stats.Stats
 	Chaos   chaos.Hooks
 
-	// Use renews a subscription. Only a pull shows what another client has assigned.
+	// Use begins or renews a subscription. Only a pull shows what another client has assigned.
 	Use func(ctx context.Context, group, topic string)
+	// Renew is Use for a subscription that is in force. It begins none.
+	Renew func(ctx context.Context, group, topic string)
 	// Unfinished reads in place of Scanner at an offset that the group has popped.
 	Unfinished func(group string, r store.GetRequest, f scan.Filter) (_ store.GetResult, popped bool, _ error)
 	// Replayed reports a consumer that follows a queue from an offset of its own choice.
@@ -101,7 +103,11 @@ func (h *Handlers) pull(ctx context.Context, session *node.Session, q *protocol.
 	if err != nil {
 		return nil, err
 	}
-	h.Use(ctx, q.Group, q.Topic)
+	if q.Peek {
+		h.Renew(ctx, q.Group, q.Topic)
+	} else {
+		h.Use(ctx, q.Group, q.Topic)
+	}
 	if held := h.Pullers.Offset(q.Group, q.Topic, q.QueueID) >= 0; h.notePuller(session, q) && held {
 		defer h.restorePuller(ctx, q)
 	}
