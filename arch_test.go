@@ -135,6 +135,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol": "it wraps a protocol.Transport",
 	},
 	"internal/faulttarget": {},
+	"internal/sharedsend":  {"protocol": "send requests and their refusals"},
 	"internal/linkfault": {
 		"internal/faulttarget": "rules name nodes",
 	},
@@ -142,6 +143,7 @@ var allowedImports = map[string]map[string]string{
 		"acl":                  "a session has the credentials of its dial",
 		"internal/linkfault":   "the rules of its links",
 		"internal/faulttarget": "rules name nodes",
+		"internal/sharedsend":  "a refused shared request takes no time",
 		"protocol":             "it is a protocol.Transport",
 	},
 	"internal/namesrv/routetable": {
@@ -207,15 +209,16 @@ var allowedImports = map[string]map[string]string{
 		"rebalance":          "it calls the strategy",
 	},
 	"internal/produce": {
-		"internal/metrics":  "send times",
-		"fault":             "queue selection and broker avoidance",
-		"internal/client":   "routes and sessions",
-		"internal/truncate": "names in error texts",
-		"internal/deadline": "the time budget of a send",
-		"internal/node":     "lifecycle and sends in flight",
-		"internal/recall":   "a recall handle names its broker",
-		"message":           "validation, encoding and compression",
-		"protocol":          "send requests and sentinel errors",
+		"internal/metrics":    "send times",
+		"fault":               "queue selection and broker avoidance",
+		"internal/client":     "routes and sessions",
+		"internal/truncate":   "names in error texts",
+		"internal/deadline":   "the time budget of a send",
+		"internal/node":       "lifecycle and sends in flight",
+		"internal/recall":     "a recall handle names its broker",
+		"internal/sharedsend": "the fallback to single sends",
+		"message":             "validation, encoding and compression",
+		"protocol":            "send requests and sentinel errors",
 	},
 	"internal/table": {
 		"internal/client":   "routes and sessions",
@@ -460,7 +463,7 @@ var serverLayers = [][]string{
 	{"internal/chaos"},
 	{"internal/inject", "internal/settings", "internal/broker/statemark", "internal/namesrv/routetable", "internal/namesrv/kvconfig"},
 	{"internal/backup"},
-	{"internal/apache", "internal/datadir", "internal/abspath", "internal/deadline", "internal/node", "internal/metrics", "internal/statefile", "internal/vfs", "internal/truncate", "internal/originprops", "internal/lite", "internal/faulttarget", "internal/neterr", "internal/recall", "internal/access", "acl", "store", "ha", "protocol", "rebalance", "filter", "internal/sql92", "message"},
+	{"internal/apache", "internal/datadir", "internal/abspath", "internal/deadline", "internal/node", "internal/metrics", "internal/statefile", "internal/vfs", "internal/truncate", "internal/originprops", "internal/lite", "internal/faulttarget", "internal/neterr", "internal/recall", "internal/sharedsend", "internal/access", "acl", "store", "ha", "protocol", "rebalance", "filter", "internal/sql92", "message"},
 }
 
 // layerOf returns a package's index in serverLayers, or -1.

@@ -32,7 +32,7 @@ func (cl clusterClient) addNameServer(addr string) {
 // are not set.
 func (c *Cluster) StartProducer(ctx context.Context, cfg ProducerConfig) (*Producer, error) {
 	c.fillIn(&cfg.NameServers, &cfg.Transport, &cfg.Timings, &cfg.Logger)
-	cl, err := newProducer(cfg, c.wire.events, c.wire.faults)
+	cl, err := newProducer(cfg, c.wire.events)
 	if err != nil {
 		return nil, err
 	}

@@ -262,7 +262,9 @@ func newConsumer(cfg ConsumerConfig, events *emitter, faults *inject.Faults) (*C
 		MaxCached: cfg.MaxCached, MaxCachedBytes: cfg.MaxCachedBytes, MaxCachedTotal: cfg.MaxCachedTotal, MaxSpan: cfg.MaxSpan,
 		MaxReconsume: maxReconsume(cfg.MaxReconsume), ConsumeTimeout: cfg.ConsumeTimeout, CloseTimeout: cfg.CloseTimeout,
 		Pop: cfg.Pop, BrokerAssignment: cfg.BrokerAssignment, PopInOrder: cfg.Pop && cfg.Orderly, Invisible: cfg.InvisibleDuration,
-		AckEach: faults.Any, // tests count on a fault that acts on one acknowledgement per request
+		AckEach: func() bool { // a fault acts on the acknowledgement of one handler call
+			return faults.SelectsCode(protocol.CodeAckMessage) || cfg.BatchSize > 1 && faults.SelectsCode(protocol.CodeBatchAck)
+		},
 	})
 	return c, nil
 }

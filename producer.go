@@ -11,8 +11,6 @@ import (
 
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/fault"
-	"github.com/pocketmq/pocketmq/internal/clusterwait"
-	"github.com/pocketmq/pocketmq/internal/inject"
 	"github.com/pocketmq/pocketmq/internal/produce"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
@@ -147,9 +145,9 @@ type Producer struct{ impl produce.Producer }
 
 // NewProducer validates cfg and starts nothing. ErrInvalidConfig lists all violations.
 // An illegal group also matches ErrIllegalName.
-func NewProducer(cfg ProducerConfig) (*Producer, error) { return newProducer(cfg, nil, nil) }
+func NewProducer(cfg ProducerConfig) (*Producer, error) { return newProducer(cfg, nil) }
 
-func newProducer(cfg ProducerConfig, events *emitter, faults *inject.Faults) (*Producer, error) {
+func newProducer(cfg ProducerConfig, events *emitter) (*Producer, error) {
 	p := configErrors{what: "ProducerConfig"}
 	switch {
 	case cfg.Group != "":
@@ -185,22 +183,30 @@ func newProducer(cfg ProducerConfig, events *emitter, faults *inject.Faults) (*P
 	}
 	id := newIdentity(cfg.Transport, cfg.ClientIP, cfg.InstanceName)
 	log := loggerOf(cfg.Logger, "client", id.ID, "group", cfg.Group)
-	shares := overWire(cfg.Transport) || networkOf(cfg.Transport) != nil && !clusterwait.InBubble() // in memory, sharing would shift virtual times
 	pr := new(Producer)
 	pr.impl.Init(produce.Config{
 		Client: clientConfig(id.ID, cfg.NameServers, clientTransport(cfg.Transport, cfg.Credentials, cfg.Namespace), cfg.Timings.withDefaults(), log),
 		Group:  cfg.Group, Keys: id.UniqKeys(), SendTimeout: cfg.SendTimeout, AttemptTimeout: cfg.AttemptTimeout, Retries: cfg.Retries,
 		CompressOver: cfg.CompressOver, Compression: cfg.Compression, MaxMessageSize: cfg.MaxMessageSize,
 		DefaultTopicQueues: cfg.DefaultTopicQueues, MaxInFlight: cfg.MaxInFlight, MaxInFlightBytes: cfg.MaxInFlightBytes, Fault: cfg.Fault,
-		DisableBatching: cfg.DisableBatching,
-		// Tests count on a fault that acts on one send per request.
-		MayShare:         func() bool { return shares && !faults.Any() },
+		DisableBatching: cfg.DisableBatching, Sharing: sharingOver(cfg.Transport),
 		CheckTransaction: cfg.CheckTransaction, Intercept: chainSend(slices.Clone(cfg.Interceptors), cfg.Group, id.ID, cfg.Namespace),
 		OnAvoided: func(broker string, latency time.Duration, until time.Time, failure error) {
 			events.emit(id.ID, func(b EventBase) Event { return BrokerAvoided{b, broker, latency, until, failure} })
 		},
 	})
 	return pr, nil
+}
+
+// sharingOver returns how concurrent sends share requests. A custom Transport may rely on single sends.
+func sharingOver(t Transport) produce.Sharing {
+	switch {
+	case overWire(t):
+		return produce.ShareAndWait
+	case networkOf(t) != nil:
+		return produce.ShareAtOnce
+	}
+	return produce.ShareNothing
 }
 
 // orNone replaces 0 by def and accepts -1 = none.

@@ -70,7 +70,7 @@ func newTable(cfg TableConfig, events *emitter) (*Table, error) {
 			pr, err := newProducer(ProducerConfig{
 				NameServers: cfg.NameServers, Transport: cfg.Transport, SendTimeout: cfg.Timeout, Timings: timings, Logger: cfg.Logger,
 				Credentials: cfg.Credentials, Namespace: cfg.Namespace,
-			}, events, nil)
+			}, events)
 			if err != nil {
 				return nil, err
 			}

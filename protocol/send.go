@@ -30,6 +30,10 @@ type SendMessageRequest struct {
 	Batch  bool
 	Body   []byte
 	Oneway bool // return (nil, nil) once sent
+
+	// Shared marks a Batch of independent sends. A broker that would inject a fault refuses it with
+	// RequestCodeNotSupported, and the client sends each message alone. RocketMQ's brokers ignore it.
+	Shared bool
 }
 
 func (*SendMessageRequest) response(*SendMessageResponse) {}

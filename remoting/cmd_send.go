@@ -73,6 +73,9 @@ func namesOfSend(code int32) *sendNames {
 	return &shortSendNames
 }
 
+// fieldShared is PocketMQ's own field of a send.
+const fieldShared = "shared"
+
 // Fields of every send response. Java: MessageConst.
 const (
 	fieldRegion  = "MSG_REGION"
@@ -128,6 +131,9 @@ func encodeSend(q *protocol.SendMessageRequest, f *Frame) {
 	f.put(n.unitMode, "false")
 	f.putMaxReconsume(n.maxReconsumeTimes, q.MaxReconsumeTimes)
 	f.putBool(n.batch, q.Batch)
+	if q.Shared {
+		f.put(fieldShared, "true")
+	}
 	f.Body = q.Body
 }
 
@@ -149,6 +155,7 @@ func decodeSend(f *Frame) (*protocol.SendMessageRequest, error) {
 		Body:               f.Body,
 		Oneway:             f.Oneway(),
 	}
+	q.Shared = q.Batch && h.bool(fieldShared)
 	return q, h.err
 }
 

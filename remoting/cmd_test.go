@@ -103,11 +103,11 @@ func examplesOf() []example {
 		}}),
 		exchange(protocol.SendMessageRequest{
 			ProducerGroup: "P", Topic: "主题", DefaultTopic: "TBW102", DefaultTopicQueues: 4, QueueID: 1, SysFlag: 4, BornTime: at, Flag: 9,
-			Properties: "TAGS\x01A\x02", ReconsumeTimes: 2, MaxReconsumeTimes: &max, Batch: true, Body: []byte("body"), Oneway: true,
+			Properties: "TAGS\x01A\x02", ReconsumeTimes: 2, MaxReconsumeTimes: &max, Batch: true, Shared: true, Body: []byte("body"), Oneway: true,
 		}, protocol.SendMessageResponse{MsgID: "C0A8", QueueID: 1, QueueOffset: 2, TransactionID: "X", Region: "R", TraceOn: true, RecallHandle: "H"}),
 		exchange(protocol.SendReplyRequest{Message: protocol.SendMessageRequest{
 			ProducerGroup: "P", Topic: "c_REPLY_TOPIC", DefaultTopic: "TBW102", DefaultTopicQueues: 4, QueueID: 1, SysFlag: 1, BornTime: at, Flag: 9,
-			Properties: "TTL\x013\x02", ReconsumeTimes: 2, MaxReconsumeTimes: &max, Batch: true, Body: []byte("body"), Oneway: true,
+			Properties: "TTL\x013\x02", ReconsumeTimes: 2, MaxReconsumeTimes: &max, Batch: true, Shared: true, Body: []byte("body"), Oneway: true,
 		}}, protocol.SendMessageResponse{MsgID: "C0A8", QueueID: 1, QueueOffset: 2, TransactionID: "X", Region: "R", TraceOn: true, RecallHandle: "H"}),
 		exchange(protocol.PushReplyRequest{
 			ProducerGroup: "P", Topic: "c_REPLY_TOPIC", QueueID: 1, SysFlag: 1, Flag: -9, BornTime: at, StoreTime: at.Add(time.Second),
@@ -158,7 +158,7 @@ func examplesOf() []example {
 			Next: 3,
 		}),
 		exchange(protocol.PullMessageRequest{
-			Resume: true, OmitOrigin: true, Epoch: 3, Incarnation: "A", Group: "G", Topic: "T", QueueID: 1, Offset: 2, MaxMessages: 3, Commit: true, CommitOffset: 4, Suspend: 15 * time.Second,
+			Resume: true, Peek: true, OmitOrigin: true, Epoch: 3, Incarnation: "A", Group: "G", Topic: "T", QueueID: 1, Offset: 2, MaxMessages: 3, Commit: true, CommitOffset: 4, Suspend: 15 * time.Second,
 			HasExpression: true, Expression: "A || B", ExpressionType: "TAG", SubVersion: 5,
 		}, protocol.PullMessageResponse{Epoch: 3, Incarnation: "B", Cluster: "C", Code: protocol.PullRetryImmediately, NextBeginOffset: 1, MinOffset: 2, MaxOffset: 3, SuggestBrokerID: 4, Records: records, Private: true}),
 		exchange(protocol.HeartbeatRequest{

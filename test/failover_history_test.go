@@ -261,7 +261,7 @@ func (r *historyRun) start() {
 	r.begin = time.Now()
 	promise := r.promise
 	promise.Ordered = []string{"ordered"}
-	promise.Consumed = []string{"shared", "ordered"}
+	promise.Consumed = []string{"shared", "ordered", "popped"}
 	if r.failover() && r.virtual {
 		promise.Master = r.tm.LeaseExpire + 2*r.tm.LeaseRenew
 	}
@@ -311,12 +311,15 @@ func (r *historyRun) work() {
 		require.NoError(r.t, err, r.what())
 		r.senders.Go(func() { r.send(ctx, p, fmt.Sprint("p", i), rnd) })
 	}
+	p, err := r.cluster.StartProducer(ctx, pocketmq.ProducerConfig{SendTimeout: r.pace(3 * time.Second), Retries: pocketmq.NoRetries})
+	require.NoError(r.t, err, r.what())
+	r.senders.Go(func() { r.sendBursts(ctx, p, rand.New(rand.NewPCG(r.seed, 4))) })
 	for _, id := range r.members {
 		r.senders.Go(func() { r.insist(ctx, id) })
 	}
-	for _, group := range []string{"shared", "shared", "ordered"} {
+	for _, group := range []string{"shared", "shared", "ordered", "popped"} {
 		_, err := r.cluster.StartConsumer(ctx, pocketmq.ConsumerConfig{
-			Group: group, Subscriptions: all(historyTopic), From: pocketmq.FromFirstOffset, Orderly: group == "ordered",
+			Group: group, Subscriptions: all(historyTopic), From: pocketmq.FromFirstOffset, Orderly: group == "ordered", Pop: group == "popped",
 			Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 				for _, m := range msgs {
 					r.add(history.Entry{Kind: history.Got, At: r.now(), Who: group, Body: string(m.Body), Queue: m.Queue.QueueID, Offset: m.QueueOffset})
@@ -335,28 +338,52 @@ func (r *historyRun) send(ctx context.Context, p *pocketmq.Producer, who string,
 		m.NoWait = rnd.IntN(8) == 0
 		q := queue(historyTopic, historyGroup, rnd.IntN(historyQueues))
 		pause := r.pace(time.Duration(rnd.Int64N(int64(200 * time.Millisecond))))
-		e := history.Entry{Kind: history.Send, At: r.now(), Who: who, Body: string(m.Body), Queue: q.QueueID, NoWait: m.NoWait, Outcome: history.Failed}
-		res, err := p.SendTo(context.WithoutCancel(ctx), q, m)
-		e.Until = r.now()
-		if res != nil {
-			e.Outcome, e.Offset = history.Stored, res.QueueOffset
-			host, position, perr := message.ParseOffsetMsgID(res.OffsetMsgID)
-			if assert.NoError(r.t, perr) {
-				e.Position, e.Broker = position, r.byAddr[host]
-			}
-		}
-		if err == nil {
-			e.Outcome = history.Acknowledged
-		} else {
-			e.Text = err.Error()
+		if !r.sendOne(ctx, p, who, q, m) {
 			pause *= 3
 		}
-		r.add(e)
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
 		}
 	}
+}
+
+// sendBursts lets concurrent senders share requests until ctx ends. Some bursts are on a slow link,
+// so that faults find them in flight.
+func (r *historyRun) sendBursts(ctx context.Context, p *pocketmq.Producer, rnd *rand.Rand) {
+	for n := 0; ctx.Err() == nil; n++ {
+		q := queue(historyTopic, historyGroup, rnd.IntN(historyQueues))
+		r.cluster.Links().Delay(p.ClientID(), historyGroup, r.pace([]time.Duration{time.Millisecond, 300 * time.Millisecond}[rnd.IntN(2)]))
+		concurrently(func(i int) {
+			who := fmt.Sprint("burst", i)
+			r.sendOne(ctx, p, who, q, text(historyTopic, "%s-%d", who, n))
+		})
+		select {
+		case <-time.After(r.pace(time.Duration(rnd.Int64N(int64(2 * time.Second))))):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// sendOne adds a send to the history, and reports whether it was acknowledged.
+func (r *historyRun) sendOne(ctx context.Context, p *pocketmq.Producer, who string, q pocketmq.MessageQueue, m *pocketmq.Message) bool {
+	e := history.Entry{Kind: history.Send, At: r.now(), Who: who, Body: string(m.Body), Queue: q.QueueID, NoWait: m.NoWait, Outcome: history.Failed}
+	res, err := p.SendTo(context.WithoutCancel(ctx), q, m)
+	e.Until = r.now()
+	if res != nil {
+		e.Outcome, e.Offset = history.Stored, res.QueueOffset
+		host, position, perr := message.ParseOffsetMsgID(res.OffsetMsgID)
+		if assert.NoError(r.t, perr) {
+			e.Position, e.Broker = position, r.byAddr[host]
+		}
+	}
+	if err == nil {
+		e.Outcome = history.Acknowledged
+	} else {
+		e.Text = err.Error()
+	}
+	r.add(e)
+	return err == nil
 }
 
 // calm removes all faults, and waits for the first acknowledgement after that.
@@ -468,7 +495,7 @@ func (r *historyRun) unsettled() string {
 			return fmt.Sprintf("member %d is %v, has written %d and dispatched %d, another one has %d; its master: %v", b.ID(), st.Role, st.WrittenPosition, st.DispatchedPosition, end, st.Master.Err)
 		}
 	}
-	for _, group := range []string{"shared", "ordered"} {
+	for _, group := range []string{"shared", "ordered", "popped"} {
 		for b := range r.cluster.Brokers() {
 			if b.Role() != pocketmq.RoleMaster {
 				continue

@@ -22,19 +22,20 @@ import (
 
 // TestPopHistories runs the POP workload of TestLogStateHistories with asynchronous flush.
 // Every fourth seed has no faults, and the others have all but power loss. Every fifth pops
-// in order. A changingGroup consumes at the same time.
+// in order. A changingGroup and a busyTenant work at the same time.
 func TestPopHistories(t *testing.T) {
 	t.Parallel()
 	testenv.Histories(t, testenv.Seeds(1, testenv.Size(2, 4)), func(t *testing.T, rec *testenv.Run) {
 		h, seed := newStateHistory(t, rec, pocketmq.AsyncFlush), rec.Seed
 		end := time.Now().Add(time.Minute)
-		pops, changing := startPopHistory(h, seed, end), startChangingGroup(t, h.c, rec, end)
+		pops, changing, tenant := startPopHistory(h, seed, end), startChangingGroup(t, h.c, rec, end), startBusyTenant(t, h.c, rec, end)
 		for rng := rand.New(rand.NewPCG(seed, 0)); seed%4 != 0 && time.Now().Before(end); {
 			pauseOnGrid(rng, 16)
 			changing.during(func() { h.fault(rng) })
 		}
 		pops.check(seed%4 == 0)
 		changing.check(true)
+		tenant.check(true)
 	})
 }
 

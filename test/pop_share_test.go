@@ -107,7 +107,7 @@ func TestConcurrentAcknowledgementsShareAWriteAndKeepTheirOwnResults(t *testing.
 }
 
 // The broker or the consumer is killed after a handler has returned, while acknowledgements wait
-// or are in flight.
+// or are in flight. Before that, a shared request or its response may be lost.
 func TestSharedAckHistories(t *testing.T) {
 	t.Parallel()
 	testenv.Histories(t, testenv.Seeds(1, testenv.Size(4, 200)), func(t *testing.T, r *testenv.Run) {
@@ -140,6 +140,9 @@ func TestSharedAckHistories(t *testing.T) {
 		c.Links().Delay("*", "broker-a", latency)
 		co := start()
 		for range 3 {
+			if lost := random.IntN(3); lost > 0 {
+				c.Inject(pocketmq.Fault{Code: protocol.CodeBatchAck, Times: 1, Drop: lost == 1, DropReply: lost == 2})
+			}
 			<-returned
 			time.Sleep(time.Duration(1 + random.Int64N(int64(3*latency))))
 			r.Op("kill after %d calls; the consumer: %v", calls.Load(), killsConsumer)

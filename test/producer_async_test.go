@@ -324,12 +324,9 @@ func TestConcurrentSendsOverTheWireShareRequests(t *testing.T) {
 		gs := groups("broker-a")
 		gs[0].Config.MaxMessageSize = 3500
 		c := run(t, pocketmq.ClusterConfig{Groups: gs, Topics: map[string]int{"T": 1}, Transport: remoting.NewTransport("127.0.0.1", pipenet.New())})
-		// A producer of the cluster shares no request while a fault is injected.
-		p, err := pocketmq.NewProducer(pocketmq.ProducerConfig{NameServers: c.NameServerAddrs(), Transport: c.Transport(), Retries: pocketmq.NoRetries})
-		require.NoError(t, err)
-		require.NoError(t, p.Start(t.Context()))
-		defer p.Close()
-		requests := c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, Delay: time.Second})
+		p := producer(t, c, pocketmq.ProducerConfig{Retries: pocketmq.NoRetries})
+		require.NoError(t, second(p.Send(t.Context(), text("T", "route"))))
+		c.Links().Delay(p.ClientID(), "broker-a", 500*time.Millisecond)
 		send := func(odd func(ctx context.Context)) time.Duration {
 			begin := time.Now()
 			var all sync.WaitGroup
@@ -355,7 +352,7 @@ func TestConcurrentSendsOverTheWireShareRequests(t *testing.T) {
 			assert.ErrorIs(t, err, context.Canceled)
 			assert.ErrorIs(t, err, pocketmq.ErrUnknownOutcome)
 		}))
-		assert.Equal(t, 9, requests.Hits(), "seven alone, one that finds no request to wait for, and the rest together")
+		assert.EqualValues(t, 1+9, sendRequests(c), "seven alone, one that finds no request to wait for, and the rest together")
 		send(func(ctx context.Context) {
 			_, err := p.Send(ctx, &pocketmq.Message{Topic: "T", Body: make([]byte, 4000)})
 			assert.ErrorIs(t, err, pocketmq.ErrMessageTooLarge)

@@ -8,8 +8,8 @@ import (
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
-	"github.com/pocketmq/pocketmq/internal/inject"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/sharedsend"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -85,8 +85,8 @@ func (c *conn) admit(ctx context.Context, caller *access.Caller, route node.Rout
 	}
 	if caller.Revocable() {
 		resp, err = c.serveRevocable(ctx, caller, route, role, q)
-	} else if fault := b.cfg.Faults.Match(b.name, c.session.Node, info); fault != nil || b.chaos.On() {
-		resp, err = c.serveWithFault(ctx, route, role, q, fault)
+	} else if b.cfg.Faults.Any() || b.chaos.On() {
+		resp, err = c.serveWithFaults(ctx, route, role, q)
 	} else {
 		resp, err = c.serve(ctx, route, role, q)
 	}
@@ -126,18 +126,23 @@ func (c *conn) releaseRecords(caller *access.Caller, q protocol.Request, info pr
 	return caller.AuthorizeRecords(info, records, func(group string) bool { return c.broker.members.IsMember(group, c.session.ID) })
 }
 
-// serveWithFault applies a fault, which may be nil, and then chaos. It is separate so that its
+// serveWithFaults applies a fault, which may be nil, and then chaos. It is separate so that its
 // closures cost other requests no allocation.
-func (c *conn) serveWithFault(ctx context.Context, route node.Route, role *replication.Role, q protocol.Request, fault *inject.Fault) (any, error) {
+func (c *conn) serveWithFaults(ctx context.Context, route node.Route, role *replication.Role, q protocol.Request) (any, error) {
 	serve := func(ctx context.Context, q protocol.Request) (any, error) {
 		return c.broker.chaos.Serve(ctx, c.session, q, func(ctx context.Context, q protocol.Request) (any, error) {
 			return c.serve(ctx, route, role, q)
 		})
 	}
-	if fault == nil {
-		return serve(ctx, q)
+	b := c.broker
+	if sharedsend.Is(q) {
+		if b.cfg.Faults.Selects(b.name, c.session.Node, q.Info()) {
+			return nil, sharedsend.ForFault()
+		}
+	} else if fault := b.cfg.Faults.Match(b.name, c.session.Node, q.Info()); fault != nil {
+		return fault.Apply(ctx, q, b.env.Tasks, serve)
 	}
-	return fault.Apply(ctx, q, c.broker.env.Tasks, serve)
+	return serve(ctx, q)
 }
 
 // serve runs the handler if the lease is valid. RemarkRole tells the client that a

@@ -23,7 +23,7 @@ type holding struct {
 // polls, and takes away its holdings. A write that has been admitted completes.
 func (c *conn) serveRevocable(ctx context.Context, caller *access.Caller, route node.Route, role *replication.Role, q protocol.Request) (resp any, err error) {
 	serve := func(ctx context.Context) (err error) {
-		resp, err = c.serveWithFault(ctx, route, role, q, c.broker.cfg.Faults.Match(c.broker.name, c.session.Node, q.Info()))
+		resp, err = c.serveWithFaults(ctx, route, role, q)
 		return err
 	}
 	if route.Traits&(node.MasterOnly|node.Replicated|node.NoLease) != 0 {

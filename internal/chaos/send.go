@@ -9,6 +9,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/inject"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/sharedsend"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -101,6 +102,10 @@ func (r *run) send(ctx context.Context, b Broker, s *node.Session, q *protocol.S
 	var msgs []*tracked
 	if !message.HoldsCopies(q.Topic) && !message.IsSystemTopic(q.Topic, env.Cluster, env.Name) {
 		msgs = r.trackLocked(s, q)
+	}
+	if q.Shared && slices.ContainsFunc(msgs, func(m *tracked) bool { return m.faults&sendFailure != 0 }) {
+		r.mu.Unlock()
+		return nil, sharedsend.ForFault() // the messages keep their numbers and faults
 	}
 	victim, failure := takeFailure(msgs)
 	if failure != 0 {

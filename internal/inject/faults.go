@@ -130,12 +130,33 @@ func (s *Faults) Match(server, caller string, q protocol.Info) (first *Fault) {
 		if f.Group == q.Group {
 			h.groupUsed.Store(true)
 		}
-		if first == nil && selects(f.Code, q.Code) && selectsNode(f.Node, server) && selectsNode(f.From, caller) &&
-			selects(f.Topic, q.Topic) && selects(f.Group, q.Group) && h.claim() {
+		if first == nil && f.selects(server, caller, q) && h.claim() {
 			first = f
 		}
 	}
 	return first
+}
+
+// Selects reports whether Match would return a fault. It counts nothing.
+func (s *Faults) Selects(server, caller string, q protocol.Info) bool {
+	return s.anyActive(func(f *Fault) bool { return f.selects(server, caller, q) })
+}
+
+// SelectsCode reports whether a fault may act on some request with a code.
+func (s *Faults) SelectsCode(code protocol.Code) bool {
+	return s.anyActive(func(f *Fault) bool { return selects(f.Code, code) })
+}
+
+func (s *Faults) anyActive(is func(*Fault) bool) bool {
+	return s != nil && slices.ContainsFunc(s.handles(), func(h *Handle) bool {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		return h.activeLocked() && is(&h.fault)
+	})
+}
+
+func (f *Fault) selects(server, caller string, q protocol.Info) bool {
+	return selects(f.Code, q.Code) && selectsNode(f.Node, server) && selectsNode(f.From, caller) && selects(f.Topic, q.Topic) && selects(f.Group, q.Group)
 }
 
 // selects reports whether a selector is unset or equals v.
@@ -244,11 +265,15 @@ func (h *Handle) Remove() {
 func (h *Handle) claim() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.removed || h.fault.Times > 0 && h.hits >= h.fault.Times {
+	if !h.activeLocked() {
 		return false
 	}
 	h.hits++
 	close(h.changed)
 	h.changed = make(chan struct{})
 	return true
+}
+
+func (h *Handle) activeLocked() bool {
+	return !h.removed && (h.fault.Times <= 0 || h.hits < h.fault.Times)
 }

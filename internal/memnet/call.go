@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/sharedsend"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -37,7 +38,7 @@ func (c *conn) Handle(ctx context.Context, req protocol.Request) (any, error) {
 		return nil, errNotSent(&s.server, err)
 	}
 	var start time.Time // stays zero on the fast path, where it may not be needed
-	if s.net.Current() != nil {
+	if s.net.Current() != nil && !sharedsend.Repeated(ctx, req) {
 		l := s.rules()
 		if oneway && (l.SilentTo || l.Delay > 0) {
 			if !l.SilentTo {
@@ -60,7 +61,7 @@ func (c *conn) Handle(ctx context.Context, req protocol.Request) (any, error) {
 	if !served {
 		return nil, s.undelivered(ctx, start)
 	}
-	if s.net.Current() != nil {
+	if s.net.Current() != nil && (!sharedsend.Is(req) || !sharedsend.Refused(err)) {
 		l := s.rules()
 		if err := s.travel(ctx, l.SilentBack, l.Delay); err != nil {
 			return nil, s.callError(start, err)

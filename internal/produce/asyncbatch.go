@@ -2,12 +2,11 @@ package produce
 
 import (
 	"context"
-	"errors"
 	"strings"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/sharedsend"
 	"github.com/pocketmq/pocketmq/message"
-	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // asyncBatch is what a lane sends at once: one message, or several as a standard batch.
@@ -83,18 +82,13 @@ func (b *asyncBatch) request(p *Producer, sends []*asyncSend, deadline time.Time
 	out.async, out.target.first = true, b.queue
 	res, err := p.deliverUntil(b.ctx, out, deadline)
 	p.bodies.put(buf)
-	if len(sends) == 1 || res != nil || !refused(err) {
+	if len(sends) == 1 || res != nil || !sharedsend.Refused(err) {
 		b.outcomes = append(b.outcomes, outcome{len(sends), res, err})
 		return
 	}
 	half := len(sends) / 2
 	b.request(p, sends[:half], time.Now().Add(p.cfg.SendTimeout))
 	b.request(p, sends[half:], time.Now().Add(p.cfg.SendTimeout))
-}
-
-// refused reports whether err may be due to one message of a batch, or to its size.
-func refused(err error) bool {
-	return errors.Is(err, protocol.ErrIllegalMessage) || errors.Is(err, protocol.ErrMessageTooLarge) || errors.Is(err, protocol.ErrNotSupported)
 }
 
 // outgoingOf builds the request for consecutive sends of a lane, with a batch body in buf.

@@ -382,7 +382,7 @@ func (d *delivery) sendOnce(ctx context.Context) (*Result, error) {
 	case out.reply != nil:
 		resp, err = client.Call(ctx, p.client, addr, &protocol.SendReplyRequest{Message: out.req})
 	case out.shareable:
-		resp, err = p.sendShared(ctx, queue.BrokerName, addr, &out.req, new(protocol.SendMessageResponse))
+		resp, err = p.sendShared(ctx, d.ctx, destination{queue.BrokerName, addr, out.req.Topic, queue.QueueID}, &out.req, new(protocol.SendMessageResponse))
 	default:
 		resp, err = client.CallOn(ctx, p.client, addr, conn, &out.req)
 	}

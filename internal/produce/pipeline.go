@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/sharedsend"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -150,7 +151,7 @@ func (pl *pipeline) serve(l *lane) {
 	if last := b.outcomes[len(b.outcomes)-1]; last.res != nil {
 		l.progress, l.failure, l.diverted = time.Now(), nil, last.res.Queue.BrokerName != l.id.queue.BrokerName
 		pl.backlogOf(last.res.Queue.BrokerName).progress = l.progress
-	} else if l.failure, l.diverted = last.err, true; refused(last.err) {
+	} else if l.failure, l.diverted = last.err, true; sharedsend.Refused(last.err) {
 		l.progress = time.Now()
 	}
 	finished = b.finish()

@@ -32,7 +32,7 @@ type Config struct {
 	MaxInFlight        int
 	MaxInFlightBytes   int64
 	DisableBatching    bool
-	MayShare           func() bool // reports whether concurrent sends may share a batch now
+	Sharing            Sharing
 	Fault              fault.Config
 
 	Intercept        Interceptor // nil = none
@@ -220,7 +220,7 @@ func (p *Producer) sendOne(ctx context.Context, m *message.Message, to Target) (
 	return p.send(ctx, func() (*outgoing, error) {
 		out, err := p.prepare(m, to)
 		if err == nil {
-			out.shareable = p.inFlight.Load() >= shareFrom-1 && p.cfg.MayShare() && p.mayShareBatch(m)
+			out.shareable = p.inFlight.Load() >= shareFrom-1 && p.cfg.Sharing != ShareNothing && p.mayShareBatch(m)
 		}
 		return out, err
 	})

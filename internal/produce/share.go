@@ -10,6 +10,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/sharedsend"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -19,14 +20,23 @@ const (
 	shareFrom = 8
 	// maxGather limits how often a shared request yields to the senders.
 	maxGather = 4
-	// maxShareWait limits how long a shared request waits for the one before it.
+	// maxShareWait limits how long a shared request waits for the one before it; see ShareAndWait.
 	maxShareWait = time.Millisecond
 	// usualShared is how long a send waits for its shared request before it watches its own
-	// context, whose Done costs a sixth of the send.
+	// deadline, whose timer costs a sixth of the send.
 	usualShared = 5 * time.Millisecond
 	// deadlineParts: the deadlines in a shared request differ from the first by at most this part of its
 	// remaining time. A broker responds within 90% of the latest, which is before the earliest.
 	deadlineParts = 32
+)
+
+// Sharing is how concurrent synchronous sends share requests.
+type Sharing int
+
+const (
+	ShareNothing Sharing = iota
+	ShareAtOnce          // sends that are ready at the same time; it shifts no virtual time
+	ShareAndWait         // also those that arrive during the previous round trip
 )
 
 // sharedRequests lets concurrent synchronous sends to one queue share a batch. They share
@@ -60,23 +70,28 @@ type sharedRequest struct {
 	err  error
 }
 
-// sendShared makes an attempt as part of a batch, whose response it narrows into own. ctx has
-// a deadline.
-func (p *Producer) sendShared(ctx context.Context, broker, addr string, q *protocol.SendMessageRequest, own *protocol.SendMessageResponse) (*protocol.SendMessageResponse, error) {
-	r, i := p.joinShared(ctx, destination{broker, addr, q.Topic, q.QueueID}, q)
+// sendShared makes an attempt as part of a batch, whose response it narrows into own. ctx is
+// caller with a deadline.
+func (p *Producer) sendShared(ctx, caller context.Context, to destination, q *protocol.SendMessageRequest,
+	own *protocol.SendMessageResponse) (*protocol.SendMessageResponse, error) {
+	r, i := p.joinShared(ctx, to, q)
 	if r == nil {
-		return client.Call(ctx, p.client, addr, q)
+		return client.Call(ctx, p.client, to.addr, q)
 	}
-	if <-r.unwatched.Done(); !node.IsClosed(r.done) {
+	select {
+	case <-r.unwatched.Done():
+	case <-caller.Done():
+	}
+	if !node.IsClosed(r.done) {
 		select {
 		case <-r.done:
 		case <-ctx.Done():
-			return nil, fmt.Errorf("no response from %s: %w: %w", addr, ctx.Err(), protocol.ErrUnknownOutcome)
+			return nil, fmt.Errorf("no response from %s: %w: %w", to.addr, ctx.Err(), protocol.ErrUnknownOutcome)
 		}
 	}
 	switch {
-	case r.resp == nil && refused(r.err): // perhaps for another message
-		return client.Call(ctx, p.client, addr, q)
+	case r.resp == nil && sharedsend.Refused(r.err): // perhaps for another message
+		return client.Call(sharedsend.Repeat(ctx), p.client, to.addr, q)
 	case r.resp == nil:
 		return nil, r.err
 	}
@@ -95,9 +110,10 @@ func (p *Producer) joinShared(ctx context.Context, to destination, q *protocol.S
 	if r == nil || r.closed || len(*r.buf)+len(q.Body)+len(q.Properties) > p.batchLimit(to.broker) {
 		before := r
 		r = &sharedRequest{req: p.request(q.Topic, nil, q.BornTime), buf: p.bodies.get(), done: make(chan struct{})}
-		r.req.Batch, r.req.QueueID, *r.buf = true, q.QueueID, (*r.buf)[:0]
-		r.unwatched, r.endUnwatched = context.WithTimeout(p.ctx, usualShared)
-		r.firstDeadline, r.tolerance = deadline, time.Until(deadline)/deadlineParts
+		r.req.Batch, r.req.Shared, r.req.QueueID, *r.buf = true, true, q.QueueID, (*r.buf)[:0]
+		left := time.Until(deadline)
+		r.firstDeadline, r.tolerance = deadline, left/deadlineParts
+		r.unwatched, r.endUnwatched = context.WithTimeout(p.ctx, min(usualShared, left-r.tolerance))
 		p.shared.latest[to] = r
 		p.sends.Enter()
 		go p.runShared(to, r, before)
@@ -109,10 +125,10 @@ func (p *Producer) joinShared(ctx context.Context, to destination, q *protocol.S
 	return r, r.n - 1
 }
 
-// runShared sends r when the request before it, if any, has ended or is slow.
+// runShared sends r, with ShareAndWait when the request before it has ended or is slow.
 func (p *Producer) runShared(to destination, r, before *sharedRequest) {
 	defer p.sends.Leave()
-	if before != nil {
+	if before != nil && p.cfg.Sharing == ShareAndWait {
 		timer := time.NewTimer(maxShareWait)
 		select {
 		case <-before.done:

@@ -1,0 +1,214 @@
+package pocketmq_test
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// concurrentSenders is enough for the sends of one producer to share requests.
+const concurrentSenders = 16
+
+// concurrently runs that many senders, and waits for them.
+func concurrently(send func(i int)) {
+	var wg sync.WaitGroup
+	for i := range concurrentSenders {
+		wg.Go(func() { send(i) })
+	}
+	wg.Wait()
+}
+
+// busyTenant is a workload of the seeded histories, in a namespace for three seeds in four. Its
+// senders share requests, and so do the acknowledgements of its POP consumer. It also uses lite
+// topics. Besides the history's faults, its own requests and responses get lost.
+type busyTenant struct {
+	t      *testing.T
+	rec    *testenv.Run
+	c      *pocketmq.Cluster
+	p      *pocketmq.Producer
+	prefix string // of its names at the brokers
+	wg     sync.WaitGroup
+
+	mu       sync.Mutex                      // guards the rest
+	sent     map[string]*pocketmq.SendResult // the acknowledged messages, by body
+	seen     map[string]*pocketmq.MessageExt // the first delivery of each
+	finished map[string]bool
+	liteSent map[string][]int // numbers of the acknowledged messages, by name
+	liteSeen map[string][]int // in the order of their first deliveries
+}
+
+// startBusyTenant sends until end, and reads its lite topics for another minute.
+func startBusyTenant(t *testing.T, c *pocketmq.Cluster, rec *testenv.Run, end time.Time) *busyTenant {
+	w := &busyTenant{
+		t: t, rec: rec, c: c, sent: map[string]*pocketmq.SendResult{}, seen: map[string]*pocketmq.MessageExt{}, finished: map[string]bool{},
+		liteSent: map[string][]int{}, liteSeen: map[string][]int{},
+	}
+	ctx, rng, namespace := t.Context(), rand.New(rand.NewPCG(rec.Seed, 30)), ""
+	if rng.IntN(4) > 0 {
+		namespace, w.prefix = "tenant", "tenant%"
+	}
+	admin, err := pocketmq.NewAdmin(pocketmq.AdminConfig{NameServers: c.NameServerAddrs(), Transport: c.Transport(), Namespace: namespace})
+	require.NoError(t, err)
+	require.NoError(t, admin.Start(ctx))
+	defer admin.Close()
+	require.NoError(t, admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "bursts", ReadQueues: 2}))
+	require.NoError(t, admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "sessions", ReadQueues: 1, MessageType: pocketmq.MessageTypeLite}))
+	require.NoError(t, admin.CreateGroup(ctx, pocketmq.GroupConfig{Name: "agents", Lite: pocketmq.LiteGroup{Parent: "sessions", Wildcard: true}}))
+	consumer(t, c, pocketmq.ConsumerConfig{
+		Namespace: namespace, Group: "workers", Subscriptions: all("bursts"), From: pocketmq.FromFirstOffset,
+		Pop: true, InvisibleDuration: 3 * time.Second, Handler: pocketmq.EachMessage(w.handle),
+	})
+	w.p = producer(t, c, pocketmq.ProducerConfig{Namespace: namespace, Retries: pocketmq.NoRetries})
+	w.wg.Go(func() {
+		for round := 0; time.Now().Before(end); round++ {
+			w.sendBurst(rng, round)
+			w.sendLite(fmt.Sprint("name", rng.IntN(3)), round)
+			pauseOnGrid(rng, 8)
+		}
+	})
+	w.wg.Go(func() { w.readLite(end.Add(time.Minute)) })
+	return w
+}
+
+// sendBurst keeps its requests in flight across an instant of the grid, at which faults begin.
+func (w *busyTenant) sendBurst(rng *rand.Rand, round int) {
+	links, id, latency := w.c.Links(), w.p.ClientID(), historyTick*time.Duration(2+rng.IntN(3))/3
+	links.Delay(id, "broker-a", latency)
+	defer links.Heal(id, "broker-a")
+	switch rng.IntN(6) {
+	case 0:
+		defer w.c.Inject(pocketmq.Fault{Code: protocol.CodeSendMessage, From: id, Times: 3, DropReply: true}).Remove()
+	case 1:
+		w.c.Inject(pocketmq.Fault{Code: protocol.CodeBatchAck, Group: w.prefix + "workers", Times: 1, Drop: rng.IntN(2) == 0, DropReply: true})
+	case 2:
+		links.CutOneWay("broker-a", id)
+	}
+	concurrently(func(i int) {
+		m := text("bursts", "%d-%d", round, i)
+		res, err := w.p.Send(w.t.Context(), m)
+		if w.rec.Op("send %s to bursts: %v", m.Body, err); err == nil {
+			w.mu.Lock()
+			defer w.mu.Unlock()
+			w.sent[string(m.Body)] = res
+		}
+	})
+}
+
+// handle fails some first deliveries, which no other worker's acknowledgement may finish.
+func (w *busyTenant) handle(_ context.Context, m *pocketmq.MessageExt) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	body, first := string(m.Body), w.seen[string(m.Body)]
+	if first != nil {
+		assert.Equal(w.t, first.OffsetMsgID, m.OffsetMsgID, "message %s was sent once, and stored twice", body)
+	} else if w.seen[body] = m; m.QueueOffset%5 == 1 {
+		return pocketmq.RetryAfter(errTrial, 1)
+	}
+	w.finished[body] = true
+	return nil
+}
+
+func (w *busyTenant) sendLite(name string, n int) {
+	m := text("sessions", "%d", n)
+	m.Flag, m.Properties = int32(n), map[string]string{lite.Property: name}
+	_, err := w.p.Send(w.t.Context(), m)
+	if w.rec.Op("send %d to the lite topic %s: %v", n, name, err); err == nil {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.liteSent[name] = append(w.liteSent[name], n)
+	}
+}
+
+// readLite does what the gRPC endpoint does for a lite consumer.
+func (w *busyTenant) readLite(until time.Time) {
+	for ; time.Now().Before(until); time.Sleep(historyTick) {
+		master := w.c.Master("broker-a")
+		if master == nil {
+			continue
+		}
+		dialled, err := w.c.Transport().DialBroker(w.t.Context(), protocol.Dial{Node: "agent", Addr: master.Addr()})
+		if err != nil {
+			continue
+		}
+		conn := protocol.FromBrokerConn(dialled)
+		_, err = protocol.Call(w.t.Context(), conn, &protocol.SyncLiteRequest{
+			Group: w.prefix + "agents", Topic: w.prefix + "sessions", ClientID: "agent", Replace: true,
+		})
+		for err == nil && time.Now().Before(until) {
+			err = w.popLite(conn)
+		}
+		w.rec.Op("the lite consumer disconnects: %v", err)
+		assert.NoError(w.t, conn.Close())
+	}
+}
+
+func (w *busyTenant) popLite(conn protocol.Conn) error {
+	ctx, cancel := context.WithTimeout(w.t.Context(), 15*time.Second)
+	defer cancel()
+	q := &protocol.PopMessageRequest{
+		Group: w.prefix + "agents", Topic: w.prefix + "sessions", LiteClient: "agent", QueueID: protocol.AllQueues,
+		MaxMessages: 4, Invisible: 3 * time.Second, Poll: 10 * time.Second,
+	}
+	resp, err := protocol.Call(ctx, conn, q)
+	if err != nil {
+		return err
+	}
+	var codec message.Codec
+	for _, record := range resp.Records {
+		name, _ := message.Property(string(message.View(record).Properties()), lite.Property)
+		ack := protocol.Ack{Group: q.Group, Topic: lite.Queue(q.Topic, name)}
+		m, err := codec.DecodeExt(record, "broker-a", ack.Topic)
+		if err == nil {
+			ack.Receipt, err = resp.Resolve(ack.Topic, m)
+		}
+		if !assert.NoError(w.t, err) {
+			return err
+		}
+		n := int(m.Flag)
+		w.mu.Lock()
+		if !slices.Contains(w.liteSeen[name], n) {
+			w.liteSeen[name] = append(w.liteSeen[name], n)
+		}
+		w.mu.Unlock()
+		if _, err := protocol.Call(ctx, conn, &protocol.AckMessageRequest{Ack: ack}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// check requires that the tenant is at rest. With durable, no fault has lost acknowledged writes.
+func (w *busyTenant) check(durable bool) {
+	t := w.t
+	w.wg.Wait()
+	for _, group := range []string{"workers", "agents"} {
+		assert.Zero(t, agreedLag(t, w.c, w.prefix+group), "lag of %s", group)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	require.NotEmpty(t, w.sent)
+	for body, res := range w.sent {
+		assert.True(t, w.finished[body] || !durable, "message %s is lost", body)
+		if m := w.seen[body]; m != nil {
+			assert.Equal(t, []any{m.MsgID, m.OffsetMsgID, m.Queue, m.QueueOffset}, []any{res.MsgID, res.OffsetMsgID, res.Queue, res.QueueOffset},
+				"the result of message %s", body)
+		}
+	}
+	for name, sent := range w.liteSent {
+		seen := slices.DeleteFunc(w.liteSeen[name], func(n int) bool { return !slices.Contains(sent, n) })
+		assert.True(t, slices.IsSorted(seen) && (len(seen) == len(sent) || !durable), "the lite topic %s delivered %v of %v", name, seen, sent)
+	}
+}
