@@ -55,6 +55,9 @@ type AppendOptions struct {
 	// Frees accepts the append while the disk has room for it at all. It is for a small record
 	// without which no space could be freed.
 	Frees bool
+	// Callers is how many independent callers wait for the batch; 0 = 1. A write that needs an
+	// fsync waits briefly for as many callers as the last fsync has released.
+	Callers int
 }
 
 // Appended locates the first record of a batch. The other records follow consecutively.
@@ -121,7 +124,7 @@ func (a *appender) appendBatch(ctx context.Context, b *Batch, wait bool, opt App
 	}
 	result := a.assignLocked(b, q, millis)
 	position := result.Position + int64(len(b.records)) - 1
-	g, role := a.joinLocked(b, wait)
+	g, role := a.joinLocked(b, wait, max(opt.Callers, 1))
 	hurry, now := g.hurry, !wait || g.full() || g.complete()
 	a.mu.Unlock() // the leader owns b from here on
 	if hurry != nil && now {

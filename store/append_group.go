@@ -87,7 +87,7 @@ const (
 )
 
 // joinLocked puts the batch into a group.
-func (a *appender) joinLocked(b *Batch, wait bool) (*group, role) {
+func (a *appender) joinLocked(b *Batch, wait bool, callers int) (*group, role) {
 	var g *group
 	var r role
 	n := len(a.mu.pending)
@@ -111,9 +111,12 @@ func (a *appender) joinLocked(b *Batch, wait bool) (*group, role) {
 	g.batches = append(g.batches, b)
 	g.bytes += b.bytes
 	g.entries += len(b.records)
-	g.callers++
+	if !wait {
+		callers = 1 // only the wait for an fsync's callers takes time
+	}
+	g.callers += callers
 	if wait {
-		g.waiters++
+		g.waiters += callers
 		if g.synced == nil {
 			g.synced = make(chan struct{})
 		}

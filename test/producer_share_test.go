@@ -82,6 +82,7 @@ func (tc sharingCase) send(t *testing.T, disableBatching bool) (out sharingOutco
 		out.Sends[strings.Join(kinds, ", ")]++
 	})
 	wg.Wait()
+	time.Sleep(time.Second) // for a request that is still in flight
 	if fault != nil {
 		out.Hits = fault.Hits()
 		fault.Remove()
@@ -164,5 +165,32 @@ func TestChaosFailsOneSharedSend(t *testing.T) {
 		failed := sendConcurrently(t, p, false, 200)
 		require.Positive(t, failed)
 		assert.Len(t, c.Chaos().Faults, int(failed))
+	})
+}
+
+func TestChaosDuplicatesOneSharedSend(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		mqtest.Chaos(t, c, "7:duplicate")
+		p := producer(t, c, pocketmq.ProducerConfig{})
+		c.Links().Delay(p.ClientID(), "broker-a", time.Millisecond)
+		require.Zero(t, sendConcurrently(t, p, false, 200))
+		assert.Len(t, contentAt(t, c, 0), 200+len(c.Chaos().Faults))
+	})
+}
+
+func TestSharedSendsTakeWholeRoundsOfASlowDisk(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: pair(0, pocketmq.BrokerConfig{Flush: pocketmq.SyncFlush})})
+		p := producer(t, c, pocketmq.ProducerConfig{})
+		require.NoError(t, second(p.Send(t.Context(), text("T", "route"))))
+		require.NoError(t, c.SlowDisk("broker-a", 0, 10*time.Millisecond))
+		began := time.Now()
+		concurrently(func(int) {
+			for range 8 {
+				assert.NoError(t, second(p.Send(t.Context(), text("T", "x"))))
+			}
+		})
+		assert.Equal(t, 9*20*time.Millisecond, time.Since(began), "a write and an fsync per round, and the first send is alone")
 	})
 }

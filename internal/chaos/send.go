@@ -103,7 +103,7 @@ func (r *run) send(ctx context.Context, b Broker, s *node.Session, q *protocol.S
 	if !message.HoldsCopies(q.Topic) && !message.IsSystemTopic(q.Topic, env.Cluster, env.Name) {
 		msgs = r.trackLocked(s, q)
 	}
-	if q.Shared && slices.ContainsFunc(msgs, func(m *tracked) bool { return m.faults&sendFailure != 0 }) {
+	if q.Shared && slices.ContainsFunc(msgs, func(m *tracked) bool { return m.faults != 0 }) {
 		r.mu.Unlock()
 		return nil, sharedsend.ForFault() // the messages keep their numbers and faults
 	}

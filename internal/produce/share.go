@@ -28,6 +28,8 @@ const (
 	// deadlineParts: the deadlines in a shared request differ from the first by at most this part of its
 	// remaining time. A broker responds within 90% of the latest, which is before the earliest.
 	deadlineParts = 32
+	// maxDeadlineGap also limits that difference with ShareAtOnce, where it would shift virtual times.
+	maxDeadlineGap = 500 * time.Microsecond
 )
 
 // Sharing is how concurrent synchronous sends share requests.
@@ -61,6 +63,10 @@ type sharedRequest struct {
 	firstDeadline time.Time
 	tolerance     time.Duration // see deadlineParts
 
+	ctx     context.Context // ends when done is closed, or all its sends have left
+	abandon context.CancelFunc
+	left    int // sends whose context has ended
+
 	unwatched    context.Context // ends after usualShared, or when done is closed
 	endUnwatched context.CancelFunc
 
@@ -86,6 +92,7 @@ func (p *Producer) sendShared(ctx, caller context.Context, to destination, q *pr
 		select {
 		case <-r.done:
 		case <-ctx.Done():
+			p.shared.leave(r)
 			return nil, fmt.Errorf("no response from %s: %w: %w", to.addr, ctx.Err(), protocol.ErrUnknownOutcome)
 		}
 	}
@@ -113,7 +120,11 @@ func (p *Producer) joinShared(ctx context.Context, to destination, q *protocol.S
 		r.req.Batch, r.req.Shared, r.req.QueueID, *r.buf = true, true, q.QueueID, (*r.buf)[:0]
 		left := time.Until(deadline)
 		r.firstDeadline, r.tolerance = deadline, left/deadlineParts
-		r.unwatched, r.endUnwatched = context.WithTimeout(p.ctx, min(usualShared, left-r.tolerance))
+		if p.cfg.Sharing == ShareAtOnce {
+			r.tolerance = min(r.tolerance, maxDeadlineGap)
+		}
+		r.ctx, r.abandon = context.WithCancel(p.ctx)
+		r.unwatched, r.endUnwatched = context.WithTimeout(r.ctx, min(usualShared, left-r.tolerance))
 		p.shared.latest[to] = r
 		p.sends.Enter()
 		go p.runShared(to, r, before)
@@ -138,7 +149,7 @@ func (p *Producer) runShared(to destination, r, before *sharedRequest) {
 	}
 	p.shared.gather(r)
 
-	ctx, cancel := context.WithDeadline(p.ctx, r.deadline)
+	ctx, cancel := context.WithDeadline(r.ctx, r.deadline)
 	if r.resp, r.err = client.Call(ctx, p.client, to.addr, &r.req); r.resp != nil {
 		r.ids = strings.Split(r.resp.MsgID, ",")
 	} else {
@@ -154,6 +165,17 @@ func (p *Producer) runShared(to destination, r, before *sharedRequest) {
 	p.shared.mu.Unlock()
 	close(r.done)
 	r.endUnwatched()
+	r.abandon()
+}
+
+// leave cancels r when its last send has left, as a single send would be cancelled.
+func (s *sharedRequests) leave(r *sharedRequest) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if r.left++; r.left == r.n {
+		r.closed = true
+		r.abandon()
+	}
 }
 
 // gather yields while that makes more senders join r, and then closes r. A new goroutine

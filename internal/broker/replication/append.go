@@ -42,7 +42,12 @@ type Appended struct {
 }
 
 // Append writes a batch to the master's log. Its errors are wire errors.
-func (r *Replica) Append(ctx context.Context, batch *store.Batch, wait Wait) (_ Appended, err error) {
+func (r *Replica) Append(ctx context.Context, batch *store.Batch, wait Wait) (Appended, error) {
+	return r.AppendFor(ctx, 1, batch, wait)
+}
+
+// AppendFor is Append for a batch that several callers share.
+func (r *Replica) AppendFor(ctx context.Context, callers int, batch *store.Batch, wait Wait) (_ Appended, err error) {
 	role, slaves := r.Role(), r.slaves.Load() // once: the broker may be fenced during the write
 	tooFewReplicas, noWait := false, wait == NoWait || wait >= Internal
 	if !noWait {
@@ -54,7 +59,7 @@ func (r *Replica) Append(ctx context.Context, batch *store.Batch, wait Wait) (_ 
 	records := int64(batch.Len())
 	// A failed message that cannot be sent back would block its queue forever on a full disk.
 	reserve := wait >= Internal || wait == WaitIfFailover && r.meta.KeepsUnconsumed()
-	opts := store.AppendOptions{NoWait: noWait, UseReserve: reserve, Frees: wait == Unpins || wait == Frees && r.meta.KeepsUnconsumed()}
+	opts := store.AppendOptions{NoWait: noWait, UseReserve: reserve, Frees: wait == Unpins || wait == Frees && r.meta.KeepsUnconsumed(), Callers: callers}
 	at, err := r.store().Append(ctx, batch, opts)
 	if err != nil && !errors.Is(err, store.ErrFlushTimeout) {
 		return Appended{}, r.writeError(err)

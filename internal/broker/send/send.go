@@ -144,7 +144,11 @@ func (h *Handlers) send(ctx context.Context, session *node.Session, q *protocol.
 			return nil, illegalMessage(err)
 		}
 	}
-	at, err := h.Replica.Append(ctx, batch, opts.wait)
+	callers := 1
+	if q.Shared {
+		callers = n
+	}
+	at, err := h.Replica.AppendFor(ctx, callers, batch, opts.wait)
 	if appended(err); err != nil {
 		return nil, err
 	}
