@@ -274,7 +274,7 @@ type UnconsumedDeleted struct {
 }
 
 // SubscriptionUnconfirmed reports that a consumer began a subscription while its broker group
-// had no master or too few slaves. The consumer works and its commits succeed. But the next master
+// had no master or too few slaves. Its commits succeed. But the next master
 // may lack the subscription, and then neither keeps nor reports its backlog. To confirm it, run
 // a consumer when the broker group is complete, or call Admin.CreateSubscription. Node is a broker,
 // or a consumer that stops without having reached a master.

@@ -268,9 +268,9 @@ func notHeld(err error) error {
 }
 
 // Commit stores the position that Poll or Seek has reached in each queue of Assignment,
-// and waits for the brokers. Untouched queues are skipped. An error names the queues
-// whose offsets may not be stored. Those are retried every Timings.OffsetPersist.
-// Java: commit.
+// and waits for the brokers, and up to 2 s for a change of master. Untouched queues are
+// skipped. An error names the queues whose offsets may not be stored. Those are retried
+// every Timings.OffsetPersist. Java: commit.
 func (c *PullConsumer) Commit(ctx context.Context) error { return c.impl.Commit(ctx) }
 
 // Committed returns the group's committed offset in any queue, or -1 if there is none.

@@ -234,6 +234,68 @@ func TestTheCommitOfANewGroupWaitsForAHandover(t *testing.T) {
 	}
 }
 
+func TestACommitThatRacesAHandoverSucceeds(t *testing.T) {
+	t.Parallel()
+	for after := time.Duration(0); after < 24*time.Millisecond; after += testenv.Size(3*time.Millisecond, time.Millisecond) {
+		t.Run(after.String(), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				ctx, r := t.Context(), newKeepingRig(t, pairWithFailover)
+				r.send("U", 0, 4, 0)
+				time.Sleep(5 * time.Second)
+				c, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", Subscriptions: all("U"), ManualCommit: true})
+				require.NoError(t, err)
+				require.NoError(t, second(c.Poll(ctx)))
+				require.NoError(t, errors.Join(r.c.SlowDisk("broker-a", 0, 2*time.Millisecond), r.c.SlowDisk("broker-a", 1, 2*time.Millisecond)))
+				elected := make(chan error, 1)
+				go func() { elected <- r.c.Elect(ctx, "broker-a", 1) }()
+				time.Sleep(after)
+				assert.NoError(t, errors.Join(c.Commit(ctx), <-elected))
+			})
+		})
+	}
+}
+
+func TestAHandoverThatEndsAConfirmationReportsNothing(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, r := t.Context(), newKeepingRig(t, pairWithFailover)
+		r.send("U", 0, 4, 0)
+		time.Sleep(5 * time.Second)
+		r.c.Links().Delay("broker-a/0", "broker-a/1", 20*time.Millisecond)
+		_, err := r.c.StartPullConsumer(ctx, pocketmq.PullConsumerConfig{Group: "g", Subscriptions: all("U")})
+		require.NoError(t, errors.Join(err, r.c.Elect(ctx, "broker-a", 1)))
+		time.Sleep(time.Minute)
+		assert.Empty(t, eventsOf[pocketmq.SubscriptionUnconfirmed](&r.events))
+	})
+}
+
+func TestASlaveWithAFullDiskIsElectedWithTheSubscriptionsThatItAcknowledged(t *testing.T) {
+	t.Parallel()
+	for _, restart := range []bool{false, true} {
+		t.Run(fmt.Sprint("restart=", restart), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				ctx, r := t.Context(), newKeepingRig(t, pairWithFailover)
+				r.send("U", 0, 1, 0)
+				time.Sleep(4 * time.Second)
+				require.NoError(t, r.c.FullDisk("broker-a", 1, true))
+				require.NoError(t, r.c.Admin().CreateSubscription(ctx, "g", "U"))
+				time.Sleep(30 * time.Second)
+				require.NoError(t, r.c.Kill("broker-a", 0))
+				if restart {
+					require.NoError(t, r.c.Kill("broker-a", 1))
+				}
+				require.NoError(t, r.c.FullDisk("broker-a", 1, false))
+				if restart {
+					require.NoError(t, r.c.Restart(ctx, "broker-a", 1))
+				}
+				time.Sleep(time.Minute)
+				list, err := r.c.Admin().Subscriptions(ctx, "g")
+				require.NoError(t, err)
+				assert.Len(t, list, 1)
+			})
+		})
+	}
+}
+
 func TestTheCommitOfANewGroupSucceedsInAnOutage(t *testing.T) {
 	t.Parallel()
 	for name, fault := range map[string]func(*pocketmq.Cluster) error{

@@ -2,6 +2,7 @@ package consume
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -191,8 +192,9 @@ func (cm *committer) commitTo(ctx context.Context, queues []*heldQueue) failedCo
 		return failedCommit{}
 	}
 	var failed failedCommit
+	until := time.Now().Add(handoverPatience)
 	for i, h := range queues {
-		err := cm.commit(ctx, h)
+		err := cm.commitAcrossHandover(ctx, h, until)
 		if err == nil {
 			continue
 		}
@@ -213,6 +215,24 @@ func (cm *committer) commitTo(ctx context.Context, queues []*heldQueue) failedCo
 		break
 	}
 	return failed
+}
+
+// handoverPatience is how long commits follow a change of master. It is below leaveTimeout.
+const handoverPatience = 2 * time.Second
+
+// commitAcrossHandover repeats a commit that a former master refuses, at most until a time.
+func (cm *committer) commitAcrossHandover(ctx context.Context, h *heldQueue, until time.Time) error {
+	for pause := popBackoff; ; pause *= 2 {
+		former, _ := cm.cfg.client.MasterAddr(h.queue.BrokerName)
+		err := cm.commit(ctx, h)
+		if !errors.Is(err, protocol.ErrNotMaster) || !time.Now().Before(until) {
+			return err
+		}
+		cm.brokers.refresh(ctx, h.queue.Topic)
+		if !cm.brokers.masterChanged(h.queue.BrokerName, former) && node.Sleep(ctx, min(pause, time.Until(until))) != nil {
+			return err
+		}
+	}
 }
 
 // redelivered removes the queues of deleted topics, whose messages no failed commit can repeat.

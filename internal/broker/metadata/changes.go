@@ -9,6 +9,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/offsets"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 // Change holds the current values of the entries that a master has changed on request. With
@@ -109,30 +110,60 @@ func (m *Metadata) LogChanges(write func(*Change) error) error {
 	return nil
 }
 
-// Apply applies and saves the change at a position of a slave's log.
+// loggedChange is a change at a position of the log.
+type loggedChange struct {
+	*Change
+	position int64
+}
+
+// Apply applies and saves the change at a position of a slave's log. On a full disk its topics and
+// groups wait for ApplyUnsaved, because the master counts the change as replicated.
 func (m *Metadata) Apply(c *Change, position int64) error {
 	m.changing.Lock()
 	defer m.changing.Unlock()
 	defer m.env.Watch.Changed(node.Everything)
-	var errs [3]error
+	m.unsaved = append(m.unsaved, loggedChange{c, position})
+	err := m.applyUnsavedLocked()
+	if len(c.Offsets) > 0 {
+		m.Offsets.Apply(c.Offsets)
+		err = errors.Join(err, m.Offsets.Persist())
+	}
+	return err
+}
+
+// ApplyUnsaved repeats the changes that a full disk has failed. Call it before newer tables are
+// imported, and before the broker becomes master.
+func (m *Metadata) ApplyUnsaved() error {
+	m.changing.Lock()
+	defer m.changing.Unlock()
+	return m.applyUnsavedLocked()
+}
+
+func (m *Metadata) applyUnsavedLocked() (err error) {
+	for ; len(m.unsaved) > 0; m.unsaved = m.unsaved[1:] {
+		if err = errors.Join(err, m.applySettingsLocked(m.unsaved[0])); store.IsDiskFull(err) {
+			return err
+		}
+	}
+	m.unsaved = nil
+	return err
+}
+
+func (m *Metadata) applySettingsLocked(c loggedChange) (err error) {
 	// A copy of the topics from a later position has this change, and maybe a later one that is in no record.
-	if len(c.Topics)+len(c.DeletedTopics) > 0 && position > m.topicsAt.Load() {
+	if len(c.Topics)+len(c.DeletedTopics) > 0 && c.position > m.topicsAt.Load() {
 		m.applied.Add(1)
 		for _, config := range c.Topics {
-			m.configAt[config.Name] = position
+			m.configAt[config.Name] = c.position
 		}
-		errs[0] = m.editTopics(c.Topics, c.DeletedTopics)
+		err = m.editTopics(c.Topics, c.DeletedTopics)
 		m.unregistered.Store(true)
 	}
 	if len(c.Groups)+len(c.DeletedGroups) > 0 {
 		m.applied.Add(1)
-		errs[1] = m.editGroups(c.Groups, c.DeletedGroups)
+		err = errors.Join(err, m.editGroups(c.Groups, c.DeletedGroups))
 	}
-	if len(c.Offsets) > 0 {
-		m.Offsets.Apply(c.Offsets)
-		errs[2] = m.Offsets.Persist()
-	}
-	return errors.Join(errs[:]...)
+	return err
 }
 
 // unlessApplied runs replace unless a change was applied since m.applied had the given

@@ -124,7 +124,8 @@ type Metadata struct {
 	unlogged     unlogged
 	unregistered atomic.Bool      // a slave has applied topic changes since its last sync
 	applied      atomic.Int64     // logged changes of topics and groups that were applied
-	changing     statefile.Turn   // serializes logging and applying; guards configAt
+	changing     statefile.Turn   // serializes logging and applying; guards the two below
+	unsaved      []loggedChange   // see ApplyUnsaved
 	configAt     map[string]int64 // position of a topic's last applied change
 
 	// OffsetsLowered reports that offsets lay beyond the log when it was opened.

@@ -38,7 +38,7 @@ func (s *Syncer) Sync(ctx context.Context, masterEnd int64) error {
 
 // SyncSettings is the part of Sync that imports topics and groups.
 func (s *Syncer) SyncSettings(ctx context.Context, masterEnd int64) error {
-	return errors.Join(s.syncTopics(ctx, masterEnd), s.syncGroups(ctx))
+	return errors.Join(s.meta.ApplyUnsaved(), s.syncTopics(ctx, masterEnd), s.syncGroups(ctx))
 }
 
 // Pending reports whether a fetched table waits for the log.

@@ -67,9 +67,16 @@ func (r *Replica) ReplicateCommit(ctx context.Context, wait bool) {
 
 // ConfirmChanges is ReplicateChanges outside a write. It fails at once if too few slaves are connected.
 func (r *Replica) ConfirmChanges(ctx context.Context) error {
-	if role := r.Role(); role.Master && (!r.Failover() || r.handoverEpoch.Load() == role.Epoch) {
-		return nil // no other master follows, or it copies the tables
+	if r.Role().Master && !r.Failover() {
+		return nil // no other master follows
 	}
+	if err := r.confirmChanges(ctx); r.handoverEpoch.Load() == 0 {
+		return err
+	}
+	return nil // the next master copies the tables
+}
+
+func (r *Replica) confirmChanges(ctx context.Context) error {
 	if _, err := r.BeginWrite(protocol.CodeUpdateConsumerOffset); err != nil {
 		return err
 	}
@@ -106,6 +113,6 @@ func (r *Replica) OnStateChanged(c store.StateChange) {
 		err = r.meta.Apply(&change, c.Position)
 	}
 	if err != nil {
-		r.env.Log.Error("metadata change not applied until the next metadata sync", "position", c.Position, "err", err)
+		r.env.Log.Error("metadata change not applied yet", "position", c.Position, "err", err)
 	}
 }

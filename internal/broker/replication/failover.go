@@ -150,6 +150,10 @@ func (r transitions) Serve(epoch int64, set []ha.Member, setEpoch int64) error {
 // promote makes the broker's whole log the group's log and fits the metadata to it.
 func (r *Replica) promote(epoch int64, set []ha.Member, setEpoch int64) (*ha.Slaves, error) {
 	r.state.markElected()
+	r.handoverEpoch.Store(0)
+	if err := r.meta.ApplyUnsaved(); err != nil {
+		return nil, err
+	}
 	r.meta.FinishDeletions()
 	if err := r.store().SetConfirmed(r.storage.Written()); err != nil {
 		return nil, err
