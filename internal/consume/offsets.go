@@ -192,9 +192,8 @@ func (cm *committer) commitTo(ctx context.Context, queues []*heldQueue) failedCo
 		return failedCommit{}
 	}
 	var failed failedCommit
-	until := time.Now().Add(handoverPatience)
 	for i, h := range queues {
-		err := cm.commitAcrossHandover(ctx, h, until)
+		err := cm.commit(ctx, h)
 		if err == nil {
 			continue
 		}
@@ -217,22 +216,25 @@ func (cm *committer) commitTo(ctx context.Context, queues []*heldQueue) failedCo
 	return failed
 }
 
-// handoverPatience is how long commits follow a change of master. It is below leaveTimeout.
+// handoverPatience is how long an application's commit follows a change of master.
 const handoverPatience = 2 * time.Second
 
-// commitAcrossHandover repeats a commit that a former master refuses, at most until a time.
-func (cm *committer) commitAcrossHandover(ctx context.Context, h *heldQueue, until time.Time) error {
-	for pause := popBackoff; ; pause *= 2 {
-		former, _ := cm.cfg.client.MasterAddr(h.queue.BrokerName)
-		err := cm.commit(ctx, h)
-		if !errors.Is(err, protocol.ErrNotMaster) || !time.Now().Before(until) {
-			return err
+// commitAcrossHandover is commitAll, repeated for the broker groups whose former master refuses it.
+func (cm *committer) commitAcrossHandover(ctx context.Context, queues []*heldQueue) (failed []failedCommit) {
+	until := time.Now().Add(handoverPatience)
+	for pause := time.Duration(0); len(queues) > 0; pause = 2*pause + popBackoff {
+		var again []*heldQueue
+		for _, u := range cm.commitAll(ctx, queues) {
+			if !errors.Is(u.err, protocol.ErrNotMaster) || !time.Now().Before(until) || node.Sleep(ctx, min(pause, time.Until(until))) != nil {
+				failed = append(failed, u)
+				continue
+			}
+			cm.brokers.refresh(ctx, u.queues[0].queue.Topic)
+			again = append(again, u.queues...)
 		}
-		cm.brokers.refresh(ctx, h.queue.Topic)
-		if !cm.brokers.masterChanged(h.queue.BrokerName, former) && node.Sleep(ctx, min(pause, time.Until(until))) != nil {
-			return err
-		}
+		queues = again
 	}
+	return failed
 }
 
 // redelivered removes the queues of deleted topics, whose messages no failed commit can repeat.

@@ -305,7 +305,7 @@ func (c *Consumer) Commit(ctx context.Context) error {
 		}
 	}
 	r.table.mu.Unlock()
-	for _, u := range r.commits.commitAll(ctx, queues) {
+	for _, u := range r.commits.commitAcrossHandover(ctx, queues) {
 		err = joinErrors(err, fmt.Errorf("%s: %w", nameQueues(u.queues), u.err))
 	}
 	return r.tasks.opError("commit", err)

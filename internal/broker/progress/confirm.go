@@ -96,9 +96,10 @@ func (t *Tracker) unrecordedAtSlave(group, topic string) bool {
 	return !t.Replica.Role().Master && groups.Recordable(group, topic) && !groups.Keeps(t.Records(group).Of(topic))
 }
 
-// warnIfMasterIsDown warns without recordPatience, because no record can be on its way.
+// warnIfMasterIsDown warns without recordPatience, because no record can be on its way. With failover,
+// the next master may be about to begin the subscription.
 func (t *Tracker) warnIfMasterIsDown(group, topic string) {
-	if !t.unrecordedAtSlave(group, topic) {
+	if t.Replica.Failover() || !t.unrecordedAtSlave(group, topic) {
 		return
 	}
 	if link, _ := t.Replica.MasterLink(); !link.Connected && link.Err != nil {
