@@ -84,9 +84,13 @@ func (p *Producer) sendShared(ctx, caller context.Context, to destination, q *pr
 	if r == nil {
 		return client.Call(ctx, p.client, to.addr, q)
 	}
-	select {
-	case <-r.unwatched.Done():
-	case <-caller.Done():
+	if p.cfg.Sharing == ShareAndWait || caller.Done() == nil {
+		<-r.unwatched.Done() // a select costs a tenth of the send
+	} else {
+		select {
+		case <-r.unwatched.Done():
+		case <-caller.Done():
+		}
 	}
 	if !node.IsClosed(r.done) {
 		select {
