@@ -179,18 +179,24 @@ func TestChaosDuplicatesOneSharedSend(t *testing.T) {
 	})
 }
 
-func TestSharedSendsTakeWholeRoundsOfASlowDisk(t *testing.T) {
+// A write waits briefly for as many senders as the last fsync has released.
+func TestAWriteCountsEachSenderOfASharedRequest(t *testing.T) {
+	ofMemory(t, "over a wire, a shared request waits for the previous one")
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: pair(0, pocketmq.BrokerConfig{Flush: pocketmq.SyncFlush})})
-		p := producer(t, c, pocketmq.ProducerConfig{})
-		require.NoError(t, second(p.Send(t.Context(), text("T", "route"))))
+		alone, shared := producer(t, c, pocketmq.ProducerConfig{DisableBatching: true}), producer(t, c, pocketmq.ProducerConfig{})
+		send := func(p *pocketmq.Producer) { assert.NoError(t, second(p.Send(t.Context(), text("T", "x")))) }
+		send(alone)
+		send(shared)
 		require.NoError(t, c.SlowDisk("broker-a", 0, 10*time.Millisecond))
-		began := time.Now()
-		concurrently(func(int) {
-			for range 8 {
-				assert.NoError(t, second(p.Send(t.Context(), text("T", "x"))))
-			}
-		})
-		assert.Equal(t, 9*20*time.Millisecond, time.Since(began), "a write and an fsync per round, and the first send is alone")
+		go send(alone) // the next senders gather during its write
+		synctest.Wait()
+		concurrently(func(int) { send(alone) })
+		for range 5 {
+			synctest.Wait()
+			began := time.Now()
+			concurrently(func(int) { send(shared) })
+			assert.Equal(t, 20*time.Millisecond, time.Since(began), "a write and an fsync")
+		}
 	})
 }
