@@ -11,6 +11,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/fault"
+	"github.com/pocketmq/pocketmq/internal/clusterwait"
 	"github.com/pocketmq/pocketmq/internal/produce"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
@@ -190,6 +191,7 @@ func newProducer(cfg ProducerConfig, events *emitter) (*Producer, error) {
 		CompressOver: cfg.CompressOver, Compression: cfg.Compression, MaxMessageSize: cfg.MaxMessageSize,
 		DefaultTopicQueues: cfg.DefaultTopicQueues, MaxInFlight: cfg.MaxInFlight, MaxInFlightBytes: cfg.MaxInFlightBytes, Fault: cfg.Fault,
 		DisableBatching: cfg.DisableBatching, Sharing: sharingOver(cfg.Transport),
+		RotateEach:       !overWire(cfg.Transport) && clusterwait.InBubble(), // tests in virtual time count the messages of each queue
 		CheckTransaction: cfg.CheckTransaction, Intercept: chainSend(slices.Clone(cfg.Interceptors), cfg.Group, id.ID, cfg.Namespace),
 		OnAvoided: func(broker string, latency time.Duration, until time.Time, failure error) {
 			events.emit(id.ID, func(b EventBase) Event { return BrokerAvoided{b, broker, latency, until, failure} })

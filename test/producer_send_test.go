@@ -322,6 +322,7 @@ func TestRetriesAvoidTheBrokerThatFailed(t *testing.T) {
 }
 
 func TestSendsRotateOverAllQueues(t *testing.T) {
+	ofMemory(t, "over a wire, a long burst fills one queue at a time")
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b"), Topics: map[string]int{"T": 4}})
 		p := producer(t, c, pocketmq.ProducerConfig{})

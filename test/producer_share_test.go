@@ -200,3 +200,17 @@ func TestAWriteCountsEachSenderOfASharedRequest(t *testing.T) {
 		}
 	})
 }
+
+func TestSharedSendsRotateExactlyInVirtualTime(t *testing.T) {
+	ofMemory(t, "over a wire, a long burst fills one queue at a time")
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 2}})
+		p := producer(t, c, pocketmq.ProducerConfig{})
+		c.Links().Delay(p.ClientID(), "broker-a", time.Millisecond)
+		counts := make(map[int]int)
+		for _, q := range sendBurst(t, p, 64, 2002, nil) {
+			counts[q.QueueID]++
+		}
+		assert.Equal(t, map[int]int{0: 1001, 1: 1001}, counts)
+	})
+}

@@ -33,6 +33,7 @@ type Config struct {
 	MaxInFlightBytes   int64
 	DisableBatching    bool
 	Sharing            Sharing
+	RotateEach         bool // shared sends choose their queue one by one, and not in runs
 	Fault              fault.Config
 
 	Intercept        Interceptor // nil = none

@@ -129,7 +129,7 @@ func (p *Producer) choose(out *outgoing, queues []message.Queue, failed string) 
 			queues = p.avoidUnwritable(out.req.Topic, c.key, queues)
 		}
 		return queueOfKey(c.key, queues), nil
-	case out.shareable && failed == "":
+	case out.shareable && failed == "" && !p.cfg.RotateEach:
 		return p.stickyQueue(out.req.Topic, queues, len(out.req.Body)+len(out.req.Properties), out.req.BornTime), nil
 	}
 	return p.nextQueue(out.req.Topic, queues, failed), nil
