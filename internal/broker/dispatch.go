@@ -126,8 +126,8 @@ func (c *conn) releaseRecords(caller *access.Caller, q protocol.Request, info pr
 	return caller.AuthorizeRecords(info, records, func(group string) bool { return c.broker.members.IsMember(group, c.session.ID) })
 }
 
-// serveWithFaults applies a fault, which may be nil, and then chaos. It is separate so that its
-// closures cost other requests no allocation.
+// serveWithFaults applies the matching fault and then chaos, or refuses a shared send that a fault
+// selects. It is separate so that its closures cost other requests no allocation.
 func (c *conn) serveWithFaults(ctx context.Context, route node.Route, role *replication.Role, q protocol.Request) (any, error) {
 	serve := func(ctx context.Context, q protocol.Request) (any, error) {
 		return c.broker.chaos.Serve(ctx, c.session, q, func(ctx context.Context, q protocol.Request) (any, error) {

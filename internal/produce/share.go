@@ -22,8 +22,8 @@ const (
 	maxGather = 4
 	// maxShareWait limits how long a shared request waits for the one before it; see ShareAndWait.
 	maxShareWait = time.Millisecond
-	// usualShared is how long a send waits for its shared request before it watches its own
-	// deadline, whose timer costs a sixth of the send.
+	// usualShared is how long a send waits for its shared request before it watches the context
+	// of its attempt, whose Done costs a sixth of the send.
 	usualShared = 5 * time.Millisecond
 	// deadlineParts: the deadlines in a shared request differ from the first by at most this part of its
 	// remaining time. A broker responds within 90% of the latest, which is before the earliest.
@@ -76,8 +76,8 @@ type sharedRequest struct {
 	err  error
 }
 
-// sendShared makes an attempt as part of a batch, whose response it narrows into own. ctx is
-// caller with a deadline.
+// sendShared makes an attempt as part of a batch, whose response it narrows into own. ctx is the
+// attempt's context: the application's, caller, with a deadline.
 func (p *Producer) sendShared(ctx, caller context.Context, to destination, q *protocol.SendMessageRequest,
 	own *protocol.SendMessageResponse) (*protocol.SendMessageResponse, error) {
 	r, i := p.joinShared(ctx, to, q)
