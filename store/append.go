@@ -122,6 +122,12 @@ func (a *appender) appendBatch(ctx context.Context, b *Batch, wait bool, opt App
 			return Appended{}, err
 		}
 	}
+	if err := a.guard.admitLocked(b, opt); err != nil {
+		a.mu.Unlock()
+		b.recycle()
+		a.signals.wakeJanitor()
+		return Appended{}, err
+	}
 	result := a.assignLocked(b, q, millis)
 	position := result.Position + int64(len(b.records)) - 1
 	g, role := a.joinLocked(b, wait, max(opt.Callers, 1))
@@ -150,6 +156,9 @@ func (a *appender) appendBatch(ctx context.Context, b *Batch, wait bool, opt App
 func (a *appender) write(g *group) error {
 	defer func() {
 		for i, b := range g.batches {
+			if a.cfg.MaxBytes > 0 {
+				a.guard.written.Add(b.diskBytes())
+			}
 			b.recycle()
 			g.batches[i] = nil
 		}
@@ -319,13 +328,13 @@ func (a *appender) reserveLeftLocked(b *Batch, opt AppendOptions) bool {
 		return a.fitsLocked(int64(b.bytes))
 	}
 	_, guarded := a.mu.refuse.(*DiskFullError)
-	return opt.UseReserve && guarded && !a.mu.noEpoch && a.guard.free.Load() >= a.cfg.MinFreeBytes/2
+	return opt.UseReserve && guarded && !a.mu.noEpoch && a.guard.free.Load() >= a.guard.reserveFloor(a.guard.min.Load(), opt)
 }
 
 // fitsLocked reports whether only the guard refuses a write that frees space, and the write fits.
 func (a *appender) fitsLocked(bytes int64) bool {
 	_, guarded := a.mu.refuse.(*DiskFullError)
-	return guarded && !a.mu.noEpoch && a.guard.usableBytes() >= min(4*bytes, a.cfg.MinFreeBytes/2)
+	return guarded && !a.mu.noEpoch && a.guard.usableBytes() >= min(4*bytes, a.guard.min.Load()/2)
 }
 
 // rollIdle starts an empty file, so that the last one can be deleted. It does nothing while a write is in flight.

@@ -347,7 +347,7 @@ func (a *appender) exclusiveFreeing(ctx context.Context, bytes int64, before, ac
 	if errors.Is(err, ErrNoEpoch) || bytes > 0 && a.fitsLocked(bytes) { // only appends need an epoch
 		err = nil
 	}
-	if _, guarded := err.(*DiskFullError); guarded && a.cfg.ReplicateInReserve && a.guard.free.Load() >= a.cfg.MinFreeBytes/4 {
+	if _, guarded := err.(*DiskFullError); guarded && a.cfg.ReplicateInReserve && a.guard.free.Load() >= a.guard.min.Load()/4 {
 		err = nil
 	}
 	if err == nil && before != nil {

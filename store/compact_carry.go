@@ -21,6 +21,8 @@ const (
 	maxCarried = 4 << 20
 	// maxCarryStep is the size of the copies after which their old files are deleted.
 	maxCarryStep = 32 << 20
+	// rotationMillis is more than the time between two steps.
+	rotationMillis = 3000
 	// sizeSamples is the number of consume-queue blocks from which a size is estimated.
 	sizeSamples = 8
 )
@@ -141,7 +143,10 @@ func (c *carrier) carry(wanted Deletion) error {
 // step returns how many of the first n files to empty now, or 0 if copying is not worth it or lacks the space.
 func (c *carrier) step(files []*commitlog.File, n int, needs []need, why DeletionReason) (int, error) {
 	// At most half of a stretch of the log is copied, which limits both the copying and the disk use. A nearly full
-	// disk justifies more copying, also to free space after the wanted files.
+	// disk justifies more copying, also to free space after the wanted files. While appends are refused, so does any
+	// gain of a quarter of the minimum: POP stops at half of it.
+	free, least := c.guard.usableBytes(), c.guard.min.Load()
+	refusing := why == DeletedForSpace && free > 0 && free < least+c.guard.pledged.Load()
 	stretch, eighths := n, int64(4)
 	if why == DeletedForSpace {
 		stretch, eighths = len(files)-1, 7
@@ -151,20 +156,21 @@ func (c *carrier) step(files []*commitlog.File, n int, needs []need, why Deletio
 		room -= int64(q.SurvivorCount())
 	}
 	for ; stretch > 0; stretch /= 2 {
-		_, bytes, err := c.measure(needs, files[:stretch+1])
+		originals, bytes, err := c.measure(needs, files[:stretch+1])
 		if err != nil {
 			return 0, err
 		}
 		if why == DeletedForCompaction {
 			bytes += c.reader.compactedBytes()
 		}
-		if 8*bytes <= eighths*(files[stretch].Header.Bytes-files[0].Header.Bytes) {
+		size := files[stretch].Header.Bytes - files[0].Header.Bytes
+		if 8*bytes <= eighths*size || refusing && size-bytes+min(originals*copyFixed, c.guard.pledged.Load()) >= least/4 {
 			break
 		}
 	}
 	space := int64(math.MaxInt64)
-	if free := c.guard.usableBytes(); free > 0 { // most of the reserve stays for acknowledgements
-		space = max(free-c.cfg.MinFreeBytes/8*5, free/8)
+	if free > 0 { // the rest stays for acknowledgements
+		space = max(free-least/8*5, free/2)
 	}
 	for n = min(n, stretch); n > 0; n /= 2 {
 		originals, bytes, err := c.measure(needs, files[:n+1])
@@ -174,6 +180,9 @@ func (c *carrier) step(files []*commitlog.File, n int, needs []need, why Deletio
 		if bytes == 0 || originals <= max(room, 0) && bytes <= space && (bytes <= min(maxCarryStep, space/4) || n == 1) {
 			break
 		}
+	}
+	if refusing && n > 0 {
+		c.guard.rotatesUntil.Store(nowMillis() + rotationMillis)
 	}
 	return n, nil
 }

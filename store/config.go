@@ -63,8 +63,14 @@ type Config struct {
 	// MinFreeBytes is the free disk space below which appends fail with [ErrDiskFull]. Reads continue.
 	// Below four times this value, the store deletes as many of the oldest commit-log files as
 	// necessary, even unexpired and unread ones, but never the last. It deletes none if deleting all
-	// would not suffice. 0 means 256 MiB. A negative value or Throwaway disables both checks.
+	// would not suffice. A negative value or Throwaway disables both checks.
+	//
+	// 0 means 256 MiB. Unless FreeBytes is set, that is at most a sixth of the file system, and files
+	// are deleted only below a third.
 	MinFreeBytes int64
+	// MaxBytes limits the size of Dir, as if it were a file system of that size with the default
+	// MinFreeBytes. It is at least 16 times FileSize. 0 or less means no limit.
+	MaxBytes int64
 	// ReplicateInReserve lets [Store.Replicate] and [Store.BeginEpoch] continue until a quarter of
 	// MinFreeBytes is left. With Rules that hold records, space is freed only by further records.
 	// Batches that add no message to a queue are replicated while they fit; see [Store.WithReserve].
@@ -157,10 +163,17 @@ type Config struct {
 	// If not 0, tableEntries and indexBlocks replace the key index's constants, so that tests need fewer keys.
 	tableEntries, indexBlocks int
 	rollBlocks                uint32 // likewise
+
+	// Set by withDefaults and fitDisk.
+	scalesToDisk bool  // MinFreeBytes and FreeBytes are the defaults
+	trimBelow    int64 // free bytes of the disk below which old files are deleted
+	capacity     int64 // the bytes that Dir can take; 0 = unknown
 }
 
 func (c Config) withDefaults() Config {
+	c.MaxBytes = max(c.MaxBytes, 0)
 	c.FileSize = cmp.Or(c.FileSize, DefaultFileSize)
+	c.scalesToDisk = c.MinFreeBytes == 0 && c.FreeBytes == nil && !c.Throwaway
 	c.FlushInterval = cmp.Or(c.FlushInterval, DefaultFlushInterval)
 	c.FlushTimeout = cmp.Or(c.FlushTimeout, DefaultFlushTimeout)
 	c.CheckpointInterval = cmp.Or(c.CheckpointInterval, DefaultCheckpointInterval)
@@ -206,6 +219,9 @@ func (c Config) validate() error {
 	}
 	if c.FileSize < MinFileSize {
 		bad("Config.FileSize is %d: must be at least %d bytes, or 0 for the default", c.FileSize, MinFileSize)
+	}
+	if c.MaxBytes > 0 && c.MaxBytes/16 < c.FileSize {
+		bad("Config.MaxBytes is %d: must be at least 16 times FileSize, or 0 for no limit", c.MaxBytes)
 	}
 	if c.CacheBytes != -1 && c.CacheBytes < MinCacheBytes {
 		bad("Config.CacheBytes is %d: must be at least %d bytes, -1 for no cache, or 0 for the default", c.CacheBytes, MinCacheBytes)

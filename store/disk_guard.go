@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -10,7 +11,7 @@ import (
 )
 
 // The disk guard measures the free space and refuses appends before the disk is full, because a full disk affects
-// more than this store. Below four times the limit, the oldest files are deleted if that frees enough. Reads
+// more than this store. Before that, the oldest files are deleted if that frees enough; see space. Reads
 // continue, and appends resume as soon as there is space.
 //
 // It measures at Open, every Config.CleanInterval, when this store may have used a part of the allowed space, and
@@ -21,9 +22,14 @@ import (
 type DiskFullError struct {
 	Dir       string // the data directory
 	Free, Min int64  // free and required bytes
+	Max       int64  // Config.MaxBytes if the space is that below it, and 0 if it is the disk's
 }
 
 func (e *DiskFullError) Error() string {
+	if e.Max > 0 {
+		return fmt.Sprintf("store: %v: %s takes %d of at most %d KiB (Config.MaxBytes), and %d KiB must stay free; reads continue",
+			ErrDiskFull, e.Dir, (e.Max-e.Free)>>10, e.Max>>10, e.Min>>10)
+	}
 	return fmt.Sprintf("store: %v: %d MiB free on %s, minimum %d MiB (Config.MinFreeBytes); reads continue; free disk space, and appends resume automatically",
 		ErrDiskFull, e.Free>>20, e.Dir, e.Min>>20)
 }
@@ -32,8 +38,6 @@ func (e *DiskFullError) Error() string {
 func (e *DiskFullError) Is(target error) bool { return target == ErrDiskFull }
 
 const (
-	// trimBelow is the multiple of the minimum free space below which old files are deleted.
-	trimBelow = 4
 	// openTimeout limits how long Open waits for Config.FreeBytes, and hookTimeout how long Close does.
 	openTimeout = time.Second
 	hookTimeout = 10 * time.Second
@@ -50,16 +54,29 @@ type diskGuard struct {
 	configBytes atomic.Int64 // size of the owner's files, which the reserve includes
 	reservedAt  int64        // first position of the last file when the janitor sized the reserve
 
-	free atomic.Int64 // at the last measurement; 0 if unknown
+	// At the last measurement: the free space and the minimum of the tighter limit, and the free
+	// space of the disk. A free space is 0 if it is unknown.
+	free, min, diskFree, pledged atomic.Int64
+	// Until this time in Unix milliseconds, Store.Carry counts as copying on a full disk, for which it
+	// needs the pledged space. Each step extends it.
+	rotatesUntil atomic.Int64
+	// pledge is retention.pledgedBytes from the start of the janitor on.
+	pledge func(spare int64) int64
+
+	// For Config.MaxBytes: the Batch.diskBytes of the batches that were admitted, those of the batches whose write has
+	// ended, and the sum at which the directory is full.
+	admitted         int64 // guarded by appender.mu
+	written, ceiling atomic.Int64
 
 	next int64 // total written bytes at which to measure again; owned by the leader
 
 	// Owned by the janitor, or by Open and Close. probe is the running or uncollected call of FreeBytes, or nil.
 	probe *diskProbe
-	// fresh means that no deletion has used the value of free, which does not include the space that one frees.
-	fresh         bool
-	warnedUnknown bool // it was logged that the free space is unknown
-	warnedShort   bool // it was logged that deleting would not suffice
+	// fresh is the last measurement until a deletion has used it. It does not include the space that one frees.
+	fresh         []space
+	tight         space // the tighter limit, when it was last known
+	warnedUnknown bool  // it was logged that the free space is unknown
+	warnedShort   bool  // it was logged that deleting would not suffice
 }
 
 // diskProbe is one call of Config.FreeBytes.
@@ -70,9 +87,21 @@ type diskProbe struct {
 	err   error
 }
 
+// isTight reports whether a limit was near its minimum at the last measurement.
+func (g *diskGuard) isTight() bool {
+	free := g.free.Load()
+	return free > 0 && free < g.min.Load()/2*3+g.pledged.Load()
+}
+
+// active reports whether the guard has a limit to watch.
+func (g *diskGuard) active() bool { return g.cfg.MinFreeBytes > 0 || g.cfg.MaxBytes > 0 }
+
 // measure collects the result of a finished probe, or starts one if none is running. Its end wakes the janitor.
 func (g *diskGuard) measure() {
 	if g.cfg.MinFreeBytes <= 0 {
+		if g.active() {
+			g.noteFree(0, nil)
+		}
 		return
 	}
 	if g.probe != nil {
@@ -111,9 +140,12 @@ func (g *diskGuard) measure() {
 
 // measureFirst measures the free space during Open.
 func (g *diskGuard) measureFirst() {
+	g.min.Store(g.cfg.MinFreeBytes)
 	g.measure()
 	if g.awaitProbe(openTimeout) {
 		g.measure()
+	} else if g.cfg.MaxBytes > 0 {
+		g.noteFree(0, errNoResult)
 	}
 }
 
@@ -133,73 +165,94 @@ func (g *diskGuard) awaitProbe(patience time.Duration) bool {
 	}
 }
 
-// noteFree acts on a measurement. After an error the free space is unknown, and causes no refusal or deletion.
+// noteFree acts on a measurement of the disk, and adds one of the directory. After an error the free space of the
+// disk is unknown, and causes no refusal or deletion.
 func (g *diskGuard) noteFree(free int64, err error) {
-	var full *DiskFullError
-	switch {
-	case err != nil:
-		g.free.Store(0)
-		if !g.warnedUnknown {
-			g.cfg.Logger.Warn("store: the free disk space is unknown; appends are accepted until a write fails", "dir", g.cfg.Dir, "err", err)
-		}
-	case free < g.cfg.MinFreeBytes:
-		full = &DiskFullError{Dir: g.cfg.Dir, Free: free, Min: g.cfg.MinFreeBytes}
-		fallthrough
-	default:
-		g.free.Store(max(free, 1))
+	g.fresh = g.fresh[:0]
+	if err != nil && !g.warnedUnknown {
+		g.cfg.Logger.Warn("store: the free disk space is unknown; appends are accepted until a write fails", "dir", g.cfg.Dir, "err", err)
 	}
-	g.fresh = err == nil
-	g.warnedUnknown = err != nil
+	if g.warnedUnknown = err != nil; err != nil || g.cfg.MinFreeBytes <= 0 {
+		g.diskFree.Store(0)
+	} else {
+		g.diskFree.Store(max(free, 1))
+		g.fresh = append(g.fresh, space{free: free, min: g.cfg.MinFreeBytes, wanted: g.cfg.trimBelow})
+	}
+	if g.cfg.MaxBytes > 0 {
+		written := g.written.Load() // first, so that a write in between counts twice rather than never
+		dir := g.measureDir()
+		g.ceiling.Store(written + dir.free)
+		g.fresh = append(g.fresh, dir)
+	}
+	g.notePledge()
+	var full *DiskFullError
+	if len(g.fresh) == 0 {
+		g.free.Store(0)
+	} else {
+		g.tight = slices.MinFunc(g.fresh, compareTightness)
+		g.free.Store(max(g.tight.free, 1))
+		if g.min.Store(g.tight.min); g.tight.free < g.tight.needed() {
+			full = &DiskFullError{Dir: g.cfg.Dir, Free: g.tight.free, Min: g.tight.needed()}
+		} else {
+			g.rotatesUntil.Store(0)
+		}
+		if full != nil && g.tight.ofDir {
+			full.Max = g.cfg.MaxBytes
+		}
+	}
 	if before := g.health.full.Swap(full); (before == nil) == (full == nil) {
 		return
 	}
 	g.health.refusalChanged()
 	if full != nil {
-		g.cfg.Logger.Error("store: too little disk space; appends are refused until space is freed", "dir", g.cfg.Dir, "free", free, "min", g.cfg.MinFreeBytes)
+		g.cfg.Logger.Error("store: too little disk space; appends are refused until space is freed", "dir", g.cfg.Dir, "free", full.Free, "min", full.Min)
 	} else {
-		g.cfg.Logger.Info("store: enough disk space is free; appends resume", "dir", g.cfg.Dir, "free", free)
+		g.cfg.Logger.Info("store: enough disk space is free; appends resume", "dir", g.cfg.Dir, "free", g.free.Load())
 	}
 	if g.cfg.Full != nil && (full != nil || g.health.err() == nil) {
 		g.cfg.Full(full)
 	}
 }
 
-// excessForSpace returns how many of the deletable bytes to delete to reach enough free space. If they do not
-// suffice, it returns what lets appends resume. If that is also too much, it returns 0: deleting would not help.
-func (g *diskGuard) excessForSpace(deletable int64) int64 {
-	if !g.fresh {
-		return 0
+// notePledge adds the pledged bytes to the fresh limits. A MinFreeBytes that was configured stays as it is.
+func (g *diskGuard) notePledge() {
+	var pledged int64
+	for i := range g.fresh {
+		if s := &g.fresh[i]; g.pledge != nil && (s.ofDir || g.cfg.scalesToDisk) {
+			if pledged == 0 {
+				pledged = g.pledge(s.free - s.wanted)
+			}
+			s.pledged = pledged
+		}
 	}
-	g.fresh = false
-	free := g.free.Load()
-	missing := trimBelow*g.cfg.MinFreeBytes - free
-	if missing <= 0 {
-		g.warnedShort = false
-		return 0
+	g.pledged.Store(pledged)
+}
+
+// excessForSpace returns how many of the deletable bytes to delete for the last measurement.
+func (g *diskGuard) excessForSpace(deletable int64) (bytes int64) {
+	for _, s := range g.fresh {
+		excess, short := s.excess(deletable)
+		if bytes = max(bytes, excess); s.ofDir {
+			continue
+		}
+		if short && !g.warnedShort {
+			g.cfg.Logger.Warn("store: disk space is low, and deleting all old commit-log files would not free enough", "dir", g.cfg.Dir,
+				"free", s.free, "wanted", s.wanted, "log", g.log.Size())
+		}
+		g.warnedShort = short
 	}
-	if missing <= deletable {
-		g.warnedShort = false
-		return missing
-	}
-	if !g.warnedShort {
-		g.warnedShort = true
-		g.cfg.Logger.Warn("store: disk space is low, and deleting all old commit-log files would not free enough", "dir", g.cfg.Dir,
-			"free", free, "wanted", trimBelow*g.cfg.MinFreeBytes, "log", g.log.Size())
-	}
-	if missing = g.cfg.MinFreeBytes - free; missing <= deletable {
-		return max(missing, 0)
-	}
-	return 0
+	g.fresh = g.fresh[:0]
+	return bytes
 }
 
 // noteUse requests a measurement when a part of the allowed space may have been used. Only the leader calls it.
 func (g *diskGuard) noteUse() {
-	if g.cfg.MinFreeBytes <= 0 {
+	if !g.active() {
 		return
 	}
 	f := g.log.Active()
 	if used := f.Header.Bytes + f.Bytes(); used >= g.next {
-		g.next = used + max(g.cfg.MinFreeBytes/16, 64<<10)
+		g.next = used + max(g.min.Load()/16, 64<<10)
 		g.signals.wakeJanitor()
 	}
 }

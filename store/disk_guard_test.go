@@ -125,7 +125,7 @@ func TestOldestFilesAreDeletedWhenSpaceIsLow(t *testing.T) {
 			goes += files[n].Bytes()
 			n++
 		}
-		free.Store(trimBelow*cfg.MinFreeBytes - missing)
+		free.Store(trimFactor*cfg.MinFreeBytes - missing)
 		pass(DefaultCleanInterval)
 		assert.Equal(t, files[n].Base, s.Positions().Min, "as many as are needed")
 		pass(10 * DefaultCleanInterval)
@@ -198,7 +198,7 @@ func TestUnknownFreeSpaceAllowsAppendsAndKeepsFiles(t *testing.T) {
 				pass(DefaultCleanInterval)
 				require.NoError(t, tryPut(t, s, "goes on"))
 				failing.Store(false)
-				free.Store(trimBelow*cfg.MinFreeBytes - 5000) // less is missing than there is
+				free.Store(trimFactor*cfg.MinFreeBytes - 5000) // less is missing than there is
 				pass(DefaultCleanInterval)
 				min := s.Positions().Min
 				require.Greater(t, min, int64(1))

@@ -21,6 +21,7 @@ type signals struct {
 
 	prepareDue    atomic.Bool // the next log file is needed
 	rollDue       atomic.Bool // a compaction has begun; see janitor.rollDerived
+	rulesDue      atomic.Bool // Config.Rules must be applied before the next tick
 	checkpointDue atomic.Bool // the janitor will write a checkpoint within the interval
 }
 

@@ -2,7 +2,10 @@ package store
 
 import (
 	"cmp"
+	"math"
 	"time"
+
+	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
 )
 
 // DefaultCleanInterval is the default of [Config].CleanInterval.
@@ -65,7 +68,7 @@ func (j *janitor) watching() bool {
 	if j.health.readOnly != nil {
 		return false
 	}
-	if j.retention.period() > 0 || j.cfg.RetentionBytes > 0 || j.cfg.MinFreeBytes > 0 || j.dispatcher.compactedAt.Load() > 0 || j.cfg.Rules != nil {
+	if j.retention.period() > 0 || j.cfg.RetentionBytes > 0 || j.guard.active() || j.dispatcher.compactedAt.Load() > 0 || j.cfg.Rules != nil {
 		return true
 	}
 	err := j.health.fenced.Load()
@@ -81,25 +84,37 @@ func (j *janitor) runJobs(ticked, checkpointDue bool) {
 	j.dispatcher.writeIndex()
 	j.checkpointer.dropStale()
 	j.guard.measure()
-	j.retention.run(ticked)
+	j.retention.run(j.signals.rulesDue.Swap(false) || ticked)
 	if ticked {
 		j.pauses.save()
 		j.flusher.repairIfTransient()
 	}
-	if checkpointDue {
+	if checkpointDue || j.guard.isTight() && j.extents.HasRetired() { // a checkpoint removes them
 		j.checkpointer.writeDue()
 	}
 }
 
-// rollBlocks is the size from which a compaction closes the current extent or index file.
-const rollBlocks = 2048
+const (
+	// rollBlocks is the size from which a compaction closes the current extent or index file.
+	rollBlocks = 2048
+	// maxDerivedBlocks is the size at which such a file is full.
+	maxDerivedBlocks = consumequeue.ExtentBlocks
+)
 
-// rollDerived starts new extent and index files after beginWrite. It is a job of the janitor.
+// rollDerived starts new extent and index files after beginWrite, and those that a small disk
+// needs. It is a job of the janitor.
 func (j *janitor) rollDerived() {
-	if !j.signals.rollDue.Swap(false) {
+	limit := j.cfg.derivedBlocks()
+	if j.signals.rollDue.Swap(false) {
+		limit = min(cmp.Or(limit, rollBlocks), cmp.Or(j.cfg.rollBlocks, rollBlocks))
+	}
+	if limit == 0 || j.health.readOnly != nil {
 		return
 	}
-	limit := cmp.Or(j.cfg.rollBlocks, rollBlocks)
+	if j.extents.NextBlock() > math.MaxUint32/2 { // each new file uses up block numbers, which only a rebuild resets
+		j.health.stale.Store(true)
+		return
+	}
 	if err := cmp.Or(j.extents.Roll(limit), j.index.Roll(limit)); err != nil {
 		j.cfg.Logger.Warn("store: cannot start new consume-queue and index files; the current ones are deleted later", "dir", j.cfg.Dir, "err", err)
 	}

@@ -103,9 +103,12 @@ func (s *Store) SetRetention(d time.Duration) {
 	s.signals.wakeJanitor()
 }
 
-// DeleteExpired starts deleting expired files now instead of within Config.CleanInterval. It
-// does not wait.
-func (s *Store) DeleteExpired() { s.signals.wakeJanitor() }
+// DeleteExpired applies the retention and Config.Rules now instead of within Config.CleanInterval.
+// It does not wait.
+func (s *Store) DeleteExpired() {
+	s.signals.rulesDue.Store(true)
+	s.signals.wakeJanitor()
+}
 
 func (rt *retention) period() time.Duration {
 	return cmp.Or(time.Duration(rt.override.Load()), rt.cfg.Retention)
@@ -243,7 +246,7 @@ func (rt *retention) trim(file *commitlog.File, why DeletionReason) error {
 	rt.lastError = ""
 	d := Deletion{Reason: why, Files: len(gone), First: gone[0].Base, Last: file.Base - 1}
 	logAt := rt.cfg.Logger.Info
-	if why == DeletedForSpace {
+	if why == DeletedForSpace && !rt.guard.tight.ofDir {
 		logAt = rt.cfg.Logger.Warn
 	}
 	text := "store: deleted old commit-log files and their messages"
@@ -257,7 +260,11 @@ func (rt *retention) trim(file *commitlog.File, why DeletionReason) error {
 	for _, f := range gone {
 		rt.leftovers = append(rt.leftovers, leftover{f.Dir, f.Path, f.Bytes()})
 	}
-	rt.removeLeftovers()
+	// Appends resume after the next measurement. A disk may show the freed space late, so an early
+	// one would delete more. That does no harm if Rules hold what is needed.
+	if rt.removeLeftovers(); rt.guard.isTight() && (rt.guard.tight.ofDir || rt.cfg.ReplicateInReserve) {
+		rt.signals.wakeJanitor()
+	}
 	if err := rt.extents.Retire(rt.queues.LowestBlock(rt.extents.NextBlock()) / consumequeue.ExtentBlocks); err != nil {
 		return err
 	}
@@ -357,7 +364,7 @@ type DeletionReason string
 const (
 	DeletedForAge   DeletionReason = "age"   // Config.Retention
 	DeletedForSize  DeletionReason = "size"  // Config.RetentionBytes
-	DeletedForSpace DeletionReason = "space" // Config.MinFreeBytes
+	DeletedForSpace DeletionReason = "space" // Config.MinFreeBytes or Config.MaxBytes
 
 	// DeletedForCompaction means that compaction or [Store.Carry] has left no queue with a record in the files.
 	// It is passed to Config.KeepFrom, but not to Config.Deleted.

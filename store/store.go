@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/pocketmq/pocketmq/internal/abspath"
 	"github.com/pocketmq/pocketmq/internal/vfs"
@@ -133,7 +134,8 @@ func open(cfg Config, disk vfs.FS) (_ *Store, err error) {
 	if err != nil {
 		return nil, err
 	}
-	s := newStore(cfg, disk)
+	disk.Within = cfg.Dir
+	s := newStore(cfg.fitDisk(), disk)
 	reserve := filepath.Join(cfg.Dir, reserveName)
 	if cfg.Throwaway {
 		reserve = ""
@@ -173,6 +175,7 @@ func open(cfg Config, disk vfs.FS) (_ *Store, err error) {
 	s.signals.start()
 	s.guard.keepReserve(true)
 	s.guard.measureFirst()
+	s.guard.pledge = s.retention.pledgedBytes
 	go s.flusher.run()
 	go s.janitor.run()
 	return s, nil
@@ -192,6 +195,10 @@ func (s *Store) Positions() Positions {
 	p.Written = s.log.Written()
 	return p
 }
+
+// LastStoreTime returns the store time of the last record. The next one gets no earlier time, even
+// if the clock was set back.
+func (s *Store) LastStoreTime() time.Time { return time.UnixMilli(s.appender.lastStoreTime()) }
 
 // Cut returns the number of records that Open truncated from the end of the log. It is at least
 // 1 if any bytes were truncated.

@@ -34,7 +34,7 @@ func (s *Store) Usage() Usage {
 	}
 	disk, _ := vfs.DiskSpace(s.cfg.Dir) // zero if unknown
 	u.FreeBytes, u.DiskBytes = disk.Free, disk.Total
-	if free := s.guard.free.Load(); free > 0 {
+	if free := s.guard.diskFree.Load(); free > 0 {
 		u.FreeBytes = free
 	}
 	return u

@@ -22,7 +22,7 @@ func (d FS) WriteFile(path string, data []byte, perm fs.FileMode) error {
 	}
 	const flags = os.O_WRONLY | os.O_CREATE | os.O_EXCL
 	f, err := d.openFile(path, flags, perm)
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) && d.withinExists() {
 		searchable := perm | (perm&0o444)>>2
 		if err = d.MkdirAll(filepath.Dir(path), searchable); err == nil {
 			f, err = d.openFile(path, flags, perm)
@@ -33,6 +33,11 @@ func (d FS) WriteFile(path string, data []byte, perm fs.FileMode) error {
 	}
 	d.Track(path)
 	return d.writeAndClose(f, data)
+}
+
+func (d FS) withinExists() bool {
+	_, err := os.Stat(d.Within)
+	return d.Within == "" || !errors.Is(err, fs.ErrNotExist)
 }
 
 // AppendFile appends to an existing file and syncs it.

@@ -13,6 +13,8 @@ import (
 // through it, or be reported with Track, so that its Tracker is complete. Copies share the
 // Tracker. Safe for concurrent use.
 type FS struct {
+	// Within is a directory that WriteFile does not create again after it was renamed or removed; "" = none.
+	Within string
 	// SyncFile makes the content of a file durable, and SyncDir the entries of a directory.
 	SyncFile func(*os.File) error
 	SyncDir  func(path string) error
@@ -62,6 +64,7 @@ func (d FS) Tracked() FS {
 		tracker = NewTracker()
 	}
 	return FS{
+		Within:      d.Within,
 		Tracker:     tracker,
 		BeforeWrite: d.BeforeWrite,
 		SyncFile: func(f *os.File) error {

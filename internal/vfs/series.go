@@ -152,6 +152,13 @@ func (s *Series) Retire(below uint32) error {
 	return closeFiles(s.retired...)
 }
 
+// HasRetired reports whether RemoveRetired has work.
+func (s *Series) HasRetired() bool {
+	s.Mu.RLock()
+	defer s.Mu.RUnlock()
+	return len(s.retired) > 0
+}
+
 // RemoveRetired deletes the retired files. The next call retries those that it cannot delete.
 func (s *Series) RemoveRetired() (err error) {
 	s.Mu.Lock()

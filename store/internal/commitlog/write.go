@@ -1,7 +1,11 @@
 package commitlog
 
 import (
+	"cmp"
 	"errors"
+	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"slices"
 
@@ -91,6 +95,9 @@ func (c *Log) Roll(now int64) error {
 	h := c.Origin
 	old := c.active
 	if old != nil {
+		if err := old.checkPath(); err != nil { // the WAL would create the missing directories
+			return err
+		}
 		h.Base = c.written.Load() + 1
 		h.Bytes = old.Header.Bytes + old.size.Load()
 	}
@@ -264,13 +271,28 @@ func (c *Log) Sync() error {
 		if c.Faults.Delay(); c.PoweredOff.Load() {
 			return vfs.ErrClosed
 		}
-		if err := c.Disk.SyncFile(f.rw); err != nil {
+		if err := cmp.Or(c.Disk.SyncFile(f.rw), f.checkPath()); err != nil {
 			return err
 		}
 		c.publishSynced(end)
 		if end == target {
 			break
 		}
+	}
+	return nil
+}
+
+// checkPath fails if the open file f is no longer at its path, where the next Open would look for it.
+func (f *File) checkPath() error {
+	size := f.size.Load()
+	found, err := os.Stat(f.Path)
+	moved := errors.Is(err, fs.ErrNotExist)
+	if err == nil && found.Size() < size { // a copy may have replaced it
+		own, err := f.rw.Stat()
+		moved = err == nil && !os.SameFile(own, found)
+	}
+	if moved {
+		return fmt.Errorf("%s was renamed or removed while in use", f.Path)
 	}
 	return nil
 }
