@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/admin"
@@ -187,7 +186,7 @@ func (a *Admin) GroupConfigs(ctx context.Context, all bool) (list []GroupConfig,
 // recreate it. Deleting an unknown group succeeds. Errors: see DeleteTopic.
 // Java: deleteSubscriptionGroup with removeOffset.
 //
-// Differs: dead letters stay until %DLQ%<group> is deleted; mqadmin deletes them too.
+// Differs: dead letters stay until they are deleted; mqadmin deletes them too.
 func (a *Admin) DeleteGroup(ctx context.Context, group string) error {
 	if err := a.requireGroup(ctx, group); err != nil {
 		return err
@@ -302,36 +301,5 @@ func (a *Admin) Locks(ctx context.Context, group string) (map[MessageQueue]strin
 	}
 	return resultWithin(ctx, a, "locks of group "+group, func(ctx context.Context) (map[MessageQueue]string, error) {
 		return a.impl.Locks(ctx, group)
-	})
-}
-
-// ResendDeadLetter redelivers a message of %DLQ%group to that group, through its
-// retry topic and after the first delay level. No other group gets it. The dead letter
-// stays in its queue, and another failure adds a new one. In an orderly group it arrives
-// outside its queue's order.
-//
-// Errors: ErrInvalidConfig for any other message; ErrIllegalOperation while the group has
-// no retry queues, or only consumers that read no retry topic, such as a PullConsumer with
-// Assign or Java's lite pull consumers; ErrNotFound, ErrUnreachable, ErrTimeout.
-func (a *Admin) ResendDeadLetter(ctx context.Context, m *MessageExt) error {
-	return a.withTimeout(ctx, "resend dead letter", func(ctx context.Context) error {
-		if m == nil || !strings.HasPrefix(m.Queue.Topic, message.DLQPrefix) {
-			return fmt.Errorf("%w: ResendDeadLetter needs a message of a %s topic", ErrInvalidConfig, message.DLQPrefix)
-		}
-		return a.impl.ResendDeadLetter(ctx, strings.TrimPrefix(m.Queue.Topic, message.DLQPrefix), m)
-	})
-}
-
-// ResendDeadLetters calls ResendDeadLetter for the dead letters of a group that have the given
-// message IDs or offset IDs, or for all if ids is nil, not just empty. Equal copies are resent
-// once, unless named by offset ID. It returns the message IDs that it has resent, also with an
-// error. AdminConfig.Timeout limits each request. Errors: those of DeadLetters and
-// ResendDeadLetter; ErrNotFound for an unknown ID, before anything is resent.
-func (a *Admin) ResendDeadLetters(ctx context.Context, group string, ids []string) ([]string, error) {
-	if err := a.checkGroup(group); err != nil {
-		return nil, err
-	}
-	return callWithin(ctx, a, perRequest, "resend dead letters of group "+group, func(ctx context.Context) ([]string, error) {
-		return a.impl.ResendDeadLetters(ctx, group, ids)
 	})
 }

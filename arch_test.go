@@ -203,6 +203,7 @@ var allowedImports = map[string]map[string]string{
 		"filter":             "the exact tag test is the client's",
 		"internal/sql92":     "the expression type of SQL subscriptions",
 		"internal/client":    "client.Route is what it rebalances over; the calls go through its own interface",
+		"internal/lite":      "the queues of lite topics",
 		"internal/statefile": "a broadcasting member keeps its offsets itself",
 		"message":            "stored records are decoded here",
 		"protocol":           "pulls, offsets and member lists",
@@ -430,6 +431,9 @@ var allowedImports = map[string]map[string]string{
 	"examples/service": {
 		".": "an example uses what a user would",
 	},
+	"examples/webhook": {
+		".": "an example uses what a user would",
+	},
 	"examples/table": {
 		".": "an example uses what a user would",
 	},
@@ -512,6 +516,7 @@ var goroutineOwners = map[string]string{
 	"internal/access/stream.go":                  "the handshakes of streams: joined by the listener's Close",
 	"internal/backup/writer.go":                  "syncs of files: joined before the function returns",
 	"internal/broker/clients/relay.go":           "one request per member: joined before the handler returns",
+	"internal/broker/litetopics/service.go":      "expiry: joined when the master role ends",
 	"internal/broker/compact/service.go":         "compaction: joined when the master role ends",
 	"internal/broker/delay.go":                   "delivery of delayed messages: joined when the master role ends",
 	"internal/broker/progress/confirm.go":        "confirmations of new subscriptions: joined when the broker stops",

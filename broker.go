@@ -68,6 +68,11 @@ type BrokerConfig struct {
 	// has the effect of Admin.CreateSubscription whenever the broker becomes master.
 	Subscriptions map[string][]string
 
+	// Durable loses no acknowledged message. It implies SyncFlush and KeepUnconsumed. A topic without
+	// a Subscription also keeps all its messages, and a new consumer group with the default From starts
+	// at the oldest one. With Failover it needs SyncReplication, and it excludes ElectUncleanMaster.
+	Durable bool
+
 	Flush FlushMode // when a send is acknowledged [AsyncFlush] (flushDiskType)
 
 	// Replication selects whether sends wait for slaves. Use the same mode on all
@@ -138,8 +143,8 @@ type BrokerConfig struct {
 	// [1024; with Strict 32] (maxTransferCountOnMessageInMemory).
 	MaxPullMessages int
 	// CommitLogFileSize is the soft limit of a log file in bytes, at least 4 KiB
-	// [4 MiB] (mappedFileSizeCommitLog). The newest file is kept in memory, which takes 2 to 4
-	// times its size.
+	// [4 MiB, or a 64th of MaxBytes] (mappedFileSizeCommitLog). The newest file is kept in memory,
+	// which takes 2 to 4 times its size.
 	CommitLogFileSize int64
 	// CacheBytes sizes the cache for random reads of older messages, 1 MiB to 1 TiB
 	// [32 MiB]; -1 = none. The first such read creates it.
@@ -164,6 +169,11 @@ type BrokerConfig struct {
 	// from every retention rule. A full disk refuses sends instead. A broadcasting group
 	// counts only while it is connected. Set it on all members. See BrokerStatus.Kept.
 	KeepUnconsumed bool
+	// MaxBytes limits the size of Dir, and is at least 4 MiB [no limit]; -1 = no limit. It acts like a
+	// disk of that size; see MinFreeBytes. With Durable or KeepUnconsumed, sends get ErrDiskFull until
+	// messages are consumed; they leave a sixth of it, and 100 bytes per message, for the records of
+	// consumers. Otherwise the oldest messages are deleted from two thirds.
+	MaxBytes int64
 	// RetentionBytes deletes the oldest log files while the log is larger [no limit];
 	// -1 = no limit.
 	RetentionBytes int64
@@ -174,7 +184,8 @@ type BrokerConfig struct {
 	// MinFreeBytes refuses sends with ErrDiskFull while less disk space is free
 	// [256 MiB]; -1 = no check. Reads continue. Below four times this value the oldest
 	// files are deleted, consumed or not (MessagesDeleted), but only if that frees
-	// enough. A cluster without a Dir has no such check.
+	// enough. On a small disk the default is a sixth of the disk, and files are deleted below
+	// a third. A cluster without a Dir has no such check.
 	MinFreeBytes int64
 	// FreeBytes returns the free space of a directory's disk; nil queries the
 	// operating system. It runs on its own goroutine, one call at a time. While it
@@ -282,13 +293,13 @@ func (b *Broker) runConfig(policy *access.Policy) broker.Config {
 			FileSize: cfg.CommitLogFileSize, CacheBytes: cfg.CacheBytes, DelayLevels: slices.Concat(t.DelayLevels, t.RetryLevels),
 			SyncFlush: cfg.Flush == SyncFlush, ReadSynced: true, FlushInterval: t.FlushInterval, FlushTimeout: t.FlushTimeout,
 			Retention: cfg.Retention, RetentionBytes: cfg.RetentionBytes, MinFreeBytes: cfg.MinFreeBytes, FreeBytes: cfg.FreeBytes,
-			ReplicateInReserve: cfg.KeepUnconsumed,
+			ReplicateInReserve: cfg.KeepUnconsumed, MaxBytes: cfg.MaxBytes,
 		},
 		Metadata: metadata.Config{
 			Dir: filepath.Join(cfg.Dir, "config"), NoSync: w.ephemeral, Disk: w.disk, DelayLevels: len(t.DelayLevels) + len(t.RetryLevels),
 			Topics: cfg.Topics, Compacted: cfg.CompactedTopics, AutoCreate: !cfg.DisableAutoCreateTopic, DefaultQueues: cfg.DefaultTopicQueues,
 			NoAutoGroups: cfg.DisableAutoCreateGroup, Retention: cfg.TopicRetention, KeepUnconsumed: cfg.KeepUnconsumed,
-			Subscriptions: cfg.Subscriptions, Inherited: w.inherited,
+			Subscriptions: cfg.Subscriptions, Inherited: w.inherited, Durable: cfg.Durable,
 		},
 		Replication: replication.Config{
 			HAAddr: cfg.HAAddr, GroupSize: w.groupSize, SlaveHasLog: w.slaveHasLog, Ephemeral: w.ephemeral, Controller: w.controller, Closing: w.closing,

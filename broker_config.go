@@ -36,6 +36,7 @@ func (cfg BrokerConfig) withDefaults(p *configErrors) BrokerConfig {
 	if cfg.Flush != AsyncFlush && cfg.Flush != SyncFlush {
 		p.add("Flush is %d: use AsyncFlush or SyncFlush", cfg.Flush)
 	}
+	cfg.checkDurable(p)
 	cfg.checkReplication(p)
 	positive(p, "DefaultTopicQueues", &cfg.DefaultTopicQueues, topics.DefaultQueues)
 	positive(p, "MaxMessageSize", &cfg.MaxMessageSize, defaultMaxMessageSize)
@@ -44,7 +45,7 @@ func (cfg BrokerConfig) withDefaults(p *configErrors) BrokerConfig {
 	positive(p, "MaxDelay", &cfg.MaxDelay, 72*time.Hour)
 	nonNegative(p, "MaxLightQueues", cfg.MaxLightQueues)
 	positive(p, "TransactionMaxChecks", &cfg.TransactionMaxChecks, 15)
-	positive(p, "CommitLogFileSize", &cfg.CommitLogFileSize, defaultFileSize)
+	positive(p, "CommitLogFileSize", &cfg.CommitLogFileSize, cfg.checkMaxBytes(p))
 	if cfg.CommitLogFileSize > 0 && cfg.CommitLogFileSize < minFileSize {
 		p.add("CommitLogFileSize is %d bytes, at least %d are needed", cfg.CommitLogFileSize, minFileSize)
 	}
@@ -76,6 +77,34 @@ func defaultTimingsOf(strict bool) Timings {
 	t, policy := DefaultTimings(), apache.PolicyOf(strict, nil)
 	t.TransactionScan, t.TransactionImmunity = policy.TransactionScan, policy.TransactionImmunity
 	return t
+}
+
+// checkMaxBytes returns the default of CommitLogFileSize. Only whole files are deleted, so the limit needs many.
+func (cfg *BrokerConfig) checkMaxBytes(p *configErrors) (fileSize int64) {
+	switch defaultOrNone(p, "MaxBytes", cfg.MaxBytes); {
+	case cfg.MaxBytes <= 0:
+	case cfg.MaxBytes < minMaxBytes:
+		p.add("MaxBytes is %d bytes, at least %d are needed", cfg.MaxBytes, minMaxBytes)
+	case cfg.MaxBytes/16 < cfg.CommitLogFileSize:
+		p.add("MaxBytes is %d bytes, less than 16 times CommitLogFileSize: leave that 0", cfg.MaxBytes)
+	default:
+		return min(cfg.MaxBytes/64, defaultFileSize)
+	}
+	return defaultFileSize
+}
+
+// checkDurable also sets what Durable implies.
+func (cfg *BrokerConfig) checkDurable(p *configErrors) {
+	if !cfg.Durable {
+		return
+	}
+	cfg.Flush, cfg.KeepUnconsumed = SyncFlush, true
+	if cfg.Failover && cfg.Replication == AsyncReplication {
+		p.add("Durable with Failover needs SyncReplication, or a new master may lack acknowledged messages: set Replication")
+	}
+	if cfg.ElectUncleanMaster {
+		p.add("Durable excludes ElectUncleanMaster, which may lose acknowledged messages: leave it false")
+	}
 }
 
 // checkReplication checks the replication settings and fills in their defaults.

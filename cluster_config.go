@@ -43,6 +43,8 @@ type ClusterConfig struct {
 	// <Dir>/namesrv/ns-<number>. StartCluster resolves a relative path. With "" the
 	// cluster is ephemeral: it never syncs, and Close removes its temporary directory.
 	Dir string
+	// Durable, with Dir, loses no acknowledged message. It sets BrokerConfig.Durable on every broker.
+	Durable bool
 
 	// ACL turns on access control at every server: a request is denied unless its account
 	// has permission. Clients need Credentials, also those started through the cluster.
@@ -66,7 +68,7 @@ type BrokerGroup struct {
 	// entries take the default. Dirs needs ClusterConfig.Dir, and HAAddrs needs Slaves.
 	Dirs, HAAddrs []string
 	// Config applies to every member. Name, ID, Cluster, Addr, HAAddr, Dir,
-	// NameServers, Transport, ACL, Credentials, Strict and OnEvent are set by the cluster and
+	// NameServers, Transport, ACL, Credentials, Strict, Durable and OnEvent are set by the cluster and
 	// must be zero. Fields of Timings and Logger, when set, replace the cluster's. Topics and Subscriptions
 	// are added to the cluster's. AdvertiseAddr is a host without a port: each member has its own.
 	Config BrokerConfig
@@ -77,6 +79,9 @@ func (cfg ClusterConfig) withDefaults() (ClusterConfig, error) {
 	cfg.Name = cmp.Or(cfg.Name, defaultCluster)
 	checkName(&p, "Name", cfg.Name)
 	absolute(&p, "Dir", &cfg.Dir)
+	if cfg.Durable && cfg.Dir == "" {
+		p.add("Durable needs Dir, because Close deletes a cluster without one: name a data directory")
+	}
 	cfg.checkAccess(&p)
 	cfg.NameServers = cmp.Or(cfg.NameServers, len(cfg.NameServerAddrs), 1)
 	nonNegative(&p, "NameServers", cfg.NameServers)
@@ -137,7 +142,7 @@ func (cfg ClusterConfig) checkGroup(p *configErrors, g BrokerGroup) BrokerGroup 
 		{"Strict", g.Config.Strict}, {"Name", g.Config.Name != ""}, {"ID", g.Config.ID != 0}, {"HAAddr", g.Config.HAAddr != ""},
 		{"Cluster", g.Config.Cluster != ""}, {"Addr", g.Config.Addr != ""}, {"Dir", g.Config.Dir != ""}, {"NameServers", g.Config.NameServers != nil},
 		{"Transport", g.Config.Transport != nil}, {"OnEvent", g.Config.OnEvent != nil}, {"ACL", g.Config.ACL != nil},
-		{"Credentials", !g.Config.Credentials.IsZero()},
+		{"Credentials", !g.Config.Credentials.IsZero()}, {"Durable", g.Config.Durable},
 	} {
 		if f.set {
 			own.add("Config.%s is set by the cluster, leave it empty", f.name)
@@ -170,7 +175,7 @@ func (cfg ClusterConfig) checkGroup(p *configErrors, g BrokerGroup) BrokerGroup 
 	}
 	if len(own.list) == 0 {
 		c := g.Config
-		c.Name = g.Name // the cluster's own name is checked once
+		c.Name, c.Durable = g.Name, cfg.Durable // the cluster's own name is checked once
 		c.withDefaults(&own)
 	}
 	for _, text := range own.list {
@@ -182,7 +187,7 @@ func (cfg ClusterConfig) checkGroup(p *configErrors, g BrokerGroup) BrokerGroup 
 
 func (c *Cluster) memberConfig(g BrokerGroup, id int64) BrokerConfig {
 	cfg := g.Config
-	cfg.Cluster, cfg.Name, cfg.ID, cfg.Strict = c.cfg.Name, g.Name, id, c.cfg.Strict
+	cfg.Cluster, cfg.Name, cfg.ID, cfg.Strict, cfg.Durable = c.cfg.Name, g.Name, id, c.cfg.Strict, c.cfg.Durable
 	cfg.Addr, cfg.HAAddr = entryOr(g.Addrs, id, ""), entryOr(g.HAAddrs, id, "")
 	cfg.Dir = entryOr(g.Dirs, id, datadir.Broker(c.dir, g.Name, id))
 	cfg.NameServers = c.NameServerAddrs()

@@ -75,7 +75,8 @@ func (c *Cluster) FastForwardAndReport(ctx context.Context, d time.Duration) (st
 		return nil, protocol.Tagged(fmt.Sprintf("fast-forward by %v: the duration must not be negative", d), ErrInvalidConfig)
 	}
 	err = c.withSameBrokers(ctx, func(ctx context.Context) error {
-		reasons, err := clusterwait.FastForward(ctx, c.masters, c.announceConsumers, min(d, maxInterval))
+		clients := clusterwait.Clients{Announce: c.announceConsumers, FastForward: c.forwardConsumers}
+		reasons, err := clusterwait.FastForward(ctx, c.masters, clients, min(d, maxInterval))
 		for _, group := range slices.Sorted(maps.Keys(reasons)) {
 			c.log.Warn("a fast-forward stopped waiting for a consumer group", "group", group, "reason", reasons[group])
 			stalled = append(stalled, StalledGroup{group, reasons[group]})
@@ -140,6 +141,15 @@ func (c *Cluster) Scheduled(ctx context.Context) iter.Seq2[ScheduledMessage, err
 // withSameBrokers is whileOpen, and keeps chaos from restarting a broker meanwhile.
 func (c *Cluster) withSameBrokers(ctx context.Context, f func(context.Context) error) error {
 	return c.whileOpen(ctx, func(ctx context.Context) error { return c.wire.chaos.WithoutRestarts(ctx, f) })
+}
+
+// forwardConsumers lets d pass for the waits that the cluster's consumers time themselves.
+func (c *Cluster) forwardConsumers(d time.Duration) {
+	for _, cl := range c.startedClients() {
+		if cl.consumer != nil {
+			cl.consumer.FastForward(d)
+		}
+	}
 }
 
 // announceConsumers makes the cluster's consumers known to brokers that have just restarted

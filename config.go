@@ -27,6 +27,7 @@ const (
 	maxSlaves        = 15
 	maxBrokerID      = 1 << 20
 	minFileSize      = 4 << 10
+	minMaxBytes      = 4 << 20
 	minTransferBytes = 1 << 10 // below this, headers and acknowledgements outweigh the data
 	// A replicated record must fit one frame, with its properties and headers.
 	maxReplicatedBytes = ha.DefaultMaxFrameBytes - 128<<10

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"maps"
 	"math"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
@@ -31,6 +32,11 @@ const (
 	defaultMaxSpan        = 2000
 	defaultConsumeTimeout = 15 * time.Minute
 )
+
+// defaultCachedTotal leaves most of the process's memory limit to its brokers and handlers.
+func defaultCachedTotal() int64 {
+	return max(min(defaultMaxCachedTotal, debug.SetMemoryLimit(-1)/8), 1<<20)
+}
 
 // ConsumerConfig configures a Consumer. NewConsumer copies it. Defaults are in square
 // brackets. Parentheses give the name in Java's DefaultMQPushConsumer, and its default
@@ -82,7 +88,7 @@ type ConsumerConfig struct {
 	// ReuseMessages is set. It runs on up to Concurrency goroutines, with no consumer lock
 	// held. Returning nil marks the messages consumed. Java: MessageListenerConcurrently.
 	//
-	// An error or panic fails the whole batch; see RetryAfter, DeadLetter and Done for
+	// An error or panic fails the whole batch; see RetryIn, DeadLetter and Done for
 	// finer control. Failed messages are sent back to their broker, which redelivers them
 	// to any member after level 3 + ReconsumeTimes of its Timings.DelayLevels. After
 	// MaxReconsume retries they go to %DLQ%group. A retried message keeps its Topic, its
@@ -109,8 +115,9 @@ type ConsumerConfig struct {
 	// time and up to Concurrency calls in total (MessageListenerOrderly). Messages with the
 	// same ShardingKey share a queue.
 	//
-	// Failed messages block their queue and are retried after Timings.OrderlySuspend until
-	// they succeed. Done(n, err) consumes the first n and retries the rest. DeadLetter, or
+	// Failed messages block their queue and are retried after Timings.OrderlySuspend, or the wait
+	// of RetryIn, until they succeed.
+	// Done(n, err) consumes the first n and retries the rest. DeadLetter, or
 	// reaching MaxReconsume if set, moves a message to %DLQ%group and unblocks the queue.
 	// RetryAfter's level is ignored.
 	//
@@ -120,10 +127,18 @@ type ConsumerConfig struct {
 	// Shutdown abandoned it (ErrHandlersRunning) and its lock or invisible time expired.
 	Orderly bool
 
+	// LiteTopics reads all lite topics of the one subscribed topic, each in order; see
+	// Message.LiteTopic. A failed message blocks only its own lite topic. It implies Pop and Orderly,
+	// and starts each lite topic at its oldest message. The group is bound to the topic, with
+	// LiteGroup.Wildcard. It needs PocketMQ's brokers.
+	LiteTopics bool
+
 	// From is where a group starts on a topic in which it has no committed offset
 	// [FromLastOffset]. It applies to the queues in the route during that Start or
 	// Subscribe. Queues added later are read from their oldest message, even if the group
-	// was stopped then (consumeFromWhere; consumeTimestamp is 30 min before the start).
+	// was stopped then. In a Durable cluster the default is the oldest message. A subscription that
+	// is declared or older than its topic starts there whatever From says (consumeFromWhere;
+	// consumeTimestamp is 30 min before the start).
 	From ConsumeFrom
 
 	// Strategy assigns each topic's queues to the members of the group: rebalance.Averagely
@@ -162,7 +177,7 @@ type ConsumerConfig struct {
 	PullBatchSize  int   // maximum messages per pull [32; up to half of MaxCached while a queue has a backlog] (pullBatchSize)
 	MaxCached      int   // messages waiting or being handled, per queue [1000] (pullThresholdForQueue)
 	MaxCachedBytes int64 // the same in bytes, per queue [100 MiB] (pullThresholdSizeForQueue)
-	MaxCachedTotal int64 // the same in bytes, per consumer; with pulls in flight, at most 1.5 times this [256 MiB] (none)
+	MaxCachedTotal int64 // the same per consumer; with pulls in flight 1.5 times this [256 MiB; at most GOMEMLIMIT/8] (none)
 	MaxSpan        int64 // maximum offset distance from a queue's oldest unfinished message to its newest [2000] (consumeConcurrentlyMaxSpan)
 
 	// InflateLimit is the maximum size of a decompressed body, in bytes [16 MiB]. Setting
@@ -172,8 +187,7 @@ type ConsumerConfig struct {
 
 	// MaxReconsume is the number of retries before a message becomes a dead letter;
 	// NoRetries = none (maxReconsumeTimes). 0 uses the group's setting at the brokers, 16
-	// by default. With Orderly, 0 is unlimited as in RocketMQ, and with pulls the count
-	// restarts with the consumer.
+	// by default. With Orderly, 0 is unlimited as in RocketMQ.
 	//
 	// Differs: RocketMQ's clients always send their own default of 16, so the group's
 	// setting never applies.
@@ -236,6 +250,7 @@ func newConsumer(cfg ConsumerConfig, events *emitter, faults *inject.Faults) (*C
 	if i := slices.IndexFunc(cfg.Interceptors, func(f ConsumeInterceptor) bool { return f == nil }); i >= 0 {
 		p.add("Interceptors[%d] is nil", i)
 	}
+	cfg.checkLite(&p)
 	cfg.checkPop(&p)
 	positive(&p, "Concurrency", &cfg.Concurrency, defaultConcurrency)
 	positive(&p, "BatchSize", &cfg.BatchSize, defaultBatchSize)
@@ -243,7 +258,7 @@ func newConsumer(cfg ConsumerConfig, events *emitter, faults *inject.Faults) (*C
 	positive(&p, "PullBatchSize", &cfg.PullBatchSize, defaultPullBatchSize)
 	positive(&p, "MaxCached", &cfg.MaxCached, defaultMaxCached)
 	positive(&p, "MaxCachedBytes", &cfg.MaxCachedBytes, defaultMaxCachedBytes)
-	positive(&p, "MaxCachedTotal", &cfg.MaxCachedTotal, defaultMaxCachedTotal)
+	positive(&p, "MaxCachedTotal", &cfg.MaxCachedTotal, defaultCachedTotal())
 	positive(&p, "MaxSpan", &cfg.MaxSpan, defaultMaxSpan)
 	defaultOrNone(&p, "MaxReconsume", cfg.MaxReconsume)
 	if cfg.MaxReconsume > math.MaxInt32 {
@@ -262,11 +277,27 @@ func newConsumer(cfg ConsumerConfig, events *emitter, faults *inject.Faults) (*C
 		MaxCached: cfg.MaxCached, MaxCachedBytes: cfg.MaxCachedBytes, MaxCachedTotal: cfg.MaxCachedTotal, MaxSpan: cfg.MaxSpan,
 		MaxReconsume: maxReconsume(cfg.MaxReconsume), ConsumeTimeout: cfg.ConsumeTimeout, CloseTimeout: cfg.CloseTimeout,
 		Pop: cfg.Pop, BrokerAssignment: cfg.BrokerAssignment, PopInOrder: cfg.Pop && cfg.Orderly, Invisible: cfg.InvisibleDuration,
+		LiteTopics: cfg.LiteTopics,
 		AckEach: func() bool { // a fault acts on the acknowledgement of one handler call
 			return faults.SelectsCode(protocol.CodeAckMessage) || cfg.BatchSize > 1 && faults.SelectsCode(protocol.CodeBatchAck)
 		},
 	})
 	return c, nil
+}
+
+// checkLite also sets what LiteTopics implies.
+func (cfg *ConsumerConfig) checkLite(p *configErrors) {
+	if !cfg.LiteTopics {
+		return
+	}
+	cfg.Pop, cfg.Orderly = true, true
+	if len(cfg.Subscriptions) > 1 {
+		p.add("LiteTopics reads one topic, but Subscriptions has %d: use one group for each", len(cfg.Subscriptions))
+	}
+	if cfg.From != FromLastOffset && cfg.From != FromFirstOffset {
+		p.add("LiteTopics starts each lite topic at its oldest message: remove From")
+	}
+	cfg.From = FromFirstOffset
 }
 
 func (cfg *ConsumerConfig) checkPop(p *configErrors) {
@@ -499,7 +530,17 @@ func EachMessage(handle func(context.Context, *MessageExt) error) func(context.C
 	return consume.EachMessage(handle)
 }
 
-// RetryAfter wraps a Handler's error to choose the redelivery delay. Level 1 is the
+// RetryIn wraps a Handler's error so that the failed messages are redelivered after wait. The wait
+// occupies no worker, and the broker stores it, so it survives restarts of both. An orderly consumer
+// delivers no later message of the queue meanwhile. The failure counts towards MaxReconsume.
+//
+// A wait of 0 or less retries at once, and one above 24 hours counts as 24 hours. RocketMQ's
+// broker rounds the wait of a pulled message up to a delay level; see docs/consuming.md.
+//
+// A nil err stays nil, so "return RetryIn(process(m), time.Minute)" works.
+func RetryIn(err error, wait time.Duration) error { return consume.RetryIn(err, wait) }
+
+// RetryAfter is RetryIn with a delay level, not a time. Level 1 is the
 // first of the brokers' Timings.DelayLevels, and a level beyond the last uses the last.
 // A level of 0 or less keeps the default, 3 + ReconsumeTimes. MaxReconsume still
 // applies. An orderly consumer ignores the level.
@@ -509,16 +550,16 @@ func EachMessage(handle func(context.Context, *MessageExt) error) func(context.C
 func RetryAfter(err error, delayLevel int) error { return consume.RetryAfter(err, delayLevel) }
 
 // DeadLetter wraps a Handler's error to send the failed messages straight to
-// %DLQ%group. It overrides RetryAfter. A nil err stays nil.
+// %DLQ%group. It overrides RetryIn and RetryAfter. A nil err stays nil.
 // Java: setDelayLevelWhenNextConsume(-1).
 func DeadLetter(err error) error { return consume.DeadLetter(err) }
 
 // Done wraps a Handler's error to report that the first n messages of the batch were
 // consumed and the rest failed. n is clamped to the range from 0 to the batch size.
 //
-// It nests with DeadLetter and RetryAfter in any order: Done(2, DeadLetter(err))
+// It nests with DeadLetter, RetryIn and RetryAfter in any order: Done(2, DeadLetter(err))
 // consumes two messages and dead-letters the rest. Of two Done, the outer one applies.
 //
-// Unlike those two, Done returns an error even for a nil err, so that the remaining
+// Unlike those, Done returns an error even for a nil err, so that the remaining
 // messages are not skipped. Java: ConsumeConcurrentlyContext.setAckIndex(n - 1).
 func Done(n int, err error) error { return consume.Done(n, err) }

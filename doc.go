@@ -12,7 +12,9 @@
 // [InMemory] stays in the process and can simulate network faults, and [TCP] speaks
 // RocketMQ's protocol.
 //
-//	c, err := pocketmq.StartCluster(ctx, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 4}})
+// This cluster loses no acknowledged message. Without Dir and Durable, Close deletes its data.
+//
+//	c, err := pocketmq.StartCluster(ctx, pocketmq.ClusterConfig{Dir: "data", Durable: true, Topics: map[string]int{"orders": 4}})
 //	// handle err
 //	defer c.Close()
 //	_, err = c.StartConsumer(ctx, pocketmq.ConsumerConfig{

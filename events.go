@@ -256,7 +256,7 @@ type StoreRepaired struct {
 // MessagesDeleted reports that a broker deleted old messages, consumed or not.
 type MessagesDeleted struct {
 	EventBase
-	Reason   string // "age" (BrokerConfig.Retention), "size" (RetentionBytes), "space" (MinFreeBytes)
+	Reason   string // "age" (BrokerConfig.Retention), "size" (RetentionBytes), "space" (MinFreeBytes, MaxBytes)
 	Files    int    // of the commit log
 	From, To int64  // positions, both included
 }
@@ -298,7 +298,7 @@ type DamageFound struct {
 type TransactionDiscarded struct {
 	EventBase
 	Topic, ProducerGroup, TransactionID string
-	Reason                              string // "checks" (BrokerConfig.TransactionMaxChecks), "age" (no producer after 72 h), "space" (MinFreeBytes)
+	Reason                              string // "checks" (BrokerConfig.TransactionMaxChecks), "age" (no producer after 72 h), "space" (MinFreeBytes, MaxBytes)
 }
 
 // emitter passes events to one OnEvent function. A nil emitter drops them.

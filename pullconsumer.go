@@ -120,7 +120,7 @@ func newPullConsumer(cfg PullConsumerConfig, events *emitter) (*PullConsumer, er
 	c := &PullConsumer{batchSize: cfg.PullBatchSize}
 	shared.initShared(&c.impl, "pull consumer", events, consume.Config{
 		Polled: true, ManualCommit: cfg.ManualCommit, PullBatchSize: min(cfg.PullBatchSize, defaultMaxCached/2), GrowPulls: growPulls,
-		MaxCached: defaultMaxCached, MaxCachedBytes: defaultMaxCachedBytes, MaxCachedTotal: defaultMaxCachedTotal,
+		MaxCached: defaultMaxCached, MaxCachedBytes: defaultMaxCachedBytes, MaxCachedTotal: defaultCachedTotal(),
 		MaxCachedAll: maxFetchedAhead, MaxSpan: defaultMaxSpan, CloseTimeout: node.CloseTimeout,
 	})
 	return c, nil

@@ -104,6 +104,10 @@ func checkInvisible(p *configErrors, d *time.Duration) {
 // without POP, such as RocketMQ 4, is ErrNotSupported.
 func (c *SimpleConsumer) Start(ctx context.Context) error { return c.impl.Start(ctx) }
 
+// Shutdown ends the calls of Receive, lets the other running calls finish until ctx ends, and
+// closes. Later calls return ErrClosed, so finish the received messages first.
+func (c *SimpleConsumer) Shutdown(ctx context.Context) error { return c.impl.Shutdown(ctx) }
+
 // Close leaves the group. Running calls return ErrClosed. Messages that were not
 // acknowledged are redelivered after their invisible duration.
 func (c *SimpleConsumer) Close() error { return c.impl.Close() }
@@ -196,6 +200,21 @@ func (c *SimpleConsumer) ChangeInvisibleDuration(ctx context.Context, m *Receive
 		return protocol.Tagged(fmt.Sprintf("invisible duration %v: it must not be negative", d), ErrInvalidConfig)
 	}
 	m.Receipt, err = c.impl.ChangeInvisible(ctx, ack, max(d, time.Millisecond))
+	return err
+}
+
+// DeadLetter moves m to %DLQ%group, with the text of cause as its last error. m must be as Receive
+// returned it. The call replaces m.Receipt and fails like Ack. After an error the message is
+// redelivered, and may also be a dead letter.
+func (c *SimpleConsumer) DeadLetter(ctx context.Context, m *ReceivedMessage, cause error) error {
+	ack, err := c.ackOf(m)
+	if err = cmp.Or(c.impl.Life.Check(), err); err != nil {
+		return err
+	}
+	if m.MsgID == "" {
+		return fmt.Errorf("%w: a dead letter needs more than the receipt; pass the message as it was received", ErrInvalidReceipt)
+	}
+	m.Receipt, err = c.impl.DeadLetterPopped(ctx, ack, m.MessageExt, cause)
 	return err
 }
 

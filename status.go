@@ -72,7 +72,7 @@ type BrokerStatus struct {
 
 // KeptMessages counts the messages of a topic that a consumer group has not finished, or its dead letters.
 type KeptMessages struct {
-	Group, Topic string
+	Group, Topic string // Group is "" for a topic that a Durable broker keeps for its first subscription
 	Messages     int64
 }
 

@@ -64,10 +64,10 @@ func TestExtBufferDecodesLikeDecodeExt(t *testing.T) {
 
 func TestCloneSharesNoMemory(t *testing.T) {
 	r := sampleRecord()
-	m := Message{Tag: "tag", Keys: []string{"k1", "k2"}, ShardingKey: "shard", Properties: map[string]string{"name": "value"}}
+	m := Message{Tag: "tag", Keys: []string{"k1", "k2"}, ShardingKey: "shard", LiteTopic: "name", Properties: map[string]string{"name": "value"}}
 	r.Properties = string(m.AppendProperties(nil, "0A01"))
 	e := decode(t, r, "orders")
-	e.LightQueues, e.TransactionID = []string{"light"}, "0A01"
+	e.LightQueues, e.TransactionID, e.Message.LiteTopic = []string{"light"}, "0A01", "name"
 	c := e.Clone()
 	require.Equal(t, e, c)
 

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/pocketmq/pocketmq/internal/lite"
 )
 
 // keyedExt gives a message of one key, by far the most frequent kind, a home
@@ -217,7 +219,9 @@ func (e *Ext) fill(one *[1]string, ignored string) (unused string) {
 			if e.Properties == nil {
 				e.Properties = make(map[string]string)
 			}
-			e.Properties[name] = value
+			if e.Properties[name] = value; name == lite.Property {
+				e.LiteTopic = value
+			}
 		}
 		unused = text
 	}

@@ -18,6 +18,10 @@ type Ext struct {
 	// LightQueues are zero.
 	Message
 
+	// LiteTopic is the lite topic that the message was sent to. It hides Message.LiteTopic, which is
+	// empty: in Message the name is the property __LITE_TOPIC.
+	LiteTopic string
+
 	Queue           Queue  // the queue that was read: %RETRY%group for a retried message, or a light queue
 	QueueOffset     int64  // offset in Queue, from 0; a compacted queue has gaps
 	CommitLogOffset int64  // position in the broker's commit log; opaque
@@ -41,7 +45,10 @@ type Ext struct {
 func (e *Ext) Clone() *Ext {
 	c := *e
 	c.Body, c.Keys, c.LightQueues = slices.Clone(e.Body), cloneStrings(e.Keys), cloneStrings(e.LightQueues)
-	for _, s := range []*string{&c.Topic, &c.Tag, &c.ShardingKey, &c.Queue.Topic, &c.Queue.BrokerName, &c.MsgID, &c.OffsetMsgID, &c.TransactionID, &c.properties} {
+	for _, s := range []*string{
+		&c.Topic, &c.Tag, &c.ShardingKey, &c.LiteTopic, &c.Message.LiteTopic,
+		&c.Queue.Topic, &c.Queue.BrokerName, &c.MsgID, &c.OffsetMsgID, &c.TransactionID, &c.properties,
+	} {
 		*s = strings.Clone(*s)
 	}
 	if e.Properties != nil {

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/pocketmq/pocketmq/internal/lite"
 )
 
 // Message is what a producer sends. The library does not retain it after the send returns,
@@ -24,6 +26,12 @@ type Message struct {
 	// ShardingKey selects the queue, so that messages with equal keys keep their order
 	// (property __SHARDINGKEY).
 	ShardingKey string
+
+	// LiteTopic sends the message to a lite topic of Topic: an ordered channel for one key, such as
+	// a customer (property __LITE_TOPIC). A message that waits blocks only its own lite topic; see
+	// pocketmq.ConsumerConfig.LiteTopics. The name has 1 to 64 of the characters a-z A-Z 0-9 _ -.
+	// It selects the queue, so leave ShardingKey empty.
+	LiteTopic string
 
 	// Properties are user-defined. Names must not be reserved: see IsReserved. Names and
 	// values must be non-empty UTF-8 without the bytes 0x01 and 0x02.
@@ -75,7 +83,9 @@ func (m *Message) AppendProperties(dst []byte, uniqKey string) []byte {
 		var few [8]property // sorted on the stack
 		list := few[:0]
 		for name, value := range m.Properties {
-			list = append(list, property{name, value})
+			if m.LiteTopic == "" || name != lite.Property {
+				list = append(list, property{name, value})
+			}
 		}
 		slices.SortFunc(list, func(a, b property) int { return strings.Compare(a.name, b.name) })
 		for _, p := range list {
@@ -89,6 +99,9 @@ func (m *Message) AppendProperties(dst []byte, uniqKey string) []byte {
 	}
 	if m.ShardingKey != "" {
 		dst = AppendProperty(dst, PropShardingKey, m.ShardingKey)
+	}
+	if m.LiteTopic != "" {
+		dst = AppendProperty(dst, lite.Property, m.LiteTopic)
 	}
 	if m.NoWait {
 		dst = AppendProperty(dst, PropWait, "false")
@@ -120,6 +133,9 @@ func (m *Message) fieldsSize() int {
 	}
 	if m.ShardingKey != "" {
 		n += propertySize(PropShardingKey, m.ShardingKey)
+	}
+	if m.LiteTopic != "" {
+		n += propertySize(lite.Property, m.LiteTopic)
 	}
 	if m.NoWait {
 		n += propertySize(PropWait, "false")

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/pocketmq/pocketmq/internal/lite"
 )
 
 // uniqKeyRoom is what UNIQ_KEY takes in a properties text in addition to the user's: name, two
@@ -19,7 +21,7 @@ const maxProblems = 5
 //   - a reserved or empty name, an empty value or key, and a key with a space;
 //   - the control characters 0x01 and 0x02, and invalid UTF-8;
 //   - a negative delay, and more than one kind of delay;
-//   - an invalid or repeated light queue;
+//   - an invalid or repeated light queue, and an invalid lite topic;
 //   - encoded properties over MaxPropertiesLength bytes, including UNIQ_KEY.
 //
 // The error matches ErrIllegalMessage and gives each violation with its fix. Validate does
@@ -68,6 +70,14 @@ func (m *Message) Validate() error {
 		add("sharding key %.150q %s", m.ShardingKey, why)
 	}
 
+	if m.LiteTopic != "" {
+		if err := lite.CheckName(m.LiteTopic); err != nil {
+			add("%v", err)
+		}
+		if m.ShardingKey != "" && m.ShardingKey != m.LiteTopic {
+			add("LiteTopic and ShardingKey differ, and each selects the queue; set one")
+		}
+	}
 	if problem := lightQueuesProblem(m.Topic, m.LightQueues); problem != "" {
 		add("%s", problem)
 	}

@@ -633,3 +633,34 @@ func TestASourceThatCannotListTimersSaysSo(t *testing.T) {
 		assert.Equal(t, count(1, 1, 1), counts(t, report, "orders").Scheduled)
 	})
 }
+
+func TestDeletedDeadLettersAndWaitsMove(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, from, to := t.Context(), start(t, orders(1)), start(t, pocketmq.ClusterConfig{})
+		from.send(0, 6)
+		co, err := from.StartConsumer(ctx, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: map[string]pocketmq.Filter{"orders": {}}, Concurrency: 1,
+			Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
+				if time.Sleep(time.Millisecond); string(m.Body) == "5" {
+					return pocketmq.RetryIn(assert.AnError, 47*time.Minute)
+				}
+				return pocketmq.DeadLetter(assert.AnError)
+			})})
+		require.NoError(t, err)
+		time.Sleep(time.Second)
+		require.NoError(t, co.Shutdown(ctx))
+		letters := from.stored("%DLQ%billing")
+		_, err = from.Admin().DeleteDeadLetters(ctx, "billing", []string{letters[0].MsgID, letters[2].MsgID, letters[4].MsgID})
+		require.NoError(t, err)
+
+		report := from.moveTo(to)
+		assert.Equal(t, count(2, 2, 2), counts(t, report, "%DLQ%billing").Messages)
+		assert.Equal(t, []string{"1", "3"}, bodies(to.stored("%DLQ%billing")))
+		assert.Empty(t, to.consume(group("billing"), 46*time.Minute))
+		assert.Equal(t, []string{"5+"}, to.consume(group("billing"), time.Minute))
+
+		_, err = from.Admin().DeleteDeadLetters(ctx, "billing", []string{letters[3].MsgID})
+		require.NoError(t, err)
+		from.moveTo(to)
+		assert.Equal(t, []string{"1"}, bodies(to.stored("%DLQ%billing")), "a later run")
+	})
+}

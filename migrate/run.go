@@ -55,7 +55,7 @@ func (m *migration) run(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{
 		m.readGroups, m.choose, m.readMarks, m.findTransactions,
 		m.listTargetTimers, m.plan, m.checkConsumers, m.create, m.beginSubscriptions,
-		m.copyMessages, m.copyTimers, m.findLightBacklogs, m.copyMessages, m.dropExpiredMarks, m.finish,
+		m.copyMessages, m.copyTimers, m.findLightBacklogs, m.copyMessages, m.dropExpiredMarks, m.repeatDeletions, m.finish,
 	} {
 		if err := step(ctx); err != nil {
 			return err

@@ -31,6 +31,9 @@ type SyncLiteRequest struct {
 	Remove  []string
 	Replace bool // Add is the whole set
 	Leave   bool // the master forgets the client; the other fields are unused
+	// Wildcard, with Replace, requests all names. It gives a group that it binds the attribute
+	// lite.sub.wildcard, and fails for a bound group without that.
+	Wildcard bool
 
 	// Start moves the group in the names of Add: "" = not at all, "offset" = to At or the nearest
 	// offset, "back" = by At from the committed offset, "time" = to At in Unix milliseconds.
@@ -44,7 +47,9 @@ func (q *SyncLiteRequest) Info() Info {
 }
 
 // SyncLiteResponse confirms a SyncLiteRequest.
-type SyncLiteResponse struct{}
+type SyncLiteResponse struct {
+	Wildcard bool // that of the request; false from a broker that does not know the field
+}
 
 // NotifyLiteTakeoverRequest notifies a client that its claim to a name has lost to another's.
 // Java: NotifyUnsubscribeLiteRequestHeader.

@@ -6,6 +6,8 @@ import "time"
 const (
 	CodeListScheduled  Code = 31_030 // PocketMQ only
 	CodeListUnfinished Code = 31_031 // PocketMQ only
+
+	CodeDeleteDeadLetters Code = 31_032 // PocketMQ only
 )
 
 // ListScheduledRequest requests one page of the messages that wait for a timer or a delay
@@ -59,3 +61,27 @@ type UnfinishedMessage struct {
 	Failures int32     // attempts that are used up at Due, besides the record's ReconsumeTimes
 	Due      time.Time // when it is visible again
 }
+
+// DeleteDeadLettersRequest deletes up to MaxBatchAcks messages of a queue of %DLQ%<Group>. No read
+// returns them afterwards.
+type DeleteDeadLettersRequest struct {
+	Group   string
+	QueueID int
+	Letters []StoredLetter
+}
+
+// DeletedLettersGroup is the system group that has finished exactly the deleted dead letters.
+const DeletedLettersGroup = "CID_RMQ_SYS_DLQ_DELETED"
+
+// StoredLetter names a dead letter. It names none if its offset holds a message of another position.
+type StoredLetter struct {
+	Offset, Position int64 // its Ext.QueueOffset and Ext.CommitLogOffset
+}
+
+func (*DeleteDeadLettersRequest) response(*DeleteDeadLettersResponse) {}
+func (q *DeleteDeadLettersRequest) Info() Info {
+	return Info{Code: CodeDeleteDeadLetters, Group: q.Group}
+}
+
+// DeleteDeadLettersResponse confirms that the deletion is durable.
+type DeleteDeadLettersResponse struct{}

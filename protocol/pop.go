@@ -189,6 +189,8 @@ type NotificationRequest struct {
 	Poll      time.Duration // 0 = respond immediately
 	Order     bool
 	AttemptID string
+
+	LiteClient string // as in PopMessageRequest
 }
 
 func (*NotificationRequest) response(*NotificationResponse) {}

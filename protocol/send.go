@@ -80,7 +80,17 @@ type ConsumerSendMsgBackRequest struct {
 
 	// LastError is why the consumer failed; see message.Ext.LastError. RocketMQ ignores it.
 	LastError string
+
+	// Delay, if positive, replaces a DelayLevel that is not negative. It is at most MaxRetryWait.
+	// RocketMQ ignores it.
+	Delay time.Duration
+	// Attempts is the least ReconsumeTimes of the copy. It is set by a consumer that has also
+	// retried the message by itself. RocketMQ ignores it.
+	Attempts int
 }
+
+// MaxRetryWait is the longest wait for a retry that a consumer can request.
+const MaxRetryWait = 24 * time.Hour
 
 func (*ConsumerSendMsgBackRequest) response(*ConsumerSendMsgBackResponse) {}
 func (q *ConsumerSendMsgBackRequest) Info() Info {

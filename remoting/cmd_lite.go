@@ -9,7 +9,8 @@ import (
 
 func liteCommands() []codec {
 	return []codec{
-		define(spec{to: toBroker, body: bodyTable}, syncLiteRequest, nil),
+		define(spec{to: toBroker, body: bodyTable}, syncLiteRequest,
+			func(b *binder, r *protocol.SyncLiteResponse) { b.bool("wildcard", &r.Wildcard, omitZero) }),
 
 		define(spec{to: toClient},
 			func(b *binder, q *protocol.NotifyLiteTakeoverRequest) {
@@ -78,6 +79,7 @@ func syncLiteRequest(b *binder, q *protocol.SyncLiteRequest) {
 	b.text("clientId", &q.ClientID)
 	b.bool("replace", &q.Replace, omitZero)
 	b.bool("leave", &q.Leave, omitZero)
+	b.bool("wildcard", &q.Wildcard, omitZero)
 	b.text("start", &q.Start, omitZero)
 	b.long("at", &q.At, omitZero)
 	b.object(func(o object) {

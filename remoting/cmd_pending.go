@@ -50,5 +50,17 @@ func pendingCommands() []codec {
 					o.bool("popped", &r.Popped)
 				})
 			}),
+
+		define(spec{to: toBroker, body: bodyTable},
+			func(b *binder, q *protocol.DeleteDeadLettersRequest) {
+				b.text("consumerGroup", &q.Group)
+				b.int("queueId", &q.QueueID)
+				b.object(func(o object) {
+					list(o, "letters", &q.Letters, func(o object, l *protocol.StoredLetter) {
+						o.long("commitLogOffset", &l.Position)
+						o.long("queueOffset", &l.Offset)
+					})
+				})
+			}, nil),
 	}
 }

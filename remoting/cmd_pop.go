@@ -54,6 +54,7 @@ func popCommands() []codec {
 			func(b *binder, q *protocol.NotificationRequest) {
 				b.groupQueue(&q.Group, &q.Topic, &q.QueueID)
 				b.poll(&q.Poll, new(time.Time), &q.Order, &q.AttemptID)
+				b.text("liteClient", &q.LiteClient, omitZero)
 			},
 			func(b *binder, r *protocol.NotificationResponse) {
 				b.bool("hasMsg", &r.HasMessages)

@@ -21,6 +21,8 @@ func sendCommands() []codec {
 				b.text("originTopic", &q.Topic, omitZero)
 				b.bool("unitMode", &q.UnitMode)
 				b.text("lastError", &q.LastError, omitZero)
+				b.duration("delay", &q.Delay, omitZero)
+				b.int("attempts", &q.Attempts, omitZero)
 				if b.decoding {
 					q.MaxReconsumeTimes = b.f.maxReconsume(&b.h, "maxReconsumeTimes")
 				} else {

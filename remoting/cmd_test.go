@@ -93,7 +93,7 @@ func examplesOf() []example {
 		exchange(protocol.BatchAckRequest{Acks: []protocol.Ack{ack(0, 3), ack(0, 20), ack(0, 4), ack(0, 4), ack(protocol.FromRetryV2, 5)}}, protocol.BatchAckResponse{Refused: []int{1, 4}}),
 		exchange(protocol.ChangeInvisibleTimeRequest{Ack: ack(protocol.FromRetryV2, 4), Invisible: time.Second, Suspend: true, Renew: true}, protocol.ChangeInvisibleTimeResponse{PopTime: at, Invisible: time.Second, ReviveQueueID: 1}),
 		exchange(protocol.PeekMessageRequest{Group: "G", Topic: "T", QueueID: 1, MaxMessages: 2}, protocol.PeekMessageResponse{Remaining: 3, Records: records}),
-		exchange(protocol.NotificationRequest{Group: "G", Topic: "T", QueueID: 1, Poll: time.Second, Order: true, AttemptID: "X"}, protocol.NotificationResponse{HasMessages: true}),
+		exchange(protocol.NotificationRequest{Group: "G", Topic: "T", QueueID: 1, Poll: time.Second, Order: true, AttemptID: "X", LiteClient: "id"}, protocol.NotificationResponse{HasMessages: true}),
 		exchange(protocol.PollingInfoRequest{Group: "G", Topic: "T", QueueID: 1}, protocol.PollingInfoResponse{Waiting: 2}),
 		exchange(protocol.QueryAssignmentRequest{Group: "G", Topic: "T", ClientID: "id", Strategy: "AVG", Model: protocol.Broadcasting},
 			protocol.QueryAssignmentResponse{Decided: true, Assignments: []protocol.Assignment{{Queue: queues[0], Pop: true}, {Queue: queues[1]}}}),
@@ -146,6 +146,8 @@ func examplesOf() []example {
 		exchange(protocol.ListScheduledRequest{Topic: "T", After: 1}, protocol.ListScheduledResponse{
 			Messages: []protocol.ScheduledRecord{{Topic: "T", Due: at, Record: []byte("record")}}, Next: 2,
 		}),
+		exchange(protocol.DeleteDeadLettersRequest{Group: "G", QueueID: 1, Letters: []protocol.StoredLetter{{Offset: 2, Position: 9}}},
+			protocol.DeleteDeadLettersResponse{}),
 		exchange(protocol.ListUnfinishedRequest{Group: "G", Topic: "T", QueueID: 1, From: 2}, protocol.ListUnfinishedResponse{
 			End: 9, Popped: true, Messages: []protocol.UnfinishedMessage{{Offset: 3, Failures: 4, Due: at}}, Next: 5,
 		}),
@@ -179,7 +181,7 @@ func examplesOf() []example {
 		exchange(protocol.ViewMessageRequest{Position: 5}, protocol.ViewMessageResponse{Record: records[0]}),
 		exchange(protocol.GetTopicStatsRequest{Topic: "T"}, protocol.GetTopicStatsResponse{Rate: 2.5, Queues: []protocol.QueueStats{{MinOffset: 1, MaxOffset: 2, LastStoreTime: at}, {MinOffset: 3, MaxOffset: 3}}}),
 		exchange(protocol.CreateTopicRequest{Config: changed, Template: "TBW102"}, protocol.CreateTopicResponse{}),
-		exchange(protocol.ConsumerSendMsgBackRequest{Group: "G", Position: 1024, DelayLevel: -1, MsgID: "M", Topic: "T", MaxReconsumeTimes: &max, UnitMode: true, LastError: "bad order"}, protocol.ConsumerSendMsgBackResponse{}),
+		exchange(protocol.ConsumerSendMsgBackRequest{Group: "G", Position: 1024, DelayLevel: -1, MsgID: "M", Topic: "T", MaxReconsumeTimes: &max, UnitMode: true, LastError: "bad order", Delay: time.Minute, Attempts: 3}, protocol.ConsumerSendMsgBackResponse{}),
 		exchange(protocol.LockQueuesRequest{Group: "G", ClientID: "id", Queues: queues}, protocol.LockQueuesResponse{Locked: queues[:1]}),
 		exchange(protocol.UnlockQueuesRequest{Group: "G", ClientID: "id", Queues: queues, Oneway: true}, protocol.UnlockQueuesResponse{}),
 		exchange(protocol.ResetOffsetRequest{Group: "G", Topic: "T", QueueID: 1, Time: at, Offset: &offset, BackwardOnly: true}, protocol.ResetOffsetResponse{Offsets: map[int]int64{0: 5, 3: 6}}),
@@ -191,7 +193,7 @@ func examplesOf() []example {
 		exchange(protocol.ListSubscriptionsRequest{Group: "G"}, protocol.ListSubscriptionsResponse{Subscriptions: []protocol.SubscriptionBacklog{
 			{Group: "G", Backlog: 3, Record: protocol.SubscriptionRecord{Topic: "T", State: protocol.SubscriptionActive, FromStart: true, Since: 3, UnusedMillis: 5, Version: 7}},
 		}}),
-		exchange(protocol.SyncLiteRequest{Group: "G", Topic: "T", ClientID: "id", Add: map[string]int64{"a": 7}, Remove: []string{"b"}, Replace: true, Leave: true, Start: "back", At: 2}, protocol.SyncLiteResponse{}),
+		exchange(protocol.SyncLiteRequest{Group: "G", Topic: "T", ClientID: "id", Add: map[string]int64{"a": 7}, Remove: []string{"b"}, Replace: true, Leave: true, Wildcard: true, Start: "back", At: 2}, protocol.SyncLiteResponse{Wildcard: true}),
 		exchange(protocol.NotifyLiteTakeoverRequest{Group: "G", ClientID: "id", Name: "a", Claim: 7}, protocol.NoResponse{}),
 		exchange(protocol.GetBrokerLiteInfoRequest{}, protocol.GetBrokerLiteInfoResponse{MaxLightQueues: 9, Queues: 6, LightQueues: 5, Clients: 4, Subscriptions: 3, Offsets: 2, Blocked: 1,
 			Expirations: map[string]int{"T": -1}, Bound: map[string][]string{"T": {"G"}}}),

@@ -46,7 +46,7 @@ func requestCodes() (brokers, nameServers, clients []requestCode) {
 		{3006, "AUTH_CREATE_ACL"}, {3007, "AUTH_UPDATE_ACL"}, {3008, "AUTH_DELETE_ACL"}, {3009, "AUTH_GET_ACL"}, {3010, "AUTH_LIST_ACL"},
 		{31003, "LIST_TRANSACTIONS (PocketMQ only)"},
 		{31004, "READ_REPLICA (PocketMQ only)"}, {31010, "COMPACT_TOPIC (PocketMQ only)"},
-		{31030, "LIST_SCHEDULED (PocketMQ only)"}, {31031, "LIST_UNFINISHED (PocketMQ only)"},
+		{31030, "LIST_SCHEDULED (PocketMQ only)"}, {31031, "LIST_UNFINISHED (PocketMQ only)"}, {31032, "DELETE_DEAD_LETTERS (PocketMQ only)"},
 		{31040, "READ_BACKUP (PocketMQ only)"},
 		{31060, "UPDATE_SUBSCRIPTION (PocketMQ only)"}, {31061, "LIST_SUBSCRIPTIONS (PocketMQ only)"},
 		{31090, "SYNC_LITE (PocketMQ only)"},

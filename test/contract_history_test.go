@@ -122,6 +122,9 @@ func (g *changingGroup) handle(ctx context.Context, msgs []*pocketmq.MessageExt,
 		if m.failures++; m.failures == 1 {
 			m.firstFailure = time.Now()
 		}
+		if wait := time.Duration(g.rng.IntN(6)) * 700 * time.Millisecond; wait > 0 {
+			return pocketmq.RetryIn(errTrial, wait)
+		}
 		return pocketmq.RetryAfter(errTrial, 1)
 	}
 	m.successes++

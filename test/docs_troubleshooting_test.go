@@ -483,7 +483,7 @@ func TestTroubleUnevenConsumption(t *testing.T) {
 			require.NoError(t, err)
 			assert.Len(t, g.Members[0].Assigned, 2)
 			assert.Len(t, g.Members[1].Assigned, 1)
-			err = admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "orders", ReadQueues: 6})
+			err = admin.UpdateTopic(ctx, "orders", pocketmq.TopicUpdate{ReadQueues: new(6)})
 			require.NoError(t, err)
 			time.Sleep(pocketmq.DefaultTimings().RouteRefresh)
 			synctest.Wait()
@@ -563,7 +563,7 @@ func TestTroubleConsumerIdle(t *testing.T) {
 
 		st := co.Status()
 		assert.Equal(t, []string{"orders"}, st.Idle)
-		err := admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "orders", ReadQueues: 3})
+		err := admin.UpdateTopic(ctx, "orders", pocketmq.TopicUpdate{ReadQueues: new(3)})
 		require.NoError(t, err)
 		time.Sleep(pocketmq.DefaultTimings().RouteRefresh)
 		synctest.Wait()
@@ -643,7 +643,7 @@ func TestTroubleFailingMessages(t *testing.T) {
 		broken.Store(false)
 		var others inbox
 		consumer(t, c, pocketmq.ConsumerConfig{Group: "audit", Subscriptions: all("orders"), From: pocketmq.FromEnd, Handler: others.handler("audit")})
-		ids, err := admin.ResendDeadLetters(ctx, "billing", nil)
+		ids, err := admin.ResendAndDeleteDeadLetters(ctx, "billing", nil)
 		require.NoError(t, err)
 		assert.Len(t, ids, 1)
 		time.Sleep(2 * time.Second)

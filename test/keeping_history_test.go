@@ -31,7 +31,7 @@ func TestKeepingHistories(t *testing.T) {
 		operations := []func(){
 			h.send, h.send, h.send, h.send, h.runGroup, h.runGroup, h.runGroup, h.visit, h.wait, h.wait,
 			h.declare, h.giveUp, h.grow, h.fillDisk, h.restartMember, h.restartMember, h.restoreBackup,
-			h.deleteTopic, h.setRetention, h.whileConsuming, h.whileConsuming, h.visitSlave, h.peek,
+			h.deleteTopic, h.setRetention, h.whileConsuming, h.whileConsuming, h.visitSlave, h.peek, h.postpone, h.makeDeadLetters, h.resolveDeadLetters,
 		}
 		for range 30 {
 			pick(h.rng, operations)()
@@ -71,12 +71,15 @@ type keepingHistory struct {
 
 	mu    sync.Mutex // guards owed, while consumers run
 	model map[groupTopic]*subscriptionModel
+
+	unclaimed map[string][]string // by topic: what a durable cluster keeps for its first subscription
+	letters   map[string]bool     // the dead letters of group "failing", by body; false: deleted
 }
 
 func newKeepingHistory(t *testing.T, rec *testenv.Run) *keepingHistory {
 	h := &keepingHistory{
 		t: t, rec: rec, rng: rand.New(rand.NewPCG(rec.Seed, 0)), model: make(map[groupTopic]*subscriptionModel),
-		groups: []string{"g", "h"}, topics: []string{"T", "U", "late"},
+		groups: []string{"g", "h"}, topics: []string{"T", "U", "late"}, unclaimed: make(map[string][]string), letters: make(map[string]bool),
 	}
 	for _, group := range h.groups {
 		for _, topic := range h.topics {
@@ -85,8 +88,16 @@ func newKeepingHistory(t *testing.T, rec *testenv.Run) *keepingHistory {
 	}
 	broker := pocketmq.BrokerConfig{Flush: pocketmq.SyncFlush, CommitLogFileSize: smallFile, Retention: shortRetention, KeepUnconsumed: rec.Seed%4 != 0}
 	h.cfg = pocketmq.ClusterConfig{
-		Logger: rec.Logger(), OnEvent: h.events.add, Dir: t.TempDir(), Topics: map[string]int{"T": 1, "U": 2, "noise": 1},
-		Groups: pair(int(rec.Seed%3), broker),
+		Logger: rec.Logger(), OnEvent: h.events.add, Dir: t.TempDir(), Topics: map[string]int{"T": 1, "U": 2, "noise": 1, "doomed": 1},
+		Groups: pair(int(rec.Seed%3), broker), Durable: rec.Seed%4 == 1, Subscriptions: map[string][]string{"failing": {"doomed"}},
+	}
+	if rec.Seed%5 == 1 {
+		h.cfg.Groups[0].Config.MaxBytes = 4 << 20
+	}
+	for _, topic := range h.topics {
+		if h.cfg.Durable {
+			h.unclaimed[topic] = nil
+		}
 	}
 	if rec.Seed%3 == 2 {
 		withFailover(&h.cfg)
@@ -98,6 +109,9 @@ func newKeepingHistory(t *testing.T, rec *testenv.Run) *keepingHistory {
 func (h *keepingHistory) start() {
 	h.c = run(h.t, h.cfg)
 	h.p = producer(h.t, h.c, pocketmq.ProducerConfig{})
+	if h.cfg.Durable { // or it would keep the noise
+		consumer(h.t, h.c, pocketmq.ConsumerConfig{Group: "noise", Subscriptions: all("noise"), Handler: new(inbox).handler("")})
+	}
 }
 
 func (h *keepingHistory) keeps() bool { return h.cfg.Groups[0].Config.KeepUnconsumed }
@@ -121,6 +135,8 @@ func (h *keepingHistory) sendTo(topic string) {
 		_, err := h.p.Send(h.t.Context(), text(topic, "%s", body))
 		if h.rec.Op("send %s to %s: %v", body, topic, err); err != nil {
 			h.eachGroup(topic, func(s *subscriptionModel) { delete(s.owed, body) })
+		} else if unclaimed, waits := h.unclaimed[topic]; waits {
+			h.unclaimed[topic] = append(unclaimed, body)
 		}
 		_, _ = h.p.Send(h.t.Context(), &pocketmq.Message{Topic: "noise", Body: make([]byte, 2000)}) // it only takes space
 	}
@@ -155,6 +171,9 @@ func (h *keepingHistory) deleteTopic() {
 	h.rec.Op("delete topic %s", topic)
 	require.NoError(h.t, h.c.Admin().DeleteTopic(h.t.Context(), topic))
 	h.eachGroup(topic, func(s *subscriptionModel) { clear(s.owed) })
+	if _, waits := h.unclaimed[topic]; waits {
+		h.unclaimed[topic] = nil
+	}
 	if topic == "late" {
 		h.hasLate = false
 	} else {
@@ -175,6 +194,75 @@ func (h *keepingHistory) received(group string, msgs []*pocketmq.MessageExt) {
 		h.rec.Op("group %s receives %s", group, m.Body)
 		delete(h.model[groupTopic{group, m.Topic}].owed, string(m.Body))
 	}
+}
+
+// claim gives the first subscription of some topics what they have kept. Call it before the group reads.
+func (h *keepingHistory) claim(group string, topics ...string) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, topic := range topics {
+		for _, body := range h.unclaimed[topic] {
+			h.model[groupTopic{group, topic}].owed[body] = true
+		}
+		delete(h.unclaimed, topic)
+	}
+}
+
+// postpone has a group put off all that it receives with RetryIn. It still owes those messages.
+func (h *keepingHistory) postpone() {
+	group, topics, wait := pick(h.rng, h.groups), h.someTopics(), time.Duration(1+h.rng.IntN(120))*time.Second
+	cfg := pocketmq.ConsumerConfig{Group: group, Subscriptions: all(topics...), Pop: h.rng.IntN(2) == 0, Orderly: h.rng.IntN(2) == 0, MaxReconsume: 1000}
+	cfg.Handler = func(context.Context, []*pocketmq.MessageExt) error { return pocketmq.RetryIn(errTrial, wait) }
+	h.rec.Op("group %s postpones %v by %v, pop %v, orderly %v", group, topics, wait, cfg.Pop, cfg.Orderly)
+	h.claim(group, topics...)
+	defer h.ran(group, topics, time.Now())
+	c := consumer(h.t, h.c, cfg)
+	time.Sleep(500 * time.Millisecond)
+	require.NoError(h.t, c.Shutdown(h.t.Context()))
+}
+
+func (h *keepingHistory) makeDeadLetters() {
+	c := consumer(h.t, h.c, pocketmq.ConsumerConfig{Group: "failing", Subscriptions: all("doomed"), Pop: h.rng.IntN(2) == 0, Handler: giveUpAll})
+	for range 1 + h.rng.IntN(5) {
+		h.sent++
+		_, err := h.p.Send(h.t.Context(), text("doomed", "%d", h.sent))
+		if h.rec.Op("make the dead letter %d: %v", h.sent, err); err == nil {
+			h.letters[fmt.Sprint(h.sent)] = true
+		}
+	}
+	time.Sleep(5 * time.Second)
+	require.NoError(h.t, c.Shutdown(h.t.Context()))
+}
+
+// deadLetters lists them, and checks that none is back after its deletion.
+func (h *keepingHistory) deadLetters() []*pocketmq.MessageExt {
+	letters, err := h.c.Admin().DeadLetters(h.t.Context(), "failing", pocketmq.Query{Max: -1})
+	require.NoError(h.t, err)
+	bodies := textsOfLetters(letters)
+	for body, stays := range h.letters {
+		if !stays || h.keeps() {
+			assert.Equal(h.t, stays, slices.Contains(bodies, body), "dead letter %s is listed", body)
+		}
+	}
+	return letters
+}
+
+// resolveDeadLetters deletes some. The resent ones fail again, and stay.
+func (h *keepingHistory) resolveDeadLetters() {
+	time.Sleep(11 * time.Second) // the offsets of the failed messages are saved, so no crash repeats them
+	resend, ids := h.rng.IntN(3) == 0, []string{}
+	for _, m := range h.deadLetters() {
+		if h.rng.IntN(2) == 0 {
+			ids, h.letters[string(m.Body)] = append(ids, m.MsgID), resend
+			h.rec.Op("delete the dead letter %s, after a resend: %v", m.Body, resend)
+		}
+	}
+	if !resend {
+		require.NoError(h.t, second(h.c.Admin().DeleteDeadLetters(h.t.Context(), "failing", ids)))
+		return
+	}
+	require.NoError(h.t, second(h.c.Admin().ResendAndDeleteDeadLetters(h.t.Context(), "failing", ids)))
+	h.makeDeadLetters()
 }
 
 // ran notes that a group has read some topics since a time, and no others.
@@ -216,6 +304,7 @@ func (h *keepingHistory) push(group string, topics []string, pop bool, d time.Du
 // pushDuring runs a consumer of a group during some operations.
 func (h *keepingHistory) pushDuring(group string, topics []string, pop bool, operations ...func()) {
 	h.rec.Op("start group %s on %v, pop %v", group, topics, pop)
+	h.claim(group, topics...)
 	since := time.Now()
 	c := consumer(h.t, h.c, pocketmq.ConsumerConfig{Group: group, Subscriptions: all(topics...), Pop: pop, Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
 		h.received(group, msgs)
@@ -243,6 +332,7 @@ func (h *keepingHistory) assign(group string, topics []string, d time.Duration) 
 		queues = append(queues, queue(topic, "broker-a", 0))
 	}
 	h.rec.Op("assign %v to group %s for %v", queues, group, d)
+	h.claim(group, topics...)
 	defer h.ran(group, topics, time.Now())
 	c, err := h.c.StartPullConsumer(h.t.Context(), pocketmq.PullConsumerConfig{Group: group})
 	require.NoError(h.t, err)
@@ -265,6 +355,7 @@ func (h *keepingHistory) poll(group string, c *pocketmq.PullConsumer) (read bool
 func (h *keepingHistory) visit() {
 	group, topic := pick(h.rng, h.groups), pick(h.rng, h.topics[:2])
 	h.rec.Op("visit %s as group %s", topic, group)
+	h.claim(group, topic)
 	defer h.ran(group, []string{topic}, time.Now())
 	c, err := h.c.StartPullConsumer(h.t.Context(), pocketmq.PullConsumerConfig{Group: group, From: pocketmq.FromFirstOffset, Subscriptions: all(topic)})
 	require.NoError(h.t, err)
@@ -289,6 +380,7 @@ func (h *keepingHistory) visitSlave() {
 		return
 	}
 	ctx, at := h.t.Context(), groupTopic{pick(h.rng, h.groups), pick(h.rng, h.topics[:2])}
+	delete(h.unclaimed, at.topic) // its subscription may or may not begin
 	h.sendTo(at.topic)
 	h.settle()
 	require.NoError(h.t, h.c.Kill("broker-a", 0))
@@ -319,6 +411,7 @@ func (h *keepingHistory) visitSlave() {
 func (h *keepingHistory) declare() {
 	at := groupTopic{pick(h.rng, h.groups), pick(h.rng, h.topics)}
 	h.rec.Op("declare %v", at)
+	h.claim(at.group, at.topic)
 	require.NoError(h.t, h.c.Admin().CreateSubscription(h.t.Context(), at.group, at.topic))
 	h.model[at].begun, h.model[at].declared = true, true
 }
@@ -339,6 +432,7 @@ func (h *keepingHistory) giveUp() {
 		err := admin.SkipBacklog(ctx, at.group, at.topic) // a broker may not know the group
 		h.rec.Op("skip the backlog of %v: %v", at, err)
 		clear(h.model[at].owed)
+		delete(h.unclaimed, at.topic)
 	default:
 		h.rec.Op("delete the subscription %v", at)
 		require.NoError(h.t, admin.DeleteSubscription(ctx, at.group, at.topic))
@@ -405,6 +499,7 @@ func (h *keepingHistory) restoreBackup() {
 
 func (h *keepingHistory) check() {
 	time.Sleep(2 * pastRetention)
+	h.deadLetters()
 	for b := range h.c.Brokers() {
 		assert.Less(h.t, b.Metrics().Store.LogBytes, int64(60<<10), "%s/%d keeps the noise", b.Name(), b.ID())
 	}
@@ -424,7 +519,7 @@ func (h *keepingHistory) check() {
 	subscriptions, err := h.c.Admin().Subscriptions(h.t.Context(), "")
 	require.NoError(h.t, err)
 	for _, s := range subscriptions {
-		assert.NotEqual(h.t, "noise", s.Topic, "group %s", s.Group)
+		assert.True(h.t, s.Topic != "noise" || s.Group == "noise", "group %s subscribes to the noise", s.Group)
 	}
 	check(h.t, h.c)
 }

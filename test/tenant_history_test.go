@@ -48,13 +48,14 @@ type busyTenant struct {
 	finished map[string]bool
 	liteSent map[string][]int // numbers of the acknowledged messages, by name
 	liteSeen map[string][]int // in the order of their first deliveries
+	liteDone map[string][]int // likewise, by the push consumer of group handlers
 }
 
 // startBusyTenant sends until end, and reads its lite topics for another minute.
 func startBusyTenant(t *testing.T, c *pocketmq.Cluster, rec *testenv.Run, end time.Time) *busyTenant {
 	w := &busyTenant{
 		t: t, rec: rec, c: c, sent: map[string]*pocketmq.SendResult{}, seen: map[string]*pocketmq.MessageExt{}, finished: map[string]bool{},
-		liteSent: map[string][]int{}, liteSeen: map[string][]int{},
+		liteSent: map[string][]int{}, liteSeen: map[string][]int{}, liteDone: map[string][]int{},
 	}
 	ctx, rng, namespace := t.Context(), rand.New(rand.NewPCG(rec.Seed, 30)), ""
 	if rng.IntN(4) > 0 {
@@ -70,6 +71,10 @@ func startBusyTenant(t *testing.T, c *pocketmq.Cluster, rec *testenv.Run, end ti
 	consumer(t, c, pocketmq.ConsumerConfig{
 		Namespace: namespace, Group: "workers", Subscriptions: all("bursts"), From: pocketmq.FromFirstOffset,
 		Pop: true, InvisibleDuration: 3 * time.Second, Handler: pocketmq.EachMessage(w.handle),
+	})
+	consumer(t, c, pocketmq.ConsumerConfig{
+		Namespace: namespace, Group: "handlers", Subscriptions: all("sessions"),
+		LiteTopics: true, InvisibleDuration: 3 * time.Second, Handler: pocketmq.EachMessage(w.handleLite),
 	})
 	w.p = producer(t, c, pocketmq.ProducerConfig{Namespace: namespace, Retries: pocketmq.NoRetries})
 	w.wg.Go(func() {
@@ -123,13 +128,29 @@ func (w *busyTenant) handle(_ context.Context, m *pocketmq.MessageExt) error {
 
 func (w *busyTenant) sendLite(name string, n int) {
 	m := text("sessions", "%d", n)
-	m.Flag, m.Properties = int32(n), map[string]string{lite.Property: name}
+	if m.Flag, m.LiteTopic = int32(n), name; n%2 == 0 {
+		m.LiteTopic, m.Properties = "", map[string]string{lite.Property: name}
+	}
 	_, err := w.p.Send(w.t.Context(), m)
 	if w.rec.Op("send %d to the lite topic %s: %v", n, name, err); err == nil {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.liteSent[name] = append(w.liteSent[name], n)
 	}
+}
+
+// handleLite postpones some first deliveries, which the later messages of their name must not pass.
+func (w *busyTenant) handleLite(_ context.Context, m *pocketmq.MessageExt) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	n := int(m.Flag)
+	if n%3 == 0 && m.ReconsumeTimes == 0 {
+		return pocketmq.RetryIn(errTrial, 2500*time.Millisecond)
+	}
+	if !slices.Contains(w.liteDone[m.LiteTopic], n) {
+		w.liteDone[m.LiteTopic] = append(w.liteDone[m.LiteTopic], n)
+	}
+	return nil
 }
 
 // readLite does what the gRPC endpoint does for a lite consumer.
@@ -194,7 +215,7 @@ func (w *busyTenant) popLite(conn protocol.Conn) error {
 func (w *busyTenant) check(durable bool) {
 	t := w.t
 	w.wg.Wait()
-	for _, group := range []string{"workers", "agents"} {
+	for _, group := range []string{"workers", "agents", "handlers"} {
 		assert.Zero(t, agreedLag(t, w.c, w.prefix+group), "lag of %s", group)
 	}
 	w.mu.Lock()
@@ -208,7 +229,9 @@ func (w *busyTenant) check(durable bool) {
 		}
 	}
 	for name, sent := range w.liteSent {
-		seen := slices.DeleteFunc(w.liteSeen[name], func(n int) bool { return !slices.Contains(sent, n) })
-		assert.True(t, slices.IsSorted(seen) && (len(seen) == len(sent) || !durable), "the lite topic %s delivered %v of %v", name, seen, sent)
+		for _, seen := range [][]int{w.liteSeen[name], w.liteDone[name]} {
+			seen = slices.DeleteFunc(seen, func(n int) bool { return !slices.Contains(sent, n) })
+			assert.True(t, slices.IsSorted(seen) && (len(seen) == len(sent) || !durable), "the lite topic %s delivered %v of %v", name, seen, sent)
+		}
 	}
 }

@@ -111,6 +111,12 @@ func retryState(o *operator) string {
 	return fmt.Sprint(total)
 }
 
+func deadLetterState(o *operator) string {
+	letters, err := o.c.Admin().DeadLetters(o.Context(), "billing", pocketmq.Query{})
+	require.NoError(o, err)
+	return fmt.Sprintf("%d dead, %s resent", len(letters), retryState(o))
+}
+
 func bodyList(msgs []*pocketmq.MessageExt, err error) (list []string, _ error) {
 	for _, m := range msgs {
 		list = append(list, string(m.Body))
@@ -346,6 +352,18 @@ func adminCases() []adminCase {
 			return a.ResendDeadLetters(ctx, "billing", []string{id, id})
 		},
 		command: "group resend billing $ID $OFFSETID", request: "POST dead-letters/$OFFSETID/resend", want: outcome{state: "1"},
+	}, {
+		name: "delete a dead letter", setup: failed, state: deadLetterState,
+		call: func(ctx context.Context, a *pocketmq.Admin, id string) (any, error) {
+			return a.DeleteDeadLetters(ctx, "billing", []string{id})
+		},
+		command: "group delete-dead-letters billing $ID", request: "POST dead-letters/$OFFSETID/delete", want: outcome{state: "1 dead, 0 resent"},
+	}, {
+		name: "resend and delete a dead letter", setup: failed, state: deadLetterState,
+		call: func(ctx context.Context, a *pocketmq.Admin, id string) (any, error) {
+			return a.ResendAndDeleteDeadLetters(ctx, "billing", []string{id})
+		},
+		command: "group resend billing $ID --delete", request: "POST dead-letters/$OFFSETID/resend-and-delete", want: outcome{state: "1 dead, 1 resent"},
 	}, {
 		name: "read a slave's settings", cluster: withSlave,
 		call: func(ctx context.Context, a *pocketmq.Admin, _ string) (any, error) {

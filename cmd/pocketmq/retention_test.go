@@ -29,3 +29,20 @@ func TestServeKeepsUnconsumedMessagesOnRequest(t *testing.T) {
 	assert.Contains(t, call(t, "", "serve", "-keep-unconsumed", "-print-config").out, "pocketmq.keepUnconsumed=true\n")
 	assert.NotContains(t, call(t, "", "serve", "-keep-unconsumed=false", "-print-config").out, "keepUnconsumed")
 }
+
+func TestServeDurable(t *testing.T) {
+	dir := t.TempDir()
+	printed := call(t, "", "serve", "-dir", dir, "-durable", "-max-size", "32M", "-print-config").out
+	for _, line := range []string{"pocketmq.durable=true", "flushDiskType=SYNC_FLUSH", "pocketmq.keepUnconsumed=true", "pocketmq.maxBytes=33554432"} {
+		assert.Contains(t, printed, line+"\n")
+	}
+	for want, args := range map[string][]string{
+		"-durable needs -dir":             {},
+		"remove -flush async":             {"-dir", dir, "-flush", "async"},
+		"remove -keep-unconsumed=false":   {"-dir", dir, "-keep-unconsumed=false"},
+		"needs SYNC_MASTER":               {"-dir", dir, "-namesrv", "127.0.0.1:0", "-group", "a:1", "-failover"},
+		"pocketmq.maxBytes is 1024 bytes": {"-dir", dir, "-namesrv", "127.0.0.1:0", "-group", "a", "-max-size", "1K"},
+	} {
+		assert.Contains(t, call(t, "", append([]string{"serve", "-durable"}, args...)...).err, want)
+	}
+}

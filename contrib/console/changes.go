@@ -7,9 +7,11 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/message"
 )
 
 type sendRequest struct {
@@ -59,6 +61,25 @@ func (c *Console) resend(ctx context.Context, r *http.Request, _ none) (none, er
 		return none{}, err
 	}
 	return none{}, c.cluster.Admin().ResendDeadLetter(ctx, m)
+}
+
+// resolver is a method of Admin that deletes dead letters.
+type resolver func(_ *pocketmq.Admin, _ context.Context, group string, ids []string) ([]string, error)
+
+// resolving returns the handler that applies resolve to one dead letter.
+func (c *Console) resolving(resolve resolver) func(context.Context, *http.Request, none) (none, error) {
+	return func(ctx context.Context, r *http.Request, _ none) (none, error) {
+		m, err := c.cluster.Admin().MessageByID(ctx, r.PathValue("id"))
+		if err != nil {
+			return none{}, err
+		}
+		group, dead := strings.CutPrefix(m.Queue.Topic, message.DLQPrefix)
+		if !dead {
+			return none{}, fmt.Errorf("%w: the message is in topic %s, and is no dead letter", pocketmq.ErrInvalidConfig, m.Queue.Topic)
+		}
+		_, err = resolve(c.cluster.Admin(), ctx, group, []string{m.OffsetMsgID})
+		return none{}, err
+	}
 }
 
 type resetRequest struct {

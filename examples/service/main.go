@@ -50,14 +50,11 @@ func main() {
 func clusterConfig(dir string) pocketmq.ClusterConfig {
 	return pocketmq.ClusterConfig{
 		Dir:             dir,
+		Durable:         dir != "", // an acknowledged order survives a power failure, and stays until it is billed
 		Topics:          map[string]int{orders: 4},
 		CompactedTopics: map[string]int{invoices: 1},
-		Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{
-			Flush:                  pocketmq.SyncFlush, // an acknowledged order survives a power failure
-			KeepUnconsumed:         true,               // unbilled orders and dead letters never expire
-			DisableAutoCreateTopic: true,
-		}}},
-		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		Groups:          []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{DisableAutoCreateTopic: true}}},
+		Logger:          slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	}
 }
 

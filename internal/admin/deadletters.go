@@ -22,29 +22,86 @@ func (a *Admin) DeadLetters(ctx context.Context, group string, s Search) ([]*mes
 	return found, err
 }
 
-// ResendDeadLetters resends the dead letters with either kind of ID, or with nil all that
-// are readable. It returns their message IDs.
-func (a *Admin) ResendDeadLetters(ctx context.Context, group string, ids []string) (resent []string, _ error) {
+// Resolution is what ResolveDeadLetters does with each dead letter.
+type Resolution struct{ Resend, Delete bool }
+
+// ResolveDeadLetters resends or deletes the dead letters with either kind of ID, or with nil all that
+// are readable. It returns their message IDs. It deletes only those that it has read, and after their
+// resend, so a message that fails again stays a dead letter.
+func (a *Admin) ResolveDeadLetters(ctx context.Context, group string, ids []string, how Resolution) (resolved []string, _ error) {
 	letters, readErr := a.DeadLetters(ctx, group, Search{OldestFirst: true, Limit: math.MaxInt})
 	if stops(readErr) {
 		return nil, readErr
 	}
+	wanted, known := make(map[string]bool), make(map[string]bool)
+	for _, m := range letters {
+		known[m.MsgID], known[m.OffsetMsgID] = true, true
+	}
 	for _, id := range ids {
-		if !slices.ContainsFunc(letters, func(m *message.Ext) bool { return m.MsgID == id || m.OffsetMsgID == id }) {
+		if wanted[id] = true; !known[id] {
 			return nil, protocol.Tagged("the group has no dead letter "+id, protocol.ErrNotFound)
 		}
 	}
+	letters = slices.DeleteFunc(letters, func(m *message.Ext) bool { return ids != nil && !wanted[m.MsgID] && !wanted[m.OffsetMsgID] })
 	done := make(map[[3]string]bool) // a message that failed again is stored twice. An import can give its ID to another
-	for _, m := range letters {
-		key := [3]string{m.Property(message.PropRetryTopic), m.MsgID, string(m.Body)}
-		if slices.Contains(ids, m.OffsetMsgID) || !done[key] && (ids == nil || slices.Contains(ids, m.MsgID)) {
-			if err := a.ResendDeadLetter(ctx, group, m); err != nil {
-				return resent, err
+	for _, batch := range queueRuns(letters) {
+		if how.Resend && how.Delete { // a broker that cannot delete must not get the resends
+			if err := a.deleteDeadLetters(ctx, group, batch[0].Queue, nil); err != nil {
+				return resolved, err
 			}
-			resent, done[key] = append(resent, m.MsgID), true
+		}
+		var names []string
+		var err error
+		for i, m := range batch {
+			key := [3]string{m.Property(message.PropRetryTopic), m.MsgID, string(m.Body)}
+			if done[key] && !wanted[m.OffsetMsgID] {
+				continue
+			}
+			if how.Resend {
+				if err = a.ResendDeadLetter(ctx, group, m); err != nil {
+					batch = batch[:i]
+					break
+				}
+			}
+			names, done[key] = append(names, m.MsgID), true
+		}
+		if how.Delete && len(batch) > 0 {
+			if failure := a.deleteDeadLetters(ctx, group, batch[0].Queue, batch); failure != nil {
+				if err = errors.Join(err, failure); !how.Resend {
+					names = nil
+				}
+			}
+		}
+		if resolved = append(resolved, names...); err != nil {
+			return resolved, err
 		}
 	}
-	return resent, readErr
+	return resolved, readErr
+}
+
+// queueRuns cuts messages into runs of one queue that fit a request.
+func queueRuns(msgs []*message.Ext) (runs [][]*message.Ext) {
+	for len(msgs) > 0 {
+		n := 1
+		for n < min(len(msgs), protocol.MaxBatchAcks) && msgs[n].Queue == msgs[0].Queue {
+			n++
+		}
+		runs, msgs = append(runs, msgs[:n]), msgs[n:]
+	}
+	return runs
+}
+
+func (a *Admin) deleteDeadLetters(ctx context.Context, group string, q message.Queue, letters []*message.Ext) error {
+	masters, err := a.mastersToChange(ctx, []string{q.BrokerName})
+	if err != nil {
+		return err
+	}
+	req := &protocol.DeleteDeadLettersRequest{Group: group, QueueID: q.QueueID}
+	for _, m := range letters {
+		req.Letters = append(req.Letters, protocol.StoredLetter{Offset: m.QueueOffset, Position: m.CommitLogOffset})
+	}
+	_, err = callMaster(ctx, a, masters[0], req)
+	return err
 }
 
 // ResendDeadLetter sends a dead letter back to the retry topic of its group.

@@ -11,7 +11,7 @@ func WithoutGo(text string) string {
 	return apply(text, []rule{
 		{"Admin.CreateTopic or ClusterConfig.Topics", "pocketmq topic create or serve -topic"},
 		{"add it to ClusterConfig.Topics", "create it with pocketmq topic create or serve -topic"},
-		{"Admin.CreateTopic to reduce", "pocketmq topic update to reduce"},
+		{"Admin.UpdateTopic to reduce", "pocketmq topic update to reduce"},
 		{"Admin.CreateTopic", "pocketmq topic create"},
 		{"Admin.CreateGroup, ", ""}, // the commands follow
 		{"Admin.CreateGroup", "pocketmq group create"},
@@ -43,6 +43,8 @@ func WithoutGo(text string) string {
 		{"set KeepUnconsumed", "set pocketmq.keepUnconsumed"},
 		{"but KeepUnconsumed", "but pocketmq.keepUnconsumed"},
 		{"raise RetentionBytes", "raise pocketmq.retentionBytes"},
+		{"BrokerConfig.MaxBytes", "pocketmq.maxBytes"},
+		{"Config.MaxBytes", "pocketmq.maxBytes"}, // the store's
 		{"BrokerConfig.MinFreeBytes", "pocketmq.minFreeBytes"},
 		{"Config.MinFreeBytes", "pocketmq.minFreeBytes"}, // the store's
 		{"BrokerConfig.MaxLightQueues", "maxLmqConsumeQueueNum"},
@@ -57,6 +59,7 @@ func WithoutGo(text string) string {
 		{"AdminConfig.Timeout", "the timeout"},
 		{", and set the consumer's LightParent", ""},
 		{"Message.LightQueues", "the property INNER_MULTI_DISPATCH"},
+		{"Message.LiteTopic", "the message's lite topic"},
 		{"Message.Keys", "the message's keys"},
 		{"Message.Tag", "the message's tag"},
 		{"Message.ShardingKey", "the message's sharding key"},

@@ -106,11 +106,12 @@ func (b *Broker) Group(name string) (Group, bool) {
 }
 
 // postponed counts the messages that a group is not working on and cannot get now: those whose
-// invisible time was changed, and all of a lite topic that has such a message or no subscriber.
+// invisible time was changed, all of an ordered queue that has such a message, and all of a lite topic
+// without a subscriber.
 func (b *Broker) postponed(group string, q protocol.ConsumeStats) (sum int64) {
 	for part := range b.progress.Parts(group, q) {
-		n := b.popState.Postponed(group, part.Topic, part.QueueID)
-		if q.QueueID == protocol.AllQueues && (n > 0 || !b.progress.Lite.Reads(group, part.Topic)) {
+		n, ordered := b.popState.Postponed(group, part.Topic, part.QueueID)
+		if n > 0 && ordered || q.QueueID == protocol.AllQueues && (n > 0 || !b.progress.Lite.Reads(group, part.Topic)) {
 			n = part.Lag()
 		}
 		sum += n

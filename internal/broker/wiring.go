@@ -89,6 +89,7 @@ func (b *Broker) openStorage() (err error) {
 			b.disk = b.disk.Tracked()
 		}
 	}
+	b.disk.Within = cfg.Dir
 	state, stateErr := replication.LoadState(cfg.Dir, cfg.Throwaway, &b.disk, b.env.Log)
 	if stateErr == nil {
 		// Without failover, opening the store would dispatch unconfirmed records.
@@ -167,15 +168,22 @@ func (b *Broker) wireFeatures() {
 	b.chaos = chaos.Hooks{Engine: cfg.Chaos, Broker: chaosTarget{b}}
 	b.origin = originprops.Of(b.env.Cluster)
 	b.stats.OriginBytes = len(b.origin)
-	log, scanner := b.wireLogState(), scan.New(b.env.Log, b.replica.Get, b.origin, cfg.Policy.OnlyCodes)
+	log := b.wireLogState()
+	deleted := pop.Deleted{State: b.popState, Offsets: b.meta.Offsets}
+	scanner := scan.New(b.env.Log, func(st *store.Store, r store.GetRequest) (store.GetResult, error) {
+		got, err := b.replica.Get(st, r)
+		deleted.Filter(r.Topic, &got)
+		return got, err
+	}, b.origin, cfg.Policy.OnlyCodes)
 	b.send = send.New(b.env, b.mux, send.Config{
 		Addr: b.addr, MaxMessageSize: settings.NewValue(cfg.MaxMessageSize), DelayLevels: len(cfg.Store.DelayLevels), FlushTimeout: cfg.Store.FlushTimeout,
 		Storage: b.storage, Meta: b.meta, Replica: b.replica, Locks: b.locks, Members: b.members, Chaos: b.chaos,
 		MaxLightQueues: cfg.MaxLightQueues,
 		RetryLevels:    cfg.RetryLevels, MaxDelay: settings.NewValue(cfg.MaxDelay), State: log, Stats: b.stats, TransactionIndex: &b.transactions.State.NextIndex,
 		PopFailures: b.popState.Failures, OnlyAssigned: func(group, topic string) bool { return b.pull.OnlyAssigned(group, topic) },
+		IsDeleted: deleted.Has, SkipsUnnamed: func(parent string) bool { return b.progress.SkipsUnnamed(parent, "") },
 	})
-	b.retention = &retain.Policy{Pops: b.popState, Stats: b.stats, Events: cfg.Events}
+	b.retention = &retain.Policy{Pops: b.popState, Deleted: deleted, Stats: b.stats, Events: cfg.Events}
 	b.progress = &progress.Tracker{
 		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Pullers: b.pullers, Events: cfg.Events,
 		Sources: b.lagSources, Paused: b.gate.Paused, Popped: b.popState.Progress,
@@ -195,13 +203,13 @@ func (b *Broker) wireFeatures() {
 	assign.Register(b.mux, assign.Handlers{Env: b.env, Meta: b.meta, Members: b.members, Registrar: b.registrar})
 	b.clients = clients.New(b.env, b.mux, clients.Config{
 		ClientExpire: cfg.ClientExpire, Events: cfg.Events, Resubscribed: b.pull.GroupChanged, BeforeCommit: b.pop.BeforeCommit, KeepWindow: b.pop.KeepWindow,
-		Storage: b.storage, Meta: b.meta, Members: b.members, Locks: b.locks, Progress: b.progress,
+		Storage: b.storage, Meta: b.meta, Members: b.members, Locks: b.locks, Progress: b.progress, ProducerJoined: b.transactions.ProducerJoined,
 	})
 	admin.Register(b.mux, admin.Handlers{
 		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Delays: b.delays.current.Load,
 		ForgetPopped: b.pop.Forget, Progress: b.progress, Remotes: &b.remotes, Stats: b.stats, Registered: b.registrar.Registered,
 		Addr: b.Addr(), Dir: cfg.Store.Dir, Access: cfg.Access, Settings: b.settings(), Scanner: scanner, Backlog: b.Backlog, Kept: b.retention.Describe,
-		Accounts: cfg.Access.Editor(b.Addr(), b.disk.BeforeWrite),
+		Accounts: cfg.Access.Editor(b.Addr(), b.disk.BeforeWrite), IsDeleted: deleted.Has, FirstUndeleted: deleted.First,
 	})
 	b.compact = compact.New(b.env, b.mux, compact.Config{
 		Interval: cfg.CompactionInterval, TombstoneRetention: cfg.TombstoneRetention, Storage: b.storage, Meta: b.meta, Replica: b.replica,

@@ -24,20 +24,25 @@ type forward struct {
 	end     time.Time // on the clock of the pending messages, which each step moves back
 	groups  map[string]*watched
 
-	announce func(context.Context)
-	topics   map[*broker.Broker]protocol.DataVersion // at the last announce
+	clients Clients
+	topics  map[*broker.Broker]protocol.DataVersion // at the last announce
+}
+
+// Clients is what a fast-forward needs of the consumers in this process.
+type Clients struct {
+	Announce    func(context.Context) // makes them look for their topics and send heartbeats
+	FastForward func(time.Duration)   // shortens the waits that they time for a broker
 }
 
 // FastForward steps from one due time to the next until d has passed. Before each step the
 // consumer groups become idle, so that the retries and timers that they cause are part of
 // later steps. It returns the reason for each group that it gave up on, also with an error.
-// announce makes consumers look for their topics and send heartbeats.
-func FastForward(ctx context.Context, current Masters, announce func(context.Context), d time.Duration) (gaveUp map[string]string, err error) {
+func FastForward(ctx context.Context, current Masters, clients Clients, d time.Duration) (gaveUp map[string]string, err error) {
 	masters, err := current()
 	if err != nil {
 		return nil, err
 	}
-	f := forward{masters, time.Now().Add(d), make(map[string]*watched), announce, make(map[*broker.Broker]protocol.DataVersion)}
+	f := forward{masters, time.Now().Add(d), make(map[string]*watched), clients, make(map[*broker.Broker]protocol.DataVersion)}
 	err = f.run(ctx)
 	gaveUp = make(map[string]string)
 	for name, g := range f.groups {
@@ -69,6 +74,7 @@ func (f *forward) run(ctx context.Context) error {
 			if err := node.Each(f.masters, func(b *broker.Broker) error { return b.FastForward(ctx, step) }); err != nil {
 				return err
 			}
+			f.clients.FastForward(step)
 		}
 		if f.end = f.end.Add(-step); last {
 			_, err := f.awaitDeliveries(ctx)

@@ -114,7 +114,7 @@ func (f *forward) discover(ctx context.Context) {
 		}
 	}
 	if changed {
-		f.announce(ctx)
+		f.clients.Announce(ctx)
 	}
 }
 

@@ -34,7 +34,7 @@ type Config struct {
 	Subscriptions map[string]Filter
 
 	// Handler consumes 1 to BatchSize messages of one queue. After an error or a panic they are
-	// redelivered; see RetryAfter, DeadLetter and Done. ctx ends with Close, or when Shutdown runs
+	// redelivered; see RetryIn, DeadLetter and Done. ctx ends with Close, or when Shutdown runs
 	// out of time. It runs outside all locks, up to Concurrency times at once, even for one queue.
 	// It owns the messages and the slice, with ReuseMessages only until it returns nil.
 	Handler       func(ctx context.Context, msgs []*message.Ext) error
@@ -62,6 +62,7 @@ type Config struct {
 	BrokerAssignment bool
 	Pop              bool
 	PopInOrder       bool            // the broker keeps each queue in order; no queue is locked
+	LiteTopics       bool            // with PopInOrder: it pops the lite topics of its topic, not that topic's queues
 	AckEach          func() bool     // reports whether workers must not share acknowledgements now; may be nil
 	Invisible        time.Duration   // of the messages that workers pop, and of each renewal
 	DelayLevels      []time.Duration // how long a popped message stays invisible after a failure

@@ -12,10 +12,10 @@
 //	rebalancer    takes and drops queues                      rebalance.go, queues.go
 //	allocator     computes the member's assignment            share*.go, members.go
 //	startOffsets  decides where a new queue starts            start.go
-//	workerPool    calls the handler                           workers.go, orderly.go, pop_workers.go
+//	workerPool    calls the handler                           workers.go, orderly*.go, pop_workers.go
 //	poller        serves Poll and Receive                     poll.go
 //	puller        fills each queue's processQueue             pull.go, seek.go, incarnation.go, corrupt.go
-//	popper        pops and acknowledges                       pop.go, pop_ack.go, pop_share.go, pop_lease.go, pop_inner.go
+//	popper        pops and acknowledges                       pop.go, pop_*.go
 //	redelivery    sends failed messages back                  sendback.go, retry.go, overdue.go
 //	decoder       decodes records, reports unreadable ones    unreadable.go
 //	committer     commits offsets                             offsets.go, localoffsets.go

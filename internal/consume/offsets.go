@@ -43,7 +43,7 @@ func commitRequest(group string, q message.Queue, offset, epoch int64) *protocol
 // dropLocked discards the messages of h, and keeps their window for its last commit.
 func (cm *committer) dropLocked(h *heldQueue) {
 	if !h.pq.gone && !h.poll.on && cm.local == nil {
-		h.window = h.pq.window()
+		h.window = h.windowLocked()
 	}
 	cm.table.cached -= h.pq.drop()
 }
@@ -57,7 +57,7 @@ func (cm *committer) loop() {
 		now := time.Now()
 		for _, h := range cm.table.held {
 			switch {
-			case h.commitLocked() == h.committed && !h.poll.announces() && cm.local == nil: // a local commit also saves a new epoch
+			case h.commitLocked() == h.committed && !h.poll.announces() && !h.wait.unsaved && cm.local == nil: // a local commit also saves a new epoch
 				h.noTopic, h.noTopicLogged = false, false // a pull may have carried it
 			case cm.locks.ownsLocked(h, now):
 				queues = append(queues, h)
@@ -324,7 +324,10 @@ func (cm *committer) commit(ctx context.Context, h *heldQueue) error {
 	q := commitRequest(cm.cfg.Group, h.queue, h.commitLocked(), h.pq.epoch)
 	known := q.Offset == h.committed
 	q.Incarnation, q.Window, q.Replay = h.incarnation, h.window, h.poll.sought
-	seeks, announces := h.seeks, h.poll.announces()
+	seeks, announces, wait := h.seeks, h.poll.announces(), h.wait
+	if wait.unsaved && !h.pq.gone {
+		q.Window = h.windowLocked()
+	}
 	cm.table.mu.Unlock()
 	sends := !known || q.Window != nil || announces
 	if sends {
@@ -348,6 +351,9 @@ func (cm *committer) commit(ctx context.Context, h *heldQueue) error {
 		h.committed = q.Offset
 	}
 	h.poll.announced = h.poll.announced || announces && seeks == h.seeks
+	if h.wait == wait {
+		h.wait.unsaved = false
+	}
 	if h.window == q.Window {
 		h.window = nil
 	}
@@ -402,7 +408,7 @@ func (cm *committer) release(ctx context.Context, queues []*heldQueue) []failedC
 	return failed
 }
 
-// commitNow commits h after a broker has moved it. The loop repeats a commit that fails.
+// commitNow commits h after a broker has moved it, or to store its wait. The loop repeats a commit that fails.
 func (cm *committer) commitNow(ctx context.Context, h *heldQueue) {
 	if err := cm.commit(ctx, h); err != nil && ctx.Err() == nil {
 		cm.log.Warn("offset not committed, trying again later", "queue", h.queue, "error", err)

@@ -1,6 +1,7 @@
 package consume
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -9,8 +10,8 @@ import (
 )
 
 // An orderly consumer calls one handler per queue at a time, in offset order. Failed messages stay
-// in place and are redelivered first, after OrderlySuspend. Meanwhile their queue waits. Java:
-// ConsumeMessageOrderlyService.
+// in place and are redelivered first, after OrderlySuspend or the handler's RetryIn. Meanwhile their
+// queue waits. Java: ConsumeMessageOrderlyService.
 
 // failInOrder is fail for an orderly queue. The failed messages stay in place, except those that
 // get no further attempt. Java: processConsumeResult, checkReconsumeTimes.
@@ -39,7 +40,10 @@ func (w *worker) failInOrder(err error) {
 		}
 		wp.stats.counters.Failed += int64(len(left))
 	}
-	w.claimed, h.lastFailure = left, err
+	if w.claimed, h.lastFailure = left, err; !cancelled && len(left) > 0 && !left[0].dead {
+		h.wait = orderlyWait{due: v.due, unsaved: !v.due.IsZero() && wp.cfg.Model == protocol.Clustering}
+	}
+	saves := h.wait.unsaved
 	wp.table.mu.Unlock()
 	if !cancelled {
 		n := 0
@@ -52,9 +56,12 @@ func (w *worker) failInOrder(err error) {
 		}
 		if again := left[n:]; len(again) > 0 {
 			wp.log.Warn("handler failed; the queue is blocked until the retry", "queue", queue, "offset", again[0].offset,
-				"messages", len(again), "failures", again[0].attempts, "delay", wp.cfg.OrderlySuspend, "error", err)
+				"messages", len(again), "failures", again[0].attempts, "delay", cmp.Or(v.wait().Round(time.Millisecond), wp.cfg.OrderlySuspend), "error", err)
 		}
 		w.deadLetterLeading()
+	}
+	if saves {
+		wp.commits.commitNow(wp.tasks.settleCtx, h)
 	}
 	w.suspend(!cancelled)
 }
@@ -87,7 +94,8 @@ func (w *worker) deadLetterLeading() {
 			wp.table.mu.Lock()
 			failure := h.lastFailure
 			wp.table.mu.Unlock()
-			if err := wp.redelivery.sendBack(wp.tasks.settleCtx, h.queue, t, 0, true, failure); err != nil {
+			t.attempts-- // processQueue.failed has counted this failure
+			if err := wp.redelivery.sendBack(wp.tasks.settleCtx, h.queue, t, verdict{dead: true}, failure); err != nil {
 				wp.log.Warn("dead letter not stored, its queue waits", "queue", h.queue, "offset", t.offset, "delay", wp.cfg.OrderlySuspend, "error", err)
 				return
 			}
@@ -103,7 +111,7 @@ func (w *worker) deadLetterLeading() {
 }
 
 // suspend ends a claim. With again, it puts the remaining messages of an orderly queue back, to be
-// redelivered after OrderlySuspend.
+// redelivered; see suspendLocked.
 func (w *worker) suspend(again bool) {
 	wp := w.pool
 	sooner := false

@@ -48,7 +48,7 @@ func (re *redelivery) endOverdue(now time.Time) (next time.Time) {
 		late, other := h.pq.overdue(limit.UnixNano())
 		for _, t := range late {
 			h.pq.startReturn(t)
-			re.enqueueLocked(failedMessage{h: h, t: t, level: lateLevel, failure: errOverdue})
+			re.enqueueLocked(failedMessage{h: h, t: t, verdict: verdict{level: lateLevel}, failure: errOverdue})
 		}
 		if len(late) > 0 {
 			re.stats.counters.Failed += int64(len(late))

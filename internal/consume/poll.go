@@ -216,7 +216,7 @@ func (po *poller) handOver(ctx context.Context, h *heldQueue, claimed []taken) (
 		if cause != nil {
 			err = po.redelivery.setAside(ctx, h.queue, t, cause)
 		} else {
-			req := fallback(po.cfg, t.data, -1, foreignLevel) // it uses up no attempt
+			req := fallback(po.cfg, t.data, -1, verdict{level: foreignLevel}) // it uses up no attempt
 			req.MaxReconsumeTimes = new(int32(math.MaxInt32))
 			err = po.redelivery.sendToRetry(ctx, "", req)
 		}

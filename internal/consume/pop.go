@@ -63,6 +63,7 @@ type popState struct {
 type Popped struct {
 	Msg     *message.Ext
 	Receipt protocol.Receipt
+	topic   string // of the receipt
 	record  []byte // read-only
 	retries int
 	limit   *int32 // of the retries, if the broker has reported it
@@ -79,9 +80,9 @@ func popQueues(route *client.Route) []message.Queue {
 
 // notification waits up to poll until q has messages for the group.
 func (pp *popper) notification(ctx context.Context, q message.Queue, poll time.Duration) (has bool, err error) {
-	err = pp.brokers.callMaster(ctx, q.BrokerName, poll+popTimeout, func(ctx context.Context, conn protocol.Conn) error {
+	err = pp.callPopping(ctx, q, poll+popTimeout, func(ctx context.Context, conn protocol.Conn, liteClient string) error {
 		resp, err := protocol.Call(ctx, conn, &protocol.NotificationRequest{
-			Group: pp.cfg.Group, Topic: q.Topic, QueueID: q.QueueID, Poll: poll, Order: pp.cfg.PopInOrder,
+			Group: pp.cfg.Group, Topic: q.Topic, QueueID: q.QueueID, Poll: poll, Order: pp.cfg.PopInOrder, LiteClient: liteClient,
 		})
 		has = err == nil && resp.HasMessages
 		return err
@@ -176,11 +177,11 @@ func (pp *popper) pop(ctx context.Context, h *heldQueue, most int, invisible tim
 	pp.table.mu.Unlock()
 	var resp *protocol.PopMessageResponse
 	began := time.Now()
-	err := pp.brokers.callMaster(ctx, h.queue.BrokerName, popTimeout, func(ctx context.Context, conn protocol.Conn) (err error) {
+	err := pp.callPopping(ctx, h.queue, popTimeout, func(ctx context.Context, conn protocol.Conn, liteClient string) (err error) {
 		resp, err = protocol.Call(ctx, conn, &protocol.PopMessageRequest{
 			Group: pp.cfg.Group, Topic: h.queue.Topic, QueueID: h.queue.QueueID, MaxMessages: min(most, protocol.MaxPopMessages),
 			Invisible: invisible, Expression: f.expression(), ExpressionType: f.expressionType(), Order: pp.cfg.PopInOrder,
-			MaxReconsumeTimes: new(int32(pp.cfg.retryLimit())), OmitOrigin: true,
+			MaxReconsumeTimes: new(int32(pp.cfg.retryLimit())), OmitOrigin: true, LiteClient: liteClient,
 		})
 		return err
 	})
@@ -193,14 +194,15 @@ func (pp *popper) pop(ctx context.Context, h *heldQueue, most int, invisible tim
 	}
 
 	pp.cfg.codec.SetCluster(h.queue.BrokerName, resp.Cluster)
+	from := pp.poppedQueue(h.queue, resp)
 	msgs := make([]Popped, 0, len(resp.Records))
 	var finished []protocol.Ack
 	var foreign []Popped
 	var later []Popped                                 // of an ordered queue: an undecodable message that is not first, and all after it
 	decoded := make([]*message.Ext, len(resp.Records)) // nil from the first error on, which decodePopped meets again
-	_, _ = pp.cfg.codec.AppendExts(decoded[:0], resp.Records, h.queue.BrokerName, h.queue.Topic)
+	_, _ = pp.cfg.codec.AppendExts(decoded[:0], resp.Records, from.BrokerName, from.Topic)
 	for i, record := range resp.Records {
-		p, undecodable, err := pp.decoder.decodePopped(h.queue, resp, record, decoded[i])
+		p, undecodable, err := pp.decoder.decodePopped(from, resp, record, decoded[i])
 		items := []Popped{p}
 		if err == nil && undecodable == nil && client.IsInnerBatch(record) {
 			if split, cause := pp.split(h, p); cause != nil {
@@ -217,22 +219,23 @@ func (pp *popper) pop(ctx context.Context, h *heldQueue, most int, invisible tim
 		case slices.ContainsFunc(later, p.sameQueue), undecodable != nil && pp.cfg.PopInOrder && slices.ContainsFunc(msgs, p.sameQueue):
 			later = append(later, items...)
 		case undecodable != nil:
-			if pp.redelivery.setAside(ctx, p.queue(h.queue.Topic), p.taken(), undecodable) == nil {
-				finished = append(finished, pp.ackOf(h, p))
+			if pp.redelivery.setAside(ctx, p.queue(), p.taken(), undecodable) == nil {
+				finished = append(finished, pp.ackOf(p))
 			}
 		default:
 			for _, item := range items {
 				if f.Tags.All() || passes(f.Tags, h.queue.Topic, item.record) {
 					msgs = append(msgs, item)
 				} else {
-					finished = append(finished, pp.ackOf(h, item))
+					finished = append(finished, pp.ackOf(item))
 				}
 			}
 		}
 	}
 	pp.handBack(ctx, h, later)
 	for _, p := range foreign { // after a failure it returns when its invisible time ends
-		_, _ = pp.changeInvisible(ctx, protocol.ChangeInvisibleTimeRequest{Ack: pp.ackOf(h, p), Invisible: pp.retryDelay(foreignLevel, 0), Suspend: true})
+		delay := pp.retryDelay(verdict{level: foreignLevel}, 0)
+		_, _ = pp.changeInvisible(ctx, protocol.ChangeInvisibleTimeRequest{Ack: pp.ackOf(p), Invisible: delay, Suspend: true})
 	}
 	if _, err := pp.acknowledge(ctx, finished); err != nil {
 		pp.log.Warn("skipped messages were not acknowledged and are popped again", "queue", h.queue, "error", err)
@@ -253,7 +256,7 @@ func (pp *popper) ended(h *heldQueue, resp *protocol.PopMessageResponse, err err
 		if len(resp.Records) > 0 || resp.Remaining != p.remaining {
 			p.fruitless = 0
 		}
-		p.failing, p.remaining, p.available = false, resp.Remaining, len(resp.Records) > 0 && resp.Remaining > 0
+		p.failing, p.remaining, p.available = false, resp.Remaining, len(resp.Records) > 0 && (resp.Remaining > 0 || pp.cfg.LiteTopics)
 	}
 	pp.table.offerLocked(h)
 	available := p.available
@@ -282,7 +285,7 @@ func (d *decoder) decodePopped(q message.Queue, resp *protocol.PopMessageRespons
 	if q.Topic == d.cfg.retryTopic {
 		receipt.Source, receipt.ReviveQueueID = protocol.FromTopic, receipt.ReviveQueueID|retryMark
 	}
-	return Popped{Msg: m, Receipt: receipt, record: record, retries: m.ReconsumeTimes, limit: resp.MaxReconsumeTimes}, undecodable, err
+	return Popped{Msg: m, Receipt: receipt, topic: q.Topic, record: record, retries: m.ReconsumeTimes, limit: resp.MaxReconsumeTimes}, undecodable, err
 }
 
 func (d *decoder) decodeWithoutBody(q message.Queue, record []byte) (*message.Ext, error) {
@@ -300,9 +303,8 @@ func (d *decoder) decodeWithoutBody(q message.Queue, record []byte) (*message.Ex
 	return d.cfg.codec.DecodeExt(header, q.BrokerName, q.Topic)
 }
 
-// queue returns the queue of p, which was popped from topic.
-func (p *Popped) queue(topic string) message.Queue {
-	return message.Queue{Topic: topic, BrokerName: p.Receipt.BrokerName, QueueID: p.Receipt.QueueID}
+func (p *Popped) queue() message.Queue {
+	return message.Queue{Topic: p.topic, BrokerName: p.Receipt.BrokerName, QueueID: p.Receipt.QueueID}
 }
 
 func (p *Popped) sameQueue(other Popped) bool {
@@ -311,8 +313,8 @@ func (p *Popped) sameQueue(other Popped) bool {
 
 func (p *Popped) taken() taken { return taken{offset: p.Receipt.Offset, data: p.record} }
 
-func (pp *popper) ackOf(h *heldQueue, p Popped) protocol.Ack {
-	return protocol.Ack{Group: pp.cfg.Group, Topic: h.queue.Topic, Receipt: p.Receipt}
+func (pp *popper) ackOf(p Popped) protocol.Ack {
+	return protocol.Ack{Group: pp.cfg.Group, Topic: p.topic, Receipt: p.Receipt}
 }
 
 // Receive waits for messages and returns up to most of one broker and topic. They are

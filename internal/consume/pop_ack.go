@@ -9,38 +9,78 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
+// settling runs a request with which the application settles popped messages. Shutdown waits for
+// it, and Close cancels it.
+func (c *Consumer) settling(ctx context.Context, op string, request func(context.Context, *run) error) error {
+	r := c.run.Load()
+	if !r.tasks.begin() {
+		return r.cfg.opError(op, protocol.ErrClosed)
+	}
+	defer r.tasks.done()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(r.tasks.handlerCtx, cancel)()
+	return r.tasks.opError(op, request(ctx, r))
+}
+
 // Ack acknowledges popped messages. An invalid receipt does not affect the others.
 func (c *Consumer) Ack(ctx context.Context, acks []protocol.Ack) error {
-	r := c.run.Load()
-	ctx, cancel := r.tasks.within(ctx)
-	defer cancel()
-	if _, err := r.popper.acknowledge(ctx, acks); err != nil {
-		return r.tasks.opError("ack", err)
-	}
-	for first, i := 0, 1; i <= len(acks); i++ {
-		if i == len(acks) || acks[i].Topic != acks[first].Topic {
-			r.stats.countConsumed(acks[first].Topic, i-first)
-			first = i
+	return c.settling(ctx, "ack", func(ctx context.Context, r *run) error {
+		if _, err := r.popper.acknowledge(ctx, acks); err != nil {
+			return err
 		}
-	}
-	r.table.mu.Lock()
-	defer r.table.mu.Unlock()
-	r.stats.counters.Consumed += int64(len(acks))
-	return nil
+		for first, i := 0, 1; i <= len(acks); i++ {
+			if i == len(acks) || acks[i].Topic != acks[first].Topic {
+				r.stats.countConsumed(acks[first].Topic, i-first)
+				first = i
+			}
+		}
+		r.table.mu.Lock()
+		defer r.table.mu.Unlock()
+		r.stats.counters.Consumed += int64(len(acks))
+		return nil
+	})
 }
 
 // ChangeInvisible hides a popped message for d from now on, and returns its new receipt.
 func (c *Consumer) ChangeInvisible(ctx context.Context, ack protocol.Ack, d time.Duration) (protocol.Receipt, error) {
-	r := c.run.Load()
-	ctx, cancel := r.tasks.within(ctx)
-	defer cancel()
-	receipt, err := r.popper.changeInvisible(ctx, protocol.ChangeInvisibleTimeRequest{Ack: ack, Invisible: d})
-	return receipt, r.tasks.opError("invisible time change", err)
+	receipt := ack.Receipt
+	err := c.settling(ctx, "invisible time change", func(ctx context.Context, r *run) (err error) {
+		receipt, err = r.popper.changeInvisible(ctx, protocol.ChangeInvisibleTimeRequest{Ack: ack, Invisible: d})
+		return err
+	})
+	return receipt, err
+}
+
+// DeadLetterPopped stores m as a dead letter and acknowledges it. It returns the latest receipt.
+func (c *Consumer) DeadLetterPopped(ctx context.Context, ack protocol.Ack, m *message.Ext, cause error) (protocol.Receipt, error) {
+	err := c.settling(ctx, "dead letter", func(ctx context.Context, r *run) (err error) {
+		pp := r.popper
+		if pp.batchOf(ack) != nil {
+			const why = "the broker stores the message in a batch, and would copy all of it; send it to another topic instead"
+			return protocol.Tagged(why, protocol.ErrNotSupported)
+		}
+		// This checks the receipt, and keeps the message from expiring during the next two requests.
+		// The send-back counts the attempt.
+		hold := protocol.ChangeInvisibleTimeRequest{Ack: ack, Invisible: 2 * (ackPatience + popTimeout), Suspend: true}
+		if ack.Receipt, err = pp.changeRecord(ctx, hold); err != nil {
+			return err
+		}
+		back := &protocol.ConsumerSendMsgBackRequest{Group: ack.Group, Position: m.CommitLogOffset, DelayLevel: -1,
+			MsgID: m.MsgID, Topic: m.Topic, LastError: reasonOf(cause)}
+		if err := pp.callForReceipt(ctx, ack, sendOnly(back)); err != nil {
+			return err
+		}
+		_, err = pp.acknowledge(ctx, []protocol.Ack{ack})
+		return err
+	})
+	return ack.Receipt, err
 }
 
 // retryMark in the ReviveQueueID of a receipt means that it is for the group's retry topic. Users
@@ -153,13 +193,14 @@ func (pp *popper) changeRecord(ctx context.Context, q protocol.ChangeInvisibleTi
 	return receipt, err
 }
 
+const ackPatience = 10 * time.Second
+
 // callForReceipt runs f at the master that holds a popped message. A receipt stays valid
 // across a failover, so f is repeated for ackPatience while there is no master.
 func (pp *popper) callForReceipt(ctx context.Context, ack protocol.Ack, f func(context.Context, protocol.Conn) error) error {
-	const ackPatience = 10 * time.Second
-	broker := ack.Receipt.BrokerName
+	broker, topic := ack.Receipt.BrokerName, lite.Parent(ack.Topic)
 	if _, known := pp.cfg.client.MasterAddr(broker); !known {
-		if _, err := pp.brokers.route(ctx, ack.Topic, true, nil); err != nil {
+		if _, err := pp.brokers.route(ctx, topic, true, nil); err != nil {
 			return err
 		}
 	}
@@ -169,7 +210,7 @@ func (pp *popper) callForReceipt(ctx context.Context, ack protocol.Ack, f func(c
 		if !movedAway(err) || ctx.Err() != nil || time.Since(began) >= ackPatience {
 			return err
 		}
-		if pp.brokers.refresh(ctx, ack.Topic); !pp.brokers.masterChanged(broker, addr) && node.Sleep(ctx, pause) != nil {
+		if pp.brokers.refresh(ctx, topic); !pp.brokers.masterChanged(broker, addr) && node.Sleep(ctx, pause) != nil {
 			return errors.Join(err, ctx.Err())
 		}
 	}
@@ -241,7 +282,7 @@ func (pp *popper) settle(b *popBatch, handlerErr error) (finished bool) {
 	}
 	acks := make([]protocol.Ack, v.done)
 	for i := range acks {
-		acks[i] = pp.ackOf(h, b.msgs[i])
+		acks[i] = pp.ackOf(b.msgs[i])
 	}
 	finished = v.done == 0 || pp.acknowledgeConsumed(ctx, h, acks)
 	if len(rest) == 0 {
@@ -253,7 +294,7 @@ func (pp *popper) settle(b *popBatch, handlerErr error) (finished bool) {
 	}
 	count(&pp.stats.counters.Failed, len(rest))
 	limit := pp.retryLimit(ctx, h, rest[0])
-	pp.log.Warn("popped messages failed", "queue", rest[0].queue(h.queue.Topic), "offset", rest[0].Receipt.Offset,
+	pp.log.Warn("popped messages failed", "queue", rest[0].queue(), "offset", rest[0].Receipt.Offset,
 		"messages", len(rest), "attempt", rest[0].retries+1, v.logAttr(rest[0].retries, limit), "error", handlerErr)
 	for i, p := range rest {
 		// In an ordered queue only the first unfinished message has used up an attempt.
@@ -263,14 +304,14 @@ func (pp *popper) settle(b *popBatch, handlerErr error) (finished bool) {
 		stored := false
 		finished = pp.persist(ctx, h, func(ctx context.Context) (err error) {
 			if !copied {
-				_, err = pp.changeInvisible(ctx, protocol.ChangeInvisibleTimeRequest{Ack: pp.ackOf(h, p),
-					Invisible: pp.retryDelay(v.level, p.retries), Suspend: waits && !client.IsBatchItem(p.record)})
+				_, err = pp.changeInvisible(ctx, protocol.ChangeInvisibleTimeRequest{Ack: pp.ackOf(p),
+					Invisible: pp.retryDelay(v, p.retries), Suspend: waits && !client.IsBatchItem(p.record)})
 			} else if !stored {
-				err = pp.copyToRetry(ctx, h, p, v.level, final, handlerErr)
+				err = pp.copyToRetry(ctx, h, p, verdict{level: v.level, due: v.due, dead: final}, handlerErr)
 				stored = err == nil
 			}
 			if stored {
-				_, err = pp.acknowledge(ctx, []protocol.Ack{pp.ackOf(h, p)})
+				_, err = pp.acknowledge(ctx, []protocol.Ack{pp.ackOf(p)})
 			}
 			if err == nil {
 				count(&pp.stats.counters.SentBack, 1)
@@ -307,29 +348,29 @@ func (pp *popper) persist(ctx context.Context, h *heldQueue, request func(contex
 
 // copyToRetry stores p as a dead letter or a retry. For a dead letter it prefers a send to a
 // send-back, for which RocketMQ takes the count of failures from the stored record.
-func (pp *popper) copyToRetry(ctx context.Context, h *heldQueue, p Popped, level int, dead bool, cause error) error {
-	if record := message.View(p.record); dead {
-		req := fallback(pp.cfg, record, p.retries-int(record.ReconsumeTimes()), -1)
+func (pp *popper) copyToRetry(ctx context.Context, h *heldQueue, p Popped, v verdict, cause error) error {
+	if record := message.View(p.record); v.dead {
+		req := fallback(pp.cfg, record, p.retries-int(record.ReconsumeTimes()), v)
 		req.Properties = message.WithLastError(req.Properties, reasonOf(cause))
 		if pp.redelivery.sendToRetry(ctx, "", req) == nil {
 			return nil
 		}
 	}
-	return pp.redelivery.sendBack(ctx, p.queue(h.queue.Topic), p.taken(), level, dead, cause)
+	return pp.redelivery.sendBack(ctx, p.queue(), p.taken(), v, cause)
 }
 
-// retryDelay returns the delay of level or, for level 0, the one that a send-back would get.
-func (pp *popper) retryDelay(level, retries int) time.Duration {
+// retryDelay returns the delay that v requests, or else the one that a send-back would get.
+func (pp *popper) retryDelay(v verdict, retries int) time.Duration {
 	if pp.cfg.Orderly {
-		return pp.cfg.OrderlySuspend
+		return cmp.Or(v.wait(), pp.cfg.OrderlySuspend)
 	}
-	return pp.cfg.DelayLevels[min(delayLevel(level, retries), len(pp.cfg.DelayLevels))-1]
+	return cmp.Or(v.wait(), pp.cfg.DelayLevels[min(delayLevel(v.level, retries), len(pp.cfg.DelayLevels))-1])
 }
 
 // handBack returns messages that this member will not finish. They use up no attempt.
 func (pp *popper) handBack(ctx context.Context, h *heldQueue, msgs []Popped) {
 	for _, p := range msgs {
-		_, err := pp.changeInvisible(ctx, protocol.ChangeInvisibleTimeRequest{Ack: pp.ackOf(h, p), Invisible: time.Millisecond, Suspend: true})
+		_, err := pp.changeInvisible(ctx, protocol.ChangeInvisibleTimeRequest{Ack: pp.ackOf(p), Invisible: time.Millisecond, Suspend: true})
 		if err != nil {
 			pp.log.Debug("an unfinished message is redelivered after its invisible time", "queue", h.queue, "error", err)
 		}

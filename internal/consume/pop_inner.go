@@ -52,7 +52,7 @@ func (pp *popper) split(h *heldQueue, whole Popped) ([]Popped, error) {
 		return nil, err
 	}
 	now := time.Now()
-	batch := &poppedBatch{changing: statefile.NewTurn(), record: pp.ackOf(h, whole), until: now.Add(whole.Receipt.Invisible)}
+	batch := &poppedBatch{changing: statefile.NewTurn(), record: pp.ackOf(whole), until: now.Add(whole.Receipt.Invisible)}
 	items := make([]Popped, len(records))
 	for i, record := range records {
 		p := whole
@@ -73,7 +73,7 @@ func (pp *popper) split(h *heldQueue, whole Popped) ([]Popped, error) {
 		maps.DeleteFunc(in.byItem, func(_ itemID, b *poppedBatch) bool { return now.Sub(b.until) > time.Minute })
 	}
 	for _, p := range items {
-		in.byItem[itemOf(pp.ackOf(h, p))] = batch
+		in.byItem[itemOf(pp.ackOf(p))] = batch
 	}
 	return items, nil
 }

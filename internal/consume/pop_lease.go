@@ -126,7 +126,7 @@ func (pp *popper) renew(b *popBatch) {
 	wait := invisible / 3
 	if err := node.Each(msgs, func(p *Popped) (err error) {
 		p.Receipt, err = pp.changeInvisible(pp.tasks.settleCtx,
-			protocol.ChangeInvisibleTimeRequest{Ack: pp.ackOf(b.h, *p), Invisible: invisible, Renew: true, Suspend: halted})
+			protocol.ChangeInvisibleTimeRequest{Ack: pp.ackOf(*p), Invisible: invisible, Renew: true, Suspend: halted})
 		return err
 	}); err != nil {
 		pp.log.Debug("the invisible time of popped messages was not renewed", "queue", b.h.queue, "error", err)

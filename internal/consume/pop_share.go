@@ -32,7 +32,7 @@ func (pp *popper) acknowledgeShared(ctx context.Context, h *heldQueue, msgs []Po
 	pp.table.mu.Lock()
 	defer pp.table.mu.Unlock()
 	for i := range msgs {
-		s.waiting = append(s.waiting, pp.ackOf(h, msgs[i]))
+		s.waiting = append(s.waiting, pp.ackOf(msgs[i]))
 	}
 	if !s.since.IsZero() {
 		if len(s.waiting) >= maxSharedAcks || time.Since(s.since) >= maxSharedWait {

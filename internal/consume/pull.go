@@ -202,6 +202,12 @@ func (pl *puller) pull(ctx context.Context, h *heldQueue) time.Duration {
 	if resp.Incarnation != "" && pl.learnIncarnation(ctx, h, offset, resp) {
 		return 0
 	}
+	if due, err := pl.inheritedWait(callCtx, h, conn, resp); err != nil {
+		h.from = protocol.MasterID
+		return pl.failed(ctx, h, err)
+	} else if !due.IsZero() {
+		pl.redelivery.resumeWait(h, due)
+	}
 	wait := pl.pulled(ctx, h, resp, offset, time.Since(begun))
 	if resp.Incarnation != "" && resp.Incarnation != incarnation && resp.Code == protocol.PullNotFound {
 		return 0 // the broker has responded at once to report it

@@ -90,6 +90,11 @@ func (rb *rebalancer) take(ctx context.Context, rd *round, route *client.Route, 
 // preparePop checks that q's broker serves POP, and commits the start offsets that From requires.
 // A pop starts at the oldest message of any queue without an offset.
 func (rb *rebalancer) preparePop(ctx context.Context, rd *round, route *client.Route, q message.Queue, sub subscription) error {
+	if rb.cfg.LiteTopics { // each lite topic starts at its oldest message
+		return rb.brokers.callMaster(ctx, q.BrokerName, popTimeout, func(ctx context.Context, conn protocol.Conn) error {
+			return rb.popper.registerLite(ctx, conn, q)
+		})
+	}
 	for _, one := range route.Subscribe {
 		covered := one == q || q.QueueID == protocol.AllQueues && one.BrokerName == q.BrokerName
 		if covered && rb.starts.pointOf(one, sub).policy != protocol.ConsumeFromFirst {

@@ -1,17 +1,21 @@
 package consume
 
 import (
+	"cmp"
 	"container/heap"
 	"slices"
 	"time"
+
+	"github.com/pocketmq/pocketmq/internal/node"
 )
 
 // retry is a scheduled local redelivery: of a message whose send-back failed, or of a suspended
 // orderly queue.
 type retry struct {
-	due time.Time
-	h   *heldQueue
-	seq uint64 // unused for an orderly queue
+	due  time.Time
+	h    *heldQueue
+	seq  uint64         // unused for an orderly queue
+	back *failedMessage // if set, this send-back is repeated instead
 }
 
 // retryHeap orders retries by due time. Used through container/heap.
@@ -36,7 +40,7 @@ func (re *redelivery) retryLoop() {
 	for {
 		var due <-chan time.Time
 		if wait, any := re.releaseDue(time.Now()); any {
-			timer.Reset(wait)
+			timer.Reset(min(wait, node.MaxWallSleep))
 			due = timer.C
 		}
 		select {
@@ -50,6 +54,12 @@ func (re *redelivery) retryLoop() {
 
 // releaseDue makes due retries ready, and returns the time until the next one, if any.
 func (re *redelivery) releaseDue(now time.Time) (wait time.Duration, any bool) {
+	senders := make(map[string]int) // by broker group
+	defer func() {
+		for broker, n := range senders {
+			re.spawnSenders(broker, n)
+		}
+	}()
 	re.table.mu.Lock()
 	defer re.table.mu.Unlock()
 	for len(re.retries) > 0 {
@@ -57,8 +67,11 @@ func (re *redelivery) releaseDue(now time.Time) (wait time.Duration, any bool) {
 			return next.Sub(now), true
 		}
 		x := heap.Pop(&re.retries).(retry)
-		if x.h.suspended { // orderly: the whole queue waited
-			x.h.suspended = false
+		if broker := x.h.queue.BrokerName; x.back != nil {
+			re.enqueueLocked(*x.back)
+			senders[broker] += re.addSendersLocked(broker)
+		} else if x.h.suspended { // orderly: the whole queue waited
+			x.h.suspended, x.h.wait = false, orderlyWait{}
 			re.table.offerLocked(x.h)
 		} else if x.h.pq.due(x.seq) {
 			re.table.listLocked(x.h)
@@ -67,15 +80,15 @@ func (re *redelivery) releaseDue(now time.Time) (wait time.Duration, any bool) {
 	return 0, false
 }
 
-// suspendLocked puts the claimed messages of an orderly queue back, and suspends the queue for
-// OrderlySuspend. Its result is that of scheduleLocked.
+// suspendLocked puts the claimed messages of an orderly queue back, and suspends the queue until
+// the end of its wait, or else for OrderlySuspend. Its result is that of scheduleLocked.
 func (re *redelivery) suspendLocked(h *heldQueue, now time.Time) (sooner bool) {
 	h.pq.back()
 	if h.revoked || h.pq.gone {
 		return false
 	}
 	h.suspended = true
-	return re.scheduleLocked(retry{due: now.Add(re.cfg.OrderlySuspend), h: h})
+	return re.scheduleLocked(retry{due: cmp.Or(h.wait.due, now.Add(re.cfg.OrderlySuspend)), h: h})
 }
 
 // scheduleLocked adds a retry. If it reports true, the caller must signal sooner after unlocking.
@@ -87,7 +100,7 @@ func (re *redelivery) scheduleLocked(x retry) (sooner bool) {
 
 // forgetLocked removes the retries of a queue that is dropped or reset.
 func (re *redelivery) forgetLocked(h *heldQueue) {
-	h.suspended = false
+	h.suspended, h.wait = false, orderlyWait{}
 	n := len(re.retries)
 	re.retries = slices.DeleteFunc(re.retries, func(x retry) bool { return x.h == h })
 	if len(re.retries) != n {

@@ -50,10 +50,9 @@ type redelivery struct {
 
 // failedMessage is a message that waits for its send-back.
 type failedMessage struct {
-	h           *heldQueue
-	t           taken
-	level       int   // requested delay level; 0 derives it from the attempts
-	dead        bool  // no further attempt
+	h *heldQueue
+	t taken
+	verdict
 	undecodable error // why no handler got it; nil if a handler failed
 	failure     error // of the handler
 }
@@ -114,7 +113,7 @@ func (re *redelivery) sendLoop(broker string) {
 		l.waiting[0] = failedMessage{}
 		l.waiting = l.waiting[1:]
 		re.table.mu.Unlock()
-		err := re.sendBack(re.tasks.settleCtx, b.h.queue, b.t, b.level, b.dead, cmp.Or(b.failure, b.undecodable))
+		err := re.sendBack(re.tasks.settleCtx, b.h.queue, b.t, b.verdict, cmp.Or(b.failure, b.undecodable))
 		re.settle(b, err)
 	}
 }
@@ -143,8 +142,12 @@ func (re *redelivery) settle(b failedMessage, err error) {
 			re.table.cached -= freed
 			wake = re.flow.roomLocked(nil, b.h)
 		}
+	} else if b.wait() > keepDelay { // it is too early for the handler, so the send-back is repeated
+		if kept = b.h.pq.returning(b.t); kept {
+			sooner = re.scheduleLocked(retry{due: now.Add(keepDelay), h: b.h, back: &b})
+		}
 	} else if kept = b.h.pq.keep(b.t, data); kept {
-		sooner = re.scheduleLocked(retry{due: now.Add(keepDelay), h: b.h, seq: b.t.seq})
+		sooner = re.scheduleLocked(retry{due: now.Add(cmp.Or(b.wait(), keepDelay)), h: b.h, seq: b.t.seq})
 	}
 	re.table.mu.Unlock()
 
@@ -165,20 +168,19 @@ func (re *redelivery) settle(b failedMessage, err error) {
 // nil once a broker has acknowledged the copy. After an error the message must stay unfinished,
 // although a broker may have stored it. Java: ConsumeMessageConcurrentlyService.sendMessageBack,
 // DefaultMQPushConsumerImpl.sendMessageBack.
-func (re *redelivery) sendBack(ctx context.Context, q message.Queue, t taken, level int, dead bool, cause error) error {
+//
+// t.attempts counts the failures before this one that the record does not show.
+func (re *redelivery) sendBack(ctx context.Context, q message.Queue, t taken, v verdict, cause error) error {
 	rec, reason := message.View(t.data), reasonOf(cause)
-	if dead {
-		level = -1
-	}
 	instead := func() *protocol.SendMessageRequest {
-		req := fallback(re.cfg, rec, int(t.attempts), level)
+		req := fallback(re.cfg, rec, int(t.attempts), v)
 		req.Properties = message.WithLastError(req.Properties, reason)
 		return req
 	}
 	if client.IsBatchItem(rec) { // a send-back would repeat the whole batch
 		return re.sendToRetry(ctx, "", instead())
 	}
-	first := re.requestSendBack(ctx, q.BrokerName, rec, level, reason)
+	first := re.requestSendBack(ctx, q.BrokerName, t, v, reason)
 	if first == nil || ctx.Err() != nil {
 		return first
 	}
@@ -191,17 +193,22 @@ func (re *redelivery) sendBack(ctx context.Context, q message.Queue, t taken, le
 }
 
 // requestSendBack sends the send-back request to the master that has the message.
-func (re *redelivery) requestSendBack(ctx context.Context, broker string, rec message.View, level int, reason string) error {
+func (re *redelivery) requestSendBack(ctx context.Context, broker string, t taken, v verdict, reason string) error {
+	rec := message.View(t.data)
 	props := rec.Properties()
 	id, _ := message.PropertyBytes(props, message.PropUniqKey)
 	topic, _ := message.PropertyBytes(props, message.PropRetryTopic)
 	req := &protocol.ConsumerSendMsgBackRequest{
 		Group:      re.cfg.Group,
 		Position:   rec.Position(),
-		DelayLevel: level,
+		DelayLevel: v.brokerLevel(re.cfg.DelayLevels),
+		Delay:      v.wait(),
 		MsgID:      string(id),
 		Topic:      string(topic),
 		LastError:  reason,
+	}
+	if t.attempts > 0 {
+		req.Attempts = int(rec.ReconsumeTimes()+t.attempts) + 1
 	}
 	if len(id) == 0 {
 		req.MsgID = message.OffsetMsgID(rec.StoreHost(), rec.Position())
@@ -218,11 +225,11 @@ func (re *redelivery) requestSendBack(ctx context.Context, broker string, rec me
 
 // fallback returns the ordinary send to the retry topic that replaces a send-back. It has the
 // record's body and properties, except those that apply only to the original send. A broker turns
-// it into a dead letter if it has failed too often, or if level is negative.
+// it into a dead letter if it has failed too often, or if v requests that.
 //
 // Differs: Java loses the requested level here, and retries a requested dead letter.
-func fallback(cfg *Config, rec message.View, attempts, level int) *protocol.SendMessageRequest {
-	failures := int(rec.ReconsumeTimes()) + attempts
+func fallback(cfg *Config, rec message.View, attempts int, v verdict) *protocol.SendMessageRequest {
+	failures, level := int(rec.ReconsumeTimes())+attempts, v.brokerLevel(cfg.DelayLevels)
 	props := message.DecodeProperties(string(rec.Properties()))
 	if props == nil {
 		props = make(map[string]string)
@@ -265,6 +272,9 @@ func fallback(cfg *Config, rec message.View, attempts, level int) *protocol.Send
 	}
 	if level = delayLevel(level, failures); level > 0 {
 		props[message.PropDelay] = strconv.Itoa(level)
+	}
+	if wait := v.wait(); wait > 0 && !v.dead { // PocketMQ prefers it to the level, and RocketMQ does not
+		props[message.PropTimerDelayMs] = strconv.FormatInt(int64((wait+time.Millisecond-1)/time.Millisecond), 10)
 	}
 	req.Properties = message.EncodeProperties(props)
 	return req
@@ -321,7 +331,7 @@ func stored(err error) bool {
 func (re *redelivery) setAside(ctx context.Context, q message.Queue, t taken, cause error) error {
 	dead := re.cfg.keepsDeadLetters(q)
 	if dead {
-		if err := re.sendBack(ctx, q, t, 0, true, cause); err != nil {
+		if err := re.sendBack(ctx, q, t, verdict{dead: true}, cause); err != nil {
 			return unreadableError(q, t.offset, fmt.Errorf("%w; storing it as a dead letter failed: %w", cause, err))
 		}
 	}

@@ -171,28 +171,28 @@ func TestFallbackIsAnOrdinarySendToTheRetryTopic(t *testing.T) {
 		"TRAN_PREPARED_QUEUE_OFFSET": "1", "TRANSACTION_CHECK_TIMES": "1", "CHECK_IMMUNITY_TIME_IN_SECONDS": "1",
 		"REAL_TOPIC": "x", "REAL_QID": "1", "TIMER_DELAY_MS": "5", "TIMER_DELIVER_MS": "6", "TIMER_DELAY_SEC": "7", "__CRC32#": "8"}
 	check("first failure", want, map[string]string{"UNIQ_KEY": "K", "TAGS": "t", "KEYS": "a b", "user": "v",
-		"RETRY_TOPIC": testTopic, "ORIGIN_MESSAGE_ID": "K", "DELAY": "3"}, fallback(cfg, record(nil, first), 0, 0))
+		"RETRY_TOPIC": testTopic, "ORIGIN_MESSAGE_ID": "K", "DELAY": "3"}, fallback(cfg, record(nil, first), 0, verdict{}))
 
 	again := map[string]string{"UNIQ_KEY": "K", "RETRY_TOPIC": "first", "ORIGIN_MESSAGE_ID": "O", "DELAY": "4"}
 	retried := record(func(r *message.Record) { r.ReconsumeTimes, r.Topic = 2, "%RETRY%g" }, again)
 	want.ReconsumeTimes = 5
 	check("after two failures there and two here", want,
-		map[string]string{"UNIQ_KEY": "K", "RETRY_TOPIC": "first", "ORIGIN_MESSAGE_ID": "O", "DELAY": "7"}, fallback(cfg, retried, 2, 0))
+		map[string]string{"UNIQ_KEY": "K", "RETRY_TOPIC": "first", "ORIGIN_MESSAGE_ID": "O", "DELAY": "7"}, fallback(cfg, retried, 2, verdict{}))
 
 	want.ReconsumeTimes = 1
 	foreign := record(nil, nil)
 	check("without a unique key", want,
-		map[string]string{"RETRY_TOPIC": testTopic, "ORIGIN_MESSAGE_ID": message.OffsetMsgID(hosts, 77), "DELAY": "3"}, fallback(cfg, foreign, 0, 0))
+		map[string]string{"RETRY_TOPIC": testTopic, "ORIGIN_MESSAGE_ID": message.OffsetMsgID(hosts, 77), "DELAY": "3"}, fallback(cfg, foreign, 0, verdict{}))
 	props := map[string]string{"RETRY_TOPIC": testTopic, "ORIGIN_MESSAGE_ID": message.OffsetMsgID(hosts, 77), "DELAY": "12"}
-	check("a requested level", want, props, fallback(cfg, foreign, 0, 12))
+	check("a requested level", want, props, fallback(cfg, foreign, 0, verdict{level: 12}))
 	delete(props, "DELAY")
 	most := [2]int32{0, 4}
 	want.MaxReconsumeTimes = &most[0] // it has failed once already
-	check("a dead letter", want, props, fallback(cfg, foreign, 0, -1))
+	check("a dead letter", want, props, fallback(cfg, foreign, 0, verdict{dead: true}))
 	props["DELAY"] = "3"
-	check("no retries", want, props, fallback(&Config{Group: testGroup}, foreign, 0, 0))
+	check("no retries", want, props, fallback(&Config{Group: testGroup}, foreign, 0, verdict{}))
 	want.MaxReconsumeTimes = &most[1]
-	check("a maximum", want, props, fallback(&Config{Group: testGroup, MaxReconsume: 4}, foreign, 0, 0))
+	check("a maximum", want, props, fallback(&Config{Group: testGroup, MaxReconsume: 4}, foreign, 0, verdict{}))
 }
 
 func TestRefusedSendBackGoesToAnotherBroker(t *testing.T) {

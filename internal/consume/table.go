@@ -83,8 +83,9 @@ type heldQueue struct {
 	noTopic       bool          // the broker refused the last commit because it lacks the topic
 	noTopicLogged bool
 	lock          queueLock
-	refused       bool  // another member has the lock; logged
-	suspended     bool  // orderly: waits for OrderlySuspend after a failure
+	refused       bool // another member has the lock; logged
+	suspended     bool // orderly: waits after a failure
+	wait          orderlyWait
 	lastFailure   error // orderly: the handler's last error, for a dead letter
 	revoked       bool  // orderly: dropped while its handler runs, whose result still counts
 	poll          polling

@@ -7,8 +7,11 @@ import (
 	"fmt"
 	"log/slog"
 	"reflect"
+	"slices"
+	"time"
 
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // RetryAfter wraps err so that the failed messages are redelivered after the delay of level. 1 is
@@ -18,7 +21,16 @@ func RetryAfter(err error, level int) error {
 	if err == nil {
 		return nil
 	}
-	return &retryAfter{err, level}
+	return &retryAfter{err: err, level: level}
+}
+
+// RetryIn wraps err so that the failed messages are redelivered after wait, which is clamped to
+// the range from 1 ms to protocol.MaxRetryWait. It returns nil for nil.
+func RetryIn(err error, wait time.Duration) error {
+	if err == nil {
+		return nil
+	}
+	return &retryAfter{err: err, wait: min(max(wait, time.Millisecond), protocol.MaxRetryWait)}
 }
 
 // DeadLetter wraps err so that the failed messages get no further attempt. nil
@@ -64,9 +76,13 @@ func IsEachMessage(handler func(context.Context, []*message.Ext) error) bool {
 type retryAfter struct {
 	err   error
 	level int
+	wait  time.Duration // replaces level unless it is 0
 }
 
 func (e *retryAfter) Error() string {
+	if e.wait > 0 {
+		return fmt.Sprintf("%v (retry in %v)", e.err, e.wait)
+	}
 	return fmt.Sprintf("%v (retry at delay level %d)", e.err, e.level)
 }
 func (e *retryAfter) Unwrap() error { return e.err }
@@ -96,9 +112,33 @@ func (e *done) Unwrap() error { return e.err }
 
 // verdict is what the error of a handler means for the messages of its call.
 type verdict struct {
-	done  int  // number of leading messages that are consumed
-	level int  // requested for the others; 0 derives it from their attempts
-	dead  bool // the others become dead letters
+	done  int       // number of leading messages that are consumed
+	level int       // requested for the others; 0 derives it from their attempts
+	dead  bool      // the others become dead letters
+	due   time.Time // of their retry; zero leaves it to level
+}
+
+// wait returns the time until the retry that the handler has requested, or 0 without such a request.
+func (v verdict) wait() time.Duration {
+	if v.due.IsZero() {
+		return 0
+	}
+	return max(time.Until(v.due), time.Millisecond)
+}
+
+// brokerLevel returns the delay level of a send-back. A wait is rounded up to a level, for brokers
+// that know only those.
+func (v verdict) brokerLevel(levels []time.Duration) int {
+	switch wait := v.wait(); {
+	case v.dead:
+		return -1
+	case wait > 0:
+		if i := slices.IndexFunc(levels, func(d time.Duration) bool { return d >= wait }); i >= 0 {
+			return i + 1
+		}
+		return len(levels)
+	}
+	return v.level
 }
 
 // isFinal reports whether a failed message that has had the given retries becomes a dead letter.
@@ -110,6 +150,9 @@ func (v verdict) isFinal(retries, limit int) bool { return v.dead || retries >= 
 func (v verdict) logAttr(retries, limit int) slog.Attr {
 	if v.dead || limit != GroupMaximum && v.isFinal(retries, limit) {
 		return slog.Bool("deadLetter", true)
+	}
+	if wait := v.wait(); wait > 0 {
+		return slog.Duration("delay", wait.Round(time.Millisecond))
 	}
 	return slog.Int("delayLevel", delayLevel(v.level, retries))
 }
@@ -123,8 +166,8 @@ func delayLevel(requested, retries int) int {
 // judge reads err for a call of n messages. The order in which DeadLetter,
 // RetryAfter and Done are nested does not matter: Done(2, DeadLetter(err)) and
 // DeadLetter(Done(2, err)) both mean two consumed messages and the others dead
-// letters. DeadLetter outweighs RetryAfter; of two of the same kind the outer
-// one counts. A count outside of 0 to n is the nearest within.
+// letters. DeadLetter outweighs RetryAfter and RetryIn, which are of one kind. Of two of the
+// same kind the outer one counts. A count outside of 0 to n is the nearest within.
 func judge(err error, n int) verdict {
 	if err == nil {
 		return verdict{done: n}
@@ -139,7 +182,9 @@ func judge(err error, n int) verdict {
 	case errors.As(err, &dead):
 		v.dead = true
 	case errors.As(err, &after):
-		v.level = max(after.level, 0)
+		if v.level = max(after.level, 0); after.wait > 0 {
+			v.due = time.Now().Add(after.wait).Round(0) // on the wall clock, which also counts a suspend
+		}
 	}
 	return v
 }

@@ -25,6 +25,7 @@ type workerPool struct {
 	shared
 	flow       *flowControl
 	locks      *queueLocks
+	commits    *committer
 	decoder    *decoder
 	redelivery *redelivery
 	popper     *popper
@@ -294,7 +295,7 @@ func (w *worker) sendBackUndecodable(bad []undecodable) {
 	wp.table.mu.Lock()
 	for _, u := range bad {
 		if w.h.pq.startReturn(u.taken) {
-			wp.redelivery.enqueueLocked(failedMessage{h: w.h, t: u.taken, dead: true, undecodable: u.err})
+			wp.redelivery.enqueueLocked(failedMessage{h: w.h, t: u.taken, verdict: verdict{dead: true}, undecodable: u.err})
 		}
 	}
 	senders := wp.redelivery.addSendersLocked(broker)
@@ -378,7 +379,7 @@ func (w *worker) fail(err error) {
 		for _, t := range w.claimed[v.done:] {
 			if w.h.pq.startReturn(t) {
 				failed++
-				wp.redelivery.enqueueLocked(failedMessage{h: w.h, t: t, level: v.level, dead: v.dead, failure: err})
+				wp.redelivery.enqueueLocked(failedMessage{h: w.h, t: t, verdict: v, failure: err})
 			}
 		}
 		wp.stats.counters.Failed += int64(failed)

@@ -32,6 +32,10 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
+// MaxWallSleep limits a wait for a time of the wall clock. Timers do not count the time for which
+// the machine is suspended, nor a step of the clock.
+const MaxWallSleep = 10 * time.Second
+
 // Every calls f at each multiple of d until ctx ends.
 func Every(ctx context.Context, d time.Duration, f func(ctx context.Context, now time.Time)) {
 	ticker := time.NewTicker(d)

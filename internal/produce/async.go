@@ -112,7 +112,7 @@ func (p *Producer) prepareAsync(m *message.Message) (*asyncSend, error) {
 		}
 		s.out, s.born = out, out.req.BornTime
 	}
-	s.stream = stream{m.Topic, m.ShardingKey}
+	s.stream = stream{m.Topic, orderKey(m)}
 	return s, nil
 }
 
@@ -122,7 +122,7 @@ func (p *Producer) mayShareBatch(m *message.Message) bool {
 	if p.cfg.DisableBatching || len(m.Body) > maxBatchBytes/4 || p.compresses(m.Body) || message.IsRetryTopic(m.Topic) {
 		return false
 	}
-	if delayed(m) || m.NoWait || m.Tombstone || len(m.LightQueues) > 0 {
+	if delayed(m) || m.NoWait || m.Tombstone || len(m.LightQueues) > 0 || m.LiteTopic != "" {
 		return false
 	}
 	for name := range m.Properties {

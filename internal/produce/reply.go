@@ -48,8 +48,8 @@ func (p *Producer) prepareReply(request *message.Ext, reply *message.Message) (*
 	case reply.Topic != "" && reply.Topic != m.Topic:
 		return nil, fmt.Errorf("%w: the reply has topic %q, but goes to the requester; leave Topic empty",
 			protocol.ErrIllegalMessage, truncate.Name(reply.Topic))
-	case delayed(&m) || m.ShardingKey != "":
-		return nil, fmt.Errorf("%w: a reply goes directly to the requester; set no delay and no ShardingKey", protocol.ErrIllegalMessage)
+	case delayed(&m) || orderKey(&m) != "":
+		return nil, fmt.Errorf("%w: a reply goes directly to the requester; set no delay, ShardingKey or LiteTopic", protocol.ErrIllegalMessage)
 	}
 	wait := min(reconnectWait, p.cfg.SendTimeout/2)
 	if ttl := request.Property(message.PropTTL); ttl != "" {

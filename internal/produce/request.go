@@ -1,6 +1,7 @@
 package produce
 
 import (
+	"cmp"
 	"fmt"
 	"sync"
 	"time"
@@ -55,7 +56,7 @@ func (p *Producer) prepare(m *message.Message, to Target) (*outgoing, error) {
 	out := p.outgoings.Get().(*outgoing)
 	out.target, out.timer = to, m.Delay != 0 || !m.DeliverAt.IsZero()
 	if to.Queue == nil && to.selector == nil {
-		out.target.key = m.ShardingKey
+		out.target.key = orderKey(m)
 	}
 	out.req = p.request(m.Topic, m.Body, now)
 	out.req.Flag = m.Flag
@@ -125,6 +126,9 @@ func (p *Producer) checkContent(m *message.Message) error {
 	return m.Validate()
 }
 
+// orderKey returns the key that selects the queue of m, or "".
+func orderKey(m *message.Message) string { return cmp.Or(m.ShardingKey, m.LiteTopic) }
+
 func delayed(m *message.Message) bool {
 	return m.DelayLevel != 0 || m.Delay != 0 || !m.DeliverAt.IsZero()
 }
@@ -155,9 +159,9 @@ func (p *Producer) prepareBatch(ms []*message.Message, buf *[]byte) (*outgoing, 
 		case m.Topic != ms[0].Topic:
 			return nil, fmt.Errorf("%w: message %d of the batch has topic %q, but message 0 has %q; a batch goes to one queue",
 				protocol.ErrIllegalMessage, i, m.Topic, ms[0].Topic)
-		case m.ShardingKey != ms[0].ShardingKey:
-			return nil, fmt.Errorf("%w: message %d of the batch has sharding key %q, but message 0 has %q; a batch goes to one queue",
-				protocol.ErrIllegalMessage, i, m.ShardingKey, ms[0].ShardingKey)
+		case orderKey(m) != orderKey(ms[0]):
+			return nil, fmt.Errorf("%w: message %d of the batch has sharding key or lite topic %q, but message 0 has %q; a batch goes to one queue",
+				protocol.ErrIllegalMessage, i, orderKey(m), orderKey(ms[0]))
 		case m.NoWait != ms[0].NoWait:
 			return nil, fmt.Errorf("%w: message %d of the batch differs from message 0 in NoWait", protocol.ErrIllegalMessage, i)
 		}
@@ -179,7 +183,7 @@ func (p *Producer) prepareBatch(ms []*message.Message, buf *[]byte) (*outgoing, 
 			protocol.ErrMessageTooLarge, len(body), p.cfg.MaxMessageSize)
 	}
 	out.msgID = out.msgIDs[0]
-	out.target = Target{key: ms[0].ShardingKey}
+	out.target = Target{key: orderKey(ms[0])}
 	out.req = p.request(ms[0].Topic, body, now)
 	out.req.Batch = true
 	if ms[0].NoWait {

@@ -357,6 +357,24 @@ paths:
       responses:
         "200": {$ref: "#/components/responses/Empty"}
         default: {$ref: "#/components/responses/Error"}
+  /api/dead-letters/{id}/delete:
+    post:
+      operationId: deleteDeadLetter
+      summary: Delete a dead letter.
+      parameters:
+        - $ref: "#/components/parameters/offsetId"
+      responses:
+        "200": {$ref: "#/components/responses/Empty"}
+        default: {$ref: "#/components/responses/Error"}
+  /api/dead-letters/{id}/resend-and-delete:
+    post:
+      operationId: resendAndDeleteDeadLetter
+      summary: Redeliver a dead letter to its group, and then delete it.
+      parameters:
+        - $ref: "#/components/parameters/offsetId"
+      responses:
+        "200": {$ref: "#/components/responses/Empty"}
+        default: {$ref: "#/components/responses/Error"}
   /api/groups/{group}/add-consumer:
     post:
       operationId: addConsumer

@@ -51,7 +51,8 @@ const groupSettings = () => /** @type {Promise<Schemas['GroupSettingsList']>} */
 function keptTable(s, keep) {
   const rows = s.now.brokers.filter(b => b.role === 'master').flatMap(b => (b.kept ?? []).filter(keep).map(k => ({...k, broker: b.group}))).sort((a, b) => b.messages - a.messages);
   return rows.length > 0 && el('div', {'data-key': 'kept'}, heading('Kept from retention until consumed'),
-    table(['Group', 'Topic', 'Broker group', 'Messages'], rows.slice(0, pageRows).map(k => [link('groups', k.group), link('topics', k.topic), k.broker, k.messages]), ''));
+    table(['Group', 'Topic', 'Broker group', 'Messages'], rows.slice(0, pageRows)
+      .map(k => [k.group ? link('groups', k.group) : 'the first to subscribe', link('topics', k.topic), k.broker, k.messages]), ''));
 }
 
 /**
@@ -141,7 +142,10 @@ export const pages = {
     });
     const dead = await messageList(s, {
       path: `${path}/dead-letters?tag=${escape(tag)}`, empty: 'None.', heads: ['Last error', ''],
-      cells: m => [m.lastError && el('span', {class: 'text'}, m.lastError), action(s, 'Resend', `dead-letters/${m.offsetId}/resend`, {done: `Resent the message to ${name}.`})],
+      cells: m => [m.lastError && el('span', {class: 'text'}, m.lastError), el('span', {},
+        action(s, 'Resend', `dead-letters/${m.offsetId}/resend`, {done: `Resent the message to ${name}.`}),
+        action(s, 'Resend and delete', `dead-letters/${m.offsetId}/resend-and-delete`, {done: `Resent the message to ${name}, and deleted its dead letter.`}),
+        action(s, 'Delete', `dead-letters/${m.offsetId}/delete`, {question: 'Delete this dead letter?', done: 'Deleted the dead letter.'}))],
     }).catch((/** @type {unknown} */ e) => (g ? warning(reason(e)) : el('p', {class: 'muted'}, 'None.')));
     return [
       heading(name),

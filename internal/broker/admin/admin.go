@@ -38,10 +38,12 @@ type Handlers struct {
 
 	// ForgetPopped ends the POP state of the matching queues and then runs move, with no pop
 	// in between. Every administrative change of offsets goes through it.
-	ForgetPopped func(ctx context.Context, match func(group, topic string, queue int) bool, move func()) error
-	Backlog      func() stats.Backlog
-	Kept         func() string                // what KeepUnconsumed spares; "" = nothing
-	Registered   func() *protocol.DataVersion // see registrar.Registrar.Registered
+	ForgetPopped   func(ctx context.Context, match func(group, topic string, queue int) bool, move func()) error
+	Backlog        func() stats.Backlog
+	IsDeleted      func(record []byte) bool            // see pop.Deleted
+	FirstUndeleted func(topic string, queue int) int64 // likewise
+	Kept           func() string                       // what KeepUnconsumed spares; "" = nothing
+	Registered     func() *protocol.DataVersion        // see registrar.Registrar.Registered
 
 	processID string // random; tells this start of the broker from every other broker
 }

@@ -92,17 +92,20 @@ func (h *Handlers) recordsByKey(ctx context.Context, q *protocol.QueryMessageReq
 	if err := protocol.ReserveAnswer(ctx, maxQueryBytes+2*h.Storage.MaxRecord()); err != nil {
 		return nil, false, err
 	}
-	records, err = h.Storage.Store().QueryKey(ctx, store.KeyQuery{
-		Topic: q.Topic, Key: q.Key, From: wholeMillis(q.From), To: wholeMillis(q.To), Below: q.Below, Max: limit, MaxBytes: maxQueryBytes,
-	})
-	if err != nil && len(records) == 0 { // a corrupt record among good ones is reported as an event
-		return nil, false, h.Storage.ReadError(err)
-	}
+	query := store.KeyQuery{Topic: q.Topic, Key: q.Key, From: wholeMillis(q.From), To: wholeMillis(q.To), Below: q.Below, Max: limit, MaxBytes: maxQueryBytes}
 	size := 0
-	for _, rec := range records {
-		size += len(rec)
+	for more = true; more && len(records) == 0; { // a page may have only deleted dead letters
+		records, err = h.Storage.Store().QueryKey(ctx, query)
+		if err != nil && len(records) == 0 { // a corrupt record among good ones is reported as an event
+			return nil, false, h.Storage.ReadError(err)
+		}
+		size = 0
+		for _, rec := range records {
+			size, query.Below = size+len(rec), message.View(rec).Position()
+		}
+		more = len(records) == limit || size >= maxQueryBytes
+		records = slices.DeleteFunc(records, h.IsDeleted)
 	}
-	more = len(records) == limit || size >= maxQueryBytes
 	if size > maxResponseBytes && len(records) > 1 {
 		records = records[:len(records)-1]
 	}
@@ -122,6 +125,9 @@ func (h *Handlers) viewMessage(ctx context.Context, _ *node.Session, q *protocol
 	rec, err := h.Storage.Record(q.Position)
 	if err != nil {
 		return nil, err
+	}
+	if h.IsDeleted(rec) {
+		return nil, protocol.Errorf(protocol.QueryNotFound, "the dead letter at position %d was deleted", q.Position)
 	}
 	return &protocol.ViewMessageResponse{Record: rec}, nil
 }

@@ -185,7 +185,7 @@ func (h *Handlers) getTopicStats(ctx context.Context, _ *node.Session, q *protoc
 		}
 		s, st := &stats[id], h.Storage.Store()
 		s.MaxOffset = st.MaxOffset(q.Topic, id)
-		s.MinOffset = min(st.MinOffset(q.Topic, id), s.MaxOffset) // retention may run between the reads
+		s.MinOffset = min(max(st.MinOffset(q.Topic, id), h.FirstUndeleted(q.Topic, id)), s.MaxOffset) // retention may run between the reads
 		if s.MinOffset == s.MaxOffset {
 			continue
 		}

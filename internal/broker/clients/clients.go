@@ -20,9 +20,10 @@ import (
 
 // Config holds the settings and the broker parts that the handlers use.
 type Config struct {
-	ClientExpire time.Duration
-	Events       Events
-	Resubscribed func(group string) // a member's filters changed, so its long polls are outdated
+	ClientExpire   time.Duration
+	Events         Events
+	Resubscribed   func(group string) // a member's filters changed, so its long polls are outdated
+	ProducerJoined func()             // after the heartbeat of a producer; it does not block
 	// BeforeCommit and KeepWindow keep a queue's POP state in step with its commits.
 	BeforeCommit func(ctx context.Context, q *protocol.UpdateConsumerOffsetRequest, previous int64) error
 	KeepWindow   func(ctx context.Context, q *protocol.UpdateConsumerOffsetRequest)

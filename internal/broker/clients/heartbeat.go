@@ -64,7 +64,9 @@ func (h *Handlers) heartbeat(_ context.Context, session *node.Session, q *protoc
 		}
 	}
 	h.Progress.MembersChanged(names...)
-	h.membersChanged(changes)
+	if h.membersChanged(changes); len(q.Producers) > 0 {
+		h.ProducerJoined()
+	}
 	return &protocol.HeartbeatResponse{SubscriptionsWanted: wanted || q.Fingerprint == 0}, nil
 }
 

@@ -62,7 +62,9 @@ func (s *Service) Start(tasks *node.Tasks) {
 	}
 	done := tasks.Context().Done()
 	s.role.Store(&done)
-	tasks.Go((&worker{Service: s, mark: s.Storage.Store().Positions().Dispatched}).run)
+	st := s.Storage.Store()
+	st.DeleteExpired() // the program may stop before the store's next tick
+	tasks.Go((&worker{Service: s, mark: st.Positions().Dispatched, overdue: len(st.CompactedQueues()) > 0}).run)
 }
 
 // Freeze implements replication.MasterService.
@@ -132,11 +134,16 @@ type worker struct {
 	// mark is the end of the log at the last periodic check, and aged the mark before it.
 	// Records up to aged have been readable for an interval.
 	mark, aged int64
+	overdue    bool          // the role began with compacted queues, which a downtime has left unchecked
 	complaint  string        // the last error logged
 	backoff    time.Duration // after the last failed Carry
 }
 
 func (w *worker) run(ctx context.Context) {
+	if w.overdue {
+		w.mark = w.lastBefore(time.Now().Add(-w.Interval))
+		w.report(ctx, w.periodic(ctx))
+	}
 	tick := time.NewTimer(w.Interval)
 	defer tick.Stop()
 	carry, resume := w.carry, (<-chan time.Time)(nil)
@@ -157,6 +164,20 @@ func (w *worker) run(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// lastBefore returns the last dispatched position that was stored before a time, or 0.
+func (w *worker) lastBefore(limit time.Time) (last int64) {
+	st := w.Storage.Store()
+	for low, high := st.Positions().Min, st.Positions().Dispatched; low <= high; {
+		mid := low + (high-low)/2
+		if at, ok := st.LoggedAt(mid); ok && at.Before(limit) {
+			last, low = mid, mid+1
+		} else {
+			high = mid - 1
+		}
+	}
+	return last
 }
 
 func (w *worker) report(ctx context.Context, err error) {

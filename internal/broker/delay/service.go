@@ -149,7 +149,7 @@ func (s *Service) Run(ctx context.Context) {
 		if !any || wait > 0 {
 			var due <-chan time.Time
 			if any {
-				timer.Reset(wait)
+				timer.Reset(min(wait, node.MaxWallSleep))
 				due = timer.C
 			}
 			select {
@@ -205,11 +205,15 @@ func (s *Service) deliver(ctx context.Context, level int) (next, then int64, err
 	}
 	s.mu.Lock()
 	n, then := s.schedule.Ready(level, due, time.Now().UnixMilli())
+	maxBytes := maxRoundBytes
+	if s.schedule.levels[level].pause > 0 { // the last round may have been too large for a full disk
+		maxBytes = 1
+	}
 	s.mu.Unlock()
 	if n == 0 {
 		return next, then, nil
 	}
-	records, end, err := s.log.Records(level, next, n, maxRoundBytes)
+	records, end, err := s.log.Records(level, next, n, maxBytes)
 	if err != nil {
 		return next, 0, err
 	}

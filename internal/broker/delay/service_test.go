@@ -463,3 +463,18 @@ func TestAFrozenServiceDeliversNothingAndHasSavedItsProgress(t *testing.T) {
 		assert.Equal(t, []string{"T/0 a", "T/0 b"}, f.delivered)
 	})
 }
+
+// A suspend moves the wall clock towards the due times, and no timer notices.
+func TestAMessageThatFellDueDuringASuspendIsDelivered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeLog(2 * time.Hour)
+		serve(t, f.open(t, memory(t)))
+		f.add(t, 1, "T", 0, "m")
+		time.Sleep(time.Minute)
+		f.mu.Lock()
+		f.queues[0][0].due -= (2 * time.Hour).Milliseconds()
+		f.mu.Unlock()
+		time.Sleep(11 * time.Second)
+		assert.Len(t, f.got(), 1)
+	})
+}

@@ -37,8 +37,8 @@ func (s *Service) Expirations() map[string]time.Duration {
 	return limits
 }
 
-func (s *Service) scan(ctx context.Context, _ time.Time) {
-	if err := s.Expire(ctx); err != nil && ctx.Err() == nil {
+func (s *Service) report(ctx context.Context, err error) {
+	if err != nil && ctx.Err() == nil {
 		s.Env.Log.Warn("idle lite topics not deleted: the next scan tries again", "err", err)
 	}
 }
@@ -47,12 +47,14 @@ func (s *Service) scan(ctx context.Context, _ time.Time) {
 // Java: AbstractLiteLifecycleManager.cleanExpiredLiteTopic.
 //
 // Differs: RocketMQ deletes a backlog without a report, also while a consumer works on it.
-func (s *Service) Expire(ctx context.Context) error {
+func (s *Service) Expire(ctx context.Context) error { return s.expire(ctx, true) }
+
+func (s *Service) expire(ctx context.Context, withBacklog bool) error {
 	for parent, limit := range s.Expirations() {
 		var idle []idleQueue
 		gate := s.LiteGate(parent)
 		for queue, stored := range s.Meta.LiteQueues(parent) {
-			if _, allowed := gate.Allows(queue); allowed && s.isIdle(queue, stored, limit) {
+			if lost, allowed := gate.Allows(queue); allowed && (withBacklog || len(lost) == 0) && s.isIdle(queue, stored, limit) {
 				idle = append(idle, idleQueue{queue, stored.Max})
 			}
 		}

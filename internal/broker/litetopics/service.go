@@ -2,6 +2,7 @@ package litetopics
 
 import (
 	"context"
+	"time"
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/pop"
@@ -39,8 +40,14 @@ func New(mux node.Mux, cfg Config) *Service {
 	return s
 }
 
-// Start implements replication.MasterService.
-func (s *Service) Start(tasks *node.Tasks) { tasks.Every(scanInterval, s.scan) }
+// Start implements replication.MasterService. Its first scan does what is overdue, but leaves each
+// backlog to the consumers that are about to start.
+func (s *Service) Start(tasks *node.Tasks) {
+	tasks.Go(func(ctx context.Context) {
+		s.report(ctx, s.expire(ctx, false))
+		node.Every(ctx, scanInterval, func(ctx context.Context, _ time.Time) { s.report(ctx, s.Expire(ctx)) })
+	})
+}
 
 // Freeze implements replication.MasterService. Every append is within BeginWrite.
 func (s *Service) Freeze(context.Context) (thaw func(), err error) { return func() {}, nil }

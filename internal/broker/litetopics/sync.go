@@ -63,7 +63,7 @@ func (s *Service) sync(ctx context.Context, session *node.Session, q *protocol.S
 	if unknown != nil && settings.Wildcard {
 		s.dispatch(client, q.Topic)
 	}
-	return &protocol.SyncLiteResponse{}, nil
+	return &protocol.SyncLiteResponse{Wildcard: q.Wildcard}, nil
 }
 
 func checkSync(q *protocol.SyncLiteRequest) error {
@@ -85,19 +85,54 @@ func (s *Service) bind(ctx context.Context, q *protocol.SyncLiteRequest) (lite.G
 	case err != nil:
 	case parent == "" && s.readsQueues(q.Group): // a binding would shut out its gRPC consumers
 		err = protocol.Errorf(protocol.InvalidParameter, "group %s reads ordinary topics: use another group, or set its attribute %s", q.Group, lite.AttrParent)
+	case parent == "" && s.Meta.Durable() && s.SkipsUnnamed(q.Topic, q.Group) && s.hasUnnamed(q.Topic):
+		err = protocol.Errorf(protocol.InvalidParameter, "topic %s has messages without a lite topic, which group %s would never get: "+
+			"subscribe an ordinary group to it first", q.Topic, q.Group)
 	case parent == "":
-		c.Attributes, c.RequestModes, c.Subscribed = map[string]string{"+" + lite.AttrParent: q.Topic}, nil, protocol.LastSubscription{}
+		settings := lite.GroupOf(c.Attributes)
+		settings.Parent, settings.Wildcard = q.Topic, settings.Wildcard || q.Wildcard
+		c.Attributes, c.RequestModes, c.Subscribed = settings.Changes(c.Attributes), nil, protocol.LastSubscription{}
 		if err = s.Meta.PutGroup(c); err == nil {
 			s.Replica.ReplicateCommit(ctx, true)
 		}
 	case parent != q.Topic:
 		err = errOtherParent(q.Group, parent, q.Topic)
+	case q.Wildcard && !lite.GroupOf(c.Attributes).Wildcard:
+		err = protocol.Errorf(protocol.InvalidParameter, "the clients of group %s subscribe to single lite topics: "+
+			"use another group, or set its attribute lite.sub.wildcard", q.Group)
 	}
 	return s.Meta.Groups.Lite(q.Group), err
 }
 
 func (s *Service) readsQueues(group string) bool {
 	return slices.ContainsFunc(s.Meta.Offsets.TopicsOf(group), func(topic string) bool { return !message.IsRetryTopic(topic) && s.HasOffsets(group, topic) })
+}
+
+// hasUnnamed reports whether a parent stores a readable message without a lite topic. It reads
+// them only if there are more than its lite topics hold.
+func (s *Service) hasUnnamed(parent string) bool {
+	st, surplus := s.Storage.Store(), int64(0)
+	for id := range st.QueueCount(parent) {
+		surplus += st.MaxOffset(parent, id) - st.MinOffset(parent, id)
+	}
+	for queue := range s.Meta.LiteQueues(parent) {
+		surplus -= st.MaxOffset(queue, 0) - st.MinOffset(queue, 0)
+	}
+	unnamed := func(record []byte) bool {
+		_, named := message.PropertyBytes(message.View(record).Properties(), lite.Property)
+		return !named
+	}
+	for id := 0; surplus > 0 && id < st.QueueCount(parent); id++ {
+		r := store.GetRequest{Topic: parent, QueueID: id, Offset: st.MinOffset(parent, id), MaxMessages: 1024, MaxBytes: 1 << 20}
+		for end := st.MaxOffset(parent, id); r.Offset < end; {
+			got, _ := st.Get(r)
+			if slices.ContainsFunc(got.Records, unnamed) {
+				return true
+			}
+			r.Offset = max(got.Next, r.Offset+1)
+		}
+	}
+	return false
 }
 
 func errOtherParent(group, bound, wanted string) error {

@@ -68,7 +68,7 @@ func (l *Log) Read(position int64) (message.View, error) {
 // append that is written later. A record that enters no queue keeps its QueueOffset.
 func (l *Log) Append(records ...message.Record) error {
 	if !l.Chaos.On() {
-		return l.AppendAs(replication.Internal, records...)
+		return l.AppendAs(l.kindOf(records), records...)
 	}
 	for _, rec := range records {
 		list, twice, appended := []message.Record{rec}, false, func(error) {}
@@ -84,6 +84,17 @@ func (l *Log) Append(records ...message.Record) error {
 		}
 	}
 	return nil
+}
+
+// kindOf lets records use the last space of a full disk if the first closes an entry in the oldest
+// file. That file could otherwise never be deleted.
+func (l *Log) kindOf(records []message.Record) replication.Wait {
+	if len(records) > 0 && errors.Is(l.Storage.Store().Err(), store.ErrDiskFull) {
+		if closed := statemark.ClosedBy(&records[0]); closed > 0 && l.Storage.IsNearStart(closed) {
+			return replication.Unpins
+		}
+	}
+	return replication.Internal
 }
 
 // AppendAs is Append with replication.Internal, Frees or Unpins.

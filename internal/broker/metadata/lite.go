@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
 
@@ -61,4 +62,24 @@ func (m *Metadata) DropLiteTopicsOf(ctx context.Context, parent string, replicat
 	}
 	_, err := m.DropLiteQueues(ctx, ends, func() error { _, err := replicate(); return err })
 	return err
+}
+
+// IsParent reports whether a consumer group is bound to the lite topics of a topic.
+func (m *Metadata) IsParent(topic string) bool {
+	known := m.parents.Load()
+	if known == nil || known.version != m.Groups.Version() {
+		configs, version := m.Groups.Snapshot()
+		known = &parents{version, make(map[string]bool)}
+		for _, c := range configs {
+			known.topics[c.Attributes[lite.AttrParent]] = true
+		}
+		m.parents.Store(known)
+	}
+	return known.topics[topic]
+}
+
+// parents is the results of Metadata.IsParent for a version of the groups.
+type parents struct {
+	version protocol.DataVersion
+	topics  map[string]bool
 }

@@ -40,6 +40,7 @@ type Config struct {
 	Retention      map[string]time.Duration // of some of Topics; see topics.Retention
 	Subscriptions  map[string][]string      // declared topics, by consumer group
 	KeepUnconsumed bool
+	Durable        bool // needs KeepUnconsumed
 	AutoCreate     bool
 	NoAutoGroups   bool // a consumer group must be created before its first use
 	DefaultQueues  int
@@ -119,6 +120,7 @@ type Metadata struct {
 	format     int // that the directory needed at the start
 	deletions  deletions
 	retentions atomic.Pointer[retentions]
+	parents    atomic.Pointer[parents]
 	configured atomic.Pointer[[]string] // topics that ApplyConfig has created; see InheritConfigured
 
 	unlogged     unlogged

@@ -81,7 +81,7 @@ func (m *Metadata) ApplyConfig() error {
 		if had, ok := m.Topics.Get(name); !ok {
 			created = append(created, name)
 		} else if max(had.ReadQueues, had.WriteQueues) > n {
-			m.env.Log.Warn("a topic keeps more queues than are configured: use Admin.CreateTopic to reduce them",
+			m.env.Log.Warn("a topic keeps more queues than are configured: use Admin.UpdateTopic to reduce them",
 				"topic", name, "readQueues", had.ReadQueues, "writeQueues", had.WriteQueues, "configured", n)
 		}
 	}
@@ -107,6 +107,9 @@ func (m *Metadata) ApplyConfig() error {
 
 // KeepsUnconsumed reports whether retention spares unconsumed messages and dead letters.
 func (m *Metadata) KeepsUnconsumed() bool { return m.cfg.KeepUnconsumed }
+
+// Durable reports whether a topic without a subscription keeps its messages for the first one.
+func (m *Metadata) Durable() bool { return m.cfg.Durable }
 
 // Retentions returns the topics that have a retention of their own. The map is read-only.
 func (m *Metadata) Retentions() map[string]time.Duration {

@@ -112,7 +112,7 @@ func (s *Service) inspect(r *request, id int, now int64, limit int) (p picked, v
 	committed, _ := s.Log.Meta.Offsets.Query(r.Group, r.Topic, id)
 	p.start = committed
 	s.State.view(p.Key, func(q *queue) {
-		p.start, p.hasEntries = max(committed, q.next), q.open > 0
+		p.start, p.hasEntries, q.ordered = max(committed, q.next), q.open > 0, r.ordered
 		switch {
 		case p.hasEntries && q.committed() < committed: // a pull consumer has finished them
 			p.floor, p.blocked = committed, true

@@ -31,6 +31,22 @@ func lineOf(k subscribers.Key) Key { return Key{Group: k.Group, Topic: "@" + k.C
 // WakeLite wakes the lite pops of a client. It does not block.
 func (s *Service) WakeLite(k subscribers.Key) { s.waiters.wake(lineOf(k), false) }
 
+// hasLite reports whether a lite pop would find a message. It takes the lite topics without one
+// off the client's list.
+func (s *Service) hasLite(r *request) bool {
+	for client := r.subscriber(); ; {
+		one := *r
+		one.Topic, one.Queue, one.liteClient, one.ordered = s.Lite.Next(client, ""), 0, "", true
+		if one.Topic == "" {
+			return false
+		}
+		at := s.visibleAt(&one, time.Now().UnixMilli())
+		if s.Lite.Inspected(client, one.Topic, "", at); at == 0 {
+			return true
+		}
+	}
+}
+
 // takeLite is take for a lite pop.
 func (s *Service) takeLite(ctx context.Context, r *request, invisible time.Duration) (*protocol.PopMessageResponse, error) {
 	for client := r.subscriber(); ; {

@@ -100,11 +100,11 @@ func (s *Service) pop(ctx context.Context, _ *node.Session, q *protocol.PopMessa
 
 // notification waits until a pop may find a message. Java: NotificationProcessor.
 func (s *Service) notification(ctx context.Context, _ *node.Session, q *protocol.NotificationRequest) (*protocol.NotificationResponse, error) {
-	r := &request{lineKey: lineKey{Key{q.Group, q.Topic, q.QueueID}, q.Order, true}, attemptID: q.AttemptID, limit: 1}
+	r := &request{lineKey: lineKey{Key{q.Group, q.Topic, q.QueueID}, q.Order, true}, attemptID: q.AttemptID, limit: 1, liteClient: q.LiteClient}
 	resp := &protocol.NotificationResponse{}
 	if err := s.poll(ctx, r, q.Poll, func() (bool, error) {
-		resp.HasMessages = true
-		return true, nil
+		resp.HasMessages = !r.isLite() || s.hasLite(r)
+		return resp.HasMessages, nil
 	}); err != nil {
 		return nil, err
 	}

@@ -31,6 +31,8 @@ type queue struct {
 	// What this broker has seen of the group's pulls since its last new pop; not logged.
 	pulled   int64 // where the last pull that Unfinished served has ended
 	replayed bool  // see Service.Replayed
+
+	ordered bool // the last request for its messages was; not logged
 }
 
 // committed returns the offset below which everything is finished.

@@ -28,7 +28,7 @@ type Config struct {
 	Scanner *scan.Scanner
 	Chaos   chaos.Hooks
 	Lite    *subscribers.Table
-	// DeadLetter returns the copy of a message for a group's %DLQ% topic, which it creates.
+	// DeadLetter returns the copy of a message for a group's %DLQ% topic, which it creates. It counts one more failure.
 	DeadLetter func(group string, v message.View) (message.Record, error)
 	// Use renews a subscription, and StartOffset returns where it begins in a queue.
 	Use         func(ctx context.Context, group, topic string)
@@ -65,6 +65,7 @@ func New(mux node.Mux, cfg Config) *Service {
 	node.Handle(mux, s.pollingInfo, access.Consume)
 	node.Handle(mux, s.peek, access.Consume, node.MasterOnly)
 	node.Handle(mux, s.listUnfinished, access.DescribeGroup, node.MasterOnly)
+	node.Handle(mux, s.deleteDeadLetters, access.Admin, node.MasterOnly, node.GivesUp)
 	node.Handle(mux, s.ack, access.Consume, node.MasterOnly)
 	node.Handle(mux, s.batchAck, access.Typed(access.BatchAck), node.MasterOnly)
 	node.Handle(mux, s.changeInvisibleTime, access.Consume, node.MasterOnly)

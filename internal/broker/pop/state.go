@@ -175,7 +175,7 @@ func (s *State) NextDue(now time.Time) (next time.Time) {
 
 // expiry returns when the receipt of an entry expires. Call it with mu held.
 func (s *State) expiry(e *entry) int64 {
-	if e.final() {
+	if e.final() && s.spared-e.deadline < maxReconnect.Milliseconds() {
 		return max(e.deadline, s.spared)
 	}
 	return e.deadline
@@ -191,8 +191,8 @@ func (s *State) spare(until time.Time) {
 }
 
 // Postponed counts the invisible messages of a queue whose invisible time was changed
-// since their delivery, other than by a renewal.
-func (s *State) Postponed(group, topic string, queueID int) (n int64) {
+// since their delivery, other than by a renewal. ordered reports that they block the queue.
+func (s *State) Postponed(group, topic string, queueID int) (n int64, ordered bool) {
 	now := time.Now().UnixMilli()
 	s.view(Key{group, topic, queueID}, func(q *queue) {
 		for e := range q.all() {
@@ -200,8 +200,9 @@ func (s *State) Postponed(group, topic string, queueID int) (n int64) {
 				n++
 			}
 		}
+		ordered = q.ordered || q.attempt == neverPopped
 	})
-	return n
+	return n, ordered
 }
 
 // Progress counts a group's messages in a queue, from an offset on. inFlight are invisible.

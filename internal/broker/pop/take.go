@@ -90,7 +90,8 @@ func (s *Service) take(ctx context.Context, r *request, invisible time.Duration)
 }
 
 func (s *Service) takeFrom(ctx context.Context, r *request, order order, lanes laneSet, invisible time.Duration) (resp *protocol.PopMessageResponse, _ error) {
-	var written int64
+	var written, popTime int64
+	var changes []change
 	if err := s.locked(ctx, s.lockOf(r.Group, r.Topic, lanes), func(lock lock) error {
 		if err := cmp.Or(ctx.Err(), s.check(r)); err != nil { // the topic may have been deleted meanwhile
 			return err
@@ -101,11 +102,10 @@ func (s *Service) takeFrom(ctx context.Context, r *request, order order, lanes l
 			return err
 		}
 		defer s.release(sel)
-		popTime := lock.popTime(now.UnixMilli(), sel.lastPopTime)
+		popTime = lock.popTime(now.UnixMilli(), sel.lastPopTime)
 		if resp, err = s.response(r, sel, popTime, invisible); err != nil {
 			return err
 		}
-		var changes []change
 		var retries int64
 		for _, p := range sel.queues {
 			for _, m := range p.messages {
@@ -130,7 +130,47 @@ func (s *Service) takeFrom(ctx context.Context, r *request, order order, lanes l
 	}); err != nil {
 		return nil, err
 	}
-	return resp, s.awaitDispatched(ctx, written)
+	if err := s.awaitDispatched(ctx, written); err != nil {
+		s.takeBack(s.lockOf(r.Group, r.Topic, lanes), changes, popTime, written)
+		return nil, err
+	}
+	return resp, nil
+}
+
+// takeBack undoes the leases of a pop that has no response, so that they use up no attempt. It does not
+// wait for the log, which has just failed to confirm the position written.
+func (s *Service) takeBack(lock lock, changes []change, popTime, written int64) {
+	ctx := s.Log.Env.Tasks.Context()
+	if lock.acquire(ctx) != nil {
+		return
+	}
+	defer lock.release()
+	// Until then only acknowledgements can have followed, because all other changes wait for it.
+	dispatched := s.Log.Storage.Store().Positions().Dispatched >= written
+	if dispatched && s.awaitDispatched(ctx, lock.written()) != nil {
+		return
+	}
+	var back []change
+	for _, c := range changes {
+		undo := change{Key: c.Key, next: c.next, attempt: c.attempt}
+		s.State.viewAny(c.Key, func(q *queue) {
+			if dispatched {
+				undo.next, undo.attempt = q.next, q.attempt
+			}
+			for _, e := range c.leased {
+				if now := q.find(e.offset); e.popTime == popTime && (!dispatched || now != nil && now.popTime == popTime) {
+					e.deadline, e.suspended = time.Now().UnixMilli(), true
+					undo.leased = append(undo.leased, e)
+				}
+			}
+		})
+		if len(undo.leased) > 0 {
+			back = append(back, undo)
+		}
+	}
+	if err := s.append(lock, back...); err != nil {
+		s.Log.Env.Log.Warn("the messages of a failed pop use up an attempt", "group", changes[0].Group, "topic", changes[0].Topic, "err", err)
+	}
 }
 
 // lease completes the change with the chosen messages.

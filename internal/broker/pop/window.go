@@ -17,9 +17,6 @@ import (
 // windowTimeout limits how long a commit waits for the record of its window.
 const windowTimeout = time.Second
 
-// maxWindowDelay limits protocol.Window.Due, because an invisible message pins the log.
-const maxWindowDelay = 24 * time.Hour
-
 // neverPopped, as a queue's attempt, marks state that only windows have made. A pop replaces it.
 const neverPopped = "\x00"
 
@@ -109,7 +106,7 @@ func (s *Service) windowChanges(k Key, from int64, w *protocol.Window) ([]change
 		}
 		if v != nil {
 			failures := max(e.failures(now), w.Unfinished[offset]-v.ReconsumeTimes())
-			deadline := min(max(now, w.Due[offset].UnixMilli()), now+maxWindowDelay.Milliseconds())
+			deadline := min(max(now, w.Due[offset].UnixMilli()), now+protocol.MaxRetryWait.Milliseconds())
 			c.leased = append(c.leased, entry{offset: offset, pin: pinOf(st, st.Positions().Min, k, v),
 				popTime: e.popTime, deadline: deadline, deliveries: failures, changed: deadline > now})
 		}

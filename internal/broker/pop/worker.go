@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
@@ -22,6 +23,9 @@ const (
 	// reconnectTime is how long a new master waits before it makes dead letters. Consumers
 	// could neither renew nor acknowledge while there was none.
 	reconnectTime = 10 * time.Second
+	// maxReconnect is how long after its invisible time a consumer may still work on a message. A new
+	// master does not wait for older ones, or a program with short runs would never finish them.
+	maxReconnect = 15 * time.Minute
 	// maxRound limits the dead letters of one queue that are made under its lock.
 	maxRound = 256
 
@@ -110,6 +114,7 @@ func (w *worker) deadLetter(lock lock, k Key) error {
 	now, c := time.Now().UnixMilli(), change{Key: k}
 	w.State.view(k, func(q *queue) {
 		due, _ = q.due(true, now, maxRound)
+		due = slices.DeleteFunc(due, func(e entry) bool { return w.State.expiry(&e) > now })
 		c.next, c.attempt = q.next, q.attempt
 	})
 	committed, _ := w.Log.Meta.Offsets.Query(k.Group, k.Topic, k.Queue)
@@ -133,7 +138,7 @@ func (w *worker) deadLetter(lock lock, k Key) error {
 		}
 		rec.Properties = message.WithLastError(rec.Properties, expiredReason)
 		markDeadLetter(&rec, k, e.offset)
-		rec.ReconsumeTimes, rec.PreparedTransactionOffset = v.ReconsumeTimes()+e.deliveries, statemark.Pop.Closing(e.pin)
+		rec.ReconsumeTimes, rec.PreparedTransactionOffset = rec.ReconsumeTimes-1+e.deliveries, statemark.Pop.Closing(e.pin)
 		records, bytes = append(records, rec), bytes+len(v)
 	}
 	if len(c.leased) == 0 && !hasTopic { // otherwise next tells this change from an acknowledgement
@@ -156,7 +161,9 @@ func (w *worker) deadLetter(lock lock, k Key) error {
 // are safe in the offset table.
 func (w *worker) sweep(idleUpTo int64, wanted store.Deletion) error {
 	meta, abandoned := w.Log.Meta, time.Now().Add(-sweepInterval)
-	settled := !abandoned.Before(w.started) // consumers have had time to reconnect
+	if abandoned.Before(w.started) { // consumers have not had time to reconnect
+		abandoned = time.Now().Add(-maxReconnect)
+	}
 	st, carries := w.Log.Storage.Store(), meta.Carries()
 	var changes, idle []change
 	w.State.each(func(k Key, q *queue) {
@@ -177,7 +184,7 @@ func (w *worker) sweep(idleUpTo int64, wanted store.Deletion) error {
 		for e := range q.all() {
 			switch {
 			case e.pin > wanted.Last || e.offset < c.floor:
-			case compacted || carries || settled && !e.final() && e.deadline <= abandoned.UnixMilli():
+			case compacted || carries || !e.final() && e.deadline <= abandoned.UnixMilli():
 				e.pin = 0
 				c.next, c.attempt, c.leased = q.next, q.attempt, append(c.leased, e)
 			}

@@ -2,7 +2,9 @@ package progress
 
 import (
 	"iter"
+	"slices"
 
+	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -14,6 +16,18 @@ func (t *Tracker) IsBound(group, topic string) bool { return t.Meta.Groups.Lite(
 
 // HasOffsets reports whether a group has an offset in a topic's own queues.
 func (t *Tracker) HasOffsets(group, topic string) bool { return len(t.committedIn(group, topic)) > 0 }
+
+// SkipsUnnamed reports whether no subscription would get a message of a parent that has no lite
+// topic. It counts the group binds as bound already; that may be "".
+func (t *Tracker) SkipsUnnamed(parent, binds string) bool {
+	for s := range t.ScopesIn(parent) {
+		bound := s.Group == binds || t.IsBound(s.Group, parent) && !t.HasOffsets(s.Group, parent)
+		if !bound && (groups.Keeps(t.Subscriptions(s).Of(parent)) || s.Broadcasting && slices.Contains(s.Topics, parent)) {
+			return false
+		}
+	}
+	return true
+}
 
 // committedOrBound is committedIn with the group's parent.
 func (t *Tracker) committedOrBound(group, topic string) []string {

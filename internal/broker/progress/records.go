@@ -176,8 +176,8 @@ func (t *Tracker) StartOffset(group, topic string, id int, fromLast bool) (offse
 	}
 	r, st := t.recorded(group, topic, t.Sources()).Of(topic), t.Storage.Store()
 	first, end := st.MinOffset(topic, id), st.MaxOffset(topic, id)
-	if r.FromStart || r.Since == 0 {
-		return first, r.FromStart
+	if fromStart := r.FromStart || t.Meta.Durable(); fromStart || r.Since == 0 {
+		return first, fromStart
 	}
 	since := r.Since // a message of that millisecond may be the subscription's, unless it begins just now
 	if since >= time.Now().UnixMilli() {

@@ -22,16 +22,19 @@ type LiteGate struct {
 	policy *Policy
 	parent string
 	keeps  map[string]bool // by subscribed group: KeepUnconsumed spares its backlog
+	awaits bool            // see Policy.awaitsSubscription
 }
 
 // LiteGate returns the gate for the present subscriptions.
 func (p *Policy) LiteGate(parent string) LiteGate {
-	g := LiteGate{p, parent, make(map[string]bool)}
+	g, all := LiteGate{policy: p, parent: parent, keeps: make(map[string]bool)}, make(readership)
 	for s := range p.ScopesIn(parent) {
+		p.noteReadership(all, s)
 		if r := p.Subscriptions(s).Of(parent); r.State != "" && p.coversLite(s.Group, parent) {
 			g.keeps[s.Group] = groups.Keeps(r) && p.Meta.KeepsUnconsumed()
 		}
 	}
+	g.awaits = p.awaitsSubscription(all, parent)
 	return g
 }
 
@@ -49,7 +52,7 @@ func (g LiteGate) Allows(queue string) (lost []Backlog, ok bool) {
 			lost = append(lost, Backlog{group, g.parent, q.Lag()})
 		}
 	}
-	return lost, true
+	return lost, !g.awaits
 }
 
 // Report reports results of Allows, once for each group.

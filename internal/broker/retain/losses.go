@@ -51,8 +51,8 @@ func (p *Policy) Removed(why store.DeletionReason, queues map[store.QueueID]stor
 		if first >= gone.Max {
 			return 0
 		}
-		_, finished := p.Popped(r.group, r.queue.Topic, r.queue.ID, first)
-		_, later := p.Popped(r.group, r.queue.Topic, r.queue.ID, gone.Max)
+		_, finished := p.Popped(r.finisher(), r.queue.Topic, r.queue.ID, first)
+		_, later := p.Popped(r.finisher(), r.queue.Topic, r.queue.ID, gone.Max)
 		return gone.Max - first - (finished - later)
 	}) {
 		p.report(lost, why)

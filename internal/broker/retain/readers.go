@@ -14,7 +14,7 @@ import (
 
 // reader is a consumer group's position in a queue. The deletion of what it has not finished is reported.
 type reader struct {
-	group string
+	group string // "" stands for the first group that will subscribe; see Policy.awaitsSubscription
 	queue store.QueueID
 	// next is the first unfinished offset, which may have been deleted. lag counts the stored messages.
 	next, lag int64
@@ -22,12 +22,21 @@ type reader struct {
 	repeated  bool // another reader counts the same messages
 }
 
+// finisher returns the group whose POP state has what r has finished after next.
+func (r reader) finisher() string {
+	if r.queue.Topic == message.DLQTopic(r.group) {
+		return protocol.DeletedLettersGroup
+	}
+	return r.group
+}
+
 // readers yields the queues of each consumer group's subscriptions, its retries and dead letters,
-// and what its connected broadcasting members pull.
+// and what its connected broadcasting members pull. It also yields the queues that await a subscription.
 func (p *Policy) readers() iter.Seq[reader] {
 	return func(yield func(reader) bool) {
-		liteQueues := p.liteQueues()
+		liteQueues, readership := p.liteQueues(), make(readership)
 		for s := range p.Scopes() {
+			p.noteReadership(readership, s)
 			for _, r := range p.readersOf(s, liteQueues) {
 				if r.queue.Topic != message.DLQTopic(s.Group) && !yield(r) {
 					return
@@ -35,7 +44,16 @@ func (p *Policy) readers() iter.Seq[reader] {
 			}
 		}
 		for q, stored := range p.Storage.Store().Queues() {
-			if group, ok := strings.CutPrefix(q.Topic, message.DLQPrefix); ok && !yield(reader{group: group, queue: q, lag: stored.Max - stored.Min}) {
+			r := reader{queue: q, lag: stored.Max - stored.Min, repeated: lite.IsQueue(q.Topic)}
+			if group, dead := strings.CutPrefix(q.Topic, message.DLQPrefix); dead {
+				r.group, r.next = group, p.Deleted.First(q.Topic, q.ID)
+				from := min(max(r.next, stored.Min), stored.Max)
+				_, deleted := p.Popped(protocol.DeletedLettersGroup, q.Topic, q.ID, from)
+				r.lag = stored.Max - from - deleted
+			} else if !p.awaitsSubscription(readership, q.Topic) {
+				continue
+			}
+			if !yield(r) {
 				return
 			}
 		}

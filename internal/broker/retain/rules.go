@@ -25,9 +25,10 @@ type Events interface {
 // Policy is the retention of one broker. Safe for concurrent use.
 type Policy struct {
 	*progress.Tracker
-	Pops   *pop.State
-	Stats  *stats.Stats
-	Events Events
+	Pops    *pop.State
+	Deleted pop.Deleted
+	Stats   *stats.Stats
+	Events  Events
 
 	whyFull atomic.Pointer[reason]
 	decided atomic.Bool               // the last KeepFrom did not follow a master
@@ -82,7 +83,7 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 			if r.expired {
 				expired = append(expired, r)
 			} else {
-				hold(r.group, r.queue, r.next)
+				hold(r.finisher(), r.queue, r.next)
 			}
 		}
 		for _, r := range expired { // a gap would take their messages without a report
@@ -116,7 +117,10 @@ func (p *Policy) Describe() string {
 	kept := p.Kept()
 	texts := make([]string, min(len(kept), 10))
 	for i := range texts {
-		texts[i] = fmt.Sprintf("%d of topic %s for group %s", kept[i].Messages, kept[i].Topic, kept[i].Group)
+		texts[i] = fmt.Sprintf("%d of topic %s", kept[i].Messages, kept[i].Topic)
+		if kept[i].Group != "" {
+			texts[i] += " for group " + kept[i].Group
+		}
 	}
 	return strings.Join(texts, ", ")
 }
@@ -153,13 +157,26 @@ func (p *Policy) WhyFull() string {
 	}
 	why := reason{at: time.Now()}
 	if kept := p.Kept(); len(kept) > 0 {
-		why.text = fmt.Sprintf("; BrokerConfig.KeepUnconsumed keeps %d messages of topic %s for consumer group %s: consume them, or delete the group or topic",
-			kept[0].Messages, kept[0].Topic, kept[0].Group)
-		if message.IsDLQTopic(kept[0].Topic) {
-			why.text = fmt.Sprintf("; BrokerConfig.KeepUnconsumed keeps %d dead letters of consumer group %s: resend them and delete topic %s",
-				kept[0].Messages, kept[0].Group, kept[0].Topic)
-		}
+		why.text = p.explain(kept[0])
 	}
 	p.whyFull.Store(&why)
 	return why.text
+}
+
+// explain returns why a backlog is kept, and how to release it.
+func (p *Policy) explain(b Backlog) string {
+	setting := "BrokerConfig.KeepUnconsumed"
+	if p.Meta.Durable() {
+		setting = "the durable broker"
+	}
+	switch {
+	case b.Group == "":
+		return fmt.Sprintf("; %s keeps %d messages of topic %s, which has no subscription: consume them, or delete the topic", setting, b.Messages, b.Topic)
+	case message.IsDLQTopic(b.Topic):
+		return fmt.Sprintf("; %s keeps %d dead letters of consumer group %s: resend or delete them", setting, b.Messages, b.Group)
+	case p.Meta.Durable(): // without the group, the topic may keep them for the next one
+		return fmt.Sprintf("; %s keeps %d messages of topic %s for consumer group %s: consume or skip them", setting, b.Messages, b.Topic, b.Group)
+	}
+	return fmt.Sprintf("; %s keeps %d messages of topic %s for consumer group %s: consume them, or delete the group or topic",
+		setting, b.Messages, b.Topic, b.Group)
 }

@@ -46,7 +46,7 @@ func (h *Handlers) encodeSingle(b *store.Batch, rec *message.Record, q *protocol
 	if err != nil {
 		return opts, err
 	}
-	if err := checkKey(rec, &opts); err != nil {
+	if err := h.checkKey(rec, &opts); err != nil {
 		return opts, err
 	}
 	if q.ReconsumeTimes > 0 && opts.delayLevel > 0 { // a consumer's copy of a committed message
@@ -78,7 +78,7 @@ func (h *Handlers) encodeSingle(b *store.Batch, rec *message.Record, q *protocol
 	if deadLetter {
 		opts.due = 0
 	} else if opts.due > 0 {
-		props = string(message.AppendProperty([]byte(props), message.PropTimerOutMs, strconv.FormatInt(opts.due, 10)))
+		props = withDueTime(props, opts.due)
 	}
 	rec.Body, rec.Properties = q.Body, props
 	limit := message.MaxPropertiesLength
@@ -90,6 +90,7 @@ func (h *Handlers) encodeSingle(b *store.Batch, rec *message.Record, q *protocol
 		return opts, propertiesTooLong(q.Topic, len(props), limit)
 	case deadLetter:
 		rec.Properties = string(message.AppendWithout(nil, props, message.PropDelay))
+		discountResend(rec)
 	case opts.transaction:
 		if err := cmp.Or(checkTransaction(props, &opts), h.State.Err()); err != nil {
 			return opts, err
@@ -100,17 +101,34 @@ func (h *Handlers) encodeSingle(b *store.Batch, rec *message.Record, q *protocol
 		rec.Properties, rec.SysFlag = props, rec.SysFlag|message.FlagTransactionPrepared
 		b.Number(h.TransactionIndex)
 	case opts.due > 0:
-		if err := h.State.Err(); err != nil {
+		if err := h.markTimer(rec); err != nil {
 			return opts, err
 		}
-		rec.SysFlag |= message.FlagTransactionPrepared
-		rec.PreparedTransactionOffset = statemark.Timer.Closing(0)
 	case opts.delayLevel > 0:
 		if err := h.schedule(rec, opts.delayLevel); err != nil {
 			return opts, err
 		}
 	}
 	return opts, b.Add(rec)
+}
+
+// withDueTime sets the due time of a timer, in Unix milliseconds.
+func withDueTime(props string, due int64) string {
+	others := message.AppendWithout(nil, props, message.PropTimerOutMs)
+	return string(message.AppendProperty(others, message.PropTimerOutMs, strconv.FormatInt(due, 10)))
+}
+
+// setTimer makes a record a timer that is due after a wait.
+func (h *Handlers) setTimer(rec *message.Record, wait time.Duration) error {
+	rec.Properties, rec.Accepted = withDueTime(rec.Properties, time.Now().Add(wait+time.Millisecond-1).UnixMilli()), true
+	return h.markTimer(rec)
+}
+
+// markTimer makes a record with a due time a pending timer.
+func (h *Handlers) markTimer(rec *message.Record) error {
+	rec.SysFlag = rec.SysFlag&^message.FlagTransactionMask | message.FlagTransactionPrepared
+	rec.PreparedTransactionOffset = statemark.Timer.Closing(0)
+	return h.State.Err()
 }
 
 // applyChaos adds the records of an encoded send to b once more if chaos duplicates them.
@@ -167,8 +185,9 @@ func (h *Handlers) encodeBatch(b *store.Batch, rec *message.Record, q *protocol.
 			return protocol.Errorf(protocol.MessageIllegal, "a message of a batch can't be part of a transaction")
 		case opts.priority != "":
 			return protocol.Errorf(protocol.MessageIllegal, "a message of a batch can't have a priority")
-		case checkKey(rec, &opts) != nil:
-			return checkKey(rec, &opts)
+		}
+		if err := h.checkKey(rec, &opts); err != nil {
+			return err
 		}
 		props = h.storedProperties(q.Topic, props, &opts)
 		if len(item.Body) == 0 && rec.SysFlag&message.FlagCompacted != 0 { // RocketMQ's way to delete a key
@@ -182,15 +201,21 @@ func (h *Handlers) encodeBatch(b *store.Batch, rec *message.Record, q *protocol.
 	return nil
 }
 
-// checkKey requires a key of a message to a compacted topic.
-func checkKey(rec *message.Record, opts *options) error {
+// checkKey requires a key of a message to a compacted topic. A durable broker also requires a lite
+// topic where no consumer would get the message without one.
+func (h *Handlers) checkKey(rec *message.Record, opts *options) error {
 	if rec.SysFlag&message.FlagCompacted != 0 && !opts.hasKey {
 		return protocol.Errorf(protocol.MessageIllegal, "topic %s is compacted, so each message needs a key: set Message.Keys", rec.Topic)
+	}
+	if !opts.lite && h.Meta.Durable() && h.Meta.IsParent(rec.Topic) && h.SkipsUnnamed(rec.Topic) {
+		return protocol.Errorf(protocol.MessageIllegal, "the consumers of topic %s read only its lite topics, so each message needs one: set Message.LiteTopic",
+			rec.Topic)
 	}
 	return nil
 }
 
-// schedule redirects a record to the queue of a delay level.
+// schedule redirects a record to the queue of a delay level. A level counts from the store time, so
+// while the clock is behind that, the record becomes a timer.
 func (h *Handlers) schedule(rec *message.Record, level int) error {
 	// No client subscribes to this topic, so the next periodic registration is enough.
 	if _, err := h.Meta.Topics.Make(time.Now(), metadata.PlainTopic(message.ScheduleTopic, h.DelayLevels)); err != nil {
@@ -200,6 +225,9 @@ func (h *Handlers) schedule(rec *message.Record, level int) error {
 		level = own + min(level, h.RetryLevels)
 	} else {
 		level = min(level, own)
+	}
+	if h.Storage.ClockIsBehind() && h.State.Err() == nil {
+		return h.setTimer(rec, h.Storage.DelayOf(level))
 	}
 	delay.Defer(rec, level, h.DelayLevels)
 	return nil

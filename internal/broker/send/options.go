@@ -107,8 +107,14 @@ func (h *Handlers) parseOptions(topic, props string) (opts options, err error) {
 			return opts, err
 		}
 	}
-	if timer && !fired && opts.delayLevel == 0 { // a level overrides the timer properties
+	switch {
+	case !timer || fired:
+	case opts.delayLevel == 0: // a level overrides the timer properties
 		opts.due, err = dueTime(props, time.Now(), h.MaxDelay.Get())
+	case message.IsRetryTopic(topic): // except in a retry, whose level is for RocketMQ
+		if due, err := dueTime(props, time.Now(), protocol.MaxRetryWait); err == nil {
+			opts.due = due
+		}
 	}
 	return opts, err
 }

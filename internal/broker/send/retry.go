@@ -86,9 +86,31 @@ func (h *Handlers) sendBack(ctx context.Context, _ *node.Session, q *protocol.Co
 	return &protocol.ConsumerSendMsgBackResponse{}, nil
 }
 
+// isResend reports whether a send-back has the form that Admin.ResendDeadLetter gives it.
+func isResend(q *protocol.ConsumerSendMsgBackRequest) bool {
+	return q.DelayLevel == 1 && q.MaxReconsumeTimes != nil && *q.MaxReconsumeTimes == math.MaxInt32
+}
+
+// markResent marks the copy of a dead letter. Its ReconsumeTimes counts the resend as a failure.
+func markResent(props string) string {
+	others := message.AppendWithout(nil, props, message.PropDLQOriginMessage)
+	return string(message.AppendProperty(others, message.PropDLQOriginMessage, resentMark))
+}
+
+// resentMark is no message ID, so it differs from what RocketMQ stores in that property.
+const resentMark = "resent"
+
+// discountResend leaves only failed attempts in the ReconsumeTimes of a new dead letter.
+func discountResend(rec *message.Record) {
+	if mark, _ := message.Property(rec.Properties, message.PropDLQOriginMessage); mark == resentMark {
+		rec.Properties = string(message.AppendWithout(nil, rec.Properties, message.PropDLQOriginMessage))
+		rec.ReconsumeTimes--
+	}
+}
+
 // checkResend refuses the send-back of Admin.ResendDeadLetter if the group would not get it.
 func (h *Handlers) checkResend(group protocol.GroupConfig, q *protocol.ConsumerSendMsgBackRequest) error {
-	if q.DelayLevel != 1 || q.MaxReconsumeTimes == nil || *q.MaxReconsumeTimes != math.MaxInt32 {
+	if !isResend(q) {
 		return nil
 	}
 	v, err := h.failedMessage(q)
@@ -97,6 +119,8 @@ func (h *Handlers) checkResend(group protocol.GroupConfig, q *protocol.ConsumerS
 	}
 	topic, _ := message.PropertyBytes(v.Properties(), message.PropRetryTopic)
 	switch {
+	case h.IsDeleted(v):
+		return protocol.Errorf(protocol.QueryNotFound, "the dead letter was deleted")
 	case dropsFailed(group):
 		return protocol.Errorf(protocol.IllegalOperation, "group %s has no retry queues; give it one, or send the message to topic %s again", q.Group, topic)
 	case h.OnlyAssigned(q.Group, string(topic)):
@@ -127,14 +151,22 @@ func (h *Handlers) retryRecord(group protocol.GroupConfig, q *protocol.ConsumerS
 	}
 	rec = h.copyRecord(v)
 	rec.Properties = message.WithLastError(rec.Properties, q.LastError)
+	if isResend(q) && string(v.Topic()) == message.DLQTopic(q.Group) {
+		rec.Properties = markResent(rec.Properties)
+	}
 	sentBack := int(rec.ReconsumeTimes) - 1 // decides the delay, as in RocketMQ
-	rec.ReconsumeTimes += h.PopFailures(q.Group, v)
+	rec.ReconsumeTimes = max(rec.ReconsumeTimes+h.PopFailures(q.Group, v), int32(min(q.Attempts, math.MaxInt32)))
 	if q.DelayLevel < 0 || int(rec.ReconsumeTimes) > retryLimit(group, q.MaxReconsumeTimes) {
 		dlq, err := h.deadLetterTopic(q.Group)
 		rec.Topic = dlq.Name
+		discountResend(&rec)
 		return rec, err
 	}
 	rec.Topic, rec.QueueID = retry.Name, int32(rand.IntN(max(retry.WriteQueues, 1)))
+	if q.Delay > 0 {
+		err = h.setTimer(&rec, min(q.Delay, protocol.MaxRetryWait))
+		return rec, err
+	}
 	err = h.schedule(&rec, cmp.Or(q.DelayLevel, firstRetryLevel+sentBack))
 	return rec, err
 }
@@ -144,6 +176,7 @@ func (h *Handlers) DeadLetter(group string, v message.View) (message.Record, err
 	dlq, err := h.deadLetterTopic(group)
 	rec := h.copyRecord(v)
 	rec.Topic = dlq.Name
+	discountResend(&rec)
 	return rec, err
 }
 

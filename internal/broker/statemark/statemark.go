@@ -31,6 +31,9 @@ func KindOf(v message.View) Kind { return Kind(v.PreparedTransactionOffset() >> 
 // Closes returns the position of the entry that v closes, or 0.
 func Closes(v message.View) int64 { return v.PreparedTransactionOffset() & (1<<positionBits - 1) }
 
+// ClosedBy is Closes for a record that is not stored yet.
+func ClosedBy(r *message.Record) int64 { return r.PreparedTransactionOffset & (1<<positionBits - 1) }
+
 // Without returns a stored record as RocketMQ would have it: v itself, or a copy whose mark is 0.
 func Without(v message.View) message.View {
 	if KindOf(v) == Transaction {

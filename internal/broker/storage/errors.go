@@ -26,7 +26,10 @@ func withSentinel(err error) error {
 
 // Refusal describes an error that blocks writes, for producers and the status.
 func (s *Storage) Refusal(err error) string {
-	if full, ok := errors.AsType[*store.DiskFullError](err); ok {
+	if full, ok := errors.AsType[*store.DiskFullError](err); ok && full.Max > 0 {
+		return fmt.Sprintf("%s refuses sends: %s takes %d of at most %d KiB (BrokerConfig.MaxBytes), and %d KiB must stay free; reads continue%s",
+			s.cfg.Broker, full.Dir, (full.Max-full.Free)>>10, full.Max>>10, full.Min>>10, s.hooks.Load().WhyFull())
+	} else if ok {
 		return fmt.Sprintf("%s refuses sends: %d MiB free on %s, minimum %d MiB (BrokerConfig.MinFreeBytes); reads continue%s",
 			s.cfg.Broker, full.Free>>20, full.Dir, full.Min>>20, s.hooks.Load().WhyFull())
 	}

@@ -126,6 +126,22 @@ func (s *Storage) Store() *store.Store { return s.current.Load() }
 // Written returns the position of the last record, or 0.
 func (s *Storage) Written() int64 { return s.Store().Positions().Written }
 
+// ClockSlack is how far store times may be ahead of the clock and still count as correct.
+const ClockSlack = time.Second
+
+// ClockIsBehind reports whether the clock was set back. Store times never decrease, so until it has
+// caught up, they do not show when a record was stored.
+func (s *Storage) ClockIsBehind() bool { return time.Until(s.Store().LastStoreTime()) > ClockSlack }
+
+// DelayOf returns the delay of a level, counted from 1.
+func (s *Storage) DelayOf(level int) time.Duration { return s.cfg.DelayLevels[level-1] }
+
+// IsNearStart reports whether a position is within two files of the log's start.
+func (s *Storage) IsNearStart(position int64) bool {
+	st := s.Store()
+	return st.BytesBetween(st.Positions().Min, position) <= 2*cmp.Or(s.cfg.FileSize, store.DefaultFileSize)
+}
+
 // ReadOnly reports whether the log was found corrupt when it was opened.
 func (s *Storage) ReadOnly() bool { return errors.Is(s.Store().Err(), store.ErrReadOnly) }
 

@@ -14,16 +14,19 @@ import (
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 const (
 	// A round holds the lock for at most this many records and bytes.
 	maxRound      = 256
 	maxRoundBytes = 1 << 20
+	// smallRoundBytes replaces maxRoundBytes after a failure, whose cause may be a full disk.
+	smallRoundBytes = 32 << 10
 
 	firstBackoff = 100 * time.Millisecond
-	// maxSleep is the longest backoff. It also limits the lateness after a clock step.
-	maxSleep = 10 * time.Second
+	// maxSleep is the longest backoff. It also limits the lateness after a clock step or a suspend.
+	maxSleep = node.MaxWallSleep
 )
 
 // Service is the replication.MasterService that delivers timers. It also serves recalls.
@@ -85,6 +88,7 @@ func (s *Service) Exclusively(ctx context.Context, f func() error) error {
 type worker struct {
 	*Service
 	retryAt  time.Time // when to retry skipped timers; zero = none
+	failing  bool      // the last round has failed
 	moveUpTo int64     // timers up to this position are being moved; 0 = none
 }
 
@@ -92,7 +96,7 @@ func (w *worker) run(ctx context.Context) {
 	var backoff time.Duration
 	for ctx.Err() == nil {
 		sleep, err := w.round(ctx)
-		if err == nil {
+		if w.failing = err != nil; !w.failing {
 			backoff = 0
 		} else {
 			if backoff == 0 && ctx.Err() == nil {
@@ -120,7 +124,7 @@ func (w *worker) round(ctx context.Context) (sleep time.Duration, err error) {
 		w.state.requeue()
 	}
 	var next int64
-	if err := w.Exclusively(ctx, func() error {
+	err = w.Exclusively(ctx, func() error {
 		var records []message.Record
 		records, next = w.takeDue()
 		if err := w.log.Append(records...); err != nil || len(records) == 0 {
@@ -131,19 +135,26 @@ func (w *worker) round(ctx context.Context) (sleep time.Duration, err error) {
 			w.log.Stats.Topic(records[i].Topic).TimersFired.Add(1)
 		}
 		return nil
-	}); err != nil {
-		return 0, err
-	}
+	})
 	if last := w.state.releaseUpTo.Swap(0); last > w.moveUpTo && w.worthMoving(last) {
 		w.moveUpTo = last
 	}
 	switch {
-	case w.moveUpTo > 0:
-		return 0, w.Exclusively(ctx, w.move)
+	case w.moveUpTo > 0: // also after an error: it may free the space for the deliveries
+		return 0, cmp.Or(err, w.Exclusively(ctx, w.move))
+	case err != nil:
+		return 0, err
 	case next == 0:
 		return maxSleep, nil
 	}
 	return min(time.Until(time.UnixMilli(next)), maxSleep), nil
+}
+
+func (w *worker) roundBytes() int {
+	if w.failing {
+		return smallRoundBytes
+	}
+	return maxRoundBytes
 }
 
 // takeDue returns the deliveries of one round, and when more may be due; 0 = never.
@@ -151,8 +162,17 @@ func (w *worker) round(ctx context.Context) (sleep time.Duration, err error) {
 func (w *worker) takeDue() (records []message.Record, next int64) {
 	now, bytes := time.Now().UnixMilli(), 0
 	taken := make(map[int64]bool) // a compaction by a topic deletion undoes take
-	for len(taken) < maxRound && bytes < maxRoundBytes {
-		position, due := w.state.take(now)
+	var oldest []logstate.Entry
+	if w.failing && store.IsDiskFull(w.log.Storage.Store().Err()) { // then only the timers that block retention can be delivered
+		oldest = w.state.After(0, maxRound)
+	}
+	for len(taken) < maxRound && bytes < w.roundBytes() {
+		var position, due int64
+		if len(oldest) > 0 && oldest[0].Due <= now && w.log.Storage.IsNearStart(oldest[0].Position) {
+			position, oldest = oldest[0].Position, oldest[1:]
+		} else {
+			position, due = w.state.take(now)
+		}
 		if position == 0 {
 			return records, due
 		}
@@ -191,7 +211,7 @@ func (w *worker) move() error {
 	var records []message.Record
 	bytes := 0
 	for _, e := range w.state.After(0, maxRound) {
-		if e.Position > w.moveUpTo || bytes >= maxRoundBytes {
+		if e.Position > w.moveUpTo || bytes >= w.roundBytes() {
 			break
 		}
 		v, err := w.log.Read(e.Position)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
+	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -15,10 +16,16 @@ func (s *Service) run(ctx context.Context) {
 	next := *s.nextScan.Load()
 	timer := time.NewTimer(s.ScanInterval)
 	defer timer.Stop()
+	var joined <-chan struct{} // nil from the first scan on
+	if s.hasOverdue() {
+		joined = s.joined
+	}
 	for {
 		select {
+		case <-joined:
+			s.scan(ctx, true)
 		case <-timer.C:
-			next = next.Add(s.ScanInterval)
+			next, joined = next.Add(s.ScanInterval), nil
 			s.scan(ctx, false)
 		case step := <-s.advance:
 			if next = next.Add(-step.by); time.Until(next) > 0 {
@@ -38,6 +45,16 @@ func (s *Service) run(ctx context.Context) {
 		s.nextScan.Store(new(next))
 		timer.Reset(time.Until(next))
 	}
+}
+
+// hasOverdue reports whether an open transaction would have been checked by a master without downtime.
+func (s *Service) hasOverdue() bool {
+	for e := range s.State.after(0) {
+		if v, err := s.Log.Read(e.Position); err == nil && time.Since(s.immuneUntil(e, v)) >= s.ScanInterval {
+			return true
+		}
+	}
+	return false
 }
 
 // advanceRequest makes run move the next scan earlier.
@@ -91,5 +108,11 @@ func (s *Service) immuneUntil(e logstate.Entry, v message.View) time.Time {
 	if !own {
 		immunity = s.Immunity.Get()
 	}
-	return time.UnixMilli(v.StoreTime()).Add(immunity).Add(-time.Duration(s.Shift(e.Position)) * time.Millisecond)
+	began := time.UnixMilli(v.StoreTime())
+	if time.Until(began) > storage.ClockSlack { // the clock was set back, and store times do not follow it
+		if began = time.UnixMilli(v.BornTime()); time.Until(began) > storage.ClockSlack {
+			return time.Now().Add(-s.ScanInterval) // it was sent before that
+		}
+	}
+	return began.Add(immunity).Add(-time.Duration(s.Shift(e.Position)) * time.Millisecond)
 }

@@ -85,6 +85,7 @@ func (g *producers) offer(ctx context.Context, q *protocol.CheckTransactionState
 type pass struct {
 	*Service
 	now         time.Time
+	clockBehind bool // store times do not show the age
 	discardUpTo int64
 	groups      map[string]*producers
 	leftAt      map[uint32]int64 // the next Service.resumeAt
@@ -97,7 +98,7 @@ func (s *Service) scan(ctx context.Context, firstChecks bool) {
 	if s.AwaitResume(ctx) != nil || s.Log.CatchUp(ctx) != nil || s.Log.Replica.CheckLease(s.Log.Replica.Role()) != nil {
 		return
 	}
-	p := pass{s, time.Now(), 0, make(map[string]*producers), make(map[uint32]int64)}
+	p := pass{s, time.Now(), s.Log.Storage.ClockIsBehind(), 0, make(map[string]*producers), make(map[uint32]int64)}
 	if !firstChecks {
 		s.scans++
 		p.discardUpTo = s.State.discardUpTo.Swap(0)
@@ -156,7 +157,7 @@ func (s *Service) inTurn(last int64) iter.Seq[logstate.Entry] {
 // visit handles a transaction that has been checked n times.
 func (p *pass) visit(ctx context.Context, e logstate.Entry, n int) (asked bool, _ error) {
 	due := time.UnixMilli(e.Due - p.Shift(e.Position))
-	if due.After(p.now) || p.leftAt[e.Hash] > 0 && n < p.MaxChecks.Get() && e.Position > p.discardUpTo {
+	if due.After(p.now) && !p.clockBehind || p.leftAt[e.Hash] > 0 && n < p.MaxChecks.Get() && e.Position > p.discardUpTo {
 		return false, nil
 	}
 	v, err := p.Log.Read(e.Position)

@@ -46,6 +46,7 @@ type Service struct {
 	// Entry.Hash. The scan owns it.
 	resumeAt map[uint32]int64
 
+	joined         chan struct{}                   // one slot: a producer has sent a heartbeat
 	advance        chan advanceRequest             // unbuffered; received by run
 	stopped        atomic.Pointer[<-chan struct{}] // closed when the role ends
 	nextScan       atomic.Pointer[time.Time]
@@ -54,7 +55,7 @@ type Service struct {
 
 // New registers the handlers with mux.
 func New(mux node.Mux, cfg Config) *Service {
-	s := &Service{Config: cfg, advance: make(chan advanceRequest)}
+	s := &Service{Config: cfg, advance: make(chan advanceRequest), joined: make(chan struct{}, 1)}
 	s.nextScan.Store(new(time.Time))
 	for i := range s.locks {
 		s.locks[i] = statefile.NewTurn()
@@ -79,6 +80,10 @@ func (s *Service) Start(tasks *node.Tasks) {
 	s.nextScan.Store(&next)
 	tasks.Go(s.run)
 }
+
+// ProducerJoined lets a new master send its overdue checks before its first scan, which a program
+// with short runs would never reach. It does not block.
+func (s *Service) ProducerJoined() { node.Signal(s.joined) }
 
 // Freeze implements replication.MasterService. There is nothing to do: a scan writes
 // under Replica.BeginWrite.

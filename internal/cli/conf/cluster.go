@@ -37,6 +37,8 @@ func (s *Settings) FitsCluster(ctx context.Context) error {
 				return fmt.Errorf("%s and %s differ in brokerClusterName", first.Origin, b.Origin)
 			case b.Config.Strict != first.Config.Strict:
 				return fmt.Errorf("%s and %s differ in pocketmq.strict", first.Origin, b.Origin)
+			case b.Config.Durable != first.Config.Durable:
+				return fmt.Errorf("%s and %s differ in pocketmq.durable", first.Origin, b.Origin)
 			case b.Config.ID != int64(id):
 				return fmt.Errorf("%s has no broker %d: add its file, or number the members from 0", b.Config.Name, id)
 			case b.Config.NameServers != nil && !s.namesOwnServers(ctx, b.Config.NameServers):
@@ -84,7 +86,7 @@ func differingKey(ctx context.Context, a, b *BrokerSpec) string {
 // ClusterConfig expresses settings that fit a Cluster.
 func (s *Settings) ClusterConfig(dir string, t pocketmq.Transport) pocketmq.ClusterConfig {
 	cfg := pocketmq.ClusterConfig{Name: s.Brokers[0].Config.Cluster, Dir: dir, Transport: t, Timings: pocketmq.Timings{BrokerScan: s.NameServers[0].Scan}}
-	cfg.ACL, cfg.Credentials, cfg.Strict = s.ACL, s.Process.Credentials, s.Brokers[0].Config.Strict
+	cfg.ACL, cfg.Credentials, cfg.Strict, cfg.Durable = s.ACL, s.Process.Credentials, s.Brokers[0].Config.Strict, s.Brokers[0].Config.Durable
 	for _, n := range s.NameServers {
 		cfg.NameServerAddrs = append(cfg.NameServerAddrs, n.Addr().String())
 	}

@@ -130,6 +130,8 @@ func (f *Flags) Define(cmd *cobra.Command) {
 		}
 		return nil
 	})
+	flags.BoolFunc("durable", "with -dir, lose no acknowledged message: sync each one, and keep it until every subscribed group has consumed it",
+		setKey("pocketmq.durable"))
 	keyFlag("flush", "", "flushDiskType", "`MODE` sync acknowledges a send after an fsync; async syncs every 500 ms (default: async)")
 	keyFlag("retention", "", "fileReservedTime", "delete messages older than `TIME`, such as 90m, 7d or never (default: 72h)")
 	keyFlag("retention-size", "", "pocketmq.retentionBytes", "delete the oldest messages while a broker's log exceeds `SIZE`, such as 10G (default: none)")
@@ -141,7 +143,10 @@ func (f *Flags) Define(cmd *cobra.Command) {
 		subscriptions = append(subscriptions, text)
 		return setKey("pocketmq.subscriptions")(strings.Join(subscriptions, ";"))
 	})
-	keyFlag("min-free", "", "pocketmq.minFreeBytes", "refuse sends while the disk has less than `SIZE` free; 0 disables the check (default: 256M with -dir)")
+	keyFlag("max-size", "", "pocketmq.maxBytes", "limit each broker's directory to `SIZE`, such as 2G. "+
+		"With -durable or -keep-unconsumed sends are then refused, and otherwise the oldest messages are deleted (default: none)")
+	keyFlag("min-free", "", "pocketmq.minFreeBytes", "refuse sends while the disk has less than `SIZE` free; "+
+		"0 disables the check (default: with -dir 256M, or a sixth of a small disk)")
 
 	keyFlag("acl", "", "pocketmq.aclFile", "allow only the accounts of `FILE`, in the format of RocketMQ's plain_acl.yml")
 	keyFlag("updatable-keys", "", "pocketmq.updatableKeys",

@@ -46,6 +46,16 @@ func boolKey(name, field string, v *bool) Key {
 		func() string { return strconv.FormatBool(*v) }}
 }
 
+// noting returns k, which also records that it was given.
+func (k Key) noting(given *bool) Key {
+	set := k.set
+	k.set = func(text string) error {
+		*given = true
+		return set(text)
+	}
+	return k
+}
+
 // fixedKey accepts only the value that describes what PocketMQ always does.
 func fixedKey(name, value, remedy string) Key {
 	return Key{Name: name, set: func(text string) error {

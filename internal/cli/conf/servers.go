@@ -30,7 +30,6 @@ const (
 )
 
 const (
-	DefaultMinFree        = 256 << 20
 	defaultSlaveReadBytes = 1 << 30
 	defaultLightQuota     = 20_000
 	MaxLogFileSize        = 32 << 20
@@ -102,13 +101,14 @@ type BrokerSpec struct {
 	FileSizeLowered bool // to maxLogFileSize
 
 	// resolve checks these and folds them into cfg.
-	role             brokerRole
-	haHost           netip.Addr
-	commitLog        string
-	slaveRead, trace bool
-	limitLight       bool
-	lightQuota       int      // applies only with limitLight
-	disabled         []string // feature keys that are false
+	role              brokerRole
+	haHost            netip.Addr
+	commitLog         string
+	slaveRead, trace  bool
+	limitLight        bool
+	lightQuota        int      // applies only with limitLight
+	disabled          []string // feature keys that are false
+	flushSet, keepSet bool     // flushDiskType and pocketmq.keepUnconsumed were given
 }
 
 func NewBrokerSpec(origin string) *BrokerSpec {
@@ -131,12 +131,15 @@ func (b *BrokerSpec) Keys(ctx context.Context) []Key {
 
 		pathKey("storePathRootDir", &c.Dir),
 		pathKey("storePathCommitLog", &b.commitLog).printedIf(false),
-		b.flushKey(), b.retentionKey(),
-		boolKey("pocketmq.keepUnconsumed", "KeepUnconsumed", &c.KeepUnconsumed).printedIf(c.KeepUnconsumed),
+		boolKey("pocketmq.durable", "Durable", &c.Durable).printedIf(c.Durable),
+		b.flushKey().noting(&b.flushSet), b.retentionKey(),
+		boolKey("pocketmq.keepUnconsumed", "KeepUnconsumed", &c.KeepUnconsumed).noting(&b.keepSet).printedIf(c.KeepUnconsumed),
+		limitKey("pocketmq.maxBytes", "MaxBytes", &c.MaxBytes, format.None).printedIf(c.MaxBytes > 0),
 		limitKey("pocketmq.retentionBytes", "RetentionBytes", &c.RetentionBytes, format.None),
-		limitKey("pocketmq.minFreeBytes", "MinFreeBytes", &c.MinFreeBytes, DefaultMinFree),
+		// Unless it is set, it follows from the disk.
+		limitKey("pocketmq.minFreeBytes", "MinFreeBytes", &c.MinFreeBytes, store.DefaultMinFreeBytes).printedIf(c.MinFreeBytes != 0),
 		limitKey("pocketmq.cacheBytes", "CacheBytes", &c.CacheBytes, store.DefaultCacheBytes),
-		b.fileSizeKey(),
+		b.fileSizeKey().printedIf(c.CommitLogFileSize != 0 || c.MaxBytes <= 0), // else it follows from the limit
 		sizeKey("maxMessageSize", "MaxMessageSize", &c.MaxMessageSize, 4<<20),
 		countKey("maxTransferCountOnMessageInMemory", "MaxPullMessages", &c.MaxPullMessages, apache.PolicyOf(c.Strict, nil).MaxPullMessages).
 			printedIf(c.MaxPullMessages != 0),
@@ -201,6 +204,23 @@ func (s *Settings) checkFeatures(b *BrokerSpec) error {
 		default:
 			return fmt.Errorf("%s=false needs -strict: otherwise the feature is always on; remove the key", name)
 		}
+	}
+	return nil
+}
+
+// checkDurable refuses the keys that contradict pocketmq.durable, which the library cannot tell
+// from its defaults, and sets what it implies.
+func (s *Settings) checkDurable(b *BrokerSpec) error {
+	switch c := &b.Config; {
+	case !c.Durable:
+	case c.Dir == "" && s.Process.Dir == "":
+		return errors.New("-durable needs -dir, because a temporary directory is removed on exit")
+	case b.flushSet && c.Flush != pocketmq.SyncFlush:
+		return errors.New("-durable syncs each message: remove -flush async or flushDiskType=ASYNC_FLUSH")
+	case b.keepSet && !c.KeepUnconsumed:
+		return errors.New("-durable keeps unconsumed messages: remove -keep-unconsumed=false or pocketmq.keepUnconsumed=false")
+	default:
+		c.Flush, c.KeepUnconsumed = pocketmq.SyncFlush, true
 	}
 	return nil
 }
@@ -497,7 +517,7 @@ func (b *BrokerSpec) haAddr() string { return netip.AddrPortFrom(b.Host, uint16(
 // sharedConfig returns the settings that a Cluster takes for a whole group.
 func (b *BrokerSpec) sharedConfig() pocketmq.BrokerConfig {
 	c := b.Config
-	c.Cluster, c.Name, c.ID, c.Dir, c.NameServers, c.Strict = "", "", 0, "", nil, false
+	c.Cluster, c.Name, c.ID, c.Dir, c.NameServers, c.Strict, c.Durable = "", "", 0, "", nil, false, false
 	if b.Advertise.IsValid() {
 		c.AdvertiseAddr = b.Advertise.String()
 	}
@@ -508,7 +528,7 @@ func (b *BrokerSpec) sharedConfig() pocketmq.BrokerConfig {
 func (b *BrokerSpec) OwnConfig(dir string, nameServers []string, t pocketmq.Transport) pocketmq.BrokerConfig {
 	c := b.sharedConfig()
 	c.Cluster, c.Name, c.ID, c.Dir, c.Strict = b.Config.Cluster, b.Config.Name, b.Config.ID, cmp.Or(b.Config.Dir, dir), b.Config.Strict
-	c.Addr, c.HAAddr, c.NameServers, c.Transport = b.Addr().String(), b.haAddr(), b.Config.NameServers, t
+	c.Addr, c.HAAddr, c.NameServers, c.Transport, c.Durable = b.Addr().String(), b.haAddr(), b.Config.NameServers, t, b.Config.Durable
 	if c.NameServers == nil {
 		c.NameServers = nameServers
 	}

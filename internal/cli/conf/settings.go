@@ -135,7 +135,15 @@ func (f *Flags) override(ctx context.Context, s *Settings) error {
 		}
 		s.Advertise = cmp.Or(s.Advertise, b.Advertise)
 	}
-	return apply(s.Process.Keys(), f.ofProcess)
+	if err := apply(s.Process.Keys(), f.ofProcess); err != nil {
+		return err
+	}
+	for _, b := range s.Brokers {
+		if err := s.checkDurable(b); err != nil {
+			return fmt.Errorf("%s: %w", b.Origin, err)
+		}
+	}
+	return nil
 }
 
 // groups returns the brokers by group, in the order of the groups' first mention.

@@ -25,18 +25,41 @@ func deadLettersCommand(f *ClientFlags) *cobra.Command {
 	}, (*Session).groupNames)
 }
 
+// resolver is a method of Admin that resends or deletes dead letters.
+type resolver func(_ *pocketmq.Admin, _ context.Context, group string, ids []string) ([]string, error)
+
 func resendCommand(f *ClientFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "resend GROUP [ID...]", Short: "deliver dead letters to their group once more",
 		Long: `Delivers the dead letters with the given IDs, or all, to their group once more. No
-other group gets them. They stay in the list of dead letters, so a second resend
-delivers them again.`,
-		Example: "  pocketmq group resend billing --all",
-		Args: func(cmd *cobra.Command, args []string) error {
-			return command.WantArgs("group")(cmd, args[:min(len(args), 1)])
-		},
+other group gets them. Without --delete they stay in the list of dead letters, so a
+second resend delivers them again.`,
+		Example: "  pocketmq group resend billing --all --delete",
 	}
 	all := cmd.Flags().Bool("all", false, "resend all dead letters")
+	deletes := cmd.Flags().Bool("delete", false, "delete each dead letter after its resend")
+	return resolving(f, cmd, all, func() (resolver, string) {
+		if *deletes {
+			return (*pocketmq.Admin).ResendAndDeleteDeadLetters, "resent and deleted"
+		}
+		return (*pocketmq.Admin).ResendDeadLetters, "resent"
+	})
+}
+
+func deleteDeadLettersCommand(f *ClientFlags) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "delete-dead-letters GROUP [ID...]", Short: "delete dead letters of a group",
+		Example: "  pocketmq group delete-dead-letters billing --all",
+	}
+	all := cmd.Flags().Bool("all", false, "delete all dead letters")
+	return resolving(f, cmd, all, func() (resolver, string) { return (*pocketmq.Admin).DeleteDeadLetters, "deleted" })
+}
+
+// resolving completes a command that acts on dead letters. choose returns its method and past participle.
+func resolving(f *ClientFlags, cmd *cobra.Command, all *bool, choose func() (resolver, string)) *cobra.Command {
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		return command.WantArgs("group")(cmd, args[:min(len(args), 1)])
+	}
 	return f.Command(cmd, func(ctx context.Context, s *Session, args []string) error {
 		group, ids := args[0], args[1:]
 		if *all == (len(ids) > 0) {
@@ -45,16 +68,17 @@ delivers them again.`,
 		if *all {
 			ids = nil
 		}
-		resent, err := s.Admin.ResendDeadLetters(ctx, group, ids)
-		if err = s.warnIfSkipped(err); len(resent) == 0 && err != nil {
+		resolve, done := choose()
+		resolved, err := resolve(s.Admin, ctx, group, ids)
+		if err = s.warnIfSkipped(err); len(resolved) == 0 && err != nil {
 			return err
-		} else if len(resent) == 0 {
-			fmt.Fprintf(s.Env.Err, "group %s has no dead letters: nothing was resent\n", group)
+		} else if len(resolved) == 0 {
+			fmt.Fprintf(s.Env.Err, "group %s has no dead letters: nothing was %s\n", group, done)
 		}
 		t := format.NewTable("")
-		for _, id := range resent {
-			t.Add("resent " + id)
+		for _, id := range resolved {
+			t.Add(done + " " + id)
 		}
-		return errors.Join(err, s.Show(format.OrEmpty(resent), t))
+		return errors.Join(err, s.Show(format.OrEmpty(resolved), t))
 	}, (*Session).groupNames)
 }

@@ -26,7 +26,8 @@ func GroupCommand(env *command.Env) *cobra.Command {
 		}, act, (*Session).groupNames)
 	}
 	cmd := command.Parent("group", "inspect and manage consumer groups",
-		groupListCommand(f), groupSettingsCommand(f, true), groupSettingsCommand(f, false), groupResetCommand(f), deadLettersCommand(f), resendCommand(f),
+		groupListCommand(f), groupSettingsCommand(f, true), groupSettingsCommand(f, false), groupResetCommand(f),
+		deadLettersCommand(f), resendCommand(f), deleteDeadLettersCommand(f),
 		ofGroup("describe", "show a group's settings, members and lag", describeGroup),
 		groupLagCommand(f), liteLagCommand(f),
 		ofGroup("members", "show a group's members and their queues", showMembers),

@@ -1,7 +1,6 @@
 package serve
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -217,9 +216,11 @@ func WarnOfSettings(s *conf.Settings, run *Servers, note func(format string, arg
 	var temporary, remote []string
 	for i, b := range run.allBrokers() {
 		spec := s.Brokers[i]
-		if status := b.Status(); errors.Is(status.Err, pocketmq.ErrDiskFull) {
-			note("broker %s %d stores nothing while the disk of %s has less than %s free: %s",
-				b.Name(), b.ID(), b.Dir(), format.Size(cmp.Or(spec.Config.MinFreeBytes, conf.DefaultMinFree)), diskRemedy)
+		if full, ok := errors.AsType[*store.DiskFullError](b.Status().Err); ok && full.Max > 0 {
+			note("broker %s %d stores nothing while %s is near its limit of %s: consume its messages, or raise -max-size",
+				b.Name(), b.ID(), b.Dir(), format.Size(full.Max))
+		} else if ok {
+			note("broker %s %d stores nothing while the disk of %s has less than %s free: %s", b.Name(), b.ID(), b.Dir(), format.Size(full.Min), diskRemedy)
 		}
 		if spec.FromFile && spec.Config.Dir == "" && s.Process.Dir == "" && !s.Local {
 			temporary = append(temporary, spec.Origin)

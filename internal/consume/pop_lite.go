@@ -1,0 +1,55 @@
+package consume
+
+import (
+	"context"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// With LiteTopics, a held queue is the parent at one broker group. The consumer group is a wildcard
+// group, and the master chooses the lite topic of each pop.
+
+// callPopping runs a pop or a notification at the master of q. A master knows a lite client only
+// for one connection and role, so the client registers again whenever it is refused.
+func (pp *popper) callPopping(ctx context.Context, q message.Queue, timeout time.Duration,
+	call func(_ context.Context, _ protocol.Conn, liteClient string) error) error {
+	return pp.brokers.callMaster(ctx, q.BrokerName, timeout, func(ctx context.Context, conn protocol.Conn) error {
+		if !pp.cfg.LiteTopics {
+			return call(ctx, conn, "")
+		}
+		if err := call(ctx, conn, pp.cfg.ClientID); client.ErrorCode(err) != protocol.SubscriptionNotExist {
+			return err
+		}
+		if err := pp.registerLite(ctx, conn, q); err != nil {
+			return err
+		}
+		return call(ctx, conn, pp.cfg.ClientID)
+	})
+}
+
+// registerLite subscribes the client to all lite topics of q's topic at one master.
+func (pp *popper) registerLite(ctx context.Context, conn protocol.Conn, q message.Queue) error {
+	resp, err := protocol.Call(ctx, conn, &protocol.SyncLiteRequest{
+		Group: pp.cfg.Group, Topic: q.Topic, ClientID: pp.cfg.ClientID, Replace: true, Wildcard: true,
+	})
+	if client.ErrorCode(err) == protocol.RequestCodeNotSupported || err == nil && !resp.Wildcard {
+		return protocol.Errorf(protocol.RequestCodeNotSupported, "%s is RocketMQ's broker or an older one, and cannot serve LiteTopics: "+
+			"use a lite consumer of a gRPC SDK", q.BrokerName)
+	}
+	return err
+}
+
+// poppedQueue returns the queue whose receipts a response to a pop of q has.
+func (pp *popper) poppedQueue(q message.Queue, resp *protocol.PopMessageResponse) message.Queue {
+	if pp.cfg.LiteTopics && len(resp.Records) > 0 {
+		if v, err := message.ParseView(resp.Records[0]); err == nil {
+			name, _ := message.PropertyBytes(v.Properties(), lite.Property)
+			q.Topic = lite.Queue(q.Topic, string(name))
+		}
+	}
+	return q
+}

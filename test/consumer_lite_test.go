@@ -1,0 +1,165 @@
+package pocketmq_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/mqtest"
+)
+
+func liteMessage(name string, n int) *pocketmq.Message {
+	return &pocketmq.Message{Topic: "T", LiteTopic: name, Body: fmt.Append(nil, n)}
+}
+
+func liteConsumer(in *inbox) pocketmq.ConsumerConfig {
+	return pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), LiteTopics: true, Handler: in.handler("")}
+}
+
+func byLiteTopic(in *inbox) map[string][]string {
+	bodies := make(map[string][]string)
+	for _, a := range in.arrivals() {
+		bodies[a.msg.LiteTopic] = append(bodies[a.msg.LiteTopic], string(a.msg.Body))
+	}
+	return bodies
+}
+
+func TestAWaitingLiteTopicBlocksNoOther(t *testing.T) {
+	inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+		c := run(t, pocketmq.ClusterConfig{Transport: over, Topics: map[string]int{"T": 2}, Groups: groups("broker-a", "broker-b")})
+		p, want := producer(t, c, pocketmq.ProducerConfig{}), make(map[string][]string)
+		for n := range 3 {
+			for i := range 30 {
+				name := fmt.Sprint("c", i)
+				require.NoError(t, second(p.Send(t.Context(), liteMessage(name, n))))
+				if i >= 5 {
+					want[name] = append(want[name], fmt.Sprint(n))
+				}
+			}
+		}
+		var done inbox
+		cfg := liteConsumer(&done)
+		cfg.Concurrency, cfg.Handler = 2, pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
+			assert.Equal(t, "T", m.Topic)
+			if want[m.LiteTopic] == nil && m.ReconsumeTimes == 0 && string(m.Body) == "0" {
+				return pocketmq.RetryIn(errTrial, time.Hour)
+			}
+			done.put("", []*pocketmq.MessageExt{m})
+			return nil
+		})
+		consumer(t, c, cfg)
+		consumer(t, c, cfg)
+		time.Sleep(time.Second)
+		assert.Equal(t, want, byLiteTopic(&done))
+		assert.EqualValues(t, 15, agreedLag(t, c, "G"))
+
+		mqtest.FastForward(t, c, time.Hour)
+		mqtest.WaitConsumed(t, c, "G")
+		assert.Equal(t, []string{"0", "1", "2"}, byLiteTopic(&done)["c0"])
+		assert.Len(t, done.arrivals(), 90)
+	})
+}
+
+func TestALiteConsumerFollowsItsBrokers(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*testing.T, *pocketmq.Cluster){
+		"restart": func(t *testing.T, c *pocketmq.Cluster) { crashAndRestart(t, c) },
+		"added broker group": func(t *testing.T, c *pocketmq.Cluster) {
+			require.NoError(t, c.AddGroup(t.Context(), pocketmq.BrokerGroup{Name: "broker-b"}))
+		},
+		"topic created again": func(t *testing.T, c *pocketmq.Cluster) {
+			require.NoError(t, c.Admin().DeleteTopic(t.Context(), "T"))
+			require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1}))
+		},
+		"group deleted": func(t *testing.T, c *pocketmq.Cluster) {
+			require.NoError(t, c.Admin().DeleteGroup(t.Context(), "G"))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1}})
+				var in inbox
+				consumer(t, c, liteConsumer(&in))
+				change(t, c)
+				time.Sleep(35 * time.Second)
+				p := producer(t, c, pocketmq.ProducerConfig{})
+				for i := range 20 {
+					require.NoError(t, second(p.Send(t.Context(), liteMessage(fmt.Sprint("c", i), i))))
+					time.Sleep(time.Millisecond)
+					assert.Len(t, in.arrivals(), i+1)
+				}
+			})
+		})
+	}
+}
+
+func TestEveryKindOfSendKeepsTheLiteTopic(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, c := t.Context(), run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 4}, Groups: groups("broker-a", "broker-b")})
+		var in inbox
+		consumer(t, c, liteConsumer(&in))
+		p := producer(t, c, pocketmq.ProducerConfig{})
+		require.NoError(t, second(p.SendBatch(ctx, []*pocketmq.Message{liteMessage("a", 0), liteMessage("a", 1)})))
+		for n := 2; n < 8; n++ {
+			require.NoError(t, p.SendAsync(ctx, liteMessage("a", n), func(_ *pocketmq.SendResult, err error) { assert.NoError(t, err) }))
+		}
+		delayed := liteMessage("a", 8)
+		delayed.Delay = time.Second
+		require.NoError(t, second(p.Send(ctx, delayed)))
+		time.Sleep(2 * time.Second)
+		forwarded := in.arrivals()[0].msg.Message
+		forwarded.LiteTopic = "b"
+		require.NoError(t, second(p.Send(ctx, &forwarded)))
+		time.Sleep(time.Second)
+		assert.Equal(t, map[string][]string{"a": numbers(9), "b": {"0"}}, byLiteTopic(&in))
+
+		for _, bad := range []*pocketmq.Message{liteMessage("a@b", 0), {Topic: "T", LiteTopic: "a", ShardingKey: "b", Body: []byte("0")}} {
+			assert.ErrorIs(t, second(p.Send(ctx, bad)), pocketmq.ErrIllegalMessage)
+		}
+		assert.ErrorIs(t, second(p.SendBatch(ctx, []*pocketmq.Message{liteMessage("a", 0), liteMessage("b", 1)})), pocketmq.ErrIllegalMessage)
+	})
+}
+
+func TestALiteConsumerRefusesWhatItCannotHonour(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, c := t.Context(), run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1, "U": 1}})
+		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "named", Lite: pocketmq.LiteGroup{Parent: "T"}}))
+		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "other", Lite: pocketmq.LiteGroup{Parent: "U", Wildcard: true}}))
+		for want, change := range map[string]func(*pocketmq.ConsumerConfig){
+			"reads one topic":           func(cfg *pocketmq.ConsumerConfig) { cfg.Subscriptions = all("T", "U") },
+			"remove From":               func(cfg *pocketmq.ConsumerConfig) { cfg.From = pocketmq.FromEnd },
+			"Broadcasting excludes":     func(cfg *pocketmq.ConsumerConfig) { cfg.Model = pocketmq.Broadcasting },
+			"lite.sub.wildcard":         func(cfg *pocketmq.ConsumerConfig) { cfg.Group = "named" },
+			"bound to parent topic U, ": func(cfg *pocketmq.ConsumerConfig) { cfg.Group = "other" },
+		} {
+			cfg := liteConsumer(new(inbox))
+			change(&cfg)
+			assert.ErrorContains(t, second(c.StartConsumer(ctx, cfg)), want)
+		}
+		limited, cancel := context.WithTimeout(ctx, time.Minute)
+		defer cancel()
+		assert.ErrorContains(t, consumer(t, c, liteConsumer(new(inbox))).Subscribe(limited, "U", pocketmq.Filter{}), "one group per parent")
+	})
+}
+
+func TestADurableClusterAcceptsNoMessageThatALiteConsumerWouldSkip(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, c := t.Context(), run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1}})
+		p := producer(t, c, pocketmq.ProducerConfig{})
+		require.NoError(t, second(p.Send(ctx, text("T", "before the binding"))))
+		require.ErrorContains(t, second(c.StartConsumer(ctx, liteConsumer(new(inbox)))), "has messages without a lite topic")
+
+		require.NoError(t, c.Admin().CreateSubscription(ctx, "ordinary", "T"))
+		consumer(t, c, liteConsumer(new(inbox)))
+		require.NoError(t, second(p.Send(ctx, text("T", "for the ordinary group"))))
+
+		require.NoError(t, c.Admin().DeleteGroup(ctx, "ordinary"))
+		assert.ErrorContains(t, second(p.Send(ctx, text("T", "for nobody"))), "set Message.LiteTopic")
+		assert.NoError(t, second(p.Send(ctx, liteMessage("a", 0))))
+	})
+}
