@@ -24,16 +24,36 @@ import (
 func TestAResponseThatAPushConsumerHasMissedIsRepeated(t *testing.T) {
 	for name, tc := range map[string]struct {
 		busy  bool // the client still works on an earlier message
-		miss  func(c *client) *client
+		miss  func(c *client, endStream func()) *client
 		after time.Duration
 	}{
-		"timeout":             {miss: func(c *client) *client { time.Sleep(6 * time.Second); return c }, after: time.Second},
-		"new connection":      {miss: func(c *client) *client { return c.reconnected() }, after: time.Second},
-		"timeout, while busy": {busy: true, miss: func(c *client) *client { time.Sleep(6 * time.Second); return c }, after: 70 * time.Second},
+		"timeout":             {miss: func(c *client, _ func()) *client { time.Sleep(6 * time.Second); return c }, after: time.Second},
+		"timeout, while busy": {busy: true, miss: func(c *client, _ func()) *client { time.Sleep(6 * time.Second); return c }, after: 70 * time.Second},
+		"new connection": {after: time.Second, miss: func(c *client, endStream func()) *client {
+			endStream()
+			return c.reconnected()
+		}},
+		"new connection to a proxy that keeps its own": {after: time.Second, miss: func(c *client, endStream func()) *client {
+			endStream()
+			return c
+		}},
+		"new connection, while the old one seems open": {after: time.Second, miss: func(c *client, _ func()) *client {
+			c = c.reconnected()
+			must(c.settings(consumerOf("G", "T")))
+			return c
+		}},
+		"new connection, whose stream comes after its receive": {after: 70 * time.Second, miss: func(c *client, _ func()) *client {
+			c = c.reconnected()
+			c.is(pb.Code_MESSAGE_NOT_FOUND, c.receive(renewing, waiting(time.Second)))
+			must(c.settings(consumerOf("G", "T")))
+			return c
+		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
 				require.NoError(c, c.Admin().CreateGroup(c.ctx, pocketmq.GroupConfig{Name: "G", FIFO: !tc.busy, MaxReconsume: pocketmq.NoRetries}))
+				stream, cancel := c.open(consumerOf("G", "T"))
+				must(stream.Recv())
 				var earlier *pb.Message
 				if tc.busy {
 					c.send(msg("T", "earlier"))
@@ -42,7 +62,7 @@ func TestAResponseThatAPushConsumerHasMissedIsRepeated(t *testing.T) {
 				}
 				c.send(msg("T", "m"))
 				c.within(5 * time.Second).receiveOne(renewing)
-				c = tc.miss(c)
+				c = tc.miss(c, func() { cancel(); synctest.Wait() })
 				if tc.busy { // its cache may have been full
 					c.is(pb.Code_MESSAGE_NOT_FOUND, c.receive(renewing, waiting(100*time.Second)))
 					c.is(pb.Code_OK, c.ack(handleOf(earlier)))
@@ -53,6 +73,29 @@ func TestAResponseThatAPushConsumerHasMissedIsRepeated(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestWithoutAStreamANewConnectionPutsAResponseInDoubt(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
+		c.send(msg("T", "m"))
+		c.receiveOne(renewing)
+		c = c.reconnected()
+		c.is(pb.Code_MESSAGE_NOT_FOUND, c.receive(renewing, waiting(50*time.Second)))
+		assert.EqualValues(c, 1, c.receiveOne(renewing, waiting(20*time.Second)).SystemProperties.GetDeliveryAttempt())
+	})
+}
+
+// nginx opens a connection for each call.
+func TestCallsOnDifferentConnectionsRepeatNoMessage(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{}, grpcproxy.Config{}, func(c *client) {
+		must(c.reconnected().settings(consumerOf("G", "T")))
+		c.send(msg("T", "m"))
+		m := c.reconnected().receiveOne(renewing)
+		for range 10 {
+			c.is(pb.Code_MESSAGE_NOT_FOUND, c.reconnected().receive(renewing, waiting(20*time.Second)))
+		}
+		c.is(pb.Code_OK, c.reconnected().ack(handleOf(m)))
+	})
 }
 
 func TestAResponseIsKeptOnceTheClientShowsThatItHasIt(t *testing.T) {

@@ -76,7 +76,7 @@ func (s *Session) Receive(ctx context.Context, r Receive, deliver func(Delivery)
 func (s *Session) receive(ctx context.Context, r Receive, deliver func(Delivery) error) error {
 	end, topic := time.Now().Add(r.Wait), r.Subscription.Topic
 	if r.Renew {
-		s.release(ctx, s.leases.nextReceive(r.assignment(), r.Connection), 0)
+		s.release(ctx, s.leases.nextReceive(r.assignment(), r.Connection, s.hasStream()), 0)
 	}
 	role := s.Role()
 	push := r.Renew || role == LitePushConsumer // Go's renews nothing

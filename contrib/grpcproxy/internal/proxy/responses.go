@@ -11,7 +11,10 @@ import (
 // The API does not tell a server whether a response has arrived. A lost one would be renewed for
 // hours, so the proxy infers it. A push consumer has one receive per assignment at a time, and
 // starts the next at once unless its cache is full. It has thus got a response if it settles one
-// of its messages, or starts the next receive on the same connection before the deadline.
+// of its messages, or starts the next receive before the deadline and without having reconnected.
+//
+// A reconnect ends or replaces the client's telemetry stream. Another connection alone proves
+// nothing, because an HTTP/2 proxy may open one for each call.
 //
 // Otherwise the response is in doubt. If the client held no other message, only a settlement could
 // have made room in its cache, so it has missed the response. If it did, the response counts as
@@ -31,6 +34,8 @@ type response struct {
 	acks       []protocol.Ack
 	alone      bool      // the client held no other message
 	arrived    bool      // the client has shown that it has it
+	cutOff     bool      // the stream ended before the next receive
+	followed   time.Time // of the next receive, if that came on another connection
 	doubted    time.Time // since when it is in doubt and the oldest; zero = not in doubt
 }
 
@@ -46,21 +51,42 @@ func (l *leases) confirm(a protocol.Ack) {
 
 // nextReceive judges the previous response of an assignment, and returns its messages if the
 // client has missed it.
-func (l *leases) nextReceive(at assignment, connection uint64) (missed []protocol.Ack) {
+func (l *leases) nextReceive(at assignment, connection uint64, hasStream bool) (missed []protocol.Ack) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	previous, now := l.latest[at], time.Now()
 	delete(l.latest, at)
 	switch {
 	case previous == nil || previous.arrived:
-	case previous.connection == connection && (previous.deadline.IsZero() || now.Before(previous.deadline)):
+	case previous.cutOff || !previous.deadline.IsZero() && !now.Before(previous.deadline):
+		if previous.alone {
+			return l.takeLocked(previous)
+		}
+		previous.doubted = now
+	case previous.connection == connection:
 		previous.arrived = true
-	case previous.alone:
-		return l.takeLocked(previous)
+	case hasStream:
+		previous.followed = now
 	default:
 		previous.doubted = now
 	}
 	return nil
+}
+
+// streamEnded notes that the client has reconnected, or is about to. Its first receive on the
+// new connection can precede the new stream.
+func (l *leases) streamEnded() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, r := range l.latest {
+		r.cutOff = true
+	}
+	now := time.Now()
+	for _, held := range l.held {
+		if r := held.response; now.Sub(r.followed) < lostDelay {
+			r.doubted = now
+		}
+	}
 }
 
 // missed removes and returns the messages of the responses that have been in doubt long enough.

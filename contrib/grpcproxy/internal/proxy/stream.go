@@ -36,6 +36,9 @@ func (s *Session) OpenStream(ctx context.Context) *Stream {
 	st := &Stream{s: s, checks: make(chan *protocol.CheckTransactionStateRequest, maxChecks),
 		lost: make(map[string]bool), hasLost: make(chan struct{}, 1)}
 	s.mu.Lock()
+	if s.stream != nil {
+		s.leases.streamEnded()
+	}
 	s.stream = st
 	s.detached.Store(false)
 	publishes := len(s.publishes) > 0
@@ -95,6 +98,7 @@ func (st *Stream) Lost(ctx context.Context) {
 	current, topics := s.stream == st, slices.Collect(maps.Keys(s.publishes))
 	if current {
 		s.stream = nil
+		s.leases.streamEnded()
 		s.detached.Store(true)
 		s.absent.Store(true)
 	}
