@@ -171,8 +171,8 @@ type BrokerConfig struct {
 	KeepUnconsumed bool
 	// MaxBytes limits the size of Dir, and is at least 4 MiB [no limit]; -1 = no limit. It acts like a
 	// disk of that size; see MinFreeBytes. With Durable or KeepUnconsumed, sends get ErrDiskFull until
-	// messages are consumed; they leave a sixth of it, and 100 bytes per message, for the records of
-	// consumers. Otherwise the oldest messages are deleted from two thirds.
+	// messages are consumed; they leave a sixth of it, and room to move the messages, for the records
+	// of consumers. Otherwise the oldest messages are deleted from two thirds.
 	MaxBytes int64
 	// RetentionBytes deletes the oldest log files while the log is larger [no limit];
 	// -1 = no limit.

@@ -31,6 +31,8 @@ const (
 	defaultMaxCachedTotal = 256 << 20
 	defaultMaxSpan        = 2000
 	defaultConsumeTimeout = 15 * time.Minute
+	// liteInvisibleDuration is short, because a crash blocks a lite topic for it. It outlasts a failover.
+	liteInvisibleDuration = 15 * time.Second
 )
 
 // defaultCachedTotal leaves most of the process's memory limit to its brokers and handlers.
@@ -169,7 +171,7 @@ type ConsumerConfig struct {
 	// It excludes Orderly. Both it and Pop exclude Broadcasting, and need RocketMQ 5.
 	BrokerAssignment bool
 	// InvisibleDuration is how long a popped message stays hidden if its consumer is lost. It is
-	// renewed while the handler runs, up to ConsumeTimeout [60 s] (popInvisibleTime).
+	// renewed while the handler runs, up to ConsumeTimeout [60 s; 15 s with LiteTopics] (popInvisibleTime).
 	InvisibleDuration time.Duration
 
 	Concurrency    int   // handlers running at once [20] (consumeThreadMax)
@@ -297,7 +299,7 @@ func (cfg *ConsumerConfig) checkLite(p *configErrors) {
 	if cfg.From != FromLastOffset && cfg.From != FromFirstOffset {
 		p.add("LiteTopics starts each lite topic at its oldest message: remove From")
 	}
-	cfg.From = FromFirstOffset
+	cfg.From, cfg.InvisibleDuration = FromFirstOffset, cmp.Or(cfg.InvisibleDuration, liteInvisibleDuration)
 }
 
 func (cfg *ConsumerConfig) checkPop(p *configErrors) {

@@ -125,7 +125,7 @@ func (e *Error) Sentinel() error {
 			return ErrNotEnoughReplicas
 		case strings.HasPrefix(e.Remark, RemarkStarting):
 			return ErrNotMaster
-		case strings.HasPrefix(e.Remark, RemarkDiskFull): // a metadata change
+		case strings.HasPrefix(strings.TrimPrefix(e.Remark, "SERVICE_NOT_AVAILABLE: "), RemarkDiskFull): // a metadata change or a send-back
 			return ErrDiskFull
 		case e.accessDenied():
 			return ErrNoPermission

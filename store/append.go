@@ -157,7 +157,7 @@ func (a *appender) write(g *group) error {
 	defer func() {
 		for i, b := range g.batches {
 			if a.cfg.MaxBytes > 0 {
-				a.guard.written.Add(b.diskBytes())
+				a.guard.written.Add(a.guard.diskBytes(b))
 			}
 			b.recycle()
 			g.batches[i] = nil
@@ -324,8 +324,11 @@ func (a *appender) setNoEpoch(v bool) {
 // reserveLeftLocked reports whether only the guard refuses appends, and enough of its minimum
 // is free for a batch that may use it. Store.Carry has checked the space for its batches, which free more.
 func (a *appender) reserveLeftLocked(b *Batch, opt AppendOptions) bool {
-	if opt.Frees || opt.UseReserve && b.compacts != nil && !b.rolls {
+	switch {
+	case opt.Frees:
 		return a.fitsLocked(int64(b.bytes))
+	case opt.UseReserve && b.compacts != nil && !b.rolls:
+		return a.fitsLocked(int64(b.bytes) / 2) // a step may take half of the free space
 	}
 	_, guarded := a.mu.refuse.(*DiskFullError)
 	return opt.UseReserve && guarded && !a.mu.noEpoch && a.guard.free.Load() >= a.guard.reserveFloor(a.guard.min.Load(), opt)

@@ -205,7 +205,11 @@ func (c *compactionRun) copyAll(ctx context.Context, kept []candidate) error {
 // copy appends copies of the first records, and returns their number.
 func (c *compactionRun) copy(ctx context.Context, kept []candidate) (int, error) {
 	var units []consumequeue.Unit
-	for bytes := 0; len(units) < min(len(kept), maxCopies) && bytes < maxCopiesSize; {
+	limit := int64(maxCopiesSize)
+	if c.cfg.capacity > 0 { // a batch can overfill a file, which a later step must copy at once
+		limit = min(limit, c.cfg.capacity/filesPerLimit/4)
+	}
+	for bytes := 0; len(units) < min(len(kept), maxCopies) && int64(bytes) < limit; {
 		e := kept[len(units)]
 		units, bytes = append(units, consumequeue.Unit{Position: e.position, Size: e.size}), bytes+int(e.size)
 	}

@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/store/internal/commitlog"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
 )
@@ -144,9 +145,9 @@ func (c *carrier) carry(wanted Deletion) error {
 func (c *carrier) step(files []*commitlog.File, n int, needs []need, why DeletionReason) (int, error) {
 	// At most half of a stretch of the log is copied, which limits both the copying and the disk use. A nearly full
 	// disk justifies more copying, also to free space after the wanted files. While appends are refused, so does any
-	// gain of a quarter of the minimum: POP stops at half of it.
-	free, least := c.guard.usableBytes(), c.guard.min.Load()
-	refusing := why == DeletedForSpace && free > 0 && free < least+c.guard.pledged.Load()
+	// gain of a fifth of the minimum, or a smaller one that lets POP resume: it stops at half of the minimum.
+	free, least, pledged := c.guard.usableBytes(), c.guard.min.Load(), c.guard.pledged.Load()
+	refusing := why == DeletedForSpace && free > 0 && free < least+pledged
 	stretch, eighths := n, int64(4)
 	if why == DeletedForSpace {
 		stretch, eighths = len(files)-1, 7
@@ -156,15 +157,17 @@ func (c *carrier) step(files []*commitlog.File, n int, needs []need, why Deletio
 		room -= int64(q.SurvivorCount())
 	}
 	for ; stretch > 0; stretch /= 2 {
-		originals, bytes, err := c.measure(needs, files[:stretch+1])
+		m, err := c.measure(needs, files[:stretch+1])
 		if err != nil {
 			return 0, err
 		}
 		if why == DeletedForCompaction {
-			bytes += c.reader.compactedBytes()
+			m.bytes += c.reader.compactedBytes()
 		}
-		size := files[stretch].Header.Bytes - files[0].Header.Bytes
-		if 8*bytes <= eighths*size || refusing && size-bytes+min(originals*copyFixed, c.guard.pledged.Load()) >= least/4 {
+		size, growth := files[stretch].Header.Bytes-files[0].Header.Bytes, min(m.growth, pledged)
+		fits := free == 0 || free-growth >= min(least/8, free/2) // the gain may be in the last file
+		gain, lack := size-m.bytes+growth, least/2+pledged-free
+		if fits && (8*m.bytes <= eighths*size || refusing && (gain >= least/5 || lack > 0 && gain >= lack+least/32)) {
 			break
 		}
 	}
@@ -173,11 +176,11 @@ func (c *carrier) step(files []*commitlog.File, n int, needs []need, why Deletio
 		space = max(free-least/8*5, free/2)
 	}
 	for n = min(n, stretch); n > 0; n /= 2 {
-		originals, bytes, err := c.measure(needs, files[:n+1])
+		m, err := c.measure(needs, files[:n+1])
 		if err != nil {
 			return 0, err
 		}
-		if bytes == 0 || originals <= max(room, 0) && bytes <= space && (bytes <= min(maxCarryStep, space/4) || n == 1) {
+		if m.bytes == 0 || m.originals <= max(room, 0) && m.bytes <= space && (m.bytes <= min(maxCarryStep, space/4) || n == 1) {
 			break
 		}
 	}
@@ -187,41 +190,61 @@ func (c *carrier) step(files []*commitlog.File, n int, needs []need, why Deletio
 	return n, nil
 }
 
-// measure estimates the log space that it takes to move the needed records out of all files but
-// the last, and counts the records that have never been copied. It includes a sweep for each
-// file, or a log that holds nothing else would be copied again and again.
-func (cm *compactor) measure(needs []need, files []*commitlog.File) (originals, bytes int64, _ error) {
+// moving is an estimate of what it takes to move records.
+type moving struct {
+	originals int64 // records that have never been copied
+	bytes     int64 // of the log
+	growth    int64 // the part of bytes that the records do not take yet
+}
+
+// measure estimates the move of the needed records out of all files but the last. It includes a
+// sweep for each file, or a log that holds nothing else would be copied again and again.
+func (cm *compactor) measure(needs []need, files []*commitlog.File) (m moving, _ error) {
 	upTo := files[len(files)-1].Base - 1
 	for _, e := range needs {
 		if e.pin > upTo {
 			continue
 		}
-		var records int64
+		var copies int64
 		first := e.q.EachSurvivor(e.from, upTo, func(v consumequeue.Survivor) {
 			if e.includes(v.Offset) {
-				records, bytes = records+1, bytes+int64(v.Size)
+				copies, m.bytes = copies+1, m.bytes+int64(v.Size)+commitlog.Headroom
 			}
 		})
 		end, err := cm.reader.offsetAt(e.q, upTo+1)
 		if err != nil {
-			return 0, 0, err
+			return m, err
 		}
-		var sampled, size int64
-		for at := first; at < end; at += max((end-first)/sizeSamples, 1) {
-			units, err := cm.reader.denseUnits(e.q, at, int(max((end-first)/sizeSamples, 1)))
-			if err != nil {
-				return 0, 0, err
-			}
-			for _, u := range units[:min(int64(len(units)), end-at)] {
-				sampled, size = sampled+1, size+int64(u.Size)+copyFixed
-			}
+		size, err := cm.reader.meanSize(e.q, first, end)
+		if err != nil {
+			return m, err
 		}
-		if n := e.count(first, end); sampled > 0 {
-			originals, records, bytes = originals+n, records+n, bytes+size/sampled*n
+		originals, sweep := e.count(first, end), int64(commitlog.Headroom+sweepFixed+len(e.q.Key.Topic))
+		bytes, steps := originals*(size+copyFixed+commitlog.Headroom), int64(len(files)-1)
+		m.originals, m.bytes = m.originals+originals, m.bytes+bytes+min(originals+copies, steps)*sweep
+		if lite.IsQueue(e.q.Key.Topic) { // the original counts for the parent
+			m.growth += bytes + min(originals, max(steps-copies, 0))*sweep
+		} else {
+			m.growth += originals * copyFixed
 		}
-		bytes += records*commitlog.Headroom + min(records, int64(len(files)-1))*int64(commitlog.Headroom+sweepFixed+len(e.q.Key.Topic))
 	}
-	return originals, bytes, nil
+	return m, nil
+}
+
+// meanSize estimates the size of the original records in a range of offsets from samples.
+func (rd *reader) meanSize(q *consumequeue.Queue, first, end int64) (int64, error) {
+	var sampled, size int64
+	for at := first; at < end; {
+		units, err := rd.denseUnits(q, at, int(end-at))
+		if err != nil {
+			return 0, err
+		}
+		for _, u := range units {
+			sampled, size = sampled+1, size+int64(u.Size)
+		}
+		at += max((end-first)/sizeSamples, int64(len(units)), 1)
+	}
+	return size / max(sampled, 1), nil
 }
 
 // move copies the needed records up to a position, and sweeps their queues. A queue that fails

@@ -60,10 +60,11 @@ type diskGuard struct {
 	// Until this time in Unix milliseconds, Store.Carry counts as copying on a full disk, for which it
 	// needs the pledged space. Each step extends it.
 	rotatesUntil atomic.Int64
+	usesPledge   atomic.Bool // see notePledgeUse
 	// pledge is retention.pledgedBytes from the start of the janitor on.
 	pledge func(spare int64) int64
 
-	// For Config.MaxBytes: the Batch.diskBytes of the batches that were admitted, those of the batches whose write has
+	// For Config.MaxBytes: the diskBytes of the batches that were admitted, those of the batches whose write has
 	// ended, and the sum at which the directory is full.
 	admitted         int64 // guarded by appender.mu
 	written, ceiling atomic.Int64
@@ -75,6 +76,7 @@ type diskGuard struct {
 	// fresh is the last measurement until a deletion has used it. It does not include the space that one frees.
 	fresh         []space
 	tight         space // the tighter limit, when it was last known
+	stalledAt     int64 // since when appends with UseReserve are refused without a step of Store.Carry; 0 = they are not
 	warnedUnknown bool  // it was logged that the free space is unknown
 	warnedShort   bool  // it was logged that deleting would not suffice
 }
@@ -178,19 +180,20 @@ func (g *diskGuard) noteFree(free int64, err error) {
 		g.diskFree.Store(max(free, 1))
 		g.fresh = append(g.fresh, space{free: free, min: g.cfg.MinFreeBytes, wanted: g.cfg.trimBelow})
 	}
+	ceiling := g.written.Load() // read first and stored last, so that a write or its pledge counts twice rather than never
 	if g.cfg.MaxBytes > 0 {
-		written := g.written.Load() // first, so that a write in between counts twice rather than never
 		dir := g.measureDir()
-		g.ceiling.Store(written + dir.free)
-		g.fresh = append(g.fresh, dir)
+		g.fresh, ceiling = append(g.fresh, dir), ceiling+dir.free
 	}
 	g.notePledge()
+	g.ceiling.Store(ceiling)
 	var full *DiskFullError
 	if len(g.fresh) == 0 {
 		g.free.Store(0)
 	} else {
 		g.tight = slices.MinFunc(g.fresh, compareTightness)
 		g.free.Store(max(g.tight.free, 1))
+		g.notePledgeUse()
 		if g.min.Store(g.tight.min); g.tight.free < g.tight.needed() {
 			full = &DiskFullError{Dir: g.cfg.Dir, Free: g.tight.free, Min: g.tight.needed()}
 		} else {
@@ -220,7 +223,11 @@ func (g *diskGuard) notePledge() {
 	for i := range g.fresh {
 		if s := &g.fresh[i]; g.pledge != nil && (s.ofDir || g.cfg.scalesToDisk) {
 			if pledged == 0 {
-				pledged = g.pledge(s.free - s.wanted)
+				spare := s.free - s.wanted
+				if s.ofDir { // admitLocked adds to the result
+					spare = 0
+				}
+				pledged = g.pledge(spare)
 			}
 			s.pledged = pledged
 		}

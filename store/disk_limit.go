@@ -22,10 +22,12 @@ const (
 	filesPerLimit = 64
 	// recordOverhead is an upper bound of what a record with few keys adds to the directory besides its own bytes.
 	recordOverhead = 64
+	// fileOverhead is the directory of a log file, and the rest of its last block.
+	fileOverhead = 2 * vfs.BlockSize
 	// carryBytes is what its first copy adds to a record, in the log and the checkpoint.
 	carryBytes = 100
-	// deliveryBytes is the size of the two records with which POP delivers a single message.
-	deliveryBytes = 350
+	// stallMillis is how long refused appends wait for Store.Carry before they may use the pledged space.
+	stallMillis = 3000
 )
 
 // space is the state of one limit, in bytes.
@@ -57,11 +59,11 @@ func (s space) excess(deletable int64) (bytes int64, short bool) {
 	return 0, true
 }
 
-// pledgedBytes returns the space that it may take to consume the held records with POP. Its records
-// are freed by carrying the held ones. A lite topic's cannot be carried on a full disk, because their
-// parent gets a copy too. It returns 0 without a count if the result could not exceed spare.
+// pledgedBytes returns by how much the log grows when all held records are carried, which frees the
+// records of POP behind them. A lite topic and its parent share a record, but each gets its own copy.
+// It returns 0 without a count if the result could not exceed spare.
 func (rt *retention) pledgedBytes(spare int64) (bytes int64) {
-	if (rt.log.Written()-rt.log.First()+1)*(carryBytes+deliveryBytes) <= spare {
+	if rt.log.Size()+(rt.log.Written()-rt.log.First()+1)*3*carryBytes <= spare {
 		return 0
 	}
 	for id, rule := range rt.rules() {
@@ -69,15 +71,27 @@ func (rt *retention) pledgedBytes(spare int64) (bytes int64) {
 		if q == nil || !rule.Hold {
 			continue
 		}
-		stored := q.Readable()
-		held := max(stored.Max-max(rule.From, rule.SparseTo, stored.Min), 0) + int64(len(rule.Needed))
-		if lite.IsQueue(id.Topic) {
-			bytes += held * deliveryBytes
-		} else {
-			bytes += max(held-int64(q.SurvivorCount()), 0) * carryBytes
+		copied, stored := q.SparseFrom(0, 0)
+		first := max(rule.From, copied.End, stored.Min)
+		originals := need{sparseTo: rule.SparseTo, needed: rule.Needed}.count(first, stored.Max)
+		if bytes += originals * carryBytes; originals > 0 && lite.IsQueue(id.Topic) {
+			size, _ := rt.reader.meanSize(q, first, stored.Max) // after an error they cannot be copied either
+			bytes += originals * (size + carryBytes)            // also a sweep, as a step has few of one name
 		}
 	}
-	return bytes
+	return rt.cfg.withFileOverhead(bytes)
+}
+
+// notePledgeUse decides whether appends with UseReserve must spare the pledged space. They need not
+// if it is missing already, or if Store.Carry has nothing to free, for then only consuming helps.
+func (g *diskGuard) notePledgeUse() {
+	slack, now := g.tight.free-g.tight.pledged, nowMillis()
+	if slack >= g.tight.min/2 {
+		g.stalledAt = 0
+	} else if g.stalledAt == 0 || now < g.rotatesUntil.Load() {
+		g.stalledAt = now
+	}
+	g.usesPledge.Store(slack < g.tight.min/8 || g.stalledAt > 0 && now-g.stalledAt >= stallMillis)
 }
 
 // fitDisk scales the defaults to the disk of Dir and to MaxBytes. It expects those of withDefaults.
@@ -106,7 +120,7 @@ func (c *Config) derivedBlocks() uint32 {
 
 // measureDir returns the state of Config.MaxBytes. It counts whole blocks, as the disk does.
 func (g *diskGuard) measureDir() space {
-	size := g.log.Size() + int64(len(g.log.Files())+2)*2*vfs.BlockSize // each file has a directory
+	size := g.log.Size() + int64(len(g.log.Files())+2)*fileOverhead
 	_ = filepath.WalkDir(g.cfg.Dir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil { // it was removed meanwhile
 			return nil
@@ -143,23 +157,35 @@ func (g *diskGuard) admitLocked(b *Batch, opt AppendOptions) error {
 	case free < needed:
 		floor = needed
 	}
-	if free-b.diskBytes() < floor {
+	if free-g.diskBytes(b) < floor {
 		return &DiskFullError{Dir: g.cfg.Dir, Free: max(free, 0), Min: needed, Max: g.cfg.MaxBytes}
 	}
-	g.admitted += b.diskBytes()
+	g.admitted += g.diskBytes(b)
 	return nil
 }
 
 // reserveFloor returns the free space that an append with UseReserve must leave of a minimum. One
 // that waits is a client's and stops first, so that the owner can still deliver what it has stored.
 func (g *diskGuard) reserveFloor(least int64, opt AppendOptions) int64 {
-	switch {
-	case nowMillis() < g.rotatesUntil.Load():
-		return least/4*3 + g.pledged.Load()
-	case !opt.NoWait && (g.cfg.MaxBytes > 0 || g.cfg.scalesToDisk):
-		return least / 4 * 3
+	floor := least / 2
+	if !g.usesPledge.Load() || nowMillis() < g.rotatesUntil.Load() {
+		floor += g.pledged.Load()
 	}
-	return least / 2
+	if !opt.NoWait && (g.cfg.MaxBytes > 0 || g.cfg.scalesToDisk) {
+		floor += least / 4
+	}
+	return floor
 }
 
-func (b *Batch) diskBytes() int64 { return int64(b.bytes + recordOverhead*len(b.records)) }
+// diskBytes includes what the next measurement may pledge for the batch.
+func (g *diskGuard) diskBytes(b *Batch) int64 {
+	bytes := b.bytes + recordOverhead*len(b.records)
+	if len(b.light) > 0 {
+		bytes += b.bytes + 3*carryBytes*len(b.records)
+	}
+	return g.cfg.withFileOverhead(int64(bytes))
+}
+
+func (c *Config) withFileOverhead(logBytes int64) int64 {
+	return logBytes + logBytes*fileOverhead/max(c.FileSize, vfs.BlockSize)
+}

@@ -246,7 +246,7 @@ func (rt *retention) trim(file *commitlog.File, why DeletionReason) error {
 	rt.lastError = ""
 	d := Deletion{Reason: why, Files: len(gone), First: gone[0].Base, Last: file.Base - 1}
 	logAt := rt.cfg.Logger.Info
-	if why == DeletedForSpace && !rt.guard.tight.ofDir {
+	if expected := rt.guard.tight.ofDir || rt.cfg.ReplicateInReserve && rt.cfg.scalesToDisk; why == DeletedForSpace && !expected {
 		logAt = rt.cfg.Logger.Warn
 	}
 	text := "store: deleted old commit-log files and their messages"

@@ -163,3 +163,52 @@ func TestADurableClusterAcceptsNoMessageThatALiteConsumerWouldSkip(t *testing.T)
 		assert.NoError(t, second(p.Send(ctx, liteMessage("a", 0))))
 	})
 }
+
+func TestADurableClusterBindsNoGroupWhileAnUnnamedMessageIsPending(t *testing.T) {
+	t.Parallel()
+	for name, m := range map[string]pocketmq.Message{"timer": {Delay: time.Minute}, "delay level": {DelayLevel: 5}, "transaction": {}} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				ctx, c := t.Context(), run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1}})
+				unknown := func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil }
+				p := producer(t, c, pocketmq.ProducerConfig{Group: "P",
+					CheckTransaction: func(ctx context.Context, _ *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+						return unknown(ctx)
+					}})
+				if m.Topic, m.Body = "T", []byte("unnamed"); name == "transaction" {
+					require.NoError(t, second(p.SendInTransaction(ctx, &m, unknown)))
+				} else {
+					require.NoError(t, second(p.Send(ctx, &m)))
+				}
+				assert.ErrorContains(t, second(c.StartConsumer(ctx, liteConsumer(new(inbox)))), "has messages without a lite topic")
+			})
+		})
+	}
+}
+
+func TestAResentDeadLetterThatWaitsBlocksNoOtherLiteTopic(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c, done := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}), new(inbox)
+		cfg := liteConsumer(done)
+		cfg.Handler = pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
+			switch {
+			case m.ReconsumeTimes == 0:
+				return pocketmq.DeadLetter(errTrial)
+			case m.LiteTopic == "a" && m.ReconsumeTimes < 3:
+				return pocketmq.RetryIn(errTrial, 10*time.Minute)
+			}
+			done.put("", []*pocketmq.MessageExt{m})
+			return nil
+		})
+		consumer(t, c, cfg)
+		for _, name := range []string{"a", "b"} {
+			mqtest.Publish(t, c, liteMessage(name, 0))
+			time.Sleep(time.Second)
+			require.NoError(t, second(c.Admin().ResendAndDeleteDeadLetters(t.Context(), "G", nil)))
+			time.Sleep(time.Minute)
+		}
+		assert.Equal(t, map[string][]string{"b": {"0"}}, byLiteTopic(done))
+		time.Sleep(10 * time.Minute)
+		assert.Equal(t, map[string][]string{"a": {"0"}, "b": {"0"}}, byLiteTopic(done))
+	})
+}

@@ -28,6 +28,7 @@ type waitRig struct {
 	wait     time.Duration
 	failures int
 	limit    int
+	failing  func() // runs before the handler returns a failure
 	calls    inbox
 }
 
@@ -49,6 +50,9 @@ func (r *waitRig) start() {
 		Group: "G", Subscriptions: all("T"), Concurrency: 1, Pop: r.way.pop, Orderly: r.way.orderly, LiteTopics: r.way == litePush, MaxReconsume: r.limit,
 		Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
 			if r.calls.put("", []*pocketmq.MessageExt{m}); string(m.Body) == "0" && m.ReconsumeTimes < r.failures {
+				if r.failing != nil {
+					r.failing()
+				}
 				return pocketmq.RetryIn(fmt.Errorf("failure %d", m.ReconsumeTimes+1), r.wait)
 			}
 			return nil
@@ -141,6 +145,33 @@ func TestRetryInSurvivesAFailover(t *testing.T) {
 		require.NoError(t, r.c.Kill("broker-a", r.c.Master("broker-a").ID()))
 		r.requireRetried(r.wait)
 	})
+}
+
+func TestRetryInKeepsItsTimeWhileTheBrokerCannotStoreIt(t *testing.T) {
+	t.Parallel()
+	for name, outage := range map[string]func(c *pocketmq.Cluster, begins bool) error{
+		"full disk": func(c *pocketmq.Cluster, begins bool) error { return c.FullDisk("broker-a", 0, begins) },
+		"no master": func(c *pocketmq.Cluster, begins bool) error {
+			if begins {
+				return c.Kill("broker-a", 0)
+			}
+			return c.Restart(context.Background(), "broker-a", 0)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachWaitingWay(t, nil, func(t *testing.T, r *waitRig) {
+				r.wait, r.failing = 5*time.Minute, func() { assert.NoError(t, outage(r.c, true)) }
+				mqtest.Publish(t, r.c, liteMessage("name", 0))
+				r.start()
+				time.Sleep(8 * time.Second)
+				require.NoError(t, outage(r.c, false))
+				time.Sleep(r.wait)
+				calls := r.calls.arrivals()
+				require.Len(t, calls, 2)
+				assert.WithinRange(t, calls[1].at, calls[0].at.Add(r.wait), calls[0].at.Add(r.wait+time.Second))
+			})
+		})
+	}
 }
 
 func TestRetryInClampsItsWait(t *testing.T) {

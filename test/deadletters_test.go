@@ -138,17 +138,46 @@ func TestAResentDeadLetterThatFailsAgainIsANewOne(t *testing.T) {
 	})
 }
 
+func (r *limitRig) fillWithDeadLetters(size int) {
+	for range 3 { // retention frees the originals in between
+		for r.send(size) == nil {
+			time.Sleep(100 * time.Millisecond)
+		}
+		time.Sleep(time.Minute)
+	}
+	assert.ErrorContains(r.t, r.fill(size), "dead letters of consumer group G: resend or delete them")
+}
+
+func TestAFullBrokerResendsItsDeadLettersInParts(t *testing.T) {
+	t.Parallel()
+	for _, size := range []int{2000, 20000} {
+		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				r := newLimitRig(t, keeping(0))
+				co := consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: giveUpAll})
+				r.fillWithDeadLetters(size)
+				time.Sleep(time.Minute)
+				require.NoError(t, co.Shutdown(t.Context()))
+				_, handled := r.consume(pocketmq.ConsumerConfig{}, 0)
+				for {
+					ids, err := r.c.Admin().ResendAndDeleteDeadLetters(t.Context(), "G", nil)
+					if time.Sleep(time.Minute); err == nil {
+						break
+					}
+					require.ErrorIs(t, err, pocketmq.ErrDiskFull)
+					require.NotEmpty(t, ids, "%v", err)
+				}
+				r.requireConsumed(handled)
+			})
+		})
+	}
+}
+
 func TestDeletingDeadLettersFreesAFullBroker(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newLimitRig(t, keeping(0))
 		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Handler: giveUpAll})
-		for range 3 { // retention frees the originals in between
-			for r.send(1000) == nil {
-				time.Sleep(100 * time.Millisecond)
-			}
-			time.Sleep(time.Minute)
-		}
-		assert.ErrorContains(t, r.fill(1000), "dead letters of consumer group G: resend or delete them")
+		r.fillWithDeadLetters(1000)
 		letters, err := r.c.Admin().DeadLetters(t.Context(), "G", pocketmq.Query{OldestFirst: true, Max: -1})
 		require.NoError(t, err)
 		var ids []string

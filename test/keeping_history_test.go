@@ -18,6 +18,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
+	"github.com/pocketmq/pocketmq/message"
 )
 
 // TestKeepingHistories varies what users and operators do. Its model knows only what they know:
@@ -513,7 +514,9 @@ func (h *keepingHistory) check() {
 	}
 	for at, s := range h.model {
 		lost := slices.Sorted(maps.Keys(s.owed))
-		assert.LessOrEqual(h.t, len(lost), reported[at], "%v has lost %v without a report", at, lost)
+		retries := groupTopic{at.group, message.RetryTopic(at.group)} // a postponed message is reported there
+		assert.LessOrEqual(h.t, len(lost), reported[at]+reported[retries], "%v has lost %v without a report", at, lost)
+		reported[retries] -= min(max(len(lost)-reported[at], 0), reported[retries])
 		assert.Empty(h.t, slices.DeleteFunc(lost, func(body string) bool { return !s.owed[body] }), "%v has lost kept messages", at)
 	}
 	subscriptions, err := h.c.Admin().Subscriptions(h.t.Context(), "")

@@ -19,6 +19,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
+	"github.com/pocketmq/pocketmq/mqtest"
 )
 
 const smallLimit = 4 << 20
@@ -187,6 +188,69 @@ func TestRetriesAtMaxBytesDoNotStopTheConsumer(t *testing.T) {
 			})
 		})
 	}
+}
+
+// An outage of the receiver writes many times the limit in records of POP.
+func TestALongOutageAtMaxBytesDoesNotStopTheConsumer(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct {
+		names, size int
+		burst       bool
+	}{
+		"POP": {size: 3000}, "few lite topics": {names: 8, size: 3000}, "many lite topics": {names: 200, size: 20000}, "in a burst": {names: 20, size: 1000, burst: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				r := newLimitRig(t, keeping(0))
+				var calls, handled atomic.Int64
+				co := consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Pop: true, LiteTopics: tc.names > 0, MaxReconsume: 1 << 30,
+					Handler: pocketmq.EachMessage(func(context.Context, *pocketmq.MessageExt) error {
+						if calls.Add(1) < testenv.Size[int64](5000, 50000) {
+							return pocketmq.RetryIn(errTrial, time.Second)
+						}
+						handled.Add(1)
+						return nil
+					})})
+				co.Pause()
+				for r.names = tc.names; tc.burst && r.send(tc.size) == nil; {
+				}
+				_ = r.fill(tc.size)
+				co.Resume()
+				r.requireConsumed(&handled)
+				time.Sleep(11 * time.Second)
+				require.NoError(t, r.send(tc.size))
+			})
+		})
+	}
+}
+
+func TestAWaitingLiteTopicKeepsOnlyItsOwnMessages(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newLimitRig(t, keeping(1))
+		consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), LiteTopics: true,
+			Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
+				if m.LiteTopic == "waits" {
+					return pocketmq.RetryIn(errTrial, time.Hour)
+				}
+				return nil
+			})})
+		r.names = 5
+		for i := range 500 {
+			if i%50 == 0 {
+				require.NoError(t, second(r.p.Send(t.Context(), liteMessage("waits", i/50))))
+			}
+			require.NoError(t, r.send(20000))
+			time.Sleep(200 * time.Millisecond)
+		}
+		var inParent []string // which exports and migrations read
+		for _, m := range mqtest.Messages(t, r.c, "T") {
+			if m.LiteTopic == "waits" {
+				inParent = append(inParent, string(m.Body))
+			}
+		}
+		assert.Equal(t, numbers(10), inParent)
+		assert.Empty(t, eventsOf[pocketmq.UnconsumedDeleted](&r.events))
+	})
 }
 
 func TestMaxBytesRefusesNothingWhileTheConsumerKeepsUp(t *testing.T) {

@@ -29,7 +29,7 @@ type Resolution struct{ Resend, Delete bool }
 // are readable. It returns their message IDs. It deletes only those that it has read, and after their
 // resend, so a message that fails again stays a dead letter.
 func (a *Admin) ResolveDeadLetters(ctx context.Context, group string, ids []string, how Resolution) (resolved []string, _ error) {
-	letters, readErr := a.DeadLetters(ctx, group, Search{OldestFirst: true, Limit: math.MaxInt})
+	letters, readErr := a.DeadLetters(ctx, group, Search{OldestFirst: true, Limit: math.MaxInt, HashBodies: true})
 	if stops(readErr) {
 		return nil, readErr
 	}

@@ -37,6 +37,8 @@ type Search struct {
 	After       *message.Ext // the last message of the previous page
 	OldestFirst bool
 	Limit       int
+	// HashBodies replaces each body with its hash, so that a long result needs little memory. It excludes Key.
+	HashBodies bool
 }
 
 func (s Search) compare(a, b *message.Ext) int {

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"math"
@@ -169,6 +170,11 @@ func (a *Admin) readRange(ctx context.Context, m master, id int, next, end int64
 			if msg, err := a.codec.DecodeExt(rec, m.name, s.Topic); err != nil {
 				skip(err)
 			} else if msg.QueueOffset < end && s.matches(msg) {
+				if s.HashBodies {
+					hash := sha256.Sum256(msg.Body)
+					msg.Body = hash[:]
+					msg = msg.Clone() // it shares the response's memory
+				}
 				found = append(found, msg)
 			}
 		}

@@ -45,6 +45,24 @@ func (b *Broker) ScheduledRecord(s Scheduled) ([]byte, error) {
 	return message.AppendRecord(nil, &r)
 }
 
+// hasPending reports whether an open transaction or a scheduled message matches. When it returns
+// false, those that have stopped pending meanwhile are in their queues.
+func (b *Broker) hasPending(ctx context.Context, matches func(message.View) bool) (bool, error) {
+	if found, err := b.transactions.HasOpen(ctx, matches); found || err != nil {
+		return found, err
+	}
+	list, err := b.Scheduled(ctx)
+	if err != nil {
+		return false, err
+	}
+	for _, s := range list {
+		if record, err := b.ScheduledRecord(s); err != nil || record != nil && matches(record) {
+			return err == nil, b.storage.ReadError(err)
+		}
+	}
+	return false, b.log.CatchUp(ctx)
+}
+
 // DeliveryQueue returns the queue that a scheduled record would enter now. Its topic may
 // have fewer queues than when it was sent.
 func (b *Broker) DeliveryQueue(v message.View) message.Queue {

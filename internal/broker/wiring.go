@@ -199,7 +199,9 @@ func (b *Broker) wireFeatures() {
 		Stats: b.stats, Unfinished: b.pop.Unfinished, Replayed: b.pop.Replayed, Use: b.progress.Read, Renew: b.progress.Peek, Chaos: b.chaos,
 	})
 	b.progress.Pulled, b.retention.Tracker = b.pull.Offset, b.progress
-	b.lite = litetopics.New(b.mux, litetopics.Config{Policy: b.retention, Pop: b.pop, Shift: b.shifts.Since, MaxLightQueues: cfg.MaxLightQueues})
+	b.lite = litetopics.New(b.mux, litetopics.Config{
+		Policy: b.retention, Pop: b.pop, Shift: b.shifts.Since, MaxLightQueues: cfg.MaxLightQueues, HasPending: b.hasPending,
+	})
 	assign.Register(b.mux, assign.Handlers{Env: b.env, Meta: b.meta, Members: b.members, Registrar: b.registrar})
 	b.clients = clients.New(b.env, b.mux, clients.Config{
 		ClientExpire: cfg.ClientExpire, Events: cfg.Events, Resubscribed: b.pull.GroupChanged, BeforeCommit: b.pop.BeforeCommit, KeepWindow: b.pop.KeepWindow,

@@ -182,7 +182,11 @@ func (pp *popper) changeInvisible(ctx context.Context, q protocol.ChangeInvisibl
 func (pp *popper) changeRecord(ctx context.Context, q protocol.ChangeInvisibleTimeRequest) (protocol.Receipt, error) {
 	receipt := q.Receipt
 	q.Ack = pp.atBroker(q.Ack)
+	began, wanted := time.Now(), q.Invisible
 	err := pp.callForReceipt(ctx, q.Ack, func(ctx context.Context, conn protocol.Conn) error {
+		if waited := time.Since(began); waited >= popBackoff { // for a master
+			q.Invisible = max(wanted-waited, min(wanted, time.Millisecond))
+		}
 		resp, err := protocol.Call(ctx, conn, &q)
 		if err == nil {
 			resp.ReviveQueueID |= receipt.ReviveQueueID & retryMark
@@ -322,23 +326,24 @@ func (pp *popper) settle(b *popBatch, handlerErr error) (finished bool) {
 	return finished
 }
 
-// persist runs a request that settles messages of h, and reports whether it has succeeded. While
-// the broker group has no master, it is repeated in the background until the messages are visible.
+// persist runs a request that settles messages of h, and reports whether it has succeeded. While the
+// broker group has no master or no space, it is repeated in the background until the messages are visible.
 func (pp *popper) persist(ctx context.Context, h *heldQueue, request func(context.Context) error) (ok bool) {
 	report := func(err error) {
 		if err != nil {
 			pp.log.Warn("the result of popped messages was not stored, they are redelivered after their invisible time", "queue", h.queue, "error", err)
 		}
 	}
+	temporary := func(err error) bool { return movedAway(err) || errors.Is(err, protocol.ErrDiskFull) }
 	err := request(ctx)
-	if !movedAway(err) {
+	if !temporary(err) {
 		report(err)
 		return err == nil
 	}
 	pp.tasks.spawn(func() {
 		ctx, cancel := context.WithTimeout(pp.tasks.ctx, pp.cfg.Invisible)
 		defer cancel()
-		for movedAway(err) && node.Sleep(ctx, pp.cfg.RouteRetry) == nil {
+		for temporary(err) && node.Sleep(ctx, pp.cfg.RouteRetry) == nil {
 			err = request(ctx)
 		}
 		report(err)

@@ -357,7 +357,8 @@ func (w *worker) skip(done int, err error) {
 func (w *worker) fail(err error) {
 	wp := w.pool
 	w.inHandler = false
-	if wp.cfg.Orderly {
+	// The retry topic has the resent dead letters of all lite topics, which must not wait for each other.
+	if wp.cfg.Orderly && !(wp.cfg.LiteTopics && w.h.queue.Topic == wp.cfg.retryTopic) {
 		w.failInOrder(err)
 		return
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/retain"
 	"github.com/pocketmq/pocketmq/internal/broker/subscribers"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 )
 
@@ -19,6 +20,8 @@ type Config struct {
 	MaxLightQueues int // only for queries; package send enforces it
 	// Shift returns by how many milliseconds the record at a position has been fast-forwarded.
 	Shift func(position int64) int64
+	// HasPending reports whether an open transaction or a scheduled message matches.
+	HasPending func(ctx context.Context, matches func(message.View) bool) (bool, error)
 }
 
 // Service serves the requests. It is also the replication.MasterService that expires lite topics.

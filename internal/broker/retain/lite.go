@@ -1,9 +1,7 @@
 package retain
 
 import (
-	"math"
 	"slices"
-	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
@@ -60,30 +58,6 @@ func (g LiteGate) Report(lost []Backlog) {
 	for _, sum := range total(slices.Values(lost)) {
 		g.policy.report(sum, deletedForExpiry)
 	}
-}
-
-// parentHolds returns the offsets from which the queues of parents have all held lite messages.
-// Migrations and exports read only those queues.
-func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[string][]string) map[store.QueueID]int64 {
-	st, holds := p.Storage.Store(), make(map[store.QueueID]int64)
-	for parent, queues := range liteQueues {
-		oldest := int64(math.MaxInt64)
-		for _, queue := range queues {
-			rule := rules[store.QueueID{Topic: queue}]
-			if from := max(rule.From, st.MinOffset(queue, 0)); rule.Hold && from < st.MaxOffset(queue, 0) {
-				stored, _ := st.StoreTime(queue, 0, from) // after an error, here and below, everything is held
-				oldest = min(oldest, max(stored.UnixMilli(), 0))
-			}
-		}
-		for id := 0; oldest < math.MaxInt64 && id < st.QueueCount(parent); id++ {
-			offset, err := st.OffsetByTime(parent, id, time.UnixMilli(oldest), store.LowerBoundary)
-			if err != nil {
-				offset = 0
-			}
-			holds[store.QueueID{Topic: parent, ID: id}] = offset
-		}
-	}
-	return holds
 }
 
 // liteQueues returns the lite topics by parent.

@@ -30,15 +30,16 @@ type Policy struct {
 	Stats   *stats.Stats
 	Events  Events
 
-	whyFull atomic.Pointer[reason]
-	decided atomic.Bool               // the last KeepFrom did not follow a master
-	stuckAt atomic.Pointer[time.Time] // since when the broker has had a full disk and no role
+	listings atomic.Pointer[map[string]listing] // see lister
+	whyFull  atomic.Pointer[reason]
+	decided  atomic.Bool               // the last KeepFrom did not follow a master
+	stuckAt  atomic.Pointer[time.Time] // since when the broker has had a full disk and no role
 }
 
 // reason is the last result of WhyFull.
 type reason struct {
-	text string
-	at   time.Time
+	text  string
+	until time.Time
 }
 
 // Backlog is a number of messages of a topic that a consumer group has not finished.
@@ -62,23 +63,27 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 			rules[store.QueueID{Topic: topic, ID: id}] = store.Rule{Retention: retention}
 		}
 	}
-	hold := func(group string, q store.QueueID, from int64) {
-		sparseTo, needed := from, []int64(nil)
-		if p.Meta.KeepsUnconsumed() { // else another group could lose the messages in a gap without a report
-			sparseTo, needed = p.Pops.Sparse(pop.Key{Group: group, Topic: q.Topic, Queue: q.ID}, from)
-		}
+	add := func(q store.QueueID, hold store.Rule) {
 		rule := rules[q]
 		if rule.Hold {
-			from, sparseTo, needed = min(from, rule.From), min(sparseTo, rule.SparseTo), append(needed, rule.Needed...)
-			slices.Sort(needed)
+			hold = store.Rule{From: min(hold.From, rule.From), SparseTo: min(hold.SparseTo, rule.SparseTo), Needed: append(hold.Needed, rule.Needed...)}
 		}
-		rules[q] = store.Rule{Retention: rule.Retention, Hold: true, From: from, SparseTo: sparseTo, Needed: slices.Compact(needed)}
+		slices.Sort(hold.Needed)
+		hold.Retention, hold.Hold, hold.Needed = rule.Retention, true, slices.Compact(hold.Needed)
+		rules[q] = hold
+	}
+	hold := func(group string, q store.QueueID, from int64) {
+		rule := store.Rule{From: from, SparseTo: from}
+		if p.Meta.KeepsUnconsumed() { // else another group could lose the messages in a gap without a report
+			rule.SparseTo, rule.Needed = p.Pops.Sparse(pop.Key{Group: group, Topic: q.Topic, Queue: q.ID}, from)
+		}
+		add(q, rule)
 	}
 	for k, from := range p.Pops.InUse() {
 		hold(k.Group, store.QueueID{Topic: k.Topic, ID: k.Queue}, from)
 	}
+	var expired []reader
 	if p.Meta.KeepsUnconsumed() {
-		var expired []reader
 		for r := range p.readers() {
 			if r.expired {
 				expired = append(expired, r)
@@ -86,15 +91,15 @@ func (p *Policy) Rules() map[store.QueueID]store.Rule {
 				hold(r.finisher(), r.queue, r.next)
 			}
 		}
-		for _, r := range expired { // a gap would take their messages without a report
-			if rule, ok := rules[r.queue]; ok {
-				rule.SparseTo = min(rule.SparseTo, r.next)
-				rules[r.queue] = rule
-			}
-		}
 	}
-	for q, from := range p.parentHolds(rules, liteQueues) {
-		hold("", q, from)
+	for q, rule := range p.parentHolds(rules, liteQueues) {
+		add(q, rule)
+	}
+	for _, r := range expired { // a gap would take their messages without a report
+		if rule, ok := rules[r.queue]; ok {
+			rule.SparseTo = min(rule.SparseTo, r.next)
+			rules[r.queue] = rule
+		}
 	}
 	return rules
 }
@@ -152,12 +157,12 @@ func total(parts iter.Seq[Backlog]) (list []Backlog) {
 
 // WhyFull is the storage's hook of that name. Each refused send calls it, so its result lasts a second.
 func (p *Policy) WhyFull() string {
-	if last := p.whyFull.Load(); last != nil && time.Since(last.at) < time.Second {
+	if last := p.whyFull.Load(); last != nil && time.Now().Before(last.until) {
 		return last.text
 	}
-	why := reason{at: time.Now()}
+	why := reason{until: time.Now().Add(time.Millisecond)} // the messages that fill the disk may not be readable yet
 	if kept := p.Kept(); len(kept) > 0 {
-		why.text = p.explain(kept[0])
+		why = reason{p.explain(kept[0]), time.Now().Add(time.Second)}
 	}
 	p.whyFull.Store(&why)
 	return why.text

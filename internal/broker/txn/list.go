@@ -46,6 +46,19 @@ func (s *Service) list(ctx context.Context, _ *node.Session, q *protocol.ListTra
 	return resp, nil
 }
 
+// HasOpen reports whether the record of an open transaction matches.
+func (s *Service) HasOpen(ctx context.Context, matches func(message.View) bool) (bool, error) {
+	if err := s.Log.CatchUp(ctx); err != nil {
+		return false, err
+	}
+	for e := range s.State.after(0) {
+		if v, err := s.Log.Read(e.Position); err != nil || matches(v) {
+			return err == nil, s.Log.Storage.ReadError(err)
+		}
+	}
+	return false, nil
+}
+
 func (s *Service) describe(v message.View) protocol.OpenTransaction {
 	return protocol.OpenTransaction{
 		Topic: string(v.Topic()), QueueID: int(v.QueueID()),

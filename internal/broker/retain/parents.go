@@ -1,0 +1,131 @@
+package retain
+
+import (
+	"math"
+	"slices"
+	"time"
+
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/store"
+)
+
+// Migrations and exports read only a parent's own queues, so these hold what its lite topics hold.
+
+const (
+	// maxListed limits the held messages of a parent that are listed singly. Beyond it, the parent
+	// holds all messages from the oldest one on.
+	maxListed = 1 << 18
+	// maxListingBytes limits the records that one call of Rules reads for that list.
+	maxListingBytes = 32 << 20
+)
+
+// inParent is the place of a lite message in its parent.
+type inParent struct {
+	queue          int
+	offset, stored int64 // stored in Unix milliseconds
+}
+
+// listing has the places of a lite topic's messages from an offset on. It is immutable.
+type listing struct {
+	from   int64
+	places []inParent
+}
+
+// liteBacklog is the held part of a lite topic.
+type liteBacklog struct {
+	queue             string
+	from, end, stored int64 // stored is the time of the first, or 0 if it is unknown
+}
+
+// parentHolds returns the holds that the rules of lite topics cause in their parents.
+func (p *Policy) parentHolds(rules map[store.QueueID]store.Rule, liteQueues map[string][]string) map[store.QueueID]store.Rule {
+	st, holds := p.Storage.Store(), make(map[store.QueueID]store.Rule)
+	l := lister{store: st, next: make(map[string]listing), budget: maxListingBytes}
+	if known := p.listings.Load(); known != nil {
+		l.known = *known
+	}
+	defer p.listings.Store(&l.next)
+	for parent, queues := range liteQueues {
+		ends := make([]int64, st.QueueCount(parent)) // first, so that the backlogs cover everything before them
+		for id := range ends {
+			ends[id] = st.MaxOffset(parent, id)
+		}
+		var backlogs []liteBacklog
+		oldest, held, span := int64(math.MaxInt64), int64(0), int64(0)
+		for _, queue := range queues {
+			rule := rules[store.QueueID{Topic: queue}]
+			if b := (liteBacklog{queue: queue, from: max(rule.From, st.MinOffset(queue, 0)), end: st.MaxOffset(queue, 0)}); rule.Hold && b.from < b.end {
+				stored, _ := st.StoreTime(queue, 0, b.from) // after an error, here and below, everything is held
+				b.stored = max(stored.UnixMilli(), 0)
+				backlogs, oldest, held = append(backlogs, b), min(oldest, b.stored), held+b.end-b.from
+			}
+		}
+		if len(backlogs) == 0 {
+			continue
+		}
+		for id, end := range ends {
+			from, err := st.OffsetByTime(parent, id, time.UnixMilli(oldest), store.LowerBoundary)
+			if err != nil {
+				from = 0
+			}
+			holds[store.QueueID{Topic: parent, ID: id}], span = store.Rule{From: from, SparseTo: from}, span+end-from
+		}
+		// Without KeepUnconsumed, another group could lose the messages in a gap without a report.
+		if !p.Meta.KeepsUnconsumed() || held > maxListed || span <= held+held/4 {
+			continue
+		}
+		if needed, ok := l.offsets(backlogs); ok {
+			for id, end := range ends {
+				q := store.QueueID{Topic: parent, ID: id}
+				holds[q] = store.Rule{From: holds[q].From, SparseTo: end, Needed: needed[id]}
+			}
+		}
+	}
+	return holds
+}
+
+// lister finds lite messages in their parents. It reads each record only once.
+type lister struct {
+	store       *store.Store
+	known, next map[string]listing // by lite queue: of the previous call of Rules, and of this one
+	budget      int                // bytes
+}
+
+// offsets returns those of the backlogs by the parent's queue, unless some are still unknown.
+func (l *lister) offsets(backlogs []liteBacklog) (needed map[int][]int64, ok bool) {
+	needed, ok = make(map[int][]int64), true
+	for _, b := range backlogs {
+		places := l.places(b)
+		l.next[b.queue], ok = listing{b.from, places}, ok && int64(len(places)) >= b.end-b.from
+		for _, at := range places {
+			needed[at.queue] = append(needed[at.queue], at.offset)
+		}
+	}
+	return needed, ok
+}
+
+// places returns those of a prefix of a backlog.
+func (l *lister) places(b liteBacklog) (places []inParent) {
+	known := l.known[b.queue]
+	if i := b.from - known.from; i >= 0 && i < int64(len(known.places)) && known.places[i].stored == b.stored { // else the name may have begun again
+		places = slices.Clip(known.places[i:])
+	}
+	for next := b.from + int64(len(places)); next < b.end; {
+		units, _ := l.store.Units(b.queue, 0, next, int(b.end-next))
+		if len(units) == 0 {
+			break
+		}
+		for _, u := range units {
+			if l.budget -= u.Size; l.budget < 0 || u.Offset != next {
+				return places
+			}
+			record, err := l.store.Record(u.Position)
+			if err != nil {
+				return places
+			}
+			v := message.View(record)
+			places, next = append(places, inParent{int(v.QueueID()), v.QueueOffset(), v.StoreTime()}), next+1
+		}
+	}
+	return places
+}
