@@ -1,6 +1,7 @@
 package pocketmq
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"

@@ -159,11 +159,12 @@ func TestRetryInKeepsItsTimeWhileTheBrokerCannotStoreIt(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			eachWaitingWay(t, nil, func(t *testing.T, r *waitRig) {
 				r.wait, r.failing = 5*time.Minute, func() { assert.NoError(t, outage(r.c, true)) }
 				mqtest.Publish(t, r.c, liteMessage("name", 0))
 				r.start()
-				time.Sleep(8 * time.Second)
+				time.Sleep(map[string]time.Duration{"full disk": 3 * time.Second, "no master": 8 * time.Second}[name])
 				require.NoError(t, outage(r.c, false))
 				time.Sleep(r.wait)
 				calls := r.calls.arrivals()
