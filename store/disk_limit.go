@@ -72,11 +72,11 @@ func (rt *retention) pledgedBytes(spare int64) (bytes int64) {
 			continue
 		}
 		copied, stored := q.SparseFrom(0, 0)
-		first := max(rule.From, copied.End, stored.Min)
-		originals := need{sparseTo: rule.SparseTo, needed: rule.Needed}.count(first, stored.Max)
-		if bytes += originals * carryBytes; originals > 0 && lite.IsQueue(id.Topic) {
-			size, _ := rt.reader.meanSize(q, first, stored.Max) // after an error they cannot be copied either
-			bytes += originals * (size + carryBytes)            // also a sweep, as a step has few of one name
+		if first := max(copied.End, stored.Min); !lite.IsQueue(id.Topic) {
+			bytes += need{sparseTo: rule.SparseTo, needed: rule.Needed}.count(max(first, rule.From), stored.Max) * carryBytes
+		} else if first < stored.Max { // also the consumed ones, which an offset reset or a new group holds again
+			size, _ := rt.reader.meanSize(q, first, stored.Max)   // after an error they cannot be copied either
+			bytes += (stored.Max - first) * (size + 2*carryBytes) // with a sweep, as a step has few of one name
 		}
 	}
 	return rt.cfg.withFileOverhead(bytes)

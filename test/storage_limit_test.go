@@ -196,12 +196,23 @@ func TestALongOutageAtMaxBytesDoesNotStopTheConsumer(t *testing.T) {
 	for name, tc := range map[string]struct {
 		names, size int
 		burst       bool
+		reset       bool // the messages were consumed before
 	}{
-		"POP": {size: 3000}, "few lite topics": {names: 8, size: 3000}, "many lite topics": {names: 200, size: 20000}, "in a burst": {names: 20, size: 1000, burst: true},
+		"after a reset": {names: 50, size: 3000, reset: true},
+		"POP":           {size: 3000}, "few lite topics": {names: 8, size: 3000}, "many lite topics": {names: 200, size: 20000}, "in a burst": {names: 20, size: 1000, burst: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				r := newLimitRig(t, keeping(0))
+				if r.names = tc.names; tc.reset {
+					co, _ := r.consume(pocketmq.ConsumerConfig{LiteTopics: true}, 0)
+					for ; r.sent < smallLimit/tc.size; time.Sleep(200 * time.Millisecond) {
+						require.NoError(t, r.send(tc.size))
+					}
+					require.NoError(t, co.Shutdown(t.Context()))
+					require.NoError(t, second(r.c.Admin().ResetOffsets(t.Context(), "G", "T", time.UnixMilli(1))))
+					r.sent = int(agreedLag(t, r.c, "G"))
+				}
 				var calls, handled atomic.Int64
 				co := consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), Pop: true, LiteTopics: tc.names > 0, MaxReconsume: 1 << 30,
 					Handler: pocketmq.EachMessage(func(context.Context, *pocketmq.MessageExt) error {
@@ -212,7 +223,7 @@ func TestALongOutageAtMaxBytesDoesNotStopTheConsumer(t *testing.T) {
 						return nil
 					})})
 				co.Pause()
-				for r.names = tc.names; tc.burst && r.send(tc.size) == nil; {
+				for tc.burst && r.send(tc.size) == nil {
 				}
 				_ = r.fill(tc.size)
 				co.Resume()
