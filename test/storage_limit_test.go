@@ -235,6 +235,32 @@ func TestALongOutageAtMaxBytesDoesNotStopTheConsumer(t *testing.T) {
 	}
 }
 
+func TestShortRunsDrainABrokerThatRetriesHaveFilled(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cfg := keeping(0)
+		cfg.Dir = t.TempDir()
+		r := newLimitRig(t, cfg)
+		r.names = 8
+		require.NoError(t, r.c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "G", Lite: pocketmq.LiteGroup{Parent: "T", Wildcard: true}}))
+		_ = r.fill(20000)
+		co := consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), LiteTopics: true,
+			Handler: func(context.Context, []*pocketmq.MessageExt) error { return pocketmq.RetryIn(errTrial, time.Millisecond) }})
+		for failed := int64(-1); failed != co.Status().Failed; time.Sleep(5 * time.Second) { // until carrying makes it pause
+			failed = co.Status().Failed
+		}
+		require.NoError(t, co.Shutdown(t.Context()))
+		for runs := 0; agreedLag(t, r.c, "G") > 0; runs++ {
+			require.Less(t, runs, 60)
+			require.NoError(t, r.c.Master("broker-a").Close())
+			time.Sleep(time.Minute)
+			require.NoError(t, r.c.Restart(t.Context(), "broker-a", 0))
+			co, _ := r.consume(pocketmq.ConsumerConfig{LiteTopics: true}, 0)
+			time.Sleep(2 * time.Second)
+			require.NoError(t, co.Shutdown(t.Context()))
+		}
+	})
+}
+
 func TestAWaitingLiteTopicKeepsOnlyItsOwnMessages(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		r := newLimitRig(t, keeping(1))

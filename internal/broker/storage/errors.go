@@ -30,8 +30,12 @@ func (s *Storage) Refusal(err error) string {
 		return fmt.Sprintf("%s refuses sends: %s takes %d of at most %d KiB (BrokerConfig.MaxBytes), and %d KiB must stay free; reads continue%s",
 			s.cfg.Broker, full.Dir, (full.Max-full.Free)>>10, full.Max>>10, full.Min>>10, s.hooks.Load().WhyFull())
 	} else if ok {
-		return fmt.Sprintf("%s refuses sends: %d MiB free on %s, minimum %d MiB (BrokerConfig.MinFreeBytes); reads continue%s",
-			s.cfg.Broker, full.Free>>20, full.Dir, full.Min>>20, s.hooks.Load().WhyFull())
+		minimum, why := "BrokerConfig.MinFreeBytes", s.hooks.Load().WhyFull()
+		if why != "" && s.cfg.MinFreeBytes == 0 && s.cfg.FreeBytes == nil { // only the default has a pledge
+			minimum += ", and room to move the kept messages"
+		}
+		return fmt.Sprintf("%s refuses sends: %d MiB free on %s, minimum %d MiB (%s); reads continue%s",
+			s.cfg.Broker, full.Free>>20, full.Dir, full.Min>>20, minimum, why)
 	}
 	return err.Error() + "; reads continue"
 }
