@@ -244,7 +244,9 @@ func TestShortRunsDrainABrokerThatRetriesHaveFilled(t *testing.T) {
 		require.NoError(t, r.c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "G", Lite: pocketmq.LiteGroup{Parent: "T", Wildcard: true}}))
 		_ = r.fill(20000)
 		co := consumer(t, r.c, pocketmq.ConsumerConfig{Group: "G", Subscriptions: all("T"), LiteTopics: true,
-			Handler: func(context.Context, []*pocketmq.MessageExt) error { return pocketmq.RetryIn(errTrial, time.Millisecond) }})
+			Handler: func(context.Context, []*pocketmq.MessageExt) error {
+				return pocketmq.RetryIn(errTrial, time.Millisecond)
+			}})
 		for failed := int64(-1); failed != co.Status().Failed; time.Sleep(5 * time.Second) { // until carrying makes it pause
 			failed = co.Status().Failed
 		}
