@@ -22,8 +22,8 @@ const (
 	maxCarried = 4 << 20
 	// maxCarryStep is the size of the copies after which their old files are deleted.
 	maxCarryStep = 32 << 20
-	// rotationMillis is more than the time between two steps.
-	rotationMillis = 3000
+	// carryStepMillis is more than the time between two steps.
+	carryStepMillis = 3000
 	// sizeSamples is the number of consume-queue blocks from which a size is estimated.
 	sizeSamples = 8
 )
@@ -185,7 +185,7 @@ func (c *carrier) step(files []*commitlog.File, n int, needs []need, why Deletio
 		}
 	}
 	if refusing && n > 0 {
-		c.guard.rotatesUntil.Store(nowMillis() + rotationMillis)
+		c.guard.carriesUntil.Store(nowMillis() + carryStepMillis)
 	}
 	return n, nil
 }

@@ -59,7 +59,7 @@ type diskGuard struct {
 	free, min, diskFree, pledged atomic.Int64
 	// Until this time in Unix milliseconds, Store.Carry counts as copying on a full disk, for which it
 	// needs the pledged space. Each step extends it.
-	rotatesUntil atomic.Int64
+	carriesUntil atomic.Int64
 	usesPledge   atomic.Bool // see notePledgeUse
 	// pledge is retention.pledgedBytes from the start of the janitor on.
 	pledge func(spare int64) int64
@@ -197,7 +197,7 @@ func (g *diskGuard) noteFree(free int64, err error) {
 		if g.min.Store(g.tight.min); g.tight.free < g.tight.needed() {
 			full = &DiskFullError{Dir: g.cfg.Dir, Free: g.tight.free, Min: g.tight.needed()}
 		} else {
-			g.rotatesUntil.Store(0)
+			g.carriesUntil.Store(0)
 		}
 		if full != nil && g.tight.ofDir {
 			full.Max = g.cfg.MaxBytes

@@ -88,7 +88,7 @@ func (g *diskGuard) notePledgeUse() {
 	slack, now := g.tight.free-g.tight.pledged, nowMillis()
 	if slack >= g.tight.min/2 {
 		g.stalledAt = 0
-	} else if g.stalledAt == 0 || now < g.rotatesUntil.Load() {
+	} else if g.stalledAt == 0 || now < g.carriesUntil.Load() {
 		g.stalledAt = now
 	}
 	g.usesPledge.Store(slack < g.tight.min/8 || g.stalledAt > 0 && now-g.stalledAt >= stallMillis)
@@ -118,6 +118,9 @@ func (c *Config) derivedBlocks() uint32 {
 	return 0
 }
 
+// dirMinFree is for MaxBytes what MinFreeBytes is for the disk.
+func (c *Config) dirMinFree() int64 { return min(c.MaxBytes/headroomShare, DefaultMinFreeBytes) }
+
 // measureDir returns the state of Config.MaxBytes. It counts whole blocks, as the disk does.
 func (g *diskGuard) measureDir() space {
 	size := g.log.Size() + int64(len(g.log.Files())+2)*fileOverhead
@@ -133,7 +136,7 @@ func (g *diskGuard) measureDir() space {
 		}
 		return nil
 	})
-	least := min(g.cfg.MaxBytes/headroomShare, DefaultMinFreeBytes)
+	least := g.cfg.dirMinFree()
 	wanted := min(trimFactor*least, 2*g.cfg.MaxBytes/headroomShare)
 	return space{free: max(g.cfg.MaxBytes-size-g.reserve.Lent(), 0), min: least, wanted: wanted, ofDir: true}
 }
@@ -144,7 +147,7 @@ func (g *diskGuard) admitLocked(b *Batch, opt AppendOptions) error {
 	if g.cfg.MaxBytes == 0 {
 		return nil
 	}
-	least := min(g.cfg.MaxBytes/headroomShare, DefaultMinFreeBytes)
+	least := g.cfg.dirMinFree()
 	free, needed := g.ceiling.Load()-g.admitted, least+g.pledged.Load()
 	floor := needed - least/4 // the batch that crosses the minimum lets a measurement see that
 	switch {
@@ -168,7 +171,7 @@ func (g *diskGuard) admitLocked(b *Batch, opt AppendOptions) error {
 // that waits is a client's and stops first, so that the owner can still deliver what it has stored.
 func (g *diskGuard) reserveFloor(least int64, opt AppendOptions) int64 {
 	floor := least / 2
-	if !g.usesPledge.Load() || nowMillis() < g.rotatesUntil.Load() {
+	if !g.usesPledge.Load() || nowMillis() < g.carriesUntil.Load() {
 		floor += g.pledged.Load()
 	}
 	if !opt.NoWait && (g.cfg.MaxBytes > 0 || g.cfg.scalesToDisk) {
