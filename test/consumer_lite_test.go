@@ -159,7 +159,7 @@ func TestADurableClusterAcceptsNoMessageThatALiteConsumerWouldSkip(t *testing.T)
 		require.NoError(t, second(p.Send(ctx, text("T", "for the ordinary group"))))
 
 		require.NoError(t, c.Admin().DeleteGroup(ctx, "ordinary"))
-		assert.ErrorContains(t, second(p.Send(ctx, text("T", "for nobody"))), "set Message.LiteTopic")
+		assert.ErrorContains(t, second(p.Send(ctx, text("T", "for no group"))), "set Message.LiteTopic")
 		assert.NoError(t, second(p.Send(ctx, liteMessage("a", 0))))
 	})
 }

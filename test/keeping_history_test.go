@@ -48,6 +48,7 @@ type subscriptionModel struct {
 	begun, declared bool
 	unused          time.Duration   // for which the group has run since it read the topic
 	owed            map[string]bool // by body; true: it must not even be lost with a report
+	sentBack        []string        // bodies that have moved to the retry topic
 }
 
 // certain reports whether the subscription is in force.
@@ -213,7 +214,15 @@ func (h *keepingHistory) claim(group string, topics ...string) {
 func (h *keepingHistory) postpone() {
 	group, topics, wait := pick(h.rng, h.groups), h.someTopics(), time.Duration(1+h.rng.IntN(120))*time.Second
 	cfg := pocketmq.ConsumerConfig{Group: group, Subscriptions: all(topics...), Pop: h.rng.IntN(2) == 0, Orderly: h.rng.IntN(2) == 0, MaxReconsume: 1000}
-	cfg.Handler = func(context.Context, []*pocketmq.MessageExt) error { return pocketmq.RetryIn(errTrial, wait) }
+	sendsBack := !cfg.Pop && !cfg.Orderly
+	cfg.Handler = pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		if s := h.model[groupTopic{group, m.Topic}]; sendsBack {
+			s.sentBack = append(s.sentBack, string(m.Body))
+		}
+		return pocketmq.RetryIn(errTrial, wait)
+	})
 	h.rec.Op("group %s postpones %v by %v, pop %v, orderly %v", group, topics, wait, cfg.Pop, cfg.Orderly)
 	h.claim(group, topics...)
 	defer h.ran(group, topics, time.Now())
@@ -514,7 +523,9 @@ func (h *keepingHistory) check() {
 	}
 	for at, s := range h.model {
 		lost := slices.Sorted(maps.Keys(s.owed))
-		retries := groupTopic{at.group, message.RetryTopic(at.group)} // a postponed message is reported there
+		inTopic := slices.DeleteFunc(slices.Clone(lost), func(body string) bool { return slices.Contains(s.sentBack, body) })
+		assert.LessOrEqual(h.t, len(inTopic), reported[at], "%v has lost %v without a report", at, inTopic)
+		retries := groupTopic{at.group, message.RetryTopic(at.group)} // the others may be reported there
 		assert.LessOrEqual(h.t, len(lost), reported[at]+reported[retries], "%v has lost %v without a report", at, lost)
 		reported[retries] -= min(max(len(lost)-reported[at], 0), reported[retries])
 		assert.Empty(h.t, slices.DeleteFunc(lost, func(body string) bool { return !s.owed[body] }), "%v has lost kept messages", at)
