@@ -34,6 +34,8 @@ type costPath func(*testing.T, *pocketmq.Cluster) func()
 // runs, no collection empties the pools, and consumers advance in fixed steps. -v prints them.
 func TestCostPerMessageDoesNotRise(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	// On one thread, sends in memory overlap and share requests only if one is preempted. The limits are those without.
+	unsharedInMemory := map[string]costPath{"64 senders": sending(sendFrom64Singly), "ordinary 64 senders": sendingOrdinary(sendFrom64Singly)}
 	for _, tc := range []struct {
 		name           string
 		path           costPath
@@ -42,7 +44,7 @@ func TestCostPerMessageDoesNotRise(t *testing.T) {
 		logBytes       float64
 	}{
 		{"Send", sendingOneByOne, 0, cost{6.2, 590}, cost{19.2, 1920}, 271},
-		{"64 senders", sendingConcurrently, 0, cost{7.3, 700}, cost{5.1, 700}, 271}, // in virtual time they share requests only over frames
+		{"64 senders", sendingConcurrently, 0, cost{7.3, 700}, cost{5.1, 700}, 271},
 		{"Send with a slave", sendingOneByOne, 1, cost{27.2, 2190}, cost{36.2, 3420}, 271},
 		{"SendBatch", sendingBatches, 0, cost{0.2, 150}, cost{0.3, 190}, 271},
 		{"SendAsync", sendingAsync, 0, cost{2.3, 320}, cost{2.3, 360}, 271},
@@ -68,7 +70,11 @@ func TestCostPerMessageDoesNotRise(t *testing.T) {
 						cfg.Transport = remoting.NewTransport("127.0.0.1", pipenet.New())
 					}
 					c := mqtest.Run(t, cfg)
-					got, logBytes := measureCost(c, tc.path(t, c))
+					path := tc.path
+					if unshared, ok := unsharedInMemory[tc.name]; ok && name == "memory" {
+						path = unshared
+					}
+					got, logBytes := measureCost(c, path(t, c))
 					t.Logf("%.2f allocations, %.0f bytes allocated, %.2f bytes of log", got.allocations, got.bytes, logBytes)
 					assert.LessOrEqual(t, got.allocations, limit.allocations, "allocations per message")
 					assert.LessOrEqual(t, got.bytes, limit.bytes, "allocated bytes per message")
@@ -149,6 +155,15 @@ var sendingConcurrently = sending(sendFrom64)
 
 func sendFrom64(ctx context.Context, p *pocketmq.Producer, msgs []*pocketmq.Message) error {
 	var senders errgroup.Group
+	for own := range slices.Chunk(msgs, len(msgs)/64) {
+		senders.Go(func() error { return sendInTurn(ctx, p, own) })
+	}
+	return senders.Wait()
+}
+
+func sendFrom64Singly(ctx context.Context, p *pocketmq.Producer, msgs []*pocketmq.Message) error {
+	var senders errgroup.Group
+	senders.SetLimit(1)
 	for own := range slices.Chunk(msgs, len(msgs)/64) {
 		senders.Go(func() error { return sendInTurn(ctx, p, own) })
 	}
