@@ -172,8 +172,8 @@ func selfReading(t *testing.T, b *fakeBroker, peer protocol.Peer) (*pair, *link)
 	p := newPair(t, b, peer)
 	for range readAlone + 2 {
 		require.NoError(t, call(t, p.conn))
+		synctest.Wait() // a call that overtakes the release of the right is read late, which ends the streak
 	}
-	synctest.Wait()
 	l := clientOf(p.conn).link
 	require.Equal(t, rightFree, l.right.state.Load())
 	return p, l
