@@ -39,6 +39,7 @@ type Flags struct {
 	failover, unclean    *bool
 	VIP                  bool
 
+	Vars        map[string]string // the environment
 	Log         slog.Level
 	PrintConfig bool
 	Chaos       chaos.Spec
@@ -103,7 +104,7 @@ func (f *Flags) Define(cmd *cobra.Command) {
 	flags.Func("topic", "create a `TOPIC`, NAME[:QUEUES], on each group; repeatable (default: 8 queues). Other topics are created by their first send",
 		func(text string) error { return format.ParseTopics(text, f.topics) })
 	flags.BoolFunc("strict", "behave like a default Apache RocketMQ 5.5 wherever PocketMQ is more lenient, so that tests find what would fail there. "+
-		"Implies -grpc-strict", setKey("pocketmq.strict"))
+		"Implies -grpc-strict (default: $"+StrictVariable+")", setKey("pocketmq.strict"))
 	flags.Func("enable", "turn on `KEYS` that your Apache RocketMQ has on: "+strings.Join(apache.Keys(), ", ")+
 		". Otherwise -strict lacks these features, and the default mode warns about them", func(text string) error {
 		for _, name := range format.SplitList(text) {
@@ -115,10 +116,11 @@ func (f *Flags) Define(cmd *cobra.Command) {
 		return nil
 	})
 	flags.Func("chaos", "inject duplicates, failed sends and other faults that RocketMQ's guarantees allow; not with -dir. "+
-		"`SETTING` is a seed or random, with optional kinds, as in 7:duplicate,busy or random:-restart (default: off)", func(text string) (err error) {
-		f.Chaos, err = chaos.Parse(text)
-		return err
-	})
+		"`SETTING` is a seed or random, with optional kinds, as in 7:duplicate,busy or random:-restart (default: $"+ChaosVariable+", or off)",
+		func(text string) (err error) {
+			f.Chaos, err = chaos.Parse(text)
+			return err
+		})
 	keyFlag("levels", "", "messageDelayLevel",
 		`delay `+"`LEVELS`"+` for delayed messages and retries (default: "1s 5s 10s 30s 1m 2m 3m 4m 5m 6m 7m 8m 9m 10m 20m 30m 1h 2h")`)
 	keyFlag("tx-timeout", "", "transactionTimeOut", "check an open transaction once it is `TIME` old (default: 60s; with -strict 6s)")

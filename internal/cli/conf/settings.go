@@ -66,6 +66,7 @@ func (f *Flags) Resolve(ctx context.Context) (*Settings, error) {
 		s.Brokers = append(s.Brokers, b)
 	}
 	for _, step := range []func() error{
+		func() error { return f.applyVariables(s) },
 		func() error { return f.override(ctx, s) },
 		func() error { return f.checkOneBroker(s) },
 		func() error { return f.sharePort(s) },
@@ -74,13 +75,13 @@ func (f *Flags) Resolve(ctx context.Context) (*Settings, error) {
 		s.placeNameServers,
 		func() error { return s.placeBrokers(defaultBroker) },
 		func() error { return f.overrideReplication(s) },
-		func() error { return f.checkChaos(s) },
+		func() error { return f.withChaosOrigin(f.checkChaos(s)) },
 		s.checkDirs,
 		func() error { return f.checkListens(s) },
 		func() error { return f.checkTopics(s) },
 		func() (err error) { s.TCP, err = s.Process.tcpConfig(); return err },
 		s.loadACL,
-		func() error { return s.chooseMode(ctx, f, inFiles > 0) },
+		func() error { return f.withChaosOrigin(s.chooseMode(ctx, f, inFiles > 0)) },
 		func() error { return s.validate(ctx) },
 	} {
 		if err := step(); err != nil {

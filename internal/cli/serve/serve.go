@@ -84,7 +84,7 @@ func Command(env *command.Env) *cobra.Command {
 		Annotations: map[string]string{command.ExitCodes: serveExitCodes},
 		Args:        command.WantArgs(), ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if withStdin {
+			if f.Vars = env.Vars; withStdin {
 				defer removeKitDir()
 				return runServe(untilEOF(cmd.Context(), env.In), &f, env)
 			}
