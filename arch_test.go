@@ -405,7 +405,7 @@ var allowedImports = map[string]map[string]string{
 		"internal/statefile":     "inspect verifies state files",
 		".":                      "it serves clusters",
 		"message":                "names and delay levels are checked as flags",
-		"protocol":               "its Transport redirects an advertised host",
+		"protocol":               "its Transport advertises a forwarded port",
 		"store":                  "it inspects and salvages data directories",
 	},
 	"examples/chaos": {".": "the public API"},
@@ -851,8 +851,8 @@ func TestFrontEndsSendNoRequests(t *testing.T) {
 		for _, pkg := range []string{"internal/admin", "internal/client", "internal/access", "internal/namespace", "remoting"} {
 			assert.NotContains(t, f.imports, modulePath+"/"+pkg, "%s: %s", f.path, remedy)
 		}
-		if f.path == "internal/cli/serve/loopback.go" || f.path == "internal/cli/serve/registration.go" {
-			continue // they wrap the servers' own transport
+		if f.path == "internal/cli/serve/registration.go" {
+			continue // it wraps the servers' own transport
 		}
 		for n := range ast.Preorder(f.ast) {
 			s, ok := n.(*ast.SelectorExpr)

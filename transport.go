@@ -134,7 +134,8 @@ func (n *MemoryNetwork) Claim(group, clientID string) (release func(), err error
 // Servers listen on host, an IP literal or a name resolved at the first listen, and
 // on a free port unless their Addr sets one. One port accepts connections with
 // and without TLS. Brokers on a wildcard host need BrokerConfig.AdvertiseAddr.
-// Clients need no host.
+// Clients need no host. The Transport dials the servers of its own Clusters at the addresses on which
+// they listen, whatever they advertise.
 //
 // A restarted node gets its previous port if that is still free. Until a Cluster is
 // closed, the ports of its stopped members are not chosen for other nodes. There is

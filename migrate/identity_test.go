@@ -20,7 +20,7 @@ import (
 
 // misadvertised starts two clusters on one network. The remote one advertises the address of the
 // local one's broker, which has the same name and 20 messages.
-func misadvertised(t *testing.T) (local, remote cluster) {
+func misadvertised(t *testing.T) (local cluster, remote pocketmq.AdminConfig) {
 	network := pipenet.New()
 	at := func(host string) cluster {
 		cfg := orders(1, "a")
@@ -30,7 +30,14 @@ func misadvertised(t *testing.T) (local, remote cluster) {
 	local = at("127.0.0.1")
 	local.send(0, 20)
 	time.Sleep(time.Second)
-	return local, at("127.0.0.2")
+	return local, fromOutside(at("127.0.0.2"), network)
+}
+
+// fromOutside is the endpoint of c for another process, which dials the advertised addresses.
+func fromOutside(c cluster, network remoting.Network) pocketmq.AdminConfig {
+	endpoint := c.endpoint()
+	endpoint.Transport = remoting.NewTransport("", network)
+	return endpoint
 }
 
 func TestAnAddressThatLeadsToARestoredCopyIsRefused(t *testing.T) {
@@ -46,7 +53,7 @@ func TestAnAddressThatLeadsToARestoredCopyIsRefused(t *testing.T) {
 		require.NoError(t, remote.Backup(t.Context(), filepath.Join(dir, "127.0.0.1")))
 		time.Sleep(time.Second)
 		at("127.0.0.1")
-		_, err := migrate.Export(t.Context(), remote.endpoint(), io.Discard, migrate.Options{})
+		_, err := migrate.Export(t.Context(), fromOutside(remote, network), io.Discard, migrate.Options{})
 		assert.ErrorContains(t, err, "AdvertiseAddr")
 	})
 }
@@ -88,7 +95,7 @@ func TestAnAddressThatLeadsToAnotherBrokerIsRefused(t *testing.T) {
 				local, remote := misadvertised(t)
 				before, err := local.Admin().Topics(t.Context())
 				require.NoError(t, err)
-				_, err = call(t, local.endpoint(), remote.endpoint())
+				_, err = call(t, local.endpoint(), remote)
 				assert.ErrorIs(t, err, pocketmq.ErrInvalidConfig)
 				assert.ErrorContains(t, err, "127.0.0.1:10911")
 				assert.ErrorContains(t, err, "AdvertiseAddr")

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"net"
+	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -41,6 +42,9 @@ func (t *Transport) SharePort(cfg listen.PortConfig) listen.Port {
 	e := endpoint{
 		kind: toBroker | toNameServer, broker: cfg.Broker, cluster: cfg.Cluster, adopt: p.adopt,
 		connect: func(from protocol.Session) protocol.Conn { return &sharedConn{port: p, from: from} },
+	}
+	if local, err := netip.ParseAddrPort(cfg.Local); err == nil {
+		t.local.add(cfg.Advertised, closedAddr{owner: owner, bind: local})
 	}
 	faulty := t.links.Listen(cfg.Listener, faulttarget.Node{Addrs: []string{cfg.Advertised, cfg.Local}}, linkfault.Requests, owner)
 	p.listener = serve(faulty, cfg.Advertised, e, t.commands, t.secure, t.limits())

@@ -36,6 +36,7 @@ type Transport struct {
 	secure   *security
 	commands table
 	closed   closedAddrs
+	local    localAddrs
 	files    *fileBudget // nil unless connections are files
 	links    *linkfault.Table
 	vips     *vipListeners // nil without Options.VIPChannel
@@ -163,7 +164,9 @@ func (t *Transport) connect(ctx context.Context, caller *linkfault.Caller, d pro
 	if err := ctx.Err(); err != nil {
 		return nil, errDialEnded(d.Addr, 0, err)
 	}
-	conn, err := t.links.Dial(ctx, caller, d.Addr, t.net.Dial)
+	conn, err := t.links.Dial(ctx, caller, d.Addr, func(ctx context.Context, addr string) (net.Conn, error) {
+		return t.net.Dial(ctx, t.local.resolve(addr))
+	})
 	if err != nil {
 		if ended := pastDeadline(ctx); ended != nil {
 			return nil, errDialEnded(d.Addr, time.Since(start), ended)
@@ -275,6 +278,7 @@ func (t *Transport) listenAt(ctx context.Context, at protocol.Listen, published 
 	}
 	b = bound{net: ln, at: closedAddr{key, at.Owner, bind}, advertised: dialled.String()}
 	t.closed.forget(b.at)
+	t.local.add(b.advertised, b.at)
 	return b, nil
 }
 

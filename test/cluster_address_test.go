@@ -15,6 +15,8 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/testutil/pipenet"
+	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/remoting"
 )
 
@@ -133,4 +135,49 @@ func TestNameServersMayHaveNames(t *testing.T) {
 	assert.ErrorIs(t, err, pocketmq.ErrUnreachable)
 	assert.ErrorContains(t, err, "nowhere.invalid")
 	require.NoError(t, admin.Close())
+}
+
+// Nothing forwards the advertised host here, as inside a container.
+func TestAClusterReachesItsServersWhateverItAdvertises(t *testing.T) {
+	for name, failover := range map[string]bool{"static": false, "failover": true} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := mqtest.Run(t, pocketmq.ClusterConfig{
+					Transport: remoting.NewTransport("127.0.0.1", pipenet.New()), Topics: map[string]int{"T": 1},
+					Groups: []pocketmq.BrokerGroup{{Name: "a", Slaves: 2, Config: pocketmq.BrokerConfig{
+						AdvertiseAddr: "192.0.2.7", Replication: pocketmq.SyncReplication, Failover: failover,
+					}}},
+				})
+				require.Contains(t, c.Broker("a", 0).Addr(), "192.0.2.7:")
+				mqtest.Publish(t, c, &pocketmq.Message{Topic: "T", Body: []byte("replicated")})
+				require.NoError(t, c.Kill("a", 1))
+				require.NoError(t, c.Restart(t.Context(), "a", 1))
+				assert.Len(t, mqtest.Messages(t, c, "T"), 1)
+			})
+		})
+	}
+}
+
+// The port of AdvertiseAddr leads to the listener for clients.
+func TestSlavesKeepTheReplicationPortOfAMasterWithAForwardedPort(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		over := remoting.NewTransport("127.0.0.1", pipenet.New())
+		names, err := pocketmq.NewNameServer(pocketmq.NameServerConfig{Transport: over})
+		require.NoError(t, err)
+		require.NoError(t, names.Start(t.Context()))
+		defer names.Close()
+		master, err := pocketmq.NewBroker(pocketmq.BrokerConfig{
+			Name: "a", Addr: "127.0.0.1:10911", HAAddr: "127.0.0.1:10912", AdvertiseAddr: "192.0.2.7:19876",
+			Dir: t.TempDir(), NameServers: []string{names.Addr()}, Transport: over,
+		})
+		require.NoError(t, err)
+		require.NoError(t, master.Start(t.Context()))
+		defer master.Close()
+		slave, err := over.DialNameServer(t.Context(), protocol.Dial{Addr: names.Addr()})
+		require.NoError(t, err)
+		defer slave.Close()
+		told, err := slave.RegisterBroker(t.Context(), &protocol.RegisterBrokerRequest{Cluster: "DefaultCluster", BrokerName: "a", BrokerID: 1, Addr: "192.0.2.8:10911"})
+		require.NoError(t, err)
+		assert.Equal(t, "192.0.2.7:10912", told.HAAddr)
+	})
 }

@@ -28,7 +28,6 @@ import (
 	"github.com/pocketmq/pocketmq/internal/cli"
 	"github.com/pocketmq/pocketmq/internal/cli/command"
 	"github.com/pocketmq/pocketmq/internal/cli/conf"
-	"github.com/pocketmq/pocketmq/internal/cli/serve"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -265,7 +264,7 @@ func TestServeReplicates(t *testing.T) {
 func TestSlavesFindTheirMasterWhateverHostIsAdvertised(t *testing.T) {
 	s := resolved(t, "-namesrv", ":0", "-group", "broker-a:1@:0,:0", "-replication", "sync", "-advertise", "192.0.2.7")
 	followed := make(chan pocketmq.MasterFollowed, 1)
-	cfg := s.ClusterConfig("", &serve.ThroughLoopback{Transport: pocketmq.TCPWith(s.TCP)})
+	cfg := s.ClusterConfig("", pocketmq.TCPWith(s.TCP))
 	cfg.OnEvent = func(e pocketmq.Event) {
 		if e, ok := e.(pocketmq.MasterFollowed); ok {
 			select {
@@ -303,7 +302,7 @@ func TestASecondSignalEndsTheProcessUnlessItEchoesTheFirst(t *testing.T) {
 
 func TestMembersReachEachOtherWhateverIsAdvertised(t *testing.T) {
 	c, err := pocketmq.StartCluster(t.Context(), pocketmq.ClusterConfig{
-		Transport: &serve.ThroughLoopback{Transport: pocketmq.TCP("127.0.0.1")}, Topics: map[string]int{"T": 1},
+		Transport: pocketmq.TCP("127.0.0.1"), Topics: map[string]int{"T": 1},
 		Groups: []pocketmq.BrokerGroup{{Name: "a", Slaves: 1, Addrs: []string{"0.0.0.0:0", "0.0.0.0:0"}, Config: pocketmq.BrokerConfig{AdvertiseAddr: "203.0.113.7"}}},
 	})
 	require.NoError(t, err)

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"fmt"
+	"net/netip"
 	"path/filepath"
 
 	"github.com/pocketmq/pocketmq/internal/access"
@@ -156,7 +157,10 @@ func (b *Broker) wireCore() error {
 		},
 		TopicCreated: func() { b.replica.ReplicateCommit(b.env.Tasks.Context(), false) },
 	})
-	cfg.Replication.Transport, cfg.Replication.Advertise, cfg.Replication.NameServers = outgoing, cfg.Advertise, cfg.NameServers
+	cfg.Replication.Transport, cfg.Replication.NameServers = outgoing, cfg.NameServers
+	if at, err := netip.ParseAddrPort(cfg.Advertise); err == nil { // its port is that for clients
+		cfg.Replication.Advertise = netip.AddrPortFrom(at.Addr(), 0).String()
+	}
 	b.replica = replication.New(b.env, cfg.Replication, b.state, b.storage, b.meta, b.registrar, cfg.Events)
 	return nil
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/listen"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/truncate"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // openPort opens the port of -listen, and determines its address for clients. The port opens
@@ -76,4 +77,12 @@ func awaitAddress(ctx context.Context, file string, note func(format string, arg
 		return at, fmt.Errorf("%w; a restart would reuse its address: put it in a directory that this user owns, or use -advertise", err)
 	}
 	return at, nil
+}
+
+// localAddr returns where this machine reaches a listener on at.
+func localAddr(at netip.AddrPort) string {
+	if at.Addr().IsUnspecified() {
+		at = netip.AddrPortFrom(protocol.LoopbackOf(at.Addr()), at.Port())
+	}
+	return at.String()
 }

@@ -36,13 +36,14 @@ type Servers struct {
 	brokers     []*pocketmq.Broker
 	watches     []*registrationWatch // of brokers
 	transport   pocketmq.Transport
-	port        listen.Port // nil without -listen
-	tempDir     string      // removed by stop
+	port        listen.Port   // nil without -listen
+	tempDir     string        // removed by stop
+	stopped     chan struct{} // closed by stop
 }
 
 // startServers starts all servers, on port unless that is nil. After an error none is left running.
 func startServers(ctx context.Context, s *conf.Settings, port *listen.PortConfig, log *slog.Logger) (_ *Servers, err error) {
-	run := new(Servers)
+	run := &Servers{stopped: make(chan struct{})}
 	run.setTransport(s, port)
 	defer func() {
 		if err != nil {
@@ -66,15 +67,15 @@ func startServers(ctx context.Context, s *conf.Settings, port *listen.PortConfig
 
 func (run *Servers) setTransport(s *conf.Settings, port *listen.PortConfig) {
 	tcp := pocketmq.TCPWith(s.TCP)
-	through := &ThroughLoopback{Transport: tcp, remoteSlaves: !s.AsCluster}
-	switch run.transport = through; {
+	switch run.transport = tcp; {
 	case port != nil:
 		run.port = tcp.(listen.Sharer).SharePort(*port)
-		through.Transport, through.outer, through.inner = run.port, port.Advertised, port.Local
+		run.transport = forwarded{run.port, port.Advertised}
 	case s.Port.Advertised != 0:
-		through.outer, through.inner = netip.AddrPortFrom(s.Advertise, s.Port.Advertised).String(), localAddr(s.Brokers[0].Addr())
-	case !s.Advertise.IsValid():
-		run.transport = tcp
+		run.transport = forwarded{tcp, netip.AddrPortFrom(s.Advertise, s.Port.Advertised).String()}
+	}
+	if !s.AsCluster { // with an owner, as in a Cluster, the servers reach each other whatever they advertise
+		run.transport = listen.New(run.transport, run.stopped)
 	}
 }
 
@@ -157,6 +158,7 @@ func (run *Servers) allBrokers() []*pocketmq.Broker {
 // which sends in flight may wait. A group with failover then has another master, which
 // goes next.
 func (run *Servers) stop(ctx context.Context) error {
+	defer close(run.stopped)
 	var errs []error
 	if run.cluster != nil && run.cluster.Chaos().Setting != "off" { // it could restart a broker
 		errs = append(errs, run.cluster.SetChaos(ctx, "off"))
