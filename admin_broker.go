@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"math"
 	"slices"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/admin"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -42,6 +44,23 @@ func (a *Admin) BrokerSettings(ctx context.Context, addr string) (map[string]str
 	return resultWithin(ctx, a, "settings of the broker at "+addr, func(ctx context.Context) (map[string]string, error) {
 		resp, err := admin.Request(ctx, a.impl, addr, &protocol.GetBrokerConfigRequest{})
 		return maps.Clone(cmp.Or(resp, new(protocol.GetBrokerConfigResponse)).Settings), err
+	})
+}
+
+// UpdateBrokerSettings changes settings of the broker at addr, by RocketMQ's keys. A PocketMQ broker
+// changes all or none, until its next start, and only those of BrokerConfig.UpdatableKeys. A key or
+// value with a line break or a backslash is ErrInvalidConfig. Java: updateBrokerConfig.
+func (a *Admin) UpdateBrokerSettings(ctx context.Context, addr string, settings map[string]string) error {
+	var lines strings.Builder
+	for _, key := range slices.Sorted(maps.Keys(settings)) {
+		if strings.ContainsAny(key+settings[key], "\r\n\\") || strings.Contains(key, "=") {
+			return fmt.Errorf("%w: setting %q: want a plain key and a value on one line, without a backslash", ErrInvalidConfig, truncate.Name(key))
+		}
+		fmt.Fprintf(&lines, "%s=%s\n", key, settings[key])
+	}
+	return a.withTimeout(ctx, "change settings of the broker at "+addr, func(ctx context.Context) error {
+		_, err := admin.Request(ctx, a.impl, addr, &protocol.UpdateBrokerConfigRequest{Settings: lines.String()})
+		return err
 	})
 }
 

@@ -384,7 +384,8 @@ var allowedImports = map[string]map[string]string{
 	"internal/cli": { // with its subpackages
 		"internal/advice":        "texts without Go names",
 		"internal/apache":        "the keys and defaults of strict mode",
-		"internal/chaos":         "checks serve -chaos before anything starts",
+		"internal/chaos":         "checks serve -chaos before anything starts, and runs it for mqbroker",
+		"internal/dropin":        "what mqbroker gives its broker",
 		"internal/vfs":           "removes the temporary directory",
 		"internal/linkfault":     "link faults with -advertise",
 		"internal/listen":        "the port of serve -listen",
@@ -464,6 +465,7 @@ var serverLayers = [][]string{
 		"internal/broker/queuelock", "internal/broker/longpoll", "internal/broker/delay", "internal/broker/fastforward", "internal/broker/scan", "internal/broker/stats",
 		"internal/namesrv",
 	},
+	{"internal/dropin"},
 	{"internal/chaos"},
 	{"internal/inject", "internal/settings", "internal/broker/statemark", "internal/namesrv/routetable", "internal/namesrv/kvconfig"},
 	{"internal/backup"},

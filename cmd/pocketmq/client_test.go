@@ -433,7 +433,8 @@ func TestExamplesOfClientCommandsWork(t *testing.T) {
 		if !isClientExample(line) {
 			continue
 		}
-		operating(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}}}, func(o *operator) {
+		group := pocketmq.BrokerGroup{Name: "broker-a", Config: pocketmq.BrokerConfig{UpdatableKeys: []string{"brokerPermission"}}}
+		operating(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{group}}, func(o *operator) {
 			id := decoded[operate.SentView](o, "send orders 1").ID
 			o.failAll()
 			o.ok("group create agents --lite-parent orders")

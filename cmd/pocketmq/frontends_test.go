@@ -371,6 +371,19 @@ func adminCases() []adminCase {
 			return a.BrokerSettings(ctx, brokers[1].Addrs[1])
 		},
 		command: "broker config broker-b --id 1", request: "GET brokers/broker-b/1/settings", shows: "SLAVE",
+	}, {
+		name:    "change a broker's setting",
+		cluster: pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "a", Config: pocketmq.BrokerConfig{UpdatableKeys: []string{"fileReservedTime"}}}}},
+		call: change(func(ctx context.Context, a *pocketmq.Admin) error {
+			brokers, _ := a.Brokers(ctx)
+			return a.UpdateBrokerSettings(ctx, brokers[0].Addrs[0], map[string]string{"fileReservedTime": "5"})
+		}),
+		command: "mqadmin updateBrokerConfig -c DefaultCluster -k fileReservedTime -v 5", want: outcome{state: "5"},
+		state: func(o *operator) string {
+			settings, err := o.c.Admin().BrokerSettings(o.Context(), o.c.Broker("a", 0).Addr())
+			require.NoError(o, err)
+			return settings["fileReservedTime"]
+		},
 	}}
 }
 

@@ -177,7 +177,7 @@ func (p *probe) help(command ...string) {
 			}
 		}
 	}
-	for _, m := range regexp.MustCompile(`(?m)^  ([a-z][a-z-]+)  +\w`).FindAllStringSubmatch(text, -1) {
+	for _, m := range regexp.MustCompile(`(?m)^  ([a-z][A-Za-z-]+)  +\w`).FindAllStringSubmatch(text, -1) {
 		if len(command) == 0 || strings.Contains(text, "\nCommands:") {
 			sub := append(slices.Clone(command), m[1])
 			p.add("%s: command", strings.Join(sub, " "))

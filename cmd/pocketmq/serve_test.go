@@ -572,7 +572,7 @@ func helpExamples(t *testing.T) (examples []string) {
 func isAccountExample(line string) bool { return split(line)[0] == "account" }
 
 func isClientExample(line string) bool {
-	return slices.Contains([]string{"topic", "group", "subscription", "broker", "send", "consume", "query", "backup"}, split(line)[0])
+	return slices.Contains([]string{"topic", "group", "subscription", "broker", "send", "consume", "query", "backup", "mqadmin"}, split(line)[0])
 }
 
 // TestExamplesOfHelpTextsWork runs the examples that need no cluster. Their ports become
@@ -587,7 +587,7 @@ func TestExamplesOfHelpTextsWork(t *testing.T) {
 		t.Run(words, func(t *testing.T) {
 			words := strings.ReplaceAll(port.ReplaceAllString(words, ":0"), "./data/broker-a-0", data)
 			words = strings.ReplaceAll(words, "./data", filepath.Join(dir, fmt.Sprint(n)))
-			words = strings.Replace(words, "-advertise localhost:0", "-advertise localhost", 1) // nothing is forwarded
+			words = strings.Replace(words, "-advertise 127.0.0.1:0", "-advertise 127.0.0.1", 1) // nothing is forwarded
 			if strings.HasPrefix(words, "demo") {                                               // its default port may be taken; see TestDemoServesItsConsoleAndClients
 				words += " -h"
 			}

@@ -22,6 +22,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/broker/txn"
 	"github.com/pocketmq/pocketmq/internal/chaos"
+	"github.com/pocketmq/pocketmq/internal/dropin"
 	"github.com/pocketmq/pocketmq/internal/inject"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/originprops"
@@ -91,7 +92,9 @@ type Broker struct {
 	gate     inject.Gate
 	mux      node.Mux
 	listener protocol.Listener
-	addr     netip.AddrPort
+	addr     netip.AddrPort // in message IDs
+	route    route
+	dropIn   *dropin.Broker // nil unless mqbroker has started it
 	parts
 
 	serving      atomic.Bool // all parts exist; requests are refused until then
@@ -113,6 +116,9 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 		Policy: &cfg.Policy, Warnings: apache.NewWarnings(cfg.Store.Logger),
 	}
 	b := &Broker{cfg: cfg, env: env, name: env.Node(), gate: inject.Gate{Disk: cfg.Store.Disk}, mux: node.Mux{}}
+	if b.dropIn = dropin.Of(ctx); b.dropIn != nil {
+		b.cfg.Chaos, b.route.added = b.dropIn.Chaos, make(map[int]protocol.Listener)
+	}
 	b.stats = &stats.Stats{Began: time.Now()}
 	b.puts.start, b.gets.start = b.stats.Began, b.stats.Began
 	var undo node.Undo
@@ -138,6 +144,11 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 	if b.addr, err = netip.ParseAddrPort(b.listener.Addr()); err != nil {
 		return nil, fmt.Errorf("transport listens on %q: %w", b.listener.Addr(), err)
 	}
+	at := hostPort{b.addr.Addr().String(), int(b.addr.Port())}
+	if b.dropIn != nil {
+		at.host = b.dropIn.Host
+	}
+	b.route.at.Store(&at)
 	configured, _ := netip.ParseAddrPort(cfg.Addr) // "" leaves the port to the transport
 	if l, ok := b.listener.(interface{ VIPError() error }); ok && l.VIPError() != nil && configured.Port() != 0 {
 		env.Log.Warn("no VIP channel on the port minus 2: free that port, or disable the channel in RocketMQ Dashboard and old Java clients",
@@ -243,7 +254,7 @@ func (b *Broker) stop(cause error, closeStore func(*store.Store) error) error {
 
 // stopServing ends all sessions, and then joins the tasks, which requests may start.
 func (b *Broker) stopServing() error {
-	err := b.listener.Close()
+	err := errors.Join(b.listener.Close(), b.route.close())
 	b.waiters.Close()
 	b.replica.Stop()
 	b.registrar.Close()

@@ -33,7 +33,7 @@ func (b chaosTarget) Reader(group, topic string, queue int, s *node.Session) (r 
 
 func (b chaosTarget) Members(group string) map[string]protocol.Handler {
 	members := make(map[string]protocol.Handler)
-	for _, master := range mastersOf(b.cfg.Siblings()) {
+	for _, master := range mastersOf(b.cluster()) {
 		maps.Copy(members, master.members.Peers(group))
 	}
 	return members

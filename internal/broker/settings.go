@@ -3,6 +3,7 @@ package broker
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"strconv"
 	"strings"
@@ -67,7 +68,11 @@ func (b *Broker) settings() *settings.Table {
 	if cfg.Metadata.KeepUnconsumed {
 		keys["keepUnconsumed"] = on
 	}
-	return settings.New(b.name, "BrokerConfig", keys, cfg.UpdatableKeys)
+	if b.dropIn == nil {
+		return settings.New(b.name, "BrokerConfig", keys, cfg.UpdatableKeys)
+	}
+	maps.Copy(keys, b.routeKeys())
+	return settings.Open(b.name, keys)
 }
 
 func (b *Broker) roleName() string {

@@ -130,7 +130,7 @@ func (b *Broker) wireCore() error {
 			role := b.replica.Role()
 			return registrar.Self{
 				ID: role.RouteID, Master: role.Master, MasterHA: role.MasterHA,
-				Addrs: registrar.Addrs{Client: b.Addr(), HA: b.replica.HAAddr()},
+				Addrs: registrar.Addrs{Client: b.route.at.Load().String(), HA: b.replica.HAAddr()},
 			}
 		},
 	})

@@ -26,7 +26,8 @@ func Root(env *command.Env) *cobra.Command {
 		serve.Command(env), serve.DemoCommand(env), offline.InspectCommand(env), transfer.BackupCommand(env), versionCommand(env),
 		operate.TopicCommand(env), operate.GroupCommand(env), operate.SubscriptionCommand(env), operate.BrokerCommand(env), operate.AccountCommand(env),
 		operate.SendCommand(env), operate.ConsumeCommand(env), operate.QueryCommand(env),
-		transfer.MigrateCommand(env), transfer.ExportCommand(env), transfer.ImportCommand(env))
+		transfer.MigrateCommand(env), transfer.ExportCommand(env), transfer.ImportCommand(env),
+		serve.NameServerScript(env), serve.BrokerScript(env), operate.MQAdminCommand(env))
 	root.Long = "Flags take one dash or two: -dir and --dir are the same."
 	root.Example = `  pocketmq serve
   pocketmq demo

@@ -2,7 +2,7 @@ package namesrv
 
 import (
 	"context"
-	"net/netip"
+	"net"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/access"
@@ -22,8 +22,8 @@ func (s *Server) handleBrokers() {
 }
 
 func (s *Server) registerBroker(_ context.Context, session *node.Session, q *protocol.RegisterBrokerRequest) (*protocol.RegisterBrokerResponse, error) {
-	if _, err := netip.ParseAddrPort(q.Addr); err != nil {
-		return nil, protocol.Errorf(protocol.SystemError, "broker %s registers with address %q, not host:port with an IP literal", q.BrokerName, q.Addr)
+	if host, port, _ := net.SplitHostPort(q.Addr); host == "" || port == "" {
+		return nil, protocol.Errorf(protocol.SystemError, "broker %s registers with address %q, not host:port", q.BrokerName, q.Addr)
 	}
 	if q.BrokerID < 0 {
 		return nil, protocol.Errorf(protocol.SystemError, "broker %s registers with ID %d: use 0 for a master, 1 or more for a slave", q.BrokerName, q.BrokerID)

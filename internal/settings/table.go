@@ -25,7 +25,7 @@ type Key struct {
 
 // Table is the settings of one server. It is safe for concurrent use.
 type Table struct {
-	server, config string // for error texts
+	server, config string // for error texts; config is "" in an Open table
 	keys           map[string]Key
 	allowed        []string
 	turn           statefile.Turn // serializes updates
@@ -35,6 +35,18 @@ type Table struct {
 // UpdatableKeys they come from.
 func New(server, config string, keys map[string]Key, allowed []string) *Table {
 	return &Table{server, config, keys, allowed, statefile.NewTurn()}
+}
+
+// Open returns a table in which every key with a Parse may change. Another key accepts the value
+// that it has.
+func Open(server string, keys map[string]Key) *Table {
+	t := New(server, "", keys, nil)
+	for _, name := range slices.Sorted(maps.Keys(keys)) {
+		if keys[name].Parse != nil {
+			t.allowed = append(t.allowed, name)
+		}
+	}
+	return t
 }
 
 // Values returns all settings.
@@ -60,7 +72,16 @@ func (t *Table) Update(ctx context.Context, properties string) (map[string]strin
 		}
 		name, text, _ := strings.Cut(line, "=")
 		name, text = strings.TrimSpace(name), strings.TrimSpace(text)
-		if !slices.Contains(t.allowed, name) {
+		switch key, known := t.keys[name]; {
+		case slices.Contains(t.allowed, name):
+		case t.config == "" && known && key.Get() == text:
+			changes[name] = func() {}
+			continue
+		case t.config == "":
+			return nil, protocol.Errorf(protocol.NoPermission,
+				"setting %q of %s cannot change while it runs, nothing was changed: set it in the file of -c; these can change: %s",
+				truncate.Name(name), t.server, strings.Join(t.allowed, ", "))
+		default:
 			return nil, protocol.Errorf(protocol.NoPermission, "setting %q of %s cannot be changed, nothing was changed; %s.UpdatableKeys allows %s",
 				truncate.Name(name), t.server, t.config, strings.Join(t.allowed, ", "))
 		}

@@ -25,6 +25,8 @@ func (h *Handlers) updateBrokerConfig(ctx context.Context, session *node.Session
 	if err != nil {
 		return nil, err
 	}
-	h.Env.Log.Warn("settings changed until the next start", "settings", changed, "by", session.Remote)
+	if len(changed) > 0 {
+		h.Env.Log.Warn("settings changed until the next start", "settings", changed, "by", session.Remote)
+	}
 	return &protocol.UpdateBrokerConfigResponse{}, nil
 }

@@ -174,15 +174,31 @@ func (r *Registrar) Unregister(ctx context.Context) {
 		return
 	}
 	defer r.turn.Unlock()
-	err := r.callAll(ctx, r.links, Timeout, func(ctx context.Context, l *link) error {
-		self := r.cfg.Self()
+	if err := r.unregisterLocked(ctx, r.cfg.Self()); err != nil {
+		r.env.Log.Warn("not unregistered from all name servers", "err", err)
+	}
+}
+
+func (r *Registrar) unregisterLocked(ctx context.Context, self Self) error {
+	return r.callAll(ctx, r.links, Timeout, func(ctx context.Context, l *link) error {
 		q := &protocol.UnregisterBrokerRequest{Cluster: r.env.Cluster, BrokerName: r.env.Name, BrokerID: self.ID, Addr: self.Client}
 		_, err := protocol.Call(ctx, l.conn, q)
 		return err
 	})
-	if err != nil {
-		r.env.Log.Warn("not unregistered from all name servers", "err", err)
+}
+
+// Move calls change, which alters the address of Config.Self, and replaces the old address at the
+// name servers. The broker stays in the routes meanwhile.
+func (r *Registrar) Move(ctx context.Context, change func()) error {
+	r.turn.Lock()
+	defer r.turn.Unlock()
+	old := r.cfg.Self()
+	change()
+	r.resetVersionsLocked()
+	if err := r.registerLocked(ctx, r.links, Timeout); err != nil || r.cfg.Self().Client == old.Client {
+		return err
 	}
+	return r.unregisterLocked(ctx, old)
 }
 
 // Close ends the sessions, which makes the name servers drop the broker at once.

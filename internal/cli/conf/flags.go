@@ -30,6 +30,12 @@ type Flags struct {
 	listens     listens // of the two above
 	changed     func(flag string) bool
 
+	// Of a Script.
+	isScript  bool
+	sections  []section
+	notes     []string
+	RouteHost string // brokerIP1 as it is written
+
 	// These override the files.
 	ofProcess, ofBrokers []assignment
 	topics               map[string]int

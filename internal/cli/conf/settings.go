@@ -47,7 +47,7 @@ type Settings struct {
 // Resolve combines the files and flags, and checks the result. It starts nothing.
 func (f *Flags) Resolve(ctx context.Context) (*Settings, error) {
 	s := &Settings{Listens: f.listens, Advertise: f.advertise, shared: make(map[string]sharedValue), Local: f.local, AdvertiseFlag: f.advertise.IsValid()}
-	s.Port = f.port
+	s.Port, s.Notes = f.port, f.notes
 	if err := cmp.Or(f.checkPortFlags(), f.checkLocal()); err != nil {
 		return nil, err
 	}
@@ -94,6 +94,9 @@ func (f *Flags) Resolve(ctx context.Context) (*Settings, error) {
 func (s *Settings) loadFiles(ctx context.Context, f *Flags) error {
 	const maxProblems = 20 // sections with errors
 	var problems []error
+	for _, sec := range f.sections {
+		problems = append(problems, s.load(ctx, f, sec))
+	}
 	for _, path := range f.files {
 		files, err := ConfigFiles(format.ExpandHome(path))
 		if err != nil {
@@ -383,7 +386,7 @@ func (s *Settings) chooseMode(ctx context.Context, f *Flags, hasFiles bool) erro
 	needsCluster := ""
 	if f.port.Listen.IsValid() {
 		needsCluster = "-listen"
-	} else if f.Chaos.On() {
+	} else if f.Chaos.On() && !f.isScript {
 		needsCluster = "-chaos"
 	} else if f.HTTP.Addr.IsValid() {
 		needsCluster = "-http"

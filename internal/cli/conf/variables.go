@@ -38,7 +38,7 @@ func (f *Flags) applyVariables(s *Settings) (err error) {
 
 // withChaosOrigin adds to a refusal of -chaos that the environment has set it.
 func (f *Flags) withChaosOrigin(err error) error {
-	if err == nil || !f.Chaos.On() || f.changed("chaos") {
+	if err == nil || !f.Chaos.On() || f.changed("chaos") || f.isScript {
 		return err
 	}
 	return fmt.Errorf("%w; %s=%s sets -chaos, and -chaos off overrides it", err, ChaosVariable, truncate.Name(f.Vars[ChaosVariable]))

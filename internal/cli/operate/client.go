@@ -39,6 +39,7 @@ type ClientFlags struct {
 	accessKey, secretKey string
 	Timeout              time.Duration
 	JSON                 bool
+	unguarded            bool // no AdminConfig.Preconditions
 
 	tls, insecure                         bool
 	caFile, certFile, keyFile, serverName string
@@ -185,7 +186,7 @@ func (f *ClientFlags) Open(ctx context.Context) (_ *Session, err error) {
 		NameServers: s.NameServers, Transport: s.transport, Credentials: s.credentials, Namespace: s.Namespace, Cluster: s.cluster, Timeout: s.Timeout,
 	}
 	guarded := s.Config
-	guarded.Preconditions = true
+	guarded.Preconditions = !f.unguarded
 	if s.Admin, err = pocketmq.NewAdmin(guarded); err != nil {
 		return nil, err
 	}

@@ -54,20 +54,24 @@ func (s *Session) TopicNames(ctx context.Context) ([]string, error) {
 	return s.Admin.ClusterTopics(ctx, false)
 }
 
+func permFlag(perm *pocketmq.Perm) func(string) error {
+	return func(text string) error {
+		if _, err := format.OneOf(text, "2", "4", "6"); err == nil { // mqadmin's form
+			text = map[string]string{"2": "w", "4": "r", "6": "rw"}[strings.TrimSpace(text)]
+		}
+		i, err := format.OneOf(text, "rw", "r", "w")
+		*perm = []pocketmq.Perm{pocketmq.PermRead | pocketmq.PermWrite, pocketmq.PermRead, pocketmq.PermWrite}[i]
+		return err
+	}
+}
+
 // defineTopicFlags adds the settings that create and update share.
 func defineTopicFlags(f *ClientFlags, cmd *cobra.Command, t *pocketmq.TopicConfig) {
 	flags := cmd.Flags()
 	flags.SortFlags = false
 	flags.Func("queues", "`N` queues on each broker group (new topics: 8)", format.PositiveFlag(&t.ReadQueues))
 	flags.Func("write-queues", "send to only the first `N` queues (default: --queues)", format.PositiveFlag(&t.WriteQueues))
-	flags.Func("perm", "`PERM`: rw, r or w (new topics: rw)", func(text string) error {
-		if _, err := format.OneOf(text, "2", "4", "6"); err == nil { // mqadmin's form
-			text = map[string]string{"2": "w", "4": "r", "6": "rw"}[strings.TrimSpace(text)]
-		}
-		i, err := format.OneOf(text, "rw", "r", "w")
-		t.Perm = []pocketmq.Perm{pocketmq.PermRead | pocketmq.PermWrite, pocketmq.PermRead, pocketmq.PermWrite}[i]
-		return err
-	})
+	flags.Func("perm", "`PERM`: rw, r or w (new topics: rw)", permFlag(&t.Perm))
 	flags.BoolVar(&t.Order, "order", false, "keep each sharding key on its queue even while the broker is down")
 	types := []string{"normal", "fifo", "delay", "transaction", "priority", "lite", "mixed", "unspecified"}
 	flags.Func("type", "the message `TYPE` that gRPC clients may send: "+strings.Join(types, ", ")+" (new topics: unspecified)", func(text string) error {

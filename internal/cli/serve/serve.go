@@ -65,7 +65,7 @@ const serveExamples = `  pocketmq serve
   pocketmq serve -group broker-a:2@127.0.0.1:10911 -replication sync -failover
   pocketmq serve -namesrv :9876 -group broker-a@:10911 -advertise 127.0.0.1
   pocketmq serve -c examples/conf/2m-2s-sync -print-config
-  pocketmq serve -listen :9876 -advertise localhost:19876
+  pocketmq serve -listen :9876 -advertise 127.0.0.1:19876
 
 The first suits most tests. The third uses free ports, shown in the ready lines.
 The fifth keeps three copies of each message. The sixth is for a container that
@@ -86,9 +86,9 @@ func Command(env *command.Env) *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if f.Vars = env.Vars; withStdin {
 				defer removeKitDir()
-				return runServe(untilEOF(cmd.Context(), env.In), &f, env)
+				return runServe(untilEOF(cmd.Context(), env.In), &f, env, noteTo(env, "serve"))
 			}
-			return runServe(cmd.Context(), &f, env)
+			return runServe(cmd.Context(), &f, env, noteTo(env, "serve"))
 		},
 	}
 	f.Define(cmd)
@@ -117,17 +117,21 @@ func untilEOF(ctx context.Context, in io.Reader) context.Context {
 	return ctx
 }
 
+// noteTo returns the function with which a command reports to standard error.
+func noteTo(env *command.Env, name string) func(format string, args ...any) {
+	return func(text string, args ...any) {
+		fmt.Fprintf(env.Err, "pocketmq %s: %s\n", name, format.Plain(fmt.Sprintf(text, args...)))
+	}
+}
+
 // runServe serves until ctx ends.
-func runServe(ctx context.Context, f *conf.Flags, env *command.Env) error {
+func runServe(ctx context.Context, f *conf.Flags, env *command.Env, note func(format string, args ...any)) error {
 	if err := f.HTTP.Resolve(env); err != nil {
 		return command.UsageError{Err: err}
 	}
 	s, err := f.Resolve(ctx)
 	if err != nil {
 		return command.UsageError{Err: errors.New(format.HostNamesOf(ctx).Restore(err.Error()))}
-	}
-	note := func(text string, args ...any) {
-		fmt.Fprintf(env.Err, "pocketmq serve: %s\n", format.Plain(fmt.Sprintf(text, args...)))
 	}
 	for _, text := range s.Notes {
 		note("%s", text)
@@ -159,7 +163,7 @@ func runServe(ctx context.Context, f *conf.Flags, env *command.Env) error {
 	}
 	release := holdPorts(f.GRPC.Addr, f.HTTP.Addr)
 	ctx = s.ShareAccounts(ctx, note)
-	run, err := startServers(ctx, s, port, log)
+	run, err := startServers(ctx, f, s, port, log)
 	release()
 	if err != nil {
 		if ctx.Err() != nil { // the signal came early, and nothing is left
@@ -177,8 +181,7 @@ func runServe(ctx context.Context, f *conf.Flags, env *command.Env) error {
 		ctx = datadir.WithTemporary(ctx)
 	}
 	if err = run.awaitRegistration(ctx, note); err == nil && f.Chaos.On() {
-		note("chaos is on; repeat this run with -chaos %v", f.Chaos)
-		err = run.cluster.SetChaos(ctx, f.Chaos.String())
+		err = run.startChaos(ctx, f.Chaos, note)
 	}
 	if err != nil {
 		if ctx.Err() != nil {
@@ -198,7 +201,9 @@ func runServe(ctx context.Context, f *conf.Flags, env *command.Env) error {
 	if err == nil && f.HTTP.Addr.IsValid() {
 		web, err = startHTTP(ctx, &f.HTTP, run.cluster, console.Config{Events: &events}, log)
 	}
-	if err == nil {
+	if err == nil && f.IsScript() {
+		_, err = io.WriteString(env.Out, bootLines(f, s, run))
+	} else if err == nil {
 		_, err = io.WriteString(env.Out, readyLines(nameServers, run.allBrokers(), grpc, web))
 	}
 	if err == nil {
@@ -228,6 +233,9 @@ func WarnOfSettings(s *conf.Settings, run *Servers, note func(format string, arg
 		if len(s.NameServers) == 0 {
 			remote = append(remote, spec.Config.NameServers...)
 		}
+	}
+	if run.chaos != nil { // the rest is usual for mqbroker
+		return
 	}
 	for _, b := range s.Brokers {
 		if b.Advertise.IsValid() && !s.AdvertiseFlag && isForeign(b.Advertise) {

@@ -13,8 +13,10 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/internal/cli/conf"
 	"github.com/pocketmq/pocketmq/internal/datadir"
+	"github.com/pocketmq/pocketmq/internal/linkfault"
 	"github.com/pocketmq/pocketmq/internal/listen"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/vfs"
@@ -36,13 +38,15 @@ type Servers struct {
 	brokers     []*pocketmq.Broker
 	watches     []*registrationWatch // of brokers
 	transport   pocketmq.Transport
+	links       *linkfault.Table
+	chaos       *chaos.Engine // nil except for mqbroker
 	port        listen.Port   // nil without -listen
 	tempDir     string        // removed by stop
 	stopped     chan struct{} // closed by stop
 }
 
 // startServers starts all servers, on port unless that is nil. After an error none is left running.
-func startServers(ctx context.Context, s *conf.Settings, port *listen.PortConfig, log *slog.Logger) (_ *Servers, err error) {
+func startServers(ctx context.Context, f *conf.Flags, s *conf.Settings, port *listen.PortConfig, log *slog.Logger) (_ *Servers, err error) {
 	run := &Servers{stopped: make(chan struct{})}
 	run.setTransport(s, port)
 	defer func() {
@@ -56,6 +60,9 @@ func startServers(ctx context.Context, s *conf.Settings, port *listen.PortConfig
 		}
 	}
 	dir, transport := cmp.Or(s.Process.Dir, run.tempDir), run.transport
+	if f.IsScript() && len(s.Brokers) > 0 {
+		ctx = run.prepareScript(ctx, f, s, log)
+	}
 	if !s.AsCluster {
 		return run, run.startEach(ctx, s, dir, transport, log)
 	}
@@ -67,7 +74,7 @@ func startServers(ctx context.Context, s *conf.Settings, port *listen.PortConfig
 
 func (run *Servers) setTransport(s *conf.Settings, port *listen.PortConfig) {
 	tcp := pocketmq.TCPWith(s.TCP)
-	switch run.transport = tcp; {
+	switch run.transport, run.links = tcp, linksOf(tcp); {
 	case port != nil:
 		run.port = tcp.(listen.Sharer).SharePort(*port)
 		run.transport = forwarded{run.port, port.Advertised}
@@ -123,6 +130,15 @@ func (run *Servers) startEach(ctx context.Context, s *conf.Settings, dir string,
 	return nil
 }
 
+func (run *Servers) startChaos(ctx context.Context, spec chaos.Spec, note func(format string, args ...any)) error {
+	if run.chaos != nil {
+		note("chaos is on; repeat this run with %s=%v", conf.ChaosVariable, spec)
+		return run.chaos.Set(ctx, spec)
+	}
+	note("chaos is on; repeat this run with -chaos %v", spec)
+	return run.cluster.SetChaos(ctx, spec.String())
+}
+
 // slavesJoined reports whether each master can count on its slaves in this process.
 func (run *Servers) slavesJoined() bool {
 	for _, slave := range run.brokers {
@@ -162,6 +178,9 @@ func (run *Servers) stop(ctx context.Context) error {
 	var errs []error
 	if run.cluster != nil && run.cluster.Chaos().Setting != "off" { // it could restart a broker
 		errs = append(errs, run.cluster.SetChaos(ctx, "off"))
+	}
+	if run.chaos != nil {
+		run.chaos.Stop()
 	}
 	ctx, cancel := context.WithTimeout(ctx, shutdownLimit)
 	defer cancel()

@@ -1,0 +1,117 @@
+package serve
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pocketmq/pocketmq/internal/chaos"
+	"github.com/pocketmq/pocketmq/internal/cli/command"
+	"github.com/pocketmq/pocketmq/internal/cli/conf"
+	"github.com/pocketmq/pocketmq/internal/cli/format"
+	"github.com/pocketmq/pocketmq/internal/dropin"
+	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+const scriptHelp = `Stands in for Apache RocketMQ's script of this name in the container image. Like
+that script, it listens on all interfaces, keeps its data below $HOME, and prints
+a line with "boot success" when it is ready. Outside a container, use serve.`
+
+// NameServerScript returns the command mqnamesrv.
+func NameServerScript(env *command.Env) *cobra.Command {
+	return scriptCommand(env, "mqnamesrv", "a name server", new(conf.Script))
+}
+
+// BrokerScript returns the command mqbroker.
+func BrokerScript(env *command.Env) *cobra.Command {
+	sc := &conf.Script{Broker: true}
+	cmd := scriptCommand(env, "mqbroker", "a broker", sc)
+	cmd.Long += "\n\nmqadmin updateBrokerConfig can change the broker's address in the routes.\n" +
+		conf.StrictVariable + " and " + conf.ChaosVariable + " are the -strict and -chaos of serve."
+	cmd.Flags().StringVarP(&sc.NameServers, "namesrvAddr", "n", "", "register at `ADDRS` (default: the file's, $NAMESRV_ADDR, or 127.0.0.1:9876)")
+	cmd.Flags().BoolVar(&sc.Proxy, "enable-proxy", false, "also serve gRPC, on port 8081")
+	return cmd
+}
+
+func scriptCommand(env *command.Env, name, server string, sc *conf.Script) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: name, Short: "run " + server + " as Apache RocketMQ's image does", Long: scriptHelp, Example: "  pocketmq " + name + " -p",
+		Annotations: map[string]string{command.ExitCodes: strings.Replace(serveExitCodes, ", or by -exit-with-stdin", "", 1)},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			note := func(text string, args ...any) { noteTo(env, name)("%s", withoutFlags(fmt.Sprintf(text, args...))) }
+			if len(args) > 0 {
+				note("%s has no effect here or in RocketMQ: put settings in the file of -c", strings.Join(args, " "))
+			}
+			f, err := sc.Flags(cmd.Context(), env.Vars)
+			if err != nil {
+				return command.UsageError{Err: err}
+			}
+			if err = runServe(cmd.Context(), f, env, note); err != nil {
+				return protocol.Tagged(withoutFlags(err.Error()), err)
+			}
+			return nil
+		},
+	}
+	cmd.Flags().SortFlags = false
+	cmd.Flags().StringVarP(&sc.File, "configFile", "c", "", "read RocketMQ's properties `FILE`")
+	cmd.Flags().BoolVarP(&sc.Print, "printConfigItem", "p", false, "print the effective settings, and exit")
+	return cmd
+}
+
+// withoutFlags replaces the flags of serve in a text, because the scripts lack them.
+func withoutFlags(text string) string {
+	return strings.NewReplacer("; or "+conf.LocalRemedy, "", ", or "+conf.LocalRemedy, "", "needs -strict", "needs "+conf.StrictVariable+"=true",
+		"with -strict", "with "+conf.StrictVariable+"=true", "lower -min-free", "lower pocketmq.minFreeBytes").Replace(text)
+}
+
+// prepareScript returns the context in which the broker of mqbroker starts. It creates run.chaos.
+func (run *Servers) prepareScript(ctx context.Context, f *conf.Flags, s *conf.Settings, log *slog.Logger) context.Context {
+	awaitNameServer(ctx, s.Brokers[0].Config.NameServers)
+	links := run.links
+	run.chaos = chaos.New(chaos.Config{
+		Disconnect: func(s *node.Session, broker string) { links.Break(s.Remote.String(), broker) },
+		Restart:    func(context.Context, string, func()) error { return errors.New("mqbroker cannot restart itself") },
+		OwnFaults:  func() bool { return false },
+		OnFault:    func(f chaos.Fault) { log.Warn("chaos injected a fault", "kind", f.Kind, "what", f.Text, "id", f.MsgID) },
+	})
+	return dropin.With(ctx, dropin.Broker{Host: f.RouteHost, Chaos: run.chaos})
+}
+
+// awaitNameServer keeps the broker's ports closed for a moment while no name server listens. Fixtures
+// start both at once, and take an open port to mean that the broker is in the routes.
+func awaitNameServer(ctx context.Context, addrs []string) {
+	const patience, poll = 3 * time.Second, 10 * time.Millisecond
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	for i := 0; ; i++ {
+		if conn, err := new(net.Dialer).DialContext(ctx, "tcp", addrs[i%len(addrs)]); err == nil {
+			_ = conn.Close() // it has carried nothing
+			return
+		}
+		if node.Sleep(ctx, poll) != nil {
+			return
+		}
+	}
+}
+
+// bootLines are the ready lines of the scripts. Fixtures match RocketMQ's words.
+func bootLines(f *conf.Flags, s *conf.Settings, run *Servers) string {
+	if len(run.brokers) == 0 {
+		return fmt.Sprintf("The Name Server boot success. serializeType=JSON, address %s\n", run.nameServerAddrs()[0])
+	}
+	b := run.brokers[0]
+	_, port, _ := net.SplitHostPort(b.Addr()) // it is an IP literal with a port
+	lines := fmt.Sprintf("The broker[%s, %s] boot success. serializeType=JSON and name server is %s\n",
+		b.Name(), net.JoinHostPort(f.RouteHost, port), format.Plain(strings.Join(s.Brokers[0].Config.NameServers, ";")))
+	if f.GRPC.Addr.IsValid() {
+		lines += "rocketmq-proxy startup successfully\n"
+	}
+	return lines
+}
