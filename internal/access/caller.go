@@ -185,6 +185,8 @@ func (c *Caller) deny(format string, args ...any) error {
 		return denied("account %q is disabled, so it lacks %s: have an admin enable it", name, missing)
 	case name == "":
 		return denied("an unsigned request lacks %s: give the client an access key and a secret key", missing)
+	case isClusterAccount(c.name):
+		return denied("account %q is known only in its own process, so it lacks %s: %s", name, missing, shareCredentials)
 	}
 	return denied("account %q is unknown or its secret key is wrong, so it lacks %s: check the client's credentials", name, missing)
 }

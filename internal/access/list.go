@@ -12,6 +12,9 @@ import (
 
 const clusterAccountPrefix = "cluster-"
 
+// shareCredentials is the remedy when one server denies another.
+const shareCredentials = "give the servers of all processes the same BrokerConfig.Credentials, of an admin account in their ACL"
+
 // NewClusterAccount returns a random name for the account that the members of a cluster share.
 func NewClusterAccount() string { return clusterAccountPrefix + rand.Text() }
 

@@ -86,8 +86,8 @@ func prove(conn net.Conn, c acl.Credentials) error {
 	case err != nil:
 		return fmt.Errorf("%w; the server is down, or has no ACL", err)
 	case !hmac.Equal(answer, proof(c.SecretKey, "accept", ours, theirs)):
-		return fmt.Errorf("%w: the server has no configured admin account %q with this secret key; replication and elections need one",
-			protocol.ErrAccessDenied, c.AccessKey)
+		return fmt.Errorf("%w: the server has no configured admin account %q with this secret key; replication and elections need one: %s",
+			protocol.ErrAccessDenied, c.AccessKey, shareCredentials)
 	}
 	return nil
 }

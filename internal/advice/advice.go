@@ -32,6 +32,7 @@ func WithoutGo(text string) string {
 		{"leave ClusterConfig.Dir unset, or ", ""},
 		{"set ClusterConfig.Dir", "run pocketmq serve with -dir"},
 
+		{"BrokerConfig.Credentials, of an admin account in their ACL", "innerClientAuthenticationCredentials"},
 		{"BrokerConfig.ElectUncleanMaster", "enableElectUncleanMaster"},
 		{"BrokerConfig.Failover", "enableControllerMode"},
 		{"without Failover", "without failover"},

@@ -8,19 +8,23 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
 	"github.com/pocketmq/pocketmq/internal/serveaccounts"
 )
 
-const initialUserKey = "initAuthenticationUser"
+const (
+	initialUserKey = "initAuthenticationUser"
+	credentialsKey = "innerClientAuthenticationCredentials"
+)
 
 func (p *ProcessSpec) accountKeys() []Key {
 	keys := []Key{
 		pathKey("pocketmq.aclFile", &p.aclFile),
 		p.aclSwitch(0), p.aclSwitch(1), p.aclSwitch(2),
-		{Name: "innerClientAuthenticationCredentials", set: p.setCredentials},
+		{Name: credentialsKey, set: p.setCredentials},
 		{Name: initialUserKey, set: p.setInitialUser},
 		{Name: "migrateAuthFromV1Enabled", set: func(text string) error {
 			if on, err := format.ParseBool(text); !on {
@@ -60,7 +64,7 @@ func (p *ProcessSpec) aclSwitch(i int) Key {
 		p.aclSwitches[i] = &on
 		return err
 	}, get: func() string {
-		if on := p.aclSwitches[i]; on != nil && *on && p.aclFile == "" { // or the printed config would have no access control
+		if isOn(p.aclSwitches[i]) && p.aclFile == "" { // or the printed config would have no access control
 			return "true"
 		}
 		return ""
@@ -91,10 +95,10 @@ func (p *ProcessSpec) loadACL(shared map[string]sharedValue) (cfg *acl.Config, e
 	cause := "" // of access control
 	if p.aclFile != "" {
 		cause = "-acl or pocketmq.aclFile"
-	} else if i := slices.IndexFunc(p.aclSwitches[:], func(on *bool) bool { return on != nil && *on }); i >= 0 {
+	} else if i := slices.IndexFunc(p.aclSwitches[:], isOn); i >= 0 {
 		if cause = aclSwitchName(i) + "=true"; i == 0 || p.initialUser.IsZero() && p.Credentials.IsZero() {
-			return nil, fmt.Errorf("%s: %s needs accounts: name a plain_acl.yml with -acl or pocketmq.aclFile, or use authenticationEnabled with %s",
-				shared[aclSwitchName(i)].origin, cause, initialUserKey)
+			return nil, fmt.Errorf("%s: %s needs accounts: name a plain_acl.yml with -acl or pocketmq.aclFile, or %s",
+				shared[aclSwitchName(i)].origin, cause, p.withoutACLFile(i))
 		}
 	} else if !p.initialUser.IsZero() {
 		return nil, fmt.Errorf("%s: %s has no effect without access control: set authenticationEnabled=true, or remove it", shared[initialUserKey].origin, initialUserKey)
@@ -114,15 +118,40 @@ func (p *ProcessSpec) loadACL(shared map[string]sharedValue) (cfg *acl.Config, e
 	find := func(c acl.Credentials) int {
 		return slices.IndexFunc(cfg.Accounts, func(a acl.Account) bool { return a.AccessKey == c.AccessKey })
 	}
+	inFile := len(cfg.Accounts)
 	// The servers need an admin account that no change can revoke.
 	if own := cmp.Or(p.Credentials, serveaccounts.RandomCredentials()); find(own) < 0 {
 		cfg.Accounts = append(cfg.Accounts, acl.Account{AccessKey: own.AccessKey, SecretKey: own.SecretKey, Admin: true})
 	}
-	if i := find(p.initialUser); i >= 0 && (!cfg.Accounts[i].Admin || cfg.Accounts[i].SecretKey != p.initialUser.SecretKey) {
-		return nil, fmt.Errorf("%s: %s names a configured account that is no admin or has another secret: use another name", shared[initialUserKey].origin, initialUserKey)
+	switch i, origin, name := find(p.initialUser), shared[initialUserKey].origin, p.initialUser.AccessKey; {
+	case i < 0 || cfg.Accounts[i].Admin && cfg.Accounts[i].SecretKey == p.initialUser.SecretKey:
+		return cfg, nil
+	case i < inFile:
+		return nil, fmt.Errorf("%s: %s names %q, which is no admin or has another secret in %s: use another name", origin, initialUserKey, name, p.aclFile)
+	default:
+		return nil, fmt.Errorf("%s: %s names %q, which has another secret in %s: use two names, or one secret", origin, initialUserKey, name, credentialsKey)
 	}
-	return cfg, nil
 }
+
+// withoutACLFile returns the edit that makes an aclSwitch work without a file.
+func (p *ProcessSpec) withoutACLFile(i int) string {
+	var missing []string
+	if !slices.ContainsFunc(p.aclSwitches[1:], isOn) {
+		missing = append(missing, aclSwitchName(1)+"=true")
+	}
+	if p.initialUser.IsZero() && p.Credentials.IsZero() {
+		missing = append(missing, initialUserKey)
+	}
+	switch {
+	case i > 0:
+		return "set " + initialUserKey
+	case missing == nil:
+		return "remove " + aclSwitchName(i)
+	}
+	return "replace it with " + strings.Join(missing, " and ")
+}
+
+func isOn(aclSwitch *bool) bool { return aclSwitch != nil && *aclSwitch }
 
 // ShareAccounts returns the context in which the servers share their runtime accounts.
 func (s *Settings) ShareAccounts(ctx context.Context, note func(format string, args ...any)) context.Context {
