@@ -84,7 +84,7 @@ func (s *service) ReceiveMessage(q *pb.ReceiveMessageRequest, stream pb.Messagin
 			return err
 		}
 		var faults sdkFaults
-		if (q.AutoRenew || session.Role() == proxy.LitePushConsumer) && !s.policy.IgnoreSDKFaults {
+		if r.Renew && !s.policy.IgnoreSDKFaults {
 			faults = pushFaultsOf(session.Language())
 		}
 		r.OneIfFIFO, r.Connection = faults.breaksFIFOBatch, conn.id
@@ -123,7 +123,9 @@ func (s *service) receiveOf(ctx context.Context, session *proxy.Session, q *pb.R
 	}
 	r = proxy.Receive{
 		Group: q.Group.GetName(), Broker: q.MessageQueue.GetBroker().GetName(), Max: int(q.BatchSize),
-		Invisible: q.InvisibleDuration.AsDuration(), Renew: q.AutoRenew, AttemptID: q.GetAttemptId(), Queue: int(q.MessageQueue.GetId()),
+		Invisible: q.InvisibleDuration.AsDuration(), AttemptID: q.GetAttemptId(), Queue: int(q.MessageQueue.GetId()),
+		// Go's lite push consumer omits the flag, but keeps a failed message for its own retries.
+		Renew: q.AutoRenew || session.Role() == proxy.LitePushConsumer && !s.policy.IgnoreSDKFaults,
 	}
 	r.Deadline, _ = ctx.Deadline()
 	r.Subscription, err = subscriptionOf(q.MessageQueue.GetTopic(), q.FilterExpression)
@@ -133,7 +135,7 @@ func (s *service) receiveOf(ctx context.Context, session *proxy.Session, q *pb.R
 	if r.Max < 1 {
 		return r, refuse(pb.Code_BAD_REQUEST, "the batch size is %d, must be at least 1", r.Max)
 	}
-	if !r.Renew {
+	if !q.AutoRenew {
 		least := time.Millisecond
 		if r.Invisible < proxy.ApacheMinInvisible && !session.Tolerates(proxy.ShortInvisible(), r.Group) {
 			least = proxy.ApacheMinInvisible

@@ -167,6 +167,9 @@ func (s *service) Heartbeat(ctx context.Context, q *pb.HeartbeatRequest) (*pb.He
 		switch session.WarnIfUnchecked(); {
 		case s.policy.NeedSettings:
 			return checkSender(session, q.Group)
+		case q.ClientType == pb.ClientType_LITE_PUSH_CONSUMER && session.Role() == proxy.Undeclared:
+			session.Declare(proxy.LitePushConsumer) // after a restart of the endpoint, Go's settings take minutes
+			return checkGroup(q.Group)
 		case isConsumer(q.ClientType):
 			return checkGroup(q.Group)
 		}

@@ -79,7 +79,7 @@ func (s *Session) receive(ctx context.Context, r Receive, deliver func(Delivery)
 		s.release(ctx, s.leases.nextReceive(r.assignment(), r.Connection, s.hasStream()), 0)
 	}
 	role := s.Role()
-	push := r.Renew || role == LitePushConsumer // Go's renews nothing
+	push := r.Renew || role == LitePushConsumer // in strict mode, Go's renews nothing
 	if err := s.Subscribe(ctx, r.Group, push, false, r.Subscription); err != nil {
 		return err
 	}
