@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/pocketmq/pocketmq/internal/listen"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -212,9 +213,7 @@ func (l *listener) open(conn net.Conn) {
 	s.link.start(callbacks)
 }
 
-// evictRest is how long an active session must be idle before it can be evicted. A
-// recently used session is likely to be used again.
-const evictRest = time.Second
+const evictRest = listen.EvictRest
 
 // evict ends one session to make room: the oldest that has sent no complete frame, or
 // else the longest idle one that is not pinned, whose client will dial again. It
@@ -231,7 +230,7 @@ func (l *listener) evict() bool {
 				silent = s
 			}
 		case silent == nil && !s.bound.Load():
-			if has := s.link.rested(); has >= evictRest && has > rest && !s.busy() {
+			if has := s.idle(); has >= evictRest && has > rest {
 				idle, rest = s, has
 			}
 		}

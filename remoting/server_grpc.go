@@ -9,6 +9,8 @@ import (
 	"os"
 	"sync"
 	"time"
+
+	"github.com/pocketmq/pocketmq/internal/listen"
 )
 
 // speaksGRPC reports whether the client of a new link speaks gRPC, with TLS or without. It
@@ -84,16 +86,16 @@ func (g *grpcListener) Close() error {
 }
 
 // handOver passes the connection of s to Accept, and returns an error once it is closed. Meanwhile
-// s counts against the connection limits and is not evicted.
+// s counts against the connection limits and is evicted only if it has no calls.
 func (g *grpcListener) handOver(s *session) error {
 	l := s.link
 	if err := l.conn.SetDeadline(time.Time{}); err != nil {
 		return err
 	}
 	ahead, _ := l.in.Peek(l.in.Buffered()) // peeking at buffered bytes cannot fail
+	s.grpc = listen.NewActivity()
 	select {
-	case g.conns <- &handedOver{begun{l.conn, bytes.NewReader(ahead)}, l}:
-		s.bound.Store(true)
+	case g.conns <- &handedOver{begun{l.conn, bytes.NewReader(ahead)}, s}:
 		l.heard.Store(true)
 		<-l.ctx.Done()
 	case <-time.After(handshakeLimit):
@@ -106,10 +108,13 @@ func (g *grpcListener) handOver(s *session) error {
 // handedOver is a connection whose Close also ends its session.
 type handedOver struct {
 	begun
-	link *link
+	session *session
 }
 
+// Activity implements listen.Tracked.
+func (c *handedOver) Activity() *listen.Activity { return c.session.grpc }
+
 func (c *handedOver) Close() error {
-	c.link.end(nil)
+	c.session.link.end(nil)
 	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/listen"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -33,10 +34,11 @@ type session struct {
 	remote      netip.AddrPort // the client's address; set by begin
 	peer        *peer          // set by begin
 	srv         protocol.Conn
-	connected   bool        // there is an srv; owned by the reader goroutine
-	misdirected bool        // the first request was for a server that is not here; owned by the reader goroutine
-	evicted     bool        // guarded by l.mu
-	bound       atomic.Bool // a pinsConn command has arrived
+	connected   bool             // there is an srv; owned by the reader goroutine
+	misdirected bool             // the first request was for a server that is not here; owned by the reader goroutine
+	evicted     bool             // guarded by l.mu
+	bound       atomic.Bool      // a pinsConn command has arrived
+	grpc        *listen.Activity // of a gRPC connection; set before link.heard
 	at          site
 	serial      *serialQueue
 	calls       *calls
@@ -197,10 +199,16 @@ func (s *session) pointless(cmd codec) bool {
 	return !cmd.has(lasting) && s.link.peerGone()
 }
 
-// busy reports whether the session has work in flight. Call it only after a complete
-// frame has arrived.
-func (s *session) busy() bool {
-	return len(s.calls.slots) > 0 || len(s.pulls.slots) > 0 || s.serial.pending.Load() > 0 || s.link.busy()
+// idle returns for how long the session has had no work in flight. Call it only after a
+// complete frame has arrived.
+func (s *session) idle() time.Duration {
+	switch {
+	case s.grpc != nil:
+		return s.grpc.Idle()
+	case len(s.calls.slots) > 0 || len(s.pulls.slots) > 0 || s.serial.pending.Load() > 0 || s.link.busy():
+		return 0
+	}
+	return s.link.rested()
 }
 
 // serve returns a function that serves f under ctx and recycles the frame. The client

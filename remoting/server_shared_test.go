@@ -3,8 +3,10 @@ package remoting
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"io"
 	"net"
+	"os"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -197,6 +199,7 @@ func TestSharedPortLimitsTheConnectionsOfAllServicesTogether(t *testing.T) {
 			require.NoError(t, err)
 			accepted, err = p.GRPC().Accept()
 			require.NoError(t, err)
+			accepted.(listen.Tracked).Activity().Begin()
 		}
 		time.Sleep(2 * evictRest)
 		assert.Equal(t, []string{"closed", "closed"}, []string{p.ask(p.raw(), forNameServer), p.ask(p.raw(), forBroker)})
@@ -207,6 +210,36 @@ func TestSharedPortLimitsTheConnectionsOfAllServicesTogether(t *testing.T) {
 		_, err := p.raw().Read(make([]byte, 1))
 		assert.Error(t, err)
 		assert.Zero(t, time.Since(start), "a connection is refused before its protocol is known")
+	})
+}
+
+func TestSharedPortEvictsTheLongestIdleGRPCConnection(t *testing.T) {
+	onOnePort(t, func(t *testing.T, p *onePort) {
+		var clients []net.Conn
+		var calls []*listen.Activity
+		for i := range 4 {
+			clients = append(clients, p.raw())
+			_, err := io.WriteString(clients[i], http2Preface)
+			require.NoError(t, err)
+			accepted, err := p.GRPC().Accept()
+			require.NoError(t, err)
+			calls = append(calls, accepted.(listen.Tracked).Activity())
+			time.Sleep(time.Millisecond)
+		}
+		assert.Equal(t, "closed", p.ask(p.raw(), forBroker), "all are new")
+		calls[0].Begin()
+		calls[1].Begin()
+		time.Sleep(evictRest)
+		calls[1].End()
+		time.Sleep(evictRest)
+		assert.Empty(t, p.ask(p.raw(), forBroker))
+		var closed []bool
+		for _, conn := range clients {
+			_ = conn.SetReadDeadline(time.Now().Add(time.Millisecond)) // a closed one may refuse it
+			_, err := conn.Read(make([]byte, 1))
+			closed = append(closed, !errors.Is(err, os.ErrDeadlineExceeded))
+		}
+		assert.Equal(t, []bool{false, false, true, false}, closed)
 	})
 }
 

@@ -10,6 +10,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+
+	"github.com/pocketmq/pocketmq/internal/listen"
 )
 
 // HTTP/2 interleaves requests, so a burst of large sends would be in memory all at once. A
@@ -23,9 +25,10 @@ const (
 // connection is the state of a client's connection, which gRPC passes to each of its calls.
 type connection struct {
 	credentials.AuthInfo
-	id     uint64
-	reads  chan struct{} // a slot for each request that is being read
-	unread atomic.Int64  // bytes of the messages in running receives
+	id       uint64
+	activity *listen.Activity
+	reads    chan struct{} // a slot for each request that is being read
+	unread   atomic.Int64  // bytes of the messages in running receives
 }
 
 func connectionOf(ctx context.Context) *connection {
@@ -33,22 +36,34 @@ func connectionOf(ctx context.Context) *connection {
 	return p.AuthInfo.(*connection)
 }
 
-// limitedService returns the API's description with maxReads applied to the unary calls.
+// limitedService returns the API's description with maxReads applied to the unary calls. All
+// calls count as the activity of their connection.
 func limitedService() *grpc.ServiceDesc {
 	desc := pb.MessagingService_ServiceDesc
 	desc.Methods = slices.Clone(desc.Methods)
 	for i, method := range desc.Methods {
 		desc.Methods[i].Handler = func(srv any, ctx context.Context, read func(any) error, interceptor grpc.UnaryServerInterceptor) (any, error) {
+			conn := connectionOf(ctx)
+			conn.activity.Begin()
+			defer conn.activity.End()
 			return method.Handler(srv, ctx, func(request any) error {
-				reads := connectionOf(ctx).reads
 				select {
-				case reads <- struct{}{}:
-					defer func() { <-reads }()
+				case conn.reads <- struct{}{}:
+					defer func() { <-conn.reads }()
 					return read(request)
 				case <-ctx.Done():
 					return status.FromContextError(ctx.Err()).Err()
 				}
 			}, interceptor)
+		}
+	}
+	desc.Streams = slices.Clone(desc.Streams)
+	for i, method := range desc.Streams {
+		desc.Streams[i].Handler = func(srv any, stream grpc.ServerStream) error {
+			activity := connectionOf(stream.Context()).activity
+			activity.Begin()
+			defer activity.End()
+			return method.Handler(srv, stream)
 		}
 	}
 	return &desc

@@ -12,7 +12,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/net/netutil"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/keepalive"
 
@@ -29,7 +28,7 @@ const (
 	maxConnections        = 8192
 	maxStreams            = 1024 // per connection
 	maxHeaderBytes        = 64 << 10
-	// maxIdle ends a connection without a call or stream, which counts against the connection limits.
+	// maxIdle ends a connection without a call or stream.
 	maxIdle = 2 * time.Minute
 	// closeGrace is how long Close waits for sends and acknowledgements in flight.
 	closeGrace = time.Second
@@ -203,7 +202,7 @@ func start(ctx context.Context, cfg Config, nameServers func() []string) (_ *Ser
 	server.RegisterService(limitedService(), svc)
 	served := make(chan error, 1) // 1: Serve's result never blocks
 	go func() {
-		err := server.Serve(netutil.LimitListener(listener, maxConnections))
+		err := server.Serve(&limitedListener{Listener: listener, conns: make(map[*trackedConn]struct{})})
 		if closing.Err() != nil {
 			err = nil
 		} else if err != nil {

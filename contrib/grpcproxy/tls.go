@@ -46,7 +46,7 @@ func (s security) ServerHandshake(conn net.Conn) (_ net.Conn, info credentials.A
 	if _, err := io.ReadFull(conn, first); err != nil {
 		return nil, nil, err
 	}
-	from := conn.RemoteAddr()
+	from, activity := conn.RemoteAddr(), conn.(*trackedConn).activity
 	conn = &replayConn{conn, io.MultiReader(bytes.NewReader(first), conn)}
 	switch hello := first[0] == helloByte; {
 	case hello && s.mode == pocketmq.TLSDisabled:
@@ -63,7 +63,7 @@ func (s security) ServerHandshake(conn net.Conn) (_ net.Conn, info credentials.A
 	if err != nil {
 		s.warned.Do(func() { s.log.Warn("connection refused; further ones are not logged", "from", from, "err", err) })
 	}
-	return conn, &connection{AuthInfo: info, id: rand.Uint64(), reads: make(chan struct{}, maxReads)}, err
+	return conn, &connection{AuthInfo: info, id: rand.Uint64(), activity: activity, reads: make(chan struct{}, maxReads)}, err
 }
 
 // replayConn is a connection whose first byte was read.

@@ -26,6 +26,7 @@ type Sharer interface{ SharePort(PortConfig) Port }
 type Port interface {
 	protocol.Transport
 	// GRPC returns the listener that gets the connections of gRPC clients, from their first byte.
+	// Each is Tracked.
 	GRPC() net.Listener
 	// Close ends all connections and joins their goroutines.
 	Close() error
