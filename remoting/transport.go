@@ -15,6 +15,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/faulttarget"
 	"github.com/pocketmq/pocketmq/internal/linkfault"
+	"github.com/pocketmq/pocketmq/internal/listen"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -89,10 +90,10 @@ func (t *Transport) Links() *linkfault.Table { return t.links }
 // TCP is the Network of the operating system.
 type TCP struct{}
 
-// Listen implements Network.
+// Listen implements Network. It also fails if a listener on a wildcard address has the port, which
+// macOS and Windows would allow. There it first dials addr.
 func (TCP) Listen(ctx context.Context, addr string) (net.Listener, error) {
-	var c net.ListenConfig
-	return c.Listen(ctx, "tcp", addr)
+	return listen.TCP(ctx, addr)
 }
 
 // Dial implements Network.

@@ -19,6 +19,7 @@ import (
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/contrib/grpcproxy/internal/proxy"
 	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/listen"
 )
 
 // Limits of a Server. docs/grpc.md lists them.
@@ -171,7 +172,7 @@ func start(ctx context.Context, cfg Config, nameServers func() []string) (_ *Ser
 	}
 	listener := cfg.Listener
 	if listener == nil {
-		if listener, err = new(net.ListenConfig).Listen(ctx, "tcp", cmp.Or(cfg.Addr, "127.0.0.1:0")); err != nil {
+		if listener, err = listen.TCP(ctx, cmp.Or(cfg.Addr, "127.0.0.1:0")); err != nil {
 			return nil, err
 		}
 	}
