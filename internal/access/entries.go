@@ -50,7 +50,7 @@ type resource struct {
 }
 
 func parseResource(text string) (resource, error) {
-	if text == "*" {
+	if text == "*" || strings.EqualFold(text, "Any:*") { // the Dashboard always sends a type
 		return resource{}, nil
 	}
 	prefix, name, _ := strings.Cut(text, ":")
