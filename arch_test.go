@@ -80,6 +80,7 @@ var allowedImports = map[string]map[string]string{
 		"message":                     "the log holds message's stored records and assigns their offsets",
 	},
 	"remoting": {
+		"internal/apache":      "a request without a field that RocketMQ requires",
 		"internal/advice":      "texts without Go names",
 		"internal/bufpool":     "the memory of pull responses",
 		"acl":                  "requests are signed",

@@ -12,7 +12,6 @@ import (
 
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/access"
-	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
@@ -155,6 +154,12 @@ type BrokerConfig struct {
 	// MaxLightQueues refuses messages for new light queues and lite topics once the broker has this
 	// many [no limit] (maxLmqConsumeQueueNum with enableLmqQuota).
 	MaxLightQueues int
+	// ReversePriorities makes pops of a priority topic read priority 0 first (priorityOrderAsc=false).
+	ReversePriorities bool
+	// PriorityRetryPercent is the percentage of such pops that read retries before all new messages.
+	// The others read them last; -1 = all do. By default a retry keeps its priority, and is read
+	// last by a Strict broker (popFromRetryProbabilityForPriority).
+	PriorityRetryPercent int
 	// TransactionMaxChecks is how many times a master checks an open transaction with producers
 	// before it discards it [15]; see TransactionDiscarded (transactionCheckMax).
 	TransactionMaxChecks int
@@ -280,7 +285,7 @@ func (b *Broker) runConfig(policy *access.Policy) broker.Config {
 		Addr: cfg.Addr, Advertise: cfg.AdvertiseAddr, NameServers: cfg.NameServers, MustRegister: w.mustRegister, Siblings: w.siblings,
 		MaxMessageSize: cfg.MaxMessageSize, MaxPullMessages: cfg.MaxPullMessages, SlaveReadBytes: cfg.SlaveReadBytes, MaxDelay: cfg.MaxDelay,
 		MaxLightQueues: cfg.MaxLightQueues,
-		ClusterDir:     w.clusterDir, UpdatableKeys: cfg.UpdatableKeys, Policy: apache.PolicyOf(cfg.Strict, cfg.EnabledKeys),
+		ClusterDir:     w.clusterDir, UpdatableKeys: cfg.UpdatableKeys, Policy: cfg.policy(),
 		TransactionScan: t.TransactionScan, TransactionImmunity: t.TransactionImmunity, TransactionMaxChecks: cfg.TransactionMaxChecks,
 		RetryLevels: len(t.RetryLevels), CompactionInterval: t.Compaction, TombstoneRetention: cfg.TombstoneRetention,
 		RegisterInterval: t.BrokerRegister, BrokerExpire: t.BrokerExpire, PersistInterval: t.OffsetPersist,

@@ -44,6 +44,9 @@ func (cfg BrokerConfig) withDefaults(p *configErrors) BrokerConfig {
 	positive(p, "TombstoneRetention", &cfg.TombstoneRetention, 24*time.Hour)
 	positive(p, "MaxDelay", &cfg.MaxDelay, 72*time.Hour)
 	nonNegative(p, "MaxLightQueues", cfg.MaxLightQueues)
+	if n := cfg.PriorityRetryPercent; n < -1 || n > 100 {
+		p.add("PriorityRetryPercent is %d, must be 1 to 100, -1 (none) or 0 (the default)", n)
+	}
 	positive(p, "TransactionMaxChecks", &cfg.TransactionMaxChecks, 15)
 	positive(p, "CommitLogFileSize", &cfg.CommitLogFileSize, cfg.checkMaxBytes(p))
 	if cfg.CommitLogFileSize > 0 && cfg.CommitLogFileSize < minFileSize {
@@ -71,6 +74,12 @@ func (cfg BrokerConfig) withDefaults(p *configErrors) BrokerConfig {
 		}
 	}
 	return cfg
+}
+
+func (cfg *BrokerConfig) policy() apache.Policy {
+	p := apache.PolicyOf(cfg.Strict, cfg.EnabledKeys)
+	p.ReversePriorities, p.RetriesFirst = cfg.ReversePriorities, cmp.Or(cfg.PriorityRetryPercent, p.RetriesFirst)
+	return p
 }
 
 func defaultTimingsOf(strict bool) Timings {

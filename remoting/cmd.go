@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/pocketmq/pocketmq/internal/advice"
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -181,6 +182,9 @@ func (c *command[Q, R]) serve(ctx context.Context, srv protocol.Handler, at site
 	defer func(b *bodies) { b.release(made) }(req.bodies)
 	if err == nil {
 		q, err = c.decode(req)
+	}
+	if req.missing != "" {
+		ctx = apache.WithMissingField(ctx, req.missing)
 	}
 	var refused *protocol.Error
 	switch {

@@ -112,6 +112,13 @@ func (b *binder) time(name string, v *time.Time, encode func(time.Time) int64, d
 // constant writes a field that RocketMQ expects and we do not read.
 func (b *binder) constant(name, value string) { b.text(name, &value, optional) }
 
+// expect notes the absence of a field that only RocketMQ requires. The handler decides on it.
+func (b *binder) expect(name string, present bool) {
+	if b.decoding && !present {
+		b.f.missing = name
+	}
+}
+
 // oneway reads the frame's flag. command.encode writes it.
 func (b *binder) oneway(v *bool) { decoded(b, v, b.f.Oneway()) }
 

@@ -16,7 +16,10 @@ func groupCommands() []codec {
 		// Java: SubscriptionGroupList.
 		define(spec{to: toBroker, traits: lasting},
 			func(b *binder, q *protocol.UpdateGroupListRequest) {
-				b.object(func(o object) { list(o.strict(), "groupConfigList", &q.Configs, groupConfig) })
+				b.object(func(o object) {
+					b.expect("groupConfigList", !o.v.Get("groupConfigList").Null())
+					list(o.strict(), "groupConfigList", &q.Configs, groupConfig)
+				})
 			}, nil),
 
 		// Java: DeleteSubscriptionGroupRequestHeader.

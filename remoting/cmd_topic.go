@@ -17,7 +17,10 @@ func topicCommands() []codec {
 		// Java: CreateTopicListRequestBody.
 		define(spec{to: toBroker, traits: lasting},
 			func(b *binder, q *protocol.CreateTopicListRequest) {
-				b.object(func(o object) { list(o.strict(), "topicConfigList", &q.Configs, topicConfig) })
+				b.object(func(o object) {
+					b.expect("topicConfigList", !o.v.Get("topicConfigList").Null())
+					list(o.strict(), "topicConfigList", &q.Configs, topicConfig)
+				})
 			}, nil),
 
 		// Java: DeleteTopicRequestHeader.
@@ -129,6 +132,7 @@ func createTopicRequest(b *binder, q *protocol.CreateTopicRequest) {
 	b.int("writeQueueNums", &t.WriteQueues)
 	b.int("perm", &perm)
 	b.text("topicFilterType", &filter, optional)
+	b.expect("topicFilterType", b.h.text("topicFilterType") != "")
 	b.int("topicSysFlag", &t.SysFlag, optional)
 	b.bool("order", &t.Order)
 	b.text("pmq.template", &q.Template, omitZero)

@@ -68,6 +68,8 @@ type Frame struct {
 	buffer *bufpool.Buffer
 	// bodies limits the memory of decoded bodies. nil means no limit.
 	bodies *bodies
+	// missing is set by decoding: see binder.expect.
+	missing string
 }
 
 // Response reports whether the frame is a response.

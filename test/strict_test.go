@@ -56,6 +56,12 @@ func TestTheDefaultModeWarnsOnceOfEachMistake(t *testing.T) {
 		"topic T: a message names light queues": func(t *testing.T, w *wire) {
 			w.broker(t).ok(10, goSend("T", 0, "INNER_MULTI_DISPATCH\x01%LMQ%a\x02"), "x")
 		},
+		"topic T: the properties of a message are too large": func(t *testing.T, w *wire) {
+			w.broker(t).ok(10, goSend("T", 0, "color\x01"+strings.Repeat("x", 32700)+"\x02"), "x")
+		},
+		"topic T: a request lacks the field topicFilterType": func(t *testing.T, w *wire) {
+			w.broker(t).ok(17, ext("topic", "T", "readQueueNums", 1, "writeQueueNums", 1, "perm", 6), "")
+		},
 		"topic T: a producer recalls a message": func(t *testing.T, w *wire) {
 			p := producer(t, w.Cluster, pocketmq.ProducerConfig{})
 			sent, err := p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: []byte("x"), Delay: time.Hour})

@@ -75,6 +75,15 @@ func ReplyWithoutHeartbeat() Mistake {
 		"At Apache RocketMQ the request times out: repeat requests that fail soon after the producer's start"}
 }
 
+func LargeProperties() Mistake {
+	return Mistake{"large-properties", "topic", "the properties of a message are too large once a broker has added its own",
+		"Apache RocketMQ refuses it with code 13: keep them below 32,000 bytes"}
+}
+
+func missingField(of, field string) Mistake {
+	return Mistake{"missing-field", of, "a request lacks the field " + field, "Apache RocketMQ refuses it with code 1: send the field"}
+}
+
 // The mistakes of a test.
 
 func LeftoverConsumer() Mistake {

@@ -39,8 +39,9 @@ type Policy struct {
 	SQLFilters, Recall, LightQueues, MixedType Feature
 
 	// Administration.
-	FixedQueueType       bool // only the creation of a topic may name queue.type
-	KnownGroupAttributes bool // others are refused
+	FixedQueueType       bool    // only the creation of a topic may name queue.type
+	KnownGroupAttributes bool    // others are refused
+	MissingFields        Feature // see WithMissingField
 
 	// Sends.
 	MalformedSend                         protocol.Code // for an empty body, a malformed or too large batch, and a delay level that is no number
@@ -50,6 +51,7 @@ type Policy struct {
 	KeepReadQueues                        bool          // after a send to a write queue beyond them
 	RefuseLateDecision                    bool          // of a transaction, after its own immunity time
 	EmptyReplies, RepliesWithoutHeartbeat Feature       // no key enables these
+	LargeProperties                       Feature       // that leave no room for those that RocketMQ adds
 
 	// Consumers.
 	GroupFilter          bool // the group's newest subscription filters the pulls of all members
@@ -63,6 +65,13 @@ type Policy struct {
 	DropOverduePops   bool // whose poll time has ended by the client's clock
 	AcceptInvalidAck  bool // it succeeds without effect, except for an ordered pop that was not repeated
 	EndlessRedelivery bool // unless a pop names its retry limit
+	CountUntried      bool // each message of an ordered pop uses up an attempt
+
+	// POP of a topic with priorities.
+	ReversePriorities bool // 0 is the highest
+	// RetriesFirst is the percentage of pops that read retries first, or -1 if all read them last.
+	// With 0, a retry keeps its priority.
+	RetriesFirst int
 }
 
 // PolicyOf returns the policy of a mode. enabled is a subset of Keys.
@@ -70,15 +79,17 @@ func PolicyOf(strict bool, enabled []string) Policy {
 	p, unset := Policy{
 		MaxPullMessages: 1024, TransactionScan: time.Minute, TransactionImmunity: time.Minute,
 		MalformedSend: protocol.MessageIllegal, EmptyReplies: Warned, RepliesWithoutHeartbeat: Warned,
+		MissingFields: Warned, LargeProperties: Warned,
 	}, Warned
 	if strict {
 		p, unset = Policy{
 			MaxPullMessages: 32, TransactionScan: 30 * time.Second, TransactionImmunity: 6 * time.Second,
 			MalformedSend: protocol.SystemError, EmptyReplies: Disabled, RepliesWithoutHeartbeat: Disabled,
+			MissingFields: Disabled, LargeProperties: Disabled,
 			DropEmptyProperties: true, PlainBatches: true, IgnoreWritePerm: true, KeepReadQueues: true, RefuseLateDecision: true,
 			GroupFilter: true, OnlyCodes: true, ListConnections: true, ClientChoosesStart: true, NegativeCommitErases: true, AlwaysForceReset: true,
 			FixedQueueType: true, KnownGroupAttributes: true,
-			DropOverduePops: true, AcceptInvalidAck: true, EndlessRedelivery: true,
+			DropOverduePops: true, AcceptInvalidAck: true, EndlessRedelivery: true, CountUntried: true, RetriesFirst: -1,
 		}, Disabled
 	}
 	feature := func(keys ...string) Feature {

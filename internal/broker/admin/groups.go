@@ -33,7 +33,10 @@ func (h *Handlers) updateGroup(_ context.Context, _ *node.Session, q *protocol.U
 }
 
 // updateGroupList checks all settings before it changes any group.
-func (h *Handlers) updateGroupList(_ context.Context, _ *node.Session, q *protocol.UpdateGroupListRequest) (*protocol.UpdateGroupListResponse, error) {
+func (h *Handlers) updateGroupList(ctx context.Context, _ *node.Session, q *protocol.UpdateGroupListRequest) (*protocol.UpdateGroupListResponse, error) {
+	if err := h.Env.Warnings.CheckFields(ctx, h.Env.Policy, "group", "list"); err != nil {
+		return nil, err
+	}
 	for _, c := range q.Configs {
 		if err := cmp.Or(groups.CheckConfig(c), h.checkAttributes(c)); err != nil {
 			return nil, err

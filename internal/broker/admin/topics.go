@@ -27,7 +27,10 @@ func (h *Handlers) handleTopics(mux node.Mux) {
 	node.Handle(mux, h.getTopicStats, access.DescribeTopic)
 }
 
-func (h *Handlers) createTopic(_ context.Context, _ *node.Session, q *protocol.CreateTopicRequest) (_ *protocol.CreateTopicResponse, err error) {
+func (h *Handlers) createTopic(ctx context.Context, _ *node.Session, q *protocol.CreateTopicRequest) (_ *protocol.CreateTopicResponse, err error) {
+	if err := h.Env.Warnings.CheckFields(ctx, h.Env.Policy, "topic", q.Config.Name); err != nil {
+		return nil, err
+	}
 	if q.Template == "" {
 		err = h.putTopics(q.Config)
 	} else {
@@ -39,7 +42,10 @@ func (h *Handlers) createTopic(_ context.Context, _ *node.Session, q *protocol.C
 	return &protocol.CreateTopicResponse{}, nil
 }
 
-func (h *Handlers) createTopicList(_ context.Context, _ *node.Session, q *protocol.CreateTopicListRequest) (*protocol.CreateTopicListResponse, error) {
+func (h *Handlers) createTopicList(ctx context.Context, _ *node.Session, q *protocol.CreateTopicListRequest) (*protocol.CreateTopicListResponse, error) {
+	if err := h.Env.Warnings.CheckFields(ctx, h.Env.Policy, "topic", "list"); err != nil {
+		return nil, err
+	}
 	if err := h.putTopics(q.Configs...); err != nil {
 		return nil, err
 	}

@@ -15,7 +15,7 @@ type Key struct {
 	Queue        int
 }
 
-// entry is a message that was popped and is not finished. It takes 40 bytes.
+// entry is a message that was popped and is not finished.
 type entry struct {
 	offset int64
 	// pin is the position of the message, or of a record with the whole entry if the
@@ -30,10 +30,11 @@ type entry struct {
 	changed    bool // the consumer has postponed it since the delivery; a renewal does not count
 	suspended  bool // at the consumer's request, this delivery uses up no attempt
 	behind     bool // an ordered pop delivered it after a message that is not acknowledged
+	counted    bool // it uses up an attempt although it is behind
 }
 
 // counts reports whether the latest delivery uses up an attempt when it expires.
-func (e *entry) counts() bool { return !e.suspended && !e.behind }
+func (e *entry) counts() bool { return !e.suspended && (!e.behind || e.counted) }
 
 // final reports whether the entry becomes a dead letter at its deadline.
 func (e *entry) final() bool { return e.last && e.counts() }
@@ -52,6 +53,7 @@ const (
 	flagChanged   = 2
 	flagSuspended = 1 << 34
 	flagBehind    = 1 << 35
+	flagCounted   = 1 << 36
 )
 
 func flag(set bool, bit int64) int64 {
@@ -91,7 +93,8 @@ func (c *change) append(b []byte) []byte {
 			continue
 		}
 		count := 4*(1+int64(e.deliveries)) |
-			flag(e.last, flagLast) | flag(e.changed, flagChanged) | flag(e.suspended, flagSuspended) | flag(e.behind, flagBehind)
+			flag(e.last, flagLast) | flag(e.changed, flagChanged) |
+			flag(e.suspended, flagSuspended) | flag(e.behind, flagBehind) | flag(e.counted, flagCounted)
 		for _, n := range [...]int64{count, e.offset - previous.offset, e.pin - previous.pin, e.popTime - previous.popTime, e.deadline - previous.deadline} {
 			b = binary.AppendVarint(b, n)
 		}
@@ -160,7 +163,7 @@ func (d *decoder) change(c *change) {
 		e = entry{
 			offset: e.offset + d.number(), pin: e.pin + d.number(), popTime: e.popTime + d.number(), deadline: e.deadline + d.number(),
 			deliveries: int32(count/4 - 1), last: count&flagLast != 0, changed: count&flagChanged != 0,
-			suspended: count&flagSuspended != 0, behind: count&flagBehind != 0,
+			suspended: count&flagSuspended != 0, behind: count&flagBehind != 0, counted: count&flagCounted != 0,
 		}
 		c.leased = append(c.leased, e)
 	}

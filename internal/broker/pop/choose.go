@@ -1,6 +1,7 @@
 package pop
 
 import (
+	"cmp"
 	"errors"
 	"iter"
 	"math/rand/v2"
@@ -59,21 +60,26 @@ func (p *picked) changes() bool {
 type chosen struct {
 	entry
 	record message.View
+	room   int // selection.room before it was chosen
 }
 
-// queueIDs yields the queues of a request, from the given one on downwards.
-func (r *request) queueIDs(first int) iter.Seq[int] {
+// queueIDs yields the queues of a request, from the first of an order on.
+func (r *request) queueIDs(o order) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		if r.Queue != protocol.AllQueues {
 			yield(r.Queue)
 			return
 		}
-		for i, n := 0, r.topic.ReadQueues; i < n && yield((first+n-i)%n); i++ {
+		n, step := r.topic.ReadQueues, -1
+		if o.upward {
+			step = 1
+		}
+		for i := 0; i < n && yield((o.first+n+i*step)%n); i++ {
 		}
 	}
 }
 
-// byPriority reports whether this pop reads the highest queue first. The group attribute
+// byPriority reports whether this pop reads the queues in the order of their priorities. The group attribute
 // priority.factor is the percentage of pops that do.
 func (r *request) byPriority() bool {
 	if r.ordered || !topics.HasPriorities(r.topic.Attributes) {
@@ -86,14 +92,32 @@ func (r *request) byPriority() bool {
 // order is how a pop goes through the queues.
 type order struct {
 	first      int
+	upward     bool
 	byPriority bool
+	retries    retryOrder
 }
 
+// retryOrder is when a pop reads expired messages.
+type retryOrder uint8
+
+const (
+	retriesFirst   retryOrder = iota // before all new messages
+	retriesByQueue                   // before the new messages of their queue
+	retriesLast
+)
+
 func (s *Service) orderOf(r *request) order {
-	o := order{int(s.rotation.Add(1) % (1 << 30)), r.byPriority()}
+	o, policy := order{first: int(s.rotation.Add(1) % (1 << 30)), byPriority: r.byPriority()}, s.Log.Env.Policy
+	if o.byPriority && policy.RetriesFirst == 0 {
+		o.retries = retriesByQueue
+	} else if o.byPriority && rand.IntN(100) >= policy.RetriesFirst {
+		o.retries = retriesLast
+	}
 	switch {
 	case r.Queue != protocol.AllQueues:
 		o.first = r.Queue
+	case o.byPriority && policy.ReversePriorities:
+		o.first, o.upward = 0, true
 	case o.byPriority:
 		o.first = r.topic.ReadQueues - 1
 	default:
@@ -143,13 +167,20 @@ func (s *Service) inspect(r *request, id int, now int64, limit int) (p picked, v
 
 func (p *picked) ready() bool { return len(p.due) > 0 || p.floor > 0 || !p.blocked && p.start < p.end }
 
+func (p *picked) dueSince() int64 {
+	if len(p.due) == 0 {
+		return never
+	}
+	return p.due[0].deadline
+}
+
 // visibleAt returns 0 if a request may find a message now, or else when it next may.
 func (s *Service) visibleAt(r *request, now int64) int64 {
 	if r.isLite() {
 		return s.Lite.VisibleAt(r.subscriber(), r.attemptID, now)
 	}
 	next := int64(never)
-	for id := range r.queueIDs(0) {
+	for id := range r.queueIDs(order{}) {
 		p, at := s.inspect(r, id, now, 1)
 		if p.ready() {
 			return 0
@@ -161,15 +192,12 @@ func (s *Service) visibleAt(r *request, now int64) int64 {
 
 var errOtherLane = errors.New("the pop needs a queue that it has not locked")
 
-// choose selects the messages of a pop and changes nothing. Expired messages go before new
-// ones, except those of a higher priority. It only counts the messages of queues outside lanes, and
-// returns errOtherLane if it needs any.
-//
-// Differs: RocketMQ reads all retries of a priority topic last.
+// choose selects the messages of a pop and changes nothing. It only counts the messages of queues
+// outside lanes, and returns errOtherLane if it needs any.
 func (s *Service) choose(r *request, o order, lanes laneSet, now int64) (*selection, error) {
 	sel := s.selections.Get().(*selection)
 	sel.room, sel.bytes, sel.lanes = r.limit, scan.MaxBytes, lanes
-	for id := range r.queueIDs(o.first) {
+	for id := range r.queueIDs(o) {
 		p, _ := s.inspect(r, id, now, max(sel.room, 1))
 		if !p.ready() {
 			continue
@@ -179,16 +207,23 @@ func (s *Service) choose(r *request, o order, lanes laneSet, now int64) (*select
 		}
 		sel.queues = append(sel.queues, p)
 		own := &sel.queues[len(sel.queues)-1]
-		s.chooseDue(r, sel, own, now)
-		if o.byPriority {
+		if o.retries != retriesLast {
+			s.chooseDue(r, sel, own, now)
+		}
+		if o.retries != retriesFirst {
 			if err := s.chooseNew(r, sel, own, now); err != nil {
 				return nil, err
 			}
 		}
 	}
+	if o.retries == retriesLast { // in RocketMQ's retry topic they have no priority
+		slices.SortStableFunc(sel.queues, func(a, b picked) int { return cmp.Compare(a.dueSince(), b.dueSince()) })
+	}
 	for i := range sel.queues {
 		p := &sel.queues[i]
-		if !o.byPriority {
+		if o.retries == retriesLast {
+			s.chooseDue(r, sel, p, now)
+		} else if o.retries == retriesFirst {
 			if err := s.chooseNew(r, sel, p, now); err != nil {
 				return nil, err
 			}
@@ -204,9 +239,9 @@ func (s *Service) choose(r *request, o order, lanes laneSet, now int64) (*select
 func (s *Service) chooseDue(r *request, sel *selection, p *picked, now int64) {
 	if r.ordered && len(p.due) > 0 && !sel.full() {
 		if !p.blocked {
-			p.reopen(now)
+			p.reopen(r, now)
 		}
-		defer p.leaveOut(now)
+		defer p.leaveOut(r, now)
 	}
 	for ; len(p.due) > 0 && !sel.full(); p.due = p.due[1:] {
 		e := p.due[0]
@@ -230,20 +265,26 @@ func (s *Service) chooseDue(r *request, sel *selection, p *picked, now int64) {
 // reopen adds to p.due the messages that were acknowledged out of order. As in RocketMQ, an
 // ordered pop repeats its delivery from the first unacknowledged message, so the consumer sees
 // each message last in its place.
-func (p *picked) reopen(now int64) {
-	first := p.due[0]
-	for _, offset := range p.early {
-		at, _ := slices.BinarySearchFunc(p.due, offset, compareOffset)
-		p.due = slices.Insert(p.due, at, entry{offset: offset, pin: first.pin, popTime: first.popTime, deadline: now})
+func (p *picked) reopen(r *request, now int64) {
+	e := entry{pin: p.due[0].pin, popTime: p.due[0].popTime, deadline: now}
+	if r.countUntried {
+		e.deliveries = p.due[0].failures(now)
+	}
+	for _, e.offset = range p.early {
+		at, _ := slices.BinarySearchFunc(p.due, e.offset, compareOffset)
+		p.due = slices.Insert(p.due, at, e)
 	}
 }
 
 // leaveOut keeps the due messages that an ordered pop lacks for the next one. Their last delivery
 // has ended, so an acknowledgement in this one does not make it count.
-func (p *picked) leaveOut(now int64) {
+func (p *picked) leaveOut(r *request, now int64) {
 	for _, e := range p.due {
 		if e.behind && e.deadline <= now || slices.Contains(p.early, e.offset) {
 			e.deliveries, e.behind, e.suspended, e.last = e.failures(now), false, false, false
+			if r.countUntried { // RocketMQ keeps the counts of only the latest pop
+				e.deliveries = 0
+			}
 			p.leased = append(p.leased, e)
 		}
 	}
@@ -251,7 +292,7 @@ func (p *picked) leaveOut(now int64) {
 
 // chooseNew selects messages that were never popped.
 func (s *Service) chooseNew(r *request, sel *selection, p *picked, now int64) error {
-	if p.blocked || len(p.due) > 0 || p.start >= p.end || sel.full() {
+	if p.blocked || r.ordered && len(p.due) > 0 || p.start >= p.end || sel.full() {
 		return nil
 	}
 	if !sel.lanes.covers(p.Queue) {
@@ -299,7 +340,7 @@ func (sel *selection) add(p *picked, e entry, v message.View) {
 	if !sel.spareUsed {
 		p.messages, sel.spareUsed = sel.spare[:0], true
 	}
-	p.messages, sel.room, sel.bytes = append(p.messages, chosen{e, v}), sel.room-1, sel.bytes-len(v)
+	p.messages, sel.room, sel.bytes = append(p.messages, chosen{e, v, sel.room}), sel.room-1, sel.bytes-len(v)
 }
 
 func (r *request) matchesTag(v message.View) bool {

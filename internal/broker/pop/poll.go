@@ -30,14 +30,15 @@ const (
 // request is what pops, peeks and notifications have in common.
 type request struct {
 	lineKey
-	attemptID  string
-	liteClient string // see lite.go
-	limit      int    // of messages
-	fromLast   bool
-	retries    *int32 // the consumer's limit; see retryLimit
-	endless    bool   // no message becomes a dead letter
-	filter     scan.Filter
-	tags       filter.Tags // exact, where filter compares hashes
+	attemptID    string
+	liteClient   string // see lite.go
+	limit        int    // of messages
+	fromLast     bool
+	retries      *int32 // the consumer's limit; see retryLimit
+	endless      bool   // no message becomes a dead letter
+	countUntried bool   // see apache.Policy
+	filter       scan.Filter
+	tags         filter.Tags // exact, where filter compares hashes
 
 	// The settings as of the last check.
 	group protocol.GroupConfig
@@ -62,7 +63,7 @@ func (r *request) retryLimit() int {
 // pop delivers messages, and long-polls if there are none. Java: PopMessageProcessor.
 func (s *Service) pop(ctx context.Context, _ *node.Session, q *protocol.PopMessageRequest) (resp *protocol.PopMessageResponse, err error) {
 	r := &request{lineKey: lineKey{Key: Key{q.Group, q.Topic, max(q.QueueID, protocol.AllQueues)}, ordered: q.Order || q.LiteClient != ""},
-		attemptID: q.AttemptID, limit: q.MaxMessages, liteClient: q.LiteClient}
+		attemptID: q.AttemptID, limit: q.MaxMessages, liteClient: q.LiteClient, countUntried: s.Log.Env.Policy.CountUntried}
 	r.fromLast, r.retries, r.endless = q.FromLast, q.MaxReconsumeTimes, q.MaxReconsumeTimes == nil && s.Log.Env.Policy.EndlessRedelivery
 	invisible := roundUp(min(max(q.Invisible, 0), maxPopInvisible))
 	if q.Expression != "" {

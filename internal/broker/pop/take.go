@@ -58,7 +58,7 @@ func (s *Service) start(ctx context.Context, r *request) error {
 // its next messages.
 func (s *Service) lowerOffsets(r *request) error {
 	meta, st := s.Log.Meta, s.Log.Storage.Store()
-	for id := range r.queueIDs(0) {
+	for id := range r.queueIDs(order{}) {
 		committed, _ := meta.Offsets.Query(r.Group, r.Topic, id) // read first: the queue only grows
 		if committed <= st.MaxOffset(r.Topic, id) {
 			continue
@@ -103,7 +103,7 @@ func (s *Service) takeFrom(ctx context.Context, r *request, order order, lanes l
 		}
 		defer s.release(sel)
 		popTime = lock.popTime(now.UnixMilli(), sel.lastPopTime)
-		if resp, err = s.response(r, sel, popTime, invisible); err != nil {
+		if resp, err = s.response(r, sel, order, popTime, invisible); err != nil {
 			return err
 		}
 		var retries int64
@@ -186,6 +186,7 @@ func (p *picked) lease(r *request, popTime, deadline int64) {
 		}
 		e.popTime, e.deadline, e.last = popTime, deadline, attempts > r.retryLimit()
 		e.changed, e.suspended, e.behind = false, false, r.ordered && i > 0
+		e.counted = e.behind && r.countUntried
 		leased = append(leased, e)
 	}
 	p.leased = append(leased, p.leased...)
@@ -204,15 +205,16 @@ func (c *change) pinCompacted(topic protocol.TopicConfig, from int64) {
 	}
 }
 
-func (s *Service) response(r *request, sel *selection, popTime int64, invisible time.Duration) (*protocol.PopMessageResponse, error) {
+func (s *Service) response(r *request, sel *selection, o order, popTime int64, invisible time.Duration) (*protocol.PopMessageResponse, error) {
 	resp := &protocol.PopMessageResponse{PopTime: time.UnixMilli(popTime), Invisible: invisible,
-		Remaining: sel.remaining, Records: make([][]byte, 0, r.limit-sel.room)}
+		Remaining: sel.remaining, Records: make([][]byte, r.limit-sel.room)}
 	if r.retries != nil {
 		resp.MaxReconsumeTimes = new(int32(min(r.retryLimit(), math.MaxInt32)))
 	}
 	if r.ordered {
 		resp.ReviveQueueID = protocol.OrderedReviveQueueID
 	}
+	n := 0
 	for _, p := range sel.queues {
 		if len(p.messages) == 0 {
 			continue
@@ -229,7 +231,11 @@ func (s *Service) response(r *request, sel *selection, popTime int64, invisible 
 					return nil, err
 				}
 			}
-			q.Offsets, resp.Records = append(q.Offsets, m.offset), append(resp.Records, record)
+			if o.byPriority { // in the order of the choice, not by queue
+				n = r.limit - m.room
+			}
+			q.Offsets, resp.Records[n] = append(q.Offsets, m.offset), record
+			n++
 		}
 		resp.Queues = append(resp.Queues, q)
 	}

@@ -85,9 +85,13 @@ func (h *Handlers) encodeSingle(b *store.Batch, rec *message.Record, q *protocol
 	if message.IsRetryTopic(q.Topic) { // it was accepted once and has gained properties since
 		rec.Accepted, limit = true, message.MaxStoredPropertiesLength-delayOverhead
 	}
-	switch {
-	case len(props) > limit:
+	if len(props) > limit {
 		return opts, propertiesTooLong(q.Topic, len(props), limit)
+	}
+	if err := h.checkApacheSize(rec, &opts, deadLetter); err != nil {
+		return opts, err
+	}
+	switch {
 	case deadLetter:
 		rec.Properties = string(message.AppendWithout(nil, props, message.PropDelay))
 		discountResend(rec)
@@ -110,6 +114,27 @@ func (h *Handlers) encodeSingle(b *store.Batch, rec *message.Record, q *protocol
 		}
 	}
 	return opts, b.Add(rec)
+}
+
+// checkApacheSize applies the limit of properties to those that RocketMQ would store. It adds none
+// to the messages of a batch. Java: SendMessageProcessor, HookUtils and TransactionalMessageBridge.
+func (h *Handlers) checkApacheSize(rec *message.Record, opts *options, deadLetter bool) error {
+	if len(rec.Properties)+len(opts.uniqKey)+delayOverhead <= message.MaxPropertiesLength {
+		return nil
+	}
+	props := message.DecodeProperties(rec.Properties)
+	props[message.PropCluster], props[message.PropMsgRegion], props[message.PropTraceOn] = h.env.Cluster, protocol.DefaultRegion, "true"
+	if !deadLetter && (opts.transaction || opts.delayed()) {
+		props[message.PropRealTopic], props[message.PropRealQueueID] = rec.Topic, strconv.Itoa(opts.queueID)
+	}
+	if !deadLetter && opts.transaction {
+		props[message.PropTransactionID] = opts.uniqKey
+	}
+	size := len(message.EncodeProperties(props))
+	if size > message.MaxPropertiesLength && !h.env.Warnings.Use(h.env.Policy.LargeProperties, apache.LargeProperties(), rec.Topic) {
+		return propertiesTooLong(rec.Topic, len(rec.Properties), len(rec.Properties)-(size-message.MaxPropertiesLength))
+	}
+	return nil
 }
 
 // withDueTime sets the due time of a timer, in Unix milliseconds.

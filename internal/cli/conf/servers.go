@@ -159,6 +159,8 @@ func (b *BrokerSpec) Keys(ctx context.Context) []Key {
 		durationKey("timerMaxDelaySec", "", &c.MaxDelay, 3*format.Day, time.Second),
 		boolKey("enableLmqQuota", "", &b.limitLight).printedIf(b.limitLight),
 		countKey("maxLmqConsumeQueueNum", "", &b.lightQuota, defaultLightQuota).printedIf(b.limitLight),
+		negatedKey("priorityOrderAsc", &c.ReversePriorities).printedIf(c.ReversePriorities),
+		b.priorityRetryKey().printedIf(c.PriorityRetryPercent != 0),
 		countKey("transactionCheckMax", "", &c.TransactionMaxChecks, 15),
 		{"pocketmq.updatableKeys", "UpdatableKeys",
 			func(text string) error { c.UpdatableKeys = format.SplitList(text); return nil },
@@ -296,6 +298,20 @@ func unsupportedBrokerKeys() []Key {
 		keys = append(keys, fixedKey(name, "false", absent))
 	}
 	return keys
+}
+
+// priorityRetryKey accepts any number, as RocketMQ does.
+func (b *BrokerSpec) priorityRetryKey() Key {
+	return Key{"popFromRetryProbabilityForPriority", "PriorityRetryPercent",
+		func(text string) error {
+			n, err := strconv.Atoi(text)
+			if err != nil {
+				return errors.New("want a percentage from 0 to 100")
+			}
+			b.Config.PriorityRetryPercent = cmp.Or(min(max(n, 0), 100), format.None)
+			return nil
+		},
+		func() string { return strconv.Itoa(max(b.Config.PriorityRetryPercent, 0)) }}
 }
 
 func (b *BrokerSpec) idKey() Key {
