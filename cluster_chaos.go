@@ -41,6 +41,9 @@ func (c *Cluster) SetChaos(ctx context.Context, setting string) error {
 type ChaosStatus struct {
 	Setting string          // repeats the run if passed to SetChaos; "off" without chaos
 	Faults  []ChaosInjected // the first 1,000 since the start or Reset, oldest first
+	// Report explains Faults for a failed test, in lines, and is "" without any. It begins with
+	// those that have reached the application so far. The wording may change.
+	Report string
 }
 
 // ChaosInjected reports a fault that Cluster.SetChaos has caused.
@@ -55,8 +58,9 @@ type ChaosInjected struct {
 
 // Chaos returns the setting and the injected faults. After Close the setting is "off".
 func (c *Cluster) Chaos() ChaosStatus {
-	st := ChaosStatus{Setting: c.wire.chaos.Spec().String()}
-	for _, f := range c.wire.chaos.Faults() {
+	faults, report := c.wire.chaos.Status()
+	st := ChaosStatus{Setting: c.wire.chaos.Spec().String(), Report: report}
+	for _, f := range faults {
 		st.Faults = append(st.Faults, chaosInjected(EventBase{Time: f.Time, Node: f.Node}, f))
 	}
 	return st

@@ -72,16 +72,12 @@ func runPattern(name string) string {
 // showChaos ends the output of a failed test. setting is the last one before the cleanup.
 func (r *run) showChaos(t testing.TB, setting string) {
 	t.Helper()
-	faults := r.cluster.Chaos().Faults
-	if !t.Failed() || len(faults) == 0 {
+	text := r.cluster.Chaos().Report
+	if !t.Failed() || text == "" {
 		return
 	}
-	var text strings.Builder
-	for _, f := range faults {
-		fmt.Fprintf(&text, "\n%s: %s", f.Kind, f.Text)
-	}
 	if setting != "off" {
-		fmt.Fprintf(&text, "\nTo repeat this run: %s=%s go test -run '%s'", chaosVariable, setting, runPattern(t.Name()))
+		text += fmt.Sprintf("\nTo repeat this run: %s=%s go test -run '%s'", chaosVariable, setting, runPattern(t.Name()))
 	}
-	t.Logf("mqtest: chaos injected these faults, which can also occur in production:%s", &text)
+	t.Logf("mqtest: chaos:\n%s", text)
 }

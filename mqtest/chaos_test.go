@@ -21,6 +21,19 @@ func TestAFailedTestEndsWithItsChaos(t *testing.T) {
 	assert.Contains(t, last, `POCKETMQ_CHAOS=7:duplicate go test -run '^TestAFailedTestEndsWithItsChaos$'`)
 }
 
+func TestAFailedTestListsItsUnrepeatedSendFirst(t *testing.T) {
+	r := record(t, func(t testing.TB) {
+		c := mqtest.Run(t, pocketmq.ClusterConfig{})
+		mqtest.Chaos(t, c, "5")
+		mqtest.Publish(t, c, &pocketmq.Message{Topic: "retried", Body: []byte("x")})
+		p, _ := c.StartProducer(t.Context(), pocketmq.ProducerConfig{Retries: -1})
+		_, err := p.Send(t.Context(), &pocketmq.Message{Topic: "orders", Body: []byte("x")})
+		t.Errorf("send: %v", err)
+	})
+	assert.Regexp(t, `^mqtest: chaos:\nThese faults reached the application.*\nbusy: Message 1 of topic orders .*not repeated.*\n.* 5:-busy,.*\n.*\nbusy: Message 1 of topic retried`,
+		r.logs[len(r.logs)-1])
+}
+
 func TestTheChaosVariableSuppliesTheDefaultAndTheSeed(t *testing.T) {
 	t.Setenv("POCKETMQ_CHAOS", "5:-busy")
 	c := mqtest.Run(t, pocketmq.ClusterConfig{})

@@ -13,6 +13,7 @@ type chaosRequest struct {
 type chaosStatus struct {
 	Setting string       `json:"setting"`
 	Faults  []chaosFault `json:"faults"`
+	Report  string       `json:"report,omitempty"`
 }
 
 type chaosFault struct {
@@ -29,7 +30,7 @@ func (c *Console) chaos(context.Context, *http.Request) (chaosStatus, error) {
 	for _, f := range st.Faults {
 		faults = append(faults, chaosFault{f.Time, f.Kind, f.Topic, f.Number, f.MsgID, f.Text})
 	}
-	return chaosStatus{st.Setting, faults}, nil
+	return chaosStatus{st.Setting, faults, st.Report}, nil
 }
 
 func (c *Console) setChaos(ctx context.Context, r *http.Request, q chaosRequest) (chaosStatus, error) {

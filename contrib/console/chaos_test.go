@@ -30,7 +30,7 @@ func TestChaosIsSetAndListsItsFaults(t *testing.T) {
 		at, err := json.Marshal(f.Time)
 		require.NoError(a, err)
 		assert.JSONEq(a, fmt.Sprintf(`{"setting": "7:duplicate", "faults": [
-			{"time": %s, "kind": "duplicate", "topic": "orders", "number": 1, "msgId": %q, "text": %q}]}`, at, sent.ID, f.Text), chaos("GET", ""))
+			{"time": %s, "kind": "duplicate", "topic": "orders", "number": 1, "msgId": %q, "text": %q}], "report": %q}`, at, sent.ID, f.Text, c.Chaos().Report), chaos("GET", ""))
 		a.post("reset", "")
 		assert.JSONEq(a, `{"setting": "7:duplicate", "faults": []}`, chaos("GET", ""))
 

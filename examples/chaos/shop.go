@@ -18,6 +18,7 @@ const (
 	orderAcrossQueues bug = "order-across-queues"
 	hastyRollback     bug = "hasty-rollback"
 	ignoredError      bug = "ignored-error"
+	earlyAck          bug = "early-ack"
 )
 
 // database stands for the store that all instances of the shop share.
@@ -58,6 +59,11 @@ func start(ctx context.Context, c *pocketmq.Cluster, db *database, b bug, unsent
 	}); err != nil {
 		return nil, err
 	}
+	if _, err = c.StartConsumer(ctx, pocketmq.ConsumerConfig{
+		Group: "shipping", Subscriptions: map[string]pocketmq.Filter{"orders": {}}, Handler: pocketmq.EachMessage(s.ship),
+	}); err != nil {
+		return nil, err
+	}
 	_, err = c.StartConsumer(ctx, pocketmq.ConsumerConfig{
 		Group: "tracking", Subscriptions: map[string]pocketmq.Filter{"status": {}}, Handler: pocketmq.EachMessage(s.track), Orderly: true,
 	})
@@ -86,6 +92,16 @@ func (s *shop) charge(_ context.Context, m *pocketmq.MessageExt) error {
 		s.db.handled[key], s.db.charges = true, append(s.db.charges, order)
 	}
 	return nil
+}
+
+// ship forwards an order to the warehouse.
+func (s *shop) ship(ctx context.Context, m *pocketmq.MessageExt) error {
+	shipment := &pocketmq.Message{Topic: "shipments", Body: m.Body}
+	if s.bug == earlyAck { // bug 6: the order is acknowledged even if the send fails. A duplicate of the order hides that
+		return s.mailer.SendAsync(context.WithoutCancel(ctx), shipment, func(*pocketmq.SendResult, error) {})
+	}
+	_, err := s.mailer.Send(ctx, shipment)
+	return err // correct: after an error the order is redelivered
 }
 
 // report publishes the next status of an order.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -72,7 +71,7 @@ type Engine struct {
 	pins *semaphore.Weighted // a restart takes all of it
 
 	mu     sync.Mutex // guards the fields below, and those of each run
-	faults []Fault
+	faults []injected
 	copies map[identity]int // records beyond the first that faults have caused
 }
 
@@ -148,13 +147,6 @@ func (e *Engine) Spec() Spec {
 		return r.spec
 	}
 	return Spec{}
-}
-
-// Faults returns the injected faults, oldest first.
-func (e *Engine) Faults() []Fault {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return slices.Clone(e.faults)
 }
 
 // Serve serves a request subject to the faults.
@@ -255,7 +247,7 @@ func (r *run) report(b Broker, m *tracked, k kinds, format string, args ...any) 
 	}
 	r.mu.Lock()
 	if len(r.faults) < maxFaults {
-		r.faults = append(r.faults, f)
+		r.faults = append(r.faults, injected{f, k, m, r.spec})
 	}
 	r.mu.Unlock()
 	r.cfg.OnFault(f)

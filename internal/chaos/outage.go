@@ -44,6 +44,7 @@ func (r *run) interrupt(ctx context.Context, b Broker, s *node.Session, m *track
 		}
 		return false
 	}
+	r.noteFailure(m, disconnect)
 	r.report(b, m, disconnect, "was being sent when its producer's connection to %s broke. Other sends in flight failed too, and one-way ones may be lost", b.Env().Name)
 	r.mu.Lock()
 	r.broken[s] = true
@@ -72,6 +73,7 @@ func (r *run) restart(ctx context.Context, b Broker, s *node.Session, m *tracked
 	default:
 		defer r.pins.Release(math.MaxInt64)
 		err = r.cfg.Restart(ctx, name, func() {
+			r.noteFailure(m, restart)
 			r.report(b, m, restart, "was being sent when %s restarted", name)
 			begun = true
 			r.setRestarting(b)

@@ -63,6 +63,11 @@ func (e Hooks) Entering(rec *message.Record, batch bool) (twice bool, done func(
 				add(m, k, i)
 			}
 		}
+		if m.entered { // a repeated send: the mark only notes the delivery of this copy
+			add(m, lostResponse, i)
+		} else {
+			m.queue = queue
+		}
 		// Message 1 may be delayed, rolled back or never repeated.
 		if original == nil && (m.faults.has(duplicate) || !t.duplicated && r.spec.kinds.has(duplicate)) {
 			original, t.duplicated = m, true
@@ -91,7 +96,7 @@ func (r *run) unmark(t *topic, queue message.Queue, marks []*mark) {
 	defer r.mu.Unlock()
 	t.marks[queue] = slices.DeleteFunc(t.marks[queue], func(k *mark) bool { return slices.Contains(marks, k) })
 	for _, k := range marks {
-		k.message.faults, k.message.entered = k.message.faults|k.kind, k.repeated
+		k.message.faults, k.message.entered = k.message.faults|k.kind&^lostResponse, k.repeated
 		t.duplicated = t.duplicated && k.kind != duplicate
 	}
 }
@@ -107,8 +112,15 @@ func (e Hooks) Limit(s *node.Session, group, topic string, queue int, from, end 
 	e.mu.Lock()
 	if t := r.topics[topic]; t != nil {
 		for _, k := range t.marks[message.Queue{Topic: topic, BrokerName: b.Env().Name, QueueID: queue}] {
+			if k.offset < from || end <= k.offset {
+				continue
+			}
+			passed := k.groups[group] != nil && k.groups[group].passed
+			if passed && k.kind == rebalance { // a redelivery
+				k.message.reached |= rebalance
+			}
 			// In a reassignment, the former owner may pull after the next one has passed.
-			if v := k.groups[group]; from <= k.offset && k.offset < end && (v == nil || !v.passed || r.reassigned[group] != nil) {
+			if !passed || r.reassigned[group] != nil {
 				ahead = append(ahead, k)
 			}
 		}
@@ -153,9 +165,25 @@ func (r *run) holds(b Broker, s *node.Session, k *mark, group string, reader Rea
 	defer r.mu.Unlock()
 	if a := r.reassigned[group]; k.kind == duplicate && a != nil && !a.returned && a.from == reader.Member {
 		held = true // the next owner gets the duplicate
+		k.message.reached |= rebalance
+	}
+	if !held && !v.passed && (k.kind.has(duplicate|lostResponse) || k.kind == slowQueue && r.overtakenLocked(k.message)) {
+		k.message.reached |= k.kind
 	}
 	if v.passed = v.passed || !held; held {
 		r.heldUntil[group] = now.Add(2 * Poll)
 	}
 	return held
+}
+
+// overtakenLocked reports whether a later message is in another queue.
+func (r *run) overtakenLocked(m *tracked) bool {
+	if t := r.topics[m.topic]; t != nil {
+		for _, other := range t.messages {
+			if other.entered && other.number > m.number && other.queue != m.queue {
+				return true
+			}
+		}
+	}
+	return false
 }

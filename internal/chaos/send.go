@@ -64,7 +64,7 @@ type topic struct {
 	count      int
 	plan       map[int]kinds // of the current range
 	checked    bool          // the current range has had its early check
-	duplicated bool          // some message has a duplicate
+	duplicated bool          // some message has a duplicate, or the first ones get none
 	messages   map[identity]*tracked
 	failed     map[uint32]*tracked       // by content: those whose send was failed
 	marks      map[message.Queue][]*mark // sorted by offset
@@ -84,6 +84,10 @@ type tracked struct {
 	failed   bool          // its last attempt has not succeeded
 	session  *node.Session // of that attempt
 	restarts int           // run.restarts at that attempt
+	queue    message.Queue // the first that it has entered
+
+	reached    kinds // injected faults that the application has met
+	unrepeated kinds // the injected failure, until the send is repeated
 }
 
 // send injects the faults of a send. Those of the queues follow in Entering.
@@ -95,8 +99,7 @@ func (r *run) send(ctx context.Context, b Broker, s *node.Session, q *protocol.S
 		}
 	}
 	r.mu.Lock()
-	_, transaction := message.Property(q.Properties, message.PropTransactionPrepared)
-	if _, request := message.Property(q.Properties, message.PropReplyToClient); request || transaction || q.Oneway {
+	if _, transaction := message.Property(q.Properties, message.PropTransactionPrepared); transaction || isRequest(q) || q.Oneway {
 		r.noRetries[s] = true
 	}
 	var msgs []*tracked
@@ -122,6 +125,7 @@ func (r *run) send(ctx context.Context, b Broker, s *node.Session, q *protocol.S
 		}
 		failure = 0
 	case failure == busy:
+		r.noteFailure(victim, busy)
 		r.report(b, victim, busy, "was refused once, because the broker was busy%s", withBatch(len(msgs)))
 		code := protocol.SystemError // several official clients do not retry SystemBusy
 		if r.spec.named {
@@ -141,8 +145,13 @@ func (r *run) send(ctx context.Context, b Broker, s *node.Session, q *protocol.S
 		return resp, err
 	}
 	if failure == lostResponse {
+		r.noteFailure(victim, lostResponse)
 		r.report(b, victim, lostResponse, "was stored, but its producer got an error in place of the response%s. A repeated send stores it again",
 			withBatch(len(msgs)))
+		if r.spec.named {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
 		return nil, protocol.Errorf(protocol.SystemError, "the response is lost (injected by chaos): the message may be stored")
 	}
 	check := false
@@ -151,6 +160,16 @@ func (r *run) send(ctx context.Context, b Broker, s *node.Session, q *protocol.S
 		r.checkEarly(ctx, b, s, msgs[0], resp.(*protocol.SendMessageResponse))
 	}
 	return resp, nil
+}
+
+func isRequest(q *protocol.SendMessageRequest) bool {
+	_, ok := message.Property(q.Properties, message.PropReplyToClient)
+	return ok
+}
+
+// noteFailure precedes the failure of a send, and so its repetition.
+func (r *run) noteFailure(m *tracked, k kinds) {
+	r.update([]*tracked{m}, func(m *tracked) { m.unrepeated = k })
 }
 
 // update applies one change after the other to all msgs, which may list a message twice.
@@ -169,7 +188,10 @@ func (r *run) update(msgs []*tracked, changes ...func(*tracked)) {
 func (r *run) trackLocked(s *node.Session, q *protocol.SendMessageRequest) (msgs []*tracked) {
 	t := r.topics[q.Topic]
 	if t == nil {
-		t = &topic{messages: make(map[identity]*tracked), failed: make(map[uint32]*tracked), marks: make(map[message.Queue][]*mark)}
+		t = &topic{
+			duplicated: r.spec.deliversOnce(),
+			messages:   make(map[identity]*tracked), failed: make(map[uint32]*tracked), marks: make(map[message.Queue][]*mark),
+		}
 		r.topics[strings.Clone(q.Topic)] = t
 	}
 	open := t.count < lastNumber
@@ -179,6 +201,7 @@ func (r *run) trackLocked(s *node.Session, q *protocol.SendMessageRequest) (msgs
 			msgs = append(msgs, m)
 		} else if m := t.failed[it.content()]; m != nil && m.failed { // the application has built it again
 			delete(t.failed, m.content)
+			m.reached, m.unrepeated = m.reached|m.unrepeated, 0
 			again := *m
 			again.identity, again.served, m.faults = it.identity, false, 0
 			msgs = append(msgs, &again)
@@ -187,7 +210,7 @@ func (r *run) trackLocked(s *node.Session, q *protocol.SendMessageRequest) (msgs
 		}
 	}
 	for _, m := range slices.Backward(msgs) {
-		t.messages[m.identity], m.failed, m.session, m.restarts = m, true, s, r.restarts
+		t.messages[m.identity], m.failed, m.session, m.restarts, m.unrepeated = m, true, s, r.restarts, 0
 	}
 	return msgs
 }
@@ -210,7 +233,7 @@ func (t *topic) add(spec Spec, q *protocol.SendMessageRequest, it item) *tracked
 		m.label = fmt.Sprintf(" (body %#q)", truncate.To(string(it.body), maxLabel))
 	}
 	switch {
-	case q.Oneway:
+	case q.Oneway, isRequest(q):
 		m.faults &^= sendFailure
 	case !q.Batch && strings.EqualFold(property(message.PropTransactionPrepared), "true"):
 		// An unknown outcome would stay open until a check, and only SystemBusy is a certain one.
@@ -255,6 +278,8 @@ func (r *run) checkEarly(ctx context.Context, b Broker, s *node.Session, m *trac
 	outcome := ""
 	if b.CheckTransaction(ctx, position, s) == 0 {
 		outcome = ". No producer responded in time"
+	} else {
+		r.update([]*tracked{m}, func(m *tracked) { m.reached |= earlyCheck })
 	}
 	r.report(b, m, earlyCheck, "had its transaction checked twice before the local transaction had a result%s", outcome)
 }

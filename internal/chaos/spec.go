@@ -27,6 +27,7 @@ const (
 
 	allKinds    = ^kinds(0)
 	sendFailure = busy | lostResponse | disconnect | restart
+	repeating   = duplicate | lostResponse | rebalance                                               // a consumer can get the message twice
 	kindNames   = "duplicate busy lost-response slow-queue rebalance early-check disconnect restart" // by bit
 )
 
@@ -124,6 +125,10 @@ func rangeOf(n int) (first, last int) {
 	return first, last
 }
 
+// deliversOnce reports whether the first range has no repeating fault. A second delivery would hide
+// an application that loses the message in the first.
+func (s Spec) deliversOnce() bool { return s.seed%5 == 0 && !s.named }
+
 // plan returns the faults of the range that includes n, by message number. Leaving out a kind
 // moves no other one.
 func (s Spec) plan(topic string, n int) map[int]kinds {
@@ -138,6 +143,10 @@ func (s Spec) plan(topic string, n int) map[int]kinds {
 	plan := make(map[int]kinds)
 	add := func(k kinds, index int) { plan[first+index] |= k & s.kinds }
 	order := random.Perm(size)
+	if first == 1 && s.deliversOnce() {
+		s.kinds &^= repeating
+		slices.Sort(order) // message 1 is refused, so that one forwarded message shows a loss
+	}
 	add(busy, order[0])
 	add(lostResponse, order[1])
 	add(outage, order[2])

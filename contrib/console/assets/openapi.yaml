@@ -594,6 +594,7 @@ components:
       properties:
         setting: {type: string, description: "Repeats the run: a seed replaces random. It is off without chaos."}
         faults: {type: array, items: {$ref: "#/components/schemas/ChaosFault"}, description: "The first 1,000 since the start or a reset, oldest first."}
+        report: {type: string, description: "The faults in lines, first those that have reached the application. Absent without any. The wording may change."}
     ChaosFault:
       type: object
       required: [time, kind, topic, number, msgId, text]
