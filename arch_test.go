@@ -350,6 +350,7 @@ var allowedImports = map[string]map[string]string{
 	},
 	"mqtest": {
 		"internal/apache":             "the warnings from before a reset",
+		"internal/chaos":              "whether a test has chosen its own setting",
 		".":                           "it runs clusters",
 		"message":                     "the names of dead-letter topics",
 		"mqtest/internal/conformance": "the transport suite",
@@ -585,7 +586,7 @@ var goroutineOwners = map[string]string{
 // allowedCalls lists calls that library code otherwise does not make: file ->
 // call -> why.
 var allowedCalls = map[string]map[string]string{
-	"mqtest/chaos.go": {"os.Getenv": "one switch for a whole suite, and the way to repeat a seed", "os.Stderr": "a passed test that ran without chaos"},
+	"mqtest/chaos.go": {"os.Getenv": "the switches for a whole suite, and the way to repeat a seed"},
 	"mqtest/run.go":   {"os.Stderr": "the warnings of a passed test, whose log is not shown"},
 	"cluster_faults.go": {
 		"context.Background": "Kill, PowerOff and KillNameServer take no ctx: they wait for nothing but the end of another change",

@@ -34,7 +34,10 @@ func (c *Cluster) SetChaos(ctx context.Context, setting string) error {
 		return fmt.Errorf("chaos %v: it would store duplicates in %s; "+
 			"leave ClusterConfig.Dir unset, or run pocketmq serve without -dir and store paths: %w", spec, c.dir, ErrNotSupported)
 	}
-	return c.change(ctx, func(ctx context.Context) error { return c.wire.chaos.Set(ctx, spec) })
+	if err = c.change(ctx, func(ctx context.Context) error { return c.wire.chaos.Set(ctx, spec) }); err == nil {
+		chaos.NoteSet(c.ctx)
+	}
+	return err
 }
 
 // ChaosStatus is a snapshot of a cluster's chaos.

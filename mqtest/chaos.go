@@ -1,19 +1,36 @@
 package mqtest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/pocketmq/pocketmq"
 )
 
-// chaosVariable names the environment variable with a setting for all tests.
-const chaosVariable = "POCKETMQ_CHAOS"
+// The environment variables with a setting for all tests.
+const (
+	chaosVariable  = "POCKETMQ_CHAOS"
+	strictVariable = "POCKETMQ_STRICT"
+)
+
+func variable(name string) string { return strings.TrimSpace(os.Getenv(name)) }
+
+func strictFromEnvironment(t testing.TB) bool {
+	t.Helper()
+	text := variable(strictVariable)
+	on, err := strconv.ParseBool(cmp.Or(text, "false"))
+	if err != nil {
+		t.Fatalf("mqtest: %s=%s: want true, false, 1 or 0", strictVariable, text)
+	}
+	return on
+}
 
 // Chaos makes a cluster inject duplicates, failed sends, rebalances and the other faults of
 // production. Call it before the test's first send:
@@ -28,7 +45,7 @@ const chaosVariable = "POCKETMQ_CHAOS"
 func Chaos(t testing.TB, c *pocketmq.Cluster, setting string) {
 	t.Helper()
 	if kinds, random := strings.CutPrefix(setting, "random"); random && (kinds == "" || kinds[0] == ':') {
-		if general := os.Getenv(chaosVariable); general == "off" || general != "" && kinds == "" {
+		if general := variable(chaosVariable); general == "off" || general != "" && kinds == "" {
 			setting = general
 		} else if seed, _, _ := strings.Cut(general, ":"); seed != "" {
 			setting = seed + kinds
@@ -39,15 +56,20 @@ func Chaos(t testing.TB, c *pocketmq.Cluster, setting string) {
 	}
 }
 
-// chaosFromEnvironment leaves out a cluster with a directory, so that the variable suits a whole suite.
-func chaosFromEnvironment(t testing.TB, c *pocketmq.Cluster) {
+// chaosFromEnvironment fails a test whose cluster refuses the variable, but only at its end: it may
+// still choose a setting of its own.
+func (r *run) chaosFromEnvironment(t testing.TB) {
 	t.Helper()
-	setting := os.Getenv(chaosVariable)
+	setting := variable(chaosVariable)
 	if setting == "" {
 		return
 	}
-	if err := setChaos(t, c, setting); errors.Is(err, pocketmq.ErrNotSupported) {
-		fmt.Fprintf(os.Stderr, "%s: mqtest: %s is refused, so this cluster runs without it: %v\n", t.Name(), chaosVariable, err)
+	if err := setChaos(t, r.cluster, setting); errors.Is(err, pocketmq.ErrNotSupported) {
+		t.Cleanup(func() {
+			if !r.chaosSet.Load() {
+				t.Errorf(`mqtest: %s: %v. To exempt this test, call mqtest.Chaos(t, c, "off")`, chaosVariable, err)
+			}
+		})
 	} else if err != nil {
 		t.Fatalf("mqtest: %s: %v", chaosVariable, err)
 	}
@@ -59,9 +81,16 @@ func setChaos(t testing.TB, c *pocketmq.Cluster, setting string) error {
 		return err
 	}
 	if setting = c.Chaos().Setting; setting != "off" {
-		t.Logf("mqtest: chaos is on. To repeat this run: %s=%s go test -run '%s'", chaosVariable, setting, runPattern(t.Name()))
+		t.Logf("mqtest: chaos is on. %s", howToRepeat(t, setting))
 	}
 	return nil
+}
+
+func howToRepeat(t testing.TB, setting string) string {
+	if strict := variable(strictVariable); strict != "" {
+		setting += " " + strictVariable + "=" + strict
+	}
+	return fmt.Sprintf("To repeat this run: %s=%s go test -run '%s'", chaosVariable, setting, runPattern(t.Name()))
 }
 
 // runPattern returns the -run pattern of one test, for a shell's single quotes.
@@ -77,7 +106,7 @@ func (r *run) showChaos(t testing.TB, setting string) {
 		return
 	}
 	if setting != "off" {
-		text += fmt.Sprintf("\nTo repeat this run: %s=%s go test -run '%s'", chaosVariable, setting, runPattern(t.Name()))
+		text += "\n" + howToRepeat(t, setting)
 	}
 	t.Logf("mqtest: chaos:\n%s", text)
 }

@@ -9,10 +9,12 @@ import (
 	"os"
 	"reflect"
 	"runtime/pprof"
+	"sync/atomic"
 	"testing"
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/apache"
+	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/internal/clusterwait"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -50,7 +52,8 @@ const clusterLabel = "pocketmq-cluster"
 // bubble. If it is partly set, the other fields get RocketMQ's defaults. See Fast for how
 // to change a single timing.
 //
-// The environment variable POCKETMQ_CHAOS turns on [Chaos].
+// The environment variable POCKETMQ_STRICT=true sets cfg.Strict, and POCKETMQ_CHAOS turns on
+// [Chaos]. If the cluster refuses that, as with cfg.Dir, the test fails unless it calls Chaos with "off".
 //
 // Run may be called several times, from parallel tests and from benchmarks. In a bubble,
 // pass the bubble's own t. Run refuses a TCP transport there.
@@ -63,6 +66,7 @@ func Run(t testing.TB, cfg pocketmq.ClusterConfig) *pocketmq.Cluster {
 		t.Fatalf("mqtest: TCP does not work in a synctest bubble, whose time stands still while a goroutine waits for a socket: " +
 			"leave ClusterConfig.Transport unset, or run the test in real time")
 	}
+	cfg.Strict = strictFromEnvironment(t) || cfg.Strict
 	log, panics := &logTail{}, &panicLog{t: t, seen: make(map[string]bool)}
 	t.Cleanup(panics.close) // runs after finish
 	cfg.Logger = clusterwait.Observe(log.logger(cfg.Logger), panics.print)
@@ -71,7 +75,7 @@ func Run(t testing.TB, cfg pocketmq.ClusterConfig) *pocketmq.Cluster {
 	var err error
 	// pprof.Do removes the label from the test's goroutine when StartCluster returns.
 	pprof.Do(t.Context(), pprof.Labels(clusterLabel, r.label), func(ctx context.Context) {
-		r.cluster, err = pocketmq.StartCluster(apache.WithCopy(ctx, &r.warnings), cfg)
+		r.cluster, err = pocketmq.StartCluster(chaos.WithSetFlag(apache.WithCopy(ctx, &r.warnings), &r.chaosSet), cfg)
 	})
 	if err != nil {
 		t.Errorf("mqtest: %v", err)
@@ -83,7 +87,7 @@ func Run(t testing.TB, cfg pocketmq.ClusterConfig) *pocketmq.Cluster {
 		t.Helper()
 		r.finish(t)
 	})
-	chaosFromEnvironment(t, r.cluster)
+	r.chaosFromEnvironment(t)
 	return r.cluster
 }
 
@@ -94,6 +98,7 @@ type run struct {
 	log      *logTail
 	label    string          // value of clusterLabel
 	warnings apache.Recorder // also those that a Reset has cleared
+	chaosSet atomic.Bool     // a SetChaos has succeeded
 }
 
 func (r *run) finish(t testing.TB) {

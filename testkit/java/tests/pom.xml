@@ -32,6 +32,12 @@
   </dependencyManagement>
 
   <dependencies>
+    <!-- Ahead of Spring, whose context customizers then run after the kit's. The example has the other order. -->
+    <dependency>
+      <groupId>io.github.pocketmq</groupId>
+      <artifactId>pocketmq-junit</artifactId>
+      <version>0.1.0</version>
+    </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>
       <artifactId>spring-boot-starter-test</artifactId>
@@ -39,11 +45,6 @@
     <dependency>
       <groupId>org.junit.platform</groupId>
       <artifactId>junit-platform-launcher</artifactId>
-    </dependency>
-    <dependency>
-      <groupId>io.github.pocketmq</groupId>
-      <artifactId>pocketmq-junit</artifactId>
-      <version>0.1.0</version>
     </dependency>
   </dependencies>
 
@@ -58,6 +59,11 @@
           <groupId>org.apache.rocketmq</groupId>
           <artifactId>rocketmq-spring-boot-starter</artifactId>
           <version>2.3.4</version>
+        </dependency>
+        <dependency>
+          <groupId>junit</groupId>
+          <artifactId>junit</artifactId>
+          <version>4.13.2</version>
         </dependency>
       </dependencies>
     </profile>

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import sys
 import warnings
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -11,7 +12,7 @@ from datetime import timedelta
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from ._server import NoResponseError, PocketMQError, Server
+from ._server import NoResponseError, PocketMQError, Server, switch
 
 Duration = timedelta | float  # a number is in seconds
 
@@ -66,14 +67,19 @@ class PocketMQ:
     """
 
     def __init__(self, *flags: str) -> None:
-        """Starts a server. The flags are added to those of `pocketmq serve`."""
+        """Starts a server. The flags are added to those of `pocketmq serve`.
+
+        The defaults of -strict and -chaos are pytest's options, POCKETMQ_STRICT and POCKETMQ_CHAOS, or its settings.
+        """
         self._flags = flags
         self._server = Server(flags, {})
         self._collected = 0  # the number of the server's warnings since the reset that have entered _unshown
         self._unshown: list[str] = []
         self._chaos: str = self.request("GET", "chaos")["setting"]
-        self._general_chaos = ""  # the setting for all tests, if any
+        self._general_chaos = switch("chaos")  # the setting for all tests, if any
         self._used_chaos = ""  # the test's last setting other than off
+        if self._chaos != "off":
+            print(f"pocketmq: the server starts with the chaos setting {self._chaos}", file=sys.stderr)
 
     def __enter__(self) -> PocketMQ:
         return self
@@ -282,6 +288,10 @@ class PocketMQ:
     def chaos_faults(self) -> list[str]:
         """Returns what chaos has done since the reset, oldest first, each as "kind: sentence"."""
         return [f"{fault['kind']}: {fault['text']}" for fault in self.request("GET", "chaos")["faults"]]
+
+    def chaos_report(self) -> str:
+        """Explains those faults in lines, first the ones that have reached the application. It is "" without any."""
+        return str(self.request("GET", "chaos").get("report", ""))
 
     def kill_broker(self) -> None:
         """Stops broker 0 of the first group as in a crash. It keeps its messages."""

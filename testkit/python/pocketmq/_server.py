@@ -19,6 +19,15 @@ BINARY = Path(__file__).parent / "bin" / ("pocketmq.exe" if sys.platform == "win
 PATIENCE = 60.0  # seconds for a start, and for a request beyond its own wait
 MAX_REQUEST = 8 * 2**20  # bytes; the server closes the connection of a longer request
 
+# The values of the switches "strict" and "chaos" in pytest's command line, and in its settings.
+options: dict[str, str] = {}
+settings: dict[str, str] = {}
+
+
+def switch(name: str) -> str:
+    """Returns the setting for all tests, or "". The server checks it."""
+    return options.get(name) or os.environ.get(f"POCKETMQ_{name.upper()}", "").strip() or settings.get(name, "")
+
 
 class PocketMQError(Exception):
     """A failed start, request or wait. The text has the server's explanation and the end of its log."""
@@ -43,6 +52,7 @@ class Server:
             command += ["-group", "broker-a@" + at["broker"]]
         self._temp = tempfile.mkdtemp(prefix="pocketmq-kit-")  # a server that exits normally removes it
         env = {k: v for k, v in os.environ.items() if not k.startswith("POCKETMQ_")}
+        env |= {"POCKETMQ_STRICT": switch("strict"), "POCKETMQ_CHAOS": switch("chaos")}
         try:
             self.process = subprocess.Popen(
                 [*command, "-http", at["http"], *flags],

@@ -12,12 +12,14 @@ from typing import Any
 
 import pytest
 
-from . import PocketMQ, PocketMQError
+from . import PocketMQ, PocketMQError, _server
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addini("pocketmq_flags", "more flags for pocketmq serve, such as -topic orders:4", type="args")
-    parser.addini("pocketmq_strict", "behave like a default Apache RocketMQ", type="bool", default=False)
+    strict = "behave like a default Apache RocketMQ"
+    parser.addini("pocketmq_strict", strict, type="bool", default=False)
+    parser.addoption("--pocketmq-strict", metavar="true|false", help=strict)
     chaos = "inject duplicates and other faults into all tests: random, a seed, SEED:KINDS or off"
     parser.addini("pocketmq_chaos", chaos)
     parser.addoption("--pocketmq-chaos", metavar="SETTING", help=chaos)
@@ -25,6 +27,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "pocketmq_chaos(setting='random'): inject duplicates and other faults")
+    for name in "strict", "chaos":
+        _server.options[name] = config.getoption(f"pocketmq_{name}") or ""
+        _server.settings[name] = str(config.getini(f"pocketmq_{name}") or "")
 
 
 def _keep_sdk_local() -> None:
@@ -45,6 +50,8 @@ def _how_to_repeat(server: PocketMQ, item: pytest.Item) -> str:
     with contextlib.suppress(ValueError):  # on another drive
         path = os.path.relpath(path, config.invocation_params.dir)
     words = ["pytest", f"{path}::{item.nodeid.partition('::')[2]}", f"--pocketmq-chaos={server._used_chaos}"]
+    if (strict := _server.switch("strict")) != _server.settings["strict"]:
+        words.append(f"--pocketmq-strict={strict}")
     words += ["-c", config.option.inifilename] if config.option.inifilename else []
     words += [f"--override-ini={setting}" for setting in config.option.override_ini or ()]
     return f"To repeat this run: {shlex.join(words)}"
@@ -54,8 +61,7 @@ def _how_to_repeat(server: PocketMQ, item: pytest.Item) -> str:
 def _chaos(server: PocketMQ, item: pytest.Item) -> Iterator[None]:
     """Applies a test's setting, and then restores the server's own."""
     before, server._used_chaos = server._chaos, ""
-    general = item.config.getoption("pocketmq_chaos") or item.config.getini("pocketmq_chaos")
-    server._general_chaos = str(general or ("" if before == "off" else before))
+    server._general_chaos = _server.switch("chaos") or ("" if before == "off" else before)
     if marker := item.get_closest_marker("pocketmq_chaos"):
         server.set_chaos(*marker.args, **marker.kwargs)
     elif server._general_chaos:
@@ -72,8 +78,7 @@ def _chaos(server: PocketMQ, item: pytest.Item) -> Iterator[None]:
 def pocketmq_server(pytestconfig: pytest.Config) -> Iterator[PocketMQ]:
     """The server of this pytest process, without a reset. For fixtures that outlive a test."""
     _keep_sdk_local()
-    flags = ["-strict"] if pytestconfig.getini("pocketmq_strict") else []
-    with pytest.MonkeyPatch.context() as patch, PocketMQ(*flags, *pytestconfig.getini("pocketmq_flags")) as server:
+    with pytest.MonkeyPatch.context() as patch, PocketMQ(*pytestconfig.getini("pocketmq_flags")) as server:
         # gRPC would use a configured proxy even for loopback.
         direct = os.environ.get("no_grpc_proxy", os.environ.get("no_proxy", ""))  # noqa: SIM112
         patch.setenv("no_grpc_proxy", f"{direct},127.0.0.1".lstrip(","))
@@ -98,8 +103,10 @@ def _pocketmq_chaos(request: pytest.FixtureRequest) -> Iterator[None]:
     shared = "pocketmq_server" in request.fixturenames and "pocketmq" not in request.fixturenames
     with _chaos(request.getfixturevalue("pocketmq_server"), request.node) if shared else contextlib.nullcontext():
         yield
-    if not shared and "pocketmq" not in request.fixturenames and request.node.get_closest_marker("pocketmq_chaos"):
-        warnings.warn("pocketmq: the marker pocketmq_chaos has no effect without the fixture pocketmq", stacklevel=1)
+    marker = request.node.get_closest_marker("pocketmq_chaos")
+    unused = not shared and "pocketmq" not in request.fixturenames
+    if marker and unused and "off" not in (*marker.args, *marker.kwargs.values()):
+        pytest.fail("pocketmq: the marker pocketmq_chaos has no effect without the fixture pocketmq", pytrace=False)
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -109,11 +116,10 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, Any, None]:
     if report.failed and isinstance(server, PocketMQ):
         report.sections.append(("pocketmq log", server.log))
         if server._used_chaos:
-            lines = []
+            faults = ""
             with contextlib.suppress(PocketMQError):  # the test may have ended the server
-                if faults := server.chaos_faults():
-                    lines = ["Chaos injected these faults, which can also occur in production:", *faults]
-            section = "pocketmq chaos", "\n".join([*lines, _how_to_repeat(server, item)])
+                faults = server.chaos_report()
+            section = "pocketmq chaos", f"{faults}\n{_how_to_repeat(server, item)}".lstrip()
             if hasattr(report.longrepr, "addsection"):  # directly below the traceback, ahead of the SDK's long log
                 report.longrepr.addsection(*section)
             else:

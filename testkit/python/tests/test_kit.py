@@ -283,7 +283,7 @@ def test_chaos_finds_a_handler_that_is_not_idempotent(tmp_path: Path, strict: bo
     output = run_pytest(tmp_path, BILLING, "--show-capture=no", "-o", f"pocketmq_strict={strict}")
     assert "1 failed, 2 passed" in output
     explanation = output.partition("- pocketmq chaos -")[2]
-    assert re.search(r'\nduplicate: .*key "order-0"', explanation)
+    assert re.search(r'\nThese faults reached the application.*\nduplicate: .*key "order-0"', explanation)
     command = "pytest test_it.py::test_faulty_with_chaos --pocketmq-chaos=7"
     assert f"\nTo repeat this run: {command} --override-ini=pocketmq_strict={strict}\n" in explanation
 
@@ -356,9 +356,59 @@ def test_bad_setting(pocketmq): pass
 def test_no_server(): pass
 """
     output = run_pytest(tmp_path, source, "--pocketmq-chaos=7:typo")
-    assert "1 passed, 1 warning, 1 error" in output
+    assert "1 passed, 2 errors" in output
     assert 'unknown kind "typo"' in output
     assert "no effect without the fixture" in output
+
+
+SWITCHES = (Path(__file__).parents[2] / "switches.txt").read_text().splitlines()
+
+
+@pytest.mark.parametrize("row", [" ".join(line.split()) for line in SWITCHES if not line.startswith("#")])
+def test_switches_mean_the_same_everywhere(tmp_path: Path, row: str) -> None:
+    name, variable, option, own, want = row.split(" ", 4)
+    flags = {"dir": ["-dir", "data"], "true": ["-strict"]}.get(own, [])
+    setting = None if flags or own == "-" else own
+    source = f"""
+import pytest
+from pocketmq import PocketMQ, PocketMQError
+
+def show(server):
+    try:
+        server.request("POST", "topics/t/create", dict(type="MIXED"))
+        strict = "false"
+    except PocketMQError as error:
+        strict = str("MIXED message type" in str(error)).lower()
+    chaos = server.request("GET", "chaos")["setting"]
+    print("found", {name})
+
+{f"@pytest.mark.pocketmq_chaos({setting!r})" if setting else ""}
+def test_fixture(pocketmq):
+    show(pocketmq)
+
+def test_own_server():
+    with PocketMQ(*{flags}) as server:
+        {f"server.set_chaos({setting!r})" if setting else ""}
+        show(server)
+"""
+    args = ["-s", "--tb=short", "-rN", "-o", "pocketmq_flags=" + shlex.join(flags)]
+    args += [] if option == "-" else [f"--pocketmq-{name}={option}"]
+    output = run_pytest(tmp_path, source, *args, **{f"POCKETMQ_{name.upper()}": variable.removeprefix("-")})
+    if want.startswith("fails:"):
+        assert "1 failed, 1 error" in output
+        assert len(re.findall(want.removeprefix("fails:"), output)) == 2
+    else:
+        assert re.fullmatch(f"{want} {want}", " ".join(re.findall(r"found (\S+)", output))), output
+
+
+def test_the_variables_override_the_settings_file(tmp_path: Path) -> None:
+    source = """
+def test_it(pocketmq):
+    assert pocketmq.request("GET", "chaos")["setting"] == "7"
+    pocketmq.request("POST", "topics/t/create", {"type": "MIXED"})
+"""
+    (tmp_path / "pytest.ini").write_text("[pytest]\npocketmq_chaos = random\npocketmq_strict = true\n")
+    assert "1 passed" in run_pytest(tmp_path, source, POCKETMQ_CHAOS="7", POCKETMQ_STRICT="0")
 
 
 def test_lite_parent_and_group_are_created(pocketmq: PocketMQ) -> None:

@@ -60,7 +60,7 @@ class ChaosTest {
     @ValueSource(classes = {Shop.class, StrictShop.class})
     void chaosFindsAHandlerThatIsNotIdempotent(Class<?> tests, CapturedOutput output) {
         assertThat(run(tests, "")).singleElement().asString().startsWith("faultyWithChaos()").contains("expected: <30>");
-        assertThat(output.getErr()).containsPattern("\nduplicate: .*order-0")
+        assertThat(output.getErr()).containsPattern("\nThese faults reached the application.*(\n(?!The broker saw).*)*\nduplicate: .*order-0")
                 .contains("\nTo repeat this run: mvn test -Dtest='" + tests.getName() + "#faultyWithChaos' -Dpocketmq.chaos=7\n");
     }
 
@@ -78,7 +78,7 @@ class ChaosTest {
 
     @Test
     void chaosWithoutEffectFailsTheTest() {
-        assertThat(run(Plain.class, "7:typo")).hasSize(3).allMatch(failure -> failure.contains("unknown kind \"typo\""));
+        assertThat(run(Plain.class, "7:typo")).hasSize(6).allMatch(failure -> failure.contains("unknown kind \"typo\""));
         assertThat(run(NoServer.class, "")).singleElement().asString().contains("the test has no server");
         assertThat(run(NoTest.class, "")).singleElement().asString().contains("setUp: it is not a test");
     }

@@ -24,6 +24,9 @@ import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.test.context.SpringBootTest;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Import;
+import org.springframework.test.context.DynamicPropertyRegistrar;
+import org.springframework.test.context.DynamicPropertyRegistry;
+import org.springframework.test.context.DynamicPropertySource;
 
 /** Runs the nested test classes in a chosen order. They share this JVM's cache of application contexts. */
 class ContextsTest {
@@ -61,6 +64,12 @@ class ContextsTest {
     @Test
     void aClientMayUseASecondPocketMQ() {
         assertEquals(List.of(), run(TwoServers.class));
+    }
+
+    @Test
+    void theKitsAddressReplacesADynamicOne() {
+        assertEquals(List.of(), run(Dynamic.class));
+        assertEquals(List.of(), run(Registered.class));
     }
 
     @EnableAutoConfiguration
@@ -109,6 +118,25 @@ class ContextsTest {
 
     @SpringBootTest(classes = App.class, properties = "context=b")
     static class B extends A {
+    }
+
+    @SpringBootTest(classes = App.class)
+    static class Dynamic extends A {
+        @DynamicPropertySource
+        static void container(DynamicPropertyRegistry registry) {
+            registry.add("rocketmq.name-server", () -> "127.0.0.1:1");
+        }
+    }
+
+    static class Container {
+        @Bean
+        DynamicPropertyRegistrar address() {
+            return Dynamic::container;
+        }
+    }
+
+    @SpringBootTest(classes = {App.class, Container.class})
+    static class Registered extends A {
     }
 
     @SpringBootTest(classes = {App.class, Stray.class})

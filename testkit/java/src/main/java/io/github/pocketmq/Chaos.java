@@ -10,7 +10,8 @@ import org.junit.jupiter.api.extension.ExtendWith;
 
 /**
  * Injects duplicates, failed sends and the other faults of production into a test, or into all tests of a class. A failed
- * test prints them, and how to repeat the run. It needs {@link PocketMQExtension} or {@code @AutoConfigurePocketMQ}.
+ * test prints them, and how to repeat the run. It needs {@link PocketMQExtension}, {@link PocketMQRule} or
+ * {@code @AutoConfigurePocketMQ}.
  */
 @Documented
 @Inherited
@@ -19,8 +20,8 @@ import org.junit.jupiter.api.extension.ExtendWith;
 @ExtendWith(ChaosExtension.class)
 public @interface Chaos {
     /**
-     * A setting such as "7", "7:duplicate,busy", "random:-restart" or "off". It overrides the configuration parameter
-     * {@code pocketmq.chaos}, but takes that parameter's seed in place of "random".
+     * A setting such as "7", "7:duplicate,busy", "random:-restart" or "off". It overrides {@code pocketmq.chaos} and
+     * {@code POCKETMQ_CHAOS}, but takes their seed in place of "random".
      */
     String value() default "random";
 }

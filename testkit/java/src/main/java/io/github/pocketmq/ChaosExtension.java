@@ -5,30 +5,23 @@ import static org.junit.platform.commons.support.AnnotationSupport.isAnnotated;
 import static org.junit.platform.commons.support.HierarchyTraversalMode.TOP_DOWN;
 
 import java.lang.reflect.Method;
-import java.util.Optional;
 import org.junit.jupiter.api.extension.BeforeTestExecutionCallback;
 import org.junit.jupiter.api.extension.ExtensionContext;
 import org.junit.platform.commons.annotation.Testable;
 
-/** The chaos of one test. {@link PocketMQExtension} begins and ends it. A {@link Chaos} without effect fails the test. */
+/** Fails a test whose {@link Chaos} has no effect. */
 final class ChaosExtension implements BeforeTestExecutionCallback {
-    /** Maps each server to its setting before the test. The key Chaos.class marks a test that has begun. */
+    /** The key Chaos.class marks a test that has a server. */
     private static final ExtensionContext.Namespace NAMESPACE = ExtensionContext.Namespace.create(Chaos.class);
 
-    static void begin(ExtensionContext context, PocketMQ server, Optional<String> own) {
+    /** {@link PocketMQExtension} calls it before each test. */
+    static void begin(ExtensionContext context) {
         for (Method method : findAnnotatedMethods(context.getRequiredTestClass(), Chaos.class, TOP_DOWN)) {
             if (!isAnnotated(method, Testable.class)) {
                 throw new PocketMQException("@Chaos on " + method.getName() + ": it is not a test; annotate a test or its class", null);
             }
         }
         context.getStore(NAMESPACE).put(Chaos.class, true);
-        context.getStore(NAMESPACE).put(server, server.chaos);
-        server.usedChaos = null;
-        server.generalChaos = context.getConfigurationParameter("pocketmq.chaos").filter(setting -> !setting.isEmpty())
-                .orElse(server.chaos.equals("off") ? "" : server.chaos);
-        if (!server.setChaos(own.orElse(server.generalChaos.isEmpty() ? "off" : server.generalChaos)).equals("off")) {
-            System.err.println("PocketMQ's chaos is on. " + howToRepeat(context, server));
-        }
     }
 
     @Override
@@ -37,30 +30,5 @@ final class ChaosExtension implements BeforeTestExecutionCallback {
             throw new PocketMQException("@Chaos: the test has no server; add @ExtendWith(PocketMQExtension.class), "
                     + "or @AutoConfigurePocketMQ with Spring", null);
         }
-    }
-
-    /** Explains a failed test, and restores the server's own setting. */
-    static void end(ExtensionContext context, PocketMQ server) {
-        String before = context.getStore(NAMESPACE).remove(server, String.class);
-        if (before == null) {
-            return;
-        }
-        try {
-            if (server.usedChaos != null && context.getExecutionException().isPresent()) {
-                String faults = String.join("\n", server.chaosFaults());
-                System.err.println("\n==== PocketMQ's chaos injected "
-                        + (faults.isEmpty() ? "no faults" : "these faults, which can also occur in production:\n" + faults)
-                        + "\n" + howToRepeat(context, server) + "\n");
-            }
-            server.setChaos(before);
-        } catch (PocketMQException e) { // the server has crashed, and the next reset applies the setting
-            server.chaos = before;
-        }
-    }
-
-    private static String howToRepeat(ExtensionContext context, PocketMQ server) {
-        return "To repeat this run: mvn test -Dtest='" + context.getRequiredTestClass().getName() + "#"
-                + context.getRequiredTestMethod().getName() + "' -Dpocketmq.chaos=" + server.usedChaos
-                + context.getConfigurationParameter("pocketmq.strict").map(strict -> " -Dpocketmq.strict=" + strict).orElse("");
     }
 }

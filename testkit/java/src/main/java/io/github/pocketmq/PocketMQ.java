@@ -10,6 +10,8 @@ import java.util.Collections;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
+import java.util.TreeSet;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.logging.Logger;
 
@@ -23,11 +25,15 @@ public final class PocketMQ implements AutoCloseable {
     /** Held during a test, so that parallel tests do not reset each other's server. */
     final ReentrantLock inUse = new ReentrantLock();
     /** The chaos setting for all tests, or "". */
-    volatile String generalChaos = "";
+    volatile String generalChaos;
     /** The test's last chaos setting other than off, or null. */
     volatile String usedChaos;
     /** The current chaos setting. */
     volatile String chaos;
+    /** The topics at the end of the last test. */
+    volatile Set<String> topicsOfLastTest = Collections.emptySet();
+    /** The strict switch at the start, or "". */
+    final String strict;
     /** The warnings that are not printed yet. It guards itself and collected. */
     private final List<String> unshown = new ArrayList<>();
     /** The number of the server's warnings since the reset that have entered unshown. */
@@ -35,16 +41,35 @@ public final class PocketMQ implements AutoCloseable {
     private final List<String> flags;
     private volatile Server server;
 
-    private PocketMQ(List<String> flags) {
+    /** The flags override the two switches. */
+    PocketMQ(List<String> flags, String strict, String generalChaos) {
         this.flags = flags;
-        server = new Server(flags, Collections.emptyMap());
+        this.strict = strict;
+        this.generalChaos = generalChaos;
+        server = new Server(flags, strict, generalChaos, Collections.emptyMap());
         ClientGuard.allow(namesrv());
         chaos = (String) get("chaos").get("setting");
     }
 
-    /** Starts a server. The flags are added to those of {@code pocketmq serve}. */
+    /**
+     * Starts a server. The flags are added to those of {@code pocketmq serve}. The defaults of -strict and -chaos are the
+     * system properties {@code pocketmq.strict} and {@code pocketmq.chaos}, or else the environment variables
+     * {@code POCKETMQ_STRICT} and {@code POCKETMQ_CHAOS}, or else those properties in junit-platform.properties.
+     */
     public static PocketMQ start(String... flags) {
-        return new PocketMQ(Arrays.asList(flags.clone()));
+        PocketMQ mq = new PocketMQ(Arrays.asList(flags.clone()), Switches.get("strict"), Switches.get("chaos"));
+        if (!mq.chaos.equals("off")) {
+            System.err.println("PocketMQ starts with the chaos setting " + mq.chaos);
+        }
+        return mq;
+    }
+
+    /** Throws if the start has missed a strict switch. */
+    void requireStrict(String wanted) {
+        if (!wanted.equals(strict) && !wanted.matches("(?i)|0|f|false") && flags.stream().noneMatch(flag -> flag.matches("--?strict(=.*)?"))) {
+            throw new PocketMQException("pocketmq.strict=" + wanted + ": this server starts without the launcher's configuration parameters; "
+                    + "use -Dpocketmq.strict=true or POCKETMQ_STRICT=true", null);
+        }
     }
 
     /** Stops the server and deletes its data. */
@@ -107,6 +132,10 @@ public final class PocketMQ implements AutoCloseable {
      * that run in this JVM continue at once: their consumers get empty topics. It throws if the server refuses, as with -dir.
      */
     public void reset() {
+        reset(Collections.emptyList());
+    }
+
+    void reset(List<ClassSetup> setups) {
         collectWarnings();
         RemotingClients clients = new RemotingClients(namesrv());
         clients.dropQueues(); // so that a handler that is still running reports no result
@@ -117,7 +146,7 @@ public final class PocketMQ implements AutoCloseable {
                 throw e;
             }
             server.close();
-            server = new Server(flags, server.addresses);
+            server = new Server(flags, strict, "", server.addresses);
             server.request("reset", NONE, Duration.ZERO); // it refuses if it has kept data
             setChaos(chaos);
         }
@@ -126,15 +155,29 @@ public final class PocketMQ implements AutoCloseable {
         }
         server.clearLog();
         clients.failRequests();
-        List<Object> existing = new ArrayList<>();
-        ((List<?>) get("overview").get("topics")).forEach(topic -> existing.add(((Map<?, ?>) topic).get("name")));
+        setups.forEach(setup -> setup.repeat(this));
+        Set<String> existing = topics();
         for (String topic : clients.topics()) {
             if (!existing.contains(topic)) {
-                post("topics/" + escape(topic) + "/create", NONE);
+                request("topics/" + escape(topic) + "/create", NONE, null);
             }
         }
         clients.dropQueues();
         clients.refresh(true);
+    }
+
+    private Set<String> topics() {
+        Set<String> names = new TreeSet<>();
+        ((List<?>) get("overview").get("topics")).forEach(topic -> names.add((String) ((Map<?, ?>) topic).get("name")));
+        return names;
+    }
+
+    Set<String> topicsIfRunning() {
+        try {
+            return topics();
+        } catch (PocketMQException e) { // a test may end the server
+            return new TreeSet<>();
+        }
     }
 
     /** Sends a message and returns its ID. It creates a missing topic. */
@@ -249,6 +292,11 @@ public final class PocketMQ implements AutoCloseable {
         return texts;
     }
 
+    /** Explains those faults in lines, first the ones that have reached the application. It is "" without any. */
+    public String chaosReport() {
+        return (String) get("chaos").getOrDefault("report", "");
+    }
+
     /** Stops broker 0 of the first group as in a crash. It keeps its messages. */
     public void killBroker() {
         post("brokers/" + escape(server.broker) + "/0/kill", NONE);
@@ -278,7 +326,9 @@ public final class PocketMQ implements AutoCloseable {
 
     /** Calls any POST route below /api/. */
     public Map<String, Object> post(String path, Map<String, ?> body) {
-        return request(path, body, null);
+        Map<String, Object> result = request(path, body, null);
+        ClassSetup.note(this, path, body);
+        return result;
     }
 
     private void refreshClients() {

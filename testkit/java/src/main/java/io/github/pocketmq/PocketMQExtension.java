@@ -1,20 +1,26 @@
 package io.github.pocketmq;
 
+import java.lang.reflect.Method;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.List;
 import java.util.Optional;
 import org.junit.jupiter.api.extension.AfterEachCallback;
 import org.junit.jupiter.api.extension.BeforeEachCallback;
 import org.junit.jupiter.api.extension.ExtensionContext;
+import org.junit.jupiter.api.extension.InvocationInterceptor;
 import org.junit.jupiter.api.extension.ParameterContext;
 import org.junit.jupiter.api.extension.ParameterResolver;
+import org.junit.jupiter.api.extension.ReflectiveInvocationContext;
 import org.junit.platform.commons.support.AnnotationSupport;
 
 /**
  * Resolves parameters of the type {@link PocketMQ} to a server that all tests share. It resets the server before each
  * test, prints its warnings after each, and its log after a failed one. Tests that use one server run one at a time.
- * With the configuration parameter {@code pocketmq.strict=true} the server behaves like a default Apache RocketMQ.
- * The parameter {@code pocketmq.chaos} is the {@link Chaos} setting for all tests.
+ * Topics and groups that {@code @BeforeAll} creates with the server's methods exist in each test of the class.
+ * {@link PocketMQ#start} describes the switches for all tests, which may also be configuration parameters.
  */
-public class PocketMQExtension implements BeforeEachCallback, AfterEachCallback, ParameterResolver {
+public class PocketMQExtension implements BeforeEachCallback, AfterEachCallback, InvocationInterceptor, ParameterResolver {
     private static final ExtensionContext.Namespace NAMESPACE = ExtensionContext.Namespace.create(PocketMQ.class);
 
     /** For {@code @ExtendWith}. */
@@ -23,8 +29,7 @@ public class PocketMQExtension implements BeforeEachCallback, AfterEachCallback,
 
     /** Returns the server of a test. */
     protected PocketMQ server(ExtensionContext context) {
-        String strict = context.getConfigurationParameter("pocketmq.strict").orElse("false");
-        return context.getRoot().getStore(NAMESPACE).getOrComputeIfAbsent(Shared.class, c -> new Shared(strict), Shared.class).server;
+        return context.getRoot().getStore(NAMESPACE).getOrComputeIfAbsent(Shared.class, c -> new Shared(context), Shared.class).server;
     }
 
     /** Returns the chaos setting of one method or class. */
@@ -37,28 +42,49 @@ public class PocketMQExtension implements BeforeEachCallback, AfterEachCallback,
         return own.isPresent() ? own : context.getParent().flatMap(this::closestChaos);
     }
 
+    private static String switchOf(ExtensionContext context, String name) {
+        return Switches.get(name, context.getConfigurationParameter("pocketmq." + name).orElse(null));
+    }
+
+    /** Returns the setups of the test's class and of those around it, outermost first. */
+    private static List<ClassSetup> setups(ExtensionContext context) {
+        List<ClassSetup> list = context.getParent().map(PocketMQExtension::setups).orElseGet(ArrayList::new);
+        ClassSetup setup = context.getStore(NAMESPACE).get(context.getUniqueId(), ClassSetup.class);
+        if (setup != null) {
+            list.add(setup);
+        }
+        return list;
+    }
+
+    @Override
+    public void interceptBeforeAllMethod(Invocation<Void> invocation, ReflectiveInvocationContext<Method> method, ExtensionContext context)
+            throws Throwable {
+        ClassSetup.RUNNING.set(context.getStore(NAMESPACE).getOrComputeIfAbsent(context.getUniqueId(), id -> new ClassSetup(), ClassSetup.class));
+        try {
+            invocation.proceed();
+        } finally {
+            ClassSetup.RUNNING.remove();
+        }
+    }
+
     @Override
     public void beforeEach(ExtensionContext context) throws InterruptedException {
         PocketMQ server = server(context);
-        server.inUse.lockInterruptibly();
-        context.getStore(NAMESPACE).put(this, server);
-        server.reset();
-        printWarnings(server, "before " + context.getDisplayName()); // a Spring context's listeners have started
-        ChaosExtension.begin(context, server, closestChaos(context));
-    }
-
-    private static void printWarnings(PocketMQ server, String when) {
-        server.takeWarnings().forEach(text -> System.err.println("PocketMQ's warning " + when + ": " + text));
+        server.requireStrict(switchOf(context, "strict"));
+        TestRun run = new TestRun(server, context.getDisplayName(),
+                context.getRequiredTestClass().getName() + "#" + context.getRequiredTestMethod().getName());
+        run.acquire();
+        context.getStore(NAMESPACE).put(this, run);
+        run.reset(setups(context));
+        ChaosExtension.begin(context);
+        run.beginChaos(closestChaos(context), switchOf(context, "chaos"));
     }
 
     @Override
     public void afterEach(ExtensionContext context) {
-        PocketMQ server = context.getStore(NAMESPACE).remove(this, PocketMQ.class);
-        if (server != null) {
-            context.getExecutionException().ifPresent(e -> System.err.println("PocketMQ's log:\n" + server.log()));
-            printWarnings(server, "in " + context.getDisplayName());
-            ChaosExtension.end(context, server);
-            server.inUse.unlock();
+        TestRun run = context.getStore(NAMESPACE).remove(this, TestRun.class);
+        if (run != null) {
+            run.release(context.getExecutionException().isPresent());
         }
     }
 
@@ -76,8 +102,8 @@ public class PocketMQExtension implements BeforeEachCallback, AfterEachCallback,
     private static final class Shared implements ExtensionContext.Store.CloseableResource, AutoCloseable {
         final PocketMQ server;
 
-        Shared(String strict) {
-            server = PocketMQ.start("-strict=" + strict); // it refuses a value that is no boolean
+        Shared(ExtensionContext context) {
+            server = new PocketMQ(Collections.emptyList(), switchOf(context, "strict"), switchOf(context, "chaos"));
         }
 
         @Override

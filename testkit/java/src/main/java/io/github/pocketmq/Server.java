@@ -41,8 +41,8 @@ final class Server {
     private File temp;
     private Process process;
 
-    /** Starts at the given addresses, or else at free ports. */
-    Server(List<String> flags, Map<String, String> at) {
+    /** Starts at the given addresses, or else at free ports. strict and chaos are the defaults of these flags, or "". */
+    Server(List<String> flags, String strict, String chaos, Map<String, String> at) {
         String free = "127.0.0.1:0";
         try {
             extract();
@@ -55,6 +55,8 @@ final class Server {
             command.addAll(flags);
             ProcessBuilder builder = new ProcessBuilder(command).redirectErrorStream(true);
             builder.environment().keySet().removeIf(name -> name.startsWith("POCKETMQ_"));
+            builder.environment().put("POCKETMQ_STRICT", strict);
+            builder.environment().put("POCKETMQ_CHAOS", chaos);
             temp = Files.createTempDirectory("pocketmq-kit-").toFile(); // a server that exits normally removes it
             builder.environment().put("TMPDIR", temp.getPath());
             builder.environment().put("TMP", temp.getPath());

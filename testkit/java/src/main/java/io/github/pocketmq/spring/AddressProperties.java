@@ -8,6 +8,8 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.regex.Pattern;
+import org.springframework.beans.factory.config.InstantiationAwareBeanPostProcessor;
+import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.core.env.ConfigurableEnvironment;
 import org.springframework.core.env.EnumerablePropertySource;
 import org.springframework.core.env.MapPropertySource;
@@ -24,7 +26,22 @@ final class AddressProperties {
     private AddressProperties() {
     }
 
-    static void replace(ConfigurableEnvironment environment, PocketMQ server) {
+    /** Sets the properties now, and again whenever another source, such as a dynamic one, has been put ahead of them. */
+    static void install(ConfigurableApplicationContext context, PocketMQ server) {
+        ConfigurableEnvironment environment = context.getEnvironment();
+        replace(environment, server);
+        context.getBeanFactory().addBeanPostProcessor(new InstantiationAwareBeanPostProcessor() {
+            @Override
+            public Object postProcessBeforeInstantiation(Class<?> type, String name) {
+                if (!environment.getPropertySources().iterator().next().getName().equals("pocketmq")) {
+                    replace(environment, server);
+                }
+                return null;
+            }
+        });
+    }
+
+    private static void replace(ConfigurableEnvironment environment, PocketMQ server) {
         Map<String, Object> properties = new HashMap<>();
         properties.put("pocketmq.namesrv", server.namesrv());
         properties.put("pocketmq.grpc", server.grpc());

@@ -23,7 +23,10 @@ public @interface AutoConfigurePocketMQ {
     /** More flags for {@code pocketmq serve}, such as {@code {"-topic", "orders:4"}}. */
     String[] flags() default {};
 
-    /** Whether the server behaves like a default Apache RocketMQ wherever it is otherwise more lenient. */
+    /**
+     * Makes the server behave like a default Apache RocketMQ wherever it is otherwise more lenient. Without it, the
+     * switches of {@link io.github.pocketmq.PocketMQ#start} decide.
+     */
     boolean strict() default false;
 
     /** A setting such as "random", as in {@link io.github.pocketmq.Chaos}, which overrides it. It needs no new context. */

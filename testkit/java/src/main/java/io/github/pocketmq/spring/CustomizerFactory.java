@@ -22,6 +22,10 @@ final class CustomizerFactory implements ContextCustomizerFactory {
         if (annotation == null) {
             return null;
         }
+        if (!annotation.chaos().isEmpty()
+                && Arrays.stream(test.getAnnotations()).anyMatch(a -> a.annotationType().getName().equals("org.junit.runner.RunWith"))) {
+            throw new IllegalStateException("@AutoConfigurePocketMQ(chaos) needs JUnit 5: with JUnit 4, use flags = \"-chaos=" + annotation.chaos() + "\"");
+        }
         Stream<String> strict = annotation.strict() ? Stream.of("-strict") : Stream.empty();
         return new Customizer(Stream.concat(strict, Arrays.stream(annotation.flags())).toArray(String[]::new));
     }
@@ -41,7 +45,7 @@ final class CustomizerFactory implements ContextCustomizerFactory {
             DefaultSingletonBeanRegistry beans = (DefaultSingletonBeanRegistry) context.getBeanFactory();
             beans.registerSingleton("pocketMQ", server);
             beans.registerDisposableBean("pocketMQ", server::close); // the first bean is destroyed last
-            AddressProperties.replace(context.getEnvironment(), server);
+            AddressProperties.install(context, server);
             ListenerContainers.install(context);
             ClientGuard guard = new ClientGuard();
             beans.registerSingleton("pocketMQClientGuard", guard);
