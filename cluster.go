@@ -69,6 +69,7 @@ type wiring struct {
 	closing   <-chan struct{} // closed when the cluster begins to close
 	ephemeral bool            // the directory is temporary, so nothing is synced
 	inCluster bool            // a name server serves routes once the cluster declares it ready
+	strict    bool            // ClusterConfig.Strict
 
 	// For brokers only.
 	groupSize    int                    // members of the broker group; 0 = unknown
@@ -99,7 +100,7 @@ func StartCluster(ctx context.Context, cfg ClusterConfig) (*Cluster, error) {
 	}
 	c := &Cluster{controllers: make(map[string]*controller.Controller), cfg: cfg, dir: cfg.Dir, log: loggerOf(cfg.Logger), turn: make(chan struct{}, 1)}
 	c.network, c.warnings.Copy = networkOf(cfg.Transport), apache.CopyOf(ctx)
-	c.life.Name, c.wire.inCluster, c.wire.chaos = "cluster "+cfg.Name, true, c.newChaos()
+	c.life.Name, c.wire.inCluster, c.wire.strict, c.wire.chaos = "cluster "+cfg.Name, true, cfg.Strict, c.newChaos()
 	if l, ok := pprof.Label(ctx, clusterLabel); ok {
 		c.label = l
 	} else {

@@ -107,7 +107,7 @@ func (s *NameServer) Start(ctx context.Context) error {
 		run, err := namesrv.Start(ctx, namesrv.Config{
 			Name: s.cfg.Name, Addr: s.cfg.Addr, Dir: s.cfg.Dir, NoSync: s.wire.ephemeral, UpdatableKeys: s.cfg.UpdatableKeys,
 			NotifyMinBrokerID: s.cfg.NotifyMinBrokerID, ScanDelay: s.cfg.Timings.BrokerScanDelay, Scan: s.cfg.Timings.BrokerScan,
-			AwaitReady: s.wire.inCluster, Faults: s.wire.faults, Log: s.log, Closing: s.wire.closing,
+			AwaitReady: s.wire.inCluster, Strict: s.wire.strict, Faults: s.wire.faults, Log: s.log, Closing: s.wire.closing,
 			Transport: access.Transport(s.cfg.Transport, s.cfg.Credentials, policy), Access: policy,
 			Events: serverEvents{cmp.Or(s.wire.events, s.ownEvents), s.cfg.Name},
 		})

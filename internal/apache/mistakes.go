@@ -84,6 +84,11 @@ func missingField(of, field string) Mistake {
 	return Mistake{"missing-field", of, "a request lacks the field " + field, "Apache RocketMQ refuses it with code 1: send the field"}
 }
 
+func OldTemplateName() Mistake {
+	return Mistake{"old-template", "topic", "a send names the template " + OldTemplate + ", as Java client 4.3.0 does",
+		"Apache RocketMQ 5 creates no topic for that client: upgrade it, or create the topic with mqadmin"}
+}
+
 // The mistakes of a test.
 
 func LeftoverConsumer() Mistake {

@@ -16,6 +16,9 @@ const (
 	KeyMultiDispatch  = "enableMultiDispatch" // light queues need it too
 )
 
+// OldTemplate is the name of message.AutoCreateTopic in Java client 4.3.0.
+const OldTemplate = "AUTO_CREATE_TOPIC_KEY"
+
 // Keys lists the keys that enable a Feature.
 func Keys() []string {
 	return []string{KeyPropertyFilter, KeyRecall, KeyLightQueues, KeyMultiDispatch, KeyMixedType}
@@ -52,6 +55,7 @@ type Policy struct {
 	RefuseLateDecision                    bool          // of a transaction, after its own immunity time
 	EmptyReplies, RepliesWithoutHeartbeat Feature       // no key enables these
 	LargeProperties                       Feature       // that leave no room for those that RocketMQ adds
+	OldTemplate                           Feature       // a send may create its topic from OldTemplate
 
 	// Consumers.
 	GroupFilter          bool // the group's newest subscription filters the pulls of all members
@@ -78,13 +82,13 @@ type Policy struct {
 func PolicyOf(strict bool, enabled []string) Policy {
 	p, unset := Policy{
 		MaxPullMessages: 1024, TransactionScan: time.Minute, TransactionImmunity: time.Minute,
-		MalformedSend: protocol.MessageIllegal, EmptyReplies: Warned, RepliesWithoutHeartbeat: Warned,
+		MalformedSend: protocol.MessageIllegal, EmptyReplies: Warned, RepliesWithoutHeartbeat: Warned, OldTemplate: Warned,
 		MissingFields: Warned, LargeProperties: Warned,
 	}, Warned
 	if strict {
 		p, unset = Policy{
 			MaxPullMessages: 32, TransactionScan: 30 * time.Second, TransactionImmunity: 6 * time.Second,
-			MalformedSend: protocol.SystemError, EmptyReplies: Disabled, RepliesWithoutHeartbeat: Disabled,
+			MalformedSend: protocol.SystemError, EmptyReplies: Disabled, RepliesWithoutHeartbeat: Disabled, OldTemplate: Disabled,
 			MissingFields: Disabled, LargeProperties: Disabled,
 			DropEmptyProperties: true, PlainBatches: true, IgnoreWritePerm: true, KeepReadQueues: true, RefuseLateDecision: true,
 			GroupFilter: true, OnlyCodes: true, ListConnections: true, ClientChoosesStart: true, NegativeCommitErases: true, AlwaysForceReset: true,

@@ -23,6 +23,7 @@ type Config struct {
 	ScanDelay, Scan   time.Duration // before the first expiry scan, and between scans
 	UpdatableKeys     []string      // a subset of the function's
 	AwaitReady        bool          // requests about routes wait until Ready is called
+	Strict            bool          // apache.OldTemplate gets no route
 
 	Transport protocol.Transport
 	Access    *access.Policy // nil = no access control

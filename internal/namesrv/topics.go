@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/namesrv/routetable"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
@@ -29,14 +30,24 @@ func (s *Server) handleTopics() {
 // every failed lookup as a missing topic, but show a broker's denial. Without a route no
 // broker would tell a client that it lacks access, so the name server does.
 func (s *Server) mayLookUp(c *access.Caller, q protocol.Request) error {
-	if topic := q.Info().Topic; s.table.HasTopic(topic) || c.Known() && topic == message.AutoCreateTopic || c.Unverifiable() {
+	if topic := s.resolve(q.Info().Topic); s.table.HasTopic(topic) || c.Known() && topic == message.AutoCreateTopic || c.Unverifiable() {
 		return access.ErrAllowAnyone
 	}
 	return access.DescribeTopic(c, q)
 }
 
+// resolve returns the topic whose route a lookup gets.
+//
+// Differs: RocketMQ 5 does not know the old name of the template.
+func (s *Server) resolve(topic string) string {
+	if topic == apache.OldTemplate && !s.cfg.Strict && !s.table.HasTopic(topic) {
+		return message.AutoCreateTopic
+	}
+	return topic
+}
+
 func (s *Server) getRoute(_ context.Context, _ *node.Session, q *protocol.GetRouteRequest) (*protocol.GetRouteResponse, error) {
-	route, ok := s.table.Route(q.Topic)
+	route, ok := s.table.Route(s.resolve(q.Topic))
 	if !ok {
 		return nil, protocol.Errorf(protocol.TopicNotExist, "No topic route info in name server for the topic: %s", q.Topic)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker/registrar"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -200,6 +201,9 @@ func (m *Metadata) CreateSystemTopics(configs ...protocol.TopicConfig) error {
 // Concurrent first sends create it once, and all wait until it is routable, so
 // their producers' next route lookups find it.
 func (m *Metadata) TopicFromTemplate(name, template string, queues int) (protocol.TopicConfig, error) {
+	if template == apache.OldTemplate && m.cfg.AutoCreate && m.env.Warnings.Use(m.env.Policy.OldTemplate, apache.OldTemplateName(), name) {
+		template = message.AutoCreateTopic
+	}
 	v, err, _ := m.creating.Do(name, func() (any, error) {
 		m.unrouted.Add(1)
 		defer m.unrouted.Add(-1)
