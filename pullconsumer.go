@@ -160,7 +160,8 @@ func (c *PullConsumer) ClientID() string { return c.impl.ID() }
 // Errors: ctx.Err(), ErrNotStarted, and ErrClosed as soon as Close is called.
 // ErrUnreadable means that one queue is blocked and nothing was skipped: no broker accepted
 // an undecodable message as a dead letter, or a broker's consume queue is corrupt or its
-// log lacks a file. Poll may be called again.
+// log lacks a file. ErrAccessDenied reports a Seek that is lost, because another member took its
+// queue while this one had no access. Poll may be called again.
 func (c *PullConsumer) Poll(ctx context.Context) ([]*MessageExt, error) {
 	return c.impl.Poll(ctx, c.batchSize)
 }

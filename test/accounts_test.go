@@ -3,6 +3,7 @@ package pocketmq_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"log/slog"
 	"os"
@@ -419,4 +420,49 @@ func TestAccountsOfSeparateServers(t *testing.T) {
 		assert.Contains(t, list[0].OnlyAt, b.Addr())
 		assert.Equal(t, pocketmq.AccountStatus{Name: "bob", OnlyAt: []string{late.Addr()}}, list[1])
 	})
+}
+
+func TestADenialDoesNotDiscardASeek(t *testing.T) {
+	for _, manual := range []bool{false, true} {
+		for _, replaced := range []bool{false, true} {
+			t.Run(fmt.Sprintf("manual=%v,replaced=%v", manual, replaced), func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					c, ctx := shop(t, nil), t.Context()
+					for i := range 20 {
+						mqtest.Publish(t, c, text("orders", fmt.Sprint(i)))
+					}
+					cfg := pocketmq.PullConsumerConfig{
+						Group: "billing", Subscriptions: map[string]pocketmq.Filter{"orders": {}}, ManualCommit: manual, Credentials: createBob(t, c.Admin()), InstanceName: "b",
+					}
+					co := puller(t, c, cfg)
+					for n := 0; n < 20; {
+						msgs, err := co.Poll(ctx)
+						require.NoError(t, err)
+						n += len(msgs)
+					}
+					require.NoError(t, co.Commit(ctx))
+					require.NoError(t, co.Seek(ctx, co.Assignment()[slices.IndexFunc(co.Assignment(), func(q pocketmq.MessageQueue) bool { return q.Topic == "orders" })], 5))
+
+					require.NoError(t, c.Admin().UpdateAccount(ctx, "bob", pocketmq.AccountUpdate{Disabled: new(true)}))
+					time.Sleep(30 * time.Second)
+					if replaced { // its ID sorts first, so it keeps the only queue
+						cfg.Credentials, cfg.InstanceName = keyOf("reader"), "a"
+						puller(t, c, cfg)
+					}
+					require.NoError(t, c.Admin().UpdateAccount(ctx, "bob", pocketmq.AccountUpdate{Disabled: new(false)}))
+
+					ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+					defer cancel()
+					msgs, err := co.Poll(ctx)
+					if replaced {
+						assert.ErrorIs(t, err, pocketmq.ErrAccessDenied)
+						assert.ErrorContains(t, err, "offset 5")
+						return
+					}
+					require.NoError(t, err)
+					assert.Equal(t, "5", string(msgs[0].Body))
+				})
+			})
+		}
+	}
 }

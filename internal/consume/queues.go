@@ -81,6 +81,7 @@ func (rb *rebalancer) take(ctx context.Context, rd *round, route *client.Route, 
 	if halted {
 		rb.locks.disown(q, lock)
 	}
+	rb.resumeSeek(q)
 	if pulling {
 		rb.puller.start(h)
 	}
@@ -203,6 +204,7 @@ func (rb *rebalancer) dropUnsubscribed() (lost map[string]error) {
 		_, found := slices.BinarySearch(topics, topic)
 		return found
 	}
+	maps.DeleteFunc(rb.seeks, func(q message.Queue, _ int64) bool { return !subscribed(q.Topic) })
 	var queues []message.Queue
 	rb.table.mu.Lock()
 	for q := range rb.table.held {

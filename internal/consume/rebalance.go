@@ -34,12 +34,13 @@ type rebalancer struct {
 	triggered  chan struct{} // one slot: reasons is not empty
 
 	// Used only by rounds.
-	registered map[string]int64      // by broker group: the subscription version that it has received
-	announced  int64                 // the version last sent to all brokers
-	lists      map[string]membership // round.members, reused because every change of members causes a round
-	served     map[string]bool       // round.served, likewise
-	unrouted   map[string]bool       // topics without a route; logged
-	routed     map[string]int        // by topic: the number of queues in its route at the last round
+	registered map[string]int64        // by broker group: the subscription version that it has received
+	announced  int64                   // the version last sent to all brokers
+	lists      map[string]membership   // round.members, reused because every change of members causes a round
+	served     map[string]bool         // round.served, likewise
+	unrouted   map[string]bool         // topics without a route; logged
+	seeks      map[message.Queue]int64 // positions that a denial has kept from being committed
+	routed     map[string]int          // by topic: the number of queues in its route at the last round
 
 	// Guarded by queueTable.mu.
 	reasons reasons // for the next round
@@ -364,10 +365,12 @@ func (rb *rebalancer) rebalance(ctx context.Context, rd *round, route *client.Ro
 	share, err := rb.allocator.assignment(ctx, rd, route, sub)
 	if err != nil {
 		if held := rb.table.assignment(route.Topic); len(held) > 0 && errors.Is(err, protocol.ErrAccessDenied) {
+			rb.keepSeeks(held)
 			rb.commits.warn(rb.drop(held, false))
 		}
 		return err
 	}
+	rb.reportLostSeeks(route.Topic, share)
 	if err := rb.starts.plan(ctx, rd, route, sub, share, rd.members[rb.allocator.lister].count); err != nil {
 		return err
 	}

@@ -2,6 +2,8 @@ package consume
 
 import (
 	"context"
+	"fmt"
+	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/message"
@@ -69,6 +71,41 @@ func (pl *puller) seek(q message.Queue, offset int64, commit, own bool) bool {
 	}
 	signalRoom(wake)
 	return true
+}
+
+// keepSeeks remembers the queues whose reader is before the committed offset after a Seek. A denial
+// is about to take them away, and refuses their last commit.
+func (rb *rebalancer) keepSeeks(queues []message.Queue) {
+	rb.table.mu.Lock()
+	defer rb.table.mu.Unlock()
+	for _, q := range queues {
+		if h := rb.table.held[q]; h != nil && h.poll.sought && h.poll.position < h.committed {
+			if rb.seeks == nil {
+				rb.seeks = make(map[message.Queue]int64)
+			}
+			rb.seeks[q] = h.poll.position
+		}
+	}
+}
+
+// resumeSeek repeats the remembered Seek of a queue that was just taken.
+func (rb *rebalancer) resumeSeek(q message.Queue) {
+	if offset, ok := rb.seeks[q]; ok {
+		delete(rb.seeks, q)
+		rb.puller.seek(q, offset, !rb.cfg.ManualCommit, true)
+	}
+}
+
+// reportLostSeeks makes a Poll fail for each remembered Seek in a queue that another member has got.
+func (rb *rebalancer) reportLostSeeks(topic string, share []message.Queue) {
+	for q, offset := range rb.seeks {
+		if q.Topic == topic && !slices.Contains(share, q) {
+			delete(rb.seeks, q)
+			rb.table.failPoll(&heldQueue{queue: q, pq: newProcessQueue(offset)},
+				fmt.Errorf("the seek to offset %d of %v is lost, because another member took the queue while this one had no access: %w",
+					offset, q, protocol.ErrAccessDenied))
+		}
+	}
 }
 
 // offsetMoved continues at the offset that the broker returned, and commits it at once. If the
