@@ -31,7 +31,12 @@ const maxProblems = 5
 // which corrupt the property.
 func (m *Message) Validate() error {
 	var problems []string
-	add := func(format string, args ...any) { problems = append(problems, fmt.Sprintf(format, args...)) }
+	count := 0
+	add := func(format string, args ...any) {
+		if count++; count <= 256 { // only a few are shown, and a message may have any number
+			problems = append(problems, fmt.Sprintf(format, args...))
+		}
+	}
 
 	size := m.fieldsSize() + uniqKeyRoom
 	for name, value := range m.Properties {
@@ -109,7 +114,7 @@ func (m *Message) Validate() error {
 		return nil
 	}
 	slices.Sort(problems) // the order of the map does not show
-	if more := len(problems) - maxProblems; more > 0 {
+	if more := count - maxProblems; more > 0 {
 		problems = append(problems[:maxProblems], fmt.Sprintf("and %d more", more))
 	}
 	return fmt.Errorf("%w: %s", ErrIllegalMessage, strings.Join(problems, "; "))

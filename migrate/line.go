@@ -19,6 +19,8 @@ import (
 const (
 	maxLine   = 128 << 20
 	maxQueues = 1024
+	// maxList is the JSON of keys or properties, whose elements take far more memory than text.
+	maxList = 8 * message.MaxPropertiesLength
 )
 
 // line is a message in JSON Lines. It has every field that `pocketmq consume --json` prints.
@@ -33,13 +35,13 @@ type line struct {
 	Slots     int    `json:"slots"`
 	Compacted bool   `json:"compacted,omitempty"`
 
-	ID          string            `json:"id"`
-	Tag         string            `json:"tag,omitempty"`
-	Keys        []string          `json:"keys,omitempty"`
-	ShardingKey string            `json:"shardingKey,omitempty"`
-	Properties  map[string]string `json:"properties,omitempty"`
-	Reserved    map[string]string `json:"reserved,omitempty"` // properties without a field
-	Flag        int32             `json:"flag,omitempty"`
+	ID          string      `json:"id"`
+	Tag         string      `json:"tag,omitempty"`
+	Keys        keyList     `json:"keys,omitempty"`
+	ShardingKey string      `json:"shardingKey,omitempty"`
+	Properties  propertyMap `json:"properties,omitempty"`
+	Reserved    propertyMap `json:"reserved,omitempty"` // properties without a field
+	Flag        int32       `json:"flag,omitempty"`
 
 	Born           instant `json:"born"`
 	DeliverAt      instant `json:"deliverAt,omitzero"` // of a message that is still scheduled
@@ -54,6 +56,28 @@ type line struct {
 
 	Body       *string `json:"body,omitempty"` // if it is UTF-8
 	BodyBase64 []byte  `json:"bodyBase64,omitempty"`
+}
+
+type (
+	keyList     []string
+	propertyMap map[string]string
+)
+
+func (k *keyList) UnmarshalJSON(text []byte) error {
+	return unmarshalList(text, (*[]string)(k), len(*k))
+}
+
+func (p *propertyMap) UnmarshalJSON(text []byte) error {
+	return unmarshalList(text, (*map[string]string)(p), len(*p))
+}
+
+// unmarshalList refuses what cannot fit in a message before it decodes that. A repeated field adds
+// to the elements that into has.
+func unmarshalList[T []string | map[string]string](text []byte, into *T, has int) error {
+	if len(text) > maxList || has > message.MaxPropertiesLength {
+		return fmt.Errorf("keys and properties take more than the maximum of %d bytes; move content to the body", message.MaxPropertiesLength)
+	}
+	return json.Unmarshal(text, into)
 }
 
 // instant is a time in RFC 3339. It also reads a space for the T, and a zone without its colon.

@@ -2,7 +2,10 @@ package migrate
 
 import (
 	"encoding/json"
+	"fmt"
+	"runtime"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -57,4 +60,25 @@ func FuzzOrigin(f *testing.F) {
 			require.Zero(t, read(o.appendProperty(nil, originCheck("t", 0, 1))), "a retry is not a copy")
 		}
 	})
+}
+
+func TestABadLineTakesMemoryInProportionToItsSize(t *testing.T) {
+	var names strings.Builder
+	for i := range 300_000 {
+		fmt.Fprintf(&names, `"%x":"",`, i)
+	}
+	for name, fields := range map[string]string{
+		"keys":             `"keys":[` + strings.Repeat(`"",`, 300_000) + `""]`,
+		"keys, few enough": `"keys":[` + strings.Repeat(`"",`, 15_000) + `""],"lastError":"` + strings.Repeat("x", 100_000) + `"`,
+		"properties":       `"properties":{` + names.String() + `"x":""}`,
+		"reserved":         `"reserved":{` + names.String() + `"x":""}`,
+	} {
+		text := []byte(`{"topic":"t","body":"x",` + fields + `}`)
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		_, err := parseLine(text)
+		runtime.ReadMemStats(&after)
+		require.Error(t, err, name)
+		require.Less(t, after.TotalAlloc-before.TotalAlloc, 16*uint64(len(text)), name)
+	}
 }
