@@ -199,7 +199,7 @@ func (d FS) Rename(from, to string) error {
 		_, err := os.Lstat(to)
 		replaced = err == nil
 	}
-	err := d.retry(func() error { return os.Rename(from, to) })
+	err := d.retry(func() error { return rename(from, to) })
 	if err == nil && d.Tracker != nil {
 		d.Tracker.renamed(from, to, replaced)
 	}

@@ -33,5 +33,5 @@ func openExclusive(path string, disposition uint32) (*os.File, error) {
 // Unlock releases the lock and closes the file.
 func Unlock(f *os.File) error { return f.Close() }
 
-// SyncDir does nothing: Windows cannot sync a directory, and NTFS journals its entries.
+// SyncDir does nothing: Windows cannot sync a directory. A rename is written through instead.
 func SyncDir(string) error { return nil }

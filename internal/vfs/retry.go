@@ -60,7 +60,7 @@ func (d FS) retry(op func() error) error {
 // openFile is os.OpenFile with retries.
 func (d FS) openFile(path string, flags int, perm os.FileMode) (f *os.File, err error) {
 	err = d.retry(func() error {
-		f, err = os.OpenFile(path, flags, perm)
+		f, err = OpenFile(path, flags, perm)
 		return err
 	})
 	return f, err
