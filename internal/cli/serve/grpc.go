@@ -13,6 +13,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/contrib/grpcproxy"
 	"github.com/pocketmq/pocketmq/internal/cli/conf"
+	"github.com/pocketmq/pocketmq/internal/listen"
 )
 
 // grpcServer is a running gRPC endpoint. A nil one stands for none.
@@ -23,7 +24,7 @@ type grpcServer struct {
 
 // startGRPC serves c, or cfg.Remote. cfg holds what the flags do not.
 func startGRPC(ctx context.Context, g *conf.GRPCFlags, c *pocketmq.Cluster, cfg grpcproxy.Config, advertise netip.Addr) (*grpcServer, error) {
-	listener, err := net.Listen("tcp", g.Addr.String())
+	listener, err := listen.TCP(ctx, g.Addr.String())
 	if err != nil {
 		return nil, fmt.Errorf("-grpc %v: %w; choose another address, or port 0", g.Addr, err)
 	}

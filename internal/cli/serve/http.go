@@ -14,6 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq/contrib/prometheus"
 	"github.com/pocketmq/pocketmq/internal/cli/command"
 	"github.com/pocketmq/pocketmq/internal/cli/conf"
+	"github.com/pocketmq/pocketmq/internal/listen"
 )
 
 // webServer serves a console.
@@ -30,7 +31,7 @@ func startHTTP(ctx context.Context, h *conf.HTTPFlags, c *pocketmq.Cluster, cfg 
 	if err != nil {
 		return nil, command.UsageError{Err: err}
 	}
-	listener, err := net.Listen("tcp", h.Addr.String())
+	listener, err := listen.TCP(ctx, h.Addr.String())
 	if err != nil {
 		return nil, fmt.Errorf("-http %v: %w; choose another address, or port 0", h.Addr, err)
 	}

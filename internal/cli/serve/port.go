@@ -24,7 +24,7 @@ import (
 // openPort opens the port of -listen, and determines its address for clients. The port opens
 // first, because a test harness may wait for that before it supplies the address.
 func openPort(ctx context.Context, s *conf.Settings, out io.Writer, note func(format string, args ...any)) (*listen.PortConfig, error) {
-	ln, err := net.Listen("tcp", s.Port.Listen.String())
+	ln, err := listen.TCP(ctx, s.Port.Listen.String())
 	if err != nil {
 		return nil, explain(s, err)
 	}

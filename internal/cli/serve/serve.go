@@ -161,7 +161,7 @@ func runServe(ctx context.Context, f *conf.Flags, env *command.Env, note func(fo
 			return err
 		}
 	}
-	release := holdPorts(f.GRPC.Addr, f.HTTP.Addr)
+	release := holdPorts(ctx, f.GRPC.Addr, f.HTTP.Addr)
 	ctx = s.ShareAccounts(ctx, note)
 	run, err := startServers(ctx, f, s, port, log)
 	release()
@@ -267,13 +267,13 @@ const diskRemedy = "free some space, or lower -min-free"
 
 // holdPorts keeps VIP channels off the addresses of servers that start after the brokers. Such a
 // server reports an address that cannot be used.
-func holdPorts(addrs ...netip.AddrPort) (release func()) {
+func holdPorts(ctx context.Context, addrs ...netip.AddrPort) (release func()) {
 	var held []net.Listener
 	for _, addr := range addrs {
 		if addr.Port() == 0 {
 			continue
 		}
-		if ln, err := net.Listen("tcp", addr.String()); err == nil {
+		if ln, err := listen.TCP(ctx, addr.String()); err == nil {
 			held = append(held, ln)
 		}
 	}
