@@ -10,9 +10,9 @@ import (
 
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/admin"
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/truncate"
-	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -128,7 +128,7 @@ func (a *Admin) withTimeout(ctx context.Context, what string, f func(context.Con
 
 // checkGroup requires a running Admin and a valid group name.
 func (a *Admin) checkGroup(group string) error {
-	return cmp.Or(a.life.Check(), message.ValidateGroup(group))
+	return cmp.Or(a.life.Check(), apache.ValidateLongGroup(group))
 }
 
 // requireGroup is checkGroup. With AdminConfig.Preconditions, the group must also exist.

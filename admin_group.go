@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/admin"
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -87,7 +88,7 @@ type Member struct{ ClientID, Addr string }
 // partial change is not rolled back. Java: updateAndCreateSubscriptionGroupConfig.
 func (a *Admin) CreateGroup(ctx context.Context, g GroupConfig) error {
 	p := configErrors{what: "GroupConfig"}
-	p.check("Name", message.ValidateGroup(g.Name))
+	p.check("Name", apache.ValidateLongGroup(g.Name))
 	for _, n := range []struct {
 		field string
 		value *int

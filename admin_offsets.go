@@ -75,7 +75,7 @@ func queueLags(queues []admin.QueueProgress) (lags []QueueLag) {
 // broker or a missing queue; ErrIllegalName, ErrUnreachable, ErrTimeout.
 // Java: resetOffsetByQueueId.
 func (a *Admin) SetOffset(ctx context.Context, group string, q MessageQueue, offset int64) error {
-	if err := cmp.Or(a.checkGroup(group), message.CheckTopic(q.Topic)); err != nil {
+	if err := cmp.Or(a.checkGroup(group), message.ValidateTopic(q.Topic)); err != nil {
 		return err
 	}
 	if q.QueueID < 0 {

@@ -236,7 +236,7 @@ func (a *Admin) TopicConsumers(ctx context.Context, topic string) ([]string, err
 // ErrFenced, ErrDiskFull. Name servers are updated only if all brokers succeed. A
 // partial deletion is not rolled back: call DeleteTopic again.
 func (a *Admin) DeleteTopic(ctx context.Context, topic string) error {
-	if err := cmp.Or(a.life.Check(), message.CheckTopic(topic)); err != nil {
+	if err := cmp.Or(a.life.Check(), message.ValidateTopic(topic)); err != nil {
 		return err
 	}
 	return a.withTimeout(ctx, "delete topic "+topic, func(ctx context.Context) error { return a.impl.DeleteTopic(ctx, topic) })
@@ -279,7 +279,7 @@ func (a *Admin) ClusterTopics(ctx context.Context, all bool) ([]string, error) {
 // Route fetches the current route of a topic in all clusters. An unknown topic is
 // ErrNoRoute.
 func (a *Admin) Route(ctx context.Context, topic string) (*TopicRoute, error) {
-	if err := cmp.Or(a.life.Check(), message.CheckTopic(topic)); err != nil {
+	if err := cmp.Or(a.life.Check(), message.ValidateTopic(topic)); err != nil {
 		return nil, err
 	}
 	r, err := a.impl.Route(ctx, topic)

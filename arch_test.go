@@ -32,7 +32,7 @@ var allowedImports = map[string]map[string]string{
 		"message":              "the names in permissions are validated",
 	},
 	"internal/addrpattern": {},
-	"internal/apache":      {"internal/truncate": "untrusted names in warnings", "protocol": "response codes"},
+	"internal/apache":      {"internal/truncate": "untrusted names in warnings", "protocol": "response codes", "message": "the rules of names"},
 	"internal/namespace": {
 		"internal/lite":    "the parents of lite topics",
 		"internal/bufpool": "the memory of converted records",
@@ -176,6 +176,7 @@ var allowedImports = map[string]map[string]string{
 		"internal/broker/statemark": "a delivery names the delayed record",
 	},
 	"internal/broker/groups": {
+		"internal/apache":    "the limit of a name",
 		"internal/lite":      "the attributes of lite groups",
 		"internal/truncate":  "untrusted strings in errors",
 		"internal/vfs":       "the file system of its state file",
@@ -293,6 +294,7 @@ var allowedImports = map[string]map[string]string{
 		"rebalance":     "the lesson on strategies",
 	},
 	"contrib/console": {
+		"internal/apache":                 "the limit of a consumer group's name",
 		"internal/advice":                 "texts without Go names",
 		"contrib/console/internal/lesson": "the demo's lessons",
 		"contrib/eventtext":               "the text of an event",

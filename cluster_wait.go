@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/clusterwait"
@@ -25,7 +26,7 @@ import (
 // master. If ctx ends, the error lists the members, their queues, the lag and the pending
 // retries. Other errors: ErrIllegalName, ErrClosed.
 func (c *Cluster) WaitConsumed(ctx context.Context, group string) error {
-	if err := message.ValidateGroup(group); err != nil {
+	if err := apache.ValidateLongGroup(group); err != nil {
 		return err
 	}
 	return c.whileOpen(ctx, func(ctx context.Context) error {
@@ -199,7 +200,7 @@ func (c *Cluster) WaitGroup(ctx context.Context, group string, pred func(GroupSt
 	if err := c.life.Check(); err != nil {
 		return err
 	}
-	if err := message.ValidateGroup(group); err != nil {
+	if err := apache.ValidateLongGroup(group); err != nil {
 		return err
 	}
 	if pred == nil {

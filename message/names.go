@@ -92,8 +92,9 @@ func ValidateTopic(name string) error {
 	return nil
 }
 
-// ValidateGroup checks a consumer group name as a broker does. The rules are those of
-// ValidateTopic, with the limit MaxGroupLength. The error matches ErrIllegalName.
+// ValidateGroup checks a consumer group name as a strict broker does. The rules are those of
+// ValidateTopic, with the limit MaxGroupLength. The error matches ErrIllegalName. Outside strict
+// mode a broker accepts up to 248 bytes, with a warning.
 // Java: TopicValidator.validateGroup.
 func ValidateGroup(name string) error {
 	switch {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/testwait"
 	"github.com/pocketmq/pocketmq/message"
 )
@@ -94,7 +95,7 @@ func WaitConsumed(t testing.TB, c *pocketmq.Cluster, group string) {
 // otherwise at the end of the test, unless the group has started by then.
 func DeadLetters(t testing.TB, c *pocketmq.Cluster, group string) []*pocketmq.MessageExt {
 	t.Helper()
-	if err := message.ValidateGroup(group); err != nil {
+	if err := apache.ValidateLongGroup(group); err != nil {
 		t.Fatalf("mqtest: dead letters: %v", err)
 	}
 	return Messages(t, c, message.DLQTopic(group))

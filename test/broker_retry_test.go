@@ -183,7 +183,7 @@ func TestSendBackChecksTheMessageIdentity(t *testing.T) {
 			"a position that is not there": {func(q *protocol.ConsumerSendMsgBackRequest) { q.Position = 1 << 40 }, protocol.SystemError},
 			"position 0":                   {func(q *protocol.ConsumerSendMsgBackRequest) { q.Position = 0 }, protocol.SystemError},
 			"no group":                     {func(q *protocol.ConsumerSendMsgBackRequest) { q.Group = "" }, protocol.SubscriptionGroupNotExist},
-			"a name that no group has":     {func(q *protocol.ConsumerSendMsgBackRequest) { q.Group = strings.Repeat("g", 121) }, protocol.SubscriptionGroupNotExist},
+			"a name that no group has":     {func(q *protocol.ConsumerSendMsgBackRequest) { q.Group = strings.Repeat("g", 249) }, protocol.SubscriptionGroupNotExist},
 		} {
 			before := c.Broker("broker-a", 0).Status().WrittenPosition
 			err := back(t, conn, m, row.change)
@@ -283,7 +283,7 @@ func TestAnOrdinarySendToARetryTopic(t *testing.T) {
 		require.NoError(t, send("g", "no longer", 1, groups, 0))
 		assert.Contains(t, bodiesOf(queueContent(t, c, retryQueue)), "no longer")
 
-		assert.ErrorIs(t, send(strings.Repeat("g", 121), "x", 0, groups, 0), &pocketmq.Error{Code: protocol.SubscriptionGroupNotExist})
+		assert.ErrorIs(t, send(strings.Repeat("g", 249), "x", 0, groups, 0), &pocketmq.Error{Code: protocol.SubscriptionGroupNotExist})
 		_, err = dial(t, c, "broker-a").SendMessage(t.Context(), &protocol.SendMessageRequest{
 			ProducerGroup: "p", Topic: "%RETRY%g", BornTime: time.Now(), Body: message.AppendBatch(nil, 0, []byte("x"), ""), Batch: true,
 		})

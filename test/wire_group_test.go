@@ -421,7 +421,7 @@ func TestInvalidNameDoesNotInvalidateTheRestOfAHeartbeat(t *testing.T) {
 		}
 		body := `{"clientID":"` + id + `","producerDataSet":[{"groupName":"order.producer"},{"groupName":" "},{"groupName":"` + strings.Repeat("p", 256) + `"},{"groupName":"P"}],"consumerDataSet":[` +
 			consumers(goHeartbeat(id, "a/b", "T", "*", 1)) + "," + consumers(goHeartbeat(id, "", "T", "*", 1)) + "," +
-			consumers(goHeartbeat(id, "good", "T", "*", 1)) + "," + consumers(goHeartbeat(id, "other", "no topic", "*", 1)) + "," + consumers(goHeartbeat(id, strings.Repeat("g", 121), "T", "*", 1)) + `]}`
+			consumers(goHeartbeat(id, "good", "T", "*", 1)) + "," + consumers(goHeartbeat(id, "other", "no topic", "*", 1)) + "," + consumers(goHeartbeat(id, strings.Repeat("g", 249), "T", "*", 1)) + `]}`
 		c.ok(10, goSend("T", 0, ""), "x")
 		for range 3 {
 			c.ok(34, nil, body)

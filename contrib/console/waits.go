@@ -9,6 +9,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/advice"
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/testwait"
 	"github.com/pocketmq/pocketmq/message"
 )
@@ -50,7 +51,7 @@ func (c *Console) allMessages(ctx context.Context, r *http.Request) (messageList
 }
 
 func (c *Console) allDeadLetters(ctx context.Context, r *http.Request) (messageList, error) {
-	if err := message.ValidateGroup(r.PathValue("group")); err != nil {
+	if err := apache.ValidateLongGroup(r.PathValue("group")); err != nil {
 		return messageList{}, err
 	}
 	return c.readAll(ctx, r, message.DLQTopic(r.PathValue("group")))
@@ -82,7 +83,7 @@ func (c *Console) readAll(ctx context.Context, r *http.Request, topic string) (m
 
 func (c *Console) consumed(ctx context.Context, r *http.Request) (none, error) {
 	p, group := parameters(r, "timeout"), r.PathValue("group")
-	if err := errors.Join(p.err, message.ValidateGroup(group)); err != nil {
+	if err := errors.Join(p.err, apache.ValidateLongGroup(group)); err != nil {
 		return none{}, err
 	}
 	return none{}, await(ctx, p, testwait.DiagnoseGroup(c.cluster, group), func(ctx context.Context) error {

@@ -83,7 +83,7 @@ func (a *Admin) foreignGroups(ctx context.Context) (names []string, err error) {
 
 // Route fetches a topic's route in all clusters.
 func (a *Admin) Route(ctx context.Context, topic string) (*client.Route, error) {
-	if err := message.CheckTopic(topic); err != nil {
+	if err := message.ValidateTopic(topic); err != nil {
 		return nil, err
 	}
 	ctx, cancel := a.limit(ctx)

@@ -89,6 +89,11 @@ func OldTemplateName() Mistake {
 		"Apache RocketMQ 5 creates no topic for that client: upgrade it, or create the topic with mqadmin"}
 }
 
+func LongGroup() Mistake {
+	return Mistake{"long-group", "group", "the name of this consumer group has more than 120 bytes",
+		"Apache RocketMQ 5.5 delivers nothing to it, and older clients cannot read its retries: use a shorter name"}
+}
+
 // The mistakes of a test.
 
 func LeftoverConsumer() Mistake {

@@ -58,10 +58,11 @@ type Policy struct {
 	OldTemplate                           Feature       // a send may create its topic from OldTemplate
 
 	// Consumers.
-	GroupFilter          bool // the group's newest subscription filters the pulls of all members
-	OnlyCodes            bool // only the hashes of a subscription select tags
-	ListConnections      bool // a consumer list has a client ID once per connection
-	ClientChoosesStart   bool // in a queue without an offset, unless that has its first message
+	LongGroups           Feature // names beyond message.MaxGroupLength; see ValidateLongGroup
+	GroupFilter          bool    // the group's newest subscription filters the pulls of all members
+	OnlyCodes            bool    // only the hashes of a subscription select tags
+	ListConnections      bool    // a consumer list has a client ID once per connection
+	ClientChoosesStart   bool    // in a queue without an offset, unless that has its first message
 	NegativeCommitErases bool
 	AlwaysForceReset     bool // also a reset that should only move backward
 
@@ -82,13 +83,13 @@ type Policy struct {
 func PolicyOf(strict bool, enabled []string) Policy {
 	p, unset := Policy{
 		MaxPullMessages: 1024, TransactionScan: time.Minute, TransactionImmunity: time.Minute,
-		MalformedSend: protocol.MessageIllegal, EmptyReplies: Warned, RepliesWithoutHeartbeat: Warned, OldTemplate: Warned,
+		MalformedSend: protocol.MessageIllegal, EmptyReplies: Warned, RepliesWithoutHeartbeat: Warned, OldTemplate: Warned, LongGroups: Warned,
 		MissingFields: Warned, LargeProperties: Warned,
 	}, Warned
 	if strict {
 		p, unset = Policy{
 			MaxPullMessages: 32, TransactionScan: 30 * time.Second, TransactionImmunity: 6 * time.Second,
-			MalformedSend: protocol.SystemError, EmptyReplies: Disabled, RepliesWithoutHeartbeat: Disabled, OldTemplate: Disabled,
+			MalformedSend: protocol.SystemError, EmptyReplies: Disabled, RepliesWithoutHeartbeat: Disabled, OldTemplate: Disabled, LongGroups: Disabled,
 			MissingFields: Disabled, LargeProperties: Disabled,
 			DropEmptyProperties: true, PlainBatches: true, IgnoreWritePerm: true, KeepReadQueues: true, RefuseLateDecision: true,
 			GroupFilter: true, OnlyCodes: true, ListConnections: true, ClientChoosesStart: true, NegativeCommitErases: true, AlwaysForceReset: true,

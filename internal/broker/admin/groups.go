@@ -23,7 +23,7 @@ func (h *Handlers) handleGroups(mux node.Mux) {
 }
 
 func (h *Handlers) updateGroup(_ context.Context, _ *node.Session, q *protocol.UpdateGroupRequest) (*protocol.UpdateGroupResponse, error) {
-	if err := h.checkAttributes(q.Config); err != nil {
+	if err := cmp.Or(h.Meta.CheckGroupName(q.Config.Name), h.checkAttributes(q.Config)); err != nil {
 		return nil, err
 	}
 	if err := h.Meta.PutGroup(q.Config); err != nil {
@@ -38,7 +38,7 @@ func (h *Handlers) updateGroupList(ctx context.Context, _ *node.Session, q *prot
 		return nil, err
 	}
 	for _, c := range q.Configs {
-		if err := cmp.Or(groups.CheckConfig(c), h.checkAttributes(c)); err != nil {
+		if err := cmp.Or(h.Meta.CheckGroupName(c.Name), groups.CheckConfig(c), h.checkAttributes(c)); err != nil {
 			return nil, err
 		}
 	}

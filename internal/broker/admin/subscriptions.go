@@ -18,7 +18,7 @@ func (h *Handlers) handleSubscriptions(mux node.Mux) {
 }
 
 func (h *Handlers) updateSubscription(_ context.Context, _ *node.Session, q *protocol.UpdateSubscriptionRequest) (*protocol.UpdateSubscriptionResponse, error) {
-	if err := cmp.Or(message.ValidateGroup(q.Group), message.ValidateTopic(q.Topic)); err != nil {
+	if err := cmp.Or(h.Meta.ValidateGroup(q.Group), message.ValidateTopic(q.Topic)); err != nil {
 		return nil, protocol.BadName(err)
 	}
 	if err := h.Progress.Update(q); err != nil {

@@ -117,7 +117,7 @@ func (h *Handlers) validEntries(q *protocol.HeartbeatRequest) *protocol.Heartbea
 		consumers = consumers[:maxHeartbeatGroups]
 	}
 	for _, c := range consumers {
-		if err := message.ValidateGroup(c.Group); err != nil {
+		if err := h.Meta.ValidateGroup(c.Group); err != nil {
 			skip("consumer group", c.Group, err)
 			continue
 		}

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/statefile"
-	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -53,7 +53,7 @@ func changedNames(diff statefile.Diff[protocol.GroupConfig], err error) (names [
 
 // CheckConfig returns an InvalidParameter error unless Put accepts c.
 func CheckConfig(c protocol.GroupConfig) error {
-	if err := message.ValidateGroup(c.Name); err != nil {
+	if err := apache.ValidateLongGroup(c.Name); err != nil {
 		return protocol.BadName(err)
 	}
 	if c.RetryQueues < 0 || c.RetryQueues > MaxRetryQueues {

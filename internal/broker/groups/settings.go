@@ -7,6 +7,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
@@ -43,7 +44,7 @@ func format() statefile.Format[protocol.GroupConfig] {
 		Decode: func(name string, data []byte) (protocol.GroupConfig, error) {
 			c := protocol.DefaultGroupConfig(name)
 			err := json.Unmarshal(data, &c)
-			return cloneConfig(c), cmp.Or(err, message.ValidateGroup(name))
+			return cloneConfig(c), cmp.Or(err, apache.ValidateLongGroup(name))
 		},
 	}
 }
@@ -99,12 +100,17 @@ func (s *Settings) Ensure(now time.Time, name string) (c protocol.GroupConfig, c
 	if c, ok := s.Get(name); ok {
 		return c, false, nil
 	}
-	if err := message.ValidateGroup(name); err != nil {
-		return protocol.GroupConfig{}, false, protocol.Errorf(protocol.SubscriptionGroupNotExist,
-			"subscription group [%.*s] does not exist and cannot be created: %v", message.MaxGroupLength, name, err)
+	if err := apache.ValidateLongGroup(name); err != nil {
+		return protocol.GroupConfig{}, false, CannotCreate(name, err)
 	}
 	c, created = s.Add(now, protocol.DefaultGroupConfig(name))
 	return c, created, nil
+}
+
+// CannotCreate returns the refusal of the first use of a group with an illegal name.
+func CannotCreate(name string, cause error) error {
+	return protocol.Errorf(protocol.SubscriptionGroupNotExist,
+		"subscription group [%.*s] does not exist and cannot be created: %v", message.MaxGroupLength, name, cause)
 }
 
 // Put creates a group or replaces its settings. It keeps the records, and the request modes if c has nil.

@@ -40,7 +40,7 @@ func TestAGroupGetsDefaultSettingsAtItsFirstUse(t *testing.T) {
 	assert.False(t, created)
 	assert.Equal(t, c, again)
 
-	_, _, err = s.Ensure(settingsTime, strings.Repeat("x", 121))
+	_, _, err = s.Ensure(settingsTime, strings.Repeat("x", 249))
 	assert.ErrorIs(t, err, &protocol.Error{Code: protocol.SubscriptionGroupNotExist})
 	_, _, err = s.Ensure(settingsTime, "../g")
 	assert.ErrorIs(t, err, &protocol.Error{Code: protocol.SubscriptionGroupNotExist})

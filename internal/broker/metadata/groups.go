@@ -3,6 +3,8 @@ package metadata
 import (
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/apache"
+	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -20,12 +22,20 @@ func RetryTopic(group protocol.GroupConfig, unitMode bool) protocol.TopicConfig 
 	return topic
 }
 
+// ValidateGroup checks a consumer group name by the rules of the broker's mode, and warns of a long one.
+func (m *Metadata) ValidateGroup(name string) error {
+	if len(name) > message.MaxGroupLength && apache.ValidateLongGroup(name) == nil && m.env.Warnings.Use(m.env.Policy.LongGroups, apache.LongGroup(), name) {
+		return nil
+	}
+	return message.ValidateGroup(name)
+}
+
 // CheckGroupName refuses an illegal consumer group name.
 func (m *Metadata) CheckGroupName(name string) error {
 	if _, ok := m.Groups.Get(name); ok {
 		return nil // checked at creation
 	}
-	if err := message.ValidateGroup(name); err != nil {
+	if err := m.ValidateGroup(name); err != nil {
 		return protocol.BadName(err)
 	}
 	return nil
@@ -61,6 +71,11 @@ func (m *Metadata) AdmitGroup(name string) error {
 func (m *Metadata) UseGroup(name string) (protocol.GroupConfig, error) {
 	if err := m.AdmitGroup(name); err != nil {
 		return protocol.GroupConfig{}, err
+	}
+	if len(name) > message.MaxGroupLength {
+		if err := m.ValidateGroup(name); err != nil {
+			return protocol.GroupConfig{}, groups.CannotCreate(name, err)
+		}
 	}
 	c, created, err := m.Groups.Ensure(time.Now(), name)
 	switch {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/lite"
@@ -196,7 +197,7 @@ func checkTransaction(props string, opts *options) error {
 		return protocol.Errorf(protocol.MessageIllegal, "a transactional message can't be delayed")
 	}
 	group, _ := message.Property(props, message.PropProducerGroup)
-	if err := message.ValidateGroup(group); err != nil {
+	if err := apache.ValidateLongGroup(group); err != nil {
 		return protocol.Errorf(protocol.MessageIllegal, "a transactional message needs its producer group in property %s: %v", message.PropProducerGroup, err)
 	}
 	if text, ok := message.Property(props, message.PropCheckImmunityTime); ok {
