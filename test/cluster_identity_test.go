@@ -1,6 +1,8 @@
 package pocketmq_test
 
 import (
+	"log/slog"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -130,5 +132,18 @@ func TestAStoppedControllerKeepsItsAddress(t *testing.T) {
 		require.NoError(t, c.RestartController(t.Context(), "broker-a"))
 		time.Sleep(time.Minute)
 		sendNow(t, producer(t, c, pocketmq.ProducerConfig{}), text("T", "x"))
+	})
+}
+
+func TestANameServerWarnsOfTwoBrokersWithOneName(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		var log strings.Builder
+		c := run(t, pocketmq.ClusterConfig{Groups: groups("a"), Logger: slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))})
+		twin, err := pocketmq.NewBroker(pocketmq.BrokerConfig{Name: "a", Dir: t.TempDir(), NameServers: c.NameServerAddrs(), Transport: c.Transport(), Addr: "127.9.0.1:10911"})
+		require.NoError(t, err)
+		require.NoError(t, twin.Start(t.Context()))
+		defer twin.Close()
+		synctest.Wait()
+		assert.Contains(t, log.String(), "give each broker its own brokerName or brokerId")
 	})
 }

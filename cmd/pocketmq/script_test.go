@@ -11,8 +11,12 @@ import (
 	"sync"
 	"testing"
 
+	pb "github.com/apache/rocketmq-clients/golang/v5/protocol/v2"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/cli"
@@ -127,7 +131,7 @@ func TestAFixtureMovesTheBrokersRoute(t *testing.T) {
 	require.NoError(t, err)
 
 	for flags, want := range map[string]string{
-		"-k brokerName -v broker-b":   "set it in the file of -c",
+		"-k brokerName -v broker-b":   "others belong in the file of -c",
 		"-k brokerIP1 -v 0.0.0.0":     "must be the IP address or host name",
 		"-k brokerIP1 -v localhost:1": "without a port",
 		"-k listenPort -v 65536":      "from 1 to 65535",
@@ -237,4 +241,96 @@ func TestMQBrokerHasTheDefaultsOfApachesScript(t *testing.T) {
 
 func escapedPath(parts ...string) string {
 	return strings.ReplaceAll(filepath.Join(parts...), `\`, `\\`)
+}
+
+func TestASecondBrokerOfOneNameDoesNotDisplaceTheFirst(t *testing.T) {
+	t.Parallel()
+	ns := startMQNameServer(t)
+	first := startMQBroker(t, map[string]string{"HOME": t.TempDir()}, "", "-n", ns)
+	errs := make(lineWriter)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	go func() {
+		defer close(errs)
+		env := &command.Env{Out: errs, Err: errs, Vars: map[string]string{"HOME": t.TempDir()}}
+		cli.Run(ctx, env, []string{"mqbroker", "-n", ns, "-c", configFile(t, "bindAddress=127.0.0.1 listenPort=0 brokerIP1=127.0.0.1")})
+	}()
+	assert.Contains(t, <-errs, "give each broker its own brokerName or brokerId")
+	assert.Contains(t, mqadmin(t, "clusterList -n %s", ns), first.addr)
+	cancel()
+	for line := range errs {
+		assert.NotContains(t, line, "boot success")
+	}
+}
+
+func TestScriptsReadWhatApachesReadBesideTheirFile(t *testing.T) {
+	t.Parallel()
+	root := t.TempDir()
+	require.NoError(t, os.Mkdir(filepath.Join(root, "conf"), 0o700))
+	acl := filepath.Join(root, "conf", "plain_acl.yml")
+	require.NoError(t, os.WriteFile(acl, []byte("accounts:\n- {accessKey: rocketmq2, secretKey: '12345678', admin: true}\n"), 0o600))
+	var out strings.Builder
+	code := cli.Run(t.Context(), &command.Env{Out: &out, Err: &out, Vars: map[string]string{
+		"HOME": "home", "ROCKETMQ_HOME": root, "NAMESRV_ADDR": "other:1", "JAVA_OPT": "-Xmx1g -Dtls.server.mode=enforcing -Dfile.encoding=UTF-8",
+		"JAVA_OPT_EXT": "-Duser.home=opt -Drocketmq.namesrv.addr=namesrv:9876 -Drocketmq.log.level=INFO",
+	}}, []string{"mqbroker", "-p", "-c", configFile(t, "aclEnable=true")})
+	require.Equal(t, command.ExitClean, code, out.String())
+	assert.Subset(t, strings.Split(out.String(), "\n"), []string{
+		"tls.server.mode=enforcing", "storePathRootDir=" + escapedPath("opt", "store"), "namesrvAddr=namesrv:9876", "pocketmq.aclFile=" + escapedPath(acl),
+		"pocketmq mqbroker: ignoring keys that PocketMQ does not have: rocketmq.log.level",
+	})
+
+	ns, home := startMQNameServer(t), t.TempDir()
+	require.NoError(t, os.Mkdir(filepath.Join(home, "logs"), 0o700))
+	b := startMQBroker(t, map[string]string{"HOME": home, "ROCKETMQ_HOME": root}, "aclEnable=true", "-n", ns)
+	log, err := os.ReadFile(filepath.Join(home, "logs", "rocketmqlogs", "broker.log"))
+	require.NoError(t, err)
+	assert.Contains(t, string(log), "boot success")
+	update := func() int {
+		env := &command.Env{Out: &out, Err: &out, Vars: map[string]string{"ROCKETMQ_HOME": root}}
+		return cli.Run(t.Context(), env, []string{"mqadmin", "updateTopic", "-b", b.addr, "-n", ns, "-t", "orders", "-u", "false"})
+	}
+	assert.Equal(t, command.ExitFailure, update())
+	require.NoError(t, os.WriteFile(filepath.Join(root, "conf", "tools.yml"), []byte("# an admin\naccessKey: rocketmq2\nsecretKey: \"12345678\"\n"), 0o600))
+	assert.Equal(t, command.ExitClean, update(), out.String())
+}
+
+func TestMQProxyServesGRPC(t *testing.T) {
+	t.Parallel()
+	ns := startMQNameServer(t)
+	startMQBroker(t, map[string]string{"HOME": t.TempDir()}, "pocketmq.topics=orders:1", "-n", ns)
+	file := configFile(t, `{"grpcServerPort":0,"remotingListenPort":8080,"namesrvAddr":"`+ns+`"}`)
+	out, errs, exited := make(lineWriter, 1), new(lockedText), make(chan int, 1)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	go func() {
+		exited <- cli.Run(ctx, &command.Env{Out: out, Err: errs}, []string{"mqproxy", "-pc", file})
+		close(out)
+	}()
+	m := regexp.MustCompile(`^rocketmq-proxy startup successfully, on port (\d+)\n$`).FindStringSubmatch(<-out)
+	require.NotNil(t, m, errs)
+	assert.Equal(t, pb.Code_OK, routeStatus(t, "127.0.0.1:"+m[1], "orders"))
+	cancel()
+	assert.Equal(t, command.ExitClean, <-exited)
+	assert.Contains(t, errs.String(), "remotingListenPort")
+}
+
+func routeStatus(t *testing.T, addr, topic string) pb.Code {
+	conn, err := grpc.NewClient(addr, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithNoProxy())
+	require.NoError(t, err)
+	defer conn.Close()
+	ctx := metadata.AppendToOutgoingContext(t.Context(), "x-mq-client-id", "test")
+	route, err := pb.NewMessagingServiceClient(conn).QueryRoute(ctx, &pb.QueryRouteRequest{Topic: &pb.Resource{Name: topic}, Endpoints: &pb.Endpoints{
+		Scheme: pb.AddressScheme_IPv4, Addresses: []*pb.Address{{Host: "127.0.0.1", Port: 1}},
+	}})
+	require.NoError(t, err)
+	return route.Status.Code
+}
+
+func TestMQBrokerRefusesAChaosThatItCannotCause(t *testing.T) {
+	t.Parallel()
+	file := configFile(t, "bindAddress=127.0.0.1 listenPort=0 brokerIP1=127.0.0.1")
+	code, output := runWithVars(t.Context(), "POCKETMQ_CHAOS=7:restart", "mqbroker", "-c", file, "-n", startMQNameServer(t))
+	assert.Equal(t, command.ExitFailure, code)
+	assert.Contains(t, output, "leave out restart")
 }

@@ -94,7 +94,7 @@ type Broker struct {
 	listener protocol.Listener
 	addr     netip.AddrPort // in message IDs
 	route    route
-	dropIn   *dropin.Broker // nil unless mqbroker has started it
+	dropIn   *dropin.Server // nil unless mqbroker has started it
 	parts
 
 	serving      atomic.Bool // all parts exist; requests are refused until then

@@ -14,7 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// route is the broker's address in the routes. It changes only with a dropin.Broker. As in
+// route is the broker's address in the routes. It changes only with a dropin.Server. As in
 // RocketMQ, message IDs keep the address of the start.
 type route struct {
 	at atomic.Pointer[hostPort]

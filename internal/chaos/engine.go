@@ -46,7 +46,8 @@ type Reader struct {
 type Config struct {
 	// Disconnect resets a session's connection to a broker. It is nil without link faults.
 	Disconnect func(s *node.Session, broker string)
-	// Restart calls begin and restarts the master of a broker group, or returns why it cannot.
+	// Restart calls begin and restarts the master of a broker group, or returns why it cannot. It is
+	// nil outside a Cluster.
 	Restart func(ctx context.Context, group string, begin func()) error
 	// OwnFaults reports whether the test has injected faults itself, which may need a send's retries.
 	OwnFaults func() bool
@@ -122,6 +123,9 @@ func New(cfg Config) *Engine {
 func (e *Engine) Set(ctx context.Context, s Spec) error {
 	if s.named && s.kinds.has(disconnect) && e.cfg.Disconnect == nil {
 		return fmt.Errorf("chaos %v: a custom Transport has no link faults; leave out disconnect: %w", s, protocol.ErrNotSupported)
+	}
+	if s.named && s.kinds.has(restart) && e.cfg.Restart == nil {
+		return fmt.Errorf("chaos %v: a broker outside a cluster cannot restart itself; leave out restart: %w", s, protocol.ErrNotSupported)
 	}
 	e.Stop()
 	if s.On() {

@@ -62,7 +62,7 @@ func (r *run) restart(ctx context.Context, b Broker, s *node.Session, m *tracked
 	r.mu.Unlock()
 	var err error
 	switch {
-	case b.HasOfficialClients() && !r.spec.named:
+	case r.cfg.Restart == nil, b.HasOfficialClients() && !r.spec.named:
 		return false
 	case spared:
 		err = errNoRetries

@@ -1,3 +1,3 @@
-// Package dropin passes from the command mqbroker to its broker what only a replacement for Apache
+// Package dropin passes from mqbroker and mqnamesrv to their servers what only a replacement for Apache
 // RocketMQ's container needs. It travels in the context of the start, and so adds no public API.
 package dropin

@@ -9,21 +9,22 @@ import (
 	"github.com/pocketmq/pocketmq/internal/chaos"
 )
 
-// Broker configures a broker outside a Cluster. Every setting that can change at run time is then
-// open to updates, and so is its address in the routes.
-type Broker struct {
+// Server configures a server outside a Cluster. A name server then refuses a second broker with the
+// name and ID of a connected one. A broker opens every setting that can change at run time to
+// updates, and also its address in the routes.
+type Server struct {
 	Host  string        // in the routes, where a name is left for clients to look up
 	Chaos *chaos.Engine // may be nil
 }
 
 type key struct{}
 
-// With returns the context in which to start the broker.
-func With(ctx context.Context, b Broker) context.Context { return context.WithValue(ctx, key{}, &b) }
+// With returns the context in which to start the server.
+func With(ctx context.Context, b Server) context.Context { return context.WithValue(ctx, key{}, &b) }
 
 // Of returns what With has added to ctx, or nil.
-func Of(ctx context.Context) *Broker {
-	b, _ := ctx.Value(key{}).(*Broker)
+func Of(ctx context.Context) *Server {
+	b, _ := ctx.Value(key{}).(*Server)
 	return b
 }
 

@@ -39,6 +39,10 @@ func (s *Server) registerBroker(_ context.Context, session *node.Session, q *pro
 		s.routesChanged(change.Topics) // a refused broker may have lost its previous ID
 		return nil, err
 	}
+	if change.Displaced != "" {
+		s.cfg.Log.Warn("a broker has replaced a connected one in the routes, whose messages clients no longer find; if both run, "+routetable.DistinctNames,
+			"broker", q.BrokerName, "id", q.BrokerID, "addr", q.Addr, "replaced", change.Displaced)
+	}
 	if change.Registered {
 		s.warmup.brokerRegistered()
 		s.joined.Add(1)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/dropin"
 	"github.com/pocketmq/pocketmq/internal/inject"
 	"github.com/pocketmq/pocketmq/internal/namesrv/kvconfig"
 	"github.com/pocketmq/pocketmq/internal/namesrv/routetable"
@@ -64,6 +65,7 @@ type Server struct {
 // Start loads the KV configuration and listens. ctx limits the start only.
 func Start(ctx context.Context, cfg Config) (_ *Server, err error) {
 	s := &Server{cfg: cfg, table: routetable.New(), mux: node.Mux{}, settings: newSettings(cfg)}
+	s.table.Exclusive = dropin.Of(ctx) != nil
 	if s.kv, err = openKV(cfg); err != nil {
 		return nil, err
 	}

@@ -79,7 +79,7 @@ func (t *Table) Update(ctx context.Context, properties string) (map[string]strin
 			continue
 		case t.config == "":
 			return nil, protocol.Errorf(protocol.NoPermission,
-				"setting %q of %s cannot change while it runs, nothing was changed: set it in the file of -c; these can change: %s",
+				"%q is not a setting that can change while %s runs, nothing was changed; those are %s, and others belong in the file of -c",
 				truncate.Name(name), t.server, strings.Join(t.allowed, ", "))
 		default:
 			return nil, protocol.Errorf(protocol.NoPermission, "setting %q of %s cannot be changed, nothing was changed; %s.UpdatableKeys allows %s",

@@ -107,6 +107,7 @@ public final class Fixtures {
             compose("two-brokers", "exec", "-T", "broker-a", "sh", "mqadmin", "updateTopic", "-c", "DefaultCluster", "-t", "orders");
             Set<String> brokers = exchange("127.0.0.1:9876", "orders", 1);
             check(brokers.equals(Set.of("broker-a", "broker-b")), "brokers of the topic: " + brokers);
+            exchangeOverGrpc();
 
             compose("two-brokers", "down");
             compose("two-brokers", "up", "-d");
@@ -121,6 +122,7 @@ public final class Fixtures {
             compose("absolute-paths", "up", "-d");
             compose("absolute-paths", "exec", "-T", "broker", "bash", "-c", "until (</dev/tcp/localhost/8081) 2>/dev/null; do sleep 0.05; done");
             exchange("127.0.0.1:9876", "orders", 1);
+            exchangeOverGrpc();
         } finally {
             compose("absolute-paths", "down", "--volumes");
         }
@@ -161,6 +163,12 @@ public final class Fixtures {
             consumer.shutdown();
             producer.shutdown();
         }
+    }
+
+    /** Uses the Go SDK's test, which .ci/container has built. */
+    private static void exchangeOverGrpc() throws IOException, InterruptedException {
+        ProcessBuilder test = new ProcessBuilder("../grpc.test", "--test.run=RunningEndpoint", "-endpoint", "127.0.0.1:8081");
+        check(test.inheritIO().start().waitFor() == 0, "the gRPC client failed");
     }
 
     private static String exec(GenericContainer<?> container, String script) throws IOException, InterruptedException {

@@ -15,6 +15,11 @@ services:
     command: sh mqbroker -n namesrv:9876 -c /opt/rocketmq-5.3.1/conf/broker.conf
     environment: [NAMESRV_ADDR=namesrv:9876]
     volumes: ["b-store:/home/rocketmq/store", "./broker-b.conf:/opt/rocketmq-5.3.1/conf/broker.conf"]
+  proxy:
+    image: pocketmq:latest
+    command: sh mqproxy
+    environment: [NAMESRV_ADDR=namesrv:9876]
+    ports: ["8081:8081"]
 
 volumes:
   names-logs:

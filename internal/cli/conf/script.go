@@ -3,7 +3,9 @@ package conf
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -18,9 +20,6 @@ import (
 	"github.com/pocketmq/pocketmq/internal/truncate"
 )
 
-// proxyPort is where RocketMQ's proxy serves gRPC.
-const proxyPort = 8081
-
 // Script is the command line of RocketMQ's script mqnamesrv or mqbroker. It has that script's
 // defaults: all interfaces, fixed ports, and data below the home directory.
 type Script struct {
@@ -28,6 +27,7 @@ type Script struct {
 	File        string
 	NameServers string
 	Proxy       bool
+	ProxyFile   string
 	Print       bool
 }
 
@@ -44,20 +44,32 @@ func (sc Script) Flags(ctx context.Context, vars map[string]string) (*Flags, err
 			return nil, fmt.Errorf("%s describes %d servers: run it with pocketmq serve -c", sc.File, len(sections))
 		}
 	}
-	home := cmp.Or(vars["HOME"], ".")
+	for _, a := range javaProperties(vars) {
+		if strings.HasPrefix(a.key, "tls.") || strings.HasPrefix(a.key, "rocketmq.") && a.key != nameServersProperty && sc.Broker {
+			sec.setDefault(a.key, a.value)
+		}
+	}
+	if strings.EqualFold(sec.value("aclEnable"), "true") && sc.Broker {
+		sec.setDefault("pocketmq.aclFile", ConfFile(vars, "plain_acl.yml"))
+	}
+	home := Home(vars)
 	sec.setDefault("bindAddress", "0.0.0.0")
 	if !sc.Broker {
 		sec.setDefault("kvConfigPath", filepath.Join(home, "namesrv", kvConfigName))
 		f.sections = []section{sec}
 		return f, nil
 	}
+	var proxy Proxy
 	if sc.Proxy {
-		f.GRPC.Addr = netip.AddrPortFrom(netip.IPv4Unspecified(), proxyPort)
+		var err error
+		if proxy, err = ReadProxy(sc.ProxyFile, vars); err != nil {
+			return nil, err
+		}
+		f.GRPC.Addr, f.notes = proxy.Addr(), proxy.Notes
+	} else if sc.ProxyFile != "" {
+		return nil, errors.New("-pc requires --enable-proxy")
 	}
-	if sc.NameServers != "" {
-		sec.set("namesrvAddr", sc.NameServers)
-	}
-	sec.setDefault("namesrvAddr", cmp.Or(strings.TrimSpace(vars["NAMESRV_ADDR"]), "127.0.0.1:9876"))
+	sec.set("namesrvAddr", NameServersOf(vars, sc.NameServers, cmp.Or(sec.value("namesrvAddr"), proxy.NameServers)))
 	sec.setDefault("storePathRootDir", filepath.Join(home, "store"))
 	if spec, err := chaos.Parse(cmp.Or(vars[ChaosVariable], "off")); err == nil && spec.On() { // Resolve reports the error
 		f.notes = append(f.notes, fmt.Sprintf("%s is set, so the data is temporary and %s stays unchanged", ChaosVariable, sec.value("storePathRootDir")))
@@ -78,6 +90,49 @@ func (sc Script) Flags(ctx context.Context, vars map[string]string) (*Flags, err
 	sec.setDefault("brokerIP1", own)
 	f.sections = []section{sec}
 	return f, nil
+}
+
+const nameServersProperty = "rocketmq.namesrv.addr"
+
+// javaProperties returns the -D options that RocketMQ's scripts pass to the JVM, the last one first.
+func javaProperties(vars map[string]string) (list []assignment) {
+	for _, option := range slices.Backward(strings.Fields(vars["JAVA_OPT"] + " " + vars["JAVA_OPT_EXT"])) {
+		if text, ok := strings.CutPrefix(option, "-D"); ok {
+			key, value, _ := strings.Cut(text, "=")
+			list = append(list, assignment{key, value})
+		}
+	}
+	return list
+}
+
+func javaProperty(vars map[string]string, key string) string {
+	for _, a := range javaProperties(vars) {
+		if a.key == key {
+			return a.value
+		}
+	}
+	return ""
+}
+
+// Home returns the directory below which the scripts keep their data.
+func Home(vars map[string]string) string {
+	return cmp.Or(javaProperty(vars, "user.home"), vars["HOME"], ".")
+}
+
+// NameServersOf returns the addresses that a script uses, given those of its flag and its file.
+func NameServersOf(vars map[string]string, flag, file string) string {
+	return cmp.Or(flag, file, javaProperty(vars, nameServersProperty), strings.TrimSpace(vars["NAMESRV_ADDR"]), "127.0.0.1:9876")
+}
+
+// ToolCredentials returns the account in the file that RocketMQ's mqadmin reads. Both keys are "" without one.
+func ToolCredentials(vars map[string]string) (accessKey, secretKey string, err error) {
+	sections, err := readConfig(ConfFile(vars, "tools.yml")) // its two lines are also valid as properties
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", "", nil
+	} else if err != nil {
+		return "", "", err
+	}
+	return strings.Trim(sections[0].value("accessKey"), `"'`), strings.Trim(sections[0].value("secretKey"), `"'`), nil
 }
 
 // set replaces a key. An empty value counts as not set.

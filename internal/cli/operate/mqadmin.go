@@ -14,6 +14,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/cli/command"
+	"github.com/pocketmq/pocketmq/internal/cli/conf"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/truncate"
@@ -60,7 +61,8 @@ func counterpart(name string) string {
 	return "help, which lists its own commands"
 }
 
-// command returns a command whose flags are set up by define. instead is the pocketmq command with more flags.
+// command returns a command without flags. required has the short names of those that must be given.
+// instead is the pocketmq command with more of them.
 func (m *mqadmin) command(name, short, example, instead string, required []string, act func(context.Context, *Session) error) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: name, Aliases: []string{strings.ToLower(name)}, Short: short, Example: strings.TrimRight("  pocketmq mqadmin "+name+" "+example, " "),
@@ -95,7 +97,12 @@ func (m *mqadmin) defineCluster(cmd *cobra.Command) {
 // starting, because a fixture's first call follows the container's start at once.
 func (m *mqadmin) run(ctx context.Context, act func(context.Context, *Session) error) error {
 	const patience, poll = 5 * time.Second, 50 * time.Millisecond
-	m.unguarded = true
+	if m.unguarded = true; m.Env.Vars["POCKETMQ_ACCESS_KEY"] == "" {
+		var err error
+		if m.accessKey, m.secretKey, err = conf.ToolCredentials(m.Env.Vars); err != nil {
+			return command.UsageError{Err: err}
+		}
+	}
 	for limit := time.Now().Add(patience); ; {
 		s, err := m.Open(ctx)
 		if err != nil {
@@ -109,6 +116,9 @@ func (m *mqadmin) run(ctx context.Context, act func(context.Context, *Session) e
 		refusal, _ := errors.AsType[*pocketmq.Error](err)
 		starting := errors.Is(err, pocketmq.ErrUnreachable) || errors.Is(err, errNoBroker) || refusal != nil && refusal.Remark == protocol.RemarkStarting
 		if !starting || time.Now().After(limit) || node.Sleep(ctx, poll) != nil {
+			if errors.Is(err, pocketmq.ErrAccessDenied) {
+				return fmt.Errorf("%w; mqadmin takes its account from conf/tools.yml, or from POCKETMQ_ACCESS_KEY and POCKETMQ_SECRET_KEY", err)
+			}
 			return s.Explain(err)
 		}
 	}
@@ -159,6 +169,14 @@ func boolFlag(cmd *cobra.Command, name, short, usage string, set func(bool)) {
 	})
 }
 
+// fixedFlag accepts only the value that describes what PocketMQ does.
+func fixedFlag(cmd *cobra.Command, name, short, value string) {
+	cmd.Flags().FuncP(name, short, "only the `VALUE` "+value, func(text string) error {
+		_, err := format.OneOf(text, value)
+		return err
+	})
+}
+
 func (m *mqadmin) updateTopic() *cobra.Command {
 	t := pocketmq.TopicConfig{ReadQueues: format.DefaultQueues, WriteQueues: format.DefaultQueues}
 	cmd := m.command("updateTopic", "create a topic, or replace its settings", "-c DefaultCluster -t orders -a +message.type=FIFO", "topic create",
@@ -179,6 +197,8 @@ func (m *mqadmin) updateTopic() *cobra.Command {
 	flags.FuncP("writeQueueNums", "w", "`N` queues to write (default: 8)", format.PositiveFlag(&t.WriteQueues))
 	flags.FuncP("perm", "p", "`PERM`: 6 is read and write, 4 read, 2 write (default: 6)", permFlag(&t.Perm))
 	boolFlag(cmd, "order", "o", "keep each sharding key on its queue", func(on bool) { t.Order = on })
+	fixedFlag(cmd, "unit", "u", "false")
+	fixedFlag(cmd, "hasUnitSub", "s", "false")
 	flags.FuncP("attributes", "a", "`LIST` of +message.type=TYPE and +cleanup.policy=COMPACTION", func(text string) error {
 		for entry := range strings.SplitSeq(text, ",") {
 			switch name, value, _ := strings.Cut(strings.TrimSpace(entry), "="); {
@@ -291,6 +311,8 @@ func (m *mqadmin) updateSubGroup() *cobra.Command {
 	boolFlag(cmd, "consumeMessageOrderly", "o", "gRPC consumers receive in order (default: false)", func(on bool) { g.FIFO = on })
 	cmd.Flags().FuncP("retryQueueNums", "q", "`N` retry queues (default: 1)", count(&g.RetryQueues))
 	cmd.Flags().FuncP("retryMaxTimes", "r", "`N` retries of a message (default: 16)", count(&g.MaxReconsume))
+	fixedFlag(cmd, "consumeFromMinEnable", "m", "true")
+	fixedFlag(cmd, "notifyConsumerIdsChanged", "a", "true")
 	return cmd
 }
 

@@ -2,10 +2,11 @@ package serve
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -24,6 +25,10 @@ const scriptHelp = `Stands in for Apache RocketMQ's script of this name in the c
 that script, it listens on all interfaces, keeps its data below $HOME, and prints
 a line with "boot success" when it is ready. Outside a container, use serve.`
 
+const scriptExitCodes = `  0  stopped by a signal
+  1  failed to start or to close its files
+  2  usage error, or an invalid config file`
+
 // NameServerScript returns the command mqnamesrv.
 func NameServerScript(env *command.Env) *cobra.Command {
 	return scriptCommand(env, "mqnamesrv", "a name server", new(conf.Script))
@@ -36,14 +41,15 @@ func BrokerScript(env *command.Env) *cobra.Command {
 	cmd.Long += "\n\nmqadmin updateBrokerConfig can change the broker's address in the routes.\n" +
 		conf.StrictVariable + " and " + conf.ChaosVariable + " are the -strict and -chaos of serve."
 	cmd.Flags().StringVarP(&sc.NameServers, "namesrvAddr", "n", "", "register at `ADDRS` (default: the file's, $NAMESRV_ADDR, or 127.0.0.1:9876)")
-	cmd.Flags().BoolVar(&sc.Proxy, "enable-proxy", false, "also serve gRPC, on port 8081")
+	cmd.Flags().BoolVar(&sc.Proxy, "enable-proxy", false, "also serve gRPC")
+	defineProxyFile(cmd, &sc.ProxyFile)
 	return cmd
 }
 
 func scriptCommand(env *command.Env, name, server string, sc *conf.Script) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: name, Short: "run " + server + " as Apache RocketMQ's image does", Long: scriptHelp, Example: "  pocketmq " + name + " -p",
-		Annotations: map[string]string{command.ExitCodes: strings.Replace(serveExitCodes, ", or by -exit-with-stdin", "", 1)},
+		Annotations: map[string]string{command.ExitCodes: scriptExitCodes},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			note := func(text string, args ...any) { noteTo(env, name)("%s", withoutFlags(fmt.Sprintf(text, args...))) }
 			if len(args) > 0 {
@@ -68,20 +74,24 @@ func scriptCommand(env *command.Env, name, server string, sc *conf.Script) *cobr
 // withoutFlags replaces the flags of serve in a text, because the scripts lack them.
 func withoutFlags(text string) string {
 	return strings.NewReplacer("; or "+conf.LocalRemedy, "", ", or "+conf.LocalRemedy, "", "needs -strict", "needs "+conf.StrictVariable+"=true",
-		"with -strict", "with "+conf.StrictVariable+"=true", "lower -min-free", "lower pocketmq.minFreeBytes").Replace(text)
+		"with -strict", "with "+conf.StrictVariable+"=true", "lower -min-free", "lower pocketmq.minFreeBytes", "-acl or pocketmq", "pocketmq",
+		"mqadmin wipeWritePerm", "mqadmin updateBrokerConfig after the start",
+		"choose a writable directory", "choose a writable directory, or run the container as the user that owns it").Replace(text)
 }
 
-// prepareScript returns the context in which the broker of mqbroker starts. It creates run.chaos.
+// prepareScript returns the context in which the server of a script starts. For a broker it creates run.chaos.
 func (run *Servers) prepareScript(ctx context.Context, f *conf.Flags, s *conf.Settings, log *slog.Logger) context.Context {
+	if len(s.Brokers) == 0 {
+		return dropin.With(ctx, dropin.Server{})
+	}
 	awaitNameServer(ctx, s.Brokers[0].Config.NameServers)
 	links := run.links
 	run.chaos = chaos.New(chaos.Config{
 		Disconnect: func(s *node.Session, broker string) { links.Break(s.Remote.String(), broker) },
-		Restart:    func(context.Context, string, func()) error { return errors.New("mqbroker cannot restart itself") },
 		OwnFaults:  func() bool { return false },
 		OnFault:    func(f chaos.Fault) { log.Warn("chaos injected a fault", "kind", f.Kind, "what", f.Text, "id", f.MsgID) },
 	})
-	return dropin.With(ctx, dropin.Broker{Host: f.RouteHost, Chaos: run.chaos})
+	return dropin.With(ctx, dropin.Server{Host: f.RouteHost, Chaos: run.chaos})
 }
 
 // awaitNameServer keeps the broker's ports closed for a moment while no name server listens. Fixtures
@@ -101,17 +111,20 @@ func awaitNameServer(ctx context.Context, addrs []string) {
 	}
 }
 
-// bootLines are the ready lines of the scripts. Fixtures match RocketMQ's words.
-func bootLines(f *conf.Flags, s *conf.Settings, run *Servers) string {
+// bootLines returns the ready lines of a script. Fixtures match RocketMQ's words.
+func bootLines(f *conf.Flags, s *conf.Settings, run *Servers) (lines, logFile string) {
 	if len(run.brokers) == 0 {
-		return fmt.Sprintf("The Name Server boot success. serializeType=JSON, address %s\n", run.nameServerAddrs()[0])
+		return fmt.Sprintf("The Name Server boot success. serializeType=JSON, address %s\n", run.nameServerAddrs()[0]), "namesrv.log"
 	}
 	b := run.brokers[0]
 	_, port, _ := net.SplitHostPort(b.Addr()) // it is an IP literal with a port
-	lines := fmt.Sprintf("The broker[%s, %s] boot success. serializeType=JSON and name server is %s\n",
-		b.Name(), net.JoinHostPort(f.RouteHost, port), format.Plain(strings.Join(s.Brokers[0].Config.NameServers, ";")))
-	if f.GRPC.Addr.IsValid() {
-		lines += "rocketmq-proxy startup successfully\n"
-	}
-	return lines
+	return fmt.Sprintf("The broker[%s, %s] boot success. serializeType=JSON and name server is %s\n",
+		b.Name(), net.JoinHostPort(f.RouteHost, port), format.Plain(strings.Join(s.Brokers[0].Config.NameServers, ";"))), "broker.log"
+}
+
+// writeBootLog puts the ready line where some health checks look for it, if the directory logs exists.
+func writeBootLog(vars map[string]string, name, line string) {
+	dir := filepath.Join(conf.Home(vars), "logs", "rocketmqlogs")
+	_ = os.Mkdir(dir, 0o755)
+	_ = os.WriteFile(filepath.Join(dir, name), []byte(line), 0o644) // the server works without it
 }

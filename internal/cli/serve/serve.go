@@ -202,7 +202,9 @@ func runServe(ctx context.Context, f *conf.Flags, env *command.Env, note func(fo
 		web, err = startHTTP(ctx, &f.HTTP, run.cluster, console.Config{Events: &events}, log)
 	}
 	if err == nil && f.IsScript() {
-		_, err = io.WriteString(env.Out, bootLines(f, s, run))
+		line, logFile := bootLines(f, s, run)
+		writeBootLog(f.Vars, logFile, line)
+		_, err = io.WriteString(env.Out, line+grpc.bootLine())
 	} else if err == nil {
 		_, err = io.WriteString(env.Out, readyLines(nameServers, run.allBrokers(), grpc, web))
 	}

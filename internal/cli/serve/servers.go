@@ -60,7 +60,7 @@ func startServers(ctx context.Context, f *conf.Flags, s *conf.Settings, port *li
 		}
 	}
 	dir, transport := cmp.Or(s.Process.Dir, run.tempDir), run.transport
-	if f.IsScript() && len(s.Brokers) > 0 {
+	if f.IsScript() {
 		ctx = run.prepareScript(ctx, f, s, log)
 	}
 	if !s.AsCluster {

@@ -19,6 +19,9 @@ const DefaultTimeout = 120 * time.Second
 // Table is the state of one name server. It is safe for concurrent use and does not block.
 // Methods return copies.
 type Table struct {
+	// Exclusive refuses a broker with the name and ID of a connected one. Set it before the first call.
+	Exclusive bool
+
 	view view // read by Route, written under mu
 
 	mu       sync.RWMutex                      // guards everything below
@@ -70,12 +73,18 @@ func New() *Table {
 	}
 }
 
+// DistinctNames is the remedy for two brokers that claim one place in the routes.
+const DistinctNames = "give each broker its own brokerName or brokerId"
+
 // Change describes a call's effects, for the caller to announce.
 type Change struct {
 	Registered bool      // a broker is new or has a new address
 	Topics     []string  // topics whose route changed, sorted; nil = none
 	Min        *MinID    // nil if the lowest ID and its address are unchanged
 	Replaced   []Expired // brokers of other groups that had the address
+	// Displaced is the address of a connected broker with the same name, ID and state version. It
+	// has lost its place in the routes.
+	Displaced string
 }
 
 // MinID reports that a broker group's lowest ID, or its address, has changed.
@@ -115,7 +124,7 @@ type Live struct {
 // means DefaultTimeout. Java: RouteInfoManager.registerBroker.
 //
 // Errors (*protocol.Error):
-//   - SystemError if the cluster, name or address is empty, or a limit is exceeded.
+//   - SystemError if the cluster, name or address is empty, or a limit is exceeded; see also Exclusive.
 //   - SystemError if an unknown broker ID has exactly one topic, because only that topic
 //     would be routable. The broker must register all its topics first.
 //   - ServiceNotAvailable if a live broker with a later state version has the ID, so that
@@ -131,6 +140,12 @@ func (t *Table) Register(now time.Time, conn uint64, r *protocol.RegisterBrokerR
 	at := brokerKey{r.Cluster, r.Addr}
 	if err := t.checkLimitsLocked(at, r); err != nil {
 		return nil, Change{}, err
+	}
+	if g := t.brokers[r.BrokerName]; t.Exclusive && g != nil && g.addrs[r.BrokerID] != r.Addr {
+		if e := t.live[brokerKey{g.cluster, g.addrs[r.BrokerID]}]; e != nil && e.conn != conn {
+			return nil, Change{}, protocol.Errorf(protocol.SystemError, "register broker failed: %s id %d is connected from %s; %s",
+				r.BrokerName, r.BrokerID, g.addrs[r.BrokerID], DistinctNames)
+		}
 	}
 	defer t.publishGroupLocked(r.BrokerName) // even on an error
 	var c Change
@@ -181,6 +196,8 @@ func (t *Table) Register(now time.Time, conn uint64, r *protocol.RegisterBrokerR
 			return nil, c, protocol.Errorf(protocol.ServiceNotAvailable,
 				"register broker failed: id %d of %s is that of %s, whose state is %d, and later than that of %s, which is %d: it has taken over",
 				r.BrokerID, r.BrokerName, old, e.version.StateVersion, r.Addr, r.Version.StateVersion)
+		} else if e != nil && e.conn != conn && e.version.StateVersion == r.Version.StateVersion {
+			c.Displaced = old
 		}
 	}
 	g.addrs[r.BrokerID] = r.Addr
