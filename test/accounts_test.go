@@ -429,7 +429,7 @@ func TestADenialDoesNotDiscardASeek(t *testing.T) {
 				bubble(t, func(t *testing.T) {
 					c, ctx := shop(t, nil), t.Context()
 					for i := range 20 {
-						mqtest.Publish(t, c, text("orders", fmt.Sprint(i)))
+						mqtest.Publish(t, c, text("orders", "%d", i))
 					}
 					cfg := pocketmq.PullConsumerConfig{
 						Group: "billing", Subscriptions: map[string]pocketmq.Filter{"orders": {}}, ManualCommit: manual, Credentials: createBob(t, c.Admin()), InstanceName: "b",
