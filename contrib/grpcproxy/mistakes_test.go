@@ -145,3 +145,12 @@ func TestAGoProducerThatOpensNoStreamIsLoggedAtItsHeartbeat(t *testing.T) {
 		assert.Equal(c, []string{"lost-stream topic=TRANSACTION"}, log.mistakes())
 	})
 }
+
+// An SDK's deadline is the wait of the endpoint's settings plus 3 s, so it can arrive just below 5 s.
+func TestAPushConsumerIsNotWarnedOfTheEndpointsOwnWait(t *testing.T) {
+	withWarnings(t, false, func(c *client, log *syncLog) {
+		must(c.settings(consumerOf("G", "T")))
+		c.within(5*time.Second - time.Millisecond).receive(renewing)
+		assert.Empty(c, log.mistakes())
+	})
+}

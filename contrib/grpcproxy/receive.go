@@ -144,7 +144,7 @@ func (s *service) receiveOf(ctx context.Context, session *proxy.Session, q *pb.R
 			return r, err
 		}
 	}
-	ownWait := session.Role() != proxy.LitePushConsumer // else the endpoint has chosen it
+	ownWait := session.Role() != proxy.LitePushConsumer && !(q.AutoRenew && s.policy.PushWait < proxy.ApacheMinWait) // else the endpoint has chosen it
 	if left := time.Until(r.Deadline); ownWait && !r.Deadline.IsZero() && left < proxy.ApacheMinWait && !session.Tolerates(proxy.ShortPoll(), r.Group) {
 		return r, refuse(pb.Code_ILLEGAL_POLLING_TIME, "the call's deadline is in %v, and a receive needs at least %v: wait longer",
 			left.Round(time.Millisecond), proxy.ApacheMinWait)
