@@ -76,6 +76,7 @@ class PocketMQ:
         self._collected = 0  # the number of the server's warnings since the reset that have entered _unshown
         self._unshown: list[str] = []
         self._chaos: str = self.request("GET", "chaos")["setting"]
+        self._strict = switch("strict")  # at the start
         self._general_chaos = switch("chaos")  # the setting for all tests, if any
         self._used_chaos = ""  # the test's last setting other than off
         if self._chaos != "off":

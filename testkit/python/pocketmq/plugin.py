@@ -60,6 +60,9 @@ def _how_to_repeat(server: PocketMQ, item: pytest.Item) -> str:
 @contextlib.contextmanager
 def _chaos(server: PocketMQ, item: pytest.Item) -> Iterator[None]:
     """Applies a test's setting, and then restores the server's own."""
+    if _server.switch("strict") != server._strict:
+        text = "POCKETMQ_STRICT has changed since the server's start: set it before pytest starts, or in conftest.py"
+        pytest.fail(f"pocketmq: {text}", pytrace=False)
     before, server._used_chaos = server._chaos, ""
     server._general_chaos = _server.switch("chaos") or ("" if before == "off" else before)
     if marker := item.get_closest_marker("pocketmq_chaos"):

@@ -361,6 +361,18 @@ def test_no_server(): pass
     assert "no effect without the fixture" in output
 
 
+def test_a_strict_switch_that_comes_too_late_fails(tmp_path: Path) -> None:
+    source = """
+import pytest
+
+@pytest.fixture(autouse=True)
+def strict(monkeypatch): monkeypatch.setenv("POCKETMQ_STRICT", "true")
+
+def test_late(pocketmq): pass
+"""
+    assert "has changed since the server's start" in run_pytest(tmp_path, source)
+
+
 SWITCHES = (Path(__file__).parents[2] / "switches.txt").read_text().splitlines()
 
 
