@@ -247,20 +247,13 @@ func TestASecondBrokerOfOneNameDoesNotDisplaceTheFirst(t *testing.T) {
 	t.Parallel()
 	ns := startMQNameServer(t)
 	first := startMQBroker(t, map[string]string{"HOME": t.TempDir()}, "", "-n", ns)
-	errs := make(lineWriter)
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	go func() {
-		defer close(errs)
-		env := &command.Env{Out: errs, Err: errs, Vars: map[string]string{"HOME": t.TempDir()}}
-		cli.Run(ctx, env, []string{"mqbroker", "-n", ns, "-c", configFile(t, "bindAddress=127.0.0.1 listenPort=0 brokerIP1=127.0.0.1")})
-	}()
-	assert.Contains(t, <-errs, "give each broker its own brokerName or brokerId")
+	file := configFile(t, "bindAddress=127.0.0.1 listenPort=0 brokerIP1=127.0.0.1")
+	errs := new(lockedText)
+	env := &command.Env{Out: errs, Err: errs, Vars: map[string]string{"HOME": t.TempDir()}}
+	assert.Equal(t, command.ExitFailure, cli.Run(t.Context(), env, []string{"mqbroker", "-n", ns, "-c", file}))
+	assert.Regexp(t, "cannot register: .*give each broker its own brokerName or brokerId.*\n$", errs.String())
+	assert.NotContains(t, errs.String(), "innerClient")
 	assert.Contains(t, mqadmin(t, "clusterList -n %s", ns), first.addr)
-	cancel()
-	for line := range errs {
-		assert.NotContains(t, line, "boot success")
-	}
 }
 
 func TestScriptsReadWhatApachesReadBesideTheirFile(t *testing.T) {
@@ -333,4 +326,19 @@ func TestMQBrokerRefusesAChaosThatItCannotCause(t *testing.T) {
 	code, output := runWithVars(t.Context(), "POCKETMQ_CHAOS=7:restart", "mqbroker", "-c", file, "-n", startMQNameServer(t))
 	assert.Equal(t, command.ExitFailure, code)
 	assert.Contains(t, output, "leave out restart")
+}
+
+// As at RocketMQ, servers with self-signed certificates accept each other.
+func TestScriptsEnforceTheTLSOfTheirJavaOptions(t *testing.T) {
+	t.Parallel()
+	options := func() map[string]string {
+		return map[string]string{"HOME": t.TempDir(), "JAVA_OPT": "-Dtls.enable=true -Dtls.config.file=" + configFile(t, "tls.server.mode=enforcing")}
+	}
+	ns := startScript(t, "mqnamesrv", options(), "", `address (\S+)\n$`).addr
+	startMQBroker(t, options(), "", "-n", ns)
+	var out strings.Builder
+	require.Equal(t, command.ExitClean, cli.Run(t.Context(), &command.Env{Out: &out, Err: &out, Vars: options()}, []string{"mqadmin", "clusterList", "-n", ns}))
+	assert.Contains(t, out.String(), "broker-a")
+	_, err := adminAt(t, ns).Brokers(t.Context())
+	assert.Error(t, err, "without TLS")
 }

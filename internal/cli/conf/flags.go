@@ -32,6 +32,7 @@ type Flags struct {
 
 	// Of a Script.
 	isScript  bool
+	dialsTLS  bool
 	sections  []section
 	notes     []string
 	RouteHost string // brokerIP1 as it is written

@@ -3,6 +3,7 @@ package conf
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -14,6 +15,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
 	"github.com/pocketmq/pocketmq/internal/dropin"
@@ -44,11 +46,19 @@ func (sc Script) Flags(ctx context.Context, vars map[string]string) (*Flags, err
 			return nil, fmt.Errorf("%s describes %d servers: run it with pocketmq serve -c", sc.File, len(sections))
 		}
 	}
-	for _, a := range javaProperties(vars) {
+	options, err := javaOptions(vars)
+	if err != nil {
+		return nil, err
+	}
+	for _, a := range options.settings {
+		if a.key == tlsEnable || a.key == tlsFile {
+			continue
+		}
 		if strings.HasPrefix(a.key, "tls.") || strings.HasPrefix(a.key, "rocketmq.") && a.key != nameServersProperty && sc.Broker {
 			sec.setDefault(a.key, a.value)
 		}
 	}
+	f.dialsTLS = strings.EqualFold(options.value(tlsEnable), "true")
 	if strings.EqualFold(sec.value("aclEnable"), "true") && sc.Broker {
 		sec.setDefault("pocketmq.aclFile", ConfFile(vars, "plain_acl.yml"))
 	}
@@ -61,7 +71,6 @@ func (sc Script) Flags(ctx context.Context, vars map[string]string) (*Flags, err
 	}
 	var proxy Proxy
 	if sc.Proxy {
-		var err error
 		if proxy, err = ReadProxy(sc.ProxyFile, vars); err != nil {
 			return nil, err
 		}
@@ -92,36 +101,60 @@ func (sc Script) Flags(ctx context.Context, vars map[string]string) (*Flags, err
 	return f, nil
 }
 
-const nameServersProperty = "rocketmq.namesrv.addr"
+// System properties of RocketMQ's JVM.
+const (
+	nameServersProperty = "rocketmq.namesrv.addr"
+	tlsEnable           = "tls.enable" // for the connections that a program opens
+	tlsFile             = "tls.config.file"
+)
 
-// javaProperties returns the -D options that RocketMQ's scripts pass to the JVM, the last one first.
-func javaProperties(vars map[string]string) (list []assignment) {
-	for _, option := range slices.Backward(strings.Fields(vars["JAVA_OPT"] + " " + vars["JAVA_OPT_EXT"])) {
+// javaProperties returns the -D options that RocketMQ's scripts pass to the JVM.
+func javaProperties(vars map[string]string) (sec section) {
+	for option := range strings.FieldsSeq(vars["JAVA_OPT"] + " " + vars["JAVA_OPT_EXT"]) {
 		if text, ok := strings.CutPrefix(option, "-D"); ok {
 			key, value, _ := strings.Cut(text, "=")
-			list = append(list, assignment{key, value})
+			sec.set(key, value)
 		}
 	}
-	return list
+	return sec
 }
 
-func javaProperty(vars map[string]string, key string) string {
-	for _, a := range javaProperties(vars) {
-		if a.key == key {
-			return a.value
+// javaOptions is javaProperties with the keys of the file for TLS, which override them.
+func javaOptions(vars map[string]string) (section, error) {
+	options := javaProperties(vars)
+	if file := options.value(tlsFile); file != "" {
+		sections, err := readConfig(file)
+		if err != nil {
+			return options, fmt.Errorf("-D%s: %w", tlsFile, err)
+		}
+		for _, a := range sections[0].settings {
+			options.set(a.key, a.value)
 		}
 	}
-	return ""
+	return options, nil
+}
+
+// ToolDialsTLS reports whether RocketMQ's mqadmin would connect with TLS.
+func ToolDialsTLS(vars map[string]string) bool {
+	return strings.EqualFold(javaProperties(vars).value(tlsEnable), "true")
+}
+
+// dialAsScript lets the broker of a script accept any certificate unless it has a CA, as RocketMQ's does.
+func (f *Flags) dialAsScript(s *Settings) error {
+	if f.isScript && s.TCP.DialTLS == nil && (f.dialsTLS || s.TCP.TLS == pocketmq.TLSEnforcing) {
+		s.TCP.DialTLS = &tls.Config{InsecureSkipVerify: true}
+	}
+	return nil
 }
 
 // Home returns the directory below which the scripts keep their data.
 func Home(vars map[string]string) string {
-	return cmp.Or(javaProperty(vars, "user.home"), vars["HOME"], ".")
+	return cmp.Or(javaProperties(vars).value("user.home"), vars["HOME"], ".")
 }
 
 // NameServersOf returns the addresses that a script uses, given those of its flag and its file.
 func NameServersOf(vars map[string]string, flag, file string) string {
-	return cmp.Or(flag, file, javaProperty(vars, nameServersProperty), strings.TrimSpace(vars["NAMESRV_ADDR"]), "127.0.0.1:9876")
+	return cmp.Or(flag, file, javaProperties(vars).value(nameServersProperty), strings.TrimSpace(vars["NAMESRV_ADDR"]), "127.0.0.1:9876")
 }
 
 // ToolCredentials returns the account in the file that RocketMQ's mqadmin reads. Both keys are "" without one.

@@ -80,6 +80,7 @@ func (f *Flags) Resolve(ctx context.Context) (*Settings, error) {
 		func() error { return f.checkListens(s) },
 		func() error { return f.checkTopics(s) },
 		func() (err error) { s.TCP, err = s.Process.tcpConfig(); return err },
+		func() error { return f.dialAsScript(s) },
 		s.loadACL,
 		func() error { return f.withChaosOrigin(s.chooseMode(ctx, f, inFiles > 0)) },
 		func() error { return s.validate(ctx) },

@@ -97,7 +97,8 @@ func (m *mqadmin) defineCluster(cmd *cobra.Command) {
 // starting, because a fixture's first call follows the container's start at once.
 func (m *mqadmin) run(ctx context.Context, act func(context.Context, *Session) error) error {
 	const patience, poll = 5 * time.Second, 50 * time.Millisecond
-	if m.unguarded = true; m.Env.Vars["POCKETMQ_ACCESS_KEY"] == "" {
+	m.unguarded, m.insecure = true, conf.ToolDialsTLS(m.Env.Vars)
+	if m.Env.Vars["POCKETMQ_ACCESS_KEY"] == "" {
 		var err error
 		if m.accessKey, m.secretKey, err = conf.ToolCredentials(m.Env.Vars); err != nil {
 			return command.UsageError{Err: err}

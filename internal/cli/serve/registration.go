@@ -33,11 +33,11 @@ func (w *registrationWatch) DialNameServer(ctx context.Context, d protocol.Dial)
 	return protocol.AsNameServerConn(&watchedConn{protocol.FromNameServerConn(conn), w, d.Addr}), nil
 }
 
-// refusal returns a name server's denial of access, unless one has accepted the broker.
-// A name server that is down may return, so it is no refusal.
+// refusal returns a name server's denial of access or of the broker's name, unless one has accepted
+// the broker. A name server that is down may return, so it is no refusal.
 func (w *registrationWatch) refusal(b *pocketmq.Broker) error {
 	if err := w.denied.Load(); err != nil && !w.accepted.Load() {
-		return fmt.Errorf("broker %s %d cannot register: %w; %s", b.Name(), b.ID(), *err, registrationRemedy)
+		return fmt.Errorf("broker %s %d cannot register: %w", b.Name(), b.ID(), *err)
 	}
 	return nil
 }
@@ -75,6 +75,8 @@ func (c *watchedConn) Handle(ctx context.Context, q protocol.Request) (any, erro
 	if _, registers := q.(*protocol.RegisterBrokerRequest); registers && err == nil {
 		c.watch.accepted.Store(true)
 	} else if errors.Is(err, protocol.ErrAccessDenied) {
+		c.watch.denied.Store(new(fmt.Errorf("name server %s: %w; %s", c.addr, err, registrationRemedy)))
+	} else if registers && errors.Is(err, protocol.ErrIllegalOperation) {
 		c.watch.denied.Store(new(fmt.Errorf("name server %s: %w", c.addr, err)))
 	}
 	return resp, err

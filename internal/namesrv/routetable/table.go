@@ -124,7 +124,8 @@ type Live struct {
 // means DefaultTimeout. Java: RouteInfoManager.registerBroker.
 //
 // Errors (*protocol.Error):
-//   - SystemError if the cluster, name or address is empty, or a limit is exceeded; see also Exclusive.
+//   - SystemError if the cluster, name or address is empty, or a limit is exceeded.
+//   - IllegalOperation: see Exclusive.
 //   - SystemError if an unknown broker ID has exactly one topic, because only that topic
 //     would be routable. The broker must register all its topics first.
 //   - ServiceNotAvailable if a live broker with a later state version has the ID, so that
@@ -143,7 +144,7 @@ func (t *Table) Register(now time.Time, conn uint64, r *protocol.RegisterBrokerR
 	}
 	if g := t.brokers[r.BrokerName]; t.Exclusive && g != nil && g.addrs[r.BrokerID] != r.Addr {
 		if e := t.live[brokerKey{g.cluster, g.addrs[r.BrokerID]}]; e != nil && e.conn != conn {
-			return nil, Change{}, protocol.Errorf(protocol.SystemError, "register broker failed: %s id %d is connected from %s; %s",
+			return nil, Change{}, protocol.Errorf(protocol.IllegalOperation, "register broker failed: %s id %d is connected from %s; %s",
 				r.BrokerName, r.BrokerID, g.addrs[r.BrokerID], DistinctNames)
 		}
 	}

@@ -279,7 +279,7 @@ func TestNewAddressOfABrokerReplacesTheOldOne(t *testing.T) {
 	register(t, table, t0, 1, old)
 	moved := registration(as("broker-a", 0, "127.1.0.7:10911"))
 	c := register(t, table, t0.Add(time.Second), 2, moved)
-	assert.Equal(t, Change{Registered: true, Topics: []string{"TBW102", "orders"}}, c)
+	assert.Equal(t, Change{Registered: true, Topics: []string{"TBW102", "orders"}, Displaced: old.Addr}, c)
 	assert.Equal(t, map[int64]string{0: "127.1.0.7:10911"}, table.ClusterInfo()[0].Addrs)
 	assert.Len(t, table.Live(t0), 1)
 
