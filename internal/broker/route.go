@@ -63,8 +63,10 @@ func (b *Broker) addPort(port int) {
 	if has {
 		return
 	}
-	at := protocol.Listen{Node: b.name, Addr: netip.AddrPortFrom(bind.Addr(), uint16(port)).String(), Advertise: b.cfg.Advertise, Cluster: b.env.Cluster}
-	at.Node, at.Logger = b.name+":"+strconv.Itoa(port), b.env.Log // a transport keeps one address for each name
+	at := protocol.Listen{
+		Node: b.name + ":" + strconv.Itoa(port), // a transport keeps one address for each name
+		Addr: netip.AddrPortFrom(bind.Addr(), uint16(port)).String(), Advertise: b.cfg.Advertise, Cluster: b.env.Cluster, Logger: b.env.Log,
+	}
 	l, err := b.cfg.Transport.ListenBroker(b.env.Tasks.Context(), at, b)
 	if err != nil {
 		b.env.Log.Warn("clients reach the advertised port only where it is forwarded", "err", err)

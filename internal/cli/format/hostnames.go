@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/pocketmq/pocketmq/internal/dropin"
 )
 
 // hostNames replaces name lookups for -print-config. Each name gets a placeholder address
@@ -42,7 +44,7 @@ func (h *hostNames) addr(name string) (netip.Addr, error) {
 	switch {
 	case strings.EqualFold(name, "localhost"):
 		return Loopback(), nil
-	case len(name) > 253 || !regexp.MustCompile(`^[\w.-]*[A-Za-z][\w.-]*$`).MatchString(name):
+	case dropin.CheckHost(name) != nil:
 		return netip.Addr{}, errors.New("want an IP address or a host name")
 	case !slices.Contains(*h, name):
 		*h = append(*h, name)
