@@ -82,7 +82,7 @@ func historyKinds() []historyKind {
 	}
 }
 
-// TestFailoverHistories lets producers and consumers work while members of their broker group are
+// TestFailoverHistories lets producers, consumers and an operator work while members of their broker group are
 // killed and links are cut, until all is quiet, and checks what they saw:
 //
 //	POCKETMQ_SEED=7 POCKETMQ_SEEDS=100 go test ./test -run TestFailoverHistories -failover.kind power
@@ -190,6 +190,7 @@ type historyRun struct {
 	members []int64
 	byAddr  map[netip.AddrPort]int64
 	state   faultState
+	changer *operator
 	senders sync.WaitGroup
 	stop    context.CancelFunc // of the senders
 
@@ -237,6 +238,7 @@ func (r *historyRun) run(sum *historySum) {
 	r.breakThings(sum)
 	r.calm()
 	r.settle()
+	r.changer.checkAll()
 	for _, id := range r.members {
 		r.checkStore(id)
 	}
@@ -299,10 +301,11 @@ func (r *historyRun) happened(e pocketmq.Event) {
 	}
 }
 
-// work starts producers and consumers.
+// work starts the operator, producers and consumers.
 func (r *historyRun) work() {
 	ctx, stop := context.WithCancel(r.t.Context())
-	r.stop = stop
+	r.stop, r.changer = stop, r.newOperator()
+	r.senders.Go(func() { r.changer.work(ctx) })
 	for i := range 3 {
 		rnd := rand.New(rand.NewPCG(r.seed, uint64(1+i)))
 		p, err := r.cluster.StartProducer(ctx, pocketmq.ProducerConfig{

@@ -27,6 +27,8 @@ const (
 	Elected Kind = "elected"
 	// Fault is something that was done to the cluster: Text.
 	Fault Kind = "fault"
+	// Change is what an operator did to topics or consumer groups: Text. Check ignores it.
+	Change Kind = "change"
 	// Quiet: everything runs and all links are intact from here on. Until is when the first message
 	// was acknowledged after that.
 	Quiet Kind = "quiet"
