@@ -142,7 +142,8 @@ func (p *Snapshot) Files() iter.Seq2[string, int64] {
 }
 
 // Read reads the contents of the files, one after the other. It does not verify them. It fails with
-// [ErrClosed] once the store is closed, because the log may then be truncated.
+// [ErrClosed] once the store is closed, because the log may then be truncated. Where a log file is
+// too short or unreadable, it returns zeros together with [ErrDamaged], and can continue.
 func (p *Snapshot) Read(b []byte) (n int, err error) {
 	if p.at == len(p.files) {
 		return 0, io.EOF
@@ -151,11 +152,11 @@ func (p *Snapshot) Read(b []byte) (n int, err error) {
 	b = b[:min(int64(len(b)), f.size-p.offset)]
 	if f.log == nil {
 		n = copy(b, f.data[p.offset:])
-	} else if n, err = p.readLog(f.log, b); err != nil {
+	} else if n, err = p.readLog(f.log, b); err != nil && n == 0 {
 		return 0, err
 	}
 	if p.offset += int64(n); p.offset < f.size {
-		return n, nil
+		return n, err
 	}
 	if p.at, p.offset = p.at+1, 0; f.log != nil {
 		if next := p.files[p.at].log; next != nil {
@@ -164,21 +165,23 @@ func (p *Snapshot) Read(b []byte) (n int, err error) {
 			p.retention.unpinFrom(&p.needs)
 		}
 	}
-	return n, nil
+	return n, err
 }
 
 // readLog keeps no file open, which would block its removal on Windows.
 func (p *Snapshot) readLog(f *commitlog.File, b []byte) (n int, err error) {
 	file, err := vfs.OpenRead(f.Path)
 	if err == nil {
-		n, err = file.ReadAt(b, p.offset)
+		if n, err = file.ReadAt(b, p.offset); err != nil {
+			err = commitlog.Corruptf(f.Path, f.Base, "the file cannot be read at byte %d, before its last record: %v", p.offset+int64(n), err)
+			readable, _ := readPages(io.NewSectionReader(file, p.offset, int64(len(b))), int64(len(b)))
+			clear(b[copy(b, readable):])
+			n = len(b)
+		}
 		_ = file.Close() // only read
 	}
-	switch {
-	case p.health.closed.Load():
+	if p.health.closed.Load() {
 		return 0, ErrClosed
-	case err == io.EOF:
-		return 0, commitlog.Corruptf(f.Path, f.Base, "the file ends at byte %d, before its last record", p.offset+int64(n))
 	}
 	return n, err
 }

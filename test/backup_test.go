@@ -1,6 +1,7 @@
 package pocketmq_test
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
 	"os"
@@ -12,7 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 // backUp returns the directory of a new backup.
@@ -222,4 +225,47 @@ func TestAbandonedRemoteBackupReleasesTheLog(t *testing.T) {
 		time.Sleep(time.Minute)
 		assert.EqualValues(t, 4, c.Master("broker-a").Status().MinPosition)
 	})
+}
+
+func TestBackupReportsCorruptionAndKeepsWhatIsReadable(t *testing.T) {
+	for name, change := range map[string]func([]byte) []byte{
+		"flipped":   func(data []byte) []byte { data[bytes.Index(data, []byte("second"))] ^= 1; return data },
+		"truncated": func(data []byte) []byte { return data[:bytes.Index(data, []byte("second"))] },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := loneBroker(t, t.TempDir(), pocketmq.BrokerConfig{})
+				sendPlain(t, c, text("T", "first"))
+				sendPlain(t, c, text("T", "second"))
+				fillLog(t, c)
+				sendPlain(t, c, text("T", "third"))
+				file := holding(t, c.Master("broker-a").Dir(), "second")
+				intact, err := os.ReadFile(file)
+				require.NoError(t, err)
+				damage(t, file, change)
+				defer damage(t, file, func([]byte) []byte { return intact })
+				for _, backUp := range []func(dir string) error{
+					func(dir string) error { return c.Backup(t.Context(), dir) },
+					func(dir string) error {
+						_, _, err := c.Admin().Backup(t.Context(), dir, pocketmq.BackupOptions{})
+						return err
+					},
+				} {
+					dir := t.TempDir()
+					err := backUp(dir)
+					require.ErrorIs(t, err, store.ErrDamaged)
+					assert.Regexp(t, "broker-a.* cannot be read.*inspect --salvage", err)
+					found, err := store.Inspect(t.Context(), filepath.Join(dir, "broker-a-0"))
+					require.NoError(t, err)
+					_, err = found.Salvage.Apply(t.Context())
+					require.NoError(t, err)
+					var bodies []string
+					for _, m := range mqtest.Messages(t, loneBroker(t, dir, pocketmq.BrokerConfig{}), "T") {
+						bodies = append(bodies, string(m.Body))
+					}
+					assert.Equal(t, []string{"first", "third"}, bodies)
+				}
+			})
+		})
+	}
 }

@@ -3,11 +3,15 @@ package backup
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"io"
 	"maps"
 	"path"
+	"path/filepath"
 	"slices"
 
+	"github.com/pocketmq/pocketmq/internal/datadir"
+	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
 
@@ -25,6 +29,14 @@ type File struct {
 	Group string `json:"group,omitempty"` // the broker group whose directory has the file; "" = the cluster's
 	Name  string `json:"name"`            // slash-separated
 	Size  int64  `json:"size"`
+}
+
+// localName returns the file's path in the directory of a backup.
+func (f File) localName() string {
+	if f.Group == "" {
+		return filepath.FromSlash(f.Name)
+	}
+	return filepath.Join(datadir.Broker("", f.Group, protocol.MasterID), filepath.FromSlash(f.Name))
 }
 
 // Size returns the number of bytes of all files.
@@ -66,7 +78,11 @@ func (s *Stream) Read(b []byte) (int, error) {
 		line, _ := json.Marshal(s.manifest) // strings and integers
 		s.all = io.MultiReader(slices.Insert(s.contents, 0, io.Reader(bytes.NewReader(append(line, '\n'))))...)
 	}
-	return s.all.Read(b)
+	n, err := s.all.Read(b)
+	if n > 0 && errors.Is(err, store.ErrDamaged) {
+		return n, nil // the Writer finds the zeros
+	}
+	return n, err
 }
 
 // Close lets retention delete the log files that were not read.

@@ -28,11 +28,14 @@ type Writer struct {
 	dir  string
 	disk vfs.FS
 	dirs []string // created below dir
+
+	corrupt []error // one for each broker group whose log is
 }
 
 // Write creates a backup in dir, which must be new, empty or an incomplete backup. The backup is
 // durable and complete once fill has returned nil and so has Write. Until then, and after an
-// error, dir holds the file datadir.Incomplete, and no cluster starts from it.
+// error, dir holds the file datadir.Incomplete, and no cluster starts from it. The exception is a
+// corrupt log: the backup is then complete, and the error matches store.ErrDamaged.
 func Write(dir string, fill func(*Writer) error) (err error) {
 	if dir == "" {
 		return fmt.Errorf("%w: the directory for the backup is not named", protocol.ErrInvalidConfig)
@@ -60,7 +63,7 @@ func Write(dir string, fill func(*Writer) error) (err error) {
 	if err := w.disk.Unlink(marker.Name()); err != nil {
 		return err
 	}
-	return w.disk.SyncDir(w.dir)
+	return cmp.Or(w.disk.SyncDir(w.dir), errors.Join(w.corrupt...))
 }
 
 // claim creates the directory and locks its marker.
@@ -102,15 +105,15 @@ func (w *Writer) clear() error {
 	for _, name := range names {
 		err = errors.Join(err, w.disk.Remove(filepath.Join(w.dir, name)))
 	}
-	w.dirs = nil
+	w.dirs, w.corrupt = nil, nil
 	return err
 }
 
 // Restart discards what was copied so far.
 func (w *Writer) Restart() error { return w.clear() }
 
-// Copy writes the files of a Stream. progress, which may be nil, gets the bytes copied and their
-// total after each chunk.
+// Copy writes and verifies the files of a Stream. progress, which may be nil, gets the bytes copied
+// and their total after each chunk.
 func (w *Writer) Copy(ctx context.Context, stream io.Reader, progress func(done, total int64)) (m Manifest, err error) {
 	r := bufio.NewReader(stream)
 	line, err := r.ReadBytes('\n')
@@ -145,14 +148,11 @@ func (w *Writer) Copy(ctx context.Context, stream io.Reader, progress func(done,
 		}
 		syncs.Go(func() error { return errors.Join(w.disk.SyncFile(f), f.Close()) })
 	}
-	return m, nil
+	return m, w.verify(ctx, m)
 }
 
 func (w *Writer) create(file File) (*os.File, error) {
-	name := filepath.FromSlash(file.Name)
-	if file.Group != "" {
-		name = filepath.Join(datadir.Broker("", file.Group, protocol.MasterID), name)
-	}
+	name := file.localName()
 	if !filepath.IsLocal(name) {
 		return nil, fmt.Errorf("file %q would lie outside the directory", name)
 	}

@@ -20,7 +20,8 @@ and consumers continue. To restore, start pocketmq serve -dir on a copy of DIR.
 The backup holds every message, timer, open transaction, table value, offset and
 POP acknowledgement that was confirmed before the command began, in all namespaces.
 DIR must be new, empty or an incomplete backup. No server starts from a backup
-that was interrupted. Progress goes to standard error.`
+that was interrupted. The copy is verified. One with corrupt records is kept for
+inspect --salvage, and the command fails. Progress goes to standard error.`
 
 // BackupResult is what backup prints.
 type BackupResult struct {
