@@ -43,6 +43,7 @@ func TestServeGRPC(t *testing.T) {
 		s.stop()
 	}
 	assert.Contains(t, call(t, "", "serve", "-grpc-strict").err, "-grpc-strict requires -grpc")
+	assert.Contains(t, call(t, "", "serve", "-grpc-jump-hash").err, "-grpc-jump-hash requires -grpc")
 }
 
 func TestCommandsSetWhatGRPCClientsUse(t *testing.T) {

@@ -235,3 +235,25 @@ func TestPropertiesAreCountedAsAtApache(t *testing.T) {
 		c.is(pb.Code_MESSAGE_PROPERTIES_TOO_LARGE, c.trySend(of(1, 255, 16<<10)), "trace context")
 	})
 }
+
+func TestJumpHashSelectsTheQueuesOfStrictMode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		queues := func(strict, jump bool) map[string]int {
+			c := connect(t, mqtest.Run(t, pocketmq.ClusterConfig{Strict: strict}), grpcproxy.Config{JumpHash: jump})
+			require.NoError(t, c.Admin().CreateTopic(c.ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 8, MessageType: pocketmq.MessageTypeFIFO}))
+			for i := range 20 {
+				c.send(msg("T", fmt.Sprint(i), func(p *pb.SystemProperties) {
+					p.MessageType, p.MessageGroup = pb.MessageType_FIFO, new(fmt.Sprint("key", i))
+				}))
+			}
+			byKey := make(map[string]int)
+			for _, m := range mqtest.Messages(t, c.Cluster, "T") {
+				byKey[m.ShardingKey] = m.Queue.QueueID
+			}
+			return byKey
+		}
+		apache := queues(true, false)
+		assert.Equal(t, apache, queues(false, true))
+		assert.NotEqual(t, apache, queues(false, false))
+	})
+}

@@ -48,6 +48,9 @@ type Config struct {
 	// type accepts only normal messages, and its limits on waits and delays apply. The endpoint of
 	// a strict Cluster has these and all its other rules; see docs/grpc.md.
 	Strict bool
+	// JumpHash selects the queue of a message group or lite topic as Apache's proxy does, not as
+	// PocketMQ's producer. That keeps their order across a migration. A strict Cluster implies it.
+	JumpHash bool
 
 	// MaxMessageSize is the largest body in bytes [the largest of the Cluster's brokers, or 4 MiB].
 	MaxMessageSize int
@@ -181,6 +184,7 @@ func start(ctx context.Context, cfg Config, nameServers func() []string) (_ *Ser
 	closing, stop := context.WithCancel(context.WithoutCancel(ctx))
 	svc := &service{policy: proxy.PolicyOf(cfg.Strict, cfg.Remote.Strict),
 		maxBody: cmp.Or(cfg.MaxMessageSize, defaultMaxMessageSize), log: log, closing: closing}
+	svc.policy.JumpHash = svc.policy.JumpHash || cfg.JumpHash
 	for _, levels := range [][]time.Duration{defaults.DelayLevels, t.DelayLevels, t.RetryLevels} {
 		if len(levels) > 0 {
 			svc.retryDelays = slices.Clone(levels)

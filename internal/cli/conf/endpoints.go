@@ -16,8 +16,9 @@ import (
 
 // GRPCFlags configure the gRPC endpoint of serve and demo.
 type GRPCFlags struct {
-	Addr   netip.AddrPort // invalid = no endpoint
-	Strict bool
+	Addr     netip.AddrPort // invalid = no endpoint
+	Strict   bool
+	JumpHash bool
 }
 
 func (g *GRPCFlags) Define(cmd *cobra.Command, usage string) {
@@ -27,11 +28,15 @@ func (g *GRPCFlags) Define(cmd *cobra.Command, usage string) {
 	})
 	cmd.Flags().BoolVar(&g.Strict, "grpc-strict", false,
 		"behave like Apache's proxy: create no topics for gRPC clients, and accept only normal messages in a topic without a type")
+	cmd.Flags().BoolVar(&g.JumpHash, "grpc-jump-hash", false, "select the queue of a message group or lite topic as Apache's proxy does, for a migration")
 }
 
 func (g *GRPCFlags) check() error {
 	if g.Strict && !g.Addr.IsValid() {
 		return errors.New("-grpc-strict requires -grpc or -listen")
+	}
+	if g.JumpHash && !g.Addr.IsValid() {
+		return errors.New("-grpc-jump-hash requires -grpc or -listen")
 	}
 	return nil
 }

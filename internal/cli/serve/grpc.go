@@ -28,7 +28,7 @@ func startGRPC(ctx context.Context, g *conf.GRPCFlags, c *pocketmq.Cluster, cfg 
 	if err != nil {
 		return nil, fmt.Errorf("-grpc %v: %w; choose another address, or port 0", g.Addr, err)
 	}
-	cfg.Listener, cfg.Strict = listener, g.Strict
+	cfg.Listener, cfg.Strict, cfg.JumpHash = listener, g.Strict, g.JumpHash
 	server, err := grpcproxy.Start(context.WithoutCancel(ctx), c, cfg)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("-grpc %v: %w", g.Addr, err), listener.Close())
@@ -42,7 +42,7 @@ func startGRPC(ctx context.Context, g *conf.GRPCFlags, c *pocketmq.Cluster, cfg 
 
 // shareGRPC is startGRPC for the port of -listen, which clients reach at addr.
 func (run *Servers) shareGRPC(ctx context.Context, g *conf.GRPCFlags, cfg grpcproxy.Config, addr string) (*grpcServer, error) {
-	cfg.Listener, cfg.Strict = run.port.GRPC(), g.Strict
+	cfg.Listener, cfg.Strict, cfg.JumpHash = run.port.GRPC(), g.Strict, g.JumpHash
 	server, err := grpcproxy.Start(context.WithoutCancel(ctx), run.cluster, cfg)
 	if err != nil {
 		return nil, fmt.Errorf("gRPC on the port of -listen: %w", err)
