@@ -10,6 +10,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -22,6 +23,9 @@ import (
 
 // FileName is the name of the file with the runtime accounts.
 const FileName = "accounts.json"
+
+// MarkerName is the name of a file in a backup's config directories. It records that FileName existed.
+const MarkerName = "accounts.required"
 
 const (
 	fileVersion = 1
@@ -37,6 +41,7 @@ type Store struct {
 	disk       vfs.FS
 	opened     accounts // the runtime accounts at the start
 	seeded     []string // the names that Process.Initial has ever had
+	loaded     bool     // the file existed at the start
 
 	turn    statefile.Turn // one change at a time
 	runtime atomic.Pointer[accounts]
@@ -56,6 +61,9 @@ type Process struct {
 	Dir     string          // of the file; "" = memory only
 	Initial acl.Credentials // of a runtime admin that is created once; zero = none
 	Store   *Store          // set by the first Open
+
+	Markers []string          // the files named MarkerName in the servers' directories
+	Created func(name string) // if set, it is told when Open creates the admin of Initial
 }
 
 type processKey struct{}
@@ -90,7 +98,13 @@ func Open(ctx context.Context, cfg *acl.Config, dir string) (*Store, error) {
 			return nil, fmt.Errorf("the initial account: %w", err)
 		}
 		if s.seeded = append(s.seeded, name); s.account(name) == nil {
-			s.opened[name] = &account{runtime: true, admin: true, secret: p.Initial.SecretKey}
+			if len(p.Markers) > 0 && !s.loaded {
+				return nil, fmt.Errorf("the data is a backup of servers with runtime accounts, so the initial admin %q could get back a replaced password: "+
+					"copy their %s to %s, or delete %s to begin with only that admin", name, FileName, s.path, strings.Join(p.Markers, " and "))
+			}
+			if s.opened[name] = (&account{runtime: true, admin: true, secret: p.Initial.SecretKey}); p.Created != nil {
+				p.Created(name)
+			}
 		}
 	}
 	p.Store = s
@@ -125,6 +139,14 @@ func (s *Store) Reset() {
 	for name := range *s.runtime.Swap(&s.opened) {
 		s.recheck(name)
 	}
+}
+
+// BackupFiles returns the files, by name, that a backup has in place of the runtime accounts.
+func (p *Policy) BackupFiles() map[string][]byte {
+	if p == nil || !p.store.loaded && p.store.runtime.Load() == &p.store.opened {
+		return nil
+	}
+	return map[string][]byte{MarkerName: []byte("This backup does not have the runtime accounts of its servers. Restore " + FileName + " too.\n")}
 }
 
 // account returns nil for an unknown name.
@@ -167,7 +189,7 @@ func (s *Store) decode(data []byte) error {
 	if json.Unmarshal(data, &file) != nil || file.Version != fileVersion { // the error could quote a secret
 		return fmt.Errorf("the file does not have version %d of the format: upgrade pocketmq", fileVersion)
 	}
-	s.seeded = file.Seeded
+	s.seeded, s.loaded = file.Seeded, true
 	for _, from := range file.Accounts {
 		if s.account(from.Name) != nil {
 			return fmt.Errorf("account %q is also configured: start without the configured one, and delete this one first", from.Name)

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/access"
@@ -13,8 +15,20 @@ import (
 
 // Share returns the context in which to start the servers. Their file is in the first of dirs that has
 // one, or else in the first. Empty names do not count. initial is as in access.Process.
-func Share(ctx context.Context, dirs []string, initial acl.Credentials) context.Context {
-	return (&access.Process{Dir: cmp.Or(Find(dirs), cmp.Or(dirs...)), Initial: initial}).Context(ctx)
+func Share(ctx context.Context, dirs []string, initial acl.Credentials, note func(format string, args ...any)) context.Context {
+	p := &access.Process{Dir: cmp.Or(Find(dirs), cmp.Or(dirs...)), Initial: initial, Created: func(name string) {
+		note("created the admin %q with the password of initAuthenticationUser: replace it with pocketmq account update", name)
+	}}
+	for _, dir := range dirs {
+		for _, pattern := range []string{access.MarkerName, "*/config/" + access.MarkerName} {
+			names, _ := fs.Glob(os.DirFS(dir), pattern) // the patterns are valid, and "" has no files
+			for _, name := range names {
+				p.Markers = append(p.Markers, filepath.Join(dir, name))
+			}
+		}
+	}
+	p.Markers = slices.Compact(slices.Sorted(slices.Values(p.Markers)))
+	return p.Context(ctx)
 }
 
 // Find returns the first of dirs with runtime accounts, or "".

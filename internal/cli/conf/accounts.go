@@ -167,7 +167,7 @@ func (s *Settings) ShareAccounts(ctx context.Context, note func(format string, a
 	if dir := serveaccounts.Find(dirs); dir != "" && s.ACL == nil {
 		note("%s has runtime accounts, but access control is off, so every client may do everything: set -acl or authenticationEnabled", dir)
 	}
-	return serveaccounts.Share(ctx, dirs, s.Process.initialUser)
+	return serveaccounts.Share(ctx, dirs, s.Process.initialUser, note)
 }
 
 // loadACL also refuses an initial user that no server would have.
