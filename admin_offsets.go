@@ -126,18 +126,24 @@ func (a *Admin) MoveOffsets(ctx context.Context, group, topic string, move Offse
 			return nil, fmt.Errorf("%w: OffsetMove needs either To (FromFirstOffset, FromEnd or FromTime) or Broker", ErrInvalidConfig)
 		case single:
 			err := a.impl.CheckOffset(ctx, q, move.Offset, true)
-			if err == nil && !move.DryRun {
+			if err == nil && move.DryRun {
+				err = a.impl.PreviewOffset(ctx, group, q)
+			} else if err == nil {
 				err = a.impl.SetOffset(ctx, group, q, move.Offset)
 			}
 			if err != nil {
 				return nil, err
 			}
 			return map[MessageQueue]int64{q: move.Offset}, nil
-		case move.DryRun:
-			at, _, err := a.OffsetsAt(ctx, topic, move.To)
-			return at, err
 		case !move.To.end && to.Before(time.UnixMilli(0)):
 			to = time.UnixMilli(0) // the zero time would mean the end
+		}
+		if move.DryRun {
+			at, _, err := a.OffsetsAt(ctx, topic, move.To)
+			if len(at) > 0 {
+				err = cmp.Or(err, a.impl.PreviewLite(ctx, group, topic, to, at))
+			}
+			return at, err
 		}
 		return a.impl.ResetOffsets(ctx, group, topic, to)
 	})

@@ -138,6 +138,9 @@ type GetLiteClientInfoResponse struct {
 type GetLiteGroupInfoRequest struct {
 	Group, Name string
 	Limit       int // of each list; at most 10,000 are returned
+	// At, in Unix milliseconds, requests only the sum of all lite topics' offsets at that time, as
+	// Progress.ConsumerOffset. RocketMQ and older releases ignore it.
+	At int64
 }
 
 func (*GetLiteGroupInfoRequest) response(*GetLiteGroupInfoResponse) {}
@@ -149,7 +152,7 @@ func (q *GetLiteGroupInfoRequest) Info() Info {
 type GetLiteGroupInfoResponse struct {
 	Topic, Group    string
 	Total           LiteLag       // its Lag is -1 for a name that the broker does not have
-	Progress        *ConsumeStats // only with a name: BrokerOffset, ConsumerOffset and LastTime
+	Progress        *ConsumeStats // only with a name or At: BrokerOffset, ConsumerOffset and LastTime
 	Largest, Oldest []LiteLag     // only without one
 }
 

@@ -8,6 +8,7 @@ const (
 	CodeListUnfinished Code = 31_031 // PocketMQ only
 
 	CodeDeleteDeadLetters Code = 31_032 // PocketMQ only
+	CodeListLightQueues   Code = 31_033 // PocketMQ only
 )
 
 // ListScheduledRequest requests one page of the messages that wait for a timer or a delay
@@ -85,3 +86,18 @@ func (q *DeleteDeadLettersRequest) Info() Info {
 
 // DeleteDeadLettersResponse confirms that the deletion is durable.
 type DeleteDeadLettersResponse struct{}
+
+// ListLightQueuesRequest requests one page of the names of a broker's light queues, lite topics
+// and empty ones included. It needs admin permission.
+type ListLightQueuesRequest struct {
+	After string // "", or the previous page's Next
+}
+
+func (*ListLightQueuesRequest) response(*ListLightQueuesResponse) {}
+func (*ListLightQueuesRequest) Info() Info                        { return Info{Code: CodeListLightQueues} }
+
+// ListLightQueuesResponse is one page of names.
+type ListLightQueuesResponse struct {
+	Topics []string // sorted
+	Next   string   // opaque; "" on the last page
+}

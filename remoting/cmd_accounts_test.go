@@ -40,7 +40,7 @@ var requestsByNeed = map[string]string{
 		GetAllRequestModes ReadReplica ReadBackup ListScheduled DeleteDeadLetters ResumeCheckHalfMessage ListTransactions CompactTopic CloneGroupOffset
 		GetAllConsumerOffset GetAllDelayOffset NotifyMinBrokerID GetEpochCache GetBrokerConsumeStats GetProducerConnection GetProducers
 		GetBrokerSystemTopics DeleteExpired CleanUnusedTopics ConsumeMessageDirectly
-		GetBrokerLiteInfo GetParentTopicInfo GetLiteTopicInfo TriggerLiteDispatch
+		GetBrokerLiteInfo GetParentTopicInfo GetLiteTopicInfo TriggerLiteDispatch ListLightQueues
 		RegisterBroker UnregisterBroker BrokerHeartbeat QueryDataVersion GetBrokerMemberGroup GetSystemTopics GetUnitTopics RegisterTopic
 		WipeWritePerm AddWritePerm PutKVConfig GetKVConfig DeleteKVConfig ListKVConfig UpdateNameServerConfig GetNameServerConfig`,
 }

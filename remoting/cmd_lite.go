@@ -63,6 +63,7 @@ func liteCommands() []codec {
 				b.text("group", &q.Group)
 				b.text("liteTopic", &q.Name, omitZero)
 				b.int("topK", &q.Limit, optional)
+				b.long("at", &q.At, omitZero)
 			}, liteGroupResponse),
 
 		define(spec{to: toBroker},

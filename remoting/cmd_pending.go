@@ -32,6 +32,15 @@ func pendingCommands() []codec {
 			}),
 
 		define(spec{to: toBroker},
+			func(b *binder, q *protocol.ListLightQueuesRequest) { b.text("after", &q.After, omitZero) },
+			func(b *binder, r *protocol.ListLightQueuesResponse) {
+				b.object(func(o object) {
+					o.text("next", &r.Next)
+					o.texts("topics", &r.Topics)
+				})
+			}),
+
+		define(spec{to: toBroker},
 			func(b *binder, q *protocol.ListUnfinishedRequest) {
 				b.text("consumerGroup", &q.Group)
 				b.text("topic", &q.Topic)

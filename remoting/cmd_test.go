@@ -146,6 +146,7 @@ func examplesOf() []example {
 		exchange(protocol.ListScheduledRequest{Topic: "T", After: 1}, protocol.ListScheduledResponse{
 			Messages: []protocol.ScheduledRecord{{Topic: "T", Due: at, Record: []byte("record")}}, Next: 2,
 		}),
+		exchange(protocol.ListLightQueuesRequest{After: "%LMQ%a"}, protocol.ListLightQueuesResponse{Topics: []string{"%LMQ%b"}, Next: "%LMQ%b"}),
 		exchange(protocol.DeleteDeadLettersRequest{Group: "G", QueueID: 1, Letters: []protocol.StoredLetter{{Offset: 2, Position: 9}}},
 			protocol.DeleteDeadLettersResponse{}),
 		exchange(protocol.ListUnfinishedRequest{Group: "G", Topic: "T", QueueID: 1, From: 2}, protocol.ListUnfinishedResponse{
@@ -202,7 +203,7 @@ func examplesOf() []example {
 			Stats: protocol.QueueStats{MinOffset: 1, MaxOffset: 2, LastStoreTime: time.UnixMilli(5)}, Subscribers: []protocol.LiteSubscriber{{Group: "G", ClientID: "id"}}}),
 		exchange(protocol.GetLiteClientInfoRequest{Topic: "T", Group: "G", ClientID: "id", Limit: 1},
 			protocol.GetLiteClientInfoResponse{Topic: "T", Group: "G", ClientID: "id", Count: 2, Queues: []string{"%LMQ%$T$a"}, LastPop: time.UnixMilli(5)}),
-		exchange(protocol.GetLiteGroupInfoRequest{Group: "G", Name: "a", Limit: 1}, protocol.GetLiteGroupInfoResponse{Topic: "T", Group: "G",
+		exchange(protocol.GetLiteGroupInfoRequest{Group: "G", Name: "a", Limit: 1, At: 2}, protocol.GetLiteGroupInfoResponse{Topic: "T", Group: "G",
 			Total: protocol.LiteLag{Name: "a", Lag: 1, Oldest: time.UnixMilli(5)}, Progress: &protocol.ConsumeStats{BrokerOffset: 2, ConsumerOffset: 1, LastTime: time.UnixMilli(4)},
 			Largest: []protocol.LiteLag{{Name: "b", Lag: 3}}, Oldest: []protocol.LiteLag{{Name: "c", Lag: 2, Oldest: time.UnixMilli(3)}}}),
 		exchange(protocol.TriggerLiteDispatchRequest{Group: "G", ClientID: "id"}, protocol.TriggerLiteDispatchResponse{}),

@@ -4,16 +4,19 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/broker/subscribers"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
-// These are the requests of mqadmin. Java: LiteManagerProcessor.
+// These are the requests of mqadmin and migrate. Java: LiteManagerProcessor.
 
 func first[T any](list []T, limit int) []T {
 	return list[:min(len(list), max(limit, 0), lite.MaxListed)]
@@ -37,6 +40,19 @@ func (s *Service) brokerInfo(context.Context, *node.Session, *protocol.GetBroker
 				resp.Blocked += int(min(q.InFlight, 1))
 			}
 		}
+	}
+	return resp, nil
+}
+
+func (s *Service) listLightQueues(_ context.Context, _ *node.Session, q *protocol.ListLightQueuesRequest) (*protocol.ListLightQueuesResponse, error) {
+	resp := &protocol.ListLightQueuesResponse{}
+	for id := range s.Storage.Store().Queues() {
+		if message.IsLightQueue(id.Topic) && id.Topic > q.After {
+			resp.Topics = append(resp.Topics, id.Topic)
+		}
+	}
+	if slices.Sort(resp.Topics); len(resp.Topics) > lite.MaxListed {
+		resp.Topics, resp.Next = resp.Topics[:lite.MaxListed], resp.Topics[lite.MaxListed-1]
 	}
 	return resp, nil
 }
@@ -99,6 +115,14 @@ func (s *Service) groupInfo(_ context.Context, _ *node.Session, q *protocol.GetL
 		return nil, err
 	}
 	resp := &protocol.GetLiteGroupInfoResponse{Topic: parent, Group: q.Group}
+	if q.At > 0 {
+		resp.Progress = new(protocol.ConsumeStats)
+		for queue := range s.Meta.LiteQueues(parent) {
+			offset, readErr := s.Storage.Store().OffsetByTime(queue, 0, time.UnixMilli(q.At), store.LowerBoundary)
+			resp.Progress.ConsumerOffset, err = resp.Progress.ConsumerOffset+offset, cmp.Or(err, readErr)
+		}
+		return resp, s.Storage.ReadError(err)
+	}
 	if q.Name != "" {
 		one := s.Queue(progress.Scope{Group: q.Group}, lite.Queue(parent, q.Name), 0)
 		if resp.Total = s.lagOf(one); one.BrokerOffset == 0 {

@@ -35,6 +35,7 @@ func New(mux node.Mux, cfg Config) *Service {
 	s := &Service{Config: cfg, turn: statefile.NewTurn()}
 	node.Handle(mux, s.sync, access.Consume, node.MasterOnly)
 	node.Handle(mux, s.brokerInfo, access.Admin)
+	node.Handle(mux, s.listLightQueues, access.Admin, node.MasterOnly)
 	node.Handle(mux, s.parentInfo, access.Admin)
 	node.Handle(mux, s.topicInfo, access.Admin)
 	node.Handle(mux, s.clientInfo, access.DescribeGroup)
