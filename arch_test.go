@@ -275,6 +275,8 @@ var allowedImports = map[string]map[string]string{
 	},
 	"migrate": {
 		"internal/broker/topics": "the expiration of lite topics",
+		"internal/apache":        "the settings that show strict mode",
+		"internal/recall":        "the handles of copied timers",
 		"internal/lite":          "the names and group settings of lite topics",
 		".":                      "each side is an AdminConfig",
 		"internal/access":        "signs its requests",
@@ -517,6 +519,7 @@ var allowedModules = map[string]map[string]string{
 // Go method, with what stops them. Every goroutine has an owner that joins it.
 var goroutineOwners = map[string]string{
 	"internal/chaos/engine.go":                   "Engine.Stop",
+	"migrate/lease.go":                           "renewals: joined before withLease returns",
 	"migrate/site.go":                            "queues and brokers in parallel: joined before each returns",
 	"contrib/grpcproxy/internal/proxy/proxy.go":  "ends revoked sessions: joined by Close",
 	"internal/access/stream.go":                  "the handshakes of streams: joined by the listener's Close",

@@ -56,27 +56,43 @@ type checkpoints struct {
 // of returns the checkpoints of a topic.
 func (c *checkpoints) of(topic string) []checkpoint { return c.latest[c.ns.Wrap(topic)].Streams }
 
-// readCheckpoints needs a response from one name server.
 func (s *site) readCheckpoints(ctx context.Context) (*checkpoints, error) {
+	c := &checkpoints{s, make(bundle), make(map[string]bundle)}
+	if err := s.listKV(ctx, checkpointSpace, c.add); err != nil {
+		return nil, fmt.Errorf("%s: read the checkpoints: %w", s.role, err)
+	}
+	return c, nil
+}
+
+// listKV calls f for the entries of each name server, one call at a time. One server must respond.
+func (s *site) listKV(ctx context.Context, namespace string, f func(key, value string)) error {
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 	defer cancel()
-	var mu sync.Mutex // guards c and responded
-	c, responded := &checkpoints{s, make(bundle), make(map[string]bundle)}, false
+	var mu sync.Mutex // guards f and responded
+	responded := false
 	err := s.client.EachNameServer(ctx, func(ctx context.Context, conn protocol.Conn) error {
-		r, err := protocol.Call(ctx, conn, &protocol.ListKVConfigRequest{Namespace: checkpointSpace})
+		r, err := protocol.Call(ctx, conn, &protocol.ListKVConfigRequest{Namespace: namespace})
 		mu.Lock()
 		defer mu.Unlock()
 		if responded = responded || err == nil || rejected(err); err == nil { // an empty namespace is rejected
 			for key, value := range r.Table {
-				c.add(key, value)
+				f(key, value)
 			}
 		}
 		return err
 	})
-	if !responded {
-		return nil, fmt.Errorf("%s: read the checkpoints: %w", s.role, err)
+	if responded {
+		return nil
 	}
-	return c, nil
+	return err
+}
+
+// deleteKV deletes an entry where it can. A later run deletes what is left.
+func (s *site) deleteKV(ctx context.Context, namespace, key string) {
+	_ = s.client.EachNameServer(ctx, func(ctx context.Context, conn protocol.Conn) error {
+		_, err := protocol.Call(ctx, conn, &protocol.DeleteKVConfigRequest{Namespace: namespace, Key: key})
+		return err
+	})
 }
 
 // add skips an entry that it cannot read. The copies themselves then decide.
@@ -124,10 +140,7 @@ func (c *checkpoints) save(ctx context.Context, changed bundle) error {
 		return err
 	}
 	for _, key := range replaced {
-		_ = c.client.EachNameServer(ctx, func(ctx context.Context, conn protocol.Conn) error { // a later run deletes what is left
-			_, err := protocol.Call(ctx, conn, &protocol.DeleteKVConfigRequest{Namespace: checkpointSpace, Key: key})
-			return err
-		})
+		c.deleteKV(ctx, checkpointSpace, key)
 	}
 	return nil
 }

@@ -7,7 +7,7 @@
 //
 // The package keeps no state of its own. Each copy names its source in the property
 // [message.PropMigratedFrom], so a later run finds where to continue by reading the target.
-// Two runs must not write to one topic at the same time.
+// Run refuses to write to a topic that another Run is writing to.
 //
 // docs/migrate.md has the procedure and the limits.
 package migrate

@@ -19,6 +19,7 @@ import (
 // Options.Topics it leaves out retry topics. It changes nothing in the cluster, and needs an admin
 // account with access control.
 //
+// Report.Missing names the messages of light queues that their parent topic no longer has.
 // Count.Target is the number of lines. The report is nil after an error, except for ErrIncomplete.
 func Export(ctx context.Context, from pocketmq.AdminConfig, w io.Writer, opts Options) (*Report, error) {
 	source, err := open("source", from)
@@ -31,6 +32,7 @@ func Export(ctx context.Context, from pocketmq.AdminConfig, w io.Writer, opts Op
 	}
 	buffered := bufio.NewWriterSize(w, 64<<10)
 	e := &exporter{Options: opts, tally: newTally(opts), source: source, lines: json.NewEncoder(buffered), fired: make(map[timerID]bool)}
+	e.lightWritten = make(lightBits)
 	e.lines.SetEscapeHTML(false)
 	err = e.run(ctx)
 	err = cmp.Or(err, buffered.Flush()) // after an error the output still ends with a whole line
@@ -48,6 +50,10 @@ type exporter struct {
 	began  time.Time
 	// fired holds the scheduled messages that were written, and the latest deliveries.
 	fired map[timerID]bool
+
+	lightIndex   lightIndex
+	lightWritten lightBits
+	lightReaders []*reader
 }
 
 func (e *exporter) run(ctx context.Context) error {
@@ -78,7 +84,9 @@ func (e *exporter) run(ctx context.Context) error {
 		}
 	}
 	// The second pass writes the timers that have fired before they were listed.
-	for _, step := range []func(context.Context, map[string][]*reader) error{e.writeStored, e.writeScheduled, e.writeStored} {
+	for _, step := range []func(context.Context, map[string][]*reader) error{
+		e.writeStored, e.writeScheduled, e.openLightQueues, e.writeStored, e.nameOmitted,
+	} {
 		if err := step(ctx, readers); err != nil {
 			return err
 		}
@@ -93,7 +101,11 @@ func (e *exporter) writeStored(ctx context.Context, readers map[string][]*reader
 				return err
 			}
 		}
+		e.lightIndex = make(lightIndex)
 		if err := merge(ctx, readers[topic], func(i int, rec record) error {
+			if err := e.noteLight(ctx, readers[topic][i].broker, rec); err != nil {
+				return err
+			}
 			if o := rec.origin(); rec.isTimer(o) && e.began.Sub(time.UnixMilli(rec.StoreTime())) < 2*maxLateness {
 				if e.fired[rec.timerID(o)] {
 					return nil

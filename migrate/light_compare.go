@@ -1,9 +1,9 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"maps"
-	"math"
 	"slices"
 
 	"github.com/pocketmq/pocketmq/internal/lite"
@@ -13,16 +13,18 @@ import (
 // Equal parents do not imply equal light queues. The source's keep messages that retention,
 // compaction or a deletion has taken from the parent, and the target's lite topics expire.
 
-// lightBacklog is the part of a source's light queue that has unfinished messages.
+// lightBacklog compares a light queue of one source broker with the target's.
 type lightBacklog struct {
 	queue
-	from, end int64
-	marks     []*mark // of the groups that read it, also without an offset
+	end   int64
+	marks []*mark // of the groups that read it, also without an offset
 
 	absent, passed map[string]int64 // by group: messages that the target lacks, or has below the group's offset
+	unclaimed      int64            // messages that the target lacks, and that no group has still to finish
+	deleted        int64            // copies whose originals were deleted with the queue
 }
 
-// findLightBacklogs runs between two copies: the first finds the lite topics, and the second
+// findLightBacklogs runs between two copies: the first finds names of light queues, and the second
 // reaches the ends that it notes.
 func (m *migration) findLightBacklogs(ctx context.Context) error {
 	if m.lightBacklogs = nil; m.DryRun {
@@ -30,16 +32,21 @@ func (m *migration) findLightBacklogs(ctx context.Context) error {
 	}
 	names := setOf(slices.Collect(maps.Keys(m.readers)))
 	for _, s := range m.allStreams() {
-		maps.Copy(names, s.liteQueues)
+		maps.Copy(names, s.lightNames)
+	}
+	for _, b := range m.source.brokers {
+		listed, err := b.lightQueues(ctx, m.tally)
+		if err != nil {
+			return err
+		}
+		maps.Copy(names, setOf(listed))
 	}
 	for topic := range names {
-		if !message.IsLightQueue(topic) || lite.IsQueue(topic) && !m.carries(lite.Parent(topic)) {
+		if !message.IsLightQueue(topic) || m.isTargets(topic) || lite.IsQueue(topic) && !m.carries(lite.Parent(topic)) {
 			continue
 		}
 		for _, b := range m.source.brokers {
-			if backlog := m.newLightBacklog(queue{b, topic, 0}); len(backlog.marks) > 0 {
-				m.lightBacklogs = append(m.lightBacklogs, backlog)
-			}
+			m.lightBacklogs = append(m.lightBacklogs, m.newLightBacklog(queue{b, topic, 0}))
 		}
 	}
 	return each(ctx, m.lightBacklogs, func(b *lightBacklog, ctx context.Context) (err error) {
@@ -49,7 +56,7 @@ func (m *migration) findLightBacklogs(ctx context.Context) error {
 }
 
 func (m *migration) newLightBacklog(q queue) *lightBacklog {
-	b, parent := &lightBacklog{queue: q, from: math.MaxInt64}, lite.Parent(q.topic)
+	b, parent := &lightBacklog{queue: q}, lite.Parent(q.topic)
 	readers := make(map[string]bool)
 	maps.Copy(readers, m.readers[parent])
 	maps.Copy(readers, m.readers[q.topic])
@@ -58,22 +65,30 @@ func (m *migration) newLightBacklog(q queue) *lightBacklog {
 		if g == nil || g.released(parent, m.source) || !g.reads[q.topic] && !g.coversLite(parent, m.source) {
 			continue
 		}
-		b.marks, b.from = append(b.marks, m.markOf(name, q.key())), min(b.from, g.offsets[q])
+		b.marks = append(b.marks, m.markOf(name, q.key()))
 	}
 	return b
 }
 
-// compareLightBacklogs names the unfinished messages that a group does not get at the target.
+// compareLightBacklogs names the differences between the light queues of the two sides.
 func (m *migration) compareLightBacklogs(ctx context.Context) error {
 	if err := each(ctx, m.lightBacklogs, m.compareLightBacklog); err != nil {
 		return err
 	}
 	type key struct{ group, what string }
 	absent, passed := make(map[key]int64), make(map[key]int64)
+	unread, deleted, finished := make(map[string]int64), make(map[string]int64), int64(0)
 	for _, b := range m.lightBacklogs {
-		what := b.topic
-		if lite.IsQueue(what) {
-			what = "the lite topics of " + lite.Parent(what)
+		what := lightName(b.topic)
+		if len(b.marks) > 0 {
+			finished += b.unclaimed
+		} else if b.unclaimed > 0 {
+			unread[what] += b.unclaimed
+		}
+		if b.deleted > 0 && lite.IsQueue(b.topic) {
+			m.warn("some of %s have expired at the source since an earlier run, and still have their messages at the target", what)
+		} else if b.deleted > 0 {
+			deleted[what] += b.deleted
 		}
 		for group, n := range b.absent {
 			absent[key{group, what}] += n
@@ -81,6 +96,16 @@ func (m *migration) compareLightBacklogs(ctx context.Context) error {
 		for group, n := range b.passed {
 			passed[key{group, what}] += n
 		}
+	}
+	for what, n := range unread {
+		m.miss("%d messages of %s, which no group reads: consume or delete them at the source if their parent topic no longer has them, "+
+			"or delete the parent at the target if their copies are gone; then run again", n, what)
+	}
+	for what, n := range deleted {
+		m.miss("the deletion of %s: the target still has %d of its messages; delete it there, with its parent if it has newer ones, and run again", what, n)
+	}
+	if finished > 0 {
+		m.warn("%d finished messages of light queues or lite topics are not in those of the target, so a reset or a new group does not get them", finished)
 	}
 	for k, n := range absent {
 		m.miss("group %s does not get %d messages of %s: consume or skip them at the source if their parent topic no longer has them, "+
@@ -94,35 +119,37 @@ func (m *migration) compareLightBacklogs(ctx context.Context) error {
 }
 
 func (m *migration) compareLightBacklog(b *lightBacklog, ctx context.Context) error {
-	if b.from >= b.end {
-		return nil
-	}
-	r, err := b.reader(ctx, b.from)
+	r, err := b.reader(ctx, 0)
 	if err != nil {
 		return err
 	}
-	r.end = min(r.end, b.end)
-	open := make(map[string][]*mark) // by message ID
+	originals := make(map[string]*lightOriginal) // by message ID
 	if err := r.each(ctx, func(rec record) error {
-		for _, k := range b.marks {
-			if _, unfinished := k.state(rec, rec.offset); unfinished && (len(m.Topics) == 0 || m.carries(rec.topic)) {
-				open[rec.id()] = append(open[rec.id()], k)
+		o := cmp.Or(originals[rec.id()], new(lightOriginal))
+		if originals[rec.id()] = o; rec.offset < b.end && (len(m.Topics) == 0 || m.carries(rec.topic)) {
+			o.expected = true
+			for _, k := range b.marks {
+				if _, unfinished := k.state(rec, rec.offset); unfinished {
+					o.open = append(o.open, k)
+				}
 			}
 		}
 		return nil
 	}); err != nil {
 		return err
 	}
-	copied := make(map[string]bool)
 	for _, broker := range m.target.brokers {
-		if err := b.findCopies(ctx, queue{broker, b.topic, 0}, open, copied); err != nil {
+		if err := m.findCopies(ctx, b, queue{broker, b.topic, 0}, r.first, originals); err != nil {
 			return err
 		}
 	}
 	b.absent, b.passed = make(map[string]int64), make(map[string]int64)
-	for id, marks := range open {
-		for _, k := range marks {
-			if copied[id] {
+	for _, o := range originals {
+		if o.expected && !o.copied && len(o.open) == 0 {
+			b.unclaimed++
+		}
+		for _, k := range o.open {
+			if o.copied {
 				b.passed[k.name]++
 			} else {
 				b.absent[k.name]++
@@ -133,17 +160,29 @@ func (m *migration) compareLightBacklog(b *lightBacklog, ctx context.Context) er
 	return nil
 }
 
-// findCopies notes the messages of open that a target queue has, and removes the groups that will get them.
-func (b *lightBacklog) findCopies(ctx context.Context, to queue, open map[string][]*mark, copied map[string]bool) (err error) {
+// lightOriginal is a message of a source's light queue.
+type lightOriginal struct {
+	expected, copied bool
+	open             []*mark // of the groups that have not finished it, and do not get it at the target
+}
+
+// findCopies notes the originals that a target queue has. first is the first offset of the source's queue.
+func (m *migration) findCopies(ctx context.Context, b *lightBacklog, to queue, first int64, originals map[string]*lightOriginal) error {
+	r, err := to.reader(ctx, 0)
+	if err != nil || r.end <= 0 {
+		return err
+	}
 	offsets := make(map[*mark]int64)
 	for _, k := range b.marks {
 		if offsets[k], err = to.committed(ctx, k.name); err != nil && !rejected(err) { // the target may lack the group
 			return err
 		}
 	}
-	return to.scan(ctx, 0, func(rec record) error {
-		if id := rec.id(); open[id] != nil {
-			open[id], copied[id] = slices.DeleteFunc(open[id], func(k *mark) bool { return rec.offset >= offsets[k] }), true
+	return r.each(ctx, func(rec record) error {
+		if o := originals[rec.id()]; o != nil {
+			o.open, o.copied = slices.DeleteFunc(o.open, func(k *mark) bool { return rec.offset >= offsets[k] }), true
+		} else if from, offset := m.lightSource(rec, to); from == b.key() && offset >= first {
+			b.deleted++
 		}
 		return nil
 	})

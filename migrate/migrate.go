@@ -72,6 +72,9 @@ const patience = 45 * time.Second
 // Before it writes, it verifies that each broker's address leads to that broker, and that the
 // sides differ. Otherwise the error matches pocketmq.ErrInvalidConfig.
 //
+// A run that shares a topic at the target with a running one fails with pocketmq.ErrIllegalOperation.
+// After a run was killed, the next one waits 15 s.
+//
 // A run continues where an earlier one has stopped, without duplicates, and never lowers an
 // offset. It waits up to 45 s for a failover at either side. It blocks until it has read the
 // copies back, or ctx ends.

@@ -254,7 +254,7 @@ func (r *retrier) empty(ctx context.Context, p *placement) error {
 			out.addProperty(message.PropRetryTopic, original, to)
 		}
 		rec.topic = to.topic
-		if c, err := r.timers.copy(ctx, w, to, rec.timerID(origin{}), out, e.due); c.Target == 0 {
+		if c, err := r.timers.copy(ctx, w, to, origin{timer: rec.timerID(origin{})}, out, e.due); c.Target == 0 {
 			p.end = 0 // the offset stays at the first unfinished message
 			return err
 		}
@@ -279,7 +279,7 @@ func (r *retrier) prepare(ctx context.Context, to queue, p *placement) error {
 			return err
 		}
 	}
-	if _, err := survey(ctx, to, r.timers, nil); err != nil {
+	if err := (&surveyed{queue: to}).read(ctx, r.timers, nil); err != nil {
 		return err
 	}
 	return r.commit(&placement{mark: p.mark, to: to}, ctx) // offset 0, unless the group has one

@@ -64,7 +64,7 @@ func (a *arrival) match(rec record) match {
 			return match{marks: h.holder.marks, offset: offset, atSource: true}
 		}
 	}
-	if rec.isTimer(o) || o.imported {
+	if rec.isTimer(o) || o.token == "" && a.m.timers.hasImports.Load() {
 		switch t := a.m.timers.get(rec.timerID(o)); {
 		case t != nil && t.queue.broker != nil:
 			return match{marks: a.m.marks[t.queue.key()], offset: t.offset, atSource: true}

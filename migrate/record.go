@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"encoding/hex"
+	"fmt"
 	"hash/fnv"
 	"slices"
 	"strconv"
@@ -73,6 +74,12 @@ func (r record) id() string {
 // isTimer reports whether the record was scheduled, here or at the source of its origin.
 func (r record) isTimer(o origin) bool { return r.wasScheduled || o.timer != timerID{} }
 
+// isKnownByID reports whether the record is an import, or a copy that has filled a gap. Its original
+// is an ordinary message.
+func (r record) isKnownByID(o origin) bool {
+	return o.imported || o.timer != timerID{} && !r.wasScheduled
+}
+
 // timerID identifies a scheduled message at both sides, before and after its delivery.
 type timerID [16]byte
 
@@ -98,7 +105,8 @@ func (r record) timerID(o origin) timerID {
 // origin is the value of message.PropMigratedFrom; zero if a message is not a copy.
 //
 //	check:lineage:queue:offset:stored:light:broker    the copy of a message in a queue
-//	check:timerID                                     the copy of a scheduled message
+//	check:timerID@position@broker                     the copy of a scheduled message
+//	check:timerID                                     the same without its place, or a copy that has filled a gap
 //	check:import                                      a line that Import has stored with its ID
 //
 // Import appends "#n" to the last two if n earlier lines had the same topic, ID and attempts.
@@ -110,6 +118,8 @@ type origin struct {
 	offset, stored int64  // at the source; Unix milliseconds
 	light          string // the source's message.PropInnerMultiQueueOffset
 	timer          timerID
+	scheduledBy    string // the broker group whose log has the timer at position
+	position       int64
 	imported       bool
 	repeat         int
 }
@@ -134,6 +144,9 @@ func (o *origin) appendProperty(b []byte, check uint64) []byte {
 			b = append(b, importedText...)
 		} else {
 			b = hex.AppendEncode(b, o.timer[:])
+		}
+		if o.scheduledBy != "" {
+			b = fmt.Appendf(b, "@%d@%s", o.position, o.scheduledBy)
 		}
 		if o.repeat > 0 {
 			b = strconv.AppendInt(append(b, '#'), int64(o.repeat), 10)
@@ -166,6 +179,11 @@ func (r record) origin() (o origin) {
 	}
 	if check := number(36); !ok || uint64(check) != originCheck(r.topic, r.BornTime(), r.ReconsumeTimes()) {
 		return o
+	}
+	if head, place, found := strings.Cut(text, "@"); found && !strings.Contains(head, ":") {
+		place, o.scheduledBy, _ = strings.Cut(place, "@")
+		text = head
+		o.position, _ = strconv.ParseInt(place, 10, 64) // a run verifies the record there
 	}
 	if head, repeat, found := strings.Cut(text, "#"); found && !strings.Contains(head, ":") {
 		n, err := strconv.ParseUint(repeat, 10, 31)

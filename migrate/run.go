@@ -32,6 +32,7 @@ type migration struct {
 
 	selected      map[string]bool // Options.Topics and the light queues with their messages
 	lightBacklogs []*lightBacklog
+	lightIndex    lightIndex // of the source
 }
 
 func (m *migration) run(ctx context.Context) error {
@@ -44,18 +45,33 @@ func (m *migration) run(ctx context.Context) error {
 			return err
 		}
 	}
-	if !m.DryRun {
-		if err := m.target.settle(ctx); err != nil {
+	for _, step := range []func(context.Context) error{m.readGroups, m.choose} {
+		if err := step(ctx); err != nil {
 			return err
 		}
 	}
+	if m.DryRun {
+		return m.carry(ctx)
+	}
+	return m.withLease(ctx, func(ctx context.Context) error {
+		if err := m.target.load(ctx); err != nil { // the last holder may have created topics
+			return err
+		}
+		if err := m.target.settle(ctx); err != nil {
+			return err
+		}
+		return m.carry(ctx)
+	})
+}
+
+// carry copies the chosen topics.
+func (m *migration) carry(ctx context.Context) error {
 	// Offsets are read before messages, so that none is beyond the copies. The target's timers are
 	// listed before its queues are read, and the source's before the last copy: a timer that fires
 	// in between is then found in its queue.
 	for _, step := range []func(context.Context) error{
-		m.readGroups, m.choose, m.readMarks, m.findTransactions,
-		m.listTargetTimers, m.plan, m.checkConsumers, m.create, m.beginSubscriptions,
-		m.copyMessages, m.copyTimers, m.findLightBacklogs, m.copyMessages, m.dropExpiredMarks, m.repeatDeletions, m.finish,
+		m.readMarks, m.findTransactions, m.listTargetTimers, m.plan, m.checkConsumers, m.create, m.beginSubscriptions,
+		m.copyMessages, m.copyTimers, m.findLightBacklogs, m.copyMessages, m.dropExpiredMarks, m.repeatDeletions, m.repeatRecalls, m.finish,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -79,13 +95,12 @@ func (m *migration) connect(ctx context.Context) error {
 
 // choose selects the topics, and drops the consumer groups that read none of them.
 func (m *migration) choose(ctx context.Context) error {
-	all, shared := m.source.topicNames(), m.source.sharedWith(m.target) != nil
+	all := m.source.topicNames()
 	if err := m.source.checkSelection(ctx, m.Topics); err != nil {
 		return err
 	}
 	selected := setOf(m.Topics)
 	m.selected = selected
-	isTargets := func(name string) bool { return shared && m.target.ns.Contains(m.source.ns.Wrap(name)) }
 	for topic := range m.readers {
 		if len(m.Topics) > 0 && message.IsLightQueue(topic) && !lite.IsQueue(topic) {
 			found, err := m.source.lightQueueHas(ctx, topic, selected)
@@ -100,13 +115,13 @@ func (m *migration) choose(ctx context.Context) error {
 		for topic := range g.reads {
 			chosen = chosen || selected[lite.Parent(topic)]
 		}
-		if isTargets(name) || len(m.Topics) > 0 && !chosen {
+		if m.isTargets(name) || len(m.Topics) > 0 && !chosen {
 			delete(m.groups, name)
 		}
 	}
 	for _, topic := range all {
 		owner, internal := groupOf(topic)
-		if _, _, pop := m.popRetriesIn(topic); pop || isTargets(topic) || len(m.Topics) > 0 && !selected[topic] && (!internal || m.groups[owner] == nil) {
+		if _, _, pop := m.popRetriesIn(topic); pop || m.isTargets(topic) || len(m.Topics) > 0 && !selected[topic] && (!internal || m.groups[owner] == nil) {
 			continue
 		}
 		if err := m.target.checkNewName(topic); err != nil {
@@ -122,6 +137,11 @@ func (m *migration) choose(ctx context.Context) error {
 		}
 		return m.target.checkPresent(ctx, topic)
 	})
+}
+
+// isTargets reports whether a name at the source belongs to a target namespace in the same cluster.
+func (m *migration) isTargets(name string) bool {
+	return m.target.ns.Contains(m.source.ns.Wrap(name)) && m.source.sharedWith(m.target) != nil
 }
 
 // carries reports whether choose has selected a topic.
@@ -284,7 +304,7 @@ func (m *migration) finish(ctx context.Context) error {
 			}
 		}
 	}()
-	if m.DryRun {
+	if m.warnOfHashes(); m.DryRun {
 		for _, s := range m.allStreams() {
 			m.count(s.from.topic, Count{Source: s.read, Target: s.present}, Count{})
 		}

@@ -17,14 +17,14 @@ type stream struct {
 
 	token  string // of the lineage; "" = the target has no copy yet
 	copied trail
+	gaps   gaps
 	passed map[string]int64 // see checkpoint.Passed
 	// serial is set if the order between this queue and others matters.
 	serial bool
 	// A message that came from the target is not copied back, whichever queue it is in now.
 	homes map[lineage]*home
-	// liteStarts has the store time of each lite topic's first message, read after the reader's end.
-	liteQueues map[string]bool // of the messages that were read
-	liteStarts map[string]int64
+	// lightNames has the light queues that the messages and their earlier copies name.
+	lightNames map[string]bool
 
 	read      int64 // messages of the source
 	present   int64 // those that the target had before
@@ -56,6 +56,7 @@ func (m *migration) copyMessages(ctx context.Context) error {
 	if err := each(ctx, streams, (*stream).copyAlone); err != nil {
 		return err
 	}
+	m.lightIndex = make(lightIndex)
 	var serial []*stream
 	var readers []*reader
 	for _, s := range streams {
@@ -74,7 +75,6 @@ func (s *stream) copyAlone(ctx context.Context) error {
 	if err := s.reader.extend(ctx); err != nil {
 		return err
 	}
-	s.liteStarts = make(map[string]int64)
 	if s.serial = s.serial || s.from.compacted(); s.serial {
 		return nil
 	}
@@ -102,13 +102,16 @@ func endCopy(ctx context.Context, w *writer, streams ...*stream) error {
 // copy passes a record to w, unless the target has it.
 func (s *stream) copy(ctx context.Context, w *writer, rec record) error {
 	s.read++
-	s.noteLite(rec)
+	s.from.addLightNames(s.lightNames, rec)
 	o := rec.origin()
 	elsewhere, err := s.isHome(ctx, rec, o)
 	if err != nil {
 		return err
 	}
 	elsewhere = elsewhere || s.timers.firedAtSource(rec, o, s.from)
+	if !elsewhere && s.lacks(rec, o) {
+		return s.fill(ctx, w, rec, o)
+	}
 	s.countRemaining(rec, elsewhere)
 	if s.from.compacted() {
 		s.tables[rec.topic].put(rec)
@@ -123,18 +126,26 @@ func (s *stream) copy(ctx context.Context, w *writer, rec record) error {
 	case s.token == "":
 		s.token = strconv.FormatUint(uint64(uint32(rec.StoreTime())^rec.BodyCRC()), 36)
 	}
-	out := copyOf(rec, s.source, s.to, s.buf[:0])
-	if err := s.leaveExpired(ctx, rec, &out); err != nil {
+	out, light, err := s.outgoing(ctx, rec)
+	if err != nil {
 		return err
-	}
-	light := string(rec.lightOffsets)
-	lmq, dispatch := s.to.settings["enableLmq"], s.to.settings["enableMultiDispatch"]
-	if light != "" && (lmq == "false" || s.to.apache && (lmq != "true" || dispatch != "true")) {
-		s.miss("the light queues of topic %s: %s needs enableLmq and enableMultiDispatch", rec.topic, s.to.name)
 	}
 	out.sign(rec.topic, origin{lineage: s.lineage(), offset: rec.offset, stored: rec.StoreTime(), light: light})
 	s.buf = out.properties
 	return w.add(ctx, s.to, out)
+}
+
+// outgoing returns the copy of a record without its origin, and the original's offsets in light queues.
+func (s *stream) outgoing(ctx context.Context, rec record) (out outgoing, light string, err error) {
+	if out = copyOf(rec, s.source, s.to, s.buf[:0]); rec.lightOffsets == nil {
+		return out, "", nil
+	}
+	light, err = s.leaveDeleted(ctx, rec, &out)
+	lmq, dispatch := s.to.settings["enableLmq"], s.to.settings["enableMultiDispatch"]
+	if light != "" && (lmq == "false" || s.to.apache && (lmq != "true" || dispatch != "true")) {
+		s.miss("the light queues of topic %s: %s needs enableLmq and enableMultiDispatch", rec.topic, s.to.name)
+	}
+	return out, light, err
 }
 
 func (s *stream) lineage() lineage { return lineage{s.token, s.from.name, s.from.id} }

@@ -12,63 +12,97 @@ type held struct {
 	to     queue
 	first  sample
 	copied trail
+	gaps   [][2]int64
+	light  map[string]bool // the light queues that the copies name
+	last   int64           // target offset of the last copy
 }
 
-// survey reads a target queue. It notes the timers that have fired there, and returns the lineages.
-func survey(ctx context.Context, q queue, fired *timers, progress *tally) (found []*held, _ error) {
-	r, err := q.reader(ctx, 0)
+// surveyed is what a target queue holds.
+type surveyed struct {
+	queue
+	found  []*held
+	hasOwn bool  // it has messages that are not copies
+	lost   int64 // one past the last offset whose message is gone
+}
+
+// read reads the queue. It notes the timers that have fired there, and finds the lineages.
+func (s *surveyed) read(ctx context.Context, fired *timers, progress *tally) error {
+	r, err := s.reader(ctx, 0)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if progress != nil {
 		r.track(progress)
 	}
-	byLineage := make(map[lineage]*held)
-	err = r.each(ctx, func(rec record) error {
+	byLineage, next := make(map[lineage]*held), int64(0)
+	reach := func(offset int64) {
+		if offset > next { // the lost message may have filled a gap
+			s.lost = offset
+			for _, h := range s.found {
+				h.gaps = nil
+			}
+		}
+		next = offset + 1
+	}
+	defer reach(r.end)
+	return r.each(ctx, func(rec record) error {
+		reach(rec.offset)
 		switch o := rec.origin(); {
 		case o.token != "":
 			h := byLineage[o.lineage]
 			if h == nil {
-				h = &held{lineage: o.lineage, to: q, first: rec.sampleOfCopy(o)}
-				byLineage[o.lineage], found = h, append(found, h)
+				h = &held{lineage: o.lineage, to: s.queue, first: rec.sampleOfCopy(o), light: make(map[string]bool)}
+				byLineage[o.lineage], s.found = h, append(s.found, h)
 			}
-			h.copied.advance(rec.sampleOfCopy(o))
+			h.add(rec, o, h.last >= s.lost)
 		case rec.isTimer(o), o.imported:
-			if fired.add(rec.timerID(o), ""); o.imported {
+			if fired.add(rec.timerID(o), ""); rec.isKnownByID(o) {
 				fired.hasImports.Store(true)
 			}
+		default:
+			s.hasOwn = true
 		}
 		return nil
 	})
-	return found, err
+}
+
+// add takes the next copy. whole is set if the target has lost no message since the last one.
+func (h *held) add(rec record, o origin, whole bool) {
+	next := h.copied.Last.Offset + 1
+	if h.copied.Latest == 0 {
+		next = 0
+	}
+	if o.offset > next && whole {
+		h.gaps = append(h.gaps, [2]int64{next, o.offset})
+	} else if o.offset < next { // the source has used offsets again
+		h.gaps = slices.DeleteFunc(h.gaps, func(gap [2]int64) bool { return gap[1] > o.offset })
+	}
+	h.copied.advance(rec.sampleOfCopy(o))
+	h.to.addLightNames(h.light, rec)
+	h.last = rec.offset
 }
 
 // plan makes a stream of each source queue, and finds what the target has of it.
 func (m *migration) plan(ctx context.Context) error {
-	type surveyed struct {
-		queue
-		found []*held
-	}
 	var all []*surveyed
 	m.streams, m.tables = make(map[string][]*stream), make(map[string]table)
 	for _, topic := range m.topics {
 		m.tables[topic] = make(table)
 		for _, q := range m.source.queues(topic) {
-			m.streams[topic] = append(m.streams[topic], &stream{migration: m, from: q, marks: m.marks[q.key()], homes: make(map[lineage]*home)})
+			s := &stream{migration: m, from: q, marks: m.marks[q.key()], homes: make(map[lineage]*home), lightNames: make(map[string]bool)}
+			m.streams[topic] = append(m.streams[topic], s)
 		}
 		for _, q := range m.target.queues(topic) {
 			all = append(all, &surveyed{queue: q})
 		}
 	}
-	if err := each(ctx, all, func(s *surveyed, ctx context.Context) (err error) {
-		s.found, err = survey(ctx, s.queue, m.timers, m.tally)
-		return err
-	}); err != nil {
+	if err := each(ctx, all, func(s *surveyed, ctx context.Context) error { return s.read(ctx, m.timers, m.tally) }); err != nil {
 		return err
 	}
-	byTopic := make(map[string][]*held)
+	byTopic, hasOwn, hasLost := make(map[string][]*held), make(map[string]bool), make(map[string]bool)
 	for _, s := range all {
 		byTopic[s.topic] = append(byTopic[s.topic], s.found...)
+		hasOwn[s.topic], hasLost[s.topic] = hasOwn[s.topic] || s.hasOwn, hasLost[s.topic] || s.lost > 0
 	}
 	atTarget, err := m.target.readCheckpoints(ctx)
 	if err != nil {
@@ -81,6 +115,9 @@ func (m *migration) plan(ctx context.Context) error {
 	return each(ctx, m.topics, func(topic string, ctx context.Context) error {
 		list := atTarget.of(topic)
 		saved, err := m.deletedLineages(ctx, topic, list)
+		if err == nil && hasOwn[topic] {
+			err = m.findOriginals(ctx, topic)
+		}
 		if err != nil {
 			return err
 		}
@@ -88,7 +125,7 @@ func (m *migration) plan(ctx context.Context) error {
 			if err := s.resume(ctx, slices.Concat(saved, byTopic[topic])); err != nil {
 				return err
 			}
-			s.passed = make(map[string]int64)
+			s.passed, s.gaps.plainOnly = make(map[string]int64), hasLost[topic]
 			for _, c := range list {
 				if s.to.broker != nil && s.token == c.Token && s.to.name == c.To && s.to.id == c.ToQueue {
 					maps.Copy(s.passed, c.Passed)
@@ -138,7 +175,8 @@ func (s *stream) resume(ctx context.Context, candidates []*held) (err error) {
 			return err
 		}
 		if score > best || score == best && h.token == s.token && !s.copied.covers(h.copied.Last) {
-			best, s.to, s.token, s.copied = score, h.to, h.token, h.copied
+			best, s.to, s.token, s.copied, s.gaps.ranges = score, h.to, h.token, h.copied, h.gaps
+			maps.Copy(s.lightNames, h.light)
 		}
 	}
 	return nil
@@ -173,7 +211,7 @@ func (m *migration) deletedLineages(ctx context.Context, topic string, list []ch
 			return nil, err
 		}
 		if r.first >= c.End || q.compacted() && r.end >= c.End {
-			found = append(found, &held{lineage{c.Token, c.From, c.FromQueue}, q, c.Copied.Last, trail{frontier: c.Copied}})
+			found = append(found, &held{lineage: lineage{c.Token, c.From, c.FromQueue}, to: q, first: c.Copied.Last, copied: trail{frontier: c.Copied}})
 		}
 	}
 	return found, nil

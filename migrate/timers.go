@@ -19,7 +19,7 @@ type timers struct {
 	// recent holds the latest deliveries at a RocketMQ source, whose topics do not show which
 	// overdue timers are still pending.
 	recent map[timerID]bool
-	// Imported messages count as delivered timers: both are known only by their ID.
+	// Messages that are known by their ID count as delivered timers; see record.isKnownByID.
 	hasImports atomic.Bool
 }
 
@@ -134,7 +134,7 @@ func (m *migration) copyTimers(ctx context.Context) error {
 			listed[id] = true
 			i := slices.IndexFunc(streams, func(o *stream) bool { return o.from.broker == b && o.from.id == s.queueID })
 			to := streams[max(i, 0)].to
-			c, err := m.timers.copy(ctx, w, to, id, copyOf(s.record, m.source, to, nil), s.due)
+			c, err := m.timers.copy(ctx, w, to, origin{timer: id, scheduledBy: b.name, position: s.Position()}, copyOf(s.record, m.source, to, nil), s.due)
 			m.count(s.topic, Count{}, c)
 			return err
 		})
@@ -142,19 +142,19 @@ func (m *migration) copyTimers(ctx context.Context) error {
 }
 
 // copy schedules a message unless the target has it, and returns its counts.
-func (t *timers) copy(ctx context.Context, w *writer, to queue, id timerID, out outgoing, due time.Time) (Count, error) {
-	if known := t.get(id); known != nil {
+func (t *timers) copy(ctx context.Context, w *writer, to queue, o origin, out outgoing, due time.Time) (Count, error) {
+	if known := t.get(o.timer); known != nil {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		known.atSource = true
 		return Count{Source: 1, Target: 1}, nil
 	}
-	out.sign(to.topic, origin{timer: id})
+	out.sign(to.topic, o)
 	c, err := w.schedule(ctx, to, out, due)
 	if c.Target > 0 {
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		t.atTarget[id] = &timer{atSource: true}
+		t.atTarget[o.timer] = &timer{atSource: true}
 	}
 	return c, err
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/apache"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -233,4 +235,28 @@ func (m *migration) layOut(ctx context.Context, topic string) error {
 		return nil
 	}
 	return m.target.putKV(ctx, protocol.NamespaceOrderTopic, m.target.ns.Wrap(topic), strings.Join(conf, ";"))
+}
+
+// hasJumpHash reports whether the site's gRPC endpoints are known to select queues as Apache's proxy
+// does. Only a strict PocketMQ has features switched off.
+func (s *site) hasJumpHash() bool {
+	b := s.brokers[0]
+	return b.apache || slices.ContainsFunc(apache.Keys(), func(key string) bool { return b.settings[key] == "false" })
+}
+
+// warnOfHashes names the backlogs that new gRPC messages may overtake.
+func (m *migration) warnOfHashes() {
+	if m.source.hasJumpHash() == m.target.hasJumpHash() || !m.source.brokers[0].isVersion5() || !m.target.brokers[0].isVersion5() {
+		return
+	}
+	for _, s := range m.allStreams() {
+		kind := s.from.topics[s.from.topic].Attributes.Map()[attrType]
+		fifo := kind == "FIFO" || slices.ContainsFunc(s.marks, func(k *mark) bool { return k.config.ConsumeMessageOrderly })
+		parent := kind == "LITE" || slices.ContainsFunc(sortedKeys(s.lightNames), lite.IsQueue)
+		backlog := len(s.marks) == 0 && s.read > 0 || slices.ContainsFunc(s.marks, func(k *mark) bool { return k.remaining > 0 })
+		if backlog && (parent && len(m.target.brokers) > 1 || !parent && fifo && len(m.streams[s.from.topic]) > 1) {
+			m.warn("topic %s has a backlog, and the gRPC endpoints of the two sides may send a message group or lite topic to different queues: "+
+				"consume the backlog before gRPC producers send, unless the PocketMQ side runs with -grpc-jump-hash", s.from.topic)
+		}
+	}
 }

@@ -13,6 +13,8 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
+const producerGroup = "pocketmq-migrate"
+
 // Limits of a batch. RocketMQ applies its message size to the stored records, which are larger.
 const (
 	batchMessages = 1024
@@ -161,7 +163,7 @@ func (w *writer) request(ctx context.Context, to queue, out outgoing, batch bool
 		return 0, nil
 	}
 	r, err := call(context.WithoutCancel(ctx), to.broker, &protocol.SendMessageRequest{
-		ProducerGroup: "pocketmq-migrate", Topic: to.wireTopic(), DefaultTopic: message.AutoCreateTopic, DefaultTopicQueues: to.id + 1, QueueID: to.id,
+		ProducerGroup: producerGroup, Topic: to.wireTopic(), DefaultTopic: message.AutoCreateTopic, DefaultTopicQueues: to.id + 1, QueueID: to.id,
 		SysFlag: out.sysFlag, BornTime: time.UnixMilli(out.born), Flag: out.flag, Properties: string(out.properties), Batch: batch, Body: out.body,
 		ReconsumeTimes: out.attempts, MaxReconsumeTimes: new(int32(math.MaxInt32)), // a retry must not become a dead letter
 	})
