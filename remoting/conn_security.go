@@ -72,6 +72,7 @@ type security struct {
 	proxy bool
 	err   error // set if the options are invalid
 
+	given  *tls.Config // Options.ServerTLS
 	server *tls.Config // nil with TLSDisabled
 	dial   *tls.Config // nil without TLS
 
@@ -79,7 +80,7 @@ type security struct {
 }
 
 func newSecurity(o Options) *security {
-	s := &security{mode: o.TLS, proxy: o.ProxyProtocol, selfSigned: sync.OnceValues(tlscert.SelfSigned)}
+	s := &security{mode: o.TLS, given: o.ServerTLS.Clone(), proxy: o.ProxyProtocol, selfSigned: sync.OnceValues(tlscert.SelfSigned)}
 	if o.TLS < TLSPermissive || o.TLS > TLSDisabled {
 		s.err = fmt.Errorf("%w: %v: want TLSPermissive, TLSEnforcing or TLSDisabled", protocol.ErrInvalidConfig, o.TLS)
 		return s

@@ -2,6 +2,7 @@ package remoting
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -101,6 +102,9 @@ func (TCP) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	var d net.Dialer
 	return d.DialContext(ctx, "tcp", addr)
 }
+
+// ServerTLS returns Options.TLS and a copy of Options.ServerTLS, which may be nil.
+func (t *Transport) ServerTLS() (TLSMode, *tls.Config) { return t.secure.mode, t.secure.given.Clone() }
 
 // ListenNameServer serves s until the listener is closed. l.Addr is an IP literal with a
 // port. "" selects the transport's host and a free port, or the node's previous port if it

@@ -56,8 +56,8 @@ type Config struct {
 	MaxMessageSize int
 
 	// TLS selects the connections to accept [TLSPermissive: TLS and plaintext]. ServerTLS is
-	// copied. Without a certificate in it, a self-signed one is used. Neither is taken from the
-	// Cluster's Transport.
+	// copied. Without a certificate in it, a self-signed one is used. If ServerTLS is nil, the endpoint of
+	// a TCP Cluster takes TCPConfig.ServerTLS, and also TLSEnforcing unless TLS is set.
 	TLS       pocketmq.TLSMode
 	ServerTLS *tls.Config
 
@@ -105,6 +105,7 @@ func Start(ctx context.Context, c *pocketmq.Cluster, cfg Config) (s *Server, err
 	}
 	if err := c.StartService(ctx, func(ctx context.Context, of pocketmq.ClusterConfig) (pocketmq.Service, error) {
 		cfg.Remote = &Remote{Transport: of.Transport, ACL: of.ACL, Credentials: of.Credentials, Timings: of.Timings, Strict: of.Strict}
+		cfg.inheritTLS(of.Transport)
 		largest := 0
 		for _, g := range of.Groups {
 			largest = max(largest, cmp.Or(g.Config.MaxMessageSize, defaultMaxMessageSize))

@@ -32,6 +32,7 @@ import (
 	"github.com/pocketmq/pocketmq/contrib/grpcproxy"
 	"github.com/pocketmq/pocketmq/contrib/grpcproxy/grpctest"
 	"github.com/pocketmq/pocketmq/contrib/prometheus"
+	"github.com/pocketmq/pocketmq/internal/tlscert"
 	"github.com/pocketmq/pocketmq/mqtest"
 )
 
@@ -289,4 +290,21 @@ func TestTheEndpointOfAStrictClusterIsStrict(t *testing.T) {
 	bubble(t, pocketmq.ClusterConfig{Strict: true}, grpcproxy.Config{}, func(c *client) {
 		c.is(pb.Code_TOPIC_NOT_FOUND, c.route("T"))
 	})
+}
+
+func TestTheEndpointTakesTLSFromTheTransportOfItsCluster(t *testing.T) {
+	t.Parallel()
+	certificate := must(tlscert.SelfSigned())
+	c := mqtest.Run(t, pocketmq.ClusterConfig{Transport: pocketmq.TCPWith(pocketmq.TCPConfig{
+		Host: "127.0.0.1", TLS: pocketmq.TLSEnforcing, ServerTLS: &tls.Config{Certificates: []tls.Certificate{*certificate}},
+	})})
+	for _, own := range []*tls.Config{nil, {}} {
+		s := must(grpcproxy.Start(t.Context(), c, grpcproxy.Config{ServerTLS: own}))
+		plain, _ := heartbeat(t, s.Addr(), false)
+		secure, _ := heartbeat(t, s.Addr(), true)
+		conn := must(tls.Dial("tcp", s.Addr(), &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}}))
+		shared := slices.Equal(certificate.Certificate[0], conn.ConnectionState().PeerCertificates[0].Raw)
+		assert.NoError(t, conn.Close())
+		assert.Equal(t, []bool{own != nil, true, own == nil}, []bool{plain == pb.Code_OK, secure == pb.Code_OK, shared})
+	}
 }

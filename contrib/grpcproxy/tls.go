@@ -2,6 +2,7 @@ package grpcproxy
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/tls"
 	"errors"
 	"io"
@@ -19,6 +20,21 @@ import (
 
 // helloByte begins a TLS handshake. Plaintext HTTP/2 begins with "PRI".
 const helloByte = 0x16
+
+// inheritTLS makes the endpoint no less protected than the servers. It does not take TLSDisabled,
+// because the Go and Java SDKs use TLS by default.
+func (cfg *Config) inheritTLS(from pocketmq.Transport) {
+	t, ok := from.(interface {
+		ServerTLS() (pocketmq.TLSMode, *tls.Config)
+	})
+	if !ok || cfg.ServerTLS != nil {
+		return
+	}
+	var mode pocketmq.TLSMode
+	if mode, cfg.ServerTLS = t.ServerTLS(); mode == pocketmq.TLSEnforcing {
+		cfg.TLS = cmp.Or(cfg.TLS, mode)
+	}
+}
 
 // security serves TLS and plaintext on one port, because the SDKs differ in their default.
 type security struct {
