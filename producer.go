@@ -44,7 +44,7 @@ type ProducerConfig struct {
 	Credentials acl.Credentials // sign every request; zero = unsigned (AclClientRPCHook)
 	Namespace   string          // prefix of topics and groups at the servers, "<Namespace>%<name>"; calls and results omit it (namespace)
 
-	SendTimeout        time.Duration // for a send including all attempts [3 s] (sendMsgTimeout)
+	SendTimeout        time.Duration // for a send including all attempts [3 s, and 7 s more during an election; see Send] (sendMsgTimeout)
 	AttemptTimeout     time.Duration // for one attempt; 0 = remaining time / remaining attempts (sendMsgMaxTimeoutPerRequest)
 	Retries            int           // attempts after the first [2], at most 100; NoRetries = none; see Send for failovers (retryTimesWhenSendFailed)
 	CompressOver       int           // bodies of at least this many bytes are compressed [4096]; -1 = never (compressMsgBodyOverHowmuch)
@@ -160,6 +160,10 @@ func newProducer(cfg ProducerConfig, events *emitter) (*Producer, error) {
 	checkIdentity(&p, cfg.Group, cfg.ClientIP, cfg.InstanceName)
 	cfg.NameServers = checkConnection(&p, cfg.NameServers, cfg.Transport)
 	checkTenant(&p, cfg.Credentials, cfg.Namespace)
+	var electionWait time.Duration
+	if t := cfg.Timings.withDefaults(); cfg.SendTimeout == 0 {
+		electionWait = min(t.LeaseExpire+2*t.LeaseRenew, maxInterval)
+	}
 	positive(&p, "SendTimeout", &cfg.SendTimeout, defaultSendTimeout)
 	nonNegative(&p, "AttemptTimeout", cfg.AttemptTimeout)
 	orNone(&p, "Retries", &cfg.Retries, defaultRetries)
@@ -190,7 +194,7 @@ func newProducer(cfg ProducerConfig, events *emitter) (*Producer, error) {
 		Group:  cfg.Group, Keys: id.UniqKeys(), SendTimeout: cfg.SendTimeout, AttemptTimeout: cfg.AttemptTimeout, Retries: cfg.Retries,
 		CompressOver: cfg.CompressOver, Compression: cfg.Compression, MaxMessageSize: cfg.MaxMessageSize,
 		DefaultTopicQueues: cfg.DefaultTopicQueues, MaxInFlight: cfg.MaxInFlight, MaxInFlightBytes: cfg.MaxInFlightBytes, Fault: cfg.Fault,
-		DisableBatching: cfg.DisableBatching, Sharing: sharingOver(cfg.Transport),
+		DisableBatching: cfg.DisableBatching, Sharing: sharingOver(cfg.Transport), ElectionWait: electionWait,
 		RotateEach:       !overWire(cfg.Transport) && clusterwait.InBubble(), // tests in virtual time count the messages of each queue
 		CheckTransaction: cfg.CheckTransaction, Intercept: chainSend(slices.Clone(cfg.Interceptors), cfg.Group, id.ID, cfg.Namespace),
 		OnAvoided: func(broker string, latency time.Duration, until time.Time, failure error) {
@@ -257,6 +261,9 @@ func (p *Producer) Queues(ctx context.Context, topic string) ([]MessageQueue, er
 // Send stores m and returns its location. It blocks for at most SendTimeout, or until
 // ctx ends. The queue is chosen by m's ShardingKey, or else round robin. In a long burst
 // of concurrent sends, runs of messages share a queue.
+//
+// If SendTimeout is unset, a send that finds a broker group with failover without a master
+// gets the time of an election in addition: Timings.LeaseExpire and two Timings.LeaseRenew.
 //
 // While no eligible broker group has a master and enough in-sync slaves, Send keeps
 // polling the name servers and brokers. Those requests store nothing and do not count

@@ -33,6 +33,8 @@ type delivery struct {
 	skipped      []string      // broker groups found failing over since the last pause
 	pause        time.Duration // length of the next pause
 	skippedPause bool          // the last pause was skipped
+
+	electionChecked bool // see allowForElection
 }
 
 // attempt records one failed attempt.
@@ -56,7 +58,8 @@ func (p *Producer) deliverUntil(ctx context.Context, out *outgoing, until time.T
 	contexts := new([2]deadline.Context) // never reused: a callee may keep a context
 	out.budget, out.first = &contexts[0], &contexts[1]
 	out.budget.Set(ctx, until)
-	defer out.budget.End()
+	defer contexts[0].End()
+	defer func() { out.budget.End() }() // allowForElection may replace it
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("nothing was sent: %w", err)
 	}
@@ -82,6 +85,7 @@ func (p *Producer) deliverUntil(ctx context.Context, out *outgoing, until time.T
 			return nil, err
 		case errors.Is(err, errNoMaster) && !out.req.Oneway:
 			d.routeErr = err
+			d.allowForElection()
 			d.pauseUnless(p.renewRoute(out.budget, out.req.Topic))
 		default:
 			d.routeErr = err
@@ -217,7 +221,7 @@ func (d *delivery) prepareRetry(err error) bool {
 	}
 	switch {
 	case failover || len(d.skipped) > 0:
-		d.skipGroup()
+		d.skipGroup(err)
 	case d.out.relayed && client.IsServerError(err) && !errors.Is(err, protocol.ErrNotMaster) && (d.out.target.fixed() || oneBroker(d.route)):
 		return false // the proxy's client retries that broker itself
 	case d.used < d.attempts && d.sameGroupNext(err):
@@ -229,12 +233,14 @@ func (d *delivery) prepareRetry(err error) bool {
 // skipGroup directs the next attempt to another broker group. After the last group it
 // pauses and starts over. A group that is failing over stores nothing, so repeating the
 // request is safe.
-func (d *delivery) skipGroup() {
+func (d *delivery) skipGroup(err error) {
 	d.skipped = append(d.skipped, d.queue.BrokerName)
 	if !d.out.target.fixed() && len(except(d.route, d.skipped)) > 0 {
 		return
 	}
-	d.skipped = nil
+	if d.skipped = nil; failingOver(err) && !errors.Is(err, protocol.ErrNotEnoughReplicas) {
+		d.allowForElection()
+	}
 	d.pauseUnless(d.masterChanged())
 }
 

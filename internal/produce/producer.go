@@ -23,6 +23,7 @@ type Config struct {
 	Keys   *message.UniqKeys
 
 	SendTimeout        time.Duration
+	ElectionWait       time.Duration // added to SendTimeout while a broker group with failover has no master
 	AttemptTimeout     time.Duration // 0 = an equal share of the remaining time
 	Retries            int           // -1 = none
 	CompressOver       int           // bytes; -1 = never
@@ -75,6 +76,7 @@ type Producer struct {
 	release func() // frees the claimed client ID
 
 	requests     requests
+	electing     sync.Map // the names of broker groups that are known to have failover
 	faults       faultStrategy
 	rotations    sync.Map     // topic -> *rotation
 	setbacks     atomic.Int64 // failed attempts and avoided brokers; each ends the bursts

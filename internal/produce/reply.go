@@ -80,6 +80,6 @@ func (d *delivery) seekRequester() bool {
 	if oneBroker(except(d.route, d.skipped)) && !time.Now().Before(d.out.reply.until) {
 		return false
 	}
-	d.skipGroup()
+	d.skipGroup(nil)
 	return true
 }
