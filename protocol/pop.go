@@ -146,6 +146,8 @@ type ChangeInvisibleTimeRequest struct {
 	// keeps the receipt valid, so the request can be repeated. It also accepts an expired
 	// receipt until the message is redelivered. RocketMQ ignores it.
 	Renew bool
+	// LastError is why the consumer failed; see message.Ext.LastError. RocketMQ ignores it.
+	LastError string
 }
 
 func (*ChangeInvisibleTimeRequest) response(*ChangeInvisibleTimeResponse) {}

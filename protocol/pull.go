@@ -80,4 +80,8 @@ type PullMessageResponse struct {
 	// Cluster is set if the broker has honoured OmitOrigin. Pass it to
 	// [message.Codec.SetCluster] before decoding the records.
 	Cluster string
+
+	// Lost are offsets whose messages were corrupt and are lost. The response passes those below
+	// NextBeginOffset. RocketMQ's brokers report none.
+	Lost []int64
 }

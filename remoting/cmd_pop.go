@@ -44,6 +44,7 @@ func popCommands() []codec {
 				b.duration("invisibleTime", &q.Invisible)
 				b.bool("suspend", &q.Suspend, omitZero)
 				b.bool("renew", &q.Renew, omitZero)
+				b.text("lastError", &q.LastError, omitZero)
 			},
 			func(b *binder, r *protocol.ChangeInvisibleTimeResponse) {
 				b.delivery(&r.PopTime, &r.Invisible, &r.ReviveQueueID)

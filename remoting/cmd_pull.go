@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/pocketmq/pocketmq/protocol"
@@ -119,6 +121,9 @@ func encodePullResponse(_ site, _ *protocol.PullMessageRequest, r *protocol.Pull
 	f.putLong("maxOffset", r.MaxOffset)
 	f.putEpoch(r.Epoch)
 	f.putIfAny(fieldIncarnation, r.Incarnation)
+	if len(r.Lost) > 0 {
+		f.put("lost", strings.Trim(fmt.Sprint(r.Lost), "[]"))
+	}
 	f.putIfAny("cluster", r.Cluster)
 	f.parts, f.release = r.Records, r.Release
 }
@@ -136,6 +141,13 @@ func decodePullResponse(f *Frame) (*protocol.PullMessageResponse, error) {
 		Epoch:           h.epoch(),
 		Incarnation:     h.text(fieldIncarnation),
 		Cluster:         h.text("cluster"),
+	}
+	for item := range strings.FieldsSeq(h.text("lost")) {
+		offset, err := strconv.ParseInt(item, 10, 64)
+		if err != nil {
+			return nil, fmt.Errorf("header field lost: %.20q is not an offset", item)
+		}
+		r.Lost = append(r.Lost, offset)
 	}
 	var err error
 	if b := f.buffer; b != nil {

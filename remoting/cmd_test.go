@@ -91,7 +91,7 @@ func examplesOf() []example {
 		}}),
 		exchange(protocol.AckMessageRequest{Ack: ack(protocol.FromRetry, 4)}, protocol.AckMessageResponse{}),
 		exchange(protocol.BatchAckRequest{Acks: []protocol.Ack{ack(0, 3), ack(0, 20), ack(0, 4), ack(0, 4), ack(protocol.FromRetryV2, 5)}}, protocol.BatchAckResponse{Refused: []int{1, 4}}),
-		exchange(protocol.ChangeInvisibleTimeRequest{Ack: ack(protocol.FromRetryV2, 4), Invisible: time.Second, Suspend: true, Renew: true}, protocol.ChangeInvisibleTimeResponse{PopTime: at, Invisible: time.Second, ReviveQueueID: 1}),
+		exchange(protocol.ChangeInvisibleTimeRequest{Ack: ack(protocol.FromRetryV2, 4), Invisible: time.Second, Suspend: true, Renew: true, LastError: "why"}, protocol.ChangeInvisibleTimeResponse{PopTime: at, Invisible: time.Second, ReviveQueueID: 1}),
 		exchange(protocol.PeekMessageRequest{Group: "G", Topic: "T", QueueID: 1, MaxMessages: 2}, protocol.PeekMessageResponse{Remaining: 3, Records: records}),
 		exchange(protocol.NotificationRequest{Group: "G", Topic: "T", QueueID: 1, Poll: time.Second, Order: true, AttemptID: "X", LiteClient: "id"}, protocol.NotificationResponse{HasMessages: true}),
 		exchange(protocol.PollingInfoRequest{Group: "G", Topic: "T", QueueID: 1}, protocol.PollingInfoResponse{Waiting: 2}),
@@ -163,7 +163,7 @@ func examplesOf() []example {
 		exchange(protocol.PullMessageRequest{
 			Resume: true, Peek: true, OmitOrigin: true, Epoch: 3, Incarnation: "A", Group: "G", Topic: "T", QueueID: 1, Offset: 2, MaxMessages: 3, Commit: true, CommitOffset: 4, Suspend: 15 * time.Second,
 			HasExpression: true, Expression: "A || B", ExpressionType: "TAG", SubVersion: 5,
-		}, protocol.PullMessageResponse{Epoch: 3, Incarnation: "B", Cluster: "C", Code: protocol.PullRetryImmediately, NextBeginOffset: 1, MinOffset: 2, MaxOffset: 3, SuggestBrokerID: 4, Records: records, Private: true}),
+		}, protocol.PullMessageResponse{Lost: []int64{0, 7}, Epoch: 3, Incarnation: "B", Cluster: "C", Code: protocol.PullRetryImmediately, NextBeginOffset: 1, MinOffset: 2, MaxOffset: 3, SuggestBrokerID: 4, Records: records, Private: true}),
 		exchange(protocol.HeartbeatRequest{
 			ClientID: "id", Language: "CPP", Version: 317, Producers: []string{"P", "Q"}, Fingerprint: -7, WithoutSubscriptions: true, GRPCAddr: "1.2.3.4:5",
 			Consumers: []protocol.ConsumerData{{Group: "G", Model: protocol.Broadcasting, From: protocol.ConsumeFromTime, Passive: true, UnitMode: true, Subscriptions: []protocol.Subscription{sub}}},

@@ -100,6 +100,8 @@ type GetResult struct {
 	// Partial reports that the log lacks records of a compacted or carried queue from this offset on: a
 	// replica has not received them yet, or they are lost.
 	Partial bool
+	// Lost are the offsets before Next that Get has skipped because their records are lost; see [PlanSalvage].
+	Lost []int64
 }
 
 // Get reads records of one queue, from disk if necessary. Finding none is a status, not an error.
@@ -149,7 +151,7 @@ func (rd *reader) getDense(q *consumequeue.Queue, r GetRequest) (GetResult, erro
 	}
 	chosen := rd.chosen.get()
 	defer rd.chosen.put(chosen)
-	next, err := rd.choose(&v, r, chosen)
+	next, err := rd.choose(&v, r, chosen, &res.Lost)
 	if err != nil {
 		return rd.readFailed(q, r, err)
 	}
@@ -209,7 +211,7 @@ func (rd *reader) readFailed(q *consumequeue.Queue, r GetRequest, err error) (Ge
 }
 
 // choose collects the queue entries that Get returns, and returns the offset at which it stopped.
-func (rd *reader) choose(v *consumequeue.View, r GetRequest, chosen *[]consumequeue.Unit) (next int64, err error) {
+func (rd *reader) choose(v *consumequeue.View, r GetRequest, chosen *[]consumequeue.Unit, lost *[]int64) (next int64, err error) {
 	messages := max(1, r.MaxMessages)
 	window := max(minScan/consumequeue.UnitSize, int64(messages))
 	bytes := int64(math.MaxInt64)
@@ -227,7 +229,9 @@ func (rd *reader) choose(v *consumequeue.View, r GetRequest, chosen *[]consumequ
 		}
 		for i := 0; i < len(units)/consumequeue.UnitSize && next < stop; i++ {
 			u := consumequeue.UnitAt(units, i)
-			if u.Size > 0 && (r.Match == nil || r.Match(u.Tags)) { // else void: its record is lost
+			if u.Size == 0 {
+				*lost = append(*lost, next)
+			} else if r.Match == nil || r.Match(u.Tags) {
 				bytes -= int64(u.Size)
 				if bytes < 0 && len(*chosen) > 0 {
 					return next, nil

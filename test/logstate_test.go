@@ -298,3 +298,38 @@ func TestFailedReplaySuspendsTimersUntilSalvage(t *testing.T) {
 		assert.Equal(t, []string{"x"}, contentAt(t, c, 0))
 	})
 }
+
+func TestCorruptPendingMessageHoldsBackRetentionOnlyWhileAReplicaMayHaveIt(t *testing.T) {
+	eachPendingKind(t, func(t *testing.T, k pendingKind) {
+		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1, "filler": 1},
+			Groups: pair(1, pocketmq.BrokerConfig{CacheBytes: -1, CommitLogFileSize: 4 << 10, Retention: time.Hour})})
+		k.send(t, c, text("T", "corrupted"))
+		fillLog(t, c)
+		time.Sleep(10 * time.Second)
+		require.NoError(t, c.Broker("broker-a", 1).Close())
+		for b := range int64(2) {
+			flipStored(t, c.Broker("broker-a", b).Dir(), "corrupted")
+		}
+		time.Sleep(2 * time.Hour)
+		require.Equal(t, k.pinnedBy, c.Master("broker-a").Status().PinnedBy)
+		require.NoError(t, c.Restart(t.Context(), "broker-a", 1))
+		time.Sleep(2 * time.Hour)
+		assert.Empty(t, c.Master("broker-a").Status().PinnedBy)
+		assert.LessOrEqual(t, len(logFiles(t, c.Master("broker-a").Dir())), 1)
+		crashAndRestart(t, c)
+		assert.Empty(t, c.Master("broker-a").Status().PinnedBy)
+	})
+}
+
+func TestCorruptPendingMessageOfALoneBrokerEndsWithItsFile(t *testing.T) {
+	eachPendingKind(t, func(t *testing.T, k pendingKind) {
+		c := loneBroker(t, t.TempDir(), pocketmq.BrokerConfig{CacheBytes: -1, Retention: time.Hour})
+		k.send(t, c, text("T", "corrupted"))
+		fillLog(t, c)
+		time.Sleep(10 * time.Second)
+		flipStored(t, c.Master("broker-a").Dir(), "corrupted")
+		time.Sleep(2 * time.Hour)
+		assert.Empty(t, c.Master("broker-a").Status().PinnedBy)
+		assert.LessOrEqual(t, len(logFiles(t, c.Master("broker-a").Dir())), 1)
+	})
+}

@@ -117,3 +117,27 @@ func TestANewSlavePassesARecordOfWhichNoCopyIsIntact(t *testing.T) {
 		assert.Equal(t, len(want), n, "at the new slave")
 	})
 }
+
+func TestAConsumerReportsARecordThatItsReplicaHasLost(t *testing.T) {
+	t.Parallel()
+	filters := map[string]pocketmq.Filter{"concurrent": pocketmq.Tags("x"), "polled": pocketmq.SQL("TAGS = 'x'"), "broadcasting": {}}
+	for kind, filter := range filters {
+		t.Run(kind, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				var events eventLog
+				var in inbox
+				c := withCorruptRecords(t, &events, pocketmq.BrokerGroup{Slaves: 1}, map[int64][]int{0: {10, 11}})
+				require.NoError(t, c.Kill("broker-a", 1))
+				require.NoError(t, os.RemoveAll(c.Broker("broker-a", 1).Dir()))
+				require.NoError(t, c.Restart(t.Context(), "broker-a", 1))
+				awaitGroup(t, c)
+				time.Sleep(10 * time.Second)
+				require.NoError(t, c.Kill("broker-a", 0))
+				readerKinds[kind](t, c, pocketmq.ConsumerConfig{Group: "g", Subscriptions: map[string]pocketmq.Filter{"T": filter}, From: pocketmq.FromFirstOffset}, &in)
+				time.Sleep(time.Minute)
+				assert.Equal(t, slices.Delete(numbered(0, 100), 10, 12), in.bodies())
+				assert.Equal(t, []string{"10 false", "11 false"}, unreadableAt(t, &events))
+			})
+		})
+	}
+}

@@ -133,7 +133,7 @@ func (l delayLog) aroundCorruption(level int, offset int64, cause error) ([][]by
 	switch v, err := l.Read(position); {
 	case err == nil && v.QueueOffset() == offset && string(v.Topic()) == message.ScheduleTopic && int(v.QueueID()) == level:
 		return [][]byte{v}, offset + 1, nil
-	case errors.Is(err, store.ErrDamaged) && !l.Replica.HasCopies():
+	case l.Replica.IsLost(position, err):
 		l.Env.Log.Error("a corrupt delayed message is skipped", "level", level+1, "offset", offset, "err", err)
 		return nil, offset + 1, nil
 	}

@@ -124,6 +124,7 @@ func (c *Consumer) Pull(ctx context.Context, q message.Queue, offset int64, most
 			out.Next = min(max(offset, out.Min), out.Max)
 		}
 	}
+	r.decoder.reportLost(q, resp)
 	records, _ := r.decoder.accept(nil, q, offset, sub.filter.Tags, resp)
 	for _, rec := range records {
 		m, err := r.decoder.decode(q, rec.data)

@@ -265,6 +265,7 @@ func (pl *puller) pulled(ctx context.Context, h *heldQueue, resp *protocol.PullM
 		return pl.failed(ctx, h, fmt.Errorf("%s responded to a pull with unexpected code %d", h.queue.BrokerName, resp.Code))
 	}
 	h.stayed = false
+	pl.decoder.reportLost(h.queue, resp)
 
 	pl.table.mu.Lock()
 	if h.staleLocked() {

@@ -156,6 +156,17 @@ func (d *decoder) decodeLeadingInto(memory *callMemory, q message.Queue, claimed
 	return slices.Clip(memory.msgs)
 }
 
+var errLost = errors.New("its record was corrupt, and the broker has no copy")
+
+// reportLost reports the lost messages that a response passes.
+func (d *decoder) reportLost(q message.Queue, resp *protocol.PullMessageResponse) {
+	for _, offset := range resp.Lost {
+		if offset < resp.NextBeginOffset {
+			d.reportUnreadable(q, offset, false, errLost)
+		}
+	}
+}
+
 // reportUnreadable must be called before the commit offset can pass the message.
 func (d *decoder) reportUnreadable(q message.Queue, offset int64, dead bool, cause error) {
 	d.log.Error("a message cannot be read and is not delivered", "queue", q, "offset", offset, "deadLetter", dead, "error", cause)

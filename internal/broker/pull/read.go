@@ -70,7 +70,7 @@ func (h *Handlers) read(ctx context.Context, session *node.Session, q *protocol.
 	}
 	h.Pullers.Served(q.Group, q.Topic, q.QueueID, session.ID, got.Next)
 	return &protocol.PullMessageResponse{
-		Code: code, NextBeginOffset: got.Next, MinOffset: got.Min, MaxOffset: got.Max,
+		Code: code, NextBeginOffset: got.Next, MinOffset: got.Min, MaxOffset: got.Max, Lost: got.Lost,
 		Records: got.Records, Private: got.Private, Release: got.Release, Epoch: epoch, SuggestBrokerID: h.suggestBroker(q.Group, got.Records),
 	}, nil
 }

@@ -25,10 +25,22 @@ func (r *Replica) ReadIntact(from int64) (b ha.Batch, ok bool) {
 	return b, len(b.Records) > 0
 }
 
+// IsLost reports whether a master's read of a position has failed with err because no replica has the record intact.
+func (r *Replica) IsLost(position int64, err error) bool {
+	if corrupt := errors.Is(err, store.ErrDamaged); !corrupt || !r.HasCopies() {
+		return corrupt
+	}
+	_, none := r.findCopy(position)
+	return none
+}
+
 // Get is Store.Get that takes a corrupt record from another replica. At the end of a queue
 // it fails if corruption hides the rest of the master's log.
 func (r *Replica) Get(st *store.Store, q store.GetRequest) (store.GetResult, error) {
 	got, err := st.Get(q)
+	if len(got.Lost) > 0 {
+		r.env.Log.Warn("a read passes messages that were corrupt and are lost", "topic", q.Topic, "queue", q.QueueID, "first", got.Lost[0], "count", len(got.Lost))
+	}
 	if err == nil && len(got.Records) == 0 && q.Offset >= got.Max && r.storage.ReadOnly() && r.Role().Master &&
 		!message.IsRetryTopic(q.Topic) { // its error would precede the readable messages of the group's topics
 		// Consumers try the other replicas. They skip nothing, because the text names no record.

@@ -195,7 +195,7 @@ func (s *Scanner) scan(st *store.Store, topic string, queueID int, sql string, c
 				res.Status, res.Records = store.GetFound, append(res.Records, record)
 			}
 		}
-		c.Next, res.Next, res.Min, res.Max = got.Next, got.Next, got.Min, got.Max
+		c.Next, res.Next, res.Min, res.Max, res.Lost = got.Next, got.Next, got.Min, got.Max, append(res.Lost, got.Lost...)
 		if len(res.Records) == want || got.Next == got.Max || c.exhausted() {
 			return res, nil
 		}

@@ -215,7 +215,9 @@ func (w *worker) move() error {
 			break
 		}
 		v, err := w.log.Read(e.Position)
-		if err != nil {
+		if w.log.Replica.IsLost(e.Position, err) {
+			return w.log.GiveUp(statemark.Timer, e.Position, err) // the next round moves the others
+		} else if err != nil {
 			w.log.Env.Log.Warn("an unreadable timer keeps the log from being deleted", "position", e.Position, "err", err)
 			break
 		}

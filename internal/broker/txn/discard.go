@@ -43,6 +43,15 @@ func (s *Service) discard(ctx context.Context, v message.View, reason string) er
 	})
 }
 
+// giveUp closes a transaction whose record is lost.
+func (s *Service) giveUp(ctx context.Context, position int64, cause error) error {
+	if _, err := s.Log.Replica.BeginWrite(protocol.CodeEndTransaction); err != nil {
+		return err
+	}
+	defer s.Log.Replica.EndWrite()
+	return s.locked(ctx, position, func() error { return s.Log.GiveUp(statemark.Transaction, position, cause) })
+}
+
 func withoutDiscardProperties(props string) []byte {
 	return message.AppendWithout(nil, props, message.PropRealTopic, message.PropRealQueueID, message.PropTransactionCheckTimes, message.PropCheckImmunityTime)
 }

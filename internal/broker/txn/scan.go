@@ -161,7 +161,9 @@ func (p *pass) visit(ctx context.Context, e logstate.Entry, n int) (asked bool, 
 		return false, nil
 	}
 	v, err := p.Log.Read(e.Position)
-	if err != nil {
+	if e.Position <= p.State.wantedUpTo.Load() && p.Log.Replica.IsLost(e.Position, err) {
+		return false, p.giveUp(ctx, e.Position, err)
+	} else if err != nil {
 		return false, err
 	}
 	if p.immuneUntil(e, v).After(p.now) {

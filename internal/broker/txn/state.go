@@ -20,6 +20,7 @@ type State struct {
 	// NextIndex numbers prepared records as they are appended.
 	NextIndex   atomic.Int64
 	discardUpTo atomic.Int64 // the last position that a full disk needs freed; 0 = none
+	wantedUpTo  atomic.Int64 // the same for any deletion
 
 	logstate.Guarded       // its Mu guards the rest
 	nextIndex        int64 // after the applied records
@@ -96,7 +97,7 @@ func (s *State) Restore(snapshot []byte) (err error) {
 // Release implements logstate.Releaser. A transaction cannot move, because its producer
 // knows only its position. It is discarded for disk space, but not for age or size.
 func (s *State) Release(wanted store.Deletion) {
-	if wanted.Reason == store.DeletedForSpace {
+	if s.wantedUpTo.Store(wanted.Last); wanted.Reason == store.DeletedForSpace {
 		s.discardUpTo.Store(wanted.Last)
 	}
 }
