@@ -33,6 +33,16 @@ func (s *Store) Record(position int64) ([]byte, error) {
 	return messageOf(rec), nil
 }
 
+// FirstPosition returns the position at which the message at a position was first stored. It differs
+// for one that [Store.Carry] or a compaction has moved. Errors: those of [Store.Record].
+func (s *Store) FirstPosition(position int64) (int64, error) {
+	rec, err := s.reader.messageEntry(position)
+	if err != nil {
+		return 0, err
+	}
+	return copyOf(rec).origin, nil
+}
+
 // carriedFrom returns the message that was first stored at a position and that Store.Carry has
 // kept, as it was there, or nil.
 func (rd *reader) carriedFrom(origin int64) (found message.View) {

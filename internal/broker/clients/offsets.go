@@ -27,7 +27,7 @@ func (h *Handlers) queryConsumerOffset(_ context.Context, session *node.Session,
 	epoch := st.LastEpoch() // read first: too old an epoch repeats messages, too new a one skips them
 	var incarnation string
 	if q.WithIncarnation {
-		incarnation = h.Meta.Incarnation(q.Topic)
+		incarnation = h.Meta.Incarnation(q.Topic, q.QueueID)
 	}
 	if offset, ok := h.Meta.Offsets.Query(q.Group, q.Topic, q.QueueID); ok {
 		return &protocol.QueryConsumerOffsetResponse{Offset: offset, Epoch: epoch, Incarnation: incarnation}, nil
@@ -81,7 +81,7 @@ func (h *Handlers) updateConsumerOffset(ctx context.Context, session *node.Sessi
 		return nil, protocol.Errorf(protocol.InvalidParameter,
 			"the window of topic %s queue %d is invalid: it must have at most %d offsets, from %d to below its end %d",
 			q.Topic, q.QueueID, protocol.MaxBatchAcks, q.Offset, q.Window.End)
-	case h.Meta.OtherIncarnation(q.Topic, q.Incarnation):
+	case h.Meta.OtherIncarnation(q.Topic, q.QueueID, q.Incarnation):
 		return &protocol.UpdateConsumerOffsetResponse{Ignored: true}, nil
 	}
 	at := metadata.Offset{Session: session.ID, Group: q.Group, Topic: q.Topic, Queue: q.QueueID, Offset: q.Offset, Epoch: q.Epoch}

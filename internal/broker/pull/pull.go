@@ -111,7 +111,7 @@ func (h *Handlers) pull(ctx context.Context, session *node.Session, q *protocol.
 	if held := h.Pullers.Offset(q.Group, q.Topic, q.QueueID) >= 0; h.notePuller(session, q) && held {
 		defer h.restorePuller(ctx, q)
 	}
-	incarnation := h.Meta.Incarnation(q.Topic)
+	incarnation := h.Meta.Incarnation(q.Topic, q.QueueID)
 	resp, err := h.serve(ctx, session, q, sel, incarnation)
 	if err != nil {
 		return nil, err

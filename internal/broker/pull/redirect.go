@@ -1,6 +1,7 @@
 package pull
 
 import (
+	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -9,7 +10,7 @@ import (
 // reset is pending, or if the offset is of another incarnation of the queue.
 func (h *Handlers) redirect(session *node.Session, q *protocol.PullMessageRequest) *protocol.PullMessageResponse {
 	st := h.Storage.Store()
-	other := q.Offset > 0 && h.Meta.OtherIncarnation(q.Topic, q.Incarnation)
+	other := q.Offset > 0 && h.Meta.OtherIncarnation(q.Topic, q.QueueID, q.Incarnation)
 	if other && !h.Replica.Role().Master { // the slave may be the one that is behind
 		return &protocol.PullMessageResponse{Code: protocol.PullRetryImmediately, NextBeginOffset: q.Offset, MaxOffset: q.Offset}
 	}
@@ -33,12 +34,17 @@ func (h *Handlers) withIncarnation(q *protocol.PullMessageRequest, resp *protoco
 	if q.Incarnation == "" {
 		return resp
 	}
-	asks, other := q.Incarnation == protocol.AskIncarnation, h.Meta.OtherIncarnation(q.Topic, q.Incarnation)
-	switch now := h.Meta.Incarnation(q.Topic); {
-	case !asks && !other:
-	case resp.Code == protocol.PullOffsetMoved, now == began && (asks || q.Offset == 0):
+	other := h.Meta.OtherIncarnation(q.Topic, q.QueueID, q.Incarnation)
+	asks := q.Incarnation == protocol.AskIncarnation || q.Incarnation == metadata.Unrecorded && !other // a light queue gets one with its first message
+	if !asks && !other {
+		return resp
+	}
+	now := h.Meta.Incarnation(q.Topic, q.QueueID)
+	switch same := now == began || now != "" && began != "" && !h.Meta.OtherIncarnation(q.Topic, q.QueueID, began); {
+	case now == q.Incarnation:
+	case resp.Code == protocol.PullOffsetMoved, same && (asks || q.Offset == 0):
 		resp.Incarnation = now
-	case now != began: // the records may be of either queue
+	case !same: // the records may be of either queue
 		return &protocol.PullMessageResponse{Code: protocol.PullRetryImmediately, NextBeginOffset: q.Offset, MaxOffset: q.Offset}
 	}
 	return resp

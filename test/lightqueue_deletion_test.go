@@ -1,0 +1,83 @@
+package pocketmq_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/mqtest"
+)
+
+func sendToBox(t *testing.T, c *pocketmq.Cluster, bodies []string) {
+	for _, body := range bodies {
+		mqtest.Publish(t, c, &pocketmq.Message{Topic: "T", Body: []byte(body), LightQueues: []string{"%LMQ%box"}})
+	}
+}
+
+func TestAReaderThatMissesTheDeletionOfALightQueueResumesAtItsStart(t *testing.T) {
+	t.Parallel()
+	for _, away := range []string{"disconnected", "stopped", "failover"} {
+		for _, later := range []int{2, 8} {
+			t.Run(fmt.Sprint(away, "/", later), func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					var in inbox
+					c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: trio()})
+					cfg := pocketmq.ConsumerConfig{Group: "g", InstanceName: "reader", Subscriptions: all("%LMQ%box"), LightParent: "T", Handler: in.handler("")}
+					if away == "stopped" {
+						cfg.Model, cfg.OffsetDir = pocketmq.Broadcasting, t.TempDir()
+					}
+					reader := consumer(t, c, cfg)
+					time.Sleep(time.Second)
+					sendToBox(t, c, numbered(0, 5))
+					time.Sleep(10 * time.Second)
+					if c.Network().Cut(reader.ClientID(), "*"); away == "stopped" {
+						c.Network().HealAll()
+						require.NoError(t, reader.Shutdown(t.Context()))
+					}
+					time.Sleep(time.Second)
+					require.NoError(t, c.Admin().DeleteTopic(t.Context(), "%LMQ%box"))
+					sendToBox(t, c, numbered(5, later))
+					if away == "failover" {
+						require.NoError(t, c.Kill("broker-a", masterOf(c)))
+					}
+					if c.Network().HealAll(); away == "stopped" {
+						consumer(t, c, cfg)
+					}
+					time.Sleep(2 * time.Minute)
+					assert.ElementsMatch(t, numbered(0, 5+later), in.bodies())
+				})
+			})
+		}
+	}
+}
+
+func TestRetentionDoesNotMakeALightQueueANewOne(t *testing.T) {
+	t.Parallel()
+	for _, keep := range []bool{false, true} {
+		t.Run(fmt.Sprint(keep), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				var in inbox
+				r := newRetentionRig(t, pocketmq.BrokerConfig{KeepUnconsumed: keep}, inDir(t))
+				cfg := pocketmq.ConsumerConfig{Group: "slow", Subscriptions: all("%LMQ%box"), LightParent: "T", Handler: new(inbox).handler("")}
+				slow := consumer(t, r.c, cfg) // with KeepUnconsumed, the broker moves its messages
+				time.Sleep(10 * time.Second)
+				require.NoError(t, slow.Shutdown(t.Context()))
+				cfg.Group, cfg.Handler = "g", in.handler("")
+				consumer(t, r.c, cfg)
+				for i := range 4 {
+					sendToBox(t, r.c, numbered(3*i, 3))
+					r.noise(64)
+					time.Sleep(pastRetention)
+					crashAndRestart(t, r.c)
+					time.Sleep(time.Minute)
+				}
+				assert.ElementsMatch(t, numbered(0, 12), in.bodies())
+				assert.Empty(t, eventsOf[pocketmq.OffsetJumped](&r.events))
+			})
+		})
+	}
+}
