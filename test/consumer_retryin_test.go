@@ -279,3 +279,43 @@ func TestSimpleConsumerShutdownLetsAnAckFinish(t *testing.T) {
 		assert.ErrorIs(t, co.Ack(ctx, msgs...), pocketmq.ErrClosed)
 	})
 }
+
+func TestAPopRetryHasTheLastError(t *testing.T) {
+	t.Parallel()
+	for name, between := range map[string]func(*testing.T, *pocketmq.Cluster){
+		"nothing": func(*testing.T, *pocketmq.Cluster) {},
+		"restarts": func(t *testing.T, c *pocketmq.Cluster) {
+			for id := range int64(3) {
+				require.NoError(t, c.Broker("broker-a", id).Close())
+				require.NoError(t, c.Restart(t.Context(), "broker-a", id))
+				awaitGroup(t, c)
+			}
+		},
+		"failover": func(t *testing.T, c *pocketmq.Cluster) { require.NoError(t, c.Kill("broker-a", masterOf(c))) },
+	} {
+		for _, orderly := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, "/", orderly), func(t *testing.T) {
+				inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+					c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Transport: over, Topics: map[string]int{"T": 1}, Groups: trio()})
+					seen := make(chan string, 8)
+					cfg := pocketmq.ConsumerConfig{Group: "g", Pop: true, Orderly: orderly, Subscriptions: all("T"),
+						Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+							seen <- msgs[0].LastError()
+							return pocketmq.RetryIn(fmt.Errorf("failure %d", msgs[0].ReconsumeTimes), 5*time.Minute)
+						}}
+					first := consumer(t, c, cfg)
+					sendBodies(t, c, "a")
+					assert.Empty(t, <-seen)
+					time.Sleep(time.Second)
+					between(t, c)
+					assert.Contains(t, <-seen, "failure 0")
+					time.Sleep(time.Second)
+					require.NoError(t, first.Close())
+					cfg.Pop = false
+					consumer(t, c, cfg)
+					assert.Contains(t, <-seen, "failure 1", "a pull gets it too")
+				})
+			})
+		}
+	}
+}

@@ -2,6 +2,7 @@ package pocketmq_test
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -229,4 +230,47 @@ func TestPopContinuesWhileTheDiskIsFull(t *testing.T) {
 		time.Sleep(time.Minute)
 		assert.True(t, c.Master("broker-a").Status().Writable)
 	})
+}
+
+// Another program has taken most of MinFreeBytes.
+func TestPopFreesADiskThatKeptMessagesFill(t *testing.T) {
+	t.Parallel()
+	for slaves := range 2 {
+		t.Run(fmt.Sprint(slaves), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				const minFree = 1 << 20
+				var tight atomic.Bool
+				broker := pocketmq.BrokerConfig{KeepUnconsumed: true, MinFreeBytes: minFree, FreeBytes: func(dir string) (int64, error) {
+					if tight.Load() && len(logFiles(t, dir)) > 5 {
+						return minFree / 5, nil
+					}
+					return 1 << 30, nil
+				}}
+				if slaves > 0 {
+					broker.Failover, broker.Replication = true, pocketmq.SyncReplication
+				}
+				r := newRetentionRig(t, broker, inDir(t), func(cfg *pocketmq.ClusterConfig) {
+					cfg.Groups[0].Slaves, cfg.Subscriptions = 2*slaves, map[string][]string{"g": {"T"}}
+				})
+				for range 60 {
+					_, err := r.p.Send(t.Context(), &pocketmq.Message{Topic: "T", Body: make([]byte, smallFile/4)})
+					require.NoError(t, err)
+				}
+				tight.Store(true)
+				time.Sleep(20 * time.Second)
+				require.False(t, r.c.Master("broker-a").Status().Writable)
+				var handled atomic.Int64
+				consumer(t, r.c, pocketmq.ConsumerConfig{Group: "g", Pop: true, Subscriptions: all("T"), Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+					if msgs[0].QueueOffset == 0 && msgs[0].ReconsumeTimes == 0 {
+						return errTrial
+					}
+					handled.Add(1)
+					return nil
+				}})
+				time.Sleep(30 * time.Minute)
+				assert.EqualValues(t, 60, handled.Load())
+				assert.True(t, r.c.Master("broker-a").Status().Writable)
+			})
+		})
+	}
 }

@@ -195,7 +195,7 @@ func (b *Broker) wireFeatures() {
 	}
 	b.pop = pop.New(b.mux, pop.Config{
 		Log: log, State: b.popState, Scanner: scanner, DeadLetter: b.send.DeadLetter, AwaitResume: b.gate.Hold,
-		Use: b.progress.Read, StartOffset: b.progress.StartOffset, Chaos: b.chaos, Lite: b.progress.Lite,
+		Use: b.progress.Read, StartOffset: b.progress.StartOffset, Chaos: b.chaos, Lite: b.progress.Lite, IsMember: b.members.IsMember,
 	})
 	b.pull = pull.New(b.env, b.mux, pull.Config{
 		SlaveReadBytes: cfg.SlaveReadBytes, MaxMessages: cfg.MaxPullMessages,

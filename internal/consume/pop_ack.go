@@ -305,11 +305,14 @@ func (pp *popper) settle(b *popBatch, handlerErr error) (finished bool) {
 		waits := pp.cfg.Orderly && i > 0 && (!finished || !v.dead)
 		final := !waits && v.isFinal(p.retries, limit)
 		copied := final || !pp.cfg.Orderly && client.IsBatchItem(p.record) // a change would repeat the whole record
-		stored := false
+		stored, reason := false, ""
+		if !waits {
+			reason = reasonOf(handlerErr)
+		}
 		finished = pp.persist(ctx, h, func(ctx context.Context) (err error) {
 			if !copied {
 				_, err = pp.changeInvisible(ctx, protocol.ChangeInvisibleTimeRequest{Ack: pp.ackOf(p),
-					Invisible: pp.retryDelay(v, p.retries), Suspend: waits && !client.IsBatchItem(p.record)})
+					Invisible: pp.retryDelay(v, p.retries), Suspend: waits && !client.IsBatchItem(p.record), LastError: reason})
 			} else if !stored {
 				err = pp.copyToRetry(ctx, h, p, verdict{level: v.level, due: v.due, dead: final}, handlerErr)
 				stored = err == nil

@@ -208,7 +208,7 @@ func (s *Service) changeInvisibleTime(ctx context.Context, _ *node.Session, q *p
 		}
 		var e entry
 		var err error
-		c := change{Key: keyOf(&q.Ack)}
+		c := change{Key: keyOf(&q.Ack), reason: q.LastError}
 		s.State.viewAny(c.Key, func(state *queue) {
 			var found *entry
 			if found, err = s.lookup(state, &q.Ack, validAt); err == nil {

@@ -24,6 +24,7 @@ type entry struct {
 	pin        int64
 	popTime    int64 // identifies the valid receipt; it grows with each lease
 	deadline   int64 // when it becomes visible, in Unix milliseconds
+	failedAt   int64 // the position of the change with the consumer's last error; 0 = none
 	deliveries int32
 	last       bool // no retry is left after this delivery
 	closed     bool
@@ -54,6 +55,7 @@ const (
 	flagSuspended = 1 << 34
 	flagBehind    = 1 << 35
 	flagCounted   = 1 << 36
+	flagFailed    = 1 << 37 // only in a snapshot
 )
 
 func flag(set bool, bit int64) int64 {
@@ -67,13 +69,15 @@ func flag(set bool, bit int64) int64 {
 // change. docs/internals/file-formats.md has its encoding.
 type change struct {
 	Key
-	forget  bool   // the queue's state ends; the other fields are unused
-	next    int64  // the first offset never popped; 0 = unchanged, as is attempt
-	attempt string // the AttemptID of an ordered pop
-	floor   int64  // entries below it are closed
-	closed  []int64
-	leased  []entry // opened or replaced; needs next
-	dead    bool    // closed names a dead letter; not encoded
+	forget   bool   // the queue's state ends; the other fields are unused
+	next     int64  // the first offset never popped; 0 = unchanged, as is attempt
+	attempt  string // the AttemptID of an ordered pop
+	floor    int64  // entries below it are closed
+	closed   []int64
+	leased   []entry // opened or replaced; needs next
+	dead     bool    // closed names a dead letter; not encoded
+	reason   string  // the consumer's error for leased; a property of the record
+	snapshot bool    // encode failedAt, which the log has in those properties
 }
 
 func (c *change) append(b []byte) []byte {
@@ -94,11 +98,13 @@ func (c *change) append(b []byte) []byte {
 		}
 		count := 4*(1+int64(e.deliveries)) |
 			flag(e.last, flagLast) | flag(e.changed, flagChanged) |
-			flag(e.suspended, flagSuspended) | flag(e.behind, flagBehind) | flag(e.counted, flagCounted)
+			flag(e.suspended, flagSuspended) | flag(e.behind, flagBehind) | flag(e.counted, flagCounted) | flag(c.snapshot && e.failedAt > 0, flagFailed)
 		for _, n := range [...]int64{count, e.offset - previous.offset, e.pin - previous.pin, e.popTime - previous.popTime, e.deadline - previous.deadline} {
 			b = binary.AppendVarint(b, n)
 		}
-		previous = e
+		if previous = e; count&flagFailed != 0 {
+			b = binary.AppendVarint(b, e.failedAt)
+		}
 	}
 	return binary.AppendVarint(b, 0)
 }
@@ -164,6 +170,9 @@ func (d *decoder) change(c *change) {
 			offset: e.offset + d.number(), pin: e.pin + d.number(), popTime: e.popTime + d.number(), deadline: e.deadline + d.number(),
 			deliveries: int32(count/4 - 1), last: count&flagLast != 0, changed: count&flagChanged != 0,
 			suspended: count&flagSuspended != 0, behind: count&flagBehind != 0, counted: count&flagCounted != 0,
+		}
+		if count&flagFailed != 0 {
+			e.failedAt = d.number()
 		}
 		c.leased = append(c.leased, e)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
 	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -38,7 +39,8 @@ type request struct {
 	endless      bool   // no message becomes a dead letter
 	countUntried bool   // see apache.Policy
 	filter       scan.Filter
-	tags         filter.Tags // exact, where filter compares hashes
+	tags         filter.Tags                  // exact, where filter compares hashes
+	authorize    func(records [][]byte) error // nil = the topic holds only its own messages
 
 	// The settings as of the last check.
 	group protocol.GroupConfig
@@ -61,10 +63,14 @@ func (r *request) retryLimit() int {
 }
 
 // pop delivers messages, and long-polls if there are none. Java: PopMessageProcessor.
-func (s *Service) pop(ctx context.Context, _ *node.Session, q *protocol.PopMessageRequest) (resp *protocol.PopMessageResponse, err error) {
+func (s *Service) pop(ctx context.Context, session *node.Session, q *protocol.PopMessageRequest) (resp *protocol.PopMessageResponse, err error) {
 	r := &request{lineKey: lineKey{Key: Key{q.Group, q.Topic, max(q.QueueID, protocol.AllQueues)}, ordered: q.Order || q.LiteClient != ""},
 		attemptID: q.AttemptID, limit: q.MaxMessages, liteClient: q.LiteClient, countUntried: s.Log.Env.Policy.CountUntried}
 	r.fromLast, r.retries, r.endless = q.FromLast, q.MaxReconsumeTimes, q.MaxReconsumeTimes == nil && s.Log.Env.Policy.EndlessRedelivery
+	if message.HoldsCopies(q.Topic) || message.IsLightQueue(q.Topic) { // before the lease, so that a denied pop changes nothing
+		caller, member := session.Identify(ctx), func(group string) bool { return s.IsMember(group, session.ID) }
+		r.authorize = func(records [][]byte) error { return caller.AuthorizeRecords(q.Info(), records, member) }
+	}
 	invisible := roundUp(min(max(q.Invisible, 0), maxPopInvisible))
 	if q.Expression != "" {
 		if r.filter, r.tags, err = s.Scanner.Parse(q.Expression, q.ExpressionType); err != nil {

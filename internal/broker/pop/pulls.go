@@ -61,7 +61,7 @@ func (s *Service) Unfinished(group string, r store.GetRequest, f scan.Filter) (g
 	for _, e := range open {
 		v, err := s.reread(k, e)
 		if failed := e.failures(now); v != nil && failed > 0 {
-			v, err = withFailures(v, failed, v.Properties())
+			v, err = s.withFailures(v, failed, e.failedAt, v.Properties())
 		} else if v != nil && !s.matches(f, v) {
 			continue
 		}

@@ -138,6 +138,8 @@ func (q *queue) lease(e entry) {
 	}
 	if q.entries[slot].closed {
 		q.open++
+	} else {
+		e.failedAt = cmp.Or(e.failedAt, q.entries[slot].failedAt)
 	}
 	q.entries[slot] = e
 	q.heap(e.final()).push(deadline{e.deadline, e.offset})

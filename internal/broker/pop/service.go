@@ -2,6 +2,7 @@ package pop
 
 import (
 	"context"
+	"errors"
 	"hash/maphash"
 	"slices"
 	"sync"
@@ -19,6 +20,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 // Config holds the broker parts that POP uses.
@@ -33,6 +35,7 @@ type Config struct {
 	// Use renews a subscription, and StartOffset returns where it begins in a queue.
 	Use         func(ctx context.Context, group, topic string)
 	StartOffset func(group, topic string, queue int, fromLast bool) (offset int64, ok bool)
+	IsMember    func(group string, session uint64) bool
 	// AwaitResume blocks while the broker is paused.
 	AwaitResume func(context.Context) error
 }
@@ -189,9 +192,31 @@ const (
 // append appends changes of the queues that lock covers.
 func (s *Service) append(lock lock, changes ...change) error {
 	if slices.ContainsFunc(changes, func(c change) bool { return len(c.leased) > 0 }) {
-		return s.appendAs(replication.Internal, lock, changes)
+		return s.appendAs(s.kindOf(changes), lock, changes)
 	}
 	return s.appendAs(replication.Frees, lock, changes) // at most one per leased entry
+}
+
+// kindOf lets leases use the last space of a disk that has no room for replication.Internal, if one is the first
+// delivery of a message from the oldest files. Finishing those frees space. Retries alone could use it all up.
+func (s *Service) kindOf(changes []change) replication.Wait {
+	st := s.Log.Storage.Store()
+	if full, ok := errors.AsType[*store.DiskFullError](st.Err()); !ok || full.Free > full.Min/2 {
+		return replication.Internal
+	}
+	for _, c := range changes {
+		for _, e := range c.leased {
+			if e.deliveries > 1 || e.behind || e.suspended {
+				continue
+			}
+			if units, _ := st.Units(c.Topic, c.Queue, e.offset, 1); len(units) > 0 {
+				if first, _ := st.FirstPosition(units[0].Position); s.Log.Storage.IsNearStart(first) {
+					return replication.Frees
+				}
+			}
+		}
+	}
+	return replication.Internal
 }
 
 func (s *Service) appendAs(kind replication.Wait, lock lock, changes []change) error {
@@ -199,11 +224,14 @@ func (s *Service) appendAs(kind replication.Wait, lock lock, changes []change) e
 		return nil
 	}
 	var records []message.Record
-	body := make([]byte, 0, 512)
+	body, props := make([]byte, 0, 512), ""
+	if reason := changes[0].reason; reason != "" { // the only change
+		props = message.WithLastError("", reason)
+	}
 	flush := func() {
 		records, body = append(records, message.Record{
 			Topic: s.Log.Env.Name, SysFlag: message.FlagTransactionRollback, PreparedTransactionOffset: statemark.Pop.Closing(0),
-			BornTime: time.Now().UnixMilli(), BornHost: s.Log.Addr, Body: body,
+			BornTime: time.Now().UnixMilli(), BornHost: s.Log.Addr, Body: body, Properties: props,
 		}), nil
 	}
 	add := func(c *change) {

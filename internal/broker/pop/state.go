@@ -52,6 +52,9 @@ func (s *State) Apply(v message.View) {
 	}
 	for d := (decoder{rest: v.Body()}); len(d.rest) > 0; {
 		if d.change(&s.scratch); d.err == nil { // the broker wrote it
+			if len(v.Properties()) > 0 && len(s.scratch.leased) == 1 {
+				s.scratch.leased[0].failedAt = v.Position()
+			}
 			s.apply(&s.scratch, v.Position())
 		}
 	}
@@ -111,7 +114,7 @@ func (s *State) Snapshot() (b []byte) {
 	defer s.mu.Unlock()
 	for _, k := range slices.SortedFunc(maps.Keys(s.queues), compareKeys) {
 		q := s.queues[k]
-		c := change{Key: k, next: q.next, attempt: q.attempt, closed: q.early, leased: q.entries}
+		c := change{Key: k, next: q.next, attempt: q.attempt, closed: q.early, leased: q.entries, snapshot: true}
 		b = c.append(binary.AppendVarint(b, q.position))
 	}
 	return b

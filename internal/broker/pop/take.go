@@ -103,7 +103,10 @@ func (s *Service) takeFrom(ctx context.Context, r *request, order order, lanes l
 		}
 		defer s.release(sel)
 		popTime = lock.popTime(now.UnixMilli(), sel.lastPopTime)
-		if resp, err = s.response(r, sel, order, popTime, invisible); err != nil {
+		if resp, err = s.response(r, sel, order, popTime, invisible); err == nil && r.authorize != nil {
+			err = r.authorize(resp.Records)
+		}
+		if err != nil {
 			return err
 		}
 		var retries int64
@@ -224,7 +227,7 @@ func (s *Service) response(r *request, sel *selection, o order, popTime int64, i
 			record := m.record
 			if m.offset < p.start || !clientDerivesReceipt(r.Topic, record) {
 				var err error
-				if record, err = withReceipt(record, max(m.deliveries-1, 0), protocol.Receipt{
+				if record, err = s.withReceipt(record, m.entry, protocol.Receipt{
 					StartOffset: m.offset, PopTime: resp.PopTime, Invisible: invisible, ReviveQueueID: resp.ReviveQueueID,
 					BrokerName: s.Log.Env.Name, QueueID: p.Queue, Offset: m.offset,
 				}); err != nil {
@@ -251,13 +254,20 @@ func clientDerivesReceipt(topic string, v message.View) bool {
 
 // withReceipt returns a copy of a record that carries its receipt and counts its failed
 // deliveries.
-func withReceipt(v message.View, failed int32, receipt protocol.Receipt) ([]byte, error) {
+func (s *Service) withReceipt(v message.View, e entry, receipt protocol.Receipt) ([]byte, error) {
 	props := message.AppendWithout(nil, string(v.Properties()), message.PropPopCK)
-	return withFailures(v, failed, message.AppendProperty(props, message.PropPopCK, receipt.String()))
+	return s.withFailures(v, max(e.deliveries-1, 0), e.failedAt, message.AppendProperty(props, message.PropPopCK, receipt.String()))
 }
 
-// withFailures returns a copy of a record with other properties and its failed deliveries counted.
-func withFailures(v message.View, failed int32, props []byte) ([]byte, error) {
+// withFailures returns a copy of a record with other properties, its failed deliveries counted, and the
+// consumer's last error if the log still has it.
+func (s *Service) withFailures(v message.View, failed int32, failedAt int64, props []byte) ([]byte, error) {
+	if failedAt > 0 {
+		if change, err := s.Log.Storage.Store().Record(failedAt); err == nil {
+			reason, _ := message.PropertyBytes(message.View(change).Properties(), message.PropLastError)
+			props = []byte(message.WithLastError(string(props), string(reason)))
+		}
+	}
 	return message.AppendRecord(nil, &message.Record{
 		Topic: string(v.Topic()), QueueID: v.QueueID(), QueueOffset: v.QueueOffset(), Position: v.Position(), Flag: v.Flag(), SysFlag: v.SysFlag(),
 		BornTime: v.BornTime(), BornHost: v.BornHost(), StoreTime: v.StoreTime(), StoreHost: v.StoreHost(),
