@@ -89,7 +89,7 @@ func TestAccountHistories(t *testing.T) {
 				got, m.entries[slot] = admin.SetPermissions(ctx, name, p), &p
 			}
 			onAll(func(group string, id int64) error { return c.FullDisk(group, id, false) })
-			if secrets[acl.NewCredentials(name, m.secret)] = true; full {
+			if secrets[acl.NewCredentials(name, m.secret)] = true; full && op == 0 {
 				want = pocketmq.ErrDiskFull
 			}
 			if require.ErrorIs(t, got, want); got == nil {

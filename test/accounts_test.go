@@ -466,3 +466,16 @@ func TestADenialDoesNotDiscardASeek(t *testing.T) {
 		}
 	}
 }
+
+func TestAccountRevocationWorksOnAFullDisk(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		cfg, ctx := pocketmq.ClusterConfig{Dir: t.TempDir(), ACL: shopACL(), Topics: map[string]int{"orders": 1}}, t.Context()
+		c := run(t, cfg)
+		bob := createBob(t, c.Admin())
+		require.NoError(t, c.FullDisk("broker-a", 0, true))
+		require.NoError(t, c.Admin().UpdateAccount(ctx, "bob", pocketmq.AccountUpdate{Disabled: new(true)}))
+		stop(t, c)
+		c = run(t, cfg)
+		assert.ErrorIs(t, callAs(t, c.Transport(), c.Master("broker-a"), bob, &protocol.GetMaxOffsetRequest{Topic: "orders"}), pocketmq.ErrAccessDenied)
+	})
+}

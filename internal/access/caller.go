@@ -64,8 +64,9 @@ func (c *Caller) setAccount(a *account) {
 	}
 }
 
-// Authorize applies a request's rule to the account as it is now. Only ErrAllowAnyone admits a caller
-// without an account, so a rule cannot do so by omission. A nil Caller is allowed: access control is off.
+// Authorize applies a request's rule to the account as it is now, and checks all that Caller.uses lists
+// for it. Only ErrAllowAnyone admits a caller without an account, so a rule cannot do so by omission.
+// A nil Caller is allowed: access control is off.
 func (c *Caller) Authorize(rule Rule, q protocol.Request) error {
 	if c == nil {
 		return nil
@@ -76,9 +77,10 @@ func (c *Caller) Authorize(rule Rule, q protocol.Request) error {
 		return nil
 	case c.account == nil && !errors.Is(err, protocol.ErrAccessDenied):
 		return c.deny("permission for request code %d", q.Info().Code)
-	default:
+	case err != nil:
 		return err
 	}
+	return c.allows(q)
 }
 
 // Known reports whether the caller has an account.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -37,6 +38,7 @@ func (p *Policy) Editor(addr string, diskFault func(op, path string) error) Edit
 		return Editor{}
 	}
 	s := p.store
+	s.holdReserve()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !slices.Contains(s.brokers, addr) {
@@ -62,10 +64,11 @@ func (ed Editor) Change(ctx context.Context, c *Caller, q protocol.Request) (cha
 		return "", refused("access control is off, so an account would have no effect: start the server with an ACL")
 	}
 	e, err := ParseEdit(q)
+	useReserve := e.code != protocol.CodeCreateUser // any other change may be a revocation
 	if err == nil && ed.diskFault != nil {
 		err = ed.diskFault("write", FileName) // before the turn: a paused disk must not block other brokers
 	}
-	if err != nil {
+	if err != nil && !(useReserve && vfs.IsDiskFull(err)) {
 		return "", err
 	}
 	if err := s.turn.LockContext(ctx); err != nil {
@@ -90,7 +93,7 @@ func (ed Editor) Change(ctx context.Context, c *Caller, q protocol.Request) (cha
 	if old != nil && old.admin && !old.disabled && !hasAdmin(next) && !hasAdmin(s.configured) {
 		return "", refused("account %q is the last admin: create another one first", e.Name)
 	}
-	if err := s.save(next, e.code == protocol.CodeCreateUser || e.code == protocol.CodeCreateACL); err != nil {
+	if err := s.save(next, e.code == protocol.CodeCreateUser || e.code == protocol.CodeCreateACL, useReserve); err != nil {
 		return "", fmt.Errorf("store account %q: %w", e.Name, err)
 	}
 	s.mu.Lock()

@@ -14,7 +14,8 @@ import (
 // Retry topics and light queues hold messages of other topics. An account that reaches one only
 // through its defaults gets no message there that it may not read where it was sent. The
 // exception is a member of a group, whose retries may be of a topic that the group has left:
-// one such message would block all later retries. Only a denying entry stops a member.
+// one such message would block all later retries. An entry that denies the original topic stops
+// everyone, wherever the copy is, except in a light queue that the account lists.
 // A lite topic has only the permissions of its parent.
 
 // checksCopies reports whether the caller's permission on a topic does not extend to its messages.
@@ -28,6 +29,9 @@ func (c *Caller) checksCopies(topic string) bool {
 // origins returns the names that the original topic of a message may have. holder is the topic
 // through which the caller has reached it. Official clients omit the namespace in a retry.
 func origins(holder, topic, properties string) []string {
+	if real, ok := message.Property(properties, message.PropRealTopic); ok && isInternal(topic) {
+		holder, topic = real, real
+	}
 	origin, ok := message.Property(properties, message.PropRetryTopic)
 	if !ok || !message.HoldsCopies(topic) {
 		return []string{topic}
@@ -53,6 +57,14 @@ func (c *Caller) mayReadOrigin(holder, topic, properties string) bool {
 		slices.ContainsFunc(origins(holder, topic, properties), func(origin string) bool { return c.Topic(origin, acl.Sub) == nil })
 }
 
+// mayRead reports whether the caller may read a message in a topic that it may read.
+func (c *Caller) mayRead(holder, topic, properties string, ownRetries bool) bool {
+	if c.checksCopies(holder) && !ownRetries {
+		return c.mayReadOrigin(holder, topic, properties)
+	}
+	return !message.HoldsCopies(holder) || !c.deniesOrigin(holder, topic, properties)
+}
+
 func (c *Caller) listsLightQueue(properties string) bool {
 	list, _ := message.Property(properties, message.PropInnerMultiDispatch)
 	for queue := range strings.SplitSeq(list, ",") {
@@ -64,7 +76,8 @@ func (c *Caller) listsLightQueue(properties string) bool {
 }
 
 func (c *Caller) denyCopy(holder string) error {
-	return c.deny("SUB on the original topic of a message in %q, or an entry that names this topic or its group", truncate.Name(holder))
+	return c.deny("SUB on the original topic of a message in %q; unless an entry denies that topic, one that names this topic or its group suffices",
+		truncate.Name(holder))
 }
 
 // AuthorizeRecords checks the messages that an authorized request has read. isMember reports
@@ -75,14 +88,12 @@ func (c *Caller) AuthorizeRecords(q protocol.Info, records [][]byte, isMember fu
 	}
 	if c = c.current(); c.account == nil {
 		return c.deny("SUB on topic %q", truncate.Name(q.Topic))
-	} else if !c.checksCopies(q.Topic) {
+	} else if !c.checksCopies(q.Topic) && !message.HoldsCopies(q.Topic) {
 		return nil
 	}
 	ownRetries := q.Topic == message.RetryTopic(q.Group) && isMember(q.Group)
 	for _, record := range records {
-		v := message.View(record)
-		topic, properties := string(v.Topic()), string(v.Properties())
-		if !c.mayReadOrigin(q.Topic, topic, properties) && (!ownRetries || c.deniesOrigin(q.Topic, topic, properties)) {
+		if v := message.View(record); !c.mayRead(q.Topic, string(v.Topic()), string(v.Properties()), ownRetries) {
 			return c.denyCopy(q.Topic)
 		}
 	}
@@ -114,7 +125,7 @@ func (c *Caller) RecordAt(position int64, into string, read func(int64) ([]byte,
 		need |= actGet
 	}
 	readable := func(topic string) bool {
-		return c.Topic(topic, need) == nil && (!c.checksCopies(topic) || c.mayReadOrigin(topic, topic, properties))
+		return c.Topic(topic, need) == nil && c.mayRead(topic, topic, properties, false)
 	}
 	if into != "" && topic == message.RetryTopic(into) && c.Topic(topic, acl.Sub) == nil {
 		return nil

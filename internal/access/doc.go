@@ -11,6 +11,8 @@
 //
 //   - A handler cannot be registered without a rule. A rule admits a caller without an account
 //     only by returning [ErrAllowAnyone].
+//   - [Caller.Authorize] checks every resource of a request before its handler runs. A new request
+//     that reaches beyond its own topic and group needs a case in resources.go.
 //   - A request that names a log position is checked against the stored record, because the
 //     caller can put anything in the request's topic field.
 //   - Runtime accounts are in a file of their own and not in the log. A signature needs the plain

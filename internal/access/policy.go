@@ -19,6 +19,7 @@ type Policy struct {
 	configured          map[string]*Caller
 	cluster, replyTopic string
 	private             []string // topics that only an exact entry makes readable
+	groups              func(name string) (protocol.GroupConfig, bool)
 }
 
 // account is immutable.
@@ -45,6 +46,7 @@ func (s *Store) Policy(cluster, broker string) *Policy {
 		return nil
 	}
 	p := &Policy{store: s, configured: make(map[string]*Caller), cluster: cluster, replyTopic: message.ReplyTopic(cluster)}
+	p.groups = func(string) (_ protocol.GroupConfig, _ bool) { return }
 	p.private = []string{message.TraceTopic, p.replyTopic, broker}
 	for name, a := range s.configured {
 		p.configured[name] = &Caller{policy: p, name: name, account: a, proved: acl.Credentials{AccessKey: name, SecretKey: a.secret}}

@@ -31,15 +31,10 @@ func Typed[Q protocol.Request](rule func(*Caller, Q) error) Rule {
 func Account(*Caller, protocol.Request) error { return nil } // Authorize denies other callers
 
 // Admin allows administrators and servers. Use it for changes of settings, and for
-// queries that span topics or groups. Caller.delegated lists those that an entry can allow too.
+// queries that span topics or groups. A runtime account may make those that Caller.uses lists.
 func Admin(c *Caller, q protocol.Request) error {
-	if c.Revocable() && !c.IsAdmin() {
-		if ok, err := c.delegated(q); ok {
-			return err
-		}
-	}
 	switch info := q.Info(); {
-	case c.IsAdmin():
+	case c.IsAdmin(), c.Revocable() && len(c.uses(q)) > 0: // Authorize checks them
 		return nil
 	case info.Topic != "":
 		return c.deny("admin permission for request code %d on topic %.127q", info.Code, info.Topic)
@@ -104,7 +99,7 @@ func Send(c *Caller, q *protocol.SendMessageRequest) error {
 	switch err := c.Topic(q.Topic, acl.Pub); {
 	case err != nil:
 		return err
-	case message.IsRetryTopic(q.Topic) && c.checksCopies(q.Topic) && c.deniesOrigin(q.Topic, q.Topic, q.Properties):
+	case message.IsRetryTopic(q.Topic) && c.deniesOrigin(q.Topic, q.Topic, q.Properties):
 		return c.denyCopy(q.Topic)
 	case message.HoldsCopies(q.Topic): // copies enter no light queue
 		return nil
@@ -191,10 +186,14 @@ func BatchAck(c *Caller, q *protocol.BatchAckRequest) error {
 
 // UpdateSubscription lets a consumer begin its subscription. Other changes need an admin.
 func UpdateSubscription(c *Caller, q *protocol.UpdateSubscriptionRequest) error {
-	if q.State == protocol.SubscriptionActive && !q.FromStart && !c.IsAdmin() {
+	if begins(q) && !c.IsAdmin() {
 		return Commit(c, q)
 	}
 	return Admin(c, q)
+}
+
+func begins(q *protocol.UpdateSubscriptionRequest) bool {
+	return q.State == protocol.SubscriptionActive && !q.FromStart
 }
 
 // ListSubscriptions is DescribeGroup for one group, and Admin for all.

@@ -6,8 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"io/fs"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -30,6 +32,8 @@ const MarkerName = "accounts.required"
 const (
 	fileVersion = 1
 	maxFileMiB  = 4 // so that a list of all entries fits in a response
+	// reserveSlack is by how much the file can grow on a full disk.
+	reserveSlack = 64 << 10
 )
 
 // Store holds the configured and the runtime accounts of the servers that share it. A nil Store
@@ -43,8 +47,12 @@ type Store struct {
 	seeded     []string // the names that Process.Initial has ever had
 	loaded     bool     // the file existed at the start
 
+	reserve func() *vfs.Reserve // the space for the file's next version
+
 	turn    statefile.Turn // one change at a time
 	runtime atomic.Pointer[accounts]
+
+	requests requestSenders
 
 	mu      sync.Mutex // guards the fields below; held while the rules of watches run
 	brokers []string   // addresses
@@ -118,6 +126,8 @@ func newStore(cfg *acl.Config) *Store {
 	s := &Store{configured: accounts{}, opened: accounts{}, disk: vfs.Durable(), turn: statefile.NewTurn(),
 		recent: make(map[string]*lastChange), watches: make(map[string]map[*watch]bool)}
 	s.runtime.Store(&s.opened)
+	s.reserve = sync.OnceValue(func() *vfs.Reserve { return vfs.NewReserve(s.path+".reserve", 0, nil) })
+	s.requests.seed = maphash.MakeSeed()
 	s.trusted, _ = addrpattern.Parse(cfg.TrustedAddrs) // validated
 	for _, from := range cfg.Accounts {
 		a := &account{secret: from.SecretKey, admin: from.Admin,
@@ -216,7 +226,8 @@ func (s *Store) encode(all accounts) []byte {
 }
 
 // save replaces the file. It keeps no former version, which would bring revoked secrets back.
-func (s *Store) save(all accounts, grows bool) error {
+// With useReserve it also succeeds on a full disk.
+func (s *Store) save(all accounts, grows, useReserve bool) error {
 	data := s.encode(all)
 	if grows && len(data) > maxFileMiB<<20 {
 		return protocol.Errorf(protocol.NoPermission, "the accounts would exceed %d MiB: delete some, or use prefixes in place of lists", maxFileMiB)
@@ -224,12 +235,26 @@ func (s *Store) save(all accounts, grows bool) error {
 	if s.path == "" {
 		return nil
 	}
+	defer s.holdReserve()
 	replaced, err := s.write(data)
+	if useReserve && vfs.IsDiskFull(err) {
+		defer s.reserve().Lend(0)()
+		var again bool
+		again, err = s.write(data)
+		replaced = replaced || again
+	}
 	if err != nil && replaced {
 		_, undoErr := s.write(s.encode(*s.runtime.Load()))
 		err = errors.Join(err, undoErr)
 	}
 	return err
+}
+
+// holdReserve holds back the disk space for a revocation, once there is a file.
+func (s *Store) holdReserve() {
+	if info, err := os.Stat(s.path); err == nil {
+		s.reserve().Resize(info.Size() + reserveSlack)
+	}
 }
 
 func (s *Store) write(data []byte) (replaced bool, err error) {

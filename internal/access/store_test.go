@@ -15,6 +15,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/vfs"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -66,6 +67,35 @@ func TestOnlyAConfirmedChangeSurvivesAFaultAndAPowerLoss(t *testing.T) {
 			assert.Equal(t, !confirmed, callerOf(t, openIn(t, dir), "bob").Known(), "step %d, power loss %v", failAt, powerLoss)
 		}
 	}
+}
+
+func TestARevocationUsesTheReserveOfAFullDisk(t *testing.T) {
+	dir := t.TempDir()
+	reserve := filepath.Join(dir, FileName+".reserve")
+	require.NoError(t, change(t, openIn(t, dir), createBob()))
+	require.NoError(t, os.Remove(reserve)) // as in a directory of an earlier release
+	p := openIn(t, dir)
+	p.store.disk.BeforeWrite = func(string, string) error {
+		if info, err := os.Stat(reserve); err != nil || info.Size() > 0 {
+			return vfs.ErrNoSpace
+		}
+		return nil
+	}
+	assert.ErrorIs(t, change(t, p, &protocol.CreateUserRequest{User: protocol.User{Name: "eve"}, Secret: acl.NewSecret("s")}), vfs.ErrNoSpace)
+	require.NoError(t, change(t, p, &protocol.UpdateUserRequest{Name: "bob", Secret: acl.NewSecret("new")}))
+	assert.False(t, callerOf(t, openIn(t, dir), "bob").Known())
+	require.NoError(t, change(t, p, &protocol.DeleteUserRequest{Name: "bob"}))
+	assert.ErrorIs(t, p.store.disk.BeforeWrite("", ""), vfs.ErrNoSpace, "the reserve is filled again")
+}
+
+func TestAReplyToAnUnknownRequestNeedsAClientIDOfOneAccount(t *testing.T) {
+	p, self := openIn(t, t.TempDir()), func(account string) string { return account }
+	reply := message.EncodeProperties(map[string]string{message.PropReplyToClient: "id", message.PropCorrelationID: "1"})
+	assert.Equal(t, []string{"eve", "eve"}, Requesters(p, reply, []string{"eve", "eve"}, self))
+	assert.Empty(t, Requesters(p, reply, []string{"eve", "root"}, self))
+	callerOf(t, p, "root").NoteRequest(reply)
+	callerOf(t, p, "eve").NoteRequest(reply)
+	assert.Equal(t, []string{"root"}, Requesters(p, reply, []string{"eve", "root"}, self))
 }
 
 func TestACorruptOrConflictingFileStopsTheStart(t *testing.T) {

@@ -88,16 +88,19 @@ func (a *Admin) checkOrder(ctx context.Context, topic string) error {
 
 // removeOrder removes the entries in scope.
 func (a *Admin) removeOrder(ctx context.Context, topic string, scope orderScope) error {
-	old, found, err := a.client.KVConfig(ctx, protocol.NamespaceOrderTopic, topic)
-	if err != nil || !found {
+	rest, differs, err := a.orderWithout(ctx, topic, scope)
+	if !differs {
 		return err
 	}
-	c := parseOrderConf(old)
-	rest := c.without(scope)
-	if scope != nil && len(rest) == len(c) {
-		return nil
-	}
 	return a.putOrder(ctx, topic, rest)
+}
+
+// orderWithout returns the order of a topic without the entries in scope, and whether the stored one differs.
+func (a *Admin) orderWithout(ctx context.Context, topic string, scope orderScope) (rest orderConf, differs bool, _ error) {
+	old, found, err := a.client.KVConfig(ctx, protocol.NamespaceOrderTopic, topic)
+	c := parseOrderConf(old)
+	rest = c.without(scope)
+	return rest, err == nil && found && (scope == nil || len(rest) < len(c)), err
 }
 
 // putOrder replaces the order of a topic at every name server.

@@ -36,25 +36,36 @@ func (a *Admin) putTopic(ctx context.Context, t protocol.TopicConfig, groups []s
 	if err != nil {
 		return fmt.Errorf("create topic %s: %w", t.Name, err)
 	}
+	create := func() (err error) {
+		for _, b := range brokers {
+			if _, cause := callMaster(ctx, a, b, &protocol.CreateTopicRequest{Config: t}); cause != nil {
+				err = errors.Join(err, fmt.Errorf("create topic %s on %s: %w", t.Name, b.name, cause))
+			}
+		}
+		return err
+	}
+	rest, removes := orderConf(nil), false
 	if !t.Order {
-		// Before the brokers: they mark a topic as ordered if a name server has its order.
-		if err := a.removeOrder(ctx, t.Name, scope); err != nil {
+		if rest, removes, err = a.orderWithout(ctx, t.Name, scope); err != nil {
 			return fmt.Errorf("create topic %s: %w", t.Name, err)
 		}
 	}
-	var errs []error
-	for _, b := range brokers {
-		if _, err := callMaster(ctx, a, b, &protocol.CreateTopicRequest{Config: t}); err != nil {
-			errs = append(errs, fmt.Errorf("create topic %s on %s: %w", t.Name, b.name, err))
+	// The brokers come first: they may refuse the call, and the queues must exist when producers see them.
+	if err := create(); err != nil {
+		return err
+	}
+	if t.Order {
+		err = a.addOrder(ctx, t.Name, t.WriteQueues, brokers, scope)
+	} else if removes {
+		if err = a.putOrder(ctx, t.Name, rest); err == nil {
+			t.Attributes = "" // they are applied
+			return create()   // brokers mark a topic as ordered while a name server has its order
 		}
 	}
-	if len(errs) == 0 && t.Order {
-		// After the brokers, so that the queues exist when producers see them.
-		if err := a.addOrder(ctx, t.Name, t.WriteQueues, brokers, scope); err != nil {
-			errs = append(errs, fmt.Errorf("create topic %s: %w", t.Name, err))
-		}
+	if err != nil {
+		return fmt.Errorf("create topic %s: %w", t.Name, err)
 	}
-	return errors.Join(errs...)
+	return nil
 }
 
 // DeleteTopic deletes a topic from the brokers, and then from the name servers.

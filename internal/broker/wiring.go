@@ -172,6 +172,7 @@ func (b *Broker) wireFeatures() {
 	b.chaos = chaos.Hooks{Engine: cfg.Chaos, Broker: chaosTarget{b}}
 	b.origin = originprops.Of(b.env.Cluster)
 	b.stats.OriginBytes = len(b.origin)
+	cfg.Access.SetGroups(b.meta.Groups.Get)
 	log := b.wireLogState()
 	deleted := pop.Deleted{State: b.popState, Offsets: b.meta.Offsets}
 	scanner := scan.New(b.env.Log, func(st *store.Store, r store.GetRequest) (store.GetResult, error) {

@@ -83,6 +83,16 @@ func (p *guardedPeer) Handle(ctx context.Context, q protocol.Request) (any, erro
 	return p.Handler.Handle(ctx, q)
 }
 
+// NoteRequest records the session's account as the sender of a request message.
+func (s *Session) NoteRequest(properties string) { s.caller.Load().NoteRequest(properties) }
+
+// Requesters removes the peers that may not get a reply, which this session has sent.
+func (s *Session) Requesters(properties string, peers []protocol.Handler) []protocol.Handler {
+	return access.Requesters(s.policy, properties, peers, func(p protocol.Handler) string {
+		return p.(*guardedPeer).session.caller.Load().Name() // it has registered, so it has an account
+	})
+}
+
 // Register runs f, which records state for the session, unless the session has
 // ended. State recorded after End would never be removed.
 func (s *Session) Register(f func()) error {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"compress/zlib"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"strconv"
@@ -119,14 +120,13 @@ type replySlot chan *protocol.PushReplyRequest
 
 // requests matches the replies that brokers push with the requests that wait for them.
 type requests struct {
-	prefix  string // of this producer's correlation IDs; random
-	last    atomic.Int64
+	prefix  string   // of this producer's correlation IDs; random
 	waiting sync.Map // correlation ID -> replySlot
 	late    atomic.Int64
 }
 
 func (r *requests) open() (id string, arrived replySlot) {
-	id, arrived = r.prefix+strconv.FormatInt(r.last.Add(1), 10), make(replySlot, 1)
+	id, arrived = r.prefix+rand.Text(), make(replySlot, 1) // random, so no other account can claim it first
 	r.waiting.Store(id, arrived)
 	return id, arrived
 }

@@ -30,7 +30,7 @@ func (h *Handlers) reply(ctx context.Context, session *node.Session, q *protocol
 	}
 	now := time.Now()
 	m.Properties = string(message.AppendProperty([]byte(terminated(m.Properties)), message.PropPushReplyTime, strconv.FormatInt(now.UnixMilli(), 10)))
-	if err := h.push(ctx, clientID, &protocol.PushReplyRequest{
+	if err := h.push(ctx, session, clientID, &protocol.PushReplyRequest{
 		ProducerGroup: m.ProducerGroup, Topic: m.Topic, QueueID: max(m.QueueID, 0), SysFlag: m.SysFlag, Flag: m.Flag,
 		BornTime: m.BornTime, StoreTime: now, BornHost: session.Remote, StoreHost: h.Addr, Properties: m.Properties, Body: m.Body,
 	}); err != nil {
@@ -67,11 +67,11 @@ func (h *Handlers) checkReply(m *protocol.SendMessageRequest) (clientID string, 
 
 // push offers a reply to a client's sessions until one accepts it. Producers of
 // different groups can share a client ID.
-func (h *Handlers) push(ctx context.Context, clientID string, q *protocol.PushReplyRequest) error {
-	peers := h.Members.ProducerPeers(clientID)
+func (h *Handlers) push(ctx context.Context, from *node.Session, clientID string, q *protocol.PushReplyRequest) error {
+	peers := from.Requesters(q.Properties, h.Members.ProducerPeers(clientID))
 	if len(peers) == 0 {
-		known := h.requesters.peers(clientID)
-		if known != nil && h.env.Warnings.Use(h.env.Policy.RepliesWithoutHeartbeat, apache.ReplyWithoutHeartbeat(), q.Topic) {
+		known := from.Requesters(q.Properties, append(h.requesters.peers(clientID), h.Members.ProducerPeers(clientID)...))
+		if len(known) > 0 && h.env.Warnings.Use(h.env.Policy.RepliesWithoutHeartbeat, apache.ReplyWithoutHeartbeat(), q.Topic) {
 			peers = known
 		}
 	}

@@ -139,6 +139,7 @@ func (h *Handlers) send(ctx context.Context, session *node.Session, q *protocol.
 	}
 	if opts.replyTo != "" && !opts.isReply && !opts.hasOrigin && !message.IsRetryTopic(q.Topic) {
 		h.requesters.add(session, opts.replyTo)
+		session.NoteRequest(q.Properties)
 	}
 	n, bytes := batch.Len(), batch.Bytes()
 	appended := func(error) {}
