@@ -40,7 +40,8 @@ func (p *Producer) elects(ctx context.Context, topic string) bool {
 			if id == protocol.MasterID {
 				continue
 			}
-			if resp, err := client.Call(ctx, p.client, addr, &protocol.GetBrokerConfigRequest{}); err == nil && resp.Settings["enableControllerMode"] == "true" {
+			resp, err := client.Call(ctx, p.client, addr, &protocol.GetBrokerConfigRequest{})
+			if err == nil && resp.Settings["enableControllerMode"] == "true" {
 				p.electing.Store(b.BrokerName, true)
 				return true
 			}
