@@ -39,7 +39,7 @@ func (r *Replica) IsLost(position int64, err error) bool {
 func (r *Replica) Get(st *store.Store, q store.GetRequest) (store.GetResult, error) {
 	got, err := st.Get(q)
 	if len(got.Lost) > 0 {
-		r.env.Log.Warn("a read passes messages that were corrupt and are lost", "topic", q.Topic, "queue", q.QueueID, "first", got.Lost[0], "count", len(got.Lost))
+		r.env.Log.Warn("a read passes lost messages", "topic", q.Topic, "queue", q.QueueID, "first", got.Lost[0], "count", len(got.Lost))
 	}
 	if err == nil && len(got.Records) == 0 && q.Offset >= got.Max && r.storage.ReadOnly() && r.Role().Master &&
 		!message.IsRetryTopic(q.Topic) { // its error would precede the readable messages of the group's topics
