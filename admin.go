@@ -11,6 +11,7 @@ import (
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/admin"
 	"github.com/pocketmq/pocketmq/internal/apache"
+	"github.com/pocketmq/pocketmq/internal/namespace"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -49,6 +50,9 @@ type AdminConfig struct {
 // Admin manages topics and consumer groups and looks up messages. A call that needs a
 // master waits out an election within AdminConfig.Timeout. The caller
 // owns all results. Safe for concurrent use. Java: DefaultMQAdminExt.
+//
+// A stopped broker group takes changes of topics, consumer groups and accounts before it serves
+// again. Other changes, and queries that lack its data, return ErrUnreachable with its name.
 type Admin struct {
 	cfg  AdminConfig
 	id   string
@@ -77,8 +81,8 @@ func (a *Admin) Start(ctx context.Context) error {
 	return a.life.Start(ctx, func(context.Context) error {
 		transport := clientTransport(a.cfg.Transport, a.cfg.Credentials, a.cfg.Namespace)
 		a.impl = admin.Start(admin.Config{
-			Client:  clientConfig(a.id, a.cfg.NameServers, transport, DefaultTimings(), a.log),
-			Cluster: a.cfg.Cluster, Timeout: a.cfg.Timeout, Log: a.log, Preconditions: a.cfg.Preconditions,
+			Client:    clientConfig(a.id, a.cfg.NameServers, transport, DefaultTimings(), a.log),
+			Namespace: namespace.Name(a.cfg.Namespace), Cluster: a.cfg.Cluster, Timeout: a.cfg.Timeout, Log: a.log, Preconditions: a.cfg.Preconditions,
 		})
 		return nil
 	})

@@ -66,7 +66,8 @@ func (a *Admin) Accounts(ctx context.Context) ([]AccountStatus, error) {
 
 // CreateAccount creates a runtime account without permissions. Like every change of an account, it
 // needs an admin, and returns when each server process with a registered broker has stored and
-// applied it. AdminConfig.Timeout limits each request.
+// applied it. A stopped process takes every change later, except a new account or secret key: those
+// return ErrUnreachable, and must be repeated. AdminConfig.Timeout limits each request.
 //
 // Errors: those of Accounts; ErrInvalidConfig, ErrExists, ErrDiskFull; ErrNoPermission without
 // access control.

@@ -24,11 +24,21 @@ func (a *Admin) Brokers(ctx context.Context) ([]BrokerData, error) {
 	return brokerData(groups), err
 }
 
-// StoppedBrokers lists the broker groups that have left the routes. Other queries and changes leave
-// them out without an error. A name server knows them for 24 h or until it restarts, and RocketMQ's
-// do not know them.
+// StoppedBrokers lists the broker groups that have left the routes, until they return or RemoveBroker
+// removes them. RocketMQ's name servers do not know them.
 func (a *Admin) StoppedBrokers(ctx context.Context) ([]string, error) {
 	return resultWithin(ctx, a, "list stopped brokers", func(ctx context.Context) ([]string, error) { return a.impl.StoppedBrokers(ctx) })
+}
+
+// RemoveBroker removes a stopped broker group from the cluster, with the changes that wait for it.
+// Backups, resets and tables then work without it. Its directories stay. If it starts again, it
+// rejoins without those changes. For a running group, the call discards the changes of accounts that
+// wait for its stopped slaves. With an ACL it needs an administrator.
+//
+// Errors: ErrIllegalOperation while the group runs; ErrNotFound; ErrNotSupported from RocketMQ's name
+// server; ErrUnreachable unless every name server responds. The call may be repeated.
+func (a *Admin) RemoveBroker(ctx context.Context, broker string) error {
+	return a.withTimeout(ctx, "remove broker group "+truncate.Name(broker), func(ctx context.Context) error { return a.impl.RemoveBroker(ctx, broker) })
 }
 
 func brokerData(groups []protocol.BrokerData) (list []BrokerData) {

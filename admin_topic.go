@@ -177,7 +177,9 @@ func (a *Admin) UpdateTopic(ctx context.Context, topic string, u TopicUpdate) er
 	if err := cmp.Or(a.life.Check(), p.err()); err != nil {
 		return err
 	}
-	return a.impl.UpdateTopic(ctx, topic, u.Brokers, attributes, func(broker string, c *protocol.TopicConfig) error {
+	partial := protocol.TopicConfig{Name: topic, ReadQueues: *cmp.Or(u.ReadQueues, new(0)), Perm: u.Perm, Attributes: protocol.AttributesOf(attributes)}
+	partial.WriteQueues = *cmp.Or(u.WriteQueues, &partial.ReadQueues)
+	return a.impl.UpdateTopic(ctx, partial, u.Brokers, func(broker string, c *protocol.TopicConfig) error {
 		c.ReadQueues, c.WriteQueues = *cmp.Or(u.ReadQueues, &c.ReadQueues), *cmp.Or(u.WriteQueues, u.ReadQueues, &c.WriteQueues)
 		c.Perm, c.Order = cmp.Or(u.Perm, c.Perm), *cmp.Or(u.Order, &c.Order)
 		if u.RefuseUnreadQueues && u.WriteQueues != nil && c.WriteQueues > c.ReadQueues {
@@ -228,9 +230,9 @@ func (a *Admin) TopicConsumers(ctx context.Context, topic string) ([]string, err
 // concurrent send may be stored after the deletion and appear first in a recreated
 // topic.
 //
-// The topic is recreated by a later send if auto-creation is on, by the restart of a
-// broker that has it in BrokerConfig.Topics or ClusterConfig.Topics, and by the return
-// of a broker that was down.
+// The topic is recreated by a later send if auto-creation is on, and by the restart of a
+// broker that has it in BrokerConfig.Topics or ClusterConfig.Topics. A broker group that is
+// stopped deletes it when it returns.
 //
 // Errors: ErrIllegalName for a bad name or a system topic; ErrUnreachable, ErrTimeout,
 // ErrFenced, ErrDiskFull. Name servers are updated only if all brokers succeed. A

@@ -272,6 +272,7 @@ var allowedImports = map[string]map[string]string{
 		"internal/chaos":              "Cluster.SetChaos",
 		"internal/inject":             "Cluster.Inject",
 		"internal/namesrv":            "the running NameServer",
+		"internal/catchup":            "its part of a broker's config",
 	},
 	"migrate": {
 		"internal/broker/topics": "the expiration of lite topics",
@@ -373,6 +374,8 @@ var allowedImports = map[string]map[string]string{
 		"internal/access":        "checks a change of an account as a broker does",
 		"filter":                 "the tags of a search",
 		"internal/broker/admin":  "the limit of a query",
+		"internal/brokerlist":    "deferred changes, and the removal of a broker group",
+		"internal/namespace":     "the names in a deferred change",
 		"internal/backup":        "Backup writes its directory",
 		"internal/consume":       "the errors of unreadable messages",
 		"internal/broker/groups": "the merging of subscription records",
@@ -472,10 +475,10 @@ var serverLayers = [][]string{
 		"internal/broker/queuelock", "internal/broker/longpoll", "internal/broker/delay", "internal/broker/fastforward", "internal/broker/scan", "internal/broker/stats",
 		"internal/namesrv",
 	},
-	{"internal/dropin"},
+	{"internal/dropin", "internal/catchup"},
 	{"internal/chaos"},
 	{"internal/inject", "internal/settings", "internal/broker/statemark", "internal/namesrv/routetable", "internal/namesrv/kvconfig"},
-	{"internal/backup", "internal/incarnation"},
+	{"internal/backup", "internal/incarnation", "internal/brokerlist"},
 	{"internal/apache", "internal/datadir", "internal/abspath", "internal/deadline", "internal/node", "internal/metrics", "internal/statefile", "internal/vfs", "internal/truncate", "internal/originprops", "internal/lite", "internal/faulttarget", "internal/neterr", "internal/recall", "internal/sharedsend", "internal/access", "acl", "store", "ha", "protocol", "rebalance", "filter", "internal/sql92", "message"},
 }
 
@@ -544,6 +547,7 @@ var goroutineOwners = map[string]string{
 	"internal/inject/faults.go":                  "delayed one-way requests: joined when the server stops",
 	"internal/linkfault/conn.go":                 "delayed writes: joined by Close or, if a rule defers that, by Table.Release",
 	"internal/table/table.go":                    "one reader per queue: Close joins them",
+	"internal/catchup/service.go":                "applying missed changes: joined when the broker stops",
 	"internal/namesrv/dispatch.go":               "sessions closed during a pause: joined by Close",
 	"internal/namesrv/minid.go":                  "notices to brokers: joined by Close",
 	"internal/namesrv/server.go":                 "the expiry scan: joined by Close",

@@ -15,6 +15,8 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
+	"github.com/pocketmq/pocketmq/internal/catchup"
+	"github.com/pocketmq/pocketmq/internal/datadir"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -281,6 +283,10 @@ func (b *Broker) Start(ctx context.Context) error {
 // runConfig distributes the config over the broker's parts.
 func (b *Broker) runConfig(policy *access.Policy) broker.Config {
 	cfg, t, w := &b.cfg, &b.cfg.Timings, &b.wire
+	applied := filepath.Join(cfg.Dir, "config")
+	if w.inCluster {
+		applied = datadir.BrokerList(w.clusterDir)
+	}
 	return broker.Config{
 		Addr: cfg.Addr, Advertise: cfg.AdvertiseAddr, NameServers: cfg.NameServers, MustRegister: w.mustRegister, Siblings: w.siblings,
 		MaxMessageSize: cfg.MaxMessageSize, MaxPullMessages: cfg.MaxPullMessages, SlaveReadBytes: cfg.SlaveReadBytes, MaxDelay: cfg.MaxDelay,
@@ -305,6 +311,10 @@ func (b *Broker) runConfig(policy *access.Policy) broker.Config {
 			Topics: cfg.Topics, Compacted: cfg.CompactedTopics, AutoCreate: !cfg.DisableAutoCreateTopic, DefaultQueues: cfg.DefaultTopicQueues,
 			NoAutoGroups: cfg.DisableAutoCreateGroup, Retention: cfg.TopicRetention, KeepUnconsumed: cfg.KeepUnconsumed,
 			Subscriptions: cfg.Subscriptions, Inherited: w.inherited, Durable: cfg.Durable,
+		},
+		CatchUp: catchup.Config{
+			Dir: applied, NoSync: w.ephemeral, InCluster: w.inCluster, Access: policy, Credentials: cfg.Credentials,
+			IsNew: cfg.ID == protocol.MasterID && !datadir.HasLog(cfg.Dir),
 		},
 		Replication: replication.Config{
 			HAAddr: cfg.HAAddr, GroupSize: w.groupSize, SlaveHasLog: w.slaveHasLog, Ephemeral: w.ephemeral, Controller: w.controller, Closing: w.closing,

@@ -61,15 +61,17 @@ type Cluster struct {
 
 // wiring is what a Cluster gives its servers. It is zero for a server started alone.
 type wiring struct {
-	events    *emitter
-	accounts  *access.Store
-	faults    *inject.Faults
-	chaos     *chaos.Engine
-	watch     *node.Watch
-	closing   <-chan struct{} // closed when the cluster begins to close
-	ephemeral bool            // the directory is temporary, so nothing is synced
-	inCluster bool            // a name server serves routes once the cluster declares it ready
-	strict    bool            // ClusterConfig.Strict
+	events     *emitter
+	accounts   *access.Store
+	faults     *inject.Faults
+	chaos      *chaos.Engine
+	watch      *node.Watch
+	closing    <-chan struct{} // closed when the cluster begins to close
+	ephemeral  bool            // the directory is temporary, so nothing is synced
+	inCluster  bool            // a name server serves routes once the cluster declares it ready
+	strict     bool            // ClusterConfig.Strict
+	hasGroup   func(name string) bool
+	clusterDir string
 
 	// For brokers only.
 	groupSize    int                    // members of the broker group; 0 = unknown
@@ -78,7 +80,6 @@ type wiring struct {
 	controller   replication.Controller // nil without failover
 	disk         *store.Disk
 	siblings     func() []*broker.Broker // all brokers of the cluster
-	clusterDir   string
 	inherited    metadata.Inherited
 }
 
@@ -101,6 +102,7 @@ func StartCluster(ctx context.Context, cfg ClusterConfig) (*Cluster, error) {
 	c := &Cluster{controllers: make(map[string]*controller.Controller), cfg: cfg, dir: cfg.Dir, log: loggerOf(cfg.Logger), turn: make(chan struct{}, 1)}
 	c.network, c.warnings.Copy = networkOf(cfg.Transport), apache.CopyOf(ctx)
 	c.life.Name, c.wire.inCluster, c.wire.strict, c.wire.chaos = "cluster "+cfg.Name, true, cfg.Strict, c.newChaos()
+	c.wire.hasGroup = c.hasGroup
 	if l, ok := pprof.Label(ctx, clusterLabel); ok {
 		c.label = l
 	} else {
@@ -134,6 +136,7 @@ func (c *Cluster) open(ctx context.Context) (err error) {
 	if info, serr := os.Stat(c.dir); serr == nil && !info.IsDir() {
 		return fmt.Errorf("%s is a file; ClusterConfig.Dir must be a directory or a path that does not exist yet", c.dir)
 	}
+	c.wire.clusterDir = c.dir
 	if c.stored, err = datadir.Members(c.dir); err != nil {
 		return err
 	}
@@ -156,6 +159,9 @@ func (c *Cluster) open(ctx context.Context) (err error) {
 			}
 		}
 		if err := c.startGroups(ctx, c.cfg.Groups); err != nil {
+			return err
+		}
+		if err := c.unlistGroups(); err != nil {
 			return err
 		}
 		for i := range c.cfg.NameServers {

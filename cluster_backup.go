@@ -11,7 +11,8 @@ import (
 // The backup is one instant of all broker groups. It holds every message, timer, open transaction,
 // table value, offset and POP acknowledgement that was confirmed before the call. Sends, consumers,
 // retention and compaction continue meanwhile. Each group is stored once, as its broker 0; restored
-// slaves copy it from there. It holds no accounts; see docs/security.md.
+// slaves copy it from there. It holds no accounts; see docs/security.md. Brokers outside the
+// Cluster need Admin.Backup.
 //
 // The backup is synced to disk when Backup returns nil. StartCluster refuses the directory of one
 // that has failed or was interrupted.
@@ -33,7 +34,7 @@ func (c *Cluster) Backup(ctx context.Context, dir string) error {
 
 // BackupOptions configures Admin.Backup.
 type BackupOptions struct {
-	SkipAbsent bool                    // succeed although a broker group of another process has recently left the routes
+	SkipAbsent bool                    // succeed although a broker group of another process is stopped
 	Progress   func(done, total int64) // bytes of the current server process; may be nil
 }
 

@@ -74,7 +74,20 @@ func (c *Cluster) dropGroup(name string) error {
 	if ctl != nil {
 		ctl.Stop()
 	}
-	return node.Each(started, (*Broker).Close)
+	return errors.Join(node.Each(started, (*Broker).Close), c.unlistGroups())
+}
+
+// unlistGroups removes the cluster's former broker groups from the name servers' lists, unless the
+// start has found their directories.
+func (c *Cluster) unlistGroups() (err error) {
+	for i := range c.NameServerAddrs() {
+		if s := c.NameServer(i); s.life.Check() == nil {
+			err = errors.Join(err, s.run.Load().RemoveEmbedded(func(name string) bool {
+				return !c.hasGroup(name) && !slices.ContainsFunc(c.stored, func(m datadir.Member) bool { return m.Group == name })
+			}))
+		}
+	}
+	return err
 }
 
 // AddNameServer starts another name server. It returns when every running
@@ -223,7 +236,7 @@ func (c *Cluster) startMember(ctx context.Context, m *member, everywhere bool) e
 	m.disk.Release() // the previous instance may have stopped while paused
 	w := c.wire
 	w.inherited, m.inherited = m.inherited, metadata.Inherited{}
-	w.groupSize, w.disk, w.siblings, w.clusterDir = m.groupSize, &m.disk, c.instances, c.dir
+	w.groupSize, w.disk, w.siblings = m.groupSize, &m.disk, c.instances
 	for id := int64(1); id < int64(m.groupSize); id++ {
 		w.slaveHasLog = w.slaveHasLog || datadir.HasLog(c.member(m.group, id).cfg.Dir)
 	}

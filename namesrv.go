@@ -5,11 +5,13 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"path/filepath"
 	"sync/atomic"
 	"time"
 
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/datadir"
 	"github.com/pocketmq/pocketmq/internal/namesrv"
 	"github.com/pocketmq/pocketmq/internal/node"
 )
@@ -19,11 +21,11 @@ type NameServerConfig struct {
 	Name string // node name ["ns-0"]
 	Addr string // host:port to listen on; "" = chosen by the Transport
 
-	// Dir holds the KV configuration, the only state that a name server persists:
-	// kvConfig.json and a backup of its previous version. Each change is synced before
-	// it is acknowledged. The first change creates the directory, which only one name
-	// server may use at a time. "" = memory only. NewNameServer resolves a relative
-	// path (kvConfigPath).
+	// Dir holds the KV configuration and the list of broker groups: kvConfig.json,
+	// brokerGroups.json, and their previous versions. Each change is synced before it is
+	// acknowledged. The first change creates the directory, which only one name server may
+	// use at a time. With "" both are in memory, and after a restart the running brokers
+	// supply the list. NewNameServer resolves a relative path (kvConfigPath).
 	Dir string
 
 	// NotifyMinBrokerID notifies the members of a broker group when the smallest ID
@@ -104,10 +106,17 @@ func (s *NameServer) Start(ctx context.Context) error {
 		}
 		s.ownEvents = newEmitter(s.cfg.OnEvent)
 		policy := accounts.Policy("", "")
+		listFile := ""
+		if s.wire.inCluster {
+			listFile = filepath.Join(datadir.BrokerList(s.wire.clusterDir), s.cfg.Name+".json")
+		} else if s.cfg.Dir != "" {
+			listFile = filepath.Join(s.cfg.Dir, "brokerGroups.json")
+		}
 		run, err := namesrv.Start(ctx, namesrv.Config{
 			Name: s.cfg.Name, Addr: s.cfg.Addr, Dir: s.cfg.Dir, NoSync: s.wire.ephemeral, UpdatableKeys: s.cfg.UpdatableKeys,
 			NotifyMinBrokerID: s.cfg.NotifyMinBrokerID, ScanDelay: s.cfg.Timings.BrokerScanDelay, Scan: s.cfg.Timings.BrokerScan,
-			AwaitReady: s.wire.inCluster, Strict: s.wire.strict, Faults: s.wire.faults, Log: s.log, Closing: s.wire.closing,
+			ListFile: listFile, Embedded: s.wire.hasGroup, AwaitReady: s.wire.inCluster, Strict: s.wire.strict,
+			Faults: s.wire.faults, Log: s.log, Closing: s.wire.closing,
 			Transport: access.Transport(s.cfg.Transport, s.cfg.Credentials, policy), Access: policy,
 			Events: serverEvents{cmp.Or(s.wire.events, s.ownEvents), s.cfg.Name},
 		})

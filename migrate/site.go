@@ -120,11 +120,11 @@ func (s *site) load(ctx context.Context) error {
 }
 
 func (s *site) noMaster(group string) error {
-	return protocol.Tagged(fmt.Sprintf("%s: broker group %s has no master; start it, or restart the name servers if you have removed it",
+	return protocol.Tagged(fmt.Sprintf("%s: broker group %s has no master; start it, or use pocketmq broker remove if it is gone for good",
 		s.role, group), protocol.ErrNotMaster)
 }
 
-// checkPresent fails if a broker group that had the topic is down. Only PocketMQ's name servers know that.
+// checkPresent fails if a broker group that may have the topic is down. Only PocketMQ's name servers know that.
 func (s *site) checkPresent(ctx context.Context, topic string) error {
 	return s.checkBrokersOf(ctx, s.ns.Wrap(topic))
 }
@@ -135,7 +135,10 @@ func (s *site) checkBrokersOf(ctx context.Context, wireTopic string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.Timeout)
 	defer cancel()
-	absent, _ := s.client.AbsentBrokers(ctx, wireTopic) // an older name server lacks the request
+	absent, err := s.client.PossiblyAbsent(ctx, wireTopic)
+	if err != nil {
+		return fmt.Errorf("%s: %w", s.role, err)
+	}
 	for _, name := range absent {
 		if s.broker(name) == nil {
 			return s.noMaster(name)

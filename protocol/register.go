@@ -26,6 +26,10 @@ type RegisterBrokerRequest struct {
 	Topics           []TopicConfig // all of them, or only the changed ones
 	FilterServers    []string
 	Zone             string // "" = no zone
+
+	// ListDigest identifies the broker's list of broker groups. "" means that it keeps none, and
+	// applies no deferred changes. It is a PocketMQ extension.
+	ListDigest string
 }
 
 func (*RegisterBrokerRequest) response(*RegisterBrokerResponse) {}
@@ -39,6 +43,9 @@ type RegisterBrokerResponse struct {
 	// OrderTopics is the content of NamespaceOrderTopic, or nil if there is none. The
 	// caller owns it.
 	OrderTopics map[string]string
+
+	// List is the name server's list of broker groups, if the request has the digest of another.
+	List []byte
 }
 
 // UnregisterBrokerRequest removes a broker from the routes.

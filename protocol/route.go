@@ -62,7 +62,13 @@ func (*GetClusterInfoRequest) response(*GetClusterInfoResponse) {}
 func (*GetClusterInfoRequest) Info() Info                       { return Info{Code: CodeGetClusterInfo} }
 
 // GetClusterInfoResponse lists all brokers, sorted by name.
-type GetClusterInfoResponse struct{ Brokers []BrokerData }
+type GetClusterInfoResponse struct {
+	Brokers []BrokerData
+
+	// Stopped has the listed broker groups that lack a master or have changes to apply, with the
+	// last address of that master. It is a PocketMQ extension.
+	Stopped []BrokerData
+}
 
 // GetBrokerMemberGroupRequest requests the members of one broker group.
 // Java: GetBrokerMemberGroupRequestHeader.
@@ -134,9 +140,12 @@ func (*AddWritePermRequest) Info() Info                     { return Info{Code: 
 // AddWritePermResponse holds the broker group's topic count, 0 for an unknown group.
 type AddWritePermResponse struct{ Topics int }
 
-// GetAbsentBrokersRequest requests the broker groups that have recently left a topic's
+// GetAbsentBrokersRequest requests the broker groups that have left a topic's
 // route.
-type GetAbsentBrokersRequest struct{ Topic string }
+type GetAbsentBrokersRequest struct {
+	Topic    string
+	Possibly bool // also those whose topics are unknown, or that left over 24 h ago
+}
 
 func (*GetAbsentBrokersRequest) response(*GetAbsentBrokersResponse) {}
 func (*GetAbsentBrokersRequest) Info() Info                         { return Info{Code: CodeGetAbsentBrokers} }

@@ -277,7 +277,7 @@ func allCommands() []codec {
 		topicCommands(), groupCommands(), subscriptionCommands(), relayCommands(), haCommands(), metadataCommands(),
 		registerCommands(), routeCommands(), topicListCommands(), kvConfigCommands(), replyCommands(),
 		transactionCommands(), pendingCommands(), brokerConfigCommands(), popCommands(), assignmentCommands(),
-		statsCommands(), inspectCommands(), accountCommands(), cleanupCommands(), liteCommands(),
+		statsCommands(), inspectCommands(), accountCommands(), cleanupCommands(), liteCommands(), brokerListCommands(),
 	)
 }
 

@@ -33,14 +33,14 @@ var requestsByNeed = map[string]string{
 	"Pub Sub Get": "GetMaxOffset GetMinOffset SearchOffset GetEarliestStoreTime GetTopicStats GetTopicConfig",
 	"Create":      "CreateTopic CreateTopicList UpdateGroup UpdateGroupList",
 	"Update":      "ResetOffset SetRequestMode UpdateSubscription UpdateBrokerConfig",
-	"Delete":      "DeleteTopic DeleteTopicRoute DeleteGroup",
+	"Delete":      "DeleteTopic DeleteTopicRoute DeleteGroup DeferChange",
 	"Get":         "GetUser ListUsers GetACL ListACLs GetTopicConsumers GetConsumerRunningInfo GetRuntimeInfo GetStats GetHAStatus",
 	"List":        "GetAllTopics GetTopicsByCluster GetAllTopicConfig GetAllGroupConfig",
 	"admin": `CreateUser UpdateUser DeleteUser CreateACL UpdateACL DeleteACL
 		GetAllRequestModes ReadReplica ReadBackup ListScheduled DeleteDeadLetters ResumeCheckHalfMessage ListTransactions CompactTopic CloneGroupOffset
 		GetAllConsumerOffset GetAllDelayOffset NotifyMinBrokerID GetEpochCache GetBrokerConsumeStats GetProducerConnection GetProducers
 		GetBrokerSystemTopics DeleteExpired CleanUnusedTopics ConsumeMessageDirectly
-		GetBrokerLiteInfo GetParentTopicInfo GetLiteTopicInfo TriggerLiteDispatch ListLightQueues
+		GetBrokerLiteInfo GetParentTopicInfo GetLiteTopicInfo TriggerLiteDispatch CatchUp MergeBrokerList ListLightQueues
 		RegisterBroker UnregisterBroker BrokerHeartbeat QueryDataVersion GetBrokerMemberGroup GetSystemTopics GetUnitTopics RegisterTopic
 		WipeWritePerm AddWritePerm PutKVConfig GetKVConfig DeleteKVConfig ListKVConfig UpdateNameServerConfig GetNameServerConfig`,
 }

@@ -47,15 +47,17 @@ func kvConfigCommands() []codec {
 
 // kvTable binds the body {"table":{...}}. A missing table decodes as nil. Java: KVTable.
 func (b *binder) kvTable(parse func() (Value, error), t *map[string]string) {
-	b.body(parse, func(o object) {
-		if !o.has("table", true) {
-			return
-		}
-		member(o, "table", t, (*writer).textMap, textMapOf)
-		if o.decoding && o.v.Get("table").kind != kindObject {
-			b.strict.fail("table is not a JSON object")
-		}
-	})
+	b.body(parse, func(o object) { o.kvTable(t) })
+}
+
+func (o object) kvTable(t *map[string]string) {
+	if !o.has("table", true) {
+		return
+	}
+	member(o, "table", t, (*writer).textMap, textMapOf)
+	if o.decoding && o.v.Get("table").kind != kindObject {
+		o.b.strict.fail("table is not a JSON object")
+	}
 }
 
 // settings binds a body of "name=value" lines. Java: MixAll.properties2String.

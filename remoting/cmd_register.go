@@ -22,8 +22,13 @@ func registerCommands() []codec {
 			func(b *binder, r *protocol.RegisterBrokerResponse) {
 				b.text("haServerAddr", &r.HAAddr, omitZero)
 				b.text("masterAddr", &r.MasterAddr, omitZero)
-				if b.decoding || r.OrderTopics != nil {
-					b.kvTable(b.f.body, &r.OrderTopics)
+				if b.decoding || r.OrderTopics != nil || r.List != nil {
+					b.body(b.f.body, func(o object) {
+						if o.decoding || r.OrderTopics != nil {
+							o.kvTable(&r.OrderTopics)
+						}
+						o.document("brokerList", &r.List)
+					})
 				}
 			}),
 
@@ -72,6 +77,7 @@ func registerRequest(b *binder, q *protocol.RegisterBrokerRequest) {
 		decoded(b, &q.HeartbeatTimeout, duration(ms))
 	}
 	b.text(fieldZone, &q.Zone, omitZero)
+	b.text("listDigest", &q.ListDigest, omitZero)
 	if !b.decoding {
 		registerBody(b, q)
 		b.f.putBool("compressed", false)

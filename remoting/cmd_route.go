@@ -152,6 +152,9 @@ func clusterInfoResponse(b *binder, r *protocol.GetClusterInfoResponse) {
 	b.object(func(o object) {
 		byName(o, "brokerAddrTable", &r.Brokers, func(d *protocol.BrokerData) *string { return &d.BrokerName }, brokerData)
 		sortDecoded(o, r.Brokers, compareBrokers)
+		if o.has("stoppedBrokers", len(r.Stopped) > 0) {
+			list(o, "stoppedBrokers", &r.Stopped, brokerData)
+		}
 		if !o.decoding {
 			clusters := make(map[string][]string)
 			for _, data := range r.Brokers {

@@ -152,6 +152,8 @@ func examplesOf() []example {
 		exchange(protocol.ListUnfinishedRequest{Group: "G", Topic: "T", QueueID: 1, From: 2}, protocol.ListUnfinishedResponse{
 			End: 9, Popped: true, Messages: []protocol.UnfinishedMessage{{Offset: 3, Failures: 4, Due: at}}, Next: 5,
 		}),
+		exchange(protocol.DeferChangeRequest{BrokerNames: []string{"b"}, Change: []byte(`{"code":215,"body":{"Topic":"T"}}`)}, protocol.DeferChangeResponse{}),
+		exchange(protocol.CatchUpRequest{List: []byte("{}")}, protocol.CatchUpResponse{}),
 		exchange(protocol.ReadBackupRequest{Offset: 1}, protocol.ReadBackupResponse{Data: []byte("data"), Last: true}),
 		exchange(protocol.ResumeCheckHalfMessageRequest{Topic: "T", MsgID: "C0A8"}, protocol.ResumeCheckHalfMessageResponse{}),
 		exchange(protocol.ListTransactionsRequest{Topic: "T", ProducerGroup: "P", After: 1}, protocol.ListTransactionsResponse{
@@ -241,19 +243,20 @@ func examplesOf() []example {
 
 		exchange(protocol.RegisterBrokerRequest{
 			Cluster: "c", BrokerName: "b", BrokerID: 1, Addr: "127.0.0.1:1", HAAddr: "127.0.0.1:2", HeartbeatTimeout: time.Minute, Version: version,
-			Topics: []protocol.TopicConfig{{Name: "T", ReadQueues: 1, WriteQueues: 2, Perm: 6, Order: true, SysFlag: 1}}, FilterServers: []string{"f"}, Zone: "z",
-		}, protocol.RegisterBrokerResponse{MasterAddr: "127.0.0.1:3", HAAddr: "127.0.0.1:4", OrderTopics: map[string]string{"T": "a:4;b:4"}}),
+			Topics: []protocol.TopicConfig{{Name: "T", ReadQueues: 1, WriteQueues: 2, Perm: 6, Order: true, SysFlag: 1}}, FilterServers: []string{"f"}, Zone: "z", ListDigest: "d",
+		}, protocol.RegisterBrokerResponse{MasterAddr: "127.0.0.1:3", HAAddr: "127.0.0.1:4", OrderTopics: map[string]string{"T": "a:4;b:4"}, List: []byte("{}")}),
 		exchange(protocol.UnregisterBrokerRequest{Cluster: "c", BrokerName: "b", BrokerID: 1, Addr: "127.0.0.1:1"}, protocol.UnregisterBrokerResponse{}),
 		exchange(protocol.BrokerHeartbeatRequest{Cluster: "c", BrokerName: "b", BrokerID: 1, Addr: "127.0.0.1:1"}, protocol.BrokerHeartbeatResponse{}),
 		exchange(protocol.QueryDataVersionRequest{Cluster: "c", BrokerName: "b", BrokerID: 1, Addr: "127.0.0.1:1", Version: version}, protocol.QueryDataVersionResponse{Changed: true, Version: version}),
 		exchange(protocol.GetRouteRequest{Topic: "T", Zone: "z"}, protocol.GetRouteResponse{Route: protocol.TopicRoute{
 			OrderConf: "a:2", Queues: []protocol.QueueData{{BrokerName: "a", ReadQueues: 1, WriteQueues: 2, Perm: 6, SysFlag: 3}}, Brokers: brokers, FilterServers: map[string][]string{"127.0.0.1:1": {"f"}},
 		}}),
-		exchange(protocol.GetClusterInfoRequest{}, protocol.GetClusterInfoResponse{Brokers: brokers}),
+		exchange(protocol.GetClusterInfoRequest{}, protocol.GetClusterInfoResponse{Brokers: brokers, Stopped: brokers}),
 		exchange(protocol.GetAllTopicsRequest{}, protocol.GetAllTopicsResponse{Topics: []string{"A", "B"}}),
 		exchange(protocol.GetTopicsByClusterRequest{Cluster: "c"}, protocol.GetTopicsByClusterResponse{Topics: []string{"A", "B"}}),
 		exchange(protocol.GetSystemTopicsRequest{}, protocol.GetSystemTopicsResponse{Topics: []string{"a", "c"}, BrokerAddr: "127.0.0.1:1"}),
-		exchange(protocol.GetAbsentBrokersRequest{Topic: "T"}, protocol.GetAbsentBrokersResponse{BrokerNames: []string{"a", "b"}}),
+		exchange(protocol.MergeBrokerListRequest{List: []byte("{}"), Durable: true}, protocol.MergeBrokerListResponse{List: []byte("{}")}),
+		exchange(protocol.GetAbsentBrokersRequest{Topic: "T", Possibly: true}, protocol.GetAbsentBrokersResponse{BrokerNames: []string{"a", "b"}}),
 		exchange(protocol.GetUnitTopicsRequest{Which: protocol.UnitTopicsForeign}, protocol.GetUnitTopicsResponse{Topics: []string{"A", "B"}}),
 		exchange(protocol.GetBrokerMemberGroupRequest{Cluster: "c", BrokerName: "a"}, protocol.GetBrokerMemberGroupResponse{Cluster: "c", BrokerName: "a", Addrs: brokers[0].Addrs}),
 		exchange(protocol.RegisterTopicRequest{Topic: "T", Queues: []protocol.QueueData{{BrokerName: "a", ReadQueues: 1, WriteQueues: 2, Perm: 6, SysFlag: 3}}}, protocol.RegisterTopicResponse{}),

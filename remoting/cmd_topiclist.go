@@ -17,7 +17,10 @@ func topicListCommands() []codec {
 			func(b *binder, r *protocol.GetTopicsByClusterResponse) { b.topicList(&r.Topics, new(string)) }),
 
 		define(spec{to: toNameServer},
-			func(b *binder, q *protocol.GetAbsentBrokersRequest) { b.text("topic", &q.Topic) },
+			func(b *binder, q *protocol.GetAbsentBrokersRequest) {
+				b.text("topic", &q.Topic)
+				b.bool("possibly", &q.Possibly, omitZero)
+			},
 			func(b *binder, r *protocol.GetAbsentBrokersResponse) {
 				b.object(func(o object) { o.texts("brokerNames", &r.BrokerNames) })
 			}),

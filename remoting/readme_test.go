@@ -46,6 +46,7 @@ func requestCodes() (brokers, nameServers, clients []requestCode) {
 		{3006, "AUTH_CREATE_ACL"}, {3007, "AUTH_UPDATE_ACL"}, {3008, "AUTH_DELETE_ACL"}, {3009, "AUTH_GET_ACL"}, {3010, "AUTH_LIST_ACL"},
 		{31003, "LIST_TRANSACTIONS (PocketMQ only)"},
 		{31004, "READ_REPLICA (PocketMQ only)"}, {31010, "COMPACT_TOPIC (PocketMQ only)"},
+		{31022, "DEFER_CHANGE (PocketMQ only)"}, {31023, "CATCH_UP (PocketMQ only)"},
 		{31030, "LIST_SCHEDULED (PocketMQ only)"}, {31031, "LIST_UNFINISHED (PocketMQ only)"}, {31032, "DELETE_DEAD_LETTERS (PocketMQ only)"},
 		{31033, "LIST_LIGHT_QUEUES (PocketMQ only)"},
 		{31040, "READ_BACKUP (PocketMQ only)"},
@@ -63,7 +64,7 @@ func requestCodes() (brokers, nameServers, clients []requestCode) {
 		{304, "GET_SYSTEM_TOPIC_LIST_FROM_NS"}, {311, "GET_UNIT_TOPIC_LIST"}, {312, "GET_HAS_UNIT_SUB_TOPIC_LIST"}, {313, "GET_HAS_UNIT_SUB_UNUNIT_TOPIC_LIST"},
 		{318, "UPDATE_NAMESRV_CONFIG"}, {319, "GET_NAMESRV_CONFIG"}, {322, "QUERY_DATA_VERSION"}, {327, "ADD_WRITE_PERM_OF_BROKER"},
 		{901, "GET_BROKER_MEMBER_GROUP"}, {904, "BROKER_HEARTBEAT"},
-		{31020, "GET_ABSENT_BROKERS (PocketMQ only)"},
+		{31020, "GET_ABSENT_BROKERS (PocketMQ only)"}, {31021, "MERGE_BROKER_LIST (PocketMQ only)"},
 	}
 	clients = []requestCode{
 		{39, "CHECK_TRANSACTION_STATE"}, {40, "NOTIFY_CONSUMER_IDS_CHANGED"}, {220, "RESET_CONSUMER_CLIENT_OFFSET"}, {221, "GET_CONSUMER_STATUS_FROM_CLIENT"},

@@ -16,7 +16,6 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/protocol"
-	"github.com/pocketmq/pocketmq/test/internal/history"
 )
 
 const (
@@ -50,20 +49,24 @@ func (p possibleFacts) of(fact string) []string {
 // failed may take effect, or be undone, until the next change of the same fact succeeds.
 type operator struct {
 	*historyRun
-	rnd      *rand.Rand
-	admin    *pocketmq.Admin
-	possible map[string]possibleFacts // by broker group
-	wrong    bool                     // a violation was reported, so the model is void
+	rnd       *rand.Rand
+	admin     *pocketmq.Admin
+	possible  map[string]possibleFacts // by broker group
+	first     []string                 // the broker groups that have replayTopic
+	revivable map[string]bool          // by fact; see deleteGroup
+	wrong     bool                     // a violation was reported, so the model is void
 }
 
 // newOperator creates the topics that stay. Call it before the first fault.
 func (r *historyRun) newOperator() *operator {
 	o := &operator{historyRun: r, rnd: rand.New(rand.NewPCG(r.seed, 5)), admin: r.cluster.Admin(), possible: make(map[string]possibleFacts)}
+	o.revivable = make(map[string]bool)
 	for _, topic := range []string{replayTopic, parentTopic} {
 		require.NoError(r.t, o.admin.CreateTopic(r.t.Context(), pocketmq.TopicConfig{Name: topic, ReadQueues: 1}), r.what())
 	}
 	for _, b := range r.everyBroker() {
 		if o.possible[b.Name()] = make(possibleFacts); b.Role() == pocketmq.RoleMaster {
+			o.first = append(o.first, b.Name())
 			for range replayMessages {
 				require.NoError(r.t, o.sendTo(b, replayTopic), r.what())
 			}
@@ -78,6 +81,9 @@ func (o *operator) work(ctx context.Context) {
 		o.createTopic, o.createTopic, o.updateTopic, o.updateTopic, o.deleteTopic, o.fillTopic, o.createGroup, o.updateGroup, o.deleteGroup,
 		o.bindGroup, o.setMode, o.reset, o.reset, o.subscribe, o.subscribe,
 	}
+	if o.grows {
+		changes = append(changes, o.addGroup, o.backUp)
+	}
 	for ctx.Err() == nil {
 		pick(o.rnd, changes)()
 		select {
@@ -90,9 +96,7 @@ func (o *operator) work(ctx context.Context) {
 
 // did adds the outcome of a change to the model of some broker groups; none stands for all.
 func (o *operator) did(what string, err error, changed facts, groups ...string) {
-	text := fmt.Sprintf("operator: %s %v: %v", what, changed, err)
-	o.add(history.Entry{Kind: history.Change, At: o.now(), Text: text})
-	o.rec.Op("%s", text)
+	o.note("%s %v: %v", what, changed, err)
 	for group, possible := range o.possible {
 		if len(groups) > 0 && !slices.Contains(groups, group) {
 			continue
@@ -139,7 +143,7 @@ func (o *operator) deleteTopic() {
 func (o *operator) fillTopic() {
 	topic := pick(o.rnd, operatorTopics)
 	for _, b := range o.everyBroker() {
-		if b.Status().Writable {
+		if b.Status().Writable && o.possible[b.Name()] != nil && (!o.grows || o.isRouted(b)) {
 			o.did("send to "+b.Name(), o.sendTo(b, topic), facts{topic + " messages": "some"}, b.Name())
 		}
 	}
@@ -159,7 +163,12 @@ func (o *operator) deleteGroup() {
 	group := pick(o.rnd, append([]string{liteGroup}, operatorGroups...))
 	changed := facts{group + " retries": noValue, group + " wildcard": noValue, group + " pops": noValue, group + " offset": noValue}
 	for _, topic := range operatorTopics {
-		changed[group+" declares "+topic] = noValue
+		fact := group + " declares " + topic
+		changed[fact] = noValue
+		// The record of a deleted subscription goes with its consumer group. A broker that restarts afterwards
+		// can copy the subscription from an outdated slave of another broker group that has no master.
+		_, declared := o.possible[historyGroup][fact]
+		o.revivable[fact] = o.revivable[fact] || o.grows && declared
 	}
 	o.did("delete group", o.admin.DeleteGroup(o.t.Context(), group), changed)
 }
@@ -172,15 +181,15 @@ func (o *operator) bindGroup() {
 func (o *operator) setMode() {
 	group, pop := pick(o.rnd, operatorGroups), o.rnd.IntN(2) == 0
 	err := o.admin.SetConsumeMode(o.t.Context(), group, replayTopic, pocketmq.ConsumeMode{Pop: pop})
-	o.did("set consume mode", err, facts{group + " pops": map[bool]string{true: "yes", false: noValue}[pop]})
+	o.did("set consume mode", err, facts{group + " pops": map[bool]string{true: "yes", false: noValue}[pop]}, o.first...)
 }
 
 func (o *operator) reset() {
 	group := pick(o.rnd, operatorGroups)
 	if o.rnd.IntN(2) == 0 {
-		o.did("skip backlog", o.admin.SkipBacklog(o.t.Context(), group, replayTopic), facts{group + " offset": fmt.Sprint(replayMessages)})
+		o.did("skip backlog", o.admin.SkipBacklog(o.t.Context(), group, replayTopic), facts{group + " offset": fmt.Sprint(replayMessages)}, o.first...)
 	} else {
-		o.did("reset offsets", second(o.admin.ResetOffsets(o.t.Context(), group, replayTopic, o.begin.Add(-time.Hour))), facts{group + " offset": "0"})
+		o.did("reset offsets", second(o.admin.ResetOffsets(o.t.Context(), group, replayTopic, o.begin.Add(-time.Hour))), facts{group + " offset": "0"}, o.first...)
 	}
 }
 
@@ -194,9 +203,10 @@ func (o *operator) subscribe() {
 }
 
 // checkMasters checks every broker that serves as a master. A lease check precedes each response.
+// Among several broker groups it must also accept sends: with a full disk it cannot catch up, and serves reads.
 func (o *operator) checkMasters() {
 	for _, b := range o.everyBroker() {
-		if before := b.Status(); before.Writable && !o.wrong {
+		if before := b.Status(); before.Writable && !o.wrong && (!o.grows || o.isRouted(b) && o.sendTo(b, parentTopic) == nil) {
 			wrong, err := o.differences(b)
 			if after := b.Status(); err == nil && wrong != "" && after.Writable && after.Epoch == before.Epoch {
 				o.wrong = true
@@ -233,7 +243,7 @@ func (o *operator) differences(b *pocketmq.Broker) (string, error) {
 	}
 	var wrong []string
 	for _, fact := range slices.Sorted(maps.Keys(found)) {
-		if !slices.Contains(possible.of(fact), found[fact]) {
+		if !slices.Contains(possible.of(fact), found[fact]) && !(o.revivable[fact] && found[fact] == "yes") {
 			wrong = append(wrong, fmt.Sprintf("%s = %s, not one of %v", fact, found[fact], possible.of(fact)))
 		}
 	}
@@ -310,6 +320,3 @@ func (o *operator) talkTo(b *pocketmq.Broker, talk func(context.Context, protoco
 	defer conn.Close()
 	return talk(ctx, protocol.FromBrokerConn(conn))
 }
-
-// everyBroker returns the latest instances of all brokers.
-func (r *historyRun) everyBroker() []*pocketmq.Broker { return slices.Collect(r.cluster.Brokers()) }

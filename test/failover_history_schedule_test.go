@@ -130,7 +130,7 @@ func (r *historyRun) breakThings(sum *historySum) {
 
 // master returns the member that believes it is the master, or a if there is none.
 func (r *historyRun) master(a int64) int64 {
-	for b := range r.cluster.Brokers() {
+	for _, b := range r.brokers() {
 		if !r.state.down[b.ID()] && b.Role() == pocketmq.RoleMaster {
 			return b.ID()
 		}
@@ -197,7 +197,7 @@ func (r *historyRun) do(s scheduled) string {
 			err = c.ResumeController(historyGroup)
 		}
 	case faultStopNames, faultGoNames:
-		if st.names == (s.kind == faultStopNames) {
+		if r.namesKilled.Load() || st.names == (s.kind == faultStopNames) {
 			return ""
 		}
 		if st.names = !st.names; st.names {
@@ -231,6 +231,8 @@ func (r *historyRun) do(s scheduled) string {
 	case faultFull:
 		st.badDisk[id] = true
 		err = c.FullDisk(historyGroup, id, true)
+	case faultStopOther, faultStartOther, faultKillNames, faultRestartNames:
+		return r.regroup(s)
 	case faultLie:
 		return r.lie()
 	case faultGoodDisk:
@@ -322,7 +324,7 @@ func (r *historyRun) lie() string {
 		return ""
 	}
 	at := ""
-	for b := range r.cluster.Brokers() {
+	for _, b := range r.brokers() {
 		if b.ID() != id {
 			n.Cut(r.node(id), r.node(b.ID()))
 			at = cmp.Or(b.Status().Master.Addr, at)
@@ -451,6 +453,7 @@ func (r *historyRun) mend() {
 	if st.names {
 		require.NoError(r.t, r.cluster.ResumeNameServer(0), r.what())
 	}
+	r.mendOthers()
 	if st.controller {
 		require.NoError(r.t, r.cluster.RestartController(r.t.Context(), historyGroup), r.what())
 	}

@@ -47,6 +47,7 @@ type historyKind struct {
 	name   string
 	slaves int
 	dir    bool // a directory of its own: power can be lost
+	grows  bool // it has other broker groups, and the operator adds more
 	config pocketmq.BrokerConfig
 	faults []faultKind
 	// Its guarantees.
@@ -79,6 +80,8 @@ func historyKinds() []historyKind {
 		{name: "async", slaves: 2, config: async, faults: slices.Concat(lasting, controlling), promise: history.Promise{Firm: true}},
 		{name: "plain", slaves: 2, config: plain, faults: lasting, promise: kept},
 		{name: "plainpower", slaves: 2, dir: true, config: plainPower, faults: slices.Concat(lasting, powering), promise: history.Promise{Kept: true}},
+		{name: "groups", slaves: 2, grows: true, config: sync3, faults: slices.Concat(killing, networking, regrouping, regrouping), promise: kept},
+		{name: "groupsplain", slaves: 1, grows: true, config: plain, faults: slices.Concat(lasting, regrouping, regrouping), promise: kept},
 	}
 }
 
@@ -191,8 +194,11 @@ type historyRun struct {
 	byAddr  map[netip.AddrPort]int64
 	state   faultState
 	changer *operator
+	others  otherGroups
 	senders sync.WaitGroup
 	stop    context.CancelFunc // of the senders
+
+	namesKilled atomic.Bool // the first name server is down
 
 	mu sync.Mutex // guards h
 	h  history.History
@@ -203,6 +209,7 @@ func newHistoryRun(t *testing.T, kind historyKind, rec *testenv.Run, virtual boo
 		historyKind: kind, t: t, rec: rec, seed: rec.Seed, virtual: virtual, rnd: rand.New(rand.NewPCG(rec.Seed, 0)),
 		dirs: make(map[int64]string), byAddr: make(map[netip.AddrPort]int64), tm: pocketmq.DefaultTimings(),
 	}
+	r.others.down, r.others.outside = make(map[string]bool), make(map[string]*pocketmq.Broker)
 	for id := range int64(1 + kind.slaves) {
 		r.members = append(r.members, id)
 	}
@@ -231,6 +238,7 @@ func (r *historyRun) run(sum *historySum) {
 	closed := false
 	defer func() {
 		if !closed { // a failed requirement
+			r.closeOutside()
 			_ = r.cluster.Close()
 		}
 	}()
@@ -242,6 +250,7 @@ func (r *historyRun) run(sum *historySum) {
 	for _, id := range r.members {
 		r.checkStore(id)
 	}
+	r.closeOutside()
 	r.endMembers()
 	r.read()
 	require.NoError(r.t, r.cluster.Close(), r.what())
@@ -275,7 +284,7 @@ func (r *historyRun) start() {
 	if r.seed%4 == 0 {
 		cfg.Topics = journaledTopics(cfg.Topics)
 	}
-	cfg.Groups[0].Config.CommitLogFileSize = 64 << 10
+	cfg.Groups[0].Config.CommitLogFileSize, cfg.Groups[0].Config.Topics, cfg.Topics = 64<<10, cfg.Topics, nil // other groups lack them
 	if r.dir {
 		cfg.Dir = r.t.TempDir()
 	}
@@ -285,10 +294,13 @@ func (r *historyRun) start() {
 	var err error
 	r.cluster, err = pocketmq.StartCluster(r.t.Context(), cfg)
 	require.NoError(r.t, err, r.what())
-	for b := range r.cluster.Brokers() {
+	for _, b := range r.brokers() {
 		at, err := netip.ParseAddrPort(b.Addr())
 		require.NoError(r.t, err)
 		r.byAddr[at], r.dirs[b.ID()] = b.ID(), b.Dir()
+	}
+	if r.grows {
+		require.NoError(r.t, errors.Join(r.addOther("broker-b", false), r.addOther("broker-c", true)), r.what())
 	}
 }
 
@@ -393,7 +405,7 @@ func (r *historyRun) sendOne(ctx context.Context, p *pocketmq.Producer, who stri
 func (r *historyRun) calm() {
 	r.mend()
 	limit := time.Now().Add(r.slack(time.Minute))
-	for b := range r.cluster.Brokers() { // a store needs a while to notice that its disk is healthy
+	for _, b := range r.brokers() { // a store needs a while to notice that its disk is healthy
 		for b.Status().Err != nil && time.Now().Before(limit) {
 			time.Sleep(r.pace(100 * time.Millisecond))
 		}
@@ -423,7 +435,7 @@ func (r *historyRun) slack(d time.Duration) time.Duration {
 
 // probe sends a message to the current master, bypassing routes and producers.
 func (r *historyRun) probe(n int) bool {
-	for b := range r.cluster.Brokers() {
+	for _, b := range r.brokers() {
 		if b.Status().Writable && r.sendStraight(b, "probe", n, false) {
 			return true
 		}
@@ -486,7 +498,7 @@ func (r *historyRun) settle() {
 // unsettled describes what has not settled yet, or returns "".
 func (r *historyRun) unsettled() string {
 	end := int64(-1)
-	for b := range r.cluster.Brokers() {
+	for _, b := range r.brokers() {
 		st := b.Status()
 		if st.Err != nil {
 			return fmt.Sprintf("member %d: %v", b.ID(), st.Err)
@@ -499,7 +511,7 @@ func (r *historyRun) unsettled() string {
 		}
 	}
 	for _, group := range []string{"shared", "ordered", "popped"} {
-		for b := range r.cluster.Brokers() {
+		for _, b := range r.brokers() {
 			if b.Role() != pocketmq.RoleMaster {
 				continue
 			}

@@ -438,6 +438,9 @@ func TestExamplesOfClientCommandsWork(t *testing.T) {
 			id := decoded[operate.SentView](o, "send orders 1").ID
 			o.failAll()
 			o.ok("group create agents --lite-parent orders")
+			if strings.Contains(line, "broker remove") {
+				require.NoError(o, o.c.Kill("broker-a", 0))
+			}
 			ctx, signal := context.WithCancel(o.Context())
 			defer time.AfterFunc(time.Second, signal).Stop()
 			got := o.runWith(ctx, nil, split(strings.NewReplacer("7F0000015A3C18B4AAC2000000000000", id, "./backups", o.TempDir()).Replace(line))...)
@@ -489,11 +492,14 @@ func TestCommandsWarnThatTheyLeaveOutAStoppedBrokerGroup(t *testing.T) {
 		o.ok("group create billing")
 		require.NoError(o, o.c.Kill("broker-b", 0))
 		for _, line := range []string{
-			"query time orders", "query scheduled", "topic update orders --retention 30d", "group update billing --max-reconsume 3",
-			"group reset billing orders --to first", "group dead-letters billing", "group resend billing --all",
+			"topic update orders --retention 30d", "group update billing --max-reconsume 3",
+			"group dead-letters billing", "group resend billing --all",
 			"topic list --namespace dev", "topic list --cluster DefaultCluster", "topic list --namespace dev --cluster DefaultCluster",
 		} {
 			o.fails(line, command.ExitClean, "warning: broker group broker-b is stopped")
+		}
+		for _, line := range []string{"query time orders", "query scheduled", "group reset billing orders --to first"} {
+			o.fails(line, 1, "broker-b")
 		}
 		ctx, interrupt := context.WithCancel(o.Context())
 		time.AfterFunc(time.Minute, interrupt)
@@ -503,5 +509,11 @@ func TestCommandsWarnThatTheyLeaveOutAStoppedBrokerGroup(t *testing.T) {
 		o.fails("group resend billing --all", command.ExitClean, "warning: broker group broker-a is stopped")
 		require.NoError(o, errors.Join(o.c.Restart(o.Context(), "broker-a", 0), o.c.Restart(o.Context(), "broker-b", 0)))
 		o.ok("query time orders")
+
+		o.fails("broker remove broker-b", 1, "stop all its members first")
+		require.NoError(o, o.c.Kill("broker-b", 0))
+		o.fails("backup "+o.TempDir(), 1, "pocketmq broker remove")
+		assert.Equal(o, "removed broker-b\n", o.ok("broker remove broker-b"))
+		o.ok("group reset billing orders --to first")
 	})
 }

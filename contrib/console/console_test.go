@@ -209,9 +209,10 @@ func TestResultsWarnOfABrokerGroupThatIsDown(t *testing.T) {
 		assert.Empty(t, a.post("groups/g/reset", reset).Warning)
 		a.post("brokers/a/0/kill", "")
 		synctest.Wait()
-		for _, r := range []reply{a.get("topics/T"), a.get("topics/T/messages"), a.get("groups/g"), a.get("groups/g/dead-letters"), a.post("groups/g/reset", reset)} {
+		for _, r := range []reply{a.get("topics/T"), a.get("topics/T/messages"), a.get("groups/g"), a.get("groups/g/dead-letters")} {
 			assert.Contains(t, r.Warning, "no master is running in a")
 		}
+		assert.Contains(t, a.call(503, "POST", "groups/g/reset", reset).Error, "broker group a is stopped")
 	})
 }
 

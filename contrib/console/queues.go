@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"net/http"
 	"slices"
@@ -25,8 +26,7 @@ type partial struct {
 	Warning string `json:"warning,omitempty"`
 }
 
-// missing names the broker groups without a master. Name servers forget those, so that a
-// query would not notice them.
+// missing names the broker groups without a master.
 func (c *Console) missing() (p partial) {
 	var down []string
 	for b := range c.cluster.Brokers() {
@@ -40,9 +40,11 @@ func (c *Console) missing() (p partial) {
 	return p
 }
 
-// accept turns err into a warning if some results came with it.
+// accept turns err into a warning if some results came with it, or if missing has explained it.
 func (p *partial) accept(results int, err error) error {
-	if err != nil && results > 0 {
+	if p.Warning != "" && errors.Is(err, pocketmq.ErrUnreachable) {
+		p.Warning, err = p.Warning+"; "+advice.WithoutGo(err.Error()), nil
+	} else if err != nil && results > 0 {
 		p.Warning, err = advice.WithoutGo(err.Error()), nil
 	}
 	return err

@@ -20,6 +20,7 @@ type Policy struct {
 	cluster, replyTopic string
 	private             []string // topics that only an exact entry makes readable
 	groups              func(name string) (protocol.GroupConfig, bool)
+	trustsAll           bool
 }
 
 // account is immutable.
@@ -73,7 +74,7 @@ func (p *Policy) IdentifyBy(from netip.Addr, name string, valid func(acl.Secret)
 	if p == nil {
 		return nil
 	}
-	if p.store.trusted.Contains(from) {
+	if p.trustsAll || p.store.trusted.Contains(from) {
 		return &Caller{policy: p, account: &account{admin: true}}
 	}
 	if c := p.configured[name]; c != nil && (c.account.trusted.Contains(from) || valid(c.account.secret)) {
@@ -87,6 +88,27 @@ func (p *Policy) IdentifyBy(from netip.Addr, name string, valid func(acl.Secret)
 		c.proved = former
 	}
 	return c
+}
+
+// AdminSecret returns the secret key of an enabled admin account, or else the zero value.
+func (p *Policy) AdminSecret(name string) (secret acl.Secret) {
+	if p == nil {
+		return secret
+	}
+	if a := p.store.account(name); a != nil && a.admin && !a.disabled {
+		secret = a.secret
+	}
+	return secret
+}
+
+// Own returns a view in which every caller is an admin, for the requests that a server makes at itself.
+func (p *Policy) Own() *Policy {
+	if p == nil {
+		return nil
+	}
+	own := *p
+	own.trustsAll = true
+	return &own
 }
 
 func equal(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }

@@ -107,13 +107,40 @@ func (a *Admin) ChangeAccount(ctx context.Context, q protocol.RequestOf[protocol
 		}
 	}
 	switch err = errors.Join(errs...); {
-	case err == nil || changed == nil:
+	case err == nil:
+		return a.reachOthers(ctx, q, changed)
+	case changed == nil:
 		return err
 	case refusal != nil:
 		return fmt.Errorf("%w; but it was applied at %s, whose accounts differed: list the accounts", err,
 			strings.Join(slices.Compact(slices.Sorted(slices.Values(changed))), ", "))
 	}
 	return fmt.Errorf("%w; the other brokers have the change, so repeat it", err)
+}
+
+// reachOthers follows a change at some addresses. Their brokers have deferred it for stopped ones, except for
+// a secret key. A broker that has registered meanwhile gets it now.
+func (a *Admin) reachOthers(ctx context.Context, q protocol.RequestOf[protocol.ChangeAccountResponse], changed []string) error {
+	routed, stopped, err := a.listGroups(ctx)
+	for _, g := range routed {
+		for _, addr := range g.Addrs {
+			if !slices.Contains(changed, addr) {
+				changed = append(changed, addr)
+				if _, failure := Request(ctx, a, addr, q); failure != nil && !errors.Is(accountRefusal(failure), protocol.ErrNotFound) {
+					err = fmt.Errorf("broker at %s: %w; the other brokers have the change, so repeat it", addr, failure)
+				}
+			}
+		}
+	}
+	update, _ := q.(*protocol.UpdateUserRequest)
+	for _, b := range stopped {
+		if hasSecret := q.Info().Code == protocol.CodeCreateUser || update != nil && !update.Secret.IsZero(); hasSecret &&
+			len(routed) > 0 && b.Cluster == routed[0].Cluster && !slices.Contains(changed, b.Addrs[protocol.MasterID]) {
+			return protocol.Tagged("broker group "+b.BrokerName+" is stopped, and a secret key cannot wait for it at the name servers; "+
+				"the other brokers have the change, so repeat it when that group runs", protocol.ErrUnreachable)
+		}
+	}
+	return err
 }
 
 // deletesNothing reports whether a request deletes something that a broker is known to lack. It would

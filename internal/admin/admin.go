@@ -6,16 +6,18 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/namespace"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // Config configures an Admin.
 type Config struct {
-	Client  client.Config
-	Cluster string        // the only cluster to manage; "" = all
-	Timeout time.Duration // limits each request
-	Log     *slog.Logger
+	Client    client.Config
+	Namespace namespace.Name // of Client's transport
+	Cluster   string         // the only cluster to manage; "" = all
+	Timeout   time.Duration  // limits each request
+	Log       *slog.Logger
 
 	Preconditions bool // see preconditions.go
 }

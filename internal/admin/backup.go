@@ -14,7 +14,7 @@ import (
 // Backup copies the data of all broker groups to dir. It reads from one master per server
 // process: each sends all broker groups of its process.
 func (a *Admin) Backup(ctx context.Context, dir string, skipAbsent bool, progress func(done, total int64)) (copied []string, size int64, err error) {
-	groups, err := a.BrokerGroups(ctx)
+	groups, stopped, err := a.listGroups(ctx)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -22,11 +22,11 @@ func (a *Admin) Backup(ctx context.Context, dir string, skipAbsent bool, progres
 		if len(groups) == 0 {
 			return errNoMasters()
 		}
-		if stopped, err := a.StoppedBrokers(ctx); !skipAbsent && len(stopped) > 0 {
-			return protocol.Tagged("broker group "+stopped[0]+" has no running master, so the backup would lack its messages; "+
-				"start it, or use BackupOptions.SkipAbsent if it was removed with its process", protocol.ErrNotMaster)
-		} else if !skipAbsent && err != nil {
-			return err
+		for _, b := range stopped {
+			if !skipAbsent && !slices.ContainsFunc(groups, named(b.BrokerName)) {
+				return protocol.Tagged("broker group "+b.BrokerName+" has no running master, so the backup would lack its messages; "+
+					startOrRemove+", or BackupOptions.SkipAbsent to go without it", protocol.ErrNotMaster)
+			}
 		}
 		for _, g := range groups {
 			if slices.Contains(copied, g.BrokerName) {

@@ -27,14 +27,17 @@ type masterResult[T any] struct {
 	value T
 }
 
-// updateAll sends q to every master with callMaster.
+// updateAll sends q to every master with callMaster, and defers it for the stopped broker groups.
 func updateAll[R any](ctx context.Context, a *Admin, q protocol.RequestOf[R]) error {
-	masters, err := a.mastersToChange(ctx, nil)
+	masters, stopped, err := a.reach(ctx, nil)
 	if err != nil {
 		return err
 	}
 	_, err = onMasters(ctx, masters, func(ctx context.Context, m master) (*R, error) { return callMaster(ctx, a, m, q) })
-	return err
+	if err != nil {
+		return err
+	}
+	return a.deferChange(ctx, masters, stopped, q, false)
 }
 
 // onAllMasters is onMasters for every registered master.
@@ -50,9 +53,9 @@ func onAllMasters[T any](ctx context.Context, a *Admin, call func(context.Contex
 	return onMasters(ctx, masters, call)
 }
 
-// onEveryGroup is onMasters for all registered broker groups. One without a master adds an error.
+// onEveryGroup is onMasters for all broker groups. One without a master adds an error.
 func onEveryGroup[T any](ctx context.Context, a *Admin, call func(context.Context, master) (T, error)) ([]masterResult[T], error) {
-	groups, err := a.groupsToQuery(ctx)
+	groups, err := a.everyGroup(ctx)
 	if err != nil || len(groups) == 0 {
 		return nil, cmp.Or(err, errNoMasters())
 	}

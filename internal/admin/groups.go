@@ -18,7 +18,7 @@ func (a *Admin) CreateGroup(ctx context.Context, c protocol.GroupConfig) error {
 	if err := a.requireNewGroup(ctx, c.Name); err != nil {
 		return err
 	}
-	return updateAll(ctx, a, &protocol.UpdateGroupRequest{Config: c})
+	return evenIfOld(updateAll(ctx, a, &protocol.UpdateGroupRequest{Config: c}))
 }
 
 // DeleteGroup deletes a consumer group with its offsets and its retry topic.
@@ -34,10 +34,17 @@ func (a *Admin) DeleteGroup(ctx context.Context, group string) error {
 
 // SetRequestMode sets how a consumer group reads a topic, on the topic's masters.
 func (a *Admin) SetRequestMode(ctx context.Context, mode protocol.GroupRequestMode) error {
-	_, err := changeTopicMasters(ctx, a, mode.Topic, func(ctx context.Context, m master) (*protocol.SetRequestModeResponse, error) {
-		return callMaster(ctx, a, m, &protocol.SetRequestModeRequest{GroupRequestMode: mode})
-	})
-	return err
+	q := &protocol.SetRequestModeRequest{GroupRequestMode: mode}
+	masters, stopped, err := a.reachTopic(ctx, mode.Topic)
+	if err == nil {
+		_, err = onMasters(ctx, masters, func(ctx context.Context, m master) (*protocol.SetRequestModeResponse, error) {
+			return callMaster(ctx, a, m, q)
+		})
+	}
+	if err != nil {
+		return err
+	}
+	return a.deferChange(ctx, masters, stopped, q, false)
 }
 
 // Group is the masters' merged view of a consumer group.

@@ -23,7 +23,7 @@ type LiteLag struct {
 
 // LiteLag returns a consumer group's largest backlogs.
 func (a *Admin) LiteLag(ctx context.Context, group string, limit int) (list []LiteLag, _ error) {
-	groups, err := a.groupsToQuery(ctx)
+	groups, err := a.everyGroup(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,34 +38,20 @@ func (a *Admin) ownGroups(all []protocol.BrokerData) []protocol.BrokerData {
 
 // BrokerGroups returns the registered broker groups of the Admin's cluster.
 func (a *Admin) BrokerGroups(ctx context.Context) ([]protocol.BrokerData, error) {
-	ctx, cancel := a.limit(ctx)
-	defer cancel()
-	all, err := a.client.ClusterInfo(ctx)
-	own := a.ownGroups(all)
-	if len(own) == 0 && len(all) > 0 {
-		return nil, protocol.Tagged(fmt.Sprintf("no broker of cluster %q is registered (AdminConfig.Cluster); registered clusters: %s",
-			a.cfg.Cluster, strings.Join(clustersOf(all), ", ")), protocol.ErrInvalidConfig, protocol.ErrUnreachable)
-	}
-	return own, err
+	routed, _, err := a.listGroups(ctx)
+	return routed, err
 }
 
-// StoppedBrokers returns the broker groups that have recently left the routes. It queries a topic
-// that every broker has, and that no namespace renames.
-func (a *Admin) StoppedBrokers(ctx context.Context) ([]string, error) {
+// listGroups is BrokerGroups with the groups that lack a master or have changes to apply.
+func (a *Admin) listGroups(ctx context.Context) (routed, stopped []protocol.BrokerData, _ error) {
 	ctx, cancel := a.limit(ctx)
 	defer cancel()
-	topic := message.TraceTopic
-	if a.cfg.Cluster != "" {
-		topic = message.ReplyTopic(a.cfg.Cluster)
+	all, stopped, err := a.client.ListedBrokers(ctx)
+	if routed = a.ownGroups(all); len(routed) == 0 && len(all) > 0 {
+		routed, err = nil, protocol.Tagged(fmt.Sprintf("no broker of cluster %q is registered (AdminConfig.Cluster); registered clusters: %s",
+			a.cfg.Cluster, strings.Join(clustersOf(all), ", ")), protocol.ErrInvalidConfig, protocol.ErrUnreachable)
 	}
-	if len(topic) > message.MaxTopicLength {
-		topic = a.cfg.Cluster
-	}
-	names, err := a.client.AbsentBrokers(ctx, topic)
-	if errors.Is(err, protocol.ErrNotSupported) {
-		return nil, nil
-	}
-	return names, err
+	return routed, a.ownGroups(stopped), err
 }
 
 // foreignGroups returns the names of the broker groups that AdminConfig.Cluster excludes.
@@ -93,16 +80,30 @@ func (a *Admin) Route(ctx context.Context, topic string) (*client.Route, error) 
 	return route, err
 }
 
-// topicGroups returns a topic's broker groups in the Admin's cluster, sorted by name.
+// topicGroups returns a topic's broker groups in the Admin's cluster, sorted by name. Stopped ones have no members.
 func (a *Admin) topicGroups(ctx context.Context, topic string) ([]protocol.BrokerData, error) {
+	if err := message.ValidateTopic(topic); err != nil {
+		return nil, err
+	}
+	before, err := a.absent(ctx, topic) // one may return before the route is read, or leave
+	if err != nil {
+		return nil, err
+	}
 	groups, err := a.routedGroups(ctx, topic)
 	if errors.Is(err, protocol.ErrNoRoute) && message.IsLightQueue(topic) { // it exists on every broker
-		return a.BrokerGroups(ctx)
+		groups, err = a.BrokerGroups(ctx)
 	}
-	return groups, err
+	if err != nil && !errors.Is(err, protocol.ErrNoRoute) {
+		return nil, err
+	}
+	after, afterErr := a.absent(ctx, topic)
+	if groups = withStopped(groups, append(before, after...)); len(groups) == 0 {
+		return nil, cmp.Or(afterErr, err)
+	}
+	return groups, afterErr
 }
 
-// routedGroups is topicGroups without light queues.
+// routedGroups is topicGroups without light queues and stopped groups.
 func (a *Admin) routedGroups(ctx context.Context, topic string) ([]protocol.BrokerData, error) {
 	route, err := a.Route(ctx, topic)
 	if err != nil {
@@ -120,6 +121,7 @@ func clustersOf(groups []protocol.BrokerData) []string {
 	for _, b := range groups {
 		names[b.Cluster] = true
 	}
+	delete(names, "") // of withStopped
 	return slices.Sorted(maps.Keys(names))
 }
 
@@ -136,34 +138,39 @@ func (a *Admin) groupsToQuery(ctx context.Context) ([]protocol.BrokerData, error
 	return a.awaitMasters(ctx, forQuery, nil, func() ([]protocol.BrokerData, error) { return a.BrokerGroups(ctx) })
 }
 
+// everyGroup is groupsToQuery with the stopped groups, which have no members.
+func (a *Admin) everyGroup(ctx context.Context) ([]protocol.BrokerData, error) {
+	return a.awaitMasters(ctx, forQuery, nil, func() ([]protocol.BrokerData, error) {
+		routed, stopped, err := a.listGroups(ctx)
+		return withStopped(routed, namesOf(stopped, nil)), err
+	})
+}
+
 // mastersToChange lists the masters of the groups named, or of all, which must be of one cluster.
 func (a *Admin) mastersToChange(ctx context.Context, names []string) ([]master, error) {
-	groups, err := a.awaitMasters(ctx, forChange, names, func() ([]protocol.BrokerData, error) {
-		groups, err := a.BrokerGroups(ctx)
-		if err == nil && len(names) == 0 {
-			err = oneCluster(groups)
+	masters, _, err := a.reach(ctx, names)
+	return masters, err
+}
+
+// reach is mastersToChange. Without names, it also returns what listGroups reports as stopped in their cluster.
+func (a *Admin) reach(ctx context.Context, names []string) (_ []master, stopped []protocol.BrokerData, _ error) {
+	groups, err := a.awaitMasters(ctx, forChange, names, func() (groups []protocol.BrokerData, err error) {
+		if groups, stopped, err = a.listGroups(ctx); len(names) == 0 {
+			return groups, cmp.Or(err, oneCluster(groups))
 		}
-		for _, name := range names {
-			if err == nil && !slices.ContainsFunc(groups, named(name)) && a.hasLeft(ctx, name) {
-				groups = append(groups, protocol.BrokerData{BrokerName: name})
-			}
-		}
-		return groups, err
+		return withStopped(groups, namesOf(stopped, func(name string) bool { return !slices.Contains(names, name) })), err
 	})
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return mastersOf(groups, names)
+	masters, err := mastersOf(groups, names)
+	return masters, slices.DeleteFunc(stopped, func(b protocol.BrokerData) bool {
+		return err != nil || len(names) > 0 || b.Cluster != groups[0].Cluster
+	}), err
 }
 
 func named(name string) func(protocol.BrokerData) bool {
 	return func(b protocol.BrokerData) bool { return b.BrokerName == name }
-}
-
-// hasLeft reports whether a broker group was registered recently. Each has a topic of its own name.
-func (a *Admin) hasLeft(ctx context.Context, name string) bool {
-	absent, _ := a.client.AbsentBrokers(ctx, name) // RocketMQ's name servers do not know
-	return slices.Contains(absent, name)
 }
 
 // mastersOf returns the masters of the groups named, or of all that have one.

@@ -190,7 +190,9 @@ func (a *Admin) CloneOffsets(ctx context.Context, from, to, topic string) (err e
 	var results []masterResult[error]
 	if topic == "" {
 		var masters []master
-		if masters, err = a.mastersToChange(ctx, nil); err == nil {
+		var stopped []protocol.BrokerData
+		masters, stopped, err = a.reach(ctx, nil)
+		if err = cmp.Or(err, requireRunning(withStopped(nil, namesOf(stopped, among(masters))))); err == nil {
 			results, err = onMasters(ctx, masters, clone)
 		}
 	} else {

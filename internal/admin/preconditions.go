@@ -35,9 +35,20 @@ func (a *Admin) requireNewTopic(ctx context.Context, topic string) error {
 	}
 	_, err := a.routedGroups(ctx, topic)
 	if errors.Is(err, protocol.ErrNoRoute) {
-		return nil
+		if err = nil; !a.isOnStopped(ctx, topic) {
+			return nil
+		}
 	}
 	return cmp.Or(err, protocol.Tagged("topic "+topic+" exists", ErrExists))
+}
+
+// isOnStopped reports whether a stopped broker group is known to have a topic.
+func (a *Admin) isOnStopped(ctx context.Context, topic string) bool {
+	ctx, cancel := a.limit(ctx)
+	defer cancel()
+	known, _ := a.client.AbsentBrokers(ctx, topic) // RocketMQ's name servers cannot tell
+	own, _ := a.absent(ctx, topic)
+	return slices.ContainsFunc(known, func(name string) bool { return slices.Contains(own, name) })
 }
 
 func (a *Admin) requireNewGroup(ctx context.Context, name string) error {
@@ -67,8 +78,8 @@ func (a *Admin) requireSubscription(ctx context.Context, group, topic string) er
 		return nil
 	}
 	list, err := a.Subscriptions(ctx, group)
-	if err == nil && !slices.ContainsFunc(list, func(s protocol.SubscriptionBacklog) bool { return s.Record.Topic == topic }) {
-		return protocol.Tagged("the group has no subscription to topic "+topic, protocol.ErrNotFound)
+	if slices.ContainsFunc(list, func(s protocol.SubscriptionBacklog) bool { return s.Record.Topic == topic }) {
+		return nil
 	}
-	return err
+	return cmp.Or(err, protocol.Tagged("the group has no subscription to topic "+topic, protocol.ErrNotFound))
 }

@@ -40,20 +40,23 @@ func (a *Admin) TopicConfigs(ctx context.Context, topic string) (map[string]prot
 // TopicEdit changes the settings of a topic on one broker group.
 type TopicEdit func(broker string, c *protocol.TopicConfig) error
 
-// UpdateTopic applies attribute changes and edit to a topic on the broker groups named, or on all
-// that have it. It changes nothing unless each has a master and passes edit.
-func (a *Admin) UpdateTopic(ctx context.Context, topic string, brokers []string, changes map[string]string, edit TopicEdit) error {
-	groups, err := a.topicGroups(ctx, topic)
-	if brokers = slices.Clip(brokers); err == nil && len(brokers) == 0 {
-		for _, b := range groups {
-			brokers = append(brokers, b.BrokerName)
-		}
-		err = oneCluster(groups)
+// UpdateTopic applies edit and the attribute changes of partial to a topic on the broker groups named, or
+// on all that have it. It changes nothing unless each in the route has a master and passes edit. Stopped
+// groups get partial, whose zero settings they keep.
+func (a *Admin) UpdateTopic(ctx context.Context, partial protocol.TopicConfig, brokers []string, edit TopicEdit) error {
+	topic := partial.Name
+	var masters []master
+	var stopped []protocol.BrokerData
+	all, err := a.topicGroups(ctx, topic)
+	groups := slices.DeleteFunc(slices.Clone(all), isStopped)
+	switch {
+	case err != nil || len(groups) == 0:
+		return cmp.Or(err, requireRunning(all), error(protocol.ErrNoRoute))
+	case len(brokers) == 0:
+		masters, stopped, err = a.reachTopic(ctx, topic)
+	default:
+		masters, err = a.mastersToChange(ctx, brokers)
 	}
-	if err != nil || len(groups) == 0 {
-		return cmp.Or(err, protocol.ErrNoRoute)
-	}
-	masters, err := a.mastersToChange(ctx, brokers)
 	if err != nil {
 		return err
 	}
@@ -62,18 +65,22 @@ func (a *Admin) UpdateTopic(ctx context.Context, topic string, brokers []string,
 	for _, m := range masters {
 		c, ok := old[m.name]
 		attributes := make(map[string]string)
-		if !slices.ContainsFunc(groups, named(m.name)) {
+		if !ok && !slices.ContainsFunc(groups, named(m.name)) {
 			c, ok = old[groups[0].BrokerName]
 			for name, value := range c.Attributes.Map() {
 				attributes["+"+name] = value
 			}
 		}
-		maps.Copy(attributes, changes)
+		maps.Copy(attributes, partial.Attributes.Map())
 		if c.Attributes = protocol.AttributesOf(attributes); !ok {
 			return cmp.Or(readErr, protocol.ErrNoRoute)
 		}
+		ordered := c.Order
 		if err := edit(m.name, &c); err != nil {
 			return err
+		}
+		if err := requireRunning(all); err != nil && len(brokers) == 0 && (c.Order != ordered || ordered && partial.WriteQueues != 0) {
+			return err // the name servers hold the order
 		}
 		configs = append(configs, c)
 	}
@@ -88,7 +95,7 @@ func (a *Admin) UpdateTopic(ctx context.Context, topic string, brokers []string,
 		}
 		changed += "; already changed on " + m.name
 	}
-	return nil
+	return a.deferChange(ctx, masters, stopped, &protocol.CreateTopicRequest{Config: partial}, true)
 }
 
 // GroupConfigs returns the consumer groups of all broker groups, sorted. If they disagree, the

@@ -28,7 +28,7 @@ func (a *Admin) CreateTopic(ctx context.Context, t protocol.TopicConfig, groups 
 func (a *Admin) putTopic(ctx context.Context, t protocol.TopicConfig, groups []string) error {
 	ctx, cancel := a.limit(ctx)
 	defer cancel()
-	brokers, err := a.mastersToChange(ctx, groups)
+	brokers, stopped, err := a.reach(ctx, groups)
 	if err != nil {
 		return fmt.Errorf("create topic %s: %w", t.Name, err)
 	}
@@ -54,6 +54,10 @@ func (a *Admin) putTopic(ctx context.Context, t protocol.TopicConfig, groups []s
 	if err := create(); err != nil {
 		return err
 	}
+	keyed := t.Order || t.Attributes.Map()["+cleanup.policy"] == "COMPACTION" // such a topic stays where it begins
+	if err := evenIfOld(a.deferChange(ctx, brokers, stopped, &protocol.CreateTopicRequest{Config: t}, keyed)); err != nil {
+		return fmt.Errorf("create topic %s: %w", t.Name, err)
+	}
 	if t.Order {
 		err = a.addOrder(ctx, t.Name, t.WriteQueues, brokers, scope)
 	} else if removes {
@@ -71,7 +75,7 @@ func (a *Admin) putTopic(ctx context.Context, t protocol.TopicConfig, groups []s
 // DeleteTopic deletes a topic from the brokers, and then from the name servers.
 func (a *Admin) DeleteTopic(ctx context.Context, topic string) error {
 	if a.cfg.Preconditions {
-		if _, err := a.routedGroups(ctx, topic); err != nil {
+		if _, err := a.routedGroups(ctx, topic); err != nil && !a.isOnStopped(ctx, topic) {
 			return err
 		}
 	}
@@ -103,10 +107,26 @@ func (a *Admin) deleteTopic(ctx context.Context, topic string) error {
 	return a.removeOrder(ctx, topic, scope)
 }
 
-// TopicGroupsToChange returns the broker groups of a topic, which must be of one cluster.
+// TopicGroupsToChange returns the broker groups of a topic, which must be running and of one cluster.
 func (a *Admin) TopicGroupsToChange(ctx context.Context, topic string) ([]protocol.BrokerData, error) {
-	groups, err := a.awaitMasters(ctx, forChange, nil, func() ([]protocol.BrokerData, error) { return a.topicGroups(ctx, topic) })
-	return groups, cmp.Or(err, oneCluster(groups))
+	return a.awaitMasters(ctx, forChange, nil, func() ([]protocol.BrokerData, error) {
+		groups, err := a.topicGroups(ctx, topic)
+		return groups, cmp.Or(err, oneCluster(groups), requireRunning(groups))
+	})
+}
+
+// reachTopic is reach for the broker groups of a topic. A stopped group may have it by a deferred change.
+func (a *Admin) reachTopic(ctx context.Context, topic string) (_ []master, stopped []protocol.BrokerData, _ error) {
+	_, stopped, _ = a.listGroups(ctx) // topicGroups reports a failure
+	groups, err := a.topicGroups(ctx, topic)
+	running := slices.DeleteFunc(slices.Clone(groups), isStopped)
+	if err := cmp.Or(err, oneCluster(groups)); err != nil || len(running) == 0 {
+		return nil, nil, cmp.Or(err, requireRunning(groups), error(protocol.ErrNoRoute))
+	}
+	masters, err := a.mastersToChange(ctx, namesOf(running, nil))
+	_, after, afterErr := a.listGroups(ctx)
+	stopped = slices.DeleteFunc(append(stopped, after...), func(b protocol.BrokerData) bool { return b.Cluster != running[0].Cluster })
+	return masters, append(stopped, slices.DeleteFunc(groups, func(b protocol.BrokerData) bool { return !isStopped(b) })...), cmp.Or(err, afterErr)
 }
 
 // Compact compacts a topic on the masters of groups. ctx needs no deadline.

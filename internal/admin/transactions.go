@@ -22,7 +22,7 @@ func (a *Admin) OpenTransactions(ctx context.Context, topic, producerGroup strin
 	}
 	var results []masterResult[[]Transaction]
 	if topic == "" {
-		results, err = onAllMasters(ctx, a, list)
+		results, err = onEveryGroup(ctx, a, list)
 	} else {
 		results, err = onTopicMasters(ctx, a, topic, list)
 	}

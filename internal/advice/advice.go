@@ -79,6 +79,7 @@ func WithFlags(text, clusterFlag string) string {
 		{"ProducerConfig.SendTimeout", "--timeout"},
 		{"AdminConfig.Timeout", "--timeout"},
 		{"AdminConfig.Cluster", clusterFlag},
+		{"Admin.RemoveBroker", "pocketmq broker remove"},
 		{"BackupOptions.SkipAbsent", "--skip-absent"},
 		{"Delay and DeliverAt need", "--delay and --at need"},
 		{"DelayLevel, Delay and DeliverAt", "--delay-level, --delay and --at"},

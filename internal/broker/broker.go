@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -21,6 +20,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/broker/txn"
+	"github.com/pocketmq/pocketmq/internal/catchup"
 	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/internal/dropin"
 	"github.com/pocketmq/pocketmq/internal/inject"
@@ -43,6 +43,7 @@ type Config struct {
 	Store       store.Config
 	Metadata    metadata.Config
 	Replication replication.Config
+	CatchUp     catchup.Config
 
 	Policy          apache.Policy
 	UpdatableKeys   []string // a subset of the function's
@@ -103,8 +104,6 @@ type Broker struct {
 	conns        atomic.Int64
 	unnamedConns atomic.Int64 // of conns, those of official clients
 	puts, gets   rate
-
-	missedDeletions sync.Map // names of topics that were deleted since this broker stopped
 }
 
 // Start recovers the store, listens, takes a role and registers with the name
@@ -175,6 +174,7 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 		}
 		env.Log.Warn("not registered with all name servers", "err", err)
 	}
+	b.catchUp.Start(ctx)
 	env.Tasks.Every(cfg.RegisterInterval, b.register)
 	env.Tasks.Every(cfg.RegisterInterval, b.spreadTopics)
 	env.Tasks.Every(cfg.PersistInterval, b.persist)

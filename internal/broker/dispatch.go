@@ -37,8 +37,8 @@ func (b *Broker) countConn(caller string, change int64) {
 	}
 }
 
-// Handle is the path of every request: pause, access rule, role, injected faults,
-// lease, handler, lease again. A pause also holds back the response.
+// Handle is the path of every request: pause, missed changes, access rule, role, injected
+// faults, lease, handler, lease again. A pause also holds back the response.
 func (c *conn) Handle(ctx context.Context, q protocol.Request) (any, error) {
 	b := c.broker
 	if !b.serving.Load() {
@@ -52,6 +52,9 @@ func (c *conn) Handle(ctx context.Context, q protocol.Request) (any, error) {
 	}
 	if err := b.gate.Hold(ctx); err != nil {
 		return nil, err
+	}
+	if err := b.catchUp.Await(ctx, c.session.Node, route.Traits); err != nil {
+		return nil, node.WireError(ctx, b.env.Name, err)
 	}
 	resp, role, err := c.admit(ctx, caller, route, info, q)
 	if b.gate.Paused() {
@@ -67,6 +70,15 @@ func (c *conn) Handle(ctx context.Context, q protocol.Request) (any, error) {
 		err = protocol.Errorf(protocol.ServiceNotAvailable, "%s is stopping: repeat the request at the next master of %s", b.env.Node(), b.env.Name)
 	}
 	return resp, node.WireError(ctx, b.env.Name, err)
+}
+
+// handleOwn is Handle for a change that the broker has missed.
+func (c *conn) handleOwn(ctx context.Context, q protocol.Request) (any, error) {
+	if err := c.broker.gate.Pass(ctx); err != nil {
+		return nil, err
+	}
+	resp, _, err := c.admit(ctx, c.session.Identify(ctx), c.broker.mux.Route(q.Info().Code), q.Info(), q)
+	return resp, err
 }
 
 // admit checks the access rule and the role, and applies injected faults around serve.

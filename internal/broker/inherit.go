@@ -6,14 +6,26 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
+	"github.com/pocketmq/pocketmq/internal/brokerlist"
 )
 
 // Inherited collects the settings for an added broker group. The brokers may have stopped.
 func Inherited(brokers []*Broker) (in metadata.Inherited) {
 	for _, b := range settingsSources(brokers) {
-		in.Add(b.meta.Tables, b.missedDeletion)
+		in.Add(b.meta.Tables, b.misses)
 	}
 	return in
+}
+
+// misses reports whether a change of a topic, or else of a consumer group, is deferred for the broker's group.
+func (b *Broker) misses(topic, group string) bool {
+	var known brokerlist.List
+	for _, other := range b.cluster() {
+		if e := other.catchUp.List()[b.env.Name]; len(e.Changes)+len(e.Applied) > 0 {
+			known = known.Merge(brokerlist.List{b.env.Name: e})
+		}
+	}
+	return known[b.env.Name].Misses(topic, group)
 }
 
 // settingsSources returns the master of each broker group, or else its member with the latest

@@ -6,8 +6,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/broker/stats"
+	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/metrics"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -111,6 +113,28 @@ func (b *Broker) lagSources() []progress.Source {
 	return sources
 }
 
+// currentSources is lagSources without the subscriptions that a broker group has yet to change.
+func (b *Broker) currentSources() []progress.Source {
+	sources, list := b.lagSources(), b.catchUp.List()
+	for i, src := range sources {
+		if e := list[src.Name]; len(e.Changes) > 0 && src.Name != b.env.Name {
+			sources[i].Knowledge = lagging{src.Knowledge, e}
+		}
+	}
+	return sources
+}
+
+type lagging struct {
+	progress.Knowledge
+	entry brokerlist.Entry
+}
+
+func (l lagging) Records(group string) groups.Records {
+	return slices.DeleteFunc(slices.Clone(l.Knowledge.Records(group)), func(r protocol.SubscriptionRecord) bool {
+		return l.entry.Supersedes(group, r.Topic, time.UnixMilli(r.Version))
+	})
+}
+
 // mastersOf returns the running master of each broker group that has one. If two members claim
 // the role, that is the one with the later epoch.
 func mastersOf(brokers []*Broker) map[string]*Broker {
@@ -167,7 +191,7 @@ func (b *Broker) remoteFetcher() func(context.Context, time.Time) {
 			return
 		}
 		fetched, topics = now, version
-		if err := b.registrar.VisitMasters(ctx, b.isSibling, b.remotes.Fetch); err != nil && ctx.Err() == nil {
+		if err := b.catchUp.VisitMasters(ctx, b.isSibling, b.remotes.Fetch); err != nil && ctx.Err() == nil {
 			b.env.Log.Debug("subscriptions of other broker groups not fetched", "err", err)
 		}
 	}

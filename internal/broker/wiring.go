@@ -31,6 +31,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/subscribers"
 	"github.com/pocketmq/pocketmq/internal/broker/timer"
 	"github.com/pocketmq/pocketmq/internal/broker/txn"
+	"github.com/pocketmq/pocketmq/internal/catchup"
 	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/internal/datadir"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -38,6 +39,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/settings"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
 
@@ -53,6 +55,7 @@ type parts struct {
 	disk      vfs.FS // for all files that are not the store's; it outlasts a reopened store
 	storage   *storage.Storage
 	registrar *registrar.Registrar
+	catchUp   *catchup.Service
 	meta      *metadata.Metadata
 	state     *replication.State
 	replica   *replication.Replica
@@ -124,8 +127,9 @@ func (b *Broker) wireCore() error {
 	}
 	b.members, b.pullers, b.locks, b.waiters = groups.New(), groups.NewPullers(), queuelock.New(cfg.LockExpire), longpoll.New()
 	outgoing := b.gate.Transport(cfg.Transport)
+	b.catchUp = catchup.New(b.env, cfg.CatchUp)
 	b.registrar = registrar.New(b.env, registrar.Config{
-		NameServers: cfg.NameServers, Expire: cfg.BrokerExpire, Transport: outgoing, Topics: tables.Topics,
+		List: b.catchUp, NameServers: cfg.NameServers, Expire: cfg.BrokerExpire, Transport: outgoing, Topics: tables.Topics,
 		Self: func() registrar.Self {
 			role := b.replica.Role()
 			return registrar.Self{
@@ -153,7 +157,6 @@ func (b *Broker) wireCore() error {
 			b.locks.DropTopic(topic)
 			b.pullers.DeleteTopic(topic)
 			b.stats.DropTopic(topic)
-			b.noteDeletion(topic)
 		},
 		TopicCreated: func() { b.replica.ReplicateCommit(b.env.Tasks.Context(), false) },
 	})
@@ -191,7 +194,7 @@ func (b *Broker) wireFeatures() {
 	b.retention = &retain.Policy{Pops: b.popState, Deleted: deleted, Stats: b.stats, Events: cfg.Events}
 	b.progress = &progress.Tracker{
 		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Pullers: b.pullers, Events: cfg.Events,
-		Sources: b.lagSources, Paused: b.gate.Paused, Popped: b.popState.Progress,
+		Sources: b.currentSources, Paused: b.gate.Paused, Popped: b.popState.Progress,
 		Lite: subscribers.New(func(k subscribers.Key) { b.pop.WakeLite(k) }),
 	}
 	b.pop = pop.New(b.mux, pop.Config{
@@ -224,12 +227,22 @@ func (b *Broker) wireFeatures() {
 	node.Handle(b.mux, b.listScheduled, access.Admin, node.MasterOnly)
 	b.backups.bySession = make(map[uint64]*remoteBackup)
 	node.Handle(b.mux, b.readBackup, access.Admin, node.NoLease)
+	own := &conn{broker: b, session: node.NewSession(b.lastSession.Add(1), protocol.Session{Node: b.name}, cfg.Access.Own())}
+	b.catchUp.Attach(b.mux, catchup.Broker{
+		Addr: b.route.at.Load().String(), Transport: cfg.Replication.Transport, NameServers: b.registrar.Each, Register: b.register, Serve: own.handleOwn,
+		Role: func() (master, routable bool) { return b.replica.Role().Master, b.registrar.Routable() },
+	})
 	b.stats.Requests = b.mux.Measure()
 	b.storage.SetHooks(storage.Hooks{
 		CompactionDue: b.compact.Due,
 		Written:       b.replica.OnWritten, Synced: b.replica.OnSynced, Dropped: b.replica.OnTopicDropped,
 		Rules: b.retention.Rules, CarryDue: b.compact.CarryDue, Removed: b.retention.Removed, WhyFull: b.retention.WhyFull,
-		KeepFrom: func(wanted store.Deletion) int64 { return min(b.retention.KeepFrom(wanted), b.runner.KeepFrom(wanted)) },
+		KeepFrom: func(wanted store.Deletion) int64 {
+			if b.catchUp.HoldsRetention(wanted.Reason == store.DeletedForAge) {
+				return 0
+			}
+			return min(b.retention.KeepFrom(wanted), b.runner.KeepFrom(wanted))
+		},
 		StateChanged: func(c store.StateChange) {
 			b.runner.Apply(c)
 			b.replica.OnStateChanged(c)
@@ -289,6 +302,7 @@ func (b *Broker) roleHooks(started <-chan struct{}) replication.Hooks {
 func (b *Broker) recheckLongPolls() {
 	b.waiters.RouseAll()
 	b.pop.RoleChanged()
+	b.catchUp.Wake()
 }
 
 // sessionClosed removes a connection's state from the parts.

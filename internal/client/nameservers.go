@@ -321,15 +321,33 @@ func (c *Client) EachNameServer(ctx context.Context, call func(context.Context, 
 // queried on an error. The result is the caller's. It blocks until one has responded or ctx ends. When none
 // responds the error matches protocol.ErrUnreachable. Java: getBrokerClusterInfo.
 func (c *Client) ClusterInfo(ctx context.Context) ([]protocol.BrokerData, error) {
-	r, err := queryAny(ctx, c.names, "the list of brokers", &protocol.GetClusterInfoRequest{})
-	if err != nil {
-		return nil, err
-	}
-	c.noteOwners(r.Brokers)
-	return r.Brokers, nil
+	routed, _, err := c.ListedBrokers(ctx)
+	return routed, err
 }
 
-// AbsentBrokers lists the broker groups that have recently left a topic's route. Only
+// ListedBrokers is ClusterInfo with GetClusterInfoResponse.Stopped.
+func (c *Client) ListedBrokers(ctx context.Context) (routed, stopped []protocol.BrokerData, _ error) {
+	r, err := queryAny(ctx, c.names, "the list of brokers", &protocol.GetClusterInfoRequest{})
+	if err != nil {
+		return nil, nil, err
+	}
+	c.noteOwners(r.Brokers)
+	return r.Brokers, r.Stopped, nil
+}
+
+// PossiblyAbsent is AbsentBrokers with the stopped groups whose topics are unknown. It returns none if the name servers
+// lack the request, or the caller's account.
+func (c *Client) PossiblyAbsent(ctx context.Context, topic string) ([]string, error) {
+	r, err := queryAny(ctx, c.names, "the absent brokers", &protocol.GetAbsentBrokersRequest{Topic: topic, Possibly: true})
+	if errors.Is(err, protocol.ErrNotSupported) || errors.Is(err, protocol.ErrAccessDenied) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return r.BrokerNames, nil
+}
+
+// AbsentBrokers lists the broker groups that have left a topic's route. Only
 // PocketMQ's name servers know them. Errors and blocking are as for ClusterInfo.
 func (c *Client) AbsentBrokers(ctx context.Context, topic string) ([]string, error) {
 	r, err := queryAny(ctx, c.names, "the absent brokers", &protocol.GetAbsentBrokersRequest{Topic: topic})

@@ -41,6 +41,9 @@ func HasLog(dir string) bool {
 	return err == nil
 }
 
+// BrokerList returns the directory for the name servers' lists of broker groups, and the IDs of applied changes.
+func BrokerList(root string) string { return filepath.Join(root, "brokerlist") }
+
 // Member identifies a broker's directory.
 type Member struct {
 	Group string

@@ -20,6 +20,11 @@ func (n Name) Transport(t protocol.Transport) protocol.Transport {
 	return &transport{Transport: t, name: n}
 }
 
+// Request returns a request with the names that the servers use.
+func (n Name) Request(q protocol.Request) protocol.Request {
+	return convert(func(name string) (string, bool) { return n.Wrap(name), true }, q)
+}
+
 type transport struct {
 	protocol.Transport
 	name Name

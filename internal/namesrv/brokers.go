@@ -3,9 +3,11 @@ package namesrv
 import (
 	"context"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/namesrv/routetable"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -17,6 +19,7 @@ func (s *Server) handleBrokers() {
 	node.Handle(s.mux, s.unregisterBroker, access.Admin)
 	node.Handle(s.mux, s.brokerHeartbeat, access.Admin)
 	node.Handle(s.mux, s.queryDataVersion, access.Admin)
+	node.Handle(s.mux, s.mergeBrokerList, access.Admin)
 	handleWhenReady(s, s.getClusterInfo, access.Account)
 	node.Handle(s.mux, s.getBrokerMemberGroup, access.Admin) // a starting master looks for its slaves
 }
@@ -27,6 +30,11 @@ func (s *Server) registerBroker(_ context.Context, session *node.Session, q *pro
 	}
 	if q.BrokerID < 0 {
 		return nil, protocol.Errorf(protocol.SystemError, "broker %s registers with ID %d: use 0 for a master, 1 or more for a slave", q.BrokerName, q.BrokerID)
+	}
+	if e := s.list.current.Load().List[q.BrokerName]; len(e.Changes) > 0 && q.ListDigest != "" { // without the topics that it is about to delete
+		own := *q
+		own.Topics = slices.DeleteFunc(slices.Clone(q.Topics), func(c protocol.TopicConfig) bool { return e.Deletes(c.Name) })
+		q = &own
 	}
 	var resp *protocol.RegisterBrokerResponse
 	var change routetable.Change
@@ -51,12 +59,21 @@ func (s *Server) registerBroker(_ context.Context, session *node.Session, q *pro
 	}
 	s.routesChanged(change.Topics)
 	s.minIDChanged(change.Min)
+	list := s.noteGroup(q.BrokerName, func(state *brokerlist.State) {
+		if state.Cluster == "" || state.Removed || q.BrokerID == protocol.MasterID {
+			state.Cluster, state.Removed, state.CatchesUp = q.Cluster, false, q.ListDigest != ""
+		}
+	})
+	if q.ListDigest != "" && q.ListDigest != list.digest {
+		resp.List = list.data
+	}
 	resp.OrderTopics, _ = s.kv.List(protocol.NamespaceOrderTopic)
 	return resp, nil
 }
 
 func (s *Server) unregisterBroker(_ context.Context, _ *node.Session, q *protocol.UnregisterBrokerRequest) (*protocol.UnregisterBrokerResponse, error) {
 	change := s.table.Unregister(q)
+	s.noteDeparture(q.BrokerName, change.Topics)
 	s.routesChanged(change.Topics)
 	s.minIDChanged(change.Min)
 	return &protocol.UnregisterBrokerResponse{}, nil
@@ -75,7 +92,8 @@ func (s *Server) queryDataVersion(_ context.Context, _ *node.Session, q *protoco
 }
 
 func (s *Server) getClusterInfo(_ context.Context, _ *node.Session, _ *protocol.GetClusterInfoRequest) (*protocol.GetClusterInfoResponse, error) {
-	return &protocol.GetClusterInfoResponse{Brokers: s.table.ClusterInfo()}, nil
+	routed := s.table.ClusterInfo()
+	return &protocol.GetClusterInfoResponse{Brokers: routed, Stopped: s.stopped(routed)}, nil
 }
 
 func (s *Server) getBrokerMemberGroup(_ context.Context, _ *node.Session, q *protocol.GetBrokerMemberGroupRequest) (*protocol.GetBrokerMemberGroupResponse, error) {
@@ -105,6 +123,7 @@ func (s *Server) expireLoop(ctx context.Context) {
 
 func (s *Server) reportExpired(expired []routetable.Expired, reason string) {
 	for _, e := range expired {
+		s.noteDeparture(e.BrokerName, e.Topics)
 		s.lost.Add(1)
 		s.cfg.Log.Log(s.tasks.Context(), node.LostPeerLevel(s.cfg.Closing), "broker dropped",
 			"broker", e.BrokerName, "id", e.ID, "addr", e.Addr, "reason", reason)

@@ -1,5 +1,5 @@
-// Package namesrv is the running name server: request handlers over the route
-// table and the KV configuration, and the expiry of unresponsive brokers.
+// Package namesrv is the running name server: request handlers over the route table, the KV
+// configuration and the list of broker groups, and the expiry of unresponsive brokers.
 //
 // # Design
 //
@@ -13,5 +13,5 @@
 //     because without an ACL any client can write it, and every registration returns one
 //     namespace.
 //
-// Lock order: the session, then the route table, then its view.
+// Lock order: the session or the list, then the route table, then its view.
 package namesrv

@@ -19,12 +19,15 @@ import (
 type Config struct {
 	Name, Addr        string
 	Dir               string // "" = the KV configuration is not persisted
+	ListFile          string // of the list of broker groups; "" = likewise
 	NoSync            bool
 	NotifyMinBrokerID bool
 	ScanDelay, Scan   time.Duration // before the first expiry scan, and between scans
 	UpdatableKeys     []string      // a subset of the function's
 	AwaitReady        bool          // requests about routes wait until Ready is called
 	Strict            bool          // apache.OldTemplate gets no route
+
+	Embedded func(group string) bool // reports the broker groups of its Cluster; nil outside one
 
 	Transport protocol.Transport
 	Access    *access.Policy // nil = no access control
@@ -46,6 +49,7 @@ type Server struct {
 	cfg      Config
 	table    *routetable.Table
 	kv       *kvconfig.Table
+	list     groupList
 	mux      node.Mux
 	measured node.Requests
 	settings *liveSettings
@@ -62,11 +66,14 @@ type Server struct {
 	stopping     atomic.Bool  // sessions that end from now on do not expire their brokers
 }
 
-// Start loads the KV configuration and listens. ctx limits the start only.
+// Start loads the stored state and listens. ctx limits the start only.
 func Start(ctx context.Context, cfg Config) (_ *Server, err error) {
 	s := &Server{cfg: cfg, table: routetable.New(), mux: node.Mux{}, settings: newSettings(cfg)}
 	s.table.Exclusive = dropin.Of(ctx) != nil
 	if s.kv, err = openKV(cfg); err != nil {
+		return nil, err
+	}
+	if err := s.list.open(cfg); err != nil {
 		return nil, err
 	}
 	s.warmup = newWarmup(cfg.AwaitReady)

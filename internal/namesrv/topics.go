@@ -2,7 +2,8 @@ package namesrv
 
 import (
 	"context"
-	"time"
+	"maps"
+	"slices"
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/apache"
@@ -57,14 +58,18 @@ func (s *Server) getRoute(_ context.Context, _ *node.Session, q *protocol.GetRou
 	if s.settings.orderConf.Load() {
 		route.OrderConf, _ = s.kv.Get(protocol.NamespaceOrderTopic, q.Topic)
 		if route.OrderConf == "" && q.Zone == "" {
-			route.OrderConf = s.table.KeyedQueues(time.Now(), q.Topic)
+			route.OrderConf = s.table.KeyedQueues(q.Topic, func() map[string]int {
+				queues := s.absent(q.Topic, false)
+				maps.DeleteFunc(queues, func(_ string, n int) bool { return n == 0 })
+				return queues
+			})
 		}
 	}
 	return &protocol.GetRouteResponse{Route: route}, nil
 }
 
 func (s *Server) getAbsentBrokers(_ context.Context, _ *node.Session, q *protocol.GetAbsentBrokersRequest) (*protocol.GetAbsentBrokersResponse, error) {
-	return &protocol.GetAbsentBrokersResponse{BrokerNames: s.table.Absent(time.Now(), q.Topic)}, nil
+	return &protocol.GetAbsentBrokersResponse{BrokerNames: slices.Sorted(maps.Keys(s.absent(q.Topic, q.Possibly)))}, nil
 }
 
 func (s *Server) getAllTopics(_ context.Context, _ *node.Session, _ *protocol.GetAllTopicsRequest) (*protocol.GetAllTopicsResponse, error) {
@@ -108,6 +113,7 @@ func (s *Server) registerTopic(_ context.Context, _ *node.Session, q *protocol.R
 }
 
 func (s *Server) deleteTopic(_ context.Context, _ *node.Session, q *protocol.DeleteTopicRouteRequest) (*protocol.DeleteTopicRouteResponse, error) {
+	defer s.noteDeletion(q.Topic, q.Cluster)
 	if s.table.DeleteTopic(q.Topic, q.Cluster) {
 		s.cfg.Log.Info("topic deleted", "topic", q.Topic, "cluster", q.Cluster)
 		s.routesChanged([]string{q.Topic})

@@ -72,6 +72,9 @@ func (t *Table) Start(ctx context.Context) error {
 		if err = t.checkTopic(ctx); err == nil {
 			err = t.sync(ctx)
 		}
+		if err == nil { // a group may have left before its queues were read
+			err = t.checkComplete(ctx)
+		}
 		if err != nil {
 			return errors.Join(err, t.stop())
 		}
@@ -169,12 +172,15 @@ func (t *Table) dropLocked(q *reader) {
 // checkComplete fails while a broker group has left the topic's route. Without its keys, a
 // deletion could go to another queue than the value.
 func (t *Table) checkComplete(ctx context.Context) error {
-	absent, _ := t.Client().AbsentBrokers(ctx, t.cfg.Topic) // RocketMQ's name servers cannot tell
+	absent, err := t.Client().AbsentBrokers(ctx, t.cfg.Topic)
+	if errors.Is(err, protocol.ErrNotSupported) || errors.Is(err, protocol.ErrAccessDenied) { // the name servers are RocketMQ's, or lack the account
+		return nil
+	}
 	if len(absent) > 0 {
-		return fmt.Errorf("%w: broker groups %v hold a part of topic %q and are down; start them, or restart the name servers if those groups were removed",
+		return fmt.Errorf("%w: broker groups %v hold a part of topic %q and are down; start them, or use Admin.RemoveBroker if they are gone for good",
 			protocol.ErrUnreachable, absent, t.cfg.Topic)
 	}
-	return nil
+	return err
 }
 
 // Sync returns once the view holds everything that was readable at the call.

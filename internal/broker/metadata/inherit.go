@@ -33,13 +33,16 @@ func (in *Inherited) Restart(broker, group, topic string, queue int) {
 }
 
 // Add takes the settings of one broker. Those of an earlier one win, unless they are defaults.
-// Queue counts and permissions are each broker's own. It skips the topics that are deleted.
-func (in *Inherited) Add(t Tables, deleted func(topic string) bool) {
+// Queue counts and permissions are each broker's own. It skips those of which the broker has missed a change.
+func (in *Inherited) Add(t Tables, misses func(topic, group string) bool) {
 	if in.groups == nil {
 		in.groups, in.attributes = make(map[string]protocol.GroupConfig), make(map[string]protocol.Attributes)
 	}
 	groups, _ := t.Groups.Snapshot()
 	for _, c := range groups {
+		if misses("", c.Name) {
+			continue
+		}
 		modes := make(map[string]protocol.RequestMode) // only the brokers of a topic have its mode
 		maps.Copy(modes, c.RequestModes)
 		if earlier, ok := in.groups[c.Name]; ok {
@@ -53,7 +56,7 @@ func (in *Inherited) Add(t Tables, deleted func(topic string) bool) {
 	}
 	configs, _ := t.Topics.Snapshot()
 	for _, c := range configs {
-		if in.attributes[c.Name] == "" && c.Attributes != "" && !deleted(c.Name) {
+		if in.attributes[c.Name] == "" && c.Attributes != "" && !misses(c.Name, "") {
 			in.attributes[c.Name] = c.Attributes
 		}
 	}

@@ -67,6 +67,15 @@ func (r *Registrar) dial(ctx context.Context, addr string) (session, error) {
 	return session{protocol.FromNameServerConn(conn), lost}, nil
 }
 
+// Each calls f for all name servers concurrently, and joins the errors.
+func (r *Registrar) Each(ctx context.Context, f func(context.Context, protocol.Handler) error) error {
+	if err := r.turn.LockContext(ctx); err != nil {
+		return err
+	}
+	defer r.turn.Unlock()
+	return r.callAll(ctx, r.links, Timeout, func(ctx context.Context, l *link) error { return f(ctx, l.conn) })
+}
+
 // callAll runs f on all links concurrently. The caller holds turn.
 func (r *Registrar) callAll(ctx context.Context, links []*link, timeout time.Duration, f func(context.Context, *link) error) error {
 	return node.Each(links, func(l *link) error {

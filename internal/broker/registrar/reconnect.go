@@ -25,7 +25,7 @@ func (r *Registrar) Rejoin(ctx context.Context, addr string) error {
 	}
 	defer r.turn.Unlock()
 	i := slices.IndexFunc(r.links, func(l *link) bool { return l.addr == addr })
-	if i < 0 || !r.routable() {
+	if i < 0 || !r.Routable() {
 		return nil
 	}
 	l := r.links[i]
@@ -65,7 +65,7 @@ func (r *Registrar) keepRegistered(ctx context.Context, l *link) error {
 			l.disconnect()
 			r.updateUnlisted()
 		}
-		due := func() bool { return l.conn != nil && l.returning && r.routable() }
+		due := func() bool { return l.conn != nil && l.returning && r.Routable() }
 		if due() && r.send(ctx, []*link{l}, Timeout) == nil {
 			r.env.Log.Info("registered again", "nameServer", l.addr)
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
+	"github.com/pocketmq/pocketmq/internal/catchup"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -30,6 +31,7 @@ type Config struct {
 	Transport   protocol.Transport
 	Topics      *topics.Table
 	Self        func() Self
+	List        *catchup.Service
 }
 
 // Self is the broker's current role and addresses.
@@ -97,11 +99,11 @@ func (r *Registrar) RegisterChanges(ctx context.Context) error {
 	return r.registerLocked(ctx, behind, Timeout)
 }
 
-// routable reports whether the broker belongs in the routes.
-func (r *Registrar) routable() bool { return !r.unregistered.Load() && r.cfg.Self().ID >= 0 }
+// Routable reports whether the broker belongs in the routes.
+func (r *Registrar) Routable() bool { return !r.unregistered.Load() && r.cfg.Self().ID >= 0 }
 
 func (r *Registrar) registerLocked(ctx context.Context, links []*link, timeout time.Duration) error {
-	if !r.routable() {
+	if !r.Routable() {
 		return nil
 	}
 	return r.send(ctx, links, timeout)
@@ -229,6 +231,7 @@ func (r *Registrar) send(ctx context.Context, links []*link, timeout time.Durati
 	}
 	r.updateMaster()
 	r.updateUnlisted()
+	r.cfg.List.Registered()
 	return err
 }
 
@@ -266,7 +269,7 @@ func (r *Registrar) registerAt(ctx context.Context, l *link) error {
 	self := r.cfg.Self()
 	resp, err := protocol.Call(ctx, l.conn, &protocol.RegisterBrokerRequest{
 		Cluster: r.env.Cluster, BrokerName: r.env.Name, BrokerID: self.ID, Addr: self.Client, HAAddr: self.HA,
-		HeartbeatTimeout: r.cfg.Expire, Version: version, Topics: configs,
+		HeartbeatTimeout: r.cfg.Expire, Version: version, Topics: configs, ListDigest: r.cfg.List.Digest(),
 	})
 	if _, refused := errors.AsType[*protocol.Error](err); err == nil || refused {
 		l.returning = false
@@ -274,6 +277,7 @@ func (r *Registrar) registerAt(ctx context.Context, l *link) error {
 	if err != nil {
 		return err
 	}
+	r.cfg.List.Receive(ctx, l.conn, resp.List)
 	r.registered.Store(&version)
 	l.acked, l.ordered, l.master = version.Counter, resp.OrderTopics, Addrs{resp.MasterAddr, resp.HAAddr}
 	return nil

@@ -32,7 +32,7 @@ func BrokerCommand(env *command.Env) *cobra.Command {
 			return s.Show(map[string]string{"broker": args[0], "writes": result}, format.NewTable("").Add(result+" writes to "+args[0]))
 		}
 	}
-	cmd := command.Parent("broker", "inspect brokers and take them out of the write routes",
+	cmd := command.Parent("broker", "inspect, drain and remove brokers",
 		f.Command(&cobra.Command{
 			Use: "list", Short: "list the registered brokers, and whether producers may send to them", Args: command.WantArgs(),
 			Example: "  pocketmq broker list",
@@ -41,7 +41,13 @@ func BrokerCommand(env *command.Env) *cobra.Command {
 		brokerConfigCommand(f),
 		brokerStatsCommand(f),
 		ofGroup("disable-writes", "make producers avoid a broker group until it registers again", writes("disabled", (*pocketmq.Admin).WipeWritePerm)),
-		ofGroup("enable-writes", "undo disable-writes", writes("enabled", (*pocketmq.Admin).AddWritePerm)))
+		ofGroup("enable-writes", "undo disable-writes", writes("enabled", (*pocketmq.Admin).AddWritePerm)),
+		ofGroup("remove", "remove a stopped broker group from the cluster", func(ctx context.Context, s *Session, args []string) error {
+			if err := s.Admin.RemoveBroker(ctx, args[0]); err != nil {
+				return err
+			}
+			return s.Show(map[string]string{"removed": args[0]}, format.NewTable("").Add("removed "+args[0]))
+		}))
 	cmd.Example = "  pocketmq broker list\n  pocketmq broker describe broker-a"
 	return f.Define(cmd)
 }

@@ -54,7 +54,7 @@ func BackupCommand(env *command.Env) *cobra.Command {
 		text := fmt.Sprintf("backed up %s (%s) to %s", strings.Join(groups, ", "), format.Size(size), dir)
 		return s.Show(BackupResult{dir, groups, size}, format.NewTable("").Add(text))
 	}))
-	cmd.Flags().BoolVar(&opts.SkipAbsent, "skip-absent", false, "succeed although a broker group of another process has recently left the routes")
+	cmd.Flags().BoolVar(&opts.SkipAbsent, "skip-absent", false, "succeed although a broker group of another process is stopped")
 	cmd.ValidArgsFunction = cobra.FixedCompletions(nil, cobra.ShellCompDirectiveFilterDirs)
 	return cmd
 }

@@ -5,29 +5,24 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // KeyedQueues returns an order configuration with all write queues of a compacted topic while
 // only some of them are writable, and otherwise "". Without it, producers would hash keys over
-// the remaining queues, where a message does not replace its key's earlier ones.
-func (t *Table) KeyedQueues(now time.Time, topic string) string {
+// the remaining queues, where a message does not replace its key's earlier ones. stopped returns
+// the write queues of the broker groups that have left the route.
+func (t *Table) KeyedQueues(topic string, stopped func() map[string]int) string {
 	t.view.mu.RLock()
 	compacted := t.view.compacted[topic]
 	t.view.mu.RUnlock()
 	if !compacted {
 		return "" // without waiting for a registration
 	}
+	queues, writable := stopped(), 0
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	queues, writable := make(map[string]int), 0
-	for name, a := range t.absent {
-		if n := a.compacted[topic]; n > 0 && now.Sub(a.since) < absentFor {
-			queues[name] = n
-		}
-	}
 	for name, share := range t.topics[topic] {
 		if share.WriteQueues == 0 {
 			continue
@@ -47,10 +42,12 @@ func (t *Table) KeyedQueues(now time.Time, topic string) string {
 	return strings.Join(entries, ";")
 }
 
-// compactedLocked returns the write queues that a broker group has of the compacted ones among topics.
-func (t *Table) compactedLocked(name string, topics []string) map[string]int {
+// Compacted returns the write queues of a broker group's compacted topics.
+func (t *Table) Compacted(name string) map[string]int {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
 	queues := make(map[string]int)
-	for _, topic := range topics {
+	for topic := range t.view.compacted {
 		if share := t.topics[topic][name]; share.compacted {
 			queues[topic] = share.WriteQueues
 		}

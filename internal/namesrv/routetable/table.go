@@ -31,7 +31,6 @@ type Table struct {
 	live     map[brokerKey]*entry
 	filters  map[brokerKey][]string // filter servers; no empty slices
 	shares   int                    // (topic, broker group) pairs
-	absent   map[string]absence     // by broker name
 	limits   limits
 }
 
@@ -68,7 +67,6 @@ func New() *Table {
 		clusters: make(map[string]map[string]struct{}),
 		live:     make(map[brokerKey]*entry),
 		filters:  make(map[brokerKey][]string),
-		absent:   make(map[string]absence),
 		limits:   defaultLimits(),
 	}
 }
@@ -207,7 +205,6 @@ func (t *Table) Register(now time.Time, conn uint64, r *protocol.RegisterBrokerR
 
 	changed := make(map[string]struct{})
 	if r.BrokerID == protocol.MasterID {
-		delete(t.absent, r.BrokerName)
 		e := t.live[at]
 		stale := first || e == nil || e.version != r.Version
 		for _, topic := range r.Topics {
@@ -339,9 +336,7 @@ func (t *Table) Unregister(r *protocol.UnregisterBrokerRequest) Change {
 // topics whose route changed, any change of the lowest ID, and whether the address was in
 // the group.
 func (t *Table) removeLocked(at brokerKey, name string, id int64) (topics []string, low *MinID, removed bool) {
-	var last time.Time
 	if e := t.live[at]; e != nil && e.name == name && e.id == id {
-		last = e.last
 		delete(t.live, at)
 		delete(t.filters, at)
 	}
@@ -360,7 +355,6 @@ func (t *Table) removeLocked(at brokerKey, name string, id int64) (topics []stri
 		return topics, low, true
 	}
 	t.forgetLocked(name)
-	t.noteAbsentLocked(name, absence{g.cluster, last, slices.Clone(topics), t.compactedLocked(name, topics)})
 	for _, topic := range topics {
 		shares := t.topics[topic]
 		delete(shares, name)

@@ -34,6 +34,14 @@ func (t *Table) HasTopic(name string) bool {
 	return len(t.topics[name]) > 0
 }
 
+// HasShare reports whether a topic has queues on a broker group.
+func (t *Table) HasShare(topic, brokerName string) bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	_, ok := t.topics[topic][brokerName]
+	return ok
+}
+
 // TopicsOf lists the topics with queues in a cluster, sorted. An unknown cluster has none.
 // Java: RouteInfoManager.getTopicsByCluster.
 func (t *Table) TopicsOf(cluster string) []string {
@@ -128,7 +136,6 @@ func (t *Table) RegisterTopic(name string, queues []protocol.QueueData) Change {
 func (t *Table) DeleteTopic(name, cluster string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.forgetAbsentLocked(name, cluster)
 	shares := t.topics[name]
 	before := len(shares)
 	if cluster == "" {

@@ -1,0 +1,146 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/pocketmq/pocketmq/internal/brokerlist"
+	"github.com/pocketmq/pocketmq/internal/truncate"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// startOrRemove is the remedy for a stopped broker group.
+const startOrRemove = "start it, or use Admin.RemoveBroker if it is gone for good"
+
+// StoppedBrokers returns the listed broker groups that are not in the routes, sorted.
+func (a *Admin) StoppedBrokers(ctx context.Context) ([]string, error) {
+	routed, stopped, err := a.listGroups(ctx)
+	names := namesOf(stopped, func(name string) bool { return slices.ContainsFunc(routed, named(name)) })
+	if errors.Is(err, protocol.ErrInvalidConfig) { // no broker of the cluster is registered
+		err = nil
+	}
+	return names, err
+}
+
+// namesOf returns the names of broker groups, except those for which skip, if not nil, reports true.
+func namesOf(groups []protocol.BrokerData, skip func(name string) bool) (names []string) {
+	for _, b := range groups {
+		if (skip == nil || !skip(b.BrokerName)) && !slices.Contains(names, b.BrokerName) {
+			names = append(names, b.BrokerName)
+		}
+	}
+	return names
+}
+
+func among(masters []master) func(name string) bool {
+	return func(name string) bool {
+		return slices.ContainsFunc(masters, func(m master) bool { return m.name == name })
+	}
+}
+
+// withStopped adds the named broker groups that are missing, without members. The result is sorted.
+func withStopped(groups []protocol.BrokerData, names []string) []protocol.BrokerData {
+	for _, name := range names {
+		if !slices.ContainsFunc(groups, named(name)) {
+			groups = append(groups, protocol.BrokerData{BrokerName: name})
+		}
+	}
+	slices.SortStableFunc(groups, func(a, b protocol.BrokerData) int { return cmp.Compare(a.BrokerName, b.BrokerName) })
+	return groups
+}
+
+func isStopped(b protocol.BrokerData) bool { return len(b.Addrs) == 0 }
+
+// absent returns the stopped broker groups that may have a topic. Only PocketMQ's name servers know them.
+func (a *Admin) absent(ctx context.Context, topic string) ([]string, error) {
+	if message.IsLightQueue(topic) { // it exists on every broker
+		return a.StoppedBrokers(ctx)
+	}
+	ctx, cancel := a.limit(ctx)
+	defer cancel()
+	names, err := a.client.PossiblyAbsent(ctx, topic)
+	if len(names) > 0 && a.cfg.Cluster != "" {
+		_, own, err := a.listGroups(ctx)
+		return namesOf(own, func(name string) bool { return !slices.Contains(names, name) }), err
+	}
+	return names, err
+}
+
+// requireRunning fails for a stopped one of groups.
+func requireRunning(groups []protocol.BrokerData) error {
+	if i := slices.IndexFunc(groups, isStopped); i >= 0 {
+		return protocol.Tagged("broker group "+groups[i].BrokerName+" is stopped, and cannot take this change later; "+startOrRemove, protocol.ErrUnreachable)
+	}
+	return nil
+}
+
+// deferChange has one of the masters that have made a change store it for the other ones of stopped.
+func (a *Admin) deferChange(ctx context.Context, changed []master, stopped []protocol.BrokerData, q protocol.Request, partial bool) error {
+	names := namesOf(stopped, among(changed))
+	if len(names) == 0 {
+		return nil
+	}
+	change, _ := json.Marshal(brokerlist.NewChange(a.cfg.Namespace.Request(q), partial)) // its body is valid JSON
+	var err error
+	for _, m := range changed {
+		if _, err = callMaster(ctx, a, m, &protocol.DeferChangeRequest{BrokerNames: names, Change: change}); err == nil {
+			return nil
+		}
+	}
+	return protocol.Tagged(fmt.Sprintf("broker group %s is stopped and would miss the change, which the others have (%v); %s, and repeat the change",
+		strings.Join(names, ", "), err, startOrRemove), protocol.ErrUnreachable, err, errNotDeferred)
+}
+
+var errNotDeferred = errors.New("not deferred")
+
+// evenIfOld lets a creation succeed while a broker that cannot catch up is stopped.
+func evenIfOld(err error) error {
+	if errors.Is(err, errNotDeferred) && errors.Is(err, protocol.ErrNotSupported) {
+		return nil
+	}
+	return err
+}
+
+// RemoveBroker removes a stopped broker group from the list of every name server. Of a running group
+// it removes the stopped slaves.
+func (a *Admin) RemoveBroker(ctx context.Context, name string) error {
+	routed, _, err := a.listGroups(ctx)
+	if err != nil && !errors.Is(err, protocol.ErrInvalidConfig) {
+		return err
+	}
+	var running []string
+	if i := slices.IndexFunc(routed, named(name)); i >= 0 {
+		running = replicasOf(routed[i]).addrs
+	}
+	var found atomic.Bool
+	err = a.client.EachNameServer(ctx, func(ctx context.Context, conn protocol.Conn) error {
+		resp, err := protocol.Call(ctx, conn, &protocol.MergeBrokerListRequest{})
+		if err != nil {
+			return err
+		}
+		list, err := brokerlist.Decode(resp.List)
+		removals := list.Remove(func(key string, e brokerlist.Entry) bool {
+			stays := slices.Contains(running, e.Addr) || running != nil && (key == name || key == name+"/0")
+			return brokerlist.GroupOf(key) == name && !stays && a.inCluster(protocol.BrokerData{Cluster: e.Cluster})
+		})
+		if found.CompareAndSwap(false, len(removals) > 0 || list[name].Removed); len(removals) > 0 {
+			data, _ := removals.Encode() // smaller than the list
+			_, err = protocol.Call(ctx, conn, &protocol.MergeBrokerListRequest{List: data, Durable: true})
+		}
+		return err
+	})
+	switch {
+	case err != nil || found.Load():
+		return err
+	case running != nil:
+		return protocol.Tagged("broker group "+name+" is running: stop all its members first", protocol.ErrIllegalOperation)
+	}
+	return protocol.Tagged(fmt.Sprintf("no name server lists a broker group %q", truncate.Name(name)), protocol.ErrNotFound)
+}

@@ -1,0 +1,234 @@
+package catchup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/brokerlist"
+	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// maxHold limits a request's wait for the broker to catch up.
+const maxHold = 2 * time.Second
+
+// Config configures a Service.
+type Config struct {
+	Dir    string // for the IDs of applied changes; the members of a group with failover share it
+	NoSync bool
+	// InCluster means that the name servers have the broker's own access rules, so changes need no signature.
+	InCluster bool
+	// IsNew makes a master copy the settings of consumer groups from the other broker groups.
+	IsNew       bool
+	Access      *access.Policy // nil = no access control
+	Credentials acl.Credentials
+}
+
+// Broker is what a Service needs of its broker.
+type Broker struct {
+	Addr      string
+	Transport protocol.Transport
+	// NameServers calls f for all name servers concurrently, and joins the errors.
+	NameServers func(ctx context.Context, f func(context.Context, protocol.Handler) error) error
+	Register    func(context.Context, time.Time) // sends all topics to them
+	// Role reports whether the broker is the master, and whether it belongs in the routes.
+	Role func() (master, routable bool)
+	// Serve passes a request to the broker's handlers, with every permission.
+	Serve func(context.Context, protocol.Request) (any, error)
+}
+
+// Service holds a broker's copy of the list. Safe for concurrent use.
+type Service struct {
+	env    node.Env
+	cfg    Config
+	mux    node.Mux
+	broker Broker
+
+	current   atomic.Bool    // the broker has tried to register, and has nothing to apply
+	wake      chan struct{}  // 1 slot: the task may have work
+	deferring statefile.Turn // keeps the IDs of this broker's changes in their order
+
+	mu       sync.Mutex // guards the fields below; leaf
+	list     brokerlist.List
+	data     []byte        // the encoded list
+	tried    bool          // a registration has ended
+	informed bool          // a name server has responded to one
+	isNew    bool          // Config.IsNew, until the first attempt has ended
+	applying bool          // until the routes show the result
+	stuck    bool          // the disk refuses the group's next change
+	changed  chan struct{} // closed and replaced by each update
+}
+
+// New returns a Service with an empty list.
+func New(env node.Env, cfg Config) *Service {
+	return &Service{env: env, cfg: cfg, isNew: cfg.IsNew, wake: make(chan struct{}, 1), deferring: statefile.NewTurn(), changed: make(chan struct{})}
+}
+
+// Attach registers the commands, and makes those about accounts defer their changes. Call it after
+// all other handlers are registered.
+func (s *Service) Attach(mux node.Mux, b Broker) {
+	s.mux, s.broker = mux, b
+	node.Handle(mux, s.deferChange, s.mayDefer)
+	node.Handle(mux, s.catchUp, access.Admin, node.NoLease)
+	for _, code := range accountCodes() {
+		route := mux[code]
+		route.Serve = s.deferringAccounts(route.Serve)
+		mux[code] = route
+	}
+}
+
+// Start starts the task that applies changes, and waits briefly for it. Call it after the first registration.
+func (s *Service) Start(ctx context.Context) {
+	s.env.Tasks.Go(s.run)
+	_ = s.Await(ctx, "", node.MasterOnly) // requests wait too
+}
+
+// Wake follows a change of the broker's role.
+func (s *Service) Wake() { s.update(func() {}) }
+
+// List returns the broker's copy, also after the broker has stopped.
+func (s *Service) List() brokerlist.List {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.list
+}
+
+// Digest returns that of the broker's copy, for a registration.
+func (s *Service) Digest() string { return brokerlist.Digest(s.merge(nil)) }
+
+// Receive merges a name server's list, if it has sent one. It returns the result to it if that has more.
+func (s *Service) Receive(ctx context.Context, server protocol.Handler, data []byte) {
+	defer s.update(func() { s.informed = true })
+	theirs, err := brokerlist.Decode(data)
+	if own := s.merge(theirs); err == nil && len(data) > 0 && string(own) != string(data) {
+		err = s.exchange(ctx, server, &protocol.MergeBrokerListRequest{List: own})
+	}
+	if err != nil && ctx.Err() == nil {
+		s.env.Log.Warn("a name server may lack stopped broker groups or their changes until the next registration", "err", err)
+	}
+}
+
+// Registered follows each registration, whether it has succeeded or not.
+func (s *Service) Registered() {
+	if !s.current.Load() {
+		s.update(func() { s.tried = true })
+	}
+}
+
+// Await holds back a request from a node until the broker has caught up. The group's own slaves do not wait,
+// because a change may need them.
+func (s *Service) Await(ctx context.Context, from string, traits node.Traits) error {
+	if s.current.Load() || traits&node.NoLease != 0 || traits&node.ExportsTables != 0 && brokerlist.GroupOf(from) == s.env.Name {
+		return nil
+	}
+	limit := time.NewTimer(maxHold)
+	defer limit.Stop()
+	for {
+		behind, changed := s.behind(traits&node.MasterOnly != 0)
+		if !behind {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-limit.C:
+			return protocol.Errorf(protocol.ServiceNotAvailable, "%s is applying the changes that it has missed: repeat the request", s.env.Node())
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// HoldsRetention reports whether nothing may be deleted, because a topic's retention may have changed.
+// Before a name server has responded, that applies only to deletions for age.
+func (s *Service) HoldsRetention(forAge bool) bool {
+	behind, _ := s.behind(false)
+	_, routable := s.broker.Role()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return behind || forAge && routable && !s.informed
+}
+
+// behind lets a broker with a failing disk serve reads, so that consumers can drain it.
+func (s *Service) behind(writes bool) (_ bool, changed <-chan struct{}) {
+	master, routable := s.broker.Role()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	settings := s.isNew && s.informed || (s.applying || len(s.list[s.env.Name].Changes) > 0) && (writes || !s.stuck)
+	return !s.tried && routable || master && settings || len(s.list[s.env.Node()].Changes) > 0, s.changed
+}
+
+func (s *Service) update(f func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	f()
+	s.current.Store(s.tried && !s.isNew && !s.applying && len(s.list[s.env.Name].Changes)+len(s.list[s.env.Node()].Changes) == 0)
+	close(s.changed)
+	s.changed = make(chan struct{})
+	node.Signal(s.wake)
+}
+
+// merge adds a list and the broker's own entry to its copy, and returns that encoded.
+func (s *Service) merge(theirs brokerlist.List) (data []byte) {
+	s.mu.Lock()
+	data = s.data
+	if s.mu.Unlock(); len(theirs) == 0 && data != nil {
+		return data
+	}
+	s.update(func() {
+		next := s.list.Merge(theirs)
+		if own := (brokerlist.State{Cluster: s.env.Cluster, Addr: s.broker.Addr, CatchesUp: true}); s.cfg.Access != nil {
+			if !s.cfg.InCluster {
+				own.AccessKey = s.cfg.Credentials.AccessKey
+			}
+			next = next.Merge(next.Set(s.env.Node(), own))
+		}
+		var err error
+		if data, err = next.Encode(); err != nil { // two lists that fit may not fit together
+			next = theirs
+			data, _ = next.Encode() // it was decoded, or is one entry
+		}
+		s.list, s.data = next, data
+	})
+	return data
+}
+
+// exchange sends a list to a name server, and merges the response.
+func (s *Service) exchange(ctx context.Context, server protocol.Handler, q *protocol.MergeBrokerListRequest) error {
+	resp, err := protocol.Call(ctx, server, q)
+	if err != nil {
+		return err
+	}
+	theirs, err := brokerlist.Decode(resp.List)
+	s.merge(theirs)
+	return err
+}
+
+// publish is exchange with all name servers. It fails unless one has responded.
+func (s *Service) publish(ctx context.Context, q *protocol.MergeBrokerListRequest) error {
+	var accepted atomic.Bool
+	err := s.broker.NameServers(ctx, func(ctx context.Context, server protocol.Handler) error {
+		err := s.exchange(ctx, server, q)
+		accepted.CompareAndSwap(false, err == nil)
+		return err
+	})
+	if accepted.Load() {
+		return nil
+	}
+	return cmp.Or(err, errors.New("the broker has no name server"))
+}
+
+func (s *Service) catchUp(_ context.Context, _ *node.Session, q *protocol.CatchUpRequest) (*protocol.CatchUpResponse, error) {
+	theirs, err := brokerlist.Decode(q.List)
+	if err != nil {
+		return nil, protocol.Errorf(protocol.InvalidParameter, "%v", err)
+	}
+	s.merge(theirs)
+	return &protocol.CatchUpResponse{}, nil
+}
