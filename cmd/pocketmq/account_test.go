@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -169,5 +171,57 @@ func TestServeRefusesAccountKeysThatItCannotHonour(t *testing.T) {
 		got := call(t, "", "serve", "-print-config", "-c", "auth").err
 		assert.Contains(t, got, want)
 		assert.NotContains(t, got, "hunter2")
+	}
+}
+
+func TestARestoredBackupCreatesNoInitialAdmin(t *testing.T) {
+	for name, c := range map[string]struct {
+		args          func(dir string) []string
+		file, markers string
+	}{
+		"cluster": {func(dir string) []string { return append([]string{"-dir", dir}, freePorts...) }, "accounts.json", "*/config/accounts.required"},
+		"broker":  {func(dir string) []string { return []string{"-c", dir + ".conf"} }, "a-0/config/accounts.json", "a-0/config/accounts.required"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			const servers = "listenPort=0\n#---\nbrokerName=a\nlistenPort=0\nstorePathRootDir="
+			inDir(t, map[string]string{
+				"auth": "authenticationEnabled=true\nauthorizationEnabled=true\n" + initialUser, "key": "replaced\n",
+				"data.conf": servers + "data/a-0", "copy.conf": servers + "copy/a-0",
+			})
+			args := func(dir string) []string { return append(c.args(dir), "-c", "auth") }
+			markersIn := func(dir string) []string {
+				found, err := filepath.Glob(filepath.Join(dir, c.markers))
+				require.NoError(t, err)
+				return found
+			}
+			s := served(t, args("data")...)
+			as := func(secret, line string) runResult {
+				return call(t, "", append(strings.Fields(line), "-n", s.addr(0), "--access-key", "root", "--secret-key", secret)...)
+			}
+			require.Zero(t, as("hunter2", "backup unchanged").code)
+			assert.Empty(t, markersIn("unchanged"))
+			require.Empty(t, as("hunter2", "account update root --secret-file key").err)
+			require.Zero(t, as("replaced", "backup copy").code)
+			assert.Contains(t, s.stop(), `created the admin "root"`)
+
+			markers := markersIn("copy")
+			require.NotEmpty(t, markers)
+			refused := call(t, "", append([]string{"serve"}, args("copy")...)...)
+			assert.NotZero(t, refused.code)
+			assert.Contains(t, refused.err, filepath.Join("copy", c.file))
+			assert.Contains(t, refused.err, markers[0])
+
+			require.NoError(t, os.Rename("data/"+c.file, "copy/"+c.file))
+			s = served(t, args("copy")...)
+			assert.Contains(t, as("hunter2", "topic list").err, "ACCESS_DENIED")
+			assert.Zero(t, as("replaced", "backup second").code)
+			assert.NotEmpty(t, markersIn("second"))
+			assert.NotContains(t, s.stop(), "created the admin")
+
+			for _, file := range append(markers, "copy/"+c.file) {
+				require.NoError(t, os.Remove(file))
+			}
+			assert.Contains(t, served(t, args("copy")...).stop(), `created the admin "root"`)
+		})
 	}
 }

@@ -66,6 +66,7 @@ func (b *Broker) openBackup(ctx context.Context) (*backup.Stream, error) {
 		if err := master.replica.PrepareBackup(ctx, slaves); err != nil {
 			return nil, err
 		}
+		stream.AddFiles(master.env.Name, "config", b.cfg.Access.BackupFiles())
 	}
 	return stream, betweenDeletions(ctx, masters, func() error { return snapshot(stream, masters) })
 }
