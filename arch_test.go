@@ -105,6 +105,7 @@ var allowedImports = map[string]map[string]string{
 	"internal/bufpool":            {},
 	"internal/lite":               {},
 	"internal/originprops":        {},
+	"internal/snapshot":           {"internal/statefile": "the copy of a table", "protocol": "its requests"},
 	"internal/statefile":          {"internal/vfs": "its files", "protocol": "a table has a data version"},
 	"internal/vfs":                {},
 	"store/internal/keyindex":     {"internal/vfs": "its files"},
@@ -275,6 +276,7 @@ var allowedImports = map[string]map[string]string{
 		"internal/catchup":            "its part of a broker's config",
 	},
 	"migrate": {
+		"internal/snapshot":      "the offsets of all groups",
 		"internal/broker/topics": "the expiration of lite topics",
 		"internal/apache":        "the settings that show strict mode",
 		"internal/recall":        "the handles of copied timers",
@@ -478,7 +480,7 @@ var serverLayers = [][]string{
 	{"internal/dropin", "internal/catchup"},
 	{"internal/chaos"},
 	{"internal/inject", "internal/settings", "internal/broker/statemark", "internal/namesrv/routetable", "internal/namesrv/kvconfig"},
-	{"internal/backup", "internal/incarnation", "internal/brokerlist"},
+	{"internal/backup", "internal/incarnation", "internal/brokerlist", "internal/snapshot"},
 	{"internal/apache", "internal/datadir", "internal/abspath", "internal/deadline", "internal/node", "internal/metrics", "internal/statefile", "internal/vfs", "internal/truncate", "internal/originprops", "internal/lite", "internal/faulttarget", "internal/neterr", "internal/recall", "internal/sharedsend", "internal/access", "acl", "store", "ha", "protocol", "rebalance", "filter", "internal/sql92", "message"},
 }
 
@@ -529,6 +531,7 @@ var goroutineOwners = map[string]string{
 	"internal/backup/writer.go":                  "syncs of files: joined before the function returns",
 	"internal/broker/clients/relay.go":           "one request per member: joined before the handler returns",
 	"internal/broker/litetopics/service.go":      "expiry: joined when the master role ends",
+	"internal/broker/metadata/machine.go":        "a slave's save: joined with the broker's tasks",
 	"internal/broker/compact/service.go":         "compaction: joined when the master role ends",
 	"internal/broker/delay.go":                   "delivery of delayed messages: joined when the master role ends",
 	"internal/broker/progress/confirm.go":        "confirmations of new subscriptions: joined when the broker stops",

@@ -18,7 +18,8 @@ import (
 // that has failed or was interrupted.
 //
 // Errors: ErrInvalidConfig for a dir that holds anything else; ErrNotMaster if a broker group has no
-// running master after the time of an election; ctx's error; ErrClosed; file system errors.
+// running master after the time of an election; store.ErrDamaged for a corrupt log, whose copy stays;
+// ctx's error; ErrClosed; file system errors.
 func (c *Cluster) Backup(ctx context.Context, dir string) error {
 	return c.whileOpen(ctx, func(ctx context.Context) error {
 		err := fmt.Errorf("the cluster is being reset: %w", ErrNotMaster)

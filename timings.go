@@ -56,7 +56,7 @@ type Timings struct {
 	LeaseRenew         time.Duration // Failover: between lease renewals at the controller [1 s] (brokerHeartbeatInterval)
 	// LeaseExpire: with Failover, a master stops serving after this long without renewal, and is replaced within two more LeaseRenew; at least two LeaseRenew.
 	LeaseExpire time.Duration // [5 s] (controllerHeartBeatTimeoutMills)
-	SlaveSync   time.Duration // between a slave's copies of its master's topics, groups and offsets [3 s] (SlaveSynchronize)
+	SlaveSync   time.Duration // between a slave's copies of its master's consumer offsets [3 s] (SlaveSynchronize)
 
 	TransactionScan     time.Duration // between a master's checks of open transactions [60 s; in strict mode 30 s] (transactionCheckInterval)
 	TransactionImmunity time.Duration // minimum age of a transaction at its first check [60 s; in strict mode 6 s] (transactionTimeOut)

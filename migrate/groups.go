@@ -8,6 +8,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/internal/snapshot"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -42,7 +43,7 @@ func (m *migration) readGroups(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		offsets, err := call(ctx, b, &protocol.GetAllConsumerOffsetRequest{})
+		tables, err := snapshot.Fetch(ctx, b, protocol.ReadSnapshotRequest{Progress: true}, b.cfg.Timeout)
 		if err != nil {
 			return err
 		}
@@ -61,7 +62,7 @@ func (m *migration) readGroups(ctx context.Context) error {
 			}
 			m.readRecords(b, c)
 		}
-		for _, o := range offsets.Offsets {
+		for _, o := range tables.Offsets.Offsets {
 			if g, topic := m.reader(b, o.Group, o.Topic); g != nil && o.Offset >= 0 {
 				g.offsets[queue{b, topic, o.QueueID}] = o.Offset
 			}

@@ -296,10 +296,15 @@ func (b *broker) listsTimers() bool {
 
 // call sends a request, and repeats it while the broker is busy. A response may come with an error.
 func call[R any](ctx context.Context, b *broker, q protocol.RequestOf[R]) (*R, error) {
+	return protocol.Call(ctx, b, q)
+}
+
+// Handle implements protocol.Handler.
+func (b *broker) Handle(ctx context.Context, q protocol.Request) (any, error) {
 	ctx, cancel := context.WithTimeout(ctx, b.cfg.Timeout)
 	defer cancel()
 	for {
-		r, err := client.Call(ctx, b.client, b.addr, q)
+		r, err := b.client.Handle(ctx, b.addr, q)
 		if err == nil {
 			return r, nil
 		}

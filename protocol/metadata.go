@@ -9,6 +9,7 @@ import (
 const (
 	CodeGetAllConsumerOffset Code = 43
 	CodeGetAllDelayOffset    Code = 45
+	CodeReadSnapshot         Code = 31_041 // PocketMQ only
 )
 
 // DataVersion orders the states of a broker's topic table. Java: DataVersion.
@@ -79,8 +80,7 @@ type GetAllConsumerOffsetRequest struct {
 	Own []OwnOffset
 	// Epoch is the last epoch of the log that Own refers to; 0 = unknown.
 	Epoch int64
-	// OnlyOwn requests GetAllConsumerOffsetResponse.Own in place of the table. A starting
-	// master sends it to its slaves.
+	// OnlyOwn requests GetAllConsumerOffsetResponse.Own in place of the table.
 	OnlyOwn bool
 }
 
@@ -119,6 +119,27 @@ type GetAllDelayOffsetResponse struct {
 	DelayProgress
 	// Position is a log position at or after every delivered copy. It is 0 if the broker
 	// does not report it.
+	Position int64
+}
+
+// ReadSnapshotRequest reads the next page of a snapshot of a broker's metadata. The pages must be read
+// in order over one connection, one snapshot at a time. Their format is private to PocketMQ.
+type ReadSnapshotRequest struct {
+	Offset int64 // bytes read so far; 0 takes a snapshot, which the other fields select
+
+	Settings bool // topics and consumer groups
+	Progress bool // consumer offsets and the progress of delayed messages
+	Own      bool // the offsets that a slave has not passed to its master
+}
+
+func (*ReadSnapshotRequest) response(*ReadSnapshotResponse) {}
+func (*ReadSnapshotRequest) Info() Info                     { return Info{Code: CodeReadSnapshot} }
+
+// ReadSnapshotResponse is one page of a snapshot.
+type ReadSnapshotResponse struct {
+	Data []byte
+	Last bool
+	// Position, in the first page, is a log position at or after every record that the snapshot reflects.
 	Position int64
 }
 

@@ -52,7 +52,7 @@ func TestEveryRequestCodeHasAnAccessRule(t *testing.T) {
 		anyAccount := []protocol.Code{protocol.CodeGetRoute, protocol.CodeGetClusterInfo, protocol.CodeGetAbsentBrokers, protocol.CodeGetBrokerConfig}
 		assert.ElementsMatch(t, anyAccount, allowed(nobody.Credentials(), requests), "without a permission")
 
-		administrative := regexp.MustCompile(`\.(Create|Delete|Reset|Register|Clean|Clone|GetAll|ReadReplica|ReadBackup|Put|Wipe|Set|Update(Group|Broker|NameServer))`)
+		administrative := regexp.MustCompile(`\.(Create|Delete|Reset|Register|Clean|Clone|GetAll|Read(Replica|Backup|Snapshot)|Put|Wipe|Set|Update(Group|Broker|NameServer))`)
 		byUser := allowed(user.Credentials(), requests)
 		for _, q := range requests {
 			if administrative.MatchString(fmt.Sprintf("%T", q)) {

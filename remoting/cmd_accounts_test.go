@@ -37,7 +37,8 @@ var requestsByNeed = map[string]string{
 	"Get":         "GetUser ListUsers GetACL ListACLs GetTopicConsumers GetConsumerRunningInfo GetRuntimeInfo GetStats GetHAStatus",
 	"List":        "GetAllTopics GetTopicsByCluster GetAllTopicConfig GetAllGroupConfig",
 	"admin": `CreateUser UpdateUser DeleteUser CreateACL UpdateACL DeleteACL
-		GetAllRequestModes ReadReplica ReadBackup ListScheduled DeleteDeadLetters ResumeCheckHalfMessage ListTransactions CompactTopic CloneGroupOffset
+		GetAllRequestModes ReadReplica ReadBackup ReadSnapshot
+		ListScheduled DeleteDeadLetters ResumeCheckHalfMessage ListTransactions CompactTopic CloneGroupOffset
 		GetAllConsumerOffset GetAllDelayOffset NotifyMinBrokerID GetEpochCache GetBrokerConsumeStats GetProducerConnection GetProducers
 		GetBrokerSystemTopics DeleteExpired CleanUnusedTopics ConsumeMessageDirectly
 		GetBrokerLiteInfo GetParentTopicInfo GetLiteTopicInfo TriggerLiteDispatch CatchUp MergeBrokerList ListLightQueues

@@ -18,7 +18,20 @@ func metadataCommands() []codec {
 		// The response body is the broker's state file, which Java slaves save unchanged.
 		// Java: AdminBrokerProcessor.getAllDelayOffset.
 		define(spec{to: toBroker}, noFields[protocol.GetAllDelayOffsetRequest], delayOffsetsResponse),
+
+		define(spec{to: toBroker}, snapshotRequest, func(b *binder, r *protocol.ReadSnapshotResponse) {
+			b.bool("last", &r.Last, omitZero)
+			b.position(&r.Position)
+			b.bytes(&r.Data)
+		}),
 	}
+}
+
+func snapshotRequest(b *binder, q *protocol.ReadSnapshotRequest) {
+	b.long("offset", &q.Offset, omitZero)
+	b.bool("settings", &q.Settings, omitZero)
+	b.bool("progress", &q.Progress, omitZero)
+	b.bool("own", &q.Own, omitZero)
 }
 
 func allOffsetsRequest(b *binder, q *protocol.GetAllConsumerOffsetRequest) {

@@ -50,6 +50,7 @@ func requestCodes() (brokers, nameServers, clients []requestCode) {
 		{31030, "LIST_SCHEDULED (PocketMQ only)"}, {31031, "LIST_UNFINISHED (PocketMQ only)"}, {31032, "DELETE_DEAD_LETTERS (PocketMQ only)"},
 		{31033, "LIST_LIGHT_QUEUES (PocketMQ only)"},
 		{31040, "READ_BACKUP (PocketMQ only)"},
+		{31041, "READ_SNAPSHOT (PocketMQ only)"},
 		{31060, "UPDATE_SUBSCRIPTION (PocketMQ only)"}, {31061, "LIST_SUBSCRIPTIONS (PocketMQ only)"},
 		{31090, "SYNC_LITE (PocketMQ only)"},
 		{200050, "POP_MESSAGE"}, {200051, "ACK_MESSAGE"}, {200052, "PEEK_MESSAGE"}, {200053, "CHANGE_MESSAGE_INVISIBLETIME"}, {200054, "NOTIFICATION"},

@@ -15,11 +15,12 @@ import (
 
 // Versions in the FORMAT file. A change that an older build cannot read adds one.
 const (
-	baseFormat    = 1 // of a new directory
-	stateFormat   = 2 // from its first state record on
-	carryFormat   = 3 // from its first record of Store.Carry on
-	recordFormat  = 4 // by Store.RequireFormat, or from its first pause on
-	currentFormat = recordFormat
+	baseFormat      = 1 // of a new directory
+	stateFormat     = 2 // from its first state record on
+	carryFormat     = 3 // from its first record of Store.Carry on
+	recordFormat    = 4 // from its first pause on
+	statelessFormat = 5 // by Store.RequireFormat; it has identity.Stateless
+	currentFormat   = statelessFormat
 )
 
 // Names inside the data directory.
@@ -40,14 +41,15 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 type formatFile struct {
 	base
 
-	version atomic.Int64
-	saving  chan struct{} // one slot, held while the file is replaced
+	version   atomic.Int64
+	stateless atomic.Bool   // see identity
+	saving    chan struct{} // one slot, held while the file is replaced
 }
 
 // raise precedes the write of a record that needs a format. An older build would misread or
 // ignore the record, so it must refuse the directory.
 func (f *formatFile) raise(format int) error {
-	if err := f.save(format); err != nil {
+	if err := f.save(format, format >= stateFormat); err != nil {
 		return f.health.fence(err)
 	}
 	return nil
@@ -66,24 +68,31 @@ func (s *Store) RequireFormat(format int) error {
 	case s.health.closed.Load():
 		return ErrClosed
 	}
-	return s.format.save(format)
+	return s.format.save(format, false)
 }
 
-func (f *formatFile) save(format int) error {
-	if int64(format) <= f.version.Load() {
+// save raises the format. state means that the log may get a state record.
+func (f *formatFile) save(format int, state bool) error {
+	saved := func() bool { return int64(format) <= f.version.Load() && !(state && f.stateless.Load()) }
+	if saved() {
 		return nil
 	}
 	f.saving <- struct{}{}
 	defer func() { <-f.saving }()
-	if int64(format) <= f.version.Load() {
+	if saved() {
 		return nil
 	}
-	if err := f.cfg.identity(format).save(f.cfg.Dir, f.log.Disk); err != nil {
+	id := f.cfg.identity(max(format, int(f.version.Load())))
+	id.Stateless = id.Format >= statelessFormat && !state && !f.hasState()
+	if err := id.save(f.cfg.Dir, f.log.Disk); err != nil {
 		return err
 	}
-	f.version.Store(int64(format))
+	f.stateless.Store(id.Stateless)
+	f.version.Store(int64(id.Format))
 	return nil
 }
+
+func (f *formatFile) hasState() bool { return f.version.Load() >= stateFormat && !f.stateless.Load() }
 
 // identity is the content of the FORMAT file.
 type identity struct {
@@ -91,6 +100,8 @@ type identity struct {
 	Cluster string `json:"cluster"`
 	Broker  string `json:"broker"`
 	ID      int64  `json:"id"`
+	// Stateless means that the log has never held a state record, as in format 1, so it needs no replay.
+	Stateless bool `json:"stateless,omitempty"`
 	// CRC is the checksum of the line without it, in hexadecimal. Directories from before it was added have none.
 	CRC string `json:"crc32c,omitempty"`
 }
@@ -187,7 +198,7 @@ func (c Config) identify(sync vfs.FS) error {
 		}
 		return nil
 	}
-	theirs.Format, theirs.CRC = mine.Format, ""
+	theirs.Format, theirs.Stateless, theirs.CRC = mine.Format, false, ""
 	if *theirs != mine {
 		return fmt.Errorf("store: directory %s belongs to %v, not to %v; give each broker its own directory: %w", c.Dir, *theirs, mine, ErrForeign)
 	}

@@ -47,7 +47,11 @@ func (s *Store) BeginEpoch(ctx context.Context, number int64) error {
 		}
 		return nil
 	}
-	err := s.appender.exclusive(ctx, newer, func() error {
+	var freeing int64
+	if s.guard.reserve.Lent() > 0 { // no record can free space before the epoch
+		freeing = reserveSlack
+	}
+	err := s.appender.exclusiveFreeing(ctx, freeing, newer, func() error {
 		if err := newer(); err != nil { // another call came first
 			return err
 		}

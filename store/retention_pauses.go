@@ -138,7 +138,7 @@ func (p *pauses) save() {
 	}
 	var err error
 	if len(p.all()) > 0 { // earlier releases would delete the records too early
-		err = p.format.save(recordFormat)
+		err = p.format.save(recordFormat, false)
 	}
 	p.turn <- struct{}{}
 	if err == nil && (len(p.all()) == 0 || p.format.version.Load() >= recordFormat) { // else one was added meanwhile

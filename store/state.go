@@ -37,7 +37,7 @@ func (r *slot) report(f func(StateChange)) {
 }
 
 // HasState reports whether the log has ever held a state record.
-func (s *Store) HasState() bool { return s.format.version.Load() >= stateFormat }
+func (s *Store) HasState() bool { return s.format.hasState() }
 
 // ReplayState calls f for each dispatched state change after a position, in log order.
 // Errors: that of ctx and those of [Store.ReadLog].

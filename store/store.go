@@ -155,6 +155,7 @@ func open(cfg Config, disk vfs.FS) (_ *Store, err error) {
 	}
 	if s.format.version.Store(baseFormat); id != nil {
 		s.format.version.Store(int64(id.Format))
+		s.format.stateless.Store(id.Stateless)
 	}
 	cp, err := loadCheckpoint(cfg.Dir)
 	if err != nil {

@@ -223,7 +223,7 @@ func TestAccessIsCheckedWhereARequestReachesAResourceIndirectly(t *testing.T) {
 				&protocol.UnlockQueuesRequest{Group: "G", ClientID: "me", Queues: both},
 				&protocol.BatchAckRequest{Acks: []protocol.Ack{{Group: "G", Topic: "orders", Receipt: receipt}, {Group: "G", Topic: "salaries", Receipt: receipt}}},
 				&protocol.GetConsumeStatsRequest{Group: "hr"},
-				&protocol.ReadReplicaRequest{}, &protocol.ReadBackupRequest{},
+				&protocol.ReadReplicaRequest{}, &protocol.ReadBackupRequest{}, &protocol.ReadSnapshotRequest{},
 				&protocol.GetAllConsumerOffsetRequest{},
 				&protocol.DeleteTopicRequest{Topic: "orders"},
 			},

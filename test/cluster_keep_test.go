@@ -79,7 +79,7 @@ func TestABrokerGroupAddedAtARestartGetsTheSettingsOfConsumerGroups(t *testing.T
 // A slow disk spreads the steps of a deletion over time, so each crash falls between two others.
 func TestACrashLeavesADeletionCompleteOrUndone(t *testing.T) {
 	t.Parallel()
-	for name, group := range map[string][]pocketmq.BrokerGroup{"lone": pair(0, pocketmq.BrokerConfig{}), "re-elected": trio(), "replaced": trio()} {
+	for name, group := range map[string][]pocketmq.BrokerGroup{"lone": pair(0, pocketmq.BrokerConfig{}), "pair": pair(1, pocketmq.BrokerConfig{}), "re-elected": trio(), "replaced": trio()} {
 		for step := range testenv.Size(8, 24) {
 			t.Run(fmt.Sprint(name, "/", step), func(t *testing.T) {
 				bubble(t, func(t *testing.T) {

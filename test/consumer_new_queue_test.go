@@ -214,7 +214,7 @@ func TestASlaveServesANewQueueBeforeItHasCopiedTheTopic(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Groups: pair(1, pocketmq.BrokerConfig{}), Topics: map[string]int{"T": 1}})
 		co := manualAtFive(t, c)
-		c.Inject(pocketmq.Fault{Code: protocol.CodeGetAllTopicConfig, Drop: true})
+		c.Inject(pocketmq.Fault{Code: protocol.CodeReadSnapshot, Drop: true})
 		recreateT(t, c)
 		fillT(t, c, 0, 2)
 		require.Equal(t, numbers(2), pollFor(t, co, 10*time.Second))

@@ -99,7 +99,7 @@ func TestTruncationAfterACrashKeepsStoredOffsets(t *testing.T) {
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 2))
 		inSync(t, c, 1)
 
-		c.Inject(pocketmq.Fault{Code: protocol.CodeGetAllConsumerOffset, Delay: time.Hour}) // a copy would hide the loss
+		c.Inject(pocketmq.Fault{Code: protocol.CodeReadSnapshot, Delay: time.Hour}) // a copy would hide the loss
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		inSync(t, c, 2)
 		require.Equal(t, end, c.Broker("broker-a", 0).Status().WrittenPosition)

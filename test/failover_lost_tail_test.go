@@ -32,7 +32,7 @@ func pairWithLostTail(t *testing.T, over pocketmq.Transport) *pocketmq.Cluster {
 // refill brings the master back, and has it store messages 100 to 119 at offsets 90 to 109.
 func refill(t *testing.T, c *pocketmq.Cluster) {
 	require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
-	require.Equal(t, int64(90), c.Broker("broker-a", 0).Status().WrittenPosition)
+	require.Len(t, contentAt(t, c, 0), 90)
 	replicated(t, producer(t, c, pocketmq.ProducerConfig{}), 100, 20)
 }
 
@@ -185,7 +185,7 @@ func TestASlaveBeginsNoEpochBeforeItsLoweredOffsetsAreSaved(t *testing.T) {
 		slave := c.Broker("broker-a", 1)
 		inTheWay := filepath.Join(slave.Dir(), "config", "consumerOffset.json.tmp")
 		require.NoError(t, os.MkdirAll(filepath.Join(inTheWay, "full"), 0o755))
-		c.Inject(pocketmq.Fault{Code: protocol.CodeGetAllConsumerOffset, Err: errors.New("the log comes first")})
+		c.Inject(pocketmq.Fault{Code: protocol.CodeReadSnapshot, Err: errors.New("the log comes first")})
 		refill(t, c)
 		time.Sleep(time.Minute)
 		assert.Equal(t, int64(90), slave.Status().WrittenPosition)

@@ -91,10 +91,10 @@ func TestASlaveIsElectedOnlyWithTheSettings(t *testing.T) {
 			c.Links().Delay("broker-a/1", "broker-a/0", 400*time.Millisecond)
 			return c.Links().HealAll
 		}, false},
-		"offsets lost":   {inject(pocketmq.Fault{Code: protocol.CodeGetAllConsumerOffset, Drop: true}), false},
-		"topics lost":    {inject(pocketmq.Fault{Code: protocol.CodeGetAllTopicConfig, Drop: true}), true},
-		"topics refused": {inject(pocketmq.Fault{Code: protocol.CodeGetAllTopicConfig, Err: errors.New("busy")}), true},
-		"groups refused": {inject(pocketmq.Fault{Code: protocol.CodeGetAllGroupConfig, Err: errors.New("busy")}), true},
+		"commits lost":     {inject(pocketmq.Fault{Code: protocol.CodeGetAllConsumerOffset, Drop: true}), false},
+		"snapshot lost":    {inject(pocketmq.Fault{Code: protocol.CodeReadSnapshot, Drop: true}), true},
+		"snapshot refused": {inject(pocketmq.Fault{Code: protocol.CodeReadSnapshot, Err: errors.New("busy")}), true},
+		"no snapshots":     {inject(pocketmq.Fault{Code: protocol.CodeReadSnapshot, Err: noSnapshots}), false},
 	} {
 		for name, slave := range map[string]struct{ replaced, changes, expired bool }{
 			"replaced, empty log": {true, false, false}, "replaced": {true, true, false}, "replaced, expired log": {true, true, true}, "returns to an expired log": {false, true, true},
@@ -246,3 +246,6 @@ func TestAReplayedDeletionSparesTheLaterTopicOfItsName(t *testing.T) {
 		assert.Equal(t, want, settingsAt(t, c, masterOf(c)))
 	})
 }
+
+// noSnapshots is what an earlier release responds to a ReadSnapshotRequest.
+var noSnapshots = protocol.Errorf(protocol.RequestCodeNotSupported, "request type not supported")

@@ -2,6 +2,7 @@ package pocketmq_test
 
 import (
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -15,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 var formatOpeners = flag.String("format.openers", "", "a directory with testdata/opener of each release, named by its newest format")
@@ -42,43 +44,70 @@ func storageFormat(t *testing.T, b *pocketmq.Broker) int {
 	return file.Format
 }
 
-func TestADirectoryGetsTheFormatOfItsSettingsAtOnce(t *testing.T) {
-	t.Parallel()
-	create := func(topics ...pocketmq.TopicConfig) func(*retentionRig) {
-		return func(r *retentionRig) {
-			for _, topic := range topics {
-				require.NoError(r.t, r.c.Admin().CreateTopic(r.t.Context(), topic))
-			}
+func TestADirectoryGetsTheCurrentFormatAtOnce(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		r := newRetentionRig(t, pocketmq.BrokerConfig{}, inDir(t), func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 1 })
+		for b := range r.c.Brokers() {
+			assert.Equal(t, 5, storageFormat(t, b))
 		}
+		if *formatOpeners != "" {
+			openWithReleases(t, r, 5)
+		}
+	})
+}
+
+func TestASlaveFollowsTheMasterOfEachRelease(t *testing.T) {
+	if *formatOpeners == "" {
+		t.Skip("needs -format.openers")
 	}
-	var many []pocketmq.TopicConfig
-	for i := range 150 {
-		many = append(many, pocketmq.TopicConfig{Name: fmt.Sprintf("topic-%d", i), ReadQueues: 1})
-	}
-	for name, tc := range map[string]struct {
-		keep   bool
-		use    func(*retentionRig)
-		format int
-	}{
-		"a consumer":      {false, func(r *retentionRig) { r.send("T", 0, 3, 0); r.receive("T") }, 1},
-		"a journal":       {false, create(many...), 2},
-		"compaction":      {false, create(pocketmq.TopicConfig{Name: "KV", Compacted: true}), 2},
-		"topic retention": {false, create(pocketmq.TopicConfig{Name: "audit", Retention: -1}), 3},
-		"a declaration":   {false, func(r *retentionRig) { require.NoError(r.t, r.c.Admin().CreateSubscription(r.t.Context(), "g", "T")) }, 4},
-		"KeepUnconsumed":  {true, create(), 4},
-	} {
-		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				r := newRetentionRig(t, pocketmq.BrokerConfig{KeepUnconsumed: tc.keep}, inDir(t), func(cfg *pocketmq.ClusterConfig) { cfg.Groups[0].Slaves = 1 })
-				tc.use(r)
-				assert.Equal(t, tc.format, storageFormat(t, r.c.Broker("broker-a", 0)))
-				if time.Sleep(15 * time.Second); name != "a journal" { // a slave rewrites its files
-					assert.Equal(t, tc.format, storageFormat(t, r.c.Broker("broker-a", 1)), "slave")
-				}
-				if *formatOpeners != "" {
-					openWithReleases(t, r, tc.format)
-				}
+	for i := range fixtureReleases(t) {
+		t.Run(fmt.Sprint("format ", i+1), func(t *testing.T) {
+			ctx, q := t.Context(), queue("T", "broker-a", 0)
+			master := exec.Command(filepath.Join(*formatOpeners, fmt.Sprint("master", i+1)), t.TempDir())
+			input, err := master.StdinPipe()
+			require.NoError(t, err)
+			output, err := master.StdoutPipe()
+			require.NoError(t, err)
+			require.NoError(t, master.Start())
+			defer func() { assert.NoError(t, errors.Join(input.Close(), master.Wait())) }()
+			names := []string{""}
+			require.NoError(t, second(fmt.Fscan(output, &names[0])))
+
+			slave, err := pocketmq.NewBroker(pocketmq.BrokerConfig{
+				Name: "broker-a", ID: 1, Dir: t.TempDir(), NameServers: names, Transport: overTCP(), Timings: pocketmq.Timings{SlaveSync: 100 * time.Millisecond},
 			})
+			require.NoError(t, err)
+			require.NoError(t, slave.Start(ctx))
+			defer func() { assert.NoError(t, slave.Close()) }()
+			conn, err := overTCP().DialBroker(ctx, protocol.Dial{Addr: slave.Addr()})
+			require.NoError(t, err)
+			defer conn.Close()
+			a := startAdmin(t, pocketmq.AdminConfig{NameServers: names, Transport: overTCP()})
+			p, err := pocketmq.NewProducer(pocketmq.ProducerConfig{NameServers: names, Transport: overTCP()})
+			require.NoError(t, err)
+			require.NoError(t, p.Start(ctx))
+			defer p.Close()
+
+			for _, queues := range []int{3, 2} {
+				require.NoError(t, a.DeleteTopic(ctx, "T"))
+				require.NoError(t, a.CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: queues}))
+				require.NoError(t, a.CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", RetryQueues: queues}))
+				for range queues {
+					require.NoError(t, second(p.SendTo(ctx, q, text("T", "x"))))
+				}
+				require.NoError(t, a.SetOffset(ctx, "g", q, int64(queues)))
+				require.EventuallyWithT(t, func(t *assert.CollectT) {
+					topic, err := conn.GetTopicConfig(ctx, &protocol.GetTopicConfigRequest{Topic: "T"})
+					require.NoError(t, err)
+					group, err := protocol.Call(ctx, conn.(protocol.Handler), &protocol.GetGroupConfigRequest{Group: "g"})
+					require.NoError(t, err)
+					offset, err := conn.QueryConsumerOffset(ctx, &protocol.QueryConsumerOffsetRequest{Group: "g", Topic: "T"})
+					require.NoError(t, err)
+					end, err := conn.GetMaxOffset(ctx, &protocol.GetMaxOffsetRequest{Topic: "T"})
+					require.NoError(t, err)
+					assert.Equal(t, []int{queues, queues, queues, queues}, []int{topic.Config.ReadQueues, group.Config.RetryQueues, int(offset.Offset), int(end.Offset)})
+				}, time.Minute, 20*time.Millisecond)
+			}
 		})
 	}
 }

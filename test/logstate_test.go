@@ -2,9 +2,9 @@ package pocketmq_test
 
 import (
 	"bytes"
-	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -205,7 +205,7 @@ func TestNewSlaveStartsAtOrBeforeThePin(t *testing.T) {
 	}, poppedKind)
 }
 
-func TestFormatRisesWithTheFirstStateRecord(t *testing.T) {
+func TestALogNeedsNoReplayUntilItsFirstStateRecord(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1}, Groups: pair(1, pocketmq.BrokerConfig{})})
 		for i, delay := range []time.Duration{0, time.Hour} {
@@ -214,7 +214,7 @@ func TestFormatRisesWithTheFirstStateRecord(t *testing.T) {
 			for b := range c.Brokers() {
 				format, err := os.ReadFile(filepath.Join(b.Dir(), "FORMAT"))
 				require.NoError(t, err)
-				assert.Contains(t, string(format), fmt.Sprintf(`"format":%d,`, i+1))
+				assert.Equal(t, i == 0, strings.Contains(string(format), `"stateless":true`), "%s", format)
 			}
 		}
 	})

@@ -79,7 +79,7 @@ func TestAMasterThatStartsOnAFullDiskServesReadsAndLaterItsSlaves(t *testing.T) 
 				synctest.Wait()
 				st := c.Broker("broker-a", 1).Status()
 				assert.True(t, st.Master.Connected, "%v", st.Master.Err)
-				assert.Equal(t, int64(6), st.WrittenPosition)
+				assert.Equal(t, counted(6), contentAt(t, c, 1))
 			})
 		})
 	}

@@ -87,9 +87,11 @@ func TestAReturningMasterKeepsARewindThatItsSlaveHasMissed(t *testing.T) {
 		c := committedAtSlave(t, withSlaves(1))
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		time.Sleep(16500 * time.Millisecond) // between two syncs
+		links(t, c).Cut("broker-a/0", "broker-a/1")
 		commitAtMember(t, c, 0, 10)
 		require.NoError(t, c.Kill("broker-a", 0))
 		require.EqualValues(t, 50, committedOn(c, 1, "g"))
+		links(t, c).HealAll()
 		require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
 		assert.EqualValues(t, 10, committedOn(c, 0, "g"))
 	})

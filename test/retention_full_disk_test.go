@@ -18,8 +18,8 @@ import (
 
 // fullDiskCase is one way in which a backlog of group g in topic T ends on a disk without a free byte.
 type fullDiskCase struct {
-	failover, pop, restart bool
-	end                    func(*retentionRig) error
+	failover, slave, pop, restart bool
+	end                           func(*retentionRig) error
 }
 
 func fullDiskCases() map[string]fullDiskCase {
@@ -37,6 +37,8 @@ func fullDiskCases() map[string]fullDiskCase {
 		cases[name] = fullDiskCase{end: end}
 		cases[name+" after a restart"] = fullDiskCase{end: end, restart: true}
 		cases[name+" with failover"] = fullDiskCase{end: end, failover: true}
+		cases[name+" after a restart with a slave"] = fullDiskCase{end: end, slave: true, restart: true}
+		cases[name+" after a restart with failover"] = fullDiskCase{end: end, failover: true, restart: true}
 		if name != "consume" { // POP writes to the log
 			cases[name+" with POP"] = fullDiskCase{end: end, pop: true}
 		}
@@ -51,6 +53,8 @@ func (tc fullDiskCase) run(t *testing.T, dir string, fill func(*retentionRig)) {
 	r := newRetentionRig(t, pocketmq.BrokerConfig{KeepUnconsumed: true, MinFreeBytes: 256 << 10}, func(cfg *pocketmq.ClusterConfig) {
 		if cfg.Dir = dir; tc.failover {
 			withFailover(cfg)
+		} else if tc.slave {
+			cfg.Groups[0].Slaves = 1
 		}
 	})
 	r.consume(pocketmq.ConsumerConfig{Group: "g", Pop: tc.pop})
@@ -70,7 +74,13 @@ func (tc fullDiskCase) run(t *testing.T, dir string, fill func(*retentionRig)) {
 	time.Sleep(20 * time.Second)
 	fill(r)
 	if tc.restart {
-		crashAndRestart(t, r.c)
+		members := int64(len(slices.Collect(r.c.Brokers())))
+		for id := range members {
+			require.NoError(t, r.c.Kill("broker-a", id))
+		}
+		for id := range members {
+			require.NoError(t, r.c.Restart(t.Context(), "broker-a", id))
+		}
 	}
 	time.Sleep(pastRetention)
 	_, err := r.p.Send(t.Context(), text("noise", "refused"))

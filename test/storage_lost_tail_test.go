@@ -24,7 +24,7 @@ func loseTail(t *testing.T, c *pocketmq.Cluster, read func()) {
 	require.NoError(t, c.PowerOff("broker-a", 0))
 	time.Sleep(time.Second)
 	require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
-	require.Equal(t, int64(10), c.Broker("broker-a", 0).Status().WrittenPosition)
+	require.Len(t, contentAt(t, c, 0), 10)
 	replicated(t, p, 20, 20)
 }
 

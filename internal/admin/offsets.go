@@ -209,11 +209,17 @@ func (a *Admin) CloneOffsets(ctx context.Context, from, to, topic string) (err e
 	return err
 }
 
+// hasSnapshots reports whether a master is a PocketMQ broker whose offsets may exceed one response.
+func (a *Admin) hasSnapshots(ctx context.Context, m master) bool {
+	empty, err := callMaster(ctx, a, m, &protocol.ReadSnapshotRequest{})
+	return err == nil && empty.Position > 0
+}
+
 // cloneAt copies offsets on one broker. It names each topic for RocketMQ, which copies
 // nothing for the topic "". Only PocketMQ reports a position.
 func (a *Admin) cloneAt(ctx context.Context, m master, from, to, topic string) error {
 	var topics []string
-	if topic == "" {
+	if topic == "" && !a.hasSnapshots(ctx, m) {
 		all, err := callMaster(ctx, a, m, &protocol.GetAllConsumerOffsetRequest{})
 		if err != nil {
 			return err

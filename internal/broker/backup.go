@@ -56,7 +56,6 @@ func (b *Broker) openBackup(ctx context.Context) (*backup.Stream, error) {
 		stream.AddFiles("", "", shared)
 	}
 	for _, master := range masters {
-		master.progress.SavePending(ctx)
 		var slaves []*replication.Replica
 		for _, other := range b.cluster() {
 			if other != master && other.env.Name == master.env.Name && !other.stopped() {
@@ -68,12 +67,12 @@ func (b *Broker) openBackup(ctx context.Context) (*backup.Stream, error) {
 		}
 		stream.AddFiles(master.env.Name, "config", b.cfg.Access.BackupFiles())
 	}
-	return stream, betweenDeletions(ctx, masters, func() error { return snapshot(stream, masters) })
+	return stream, betweenDeletions(ctx, masters, func() error { return addMasters(stream, masters) })
 }
 
-// snapshot adds the masters' data. Offsets of all masters precede the snapshots of all logs: a
+// addMasters adds the masters' data. Offsets of all masters precede the snapshots of all logs: a
 // message that counts as consumed then has its effects on other broker groups in the backup.
-func snapshot(stream *backup.Stream, masters []*Broker) error {
+func addMasters(stream *backup.Stream, masters []*Broker) error {
 	stores := make([]*store.Store, len(masters))
 	for i, m := range masters {
 		stores[i] = m.storage.Store()

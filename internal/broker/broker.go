@@ -157,6 +157,9 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 	if b.runner.Load(ctx, b.storage.Store()); ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
+	if err := b.meta.RequireFormat(); err != nil { // on a full disk, consumers must still drain it
+		env.Log.Error("storage format not raised yet: do not open the directory with an earlier release", "err", err)
+	}
 	started := make(chan struct{})
 	defer close(started)
 	if err := b.replica.Start(ctx, b.addr, b.roleHooks(started)); err != nil {
@@ -203,7 +206,7 @@ func (b *Broker) Drain(ctx context.Context) {
 // Close stops the broker and saves everything.
 func (b *Broker) Close() error {
 	return b.stop(nil, func(st *store.Store) error {
-		saveErr := errors.Join(b.progress.SaveRecords(), b.meta.Compact(), b.delays.close(), b.replica.Persist())
+		saveErr := errors.Join(b.meta.Compact(), b.delays.close(), b.replica.Persist())
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(b.env.Tasks.Context()), b.cfg.Store.FlushTimeout)
 		defer cancel()
 		b.warnNoSnapshot(b.runner.Save(ctx))
@@ -297,6 +300,7 @@ func (b *Broker) persist(ctx context.Context, _ time.Time) {
 	if b.gate.Pass(ctx) != nil {
 		return // a killed broker saves nothing
 	}
+	b.replica.ReplicateCommit(ctx, false) // groups created by their first use, and what the log has refused
 	if err := b.meta.Persist(); err != nil {
 		b.env.Log.Error("consumer offsets or group settings not persisted", "err", err)
 	}

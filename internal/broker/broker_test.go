@@ -60,7 +60,9 @@ func TestCommandsKeepTheirTraits(t *testing.T) {
 			protocol.CodeDeleteTopic, protocol.CodeResetOffset, protocol.CodeDeleteGroup, protocol.CodeUpdateSubscription,
 		},
 		node.MasterOnlyAtShutdown | node.Replicated: {protocol.CodeUpdateConsumerOffset},
-		node.ExportsTables:                          {protocol.CodeGetAllTopicConfig, protocol.CodeGetAllGroupConfig, protocol.CodeGetAllConsumerOffset},
+		node.ExportsTables: {
+			protocol.CodeGetAllTopicConfig, protocol.CodeGetAllGroupConfig, protocol.CodeGetAllConsumerOffset, protocol.CodeReadSnapshot,
+		},
 		node.NoLease: {
 			protocol.CodeHeartbeat, protocol.CodeUnregisterClient, protocol.CodeGetConsumerList, protocol.CodeGetConsumerConnection,
 			protocol.CodeGetConsumerRunningInfo, protocol.CodeGetConsumerStatus, protocol.CodeCheckClientConfig,

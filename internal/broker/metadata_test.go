@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
+	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -31,7 +32,7 @@ func copying(t *testing.T, f func(c *copied)) {
 		c.master, c.conns[0] = startBroker(t)
 		c.slave, c.conns[1] = startBroker(t)
 		c.slave.meta.Demote()
-		c.copy = c.slave.meta.NewSyncer(protocol.FromBrokerConn(c.conns[0]))
+		c.copy = c.slave.meta.NewSyncer(protocol.FromBrokerConn(c.conns[0]), time.Second)
 		f(c)
 	})
 }
@@ -135,18 +136,17 @@ func TestHA03_ANewMasterBeginsWithinItsLog(t *testing.T) {
 		c.send(0, 100, "T", "")
 		c.send(1, 90, "T", "")
 		c.commit(0, 100)
-		all, err := c.master.meta.Offsets.Export()
-		require.NoError(c, err)
-		require.NoError(c, c.slave.meta.Offsets.Replace(all)) // as if it had not waited
+		all := c.master.meta.Offsets.Export()
+		require.NoError(c, c.slave.meta.Offsets.Replace(all, c.slave.meta.Offsets.Moves())) // as if it had not waited
 		require.NoError(c, c.slave.meta.Delays.Replace(protocol.DelayProgress{Offsets: map[int]int64{1: 7}}))
 		c.send(1, 1, "new", "")
 		c.send(1, 1, "%DLQ%g", "")
 		_, version := c.slave.meta.Topics.Snapshot()
-		_, _, err = c.slave.meta.Topics.Replace(nil, version) // and its topics come too late
+		_, _, err := c.slave.meta.Topics.Replace(statefile.Copy[protocol.TopicConfig]{Version: version}, c.slave.meta.Topics.Revision()) // and its topics come too late
 		require.NoError(c, err)
 
 		for range 2 {
-			require.NoError(c, c.slave.meta.Promote(3))
+			require.NoError(c, c.slave.meta.Promote(3, 0))
 			assert.EqualValues(c, 90, c.offset(c.slave))
 			assert.Zero(c, c.slave.meta.Delays.Offset(0))
 			for _, name := range []string{"T", "new", "%DLQ%g"} {
@@ -156,8 +156,7 @@ func TestHA03_ANewMasterBeginsWithinItsLog(t *testing.T) {
 			}
 			_, version = c.slave.meta.Topics.Snapshot()
 			_, groups := c.slave.meta.Groups.Snapshot()
-			offsets, err := c.slave.meta.Offsets.Export()
-			require.NoError(c, err)
+			offsets := c.slave.meta.Offsets.Export()
 			assert.Equal(c, []int64{3, 3, 3, 3}, []int64{version.StateVersion, groups.StateVersion, offsets.Version.StateVersion, c.slave.meta.Delays.Snapshot().Version.StateVersion})
 		}
 		c.send(1, 20, "T", "")
@@ -168,7 +167,7 @@ func TestHA03_ANewMasterBeginsWithinItsLog(t *testing.T) {
 		assert.ErrorIs(c, err, protocol.ErrStaleVersion)
 		c.master.meta.Demote()
 		c.send(0, 50, "T", "")
-		back := c.master.meta.NewSyncer(protocol.FromBrokerConn(c.conns[1]))
+		back := c.master.meta.NewSyncer(protocol.FromBrokerConn(c.conns[1]), time.Second)
 		require.NoError(c, back.Sync(ctx, 0))
 		assert.EqualValues(c, 90, c.offset(c.master))
 	})
@@ -177,8 +176,8 @@ func TestHA03_ANewMasterBeginsWithinItsLog(t *testing.T) {
 func TestACopyContinuesAfterOnePartFails(t *testing.T) {
 	copying(t, func(c *copied) {
 		c.commit(0, 0)
-		c.copy = c.slave.meta.NewSyncer(protocol.FromBrokerConn(withoutTopics{c.conns[0]}))
-		assert.ErrorContains(c, c.copy.Sync(c.Context(), 0), "topics of the master")
+		c.copy = c.slave.meta.NewSyncer(protocol.FromBrokerConn(withoutTopics{c.conns[0]}), time.Second)
+		assert.ErrorContains(c, c.copy.Sync(c.Context(), 0), "topics: ")
 		assert.Zero(c, c.offset(c.slave))
 	})
 }

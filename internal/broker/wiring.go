@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/netip"
 	"path/filepath"
+	"sync"
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/admin"
@@ -79,6 +80,7 @@ type parts struct {
 	clients *clients.Handlers
 	compact *compact.Service
 	backups remoteBackups
+	unread  sync.Map // session ID -> unreadPages
 }
 
 // openStorage opens the replication state and the store.
@@ -116,11 +118,8 @@ func (b *Broker) openStorage() (err error) {
 func (b *Broker) wireCore() error {
 	cfg := &b.cfg
 	cfg.Metadata.Failover, cfg.Metadata.FS = cfg.Store.Confirming, &b.disk
-	cfg.Metadata.RequireFormat = func(format int) error { return b.storage.Store().RequireFormat(format) }
 	cfg.Metadata.Elsewhere = b.attributesElsewhere
-	intact, damaged := cfg.Metadata.Inspect()
-	b.state.NoteTables(intact, damaged)
-	cfg.Metadata.Intact = intact
+	b.state.NoteTables(cfg.Metadata.Inspect())
 	tables, err := metadata.OpenTables(b.env, cfg.Metadata)
 	if err != nil {
 		return err
@@ -158,7 +157,7 @@ func (b *Broker) wireCore() error {
 			b.pullers.DeleteTopic(topic)
 			b.stats.DropTopic(topic)
 		},
-		TopicCreated: func() { b.replica.ReplicateCommit(b.env.Tasks.Context(), false) },
+		Append: func(body []byte) error { return b.replica.AppendChange(body) },
 	})
 	cfg.Replication.Transport, cfg.Replication.NameServers = outgoing, cfg.NameServers
 	if at, err := netip.ParseAddrPort(cfg.Advertise); err == nil { // its port is that for clients
@@ -232,6 +231,7 @@ func (b *Broker) wireFeatures() {
 		Addr: b.route.at.Load().String(), Transport: cfg.Replication.Transport, NameServers: b.registrar.Each, Register: b.register, Serve: own.handleOwn,
 		Role: func() (master, routable bool) { return b.replica.Role().Master, b.registrar.Routable() },
 	})
+	node.Handle(b.mux, b.readSnapshot, access.Admin, node.ExportsTables)
 	b.stats.Requests = b.mux.Measure()
 	b.storage.SetHooks(storage.Hooks{
 		CompactionDue: b.compact.Due,
@@ -241,6 +241,7 @@ func (b *Broker) wireFeatures() {
 			if b.catchUp.HoldsRetention(wanted.Reason == store.DeletedForAge) {
 				return 0
 			}
+			b.meta.Machine.SaveBefore(wanted.Last)
 			return min(b.retention.KeepFrom(wanted), b.runner.KeepFrom(wanted))
 		},
 		StateChanged: func(c store.StateChange) {
@@ -280,8 +281,8 @@ func (b *Broker) wireLogState() *logstate.Log {
 		Log: log, State: new(txn.State), Members: b.members, Events: cfg.Events, AwaitResume: b.gate.Pass, Shift: b.shifts.Since,
 	})
 	b.popState = pop.NewState()
-	b.runner = logstate.NewRunner(cfg.Store, b.transactions.State, b.timerState, b.delays.state, b.popState, b.shifts)
-	b.runner.Disk, log.Runner = b.disk, b.runner
+	b.runner = logstate.NewRunner(cfg.Store, b.transactions.State, b.timerState, b.delays.state, b.popState, b.shifts, &b.meta.Machine)
+	b.runner.Disk, b.runner.BeforeSave, log.Runner = b.disk, b.meta.Persist, b.runner
 	return log
 }
 
@@ -290,7 +291,6 @@ func (b *Broker) roleHooks(started <-chan struct{}) replication.Hooks {
 		Started:         started,
 		RoleChanged:     b.recheckLongPolls, // they depend on the master's lease
 		Demoted:         b.locks.Clear,
-		HandingOver:     b.progress.SavePending,
 		MasterAnnounced: b.clients.NotifyElected,
 		Pinned:          func() int64 { return b.runner.Pin().Position },
 		// The delays go last: their Freeze waits until the slaves have the whole log.
@@ -308,6 +308,7 @@ func (b *Broker) recheckLongPolls() {
 // sessionClosed removes a connection's state from the parts.
 func (b *Broker) sessionClosed(id uint64) {
 	b.backups.swap(id, nil).close()
+	b.unread.Delete(id)
 	b.pullers.Closed(id)
 	b.progress.Closed(id)
 	b.meta.SessionClosed(id)

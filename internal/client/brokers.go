@@ -39,10 +39,26 @@ func Call[R any](ctx context.Context, c *Client, addr string, q protocol.Request
 // CallOn is Call on a session that Broker has returned.
 func CallOn[R any](ctx context.Context, c *Client, addr string, conn protocol.Conn, q protocol.RequestOf[R]) (*R, error) {
 	resp, err := protocol.Call(ctx, conn, q)
+	c.check(ctx, addr, conn, err)
+	return resp, err
+}
+
+// Handle is Call for a request of any type.
+func (c *Client) Handle(ctx context.Context, addr string, q protocol.Request) (any, error) {
+	conn, err := c.Broker(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := conn.Handle(ctx, q)
+	c.check(ctx, addr, conn, err)
+	return resp, err
+}
+
+// check closes conn if err is the transport's.
+func (c *Client) check(ctx context.Context, addr string, conn protocol.Conn, err error) {
 	if err != nil && !IsServerError(err) && ctx.Err() == nil {
 		c.Lost(addr, conn)
 	}
-	return resp, err
 }
 
 // Current reports whether conn is still the session with addr and is not known to be closed. It

@@ -22,8 +22,8 @@ const (
 	// NoLease marks a request about this broker or its connections rather than
 	// about the data of its group.
 	NoLease
-	// Replicated marks a change of metadata. With failover, the response waits until the
-	// change is in the log of the in-sync replicas.
+	// Replicated marks a change of metadata, which is logged before the response. With failover,
+	// the response also waits for the in-sync replicas.
 	Replicated
 	// ExportsTables marks a request with whose response a slave replaces its own copy.
 	ExportsTables

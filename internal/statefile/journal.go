@@ -27,8 +27,6 @@ type Journaled struct {
 	// MinSize is the size below which the file is rewritten for every change. Set it
 	// before the first Commit.
 	MinSize int
-	// BeforeJournal, if set, precedes the use of the journal. After an error the file is rewritten instead.
-	BeforeJournal func() error
 
 	file *File // its turn guards the rest
 
@@ -113,7 +111,7 @@ func (j *Journaled) JournalRemedy() string {
 func (j *Journaled) Commit(change, whole func() []byte) error {
 	j.file.turn.Lock()
 	defer j.file.turn.Unlock()
-	if j.base != nil && (j.BeforeJournal == nil || j.BeforeJournal() == nil) {
+	if j.base != nil {
 		c := change()
 		// The rewrite replaces a journal that could not be extended, or fails likewise.
 		if len(c) <= j.size/maxChangeShare && j.appended+len(c) <= j.size && j.appendLocked(c) == nil {

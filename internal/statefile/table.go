@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/vfs"
@@ -20,27 +21,29 @@ type TableConfig[V any] struct {
 	NoSync bool         // survive a process crash but not a power loss
 	Disk   *vfs.FS      // nil = the operating system
 	Logger *slog.Logger // nil = silent
-	// BeforeSave is called for each new or changed value. Its error refuses the change. It may be nil.
-	BeforeSave    func(V) error
-	BeforeJournal func() error // see Journaled
 }
 
-// Table is a persistent map from names to values, with a data version. A change is saved before
-// it becomes visible, except by Add. Values are shared, and must not be modified. Safe for
-// concurrent use. Readers never wait for file I/O.
+// Table is a persistent map from names to values, with a data version and a revision; see
+// table_log.go. Update saves a change before it becomes visible. Amend, Apply and Replace change
+// the memory first. Values are shared, and must not be modified. Safe for concurrent use. Readers
+// never wait for file I/O.
 type Table[V any] struct {
-	format     Format[V]
-	file       *Journaled // nil = memory only
-	beforeSave func(V) error
+	format Format[V]
+	file   *Journaled // nil = memory only
 
-	byName sync.Map // name -> *entry[V]; written under mu
+	byName      sync.Map    // name -> *entry[V]; written under mu
+	hasUnlogged atomic.Bool // len(unlogged) > 0
 
 	turn Turn // serializes Update and Compact; held during file I/O, taken before mu
 
 	mu      sync.RWMutex // guards the rest; a leaf
 	version protocol.DataVersion
-	entries []*entry[V] // sorted by name
-	unsaved []*entry[V] // from Add, oldest first
+	entries []*entry[V]         // sorted by name
+	unsaved map[string]struct{} // names whose entries differ from the file
+	dirty   bool                // they, the version or the revision do
+	// overlapping holds the edits of the memory since the running Update began; nil without one.
+	overlapping []func(*Tx[V])
+	replication
 }
 
 // entry is one value of a table.
@@ -55,10 +58,9 @@ type entry[V any] struct {
 // it logs that and loads the backup, which lacks the last change. If both are corrupt, the error
 // is ErrDamaged and names the files.
 func OpenTable[V any](cfg TableConfig[V], boot func(*Tx[V])) (*Table[V], error) {
-	t := &Table[V]{format: cfg.Format, beforeSave: cfg.BeforeSave, turn: NewTurn()}
+	t := &Table[V]{format: cfg.Format, turn: NewTurn(), unsaved: make(map[string]struct{})}
 	if cfg.File != "" {
 		t.file = NewJournaled(cfg.File, cfg.NoSync, cfg.Disk)
-		t.file.BeforeJournal = cfg.BeforeJournal
 		data, changes, found, err := t.file.Load()
 		if err != nil {
 			return nil, t.wrap(err)
@@ -67,7 +69,7 @@ func OpenTable[V any](cfg TableConfig[V], boot func(*Tx[V])) (*Table[V], error) 
 			cfg.Logger.Warn(t.format.What+" restored from the backup: the last change is lost", "err", err)
 		}
 		if found {
-			if t.version, t.entries, err = t.format.decode(data, changes); err != nil {
+			if t.version, t.revision, t.entries, err = t.format.decode(data, changes); err != nil {
 				return nil, t.wrap(fmt.Errorf("%s: %w; restore it from a copy, or move it away to start without its entries", cfg.File, err))
 			}
 		}
@@ -75,7 +77,7 @@ func OpenTable[V any](cfg TableConfig[V], boot func(*Tx[V])) (*Table[V], error) 
 	for _, e := range t.entries {
 		t.byName.Store(e.name, e)
 	}
-	tx := t.begin()
+	tx := t.beginLocked()
 	boot(tx)
 	t.publishLocked(tx, 0)
 	return t, nil
@@ -98,13 +100,8 @@ func (t *Table[V]) Version() protocol.DataVersion {
 
 // Snapshot returns all values, sorted by name, and their version. The caller owns the slice.
 func (t *Table[V]) Snapshot() ([]V, protocol.DataVersion) {
-	t.mu.RLock()
-	defer t.mu.RUnlock()
-	values := make([]V, len(t.entries))
-	for i, e := range t.entries {
-		values[i] = e.value
-	}
-	return values, t.version
+	c := t.Copy()
+	return c.Values, c.Version
 }
 
 // All is Snapshot without the version.
@@ -126,92 +123,119 @@ func (t *Table[V]) ChangedSince(counter int64) ([]V, protocol.DataVersion) {
 	return values, t.version
 }
 
-// Add stores value unless its name exists, and returns the stored value. It does not wait for
-// file I/O: the value is visible at once, and the next Update or Persist saves it.
-func (t *Table[V]) Add(now time.Time, value V) (stored V, added bool) {
-	e := &entry[V]{name: t.format.Name(value), value: value}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if old, ok := t.Get(e.name); ok {
-		return old, false
-	}
-	t.version = nextVersion(t.version, now)
-	t.entries, t.unsaved = withEntry(t.entries, e.name, e), append(t.unsaved, e)
-	t.byName.Store(e.name, e)
-	return value, true
-}
-
-// Update runs edit, saves its changes together with the values from Add, and then publishes
-// them. Changes get the next version unless edit sets one. After an error of edit or of the
-// save, nothing changes. Updates run one at a time.
+// Update runs edit, saves its changes together with the unsaved ones, and then publishes them.
+// Changes get the next version unless edit sets one. After an error of edit or of the save,
+// nothing changes. Updates run one at a time.
 func (t *Table[V]) Update(now time.Time, edit func(*Tx[V]) error) (Diff[V], error) {
 	t.turn.Lock()
 	defer t.turn.Unlock()
-	tx := t.begin()
-	base := tx.version
-	if err := edit(tx); err != nil {
-		return Diff[V]{}, err
+	diff, overlapped, err := t.update(now, edit)
+	if overlapped { // the file's revision must cover the record of an overlapping edit, which lacks this change
+		_, _, _ = t.update(now, persist) // the next save reports the error
 	}
+	return diff, err
+}
+
+func (t *Table[V]) update(now time.Time, edit func(*Tx[V]) error) (_ Diff[V], overlapped bool, err error) {
+	t.mu.Lock()
+	tx, base := t.beginLocked(), t.version
+	t.overlapping = []func(*Tx[V]){}
+	t.mu.Unlock()
+	err = edit(tx)
+
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	defer func() { t.overlapping, t.reserved = nil, 0 }()
 	if tx.Changed() && !tx.versionSet {
 		tx.NextVersion(now)
 	}
-	t.mu.RLock()
-	added := t.unsaved
-	t.mu.RUnlock()
-	if !tx.Changed() && tx.version == base && len(added) == 0 {
-		return Diff[V]{}, nil
+	confirms := slices.ContainsFunc(tx.unchanged, func(name string) bool { _, ok := t.unsaved[name]; return ok })
+	if err != nil || !tx.Changed() && tx.version == base && !confirms && !(tx.persist && t.dirty) {
+		return Diff[V]{}, false, err
 	}
-	for _, e := range tx.edits {
-		if e == nil || t.beforeSave == nil {
-			continue
-		}
-		if err := t.beforeSave(e.value); err != nil {
-			return Diff[V]{}, t.wrap(err)
-		}
+	t.rebaseLocked(tx, &base)
+	changed, revision := slices.Sorted(maps.Keys(tx.edits)), t.revision
+	if t.leading {
+		t.reserved = revision + int64(len(changed))
 	}
-	if t.file != nil {
-		change := func() []byte { return t.format.encodeChange(tx.version, added, tx.edits) }
-		if err := t.file.Commit(change, func() []byte { return t.encodeFile(tx) }); err != nil {
-			return Diff[V]{}, t.wrap(err)
-		}
+	if err := t.saveLocked(tx, max(revision, t.reserved)); err != nil {
+		return Diff[V]{}, false, t.wrap(err)
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.unsaved = slices.Clone(t.unsaved[len(added):])
-	if t.version != base { // Add ran meanwhile
+	t.rebaseLocked(tx, &base)
+	t.reserved = 0
+	for _, name := range changed {
+		if _, amended := t.unsaved[name]; amended {
+			overlapped = true
+		}
+		t.changedLocked(name, nil)
+	}
+	t.dirty = t.dirty || t.revision > revision+int64(len(changed))
+	return t.publishLocked(tx, tx.version.Counter), overlapped && t.leading, nil
+}
+
+// rebaseLocked repeats the overlapping edits on tx, which began at version base.
+func (t *Table[V]) rebaseLocked(tx *Tx[V], base *protocol.DataVersion) {
+	for _, edit := range t.overlapping {
+		edit(tx)
+	}
+	if t.version != *base && tx.version == *base {
+		tx.version = t.version
+	} else if t.version != *base {
 		tx.version.Counter = max(tx.version.Counter, t.version.Counter) + 1
 	}
-	return t.publishLocked(tx, tx.version.Counter), nil
+	t.overlapping, *base = t.overlapping[:0], t.version
 }
 
-// Replace atomically copies a master's values and version to a slave. It removes the other
-// values, except those that keep selects; keep may be nil. It returns protocol.ErrStaleVersion
-// for a former master's table.
-//
-// The version counter may decrease if the slave was once a master. Earlier counters are then
-// invalid for ChangedSince.
-func (t *Table[V]) Replace(values []V, version protocol.DataVersion, keep func(name string) bool) (Diff[V], error) {
-	return t.Update(time.Time{}, func(tx *Tx[V]) error {
-		if err := version.Follows(tx.version, t.format.What); err != nil {
-			return err
-		}
-		for _, old := range t.All() {
-			if name := t.format.Name(old); keep == nil || !keep(name) {
-				tx.Delete(name)
-			}
-		}
-		tx.Put(values...)
-		tx.SetVersion(version)
+// saveLocked writes the table as it is after tx. It releases mu meanwhile.
+func (t *Table[V]) saveLocked(tx *Tx[V], revision int64) (err error) {
+	edits, unsaved, dirty := make(map[string]*entry[V]), t.unsaved, t.dirty
+	for name := range unsaved {
+		edits[name] = t.entry(name)
+	}
+	maps.Copy(edits, tx.edits)
+	t.unsaved, t.dirty = make(map[string]struct{}), false
+	if t.file == nil {
 		return nil
-	})
+	}
+	t.mu.Unlock()
+	err = t.file.Commit(func() []byte { return t.format.encodeChange(tx.version, revision, edits) }, func() []byte { return t.encodeFile(tx, revision) })
+	if t.mu.Lock(); err != nil {
+		maps.Copy(t.unsaved, unsaved)
+		t.dirty = t.dirty || dirty
+	}
+	return err
 }
 
-// Edit stores values, then deletes names. It takes the next version even if nothing differs.
-func (t *Table[V]) Edit(now time.Time, values []V, deleted []string) (Diff[V], error) {
+// entry returns the entry with a name, or nil.
+func (t *Table[V]) entry(name string) *entry[V] {
+	e, _ := t.byName.Load(name)
+	found, _ := e.(*entry[V])
+	return found
+}
+
+// editLocked runs edit and publishes its changes without a save. edit must be idempotent, because
+// it is repeated on the values of a running Update.
+func (t *Table[V]) editLocked(now time.Time, edit func(*Tx[V])) Diff[V] {
+	tx := t.beginLocked()
+	if edit(tx); tx.Changed() && !tx.versionSet {
+		tx.NextVersion(now)
+	}
+	if tx.version == t.version && !tx.Changed() {
+		return Diff[V]{}
+	}
+	for name := range tx.edits {
+		t.unsaved[name] = struct{}{}
+	}
+	if t.dirty = true; t.overlapping != nil {
+		t.overlapping = append(t.overlapping, edit)
+	}
+	return t.publishLocked(tx, tx.version.Counter)
+}
+
+// Edit is an Update that stores values.
+func (t *Table[V]) Edit(now time.Time, values []V) (Diff[V], error) {
 	return t.Update(now, func(tx *Tx[V]) error {
 		tx.Put(values...)
-		tx.Delete(deleted...)
-		tx.NextVersion(now)
 		return nil
 	})
 }
@@ -229,10 +253,15 @@ func (t *Table[V]) SetStateVersion(now time.Time, epoch int64) error {
 	return err
 }
 
-// Persist saves the values from Add.
+// Persist saves the changes that are only in memory.
 func (t *Table[V]) Persist() error {
-	_, err := t.Update(time.Time{}, func(*Tx[V]) error { return nil })
+	_, err := t.Update(time.Time{}, persist)
 	return err
+}
+
+func persist[V any](tx *Tx[V]) error {
+	tx.persist = true
+	return nil
 }
 
 // Compact leaves the whole table in its file, without a journal.
@@ -242,7 +271,7 @@ func (t *Table[V]) Compact() error {
 	}
 	t.turn.Lock()
 	defer t.turn.Unlock()
-	if err := t.file.Compact(func() []byte { return t.encodeFile(t.begin()) }); err != nil {
+	if err := t.file.Compact(t.encodeCurrent); err != nil {
 		return t.wrap(err)
 	}
 	return nil
@@ -252,20 +281,27 @@ func (t *Table[V]) Compact() error {
 func (t *Table[V]) Encode() []byte {
 	t.turn.Lock()
 	defer t.turn.Unlock()
-	return t.encodeFile(t.begin())
+	return t.encodeCurrent()
+}
+
+func (t *Table[V]) encodeCurrent() []byte {
+	t.mu.RLock()
+	tx, revision := t.beginLocked(), t.revision
+	t.mu.RUnlock()
+	return t.encodeFile(tx, revision)
 }
 
 func (t *Table[V]) wrap(err error) error { return fmt.Errorf("%s: %w", t.format.What, err) }
 
 // encodeFile returns the file's content after tx.
-func (t *Table[V]) encodeFile(tx *Tx[V]) []byte {
+func (t *Table[V]) encodeFile(tx *Tx[V], revision int64) []byte {
 	t.mu.RLock()
 	entries := slices.Clone(t.entries)
 	t.mu.RUnlock()
 	for _, name := range slices.Sorted(maps.Keys(tx.edits)) {
 		entries = withEntry(entries, name, tx.edits[name])
 	}
-	return t.format.encodeFile(tx.version, entries)
+	return t.format.encodeFile(tx.version, revision, entries)
 }
 
 // publishLocked applies tx, and marks its values as changed at a version counter.

@@ -32,12 +32,12 @@ type Format[V any] struct {
 	Decode func(name string, data []byte) (V, error)
 }
 
-func (f *Format[V]) encodeFile(version protocol.DataVersion, entries []*entry[V]) []byte {
+func (f *Format[V]) encodeFile(version protocol.DataVersion, revision int64, entries []*entry[V]) []byte {
 	size := 256
 	for _, e := range entries {
 		size += len(e.name) + len(e.encode()) + 5
 	}
-	out := fmt.Appendf(make([]byte, 0, size), "{\n\"dataVersion\":%s,\n%s%q:{", marshal(version), f.Extra, f.Member)
+	out := fmt.Appendf(make([]byte, 0, size), "{\n%s,\n%s%q:{", header(version, revision), f.Extra, f.Member)
 	for i, e := range entries {
 		if i > 0 {
 			out = append(out, ',')
@@ -48,12 +48,18 @@ func (f *Format[V]) encodeFile(version protocol.DataVersion, entries []*entry[V]
 	return append(out, "\n}}"+f.End...)
 }
 
-func (f *Format[V]) encodeChange(version protocol.DataVersion, added []*entry[V], edits map[string]*entry[V]) []byte {
+// header returns the first members of a file or a journal record.
+func header(version protocol.DataVersion, revision int64) []byte {
+	out := fmt.Appendf(nil, `"dataVersion":%s`, marshal(version))
+	if revision > 0 {
+		out = fmt.Appendf(out, `,"revision":%d`, revision)
+	}
+	return out
+}
+
+func (f *Format[V]) encodeChange(version protocol.DataVersion, revision int64, edits map[string]*entry[V]) []byte {
 	put := make(map[string]json.RawMessage)
 	var deleted []string
-	for _, e := range added {
-		put[e.name] = e.encode()
-	}
 	for name, e := range edits {
 		if e == nil {
 			deleted = append(deleted, name)
@@ -61,7 +67,7 @@ func (f *Format[V]) encodeChange(version protocol.DataVersion, added []*entry[V]
 			put[name] = e.encode()
 		}
 	}
-	out := fmt.Appendf(nil, `{"dataVersion":%s,%q:%s`, marshal(version), f.Member, marshal(put))
+	out := fmt.Appendf(nil, `{%s,%q:%s`, header(version, revision), f.Member, marshal(put))
 	if len(deleted) > 0 {
 		out = fmt.Appendf(out, `,"deleted":%s`, marshal(deleted))
 	}
@@ -70,18 +76,20 @@ func (f *Format[V]) encodeChange(version protocol.DataVersion, added []*entry[V]
 
 // decode applies the journal's records to the file, and returns the entries sorted by name.
 // Unknown members are ignored.
-func (f *Format[V]) decode(data []byte, changes [][]byte) (version protocol.DataVersion, entries []*entry[V], err error) {
+func (f *Format[V]) decode(data []byte, changes [][]byte) (version protocol.DataVersion, revision int64, entries []*entry[V], err error) {
 	var table map[string]json.RawMessage
 	for i, record := range append([][]byte{data}, changes...) {
 		var members map[string]json.RawMessage
 		var deleted []string
 		err := json.Unmarshal(record, &members)
-		err = cmp.Or(err, unmarshal(members["dataVersion"], &version), unmarshal(members[f.Member], &table), unmarshal(members["deleted"], &deleted))
+		revision = 0
+		err = cmp.Or(err, unmarshal(members["dataVersion"], &version), unmarshal(members["revision"], &revision),
+			unmarshal(members[f.Member], &table), unmarshal(members["deleted"], &deleted))
 		if err != nil && i > 0 {
 			err = fmt.Errorf("journal: %w", err)
 		}
 		if err != nil {
-			return version, nil, err
+			return version, 0, nil, err
 		}
 		for _, name := range deleted {
 			delete(table, name)
@@ -90,14 +98,14 @@ func (f *Format[V]) decode(data []byte, changes [][]byte) (version protocol.Data
 	for _, name := range slices.Sorted(maps.Keys(table)) {
 		value, err := f.Decode(name, table[name])
 		if err != nil {
-			return version, nil, fmt.Errorf("entry %q: %w", name, err)
+			return version, 0, nil, fmt.Errorf("entry %q: %w", name, err)
 		}
 		if f.Name(value) != name {
-			return version, nil, fmt.Errorf("entry %q has the name %q", name, f.Name(value))
+			return version, 0, nil, fmt.Errorf("entry %q has the name %q", name, f.Name(value))
 		}
 		entries = append(entries, &entry[V]{name: name, value: value})
 	}
-	return version, entries, nil
+	return version, revision, entries, nil
 }
 
 func (e *entry[V]) encode() []byte {

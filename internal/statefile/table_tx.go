@@ -13,6 +13,8 @@ type Tx[V any] struct {
 	version    protocol.DataVersion
 	versionSet bool
 	edits      map[string]*entry[V] // what differs from the table; nil = deleted
+	unchanged  []string             // put with the value that they have, which may be unsaved
+	persist    bool                 // save whatever is unsaved
 }
 
 // Diff is the result of an update. Both lists are sorted by name.
@@ -24,8 +26,8 @@ type Diff[V any] struct {
 // Changed reports whether any value has changed.
 func (d Diff[V]) Changed() bool { return len(d.Put)+len(d.Deleted) > 0 }
 
-func (t *Table[V]) begin() *Tx[V] {
-	return &Tx[V]{table: t, version: t.Version(), edits: make(map[string]*entry[V])}
+func (t *Table[V]) beginLocked() *Tx[V] {
+	return &Tx[V]{table: t, version: t.version, edits: make(map[string]*entry[V])}
 }
 
 // Get returns the value with a name, including the changes so far.
@@ -46,6 +48,7 @@ func (tx *Tx[V]) Put(values ...V) {
 		name := tx.table.format.Name(value)
 		if old, ok := tx.table.Get(name); ok && reflect.DeepEqual(old, value) {
 			delete(tx.edits, name)
+			tx.unchanged = append(tx.unchanged, name)
 		} else {
 			tx.edits[name] = &entry[V]{name: name, value: value}
 		}

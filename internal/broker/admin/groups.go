@@ -64,7 +64,7 @@ func (h *Handlers) deleteGroup(ctx context.Context, _ *node.Session, q *protocol
 	if q.CleanOffsets {
 		what.Group = q.Group
 	}
-	if err := h.Meta.Delete(what, func() error { return h.removeGroup(ctx, q) }); err != nil {
+	if err := h.Meta.Delete(what, func() error { return h.removeGroup(ctx, q) }, h.replicate(ctx)); err != nil {
 		return nil, err
 	}
 	return &protocol.DeleteGroupResponse{}, nil
@@ -87,10 +87,7 @@ func (h *Handlers) removeGroup(ctx context.Context, q *protocol.DeleteGroupReque
 		h.Stats.DropGroup(q.Group)
 		h.Env.Log.Info("consumer group deleted", "group", q.Group, "offsets too", q.CleanOffsets)
 	}
-	if err := h.Meta.SaveOffsets(q.Group); err != nil {
-		return err
-	}
-	return h.Replica.ReplicateChanges(ctx) // before slaves can copy the group table again
+	return h.Meta.SaveOffsets(q.Group)
 }
 
 // getGroupConfig counts as a use of the group, because a proxy sends it before a consumer starts.

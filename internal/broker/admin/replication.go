@@ -28,10 +28,7 @@ func (h *Handlers) getAllConsumerOffset(_ context.Context, _ *node.Session, q *p
 	if q.OnlyOwn {
 		return &protocol.GetAllConsumerOffsetResponse{Own: h.Meta.Offsets.Own(0)}, nil
 	}
-	all, err := h.Meta.Offsets.Export()
-	if err != nil {
-		return nil, protocol.Errorf(protocol.SystemError, "%v", err)
-	}
+	all := h.Meta.Offsets.Export()
 	return &protocol.GetAllConsumerOffsetResponse{OffsetTable: all, Position: h.Storage.Written()}, nil
 }
 

@@ -80,7 +80,7 @@ func (h *Handlers) deleteTopic(ctx context.Context, _ *node.Session, q *protocol
 	if delays == nil {
 		return nil, protocol.Errorf(protocol.ServiceNotAvailable, "%s is starting", h.Env.Name)
 	}
-	err := h.Meta.Delete(metadata.Deletion{Topic: q.Topic}, func() error { return h.removeTopic(ctx, delays, q.Topic) })
+	err := h.Meta.Delete(metadata.Deletion{Topic: q.Topic}, func() error { return h.removeTopic(delays, q.Topic) }, h.replicate(ctx))
 	h.Meta.RegisterChanges() // afterwards no registration with the topic is in flight
 	if err != nil {
 		return nil, err
@@ -89,7 +89,7 @@ func (h *Handlers) deleteTopic(ctx context.Context, _ *node.Session, q *protocol
 }
 
 // removeTopic takes the steps of a deletion. The config goes before the messages, which stops sends and pulls.
-func (h *Handlers) removeTopic(ctx context.Context, delays *delay.Service, topic string) error {
+func (h *Handlers) removeTopic(delays *delay.Service, topic string) error {
 	h.Progress.DeletingTopic(topic)
 	config, deleted, err := h.Meta.Topics.Delete(time.Now(), topic)
 	if err != nil {
@@ -108,10 +108,12 @@ func (h *Handlers) removeTopic(ctx context.Context, delays *delay.Service, topic
 	if deleted {
 		h.Env.Log.Info("topic deleted", "topic", topic)
 	}
-	if err := errors.Join(renewErr, h.Meta.SaveOffsets(node.Everything)); err != nil {
-		return err
-	}
-	return h.Replica.ReplicateChanges(ctx) // before slaves can copy the topic table again
+	return errors.Join(renewErr, h.Meta.SaveOffsets(node.Everything))
+}
+
+// replicate returns the end of a deletion. Until it returns, no slave can read a snapshot.
+func (h *Handlers) replicate(ctx context.Context) func() error {
+	return func() error { return h.Replica.ReplicateChanges(ctx) }
 }
 
 // restartConsumers keeps running consumers from using their old offsets in a new topic of
@@ -144,6 +146,11 @@ func (h *Handlers) dropMessages(delays *delay.Service, topic string) (queues int
 		return 0, err
 	}
 	if err := h.Replica.Limited(ctx, func(ctx context.Context) error { return delays.Delete(ctx, topic) }); err != nil {
+		return 0, err
+	}
+	// Slaves must not apply the old offsets to new queues.
+	h.Meta.DropTopic(topic)
+	if _, err := h.Replica.LogChanges(); err != nil {
 		return 0, err
 	}
 	if err := h.Meta.DropLiteTopicsOf(ctx, topic, h.Replica.LogChanges); err != nil {

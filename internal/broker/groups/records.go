@@ -121,3 +121,19 @@ func (s *Settings) EditRecords(now time.Time, names []string, edit func(group st
 		return nil
 	}))
 }
+
+// MergeRecords merges records into those of an existing group, without waiting for a save.
+func (s *Settings) MergeRecords(now time.Time, name string, others ...protocol.SubscriptionRecord) (changed bool) {
+	topics := make([]string, len(others))
+	for i, r := range others {
+		topics[i] = r.Topic
+	}
+	return s.Amend(now, strings.Clone(name), topics, func(tx *tx) { mergeRecords(tx, name, others) }) // do not retain the request
+}
+
+func mergeRecords(tx *tx, name string, others Records) {
+	if c, ok := tx.Get(name); ok {
+		c.Records = Records(c.Records).Merge(others...)
+		tx.Put(c)
+	}
+}

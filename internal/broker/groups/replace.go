@@ -9,27 +9,38 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Replace atomically copies a master's settings and version to a slave. It returns the
-// added, changed and removed groups, sorted. A group that only the slave had is recreated
-// on its next use. configs is not retained.
+// Replace is statefile.Table.Replace. It returns the added, changed and removed groups, sorted. A
+// group that only the slave had is recreated on its next use. c is not retained.
 // Java: SlaveSynchronize.syncSubscriptionGroupConfig.
 //
-// Errors: protocol.ErrStaleVersion for a former master's settings, InvalidParameter for an
-// illegal name or retry queue count, or the save error.
-func (s *Settings) Replace(configs []protocol.GroupConfig, version protocol.DataVersion) (changed []string, err error) {
-	if configs, err = checkedCopies(configs); err != nil {
+// Errors: protocol.ErrStaleVersion, or InvalidParameter for an illegal name or retry queue count.
+func (s *Settings) Replace(c statefile.Copy[protocol.GroupConfig], before int64) (changed []string, err error) {
+	if c.Values, err = checkedCopies(c.Values); err != nil {
 		return nil, err
 	}
-	return changedNames(s.stored.Replace(configs, version, nil))
+	return changedNames(s.stored.Replace(c, before, nil))
 }
 
-// Edit is Replace for some groups: it stores configs as they are, then deletes groups, and
-// takes the next version.
-func (s *Settings) Edit(now time.Time, configs []protocol.GroupConfig, deleted []string) (changed []string, err error) {
+// Apply is Replace for a logged change of some groups, and of some records of others.
+func (s *Settings) Apply(now time.Time, revision int64, configs []protocol.GroupConfig, deleted []string, records map[string]Records) (_ []string, err error) {
 	if configs, err = checkedCopies(configs); err != nil {
 		return nil, err
 	}
-	return changedNames(s.stored.Edit(now, configs, deleted))
+	return changedNames(s.stored.Apply(now, revision, func(tx *tx) {
+		tx.Put(configs...)
+		tx.Delete(deleted...)
+		for name, others := range records {
+			mergeRecords(tx, name, others)
+		}
+	}), nil)
+}
+
+// Edit saves configs from another broker as they are, and returns the changed groups.
+func (s *Settings) Edit(now time.Time, configs []protocol.GroupConfig) (changed []string, err error) {
+	if configs, err = checkedCopies(configs); err != nil {
+		return nil, err
+	}
+	return changedNames(s.stored.Edit(now, configs))
 }
 
 func checkedCopies(configs []protocol.GroupConfig) ([]protocol.GroupConfig, error) {

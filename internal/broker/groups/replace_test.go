@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -25,7 +26,7 @@ func TestASlaveHasItsMastersGroups(t *testing.T) {
 		require.NoError(t, err)
 	}
 	all, version := master.Snapshot()
-	changed, err := slave.Replace(all, version)
+	changed, err := replaceAndSave(slave, all, version)
 	require.NoError(t, err)
 	assert.Equal(t, []string{"g", "h", "old"}, changed)
 	all[0].Attributes["x"] = "y" // nothing is shared
@@ -42,14 +43,14 @@ func TestASlaveHasItsMastersGroups(t *testing.T) {
 	}
 	require.NoError(t, os.Remove(file))
 	all, version = master.Snapshot()
-	changed, err = slave.Replace(all, version)
+	changed, err = replaceAndSave(slave, all, version)
 	require.NoError(t, err)
 	assert.Empty(t, changed)
 	assert.NoFileExists(t, file, "what has not changed is not saved")
 	_, err = master.Delete(settingsTime, "h")
 	require.NoError(t, err)
 	all, version = master.Snapshot()
-	changed, err = slave.Replace(all, version)
+	changed, err = replaceAndSave(slave, all, version)
 	require.NoError(t, err)
 	assert.Equal(t, []string{"h"}, changed)
 }
@@ -60,7 +61,7 @@ func TestGroupsOfAFormerMasterAreRefused(t *testing.T) {
 	former, version := s.Snapshot()
 	require.NoError(t, s.SetStateVersion(settingsTime, 2))
 	require.NoError(t, s.SetStateVersion(settingsTime, 1))
-	_, err := s.Replace(former, version)
+	_, err := replaceAndSave(s, former, version)
 	assert.ErrorIs(t, err, protocol.ErrStaleVersion)
 	_, err = s.Put(settingsTime, protocol.DefaultGroupConfig("g"))
 	require.NoError(t, err)
@@ -75,14 +76,19 @@ func TestInvalidGroupsAreNotReplaced(t *testing.T) {
 	wide := protocol.DefaultGroupConfig("wide")
 	wide.RetryQueues = MaxRetryQueues + 1
 	for _, c := range []protocol.GroupConfig{{Name: "../g"}, {}, wide} {
-		_, err := s.Replace([]protocol.GroupConfig{protocol.DefaultGroupConfig("fine"), c}, protocol.DataVersion{Counter: 9})
+		_, err := replaceAndSave(s, []protocol.GroupConfig{protocol.DefaultGroupConfig("fine"), c}, protocol.DataVersion{Counter: 9})
 		assert.ErrorIs(t, err, &protocol.Error{Code: protocol.InvalidParameter})
 	}
 	require.NoError(t, os.MkdirAll(filepath.Join(file+".tmp", "x"), 0o755))
-	_, err := s.Replace([]protocol.GroupConfig{protocol.DefaultGroupConfig("g")}, protocol.DataVersion{Counter: 9})
-	assert.ErrorContains(t, err, file)
 	assert.Error(t, s.SetStateVersion(settingsTime, 1))
 	after, same := s.Snapshot()
 	assert.Equal(t, before, after)
 	assert.Equal(t, version, same)
+}
+
+func replaceAndSave(s *Settings, all []protocol.GroupConfig, version protocol.DataVersion) (changed []string, err error) {
+	if changed, err = s.Replace(statefile.Copy[protocol.GroupConfig]{Values: all, Version: version}, s.Revision()); err != nil {
+		return nil, err
+	}
+	return changed, s.Persist()
 }

@@ -20,10 +20,6 @@ type SettingsOptions struct {
 	NoSync bool         // survive a process crash but not a power loss
 	Disk   *vfs.FS      // nil = the operating system
 	Logger *slog.Logger // nil = silent
-
-	// See statefile.TableConfig.
-	BeforeSave    func(protocol.GroupConfig) error
-	BeforeJournal func() error
 }
 
 // Settings holds the consumer group configs of one broker. A group is created on first use. The
@@ -62,7 +58,7 @@ func bootGroups() []string {
 // corrupt file.
 func OpenSettings(o SettingsOptions) (*Settings, error) {
 	cfg := statefile.TableConfig[protocol.GroupConfig]{
-		Format: format(), File: o.File, NoSync: o.NoSync, Disk: o.Disk, Logger: o.Logger, BeforeSave: o.BeforeSave, BeforeJournal: o.BeforeJournal,
+		Format: format(), File: o.File, NoSync: o.NoSync, Disk: o.Disk, Logger: o.Logger,
 	}
 	table, err := statefile.OpenTable(cfg, func(tx *tx) {
 		for _, name := range bootGroups() {
@@ -103,7 +99,15 @@ func (s *Settings) Ensure(now time.Time, name string) (c protocol.GroupConfig, c
 	if err := apache.ValidateLongGroup(name); err != nil {
 		return protocol.GroupConfig{}, false, CannotCreate(name, err)
 	}
-	c, created = s.Add(now, protocol.DefaultGroupConfig(name))
+	c = protocol.DefaultGroupConfig(name)
+	created = s.Amend(now, name, nil, func(tx *tx) {
+		if _, ok := tx.Get(name); !ok {
+			tx.Put(protocol.DefaultGroupConfig(name))
+		}
+	})
+	if stored, ok := s.Get(name); ok {
+		c = stored
+	}
 	return c, created, nil
 }
 

@@ -52,6 +52,8 @@ type Pin struct {
 type Runner struct {
 	// Disk writes the snapshot. Set it before Load.
 	Disk vfs.FS
+	// BeforeSave, if set, saves what machines keep outside the snapshot. It follows their Snapshot.
+	BeforeSave func() error
 
 	machines []Machine
 	file     string // of the snapshot; "" = none

@@ -66,8 +66,15 @@ func (r *Runner) Save(ctx context.Context) error {
 	if sections == nil {
 		return nil
 	}
-	if err := st.Sync(ctx); err != nil {
-		return err
+	if position > st.Positions().Synced {
+		if err := st.Sync(ctx); err != nil {
+			return err
+		}
+	}
+	if r.BeforeSave != nil {
+		if err := r.BeforeSave(); err != nil {
+			return err
+		}
 	}
 	h, err := headerAt(st, position)
 	if err != nil {
@@ -150,8 +157,8 @@ func (r *Runner) decode(st *store.Store, data []byte) (position int64, _ error) 
 		return 0, cmp.Or(err, errors.New("it has another version or belongs to another log"))
 	}
 	for _, m := range r.machines {
-		var s sectionHeader
-		if binary.Read(buf, binary.BigEndian, &s) != nil || s.Kind != m.Kind() || s.Size > uint64(buf.Len()) {
+		s := sectionHeader{Kind: statemark.Metadata} // format 4 ends before that section
+		if buf.Len() > 0 && binary.Read(buf, binary.BigEndian, &s) != nil || s.Kind != m.Kind() || s.Size > uint64(buf.Len()) {
 			return 0, ErrSnapshot
 		}
 		if err := m.Restore(buf.Next(int(s.Size))); err != nil {

@@ -22,14 +22,9 @@ func (m *Metadata) ProgressFiles() map[string][]byte {
 // Consumers that outlive a restore may have read beyond that end, so the copy has lost its tail.
 func (m *Metadata) ConfigFiles(end, epoch int64) map[string][]byte {
 	tail, _ := json.Marshal(m.nextLostTail(end+1, epoch).snapshot()) // strings and integers
-	files := map[string][]byte{
+	return map[string][]byte{
 		filepath.Base(m.cfg.file(TopicTable)): statefile.Seal(m.Topics.Encode()),
 		filepath.Base(m.cfg.file(GroupTable)): statefile.Seal(m.Groups.Encode()),
 		filepath.Base(m.lostTailFile.Path()):  statefile.Seal(tail),
 	}
-	if d := &m.deletions; len(d.begun) > 0 {
-		begun, _ := json.Marshal(d.begun)
-		files[filepath.Base(d.file.Path())] = statefile.Seal(begun)
-	}
-	return files
 }

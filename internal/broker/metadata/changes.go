@@ -1,195 +1,117 @@
 package metadata
 
 import (
-	"errors"
+	"encoding/json"
 	"slices"
-	"sync"
-	"time"
 
+	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/offsets"
-	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
-	"github.com/pocketmq/pocketmq/store"
 )
 
-// Change holds the current values of the entries that a master has changed on request. With
-// failover it goes into the log, so it reaches every replica that has the later messages.
-// Applying all changes in log order to any copy of the tables gives the master's values.
+// change is the body of a log record: the current values of the entries that a master has changed.
 // Its JSON encoding is part of the storage format.
-type Change struct {
+type change struct {
+	TopicRevision int64                  `json:"topicRevision,omitempty"`
 	Topics        []protocol.TopicConfig `json:"topics,omitempty"`
 	DeletedTopics []string               `json:"deletedTopics,omitempty"`
-	Groups        []protocol.GroupConfig `json:"groups,omitempty"`
-	DeletedGroups []string               `json:"deletedGroups,omitempty"`
-	Offsets       []offsets.Move         `json:"offsets,omitempty"`
+
+	GroupRevision int64                     `json:"groupRevision,omitempty"`
+	Groups        []protocol.GroupConfig    `json:"groups,omitempty"`
+	DeletedGroups []string                  `json:"deletedGroups,omitempty"`
+	Subscriptions map[string]groups.Records `json:"subscriptions,omitempty"` // some records of groups that are otherwise unchanged
+
+	Offsets []offsets.Move `json:"offsets,omitempty"`
+
+	Begun    Deletion `json:"begun,omitzero"`
+	Finished Deletion `json:"finished,omitzero"`
 }
 
-// movesPerChange keeps a record within a replication frame when a reset or deletion moves the
-// offsets of all lite topics. A move has less than 1 KiB.
-const movesPerChange = 1 << 15
+// entriesPerRecord keeps a record within a replication frame when a reset or deletion moves the
+// offsets of all lite topics. An entry has less than 1 KiB.
+const entriesPerRecord = 1 << 15
 
-// unlogged names the topics and groups that the next Change must contain.
-type unlogged struct {
-	mu             sync.Mutex // guards the rest; a leaf
-	topics, groups []string
-}
+// maxSavedRecords is the number of subscriptions above which a group's new ones are only logged,
+// until the next periodic save. A save writes all records of a group, and the log only the changed ones.
+const maxSavedRecords = 256
 
-func (u *unlogged) add(topics, groups []string) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.topics, u.groups = append(u.topics, topics...), append(u.groups, groups...)
-}
+// replicated reports whether the log has ever had a slave. If not, a change that is saved at once needs no record.
+func (m *Metadata) replicated() bool { return m.storage.Store().LastEpoch() > 0 }
 
-func (u *unlogged) take() (topics, groups []string) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	topics, groups, u.topics, u.groups = u.topics, u.groups, nil, nil
-	slices.Sort(topics)
-	slices.Sort(groups)
-	return slices.Compact(topics), slices.Compact(groups)
-}
-
-func (m *Metadata) logsChanges() bool { return m.cfg.Failover && !m.slave.Load() }
-
-// logTopic and logGroup are also called for a request that changed nothing: it may repeat
-// one that a former master applied and did not log.
-func (m *Metadata) logTopic(name string) {
+// touchTopic follows a request for a topic, also one that changed nothing.
+func (m *Metadata) touchTopic(name string) {
 	m.hooks.TopicChanged(name)
-	if m.logsChanges() {
-		m.unlogged.add([]string{name}, nil)
-	}
+	m.Topics.Touch(name)
 }
 
-func (m *Metadata) logGroup(name string) {
-	if m.logsChanges() {
-		m.unlogged.add(nil, []string{name})
-	}
+// HasUnlogged reports whether LogChanges has anything to write.
+func (m *Metadata) HasUnlogged() bool {
+	return m.Topics.HasUnlogged() || m.Groups.HasUnlogged() || m.Offsets.HasUnlogged()
 }
 
-// LogChanges passes the unlogged changes to write, unless there are none. Calls are
-// serialized, so that later records hold later values. After an error the changes stay
-// unlogged.
-func (m *Metadata) LogChanges(write func(*Change) error) error {
-	m.changing.Lock()
-	defer m.changing.Unlock()
-	topics, groups := m.unlogged.take()
-	c := Change{Offsets: m.Offsets.Unlogged()}
-	if len(topics)+len(groups)+len(c.Offsets) == 0 {
-		return nil
+// LogChanges appends a master's unlogged changes to its log, and reports whether there were any.
+// After an error they stay unlogged.
+func (m *Metadata) LogChanges() (logged bool, _ error) { return m.log(Deletion{}, Deletion{}) }
+
+// log is LogChanges with the start or the end of a deletion. Calls are serialized, so that later
+// records hold later values.
+func (m *Metadata) log(begun, finished Deletion) (logged bool, _ error) {
+	m.logging.Lock()
+	defer m.logging.Unlock()
+	var records []*change
+	var entries int
+	needed := m.replicated() || begun != finished
+	withRoom := func(n int) *change {
+		if entries += n; len(records) == 0 || entries > entriesPerRecord {
+			records, entries = append(records, &change{Subscriptions: make(map[string]groups.Records)}), n
+		}
+		return records[len(records)-1]
 	}
-	for _, name := range topics {
-		if config, ok := m.Topics.Stored(name); ok {
-			c.Topics = append(c.Topics, config)
+	topics, settings, moves := m.Topics.Unlogged(), m.Groups.Unlogged(), m.Offsets.Unlogged()
+	for _, t := range topics {
+		c := withRoom(1)
+		if c.TopicRevision = t.Revision; t.Deleted {
+			c.DeletedTopics = append(c.DeletedTopics, t.Name)
 		} else {
-			c.DeletedTopics = append(c.DeletedTopics, name)
+			c.Topics = append(c.Topics, t.Value)
 		}
 	}
-	for _, name := range groups {
-		if config, ok := m.Groups.Get(name); ok {
-			c.Groups = append(c.Groups, config)
-		} else {
-			c.DeletedGroups = append(c.DeletedGroups, name)
+	for _, g := range settings {
+		c := withRoom(1 + len(g.Value.Records) + len(g.Value.Subscribed.Topics))
+		switch c.GroupRevision = g.Revision; {
+		case g.Deleted:
+			c.DeletedGroups = append(c.DeletedGroups, g.Name)
+		case g.Parts == nil:
+			c.Groups = append(c.Groups, g.Value)
+		default:
+			needed = needed || len(g.Value.Records) > maxSavedRecords
+			slices.Sort(g.Parts)
+			for _, topic := range slices.Compact(g.Parts) {
+				c.Subscriptions[g.Name] = append(c.Subscriptions[g.Name], groups.Records(g.Value.Records).Of(topic))
+			}
 		}
 	}
-	var err error
-	if len(c.Offsets) > 0 {
-		err = m.Offsets.Persist() // a master does not apply its own records
+	for _, move := range moves {
+		c := withRoom(1)
+		c.Offsets = append(c.Offsets, move)
 	}
-	moves := c.Offsets
-	for ; err == nil && len(c.Offsets) > movesPerChange; c.Offsets = c.Offsets[movesPerChange:] {
-		err = write(&Change{Offsets: c.Offsets[:movesPerChange]})
+	if begun != finished {
+		c := withRoom(0)
+		c.Begun, c.Finished = begun, finished
 	}
-	if err == nil {
-		err = write(&c)
+	if !needed || !m.replicated() && m.storage.Written() == 0 { // an empty log can still be restored from a slave
+		if records = nil; len(settings) > 0 {
+			m.onlyInMemory.Store(true)
+		}
 	}
-	if err != nil {
-		m.unlogged.add(topics, groups)
-		return err
+	for _, c := range records {
+		body, _ := json.Marshal(c) // strings and numbers
+		if err := m.hooks.Append(body); err != nil {
+			return false, err
+		}
 	}
+	m.Topics.Logged(topics)
+	m.Groups.Logged(settings)
 	m.Offsets.Logged(moves)
-	return nil
-}
-
-// loggedChange is a change at a position of the log.
-type loggedChange struct {
-	*Change
-	position int64
-}
-
-// Apply applies and saves the change at a position of a slave's log. On a full disk its topics and
-// groups wait for ApplyUnsaved, because the master counts the change as replicated.
-func (m *Metadata) Apply(c *Change, position int64) error {
-	m.changing.Lock()
-	defer m.changing.Unlock()
-	defer m.env.Watch.Changed(node.Everything)
-	m.unsaved = append(m.unsaved, loggedChange{c, position})
-	err := m.applyUnsavedLocked()
-	if len(c.Offsets) > 0 {
-		m.Offsets.Apply(c.Offsets)
-		err = errors.Join(err, m.Offsets.Persist())
-	}
-	return err
-}
-
-// ApplyUnsaved repeats the changes that a full disk has failed. Call it before newer tables are
-// imported, and before the broker becomes master.
-func (m *Metadata) ApplyUnsaved() error {
-	m.changing.Lock()
-	defer m.changing.Unlock()
-	return m.applyUnsavedLocked()
-}
-
-func (m *Metadata) applyUnsavedLocked() (err error) {
-	for ; len(m.unsaved) > 0; m.unsaved = m.unsaved[1:] {
-		if err = errors.Join(err, m.applySettingsLocked(m.unsaved[0])); store.IsDiskFull(err) {
-			return err
-		}
-	}
-	m.unsaved = nil
-	return err
-}
-
-func (m *Metadata) applySettingsLocked(c loggedChange) (err error) {
-	// A copy of the topics from a later position has this change, and maybe a later one that is in no record.
-	if len(c.Topics)+len(c.DeletedTopics) > 0 && c.position > m.topicsAt.Load() {
-		m.applied.Add(1)
-		for _, config := range c.Topics {
-			m.configAt[config.Name] = c.position
-		}
-		err = m.editTopics(c.Topics, c.DeletedTopics)
-		m.unregistered.Store(true)
-	}
-	if len(c.Groups)+len(c.DeletedGroups) > 0 {
-		m.applied.Add(1)
-		err = errors.Join(err, m.editGroups(c.Groups, c.DeletedGroups))
-	}
-	return err
-}
-
-// unlessApplied runs replace unless a change was applied since m.applied had the given
-// value. The table that replace installs may predate that change.
-func (m *Metadata) unlessApplied(before int64, replace func() error) error {
-	m.changing.Lock()
-	defer m.changing.Unlock()
-	if m.applied.Load() != before {
-		return nil
-	}
-	return replace()
-}
-
-// editTopics stores configs as they are, and deletes topics.
-func (m *Metadata) editTopics(put []protocol.TopicConfig, deleted []string) error {
-	changed, gone, err := m.Topics.Edit(time.Now(), put, deleted)
-	for _, topic := range slices.Concat(changed, gone) {
-		m.TopicChanged(topic.Name, topic.ReadQueues)
-	}
-	return err
-}
-
-func (m *Metadata) editGroups(put []protocol.GroupConfig, deleted []string) error {
-	changed, err := m.Groups.Edit(time.Now(), put, deleted)
-	for _, group := range changed {
-		m.groupChanged(group)
-	}
-	return err
+	return len(records) > 0, nil
 }

@@ -2,45 +2,24 @@ package metadata
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"fmt"
 	"math"
 	"slices"
 	"sort"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
 )
+
+// A deletion has several steps, and takes effect with the first: the removal of the config. One log
+// record precedes the steps and one follows them, so that after a crash any master can do the rest.
 
 // Deletion names a topic or a consumer group. Its JSON encoding is part of the storage format.
 type Deletion struct {
 	Topic string `json:"topic,omitempty"`
 	Group string `json:"group,omitempty"`
-}
-
-// deletions are those that this master has begun and not completed. A deletion changes several
-// files and the log. It takes effect with the removal of the config; after a crash,
-// FinishDeletions does the rest.
-type deletions struct {
-	turn  statefile.Turn // held for a whole deletion; guards begun
-	file  *statefile.File
-	begun []Deletion
-}
-
-// saveLocked replaces the list. Memory changes even if the save fails.
-func (d *deletions) saveLocked(begun []Deletion) error {
-	if len(d.begun)+len(begun) == 0 {
-		return nil
-	}
-	d.begun = begun
-	data, err := json.Marshal(begun)
-	if err != nil {
-		return err
-	}
-	return d.file.Save(data)
 }
 
 func (m *Metadata) hasConfig(d Deletion) bool {
@@ -49,88 +28,105 @@ func (m *Metadata) hasConfig(d Deletion) bool {
 	return topic || group
 }
 
-// loadDeletions keeps the deletions that have taken effect. Without its table, a missing config
-// proves nothing.
-func (m *Metadata) loadDeletions() error {
-	d := &m.deletions
-	data, found, err := d.file.Load()
-	if err != nil || !found || d.file.Damaged() != nil { // a backup lists what was completed since
-		return err
-	}
-	if err := json.Unmarshal(data, &d.begun); err != nil {
-		return err
-	}
-	effective := slices.DeleteFunc(slices.Clone(d.begun), func(one Deletion) bool {
-		return m.hasConfig(one) || m.cfg.Intact&(TopicTable|GroupTable) != TopicTable|GroupTable
-	})
-	if len(effective) == len(d.begun) {
+// logSynced logs the start or the end of a deletion, and syncs the log.
+func (m *Metadata) logSynced(begun, finished Deletion) error {
+	if begun == finished {
 		return nil
 	}
-	return d.saveLocked(effective)
+	if _, err := m.log(begun, finished); err != nil {
+		return err
+	}
+	return m.storage.WriteError(m.storage.Store().Sync(m.env.Tasks.Context()))
 }
 
-// Delete runs the steps of a deletion, of which the first removes the config. Deletions do not overlap.
-func (m *Metadata) Delete(what Deletion, steps func() error) error {
-	d := &m.deletions
-	d.turn.Lock()
-	defer d.turn.Unlock()
-	others := slices.DeleteFunc(slices.Clone(d.begun), func(one Deletion) bool { return one == what })
+// Delete runs the steps of a deletion, and then replicate. Deletions do not overlap.
+func (m *Metadata) Delete(what Deletion, steps, replicate func() error) error {
+	m.deleting.Lock()
+	defer m.deleting.Unlock()
 	if m.hasConfig(what) {
-		if err := d.saveLocked(append(slices.Clone(others), what)); err != nil {
+		if err := m.logSynced(what, Deletion{}); err != nil && what.Topic != "" { // a group's steps may need no log
 			return err
 		}
 	}
 	if err := steps(); err != nil {
 		return err
 	}
-	return d.saveLocked(others)
+	_ = m.logSynced(Deletion{}, what) // the next master then repeats the steps
+	return replicate()
 }
 
 // BetweenDeletions runs f while no deletion is in progress. A slave must not copy the removal of
 // a config before its log has the rest.
 func (m *Metadata) BetweenDeletions(ctx context.Context, f func()) error {
-	if err := m.deletions.turn.LockContext(ctx); err != nil {
+	if err := m.deleting.LockContext(ctx); err != nil {
 		return err
 	}
-	defer m.deletions.turn.Unlock()
+	defer m.deleting.Unlock()
 	f()
 	return nil
 }
 
-// FinishDeletions completes the deletions that a crash has interrupted. Call it before a master's
-// first write. It makes one attempt, because a later one could hit a new topic of the same name.
-func (m *Metadata) FinishDeletions() {
-	m.endDeletions(func(d Deletion) error {
-		if m.cfg.Failover && m.hasConfig(d) { // created again by a master that has resigned since
-			return nil
-		}
-		if d.Group != "" {
-			m.Offsets.DeleteGroup(d.Group)
-			return m.Offsets.Persist()
-		}
-		m.DropTopic(d.Topic)
-		liteErr := m.DropLiteTopicsOf(m.env.Tasks.Context(), d.Topic, func() (bool, error) { return false, nil }) // slaves apply the drops
-		err := m.storage.Store().DropTopic(m.env.Tasks.Context(), d.Topic)
-		if errors.Is(err, store.ErrFlushTimeout) {
-			err = nil
-		}
-		return errors.Join(liteErr, err, m.dropDelayed(d.Topic, math.MaxInt64), m.Offsets.Persist())
-	})
+// Interrupted returns the unfinished deletions, and whether each has taken effect. If a table is
+// lost, a missing config proves nothing.
+func (m *Metadata) Interrupted(lost TableSet) map[Deletion]bool {
+	m.Machine.mu.Lock()
+	begun := slices.Clone(m.Machine.state.Deletions)
+	m.Machine.mu.Unlock()
+	effective := make(map[Deletion]bool)
+	for _, d := range append(begun, m.releasedDeletions()...) {
+		effective[d] = !m.hasConfig(d) && lost&(TopicTable|GroupTable) == 0
+	}
+	return effective
 }
 
-// endDeletions passes each listed deletion to finish, and clears the list.
-func (m *Metadata) endDeletions(finish func(Deletion) error) {
-	d := &m.deletions
-	d.turn.Lock()
-	defer d.turn.Unlock()
-	var errs []error
-	for _, one := range d.begun {
-		if err := finish(one); err != nil {
-			errs = append(errs, fmt.Errorf("%s%s: %w", one.Topic, one.Group, err))
+// FinishDeletions completes the result of Interrupted. Call it after Lead, before a master's first write.
+func (m *Metadata) FinishDeletions(interrupted map[Deletion]bool) {
+	defer m.forgetReleasedDeletions()
+	for d, effective := range interrupted {
+		var err error
+		if effective {
+			err = m.finish(d)
+		}
+		if err != nil {
+			m.env.Log.Error("an interrupted deletion was not completed: repeat it", "name", d.Topic+d.Group, "err", err)
+		} else {
+			_ = m.logSynced(Deletion{}, d) // as in Delete
 		}
 	}
-	if err := errors.Join(append(errs, d.saveLocked(nil))...); err != nil {
-		m.env.Log.Error("an interrupted deletion was not completed: repeat it", "err", err)
+}
+
+func (m *Metadata) finish(d Deletion) error {
+	if d.Group != "" {
+		m.Groups.Touch(d.Group)
+		m.Offsets.DeleteGroup(d.Group)
+		return m.Offsets.Persist()
+	}
+	m.DropTopic(d.Topic)
+	if _, err := m.LogChanges(); err != nil {
+		return err
+	}
+	liteErr := m.DropLiteTopicsOf(m.env.Tasks.Context(), d.Topic, m.LogChanges)
+	err := m.storage.Store().DropTopic(m.env.Tasks.Context(), d.Topic)
+	if errors.Is(err, store.ErrFlushTimeout) {
+		err = nil
+	}
+	return errors.Join(liteErr, err, m.dropDelayed(d.Topic, math.MaxInt64), m.Offsets.Persist())
+}
+
+// TopicDropped follows at a slave the record that drops a topic's queues. Other records change the
+// tables. A slave that can be elected must not deliver the topic's delayed messages. See
+// applyReleased for unsaved.
+func (m *Metadata) TopicDropped(topic string, position int64, unsaved bool) {
+	if unsaved {
+		m.dropReleased(topic, position)
+	}
+	if lite.IsQueue(topic) {
+		return
+	}
+	if m.hooks.TopicDropped(topic); m.cfg.Failover && unsaved {
+		if err := m.dropDelayed(topic, position); err != nil {
+			m.env.Log.Error("delayed messages of a deleted topic stay until the next metadata sync", "topic", topic, "err", err)
+		}
 	}
 }
 

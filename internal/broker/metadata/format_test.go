@@ -13,6 +13,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
+	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -40,11 +41,15 @@ func TestBytesOfTopicAndGroupFilesStayTheSame(t *testing.T) {
 	}
 	changed(topicTable.Put(now, manyTopics...))
 	changed(topicTable.Put(now, PlainTopic("z", 2), PlainTopic("a", 1)))
-	_, _, err = topicTable.Edit(now, []protocol.TopicConfig{PlainTopic("m", 3)}, []string{"z"})
+	_, err = topicTable.Update(now, func(tx *statefile.Tx[protocol.TopicConfig]) error {
+		tx.Put(PlainTopic("m", 3))
+		tx.Delete("z")
+		return nil
+	})
 	require.NoError(t, err)
 	require.NoError(t, topicTable.SetStateVersion(now.Add(time.Second), 4))
 
-	_, err = groupTable.Edit(now, manyGroups, nil)
+	_, err = groupTable.Edit(now, manyGroups)
 	require.NoError(t, err)
 	_, _, err = groupTable.Ensure(now, "used")
 	require.NoError(t, err)

@@ -94,7 +94,7 @@ func (m *Metadata) PutGroup(c protocol.GroupConfig) error {
 	if err != nil {
 		return err
 	}
-	m.logGroup(c.Name)
+	m.Groups.Touch(c.Name)
 	if changed {
 		m.env.Log.Info("consumer group created or updated",
 			"group", c.Name, "enabled", c.ConsumeEnable, "retries", c.RetryMaxTimes, "retry queues", c.RetryQueues)
@@ -103,7 +103,7 @@ func (m *Metadata) PutGroup(c protocol.GroupConfig) error {
 		if _, err := m.Topics.Ensure(time.Now(), PlainTopic(retry.Name, c.RetryQueues)); err != nil {
 			return err
 		}
-		m.logTopic(retry.Name)
+		m.touchTopic(retry.Name)
 		m.RegisterChanges()
 	}
 	m.groupChanged(c.Name)
@@ -116,7 +116,7 @@ func (m *Metadata) SetRequestMode(mode protocol.GroupRequestMode) error {
 	if err != nil {
 		return err
 	}
-	m.logGroup(mode.Group)
+	m.Groups.Touch(mode.Group)
 	if changed {
 		m.env.Log.Info("request mode set", "group", mode.Group, "topic", mode.Topic, "pop", mode.Pop)
 	}
@@ -129,7 +129,6 @@ func (m *Metadata) SetSubscribed(last map[string]protocol.LastSubscription) erro
 		return err
 	}
 	for name := range last {
-		m.logGroup(name)
 		m.env.Watch.Changed(name)
 	}
 	return nil
@@ -138,9 +137,15 @@ func (m *Metadata) SetSubscribed(last map[string]protocol.LastSubscription) erro
 // DeleteGroup deletes a consumer group's settings.
 func (m *Metadata) DeleteGroup(name string) (deleted bool, err error) {
 	if deleted, err = m.Groups.Delete(time.Now(), name); err == nil {
-		m.logGroup(name)
+		m.Groups.Touch(name)
 	}
 	return deleted, err
+}
+
+func (m *Metadata) editGroups(configs []protocol.GroupConfig) error {
+	changed, err := m.Groups.Edit(time.Now(), configs)
+	m.notify(applied{groups: changed})
+	return err
 }
 
 func (m *Metadata) groupChanged(name string) {

@@ -47,10 +47,3 @@ func (m *Metadata) OtherIncarnation(topic string, queue int, named string) bool 
 func (m *Metadata) RenewIncarnation(topic string) error {
 	return m.Topics.SetIncarnation(topic, newIncarnation())
 }
-
-// forgetIncarnation follows that deletion at a slave, whose config is stale until the next sync.
-func (m *Metadata) forgetIncarnation(topic string) {
-	if err := m.Topics.SetIncarnation(topic, ""); err != nil {
-		m.env.Log.Error("a new topic of this name is not served until the next metadata sync", "topic", topic, "err", err)
-	}
-}

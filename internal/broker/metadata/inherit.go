@@ -78,10 +78,9 @@ func (m *Metadata) inherit() error {
 		own, _ := m.Groups.Get(name)
 		c.Subscribed, c.Records = own.Subscribed, own.Records
 		groups = append(groups, c)
-		m.logGroup(name)
 	}
 	if len(groups) > 0 {
-		if err := m.editGroups(groups, nil); err != nil {
+		if err := m.editGroups(groups); err != nil {
 			return err
 		}
 	}
@@ -98,10 +97,7 @@ func (m *Metadata) InheritConfigured(lookUp func(names []string) (map[string]pro
 		return nil
 	}
 	elsewhere, lookUpErr := lookUp(*names)
-	changed, err := m.inheritAttributes(elsewhere)
-	if changed {
-		m.hooks.TopicCreated()
-	}
+	_, err := m.inheritAttributes(elsewhere)
 	if err = errors.Join(lookUpErr, err); err != nil {
 		m.configured.CompareAndSwap(nil, names)
 	}
@@ -114,7 +110,7 @@ func (m *Metadata) inheritAttributes(elsewhere map[string]protocol.Attributes) (
 	}
 	configs, err := m.Topics.Inherit(time.Now(), elsewhere)
 	for _, c := range configs {
-		m.logTopic(c.Name)
+		m.touchTopic(c.Name)
 		m.TopicChanged(c.Name, c.ReadQueues)
 	}
 	return len(configs) > 0, err

@@ -28,11 +28,9 @@ type Config struct {
 	Disk   *store.Disk // injects faults; nil outside a Cluster
 	FS     *vfs.FS     // writes the files; the broker derives it from Disk
 
-	RequireFormat func(format int) error                              // store.Store.RequireFormat
-	Elsewhere     func(names []string) map[string]protocol.Attributes // see topics.Options
+	Elsewhere func(names []string) map[string]protocol.Attributes // see topics.Options
 
-	Failover  bool      // a master logs its changes
-	Intact    TableSet  // the result of Inspect
+	Failover  bool      // a slave may be elected
 	Inherited Inherited // for the first start of an added broker group
 
 	Topics         map[string]int           // configured topics and their queue counts
@@ -49,6 +47,9 @@ type Config struct {
 
 const delaysName = "delayOffset.json"
 
+// storageFormat keeps out the releases that do not replay metadata records.
+const storageFormat = 5
+
 // Tables are the four persistent tables. Each is safe for concurrent use.
 type Tables struct {
 	Topics  *topics.Table
@@ -59,23 +60,20 @@ type Tables struct {
 
 // OpenTables loads the tables from cfg.Dir.
 func OpenTables(env node.Env, cfg Config) (t Tables, err error) {
-	beforeJournal := func() error { return cfg.RequireFormat(journalFormat) }
 	if t.Topics, err = topics.Open(time.Now(), topics.Options{
 		File: cfg.file(TopicTable), NoSync: cfg.NoSync, Disk: cfg.FS, Logger: env.Log,
 		Cluster: env.Cluster, Broker: env.Name, AutoCreate: cfg.AutoCreate,
 		DefaultQueues: cfg.DefaultQueues, Elsewhere: cfg.Elsewhere, NewIncarnation: newIncarnation,
-		BeforeSave: func(c protocol.TopicConfig) error { return cfg.RequireFormat(topicFormat(c)) }, BeforeJournal: beforeJournal,
 	}); err != nil {
 		return t, err
 	}
 	if t.Offsets, err = offsets.Open(offsets.Options{
-		File: cfg.file(OffsetTable), LogMoves: cfg.Failover, NoSync: cfg.NoSync, Disk: cfg.FS, Logger: env.Log, BeforeJournal: beforeJournal,
+		File: cfg.file(OffsetTable), NoSync: cfg.NoSync, Disk: cfg.FS, Logger: env.Log,
 	}); err != nil {
 		return t, err
 	}
 	if t.Groups, err = groups.OpenSettings(groups.SettingsOptions{
 		File: cfg.file(GroupTable), NoSync: cfg.NoSync, Disk: cfg.FS, Logger: env.Log,
-		BeforeSave: func(c protocol.GroupConfig) error { return cfg.RequireFormat(groupFormat(c)) }, BeforeJournal: beforeJournal,
 	}); err != nil {
 		return t, err
 	}
@@ -86,13 +84,13 @@ func OpenTables(env node.Env, cfg Config) (t Tables, err error) {
 	return t, nil
 }
 
-// Hooks notify the features of changes. They run synchronously. Only TopicCreated may block.
+// Hooks notify the features of changes. They run synchronously. Only Append may block.
 type Hooks struct {
+	Append       func(body []byte) error       // writes a metadata record to the log
 	QueueChanged func(topic string, queue int) // its topic changed, or a group was reset in it
 	GroupChanged func(group string)            // its settings changed
 	TopicChanged func(topic string)            // or created, or deleted
 	TopicDropped func(topic string)
-	TopicCreated func() // or extended, before its first message is stored
 	// Missed reports messages that were deleted before a group's first offset arrived from a slave.
 	Missed func(group, topic string, messages int64)
 }
@@ -100,6 +98,7 @@ type Hooks struct {
 // Metadata keeps the tables consistent with each other, the log and the routes.
 type Metadata struct {
 	Tables
+	Machine   Machine
 	env       node.Env
 	cfg       Config
 	storage   *storage.Storage
@@ -110,25 +109,22 @@ type Metadata struct {
 	unrouted atomic.Int64       // auto-created topics that may not be routable yet
 
 	slave        atomic.Bool
-	topicsAt     node.HighWater // a slave's topics reflect the master's log up to this position
-	unsavedDrops atomic.Bool    // see SaveLiteDrops
+	leading      atomic.Bool    // between Lead and Follow
+	onlyInMemory atomic.Bool    // changes of groups may be neither logged nor saved
+	topicsAt     node.HighWater // a slave's topics reflect the master's log up to this position; 0 before its first copy
+	unsavedDrops atomic.Bool    // see SaveDrops
 
 	lostTail       atomic.Pointer[lostTail] // nil unless the log may have lost records
 	lostTailFile   *statefile.File
 	savingLostTail statefile.Turn
 
-	format     int // that the directory needed at the start
-	deletions  deletions
 	retentions atomic.Pointer[retentions]
 	parents    atomic.Pointer[parents]
 	configured atomic.Pointer[[]string] // topics that ApplyConfig has created; see InheritConfigured
 
-	unlogged     unlogged
-	unregistered atomic.Bool      // a slave has applied topic changes since its last sync
-	applied      atomic.Int64     // logged changes of topics and groups that were applied
-	changing     statefile.Turn   // serializes logging and applying; guards the two below
-	unsaved      []loggedChange   // see ApplyUnsaved
-	configAt     map[string]int64 // position of a topic's last applied change
+	unregistered atomic.Bool    // a slave's topics have changed since its last sync
+	deleting     statefile.Turn // held for a whole deletion
+	logging      statefile.Turn // see log
 
 	// OffsetsLowered reports that offsets lay beyond the log when it was opened.
 	OffsetsLowered bool
@@ -136,20 +132,12 @@ type Metadata struct {
 
 // New returns the metadata over open tables.
 func New(env node.Env, cfg Config, t Tables, s *storage.Storage, r *registrar.Registrar, hooks Hooks) *Metadata {
-	m := &Metadata{Tables: t, env: env, cfg: cfg, storage: s, registrar: r, hooks: hooks, changing: statefile.NewTurn(), configAt: make(map[string]int64)}
+	m := &Metadata{Tables: t, env: env, cfg: cfg, storage: s, registrar: r, hooks: hooks, deleting: statefile.NewTurn(), logging: statefile.NewTurn()}
+	m.Machine.meta = m
 	m.lostTailFile, m.savingLostTail = statefile.New(filepath.Join(cfg.Dir, "lostTail.json"), cfg.NoSync), statefile.NewTurn()
 	m.lostTailFile.On(cfg.FS)
 	if err := m.loadLostTail(); err != nil {
 		env.Log.Error("the record of a lost tail is unreadable: consumers that were offline since may skip messages", "err", err)
-	}
-	m.deletions = deletions{turn: statefile.NewTurn(), file: statefile.New(filepath.Join(cfg.Dir, "deletions.json"), cfg.NoSync)}
-	m.deletions.file.On(cfg.FS)
-	if err := m.loadDeletions(); err != nil {
-		env.Log.Error("the list of interrupted deletions is unusable: repeat any deletion that has failed", "err", err)
-	}
-	m.format = m.formatAtOpen()
-	if err := cfg.RequireFormat(m.format); err != nil { // on a full disk, consumers must still drain it
-		env.Log.Error("storage format not raised yet: do not open the directory with an earlier release", "err", err)
 	}
 	// A corrupt log ends early until it is salvaged, so offsets beyond it are kept.
 	if !s.ReadOnly() {
@@ -158,10 +146,23 @@ func New(env node.Env, cfg Config, t Tables, s *storage.Storage, r *registrar.Re
 	return m
 }
 
-// Persist saves the offsets, the groups created on first use and the readers of a lost
-// tail. Topics are saved when they change, and delay progress by the delay service.
+// RequireFormat raises the directory's storage format, also on a full disk.
+func (m *Metadata) RequireFormat() error {
+	st := m.storage.Store()
+	err := st.RequireFormat(storageFormat)
+	if store.IsDiskFull(err) {
+		err = st.WithReserve(func() error { return st.RequireFormat(storageFormat) })
+	}
+	return err
+}
+
+// Persist saves what has changed only in memory, except the delay progress, which its service saves.
 func (m *Metadata) Persist() error {
-	return errors.Join(m.cfg.RequireFormat(m.format), m.Offsets.Persist(), m.Groups.Persist(), m.PersistLostTail())
+	return errors.Join(m.RequireFormat(), m.saveTables(), m.PersistLostTail())
+}
+
+func (m *Metadata) saveTables() error {
+	return errors.Join(m.Topics.Persist(), m.Groups.Persist(), m.Offsets.Persist())
 }
 
 // Compact is Persist for a clean close: it also leaves each table whole in its file.

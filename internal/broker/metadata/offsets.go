@@ -24,10 +24,13 @@ func (m *Metadata) Commit(o Offset) (stored bool, err error) {
 		if first { // it is the only trace of a subscription
 			m.offsetsChanged(o.Group)
 		}
-	case m.cfg.Failover:
-		m.Offsets.Decide(o.Group, o.Topic, o.Queue)
-	case first || ok: // with one offset in a topic, a group reads its other queues from the start
-		m.offsetsChanged(o.Group)
+	default:
+		if m.replicated() {
+			m.Offsets.Decide(o.Group, o.Topic, o.Queue)
+		}
+		if first || ok { // with one offset in a topic, a group reads its other queues from the start
+			m.offsetsChanged(o.Group)
+		}
 	}
 	return stored, err
 }
@@ -74,13 +77,10 @@ func (m *Metadata) ResetOffset(group, topic string, queue int, offset int64) {
 }
 
 // SaveOffsets saves offsets that an administrator changed, and wakes the watchers of a group or
-// of node.Everything. The group is saved and logged too, because its first use may have created
+// of node.Everything. The group is saved too, because its first use may have created
 // it in memory only. After an error the change stays in effect, and Persist repeats the save.
 func (m *Metadata) SaveOffsets(group string) error {
 	defer m.env.Watch.Changed(group)
-	if _, ok := m.Groups.Get(group); ok {
-		m.logGroup(group)
-	}
 	if err := errors.Join(m.Groups.Persist(), m.Offsets.Persist()); err != nil {
 		return fmt.Errorf("the change is in effect at %s but not saved, so a crash would undo it until it is repeated: %w", m.env.Node(), err)
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Records returns the saved subscription records of a consumer group. It takes no lock.
+// Records returns the subscription records of a consumer group. It takes no lock.
 func (m *Metadata) Records(group string) groups.Records {
 	c, _ := m.Groups.Get(group)
 	return c.Records
@@ -17,9 +17,18 @@ func (m *Metadata) Records(group string) groups.Records {
 
 // EditRecords saves what edit makes of the subscription records of existing groups.
 func (m *Metadata) EditRecords(names []string, edit func(group string, old groups.Records) groups.Records) error {
-	changed, err := m.Groups.EditRecords(time.Now(), names, edit)
-	for _, name := range changed {
-		m.logGroup(name)
+	_, err := m.Groups.EditRecords(time.Now(), names, edit)
+	return err
+}
+
+// SaveRecords makes a group's records durable after LogChanges. For a large group the log may suffice.
+func (m *Metadata) SaveRecords(group string) error {
+	if !m.onlyInMemory.Swap(false) && !m.Groups.HasUnlogged() && len(m.Records(group)) > maxSavedRecords {
+		return m.storage.Store().Sync(m.env.Tasks.Context())
+	}
+	err := m.Groups.Persist()
+	if err != nil {
+		m.onlyInMemory.Store(true)
 	}
 	return err
 }

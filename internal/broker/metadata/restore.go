@@ -1,13 +1,18 @@
 package metadata
 
 import (
+	"encoding/json"
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/broker/statemark"
+	"github.com/pocketmq/pocketmq/internal/snapshot"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
 )
 
 // TableSet is a set of the tables that only a replica can restore. Its values are part of
@@ -54,26 +59,34 @@ func (m *Metadata) Saved() (saved TableSet) {
 }
 
 // Restore merges a slave's copies of tables that this master has lost. Entries that only
-// the master has stay. epoch is that of the slave's log before the copy was taken.
-func (m *Metadata) Restore(lost TableSet, s Snapshot, epoch int64) error {
+// the master has stay, and so do the changes in its log that the slave lacks. epoch is that of the slave's log before the copy was taken.
+func (m *Metadata) Restore(lost TableSet, s snapshot.Snapshot, epoch int64) error {
 	var errs [3]error
+	newer := m.changedSince(s)
 	if lost&TopicTable != 0 {
-		configs := s.topics.Topics
+		configs := slices.DeleteFunc(s.Topics.Values, func(c protocol.TopicConfig) bool { return newer[Deletion{Topic: c.Name}] })
 		for i, c := range configs {
 			if own, ok := m.Topics.Get(c.Name); ok { // it may hold messages in more queues by now
 				configs[i].ReadQueues = max(c.ReadQueues, own.ReadQueues)
 			}
 		}
-		errs[0] = errors.Join(m.editTopics(configs, nil), m.CreateConfiguredTopics())
+		changed, err := m.Topics.Edit(time.Now(), configs)
+		m.notify(applied{topics: changed})
+		errs[0] = errors.Join(err, m.CreateConfiguredTopics())
 	}
 	if lost&GroupTable != 0 {
-		errs[1] = m.editGroups(s.groups.Groups, nil)
+		errs[1] = m.editGroups(slices.DeleteFunc(s.Groups.Values, func(c protocol.GroupConfig) bool { return newer[Deletion{Group: c.Name}] }))
 	}
 	if lost&OffsetTable != 0 {
+		waits := make(map[protocol.GroupOffset]bool) // a merge would end these resets
+		for _, r := range s.Offsets.Resets {
+			r.Offset = 0
+			waits[r] = true
+		}
 		var own []protocol.OwnOffset
-		for _, o := range s.offsets.Offsets {
-			if !m.Offsets.ResetWaits(o.Group, o.Topic, o.QueueID) {
-				own = append(own, protocol.OwnOffset{GroupOffset: o, Moved: s.offsets.Moved})
+		for _, o := range s.Offsets.Offsets {
+			if !waits[protocol.GroupOffset{Group: o.Group, Topic: o.Topic, QueueID: o.QueueID}] || !m.Offsets.ResetWaits(o.Group, o.Topic, o.QueueID) {
+				own = append(own, protocol.OwnOffset{GroupOffset: o, Moved: s.Offsets.Moved})
 			}
 		}
 		errs[2] = m.MergeOffsets(own, epoch)
@@ -81,7 +94,26 @@ func (m *Metadata) Restore(lost TableSet, s Snapshot, epoch int64) error {
 	return errors.Join(errs[:]...)
 }
 
-// RestoreDelays takes over a slave's delay progress, together with its whole log.
-func (m *Metadata) RestoreDelays(s Snapshot, syncTimeout time.Duration) error {
-	return m.importDelays(s.delays, syncTimeout)
+// changedSince returns the topics and groups that the log has changed after a snapshot.
+func (m *Metadata) changedSince(s snapshot.Snapshot) map[Deletion]bool {
+	changed := make(map[Deletion]bool)
+	_ = m.storage.Store().ReplayState(m.env.Tasks.Context(), s.Position, func(at store.StateChange) { // beyond a corrupt record the slave wins
+		var c change
+		if at.Record == nil || statemark.KindOf(at.Record) != statemark.Metadata || json.Unmarshal(at.Record.Body(), &c) != nil {
+			return
+		}
+		for _, name := range c.DeletedTopics {
+			changed[Deletion{Topic: name}] = true
+		}
+		for _, name := range c.DeletedGroups {
+			changed[Deletion{Group: name}] = true
+		}
+		for _, topic := range c.Topics {
+			changed[Deletion{Topic: topic.Name}] = true
+		}
+		for _, group := range c.Groups {
+			changed[Deletion{Group: group.Name}] = true
+		}
+	})
+	return changed
 }

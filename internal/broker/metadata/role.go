@@ -8,72 +8,57 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
-	"github.com/pocketmq/pocketmq/internal/lite"
-	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
 
-// Demote prepares the metadata for following a master.
-func (m *Metadata) Demote() {
-	m.slave.Store(true)
-	m.topicsAt.Store(0) // positions may differ in the new master's log
-	m.changing.Lock()
-	clear(m.configAt)
-	m.changing.Unlock()
-	m.unlogged.take()
-	m.endDeletions(func(Deletion) error { return nil }) // the new master's log decides
+// Follow makes the tables a slave's: they number no change, and keep commits for the next master.
+func (m *Metadata) Follow() {
+	m.leading.Store(false)
+	m.Topics.Follow()
+	m.Groups.Follow()
 	m.Offsets.Follow()
 }
 
-// ApplyTopicDrop applies at a slave a deletion that arrived in the log: the offsets of the
-// old queues must not apply to new ones. With failover the config and the delayed messages go
-// too, because the master may crash before it logs the Change. Otherwise they go with the next sync.
-func (m *Metadata) ApplyTopicDrop(topic string, position int64) {
-	if lite.IsQueue(topic) { // it has only offsets, and with failover an earlier record has deleted those
-		if len(m.Offsets.OfQueue(topic, 0)) > 0 {
-			m.Offsets.DeleteTopic(topic)
-			if m.unsavedDrops.Store(true); m.cfg.Failover {
-				m.SaveLiteDrops()
-			}
-		}
-		return
-	}
-	m.DropTopic(topic)                // imported offsets predate the deletion
-	m.offsetsChanged(node.Everything) // saves them before its position is saved as confirmed
-	if !m.cfg.Failover {
-		m.forgetIncarnation(topic)
-		return
-	}
-	if err := errors.Join(m.Apply(&Change{DeletedTopics: []string{topic}}, position), m.dropDelayed(topic, position)); err != nil {
-		m.env.Log.Error("topic deletion not applied until the next metadata sync", "topic", topic, "err", err)
-	}
+// Demote prepares the metadata for following a master.
+func (m *Metadata) Demote() {
+	m.slave.Store(true)
+	m.topicsAt.Store(0)         // positions may differ in the new master's log
+	m.forgetReleasedDeletions() // that log decides
+	m.Follow()
 }
 
-// SaveLiteDrops saves what ApplyTopicDrop has changed for lite topics. A slave calls it once per
-// batch, because a sync for each of a parent's lite topics would stall replication.
-func (m *Metadata) SaveLiteDrops() {
-	if m.unsavedDrops.Swap(false) {
-		m.offsetsChanged(node.Everything)
-	}
-}
-
-// Promote fits the metadata to the log of a new master: no offset is beyond its
-// queue, every non-empty queue has a topic, and every table is newer than those of
-// former masters. It must precede the first write, or an offset beyond the end
-// would skip new messages. It may be repeated after an error.
-func (m *Metadata) Promote(epoch int64) error {
-	st, now := m.storage.Store(), time.Now()
+// Lead makes the tables a master's in an epoch. From now on they number their changes for the log.
+func (m *Metadata) Lead(epoch int64) {
 	m.slave.Store(false)
-	m.unlogged.take() // of deletions replayed at the start
-	m.ClampOffsets()
+	m.leading.Store(true)
+	m.Topics.Lead(epoch)
+	m.Groups.Lead(epoch)
 	m.Offsets.Lead(epoch)
+}
+
+// Promote fits the metadata to the log of an elected master: no deletion is unfinished, no offset is
+// beyond its queue, every non-empty queue has a topic, and every table is newer than those of
+// former masters. It must precede the first write, or an offset beyond the end would skip new
+// messages. It may be repeated after an error.
+func (m *Metadata) Promote(epoch int64, lost TableSet) error {
+	st, now := m.storage.Store(), time.Now()
+	// Without a copy from the last master, the table may have changes that the log has lost. Earlier
+	// releases log a topic after its messages.
+	mayLag := lost&TopicTable != 0 || m.topicsAt.Load() == 0 || m.Topics.Revision()>>statefile.EpochShift == 0
+	m.ClampOffsets()
+	m.Lead(epoch)
+	m.FinishDeletions(m.Interrupted(lost))
 	n, delaysErr := m.Delays.Clamp(now, func(level int) int64 { return st.MaxOffset(message.ScheduleTopic, level) })
 	if n > 0 {
 		m.env.Log.Warn("delay offsets beyond the end of their queues were lowered", "offsets", n)
 	}
-	topicsErr := m.InferTopicsAfter(m.topicsAt.Load())
+	var topicsErr error
+	if mayLag {
+		topicsErr = m.InferTopicsAfter(m.topicsAt.Load())
+	}
 	return errors.Join(delaysErr, topicsErr, m.Offsets.Persist(),
 		m.Delays.SetStateVersion(now, epoch), m.Topics.SetStateVersion(now, epoch), m.Groups.SetStateVersion(now, epoch))
 }
@@ -90,15 +75,13 @@ func (m *Metadata) RestoreTopics(queues iter.Seq2[string, int]) error {
 }
 
 // InferTopicsAfter gives a topic to each queue with messages after a position. A topic
-// table of that position, or a later change of the topic, removed any other queue on purpose.
+// table of that position removed any other queue on purpose.
 func (m *Metadata) InferTopicsAfter(position int64) error {
-	m.changing.Lock()
-	defer m.changing.Unlock()
 	st := m.storage.Store()
 	return m.RestoreTopics(func(yield func(string, int) bool) {
 		for q, bounds := range st.Queues() {
 			last, err := st.Units(q.Topic, q.ID, bounds.Max-1, 1)
-			written := err != nil || len(last) > 0 && last[0].Position > max(position, m.configAt[q.Topic]) // if unreadable, keep it visible
+			written := err != nil || len(last) > 0 && last[0].Position > position // if unreadable, keep it visible
 			if written && !yield(q.Topic, q.ID) {
 				return
 			}

@@ -4,60 +4,76 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
+	"slices"
 
+	"github.com/pocketmq/pocketmq/internal/snapshot"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Snapshot is the final metadata of a master that hands over. A table that could
-// not be fetched is nil.
-type Snapshot struct {
-	topics  *protocol.GetAllTopicConfigResponse
-	groups  *protocol.GetAllGroupConfigResponse
-	offsets *protocol.GetAllConsumerOffsetResponse
-	delays  *protocol.GetAllDelayOffsetResponse
+// Snapshot returns the tables that q selects.
+func (m *Metadata) Snapshot(ctx context.Context, q *protocol.ReadSnapshotRequest) (s snapshot.Snapshot, err error) {
+	if q.Settings {
+		err = m.BetweenDeletions(ctx, func() { s.Topics, s.Groups = m.Topics.Copy(), m.Groups.Copy() })
+	}
+	if q.Progress {
+		s.Offsets, s.Delays = new(m.Offsets.Copy()), new(m.Delays.Snapshot())
+	}
+	if q.Own {
+		s.Own = m.Offsets.Own(0)
+	}
+	s.TopicRevision, s.GroupRevision = m.Topics.Revision(), m.Groups.Revision()
+	s.Position = m.storage.Written() // last, so that it covers the tables
+	return s, err
 }
 
-// FetchSnapshot returns the tables that it could fetch, even with an error.
-func FetchSnapshot(ctx context.Context, master protocol.Handler) (s Snapshot, _ error) {
-	var errs [4]error
-	s.topics, errs[0] = protocol.Call(ctx, master, &protocol.GetAllTopicConfigRequest{WithIncarnations: true})
-	s.groups, errs[1] = protocol.Call(ctx, master, &protocol.GetAllGroupConfigRequest{WithSubscribed: true})
-	s.offsets, errs[2] = protocol.Call(ctx, master, &protocol.GetAllConsumerOffsetRequest{})
-	s.delays, errs[3] = protocol.Call(ctx, master, &protocol.GetAllDelayOffsetRequest{})
-	return s, errors.Join(errs[:]...)
+// revisions are the numbers of the tables' last changes.
+type revisions struct{ topics, groups, offsets int64 }
+
+func (m *Metadata) revisions() revisions {
+	return revisions{m.Topics.Revision(), m.Groups.Revision(), m.Offsets.Moves()}
 }
 
-// Import replaces the tables with a snapshot. Promote must follow, to lower offsets
-// beyond the log. syncTimeout limits the log sync that delay progress needs.
-func (m *Metadata) Import(s Snapshot, syncTimeout time.Duration) error {
-	var errs [4]error
-	if s.topics != nil {
-		if _, _, errs[0] = m.Topics.Replace(s.topics.Topics, s.topics.Version); errs[0] == nil {
-			m.topicsAt.Raise(m.storage.Written())
-		}
-	}
-	if s.groups != nil {
-		_, errs[1] = m.Groups.Replace(s.groups.Groups, s.groups.Version)
-	}
-	if s.offsets != nil {
-		errs[2] = m.Offsets.Replace(s.offsets.OffsetTable)
-	}
-	if s.delays != nil {
-		errs[3] = m.importDelays(s.delays, syncTimeout)
-	}
-	return errors.Join(errs[:]...)
+// Install gives the next master the snapshot of one that hands over. Promote must follow, to lower
+// offsets beyond the log.
+func (m *Metadata) Install(ctx context.Context, s snapshot.Snapshot) error {
+	return errors.Join(m.installSettings(s, m.revisions()), m.installProgress(ctx, s, m.revisions()))
 }
 
-// importDelays refuses progress whose delivered copies are not durable in this log.
-func (m *Metadata) importDelays(p *protocol.GetAllDelayOffsetResponse, syncTimeout time.Duration) error {
-	if end := m.storage.Written(); p.Position > end {
-		return fmt.Errorf("delay offsets need the log up to position %d, but it ends at %d: the latest delayed messages may be redelivered", p.Position, end)
+// installSettings replaces the topics and groups, if s has them, and saves them. Changes that were
+// applied since the tables had the given revisions stay.
+func (m *Metadata) installSettings(s snapshot.Snapshot, before revisions) error {
+	if s.Topics == nil || s.Groups == nil {
+		return nil
 	}
-	ctx, cancel := context.WithTimeout(m.env.Tasks.Context(), syncTimeout)
-	defer cancel()
+	changed, gone, topicsErr := m.Topics.Replace(*s.Topics, before.topics)
+	if topicsErr == nil && m.Topics.Revision() == s.Topics.Revision {
+		m.topicsAt.Raise(max(s.Position, 1))
+	}
+	groups, groupsErr := m.Groups.Replace(*s.Groups, before.groups)
+	m.notify(applied{topics: slices.Concat(changed, gone), groups: groups})
+	return errors.Join(topicsErr, groupsErr, m.Topics.Persist(), m.Groups.Persist())
+}
+
+// installProgress is installSettings for the offsets and the delay progress.
+func (m *Metadata) installProgress(ctx context.Context, s snapshot.Snapshot, before revisions) error {
+	if s.Offsets == nil {
+		return nil
+	}
+	err := m.Offsets.Replace(*s.Offsets, before.offsets)
+	m.notify(applied{moved: true})
+	return errors.Join(err, m.InstallDelays(ctx, s))
+}
+
+// InstallDelays replaces the delay progress, unless its delivered copies are not durable in this log.
+func (m *Metadata) InstallDelays(ctx context.Context, s snapshot.Snapshot) error {
+	if s.Delays == nil {
+		return nil
+	}
+	if end := m.storage.Written(); s.Position > end {
+		return fmt.Errorf("delay offsets need the log up to position %d, but it ends at %d: the latest delayed messages may be redelivered", s.Position, end)
+	}
 	if err := m.storage.Store().Sync(ctx); err != nil {
-		return fmt.Errorf("delay offsets: not imported, because the messages delivered before are not durable: %w", err)
+		return fmt.Errorf("delay offsets: not copied, because the messages delivered before are not durable: %w", err)
 	}
-	return m.Delays.Replace(p.DelayProgress)
+	return m.Delays.Replace(*s.Delays)
 }

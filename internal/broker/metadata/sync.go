@@ -5,132 +5,88 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/pocketmq/pocketmq/internal/broker/registrar"
-	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/snapshot"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Syncer copies a master's metadata to a slave over one connection. It is not safe
-// for concurrent use. Java: SlaveSynchronize.
+// Syncer exchanges commits between a slave and its master over one connection, and gives the slave
+// the settings that its log does not. It is not safe for concurrent use. Java: SlaveSynchronize.
 type Syncer struct {
-	meta   *Metadata
-	master protocol.Handler
+	meta    *Metadata
+	master  protocol.Handler
+	timeout time.Duration // of each request
 
-	// Fetched tables that wait for the log; nil = none. Newer ones do not replace
-	// them, or a slave that always lags slightly would never import any.
-	offsets *protocol.GetAllConsumerOffsetResponse
-	delays  *protocol.GetAllDelayOffsetResponse
+	// pending waits for the log. A newer snapshot does not replace it, or a slave that always lags
+	// slightly would never install one.
+	pending *snapshot.Snapshot
+	before  revisions // from before pending was requested
 }
 
-// NewSyncer returns a Syncer that copies from master.
-func (m *Metadata) NewSyncer(master protocol.Handler) *Syncer {
-	return &Syncer{meta: m, master: master}
+// NewSyncer returns a Syncer for a new connection. The master may have changed its settings at its start.
+func (m *Metadata) NewSyncer(master protocol.Handler, timeout time.Duration) *Syncer {
+	m.Follow()
+	return &Syncer{meta: m, master: master, timeout: timeout}
 }
 
-// Sync imports topics and groups, hands the slave's own commits to the master, and
-// imports offsets and delay progress if the log has reached them. masterEnd is a
-// position that the master's log had before the call. A failed table does not stop
-// the others.
+// Sync passes the slave's own commits to the master, and reads a snapshot. masterEnd is a position that the
+// master's log had before the call.
 func (s *Syncer) Sync(ctx context.Context, masterEnd int64) error {
-	return errors.Join(s.ApplyPending(ctx), s.SyncSettings(ctx, masterEnd), s.fetchOffsets(ctx), s.fetchDelays(ctx), s.ApplyPending(ctx))
+	err := errors.Join(s.InstallPending(ctx), s.passCommits(ctx))
+	m, stalled := s.meta, s.pending != nil // a log that stalls on a full disk does not bring the settings that would free it
+	q := protocol.ReadSnapshotRequest{Settings: stalled || m.Topics.NeedsCopy() || m.Groups.NeedsCopy(), Progress: !stalled}
+	return errors.Join(err, s.read(ctx, q, masterEnd), s.InstallPending(ctx))
 }
 
-// SyncSettings is the part of Sync that imports topics and groups.
+// SyncSettings installs the master's topics and groups.
 func (s *Syncer) SyncSettings(ctx context.Context, masterEnd int64) error {
-	return errors.Join(s.meta.ApplyUnsaved(), s.syncTopics(ctx, masterEnd), s.syncGroups(ctx))
+	return s.read(ctx, protocol.ReadSnapshotRequest{Settings: true}, masterEnd)
 }
 
-// Pending reports whether a fetched table waits for the log.
-func (s *Syncer) Pending() bool { return s.offsets != nil || s.delays != nil }
-
-// ApplyPending imports the waiting tables whose position is dispatched.
-func (s *Syncer) ApplyPending(ctx context.Context) (err error) {
+func (s *Syncer) read(ctx context.Context, q protocol.ReadSnapshotRequest, masterEnd int64) error {
 	m := s.meta
-	end := m.storage.Store().Positions().Dispatched
-	if s.offsets != nil && s.offsets.Position <= end {
-		err = m.Offsets.Replace(s.offsets.OffsetTable)
-		s.offsets = nil
-		m.env.Watch.Changed(node.Everything)
+	before := m.revisions()
+	got, err := snapshot.Fetch(ctx, s.master, q, s.timeout)
+	if got.Offsets != nil {
+		s.pending, s.before = &got, before
 	}
-	if s.delays != nil && s.delays.Position <= end {
-		// The delivered copies must be durable before the progress is.
-		if syncErr := m.storage.Store().Sync(ctx); syncErr != nil {
-			return errors.Join(err, fmt.Errorf("delay offsets: not copied, because the messages delivered before are not durable: %w", syncErr))
-		}
-		err = errors.Join(err, m.Delays.Replace(s.delays.DelayProgress))
-		s.delays = nil
+	err = errors.Join(err, m.installSettings(snapshot.Snapshot{Topics: got.Topics, Groups: got.Groups, Position: masterEnd}, before))
+	if m.unregistered.Swap(false) {
+		m.warnUnregistered(m.registrar.Register(ctx, registrar.Timeout))
 	}
 	return err
 }
 
-func (s *Syncer) syncTopics(ctx context.Context, masterEnd int64) error {
-	m := s.meta
-	applied := m.applied.Load()
-	resp, err := protocol.Call(ctx, s.master, &protocol.GetAllTopicConfigRequest{WithIncarnations: true})
-	if err != nil {
-		return fmt.Errorf("topics of the master: %w", err)
-	}
-	var changed, deleted []protocol.TopicConfig
-	if err := m.unlessApplied(applied, func() (err error) {
-		if changed, deleted, err = m.Topics.Replace(resp.Topics, resp.Version); err == nil {
-			m.topicsAt.Raise(masterEnd)
-		}
-		return err
-	}); err != nil {
-		return err
-	}
-	for _, topic := range slices.Concat(changed, deleted) {
-		m.TopicChanged(topic.Name, topic.ReadQueues)
-	}
-	if len(changed)+len(deleted) > 0 {
-		m.env.Log.Info("topics synced from the master", "changed", len(changed), "gone", len(deleted))
-	}
-	if m.unregistered.Swap(false) || len(changed)+len(deleted) > 0 {
-		m.warnUnregistered(m.registrar.Register(ctx, registrar.Timeout))
-	}
-	return nil
-}
+// Pending reports whether a snapshot waits for the log.
+func (s *Syncer) Pending() bool { return s.pending != nil }
 
-func (s *Syncer) syncGroups(ctx context.Context) error {
-	m := s.meta
-	applied := m.applied.Load()
-	resp, err := protocol.Call(ctx, s.master, &protocol.GetAllGroupConfigRequest{WithSubscribed: true})
-	if err != nil {
-		return fmt.Errorf("groups of the master: %w", err)
-	}
-	return m.unlessApplied(applied, func() error {
-		changed, err := m.Groups.Replace(resp.Groups, resp.Version)
-		for _, group := range changed {
-			m.groupChanged(group)
-		}
-		return err
-	})
-}
-
-func (s *Syncer) fetchOffsets(ctx context.Context) error {
-	if s.offsets != nil {
+// InstallPending installs the progress of that snapshot if its position is dispatched.
+func (s *Syncer) InstallPending(ctx context.Context) error {
+	m, got := s.meta, s.pending
+	if got == nil || got.Position > m.storage.Store().Positions().Dispatched {
 		return nil
 	}
+	s.pending = nil
+	if now := m.revisions(); now.topics < got.TopicRevision || now.groups < got.GroupRevision { // the master could not log a change
+		m.Follow()
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+	defer cancel()
+	return m.installProgress(ctx, *got, s.before)
+}
+
+// passCommits ends after the commits that the slave has now, because consumers may add more.
+func (s *Syncer) passCommits(ctx context.Context) error {
 	epoch := s.meta.storage.Store().LastEpoch() // read first: offsets are clamped before the epoch grows
-	own := s.meta.Offsets.Own(protocol.MaxPage)
-	resp, err := protocol.Call(ctx, s.master, &protocol.GetAllConsumerOffsetRequest{Own: own, Epoch: epoch})
-	if err != nil {
-		return fmt.Errorf("offsets of the master: %w", err)
+	for own := range slices.Chunk(s.meta.Offsets.Own(0), protocol.MaxPage) {
+		ctx, cancel := context.WithTimeout(ctx, s.timeout)
+		_, err := protocol.Call(ctx, s.master, &protocol.GetAllConsumerOffsetRequest{Own: own, Epoch: epoch, OnlyOwn: true})
+		if cancel(); err != nil {
+			return fmt.Errorf("pass commits to the master: %w", err)
+		}
+		s.meta.Offsets.Given(own)
 	}
-	s.meta.Offsets.Given(own)
-	s.offsets = resp
-	return nil
-}
-
-func (s *Syncer) fetchDelays(ctx context.Context) error {
-	if s.delays != nil {
-		return nil
-	}
-	resp, err := protocol.Call(ctx, s.master, &protocol.GetAllDelayOffsetRequest{})
-	if err != nil {
-		return fmt.Errorf("delay offsets of the master: %w", err)
-	}
-	s.delays = resp
 	return nil
 }

@@ -42,21 +42,9 @@ func (m *Metadata) CheckPerm(need protocol.Perm) error {
 }
 
 // CreateConfiguredTopics is ApplyConfig at a master, which also restarts the inherited readers.
-// The topics that it changes go into the next Change, which follows older ones in the log.
 func (m *Metadata) CreateConfiguredTopics() error {
-	before, _ := m.Topics.Snapshot()
 	if err := m.ApplyConfig(); err != nil {
 		return err
-	}
-	unchanged := make(map[protocol.TopicConfig]bool, len(before))
-	for _, c := range before {
-		unchanged[c] = true
-	}
-	after, _ := m.Topics.Snapshot()
-	for _, c := range after {
-		if !unchanged[c] {
-			m.logTopic(c.Name)
-		}
 	}
 	for r := range m.cfg.Inherited.restarts[m.env.Name] {
 		m.Offsets.Restart(r.Group, r.Topic, r.Queue)
@@ -144,7 +132,7 @@ func (m *Metadata) PutTopics(configs ...protocol.TopicConfig) error {
 		return err
 	}
 	for _, c := range configs {
-		m.logTopic(c.Name)
+		m.touchTopic(c.Name)
 		if changed {
 			m.env.Log.Info("topic created or updated", "topic", c.Name, "read", c.ReadQueues, "write", c.WriteQueues, "perm", c.Perm)
 		}
@@ -171,8 +159,7 @@ func (m *Metadata) OpenWriteQueues(topic protocol.TopicConfig) error {
 	changed, err := m.Topics.Ensure(time.Now(), topic)
 	if changed {
 		m.env.Warnings.Warn(apache.UnreadQueue(true), topic.Name, slog.Int("readQueues", topic.ReadQueues))
-		m.logTopic(topic.Name)
-		m.hooks.TopicCreated()
+		m.touchTopic(topic.Name)
 		m.RegisterChanges()
 	}
 	return err
@@ -190,9 +177,8 @@ func (m *Metadata) CreateSystemTopics(configs ...protocol.TopicConfig) error {
 	}
 	for _, c := range configs {
 		m.env.Log.Info("topic created", "topic", c.Name, "queues", c.WriteQueues)
-		m.logTopic(c.Name) // the log may have a deletion of it
+		m.touchTopic(c.Name)
 	}
-	m.hooks.TopicCreated()
 	m.RegisterChanges()
 	return nil
 }
@@ -210,8 +196,7 @@ func (m *Metadata) TopicFromTemplate(name, template string, queues int) (protoco
 		topic, created, err := m.Topics.AutoCreate(time.Now(), name, template, queues)
 		if err == nil && created {
 			m.env.Log.Info("topic created by a send", "topic", name, "queues", topic.WriteQueues)
-			m.logTopic(name)
-			m.hooks.TopicCreated()
+			m.touchTopic(name)
 			m.RegisterChanges()
 		}
 		return topic, err
@@ -240,7 +225,7 @@ func (m *Metadata) warnUnregistered(err error) {
 // DropTopic removes the offsets of a deleted topic and the features' state of it.
 func (m *Metadata) DropTopic(topic string) {
 	m.Offsets.DeleteTopic(topic)
-	m.logTopic(topic)
+	m.touchTopic(topic)
 	m.hooks.TopicDropped(topic)
 }
 

@@ -56,7 +56,6 @@ func (c *contents) apply(record []byte) error {
 // written is what the file and its journal hold, unless the last save failed.
 type written struct {
 	tables [4]map[groupQueue]int64 // in the order of contents.tables
-	moved  int64
 }
 
 // encodeWhole returns the file's content. The caller holds saving.
@@ -65,7 +64,6 @@ func (t *Table) encodeWhole() []byte {
 	t.takeUnsavedLocked()
 	t.mu.RUnlock()
 	all, own := t.snapshot()
-	t.written.moved = all.Moved
 	for i, entries := range [][]protocol.GroupOffset{all.Offsets, all.Resets, all.Moves, own} {
 		t.written.tables[i] = make(map[groupQueue]int64, len(entries))
 		for _, e := range entries {
@@ -93,7 +91,6 @@ func (t *Table) encodeChange() []byte {
 		}
 	}
 	t.mu.RUnlock()
-	t.written.moved = c.Moved
 	record, _ := json.Marshal(c) // strings and numbers always encode
 	return record
 }

@@ -52,7 +52,7 @@ func TestTheJournalAndTheIndexFollowEveryOperation(t *testing.T) {
 	var tables [2]*Table
 	var files [2]Options
 	for i := range tables {
-		files[i] = Options{File: filepath.Join(t.TempDir(), "offsets.json"), NoSync: true, LogMoves: true}
+		files[i] = Options{File: filepath.Join(t.TempDir(), "offsets.json"), NoSync: true}
 		var err error
 		tables[i], err = Open(files[i])
 		require.NoError(t, err)
@@ -82,7 +82,7 @@ func TestTheJournalAndTheIndexFollowEveryOperation(t *testing.T) {
 			func() { either.DeleteGroup(group) },
 			func() { slave.Lead(0); slave.Follow() },
 			func() { moves := master.Unlogged(); slave.Apply(moves); master.Logged(moves) },
-			func() { all, _ := master.snapshot(); require.NoError(t, slave.Replace(all)) },
+			func() { all, _ := master.snapshot(); require.NoError(t, slave.Replace(all, slave.Moves())) },
 			func() {
 				own := slave.Own(0)
 				_, err := master.Merge(own, func(string, int) int64 { return 100 })

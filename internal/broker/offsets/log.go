@@ -24,8 +24,14 @@ func (t *Table) Decide(group, topic string, queue int) {
 	t.movedLocked(groupQueue{group, topic, queue})
 }
 
-// Unlogged returns the moves that Logged has not been told of, in order. It needs
-// Options.LogMoves.
+// HasUnlogged reports whether Unlogged has any move.
+func (t *Table) HasUnlogged() bool {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return len(t.unlogged) > 0
+}
+
+// Unlogged returns the moves that Logged has not been told of, in order.
 func (t *Table) Unlogged() (moves []Move) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/internal/statefile"
 )
 
 func TestAMoveAppliesToEveryQueueInItsScope(t *testing.T) {
@@ -63,7 +63,7 @@ func TestMovesAndOwnOffsetsSurviveInTheFile(t *testing.T) {
 	table.Follow()
 	table.Commit("g", "t", 0, 70)
 	require.NoError(t, table.Persist())
-	first := int64(3) << stateShift
+	first := int64(3) << statefile.EpochShift
 	assert.Equal(t, fmt.Sprintf(`{"offsetTable":{
 "t@g":{"0":70}
 },"movedTable":{
@@ -80,24 +80,28 @@ func TestMovesAndOwnOffsetsSurviveInTheFile(t *testing.T) {
 }
 
 // A number that a slave has seen is not reused.
-func TestExportSavesMovesFirst(t *testing.T) {
+func TestAnEpochNumbersItsMovesAboveThoseThatACrashHasLost(t *testing.T) {
 	o := Options{File: filepath.Join(t.TempDir(), "offsets.json"), NoSync: true}
 	table := open(t, o)
-	table.Commit("g", "t", 0, 5)
-	all, err := table.Export()
-	require.NoError(t, err)
-	assert.Equal(t, []protocol.GroupOffset{offset("g", "t", 0, 5)}, all.Offsets)
-	assert.NoFileExists(t, o.File, "commits wait for their time")
+	table.Lead(1)
 	table.Reset("g", "t", 0, 3)
-	all, err = table.Export()
-	require.NoError(t, err)
-	assert.EqualValues(t, 1, all.Moved)
-	again, err := open(t, o).Export()
-	require.NoError(t, err)
-	assert.Equal(t, all, again)
+	again := open(t, o)
+	again.Lead(2)
+	assert.Greater(t, again.Moves(), table.Export().Moved)
+}
 
-	table.file = nil
-	table.Reset("g", "t", 0, 4)
-	_, err = table.Export()
-	require.NoError(t, err, "memory only")
+func TestMovesThatOvertookASnapshotStay(t *testing.T) {
+	master, slave := open(t, Options{}), open(t, Options{})
+	master.Lead(1)
+	slave.Follow()
+	for _, topic := range []string{"kept", "reset", "deleted"} {
+		master.Commit("g", topic, 0, 5)
+	}
+	before, all := slave.Moves(), master.Export()
+	master.Reset("g", "reset", 0, 2)
+	master.Set("g", "new", 0, 1)
+	master.DeleteTopic("deleted")
+	slave.Apply(master.Unlogged())
+	require.NoError(t, slave.Replace(all, before))
+	assert.Equal(t, master.Export(), slave.Export())
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -23,10 +24,6 @@ import (
 // ErrFollowing reports a master-only operation on a slave's table.
 var ErrFollowing = errors.New("the offset table is a slave's")
 
-// stateShift puts the move numbers of an epoch above those of all earlier epochs. Numbers
-// lost with a former master must not be reused.
-const stateShift = 32
-
 // Follow switches to the slave role, in which commits are own offsets and Replace brings
 // the master's. Only a master should reset or delete: the next Replace undoes local ones.
 // Follow is idempotent.
@@ -44,13 +41,15 @@ func (t *Table) Lead(state int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.following = false
-	clear(t.unlogged) // of deletions replayed at the start
+	if t.unlogged == nil {
+		t.unlogged = make(map[groupQueue]int64)
+	}
 	for at := range t.own {
 		delete(t.own, at)
 		t.changedLocked(at)
 	}
 	if state > t.state {
-		t.state, t.moves.count = state, max(t.moves.count, state<<stateShift)
+		t.state, t.moves.count = state, max(t.moves.count, state<<statefile.EpochShift)
 		t.dirty.Store(true)
 	}
 }

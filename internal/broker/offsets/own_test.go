@@ -28,10 +28,9 @@ func exchange(t *testing.T, master, slave *Table) {
 	own := slave.Own(0)
 	_, err := master.Merge(own, endless)
 	require.NoError(t, err)
-	all, err := master.Export()
-	require.NoError(t, err)
+	all := master.Export()
 	slave.Given(own)
-	require.NoError(t, slave.Replace(all))
+	require.NoError(t, slave.Replace(all, slave.Moves()))
 }
 
 func TestHA04_ProgressMadeAtASlaveSurvivesItsMastersReturn(t *testing.T) {
@@ -60,9 +59,8 @@ func TestHA04_ProgressMadeAtASlaveSurvivesItsMastersReturn(t *testing.T) {
 	// It was killed, and comes back with what it had saved.
 	master = open(t, o("master.json"))
 	requireOffset(t, master, 35, "g", "t", 0)
-	all, err := master.Export()
-	require.NoError(t, err)
-	require.NoError(t, slave.Replace(all))
+	all := master.Export()
+	require.NoError(t, slave.Replace(all, slave.Moves()))
 	requireOffset(t, slave, 100, "g", "t", 0)
 	require.NoError(t, slave.Persist())
 	slave = open(t, o("slave.json"))
@@ -98,9 +96,8 @@ func TestHA04_AResetAtTheMasterOverridesEarlierCommits(t *testing.T) {
 			require.NoError(t, err)
 			assert.Empty(t, taken)
 			requireOffset(t, master, 60, "g", "t", 0)
-			all, err := master.Export()
-			require.NoError(t, err)
-			require.NoError(t, slave.Replace(all), "without Given: the slave finds it out itself")
+			all := master.Export()
+			require.NoError(t, slave.Replace(all, slave.Moves()), "without Given: the slave finds it out itself")
 			requireOffset(t, slave, 60, "g", "t", 0)
 			assert.Empty(t, slave.Own(0))
 			assert.Equal(t, master.ResetWaits("g", "t", 0), slave.ResetWaits("g", "t", 0))
@@ -118,9 +115,8 @@ func TestAResetDeliveredByASlaveEndsAtTheMaster(t *testing.T) {
 	at, first, ok := slave.TakeReset("g", "t", 0)
 	assert.Equal(t, []any{int64(60), false, true}, []any{at, first, ok})
 	assert.True(t, master.ResetWaits("g", "t", 0))
-	all, err := master.Export()
-	require.NoError(t, err)
-	require.NoError(t, slave.Replace(all))
+	all := master.Export()
+	require.NoError(t, slave.Replace(all, slave.Moves()))
 	assert.False(t, slave.ResetWaits("g", "t", 0), "nobody is told twice")
 
 	taken, err := master.Merge(slave.Own(0), endless)
@@ -213,9 +209,8 @@ func TestMovesOfALaterStateAreLaterThanThoseThatWereLost(t *testing.T) {
 	requireOffset(t, next, 20, "g", "t", 0)
 	requireOffset(t, third, 20, "g", "t", 0)
 
-	all, err := former.Export()
-	require.NoError(t, err)
-	err = third.Replace(all)
+	all := former.Export()
+	err := third.Replace(all, third.Moves())
 	require.ErrorIs(t, err, protocol.ErrStaleVersion)
 	assert.ErrorContains(t, err, "state 1")
 	requireOffset(t, third, 20, "g", "t", 0)
@@ -223,8 +218,7 @@ func TestMovesOfALaterStateAreLaterThanThoseThatWereLost(t *testing.T) {
 	exchange(t, next, former)
 	assert.Equal(t, next.Group("g"), former.Group("g"))
 	next.Lead(1)
-	all, err = next.Export()
-	require.NoError(t, err)
+	all = next.Export()
 	assert.EqualValues(t, 2, all.Version.StateVersion, "never lower")
 }
 
@@ -235,9 +229,8 @@ func TestOwnOffsetsSurviveAMasterWithAnEmptyTable(t *testing.T) {
 	exchange(t, master, slave)
 	slave.Commit("g", "t", 0, 100)
 	master = open(t, Options{})
-	all, err := master.Export()
-	require.NoError(t, err)
-	require.NoError(t, slave.Replace(all))
+	all := master.Export()
+	require.NoError(t, slave.Replace(all, slave.Moves()))
 	master.Reset("g", "t", 0, 7)
 	exchange(t, master, slave)
 	requireOffset(t, slave, 7, "g", "t", 0)
@@ -389,8 +382,7 @@ func (p *pair) step() {
 		require.Empty(p, taken)
 		require.Equal(p, once, p.all(p.master))
 		require.NoError(p, p.master.Persist())
-		all, err := p.master.Export()
-		require.NoError(p, err)
+		all := p.master.Export()
 		if p.rng.IntN(4) > 0 && len(p.way) == 0 {
 			p.way, p.knew, p.given = append(p.way, all), append(p.knew, p.count), append(p.given, own)
 		}
@@ -398,7 +390,7 @@ func (p *pair) step() {
 		if len(p.way) > 0 {
 			own := p.slave.Own(0)
 			p.slave.Given(p.given[0])
-			require.NoError(p, p.slave.Replace(p.way[0]))
+			require.NoError(p, p.slave.Replace(p.way[0], p.slave.Moves()))
 			p.knows = p.knew[0]
 			p.way, p.knew, p.given = p.way[1:], p.knew[1:], p.given[1:]
 			for _, o := range own {

@@ -28,27 +28,31 @@ func list(m map[groupQueue]int64) []protocol.GroupOffset {
 	return all
 }
 
-// Export returns a snapshot for a slave. It is consistent except for concurrent commits.
-// Read the log position afterwards, or offsets may be ahead of it. The version counts
-// moves, not commits.
-//
-// Export first persists unsaved moves, so that a number that a slave has seen is not
-// reused after a crash. With Options.LogMoves the next epoch ensures that. It returns Persist's error.
-func (t *Table) Export() (protocol.OffsetTable, error) {
-	all, _ := t.snapshot()
-	if t.unlogged == nil && all.Moved > t.saved.Load() {
-		if err := t.Persist(); err != nil {
-			return protocol.OffsetTable{}, err
-		}
-	}
-	return all, nil
+// Copy returns the table for a slave, with its Offsets in any order. It is consistent except for
+// concurrent commits. Read the log position afterwards, or offsets may be ahead of it. The
+// version counts moves, not commits.
+func (t *Table) Copy() protocol.OffsetTable {
+	all, _ := t.unsorted()
+	return all
 }
 
-// Encode returns the whole table in the format of its file. Unlike Export, it saves nothing.
+// Export is Copy with sorted Offsets.
+func (t *Table) Export() protocol.OffsetTable {
+	all, _ := t.snapshot()
+	return all
+}
+
+// Encode returns the whole table in the format of its file.
 func (t *Table) Encode() []byte { return encode(t.snapshot()) }
 
 // snapshot returns the table, and the last known move of each own offset.
 func (t *Table) snapshot() (all protocol.OffsetTable, own []protocol.GroupOffset) {
+	all, own = t.unsorted()
+	slices.SortFunc(all.Offsets, compare)
+	return all, own
+}
+
+func (t *Table) unsorted() (all protocol.OffsetTable, own []protocol.GroupOffset) {
 	t.mu.RLock()
 	all = protocol.OffsetTable{
 		Version: protocol.DataVersion{StateVersion: t.state, Counter: t.moves.count},
@@ -61,7 +65,6 @@ func (t *Table) snapshot() (all protocol.OffsetTable, own []protocol.GroupOffset
 	}
 	resets, moved, mine := maps.Clone(t.resets), maps.Clone(t.moves.last), maps.Clone(t.own)
 	t.mu.RUnlock()
-	slices.SortFunc(all.Offsets, compare)
 	all.Resets, all.Moves = list(resets), list(moved)
 	return all, list(mine)
 }
@@ -71,35 +74,42 @@ func (t *Table) snapshot() (all protocol.OffsetTable, own []protocol.GroupOffset
 // log durably has the position that the table depends on: messages marked as consumed must
 // not be lost.
 //
-// For a former master's table it returns protocol.ErrStaleVersion and changes nothing.
-func (t *Table) Replace(all protocol.OffsetTable) error {
+// before is the result of Moves from before the table was requested. A later move that was applied
+// from the log since then stays. For a former master's table, Replace returns
+// protocol.ErrStaleVersion and changes nothing.
+func (t *Table) Replace(all protocol.OffsetTable, before int64) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	have := protocol.DataVersion{StateVersion: t.state}
 	if err := all.Version.Follows(have, "consumer offsets"); err != nil {
 		return err
 	}
-	if t.unlogged != nil && all.Moved < t.moves.count && all.Version.StateVersion >= t.moves.count>>stateShift {
-		return nil // it predates a move that was applied from the log
-	}
 	t.state = all.Version.StateVersion
-	t.moves.count, t.moves.floor = all.Moved, all.MovedBefore
-	t.saved.Store(0)
-	last := make(map[groupQueue]int64, len(all.Moves))
-	for _, m := range all.Moves {
-		putMove(last, groupQueueOf(m), m.Offset)
+	overtaken := t.moves.count != before && t.moves.count > all.Moved
+	later := func(at groupQueue) bool { return overtaken && t.moves.since(at, all.Moved) }
+	if !overtaken {
+		t.moves.count, t.moves.floor = all.Moved, all.MovedBefore
+		last := make(map[groupQueue]int64, len(all.Moves))
+		for _, m := range all.Moves {
+			putMove(last, groupQueueOf(m), m.Offset)
+		}
+		t.replaceLocked(&t.moves.last, last)
 	}
-	t.replaceLocked(&t.moves.last, last)
 	theirs := make(map[groupQueue]int64, len(all.Offsets))
 	for _, o := range all.Offsets {
-		if o.QueueID >= 0 && o.Offset >= 0 {
+		if o.QueueID >= 0 && o.Offset >= 0 && !later(groupQueueOf(o)) {
 			theirs[groupQueueOf(o)] = o.Offset
 		}
 	}
 	waits := make(map[groupQueue]int64, len(all.Resets))
 	for _, r := range all.Resets {
-		if r.QueueID >= 0 && r.Offset >= restart {
+		if r.QueueID >= 0 && r.Offset >= restart && !later(groupQueueOf(r)) {
 			waits[groupQueueOf(r)] = r.Offset
+		}
+	}
+	for at, offset := range t.resets {
+		if later(at) {
+			waits[at] = offset
 		}
 	}
 	for at, known := range t.own {
@@ -119,7 +129,7 @@ func (t *Table) Replace(all protocol.OffsetTable) error {
 		if _, own := t.own[at]; own {
 			continue
 		}
-		if _, ok := theirs[at]; !ok {
+		if _, ok := theirs[at]; !ok && !later(at) {
 			delete(t.cells, at)
 			t.changedLocked(at)
 		}

@@ -29,10 +29,6 @@ type Options struct {
 	NoSync bool         // survive a process crash but not a power loss
 	Disk   *vfs.FS      // nil = the operating system
 	Logger *slog.Logger // nil = silent
-
-	BeforeJournal func() error // see statefile.Journaled
-
-	LogMoves bool // a master writes its moves to its log; see Unlogged
 }
 
 // Table is the committed offsets of one broker. Safe for concurrent use.
@@ -46,14 +42,13 @@ type Table struct {
 	moves     moves
 	index     map[groupQueue]map[groupQueue]struct{} // by allOf key: the keys of cells, resets, moves and own
 	own       map[groupQueue]int64                   // offsets that the master lacks -> the last move known at commit
-	unlogged  map[groupQueue]int64                   // numbers of moves that the log lacks; nil without Options.LogMoves
+	unlogged  map[groupQueue]int64                   // numbers of moves that the log lacks; nil until Lead
 	following bool                                   // slave role
-	state     int64                                  // the broker group's epoch; 0 without failover
+	state     int64                                  // the master's epoch
 
 	unsaved unsaved
 	waiting atomic.Int64   // len(resets)
 	dirty   atomic.Bool    // changed since the last Persist began
-	saved   atomic.Int64   // the last persisted move
 	saving  statefile.Turn // serializes Persist; held during file I/O, taken before mu
 	written written        // guarded by saving
 }
@@ -92,14 +87,11 @@ type contents struct {
 func Open(o Options) (*Table, error) {
 	t := &Table{cells: make(map[groupQueue]*cell), resets: make(map[groupQueue]int64), own: make(map[groupQueue]int64),
 		restarted: make(map[groupQueue]struct{}), moves: newMoves(), index: make(map[groupQueue]map[groupQueue]struct{}), saving: statefile.NewTurn()}
-	if o.LogMoves {
-		t.unlogged = make(map[groupQueue]int64)
-	}
 	if o.File == "" {
 		return t, nil
 	}
 	t.file = statefile.NewJournaled(o.File, o.NoSync, o.Disk)
-	t.file.MinSize, t.file.BeforeJournal = minJournaled, o.BeforeJournal
+	t.file.MinSize = minJournaled
 	data, changes, found, err := t.file.Load()
 	if err != nil {
 		return nil, fmt.Errorf("consumer offsets: %w", err)
@@ -158,7 +150,6 @@ func (t *Table) decode(data []byte, changes ...[]byte) error {
 	}
 	t.moves.count, t.moves.floor, t.state = c.Moved, c.MovedBefore, c.StateVersion
 	t.waiting.Store(int64(len(t.resets)))
-	t.saved.Store(c.Moved)
 	return nil
 }
 
@@ -376,7 +367,6 @@ func (t *Table) Persist() error {
 		t.dirty.Store(true)
 		return fmt.Errorf("consumer offsets: %w", err)
 	}
-	t.saved.Store(t.written.moved)
 	return nil
 }
 

@@ -154,15 +154,12 @@ func withinCommit(ctx context.Context, patience time.Duration) (context.Context,
 	return context.WithTimeout(ctx, patience)
 }
 
-// confirm waits until the slaves have what this master has saved of some subscriptions, or reports them.
+// confirm waits until the slaves have what this master has recorded of some subscriptions, or reports them.
 func (t *Tracker) confirm(ctx context.Context, keys ...subscriptionKey) {
-	saved := slices.DeleteFunc(slices.Clone(keys), func(key subscriptionKey) bool {
-		unsaved, _ := t.records.of(key.group, key.topic)
-		return unsaved.State != ""
-	})
+	recorded := slices.DeleteFunc(slices.Clone(keys), func(key subscriptionKey) bool { return t.Records(key.group).Of(key.topic).State == "" })
 	err := t.Replica.ConfirmChanges(ctx)
 	if err == nil {
-		t.unconfirmed.remove(saved...)
+		t.unconfirmed.remove(recorded...)
 	} else if t.Env.Tasks.Context().Err() == nil {
 		for _, key := range keys {
 			t.warnUnconfirmed(key, err)
@@ -176,8 +173,7 @@ func (t *Tracker) confirmSoon() {
 	var begun []subscriptionKey
 	entries, master := t.unconfirmed.all(), t.Replica.Role().Master
 	for key, e := range entries {
-		unsaved, _ := t.records.of(key.group, key.topic)
-		r := groups.MergeRecord(t.Records(key.group).Of(key.topic), unsaved)
+		r := t.Records(key.group).Of(key.topic)
 		ended := r.Version >= e.since.UnixMilli() || t.Meta.Offsets.GroupDeletedSince(key.group, e.moves)
 		switch {
 		case master && groups.Keeps(r):

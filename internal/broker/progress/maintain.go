@@ -82,12 +82,14 @@ func (m *maintenance) run() error {
 			drained[key] = earlier
 		}
 	}
-	if m.records.drained = drained; !master {
-		clear(m.records.unsaved)
-	}
+	m.records.drained = drained
 	maps.DeleteFunc(m.records.deleted, func(_ string, version int64) bool { return m.now.Sub(time.UnixMilli(version)) > forgetAfter })
 	m.records.mu.Unlock()
-	if err := m.SaveRecords(); err != nil || !master || len(obsolete) == 0 {
+	if !master {
+		return nil
+	}
+	m.Replica.ReplicateCommit(m.Env.Tasks.Context(), false)
+	if err := m.Meta.Groups.Persist(); err != nil || len(obsolete) == 0 {
 		return err
 	}
 	return m.Meta.EditRecords(slices.Collect(maps.Keys(obsolete)), func(group string, old groups.Records) groups.Records {

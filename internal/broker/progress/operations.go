@@ -16,7 +16,7 @@ func (t *Tracker) Update(q *protocol.UpdateSubscriptionRequest) error {
 		if err := groups.CheckRecordable(q.Group, q.Topic); err != nil {
 			return protocol.Errorf(protocol.InvalidParameter, "%v", err)
 		}
-		if _, unsaved := t.records.of(q.Group, q.Topic); next.State == "" && len(t.Records(q.Group))+unsaved >= maxRecords {
+		if next.State == "" && len(t.Records(q.Group)) >= maxRecords {
 			return protocol.Errorf(protocol.InvalidParameter, "group %s has the maximum of %d subscriptions: use another group", q.Group, maxRecords)
 		}
 	case protocol.SubscriptionExpired, protocol.SubscriptionDeleted:
@@ -38,22 +38,24 @@ func (t *Tracker) Update(q *protocol.UpdateSubscriptionRequest) error {
 		if t.renew(q.Group, q.Topic); q.Deferred {
 			return nil
 		}
-		return t.SaveRecords() // also what a pull has begun
+		return t.saveRecords(q.Group) // also what a pull has begun
 	}
 	if next.State != q.State || q.FromStart && !next.FromStart {
 		next = t.successor(q.Group, next, q.State)
 		next.FromStart = next.FromStart || q.FromStart && groups.Keeps(next)
 		t.Env.Log.Info("subscription changed", "group", q.Group, "topic", q.Topic, "state", q.State)
 	}
+	if !groups.Keeps(next) { // a slave's earlier commit must not begin it again
+		for id := range t.Meta.BacklogQueues(q.Topic) {
+			t.Meta.Offsets.Decide(q.Group, q.Topic, id)
+		}
+	}
 	if q.Deferred {
-		t.records.add(q.Group, next)
+		t.put(q.Group, next)
 		return nil
 	}
-	if err := t.Meta.EditRecords([]string{q.Group}, func(_ string, old groups.Records) groups.Records { return old.Merge(next) }); err != nil {
-		return err
-	}
-	t.warnUnsaved(t.SaveRecords())
-	return nil
+	defer t.Meta.Groups.Touch(q.Group)
+	return t.Meta.EditRecords([]string{q.Group}, func(_ string, old groups.Records) groups.Records { return old.Merge(next) })
 }
 
 // DeletingTopic precedes the deletion of a topic at a master. That drops the offsets, and makes the
@@ -66,7 +68,7 @@ func (t *Tracker) DeletingTopic(topic string) {
 			t.adopt(group, r)
 		}
 	}
-	t.warnUnsaved(t.SaveRecords())
+	t.warnUnsaved(t.saveRecords(""))
 }
 
 // CloneSubscriptions gives a group the subscriptions of another, or only that to a topic. Queues
@@ -80,9 +82,9 @@ func (t *Tracker) CloneSubscriptions(from, to, topic string) {
 		own := t.recorded(to, r.Topic, sources).Of(r.Topic)
 		next := t.successor(to, own, protocol.SubscriptionActive)
 		next.Since, next.FromStart = r.Since, r.FromStart
-		t.records.add(to, groups.MergeRecord(own, next))
+		t.put(to, groups.MergeRecord(own, next))
 	}
-	t.warnUnsaved(t.SaveRecords())
+	t.warnUnsaved(t.saveRecords(to))
 }
 
 // forgetRecords discards what other brokers still record about a deleted group.
@@ -100,5 +102,4 @@ func (t *Tracker) forgetRecords(group string) {
 		t.records.deleted = make(map[string]int64)
 	}
 	t.records.deleted[group] = upTo
-	delete(t.records.unsaved, group)
 }

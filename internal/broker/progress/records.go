@@ -2,9 +2,7 @@ package progress
 
 import (
 	"context"
-	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -26,10 +24,9 @@ type subscriptionKey struct{ group, topic string }
 
 // recordState is what a Tracker knows about records besides the group table. The zero value is empty.
 type recordState struct {
-	mu      sync.Mutex                                        // guards the rest; a leaf
-	unsaved map[string]map[string]protocol.SubscriptionRecord // by group and topic; they are in force
-	deleted map[string]int64                                  // by group: other brokers' records up to this version are obsolete
-	drained map[subscriptionKey]time.Time                     // since when an expired subscription has no backlog left here
+	mu      sync.Mutex                    // guards the rest; a leaf
+	deleted map[string]int64              // by group: other brokers' records up to this version are obsolete
+	drained map[subscriptionKey]time.Time // since when an expired subscription has no backlog left here
 }
 
 // obsoleteUpTo returns the version up to which other brokers' records of a group do not count, or -1.
@@ -42,46 +39,10 @@ func (s *recordState) obsoleteUpTo(group string) int64 {
 	return -1
 }
 
-// of returns a group's unsaved record of a topic, if any, and how many it has in all.
-func (s *recordState) of(group, topic string) (unsaved protocol.SubscriptionRecord, total int) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.unsaved[group][topic], len(s.unsaved[group])
-}
-
-// list returns a group's unsaved records, or at most that of a topic.
-func (s *recordState) list(group, topic string) (unsaved groups.Records) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	byTopic := s.unsaved[group]
-	if topic == AllTopics {
-		for _, topic := range slices.Sorted(maps.Keys(byTopic)) {
-			unsaved = append(unsaved, byTopic[topic])
-		}
-	} else if r, ok := byTopic[topic]; ok {
-		unsaved = groups.Records{r}
-	}
-	return unsaved
-}
-
-func (s *recordState) add(group string, records ...protocol.SubscriptionRecord) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.unsaved == nil {
-		s.unsaved = make(map[string]map[string]protocol.SubscriptionRecord)
-	}
-	if s.unsaved[group] == nil {
-		s.unsaved[strings.Clone(group)] = make(map[string]protocol.SubscriptionRecord) // do not retain the request
-	}
-	for _, r := range records {
-		s.unsaved[group][r.Topic] = groups.MergeRecord(r, s.unsaved[group][r.Topic])
-	}
-}
-
 // Records implements Knowledge.
 func (t *Tracker) Records(group string) groups.Records { return t.Meta.Records(group) }
 
-// recorded merges the saved and unsaved records of a group at all sources. With a topic, it
+// recorded merges the records of a group at all sources. With a topic, it
 // returns at most that one.
 func (t *Tracker) recorded(group, topic string, sources []Source) groups.Records {
 	selected := func(all groups.Records) groups.Records {
@@ -92,7 +53,7 @@ func (t *Tracker) recorded(group, topic string, sources []Source) groups.Records
 		}
 		return nil
 	}
-	merged, obsoleteUpTo := selected(t.Records(group)).Merge(t.records.list(group, topic)...), t.records.obsoleteUpTo(group)
+	merged, obsoleteUpTo := selected(t.Records(group)), t.records.obsoleteUpTo(group)
 	for _, src := range sources {
 		for _, r := range selected(src.Records(group)) {
 			if r.Version > obsoleteUpTo {
@@ -208,34 +169,30 @@ func (t *Tracker) Peek(ctx context.Context, group, topic string) {
 // useSoon is Use with the save in the background. It waits for that only with KeepUnconsumed.
 func (t *Tracker) useSoon(ctx context.Context, group, topic string) {
 	if t.renew(group, topic) {
-		t.saveSoon(ctx, t.Meta.KeepsUnconsumed())
+		t.saveSoon(ctx, group)
 	}
 	t.warnIfMasterIsDown(group, topic)
 }
 
-// SavePending saves the records that wait for the Maintainer, before a backup or a handover. It
-// only logs an error, and waits at most savePatience.
-func (t *Tracker) SavePending(ctx context.Context) { t.saveSoon(ctx, true) }
-
-func (t *Tracker) saveSoon(ctx context.Context, wait bool) {
+func (t *Tracker) saveSoon(ctx context.Context, group string) {
 	patience, saved := context.WithTimeout(ctx, savePatience)
 	defer saved()
 	t.Env.Tasks.Go(func(ctx context.Context) {
 		defer saved()
 		if ctx.Err() == nil {
-			t.warnUnsaved(t.SaveRecords())
+			t.warnUnsaved(t.saveRecords(group))
 		}
 	})
-	if wait {
+	if t.Meta.KeepsUnconsumed() {
 		<-patience.Done()
 	}
 }
 
 // Use begins or renews the subscriptions of an existing group. If they are up to date, it neither
-// locks nor allocates. It only logs an error: the records are in force, and the Maintainer saves them.
+// locks nor allocates. It only logs an error: the records are in force, and a periodic save follows.
 func (t *Tracker) Use(group string, topics ...string) {
 	if t.renew(group, topics...) {
-		t.warnUnsaved(t.SaveRecords())
+		t.warnUnsaved(t.saveRecords(group))
 	}
 }
 
@@ -245,9 +202,10 @@ func (t *Tracker) warnUnsaved(err error) {
 	}
 }
 
-// renew puts subscriptions into force, and reports whether to save them now.
-func (t *Tracker) renew(group string, topics ...string) (save bool) {
-	saved, changed := t.Records(group), false
+// renew puts subscriptions into force, and reports whether any has changed.
+func (t *Tracker) renew(group string, topics ...string) (changed bool) {
+	var changes groups.Records
+	saved := t.Records(group)
 	current := func(r protocol.SubscriptionRecord) bool { return groups.Keeps(r) && r.UnusedMillis == 0 }
 	for _, topic := range topics {
 		own := saved.Of(topic)
@@ -260,8 +218,7 @@ func (t *Tracker) renew(group string, topics ...string) (save bool) {
 			}
 			continue
 		}
-		unsaved, total := t.records.of(group, topic)
-		if current(groups.MergeRecord(own, unsaved)) || own.State == "" && len(saved)+total >= maxRecords {
+		if own.State == "" && len(saved)+len(changes) >= maxRecords {
 			continue
 		}
 		sources := t.Sources()
@@ -273,10 +230,14 @@ func (t *Tracker) renew(group string, topics ...string) (save bool) {
 			next = t.successor(group, next, protocol.SubscriptionActive)
 			next.FromStart = next.FromStart || !slices.ContainsFunc(sources, func(src Source) bool { return src.HasTopic(topic) })
 		}
-		t.records.add(group, next)
-		changed = true
+		changes = append(changes, next)
 	}
-	return changed && len(saved) <= maxSavedTopics // each save writes all of them, so large groups wait for the Maintainer
+	return t.put(group, changes...)
+}
+
+// put puts records of an existing group into force, and reports whether any has changed.
+func (t *Tracker) put(group string, records ...protocol.SubscriptionRecord) bool {
+	return len(records) > 0 && t.Meta.Groups.MergeRecords(time.Now(), group, records...)
 }
 
 // successor is groups.NextRecord with a version that a deletion of the group does not cover.
@@ -289,36 +250,13 @@ func (t *Tracker) successor(group string, old protocol.SubscriptionRecord, state
 // the group, they still count from their source.
 func (t *Tracker) adopt(group string, records ...protocol.SubscriptionRecord) {
 	if _, err := t.Meta.UseGroup(group); err == nil {
-		t.records.add(group, records...)
+		t.put(group, records...)
 	}
 }
 
-// SaveRecords moves the unsaved records into the group table.
-func (t *Tracker) SaveRecords() error {
-	t.records.mu.Lock()
-	names := slices.Collect(maps.Keys(t.records.unsaved))
-	t.records.mu.Unlock()
-	if len(names) == 0 || !t.Replica.Role().Master {
-		return nil
-	}
-	if err := t.Meta.EditRecords(names, func(group string, old groups.Records) groups.Records {
-		return old.Merge(t.records.list(group, AllTopics)...)
-	}); err != nil {
-		return err
-	}
-	t.records.mu.Lock()
-	for _, name := range names {
-		c, exists := t.Meta.Groups.Get(name)
-		maps.DeleteFunc(t.records.unsaved[name], func(topic string, r protocol.SubscriptionRecord) bool {
-			saved := groups.Records(c.Records).Of(topic)
-			return !exists || groups.MergeRecord(saved, r) == saved
-		})
-		if len(t.records.unsaved[name]) == 0 {
-			delete(t.records.unsaved, name)
-		}
-	}
-	t.records.mu.Unlock()
+// saveRecords makes the records that put has changed durable.
+func (t *Tracker) saveRecords(group string) error {
 	t.Replica.ReplicateCommit(t.Env.Tasks.Context(), false)
-	t.confirmSoon()
-	return nil
+	defer t.confirmSoon()
+	return t.Meta.SaveRecords(group)
 }

@@ -23,7 +23,7 @@ type Knowledge interface {
 	// Saved returns a group's last subscription. Without one, it returns the topics that
 	// have a committed offset, with version 0.
 	Saved(group, topic string) protocol.LastSubscription
-	// Records returns a group's saved subscription records.
+	// Records returns a group's subscription records.
 	Records(group string) groups.Records
 	HasTopic(topic string) bool
 	// Assigned returns the topics that a group's connected consumers read without a

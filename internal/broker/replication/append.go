@@ -47,7 +47,16 @@ func (r *Replica) Append(ctx context.Context, batch *store.Batch, wait Wait) (Ap
 }
 
 // AppendFor is Append for a batch that several callers share.
-func (r *Replica) AppendFor(ctx context.Context, callers int, batch *store.Batch, wait Wait) (_ Appended, err error) {
+func (r *Replica) AppendFor(ctx context.Context, callers int, batch *store.Batch, wait Wait) (Appended, error) {
+	if r.meta.Topics.HasUnlogged() { // the next master must have the topic of each message
+		if _, err := r.LogChanges(); err != nil {
+			return Appended{}, err
+		}
+	}
+	return r.append(ctx, callers, batch, wait)
+}
+
+func (r *Replica) append(ctx context.Context, callers int, batch *store.Batch, wait Wait) (_ Appended, err error) {
 	role, slaves := r.Role(), r.slaves.Load() // once: the broker may be fenced during the write
 	tooFewReplicas, noWait := false, wait == NoWait || wait >= Internal
 	if !noWait {

@@ -2,39 +2,36 @@ package replication
 
 import (
 	"context"
-	"encoding/json"
+	"errors"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
 
-// LogChanges appends a master's unlogged metadata changes, and reports whether there were
-// any. It does not wait for slaves. Call it between BeginWrite and EndWrite.
+// LogChanges appends a master's unlogged metadata changes, and reports whether there were any. It does
+// not wait for slaves. Call it between BeginWrite and EndWrite. Without failover no slave is
+// elected, so a change succeeds without its record.
 func (r *Replica) LogChanges() (logged bool, err error) {
-	if !r.Failover() {
-		return false, nil
+	if logged, err = r.meta.LogChanges(); r.Failover() {
+		return logged, err
 	}
-	err = r.meta.LogChanges(func(c *metadata.Change) error {
-		body, err := json.Marshal(c)
-		if err != nil {
-			return err
-		}
-		batch := r.store().NewBatch()
-		if err := batch.Add(&message.Record{
-			Topic: r.env.Name, SysFlag: message.FlagTransactionRollback, PreparedTransactionOffset: statemark.Metadata.Closing(0),
-			BornTime: time.Now().UnixMilli(), BornHost: r.addr, StoreHost: r.addr, Body: body,
-		}); err != nil {
-			return err
-		}
-		_, err = r.Append(r.env.Tasks.Context(), batch, Frees)
-		logged = err == nil
+	return logged, nil
+}
+
+// AppendChange is the hook that writes a metadata record.
+func (r *Replica) AppendChange(body []byte) error {
+	batch := r.store().NewBatch()
+	if err := errors.Join(r.meta.RequireFormat(), batch.Add(&message.Record{
+		Topic: r.env.Name, SysFlag: message.FlagTransactionRollback, PreparedTransactionOffset: statemark.Metadata.Closing(0),
+		BornTime: time.Now().UnixMilli(), BornHost: r.addr, StoreHost: r.addr, Body: body,
+	})); err != nil {
 		return err
-	})
-	return logged, err
+	}
+	_, err := r.append(r.env.Tasks.Context(), 1, batch, Unpins) // records that free the disk may have to follow it
+	return err
 }
 
 // ReplicateChanges makes the metadata changes so far as durable as an acknowledged message.
@@ -49,7 +46,7 @@ func (r *Replica) ReplicateChanges(ctx context.Context) error {
 // ReplicateCommit is ReplicateChanges after a commit, most of which need no record. It does
 // not fail the commit or wait for absent slaves, so that consumption continues without them.
 func (r *Replica) ReplicateCommit(ctx context.Context, wait bool) {
-	if !r.Failover() {
+	if !r.meta.HasUnlogged() {
 		return
 	}
 	if _, err := r.BeginWrite(protocol.CodeUpdateConsumerOffset); err != nil {
@@ -101,18 +98,9 @@ func (r *Replica) awaitChanges(ctx context.Context) error {
 	return r.awaitAcks(ctx, role, slaves, r.storage.Written())
 }
 
-// OnStateChanged is the store's hook for state records. Like a topic deletion, a metadata
-// change is saved before its position counts as dispatched.
+// OnStateChanged is the store's hook for state records, after the machines have applied them.
 func (r *Replica) OnStateChanged(c store.StateChange) {
-	if c.Record == nil || statemark.KindOf(c.Record) != statemark.Metadata || r.Role().Master || c.Position <= r.state.confirmed.Load() {
-		return
-	}
-	var change metadata.Change
-	err := json.Unmarshal(c.Record.Body(), &change)
-	if err == nil {
-		err = r.meta.Apply(&change, c.Position)
-	}
-	if err != nil {
-		r.env.Log.Error("metadata change not applied yet", "position", c.Position, "err", err)
+	if c.Record != nil && statemark.KindOf(c.Record) == statemark.Metadata {
+		r.meta.Machine.Notify(c.Position, !r.Role().Master && c.Position > r.state.confirmed.Load())
 	}
 }

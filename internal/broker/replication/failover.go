@@ -7,9 +7,9 @@ import (
 	"net"
 
 	"github.com/pocketmq/pocketmq/ha"
-	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/registrar"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/snapshot"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -32,6 +32,7 @@ func (r *Replica) joinElections() error {
 			r.env.Log.Error("configured topics not created until the next metadata sync", "err", err)
 		}
 	}
+	r.meta.Follow()
 	r.elections = ha.NewParticipant(ha.ParticipantConfig{
 		Replica: ha.ReplicaConfig{
 			ID: r.env.ID, Addr: r.HAAddr(), ClientAddr: r.addr.String(),
@@ -74,7 +75,7 @@ func (r transitions) Fence() {
 		r.nextListener.close()
 	}
 	r.announced.Store(false)
-	r.roleTasks, r.nextListener, r.snapshot = nil, nil, metadata.Snapshot{}
+	r.roleTasks, r.nextListener, r.snapshot = nil, nil, snapshot.Snapshot{}
 	for _, s := range r.hooks.Services {
 		s.Stop()
 	}
@@ -83,6 +84,7 @@ func (r transitions) Fence() {
 		r.meta.Offsets.Follow() // later commits are kept for the next master
 		r.hooks.RoleChanged()
 		r.writes.Wait(r.env.Tasks.Context())
+		r.meta.Follow()
 		r.hooks.Demoted()
 	}
 }
@@ -131,10 +133,8 @@ func (r transitions) Serve(epoch int64, set []ha.Member, setEpoch int64) error {
 		return err
 	}
 	r.role.Store(&Role{Master: true, Epoch: epoch})
-	if r.storage.Written() > 0 { // else each replica has applied the config itself
-		if _, err := r.LogChanges(); err != nil {
-			r.env.Log.Warn("configured topics are not replicated yet", "err", err)
-		}
+	if _, err := r.LogChanges(); err != nil {
+		r.env.Log.Warn("configured topics are not replicated yet", "err", err)
 	}
 	r.hooks.RoleChanged()
 	tasks, l := r.newRoleTasks(), r.nextListener
@@ -151,18 +151,19 @@ func (r transitions) Serve(epoch int64, set []ha.Member, setEpoch int64) error {
 func (r *Replica) promote(epoch int64, set []ha.Member, setEpoch int64) (*ha.Slaves, error) {
 	r.state.markElected()
 	r.handoverEpoch.Store(0)
-	if err := r.meta.ApplyUnsaved(); err != nil {
-		return nil, err
-	}
-	r.meta.FinishDeletions()
 	if err := r.store().SetConfirmed(r.storage.Written()); err != nil {
 		return nil, err
 	}
-	if err := r.meta.Import(r.snapshot, r.cfg.LeaseRenew); err != nil {
+	ctx, cancel := context.WithTimeout(r.env.Tasks.Context(), r.cfg.LeaseRenew)
+	defer cancel()
+	if err := r.meta.Install(ctx, r.snapshot); err != nil {
 		r.env.Log.Warn("metadata of the former master was not imported", "err", err)
 	}
-	r.snapshot = metadata.Snapshot{}
-	if err := r.meta.Promote(epoch); err != nil {
+	r.snapshot = snapshot.Snapshot{}
+	if err := r.meta.Promote(epoch, r.state.saved.Load().LostTables); err != nil {
+		return nil, err
+	}
+	if err := r.store().SetConfirmed(r.storage.Written()); err != nil { // also the deletions that Promote has finished
 		return nil, err
 	}
 	if err := r.suspectUncleanElection(); err != nil {

@@ -6,8 +6,9 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/ha"
-	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/snapshot"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // A planned change of master preserves the metadata as well as the log:
@@ -29,7 +30,6 @@ func (r *Replica) BeginHandover(ctx context.Context) (abort func()) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.LeaseRenew)
 	defer cancel()
-	r.hooks.HandingOver(ctx)
 	r.handoverEpoch.Store(role.Epoch)
 	r.writes.Wait(ctx)
 	var undo node.Undo
@@ -87,12 +87,12 @@ func (r *Replica) handOver(ctx context.Context) {
 func (r *Replica) fetchSnapshot(ctx context.Context, addr string) error {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.LeaseRenew)
 	defer cancel()
-	r.snapshot = metadata.Snapshot{}
+	r.snapshot = snapshot.Snapshot{}
 	conn, err := r.dialBroker(ctx, addr)
 	if err != nil {
 		return err
 	}
-	r.snapshot, err = metadata.FetchSnapshot(ctx, conn)
+	r.snapshot, err = snapshot.Fetch(ctx, conn, protocol.ReadSnapshotRequest{Settings: true, Progress: true}, r.cfg.LeaseRenew)
 	_ = conn.Close() // no request is pending
 	return err
 }

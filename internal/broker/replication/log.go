@@ -71,12 +71,12 @@ func (l replicaLog) Append(ctx context.Context, b ha.Batch) error {
 	// Offsets beyond the end of the old epoch refer to messages that were lost.
 	if b.Epoch > l.lastEpoch() {
 		l.meta.ClampOffsets()
-		if err := l.meta.Offsets.Persist(); err != nil { // also those that a failed attempt lowered
+		if err := l.store().WithReserve(l.meta.Offsets.Persist); err != nil { // also those that a failed attempt lowered
 			return err
 		}
 	}
 	err := l.store().Replicate(ctx, store.LogBatch(b))
-	l.meta.SaveLiteDrops()
+	l.meta.SaveDrops()
 	node.Signal(l.advanced)
 	return err
 }

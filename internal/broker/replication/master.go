@@ -29,6 +29,7 @@ func (r *Replica) startStaticMaster(ctx context.Context) error {
 	if r.cfg.SlaveHasLog && r.storage.Written() == 0 && r.lastEpoch() == 0 {
 		r.state.newLog = true // also if an earlier start got no log from its slaves
 	}
+	interrupted := r.meta.Interrupted(r.state.saved.Load().LostTables) // before the config creates their topics again
 	if r.state.topicsLost && !r.state.newLog {
 		if err := r.meta.InferTopicsAfter(0); err != nil {
 			r.env.Log.Error("topics were not restored from their messages: create them again", "err", err)
@@ -41,7 +42,8 @@ func (r *Replica) startStaticMaster(ctx context.Context) error {
 	if r.Standalone() {
 		r.role.Store(&Role{Master: true, Epoch: r.lastEpoch()})
 		r.beginStaticRun()
-		r.meta.FinishDeletions()
+		r.meta.Lead(r.lastEpoch())
+		r.meta.FinishDeletions(interrupted)
 		r.startServices(tasks)
 		return nil
 	}
@@ -52,7 +54,8 @@ func (r *Replica) startStaticMaster(ctx context.Context) error {
 		// epoch that this log has lost.
 		r.store().AwaitEpoch()
 	}
-	r.meta.FinishDeletions()
+	r.meta.Lead(r.lastEpoch())
+	r.meta.FinishDeletions(interrupted)
 	if slaves != nil {
 		r.startServices(tasks)
 		tasks.Go(func(ctx context.Context) { r.serveReplicas(ctx, slaves, l) })
@@ -192,6 +195,7 @@ func (r *Replica) beginStaticEpoch(ctx context.Context) (*ha.Slaves, error) {
 	if err := r.store().BeginEpoch(ctx, epoch); err != nil {
 		return nil, err
 	}
+	r.meta.Lead(epoch)
 	r.role.Store(&Role{Master: true, Epoch: epoch})
 	in := ha.InSyncConfig{Epoch: epoch}
 	if r.cfg.Sync {

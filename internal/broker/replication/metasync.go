@@ -102,7 +102,10 @@ func (r *Replica) copySettings(ctx context.Context) error {
 	if _, err := r.readMasterLog(ctx, conn); err != nil {
 		return err
 	}
-	return r.meta.NewSyncer(conn).SyncSettings(ctx, status.MasterEnd)
+	if err := r.meta.NewSyncer(conn, r.cfg.Housekeeping).SyncSettings(ctx, status.MasterEnd); err != nil {
+		return fmt.Errorf("topics and groups of the master: %w", err)
+	}
+	return nil
 }
 
 // masterClientAddr returns where the master serves requests. serving means that it has accepted
@@ -142,18 +145,20 @@ func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full bool) e
 		if err != nil {
 			return err
 		}
-		*link = metadataLink{addr, conn, r.meta.NewSyncer(conn)}
+		*link = metadataLink{addr, conn, r.meta.NewSyncer(conn, timeout)}
 	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
 	if !full {
-		return link.syncer.ApplyPending(ctx)
+		return link.syncer.InstallPending(ctx)
 	}
-	first, err := r.readMasterLog(ctx, link.conn) // before the tables, which then are as new as its deletions
-	sync := func() error { return link.syncer.Sync(ctx, status.MasterEnd) }
-	syncErr := sync()
-	if store.IsDiskFull(syncErr) && first > r.store().Positions().Min { // old tables would keep the disk full
-		syncErr = r.store().WithReserve(sync)
+	limited, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	first, err := r.readMasterLog(limited, link.conn) // before the tables, which then are as new as its deletions
+	if _, responded := errors.AsType[*protocol.Error](err); err != nil && !responded {
+		return err
+	}
+	syncErr := link.syncer.Sync(ctx, status.MasterEnd)
+	if store.IsDiskFull(syncErr) && first > r.store().Positions().Min { // a restart with old tables would keep the disk full
+		syncErr = r.store().WithReserve(r.meta.Persist)
 	}
 	if err := errors.Join(err, syncErr); err != nil {
 		return err

@@ -14,6 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/registrar"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/snapshot"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -68,11 +69,10 @@ type MasterService interface {
 
 // Hooks connect the features to role changes. They run synchronously.
 type Hooks struct {
-	RoleChanged     func()                // the broker became master, or stopped being master
-	Demoted         func()                // the last write of a former master has returned
-	MasterAnnounced func()                // a new master has registered with the name servers
-	Pinned          func() int64          // the first position that a new slave needs; 0 = none
-	HandingOver     func(context.Context) // a master is about to refuse writes
+	RoleChanged     func()       // the broker became master, or stopped being master
+	Demoted         func()       // the last write of a former master has returned
+	MasterAnnounced func()       // a new master has registered with the name servers
+	Pinned          func() int64 // the first position that a new slave needs; 0 = none
 	Services        []MasterService
 	Started         <-chan struct{} // closed once the broker serves requests and has tried to register
 }
@@ -108,7 +108,7 @@ type Replica struct {
 	runBegun     bool              // see beginStaticRun
 	runUnsaved   atomic.Bool       // see saveStaticRun
 	nextListener *epochListener    // holds slaves that connect during a promotion
-	snapshot     metadata.Snapshot // from the master that hands over
+	snapshot     snapshot.Snapshot // from the master that hands over
 
 	role           atomic.Pointer[Role]
 	slaves         atomic.Pointer[ha.Slaves]   // nil unless it serves replication
@@ -143,6 +143,7 @@ func New(env node.Env, cfg Config, state *State, s *storage.Storage, m *metadata
 // after an error.
 func (r *Replica) Start(ctx context.Context, addr netip.AddrPort, hooks Hooks) error {
 	r.addr, r.hooks = addr, hooks
+	r.lendReserve()
 	if !r.Failover() && r.env.ID != protocol.MasterID {
 		return r.startStaticSlave()
 	}
@@ -158,6 +159,22 @@ func (r *Replica) Start(ctx context.Context, addr netip.AddrPort, hooks Hooks) e
 		return r.joinElections()
 	}
 	return r.startStaticMaster(ctx)
+}
+
+// lendReserve lets a group that starts on a full disk elect a master and begin an epoch. Without
+// those, no backlog could be consumed or given up.
+func (r *Replica) lendReserve() {
+	if r.Standalone() || !r.meta.KeepsUnconsumed() || !errors.Is(r.store().Err(), store.ErrDiskFull) {
+		return
+	}
+	lent := make(chan struct{})
+	r.env.Tasks.Go(func(ctx context.Context) {
+		_ = r.store().WithReserve(func() error { // only the broker's stop ends the wait early
+			close(lent)
+			return node.Sleep(ctx, 3*min(r.cfg.LeaseExpire, time.Hour))
+		})
+	})
+	<-lent
 }
 
 // Stop joins the broker's tasks, which may still change the role, and then those

@@ -10,6 +10,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/snapshot"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -89,10 +90,8 @@ func (r *Replica) restoreFrom(ctx context.Context, peers []peer, end int64, befo
 // takeCommits merges the offsets that slaves accepted while the master was down, so that it
 // serves no older ones. A failure only delays that until the slave's next sync.
 func (r *Replica) takeCommits(ctx context.Context, peers []peer) {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
 	if err := node.Each(peers, func(p peer) error {
-		resp, err := protocol.Call(ctx, p.conn, &protocol.GetAllConsumerOffsetRequest{OnlyOwn: true})
+		resp, err := snapshot.Fetch(ctx, p.conn, protocol.ReadSnapshotRequest{Own: true}, probeTimeout)
 		if err != nil {
 			return fmt.Errorf("slave at %s: %w", p.addr, err)
 		}
@@ -244,14 +243,14 @@ func (r *Replica) awaitTables(ctx context.Context) {
 }
 
 func (r *Replica) restoreTables(ctx context.Context, p peer, lost metadata.TableSet, delays bool) error {
-	limited, cancel := context.WithTimeout(ctx, r.cfg.Housekeeping)
-	defer cancel()
-	snapshot, err := metadata.FetchSnapshot(limited, p.conn)
+	tables, err := snapshot.Fetch(ctx, p.conn, protocol.ReadSnapshotRequest{Settings: true, Progress: true}, r.cfg.Housekeeping)
 	if err == nil {
-		err = r.meta.Restore(lost, snapshot, p.log.LastEpoch)
+		err = r.meta.Restore(lost, tables, p.log.LastEpoch)
 	}
 	if err == nil && delays {
-		err = r.meta.RestoreDelays(snapshot, r.cfg.FlushTimeout)
+		limited, cancel := context.WithTimeout(ctx, r.cfg.FlushTimeout)
+		defer cancel()
+		err = r.meta.InstallDelays(limited, tables)
 	}
 	if err != nil {
 		return fmt.Errorf("restore metadata from the slave at %s: %w", p.addr, err)

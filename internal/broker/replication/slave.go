@@ -85,13 +85,11 @@ func (r *Replica) RedialMaster() {
 // a restart dispatches old deletions again, when the topic may have been recreated,
 // so each deletion is recorded as applied.
 func (r *Replica) OnTopicDropped(topic string, position int64) {
-	if r.Failover() && r.state.dropApplied(position) {
-		return
-	}
+	unsaved := !r.Failover() || !r.state.dropApplied(position)
 	if !r.Role().Master { // at a master the request handler updates the metadata
-		r.meta.ApplyTopicDrop(topic, position)
+		r.meta.TopicDropped(topic, position, unsaved)
 	}
-	if r.Failover() && !lite.IsQueue(topic) { // those are many, and a second deletion of offsets only repeats messages
+	if r.Failover() && unsaved && !lite.IsQueue(topic) { // those are many, and a second deletion of offsets only repeats messages
 		if err := r.state.markDropApplied(position); err != nil {
 			r.env.Log.Error("replication state not persisted", "err", err)
 		}

@@ -6,35 +6,45 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Replace atomically copies a master's topics, order flags and version to a slave. It
-// returns the new configs of added or changed topics and the old configs of removed ones,
-// both sorted. Boot topics are kept, but the master's trace topic replaces the slave's.
-// Java: SlaveSynchronize.syncTopicConfig.
+// Replace is statefile.Table.Replace. It returns the new configs of added or changed topics and the
+// old configs of removed ones, both sorted. The topics that this broker's options decide stay.
 //
-// Errors: protocol.ErrStaleVersion for a former master's topics, InvalidParameter for an
-// illegal name or queue count, or the save error.
-func (t *Table) Replace(configs []protocol.TopicConfig, version protocol.DataVersion) (changed, gone []protocol.TopicConfig, err error) {
-	if err := checkCopies(configs); err != nil {
+// Errors: protocol.ErrStaleVersion, or InvalidParameter for an illegal name or queue count.
+func (t *Table) Replace(c statefile.Copy[protocol.TopicConfig], before int64) (changed, gone []protocol.TopicConfig, err error) {
+	if err := checkCopies(c.Values); err != nil {
 		return nil, nil, err
 	}
 	isBoot := t.isBootTopic()
-	diff, err := t.stored.Replace(copyable(configs, isBoot), version, isBoot)
+	c.Values = copyable(c.Values, isBoot)
+	diff, err := t.stored.Replace(c, before, isBoot)
 	return diff.Put, diff.Deleted, err
 }
 
-// Edit is Replace for some topics: it stores configs as they are, then deletes topics, and
-// takes the next version.
-func (t *Table) Edit(now time.Time, configs []protocol.TopicConfig, deleted []string) (changed, gone []protocol.TopicConfig, err error) {
+// Apply is Replace for a logged change of some topics.
+func (t *Table) Apply(now time.Time, revision int64, configs []protocol.TopicConfig, deleted []string) (changed []protocol.TopicConfig, err error) {
 	if err := checkCopies(configs); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	isBoot := t.isBootTopic()
-	diff, err := t.stored.Edit(now, copyable(configs, isBoot), slices.DeleteFunc(slices.Clone(deleted), isBoot))
-	return diff.Put, diff.Deleted, err
+	diff := t.stored.Apply(now, revision, func(tx *tx) {
+		isBoot := t.isBootTopic()
+		tx.Put(copyable(configs, isBoot)...)
+		tx.Delete(slices.DeleteFunc(slices.Clone(deleted), isBoot)...)
+	})
+	return slices.Concat(diff.Put, diff.Deleted), nil
+}
+
+// Edit saves configs from another broker as they are, and returns the changed ones.
+func (t *Table) Edit(now time.Time, configs []protocol.TopicConfig) (changed []protocol.TopicConfig, err error) {
+	if err := checkCopies(configs); err != nil {
+		return nil, err
+	}
+	diff, err := t.stored.Edit(now, copyable(configs, t.isBootTopic()))
+	return diff.Put, err
 }
 
 func (t *Table) isBootTopic() func(name string) bool {
@@ -66,8 +76,8 @@ func checkCopies(configs []protocol.TopicConfig) error {
 }
 
 // EnsureQueues atomically creates or extends topics to cover the given (topic, queue ID)
-// pairs, and returns the changed configs, sorted. A new master needs it, because a recent
-// topic's messages may have been replicated before its config.
+// pairs, and returns the changed configs, sorted. A master needs it if its table is lost,
+// or may lag its log.
 //
 // shape returns the config of a missing topic with at least n queues. It runs under the
 // table's lock. A topic with too few read and write queues gains only read queues. Illegal

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -21,7 +22,7 @@ import (
 func replace(t *testing.T, slave, master *Table) (changed, gone []string) {
 	t.Helper()
 	all, version := master.Snapshot()
-	c, g, err := slave.Replace(all, version)
+	c, g, err := replaceAndSave(slave, all, version)
 	require.NoError(t, err)
 	names := func(configs []protocol.TopicConfig) (out []string) {
 		for _, c := range configs {
@@ -84,7 +85,7 @@ func TestASlavesOwnTopicsFollowItsOptions(t *testing.T) {
 	assert.False(t, ok)
 
 	slave = open(t, func(o *Options) { o.DefaultQueues = 3 })
-	_, _, err = slave.Replace(nil, protocol.DataVersion{})
+	_, _, err = replaceAndSave(slave, nil, protocol.DataVersion{})
 	require.NoError(t, err)
 	c, _ := slave.Get(message.AutoCreateTopic)
 	assert.Equal(t, 3, c.WriteQueues)
@@ -105,7 +106,7 @@ func TestTopicsOfAFormerMasterAreRefused(t *testing.T) {
 	assert.Equal(t, protocol.DataVersion{StateVersion: 2, Timestamp: later.UnixMilli(), Counter: 2}, versionOf(next))
 
 	all, version := former.Snapshot()
-	_, _, err = next.Replace(all, version)
+	_, _, err = replaceAndSave(next, all, version)
 	require.ErrorIs(t, err, protocol.ErrStaleVersion)
 	_, ok := next.Get("lost")
 	assert.False(t, ok)
@@ -143,7 +144,7 @@ func TestInvalidTopicsAreNotReplaced(t *testing.T) {
 	table := open(t)
 	before, version := table.Snapshot()
 	for _, c := range []protocol.TopicConfig{{Name: ""}, {Name: "../x"}, {Name: "a", ReadQueues: -1}, {Name: "a", WriteQueues: MaxQueues + 1}} {
-		_, _, err := table.Replace([]protocol.TopicConfig{config("fine", 1), c}, protocol.DataVersion{Counter: 9})
+		_, _, err := replaceAndSave(table, []protocol.TopicConfig{config("fine", 1), c}, protocol.DataVersion{Counter: 9})
 		requireCode(t, protocol.InvalidParameter, err)
 	}
 	after, same := table.Snapshot()
@@ -153,12 +154,14 @@ func TestInvalidTopicsAreNotReplaced(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "topics.json")
 	table = open(t, file(path))
 	require.NoError(t, os.MkdirAll(filepath.Join(path+".tmp", "x"), 0o755))
-	_, _, err := table.Replace([]protocol.TopicConfig{config("a", 1)}, protocol.DataVersion{Counter: 9})
+	_, _, err := replaceAndSave(table, []protocol.TopicConfig{config("a", 1)}, protocol.DataVersion{Counter: 9})
 	require.ErrorContains(t, err, path)
 	assert.Error(t, table.SetStateVersion(t0, 1))
 	_, ok := table.Get("a")
-	assert.False(t, ok)
-	assert.Equal(t, version, versionOf(table))
+	assert.True(t, ok, "a slave follows its master on a full disk too")
+	require.NoError(t, os.RemoveAll(path+".tmp"))
+	require.NoError(t, table.Persist())
+	assert.Equal(t, table.All(), open(t, file(path)).All())
 }
 
 func TestMissingTopicsAreRecreatedFromTheirMessages(t *testing.T) {
@@ -225,7 +228,7 @@ func TestRandomTablesAreReplacedWhole(t *testing.T) {
 			before[c.Name] = c
 		}
 		want, version := master.Snapshot()
-		changed, gone, err := slave.Replace(want, version)
+		changed, gone, err := replaceAndSave(slave, want, version)
 		require.NoError(t, err)
 		got, have := slave.Snapshot()
 		require.Equal(t, want, got)
@@ -250,4 +253,11 @@ func TestRandomTablesAreReplacedWhole(t *testing.T) {
 		require.True(t, slices.IsSortedFunc(changed, func(a, b protocol.TopicConfig) int { return strings.Compare(a.Name, b.Name) }))
 		require.Equal(t, len(want), len(slices.Collect(maps.Keys(before))))
 	}
+}
+
+func replaceAndSave(table *Table, all []protocol.TopicConfig, version protocol.DataVersion) (changed, gone []protocol.TopicConfig, err error) {
+	if changed, gone, err = table.Replace(statefile.Copy[protocol.TopicConfig]{Values: all, Version: version}, table.Revision()); err != nil {
+		return nil, nil, err
+	}
+	return changed, gone, table.Persist()
 }

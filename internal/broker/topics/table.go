@@ -38,9 +38,6 @@ type Options struct {
 	// It is called without a lock before a request creates topics here, and may block.
 	Elsewhere func(names []string) map[string]protocol.Attributes
 
-	// See statefile.TableConfig.
-	BeforeSave     func(protocol.TopicConfig) error
-	BeforeJournal  func() error
 	NewIncarnation func() string // returns that of a created topic; nil = topics have none
 }
 
@@ -83,7 +80,7 @@ func Open(now time.Time, o Options) (_ *Table, err error) {
 	}
 	t := &Table{o: o}
 	cfg := statefile.TableConfig[protocol.TopicConfig]{
-		Format: format(), File: o.File, NoSync: o.NoSync, Disk: o.Disk, Logger: o.Logger, BeforeSave: o.BeforeSave, BeforeJournal: o.BeforeJournal,
+		Format: format(), File: o.File, NoSync: o.NoSync, Disk: o.Disk, Logger: o.Logger,
 	}
 	t.stored, err = statefile.OpenTable(cfg, func(tx *tx) {
 		if !o.AutoCreate { // Differs: RocketMQ keeps a template once it is saved.

@@ -514,7 +514,9 @@ func FuzzDecode(f *testing.F) {
 		if err != nil {
 			return
 		}
-		_, _, err = table.Edit(t0, nil, nil) // rewrites the file
+		table.Lead(0)
+		table.Touch("any")
+		err = table.Persist() // rewrites the file
 		require.NoError(t, err)
 		again, err := Open(t0, o)
 		require.NoError(t, err)
