@@ -181,7 +181,9 @@ func (o *operator) bindGroup() {
 func (o *operator) setMode() {
 	group, pop := pick(o.rnd, operatorGroups), o.rnd.IntN(2) == 0
 	err := o.admin.SetConsumeMode(o.t.Context(), group, replayTopic, pocketmq.ConsumeMode{Pop: pop})
-	o.did("set consume mode", err, facts{group + " pops": map[bool]string{true: "yes", false: noValue}[pop]}, o.first...)
+	changed := facts{group + " pops": map[bool]string{true: "yes", false: noValue}[pop]}
+	o.did("set consume mode", errors.New("a broker group without the topic may still inherit it"), changed)
+	o.did("set consume mode", err, changed, o.first...)
 }
 
 func (o *operator) reset() {

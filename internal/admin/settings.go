@@ -60,21 +60,28 @@ func (a *Admin) UpdateTopic(ctx context.Context, partial protocol.TopicConfig, b
 	if err != nil {
 		return err
 	}
-	old, readErr := a.TopicConfigs(ctx, topic)
 	var configs []protocol.TopicConfig
 	for _, m := range masters {
-		c, ok := old[m.name]
-		attributes := make(map[string]string)
-		if !ok && !slices.ContainsFunc(groups, named(m.name)) {
-			c, ok = old[groups[0].BrokerName]
-			for name, value := range c.Attributes.Map() {
+		source, attributes := m, make(map[string]string)
+		if len(brokers) > 0 && !slices.ContainsFunc(groups, named(m.name)) {
+			first, err := a.mastersToChange(ctx, []string{groups[0].BrokerName})
+			if err != nil {
+				return err
+			}
+			source = first[0]
+		}
+		old, err := callMaster(ctx, a, source, &protocol.GetTopicConfigRequest{Topic: topic}) // a slave's may be outdated
+		if err != nil {
+			return err
+		}
+		c := old.Config
+		for name, value := range c.Attributes.Map() {
+			if source.name != m.name {
 				attributes["+"+name] = value
 			}
 		}
 		maps.Copy(attributes, partial.Attributes.Map())
-		if c.Attributes = protocol.AttributesOf(attributes); !ok {
-			return cmp.Or(readErr, protocol.ErrNoRoute)
-		}
+		c.Attributes = protocol.AttributesOf(attributes)
 		ordered := c.Order
 		if err := edit(m.name, &c); err != nil {
 			return err
@@ -130,7 +137,17 @@ func (a *Admin) groupConfig(ctx context.Context, name string) (*protocol.GroupCo
 
 // UpdateGroup changes the settings of an existing consumer group on every master.
 func (a *Admin) UpdateGroup(ctx context.Context, name string, apply func(*protocol.GroupConfig)) error {
-	c, err := a.groupConfig(ctx, name)
+	results, err := onAllMasters(ctx, a, func(ctx context.Context, m master) (*protocol.GetAllGroupConfigResponse, error) {
+		return callMaster(ctx, a, m, &protocol.GetAllGroupConfigRequest{}) // a slave's may be outdated
+	})
+	var c *protocol.GroupConfig
+	for _, r := range results {
+		for _, found := range cmp.Or(r.value, new(protocol.GetAllGroupConfigResponse)).Groups {
+			if c == nil && found.Name == name {
+				c = &found
+			}
+		}
+	}
 	if err != nil || c == nil {
 		return cmp.Or(err, errNoGroup(name))
 	}
