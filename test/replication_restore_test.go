@@ -447,3 +447,50 @@ func TestACorruptSlaveKeepsRecordsThatItsMasterLacks(t *testing.T) {
 		})
 	}
 }
+
+func TestAnEmptyMasterOutsideAClusterWaitsForItsSlave(t *testing.T) {
+	t.Parallel()
+	for name, gone := range map[string]bool{"the slave returns": false, "the group is removed": true} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c, q := run(t, pocketmq.ClusterConfig{}), queue("T", "outside", 0)
+				start := func(id int64, dir string) *pocketmq.Broker {
+					cfg := pocketmq.BrokerConfig{Name: "outside", ID: id, Dir: dir, NameServers: c.NameServerAddrs(), Transport: c.Transport()}
+					if id == 0 {
+						cfg.Topics = map[string]int{"T": 1}
+					}
+					b, err := pocketmq.NewBroker(cfg)
+					require.NoError(t, err)
+					require.NoError(t, b.Start(t.Context()))
+					t.Cleanup(func() { assert.NoError(t, b.Close()) })
+					time.Sleep(40 * time.Second) // for replication and the routes
+					return b
+				}
+				master, slaveDir := start(0, t.TempDir()), t.TempDir()
+				send := func() (*pocketmq.SendResult, error) {
+					return producer(t, c, oneTry).SendTo(t.Context(), q, text("T", "x"))
+				}
+				require.NoError(t, second(send()))
+				require.NoError(t, start(1, slaveDir).Close())
+				dir := t.TempDir()
+				for range 2 { // it still waits after a restart
+					require.NoError(t, master.Close())
+					master = start(0, dir)
+					require.ErrorContains(t, second(send()), "start its slaves")
+				}
+				want := int64(1)
+				if gone {
+					require.NoError(t, master.Close())
+					require.NoError(t, c.Admin().RemoveBroker(t.Context(), "outside"))
+					start(0, dir)
+					want = 0
+				} else {
+					start(1, slaveDir)
+				}
+				sent, err := send()
+				require.NoError(t, err)
+				assert.Equal(t, want, sent.QueueOffset)
+			})
+		})
+	}
+}

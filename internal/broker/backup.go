@@ -5,10 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/backup"
@@ -141,59 +139,18 @@ func (b *Broker) awaitMasters(ctx context.Context) ([]*Broker, error) {
 	}
 }
 
-// remoteBackups are the backups that clients are reading, at most one per session.
-type remoteBackups struct {
-	mu        sync.Mutex // guards bySession; a leaf
-	bySession map[uint64]*remoteBackup
-}
-
-type remoteBackup struct {
-	*backup.Stream
-	offset int64 // bytes read
-}
-
-// swap replaces a session's backup, and returns the former one or nil.
-func (r *remoteBackups) swap(session uint64, next *remoteBackup) *remoteBackup {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	former := r.bySession[session]
-	if delete(r.bySession, session); next != nil {
-		r.bySession[session] = next
-	}
-	return former
-}
-
-func (r *remoteBackup) close() {
-	if r != nil {
-		r.Close()
-	}
-}
-
 func (b *Broker) readBackup(ctx context.Context, s *node.Session, q *protocol.ReadBackupRequest) (*protocol.ReadBackupResponse, error) {
-	current := b.backups.swap(s.ID, nil) // no other request reads it meanwhile
-	defer func() { current.close() }()
-	if q.Offset == 0 {
-		current.close()
+	data, last, err := b.backups.Read(s, "backup", q.Offset, func() (*node.Stream, error) {
 		stream, err := b.openBackup(ctx)
 		if err != nil {
 			return nil, protocol.Errorf(protocol.SystemError, "%v", err)
 		}
-		current = &remoteBackup{Stream: stream}
-	} else if current == nil || current.offset != q.Offset {
-		return nil, protocol.Errorf(protocol.SystemError, "the backup cannot continue at byte %d, because the connection was lost; start it again", q.Offset)
-	}
-	data := make([]byte, backup.ChunkSize)
-	n, err := io.ReadFull(current, data)
-	switch current.offset += int64(n); {
-	case err == nil:
-		err = s.Register(func() { current = b.backups.swap(s.ID, current) })
-	case err == io.EOF || err == io.ErrUnexpectedEOF:
-		err = nil
-	case errors.Is(err, store.ErrClosed):
-		err = protocol.Errorf(protocol.SystemError, "a master has stopped or stepped down during the backup; start it again")
-	}
-	if err != nil {
+		return &node.Stream{Reader: stream, PageSize: backup.ChunkSize, Close: stream.Close}, nil
+	})
+	if errors.Is(err, store.ErrClosed) {
+		return nil, protocol.Errorf(protocol.SystemError, "a master has stopped or stepped down during the backup; start it again")
+	} else if err != nil {
 		return nil, err
 	}
-	return &protocol.ReadBackupResponse{Data: data[:n], Last: n < len(data)}, nil
+	return &protocol.ReadBackupResponse{Data: data, Last: last}, nil
 }

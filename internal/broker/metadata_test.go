@@ -91,7 +91,7 @@ func TestHA04_ASlavesCommitsReachTheMaster(t *testing.T) {
 		require.NoError(c, c.copy.Sync(c.Context(), 0))
 		assert.EqualValues(c, 100, c.offset(c.master))
 		assert.EqualValues(c, 100, c.offset(c.slave))
-		assert.Empty(c, c.slave.meta.Offsets.Own(0))
+		assert.Empty(c, c.slave.meta.Offsets.Own())
 	})
 }
 
@@ -142,7 +142,7 @@ func TestHA03_ANewMasterBeginsWithinItsLog(t *testing.T) {
 		c.send(1, 1, "new", "")
 		c.send(1, 1, "%DLQ%g", "")
 		_, version := c.slave.meta.Topics.Snapshot()
-		_, _, err := c.slave.meta.Topics.Replace(statefile.Copy[protocol.TopicConfig]{Version: version}, c.slave.meta.Topics.Revision()) // and its topics come too late
+		_, err := c.slave.meta.Topics.Replace(statefile.Copy[protocol.TopicConfig]{Version: version}, c.slave.meta.Topics.Revision()) // and its topics come too late
 		require.NoError(c, err)
 
 		for range 2 {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net/netip"
 	"path/filepath"
-	"sync"
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/admin"
@@ -79,8 +78,8 @@ type parts struct {
 	lite    *litetopics.Service
 	clients *clients.Handlers
 	compact *compact.Service
-	backups remoteBackups
-	unread  sync.Map // session ID -> unreadPages
+
+	backups, snapshots node.Streams
 }
 
 // openStorage opens the replication state and the store.
@@ -218,20 +217,18 @@ func (b *Broker) wireFeatures() {
 		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Delays: b.delays.current.Load,
 		ForgetPopped: b.pop.Forget, Progress: b.progress, Remotes: &b.remotes, Stats: b.stats, Registered: b.registrar.Registered,
 		Addr: b.Addr(), Dir: cfg.Store.Dir, Access: cfg.Access, Settings: b.settings(), Scanner: scanner, Backlog: b.Backlog, Kept: b.retention.Describe,
-		Accounts: cfg.Access.Editor(b.Addr(), b.disk.BeforeWrite), IsDeleted: deleted.Has, FirstUndeleted: deleted.First,
+		Accounts: cfg.Access.Editor(b.Addr(), b.disk.BeforeWrite), IsDeleted: deleted.Has, FirstUndeleted: deleted.First, Snapshots: &b.snapshots,
 	})
 	b.compact = compact.New(b.env, b.mux, compact.Config{
 		Interval: cfg.CompactionInterval, TombstoneRetention: cfg.TombstoneRetention, Storage: b.storage, Meta: b.meta, Replica: b.replica,
 	})
 	node.Handle(b.mux, b.listScheduled, access.Admin, node.MasterOnly)
-	b.backups.bySession = make(map[uint64]*remoteBackup)
 	node.Handle(b.mux, b.readBackup, access.Admin, node.NoLease)
 	own := &conn{broker: b, session: node.NewSession(b.lastSession.Add(1), protocol.Session{Node: b.name}, cfg.Access.Own())}
 	b.catchUp.Attach(b.mux, catchup.Broker{
 		Addr: b.route.at.Load().String(), Transport: cfg.Replication.Transport, NameServers: b.registrar.Each, Register: b.register, Serve: own.handleOwn,
 		Role: func() (master, routable bool) { return b.replica.Role().Master, b.registrar.Routable() },
 	})
-	node.Handle(b.mux, b.readSnapshot, access.Admin, node.ExportsTables)
 	b.stats.Requests = b.mux.Measure()
 	b.storage.SetHooks(storage.Hooks{
 		CompactionDue: b.compact.Due,
@@ -291,6 +288,7 @@ func (b *Broker) roleHooks(started <-chan struct{}) replication.Hooks {
 		Started:         started,
 		RoleChanged:     b.recheckLongPolls, // they depend on the master's lease
 		Demoted:         b.locks.Clear,
+		HadSlave:        b.catchUp.HadSlave,
 		MasterAnnounced: b.clients.NotifyElected,
 		Pinned:          func() int64 { return b.runner.Pin().Position },
 		// The delays go last: their Freeze waits until the slaves have the whole log.
@@ -307,8 +305,8 @@ func (b *Broker) recheckLongPolls() {
 
 // sessionClosed removes a connection's state from the parts.
 func (b *Broker) sessionClosed(id uint64) {
-	b.backups.swap(id, nil).close()
-	b.unread.Delete(id)
+	b.backups.Closed(id)
+	b.snapshots.Closed(id)
 	b.pullers.Closed(id)
 	b.progress.Closed(id)
 	b.meta.SessionClosed(id)

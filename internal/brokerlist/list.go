@@ -37,6 +37,7 @@ type State struct {
 	Removed   bool   `json:"removed,omitempty"`   // by an operator; the entry stays, so that older copies lose
 	CatchesUp bool   `json:"catchesUp,omitempty"` // it applies deferred changes
 	Embedded  bool   `json:"embedded,omitempty"`  // a group in the Cluster of the name servers
+	HadSlave  bool   `json:"hadSlave,omitempty"`  // a slave was registered beside the master, and may hold its log
 	AccessKey string `json:"accessKey,omitempty"` // a broker's account that must sign its changes; "" = none
 
 	Compacted map[string]int `json:"compacted,omitempty"` // the write queues of a group's compacted topics

@@ -100,6 +100,13 @@ func (s *Service) List() brokerlist.List {
 	return s.list
 }
 
+// HadSlave reports whether a name server has seen a slave beside the group's master.
+func (s *Service) HadSlave(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	return s.publish(ctx, &protocol.MergeBrokerListRequest{}) == nil && s.List()[s.env.Name].HadSlave
+}
+
 // Digest returns that of the broker's copy, for a registration.
 func (s *Service) Digest() string { return brokerlist.Digest(s.merge(nil)) }
 

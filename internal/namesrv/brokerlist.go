@@ -114,6 +114,7 @@ func (s *Server) stateOf(l brokerlist.List, name string, edit func(*brokerlist.S
 	}
 	if addr := s.table.Members(name)[protocol.MasterID]; addr != "" {
 		state.Addr, state.Removed, state.Topics, state.Left, state.Compacted = addr, false, nil, 0, s.table.Compacted(name)
+		state.HadSlave = state.HadSlave || len(s.table.Members(name)) > 1
 		state.Embedded = s.cfg.Embedded != nil && s.cfg.Embedded(name)
 	}
 	if state.Cluster == "" || !brokerlist.IsGroup(name) {

@@ -21,6 +21,12 @@ type TableConfig[V any] struct {
 	NoSync bool         // survive a process crash but not a power loss
 	Disk   *vfs.FS      // nil = the operating system
 	Logger *slog.Logger // nil = silent
+
+	// Adopt, if set, validates a value from another broker and returns what to store. ok is false for
+	// one that this broker decides.
+	Adopt func(V) (_ V, ok bool, _ error)
+	// Permanent, if set, reports whether a name stays although another broker lacks it.
+	Permanent func(name string) bool
 }
 
 // Table is a persistent map from names to values, with a data version and a revision; see
@@ -28,8 +34,8 @@ type TableConfig[V any] struct {
 // the memory first. Values are shared, and must not be modified. Safe for concurrent use. Readers
 // never wait for file I/O.
 type Table[V any] struct {
-	format Format[V]
-	file   *Journaled // nil = memory only
+	cfg  TableConfig[V]
+	file *Journaled // nil = memory only
 
 	byName      sync.Map    // name -> *entry[V]; written under mu
 	hasUnlogged atomic.Bool // len(unlogged) > 0
@@ -58,7 +64,7 @@ type entry[V any] struct {
 // it logs that and loads the backup, which lacks the last change. If both are corrupt, the error
 // is ErrDamaged and names the files.
 func OpenTable[V any](cfg TableConfig[V], boot func(*Tx[V])) (*Table[V], error) {
-	t := &Table[V]{format: cfg.Format, turn: NewTurn(), unsaved: make(map[string]struct{})}
+	t := &Table[V]{cfg: cfg, turn: NewTurn(), unsaved: make(map[string]struct{})}
 	if cfg.File != "" {
 		t.file = NewJournaled(cfg.File, cfg.NoSync, cfg.Disk)
 		data, changes, found, err := t.file.Load()
@@ -66,10 +72,10 @@ func OpenTable[V any](cfg TableConfig[V], boot func(*Tx[V])) (*Table[V], error) 
 			return nil, t.wrap(err)
 		}
 		if err := t.file.Damaged(); err != nil && cfg.Logger != nil {
-			cfg.Logger.Warn(t.format.What+" restored from the backup: the last change is lost", "err", err)
+			cfg.Logger.Warn(t.cfg.Format.What+" restored from the backup: the last change is lost", "err", err)
 		}
 		if found {
-			if t.version, t.revision, t.entries, err = t.format.decode(data, changes); err != nil {
+			if t.version, t.revision, t.entries, err = t.cfg.Format.decode(data, changes); err != nil {
 				return nil, t.wrap(fmt.Errorf("%s: %w; restore it from a copy, or move it away to start without its entries", cfg.File, err))
 			}
 		}
@@ -198,7 +204,7 @@ func (t *Table[V]) saveLocked(tx *Tx[V], revision int64) (err error) {
 		return nil
 	}
 	t.mu.Unlock()
-	err = t.file.Commit(func() []byte { return t.format.encodeChange(tx.version, revision, edits) }, func() []byte { return t.encodeFile(tx, revision) })
+	err = t.file.Commit(func() []byte { return t.cfg.Format.encodeChange(tx.version, revision, edits) }, func() []byte { return t.encodeFile(tx, revision) })
 	if t.mu.Lock(); err != nil {
 		maps.Copy(t.unsaved, unsaved)
 		t.dirty = t.dirty || dirty
@@ -230,14 +236,6 @@ func (t *Table[V]) editLocked(now time.Time, edit func(*Tx[V])) Diff[V] {
 		t.overlapping = append(t.overlapping, edit)
 	}
 	return t.publishLocked(tx, tx.version.Counter)
-}
-
-// Edit is an Update that stores values.
-func (t *Table[V]) Edit(now time.Time, values []V) (Diff[V], error) {
-	return t.Update(now, func(tx *Tx[V]) error {
-		tx.Put(values...)
-		return nil
-	})
 }
 
 // SetStateVersion raises the state version to the broker group's epoch, which makes the table
@@ -291,7 +289,7 @@ func (t *Table[V]) encodeCurrent() []byte {
 	return t.encodeFile(tx, revision)
 }
 
-func (t *Table[V]) wrap(err error) error { return fmt.Errorf("%s: %w", t.format.What, err) }
+func (t *Table[V]) wrap(err error) error { return fmt.Errorf("%s: %w", t.cfg.Format.What, err) }
 
 // encodeFile returns the file's content after tx.
 func (t *Table[V]) encodeFile(tx *Tx[V], revision int64) []byte {
@@ -301,7 +299,7 @@ func (t *Table[V]) encodeFile(tx *Tx[V], revision int64) []byte {
 	for _, name := range slices.Sorted(maps.Keys(tx.edits)) {
 		entries = withEntry(entries, name, tx.edits[name])
 	}
-	return t.format.encodeFile(tx.version, revision, entries)
+	return t.cfg.Format.encodeFile(tx.version, revision, entries)
 }
 
 // publishLocked applies tx, and marks its values as changed at a version counter.

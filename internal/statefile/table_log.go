@@ -144,16 +144,51 @@ func (t *Table[V]) Logged(changes []Change[V]) {
 	t.hasUnlogged.Store(len(t.unlogged) > 0)
 }
 
-// Apply is Amend for a logged change. It does nothing if the table has that revision.
-func (t *Table[V]) Apply(now time.Time, revision int64, edit func(*Tx[V])) Diff[V] {
+// adopt passes values from another broker through TableConfig.Adopt.
+func (t *Table[V]) adopt(values []V) ([]V, error) {
+	if t.cfg.Adopt == nil {
+		return values, nil
+	}
+	adopted := make([]V, 0, len(values))
+	for _, value := range values {
+		if value, ok, err := t.cfg.Adopt(value); err != nil {
+			return nil, err
+		} else if ok {
+			adopted = append(adopted, value)
+		}
+	}
+	return adopted, nil
+}
+
+func (t *Table[V]) permanent(name string) bool {
+	return t.cfg.Permanent != nil && t.cfg.Permanent(name)
+}
+
+// Edit is an Update that stores values from another broker.
+func (t *Table[V]) Edit(now time.Time, values []V) (Diff[V], error) {
+	return t.Update(now, func(tx *Tx[V]) (err error) {
+		values, err = t.adopt(values)
+		tx.Put(values...)
+		return err
+	})
+}
+
+// Apply is Amend for a logged change: it stores values, deletes names, and runs amend unless that is nil.
+// It does nothing if the table has that revision.
+func (t *Table[V]) Apply(now time.Time, revision int64, values []V, deleted []string, amend func(*Tx[V])) (_ Diff[V], err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if revision <= t.revision {
-		return Diff[V]{}
+	if values, err = t.adopt(values); err != nil || revision <= t.revision {
+		return Diff[V]{}, err
 	}
 	t.diverged = t.diverged || revision>>EpochShift != t.revision>>EpochShift // a master logs nothing before its epoch
 	t.revision, t.dirty = revision, true
-	return t.editLocked(now, edit)
+	return t.editLocked(now, func(tx *Tx[V]) {
+		tx.Put(values...)
+		if tx.Delete(slices.DeleteFunc(slices.Clone(deleted), t.permanent)...); amend != nil {
+			amend(tx)
+		}
+	}), nil
 }
 
 // Copy returns the table for a slave. The caller owns the slice.
@@ -167,22 +202,24 @@ func (t *Table[V]) Copy() *Copy[V] {
 	return c
 }
 
-// Replace gives a slave its master's table, in memory. It removes the other values, except those
-// that keep selects; keep may be nil. before is the revision from before c was requested: Replace
-// does nothing if a later change than c has was applied since. It returns
+// Replace gives a slave its master's table, in memory. before is the revision from before c was
+// requested: Replace does nothing if a later change than c has was applied since. It returns
 // protocol.ErrStaleVersion for a former master's table.
 //
 // The version counter may decrease if the slave was once a master. Earlier counters are then
 // invalid for ChangedSince.
-func (t *Table[V]) Replace(c Copy[V], before int64, keep func(name string) bool) (Diff[V], error) {
+func (t *Table[V]) Replace(c Copy[V], before int64) (_ Diff[V], err error) {
+	if c.Values, err = t.adopt(c.Values); err != nil {
+		return Diff[V]{}, err
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if err := c.Version.Follows(t.version, t.format.What); err != nil || t.revision != before && t.revision > c.Revision {
+	if err := c.Version.Follows(t.version, t.cfg.Format.What); err != nil || t.revision != before && t.revision > c.Revision {
 		return Diff[V]{}, err
 	}
 	var others []string
 	for _, e := range t.entries {
-		if keep == nil || !keep(e.name) {
+		if !t.permanent(e.name) {
 			others = append(others, e.name)
 		}
 	}

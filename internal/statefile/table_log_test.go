@@ -31,11 +31,11 @@ func openSettings(t *testing.T, file string) *Table[setting] {
 
 func replay(table *Table[setting], log []Change[setting]) {
 	for _, c := range log {
-		table.Apply(time.Time{}, c.Revision, func(tx *Tx[setting]) {
-			if tx.Put(c.Value); c.Deleted {
-				tx.Delete(c.Name, "")
-			}
-		})
+		var deleted []string
+		if c.Deleted {
+			deleted = []string{c.Name, ""}
+		}
+		_, _ = table.Apply(time.Time{}, c.Revision, []setting{c.Value}, deleted, nil) // only Adopt fails
 	}
 }
 
@@ -82,7 +82,7 @@ func TestRandomCopiesAndAReplayGiveTheMastersTable(t *testing.T) {
 				require.NoError(t, err)
 				delete(want, name)
 			case 4:
-				_, err := slave.Replace(*master.Copy(), slave.Revision(), nil)
+				_, err := slave.Replace(*master.Copy(), slave.Revision())
 				require.NoError(t, err)
 			case 5:
 				flush()
@@ -105,7 +105,7 @@ func TestACopyDoesNotUndoAChangeThatOvertookIt(t *testing.T) {
 	_, err := master.Edit(time.Time{}, []setting{{Name: "new"}})
 	require.NoError(t, err)
 	replay(slave, master.Unlogged())
-	_, err = slave.Replace(old, before, nil)
+	_, err = slave.Replace(old, before)
 	require.NoError(t, err)
 	require.Equal(t, master.All(), slave.All())
 	require.True(t, slave.NeedsCopy())

@@ -2,6 +2,7 @@ package statefile
 
 import (
 	"reflect"
+	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/protocol"
@@ -26,6 +27,9 @@ type Diff[V any] struct {
 // Changed reports whether any value has changed.
 func (d Diff[V]) Changed() bool { return len(d.Put)+len(d.Deleted) > 0 }
 
+// All returns both lists.
+func (d Diff[V]) All() []V { return slices.Concat(d.Put, d.Deleted) }
+
 func (t *Table[V]) beginLocked() *Tx[V] {
 	return &Tx[V]{table: t, version: t.version, edits: make(map[string]*entry[V])}
 }
@@ -45,7 +49,7 @@ func (tx *Tx[V]) Get(name string) (value V, ok bool) {
 // a change.
 func (tx *Tx[V]) Put(values ...V) {
 	for _, value := range values {
-		name := tx.table.format.Name(value)
+		name := tx.table.cfg.Format.Name(value)
 		if old, ok := tx.table.Get(name); ok && reflect.DeepEqual(old, value) {
 			delete(tx.edits, name)
 			tx.unchanged = append(tx.unchanged, name)

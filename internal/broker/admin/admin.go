@@ -20,21 +20,22 @@ import (
 
 // Handlers holds the broker parts that the admin commands use.
 type Handlers struct {
-	Env      node.Env
-	Addr     string // that clients dial
-	Dir      string // of the store
-	Access   *access.Policy
-	Accounts access.Editor
-	Settings *settings.Table
-	Scanner  *scan.Scanner
-	Storage  *storage.Storage
-	Meta     *metadata.Metadata
-	Replica  *replication.Replica
-	Members  *groups.Registry
-	Stats    *stats.Stats
-	Progress *progress.Tracker
-	Remotes  *progress.Remotes
-	Delays   func() *delay.Service // returns nil unless the broker delivers delayed messages
+	Env       node.Env
+	Addr      string // that clients dial
+	Dir       string // of the store
+	Access    *access.Policy
+	Accounts  access.Editor
+	Settings  *settings.Table
+	Scanner   *scan.Scanner
+	Storage   *storage.Storage
+	Meta      *metadata.Metadata
+	Replica   *replication.Replica
+	Members   *groups.Registry
+	Stats     *stats.Stats
+	Progress  *progress.Tracker
+	Remotes   *progress.Remotes
+	Snapshots *node.Streams
+	Delays    func() *delay.Service // returns nil unless the broker delivers delayed messages
 
 	// ForgetPopped ends the POP state of the matching queues and then runs move, with no pop
 	// in between. Every administrative change of offsets goes through it.

@@ -1,20 +1,37 @@
 package admin
 
 import (
+	"bytes"
 	"context"
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/snapshot"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
 func (h *Handlers) handleReplication(mux node.Mux) {
+	node.Handle(mux, h.readSnapshot, access.Admin, node.ExportsTables)
 	node.Handle(mux, h.getAllConsumerOffset, access.Admin, node.ExportsTables)
 	node.Handle(mux, h.getAllDelayOffset, access.Admin)
 	node.Handle(mux, h.notifyMinBrokerID, access.Admin, node.NoLease)
 	node.Handle(mux, h.getHAStatus, access.Admin, node.NoLease)
 	node.Handle(mux, h.getEpochCache, access.Admin, node.NoLease)
 	node.Handle(mux, h.Replica.ReadReplica, access.Admin, node.NoLease)
+}
+
+func (h *Handlers) readSnapshot(ctx context.Context, s *node.Session, q *protocol.ReadSnapshotRequest) (page *protocol.ReadSnapshotResponse, err error) {
+	page = new(protocol.ReadSnapshotResponse)
+	if page.Data, page.Last, err = h.Snapshots.Read(s, "snapshot", q.Offset, func() (*node.Stream, error) {
+		h.Replica.ReplicateCommit(ctx, false) // so that the log at the snapshot's position has its revisions
+		taken, err := h.Meta.Snapshot(ctx, q)
+		data := taken.Encode()
+		page.Position = taken.Position
+		return &node.Stream{Reader: bytes.NewReader(data), PageSize: min(len(data)+1, snapshot.PageSize)}, err
+	}); err != nil {
+		return nil, err
+	}
+	return page, nil
 }
 
 // getAllConsumerOffset merges the offsets committed at the calling slave and
@@ -26,7 +43,7 @@ func (h *Handlers) getAllConsumerOffset(_ context.Context, _ *node.Session, q *p
 		return nil, err
 	}
 	if q.OnlyOwn {
-		return &protocol.GetAllConsumerOffsetResponse{Own: h.Meta.Offsets.Own(0)}, nil
+		return &protocol.GetAllConsumerOffsetResponse{Own: h.Meta.Offsets.Own()}, nil
 	}
 	all := h.Meta.Offsets.Export()
 	return &protocol.GetAllConsumerOffsetResponse{OffsetTable: all, Position: h.Storage.Written()}, nil

@@ -108,10 +108,9 @@ func NextRecord(old protocol.SubscriptionRecord, state protocol.SubscriptionStat
 	return next
 }
 
-// EditRecords saves what edit makes of the records of existing groups, and returns the groups
-// that have changed.
-func (s *Settings) EditRecords(now time.Time, names []string, edit func(group string, old Records) Records) (changed []string, _ error) {
-	return changedNames(s.Update(now, func(tx *tx) error {
+// EditRecords saves what edit makes of the records of existing groups.
+func (s *Settings) EditRecords(now time.Time, names []string, edit func(group string, old Records) Records) error {
+	_, err := s.Update(now, func(tx *tx) error {
 		for _, name := range names {
 			if c, ok := tx.Get(name); ok {
 				c.Records = edit(name, c.Records)
@@ -119,7 +118,8 @@ func (s *Settings) EditRecords(now time.Time, names []string, edit func(group st
 			}
 		}
 		return nil
-	}))
+	})
+	return err
 }
 
 // MergeRecords merges records into those of an existing group, without waiting for a save.
@@ -128,12 +128,17 @@ func (s *Settings) MergeRecords(now time.Time, name string, others ...protocol.S
 	for i, r := range others {
 		topics[i] = r.Topic
 	}
-	return s.Amend(now, strings.Clone(name), topics, func(tx *tx) { mergeRecords(tx, name, others) }) // do not retain the request
+	return s.Amend(now, strings.Clone(name), topics, Merging(map[string]Records{name: others})) // do not retain the request
 }
 
-func mergeRecords(tx *tx, name string, others Records) {
-	if c, ok := tx.Get(name); ok {
-		c.Records = Records(c.Records).Merge(others...)
-		tx.Put(c)
+// Merging returns the edit that merges records into those of existing groups, by name.
+func Merging(records map[string]Records) func(*tx) {
+	return func(tx *tx) {
+		for name, others := range records {
+			if c, ok := tx.Get(name); ok {
+				c.Records = Records(c.Records).Merge(others...)
+				tx.Put(c)
+			}
+		}
 	}
 }

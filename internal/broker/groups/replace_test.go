@@ -87,8 +87,12 @@ func TestInvalidGroupsAreNotReplaced(t *testing.T) {
 }
 
 func replaceAndSave(s *Settings, all []protocol.GroupConfig, version protocol.DataVersion) (changed []string, err error) {
-	if changed, err = s.Replace(statefile.Copy[protocol.GroupConfig]{Values: all, Version: version}, s.Revision()); err != nil {
+	diff, err := s.Replace(statefile.Copy[protocol.GroupConfig]{Values: all, Version: version}, s.Revision())
+	if err != nil {
 		return nil, err
+	}
+	for _, c := range diff.All() {
+		changed = append(changed, c.Name)
 	}
 	return changed, s.Persist()
 }

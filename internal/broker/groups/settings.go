@@ -59,6 +59,9 @@ func bootGroups() []string {
 func OpenSettings(o SettingsOptions) (*Settings, error) {
 	cfg := statefile.TableConfig[protocol.GroupConfig]{
 		Format: format(), File: o.File, NoSync: o.NoSync, Disk: o.Disk, Logger: o.Logger,
+		Adopt: func(c protocol.GroupConfig) (protocol.GroupConfig, bool, error) {
+			return cloneConfig(c), true, CheckConfig(c)
+		},
 	}
 	table, err := statefile.OpenTable(cfg, func(tx *tx) {
 		for _, name := range bootGroups() {
@@ -191,4 +194,19 @@ func (s *Settings) Delete(now time.Time, name string) (deleted bool, err error) 
 		return nil
 	})
 	return diff.Changed(), err
+}
+
+// CheckConfig returns an InvalidParameter error unless Put accepts c.
+func CheckConfig(c protocol.GroupConfig) error {
+	if err := apache.ValidateLongGroup(c.Name); err != nil {
+		return protocol.BadName(err)
+	}
+	if c.RetryQueues < 0 || c.RetryQueues > MaxRetryQueues {
+		return protocol.Errorf(protocol.InvalidParameter,
+			"group %s: %d retry queues; must be 0 (failed messages are dropped) to %d", c.Name, c.RetryQueues, MaxRetryQueues)
+	}
+	if err := CheckRetryPolicy(c.RetryPolicy); err != nil {
+		return protocol.Errorf(protocol.InvalidParameter, "group %s: groupRetryPolicy: %v", c.Name, err)
+	}
+	return nil
 }

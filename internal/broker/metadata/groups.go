@@ -144,7 +144,7 @@ func (m *Metadata) DeleteGroup(name string) (deleted bool, err error) {
 
 func (m *Metadata) editGroups(configs []protocol.GroupConfig) error {
 	changed, err := m.Groups.Edit(time.Now(), configs)
-	m.notify(applied{groups: changed})
+	m.notify(applied{groups: changed.Put})
 	return err
 }
 

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
@@ -19,7 +20,7 @@ import (
 // which Persist must save before a snapshot of the Machine is saved.
 type Machine struct {
 	meta   *Metadata
-	saving atomic.Bool // Notify has started a task that has not begun its save
+	saving atomic.Bool // saveSoon has started a task that has not begun its save
 
 	mu          sync.Mutex // guards the rest; a leaf
 	state       machineState
@@ -40,7 +41,7 @@ type applied struct {
 	change   *change
 	position int64
 	topics   []protocol.TopicConfig
-	groups   []string
+	groups   []protocol.GroupConfig
 	moved    bool
 }
 
@@ -80,10 +81,10 @@ func (a *Machine) Apply(v message.View) {
 
 func (m *Metadata) apply(c *change) (applied, error) {
 	now, moves := time.Now(), m.Offsets.Moves()
-	topics, topicsErr := m.Topics.Apply(now, c.TopicRevision, c.Topics, c.DeletedTopics)
-	groups, groupsErr := m.Groups.Apply(now, c.GroupRevision, c.Groups, c.DeletedGroups, c.Subscriptions)
+	topics, topicsErr := m.Topics.Apply(now, c.TopicRevision, c.Topics, c.DeletedTopics, nil)
+	settings, groupsErr := m.Groups.Apply(now, c.GroupRevision, c.Groups, c.DeletedGroups, groups.Merging(c.Subscriptions))
 	m.Offsets.Apply(c.Offsets)
-	return applied{change: c, topics: topics, groups: groups, moved: m.Offsets.Moves() != moves}, errors.Join(topicsErr, groupsErr)
+	return applied{change: c, topics: topics.All(), groups: settings.All(), moved: m.Offsets.Moves() != moves}, errors.Join(topicsErr, groupsErr)
 }
 
 // Notify runs the hooks for the record at a position. Apply does not, because it runs under the
@@ -99,7 +100,14 @@ func (a *Machine) Notify(position int64, unsaved bool) {
 	if a.meta.notify(last); unsaved {
 		a.meta.applyReleased(last.change, position)
 	}
-	if len(last.topics)+len(last.groups) > 0 && !a.saving.Swap(true) { // like the master, so that a power loss does not take it
+	if len(last.topics)+len(last.groups) > 0 { // like the master, so that a power loss does not take it
+		a.saveSoon()
+	}
+}
+
+// saveSoon saves the tables in the background, so that a slave's replication does not wait.
+func (a *Machine) saveSoon() {
+	if !a.saving.Swap(true) {
 		a.meta.env.Tasks.Go(func(ctx context.Context) {
 			if a.saving.Store(false); ctx.Err() == nil {
 				_ = a.meta.saveTables() // Persist reports the error
@@ -114,7 +122,7 @@ func (m *Metadata) notify(a applied) {
 		m.unregistered.Store(true)
 	}
 	for _, group := range a.groups {
-		m.hooks.GroupChanged(group)
+		m.hooks.GroupChanged(group.Name)
 	}
 	if a.moved || len(a.topics)+len(a.groups) > 0 {
 		m.env.Watch.Changed(node.Everything)

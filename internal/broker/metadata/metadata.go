@@ -112,7 +112,6 @@ type Metadata struct {
 	leading      atomic.Bool    // between Lead and Follow
 	onlyInMemory atomic.Bool    // changes of groups may be neither logged nor saved
 	topicsAt     node.HighWater // a slave's topics reflect the master's log up to this position; 0 before its first copy
-	unsavedDrops atomic.Bool    // see SaveDrops
 
 	lostTail       atomic.Pointer[lostTail] // nil unless the log may have lost records
 	lostTailFile   *statefile.File

@@ -15,12 +15,6 @@ func (m *Metadata) Records(group string) groups.Records {
 	return c.Records
 }
 
-// EditRecords saves what edit makes of the subscription records of existing groups.
-func (m *Metadata) EditRecords(names []string, edit func(group string, old groups.Records) groups.Records) error {
-	_, err := m.Groups.EditRecords(time.Now(), names, edit)
-	return err
-}
-
 // SaveRecords makes a group's records durable after LogChanges. For a large group the log may suffice.
 func (m *Metadata) SaveRecords(group string) error {
 	if !m.onlyInMemory.Swap(false) && !m.Groups.HasUnlogged() && len(m.Records(group)) > maxSavedRecords {
@@ -41,7 +35,7 @@ func (m *Metadata) beginSubscription(group, topic string) error {
 	if _, err := m.UseGroup(group); err != nil {
 		return err
 	}
-	return m.EditRecords([]string{group}, func(_ string, old groups.Records) groups.Records {
+	return m.Groups.EditRecords(time.Now(), []string{group}, func(_ string, old groups.Records) groups.Records {
 		return old.Merge(groups.NextRecord(old.Of(topic), protocol.SubscriptionActive, time.Now()))
 	})
 }
@@ -57,7 +51,7 @@ func (m *Metadata) declareSubscriptions() error {
 	if len(names) == 0 {
 		return nil
 	}
-	return m.EditRecords(names, func(group string, records groups.Records) groups.Records {
+	return m.Groups.EditRecords(time.Now(), names, func(group string, records groups.Records) groups.Records {
 		for _, topic := range m.cfg.Subscriptions[group] {
 			if old := records.Of(topic); old.State != protocol.SubscriptionDeclared {
 				records = records.Merge(groups.NextRecord(old, protocol.SubscriptionDeclared, now))

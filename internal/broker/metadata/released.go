@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 
 	"github.com/pocketmq/pocketmq/internal/lite"
-	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 )
 
@@ -52,18 +51,10 @@ func (m *Metadata) dropReleased(topic string, position int64) {
 		return
 	}
 	m.Offsets.DeleteTopic(topic)
-	if m.unsavedDrops.Store(true); m.cfg.Failover {
+	if m.Machine.saveSoon(); m.cfg.Failover {
 		m.applyReleased(&change{DeletedTopics: []string{topic}}, position)
 	} else if err := m.Topics.SetIncarnation(topic, ""); err != nil {
 		m.env.Log.Error("a new topic of this name is not served until the next metadata sync", "topic", topic, "err", err)
-	}
-}
-
-// SaveDrops saves the offsets after dropReleased. A slave calls it once per batch, because a sync
-// for each of a parent's lite topics would stall replication.
-func (m *Metadata) SaveDrops() {
-	if m.unsavedDrops.Swap(false) {
-		m.offsetsChanged(node.Everything)
 	}
 }
 

@@ -71,7 +71,7 @@ func (m *Metadata) Restore(lost TableSet, s snapshot.Snapshot, epoch int64) erro
 			}
 		}
 		changed, err := m.Topics.Edit(time.Now(), configs)
-		m.notify(applied{topics: changed})
+		m.notify(applied{topics: changed.Put})
 		errs[0] = errors.Join(err, m.CreateConfiguredTopics())
 	}
 	if lost&GroupTable != 0 {

@@ -2,11 +2,13 @@ package metadata
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
+	"path/filepath"
 
 	"github.com/pocketmq/pocketmq/internal/snapshot"
+	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -19,7 +21,7 @@ func (m *Metadata) Snapshot(ctx context.Context, q *protocol.ReadSnapshotRequest
 		s.Offsets, s.Delays = new(m.Offsets.Copy()), new(m.Delays.Snapshot())
 	}
 	if q.Own {
-		s.Own = m.Offsets.Own(0)
+		s.Own = m.Offsets.Own()
 	}
 	s.TopicRevision, s.GroupRevision = m.Topics.Revision(), m.Groups.Revision()
 	s.Position = m.storage.Written() // last, so that it covers the tables
@@ -45,12 +47,12 @@ func (m *Metadata) installSettings(s snapshot.Snapshot, before revisions) error 
 	if s.Topics == nil || s.Groups == nil {
 		return nil
 	}
-	changed, gone, topicsErr := m.Topics.Replace(*s.Topics, before.topics)
+	topics, topicsErr := m.Topics.Replace(*s.Topics, before.topics)
 	if topicsErr == nil && m.Topics.Revision() == s.Topics.Revision {
 		m.topicsAt.Raise(max(s.Position, 1))
 	}
 	groups, groupsErr := m.Groups.Replace(*s.Groups, before.groups)
-	m.notify(applied{topics: slices.Concat(changed, gone), groups: groups})
+	m.notify(applied{topics: topics.All(), groups: groups.All()})
 	return errors.Join(topicsErr, groupsErr, m.Topics.Persist(), m.Groups.Persist())
 }
 
@@ -76,4 +78,26 @@ func (m *Metadata) InstallDelays(ctx context.Context, s snapshot.Snapshot) error
 		return fmt.Errorf("delay offsets: not copied, because the messages delivered before are not durable: %w", err)
 	}
 	return m.Delays.Replace(*s.Delays)
+}
+
+// A backup has the snapshot as state files, by name. Call ProgressFiles, take the snapshot of the log, and call
+// ConfigFiles, all within BetweenDeletions.
+
+// ProgressFiles returns the consumer offsets and the delay progress, which must not lead the log.
+func (m *Metadata) ProgressFiles() map[string][]byte {
+	return map[string][]byte{
+		filepath.Base(m.cfg.file(OffsetTable)): statefile.Seal(m.Offsets.Encode()),
+		delaysName:                             statefile.Seal(m.Delays.Encode()),
+	}
+}
+
+// ConfigFiles returns the tables that must not lag a log that ends at a position of an epoch.
+// Consumers that outlive a restore may have read beyond that end, so the copy has lost its tail.
+func (m *Metadata) ConfigFiles(end, epoch int64) map[string][]byte {
+	tail, _ := json.Marshal(m.nextLostTail(end+1, epoch).snapshot()) // strings and integers
+	return map[string][]byte{
+		filepath.Base(m.cfg.file(TopicTable)): statefile.Seal(m.Topics.Encode()),
+		filepath.Base(m.cfg.file(GroupTable)): statefile.Seal(m.Groups.Encode()),
+		filepath.Base(m.lostTailFile.Path()):  statefile.Seal(tail),
+	}
 }

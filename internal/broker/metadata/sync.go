@@ -80,7 +80,7 @@ func (s *Syncer) InstallPending(ctx context.Context) error {
 // passCommits ends after the commits that the slave has now, because consumers may add more.
 func (s *Syncer) passCommits(ctx context.Context) error {
 	epoch := s.meta.storage.Store().LastEpoch() // read first: offsets are clamped before the epoch grows
-	for own := range slices.Chunk(s.meta.Offsets.Own(0), protocol.MaxPage) {
+	for own := range slices.Chunk(s.meta.Offsets.Own(), protocol.MaxPage) {
 		ctx, cancel := context.WithTimeout(ctx, s.timeout)
 		_, err := protocol.Call(ctx, s.master, &protocol.GetAllConsumerOffsetRequest{Own: own, Epoch: epoch, OnlyOwn: true})
 		if cancel(); err != nil {

@@ -84,7 +84,7 @@ func TestTheJournalAndTheIndexFollowEveryOperation(t *testing.T) {
 			func() { moves := master.Unlogged(); slave.Apply(moves); master.Logged(moves) },
 			func() { all, _ := master.snapshot(); require.NoError(t, slave.Replace(all, slave.Moves())) },
 			func() {
-				own := slave.Own(0)
+				own := slave.Own()
 				_, err := master.Merge(own, func(string, int) int64 { return 100 })
 				require.NoError(t, err)
 				slave.Given(own)

@@ -65,9 +65,9 @@ func (t *Table) ownLocked(at groupQueue) {
 	}
 }
 
-// Own returns a sorted copy of up to limit own offsets; 0 = all. Pass them to the master's
+// Own returns a sorted copy of the own offsets. Pass them to the master's
 // Merge, and to Given after it responds.
-func (t *Table) Own(limit int) []protocol.OwnOffset {
+func (t *Table) Own() []protocol.OwnOffset {
 	t.mu.RLock()
 	own := make([]protocol.OwnOffset, 0, len(t.own))
 	for at, known := range t.own {
@@ -77,9 +77,6 @@ func (t *Table) Own(limit int) []protocol.OwnOffset {
 	}
 	t.mu.RUnlock()
 	slices.SortFunc(own, func(a, b protocol.OwnOffset) int { return compare(a.GroupOffset, b.GroupOffset) })
-	if limit > 0 && limit < len(own) {
-		own = slices.Clip(own[:limit])
-	}
 	return own
 }
 

@@ -25,7 +25,7 @@ func offset(group, topic string, queue int, n int64) protocol.GroupOffset {
 // exchange is what a slave and its master do every few seconds.
 func exchange(t *testing.T, master, slave *Table) {
 	t.Helper()
-	own := slave.Own(0)
+	own := slave.Own()
 	_, err := master.Merge(own, endless)
 	require.NoError(t, err)
 	all := master.Export()
@@ -43,7 +43,7 @@ func TestHA04_ProgressMadeAtASlaveSurvivesItsMastersReturn(t *testing.T) {
 	master.Commit("g", "t", 0, 40)
 	exchange(t, master, slave)
 	requireOffset(t, slave, 40, "g", "t", 0)
-	assert.Empty(t, slave.Own(0), "it is the master's")
+	assert.Empty(t, slave.Own(), "it is the master's")
 
 	// The master is gone; the slave is started again in between.
 	assert.True(t, slave.Commit("g", "t", 0, 70))
@@ -53,8 +53,7 @@ func TestHA04_ProgressMadeAtASlaveSurvivesItsMastersReturn(t *testing.T) {
 	assert.True(t, slave.Advance("g", "t", 0, 100))
 	assert.False(t, slave.Advance("g", "t", 0, 90))
 	assert.True(t, slave.Commit("h", "t", 1, 5))
-	assert.Equal(t, []protocol.OwnOffset{{GroupOffset: offset("g", "t", 0, 100)}, {GroupOffset: offset("h", "t", 1, 5)}}, slave.Own(0))
-	assert.Len(t, slave.Own(1), 1)
+	assert.Equal(t, []protocol.OwnOffset{{GroupOffset: offset("g", "t", 0, 100)}, {GroupOffset: offset("h", "t", 1, 5)}}, slave.Own())
 
 	// It was killed, and comes back with what it had saved.
 	master = open(t, o("master.json"))
@@ -69,7 +68,7 @@ func TestHA04_ProgressMadeAtASlaveSurvivesItsMastersReturn(t *testing.T) {
 	requireOffset(t, master, 100, "g", "t", 0)
 	requireOffset(t, slave, 100, "g", "t", 0)
 	requireOffset(t, master, 5, "h", "t", 1)
-	assert.Empty(t, slave.Own(0))
+	assert.Empty(t, slave.Own())
 	master.Commit("g", "t", 0, 99) // that of a member there
 	exchange(t, master, slave)
 	requireOffset(t, slave, 99, "g", "t", 0)
@@ -91,7 +90,7 @@ func TestHA04_AResetAtTheMasterOverridesEarlierCommits(t *testing.T) {
 			exchange(t, master, slave)
 			slave.Commit("g", "t", 0, 100)
 			move(master)
-			own := slave.Own(0)
+			own := slave.Own()
 			taken, err := master.Merge(own, endless)
 			require.NoError(t, err)
 			assert.Empty(t, taken)
@@ -99,7 +98,7 @@ func TestHA04_AResetAtTheMasterOverridesEarlierCommits(t *testing.T) {
 			all := master.Export()
 			require.NoError(t, slave.Replace(all, slave.Moves()), "without Given: the slave finds it out itself")
 			requireOffset(t, slave, 60, "g", "t", 0)
-			assert.Empty(t, slave.Own(0))
+			assert.Empty(t, slave.Own())
 			assert.Equal(t, master.ResetWaits("g", "t", 0), slave.ResetWaits("g", "t", 0))
 		})
 	}
@@ -119,7 +118,7 @@ func TestAResetDeliveredByASlaveEndsAtTheMaster(t *testing.T) {
 	require.NoError(t, slave.Replace(all, slave.Moves()))
 	assert.False(t, slave.ResetWaits("g", "t", 0), "nobody is told twice")
 
-	taken, err := master.Merge(slave.Own(0), endless)
+	taken, err := master.Merge(slave.Own(), endless)
 	require.NoError(t, err)
 	assert.Equal(t, []protocol.GroupOffset{offset("g", "t", 0, 60)}, taken)
 	assert.False(t, master.ResetWaits("g", "t", 0))
@@ -167,11 +166,11 @@ func TestGivenKeepsLaterCommits(t *testing.T) {
 	for q := range 3 {
 		slave.Commit("g", "t", q, 10)
 	}
-	own := slave.Own(0)
+	own := slave.Own()
 	slave.Commit("g", "t", 1, 11)
 	slave.Drop("g", "t", 2)
 	slave.Given(own)
-	assert.Equal(t, []protocol.OwnOffset{{GroupOffset: offset("g", "t", 1, 11)}}, slave.Own(0))
+	assert.Equal(t, []protocol.OwnOffset{{GroupOffset: offset("g", "t", 1, 11)}}, slave.Own())
 }
 
 func TestHA03_PromotionClampsASlavesOwnOffsets(t *testing.T) {
@@ -182,14 +181,14 @@ func TestHA03_PromotionClampsASlavesOwnOffsets(t *testing.T) {
 	exchange(t, master, slave)
 	slave.Commit("g", "t", 1, 100)
 	assert.Equal(t, 4, slave.Clamp(func(string, int) int64 { return 90 }), "a reset has an offset and what waits")
-	assert.Equal(t, []protocol.OwnOffset{{GroupOffset: offset("g", "t", 1, 90), Moved: 1}}, slave.Own(0))
+	assert.Equal(t, []protocol.OwnOffset{{GroupOffset: offset("g", "t", 1, 90), Moved: 1}}, slave.Own())
 	slave.Lead(2)
-	assert.Empty(t, slave.Own(0))
+	assert.Empty(t, slave.Own())
 	assert.Equal(t, map[Key]int64{{"t", 0}: 90, {"t", 1}: 90}, slave.Group("g"))
 	at, _, ok := slave.TakeReset("h", "t", 0)
 	assert.True(t, ok)
 	assert.EqualValues(t, 90, at)
-	assert.Empty(t, slave.Own(0), "a master has nothing of its own")
+	assert.Empty(t, slave.Own(), "a master has nothing of its own")
 }
 
 // A former master's unreplicated move must not look like a move of the new master.
@@ -388,7 +387,7 @@ func (p *pair) step() {
 		}
 	case 11: // the log catches up
 		if len(p.way) > 0 {
-			own := p.slave.Own(0)
+			own := p.slave.Own()
 			p.slave.Given(p.given[0])
 			require.NoError(p, p.slave.Replace(p.way[0], p.slave.Moves()))
 			p.knows = p.knew[0]
@@ -428,7 +427,7 @@ func (p *pair) check() {
 		require.Equal(p, at, p.queue[n])
 		require.GreaterOrEqual(p, p.born[n], p.moved[at], "%v: %d was committed before the move", at, n)
 	}
-	for _, o := range p.slave.Own(0) {
+	for _, o := range p.slave.Own() {
 		require.Equal(p, p.queue[o.Offset], groupQueueOf(o.GroupOffset))
 	}
 }

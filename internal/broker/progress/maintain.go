@@ -92,7 +92,7 @@ func (m *maintenance) run() error {
 	if err := m.Meta.Groups.Persist(); err != nil || len(obsolete) == 0 {
 		return err
 	}
-	return m.Meta.EditRecords(slices.Collect(maps.Keys(obsolete)), func(group string, old groups.Records) groups.Records {
+	return m.Meta.Groups.EditRecords(time.Now(), slices.Collect(maps.Keys(obsolete)), func(group string, old groups.Records) groups.Records {
 		gone := groups.Records(obsolete[group])
 		return slices.DeleteFunc(slices.Clone(old), func(r protocol.SubscriptionRecord) bool { return gone.Of(r.Topic) == r })
 	})

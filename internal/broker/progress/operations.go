@@ -55,7 +55,7 @@ func (t *Tracker) Update(q *protocol.UpdateSubscriptionRequest) error {
 		return nil
 	}
 	defer t.Meta.Groups.Touch(q.Group)
-	return t.Meta.EditRecords([]string{q.Group}, func(_ string, old groups.Records) groups.Records { return old.Merge(next) })
+	return t.Meta.Groups.EditRecords(time.Now(), []string{q.Group}, func(_ string, old groups.Records) groups.Records { return old.Merge(next) })
 }
 
 // DeletingTopic precedes the deletion of a topic at a master. That drops the offsets, and makes the

@@ -18,7 +18,7 @@ func (r *Replica) PrepareBackup(ctx context.Context, slaves []*Replica) error {
 	errs := []error{r.RestoreTables(ctx)}
 	for _, s := range slaves {
 		epoch := s.lastEpoch() // read first: offsets are clamped before the epoch grows
-		errs = append(errs, r.meta.MergeOffsets(s.meta.Offsets.Own(0), epoch))
+		errs = append(errs, r.meta.MergeOffsets(s.meta.Offsets.Own(), epoch))
 	}
 	return errors.Join(errs...)
 }

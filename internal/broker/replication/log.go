@@ -76,7 +76,6 @@ func (l replicaLog) Append(ctx context.Context, b ha.Batch) error {
 		}
 	}
 	err := l.store().Replicate(ctx, store.LogBatch(b))
-	l.meta.SaveDrops()
 	node.Signal(l.advanced)
 	return err
 }

@@ -26,8 +26,8 @@ func (r *Replica) OnSynced(position int64) {
 
 // startStaticMaster begins the master role in a group without failover.
 func (r *Replica) startStaticMaster(ctx context.Context) error {
-	if r.cfg.SlaveHasLog && r.storage.Written() == 0 && r.lastEpoch() == 0 {
-		r.state.newLog = true // also if an earlier start got no log from its slaves
+	if r.storage.Written() == 0 && r.lastEpoch() == 0 && (r.cfg.SlaveHasLog || r.cfg.GroupSize == 0 && r.hooks.HadSlave(ctx)) {
+		r.cfg.SlaveHasLog, r.state.newLog = true, true // also if an earlier start got no log from its slaves
 	}
 	interrupted := r.meta.Interrupted(r.state.saved.Load().LostTables) // before the config creates their topics again
 	if r.state.topicsLost && !r.state.newLog {

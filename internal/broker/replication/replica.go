@@ -69,10 +69,11 @@ type MasterService interface {
 
 // Hooks connect the features to role changes. They run synchronously.
 type Hooks struct {
-	RoleChanged     func()       // the broker became master, or stopped being master
-	Demoted         func()       // the last write of a former master has returned
-	MasterAnnounced func()       // a new master has registered with the name servers
-	Pinned          func() int64 // the first position that a new slave needs; 0 = none
+	RoleChanged     func()                     // the broker became master, or stopped being master
+	Demoted         func()                     // the last write of a former master has returned
+	MasterAnnounced func()                     // a new master has registered with the name servers
+	Pinned          func() int64               // the first position that a new slave needs; 0 = none
+	HadSlave        func(context.Context) bool // asks the name servers
 	Services        []MasterService
 	Started         <-chan struct{} // closed once the broker serves requests and has tried to register
 }

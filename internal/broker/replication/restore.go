@@ -172,7 +172,7 @@ func (r *Replica) enoughSlaves(peers []peer) bool {
 			needed--
 		}
 	}
-	return needed <= 0 || len(peers) >= r.cfg.GroupSize-1
+	return needed <= 0 || len(peers) >= max(1, r.cfg.GroupSize-1)
 }
 
 // copyLog appends the peer's records after end. It returns false if the logs diverge.

@@ -5,7 +5,6 @@ import (
 	"net"
 
 	"github.com/pocketmq/pocketmq/ha"
-	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -81,18 +80,11 @@ func (r *Replica) RedialMaster() {
 	}
 }
 
-// OnTopicDropped is the store's hook for a topic deletion in the log. With failover
-// a restart dispatches old deletions again, when the topic may have been recreated,
-// so each deletion is recorded as applied.
+// OnTopicDropped is the store's hook for a topic deletion in the log. With failover a restart
+// dispatches old deletions again. At a master the request handler updates the metadata.
 func (r *Replica) OnTopicDropped(topic string, position int64) {
-	unsaved := !r.Failover() || !r.state.dropApplied(position)
-	if !r.Role().Master { // at a master the request handler updates the metadata
-		r.meta.TopicDropped(topic, position, unsaved)
-	}
-	if r.Failover() && unsaved && !lite.IsQueue(topic) { // those are many, and a second deletion of offsets only repeats messages
-		if err := r.state.markDropApplied(position); err != nil {
-			r.env.Log.Error("replication state not persisted", "err", err)
-		}
+	if !r.Role().Master {
+		r.meta.TopicDropped(topic, position, !r.Failover() || position > max(r.state.confirmed.Load(), r.state.saved.Load().DropsApplied))
 	}
 }
 

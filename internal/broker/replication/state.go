@@ -48,8 +48,8 @@ type savedState struct {
 	// elected master has confirmed the log. Records up to it may be truncated even
 	// if they were dispatched.
 	PreElection int64 `json:"unled,omitempty"`
-	// DropsApplied is a position up to which the log's topic deletions have been
-	// applied to the metadata. It is used with failover only.
+	// DropsApplied is a position up to which the log's topic deletions had been applied to
+	// the metadata when an earlier release stopped, or when failover was enabled.
 	DropsApplied int64 `json:"dropsApplied,omitempty"`
 
 	// Tables have had a file. LostTables have lost it, or their latest version, and have
@@ -238,18 +238,6 @@ func (s *State) lowerConfirmed(limit int64) error {
 		next.Confirmed, next.DropsApplied = min(s.confirmed.Load(), limit), min(next.DropsApplied, limit)
 		s.confirmed.Store(next.Confirmed)
 		return *next != old
-	})
-}
-
-// dropApplied reports whether the topic deletion at a position was already applied.
-func (s *State) dropApplied(position int64) bool {
-	return position <= max(s.confirmed.Load(), s.saved.Load().DropsApplied)
-}
-
-func (s *State) markDropApplied(position int64) error {
-	return s.update(func(next *savedState) bool {
-		next.DropsApplied = position
-		return true
 	})
 }
 

@@ -44,7 +44,8 @@ type Options struct {
 // Table is the topics of one broker. Safe for concurrent use. Reads never wait for file I/O.
 type Table struct {
 	*stored
-	o Options
+	o    Options
+	boot []protocol.TopicConfig
 }
 
 type (
@@ -79,14 +80,15 @@ func Open(now time.Time, o Options) (_ *Table, err error) {
 		}
 	}
 	t := &Table{o: o}
+	t.boot = t.bootTopics()
 	cfg := statefile.TableConfig[protocol.TopicConfig]{
-		Format: format(), File: o.File, NoSync: o.NoSync, Disk: o.Disk, Logger: o.Logger,
+		Format: format(), File: o.File, NoSync: o.NoSync, Disk: o.Disk, Logger: o.Logger, Adopt: t.adopt, Permanent: t.isBootTopic,
 	}
 	t.stored, err = statefile.OpenTable(cfg, func(tx *tx) {
 		if !o.AutoCreate { // Differs: RocketMQ keeps a template once it is saved.
 			tx.Delete(message.AutoCreateTopic)
 		}
-		for _, c := range t.bootTopics() {
+		for _, c := range t.boot {
 			if _, ok := tx.Get(c.Name); !ok || c.Name != message.TraceTopic { // the configuration may have added trace queues
 				tx.Put(c)
 			}

@@ -256,8 +256,9 @@ func TestRandomTablesAreReplacedWhole(t *testing.T) {
 }
 
 func replaceAndSave(table *Table, all []protocol.TopicConfig, version protocol.DataVersion) (changed, gone []protocol.TopicConfig, err error) {
-	if changed, gone, err = table.Replace(statefile.Copy[protocol.TopicConfig]{Values: all, Version: version}, table.Revision()); err != nil {
+	diff, err := table.Replace(statefile.Copy[protocol.TopicConfig]{Values: all, Version: version}, table.Revision())
+	if err != nil {
 		return nil, nil, err
 	}
-	return changed, gone, table.Persist()
+	return diff.Put, diff.Deleted, table.Persist()
 }
