@@ -84,6 +84,10 @@ func (a *Admin) ChangeAccount(ctx context.Context, q protocol.RequestOf[protocol
 	if a.cfg.Preconditions && !slices.ContainsFunc(addrs, func(addr string) bool { return !a.deletesNothing(ctx, addr, q) }) {
 		return protocol.Tagged("no broker has it: check the spelling in the list of accounts", protocol.ErrNotFound)
 	}
+	routed, stopped, err := a.listGroups(ctx) // the change may lock the caller out
+	if err != nil {
+		return err
+	}
 	var changed []string
 	var refusal error
 	failures := make(map[string]error)
@@ -108,7 +112,7 @@ func (a *Admin) ChangeAccount(ctx context.Context, q protocol.RequestOf[protocol
 	}
 	switch err = errors.Join(errs...); {
 	case err == nil:
-		return a.reachOthers(ctx, q, changed)
+		return a.reachOthers(ctx, q, changed, routed, stopped)
 	case changed == nil:
 		return err
 	case refusal != nil:
@@ -120,8 +124,11 @@ func (a *Admin) ChangeAccount(ctx context.Context, q protocol.RequestOf[protocol
 
 // reachOthers follows a change at some addresses. Their brokers have deferred it for stopped ones, except for
 // a secret key. A broker that has registered meanwhile gets it now.
-func (a *Admin) reachOthers(ctx context.Context, q protocol.RequestOf[protocol.ChangeAccountResponse], changed []string) error {
-	routed, stopped, err := a.listGroups(ctx)
+func (a *Admin) reachOthers(ctx context.Context, q protocol.RequestOf[protocol.ChangeAccountResponse], changed []string,
+	routed, stopped []protocol.BrokerData) (err error) {
+	if routedNow, stoppedNow, listErr := a.listGroups(ctx); !errors.Is(listErr, protocol.ErrAccessDenied) {
+		routed, stopped, err = routedNow, stoppedNow, listErr
+	}
 	for _, g := range routed {
 		for _, addr := range g.Addrs {
 			if !slices.Contains(changed, addr) {

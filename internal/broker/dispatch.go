@@ -189,6 +189,9 @@ func (c *conn) serveMetadata(ctx context.Context, route node.Route, q protocol.R
 			return nil, err
 		}
 	}
+	if err := replica.AwaitsLog(); err != nil && route.Traits&node.MasterOnly != 0 {
+		return nil, err
+	}
 	resp, err := route.Serve(ctx, c.session, q)
 	switch {
 	case err != nil || route.Traits&node.Replicated == 0:

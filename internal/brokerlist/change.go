@@ -1,6 +1,7 @@
 package brokerlist
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -22,6 +23,19 @@ type Change struct {
 	// that are zero. On an UpdateUserRequest it stands for a new secret key, which is not stored.
 	Partial   bool   `json:"partial,omitempty"`
 	Signature string `json:"signature,omitempty"`
+}
+
+type madeAtKey struct{}
+
+// Applying returns the context in which a broker applies the change.
+func (c Change) Applying(ctx context.Context) context.Context {
+	return context.WithValue(ctx, madeAtKey{}, time.Unix(0, c.ID))
+}
+
+// MadeAt returns when the deferred change that ctx applies was made, or the zero time for another request.
+func MadeAt(ctx context.Context) time.Time {
+	at, _ := ctx.Value(madeAtKey{}).(time.Time)
+	return at
 }
 
 // NewChange returns the change for a request that holds no secret.

@@ -9,7 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/pocketmq/pocketmq/acl"
@@ -23,9 +22,6 @@ const (
 	firstPause, maxPause = 50 * time.Millisecond, time.Second // between attempts at a change
 	applyTimeout         = time.Minute
 )
-
-// applying marks the context of a request that the Service makes at its own broker.
-type applying struct{}
 
 // run applies the broker's changes as they arrive.
 func (s *Service) run(ctx context.Context) {
@@ -45,7 +41,7 @@ func (s *Service) run(ctx context.Context) {
 			}
 		}
 		stuck := errors.Is(err, protocol.ErrDiskFull) || errors.Is(err, protocol.ErrFenced) || !isResponse(err) && !errors.Is(err, ctx.Err())
-		if s.update(func() { s.stuck = stuck }); node.Sleep(ctx, pause) != nil {
+		if s.update(func() { s.stuck, s.failure = stuck, err }); node.Sleep(ctx, pause) != nil {
 			return
 		}
 		if pause < maxPause && 2*pause >= maxPause {
@@ -85,7 +81,7 @@ func (s *Service) applyAll(ctx context.Context, key string) error {
 	s.update(func() { s.applying = true })
 	_ = s.publish(ctx, &protocol.MergeBrokerListRequest{List: s.merge(applied)}) // the next registration repeats it
 	s.broker.Register(ctx, time.Now())                                           // with the topics that were deleted and created again
-	s.update(func() { s.applying, s.stuck = false, false })
+	s.update(func() { s.applying, s.stuck, s.failure = false, false, nil })
 	return nil
 }
 
@@ -108,11 +104,19 @@ func (s *Service) apply(ctx context.Context, key string, c brokerlist.Change, la
 		return err
 	}
 	own := s.cfg.Credentials.SecretKey
-	if s.cfg.Access != nil && !s.cfg.InCluster && (own.IsZero() || subtle.ConstantTimeCompare([]byte(c.Signature), []byte(c.Sign(key, own))) != 1) {
+	switch {
+	case s.cfg.Access == nil || s.cfg.InCluster:
+	case own.IsZero() || c.Signature == "":
 		return protocol.Errorf(protocol.NoPermission, "it is not signed with the credentials of this broker")
+	case subtle.ConstantTimeCompare([]byte(c.Signature), []byte(c.Sign(key, own))) != 1: // it may be a revocation
+		return protocol.Errorf(protocol.ServiceNotAvailable, "the change is signed with another key: start the broker once with its former credentials, "+
+			"or stop it, remove it with Admin.RemoveBroker and repeat the changes")
 	}
-	ctx, cancel := context.WithTimeout(ctx, applyTimeout)
+	ctx, cancel := context.WithTimeout(c.Applying(ctx), applyTimeout)
 	defer cancel()
+	if s.isObsolete(ctx, request, later) {
+		return protocol.Errorf(protocol.IllegalOperation, "it would delete a restored backup, or messages that are newer than it")
+	}
 	switch q := request.(type) {
 	case *protocol.CreateTopicRequest:
 		return s.putTopic(ctx, q, c.Partial)
@@ -123,12 +127,6 @@ func (s *Service) apply(ctx context.Context, key string, c brokerlist.Change, la
 	case *protocol.UpdateSubscriptionRequest:
 		if (brokerlist.Entry{Changes: later}).Supersedes(c.Group, c.Topic, time.Time{}) { // other brokers would copy it meanwhile
 			return nil
-		}
-		if q.State == protocol.SubscriptionDeleted && s.beganAfter(ctx, q, time.Unix(0, c.ID)) { // only end the old declaration
-			if _, err := s.own().Handle(ctx, q); err != nil {
-				return err
-			}
-			q.State = protocol.SubscriptionActive
 		}
 	}
 	_, err = s.own().Handle(ctx, request)
@@ -161,21 +159,28 @@ func (s *Service) putTopic(ctx context.Context, q *protocol.CreateTopicRequest, 
 	return err
 }
 
-// beganAfter reports whether a consumer has begun a subscription again since its deletion. Brokers copy
-// subscriptions from each other, so a late deletion would end it everywhere.
-func (s *Service) beganAfter(ctx context.Context, q *protocol.UpdateSubscriptionRequest, deleted time.Time) bool {
-	var began atomic.Bool
-	ask := func(ctx context.Context, _ string, broker protocol.Handler) error {
-		resp, err := protocol.Call(ctx, broker, &protocol.ListSubscriptionsRequest{Group: q.Group})
-		began.CompareAndSwap(false, err == nil && slices.ContainsFunc(resp.Subscriptions, func(b protocol.SubscriptionBacklog) bool {
-			return b.Record.Topic == q.Topic && b.Record.State == protocol.SubscriptionActive && b.Record.Since > deleted.UnixMilli()
-		}))
-		return err
+// isObsolete reports whether a change deletes what is newer than it: a restored backup, or the messages of
+// the next topic of that name. A broker can get those while it reaches no name server.
+func (s *Service) isObsolete(ctx context.Context, request protocol.Request, later []brokerlist.Change) bool {
+	made := brokerlist.MadeAt(ctx)
+	switch q := request.(type) {
+	case *protocol.DeleteTopicRequest:
+		stats, err := protocol.Call(ctx, s.own(), &protocol.GetTopicStatsRequest{Topic: q.Topic})
+		if err == nil && slices.ContainsFunc(stats.Queues, func(queue protocol.QueueStats) bool { return queue.LastStoreTime.After(made) }) {
+			if slices.ContainsFunc(later, func(c brokerlist.Change) bool { return c.Code == protocol.CodeCreateTopic && c.Topic == q.Topic }) {
+				return true
+			}
+			s.env.Log.Warn("a topic that the cluster has deleted got more messages here, which a missed deletion may remove", "topic", q.Topic)
+		}
+	case *protocol.DeleteGroupRequest:
+	case *protocol.UpdateSubscriptionRequest:
+		if q.State != protocol.SubscriptionDeleted {
+			return false
+		}
+	default:
+		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
-	defer cancel()
-	_, _ = ask(ctx, "", s.own()), s.VisitMasters(ctx, nil, ask) // a broker that is down cannot tell
-	return began.Load()
+	return slices.ContainsFunc(s.broker.Pauses(), func(backup protocol.Period) bool { return backup.To.After(made) })
 }
 
 // own returns the broker's handlers.
@@ -184,5 +189,5 @@ func (s *Service) own() protocol.Handler { return ownBroker{s} }
 type ownBroker struct{ s *Service }
 
 func (b ownBroker) Handle(ctx context.Context, q protocol.Request) (any, error) {
-	return b.s.broker.Serve(context.WithValue(ctx, applying{}, true), q)
+	return b.s.broker.Serve(ctx, q)
 }

@@ -69,7 +69,7 @@ func (s *Service) deferChange(ctx context.Context, _ *node.Session, q *protocol.
 // defer its own for the stopped brokers of other processes.
 func (s *Service) deferringAccounts(serve handler) handler {
 	return func(ctx context.Context, session *node.Session, q protocol.Request) (any, error) {
-		if s.cfg.Access == nil || ctx.Value(applying{}) != nil {
+		if s.cfg.Access == nil || !brokerlist.MadeAt(ctx).IsZero() {
 			return serve(ctx, session, q)
 		}
 		if err := s.Await(ctx, "", 0); err != nil {

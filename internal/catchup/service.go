@@ -39,7 +39,8 @@ type Broker struct {
 	NameServers func(ctx context.Context, f func(context.Context, protocol.Handler) error) error
 	Register    func(context.Context, time.Time) // sends all topics to them
 	// Role reports whether the broker is the master, and whether it belongs in the routes.
-	Role func() (master, routable bool)
+	Role   func() (master, routable bool)
+	Pauses func() []protocol.Period // from each restored backup to its restore
 	// Serve passes a request to the broker's handlers, with every permission.
 	Serve func(context.Context, protocol.Request) (any, error)
 }
@@ -63,6 +64,7 @@ type Service struct {
 	isNew    bool          // Config.IsNew, until the first attempt has ended
 	applying bool          // until the routes show the result
 	stuck    bool          // the disk refuses the group's next change
+	failure  error         // of the last attempt at a change
 	changed  chan struct{} // closed and replaced by each update
 }
 
@@ -100,7 +102,7 @@ func (s *Service) List() brokerlist.List {
 	return s.list
 }
 
-// HadSlave reports whether a name server has seen a slave beside the group's master.
+// HadSlave reports whether a name server has seen a slave beside the group's master. It is for a master with an empty log.
 func (s *Service) HadSlave(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
@@ -145,7 +147,10 @@ func (s *Service) Await(ctx context.Context, from string, traits node.Traits) er
 		select {
 		case <-changed:
 		case <-limit.C:
-			return protocol.Errorf(protocol.ServiceNotAvailable, "%s is applying the changes that it has missed: repeat the request", s.env.Node())
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			return protocol.Errorf(protocol.ServiceNotAvailable, "%s is applying the changes that it has missed: %v",
+				s.env.Node(), cmp.Or(s.failure, errors.New("repeat the request")))
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -160,6 +165,16 @@ func (s *Service) HoldsRetention(forAge bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return behind || forAge && routable && !s.informed
+}
+
+// Unheard reports whether the list has another broker group of PocketMQ for which heard is false.
+func (s *Service) Unheard(heard func(group string) bool) bool {
+	for key, e := range s.List() {
+		if brokerlist.IsGroup(key) && key != s.env.Name && e.Cluster == s.env.Cluster && e.CatchesUp && !e.Removed && !heard(key) {
+			return true
+		}
+	}
+	return false
 }
 
 // behind lets a broker with a failing disk serve reads, so that consumers can drain it.

@@ -9,6 +9,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
+	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -76,7 +77,7 @@ func (h *Handlers) removeGroup(ctx context.Context, q *protocol.DeleteGroupReque
 		return err
 	}
 	h.Remotes.Forget(q.Group)
-	h.Progress.Forget(q.Group)
+	h.Progress.Forget(q.Group, brokerlist.MadeAt(ctx))
 	if q.CleanOffsets {
 		ofGroup := func(group, _ string, _ int) bool { return group == q.Group }
 		if err := h.ForgetPopped(ctx, ofGroup, func() { h.Meta.Offsets.DeleteGroup(q.Group) }); err != nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
+	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -17,11 +18,11 @@ func (h *Handlers) handleSubscriptions(mux node.Mux) {
 	node.Handle(mux, h.listSubscriptions, access.Typed(access.ListSubscriptions))
 }
 
-func (h *Handlers) updateSubscription(_ context.Context, _ *node.Session, q *protocol.UpdateSubscriptionRequest) (*protocol.UpdateSubscriptionResponse, error) {
+func (h *Handlers) updateSubscription(ctx context.Context, _ *node.Session, q *protocol.UpdateSubscriptionRequest) (*protocol.UpdateSubscriptionResponse, error) {
 	if err := cmp.Or(h.Meta.ValidateGroup(q.Group), message.ValidateTopic(q.Topic)); err != nil {
 		return nil, protocol.BadName(err)
 	}
-	if err := h.Progress.Update(q); err != nil {
+	if err := h.Progress.Update(q, brokerlist.MadeAt(ctx)); err != nil {
 		return nil, err
 	}
 	return &protocol.UpdateSubscriptionResponse{}, nil

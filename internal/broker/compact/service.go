@@ -27,6 +27,7 @@ type Config struct {
 	Storage *storage.Storage
 	Meta    *metadata.Metadata
 	Replica *replication.Replica
+	Holds   func(forAge bool) bool // no message may be removed yet
 }
 
 // Service is the replication.MasterService that compacts.
@@ -63,7 +64,6 @@ func (s *Service) Start(tasks *node.Tasks) {
 	done := tasks.Context().Done()
 	s.role.Store(&done)
 	st := s.Storage.Store()
-	st.DeleteExpired() // the program may stop before the store's next tick
 	tasks.Go((&worker{Service: s, mark: st.Positions().Dispatched, overdue: len(st.CompactedQueues()) > 0}).run)
 }
 
@@ -140,6 +140,16 @@ type worker struct {
 }
 
 func (w *worker) run(ctx context.Context) {
+	for pause := time.Millisecond; w.Holds(true); pause = min(2*pause, time.Second) {
+		select {
+		case <-time.After(pause):
+		case r := <-w.requests:
+			r.done <- w.topic(ctx, r.topic)
+		case <-ctx.Done():
+			return
+		}
+	}
+	w.Storage.Store().DeleteExpired() // the program may stop before the store's next tick
 	if w.overdue {
 		w.mark = w.lastBefore(time.Now().Add(-w.Interval))
 		w.report(ctx, w.periodic(ctx))

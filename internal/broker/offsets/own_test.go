@@ -366,7 +366,7 @@ func (p *pair) step() {
 		}
 		require.NoError(p, p.master.Persist())
 	case 9, 10: // a request, whose response may be lost
-		own := p.slave.Own(p.rng.IntN(4))
+		own := firstOf(p.slave.Own(), p.rng.IntN(4))
 		before := p.all(p.master)
 		_, err := p.master.Merge(own, endless)
 		require.NoError(p, err)
@@ -430,4 +430,12 @@ func (p *pair) check() {
 	for _, o := range p.slave.Own() {
 		require.Equal(p, p.queue[o.Offset], groupQueueOf(o.GroupOffset))
 	}
+}
+
+// firstOf returns at most n of the offsets; 0 = all.
+func firstOf(own []protocol.OwnOffset, n int) []protocol.OwnOffset {
+	if n > 0 && n < len(own) {
+		return own[:n]
+	}
+	return own
 }

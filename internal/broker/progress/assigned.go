@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/message"
@@ -105,8 +106,8 @@ func (t *Tracker) Closed(session uint64) {
 }
 
 // Forget removes a deleted consumer group.
-func (t *Tracker) Forget(group string) {
-	t.forgetRecords(group)
+func (t *Tracker) Forget(group string, deferredAt time.Time) {
+	t.forgetRecords(group, deferredAt)
 	t.assignments.mu.Lock()
 	defer t.assignments.mu.Unlock()
 	delete(t.assignments.byGroup, group)

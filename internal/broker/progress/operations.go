@@ -1,6 +1,7 @@
 package progress
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -8,9 +9,16 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Update serves an UpdateSubscriptionRequest with legal names at a master.
-func (t *Tracker) Update(q *protocol.UpdateSubscriptionRequest) error {
+// Update serves an UpdateSubscriptionRequest with legal names at a master. deferredAt is
+// zero, or the time of a change that the broker has missed.
+func (t *Tracker) Update(q *protocol.UpdateSubscriptionRequest, deferredAt time.Time) error {
 	next := t.recorded(q.Group, q.Topic, t.Sources()).Of(q.Topic)
+	if own := t.Records(q.Group).Of(q.Topic); !deferredAt.IsZero() && q.State == protocol.SubscriptionDeleted { // a later subscription wins
+		if own.Since <= deferredAt.UnixMilli() {
+			t.adopt(q.Group, groups.NextRecord(own, q.State, deferredAt))
+		}
+		return t.saveRecords(q.Group)
+	}
 	switch q.State {
 	case protocol.SubscriptionActive, protocol.SubscriptionDeclared:
 		if err := groups.CheckRecordable(q.Group, q.Topic); err != nil {
@@ -87,13 +95,15 @@ func (t *Tracker) CloneSubscriptions(from, to, topic string) {
 	t.warnUnsaved(t.saveRecords(to))
 }
 
-// forgetRecords discards what other brokers still record about a deleted group.
-func (t *Tracker) forgetRecords(group string) {
-	upTo := time.Now().UnixMilli()
-	for _, src := range t.Sources() {
-		upTo = max(upTo, src.Saved(group, AllTopics).Version)
-		for _, r := range src.Records(group) {
-			upTo = max(upTo, r.Version)
+// forgetRecords discards what other brokers still record about a deleted group, or what they did at deferredAt.
+func (t *Tracker) forgetRecords(group string, deferredAt time.Time) {
+	upTo := cmp.Or(deferredAt, time.Now()).UnixMilli()
+	if deferredAt.IsZero() {
+		for _, src := range t.Sources() {
+			upTo = max(upTo, src.Saved(group, AllTopics).Version)
+			for _, r := range src.Records(group) {
+				upTo = max(upTo, r.Version)
+			}
 		}
 	}
 	t.records.mu.Lock()

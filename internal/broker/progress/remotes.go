@@ -67,6 +67,13 @@ func (r *Remotes) Fetch(ctx context.Context, name string, master protocol.Handle
 	return nil
 }
 
+// HasFetched reports whether Fetch has ever succeeded for a broker group.
+func (r *Remotes) HasFetched(name string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return !r.copies[name].fetched.IsZero()
+}
+
 // Forget removes a deleted consumer group from the copies.
 func (r *Remotes) Forget(group string) {
 	r.mu.Lock()
@@ -83,9 +90,10 @@ func (r *Remotes) Forget(group string) {
 func (r *Remotes) Sources() (sources []Source) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	maps.DeleteFunc(r.copies, func(_ string, c remote) bool { return time.Since(c.fetched) > forgetAfter })
 	for name, c := range r.copies {
-		sources = append(sources, Source{Knowledge: c, Name: name})
+		if time.Since(c.fetched) <= forgetAfter {
+			sources = append(sources, Source{Knowledge: c, Name: name})
+		}
 	}
 	return sources
 }

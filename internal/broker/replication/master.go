@@ -8,6 +8,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/ha"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // OnWritten is the store's hook for each write, in order. It does not block.
@@ -79,6 +80,14 @@ var (
 		"start its slaves, or restart it with AsyncReplication to discard them")
 	errAwaitsLog = errors.New("its directory is empty and it waits to restore its log: start its slaves, with empty directories to discard their messages")
 )
+
+// AwaitsLog returns a wire error while the master waits for the log of a slave, whose tables would undo a change.
+func (r *Replica) AwaitsLog() error {
+	if cause := r.noEpoch.Load(); cause != nil && errors.Is(*cause, errAwaitsLog) {
+		return protocol.Errorf(protocol.ServiceNotAvailable, "%s takes no changes yet: %v", r.env.Node(), *cause)
+	}
+	return nil
+}
 
 // prepareEpoch restores what the master has lost and begins an epoch, which costs a log
 // file. It begins none for a log that was never replicated, unless a slave has connected or

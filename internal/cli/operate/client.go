@@ -225,7 +225,7 @@ func (s *Session) Close() { _ = s.Admin.Close() }
 func (s *Session) warnOfStoppedBrokers(ctx context.Context) {
 	stopped, _ := s.Admin.StoppedBrokers(ctx) // the command's own result stands
 	for _, name := range stopped {
-		fmt.Fprintf(s.Env.Err, "warning: broker group %s is stopped: results leave it out, and it takes changes when it returns\n", format.Escaped(name))
+		fmt.Fprintf(s.Env.Err, "warning: broker group %s is stopped: results leave it out\n", format.Escaped(name))
 	}
 }
 

@@ -1,0 +1,159 @@
+package pocketmq_test
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// withShortTopic starts the processes with KeepUnconsumed, gives T its own short retention, and stores 4 messages at b.
+func withShortTopic(t *testing.T) *processes {
+	p := startProcesses(t, pocketmq.InMemory(), func(p *processes) { p.config.KeepUnconsumed = true })
+	require.NoError(t, p.admin.UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{Retention: shortRetention}))
+	p.sendTo("b", 4)
+	return p
+}
+
+func (p *processes) sendTo(name string, n int) {
+	for range n {
+		require.NoError(p.t, p.send(p.brokers[name], p.config.Credentials))
+	}
+}
+
+// subscribeAt begins the subscription of group g at one broker, as a consumer does.
+func (p *processes) subscribeAt(name string) {
+	require.NoError(p.t, p.call(p.brokers[name], acl.Credentials{}, &protocol.UpdateSubscriptionRequest{Group: "g", Topic: "T", State: protocol.SubscriptionActive}))
+}
+
+func TestAReturningGroupKeepsWhatTheClusterKeepsNow(t *testing.T) {
+	t.Parallel()
+	for name, change := range map[string]func(*processes){
+		"a longer retention": func(p *processes) {
+			require.NoError(p.t, p.admin.UpdateTopic(p.t.Context(), "T", pocketmq.TopicUpdate{Retention: -1}))
+		},
+		"a declared subscription":             func(p *processes) { require.NoError(p.t, p.admin.CreateSubscription(p.t.Context(), "g", "T")) },
+		"a consumer's subscription":           func(p *processes) { p.subscribeAt("a") },
+		"one that only a stopped group knows": func(p *processes) { p.subscribeAt("a"); p.stop("a") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				p := withShortTopic(t)
+				p.stop("b")
+				change(p)
+				time.Sleep(pastRetention)
+				p.start("b")
+				time.Sleep(2 * pastRetention)
+				assert.EqualValues(t, 4, p.stored("b"))
+			})
+		})
+	}
+}
+
+func TestAReturningGroupDeletesOnceItHasHeardFromTheOthers(t *testing.T) {
+	t.Parallel()
+	for name, then := range map[string]func(*processes){
+		"a returns":    func(p *processes) { p.start("a") },
+		"a is removed": func(p *processes) { require.NoError(p.t, p.admin.RemoveBroker(p.t.Context(), "a")) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				p := withShortTopic(t)
+				p.stop("b")
+				p.stop("a")
+				p.start("b")
+				time.Sleep(pastRetention)
+				then(p)
+				time.Sleep(pastRetention)
+				assert.Zero(t, p.stored("b"))
+			})
+		})
+	}
+}
+
+func TestALateDeletionOfAGroupEndsNoLaterSubscription(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := withShortTopic(t)
+		require.NoError(t, p.admin.CreateSubscription(t.Context(), "g", "T"))
+		p.stop("b")
+		require.NoError(t, p.admin.DeleteGroup(t.Context(), "g"))
+		time.Sleep(time.Second)
+		p.subscribeAt("a")
+		time.Sleep(time.Second)
+		p.start("b")
+		time.Sleep(2 * pastRetention)
+		assert.Equal(t, []pocketmq.Subscription{{Group: "g", Topic: "T", Backlog: 4}}, subscriptionsOf(t, p.admin, ""))
+	})
+}
+
+func TestALateDeletionSparesTheMessagesOfTheNextTopic(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := startProcesses(t, pocketmq.InMemory(), nil)
+		p.stop("b")
+		require.NoError(t, p.admin.DeleteTopic(t.Context(), "T"))
+		require.NoError(t, p.admin.CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1}))
+		require.NoError(t, p.servers[0].Close())
+		time.Sleep(time.Second)
+		p.start("b")
+		p.sendTo("b", 4)
+		p.startNameServer(0)
+		time.Sleep(time.Minute)
+		assert.EqualValues(t, 4, p.stored("b"))
+	})
+}
+
+func TestAWaitingDeletionSparesARestoredBackup(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p, backup := startProcesses(t, pocketmq.InMemory(), nil), filepath.Join(t.TempDir(), "backup")
+		p.sendTo("b", 4)
+		_, _, err := p.admin.Backup(t.Context(), backup, pocketmq.BackupOptions{})
+		require.NoError(t, err)
+		p.stop("b")
+		require.NoError(t, p.admin.DeleteTopic(t.Context(), "T"))
+		time.Sleep(time.Minute)
+		dir := p.brokers["b"].Dir()
+		require.NoError(t, os.RemoveAll(dir))
+		require.NoError(t, os.CopyFS(dir, os.DirFS(filepath.Join(backup, "b-0"))))
+		p.start("b")
+		time.Sleep(time.Minute)
+		assert.EqualValues(t, 4, p.stored("b"))
+	})
+}
+
+func TestAMasterThatRestoresItsSlavesLogKeepsItsDeferredChanges(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := withShortTopic(t)
+		slave := p.startMember("b", 1)
+		time.Sleep(10 * time.Second)
+		require.NoError(t, slave.Close())
+		p.stop("b")
+		require.NoError(t, p.admin.UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{Retention: -1}))
+		require.NoError(t, os.RemoveAll(p.brokers["b"].Dir()))
+		p.start("b")
+		p.startMember("b", 1)
+		time.Sleep(2 * pastRetention)
+		assert.EqualValues(t, 4, p.stored("b"))
+	})
+}
+
+func TestARevocationOutlastsANewKeyOfTheBrokers(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := startProcesses(t, pocketmq.InMemory(), withAccounts)
+		app, old := p.createAccount("app", "Pub"), p.config
+		p.stop("b")
+		require.NoError(t, p.admin.DeleteAccount(t.Context(), "app"))
+		p.config.Credentials = acl.NewCredentials("root", "another-secret")
+		p.config.ACL = &acl.Config{Accounts: []acl.Account{{AccessKey: "root", SecretKey: p.config.Credentials.SecretKey, Admin: true}}}
+		require.ErrorContains(t, p.send(p.start("b"), app), "signed with another key")
+		p.stop("b")
+		p.config = old
+		assert.ErrorIs(t, p.send(p.start("b"), app), pocketmq.ErrAccessDenied)
+	})
+}
