@@ -94,19 +94,23 @@ func TestALateDeletionOfAGroupEndsNoLaterSubscription(t *testing.T) {
 }
 
 func TestALateDeletionSparesTheMessagesOfTheNextTopic(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		p := startProcesses(t, pocketmq.InMemory(), nil)
-		p.stop("b")
-		require.NoError(t, p.admin.DeleteTopic(t.Context(), "T"))
-		require.NoError(t, p.admin.CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 1}))
-		require.NoError(t, p.servers[0].Close())
-		time.Sleep(time.Second)
-		p.start("b")
-		p.sendTo("b", 4)
-		p.startNameServer(0)
-		time.Sleep(time.Minute)
-		assert.EqualValues(t, 4, p.stored("b"))
-	})
+	t.Parallel()
+	for name, properties := range map[string]string{"plain": "", "delay level": "DELAY\x015\x02", "timer": "TIMER_DELAY_SEC\x0160\x02"} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				p := startProcesses(t, pocketmq.InMemory(), nil)
+				p.stop("b")
+				require.NoError(t, p.admin.DeleteTopic(t.Context(), "T"))
+				require.NoError(t, p.servers[0].Close())
+				time.Sleep(time.Second)
+				send := &protocol.SendMessageRequest{ProducerGroup: "p", Topic: "T", Body: []byte("x"), Properties: properties, BornTime: time.Now()}
+				require.NoError(t, p.call(p.start("b"), acl.Credentials{}, send))
+				p.startNameServer(0)
+				time.Sleep(2 * time.Minute)
+				assert.EqualValues(t, 1, p.stored("b"))
+			})
+		})
+	}
 }
 
 func TestAWaitingDeletionSparesARestoredBackup(t *testing.T) {
@@ -127,20 +131,42 @@ func TestAWaitingDeletionSparesARestoredBackup(t *testing.T) {
 	})
 }
 
-func TestAMasterThatRestoresItsSlavesLogKeepsItsDeferredChanges(t *testing.T) {
-	bubble(t, func(t *testing.T) {
-		p := withShortTopic(t)
-		slave := p.startMember("b", 1)
-		time.Sleep(10 * time.Second)
-		require.NoError(t, slave.Close())
-		p.stop("b")
-		require.NoError(t, p.admin.UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{Retention: -1}))
-		require.NoError(t, os.RemoveAll(p.brokers["b"].Dir()))
-		p.start("b")
-		p.startMember("b", 1)
-		time.Sleep(2 * pastRetention)
-		assert.EqualValues(t, 4, p.stored("b"))
-	})
+func TestAMasterThatWaitsForItsSlavesLogCountsAsStopped(t *testing.T) {
+	t.Parallel()
+	for _, when := range []string{"before", "meanwhile", "a subscription that only the slave has"} {
+		t.Run(when, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				p := withShortTopic(t)
+				p.sendTo("a", 4)
+				keep := func() { require.NoError(t, p.admin.UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{Retention: -1})) }
+				slave, subscribes := p.startMember("b", 1), when != "before" && when != "meanwhile"
+				if subscribes {
+					p.stop("a")
+					p.subscribeAt("b")
+				}
+				time.Sleep(10 * time.Second)
+				require.NoError(t, slave.Close())
+				if p.stop("b"); when == "before" {
+					keep()
+				}
+				require.NoError(t, os.RemoveAll(p.brokers["b"].Dir()))
+				p.config.Topics = nil // only the slave has it
+				if p.start("b"); subscribes {
+					p.start("a")
+				}
+				if time.Sleep(time.Second); when == "meanwhile" {
+					keep()
+				}
+				time.Sleep(pastRetention)
+				p.startMember("b", 1)
+				time.Sleep(2 * pastRetention)
+				assert.Equal(t, []int64{4, 4}, []int64{p.stored("a"), p.stored("b")})
+				stopped, err := p.admin.StoppedBrokers(t.Context())
+				require.NoError(t, err)
+				assert.Empty(t, stopped)
+			})
+		})
+	}
 }
 
 func TestARevocationOutlastsANewKeyOfTheBrokers(t *testing.T) {

@@ -184,13 +184,13 @@ func (c *conn) serveInReserve(ctx context.Context, route node.Route, q protocol.
 // serveMetadata keeps the replicas' tables in step with a request that reads or changes them.
 func (c *conn) serveMetadata(ctx context.Context, route node.Route, q protocol.Request) (any, error) {
 	replica := c.broker.replica
+	if err := replica.AwaitsLog(); err != nil && route.Traits&(node.MasterOnly|node.ExportsTables) != 0 {
+		return nil, err
+	}
 	if route.Traits&node.ExportsTables != 0 {
 		if err := replica.RestoreTables(ctx); err != nil {
 			return nil, err
 		}
-	}
-	if err := replica.AwaitsLog(); err != nil && route.Traits&node.MasterOnly != 0 {
-		return nil, err
 	}
 	resp, err := route.Serve(ctx, c.session, q)
 	switch {

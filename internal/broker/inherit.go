@@ -28,19 +28,12 @@ func (b *Broker) misses(topic, group string) bool {
 	return known[b.env.Name].Misses(topic, group)
 }
 
-// settingsSources returns the master of each broker group, or else its member with the latest
-// table. Stopped brokers come last, because they may have missed changes.
+// settingsSources returns the member of each broker group that has the latest
+// tables. Stopped brokers come last, because they may have missed changes.
 func settingsSources(brokers []*Broker) (ordered []*Broker) {
-	rank := func(b *Broker) []int64 {
-		_, version := b.meta.Groups.Snapshot()
-		var master int64
-		if b.replica.Role().Master {
-			master = 1
-		}
-		return []int64{version.StateVersion, master, version.Counter}
-	}
 	sorted := slices.SortedFunc(slices.Values(brokers), func(a, b *Broker) int {
-		return cmp.Or(cmp.Compare(a.env.Name, b.env.Name), slices.Compare(rank(b), rank(a)))
+		return cmp.Or(cmp.Compare(a.env.Name, b.env.Name), cmp.Compare(b.meta.Groups.Revision(), a.meta.Groups.Revision()),
+			cmp.Compare(b.meta.Topics.Revision(), a.meta.Topics.Revision()), cmp.Compare(a.env.ID, b.env.ID))
 	})
 	sources := slices.CompactFunc(sorted, func(a, b *Broker) bool { return a.env.Name == b.env.Name })
 	for _, stopped := range []bool{false, true} {

@@ -177,18 +177,6 @@ func (b *Broker) Register(ctx context.Context) { b.register(ctx, time.Now()) }
 
 func (b *Broker) stopped() bool { return b.env.Tasks.Context().Err() != nil }
 
-// unheard reports whether a broker group of another process may have subscriptions that this broker has never seen.
-func (b *Broker) unheard() bool {
-	return b.catchUp.Unheard(func(group string) bool { return b.isSibling(group) || b.remotes.HasFetched(group) })
-}
-
-// holdsRetention reports whether the broker may lack a rule that keeps messages. Without KeepUnconsumed a
-// subscription only brings a report, so it waits only briefly for the others.
-func (b *Broker) holdsRetention(forAge bool) bool {
-	waits := b.meta.KeepsUnconsumed() || forAge && time.Since(b.stats.Began) < 2*min(b.cfg.PersistInterval, time.Minute)
-	return b.catchUp.HoldsRetention(forAge) || waits && b.unheard()
-}
-
 // remoteFetcher returns the task that copies what the masters of other processes know. It fetches
 // every RegisterInterval, and sooner after a change of the topics, which may have added a group's.
 func (b *Broker) remoteFetcher() func(context.Context, time.Time) {
@@ -196,7 +184,7 @@ func (b *Broker) remoteFetcher() func(context.Context, time.Time) {
 	var topics protocol.DataVersion
 	return func(ctx context.Context, now time.Time) {
 		version := b.meta.Topics.Version()
-		unheard := b.unheard()
+		unheard := b.catchUp.Unheard()
 		if !unheard && version == topics && now.Sub(fetched) < b.cfg.RegisterInterval || b.gate.Pass(ctx) != nil {
 			return
 		}

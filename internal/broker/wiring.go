@@ -221,15 +221,16 @@ func (b *Broker) wireFeatures() {
 	})
 	b.compact = compact.New(b.env, b.mux, compact.Config{
 		Interval: cfg.CompactionInterval, TombstoneRetention: cfg.TombstoneRetention, Storage: b.storage, Meta: b.meta, Replica: b.replica,
-		Holds: b.holdsRetention,
+		Holds: b.catchUp.HoldsRetention,
 	})
 	node.Handle(b.mux, b.listScheduled, access.Admin, node.MasterOnly)
 	node.Handle(b.mux, b.readBackup, access.Admin, node.NoLease)
 	own := &conn{broker: b, session: node.NewSession(b.lastSession.Add(1), protocol.Session{Node: b.name}, cfg.Access.Own())}
 	b.catchUp.Attach(b.mux, catchup.Broker{
 		Addr: b.route.at.Load().String(), Transport: cfg.Replication.Transport, NameServers: b.registrar.Each, Register: b.register, Serve: own.handleOwn,
-		Pauses: func() []store.Period { return b.storage.Store().Pauses() },
-		Role:   func() (master, routable bool) { return b.replica.Role().Master, b.registrar.Routable() },
+		Pauses: func() []store.Period { return b.storage.Store().Pauses() }, AwaitsLog: b.replica.AwaitsLog,
+		Heard: func(group string) bool { return b.isSibling(group) || b.remotes.HasFetched(group) }, KeepUnconsumed: b.meta.KeepsUnconsumed(),
+		Role: func() (master, routable bool) { return b.replica.Role().Master, b.registrar.Routable() },
 	})
 	b.stats.Requests = b.mux.Measure()
 	b.storage.SetHooks(storage.Hooks{
@@ -237,10 +238,10 @@ func (b *Broker) wireFeatures() {
 		Written:       b.replica.OnWritten, Synced: b.replica.OnSynced, Dropped: b.replica.OnTopicDropped,
 		Rules: b.retention.Rules, CarryDue: b.compact.CarryDue, Removed: b.retention.Removed, WhyFull: b.retention.WhyFull,
 		KeepFrom: func(wanted store.Deletion) int64 {
-			if b.holdsRetention(wanted.Reason == store.DeletedForAge) {
+			if b.catchUp.HoldsRetention(wanted.Reason == store.DeletedForAge) {
 				return 0
 			}
-			b.meta.Machine.SaveBefore(wanted.Last)
+			b.meta.Machine.BeforeRetention()
 			return min(b.retention.KeepFrom(wanted), b.runner.KeepFrom(wanted))
 		},
 		StateChanged: func(c store.StateChange) {

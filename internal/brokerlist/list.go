@@ -38,6 +38,7 @@ type State struct {
 	CatchesUp bool   `json:"catchesUp,omitempty"` // it applies deferred changes
 	Embedded  bool   `json:"embedded,omitempty"`  // a group in the Cluster of the name servers
 	HadSlave  bool   `json:"hadSlave,omitempty"`  // a slave was registered beside the master, and may hold its log
+	Restoring bool   `json:"restoring,omitempty"` // its master waits for the log of a slave, and counts as stopped
 	AccessKey string `json:"accessKey,omitempty"` // a broker's account that must sign its changes; "" = none
 
 	Compacted map[string]int `json:"compacted,omitempty"` // the write queues of a group's compacted topics

@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/subtle"
+	"encoding/json"
 	"errors"
 	"path/filepath"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -29,7 +31,9 @@ func (s *Service) run(ctx context.Context) {
 		joined = joined || s.join(ctx)
 		err := s.applyAll(ctx, s.env.Node())
 		if master, _ := s.broker.Role(); master && err == nil {
-			err = s.applyAll(ctx, s.env.Name)
+			if err = s.announceRestore(ctx); err == nil {
+				err = s.applyAll(ctx, s.env.Name)
+			}
 		}
 		if err == nil {
 			pause = firstPause
@@ -44,11 +48,23 @@ func (s *Service) run(ctx context.Context) {
 		if s.update(func() { s.stuck, s.failure = stuck, err }); node.Sleep(ctx, pause) != nil {
 			return
 		}
-		if pause < maxPause && 2*pause >= maxPause {
-			s.env.Log.Warn("the broker holds back requests, because it cannot apply a change that it has missed", "err", err)
+		if pause < maxPause && 2*pause >= maxPause && s.broker.AwaitsLog() == nil {
+			list := s.List()
+			missed, _ := json.Marshal(slices.Concat(list[s.env.Node()].Changes, list[s.env.Name].Changes)) // they were decoded
+			s.env.Log.Warn("the broker holds back requests, because it cannot apply a change that it has missed", "err", err, "missed", string(missed))
 		}
 		pause = min(2*pause, maxPause)
 	}
+}
+
+// announceRestore returns Broker.AwaitsLog, and keeps the list up to date with it.
+func (s *Service) announceRestore(ctx context.Context) error {
+	err, list := s.broker.AwaitsLog(), s.List()
+	if state := list[s.env.Name].State; state.Cluster != "" && state.Restoring != (err != nil) {
+		state.Restoring = err != nil
+		_ = s.publish(ctx, &protocol.MergeBrokerListRequest{List: s.merge(list.Set(s.env.Name, state))}) // the next registration repeats it
+	}
+	return err
 }
 
 // applyAll applies the changes of an entry in order. It saves the ID of each before requests can follow it.
@@ -68,7 +84,7 @@ func (s *Service) applyAll(ctx context.Context, key string) error {
 		case err == nil:
 			s.env.Log.Info("missed change applied", "request", c.Code)
 		case isRefusal(err):
-			s.env.Log.Error("a missed change was refused: make it again", "request", c.Code, "change", string(c.Body), "err", err)
+			s.env.Log.Error("a missed change was refused: check whether to make it again", "request", c.Code, "change", string(c.Body), "err", err)
 		default:
 			return err
 		}
@@ -109,17 +125,22 @@ func (s *Service) apply(ctx context.Context, key string, c brokerlist.Change, la
 	case own.IsZero() || c.Signature == "":
 		return protocol.Errorf(protocol.NoPermission, "it is not signed with the credentials of this broker")
 	case subtle.ConstantTimeCompare([]byte(c.Signature), []byte(c.Sign(key, own))) != 1: // it may be a revocation
-		return protocol.Errorf(protocol.ServiceNotAvailable, "the change is signed with another key: start the broker once with its former credentials, "+
-			"or stop it, remove it with Admin.RemoveBroker and repeat the changes")
+		return protocol.Errorf(protocol.ServiceNotAvailable, "%d changes are signed with another key: start the broker and "+
+			"its name servers once with the former credentials, or stop it, remove it with Admin.RemoveBroker and repeat the changes", len(later)+1)
 	}
 	ctx, cancel := context.WithTimeout(c.Applying(ctx), applyTimeout)
 	defer cancel()
-	if s.isObsolete(ctx, request, later) {
-		return protocol.Errorf(protocol.IllegalOperation, "it would delete a restored backup, or messages that are newer than it")
+	restored := slices.ContainsFunc(s.broker.Pauses(), func(backup protocol.Period) bool { return backup.To.After(brokerlist.MadeAt(ctx)) })
+	if restored && brokerlist.IsGroup(key) {
+		return protocol.Errorf(protocol.IllegalOperation, "the broker's directory was restored from a backup since")
 	}
 	switch q := request.(type) {
 	case *protocol.CreateTopicRequest:
 		return s.putTopic(ctx, q, c.Partial)
+	case *protocol.DeleteTopicRequest:
+		if s.hasMessagesAfter(ctx, q.Topic, brokerlist.MadeAt(ctx)) {
+			return protocol.Errorf(protocol.IllegalOperation, "the topic has newer messages here, which would be lost: consume them first")
+		}
 	case *protocol.UpdateUserRequest:
 		if c.Partial {
 			q.Secret = acl.NewSecret(rand.Text())
@@ -159,28 +180,34 @@ func (s *Service) putTopic(ctx context.Context, q *protocol.CreateTopicRequest, 
 	return err
 }
 
-// isObsolete reports whether a change deletes what is newer than it: a restored backup, or the messages of
-// the next topic of that name. A broker can get those while it reaches no name server.
-func (s *Service) isObsolete(ctx context.Context, request protocol.Request, later []brokerlist.Change) bool {
-	made := brokerlist.MadeAt(ctx)
-	switch q := request.(type) {
-	case *protocol.DeleteTopicRequest:
-		stats, err := protocol.Call(ctx, s.own(), &protocol.GetTopicStatsRequest{Topic: q.Topic})
-		if err == nil && slices.ContainsFunc(stats.Queues, func(queue protocol.QueueStats) bool { return queue.LastStoreTime.After(made) }) {
-			if slices.ContainsFunc(later, func(c brokerlist.Change) bool { return c.Code == protocol.CodeCreateTopic && c.Topic == q.Topic }) {
-				return true
-			}
-			s.env.Log.Warn("a topic that the cluster has deleted got more messages here, which a missed deletion may remove", "topic", q.Topic)
-		}
-	case *protocol.DeleteGroupRequest:
-	case *protocol.UpdateSubscriptionRequest:
-		if q.State != protocol.SubscriptionDeleted {
-			return false
-		}
-	default:
-		return false
+// hasMessagesAfter reports whether a topic has a stored or pending message from after a time. A broker can
+// get those for the next topic of that name while it reaches no name server.
+func (s *Service) hasMessagesAfter(ctx context.Context, topic string, made time.Time) (found bool) {
+	if stats, err := protocol.Call(ctx, s.own(), &protocol.GetTopicStatsRequest{Topic: topic}); err == nil {
+		found = slices.ContainsFunc(stats.Queues, func(q protocol.QueueStats) bool { return q.LastStoreTime.After(made) })
 	}
-	return slices.ContainsFunc(s.broker.Pauses(), func(backup protocol.Period) bool { return backup.To.After(made) })
+	newer := func(record []byte) bool { return message.View(record).StoreTime() > made.UnixMilli() }
+	for q := (protocol.ListScheduledRequest{Topic: topic}); !found; {
+		page, err := protocol.Call(ctx, s.own(), &q)
+		if err != nil {
+			break
+		}
+		if found = slices.ContainsFunc(page.Messages, func(m protocol.ScheduledRecord) bool { return newer(m.Record) }); page.Next == 0 {
+			break
+		}
+		q.After = page.Next
+	}
+	for q := (protocol.ListTransactionsRequest{Topic: topic}); !found; {
+		page, err := protocol.Call(ctx, s.own(), &q)
+		if err != nil {
+			break
+		}
+		if found = slices.ContainsFunc(page.Transactions, func(t protocol.OpenTransaction) bool { return t.StoreTime.After(made) }); page.Next == 0 {
+			break
+		}
+		q.After = page.Next
+	}
+	return found
 }
 
 // own returns the broker's handlers.

@@ -19,6 +19,10 @@ import (
 // maxHold limits a request's wait for the broker to catch up.
 const maxHold = 2 * time.Second
 
+// reportPatience is how long a broker without KeepUnconsumed waits for the subscriptions of the
+// others. There they only bring a report of what retention deletes.
+const reportPatience = 10 * time.Second
+
 // Config configures a Service.
 type Config struct {
 	Dir    string // for the IDs of applied changes; the members of a group with failover share it
@@ -39,8 +43,11 @@ type Broker struct {
 	NameServers func(ctx context.Context, f func(context.Context, protocol.Handler) error) error
 	Register    func(context.Context, time.Time) // sends all topics to them
 	// Role reports whether the broker is the master, and whether it belongs in the routes.
-	Role   func() (master, routable bool)
-	Pauses func() []protocol.Period // from each restored backup to its restore
+	Role           func() (master, routable bool)
+	AwaitsLog      func() error             // not nil while a master lacks the tables that it is about to restore
+	Pauses         func() []protocol.Period // from each restored backup to its restore
+	Heard          func(group string) bool  // it has read the subscriptions of that broker group
+	KeepUnconsumed bool
 	// Serve passes a request to the broker's handlers, with every permission.
 	Serve func(context.Context, protocol.Request) (any, error)
 }
@@ -51,8 +58,10 @@ type Service struct {
 	cfg    Config
 	mux    node.Mux
 	broker Broker
+	began  time.Time
 
 	current   atomic.Bool    // the broker has tried to register, and has nothing to apply
+	warned    atomic.Bool    // of a broker group that it has not heard from
 	wake      chan struct{}  // 1 slot: the task may have work
 	deferring statefile.Turn // keeps the IDs of this broker's changes in their order
 
@@ -70,7 +79,10 @@ type Service struct {
 
 // New returns a Service with an empty list.
 func New(env node.Env, cfg Config) *Service {
-	return &Service{env: env, cfg: cfg, isNew: cfg.IsNew, wake: make(chan struct{}, 1), deferring: statefile.NewTurn(), changed: make(chan struct{})}
+	return &Service{
+		env: env, cfg: cfg, began: time.Now(), isNew: cfg.IsNew,
+		wake: make(chan struct{}, 1), deferring: statefile.NewTurn(), changed: make(chan struct{}),
+	}
 }
 
 // Attach registers the commands, and makes those about accounts defer their changes. Call it after
@@ -157,20 +169,24 @@ func (s *Service) Await(ctx context.Context, from string, traits node.Traits) er
 	}
 }
 
-// HoldsRetention reports whether nothing may be deleted, because a topic's retention may have changed.
-// Before a name server has responded, that applies only to deletions for age.
+// HoldsRetention reports whether nothing may be deleted, because the broker may lack a topic's retention or a
+// subscription. Before a name server has responded, that applies only to deletions for age.
 func (s *Service) HoldsRetention(forAge bool) bool {
 	behind, _ := s.behind(false)
 	_, routable := s.broker.Role()
+	unheard := (s.broker.KeepUnconsumed || forAge && time.Since(s.began) < reportPatience) && s.Unheard()
+	if unheard && time.Since(s.began) > reportPatience && !s.warned.Swap(true) {
+		s.env.Log.Warn("no messages are deleted until every broker group has responded with its subscriptions: start the stopped ones, or remove them")
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return behind || forAge && routable && !s.informed
+	return behind || unheard || forAge && routable && !s.informed
 }
 
-// Unheard reports whether the list has another broker group of PocketMQ for which heard is false.
-func (s *Service) Unheard(heard func(group string) bool) bool {
+// Unheard reports whether another broker group of PocketMQ may have subscriptions that the broker has never read.
+func (s *Service) Unheard() bool {
 	for key, e := range s.List() {
-		if brokerlist.IsGroup(key) && key != s.env.Name && e.Cluster == s.env.Cluster && e.CatchesUp && !e.Removed && !heard(key) {
+		if brokerlist.IsGroup(key) && key != s.env.Name && e.Cluster == s.env.Cluster && e.CatchesUp && !e.Removed && !s.broker.Heard(key) {
 			return true
 		}
 	}

@@ -174,11 +174,11 @@ func (s *Server) mergeBrokerList(_ context.Context, _ *node.Session, q *protocol
 	return &protocol.MergeBrokerListResponse{List: v.data}, nil
 }
 
-// stopped returns the listed broker groups that have no master in the routes, or have changes to apply.
+// stopped returns the listed broker groups that have no master in the routes, or have yet to restore tables or apply changes.
 func (s *Server) stopped(routed []protocol.BrokerData) (groups []protocol.BrokerData) {
 	for name, e := range s.list.current.Load().List {
 		i := slices.IndexFunc(routed, func(b protocol.BrokerData) bool { return b.BrokerName == name })
-		if brokerlist.IsGroup(name) && !e.Removed && (i < 0 || routed[i].Addrs[protocol.MasterID] == "" || len(e.Changes) > 0) {
+		if brokerlist.IsGroup(name) && !e.Removed && (i < 0 || routed[i].Addrs[protocol.MasterID] == "" || len(e.Changes) > 0 || e.Restoring) {
 			groups = append(groups, protocol.BrokerData{Cluster: e.Cluster, BrokerName: name, Addrs: map[int64]string{protocol.MasterID: e.Addr}})
 		}
 	}

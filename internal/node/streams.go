@@ -56,7 +56,8 @@ func (s *Streams) Read(session *Session, what string, offset int64, open func() 
 			return nil, false, err
 		}
 	} else if current == nil || current.offset != offset {
-		return nil, false, protocol.Errorf(protocol.SystemError, "the %s cannot continue at byte %d, because the connection was lost; start it again", what, offset)
+		return nil, false, protocol.Errorf(protocol.SystemError,
+			"the %s cannot continue at byte %d, because the connection was lost; start it again", what, offset)
 	}
 	page = make([]byte, current.PageSize)
 	n, err := io.ReadFull(current, page)

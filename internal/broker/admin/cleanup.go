@@ -44,9 +44,6 @@ func (h *Handlers) cleanUnusedTopics(ctx context.Context, session *node.Session,
 		}
 		h.Env.Log.Info("queues of an unknown topic deleted", "topic", topic)
 	}
-	if err := h.Replica.ReplicateChanges(ctx); err != nil {
-		return nil, err
-	}
 	return &protocol.CleanUnusedTopicsResponse{}, nil
 }
 

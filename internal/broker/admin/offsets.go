@@ -32,7 +32,7 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 	}
 	first, last := 0, topic.ReadQueues-1
 	bound := h.Progress.IsBound(q.Group, q.Topic)
-	onlyLite := bound && !h.Progress.HasOffsets(q.Group, q.Topic)
+	onlyLite := bound && !h.Meta.HasOffsets(q.Group, q.Topic)
 	switch {
 	case onlyLite && (q.QueueID >= 0 || q.Offset != nil):
 		return nil, protocol.Errorf(protocol.InvalidParameter, "group %s reads the lite topics of %s, not its queues: reset it to a time", q.Group, q.Topic)

@@ -70,7 +70,7 @@ func (h *Handlers) checkRemovedQueues(c protocol.TopicConfig) error {
 }
 
 func (h *Handlers) checkGroupDone(r removal, group string) error {
-	if h.Progress.IsBound(group, r.topic) && !h.Progress.HasOffsets(group, r.topic) { // lite topics stay readable while any queue is
+	if h.Progress.IsBound(group, r.topic) && !h.Meta.HasOffsets(group, r.topic) { // lite topics stay readable while any queue is
 		if r.to > 0 {
 			return nil
 		}

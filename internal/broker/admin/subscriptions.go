@@ -18,7 +18,8 @@ func (h *Handlers) handleSubscriptions(mux node.Mux) {
 	node.Handle(mux, h.listSubscriptions, access.Typed(access.ListSubscriptions))
 }
 
-func (h *Handlers) updateSubscription(ctx context.Context, _ *node.Session, q *protocol.UpdateSubscriptionRequest) (*protocol.UpdateSubscriptionResponse, error) {
+func (h *Handlers) updateSubscription(ctx context.Context, _ *node.Session,
+	q *protocol.UpdateSubscriptionRequest) (*protocol.UpdateSubscriptionResponse, error) {
 	if err := cmp.Or(h.Meta.ValidateGroup(q.Group), message.ValidateTopic(q.Topic)); err != nil {
 		return nil, protocol.BadName(err)
 	}

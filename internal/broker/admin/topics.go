@@ -140,7 +140,7 @@ func (h *Handlers) restartConsumers(topic string, queues int) {
 // dropMessages deletes a topic's delayed and stored messages, even if the caller
 // gives up. It returns the number of queues that the topic had in the store.
 func (h *Handlers) dropMessages(delays *delay.Service, topic string) (queues int, err error) {
-	ctx, st := h.Env.Tasks.Context(), h.Storage.Store()
+	ctx := h.Env.Tasks.Context()
 	// A pop that has read the topic must be in the log before the deletion.
 	if err := h.ForgetPopped(ctx, func(_, popped string, _ int) bool { return lite.Parent(popped) == topic }, func() {}); err != nil {
 		return 0, err
@@ -148,20 +148,7 @@ func (h *Handlers) dropMessages(delays *delay.Service, topic string) (queues int
 	if err := h.Replica.Limited(ctx, func(ctx context.Context) error { return delays.Delete(ctx, topic) }); err != nil {
 		return 0, err
 	}
-	// Slaves must not apply the old offsets to new queues.
-	h.Meta.DropTopic(topic)
-	if _, err := h.Replica.LogChanges(); err != nil {
-		return 0, err
-	}
-	if err := h.Meta.DropLiteTopicsOf(ctx, topic, h.Replica.LogChanges); err != nil {
-		return 0, err
-	}
-	queues = st.QueueCount(topic)
-	if err = st.DropTopic(ctx, topic); errors.Is(err, store.ErrFlushTimeout) {
-		h.Env.Log.Warn("the deletion of a topic is not synced yet", "topic", topic, "err", err)
-		return queues, nil
-	}
-	return queues, err
+	return h.Meta.DropQueues(topic)
 }
 
 func (h *Handlers) getTopicConfig(_ context.Context, _ *node.Session, q *protocol.GetTopicConfigRequest) (*protocol.GetTopicConfigResponse, error) {

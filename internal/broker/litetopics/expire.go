@@ -111,7 +111,7 @@ func (s *Service) delete(ctx context.Context, parent string, batch []idleQueue) 
 		return keys
 	}, func() {
 		dropped, dropErr = s.Meta.DropLiteQueues(ctx, ends, func() error {
-			_, err := s.Replica.LogChanges()
+			_, err := s.Meta.LogChanges()
 			if err == nil {
 				gate.Report(lost)
 			}

@@ -105,7 +105,9 @@ func (s *Service) bind(ctx context.Context, q *protocol.SyncLiteRequest) (lite.G
 }
 
 func (s *Service) readsQueues(group string) bool {
-	return slices.ContainsFunc(s.Meta.Offsets.TopicsOf(group), func(topic string) bool { return !message.IsRetryTopic(topic) && s.HasOffsets(group, topic) })
+	return slices.ContainsFunc(s.Meta.Offsets.TopicsOf(group), func(topic string) bool {
+		return !message.IsRetryTopic(topic) && s.Meta.HasOffsets(group, topic)
+	})
 }
 
 // checkUnnamed refuses a durable broker's binding that would leave a message without a reader.

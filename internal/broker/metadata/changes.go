@@ -50,17 +50,21 @@ func (m *Metadata) HasUnlogged() bool {
 }
 
 // LogChanges appends a master's unlogged changes to its log, and reports whether there were any.
-// After an error they stay unlogged.
-func (m *Metadata) LogChanges() (logged bool, _ error) { return m.log(Deletion{}, Deletion{}) }
+// It does not wait for slaves. After an error they stay unlogged. Without failover no slave is
+// elected, so a change succeeds without its record.
+func (m *Metadata) LogChanges() (logged bool, err error) {
+	if logged, err = m.log(Deletion{}, Deletion{}); !m.cfg.Failover {
+		err = nil
+	}
+	return logged, err
+}
 
 // log is LogChanges with the start or the end of a deletion. Calls are serialized, so that later
 // records hold later values.
 func (m *Metadata) log(begun, finished Deletion) (logged bool, _ error) {
 	m.logging.Lock()
 	defer m.logging.Unlock()
-	var records []*change
-	var entries int
-	needed := m.replicated() || begun != finished
+	records, entries, needed := []*change(nil), 0, m.replicated() || begun != finished
 	withRoom := func(n int) *change {
 		if entries += n; len(records) == 0 || entries > entriesPerRecord {
 			records, entries = append(records, &change{Subscriptions: make(map[string]groups.Records)}), n

@@ -79,8 +79,9 @@ func (m *Metadata) Interrupted(lost TableSet) map[Deletion]bool {
 	return effective
 }
 
-// FinishDeletions completes the result of Interrupted. Call it after Lead, before a master's first write.
-func (m *Metadata) FinishDeletions(interrupted map[Deletion]bool) {
+// Begin is Lead before a master's first write. It also completes the result of Interrupted.
+func (m *Metadata) Begin(epoch int64, interrupted map[Deletion]bool) {
+	m.Lead(epoch)
 	defer m.forgetReleasedDeletions()
 	for d, effective := range interrupted {
 		var err error
@@ -101,16 +102,26 @@ func (m *Metadata) finish(d Deletion) error {
 		m.Offsets.DeleteGroup(d.Group)
 		return m.Offsets.Persist()
 	}
-	m.DropTopic(d.Topic)
+	_, err := m.DropQueues(d.Topic)
+	return errors.Join(err, m.dropDelayed(d.Topic, math.MaxInt64), m.Offsets.Persist())
+}
+
+// DropQueues deletes a topic's offsets, lite topics and queues, and returns the number of those queues.
+func (m *Metadata) DropQueues(topic string) (queues int, _ error) {
+	ctx, st := m.env.Tasks.Context(), m.storage.Store()
+	m.DropTopic(topic) // first, or slaves would apply the old offsets to new queues
 	if _, err := m.LogChanges(); err != nil {
-		return err
+		return 0, err
 	}
-	liteErr := m.DropLiteTopicsOf(m.env.Tasks.Context(), d.Topic, m.LogChanges)
-	err := m.storage.Store().DropTopic(m.env.Tasks.Context(), d.Topic)
-	if errors.Is(err, store.ErrFlushTimeout) {
-		err = nil
+	if err := m.dropLiteTopicsOf(ctx, topic); err != nil {
+		return 0, err
 	}
-	return errors.Join(liteErr, err, m.dropDelayed(d.Topic, math.MaxInt64), m.Offsets.Persist())
+	queues = st.QueueCount(topic)
+	if err := st.DropTopic(ctx, topic); !errors.Is(err, store.ErrFlushTimeout) {
+		return queues, err
+	}
+	m.env.Log.Warn("the deletion of a topic is not synced yet", "topic", topic)
+	return queues, nil
 }
 
 // TopicDropped follows at a slave the record that drops a topic's queues. Other records change the

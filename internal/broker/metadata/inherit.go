@@ -73,19 +73,13 @@ func (m *Metadata) Leftovers() *groups.Leftovers { return m.cfg.Inherited.Leftov
 // inherit applies Config.Inherited to the groups, and to the topics that exist here.
 func (m *Metadata) inherit() error {
 	in := m.cfg.Inherited
-	var groups []protocol.GroupConfig
+	var configs []protocol.GroupConfig
 	for name, c := range in.groups {
 		own, _ := m.Groups.Get(name)
 		c.Subscribed, c.Records = own.Subscribed, own.Records
-		groups = append(groups, c)
+		configs = append(configs, c)
 	}
-	if len(groups) > 0 {
-		if err := m.editGroups(groups); err != nil {
-			return err
-		}
-	}
-	_, err := m.inheritAttributes(in.attributes)
-	return err
+	return errors.Join(m.editGroups(configs), m.inheritAttributes(in.attributes))
 }
 
 // InheritConfigured gives the topics that ApplyConfig has created the attributes that lookUp finds in
@@ -97,21 +91,18 @@ func (m *Metadata) InheritConfigured(lookUp func(names []string) (map[string]pro
 		return nil
 	}
 	elsewhere, lookUpErr := lookUp(*names)
-	_, err := m.inheritAttributes(elsewhere)
-	if err = errors.Join(lookUpErr, err); err != nil {
+	err := errors.Join(lookUpErr, m.inheritAttributes(elsewhere))
+	if err != nil {
 		m.configured.CompareAndSwap(nil, names)
 	}
 	return err
 }
 
-func (m *Metadata) inheritAttributes(elsewhere map[string]protocol.Attributes) (changed bool, err error) {
-	if len(elsewhere) == 0 {
-		return false, nil
-	}
+func (m *Metadata) inheritAttributes(elsewhere map[string]protocol.Attributes) error {
 	configs, err := m.Topics.Inherit(time.Now(), elsewhere)
 	for _, c := range configs {
-		m.touchTopic(c.Name)
+		m.hooks.TopicChanged(c.Name)
 		m.TopicChanged(c.Name, c.ReadQueues)
 	}
-	return len(configs) > 0, err
+	return err
 }

@@ -51,8 +51,8 @@ func (m *Metadata) DropLiteQueues(ctx context.Context, ends map[string]int64, re
 	return dropped, err
 }
 
-// DropLiteTopicsOf is DropLiteQueues for all lite topics of a deleted parent.
-func (m *Metadata) DropLiteTopicsOf(ctx context.Context, parent string, replicate func() (bool, error)) error {
+// dropLiteTopicsOf is DropLiteQueues for all lite topics of a deleted parent.
+func (m *Metadata) dropLiteTopicsOf(ctx context.Context, parent string) error {
 	ends := make(map[string]int64)
 	for queue := range m.LiteQueues(parent) {
 		ends[queue] = math.MaxInt64
@@ -60,7 +60,7 @@ func (m *Metadata) DropLiteTopicsOf(ctx context.Context, parent string, replicat
 	if len(ends) == 0 || parent == "" {
 		return nil
 	}
-	_, err := m.DropLiteQueues(ctx, ends, func() error { _, err := replicate(); return err })
+	_, err := m.DropLiteQueues(ctx, ends, func() error { _, err := m.LogChanges(); return err })
 	return err
 }
 

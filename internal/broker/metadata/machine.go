@@ -19,13 +19,13 @@ import (
 // Machine is the logstate.Machine that applies metadata records. The tables have their own files,
 // which Persist must save before a snapshot of the Machine is saved.
 type Machine struct {
-	meta   *Metadata
-	saving atomic.Bool // saveSoon has started a task that has not begun its save
+	meta    *Metadata
+	unsaved atomic.Bool // a record was applied since BeforeRetention
+	saving  atomic.Bool // saveSoon has started a task that has not begun its save
 
-	mu          sync.Mutex // guards the rest; a leaf
-	state       machineState
-	unsavedFrom int64   // position of the first record since SaveBefore; 0 = none
-	last        applied // see Notify
+	mu    sync.Mutex // guards the rest; a leaf
+	state machineState
+	last  applied // see Notify
 }
 
 // machineState is derived from the log alone. Its JSON encoding is part of the storage format.
@@ -53,9 +53,8 @@ func (*Machine) Oldest() int64        { return 0 }
 // Apply changes the tables in memory. Those of a master are ahead of its records, also of any that it
 // restores from a slave, so there it changes only the Machine's state.
 func (a *Machine) Apply(v message.View) {
-	c := new(change)
+	c, last := new(change), applied{}
 	err := json.Unmarshal(v.Body(), c)
-	var last applied
 	if err == nil && !a.meta.leading.Load() {
 		last, err = a.meta.apply(c)
 	}
@@ -65,9 +64,8 @@ func (a *Machine) Apply(v message.View) {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.last = last; a.unsavedFrom == 0 {
-		a.unsavedFrom = last.position
-	}
+	a.last = last
+	a.unsaved.Store(true)
 	s := &a.state
 	s.TopicRevision, s.GroupRevision = max(s.TopicRevision, c.TopicRevision), max(s.GroupRevision, c.GroupRevision)
 	if n := len(c.Offsets); n > 0 {
@@ -129,16 +127,10 @@ func (m *Metadata) notify(a applied) {
 	}
 }
 
-// SaveBefore saves the tables if they may lack a record up to a position, which retention is about
-// to delete. A failure must not keep a full disk from being freed, and Persist reports it.
-func (a *Machine) SaveBefore(position int64) {
-	a.mu.Lock()
-	due := a.unsavedFrom > 0 && a.unsavedFrom <= position
-	if due {
-		a.unsavedFrom = 0
-	}
-	a.mu.Unlock()
-	if due {
+// BeforeRetention saves the tables if they may lack a record, which retention is about to delete. A
+// failure must not keep a full disk from being freed, and Persist reports it.
+func (a *Machine) BeforeRetention() {
+	if a.unsaved.Swap(false) {
 		_ = a.meta.saveTables()
 	}
 }

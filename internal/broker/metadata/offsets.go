@@ -15,7 +15,7 @@ import (
 // reset is pending, and leaves none for a topic that is being deleted.
 func (m *Metadata) Commit(o Offset) (stored bool, err error) {
 	had, ok := m.Offsets.Query(o.Group, o.Topic, o.Queue)
-	first := !ok && !m.hasOffsets(o.Group, o.Topic)
+	first := !ok && !m.HasOffsets(o.Group, o.Topic)
 	stored, err = m.commit(o, (*offsets.Table).Commit)
 	// Losing a first or a lowered offset could skip messages.
 	switch {
@@ -35,7 +35,8 @@ func (m *Metadata) Commit(o Offset) (stored bool, err error) {
 	return stored, err
 }
 
-func (m *Metadata) hasOffsets(group, topic string) bool {
+// HasOffsets reports whether a group has a committed offset in any queue of a topic.
+func (m *Metadata) HasOffsets(group, topic string) bool {
 	config, _ := m.Topics.Get(topic)
 	for id := range config.ReadQueues {
 		if _, ok := m.Offsets.Query(group, topic, id); ok {

@@ -62,9 +62,9 @@ func (m *Metadata) Saved() (saved TableSet) {
 // the master has stay, and so do the changes in its log that the slave lacks. epoch is that of the slave's log before the copy was taken.
 func (m *Metadata) Restore(lost TableSet, s snapshot.Snapshot, epoch int64) error {
 	var errs [3]error
-	newer := m.changedSince(s)
+	newerTopics, newerGroups := m.changedSince(s)
 	if lost&TopicTable != 0 {
-		configs := slices.DeleteFunc(s.Topics.Values, func(c protocol.TopicConfig) bool { return newer[Deletion{Topic: c.Name}] })
+		configs := slices.DeleteFunc(s.Topics.Values, func(c protocol.TopicConfig) bool { return slices.Contains(newerTopics, c.Name) })
 		for i, c := range configs {
 			if own, ok := m.Topics.Get(c.Name); ok { // it may hold messages in more queues by now
 				configs[i].ReadQueues = max(c.ReadQueues, own.ReadQueues)
@@ -75,7 +75,7 @@ func (m *Metadata) Restore(lost TableSet, s snapshot.Snapshot, epoch int64) erro
 		errs[0] = errors.Join(err, m.CreateConfiguredTopics())
 	}
 	if lost&GroupTable != 0 {
-		errs[1] = m.editGroups(slices.DeleteFunc(s.Groups.Values, func(c protocol.GroupConfig) bool { return newer[Deletion{Group: c.Name}] }))
+		errs[1] = m.editGroups(slices.DeleteFunc(s.Groups.Values, func(c protocol.GroupConfig) bool { return slices.Contains(newerGroups, c.Name) }))
 	}
 	if lost&OffsetTable != 0 {
 		waits := make(map[protocol.GroupOffset]bool) // a merge would end these resets
@@ -94,26 +94,19 @@ func (m *Metadata) Restore(lost TableSet, s snapshot.Snapshot, epoch int64) erro
 	return errors.Join(errs[:]...)
 }
 
-// changedSince returns the topics and groups that the log has changed after a snapshot.
-func (m *Metadata) changedSince(s snapshot.Snapshot) map[Deletion]bool {
-	changed := make(map[Deletion]bool)
+// changedSince returns the names of the topics and groups that the log has changed after a snapshot.
+func (m *Metadata) changedSince(s snapshot.Snapshot) (topics, groups []string) {
 	_ = m.storage.Store().ReplayState(m.env.Tasks.Context(), s.Position, func(at store.StateChange) { // beyond a corrupt record the slave wins
 		var c change
-		if at.Record == nil || statemark.KindOf(at.Record) != statemark.Metadata || json.Unmarshal(at.Record.Body(), &c) != nil {
-			return
-		}
-		for _, name := range c.DeletedTopics {
-			changed[Deletion{Topic: name}] = true
-		}
-		for _, name := range c.DeletedGroups {
-			changed[Deletion{Group: name}] = true
-		}
-		for _, topic := range c.Topics {
-			changed[Deletion{Topic: topic.Name}] = true
-		}
-		for _, group := range c.Groups {
-			changed[Deletion{Group: group.Name}] = true
+		if at.Record != nil && statemark.KindOf(at.Record) == statemark.Metadata && json.Unmarshal(at.Record.Body(), &c) == nil {
+			topics, groups = append(topics, c.DeletedTopics...), append(groups, c.DeletedGroups...)
+			for _, topic := range c.Topics {
+				topics = append(topics, topic.Name)
+			}
+			for _, group := range c.Groups {
+				groups = append(groups, group.Name)
+			}
 		}
 	})
-	return changed
+	return topics, groups
 }

@@ -49,8 +49,7 @@ func (m *Metadata) Promote(epoch int64, lost TableSet) error {
 	// releases log a topic after its messages.
 	mayLag := lost&TopicTable != 0 || m.topicsAt.Load() == 0 || m.Topics.Revision()>>statefile.EpochShift == 0
 	m.ClampOffsets()
-	m.Lead(epoch)
-	m.FinishDeletions(m.Interrupted(lost))
+	m.Begin(epoch, m.Interrupted(lost))
 	n, delaysErr := m.Delays.Clamp(now, func(level int) int64 { return st.MaxOffset(message.ScheduleTopic, level) })
 	if n > 0 {
 		m.env.Log.Warn("delay offsets beyond the end of their queues were lowered", "offsets", n)

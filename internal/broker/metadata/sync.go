@@ -34,19 +34,9 @@ func (m *Metadata) NewSyncer(master protocol.Handler, timeout time.Duration) *Sy
 // Sync passes the slave's own commits to the master, and reads a snapshot. masterEnd is a position that the
 // master's log had before the call.
 func (s *Syncer) Sync(ctx context.Context, masterEnd int64) error {
-	err := errors.Join(s.InstallPending(ctx), s.passCommits(ctx))
+	earlier := errors.Join(s.InstallPending(ctx), s.passCommits(ctx))
 	m, stalled := s.meta, s.pending != nil // a log that stalls on a full disk does not bring the settings that would free it
 	q := protocol.ReadSnapshotRequest{Settings: stalled || m.Topics.NeedsCopy() || m.Groups.NeedsCopy(), Progress: !stalled}
-	return errors.Join(err, s.read(ctx, q, masterEnd), s.InstallPending(ctx))
-}
-
-// SyncSettings installs the master's topics and groups.
-func (s *Syncer) SyncSettings(ctx context.Context, masterEnd int64) error {
-	return s.read(ctx, protocol.ReadSnapshotRequest{Settings: true}, masterEnd)
-}
-
-func (s *Syncer) read(ctx context.Context, q protocol.ReadSnapshotRequest, masterEnd int64) error {
-	m := s.meta
 	before := m.revisions()
 	got, err := snapshot.Fetch(ctx, s.master, q, s.timeout)
 	if got.Offsets != nil {
@@ -56,7 +46,7 @@ func (s *Syncer) read(ctx context.Context, q protocol.ReadSnapshotRequest, maste
 	if m.unregistered.Swap(false) {
 		m.warnUnregistered(m.registrar.Register(ctx, registrar.Timeout))
 	}
-	return err
+	return errors.Join(earlier, err, s.InstallPending(ctx))
 }
 
 // Pending reports whether a snapshot waits for the log.

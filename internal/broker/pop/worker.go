@@ -209,7 +209,7 @@ func (w *worker) saveOffsets(queues []change) error {
 			w.Log.Meta.Offsets.Decide(c.Group, c.Topic, c.Queue)
 		}
 	}
-	if _, err := w.Log.Replica.LogChanges(); err != nil {
+	if _, err := w.Log.Meta.LogChanges(); err != nil {
 		return err
 	}
 	if err := w.Log.Meta.Offsets.Persist(); err != nil {

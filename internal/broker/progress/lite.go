@@ -14,14 +14,11 @@ import (
 // IsBound reports whether a group reads the lite topics of a topic.
 func (t *Tracker) IsBound(group, topic string) bool { return t.Meta.Groups.Lite(group).Parent == topic }
 
-// HasOffsets reports whether a group has an offset in a topic's own queues.
-func (t *Tracker) HasOffsets(group, topic string) bool { return len(t.committedIn(group, topic)) > 0 }
-
 // SkipsUnnamed reports whether no subscription would get a message of a parent that has no lite
 // topic. It counts the group binds as bound already; that may be "".
 func (t *Tracker) SkipsUnnamed(parent, binds string) bool {
 	for s := range t.ScopesIn(parent) {
-		bound := s.Group == binds || t.IsBound(s.Group, parent) && !t.HasOffsets(s.Group, parent)
+		bound := s.Group == binds || t.IsBound(s.Group, parent) && !t.Meta.HasOffsets(s.Group, parent)
 		if !bound && (groups.Keeps(t.Subscriptions(s).Of(parent)) || s.Broadcasting && slices.Contains(s.Topics, parent)) {
 			return false
 		}
@@ -42,7 +39,7 @@ func (t *Tracker) committedOrBound(group, topic string) []string {
 // can still read the parent's own queues in a bound group.
 func (t *Tracker) QueueIDs(group, topic string, n int) iter.Seq[int] {
 	return func(yield func(int) bool) {
-		if n > 0 && t.IsBound(group, topic) && (!yield(protocol.AllQueues) || !t.HasOffsets(group, topic)) {
+		if n > 0 && t.IsBound(group, topic) && (!yield(protocol.AllQueues) || !t.Meta.HasOffsets(group, topic)) {
 			return
 		}
 		for id := 0; id < n && yield(id); id++ {

@@ -246,11 +246,8 @@ func (t *Tracker) committedIn(group, topic string) []string {
 	if topic == AllTopics {
 		return t.Meta.Offsets.TopicsOf(group)
 	}
-	config, _ := t.Meta.Topics.Get(topic)
-	for id := range config.ReadQueues {
-		if _, ok := t.Meta.Offsets.Query(group, topic, id); ok {
-			return []string{topic}
-		}
+	if t.Meta.HasOffsets(group, topic) {
+		return []string{topic}
 	}
 	return nil
 }

@@ -49,7 +49,7 @@ func (r *Replica) Append(ctx context.Context, batch *store.Batch, wait Wait) (Ap
 // AppendFor is Append for a batch that several callers share.
 func (r *Replica) AppendFor(ctx context.Context, callers int, batch *store.Batch, wait Wait) (Appended, error) {
 	if r.meta.Topics.HasUnlogged() { // the next master must have the topic of each message
-		if _, err := r.LogChanges(); err != nil {
+		if _, err := r.meta.LogChanges(); err != nil {
 			return Appended{}, err
 		}
 	}

@@ -11,16 +11,6 @@ import (
 	"github.com/pocketmq/pocketmq/store"
 )
 
-// LogChanges appends a master's unlogged metadata changes, and reports whether there were any. It does
-// not wait for slaves. Call it between BeginWrite and EndWrite. Without failover no slave is
-// elected, so a change succeeds without its record.
-func (r *Replica) LogChanges() (logged bool, err error) {
-	if logged, err = r.meta.LogChanges(); r.Failover() {
-		return logged, err
-	}
-	return logged, nil
-}
-
 // AppendChange is the hook that writes a metadata record.
 func (r *Replica) AppendChange(body []byte) error {
 	batch := r.store().NewBatch()
@@ -37,7 +27,7 @@ func (r *Replica) AppendChange(body []byte) error {
 // ReplicateChanges makes the metadata changes so far as durable as an acknowledged message.
 // Call it between BeginWrite and EndWrite. Its errors are wire errors.
 func (r *Replica) ReplicateChanges(ctx context.Context) error {
-	if _, err := r.LogChanges(); err != nil {
+	if _, err := r.meta.LogChanges(); err != nil {
 		return err
 	}
 	return r.awaitChanges(ctx)
@@ -53,7 +43,7 @@ func (r *Replica) ReplicateCommit(ctx context.Context, wait bool) {
 		return // a slave passes its commits to the next master
 	}
 	defer r.EndWrite()
-	logged, err := r.LogChanges()
+	logged, err := r.meta.LogChanges()
 	if tooFew, refused := r.checkReplicas(r.slaves.Load()); logged && wait && !tooFew && refused == nil {
 		err = r.awaitChanges(ctx)
 	}
@@ -78,7 +68,7 @@ func (r *Replica) confirmChanges(ctx context.Context) error {
 		return err
 	}
 	defer r.EndWrite()
-	if _, err := r.LogChanges(); err != nil {
+	if _, err := r.meta.LogChanges(); err != nil {
 		return err
 	}
 	if tooFew, refused := r.checkReplicas(r.slaves.Load()); tooFew || refused != nil {

@@ -133,7 +133,7 @@ func (r transitions) Serve(epoch int64, set []ha.Member, setEpoch int64) error {
 		return err
 	}
 	r.role.Store(&Role{Master: true, Epoch: epoch})
-	if _, err := r.LogChanges(); err != nil {
+	if _, err := r.meta.LogChanges(); err != nil {
 		r.env.Log.Warn("configured topics are not replicated yet", "err", err)
 	}
 	r.hooks.RoleChanged()

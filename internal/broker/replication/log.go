@@ -64,7 +64,7 @@ func (r *Replica) dispatchedSinceElection() int64 {
 
 func (l replicaLog) Append(ctx context.Context, b ha.Batch) error {
 	if b.First == 1 && !l.settingsCopied.Load() {
-		if err := l.copySettings(ctx); err != nil {
+		if err := l.syncFirst(ctx); err != nil {
 			return err
 		}
 	}
@@ -113,7 +113,7 @@ func (l replicaLog) Begin(ctx context.Context, position int64, state []byte) err
 			return fmt.Errorf("the master's log begins at %d, but its start state %q is invalid: %w", position, truncate.Name(string(state)), store.ErrDamaged)
 		}
 	}
-	if err := l.copySettings(ctx); err != nil {
+	if err := l.syncFirst(ctx); err != nil {
 		return err
 	}
 	defer l.forgetLostRecords() // the log may now end before the confirmed position

@@ -43,8 +43,7 @@ func (r *Replica) startStaticMaster(ctx context.Context) error {
 	if r.Standalone() {
 		r.role.Store(&Role{Master: true, Epoch: r.lastEpoch()})
 		r.beginStaticRun()
-		r.meta.Lead(r.lastEpoch())
-		r.meta.FinishDeletions(interrupted)
+		r.meta.Begin(r.lastEpoch(), interrupted)
 		r.startServices(tasks)
 		return nil
 	}
@@ -55,8 +54,7 @@ func (r *Replica) startStaticMaster(ctx context.Context) error {
 		// epoch that this log has lost.
 		r.store().AwaitEpoch()
 	}
-	r.meta.Lead(r.lastEpoch())
-	r.meta.FinishDeletions(interrupted)
+	r.meta.Begin(r.lastEpoch(), interrupted)
 	if slaves != nil {
 		r.startServices(tasks)
 		tasks.Go(func(ctx context.Context) { r.serveReplicas(ctx, slaves, l) })
@@ -81,10 +79,10 @@ var (
 	errAwaitsLog = errors.New("its directory is empty and it waits to restore its log: start its slaves, with empty directories to discard their messages")
 )
 
-// AwaitsLog returns a wire error while the master waits for the log of a slave, whose tables would undo a change.
+// AwaitsLog returns a wire error while the master waits for the log of a slave, whose tables it lacks until then.
 func (r *Replica) AwaitsLog() error {
 	if cause := r.noEpoch.Load(); cause != nil && errors.Is(*cause, errAwaitsLog) {
-		return protocol.Errorf(protocol.ServiceNotAvailable, "%s takes no changes yet: %v", r.env.Node(), *cause)
+		return protocol.Errorf(protocol.ServiceNotAvailable, "%s has no topics and groups yet: %v", r.env.Node(), *cause)
 	}
 	return nil
 }

@@ -55,7 +55,7 @@ func (r *Replica) syncMetadata(ctx context.Context) {
 		case <-timer.C:
 		}
 		starting := r.groupStarting()
-		err := r.syncOnce(ctx, &link, full)
+		err := r.syncOnce(ctx, &link, full, false)
 		if _, responded := errors.AsType[*protocol.Error](err); err != nil && !responded {
 			link.close()
 			r.registrar.ForgetMaster()
@@ -81,28 +81,15 @@ func (r *Replica) syncMetadata(ctx context.Context) {
 	}
 }
 
-// copySettings imports the master's topics and groups before a slave with failover begins its
-// log. Otherwise it could be elected without the settings that precede its first record.
-func (r *Replica) copySettings(ctx context.Context) error {
+// syncFirst precedes the start of the log at a slave with failover. Otherwise it could be elected
+// without the settings that precede its first record.
+func (r *Replica) syncFirst(ctx context.Context) error {
 	if !r.Failover() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, r.cfg.Housekeeping)
-	defer cancel()
-	status, _ := r.MasterLink()
-	addr, err := r.masterClientAddr(ctx, true)
-	var conn protocol.Conn
-	if err == nil {
-		conn, err = r.dialBroker(ctx, addr)
-	}
-	if err != nil {
-		return fmt.Errorf("topics and groups of the master: %w", err)
-	}
-	defer conn.Close()
-	if _, err := r.readMasterLog(ctx, conn); err != nil {
-		return err
-	}
-	if err := r.meta.NewSyncer(conn, r.cfg.Housekeeping).SyncSettings(ctx, status.MasterEnd); err != nil {
+	var link metadataLink
+	defer link.close()
+	if err := r.syncOnce(ctx, &link, true, true); err != nil {
 		return fmt.Errorf("topics and groups of the master: %w", err)
 	}
 	return nil
@@ -123,8 +110,9 @@ func (r *Replica) masterClientAddr(ctx context.Context, serving bool) (string, e
 	return master.Client, nil
 }
 
-// syncOnce connects if necessary. Unless full, it only imports pending tables.
-func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full bool) error {
+// syncOnce connects if necessary. Unless full, it only imports pending tables. accepted
+// means that the master is known to have accepted this slave's connection.
+func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full, accepted bool) error {
 	status, _ := r.MasterLink()
 	if errors.Is(status.Err, ha.ErrConfirmedMissing) || errors.Is(status.Err, ha.ErrDiverged) || errors.Is(status.Err, ha.ErrOldEpoch) {
 		return status.Err // the tables belong to the log that the slave keeps
@@ -132,7 +120,7 @@ func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full bool) e
 	if r.storage.ReadOnly() {
 		return r.store().Err() // so do these, until the log is copied again
 	}
-	addr, err := r.masterClientAddr(ctx, status.Connected)
+	addr, err := r.masterClientAddr(ctx, accepted || status.Connected)
 	if err != nil {
 		return err
 	}

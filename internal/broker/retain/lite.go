@@ -37,7 +37,7 @@ func (p *Policy) LiteGate(parent string) LiteGate {
 }
 
 func (p *Policy) coversLite(group, parent string) bool {
-	return p.Meta.Groups.Lite(group).Parent != "" || !p.HasOffsets(group, parent)
+	return p.Meta.Groups.Lite(group).Parent != "" || !p.Meta.HasOffsets(group, parent)
 }
 
 // Allows reports whether a lite topic may be deleted, and what the groups would lose.
