@@ -67,15 +67,15 @@ func TestHA03_CopiedOffsetsNeverLeadTheLog(t *testing.T) {
 		c.send(0, 10, "T", "")
 		c.commit(0, 8)
 		c.send(1, 7, "T", "")
-		require.NoError(c, c.copy.Sync(c.Context(), 0))
+		require.NoError(c, c.copy.Sync(c.Context(), 0, false))
 		assert.EqualValues(c, -1, c.offset(c.slave), "8 presumes a log of 10")
 		c.commit(0, 9)
 		c.send(0, 100, "T", "") // the slave is always a little behind
 		c.send(1, 3, "T", "")
-		require.NoError(c, c.copy.Sync(c.Context(), 0))
+		require.NoError(c, c.copy.Sync(c.Context(), 0, false))
 		assert.EqualValues(c, 8, c.offset(c.slave), "what waited is not replaced by something newer")
 		c.send(1, 100, "T", "")
-		require.NoError(c, c.copy.Sync(c.Context(), 0))
+		require.NoError(c, c.copy.Sync(c.Context(), 0, false))
 		assert.EqualValues(c, 9, c.offset(c.slave))
 	})
 }
@@ -85,10 +85,10 @@ func TestHA04_ASlavesCommitsReachTheMaster(t *testing.T) {
 		c.send(0, 100, "T", "")
 		c.send(1, 100, "T", "")
 		c.commit(0, 40)
-		require.NoError(c, c.copy.Sync(c.Context(), 0))
+		require.NoError(c, c.copy.Sync(c.Context(), 0, false))
 		assert.EqualValues(c, 40, c.offset(c.slave))
 		c.commit(1, 100)
-		require.NoError(c, c.copy.Sync(c.Context(), 0))
+		require.NoError(c, c.copy.Sync(c.Context(), 0, false))
 		assert.EqualValues(c, 100, c.offset(c.master))
 		assert.EqualValues(c, 100, c.offset(c.slave))
 		assert.Empty(c, c.slave.meta.Offsets.Own())
@@ -105,7 +105,7 @@ func TestASlaveHasTopicsAndGroupsOfItsMaster(t *testing.T) {
 		group.RetryMaxTimes = 3
 		_, err = c.conns[0].UpdateGroup(ctx, &protocol.UpdateGroupRequest{Config: group})
 		require.NoError(c, err)
-		require.NoError(c, c.copy.Sync(ctx, 0))
+		require.NoError(c, c.copy.Sync(ctx, 0, false))
 		_, ok := c.slave.meta.Topics.Get("U")
 		assert.True(c, ok)
 		got, _ := c.slave.meta.Groups.Get("g")
@@ -122,7 +122,7 @@ func TestASlaveHasTopicsAndGroupsOfItsMaster(t *testing.T) {
 		synctest.Wait()
 		begin := time.Now()
 		c.send(1, 1, "T", "") // the deletion is a record of the log
-		require.NoError(c, c.copy.Sync(ctx, 0))
+		require.NoError(c, c.copy.Sync(ctx, 0, false))
 		var e *protocol.Error
 		require.ErrorAs(c, <-ended, &e)
 		assert.Equal(c, protocol.TopicNotExist, e.Code)
@@ -163,12 +163,12 @@ func TestHA03_ANewMasterBeginsWithinItsLog(t *testing.T) {
 		assert.EqualValues(c, 90, c.offset(c.slave), "all 20 are to come")
 
 		// The former master's tables are older now, and it follows.
-		err = c.copy.Sync(ctx, 0)
+		err = c.copy.Sync(ctx, 0, false)
 		assert.ErrorIs(c, err, protocol.ErrStaleVersion)
 		c.master.meta.Demote()
 		c.send(0, 50, "T", "")
 		back := c.master.meta.NewSyncer(protocol.FromBrokerConn(c.conns[1]), time.Second)
-		require.NoError(c, back.Sync(ctx, 0))
+		require.NoError(c, back.Sync(ctx, 0, false))
 		assert.EqualValues(c, 90, c.offset(c.master))
 	})
 }
@@ -177,7 +177,7 @@ func TestACopyContinuesAfterOnePartFails(t *testing.T) {
 	copying(t, func(c *copied) {
 		c.commit(0, 0)
 		c.copy = c.slave.meta.NewSyncer(protocol.FromBrokerConn(withoutTopics{c.conns[0]}), time.Second)
-		assert.ErrorContains(c, c.copy.Sync(c.Context(), 0), "topics: ")
+		assert.ErrorContains(c, c.copy.Sync(c.Context(), 0, false), "topics: ")
 		assert.Zero(c, c.offset(c.slave))
 	})
 }

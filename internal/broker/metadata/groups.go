@@ -106,7 +106,8 @@ func (m *Metadata) PutGroup(c protocol.GroupConfig) error {
 		m.touchTopic(retry.Name)
 		m.RegisterChanges()
 	}
-	m.groupChanged(c.Name)
+	m.hooks.GroupChanged(c.Name)
+	m.env.Watch.Changed(c.Name)
 	return nil
 }
 
@@ -146,9 +147,4 @@ func (m *Metadata) editGroups(configs []protocol.GroupConfig) error {
 	changed, err := m.Groups.Edit(time.Now(), configs)
 	m.notify(applied{groups: changed.Put})
 	return err
-}
-
-func (m *Metadata) groupChanged(name string) {
-	m.hooks.GroupChanged(name)
-	m.env.Watch.Changed(name)
 }

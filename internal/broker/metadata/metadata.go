@@ -108,6 +108,7 @@ type Metadata struct {
 	creating singleflight.Group // auto-creation, by topic
 	unrouted atomic.Int64       // auto-created topics that may not be routable yet
 
+	lowered      atomic.Bool // see SaveLowered
 	slave        atomic.Bool
 	leading      atomic.Bool    // between Lead and Follow
 	onlyInMemory atomic.Bool    // changes of groups may be neither logged nor saved

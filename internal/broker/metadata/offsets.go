@@ -89,7 +89,7 @@ func (m *Metadata) SaveOffsets(group string) error {
 }
 
 // offsetsChanged saves offsets and wakes the group's watchers. It only logs an error, so that
-// consumption and replication continue on a full disk. Persist repeats the save.
+// consumption continues on a full disk. Persist repeats the save.
 func (m *Metadata) offsetsChanged(group string) {
 	if err := m.Offsets.Persist(); err != nil {
 		m.env.Log.Error("consumer offsets not persisted", "err", err)
@@ -102,9 +102,19 @@ func (m *Metadata) offsetsChanged(group string) {
 func (m *Metadata) ClampOffsets() (lowered bool) {
 	n := m.Offsets.Clamp(m.storage.Store().NextOffset)
 	if n > 0 {
+		m.lowered.Store(true)
 		m.env.Log.Warn("committed offsets beyond the end of their queues were lowered", "offsets", n)
 	}
 	return n > 0
+}
+
+// SaveLowered saves the offsets if ClampOffsets has lowered any. After new appends, a start could not lower them.
+func (m *Metadata) SaveLowered() (err error) {
+	if m.lowered.Load() {
+		err = m.storage.Store().WithReserve(m.Offsets.Persist)
+		m.lowered.Store(err != nil)
+	}
+	return err
 }
 
 // MergeOffsets takes over offsets committed at a slave whose log has the given

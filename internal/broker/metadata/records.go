@@ -35,9 +35,8 @@ func (m *Metadata) beginSubscription(group, topic string) error {
 	if _, err := m.UseGroup(group); err != nil {
 		return err
 	}
-	return m.Groups.EditRecords(time.Now(), []string{group}, func(_ string, old groups.Records) groups.Records {
-		return old.Merge(groups.NextRecord(old.Of(topic), protocol.SubscriptionActive, time.Now()))
-	})
+	m.Groups.MergeRecords(time.Now(), group, groups.NextRecord(m.Records(group).Of(topic), protocol.SubscriptionActive, time.Now()))
+	return m.Groups.Persist()
 }
 
 // declareSubscriptions applies Config.Subscriptions. It creates their groups.
@@ -47,9 +46,6 @@ func (m *Metadata) declareSubscriptions() error {
 		if _, _, err := m.Groups.Ensure(now, name); err != nil {
 			return err
 		}
-	}
-	if len(names) == 0 {
-		return nil
 	}
 	return m.Groups.EditRecords(time.Now(), names, func(group string, records groups.Records) groups.Records {
 		for _, topic := range m.cfg.Subscriptions[group] {

@@ -58,7 +58,7 @@ func (m *Metadata) Promote(epoch int64, lost TableSet) error {
 	if mayLag {
 		topicsErr = m.InferTopicsAfter(m.topicsAt.Load())
 	}
-	return errors.Join(delaysErr, topicsErr, m.Offsets.Persist(),
+	return errors.Join(delaysErr, topicsErr, m.SaveLowered(),
 		m.Delays.SetStateVersion(now, epoch), m.Topics.SetStateVersion(now, epoch), m.Groups.SetStateVersion(now, epoch))
 }
 

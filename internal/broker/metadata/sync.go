@@ -33,10 +33,10 @@ func (m *Metadata) NewSyncer(master protocol.Handler, timeout time.Duration) *Sy
 
 // Sync passes the slave's own commits to the master, and reads a snapshot. masterEnd is a position that the
 // master's log had before the call.
-func (s *Syncer) Sync(ctx context.Context, masterEnd int64) error {
+func (s *Syncer) Sync(ctx context.Context, masterEnd int64, onlySettings bool) error {
 	earlier := errors.Join(s.InstallPending(ctx), s.passCommits(ctx))
 	m, stalled := s.meta, s.pending != nil // a log that stalls on a full disk does not bring the settings that would free it
-	q := protocol.ReadSnapshotRequest{Settings: stalled || m.Topics.NeedsCopy() || m.Groups.NeedsCopy(), Progress: !stalled}
+	q := protocol.ReadSnapshotRequest{Settings: stalled || m.Topics.NeedsCopy() || m.Groups.NeedsCopy(), Progress: !stalled && !onlySettings}
 	before := m.revisions()
 	got, err := snapshot.Fetch(ctx, s.master, q, s.timeout)
 	if got.Offsets != nil {

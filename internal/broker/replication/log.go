@@ -71,7 +71,7 @@ func (l replicaLog) Append(ctx context.Context, b ha.Batch) error {
 	// Offsets beyond the end of the old epoch refer to messages that were lost.
 	if b.Epoch > l.lastEpoch() {
 		l.meta.ClampOffsets()
-		if err := l.store().WithReserve(l.meta.Offsets.Persist); err != nil { // also those that a failed attempt lowered
+		if err := l.meta.SaveLowered(); err != nil {
 			return err
 		}
 	}

@@ -131,10 +131,7 @@ func (r *Replica) saveStaticRun() error {
 	if !r.runUnsaved.Load() {
 		return nil
 	}
-	err := r.meta.PersistLostTail()
-	if err == nil && r.meta.OffsetsLowered { // after new appends, the next start could not lower them
-		err = r.meta.Offsets.Persist()
-	}
+	err := errors.Join(r.meta.PersistLostTail(), r.meta.SaveLowered())
 	if err == nil {
 		err = r.state.beginStaticRun(r.cfg.SyncFlush)
 	}

@@ -110,9 +110,9 @@ func (r *Replica) masterClientAddr(ctx context.Context, serving bool) (string, e
 	return master.Client, nil
 }
 
-// syncOnce connects if necessary. Unless full, it only imports pending tables. accepted
-// means that the master is known to have accepted this slave's connection.
-func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full, accepted bool) error {
+// syncOnce connects if necessary. Unless full, it only imports pending tables. With first it
+// copies only the settings, from a master that has accepted this slave's connection.
+func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full, first bool) error {
 	status, _ := r.MasterLink()
 	if errors.Is(status.Err, ha.ErrConfirmedMissing) || errors.Is(status.Err, ha.ErrDiverged) || errors.Is(status.Err, ha.ErrOldEpoch) {
 		return status.Err // the tables belong to the log that the slave keeps
@@ -120,7 +120,7 @@ func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full, accept
 	if r.storage.ReadOnly() {
 		return r.store().Err() // so do these, until the log is copied again
 	}
-	addr, err := r.masterClientAddr(ctx, accepted || status.Connected)
+	addr, err := r.masterClientAddr(ctx, first || status.Connected)
 	if err != nil {
 		return err
 	}
@@ -140,19 +140,19 @@ func (r *Replica) syncOnce(ctx context.Context, link *metadataLink, full, accept
 	}
 	limited, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	first, err := r.readMasterLog(limited, link.conn) // before the tables, which then are as new as its deletions
+	start, err := r.readMasterLog(limited, link.conn) // before the tables, which then are as new as its deletions
 	if _, responded := errors.AsType[*protocol.Error](err); err != nil && !responded {
 		return err
 	}
-	syncErr := link.syncer.Sync(ctx, status.MasterEnd)
-	if store.IsDiskFull(syncErr) && first > r.store().Positions().Min { // a restart with old tables would keep the disk full
+	syncErr := link.syncer.Sync(ctx, status.MasterEnd, first)
+	if store.IsDiskFull(syncErr) && start > r.store().Positions().Min { // a restart with old tables would keep the disk full
 		syncErr = r.store().WithReserve(r.meta.Persist)
 	}
 	if err := errors.Join(err, syncErr); err != nil {
 		return err
 	}
 	r.settingsCopied.Store(true)
-	if r.masterFirst.Swap(first) != first && first > r.store().Positions().Min {
+	if r.masterFirst.Swap(start) != start && start > r.store().Positions().Min {
 		r.store().DeleteExpired()
 	}
 	return r.state.tablesRestored()
