@@ -321,26 +321,23 @@ func (t *Table) all() iter.Seq2[groupQueue, int64] {
 // queue. It returns how many it lowered. limit runs without a lock. Without Clamp, new
 // messages would count as consumed after a crash or failover that lost the log's tail.
 func (t *Table) Clamp(limit func(topic string, queue int) int64) (n int) {
-	type groupCell struct {
-		group string
+	type keyedCell struct {
+		groupQueue
 		*cell
 	}
-	cells := make(map[Key][]groupCell)
 	t.mu.RLock()
+	cells := make([]keyedCell, 0, len(t.cells))
 	for at, cell := range t.cells {
-		k := Key{at.topic, at.queue}
-		cells[k] = append(cells[k], groupCell{at.group, cell})
+		cells = append(cells, keyedCell{at, cell})
 	}
 	t.mu.RUnlock()
-	for k, group := range cells {
-		end := max(limit(k.Topic, k.Queue), 0)
-		for _, cell := range group {
-			for at := cell.Load(); at > end; at = cell.Load() {
-				if cell.CompareAndSwap(at, end) {
-					t.markUnsaved(groupQueue{cell.group, k.Topic, k.Queue}, nil)
-					n++
-					break
-				}
+	for _, c := range cells {
+		end := max(limit(c.topic, c.queue), 0)
+		for at := c.Load(); at > end; at = c.Load() {
+			if c.CompareAndSwap(at, end) {
+				t.markUnsaved(c.groupQueue, nil)
+				n++
+				break
 			}
 		}
 	}
