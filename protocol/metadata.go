@@ -130,6 +130,8 @@ type ReadSnapshotRequest struct {
 	Settings bool // topics and consumer groups
 	Progress bool // consumer offsets and the progress of delayed messages
 	Own      bool // the offsets that a slave has not passed to its master
+
+	Digest []byte // of the offsets that the caller has, most of which the snapshot then omits
 }
 
 func (*ReadSnapshotRequest) response(*ReadSnapshotResponse) {}

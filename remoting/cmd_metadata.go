@@ -32,6 +32,7 @@ func snapshotRequest(b *binder, q *protocol.ReadSnapshotRequest) {
 	b.bool("settings", &q.Settings, omitZero)
 	b.bool("progress", &q.Progress, omitZero)
 	b.bool("own", &q.Own, omitZero)
+	b.bytes(&q.Digest)
 }
 
 func allOffsetsRequest(b *binder, q *protocol.GetAllConsumerOffsetRequest) {

@@ -154,7 +154,7 @@ func examplesOf() []example {
 		}),
 		exchange(protocol.DeferChangeRequest{BrokerNames: []string{"b"}, Change: []byte(`{"code":215,"body":{"Topic":"T"}}`)}, protocol.DeferChangeResponse{}),
 		exchange(protocol.CatchUpRequest{List: []byte("{}")}, protocol.CatchUpResponse{}),
-		exchange(protocol.ReadSnapshotRequest{Offset: 1, Settings: true, Progress: true, Own: true},
+		exchange(protocol.ReadSnapshotRequest{Offset: 1, Settings: true, Progress: true, Own: true, Digest: []byte{1}},
 			protocol.ReadSnapshotResponse{Data: []byte("data"), Last: true, Position: 7}),
 		exchange(protocol.ReadBackupRequest{Offset: 1}, protocol.ReadBackupResponse{Data: []byte("data"), Last: true}),
 		exchange(protocol.ResumeCheckHalfMessageRequest{Topic: "T", MsgID: "C0A8"}, protocol.ResumeCheckHalfMessageResponse{}),

@@ -22,6 +22,7 @@ func Fetch(ctx context.Context, broker protocol.Handler, q protocol.ReadSnapshot
 		} else if err != nil {
 			return Snapshot{}, fmt.Errorf("metadata snapshot: %w", err)
 		}
+		q.Digest = nil
 		pages, position, q.Offset = append(pages, page.Data), max(position, page.Position), q.Offset+int64(len(page.Data))
 		if page.Last {
 			s, err := Decode(bytes.Join(pages, nil))

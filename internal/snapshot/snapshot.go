@@ -19,6 +19,7 @@ type Snapshot struct {
 	Topics  *statefile.Copy[protocol.TopicConfig]
 	Groups  *statefile.Copy[protocol.GroupConfig]
 	Offsets *protocol.OffsetTable // its lists are in any order
+	Omitted Omitted               `json:",omitempty"` // what Offsets.Offsets lacks because of the request's digest
 	Delays  *protocol.DelayProgress
 	Own     []protocol.OwnOffset
 	// TopicRevision and GroupRevision are those of the tables, also if these are omitted.

@@ -18,7 +18,8 @@ func (m *Metadata) Snapshot(ctx context.Context, q *protocol.ReadSnapshotRequest
 		err = m.BetweenDeletions(ctx, func() { s.Topics, s.Groups = m.Topics.Copy(), m.Groups.Copy() })
 	}
 	if q.Progress {
-		s.Offsets, s.Delays = new(m.Offsets.Copy()), new(m.Delays.Snapshot())
+		s.Offsets, s.Omitted = m.Offsets.Copy(q.Digest)
+		s.Delays = new(m.Delays.Snapshot())
 	}
 	if q.Own {
 		s.Own = m.Offsets.Own()
@@ -61,7 +62,7 @@ func (m *Metadata) installProgress(ctx context.Context, s snapshot.Snapshot, bef
 	if s.Offsets == nil {
 		return nil
 	}
-	err := m.Offsets.Replace(*s.Offsets, before.offsets)
+	err := m.Offsets.Replace(*s.Offsets, s.Omitted, before.offsets)
 	m.notify(applied{moved: true})
 	return errors.Join(err, m.InstallDelays(ctx, s))
 }

@@ -38,6 +38,9 @@ func (s *Syncer) Sync(ctx context.Context, masterEnd int64, onlySettings bool) e
 	m, stalled := s.meta, s.pending != nil // a log that stalls on a full disk does not bring the settings that would free it
 	q := protocol.ReadSnapshotRequest{Settings: stalled || m.Topics.NeedsCopy() || m.Groups.NeedsCopy(), Progress: !stalled && !onlySettings}
 	before := m.revisions()
+	if q.Progress {
+		q.Digest = m.Offsets.Digest()
+	}
 	got, err := snapshot.Fetch(ctx, s.master, q, s.timeout)
 	if got.Offsets != nil {
 		s.pending, s.before = &got, before

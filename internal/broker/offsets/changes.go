@@ -7,11 +7,13 @@ import (
 	"sync/atomic"
 
 	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/internal/snapshot"
 )
 
 // cell holds a committed offset.
 type cell struct {
 	atomic.Int64
+	key     snapshot.Key
 	unsaved atomic.Bool // its key is in Table.unsaved, so further commits need not add it
 }
 

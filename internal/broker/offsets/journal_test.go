@@ -82,7 +82,7 @@ func TestTheJournalAndTheIndexFollowEveryOperation(t *testing.T) {
 			func() { either.DeleteGroup(group) },
 			func() { slave.Lead(0); slave.Follow() },
 			func() { moves := master.Unlogged(); slave.Apply(moves); master.Logged(moves) },
-			func() { all, _ := master.snapshot(); require.NoError(t, slave.Replace(all, slave.Moves())) },
+			func() { all, _ := master.snapshot(); require.NoError(t, slave.Replace(all, nil, slave.Moves())) },
 			func() {
 				own := slave.Own()
 				_, err := master.Merge(own, func(string, int) int64 { return 100 })

@@ -102,6 +102,6 @@ func TestMovesThatOvertookASnapshotStay(t *testing.T) {
 	master.Set("g", "new", 0, 1)
 	master.DeleteTopic("deleted")
 	slave.Apply(master.Unlogged())
-	require.NoError(t, slave.Replace(all, before))
+	require.NoError(t, slave.Replace(all, nil, before))
 	assert.Equal(t, master.Export(), slave.Export())
 }

@@ -2,7 +2,6 @@ package offsets
 
 import (
 	"fmt"
-	"maps"
 	"math"
 	"math/rand/v2"
 	"path/filepath"
@@ -30,7 +29,7 @@ func exchange(t *testing.T, master, slave *Table) {
 	require.NoError(t, err)
 	all := master.Export()
 	slave.Given(own)
-	require.NoError(t, slave.Replace(all, slave.Moves()))
+	require.NoError(t, slave.Replace(all, nil, slave.Moves()))
 }
 
 func TestHA04_ProgressMadeAtASlaveSurvivesItsMastersReturn(t *testing.T) {
@@ -59,7 +58,7 @@ func TestHA04_ProgressMadeAtASlaveSurvivesItsMastersReturn(t *testing.T) {
 	master = open(t, o("master.json"))
 	requireOffset(t, master, 35, "g", "t", 0)
 	all := master.Export()
-	require.NoError(t, slave.Replace(all, slave.Moves()))
+	require.NoError(t, slave.Replace(all, nil, slave.Moves()))
 	requireOffset(t, slave, 100, "g", "t", 0)
 	require.NoError(t, slave.Persist())
 	slave = open(t, o("slave.json"))
@@ -96,7 +95,7 @@ func TestHA04_AResetAtTheMasterOverridesEarlierCommits(t *testing.T) {
 			assert.Empty(t, taken)
 			requireOffset(t, master, 60, "g", "t", 0)
 			all := master.Export()
-			require.NoError(t, slave.Replace(all, slave.Moves()), "without Given: the slave finds it out itself")
+			require.NoError(t, slave.Replace(all, nil, slave.Moves()), "without Given: the slave finds it out itself")
 			requireOffset(t, slave, 60, "g", "t", 0)
 			assert.Empty(t, slave.Own())
 			assert.Equal(t, master.ResetWaits("g", "t", 0), slave.ResetWaits("g", "t", 0))
@@ -115,7 +114,7 @@ func TestAResetDeliveredByASlaveEndsAtTheMaster(t *testing.T) {
 	assert.Equal(t, []any{int64(60), false, true}, []any{at, first, ok})
 	assert.True(t, master.ResetWaits("g", "t", 0))
 	all := master.Export()
-	require.NoError(t, slave.Replace(all, slave.Moves()))
+	require.NoError(t, slave.Replace(all, nil, slave.Moves()))
 	assert.False(t, slave.ResetWaits("g", "t", 0), "nobody is told twice")
 
 	taken, err := master.Merge(slave.Own(), endless)
@@ -209,7 +208,7 @@ func TestMovesOfALaterStateAreLaterThanThoseThatWereLost(t *testing.T) {
 	requireOffset(t, third, 20, "g", "t", 0)
 
 	all := former.Export()
-	err := third.Replace(all, third.Moves())
+	err := third.Replace(all, nil, third.Moves())
 	require.ErrorIs(t, err, protocol.ErrStaleVersion)
 	assert.ErrorContains(t, err, "state 1")
 	requireOffset(t, third, 20, "g", "t", 0)
@@ -229,7 +228,7 @@ func TestOwnOffsetsSurviveAMasterWithAnEmptyTable(t *testing.T) {
 	slave.Commit("g", "t", 0, 100)
 	master = open(t, Options{})
 	all := master.Export()
-	require.NoError(t, slave.Replace(all, slave.Moves()))
+	require.NoError(t, slave.Replace(all, nil, slave.Moves()))
 	master.Reset("g", "t", 0, 7)
 	exchange(t, master, slave)
 	requireOffset(t, slave, 7, "g", "t", 0)
@@ -389,7 +388,7 @@ func (p *pair) step() {
 		if len(p.way) > 0 {
 			own := p.slave.Own()
 			p.slave.Given(p.given[0])
-			require.NoError(p, p.slave.Replace(p.way[0], p.slave.Moves()))
+			require.NoError(p, p.slave.Replace(p.way[0], nil, p.slave.Moves()))
 			p.knows = p.knew[0]
 			p.way, p.knew, p.given = p.way[1:], p.knew[1:], p.given[1:]
 			for _, o := range own {
@@ -416,7 +415,9 @@ func (p *pair) step() {
 
 func (p *pair) all(t *Table) map[groupQueue]int64 {
 	all := make(map[groupQueue]int64)
-	maps.Insert(all, t.all())
+	for _, o := range t.Export().Offsets {
+		all[groupQueueOf(o)] = o.Offset
+	}
 	return all
 }
 

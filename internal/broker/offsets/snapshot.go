@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/pocketmq/pocketmq/internal/snapshot"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -28,15 +29,33 @@ func list(m map[groupQueue]int64) []protocol.GroupOffset {
 	return all
 }
 
-// Copy returns the table for a slave, with its Offsets in any order. It is consistent except for
-// concurrent commits. Read the log position afterwards, or offsets may be ahead of it. The
-// version counts moves, not commits.
-func (t *Table) Copy() protocol.OffsetTable {
-	all, _ := t.unsorted()
-	return all
+// keyed iterates over the cells. Its caller holds the lock.
+func (t *Table) keyed(yield func(snapshot.Key, int64) bool) {
+	for _, cell := range t.cells {
+		if offset := cell.Load(); offset != none && !yield(cell.key, offset) {
+			return
+		}
+	}
 }
 
-// Export is Copy with sorted Offsets.
+// Digest returns what a slave passes to its master's Copy.
+func (t *Table) Digest() []byte {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	return snapshot.Digest(len(t.cells), t.keyed)
+}
+
+// Copy returns the table for a slave, with its Offsets in any order and without most of those in digest.
+// It is consistent except for concurrent commits. Read the log position afterwards, or offsets may be
+// ahead of it. The version counts moves, not commits.
+func (t *Table) Copy(digest []byte) (*protocol.OffsetTable, snapshot.Omitted) {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	omitted := snapshot.Compare(digest, t.keyed)
+	return new(t.copyLocked(omitted)), omitted
+}
+
+// Export returns the whole table with sorted Offsets.
 func (t *Table) Export() protocol.OffsetTable {
 	all, _ := t.snapshot()
 	return all
@@ -47,26 +66,24 @@ func (t *Table) Encode() []byte { return encode(t.snapshot()) }
 
 // snapshot returns the table, and the last known move of each own offset.
 func (t *Table) snapshot() (all protocol.OffsetTable, own []protocol.GroupOffset) {
-	all, own = t.unsorted()
+	t.mu.RLock()
+	all, own = t.copyLocked(nil), list(t.own)
+	t.mu.RUnlock()
 	slices.SortFunc(all.Offsets, compare)
 	return all, own
 }
 
-func (t *Table) unsorted() (all protocol.OffsetTable, own []protocol.GroupOffset) {
-	t.mu.RLock()
-	all = protocol.OffsetTable{
-		Version: protocol.DataVersion{StateVersion: t.state, Counter: t.moves.count},
-		Offsets: make([]protocol.GroupOffset, 0, len(t.cells)), Moved: t.moves.count, MovedBefore: t.moves.floor,
-	}
+func (t *Table) copyLocked(omitted snapshot.Omitted) protocol.OffsetTable {
+	offsets := make([]protocol.GroupOffset, 0, len(t.cells)/(1+len(omitted)))
 	for at, cell := range t.cells {
-		if offset := cell.Load(); offset != none {
-			all.Offsets = append(all.Offsets, at.with(offset))
+		if offset := cell.Load(); offset != none && !omitted.Has(cell.key) {
+			offsets = append(offsets, at.with(offset))
 		}
 	}
-	resets, moved, mine := maps.Clone(t.resets), maps.Clone(t.moves.last), maps.Clone(t.own)
-	t.mu.RUnlock()
-	all.Resets, all.Moves = list(resets), list(moved)
-	return all, list(mine)
+	return protocol.OffsetTable{
+		Version: protocol.DataVersion{StateVersion: t.state, Counter: t.moves.count}, Moved: t.moves.count, MovedBefore: t.moves.floor,
+		Offsets: offsets, Resets: list(t.resets), Moves: list(t.moves.last),
+	}
 }
 
 // Replace atomically copies a master's table to a slave. It keeps the own offsets that win
@@ -77,7 +94,7 @@ func (t *Table) unsorted() (all protocol.OffsetTable, own []protocol.GroupOffset
 // before is the result of Moves from before the table was requested. A later move that was applied
 // from the log since then stays. For a former master's table, Replace returns
 // protocol.ErrStaleVersion and changes nothing.
-func (t *Table) Replace(all protocol.OffsetTable, before int64) error {
+func (t *Table) Replace(all protocol.OffsetTable, omitted snapshot.Omitted, before int64) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	have := protocol.DataVersion{StateVersion: t.state}
@@ -125,8 +142,8 @@ func (t *Table) Replace(all protocol.OffsetTable, before int64) error {
 		}
 		t.changedLocked(at)
 	}
-	for at := range t.cells {
-		if _, own := t.own[at]; own {
+	for at, cell := range t.cells {
+		if _, own := t.own[at]; own || omitted.Has(cell.key) {
 			continue
 		}
 		if _, ok := theirs[at]; !ok && !later(at) {
@@ -135,10 +152,9 @@ func (t *Table) Replace(all protocol.OffsetTable, before int64) error {
 		}
 	}
 	for at, offset := range theirs {
-		if _, own := t.own[at]; own {
-			continue
+		if _, own := t.own[at]; !own {
+			t.setLocked(at, t.cellLocked(at), offset)
 		}
-		t.setLocked(at, t.cellLocked(at), offset)
 	}
 	maps.DeleteFunc(waits, func(at groupQueue, _ int64) bool {
 		_, own := t.own[at]

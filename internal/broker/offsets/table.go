@@ -3,7 +3,6 @@ package offsets
 import (
 	"encoding/json"
 	"fmt"
-	"iter"
 	"log/slog"
 	"maps"
 	"slices"
@@ -12,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/pocketmq/pocketmq/internal/snapshot"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -246,7 +246,7 @@ func (t *Table) raiseLocked(at groupQueue, c *cell, offset int64) bool {
 func (t *Table) cellLocked(at groupQueue) *cell {
 	c := t.cells[at]
 	if c == nil {
-		c = new(cell)
+		c = &cell{key: snapshot.KeyOf(at.with(0))}
 		c.Store(none)
 		t.cells[at] = c
 		t.indexLocked(at)
@@ -270,8 +270,10 @@ func (t *Table) Query(group, topic string, queue int) (int64, bool) {
 // Group scans the table and returns a copy of a group's offsets, empty if it is unknown.
 func (t *Table) Group(group string) map[Key]int64 {
 	offsets := make(map[Key]int64)
-	for at, offset := range t.all() {
-		if at.group == group {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	for at, cell := range t.cells {
+		if offset := cell.Load(); at.group == group && offset != none {
 			offsets[Key{at.topic, at.queue}] = offset
 		}
 	}
@@ -302,19 +304,6 @@ func (t *Table) OfQueue(topic string, queue int) map[string]int64 {
 		}
 	}
 	return offsets
-}
-
-// all iterates over the committed offsets, under the lock.
-func (t *Table) all() iter.Seq2[groupQueue, int64] {
-	return func(yield func(groupQueue, int64) bool) {
-		t.mu.RLock()
-		defer t.mu.RUnlock()
-		for at, cell := range t.cells {
-			if offset := cell.Load(); offset != none && !yield(at, offset) {
-				return
-			}
-		}
-	}
 }
 
 // Clamp lowers each offset, including resets and own offsets, to limit, the end of its

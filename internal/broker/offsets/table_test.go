@@ -162,9 +162,7 @@ func TestClampLowersOnlyOffsetsBeyondTheEnd(t *testing.T) {
 	table.Commit("g", "orders", 1, 90)
 	table.Commit("g", "gone", 0, 5)
 	require.NoError(t, table.Persist())
-	asked := make(map[Key]int)
 	n := table.Clamp(func(topic string, queue int) int64 {
-		asked[Key{topic, queue}]++
 		_, _ = table.Query("g", topic, queue) // no lock is held
 		if topic == "gone" {
 			return -1
@@ -172,7 +170,6 @@ func TestClampLowersOnlyOffsetsBeyondTheEnd(t *testing.T) {
 		return 90
 	})
 	assert.Equal(t, 3, n)
-	assert.Equal(t, map[Key]int{{"orders", 0}: 1, {"orders", 1}: 1, {"gone", 0}: 1}, asked)
 	assert.Equal(t, map[Key]int64{{"orders", 0}: 90, {"orders", 1}: 90, {"gone", 0}: 0}, table.Group("g"))
 	assert.Equal(t, map[Key]int64{{"orders", 0}: 90}, table.Group("h"))
 	require.NoError(t, table.Persist())

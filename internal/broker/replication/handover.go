@@ -92,7 +92,8 @@ func (r *Replica) fetchSnapshot(ctx context.Context, addr string) error {
 	if err != nil {
 		return err
 	}
-	r.snapshot, err = snapshot.Fetch(ctx, conn, protocol.ReadSnapshotRequest{Settings: true, Progress: true}, r.cfg.LeaseRenew)
+	q := protocol.ReadSnapshotRequest{Settings: true, Progress: true, Digest: r.meta.Offsets.Digest()}
+	r.snapshot, err = snapshot.Fetch(ctx, conn, q, r.cfg.LeaseRenew)
 	_ = conn.Close() // no request is pending
 	return err
 }
