@@ -1,6 +1,7 @@
 package pocketmq_test
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -182,4 +183,61 @@ func TestARevocationOutlastsANewKeyOfTheBrokers(t *testing.T) {
 		p.config = old
 		assert.ErrorIs(t, p.send(p.start("b"), app), pocketmq.ErrAccessDenied)
 	})
+}
+
+// ns-0 alone holds the first change, and returns after the second.
+func TestALateChangeUndoesNoNewerOne(t *testing.T) {
+	t.Parallel()
+	retain := func(d time.Duration) func(*processes) error {
+		return func(p *processes) error {
+			return p.admin.UpdateTopic(p.t.Context(), "T", pocketmq.TopicUpdate{Retention: d})
+		}
+	}
+	allow := func(action string) func(*processes) error {
+		return func(p *processes) error {
+			return p.admin.SetPermissions(p.t.Context(), "app", pocketmq.Permission{Resource: "Topic:T", Actions: []string{action}})
+		}
+	}
+	for name, tt := range map[string]struct {
+		first, second func(*processes) error
+		check         func(p *processes, app acl.Credentials)
+	}{
+		"a retention": {retain(shortRetention), retain(-1), func(p *processes, _ acl.Credentials) { assert.EqualValues(p.t, 4, p.stored("b")) }},
+		"a revocation": {allow("Pub"), allow("Sub"), func(p *processes, app acl.Credentials) {
+			assert.ErrorIs(p.t, p.send(p.brokers["b"], app), pocketmq.ErrAccessDenied)
+		}},
+		"a deletion": {
+			func(p *processes) error { return p.admin.CreateGroup(p.t.Context(), pocketmq.GroupConfig{Name: "g"}) },
+			func(p *processes) error { // Admin would fail without ns-0
+				deletion := &protocol.DeleteGroupRequest{Group: "g"}
+				return errors.Join(p.call(p.brokers["a"], p.config.Credentials, deletion), p.call(p.brokers["b"], p.config.Credentials, deletion))
+			},
+			func(p *processes, _ acl.Credentials) {
+				groups, err := p.admin.GroupConfigs(p.t.Context(), false)
+				require.NoError(p.t, err)
+				assert.Empty(p.t, groups)
+			},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				p := startProcesses(t, pocketmq.InMemory(), func(p *processes) { withAccounts(p); p.servers = make([]*pocketmq.NameServer, 2) })
+				app := p.createAccount("app", "Sub")
+				p.sendTo("b", 4)
+				p.stop("b")
+				require.NoError(t, p.servers[1].Close())
+				require.NoError(t, tt.first(p))
+				p.stop("a")
+				require.NoError(t, p.servers[0].Close())
+				p.startNameServer(1)
+				p.start("a")
+				p.start("b")
+				time.Sleep(time.Second)
+				require.NoError(t, tt.second(p))
+				p.startNameServer(0)
+				time.Sleep(2 * pastRetention)
+				tt.check(p, app)
+			})
+		})
+	}
 }

@@ -134,6 +134,11 @@ func (s *Service) apply(ctx context.Context, key string, c brokerlist.Change, la
 	if restored && brokerlist.IsGroup(key) {
 		return protocol.Errorf(protocol.IllegalOperation, "the broker's directory was restored from a backup since")
 	}
+	return s.applyInOrder(ctx, request, func() error { return s.serve(ctx, c, request, later) })
+}
+
+// serve passes the request of a change to the broker.
+func (s *Service) serve(ctx context.Context, c brokerlist.Change, request protocol.Request, later []brokerlist.Change) error {
 	switch q := request.(type) {
 	case *protocol.CreateTopicRequest:
 		return s.putTopic(ctx, q, c.Partial)
@@ -150,7 +155,7 @@ func (s *Service) apply(ctx context.Context, key string, c brokerlist.Change, la
 			return nil
 		}
 	}
-	_, err = s.own().Handle(ctx, request)
+	_, err := s.own().Handle(ctx, request)
 	if c.Code == protocol.CodeSetRequestMode && errors.Is(err, protocol.ErrNoRoute) {
 		return nil // only the brokers of a topic have its mode
 	}

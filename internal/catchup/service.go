@@ -67,14 +67,15 @@ type Service struct {
 
 	mu       sync.Mutex // guards the fields below; leaf
 	list     brokerlist.List
-	data     []byte        // the encoded list
-	tried    bool          // a registration has ended
-	informed bool          // a name server has responded to one
-	isNew    bool          // Config.IsNew, until the first attempt has ended
-	applying bool          // until the routes show the result
-	stuck    bool          // the disk refuses the group's next change
-	failure  error         // of the last attempt at a change
-	changed  chan struct{} // closed and replaced by each update
+	data     []byte         // the encoded list
+	tried    bool           // a registration has ended
+	informed bool           // a name server has responded to one
+	isNew    bool           // Config.IsNew, until the first attempt has ended
+	applying bool           // until the routes show the result
+	stuck    bool           // the disk refuses the group's next change
+	failure  error          // of the last attempt at a change
+	recent   []directChange // oldest first
+	changed  chan struct{}  // closed and replaced by each update
 }
 
 // New returns a Service with an empty list.
@@ -94,6 +95,11 @@ func (s *Service) Attach(mux node.Mux, b Broker) {
 	for _, code := range accountCodes() {
 		route := mux[code]
 		route.Serve = s.deferringAccounts(route.Serve)
+		mux[code] = route
+	}
+	for _, code := range append(settingCodes(), accountCodes()...) {
+		route := mux[code]
+		route.Serve = s.remembering(route.Serve)
 		mux[code] = route
 	}
 }

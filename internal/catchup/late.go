@@ -1,0 +1,95 @@
+package catchup
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/pocketmq/pocketmq/internal/brokerlist"
+	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// A deferred change is late if the broker has meanwhile accepted a newer one of the same topic, consumer
+// group or account. The broker then repeats the newer ones, so that the result is that of their order.
+
+// maxRecent is how many direct changes a broker remembers.
+const maxRecent = 1024
+
+// directChange is a request that has changed settings.
+type directChange struct {
+	at      time.Time
+	request protocol.Request
+}
+
+func settingCodes() []protocol.Code {
+	return []protocol.Code{protocol.CodeCreateTopic, protocol.CodeDeleteTopic, protocol.CodeUpdateGroup, protocol.CodeDeleteGroup,
+		protocol.CodeSetRequestMode, protocol.CodeUpdateSubscription, protocol.CodeCreateUser}
+}
+
+func (s *Service) remembering(serve handler) handler {
+	return func(ctx context.Context, session *node.Session, q protocol.Request) (any, error) {
+		resp, err := serve(ctx, session, q)
+		if err == nil && brokerlist.MadeAt(ctx).IsZero() {
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			s.recent = append(s.recent[max(0, len(s.recent)+1-maxRecent):], directChange{time.Now(), q})
+		}
+		return resp, err
+	}
+}
+
+// subject names what a request changes. The fields that do not apply are "".
+type subject struct{ topic, group, account string }
+
+func subjectOf(request protocol.Request) subject {
+	of := subject{topic: request.Info().Topic, group: request.Info().Group}
+	switch q := request.(type) {
+	case *protocol.CreateUserRequest:
+		of.account = q.User.Name
+	case *protocol.UpdateUserRequest:
+		of.account = q.Name
+	case *protocol.DeleteUserRequest:
+		of.account = q.Name
+	case *protocol.CreateACLRequest:
+		_, of.account, _ = strings.Cut(q.Subject, ":")
+	case *protocol.UpdateACLRequest:
+		_, of.account, _ = strings.Cut(q.Subject, ":")
+	case *protocol.DeleteACLRequest:
+		_, of.account, _ = strings.Cut(q.Subject, ":")
+	}
+	return of
+}
+
+// newerThan returns the direct changes of a subject since a time, and whether one has deleted its topic or group.
+func (s *Service) newerThan(made time.Time, of subject) (newer []directChange, deleted bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, d := range s.recent {
+		switch info := d.request.Info(); {
+		case !d.at.After(made):
+		case info.Code == protocol.CodeDeleteTopic && info.Topic == of.topic, info.Code == protocol.CodeDeleteGroup && info.Group == of.group:
+			return nil, true
+		case subjectOf(d.request) == of:
+			newer = append(newer, d)
+		}
+	}
+	return newer, false
+}
+
+// applyInOrder applies a change that may be late.
+func (s *Service) applyInOrder(ctx context.Context, request protocol.Request, apply func() error) error {
+	newer, deleted := s.newerThan(brokerlist.MadeAt(ctx), subjectOf(request))
+	if deleted {
+		return nil
+	}
+	if err := apply(); err != nil {
+		return err
+	}
+	for _, d := range newer {
+		if _, err := s.own().Handle(brokerlist.Change{ID: d.at.UnixNano()}.Applying(ctx), d.request); err != nil && !isRefusal(err) {
+			return err
+		}
+	}
+	return nil
+}
