@@ -665,11 +665,13 @@ func (c *churn) calm() {
 		c.leaving.Wait()
 	}
 	c.note("calm")
-	healed := time.Now()
 	limit := max(c.tm.ClientExpire+c.tm.ClientScan+c.tm.ClientHeartbeat, 2*c.tm.LockExpire) // handlers take as long
-	for why := c.restless(healed); why != ""; why = c.restless(healed) {
-		require.LessOrEqual(c.t, time.Since(healed), c.slack(limit), "%s: brokers know the live members: %s", c.what(), why)
-		time.Sleep(c.tm.RebalanceRetry)
+	for range 2 {                                                                           // the expiry of a dead member reassigns queues, which then wait for the handlers that began meanwhile
+		healed := time.Now()
+		for why := c.restless(healed); why != ""; why = c.restless(healed) {
+			require.LessOrEqual(c.t, time.Since(healed), c.slack(limit), "%s: brokers know the live members: %s", c.what(), why)
+			time.Sleep(c.tm.RebalanceRetry)
+		}
 	}
 	c.note("quiet")
 }
