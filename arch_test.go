@@ -163,6 +163,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol":           "protocol.TopicConfig is what a broker registers",
 	},
 	"internal/broker/offsets": {
+		"internal/snapshot":  "digests of the offsets",
 		"internal/lite":      "the parents of lite topics",
 		"internal/vfs":       "the file system of its state file",
 		"internal/statefile": "committed offsets outlive the broker",
