@@ -97,8 +97,7 @@ func (t *Table) copyLocked(omitted snapshot.Omitted) protocol.OffsetTable {
 func (t *Table) Replace(all protocol.OffsetTable, omitted snapshot.Omitted, before int64) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	have := protocol.DataVersion{StateVersion: t.state}
-	if err := all.Version.Follows(have, "consumer offsets"); err != nil {
+	if err := all.Version.Follows(protocol.DataVersion{StateVersion: t.state}, "consumer offsets"); err != nil {
 		return err
 	}
 	t.state = all.Version.StateVersion
@@ -112,18 +111,16 @@ func (t *Table) Replace(all protocol.OffsetTable, omitted snapshot.Omitted, befo
 		}
 		t.replaceLocked(&t.moves.last, last)
 	}
-	theirs := make(map[groupQueue]int64, len(all.Offsets))
-	for _, o := range all.Offsets {
-		if o.QueueID >= 0 && o.Offset >= 0 && !later(groupQueueOf(o)) {
-			theirs[groupQueueOf(o)] = o.Offset
+	current := func(entries []protocol.GroupOffset, least int64) map[groupQueue]int64 {
+		byKey := make(map[groupQueue]int64, len(entries))
+		for _, o := range entries {
+			if o.QueueID >= 0 && o.Offset >= least && !later(groupQueueOf(o)) {
+				byKey[groupQueueOf(o)] = o.Offset
+			}
 		}
+		return byKey
 	}
-	waits := make(map[groupQueue]int64, len(all.Resets))
-	for _, r := range all.Resets {
-		if r.QueueID >= 0 && r.Offset >= restart && !later(groupQueueOf(r)) {
-			waits[groupQueueOf(r)] = r.Offset
-		}
-	}
+	theirs, waits := current(all.Offsets, 0), current(all.Resets, restart)
 	for at, offset := range t.resets {
 		if later(at) {
 			waits[at] = offset
@@ -131,11 +128,8 @@ func (t *Table) Replace(all protocol.OffsetTable, omitted snapshot.Omitted, befo
 	}
 	for at, known := range t.own {
 		_, untold := waits[at]
-		cell, their := t.cells[at], int64(none)
-		if offset, ok := theirs[at]; ok {
-			their = offset
-		}
-		if cell == nil || t.moves.since(at, known) || their >= cell.Load() && !untold {
+		their, copied := theirs[at]
+		if cell := t.cells[at]; cell == nil || t.moves.since(at, known) || copied && their >= cell.Load() && !untold {
 			delete(t.own, at)
 		} else {
 			t.own[at] = min(known, t.moves.count) // a master that started empty restarts its move numbers
@@ -143,10 +137,11 @@ func (t *Table) Replace(all protocol.OffsetTable, omitted snapshot.Omitted, befo
 		t.changedLocked(at)
 	}
 	for at, cell := range t.cells {
-		if _, own := t.own[at]; own || omitted.Has(cell.key) {
+		if omitted.Has(cell.key) {
 			continue
 		}
-		if _, ok := theirs[at]; !ok && !later(at) {
+		_, own := t.own[at]
+		if _, copied := theirs[at]; !own && !copied && !later(at) {
 			delete(t.cells, at)
 			t.changedLocked(at)
 		}

@@ -310,29 +310,19 @@ func (t *Table) OfQueue(topic string, queue int) map[string]int64 {
 // queue. It returns how many it lowered. limit runs without a lock. Without Clamp, new
 // messages would count as consumed after a crash or failover that lost the log's tail.
 func (t *Table) Clamp(limit func(topic string, queue int) int64) (n int) {
-	type keyedCell struct {
-		groupQueue
-		*cell
-	}
 	t.mu.RLock()
-	cells := make([]keyedCell, 0, len(t.cells))
-	for at, cell := range t.cells {
-		cells = append(cells, keyedCell{at, cell})
-	}
+	cells, resets := maps.Clone(t.cells), maps.Clone(t.resets)
 	t.mu.RUnlock()
-	for _, c := range cells {
-		end := max(limit(c.topic, c.queue), 0)
+	for key, c := range cells {
+		end := max(limit(key.topic, key.queue), 0)
 		for at := c.Load(); at > end; at = c.Load() {
 			if c.CompareAndSwap(at, end) {
-				t.markUnsaved(c.groupQueue, nil)
+				t.markUnsaved(key, nil)
 				n++
 				break
 			}
 		}
 	}
-	t.mu.RLock()
-	resets := maps.Clone(t.resets)
-	t.mu.RUnlock()
 	for at, offset := range resets {
 		if end := max(limit(at.topic, at.queue), 0); offset > end && t.lowerReset(at, offset, end) {
 			n++
