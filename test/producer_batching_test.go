@@ -133,3 +133,25 @@ func TestAsynchronousSendsFindTheOnlyResponsiveBroker(t *testing.T) {
 		assert.Zero(t, sendConcurrently(t, p, true, 200))
 	})
 }
+
+func TestAsyncSendsLoadUnequalBrokerGroupsByTheirQueues(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		const n = 36_000
+		c, queues := run(t, pocketmq.ClusterConfig{Groups: groups("broker-a", "broker-b")}), map[string]int{"broker-a": 16, "broker-b": 2}
+		for name, count := range queues {
+			require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: count, Brokers: []string{name}}))
+			c.Links().Delay("*", name, time.Millisecond)
+		}
+		p := producer(t, c, pocketmq.ProducerConfig{})
+		for range n {
+			require.NoError(t, p.SendAsync(t.Context(), text("T", "x"), func(_ *pocketmq.SendResult, err error) { assert.NoError(t, err) }))
+		}
+		require.NoError(t, p.Shutdown(t.Context()))
+		stats, err := c.Admin().TopicStats(t.Context(), "T")
+		require.NoError(t, err)
+		require.Len(t, stats, 18)
+		for q, s := range stats {
+			assert.InEpsilon(t, n/18, s.MaxOffset, 0.25, q)
+		}
+	})
+}

@@ -18,6 +18,9 @@ type backlog struct {
 	broker   string
 	weight   int64     // of Producer.window
 	progress time.Time // when the broker last stored a request, or the backlog began
+
+	route *client.Route // for which share was computed
+	share int64         // of Producer.window
 }
 
 func (pl *pipeline) backlogOf(broker string) *backlog {
@@ -56,12 +59,10 @@ func (s *asyncSend) unassign() {
 
 // candidates returns the queues without the broker groups that are stalled or hold their
 // share of the window, unless that leaves none. So one of them cannot fill the window.
-// Of n groups each has 1/(n-½): with exactly 1/n, a full window would leave no choice of queue.
 func (pl *pipeline) candidates(route *client.Route, now time.Time) []message.Queue {
 	queues, copied := route.Publish, false
 	for _, b := range pl.backlogs {
-		if len(route.Brokers) < 2 || b.weight == 0 ||
-			b.weight < pl.p.cfg.MaxInFlightBytes/int64(2*len(route.Brokers)-1)*2 && now.Sub(b.progress) < stalledAfter {
+		if len(route.Brokers) < 2 || b.weight == 0 || b.weight < b.shareOf(pl.p.cfg.MaxInFlightBytes, route) && now.Sub(b.progress) < stalledAfter {
 			continue
 		}
 		if !copied {
@@ -74,4 +75,19 @@ func (pl *pipeline) candidates(route *client.Route, now time.Time) []message.Que
 		return route.Publish
 	}
 	return queues
+}
+
+// shareOf returns the broker group's share of the window, which follows its share of the writable queues.
+// The shares of n groups add up to at most n/(n-½): with exactly 1, a full window would leave no choice of queue.
+func (b *backlog) shareOf(window int64, route *client.Route) int64 {
+	if b.route != route {
+		own, n := 0.0, float64(len(route.Brokers))
+		for _, q := range route.Publish {
+			if q.BrokerName == b.broker {
+				own += 1 / float64(len(route.Publish))
+			}
+		}
+		b.route, b.share = route, int64(float64(window)*min(own*n/(n-0.5), (1+own)/2))
+	}
+	return b.share
 }
