@@ -36,10 +36,13 @@ var comparisons = []comparison{
 	{"ordinary-consume", "pocketmq-pop", "nats"}, {"ordinary-consume", "pocketmq-pop-tcp", "nats-tcp"},
 	{"send", "pocketmq", "nats"}, {"send", "pocketmq-tcp", "nats-tcp"},
 	{"send64", "pocketmq", "kfake"}, {"send64", "pocketmq-tcp", "kfake"},
+	{"batch", "pocketmq", "kfake-sync"}, {"batch", "pocketmq-tcp", "kfake-sync"},
 	{"batch", "pocketmq", "kfake"}, {"batch", "pocketmq-tcp", "kfake"},
 	{"async", "pocketmq", "nats"}, {"async", "pocketmq-tcp", "nats-tcp"},
+	{"consume", "pocketmq", "kfake-sync"}, {"consume", "pocketmq-tcp", "kfake-sync"},
 	{"consume", "pocketmq", "kfake"}, {"consume", "pocketmq-tcp", "kfake"},
 	{"latency", "pocketmq", "nats"}, {"latency", "pocketmq-tcp", "nats-tcp"},
+	{"groups", "pocketmq", "kfake-sync"}, {"groups", "pocketmq-tcp", "kfake-sync"},
 	{"groups", "pocketmq", "kfake"}, {"groups", "pocketmq-tcp", "kfake"},
 	{"fsync", "pocketmq", "kfake"},
 	{"memory", "pocketmq", "nats"},
@@ -113,7 +116,7 @@ func usage() {
 	flag.PrintDefaults()
 	fmt.Fprintln(w, "\nRows, by workload/system:")
 	for _, c := range comparisons {
-		fmt.Fprintf(w, "  %-34s %s\n", c.name(), c.title())
+		fmt.Fprintf(w, "  %-34s %s, against %s\n", c.name(), c.title(), c.peer)
 	}
 }
 

@@ -42,6 +42,8 @@ type setup struct {
 	// one handler with batches of 32.
 	defaults bool
 	ordinary bool // see ordinary.go
+	// syncBatches makes kfake await each batch, as PocketMQ does, instead of keeping peerWindow records in flight.
+	syncBatches bool
 }
 
 var systems = map[string]func(setup) (*broker, error){
@@ -55,6 +57,7 @@ var systems = map[string]func(setup) (*broker, error){
 	"nats":               func(s setup) (*broker, error) { return openJetStream(s, false) },
 	"nats-tcp":           func(s setup) (*broker, error) { return openJetStream(s, true) },
 	"kfake":              openKfake, // always over TCP
+	"kfake-sync":         func(s setup) (*broker, error) { s.syncBatches = true; return openKfake(s) },
 }
 
 func names[V any](m map[string]V) string { return strings.Join(slices.Sorted(maps.Keys(m)), ", ") }
@@ -251,7 +254,18 @@ func openKfake(s setup) (*broker, error) {
 	var readers sync.WaitGroup
 	ctx, stop := context.WithCancel(context.Background())
 	acked := func(_ *kgo.Record, err error) { a.done(err) }
+	var batch func([][]byte) error
+	if s.syncBatches {
+		batch = func(bodies [][]byte) error {
+			records := make([]*kgo.Record, len(bodies))
+			for i, body := range bodies {
+				records[i] = &kgo.Record{Topic: benchTopic, Value: body}
+			}
+			return p.ProduceSync(context.Background(), records...).FirstErr()
+		}
+	}
 	return &broker{
+		batch: batch,
 		send: func(body []byte) error {
 			return p.ProduceSync(context.Background(), &kgo.Record{Topic: benchTopic, Value: body}).FirstErr()
 		},
