@@ -157,9 +157,10 @@ type ConsumerConfig struct {
 
 	// Pop reads with POP instead of pulls. Members then own no queues: any number share
 	// them, and a member that hangs holds back only the messages that it is handling.
-	// Nothing is prefetched, so the MaxCached limits and MaxSpan do not apply. Assignment
-	// lists each broker once, with QueueID -1. Pausing one queue pauses its whole broker, and
-	// after a Pause of all queues, Resume takes those of Assignment.
+	// A member with fast handlers prefetches up to 256 messages, and hands back any that wait
+	// for 100 ms. The MaxCached limits and PullBatchSize can lower that; MaxSpan does not apply.
+	// Assignment lists each broker once, with QueueID -1. Pausing one queue pauses its whole
+	// broker, and after a Pause of all queues, Resume takes those of Assignment.
 	//
 	// A failed message stays in its queue, and is hidden for the retry delay of this
 	// consumer's Timings.DelayLevels.

@@ -44,6 +44,10 @@ type PopMessageRequest struct {
 	// letter. With nil or a negative value, the group's setting applies. RocketMQ ignores it.
 	MaxReconsumeTimes *int32
 
+	// Prefetch is how many more messages the consumer would keep waiting for a handler. If the response
+	// has more than MaxMessages, all are first deliveries and begin with Suspend. RocketMQ ignores it.
+	Prefetch int
+
 	OmitOrigin bool // as in PullMessageRequest
 
 	// LiteClient pops one of the lite topics of Topic that this client has named in a SyncLiteRequest,
@@ -69,6 +73,10 @@ type PopMessageResponse struct {
 	// MaxReconsumeTimes is the limit that the broker applies to these messages. It is nil if
 	// the request has none, or the broker ignores it.
 	MaxReconsumeTimes *int32
+
+	// MaxPrefetch is the largest Prefetch that the broker would have served. It is 0 for an ordered pop,
+	// with priorities, while redeliveries wait, and if the request has no MaxReconsumeTimes.
+	MaxPrefetch int
 
 	Cluster string // as in PullMessageResponse
 }
@@ -148,6 +156,9 @@ type ChangeInvisibleTimeRequest struct {
 	Renew bool
 	// LastError is why the consumer failed; see message.Ext.LastError. RocketMQ ignores it.
 	LastError string
+	// Others are further offsets in the receipt's queue with its pop time, which change alike. Invalid ones
+	// are skipped. RocketMQ ignores them.
+	Others []int64
 }
 
 func (*ChangeInvisibleTimeRequest) response(*ChangeInvisibleTimeResponse) {}

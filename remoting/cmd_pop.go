@@ -45,6 +45,7 @@ func popCommands() []codec {
 				b.bool("suspend", &q.Suspend, omitZero)
 				b.bool("renew", &q.Renew, omitZero)
 				b.text("lastError", &q.LastError, omitZero)
+				b.offsets("others", &q.Others)
 			},
 			func(b *binder, r *protocol.ChangeInvisibleTimeResponse) {
 				b.delivery(&r.PopTime, &r.Invisible, &r.ReviveQueueID)
@@ -93,6 +94,7 @@ func popRequest(b *binder, q *protocol.PopMessageRequest) {
 	b.text("expType", &q.ExpressionType, omitZero)
 	b.text("exp", &q.Expression, omitZero)
 	b.retryLimit(&q.MaxReconsumeTimes)
+	b.int("prefetch", &q.Prefetch, omitZero)
 	b.bool("omitOrigin", &q.OmitOrigin, omitZero)
 	b.text("liteClient", &q.LiteClient, omitZero)
 }
@@ -101,6 +103,7 @@ func popResponse(b *binder, r *protocol.PopMessageResponse) {
 	b.delivery(&r.PopTime, &r.Invisible, &r.ReviveQueueID)
 	b.long("restNum", &r.Remaining, optional)
 	b.retryLimit(&r.MaxReconsumeTimes)
+	b.int("maxPrefetch", &r.MaxPrefetch, omitZero)
 	b.text("cluster", &r.Cluster, omitZero)
 	starts, offsets, counts := formatPoppedQueues(r.Queues)
 	b.text("startOffsetInfo", &starts, omitZero)
@@ -124,6 +127,25 @@ func (b *binder) retryLimit(v **int32) {
 		*v = new(int32(b.h.int(name)))
 	case !b.decoding && *v != nil:
 		b.f.putInt(name, int(**v))
+	}
+}
+
+// offsets binds an optional list with commas.
+func (b *binder) offsets(name string, v *[]int64) {
+	var list []byte
+	for _, offset := range *v {
+		list = strconv.AppendInt(append(list, ','), offset, 10)
+	}
+	text := strings.TrimPrefix(string(list), ",")
+	if b.text(name, &text, omitZero); !b.decoding || text == "" {
+		return
+	}
+	for item := range strings.SplitSeq(text, ",") {
+		offset, err := strconv.ParseInt(item, 10, 64)
+		if *v = append(*v, offset); err != nil || len(*v) > protocol.MaxBatchAcks {
+			b.check(fmt.Errorf("%w: %s is not a list of at most %d offsets", errBadHeader, name, protocol.MaxBatchAcks))
+			return
+		}
 	}
 }
 

@@ -70,6 +70,7 @@ type Policy struct {
 	DropOverduePops   bool // whose poll time has ended by the client's clock
 	AcceptInvalidAck  bool // it succeeds without effect, except for an ordered pop that was not repeated
 	EndlessRedelivery bool // unless a pop names its retry limit
+	NoPrefetch        bool // a pop has at most its MaxMessages
 	CountUntried      bool // each message of an ordered pop uses up an attempt
 
 	// POP of a topic with priorities.
@@ -94,7 +95,7 @@ func PolicyOf(strict bool, enabled []string) Policy {
 			DropEmptyProperties: true, PlainBatches: true, IgnoreWritePerm: true, KeepReadQueues: true, RefuseLateDecision: true,
 			GroupFilter: true, OnlyCodes: true, ListConnections: true, ClientChoosesStart: true, NegativeCommitErases: true, AlwaysForceReset: true,
 			FixedQueueType: true, KnownGroupAttributes: true,
-			DropOverduePops: true, AcceptInvalidAck: true, EndlessRedelivery: true, CountUntried: true, RetriesFirst: -1,
+			DropOverduePops: true, AcceptInvalidAck: true, EndlessRedelivery: true, NoPrefetch: true, CountUntried: true, RetriesFirst: -1,
 		}, Disabled
 	}
 	feature := func(keys ...string) Feature {

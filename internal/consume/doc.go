@@ -7,7 +7,7 @@
 //
 // Consumer owns the lifecycle, the subscriptions and the pauses. Each Start creates a run, which
 // wires these parts. Each part's type states its invariant. None points to the run or to a part
-// above it in this list; workerPool and redelivery trigger a rebalance through a callback.
+// above it in this list; workerPool, redelivery and popper reach one through a callback.
 //
 //	rebalancer    takes and drops queues                      rebalance.go, queues.go
 //	allocator     computes the member's assignment            share*.go, members.go
@@ -74,6 +74,7 @@
 //   - One goroutine per pop of a Receive, and per POP result that waits for a master. A renewal
 //     runs on a timer, and the worker of its batch waits for it. So do acknowledgements that have
 //     waited too long for a shared request.
+//   - While messages are prefetched, one sender of acknowledgements per queue, and one goroutine per hand-back.
 //
 // Commits and lock requests use one goroutine per broker group, which their caller joins.
 //

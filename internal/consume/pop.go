@@ -28,19 +28,20 @@ const (
 
 // popper receives and settles popped messages. Its state is in each queue's popState.
 //
-// Invariant: a popped queue prefetches nothing, because the invisible time of a message runs from
-// its pop. Its loop only waits for the broker's notification and then lists the queue as ready. A
-// free worker, or a caller of Receive, sends the pop.
+// Invariant: the loop of a popped queue only waits for the broker's notification and then lists the
+// queue as ready. A free worker, or a caller of Receive, sends the pop.
 type popper struct {
 	shared
-	decoder    *decoder
-	redelivery *redelivery
-	calls      chan func()  // unbuffered; to the idle goroutines of run
-	idle       atomic.Int32 // their number
+	decoder         *decoder
+	redelivery      *redelivery
+	asHandlerLocked func(h *heldQueue, locked func()) // see workerPool.spawnForLocked
+	calls           chan func()                       // unbuffered; to the idle goroutines of run
+	idle            atomic.Int32                      // their number
 
 	// Guarded by queueTable.mu.
-	leases map[*popLease]bool // those that are being renewed
-	inner  innerBatches
+	leases   map[*popLease]bool // those that are being renewed
+	inner    innerBatches
+	prefetch prefetch
 }
 
 // popState is the state of a popped queue. Guarded by queueTable.mu.
@@ -50,6 +51,8 @@ type popState struct {
 	fruitless int   // consecutive pops that received nothing and left remaining unchanged
 	remaining int64 // of the last pop
 	failing   bool  // only the first failure of a series is a warning
+
+	maxPrefetch int // as the broker has reported with the last pop
 
 	acks sharedAcks
 
@@ -169,9 +172,10 @@ func (h *heldQueue) poppableLocked() bool {
 	return h.pop.available && !h.pop.busy && !h.blocked && !h.pq.gone
 }
 
-// pop receives up to most messages of h without waiting for any. Messages that the
-// exact tag filter rejects are acknowledged, and undecodable ones become dead letters.
-func (pp *popper) pop(ctx context.Context, h *heldQueue, most int, invisible time.Duration) ([]Popped, error) {
+// pop receives up to most messages of h without waiting for any, or with prefetched up to ahead more.
+// Messages that the exact tag filter rejects are acknowledged, and undecodable ones become dead letters.
+func (pp *popper) pop(ctx context.Context, h *heldQueue, most, ahead int, invisible time.Duration) (_ []Popped, prefetched bool, _ error) {
+	most = min(most, protocol.MaxPopMessages)
 	pp.table.mu.Lock()
 	f := h.filter
 	pp.table.mu.Unlock()
@@ -179,7 +183,7 @@ func (pp *popper) pop(ctx context.Context, h *heldQueue, most int, invisible tim
 	began := time.Now()
 	err := pp.callPopping(ctx, h.queue, popTimeout, func(ctx context.Context, conn protocol.Conn, liteClient string) (err error) {
 		resp, err = protocol.Call(ctx, conn, &protocol.PopMessageRequest{
-			Group: pp.cfg.Group, Topic: h.queue.Topic, QueueID: h.queue.QueueID, MaxMessages: min(most, protocol.MaxPopMessages),
+			Group: pp.cfg.Group, Topic: h.queue.Topic, QueueID: h.queue.QueueID, MaxMessages: most, Prefetch: ahead,
 			Invisible: invisible, Expression: f.expression(), ExpressionType: f.expressionType(), Order: pp.cfg.PopInOrder,
 			MaxReconsumeTimes: new(int32(pp.cfg.retryLimit())), OmitOrigin: true, LiteClient: liteClient,
 		})
@@ -190,7 +194,7 @@ func (pp *popper) pop(ctx context.Context, h *heldQueue, most int, invisible tim
 		if ctx.Err() == nil {
 			pp.failed(ctx, h, err)
 		}
-		return nil, err
+		return nil, false, err
 	}
 
 	pp.cfg.codec.SetCluster(h.queue.BrokerName, resp.Cluster)
@@ -244,7 +248,7 @@ func (pp *popper) pop(ctx context.Context, h *heldQueue, most int, invisible tim
 	pp.table.mu.Lock()
 	pp.stats.counters.Received += int64(len(msgs))
 	pp.table.mu.Unlock()
-	return msgs, nil
+	return msgs, len(resp.Records) > most, nil
 }
 
 // ended records the result of a pop, and wakes the loop of h unless the broker has more messages.
@@ -253,6 +257,9 @@ func (pp *popper) ended(h *heldQueue, resp *protocol.PopMessageResponse, err err
 	p := h.pop
 	p.busy, p.available = false, false
 	if p.fruitless++; err == nil {
+		if len(resp.Records) > 0 {
+			p.maxPrefetch = resp.MaxPrefetch
+		}
 		if len(resp.Records) > 0 || resp.Remaining != p.remaining {
 			p.fruitless = 0
 		}
@@ -351,7 +358,7 @@ func (pp *popper) popFor(ctx context.Context, h *heldQueue, most int, invisible 
 	result := make(chan error)
 	pp.run(func() {
 		var err error
-		msgs, err = pp.pop(pp.tasks.settleCtx, h, most, invisible)
+		msgs, _, err = pp.pop(pp.tasks.settleCtx, h, most, 0, invisible)
 		select {
 		case result <- err:
 			return

@@ -378,7 +378,7 @@ func (pp *popper) retryDelay(v verdict, retries int) time.Duration {
 // handBack returns messages that this member will not finish. They use up no attempt.
 func (pp *popper) handBack(ctx context.Context, h *heldQueue, msgs []Popped) {
 	for _, p := range msgs {
-		_, err := pp.changeInvisible(ctx, protocol.ChangeInvisibleTimeRequest{Ack: pp.ackOf(p), Invisible: time.Millisecond, Suspend: true})
+		_, err := pp.changeInvisible(ctx, pp.handBackRequest(p))
 		if err != nil {
 			pp.log.Debug("an unfinished message is redelivered after its invisible time", "queue", h.queue, "error", err)
 		}
@@ -386,4 +386,8 @@ func (pp *popper) handBack(ctx context.Context, h *heldQueue, msgs []Popped) {
 			return
 		}
 	}
+}
+
+func (pp *popper) handBackRequest(p Popped) protocol.ChangeInvisibleTimeRequest {
+	return protocol.ChangeInvisibleTimeRequest{Ack: pp.ackOf(p), Invisible: time.Millisecond, Suspend: true}
 }

@@ -21,10 +21,11 @@ type popBatch struct {
 	next *popBatch // orderly: follows once this one is finished
 
 	// Guarded by queueTable.mu.
-	lease    *popLease     // nil once it is not renewed any more
-	timer    *time.Timer   // nil before the first renewal
-	renewing chan struct{} // closed when the renewal in flight ends; nil without one
-	overdue  time.Time     // when the handler times out; zero without a limit
+	prefetched bool          // and not claimed yet
+	lease      *popLease     // nil once it is not renewed any more
+	timer      *time.Timer   // nil before the first renewal
+	renewing   chan struct{} // closed when the renewal in flight ends; nil without one
+	overdue    time.Time     // when the handler times out; zero without a limit
 }
 
 // popLease is the batches of one pop. Most end before their first renewal, so they share a timer
@@ -42,10 +43,24 @@ func (pp *popper) leaseLocked(batches []popBatch, began time.Time) {
 		batches[i].lease = l
 	}
 	pp.leases[l] = true
-	l.timer = time.AfterFunc(time.Until(began.Add(pp.cfg.Invisible/3)), func() {
+	renewAt, last := began.Add(pp.cfg.Invisible/3), &batches[len(batches)-1]
+	wait, early := time.Until(renewAt), last.prefetched
+	if early {
+		wait = min(wait, maxPrefetchWait)
+	}
+	l.timer = time.AfterFunc(wait, func() {
 		pp.table.mu.Lock()
 		defer pp.table.mu.Unlock()
-		pp.renewNowLocked(l)
+		if !early {
+			pp.renewNowLocked(l)
+			return
+		}
+		if early = false; last.prefetched && last.lease != nil {
+			pp.returnPrefetchedLocked()
+		}
+		if l.open > 0 {
+			l.timer.Reset(time.Until(renewAt))
+		}
 	})
 }
 
@@ -90,11 +105,12 @@ func (pp *popper) endLease(b *popBatch) (held bool) {
 	return held
 }
 
-// renewAll renews every batch at halt. From then on renewals suspend the messages, so they use up
+// renewAll hands back the window and renews every other batch at halt. From then on renewals suspend the messages, so they use up
 // no attempt if the consumer exits before their handlers.
 func (pp *popper) renewAll() {
 	pp.table.mu.Lock()
 	defer pp.table.mu.Unlock()
+	pp.returnPrefetchedLocked()
 	for l := range pp.leases {
 		pp.renewNowLocked(l)
 	}

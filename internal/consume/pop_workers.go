@@ -1,64 +1,88 @@
 package consume
 
 import (
+	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/message"
 )
 
-// claimPopLocked returns the task of popping h for this worker and the idle ones. If pops
-// in flight may occupy all of them, it returns nil and h waits for one of those to end.
+// claimPopLocked returns the task of popping h for this worker, and for the idle ones or the window.
+// If pops in flight may occupy all workers, it returns nil and h waits for one of those to end.
 func (w *worker) claimPopLocked(h *heldQueue) func() {
-	wp := w.pool
+	wp, pf := w.pool, &w.pool.popper.prefetch
 	if wp.expected > wp.table.idle {
 		wp.deferred = append(wp.deferred, h)
 		return nil
 	}
-	others := min(wp.table.idle-wp.expected, (wp.cfg.PullBatchSize-1)/wp.cfg.BatchSize)
-	if wp.cfg.Orderly { // further messages would be of the same queue
+	ahead, others := wp.aheadLocked(h), min(wp.table.idle-wp.expected, (wp.cfg.PullBatchSize-1)/wp.cfg.BatchSize)
+	if wp.cfg.Orderly || ahead+pf.waiting+pf.requested > 0 { // with Orderly, further messages would be of the same queue
 		others = 0
 	}
-	wp.expected += others
+	wp.expected, pf.requested, pf.pops = wp.expected+others, pf.requested+ahead, pf.pops+1
 	h.pop.busy = true
 	return func() {
-		began := time.Now()
+		began, most := time.Now(), min((others+1)*wp.cfg.BatchSize, wp.cfg.PullBatchSize)
 		// Shutdown lets the pop finish, because a cancelled one might hide messages that no
 		// consumer has.
-		msgs, _ := wp.popper.pop(wp.tasks.settleCtx, h, min((others+1)*wp.cfg.BatchSize, wp.cfg.PullBatchSize), wp.cfg.Invisible) // pop logs
+		msgs, prefetched, _ := wp.popper.pop(wp.tasks.settleCtx, h, most, ahead, wp.cfg.Invisible) // pop logs
+		batches := wp.batchesOf(h, msgs, prefetched)
 		wp.table.mu.Lock()
 		defer wp.table.mu.Unlock()
-		wp.expected -= others
+		wp.expected, pf.requested, pf.pops = wp.expected-others, pf.requested-ahead, pf.pops-1
 		for _, other := range wp.deferred {
 			wp.table.offerLocked(other)
 		}
-		wp.deferred = nil
-		if len(msgs) == 0 {
-			return
+		if wp.deferred = nil; len(msgs) > 0 {
+			pf.notePop(h, msgs, prefetched)
+			wp.receiveLocked(batches)
+			wp.popper.leaseLocked(batches, began)
 		}
-		batches := make([]popBatch, 0, len(msgs)) // never grows, so pointers stay valid
-		for previous := (*popBatch)(nil); len(msgs) > 0; {
-			n := 1
-			for n < min(len(msgs), wp.cfg.BatchSize) && msgs[0].sameQueue(msgs[n]) {
-				n++
-			}
-			batches = append(batches, popBatch{h: h, msgs: msgs[:n]})
-			b := &batches[len(batches)-1]
-			if wp.cfg.Orderly && previous != nil && previous.msgs[0].sameQueue(msgs[0]) { // of an inner batch
-				previous.next = b
-			} else {
-				wp.table.received = append(wp.table.received, b)
-			}
-			previous, msgs = b, msgs[n:]
-		}
-		wp.popper.leaseLocked(batches, began)
 	}
 }
 
-// claimReceivedLocked returns the task of settling the oldest popped batch.
+// batchesOf divides the messages of a pop into handler calls.
+func (wp *workerPool) batchesOf(h *heldQueue, msgs []Popped, prefetched bool) []popBatch {
+	batches := make([]popBatch, 0, len(msgs))
+	for len(msgs) > 0 {
+		n := 1
+		for n < min(len(msgs), wp.cfg.BatchSize) && msgs[0].sameQueue(msgs[n]) {
+			n++
+		}
+		batches, msgs = append(batches, popBatch{h: h, msgs: msgs[:n], prefetched: prefetched}), msgs[n:]
+	}
+	return batches
+}
+
+// receiveLocked offers the batches of a pop to the workers.
+func (wp *workerPool) receiveLocked(batches []popBatch) {
+	at := len(wp.table.received)
+	if !batches[0].prefetched && wp.popper.prefetch.waiting > 0 {
+		at = slices.IndexFunc(wp.table.received, func(b *popBatch) bool { return b.prefetched })
+	}
+	for i := range batches {
+		if b := &batches[i]; wp.cfg.Orderly && i > 0 && batches[i-1].msgs[0].sameQueue(b.msgs[0]) { // of an inner batch
+			batches[i-1].next = b
+		} else {
+			wp.table.received = slices.Insert(wp.table.received, at, b)
+			at++
+		}
+	}
+}
+
+// claimReceivedLocked returns the task of settling the first popped batch, or nil if it has handed back the window.
 func (w *worker) claimReceivedLocked(now time.Time) func() {
 	wp, b := w.pool, w.pool.table.received[0]
+	unwanted := wp.tasks.halted || b.h.blocked || b.h.pq.gone
+	if b.prefetched && unwanted {
+		wp.popper.returnPrefetchedLocked()
+		return nil
+	} else if b.prefetched {
+		b.prefetched = false
+		wp.popper.prefetch.waiting -= len(b.msgs)
+	}
 	wp.table.received[0], wp.table.received = nil, wp.table.received[1:]
-	if wp.tasks.halted || b.h.blocked || b.h.pq.gone {
+	if unwanted {
 		return func() {
 			for ; b != nil; b = b.next {
 				wp.popper.endLease(b)
@@ -77,15 +101,17 @@ func (w *worker) claimReceivedLocked(now time.Time) func() {
 
 // deliverPopped calls the handler and settles b, even if the handler ends the goroutine.
 func (w *worker) deliverPopped(b *popBatch) {
-	wp, err := w.pool, errGoexit
+	wp, err, msgs := w.pool, errGoexit, make([]*message.Ext, len(b.msgs))
 	defer func() {
 		exited := w.inHandler
 		w.inHandler = false
+		took := time.Since(w.claimedAt)
 		finished := wp.popper.endLease(b) && wp.popper.settle(b, err)
 		for rest := b.next; rest != nil && !finished; rest = rest.next {
 			wp.popper.endLease(rest) // their record is redelivered
 		}
 		wp.table.mu.Lock()
+		wp.popper.prefetch.noteCall(len(msgs), took, !finished || err != nil)
 		if finished && b.next != nil {
 			wp.table.received = append(wp.table.received, b.next)
 			wp.table.wakeLocked()
@@ -97,9 +123,22 @@ func (w *worker) deliverPopped(b *popBatch) {
 			wp.tasks.spawn(wp.work)
 		}
 	}()
-	msgs := make([]*message.Ext, len(b.msgs))
 	for i := range b.msgs {
 		msgs[i] = b.msgs[i].Msg
 	}
 	err = w.call(msgs)
+}
+
+// spawnForLocked calls locked under queueTable.mu on a goroutine that counts as a running handler of h.
+func (wp *workerPool) spawnForLocked(h *heldQueue, locked func()) {
+	h.running++
+	wp.tasks.handlers++
+	wp.tasks.spawnLocked(func() {
+		w := worker{pool: wp, h: h}
+		wp.table.mu.Lock()
+		locked()
+		w.releaseLocked()
+		wp.table.mu.Unlock()
+		w.wakeLoops()
+	})
 }

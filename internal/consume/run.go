@@ -61,6 +61,7 @@ func newRun(base context.Context, cfg *Config, subs *subscriptions, pauses *paus
 	r.poller = &poller{shared: s, flow: r.flow, decoder: r.decoder, redelivery: r.redelivery}
 	r.workers = &workerPool{shared: s,
 		flow: r.flow, locks: r.locks, commits: r.commits, decoder: r.decoder, redelivery: r.redelivery, popper: r.popper, rebalance: rebalance}
+	r.popper.asHandlerLocked = r.workers.spawnForLocked
 	starts := &startOffsets{shared: s, commits: r.commits, plans: make(map[string]topicStart)}
 	r.allocator = &allocator{shared: s, checked: make(map[string]checkedShares), absent: make(map[string]string), idle: make(map[string]bool)}
 	r.rebalancer = &rebalancer{

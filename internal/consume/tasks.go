@@ -52,8 +52,12 @@ func newTaskGroup(base context.Context, cfg *Config, mu *sync.Mutex) *taskGroup 
 // spawn starts a counted goroutine.
 func (g *taskGroup) spawn(f func()) {
 	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.spawnLocked(f)
+}
+
+func (g *taskGroup) spawnLocked(f func()) {
 	g.goroutines++
-	g.mu.Unlock()
 	go func() {
 		defer g.done()
 		f()

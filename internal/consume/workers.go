@@ -19,8 +19,9 @@ var errGoexit = errors.New("the handler ended its goroutine (runtime.Goexit)")
 
 // workerPool runs Concurrency workers, which call the handler for pulled and popped messages.
 //
-// Invariant: a message is claimed, or popped, only when a worker is free for it, so none waits for
-// a slow handler. An orderly queue has at most one handler call at a time.
+// Invariant: a message is claimed only when a worker is free for it, so none waits for a slow
+// handler. So is a popped one, except in the window of prefetch. An orderly queue has at most one
+// handler call at a time.
 type workerPool struct {
 	shared
 	flow       *flowControl
@@ -45,6 +46,7 @@ type worker struct {
 	claimedAt time.Time
 	inHandler bool
 	task      func() // instead of claimed: a pop, or the delivery of popped messages
+	refilled  bool   // it has last passed over popped messages, which it never does twice in a row
 
 	// What wakeLoops must signal after unlocking.
 	wake         []*heldQueue  // pull loops that have room again
@@ -85,9 +87,12 @@ func (w *worker) next(now time.Time) bool {
 		wp.stats.counters.Consumed += w.ackLocked(w.claimed)
 		w.releaseLocked()
 	}
-	for {
-		if len(wp.table.received) > 0 { // also after halt: they are hidden from the group
-			w.task = w.claimReceivedLocked(now)
+	for refilled := w.refilled; ; {
+		if w.task == nil && len(wp.table.received) > 0 { // also after halt: they are hidden from the group
+			if w.refilled = !refilled && wp.refillsLocked(); !w.refilled {
+				w.task = w.claimReceivedLocked(now)
+			}
+			refilled = true
 		}
 		if w.task != nil {
 			wp.table.wakeLocked()

@@ -206,23 +206,31 @@ func (s *Service) changeInvisibleTime(ctx context.Context, _ *node.Session, q *p
 		if q.Renew {
 			validAt = 0 // it may be late, as after an outage
 		}
-		var e entry
-		var err error
 		c := change{Key: keyOf(&q.Ack), reason: q.LastError}
+		var err error
 		s.State.viewAny(c.Key, func(state *queue) {
-			var found *entry
-			if found, err = s.lookup(state, &q.Ack, validAt); err == nil {
-				e, c.next, c.attempt = *found, state.next, state.attempt
+			ack := q.Ack
+			for _, ack.Receipt.Offset = range slices.Compact(slices.Sorted(slices.Values(append(slices.Clip(q.Others), ack.Receipt.Offset)))) {
+				if found, invalid := s.lookup(state, &ack, validAt); invalid == nil {
+					e := *found
+					e.deadline, e.changed, e.suspended = deadlineAfter(now, invisible), !q.Renew, q.Suspend
+					c.leased, c.next, c.attempt = append(c.leased, e), state.next, state.attempt
+				} else if ack.Receipt.Offset == q.Receipt.Offset {
+					err = invalid
+				}
 			}
 		})
 		if err != nil {
 			return err
 		}
+		popTime := c.leased[0].popTime
 		if !q.Renew {
-			e.popTime = lock.popTime(now.UnixMilli(), e.popTime)
+			popTime = lock.popTime(now.UnixMilli(), popTime)
 		}
-		e.deadline, e.changed, e.suspended = deadlineAfter(now, invisible), !q.Renew, q.Suspend
-		c.leased, resp.PopTime = []entry{e}, time.UnixMilli(e.popTime)
+		for i := range c.leased {
+			c.leased[i].popTime = popTime
+		}
+		resp.PopTime = time.UnixMilli(popTime)
 		err = s.append(lock, c)
 		written = lock.written()
 		return err

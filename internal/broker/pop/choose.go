@@ -23,13 +23,18 @@ const retryUnreadable = 10 * time.Second
 
 // selection is what a pop would deliver. Service.release lets a later one reuse its memory.
 type selection struct {
-	spare       [protocol.MaxPopMessages]chosen // for the first queue with messages
+	spare       [4 * protocol.MaxPopMessages]chosen // for the first queue with messages
 	spareUsed   bool
 	queues      []picked
 	room, bytes int   // left in the response; its last record may exceed bytes
 	lastPopTime int64 // of the entries to lease again
 	remaining   int64
 	lanes       laneSet // from which it may take
+	count       int     // of its messages
+
+	// mayPrefetch is false while redeliveries wait. A prefetched delivery uses up no attempt, so a message
+	// that crashes its consumers must reach one without it.
+	mayPrefetch bool
 }
 
 func (s *Service) release(sel *selection) {
@@ -60,7 +65,7 @@ func (p *picked) changes() bool {
 type chosen struct {
 	entry
 	record message.View
-	room   int // selection.room before it was chosen
+	index  int // in the order of the choice
 }
 
 // queueIDs yields the queues of a request, from the first of an order on.
@@ -197,6 +202,8 @@ var errOtherLane = errors.New("the pop needs a queue that it has not locked")
 func (s *Service) choose(r *request, o order, lanes laneSet, now int64) (*selection, error) {
 	sel := s.selections.Get().(*selection)
 	sel.room, sel.bytes, sel.lanes = r.limit, scan.MaxBytes, lanes
+	sel.mayPrefetch = r.retries != nil && !r.ordered && !topics.HasPriorities(r.topic.Attributes) && !s.Log.Env.Policy.NoPrefetch &&
+		s.Log.Storage.Store().Err() == nil // see kindOf
 	for id := range r.queueIDs(o) {
 		p, _ := s.inspect(r, id, now, max(sel.room, 1))
 		if !p.ready() {
@@ -205,7 +212,7 @@ func (s *Service) choose(r *request, o order, lanes laneSet, now int64) (*select
 		if !lanes.covers(id) && (len(p.due) > 0 || p.floor > 0) {
 			return nil, errOtherLane
 		}
-		sel.queues = append(sel.queues, p)
+		sel.queues, sel.mayPrefetch = append(sel.queues, p), sel.mayPrefetch && len(p.due) == 0
 		own := &sel.queues[len(sel.queues)-1]
 		if o.retries != retriesLast {
 			s.chooseDue(r, sel, own, now)
@@ -215,6 +222,9 @@ func (s *Service) choose(r *request, o order, lanes laneSet, now int64) (*select
 				return nil, err
 			}
 		}
+	}
+	if sel.mayPrefetch {
+		sel.room += r.prefetch
 	}
 	if o.retries == retriesLast { // in RocketMQ's retry topic they have no priority
 		slices.SortStableFunc(sel.queues, func(a, b picked) int { return cmp.Compare(a.dueSince(), b.dueSince()) })
@@ -340,7 +350,8 @@ func (sel *selection) add(p *picked, e entry, v message.View) {
 	if !sel.spareUsed {
 		p.messages, sel.spareUsed = sel.spare[:0], true
 	}
-	p.messages, sel.room, sel.bytes = append(p.messages, chosen{e, v, sel.room}), sel.room-1, sel.bytes-len(v)
+	p.messages, sel.room, sel.bytes = append(p.messages, chosen{e, v, sel.count}), sel.room-1, sel.bytes-len(v)
+	sel.count++
 }
 
 func (r *request) matchesTag(v message.View) bool {

@@ -18,6 +18,8 @@ import (
 
 const (
 	maxAttemptID = 128
+	// maxPrefetch limits the messages that a pop gets beyond its MaxMessages.
+	maxPrefetch = 256 - protocol.MaxPopMessages
 	// maxOvertime limits the reads after a poll's timeout, while a filter skips a backlog.
 	maxOvertime = 16
 	// maxTurn is how long a poll whose client does not read may hold up its line.
@@ -34,6 +36,7 @@ type request struct {
 	attemptID    string
 	liteClient   string // see lite.go
 	limit        int    // of messages
+	prefetch     int    // further messages, if the selection allows them
 	fromLast     bool
 	retries      *int32 // the consumer's limit; see retryLimit
 	endless      bool   // no message becomes a dead letter
@@ -67,6 +70,7 @@ func (s *Service) pop(ctx context.Context, session *node.Session, q *protocol.Po
 	r := &request{lineKey: lineKey{Key: Key{q.Group, q.Topic, max(q.QueueID, protocol.AllQueues)}, ordered: q.Order || q.LiteClient != ""},
 		attemptID: q.AttemptID, limit: q.MaxMessages, liteClient: q.LiteClient, countUntried: s.Log.Env.Policy.CountUntried}
 	r.fromLast, r.retries, r.endless = q.FromLast, q.MaxReconsumeTimes, q.MaxReconsumeTimes == nil && s.Log.Env.Policy.EndlessRedelivery
+	r.prefetch = min(max(q.Prefetch, 0), maxPrefetch)
 	if message.HoldsCopies(q.Topic) || message.IsLightQueue(q.Topic) { // before the lease, so that a denied pop changes nothing
 		caller, member := session.Identify(ctx), func(group string) bool { return s.IsMember(group, session.ID) }
 		r.authorize = func(records [][]byte) error { return caller.AuthorizeRecords(q.Info(), records, member) }

@@ -81,7 +81,7 @@ func (s *Service) take(ctx context.Context, r *request, invisible time.Duration)
 		return s.takeLite(ctx, r, invisible)
 	}
 	order := s.orderOf(r)
-	if p, _ := s.inspect(r, order.first, 0, 0); r.Queue != protocol.AllQueues || !r.ordered && p.end-p.start >= int64(r.limit) {
+	if p, _ := s.inspect(r, order.first, 0, 0); r.Queue != protocol.AllQueues || !r.ordered && p.end-p.start >= int64(r.limit+r.prefetch) {
 		if resp, err := s.takeFrom(ctx, r, order, laneOf(order.first), invisible); !errors.Is(err, errOtherLane) {
 			return resp, err
 		}
@@ -117,7 +117,7 @@ func (s *Service) takeFrom(ctx context.Context, r *request, order order, lanes l
 				}
 			}
 			s.Log.Meta.Offsets.TakeReset(p.Group, p.Topic, p.Queue) // Forget has applied it
-			p.lease(r, popTime, deadlineAfter(now, invisible))
+			p.lease(r, popTime, deadlineAfter(now, invisible), sel.count > r.limit)
 			if len(p.leased) > 0 || p.hasEntries {
 				changes = append(changes, p.change)
 			} else { // only skipped messages, which a crash may repeat
@@ -177,7 +177,7 @@ func (s *Service) takeBack(lock lock, changes []change, popTime, written int64) 
 }
 
 // lease completes the change with the chosen messages.
-func (p *picked) lease(r *request, popTime, deadline int64) {
+func (p *picked) lease(r *request, popTime, deadline int64, prefetched bool) {
 	if r.ordered && len(p.messages) > 0 {
 		p.attempt = r.attemptID
 	}
@@ -188,7 +188,7 @@ func (p *picked) lease(r *request, popTime, deadline int64) {
 			attempts += int(m.record.ReconsumeTimes())
 		}
 		e.popTime, e.deadline, e.last = popTime, deadline, attempts > r.retryLimit()
-		e.changed, e.suspended, e.behind = false, false, r.ordered && i > 0
+		e.changed, e.suspended, e.behind = false, prefetched, r.ordered && i > 0
 		e.counted = e.behind && r.countUntried
 		leased = append(leased, e)
 	}
@@ -210,7 +210,10 @@ func (c *change) pinCompacted(topic protocol.TopicConfig, from int64) {
 
 func (s *Service) response(r *request, sel *selection, o order, popTime int64, invisible time.Duration) (*protocol.PopMessageResponse, error) {
 	resp := &protocol.PopMessageResponse{PopTime: time.UnixMilli(popTime), Invisible: invisible,
-		Remaining: sel.remaining, Records: make([][]byte, r.limit-sel.room)}
+		Remaining: sel.remaining, Records: make([][]byte, sel.count)}
+	if sel.mayPrefetch {
+		resp.MaxPrefetch = maxPrefetch
+	}
 	if r.retries != nil {
 		resp.MaxReconsumeTimes = new(int32(min(r.retryLimit(), math.MaxInt32)))
 	}
@@ -235,7 +238,7 @@ func (s *Service) response(r *request, sel *selection, o order, popTime int64, i
 				}
 			}
 			if o.byPriority { // in the order of the choice, not by queue
-				n = r.limit - m.room
+				n = m.index
 			}
 			q.Offsets, resp.Records[n] = append(q.Offsets, m.offset), record
 			n++

@@ -1,0 +1,230 @@
+package pocketmq_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/mqtest"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+// hanging is a member of group billing whose handlers consume 300 messages at once, and then block.
+type hanging struct {
+	*pocketmq.Consumer
+	calls atomic.Int64
+	got   inbox // also the blocked calls
+}
+
+func startHanging(t *testing.T, c *pocketmq.Cluster, cfg pocketmq.ConsumerConfig) *hanging {
+	h := new(hanging)
+	cfg.Group, cfg.Subscriptions, cfg.Pop, cfg.Concurrency = "billing", all("orders"), true, 2
+	cfg.Handler = func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
+		if h.got.put("", msgs); h.calls.Add(1) > 300 {
+			<-ctx.Done()
+		}
+		return ctx.Err()
+	}
+	h.Consumer = consumer(t, c, cfg)
+	time.Sleep(20 * time.Millisecond)
+	require.EqualValues(t, 302, h.calls.Load())
+	return h
+}
+
+// waiting returns how many messages the member has prefetched.
+func (h *hanging) waiting() int64 { return h.Status().Received - h.calls.Load() }
+
+func startBilling(t *testing.T, c *pocketmq.Cluster, cfg pocketmq.ConsumerConfig) *inbox {
+	got := new(inbox)
+	cfg.Group, cfg.Subscriptions, cfg.Pop, cfg.Handler = "billing", all("orders"), true, got.handler("")
+	consumer(t, c, cfg)
+	return got
+}
+
+func backlogOf(t *testing.T, n int, cfg pocketmq.ClusterConfig) *pocketmq.Cluster {
+	cfg.Topics = map[string]int{"orders": 4}
+	c := run(t, cfg)
+	publishNumbers(t, c, n)
+	return c
+}
+
+func requestsAt(c *pocketmq.Cluster, codes ...protocol.Code) (n int64) {
+	for _, r := range c.Master("broker-a").Metrics().Requests {
+		if slices.Contains(codes, r.Code) {
+			n += r.Time.Count
+		}
+	}
+	return n
+}
+
+func TestAMemberHandsBackWhatItHasPrefetched(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		act    func(*testing.T, *hanging)
+		within time.Duration
+	}{
+		"it hangs": {func(*testing.T, *hanging) {}, 130 * time.Millisecond}, // after startHanging's 20 ms
+		"Pause":    {func(_ *testing.T, h *hanging) { h.Pause() }, 10 * time.Millisecond},
+		"Shutdown": {func(t *testing.T, h *hanging) { go func() { _ = h.Shutdown(context.WithoutCancel(t.Context())) }() }, 10 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubbles(t, func(t *testing.T, over pocketmq.Transport) {
+				c := backlogOf(t, 1000, pocketmq.ClusterConfig{Transport: over})
+				h := startHanging(t, c, pocketmq.ConsumerConfig{})
+				require.Greater(t, h.waiting(), int64(32))
+				other := startBilling(t, c, pocketmq.ConsumerConfig{})
+				tt.act(t, h)
+				time.Sleep(tt.within)
+				assert.ElementsMatch(t, numbers(1000), append(h.got.bodies(), other.bodies()...))
+				for _, a := range other.arrivals() {
+					require.Zero(t, a.msg.ReconsumeTimes)
+				}
+				assert.LessOrEqual(t, requestsAt(c, protocol.CodeChangeInvisibleTime), int64(16), "in batches")
+			})
+		})
+	}
+}
+
+func TestACrashMakesNoDeadLetterOfAPrefetchedMessage(t *testing.T) {
+	t.Parallel()
+	for _, restart := range []bool{false, true} {
+		t.Run(fmt.Sprint("the broker restarts: ", restart), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c, cfg := backlogOf(t, 1000, pocketmq.ClusterConfig{}), pocketmq.ConsumerConfig{MaxReconsume: pocketmq.NoRetries}
+				h := startHanging(t, c, cfg)
+				require.Greater(t, h.waiting(), int64(32))
+				c.Links().Cut(h.ClientID(), "broker-a")
+				if restart {
+					require.NoError(t, c.Kill("broker-a", 0))
+					require.NoError(t, c.Restart(t.Context(), "broker-a", 0))
+				}
+				other := startBilling(t, c, cfg)
+				time.Sleep(2 * time.Minute)
+				assert.Equal(t, numbers(1000), slices.Compact(slices.Sorted(slices.Values(append(h.got.bodies(), other.bodies()...)))))
+			})
+		})
+	}
+}
+
+func TestAMessageThatCrashesEveryConsumerBecomesADeadLetter(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := backlogOf(t, 400, pocketmq.ClusterConfig{})
+		conn := protocol.FromBrokerConn(dial(t, c, "broker-a"))
+		pop := func() *protocol.PopMessageResponse { // never acknowledged
+			resp, err := protocol.Call(t.Context(), conn, &protocol.PopMessageRequest{
+				Group: "billing", Topic: "orders", MaxMessages: 1, Prefetch: 4, Invisible: time.Second, MaxReconsumeTimes: new(int32(0)),
+			})
+			require.NoError(t, err)
+			return resp
+		}
+		require.Len(t, pop().Records, 5)
+		time.Sleep(2 * time.Second)
+		for range 5 {
+			again := pop()
+			assert.Len(t, again.Records, 1)
+			assert.Zero(t, again.MaxPrefetch)
+		}
+		time.Sleep(time.Minute)
+		letters, err := c.Admin().DeadLetters(t.Context(), "billing", pocketmq.Query{})
+		require.NoError(t, err)
+		assert.Len(t, letters, 5)
+	})
+}
+
+func TestTheWindowHasLimits(t *testing.T) {
+	t.Parallel()
+	for name, tt := range map[string]struct {
+		cfg    pocketmq.ConsumerConfig
+		strict bool
+		topic  pocketmq.TopicConfig
+		size   int
+		most   int64
+	}{
+		"messages":        {most: 256 + 2},
+		"inflated bytes":  {size: 256 << 10, most: 16 + 2},
+		"MaxCachedBytes":  {cfg: pocketmq.ConsumerConfig{MaxCachedBytes: 1 << 20}, size: 256 << 10, most: 4 + 2},
+		"PullBatchSize 1": {cfg: pocketmq.ConsumerConfig{PullBatchSize: 1}},
+		"strict mode":     {strict: true},
+		"priorities":      {topic: pocketmq.TopicConfig{Priority: true}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := run(t, pocketmq.ClusterConfig{Strict: tt.strict})
+				tt.topic.Name, tt.topic.ReadQueues = "orders", 4
+				require.NoError(t, c.Admin().CreateTopic(t.Context(), tt.topic))
+				mqtest.Publish(t, c, slices.Repeat([]*pocketmq.Message{{Topic: "orders", Body: make([]byte, tt.size+1)}}, 350+int(tt.most))...)
+				assert.LessOrEqual(t, startHanging(t, c, tt.cfg).waiting(), tt.most)
+			})
+		})
+	}
+}
+
+func TestMembersWithSlowHandlersPrefetchNothing(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := backlogOf(t, 0, pocketmq.ClusterConfig{})
+		var members []*pocketmq.Consumer
+		for range 2 {
+			members = append(members, consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: all("orders"), Pop: true,
+				Handler: func(context.Context, []*pocketmq.MessageExt) error { time.Sleep(100 * time.Millisecond); return nil }}))
+		}
+		publishNumbers(t, c, 400)
+		time.Sleep(1050 * time.Millisecond)
+		for _, m := range members {
+			assert.EqualValues(t, []int64{200, 200}, []int64{m.Status().Received, m.Status().Consumed})
+		}
+	})
+}
+
+func TestSlowAcknowledgementsSlowThePops(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := backlogOf(t, 5000, pocketmq.ClusterConfig{})
+		got := new(inbox)
+		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: all("orders"), Pop: true, Concurrency: 4,
+			Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+				time.Sleep(10 * time.Microsecond)
+				got.put("", msgs)
+				return nil
+			}})
+		time.Sleep(2 * time.Millisecond)
+		before := co.Status().Consumed
+		require.Positive(t, before)
+		slow := c.Inject(pocketmq.Fault{Code: protocol.CodeBatchAck, Delay: time.Second})
+		time.Sleep(900 * time.Millisecond)
+		assert.Less(t, co.Status().Received-before, int64(1200))
+		slow.Remove()
+		time.Sleep(2 * time.Second)
+		assert.Equal(t, numbers(5000), got.bodies())
+	})
+}
+
+func TestRetriesAndPulledQueuesKeepTheirTurnBesideAWindow(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 4, "pulled": 1}})
+		require.NoError(t, c.Admin().SetConsumeMode(t.Context(), "billing", "orders", pocketmq.ConsumeMode{Pop: true}))
+		got := new(inbox)
+		consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: all("orders", "pulled"), BrokerAssignment: true, Concurrency: 4,
+			Handler: func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+				time.Sleep(100 * time.Microsecond)
+				if got.put("", msgs); string(msgs[0].Body) == "1000" && msgs[0].ReconsumeTimes == 0 {
+					return pocketmq.RetryIn(errTrial, 10*time.Millisecond)
+				}
+				return nil
+			}})
+		time.Sleep(time.Second)
+		publishNumbers(t, c, 5000)
+		time.Sleep(30 * time.Millisecond)
+		mqtest.Publish(t, c, text("pulled", "x"))
+		time.Sleep(30 * time.Millisecond)
+		bodies := got.bodies()
+		require.Less(t, len(bodies), 4000, "the backlog lasts")
+		assert.Contains(t, bodies, "x")
+		assert.Len(t, slices.DeleteFunc(bodies, func(body string) bool { return body != "1000" }), 2)
+	})
+}
