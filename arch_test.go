@@ -80,6 +80,7 @@ var allowedImports = map[string]map[string]string{
 		"message":                     "the log holds message's stored records and assigns their offsets",
 	},
 	"remoting": {
+		"internal/inprocess":   "a dial may allow direct calls",
 		"internal/apache":      "a request without a field that RocketMQ requires",
 		"internal/advice":      "texts without Go names",
 		"internal/bufpool":     "the memory of pull responses",
@@ -137,6 +138,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol": "it wraps a protocol.Transport",
 	},
 	"internal/faulttarget": {},
+	"internal/inprocess":   {"protocol": "request codes"},
 	"internal/sharedsend":  {"protocol": "send requests and their refusals"},
 	"internal/linkfault": {
 		"internal/faulttarget": "rules name nodes",
@@ -234,6 +236,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol":          "pulls and sentinel errors",
 	},
 	".": {
+		"internal/inprocess":          "a service sees the injected faults",
 		"internal/lite":               "the names and group settings of lite topics",
 		"internal/apache":             "the policy of a mode",
 		"internal/vfs":                "removes data directories",
@@ -314,6 +317,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol":                        "the code of the requests that it delays",
 	},
 	"contrib/grpcproxy": {
+		"internal/inprocess":               "wiring: the faults of its cluster",
 		"internal/listen":                  "listening, and the activity of connections",
 		"internal/lite":                    "the names and group settings of lite topics",
 		"internal/advice":                  "texts without Go names",
@@ -329,6 +333,7 @@ var allowedImports = map[string]map[string]string{
 	},
 	"contrib/grpcproxy/grpctest": {".": "it takes a Cluster", "contrib/grpcproxy": "it starts an endpoint"},
 	"contrib/grpcproxy/internal/proxy": {
+		"internal/inprocess": "direct calls, and the faults of its cluster",
 		"internal/lite":      "the names and group settings of lite topics",
 		"internal/statefile": "the turn of a set of lite topics",
 		"internal/apache":    "warnings of what Apache's proxy refuses",

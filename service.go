@@ -3,6 +3,7 @@ package pocketmq
 import (
 	"context"
 
+	"github.com/pocketmq/pocketmq/internal/inprocess"
 	"github.com/pocketmq/pocketmq/internal/node"
 )
 
@@ -23,7 +24,8 @@ func (c *Cluster) StartService(ctx context.Context, start func(context.Context, 
 	s := &runningService{cfg: c.cfg, start: start}
 	s.cfg.Timings, s.life.Name = c.cfg.Timings.withDefaults(), "service"
 	s.cfg.Logger = c.warnings.Logger(c.log)
-	_, err := startClient(c.wire.sharing(ctx), c, s, clusterClient{life: &s.life, service: s, close: s.close, shutdown: func(context.Context) error { return s.close() }})
+	ctx = inprocess.WithFaults(c.wire.sharing(ctx), c.wire.faults.SelectsCode)
+	_, err := startClient(ctx, c, s, clusterClient{life: &s.life, service: s, close: s.close, shutdown: func(context.Context) error { return s.close() }})
 	return err
 }
 

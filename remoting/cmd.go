@@ -65,6 +65,8 @@ const (
 	// pinsConn commands register state that ends with the connection, so the server
 	// does not evict the connection when it is idle.
 	pinsConn
+	// directCall commands are lasting and frequent, and may skip the socket; see direct_calls.go.
+	directCall
 )
 
 // bodyKind selects the size limit and memory accounting of a request body.

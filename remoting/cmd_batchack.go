@@ -16,7 +16,7 @@ const maxAckDistance = 1 << 16
 
 // Java: BatchAckMessageRequestBody, BatchAck. The response body is our extension.
 func batchAck() codec {
-	c := define(spec{to: toBroker, traits: lasting},
+	c := define(spec{to: toBroker, traits: lasting | directCall},
 		func(b *binder, q *protocol.BatchAckRequest) {
 			b.irregular(func(w *writer) { w.acks(q.Acks) }, func(v Value) {
 				for _, batch := range b.strict.objects(v, "acks") {

@@ -35,7 +35,7 @@ func popCommands() []codec {
 		pop, peek, batchAck(),
 
 		// Java: AckMessageRequestHeader.
-		define(spec{to: toBroker, traits: lasting}, func(b *binder, q *protocol.AckMessageRequest) { b.ack(&q.Ack) }, nil),
+		define(spec{to: toBroker, traits: lasting | directCall}, func(b *binder, q *protocol.AckMessageRequest) { b.ack(&q.Ack) }, nil),
 
 		// Java: ChangeInvisibleTimeRequestHeader.
 		define(spec{to: toBroker, traits: lasting},

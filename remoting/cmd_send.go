@@ -91,7 +91,7 @@ func sendMessage() *command[*protocol.SendMessageRequest, protocol.SendMessageRe
 			name:   "SendMessage",
 			codes:  []protocol.Code{codeSendMessageV2, codeSendBatchMessage, codeSendMessage},
 			to:     toBroker,
-			traits: lasting | lendsBody,
+			traits: lasting | lendsBody | directCall,
 			body:   bodyBytes,
 		},
 		encodeRequest:  encodeSend,

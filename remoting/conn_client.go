@@ -25,6 +25,7 @@ type client struct {
 	addr     string
 	link     *link
 	caller   *linkfault.Caller // nil unless a Transport dialled it
+	direct   *directClient     // nil unless its dial has allowed direct calls
 	peer     protocol.Handler  // nil: requests of the server are refused
 	commands table
 
@@ -153,6 +154,39 @@ func (c *client) Handle(ctx context.Context, q protocol.Request) (any, error) {
 		f.putLeft(at.Sub(start))
 	}
 	c.complete(f)
+	got, err := c.exchange(ctx, cmd, f, start)
+	if err != nil {
+		return nil, err
+	}
+	r, err := cmd.result(got)
+	old := got.fromRocketMQ4()
+	c.link.frames.put(got)
+	if old && err == nil {
+		if err := correctForRocketMQ4(ctx, c, q, r); err != nil {
+			return nil, err
+		}
+	}
+	if err != nil {
+		var e *protocol.Error
+		if !errors.As(err, &e) {
+			return nil, errUnreadable(c.addr, cmd.title(), err)
+		}
+		e.Broker = cmp.Or(e.Broker, c.addr)
+	}
+	return r, err
+}
+
+// exchange returns the response to a request's frame, which it recycles.
+func (c *client) exchange(ctx context.Context, cmd codec, f *Frame, start time.Time) (*Frame, error) {
+	if got, served := c.direct.serve(ctx, cmd, f); served {
+		switch c.link.frames.put(f); {
+		case got != nil:
+			return got, nil
+		case ctx.Err() != nil:
+			return nil, errNoResponse(c.addr, time.Since(start), ctx.Err())
+		}
+		return nil, errLost(c.addr, c.whyEnded())
+	}
 	reply, err := c.link.call(ctx, f)
 	opaque := f.Opaque
 	c.link.frames.put(f)
@@ -172,22 +206,7 @@ func (c *client) Handle(ctx context.Context, q protocol.Request) (any, error) {
 		}
 		return nil, errNoResponse(c.addr, time.Since(start), err)
 	}
-	r, err := cmd.result(got)
-	old := got.fromRocketMQ4()
-	c.link.frames.put(got)
-	if old && err == nil {
-		if err := correctForRocketMQ4(ctx, c, q, r); err != nil {
-			return nil, err
-		}
-	}
-	if err != nil {
-		var e *protocol.Error
-		if !errors.As(err, &e) {
-			return nil, errUnreadable(c.addr, cmd.title(), err)
-		}
-		e.Broker = cmp.Or(e.Broker, c.addr)
-	}
-	return r, err
+	return got, nil
 }
 
 // complete adds the broker's name and the signature to a request, and selects its header

@@ -27,8 +27,9 @@ type endpoint struct {
 	connect func(protocol.Session) protocol.Conn
 	adopt   func(*session, service) service // wraps a new session of a shared port; else nil
 
-	signatures bool         // protocol.Listen.Signatures
-	log        *slog.Logger // may be nil
+	direct     *directSessions // nil = no direct calls
+	signatures bool            // protocol.Listen.Signatures
+	log        *slog.Logger    // may be nil
 }
 
 func brokerEndpoint(node string, b protocol.Broker) endpoint {

@@ -43,7 +43,8 @@ type session struct {
 	serial      *serialQueue
 	calls       *calls
 	pulls       *calls
-	serving     serving      // cancellable calls and pulls of a PocketMQ client
+	serving     serving // cancellable calls and pulls of a PocketMQ client
+	direct      directServer
 	inline      inlinePolicy // owned by the reader goroutine
 }
 
@@ -130,6 +131,9 @@ func (s *session) request(f *Frame, taken *lease) bool {
 	}
 	if cmd.has(pinsConn) {
 		s.bound.Store(true)
+	}
+	if cmd.has(directCall) {
+		s.offerDirect()
 	}
 	if cmd.has(held) {
 		taken.release()
@@ -298,6 +302,7 @@ func (s *session) drain(ctx context.Context) {
 // end cleans up after the link has ended. It first drains the serial queue, so one-way
 // requests sent just before a disconnect take effect.
 func (s *session) end() {
+	s.endDirect()
 	s.serial.close()
 	s.serial.wait()
 	if s.connected {

@@ -40,7 +40,7 @@ func (t *Transport) SharePort(cfg listen.PortConfig) listen.Port {
 		servers: make(map[receiver]*sharedServer),
 	}
 	e := endpoint{
-		kind: toBroker | toNameServer, broker: cfg.Broker, cluster: cfg.Cluster, adopt: p.adopt,
+		kind: toBroker | toNameServer, broker: cfg.Broker, cluster: cfg.Cluster, adopt: p.adopt, direct: &t.direct,
 		connect: func(from protocol.Session) protocol.Conn { return &sharedConn{port: p, from: from} },
 	}
 	if local, err := netip.ParseAddrPort(cfg.Local); err == nil {

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/pocketmq/pocketmq/internal/faulttarget"
+	"github.com/pocketmq/pocketmq/internal/inprocess"
 	"github.com/pocketmq/pocketmq/internal/linkfault"
 	"github.com/pocketmq/pocketmq/internal/listen"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -41,6 +42,7 @@ type Transport struct {
 	local    localAddrs
 	files    *fileBudget // nil unless connections are files
 	links    *linkfault.Table
+	direct   directSessions
 	vips     *vipListeners // nil without Options.VIPChannel
 
 	mu     sync.Mutex // guards claims
@@ -68,6 +70,7 @@ func NewTransportWith(host string, n Network, o Options) *Transport {
 		links:    linkfault.NewTable(),
 		claims:   make(map[claim]*claim),
 	}
+	t.direct.faults = t.links
 	if o.VIPChannel {
 		t.vips = &vipListeners{turn: semaphore.NewWeighted(1)}
 	}
@@ -153,6 +156,9 @@ func (t *Transport) dial(ctx context.Context, d protocol.Dial) (*client, error) 
 	}
 	c := newClient(conn, d, t.commands)
 	c.caller = caller
+	if inprocess.DirectCalls(ctx) {
+		c.direct = &directClient{all: &t.direct, id: connID{conn.LocalAddr().String(), conn.RemoteAddr().String()}}
+	}
 	return c, nil
 }
 
@@ -206,7 +212,7 @@ func (t *Transport) listen(ctx context.Context, at protocol.Listen, e endpoint) 
 	if err != nil {
 		return nil, err
 	}
-	e.signatures, e.log = at.Signatures, at.Logger
+	e.signatures, e.log, e.direct = at.Signatures, at.Logger, &t.direct
 	l := &remembered{serve(t.withFaults(b, at, linkfault.Requests), b.advertised, e, t.commands, t.secure, t.limits()), t, b.at}
 	if t.vips != nil && e.kind == toBroker {
 		return t.addVIP(ctx, l, at, e), nil

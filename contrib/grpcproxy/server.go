@@ -19,6 +19,7 @@ import (
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/contrib/grpcproxy/internal/proxy"
 	"github.com/pocketmq/pocketmq/internal/access"
+	"github.com/pocketmq/pocketmq/internal/inprocess"
 	"github.com/pocketmq/pocketmq/internal/listen"
 )
 
@@ -29,6 +30,8 @@ const (
 	maxConnections        = 8192
 	maxStreams            = 1024 // per connection
 	maxHeaderBytes        = 64 << 10
+	// streamWorkers keep their grown stacks. Further concurrent calls get a goroutine each.
+	streamWorkers = 64
 	// maxIdle ends a connection without a call or stream.
 	maxIdle = 2 * time.Minute
 	// closeGrace is how long Close waits for sends and acknowledgements in flight.
@@ -193,13 +196,13 @@ func start(ctx context.Context, cfg Config, nameServers func() []string) (_ *Ser
 	}
 	svc.proxy = proxy.Start(ctx, proxy.Config{
 		NameServers: nameServers, Transport: cfg.Remote.Transport, Access: accounts.Policy("", ""),
-		Credentials: cfg.Remote.account(), Policy: svc.policy, Logger: log,
+		Credentials: cfg.Remote.account(), Policy: svc.policy, Faults: inprocess.FaultsOf(ctx), Logger: log,
 		RouteRefresh: cmp.Or(max(t.RouteRefresh, 0), defaults.RouteRefresh), RouteRetry: cmp.Or(max(t.RouteRetry, 0), defaults.RouteRetry),
 		Heartbeat: t.ClientHeartbeat, ClientExpire: cmp.Or(t.ClientExpire, defaults.ClientExpire),
 	})
 	server := grpc.NewServer(
 		grpc.Creds(newSecurity(cfg.TLS, cfg.ServerTLS, log)), grpc.ConnectionTimeout(10*time.Second),
-		grpc.WaitForHandlers(true), grpc.ForceServerCodecV2(newCodec()),
+		grpc.WaitForHandlers(true), grpc.NumStreamWorkers(streamWorkers), grpc.ForceServerCodecV2(newCodec()),
 		grpc.MaxRecvMsgSize(svc.maxBody+requestRoom), grpc.MaxConcurrentStreams(maxStreams), grpc.MaxHeaderListSize(maxHeaderBytes),
 		grpc.StaticStreamWindowSize(streamWindow), grpc.StaticConnWindowSize(connectionWindow),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),

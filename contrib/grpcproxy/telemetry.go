@@ -191,6 +191,9 @@ func (s *service) completeConsumer(ctx context.Context, session *proxy.Session, 
 	}
 	subscription.LiteSubscriptionQuota, subscription.MaxLiteTopicSize = new(int32(lite.GroupOf(group.Attributes).Limit())), new(int32(lite.MaxName))
 	subscription.Fifo, subscription.ReceiveBatchSize = &group.ConsumeMessageOrderly, new(int32(protocol.MaxPopMessages))
+	if push && !role.IsLite() && !group.ConsumeMessageOrderly {
+		subscription.ReceiveBatchSize = new(int32(s.policy.PushBatch))
+	}
 	subscription.LongPollingTimeout = durationpb.New(s.policy.PushWait)
 	set.BackoffPolicy = s.retryPolicy(group, set.UserAgent)
 	return nil

@@ -1,6 +1,10 @@
 package proxy
 
-import "time"
+import (
+	"time"
+
+	"github.com/pocketmq/pocketmq/protocol"
+)
 
 // Limits of Apache's proxy. Java: ProxyConfig.
 const (
@@ -14,6 +18,7 @@ const (
 type Policy struct {
 	MinWait, MaxWait time.Duration // of a receive
 	PushWait         time.Duration // the poll time in the settings of push consumers
+	PushBatch        int           // their batch size, unless they are FIFO or lite
 
 	RefuseMistakes bool // see Session.Tolerates
 	// NeedDeclarations passes transaction checks only for the topics of a producer's settings.
@@ -37,9 +42,10 @@ type Policy struct {
 // its other rules only with strict brokers.
 func PolicyOf(strict, strictBrokers bool) Policy {
 	if !strict && !strictBrokers {
-		return Policy{MaxWait: 5 * time.Minute, PushWait: 2 * time.Second} // the SDKs wait for their polls when they stop
+		return Policy{MaxWait: 5 * time.Minute, PushWait: 2 * time.Second, PushBatch: 256} // the SDKs wait for their polls when they stop
 	}
-	p := Policy{MinWait: ApacheMinWait, MaxWait: ApacheMaxWait, PushWait: ApacheMaxWait, RefuseMistakes: true, IgnoreSDKFaults: true, JoinQueues: true}
+	p := Policy{MinWait: ApacheMinWait, MaxWait: ApacheMaxWait, PushWait: ApacheMaxWait, PushBatch: protocol.MaxPopMessages,
+		RefuseMistakes: true, IgnoreSDKFaults: true, JoinQueues: true}
 	if strictBrokers {
 		p.NeedDeclarations, p.NeedSettings, p.ApacheFields = true, true, true
 		p.JumpHash, p.LeavingUsesAttempt, p.CheckExpiry, p.EndOnce = true, true, true, true

@@ -15,6 +15,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/inprocess"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -46,6 +47,7 @@ type Config struct {
 	Access      *access.Policy  // nil = no access control
 	Credentials acl.Credentials // of an administrator; zero without Access
 	Policy      Policy
+	Faults      inprocess.Faults // they act on single acknowledgements
 	Logger      *slog.Logger
 
 	RouteRefresh, RouteRetry, Heartbeat, ClientExpire time.Duration
@@ -180,15 +182,20 @@ func (p *Proxy) Announce(ctx context.Context) {
 
 func (p *Proxy) clientConfig(id string, account acl.Credentials) client.Config {
 	return client.Config{
-		Node: id, NameServers: p.cfg.NameServers(), Transport: unclaimed{access.Transport(p.cfg.Transport, account, nil)},
+		Node: id, NameServers: p.cfg.NameServers(), Transport: sessionTransport{access.Transport(p.cfg.Transport, account, nil)},
 		RouteRefresh: p.cfg.RouteRefresh, RouteRetry: p.cfg.RouteRetry, Heartbeat: p.cfg.Heartbeat, Logger: p.cfg.Logger.With("client", id),
 	}
 }
 
-// unclaimed lets one client have sessions at several proxies of a process.
-type unclaimed struct{ protocol.Transport }
+// sessionTransport is the transport of the proxy's clients.
+type sessionTransport struct{ protocol.Transport }
 
-func (unclaimed) Claim(string, string) (func(), error) { return func() {}, nil }
+// Claim lets one client have sessions at several proxies of a process.
+func (sessionTransport) Claim(string, string) (func(), error) { return func() {}, nil }
+
+func (t sessionTransport) DialBroker(ctx context.Context, d protocol.Dial) (protocol.BrokerConn, error) {
+	return t.Transport.DialBroker(inprocess.WithDirectCalls(ctx), d)
+}
 
 // sweep ends the sessions of silent clients, and tells the others of new name servers.
 func (p *Proxy) sweep(_ context.Context, now time.Time) {

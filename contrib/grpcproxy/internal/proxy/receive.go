@@ -126,6 +126,9 @@ func (s *Session) receive(ctx context.Context, r Receive, deliver func(Delivery)
 		if q.Invisible = leaseTime; s.leases.count() >= maxLeases {
 			return busy("this client holds %d unacknowledged messages, which is the limit; acknowledge some first", maxLeases)
 		}
+		if role == Consumer { // it has the batch size from its settings
+			q.Prefetch = max(min(r.Max, s.proxy.cfg.Policy.PushBatch, maxLeases-s.leases.count())-q.MaxMessages, 0)
+		}
 	}
 	for turn, pause := 1, client.FirstMasterPause; ; turn++ {
 		broker, wait := brokers[turn%len(brokers)], min(time.Until(end), slice)

@@ -43,6 +43,7 @@ type Session struct {
 	lastUse time.Time
 
 	leases       leases
+	acks         sharedAcks
 	transactions transactions
 	types        cache[Type]                 // by topic
 	groups       cache[protocol.GroupConfig] // by name

@@ -47,8 +47,7 @@ func (s *Session) Ack(ctx context.Context, d Settle) error {
 		if end := h.Receipt.PopTime.Add(h.Receipt.Invisible); s.proxy.cfg.Policy.CheckExpiry && !time.Now().Before(end) && !s.leases.holds(h.Ack) {
 			return fmt.Errorf("%w: the handle expired at %s; raise or extend the invisible time", protocol.ErrInvalidReceipt, end.UTC().Format(time.RFC3339))
 		}
-		_, err := produce.CallMaster(ctx, &s.producer, h.Receipt.BrokerName, &protocol.AckMessageRequest{Ack: h.Ack})
-		return err
+		return s.acknowledge(ctx, h.Ack)
 	})
 }
 
