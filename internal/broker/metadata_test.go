@@ -137,7 +137,7 @@ func TestHA03_ANewMasterBeginsWithinItsLog(t *testing.T) {
 		c.send(1, 90, "T", "")
 		c.commit(0, 100)
 		all := c.master.meta.Offsets.Export()
-		require.NoError(c, c.slave.meta.Offsets.Replace(all, c.slave.meta.Offsets.Moves())) // as if it had not waited
+		require.NoError(c, c.slave.meta.Offsets.Replace(all, nil, c.slave.meta.Offsets.Moves())) // as if it had not waited
 		require.NoError(c, c.slave.meta.Delays.Replace(protocol.DelayProgress{Offsets: map[int]int64{1: 7}}))
 		c.send(1, 1, "new", "")
 		c.send(1, 1, "%DLQ%g", "")
