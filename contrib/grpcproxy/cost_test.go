@@ -166,3 +166,20 @@ func TestDirectCallsKeepTheBrokersAccessControl(t *testing.T) {
 		assert.Equal(c, writes, s.writes.Load())
 	})
 }
+
+func TestABrokenConnectionUsesNoAttemptOfALargeBatch(t *testing.T) {
+	bubble(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}, grpcproxy.Config{}, func(c *client) {
+		require.NoError(c, c.Admin().CreateGroup(c.ctx, pocketmq.GroupConfig{Name: "G", MaxReconsume: pocketmq.NoRetries}))
+		c.fill(100)
+		stream, breakStream := c.open(consumerOf("G", "T"))
+		must(stream.Recv())
+		require.Len(c, c.receive(renewing, func(q *pb.ReceiveMessageRequest) { q.BatchSize = 256 }).messages, 100)
+		time.Sleep(time.Minute) // with renewals
+		breakStream()
+		time.Sleep(time.Minute)
+		assert.Empty(c, must(c.Admin().DeadLetters(c.ctx, "G", pocketmq.Query{})))
+		again := c.receive().messages
+		require.NotEmpty(c, again)
+		assert.EqualValues(c, 1, again[0].SystemProperties.GetDeliveryAttempt())
+	})
+}

@@ -80,6 +80,14 @@ func (l *leases) update(a protocol.Ack, edit func(*lease) (keep bool)) {
 
 func (l *leases) drop(a protocol.Ack) { l.update(a, func(*lease) bool { return false }) }
 
+func (l *leases) isPrefetched(a protocol.Ack) (prefetched bool) {
+	l.update(a, func(held *lease) bool {
+		prefetched = held.response.prefetched
+		return true
+	})
+	return prefetched
+}
+
 func (l *leases) holds(a protocol.Ack) (held bool) {
 	l.update(a, func(*lease) bool {
 		held = true
@@ -152,7 +160,9 @@ func (s *Session) extend(ctx context.Context, acks []protocol.Ack, invisible tim
 		for _, a := range lane {
 			err := protocol.ErrNotMaster
 			if addr, ok := s.client.MasterAddr(a.Receipt.BrokerName); ok {
-				_, err = client.Call(ctx, s.client, addr, &protocol.ChangeInvisibleTimeRequest{Ack: a, Invisible: invisible, Suspend: suspend, Renew: true})
+				_, err = client.Call(ctx, s.client, addr, &protocol.ChangeInvisibleTimeRequest{
+					Ack: a, Invisible: invisible, Suspend: suspend || s.leases.isPrefetched(a), Renew: true,
+				})
 			}
 			if err != nil && !errors.Is(err, protocol.ErrInvalidReceipt) && !errors.Is(err, protocol.ErrNoRoute) {
 				return err

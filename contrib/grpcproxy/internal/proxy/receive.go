@@ -269,6 +269,7 @@ func (s *Session) deliverAll(ctx context.Context, r *Receive, broker string, all
 	}
 	var acks, foreign []protocol.Ack
 	sent := &response{connection: r.Connection, deadline: r.Deadline}
+	sent.prefetched = slices.ContainsFunc(all, func(resp popped) bool { return len(resp.Records) > protocol.MaxPopMessages })
 	for resp, record := range recordsOf(all) {
 		m, err := s.codec.DecodeExt(record, broker, resp.topic)
 		var receipt protocol.Receipt

@@ -32,6 +32,7 @@ type response struct {
 	connection uint64
 	deadline   time.Time // of the call; zero = none
 	acks       []protocol.Ack
+	prefetched bool      // the broker counts no attempt for it, and renewals keep it so
 	alone      bool      // the client held no other message
 	arrived    bool      // the client has shown that it has it
 	cutOff     bool      // the stream ended before the next receive
