@@ -156,9 +156,9 @@ type ChangeInvisibleTimeRequest struct {
 	Renew bool
 	// LastError is why the consumer failed; see message.Ext.LastError. RocketMQ ignores it.
 	LastError string
-	// Others are further offsets in the receipt's queue with its pop time, which change alike. Invalid ones
-	// are skipped. RocketMQ ignores them.
-	Others []int64
+	// LastOffset extends the change to the later messages of the receipt's pop and queue, up to this
+	// offset. RocketMQ ignores it.
+	LastOffset int64
 }
 
 func (*ChangeInvisibleTimeRequest) response(*ChangeInvisibleTimeResponse) {}

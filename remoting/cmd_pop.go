@@ -45,7 +45,7 @@ func popCommands() []codec {
 				b.bool("suspend", &q.Suspend, omitZero)
 				b.bool("renew", &q.Renew, omitZero)
 				b.text("lastError", &q.LastError, omitZero)
-				b.offsets("others", &q.Others)
+				b.long("lastOffset", &q.LastOffset, omitZero)
 			},
 			func(b *binder, r *protocol.ChangeInvisibleTimeResponse) {
 				b.delivery(&r.PopTime, &r.Invisible, &r.ReviveQueueID)
@@ -127,25 +127,6 @@ func (b *binder) retryLimit(v **int32) {
 		*v = new(int32(b.h.int(name)))
 	case !b.decoding && *v != nil:
 		b.f.putInt(name, int(**v))
-	}
-}
-
-// offsets binds an optional list with commas.
-func (b *binder) offsets(name string, v *[]int64) {
-	var list []byte
-	for _, offset := range *v {
-		list = strconv.AppendInt(append(list, ','), offset, 10)
-	}
-	text := strings.TrimPrefix(string(list), ",")
-	if b.text(name, &text, omitZero); !b.decoding || text == "" {
-		return
-	}
-	for item := range strings.SplitSeq(text, ",") {
-		offset, err := strconv.ParseInt(item, 10, 64)
-		if *v = append(*v, offset); err != nil || len(*v) > protocol.MaxBatchAcks {
-			b.check(fmt.Errorf("%w: %s is not a list of at most %d offsets", errBadHeader, name, protocol.MaxBatchAcks))
-			return
-		}
 	}
 }
 

@@ -91,7 +91,7 @@ func examplesOf() []example {
 		}}),
 		exchange(protocol.AckMessageRequest{Ack: ack(protocol.FromRetry, 4)}, protocol.AckMessageResponse{}),
 		exchange(protocol.BatchAckRequest{Acks: []protocol.Ack{ack(0, 3), ack(0, 20), ack(0, 4), ack(0, 4), ack(protocol.FromRetryV2, 5)}}, protocol.BatchAckResponse{Refused: []int{1, 4}}),
-		exchange(protocol.ChangeInvisibleTimeRequest{Ack: ack(protocol.FromRetryV2, 4), Invisible: time.Second, Suspend: true, Renew: true, LastError: "why", Others: []int64{5, 7}}, protocol.ChangeInvisibleTimeResponse{PopTime: at, Invisible: time.Second, ReviveQueueID: 1}),
+		exchange(protocol.ChangeInvisibleTimeRequest{Ack: ack(protocol.FromRetryV2, 4), Invisible: time.Second, Suspend: true, Renew: true, LastError: "why", LastOffset: 7}, protocol.ChangeInvisibleTimeResponse{PopTime: at, Invisible: time.Second, ReviveQueueID: 1}),
 		exchange(protocol.PeekMessageRequest{Group: "G", Topic: "T", QueueID: 1, MaxMessages: 2}, protocol.PeekMessageResponse{Remaining: 3, Records: records}),
 		exchange(protocol.NotificationRequest{Group: "G", Topic: "T", QueueID: 1, Poll: time.Second, Order: true, AttemptID: "X", LiteClient: "id"}, protocol.NotificationResponse{HasMessages: true}),
 		exchange(protocol.PollingInfoRequest{Group: "G", Topic: "T", QueueID: 1}, protocol.PollingInfoResponse{Waiting: 2}),

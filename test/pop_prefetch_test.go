@@ -228,3 +228,95 @@ func TestRetriesAndPulledQueuesKeepTheirTurnBesideAWindow(t *testing.T) {
 		assert.Len(t, slices.DeleteFunc(bodies, func(body string) bool { return body != "1000" }), 2)
 	})
 }
+
+func TestARefusedHandBackIsRepeated(t *testing.T) {
+	t.Parallel()
+	for name, refuse := range map[string]func(*testing.T, *pocketmq.Cluster){
+		"busy": func(_ *testing.T, c *pocketmq.Cluster) {
+			c.Inject(pocketmq.Fault{Code: protocol.CodeChangeInvisibleTime, Times: 1, Err: protocol.Errorf(protocol.SystemBusy, "busy")})
+		},
+		"full disk": func(t *testing.T, c *pocketmq.Cluster) { require.NoError(t, c.FullDisk("broker-a", 0, true)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := backlogOf(t, 1000, pocketmq.ClusterConfig{})
+				h := startHanging(t, c, pocketmq.ConsumerConfig{})
+				refuse(t, c)
+				time.Sleep(time.Second)
+				require.NoError(t, c.FullDisk("broker-a", 0, false))
+				other := startBilling(t, c, pocketmq.ConsumerConfig{})
+				time.Sleep(15 * time.Second)
+				assert.ElementsMatch(t, numbers(1000), append(h.got.bodies(), other.bodies()...))
+			})
+		})
+	}
+}
+
+func TestAnAcknowledgementIsRepeatedWhileTheBrokerIsBusy(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := backlogOf(t, 1000, pocketmq.ClusterConfig{})
+		c.Inject(pocketmq.Fault{Code: protocol.CodeBatchAck, Times: 3, Err: protocol.Errorf(protocol.SystemBusy, "busy")})
+		got := startBilling(t, c, pocketmq.ConsumerConfig{})
+		time.Sleep(2 * time.Minute)
+		assert.Equal(t, numbers(1000), got.bodies())
+	})
+}
+
+// startFast starts a member whose one worker takes 10 µs per message, and returns with its window open.
+func startFast(t *testing.T, c *pocketmq.Cluster, cfg pocketmq.ConsumerConfig, got *inbox) *pocketmq.Consumer {
+	cfg.Group, cfg.Subscriptions, cfg.Concurrency = "billing", all("orders"), 1
+	cfg.Handler = func(_ context.Context, msgs []*pocketmq.MessageExt) error {
+		got.put("", msgs)
+		time.Sleep(10 * time.Microsecond)
+		return nil
+	}
+	co := consumer(t, c, cfg)
+	for status := co.Status(); status.Received < 300 || status.Received-status.Consumed < 120; status = co.Status() {
+		require.Less(t, status.Received, int64(2000))
+		time.Sleep(100 * time.Microsecond)
+	}
+	return co
+}
+
+func TestANewFilterAppliesToPrefetchedMessages(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c, got := backlogOf(t, 2000, pocketmq.ClusterConfig{}), new(inbox)
+		co := startFast(t, c, pocketmq.ConsumerConfig{Pop: true}, got)
+		require.NoError(t, co.Subscribe(t.Context(), "orders", pocketmq.Tags("none")))
+		before := len(got.bodies())
+		time.Sleep(2 * time.Minute)
+		assert.LessOrEqual(t, len(got.bodies())-before, 1)
+	})
+}
+
+func TestAChangeToPullsRepeatsNoPrefetchedMessage(t *testing.T) {
+	t.Parallel()
+	for members := 1; members <= 2; members++ {
+		t.Run(fmt.Sprint(members, " members"), func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c, got := backlogOf(t, 4000, pocketmq.ClusterConfig{}), new(inbox)
+				require.NoError(t, c.Admin().SetConsumeMode(t.Context(), "billing", "orders", pocketmq.ConsumeMode{Pop: true}))
+				for range members {
+					startFast(t, c, pocketmq.ConsumerConfig{BrokerAssignment: true}, got)
+				}
+				require.NoError(t, c.Admin().SetConsumeMode(t.Context(), "billing", "orders", pocketmq.ConsumeMode{}))
+				time.Sleep(time.Second)
+				assert.Len(t, slices.Compact(got.bodies()), 4000)
+				assert.Len(t, got.bodies(), 4000)
+			})
+		})
+	}
+}
+
+func TestAnUnsubscribeThatTimesOutHandsBackTheRunningMessages(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c, cfg := backlogOf(t, 1000, pocketmq.ClusterConfig{}), pocketmq.ConsumerConfig{MaxReconsume: pocketmq.NoRetries}
+		h := startHanging(t, c, cfg)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		require.ErrorIs(t, h.Unsubscribe(ctx, "orders"), pocketmq.ErrHandlersRunning)
+		other := startBilling(t, c, cfg)
+		time.Sleep(time.Second)
+		assert.Len(t, other.bodies(), 700)
+	})
+}

@@ -19,8 +19,8 @@ const (
 	popTimeout = 5 * time.Second
 	// popBackoff is the first pause after pops that made no progress.
 	popBackoff = 10 * time.Millisecond
-	// switchDelay is how long a member waits after a change to POP, so that the others can commit
-	// what they have pulled.
+	// switchDelay is how long a member waits after a change between pulls and POP, so that the group
+	// can report what it has finished.
 	switchDelay = 200 * time.Millisecond
 	// maxIdle limits the goroutines that wait for the pop of a later Receive.
 	maxIdle = 8
@@ -236,7 +236,9 @@ func (pp *popper) pop(ctx context.Context, h *heldQueue, most, ahead int, invisi
 			}
 		}
 	}
-	pp.handBack(ctx, h, later)
+	if len(later) > 0 {
+		pp.handBack(ctx, h, later)
+	}
 	for _, p := range foreign { // after a failure it returns when its invisible time ends
 		delay := pp.retryDelay(verdict{level: foreignLevel}, 0)
 		_, _ = pp.changeInvisible(ctx, protocol.ChangeInvisibleTimeRequest{Ack: pp.ackOf(p), Invisible: delay, Suspend: true})

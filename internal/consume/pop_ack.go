@@ -329,15 +329,14 @@ func (pp *popper) settle(b *popBatch, handlerErr error) (finished bool) {
 	return finished
 }
 
-// persist runs a request that settles messages of h, and reports whether it has succeeded. While the
-// broker group has no master or no space, it is repeated in the background until the messages are visible.
+// persist runs a request that settles messages of h, and reports whether it has succeeded. After a
+// temporary error, it is repeated in the background until the messages are visible.
 func (pp *popper) persist(ctx context.Context, h *heldQueue, request func(context.Context) error) (ok bool) {
 	report := func(err error) {
 		if err != nil {
 			pp.log.Warn("the result of popped messages was not stored, they are redelivered after their invisible time", "queue", h.queue, "error", err)
 		}
 	}
-	temporary := func(err error) bool { return movedAway(err) || errors.Is(err, protocol.ErrDiskFull) }
 	err := request(ctx)
 	if !temporary(err) {
 		report(err)
@@ -352,6 +351,10 @@ func (pp *popper) persist(ctx context.Context, h *heldQueue, request func(contex
 		report(err)
 	})
 	return false
+}
+
+func temporary(err error) bool {
+	return movedAway(err) || errors.Is(err, protocol.ErrDiskFull) || errors.Is(err, protocol.ErrBrokerBusy)
 }
 
 // copyToRetry stores p as a dead letter or a retry. For a dead letter it prefers a send to a
@@ -377,15 +380,24 @@ func (pp *popper) retryDelay(v verdict, retries int) time.Duration {
 
 // handBack returns messages that this member will not finish. They use up no attempt.
 func (pp *popper) handBack(ctx context.Context, h *heldQueue, msgs []Popped) {
-	for _, p := range msgs {
-		_, err := pp.changeInvisible(ctx, pp.handBackRequest(p))
-		if err != nil {
-			pp.log.Debug("an unfinished message is redelivered after its invisible time", "queue", h.queue, "error", err)
+	pp.persist(ctx, h, func(ctx context.Context) (err error) {
+		for ; len(msgs) > 0; msgs = msgs[1:] {
+			failure := pp.requestHandBack(ctx, pp.handBackRequest(msgs[0]))
+			if temporary(failure) {
+				return failure
+			}
+			err = cmp.Or(err, failure)
 		}
-		if movedAway(err) {
-			return
-		}
+		return err
+	})
+}
+
+// requestHandBack accepts an invalid receipt: that message is no longer this member's.
+func (pp *popper) requestHandBack(ctx context.Context, q protocol.ChangeInvisibleTimeRequest) error {
+	if _, err := pp.changeInvisible(ctx, q); !errors.Is(err, protocol.ErrInvalidReceipt) {
+		return err
 	}
+	return nil
 }
 
 func (pp *popper) handBackRequest(p Popped) protocol.ChangeInvisibleTimeRequest {

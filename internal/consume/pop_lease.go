@@ -34,11 +34,14 @@ type popLease struct {
 	batches []popBatch
 	open    int // those that are still renewed
 	timer   *time.Timer
+	version int64 // of the subscription whose filter the pop had
+
+	abandoned bool // the next renewal hands the batches back
 }
 
 // leaseLocked starts to renew the batches of a pop, whose invisible time began at the given time.
-func (pp *popper) leaseLocked(batches []popBatch, began time.Time) {
-	l := &popLease{batches: batches, open: len(batches)}
+func (pp *popper) leaseLocked(batches []popBatch, version int64, began time.Time) {
+	l := &popLease{batches: batches, open: len(batches), version: version}
 	for i := range batches {
 		batches[i].lease = l
 	}
@@ -94,7 +97,7 @@ func (pp *popper) unleaseLocked(b *popBatch) bool {
 }
 
 // endLease stops the renewals of b and waits for the one in flight. It returns false if the
-// messages were overdue, and so are settled already.
+// messages were overdue or abandoned, and so are settled already.
 func (pp *popper) endLease(b *popBatch) (held bool) {
 	pp.table.mu.Lock()
 	held, renewing := pp.unleaseLocked(b), b.renewing
@@ -116,20 +119,38 @@ func (pp *popper) renewAll() {
 	}
 }
 
-// renew keeps the messages of b invisible, or fails them once their handler is overdue.
+// abandon hands back the messages of a topic, and ignores the results of their running handlers. An
+// ordered queue stays with its handler.
+func (pp *popper) abandon(topic string) {
+	pp.table.mu.Lock()
+	defer pp.table.mu.Unlock()
+	pp.returnPrefetchedLocked()
+	for l := range pp.leases {
+		if l.batches[0].h.queue.Topic == topic && !pp.cfg.Orderly {
+			l.abandoned = true
+			pp.renewNowLocked(l)
+		}
+	}
+}
+
+// renew keeps the messages of b invisible, until they are abandoned or their handler is overdue.
 func (pp *popper) renew(b *popBatch) {
 	pp.table.mu.Lock()
 	if b.lease == nil || b.renewing != nil || pp.tasks.settleCtx.Err() != nil {
 		pp.table.mu.Unlock()
 		return
 	}
-	done, halted := make(chan struct{}), pp.tasks.halted
+	done, halted, abandoned := make(chan struct{}), pp.tasks.halted, b.lease.abandoned
 	overdue := !halted && !b.overdue.IsZero() && !time.Now().Before(b.overdue)
-	if b.renewing = done; overdue {
+	if b.renewing = done; overdue || abandoned {
 		pp.unleaseLocked(b)
 	}
 	pp.table.mu.Unlock()
 	defer close(done)
+	if abandoned {
+		pp.handBack(pp.tasks.settleCtx, b.h, b.msgs)
+		return
+	}
 	if overdue {
 		pp.settle(b, RetryAfter(errOverdue, lateLevel))
 		return
@@ -154,7 +175,7 @@ func (pp *popper) renew(b *popBatch) {
 	pp.table.mu.Lock()
 	defer pp.table.mu.Unlock()
 	switch {
-	case halted != pp.tasks.halted:
+	case halted != pp.tasks.halted, b.lease != nil && b.lease.abandoned:
 		wait = 0
 	case !halted && !b.overdue.IsZero():
 		wait = min(wait, time.Until(b.overdue))

@@ -1,10 +1,10 @@
 package consume
 
 import (
+	"context"
 	"slices"
 	"time"
 
-	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -102,31 +102,28 @@ func (pp *popper) returnPrefetchedLocked() {
 	if pp.prefetch.consumed = 0; pp.prefetch.waiting == 0 {
 		return
 	}
+	var ranges []*popBatch // each begins a request
 	var requests []protocol.ChangeInvisibleTimeRequest
-	var previous *popBatch
 	pp.table.received = slices.DeleteFunc(pp.table.received, func(b *popBatch) bool {
 		if !b.prefetched {
 			return false
 		}
+		if n := len(ranges); n == 0 || !ranges[n-1].precedes(b) {
+			ranges, requests = append(ranges, b), append(requests, pp.handBackRequest(b.msgs[0]))
+		}
+		requests[len(requests)-1].LastOffset = b.msgs[len(b.msgs)-1].Receipt.Offset
 		pp.unleaseLocked(b)
-		msgs := b.msgs
-		if previous == nil || previous.h != b.h || !previous.msgs[0].sameQueue(msgs[0]) || !previous.msgs[0].Receipt.PopTime.Equal(msgs[0].Receipt.PopTime) {
-			requests, msgs = append(requests, pp.handBackRequest(msgs[0])), msgs[1:]
-		}
-		last := &requests[len(requests)-1]
-		for _, p := range msgs {
-			last.Others = append(last.Others, p.Receipt.Offset)
-		}
-		previous = b
 		return true
 	})
 	pp.prefetch.waiting = 0
-	pp.tasks.spawnLocked(func() { // also after halt: no worker exits while messages wait
-		if err := node.Each(requests, func(q protocol.ChangeInvisibleTimeRequest) error {
-			_, err := pp.changeRecord(pp.tasks.settleCtx, q)
-			return err
-		}); err != nil {
-			pp.log.Debug("prefetched messages are redelivered after their invisible time", "error", err)
-		}
-	})
+	for i, b := range ranges { // also after halt: no worker exits while messages wait
+		pp.tasks.spawnLocked(func() {
+			pp.persist(pp.tasks.settleCtx, b.h, func(ctx context.Context) error { return pp.requestHandBack(ctx, requests[i]) })
+		})
+	}
+}
+
+// precedes reports whether a later batch is of the same pop and queue.
+func (b *popBatch) precedes(later *popBatch) bool {
+	return b.h == later.h && b.msgs[0].sameQueue(later.msgs[0]) && b.msgs[0].Receipt.PopTime.Equal(later.msgs[0].Receipt.PopTime)
 }

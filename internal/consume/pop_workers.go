@@ -21,6 +21,7 @@ func (w *worker) claimPopLocked(h *heldQueue) func() {
 	}
 	wp.expected, pf.requested, pf.pops = wp.expected+others, pf.requested+ahead, pf.pops+1
 	h.pop.busy = true
+	version := h.version
 	return func() {
 		began, most := time.Now(), min((others+1)*wp.cfg.BatchSize, wp.cfg.PullBatchSize)
 		// Shutdown lets the pop finish, because a cancelled one might hide messages that no
@@ -36,7 +37,7 @@ func (w *worker) claimPopLocked(h *heldQueue) func() {
 		if wp.deferred = nil; len(msgs) > 0 {
 			pf.notePop(h, msgs, prefetched)
 			wp.receiveLocked(batches)
-			wp.popper.leaseLocked(batches, began)
+			wp.popper.leaseLocked(batches, version, began)
 		}
 	}
 }
@@ -74,7 +75,7 @@ func (wp *workerPool) receiveLocked(batches []popBatch) {
 func (w *worker) claimReceivedLocked(now time.Time) func() {
 	wp, b := w.pool, w.pool.table.received[0]
 	unwanted := wp.tasks.halted || b.h.blocked || b.h.pq.gone
-	if b.prefetched && unwanted {
+	if b.prefetched && (unwanted || b.lease.version != b.h.version) { // the broker applies a new filter to them
 		wp.popper.returnPrefetchedLocked()
 		return nil
 	} else if b.prefetched {

@@ -116,6 +116,18 @@ func (rb *rebalancer) pops(rd *round, q message.Queue, sub subscription) bool {
 	return rb.cfg.alwaysPops(sub) || rd.popped[q]
 }
 
+// leavesPop reports whether a topic with popped queues is pulled from this round on.
+func (rb *rebalancer) leavesPop(rd *round, share []message.Queue, sub subscription) bool {
+	rb.table.mu.Lock()
+	defer rb.table.mu.Unlock()
+	for _, h := range rb.table.byTopic[sub.topic] {
+		if h.pop != nil {
+			return len(share) > 0 && !rb.pops(rd, share[0], sub)
+		}
+	}
+	return false
+}
+
 // inOtherMode returns the held queues of share that have changed between pull and POP.
 func (rb *rebalancer) inOtherMode(rd *round, share []message.Queue, sub subscription) (changed []message.Queue) {
 	rb.table.mu.Lock()

@@ -383,12 +383,16 @@ func (rb *rebalancer) rebalance(ctx context.Context, rd *round, route *client.Ro
 		rb.log.Warn("pulls got no response, restarting their queues", "queues", stuck, "limit", rb.cfg.PullExpire)
 		rb.commits.warn(rb.drop(stuck, true))
 	}
+	leavesPop := rb.leavesPop(rd, share, sub)
 	if changed := rb.inOtherMode(rd, share, sub); len(changed) > 0 {
 		rb.commits.warn(rb.drop(changed, false))
 	}
 	revoked, added := rebalance.Diff(rb.table.assignment(route.Topic), share)
 	if len(revoked) > 0 {
 		rb.commits.warn(rb.drop(revoked, false))
+	}
+	if leavesPop {
+		_ = node.Sleep(ctx, switchDelay) // take then fails with ctx
 	}
 	if len(revoked)+len(added) > 0 && !rd.start {
 		if !rd.changed {

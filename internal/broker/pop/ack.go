@@ -209,14 +209,18 @@ func (s *Service) changeInvisibleTime(ctx context.Context, _ *node.Session, q *p
 		c := change{Key: keyOf(&q.Ack), reason: q.LastError}
 		var err error
 		s.State.viewAny(c.Key, func(state *queue) {
-			ack := q.Ack
-			for _, ack.Receipt.Offset = range slices.Compact(slices.Sorted(slices.Values(append(slices.Clip(q.Others), ack.Receipt.Offset)))) {
-				if found, invalid := s.lookup(state, &ack, validAt); invalid == nil {
-					e := *found
+			if _, err = s.lookup(state, &q.Ack, validAt); err != nil {
+				return
+			}
+			c.next, c.attempt = state.next, state.attempt
+			first, _ := state.search(q.Receipt.Offset)
+			for _, e := range state.entries[first:] {
+				if e.offset > max(q.LastOffset, q.Receipt.Offset) {
+					break
+				}
+				if !e.closed && e.popTime == q.Receipt.PopTime.UnixMilli() && s.State.expiry(&e) > validAt {
 					e.deadline, e.changed, e.suspended = deadlineAfter(now, invisible), !q.Renew, q.Suspend
-					c.leased, c.next, c.attempt = append(c.leased, e), state.next, state.attempt
-				} else if ack.Receipt.Offset == q.Receipt.Offset {
-					err = invalid
+					c.leased = append(c.leased, e)
 				}
 			}
 		})
