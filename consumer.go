@@ -497,9 +497,10 @@ func subscribe(ctx context.Context, c *consume.Consumer, topic string, f Filter)
 //
 // If ctx ends while handlers run, the topic is released anyway and their messages are
 // redelivered to the group. The error then matches ErrHandlersRunning and ctx's error.
+// With Orderly, a queue stays with its running handler, whose result counts.
 // A Handler that unsubscribes its own topic waits until ctx ends. An error that names
 // queues means that their final offsets may not be stored. After Close it returns
-// ErrClosed.
+// ErrClosed, and with a ctx that has ended before the call it changes nothing.
 func (c *Consumer) Unsubscribe(ctx context.Context, topic string) error {
 	return c.impl.Unsubscribe(ctx, topic)
 }

@@ -320,3 +320,34 @@ func TestAnUnsubscribeThatTimesOutHandsBackTheRunningMessages(t *testing.T) {
 		assert.Len(t, other.bodies(), 700)
 	})
 }
+
+func TestBatchesOfOtherQueuesDoNotWaitForABusyWorker(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 4}})
+		p := producer(t, c, pocketmq.ProducerConfig{})
+		for id := range 4 {
+			require.NoError(t, second(p.SendTo(t.Context(), queue("orders", "broker-a", id), text("orders", "%d", id))))
+		}
+		consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: all("orders"), Pop: true, Concurrency: 1, BatchSize: 4,
+			Handler: func(ctx context.Context, _ []*pocketmq.MessageExt) error { <-ctx.Done(); return ctx.Err() }})
+		time.Sleep(time.Millisecond)
+		other := startBilling(t, c, pocketmq.ConsumerConfig{})
+		time.Sleep(149 * time.Millisecond)
+		require.Len(t, other.bodies(), 3)
+		assert.Zero(t, other.arrivals()[0].msg.ReconsumeTimes)
+	})
+}
+
+func TestShutdownRepeatsARefusedAcknowledgement(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c := backlogOf(t, 1, pocketmq.ClusterConfig{})
+		co := consumer(t, c, pocketmq.ConsumerConfig{Group: "billing", Subscriptions: all("orders"), Pop: true,
+			Handler: func(context.Context, []*pocketmq.MessageExt) error { time.Sleep(time.Second); return nil }})
+		time.Sleep(time.Millisecond)
+		c.Inject(pocketmq.Fault{Code: protocol.CodeAckMessage, Times: 1, Err: protocol.Errorf(protocol.SystemBusy, "busy")})
+		require.NoError(t, co.Shutdown(t.Context()))
+		other := startBilling(t, c, pocketmq.ConsumerConfig{})
+		time.Sleep(2 * time.Minute)
+		assert.Empty(t, other.bodies())
+	})
+}

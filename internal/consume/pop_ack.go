@@ -330,7 +330,8 @@ func (pp *popper) settle(b *popBatch, handlerErr error) (finished bool) {
 }
 
 // persist runs a request that settles messages of h, and reports whether it has succeeded. After a
-// temporary error, it is repeated in the background until the messages are visible.
+// temporary error, it is repeated in the background until the messages are visible, and for at most
+// leaveTimeout after halt.
 func (pp *popper) persist(ctx context.Context, h *heldQueue, request func(context.Context) error) (ok bool) {
 	report := func(err error) {
 		if err != nil {
@@ -343,8 +344,9 @@ func (pp *popper) persist(ctx context.Context, h *heldQueue, request func(contex
 		return err == nil
 	}
 	pp.tasks.spawn(func() {
-		ctx, cancel := context.WithTimeout(pp.tasks.ctx, pp.cfg.Invisible)
+		ctx, cancel := context.WithTimeout(pp.tasks.settleCtx, pp.cfg.Invisible)
 		defer cancel()
+		defer context.AfterFunc(pp.tasks.ctx, func() { time.AfterFunc(leaveTimeout, cancel) })()
 		for temporary(err) && node.Sleep(ctx, pp.cfg.RouteRetry) == nil {
 			err = request(ctx)
 		}

@@ -2,6 +2,7 @@ package consume
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -47,7 +48,10 @@ func (pp *popper) leaseLocked(batches []popBatch, version int64, began time.Time
 	}
 	pp.leases[l] = true
 	renewAt, last := began.Add(pp.cfg.Invisible/3), &batches[len(batches)-1]
-	wait, early := time.Until(renewAt), last.prefetched
+	// A pop of several queues can have more batches than there are workers. RocketMQ's broker, which
+	// reports no limit, would count an attempt for handing those back.
+	wait := time.Until(renewAt)
+	early := last.prefetched || len(batches) > 1 && !pp.cfg.Orderly && last.msgs[0].limit != nil
 	if early {
 		wait = min(wait, maxPrefetchWait)
 	}
@@ -61,9 +65,21 @@ func (pp *popper) leaseLocked(batches []popBatch, version int64, began time.Time
 		if early = false; last.prefetched && last.lease != nil {
 			pp.returnPrefetchedLocked()
 		}
-		if l.open > 0 {
+		if pp.returnWaitingLocked(l); l.open > 0 {
 			l.timer.Reset(time.Until(renewAt))
 		}
+	})
+}
+
+// returnWaitingLocked hands back the batches of l that no worker has claimed.
+func (pp *popper) returnWaitingLocked(l *popLease) {
+	pp.table.received = slices.DeleteFunc(pp.table.received, func(b *popBatch) bool {
+		if b.lease != l || b.timer != nil { // with a timer, a renewal may own its messages
+			return false
+		}
+		pp.unleaseLocked(b)
+		pp.tasks.spawnLocked(func() { pp.handBack(pp.tasks.settleCtx, b.h, b.msgs) })
+		return true
 	})
 }
 

@@ -74,8 +74,8 @@ func (wp *workerPool) receiveLocked(batches []popBatch) {
 // claimReceivedLocked returns the task of settling the first popped batch, or nil if it has handed back the window.
 func (w *worker) claimReceivedLocked(now time.Time) func() {
 	wp, b := w.pool, w.pool.table.received[0]
-	unwanted := wp.tasks.halted || b.h.blocked || b.h.pq.gone
-	if b.prefetched && (unwanted || b.lease.version != b.h.version) { // the broker applies a new filter to them
+	unwanted := wp.tasks.halted || b.h.blocked || b.h.pq.gone || b.lease == nil || b.lease.version != b.h.version // the broker applies a new filter
+	if b.prefetched && unwanted {
 		wp.popper.returnPrefetchedLocked()
 		return nil
 	} else if b.prefetched {
