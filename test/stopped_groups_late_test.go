@@ -1,7 +1,9 @@
 package pocketmq_test
 
 import (
+	"encoding/json"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"testing"
@@ -12,6 +14,9 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/internal/brokerlist"
+	"github.com/pocketmq/pocketmq/migrate"
+	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -224,19 +229,142 @@ func TestALateChangeUndoesNoNewerOne(t *testing.T) {
 				p := startProcesses(t, pocketmq.InMemory(), func(p *processes) { withAccounts(p); p.servers = make([]*pocketmq.NameServer, 2) })
 				app := p.createAccount("app", "Sub")
 				p.sendTo("b", 4)
-				p.stop("b")
-				require.NoError(t, p.servers[1].Close())
-				require.NoError(t, tt.first(p))
-				p.stop("a")
-				require.NoError(t, p.servers[0].Close())
-				p.startNameServer(1)
-				p.start("a")
-				p.start("b")
-				time.Sleep(time.Second)
+				p.returnWithoutNS0(func() error { return tt.first(p) }, func() {})
 				require.NoError(t, tt.second(p))
 				p.startNameServer(0)
 				time.Sleep(2 * pastRetention)
 				tt.check(p, app)
+			})
+		})
+	}
+}
+
+// returnWithoutNS0 defers a change for b at ns-0 alone, and starts a and b with ns-1 alone.
+func (p *processes) returnWithoutNS0(change func() error, beforeB func()) {
+	p.stop("b")
+	require.NoError(p.t, p.servers[1].Close())
+	require.NoError(p.t, change())
+	p.stop("a")
+	require.NoError(p.t, p.servers[0].Close())
+	p.startNameServer(1)
+	p.start("a")
+	beforeB()
+	p.start("b")
+	time.Sleep(time.Second)
+}
+
+func twoNameServers(p *processes) { p.servers = make([]*pocketmq.NameServer, 2) }
+
+func TestALateChangeUndoesNoNewerDeferredOne(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := startProcesses(t, pocketmq.InMemory(), twoNameServers)
+		p.sendTo("b", 4)
+		retain := func(d time.Duration) error {
+			return p.admin.UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{Retention: d})
+		}
+		p.returnWithoutNS0(func() error { return retain(shortRetention) }, func() { require.NoError(t, retain(-1)) })
+		p.startNameServer(0)
+		time.Sleep(2 * pastRetention)
+		assert.EqualValues(t, 4, p.stored("b"))
+	})
+}
+
+func TestALateDeletionOfAGroupSparesWhatItsConsumersBeganSince(t *testing.T) {
+	t.Parallel()
+	for name, use := range map[string]func(*processes){
+		"a subscription": func(p *processes) { p.subscribeAt("b") },
+		"a commit": func(p *processes) {
+			require.NoError(p.t, p.call(p.brokers["b"], acl.Credentials{}, &protocol.UpdateGroupRequest{Config: protocol.DefaultGroupConfig("g")}))
+			require.NoError(p.t, p.call(p.brokers["b"], acl.Credentials{}, &protocol.UpdateConsumerOffsetRequest{Group: "g", Topic: "T"}))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				p := startProcesses(t, pocketmq.InMemory(), func(p *processes) { twoNameServers(p); p.config.KeepUnconsumed = true })
+				p.returnWithoutNS0(func() error {
+					deletion := &protocol.DeleteGroupRequest{Group: "g", CleanOffsets: true} // Admin would fail without ns-1
+					change, _ := json.Marshal(brokerlist.NewChange(deletion, false))
+					return p.call(p.brokers["a"], acl.Credentials{}, &protocol.DeferChangeRequest{BrokerNames: []string{"b"}, Change: change})
+				}, func() {})
+				p.stop("a") // so that it has no copy of the subscription
+				use(p)
+				p.sendTo("b", 4)
+				p.startNameServer(0)
+				time.Sleep(time.Minute)
+				p.start("a")
+				time.Sleep(time.Minute)
+				assert.Equal(t, []pocketmq.Subscription{{Group: "g", Topic: "T", Backlog: 4}}, subscriptionsOf(t, p.admin, ""))
+			})
+		})
+	}
+}
+
+func TestAMasterWithANewDiskRepeatsNoAppliedChange(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := startProcesses(t, pocketmq.InMemory(), twoNameServers)
+		retain := func(d time.Duration) {
+			require.NoError(t, p.admin.UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{Retention: d}))
+		}
+		p.stop("b")
+		retain(shortRetention)
+		require.NoError(t, p.servers[0].Close()) // it still has that change
+		p.start("b")
+		slave := p.startMember("b", 1)
+		time.Sleep(time.Minute)
+		retain(-1)
+		p.sendTo("b", 4)
+		time.Sleep(10 * time.Second)
+		require.NoError(t, errors.Join(slave.Close(), p.brokers["a"].Close(), p.brokers["b"].Close(), p.servers[1].Close()))
+		require.NoError(t, os.RemoveAll(p.brokers["b"].Dir()))
+		p.startNameServer(0)
+		p.startMember("b", 1)
+		p.start("b")
+		p.start("a")
+		time.Sleep(2 * pastRetention)
+		assert.EqualValues(t, 4, p.stored("b"))
+	})
+}
+
+func TestABackupWaitsForTheChangesThatAGroupHasMissed(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		groups := append(pair(0, pocketmq.BrokerConfig{}), pocketmq.BrokerGroup{Name: "broker-b"})
+		c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups})
+		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "X"}))
+		require.NoError(t, c.Kill("broker-b", 0))
+		require.NoError(t, c.Admin().DeleteTopic(t.Context(), "X"))
+		c.Inject(pocketmq.Fault{Code: protocol.CodeDeleteTopic, Node: "broker-b", Delay: 3 * time.Second})
+		require.NoError(t, c.Restart(t.Context(), "broker-b", 0))
+		backup := t.TempDir()
+		require.NoError(t, c.Backup(t.Context(), backup))
+		topics, err := run(t, pocketmq.ClusterConfig{Dir: backup, Groups: groups}).Admin().Topics(t.Context())
+		require.NoError(t, err)
+		assert.NotContains(t, topics, "X")
+	})
+}
+
+func TestAMasterThatLacksMessagesOfItsSlaveWaitsForThem(t *testing.T) {
+	t.Parallel()
+	for _, loss := range []string{"a backup", "a power loss"} {
+		t.Run(loss, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				ctx, backup := t.Context(), t.TempDir()
+				c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Topics: map[string]int{"T": 1},
+					Groups: pair(1, pocketmq.BrokerConfig{Replication: pocketmq.SyncReplication})})
+				mqtest.Publish(t, c, text("T", "1"))
+				require.NoError(t, c.Backup(ctx, backup))
+				time.Sleep(time.Minute)
+				mqtest.Publish(t, c, text("T", "2"), text("T", "3"))
+				require.NoError(t, errors.Join(c.PowerOff("broker-a", 0), c.Kill("broker-a", 1)))
+				if dir := c.Broker("broker-a", 0).Dir(); loss == "a backup" {
+					require.NoError(t, errors.Join(os.RemoveAll(dir), os.CopyFS(dir, os.DirFS(filepath.Join(backup, "broker-a-0")))))
+				}
+				require.NoError(t, c.Restart(ctx, "broker-a", 0))
+				time.Sleep(5 * time.Second)
+				assert.ErrorContains(t, second(c.Admin().TopicStats(ctx, "T")), "start its slaves")
+				assert.Error(t, second(migrate.Export(ctx, migrate.Endpoint(c), io.Discard, migrate.Options{})))
+				require.NoError(t, c.Restart(ctx, "broker-a", 1))
+				time.Sleep(40 * time.Second)
+				assert.Len(t, mqtest.Messages(t, c, "T"), 3)
 			})
 		})
 	}

@@ -60,7 +60,7 @@ func (b *Broker) openBackup(ctx context.Context) (*backup.Stream, error) {
 				slaves = append(slaves, other.replica)
 			}
 		}
-		if err := master.replica.PrepareBackup(ctx, slaves); err != nil {
+		if err := cmp.Or(master.catchUp.Await(ctx, "", node.MasterOnly), master.replica.PrepareBackup(ctx, slaves)); err != nil {
 			return nil, err
 		}
 		stream.AddFiles(master.env.Name, "config", b.cfg.Access.BackupFiles())

@@ -56,6 +56,11 @@ func (c *conn) Handle(ctx context.Context, q protocol.Request) (any, error) {
 	if err := b.catchUp.Await(ctx, c.session.Node, route.Traits); err != nil {
 		return nil, node.WireError(ctx, b.env.Name, err)
 	}
+	if route.Traits&node.WholeLog != 0 {
+		if err := b.replica.LacksRecords(); err != nil {
+			return nil, node.WireError(ctx, b.env.Name, err)
+		}
+	}
 	resp, role, err := c.admit(ctx, caller, route, info, q)
 	if b.gate.Paused() {
 		if err := b.gate.Hold(ctx); err != nil {

@@ -30,7 +30,9 @@ func (s *Service) run(ctx context.Context) {
 	for pause, joined := firstPause, !s.cfg.IsNew; ; {
 		joined = joined || s.join(ctx)
 		err := s.applyAll(ctx, s.env.Node())
-		if master, _ := s.broker.Role(); master && err == nil {
+		if master, _ := s.broker.Role(); !master {
+			s.copyApplied(ctx)
+		} else if err == nil {
 			if err = s.announceRestore(ctx); err == nil {
 				err = s.applyAll(ctx, s.env.Name)
 			}
@@ -72,12 +74,7 @@ func (s *Service) applyAll(ctx context.Context, key string) error {
 	if len(s.List()[key].Changes) == 0 {
 		return nil
 	}
-	file := statefile.New(filepath.Join(s.cfg.Dir, "applied-"+strings.ReplaceAll(key, "/", ".")+".json"), s.cfg.NoSync)
-	data, _, loadErr := file.Load()
-	applied, err := brokerlist.Decode(data)
-	if err := errors.Join(loadErr, err); err != nil {
-		s.env.Log.Error("the IDs of applied changes are unreadable, so only the name servers know them", "err", err)
-	}
+	file, applied := s.loadApplied(key)
 	for changes := s.List().Merge(applied)[key].Changes; len(changes) > 0; changes = s.List().Merge(applied)[key].Changes {
 		c := changes[0]
 		switch err := s.apply(ctx, key, c, changes[1:]); {
@@ -89,7 +86,7 @@ func (s *Service) applyAll(ctx context.Context, key string) error {
 			return err
 		}
 		applied = applied.Merge(brokerlist.List{key: {Applied: []int64{c.ID}}})
-		data, _ = applied.Encode()                                         // one entry without changes
+		data, _ := applied.Encode()                                        // one entry without changes
 		if err := file.Save(data); err != nil && brokerlist.IsGroup(key) { // a change of an account may be repeated
 			return err
 		}
@@ -99,6 +96,36 @@ func (s *Service) applyAll(ctx context.Context, key string) error {
 	s.broker.Register(ctx, time.Now())                                           // with the topics that were deleted and created again
 	s.update(func() { s.applying, s.stuck, s.failure = false, false, nil })
 	return nil
+}
+
+// loadApplied reads the IDs of an entry's applied changes.
+func (s *Service) loadApplied(key string) (*statefile.File, brokerlist.List) {
+	file := statefile.New(filepath.Join(s.cfg.Dir, "applied-"+strings.ReplaceAll(key, "/", ".")+".json"), s.cfg.NoSync)
+	data, _, loadErr := file.Load()
+	applied, err := brokerlist.Decode(data)
+	if err := errors.Join(loadErr, err); err != nil {
+		s.env.Log.Error("the IDs of applied changes are unreadable, so only the name servers know them", "err", err)
+	}
+	return file, applied
+}
+
+// copyApplied keeps a slave's file and the list in step about the changes that its master has applied. A master
+// with a new disk learns them from there. In a Cluster, the other members supply them.
+func (s *Service) copyApplied(ctx context.Context) {
+	e := s.List()[s.env.Name]
+	if s.cfg.InCluster || len(e.Changes) == 0 && slices.Equal(e.Applied, s.copied) {
+		return
+	}
+	file, saved := s.loadApplied(s.env.Name)
+	if all := saved.Merge(brokerlist.List{s.env.Name: {Applied: e.Applied}}); !slices.Equal(all[s.env.Name].Applied, saved[s.env.Name].Applied) {
+		data, _ := all.Encode() // one entry without changes
+		if file.Save(data) != nil {
+			return // the next registration repeats it
+		}
+	}
+	if s.copied = e.Applied; len(s.List().Merge(saved)[s.env.Name].Changes) < len(e.Changes) {
+		_ = s.publish(ctx, &protocol.MergeBrokerListRequest{List: s.merge(saved)}) // likewise
+	}
 }
 
 func isResponse(err error) bool {

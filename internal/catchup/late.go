@@ -1,7 +1,9 @@
 package catchup
 
 import (
+	"cmp"
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,11 +15,11 @@ import (
 // A deferred change is late if the broker has meanwhile accepted a newer one of the same topic, consumer
 // group or account. The broker then repeats the newer ones, so that the result is that of their order.
 
-// maxRecent is how many direct changes a broker remembers.
+// maxRecent is how many changes a broker remembers.
 const maxRecent = 1024
 
-// directChange is a request that has changed settings.
-type directChange struct {
+// recentChange is a request that has changed settings, directly or as a deferred change.
+type recentChange struct {
 	at      time.Time
 	request protocol.Request
 }
@@ -30,10 +32,12 @@ func settingCodes() []protocol.Code {
 func (s *Service) remembering(serve handler) handler {
 	return func(ctx context.Context, session *node.Session, q protocol.Request) (any, error) {
 		resp, err := serve(ctx, session, q)
-		if err == nil && brokerlist.MadeAt(ctx).IsZero() {
-			s.mu.Lock()
-			defer s.mu.Unlock()
-			s.recent = append(s.recent[max(0, len(s.recent)+1-maxRecent):], directChange{time.Now(), q})
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		at := brokerlist.MadeAt(ctx)
+		repeated := !at.IsZero() && slices.ContainsFunc(s.recent, func(d recentChange) bool { return d.request == q })
+		if err == nil && !repeated {
+			s.recent = append(s.recent[max(0, len(s.recent)+1-maxRecent):], recentChange{cmp.Or(at, time.Now()), q})
 		}
 		return resp, err
 	}
@@ -61,25 +65,30 @@ func subjectOf(request protocol.Request) subject {
 	return of
 }
 
-// newerThan returns the direct changes of a subject since a time, and whether one has deleted its topic or group.
-func (s *Service) newerThan(made time.Time, of subject) (newer []directChange, deleted bool) {
+// newerThan returns the changes since a time that a request would undo, oldest first. deleted means that one
+// has deleted its topic, group or subscription.
+func (s *Service) newerThan(made time.Time, request protocol.Request) (newer []recentChange, deleted bool) {
+	of, code := subjectOf(request), request.Info().Code
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, d := range s.recent {
+		subscription, _ := d.request.(*protocol.UpdateSubscriptionRequest)
 		switch info := d.request.Info(); {
 		case !d.at.After(made):
-		case info.Code == protocol.CodeDeleteTopic && info.Topic == of.topic, info.Code == protocol.CodeDeleteGroup && info.Group == of.group:
+		case info.Code == protocol.CodeDeleteTopic && info.Topic == of.topic, info.Code == protocol.CodeDeleteGroup && info.Group == of.group,
+			info.Code == code && subscription != nil && subscription.State == protocol.SubscriptionDeleted && subjectOf(subscription) == of:
 			return nil, true
-		case subjectOf(d.request) == of:
+		case subjectOf(d.request) == of, code == protocol.CodeDeleteGroup && info.Group == of.group:
 			newer = append(newer, d)
 		}
 	}
+	slices.SortStableFunc(newer, func(a, b recentChange) int { return a.at.Compare(b.at) })
 	return newer, false
 }
 
 // applyInOrder applies a change that may be late.
 func (s *Service) applyInOrder(ctx context.Context, request protocol.Request, apply func() error) error {
-	newer, deleted := s.newerThan(brokerlist.MadeAt(ctx), subjectOf(request))
+	newer, deleted := s.newerThan(brokerlist.MadeAt(ctx), request)
 	if deleted {
 		return nil
 	}

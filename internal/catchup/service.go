@@ -59,6 +59,7 @@ type Service struct {
 	mux    node.Mux
 	broker Broker
 	began  time.Time
+	copied []int64 // what copyApplied has saved; only the task uses it
 
 	current   atomic.Bool    // the broker has tried to register, and has nothing to apply
 	warned    atomic.Bool    // of a broker group that it has not heard from
@@ -74,7 +75,7 @@ type Service struct {
 	applying bool           // until the routes show the result
 	stuck    bool           // the disk refuses the group's next change
 	failure  error          // of the last attempt at a change
-	recent   []directChange // oldest first
+	recent   []recentChange // in the order of their arrival
 	changed  chan struct{}  // closed and replaced by each update
 }
 

@@ -29,6 +29,8 @@ const (
 	ExportsTables
 	// GivesUp marks a Replicated request that can release kept messages. It works on a full disk.
 	GivesUp
+	// WholeLog marks a query that a master refuses while it waits for records of its slaves.
+	WholeLog
 )
 
 // Route is the handler of one command.

@@ -61,6 +61,9 @@ func (h *Handlers) deleteGroup(ctx context.Context, _ *node.Session, q *protocol
 	if err := h.Meta.CheckGroupName(q.Group); err != nil {
 		return nil, err
 	}
+	if at := brokerlist.MadeAt(ctx); !at.IsZero() && h.Progress.Records(q.Group).BeganAfter(at) {
+		return nil, protocol.Errorf(protocol.IllegalOperation, "the group has a newer subscription here, whose backlog would be lost")
+	}
 	var what metadata.Deletion // without the offsets there is one step
 	if q.CleanOffsets {
 		what.Group = q.Group

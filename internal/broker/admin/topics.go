@@ -23,8 +23,8 @@ func (h *Handlers) handleTopics(mux node.Mux) {
 	node.Handle(mux, h.createTopicList, access.Admin, node.MasterOnly, node.Replicated)
 	node.Handle(mux, h.deleteTopic, access.Admin, node.MasterOnly, node.Replicated, node.GivesUp)
 	node.Handle(mux, h.getTopicConfig, access.DescribeTopic)
-	node.Handle(mux, h.getAllTopicConfig, access.Admin, node.ExportsTables)
-	node.Handle(mux, h.getTopicStats, access.DescribeTopic)
+	node.Handle(mux, h.getAllTopicConfig, access.Admin, node.ExportsTables, node.WholeLog)
+	node.Handle(mux, h.getTopicStats, access.DescribeTopic, node.WholeLog)
 }
 
 func (h *Handlers) createTopic(ctx context.Context, _ *node.Session, q *protocol.CreateTopicRequest) (_ *protocol.CreateTopicResponse, err error) {

@@ -94,6 +94,11 @@ func Keeps(r protocol.SubscriptionRecord) bool {
 	return r.State == protocol.SubscriptionActive || r.State == protocol.SubscriptionDeclared
 }
 
+// BeganAfter reports whether a subscription that is in force began after a time.
+func (rs Records) BeganAfter(t time.Time) bool {
+	return slices.ContainsFunc(rs, func(r protocol.SubscriptionRecord) bool { return Keeps(r) && r.Since > t.UnixMilli() })
+}
+
 // NextRecord returns the successor of a record in a state.
 func NextRecord(old protocol.SubscriptionRecord, state protocol.SubscriptionState, now time.Time) protocol.SubscriptionRecord {
 	next := protocol.SubscriptionRecord{Topic: strings.Clone(old.Topic), State: state, Version: max(now.UnixMilli(), old.Version+1)}

@@ -102,7 +102,7 @@ func (r *Replica) CheckAppend() (tooFewReplicas bool, err error) {
 	if err := r.CheckLease(role); err != nil {
 		return false, err
 	}
-	if cause := r.noEpoch.Load(); cause != nil && (errors.Is(*cause, errAwaitsSlave) || errors.Is(*cause, errAwaitsLog)) {
+	if r.LacksRecords() != nil {
 		return false, r.writeError(store.ErrNoEpoch)
 	}
 	return r.checkReplicas(r.slaves.Load())

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 
 	"github.com/pocketmq/pocketmq/internal/statefile"
 )
@@ -12,8 +11,8 @@ import (
 // PrepareBackup gives a master what only its slaves hold: tables that it has lost, and offsets
 // that were committed to them. It fails while the master waits to restore its log.
 func (r *Replica) PrepareBackup(ctx context.Context, slaves []*Replica) error {
-	if err := r.noEpoch.Load(); err != nil && (errors.Is(*err, errAwaitsSlave) || errors.Is(*err, errAwaitsLog)) {
-		return fmt.Errorf("%s: %w", r.env.Node(), *err)
+	if err := r.LacksRecords(); err != nil {
+		return err
 	}
 	errs := []error{r.RestoreTables(ctx)}
 	for _, s := range slaves {

@@ -27,8 +27,9 @@ func (r *Replica) OnSynced(position int64) {
 
 // startStaticMaster begins the master role in a group without failover.
 func (r *Replica) startStaticMaster(ctx context.Context) error {
-	if r.storage.Written() == 0 && r.lastEpoch() == 0 && (r.cfg.SlaveHasLog || r.cfg.GroupSize == 0 && r.hooks.HadSlave(ctx)) {
-		r.cfg.SlaveHasLog, r.state.newLog = true, true // also if an earlier start got no log from its slaves
+	empty := r.storage.Written() == 0 && r.lastEpoch() == 0
+	if (empty || r.state.fromBackup) && (r.cfg.SlaveHasLog || r.cfg.GroupSize == 0 && r.hooks.HadSlave(ctx)) {
+		r.cfg.SlaveHasLog, r.state.newLog = true, empty // also if an earlier start got no log from its slaves
 	}
 	interrupted := r.meta.Interrupted(r.state.saved.Load().LostTables) // before the config creates their topics again
 	if r.state.topicsLost && !r.state.newLog {
@@ -76,13 +77,22 @@ func (r *Replica) startStaticMaster(ctx context.Context) error {
 var (
 	errAwaitsSlave = errors.New("it may have lost synchronously replicated messages and waits to restore them: " +
 		"start its slaves, or restart it with AsyncReplication to discard them")
-	errAwaitsLog = errors.New("its directory is empty and it waits to restore its log: start its slaves, with empty directories to discard their messages")
+	errAwaitsLog = errors.New("its directory is empty or a backup, and it waits to restore its log: " +
+		"start its slaves, with empty directories to discard their messages")
 )
 
 // AwaitsLog returns a wire error while the master waits for the log of a slave, whose tables it lacks until then.
 func (r *Replica) AwaitsLog() error {
 	if cause := r.noEpoch.Load(); cause != nil && errors.Is(*cause, errAwaitsLog) {
-		return protocol.Errorf(protocol.ServiceNotAvailable, "%s has no topics and groups yet: %v", r.env.Node(), *cause)
+		return protocol.Errorf(protocol.ServiceNotAvailable, "%s lacks its topics and groups: %v", r.env.Node(), *cause)
+	}
+	return nil
+}
+
+// LacksRecords returns a wire error while the master waits for records that only its slaves may have.
+func (r *Replica) LacksRecords() error {
+	if cause := r.noEpoch.Load(); cause != nil && (errors.Is(*cause, errAwaitsSlave) || errors.Is(*cause, errAwaitsLog)) {
+		return protocol.Errorf(protocol.ServiceNotAvailable, "%s: %v", r.env.Node(), *cause)
 	}
 	return nil
 }

@@ -62,7 +62,7 @@ func (r *Replica) restoreFrom(ctx context.Context, peers []peer, end int64, befo
 		}
 	}
 	// Asynchronous replication promises no more than the master had synced.
-	if p.log.End > end && !r.storage.ReadOnly() && (r.cfg.Sync || r.state.wasCut || r.state.newLog || p.log.Confirmed > end) {
+	if p.log.End > end && !r.storage.ReadOnly() && (r.cfg.Sync || r.state.wasCut || r.state.newLog || r.state.fromBackup || p.log.Confirmed > end) {
 		before()
 		r.store().AwaitEpoch()
 		r.store().AddPauses(p.log.Pauses)
@@ -155,8 +155,8 @@ func (r *Replica) readPeer(ctx context.Context, p peer, from int64) (*protocol.R
 // mustAsk reports whether slaves may hold acknowledged records that the master has lost.
 func (r *Replica) mustAsk() bool { return r.state.tailLost && r.cfg.Sync && r.cfg.InSyncReplicas > 1 }
 
-// logLost reports whether the master's directory is empty although a slave's is not.
-func (r *Replica) logLost() bool { return r.state.newLog && r.cfg.SlaveHasLog }
+// logLost reports whether the master's directory is empty or a backup, although a slave's has a log.
+func (r *Replica) logLost() bool { return (r.state.newLog || r.state.fromBackup) && r.cfg.SlaveHasLog }
 
 // enoughSlaves reports whether peers are sure to include one with what the master must restore.
 func (r *Replica) enoughSlaves(peers []peer) bool {

@@ -24,6 +24,7 @@ const stateName = "replication.json"
 type State struct {
 	file        *statefile.File
 	newLog      bool           // the directory held no log at this start
+	fromBackup  bool           // it held a backup on which no master has begun a run
 	tailLost    bool           // a master without failover may have lost acknowledged records before this start
 	wasCut      bool           // it has truncated a corrupt log, to restore the rest from a slave
 	topicsLost  bool           // the topic table was missing or corrupt at this start
@@ -88,7 +89,7 @@ func LoadState(dir string, noSync bool, disk *vfs.FS, log *slog.Logger) (*State,
 	}
 	s.saved.Store(saved)
 	s.tailLost = saved.Static && saved.Failover == nil && !saved.logIntact()
-	s.unrestored = s.tailLost
+	s.unrestored, s.fromBackup = s.tailLost, !saved.tracksRuns() && saved.Epoch == 0 && saved.Confirmed > 0 // see BackupFiles
 	s.confirmed.Store(saved.Confirmed)
 	s.preElection.Store(saved.PreElection)
 	return s, nil
