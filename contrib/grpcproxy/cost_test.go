@@ -91,7 +91,9 @@ func TestRequestsAndLogWritesPerMessage(t *testing.T) {
 		c.is(pb.Code_OK, c.change(handleOf(got[0]), time.Hour))
 		var calls sync.WaitGroup
 		for i, m := range got {
-			calls.Go(func() { assert.Equal(c, i > 0, c.ack(handleOf(m)).Status.Code == pb.Code_OK, "each has its own result") })
+			calls.Go(func() {
+				assert.Equal(c, i > 0, c.ack(handleOf(m)).Status.Code == pb.Code_OK, "each has its own result")
+			})
 		}
 		calls.Wait()
 		assert.Positive(c, c.requests(protocol.CodeBatchAck))

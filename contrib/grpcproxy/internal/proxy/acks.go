@@ -54,7 +54,9 @@ func (s *sharedAcks) close(to ackTarget, b *ackBatch) {
 
 // acknowledge sends alone what no batch has acknowledged, so each caller gets its own error.
 func (s *Session) acknowledge(ctx context.Context, ack protocol.Ack) (err error) {
-	if cfg := &s.proxy.cfg; cfg.Policy.CheckExpiry || cfg.Faults(protocol.CodeAckMessage) || cfg.Faults(protocol.CodeBatchAck) || !s.acknowledgeShared(ctx, ack) {
+	cfg := &s.proxy.cfg
+	alone := cfg.Policy.CheckExpiry || cfg.Faults(protocol.CodeAckMessage) || cfg.Faults(protocol.CodeBatchAck)
+	if alone || !s.acknowledgeShared(ctx, ack) {
 		_, err = produce.CallMaster(ctx, &s.producer, ack.Receipt.BrokerName, &protocol.AckMessageRequest{Ack: ack})
 	}
 	return err
