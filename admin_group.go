@@ -206,12 +206,16 @@ type ConsumeMode struct {
 }
 
 // SetConsumeMode sets a group's mode for a topic on the topic's masters, and creates the
-// group if necessary. Running members switch at once. Unfinished messages may be delivered
+// group if necessary. Running members switch within a second. Unfinished messages may be delivered
 // again, and none is lost. Consumers that allocate their own queues are unaffected.
 //
 // Errors: ErrNoRoute, ErrIllegalName, ErrInvalidConfig, ErrNoPermission for a retry topic,
 // ErrUnreachable; at RocketMQ's broker ErrNotFound for an unknown group. A partial change
 // is not rolled back. Java: setMessageRequestMode.
+//
+// Cluster.AddGroup passes the mode on. Repeat the call after you add a broker group in another way:
+// PocketMQ's consumers pop if any broker says so, but Java's ask only one. A message that waits for
+// its retry on POP is delivered at once after a switch to pulls.
 func (a *Admin) SetConsumeMode(ctx context.Context, group, topic string, mode ConsumeMode) error {
 	p := configErrors{what: "ConsumeMode"}
 	if n := mode.ShareQueues; n < 0 || n > 1<<31-1 || n > 0 && !mode.Pop {

@@ -13,7 +13,7 @@ import (
 
 // Subscription is the durable record that a consumer group reads a topic. With
 // BrokerConfig.KeepUnconsumed, brokers keep its backlog. Otherwise they report its deletion.
-// docs/retention.md says when it begins and ends. RocketMQ has no equivalent.
+// docs/reference/retention.md says when it begins and ends. RocketMQ has no equivalent.
 type Subscription struct {
 	Group, Topic string
 	Backlog      int64 // stored messages that the group has not finished, without retries

@@ -19,21 +19,37 @@ type TopicConfig struct {
 	WriteQueues int  // per broker [as ReadQueues]
 	Perm        Perm // [PermRead | PermWrite]; may include protocol.PermInherit
 
-	// Order fixes the queues that producers use: all write queues of all the topic's
-	// brokers, even if one is down or not writable. A sharding key then always maps to the
-	// same queue, and sends to a broker that is down fail. A broker added later gets no
-	// messages until CreateTopic is called again. RocketMQ: updateTopic -o.
+	// Order fixes the queues that producers use: all write queues of all the topic's brokers, even if
+	// one is down or not writable. A sharding key then always maps to the same queue, and sends to a
+	// broker that is down fail. A broker added later gets no messages until the topic is extended to
+	// it. RocketMQ: updateTopic -o.
 	Order bool
 
 	// Compacted keeps the latest message of each key in each queue beyond retention, and
 	// removes the older ones. Every message needs Message.Keys. It can be set only when the
 	// topic is created; an update without it leaves the topic compacted. RocketMQ:
 	// cleanup.policy=COMPACTION.
+	//
+	// A key keeps its queue when a broker group is added, drained or down: sends to a group that is
+	// down fail. For that, the route's order configuration lists all queues while some are not
+	// writable. Brokers refuse to remove a queue that holds messages.
+	//
+	//   - Messages keep their queue offsets, store times and unique keys. A pull at a removed offset
+	//     returns the next messages that are left, also below the queue's minimum offset.
+	//   - Lag counts offsets, so it includes removed messages.
+	//   - Compaction gives a message a new OffsetMsgID. The old one stops working when its log file is
+	//     deleted. Lookups by key and unique key keep working.
+	//
+	// Differs: small queues are compacted too, brokers apply filters, a keyless message in a batch is
+	// refused, and the minimum offset is that of the first kept message. RocketMQ has no tombstones,
+	// and removes an empty message at once.
 	Compacted bool
 
 	// Priority makes consumers that pop read each broker's queues from the highest ID down.
 	// The property _SYS_MSG_PRIORITY_ of a message selects its queue. An update without it
 	// keeps the order. RocketMQ: message.type=PRIORITY.
+	//
+	// Deprecated: set MessageType to MessageTypePriority.
 	Priority bool
 
 	Brokers []string // broker groups; nil = every master
@@ -64,7 +80,7 @@ const (
 	MessageTypeFIFO        MessageType = "FIFO"  // with a message group
 	MessageTypeDelay       MessageType = "DELAY" // with a delivery time
 	MessageTypeTransaction MessageType = "TRANSACTION"
-	MessageTypePriority    MessageType = "PRIORITY" // the same as TopicConfig.Priority
+	MessageTypePriority    MessageType = "PRIORITY" // consumers that pop read the highest queue first
 	MessageTypeMixed       MessageType = "MIXED"    // normal, FIFO, delay and transaction
 	MessageTypeLite        MessageType = "LITE"     // with a lite topic
 )
@@ -103,6 +119,19 @@ type BrokerData struct {
 // Errors: ErrIllegalName for a bad or reserved name; ErrInvalidConfig for bad numbers
 // or an unknown broker; ErrNotSupported if a name server ignores the order;
 // ErrUnreachable. A partial change is not rolled back.
+//
+// If WriteQueues exceeds ReadQueues, the first message for one of the extra queues raises
+// ReadQueues to match. RocketMQ leaves such messages unread. When queues are removed, pending
+// delayed, timer and transactional messages go to a remaining one. The backlog of a stopped group
+// prevents the removal too, and so does that of each connected consumer of a broadcasting group. To
+// give their backlog up, call SkipBacklog or DeleteGroup.
+//
+// A broker does not know the offsets of stopped broadcasting consumers, or of groups that have
+// never consumed the topic. They can read the removed queues only after ReadQueues is raised again.
+//
+// A topic that a first send creates is on every master that allows auto-creation. A master that is
+// down or added later gets the topic within BrokerRegister, which moves sharding keys. That ends
+// when the topic is changed or the master that received the send restarts.
 func (a *Admin) CreateTopic(ctx context.Context, t TopicConfig) error {
 	p := configErrors{what: "TopicConfig"}
 	t.ReadQueues = cmp.Or(t.ReadQueues, topics.DefaultQueues)
@@ -237,6 +266,9 @@ func (a *Admin) TopicConsumers(ctx context.Context, topic string) ([]string, err
 // Errors: ErrIllegalName for a bad name or a system topic; ErrUnreachable, ErrTimeout,
 // ErrFenced, ErrDiskFull. Name servers are updated only if all brokers succeed. A
 // partial deletion is not rolled back: call DeleteTopic again.
+//
+// After a crash or a failover during a deletion, a broker group has the topic unchanged or not at
+// all. Lookups by ID and key find a deleted topic's messages until retention removes them.
 func (a *Admin) DeleteTopic(ctx context.Context, topic string) error {
 	if err := cmp.Or(a.life.Check(), message.ValidateTopic(topic)); err != nil {
 		return err
@@ -253,6 +285,23 @@ func (a *Admin) DeleteTopic(ctx context.Context, topic string) error {
 //
 // Errors: ErrNoRoute; ErrIllegalOperation if the topic is not compacted; ErrNotSupported
 // from RocketMQ's broker; ErrUnreachable, ErrFenced, ErrDiskFull. The call may be repeated.
+//
+// Masters also compact by themselves. Every Timings.Compaction they compact all but the messages of
+// the last interval, if the new messages take half as much space as those kept earlier. They also
+// compact a log file that retention wants to delete: for size or disk space, only while kept
+// messages are less than half of the log.
+//
+// The master reads the queue, holds its keys in memory, and appends the surviving messages to the
+// log again. Sends and pulls continue meanwhile. Slaves follow through the log. Between compactions
+// a broker needs 32 bytes of memory per kept message.
+//
+// All topics share one log, whose files are deleted oldest first. A file is deleted as soon as
+// compaction has emptied it and all earlier ones. A broker with only compacted topics therefore
+// settles below twice the stored size of the latest messages, plus up to 16 MiB of index files.
+// While messages arrive, it also holds those of the last two intervals. A message of any other
+// queue, including a retry or a light queue, keeps its file and all later ones until retention
+// deletes it. Give a busy compacted topic its own broker group, set RetentionBytes, or give the
+// other topics a shorter retention.
 func (a *Admin) Compact(ctx context.Context, topic string) error {
 	groups, err := resultWithin(ctx, a, "compact topic "+topic, func(ctx context.Context) ([]protocol.BrokerData, error) {
 		return a.impl.TopicGroupsToChange(ctx, topic)

@@ -125,7 +125,7 @@ type BrokerConfig struct {
 
 	// Strict makes the broker behave like a default Apache RocketMQ 5.5 wherever it is otherwise
 	// more lenient, so that a test finds what would fail there. It can skip messages where
-	// RocketMQ does. See docs/compatibility.md.
+	// RocketMQ does. See docs/strict.md.
 	Strict bool
 	// EnabledKeys lists the features that are off at a default RocketMQ, and on at yours [none]:
 	// any of enablePropertyFilter, recallMessageEnable, enableMixedMessageType and, for light
@@ -155,6 +155,9 @@ type BrokerConfig struct {
 	MaxDelay time.Duration
 	// MaxLightQueues refuses messages for new light queues and lite topics once the broker has this
 	// many [no limit] (maxLmqConsumeQueueNum with enableLmqQuota).
+	//
+	// The refusal has code 2017. The broker checks before it stores, so one request, concurrent sends,
+	// timers and transactions can exceed the limit.
 	MaxLightQueues int
 	// ReversePriorities makes pops of a priority topic read priority 0 first (priorityOrderAsc=false).
 	ReversePriorities bool
@@ -164,6 +167,19 @@ type BrokerConfig struct {
 	PriorityRetryPercent int
 	// TransactionMaxChecks is how many times a master checks an open transaction with producers
 	// before it discards it [15]; see TransactionDiscarded (transactionCheckMax).
+	//
+	// A check counts only if it was sent to a connected producer while the broker could store the
+	// answer. A restart or failover resets the count. One scan leaves at most 1,000 checks of a
+	// producer group unresolved; the next scan continues with the rest. Checks that arrive while the
+	// local transaction runs go unanswered, and count. After a downtime, overdue checks go out once
+	// their producer group has connected.
+	//
+	// An open transaction keeps retention from deleting the log. It is therefore also discarded after
+	// 72 h if no producer of the group is connected, but not within a master's first 15 scans, and when
+	// the disk guard needs its file, if it was checked at least once or no producer is connected.
+	//
+	// Official clients can replace Timings.TransactionImmunity for one message with the property
+	// CHECK_IMMUNITY_TIME_IN_SECONDS, up to 72 h.
 	TransactionMaxChecks int
 
 	// Retention deletes a log file once all its messages are older [72 h]; -1 = never.

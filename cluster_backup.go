@@ -11,7 +11,7 @@ import (
 // The backup is one instant of all broker groups. It holds every message, timer, open transaction,
 // table value, offset and POP acknowledgement that was confirmed before the call. Sends, consumers,
 // retention and compaction continue meanwhile. Each group is stored once, as its broker 0; restored
-// slaves copy it from there. It holds no accounts; see docs/security.md. Brokers outside the
+// slaves copy it from there. It holds no accounts; see docs/accounts.md. Brokers outside the
 // Cluster need Admin.Backup.
 //
 // The backup is synced to disk when Backup returns nil. StartCluster refuses the directory of one

@@ -25,6 +25,53 @@ import (
 // Each call ends the faults in progress and numbers the messages from 1 again. So does Reset,
 // which keeps the setting. Errors: ErrInvalidConfig, ErrNotSupported for a cluster with
 // ClusterConfig.Dir, ErrClosed.
+//
+// # Which message gets a fault
+//
+// Each topic numbers its messages as their sends arrive. A kind occurs once in each of the ranges
+// 1–3, 4–10, 11–30, 31–100, 101–300 and 301–1,000. Later messages get no faults. The seed, the
+// topic's name and the number decide.
+//
+//   - The first message of a topic is duplicated. In each range of message numbers, the first
+//     transaction gets an early check.
+//   - With a seed that is a multiple of 5, messages 1–3 get no duplicate, lost-response or
+//     rebalance, and message 1 gets busy. A setting that selects kinds by name is exempt.
+//   - A send or batch is chosen for at most one failure, so one retry covers it.
+//   - A range has disconnect or restart, not both.
+//   - The helpers that list messages leave out injected copies and a client's retries, but not a
+//     message that the application has built again. Lag, offsets and queries count all copies.
+//   - During a rebalance, the member sees 128 made-up members, and may log that it has no queue.
+//
+// # Limits
+//
+// Some faults would make a client wait long. They occur only if you select their kind by name:
+//
+//   - restart within the first three messages, or while an official remoting client is connected
+//     (up to 33 s);
+//   - disconnect of an official remoting client (3 s for the Go client);
+//   - rebalance of an official orderly consumer;
+//   - the timeout of a lost-response.
+//
+// Others do not apply:
+//
+//   - POP, gRPC and broadcasting consumers own no queues, so they get no rebalance. Any POP or gRPC
+//     member may get the duplicate.
+//   - For a gRPC client, disconnect and restart act between the endpoint and the broker.
+//   - A one-way send or a request gets no failure, and a transactional one only busy, if that is
+//     selected by name. A timer gets no lost-response.
+//   - PocketMQ's producer ignores checks of its own running transactions. To test early-check,
+//     start two producers of the group. A message with its own immunity time gets none.
+//   - No send fails while the test has faults of its own.
+//   - A connection that has carried a transaction, a request or a one-way send is not broken, and
+//     prevents restart.
+//   - disconnect replaces restart for a broker with slaves or queue locks, and during a
+//     fast-forward.
+//
+// An outage also hits the sends that are in flight on its connection. With many concurrent senders,
+// one may therefore run out of retries. The broker cannot see a request that is still in transit. A
+// connection's first transaction or one-way send is therefore lost too if it is in transit at that
+// moment. After a restart, consumers pause for Timings.PullErrorDelay, and Cluster.Broker returns a
+// new instance.
 func (c *Cluster) SetChaos(ctx context.Context, setting string) error {
 	spec, err := chaos.Parse(setting)
 	if err != nil {
@@ -46,6 +93,12 @@ type ChaosStatus struct {
 	Faults  []ChaosInjected // the first 1,000 since the start or Reset, oldest first
 	// Report explains Faults for a failed test, in lines, and is "" without any. It begins with
 	// those that have reached the application so far. The wording may change.
+	//
+	// Failed sends that were not repeated come first, with a setting that leaves out failed sends. The
+	// first part also lists a send that the application has built again, a copy or redelivery that a
+	// consumer has read, a slow queue that a later message could pass, and a check that a producer has
+	// responded to. An application that sends the same message object again looks like a client's
+	// retry.
 	Report string
 }
 

@@ -32,6 +32,9 @@ func (c *Cluster) Network() *MemoryNetwork {
 //
 // Over TCP, "*" also matches official clients. Their client ID matches a connection to
 // a broker from its first heartbeat on.
+//
+// An official client's dial succeeds despite a rule, and has no delay. Cut then resets the
+// connection, and Drop discards its requests.
 func (c *Cluster) Links() *MemoryNetwork { return c.network }
 
 // CheckFaults returns ErrNotFound, with the names of the cluster's nodes, if a link rule
@@ -165,6 +168,11 @@ func (c *Cluster) PowerOff(group string, id int64) error {
 // Its timers keep running. Requests received meanwhile are served after Resume if
 // their callers still wait. Close, Kill, PowerOff, Shutdown and Broker.Status work
 // at once.
+//
+// Work in flight may finish, but its response waits for Resume. Name servers drop the broker after
+// Timings.BrokerExpire, and it registers again when resumed. Clients drop the connection when a
+// heartbeat times out. A producer with no other broker finds a new master at its next route
+// refresh.
 func (c *Cluster) Pause(group string, id int64) error {
 	return c.withBroker(group, id, func(b *Broker) error {
 		b.run.Load().Gate().Pause()
@@ -189,6 +197,11 @@ func (c *Cluster) Resume(group string, id int64) error {
 // Concurrent sends share one write. A send with SyncFlush takes a write and an
 // fsync, a change of a topic or group a write and two fsyncs. A cluster without
 // ClusterConfig.Dir never syncs.
+//
+// Consume queues, the key index and the checkpoint are not delayed. Topic and group changes, sends
+// that create a topic, election promises and a slave's topic deletions wait for the state files. So
+// does a commit that is a group's first in a topic or lowers its offset. Other sends, reads and
+// commits do not.
 func (c *Cluster) SlowDisk(group string, id int64, perOperation time.Duration) error {
 	if perOperation < 0 {
 		return protocol.Tagged(fmt.Sprintf("slow disk of %s: perOperation is %v, must be 0 (no delay) or more",
@@ -197,17 +210,31 @@ func (c *Cluster) SlowDisk(group string, id int64, perOperation time.Duration) e
 	return c.withDisk(group, id, func(d *store.Disk) { d.Slow(perOperation) })
 }
 
-// FullDisk makes a broker's writes fail with ENOSPC, also after a Restart, until it
-// is called with false. Sends fail with ErrDiskFull, topics and groups cannot be
-// changed, and commits stay in memory until there is space. Reads and syncs
-// continue. So does retention: the log files that it deletes become free space, and with
-// BrokerConfig.KeepUnconsumed a backlog can still be given up.
+// FullDisk makes a broker's writes fail with ENOSPC, also after a Restart, until it is called with
+// false. Sends fail with ErrDiskFull, topics and groups cannot be changed, and commits stay in
+// memory until there is space. Pulls, lookups and syncs continue. So does retention: the log files
+// that it deletes become free space, and with BrokerConfig.KeepUnconsumed a backlog can still be
+// given up.
 //
 // With ClusterConfig.Dir the broker notices within 10 s (BrokerConfig.MinFreeBytes);
 // otherwise, or if a send comes first, a write fails. It recovers within 10 s after
 // space returns. The events are StoreFenced and StoreRepaired. Closing the broker
 // meanwhile reports what it could not write; closing the cluster ends the fault
 // first.
+//
+//   - An offset reset or clone takes effect, but returns an error because it is not saved.
+//   - A new consumer group cannot create its retry topic, so StartConsumer blocks until its context
+//     ends.
+//   - Fsync succeeds, as on file systems that reserve blocks at write time. NFS and thin volumes
+//     may fail the fsync instead.
+//   - A broker can start on a full disk and serve reads, unless it has to create its log. A master
+//     with slaves accepts sends and serves replication once it can store its epoch, which it tries
+//     every second.
+//   - With failover, a replica that starts on a full disk cannot follow or be elected, because it
+//     must first persist its state. BrokerStatus.Reason reports this. It joins about one LeaseRenew
+//     after there is space.
+//   - StartCluster and Cluster.AddGroup fail with ErrDiskFull if a full disk prevents a broker
+//     group's first election for LeaseExpire plus two LeaseRenew.
 func (c *Cluster) FullDisk(group string, id int64, full bool) error {
 	return c.withDisk(group, id, func(d *store.Disk) { d.Full(full) })
 }
@@ -303,6 +330,8 @@ func (c *Cluster) RestartNameServer(ctx context.Context, i int) error {
 // PauseNameServer suspends name server i as Pause suspends a broker. Its callers
 // time out and use another name server. KillNameServer and Close work at once. An
 // unknown i is ErrNotFound.
+//
+// A broker waits 0.5 s for it, then backs off for 0.1 to 5 s.
 func (c *Cluster) PauseNameServer(i int) error {
 	return c.withNameServer(i, func(s *NameServer) error {
 		s.run.Load().Gate().Pause()
@@ -407,6 +436,11 @@ func (c *Cluster) Inject(f Fault) *FaultHandle {
 // match. A Fault without an action only counts. It acts inside the servers, so it
 // works on every transport. If several faults match, only the first one injected
 // acts and counts.
+//
+// A fault acts on one Send, also where concurrent calls share a batch: the broker refuses that
+// batch, and the producer sends its messages one by one. While a fault selects CodeAckMessage, or
+// CodeBatchAck with a BatchSize above 1, a Cluster's POP consumers acknowledge each handler call
+// separately.
 type Fault struct {
 	Code  Code   // request code, such as protocol.CodeSendMessage
 	Node  string // the server: "ns-0", "broker-a/0", or a broker group

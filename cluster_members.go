@@ -35,8 +35,12 @@ type member struct {
 // member of the group runs, and the call may be repeated.
 //
 // The group gets the cluster's configured topics with their attributes, and all settings of
-// consumer groups. Extend other topics to it with Admin.CreateTopic. If g.Config.EnabledKeys is
-// nil, the group gets those of all ClusterConfig.Groups.
+// consumer groups. Extend other topics to it with Admin.UpdateTopic and TopicUpdate.Brokers. If
+// g.Config.EnabledKeys is nil, the group gets those of all ClusterConfig.Groups.
+//
+// A group that a restart adds through ClusterConfig.Groups gets the same topics and settings,
+// including the consume modes. Other topics stay where they are, because more queues move their
+// sharding keys.
 func (c *Cluster) AddGroup(ctx context.Context, g BrokerGroup) error {
 	p := configErrors{what: "BrokerGroup"}
 	if g.Config.EnabledKeys == nil {

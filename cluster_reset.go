@@ -21,7 +21,7 @@ import (
 // members, runtime accounts, injected faults and all link rules of the Transport.
 //
 // Clients and services keep running, and reconnect as after a restart. A running consumer resumes
-// at the start of its queues; docs/testkits.md has the limits for official clients and light
+// at the start of its queues; docs/reference/testkits.md has the limits for official clients and light
 // queues. Messages that consumers have already fetched still reach their handlers. Warnings names
 // a running consumer once a newer one joins its consumer group.
 //

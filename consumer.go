@@ -128,6 +128,11 @@ type ConsumerConfig struct {
 	// locked at its broker. A handler can overlap with another member's in only two cases:
 	// it was already running when the broker was lost or a new master elected, or Close or
 	// Shutdown abandoned it (ErrHandlersRunning) and its lock or invisible time expired.
+	//
+	// Of a failed batch, only the first unfinished message uses up an attempt. The queue's next
+	// consumer continues the count, unless this one crashes or the broker is RocketMQ's. Close,
+	// Shutdown and Unsubscribe release the locks at once. The locks of a crashed consumer last for
+	// Timings.LockExpire: as in RocketMQ, a broken connection does not release a lock.
 	Orderly bool
 
 	// LiteTopics reads all lite topics of the one subscribed topic, each in order; see
@@ -164,6 +169,12 @@ type ConsumerConfig struct {
 	//
 	// A failed message stays in its queue, and is hidden for the retry delay of this
 	// consumer's Timings.DelayLevels.
+	//
+	// Without Orderly, workers share acknowledgement requests and continue meanwhile. Shutdown and
+	// Unsubscribe wait for those. A crash repeats the finished messages whose request has not arrived.
+	// An acknowledgement or hand-back is repeated while the broker is unreachable, busy or full, and
+	// for up to 3 s once the consumer stops. If it still fails, the consumer logs a warning, and the
+	// messages return after their invisible time.
 	Pop bool
 	// BrokerAssignment lets a broker assign the queues. It also decides between pull and
 	// POP, unless Pop is set: see [Admin.SetConsumeMode]. Strategy may be Averagely or
@@ -237,6 +248,23 @@ func (cfg *ConsumerConfig) intercepted(clientID func() string) func(context.Cont
 // or a failure, and twice if the outcome of its send-back is unknown. A committed
 // offset passes only messages that are consumed or stored in %RETRY%group or
 // %DLQ%group, or that are corrupt on every replica; see MessageUnreadable.
+//
+// Consumers notice a restarted broker at their next route refresh, within RouteRefresh (30 s).
+//
+// The client ID is ClientIP, @ and InstanceName. Over TCP, ClientIP defaults to an address of the
+// host, so consumers on different hosts can share a name. With other transports it defaults to
+// 127.0.0.1. Two consumers with one ID consume the same queues. Within one Transport the second
+// fails with ErrDuplicateClient. Otherwise the broker logs a warning and emits DuplicateClient.
+//
+// A new topic reuses the offsets of a deleted one of that name. A consumer notices the change, also
+// if it was disconnected or has its offsets in OffsetDir. It discards its cached messages, resumes
+// at the beginning of each new queue and emits OffsetJumped. The broker ignores its commits for the
+// old queue. A Seek applies to the queue that exists at the next pull.
+//
+//   - An official client resumes at the beginning only if it is a subscriber and is connected at
+//     the deletion. Restart the others.
+//   - Apache's broker does not report that a queue is new. Restart the consumers, and reset their
+//     group.
 type Consumer struct{ impl consume.Consumer }
 
 // NewConsumer validates cfg and starts nothing. ErrInvalidConfig lists all violations,
@@ -540,9 +568,17 @@ func EachMessage(handle func(context.Context, *MessageExt) error) func(context.C
 // delivers no later message of the queue meanwhile. The failure counts towards MaxReconsume.
 //
 // A wait of 0 or less retries at once, and one above 24 hours counts as 24 hours. RocketMQ's
-// broker rounds the wait of a pulled message up to a delay level; see docs/consuming.md.
+// broker rounds the wait of a pulled message up to a delay level, at most the last.
 //
 // A nil err stays nil, so "return RetryIn(process(m), time.Minute)" works.
+//
+// The retry comes within a second of its time, if a worker is free. The broker stores the wait when
+// the handler returns. A crash before that write forgets it. So does POP if the broker is down or
+// full for the whole invisible time. The message then returns at once with pulls, and after its
+// invisible time with POP. After a crash, a pulling consumer also repeats the messages since its
+// last saved commit, at most 10 s, including failed ones. Apache's broker does not store the wait
+// of an orderly pulling consumer, and a broadcasting consumer stores none. The next consumer
+// retries at once.
 func RetryIn(err error, wait time.Duration) error { return consume.RetryIn(err, wait) }
 
 // RetryAfter is RetryIn with a delay level, not a time. Level 1 is the

@@ -61,6 +61,14 @@ type NameServerConfig struct {
 //
 // Differs: routes carry their topic's order configuration (orderMessageEnable is off by
 // default in RocketMQ).
+//
+// A delayed request waits at most 2 s, and is then refused with code 1, "name server not ready". A
+// broker that cannot reach the name server in that time counts as down. If a name server's machine
+// fails without closing its connections, brokers notice at the next TCP keep-alive probe or
+// registration. Apache's brokers return only with their next periodic registration.
+//
+// A broker that loses its connection to a name server redials every 250 ms, and registers as soon
+// as it connects.
 type NameServer struct {
 	cfg       NameServerConfig
 	wire      wiring

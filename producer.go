@@ -259,8 +259,7 @@ func (p *Producer) Queues(ctx context.Context, topic string) ([]MessageQueue, er
 }
 
 // Send stores m and returns its location. It blocks for at most SendTimeout, or until
-// ctx ends. The queue is chosen by m's ShardingKey, or else round robin. In a long burst
-// of concurrent sends, runs of messages share a queue.
+// ctx ends. The queue is chosen by m's ShardingKey, or else round robin.
 //
 // If SendTimeout is unset, a send that finds a broker group with failover without a master
 // gets the time of an election in addition: Timings.LeaseExpire and two Timings.LeaseRenew.
@@ -277,6 +276,18 @@ func (p *Producer) Queues(ctx context.Context, topic string) ([]MessageQueue, er
 //     stored, and the result is returned too.
 //   - ErrNotSupported: m has Delay or DeliverAt, and the broker has no timers.
 //   - ErrNoRoute, ErrTimeout, or the error of the last attempt.
+//
+// The hash of a ShardingKey is FNV, modulo the queue count. Round robin starts at a random queue.
+// In a long burst with at least 8 sends in flight, several messages in a row go to one queue and
+// share a batch: those of about 10 ms, and at most 512. The queues stay even within 10%, except
+// that SendAsync gives less to a broker that falls behind. A pause of 0.1 s or a failed attempt
+// ends the burst. In memory under testing/synctest, Send always rotates message by message.
+//
+// Eight or more concurrent Send calls of one producer also share batches, if their deadlines are
+// within 3% of each other, and in memory also within 0.5 ms. Each keeps its own timeout and
+// retries. A cancelled send may still be stored with the rest of its batch. Over TCP it waits at
+// most 1 ms for the previous batch, and may notice a cancellation 5 ms late. In memory it does
+// neither, so sharing changes no virtual time. Sends share nothing over a custom Transport.
 func (p *Producer) Send(ctx context.Context, m *Message) (*SendResult, error) {
 	r, err := p.impl.Send(ctx, m, produce.Target{})
 	defer r.Release()
@@ -325,6 +336,16 @@ func (p *Producer) SendOneway(ctx context.Context, m *Message) error {
 // or ctx ends. ctx also limits the send itself. SendTimeout restarts for a waiting
 // message when the request ahead of it succeeds, and a batch has the deadline of its newest
 // message. m may be reused once SendAsync returns.
+//
+// A batch has up to 256 KiB, and also goes to RocketMQ's broker.
+//
+//   - Each message has its own result. If a broker refuses a batch, the producer splits it, so only
+//     the invalid messages fail. After a refusal for size, batches for that broker stay smaller for
+//     10 minutes.
+//   - A message without a sharding key avoids a broker group that has stored nothing for 200 ms, or
+//     that holds its share of MaxInFlight.
+//   - Some messages are never batched: those that are compressed, delayed or larger than 64 KiB,
+//     and those with NoWait, Tombstone, LightQueues or a property whose name begins with _.
 func (p *Producer) SendAsync(ctx context.Context, m *Message, done func(*SendResult, error)) error {
 	if done == nil {
 		return p.impl.SendAsync(ctx, m, nil) // refused
@@ -350,6 +371,10 @@ func (p *Producer) SendAsync(ctx context.Context, m *Message, done func(*SendRes
 //     opposite, or the broker discarded m.
 //
 // Differs: Java sends the decision one-way and does not report its failure.
+//
+// The broker refuses a decision with code 1 if it has the wrong producer group, table index,
+// position or message ID, or if retention has deleted the prepared message of a finished
+// transaction. A commit after a discard or the topic's deletion is ErrIllegalOperation.
 func (p *Producer) SendInTransaction(ctx context.Context, m *Message, local func(context.Context) (TransactionState, error)) (*SendResult, error) {
 	tx, err := p.impl.SendInTransaction(ctx, m, local)
 	res, _ := sendResult(tx.Prepared, tx.PrepareErr) // err includes PrepareErr
@@ -366,6 +391,10 @@ func (p *Producer) SendInTransaction(ctx context.Context, m *Message, local func
 //
 // Errors: ErrIllegalOperation if it is too late; ErrIllegalMessage for a malformed handle
 // or another topic's; otherwise those of Send. Java: recallMessage.
+//
+// The copies that it cancels are those with the same message ID that are due earlier. If a retried
+// send may have reached several brokers, the handle names them all, and only PocketMQ's producer
+// can use it. Store handles as text of any length.
 func (p *Producer) Recall(ctx context.Context, topic, handle string) (msgID string, err error) {
 	return p.impl.Recall(ctx, topic, handle)
 }
@@ -376,6 +405,14 @@ func (p *Producer) Recall(ctx context.Context, topic, handle string) (msgID stri
 //
 // Errors: those of Send if m was not stored; ErrTimeout or ctx's error without a reply;
 // ErrClosed if Close ends the wait. Consumers still receive a request that has ended.
+//
+//   - A broker pushes the reply over the requester's connection, then stores a copy in
+//     <cluster>_REPLY_TOPIC. It never redelivers the copy to the requester.
+//   - A requester connects to every master of the cluster and reconnects while it waits. If no
+//     broker knows the requester of an unexpired request, Reply keeps trying for up to 2 s.
+//   - Reply can fail although the reply arrived, for example if the requester closes before it
+//     acknowledges.
+//   - A request has about 600 bytes less room for properties than other messages.
 func (p *Producer) Request(ctx context.Context, m *Message) (*MessageExt, error) {
 	return p.impl.Request(ctx, m)
 }

@@ -53,6 +53,9 @@ type SimpleConsumerConfig struct {
 // Delivery is at least once. A message that is not acknowledged within its invisible
 // duration is redelivered with a higher ReconsumeTimes. After the group's maximum of
 // retries, PocketMQ's broker moves it to %DLQ%group; RocketMQ's redelivers it forever.
+//
+// The invisible duration is between 1 ms and 24 h in the config. Receive may ask for more, and a
+// change for up to 72 h.
 type SimpleConsumer struct {
 	impl      consume.Consumer
 	group     string
@@ -174,6 +177,9 @@ func (c *SimpleConsumer) Messages(ctx context.Context) iter.Seq2[*ReceivedMessag
 // ErrInvalidReceipt means that a receipt is malformed, has expired or was replaced. That
 // message is redelivered unless an earlier call has acknowledged it. The other messages
 // are acknowledged. RocketMQ's broker does not report expired receipts.
+//
+// Repeating an Ack succeeds while the master remembers the first. After a restart or failover it
+// may give ErrInvalidReceipt, although the message is finished.
 func (c *SimpleConsumer) Ack(ctx context.Context, msgs ...*ReceivedMessage) error {
 	acks := make([]protocol.Ack, len(msgs))
 	for i, m := range msgs {

@@ -39,6 +39,29 @@ type TableConfig struct {
 // afterwards, or after Sync. The last write of a key wins; there is no compare-and-swap.
 // While a broker group has no master, its keys keep their last known values. If the topic is
 // deleted, the table becomes empty.
+//
+//   - If a broker loses acknowledged writes, for example in a power failure under AsyncFlush, the
+//     table reloads that queue. Watches see the difference as changes.
+//   - If the topic is deleted, the table becomes empty and watches see each key as deleted. Put,
+//     Delete and Sync fail with ErrNoRoute until the topic is created again.
+//   - After Admin.WipeWritePerm, or with fewer write queues, a key is still changed in its queue. A
+//     new key goes to the queue that producers choose, also during a drain. Put fails while that
+//     queue's broker group is down. A broker whose topic or brokerPermission is read-only refuses
+//     all writes: Put then stores the key elsewhere, and Delete fails with ErrNoPermission.
+//   - Start fails while one of the topic's broker groups is down. RocketMQ's name servers cannot
+//     tell, so with them put the topic on one broker group with TopicConfig.Brokers.
+//
+// Each write is a message with the key in Keys, split at spaces, and in ShardingKey. A deletion has
+// Tombstone set. RocketMQ refuses empty bodies, so the body of a deletion or an empty value is -;
+// an empty value also has the property TABLE_EMPTY_VALUE.
+//
+// Other producers can write to the table. They should set both Keys and ShardingKey, so that a key
+// stays in one queue. If it is in several, the record stored last is its value, and a tombstone
+// removes only the record in its own queue. Delete removes all of them.
+//
+// A table takes the memory of its keys and values plus 68 to 80 bytes per key. Go's allocator
+// rounds up each key and each value: by less than 32 bytes up to 512 bytes, and by up to a quarter
+// beyond that.
 type Table struct{ impl table.Table }
 
 // TableChange is an item of [Table.Watch].

@@ -140,6 +140,15 @@ func (n *MemoryNetwork) Claim(group, clientID string) (release func(), err error
 // A restarted node gets its previous port if that is still free. Until a Cluster is
 // closed, the ports of its stopped members are not chosen for other nodes. There is
 // nothing to close. Safe for concurrent use.
+//
+// If another program has taken its port, a restarted broker or controller moves to a free one,
+// unless its port is configured. A name server cannot move, so its restart fails. On macOS and
+// Windows a server first dials its address, because a bind there does not notice a listener on all
+// addresses.
+//
+// A request that is meant for another broker, as after the reuse of an address, is ErrUnreachable,
+// and code 1 for official clients. When a broker registers, name servers drop any other broker
+// group's member at its address.
 func TCP(host string) Transport { return TCPWith(TCPConfig{Host: host}) }
 
 // TCPWith is TCP with options. An invalid cfg makes the Start of a server or client

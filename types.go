@@ -13,12 +13,43 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
+// Message is what a producer sends. Only Topic and Body are required. [message.Message] has the
+// rules of each field.
+//
+//	Topic       string
+//	Body        []byte
+//	Tag         string            // consumers filter by it
+//	Keys        []string          // for lookups, such as an order's ID
+//	Properties  map[string]string // your own headers
+//	ShardingKey string            // equal keys go to one queue, in order
+//	LiteTopic   string            // an order per key, in which a failure blocks no other key
+//	Delay       time.Duration     // deliver after this time
+//	DeliverAt   time.Time         // or at this time
+//	DelayLevel  int               // or after one of the broker's fixed delays
+//	Tombstone   bool              // deletes Keys from a compacted topic
+//	LightQueues []string          // further queues that the message enters
+//	NoWait      bool              // acknowledge without waiting for fsync or slaves
+//	Flag        int32             // your own number
+type Message = message.Message
+
+// MessageExt is a received message. It embeds the [Message] as it was sent. These are the fields that
+// most handlers add to that; [message.Ext] has all. Its method LastError returns the error of the
+// previous attempt.
+//
+//	MsgID          string       // from the producer; the same in each redelivery
+//	Queue          MessageQueue // from which it was read
+//	QueueOffset    int64        // its place in that queue
+//	ReconsumeTimes int          // failed attempts so far
+//	BornTime       time.Time    // when it was sent
+//	StoreTime      time.Time    // when the broker stored it
+type MessageExt = message.Ext
+
+// MessageQueue names a queue by its fields Topic, BrokerName and QueueID.
+type MessageQueue = message.Queue
+
 // These types are declared in message and protocol, so that strategies and transports
 // need not import this package.
 type (
-	Message      = message.Message
-	MessageExt   = message.Ext
-	MessageQueue = message.Queue
 	Code         = protocol.Code
 	Error        = protocol.Error
 	Compression  = message.Compression
@@ -267,12 +298,16 @@ func Tags(tags ...string) Filter {
 
 // SQL matches messages whose properties make an SQL92 condition true, such as
 // "TAGS = 'paid' AND amount > 99.5". Brokers evaluate it; RocketMQ's need
-// enablePropertyFilter. expr may have 16 KiB and nest 100 levels deep. docs/consuming.md
-// gives the syntax, and [filter.CompileSQL] evaluates an expression without a broker.
+// enablePropertyFilter. expr may have 16 KiB and nest 100 levels deep. [filter.CompileSQL]
+// gives the syntax, and evaluates an expression without a broker.
 // Java: MessageSelector.bySql.
 //
 // Differs: input after a complete expression, as in "a LIKE 'x'", is an error. RocketMQ
 // ignores it.
+//
+// A delayed message is filtered when it is due. Retries are not filtered again. A batch that
+// Apache's broker stores as one record (queue.type=BatchCQ) is split into its messages before the
+// consumer matches their tags.
 func SQL(expr string) Filter {
 	compiled, err := sql92.Compile(expr)
 	if err == nil {

@@ -35,9 +35,10 @@ func Load(path string) (*Config, error) {
 	return c, nil
 }
 
-// Parse reads and validates the content of a plain_acl.yml. It refuses unknown and repeated
-// keys. Secret keys are read as written, so 007 stays "007". Errors give the line and never
-// quote a secret. data is limited to 4 MiB, and aliases may expand it to about 400,000 values.
+// Parse reads and validates the content of a plain_acl.yml. It refuses unknown and repeated keys.
+// It ignores the dataVersion that RocketMQ 4 writes. Secret keys are read as written, so 007 stays
+// "007". Errors give the line and never quote a secret. data is limited to 4 MiB, and aliases may
+// expand it to about 400,000 values.
 func Parse(data []byte) (*Config, error) {
 	root, err := document(data)
 	if err != nil {

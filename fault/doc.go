@@ -7,6 +7,9 @@
 //	q, ok := table.Select(queues, lastBroker, next, now)
 //	table.Report(q.BrokerName, latency, failed, reachable, now)
 //
+// Applications need this package only for the presets of pocketmq.ProducerConfig.Fault. It injects
+// no faults.
+//
 // A [Tracker] records the state of each broker. Its [Config] determines when a broker is
 // isolated, and for how long. [V5], [V4] and [Breaker] are presets. A pocketmq.Producer has
 // a Tracker built in; see ProducerConfig.Fault.

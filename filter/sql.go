@@ -26,6 +26,29 @@ type SQL struct{ expr *sql92.Expr }
 //
 // As in RocketMQ, text after a complete expression is ignored, so "a LIKE 'x'" means "a".
 // String shows what was read. pocketmq.SQL refuses such text.
+//
+// The syntax, in which TAGS is the message's tag:
+//
+//	values           'it''s', 42, -1.5, 2E3, TRUE, FALSE
+//	property names   ASCII letters, digits, _ and $; case-sensitive, unlike keywords
+//	equality         =, <>, IS [NOT] NULL
+//	numbers          <, <=, >, >=, [NOT] BETWEEN 1 AND 9
+//	strings          [NOT] IN ('a', 'b'), [NOT] CONTAINS 'a', [NOT] STARTSWITH 'a', [NOT] ENDSWITH 'a'
+//	logic            NOT, AND, OR, parentheses
+//
+// The rules are RocketMQ's:
+//
+//   - A missing or empty property is NULL, so neither a = 1 nor a <> 1 matches. Put the property on
+//     the left: 1 <> a does match.
+//   - A property is converted to the type of the literal. If that fails, the message is skipped.
+//     amount > 100 skips "250.5" and values beyond 32 bits, so write amount > 100.0. The literal
+//     0.0 is invalid: use 0, or 4.9E-324 for a float.
+//   - NOT binds tighter than comparisons. Write NOT (a = 1).
+//   - A property alone is never true. Write express = TRUE.
+//   - There is no LIKE, != or arithmetic.
+//
+// One pull examines at most 800 messages, or 256 KiB plus one message with SQL. Consumers continue
+// from there.
 func CompileSQL(expr string) (*SQL, error) {
 	e, err := sql92.Compile(expr)
 	if err != nil {

@@ -6,6 +6,8 @@
 //	                                                                             |
 //	Ext <--Codec.DecodeExt--------------------------- ParseView (View) <---------+
 //
+// Applications rarely need this package: package pocketmq has its main types.
+//
 // All formats match Apache RocketMQ byte for byte: both versions of the commit log record,
 // batch bodies, encoded properties, unique keys, offset message IDs, tag hashes, system
 // flags and the three compression algorithms.

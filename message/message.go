@@ -51,6 +51,10 @@ type Message struct {
 	// Delay requests delivery this long after the broker stores the message,
 	// rounded up to milliseconds: property TIMER_DELAY_MS. Brokers limit it, to
 	// 3 days by default.
+	//
+	// A delayed message waits in the commit log, and enters its queue once, however often the broker
+	// crashes. After a restart, overdue timers go out in time order. Lookups by MsgID or key find a
+	// delayed message after its delivery. SendResult.OffsetMsgID identifies the waiting record.
 	Delay time.Duration
 
 	// DeliverAt requests delivery at this time on the broker's clock, rounded up to
@@ -65,11 +69,24 @@ type Message struct {
 	// Tombstone deletes the message's key from a compacted topic: property
 	// __TOMBSTONE with the value "true". Body may then be empty. Consumers receive
 	// it like any other message.
+	//
+	// Java clients set the user property __TOMBSTONE to true, and need a body. As in RocketMQ, an empty
+	// message in a batch is a tombstone too.
 	Tombstone bool
 
 	// LightQueues lists additional queues that receive the message on the broker that
 	// stores it: property INNER_MULTI_DISPATCH. Build their names with LightQueue. The
 	// message is stored only once.
+	//
+	// A bad or repeated name is refused with ErrIllegalMessage. The names and their offsets count
+	// towards the limit of 32,767 bytes for properties, which allows several hundred per message. Each
+	// message of a batch has its own list. A delayed message enters its light queues when it is due,
+	// and a transactional one when it is committed. Retries and dead letters do not enter them again.
+	//
+	// MessageExt.Queue and MessageExt.QueueOffset refer to the light queue, and so do committed
+	// offsets. Topic is the parent's name, also with POP. A SendResult has only the parent's offset.
+	// PocketMQ also returns the light queue's ID and offset in the message itself, so Java's push
+	// consumer commits the right offsets. RocketMQ returns the parent's.
 	LightQueues []string
 }
 

@@ -15,7 +15,7 @@ import (
 )
 
 // Export writes messages to w as JSON Lines: topic by topic, each in the order in which it was
-// stored, and then the scheduled messages. docs/migrate.md describes a line. Without
+// stored, and then the scheduled messages. The package comment describes a line. Without
 // Options.Topics it leaves out retry topics. It changes nothing in the cluster, and needs an admin
 // account with access control.
 //

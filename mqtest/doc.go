@@ -1,4 +1,4 @@
-// Package mqtest runs clusters in tests.
+// Package mqtest runs clusters in tests. It imports testing, so use it only in test files.
 //
 //	func TestOrders(t *testing.T) {
 //		c := mqtest.Run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 4}})
@@ -27,5 +27,13 @@
 // real time, Run shortens them (see [Fast]). In a testing/synctest bubble waiting is free,
 // so Run keeps RocketMQ's defaults and a test can assert exact times.
 //
-// The package imports testing, so use it only in test files.
+// # Failures
+//
+// A failed test prints the last 1,000 log lines. A test that corrupts a store on purpose should use
+// StartCluster instead. The helpers are clients of the cluster, so injected faults and link rules
+// also apply to them.
+//
+// A panic in a handler goes to the test's log with its stack; go test -v shows it. It does not fail
+// the test, and the message is retried. Panics and the errors of orderly and POP handlers come from
+// the cluster's logger, so start the consumer through the cluster and leave its Logger unset.
 package mqtest

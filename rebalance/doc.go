@@ -1,5 +1,7 @@
 // Package rebalance assigns the queues of a topic to the members of a consumer group.
 //
+// Applications need this package only to choose or write a pocketmq.ConsumerConfig.Strategy.
+//
 // There is no coordinator. Each member computes its own assignment from the sorted queues
 // and the sorted members. The assignments are consistent as long as all members see the
 // same lists and use the same [Strategy]. While their lists differ, a queue may briefly

@@ -18,7 +18,7 @@ import (
 	"github.com/pocketmq/pocketmq/remoting"
 )
 
-// The lists are what docs/security.md promises. A new command that is in none needs a
+// The lists are what docs/reference/access.md promises. A new command that is in none needs a
 // permission.
 func TestEveryRequestCodeHasAnAccessRule(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

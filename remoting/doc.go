@@ -1,6 +1,8 @@
 // Package remoting implements RocketMQ's remoting protocol: frames, their two header
 // encodings, and the bodies of requests and responses.
 //
+// Applications do not need this package: they call pocketmq.TCP.
+//
 // A frame consists of a length, a header and a body. Each frame encodes its header as JSON
 // or in RocketMQ's binary format. The header has a code, an ID that pairs a response with
 // its request (opaque), and a list of named strings (extFields).

@@ -74,20 +74,21 @@ func requestCodes() (brokers, nameServers, clients []requestCode) {
 	return brokers, nameServers, clients
 }
 
-// codesTable lists codes with yes for those that have a row.
-func codesTable(t *testing.T, to string, known []requestCode, rows []codec) string {
+// codesList lists the codes of one kind of server, and marks those without a row.
+func codesList(t *testing.T, to string, known []requestCode, rows []codec) string {
 	t.Helper()
 	served := tableOf(rows)
 	var b strings.Builder
+	fmt.Fprintf(&b, "\n## To a %s\n\n```text\n", to)
 	for i, c := range known {
 		require.False(t, i > 0 && c.code <= known[i-1].code, "%d: sorted, and each once", c.code)
-		reply := "no"
-		if served[c.code] != nil {
-			reply = "yes"
+		if fmt.Fprintf(&b, "%6d %s", c.code, c.name); served[c.code] == nil {
+			b.WriteString(" (not served)")
 		}
-		fmt.Fprintf(&b, "| %d | %s | %s | %s |\n", c.code, c.name, to, reply)
+		b.WriteString("\n")
 		delete(served, c.code)
 	}
+	b.WriteString("```\n")
 	for code, r := range served {
 		t.Errorf("%s: code %d of %s has no name here: say what RocketMQ calls it", to, code, r.title())
 	}
@@ -99,17 +100,16 @@ func codesTable(t *testing.T, to string, known []requestCode, rows []codec) stri
 func TestREADMEListsEveryCode(t *testing.T) {
 	const file, begin, end = "../docs/internals/request-codes.md", "<!-- codes: made by go test ./remoting -run TestREADMEListsEveryCode -update -->\n", "<!-- end of codes -->\n"
 	brokers, nameServers, clients := requestCodes()
-	table := "| Code | Request | To | Served |\n|---|---|---|---|\n" +
-		codesTable(t, "broker", brokers, commandsOf(toBroker)) +
-		codesTable(t, "name server", nameServers, commandsOf(toNameServer)) +
-		codesTable(t, "client", clients, commandsOf(toClient))
+	table := codesList(t, "broker", brokers, commandsOf(toBroker)) +
+		codesList(t, "name server", nameServers, commandsOf(toNameServer)) +
+		codesList(t, "client", clients, commandsOf(toClient))
 	text, err := os.ReadFile(file)
 	require.NoError(t, err)
 	before, rest, ok := strings.Cut(string(text), begin)
 	require.True(t, ok, "%s has no %q", file, begin)
 	have, after, ok := strings.Cut(rest, end)
 	require.True(t, ok, "%s has no %q", file, end)
-	want := "\n" + table + "\n"
+	want := table + "\n"
 	if *update {
 		require.NoError(t, os.WriteFile(file, []byte(before+begin+want+end+after), 0o644))
 		return

@@ -6,6 +6,9 @@
 //	                              |                         |
 //	Get  <-- records at positions +---- positions at offsets +
 //
+// Applications do not need this package, except to match [ErrDamaged] or to verify and salvage a
+// directory from Go.
+//
 // # Model
 //
 // A record is a message in RocketMQ's stored format (package message). Its position counts the

@@ -33,7 +33,7 @@ func TestAnAddedBrokerGroupGetsTheSettingsOfConsumerGroups(t *testing.T) {
 				a, ctx := c.Admin(), t.Context()
 				require.NoError(t, a.CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 100, RetryQueues: 2, BroadcastDisabled: true}))
 				require.NoError(t, a.SetConsumeMode(ctx, "g", "T", pocketmq.ConsumeMode{Pop: true, ShareQueues: 2}))
-				require.NoError(t, a.CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 2, Priority: true, Perm: pocketmq.PermRead}))
+				require.NoError(t, a.CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 2, MessageType: pocketmq.MessageTypePriority, Perm: pocketmq.PermRead}))
 				want := groupSettingsAt(t, c, "broker-a", 0, "g")
 				require.NotEmpty(t, want.RequestModes)
 				require.NoError(t, c.Kill("broker-a", 0))

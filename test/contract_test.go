@@ -47,7 +47,7 @@ const (
 	noHandBack    = "a SimpleConsumer's caller owns the receipts, which stay valid for other members"
 )
 
-// contractCases is the delivery contract of docs/guarantees.md. Each case runs for its ways, and
+// contractCases is the delivery contract of docs/reference/delivery.md. Each case runs for its ways, and
 // gives the reason for every other way.
 var contractCases = []struct {
 	name   string

@@ -95,13 +95,49 @@ func TestDocsOverviewsAreShort(t *testing.T) {
 	assert.LessOrEqual(t, len(strings.Fields(pages["DESIGN.md"])), 1800, "reasons that concern one package belong in that package")
 }
 
+// isGuide reports whether a page teaches a task. The other pages are for looking things up.
+func isGuide(name string) bool {
+	reference := []string{"cli.md", "configuration.md", "compatibility.md", "glossary.md", "performance.md"}
+	return path.Dir(name) == "docs" && !slices.Contains(reference, path.Base(name)) && !strings.Contains(name, ".zh-CN.")
+}
+
+func TestDocsStayShort(t *testing.T) {
+	var manual, guide, code int
+	for name, page := range markdownPages(t) {
+		words := len(strings.Fields(page))
+		if !strings.Contains(name, ".zh-CN.") {
+			manual += words
+		}
+		if !isGuide(name) {
+			continue
+		}
+		assert.LessOrEqual(t, words, 1500, "%s: move its rare cases to the reference or to a comment", name)
+		guide += words
+		for _, m := range fencedBlock.FindAllStringSubmatch(page, -1) {
+			if m[1] != "" && m[1] != "text" { // neither a diagram nor output
+				code += len(strings.Fields(m[2]))
+			}
+		}
+	}
+	t.Logf("words: %d in the manual, %d in the guide, %d of them code", manual, guide, code)
+	assert.Less(t, manual, 72_000)
+	assert.LessOrEqual(t, guide, 28_000)
+	assert.GreaterOrEqual(t, 100*code, 15*guide, "the share of code")
+}
+
 func TestDocsIndexLinksToEveryPage(t *testing.T) {
 	pages := markdownPages(t)
 	for name := range pages {
-		if path.Dir(name) == "docs" && name != "docs/README.md" {
-			assert.True(t, strings.Contains(pages["docs/README.md"], "]("+path.Base(name)+")"), name)
+		if dir := path.Dir(name); (dir == "docs" || dir == "docs/reference") && name != "docs/README.md" {
+			assert.True(t, strings.Contains(pages["docs/README.md"], "]("+strings.TrimPrefix(name, "docs/")+")"), name)
 		}
 	}
+}
+
+func TestDocsProgramOfLiteTopicsPrintsItsOutput(t *testing.T) {
+	t.Parallel()
+	page := markdownPages(t)["docs/lite-topics.md"]
+	assert.Contains(t, page, "```text\n"+runSnippets(t, map[string]string{"main.go": goBlocks(page)[0]}, "build")+"```")
 }
 
 func TestDocsTutorialPrintsItsOutput(t *testing.T) {
@@ -113,17 +149,18 @@ func TestDocsTutorialPrintsItsOutput(t *testing.T) {
 	assert.Contains(t, page, "```text\n"+out+"```")
 }
 
-func TestREADMEProgramAndTestRun(t *testing.T) {
+// .ci/kits runs the README's pytest example.
+func TestREADMEProgramRuns(t *testing.T) {
 	t.Parallel()
 	pages := markdownPages(t)
+	comment := regexp.MustCompile(`(//|#) .*`)
+	code := func(page string) string {
+		return comment.ReplaceAllString(strings.Join(fencedBlock.FindAllString(page, -1), ""), "")
+	}
+	assert.Equal(t, code(pages["README.md"]), code(pages["README.zh-CN.md"]), "the translation differs only in its comments")
 	blocks := goBlocks(pages["README.md"])
-	require.Len(t, blocks, 2, "a program and a test")
-	comment := regexp.MustCompile(`// .*`)
-	code := func(blocks []string) string { return comment.ReplaceAllString(strings.Join(blocks, ""), "//") }
-	assert.Equal(t, code(blocks), code(goBlocks(pages["README.zh-CN.md"])), "the translation differs only in its comments")
-	files := map[string]string{"main.go": blocks[0], "main_test.go": blocks[1]}
-	assert.Equal(t, "hello\n", runSnippets(t, files, "build"))
-	assert.Contains(t, testSnippets(t, files), "--- PASS: TestReminder ")
+	require.Len(t, blocks, 1)
+	assert.Equal(t, "hello\n", runSnippets(t, map[string]string{"main.go": blocks[0]}, "build"))
 }
 
 // headingAnchors returns the anchors that GitHub gives the headings of a page.
@@ -179,6 +216,8 @@ import (
 	"github.com/pocketmq/pocketmq/contrib/console"
 	"github.com/pocketmq/pocketmq/contrib/msgtrace"
 	"github.com/pocketmq/pocketmq/contrib/otel"
+	"github.com/pocketmq/pocketmq/contrib/prometheus"
+	"github.com/pocketmq/pocketmq/fault"
 	"github.com/pocketmq/pocketmq/migrate"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -192,42 +231,84 @@ var (
 	p      *pocketmq.Producer
 	m      *pocketmq.Message
 	db     *sql.DB
-	handle func(*pocketmq.MessageExt) error
+	handle = func(*pocketmq.MessageExt) error { return nil }
 )
+
+// runFragment gives statements a running cluster in virtual time. An endless loop ends with ctx.
+func runFragment(t *testing.T, fragment func(own func(*pocketmq.Cluster), check func(error)) error) {
+	t.Chdir(t.TempDir())
+	synctest.Test(t, func(t *testing.T) {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		cluster, err := pocketmq.StartCluster(ctx, pocketmq.ClusterConfig{
+			Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Slaves: 1}}, ACL: &acl.Config{TrustedAddrs: []string{"*"}},
+			Topics: map[string]int{"orders": 4, "jobs": 4, "chat": 4}, Subscriptions: map[string][]string{"billing": {"orders"}},
+		})
+		require.NoError(t, err)
+		defer cluster.Close()
+		c, admin, m = cluster, cluster.Admin(), &pocketmq.Message{Topic: "orders", Keys: []string{"order-17"}, Body: []byte("{}")}
+		p, err = c.StartProducer(ctx, pocketmq.ProducerConfig{Credentials: c.Credentials()})
+		require.NoError(t, err)
+		own := func(c *pocketmq.Cluster) { t.Cleanup(func() { _ = c.Close() }) }
+		if err := fragment(own, func(err error) { t.Helper(); require.NoError(t, err) }); ctx.Err() == nil {
+			require.NoError(t, err)
+		}
+	})
+}
 `
 
-// asDeclarations wraps a block of statements in a function that uses their
-// variables. It returns a block of declarations unchanged.
-func asDeclarations(t *testing.T, block string) string {
+// needsOutside matches statements that are only compiled: they need a fixed port, a database or a mount.
+var needsOutside = regexp.MustCompile(`:9876"|db\.BeginTx|"/mnt/`)
+
+// asDeclarations returns a block of declarations unchanged. It turns a block of statements into a test,
+// which checks each error that they assign.
+func asDeclarations(t *testing.T, block, name string) string {
 	t.Helper()
 	if _, err := parser.ParseFile(token.NewFileSet(), "", "package p\n"+block, 0); err == nil {
 		return block
 	}
-	fn, err := parser.ParseExpr("func() {\n" + block + "}")
+	const prefix = "func() {\n"
+	fn, err := parser.ParseExpr(prefix + block + "}")
 	require.NoError(t, err, block)
-	for _, stmt := range fn.(*ast.FuncLit).Body.List {
-		if assign, ok := stmt.(*ast.AssignStmt); ok && assign.Tok == token.DEFINE {
-			for _, left := range assign.Lhs {
-				if name := left.(*ast.Ident).Name; name != "_" {
-					block += "_ = " + name + "\n"
-				}
+	for _, stmt := range slices.Backward(fn.(*ast.FuncLit).Body.List) {
+		assign, ok := stmt.(*ast.AssignStmt)
+		if !ok {
+			continue
+		}
+		end, after := int(assign.End())-1-len(prefix), ""
+		for _, left := range slices.Backward(assign.Lhs) {
+			switch id := left.(*ast.Ident).Name; id {
+			case "_":
+			case "err":
+				after += "; check(err)"
+			case "c":
+				after += "; own(c)"
+			default:
+				after += "; _ = " + id
 			}
 		}
+		block = block[:end] + after + block[end:]
 	}
-	return "func _() (err error) { " + block + "return\n}\n"
+	if needsOutside.MatchString(block) {
+		name = "_"
+	}
+	return "func " + name + "(t *testing.T) { runFragment(t, func(own func(*pocketmq.Cluster), check func(error)) (err error) { " + block + "return\n}) }\n"
 }
 
-func TestDocsSnippetsCompileAndTheirTestsPass(t *testing.T) {
+func TestDocsSnippetsRun(t *testing.T) {
 	t.Parallel()
 	source := snippetScope
 	for name, page := range markdownPages(t) {
-		testedElsewhere := []string{"docs/troubleshooting.md", "docs/interop-go.md", "docs/grpc.md", "docs/tutorial.md", "docs/tutorial.zh-CN.md"}
-		if !strings.HasPrefix(name, "docs/") || slices.Contains(testedElsewhere, name) {
+		testedElsewhere := []string{"troubleshooting.md", "interop-go.md", "grpc.md", "lite-topics.md", "tutorial.md", "tutorial.zh-CN.md"}
+		if !strings.HasPrefix(name, "docs/") || slices.Contains(testedElsewhere, strings.TrimPrefix(name, "docs/")) {
 			continue
 		}
 		for _, block := range goBlocks(page) {
 			before, _, _ := strings.Cut(page, block)
-			source += fmt.Sprintf("//line %s:%d\n%s", name, 1+strings.Count(before, "\n"), asDeclarations(t, block))
+			line := 1 + strings.Count(before, "\n")
+			test := fmt.Sprintf("Test_%s_%d", regexp.MustCompile(`\W`).ReplaceAllString(name, "_"), line)
+			source += fmt.Sprintf("//line %s:%d\n%s", name, line, asDeclarations(t, block, test))
 		}
 	}
 	tests := strings.Count(source, "\nfunc Test")

@@ -54,6 +54,11 @@ func inTrouble(t testing.TB, title string) *trouble {
 	return x
 }
 
+// expectTexts is inTrouble for a problem whose texts name the fix, so that it needs no entry.
+func expectTexts(t testing.TB, texts string) *trouble {
+	return &trouble{t: t, title: t.Name(), quotes: oneLine(texts)}
+}
+
 func oneLine(s string) string { return strings.Join(strings.Fields(s), " ") }
 
 // Write takes lines of the log.
@@ -142,10 +147,11 @@ func TestTroubleNoRoute(t *testing.T) {
 	})
 }
 
-func TestTroubleNoNameServer(t *testing.T) {
+func TestTextsExplainNoNameServer(t *testing.T) {
 	ofMemory(t, "the page shows errors in memory, which name nodes besides their addresses")
 	bubble(t, func(t *testing.T) {
-		x := inTrouble(t, "No name server responds")
+		x := expectTexts(t, `send failed: no name server responded for the route of topic "orders":
+ns-0 (127.0.0.1:9876): connection refused`)
 		c := run(t, pocketmq.ClusterConfig{NameServerAddrs: []string{"127.0.0.1:9876"}, Topics: map[string]int{"orders": 4}, Logger: x.logger()})
 		ctx := t.Context()
 		old := producer(t, c, pocketmq.ProducerConfig{})
@@ -547,9 +553,11 @@ func brokersOfTopic(t *testing.T, p *pocketmq.Producer, topic string, n int) map
 	return out
 }
 
-func TestTroubleConsumerIdle(t *testing.T) {
+func TestTextsExplainConsumerIdle(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		x := inTrouble(t, "Consumer idle")
+		x := expectTexts(t, `ConsumerIdle{Group:billing Client:127.0.0.1@two Topic:orders Members:3 Queues:2 Strategy:AVG}
+level=WARN msg="consumer has no assigned queue in a topic; add queues or remove consumers"
+client=127.0.0.1@two group=billing topic=orders members=3 queues=2`)
 		var events eventLog
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 2}, OnEvent: events.add, Logger: x.logger()})
 		ctx, admin := t.Context(), c.Admin()
@@ -732,9 +740,10 @@ func TestTroubleOrderlyQueueStuck(t *testing.T) {
 	})
 }
 
-func TestTroubleDuplicateClient(t *testing.T) {
+func TestTextsExplainDuplicateClient(t *testing.T) {
 	bubble(t, func(t *testing.T) {
-		x := inTrouble(t, "Duplicate client")
+		x := expectTexts(t, `consumer 127.0.0.1@one: start: duplicate client: group "billing" has a running client
+with id "127.0.0.1@one" on this transport; set a different InstanceName`)
 		c := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"orders": 2}})
 		cfg := pocketmq.ConsumerConfig{Group: "billing", InstanceName: "one", Subscriptions: all("orders"), Handler: handled}
 		consumer(t, c, cfg)

@@ -29,7 +29,7 @@ func TestPopOrderOfPrioritiesAndRetries(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {
 				c := run(t, pocketmq.ClusterConfig{Strict: tc.strict, Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: tc.broker}}})
-				require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 3, Priority: true}))
+				require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 3, MessageType: pocketmq.MessageTypePriority}))
 				p, sender := newRawPopper(t, c), producer(t, c, pocketmq.ProducerConfig{})
 				send := func(priorities ...string) {
 					for _, priority := range priorities {

@@ -152,7 +152,7 @@ func TestTheWindowHasLimits(t *testing.T) {
 		"MaxCachedBytes":  {cfg: pocketmq.ConsumerConfig{MaxCachedBytes: 1 << 20}, size: 256 << 10, most: 4 + 2},
 		"PullBatchSize 1": {cfg: pocketmq.ConsumerConfig{PullBatchSize: 1}},
 		"strict mode":     {strict: true},
-		"priorities":      {topic: pocketmq.TopicConfig{Priority: true}},
+		"priorities":      {topic: pocketmq.TopicConfig{MessageType: pocketmq.MessageTypePriority}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T) {

@@ -481,6 +481,7 @@ func TestPopDropsFailedMessagesWithoutRetryQueues(t *testing.T) {
 func TestPopReadsTheHighestPriorityFirst(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c := run(t, pocketmq.ClusterConfig{})
+		//lint:ignore SA1019 the deprecated field must keep working
 		require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "T", ReadQueues: 3, Priority: true}))
 		p, sender := newRawPopper(t, c), producer(t, c, pocketmq.ProducerConfig{})
 		send := func(priorities ...string) {

@@ -4,6 +4,8 @@
 //	endpoint, err := grpcproxy.Start(ctx, cluster, grpcproxy.Config{})
 //	// Give the SDK endpoint.Addr().
 //
+// Applications need this package only if gRPC clients connect to their embedded cluster.
+//
 // Topics and consumer groups are created on first use, and a topic without a message type
-// accepts every type. docs/grpc.md describes the behaviour and the limits.
+// accepts every type. docs/grpc.md has examples for the SDKs.
 package grpcproxy

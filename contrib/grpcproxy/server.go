@@ -23,7 +23,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/listen"
 )
 
-// Limits of a Server. docs/grpc.md lists them.
+// Limits of a Server. docs/reference/grpc.md lists them.
 const (
 	defaultMaxMessageSize = 4 << 20
 	maxMessageSize        = 256 << 20
@@ -49,7 +49,7 @@ type Config struct {
 
 	// Strict applies the limits of Apache's proxy. Topics are not created, a topic without a message
 	// type accepts only normal messages, and its limits on waits and delays apply. The endpoint of
-	// a strict Cluster has these and all its other rules; see docs/grpc.md.
+	// a strict Cluster has these and all its other rules; see docs/reference/grpc.md.
 	Strict bool
 	// JumpHash selects the queue of a message group or lite topic as Apache's proxy does, not as
 	// PocketMQ's producer. That keeps their order across a migration. A strict Cluster implies it.

@@ -5,5 +5,7 @@
 //	producerConfig.Interceptors = []pocketmq.SendInterceptor{t.Send}
 //	consumerConfig.Interceptors = []pocketmq.ConsumeInterceptor{t.Consume}
 //
+// Applications need this package only if they use OpenTelemetry.
+//
 // Span names and attributes follow OpenTelemetry's conventions for messaging.
 package otel

@@ -1,7 +1,9 @@
 // Package prometheus exports PocketMQ's metrics through prometheus/client_golang.
 //
+// Applications need this package only if they use Prometheus.
+//
 // Metrics that RocketMQ 5 also has use its names and units (milliseconds). The others begin
-// with pocketmq_ and use seconds. docs/monitoring.md lists them.
+// with pocketmq_ and use seconds. docs/reference/metrics.md lists them.
 //
 // The labels are RocketMQ's, with these differences, to which a dashboard or alert that
 // selects by them must be adapted:

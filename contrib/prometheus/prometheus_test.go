@@ -115,7 +115,7 @@ func TestAScrapeEqualsKnownTraffic(t *testing.T) {
 		expect([]float64{3}, "rocketmq_process_time_bucket", orders, `le="2000"`)
 		expect([]float64{1}, "rocketmq_producer_connections", `broker_id="0"`)
 
-		manual, err := os.ReadFile("../../docs/monitoring.md")
+		manual, err := os.ReadFile("../../docs/reference/metrics.md")
 		require.NoError(t, err)
 		var exported, listed []string
 		for _, m := range regexp.MustCompile(`(?m)^# TYPE (\S+)`).FindAllStringSubmatch(string(got), -1) {
@@ -124,7 +124,7 @@ func TestAScrapeEqualsKnownTraffic(t *testing.T) {
 		for _, m := range regexp.MustCompile("`((?:rocket|pocket)mq_[a-z_]+)`").FindAllStringSubmatch(string(manual), -1) {
 			listed = append(listed, m[1])
 		}
-		assert.ElementsMatch(t, exported, listed, "docs/monitoring.md lists each metric once")
+		assert.ElementsMatch(t, exported, listed, "docs/reference/metrics.md lists each metric once")
 	})
 }
 

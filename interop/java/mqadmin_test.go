@@ -169,8 +169,9 @@ func TestMqadminTable(t *testing.T) {
 	require.NoError(t, err)
 	var listed, tested []string
 	_, table, _ := strings.Cut(string(text), "\n## mqadmin\n")
-	for _, row := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\|").FindAllStringSubmatch(table, -1) {
-		listed = append(listed, row[1])
+	commands, _, _ := strings.Cut(table, "\n- ")
+	for _, name := range regexp.MustCompile("`(\\w+)`").FindAllStringSubmatch(commands, -1) {
+		listed = append(listed, name[1])
 	}
 	for _, tool := range tools {
 		assert.NotEmpty(t, tool.want, "%s: a command works only if its output is checked", tool.name)

@@ -5,7 +5,24 @@ info:
   description: |
     Queries use GET and changes POST. Changes need `-http-write`. An empty request body is `{}`, and
     unknown fields are refused. Escape `%` in a name as `%25`. Later versions may add routes and
-    response fields. docs/console.md has the access rules and limits.
+    response fields. docs/console.md has the access rules.
+
+    all-messages and all-dead-letters refuse a topic of more than 100,000 messages or 64 MiB. They
+    and scheduled omit the copies that chaos injects. Searches and offsets include them.
+
+    Up to 1,000 faults may exist. Faults and link rules also apply to the API's own sends and reads.
+    A heal waits up to 2 s until every broker group has a route.
+
+    A request may have 8 MiB, of which 256 KiB for the URL or for everything but a message's body.
+    New messages do not shift the pages of a list.
+
+    A query that is not a wait allows 3 s for brokers. If only some respond, or a broker group is
+    down, the result has a warning. scheduled and fast-forward need all masters. A broker's id is
+    its configured one, also after a failover.
+
+    Status 400 or 413 means that the request is invalid or too large, 401 or 403 that access is
+    denied, 404 that its subject does not exist, 409 that it is not possible in this state, 503 that
+    the cluster cannot serve it now, and 504 that a wait has failed.
 servers:
   - url: .
 security:

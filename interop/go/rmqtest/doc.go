@@ -32,4 +32,15 @@
 // Some goroutines of the official client sleep beyond Shutdown, without connections or work. A
 // producer leaves two for 10 s. A push consumer also leaves one per long poll for up to 30 s, one
 // for its ConsumeTimeout (15 min), and five each until the end of the minute, hour and month.
+//
+// Without this package, also note these:
+//
+//   - Tracing is bound to the first cluster's name servers. Here [Trace] gives each its own.
+//   - Start and Shutdown panic after a failed Start, so create a new consumer.
+//   - Subscribing and unsubscribing before Start prevents the start.
+//   - A broadcasting consumer misses messages that are sent right after Start, unless it has
+//     ConsumeFromFirstOffset.
+//   - Oneway sends and a consumer's final commits are lost if Shutdown closes a socket with unread
+//     responses. End with a SendSync to each broker, and wait for the periodic commit. Here call
+//     [Commit] and Cluster.WaitGroup first.
 package rmqtest
