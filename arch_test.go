@@ -577,7 +577,7 @@ var goroutineOwners = map[string]string{
 	"internal/produce/check.go":                  "transaction check workers and heartbeats to all masters: Producer.Close joins them",
 	"internal/produce/fault.go":                  "the reachability detector and its probes: Producer.Close joins them",
 	"internal/produce/async.go":                  "callbacks of asynchronous sends: Producer.Close waits for them",
-	"internal/produce/share.go":                  "one per shared request: Producer.Close waits for them",
+	"internal/produce/batch_sends.go":            "one per shared request: Producer.Close waits for them",
 	"internal/produce/pipeline.go":               "one per lane of asynchronous sends: Producer.Close waits for them",
 	"internal/client/client.go":                  "the loop of a client: its Close joins it",
 	"internal/client/flight.go":                  "a shared call outlives the caller that began it: the client's Close joins it",

@@ -9,8 +9,8 @@
 // wires these parts. Each part's type states its invariant. None points to the run or to a part
 // above it in this list; workerPool, redelivery and popper reach one through a callback.
 //
-//	rebalancer    takes and drops queues                      rebalance.go, queues.go
-//	allocator     computes the member's assignment            share*.go, members.go
+//	rebalancer    takes and drops queues                      rebalance*.go
+//	allocator     computes the member's assignment            assignment*.go, members.go
 //	startOffsets  decides where a new queue starts            start.go
 //	workerPool    calls the handler                           workers.go, orderly*.go, pop_workers.go
 //	poller        serves Poll and Receive                     poll.go
