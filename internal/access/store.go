@@ -18,6 +18,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/addrpattern"
+	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -49,7 +50,7 @@ type Store struct {
 
 	reserve func() *vfs.Reserve // the space for the file's next version
 
-	turn    statefile.Turn // one change at a time
+	turn    slowlock.Mutex // one change at a time
 	runtime atomic.Pointer[accounts]
 
 	requests requestSenders
@@ -123,7 +124,7 @@ func newStore(cfg *acl.Config) *Store {
 	if cfg = cfg.Clone(); cfg == nil {
 		return nil
 	}
-	s := &Store{configured: accounts{}, opened: accounts{}, disk: vfs.Durable(), turn: statefile.NewTurn(),
+	s := &Store{configured: accounts{}, opened: accounts{}, disk: vfs.Durable(), turn: slowlock.New(),
 		recent: make(map[string]*lastChange), watches: make(map[string]map[*watch]bool)}
 	s.runtime.Store(&s.opened)
 	s.reserve = sync.OnceValue(func() *vfs.Reserve { return vfs.NewReserve(s.path+".reserve", 0, nil) })

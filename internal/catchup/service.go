@@ -12,7 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -64,7 +64,7 @@ type Service struct {
 	current   atomic.Bool    // the broker has tried to register, and has nothing to apply
 	warned    atomic.Bool    // of a broker group that it has not heard from
 	wake      chan struct{}  // 1 slot: the task may have work
-	deferring statefile.Turn // keeps the IDs of this broker's changes in their order
+	deferring slowlock.Mutex // keeps the IDs of this broker's changes in their order
 
 	mu       sync.Mutex // guards the fields below; leaf
 	list     brokerlist.List
@@ -83,7 +83,7 @@ type Service struct {
 func New(env node.Env, cfg Config) *Service {
 	return &Service{
 		env: env, cfg: cfg, began: time.Now(), isNew: cfg.IsNew,
-		wake: make(chan struct{}, 1), deferring: statefile.NewTurn(), changed: make(chan struct{}),
+		wake: make(chan struct{}, 1), deferring: slowlock.New(), changed: make(chan struct{}),
 	}
 }
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/client"
-	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -25,7 +25,7 @@ type innerBatches struct {
 
 // poppedBatch is one delivery of an inner batch.
 type poppedBatch struct {
-	changing statefile.Turn // held during a change, which replaces the receipt
+	changing slowlock.Mutex // held during a change, which replaces the receipt
 
 	// Guarded by queueTable.mu.
 	record  protocol.Ack
@@ -52,7 +52,7 @@ func (pp *popper) split(h *heldQueue, whole Popped) ([]Popped, error) {
 		return nil, err
 	}
 	now := time.Now()
-	batch := &poppedBatch{changing: statefile.NewTurn(), record: pp.ackOf(whole), until: now.Add(whole.Receipt.Invisible)}
+	batch := &poppedBatch{changing: slowlock.New(), record: pp.ackOf(whole), until: now.Add(whole.Receipt.Invisible)}
 	items := make([]Popped, len(records))
 	for i, record := range records {
 		p := whole

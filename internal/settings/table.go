@@ -10,7 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -28,13 +28,13 @@ type Table struct {
 	server, config string // for error texts; config is "" in an Open table
 	keys           map[string]Key
 	allowed        []string
-	turn           statefile.Turn // serializes updates
+	turn           slowlock.Mutex // serializes updates
 }
 
 // New returns a table in which the allowed keys may change. config names the struct whose
 // UpdatableKeys they come from.
 func New(server, config string, keys map[string]Key, allowed []string) *Table {
-	return &Table{server, config, keys, allowed, statefile.NewTurn()}
+	return &Table{server, config, keys, allowed, slowlock.New()}
 }
 
 // Open returns a table in which every key with a Parse may change. Another key accepts the value

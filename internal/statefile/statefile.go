@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 )
 
@@ -38,7 +39,7 @@ type File struct {
 	path   string
 	nosync bool
 
-	turn    Turn // serializes saves and loads, and guards the rest
+	turn    slowlock.Mutex // serializes saves and loads, and guards the rest
 	disk    vfs.FS
 	main    mainState
 	damaged error // why the last Load used the backup
@@ -47,7 +48,7 @@ type File struct {
 // New returns a state file without touching the disk. With nosync, saves survive a process
 // crash but not a power loss.
 func New(path string, nosync bool) *File {
-	f := &File{path: path, nosync: nosync, turn: NewTurn()}
+	f := &File{path: path, nosync: nosync, turn: slowlock.New()}
 	f.On(nil)
 	return f
 }

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -40,7 +41,7 @@ type Table[V any] struct {
 	byName      sync.Map    // name -> *entry[V]; written under mu
 	hasUnlogged atomic.Bool // len(unlogged) > 0
 
-	turn Turn // serializes Update and Compact; held during file I/O, taken before mu
+	turn slowlock.Mutex // serializes Update and Compact; held during file I/O, taken before mu
 
 	mu      sync.RWMutex // guards the rest; a leaf
 	version protocol.DataVersion
@@ -64,7 +65,7 @@ type entry[V any] struct {
 // it logs that and loads the backup, which lacks the last change. If both are corrupt, the error
 // is ErrDamaged and names the files.
 func OpenTable[V any](cfg TableConfig[V], boot func(*Tx[V])) (*Table[V], error) {
-	t := &Table[V]{cfg: cfg, turn: NewTurn(), unsaved: make(map[string]struct{})}
+	t := &Table[V]{cfg: cfg, turn: slowlock.New(), unsaved: make(map[string]struct{})}
 	if cfg.File != "" {
 		t.file = NewJournaled(cfg.File, cfg.NoSync, cfg.Disk)
 		data, changes, found, err := t.file.Load()

@@ -14,7 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -37,7 +37,7 @@ type Service struct {
 	due      chan store.Deletion // one slot: the store repeats it
 	carry    chan struct{}       // likewise
 	requests chan request
-	writing  statefile.Turn                  // held during an append, and by Freeze
+	writing  slowlock.Mutex                  // held during an append, and by Freeze
 	thaw     atomic.Pointer[func()]          // of the last Freeze; idempotent
 	role     atomic.Pointer[<-chan struct{}] // closed when the last worker's role ends
 }
@@ -51,7 +51,7 @@ type request struct {
 // New registers the handler with mux.
 func New(env node.Env, mux node.Mux, cfg Config) *Service {
 	s := &Service{Config: cfg, env: env, due: make(chan store.Deletion, 1),
-		carry: make(chan struct{}, 1), requests: make(chan request), writing: statefile.NewTurn()}
+		carry: make(chan struct{}, 1), requests: make(chan request), writing: slowlock.New()}
 	node.Handle(mux, s.compactTopic, access.Admin) // not MasterOnly, or a handover would wait for the compaction
 	return s
 }

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -21,7 +22,7 @@ import (
 type Progress struct {
 	file *statefile.File // nil = memory only
 
-	turn statefile.Turn // serializes saves; held during file I/O, taken before mu
+	turn slowlock.Mutex // serializes saves; held during file I/O, taken before mu
 
 	mu      sync.Mutex // guards the rest; writers also hold turn; a leaf
 	offsets map[int]int64
@@ -49,7 +50,7 @@ func (p *Progress) On(d *vfs.FS) {
 // so some messages are redelivered. If both are corrupt, the error is statefile.ErrDamaged
 // and names the files. logger may be nil.
 func OpenProgress(file string, nosync bool, logger *slog.Logger) (*Progress, error) {
-	p := &Progress{offsets: make(map[int]int64), turn: statefile.NewTurn()}
+	p := &Progress{offsets: make(map[int]int64), turn: slowlock.New()}
 	if file == "" {
 		return p, nil
 	}

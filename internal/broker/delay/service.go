@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -50,8 +50,8 @@ type Service struct {
 	progress *Progress
 	logger   *slog.Logger
 	wake     chan struct{}  // capacity 1: the next check has become earlier
-	turn     statefile.Turn // held while delivering or frozen
-	saving   statefile.Turn // keeps saves in order; taken after turn, before mu
+	turn     slowlock.Mutex // held while delivering or frozen
+	saving   slowlock.Mutex // keeps saves in order; taken after turn, before mu
 
 	mu       sync.Mutex // guards the rest; a leaf
 	schedule *Schedule
@@ -62,7 +62,7 @@ type Service struct {
 // to its queue.
 func NewService(delays []time.Duration, state *State, logger *slog.Logger) *Service {
 	log, progress := state.log, state.progress
-	s := &Service{log: log, progress: progress, logger: logger, wake: make(chan struct{}, 1), turn: statefile.NewTurn(), saving: statefile.NewTurn()}
+	s := &Service{log: log, progress: progress, logger: logger, wake: make(chan struct{}, 1), turn: slowlock.New(), saving: slowlock.New()}
 	next := make([]int64, len(delays))
 	for i := range next {
 		next[i] = state.next(i)

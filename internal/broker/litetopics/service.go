@@ -9,7 +9,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/retain"
 	"github.com/pocketmq/pocketmq/internal/broker/subscribers"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -27,12 +27,12 @@ type Config struct {
 // Service serves the requests. It is also the replication.MasterService that expires lite topics.
 type Service struct {
 	Config
-	turn statefile.Turn // held for a whole change of subscriptions
+	turn slowlock.Mutex // held for a whole change of subscriptions
 }
 
 // New registers the handlers with mux.
 func New(mux node.Mux, cfg Config) *Service {
-	s := &Service{Config: cfg, turn: statefile.NewTurn()}
+	s := &Service{Config: cfg, turn: slowlock.New()}
 	node.Handle(mux, s.sync, access.Consume, node.MasterOnly)
 	node.Handle(mux, s.brokerInfo, access.Admin)
 	node.Handle(mux, s.listLightQueues, access.Admin, node.MasterOnly)

@@ -6,5 +6,5 @@
 // A Runner feeds each Machine, saves snapshots and pins the log. A master changes state
 // through a Log. See docs/internals/log-state.md.
 //
-// Lock order: a transaction's or the timers' statefile.Turn, the Runner, then a Machine.
+// Lock order: a transaction's or the timers' slowlock.Mutex, the Runner, then a Machine.
 package logstate

@@ -15,6 +15,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -116,15 +117,15 @@ type Metadata struct {
 
 	lostTail       atomic.Pointer[lostTail] // nil unless the log may have lost records
 	lostTailFile   *statefile.File
-	savingLostTail statefile.Turn
+	savingLostTail slowlock.Mutex
 
 	retentions atomic.Pointer[retentions]
 	parents    atomic.Pointer[parents]
 	configured atomic.Pointer[[]string] // topics that ApplyConfig has created; see InheritConfigured
 
 	unregistered atomic.Bool    // a slave's topics have changed since its last sync
-	deleting     statefile.Turn // held for a whole deletion
-	logging      statefile.Turn // see log
+	deleting     slowlock.Mutex // held for a whole deletion
+	logging      slowlock.Mutex // see log
 
 	// OffsetsLowered reports that offsets lay beyond the log when it was opened.
 	OffsetsLowered bool
@@ -132,9 +133,9 @@ type Metadata struct {
 
 // New returns the metadata over open tables.
 func New(env node.Env, cfg Config, t Tables, s *storage.Storage, r *registrar.Registrar, hooks Hooks) *Metadata {
-	m := &Metadata{Tables: t, env: env, cfg: cfg, storage: s, registrar: r, hooks: hooks, deleting: statefile.NewTurn(), logging: statefile.NewTurn()}
+	m := &Metadata{Tables: t, env: env, cfg: cfg, storage: s, registrar: r, hooks: hooks, deleting: slowlock.New(), logging: slowlock.New()}
 	m.Machine.meta = m
-	m.lostTailFile, m.savingLostTail = statefile.New(filepath.Join(cfg.Dir, "lostTail.json"), cfg.NoSync), statefile.NewTurn()
+	m.lostTailFile, m.savingLostTail = statefile.New(filepath.Join(cfg.Dir, "lostTail.json"), cfg.NoSync), slowlock.New()
 	m.lostTailFile.On(cfg.FS)
 	if err := m.loadLostTail(); err != nil {
 		env.Log.Error("the record of a lost tail is unreadable: consumers that were offline since may skip messages", "err", err)

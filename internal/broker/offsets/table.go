@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/internal/snapshot"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/internal/vfs"
@@ -49,7 +50,7 @@ type Table struct {
 	unsaved unsaved
 	waiting atomic.Int64   // len(resets)
 	dirty   atomic.Bool    // changed since the last Persist began
-	saving  statefile.Turn // serializes Persist; held during file I/O, taken before mu
+	saving  slowlock.Mutex // serializes Persist; held during file I/O, taken before mu
 	written written        // guarded by saving
 }
 
@@ -86,7 +87,7 @@ type contents struct {
 // corrupt, the error is statefile.ErrDamaged and names the files.
 func Open(o Options) (*Table, error) {
 	t := &Table{cells: make(map[groupQueue]*cell), resets: make(map[groupQueue]int64), own: make(map[groupQueue]int64),
-		restarted: make(map[groupQueue]struct{}), moves: newMoves(), index: make(map[groupQueue]map[groupQueue]struct{}), saving: statefile.NewTurn()}
+		restarted: make(map[groupQueue]struct{}), moves: newMoves(), index: make(map[groupQueue]map[groupQueue]struct{}), saving: slowlock.New()}
 	if o.File == "" {
 		return t, nil
 	}

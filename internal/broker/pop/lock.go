@@ -4,7 +4,7 @@ import (
 	"context"
 	"iter"
 
-	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -20,7 +20,7 @@ type stripe struct {
 // lane is the lock of the queues whose IDs are equal modulo laneCount.
 type lane struct {
 	acks           sharedAcks
-	statefile.Turn       // guards the rest
+	slowlock.Mutex       // guards the rest
 	written        int64 // no record of the lane is beyond this position
 	lastPopTime    int64 // the highest one issued
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -59,7 +59,7 @@ func New(mux node.Mux, cfg Config) *Service {
 	s.selections.New = func() any { return new(selection) }
 	for i := range s.stripes {
 		for j := range laneCount {
-			s.stripes[i].lanes[j].Turn = statefile.NewTurn()
+			s.stripes[i].lanes[j].Turn = slowlock.New()
 		}
 	}
 	// A long poll is not MasterOnly, because a handover would wait for it.

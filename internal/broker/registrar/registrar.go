@@ -11,7 +11,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/topics"
 	"github.com/pocketmq/pocketmq/internal/catchup"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -60,7 +60,7 @@ type Registrar struct {
 	denied       atomic.Int32 // the protocol.Perm that no topic has
 	auto         autoTopics
 
-	turn   statefile.Turn // guards the fields below; keeps an older table from overtaking a newer one
+	turn   slowlock.Mutex // guards the fields below; keeps an older table from overtaking a newer one
 	links  []*link
 	closed bool
 	// minTime is the lowest timestamp of a registered version, in Unix milliseconds. It rises when denied
@@ -70,7 +70,7 @@ type Registrar struct {
 
 // New returns a Registrar that has not dialled yet.
 func New(env node.Env, cfg Config) *Registrar {
-	r := &Registrar{env: env, cfg: cfg, turn: statefile.NewTurn(), minTime: time.Now().UnixMilli() - 1}
+	r := &Registrar{env: env, cfg: cfg, turn: slowlock.New(), minTime: time.Now().UnixMilli() - 1}
 	r.auto.pending, r.auto.created = make(map[string]*autoTopic), make(map[string]*autoTopic)
 	for _, addr := range cfg.NameServers {
 		r.links = append(r.links, newLink(addr))

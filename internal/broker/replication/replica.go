@@ -14,8 +14,8 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/registrar"
 	"github.com/pocketmq/pocketmq/internal/broker/storage"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/internal/snapshot"
-	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -124,7 +124,7 @@ type Replica struct {
 	noEpoch        atomic.Pointer[error]       // why a master without failover cannot begin its epoch
 	stateErr       atomic.Pointer[error]       // why the election state cannot be saved
 
-	restoring statefile.Turn // serializes RestoreTables
+	restoring slowlock.Mutex // serializes RestoreTables
 	confirmed node.Watch     // a master has dispatched more, or was fenced
 	advanced  chan struct{}  // capacity 1: a slave's log has grown or more of it is confirmed
 	syncNow   chan struct{}  // capacity 1: sync the metadata at once
@@ -134,7 +134,7 @@ type Replica struct {
 func New(env node.Env, cfg Config, state *State, s *storage.Storage, m *metadata.Metadata, reg *registrar.Registrar, events Events) *Replica {
 	r := &Replica{
 		env: env, cfg: cfg, state: state, storage: s, meta: m, registrar: reg, events: events,
-		advanced: make(chan struct{}, 1), syncNow: make(chan struct{}, 1), restoring: statefile.NewTurn(),
+		advanced: make(chan struct{}, 1), syncNow: make(chan struct{}, 1), restoring: slowlock.New(),
 	}
 	r.role.Store(&Role{Fenced: true, Epoch: r.lastEpoch(), RouteID: -1})
 	return r

@@ -12,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/ha"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -31,7 +32,7 @@ type State struct {
 	confirmed   node.HighWater // current value of savedState.Confirmed
 	preElection atomic.Int64   // current value of savedState.PreElection
 
-	turn  statefile.Turn             // serialises saves; guards unstored, unrestored and stores to saved
+	turn  slowlock.Mutex             // serialises saves; guards unstored, unrestored and stores to saved
 	saved atomic.Pointer[savedState] // immutable
 	// unstored means that a full disk has kept the current incarnation from being saved.
 	unstored bool
@@ -78,7 +79,7 @@ func (s *savedState) tracksRuns() bool { return s.Failover != nil || s.Static }
 func LoadState(dir string, noSync bool, disk *vfs.FS, log *slog.Logger) (*State, error) {
 	_, err := os.Stat(filepath.Join(dir, "commitlog"))
 	path := filepath.Join(dir, "config", stateName)
-	s := &State{file: statefile.New(path, noSync), newLog: os.IsNotExist(err), turn: statefile.NewTurn()}
+	s := &State{file: statefile.New(path, noSync), newLog: os.IsNotExist(err), turn: slowlock.New()}
 	s.file.On(disk)
 	saved, err := s.load()
 	if err != nil {

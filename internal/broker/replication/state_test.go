@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/store"
@@ -31,7 +32,7 @@ func TestAnUnsavedIncarnationKeepsThePreviousOne(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			disk := new(store.Disk)
-			r := &State{file: statefile.New(filepath.Join(t.TempDir(), "replication.json"), false), turn: statefile.NewTurn()}
+			r := &State{file: statefile.New(filepath.Join(t.TempDir(), "replication.json"), false), turn: slowlock.New()}
 			faulty := vfs.Durable().On(disk)
 			r.file.On(&faulty)
 			r.saved.Store(new(savedState))

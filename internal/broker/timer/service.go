@@ -12,7 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
 	"github.com/pocketmq/pocketmq/internal/broker/statemark"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/store"
 )
@@ -33,13 +33,13 @@ const (
 type Service struct {
 	log   *logstate.Log
 	state *State
-	lock  statefile.Turn         // covers all timers; see logstate.Log
+	lock  slowlock.Mutex         // covers all timers; see logstate.Log
 	thaw  atomic.Pointer[func()] // of the last Freeze; idempotent
 }
 
 // New registers the recall handler with mux.
 func New(mux node.Mux, log *logstate.Log, state *State) *Service {
-	s := &Service{log: log, state: state, lock: statefile.NewTurn()}
+	s := &Service{log: log, state: state, lock: slowlock.New()}
 	node.Handle(mux, s.recall, access.Publish, node.MasterOnly)
 	return s
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/logstate"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/settings"
-	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -39,7 +39,7 @@ type Config struct {
 // the table.
 type Service struct {
 	Config
-	locks  [61]statefile.Turn // by position; see logstate.Log
+	locks  [61]slowlock.Mutex // by position; see logstate.Log
 	checks atomic.Pointer[checkCounts]
 	scans  int // since Start; owned by the scan
 	// resumeAt holds where the last scan left each producer group whose window was full, by
@@ -58,7 +58,7 @@ func New(mux node.Mux, cfg Config) *Service {
 	s := &Service{Config: cfg, advance: make(chan advanceRequest), joined: make(chan struct{}, 1)}
 	s.nextScan.Store(new(time.Time))
 	for i := range s.locks {
-		s.locks[i] = statefile.NewTurn()
+		s.locks[i] = slowlock.New()
 	}
 	s.checks.Store(new(checkCounts))
 	node.Handle(mux, s.end, access.Typed(s.mayEnd), node.MasterOnly)

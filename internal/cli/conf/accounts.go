@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
-	"github.com/pocketmq/pocketmq/internal/serveaccounts"
 )
 
 const (
@@ -120,7 +120,7 @@ func (p *ProcessSpec) loadACL(shared map[string]sharedValue) (cfg *acl.Config, e
 	}
 	inFile := len(cfg.Accounts)
 	// The servers need an admin account that no change can revoke.
-	if own := cmp.Or(p.Credentials, serveaccounts.RandomCredentials()); find(own) < 0 {
+	if own := cmp.Or(p.Credentials, access.RandomCredentials()); find(own) < 0 {
 		cfg.Accounts = append(cfg.Accounts, acl.Account{AccessKey: own.AccessKey, SecretKey: own.SecretKey, Admin: true})
 	}
 	switch i, origin, name := find(p.initialUser), shared[initialUserKey].origin, p.initialUser.AccessKey; {
@@ -164,10 +164,10 @@ func (s *Settings) ShareAccounts(ctx context.Context, note func(format string, a
 			dirs = append(dirs, filepath.Join(b.Config.Dir, "config"))
 		}
 	}
-	if dir := serveaccounts.Find(dirs); dir != "" && s.ACL == nil {
+	if dir := access.FindAccounts(dirs); dir != "" && s.ACL == nil {
 		note("%s has runtime accounts, but access control is off, so every client may do everything: set -acl or authenticationEnabled", dir)
 	}
-	return serveaccounts.Share(ctx, dirs, s.Process.initialUser, note)
+	return access.ShareAccounts(ctx, dirs, s.Process.initialUser, note)
 }
 
 // loadACL also refuses an initial user that no server would have.

@@ -14,7 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -37,7 +37,7 @@ func (s *Session) liteSetOf(group, parent string) (*liteSet, error) {
 		return nil, busy("a client may have lite topics in %d groups; use several consumers", maxNames)
 	}
 	if set == nil || set.parent != parent {
-		set = &liteSet{group: group, parent: parent, turn: statefile.NewTurn(),
+		set = &liteSet{group: group, parent: parent, turn: slowlock.New(),
 			claims: make(map[string]int64), current: make(map[string]bool), joined: make(chan struct{})}
 		s.lite[group] = set
 	}

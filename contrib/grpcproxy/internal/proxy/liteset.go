@@ -7,14 +7,14 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/slowlock"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // liteSet is a client's lite topics in one consumer group.
 type liteSet struct {
 	group, parent string
-	turn          statefile.Turn // held while the set is sent to masters
+	turn          slowlock.Mutex // held while the set is sent to masters
 
 	mu      sync.Mutex       // guards the rest; a leaf
 	claims  map[string]int64 // see protocol.SyncLiteRequest.Add

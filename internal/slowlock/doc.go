@@ -1,0 +1,2 @@
+// Package slowlock has a lock that may be held across a wait.
+package slowlock
