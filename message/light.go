@@ -33,7 +33,7 @@ func ParseLightQueues(topic, value string) ([]string, error) {
 // lightQueuesProblem describes the first fault of names, or returns "".
 func lightQueuesProblem(topic string, names []string) string {
 	for _, name := range names {
-		switch parent, own, isLite := lite.Split(name); {
+		switch parent, own, isLite := lite.Topic(name).Split(); {
 		case isLite && CheckTopic(parent) == nil && lite.CheckName(own) == nil:
 		case !IsLightQueue(name) || name == LightQueuePrefix:
 			return fmt.Sprintf("light queue %.130q must be %s and a name; use message.LightQueue", name, LightQueuePrefix)

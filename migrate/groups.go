@@ -27,7 +27,7 @@ type group struct {
 
 // dropped reports whether the group has left a topic, in which it may still have offsets.
 func (g *group) dropped(topic string, source *site) bool {
-	return g.config.Subscribed.Version > 0 && !message.IsRetryTopic(topic) && !g.subscribed[source.ns.Wrap(lite.Parent(topic))]
+	return g.config.Subscribed.Version > 0 && !message.IsRetryTopic(topic) && !g.subscribed[source.ns.Wrap(lite.Topic(topic).Owner())]
 }
 
 func (m *migration) readGroups(ctx context.Context) error {

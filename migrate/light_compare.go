@@ -42,7 +42,7 @@ func (m *migration) findLightBacklogs(ctx context.Context) error {
 		maps.Copy(names, setOf(listed))
 	}
 	for topic := range names {
-		if !message.IsLightQueue(topic) || m.isTargets(topic) || lite.IsQueue(topic) && !m.carries(lite.Parent(topic)) {
+		if !message.IsLightQueue(topic) || m.isTargets(topic) || lite.Topic(topic).IsLite() && !m.carries(lite.Topic(topic).Owner()) {
 			continue
 		}
 		for _, b := range m.source.brokers {
@@ -56,7 +56,7 @@ func (m *migration) findLightBacklogs(ctx context.Context) error {
 }
 
 func (m *migration) newLightBacklog(q queue) *lightBacklog {
-	b, parent := &lightBacklog{queue: q}, lite.Parent(q.topic)
+	b, parent := &lightBacklog{queue: q}, lite.Topic(q.topic).Owner()
 	readers := make(map[string]bool)
 	maps.Copy(readers, m.readers[parent])
 	maps.Copy(readers, m.readers[q.topic])
@@ -85,7 +85,7 @@ func (m *migration) compareLightBacklogs(ctx context.Context) error {
 		} else if b.unclaimed > 0 {
 			unread[what] += b.unclaimed
 		}
-		if b.deleted > 0 && lite.IsQueue(b.topic) {
+		if b.deleted > 0 && lite.Topic(b.topic).IsLite() {
 			m.warn("some of %s have expired at the source since an earlier run, and still have their messages at the target", what)
 		} else if b.deleted > 0 {
 			deleted[what] += b.deleted

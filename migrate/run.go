@@ -102,7 +102,7 @@ func (m *migration) choose(ctx context.Context) error {
 	selected := setOf(m.Topics)
 	m.selected = selected
 	for topic := range m.readers {
-		if len(m.Topics) > 0 && message.IsLightQueue(topic) && !lite.IsQueue(topic) {
+		if len(m.Topics) > 0 && message.IsLightQueue(topic) && !lite.Topic(topic).IsLite() {
 			found, err := m.source.lightQueueHas(ctx, topic, selected)
 			if err != nil {
 				return err
@@ -113,7 +113,7 @@ func (m *migration) choose(ctx context.Context) error {
 	for name, g := range m.groups {
 		chosen := selected[message.RetryTopic(name)] || selected[message.DLQTopic(name)]
 		for topic := range g.reads {
-			chosen = chosen || selected[lite.Parent(topic)]
+			chosen = chosen || selected[lite.Topic(topic).Owner()]
 		}
 		if m.isTargets(name) || len(m.Topics) > 0 && !chosen {
 			delete(m.groups, name)

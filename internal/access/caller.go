@@ -112,7 +112,7 @@ func (c *Caller) IsAdmin() bool { return c.account != nil && c.account.admin }
 // Topics that hold messages of all others need an exact entry to be read. A group's %RETRY% topic
 // belongs to the group. So does reading its %DLQ% topic, if the account lists the group.
 func (c *Caller) Topic(topic string, need acl.Perm) error {
-	topic = lite.Parent(topic)
+	topic = lite.Topic(topic).Owner()
 	var perm acl.Perm
 	switch group, prefix := groupOf(topic); {
 	case c.account == nil:

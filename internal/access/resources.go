@@ -165,7 +165,7 @@ func (c *Caller) act(u use) error {
 	case isInternal(u.name):
 		specificity = exact
 	default:
-		u.name = lite.Parent(u.name)
+		u.name = lite.Topic(u.name).Owner()
 	}
 	if u.name != "" && c.perm(u.kind, u.name, specificity, u.actions) == u.actions {
 		return nil

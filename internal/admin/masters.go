@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -90,7 +91,7 @@ func (a *Admin) topicGroups(ctx context.Context, topic string) ([]protocol.Broke
 		return nil, err
 	}
 	groups, err := a.routedGroups(ctx, topic)
-	if errors.Is(err, protocol.ErrNoRoute) && message.IsLightQueue(topic) { // it exists on every broker
+	if errors.Is(err, protocol.ErrNoRoute) && !lite.Topic(topic).HasRoute() {
 		groups, err = a.BrokerGroups(ctx)
 	}
 	if err != nil && !errors.Is(err, protocol.ErrNoRoute) {

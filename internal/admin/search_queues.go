@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/consume"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -18,7 +19,7 @@ import (
 // readableQueues returns the offset ranges of a topic's readable queues at one master, by ID.
 func (a *Admin) readableQueues(ctx context.Context, m master, topic string) ([]protocol.QueueStats, error) {
 	stats, err := callMaster(ctx, a, m, &protocol.GetTopicStatsRequest{Topic: topic})
-	if err != nil || message.IsLightQueue(topic) { // which has no route
+	if err != nil || !lite.Topic(topic).HasRoute() {
 		return cmp.Or(stats, new(protocol.GetTopicStatsResponse)).Queues, err
 	}
 	data, err := a.queuesAt(ctx, m, topic)

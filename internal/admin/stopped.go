@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/truncate"
-	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -60,7 +60,7 @@ func isStopped(b protocol.BrokerData) bool { return len(b.Addrs) == 0 }
 
 // absent returns the stopped broker groups that may have a topic. Only PocketMQ's name servers know them.
 func (a *Admin) absent(ctx context.Context, topic string) ([]string, error) {
-	if message.IsLightQueue(topic) { // it exists on every broker
+	if !lite.Topic(topic).HasRoute() {
 		return a.StoppedBrokers(ctx)
 	}
 	ctx, cancel := a.limit(ctx)

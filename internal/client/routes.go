@@ -9,7 +9,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -187,7 +187,7 @@ type lookupHow struct{ patient, suggest bool }
 func (c *Client) lookup(ctx context.Context, topic string, how lookupHow) (*Route, bool, error) {
 	seq := c.lookupSeq.Add(1)
 	routed := topic
-	if message.IsLightQueue(topic) {
+	if !lite.Topic(topic).HasRoute() {
 		routed = cmp.Or(c.cfg.LightParent, topic)
 	}
 	answer, attempts, err := query(ctx, c.names, how.patient, &protocol.GetRouteRequest{Topic: routed})
@@ -339,7 +339,7 @@ func (c *Client) routeError(ctx context.Context, topic string, attempts []attemp
 		return failure(attempts, fmt.Sprintf("no name server responded for the route of topic %q", topic), "")
 	}
 	create := "; create it with Admin.CreateTopic or ClusterConfig.Topics"
-	if message.IsLightQueue(topic) {
+	if !lite.Topic(topic).HasRoute() {
 		create = "; a light queue has no route of its own: send with Message.LightQueues, and set the consumer's LightParent"
 	} else if suggest {
 		if similar := c.similarTopic(ctx, topic, at); similar != "" {

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/metrics"
-	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -27,12 +27,7 @@ type stats struct {
 // of returns the meters of a topic. All light queues count as one topic.
 func (s *stats) of(topic string) *topicMeters { return s.meters.At(meterKey(topic)) }
 
-func meterKey(topic string) metrics.Key {
-	if message.IsLightQueue(topic) {
-		topic = message.LightQueuePrefix
-	}
-	return metrics.Key{Topic: topic}
-}
+func meterKey(topic string) metrics.Key { return metrics.Key{Topic: lite.Topic(topic).Series()} }
 
 // countPull counts a pull or pop that brought n messages.
 func (s *stats) countPull(topic string, n int, took time.Duration) {

@@ -202,7 +202,7 @@ const ackPatience = 10 * time.Second
 // callForReceipt runs f at the master that holds a popped message. A receipt stays valid
 // across a failover, so f is repeated for ackPatience while there is no master.
 func (pp *popper) callForReceipt(ctx context.Context, ack protocol.Ack, f func(context.Context, protocol.Conn) error) error {
-	broker, topic := ack.Receipt.BrokerName, lite.Parent(ack.Topic)
+	broker, topic := ack.Receipt.BrokerName, lite.Topic(ack.Topic).Owner()
 	if _, known := pp.cfg.client.MasterAddr(broker); !known {
 		if _, err := pp.brokers.route(ctx, topic, true, nil); err != nil {
 			return err

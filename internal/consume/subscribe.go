@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -14,7 +15,7 @@ import (
 
 // CheckLightParent refuses a light queue that could never be found.
 func CheckLightParent(topic, parent string) error {
-	if message.IsLightQueue(topic) && parent == "" {
+	if !lite.Topic(topic).HasRoute() && parent == "" {
 		return protocol.Tagged(fmt.Sprintf("%s is a light queue and has no route: set LightParent to the topic that its messages are sent to",
 			topic), protocol.ErrInvalidConfig)
 	}

@@ -9,7 +9,8 @@ const (
 	// Property holds the name of a message's lite topic.
 	Property = "__LITE_TOPIC"
 	// Prefix begins the name of a lite topic's queue. No other topic has a $.
-	Prefix = "%LMQ%$"
+	Prefix      = lightPrefix + "$"
+	lightPrefix = "%LMQ%"
 	// MaxName is the longest name, in bytes.
 	MaxName = 64
 	// MaxListed limits the lite topics in the response to a query.
@@ -19,23 +20,39 @@ const (
 // Queue returns the light queue of a lite topic.
 func Queue(parent, name string) string { return Prefix + parent + "$" + name }
 
-// IsQueue reports whether a topic is named like the queue of a lite topic.
-func IsQueue(topic string) bool { return strings.HasPrefix(topic, Prefix) }
+// Topic is the name of a topic of any kind: an ordinary one, a light queue, or the light queue of a
+// lite topic. Its methods are the rules that depend on the kind.
+type Topic string
+
+// IsLite reports whether t is named like the queue of a lite topic.
+func (t Topic) IsLite() bool { return strings.HasPrefix(string(t), Prefix) }
 
 // Split reverses Queue. It checks neither name.
-func Split(queue string) (parent, name string, ok bool) {
-	if !IsQueue(queue) {
+func (t Topic) Split() (parent, name string, ok bool) {
+	if !t.IsLite() {
 		return "", "", false
 	}
-	return strings.Cut(queue[len(Prefix):], "$")
+	return strings.Cut(string(t[len(Prefix):]), "$")
 }
 
-// Parent returns the parent of a lite topic's queue, and any other topic unchanged.
-func Parent(topic string) string {
-	if parent, _, ok := Split(topic); ok {
+// Owner returns the topic whose permissions, subscriptions and lag cover t: the parent of a lite
+// topic, and otherwise t.
+func (t Topic) Owner() string {
+	if parent, _, ok := t.Split(); ok {
 		return parent
 	}
-	return topic
+	return string(t)
+}
+
+// HasRoute reports whether name servers can know t. A light queue needs no creation, so it exists on every broker.
+func (t Topic) HasRoute() bool { return !strings.HasPrefix(string(t), lightPrefix) }
+
+// Series returns the topic under which metrics count t. Light queues share one, because there may be millions.
+func (t Topic) Series() string {
+	if owner := t.Owner(); Topic(owner).HasRoute() {
+		return owner
+	}
+	return lightPrefix
 }
 
 // CheckName checks the name of a lite topic.

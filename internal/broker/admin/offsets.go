@@ -92,7 +92,7 @@ func (h *Handlers) resetOffset(ctx context.Context, _ *node.Session, q *protocol
 			return nil, err
 		}
 	}
-	h.Progress.OffsetsSet(q.Group, lite.Parent(q.Topic))
+	h.Progress.OffsetsSet(q.Group, lite.Topic(q.Topic).Owner())
 	h.Env.Log.Info("consumer group reset", "group", q.Group, "topic", q.Topic, "offsets", targets)
 	if err := h.Meta.SaveOffsets(q.Group); err != nil {
 		return nil, err
@@ -147,7 +147,7 @@ func (h *Handlers) cloneGroupOffset(ctx context.Context, _ *node.Session, q *pro
 	}
 	moves := h.Meta.Offsets.Group(q.From)
 	maps.DeleteFunc(moves, func(k offsets.Key, _ int64) bool {
-		return q.Topic != "" && lite.Parent(k.Topic) != q.Topic || q.From == q.To || k.Topic == message.RetryTopic(q.From)
+		return q.Topic != "" && lite.Topic(k.Topic).Owner() != q.Topic || q.From == q.To || k.Topic == message.RetryTopic(q.From)
 	})
 	if err := h.ForgetPopped(ctx, func(group, topic string, id int) bool {
 		_, moved := moves[offsets.Key{Topic: topic, Queue: id}]

@@ -142,7 +142,7 @@ func (h *Handlers) restartConsumers(topic string, queues int) {
 func (h *Handlers) dropMessages(delays *delay.Service, topic string) (queues int, err error) {
 	ctx := h.Env.Tasks.Context()
 	// A pop that has read the topic must be in the log before the deletion.
-	if err := h.ForgetPopped(ctx, func(_, popped string, _ int) bool { return lite.Parent(popped) == topic }, func() {}); err != nil {
+	if err := h.ForgetPopped(ctx, func(_, popped string, _ int) bool { return lite.Topic(popped).Owner() == topic }, func() {}); err != nil {
 		return 0, err
 	}
 	if err := h.Replica.Limited(ctx, func(ctx context.Context) error { return delays.Delete(ctx, topic) }); err != nil {

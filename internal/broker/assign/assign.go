@@ -9,6 +9,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/registrar"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
@@ -90,7 +91,7 @@ func (h *Handlers) queryAssignment(ctx context.Context, _ *node.Session, q *prot
 // readableQueues returns the sorted queues of a topic in the whole cluster, or none if the
 // route is unknown.
 func (h *Handlers) readableQueues(ctx context.Context, topic string) (queues []message.Queue) {
-	if message.IsLightQueue(topic) { // it has no route, so the client has chosen this broker
+	if !lite.Topic(topic).HasRoute() { // the client has chosen this broker
 		return []message.Queue{{Topic: topic, BrokerName: h.Env.Name}}
 	}
 	route, err := h.Registrar.Route(ctx, topic)

@@ -160,7 +160,7 @@ func (s *Service) triggerDispatch(_ context.Context, _ *node.Session, q *protoco
 }
 
 func (s *Service) lagOf(q protocol.ConsumeStats) protocol.LiteLag {
-	_, name, _ := lite.Split(q.Topic)
+	_, name, _ := lite.Topic(q.Topic).Split()
 	oldest, _ := s.Storage.Store().StoreTime(q.Topic, 0, q.Next()) // zero without lag
 	return protocol.LiteLag{Name: name, Lag: q.Lag(), Oldest: oldest}
 }

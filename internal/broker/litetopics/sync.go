@@ -273,7 +273,7 @@ func (s *Service) apply(ctx context.Context, session *node.Session, c *change) (
 		return err
 	}
 	for _, lost := range c.evicted {
-		_, name, _ := lite.Split(lost.Queue)
+		_, name, _ := lite.Topic(lost.Queue).Split()
 		s.Env.Notify(lost.Peer, &protocol.NotifyLiteTakeoverRequest{Group: group, ClientID: lost.ClientID, Name: name, Claim: lost.Rank})
 	}
 	s.Env.Watch.Changed(group)

@@ -14,7 +14,7 @@ import (
 func (m *Metadata) LiteQueues(parent string) iter.Seq2[string, store.Range] {
 	return func(yield func(string, store.Range) bool) {
 		for q, stored := range m.storage.Store().Queues() {
-			if own, _, ok := lite.Split(q.Topic); ok && (parent == "" || own == parent) && !yield(q.Topic, stored) {
+			if own, _, ok := lite.Topic(q.Topic).Split(); ok && (parent == "" || own == parent) && !yield(q.Topic, stored) {
 				return
 			}
 		}

@@ -78,8 +78,8 @@ func (t *Table) indexLocked(at groupQueue) {
 		delete(t.restarted, at)
 	}
 	t.listLocked(allOf("", at.topic), at, used)
-	if lite.IsQueue(at.topic) { // a group lists one key for all lite topics of a parent
-		ofParent := allOf(at.group, lite.Parent(at.topic))
+	if lite.Topic(at.topic).IsLite() { // a group lists one key for all lite topics of a parent
+		ofParent := allOf(at.group, lite.Topic(at.topic).Owner())
 		t.listLocked(ofParent, at, used)
 		at, used = ofParent, t.index[ofParent] != nil
 	}

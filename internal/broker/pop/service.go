@@ -108,7 +108,7 @@ func (s *Service) QueueChanged(topic string, queue int) {
 }
 
 func (s *Service) wake(k Key, orderedOnly bool) {
-	if s.waiters.wake(k, orderedOnly); lite.IsQueue(k.Topic) {
+	if s.waiters.wake(k, orderedOnly); lite.Topic(k.Topic).IsLite() {
 		s.Lite.Changed(subscribers.Key{Group: k.Group}, k.Topic)
 	}
 }

@@ -58,7 +58,7 @@ func (a *assignments) subscribed(group string, topics []string) {
 // Committed renews the subscription. It makes the topic count if the session subscribes to nothing.
 // Such a consumer has assigned queues, and only its commits show what it reads.
 func (t *Tracker) Committed(ctx context.Context, group, topic string, session uint64) {
-	topic = lite.Parent(topic)
+	topic = lite.Topic(topic).Owner()
 	t.useSoon(ctx, group, topic)
 	if message.IsRetryTopic(topic) || t.Members.Subscribes(group, session) {
 		return

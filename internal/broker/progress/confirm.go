@@ -113,7 +113,7 @@ func (t *Tracker) AwaitConfirmed(ctx context.Context, group, topic string) {
 	if !t.Meta.KeepsUnconsumed() {
 		return
 	}
-	key := subscriptionKey{group, lite.Parent(topic)}
+	key := subscriptionKey{group, lite.Topic(topic).Owner()}
 	since, ok := t.unconfirmed.unreported(key)
 	if !ok {
 		return

@@ -64,7 +64,7 @@ func (g LiteGate) Report(lost []Backlog) {
 func (p *Policy) liteQueues() map[string][]string {
 	byParent := make(map[string][]string)
 	for queue := range p.Meta.LiteQueues("") {
-		byParent[lite.Parent(queue)] = append(byParent[lite.Parent(queue)], queue)
+		byParent[lite.Topic(queue).Owner()] = append(byParent[lite.Topic(queue).Owner()], queue)
 	}
 	return byParent
 }

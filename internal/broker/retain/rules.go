@@ -134,7 +134,7 @@ func (p *Policy) Describe() string {
 func (p *Policy) sum(count func(reader) int64) []Backlog {
 	return total(func(yield func(Backlog) bool) {
 		for r := range p.readers() {
-			if n := count(r); n > 0 && !r.repeated && !yield(Backlog{r.group, lite.Parent(r.queue.Topic), n}) {
+			if n := count(r); n > 0 && !r.repeated && !yield(Backlog{r.group, lite.Topic(r.queue.Topic).Owner(), n}) {
 				return
 			}
 		}

@@ -31,7 +31,7 @@ func (p *Policy) noteReadership(all readership, s progress.Scope) {
 // subscription. A compacted topic keeps its latest values instead. A broadcasting group never
 // subscribes, so its topic follows its own retention if it has one.
 func (p *Policy) awaitsSubscription(all readership, topic string) bool {
-	topic = lite.Parent(topic)
+	topic = lite.Topic(topic).Owner()
 	if !p.Meta.Durable() || all[topic].subscribed || message.HoldsCopies(topic) || message.IsSystemTopic(topic, p.Env.Cluster, p.Env.Name) {
 		return false
 	}

@@ -7,7 +7,6 @@ import (
 	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/metrics"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/message"
 )
 
 // Type is the type of a sent message. Java: TopicMessageType.
@@ -60,13 +59,9 @@ type Group struct {
 	Deleted              atomic.Int64 // by retention, before the group had finished them
 }
 
-// KeyOf returns the key of a topic's series, or with a group that of the group's. All
-// light queues share one, because there may be millions. Lite topics have their parent's.
+// KeyOf returns the key of a topic's series, or with a group that of the group's.
 func KeyOf(topic, group string) metrics.Key {
-	if topic = lite.Parent(topic); message.IsLightQueue(topic) {
-		topic = message.LightQueuePrefix
-	}
-	return metrics.Key{Topic: topic, Group: group}
+	return metrics.Key{Topic: lite.Topic(topic).Series(), Group: group}
 }
 
 // Topic returns the instruments of a topic.

@@ -37,7 +37,7 @@ func (r *readiness) mark(queue string) {
 func (t *Table) Changed(to Key, queue string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, subscribed := range [...]string{queue, Wildcard(lite.Parent(queue))} {
+	for _, subscribed := range [...]string{queue, Wildcard(lite.Topic(queue).Owner())} {
 		for _, c := range t.byQueue[subscribed] {
 			if (to.Group == "" || to.Group == c.Group) && (to.ClientID == "" || to.ClientID == c.ClientID) {
 				c.mark(queue)
@@ -86,7 +86,7 @@ func (t *Table) Next(k Key, attempt string) (queue string) {
 
 func (c *client) reads(queue string) bool {
 	_, claimed := c.claims[queue]
-	return claimed || c.Settings.Wildcard && lite.Parent(queue) == c.Settings.Parent
+	return claimed || c.Settings.Wildcard && lite.Topic(queue).Owner() == c.Settings.Parent
 }
 
 // Inspected lists a queue again at a time: 0 = now, math.MaxInt64 = only after a change. attempt

@@ -150,7 +150,7 @@ func (t *Table) Reads(group, queue string) bool {
 	ofGroup := func(c *client) bool { return c.Group == group }
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return slices.ContainsFunc(t.byQueue[queue], ofGroup) || slices.ContainsFunc(t.byQueue[Wildcard(lite.Parent(queue))], ofGroup)
+	return slices.ContainsFunc(t.byQueue[queue], ofGroup) || slices.ContainsFunc(t.byQueue[Wildcard(lite.Topic(queue).Owner())], ofGroup)
 }
 
 // Len returns the numbers of clients and of their subscriptions.

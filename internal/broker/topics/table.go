@@ -149,7 +149,7 @@ func (t *Table) Get(name string) (protocol.TopicConfig, bool) {
 
 // hasParent reports whether a name is the queue of a lite topic whose parent exists.
 func (t *Table) hasParent(queue string) bool {
-	parent, name, _ := lite.Split(queue)
+	parent, name, _ := lite.Topic(queue).Split()
 	_, ok := t.Stored(parent)
 	return ok && lite.CheckName(name) == nil
 }

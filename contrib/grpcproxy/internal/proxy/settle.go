@@ -31,7 +31,7 @@ func (h handle) String() string {
 		h.Receipt.Source = protocol.FromRetry
 	}
 	text := h.Receipt.String() + " " + strconv.FormatInt(h.position, 10)
-	if _, name, ok := lite.Split(h.Topic); ok {
+	if _, name, ok := lite.Topic(h.Topic).Split(); ok {
 		text += " " + name
 	}
 	return text
@@ -79,7 +79,7 @@ func (s *Session) DeadLetter(ctx context.Context, d Settle, reason string) error
 			return err
 		}
 		if !s.forwarded.peek(d.Handle) { // else only the acknowledgement has failed
-			back := &protocol.ConsumerSendMsgBackRequest{Group: d.Group, Topic: lite.Parent(h.Topic), Position: h.position, DelayLevel: -1, LastError: reason}
+			back := &protocol.ConsumerSendMsgBackRequest{Group: d.Group, Topic: lite.Topic(h.Topic).Owner(), Position: h.position, DelayLevel: -1, LastError: reason}
 			if _, err := produce.CallMaster(ctx, &s.producer, broker, back); err != nil {
 				return err
 			}
