@@ -41,7 +41,9 @@ var allowedImports = map[string]map[string]string{
 		"rebalance":        "strategies that hash names get the wrapped ones",
 	},
 	"internal/slowlock": {},
+	"internal/remark":   {},
 	"internal/access": {
+		"internal/slowlock":    "saves are serialized",
 		"internal/lite":        "a lite topic has the permissions of its parent",
 		"acl":                  "the config that it enforces",
 		"internal/statefile":   "the checksum of the accounts' file",
@@ -104,12 +106,13 @@ var allowedImports = map[string]map[string]string{
 	"internal/lite":               {},
 	"internal/originprops":        {},
 	"internal/snapshot":           {"internal/statefile": "the copy of a table", "protocol": "its requests"},
-	"internal/statefile":          {"internal/vfs": "its files", "protocol": "a table has a data version"},
-	"internal/vfs":                {},
+	"internal/statefile":          {"internal/slowlock": "saves are serialized", "internal/vfs": "its files", "protocol": "a table has a data version"},
+	"internal/vfs":                {"internal/remark": "the remarks for corrupt data"},
 	"store/internal/keyindex":     {"internal/vfs": "its files"},
 	"store/internal/consumequeue": {"internal/vfs": "its files", "message": "counts light queues"},
 	"store/internal/commitlog": {
-		"internal/vfs": "its files", "internal/bufpool": "the memory of pulled records",
+		"internal/remark": "the remarks for corrupt data",
+		"internal/vfs":    "its files", "internal/bufpool": "the memory of pulled records",
 		"store/internal/consumequeue": "records are read by their consume-queue entries, and compared with them",
 	},
 	"internal/testutil/testenv": {}, // of tests only
@@ -162,6 +165,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol":           "protocol.TopicConfig is what a broker registers",
 	},
 	"internal/broker/offsets": {
+		"internal/slowlock":  "saves are serialized",
 		"internal/snapshot":  "digests of the offsets",
 		"internal/lite":      "the parents of lite topics",
 		"internal/vfs":       "the file system of its state file",
@@ -169,6 +173,7 @@ var allowedImports = map[string]map[string]string{
 		"protocol":           "a slave has the master's table, and its master what was committed there",
 	},
 	"internal/broker/delay": {
+		"internal/slowlock":         "saves are serialized",
 		"internal/node":             "wakes its delivery loop",
 		"internal/vfs":              "the file system of its state file",
 		"internal/statefile":        "the delivery progress of the levels outlives the broker",
@@ -190,11 +195,15 @@ var allowedImports = map[string]map[string]string{
 	},
 	"internal/broker/longpoll": {},
 	"internal/client": {
-		"internal/node": "back-off and concurrent calls",
-		"message":       "a route is a list of message.Queue values",
-		"protocol":      "sessions, routes and heartbeats",
+		"internal/neterr": "no name server responded",
+		"internal/lite":   "a light queue has no route",
+		"internal/node":   "back-off and concurrent calls",
+		"message":         "a route is a list of message.Queue values",
+		"protocol":        "sessions, routes and heartbeats",
 	},
 	"internal/consume": {
+		"internal/remark":    "the remarks for corrupt data",
+		"internal/slowlock":  "one change of a receipt at a time",
 		"internal/bufpool":   "the memory of cached records",
 		"internal/vfs":       "reads the file of local offsets",
 		"internal/datadir":   "names the file of local offsets",
@@ -277,6 +286,7 @@ var allowedImports = map[string]map[string]string{
 		"internal/catchup":            "its part of a broker's config",
 	},
 	"migrate": {
+		"internal/remark":        "the remarks for corrupt data",
 		"internal/snapshot":      "the offsets of all groups",
 		"internal/broker/topics": "the expiration of lite topics",
 		"internal/apache":        "the settings that show strict mode",
@@ -292,7 +302,7 @@ var allowedImports = map[string]map[string]string{
 		"message":                "stored records and their properties",
 		"protocol":               "pulls, sends and admin requests",
 	},
-	"contrib/eventtext": {".": "its events", "message": "their queues", "internal/truncate": "limits error texts"},
+	"contrib/eventtext": {"ha": "the error of a silent peer", ".": "its events", "message": "their queues", "internal/truncate": "limits error texts"},
 	"contrib/console/internal/lesson": {
 		".":             "each lesson runs a Cluster",
 		"fault":         "the lesson on slow brokers",
@@ -332,7 +342,7 @@ var allowedImports = map[string]map[string]string{
 	"contrib/grpcproxy/internal/proxy": {
 		"internal/inprocess": "direct calls, and the faults of its cluster",
 		"internal/lite":      "the names and group settings of lite topics",
-		"internal/statefile": "the turn of a set of lite topics",
+		"internal/slowlock":  "a set of lite topics is sent once at a time",
 		"internal/apache":    "warnings of what Apache's proxy refuses",
 		"acl":                "the account of a session",
 		"internal/access":    "it applies the brokers' rules",
@@ -867,7 +877,7 @@ func TestFrontEndsSendNoRequests(t *testing.T) {
 		if f.test || !console && unitOf(f.pkg) != "internal/cli" && f.pkg != "cmd/pocketmq" {
 			continue
 		}
-		for _, pkg := range []string{"internal/admin", "internal/client", "internal/access", "internal/namespace", "remoting"} {
+		for _, pkg := range []string{"internal/admin", "internal/client", "internal/namespace", "remoting"} {
 			assert.NotContains(t, f.imports, modulePath+"/"+pkg, "%s: %s", f.path, remedy)
 		}
 		if f.path == "internal/cli/serve/registration.go" {

@@ -288,7 +288,7 @@ func (b *Broker) Start(ctx context.Context) error {
 		run, err := broker.Start(ctx, b.runConfig(accounts.Policy(b.cfg.Cluster, b.cfg.Name)))
 		if err != nil {
 			_ = b.ownEvents.close() // the start's error matters more
-			return err
+			return datadir.StartError{Dir: b.cfg.Dir, Err: err}
 		}
 		b.run.Store(run)
 		b.wire.watch.Changed(node.Everything)

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"encoding/base64"
 	"encoding/json"
-	"fmt"
 	"maps"
 	"reflect"
 	"slices"
@@ -59,7 +58,7 @@ func (c *checkpoints) of(topic string) []checkpoint { return c.latest[c.ns.Wrap(
 func (s *site) readCheckpoints(ctx context.Context) (*checkpoints, error) {
 	c := &checkpoints{s, make(bundle), make(map[string]bundle)}
 	if err := s.listKV(ctx, checkpointSpace, c.add); err != nil {
-		return nil, fmt.Errorf("%s: read the checkpoints: %w", s.role, err)
+		return nil, s.errorf("%s: read the checkpoints: %w", s.role, err)
 	}
 	return c, nil
 }

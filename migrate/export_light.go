@@ -75,7 +75,7 @@ func (e *exporter) nameOmitted(ctx context.Context, parents map[string][]*reader
 
 // lightName names a light queue in a report.
 func lightName(topic string) string {
-	if lite.Topic(topic).IsLite() {
+	if lite.IsQueue(topic) {
 		return "the lite topics of " + lite.Topic(topic).Owner()
 	}
 	return topic

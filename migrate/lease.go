@@ -75,7 +75,7 @@ func (l *lease) acquire(ctx context.Context, t *tally) error {
 		l.key = rand.Text()
 		entries, err := l.put(ctx, 0)
 		if err != nil {
-			return fmt.Errorf("%s: look for other runs: %w", l.role, err)
+			return l.errorf("%s: look for other runs: %w", l.role, err)
 		}
 		if free, err := l.check(ctx, entries); free || err != nil {
 			if _, stored := entries[l.key]; !stored {

@@ -42,7 +42,7 @@ func (m *migration) findLightBacklogs(ctx context.Context) error {
 		maps.Copy(names, setOf(listed))
 	}
 	for topic := range names {
-		if !message.IsLightQueue(topic) || m.isTargets(topic) || lite.Topic(topic).IsLite() && !m.carries(lite.Topic(topic).Owner()) {
+		if !message.IsLightQueue(topic) || m.isTargets(topic) || lite.IsQueue(topic) && !m.carries(lite.Topic(topic).Owner()) {
 			continue
 		}
 		for _, b := range m.source.brokers {
@@ -85,7 +85,7 @@ func (m *migration) compareLightBacklogs(ctx context.Context) error {
 		} else if b.unclaimed > 0 {
 			unread[what] += b.unclaimed
 		}
-		if b.deleted > 0 && lite.Topic(b.topic).IsLite() {
+		if b.deleted > 0 && lite.IsQueue(b.topic) {
 			m.warn("some of %s have expired at the source since an earlier run, and still have their messages at the target", what)
 		} else if b.deleted > 0 {
 			deleted[what] += b.deleted

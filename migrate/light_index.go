@@ -111,7 +111,7 @@ func (s *stream) leaveDeleted(ctx context.Context, rec record, out *outgoing) (s
 			return "", err
 		case has:
 			names, offsets = append(names, p.topic), append(offsets, strconv.FormatInt(p.offset, 10))
-		case lite.Topic(p.topic).IsLite():
+		case lite.IsQueue(p.topic):
 			s.warn("topic %s has messages of expired lite topics: their copies are in no lite topic, and lack the property %s", rec.topic, lite.Property)
 			dropped = append(dropped, lite.Property)
 			fallthrough

@@ -29,7 +29,7 @@ func (g *group) coversLite(parent string, source *site) bool {
 func (m *migration) dropExpiredMarks(ctx context.Context) error {
 	for key, marks := range m.marks {
 		q := queue{m.source.broker(key.BrokerName), key.Topic, 0}
-		if !lite.Topic(q.topic).IsLite() || !q.expiresLite(lite.Topic(q.topic).Owner()) {
+		if !lite.IsQueue(q.topic) || !q.expiresLite(lite.Topic(q.topic).Owner()) {
 			continue
 		}
 		for _, k := range marks {

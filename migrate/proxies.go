@@ -3,7 +3,6 @@ package migrate
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 	"time"
 
 	"github.com/pocketmq/pocketmq/protocol"
@@ -49,7 +48,7 @@ func (s *site) proxied(ctx context.Context) (map[string][]string, error) {
 		}
 		var h heartbeat
 		if err := json.Unmarshal(rec.Body(), &h); err != nil {
-			return fmt.Errorf("%s: read the proxy's heartbeat at offset %d of %s: %w", s.role, rec.offset, heartbeatTopic, err)
+			return s.errorf("%s: read the proxy's heartbeat at offset %d of %s: %w", s.role, rec.offset, heartbeatTopic, err)
 		}
 		latest[[2]string{h.Group, h.Client}] = h
 		return nil

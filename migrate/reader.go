@@ -8,6 +8,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/remark"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -207,7 +208,7 @@ func (q queue) fetchFromLog(ctx context.Context, offset int64, n int) (records [
 
 // isCorrupt reports whether a PocketMQ broker cannot read the first record of a pull.
 func isCorrupt(err error) bool {
-	return client.IsServerError(err) && strings.Contains(err.Error(), "stored data is damaged: commit log")
+	return client.IsServerError(err) && strings.Contains(protocol.AsError(err).Remark, remark.Corrupt+remark.InLog)
 }
 
 // take keeps the messages of a pull that lie in the reader's range.

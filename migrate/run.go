@@ -102,7 +102,7 @@ func (m *migration) choose(ctx context.Context) error {
 	selected := setOf(m.Topics)
 	m.selected = selected
 	for topic := range m.readers {
-		if len(m.Topics) > 0 && message.IsLightQueue(topic) && !lite.Topic(topic).IsLite() {
+		if len(m.Topics) > 0 && message.IsLightQueue(topic) && !lite.IsQueue(topic) {
 			found, err := m.source.lightQueueHas(ctx, topic, selected)
 			if err != nil {
 				return err

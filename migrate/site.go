@@ -52,7 +52,7 @@ type broker struct {
 // open contacts no server.
 func open(role string, cfg pocketmq.AdminConfig) (*site, error) {
 	if _, err := pocketmq.NewAdmin(cfg); err != nil { // it starts nothing
-		return nil, fmt.Errorf("%s: %w", role, err)
+		return nil, siteError{fmt.Errorf("%s: %w", role, err), role}
 	}
 	cfg.Timeout = cmp.Or(cfg.Timeout, 5*time.Second)
 	s := &site{role: role, cfg: cfg, ns: namespace.Name(cfg.Namespace), log: cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler)), codec: message.NewCodec()}
@@ -84,7 +84,7 @@ func (s *site) load(ctx context.Context) error {
 	defer cancel()
 	groups, err := s.client.ClusterInfo(lookup)
 	if err != nil {
-		return fmt.Errorf("%s: %w", s.role, err)
+		return s.errorf("%s: %w", s.role, err)
 	}
 	var brokers []*broker
 	for _, g := range groups {
@@ -137,7 +137,7 @@ func (s *site) checkBrokersOf(ctx context.Context, wireTopic string) error {
 	defer cancel()
 	absent, err := s.client.PossiblyAbsent(ctx, wireTopic)
 	if err != nil {
-		return fmt.Errorf("%s: %w", s.role, err)
+		return s.errorf("%s: %w", s.role, err)
 	}
 	for _, name := range absent {
 		if s.broker(name) == nil {
@@ -309,7 +309,7 @@ func (b *broker) Handle(ctx context.Context, q protocol.Request) (any, error) {
 			return r, nil
 		}
 		if !client.IsServerError(err) || !errors.Is(err, protocol.ErrBrokerBusy) || node.Sleep(ctx, 50*time.Millisecond) != nil {
-			return r, fmt.Errorf("%s broker %s at %s: %w", b.role, b.name, b.addr, err)
+			return r, b.errorf("%s broker %s at %s: %w", b.role, b.name, b.addr, err)
 		}
 	}
 }
@@ -330,4 +330,17 @@ func each[T any](ctx context.Context, list []T, f func(T, context.Context) error
 		g.Go(func() error { return f(v, ctx) })
 	}
 	return g.Wait()
+}
+
+// siteError marks the error of one cluster, so that the command can name that side's flags.
+type siteError struct {
+	error
+	role string
+}
+
+func (e siteError) Unwrap() error  { return e.error }
+func (e siteError) AtTarget() bool { return e.role == "target" }
+
+func (s *site) errorf(format string, args ...any) error {
+	return siteError{fmt.Errorf(format, args...), s.role}
 }

@@ -192,7 +192,7 @@ func (a *appender) undoDropsLocked(written int64) {
 // keysOfTopic returns a topic's keys in m. Lite topics are deleted in large numbers, and need no
 // scan because they have only queue 0.
 func keysOfTopic[V any](m map[consumequeue.Key]V, topic string) (keys []consumequeue.Key) {
-	if only := (consumequeue.Key{Topic: topic}); lite.Topic(topic).IsLite() {
+	if only := (consumequeue.Key{Topic: topic}); lite.IsQueue(topic) {
 		if _, ok := m[only]; ok {
 			keys = append(keys, only)
 		}

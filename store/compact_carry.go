@@ -222,7 +222,7 @@ func (cm *compactor) measure(needs []need, files []*commitlog.File) (m moving, _
 		originals, sweep := e.count(first, end), int64(commitlog.Headroom+sweepFixed+len(e.q.Key.Topic))
 		bytes, steps := originals*(size+copyFixed+commitlog.Headroom), int64(len(files)-1)
 		m.originals, m.bytes = m.originals+originals, m.bytes+bytes+min(originals+copies, steps)*sweep
-		if lite.Topic(e.q.Key.Topic).IsLite() { // the original counts for the parent
+		if lite.IsQueue(e.q.Key.Topic) { // the original counts for the parent
 			m.growth += bytes + min(originals, max(steps-copies, 0))*sweep
 		} else {
 			m.growth += originals * copyFixed

@@ -72,7 +72,7 @@ func (rt *retention) pledgedBytes(spare int64) (bytes int64) {
 			continue
 		}
 		copied, stored := q.SparseFrom(0, 0)
-		if first := max(copied.End, stored.Min); !lite.Topic(id.Topic).IsLite() {
+		if first := max(copied.End, stored.Min); !lite.IsQueue(id.Topic) {
 			bytes += need{sparseTo: rule.SparseTo, needed: rule.Needed}.count(max(first, rule.From), stored.Max) * carryBytes
 		} else if first < stored.Max { // also the consumed ones, which an offset reset or a new group holds again
 			size, _ := rt.reader.meanSize(q, first, stored.Max)   // after an error they cannot be copied either

@@ -2,11 +2,14 @@ package eventtext
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/ha"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/message"
 )
@@ -100,22 +103,23 @@ func because(reason string) string {
 	}[reason], reason)
 }
 
-// linkCause describes why a connection or a request failed, after a colon. It reads the error's
-// text, because the causes that a peer reports are only text.
+// linkCause describes why a connection or a request failed, after a colon. It also looks for
+// the texts of the operating system, because the causes that a peer reports are only text.
 func linkCause(err error) string {
 	if err == nil {
 		return ""
 	}
 	for _, c := range []struct {
 		plain string
+		kind  error
 		signs []string
 	}{
-		{"it is no longer the master", []string{"no role yet"}},
-		{"the connection was refused", []string{"connection refused", "actively refused"}},
-		{"the other side did not respond in time", []string{"i/o timeout", "deadline exceeded", "received nothing from", "has read nothing for"}},
-		{"the connection was closed", []string{"EOF", "connection reset", "broken pipe", "closed pipe", "closed network connection", "forcibly closed", " was lost"}},
+		{"it is no longer the master", pocketmq.ErrNotMaster, nil},
+		{"the connection was refused", nil, []string{"connection refused", "actively refused"}},
+		{"the other side did not respond in time", ha.ErrSilent, []string{"i/o timeout", "deadline exceeded"}},
+		{"the connection was closed", nil, []string{"EOF", "connection reset", "broken pipe", "closed pipe", "closed network connection", "forcibly closed"}},
 	} {
-		if slices.ContainsFunc(c.signs, func(sign string) bool { return strings.Contains(err.Error(), sign) }) {
+		if errors.Is(err, c.kind) || slices.ContainsFunc(c.signs, func(sign string) bool { return strings.Contains(err.Error(), sign) }) {
 			return ": " + c.plain
 		}
 	}

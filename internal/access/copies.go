@@ -23,7 +23,7 @@ func (c *Caller) checksCopies(topic string) bool {
 	if group, ok := strings.CutPrefix(topic, message.RetryPrefix); ok {
 		return c.perm(topicKind, topic, len(message.RetryPrefix), acl.Sub) == 0 && !c.listsGroup(group)
 	}
-	return message.IsLightQueue(topic) && !lite.Topic(topic).IsLite() && c.perm(topicKind, topic, len(message.LightQueuePrefix), acl.Sub) == 0
+	return message.IsLightQueue(topic) && !lite.IsQueue(topic) && c.perm(topicKind, topic, len(message.LightQueuePrefix), acl.Sub) == 0
 }
 
 // origins returns the names that the original topic of a message may have. holder is the topic
@@ -68,7 +68,7 @@ func (c *Caller) mayRead(holder, topic, properties string, ownRetries bool) bool
 func (c *Caller) listsLightQueue(properties string) bool {
 	list, _ := message.Property(properties, message.PropInnerMultiDispatch)
 	for queue := range strings.SplitSeq(list, ",") {
-		if !lite.Topic(queue).IsLite() && c.perm(topicKind, queue, len(message.LightQueuePrefix), acl.Sub)&acl.Sub != 0 {
+		if !lite.IsQueue(queue) && c.perm(topicKind, queue, len(message.LightQueuePrefix), acl.Sub)&acl.Sub != 0 {
 			return true
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/neterr"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -276,7 +277,7 @@ func failure(attempts []attempt, silent, refused string) error {
 		}
 	}
 	if head == silent {
-		is = append(is, protocol.ErrUnreachable)
+		is = append(is, protocol.ErrUnreachable, neterr.ErrNoNameServer)
 	}
 	return protocol.Tagged(head+": "+describe(attempts), is...)
 }
@@ -308,6 +309,9 @@ func (c *Client) EachNameServer(ctx context.Context, call func(context.Context, 
 		err := c.names.queryOne(ctx, s, callTimeout, call)
 		if err != nil && !strings.Contains(err.Error(), s.addr) {
 			err = fmt.Errorf("name server %s: %w", s.addr, err)
+		}
+		if errors.Is(err, protocol.ErrUnreachable) {
+			err = protocol.Tagged(err.Error(), err, neterr.ErrNoNameServer)
 		}
 		return err
 	})

@@ -106,9 +106,14 @@ func WaitConsumed(ctx context.Context, current Masters, total TotalLag, group st
 			defer cancel()
 			state = describe(ctx, masters, group)
 		}
-		return fmt.Errorf("group %s has not consumed everything: %w%s", group, ctx.Err(), state)
+		return fmt.Errorf("group %s has not consumed everything: %w%w", group, ctx.Err(), State(state))
 	}
 }
+
+// State is the part of the error of WaitConsumed that describes the group, in indented lines.
+type State string
+
+func (s State) Error() string { return string(s) }
 
 func consumed(ctx context.Context, masters []*broker.Broker, total TotalLag, group string) (bool, error) {
 	if delayedByChaos(masters, group) { // a reassignment may still repeat messages

@@ -9,15 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/remark"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
-)
-
-// Parts of the remark with which a PocketMQ broker refuses to read corrupt data.
-const (
-	remarkCorrupt    = "stored data is damaged"
-	remarkCorruptLog = remarkCorrupt + ": commit log" // otherwise only an index is, and the record is intact
-	remarkReplicas   = "[REPLICAS="                   // the size of the broker group, if the broker knows it
 )
 
 // How long a queue waits at a corrupt record before it skips it.
@@ -38,11 +32,16 @@ func remarkOf(err error) string {
 }
 
 // IsCorrupt reports whether a pull failed at a corrupt record.
-func IsCorrupt(err error) bool { return strings.Contains(remarkOf(err), remarkCorrupt) }
+func IsCorrupt(err error) bool { return strings.Contains(remarkOf(err), remark.Corrupt) }
 
-// replicasIn returns the size of the broker group that a remark gives, or 0.
-func replicasIn(remark string) (n int) {
-	if _, rest, ok := strings.Cut(remark, remarkReplicas); ok {
+// IsCorruptRecord is IsCorrupt, except for a corrupt index over an intact record.
+func IsCorruptRecord(err error) bool {
+	return strings.Contains(remarkOf(err), remark.Corrupt+remark.InLog)
+}
+
+// replicasIn returns the size of the broker group that an error gives, or 0.
+func replicasIn(err error) (n int) {
+	if _, rest, ok := strings.Cut(remarkOf(err), remark.Replicas); ok {
 		_, _ = fmt.Sscanf(rest, "%d]", &n) // n stays 0 if it is malformed
 	}
 	return n
@@ -78,10 +77,9 @@ func (bc *brokerCalls) findCopy(ctx context.Context, q message.Queue, offset, ep
 			}
 			return err
 		})
-		remark := remarkOf(err)
-		size = max(size, replicasIn(remark))
+		size = max(size, replicasIn(err))
 		switch {
-		case strings.Contains(remark, remarkCorruptLog):
+		case IsCorruptRecord(err):
 			c.corrupt = err
 		case IsCorrupt(err):
 			c.badIndex = err

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/pocketmq/pocketmq/internal/client"
+	"github.com/pocketmq/pocketmq/internal/remark"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/rebalance"
 )
@@ -116,5 +117,5 @@ func (al *allocator) reregister(ctx context.Context, rd *round, brokers []string
 // groupRefused reports whether a broker lacks the consumer group and will not create it. The code alone does
 // not show that: it is also the response to a commit that precedes the group's first heartbeat.
 func groupRefused(err error) bool {
-	return client.ErrorCode(err) == protocol.SubscriptionGroupNotExist && strings.Contains(err.Error(), "autoCreateSubscriptionGroup is false")
+	return client.ErrorCode(err) == protocol.SubscriptionGroupNotExist && strings.Contains(protocol.AsError(err).Remark, remark.NoAutoGroup)
 }

@@ -76,3 +76,12 @@ func Members(root string) ([]Member, error) {
 	slices.SortFunc(members, func(a, b Member) int { return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.ID, b.ID)) })
 	return members, nil
 }
+
+// StartError is the failed start of the broker in a directory.
+type StartError struct {
+	Dir string
+	Err error
+}
+
+func (e StartError) Error() string { return e.Err.Error() }
+func (e StartError) Unwrap() error { return e.Err }

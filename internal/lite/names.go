@@ -20,16 +20,16 @@ const (
 // Queue returns the light queue of a lite topic.
 func Queue(parent, name string) string { return Prefix + parent + "$" + name }
 
+// IsQueue reports whether a topic is named like the queue of a lite topic.
+func IsQueue(topic string) bool { return strings.HasPrefix(topic, Prefix) }
+
 // Topic is the name of a topic of any kind: an ordinary one, a light queue, or the light queue of a
 // lite topic. Its methods are the rules that depend on the kind.
 type Topic string
 
-// IsLite reports whether t is named like the queue of a lite topic.
-func (t Topic) IsLite() bool { return strings.HasPrefix(string(t), Prefix) }
-
 // Split reverses Queue. It checks neither name.
 func (t Topic) Split() (parent, name string, ok bool) {
-	if !t.IsLite() {
+	if !IsQueue(string(t)) {
 		return "", "", false
 	}
 	return strings.Cut(string(t[len(Prefix):]), "$")

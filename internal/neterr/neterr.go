@@ -32,3 +32,6 @@ func isForeignAddr(goos string, err error) bool {
 func is(err error, numbers ...syscall.Errno) bool {
 	return slices.ContainsFunc(numbers, func(n syscall.Errno) bool { return errors.Is(err, n) })
 }
+
+// ErrNoNameServer marks an error for which no name server has responded.
+var ErrNoNameServer = errors.New("no name server responded")

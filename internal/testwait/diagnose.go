@@ -124,8 +124,8 @@ func inspectGroup(ctx context.Context, c *pocketmq.Cluster, name string) groupSt
 	expired, expire := context.WithCancel(ctx)
 	expire()
 	if err := c.WaitConsumed(expired, name); err != nil {
-		if _, state, ok := strings.Cut(err.Error(), "\n"); ok {
-			g.state = "\n" + state
+		if state, ok := errors.AsType[clusterwait.State](err); ok {
+			g.state = string(state)
 		}
 		if e, ok := errors.AsType[*clusterwait.TroubleError](err); ok {
 			g.Trouble = e.Trouble

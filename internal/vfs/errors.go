@@ -1,13 +1,17 @@
 package vfs
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/pocketmq/pocketmq/internal/remark"
+)
 
 // Package store exports ErrClosed, and ErrCorrupt as ErrDamaged. Users see these texts.
 var (
 	// ErrClosed reports a read after [Handles.Close].
 	ErrClosed = errors.New("store closed")
 	// ErrCorrupt reports stored bytes that differ from those written.
-	ErrCorrupt = errors.New("stored data is damaged")
+	ErrCorrupt = errors.New(remark.Corrupt)
 	// ErrLocked reports that another open file holds the lock.
 	ErrLocked = errors.New("locked")
 )

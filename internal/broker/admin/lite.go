@@ -11,7 +11,7 @@ import (
 // It finds them while no pop runs, because no lite topic expires then.
 func (h *Handlers) resetLite(ctx context.Context, q *protocol.ResetOffsetRequest, backwardOnly bool) (sum int64, err error) {
 	ofParent := func(group, topic string, _ int) bool {
-		return group == q.Group && lite.Topic(topic).IsLite() && lite.Topic(topic).Owner() == q.Topic
+		return group == q.Group && lite.IsQueue(topic) && lite.Topic(topic).Owner() == q.Topic
 	}
 	if err := h.ForgetPopped(ctx, ofParent, func() {
 		targets := make(map[string]int64)

@@ -78,7 +78,7 @@ func supersedes(a, b protocol.SubscriptionRecord) bool {
 // Recordable reports whether a subscription can have a record.
 func Recordable(group, topic string) bool {
 	ownRetries := message.IsRetryTopic(topic) && topic[len(message.RetryPrefix):] == group
-	return group != message.ToolsGroup && !message.IsSystemGroup(group) && !ownRetries && !lite.Topic(topic).IsLite()
+	return group != message.ToolsGroup && !message.IsSystemGroup(group) && !ownRetries && !lite.IsQueue(topic)
 }
 
 // CheckRecordable is Recordable with the reason.

@@ -124,7 +124,7 @@ func (r *Runner) Apply(c store.StateChange) {
 func (r *Runner) apply(c store.StateChange) {
 	for _, m := range r.machines {
 		switch {
-		case c.Record == nil && m.Kind() != statemark.Pop && lite.Topic(c.DroppedTopic).IsLite(): // its records name the parent
+		case c.Record == nil && m.Kind() != statemark.Pop && lite.IsQueue(c.DroppedTopic): // its records name the parent
 		case c.Record == nil:
 			m.DropTopic(c.DroppedTopic)
 		case m.Kind() == statemark.KindOf(c.Record):

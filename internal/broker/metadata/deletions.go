@@ -131,7 +131,7 @@ func (m *Metadata) TopicDropped(topic string, position int64, unsaved bool) {
 	if unsaved {
 		m.dropReleased(topic, position)
 	}
-	if lite.Topic(topic).IsLite() {
+	if lite.IsQueue(topic) {
 		return
 	}
 	if m.hooks.TopicDropped(topic); m.cfg.Failover && unsaved {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
+	"github.com/pocketmq/pocketmq/internal/remark"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -62,7 +63,7 @@ func (m *Metadata) AdmitGroup(name string) error {
 		return nil
 	}
 	return protocol.Errorf(protocol.SubscriptionGroupNotExist,
-		"subscription group [%.*s] does not exist on %s, and autoCreateSubscriptionGroup is false: "+
+		"subscription group [%.*s] does not exist on %s, and "+remark.NoAutoGroup+": "+
 			"create it with Admin.CreateGroup, pocketmq group create or mqadmin updateSubGroup",
 		message.MaxGroupLength, name, m.env.Name)
 }

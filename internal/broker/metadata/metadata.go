@@ -117,7 +117,7 @@ type Metadata struct {
 
 	lostTail       atomic.Pointer[lostTail] // nil unless the log may have lost records
 	lostTailFile   *statefile.File
-	savingLostTail slowlock.Mutex
+	savingLostTail slowlock.Mutex // guards lostTailFile
 
 	retentions atomic.Pointer[retentions]
 	parents    atomic.Pointer[parents]

@@ -47,7 +47,7 @@ func (m *Metadata) applyReleased(c *change, position int64) {
 // dropReleased is applyReleased for the deletion of a topic. Without failover its config goes with
 // the next snapshot, and is stale until then.
 func (m *Metadata) dropReleased(topic string, position int64) {
-	if !m.mayBeReleased(position) || lite.Topic(topic).IsLite() && len(m.Offsets.OfQueue(topic, 0)) == 0 {
+	if !m.mayBeReleased(position) || lite.IsQueue(topic) && len(m.Offsets.OfQueue(topic, 0)) == 0 {
 		return
 	}
 	m.Offsets.DeleteTopic(topic)

@@ -78,7 +78,7 @@ func (t *Table) indexLocked(at groupQueue) {
 		delete(t.restarted, at)
 	}
 	t.listLocked(allOf("", at.topic), at, used)
-	if lite.Topic(at.topic).IsLite() { // a group lists one key for all lite topics of a parent
+	if lite.IsQueue(at.topic) { // a group lists one key for all lite topics of a parent
 		ofParent := allOf(at.group, lite.Topic(at.topic).Owner())
 		t.listLocked(ofParent, at, used)
 		at, used = ofParent, t.index[ofParent] != nil

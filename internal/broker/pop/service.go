@@ -59,7 +59,7 @@ func New(mux node.Mux, cfg Config) *Service {
 	s.selections.New = func() any { return new(selection) }
 	for i := range s.stripes {
 		for j := range laneCount {
-			s.stripes[i].lanes[j].Turn = slowlock.New()
+			s.stripes[i].lanes[j].Mutex = slowlock.New()
 		}
 	}
 	// A long poll is not MasterOnly, because a handover would wait for it.
@@ -108,7 +108,7 @@ func (s *Service) QueueChanged(topic string, queue int) {
 }
 
 func (s *Service) wake(k Key, orderedOnly bool) {
-	if s.waiters.wake(k, orderedOnly); lite.Topic(k.Topic).IsLite() {
+	if s.waiters.wake(k, orderedOnly); lite.IsQueue(k.Topic) {
 		s.Lite.Changed(subscribers.Key{Group: k.Group}, k.Topic)
 	}
 }

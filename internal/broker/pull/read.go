@@ -11,6 +11,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/scan"
 	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/remark"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -118,7 +119,7 @@ func (h *Handlers) offsetOf(session *node.Session, q *protocol.PullMessageReques
 // absent replica, so it needs to know how many there are.
 func (h *Handlers) readError(err error) error {
 	if n := h.Replica.GroupSize(); n > 0 && errors.Is(err, store.ErrDamaged) {
-		return fmt.Errorf("%w [REPLICAS=%d]", err, n)
+		return fmt.Errorf("%w %s%d]", err, remark.Replicas, n)
 	}
 	return h.Storage.ReadError(err)
 }

@@ -2,7 +2,6 @@ package replication
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net"
 
@@ -61,7 +60,7 @@ type transitions struct{ *Replica }
 
 // errFenced, as the cause of a cancellation, makes replication links break off
 // without a closing message. The election is waiting.
-var errFenced = errors.New("no role yet")
+var errFenced = fmt.Errorf("%w: no role yet", protocol.ErrNotMaster)
 
 // Fence ends the current role. When it returns, the old role writes and
 // acknowledges nothing more. The order of the steps is a safety rule.

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/pocketmq/pocketmq/ha"
+	"github.com/pocketmq/pocketmq/internal/remark"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -159,7 +160,7 @@ func countCorrupt(absent error) (corrupt, other int) {
 		errs = joined.Unwrap()
 	}
 	for _, err := range errs {
-		if e, ok := errors.AsType[*protocol.Error](err); ok && strings.Contains(e.Remark, store.ErrDamaged.Error()) {
+		if e, ok := errors.AsType[*protocol.Error](err); ok && strings.Contains(e.Remark, remark.Corrupt) {
 			corrupt++
 		} else if err != nil {
 			other++

@@ -44,7 +44,7 @@ func (p *Policy) readers() iter.Seq[reader] {
 			}
 		}
 		for q, stored := range p.Storage.Store().Queues() {
-			r := reader{queue: q, lag: stored.Max - stored.Min, repeated: lite.Topic(q.Topic).IsLite()}
+			r := reader{queue: q, lag: stored.Max - stored.Min, repeated: lite.IsQueue(q.Topic)}
 			if group, dead := strings.CutPrefix(q.Topic, message.DLQPrefix); dead {
 				r.group, r.next = group, p.Deleted.First(q.Topic, q.ID)
 				from := min(max(r.next, stored.Min), stored.Max)
@@ -63,7 +63,7 @@ func (p *Policy) readers() iter.Seq[reader] {
 func (p *Policy) readersOf(s progress.Scope, liteQueues map[string][]string) (list []reader) {
 	add := func(q protocol.ConsumeStats, next int64, expired bool) {
 		if q.QueueID != protocol.AllQueues { // that is the sum of the lite topics
-			repeated := lite.Topic(q.Topic).IsLite() && !p.IsBound(s.Group, lite.Topic(q.Topic).Owner())
+			repeated := lite.IsQueue(q.Topic) && !p.IsBound(s.Group, lite.Topic(q.Topic).Owner())
 			list = append(list, reader{s.Group, store.QueueID{Topic: q.Topic, ID: q.QueueID}, max(next, 0), q.Lag(), expired, repeated})
 		}
 	}

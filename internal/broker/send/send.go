@@ -185,7 +185,7 @@ func (h *Handlers) topicOf(q *protocol.SendMessageRequest) (topic protocol.Topic
 	if message.IsNotSendable(q.Topic) {
 		return topic, false, protocol.Errorf(protocol.NoPermission, "topic %s is reserved and accepts no messages from producers", q.Topic)
 	}
-	if lite.Topic(q.Topic).IsLite() {
+	if lite.IsQueue(q.Topic) {
 		return topic, false, errLiteQueue()
 	}
 	if message.IsRetryTopic(q.Topic) && !q.Batch { // encodeBatch refuses a batch

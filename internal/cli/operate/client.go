@@ -19,6 +19,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/cli/command"
 	"github.com/pocketmq/pocketmq/internal/cli/conf"
 	"github.com/pocketmq/pocketmq/internal/cli/format"
+	"github.com/pocketmq/pocketmq/internal/neterr"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -244,7 +245,7 @@ func (s *Session) Explain(err error) error {
 		return fmt.Errorf("%w: see pocketmq group list", err)
 	case errors.Is(err, pocketmq.ErrIllegalName), errors.Is(err, pocketmq.ErrInvalidConfig) && !errors.Is(err, pocketmq.ErrUnreachable):
 		return command.UsageError{Err: err}
-	case errors.Is(err, pocketmq.ErrUnreachable) && strings.Contains(err.Error(), s.NameServers[0]):
+	case errors.Is(err, neterr.ErrNoNameServer):
 		return fmt.Errorf("%w; %s", err, s.sided("check -n or NAMESRV_ADDR, and --tls if the server enforces it"))
 	}
 	return err

@@ -344,15 +344,14 @@ func localHint(s *conf.Settings) string {
 
 // dirOrigin returns the key or flag that chose the directory which err is about, or "".
 func dirOrigin(s *conf.Settings, err error) string {
-	var best *conf.BrokerSpec // the longest match: one path may begin with another
-	for _, b := range s.Brokers {
-		if dir := b.Config.Dir; dir != "" && strings.Contains(err.Error(), filepath.Clean(dir)) && (best == nil || len(dir) > len(best.Config.Dir)) {
-			best = b
-		}
-	}
+	failed, _ := errors.AsType[datadir.StartError](err)
+	i := slices.IndexFunc(s.Brokers, func(b *conf.BrokerSpec) bool {
+		dir, _ := filepath.Abs(b.Config.Dir) // as the broker has
+		return b.Config.Dir != "" && dir == failed.Dir
+	})
 	switch {
-	case best != nil:
-		return fmt.Sprintf("%s: storePathRootDir=%s", best.Origin, best.Config.Dir)
+	case i >= 0:
+		return fmt.Sprintf("%s: storePathRootDir=%s", s.Brokers[i].Origin, s.Brokers[i].Config.Dir)
 	case s.Process.Dir != "":
 		return "-dir " + s.Process.Dir
 	}

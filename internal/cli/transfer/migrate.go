@@ -56,7 +56,7 @@ after an interruption, or to catch up. Stop producers and consumers before the l
 			opts.Progress = progressTo(env.Err, quiet)
 			report, err := migrate.Run(cmd.Context(), sessions[0].Config, sessions[1].Config, opts)
 			failed := sessions[0]
-			if err != nil && strings.Contains(err.Error(), "target") && !strings.HasPrefix(err.Error(), "source") {
+			if side := (interface{ AtTarget() bool })(nil); errors.As(err, &side) && side.AtTarget() {
 				failed = sessions[1]
 			}
 			return showReport(cmd.Context(), env.Out, json, opts.DryRun, report, failed.Explain(err))

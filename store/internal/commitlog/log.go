@@ -8,13 +8,14 @@ import (
 
 	"github.com/tidwall/wal"
 
+	"github.com/pocketmq/pocketmq/internal/remark"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/store/internal/consumequeue"
 )
 
 var (
 	// ErrCorrupt reports corruption of the log itself.
-	ErrCorrupt     = fmt.Errorf("%w: commit log", vfs.ErrCorrupt)
+	ErrCorrupt     = fmt.Errorf("%w%s", vfs.ErrCorrupt, remark.InLog)
 	ErrNoRecord    = errors.New("no such record")         // see store.ErrNoRecord
 	ErrNewerFormat = errors.New("newer directory format") // see store.ErrNewerFormat
 )

@@ -283,7 +283,7 @@ func (s *Session) deliverAll(ctx context.Context, r *Receive, broker string, all
 			continue
 		}
 		ack := protocol.Ack{Group: r.Group, Topic: resp.topic, Receipt: receipt}
-		if lite.Topic(resp.topic).IsLite() {
+		if lite.IsQueue(resp.topic) {
 			m.Topic = origin
 		} else if resp.topic != r.Subscription.Topic {
 			name := m.Property(lite.Property)

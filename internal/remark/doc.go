@@ -1,0 +1,14 @@
+// Package remark has the parts of a broker's remarks that stand for a kind of error, where the code
+// does not tell it. Released clients match them, so they never change. Package protocol has the others.
+package remark
+
+const (
+	// Corrupt marks a read of corrupt data, with SystemError.
+	Corrupt = "stored data is damaged"
+	// InLog follows Corrupt if a record is corrupt. Otherwise only an index is.
+	InLog = ": commit log"
+	// Replicas precedes the size of the broker group and "]", if the broker knows it.
+	Replicas = "[REPLICAS="
+	// NoAutoGroup marks SubscriptionGroupNotExist from a broker that will not create the group.
+	NoAutoGroup = "autoCreateSubscriptionGroup is false"
+)
