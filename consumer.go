@@ -184,7 +184,8 @@ type ConsumerConfig struct {
 	// It excludes Orderly. Both it and Pop exclude Broadcasting, and need RocketMQ 5.
 	BrokerAssignment bool
 	// InvisibleDuration is how long a popped message stays hidden if its consumer is lost. It is
-	// renewed while the handler runs, up to ConsumeTimeout [60 s; 15 s with LiteTopics] (popInvisibleTime).
+	// renewed while the handler runs, up to ConsumeTimeout or its own length if that is longer. It is at
+	// most 24 h [60 s; 15 s with LiteTopics] (popInvisibleTime).
 	InvisibleDuration time.Duration
 
 	Concurrency    int   // handlers running at once [20] (consumeThreadMax)

@@ -35,7 +35,7 @@ const (
 // ProducerConfig configures a Producer. NewProducer copies it. Defaults are in square
 // brackets, the names in Java's DefaultMQProducer in parentheses.
 type ProducerConfig struct {
-	Group        string   // "" = "DEFAULT_PRODUCER" (producerGroup)
+	Group        string   // ["DEFAULT_PRODUCER"; with CheckTransaction "DEFAULT_TRANSACTION_PRODUCER"] (producerGroup)
 	InstanceName string   // part of the client ID; "" = unique (instanceName)
 	ClientIP     string   // the other part of the client ID: an IP literal [over TCP an address of this host, else 127.0.0.1] (clientIP)
 	NameServers  []string // host:port, with a host name or IP literal; an entry may be a list, "a:9876;b:9876" (namesrvAddr)
