@@ -49,8 +49,8 @@ func (t Topic) HasRoute() bool { return !strings.HasPrefix(string(t), lightPrefi
 
 // Series returns the topic under which metrics count t. Light queues share one, because there may be millions.
 func (t Topic) Series() string {
-	if owner := t.Owner(); Topic(owner).HasRoute() {
-		return owner
+	if t.HasRoute() {
+		return string(t)
 	}
 	return lightPrefix
 }

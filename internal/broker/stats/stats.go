@@ -60,8 +60,9 @@ type Group struct {
 }
 
 // KeyOf returns the key of a topic's series, or with a group that of the group's.
+// Lite topics have their parent's.
 func KeyOf(topic, group string) metrics.Key {
-	return metrics.Key{Topic: lite.Topic(topic).Series(), Group: group}
+	return metrics.Key{Topic: lite.Topic(lite.Topic(topic).Owner()).Series(), Group: group}
 }
 
 // Topic returns the instruments of a topic.
