@@ -25,13 +25,14 @@ const modulePath = "github.com/pocketmq/pocketmq"
 // allowedImports maps package -> package it may import -> why. "." is the root.
 // An import that is not listed fails the test, and so does an unused entry.
 var allowedImports = map[string]map[string]string{
-	"message": {"internal/lite": "their queues are light queues", "internal/bufpool": "released bodies are overwritten under the race detector", "internal/originprops": "a consumer adds what the broker has left out"},
+	"message": {"internal/javahash": "the hash of tags", "internal/lite": "their queues are light queues", "internal/bufpool": "released bodies are overwritten under the race detector", "internal/originprops": "a consumer adds what the broker has left out"},
 	"acl": {
 		"internal/truncate":    "limits files and error texts",
 		"internal/addrpattern": "trusted addresses are validated",
 		"message":              "the names in permissions are validated",
 	},
 	"internal/addrpattern": {},
+	"internal/javahash":    {},
 	"internal/apache":      {"internal/truncate": "untrusted names in warnings", "protocol": "response codes", "message": "the rules of names"},
 	"internal/namespace": {
 		"internal/lite":    "the parents of lite topics",
@@ -108,7 +109,7 @@ var allowedImports = map[string]map[string]string{
 	"internal/snapshot":           {"internal/statefile": "the copy of a table", "protocol": "its requests"},
 	"internal/statefile":          {"internal/slowlock": "saves are serialized", "internal/vfs": "its files", "protocol": "a table has a data version"},
 	"internal/vfs":                {"internal/remark": "the remarks for corrupt data"},
-	"store/internal/keyindex":     {"internal/vfs": "its files"},
+	"store/internal/keyindex":     {"internal/javahash": "the hash of keys", "internal/vfs": "its files"},
 	"store/internal/consumequeue": {"internal/vfs": "its files", "message": "counts light queues"},
 	"store/internal/commitlog": {
 		"internal/remark": "the remarks for corrupt data",
@@ -752,7 +753,7 @@ func TestImportsHaveNoCycleAndPublicLeavesStandAlone(t *testing.T) {
 	}
 	for _, leaf := range []string{"message", "protocol", "rebalance", "fault", "filter", "store", "ha"} {
 		for to := range allowedImports[leaf] {
-			if slices.Contains([]string{"internal/abspath", "internal/sql92", "internal/vfs", "store/internal/keyindex", "internal/bufpool", "internal/originprops", "internal/lite"}, to) {
+			if slices.Contains([]string{"internal/abspath", "internal/sql92", "internal/vfs", "store/internal/keyindex", "internal/bufpool", "internal/originprops", "internal/lite", "internal/javahash"}, to) {
 				continue // these know nothing of messaging
 			}
 			assert.False(t, to == "." || strings.HasPrefix(to, "internal/"), "%s -> %s: a public leaf package must be self-contained, so that strategies and transports can be written without the rest", leaf, to)

@@ -1,6 +1,7 @@
 package ha
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -47,10 +48,10 @@ type ReceiverConfig struct {
 }
 
 func (c *ReceiverConfig) withDefaults() {
-	c.Heartbeat = defaultTo(c.Heartbeat, DefaultHeartbeat)
-	c.Housekeeping = defaultTo(c.Housekeeping, DefaultHousekeeping)
-	c.Redial = defaultTo(c.Redial, DefaultRedial)
-	c.MaxFrameBytes = defaultTo(c.MaxFrameBytes, DefaultMaxFrameBytes)
+	c.Heartbeat = cmp.Or(c.Heartbeat, DefaultHeartbeat)
+	c.Housekeeping = cmp.Or(c.Housekeeping, DefaultHousekeeping)
+	c.Redial = cmp.Or(c.Redial, DefaultRedial)
+	c.MaxFrameBytes = cmp.Or(c.MaxFrameBytes, DefaultMaxFrameBytes)
 	if c.OnEvent == nil {
 		c.OnEvent = func(Event) {}
 	}

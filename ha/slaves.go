@@ -68,22 +68,14 @@ type SlavesConfig struct {
 }
 
 func (c *SlavesConfig) withDefaults() {
-	c.Heartbeat = defaultTo(c.Heartbeat, DefaultHeartbeat)
-	c.Housekeeping = defaultTo(c.Housekeeping, DefaultHousekeeping)
-	c.ConfirmDelay = defaultTo(c.ConfirmDelay, DefaultConfirmDelay)
-	c.TransferBytes = defaultTo(c.TransferBytes, DefaultTransferBytes)
-	c.MaxFrameBytes = defaultTo(c.MaxFrameBytes, DefaultMaxFrameBytes)
+	c.Heartbeat = cmp.Or(c.Heartbeat, DefaultHeartbeat)
+	c.Housekeeping = cmp.Or(c.Housekeeping, DefaultHousekeeping)
+	c.ConfirmDelay = cmp.Or(c.ConfirmDelay, DefaultConfirmDelay)
+	c.TransferBytes = cmp.Or(c.TransferBytes, DefaultTransferBytes)
+	c.MaxFrameBytes = cmp.Or(c.MaxFrameBytes, DefaultMaxFrameBytes)
 	if c.OnEvent == nil {
 		c.OnEvent = func(Event) {}
 	}
-}
-
-func defaultTo[T comparable](v, d T) T {
-	var zero T
-	if v == zero {
-		return d
-	}
-	return v
 }
 
 func (c *SlavesConfig) validate() error {

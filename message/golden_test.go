@@ -482,7 +482,6 @@ func goldenTagsCode(t *testing.T, g goldenFile, c *tally) {
 		var props []byte
 		if row.Tags != nil {
 			assert.Equal(t, *row.HashCode, TagHash(*row.Tags), "%q", *row.Tags)
-			assert.Equal(t, *row.HashCode, tagHashBytes([]byte(*row.Tags)), "%q", *row.Tags)
 			props = AppendProperty(nil, PropTags, *row.Tags)
 		}
 		rec, err := AppendRecord(nil, &Record{Topic: "T", Properties: string(props)})

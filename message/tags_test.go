@@ -4,6 +4,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/assert"
+
+	"github.com/pocketmq/pocketmq/internal/javahash"
 )
 
 func TestTagHashDoesNotAllocate(t *testing.T) {
@@ -16,7 +18,7 @@ func TestTagHashDoesNotAllocate(t *testing.T) {
 
 func TestTagHashOfBytesIsThatOfTheText(t *testing.T) {
 	for _, tag := range []string{"", "TagA", "a标签", "\xff", "a\xf0\x9f", "\U0001F600x"} {
-		assert.Equal(t, TagHash(tag), tagHashBytes([]byte(tag)), "%q", tag)
+		assert.Equal(t, uint32(TagHash(tag)), javahash.Extend(0, []byte(tag)), "%q", tag)
 	}
 	assert.Equal(t, int32(0xFFFD), TagHash("\xff"))
 }

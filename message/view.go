@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"math"
 	"net/netip"
+
+	"github.com/pocketmq/pocketmq/internal/javahash"
 )
 
 // View reads one encoded record in place. Create it with ParseView: on other bytes its
@@ -228,5 +230,5 @@ func (v View) TagsCode() int64 {
 	if !ok {
 		return 0
 	}
-	return int64(tagHashBytes(tag))
+	return int64(int32(javahash.Extend(0, tag)))
 }

@@ -27,10 +27,7 @@ const (
 	forChange purpose = true  // nothing is changed
 )
 
-func hasMaster(b protocol.BrokerData) bool {
-	_, ok := b.Addrs[protocol.MasterID]
-	return ok
-}
+func hasMaster(b protocol.BrokerData) bool { return b.Addrs[protocol.MasterID] != "" }
 
 // awaitMasters repeats list until the groups named, or all, have ended their elections. A change
 // also waits for any group without which it cannot be made. A query keeps a fifth of its time.

@@ -87,13 +87,8 @@ func writable(topic string, r protocol.TopicRoute) []message.Queue {
 // hasMaster looks at the first of several brokers of that name only, as Java
 // does.
 func hasMaster(brokers []protocol.BrokerData, name string) bool {
-	for _, b := range brokers {
-		if b.BrokerName == name {
-			_, ok := b.Addrs[protocol.MasterID]
-			return ok
-		}
-	}
-	return false
+	i := slices.IndexFunc(brokers, func(b protocol.BrokerData) bool { return b.BrokerName == name }) // the first, as in Java
+	return i >= 0 && brokers[i].Addrs[protocol.MasterID] != ""
 }
 
 // ordered reads the queues of an ordered topic, "broker-a:4;broker-b:2".

@@ -4,11 +4,12 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"unicode/utf16"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/internal/javahash"
 )
 
 // The rows were made by RocketMQ's IndexFile.indexKeyHashMethod.
@@ -43,9 +44,13 @@ func TestKeyHashContinuesFromAnyPrefix(t *testing.T) {
 		}
 		cut := rng.IntN(len(text) + 1)
 		a, b := string(text[:cut]), string(text[cut:])
-		require.Equal(t, uint32(message.TagHash(a+b)), extendHash(extendHash(0, a), b), "%q and %q", a, b)
+		var want uint32
+		for _, unit := range utf16.Encode(text) {
+			want = 31*want + uint32(unit)
+		}
+		require.Equal(t, want, javahash.Extend(javahash.Extend(0, a), b), "%q and %q", a, b)
 	}
-	assert.Equal(t, uint32(message.TagHash("abcd\xffe")), extendHash(0, "abcd\xffe"), "no UTF-8")
+	assert.Equal(t, javahash.Extend(0, "abcd\ufffde"), javahash.Extend(0, "abcd\xffe"), "no UTF-8")
 }
 
 func TestSortByHashKeepsTheOrderOfEqualHashes(t *testing.T) {
