@@ -53,6 +53,9 @@ type AdminConfig struct {
 //
 // A stopped broker group takes changes of topics, consumer groups and accounts before it serves
 // again. Other changes, and queries that lack its data, return ErrUnreachable with its name.
+//
+// A call does not wait for a broker group without failover whose master is down, unless it names
+// that group or no master is left.
 type Admin struct {
 	cfg  AdminConfig
 	id   string

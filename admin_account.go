@@ -71,6 +71,8 @@ func (a *Admin) Accounts(ctx context.Context) ([]AccountStatus, error) {
 //
 // Errors: those of Accounts; ErrInvalidConfig, ErrExists, ErrDiskFull; ErrNoPermission without
 // access control.
+//
+// An invalid change alters nothing.
 func (a *Admin) CreateAccount(ctx context.Context, c AccountConfig) error {
 	return a.changeAccount(ctx, "create", c.Name, &protocol.CreateUserRequest{
 		User: protocol.User{Name: c.Name, Admin: c.Admin, Disabled: c.Disabled}, Secret: c.SecretKey,

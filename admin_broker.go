@@ -102,6 +102,8 @@ func (a *Admin) HasWritePerm(ctx context.Context, broker string) (bool, error) {
 // Errors: ErrNotFound if no name server knows a topic of the broker group;
 // ErrUnreachable, ErrTimeout. Name servers that were reached keep the change, and the
 // call may be repeated. Java: wipeWritePermOfBroker.
+//
+// To make the broker refuse sends too, set its brokerPermission to 4 with UpdateBrokerSettings.
 func (a *Admin) WipeWritePerm(ctx context.Context, broker string) error {
 	return a.withTimeout(ctx, "wipe write permission of "+broker, func(ctx context.Context) error { return a.impl.SetWritePerm(ctx, broker, false) })
 }

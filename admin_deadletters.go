@@ -46,6 +46,8 @@ func (a *Admin) ResendDeadLetters(ctx context.Context, group string, ids []strin
 // A message ID names every dead letter of that message, also one that a resend has just caused: use
 // ResendAndDeleteDeadLetters for both. The result and errors are those of ResendDeadLetters;
 // ErrNotSupported at RocketMQ's broker.
+//
+// The bytes of a deleted dead letter stay on disk until retention frees them.
 func (a *Admin) DeleteDeadLetters(ctx context.Context, group string, ids []string) ([]string, error) {
 	return a.resolveDeadLetters(ctx, "delete", group, ids, admin.Resolution{Delete: true})
 }

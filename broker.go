@@ -72,6 +72,9 @@ type BrokerConfig struct {
 	// Durable loses no acknowledged message. It implies SyncFlush and KeepUnconsumed. A topic without
 	// a Subscription also keeps all its messages, and a new consumer group with the default From starts
 	// at the oldest one. With Failover it needs SyncReplication, and it excludes ElectUncleanMaster.
+	//
+	// A topic that only broadcasting groups read has no Subscription, so give it a retention of its own.
+	// A compacted topic is still compacted.
 	Durable bool
 
 	Flush FlushMode // when a send is acknowledged [AsyncFlush] (flushDiskType)

@@ -20,6 +20,8 @@ import (
 // Errors: ErrInvalidConfig for a dir that holds anything else; ErrNotMaster if a broker group has no
 // running master after the time of an election; store.ErrDamaged for a corrupt log, whose copy stays;
 // ctx's error; ErrClosed; file system errors.
+//
+// It omits the directories of brokers that are no longer configured; see UnconfiguredBroker.
 func (c *Cluster) Backup(ctx context.Context, dir string) error {
 	return c.whileOpen(ctx, func(ctx context.Context) error {
 		err := fmt.Errorf("the cluster is being reset: %w", ErrNotMaster)

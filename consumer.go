@@ -58,6 +58,23 @@ func defaultCachedTotal() int64 {
 //     after PullSuspend, rebalance requests after 3 s, offset requests after 5 s.
 //   - awaitTerminationMillisWhenShutdown (0): Shutdown waits until its context ends,
 //     Close for CloseTimeout.
+//
+// # Flow control
+//
+// MaxCachedTotal includes an estimated 80 bytes of bookkeeping per message.
+//
+// Cached messages and pulls in flight together stay within 1.5 times MaxCachedTotal, provided that
+// it is at least eight times the largest response. A response has at most 256 KiB or one message.
+// Queues with a backlog take turns for the remaining room. Long polls of idle queues take no room: a
+// response that does not fit is discarded and pulled again in turn. Decoded messages that handlers
+// hold are not counted.
+//
+// A pull asks for 32 messages. While a queue is behind, its pulls grow to half of MaxCached, within
+// the other limits. Set PullBatchSize for a fixed size. A broker returns at most 1,024 messages by
+// default, and RocketMQ's 32.
+//
+// Up to 32 messages of one handler call or Poll share allocations, so keeping one keeps their
+// memory, except for bodies above 2 KiB.
 type ConsumerConfig struct {
 	Group        string   // required (consumerGroup; DEFAULT_CONSUMER, which it refuses at start)
 	InstanceName string   // part of the client ID; "" = unique (instanceName; DEFAULT, which becomes pid#nanoTime)
@@ -85,6 +102,9 @@ type ConsumerConfig struct {
 	// under the client ID or under 127.0.0.1 is read. "" keeps offsets in memory, so the next
 	// Start begins at From. Files of RocketMQ's clients can be read
 	// (rocketmq.client.localOffsetStoreDir; $HOME/.rocketmq_offsets).
+	//
+	// Hosts that share an OffsetDir need different InstanceNames or an explicit ClientIP, or they
+	// overwrite each other's offsets.
 	OffsetDir string
 
 	// Handler consumes 1 to BatchSize messages of one queue and owns them, unless
@@ -133,6 +153,9 @@ type ConsumerConfig struct {
 	// consumer continues the count, unless this one crashes or the broker is RocketMQ's. Close,
 	// Shutdown and Unsubscribe release the locks at once. The locks of a crashed consumer last for
 	// Timings.LockExpire: as in RocketMQ, a broken connection does not release a lock.
+	//
+	// With Pop, the invisible time of a running handler also expires if its consumer cannot reach the
+	// master.
 	Orderly bool
 
 	// LiteTopics reads all lite topics of the one subscribed topic, each in order; see
@@ -580,6 +603,8 @@ func EachMessage(handle func(context.Context, *MessageExt) error) func(context.C
 // last saved commit, at most 10 s, including failed ones. Apache's broker does not store the wait
 // of an orderly pulling consumer, and a broadcasting consumer stores none. The next consumer
 // retries at once.
+//
+// A broker of release a05e5774 rounds the wait to a delay level, as Apache's does.
 func RetryIn(err error, wait time.Duration) error { return consume.RetryIn(err, wait) }
 
 // RetryAfter is RetryIn with a delay level, not a time. Level 1 is the

@@ -41,6 +41,9 @@ type NameServerConfig struct {
 
 	// ACL turns on access control. Any client may then look up a route, and only admin accounts
 	// may register brokers or change anything.
+	//
+	// A route still shows a peer without an account the names and addresses of the topic's brokers, and
+	// its queue counts.
 	ACL *acl.Config
 	// Credentials sign the notices of NotifyMinBrokerID [the first admin account of ACL].
 	Credentials acl.Credentials

@@ -275,6 +275,7 @@ func (p *Producer) Queues(ctx context.Context, topic string) ([]MessageQueue, er
 //   - ErrFlushDiskTimeout, ErrFlushSlaveTimeout, ErrSlaveNotAvailable: the message is
 //     stored, and the result is returned too.
 //   - ErrNotSupported: m has Delay or DeliverAt, and the broker has no timers.
+//   - ErrUnreachable: no broker was reached, or no name server, so the topic may exist.
 //   - ErrNoRoute, ErrTimeout, or the error of the last attempt.
 //
 // The hash of a ShardingKey is FNV, modulo the queue count. Round robin starts at a random queue.
@@ -345,7 +346,7 @@ func (p *Producer) SendOneway(ctx context.Context, m *Message) error {
 //   - A message without a sharding key avoids a broker group that has stored nothing for 200 ms, or
 //     that holds its share of MaxInFlight.
 //   - Some messages are never batched: those that are compressed, delayed or larger than 64 KiB,
-//     and those with NoWait, Tombstone, LightQueues or a property whose name begins with _.
+//     and those with NoWait, Tombstone, LiteTopic, LightQueues or a property whose name begins with _.
 func (p *Producer) SendAsync(ctx context.Context, m *Message, done func(*SendResult, error)) error {
 	if done == nil {
 		return p.impl.SendAsync(ctx, m, nil) // refused

@@ -119,7 +119,7 @@ func (t *Table) ClientID() string { return t.impl.ID() }
 // as a sent message, and Get returns it or a later value. A key is non-empty UTF-8 without
 // the bytes 0x01 and 0x02, and without leading, trailing or consecutive spaces.
 //
-// A key stays in its queue after Admin.WipeWritePerm; new keys avoid that broker group.
+// A key stays in its queue after Admin.WipeWritePerm.
 //
 // The errors are those of [Producer.Send]. After ErrUnknownOutcome or a timeout the write
 // may still take effect.

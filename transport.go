@@ -78,6 +78,8 @@ func (n *MemoryNetwork) CutOneWay(from, to string) { n.linkRules().CutOneWay(fro
 
 // Drop silently discards all traffic between a and b. Connections stay open, and calls
 // time out.
+//
+// Replication data that was written meanwhile arrives after Heal, like a TCP retransmission.
 func (n *MemoryNetwork) Drop(a, b string) { n.linkRules().Drop(a, b) }
 
 // Delay adds latency d in each direction between a and b. 0 removes it.
@@ -174,8 +176,9 @@ type TCPConfig struct {
 	// may take 10 s (tls.server.mode).
 	TLS TLSMode
 
-	// ServerTLS is the servers' TLS config; it is copied. Set ClientAuth and ClientCAs
-	// to require client certificates. Without Certificates, a self-signed one is
+	// ServerTLS is the servers' TLS config; it is copied. To require client certificates, set
+	// ClientAuth, ClientCAs and TLSEnforcing: the default mode still accepts plaintext.
+	// Without Certificates, a self-signed one is
 	// created at the first handshake. It encrypts but does not authenticate the server,
 	// so clients must skip verification, as RocketMQ's do by default
 	// (tls.server.certPath, tls.server.keyPath, tls.server.need.client.auth,
@@ -198,6 +201,10 @@ type TCPConfig struct {
 	// VIPChannel makes each broker also listen on its port minus 2, which RocketMQ Dashboard
 	// and Java clients before 4.5.1 dial by default. If that port is in use, a broker with a
 	// fixed port logs a warning. A server of this Transport that starts later takes the port over.
+	//
+	// Tools then reach the other server or nothing, unless you turn the channel off in the tool:
+	// --rocketmq.config.isVIPChannel=false for the Dashboard. A channel never takes port 10911, but it
+	// can take another port that a later process needs.
 	VIPChannel bool
 }
 

@@ -31,6 +31,9 @@ type Message struct {
 	// a customer (property __LITE_TOPIC). A message that waits blocks only its own lite topic; see
 	// pocketmq.ConsumerConfig.LiteTopics. The name has 1 to 64 of the characters a-z A-Z 0-9 _ -.
 	// It selects the queue, so leave ShardingKey empty.
+	//
+	// With several broker groups, a name can move while one of them has no master. Consumers get its old
+	// and new messages, but no longer in order.
 	LiteTopic string
 
 	// Properties are user-defined. Names must not be reserved: see IsReserved. Names and

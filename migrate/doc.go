@@ -64,8 +64,8 @@
 //
 // # Queues
 //
-// Number a topic's queues by broker group name and queue ID, as producers do. Queue *n* of the
-// source goes to queue *n* of the target, and to no other. A new topic gets as many queues in all
+// Number a topic's queues by broker group name and queue ID, as producers do. Queue n of the
+// source goes to queue n of the target, and to no other. A new topic gets as many queues in all
 // as the source has, divided among the target's broker groups. A producer that hashes a sharding
 // key in the same way at both sides therefore selects the queue that holds its backlog.
 //
@@ -81,9 +81,9 @@
 // and never passes a message that the target had from elsewhere. A group may have finished later
 // messages too, as with POP:
 //
-//   - PocketMQ: are skipped, up to the 4,096th unfinished message of the queue. Attempts are kept,
+//   - PocketMQ skips them, up to the 4,096th unfinished message of the queue. Attempts are kept,
 //     and POP keeps invisible times.
-//   - RocketMQ: are skipped if the unfinished ones before them were delivered once. Those go to the
+//   - RocketMQ skips them if the unfinished ones before them were delivered once. Those go to the
 //     group's retry topic with their attempts and due times, for a POP group to its POP retry
 //     topic. Otherwise, and for ordered topics and groups, they repeat.
 //

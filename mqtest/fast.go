@@ -25,6 +25,9 @@ import (
 // The caller owns the result. To change one timing and keep the rest:
 //
 //	mqtest.Fast().With(pocketmq.Timings{ClientExpire: time.Second})
+//
+// Transaction checks come every 600 ms, also with FastRetries, so a transaction that stays unknown
+// is discarded 9 s after its first check.
 func Fast() pocketmq.Timings {
 	t := pocketmq.DefaultTimings()
 	t.BrokerRegister = 300 * time.Millisecond

@@ -106,4 +106,16 @@
 // backpressure.mu, damages.mu, Cache.mu and the key index's lock are taken with none of the others,
 // except dispatcher.mu. No code waits for a channel or a timer under a lock. Callbacks of Config run
 // under dispatcher.mu only.
+//
+// # What limits its speed
+//
+//   - Concurrent appenders encode and queue their records between group writes, not during them.
+//   - A synchronous flush is bound by goroutine wake-ups after each fsync, not by CPU time.
+//   - A random queue read loads and verifies a whole 4096-byte block.
+//   - A scan allocates the records that it returns, which costs more than reading them.
+//   - A small cache costs a little when reads rarely repeat.
+//   - Tail latency on two cores is mostly waiting for a core. Readers of old files yield before
+//     each chunk to reduce it.
+//   - The time of a key query grows with the number of index runs in its time range. The time to
+//     open a store grows with the number of log files.
 package store

@@ -3,6 +3,7 @@ package pocketmq_test
 import (
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -157,6 +158,7 @@ func TestADurableClusterAcceptsNoMessageThatALiteConsumerWouldSkip(t *testing.T)
 		require.NoError(t, c.Admin().CreateSubscription(ctx, "ordinary", "T"))
 		consumer(t, c, liteConsumer(new(inbox)))
 		require.NoError(t, second(p.Send(ctx, text("T", "for the ordinary group"))))
+		assert.Contains(t, strings.Join(c.Warnings(), "\n"), "topic T: a message has no lite topic")
 
 		require.NoError(t, c.Admin().DeleteGroup(ctx, "ordinary"))
 		assert.ErrorContains(t, second(p.Send(ctx, text("T", "for no group"))), "set Message.LiteTopic")

@@ -60,7 +60,8 @@ type Config struct {
 
 	// TLS selects the connections to accept [TLSPermissive: TLS and plaintext]. ServerTLS is
 	// copied. Without a certificate in it, a self-signed one is used. If ServerTLS is nil, the endpoint of
-	// a TCP Cluster takes TCPConfig.ServerTLS, and also TLSEnforcing unless TLS is set.
+	// a TCP Cluster takes TCPConfig.ServerTLS, and also TLSEnforcing unless TLS is set. Client
+	// certificates keep a client out only with TLSEnforcing.
 	TLS       pocketmq.TLSMode
 	ServerTLS *tls.Config
 

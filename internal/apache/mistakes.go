@@ -57,8 +57,12 @@ func Recall() Mistake {
 }
 
 func LightQueue() Mistake {
-	return Mistake{"light-queue", "topic", "a message names light queues",
+	return Mistake{"light-queue", "topic", "a message names light queues or a lite topic",
 		"A default Apache RocketMQ ignores them: set enableLmq=true and enableMultiDispatch=true there and here"}
+}
+
+func NoLiteTopic() Mistake {
+	return Mistake{"no-lite-topic", "topic", "a message has no lite topic, so the groups that read lite topics never get it", "Give each message one"}
 }
 
 func MixedType() Mistake {

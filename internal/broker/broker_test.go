@@ -60,8 +60,9 @@ func TestCommandsKeepTheirTraits(t *testing.T) {
 			protocol.CodeDeleteTopic, protocol.CodeResetOffset, protocol.CodeDeleteGroup, protocol.CodeUpdateSubscription,
 		},
 		node.MasterOnlyAtShutdown | node.Replicated: {protocol.CodeUpdateConsumerOffset},
+		node.ExportsTables | node.WholeLog: {protocol.CodeGetAllTopicConfig},
 		node.ExportsTables: {
-			protocol.CodeGetAllTopicConfig, protocol.CodeGetAllGroupConfig, protocol.CodeGetAllConsumerOffset, protocol.CodeReadSnapshot,
+			protocol.CodeGetAllGroupConfig, protocol.CodeGetAllConsumerOffset, protocol.CodeReadSnapshot,
 		},
 		node.NoLease: {
 			protocol.CodeHeartbeat, protocol.CodeUnregisterClient, protocol.CodeGetConsumerList, protocol.CodeGetConsumerConnection,

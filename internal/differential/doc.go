@@ -4,6 +4,15 @@
 // An outcome is a few lines of text, usually one per request, without IDs, ports or times. Lines
 // are compared by number, so a scenario should yield the same number of lines at every server.
 //
+// # Commands
+//
+// The first two also exist for the gRPC scenarios in package rpc. Check a new recording with a second run.
+//
+//	go test ./internal/differential/wire -v -scenario REGEXP   shows both outcomes of some scenarios
+//	go test ./internal/differential/wire -update               rewrites the list and its copy in the manual
+//	.ci/long differential                                      starts Apache with default settings; fails if a recording has changed
+//	ACCEPT=1 SCENARIO=REGEXP .ci/long differential             replaces these recordings, or all without SCENARIO
+//
 // # Files
 //
 // testdata/PROTOCOL.txt has Apache's outcomes. testdata/differences.txt is the one list of

@@ -227,14 +227,18 @@ func (h *Handlers) encodeBatch(b *store.Batch, rec *message.Record, q *protocol.
 }
 
 // checkKey requires a key of a message to a compacted topic. A durable broker also requires a lite
-// topic where no consumer would get the message without one.
+// topic where no consumer would get the message without one, and warns where only some would.
 func (h *Handlers) checkKey(rec *message.Record, opts *options) error {
 	if rec.SysFlag&message.FlagCompacted != 0 && !opts.hasKey {
 		return protocol.Errorf(protocol.MessageIllegal, "topic %s is compacted, so each message needs a key: set Message.Keys", rec.Topic)
 	}
-	if !opts.lite && h.Meta.Durable() && h.Meta.IsParent(rec.Topic) && h.SkipsUnnamed(rec.Topic) {
+	switch {
+	case opts.lite || !h.Meta.Durable() || !h.Meta.IsParent(rec.Topic):
+	case h.SkipsUnnamed(rec.Topic):
 		return protocol.Errorf(protocol.MessageIllegal, "the consumers of topic %s read only its lite topics, so each message needs one: set Message.LiteTopic",
 			rec.Topic)
+	default:
+		h.env.Warnings.Warn(apache.NoLiteTopic(), rec.Topic)
 	}
 	return nil
 }
