@@ -318,6 +318,7 @@ var allowedImports = map[string]map[string]string{
 		"contrib/msgtrace":                "the trace of a message",
 		"internal/faulttarget":            "the brokers that a cut link names",
 		"internal/testwait":               "the waits of mqtest",
+		"internal/neterr":                 "the links of a killed master",
 		"internal/truncate":               "limits error texts",
 		".":                               "it shows and changes a Cluster",
 		"fault":                           "the demo's producer avoids slow brokers",

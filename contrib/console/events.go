@@ -2,6 +2,7 @@ package console
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"reflect"
@@ -13,6 +14,7 @@ import (
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/contrib/eventtext"
 	"github.com/pocketmq/pocketmq/internal/advice"
+	"github.com/pocketmq/pocketmq/internal/neterr"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 )
 
@@ -69,7 +71,7 @@ func isDetail(e pocketmq.Event) bool {
 	case pocketmq.BrokerRegistered:
 		return e.ID != 0
 	case pocketmq.SlaveDisconnected:
-		return e.Err != nil && e.Err.Error() == "killed" // the master itself
+		return errors.Is(e.Err, neterr.ErrKilled) // the master itself
 	case pocketmq.MemberLeft:
 		return e.Reason == brokerStopped
 	}

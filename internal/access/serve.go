@@ -41,6 +41,4 @@ func FindAccounts(dirs []string) string {
 }
 
 // RandomCredentials returns those of an account for the servers, which tools do not list.
-func RandomCredentials() acl.Credentials {
-	return acl.NewCredentials(NewClusterAccount(), rand.Text())
-}
+func RandomCredentials() acl.Credentials { return acl.NewCredentials(NewClusterAccount(), rand.Text()) }

@@ -42,7 +42,6 @@ func WithoutGo(text string) string {
 		{"SyncFlush from", "flushDiskType=SYNC_FLUSH from"},
 		{"BrokerConfig.KeepUnconsumed", "pocketmq.keepUnconsumed"},
 		{"set KeepUnconsumed", "set pocketmq.keepUnconsumed"},
-		{"but KeepUnconsumed", "but pocketmq.keepUnconsumed"},
 		{"raise RetentionBytes", "raise pocketmq.retentionBytes"},
 		{"BrokerConfig.MaxBytes", "pocketmq.maxBytes"},
 		{"Config.MaxBytes", "pocketmq.maxBytes"}, // the store's

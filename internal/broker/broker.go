@@ -24,6 +24,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/chaos"
 	"github.com/pocketmq/pocketmq/internal/dropin"
 	"github.com/pocketmq/pocketmq/internal/inject"
+	"github.com/pocketmq/pocketmq/internal/neterr"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/originprops"
 	"github.com/pocketmq/pocketmq/message"
@@ -217,25 +218,21 @@ func (b *Broker) Close() error {
 	})
 }
 
-// errKilled, as the cause of a cancellation, makes replication links break off
-// without a closing message.
-var errKilled = errors.New("killed")
-
 // Kill stops the broker as a process crash does: written data stays.
-func (b *Broker) Kill() error { return b.stop(errKilled, (*store.Store).Kill) }
+func (b *Broker) Kill() error { return b.stop(neterr.ErrKilled, (*store.Store).Kill) }
 
 // PowerOff stops the broker as a power loss does: only synced data stays. It is for the brokers
 // of a Cluster that has a directory.
 func (b *Broker) PowerOff() error {
 	b.storage.Store().BeginPowerOff()
 	b.disk.Tracker.BeginPowerOff()
-	return b.stop(errKilled, func(st *store.Store) error {
+	return b.stop(neterr.ErrKilled, func(st *store.Store) error {
 		return errors.Join(st.PowerOff(), b.disk.Tracker.PowerOff(), b.state.MarkPowerLost())
 	})
 }
 
 // Discard stops a broker whose directory is about to be deleted.
-func (b *Broker) Discard() error { return b.stop(errKilled, (*store.Store).Discard) }
+func (b *Broker) Discard() error { return b.stop(neterr.ErrKilled, (*store.Store).Discard) }
 
 // WaitUserCode waits again for a FreeBytes call that outlasted the broker's stop.
 func (b *Broker) WaitUserCode() error {

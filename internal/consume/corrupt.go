@@ -34,11 +34,6 @@ func remarkOf(err error) string {
 // IsCorrupt reports whether a pull failed at a corrupt record.
 func IsCorrupt(err error) bool { return strings.Contains(remarkOf(err), remark.Corrupt) }
 
-// IsCorruptRecord is IsCorrupt, except for a corrupt index over an intact record.
-func IsCorruptRecord(err error) bool {
-	return strings.Contains(remarkOf(err), remark.Corrupt+remark.InLog)
-}
-
 // replicasIn returns the size of the broker group that an error gives, or 0.
 func replicasIn(err error) (n int) {
 	if _, rest, ok := strings.Cut(remarkOf(err), remark.Replicas); ok {
@@ -79,7 +74,7 @@ func (bc *brokerCalls) findCopy(ctx context.Context, q message.Queue, offset, ep
 		})
 		size = max(size, replicasIn(err))
 		switch {
-		case IsCorruptRecord(err):
+		case strings.Contains(remarkOf(err), remark.Corrupt+remark.InLog):
 			c.corrupt = err
 		case IsCorrupt(err):
 			c.badIndex = err

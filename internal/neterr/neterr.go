@@ -35,3 +35,6 @@ func is(err error, numbers ...syscall.Errno) bool {
 
 // ErrNoNameServer marks an error for which no name server has responded.
 var ErrNoNameServer = errors.New("no name server responded")
+
+// ErrKilled is the cause with which a killed broker breaks off its replication links, without a closing message.
+var ErrKilled = errors.New("killed")

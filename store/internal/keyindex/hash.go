@@ -9,10 +9,7 @@ func TopicHash(topic string) uint32 { return javahash.Extend(javahash.Extend(0, 
 // IndexService.buildKey and IndexFile.indexKeyHashMethod.
 func KeyHash(topic uint32, key string) uint32 {
 	h := int32(javahash.Extend(topic, key))
-	if h < 0 {
-		h = -h
-	}
-	return uint32(max(h, 0)) // math.MinInt32 has no absolute value
+	return uint32(max(h, -h, 0)) // math.MinInt32 has no absolute value
 }
 
 // sortByHash is a stable radix sort. spare is a buffer of the same length. The result is in one
