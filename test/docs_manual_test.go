@@ -221,6 +221,7 @@ import (
 	"github.com/pocketmq/pocketmq/migrate"
 	"github.com/pocketmq/pocketmq/mqtest"
 	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/rebalance"
 	"github.com/stretchr/testify/require"
 )
 

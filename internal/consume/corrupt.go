@@ -36,9 +36,8 @@ func IsCorrupt(err error) bool { return strings.Contains(remarkOf(err), remark.C
 
 // replicasIn returns the size of the broker group that an error gives, or 0.
 func replicasIn(err error) (n int) {
-	if _, rest, ok := strings.Cut(remarkOf(err), remark.Replicas); ok {
-		_, _ = fmt.Sscanf(rest, "%d]", &n) // n stays 0 if it is malformed
-	}
+	_, rest, _ := strings.Cut(remarkOf(err), remark.Replicas)
+	_, _ = fmt.Sscanf(rest, "%d]", &n) // n stays 0 if it is missing or malformed
 	return n
 }
 
