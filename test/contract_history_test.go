@@ -40,9 +40,11 @@ type changingGroup struct {
 
 type changingMessage struct {
 	sent                time.Time
-	due                 bool // it matches every filter and was acknowledged
-	retried             bool // a handler saw it as a retry
-	inPlace             bool // an orderly consumer on pulls has failed it
+	due                 bool                     // it matches every filter and was acknowledged
+	retried             bool                     // a handler saw it as a retry
+	inPlace             bool                     // an orderly consumer on pulls has failed it
+	local               bool                     // a concurrent consumer on pulls has retried it itself, because its send-back failed
+	pulledBy            *pocketmq.ConsumerConfig // that last pulled it from the topic
 	firstFailure        time.Time
 	failures, successes int
 }
@@ -96,7 +98,7 @@ func (g *changingGroup) change(rng *rand.Rand, end time.Time) {
 			}
 			cfg.Group, cfg.Subscriptions, cfg.From = changingName, map[string]pocketmq.Filter{changingName: filter()}, pocketmq.FromFirstOffset
 			cfg.MaxReconsume, cfg.Handler = changingRetries, func(ctx context.Context, msgs []*pocketmq.MessageExt) error {
-				return g.handle(ctx, msgs, cfg.Orderly && !cfg.Pop)
+				return g.handle(ctx, msgs, &cfg)
 			}
 			var err error
 			co, err = g.c.StartConsumer(ctx, cfg) // nil after an error
@@ -106,10 +108,14 @@ func (g *changingGroup) change(rng *rand.Rand, end time.Time) {
 	}
 }
 
-func (g *changingGroup) handle(ctx context.Context, msgs []*pocketmq.MessageExt, inPlace bool) error {
+func (g *changingGroup) handle(ctx context.Context, msgs []*pocketmq.MessageExt, by *pocketmq.ConsumerConfig) error {
+	inPlace := by.Orderly && !by.Pop
 	g.mu.Lock()
 	m, takes, fails := g.messages[string(msgs[0].Body)], time.Duration(g.rng.IntN(4)/3*4)*time.Second, g.rng.IntN(2) == 0
 	m.retried = m.retried || msgs[0].ReconsumeTimes > 0
+	if popped := msgs[0].Property(message.PropPopCK) != ""; !popped && !inPlace && msgs[0].Queue.Topic == changingName {
+		m.local, m.pulledBy = m.local || m.pulledBy == by && msgs[0].ReconsumeTimes > 0, by
+	}
 	g.mu.Unlock()
 	g.rec.Op("handle %s with count %d for %v, failing: %t", msgs[0].Body, msgs[0].ReconsumeTimes, takes, fails)
 	if err := succeedAfter(takes)(ctx, ""); err != nil {
@@ -156,9 +162,9 @@ func (g *changingGroup) check(durable bool) {
 		assert.True(t, expiries > 0 || a.msg.LastError() == errTrial.Error(), "dead letter %s has the error %q", a.msg.Body, a.msg.LastError())
 	}
 	for body, m := range g.messages {
-		// A failure is local while the broker is down, and with orderly pulls. If the consumer gives up
+		// A failure is local until the consumer has the broker's route again, and with orderly pulls. If the consumer gives up
 		// its queue during a fault, no broker learns of it, and a successor's filter may skip the message.
-		local := slices.ContainsFunc(g.faults, func(f [2]time.Time) bool {
+		local := m.local || slices.ContainsFunc(g.faults, func(f [2]time.Time) bool {
 			return (m.inPlace || !m.firstFailure.Before(f[0])) && !m.firstFailure.After(f[1])
 		})
 		due := m.due || m.retried && !local

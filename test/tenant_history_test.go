@@ -77,6 +77,9 @@ func startBusyTenant(t *testing.T, c *pocketmq.Cluster, rec *testenv.Run, end ti
 		LiteTopics: true, InvisibleDuration: 3 * time.Second, Handler: pocketmq.EachMessage(w.handleLite),
 	})
 	w.p = producer(t, c, pocketmq.ProducerConfig{Namespace: namespace, Retries: pocketmq.NoRetries})
+	first, err := w.p.Send(ctx, text("bursts", "first")) // the faults of a seed may fail every later send
+	require.NoError(t, err)
+	w.sent["first"] = first
 	w.wg.Go(func() {
 		for round := 0; time.Now().Before(end); round++ {
 			w.sendBurst(rng, round)
