@@ -8,62 +8,28 @@ import (
 	"github.com/pocketmq/pocketmq/examples/internal/walk"
 )
 
-// Colours of the chart.
-const (
-	colourSlow    = 1
-	colourFailing = 5
-	colourAvoided = 4
-)
-
 // chart draws the injected faults, and below them when each producer avoided each broker.
 func (s *street) chart(until time.Duration) *walk.Chart {
-	c := &walk.Chart{
-		Title:    "Broker faults and how producers avoid them",
-		Subtitle: "Top: injected faults. Bottom: one producer per preset, each sending ten messages per second.",
-		Moments:  s.moments,
-		Until:    until,
-		Legend: []walk.Key{
-			{Style: walk.Style{Colour: colourSlow}, Text: "slow: 600 ms for a message"},
-			{Style: walk.Style{Colour: colourFailing}, Text: "failing"},
-			{Style: walk.Style{Colour: colourAvoided}, Text: "avoided"},
-			{Style: walk.Style{Tick: true}, Text: "slow or failed attempt"},
-		},
-	}
-	groups := []string{"trouble"}
-	for _, shop := range s.shops {
-		groups = append(groups, shop.preset.name)
-	}
-	lane := make(map[string]int)
-	for _, group := range groups {
-		for _, broker := range brokers() {
-			lane[group+" "+broker] = len(c.Lanes)
-			c.Lanes = append(c.Lanes, walk.Lane{Group: group, Name: broker})
-		}
-	}
+	var faults []walk.Period
 	for _, a := range s.ailments {
-		colour := colourSlow
-		if a.what == "failing" {
-			colour = colourFailing
-		}
-		till := min(a.till, until)
-		c.Windows = append(c.Windows, walk.Window{
-			Lane: lane["trouble "+a.broker], From: a.from, Till: till, Style: walk.Style{Colour: colour},
-			Text: fmt.Sprintf("%s is %s from %s to %s", a.broker, a.what, walk.Seconds(a.from), walk.Seconds(till)),
-		})
+		faults = append(faults, walk.Period{Broker: a.broker, State: a.what, From: a.from, Till: a.till})
 	}
+	var senders []walk.Sender
 	for _, shop := range s.shops {
+		sender := walk.Sender{Name: shop.preset.name}
 		for _, w := range shop.avoided(s.log.Since(0)) {
-			c.Windows = append(c.Windows, walk.Window{
-				Lane: lane[shop.preset.name+" "+w.broker], From: w.from, Till: min(w.till, until), Style: walk.Style{Colour: colourAvoided},
-				Text: fmt.Sprintf("%s avoids %s from %s to %s", shop.preset.name, w.broker, walk.Seconds(w.from), walk.Seconds(w.till)),
-			})
+			sender.Avoided = append(sender.Avoided, walk.Period{Broker: w.broker, State: "avoided", From: w.from, Till: w.till})
 		}
 		for _, sale := range shop.between(0, until) {
 			for _, broker := range sale.isFaulty {
-				c.Ticks = append(c.Ticks, walk.Tick{Lane: lane[shop.preset.name+" "+broker], At: sale.at})
+				sender.Hits = append(sender.Hits, walk.Hit{Broker: broker, At: sale.at})
 			}
 		}
+		senders = append(senders, sender)
 	}
+	c := walk.Avoidance(brokers(), faults, senders, until)
+	c.Subtitle = "Top: injected faults. Bottom: one producer per preset, each sending ten messages per second. A slow broker takes 600 ms."
+	c.Moments = s.moments
 	return c
 }
 

@@ -11,7 +11,7 @@ import (
 
 // die: a member becomes unresponsive. Its connections stay open, as when a host loses its network or a
 // process hangs. (Network().Cut would reset them, as the end of a process does: brokers notice that at once.)
-func die(ctx context.Context, t *team, h *history, mail *mail) error {
+func die(ctx context.Context, t *team, h *walk.Owners, mail *mail) error {
 	clock := t.story.Clock
 	producer, err := t.cluster.StartProducer(ctx, pocketmq.ProducerConfig{})
 	if err != nil {
@@ -30,8 +30,8 @@ func die(ctx context.Context, t *team, h *history, mail *mail) error {
 	hers := carla.Assignment()
 	died := clock.Now()
 	t.cluster.Network().Drop(carla.ClientID(), "*")
-	h.silent["carla"] = died
-	h.note(died, "carla becomes unresponsive")
+	h.Silent["carla"] = died
+	h.Note(died, "carla becomes unresponsive")
 	delete(t.members, "carla")
 
 	// One message to each queue. Those in carla's queues, and in queues that the strategy leaves
@@ -59,7 +59,7 @@ func die(ctx context.Context, t *team, h *history, mail *mail) error {
 	if err != nil {
 		return err
 	}
-	h.note(clock.At(left.Time), "the brokers drop carla")
+	h.Note(clock.At(left.Time), "the brokers drop carla")
 	if err := t.settle(ctx, since, 30*time.Second, ordersQueues()); err != nil {
 		return err
 	}

@@ -67,7 +67,7 @@ func run(ctx context.Context, s *walk.Story, o walk.Options) error {
 		group: group, topic: orders, strategy: strategyOf(o.Strategy), handler: mail.handle,
 		members: make(map[string]*pocketmq.Consumer), printed: make(map[string]bool),
 	}
-	history := &history{clock: s.Clock, silent: make(map[string]time.Duration)}
+	history := &walk.Owners{Clock: s.Clock, Silent: make(map[string]time.Duration)}
 	var drawn []pocketmq.Event // the chart ends before POP, where no member holds a queue
 	for _, part := range []func() error{
 		func() error { return start(ctx, team, history) },
@@ -83,7 +83,7 @@ func run(ctx context.Context, s *walk.Story, o walk.Options) error {
 			return err
 		}
 	}
-	if err := s.Draw(history.chart("Queue owners, with "+o.Strategy, drawn), o.SVG, "shows the owner of each queue over time"); err != nil {
+	if err := s.Draw(history.Chart("Queue owners, with "+o.Strategy, drawn), o.SVG, "shows the owner of each queue over time"); err != nil {
 		return err
 	}
 	cluster.Network().HealAll()

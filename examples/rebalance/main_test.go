@@ -101,8 +101,8 @@ func TestChartMarksPartitionedConsumers(t *testing.T) {
 	at := func(s int) pocketmq.EventBase {
 		return pocketmq.EventBase{Time: begin.Add(time.Duration(s) * time.Second)}
 	}
-	h := &history{clock: walk.Clock{Begin: begin, Speed: 1}, silent: map[string]time.Duration{"anna": 3 * time.Second}}
-	c := h.chart("t", []pocketmq.Event{
+	h := &walk.Owners{Clock: walk.Clock{Begin: begin, Speed: 1}, Silent: map[string]time.Duration{"anna": 3 * time.Second}}
+	c := h.Chart("t", []pocketmq.Event{
 		pocketmq.Rebalanced{EventBase: at(1), Client: clientID("anna"), Topic: orders, After: []pocketmq.MessageQueue{q}},
 		pocketmq.Rebalanced{EventBase: at(9), Client: clientID("bert"), Topic: orders, After: []pocketmq.MessageQueue{q}},
 		pocketmq.MemberLeft{EventBase: at(10), Client: clientID("bert")},

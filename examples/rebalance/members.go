@@ -6,10 +6,11 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/examples/internal/walk"
 )
 
 // start: 16 queues and 3 consumers.
-func start(ctx context.Context, t *team, h *history) error {
+func start(ctx context.Context, t *team, h *walk.Owners) error {
 	t.story.Step("Three consumers share 16 queues")
 	t.story.Say(`A topic is a number of queues on its brokers; "orders" has 8 on broker-a and 8 on broker-b, a0 to b7
 		for short. Within a group each queue belongs to one consumer. There is no coordinator: each member queries
@@ -19,7 +20,7 @@ func start(ctx context.Context, t *team, h *history) error {
 	if err := t.hire(ctx, "anna", "bert", "carla"); err != nil {
 		return err
 	}
-	h.note(t.story.Clock.Now(), "3 consumers start")
+	h.Note(t.story.Clock.Now(), "3 consumers start")
 	for _, e := range t.log.Since(0) {
 		if e, ok := e.(pocketmq.BrokerRegistered); ok {
 			t.story.At(t.story.Clock.At(e.Time), "%s registered at the name server %s; so clients find it", e.Broker, e.Node)
@@ -29,7 +30,7 @@ func start(ctx context.Context, t *team, h *history) error {
 }
 
 // join: a fourth one.
-func join(ctx context.Context, t *team, h *history) error {
+func join(ctx context.Context, t *team, h *walk.Owners) error {
 	t.story.Step("A fourth one joins")
 	t.story.Say(`A consumer that starts sends heartbeats to the brokers. They notify the members, and all rebalance.
 		The old owner of a queue commits its offset, and the new owner resumes there. Messages that were being
@@ -39,7 +40,7 @@ func join(ctx context.Context, t *team, h *history) error {
 		return err
 	}
 	since := t.log.Len()
-	h.note(t.story.Clock.Now(), "dora joins")
+	h.Note(t.story.Clock.Now(), "dora joins")
 	if err := t.hire(ctx, "dora"); err != nil {
 		return err
 	}
@@ -47,7 +48,7 @@ func join(ctx context.Context, t *team, h *history) error {
 }
 
 // leave: a member closes, and unregisters.
-func leave(ctx context.Context, t *team, h *history) error {
+func leave(ctx context.Context, t *team, h *walk.Owners) error {
 	t.story.Step("One leaves")
 	t.story.Say(`bert is closed: he commits his offsets and unregisters, so the others are notified at once.`)
 	t.story.Line("")
@@ -55,7 +56,7 @@ func leave(ctx context.Context, t *team, h *history) error {
 		return err
 	}
 	since := t.log.Len()
-	h.note(t.story.Clock.Now(), "bert leaves")
+	h.Note(t.story.Clock.Now(), "bert leaves")
 	bert := t.members["bert"]
 	delete(t.members, "bert")
 	if err := bert.Close(); err != nil {

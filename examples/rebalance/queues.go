@@ -11,7 +11,7 @@ import (
 )
 
 // tooMany: 5 consumers on 4 queues, and the remedy.
-func tooMany(ctx context.Context, first *team, h *history) error {
+func tooMany(ctx context.Context, first *team, h *walk.Owners) error {
 	t := *first
 	t.group, t.topic, t.strategy = "auditors", audit, strategyOf("AVG")
 	t.members, t.printed = make(map[string]*pocketmq.Consumer), make(map[string]bool)
@@ -25,7 +25,7 @@ func tooMany(ctx context.Context, first *team, h *history) error {
 		return err
 	}
 	since := t.log.Len()
-	h.note(t.story.Clock.Now(), "5 consumers, 4 queues")
+	h.Note(t.story.Clock.Now(), "5 consumers, 4 queues")
 	if err := t.hire(ctx, "ed", "fay", "gus", "hope", "ivo"); err != nil {
 		return err
 	}
@@ -46,7 +46,7 @@ func tooMany(ctx context.Context, first *team, h *history) error {
 		return err
 	}
 	since = t.log.Len()
-	h.note(t.story.Clock.Now(), "audit gets 8 queues")
+	h.Note(t.story.Clock.Now(), "audit gets 8 queues")
 	if err := t.cluster.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: audit, ReadQueues: 4}); err != nil {
 		return err
 	}

@@ -3,9 +3,9 @@ package main
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/examples/internal/walk"
 	"github.com/pocketmq/pocketmq/rebalance"
 )
 
@@ -69,7 +69,7 @@ func (rooms) BrokerRoom(q pocketmq.MessageQueue) string {
 }
 
 func (rooms) ConsumerRoom(clientID string) string {
-	if name := nameOf(clientID); name == "anna" || name == "carla" {
+	if name := walk.NameOf(clientID); name == "anna" || name == "carla" {
 		return "north"
 	}
 	return "south"
@@ -118,9 +118,3 @@ func (s strategy) shares(queues []pocketmq.MessageQueue, members ...string) (map
 
 // In memory every client has this address.
 func clientID(member string) string { return "127.0.0.1@" + member }
-
-// nameOf returns the InstanceName in a client id.
-func nameOf(clientID string) string {
-	_, name, _ := strings.Cut(clientID, "@")
-	return name
-}

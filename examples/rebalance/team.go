@@ -86,7 +86,7 @@ func (t *team) held() map[string][]pocketmq.MessageQueue {
 	held := make(map[string][]pocketmq.MessageQueue)
 	for _, e := range t.log.Since(0) {
 		if r, ok := e.(pocketmq.Rebalanced); ok && r.Group == t.group {
-			held[nameOf(r.Client)] = r.After
+			held[walk.NameOf(r.Client)] = r.After
 		}
 	}
 	return held
@@ -97,7 +97,7 @@ func (t *team) held() map[string][]pocketmq.MessageQueue {
 func (t *team) holders() map[pocketmq.MessageQueue]string {
 	out := make(map[pocketmq.MessageQueue]string)
 	drop := func(client string) {
-		maps.DeleteFunc(out, func(_ pocketmq.MessageQueue, holder string) bool { return holder == nameOf(client) })
+		maps.DeleteFunc(out, func(_ pocketmq.MessageQueue, holder string) bool { return holder == walk.NameOf(client) })
 	}
 	for _, e := range t.log.Since(0) {
 		switch e := e.(type) {
@@ -105,7 +105,7 @@ func (t *team) holders() map[pocketmq.MessageQueue]string {
 			if e.Group == t.group {
 				drop(e.Client)
 				for _, q := range e.After {
-					out[q] = nameOf(e.Client)
+					out[q] = walk.NameOf(e.Client)
 				}
 			}
 		case pocketmq.MemberLeft:
@@ -119,7 +119,7 @@ func (t *team) holders() map[pocketmq.MessageQueue]string {
 func (t *team) leftSince(ctx context.Context, since int, name string) (left pocketmq.MemberLeft, err error) {
 	limit := t.story.Clock.Real(140*time.Second) + 10*time.Second
 	err = t.log.Await(ctx, limit, name+" leaves the group", func() (ok bool) {
-		left, ok = walk.Find(t.log.Since(since), func(e pocketmq.MemberLeft) bool { return e.Group == t.group && nameOf(e.Client) == name })
+		left, ok = walk.Find(t.log.Since(since), func(e pocketmq.MemberLeft) bool { return e.Group == t.group && walk.NameOf(e.Client) == name })
 		return ok
 	})
 	return left, err
@@ -132,7 +132,7 @@ func (t *team) idles(ctx context.Context, since int, name string) error {
 		idle = nil
 		for _, e := range t.log.Since(since) {
 			if e, ok := e.(pocketmq.ConsumerIdle); ok && e.Group == t.group {
-				idle = append(idle, nameOf(e.Client))
+				idle = append(idle, walk.NameOf(e.Client))
 			}
 		}
 		return slices.Contains(idle, name)
@@ -171,11 +171,11 @@ func (t *team) tell(since int) {
 		at := t.story.Clock.At(e.Base().Time)
 		switch e := e.(type) {
 		case pocketmq.MemberJoined:
-			once(e.Group, at, nameOf(e.Client)+" joined; the brokers notified the other members")
+			once(e.Group, at, walk.NameOf(e.Client)+" joined; the brokers notified the other members")
 		case pocketmq.MemberLeft:
-			once(e.Group, at, nameOf(e.Client)+" is out ("+e.Reason+"); the brokers notified the others")
+			once(e.Group, at, walk.NameOf(e.Client)+" is out ("+e.Reason+"); the brokers notified the others")
 		case pocketmq.ConsumerIdle:
-			once(e.Group, at, fmt.Sprintf("%s is idle: %d members, %d queues", nameOf(e.Client), e.Members, e.Queues))
+			once(e.Group, at, fmt.Sprintf("%s is idle: %d members, %d queues", walk.NameOf(e.Client), e.Members, e.Queues))
 		case pocketmq.RouteChanged:
 			if slices.Contains(e.Topics, t.topic) && len(t.printed) > 0 {
 				once(t.group, at, "the name server has another route of "+t.topic)
@@ -184,10 +184,10 @@ func (t *team) tell(since int) {
 			if e.Group != t.group {
 				break
 			}
-			i := slices.IndexFunc(changes, func(c *change) bool { return c.name == nameOf(e.Client) })
+			i := slices.IndexFunc(changes, func(c *change) bool { return c.name == walk.NameOf(e.Client) })
 			if i < 0 {
 				i = len(changes)
-				changes = append(changes, &change{name: nameOf(e.Client), before: e.Before, reason: e.Reason})
+				changes = append(changes, &change{name: walk.NameOf(e.Client), before: e.Before, reason: e.Reason})
 			}
 			changes[i].at, changes[i].after = at, e.After
 		}

@@ -16,6 +16,7 @@ import (
 // Chart is a timeline with one lane per subject, and windows in each lane. All times are cluster time.
 type Chart struct {
 	Title, Subtitle string
+	Axis            string // replaces the English label of the time axis
 	Lanes           []Lane // from top to bottom; equal groups follow each other
 	Windows         []Window
 	Ticks           []Tick
@@ -196,7 +197,8 @@ func (c *Chart) drawAxis(w io.Writer, lanesTop, bottom int) {
 		fmt.Fprintf(w, `<text x="%.1f" y="%d" text-anchor="middle">%g</text>`+"\n", x, bottom+18, float64(i)*step)
 	}
 	fmt.Fprintf(w, `<line x1="%d" y1="%d" x2="%d" y2="%d" stroke="#333333"/>`+"\n", left, bottom+1, chartWidth-right, bottom+1)
-	fmt.Fprintf(w, `<text x="%d" y="%d" text-anchor="middle">cluster time in seconds</text>`+"\n", left+(chartWidth-left-right)/2, bottom+36)
+	fmt.Fprintf(w, `<text x="%d" y="%d" text-anchor="middle">%s</text>`+"\n", left+(chartWidth-left-right)/2, bottom+36,
+		escape(cmp.Or(c.Axis, "cluster time in seconds")))
 }
 
 // niceStep is the least of 1, 2, 5, 10 ... that is not below atLeast.

@@ -1,4 +1,4 @@
-package main
+package walk
 
 import (
 	"fmt"
@@ -8,18 +8,24 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/examples/internal/walk"
 )
 
-// history draws the owner of each queue over time, from the events of the cluster.
-type history struct {
-	clock   walk.Clock
-	silent  map[string]time.Duration // members that were partitioned, and when
-	moments []walk.Moment
+// Owners draws the owner of each queue over time, from the events of the cluster.
+type Owners struct {
+	Clock   Clock
+	Silent  map[string]time.Duration // members that were partitioned, and when
+	moments []Moment
 }
 
-func (h *history) note(at time.Duration, text string) {
-	h.moments = append(h.moments, walk.Moment{At: at, Text: text})
+// Note marks an event in the chart.
+func (o *Owners) Note(at time.Duration, text string) {
+	o.moments = append(o.moments, Moment{At: at, Text: text})
+}
+
+// NameOf returns the InstanceName in a client ID.
+func NameOf(clientID string) string {
+	_, name, _ := strings.Cut(clientID, "@")
+	return name
 }
 
 // holding is a queue assigned to a member.
@@ -28,33 +34,34 @@ type holding struct {
 	from   time.Duration
 }
 
-func (h *history) chart(title string, events []pocketmq.Event) *walk.Chart {
-	c := &walk.Chart{
+// Chart draws the time until now.
+func (o *Owners) Chart(title string, events []pocketmq.Event) *Chart {
+	c := &Chart{
 		Title:    title,
 		Subtitle: "Each bar is a queue assigned to a consumer. Faded: the consumer is unresponsive but has not expired yet.",
-		Moments:  h.moments,
-		Until:    h.clock.Now(),
+		Moments:  o.moments,
+		Until:    o.Clock.Now(),
 	}
 	lanes := lanesOf(events)
 	for _, q := range lanes {
-		c.Lanes = append(c.Lanes, walk.Lane{Group: q.Topic, Name: fmt.Sprintf("%s queue %d", q.BrokerName, q.QueueID)})
+		c.Lanes = append(c.Lanes, Lane{Group: q.Topic, Name: fmt.Sprintf("%s queue %d", q.BrokerName, q.QueueID)})
 	}
 	colours := make(map[string]int)
 	for _, name := range membersOf(events) {
 		colours[name] = len(colours)
-		c.Legend = append(c.Legend, walk.Key{Style: walk.Style{Colour: colours[name]}, Text: name})
+		c.Legend = append(c.Legend, Key{Style: Style{Colour: colours[name]}, Text: name})
 	}
 	draw := func(q pocketmq.MessageQueue, was holding, till time.Duration) {
 		lane := slices.Index(lanes, q)
 		add := func(from, till time.Duration, faded bool, what string) {
 			if till > from {
-				c.Windows = append(c.Windows, walk.Window{
-					Lane: lane, From: from, Till: till, Style: walk.Style{Colour: colours[was.member], Faded: faded},
-					Text: fmt.Sprintf("%s %s %s from %s to %s", was.member, what, q, walk.Seconds(from), walk.Seconds(till)),
+				c.Windows = append(c.Windows, Window{
+					Lane: lane, From: from, Till: till, Style: Style{Colour: colours[was.member], Faded: faded},
+					Text: fmt.Sprintf("%s %s %s from %s to %s", was.member, what, q, Seconds(from), Seconds(till)),
 				})
 			}
 		}
-		cut, ok := h.silent[was.member]
+		cut, ok := o.Silent[was.member]
 		if !ok || cut >= till {
 			add(was.from, till, false, "holds")
 			return
@@ -71,10 +78,10 @@ func (h *history) chart(title string, events []pocketmq.Event) *walk.Chart {
 		}
 	}
 	for _, e := range events {
-		at := h.clock.At(e.Base().Time)
+		at := o.Clock.At(e.Base().Time)
 		switch e := e.(type) {
 		case pocketmq.Rebalanced:
-			member := nameOf(e.Client)
+			member := NameOf(e.Client)
 			for _, q := range e.Before {
 				if !slices.Contains(e.After, q) && now[q].member == member {
 					end(q, at)
@@ -88,7 +95,7 @@ func (h *history) chart(title string, events []pocketmq.Event) *walk.Chart {
 			}
 		case pocketmq.MemberLeft:
 			for q, was := range now {
-				if was.member == nameOf(e.Client) {
+				if was.member == NameOf(e.Client) {
 					end(q, at)
 				}
 			}
@@ -138,7 +145,7 @@ func membersOf(events []pocketmq.Event) []string {
 			slices.SortFunc(some, strings.Compare)
 			all, some, last = append(all, some...), nil, r.Topic
 		}
-		if name := nameOf(r.Client); !slices.Contains(all, name) && !slices.Contains(some, name) {
+		if name := NameOf(r.Client); !slices.Contains(all, name) && !slices.Contains(some, name) {
 			some = append(some, name)
 		}
 	}
