@@ -1,7 +1,6 @@
 package console
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
@@ -9,6 +8,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/faulttarget"
+	"github.com/pocketmq/pocketmq/internal/i18n"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -46,10 +46,10 @@ func (c *injections) setDelay(cluster *pocketmq.Cluster, node string, by time.Du
 		delete(c.delays, node)
 	}
 	if by == 0 {
-		c.log.note(node + " is no longer slowed down.")
+		c.log.note(i18n.T("%s is no longer slowed down.", node))
 		return
 	}
-	c.log.note(fmt.Sprintf("%s was slowed down by %v per send.", node, by))
+	c.log.note(i18n.T("%s was slowed down by %v per send.", node, by))
 	c.delays[node] = delay{by, cluster.Inject(pocketmq.Fault{Node: node, Code: protocol.CodeSendMessage, Delay: by})}
 }
 
@@ -67,7 +67,7 @@ func (c *injections) noteLinks(action string, by time.Duration, from string, to 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if action == "heal-all" {
-		c.log.note("All links were healed.")
+		c.log.note(i18n.T("All links were healed."))
 		c.cuts = nil
 		return
 	}
@@ -84,11 +84,22 @@ func (c *injections) noteLinks(action string, by time.Duration, from string, to 
 			c.cuts = append(c.cuts, cut{from, other})
 		}
 	}
-	format := map[string]string{
-		"cut": "%s was cut off from %s.", "drop": "%s was cut off from %s, without an error at either end.", "heal": "The link between %s and %s was healed.",
-		"cut-one-way": "What %s sends to %s is now discarded.", "delay": "The link between %s and %s now has a delay of " + by.String() + ".",
-	}[action]
-	c.log.note(strings.ReplaceAll(fmt.Sprintf(format, from, strings.Join(to, ", ")), faulttarget.Any, "every other node"))
+	a, b := targets(from), targets(to...)
+	c.log.note(map[string]i18n.Text{
+		"cut":         i18n.T("%s was cut off from %s.", a, b),
+		"drop":        i18n.T("%s was cut off from %s, without an error at either end.", a, b),
+		"heal":        i18n.T("The link between %s and %s was healed.", a, b),
+		"cut-one-way": i18n.T("What %s sends to %s is now discarded.", a, b),
+		"delay":       i18n.T("The link between %s and %s now has a delay of %v.", a, b, by),
+	}[action])
+}
+
+// targets names the ends of a link rule.
+func targets(names ...string) i18n.Text {
+	if slices.Contains(names, faulttarget.Any) {
+		return i18n.T("every other node")
+	}
+	return i18n.Verbatim(strings.Join(names, ", "))
 }
 
 // cutFrom returns the other targets of the cuts that name a broker, its group or its address.

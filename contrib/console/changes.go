@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/i18n"
 	"github.com/pocketmq/pocketmq/message"
 )
 
@@ -166,13 +167,13 @@ type controls struct{ kill, pause, resume, restart func() error }
 func (c *Console) control(r *http.Request, node string, do controls) error {
 	switch r.PathValue("action") {
 	case "kill":
-		return c.log.act(node+" was killed.", do.kill)
+		return c.log.act(i18n.T("%s was killed.", node), do.kill)
 	case "pause":
-		return c.log.act(node+" was paused.", do.pause)
+		return c.log.act(i18n.T("%s was paused.", node), do.pause)
 	case "resume":
-		return c.log.act(node+" was resumed.", do.resume)
+		return c.log.act(i18n.T("%s was resumed.", node), do.resume)
 	case "restart":
-		return c.log.act(node+" was restarted.", do.restart)
+		return c.log.act(i18n.T("%s was restarted.", node), do.restart)
 	}
 	return refuse(http.StatusNotFound, "unknown action %q: use kill, pause, resume or restart", r.PathValue("action"))
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"net/http"
 	"time"
+
+	"github.com/pocketmq/pocketmq/internal/i18n"
 )
 
 type chaosRequest struct {
@@ -34,7 +36,7 @@ func (c *Console) chaos(context.Context, *http.Request) (chaosStatus, error) {
 }
 
 func (c *Console) setChaos(ctx context.Context, r *http.Request, q chaosRequest) (chaosStatus, error) {
-	if err := c.cfg.Events.act("Chaos was set to "+q.Setting+".", func() error { return c.cluster.SetChaos(ctx, q.Setting) }); err != nil {
+	if err := c.cfg.Events.act(i18n.T("Chaos was set to %s.", q.Setting), func() error { return c.cluster.SetChaos(ctx, q.Setting) }); err != nil {
 		return chaosStatus{}, err
 	}
 	return c.chaos(ctx, r)

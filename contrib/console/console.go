@@ -18,6 +18,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/internal/advice"
+	"github.com/pocketmq/pocketmq/internal/i18n"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 )
 
@@ -58,7 +59,8 @@ type Console struct {
 	mux     *http.ServeMux
 	origins http.CrossOriginProtection
 
-	routes []route
+	routes  []route
+	chinese i18n.Catalog // of the page too
 
 	lessons   *lessons   // nil outside the demo
 	lessonRun *lessonRun // set if the cluster is that of a lesson
@@ -87,6 +89,13 @@ func New(cluster *pocketmq.Cluster, cfg Config) (*Console, error) {
 	if err != nil {
 		return nil, err
 	}
+	catalog, err := fs.ReadFile(files, "zh.json")
+	if err == nil {
+		c.chinese, err = i18n.Parse(catalog)
+	}
+	if err != nil {
+		return nil, err
+	}
 	c.mux.Handle("GET /{$}", http.FileServerFS(files))
 	for _, e := range entries {
 		c.mux.Handle("GET /"+e.Name(), http.FileServerFS(files))
@@ -96,7 +105,7 @@ func New(cluster *pocketmq.Cluster, cfg Config) (*Console, error) {
 		c.mux.Handle("GET /metrics", c.authorized(cfg.Metrics.ServeHTTP))
 	}
 	query(c, "overview", c.overview)
-	query(c, "events", c.events)
+	translated(c, "events", c.events)
 	query(c, "topics/{topic}", c.topic)
 	query(c, "topics/{topic}/messages", c.messages)
 	query(c, "messages/{id}", c.message)
@@ -179,6 +188,16 @@ func query[R any](c *Console, path string, serve func(context.Context, *http.Req
 		defer cancel()
 		return serve(ctx, r)
 	})
+}
+
+// translated registers a query in English, and GET /zh/<path> with its texts in Chinese. That one
+// is a part of the page, not of the API.
+func translated[R any](c *Console, path string, serve func(*http.Request, i18n.Catalog) (R, error)) {
+	query(c, path, func(_ context.Context, r *http.Request) (R, error) { return serve(r, nil) })
+	c.mux.Handle("GET /zh/"+path, c.authorized(func(w http.ResponseWriter, r *http.Request) {
+		resp, err := serve(r, c.chinese)
+		respond(w, resp, err)
+	}))
 }
 
 // wait registers a query that sets its own timeout.

@@ -1,7 +1,6 @@
 package console
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -12,8 +11,9 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
-	"github.com/pocketmq/pocketmq/contrib/eventtext"
+	"github.com/pocketmq/pocketmq/contrib/internal/sentence"
 	"github.com/pocketmq/pocketmq/internal/advice"
+	"github.com/pocketmq/pocketmq/internal/i18n"
 	"github.com/pocketmq/pocketmq/internal/neterr"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 )
@@ -38,7 +38,7 @@ type event struct {
 	Time   time.Time         `json:"time"`
 	Node   string            `json:"node"`
 	Type   string            `json:"type"`
-	Text   string            `json:"text"`
+	Text   i18n.Text         `json:"text"`
 	Detail bool              `json:"detail,omitempty"` // it only accompanies another event
 	Fields map[string]string `json:"fields"`
 
@@ -80,10 +80,11 @@ func isDetail(e pocketmq.Event) bool {
 
 // Record keeps e. Use it as ClusterConfig.OnEvent, or call it from there.
 func (l *Events) Record(e pocketmq.Event) {
-	v, text := reflect.Indirect(reflect.ValueOf(e)), advice.WithoutGo(eventtext.Sentence(e))
+	v, text := reflect.Indirect(reflect.ValueOf(e)), sentence.Of(e)
+	text.English = advice.WithoutGo(text.English)
 	kept := event{
 		Time: e.Base().Time, Node: e.Base().Node, Type: v.Type().Name(), Text: text, Detail: isDetail(e),
-		Fields: make(map[string]string), subject: subjectOf(e, text),
+		Fields: make(map[string]string), subject: subjectOf(e, text.English),
 	}
 	for _, f := range reflect.VisibleFields(v.Type()) {
 		value := v.FieldByIndex(f.Index)
@@ -140,7 +141,7 @@ func (l *Events) endAvoidances(now time.Time) {
 		l.add(event{
 			Time: e.Until, Node: e.Node, Type: avoidanceEndedType, Fields: map[string]string{"Broker": e.Broker},
 			subject: subject{avoidance{e.Node, e.Broker}.String(), "ended"},
-			Text:    fmt.Sprintf("%s may send to %s again, because it has avoided it for %v.", e.Node, e.Broker, e.Until.Sub(e.Time).Round(100*time.Millisecond)),
+			Text:    i18n.T("%s may send to %s again, because it has avoided it for %v.", e.Node, e.Broker, e.Until.Sub(e.Time).Round(100*time.Millisecond)),
 		})
 	}
 }
@@ -168,19 +169,20 @@ func (l *Events) followAvoidances(producers []*pocketmq.Producer) {
 }
 
 // note records an action, and returns the event's number. l may be nil.
-func (l *Events) note(text string) int64 {
+func (l *Events) note(text i18n.Text) int64 {
 	if l == nil {
 		return 0
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.endAvoidances(time.Now())
-	l.add(event{Time: time.Now(), Node: "console", Type: actionType, Text: truncate.To(text, maxFieldRunes), Fields: map[string]string{}})
+	text.English = truncate.To(text.English, maxFieldRunes)
+	l.add(event{Time: time.Now(), Node: "console", Type: actionType, Text: text, Fields: map[string]string{}})
 	return l.last
 }
 
 // act records an action before its effects, and removes it again if it fails. l may be nil.
-func (l *Events) act(text string, action func() error) error {
+func (l *Events) act(text i18n.Text, action func() error) error {
 	seq := l.note(text)
 	err := action()
 	if err != nil && l != nil {
@@ -217,7 +219,7 @@ type eventList struct {
 	Events []event `json:"events"` // oldest first
 }
 
-func (c *Console) events(_ context.Context, r *http.Request) (eventList, error) {
+func (c *Console) events(r *http.Request, language i18n.Catalog) (eventList, error) {
 	c.cfg.Events.followAvoidances(c.cluster.Producers())
 	p := parameters(r, "after", "view", "text", "last")
 	events, view := c.cfg.Events.after(p.number("after", 0, 0, 1<<62)), p.Get("view")
@@ -231,6 +233,9 @@ func (c *Console) events(_ context.Context, r *http.Request) (eventList, error) 
 		// The cluster's events arrive after a delay, and so may follow a later action.
 		slices.SortStableFunc(events, func(a, b event) int { return a.Time.Compare(b.Time) })
 		events = mergeRepeats(events)
+	}
+	for i := 0; i < len(events) && language != nil; i++ {
+		events[i].Text = i18n.Verbatim(truncate.To(advice.WithoutGo(events[i].Text.In(language)), 3*maxFieldRunes))
 	}
 	words := strings.Fields(strings.ToLower(p.Get("text")))
 	events = slices.DeleteFunc(events, func(e event) bool {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/contrib/console/internal/lesson"
+	"github.com/pocketmq/pocketmq/internal/i18n"
 )
 
 // lessons runs one lesson of a Demo at a time. The zero value is ready to use.
@@ -104,7 +105,7 @@ func (l *lessons) runOf(r *http.Request) (*lessonRun, error) {
 
 func (c *Console) addLessonRoutes(l *lessons) {
 	c.lessons = l
-	query(c, "lessons", c.listLessons)
+	translated(c, "lessons", c.listLessons)
 	change(c, "lessons/{lesson}/start", c.startLesson)
 	change(c, "lesson-runs/{run}/steps/{step}", c.takeStep)
 	change(c, "lesson-runs/{run}/stop", c.stopLesson)
@@ -169,14 +170,17 @@ type lessonProgress struct {
 
 type progress = lesson.Progress
 
-func (run *lessonRun) describe() lessonProgress {
-	return lessonProgress{run.id, run.Lesson, run.changed.Load(), run.Progress()}
+func (run *lessonRun) describe(language i18n.Catalog) lessonProgress {
+	return lessonProgress{run.id, run.Lesson.In(language), run.changed.Load(), run.Progress(language)}
 }
 
-func (c *Console) listLessons(context.Context, *http.Request) (lessonList, error) {
-	list := lessonList{Lessons: lesson.All(), Inside: c.lessonRun != nil}
+func (c *Console) listLessons(_ *http.Request, language i18n.Catalog) (lessonList, error) {
+	list := lessonList{Inside: c.lessonRun != nil}
+	for _, l := range lesson.All() {
+		list.Lessons = append(list.Lessons, l.In(language))
+	}
 	if run := c.lessons.running(); run != nil && (!list.Inside || run == c.lessonRun) {
-		list.Run = new(run.describe())
+		list.Run = new(run.describe(language))
 	}
 	return list, nil
 }
@@ -191,7 +195,7 @@ func (c *Console) startLesson(ctx context.Context, r *http.Request, _ none) (les
 	if err != nil {
 		return lessonProgress{}, err
 	}
-	return run.describe(), nil
+	return run.describe(nil), nil
 }
 
 func (c *Console) takeStep(_ context.Context, r *http.Request, _ none) (lessonProgress, error) {
@@ -201,7 +205,7 @@ func (c *Console) takeStep(_ context.Context, r *http.Request, _ none) (lessonPr
 	}
 	number, _ := strconv.Atoi(r.PathValue("step")) // 0 is refused
 	err = run.Take(number)
-	return run.describe(), err
+	return run.describe(nil), err
 }
 
 func (c *Console) stopLesson(_ context.Context, r *http.Request, _ none) (none, error) {

@@ -21,6 +21,12 @@ type lessonRun struct {
 	ID      string
 	Changed bool
 	lesson.Progress
+	Steps []lessonStep `json:"steps"`
+}
+
+type lessonStep struct {
+	Title, State, Result string
+	Figures              []int
 }
 
 // learner uses the console of a demo in virtual time.
@@ -60,7 +66,7 @@ func (l learner) start(name string) (runID string) {
 }
 
 // take runs a step to its end.
-func (l learner) take(runID string, number int) lesson.Step {
+func (l learner) take(runID string, number int) lessonStep {
 	l.post(fmt.Sprint("lesson-runs/", runID, "/steps/", number), "")
 	for {
 		time.Sleep(time.Second)
@@ -72,7 +78,7 @@ func (l learner) take(runID string, number int) lesson.Step {
 }
 
 // finish runs a lesson, and returns its steps and final counts.
-func (l learner) finish(name string) ([]lesson.Step, lesson.Counts) {
+func (l learner) finish(name string) ([]lessonStep, lesson.Counts) {
 	id := l.start(name)
 	for i := range l.run().Steps {
 		time.Sleep(testenv.Size(0, 45*time.Second)) // the learner reads

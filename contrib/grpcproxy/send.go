@@ -70,7 +70,8 @@ func (s *service) SendMessage(ctx context.Context, q *pb.SendMessageRequest) (*p
 			if sent != nil {
 				entry.TransactionId, entry.Offset, entry.RecallHandle = m.MsgID, sent.Offset, sent.RecallHandle
 			} else if failed = err; m.Type == proxy.Delay &&
-				errors.Is(err, protocol.ErrIllegalMessage) && strings.Contains(protocol.AsError(err).Remark, message.PropTimerDeliverMs) { // the broker names the property
+				errors.Is(err, protocol.ErrIllegalMessage) && strings.Contains(protocol.AsError(err).Remark,
+				message.PropTimerDeliverMs) { // the broker names the property
 				err = refuse(pb.Code_ILLEGAL_DELIVERY_TIME, "%v", err)
 			}
 			entry.Status = statusOf(err)

@@ -1,5 +1,7 @@
 // Requests to the console's API, and the types of its responses.
 
+import {chinese, tr} from './language.js';
+
 /** @typedef {import('./openapi.js').components['schemas']} Schemas */
 
 /**
@@ -11,13 +13,14 @@
  */
 export async function call(path, body) {
   const token = sessionStorage.getItem('token'), headers = new Headers(token ? {Authorization: `Bearer ${token}`} : {});
+  const translated = chinese && /^(events\?|lessons$)/.test(path); // the API is English
   if (body) headers.set('Content-Type', 'application/json');
-  const response = await fetch(`api/${path}`, body ? {method: 'POST', headers, body: JSON.stringify(body)} : {headers})
-    .catch(() => { throw new Error('The server does not respond.'); });
+  const response = await fetch(`${translated ? 'zh' : 'api'}/${path}`, body ? {method: 'POST', headers, body: JSON.stringify(body)} : {headers})
+    .catch(() => { throw new Error(tr('The server does not respond.')); });
   document.getElementById('login')?.toggleAttribute('hidden', response.status !== 401);
-  if (response.status === 401) throw new Error(token ? 'The token is wrong.' : 'This console needs its token.');
+  if (response.status === 401) throw new Error(token ? tr('The token is wrong.') : tr('This console needs its token.'));
   /** @type {unknown} */
-  const data = await response.json().catch(() => ({error: `The server answered ${response.status}.`}));
+  const data = await response.json().catch(() => ({error: tr('The server answered {0}.', response.status)}));
   if (!response.ok) throw new Error(/** @type {Schemas['Error']} */ (data).error);
   return /** @type {T} */ (data);
 }

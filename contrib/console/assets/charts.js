@@ -3,6 +3,7 @@
 import {clock, colors, count, el} from './dom.js';
 import {sentence} from './events.js';
 import {peak} from './history.js';
+import {tr} from './language.js';
 
 /** @import {Schemas} from './api.js' */
 /** @import {Line, Point} from './history.js' */
@@ -44,5 +45,5 @@ export function chart(title, all, events) {
         el('line', {x1: at, x2: at, y1: 6, y2: 110}), el('circle', {cx: at, cy: 5, r: 3.5})))),
     el('div', {class: 'row'},
       lines.map((line, i) => el('span', {class: `legend c${i}`}, line.name, ' ', el('b', {}, count(line.points.at(-1)?.[1] ?? (line.points.length ? null : 0))))),
-      all.length > lines.length && el('span', {class: 'muted'}, `the highest of ${count(all.length)}`)));
+      all.length > lines.length && el('span', {class: 'muted'}, tr('the highest of {0}', count(all.length)))));
 }

@@ -4,6 +4,7 @@ import {call, forget} from './api.js';
 import {byId, el, patch, reason} from './dom.js';
 import {confirmed, forms} from './forms.js';
 import {History} from './history.js';
+import {tr, translatePage} from './language.js';
 import {drawTraffic} from './picture.js';
 import {visible} from './text.js';
 import {pages} from './views.js';
@@ -47,8 +48,8 @@ async function draw() {
   if (!now) return;
   byId('cluster').textContent = now.cluster;
   byId('lessons-link').hidden = !now.lessons;
-  byId('mode').textContent = now.allowChanges ? 'changes allowed' : 'read-only';
-  show('chaos', now.chaos === 'off' ? '' : `Chaos is on, with the setting ${now.chaos}. The events list the injected faults.`, false);
+  byId('mode').textContent = now.allowChanges ? tr('changes allowed') : tr('read-only');
+  show('chaos', now.chaos === 'off' ? '' : tr('Chaos is on, with the setting {0}. The events list the injected faults.', now.chaos), false);
   patch(byId('topic-names'), now.topics.filter(t => !t.system).map(t => el('option', {value: t.name})));
   for (const a of document.querySelectorAll('nav a')) a.ariaCurrent = a.getAttribute('href') === `#${page}` ? 'page' : null;
   for (const form of document.forms) {
@@ -195,6 +196,7 @@ function navigate() {
   void draw();
 }
 
+translatePage();
 addEventListener('hashchange', navigate);
 navigate();
 for (;;) {

@@ -1,5 +1,6 @@
 // Builders of elements. Strings become text nodes and are never parsed as markup.
 
+import {tr} from './language.js';
 import {visible} from './text.js';
 
 const svgTags = new Set(['svg', 'g', 'title', 'path', 'line', 'circle', 'text']);
@@ -79,7 +80,7 @@ export function byId(id) {
 /** Is shown as "none" where a number is expected. */
 export const noNumber = NaN;
 /** @param {number | null} n */
-export const count = n => (n === null ? 'unknown' : Number.isNaN(n) ? 'none' : Math.round(n).toLocaleString('en'));
+export const count = n => (n === null ? tr('unknown') : Number.isNaN(n) ? tr('none') : Math.round(n).toLocaleString('en'));
 /** @param {string | number} t */
 export const clock = t => new Date(t).toLocaleTimeString('sv');
 /** @param {string | undefined} t */

@@ -4,6 +4,7 @@ import {call} from './api.js';
 import {chart} from './charts.js';
 import {count, el, table, warning} from './dom.js';
 import {eventList} from './events.js';
+import {tr} from './language.js';
 import {picture} from './picture.js';
 
 /** @import {Schemas} from './api.js' */
@@ -11,12 +12,12 @@ import {picture} from './picture.js';
 
 /** @type {[keyof Schemas['LessonCounts'], string, string][]} */
 const counters = [
-  ['sent', 'sent', 'acknowledged by a broker'],
-  ['delivered', 'delivered', 'finished by a handler at least once'],
-  ['waiting', 'waiting', 'sent, but not yet delivered'],
-  ['duplicated', 'duplicated', 'deliveries after the first'],
-  ['lost', 'lost', 'sent, but never delivered, although the consumers have read all that the brokers have'],
-  ['failed', 'failed sends', 'the producer got an error; the message may still have been stored'],
+  ['sent', tr('sent'), tr('acknowledged by a broker')],
+  ['delivered', tr('delivered'), tr('finished by a handler at least once')],
+  ['waiting', tr('waiting'), tr('sent, but not yet delivered')],
+  ['duplicated', tr('duplicated'), tr('deliveries after the first')],
+  ['lost', tr('lost'), tr('sent, but never delivered, although the consumers have read all that the brokers have')],
+  ['failed', tr('failed sends'), tr('the producer got an error; the message may still have been stored')],
 ];
 
 let root = './'; // of the demo's own console
@@ -53,13 +54,13 @@ document.addEventListener('click', ({target}) => {
 /** @type {(s: State, list: Schemas['LessonList']) => import('./dom.js').Child} */
 function catalogue(s, {lessons, run}) {
   return [
-    el('h2', {}, 'Lessons'),
-    el('p', {class: 'muted'}, 'Each lesson takes a few steps on a real cluster of its own, with shortened timeouts. One runs at a time.',
-      !s.now.allowChanges && ' This console is read-only, so it cannot start one.'),
+    el('h2', {}, tr('Lessons')),
+    el('p', {class: 'muted'}, tr('Each lesson takes a few steps on a real cluster of its own, with shortened timeouts. One runs at a time.'),
+      !s.now.allowChanges && [' ', tr('This console is read-only, so it cannot start one.')]),
     el('div', {class: 'lessons'}, lessons.map(l => el('section', {class: 'card', 'data-key': l.id},
       el('h2', {}, l.title), el('p', {}, l.about),
-      el('div', {class: 'row'}, button(s, 'Start', `lessons/${l.id}/start`, 'primary'),
-        run?.lesson.id === l.id && el('a', {href: `${root}lessons/${run.id}/#lessons`}, 'Continue'))))),
+      el('div', {class: 'row'}, button(s, tr('Start'), `lessons/${l.id}/start`, 'primary'),
+        run?.lesson.id === l.id && el('a', {href: `${root}lessons/${run.id}/#lessons`}, tr('Continue')))))),
   ];
 }
 
@@ -70,17 +71,19 @@ function stepCard(s, run, lessons) {
   const card = (title, text, control) => el('section', {class: 'card step'}, el('h3', {}, title), el('p', {}, text), control);
   if (!step) {
     const next = lessons[lessons.findIndex(l => l.id === run.lesson.id) + 1];
-    return card('Lesson complete', run.lesson.conclusion,
-      next ? button(s, `Next lesson: ${next.title}`, `lessons/${next.id}/start`, 'primary') : button(s, 'Back to the lessons', `lesson-runs/${run.id}/stop`, 'primary'));
+    return card(tr('Lesson complete'), run.lesson.conclusion,
+      next ? button(s, tr('Next lesson: {0}', next.title), `lessons/${next.id}/start`, 'primary')
+        : button(s, tr('Back to the lessons'), `lesson-runs/${run.id}/stop`, 'primary'));
   }
-  const title = `Step ${count(i + 1)} of ${count(run.steps.length)}: ${step.title}`, running = step.state === 'running';
-  if (step.state === 'failed') return card(title, `This step could not finish: ${step.result ?? ''}.`, button(s, 'Restart the lesson', `lessons/${run.lesson.id}/start`, 'primary'));
-  return card(title, step.watch, button(s, running ? 'Running…' : step.button, `lesson-runs/${run.id}/steps/${count(i + 1)}`, 'primary', running));
+  const title = tr('Step {0} of {1}: {2}', count(i + 1), count(run.steps.length), step.title), running = step.state === 'running';
+  if (step.state === 'failed') return card(title, tr('This step could not finish: {0}.', step.result ?? ''),
+    button(s, tr('Restart the lesson'), `lessons/${run.lesson.id}/start`, 'primary'));
+  return card(title, step.watch, button(s, running ? tr('Running…') : step.button, `lesson-runs/${run.id}/steps/${count(i + 1)}`, 'primary', running));
 }
 
 /** @param {State} s */
 export async function lessonsPage(s) {
-  if (!s.now.lessons) return el('p', {class: 'muted'}, 'Only the demo has lessons: run pocketmq demo.');
+  if (!s.now.lessons) return el('p', {class: 'muted'}, tr('Only the demo has lessons: run pocketmq demo.'));
   /** @type {Schemas['LessonList']} */
   const list = await call('lessons');
   root = list.inside ? '../../' : './';
@@ -90,17 +93,21 @@ export async function lessonsPage(s) {
   return [
     problems,
     el('div', {class: 'row lesson-title'}, el('h2', {}, run.lesson.title),
-      el('span', {class: 'behind grow'}, run.changed && 'You have changed this cluster yourself, so results may differ from the explanations.'),
-      el('a', {href: `${root}#lessons`}, 'All lessons'), button(s, 'Restart lesson', `lessons/${run.lesson.id}/start`), button(s, 'End lesson', `lesson-runs/${run.id}/stop`)),
+      el('span', {class: 'behind grow'}, run.changed && tr('You have changed this cluster yourself, so results may differ from the explanations.')),
+      el('a', {href: `${root}#lessons`}, tr('All lessons')), button(s, tr('Restart lesson'), `lessons/${run.lesson.id}/start`),
+        button(s, tr('End lesson'), `lesson-runs/${run.id}/stop`)),
     el('div', {class: 'lesson'},
-      el('section', {class: 'card result', role: 'status'}, el('h3', {}, last ? `What happened: ${last.title}` : 'In this lesson'), el('p', {}, last?.result ?? run.lesson.about)),
+      el('section', {class: 'card result', role: 'status'}, el('h3', {}, last ? tr('What happened: {0}', last.title) : tr('In this lesson')),
+        el('p', {}, last?.result ?? run.lesson.about)),
       stepCard(s, run, list.lessons),
       el('dl', {class: 'card counts'}, counters.map(([key, label, meaning]) =>
         el('div', {class: run.counts[key] > 0 && key, 'data-count': key, title: meaning}, el('dt', {}, label), el('dd', {}, count(run.counts[key])))))),
     await picture(s, run.hanging),
     el('div', {class: 'lesson evidence'},
-      run.lesson.chart === 'lag' ? chart('Lag in messages', s.history.lines('lag'), s.events) : chart('Sent per second, by broker group', s.history.lines('sent'), s.events),
-      el('div', {class: 'figures'}, table(['Step', ...run.columns], run.steps.flatMap(step => (step.figures ? [[step.title, ...step.figures]] : [])), 'The figures of each step will appear here.')),
-      el('div', {class: 'latest', tabindex: 0, role: 'region', 'aria-label': 'Latest events'}, eventList(s.events.slice(-12)))),
+      run.lesson.chart === 'lag' ? chart(tr('Lag in messages'), s.history.lines('lag'), s.events)
+        : chart(tr('Sent per second, by broker group'), s.history.lines('sent'), s.events),
+      el('div', {class: 'figures'}, table([tr('Step'), ...run.columns], run.steps.flatMap(step => (step.figures ? [[step.title, ...step.figures]] : [])),
+        tr('The figures of each step will appear here.'))),
+      el('div', {class: 'latest', tabindex: 0, role: 'region', 'aria-label': tr('Latest events')}, eventList(s.events.slice(-12)))),
   ];
 }

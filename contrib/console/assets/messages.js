@@ -2,6 +2,7 @@
 
 import {cached, call} from './api.js';
 import {badge, count, el, link, moment, queueName, reason, table, warning} from './dom.js';
+import {tr} from './language.js';
 import {indented} from './text.js';
 
 /** @import {Schemas} from './api.js' */
@@ -10,8 +11,9 @@ import {indented} from './text.js';
 
 /** @type {Record<Schemas['Delivery']['state'], [text: string, kind: string]>} */
 const states = {
-  waiting: ['not delivered yet', ''], inFlight: ['delivered, not acknowledged', 'warn'], retrying: ['waits for a retry', 'warn'], dead: ['dead letter', 'bad'],
-  consumed: ['consumed', 'c2'], filtered: ['filtered out', ''], passed: ['consumed or filtered out', 'c2'],
+  waiting: [tr('not delivered yet'), ''], inFlight: [tr('delivered, not acknowledged'), 'warn'], retrying: [tr('waits for a retry'), 'warn'],
+    dead: [tr('dead letter'), 'bad'],
+  consumed: [tr('consumed'), 'c2'], filtered: [tr('filtered out'), ''], passed: [tr('consumed or filtered out'), 'c2'],
 };
 
 /** @param {Schemas['Message']} m */
@@ -34,9 +36,9 @@ export async function wholeBody(offsetId, listed) {
     const m = listed && !listed.truncated ? listed : await cached(`messages/${offsetId}`), text = formatted.get(m) ?? indented(bodyOf(m));
     formatted.set(m, text);
     return [el('pre', {class: 'text', tabindex: 0}, text),
-      text !== bodyOf(m) && el('details', {}, el('summary', {}, 'As stored'), el('pre', {class: 'text', tabindex: 0}, bodyOf(m)))];
+      text !== bodyOf(m) && el('details', {}, el('summary', {}, tr('As stored')), el('pre', {class: 'text', tabindex: 0}, bodyOf(m)))];
   } catch (e) {
-    return [warning(`The whole body cannot be read: ${reason(e)}`), listed && el('pre', {class: 'text'}, bodyOf(listed))];
+    return [warning(tr('The whole body cannot be read: {0}', reason(e))), listed && el('pre', {class: 'text'}, bodyOf(listed))];
   }
 }
 
@@ -45,21 +47,22 @@ async function deliveries(m) {
   try {
     /** @type {Schemas['DeliveryList']} */
     const list = await cached(`messages/${m.offsetId}/groups`, 3000);
-    return [warning(list.warning), list.groups.length === 0 && el('p', {class: 'muted'}, 'No consumer group reads this topic.'),
+    return [warning(list.warning), list.groups.length === 0 && el('p', {class: 'muted'}, tr('No consumer group reads this topic.')),
       el('ul', {class: 'deliveries'}, list.groups.map(d => el('li', {'data-key': d.group}, link('groups', d.group), ' ', badge(...states[d.state]), ' ', el('span', {class: 'text muted'},
-        [d.failures > 0 && `${count(d.failures)} failed`, d.due && `next attempt ${moment(d.due)}`, d.lastError].filter(Boolean).join(' · ')))))];
+        [d.failures > 0 && tr('{0} failed', count(d.failures)), d.due && tr('next attempt {0}', moment(d.due)), d.lastError].filter(Boolean).join(' · ')))))];
   } catch (e) {
-    return warning(`Its consumer groups are unknown: ${reason(e)}`);
+    return warning(tr('Its consumer groups are unknown: {0}', reason(e)));
   }
 }
 
 /** @param {Schemas['TraceStep']} step */
 function traceText({kind, group, tookMs, success, retries, decision = ''}) {
+  const took = count(tookMs);
   return {
-    Pub: `${group} ${success ? 'sent it' : 'failed to send it'} in ${count(tookMs)} ms`,
-    SubBefore: `a handler of ${group} began${retries ? ` retry ${count(retries)}` : ''}`,
-    SubAfter: `the handler of ${group} ${success ? 'succeeded' : 'failed'} after ${count(tookMs)} ms`,
-    EndTransaction: `${group} ended its transaction with ${decision}`,
+    Pub: success ? tr('{0} sent it in {1} ms', group, took) : tr('{0} failed to send it in {1} ms', group, took),
+    SubBefore: retries ? tr('a handler of {0} began retry {1}', group, count(retries)) : tr('a handler of {0} began', group),
+    SubAfter: success ? tr('the handler of {0} succeeded after {1} ms', group, took) : tr('the handler of {0} failed after {1} ms', group, took),
+    EndTransaction: tr('{0} ended its transaction with {1}', group, decision),
   }[kind];
 }
 
@@ -68,17 +71,18 @@ async function trace(m) {
   try {
     /** @type {Schemas['Trace']} */
     const {steps, warning: problem} = await cached(`messages/${m.offsetId}/trace`, 3000);
-    return [warning(problem), steps.length > 0 && el('ol', {class: 'deliveries trace', 'aria-label': 'Trace'},
+    return [warning(problem), steps.length > 0 && el('ol', {class: 'deliveries trace', 'aria-label': tr('Trace')},
       steps.map(step => el('li', {}, el('time', {class: 'muted'}, moment(step.time)), ' ', el('span', {class: 'text'}, traceText(step)))))];
   } catch (e) {
-    return warning(`Its trace is unknown: ${reason(e)}`);
+    return warning(tr('Its trace is unknown: {0}', reason(e)));
   }
 }
 
 /** @type {(s: State, m: Schemas['Message'], withGroups: boolean) => Promise<Element>} */
 async function details(s, m, withGroups) {
-  const facts = [['ID', m.id], ['Offset ID', m.offsetId], ['Topic', m.topic], ['Sharding key', m.shardingKey], ['Retries', m.retries], ['Size', `${count(m.bodySize)} bytes`]].filter(([, value]) => value);
-  return el('details', {'data-opens': m.offsetId}, el('summary', {class: 'text'}, preview(bodyOf(m)) || '(empty)'),
+  const facts = [['ID', m.id], [tr('Offset ID'), m.offsetId], [tr('Topic'), m.topic], [tr('Sharding key'), m.shardingKey], [tr('Retries'), m.retries],
+    [tr('Size'), tr('{0} bytes', count(m.bodySize))]].filter(([, value]) => value);
+  return el('details', {'data-opens': m.offsetId}, el('summary', {class: 'text'}, preview(bodyOf(m)) || tr('(empty)')),
     s.opened.has(m.offsetId) && [
       el('div', {}, await wholeBody(m.offsetId, m)),
       el('dl', {}, [...facts, ...Object.entries(m.properties ?? {})].map(([name, value]) => [el('dt', {class: 'text'}, name), el('dd', {class: 'text'}, value)])),
@@ -108,8 +112,10 @@ export async function messageList(s, {path, empty, search = false, heads = [], c
   ]));
   return [
     warning(list.warning),
-    el('div', {'data-key': 'pages'}, pager(path, `Page ${trail.length + 1}`, trail.length > 0 && trail.slice(0, -1).join(' '), list.next !== undefined && [...trail, list.next].join(' '))),
-    el('div', {class: 'messages', 'data-key': 'messages'}, table(['Stored', 'Queue', 'Tag', 'Keys', 'Body', ...heads], rows, empty, list.messages.map(m => m.offsetId))),
+    el('div', {'data-key': 'pages'}, pager(path, tr('Page {0}', trail.length + 1), trail.length > 0 && trail.slice(0, -1).join(' '),
+      list.next !== undefined && [...trail, list.next].join(' '))),
+    el('div', {class: 'messages', 'data-key': 'messages'},
+      table([tr('Stored'), tr('Queue'), tr('Tag'), tr('Keys'), tr('Body'), ...heads], rows, empty, list.messages.map(m => m.offsetId))),
   ];
 }
 
@@ -120,5 +126,6 @@ export async function messageList(s, {path, empty, search = false, heads = [], c
 export function pager(input, text, previous, next) {
   /** @type {(label: string, value: string | false) => Element} */
   const button = (label, value) => el('button', {'data-choose': value !== false && input, value, 'aria-disabled': value === false && 'true'}, label);
-  return (previous !== false || next !== false) && el('div', {class: 'row pager'}, button('Previous', previous), el('span', {class: 'muted'}, text), button('Next', next));
+  return (previous !== false || next !== false)
+    && el('div', {class: 'row pager'}, button(tr('Previous'), previous), el('span', {class: 'muted'}, text), button(tr('Next'), next));
 }

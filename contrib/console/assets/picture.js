@@ -2,6 +2,7 @@
 
 import {cached, call} from './api.js';
 import {action, badge, colors, count, el, link, patch, queueName, shortName, warning} from './dom.js';
+import {tr} from './language.js';
 
 /** @import {Schemas} from './api.js' */
 /** @import {State} from './console.js' */
@@ -19,8 +20,10 @@ const percent = fraction => `${count(fraction * 100)}%`;
 const bar = (label, value, max, kind) => el('progress', {class: kind, value, max, 'aria-label': label});
 /** @type {(s: State, time: string) => number} */
 const msUntil = (s, time) => Date.parse(time) - Date.parse(s.now.time);
-/** @type {(n: number, noun: string) => Element | false} */
-const more = (n, noun) => n > 0 && el('span', {class: 'muted'}, `and ${count(n)} more ${noun}${n === 1 ? '' : 's'}`);
+/** @param {number} n */
+const more = n => n > 0 && el('span', {class: 'muted'}, tr('and {0} more', count(n)));
+/** @param {string} state of a server */
+export const stateOf = state => ({running: tr('running'), paused: tr('paused'), stopped: tr('stopped')})[state];
 
 /**
  * Returns the n items that weigh most, in their order.
@@ -57,45 +60,47 @@ function producerCard(s, p) {
       el('span', {class: 'muted'}, `${count(p.rate)}/s`)),
     p.brokers.map(b => el('div', {class: 'share', 'data-to': b.name, 'data-rate': b.rate.toFixed(1), 'data-line': isCut(s, b.name, p.name) ? 'cut' : b.avoidedUntil ?? masterOf(s, b.name)?.writesDisabled ? 'warn' : 'c0'},
       el('span', {}, b.name),
-      b.avoidedUntil ? badge(`avoided ${count(Math.max(1, msUntil(s, b.avoidedUntil) / 1000))} s`, 'warn')
-        : masterOf(s, b.name)?.writesDisabled ? badge('writes disabled', 'warn') : bar(`share of ${b.name}`, b.share, 1),
+      b.avoidedUntil ? badge(tr('avoided {0} s', count(Math.max(1, msUntil(s, b.avoidedUntil) / 1000))), 'warn')
+        : masterOf(s, b.name)?.writesDisabled ? badge(tr('writes disabled'), 'warn') : bar(tr('share of {0}', b.name), b.share, 1),
       el('b', {class: 'number'}, percent(b.share)))));
 }
 
 /** @type {(s: State, f: Schemas['FaultTolerance'], b: Schemas['ProducerBroker']) => string[]} */
 function faultRow(s, f, b) {
   const i = b.isolation, left = i ? msUntil(s, i.until) : 0;
-  const state = b.avoidedUntil ? `avoided for another ${duration(left)}`
-    : left > 0 ? `isolated, but used: at most ${percent(f.maxIsolated)} of the brokers, or one, are avoided` : b.unreachable ? 'unreachable' : 'used';
-  const cause = i && (i.failed ? 'a send failed' : `a send took ${duration(i.latencyMs)}, and the limit is ${duration(i.thresholdMs)}`);
-  const rule = i ? `avoid for ${duration(Date.parse(i.until) - Date.parse(i.since))}, because ${cause ?? ''}` : 'none yet';
+  const state = b.avoidedUntil ? tr('avoided for another {0}', duration(left))
+    : left > 0 ? tr('isolated, but used: at most {0} of the brokers, or one, are avoided', percent(f.maxIsolated)) : b.unreachable ? tr('unreachable')
+      : tr('used');
+  const cause = i && (i.failed ? tr('a send failed') : tr('a send took {0}, and the limit is {1}', duration(i.latencyMs), duration(i.thresholdMs)));
+  const rule = i ? tr('avoid for {0}, because {1}', duration(Date.parse(i.until) - Date.parse(i.since)), cause ?? '') : tr('none yet');
   return [b.name, b.latencyMs === undefined ? '' : duration(b.latencyMs), state, rule];
 }
 
 /** @type {(s: State, p: Schemas['Producer']) => Element} */
 function faultTable(s, p) {
-  const f = p.faultTolerance, title = el('b', {}, `Fault table of ${producerName(p)}`);
+  const f = p.faultTolerance, title = el('b', {}, tr('Fault table of {0}', producerName(p)));
   if (!f?.enabled) {
     return el('div', {class: 'card faults'}, title, el('p', {class: 'muted'}, f
-      ? 'Latency fault tolerance is off. The producer takes the queues in turn, and only a retry avoids the broker that has just failed.'
-      : 'A fault table is in the producer\'s own memory. The console sees it only for producers that the cluster has started.'));
+      ? tr('Latency fault tolerance is off. The producer takes the queues in turn, and only a retry avoids the broker that has just failed.')
+      : tr('A fault table is in the producer\'s own memory. The console sees it only for producers that the cluster has started.')));
   }
   const applied = new Set(p.brokers.filter(b => b.isolation && msUntil(s, b.isolation.until) > 0).map(b => b.isolation?.thresholdMs));
   return el('div', {class: 'card faults'}, title,
-    el('table', {}, el('thead', {}, el('tr', {}, ['Broker', 'Last send', 'State', 'Last rule that applied'].map(head => el('th', {}, head)))),
+    el('table', {}, el('thead', {}, el('tr', {}, [tr('Broker'), tr('Last send'), tr('State'), tr('Last rule that applied')].map(head => el('th', {}, head)))),
       el('tbody', {}, p.brokers.map(b => el('tr', {}, faultRow(s, f, b).map(cell => el('td', {}, cell)))))),
-    el('div', {class: 'row'}, el('span', {class: 'muted'}, 'Rules'), f.rules.filter(r => r.avoidMs > 0).map(r =>
-      badge(`a send of ${duration(r.thresholdMs)} or more: avoid for ${duration(r.avoidMs)}`, applied.has(r.thresholdMs) ? 'warn' : '')),
-    el('span', {class: 'muted'}, `A failed send counts as one that took ${duration(f.failureMs)}.`)));
+    el('div', {class: 'row'}, el('span', {class: 'muted'}, tr('Rules')), f.rules.filter(r => r.avoidMs > 0).map(r =>
+      badge(tr('a send of {0} or more: avoid for {1}', duration(r.thresholdMs), duration(r.avoidMs)), applied.has(r.thresholdMs) ? 'warn' : '')),
+    el('span', {class: 'muted'}, tr('A failed send counts as one that took {0}.', duration(f.failureMs)))));
 }
 
 /** @type {(s: State, name: string, path: string, state: string) => import('./dom.js').Child} */
 function controls(s, name, path, state) {
-  /** @type {(label: string, done: string, key: string, question?: string | false) => Element | false} */
-  const button = (label, done, key, question) => action(s, label, `${path}/${label.toLowerCase()}`, {done: `${name} was ${done}.`, key, question});
-  if (state === 'stopped') return button('Restart', 'restarted', 'kill');
-  return [button('Kill', 'killed', 'kill', !s.now.lessons && `Kill ${name}? It stops at once, as in a crash.`),
-    state === 'paused' ? button('Resume', 'resumed', 'pause') : button('Pause', 'paused', 'pause')];
+  /** @type {(verb: string, label: string, done: string, key: string, question?: string | false) => Element | false} */
+  const button = (verb, label, done, key, question) => action(s, label, `${path}/${verb}`, {done, key, question});
+  if (state === 'stopped') return button('restart', tr('Restart'), tr('{0} was restarted.', name), 'kill');
+  return [button('kill', tr('Kill'), tr('{0} was killed.', name), 'kill', !s.now.lessons && tr('Kill {0}? It stops at once, as in a crash.', name)),
+    state === 'paused' ? button('resume', tr('Resume'), tr('{0} was resumed.', name), 'pause')
+      : button('pause', tr('Pause'), tr('{0} was paused.', name), 'pause')];
 }
 
 /** @type {(s: State, n: Schemas['NameServer'], index: number) => Element} */
@@ -103,18 +108,18 @@ function nameServerCard(s, n, index) {
   /** @param {string} group */
   const route = group => {
     const members = n.routes.filter(r => r.group === group), master = members.find(r => r.id === 0);
-    if (!master) return badge(`${group}: ${members.length ? 'no master' : 'no route'}`, 'bad');
+    if (!master) return badge(`${group}: ${members.length ? tr('no master') : tr('no route')}`, 'bad');
     const left = n.expireMs - master.ageMs, overdue = left < n.expireMs / 2; // heartbeats come more often than that
-    return badge(`${group}${!overdue ? '' : left > 0 ? `: expires in ${duration(left)}` : ': expires at the next scan'}`, overdue ? 'warn' : '');
+    return overdue ? badge(left > 0 ? tr('{0}: expires in {1}', group, duration(left)) : tr('{0}: expires at the next scan', group), 'warn') : badge(group);
   };
   return el('div', {class: `node ${n.state}`, 'data-key': n.name, title: n.addr},
-    el('div', {class: 'row'}, el('b', {}, n.name), n.state !== 'running' && badge(n.state, 'bad'), el('span', {class: 'grow'}),
+    el('div', {class: 'row'}, el('b', {}, n.name), n.state !== 'running' && badge(stateOf(n.state) ?? '', 'bad'), el('span', {class: 'grow'}),
       el('span', {class: 'row', 'data-key': 'controls'}, controls(s, n.name, `nameservers/${index}`, n.state))),
     n.state !== 'stopped' && el('div', {class: 'row'}, [...new Set(s.now.brokers.map(b => b.group))].map(route)));
 }
 
 /** @param {Schemas['Broker']} b */
-export const roleOf = b => (b.replaced ? 'former master' : b.role);
+export const roleOf = b => (b.replaced ? tr('former master') : b.role && (b.role === 'master' ? tr('master') : tr('slave')));
 
 /** @type {(s: State, group: string) => Schemas['Broker'] | undefined} */
 const masterOf = (s, group) => s.now.brokers.find(b => b.group === group && b.role === 'master' && !b.replaced);
@@ -132,18 +137,25 @@ function brokerRow(s, b) {
   const cuts = (from, to) => from.cutFrom?.some(other => other === `${to.group}/${to.id}` || other === '*' && !to.cutFrom?.includes('*')) ?? false;
   const apart = b.role === 'slave' && master !== undefined && (cuts(b, master) || cuts(master, b));
   let detail = '';
-  if (b.role === 'master') detail = !b.writable && !b.writesDisabled && !b.replaced ? 'accepts no sends' : b.epoch > 0 ? `epoch ${b.epoch}` : '';
-  else if (r) detail = `${apart ? 'cut off from its master' : r.inSync ? 'in sync' : r.connected ? 'catching up' : 'disconnected'} · lag ${count(r.lagMessages)}${r.lagMs >= 1000 ? ` (${count(r.lagMs / 1000)} s)` : ''}`;
-  else if (b.role) detail = 'no master';
-  const others = (b.cutFrom ?? []).filter(other => !apart || other !== `${master.group}/${master.id}`).map(other => (other === '*' ? 'every other node' : shortName(other)));
-  const delay = b.delayMs ? {body: {duration: '0s'}, done: `${name} is no longer slowed down.`} : {body: {duration: '800ms'}, done: `${name} was slowed down by 800 ms per send.`};
+  if (b.role === 'master') detail = !b.writable && !b.writesDisabled && !b.replaced ? tr('accepts no sends') : b.epoch > 0 ? tr('epoch {0}', b.epoch) : '';
+  else if (b.role && !r) detail = tr('no master');
+  else if (r) {
+    const state = apart ? tr('cut off from its master') : r.inSync ? tr('in sync') : r.connected ? tr('catching up') : tr('disconnected');
+    detail = `${state} · ${tr('lag {0}', count(r.lagMessages))}${r.lagMs >= 1000 ? ` (${count(r.lagMs / 1000)} s)` : ''}`;
+  }
+  const others = (b.cutFrom ?? []).filter(other => !apart || other !== `${master.group}/${master.id}`).map(other =>
+    (other === '*' ? tr('every other node') : shortName(other)));
+  const delay = b.delayMs ? {body: {duration: '0s'}, done: tr('{0} is no longer slowed down.', name)}
+    : {body: {duration: '800ms'}, done: tr('{0} was slowed down by 800 ms per send.', name)};
   return el('div', {class: `row replica ${b.state}`, 'data-key': name, title: [b.addr, b.problem].filter(Boolean).join('\n')},
-    el('b', {}, name), b.role && badge(roleOf(b) ?? '', b.replaced ? 'warn' : b.role), b.state !== 'running' && badge(b.state, 'bad'), b.delayMs > 0 && badge(`+${count(b.delayMs)} ms`, 'warn'),
-    b.writesDisabled && badge('writes disabled', 'warn'),
+    el('b', {}, name), b.role && badge(roleOf(b) ?? '', b.replaced ? 'warn' : b.role), b.state !== 'running' && badge(stateOf(b.state) ?? '', 'bad'),
+      b.delayMs > 0 && badge(`+${count(b.delayMs)} ms`, 'warn'),
+    b.writesDisabled && badge(tr('writes disabled'), 'warn'),
     el('span', {class: r && (apart || r.lagMs >= 1000 || !r.inSync) ? 'behind' : 'muted'}, detail), el('span', {class: 'grow'}),
-    el('span', {class: 'row', 'data-key': 'controls'}, (b.delayMs > 0 || b.role === 'master') && action(s, b.delayMs ? 'Speed up' : 'Slow down', `${path}/delay`, {...delay, key: 'delay'}),
+    el('span', {class: 'row', 'data-key': 'controls'},
+      (b.delayMs > 0 || b.role === 'master') && action(s, b.delayMs ? tr('Speed up') : tr('Slow down'), `${path}/delay`, {...delay, key: 'delay'}),
       controls(s, name, path, b.state)),
-    others.length > 0 && el('span', {class: 'cut-off'}, `✕ cut off from ${others.join(', ')}`));
+    others.length > 0 && el('span', {class: 'cut-off'}, tr('✕ cut off from {0}', others.join(', '))));
 }
 
 /** @type {Map<string, string | undefined>} each broker group's setting brokerRole */
@@ -159,16 +171,19 @@ function replicationMode(s, group) {
     /** @type {Promise<Schemas['BrokerSettings']>} */ (cached(`brokers/${encodeURIComponent(group)}/${master.id}/settings`))
       .then(({settings}) => roles.set(group, settings.brokerRole), () => undefined);
   }
-  const mode = {SYNC_MASTER: ['synchronous', 'waits for a slave'], ASYNC_MASTER: ['asynchronous', 'waits for no slave']}[roles.get(group) ?? ''];
-  return mode && el('span', {class: 'badge', title: `The master ${mode[1] ?? ''} before it acknowledges a send.`}, mode[0], ' replication');
+  const mode = {
+    SYNC_MASTER: [tr('synchronous replication'), tr('The master waits for a slave before it acknowledges a send.')],
+    ASYNC_MASTER: [tr('asynchronous replication'), tr('The master waits for no slave before it acknowledges a send.')],
+  }[roles.get(group) ?? ''];
+  return mode && el('span', {class: 'badge', title: mode[1]}, mode[0]);
 }
 
 /** @param {Schemas['Lease']} lease */
 function leaseRow(lease) {
   const running = lease.leftMs < lease.lengthMs * 0.7; // renewals come more often than that
-  const text = lease.electing ? 'electing a master' : running ? `lease runs out in ${duration(lease.leftMs)}` : 'lease';
+  const text = lease.electing ? tr('electing a master') : running ? tr('lease runs out in {0}', duration(lease.leftMs)) : tr('lease');
   return el('span', {class: 'row lease'}, el('span', {class: lease.electing || running ? 'behind' : 'muted'}, text),
-    bar(`lease of ${lease.group}`, lease.electing ? 0 : lease.leftMs, lease.lengthMs, running ? 'warn' : ''));
+    bar(tr('lease of {0}', lease.group), lease.electing ? 0 : lease.leftMs, lease.lengthMs, running ? 'warn' : ''));
 }
 
 /** @param {Schemas['Group']} g */
@@ -176,9 +191,10 @@ const ownQueues = g => g.queues.filter(q => !q.topic.startsWith('%RETRY%'));
 
 /** @type {(queues: Schemas['GroupQueue'][], name: (q: Schemas['GroupQueue']) => string, kind: (q: Schemas['GroupQueue']) => string) => import('./dom.js').Child} */
 const chips = (queues, name, kind) => [
-  queues.slice(0, most.queues).map(q => el('span', {class: `queue ${kind(q)}`, title: `${q.topic} ${queueName(q)}: ${q.owners.join(', ') || 'no owner'}, lag ${count(q.lag)}`},
-    name(q), q.lag > 0 && [' · lag ', el('b', {}, count(q.lag))])),
-  more(queues.length - most.queues, 'queue'),
+  queues.slice(0, most.queues).map(q => el('span',
+    {class: `queue ${kind(q)}`, title: tr('{0}: {1}, lag {2}', `${q.topic} ${queueName(q)}`, q.owners.join(', ') || tr('no owner'), count(q.lag))},
+    name(q), q.lag > 0 && [` · ${tr('lag')} `, el('b', {}, count(q.lag))])),
+  more(queues.length - most.queues),
 ];
 
 /**
@@ -211,7 +227,7 @@ function brokerGroupCard(s, name, members, reader) {
     el('div', {class: 'row'}, el('b', {}, name), el('span', {class: 'muted'}, `${count(s.history.latest('sent', name))}/s`), members.length > 1 && replicationMode(s, name),
       el('span', {class: 'grow'}), lease && leaseRow(lease)),
     members.map(b => brokerRow(s, b)),
-    reader && queues.length > 0 && el('div', {class: 'row'}, el('span', {class: 'muted'}, `queues of ${reader.name}`),
+    reader && queues.length > 0 && el('div', {class: 'row'}, el('span', {class: 'muted'}, tr('queues of {0}', reader.name)),
       chips(queues, q => `${q.topic} ${q.queue < 0 ? 'lite' : q.queue}`, q => (shared ? '' : colorOf(reader, q.owners[0])))));
 }
 
@@ -243,7 +259,7 @@ export function ownership(s, g, limit = Infinity, hanging = []) {
   /** @type {(name: string, kind: string, held: Schemas['GroupQueue'][]) => Element} */
   const row = (name, kind, held) => {
     const stalled = kind === 'none' || g.broadcasting ? 0 : stalledFor(s, `${g.name} ${name}`, held);
-    const trouble = hanging.includes(name) ? 'handler hangs' : stalled > stalledAfterMs && `no progress for ${duration(stalled)}`;
+    const trouble = hanging.includes(name) ? tr('handler hangs') : stalled > stalledAfterMs && tr('no progress for {0}', duration(stalled));
     // A member's part of the group's rate is estimated from its number of queues.
     const lines = [...Map.groupBy(shared ? queues : held, q => q.broker)].map(([broker, at]) => {
       const part = trouble ? 0 : shared ? 1 / Math.max(1, g.members.length - hanging.length) : at.length / (perBroker.get(broker)?.length ?? 1);
@@ -251,20 +267,22 @@ export function ownership(s, g, limit = Infinity, hanging = []) {
     });
     return el('div', {class: 'owner', 'data-from': kind !== 'none' && JSON.stringify(lines)},
       el('span', {class: `legend ${kind}`, title: name}, shortName(name)),
-      el('div', {class: 'row'}, trouble && badge(trouble, 'warn'), held.length === 0 && el('span', {class: 'muted'}, shared ? 'pops from any queue' : 'no queue'),
+      el('div', {class: 'row'}, trouble && badge(trouble, 'warn'),
+        held.length === 0 && el('span', {class: 'muted'}, shared ? tr('pops from any queue') : tr('no queue')),
         chips(held, q => (topics.size > 1 ? `${q.topic} ` : '') + queueName(q), () => kind)));
   };
   const unowned = queues.filter(q => q.owners.length === 0);
   return el('div', {class: 'node', 'data-key': g.name},
-    el('div', {class: 'row'}, limit < Infinity && choice(s, 'group', g.name, g.name), link('groups', g.name, limit < Infinity ? 'details' : g.name),
-      topics.size === 1 && el('span', {class: 'muted'}, 'reads ', [...topics]),
-      g.broadcasting && badge('broadcasting'), g.orderly && badge('orderly'), el('span', {class: 'grow'}),
-      s.now.demo && el('span', {class: 'row', 'data-key': 'controls'}, action(s, 'Add consumer', `${path}/add-consumer`, {done: `Added a consumer to ${g.name}.`}),
-        action(s, 'Remove consumer', `${path}/remove-consumer`, {done: `Removed a consumer from ${g.name}.`}))),
-    warning(g.conflict), warning(g.lagUnknown ? `The lag is unknown: ${g.lagUnknown}.` : g.warning),
+    el('div', {class: 'row'}, limit < Infinity && choice(s, 'group', g.name, g.name), link('groups', g.name, limit < Infinity ? tr('details') : g.name),
+      topics.size === 1 && el('span', {class: 'muted'}, tr('reads {0}', [...topics].join())),
+      g.broadcasting && badge(tr('broadcasting')), g.orderly && badge(tr('orderly')), el('span', {class: 'grow'}),
+      s.now.demo && el('span', {class: 'row', 'data-key': 'controls'},
+        action(s, tr('Add consumer'), `${path}/add-consumer`, {done: tr('Added a consumer to {0}.', g.name)}),
+        action(s, tr('Remove consumer'), `${path}/remove-consumer`, {done: tr('Removed a consumer from {0}.', g.name)}))),
+    warning(g.conflict), warning(g.lagUnknown ? tr('The lag is unknown: {0}.', g.lagUnknown) : g.warning),
     g.members.slice(0, limit).map(m => row(m.clientId, colorOf(g, m.clientId), queues.filter(q => q.owners.includes(m.clientId)))),
-    more(g.members.length - limit, 'member'),
-    !shared && unowned.length > 0 && row('no owner', 'none', unowned));
+    more(g.members.length - limit),
+    !shared && unowned.length > 0 && row(tr('no owner'), 'none', unowned));
 }
 
 /**
@@ -274,7 +292,8 @@ export function ownership(s, g, limit = Infinity, hanging = []) {
 function diversion(p) {
   const avoided = p.brokers.filter(b => b.avoidedUntil).map(b => b.name), used = p.brokers.filter(b => !b.avoidedUntil && b.rate > 0).map(b => b.name);
   return avoided.length > 0 && used.length > 0 && el('p', {class: 'diversion behind'},
-    `${producerName(p)} avoids ${avoided.join(', ')} and sends that share to ${used.join(', ')}. Lag grows there if the consumers of those queues cannot handle the extra messages.`);
+    tr('{0} avoids {1} and sends that share to {2}.', producerName(p), avoided.join(', '), used.join(', ')), ' ',
+    tr('Lag grows there if the consumers of those queues cannot handle the extra messages.'));
 }
 
 /**
@@ -296,12 +315,14 @@ export async function picture(s, hanging) {
   return [
     el('div', {class: 'picture'},
       el('div', {},
-        column('Producers', producers.map(p => producerCard(s, p)), more(s.now.producers.length - producers.length, 'producer'),
-          el('span', {class: 'muted'}, producers.length === 0 ? 'None is connected.' : !selected && 'Select one for its fault table.')),
-        column('Name servers', s.now.nameServers.map((n, i) => nameServerCard(s, n, i)))),
-      column('Broker groups', [...Map.groupBy(s.now.brokers, b => b.group)].map(([name, members]) => brokerGroupCard(s, name, members, reader)), producers.map(diversion)),
-      column('Consumers', groups.map(g => ownership(s, g, g === reader ? most.members : most.otherMembers, hanging)), s.now.groups.length === 0 && el('span', {class: 'muted'}, 'No consumer group yet.'),
-        s.now.groups.length > groups.length && el('a', {href: '#groups'}, `All ${count(s.now.groups.length)} groups`)),
+        column(tr('Producers'), producers.map(p => producerCard(s, p)), more(s.now.producers.length - producers.length),
+          el('span', {class: 'muted'}, producers.length === 0 ? tr('None is connected.') : !selected && tr('Select one for its fault table.'))),
+        column(tr('Name servers'), s.now.nameServers.map((n, i) => nameServerCard(s, n, i)))),
+      column(tr('Broker groups'), [...Map.groupBy(s.now.brokers, b => b.group)].map(([name, members]) => brokerGroupCard(s, name, members, reader)),
+        producers.map(diversion)),
+      column(tr('Consumers'), groups.map(g => ownership(s, g, g === reader ? most.members : most.otherMembers, hanging)),
+        s.now.groups.length === 0 && el('span', {class: 'muted'}, tr('No consumer group yet.')),
+        s.now.groups.length > groups.length && el('a', {href: '#groups'}, tr('All {0} groups', count(s.now.groups.length)))),
       el('svg', {class: 'traffic', 'aria-hidden': 'true', 'data-drawn': true})),
     el('div', {}, selected && faultTable(s, selected)),
   ];

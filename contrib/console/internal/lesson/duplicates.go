@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/i18n"
 	"github.com/pocketmq/pocketmq/internal/node"
 )
 
@@ -14,22 +15,24 @@ const ordersPerStep = 100
 
 func duplicates() Lesson {
 	return Lesson{
-		ID: "duplicates", Title: "A message arrives twice", Chart: "sent",
-		About: "RocketMQ delivers a message at least once, so a handler must be idempotent. Compare three handlers that charge for orders while chaos causes duplicates.",
-		Conclusion: "Deduplicate by a business key, and store it in the same database transaction as the charge. " +
-			"To test your own handlers, use mqtest.Chaos or pocketmq serve -chaos random.",
-		columns: []string{"Orders", "Deliveries", "Charges"},
+		ID: "duplicates", Title: say("A message arrives twice"), Chart: "sent",
+		About: say("RocketMQ delivers a message at least once, so a handler must be idempotent. " +
+			"Compare three handlers that charge for orders while chaos causes duplicates."),
+		Conclusion: say("Deduplicate by a business key, and store it in the same database transaction as the charge. " +
+			"To test your own handlers, use mqtest.Chaos or pocketmq serve -chaos random."),
+		columns: []i18n.Text{say("Orders"), say("Deliveries"), say("Charges")},
 		cluster: pocketmq.ClusterConfig{Groups: brokerGroups("broker-a"), Topics: map[string]int{topic: 4}},
 		prepare: func(ctx context.Context, r *Run) ([]step, error) {
 			r.silent.Store(true) // each step sends its own orders
 			return []step{
-				{"No deduplication", "anna charges for every delivery. Chaos will copy some messages, and lose some responses so that the producer repeats the send. " +
-					"Watch the duplicated count and the events.", "Charge every delivery", r.charge(nil)},
-				{"By offset", "anna will skip a queue offset that she has seen. That catches a redelivery after a rebalance. " +
-					"But a repeated send is stored at another offset, so watch the charges.", "Deduplicate by offset",
+				{say("No deduplication"), say("anna charges for every delivery. Chaos will copy some messages, " +
+					"and lose some responses so that the producer repeats the send. " +
+					"Watch the duplicated count and the events."), say("Charge every delivery"), r.charge(nil)},
+				{say("By offset"), say("anna will skip a queue offset that she has seen. That catches a redelivery after a rebalance. " +
+					"But a repeated send is stored at another offset, so watch the charges."), say("Deduplicate by offset"),
 					r.charge(func(m *pocketmq.MessageExt) string { return fmt.Sprint(m.Queue, " ", m.QueueOffset) })},
-				{"By business key", "anna will skip an order number that she has seen. Every copy has the same number. " +
-					"The duplicates still arrive, but watch the charges.", "Deduplicate by order number",
+				{say("By business key"), say("anna will skip an order number that she has seen. Every copy has the same number. " +
+					"The duplicates still arrive, but watch the charges."), say("Deduplicate by order number"),
 					r.charge(func(m *pocketmq.MessageExt) string { return m.Properties[numberProperty] })},
 			}, r.join(ctx, "anna", pocketmq.ConsumerConfig{})
 		},
@@ -66,7 +69,7 @@ func (r *Run) charge(key func(*pocketmq.MessageExt) string) func(context.Context
 			err = r.drain(ctx)
 		}
 		t, n := r.ledger.tally(r.ledger.since(from)), int(charges.Load())
-		return report("anna got %s and %s. She made %s, so customers paid %s.", some(t.Delivered, "order"), some(t.Duplicated, "duplicate"),
-			some(n, "charge"), some(n-t.Delivered, "extra charge")).with(t.Delivered, t.Delivered+t.Duplicated, n), err
+		return report("anna got %s and %s. She made %s, so customers paid %s.", some(t.Delivered, "%d orders"), some(t.Duplicated, "%d duplicates"),
+			some(n, "%d charges"), some(n-t.Delivered, "%d extra charges")).with(t.Delivered, t.Delivered+t.Duplicated, n), err
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/i18n"
 	"github.com/pocketmq/pocketmq/internal/node"
 )
 
@@ -19,12 +20,12 @@ const (
 
 func failover() Lesson {
 	return Lesson{
-		ID: "failover", Title: "A master is killed or partitioned", Chart: "sent",
-		About: "One broker group replicates asynchronously and one synchronously. Both elect a new master. " +
-			"Compare what each failover costs. After each, the producer pauses until the consumer has read everything, to count what is lost.",
-		Conclusion: "With asynchronous replication a failover can lose acknowledged messages, and the producer does not notice. " +
-			"With synchronous replication sends wait or fail instead, so the producer can repeat them.",
-		columns: []string{"Lost", "Duplicated", "Slow sends", "Failed sends"},
+		ID: "failover", Title: say("A master is killed or partitioned"), Chart: "sent",
+		About: say("One broker group replicates asynchronously and one synchronously. Both elect a new master. " +
+			"Compare what each failover costs. After each, the producer pauses until the consumer has read everything, to count what is lost."),
+		Conclusion: say("With asynchronous replication a failover can lose acknowledged messages, and the producer does not notice. " +
+			"With synchronous replication sends wait or fail instead, so the producer can repeat them."),
+		columns: []i18n.Text{say("Lost"), say("Duplicated"), say("Slow sends"), say("Failed sends")},
 		cluster: pocketmq.ClusterConfig{
 			Groups: []pocketmq.BrokerGroup{
 				{Name: asyncGroup, Slaves: slaves, Config: pocketmq.BrokerConfig{Failover: true}},
@@ -39,18 +40,19 @@ func failover() Lesson {
 				return func(ctx context.Context) (outcome, error) { return r.replaceMaster(ctx, name, how) }
 			}
 			return []step{
-				{"Kill, asynchronous", fmt.Sprintf("This master acknowledges a send before its slaves have it. "+
+				{say("Kill, asynchronous"), say("This master acknowledges a send before its slaves have it. "+
 					"Its slaves and the consumer will fall %s behind, and then it dies. Watch the slaves' lag, the lease, and the count of lost messages.",
-					duration(stallTime)), "Kill the master of " + asyncGroup, strike(asyncGroup, r.kill)},
-				{"Kill, synchronous", "The same happens to a master that acknowledges a send only when its slaves have it. " +
-					"While they are behind, sends wait, and are retried or fail. Watch the lost messages and the failed sends.",
-					"Kill the master of " + syncGroup, strike(syncGroup, r.kill)},
-				{"Partition, asynchronous", "The master will reach only the producer. It acknowledges sends until its lease runs out, " +
-					"and discards them when it returns as a slave. Watch the waiting messages become lost ones.",
-					"Cut off the master of " + asyncGroup, strike(asyncGroup, r.partition)},
-				{"Partition, synchronous", "This master cannot acknowledge anything without its slaves, so the producer knows which messages to send again. " +
-					"Watch the lost messages and the failed sends.",
-					"Cut off the master of " + syncGroup, strike(syncGroup, r.partition)},
+					duration(stallTime)), say("Kill the master of %s", asyncGroup), strike(asyncGroup, r.kill)},
+				{say("Kill, synchronous"), say("The same happens to a master that acknowledges a send only when its slaves have it. " +
+					"While they are behind, sends wait, and are retried or fail. Watch the lost messages and the failed sends."),
+					say("Kill the master of %s", syncGroup), strike(syncGroup, r.kill)},
+				{say("Partition, asynchronous"), say("The master will reach only the producer. It acknowledges sends until its lease runs out, " +
+					"and discards them when it returns as a slave. Watch the waiting messages become lost ones."),
+					say("Cut off the master of %s", asyncGroup), strike(asyncGroup, r.partition)},
+				{say("Partition, synchronous"),
+					say("This master cannot acknowledge anything without its slaves, so the producer knows which messages to send again. " +
+						"Watch the lost messages and the failed sends."),
+					say("Cut off the master of %s", syncGroup), strike(syncGroup, r.partition)},
 			}, r.join(ctx, "anna", pocketmq.ConsumerConfig{})
 		},
 	}
@@ -83,7 +85,7 @@ func (r *Run) kill(ctx context.Context, master *pocketmq.Broker) error {
 	if err := node.Sleep(ctx, stallTime); err != nil || !master.Metrics().Running {
 		return err
 	}
-	return r.cfg.Act(nodeName(master.Name(), master.ID())+" was killed.", func() error { return r.Cluster.Kill(master.Name(), master.ID()) })
+	return r.cfg.Act(say("%s was killed.", nodeName(master.Name(), master.ID())), func() error { return r.Cluster.Kill(master.Name(), master.ID()) })
 }
 
 func (r *Run) partition(_ context.Context, master *pocketmq.Broker) error {
@@ -116,7 +118,7 @@ func (r *Run) replaceMaster(ctx context.Context, name string, strike func(contex
 	_ = node.Sleep(ctx, time.Second) // for the learner to see the new master; the next calls report the end of ctx
 	heal()
 	if !r.Cluster.Broker(name, old.ID()).Metrics().Running {
-		if err := r.cfg.Act(nodeName(name, old.ID())+" was restarted.", func() error { return r.Cluster.Restart(ctx, name, old.ID()) }); err != nil {
+		if err := r.cfg.Act(say("%s was restarted.", nodeName(name, old.ID())), func() error { return r.Cluster.Restart(ctx, name, old.ID()) }); err != nil {
 			return outcome{}, err
 		}
 	}
@@ -128,6 +130,6 @@ func (r *Run) replaceMaster(ctx context.Context, name string, strike func(contex
 	lost, duplicated := after.Lost-before.Lost, after.Duplicated-before.Duplicated // also of messages sent just before the step
 	return report("%s took over after %s. Of %s, %d never reached the consumer. "+
 		"Sends that were slow: %d. Sends that failed: %d. Duplicates: %d. %s is back as a slave.",
-		nodeName(name, elected.ID()), duration(took), some(t.Sent, "acknowledged message"), lost,
+		nodeName(name, elected.ID()), duration(took), some(t.Sent, "%d acknowledged messages"), lost,
 		t.slow, t.Failed, duplicated, nodeName(name, old.ID())).with(lost, duplicated, t.slow, t.Failed), err
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/i18n"
 	"github.com/pocketmq/pocketmq/internal/node"
 )
 
@@ -16,29 +17,29 @@ const (
 
 func hang() Lesson {
 	return Lesson{
-		ID: "hang", Title: "A consumer hangs", Chart: "lag",
-		About: "A handler never returns, but its consumer still sends heartbeats. Compare what that holds up with pulls and with POP.",
-		Conclusion: "With pulls, a consumer that hangs holds up its whole queues. " +
-			"With POP it holds up only the messages that it is handling, which may then be delivered twice. So handlers must tolerate duplicates.",
-		columns: []string{"Sent", "Delivered", "Held up"},
+		ID: "hang", Title: say("A consumer hangs"), Chart: "lag",
+		About: say("A handler never returns, but its consumer still sends heartbeats. Compare what that holds up with pulls and with POP."),
+		Conclusion: say("With pulls, a consumer that hangs holds up its whole queues. " +
+			"With POP it holds up only the messages that it is handling, which may then be delivered twice. So handlers must tolerate duplicates."),
+		columns: []i18n.Text{say("Sent"), say("Delivered"), say("Held up")},
 		cluster: pocketmq.ClusterConfig{Topics: map[string]int{topic: hangQueues}},
 		prepare: func(ctx context.Context, r *Run) ([]step, error) {
 			p := &pair{Run: r}
 			return []step{
-				{"With pulls", "anna and bert each own half of the queues. When bert's handler hangs, " +
-					"the broker still gets his heartbeats, so no rebalance happens. Watch the lag of his queues.", "Hang bert", p.hang},
-				{"The handler returns", "Only bert can read his queues, so their messages wait until he continues or leaves. Watch the lag fall.",
-					"Release bert", p.release},
-				{"With POP", "The group restarts with POP, where no consumer owns a queue. The broker hides each message while it is handled, " +
-					"and gives it to another consumer after a timeout, here " + duration(consumeTimeout) + ". Watch the lag now.",
-					"Switch to POP and hang bert", func(ctx context.Context) (outcome, error) {
+				{say("With pulls"), say("anna and bert each own half of the queues. When bert's handler hangs, " +
+					"the broker still gets his heartbeats, so no rebalance happens. Watch the lag of his queues."), say("Hang bert"), p.hang},
+				{say("The handler returns"), say("Only bert can read his queues, so their messages wait until he continues or leaves. Watch the lag fall."),
+					say("Release bert"), p.release},
+				{say("With POP"), say("The group restarts with POP, where no consumer owns a queue. The broker hides each message while it is handled, "+
+					"and gives it to another consumer after a timeout, here %s. Watch the lag now.", duration(consumeTimeout)),
+					say("Switch to POP and hang bert"), func(ctx context.Context) (outcome, error) {
 						if err := p.start(ctx, true); err != nil {
 							return outcome{}, err
 						}
 						return p.hang(ctx)
 					}},
-				{"The handler returns late", "A message whose handler has timed out is delivered again, but the first handler may still finish it. " +
-					"Watch the count of duplicates.", "Release bert", p.release},
+				{say("The handler returns late"), say("A message whose handler has timed out is delivered again, but the first handler may still finish it. " +
+					"Watch the count of duplicates."), say("Release bert"), p.release},
 			}, p.start(ctx, false)
 		},
 	}
@@ -81,7 +82,7 @@ func (p *pair) start(ctx context.Context, pop bool) error {
 
 func (p *pair) hang(ctx context.Context) (outcome, error) {
 	from, began := p.ledger.next(), time.Now()
-	_ = p.cfg.Act("bert's handler was made to hang.", func() error {
+	_ = p.cfg.Act(say("bert's handler was made to hang."), func() error {
 		p.gate.Store(new(make(chan struct{})))
 		p.hung.Store(new(p.consumers["bert"].ClientID()))
 		return nil
@@ -101,13 +102,13 @@ func (p *pair) hang(ctx context.Context) (outcome, error) {
 		}
 	}
 	return report("Of %s sent in %s, %d were delivered and %d held up. bert hangs in %s and owns %s.",
-		some(t.Sent, "message"), duration(took), t.Delivered, t.Waiting,
-		some(int(p.hanging.Load()), "handler"), some(owned, "queue")).with(t.Sent, t.Delivered, t.Waiting), nil
+		some(t.Sent, "%d messages"), duration(took), t.Delivered, t.Waiting,
+		some(int(p.hanging.Load()), "%d handlers"), some(owned, "%d queues")).with(t.Sent, t.Delivered, t.Waiting), nil
 }
 
 func (p *pair) release(ctx context.Context) (outcome, error) {
 	before, began := p.total(), time.Now()
-	_ = p.cfg.Act("bert's handler was released.", func() error {
+	_ = p.cfg.Act(say("bert's handler was released."), func() error {
 		close(*p.gate.Swap(nil))
 		p.hung.Store(nil)
 		return nil
@@ -117,5 +118,5 @@ func (p *pair) release(ctx context.Context) (outcome, error) {
 	}
 	err := p.catchUp(ctx)
 	return report("The group had %s, and caught up in %s. bert's return caused %s.",
-		some(before.Waiting, "waiting message"), duration(time.Since(began)), some(p.total().Duplicated-before.Duplicated, "duplicate")), err
+		some(before.Waiting, "%d waiting messages"), duration(time.Since(began)), some(p.total().Duplicated-before.Duplicated, "%d duplicates")), err
 }

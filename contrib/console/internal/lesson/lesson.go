@@ -2,22 +2,22 @@ package lesson
 
 import (
 	"context"
-	"fmt"
 	"strings"
 	"time"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/i18n"
 )
 
 // Lesson describes a lesson. Start runs it.
 type Lesson struct {
-	ID         string `json:"id"`
-	Title      string `json:"title"`
-	About      string `json:"about"`
-	Conclusion string `json:"conclusion"` // for after the last step
-	Chart      string `json:"chart"`      // "sent" or "lag"
+	ID         string    `json:"id"`
+	Title      i18n.Text `json:"title"`
+	About      i18n.Text `json:"about"`
+	Conclusion i18n.Text `json:"conclusion"` // for after the last step
+	Chart      string    `json:"chart"`      // "sent" or "lag"
 
-	columns []string // of the steps' figures
+	columns []i18n.Text // of the steps' figures
 	cluster pocketmq.ClusterConfig
 	// prepare starts the consumers, and returns the steps.
 	prepare func(context.Context, *Run) ([]step, error)
@@ -28,18 +28,26 @@ func All() []Lesson {
 	return []Lesson{strategies(), hang(), slowBroker(), nameServers(), failover(), duplicates()}
 }
 
+// In returns the lesson with its description in a language.
+func (l Lesson) In(c i18n.Catalog) Lesson {
+	l.Title, l.About, l.Conclusion = l.Title.Translated(c), l.About.Translated(c), l.Conclusion.Translated(c)
+	return l
+}
+
+func say(format string, args ...any) i18n.Text { return i18n.T(format, args...) }
+
 type step struct {
-	title, watch, button string
+	title, watch, button i18n.Text
 	do                   func(context.Context) (outcome, error)
 }
 
 // outcome is what a step has measured.
 type outcome struct {
-	text    string
+	text    i18n.Text
 	figures []int // one per column, or none
 }
 
-func report(format string, args ...any) outcome { return outcome{text: fmt.Sprintf(format, args...)} }
+func report(format string, args ...any) outcome { return outcome{text: say(format, args...)} }
 
 func (o outcome) with(figures ...int) outcome { return outcome{o.text, figures} }
 
@@ -51,33 +59,22 @@ func brokerGroups(names ...string) (groups []pocketmq.BrokerGroup) {
 	return groups
 }
 
-// some returns a number with its noun.
-func some(n int, noun string) string {
-	switch n {
-	case 0:
-		return "no " + noun
-	case 1:
-		return "1 " + noun
+// some is i18n.Count, with "no" for 0.
+func some(n int, format string) i18n.Text {
+	t := i18n.Count(n, format)
+	if n == 0 {
+		t.English = "no" + strings.TrimSuffix(t.English[1:], "s")
 	}
-	return fmt.Sprint(n, " ", noun, "s")
-}
-
-// list joins words for a sentence.
-func list(words []string) string {
-	last := len(words) - 1
-	if last < 1 {
-		return strings.Join(words, "")
-	}
-	return strings.Join(words[:last], ", ") + " and " + words[last]
+	return t
 }
 
 // duration writes d as the page does.
-func duration(d time.Duration) string {
+func duration(d time.Duration) i18n.Text {
 	if d < time.Millisecond {
-		return "less than 1 ms"
+		return say("less than 1 ms")
 	}
 	if d < time.Second {
-		return fmt.Sprint(d.Milliseconds(), " ms")
+		return say("%d ms", d.Milliseconds())
 	}
-	return fmt.Sprint(d.Round(100*time.Millisecond).Seconds(), " s")
+	return say("%v s", d.Round(100*time.Millisecond).Seconds())
 }

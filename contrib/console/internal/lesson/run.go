@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/i18n"
 	"github.com/pocketmq/pocketmq/internal/node"
 )
 
@@ -27,7 +28,7 @@ type Config struct {
 	// Delay replaces the delay of the sends at a broker. 0 removes it.
 	Delay func(c *pocketmq.Cluster, node string, by time.Duration)
 	// Act runs an action, and records its sentence.
-	Act func(sentence string, action func() error) error
+	Act func(sentence i18n.Text, action func() error) error
 	// OnLinks reports a change of links, by the console's name for it.
 	OnLinks func(action string, by time.Duration, from string, to ...string)
 }
@@ -54,20 +55,20 @@ type Run struct {
 
 // Step is the state of one step.
 type Step struct {
-	Title   string `json:"title"`
-	Watch   string `json:"watch"`
-	Button  string `json:"button"`
-	State   string `json:"state"`             // "later", "ready", "running", "done" or "failed"
-	Result  string `json:"result,omitempty"`  // what happened, or why it failed
-	Figures []int  `json:"figures,omitempty"` // one per column
+	Title   i18n.Text `json:"title"`
+	Watch   i18n.Text `json:"watch"`
+	Button  i18n.Text `json:"button"`
+	State   string    `json:"state"`             // "later", "ready", "running", "done" or "failed"
+	Result  i18n.Text `json:"result,omitzero"`   // what happened, or why it failed
+	Figures []int     `json:"figures,omitempty"` // one per column
 }
 
 // Progress is a snapshot of a Run.
 type Progress struct {
-	Steps   []Step   `json:"steps"`
-	Columns []string `json:"columns"`
-	Counts  Counts   `json:"counts"`
-	Hanging []string `json:"hanging,omitempty"` // client IDs
+	Steps   []Step      `json:"steps"`
+	Columns []i18n.Text `json:"columns"`
+	Counts  Counts      `json:"counts"`
+	Hanging []string    `json:"hanging,omitempty"` // client IDs
 }
 
 // Start starts the lesson's cluster and traffic. ctx limits only the start.
@@ -115,12 +116,19 @@ func (r *Run) Close() error {
 // Ended reports whether the run was closed or has reached IdleLimit.
 func (r *Run) Ended() bool { return r.tasks.Context().Err() != nil }
 
-// Progress returns a snapshot.
-func (r *Run) Progress() Progress {
+// Progress returns a snapshot, with its texts in a language.
+func (r *Run) Progress(c i18n.Catalog) Progress {
 	r.mu.Lock()
 	steps := slices.Clone(r.state)
 	r.mu.Unlock()
-	p := Progress{Steps: steps, Columns: r.Lesson.columns, Counts: r.total().Counts}
+	for i := range steps {
+		s := &steps[i]
+		s.Title, s.Watch, s.Button, s.Result = s.Title.Translated(c), s.Watch.Translated(c), s.Button.Translated(c), s.Result.Translated(c)
+	}
+	p := Progress{Steps: steps, Counts: r.total().Counts}
+	for _, column := range r.Lesson.columns {
+		p.Columns = append(p.Columns, column.Translated(c))
+	}
 	if id := r.hung.Load(); id != nil {
 		p.Hanging = []string{*id}
 	}
@@ -170,7 +178,7 @@ func (r *Run) take(ctx context.Context, i int) {
 	defer r.mu.Unlock()
 	s := &r.state[i]
 	if err != nil {
-		s.State, s.Result = "failed", err.Error()
+		s.State, s.Result = "failed", i18n.Verbatim(err.Error())
 		return
 	}
 	s.State, s.Result, s.Figures = "done", o.text, o.figures

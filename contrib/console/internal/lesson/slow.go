@@ -7,6 +7,7 @@ import (
 
 	"github.com/pocketmq/pocketmq"
 	"github.com/pocketmq/pocketmq/fault"
+	"github.com/pocketmq/pocketmq/internal/i18n"
 	"github.com/pocketmq/pocketmq/internal/node"
 )
 
@@ -19,11 +20,12 @@ const (
 func slowBroker() Lesson {
 	brokers := []string{"broker-a", "broker-b", "broker-c", "broker-d"}
 	return Lesson{
-		ID: "slow", Title: "A broker is slow", Chart: "sent",
-		About: "Latency fault tolerance makes a producer avoid slow brokers. Compare sends without it, with it, and with its limit of 30% of the brokers.",
-		Conclusion: "Fault tolerance moves sends away from slow brokers, and so adds load to the others. " +
-			"The limit caps that load, at the price of some slow sends.",
-		columns: []string{"Slow sends, %", "Mean, ms", "Top share, %"},
+		ID: "slow", Title: say("A broker is slow"), Chart: "sent",
+		About: say("Latency fault tolerance makes a producer avoid slow brokers. Compare sends without it, with it, " +
+			"and with its limit of 30%% of the brokers."),
+		Conclusion: say("Fault tolerance moves sends away from slow brokers, and so adds load to the others. " +
+			"The limit caps that load, at the price of some slow sends."),
+		columns: []i18n.Text{say("Slow sends, %%"), say("Mean, ms"), say("Top share, %%")},
 		cluster: pocketmq.ClusterConfig{Groups: brokerGroups(brokers...), Topics: map[string]int{topic: 1}},
 		prepare: func(ctx context.Context, r *Run) ([]step, error) {
 			limited := fault.Breaker()
@@ -53,16 +55,19 @@ func slowBroker() Lesson {
 				}
 			}
 			return []step{
-				{"No fault tolerance", fmt.Sprintf("The producer takes the queues in turn, however long a send takes. broker-a will add %s to each. "+
-					"Watch its share of the sends.", duration(slowDelay)), "Slow down broker-a", set(fault.Config{}, 1)},
-				{"Fault tolerance", fmt.Sprintf("After a send of %s or more, the producer will avoid that broker for %s and then try it again. Watch the share leave broker-a. Select shop for its fault table. The measurement begins after %s, so it omits the slow sends that trigger the rule.", duration(limited.LatencyMax[0]), duration(avoidFor), duration(noticeTime)),
-					"Turn fault tolerance on", set(limited, 1)},
-				{"Two slow, 30% limit", "The producer avoids at most 30% of the brokers, here one of four, so that the rest is not overloaded. " +
-					"Watch the two slow brokers take turns.", "Slow down broker-b too", set(limited, 2)},
-				{"Two slow, no limit", "RocketMQ has no such limit. " +
-					"Both slow brokers will be avoided, so sends are fast, but watch the load on the other two.", "Remove the limit", set(unlimited, 2)},
-				{"Recovery", "The producer is not notified that a broker is fast again. Watch the shares return as each avoidance runs out.",
-					"Speed both up", set(unlimited, 0)},
+				{say("No fault tolerance"), say("The producer takes the queues in turn, however long a send takes. broker-a will add %s to each. "+
+					"Watch its share of the sends.", duration(slowDelay)), say("Slow down broker-a"), set(fault.Config{}, 1)},
+				{say("Fault tolerance"), say("After a send of %s or more, the producer will avoid that broker for %s and then try it again. "+
+					"Watch the share leave broker-a. Select shop for its fault table. "+
+					"The measurement begins after %s, so it omits the slow sends that trigger the rule.",
+					duration(limited.LatencyMax[0]), duration(avoidFor), duration(noticeTime)),
+					say("Turn fault tolerance on"), set(limited, 1)},
+				{say("Two slow, 30%% limit"), say("The producer avoids at most 30%% of the brokers, here one of four, so that the rest is not overloaded. " +
+					"Watch the two slow brokers take turns."), say("Slow down broker-b too"), set(limited, 2)},
+				{say("Two slow, no limit"), say("RocketMQ has no such limit. " +
+					"Both slow brokers will be avoided, so sends are fast, but watch the load on the other two."), say("Remove the limit"), set(unlimited, 2)},
+				{say("Recovery"), say("The producer is not notified that a broker is fast again. Watch the shares return as each avoidance runs out."),
+					say("Speed both up"), set(unlimited, 0)},
 			}, r.join(ctx, "anna", pocketmq.ConsumerConfig{})
 		},
 	}
@@ -86,6 +91,6 @@ func (r *Run) shares(ctx context.Context, brokers []string) (outcome, error) {
 		shares, top = append(shares, fmt.Sprintf("%s %d%%", name, t.percent(name))), max(top, t.percent(name))
 	}
 	return report("Once the change had taken effect, of %s, %d took %s or more, and the mean was %d ms. The shares were %s. The producer avoids %s now.",
-		some(t.sends(), "send"), t.slow, duration(slowSend), t.meanMs(), list(shares),
-		some(len(r.avoided()), "broker")).with(100*t.slow/max(t.sends(), 1), t.meanMs(), top), err
+		some(t.sends(), "%d sends"), t.slow, duration(slowSend), t.meanMs(), i18n.List(shares),
+		some(len(r.avoided()), "%d brokers")).with(100*t.slow/max(t.sends(), 1), t.meanMs(), top), err
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/internal/i18n"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/rebalance"
 )
@@ -20,34 +21,37 @@ const (
 
 func strategies() Lesson {
 	return Lesson{
-		ID: "strategies", Title: "Consumers join and leave", Chart: "lag",
-		About: "Each consumer computes its own share of the queues. Compare how many queues each allocation strategy moves.",
-		Conclusion: "A strategy trades even shares against few moves. When a queue moves, its new owner starts at the committed " +
-			"offset and may repeat messages. MACHINE_ROOM is left out: it needs brokers named room@broker, which PocketMQ refuses.",
-		columns: []string{"Moved at join", "Moved at leave", "Largest share", "Duplicated"},
+		ID: "strategies", Title: say("Consumers join and leave"), Chart: "lag",
+		About: say("Each consumer computes its own share of the queues. Compare how many queues each allocation strategy moves."),
+		Conclusion: say("A strategy trades even shares against few moves. When a queue moves, its new owner starts at the committed " +
+			"offset and may repeat messages. MACHINE_ROOM is left out: it needs brokers named room@broker, which PocketMQ refuses."),
+		columns: []i18n.Text{say("Moved at join"), say("Moved at leave"), say("Largest share"), say("Duplicated")},
 		cluster: pocketmq.ClusterConfig{Groups: brokerGroups("broker-a", "broker-b"), Topics: map[string]int{topic: queuesPerBroker}},
 		prepare: func(ctx context.Context, r *Run) ([]step, error) {
 			t := &team{Run: r, strategy: shared(rebalance.Averagely)}
-			round := func(title, watch string, s strategyOf) step {
-				return step{title, watch, "Add dora, then stop anna", func(ctx context.Context) (outcome, error) { return t.round(ctx, s) }}
+			round := func(title string, watch i18n.Text, s strategyOf) step {
+				return step{i18n.Verbatim(title), watch, say("Add dora, then stop anna"), func(ctx context.Context) (outcome, error) { return t.round(ctx, s) }}
 			}
-			const again = "The producer first pauses while the group restarts with anna, bert and carla. "
+			again := func(watch i18n.Text) i18n.Text {
+				return say("The producer first pauses while the group restarts with anna, bert and carla. %s", watch)
+			}
 			_, err := t.change(ctx, nil, "anna", "bert", "carla")
 			return []step{
-				round("AVG", "The default strategy gives each consumer a block of neighbouring queues. "+
-					"Watch the colours of the queues: blocks shift, so queues also move between consumers that stay.", t.strategy),
-				round("AVG_BY_CIRCLE", again+"This strategy assigns the queues round-robin. "+
-					"Each consumer reads from both brokers, but a change of members moves most queues.", shared(rebalance.AveragelyByCircle)),
-				round("CONSISTENT_HASH", again+"Queues and consumers are hashed onto a ring. Only the queues of the consumer that joins or leaves move, "+
-					"but the shares are uneven.", shared(rebalance.ConsistentHash(rebalance.DefaultVirtualNodes))),
-				round("STICKY", again+"PocketMQ's own strategy keeps the shares even and tries to move few queues. RocketMQ's clients do not have it.",
+				round("AVG", say("The default strategy gives each consumer a block of neighbouring queues. "+
+					"Watch the colours of the queues: blocks shift, so queues also move between consumers that stay."), t.strategy),
+				round("AVG_BY_CIRCLE", again(say("This strategy assigns the queues round-robin. "+
+					"Each consumer reads from both brokers, but a change of members moves most queues.")), shared(rebalance.AveragelyByCircle)),
+				round("CONSISTENT_HASH", again(say("Queues and consumers are hashed onto a ring. Only the queues of the consumer that joins or leaves move, "+
+					"but the shares are uneven.")), shared(rebalance.ConsistentHash(rebalance.DefaultVirtualNodes))),
+				round("STICKY", again(say("PocketMQ's own strategy keeps the shares even and tries to move few queues. RocketMQ's clients do not have it.")),
 					shared(rebalance.Sticky)),
-				round("MACHINE_ROOM_NEARBY", again+"anna and carla are in the data center of broker-a, bert and dora in that of broker-b. "+
-					"Queues move only within a data center.", shared(rebalance.MachineRoomNearby(rebalance.Averagely, rooms{}))),
-				round("CONFIG", again+"Each consumer has a fixed list of queues. None moves, and an absent consumer's queues stay unread: watch their lag.",
+				round("MACHINE_ROOM_NEARBY", again(say("anna and carla are in the data center of broker-a, bert and dora in that of broker-b. "+
+					"Queues move only within a data center.")), shared(rebalance.MachineRoomNearby(rebalance.Averagely, rooms{}))),
+				round("CONFIG", again(say("Each consumer has a fixed list of queues. None moves, "+
+					"and an absent consumer's queues stay unread: watch their lag.")),
 					fixedList),
-				{"The absent consumer returns", "anna's queues have no owner, and their messages wait at the broker. " +
-					"Watch the count of waiting messages when she returns.", "Start anna", t.complete},
+				{say("The absent consumer returns"), say("anna's queues have no owner, and their messages wait at the broker. " +
+					"Watch the count of waiting messages when she returns."), say("Start anna"), t.complete},
 			}, err
 		},
 	}
@@ -182,9 +186,9 @@ func (t *team) round(ctx context.Context, s strategyOf) (outcome, error) {
 	duplicated := t.newDuplicates()
 	o := report("Of %d queues, %d moved when dora joined and %d when anna left. "+
 		"Moves between consumers that stayed: %d. Queues now: %s. The changes caused %s.",
-		len(allQueues()), atJoin, atLeave, othersAtJoin+othersAtLeave, list(shares), some(duplicated, "duplicate"))
+		len(allQueues()), atJoin, atLeave, othersAtJoin+othersAtLeave, i18n.List(shares), some(duplicated, "%d duplicates"))
 	if n := len(allQueues()) - len(rest); n > 0 {
-		o.text += fmt.Sprintf(" No consumer reads %s.", some(n, "queue"))
+		o.text = say("%s No consumer reads %s.", o.text, some(n, "%d queues"))
 	}
 	return o.with(atJoin, atLeave, slices.Max(append(slices.Collect(maps.Values(sizes)), 0)), duplicated), err
 }
@@ -197,7 +201,7 @@ func (t *team) complete(ctx context.Context) (outcome, error) {
 	err := t.catchUp(ctx)
 	duplicated := t.newDuplicates()
 	return report("The group needed %s for %s. anna's return caused %s.",
-		duration(time.Since(began)), some(waiting, "waiting message"), some(duplicated, "duplicate")).with(0, 0, len(t.held("anna")), duplicated), err
+		duration(time.Since(began)), some(waiting, "%d waiting messages"), some(duplicated, "%d duplicates")).with(0, 0, len(t.held("anna")), duplicated), err
 }
 
 // newDuplicates counts those that no step has reported yet.

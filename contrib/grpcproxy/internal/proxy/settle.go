@@ -79,7 +79,8 @@ func (s *Session) DeadLetter(ctx context.Context, d Settle, reason string) error
 			return err
 		}
 		if !s.forwarded.peek(d.Handle) { // else only the acknowledgement has failed
-			back := &protocol.ConsumerSendMsgBackRequest{Group: d.Group, Topic: lite.Topic(h.Topic).Owner(), Position: h.position, DelayLevel: -1, LastError: reason}
+			back := &protocol.ConsumerSendMsgBackRequest{Group: d.Group, Topic: lite.Topic(h.Topic).Owner(), Position: h.position, DelayLevel: -1,
+				LastError: reason}
 			if _, err := produce.CallMaster(ctx, &s.producer, broker, back); err != nil {
 				return err
 			}
