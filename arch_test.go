@@ -303,8 +303,11 @@ var allowedImports = map[string]map[string]string{
 		"message":                "stored records and their properties",
 		"protocol":               "pulls, sends and admin requests",
 	},
-	"contrib/eventtext": {"ha": "the error of a silent peer", ".": "its events", "message": "their queues", "internal/truncate": "limits error texts"},
+	"contrib/eventtext":         {".": "its events", "contrib/internal/sentence": "their sentences"},
+	"contrib/internal/sentence": {".": "its events", "ha": "the error of a silent peer", "message": "their queues", "internal/truncate": "limits error texts", "internal/i18n": "texts"},
+	"internal/i18n":             {},
 	"contrib/console/internal/lesson": {
+		"internal/i18n": "texts in Chinese",
 		".":             "each lesson runs a Cluster",
 		"fault":         "the lesson on slow brokers",
 		"internal/node": "background tasks and cancellable waits",
@@ -314,7 +317,8 @@ var allowedImports = map[string]map[string]string{
 		"internal/apache":                 "the limit of a consumer group's name",
 		"internal/advice":                 "texts without Go names",
 		"contrib/console/internal/lesson": "the demo's lessons",
-		"contrib/eventtext":               "the text of an event",
+		"contrib/internal/sentence":       "the text of an event",
+		"internal/i18n":                   "texts in Chinese",
 		"contrib/msgtrace":                "the trace of a message",
 		"internal/faulttarget":            "the brokers that a cut link names",
 		"internal/testwait":               "the waits of mqtest",
@@ -439,6 +443,12 @@ var allowedImports = map[string]map[string]string{
 	"examples/chaos": {".": "the public API"},
 	"examples/delay": {
 		".": "an example uses what a user would",
+	},
+	"examples/exercises":           {".": "an example uses what a user would", "examples/exercises/internal/judge": "judges it"},
+	"examples/exercises/solutions": {".": "an example uses what a user would", "examples/exercises/internal/judge": "judges it"},
+	"examples/exercises/internal/judge": {
+		".": "the cluster", "examples/internal/walk": "the clock and the charts", "internal/i18n": "texts in Chinese",
+		"fault": "the built-in presets", "rebalance": "the built-in strategies", "protocol": "the requests that are to be slow, or to fail",
 	},
 	"examples/failover": {
 		".":                      "an example uses what a user would",
@@ -799,7 +809,8 @@ func TestEachDependencyIsImportedOnlyByItsOwners(t *testing.T) {
 
 func TestOnlyMqtestImportsTesting(t *testing.T) {
 	for _, f := range sources(t) {
-		if f.test || strings.HasPrefix(f.pkg, "mqtest") || f.pkg == "contrib/grpcproxy/grpctest" || f.pkg == "internal/testutil/testenv" {
+		if f.test || strings.HasPrefix(f.pkg, "mqtest") || f.pkg == "contrib/grpcproxy/grpctest" || f.pkg == "internal/testutil/testenv" ||
+			f.pkg == "examples/exercises/internal/judge" {
 			continue
 		}
 		for _, imported := range f.imports {

@@ -1,0 +1,170 @@
+package judge
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/examples/internal/walk"
+	"github.com/pocketmq/pocketmq/internal/i18n"
+)
+
+const (
+	never        = time.Duration(1<<63 - 1)
+	decideWithin = 8 * time.Minute
+)
+
+func checkExercise(s Solutions) exercise {
+	return exercise{
+		name:  "check",
+		title: i18n.T("Respond to transaction checks after a producer's crash"),
+		goal: i18n.T("A producer prepares a message, stores the order m.Keys[0] in its database, and crashes before it tells the broker the outcome. " +
+			"The broker then calls check at a restarted producer, once a minute, until it returns TransactionCommit or TransactionRollback. " +
+			"TransactionUnknown or an error leaves it open. The database may still commit an order until judge.TransactionTimeout (3 min) after " +
+			"m.BornTime, and may be unavailable for up to 5 min. time.Now returns the cluster's time."),
+		rules: []i18n.Text{
+			i18n.T("Consumers get a message if and only if the database commits its order."),
+			i18n.T("Every transaction is decided within 8 min."),
+		},
+		hint: i18n.T("A decision is final, and there is always another check. If the database does not have the order, " +
+			"distinguish \"not yet\" from \"never\". An error is neither."),
+		java:  "TransactionListener, TransactionalMessageCheckService, TransactionalMessageServiceImpl",
+		unit:  i18n.T("transactions with a wrong or no decision"),
+		yours: func(r *run) error { return playCheck(r, s.Check) },
+	}
+}
+
+// transaction is one order. Its times count from born.
+type transaction struct {
+	*run
+	order            string
+	born             time.Time
+	commits, outage  time.Duration // when the database commits it, and until when that is unavailable
+	mu               sync.Mutex    // guards the fields below
+	decided, arrived bool
+}
+
+func (t *transaction) Committed(order string) (bool, error) {
+	if order != t.order {
+		t.abort(t.order, i18n.T("Your check called Committed(%q) for the message of %s. The order is m.Keys[0].", order, t.order))
+	}
+	if age := time.Since(t.born); age >= t.outage {
+		t.tell(t.order, i18n.T("db.Committed returns %v.", age >= t.commits))
+		return age >= t.commits, nil
+	}
+	t.tell(t.order, i18n.T("db.Committed fails."))
+	return false, errDatabase
+}
+
+// check passes a broker's check to the solution.
+func (t *transaction) check(solution func(Orders, *pocketmq.MessageExt) (pocketmq.TransactionState, error), m *pocketmq.MessageExt) pocketmq.TransactionState {
+	t.tell(t.order, i18n.T("The broker checks %s, which is %s old.", t.order, walk.Seconds(time.Since(t.born))))
+	var state pocketmq.TransactionState
+	var err error
+	switch {
+	case !t.call(t.order, "check", func() { state, err = solution(t, m) }):
+	case err != nil || state == pocketmq.TransactionUnknown:
+		t.tell(t.order, i18n.T("Your check leaves it open."))
+	case state != pocketmq.TransactionCommit && state != pocketmq.TransactionRollback:
+		t.abort(t.order, i18n.T("Your check returned the state %d. Return TransactionCommit, TransactionRollback or TransactionUnknown.", int(state)))
+	default:
+		t.tell(t.order, map[bool]i18n.Text{true: i18n.T("Your check commits it."),
+			false: i18n.T("Your check rolls it back.")}[state == pocketmq.TransactionCommit])
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.decided = t.decided || time.Since(t.born) <= decideWithin
+		return state
+	}
+	return pocketmq.TransactionUnknown
+}
+
+// begin prepares the message at a producer that then crashes.
+func (t *transaction) begin(c *pocketmq.Cluster, cfg pocketmq.ProducerConfig) error {
+	p, err := c.StartProducer(t.ctx, cfg)
+	if err != nil {
+		return err
+	}
+	defer p.Close()
+	t.tell(t.order, i18n.T("A producer prepares the message of %s, begins its database transaction, and crashes.", t.order))
+	_, err = p.SendInTransaction(t.ctx, &pocketmq.Message{Topic: topic, Keys: []string{t.order}, Body: []byte("one book")},
+		func(context.Context) (pocketmq.TransactionState, error) { return pocketmq.TransactionUnknown, nil })
+	return err
+}
+
+func playCheck(r *run, solution func(Orders, *pocketmq.MessageExt) (pocketmq.TransactionState, error)) error {
+	c, err := r.cluster(1, pocketmq.Timings{}, "broker-a")
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	var all []*transaction
+	born := time.Now().Add(2 * time.Second)
+	for _, commits := range []time.Duration{0, r.between(70*time.Second, 170*time.Second), never} {
+		for _, outage := range []time.Duration{0, 0, r.between(250*time.Second, 5*time.Minute)} {
+			all = append(all, &transaction{run: r, commits: commits, outage: outage})
+		}
+	}
+	r.rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	// Brokers check at whole minutes, so this one is checked 1 s before its commit.
+	all = slices.Insert(all, 0, &transaction{run: r, commits: TransactionTimeout - time.Second})
+	for i, t := range all {
+		t.order, t.born = fmt.Sprint("order-", i+1), born
+		born = born.Add(r.between(time.Second, 9*time.Second))
+	}
+	of := func(m *pocketmq.MessageExt) *transaction {
+		return all[slices.IndexFunc(all, func(t *transaction) bool { return t.order == m.Keys[0] })]
+	}
+	turn := make(chan struct{}, 1) // one check at a time
+	cfg := pocketmq.ProducerConfig{Group: "shop", CheckTransaction: func(_ context.Context, m *pocketmq.MessageExt) (pocketmq.TransactionState, error) {
+		turn <- struct{}{}
+		defer func() { <-turn }()
+		return of(m).check(solution, m), nil
+	}}
+	if _, err = c.StartProducer(r.ctx, cfg); err != nil {
+		return err
+	}
+	_, err = c.StartConsumer(r.ctx, pocketmq.ConsumerConfig{
+		Group: group, Subscriptions: map[string]pocketmq.Filter{topic: {}},
+		Handler: pocketmq.EachMessage(func(_ context.Context, m *pocketmq.MessageExt) error {
+			t := of(m)
+			t.mu.Lock()
+			defer t.mu.Unlock()
+			t.arrived = true
+			return nil
+		}),
+	})
+	for _, t := range all {
+		if err != nil || !r.sleep(time.Until(t.born)) {
+			return err
+		}
+		if err = t.begin(c, cfg); t.commits != never {
+			defer time.AfterFunc(t.commits, func() { r.tell(t.order, i18n.T("The database commits %s.", t.order)) }).Stop()
+		}
+	}
+	if err != nil || !r.sleep(decideWithin+time.Second) {
+		return err
+	}
+	for _, t := range all {
+		t.judge()
+	}
+	return nil
+}
+
+func (t *transaction) judge() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch {
+	case !t.decided:
+		t.fail(t.order, i18n.T("%s is still open after 8 min. After 15 checks the broker would discard it.", t.order))
+	case t.arrived && t.commits == never:
+		t.fail(t.order, i18n.T("A consumer got the message of %s, which the database never committed.", t.order))
+	case !t.arrived && t.commits != never:
+		t.fail(t.order, i18n.T("The database has %s, but no consumer will ever get its message.", t.order))
+	default:
+		return
+	}
+	t.update(func(res *result) { res.score++ })
+}
