@@ -224,18 +224,24 @@ func TestALateChangeUndoesNoNewerOne(t *testing.T) {
 			},
 		},
 	} {
-		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T) {
-				p := startProcesses(t, pocketmq.InMemory(), func(p *processes) { withAccounts(p); p.servers = make([]*pocketmq.NameServer, 2) })
-				app := p.createAccount("app", "Sub")
-				p.sendTo("b", 4)
-				p.returnWithoutNS0(func() error { return tt.first(p) }, func() {})
-				require.NoError(t, tt.second(p))
-				p.startNameServer(0)
-				time.Sleep(2 * pastRetention)
-				tt.check(p, app)
+		for then, between := range map[string]func(*processes){
+			"":               func(*processes) {},
+			" and a restart": func(p *processes) { p.stop("b"); p.start("b") },
+		} {
+			t.Run(name+then, func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					p := startProcesses(t, pocketmq.InMemory(), func(p *processes) { withAccounts(p); p.servers = make([]*pocketmq.NameServer, 2) })
+					app := p.createAccount("app", "Sub")
+					p.sendTo("b", 4)
+					p.returnWithoutNS0(func() error { return tt.first(p) }, func() {})
+					require.NoError(t, tt.second(p))
+					between(p)
+					p.startNameServer(0)
+					time.Sleep(2 * pastRetention)
+					tt.check(p, app)
+				})
 			})
-		})
+		}
 	}
 }
 

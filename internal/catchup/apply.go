@@ -75,6 +75,7 @@ func (s *Service) applyAll(ctx context.Context, key string) error {
 		return nil
 	}
 	file, applied := s.loadApplied(key)
+	s.saved = s.savedRecent()
 	for changes := s.List().Merge(applied)[key].Changes; len(changes) > 0; changes = s.List().Merge(applied)[key].Changes {
 		c := changes[0]
 		switch err := s.apply(ctx, key, c, changes[1:]); {

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/pocketmq/pocketmq/acl"
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -79,12 +78,7 @@ func (s *Service) deferringAccounts(serve handler) handler {
 		if err != nil {
 			return nil, err
 		}
-		partial := false
-		if update, ok := q.(*protocol.UpdateUserRequest); ok && !update.Secret.IsZero() {
-			public := *update
-			public.Secret, q, partial = acl.Secret{}, &public, true
-		}
-		err = s.store(ctx, brokerlist.NewChange(q, partial), func(list brokerlist.List) ([]string, error) {
+		err = s.store(ctx, brokerlist.NewChange(withoutSecret(q)), func(list brokerlist.List) ([]string, error) {
 			keys := s.otherProcesses(list)
 			if len(keys) == 0 {
 				return nil, nil

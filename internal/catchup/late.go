@@ -38,6 +38,11 @@ func (s *Service) remembering(serve handler) handler {
 		repeated := !at.IsZero() && slices.ContainsFunc(s.recent, func(d recentChange) bool { return d.request == q })
 		if err == nil && !repeated {
 			s.recent = append(s.recent[max(0, len(s.recent)+1-maxRecent):], recentChange{cmp.Or(at, time.Now()), q})
+			s.added++
+			select {
+			case s.unsaved <- struct{}{}:
+			default:
+			}
 		}
 		return resp, err
 	}
@@ -71,7 +76,7 @@ func (s *Service) newerThan(made time.Time, request protocol.Request) (newer []r
 	of, code := subjectOf(request), request.Info().Code
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, d := range s.recent {
+	for _, d := range slices.Concat(s.saved, s.recent) {
 		subscription, _ := d.request.(*protocol.UpdateSubscriptionRequest)
 		switch info := d.request.Info(); {
 		case !d.at.After(made):

@@ -25,7 +25,7 @@ const reportPatience = 10 * time.Second
 
 // Config configures a Service.
 type Config struct {
-	Dir    string // for the IDs of applied changes; the members of a group with failover share it
+	Dir    string // for recent changes and the IDs of applied ones; the members of a group with failover share it
 	NoSync bool
 	// InCluster means that the name servers have the broker's own access rules, so changes need no signature.
 	InCluster bool
@@ -59,11 +59,13 @@ type Service struct {
 	mux    node.Mux
 	broker Broker
 	began  time.Time
-	copied []int64 // what copyApplied has saved; only the task uses it
+	copied []int64        // what copyApplied has saved; only the task uses it
+	saved  []recentChange // likewise; from the files, while it applies changes
 
 	current   atomic.Bool    // the broker has tried to register, and has nothing to apply
 	warned    atomic.Bool    // of a broker group that it has not heard from
 	wake      chan struct{}  // 1 slot: the task may have work
+	unsaved   chan struct{}  // 1 slot: recent has grown
 	deferring slowlock.Mutex // keeps the IDs of this broker's changes in their order
 
 	mu       sync.Mutex // guards the fields below; leaf
@@ -76,6 +78,7 @@ type Service struct {
 	stuck    bool           // the disk refuses the group's next change
 	failure  error          // of the last attempt at a change
 	recent   []recentChange // in the order of their arrival
+	added    int            // to recent, since the last save
 	changed  chan struct{}  // closed and replaced by each update
 }
 
@@ -83,7 +86,7 @@ type Service struct {
 func New(env node.Env, cfg Config) *Service {
 	return &Service{
 		env: env, cfg: cfg, began: time.Now(), isNew: cfg.IsNew,
-		wake: make(chan struct{}, 1), deferring: slowlock.New(), changed: make(chan struct{}),
+		wake: make(chan struct{}, 1), unsaved: make(chan struct{}, 1), deferring: slowlock.New(), changed: make(chan struct{}),
 	}
 }
 
@@ -108,6 +111,7 @@ func (s *Service) Attach(mux node.Mux, b Broker) {
 // Start starts the task that applies changes, and waits briefly for it. Call it after the first registration.
 func (s *Service) Start(ctx context.Context) {
 	s.env.Tasks.Go(s.run)
+	s.env.Tasks.Go(s.saveRecent)
 	_ = s.Await(ctx, "", node.MasterOnly) // requests wait too
 }
 
