@@ -294,6 +294,8 @@ func (s *soak) cycle(begin time.Time) soakSample {
 		s.churn()
 		time.Sleep(time.Until(next))
 	}
+	// A subscription outlives its topic by design, up to 10,000 per group. The running consumer creates its group again.
+	s.must(func(ctx context.Context) error { return s.c.Admin().DeleteGroup(ctx, "follower") })
 	for b := range s.c.Brokers() {
 		b.Metrics()
 	}
