@@ -128,7 +128,6 @@ func TestATopicWithATypeRefusesOthers(t *testing.T) {
 				}
 			}
 		}
-		//lint:ignore SA1019 the deprecated field must not contradict the type
 		for _, bad := range []pocketmq.TopicConfig{{Name: "T", MessageType: "HEAVY"}, {Name: "T", MessageType: pocketmq.MessageTypeFIFO, Priority: true}} {
 			assert.ErrorIs(c, c.Admin().CreateTopic(c.ctx, bad), pocketmq.ErrInvalidConfig)
 		}

@@ -60,7 +60,7 @@ func TestCommandsKeepTheirTraits(t *testing.T) {
 			protocol.CodeDeleteTopic, protocol.CodeResetOffset, protocol.CodeDeleteGroup, protocol.CodeUpdateSubscription,
 		},
 		node.MasterOnlyAtShutdown | node.Replicated: {protocol.CodeUpdateConsumerOffset},
-		node.ExportsTables | node.WholeLog: {protocol.CodeGetAllTopicConfig},
+		node.ExportsTables | node.WholeLog:          {protocol.CodeGetAllTopicConfig},
 		node.ExportsTables: {
 			protocol.CodeGetAllGroupConfig, protocol.CodeGetAllConsumerOffset, protocol.CodeReadSnapshot,
 		},
