@@ -30,9 +30,9 @@ const pageRows = 50, settingsMaxAgeMs = 5000;
  * A table that can be filtered by name. Only one page of its rows is built.
  * @template {{name: string}} T
  * @param {State} s
- * @param {{kind: string, heads: string[], items: T[], row: (item: T) => Child[], filters?: Child}} list
+ * @param {{kind: string, empty: string, heads: string[], items: T[], row: (item: T) => Child[], filters?: Child}} list
  */
-function longTable(s, {kind, heads, items, row, filters}) {
+function longTable(s, {kind, empty, heads, items, row, filters}) {
   const text = (s.inputs[kind] ?? '').trim().toLowerCase(), found = items.filter(item => item.name.toLowerCase().includes(text));
   const input = `${kind} page ${text}`, last = Math.max(0, Math.ceil(found.length / pageRows) - 1), page = Math.min(Number(s.inputs[input] ?? 0), last);
   const shown = found.slice(page * pageRows, (page + 1) * pageRows);
@@ -40,7 +40,7 @@ function longTable(s, {kind, heads, items, row, filters}) {
     el('div', {class: 'row filters'}, filterField(s, tr('Name contains'), kind), filters),
     el('div', {}, pager(input, tr('{0} to {1} of {2}', count(page * pageRows + 1), count(page * pageRows + shown.length), count(found.length)),
       page > 0 && String(page - 1), page < last && String(page + 1))),
-    table(heads, shown.map(row), text ? tr('No name matches.') : tr('None.'), shown.map(item => item.name)));
+    table(heads, shown.map(row), text ? tr('No name matches.') : empty, shown.map(item => item.name)));
 }
 
 /** @type {() => Promise<Schemas['GroupSettingsList']>} */
@@ -85,7 +85,7 @@ async function subscriptionTable(s, group) {
   ];
   const items = list.subscriptions.map(sub => ({...sub, name: sub.topic}));
   return el('div', {'data-key': 'subscribed'}, heading(tr('Subscriptions')), list.warning && warning(list.warning),
-    longTable(s, {kind: 'subscriptions', heads: [tr('Topic'), tr('State'), tr('Backlog'), tr('Unused for'), ''], items, row}));
+    longTable(s, {kind: 'subscriptions', empty: tr('No subscriptions.'), heads: [tr('Topic'), tr('State'), tr('Backlog'), tr('Unused for'), ''], items, row}));
 }
 
 /** @type {(s: State, keep?: (name: string) => boolean) => Child} */
@@ -112,7 +112,8 @@ export const pages = {
     if (!name) {
       const system = s.inputs.topicKind === 'system';
       return [heading(tr('Topics')), longTable(s, {
-        kind: 'topics', heads: [tr('Topic'), tr('Stored per second'), tr('Stored since start')], items: s.now.topics.filter(t => t.system === system),
+        kind: 'topics', empty: tr('No topics.'), heads: [tr('Topic'), tr('Stored per second'), tr('Stored since start')],
+          items: s.now.topics.filter(t => t.system === system),
         row: t => [link('topics', t.name), s.history.latest('stored', t.name), t.in],
         filters: el('label', {}, tr('Show'), el('select', {'data-input': 'topicKind'}, el('option', {value: 'own'}, tr('your topics')),
           el('option', {value: 'system', selected: system}, tr('system topics')))),
@@ -141,7 +142,7 @@ export const pages = {
       const active = new Set(s.now.groups.map(g => g.name));
       const idle = configured.groups.filter(g => !active.has(g.name)).map(g => ({name: g.name, out: 0, lag: 0, inFlight: 0, retries: 0, deadLetters: 0}));
       return [heading(tr('Consumer groups')), longTable(s, {
-        kind: 'groups', heads: [tr('Group'), tr('Fetched per second'), tr('Lag'), tr('In flight'), tr('Retries'), tr('Dead letters')],
+        kind: 'groups', empty: tr('No groups.'), heads: [tr('Group'), tr('Fetched per second'), tr('Lag'), tr('In flight'), tr('Retries'), tr('Dead letters')],
           items: [...s.now.groups, ...idle].sort((a, b) => (a.name < b.name ? -1 : 1)),
         row: g => [link('groups', g.name), s.history.latest('fetched', g.name), known(g, g.lag), known(g, g.inFlight), g.retries, g.deadLetters],
       }), s.now.allowChanges && newGroup()];
@@ -210,7 +211,7 @@ export const pages = {
     /** @type {Schemas['BrokerSettings']} */
     const {settings} = await cached(`brokers/${name.split('/').map(escape).join('/')}/settings`, settingsMaxAgeMs);
     return [heading(tr('Settings of {0}', name)), longTable(s, {
-      kind: 'settings', heads: [tr('Name'), tr('Value')], items: Object.keys(settings).sort().map(key => ({name: key})),
+      kind: 'settings', empty: tr('No settings.'), heads: [tr('Name'), tr('Value')], items: Object.keys(settings).sort().map(key => ({name: key})),
         row: ({name: key}) => [el('span', {class: 'text'}, key), el('span', {class: 'text'}, settings[key])],
     })];
   },
