@@ -37,7 +37,8 @@ type Epoch struct {
 // The logs match up to the point where that epoch ends in either of them. Retention may
 // have deleted the start of a log's oldest epoch, so that epoch also matches one with the
 // same number and an earlier start. If both logs start at position 1 and share no epoch, a
-// slave with older epochs keeps nothing.
+// slave with older epochs keeps nothing. Neither does one whose epochs are all older than the
+// master's, and whose records begin no earlier.
 //
 // It returns these errors. The first two describe both logs.
 //
@@ -80,6 +81,8 @@ func Diverge(master []Epoch, masterFirst, masterEnd int64, slave []Epoch, slaveE
 		return refuse(ErrTooFarBehind, fmt.Sprintf("the slave needs position %d, but the master's oldest is %d", keep+1, masterFirst))
 	case common:
 		return keep, nil
+	case newestSlave < master[0].Number && slaveFirst >= masterFirst && masterFirst > 1:
+		return 0, nil // at each of the slave's positions the master has a newer epoch, or nothing yet
 	case newestSlave < master[0].Number && masterFirst > 1:
 		return refuse(ErrTooFarBehind, "the master has deleted the records of the slave's epochs")
 	case masterFirst == 1 && slaveFirst == 1 && newestSlave < newestMaster:

@@ -41,6 +41,7 @@ func TestDivergeKeepsRecordsSharedWithMaster(t *testing.T) {
 		{"a slave that ends just before the master's oldest record is accepted", log{[]Epoch{{1, 10}, {2, 15}}, 10, 20}, log{[]Epoch{{1, 1}}, 1, 9}, 9, nil},
 		{"too far behind, by epoch", log{[]Epoch{{4, 10}}, 10, 20}, log{[]Epoch{{1, 1}}, 1, 9}, 0, ErrTooFarBehind},
 		{"too far behind, even if the slave's log is longer", log{[]Epoch{{4, 10}}, 10, 20}, log{[]Epoch{{1, 1}}, 1, 99}, 0, ErrTooFarBehind},
+		{"a slave that has only a tail which the master lost keeps nothing", log{[]Epoch{{2, 16}}, 16, 15}, log{[]Epoch{{1, 16}}, 16, 16}, 0, nil},
 		{"no record of the slave's first epoch survived", log{[]Epoch{{2, 1}}, 1, 20}, log{[]Epoch{{1, 1}}, 1, 5}, 0, nil},
 		{"no record survived of a first epoch that started later", log{[]Epoch{{1, 1}, {3, 5}}, 1, 20}, log{[]Epoch{{1, 7}}, 7, 9}, 0, nil},
 		{"a newer slave without anything in common is refused", log{[]Epoch{{2, 1}}, 1, 20}, log{[]Epoch{{3, 1}}, 1, 5}, 0, ErrDiverged},
