@@ -12,6 +12,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/apache"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
+	"github.com/pocketmq/pocketmq/internal/catchup"
 	"github.com/pocketmq/pocketmq/internal/memnet"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -28,6 +29,7 @@ func startBroker(t *testing.T) (*Broker, protocol.BrokerConn) {
 			DelayLevels: []time.Duration{time.Second}, FlushTimeout: time.Second,
 		},
 		Metadata:       metadata.Config{Dir: filepath.Join(dir, "config"), NoSync: true, Topics: map[string]int{"T": 1}, AutoCreate: true, DefaultQueues: 8, DelayLevels: 1},
+		CatchUp:        catchup.Config{Dir: filepath.Join(dir, "config"), NoSync: true},
 		Replication:    replication.Config{GroupSize: 1},
 		MaxMessageSize: 1 << 20, MaxPullMessages: 32, Policy: apache.PolicyOf(false, nil), Transport: network, Events: memberEvents{},
 		RegisterInterval: time.Minute, PersistInterval: time.Minute, ClientScan: time.Minute, ClientExpire: time.Hour, TransactionScan: time.Minute, CompactionInterval: time.Minute,

@@ -15,6 +15,7 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/replication"
+	"github.com/pocketmq/pocketmq/internal/catchup"
 	"github.com/pocketmq/pocketmq/internal/memnet"
 	"github.com/pocketmq/pocketmq/protocol"
 	"github.com/pocketmq/pocketmq/store"
@@ -37,6 +38,7 @@ func startMasters(t *testing.T, names ...string) (masters []*broker.Broker) {
 				DelayLevels: []time.Duration{time.Second}, FlushTimeout: time.Second,
 			},
 			Metadata:       metadata.Config{Dir: filepath.Join(dir, "config"), NoSync: true, Topics: map[string]int{"T": 1}, DefaultQueues: 1, DelayLevels: 1},
+			CatchUp:        catchup.Config{Dir: filepath.Join(dir, "config"), NoSync: true},
 			Replication:    replication.Config{GroupSize: 1},
 			MaxMessageSize: 1 << 20, Transport: network, Events: noEvents{}, Siblings: func() []*broker.Broker { return *started.Load() },
 			RegisterInterval: time.Minute, PersistInterval: time.Minute, ClientScan: time.Minute, ClientExpire: time.Hour, TransactionScan: time.Minute, CompactionInterval: time.Minute,
