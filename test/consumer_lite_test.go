@@ -188,6 +188,62 @@ func TestADurableClusterBindsNoGroupWhileAnUnnamedMessageIsPending(t *testing.T)
 	}
 }
 
+func TestAnOperatorCannotBindAGroupPastAnUnnamedMessage(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, c := t.Context(), run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: true, Topics: map[string]int{"T": 1}})
+		binding := pocketmq.LiteGroup{Parent: "T", Wildcard: true}
+		mqtest.Publish(t, c, text("T", "unnamed"))
+		assert.ErrorContains(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "new", Lite: binding}), "has messages without a lite topic")
+		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "G"}))
+		assert.ErrorContains(t, c.Admin().UpdateGroup(ctx, "G", pocketmq.GroupUpdate{Lite: &binding}), "has messages without a lite topic")
+
+		require.NoError(t, c.Admin().CreateSubscription(ctx, "ordinary", "T"))
+		require.NoError(t, c.Admin().UpdateGroup(ctx, "G", pocketmq.GroupUpdate{Lite: &binding}))
+		require.NoError(t, c.Admin().DeleteGroup(ctx, "ordinary"))
+		binding.Exclusive = true
+		assert.NoError(t, c.Admin().UpdateGroup(ctx, "G", pocketmq.GroupUpdate{Lite: &binding}), "it is bound already")
+	})
+}
+
+func TestAMessageThatALiteConsumerSkipsIsWarnedOf(t *testing.T) {
+	t.Parallel()
+	bind := func(t *testing.T, c *pocketmq.Cluster) { consumer(t, c, liteConsumer(new(inbox))) }
+	bindAndStop := func(t *testing.T, c *pocketmq.Cluster) {
+		require.NoError(t, consumer(t, c, liteConsumer(new(inbox))).Shutdown(t.Context()))
+	}
+	send := func(t *testing.T, c *pocketmq.Cluster) { mqtest.Publish(t, c, text("T", "unnamed")) }
+	oneway := func(t *testing.T, c *pocketmq.Cluster) {
+		require.NoError(t, producer(t, c, pocketmq.ProducerConfig{}).SendOneway(t.Context(), text("T", "unnamed")))
+	}
+	ordinary := func(t *testing.T, c *pocketmq.Cluster) {
+		require.NoError(t, c.Admin().CreateSubscription(t.Context(), "ordinary", "T"))
+	}
+	type steps []func(*testing.T, *pocketmq.Cluster)
+	for name, tc := range map[string]struct {
+		durable, keeps bool
+		steps          steps
+	}{
+		"default":                         {steps: steps{bind, send}},
+		"kept, with the group stopped":    {keeps: true, steps: steps{bindAndStop, send}},
+		"kept, before the binding":        {keeps: true, steps: steps{send, bind}},
+		"durable, one-way":                {durable: true, steps: steps{bind, oneway}},
+		"durable, with an ordinary group": {durable: true, steps: steps{ordinary, send, bind}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				c := run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Durable: tc.durable, Topics: map[string]int{"T": 1},
+					Groups: []pocketmq.BrokerGroup{{Name: "broker-a", Config: pocketmq.BrokerConfig{KeepUnconsumed: tc.keeps}}}})
+				for _, step := range tc.steps {
+					assert.NotContains(t, strings.Join(c.Warnings(), "\n"), "has no lite topic")
+					step(t, c)
+					time.Sleep(time.Second)
+				}
+				assert.Contains(t, strings.Join(c.Warnings(), "\n"), "topic T: a message has no lite topic")
+			})
+		})
+	}
+}
+
 func TestAResentDeadLetterThatWaitsBlocksNoOtherLiteTopic(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		c, done := run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}}), new(inbox)

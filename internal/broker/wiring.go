@@ -187,7 +187,7 @@ func (b *Broker) wireFeatures() {
 		MaxLightQueues: cfg.MaxLightQueues,
 		RetryLevels:    cfg.RetryLevels, MaxDelay: settings.NewValue(cfg.MaxDelay), State: log, Stats: b.stats, TransactionIndex: &b.transactions.State.NextIndex,
 		PopFailures: b.popState.Failures, OnlyAssigned: func(group, topic string) bool { return b.pull.OnlyAssigned(group, topic) },
-		IsDeleted: deleted.Has, SkipsUnnamed: func(parent string) bool { return b.progress.SkipsUnnamed(parent, "") },
+		IsDeleted: deleted.Has, CheckUnnamed: func(topic string) error { return b.lite.CheckUnnamed(topic) },
 	})
 	b.retention = &retain.Policy{Pops: b.popState, Deleted: deleted, Stats: b.stats, Events: cfg.Events}
 	b.progress = &progress.Tracker{
@@ -215,7 +215,7 @@ func (b *Broker) wireFeatures() {
 	})
 	admin.Register(b.mux, admin.Handlers{
 		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Delays: b.delays.current.Load,
-		ForgetPopped: b.pop.Forget, Progress: b.progress, Remotes: &b.remotes, Stats: b.stats, Registered: b.registrar.Registered,
+		ForgetPopped: b.pop.Forget, Progress: b.progress, Remotes: &b.remotes, Stats: b.stats, Registered: b.registrar.Registered, CheckBinding: b.lite.CheckBinding,
 		Addr: b.Addr(), Dir: cfg.Store.Dir, Access: cfg.Access, Settings: b.settings(), Scanner: scanner, Backlog: b.Backlog, Kept: b.retention.Describe,
 		Accounts: cfg.Access.Editor(b.Addr(), b.disk.BeforeWrite), IsDeleted: deleted.Has, FirstUndeleted: deleted.First, Snapshots: &b.snapshots,
 	})

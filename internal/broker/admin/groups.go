@@ -23,8 +23,8 @@ func (h *Handlers) handleGroups(mux node.Mux) {
 	node.Handle(mux, h.getTopicConsumers, access.Admin)
 }
 
-func (h *Handlers) updateGroup(_ context.Context, _ *node.Session, q *protocol.UpdateGroupRequest) (*protocol.UpdateGroupResponse, error) {
-	if err := cmp.Or(h.Meta.CheckGroupName(q.Config.Name), h.checkAttributes(q.Config)); err != nil {
+func (h *Handlers) updateGroup(ctx context.Context, _ *node.Session, q *protocol.UpdateGroupRequest) (*protocol.UpdateGroupResponse, error) {
+	if err := h.checkGroup(ctx, q.Config); err != nil {
 		return nil, err
 	}
 	if err := h.Meta.PutGroup(q.Config); err != nil {
@@ -39,7 +39,7 @@ func (h *Handlers) updateGroupList(ctx context.Context, _ *node.Session, q *prot
 		return nil, err
 	}
 	for _, c := range q.Configs {
-		if err := cmp.Or(h.Meta.CheckGroupName(c.Name), groups.CheckConfig(c), h.checkAttributes(c)); err != nil {
+		if err := h.checkGroup(ctx, c); err != nil {
 			return nil, err
 		}
 	}
@@ -51,8 +51,12 @@ func (h *Handlers) updateGroupList(ctx context.Context, _ *node.Session, q *prot
 	return &protocol.UpdateGroupListResponse{}, nil
 }
 
-func (h *Handlers) checkAttributes(c protocol.GroupConfig) error {
-	return h.Meta.Groups.CheckAttributes(c, h.Env.Policy.KnownGroupAttributes)
+func (h *Handlers) checkGroup(ctx context.Context, c protocol.GroupConfig) error {
+	parent, err := h.Meta.Groups.CheckAttributes(c, h.Env.Policy.KnownGroupAttributes)
+	if err := cmp.Or(h.Meta.CheckGroupName(c.Name), groups.CheckConfig(c), err); err != nil {
+		return err
+	}
+	return h.CheckBinding(ctx, c.Name, parent)
 }
 
 // deleteGroup deletes a group's settings and optionally its offsets. Its next use

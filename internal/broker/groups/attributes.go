@@ -27,10 +27,11 @@ func alter(stored, update map[string]string) map[string]string {
 	return all
 }
 
-// CheckAttributes checks the attributes that an update changes. Java: SubscriptionGroupAttributes.
-func (s *Settings) CheckAttributes(c protocol.GroupConfig, onlyKnown bool) error {
+// CheckAttributes checks the attributes that an update changes, and returns the group's next parent. Java: SubscriptionGroupAttributes.
+func (s *Settings) CheckAttributes(c protocol.GroupConfig, onlyKnown bool) (parent string, _ error) {
 	stored, _ := s.Get(c.Name)
-	for name, value := range alter(stored.Attributes, c.Attributes) {
+	next := alter(stored.Attributes, c.Attributes)
+	for name, value := range next {
 		known, err := lite.CheckAttribute(name, value)
 		if name == lite.AttrParent {
 			err = message.CheckTopic(value)
@@ -38,12 +39,12 @@ func (s *Settings) CheckAttributes(c protocol.GroupConfig, onlyKnown bool) error
 		switch old, had := stored.Attributes[name]; {
 		case had && old == value:
 		case err != nil:
-			return protocol.Errorf(protocol.SystemError, "group[%.130s]: %v", c.Name, err)
+			return "", protocol.Errorf(protocol.SystemError, "group[%.130s]: %v", c.Name, err)
 		case onlyKnown && !had && !known && name != "priority.factor":
-			return protocol.Errorf(protocol.SystemError, "group[%.130s]: unsupported key: %.130s", c.Name, name)
+			return "", protocol.Errorf(protocol.SystemError, "group[%.130s]: unsupported key: %.130s", c.Name, name)
 		}
 	}
-	return nil
+	return next[lite.AttrParent], nil
 }
 
 // Lite returns how a consumer group reads lite topics.

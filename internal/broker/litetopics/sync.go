@@ -86,7 +86,7 @@ func (s *Service) bind(ctx context.Context, q *protocol.SyncLiteRequest) (lite.G
 	case parent == "" && s.readsQueues(q.Group): // a binding would shut out its gRPC consumers
 		err = protocol.Errorf(protocol.InvalidParameter, "group %s reads ordinary topics: use another group, or set its attribute %s", q.Group, lite.AttrParent)
 	case parent == "":
-		if err = s.checkUnnamed(ctx, q.Topic, q.Group); err != nil {
+		if err = s.CheckBinding(ctx, q.Group, q.Topic); err != nil {
 			break
 		}
 		settings := lite.GroupOf(c.Attributes)
@@ -108,48 +108,6 @@ func (s *Service) readsQueues(group string) bool {
 	return slices.ContainsFunc(s.Meta.Offsets.TopicsOf(group), func(topic string) bool {
 		return !message.IsRetryTopic(topic) && s.Meta.HasOffsets(group, topic)
 	})
-}
-
-// checkUnnamed refuses a durable broker's binding that would leave a message without a reader.
-func (s *Service) checkUnnamed(ctx context.Context, parent, group string) error {
-	if !s.Meta.Durable() || !s.SkipsUnnamed(parent, group) {
-		return nil
-	}
-	// Pending messages first, because they move to the queues.
-	found, err := s.HasPending(ctx, func(v message.View) bool { return string(v.Topic()) == parent && unnamed(v) })
-	if err != nil || !found && !s.hasUnnamed(parent) {
-		return err
-	}
-	return protocol.Errorf(protocol.InvalidParameter, "topic %s has messages without a lite topic, which group %s would never get: "+
-		"subscribe an ordinary group to it first", parent, group)
-}
-
-func unnamed(record []byte) bool {
-	_, named := message.PropertyBytes(message.View(record).Properties(), lite.Property)
-	return !named
-}
-
-// hasUnnamed reports whether a parent stores a readable message without a lite topic. It reads
-// them only if there are more than its lite topics hold.
-func (s *Service) hasUnnamed(parent string) bool {
-	st, surplus := s.Storage.Store(), int64(0)
-	for id := range st.QueueCount(parent) {
-		surplus += st.MaxOffset(parent, id) - st.MinOffset(parent, id)
-	}
-	for queue := range s.Meta.LiteQueues(parent) {
-		surplus -= st.MaxOffset(queue, 0) - st.MinOffset(queue, 0)
-	}
-	for id := 0; surplus > 0 && id < st.QueueCount(parent); id++ {
-		r := store.GetRequest{Topic: parent, QueueID: id, Offset: st.MinOffset(parent, id), MaxMessages: 1024, MaxBytes: 1 << 20}
-		for end := st.MaxOffset(parent, id); r.Offset < end; {
-			got, _ := st.Get(r)
-			if slices.ContainsFunc(got.Records, unnamed) {
-				return true
-			}
-			r.Offset = max(got.Next, r.Offset+1)
-		}
-	}
-	return false
 }
 
 func errOtherParent(group, bound, wanted string) error {

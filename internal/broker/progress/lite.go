@@ -2,9 +2,7 @@ package progress
 
 import (
 	"iter"
-	"slices"
 
-	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -13,18 +11,6 @@ import (
 
 // IsBound reports whether a group reads the lite topics of a topic.
 func (t *Tracker) IsBound(group, topic string) bool { return t.Meta.Groups.Lite(group).Parent == topic }
-
-// SkipsUnnamed reports whether no subscription would get a message of a parent that has no lite
-// topic. It counts the group binds as bound already; that may be "".
-func (t *Tracker) SkipsUnnamed(parent, binds string) bool {
-	for s := range t.ScopesIn(parent) {
-		bound := s.Group == binds || t.IsBound(s.Group, parent) && !t.Meta.HasOffsets(s.Group, parent)
-		if !bound && (groups.Keeps(t.Subscriptions(s).Of(parent)) || s.Broadcasting && slices.Contains(s.Topics, parent)) {
-			return false
-		}
-	}
-	return true
-}
 
 // committedOrBound is committedIn with the group's parent.
 func (t *Tracker) committedOrBound(group, topic string) []string {

@@ -226,21 +226,15 @@ func (h *Handlers) encodeBatch(b *store.Batch, rec *message.Record, q *protocol.
 	return nil
 }
 
-// checkKey requires a key of a message to a compacted topic. A durable broker also requires a lite
-// topic where no consumer would get the message without one, and warns where only some would.
+// checkKey requires a key of a message to a compacted topic, and checks one that has no lite topic.
 func (h *Handlers) checkKey(rec *message.Record, opts *options) error {
 	if rec.SysFlag&message.FlagCompacted != 0 && !opts.hasKey {
 		return protocol.Errorf(protocol.MessageIllegal, "topic %s is compacted, so each message needs a key: set Message.Keys", rec.Topic)
 	}
-	switch {
-	case opts.lite || !h.Meta.Durable() || !h.Meta.IsParent(rec.Topic):
-	case h.SkipsUnnamed(rec.Topic):
-		return protocol.Errorf(protocol.MessageIllegal, "the consumers of topic %s read only its lite topics, so each message needs one: set Message.LiteTopic",
-			rec.Topic)
-	default:
-		h.env.Warnings.Warn(apache.NoLiteTopic(), rec.Topic)
+	if opts.lite {
+		return nil
 	}
-	return nil
+	return h.CheckUnnamed(rec.Topic)
 }
 
 // schedule redirects a record to the queue of a delay level. A level counts from the store time, so

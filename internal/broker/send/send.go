@@ -49,10 +49,9 @@ type Config struct {
 
 	TransactionIndex *atomic.Int64 // of the next prepared transaction
 	// PopFailures returns the attempts that a group has used up on a message that its record does not show.
-	PopFailures func(group string, v message.View) int32
-	IsDeleted   func(record []byte) bool // see pop.Deleted
-	// SkipsUnnamed reports whether no subscription gets the messages of a parent that have no lite topic.
-	SkipsUnnamed func(parent string) bool
+	PopFailures  func(group string, v message.View) int32
+	IsDeleted    func(record []byte) bool // see pop.Deleted
+	CheckUnnamed func(topic string) error // see litetopics.Service
 	// OnlyAssigned reports whether a group without members pulls a topic.
 	OnlyAssigned func(group, topic string) bool
 }

@@ -1,0 +1,90 @@
+package litetopics
+
+import (
+	"context"
+	"slices"
+
+	"github.com/pocketmq/pocketmq/internal/apache"
+	"github.com/pocketmq/pocketmq/internal/broker/groups"
+	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/message"
+	"github.com/pocketmq/pocketmq/protocol"
+	"github.com/pocketmq/pocketmq/store"
+)
+
+// A bound group never gets a parent's message that has no lite topic. Whichever comes second, the
+// message or the binding, causes a warning. A durable broker refuses it if the message has no other reader.
+
+// CheckUnnamed checks the send of a message without a lite topic.
+func (s *Service) CheckUnnamed(topic string) error {
+	// IsParent copies all groups after each change, which other brokers need not pay for.
+	if clients, _ := s.Lite.Len(); clients == 0 && !s.Meta.KeepsUnconsumed() || !s.Meta.IsParent(topic) {
+		return nil
+	}
+	s.Env.Warnings.Warn(apache.NoLiteTopic(), topic) // a one-way send gets no error
+	if s.Meta.Durable() && s.skipsUnnamed(topic, "") {
+		return protocol.Errorf(protocol.MessageIllegal, "the consumers of topic %s read only its lite topics, so each message needs one: set Message.LiteTopic", topic)
+	}
+	return nil
+}
+
+// CheckBinding checks a group's next parent, which may be "". Without KeepUnconsumed it reads no messages.
+func (s *Service) CheckBinding(ctx context.Context, group, parent string) error {
+	if parent == "" || s.IsBound(group, parent) || !s.Meta.KeepsUnconsumed() {
+		return nil
+	}
+	refuses := s.Meta.Durable() && s.skipsUnnamed(parent, group)
+	// Pending messages first, because they move to the queues.
+	found, err := s.HasPending(ctx, func(v message.View) bool { return string(v.Topic()) == parent && unnamed(v) })
+	switch {
+	case refuses && err != nil:
+		return err
+	case !found && !s.hasUnnamed(parent):
+	case refuses:
+		return protocol.Errorf(protocol.InvalidParameter, "topic %s has messages without a lite topic, which group %s would never get: "+
+			"subscribe an ordinary group to it first", parent, group)
+	default:
+		s.Env.Warnings.Warn(apache.NoLiteTopic(), parent)
+	}
+	return nil
+}
+
+// skipsUnnamed reports whether no subscription would get a message of a parent that has no lite
+// topic. It counts the group binds as bound already; that may be "".
+func (s *Service) skipsUnnamed(parent, binds string) bool {
+	for scope := range s.ScopesIn(parent) {
+		bound := scope.Group == binds || s.IsBound(scope.Group, parent) && !s.Meta.HasOffsets(scope.Group, parent)
+		if !bound && (groups.Keeps(s.Subscriptions(scope).Of(parent)) || scope.Broadcasting && slices.Contains(scope.Topics, parent)) {
+			return false
+		}
+	}
+	return true
+}
+
+func unnamed(record []byte) bool {
+	_, named := message.PropertyBytes(message.View(record).Properties(), lite.Property)
+	return !named
+}
+
+// hasUnnamed reports whether a parent stores a readable message without a lite topic. It reads
+// them only if there are more than its lite topics hold.
+func (s *Service) hasUnnamed(parent string) bool {
+	st, surplus := s.Storage.Store(), int64(0)
+	for id := range st.QueueCount(parent) {
+		surplus += st.MaxOffset(parent, id) - st.MinOffset(parent, id)
+	}
+	for queue := range s.Meta.LiteQueues(parent) {
+		surplus -= st.MaxOffset(queue, 0) - st.MinOffset(queue, 0)
+	}
+	for id := 0; surplus > 0 && id < st.QueueCount(parent); id++ {
+		r := store.GetRequest{Topic: parent, QueueID: id, Offset: st.MinOffset(parent, id), MaxMessages: 1024, MaxBytes: 1 << 20}
+		for end := st.MaxOffset(parent, id); r.Offset < end; {
+			got, _ := st.Get(r)
+			if slices.ContainsFunc(got.Records, unnamed) {
+				return true
+			}
+			r.Offset = max(got.Next, r.Offset+1)
+		}
+	}
+	return false
+}
