@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -303,6 +304,50 @@ func TestALateDeletionOfAGroupSparesWhatItsConsumersBeganSince(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestALateDeletionOfAGroupEndsAllButItsNewerSubscription(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, p := t.Context(), startProcesses(t, pocketmq.InMemory(), twoNameServers)
+		commit := func(topic string, offset int64) {
+			require.NoError(t, p.call(p.brokers["b"], acl.Credentials{}, &protocol.UpdateConsumerOffsetRequest{Group: "g", Topic: topic, Offset: offset}))
+		}
+		require.NoError(t, p.admin.CreateTopic(ctx, pocketmq.TopicConfig{Name: "old"}))
+		require.NoError(t, p.admin.CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
+		commit("old", 0)
+		time.Sleep(time.Second)
+		p.returnWithoutNS0(func() error {
+			change, _ := json.Marshal(brokerlist.NewChange(&protocol.DeleteGroupRequest{Group: "g", CleanOffsets: true}, false))
+			return p.call(p.brokers["a"], acl.Credentials{}, &protocol.DeferChangeRequest{BrokerNames: []string{"b"}, Change: change})
+		}, func() {})
+		p.stop("a")
+		slave := p.startMember("b", 1)
+		p.subscribeAt("b")
+		p.sendTo("b", 4)
+		commit("T", 1)
+		time.Sleep(time.Minute)
+		p.startNameServer(0)
+		time.Sleep(time.Minute)
+		p.stop("b")
+		master := p.start("b")
+		time.Sleep(time.Minute)
+
+		for _, b := range []*pocketmq.Broker{master, slave} {
+			conn, err := p.over.DialBroker(ctx, protocol.Dial{Node: "probe", Addr: b.Addr()})
+			require.NoError(t, err)
+			defer conn.Close()
+			all, err := conn.GetAllGroupConfig(ctx, &protocol.GetAllGroupConfigRequest{WithSubscribed: true})
+			require.NoError(t, err)
+			g := all.Groups[slices.IndexFunc(all.Groups, func(c protocol.GroupConfig) bool { return c.Name == "g" })]
+			assert.Equal(t, protocol.DefaultGroupConfig("g").RetryMaxTimes, g.RetryMaxTimes)
+			if assert.Len(t, g.Records, 1) {
+				assert.Equal(t, "T", g.Records[0].Topic)
+			}
+			offsets, err := conn.GetAllConsumerOffset(ctx, &protocol.GetAllConsumerOffsetRequest{})
+			require.NoError(t, err)
+			assert.Equal(t, []protocol.GroupOffset{{Group: "g", Topic: "T", Offset: 1}}, offsets.Offsets)
+		}
+	})
 }
 
 func TestAMasterWithANewDiskRepeatsNoAppliedChange(t *testing.T) {

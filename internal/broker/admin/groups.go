@@ -10,7 +10,9 @@ import (
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/broker/progress"
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
+	"github.com/pocketmq/pocketmq/internal/lite"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -65,9 +67,6 @@ func (h *Handlers) deleteGroup(ctx context.Context, _ *node.Session, q *protocol
 	if err := h.Meta.CheckGroupName(q.Group); err != nil {
 		return nil, err
 	}
-	if at := brokerlist.MadeAt(ctx); !at.IsZero() && h.Progress.Records(q.Group).BeganAfter(at) {
-		return nil, protocol.Errorf(protocol.IllegalOperation, "the group has a newer subscription here, whose backlog would be lost")
-	}
 	var what metadata.Deletion // without the offsets there is one step
 	if q.CleanOffsets {
 		what.Group = q.Group
@@ -79,15 +78,23 @@ func (h *Handlers) deleteGroup(ctx context.Context, _ *node.Session, q *protocol
 }
 
 func (h *Handlers) removeGroup(ctx context.Context, q *protocol.DeleteGroupRequest) error {
-	deleted, err := h.Meta.DeleteGroup(q.Group)
+	deferredAt := brokerlist.MadeAt(ctx)
+	deleted, err := h.Meta.DeleteGroup(q.Group, deferredAt)
 	if err != nil {
 		return err
 	}
 	h.Remotes.Forget(q.Group)
-	h.Progress.Forget(q.Group, brokerlist.MadeAt(ctx))
+	h.Progress.Forget(q.Group, deferredAt)
 	if q.CleanOffsets {
-		ofGroup := func(group, _ string, _ int) bool { return group == q.Group }
-		if err := h.ForgetPopped(ctx, ofGroup, func() { h.Meta.Offsets.DeleteGroup(q.Group) }); err != nil {
+		ended := func(group, _ string, _ int) bool { return group == q.Group }
+		forget := func() { h.Meta.Offsets.DeleteGroup(q.Group) }
+		if newer := h.Meta.Records(q.Group); len(newer) > 0 && !deferredAt.IsZero() { // their offsets and retries stay
+			ended = func(group, topic string, _ int) bool {
+				return group == q.Group && !message.IsRetryTopic(topic) && newer.Of(lite.Topic(topic).Owner()).State == ""
+			}
+			forget = func() { h.Meta.Offsets.DeleteQueues(q.Group, ended) }
+		}
+		if err := h.ForgetPopped(ctx, ended, forget); err != nil {
 			return err
 		}
 	}

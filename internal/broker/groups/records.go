@@ -94,9 +94,9 @@ func Keeps(r protocol.SubscriptionRecord) bool {
 	return r.State == protocol.SubscriptionActive || r.State == protocol.SubscriptionDeclared
 }
 
-// BeganAfter reports whether a subscription that is in force began after a time.
-func (rs Records) BeganAfter(t time.Time) bool {
-	return slices.ContainsFunc(rs, func(r protocol.SubscriptionRecord) bool { return Keeps(r) && r.Since > t.UnixMilli() })
+// begunAfter returns the subscriptions in force that began after a time. The zero time stands for now.
+func (rs Records) begunAfter(t time.Time) Records {
+	return slices.DeleteFunc(slices.Clone(rs), func(r protocol.SubscriptionRecord) bool { return t.IsZero() || !Keeps(r) || r.Since <= t.UnixMilli() })
 }
 
 // NextRecord returns the successor of a record in a state.

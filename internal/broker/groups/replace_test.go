@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -47,7 +48,7 @@ func TestASlaveHasItsMastersGroups(t *testing.T) {
 	require.NoError(t, err)
 	assert.Empty(t, changed)
 	assert.NoFileExists(t, file, "what has not changed is not saved")
-	_, err = master.Delete(settingsTime, "h")
+	_, err = master.Delete(settingsTime, "h", time.Time{})
 	require.NoError(t, err)
 	all, version = master.Snapshot()
 	changed, err = replaceAndSave(slave, all, version)

@@ -187,10 +187,17 @@ const MaxRetryQueues = 65535
 
 // Delete removes a group's settings and reports whether they existed. They are kept if the
 // save fails. The group's next use recreates them, as does OpenSettings for a boot group.
+// A deferred deletion leaves the subscriptions that began after deferredAt, with default settings.
 // Java: SubscriptionGroupManager.deleteSubscriptionGroupConfig.
-func (s *Settings) Delete(now time.Time, name string) (deleted bool, err error) {
+func (s *Settings) Delete(now time.Time, name string, deferredAt time.Time) (deleted bool, err error) {
 	diff, err := s.Update(now, func(tx *tx) error {
-		tx.Delete(name)
+		old, _ := tx.Get(name)
+		next := protocol.DefaultGroupConfig(name)
+		if next.Records = Records(old.Records).begunAfter(deferredAt); len(next.Records) > 0 {
+			tx.Put(cloneConfig(next))
+		} else {
+			tx.Delete(name)
+		}
 		return nil
 	})
 	return diff.Changed(), err

@@ -83,14 +83,14 @@ func TestSettingsAreReplacedAndDeleted(t *testing.T) {
 		assert.ErrorIs(t, err, &protocol.Error{Code: protocol.InvalidParameter}, "%+v", bad)
 	}
 
-	deleted, err := s.Delete(settingsTime, "g")
+	deleted, err := s.Delete(settingsTime, "g", time.Time{})
 	require.NoError(t, err)
 	assert.True(t, deleted)
 	_, ok = s.Get("g")
 	assert.False(t, ok)
 	_, ok = openSettings(t, file).Get("g")
 	assert.False(t, ok)
-	deleted, err = s.Delete(settingsTime, "g")
+	deleted, err = s.Delete(settingsTime, "g", time.Time{})
 	require.NoError(t, err)
 	assert.False(t, deleted)
 }
@@ -122,7 +122,7 @@ func TestAnUnsavedChangeIsNotVisible(t *testing.T) {
 	_, _, err = s.Ensure(settingsTime, "h")
 	require.NoError(t, err)
 	require.Error(t, s.Persist())
-	_, err = s.Delete(settingsTime, "h")
+	_, err = s.Delete(settingsTime, "h", time.Time{})
 	require.Error(t, err)
 	_, ok = s.Get("h")
 	assert.True(t, ok)

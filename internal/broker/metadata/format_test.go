@@ -56,7 +56,7 @@ func TestBytesOfTopicAndGroupFilesStayTheSame(t *testing.T) {
 	g := protocol.DefaultGroupConfig("g")
 	g.Attributes = map[string]string{"k": "<v>"}
 	changed(groupTable.Put(now, g))
-	changed(groupTable.Delete(now, "used"))
+	changed(groupTable.Delete(now, "used", time.Time{}))
 	_, _, err = groupTable.Ensure(now, "later")
 	require.NoError(t, err)
 	require.NoError(t, groupTable.Persist())

@@ -136,9 +136,9 @@ func (m *Metadata) SetSubscribed(last map[string]protocol.LastSubscription) erro
 	return nil
 }
 
-// DeleteGroup deletes a consumer group's settings.
-func (m *Metadata) DeleteGroup(name string) (deleted bool, err error) {
-	if deleted, err = m.Groups.Delete(time.Now(), name); err == nil {
+// DeleteGroup deletes a consumer group's settings; see groups.Settings.Delete.
+func (m *Metadata) DeleteGroup(name string, deferredAt time.Time) (deleted bool, err error) {
+	if deleted, err = m.Groups.Delete(time.Now(), name, deferredAt); err == nil {
 		m.Groups.Touch(name)
 	}
 	return deleted, err

@@ -182,6 +182,18 @@ func (t *Table) DeleteTopic(topic string) {
 // Java: ConsumerOffsetManager.removeOffset.
 func (t *Table) DeleteGroup(group string) { t.delete(allOf(group, "")) }
 
+// DeleteQueues is DeleteGroup for the queues that match. match must not use the table.
+func (t *Table) DeleteQueues(group string, match func(group, topic string, queue int) bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, at := range t.coveredLocked(allOf(group, "")) {
+		if match(at.group, at.topic, at.queue) {
+			t.removeLocked(at)
+			t.movedLocked(at)
+		}
+	}
+}
+
 func (t *Table) delete(what groupQueue) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
