@@ -223,6 +223,8 @@ func TestAMessageThatALiteConsumerSkipsIsWarnedOf(t *testing.T) {
 		durable, keeps bool
 		steps          steps
 	}{
+		"default, with the group stopped": {steps: steps{bindAndStop, send}},
+		"default, before the binding":     {steps: steps{send, bind}},
 		"default":                         {steps: steps{bind, send}},
 		"kept, with the group stopped":    {keeps: true, steps: steps{bindAndStop, send}},
 		"kept, before the binding":        {keeps: true, steps: steps{send, bind}},

@@ -111,6 +111,16 @@ func (t *Table[V]) Snapshot() ([]V, protocol.DataVersion) {
 	return c.Values, c.Version
 }
 
+// Each is Snapshot without the copy. f must not change or retain a value, or use the table.
+func (t *Table[V]) Each(f func(*V)) protocol.DataVersion {
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	for _, e := range t.entries {
+		f(&e.value)
+	}
+	return t.version
+}
+
 // All is Snapshot without the version.
 func (t *Table[V]) All() []V {
 	values, _ := t.Snapshot()

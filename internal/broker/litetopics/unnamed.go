@@ -17,8 +17,7 @@ import (
 
 // CheckUnnamed checks the send of a message without a lite topic.
 func (s *Service) CheckUnnamed(topic string) error {
-	// IsParent copies all groups after each change, which other brokers need not pay for.
-	if clients, _ := s.Lite.Len(); clients == 0 && !s.Meta.KeepsUnconsumed() || !s.Meta.IsParent(topic) {
+	if !s.Meta.IsParent(topic) {
 		return nil
 	}
 	s.Env.Warnings.Warn(apache.NoLiteTopic(), topic) // a one-way send gets no error
@@ -28,14 +27,16 @@ func (s *Service) CheckUnnamed(topic string) error {
 	return nil
 }
 
-// CheckBinding checks a group's next parent, which may be "". Without KeepUnconsumed it reads no messages.
-func (s *Service) CheckBinding(ctx context.Context, group, parent string) error {
-	if parent == "" || s.IsBound(group, parent) || !s.Meta.KeepsUnconsumed() {
+// CheckBinding checks a group's next parent, which may be "".
+func (s *Service) CheckBinding(ctx context.Context, group, parent string) (err error) {
+	if parent == "" || s.IsBound(group, parent) {
 		return nil
 	}
-	refuses := s.Meta.Durable() && s.skipsUnnamed(parent, group)
-	// Pending messages first, because they move to the queues.
-	found, err := s.HasPending(ctx, func(v message.View) bool { return string(v.Topic()) == parent && unnamed(v) })
+	refuses, found := s.Meta.Durable() && s.skipsUnnamed(parent, group), false
+	// Pending messages first, because they move to the queues. Reading those of all topics is slow.
+	if s.Meta.KeepsUnconsumed() {
+		found, err = s.HasPending(ctx, func(v message.View) bool { return string(v.Topic()) == parent && unnamed(v) })
+	}
 	switch {
 	case refuses && err != nil:
 		return err

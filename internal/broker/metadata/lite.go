@@ -68,11 +68,12 @@ func (m *Metadata) dropLiteTopicsOf(ctx context.Context, parent string) error {
 func (m *Metadata) IsParent(topic string) bool {
 	known := m.parents.Load()
 	if known == nil || known.version != m.Groups.Version() {
-		configs, version := m.Groups.Snapshot()
-		known = &parents{version, make(map[string]bool)}
-		for _, c := range configs {
-			known.topics[c.Attributes[lite.AttrParent]] = true
-		}
+		known = &parents{topics: make(map[string]bool)}
+		known.version = m.Groups.Each(func(c *protocol.GroupConfig) {
+			if parent := c.Attributes[lite.AttrParent]; parent != "" {
+				known.topics[parent] = true
+			}
+		})
 		m.parents.Store(known)
 	}
 	return known.topics[topic]
