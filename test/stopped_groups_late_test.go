@@ -3,10 +3,13 @@ package pocketmq_test
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -348,6 +351,37 @@ func TestALateDeletionOfAGroupEndsAllButItsNewerSubscription(t *testing.T) {
 			assert.Equal(t, []protocol.GroupOffset{{Group: "g", Topic: "T", Offset: 1}}, offsets.Offsets)
 		}
 	})
+}
+
+func TestALateDeletionWarnsOfNewerMessagesInAnEndedSubscription(t *testing.T) {
+	t.Parallel()
+	for _, deletion := range []protocol.Request{
+		&protocol.DeleteGroupRequest{Group: "g", CleanOffsets: true},
+		&protocol.UpdateSubscriptionRequest{Group: "g", Topic: "T", State: protocol.SubscriptionDeleted},
+	} {
+		for _, newer := range []int{0, 1} {
+			t.Run(fmt.Sprintf("%T,%d", deletion, newer), func(t *testing.T) {
+				bubble(t, func(t *testing.T) {
+					var log lockedBuffer
+					p := startProcesses(t, pocketmq.InMemory(), func(p *processes) {
+						twoNameServers(p)
+						p.config.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+					})
+					p.subscribeAt("b")
+					p.sendTo("b", 1)
+					time.Sleep(time.Second)
+					p.returnWithoutNS0(func() error {
+						change, _ := json.Marshal(brokerlist.NewChange(deletion, false))
+						return p.call(p.brokers["a"], acl.Credentials{}, &protocol.DeferChangeRequest{BrokerNames: []string{"b"}, Change: change})
+					}, func() {})
+					p.sendTo("b", newer)
+					p.startNameServer(0)
+					time.Sleep(time.Minute)
+					assert.Equal(t, newer, strings.Count(log.String(), "a late deletion ends a subscription"))
+				})
+			})
+		}
+	}
 }
 
 func TestAMasterWithANewDiskRepeatsNoAppliedChange(t *testing.T) {

@@ -78,11 +78,12 @@ func (h *Handlers) deleteGroup(ctx context.Context, _ *node.Session, q *protocol
 }
 
 func (h *Handlers) removeGroup(ctx context.Context, q *protocol.DeleteGroupRequest) error {
-	deferredAt := brokerlist.MadeAt(ctx)
+	deferredAt, before := brokerlist.MadeAt(ctx), h.Meta.Records(q.Group)
 	deleted, err := h.Meta.DeleteGroup(q.Group, deferredAt)
 	if err != nil {
 		return err
 	}
+	h.Progress.WarnIfLate(q.Group, deferredAt, before...)
 	h.Remotes.Forget(q.Group)
 	h.Progress.Forget(q.Group, deferredAt)
 	if q.CleanOffsets {

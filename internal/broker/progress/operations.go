@@ -16,6 +16,7 @@ func (t *Tracker) Update(q *protocol.UpdateSubscriptionRequest, deferredAt time.
 	if own := t.Records(q.Group).Of(q.Topic); !deferredAt.IsZero() && q.State == protocol.SubscriptionDeleted { // a later subscription wins
 		if own.Since <= deferredAt.UnixMilli() {
 			t.adopt(q.Group, groups.NextRecord(own, q.State, deferredAt))
+			t.WarnIfLate(q.Group, deferredAt, own)
 		}
 		return t.saveRecords(q.Group)
 	}
@@ -64,6 +65,24 @@ func (t *Tracker) Update(q *protocol.UpdateSubscriptionRequest, deferredAt time.
 	}
 	defer t.Meta.Groups.Touch(q.Group)
 	return t.Meta.Groups.EditRecords(time.Now(), []string{q.Group}, func(_ string, old groups.Records) groups.Records { return old.Merge(next) })
+}
+
+// WarnIfLate follows a deletion, and takes the group's records from before it. A consumer may have used
+// an ended subscription between deferredAt and now, which its record does not show.
+func (t *Tracker) WarnIfLate(group string, deferredAt time.Time, before ...protocol.SubscriptionRecord) {
+	st := t.Storage.Store()
+	for _, r := range before {
+		if deferredAt.IsZero() || !groups.Keeps(r) || groups.Keeps(t.Records(group).Of(r.Topic)) {
+			continue
+		}
+		for id := range st.QueueCount(r.Topic) {
+			if last, err := t.Storage.StoreTimeBefore(r.Topic, id, st.MaxOffset(r.Topic, id)); err != nil || last.After(deferredAt) {
+				t.Env.Log.Warn("a late deletion ends a subscription whose topic has newer messages: declare it again if the group needs them",
+					"group", group, "topic", r.Topic)
+				break
+			}
+		}
+	}
 }
 
 // DeletingTopic precedes the deletion of a topic at a master. That drops the offsets, and makes the
