@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 	"time"
 
@@ -406,6 +407,33 @@ func TestAnUpdateRestoresNoSettingFromAnOutdatedSlave(t *testing.T) {
 		require.NoError(t, err)
 		assert.Equal(t, 2, topics[0].ReadQueues)
 		configs, err := admin.GroupConfigs(ctx, false)
+		require.NoError(t, err)
+		assert.Equal(t, 3, configs[0].MaxReconsume)
+	})
+}
+
+func TestAnUpdateRestoresNoSettingFromAMasterThatHasYetToCatchUp(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, c := t.Context(), run(t, pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}, {Name: "broker-b"}}})
+		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 1}))
+		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g"}))
+		require.NoError(t, c.Kill("broker-a", 0))
+		require.NoError(t, c.Admin().UpdateTopic(ctx, "T", pocketmq.TopicUpdate{ReadQueues: new(2)}))
+		require.NoError(t, c.Admin().UpdateGroup(ctx, "g", pocketmq.GroupUpdate{MaxReconsume: new(3)}))
+		require.NoError(t, c.FullDisk("broker-a", 0, true))
+		require.NoError(t, c.Restart(ctx, "broker-a", 0))
+		assert.ErrorContains(t, c.Admin().UpdateGroup(ctx, "g", pocketmq.GroupUpdate{FIFO: new(true)}), "broker-a")
+
+		var updates sync.WaitGroup
+		updates.Go(func() { assert.NoError(t, c.Admin().UpdateTopic(ctx, "T", pocketmq.TopicUpdate{Retention: time.Hour})) })
+		updates.Go(func() { assert.NoError(t, c.Admin().UpdateGroup(ctx, "g", pocketmq.GroupUpdate{FIFO: new(true)})) })
+		time.Sleep(500 * time.Millisecond)
+		require.NoError(t, c.FullDisk("broker-a", 0, false))
+		updates.Wait()
+		topics, err := c.Admin().TopicSettings(ctx, "T")
+		require.NoError(t, err)
+		assert.Equal(t, 2, topics[0].ReadQueues)
+		configs, err := c.Admin().GroupConfigs(ctx, false)
 		require.NoError(t, err)
 		assert.Equal(t, 3, configs[0].MaxReconsume)
 	})

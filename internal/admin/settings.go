@@ -70,7 +70,10 @@ func (a *Admin) UpdateTopic(ctx context.Context, partial protocol.TopicConfig, b
 			}
 			source = first[0]
 		}
-		old, err := callMaster(ctx, a, source, &protocol.GetTopicConfigRequest{Topic: topic}) // a slave's may be outdated
+		if err := a.awaitCurrent(ctx, source); err != nil {
+			return err
+		}
+		old, err := callMaster(ctx, a, source, &protocol.GetTopicConfigRequest{Topic: topic})
 		if err != nil {
 			return err
 		}
@@ -138,7 +141,10 @@ func (a *Admin) groupConfig(ctx context.Context, name string) (*protocol.GroupCo
 // UpdateGroup changes the settings of an existing consumer group on every master.
 func (a *Admin) UpdateGroup(ctx context.Context, name string, apply func(*protocol.GroupConfig)) error {
 	results, err := onAllMasters(ctx, a, func(ctx context.Context, m master) (*protocol.GetAllGroupConfigResponse, error) {
-		return callMaster(ctx, a, m, &protocol.GetAllGroupConfigRequest{}) // a slave's may be outdated
+		if err := a.awaitCurrent(ctx, m); err != nil {
+			return nil, err
+		}
+		return callMaster(ctx, a, m, &protocol.GetAllGroupConfigRequest{})
 	})
 	var c *protocol.GroupConfig
 	for _, r := range results {

@@ -11,7 +11,9 @@ import (
 	"sync/atomic"
 
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
+	"github.com/pocketmq/pocketmq/internal/client"
 	"github.com/pocketmq/pocketmq/internal/lite"
+	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/truncate"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -79,6 +81,22 @@ func requireRunning(groups []protocol.BrokerData) error {
 		return protocol.Tagged("broker group "+groups[i].BrokerName+" is stopped, and cannot take this change later; "+startOrRemove, protocol.ErrUnreachable)
 	}
 	return nil
+}
+
+// awaitCurrent precedes the read of settings that are written back. Those of a slave may be outdated,
+// and so may those of a master whose disk keeps it from applying its deferred changes.
+func (a *Admin) awaitCurrent(ctx context.Context, m master) error {
+	ctx, cancel := a.limit(ctx)
+	defer cancel()
+	for pause := client.FirstMasterPause; ; pause = min(2*pause, client.MaxMasterPause) {
+		routed, stopped, err := a.listGroups(ctx)
+		if i := slices.IndexFunc(routed, named(m.name)); i < 0 || !hasMaster(routed[i]) || !slices.ContainsFunc(stopped, named(m.name)) {
+			return err
+		}
+		if node.Sleep(ctx, pause) != nil {
+			return fmt.Errorf("%s has yet to apply the changes that it has missed; its log has the reason: %w", m.name, protocol.ErrUnreachable)
+		}
+	}
 }
 
 // deferChange has one of the masters that have made a change store it for the other ones of stopped.
