@@ -95,6 +95,11 @@ func (r *historyRun) regroup(s scheduled) string {
 	switch {
 	case s.kind == faultKillNames && !r.namesKilled.Load():
 		r.state.names, name = false, "0"
+		for _, b := range r.everyBroker() {
+			if b.Role() == pocketmq.RoleMaster && !r.isRouted(b) {
+				r.unrouted.Store(b, time.Now())
+			}
+		}
 		r.namesKilled.Store(true)
 		err = r.cluster.KillNameServer(0)
 	case s.kind == faultRestartNames && r.namesKilled.Load():
@@ -159,6 +164,13 @@ func (r *historyRun) isRouted(b *pocketmq.Broker) (routed bool) {
 		}
 	}
 	return routed
+}
+
+// mayBeUninformed reports whether a master counted as stopped at a name server that was then killed, and
+// has not had to register since.
+func (r *historyRun) mayBeUninformed(b *pocketmq.Broker) bool {
+	at, ok := r.unrouted.Load(b)
+	return ok && time.Since(at.(time.Time)) <= r.tm.BrokerRegister
 }
 
 func (r *historyRun) hasRoutes(group string) bool {

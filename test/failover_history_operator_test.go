@@ -208,7 +208,7 @@ func (o *operator) subscribe() {
 // Among several broker groups it must also accept sends: with a full disk it cannot catch up, and serves reads.
 func (o *operator) checkMasters() {
 	for _, b := range o.everyBroker() {
-		if before := b.Status(); before.Writable && !o.wrong && (!o.grows || o.isRouted(b) && o.sendTo(b, parentTopic) == nil) {
+		if before := b.Status(); before.Writable && !o.wrong && (!o.grows || o.isRouted(b) && !o.mayBeUninformed(b) && o.sendTo(b, parentTopic) == nil) {
 			wrong, err := o.differences(b)
 			if after := b.Status(); err == nil && wrong != "" && after.Writable && after.Epoch == before.Epoch {
 				o.wrong = true

@@ -199,6 +199,7 @@ type historyRun struct {
 	stop    context.CancelFunc // of the senders
 
 	namesKilled atomic.Bool // the first name server is down
+	unrouted    sync.Map    // the time of that kill, by running master that was missing from a route
 
 	mu sync.Mutex // guards h
 	h  history.History
