@@ -117,16 +117,35 @@ func (a *Admin) TopicGroupsToChange(ctx context.Context, topic string) ([]protoc
 
 // reachTopic is reach for the broker groups of a topic. A stopped group may have it by a deferred change.
 func (a *Admin) reachTopic(ctx context.Context, topic string) (_ []master, stopped []protocol.BrokerData, _ error) {
-	_, stopped, _ = a.listGroups(ctx) // topicGroups reports a failure
+	routed, stopped, _ := a.listGroups(ctx) // topicGroups reports a failure
 	groups, err := a.topicGroups(ctx, topic)
 	running := slices.DeleteFunc(slices.Clone(groups), isStopped)
 	if err := cmp.Or(err, oneCluster(groups)); err != nil || len(running) == 0 {
 		return nil, nil, cmp.Or(err, requireRunning(groups), error(protocol.ErrNoRoute))
 	}
-	masters, err := a.mastersToChange(ctx, namesOf(running, nil))
+	others := slices.DeleteFunc(routed, func(b protocol.BrokerData) bool {
+		return b.Cluster != running[0].Cluster || slices.ContainsFunc(running, named(b.BrokerName))
+	})
+	masters, err := a.mastersToChange(ctx, append(namesOf(running, nil), a.having(ctx, others, topic)...))
 	_, after, afterErr := a.listGroups(ctx)
 	stopped = slices.DeleteFunc(append(stopped, after...), func(b protocol.BrokerData) bool { return b.Cluster != running[0].Cluster })
 	return masters, append(stopped, slices.DeleteFunc(groups, func(b protocol.BrokerData) bool { return !isStopped(b) })...), cmp.Or(err, afterErr)
+}
+
+// having returns the groups whose masters promptly respond that they have a topic. A route may lack their latest registration.
+func (a *Admin) having(ctx context.Context, groups []protocol.BrokerData, topic string) (names []string) {
+	ctx, cancel := context.WithTimeout(ctx, masterCheck)
+	defer cancel()
+	masters, _ := mastersOf(groups, nil) // there may be none
+	results, _ := onMasters(ctx, masters, func(ctx context.Context, m master) (*protocol.GetTopicConfigResponse, error) {
+		return client.Call(ctx, a.client, *m.addr, &protocol.GetTopicConfigRequest{Topic: topic})
+	})
+	for _, r := range results {
+		if r.value != nil {
+			names = append(names, r.from.name)
+		}
+	}
+	return names
 }
 
 // Compact compacts a topic on the masters of groups. ctx needs no deadline.

@@ -9,23 +9,23 @@ import (
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
 )
 
-// Inherited collects the settings for an added broker group. The brokers may have stopped.
-func Inherited(brokers []*Broker) (in metadata.Inherited) {
+// Inherited collects the settings for an added broker group. The brokers may have stopped, so listed is
+// the list of the name servers.
+func Inherited(brokers []*Broker, listed brokerlist.List) (in metadata.Inherited) {
 	for _, b := range settingsSources(brokers) {
-		in.Add(b.meta.Tables, b.misses)
+		in.Add(b.meta.Tables, b.missed(listed).Misses)
 	}
 	return in
 }
 
-// misses reports whether a change of a topic, or else of a consumer group, is deferred for the broker's group.
-func (b *Broker) misses(topic, group string) bool {
-	var known brokerlist.List
+// missed returns the entry of the broker's group in known and in the lists of its cluster's brokers.
+func (b *Broker) missed(known brokerlist.List) brokerlist.Entry {
 	for _, other := range b.cluster() {
 		if e := other.catchUp.List()[b.env.Name]; len(e.Changes)+len(e.Applied) > 0 {
 			known = known.Merge(brokerlist.List{b.env.Name: e})
 		}
 	}
-	return known[b.env.Name].Misses(topic, group)
+	return known[b.env.Name]
 }
 
 // settingsSources returns the member of each broker group that has the latest

@@ -140,6 +140,13 @@ func (s *Service) inherit(ctx context.Context, others func(key string) bool) (do
 	for _, c := range own.Groups {
 		copied[c.Name] = !reflect.DeepEqual(c, protocol.DefaultGroupConfig(c.Name))
 	}
+	s.mu.Lock()
+	for _, d := range s.recent { // the others may have yet to get that change
+		if info := d.request.Info(); info.Code == protocol.CodeDeleteGroup || info.Code == protocol.CodeUpdateGroup {
+			copied[info.Group] = true
+		}
+	}
+	s.mu.Unlock()
 	for _, name := range slices.Sorted(maps.Keys(tables)) {
 		for _, c := range tables[name] {
 			if copied[c.Name] || list[name].Misses("", c.Name) || reflect.DeepEqual(c, protocol.DefaultGroupConfig(c.Name)) {

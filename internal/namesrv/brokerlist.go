@@ -148,6 +148,9 @@ func has(e brokerlist.Entry, topic string) bool {
 	return found || e.Compacted[topic] > 0
 }
 
+// List returns the list of broker groups, also after the server has stopped.
+func (s *Server) List() brokerlist.List { return s.list.current.Load().List }
+
 // RemoveEmbedded removes the broker groups of the server's Cluster for which gone reports true.
 func (s *Server) RemoveEmbedded(gone func(name string) bool) error {
 	_, err := s.editList(false, func(l brokerlist.List) brokerlist.List {

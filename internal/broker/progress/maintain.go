@@ -121,7 +121,7 @@ func (m *maintenance) age(s Scope, r protocol.SubscriptionRecord) protocol.Subsc
 			m.Env.Log.Warn("subscription expired, because its group has run without the topic: retention may delete its backlog",
 				"group", s.Group, "topic", r.Topic, "unused", unused)
 		}
-		r, a.since = m.successor(s.Group, r, state), m.now
+		r, a.since = m.successor(s.Group, r, state, time.Now()), m.now
 		r.UnusedMillis = unused.Milliseconds()
 	}
 	m.absences[key] = absence{a.since, r.Version}

@@ -49,8 +49,9 @@ func (t *Tracker) Update(q *protocol.UpdateSubscriptionRequest, deferredAt time.
 		}
 		return t.saveRecords(q.Group) // also what a pull has begun
 	}
-	if next.State != q.State || q.FromStart && !next.FromStart {
-		next = t.successor(q.Group, next, q.State)
+	deletedSince := !deferredAt.IsZero() && next.State == protocol.SubscriptionDeleted && next.Version > deferredAt.UnixMilli()
+	if !deletedSince && (next.State != q.State || q.FromStart && !next.FromStart) {
+		next = t.successor(q.Group, next, q.State, cmp.Or(deferredAt, time.Now()))
 		next.FromStart = next.FromStart || q.FromStart && groups.Keeps(next)
 		t.Env.Log.Info("subscription changed", "group", q.Group, "topic", q.Topic, "state", q.State)
 	}
@@ -107,7 +108,7 @@ func (t *Tracker) CloneSubscriptions(from, to, topic string) {
 			continue
 		}
 		own := t.recorded(to, r.Topic, sources).Of(r.Topic)
-		next := t.successor(to, own, protocol.SubscriptionActive)
+		next := t.successor(to, own, protocol.SubscriptionActive, time.Now())
 		next.Since, next.FromStart = r.Since, r.FromStart
 		t.put(to, groups.MergeRecord(own, next))
 	}

@@ -227,7 +227,7 @@ func (t *Tracker) renew(group string, topics ...string) (changed bool) {
 			t.unconfirmed.add(subscriptionKey{group, topic}, t.Meta.Offsets.Moves(), false)
 		}
 		if !current(next) {
-			next = t.successor(group, next, protocol.SubscriptionActive)
+			next = t.successor(group, next, protocol.SubscriptionActive, time.Now())
 			next.FromStart = next.FromStart || !slices.ContainsFunc(sources, func(src Source) bool { return src.HasTopic(topic) })
 		}
 		changes = append(changes, next)
@@ -241,9 +241,9 @@ func (t *Tracker) put(group string, records ...protocol.SubscriptionRecord) bool
 }
 
 // successor is groups.NextRecord with a version that a deletion of the group does not cover.
-func (t *Tracker) successor(group string, old protocol.SubscriptionRecord, state protocol.SubscriptionState) protocol.SubscriptionRecord {
+func (t *Tracker) successor(group string, old protocol.SubscriptionRecord, state protocol.SubscriptionState, at time.Time) protocol.SubscriptionRecord {
 	old.Version = max(old.Version, t.records.obsoleteUpTo(group))
-	return groups.NextRecord(old, state, time.Now())
+	return groups.NextRecord(old, state, at)
 }
 
 // adopt puts records into force for a group that only other brokers may know. If this broker refuses

@@ -1,0 +1,99 @@
+package pocketmq_test
+
+import (
+	"encoding/json"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/internal/brokerlist"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+func twoBrokerGroups(t *testing.T) *pocketmq.Cluster {
+	return run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{{Name: "broker-a"}, {Name: "broker-b"}}})
+}
+
+// startBeside starts a broker outside a cluster that uses its name servers.
+func startBeside(t *testing.T, c *pocketmq.Cluster, name string) *pocketmq.Broker {
+	b, err := pocketmq.NewBroker(pocketmq.BrokerConfig{Name: name, Dir: t.TempDir(), NameServers: c.NameServerAddrs(), Transport: c.Transport(), MinFreeBytes: -1})
+	require.NoError(t, err)
+	require.NoError(t, b.Start(t.Context()))
+	t.Cleanup(func() { assert.NoError(t, b.Close()) })
+	return b
+}
+
+// retriesAt returns the RetryMaxTimes of group g at a broker, or the default.
+func retriesAt(t *testing.T, c *pocketmq.Cluster, b *pocketmq.Broker) int {
+	conn, err := c.Transport().DialBroker(t.Context(), protocol.Dial{Node: "probe", Addr: b.Addr()})
+	require.NoError(t, err)
+	defer conn.Close()
+	resp, err := protocol.Call(t.Context(), protocol.FromBrokerConn(conn), &protocol.GetGroupConfigRequest{Group: "g"})
+	require.NoError(t, err)
+	return int(resp.Config.RetryMaxTimes)
+}
+
+func TestAnUpdateReachesABrokerThatIsMissingFromTheTopicsRoute(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, c := t.Context(), twoBrokerGroups(t)
+		c.Network().Drop("broker-a/0", "ns-0")
+		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T"}))
+		require.NoError(t, c.Admin().UpdateTopic(ctx, "T", pocketmq.TopicUpdate{Retention: time.Hour}))
+		c.Network().HealAll()
+		time.Sleep(time.Minute)
+		settings, err := c.Admin().TopicSettings(ctx, "T")
+		require.NoError(t, err)
+		require.Len(t, settings, 2)
+		assert.Equal(t, time.Hour, settings[0].Retention)
+	})
+}
+
+func TestAnAddedGroupInheritsNothingThatOnlyTheNameServersKnowToBeDeleted(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, c := t.Context(), twoBrokerGroups(t)
+		startBeside(t, c, "outside")
+		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
+		require.NoError(t, c.Kill("broker-a", 0))
+		require.NoError(t, c.Kill("broker-b", 0))
+		require.NoError(t, c.Admin().DeleteGroup(ctx, "g"))
+		require.NoError(t, c.AddGroup(ctx, pocketmq.BrokerGroup{Name: "broker-c"}))
+		assert.NotEqual(t, 99, retriesAt(t, c, c.Broker("broker-c", 0)))
+	})
+}
+
+func TestANewGroupCopiesNoSettingsThatItHasDeletedMeanwhile(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, c := t.Context(), twoBrokerGroups(t)
+		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
+		fault := c.Inject(pocketmq.Fault{Code: protocol.CodeGetAllGroupConfig, From: "outside", Err: errTrial})
+		b := startBeside(t, c, "outside")
+		require.NoError(t, callAs(t, c.Transport(), b, acl.Credentials{}, &protocol.DeleteGroupRequest{Group: "g"})) // the others are next
+		fault.Remove()
+		require.NoError(t, callAs(t, c.Transport(), b, acl.Credentials{}, &protocol.CatchUpRequest{List: []byte(`{"broker-a":{}}`)}))
+		time.Sleep(time.Minute)
+		assert.NotEqual(t, 99, retriesAt(t, c, b))
+	})
+}
+
+func TestALateDeclarationUndoesNoNewerDeletionAtAnotherGroup(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := startProcesses(t, pocketmq.InMemory(), nil)
+		update := func(state protocol.SubscriptionState) *protocol.UpdateSubscriptionRequest {
+			return &protocol.UpdateSubscriptionRequest{Group: "g", Topic: "T", State: state}
+		}
+		p.stop("b")
+		require.NoError(t, p.call(p.brokers["a"], acl.Credentials{}, update(protocol.SubscriptionDeclared)))
+		change, _ := json.Marshal(brokerlist.NewChange(update(protocol.SubscriptionDeclared), false))
+		require.NoError(t, p.call(p.brokers["a"], acl.Credentials{}, &protocol.DeferChangeRequest{BrokerNames: []string{"b"}, Change: change}))
+		time.Sleep(time.Second)
+		require.NoError(t, p.call(p.brokers["a"], acl.Credentials{}, update(protocol.SubscriptionDeleted))) // b is next
+		time.Sleep(time.Second)
+		p.start("b")
+		time.Sleep(time.Minute)
+		assert.Empty(t, subscriptionsOf(t, p.admin, ""))
+	})
+}
