@@ -185,7 +185,7 @@ func (o *operator) addGroup() {
 	}
 	err := o.addOther(name, outside)
 	o.note("add %s, outside: %v: %v", name, outside, err)
-	uninformed := outside && !o.hasRoutes(name) // if it restarts before it has copied the settings, it keeps the defaults
+	uninformed := outside && !o.hasRoutes(name)                                                                   // if it restarts before it has copied the settings, it keeps the defaults
 	for limit := time.Now().Add(5 * time.Minute); err == nil && !o.hasRoutes(name) && time.Now().Before(limit); { // until then it is not in the cluster
 		time.Sleep(100 * time.Millisecond)
 	}
