@@ -12,7 +12,6 @@ import (
 
 	"github.com/pocketmq/pocketmq/internal/broker"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
-	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/controller"
 	"github.com/pocketmq/pocketmq/internal/datadir"
 	"github.com/pocketmq/pocketmq/internal/node"
@@ -179,13 +178,13 @@ func (c *Cluster) startNameServer(ctx context.Context, i int, addr string) (*Nam
 // startGroups starts the stored broker groups, and then the new ones, which inherit their settings.
 func (c *Cluster) startGroups(ctx context.Context, gs []BrokerGroup) error {
 	return c.startGroupsWith(ctx, gs, func() metadata.Inherited { // empty before the first group runs
-		var listed brokerlist.List
+		var servers []broker.Lister
 		for i := range c.NameServerAddrs() {
 			if run := c.NameServer(i).run.Load(); run != nil {
-				listed = listed.Merge(run.List())
+				servers = append(servers, run)
 			}
 		}
-		return broker.Inherited(c.instances(), listed)
+		return broker.Inherited(c.instances(), servers)
 	})
 }
 

@@ -9,9 +9,16 @@ import (
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
 )
 
-// Inherited collects the settings for an added broker group. The brokers may have stopped, so listed is
-// the list of the name servers.
-func Inherited(brokers []*Broker, listed brokerlist.List) (in metadata.Inherited) {
+// Lister is a name server, which has a list of broker groups.
+type Lister interface{ List() brokerlist.List }
+
+// Inherited collects the settings for an added broker group. The brokers may have stopped, and then
+// only the name servers know what they have missed.
+func Inherited(brokers []*Broker, servers []Lister) (in metadata.Inherited) {
+	var listed brokerlist.List
+	for _, s := range servers {
+		listed = listed.Merge(s.List())
+	}
 	for _, b := range settingsSources(brokers) {
 		in.Add(b.meta.Tables, b.missed(listed).Misses)
 	}

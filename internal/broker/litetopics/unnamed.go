@@ -22,7 +22,8 @@ func (s *Service) CheckUnnamed(topic string) error {
 	}
 	s.Env.Warnings.Warn(apache.NoLiteTopic(), topic) // a one-way send gets no error
 	if s.Meta.Durable() && s.skipsUnnamed(topic, "") {
-		return protocol.Errorf(protocol.MessageIllegal, "the consumers of topic %s read only its lite topics, so each message needs one: set Message.LiteTopic", topic)
+		return protocol.Errorf(protocol.MessageIllegal,
+			"the consumers of topic %s read only its lite topics, so each message needs one: set Message.LiteTopic", topic)
 	}
 	return nil
 }
