@@ -217,7 +217,8 @@ func (b *Broker) wireFeatures() {
 		Env: b.env, Storage: b.storage, Meta: b.meta, Replica: b.replica, Members: b.members, Delays: b.delays.current.Load,
 		ForgetPopped: b.pop.Forget, Progress: b.progress, Remotes: &b.remotes, Stats: b.stats, Registered: b.registrar.Registered,
 		CheckBinding: b.lite.CheckBinding,
-		Addr:         b.Addr(), Dir: cfg.Store.Dir, Access: cfg.Access, Settings: b.settings(), Scanner: scanner, Backlog: b.Backlog, Kept: b.retention.Describe,
+		Addr:         b.Addr(), Dir: cfg.Store.Dir, Access: cfg.Access, Settings: b.settings(), Scanner: scanner,
+		Backlog: b.Backlog, Kept: b.retention.Describe,
 		Accounts: cfg.Access.Editor(b.Addr(), b.disk.BeforeWrite), IsDeleted: deleted.Has, FirstUndeleted: deleted.First, Snapshots: &b.snapshots,
 	})
 	b.compact = compact.New(b.env, b.mux, compact.Config{
