@@ -41,6 +41,8 @@ func (s *Service) CheckBinding(ctx context.Context, group, parent string) (err e
 	switch {
 	case refuses && err != nil:
 		return err
+	case err != nil:
+		s.Env.Log.Warn("a group was bound without a check for messages that have no lite topic", "group", group, "topic", parent, "err", err)
 	case !found && !s.hasUnnamed(parent):
 	case refuses:
 		return protocol.Errorf(protocol.InvalidParameter, "topic %s has messages without a lite topic, which group %s would never get: "+
