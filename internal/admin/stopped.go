@@ -83,8 +83,8 @@ func requireRunning(groups []protocol.BrokerData) error {
 	return nil
 }
 
-// awaitCurrent precedes the read of settings that are written back. Those of a slave may be outdated,
-// and so may those of a master whose disk keeps it from applying its deferred changes.
+// awaitCurrent waits until a master has applied its deferred changes. It precedes the read of settings
+// that are written back, because a master whose disk refuses those changes serves its old settings.
 func (a *Admin) awaitCurrent(ctx context.Context, m master) error {
 	ctx, cancel := a.limit(ctx)
 	defer cancel()

@@ -126,14 +126,15 @@ func (a *Admin) reachTopic(ctx context.Context, topic string) (_ []master, stopp
 	others := slices.DeleteFunc(routed, func(b protocol.BrokerData) bool {
 		return b.Cluster != running[0].Cluster || slices.ContainsFunc(running, named(b.BrokerName))
 	})
-	masters, err := a.mastersToChange(ctx, append(namesOf(running, nil), a.having(ctx, others, topic)...))
+	masters, err := a.mastersToChange(ctx, append(namesOf(running, nil), a.groupsWithTopic(ctx, others, topic)...))
 	_, after, afterErr := a.listGroups(ctx)
 	stopped = slices.DeleteFunc(append(stopped, after...), func(b protocol.BrokerData) bool { return b.Cluster != running[0].Cluster })
 	return masters, append(stopped, slices.DeleteFunc(groups, func(b protocol.BrokerData) bool { return !isStopped(b) })...), cmp.Or(err, afterErr)
 }
 
-// having returns the groups whose masters promptly respond that they have a topic. A route may lack their latest registration.
-func (a *Admin) having(ctx context.Context, groups []protocol.BrokerData, topic string) (names []string) {
+// groupsWithTopic returns the groups whose masters confirm a topic within masterCheck. A route may lack their
+// latest registration. Any error counts as no, so that a broker without the topic cannot fail its change.
+func (a *Admin) groupsWithTopic(ctx context.Context, groups []protocol.BrokerData, topic string) (names []string) {
 	ctx, cancel := context.WithTimeout(ctx, masterCheck)
 	defer cancel()
 	masters, _ := mastersOf(groups, nil) // there may be none

@@ -40,7 +40,7 @@ func (b *Broker) lookUpAttributes(names []string) (map[string]protocol.Attribute
 	for _, other := range settingsSources(others) {
 		for _, name := range names {
 			_, known := found[name]
-			if c, ok := other.meta.Topics.Stored(name); ok && !(known && other.stopped()) && !other.missed(nil).Misses(name, "") {
+			if c, ok := other.meta.Topics.Stored(name); ok && !(known && other.stopped()) && !other.listEntry(nil).Misses(name, "") {
 				found[name] = cmp.Or(found[name], c.Attributes)
 			}
 		}

@@ -20,13 +20,13 @@ func Inherited(brokers []*Broker, servers []Lister) (in metadata.Inherited) {
 		listed = listed.Merge(s.List())
 	}
 	for _, b := range settingsSources(brokers) {
-		in.Add(b.meta.Tables, b.missed(listed).Misses)
+		in.Add(b.meta.Tables, b.listEntry(listed).Misses)
 	}
 	return in
 }
 
-// missed returns the entry of the broker's group in known and in the lists of its cluster's brokers.
-func (b *Broker) missed(known brokerlist.List) brokerlist.Entry {
+// listEntry returns the entry of the broker's group in known and in the lists of its cluster's brokers.
+func (b *Broker) listEntry(known brokerlist.List) brokerlist.Entry {
 	for _, other := range b.cluster() {
 		if e := other.catchUp.List()[b.env.Name]; len(e.Changes)+len(e.Applied) > 0 {
 			known = known.Merge(brokerlist.List{b.env.Name: e})

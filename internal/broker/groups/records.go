@@ -94,7 +94,7 @@ func Keeps(r protocol.SubscriptionRecord) bool {
 	return r.State == protocol.SubscriptionActive || r.State == protocol.SubscriptionDeclared
 }
 
-// begunAfter returns the subscriptions in force that began after a time. The zero time stands for now.
+// begunAfter returns the subscriptions in force that began after a time. The zero time gives none.
 func (rs Records) begunAfter(t time.Time) Records {
 	return slices.DeleteFunc(slices.Clone(rs), func(r protocol.SubscriptionRecord) bool { return t.IsZero() || !Keeps(r) || r.Since <= t.UnixMilli() })
 }
