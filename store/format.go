@@ -15,11 +15,11 @@ import (
 
 // Versions in the FORMAT file. A change that an older build cannot read adds one.
 const (
-	baseFormat      = 1 // of a new directory
+	baseFormat      = 1 // of a new directory without Config.StateChanged
 	stateFormat     = 2 // from its first state record on
 	carryFormat     = 3 // from its first record of Store.Carry on
 	recordFormat    = 4 // from its first pause on
-	statelessFormat = 5 // by Store.RequireFormat; it has identity.Stateless
+	statelessFormat = 5 // of one with it, or by Store.RequireFormat; it has identity.Stateless
 	currentFormat   = statelessFormat
 )
 
@@ -184,6 +184,9 @@ func checkSubdirs(dir string) error {
 // identify compares the directory's identity with the configured one, or writes it in a new directory.
 func (c Config) identify(sync vfs.FS) error {
 	mine := c.identity(baseFormat)
+	if c.StateChanged != nil { // its owner would raise the format next, which costs two syncs
+		mine.Format, mine.Stateless = statelessFormat, true
+	}
 	theirs, err := readIdentity(c.Dir)
 	if err != nil {
 		return err
@@ -198,7 +201,7 @@ func (c Config) identify(sync vfs.FS) error {
 		}
 		return nil
 	}
-	theirs.Format, theirs.Stateless, theirs.CRC = mine.Format, false, ""
+	theirs.Format, theirs.Stateless, theirs.CRC = mine.Format, mine.Stateless, ""
 	if *theirs != mine {
 		return fmt.Errorf("store: directory %s belongs to %v, not to %v; give each broker its own directory: %w", c.Dir, *theirs, mine, ErrForeign)
 	}
