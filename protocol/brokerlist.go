@@ -33,7 +33,8 @@ func (*DeferChangeRequest) Info() Info                    { return Info{Code: Co
 // DeferChangeResponse confirms that a name server has saved the change.
 type DeferChangeResponse struct{}
 
-// CatchUpRequest gives a broker a list of broker groups that has changes for it.
+// CatchUpRequest gives a broker a list of broker groups that has changes for it. Without a list,
+// the broker reads that of its name servers.
 type CatchUpRequest struct{ List []byte }
 
 func (*CatchUpRequest) response(*CatchUpResponse) {}

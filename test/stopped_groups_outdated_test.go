@@ -52,6 +52,57 @@ func TestAnUpdateReachesABrokerThatIsMissingFromTheTopicsRoute(t *testing.T) {
 	})
 }
 
+func TestAnUpdateReachesAnUnresponsiveBrokerThatIsMissingFromTheTopicsRoute(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, c := t.Context(), twoBrokerGroups(t)
+		c.Network().Drop("broker-a/0", "ns-0")
+		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T"}))
+		c.Inject(pocketmq.Fault{Code: protocol.CodeGetTopicConfig, Node: "broker-a/0", Delay: time.Minute, Times: 2})
+		require.NoError(t, c.Admin().UpdateTopic(ctx, "T", pocketmq.TopicUpdate{Retention: time.Hour}))
+		c.Network().HealAll()
+		time.Sleep(2 * time.Minute)
+		settings, err := c.Admin().TopicSettings(ctx, "T")
+		require.NoError(t, err)
+		require.Len(t, settings, 2)
+		assert.Equal(t, time.Hour, settings[0].Retention)
+	})
+}
+
+func TestAnUnreachableBrokerWithoutTheTopicFailsNoUpdate(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, c := t.Context(), twoBrokerGroups(t)
+		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", Brokers: []string{"broker-a"}}))
+		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g"}))
+		c.Network().Drop("*", "broker-b/0")
+		require.NoError(t, c.Admin().UpdateTopic(ctx, "T", pocketmq.TopicUpdate{Retention: time.Hour}))
+		c.Network().HealAll()
+		require.NoError(t, c.Admin().UpdateGroup(ctx, "g", pocketmq.GroupUpdate{MaxReconsume: new(3)}))
+		settings, err := c.Admin().TopicSettings(ctx, "T")
+		require.NoError(t, err)
+		assert.Len(t, settings, 1)
+	})
+}
+
+func TestQueriesAndResetsReachABrokerThatIsMissingFromTheTopicsRoute(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, c := t.Context(), twoBrokerGroups(t)
+		c.Network().Drop("broker-a/0", "ns-0")
+		require.NoError(t, c.Admin().CreateTopic(ctx, pocketmq.TopicConfig{Name: "T", ReadQueues: 1}))
+		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g"}))
+		send := &protocol.SendMessageRequest{ProducerGroup: "p", Topic: "T", Body: []byte("x"), BornTime: time.Now()}
+		require.NoError(t, callAs(t, c.Transport(), c.Broker("broker-a", 0), acl.Credentials{}, send))
+		stats, err := c.Admin().TopicStats(ctx, "T")
+		require.NoError(t, err)
+		assert.EqualValues(t, 1, stats[queue("T", "broker-a", 0)].MaxOffset)
+		require.NoError(t, c.Admin().SkipBacklog(ctx, "g", "T"))
+		c.Network().HealAll()
+		time.Sleep(time.Minute)
+		offsets, err := c.Admin().Offsets(ctx, "g", "T")
+		require.NoError(t, err)
+		assert.EqualValues(t, 1, offsets[queue("T", "broker-a", 0)])
+	})
+}
+
 func TestAnAddedGroupInheritsNothingThatOnlyTheNameServersKnowToBeDeleted(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		ctx, c := t.Context(), twoBrokerGroups(t)

@@ -35,7 +35,7 @@ func (a *Admin) DeleteGroup(ctx context.Context, group string) error {
 // SetRequestMode sets how a consumer group reads a topic, on the topic's masters.
 func (a *Admin) SetRequestMode(ctx context.Context, mode protocol.GroupRequestMode) error {
 	q := &protocol.SetRequestModeRequest{GroupRequestMode: mode}
-	masters, stopped, err := a.reachTopic(ctx, mode.Topic)
+	masters, deferRest, err := a.reachTopic(ctx, mode.Topic)
 	if err == nil {
 		_, err = onMasters(ctx, masters, func(ctx context.Context, m master) (*protocol.SetRequestModeResponse, error) {
 			return callMaster(ctx, a, m, q)
@@ -44,7 +44,7 @@ func (a *Admin) SetRequestMode(ctx context.Context, mode protocol.GroupRequestMo
 	if err != nil {
 		return err
 	}
-	return a.deferChange(ctx, masters, stopped, q, false)
+	return deferRest(q, false)
 }
 
 // Group is the masters' merged view of a consumer group.

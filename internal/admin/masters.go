@@ -83,6 +83,40 @@ func (a *Admin) Route(ctx context.Context, topic string) (*client.Route, error) 
 
 // topicGroups returns a topic's broker groups in the Admin's cluster, sorted by name. Stopped ones have no members.
 func (a *Admin) topicGroups(ctx context.Context, topic string) ([]protocol.BrokerData, error) {
+	groups, _, err := a.probeTopic(ctx, topic)
+	return groups, err
+}
+
+// probeTopic is topicGroups. A route may lack a master's latest registration, so it queries the other masters of
+// its clusters. Their errors fail nothing, and it returns those that do not respond within masterCheck.
+func (a *Admin) probeTopic(ctx context.Context, topic string) (groups, unresponsive []protocol.BrokerData, err error) {
+	if groups, err = a.listedGroups(ctx, topic); err != nil {
+		return groups, nil, err
+	}
+	others, _ := a.BrokerGroups(ctx) // the caller may lack an account
+	others = slices.DeleteFunc(others, func(b protocol.BrokerData) bool {
+		return !hasMaster(b) || slices.ContainsFunc(groups, named(b.BrokerName)) || !slices.Contains(clustersOf(groups), b.Cluster)
+	})
+	ctx, cancel := context.WithTimeout(ctx, 4*masterCheck)
+	defer cancel()
+	ctx, cancel = withShare(ctx, 4) // the caller needs the rest
+	defer cancel()
+	results, _ := onGroupMasters(ctx, others, func(ctx context.Context, m master) (outcome, _ error) {
+		_, outcome = client.Call(ctx, a.client, *m.addr, &protocol.GetTopicConfigRequest{Topic: topic})
+		return outcome, nil
+	})
+	for i, r := range results {
+		if r.value == nil {
+			groups = append(groups, others[i])
+		} else if _, responded := errors.AsType[*protocol.Error](r.value); !responded {
+			unresponsive = append(unresponsive, others[i])
+		}
+	}
+	return withStopped(groups, nil), unresponsive, nil
+}
+
+// listedGroups is topicGroups as the name servers know them.
+func (a *Admin) listedGroups(ctx context.Context, topic string) ([]protocol.BrokerData, error) {
 	if err := message.ValidateTopic(topic); err != nil {
 		return nil, err
 	}

@@ -46,14 +46,14 @@ type TopicEdit func(broker string, c *protocol.TopicConfig) error
 func (a *Admin) UpdateTopic(ctx context.Context, partial protocol.TopicConfig, brokers []string, edit TopicEdit) error {
 	topic := partial.Name
 	var masters []master
-	var stopped []protocol.BrokerData
+	var deferRest deferral
 	all, err := a.topicGroups(ctx, topic)
 	groups := slices.DeleteFunc(slices.Clone(all), isStopped)
 	switch {
 	case err != nil || len(groups) == 0:
 		return cmp.Or(err, requireRunning(all), error(protocol.ErrNoRoute))
 	case len(brokers) == 0:
-		masters, stopped, err = a.reachTopic(ctx, topic)
+		masters, deferRest, err = a.reachTopic(ctx, topic)
 	default:
 		masters, err = a.mastersToChange(ctx, brokers)
 	}
@@ -105,7 +105,10 @@ func (a *Admin) UpdateTopic(ctx context.Context, partial protocol.TopicConfig, b
 		}
 		changed += "; already changed on " + m.name
 	}
-	return a.deferChange(ctx, masters, stopped, &protocol.CreateTopicRequest{Config: partial}, true)
+	if deferRest == nil {
+		return nil
+	}
+	return deferRest(&protocol.CreateTopicRequest{Config: partial}, true)
 }
 
 // GroupConfigs returns the consumer groups of all broker groups, sorted. If they disagree, the

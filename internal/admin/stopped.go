@@ -93,6 +93,7 @@ func (a *Admin) awaitCurrent(ctx context.Context, m master) error {
 		if i := slices.IndexFunc(routed, named(m.name)); i < 0 || !hasMaster(routed[i]) || !slices.ContainsFunc(stopped, named(m.name)) {
 			return err
 		}
+		_, _ = client.Call(ctx, a.client, *m.addr, &protocol.CatchUpRequest{}) // or else it learns of them by registering
 		if node.Sleep(ctx, pause) != nil {
 			return fmt.Errorf("%s has yet to apply the changes that it has missed; its log has the reason: %w", m.name, protocol.ErrUnreachable)
 		}

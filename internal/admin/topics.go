@@ -115,38 +115,28 @@ func (a *Admin) TopicGroupsToChange(ctx context.Context, topic string) ([]protoc
 	})
 }
 
-// reachTopic is reach for the broker groups of a topic. A stopped group may have it by a deferred change.
-func (a *Admin) reachTopic(ctx context.Context, topic string) (_ []master, stopped []protocol.BrokerData, _ error) {
-	routed, stopped, _ := a.listGroups(ctx) // topicGroups reports a failure
-	groups, err := a.topicGroups(ctx, topic)
+// deferral defers a change that the running masters have made.
+type deferral func(q protocol.Request, partial bool) error
+
+// reachTopic returns the masters of a topic, and the deferral for the broker groups that may have it too.
+// A stopped group may have it by a deferred change.
+func (a *Admin) reachTopic(ctx context.Context, topic string) ([]master, deferral, error) {
+	_, stopped, _ := a.listGroups(ctx) // probeTopic reports a failure
+	groups, unresponsive, err := a.probeTopic(ctx, topic)
 	running := slices.DeleteFunc(slices.Clone(groups), isStopped)
 	if err := cmp.Or(err, oneCluster(groups)); err != nil || len(running) == 0 {
 		return nil, nil, cmp.Or(err, requireRunning(groups), error(protocol.ErrNoRoute))
 	}
-	others := slices.DeleteFunc(routed, func(b protocol.BrokerData) bool {
-		return b.Cluster != running[0].Cluster || slices.ContainsFunc(running, named(b.BrokerName))
-	})
-	masters, err := a.mastersToChange(ctx, append(namesOf(running, nil), a.groupsWithTopic(ctx, others, topic)...))
+	masters, err := a.mastersToChange(ctx, namesOf(running, nil))
 	_, after, afterErr := a.listGroups(ctx)
 	stopped = slices.DeleteFunc(append(stopped, after...), func(b protocol.BrokerData) bool { return b.Cluster != running[0].Cluster })
-	return masters, append(stopped, slices.DeleteFunc(groups, func(b protocol.BrokerData) bool { return !isStopped(b) })...), cmp.Or(err, afterErr)
-}
-
-// groupsWithTopic returns the groups whose masters confirm a topic within masterCheck. A route may lack their
-// latest registration. Any error counts as no, so that a broker without the topic cannot fail its change.
-func (a *Admin) groupsWithTopic(ctx context.Context, groups []protocol.BrokerData, topic string) (names []string) {
-	ctx, cancel := context.WithTimeout(ctx, masterCheck)
-	defer cancel()
-	masters, _ := mastersOf(groups, nil) // there may be none
-	results, _ := onMasters(ctx, masters, func(ctx context.Context, m master) (*protocol.GetTopicConfigResponse, error) {
-		return client.Call(ctx, a.client, *m.addr, &protocol.GetTopicConfigRequest{Topic: topic})
-	})
-	for _, r := range results {
-		if r.value != nil {
-			names = append(names, r.from.name)
+	stopped = append(stopped, slices.DeleteFunc(groups, func(b protocol.BrokerData) bool { return !isStopped(b) })...)
+	return masters, func(q protocol.Request, partial bool) error {
+		if err := a.deferChange(ctx, masters, stopped, q, partial); err != nil {
+			return err
 		}
-	}
-	return names
+		return evenIfOld(a.deferChange(ctx, masters, unresponsive, q, partial))
+	}, cmp.Or(err, afterErr)
 }
 
 // Compact compacts a topic on the masters of groups. ctx needs no deadline.

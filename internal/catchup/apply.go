@@ -28,7 +28,10 @@ const (
 // run applies the broker's changes as they arrive.
 func (s *Service) run(ctx context.Context) {
 	for pause, joined := firstPause, !s.cfg.IsNew; ; {
-		joined = joined || s.join(ctx)
+		if !joined {
+			joined = s.join(ctx)
+			s.markJoining(!joined)
+		}
 		err := s.applyAll(ctx, s.env.Node())
 		if master, _ := s.broker.Role(); !master {
 			s.copyApplied(ctx)

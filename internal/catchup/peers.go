@@ -5,13 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
+	"path/filepath"
 	"reflect"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/node"
+	"github.com/pocketmq/pocketmq/internal/statefile"
+	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -114,6 +119,22 @@ func (s *Service) join(ctx context.Context) (done bool) {
 		s.env.Log.Warn("consumer groups have default settings until another broker group responds", "err", err)
 	}
 	return done
+}
+
+// joiningFile exists while a new broker group has yet to copy its settings.
+func joiningFile(env node.Env, cfg Config) string {
+	return filepath.Join(cfg.Dir, "joining-"+strings.ReplaceAll(env.Node(), "/", "."))
+}
+
+func (s *Service) markJoining(joining bool) {
+	path := joiningFile(s.env, s.cfg)
+	if !joining {
+		_ = vfs.RemoveAll(path) // else the next start copies them again
+	} else if _, err := os.Stat(path); err != nil {
+		if err := statefile.New(path, s.cfg.NoSync).Save(nil); err != nil {
+			s.env.Log.Warn("after a restart, consumer groups may keep their default settings", "err", err)
+		}
+	}
 }
 
 // inherit copies the settings of the consumer groups that have none of their own here.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -84,6 +85,8 @@ type Service struct {
 
 // New returns a Service with an empty list.
 func New(env node.Env, cfg Config) *Service {
+	_, err := os.Stat(joiningFile(env, cfg))
+	cfg.IsNew = cfg.IsNew || err == nil
 	return &Service{
 		env: env, cfg: cfg, began: time.Now(), isNew: cfg.IsNew,
 		wake: make(chan struct{}, 1), unsaved: make(chan struct{}, 1), deferring: slowlock.New(), changed: make(chan struct{}),
@@ -148,8 +151,9 @@ func (s *Service) Receive(ctx context.Context, server protocol.Handler, data []b
 }
 
 // Registered follows each registration, whether it has succeeded or not.
-func (s *Service) Registered() {
-	if !s.current.Load() {
+// A cancelled start serves nothing, because its new directory is removed.
+func (s *Service) Registered(ctx context.Context) {
+	if !s.current.Load() && ctx.Err() == nil {
 		s.update(func() { s.tried = true })
 	}
 }
@@ -273,7 +277,10 @@ func (s *Service) publish(ctx context.Context, q *protocol.MergeBrokerListReques
 	return cmp.Or(err, errors.New("the broker has no name server"))
 }
 
-func (s *Service) catchUp(_ context.Context, _ *node.Session, q *protocol.CatchUpRequest) (*protocol.CatchUpResponse, error) {
+func (s *Service) catchUp(ctx context.Context, _ *node.Session, q *protocol.CatchUpRequest) (*protocol.CatchUpResponse, error) {
+	if len(q.List) == 0 {
+		return &protocol.CatchUpResponse{}, s.publish(ctx, &protocol.MergeBrokerListRequest{})
+	}
 	theirs, err := brokerlist.Decode(q.List)
 	if err != nil {
 		return nil, protocol.Errorf(protocol.InvalidParameter, "%v", err)

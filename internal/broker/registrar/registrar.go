@@ -231,7 +231,7 @@ func (r *Registrar) send(ctx context.Context, links []*link, timeout time.Durati
 	}
 	r.updateMaster()
 	r.updateUnlisted()
-	r.cfg.List.Registered()
+	r.cfg.List.Registered(ctx)
 	return err
 }
 
