@@ -38,7 +38,6 @@ type Cluster struct {
 	transport Transport      // of the servers; reserves their addresses
 	network   *MemoryNetwork // nil with a custom Transport
 	dir       string
-	stored    []datadir.Member    // found in dir at the start
 	compacted map[string][]string // the broker groups of each of cfg.CompactedTopics
 	wire      wiring
 	log       *slog.Logger
@@ -55,6 +54,7 @@ type Cluster struct {
 	servers     []*NameServer
 	controllers map[string]*controller.Controller // of groups with failover
 	members     []*member
+	stored      []datadir.Member // found in dir at the start, or left by a failed AddGroup
 	clients     []clusterClient
 	unmatched   error // of CheckFaults, as Close found it
 }
@@ -161,7 +161,7 @@ func (c *Cluster) open(ctx context.Context) (err error) {
 		if err := c.startGroups(ctx, c.cfg.Groups); err != nil {
 			return err
 		}
-		if err := c.unlistGroups(); err != nil {
+		if err := c.listGroups(); err != nil {
 			return err
 		}
 		for i := range c.cfg.NameServers {
@@ -233,7 +233,10 @@ func (c *Cluster) whileOpen(ctx context.Context, f func(context.Context) error) 
 // Status returns a snapshot. It does not block.
 func (c *Cluster) Status() ClusterStatus {
 	var st ClusterStatus
-	for _, m := range c.stored {
+	c.mu.Lock()
+	stored := c.stored
+	c.mu.Unlock()
+	for _, m := range stored {
 		if c.member(m.Group, m.ID) == nil {
 			st.Unconfigured = append(st.Unconfigured, UnconfiguredBroker(m))
 		}

@@ -2,6 +2,7 @@ package pocketmq
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -321,9 +322,9 @@ func (c *Cluster) RestartNameServer(ctx context.Context, i int) error {
 			return nil
 		}); err != nil {
 			s.log.Warn("restarted without the routes of some brokers", "err", err)
-			return ctx.Err()
+			return errors.Join(c.listGroups(), ctx.Err())
 		}
-		return nil
+		return c.listGroups()
 	})
 }
 

@@ -27,12 +27,14 @@ type member struct {
 	cfg       BrokerConfig
 	disk      store.Disk         // injected disk faults
 	broker    *Broker            // the latest instance
+	started   *Broker            // likewise, even if it did not become routable; only changes of membership use it
 	inherited metadata.Inherited // by its first instance
 }
 
 // AddGroup starts another broker group. It returns when the group is routable
 // at every name server. A name already in use is ErrInvalidConfig. After an error no
-// member of the group runs, and the call may be repeated.
+// member of the group runs, and the call may be repeated. If the group already has
+// messages, it counts as stopped until then.
 //
 // The group gets the cluster's configured topics with their attributes, and all settings of
 // consumer groups. Extend other topics to it with Admin.UpdateTopic and TopicUpdate.Brokers. If
@@ -59,18 +61,46 @@ func (c *Cluster) AddGroup(ctx context.Context, g BrokerGroup) error {
 		if c.hasGroup(g.Name) {
 			return fmt.Errorf("%w: the cluster already has a broker group %q", ErrInvalidConfig, g.Name)
 		}
+		drop := c.dropper(g)
 		if err := c.startGroups(ctx, []BrokerGroup{g}); err != nil {
-			return errors.Join(err, c.dropGroup(g.Name))
+			return errors.Join(err, drop(), c.listGroups())
 		}
 		return nil
 	})
 }
 
-// dropGroup removes a group that failed to start. Its directories stay, because a
-// member may already have acknowledged messages.
-func (c *Cluster) dropGroup(name string) error {
+// dropper returns a function that removes a group which fails to start. A new group without messages
+// leaves no files, which would miss later changes of settings.
+func (c *Cluster) dropper(g BrokerGroup) func() error {
+	undo, isNew := []func() error{vfs.Undo(datadir.Controller(c.dir, g.Name))}, true
+	for id := range int64(1 + g.Slaves) {
+		dir := c.memberConfig(g, id).Dir
+		undo, isNew = append(undo, vfs.Undo(dir)), isNew && !datadir.HasLog(dir)
+	}
+	return func() error {
+		members, err := c.stopGroup(g.Name)
+		hasMessages := func(m *member) bool { return m.started != nil && m.started.run.Load().Stats().In.Total().Count > 0 }
+		if isNew && !slices.ContainsFunc(members, hasMessages) {
+			return errors.Join(err, node.Each(undo, func(f func() error) error { return f() }))
+		}
+		for _, m := range members {
+			if dir := (datadir.Member{Group: g.Name, ID: m.id, Dir: m.cfg.Dir}); datadir.HasLog(dir.Dir) {
+				c.mu.Lock()
+				if !slices.Contains(c.stored, dir) {
+					c.stored = append(c.stored, dir)
+				}
+				c.mu.Unlock()
+			}
+		}
+		return err
+	}
+}
+
+// stopGroup closes a group's brokers and its controller, and removes its members.
+func (c *Cluster) stopGroup(name string) ([]*member, error) {
 	started := slices.DeleteFunc(slices.Collect(c.Brokers()), func(b *Broker) bool { return b.Name() != name })
 	c.mu.Lock()
+	members := slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return m.group != name })
 	c.members = slices.DeleteFunc(c.members, func(m *member) bool { return m.group == name })
 	ctl := c.controllers[name]
 	delete(c.controllers, name)
@@ -78,17 +108,23 @@ func (c *Cluster) dropGroup(name string) error {
 	if ctl != nil {
 		ctl.Stop()
 	}
-	return errors.Join(node.Each(started, (*Broker).Close), c.unlistGroups())
+	return members, node.Each(started, (*Broker).Close)
 }
 
-// unlistGroups removes the cluster's former broker groups from the name servers' lists, unless the
-// start has found their directories.
-func (c *Cluster) unlistGroups() (err error) {
+// listGroups tells the running name servers the cluster's own broker groups: those with members or directories.
+func (c *Cluster) listGroups() (err error) {
+	var names []string
+	c.mu.Lock()
+	for _, m := range c.members {
+		names = append(names, m.group)
+	}
+	for _, m := range c.stored {
+		names = append(names, m.Group)
+	}
+	c.mu.Unlock()
 	for i := range c.NameServerAddrs() {
 		if s := c.NameServer(i); s.life.Check() == nil {
-			err = errors.Join(err, s.run.Load().RemoveEmbedded(func(name string) bool {
-				return !c.hasGroup(name) && !slices.ContainsFunc(c.stored, func(m datadir.Member) bool { return m.Group == name })
-			}))
+			err = errors.Join(err, s.run.Load().SetEmbedded(c.cfg.Name, names))
 		}
 	}
 	return err
@@ -268,6 +304,7 @@ func (c *Cluster) startMember(ctx context.Context, m *member, everywhere bool) e
 		}
 		return err
 	}
+	m.started = b
 	missing, running := c.notRoutable(b)
 	if !m.cfg.Failover && len(missing) > 0 && (everywhere || len(missing) == running) {
 		_ = b.Close() // the start's error matters more

@@ -83,7 +83,7 @@ func (c *Cluster) discardServers() error {
 	// Name servers go first, or they would warn of each broker.
 	errs := []error{node.Each(servers, (*NameServer).Close), node.Each(slices.Collect(c.Brokers()), c.closeBroker)}
 	c.mu.Lock()
-	c.members, c.servers = nil, servers[:c.cfg.NameServers]
+	c.members, c.stored, c.servers = nil, nil, servers[:c.cfg.NameServers]
 	clear(c.controllers)
 	c.mu.Unlock()
 	entries, err := os.ReadDir(c.dir)

@@ -185,7 +185,6 @@ func (o *operator) addGroup() {
 	}
 	err := o.addOther(name, outside)
 	o.note("add %s, outside: %v: %v", name, outside, err)
-	uninformed := outside && !o.hasRoutes(name)                                                                   // if it restarts before it has copied the settings, it keeps the defaults
 	for limit := time.Now().Add(5 * time.Minute); err == nil && !o.hasRoutes(name) && time.Now().Before(limit); { // until then it is not in the cluster
 		time.Sleep(100 * time.Millisecond)
 	}
@@ -193,7 +192,7 @@ func (o *operator) addGroup() {
 	for _, possible := range o.possible {
 		for fact := range possible {
 			_, kind, _ := strings.Cut(fact, " ")
-			if kind, _, _ = strings.Cut(kind, " "); kind == "declares" || uninformed { // it copies subscriptions in time
+			if kind, _, _ = strings.Cut(kind, " "); kind == "declares" { // it copies subscriptions in time
 				inherited[fact] = append(inherited[fact], noValue)
 			}
 			if slices.Contains([]string{"retries", "wildcard", "pops", "declares"}, kind) {

@@ -31,6 +31,8 @@ type groupList struct {
 	mu     sync.Mutex      // serializes changes; held during file I/O, and taken before the route table's
 	file   *statefile.File // nil = memory only
 	exists bool            // the file did
+	saved  []byte          // the file's content, unless err is set
+	err    error           // of the last save
 }
 
 // listVersion is immutable.
@@ -38,11 +40,10 @@ type listVersion struct {
 	brokerlist.List
 	data   []byte
 	digest string
-	saved  bool
 }
 
 func (l *groupList) open(cfg Config) error {
-	v := &listVersion{saved: true}
+	v := &listVersion{}
 	var err error
 	if cfg.ListFile != "" {
 		l.file = statefile.New(cfg.ListFile, cfg.NoSync)
@@ -55,51 +56,80 @@ func (l *groupList) open(cfg Config) error {
 		return fmt.Errorf("%w; restore %s from a copy, or move it away and let the running brokers supply the list", err, l.file.Path())
 	}
 	v.data, err = v.Encode()
-	v.digest = brokerlist.Digest(v.data)
+	v.digest, l.saved = brokerlist.Digest(v.data), v.data
 	l.current.Store(v)
 	return err
 }
 
-// save does not create a directory again that was moved or removed.
-func (l *groupList) save(data []byte) error {
-	if _, err := os.Stat(filepath.Dir(l.file.Path())); err != nil && l.exists {
-		return err
-	}
-	err := l.file.Save(data)
-	l.exists = l.exists || err == nil
-	return err
-}
+// saving says when an edit of the list is saved.
+type saving int
 
-// editList merges what edit returns. Without durable, a list that cannot be saved still counts.
-func (s *Server) editList(durable bool, edit func(brokerlist.List) brokerlist.List) (*listVersion, error) {
+const (
+	saveNow   saving = iota // the edit counts even if that fails
+	mustSave                // the edit fails with it
+	saveLater               // by the next other edit, or by Close
+)
+
+// editList merges what edit returns.
+func (s *Server) editList(when saving, edit func(brokerlist.List) brokerlist.List) (*listVersion, error) {
 	s.list.mu.Lock()
 	defer s.list.mu.Unlock()
 	old := s.list.current.Load()
-	changes := edit(old.List)
-	if len(changes) == 0 && (old.saved || !durable) {
-		return old, nil
+	next := old
+	if changes := edit(old.List); len(changes) > 0 {
+		next = &listVersion{List: old.Merge(changes)}
+		var err error
+		if next.data, err = next.Encode(); err != nil {
+			return old, err
+		}
+		next.digest = brokerlist.Digest(next.data)
 	}
-	next := &listVersion{List: old.Merge(changes), saved: true}
-	var err error
-	if next.data, err = next.Encode(); err != nil {
-		return old, err
+	if when != saveLater {
+		if err := s.saveListLocked(next.data); err != nil && when == mustSave {
+			return old, fmt.Errorf("save the list of broker groups: %w", err)
+		}
 	}
-	if s.list.file != nil && (!old.saved || !bytes.Equal(next.data, old.data)) {
-		err = s.list.save(next.data)
-	}
-	if next.saved = err == nil; durable && err != nil {
-		return old, fmt.Errorf("save the list of broker groups: %w", err)
-	} else if err != nil && old.saved {
-		s.cfg.Log.Error("the list of broker groups is not saved, so a restart forgets the stopped ones", "err", err)
-	}
-	next.digest = brokerlist.Digest(next.data)
 	s.list.current.Store(next)
 	return next, nil
 }
 
+// registrationSaving keeps the list's saves out of a Cluster's start. After a crash its directories
+// tell its groups, so the file must only not deny that one has a topic.
+func (s *Server) registrationSaving(q *protocol.RegisterBrokerRequest) saving {
+	e := s.List()[q.BrokerName]
+	isNew := func(c protocol.TopicConfig) bool { return e.Topics != nil && !has(e, c.Name) }
+	if s.cfg.Embedded == nil || !s.cfg.Embedded(q.BrokerName) || s.warmup.over.Load() || e.Removed ||
+		slices.ContainsFunc(q.Topics, isNew) || !maps.Equal(e.Compacted, s.table.Compacted(q.BrokerName)) {
+		return saveNow
+	}
+	return saveLater
+}
+
+func (s *Server) saveListLocked(data []byte) error {
+	l := &s.list
+	discarded := s.cfg.NoSync && node.IsClosed(s.cfg.Closing) // with the temporary directory
+	if l.file == nil || discarded || l.err == nil && bytes.Equal(data, l.saved) {
+		return nil
+	}
+	var err error
+	if dir := filepath.Dir(l.file.Path()); l.exists { // a directory that was moved or removed is not created again
+		_, err = os.Stat(dir)
+	} else if s.cfg.Embedded != nil {
+		_, err = os.Stat(filepath.Dir(dir))
+	}
+	if err == nil {
+		err = l.file.Save(data)
+	}
+	if err != nil && l.err == nil {
+		s.cfg.Log.Error("the list of broker groups is not saved, so a restart forgets the stopped ones", "err", err)
+	}
+	l.saved, l.err, l.exists = data, err, l.exists || err == nil
+	return err
+}
+
 // noteGroup is editList for what the routes show of a broker group.
-func (s *Server) noteGroup(name string, edit func(*brokerlist.State)) *listVersion {
-	v, err := s.editList(false, func(l brokerlist.List) brokerlist.List { return s.stateOf(l, name, edit) })
+func (s *Server) noteGroup(name string, when saving, edit func(*brokerlist.State)) *listVersion {
+	v, err := s.editList(when, func(l brokerlist.List) brokerlist.List { return s.stateOf(l, name, edit) })
 	if err != nil {
 		s.cfg.Log.Error("the list of broker groups is out of date", "broker", name, "err", err)
 	}
@@ -126,7 +156,7 @@ func (s *Server) stateOf(l brokerlist.List, name string, edit func(*brokerlist.S
 // noteDeparture records the topics of a broker group that has left the routes.
 func (s *Server) noteDeparture(name string, topics []string) {
 	if len(topics) > 0 && len(s.table.Members(name)) == 0 {
-		s.noteGroup(name, func(state *brokerlist.State) { state.Topics, state.Left = topics, time.Now().UnixMilli() })
+		s.noteGroup(name, saveNow, func(state *brokerlist.State) { state.Topics, state.Left = topics, time.Now().UnixMilli() })
 	}
 }
 
@@ -134,7 +164,7 @@ func (s *Server) noteDeparture(name string, topics []string) {
 func (s *Server) noteDeletion(topic, cluster string) {
 	for name, e := range s.list.current.Load().List {
 		if (cluster == "" || cluster == e.Cluster) && has(e, topic) {
-			s.noteGroup(name, func(state *brokerlist.State) {
+			s.noteGroup(name, saveNow, func(state *brokerlist.State) {
 				state.Topics = slices.DeleteFunc(slices.Clone(state.Topics), func(t string) bool { return t == topic })
 				state.Compacted = maps.Clone(state.Compacted)
 				delete(state.Compacted, topic)
@@ -151,20 +181,32 @@ func has(e brokerlist.Entry, topic string) bool {
 // List returns the list of broker groups, also after the server has stopped.
 func (s *Server) List() brokerlist.List { return s.list.current.Load().List }
 
-// RemoveEmbedded removes the broker groups of the server's Cluster for which gone reports true.
-func (s *Server) RemoveEmbedded(gone func(name string) bool) error {
-	_, err := s.editList(false, func(l brokerlist.List) brokerlist.List {
-		return l.Remove(func(key string, _ brokerlist.Entry) bool {
-			name := brokerlist.GroupOf(key)
-			return l[name].Embedded && gone(name)
-		})
+// SetEmbedded lists the named broker groups of the server's Cluster, and removes its other ones.
+func (s *Server) SetEmbedded(cluster string, names []string) error {
+	list, when := s.List(), saveLater // each start lists them again
+	changes := list.Remove(func(key string, _ brokerlist.Entry) bool {
+		name := brokerlist.GroupOf(key)
+		return list[name].Embedded && !slices.Contains(names, name)
 	})
+	if len(changes) > 0 {
+		when = saveNow
+	}
+	for _, name := range names {
+		if list[name].Cluster == "" { // version 0, so that any other copy of the entry wins
+			changes[name] = brokerlist.Entry{State: brokerlist.State{Cluster: cluster, CatchesUp: true, Embedded: true}}
+		}
+	}
+	_, err := s.editList(when, func(brokerlist.List) brokerlist.List { return changes })
 	return err
 }
 
 func (s *Server) mergeBrokerList(_ context.Context, _ *node.Session, q *protocol.MergeBrokerListRequest) (*protocol.MergeBrokerListResponse, error) {
 	theirs, err := brokerlist.Decode(q.List)
-	v, mergeErr := s.editList(q.Durable, func(l brokerlist.List) brokerlist.List {
+	when := saveNow
+	if q.Durable {
+		when = mustSave
+	}
+	v, mergeErr := s.editList(when, func(l brokerlist.List) brokerlist.List {
 		merged, live := l.Merge(theirs), make(brokerlist.List)
 		for name := range theirs {
 			maps.Copy(live, s.stateOf(merged, name, nil))

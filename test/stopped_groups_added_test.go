@@ -1,0 +1,160 @@
+package pocketmq_test
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/pocketmq/pocketmq"
+	"github.com/pocketmq/pocketmq/acl"
+	"github.com/pocketmq/pocketmq/protocol"
+)
+
+func stoppedBrokers(t *testing.T, c *pocketmq.Cluster) []string {
+	names, err := c.Admin().StoppedBrokers(t.Context())
+	require.NoError(t, err)
+	return names
+}
+
+func TestAFailedAddGroupWithoutMessagesLeavesNothing(t *testing.T) {
+	for name, failover := range map[string]bool{"plain": false, "failover": true} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				ctx, dir := t.Context(), t.TempDir()
+				c := run(t, pocketmq.ClusterConfig{Dir: dir, Topics: map[string]int{"T": 1}})
+				require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
+				added := pocketmq.BrokerGroup{Name: "added", Slaves: 2, Config: pocketmq.BrokerConfig{Failover: failover}}
+				taken := added
+				taken.Addrs = []string{"", "", c.Broker("broker-a", 0).Addr()}
+				require.Error(t, c.AddGroup(ctx, taken))
+				assert.Empty(t, stoppedBrokers(t, c))
+				assert.NoDirExists(t, filepath.Join(dir, "added-0"))
+
+				require.NoError(t, c.Admin().DeleteGroup(ctx, "g"))
+				require.NoError(t, c.AddGroup(ctx, added))
+				assert.NotEqual(t, 99, retriesAt(t, c, c.Broker("added", 0)))
+			})
+		})
+	}
+}
+
+func TestAFailedAddGroupWithMessagesCountsAsStopped(t *testing.T) {
+	for name, message := range map[string]protocol.SendMessageRequest{
+		"a message": {},
+		"a timer":   {Properties: "TIMER_DELAY_SEC\x0130\x02"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				ctx, c := t.Context(), run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+				require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
+				added := pocketmq.BrokerGroup{Name: "added", Slaves: 1}
+				c.Network().Drop("added/1", "ns-0")
+				adding, cancel := context.WithCancel(ctx)
+				failed := make(chan error)
+				go func() { failed <- c.AddGroup(adding, added) }()
+				time.Sleep(100 * time.Millisecond)
+				message.ProducerGroup, message.Topic, message.Body, message.BornTime = "p", "T", []byte("x"), time.Now()
+				assert.NoError(t, callAs(t, c.Transport(), c.Broker("added", 0), acl.Credentials{}, &message))
+				cancel()
+				require.Error(t, <-failed)
+				c.Network().HealAll()
+				assert.Equal(t, []string{"added"}, stoppedBrokers(t, c))
+				assert.Len(t, c.Status().Unconfigured, 1)
+
+				require.NoError(t, c.Admin().DeleteGroup(ctx, "g"))
+				require.NoError(t, c.AddGroup(ctx, added))
+				assert.NotEqual(t, 99, retriesAt(t, c, c.Broker("added", 0)))
+				time.Sleep(time.Minute)
+				assert.Equal(t, []string{"x"}, bodiesOf(queueContent(t, c, queue("T", "added", 0))))
+			})
+		})
+	}
+}
+
+// The directories of earlier releases and restored backups have no list.
+func TestAnUnconfiguredGroupCountsAsStoppedWithoutAList(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, dir := t.Context(), t.TempDir()
+		c := run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept", "old")})
+		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
+		stop(t, c)
+		require.NoError(t, os.RemoveAll(filepath.Join(dir, "brokerlist")))
+
+		c = run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept")})
+		assert.Equal(t, []string{"old"}, stoppedBrokers(t, c))
+		require.NoError(t, c.Admin().DeleteGroup(ctx, "g"))
+		require.NoError(t, c.AddGroup(ctx, pocketmq.BrokerGroup{Name: "old"}))
+		assert.NotEqual(t, 99, retriesAt(t, c, c.Broker("old", 0)))
+	})
+}
+
+// A start saves the list only if the directories would not tell the same after a crash.
+func TestACrashAfterTheStartHidesNoTopicOfAnUnconfiguredGroup(t *testing.T) {
+	for name, tc := range map[string]struct {
+		ranBefore bool
+		topics    map[string]int
+	}{
+		"the first start":    {false, map[string]int{"U": 1}},
+		"a configured topic": {true, map[string]int{"U": 1}},
+		"a created topic":    {true, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				dir, crashed := t.TempDir(), t.TempDir()
+				if tc.ranBefore {
+					stop(t, run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept", "old")}))
+				}
+				c := run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept", "old"), Topics: tc.topics})
+				if tc.topics == nil {
+					require.NoError(t, c.Admin().CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U"}))
+				}
+				synctest.Wait()
+				require.NoError(t, os.CopyFS(crashed, os.DirFS(dir)))
+
+				_, err := run(t, pocketmq.ClusterConfig{Dir: crashed, Groups: groups("kept")}).Admin().TopicStats(t.Context(), "U")
+				assert.ErrorContains(t, err, "old has no master")
+			})
+		})
+	}
+}
+
+func TestARemovedGroupStaysRemovedBesideItsDirectory(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		dir := t.TempDir()
+		stop(t, run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept", "old")}))
+		require.NoError(t, os.RemoveAll(filepath.Join(dir, "brokerlist")))
+		c := run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept")})
+		require.NoError(t, c.Admin().RemoveBroker(t.Context(), "old"))
+		stop(t, c)
+		assert.Empty(t, stoppedBrokers(t, run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept")})))
+	})
+}
+
+func TestANewGroupThatRestartsStillCopiesTheSettings(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, c := t.Context(), twoBrokerGroups(t)
+		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
+		cfg := pocketmq.BrokerConfig{Name: "outside", Dir: t.TempDir(), NameServers: c.NameServerAddrs(), Transport: c.Transport(), MinFreeBytes: -1}
+		retriesAfterStart := func() int {
+			b, err := pocketmq.NewBroker(cfg)
+			require.NoError(t, err)
+			require.NoError(t, b.Start(ctx))
+			defer b.Close()
+			return retriesAt(t, c, b)
+		}
+		fault := c.Inject(pocketmq.Fault{Code: protocol.CodeGetAllGroupConfig, From: "outside", Err: errTrial})
+		assert.NotEqual(t, 99, retriesAfterStart())
+		fault.Remove()
+		assert.Equal(t, 99, retriesAfterStart())
+
+		fault = c.Inject(pocketmq.Fault{Code: protocol.CodeGetAllGroupConfig, From: "outside", Err: errTrial})
+		assert.Equal(t, 99, retriesAfterStart())
+		assert.Zero(t, fault.Hits(), "it copies them once")
+	})
+}
