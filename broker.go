@@ -63,10 +63,10 @@ type BrokerConfig struct {
 	// CompactedTopics is Topics for compacted topics; see TopicConfig.Compacted. Start
 	// fails if one of them exists as an ordinary topic.
 	CompactedTopics map[string]int
-	// TopicRetention sets TopicConfig.Retention for some of Topics, whenever the broker becomes master.
+	// TopicRetention sets TopicConfig.Retention for some of Topics, at each start.
 	TopicRetention map[string]time.Duration
 	// Subscriptions maps consumer groups to the topics that they read. It creates the groups, and
-	// has the effect of Admin.CreateSubscription whenever the broker becomes master.
+	// has the effect of Admin.CreateSubscription at each start.
 	Subscriptions map[string][]string
 
 	// Durable loses no acknowledged message. It implies SyncFlush and KeepUnconsumed. A topic without
@@ -333,7 +333,7 @@ func (b *Broker) runConfig(policy *access.Policy) broker.Config {
 		},
 		CatchUp: catchup.Config{
 			Dir: applied, NoSync: w.ephemeral, InCluster: w.inCluster, Access: policy, Credentials: cfg.Credentials,
-			IsNew: cfg.ID == protocol.MasterID && !datadir.HasLog(cfg.Dir),
+			IsNew: cfg.ID == protocol.MasterID && !datadir.HasLog(cfg.Dir) && !w.slaveHasLog, NewGroups: w.newGroups,
 		},
 		Replication: replication.Config{
 			HAAddr: cfg.HAAddr, GroupSize: w.groupSize, SlaveHasLog: w.slaveHasLog, Ephemeral: w.ephemeral, Controller: w.controller, Closing: w.closing,

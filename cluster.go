@@ -80,6 +80,7 @@ type wiring struct {
 	controller   replication.Controller // nil without failover
 	disk         *store.Disk
 	siblings     func() []*broker.Broker // all brokers of the cluster
+	newGroups    []string                // those that start with it in empty directories
 	inherited    metadata.Inherited
 }
 
@@ -158,10 +159,7 @@ func (c *Cluster) open(ctx context.Context) (err error) {
 				return err
 			}
 		}
-		if err := c.startGroups(ctx, c.cfg.Groups); err != nil {
-			return err
-		}
-		if err := c.listGroups(); err != nil {
+		if err := c.startGroups(ctx, c.cfg.Groups, metadata.Inherited{}); err != nil {
 			return err
 		}
 		for i := range c.cfg.NameServers {

@@ -25,11 +25,14 @@ import (
 func (c *Cluster) Backup(ctx context.Context, dir string) error {
 	return c.whileOpen(ctx, func(ctx context.Context) error {
 		err := fmt.Errorf("the cluster is being reset: %w", ErrNotMaster)
-		if brokers := c.instances(); len(brokers) > 0 {
+		if brokers := c.listedInstances(); len(brokers) > 0 {
 			err = brokers[0].Backup(ctx, dir)
 		}
 		if err != nil {
 			return fmt.Errorf("back up cluster %s to %s: %w", c.cfg.Name, dir, err)
+		}
+		if omitted := c.Status().Unconfigured; len(omitted) > 0 {
+			c.log.Warn("the backup omits brokers that are not configured", "brokers", omitted)
 		}
 		return nil
 	})

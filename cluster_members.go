@@ -10,7 +10,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/pocketmq/pocketmq/internal/broker"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/controller"
 	"github.com/pocketmq/pocketmq/internal/datadir"
@@ -29,12 +28,13 @@ type member struct {
 	broker    *Broker            // the latest instance
 	started   *Broker            // likewise, even if it did not become routable; only changes of membership use it
 	inherited metadata.Inherited // by its first instance
+	newGroups []string           // likewise; see wiring
 }
 
 // AddGroup starts another broker group. It returns when the group is routable
-// at every name server. A name already in use is ErrInvalidConfig. After an error no
-// member of the group runs, and the call may be repeated. If the group already has
-// messages, it counts as stopped until then.
+// at every running name server. A name already in use is ErrInvalidConfig. After an
+// error no member of the group runs, and the call may be repeated. If the group already
+// has messages, it counts as stopped until then.
 //
 // The group gets the cluster's configured topics with their attributes, and all settings of
 // consumer groups. Extend other topics to it with Admin.UpdateTopic and TopicUpdate.Brokers. If
@@ -62,72 +62,11 @@ func (c *Cluster) AddGroup(ctx context.Context, g BrokerGroup) error {
 			return fmt.Errorf("%w: the cluster already has a broker group %q", ErrInvalidConfig, g.Name)
 		}
 		drop := c.dropper(g)
-		if err := c.startGroups(ctx, []BrokerGroup{g}); err != nil {
+		if err := c.startGroups(ctx, []BrokerGroup{g}, metadata.Inherited{}); err != nil {
 			return errors.Join(err, drop(), c.listGroups())
 		}
 		return nil
 	})
-}
-
-// dropper returns a function that removes a group which fails to start. A new group without messages
-// leaves no files, which would miss later changes of settings.
-func (c *Cluster) dropper(g BrokerGroup) func() error {
-	undo, isNew := []func() error{vfs.Undo(datadir.Controller(c.dir, g.Name))}, true
-	for id := range int64(1 + g.Slaves) {
-		dir := c.memberConfig(g, id).Dir
-		undo, isNew = append(undo, vfs.Undo(dir)), isNew && !datadir.HasLog(dir)
-	}
-	return func() error {
-		members, err := c.stopGroup(g.Name)
-		hasMessages := func(m *member) bool { return m.started != nil && m.started.run.Load().Stats().In.Total().Count > 0 }
-		if isNew && !slices.ContainsFunc(members, hasMessages) {
-			return errors.Join(err, node.Each(undo, func(f func() error) error { return f() }))
-		}
-		for _, m := range members {
-			if dir := (datadir.Member{Group: g.Name, ID: m.id, Dir: m.cfg.Dir}); datadir.HasLog(dir.Dir) {
-				c.mu.Lock()
-				if !slices.Contains(c.stored, dir) {
-					c.stored = append(c.stored, dir)
-				}
-				c.mu.Unlock()
-			}
-		}
-		return err
-	}
-}
-
-// stopGroup closes a group's brokers and its controller, and removes its members.
-func (c *Cluster) stopGroup(name string) ([]*member, error) {
-	started := slices.DeleteFunc(slices.Collect(c.Brokers()), func(b *Broker) bool { return b.Name() != name })
-	c.mu.Lock()
-	members := slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return m.group != name })
-	c.members = slices.DeleteFunc(c.members, func(m *member) bool { return m.group == name })
-	ctl := c.controllers[name]
-	delete(c.controllers, name)
-	c.mu.Unlock()
-	if ctl != nil {
-		ctl.Stop()
-	}
-	return members, node.Each(started, (*Broker).Close)
-}
-
-// listGroups tells the running name servers the cluster's own broker groups: those with members or directories.
-func (c *Cluster) listGroups() (err error) {
-	var names []string
-	c.mu.Lock()
-	for _, m := range c.members {
-		names = append(names, m.group)
-	}
-	for _, m := range c.stored {
-		names = append(names, m.Group)
-	}
-	c.mu.Unlock()
-	for i := range c.NameServerAddrs() {
-		if s := c.NameServer(i); s.life.Check() == nil {
-			err = errors.Join(err, s.run.Load().SetEmbedded(c.cfg.Name, names))
-		}
-	}
-	return err
 }
 
 // AddNameServer starts another name server. It returns when every running
@@ -211,20 +150,9 @@ func (c *Cluster) startNameServer(ctx context.Context, i int, addr string) (*Nam
 	return s, nil
 }
 
-// startGroups starts the stored broker groups, and then the new ones, which inherit their settings.
-func (c *Cluster) startGroups(ctx context.Context, gs []BrokerGroup) error {
-	return c.startGroupsWith(ctx, gs, func() metadata.Inherited { // empty before the first group runs
-		var servers []broker.Lister
-		for i := range c.NameServerAddrs() {
-			if run := c.NameServer(i).run.Load(); run != nil {
-				servers = append(servers, run)
-			}
-		}
-		return broker.Inherited(c.instances(), servers)
-	})
-}
-
-func (c *Cluster) startGroupsWith(ctx context.Context, gs []BrokerGroup, inherit func() metadata.Inherited) error {
+// startGroups starts the stored broker groups, and then the new ones, which copy their settings.
+func (c *Cluster) startGroups(ctx context.Context, gs []BrokerGroup, inherited metadata.Inherited) error {
+	var newGroups []string
 	var stored, added [][]*member
 	for _, g := range gs {
 		members := make([]*member, 0, 1+g.Slaves)
@@ -240,15 +168,17 @@ func (c *Cluster) startGroupsWith(ctx context.Context, gs []BrokerGroup, inherit
 		if slices.ContainsFunc(members, func(m *member) bool { return datadir.HasLog(m.cfg.Dir) }) {
 			stored = append(stored, members)
 		} else {
-			added = append(added, members)
+			added, newGroups = append(added, members), append(newGroups, g.Name)
 		}
+	}
+	if err := c.recordGroups(); err != nil {
+		return err
 	}
 	for _, groups := range [][][]*member{stored, added} {
 		eg, ctx := errgroup.WithContext(ctx)
-		inherited := inherit()
 		for _, members := range groups {
 			for _, m := range members {
-				m.inherited = inherited
+				m.inherited, m.newGroups = inherited, newGroups
 			}
 			eg.Go(func() error { return c.startGroup(ctx, c.brokerGroup(members[0].group), members) })
 		}
@@ -283,9 +213,10 @@ func (c *Cluster) startGroup(ctx context.Context, group *controller.Group, membe
 func (c *Cluster) startMember(ctx context.Context, m *member, everywhere bool) error {
 	m.disk.Release() // the previous instance may have stopped while paused
 	w := c.wire
-	w.inherited, m.inherited = m.inherited, metadata.Inherited{}
-	w.groupSize, w.disk, w.siblings = m.groupSize, &m.disk, c.instances
-	for id := int64(1); id < int64(m.groupSize); id++ {
+	w.inherited, w.newGroups = m.inherited, m.newGroups
+	m.inherited, m.newGroups = metadata.Inherited{}, nil
+	w.groupSize, w.disk, w.siblings = m.groupSize, &m.disk, c.listedInstances
+	for id := int64(1); id < int64(m.groupSize) && !slices.Contains(w.newGroups, m.group); id++ {
 		w.slaveHasLog = w.slaveHasLog || datadir.HasLog(c.member(m.group, id).cfg.Dir)
 	}
 	if m.cfg.Failover {

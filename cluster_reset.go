@@ -10,7 +10,6 @@ import (
 	"slices"
 
 	"github.com/pocketmq/pocketmq/internal/broker"
-	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/datadir"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/vfs"
@@ -59,7 +58,7 @@ func (c *Cluster) Reset(ctx context.Context) error {
 				return err
 			}
 		}
-		if err := c.startGroupsWith(ctx, c.cfg.Groups, func() metadata.Inherited { return readers }); err != nil {
+		if err := c.startGroups(ctx, c.cfg.Groups, readers); err != nil {
 			return err
 		}
 		for i := range c.cfg.NameServers {

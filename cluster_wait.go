@@ -172,7 +172,7 @@ func (c *Cluster) announceConsumers(ctx context.Context) {
 func (c *Cluster) masters() (masters []*broker.Broker, err error) {
 	var seen []string
 	for b := range c.Brokers() {
-		if slices.Contains(seen, b.Name()) {
+		if slices.Contains(seen, b.Name()) || c.isRemoved(b) {
 			continue
 		}
 		seen = append(seen, b.Name())

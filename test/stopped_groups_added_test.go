@@ -158,3 +158,91 @@ func TestANewGroupThatRestartsStillCopiesTheSettings(t *testing.T) {
 		assert.Zero(t, fault.Hits(), "it copies them once")
 	})
 }
+
+// retentionsOf returns a topic's retention by broker group.
+func retentionsOf(t *testing.T, c *pocketmq.Cluster, topic string) map[string]time.Duration {
+	settings, err := c.Admin().TopicSettings(t.Context(), topic)
+	require.NoError(t, err)
+	found := make(map[string]time.Duration)
+	for _, s := range settings {
+		found[s.Brokers[0]] = s.Retention
+	}
+	return found
+}
+
+func TestAChangeDuringAddGroupReachesTheNewGroup(t *testing.T) {
+	for name, slow := range map[string]func(*pocketmq.Cluster){
+		"it registers late": func(c *pocketmq.Cluster) { c.Network().Delay("added", "*", 100*time.Millisecond) },
+		"the change is slow": func(c *pocketmq.Cluster) {
+			c.Network().Delay("added", "*", 100*time.Millisecond)
+			c.Inject(pocketmq.Fault{Code: protocol.CodeUpdateGroup, Node: "broker-a", Delay: 2 * time.Second})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				ctx, c := t.Context(), run(t, pocketmq.ClusterConfig{})
+				require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 1}))
+				slow(c)
+				added := make(chan error)
+				go func() { added <- c.AddGroup(ctx, pocketmq.BrokerGroup{Name: "added"}) }()
+				time.Sleep(50 * time.Millisecond)
+				assert.NoError(t, c.Admin().UpdateGroup(ctx, "g", pocketmq.GroupUpdate{MaxReconsume: new(99)}))
+				require.NoError(t, <-added)
+				assert.Equal(t, 99, retriesAt(t, c, c.Broker("added", 0)))
+			})
+		})
+	}
+}
+
+func TestAGroupThatFirstStartsAloneCopiesTheSettingsLater(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, dir := t.Context(), t.TempDir()
+		start := func(names ...string) *pocketmq.Cluster {
+			return run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups(names...), Topics: map[string]int{"T": 1}})
+		}
+		c := start("old")
+		require.NoError(t, c.Admin().UpdateTopic(ctx, "T", pocketmq.TopicUpdate{Retention: time.Hour}))
+		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
+		stop(t, c)
+		stop(t, start("new"))
+		c = start("old", "new")
+		time.Sleep(time.Second)
+		assert.Equal(t, 99, retriesAt(t, c, c.Broker("new", 0)))
+		assert.Equal(t, map[string]time.Duration{"old": time.Hour, "new": time.Hour}, retentionsOf(t, c, "T"))
+	})
+}
+
+func TestAConfiguredTopicTakesItsAttributesFromAGroupThatReturns(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := startProcesses(t, pocketmq.InMemory(), nil)
+		require.NoError(t, p.admin.CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U", Brokers: []string{"a"}, Retention: time.Hour}))
+		p.stop("a")
+		p.config.Topics = map[string]int{"U": 1}
+		for range 2 { // only the first start creates the topic
+			p.stop("b")
+			p.start("b")
+			time.Sleep(time.Minute)
+		}
+		p.start("a")
+		time.Sleep(10 * time.Second)
+		settings, err := p.admin.TopicSettings(t.Context(), "U")
+		require.NoError(t, err)
+		require.Len(t, settings, 2)
+		assert.Equal(t, time.Hour, settings[1].Retention)
+	})
+}
+
+func TestAnUnconfiguredGroupWithItsOwnDirectoryCountsAsStopped(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		dir, own := t.TempDir(), filepath.Join(t.TempDir(), "own")
+		stop(t, run(t, pocketmq.ClusterConfig{Dir: dir, Groups: []pocketmq.BrokerGroup{{Name: "kept"}, {Name: "old", Dirs: []string{own}}}}))
+		for range 2 {
+			c := run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept")})
+			assert.Equal(t, []string{"old"}, stoppedBrokers(t, c))
+			assert.Equal(t, []pocketmq.UnconfiguredBroker{{Group: "old", Dir: own}}, c.Status().Unconfigured)
+			stop(t, c)
+		}
+		require.NoError(t, os.RemoveAll(own))
+		assert.Empty(t, stoppedBrokers(t, run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept")})))
+	})
+}

@@ -37,7 +37,10 @@ func updateAll[R any](ctx context.Context, a *Admin, q protocol.RequestOf[R]) er
 	if err != nil {
 		return err
 	}
-	return a.deferChange(ctx, masters, stopped, q, false)
+	if err := a.deferChange(ctx, masters, stopped, q, false); err != nil {
+		return err
+	}
+	return a.deferToJoined(ctx, masters, stopped, q, false)
 }
 
 // onAllMasters is onMasters for every registered master.

@@ -117,6 +117,18 @@ func (a *Admin) deferChange(ctx context.Context, changed []master, stopped []pro
 		strings.Join(names, ", "), err, startOrRemove), protocol.ErrUnreachable, err, errNotDeferred)
 }
 
+// deferToJoined follows deferChange for a change of the whole cluster. A broker group that has registered
+// since known was read may have copied the former settings.
+func (a *Admin) deferToJoined(ctx context.Context, changed []master, known []protocol.BrokerData, q protocol.Request, partial bool) error {
+	routed, stopped, _ := a.listGroups(ctx) // no group registers without a name server
+	all := append(routed, stopped...)
+	i := slices.IndexFunc(all, named(changed[0].name))
+	joined := slices.DeleteFunc(slices.Clone(all), func(b protocol.BrokerData) bool {
+		return i < 0 || b.Cluster != all[i].Cluster || slices.ContainsFunc(known, named(b.BrokerName))
+	})
+	return evenIfOld(a.deferChange(ctx, changed, joined, q, partial))
+}
+
 var errNotDeferred = errors.New("not deferred")
 
 // evenIfOld lets a creation succeed while a broker that cannot catch up is stopped.

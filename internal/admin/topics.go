@@ -121,7 +121,7 @@ type deferral func(q protocol.Request, partial bool) error
 // reachTopic returns the masters of a topic, and the deferral for the broker groups that may have it too.
 // A stopped group may have it by a deferred change.
 func (a *Admin) reachTopic(ctx context.Context, topic string) ([]master, deferral, error) {
-	_, stopped, _ := a.listGroups(ctx) // probeTopic reports a failure
+	routed, stopped, _ := a.listGroups(ctx) // probeTopic reports a failure
 	groups, unresponsive, err := a.probeTopic(ctx, topic)
 	running := slices.DeleteFunc(slices.Clone(groups), isStopped)
 	if err := cmp.Or(err, oneCluster(groups)); err != nil || len(running) == 0 {
@@ -135,7 +135,8 @@ func (a *Admin) reachTopic(ctx context.Context, topic string) ([]master, deferra
 		if err := a.deferChange(ctx, masters, stopped, q, partial); err != nil {
 			return err
 		}
-		return evenIfOld(a.deferChange(ctx, masters, unresponsive, q, partial))
+		lacking := slices.DeleteFunc(routed, func(b protocol.BrokerData) bool { return slices.ContainsFunc(unresponsive, named(b.BrokerName)) })
+		return a.deferToJoined(ctx, masters, append(lacking, stopped...), q, partial) // and to the unresponsive ones
 	}, cmp.Or(err, afterErr)
 }
 

@@ -2,9 +2,7 @@ package broker
 
 import (
 	"cmp"
-	"context"
 	"slices"
-	"time"
 
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -21,16 +19,6 @@ func (b *Broker) attributesElsewhere(names []string) map[string]protocol.Attribu
 			"topic", names[0], "topics", len(names), "err", err)
 	}
 	return found
-}
-
-// inheritConfigured is the periodic task for the topics that the config has created.
-func (b *Broker) inheritConfigured(ctx context.Context, _ time.Time) {
-	if b.gate.Pass(ctx) != nil || b.replica.Role().Fenced {
-		return
-	}
-	if err := b.meta.InheritConfigured(b.lookUpAttributes); err != nil && ctx.Err() == nil {
-		b.env.Log.Debug("attributes of configured topics not copied from other broker groups yet", "err", err)
-	}
 }
 
 // lookUpAttributes returns the attributes of those topics that other broker groups have, also after an error.

@@ -53,6 +53,7 @@ func (b *Broker) openBackup(ctx context.Context) (*backup.Stream, error) {
 		}
 		stream.AddFiles("", "", shared)
 	}
+	_ = masters[0].catchUp.Refresh(ctx) // the other brokers may know the deferred changes too
 	for _, master := range masters {
 		var slaves []*replication.Replica
 		for _, other := range b.cluster() {
@@ -60,7 +61,7 @@ func (b *Broker) openBackup(ctx context.Context) (*backup.Stream, error) {
 				slaves = append(slaves, other.replica)
 			}
 		}
-		if err := cmp.Or(master.catchUp.Await(ctx, "", node.MasterOnly), master.replica.PrepareBackup(ctx, slaves)); err != nil {
+		if err := cmp.Or(master.catchUp.AwaitEntry(ctx, master.listEntry(nil)), master.replica.PrepareBackup(ctx, slaves)); err != nil {
 			return nil, err
 		}
 		stream.AddFiles(master.env.Name, "config", b.cfg.Access.BackupFiles())

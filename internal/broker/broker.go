@@ -185,7 +185,6 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 	env.Tasks.Every(cfg.PersistInterval, b.remoteFetcher())
 	env.Tasks.Every(cfg.ClientScan, b.expireClients)
 	env.Tasks.Every(cfg.PersistInterval, b.recordMaintainer())
-	env.Tasks.Every(cfg.PersistInterval, b.inheritConfigured)
 	env.Log.Info("broker started", "addr", b.addr, "dir", cfg.Store.Dir)
 	return b, nil
 }

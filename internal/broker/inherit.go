@@ -2,27 +2,37 @@ package broker
 
 import (
 	"cmp"
+	"context"
 	"slices"
 
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
 	"github.com/pocketmq/pocketmq/internal/broker/metadata"
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
+	"github.com/pocketmq/pocketmq/internal/catchup"
+	"github.com/pocketmq/pocketmq/protocol"
 )
 
-// Lister is a name server, which has a list of broker groups.
-type Lister interface{ List() brokerlist.List }
+// siblingSettings is the hook of catchup.Broker.Siblings.
+func (b *Broker) siblingSettings(known brokerlist.List) (sources []catchup.Source) {
+	for _, other := range settingsSources(b.cluster()) {
+		src := catchup.Source{Name: other.env.Name, Entry: other.listEntry(known), Attributes: make(map[string]protocol.Attributes)}
+		src.Groups, _ = other.meta.Groups.Snapshot()
+		topics, _ := other.meta.Topics.Snapshot()
+		for _, c := range topics {
+			src.Attributes[c.Name] = c.Attributes
+		}
+		sources = append(sources, src)
+	}
+	return sources
+}
 
-// Inherited collects the settings for an added broker group. The brokers may have stopped, and then
-// only the name servers know what they have missed.
-func Inherited(brokers []*Broker, servers []Lister) (in metadata.Inherited) {
-	var listed brokerlist.List
-	for _, s := range servers {
-		listed = listed.Merge(s.List())
+// inherit is the hook of catchup.Broker.Inherit.
+func (b *Broker) inherit(ctx context.Context, groups []protocol.GroupConfig, attributes map[string]protocol.Attributes) error {
+	if err := b.gate.Pass(ctx); err != nil {
+		return err
 	}
-	for _, b := range settingsSources(brokers) {
-		in.Add(b.meta.Tables, b.listEntry(listed).Misses)
-	}
-	return in
+	defer b.replica.ReplicateCommit(ctx, false)
+	return b.meta.Inherit(groups, attributes)
 }
 
 // listEntry returns the entry of the broker's group in known and in the lists of its cluster's brokers.

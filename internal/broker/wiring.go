@@ -232,7 +232,8 @@ func (b *Broker) wireFeatures() {
 		Addr: b.route.at.Load().String(), Transport: cfg.Replication.Transport, NameServers: b.registrar.Each, Register: b.register, Serve: own.handleOwn,
 		Pauses: func() []store.Period { return b.storage.Store().Pauses() }, AwaitsLog: b.replica.AwaitsLog,
 		Heard: func(group string) bool { return b.isSibling(group) || b.remotes.HasFetched(group) }, KeepUnconsumed: b.meta.KeepsUnconsumed(),
-		Role: func() (master, routable bool) { return b.replica.Role().Master, b.registrar.Routable() },
+		Role:       func() (master, routable bool) { return b.replica.Role().Master, b.registrar.Routable() },
+		Configured: b.meta.Configured, Reconfigure: b.meta.Reconfigure, Siblings: b.siblingSettings, Inherit: b.inherit,
 	})
 	b.stats.Requests = b.mux.Measure()
 	b.storage.SetHooks(storage.Hooks{

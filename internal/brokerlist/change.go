@@ -23,6 +23,8 @@ type Change struct {
 	// that are zero. On an UpdateUserRequest it stands for a new secret key, which is not stored.
 	Partial   bool   `json:"partial,omitempty"`
 	Signature string `json:"signature,omitempty"`
+	// BeforeFirstStart means that the list knew the group only by its directory, so the change is newer than that.
+	BeforeFirstStart bool `json:"beforeFirstStart,omitempty"`
 }
 
 type madeAtKey struct{}

@@ -27,10 +27,10 @@ const (
 
 // run applies the broker's changes as they arrive.
 func (s *Service) run(ctx context.Context) {
-	for pause, joined := firstPause, !s.cfg.IsNew; ; {
-		if !joined {
-			joined = s.join(ctx)
-			s.markJoining(!joined)
+	for pause, joinPause := firstPause, firstPause; ; {
+		var joinAgain <-chan time.Time
+		if s.join(ctx) {
+			joinAgain, joinPause = time.After(joinPause), min(2*joinPause, maxJoinPause)
 		}
 		err := s.applyAll(ctx, s.env.Node())
 		if master, _ := s.broker.Role(); !master {
@@ -44,6 +44,8 @@ func (s *Service) run(ctx context.Context) {
 			pause = firstPause
 			select {
 			case <-s.wake:
+				continue
+			case <-joinAgain:
 				continue
 			case <-ctx.Done():
 				return
@@ -94,6 +96,9 @@ func (s *Service) applyAll(ctx context.Context, key string) error {
 		if err := file.Save(data); err != nil && brokerlist.IsGroup(key) { // a change of an account may be repeated
 			return err
 		}
+	}
+	if err := s.reconfigure(ctx, s.List()[key].Changes); err != nil {
+		return err
 	}
 	s.update(func() { s.applying = true })
 	_ = s.publish(ctx, &protocol.MergeBrokerListRequest{List: s.merge(applied)}) // the next registration repeats it
@@ -162,8 +167,8 @@ func (s *Service) apply(ctx context.Context, key string, c brokerlist.Change, la
 	ctx, cancel := context.WithTimeout(c.Applying(ctx), applyTimeout)
 	defer cancel()
 	restored := slices.ContainsFunc(s.broker.Pauses(), func(backup protocol.Period) bool { return backup.To.After(brokerlist.MadeAt(ctx)) })
-	if restored && brokerlist.IsGroup(key) {
-		return protocol.Errorf(protocol.IllegalOperation, "the broker's directory was restored from a backup since")
+	if restored && brokerlist.IsGroup(key) && !c.BeforeFirstStart {
+		return protocol.Errorf(protocol.IllegalOperation, "the broker has started from a backup since")
 	}
 	return s.applyInOrder(ctx, request, func() error { return s.serve(ctx, c, request, later) })
 }

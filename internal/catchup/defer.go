@@ -127,6 +127,7 @@ func (s *Service) store(ctx context.Context, c brokerlist.Change, choose func(br
 	var unable []string
 	for _, key := range keys {
 		c.ID = max(time.Now().UnixNano(), list[key].LastID()+1) + rand.Int64N(1<<16) // two brokers may defer at once
+		c.BeforeFirstStart = list[key].Embedded && list[key].Addr == ""
 		if !list[key].CatchesUp {
 			unable = append(unable, key)
 		} else if c.Signature, err = s.sign(c, key, list); err != nil {

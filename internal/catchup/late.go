@@ -107,3 +107,20 @@ func (s *Service) applyInOrder(ctx context.Context, request protocol.Request, ap
 	}
 	return nil
 }
+
+// reconfigure applies the config again to the subjects of the changes that are older than it.
+func (s *Service) reconfigure(ctx context.Context, applied []brokerlist.Change) error {
+	s.mu.Lock()
+	at := s.configuredAt.UnixNano()
+	s.mu.Unlock()
+	ctx = brokerlist.Change{ID: at}.Applying(ctx)
+	codes := []protocol.Code{protocol.CodeCreateTopic, protocol.CodeDeleteTopic, protocol.CodeDeleteGroup, protocol.CodeUpdateSubscription}
+	for _, c := range applied {
+		if request, err := c.Request(); err == nil && c.ID <= at && slices.Contains(codes, c.Code) {
+			if err := s.applyInOrder(ctx, request, func() error { return s.broker.Reconfigure(c.Topic, c.Group) }); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

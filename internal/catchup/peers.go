@@ -5,18 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
-	"reflect"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/node"
-	"github.com/pocketmq/pocketmq/internal/statefile"
-	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
@@ -96,94 +90,6 @@ func (s *Service) notify(ctx context.Context, match func(key string) bool) {
 		_, err := protocol.Call(ctx, broker, q)
 		return err
 	})
-}
-
-// join gives a new broker group its settings, and reports whether that is done. It also introduces the
-// group to the others, which then list it even if a name server forgets it.
-func (s *Service) join(ctx context.Context) (done bool) {
-	s.mu.Lock()
-	informed, first := s.informed, s.isNew
-	s.mu.Unlock()
-	if master, _ := s.broker.Role(); !informed || !master {
-		return false
-	}
-	others := func(key string) bool { // a Cluster passes on the settings of its own brokers
-		return brokerlist.IsGroup(key) && key != s.env.Name && !(s.cfg.InCluster && s.List()[key].Embedded)
-	}
-	done, err := s.inherit(ctx, others)
-	if first {
-		s.update(func() { s.isNew = false })
-		s.notify(ctx, func(key string) bool { return others(key) && s.List()[key].CatchesUp })
-	}
-	if done = done || err == nil; !done && first && ctx.Err() == nil {
-		s.env.Log.Warn("consumer groups have default settings until another broker group responds", "err", err)
-	}
-	return done
-}
-
-// joiningFile exists while a new broker group has yet to copy its settings.
-func joiningFile(env node.Env, cfg Config) string {
-	return filepath.Join(cfg.Dir, "joining-"+strings.ReplaceAll(env.Node(), "/", "."))
-}
-
-func (s *Service) markJoining(joining bool) {
-	path := joiningFile(s.env, s.cfg)
-	if !joining {
-		_ = vfs.RemoveAll(path) // else the next start copies them again
-	} else if _, err := os.Stat(path); err != nil {
-		if err := statefile.New(path, s.cfg.NoSync).Save(nil); err != nil {
-			s.env.Log.Warn("after a restart, consumer groups may keep their default settings", "err", err)
-		}
-	}
-}
-
-// inherit copies the settings of the consumer groups that have none of their own here.
-func (s *Service) inherit(ctx context.Context, others func(key string) bool) (done bool, _ error) {
-	var mu sync.Mutex // guards tables
-	tables, list := make(map[string][]protocol.GroupConfig), s.List()
-	err := s.visitListed(ctx, others, func(ctx context.Context, name string, master protocol.Handler) error {
-		resp, err := protocol.Call(ctx, master, &protocol.GetAllGroupConfigRequest{})
-		if err == nil {
-			mu.Lock()
-			defer mu.Unlock()
-			tables[name] = resp.Groups
-		}
-		return err
-	})
-	if len(tables) == 0 {
-		return false, err
-	}
-	own, ownErr := protocol.Call(ctx, s.own(), &protocol.GetAllGroupConfigRequest{})
-	if ownErr != nil {
-		return false, ownErr
-	}
-	copied := make(map[string]bool)
-	for _, c := range own.Groups {
-		copied[c.Name] = !reflect.DeepEqual(c, protocol.DefaultGroupConfig(c.Name))
-	}
-	s.mu.Lock()
-	for _, d := range s.recent { // the others may have yet to get that change
-		if info := d.request.Info(); info.Code == protocol.CodeDeleteGroup || info.Code == protocol.CodeUpdateGroup {
-			copied[info.Group] = true
-		}
-	}
-	s.mu.Unlock()
-	for _, name := range slices.Sorted(maps.Keys(tables)) {
-		for _, c := range tables[name] {
-			if copied[c.Name] || list[name].Misses("", c.Name) || reflect.DeepEqual(c, protocol.DefaultGroupConfig(c.Name)) {
-				continue
-			}
-			stored := c.Attributes
-			c.Attributes, copied[c.Name] = make(map[string]string), true
-			for attribute, value := range stored {
-				c.Attributes["+"+attribute] = value
-			}
-			if _, err := s.own().Handle(ctx, &protocol.UpdateGroupRequest{Config: c}); err != nil {
-				return false, err
-			}
-		}
-	}
-	return true, err
 }
 
 // Attributes adds to found the attributes that some topics have at the masters that skip does not exclude.

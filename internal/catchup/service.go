@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,6 +32,7 @@ type Config struct {
 	InCluster bool
 	// IsNew makes a master copy the settings of consumer groups from the other broker groups.
 	IsNew       bool
+	NewGroups   []string       // of its Cluster; they start with it, and have nothing to copy
 	Access      *access.Policy // nil = no access control
 	Credentials acl.Credentials
 }
@@ -49,6 +50,14 @@ type Broker struct {
 	Pauses         func() []protocol.Period // from each restored backup to its restore
 	Heard          func(group string) bool  // it has read the subscriptions of that broker group
 	KeepUnconsumed bool
+	// Configured returns the topics that the config has created since the last call.
+	Configured func() []string
+	// Reconfigure applies the config to a topic again, or to a consumer group's subscription of it; "" = all of those.
+	Reconfigure func(topic, group string) error
+	// Siblings returns the settings of the groups in its Cluster, the most current first.
+	Siblings func(known brokerlist.List) []Source
+	// Inherit takes the settings that it lacks. The first ones of a consumer group win.
+	Inherit func(context.Context, []protocol.GroupConfig, map[string]protocol.Attributes) error
 	// Serve passes a request to the broker's handlers, with every permission.
 	Serve func(context.Context, protocol.Request) (any, error)
 }
@@ -63,6 +72,9 @@ type Service struct {
 	copied []int64        // what copyApplied has saved; only the task uses it
 	saved  []recentChange // likewise; from the files, while it applies changes
 
+	joiningSaved    []byte // likewise; the content of joiningFile
+	warnedOfJoining bool   // likewise
+
 	current   atomic.Bool    // the broker has tried to register, and has nothing to apply
 	warned    atomic.Bool    // of a broker group that it has not heard from
 	wake      chan struct{}  // 1 slot: the task may have work
@@ -74,23 +86,28 @@ type Service struct {
 	data     []byte         // the encoded list
 	tried    bool           // a registration has ended
 	informed bool           // a name server has responded to one
-	isNew    bool           // Config.IsNew, until the first attempt has ended
+	isNew    bool           // until the first attempt to copy the settings of consumer groups has ended
 	applying bool           // until the routes show the result
 	stuck    bool           // the disk refuses the group's next change
 	failure  error          // of the last attempt at a change
 	recent   []recentChange // in the order of their arrival
 	added    int            // to recent, since the last save
 	changed  chan struct{}  // closed and replaced by each update
+
+	joining      joining
+	copiedFrom   []string  // broker groups
+	configuredAt time.Time // the config counts as a change of this time
 }
 
 // New returns a Service with an empty list.
 func New(env node.Env, cfg Config) *Service {
-	_, err := os.Stat(joiningFile(env, cfg))
-	cfg.IsNew = cfg.IsNew || err == nil
-	return &Service{
-		env: env, cfg: cfg, began: time.Now(), isNew: cfg.IsNew,
+	s := &Service{
+		env: env, cfg: cfg, began: time.Now(),
 		wake: make(chan struct{}, 1), unsaved: make(chan struct{}, 1), deferring: slowlock.New(), changed: make(chan struct{}),
 	}
+	s.loadJoining()
+	s.isNew, s.configuredAt = s.joining.Groups, s.began
+	return s
 }
 
 // Attach registers the commands, and makes those about accounts defer their changes. Call it after
@@ -128,11 +145,24 @@ func (s *Service) List() brokerlist.List {
 	return s.list
 }
 
-// HadSlave reports whether a name server has seen a slave beside the group's master. It is for a master with an empty log.
-func (s *Service) HadSlave(ctx context.Context) bool {
+// Refresh reads the list of the name servers.
+func (s *Service) Refresh(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	return s.publish(ctx, &protocol.MergeBrokerListRequest{}) == nil && s.List()[s.env.Name].HadSlave
+	return s.publish(ctx, &protocol.MergeBrokerListRequest{})
+}
+
+// HadSlave reports whether a name server has seen a slave beside the group's master. It is for a master with an empty log.
+func (s *Service) HadSlave(ctx context.Context) bool {
+	return s.Refresh(ctx) == nil && s.List()[s.env.Name].HadSlave
+}
+
+// AwaitEntry is Await for a write, after the broker has taken another copy of its group's entry.
+func (s *Service) AwaitEntry(ctx context.Context, e brokerlist.Entry) error {
+	if len(e.Changes) > 0 {
+		s.merge(brokerlist.List{s.env.Name: e})
+	}
+	return s.Await(ctx, "", node.MasterOnly)
 }
 
 // Digest returns that of the broker's copy, for a registration.
@@ -154,21 +184,27 @@ func (s *Service) Receive(ctx context.Context, server protocol.Handler, data []b
 // A cancelled start serves nothing, because its new directory is removed.
 func (s *Service) Registered(ctx context.Context) {
 	if !s.current.Load() && ctx.Err() == nil {
-		s.update(func() { s.tried = true })
+		s.update(func() {
+			if last := time.Unix(0, s.list[s.env.Name].LastID()); !s.tried && last.After(s.configuredAt) { // clocks differ
+				s.configuredAt = last
+			}
+			s.tried = true
+		})
 	}
 }
 
-// Await holds back a request from a node until the broker has caught up. The group's own slaves do not wait,
-// because a change may need them.
+// Await holds back a request from a node until the broker has caught up. The group's own slaves do not wait
+// for deferred changes, which may need them.
 func (s *Service) Await(ctx context.Context, from string, traits node.Traits) error {
-	if s.current.Load() || traits&node.NoLease != 0 || traits&node.ExportsTables != 0 && brokerlist.GroupOf(from) == s.env.Name {
+	if s.current.Load() || traits&node.NoLease != 0 {
 		return nil
 	}
+	ownSlave := traits&node.ExportsTables != 0 && brokerlist.GroupOf(from) == s.env.Name
 	limit := time.NewTimer(maxHold)
 	defer limit.Stop()
 	for {
-		behind, changed := s.behind(traits&node.MasterOnly != 0)
-		if !behind {
+		behind, isNew, changed := s.behind(traits&node.MasterOnly != 0)
+		if !behind || ownSlave && !isNew {
 			return nil
 		}
 		select {
@@ -187,7 +223,7 @@ func (s *Service) Await(ctx context.Context, from string, traits node.Traits) er
 // HoldsRetention reports whether nothing may be deleted, because the broker may lack a topic's retention or a
 // subscription. Before a name server has responded, that applies only to deletions for age.
 func (s *Service) HoldsRetention(forAge bool) bool {
-	behind, _ := s.behind(false)
+	behind, _, _ := s.behind(false)
 	_, routable := s.broker.Role()
 	unheard := (s.broker.KeepUnconsumed || forAge && time.Since(s.began) < reportPatience) && s.Unheard()
 	if unheard && time.Since(s.began) > reportPatience && !s.warned.Swap(true) {
@@ -198,10 +234,15 @@ func (s *Service) HoldsRetention(forAge bool) bool {
 	return behind || unheard || forAge && routable && !s.informed
 }
 
-// Unheard reports whether another broker group of PocketMQ may have subscriptions that the broker has never read.
+// Unheard reports whether another broker group of PocketMQ may have subscriptions, or the retention of a
+// topic, that the broker has never read.
 func (s *Service) Unheard() bool {
-	for key, e := range s.List() {
-		if brokerlist.IsGroup(key) && key != s.env.Name && e.Cluster == s.env.Cluster && e.CatchesUp && !e.Removed && !s.broker.Heard(key) {
+	s.mu.Lock()
+	list, lacksTopics, copiedFrom := s.list, len(s.joining.Topics) > 0, s.copiedFrom
+	s.mu.Unlock()
+	for key, e := range list {
+		other := brokerlist.IsGroup(key) && key != s.env.Name && e.Cluster == s.env.Cluster && e.CatchesUp && !e.Removed
+		if other && (!s.broker.Heard(key) || lacksTopics && !slices.Contains(copiedFrom, key) && !slices.Contains(s.cfg.NewGroups, key)) {
 			return true
 		}
 	}
@@ -209,12 +250,12 @@ func (s *Service) Unheard() bool {
 }
 
 // behind lets a broker with a failing disk serve reads, so that consumers can drain it.
-func (s *Service) behind(writes bool) (_ bool, changed <-chan struct{}) {
+func (s *Service) behind(writes bool) (behind, isNew bool, changed <-chan struct{}) {
 	master, routable := s.broker.Role()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	settings := s.isNew && s.informed || (s.applying || len(s.list[s.env.Name].Changes) > 0) && (writes || !s.stuck)
-	return !s.tried && routable || master && settings || len(s.list[s.env.Node()].Changes) > 0, s.changed
+	return !s.tried && routable || master && settings || len(s.list[s.env.Node()].Changes) > 0, s.isNew, s.changed
 }
 
 func (s *Service) update(f func()) {
@@ -279,7 +320,7 @@ func (s *Service) publish(ctx context.Context, q *protocol.MergeBrokerListReques
 
 func (s *Service) catchUp(ctx context.Context, _ *node.Session, q *protocol.CatchUpRequest) (*protocol.CatchUpResponse, error) {
 	if len(q.List) == 0 {
-		return &protocol.CatchUpResponse{}, s.publish(ctx, &protocol.MergeBrokerListRequest{})
+		return &protocol.CatchUpResponse{}, s.Refresh(ctx)
 	}
 	theirs, err := brokerlist.Decode(q.List)
 	if err != nil {

@@ -67,7 +67,7 @@ type saving int
 const (
 	saveNow   saving = iota // the edit counts even if that fails
 	mustSave                // the edit fails with it
-	saveLater               // by the next other edit, or by Close
+	saveLater               // by the next other edit
 )
 
 // editList merges what edit returns.
@@ -188,8 +188,9 @@ func (s *Server) SetEmbedded(cluster string, names []string) error {
 		name := brokerlist.GroupOf(key)
 		return list[name].Embedded && !slices.Contains(names, name)
 	})
-	if len(changes) > 0 {
-		when = saveNow
+	for key, e := range changes {
+		e.Embedded = true // its directory is gone, so a group of this name is a new one
+		changes[key], when = e, saveNow
 	}
 	for _, name := range names {
 		if list[name].Cluster == "" { // version 0, so that any other copy of the entry wins

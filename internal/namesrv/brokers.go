@@ -60,7 +60,7 @@ func (s *Server) registerBroker(_ context.Context, session *node.Session, q *pro
 	s.routesChanged(change.Topics)
 	s.minIDChanged(change.Min)
 	list := s.noteGroup(q.BrokerName, s.registrationSaving(q), func(state *brokerlist.State) {
-		if state.Removed {
+		if state.Removed && !state.Embedded {
 			s.cfg.Log.Warn("a removed broker group has returned, and lacks the changes and revocations since it stopped", "broker", q.BrokerName)
 		}
 		if state.Cluster == "" || state.Removed || q.BrokerID == protocol.MasterID {

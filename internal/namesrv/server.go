@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/access"
-	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/dropin"
 	"github.com/pocketmq/pocketmq/internal/inject"
 	"github.com/pocketmq/pocketmq/internal/namesrv/kvconfig"
@@ -107,7 +106,6 @@ func (s *Server) Close() error {
 	s.tasks.Cancel(nil)
 	err := s.listener.Close()
 	s.tasks.Stop(nil)
-	_, _ = s.editList(saveNow, func(brokerlist.List) brokerlist.List { return nil }) // an empty edit cannot fail
 	s.cfg.Log.Info("name server closed")
 	return err
 }

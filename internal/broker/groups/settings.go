@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"log/slog"
 	"maps"
+	"reflect"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/apache"
@@ -152,6 +153,34 @@ func (s *Settings) SetRequestMode(now time.Time, m protocol.GroupRequestMode) (c
 		modes[m.Topic], c.RequestModes = m.RequestMode, modes
 		return c
 	})
+}
+
+// Inherit gives groups with default settings the first other ones among configs, and returns the
+// changed groups. It unites the request modes, because only the brokers of a topic have its mode.
+func (s *Settings) Inherit(now time.Time, configs []protocol.GroupConfig) ([]protocol.GroupConfig, error) {
+	diff, err := s.Update(now, func(tx *tx) error {
+		for _, c := range configs {
+			own, ok := tx.Get(c.Name)
+			if CheckConfig(c) != nil || hasDefaults(c) && len(c.RequestModes) == 0 {
+				continue
+			}
+			modes := make(map[string]protocol.RequestMode)
+			maps.Copy(modes, c.RequestModes)
+			maps.Copy(modes, own.RequestModes)
+			if ok && !hasDefaults(own) {
+				c = own
+			}
+			c.RequestModes, c.Subscribed, c.Records = modes, own.Subscribed, own.Records
+			tx.Put(cloneConfig(c))
+		}
+		return nil
+	})
+	return diff.Put, err
+}
+
+func hasDefaults(c protocol.GroupConfig) bool {
+	c.RequestModes, c.Subscribed, c.Records = nil, protocol.LastSubscription{}, nil
+	return reflect.DeepEqual(c, protocol.DefaultGroupConfig(c.Name))
 }
 
 // SetSubscribed saves the last subscriptions of existing groups, by name.

@@ -32,7 +32,7 @@ type Config struct {
 	Elsewhere func(names []string) map[string]protocol.Attributes // see topics.Options
 
 	Failover  bool      // a slave may be elected
-	Inherited Inherited // for the first start of an added broker group
+	Inherited Inherited // after a Cluster's reset
 
 	Topics         map[string]int           // configured topics and their queue counts
 	Compacted      map[string]int           // likewise
@@ -121,7 +121,8 @@ type Metadata struct {
 
 	retentions atomic.Pointer[retentions]
 	parents    atomic.Pointer[parents]
-	configured atomic.Pointer[[]string] // topics that ApplyConfig has created; see InheritConfigured
+	configured atomic.Pointer[[]string] // see Configured
+	ledStart   atomic.Bool              // CreateConfiguredTopics has run
 
 	unregistered atomic.Bool    // a slave's topics have changed since its last sync
 	deleting     slowlock.Mutex // held for a whole deletion

@@ -39,9 +39,11 @@ func (m *Metadata) beginSubscription(group, topic string) error {
 	return m.Groups.Persist()
 }
 
-// declareSubscriptions applies Config.Subscriptions. It creates their groups.
-func (m *Metadata) declareSubscriptions() error {
-	now, names := time.Now(), slices.Sorted(maps.Keys(m.cfg.Subscriptions))
+// declareSubscriptions applies the matching ones of Config.Subscriptions. It creates their groups.
+func (m *Metadata) declareSubscriptions(match func(topic, group string) bool) error {
+	now, names := time.Now(), slices.DeleteFunc(slices.Sorted(maps.Keys(m.cfg.Subscriptions)), func(group string) bool {
+		return !match("", group) && !slices.ContainsFunc(m.cfg.Subscriptions[group], func(topic string) bool { return match(topic, group) })
+	})
 	for _, name := range names {
 		if _, _, err := m.Groups.Ensure(now, name); err != nil {
 			return err
@@ -49,7 +51,7 @@ func (m *Metadata) declareSubscriptions() error {
 	}
 	return m.Groups.EditRecords(time.Now(), names, func(group string, records groups.Records) groups.Records {
 		for _, topic := range m.cfg.Subscriptions[group] {
-			if old := records.Of(topic); old.State != protocol.SubscriptionDeclared {
+			if old := records.Of(topic); match(topic, group) && old.State != protocol.SubscriptionDeclared {
 				records = records.Merge(groups.NextRecord(old, protocol.SubscriptionDeclared, now))
 			}
 		}

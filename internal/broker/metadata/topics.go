@@ -46,15 +46,28 @@ func (m *Metadata) CreateConfiguredTopics() error {
 	if err := m.ApplyConfig(); err != nil {
 		return err
 	}
+	m.ledStart.Store(true)
 	for r := range m.cfg.Inherited.restarts[m.env.Name] {
 		m.Offsets.Restart(r.Group, r.Topic, r.Queue)
 	}
 	return nil
 }
 
-// ApplyConfig applies Config.Topics, Config.Compacted, Config.Retention, Config.Subscriptions
-// and the settings of Config.Inherited. It never removes queues.
+// Reconfigure repeats CreateConfiguredTopics for a topic, or for a consumer group's subscription of it; "" = all of those.
+func (m *Metadata) Reconfigure(topic, group string) error {
+	if !m.ledStart.Load() {
+		return nil
+	}
+	return m.applyConfig(func(t, g string) bool { return g == group && (t == topic || topic == "") })
+}
+
+// ApplyConfig applies Config.Topics, Config.Compacted, Config.Retention and Config.Subscriptions. It never removes queues.
 func (m *Metadata) ApplyConfig() error {
+	return m.applyConfig(func(string, string) bool { return true })
+}
+
+// applyConfig is ApplyConfig for the matching topics, whose group is "", and subscriptions.
+func (m *Metadata) applyConfig(match func(topic, group string) bool) error {
 	var configs []protocol.TopicConfig
 	for _, name := range slices.Sorted(maps.Keys(m.cfg.Topics)) {
 		configs = append(configs, PlainTopic(name, m.cfg.Topics[name]))
@@ -64,6 +77,7 @@ func (m *Metadata) ApplyConfig() error {
 		c.Attributes = topics.Compacted
 		configs = append(configs, c)
 	}
+	configs = slices.DeleteFunc(configs, func(c protocol.TopicConfig) bool { return !match(c.Name, "") })
 	var created []string
 	for _, c := range configs {
 		name, n := c.Name, c.WriteQueues
@@ -77,15 +91,13 @@ func (m *Metadata) ApplyConfig() error {
 	if _, err := m.Topics.Ensure(time.Now(), configs...); err != nil {
 		return err
 	}
-	if len(created) > 0 {
-		m.configured.Store(&created)
-	}
-	if err := cmp.Or(m.inherit(), m.declareSubscriptions()); err != nil {
+	m.configured.Store(new(append(m.Configured(), created...)))
+	if err := m.declareSubscriptions(match); err != nil {
 		return err
 	}
 	configs = nil
 	for _, name := range slices.Sorted(maps.Keys(m.cfg.Retention)) {
-		if c, ok := m.Topics.Get(name); ok {
+		if c, ok := m.Topics.Get(name); ok && match(name, "") {
 			c.Attributes = topics.SetRetention(m.cfg.Retention[name])
 			configs = append(configs, c)
 		}
