@@ -45,9 +45,10 @@ func Export(ctx context.Context, from pocketmq.AdminConfig, w io.Writer, opts Op
 type exporter struct {
 	Options
 	*tally
-	source *site
-	lines  *json.Encoder
-	began  time.Time
+	source  *site
+	lines   *json.Encoder
+	began   time.Time
+	readers map[string][]*reader // by topic
 	// fired holds the scheduled messages that were written, and the latest deliveries.
 	fired map[timerID]bool
 
@@ -63,8 +64,8 @@ func (e *exporter) run(ctx context.Context) error {
 	if err := e.source.checkSelection(ctx, e.Topics); err != nil {
 		return err
 	}
-	e.began = time.Now()
-	readers, selected := make(map[string][]*reader), setOf(e.Topics)
+	e.began, e.readers = time.Now(), make(map[string][]*reader)
+	selected := setOf(e.Topics)
 	for _, topic := range e.source.topicNames() {
 		if len(e.Topics) == 0 && message.IsRetryTopic(topic) || len(e.Topics) > 0 && !selected[topic] || !e.source.checkReadable(ctx, e.tally, topic) {
 			continue
@@ -80,30 +81,23 @@ func (e *exporter) run(ctx context.Context) error {
 			}
 			r.nameCorrupt(e.tally)
 			r.track(e.tally)
-			readers[topic] = append(readers[topic], r)
+			e.readers[topic] = append(e.readers[topic], r)
 		}
 	}
 	// The second pass writes the timers that have fired before they were listed.
-	for _, step := range []func(context.Context, map[string][]*reader) error{
-		e.writeStored, e.writeScheduled, e.openLightQueues, e.writeStored, e.nameOmitted,
-	} {
-		if err := step(ctx, readers); err != nil {
-			return err
-		}
-	}
-	return nil
+	return inOrder(ctx, e.writeStored, e.writeScheduled, e.openLightQueues, e.writeStored, e.nameOmitted)
 }
 
-func (e *exporter) writeStored(ctx context.Context, readers map[string][]*reader) error {
-	for _, topic := range sortedKeys(readers) {
-		for _, r := range readers[topic] {
+func (e *exporter) writeStored(ctx context.Context) error {
+	for _, topic := range sortedKeys(e.readers) {
+		for _, r := range e.readers[topic] {
 			if err := r.extend(ctx); err != nil {
 				return err
 			}
 		}
 		e.lightIndex = make(lightIndex)
-		if err := merge(ctx, readers[topic], func(i int, rec record) error {
-			if err := e.noteLight(ctx, readers[topic][i].broker, rec); err != nil {
+		if err := merge(ctx, e.readers[topic], func(i int, rec record) error {
+			if err := e.noteLight(ctx, e.readers[topic][i].broker, rec); err != nil {
 				return err
 			}
 			if o := rec.origin(); rec.isTimer(o) && e.began.Sub(time.UnixMilli(rec.StoreTime())) < 2*maxLateness {
@@ -112,7 +106,7 @@ func (e *exporter) writeStored(ctx context.Context, readers map[string][]*reader
 				}
 				e.fired[rec.timerID(o)] = true
 			}
-			c, err := e.write(rec, readers[topic], i, time.Time{})
+			c, err := e.write(rec, e.readers[topic], i, time.Time{})
 			e.count(topic, c, Count{})
 			return err
 		}); err != nil {
@@ -122,10 +116,10 @@ func (e *exporter) writeStored(ctx context.Context, readers map[string][]*reader
 	return nil
 }
 
-func (e *exporter) writeScheduled(ctx context.Context, readers map[string][]*reader) error {
+func (e *exporter) writeScheduled(ctx context.Context) error {
 	for _, b := range e.source.brokers {
 		if err := b.scheduled(ctx, e.tally, func(s scheduled) error {
-			id, of := s.timerID(s.origin()), readers[s.topic]
+			id, of := s.timerID(s.origin()), e.readers[s.topic]
 			if len(of) == 0 || e.fired[id] {
 				return nil
 			}

@@ -30,7 +30,7 @@ func (e *exporter) noteLight(ctx context.Context, b *broker, rec record) error {
 }
 
 // openLightQueues runs between two passes over the parents, so the second reaches the readers' ends.
-func (e *exporter) openLightQueues(ctx context.Context, _ map[string][]*reader) error {
+func (e *exporter) openLightQueues(ctx context.Context) error {
 	for _, b := range e.source.brokers {
 		names, err := b.lightQueues(ctx, e.tally)
 		if err != nil {
@@ -48,7 +48,7 @@ func (e *exporter) openLightQueues(ctx context.Context, _ map[string][]*reader) 
 }
 
 // nameOmitted names the messages of light queues that were not written.
-func (e *exporter) nameOmitted(ctx context.Context, parents map[string][]*reader) error {
+func (e *exporter) nameOmitted(ctx context.Context) error {
 	omitted := make(map[string]int64)
 	for _, r := range e.lightReaders {
 		written := func(offset int64) bool {
@@ -59,7 +59,7 @@ func (e *exporter) nameOmitted(ctx context.Context, parents map[string][]*reader
 			r.next++
 		}
 		if err := r.each(ctx, func(rec record) error {
-			if !written(rec.offset) && (len(e.Topics) == 0 || parents[rec.topic] != nil) {
+			if !written(rec.offset) && (len(e.Topics) == 0 || e.readers[rec.topic] != nil) {
 				omitted[lightName(r.topic)]++
 			}
 			return nil

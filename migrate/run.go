@@ -45,22 +45,14 @@ func (m *migration) run(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, step := range []func(context.Context) error{m.readGroups, m.choose} {
-		if err := step(ctx); err != nil {
-			return err
-		}
+	if err := inOrder(ctx, m.readGroups, m.choose); err != nil {
+		return err
 	}
 	if m.DryRun {
 		return m.carry(ctx)
 	}
 	return m.withLease(ctx, func(ctx context.Context) error {
-		if err := m.target.load(ctx); err != nil { // the last holder may have created topics
-			return err
-		}
-		if err := m.target.settle(ctx); err != nil {
-			return err
-		}
-		return m.carry(ctx)
+		return inOrder(ctx, m.target.load, m.target.settle, m.carry) // the last holder may have created topics
 	})
 }
 
@@ -69,10 +61,14 @@ func (m *migration) carry(ctx context.Context) error {
 	// Offsets are read before messages, so that none is beyond the copies. The target's timers are
 	// listed before its queues are read, and the source's before the last copy: a timer that fires
 	// in between is then found in its queue.
-	for _, step := range []func(context.Context) error{
+	return inOrder(ctx,
 		m.readMarks, m.findTransactions, m.listTargetTimers, m.plan, m.checkConsumers, m.create, m.beginSubscriptions,
-		m.copyMessages, m.copyTimers, m.findLightBacklogs, m.copyMessages, m.dropExpiredMarks, m.repeatDeletions, m.repeatRecalls, m.finish,
-	} {
+		m.copyMessages, m.copyTimers, m.findLightBacklogs, m.copyMessages, m.dropExpiredMarks, m.repeatDeletions, m.repeatRecalls, m.finish)
+}
+
+// inOrder runs the steps until one fails.
+func inOrder(ctx context.Context, steps ...func(context.Context) error) error {
+	for _, step := range steps {
 		if err := step(ctx); err != nil {
 			return err
 		}
@@ -314,13 +310,7 @@ func (m *migration) finish(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := m.restoreSubscriptions(ctx); err != nil {
-		return err
-	}
-	if err := m.endSubscriptions(ctx); err != nil {
-		return err
-	}
-	if err := m.compareLightBacklogs(ctx); err != nil {
+	if err := inOrder(ctx, m.restoreSubscriptions, m.endSubscriptions, m.compareLightBacklogs); err != nil {
 		return err
 	}
 	if err := each(ctx, m.topics, m.compareTable); err != nil {
