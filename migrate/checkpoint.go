@@ -88,10 +88,7 @@ func (s *site) listKV(ctx context.Context, namespace string, f func(key, value s
 
 // deleteKV deletes an entry where it can. A later run deletes what is left.
 func (s *site) deleteKV(ctx context.Context, namespace, key string) {
-	_ = s.client.EachNameServer(ctx, func(ctx context.Context, conn protocol.Conn) error {
-		_, err := protocol.Call(ctx, conn, &protocol.DeleteKVConfigRequest{Namespace: namespace, Key: key})
-		return err
-	})
+	_ = s.client.TellNameServers(ctx, &protocol.DeleteKVConfigRequest{Namespace: namespace, Key: key})
 }
 
 // add skips an entry that it cannot read. The copies themselves then decide.

@@ -183,10 +183,7 @@ func (s *site) queue(brokerName, topic string, id int) (_ queue, ok bool) {
 
 // putKV stores a value at every name server.
 func (s *site) putKV(ctx context.Context, namespace, key, value string) error {
-	return s.client.EachNameServer(ctx, func(ctx context.Context, c protocol.Conn) error {
-		_, err := protocol.Call(ctx, c, &protocol.PutKVConfigRequest{Namespace: namespace, Key: key, Value: value})
-		return err
-	})
+	return s.client.TellNameServers(ctx, &protocol.PutKVConfigRequest{Namespace: namespace, Key: key, Value: value})
 }
 
 func (b *broker) load(ctx context.Context) error {

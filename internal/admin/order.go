@@ -105,16 +105,11 @@ func (a *Admin) orderWithout(ctx context.Context, topic string, scope orderScope
 
 // putOrder replaces the order of a topic at every name server.
 func (a *Admin) putOrder(ctx context.Context, topic string, c orderConf) error {
-	err := a.client.EachNameServer(ctx, func(ctx context.Context, conn protocol.Conn) error {
-		var err error
-		if len(c) == 0 {
-			_, err = protocol.Call(ctx, conn, &protocol.DeleteKVConfigRequest{Namespace: protocol.NamespaceOrderTopic, Key: topic})
-		} else {
-			_, err = protocol.Call(ctx, conn, &protocol.PutKVConfigRequest{Namespace: protocol.NamespaceOrderTopic, Key: topic, Value: c.String()})
-		}
-		return err
-	})
-	if err != nil {
+	var q protocol.Request = &protocol.PutKVConfigRequest{Namespace: protocol.NamespaceOrderTopic, Key: topic, Value: c.String()}
+	if len(c) == 0 {
+		q = &protocol.DeleteKVConfigRequest{Namespace: protocol.NamespaceOrderTopic, Key: topic}
+	}
+	if err := a.client.TellNameServers(ctx, q); err != nil {
 		return fmt.Errorf("order configuration: %w", err)
 	}
 	return nil

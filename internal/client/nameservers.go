@@ -321,6 +321,14 @@ func (c *Client) EachNameServer(ctx context.Context, call func(context.Context, 
 	return err
 }
 
+// TellNameServers is EachNameServer for a request whose responses do not matter.
+func (c *Client) TellNameServers(ctx context.Context, q protocol.Request) error {
+	return c.EachNameServer(ctx, func(ctx context.Context, conn protocol.Conn) error {
+		_, err := conn.Handle(ctx, q)
+		return err
+	})
+}
+
 // ClusterInfo lists all brokers that the chosen name server knows, sorted by name; the next name server is
 // queried on an error. The result is the caller's. It blocks until one has responded or ctx ends. When none
 // responds the error matches protocol.ErrUnreachable. Java: getBrokerClusterInfo.
