@@ -56,8 +56,11 @@ func onAllMasters[T any](ctx context.Context, a *Admin, call func(context.Contex
 	return onMasters(ctx, masters, call)
 }
 
-// onEveryGroup is onMasters for all broker groups. One without a master adds an error.
-func onEveryGroup[T any](ctx context.Context, a *Admin, call func(context.Context, master) (T, error)) ([]masterResult[T], error) {
+// onEveryGroup is onMasters for the broker groups of a topic, or with "" for all. One without a master adds an error.
+func onEveryGroup[T any](ctx context.Context, a *Admin, topic string, call func(context.Context, master) (T, error)) ([]masterResult[T], error) {
+	if topic != "" {
+		return onTopicMasters(ctx, a, topic, call)
+	}
 	groups, err := a.everyGroup(ctx)
 	if err != nil || len(groups) == 0 {
 		return nil, cmp.Or(err, errNoMasters())

@@ -24,7 +24,7 @@ func (a *Admin) Scheduled(ctx context.Context, topic string, limit int) (list []
 		return slices.Delete(list, min(len(list), limit), len(list))
 	}
 	var count atomic.Int64
-	read := func(ctx context.Context, m master) (own []Scheduled, err error) {
+	results, err := onEveryGroup(ctx, a, topic, func(ctx context.Context, m master) (own []Scheduled, err error) {
 		err = a.eachScheduled(ctx, m, topic, func(r protocol.ScheduledRecord) {
 			count.Add(1)
 			if own = append(own, Scheduled{ScheduledRecord: r, broker: m.name}); len(own)/2 > limit {
@@ -32,13 +32,7 @@ func (a *Admin) Scheduled(ctx context.Context, topic string, limit int) (list []
 			}
 		})
 		return own, err
-	}
-	var results []masterResult[[]Scheduled]
-	if topic == "" {
-		results, err = onEveryGroup(ctx, a, read)
-	} else {
-		results, err = onTopicMasters(ctx, a, topic, read)
-	}
+	})
 	for _, result := range results {
 		list = earliest(append(list, result.value...))
 	}

@@ -22,7 +22,7 @@ func (a *Admin) SetSubscription(ctx context.Context, group, topic string, state 
 // Subscriptions merges the masters' subscriptions of a group, or with "" of all groups. They are
 // sorted by group and topic. After an error the backlogs lack some broker groups.
 func (a *Admin) Subscriptions(ctx context.Context, group string) (list []protocol.SubscriptionBacklog, _ error) {
-	results, err := onEveryGroup(ctx, a, func(ctx context.Context, m master) (*protocol.ListSubscriptionsResponse, error) {
+	results, err := onEveryGroup(ctx, a, "", func(ctx context.Context, m master) (*protocol.ListSubscriptionsResponse, error) {
 		return callMaster(ctx, a, m, &protocol.ListSubscriptionsRequest{Group: group})
 	})
 	var all []protocol.SubscriptionBacklog

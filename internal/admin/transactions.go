@@ -17,15 +17,9 @@ type Transaction struct {
 // OpenTransactions returns the open transactions of a topic and a producer group, oldest
 // first. "" matches any topic or group.
 func (a *Admin) OpenTransactions(ctx context.Context, topic, producerGroup string) (open []Transaction, err error) {
-	list := func(ctx context.Context, m master) ([]Transaction, error) {
+	results, err := onEveryGroup(ctx, a, topic, func(ctx context.Context, m master) ([]Transaction, error) {
 		return a.transactionsAt(ctx, m, protocol.ListTransactionsRequest{Topic: topic, ProducerGroup: producerGroup})
-	}
-	var results []masterResult[[]Transaction]
-	if topic == "" {
-		results, err = onEveryGroup(ctx, a, list)
-	} else {
-		results, err = onTopicMasters(ctx, a, topic, list)
-	}
+	})
 	for _, result := range results {
 		open = append(open, result.value...)
 	}
