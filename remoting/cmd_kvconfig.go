@@ -35,7 +35,7 @@ func kvConfigCommands() []codec {
 		// Java: GetKVListByNamespaceRequestHeader.
 		define(spec{to: toNameServer},
 			func(b *binder, q *protocol.ListKVConfigRequest) { b.text("namespace", &q.Namespace) },
-			func(b *binder, r *protocol.ListKVConfigResponse) { b.kvTable(b.f.object, &r.Table) }),
+			func(b *binder, r *protocol.ListKVConfigResponse) { b.object(func(o object) { o.kvTable(&r.Table) }) }),
 
 		define(spec{to: toNameServer, traits: lasting},
 			func(b *binder, q *protocol.UpdateNameServerConfigRequest) { b.properties(&q.Settings) }, nil),
@@ -45,11 +45,7 @@ func kvConfigCommands() []codec {
 	}
 }
 
-// kvTable binds the body {"table":{...}}. A missing table decodes as nil. Java: KVTable.
-func (b *binder) kvTable(parse func() (Value, error), t *map[string]string) {
-	b.body(parse, func(o object) { o.kvTable(t) })
-}
-
+// kvTable binds the member of {"table":{...}}. A missing table decodes as nil. Java: KVTable.
 func (o object) kvTable(t *map[string]string) {
 	if !o.has("table", true) {
 		return

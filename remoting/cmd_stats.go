@@ -5,7 +5,7 @@ import "github.com/pocketmq/pocketmq/protocol"
 func statsCommands() []codec {
 	return []codec{
 		define(spec{to: toBroker}, noFields[protocol.GetRuntimeInfoRequest],
-			func(b *binder, r *protocol.GetRuntimeInfoResponse) { b.kvTable(b.f.object, &r.Values) }),
+			func(b *binder, r *protocol.GetRuntimeInfoResponse) { b.object(func(o object) { o.kvTable(&r.Values) }) }),
 
 		// Java: BrokerStatsData.
 		define(spec{to: toBroker},
