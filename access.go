@@ -2,7 +2,6 @@ package pocketmq
 
 import (
 	"context"
-	"crypto/rand"
 	"slices"
 
 	"github.com/pocketmq/pocketmq/acl"
@@ -27,7 +26,7 @@ func checkAccess(p *configErrors, cfg *acl.Config, credentials *acl.Credentials,
 // checkAccess gives the members of a cluster with an ACL an admin account.
 func (cfg *ClusterConfig) checkAccess(p *configErrors) {
 	if cfg.ACL = cfg.ACL.Clone(); cfg.ACL != nil && cfg.Credentials.IsZero() {
-		cfg.Credentials = acl.NewCredentials(access.NewClusterAccount(), rand.Text())
+		cfg.Credentials = access.RandomCredentials()
 	}
 	if cfg.ACL != nil {
 		own := cfg.Credentials

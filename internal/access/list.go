@@ -15,8 +15,10 @@ const clusterAccountPrefix = "cluster-"
 // shareCredentials is the remedy when one server denies another.
 const shareCredentials = "give the servers of all processes the same BrokerConfig.Credentials, of an admin account in their ACL"
 
-// NewClusterAccount returns a random name for the account that the members of a cluster share.
-func NewClusterAccount() string { return clusterAccountPrefix + rand.Text() }
+// RandomCredentials returns those of an account that the members of a cluster share, and that tools do not list.
+func RandomCredentials() acl.Credentials {
+	return acl.NewCredentials(clusterAccountPrefix+rand.Text(), rand.Text())
+}
 
 func isClusterAccount(name string) bool {
 	random, ok := strings.CutPrefix(name, clusterAccountPrefix)

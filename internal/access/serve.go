@@ -3,7 +3,6 @@ package access
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -39,6 +38,3 @@ func FindAccounts(dirs []string) string {
 	}
 	return ""
 }
-
-// RandomCredentials returns those of an account for the servers, which tools do not list.
-func RandomCredentials() acl.Credentials { return acl.NewCredentials(NewClusterAccount(), rand.Text()) }
