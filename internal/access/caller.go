@@ -77,10 +77,15 @@ func (c *Caller) Authorize(rule Rule, q protocol.Request) error {
 		return nil
 	case c.account == nil && !errors.Is(err, protocol.ErrAccessDenied):
 		return c.deny("permission for request code %d", q.Info().Code)
-	case err != nil:
+	case err != nil, c.IsAdmin():
 		return err
 	}
-	return c.allows(q)
+	for _, u := range c.uses(q) {
+		if err := c.act(u); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Known reports whether the caller has an account.

@@ -139,19 +139,6 @@ func topicsOfUpdate(stored, update protocol.GroupConfig) (topics []string) {
 	return topics
 }
 
-// allows requires a permission for each use of a request.
-func (c *Caller) allows(q protocol.Request) error {
-	if c.IsAdmin() {
-		return nil
-	}
-	for _, u := range c.uses(q) {
-		if err := c.act(u); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // act requires the permission for one use. A group's %RETRY% and %DLQ% topics belong to the group.
 func (c *Caller) act(u use) error {
 	if u.actions&acl.Sub != 0 {
