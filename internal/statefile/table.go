@@ -23,8 +23,8 @@ type TableConfig[V any] struct {
 	Disk   *vfs.FS      // nil = the operating system
 	Logger *slog.Logger // nil = silent
 
-	// Adopt, if set, validates a value from another broker and returns what to store. ok is false for
-	// one that this broker decides.
+	// Adopt validates a value from another broker and returns what to store. ok is false for one
+	// that this broker decides.
 	Adopt func(V) (_ V, ok bool, _ error)
 	// Permanent, if set, reports whether a name stays although another broker lacks it.
 	Permanent func(name string) bool
@@ -122,10 +122,7 @@ func (t *Table[V]) Each(f func(*V)) protocol.DataVersion {
 }
 
 // All is Snapshot without the version.
-func (t *Table[V]) All() []V {
-	values, _ := t.Snapshot()
-	return values
-}
+func (t *Table[V]) All() []V { return t.Copy().Values }
 
 // ChangedSince is Snapshot for the values that Update has stored after a version counter.
 func (t *Table[V]) ChangedSince(counter int64) ([]V, protocol.DataVersion) {

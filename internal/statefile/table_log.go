@@ -146,9 +146,6 @@ func (t *Table[V]) Logged(changes []Change[V]) {
 
 // adopt passes values from another broker through TableConfig.Adopt.
 func (t *Table[V]) adopt(values []V) ([]V, error) {
-	if t.cfg.Adopt == nil {
-		return values, nil
-	}
 	adopted := make([]V, 0, len(values))
 	for _, value := range values {
 		if value, ok, err := t.cfg.Adopt(value); err != nil {

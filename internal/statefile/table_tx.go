@@ -79,10 +79,7 @@ func (tx *Tx[V]) Version() protocol.DataVersion { return tx.version }
 // SetVersion sets the version that the table will have.
 func (tx *Tx[V]) SetVersion(v protocol.DataVersion) { tx.version, tx.versionSet = v, true }
 
-// NextVersion advances the version that the table will have.
-func (tx *Tx[V]) NextVersion(now time.Time) { tx.SetVersion(nextVersion(tx.version, now)) }
-
-// nextVersion returns the version after v. Java: DataVersion.nextVersion.
-func nextVersion(v protocol.DataVersion, now time.Time) protocol.DataVersion {
-	return protocol.DataVersion{StateVersion: v.StateVersion, Timestamp: now.UnixMilli(), Counter: v.Counter + 1}
+// NextVersion advances the version that the table will have. Java: DataVersion.nextVersion.
+func (tx *Tx[V]) NextVersion(now time.Time) {
+	tx.SetVersion(protocol.DataVersion{StateVersion: tx.version.StateVersion, Timestamp: now.UnixMilli(), Counter: tx.version.Counter + 1})
 }
