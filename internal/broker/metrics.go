@@ -18,8 +18,7 @@ func (b *Broker) Stats() *stats.Stats { return b.stats }
 
 // Counts returns the numbers of topics and of consumer groups.
 func (b *Broker) Counts() (topics, groups int) {
-	all, _ := b.meta.Topics.Snapshot()
-	return len(all), len(b.meta.Groups.All())
+	return len(b.meta.Topics.All()), len(b.meta.Groups.All())
 }
 
 // Backlog returns the pending transactions, timers and delayed messages.

@@ -175,12 +175,10 @@ func (r *rate) perSecond(now time.Time, counter *metrics.Meter) float64 {
 
 // Names returns the broker's topics, and its consumer and producer groups. It may have stopped.
 func (b *Broker) Names() (topicNames, groupNames []string) {
-	configs, _ := b.meta.Topics.Snapshot()
-	for _, c := range configs {
+	for _, c := range b.meta.Topics.All() {
 		topicNames = append(topicNames, c.Name)
 	}
-	consumers, _ := b.meta.Groups.Snapshot()
-	for _, c := range consumers {
+	for _, c := range b.meta.Groups.All() {
 		groupNames = append(groupNames, c.Name)
 	}
 	for name := range b.members.AllProducers() {

@@ -55,8 +55,7 @@ func (h *Handlers) subscription(group, topic string) *protocol.Subscription {
 
 func (h *Handlers) getBrokerSystemTopics(context.Context, *node.Session, *protocol.GetBrokerSystemTopicsRequest) (*protocol.GetBrokerSystemTopicsResponse, error) {
 	resp := &protocol.GetBrokerSystemTopicsResponse{}
-	all, _ := h.Meta.Topics.Snapshot()
-	for _, topic := range all {
+	for _, topic := range h.Meta.Topics.All() {
 		if h.isSystem(topic.Name) {
 			resp.Topics = append(resp.Topics, topic.Name)
 		}

@@ -28,8 +28,7 @@ type idleQueue struct {
 // Expirations returns after how long without a message lite topics are deleted, by parent.
 func (s *Service) Expirations() map[string]time.Duration {
 	limits := make(map[string]time.Duration)
-	configs, _ := s.Meta.Topics.Snapshot()
-	for _, c := range configs {
+	for _, c := range s.Meta.Topics.All() {
 		if minutes := topics.LiteExpiration(c.Attributes); minutes > 0 {
 			limits[c.Name] = time.Duration(max(minutes, topics.MinLiteExpiration)) * time.Minute
 		}

@@ -29,8 +29,7 @@ func (s *Service) brokerInfo(context.Context, *node.Session, *protocol.GetBroker
 	}
 	resp.LightQueues, resp.MaxLightQueues = s.Storage.Store().LightQueueCount(), cmp.Or(s.MaxLightQueues, -1)
 	resp.Clients, resp.Subscriptions = s.Lite.Len()
-	configs, _ := s.Meta.Topics.Snapshot()
-	for _, c := range configs {
+	for _, c := range s.Meta.Topics.All() {
 		if topics.MessageType(c.Attributes) == topics.Lite || resp.Bound[c.Name] != nil {
 			resp.Expirations[c.Name] = topics.LiteExpiration(c.Attributes)
 		}

@@ -103,6 +103,5 @@ func (t *lostTail) snapshot() savedLostTail {
 
 // hasCompactedTopic reports whether records may outlive their part of the log.
 func (m *Metadata) hasCompactedTopic() bool {
-	configs, _ := m.Topics.Snapshot()
-	return slices.ContainsFunc(configs, func(c protocol.TopicConfig) bool { return topics.IsCompacted(c.Attributes) })
+	return slices.ContainsFunc(m.Topics.All(), func(c protocol.TopicConfig) bool { return topics.IsCompacted(c.Attributes) })
 }
