@@ -85,14 +85,11 @@ func (r *Replica) resignIfReplaceable(ctx context.Context, cause error) {
 		return
 	}
 	partitioned, unlisted := errors.Is(cause, errNoSlaves), errors.Is(cause, errUnlisted)
-	var responding int
-	_ = r.visitPeers(ctx, protocol.ReadReplicaRequest{ProbeDisk: !partitioned, ProbeNameServers: unlisted}, func(peers []peer, _ error) error {
-		responding = len(peers)
-		return nil
-	})
-	replaceable := responding > 0 // replicas often share a disk
+	responding, _ := r.dialPeers(ctx, protocol.ReadReplicaRequest{ProbeDisk: !partitioned, ProbeNameServers: unlisted})
+	closePeers(responding)
+	replaceable := len(responding) > 0 // replicas often share a disk
 	if partitioned {
-		replaceable = responding == 0 && len(others) >= r.cfg.MinInSyncReplicas
+		replaceable = len(responding) == 0 && len(others) >= r.cfg.MinInSyncReplicas
 	}
 	if replaceable && unlisted { // after the peers, or a name server that has just returned would cost an election
 		_, reached := r.listedSlaves(ctx)

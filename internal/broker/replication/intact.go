@@ -130,30 +130,26 @@ func (r *Replica) findCopy(from int64) (b ha.Batch, none bool) {
 		b.Epoch = e.Number
 	}
 	ctx := r.env.Tasks.Context()
-	_ = r.visitPeers(ctx, protocol.ReadReplicaRequest{From: from}, func(peers []peer, absent error) error {
-		for _, p := range peers {
-			records := p.log.Records[:max(0, min(int64(len(p.log.Records)), last-from+1))]
-			if lost := slices.IndexFunc(records, store.IsLostEntry); lost >= 0 {
-				records = records[:lost]
-			}
-			if len(records) > 0 && p.log.Epoch == b.Epoch {
-				b.Records = records
-				return nil
-			}
+	peers, absent := r.dialPeers(ctx, protocol.ReadReplicaRequest{From: from})
+	defer closePeers(peers)
+	for _, p := range peers {
+		records := p.log.Records[:max(0, min(int64(len(p.log.Records)), last-from+1))]
+		if lost := slices.IndexFunc(records, store.IsLostEntry); lost >= 0 {
+			records = records[:lost]
 		}
-		corrupt, silent := countCorrupt(absent)
-		none = silent == 0 && len(peers)+corrupt >= max(1, r.cfg.GroupSize-1)
-		return nil
-	})
-	if len(b.Records) > 0 {
-		if err := r.store().RestoreRecord(ctx, from, b.Records[0]); err != nil {
-			r.env.Log.Warn("a corrupt record is read from another replica, but not repaired", "position", from, "err", err)
+		if len(records) > 0 && p.log.Epoch == b.Epoch {
+			b.Records = records
+			if err := r.store().RestoreRecord(ctx, from, records[0]); err != nil {
+				r.env.Log.Warn("a corrupt record is read from another replica, but not repaired", "position", from, "err", err)
+			}
+			return b, false
 		}
 	}
-	return b, none
+	corrupt, silent := countCorrupt(absent)
+	return b, silent == 0 && len(peers)+corrupt >= max(1, r.cfg.GroupSize-1)
 }
 
-// countCorrupt sorts the failures of visitPeers into corruption and the rest.
+// countCorrupt sorts the failures of dialPeers into corruption and the rest.
 func countCorrupt(absent error) (corrupt, other int) {
 	errs := []error{absent}
 	if joined, ok := absent.(interface{ Unwrap() []error }); ok {

@@ -25,12 +25,11 @@ type peer struct {
 	log  *protocol.ReadReplicaResponse
 }
 
-// visitPeers calls visit with the replicas that respond to
-// q, the one with the latest log first. absent is why others did not.
-func (r *Replica) visitPeers(ctx context.Context, q protocol.ReadReplicaRequest, visit func(peers []peer, absent error) error) error {
+// dialPeers returns the replicas that respond to q, the one with the latest log first.
+// absent is why others did not. closePeers must follow.
+func (r *Replica) dialPeers(ctx context.Context, q protocol.ReadReplicaRequest) (peers []peer, absent error) {
 	var mu sync.Mutex // guards peers
-	var peers []peer
-	absent := node.Each(r.peerAddrs(ctx), func(addr string) error {
+	absent = node.Each(r.peerAddrs(ctx), func(addr string) error {
 		ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 		defer cancel()
 		conn, err := r.dialBroker(ctx, addr)
@@ -50,11 +49,13 @@ func (r *Replica) visitPeers(ctx context.Context, q protocol.ReadReplicaRequest,
 	slices.SortFunc(peers, func(a, b peer) int {
 		return cmp.Or(cmp.Compare(b.log.LastEpoch, a.log.LastEpoch), cmp.Compare(b.log.End, a.log.End), cmp.Compare(a.addr, b.addr))
 	})
-	err := visit(peers, absent)
+	return peers, absent
+}
+
+func closePeers(peers []peer) {
 	for _, p := range peers {
 		_ = p.conn.Close() // no request is pending
 	}
-	return err
 }
 
 // peerAddrs returns the addresses of the other running replicas, as the controller or any

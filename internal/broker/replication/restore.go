@@ -24,20 +24,18 @@ import (
 // refused until an epoch begins.
 func (r *Replica) restoreFromSlaves(ctx context.Context, before func()) (asked bool, _ error) {
 	first, end := replicaLog{r}.Bounds()
-	q := protocol.ReadReplicaRequest{From: end, Beginning: end < first}
-	err := r.visitPeers(ctx, q, func(peers []peer, absent error) error {
-		// Waiting is pointless if the transport cannot carry the request.
-		asked = r.enoughSlaves(peers) || errors.Is(absent, protocol.ErrNotSupported)
-		if !asked || len(peers) == 0 {
-			return nil
-		}
-		follows, err := r.restoreFrom(ctx, peers, end, before)
-		if follows && err == nil {
-			r.takeCommits(ctx, peers)
-		}
-		return err
-	})
-	return asked, err
+	peers, absent := r.dialPeers(ctx, protocol.ReadReplicaRequest{From: end, Beginning: end < first})
+	defer closePeers(peers)
+	// Waiting is pointless if the transport cannot carry the request.
+	asked = r.enoughSlaves(peers) || errors.Is(absent, protocol.ErrNotSupported)
+	if !asked || len(peers) == 0 {
+		return asked, nil
+	}
+	follows, err := r.restoreFrom(ctx, peers, end, before)
+	if follows && err == nil {
+		r.takeCommits(ctx, peers)
+	}
+	return true, err
 }
 
 // restoreFrom copies what follows end, and any lost tables, from the first peer. follows is false
@@ -219,16 +217,16 @@ func (r *Replica) RestoreTables(ctx context.Context) error {
 		return err
 	}
 	defer r.restoring.Unlock()
-	return r.visitPeers(ctx, protocol.ReadReplicaRequest{}, func(peers []peer, absent error) error {
-		lost := r.state.saved.Load().LostTables
-		switch {
-		case lost == 0 || len(peers) == 0 && (absent == nil || errors.Is(absent, protocol.ErrNotSupported)):
-			return nil
-		case len(peers) == 0:
-			return protocol.Errorf(protocol.SystemError, "%s has lost metadata and cannot fetch it from a slave: %v", r.env.Node(), absent)
-		}
-		return r.restoreTables(ctx, peers[0], lost, false)
-	})
+	peers, absent := r.dialPeers(ctx, protocol.ReadReplicaRequest{})
+	defer closePeers(peers)
+	lost := r.state.saved.Load().LostTables
+	switch {
+	case lost == 0 || len(peers) == 0 && (absent == nil || errors.Is(absent, protocol.ErrNotSupported)):
+		return nil
+	case len(peers) == 0:
+		return protocol.Errorf(protocol.SystemError, "%s has lost metadata and cannot fetch it from a slave: %v", r.env.Node(), absent)
+	}
+	return r.restoreTables(ctx, peers[0], lost, false)
 }
 
 // awaitTables gives the slaves of a newly elected master LeaseRenew to register, so that
