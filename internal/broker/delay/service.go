@@ -255,9 +255,7 @@ func (s *Service) deliver(ctx context.Context, level int) (next, then int64, err
 
 // route sets a message's queue. It returns false if the topic was deleted during the delay.
 func (s *Service) route(level int, offset int64, r *message.Record) bool {
-	s.mu.Lock()
-	deleted := s.deleted.has(r.Topic, level, offset)
-	s.mu.Unlock()
+	deleted := s.Dropped(r.Topic, level, offset)
 	var exists bool
 	r.QueueID, exists = s.log.Queue(r.Topic, r.QueueID)
 	return exists && !deleted

@@ -97,12 +97,9 @@ func cloneSubscription(s protocol.Subscription) protocol.Subscription {
 		s.ExpressionType = strings.Clone(s.ExpressionType)
 	}
 	s.Codes = slices.Clone(s.Codes)
-	tags := make([]string, len(s.Tags))
+	s.Tags = slices.Clone(s.Tags)
 	for i, tag := range s.Tags {
-		tags[i] = strings.Clone(tag)
-	}
-	if s.Tags != nil {
-		s.Tags = tags
+		s.Tags[i] = strings.Clone(tag)
 	}
 	return s
 }

@@ -63,11 +63,9 @@ func (r *Registrar) SpreadTopic(name, template string, queues int, create func()
 		defer close(done)
 		r.createElsewhere(ctx, []*autoTopic{t})
 	})
-	wait := time.NewTimer(spreadWait)
-	defer wait.Stop()
 	select {
 	case <-done:
-	case <-wait.C:
+	case <-time.After(spreadWait):
 	}
 	return err
 }
@@ -90,15 +88,11 @@ func (r *Registrar) SpreadAgain(ctx context.Context) {
 	}
 	r.auto.mu.Unlock()
 	for template, topics := range byTemplate {
-		if r.turn.LockContext(ctx) != nil {
-			return
-		}
-		_ = r.callAll(ctx, r.links, Timeout, func(ctx context.Context, l *link) error { // the registration reports failures
-			masters, err := mastersOf(ctx, l, template)
+		_ = r.Each(ctx, func(ctx context.Context, server protocol.Handler) error { // the registration reports failures
+			masters, err := mastersOf(ctx, server, template)
 			r.auto.addMasters(masters, topics...)
 			return err
 		})
-		r.turn.Unlock()
 		r.createElsewhere(ctx, topics)
 	}
 }
@@ -115,7 +109,7 @@ func (r *Registrar) announceTopics(ctx context.Context, l *link, configs []proto
 		var err error
 		masters, known := byTemplate[t.template]
 		if !known {
-			masters, err = mastersOf(ctx, l, t.template)
+			masters, err = mastersOf(ctx, l.conn, t.template)
 			byTemplate[t.template] = masters
 		}
 		r.auto.addMasters(masters, t)
@@ -134,8 +128,8 @@ func (r *Registrar) announceTopics(ctx context.Context, l *link, configs []proto
 }
 
 // mastersOf returns the masters to which a producer may send an unknown topic.
-func mastersOf(ctx context.Context, l *link, template string) (map[string]master, error) {
-	resp, err := protocol.Call(ctx, l.conn, &protocol.GetRouteRequest{Topic: template})
+func mastersOf(ctx context.Context, server protocol.Handler, template string) (map[string]master, error) {
+	resp, err := protocol.Call(ctx, server, &protocol.GetRouteRequest{Topic: template})
 	if err != nil {
 		return nil, err
 	}

@@ -5,14 +5,13 @@ import (
 	"errors"
 	"time"
 
+	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
 // watchHealth makes a master with failover resign when it has been unable to take messages,
 // or to register, for LeaseExpire, and the other replicas would do better.
 func (r *Replica) watchHealth(ctx context.Context) {
-	ticker := time.NewTicker(r.cfg.LeaseRenew)
-	defer ticker.Stop()
 	var (
 		seen     int64        // how far the log was stored at the last tick
 		waiting  time.Time    // since when appends have waited for more; zero = none do
@@ -20,19 +19,14 @@ func (r *Replica) watchHealth(ctx context.Context) {
 		stalled  bool         // at the last tick
 		listed   = time.Now() // when a name server last had this master, or it was none
 	)
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	node.Every(ctx, r.cfg.LeaseRenew, func(ctx context.Context, _ time.Time) {
 		now := time.Now()
 		if !r.Role().Master || !r.registrar.Unlisted() {
 			listed = now
 		} else if now.Sub(listed) >= r.cfg.LeaseExpire {
 			r.resignIfReplaceable(ctx, errUnlisted)
 			listed = time.Now()
-			continue
+			return
 		}
 		stored, pending := r.progress()
 		if stored != seen && !stalled || !r.Role().Master {
@@ -60,7 +54,7 @@ func (r *Replica) watchHealth(ctx context.Context) {
 			r.resignIfReplaceable(ctx, cause)
 			impaired = time.Time{}
 		}
-	}
+	})
 }
 
 // progress returns how far the log is stored as sends require, and whether more waits.
