@@ -20,7 +20,7 @@ import (
 // Progress persists each level's delivered offset. It is safe for concurrent use.
 // Java: ScheduleMessageService.persist.
 type Progress struct {
-	file *statefile.File // nil = memory only
+	file *statefile.File
 
 	turn slowlock.Mutex // serializes saves; held during file I/O, taken before mu
 
@@ -38,23 +38,13 @@ type contents struct {
 	Deleted map[string]map[int]int64 `json:"deletedTopics,omitempty"`
 }
 
-// On is statefile.File.On.
-func (p *Progress) On(d *vfs.FS) {
-	if p.file != nil {
-		p.file.On(d)
-	}
-}
-
-// OpenProgress loads a state file; "" = memory only. With nosync, saves survive a process
+// OpenProgress loads a state file. With nosync, saves survive a process
 // crash but not a power loss. If the file is corrupt, it logs that and loads the backup,
 // so some messages are redelivered. If both are corrupt, the error is statefile.ErrDamaged
-// and names the files. logger may be nil.
-func OpenProgress(file string, nosync bool, logger *slog.Logger) (*Progress, error) {
-	p := &Progress{offsets: make(map[int]int64), turn: slowlock.New()}
-	if file == "" {
-		return p, nil
-	}
-	p.file = statefile.New(file, nosync)
+// and names the files. disk and logger may be nil.
+func OpenProgress(file string, nosync bool, disk *vfs.FS, logger *slog.Logger) (*Progress, error) {
+	p := &Progress{file: statefile.New(file, nosync), offsets: make(map[int]int64), turn: slowlock.New()}
+	p.file.On(disk)
 	data, found, err := p.file.Load()
 	if err != nil {
 		return nil, fmt.Errorf("delay offsets: %w", err)
@@ -172,10 +162,8 @@ func (p *Progress) nextLocked(now time.Time) protocol.DataVersion {
 
 // setLocked saves and then publishes. It retains the maps. The caller holds turn.
 func (p *Progress) setLocked(v protocol.DataVersion, offsets map[int]int64, deleted deletions) error {
-	if p.file != nil {
-		if err := p.file.Save(encode(v, offsets, deleted)); err != nil {
-			return fmt.Errorf("delay offsets: %w", err)
-		}
+	if err := p.file.Save(encode(v, offsets, deleted)); err != nil {
+		return fmt.Errorf("delay offsets: %w", err)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -13,16 +13,16 @@ import (
 	"github.com/pocketmq/pocketmq/protocol"
 )
 
-func openFile(t *testing.T, file string) *Progress {
+func openFile(t testing.TB, file string) *Progress {
 	t.Helper()
-	p, err := OpenProgress(file, true, nil)
+	p, err := OpenProgress(file, true, nil, nil)
 	require.NoError(t, err)
 	return p
 }
 
 func TestASlaveHasItsMastersProgress(t *testing.T) {
 	now := time.UnixMilli(1700000000000)
-	master := memory(t)
+	master := newProgress(t)
 	require.NoError(t, master.Save(now, []int64{7, 0, 3}, deletions{"T": {2: 9}}))
 	all := master.Snapshot()
 	assert.Equal(t, protocol.DelayProgress{
@@ -50,13 +50,13 @@ func TestASlaveHasItsMastersProgress(t *testing.T) {
 }
 
 func TestInvalidLevelsAreSkipped(t *testing.T) {
-	p := memory(t)
+	p := newProgress(t)
 	require.NoError(t, p.Replace(protocol.DelayProgress{Offsets: map[int]int64{0: 1, -1: 2, math.MaxInt: 3, math.MinInt: 4, 1: 5}}))
 	assert.Equal(t, map[int]int64{1: 5}, p.Snapshot().Offsets)
 }
 
 func TestProgressOfAFormerMasterIsRefused(t *testing.T) {
-	p := memory(t)
+	p := newProgress(t)
 	now := time.UnixMilli(5)
 	require.NoError(t, p.Save(now, []int64{7}, nil))
 	former := p.Snapshot()

@@ -143,11 +143,9 @@ func (f *fakeLog) got() []string {
 	return slices.Clone(f.delivered)
 }
 
-func memory(t testing.TB) *Progress {
+func newProgress(t testing.TB) *Progress {
 	t.Helper()
-	p, err := OpenProgress("", true, nil)
-	require.NoError(t, err)
-	return p
+	return openFile(t, filepath.Join(t.TempDir(), "delayOffset.json"))
 }
 
 // serve runs a service until the test, or the returned function, ends it.
@@ -163,7 +161,7 @@ func serve(t *testing.T, s *Service) (end func()) {
 func TestMessagesAreDeliveredAtTheirInstant(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeLog(time.Second, 10*time.Second)
-		serve(t, f.open(t, memory(t)))
+		serve(t, f.open(t, newProgress(t)))
 		synctest.Wait()
 		f.add(t, 2, "T", 3, "late")
 		time.Sleep(500 * time.Millisecond)
@@ -188,7 +186,7 @@ func TestMessagesAreDeliveredAtTheirInstant(t *testing.T) {
 func TestMessagesDueTogetherShareAnAppend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeLog(time.Second)
-		serve(t, f.open(t, memory(t)))
+		serve(t, f.open(t, newProgress(t)))
 		var want []string
 		for i := range 1000 {
 			topic := []string{"T", "U"}[i/400%2]
@@ -212,7 +210,7 @@ func TestDR01_AnErrorRepeatsTheMessageFromItsOwnPosition(t *testing.T) {
 				}
 				return nil
 			}
-			serve(t, f.open(t, memory(t)))
+			serve(t, f.open(t, newProgress(t)))
 			for i := range 3 { // to different queues: three appends
 				f.add(t, 1, "T", int32(i), fmt.Sprint(i))
 			}
@@ -236,7 +234,7 @@ func TestHurryTriesAgainAtOnce(t *testing.T) {
 			}
 			return nil
 		}
-		serve(t, f.open(t, memory(t)))
+		serve(t, f.open(t, newProgress(t)))
 		f.add(t, 1, "T", 0, "x")
 		time.Sleep(time.Minute)
 		synctest.Wait()
@@ -261,7 +259,7 @@ func TestLostAndForeignRecordsAreSkipped(t *testing.T) {
 		require.NoError(t, err)
 		f.queues[0][3].rec = foreign
 		f.queues[0][4] = fakeRecord{}
-		serve(t, f.open(t, memory(t)))
+		serve(t, f.open(t, newProgress(t)))
 		time.Sleep(time.Second)
 		synctest.Wait()
 		assert.Equal(t, []string{"T/0 0", "T/0 2"}, f.got())
@@ -273,7 +271,7 @@ func TestLostAndForeignRecordsAreSkipped(t *testing.T) {
 func TestALevelResumesAfterItsQueueWasTrimmed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeLog(time.Hour)
-		serve(t, f.open(t, memory(t)))
+		serve(t, f.open(t, newProgress(t)))
 		for i := range 5 {
 			f.add(t, 1, "T", 0, fmt.Sprint(i))
 		}
@@ -289,7 +287,7 @@ func TestALevelResumesAfterItsQueueWasTrimmed(t *testing.T) {
 func TestLargeMessagesAreReadInParts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeLog(time.Second)
-		serve(t, f.open(t, memory(t)))
+		serve(t, f.open(t, newProgress(t)))
 		for i := range 5 {
 			f.add(t, 1, "T", 0, fmt.Sprint(i)+strings.Repeat("x", maxRoundBytes/2))
 		}
@@ -301,7 +299,7 @@ func TestLargeMessagesAreReadInParts(t *testing.T) {
 
 func TestProgressIsSavedInRocketMQsFormat(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "delayOffset.json")
-	p, err := OpenProgress(file, true, nil)
+	p, err := OpenProgress(file, true, nil, nil)
 	require.NoError(t, err)
 	now := time.UnixMilli(1700000000000)
 	require.NoError(t, p.Save(now, []int64{0, 0}, nil))
@@ -312,23 +310,23 @@ func TestProgressIsSavedInRocketMQsFormat(t *testing.T) {
 	require.NoError(t, err)
 	require.True(t, found)
 	assert.Equal(t, `{"dataVersion":{"counter":1,"stateVersion":0,"timestamp":1700000000000},"offsetTable":{"1":7,"3":3}}`, string(data))
-	p, err = OpenProgress(file, true, nil)
+	p, err = OpenProgress(file, true, nil, nil)
 	require.NoError(t, err)
 	assert.Equal(t, []int64{7, 0, 3, 0}, []int64{p.Offset(0), p.Offset(1), p.Offset(2), p.Offset(3)})
 
 	require.NoError(t, statefile.New(file, true).Save([]byte(`{"offsetTable":{"x":1}}`)))
-	_, err = OpenProgress(file, true, nil)
+	_, err = OpenProgress(file, true, nil, nil)
 	assert.ErrorContains(t, err, "move it away")
 	require.NoError(t, os.WriteFile(file, []byte("x"), 0o644))
 	require.NoError(t, os.WriteFile(file+".bak", []byte("x"), 0o644))
-	_, err = OpenProgress(file, true, nil)
+	_, err = OpenProgress(file, true, nil, nil)
 	assert.ErrorIs(t, err, statefile.ErrDamaged)
 }
 
 func TestProgressIsNotSavedWhenItsDeliveriesAreNotDurable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeLog(time.Second)
-		p := memory(t)
+		p := newProgress(t)
 		s := NewService(f.delays, NewState(brokenSync{f}, p), slog.New(slog.DiscardHandler))
 		f.service = s
 		serve(t, s)
@@ -353,7 +351,7 @@ func TestALossOfPowerRepeatsDeliveriesAndLosesNone(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			rnd := rand.New(rand.NewPCG(seed, round))
 			f := newFakeLog(time.Second, 3*time.Second)
-			p := memory(t)
+			p := newProgress(t)
 			n := 0
 			for life := range 4 {
 				s := f.open(t, p)
@@ -392,7 +390,7 @@ func TestALossOfPowerRepeatsDeliveriesAndLosesNone(t *testing.T) {
 func TestMessagesOfDeletedTopicsAreNotDelivered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "delayOffset.json")
-		p, err := OpenProgress(file, true, nil)
+		p, err := OpenProgress(file, true, nil, nil)
 		require.NoError(t, err)
 		f := newFakeLog(time.Second, 10*time.Second)
 		end := serve(t, f.open(t, p))
@@ -408,7 +406,7 @@ func TestMessagesOfDeletedTopicsAreNotDelivered(t *testing.T) {
 		synctest.Wait()
 		assert.Equal(t, []string{"U/0 kept", "T/0 new"}, f.got())
 		end()
-		p, err = OpenProgress(file, true, nil)
+		p, err = OpenProgress(file, true, nil, nil)
 		require.NoError(t, err)
 		assert.Equal(t, int64(1), p.Deleted()["T"][1])
 		serve(t, f.open(t, p))
@@ -432,8 +430,7 @@ func TestADeletionBeyondTheQueueIsLowered(t *testing.T) {
 func TestAFrozenServiceDeliversNothingAndHasSavedItsProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeLog(time.Second)
-		p, err := OpenProgress("", false, nil)
-		require.NoError(t, err)
+		p := newProgress(t)
 		s := f.open(t, p)
 		ctx, cancel := context.WithCancel(t.Context())
 		var loop sync.WaitGroup
@@ -468,7 +465,7 @@ func TestAFrozenServiceDeliversNothingAndHasSavedItsProgress(t *testing.T) {
 func TestAMessageThatFellDueDuringASuspendIsDelivered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeLog(2 * time.Hour)
-		serve(t, f.open(t, memory(t)))
+		serve(t, f.open(t, newProgress(t)))
 		f.add(t, 1, "T", 0, "m")
 		time.Sleep(time.Minute)
 		f.mu.Lock()

@@ -78,11 +78,8 @@ func OpenTables(env node.Env, cfg Config) (t Tables, err error) {
 	}); err != nil {
 		return t, err
 	}
-	if t.Delays, err = delay.OpenProgress(filepath.Join(cfg.Dir, delaysName), cfg.NoSync, env.Log); err != nil {
-		return t, err
-	}
-	t.Delays.On(cfg.FS)
-	return t, nil
+	t.Delays, err = delay.OpenProgress(filepath.Join(cfg.Dir, delaysName), cfg.NoSync, cfg.FS, env.Log)
+	return t, err
 }
 
 // Hooks notify the features of changes. They run synchronously. Only Append may block.

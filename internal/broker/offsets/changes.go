@@ -26,7 +26,7 @@ type unsaved struct {
 // markUnsaved follows a change of a key's entries. c is its cell, or nil. It sets dirty
 // last, so a Persist that misses the key leaves dirty set.
 func (t *Table) markUnsaved(at groupQueue, c *cell) {
-	if t.file != nil && (c == nil || !c.unsaved.Load()) {
+	if c == nil || !c.unsaved.Load() {
 		t.unsaved.mu.Lock()
 		if t.unsaved.keys == nil {
 			t.unsaved.keys = make(map[groupQueue]struct{})

@@ -26,7 +26,7 @@ type Key struct {
 
 // Options configures a Table.
 type Options struct {
-	File   string       // state file; "" = memory only
+	File   string       // state file
 	NoSync bool         // survive a process crash but not a power loss
 	Disk   *vfs.FS      // nil = the operating system
 	Logger *slog.Logger // nil = silent
@@ -34,7 +34,7 @@ type Options struct {
 
 // Table is the committed offsets of one broker. Safe for concurrent use.
 type Table struct {
-	file *statefile.Journaled // nil = memory only
+	file *statefile.Journaled
 
 	mu        sync.RWMutex            // guards the fields up to state; commits update the atomic cells under it
 	cells     map[groupQueue]*cell    // a removed cell gets no more commits
@@ -88,9 +88,6 @@ type contents struct {
 func Open(o Options) (*Table, error) {
 	t := &Table{cells: make(map[groupQueue]*cell), resets: make(map[groupQueue]int64), own: make(map[groupQueue]int64),
 		restarted: make(map[groupQueue]struct{}), moves: newMoves(), index: make(map[groupQueue]map[groupQueue]struct{}), saving: slowlock.New()}
-	if o.File == "" {
-		return t, nil
-	}
 	t.file = statefile.NewJournaled(o.File, o.NoSync, o.Disk)
 	t.file.MinSize = minJournaled
 	data, changes, found, err := t.file.Load()
@@ -337,7 +334,7 @@ func (t *Table) Clamp(limit func(topic string, queue int) int64) (n int) {
 func (t *Table) Persist() error {
 	t.saving.Lock()
 	defer t.saving.Unlock()
-	if !t.dirty.Swap(false) || t.file == nil {
+	if !t.dirty.Swap(false) {
 		return nil
 	}
 	if err := t.file.Commit(t.encodeChange, t.encodeWhole); err != nil {
@@ -349,9 +346,6 @@ func (t *Table) Persist() error {
 
 // Compact leaves the whole table in its file, without a journal.
 func (t *Table) Compact() error {
-	if t.file == nil {
-		return nil
-	}
 	t.saving.Lock()
 	defer t.saving.Unlock()
 	if err := t.file.Compact(t.encodeWhole); err != nil {

@@ -21,8 +21,12 @@ import (
 	"github.com/pocketmq/pocketmq/internal/testutil/testenv"
 )
 
-func open(t *testing.T, o Options) *Table {
+// open gives the table a new file unless o names one.
+func open(t testing.TB, o Options) *Table {
 	t.Helper()
+	if o.File == "" {
+		o.File, o.NoSync = filepath.Join(t.TempDir(), "offsets.json"), true
+	}
 	table, err := Open(o)
 	require.NoError(t, err)
 	return table
@@ -222,8 +226,7 @@ func TestST07_OffsetsSurviveDamagedFiles(t *testing.T) {
 	}
 	t.Run("one group after a hundred", func(t *testing.T) {
 		path := persisted(t)
-		fewer, err := Open(Options{})
-		require.NoError(t, err)
+		fewer := open(t, Options{})
 		fewer.Commit("g", "orders", 0, 13)
 		require.NoError(t, statefile.New(path, true).Save(encode(fewer.snapshot())))
 		assert.JSONEq(t, `{"offsetTable":{"orders@g":{"0":13}}}`, content(t, path), "no leftover of the longer version")
@@ -313,14 +316,13 @@ func FuzzDecode(f *testing.F) {
 	f.Add([]byte(`{"offsetTable":{"orders@g":{"0":12}}}`))
 	f.Add([]byte(`{"offsetTable":{"@":{"-1":-1}}}`))
 	f.Add([]byte(`{"offsetTable":{"t@g":{"0":60}},"resetOffsetTable":{"t@g":{"0":60}},"movedTable":{"t@g":{"0":2},"t@":{"-1":1}},"moved":3,"movedBefore":1,"ownTable":{"t@g":{"0":2}},"stateVersion":4}`))
+	unsaved := Options{File: filepath.Join(f.TempDir(), "offsets.json")}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		table, err := Open(Options{})
-		require.NoError(t, err)
+		table := open(t, unsaved)
 		if table.decode(data) != nil {
 			return
 		}
-		again, err := Open(Options{})
-		require.NoError(t, err)
+		again := open(t, unsaved)
 		require.NoError(t, again.decode(encode(table.snapshot())))
 		for at := range table.cells {
 			if !strings.Contains(at.group, separator) && utf8.ValidString(at.group) {
@@ -336,8 +338,7 @@ func FuzzDecode(f *testing.F) {
 }
 
 func BenchmarkCommit(b *testing.B) {
-	table, err := Open(Options{})
-	require.NoError(b, err)
+	table := open(b, Options{})
 	for g := range 100 {
 		for q := range 100 {
 			table.Commit(fmt.Sprintf("group-%d", g), "orders", q, 0)
@@ -352,8 +353,7 @@ func BenchmarkCommit(b *testing.B) {
 }
 
 func BenchmarkPersistEncode(b *testing.B) {
-	table, err := Open(Options{})
-	require.NoError(b, err)
+	table := open(b, Options{})
 	for g := range 100 {
 		for q := range 100 {
 			table.Commit(fmt.Sprintf("group-%d", g), "orders", q, int64(q))
