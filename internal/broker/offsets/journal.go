@@ -53,10 +53,8 @@ func (c *contents) apply(record []byte) error {
 	return nil
 }
 
-// written is what the file and its journal hold, unless the last save failed.
-type written struct {
-	tables [4]map[groupQueue]int64 // in the order of contents.tables
-}
+// written is what the file and its journal hold, unless the last save failed. It is in the order of contents.tables.
+type written [4]map[groupQueue]int64
 
 // encodeWhole returns the file's content. The caller holds saving.
 func (t *Table) encodeWhole() []byte {
@@ -65,9 +63,9 @@ func (t *Table) encodeWhole() []byte {
 	t.mu.RUnlock()
 	all, own := t.snapshot()
 	for i, entries := range [][]protocol.GroupOffset{all.Offsets, all.Resets, all.Moves, own} {
-		t.written.tables[i] = make(map[groupQueue]int64, len(entries))
+		t.written[i] = make(map[groupQueue]int64, len(entries))
 		for _, e := range entries {
-			t.written.tables[i][groupQueueOf(e)] = e.Offset
+			t.written[i][groupQueueOf(e)] = e.Offset
 		}
 	}
 	return encode(all, own)
@@ -97,12 +95,12 @@ func (t *Table) encodeChange() []byte {
 
 // diff records how one entry of a table differs from w, and updates w.
 func (c *change) diff(w *written, table int, at groupQueue, n int64, exists bool) {
-	switch was, existed := w.tables[table][at]; {
+	switch was, existed := w[table][at]; {
 	case exists && (!existed || was != n):
-		w.tables[table][at] = n
+		w[table][at] = n
 		c.tables()[table].set(at.topic+separator+at.group, at.queue, n)
 	case existed && !exists:
-		delete(w.tables[table], at)
+		delete(w[table], at)
 		c.Deleted.tables()[table].set(at.topic+separator+at.group, at.queue, 0)
 	}
 }

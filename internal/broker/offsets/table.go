@@ -1,6 +1,7 @@
 package offsets
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"log/slog"
@@ -118,48 +119,38 @@ func (t *Table) decode(data []byte, changes ...[]byte) error {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, part := range []struct {
-		table fileTable
-		load  func(at groupQueue, n int64)
-	}{
-		{c.OffsetTable, func(at groupQueue, offset int64) {
-			if at.queue >= 0 && offset >= 0 {
-				t.cellLocked(at).Store(offset)
-			}
-		}},
-		{c.Resets, func(at groupQueue, offset int64) {
-			if at.queue >= 0 && offset >= restart {
-				t.resets[at] = offset
-			}
-		}},
-		{c.Moves, func(at groupQueue, number int64) { putMove(t.moves.last, at, number) }},
-		{c.Own, func(at groupQueue, known int64) {
-			if t.cells[at] != nil {
-				t.own[at] = known
-			}
-		}},
-	} {
-		if err := each(part.table, func(at groupQueue, n int64) {
-			part.load(at, n)
-			t.indexLocked(at)
-		}); err != nil {
-			return err
+	offsetsErr := t.loadLocked(c.OffsetTable, func(at groupQueue, offset int64) {
+		if at.queue >= 0 && offset >= 0 {
+			t.cellLocked(at).Store(offset)
 		}
-	}
+	})
+	resetsErr := t.loadLocked(c.Resets, func(at groupQueue, offset int64) {
+		if at.queue >= 0 && offset >= restart {
+			t.resets[at] = offset
+		}
+	})
+	movesErr := t.loadLocked(c.Moves, func(at groupQueue, number int64) { putMove(t.moves.last, at, number) })
+	ownErr := t.loadLocked(c.Own, func(at groupQueue, known int64) {
+		if t.cells[at] != nil {
+			t.own[at] = known
+		}
+	})
 	t.moves.count, t.moves.floor, t.state = c.Moved, c.MovedBefore, c.StateVersion
 	t.waiting.Store(int64(len(t.resets)))
-	return nil
+	return cmp.Or(offsetsErr, resetsErr, movesErr, ownErr)
 }
 
-// each visits the entries of a table in file format.
-func each(table fileTable, visit func(at groupQueue, offset int64)) error {
+// loadLocked passes the entries of a table in file format to load, and indexes them.
+func (t *Table) loadLocked(table fileTable, load func(at groupQueue, n int64)) error {
 	for name, queues := range table {
 		topic, group, ok := strings.Cut(name, separator)
 		if !ok {
 			return fmt.Errorf("entry %q is not topic%sgroup", name, separator)
 		}
-		for q, offset := range queues {
-			visit(groupQueue{group, topic, q}, offset)
+		for q, n := range queues {
+			at := groupQueue{group, topic, q}
+			load(at, n)
+			t.indexLocked(at)
 		}
 	}
 	return nil
