@@ -190,7 +190,7 @@ func (p *Progress) Offset(level int) int64 {
 func (p *Progress) Save(now time.Time, next []int64, deleted deletions) error {
 	p.turn.Lock()
 	defer p.turn.Unlock()
-	if p.savedLocked(next, deleted) {
+	if p.saved(next, deleted) {
 		return nil
 	}
 	offsets := maps.Clone(p.offsets)
@@ -204,11 +204,10 @@ func (p *Progress) Save(now time.Time, next []int64, deleted deletions) error {
 
 // Delete saves a topic's deletion, given each level's end. No Service may be running.
 func (p *Progress) Delete(now time.Time, topic string, end []int64) error {
-	next, deleted := make([]int64, len(end)), deletions{}
+	next, deleted := make([]int64, len(end)), p.Deleted()
 	for level := range next {
 		next[level] = p.Offset(level)
 	}
-	maps.Copy(deleted, p.Deleted())
 	deleted.add(topic, next, end)
 	return p.Save(now, next, deleted)
 }
@@ -217,10 +216,6 @@ func (p *Progress) Delete(now time.Time, topic string, end []int64) error {
 func (p *Progress) saved(next []int64, deleted deletions) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.savedLocked(next, deleted)
-}
-
-func (p *Progress) savedLocked(next []int64, deleted deletions) bool {
 	if !p.deleted.equal(deleted) {
 		return false
 	}

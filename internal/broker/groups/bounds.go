@@ -21,8 +21,6 @@ const (
 
 type limits struct{ session, own, shared int }
 
-func defaultLimits() limits { return limits{session: SessionBytes, own: OwnBytes, shared: SharedBytes} }
-
 // Approximate bytes per item, excluding its strings. Each member is charged twice for its
 // subscriptions, to cover the group's view.
 const (

@@ -137,7 +137,7 @@ type registration struct {
 
 func New() *Registry {
 	return &Registry{
-		limits:    defaultLimits(),
+		limits:    limits{session: SessionBytes, own: OwnBytes, shared: SharedBytes},
 		consumers: make(map[string]*group),
 		sessions:  make(map[uint64]*session),
 	}

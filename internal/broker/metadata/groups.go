@@ -125,17 +125,6 @@ func (m *Metadata) SetRequestMode(mode protocol.GroupRequestMode) error {
 	return nil
 }
 
-// SetSubscribed saves the last subscriptions of consumer groups, by name.
-func (m *Metadata) SetSubscribed(last map[string]protocol.LastSubscription) error {
-	if err := m.Groups.SetSubscribed(time.Now(), last); err != nil {
-		return err
-	}
-	for name := range last {
-		m.env.Watch.Changed(name)
-	}
-	return nil
-}
-
 // DeleteGroup deletes a consumer group's settings; see groups.Settings.Delete.
 func (m *Metadata) DeleteGroup(name string, deferredAt time.Time) (deleted bool, err error) {
 	if deleted, err = m.Groups.Delete(time.Now(), name, deferredAt); err == nil {

@@ -12,10 +12,17 @@ import (
 // IsBound reports whether a group reads the lite topics of a topic.
 func (t *Tracker) IsBound(group, topic string) bool { return t.Meta.Groups.Lite(group).Parent == topic }
 
-// committedOrBound is committedIn with the group's parent.
+// committedOrBound returns the topics in which a group has a committed offset, and its parent. With
+// a topic, it returns at most that one.
 func (t *Tracker) committedOrBound(group, topic string) []string {
-	topics := t.committedIn(group, topic)
-	if parent := t.Meta.Groups.Lite(group).Parent; parent != "" && (topic == AllTopics || topic == parent) {
+	if topic != AllTopics {
+		if t.Meta.HasOffsets(group, topic) || t.IsBound(group, topic) {
+			return []string{topic}
+		}
+		return nil
+	}
+	topics := t.Meta.Offsets.TopicsOf(group)
+	if parent := t.Meta.Groups.Lite(group).Parent; parent != "" {
 		return sortedSet(append(topics, parent))
 	}
 	return topics

@@ -191,9 +191,12 @@ func (t *Tracker) save(names []string, choose func(Scope) (topics []string, ok b
 	if len(changes) == 0 {
 		return
 	}
-	if err := t.Meta.SetSubscribed(changes); err != nil {
+	if err := t.Meta.Groups.SetSubscribed(time.Now(), changes); err != nil {
 		t.Env.Log.Warn("subscriptions not saved: the lag of a group that stops may count other topics", "err", err)
 		return
+	}
+	for name := range changes {
+		t.Env.Watch.Changed(name)
 	}
 	t.Replica.ReplicateCommit(ctx, false)
 }
@@ -239,17 +242,6 @@ func (t *Tracker) Saved(group, topic string) protocol.LastSubscription {
 		return only(topic, config.Subscribed)
 	}
 	return protocol.LastSubscription{Topics: t.committedOrBound(group, topic)}
-}
-
-// committedIn returns the topics in which a group has a committed offset, or at most the given one.
-func (t *Tracker) committedIn(group, topic string) []string {
-	if topic == AllTopics {
-		return t.Meta.Offsets.TopicsOf(group)
-	}
-	if t.Meta.HasOffsets(group, topic) {
-		return []string{topic}
-	}
-	return nil
 }
 
 // HasTopic implements Knowledge.

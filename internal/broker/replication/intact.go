@@ -91,29 +91,6 @@ func (r *Replica) readLog(from int64, maxBytes int) (ha.Batch, error) {
 	}
 }
 
-// readForSlave is readLog that passes a corrupt record: with another replica's copy, or with
-// a lost entry once every replica has responded without one.
-func (r *Replica) readForSlave(from int64, maxBytes int) (ha.Batch, error) {
-	b, err := r.readLog(from, maxBytes)
-	if !errors.Is(err, store.ErrDamaged) {
-		return b, err
-	}
-	b, none := r.findCopy(from)
-	if len(b.Records) > 0 {
-		return b, nil
-	}
-	if !none {
-		return ha.Batch{}, err
-	}
-	entry, lostErr := r.store().LostEntry(from)
-	if lostErr != nil {
-		return ha.Batch{}, errors.Join(err, lostErr)
-	}
-	r.env.Log.Error("a record is corrupt and no replica has a copy: a slave continues without it", "position", from)
-	b.Records = [][]byte{entry}
-	return b, nil
-}
-
 // findCopy returns no records if no replica has provided the first. none then reports that
 // every replica has responded.
 func (r *Replica) findCopy(from int64) (b ha.Batch, none bool) {

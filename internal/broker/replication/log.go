@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 
 	"github.com/pocketmq/pocketmq/ha"
@@ -28,8 +29,27 @@ func (l replicaLog) Epochs() []ha.Epoch {
 	return list
 }
 
+// Read is readLog that passes a corrupt record: with another replica's copy, or with
+// a lost entry once every replica has responded without one.
 func (l replicaLog) Read(from int64, maxBytes int) (ha.Batch, error) {
-	return l.readForSlave(from, maxBytes)
+	b, err := l.readLog(from, maxBytes)
+	if !errors.Is(err, store.ErrDamaged) {
+		return b, err
+	}
+	b, none := l.findCopy(from)
+	if len(b.Records) > 0 {
+		return b, nil
+	}
+	if !none {
+		return ha.Batch{}, err
+	}
+	entry, lostErr := l.store().LostEntry(from)
+	if lostErr != nil {
+		return ha.Batch{}, errors.Join(err, lostErr)
+	}
+	l.env.Log.Error("a record is corrupt and no replica has a copy: a slave continues without it", "position", from)
+	b.Records = [][]byte{entry}
+	return b, nil
 }
 
 func (l replicaLog) BytesBetween(from, to int64) int64 { return l.store().BytesBetween(from, to) }
