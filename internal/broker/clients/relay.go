@@ -31,7 +31,7 @@ func (h *Handlers) handleRelays(mux node.Mux) {
 
 // callMember sends a request to a consumer. Java: AdminBrokerProcessor.callConsumer.
 func callMember[R any](ctx context.Context, members *groups.Registry, group, clientID string, timeout time.Duration, q protocol.RequestOf[R]) (*R, error) {
-	peer, ok := members.Peer(group, clientID)
+	peer, ok := members.Peers(group)[clientID]
 	if !ok {
 		return nil, notOnline(group, clientID)
 	}
@@ -56,7 +56,7 @@ func (h *Handlers) getConsumerRunningInfo(ctx context.Context, _ *node.Session, 
 // consumeDirectly passes a stored message to one consumer's handler and returns
 // the result.
 func (h *Handlers) consumeDirectly(ctx context.Context, _ *node.Session, q *protocol.ConsumeMessageDirectlyRequest) (*protocol.ConsumeMessageDirectlyResponse, error) {
-	if _, ok := h.Members.Peer(q.Group, q.ClientID); !ok {
+	if _, ok := h.Members.Peers(q.Group)[q.ClientID]; !ok {
 		return nil, notOnline(q.Group, q.ClientID)
 	}
 	_, position, err := message.ParseOffsetMsgID(q.MsgID)

@@ -75,23 +75,6 @@ func (g *Registry) Superseded(name string, sessionID uint64) *Duplicate {
 	return nil
 }
 
-// Peer returns the peer of a consumer's newest session, if it has one.
-// Java: ConsumerManager.findChannel.
-func (g *Registry) Peer(name, clientID string) (protocol.Handler, bool) {
-	g.mu.RLock()
-	defer g.mu.RUnlock()
-	gr := g.consumers[name]
-	if gr == nil {
-		return nil, false
-	}
-	at, ok := gr.members()[clientID]
-	if !ok {
-		return nil, false
-	}
-	peer := gr.registrations[at].peer
-	return peer, peer != nil
-}
-
 // MemberTopics lists, sorted, the topics to which any member of a consumer group subscribes.
 func (g *Registry) MemberTopics(name string) (topics []string) {
 	g.mu.RLock()
@@ -121,7 +104,8 @@ func (g *Registry) Names() []string {
 	return slices.Sorted(maps.Keys(g.consumers))
 }
 
-// Peers returns the Peer of each member of a consumer group, by client ID.
+// Peers returns the peer of each member's newest session in a consumer group, by client ID.
+// Java: ConsumerManager.findChannel.
 func (g *Registry) Peers(name string) map[string]protocol.Handler {
 	g.mu.RLock()
 	defer g.mu.RUnlock()

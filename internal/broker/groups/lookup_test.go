@@ -30,11 +30,11 @@ func TestLookupsFindMembersAndSubscribers(t *testing.T) {
 	assert.True(t, g.IsMember("g", 1))
 	assert.False(t, g.IsMember("g", 2))
 	assert.False(t, g.IsMember("x", 2))
-	p, ok := g.Peer("g", "a")
+	p, ok := g.Peers("g")["a"]
 	assert.True(t, ok)
 	assert.EqualValues(t, 4, p.(*noPeer).id, "the newest")
 	for _, who := range [][2]string{{"g", "b"}, {"x", "a"}} {
-		_, ok = g.Peer(who[0], who[1])
+		_, ok = g.Peers(who[0])[who[1]]
 		assert.False(t, ok)
 	}
 	snap, _ := g.Snapshot("g")

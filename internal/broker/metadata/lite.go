@@ -68,7 +68,7 @@ func (m *Metadata) dropLiteTopicsOf(ctx context.Context, parent string) error {
 func (m *Metadata) IsParent(topic string) bool {
 	known := m.parents.Load()
 	if known == nil || known.version != m.Groups.Version() {
-		known = &parents{topics: make(map[string]bool)}
+		known = &derived[bool]{topics: make(map[string]bool)}
 		known.version = m.Groups.Each(func(c *protocol.GroupConfig) {
 			if parent := c.Attributes[lite.AttrParent]; parent != "" {
 				known.topics[parent] = true
@@ -77,10 +77,4 @@ func (m *Metadata) IsParent(topic string) bool {
 		m.parents.Store(known)
 	}
 	return known.topics[topic]
-}
-
-// parents is the results of Metadata.IsParent for a version of the groups.
-type parents struct {
-	version protocol.DataVersion
-	topics  map[string]bool
 }

@@ -116,10 +116,10 @@ type Metadata struct {
 	lostTailFile   *statefile.File
 	savingLostTail slowlock.Mutex // guards lostTailFile
 
-	retentions atomic.Pointer[retentions]
-	parents    atomic.Pointer[parents]
-	configured atomic.Pointer[[]string] // see Configured
-	ledStart   atomic.Bool              // CreateConfiguredTopics has run
+	retentions atomic.Pointer[derived[time.Duration]] // see Retentions
+	parents    atomic.Pointer[derived[bool]]          // see IsParent
+	configured atomic.Pointer[[]string]               // see Configured
+	ledStart   atomic.Bool                            // CreateConfiguredTopics has run
 
 	unregistered atomic.Bool    // a slave's topics have changed since its last sync
 	deleting     slowlock.Mutex // held for a whole deletion

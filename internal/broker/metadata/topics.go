@@ -117,7 +117,7 @@ func (m *Metadata) Retentions() map[string]time.Duration {
 	known := m.retentions.Load()
 	if known == nil || known.version != m.Topics.Version() {
 		configs, version := m.Topics.Snapshot()
-		known = &retentions{version, make(map[string]time.Duration)}
+		known = &derived[time.Duration]{version, make(map[string]time.Duration)}
 		for _, c := range configs {
 			if d := topics.Retention(c.Attributes); d != 0 {
 				known.topics[c.Name] = d
@@ -128,10 +128,10 @@ func (m *Metadata) Retentions() map[string]time.Duration {
 	return known.topics
 }
 
-// retentions is the result of Metadata.Retentions for a version of the topics.
-type retentions struct {
+// derived is a value by topic that was computed from one version of a table.
+type derived[V any] struct {
 	version protocol.DataVersion
-	topics  map[string]time.Duration
+	topics  map[string]V
 }
 
 // Carries reports whether the messages of any topic may outlive their part of the log.
