@@ -65,7 +65,6 @@ func (h *Handlers) queryAssignment(ctx context.Context, _ *node.Session, q *prot
 	if err != nil {
 		return nil, err
 	}
-	rebalance.SortMembers(members)
 	self := slices.Index(members, q.ClientID)
 	if self < 0 {
 		return &protocol.QueryAssignmentResponse{Decided: len(members) > 0}, nil

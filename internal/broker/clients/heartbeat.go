@@ -1,6 +1,7 @@
 package clients
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -117,11 +118,7 @@ func (h *Handlers) validEntries(q *protocol.HeartbeatRequest) *protocol.Heartbea
 		consumers = consumers[:maxHeartbeatGroups]
 	}
 	for _, c := range consumers {
-		if err := h.Meta.ValidateGroup(c.Group); err != nil {
-			skip("consumer group", c.Group, err)
-			continue
-		}
-		if err := h.Meta.AdmitGroup(c.Group); err != nil {
+		if err := cmp.Or(h.Meta.ValidateGroup(c.Group), h.Meta.AdmitGroup(c.Group)); err != nil {
 			skip("consumer group", c.Group, err)
 			continue
 		}

@@ -134,7 +134,6 @@ func (w *Waiters) Wait(ctx context.Context, topic string, queueID int, offset in
 	}
 	select {
 	case <-p.wake:
-		return s.recycle(p)
 	case <-p.timer.C:
 		s.leave(q, p, Timeout)
 	case <-ctx.Done():

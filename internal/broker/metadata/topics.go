@@ -180,9 +180,6 @@ func (m *Metadata) OpenWriteQueues(topic protocol.TopicConfig) error {
 // CreateSystemTopics creates the missing ones of the broker's own topics, such as
 // %RETRY% and %DLQ%, and makes them routable.
 func (m *Metadata) CreateSystemTopics(configs ...protocol.TopicConfig) error {
-	if len(configs) == 0 {
-		return nil
-	}
 	created, err := m.Topics.Make(time.Now(), configs...)
 	if err != nil || !created {
 		return err

@@ -257,7 +257,6 @@ func (r *Registrar) registerAt(ctx context.Context, l *link) error {
 	configs = topics.WithoutIncarnations(configs)
 	version.Timestamp = max(version.Timestamp, r.minTime) // a name server updates topics only for a new version
 	if denied := protocol.Perm(r.denied.Load()); denied != 0 {
-		configs = slices.Clone(configs)
 		for i := range configs {
 			configs[i].Perm &^= denied
 		}
