@@ -19,20 +19,6 @@ const (
 	Roused                  // other state changed: read again
 )
 
-func (o Outcome) String() string {
-	switch o {
-	case Arrived:
-		return "arrived"
-	case Timeout:
-		return "timeout"
-	case Canceled:
-		return "canceled"
-	case Roused:
-		return "roused"
-	}
-	return "closed"
-}
-
 const (
 	// slots is the number of lock-free waiter counts that queues hash to.
 	slots  = 1024

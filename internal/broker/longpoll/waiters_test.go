@@ -449,3 +449,17 @@ func TestRouseEndsEveryWaitOfTheQueueAndNoOther(t *testing.T) {
 		requireOutcome(t, Closed, other)
 	})
 }
+
+func (o Outcome) String() string {
+	switch o {
+	case Arrived:
+		return "arrived"
+	case Timeout:
+		return "timeout"
+	case Canceled:
+		return "canceled"
+	case Roused:
+		return "roused"
+	}
+	return "closed"
+}
