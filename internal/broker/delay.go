@@ -142,9 +142,4 @@ func (l delayLog) aroundCorruption(level int, offset int64, cause error) ([][]by
 
 func (l delayLog) Queue(topic string, id int32) (int32, bool) { return l.Meta.DeliveryQueue(topic, id) }
 
-// Append does not wait for durability: Sync does, before the progress is saved.
-func (l delayLog) Append(_ context.Context, records []message.Record) error {
-	return l.Log.Append(records...)
-}
-
 func (l delayLog) Sync(ctx context.Context) error { return l.Replica.Sync(ctx) }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/pocketmq/pocketmq/internal/access"
 	"github.com/pocketmq/pocketmq/internal/broker/groups"
@@ -79,10 +80,11 @@ func (h *Handlers) deleteGroup(ctx context.Context, _ *node.Session, q *protocol
 
 func (h *Handlers) removeGroup(ctx context.Context, q *protocol.DeleteGroupRequest) error {
 	deferredAt, before := brokerlist.MadeAt(ctx), h.Meta.Records(q.Group)
-	deleted, err := h.Meta.DeleteGroup(q.Group, deferredAt)
+	deleted, err := h.Meta.Groups.Delete(time.Now(), q.Group, deferredAt)
 	if err != nil {
 		return err
 	}
+	h.Meta.Groups.Touch(q.Group)
 	h.Progress.WarnIfLate(q.Group, deferredAt, before...)
 	h.Remotes.Forget(q.Group)
 	h.Progress.Forget(q.Group, deferredAt)

@@ -37,8 +37,8 @@ type Log interface {
 	// Queue returns the queue that now takes messages sent to a queue, or false without
 	// the topic. It does not block.
 	Queue(topic string, id int32) (int32, bool)
-	// Append stores records of one topic and queue, all or none.
-	Append(ctx context.Context, records []message.Record) error
+	// Append stores records of one topic and queue, all or none. It does not wait for durability.
+	Append(records ...message.Record) error
 	// Sync makes everything appended so far durable.
 	Sync(ctx context.Context) error
 }
@@ -182,7 +182,7 @@ func (s *Service) Freeze(ctx context.Context) (thaw func(), err error) {
 
 // check delivers a level's due messages and schedules its next check.
 func (s *Service) check(ctx context.Context, level int) {
-	next, then, err := s.deliver(ctx, level)
+	next, then, err := s.deliver(level)
 	now := time.Now().UnixMilli()
 	s.mu.Lock()
 	if err != nil {
@@ -197,7 +197,7 @@ func (s *Service) check(ctx context.Context, level int) {
 }
 
 // deliver returns when to check again, or the error that stopped it at next.
-func (s *Service) deliver(ctx context.Context, level int) (next, then int64, err error) {
+func (s *Service) deliver(level int) (next, then int64, err error) {
 	next = s.clamp(level)
 	due, err := s.log.Due(level, next, maxRound)
 	if err != nil {
@@ -241,13 +241,13 @@ func (s *Service) deliver(ctx context.Context, level int) (next, then int64, err
 			continue
 		}
 		if !batch.fits(&r) {
-			if err := s.append(ctx, level, &batch, v.QueueOffset()); err != nil {
+			if err := s.append(level, &batch, v.QueueOffset()); err != nil {
 				return s.offset(level), 0, err
 			}
 		}
 		batch.records = append(batch.records, r)
 	}
-	if err := s.append(ctx, level, &batch, min(end, next+int64(n))); err != nil {
+	if err := s.append(level, &batch, min(end, next+int64(n))); err != nil {
 		return s.offset(level), 0, err
 	}
 	return min(end, next+int64(n)), then, nil
@@ -289,9 +289,9 @@ func (b *run) fits(r *message.Record) bool {
 }
 
 // append stores and empties a run, and marks the level delivered up to end.
-func (s *Service) append(ctx context.Context, level int, b *run, end int64) error {
+func (s *Service) append(level int, b *run, end int64) error {
 	if len(b.records) > 0 {
-		if err := s.log.Append(ctx, b.records); err != nil {
+		if err := s.log.Append(b.records...); err != nil {
 			return fmt.Errorf("append to topic %q queue %d: %w", b.records[0].Topic, b.records[0].QueueID, err)
 		}
 		b.records = b.records[:0]

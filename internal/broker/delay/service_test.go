@@ -105,7 +105,7 @@ func (f *fakeLog) Records(level int, offset int64, limit, maxBytes int) (out [][
 	return out, next, nil
 }
 
-func (f *fakeLog) Append(_ context.Context, records []message.Record) error {
+func (f *fakeLog) Append(records ...message.Record) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.appends++

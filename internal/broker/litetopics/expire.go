@@ -109,13 +109,7 @@ func (s *Service) delete(ctx context.Context, parent string, batch []idleQueue) 
 		}
 		return keys
 	}, func() {
-		dropped, dropErr = s.Meta.DropLiteQueues(ctx, ends, func() error {
-			_, err := s.Meta.LogChanges()
-			if err == nil {
-				gate.Report(lost)
-			}
-			return err
-		})
+		dropped, dropErr = s.Meta.DropLiteQueues(ctx, ends, func() { gate.Report(lost) })
 	})
 	if len(dropped) > 0 {
 		s.Env.Log.Info("idle lite topics deleted", "topic", parent, "liteTopics", len(dropped))

@@ -125,14 +125,6 @@ func (m *Metadata) SetRequestMode(mode protocol.GroupRequestMode) error {
 	return nil
 }
 
-// DeleteGroup deletes a consumer group's settings; see groups.Settings.Delete.
-func (m *Metadata) DeleteGroup(name string, deferredAt time.Time) (deleted bool, err error) {
-	if deleted, err = m.Groups.Delete(time.Now(), name, deferredAt); err == nil {
-		m.Groups.Touch(name)
-	}
-	return deleted, err
-}
-
 func (m *Metadata) editGroups(configs []protocol.GroupConfig) error {
 	changed, err := m.Groups.Edit(time.Now(), configs)
 	m.notify(applied{groups: changed.Put})

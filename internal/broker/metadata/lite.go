@@ -25,8 +25,9 @@ func (m *Metadata) LiteQueues(parent string) iter.Seq2[string, store.Range] {
 // given ends. None may have POP state or be popped meanwhile. It does not sync the log.
 //
 // The next message of a name gets offset 0, which an old consumer offset would skip. The offsets
-// therefore go first, from the file and through replicate, and a crash only repeats messages.
-func (m *Metadata) DropLiteQueues(ctx context.Context, ends map[string]int64, replicate func() error) (dropped []string, err error) {
+// therefore go first, from the file and through the log, and a crash only repeats messages.
+// announce is called after that, unless it has failed.
+func (m *Metadata) DropLiteQueues(ctx context.Context, ends map[string]int64, announce func()) (dropped []string, err error) {
 	committed := make(map[string]map[string]int64)
 	for queue := range ends {
 		if committed[queue] = m.Offsets.OfQueue(queue, 0); len(committed[queue]) > 0 {
@@ -34,7 +35,10 @@ func (m *Metadata) DropLiteQueues(ctx context.Context, ends map[string]int64, re
 		}
 	}
 	if err = m.Offsets.Persist(); err == nil {
-		err = replicate()
+		_, err = m.LogChanges()
+	}
+	if err == nil {
+		announce()
 	}
 	for queue, end := range ends {
 		if err == nil {
@@ -60,7 +64,7 @@ func (m *Metadata) dropLiteTopicsOf(ctx context.Context, parent string) error {
 	if len(ends) == 0 || parent == "" {
 		return nil
 	}
-	_, err := m.DropLiteQueues(ctx, ends, func() error { _, err := m.LogChanges(); return err })
+	_, err := m.DropLiteQueues(ctx, ends, func() {})
 	return err
 }
 
