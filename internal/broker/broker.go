@@ -180,11 +180,11 @@ func Start(ctx context.Context, cfg Config) (_ *Broker, err error) {
 	}
 	b.catchUp.Start(ctx)
 	env.Tasks.Every(cfg.RegisterInterval, b.register)
-	env.Tasks.Every(cfg.RegisterInterval, b.spreadTopics)
-	env.Tasks.Every(cfg.PersistInterval, b.persist)
+	b.every(cfg.RegisterInterval, b.registrar.SpreadAgain) // its own task, so that an unresponsive master delays no registration
+	b.every(cfg.PersistInterval, b.persist)
 	env.Tasks.Every(cfg.PersistInterval, b.remoteFetcher())
 	env.Tasks.Every(cfg.ClientScan, b.expireClients)
-	env.Tasks.Every(cfg.PersistInterval, b.recordMaintainer())
+	b.every(cfg.PersistInterval, b.recordMaintainer())
 	env.Log.Info("broker started", "addr", b.addr, "dir", cfg.Store.Dir)
 	return b, nil
 }
@@ -285,17 +285,16 @@ func (b *Broker) register(ctx context.Context, _ time.Time) {
 	}
 }
 
-// spreadTopics has its own task, so that an unresponsive master delays no registration.
-func (b *Broker) spreadTopics(ctx context.Context, _ time.Time) {
-	if b.gate.Pass(ctx) == nil {
-		b.registrar.SpreadAgain(ctx)
-	}
+// every starts a periodic task. It waits while the broker is paused, and a killed broker skips it.
+func (b *Broker) every(d time.Duration, f func(context.Context)) {
+	b.env.Tasks.Every(d, func(ctx context.Context, _ time.Time) {
+		if b.gate.Pass(ctx) == nil {
+			f(ctx)
+		}
+	})
 }
 
-func (b *Broker) persist(ctx context.Context, _ time.Time) {
-	if b.gate.Pass(ctx) != nil {
-		return // a killed broker saves nothing
-	}
+func (b *Broker) persist(ctx context.Context) {
 	b.replica.ReplicateCommit(ctx, false) // groups created by their first use, and what the log has refused
 	if err := b.meta.Persist(); err != nil {
 		b.env.Log.Error("consumer offsets or group settings not persisted", "err", err)

@@ -199,12 +199,9 @@ func (b *Broker) remoteFetcher() func(context.Context, time.Time) {
 }
 
 // recordMaintainer returns the task that maintains the subscription records.
-func (b *Broker) recordMaintainer() func(context.Context, time.Time) {
+func (b *Broker) recordMaintainer() func(context.Context) {
 	maintain := b.progress.Maintainer()
-	return func(ctx context.Context, _ time.Time) {
-		if b.gate.Pass(ctx) != nil {
-			return
-		}
+	return func(ctx context.Context) {
 		if err := maintain(ctx, time.Now()); err != nil && ctx.Err() == nil {
 			b.env.Log.Error("subscriptions not persisted", "err", err)
 		}
