@@ -115,16 +115,7 @@ func NextRecord(old protocol.SubscriptionRecord, state protocol.SubscriptionStat
 
 // EditRecords saves what edit makes of the records of existing groups.
 func (s *Settings) EditRecords(now time.Time, names []string, edit func(group string, old Records) Records) error {
-	_, err := s.Update(now, func(tx *tx) error {
-		for _, name := range names {
-			if c, ok := tx.Get(name); ok {
-				c.Records = edit(name, c.Records)
-				tx.Put(cloneConfig(c))
-			}
-		}
-		return nil
-	})
-	return err
+	return s.updateExisting(now, names, func(c *protocol.GroupConfig) { c.Records = edit(c.Name, c.Records) })
 }
 
 // MergeRecords merges records into those of an existing group, without waiting for a save.

@@ -450,8 +450,7 @@ func (g *Registry) Rank(name, clientID string) (rank, members int, ok bool) {
 	if gr == nil || gr.clients[clientID] == 0 {
 		return 0, 0, false
 	}
-	rank, _ = gr.find(clientID)
-	return rank, len(gr.ids), true
+	return gr.index(clientID), len(gr.ids), true
 }
 
 // Snapshot returns a consumer group, false when it has no members.
@@ -512,11 +511,12 @@ func (gr *group) newDuplicate(now time.Time, reg *registration) *Duplicate {
 	return &Duplicate{ClientID: reg.clientID, Older: reg.remote, Newer: newest.remote}
 }
 
-// find is a binary search in ids.
-func (gr *group) find(clientID string) (at int, found bool) {
-	return slices.BinarySearchFunc(gr.ids, clientID, func(a, b string) int {
+// index returns where a client is in ids, or where it belongs.
+func (gr *group) index(clientID string) int {
+	at, _ := slices.BinarySearchFunc(gr.ids, clientID, func(a, b string) int {
 		return message.Queue{Topic: a}.Compare(message.Queue{Topic: b})
 	})
+	return at
 }
 
 // add enters a session's new registration.
@@ -525,8 +525,7 @@ func (gr *group) add(sessionID uint64, reg *registration) {
 	at, _ := slices.BinarySearchFunc(gr.byAge, reg, func(a, b *registration) int { return cmp.Compare(a.order, b.order) })
 	gr.byAge = slices.Insert(gr.byAge, at, reg)
 	if gr.clients[reg.clientID]++; gr.clients[reg.clientID] == 1 {
-		at, _ := gr.find(reg.clientID)
-		gr.ids = slices.Insert(gr.ids, at, reg.clientID)
+		gr.ids = slices.Insert(gr.ids, gr.index(reg.clientID), reg.clientID)
 	}
 }
 
@@ -541,7 +540,7 @@ func (gr *group) remove(sessionID uint64) bool {
 		return false
 	}
 	delete(gr.clients, clientID)
-	at, _ := gr.find(clientID)
+	at := gr.index(clientID)
 	gr.ids = slices.Delete(gr.ids, at, at+1)
 	return true
 }

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"maps"
 	"reflect"
+	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/apache"
@@ -185,10 +186,15 @@ func hasDefaults(c protocol.GroupConfig) bool {
 
 // SetSubscribed saves the last subscriptions of existing groups, by name.
 func (s *Settings) SetSubscribed(now time.Time, last map[string]protocol.LastSubscription) error {
+	return s.updateExisting(now, slices.Collect(maps.Keys(last)), func(c *protocol.GroupConfig) { c.Subscribed = last[c.Name] })
+}
+
+// updateExisting is update for those of the named groups that exist.
+func (s *Settings) updateExisting(now time.Time, names []string, edit func(*protocol.GroupConfig)) error {
 	_, err := s.Update(now, func(tx *tx) error {
-		for name, subscribed := range last {
+		for _, name := range names {
 			if c, ok := tx.Get(name); ok {
-				c.Subscribed = subscribed
+				edit(&c)
 				tx.Put(cloneConfig(c))
 			}
 		}
