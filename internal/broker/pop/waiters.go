@@ -47,23 +47,17 @@ func (w *waiters) join(k lineKey) *waiter {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.count.Add(1)
-	if p.line = w.findLocked(k); p.line == nil {
+	lines := w.byTopic[k.Topic]
+	if i := slices.IndexFunc(lines, func(l *line) bool { return l.lineKey == k }); i >= 0 {
+		p.line = lines[i]
+	} else {
 		p.line = &line{lineKey: k}
-		w.byTopic[k.Topic] = append(w.byTopic[k.Topic], p.line)
+		w.byTopic[k.Topic] = append(lines, p.line)
 	}
 	if p.place = p.line.polls.PushBack(p.wake); p.line.polls.Len() == 1 {
 		p.line.wake()
 	}
 	return p
-}
-
-func (w *waiters) findLocked(k lineKey) *line {
-	for _, l := range w.byTopic[k.Topic] {
-		if l.lineKey == k {
-			return l
-		}
-	}
-	return nil
 }
 
 // leave removes a poll from its line. It accepts nil.
