@@ -75,7 +75,8 @@ func TestAGroupThatIsRestoredLaterTakesTheChangesSinceTheRestore(t *testing.T) {
 		c = run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("a")})
 		require.NoError(t, c.Admin().UpdateTopic(t.Context(), "T", pocketmq.TopicUpdate{Retention: time.Hour}))
 		time.Sleep(time.Minute)
-		require.NoError(t, c.AddGroup(t.Context(), pocketmq.BrokerGroup{Name: "b"}))
+		stop(t, c)
+		c = run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("a", "b")})
 		assert.Equal(t, map[string]time.Duration{"a": time.Hour, "b": time.Hour}, retentionsOf(t, c, "T"))
 	})
 }

@@ -15,13 +15,11 @@ import (
 // siblingSettings is the hook of catchup.Broker.Siblings.
 func (b *Broker) siblingSettings(known brokerlist.List) (sources []catchup.Source) {
 	for _, other := range settingsSources(b.cluster()) {
-		src := catchup.Source{Name: other.env.Name, Entry: other.listEntry(known), Attributes: make(map[string]protocol.Attributes)}
-		src.Groups, _ = other.meta.Groups.Snapshot()
-		topics, _ := other.meta.Topics.Snapshot()
-		for _, c := range topics {
-			src.Attributes[c.Name] = c.Attributes
+		entry, attributes := other.listEntry(known), make(map[string]protocol.Attributes)
+		for _, c := range other.meta.Topics.All() {
+			attributes[c.Name] = c.Attributes
 		}
-		sources = append(sources, src)
+		sources = append(sources, catchup.Source{Name: other.env.Name, Entry: entry, Groups: other.meta.Groups.All(), Attributes: attributes})
 	}
 	return sources
 }
