@@ -332,7 +332,8 @@ func (b *Broker) runConfig(policy *access.Policy) broker.Config {
 			Subscriptions: cfg.Subscriptions, Inherited: w.inherited, Durable: cfg.Durable,
 		},
 		CatchUp: catchup.Config{
-			Dir: applied, NoSync: w.ephemeral, InCluster: w.inCluster, Access: policy, Credentials: cfg.Credentials,
+			Dir: applied, RestoredDir: filepath.Join(cfg.Dir, "config"), NoSync: w.ephemeral,
+			InCluster: w.inCluster, Access: policy, Credentials: cfg.Credentials,
 			IsNew: cfg.ID == protocol.MasterID && !datadir.HasLog(cfg.Dir) && !w.slaveHasLog, NewGroups: w.newGroups,
 		},
 		Replication: replication.Config{

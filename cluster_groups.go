@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/pocketmq/pocketmq/internal/broker"
+	"github.com/pocketmq/pocketmq/internal/catchup"
 	"github.com/pocketmq/pocketmq/internal/datadir"
 	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/vfs"
@@ -13,7 +14,11 @@ import (
 // dropper returns a function that removes a group which fails to start. A new group without messages
 // leaves no files, which would miss later changes of settings.
 func (c *Cluster) dropper(g BrokerGroup) func() error {
-	undo, isNew := []func() error{vfs.Undo(datadir.Controller(c.dir, g.Name))}, true
+	var undo []func() error
+	for _, file := range []string{datadir.Controller(c.dir, g.Name), c.joiningFile(g.Name)} {
+		undo = append(undo, vfs.Undo(file), vfs.Undo(file+".bak"))
+	}
+	isNew := true
 	for id := range int64(1 + g.Slaves) {
 		dir := c.memberConfig(g, id).Dir
 		undo, isNew = append(undo, vfs.Undo(dir)), isNew && !datadir.HasLog(dir)
@@ -31,6 +36,10 @@ func (c *Cluster) dropper(g BrokerGroup) func() error {
 		}
 		return err
 	}
+}
+
+func (c *Cluster) joiningFile(group string) string {
+	return catchup.JoiningFile(datadir.BrokerList(c.dir), group)
 }
 
 // stopGroup closes a group's brokers and its controller, and removes its members.

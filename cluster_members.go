@@ -165,10 +165,14 @@ func (c *Cluster) startGroups(ctx context.Context, gs []BrokerGroup, inherited m
 		}
 		c.members = append(c.members, members...)
 		c.mu.Unlock()
-		if slices.ContainsFunc(members, func(m *member) bool { return datadir.HasLog(m.cfg.Dir) }) {
+		hasLog := slices.ContainsFunc(members, func(m *member) bool { return datadir.HasLog(m.cfg.Dir) })
+		if !hasLog {
+			newGroups = append(newGroups, g.Name)
+		}
+		if _, err := os.Stat(c.joiningFile(g.Name)); hasLog && err != nil {
 			stored = append(stored, members)
 		} else {
-			added, newGroups = append(added, members), append(newGroups, g.Name)
+			added = append(added, members)
 		}
 	}
 	if err := c.recordGroups(); err != nil {

@@ -206,7 +206,6 @@ func TestAGroupThatFirstStartsAloneCopiesTheSettingsLater(t *testing.T) {
 		stop(t, c)
 		stop(t, start("new"))
 		c = start("old", "new")
-		time.Sleep(time.Second)
 		assert.Equal(t, 99, retriesAt(t, c, c.Broker("new", 0)))
 		assert.Equal(t, map[string]time.Duration{"old": time.Hour, "new": time.Hour}, retentionsOf(t, c, "T"))
 	})
@@ -244,5 +243,100 @@ func TestAnUnconfiguredGroupWithItsOwnDirectoryCountsAsStopped(t *testing.T) {
 		}
 		require.NoError(t, os.RemoveAll(own))
 		assert.Empty(t, stoppedBrokers(t, run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("kept")})))
+	})
+}
+
+func TestANewGroupCopiesTheSettingsWhateverHappensBefore(t *testing.T) {
+	for name, meanwhile := range map[string]func(*testing.T, *pocketmq.Cluster){
+		"UpdateGroup": func(t *testing.T, c *pocketmq.Cluster) {
+			require.NoError(t, c.Admin().CreateSubscription(t.Context(), "g", "T"))
+			assert.ErrorContains(t, c.Admin().UpdateGroup(t.Context(), "g", pocketmq.GroupUpdate{RetryQueues: new(2)}), "old is stopped")
+		},
+		"an election": func(t *testing.T, c *pocketmq.Cluster) { require.NoError(t, c.Kill("new", 0)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T) {
+				ctx, added := t.Context(), trio()[0]
+				cfg := pocketmq.ClusterConfig{Dir: t.TempDir(), Groups: groups("old"), Topics: map[string]int{"T": 1}}
+				c := run(t, cfg)
+				require.NoError(t, c.Admin().UpdateTopic(ctx, "T", pocketmq.TopicUpdate{Retention: time.Hour}))
+				require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
+				stop(t, c)
+				added.Name = "new"
+				cfg.Groups = []pocketmq.BrokerGroup{added}
+				c = run(t, cfg)
+				meanwhile(t, c)
+				time.Sleep(time.Minute)
+				require.NoError(t, c.AddGroup(ctx, pocketmq.BrokerGroup{Name: "old"}))
+				time.Sleep(10 * time.Second)
+				assert.Equal(t, []int{99, 99}, []int{retriesAt(t, c, c.Master("old")), retriesAt(t, c, c.Master("new"))})
+				assert.Equal(t, map[string]time.Duration{"old": time.Hour, "new": time.Hour}, retentionsOf(t, c, "T"))
+			})
+		})
+	}
+}
+
+func TestADeferredChangeCancelsNoCopyOfOtherSettings(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, c := t.Context(), run(t, pocketmq.ClusterConfig{Topics: map[string]int{"T": 1}})
+		require.NoError(t, c.Admin().UpdateTopic(ctx, "T", pocketmq.TopicUpdate{Retention: time.Hour}))
+		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
+		require.NoError(t, c.Kill("broker-a", 0))
+		b, err := pocketmq.NewBroker(pocketmq.BrokerConfig{
+			Name: "new", Dir: t.TempDir(), NameServers: c.NameServerAddrs(), Transport: c.Transport(), MinFreeBytes: -1, Topics: map[string]int{"T": 1},
+		})
+		require.NoError(t, err)
+		require.NoError(t, b.Start(ctx))
+		defer b.Close()
+		require.NoError(t, c.Admin().UpdateTopic(ctx, "T", pocketmq.TopicUpdate{ReadQueues: new(2)}))
+		require.NoError(t, c.Admin().SetConsumeMode(ctx, "g", "T", pocketmq.ConsumeMode{Pop: true}))
+		require.NoError(t, c.Restart(ctx, "broker-a", 0))
+		time.Sleep(10 * time.Second)
+		assert.Equal(t, 99, retriesAt(t, c, b))
+		assert.Equal(t, map[string]time.Duration{"broker-a": time.Hour, "new": time.Hour}, retentionsOf(t, c, "T"))
+	})
+}
+
+func TestARestoredGroupCopiesWhatItLackedAtTheBackup(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		ctx, dir, copied := t.Context(), t.TempDir(), t.TempDir()
+		start := func(dir string, names ...string) *pocketmq.Cluster {
+			return run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups(names...)})
+		}
+		c := start(dir, "old")
+		require.NoError(t, c.Admin().CreateGroup(ctx, pocketmq.GroupConfig{Name: "g", MaxReconsume: 99}))
+		stop(t, c)
+		require.NoError(t, start(dir, "new").Backup(ctx, copied))
+		stop(t, start(copied, "new")) // its list lacks the other group
+		require.NoError(t, os.CopyFS(filepath.Join(copied, "old-0"), os.DirFS(filepath.Join(dir, "old-0"))))
+		c = start(copied, "new", "old")
+		time.Sleep(time.Second)
+		assert.Equal(t, 99, retriesAt(t, c, c.Broker("new", 0)))
+		assert.NoFileExists(t, filepath.Join(copied, "new-0", "config", "joining-new.json"))
+	})
+}
+
+func TestAnAddedGroupWithoutAutoCreationGetsEveryConsumerGroup(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		g := pocketmq.BrokerGroup{Name: "a", Config: pocketmq.BrokerConfig{DisableAutoCreateGroup: true}}
+		c := run(t, pocketmq.ClusterConfig{Groups: []pocketmq.BrokerGroup{g}})
+		require.NoError(t, c.Admin().CreateGroup(t.Context(), pocketmq.GroupConfig{Name: "g"}))
+		g.Name = "b"
+		require.NoError(t, c.AddGroup(t.Context(), g))
+		assert.Equal(t, "g", groupSettingsAt(t, c, "b", 0, "g").Name)
+	})
+}
+
+func TestAnAddGroupThatFailsAfterAnElectionCanBeRepeated(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		c, added := run(t, pocketmq.ClusterConfig{}), trio()[0]
+		added.Name, added.Config.Replication, added.Config.MinInSyncReplicas = "added", pocketmq.SyncReplication, 2
+		c.Network().Cut("added/0", "added/1")
+		c.Network().Cut("added/0", "added/2")
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		require.Error(t, c.AddGroup(ctx, added))
+		c.Network().HealAll()
+		assert.NoError(t, c.AddGroup(t.Context(), added))
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/message"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -152,13 +153,21 @@ func (a *Admin) UpdateGroup(ctx context.Context, name string, apply func(*protoc
 	var c *protocol.GroupConfig
 	for _, r := range results {
 		for _, found := range cmp.Or(r.value, new(protocol.GetAllGroupConfigResponse)).Groups {
-			if c == nil && found.Name == name {
+			if found.Name == name && (c == nil || brokerlist.HasDefaults(*c)) { // a new broker group may have yet to copy them
 				c = &found
 			}
 		}
 	}
 	if err != nil || c == nil {
 		return cmp.Or(err, errNoGroup(name))
+	}
+	for _, r := range results {
+		if brokerlist.HasDefaults(*c) {
+			err = cmp.Or(err, a.requireCopied(ctx, r.from))
+		}
+	}
+	if err != nil {
+		return err
 	}
 	c.RequestModes = nil // each broker keeps its own
 	apply(c)

@@ -100,6 +100,25 @@ func (a *Admin) awaitCurrent(ctx context.Context, m master) error {
 	}
 }
 
+// requireCopied fails if a master has yet to copy the settings of consumer groups from a stopped broker group.
+// An update would replace those with the master's defaults.
+func (a *Admin) requireCopied(ctx context.Context, m master) error {
+	stopped, err := a.StoppedBrokers(ctx)
+	if len(stopped) == 0 {
+		return err
+	}
+	resp, err := callMaster(ctx, a, m, &protocol.GetBrokerConfigRequest{})
+	if err != nil {
+		return err
+	}
+	for name := range strings.SplitSeq(resp.Settings[brokerlist.KeyNotCopied], ";") {
+		if slices.Contains(stopped, name) {
+			return protocol.Tagged("broker group "+name+" is stopped, and may have other settings than the new "+m.name+"; "+startOrRemove, protocol.ErrUnreachable)
+		}
+	}
+	return nil
+}
+
 // deferChange has one of the masters that have made a change store it for the other ones of stopped.
 func (a *Admin) deferChange(ctx context.Context, changed []master, stopped []protocol.BrokerData, q protocol.Request, partial bool) error {
 	names := namesOf(stopped, among(changed))

@@ -65,6 +65,7 @@ func (b *Broker) openBackup(ctx context.Context) (*backup.Stream, error) {
 			return nil, err
 		}
 		stream.AddFiles(master.env.Name, "config", b.cfg.Access.BackupFiles())
+		stream.AddFiles(master.env.Name, "config", master.catchUp.BackupFiles())
 	}
 	return stream, betweenDeletions(ctx, masters, func() error { return addMasters(stream, masters) })
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/apache"
+	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/settings"
 	"github.com/pocketmq/pocketmq/protocol"
 )
@@ -47,12 +48,13 @@ func (b *Broker) settings() *settings.Table {
 		protocol.SettingServerSideReset: on,
 		protocol.SettingTimers:          on,
 
-		"brokerPermission":    {Get: func() string { return strconv.Itoa(int(b.Perm())) }, Parse: b.parsePerm},
-		"fileReservedTime":    settings.Number(time.Hour, maxHours, b.storage.Retention, b.storage.SetRetention),
-		"maxMessageSize":      b.send.MaxMessageSize.Key(1, int64(cfg.MaxMessageSize)), // buffers and replication are sized for it
-		"timerMaxDelaySec":    b.send.MaxDelay.Key(time.Second, maxHours*3600),
-		"transactionCheckMax": b.transactions.MaxChecks.Key(1, math.MaxInt32),
-		"transactionTimeOut":  b.transactions.Immunity.Key(time.Millisecond, (72 * time.Hour).Milliseconds()),
+		brokerlist.KeyNotCopied: {Get: b.catchUp.GroupsNotCopied},
+		"brokerPermission":      {Get: func() string { return strconv.Itoa(int(b.Perm())) }, Parse: b.parsePerm},
+		"fileReservedTime":      settings.Number(time.Hour, maxHours, b.storage.Retention, b.storage.SetRetention),
+		"maxMessageSize":        b.send.MaxMessageSize.Key(1, int64(cfg.MaxMessageSize)), // buffers and replication are sized for it
+		"timerMaxDelaySec":      b.send.MaxDelay.Key(time.Second, maxHours*3600),
+		"transactionCheckMax":   b.transactions.MaxChecks.Key(1, math.MaxInt32),
+		"transactionTimeOut":    b.transactions.Immunity.Key(time.Millisecond, (72 * time.Hour).Milliseconds()),
 	}
 	if b.replica.Failover() {
 		keys["enableControllerMode"] = on

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"reflect"
 	"slices"
 	"time"
 
@@ -84,4 +85,10 @@ func (e Entry) Supersedes(group, topic string, at time.Time) bool {
 		replaces := c.Code == protocol.CodeDeleteGroup || c.Code == protocol.CodeUpdateSubscription && c.Topic == topic
 		return replaces && c.Group == group && !time.Unix(0, c.ID).Before(at)
 	})
+}
+
+// HasDefaults reports whether a consumer group has the settings of its first use, apart from its request modes.
+func HasDefaults(c protocol.GroupConfig) bool {
+	c.RequestModes, c.Subscribed, c.Records = nil, protocol.LastSubscription{}, nil
+	return reflect.DeepEqual(c, protocol.DefaultGroupConfig(c.Name))
 }

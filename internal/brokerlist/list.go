@@ -18,6 +18,9 @@ const (
 	maxApplied = 64
 )
 
+// KeyNotCopied is the broker setting that lists the groups from which a new one has yet to copy, separated by ";".
+const KeyNotCopied = "brokerGroupsNotCopied"
+
 // List has an entry for each broker group by its name, and for each broker with accounts by its
 // node name. A shared List and its entries are read-only.
 type List map[string]Entry

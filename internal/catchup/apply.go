@@ -46,6 +46,7 @@ func (s *Service) run(ctx context.Context) {
 			case <-s.wake:
 				continue
 			case <-joinAgain:
+				s.refreshSources(ctx)
 				continue
 			case <-ctx.Done():
 				return

@@ -27,6 +27,8 @@ const maxJoinPause = 5 * time.Second
 type joining struct {
 	Groups bool     `json:"groups,omitempty"` // the settings of consumer groups, for a new broker group
 	Topics []string `json:"topics,omitempty"` // the attributes of the topics that its config has created
+	// From has the groups that a backup had yet to copy from. The restored list lacks them until they register.
+	From []string `json:"from,omitempty"`
 }
 
 func (j joining) isDone() bool { return !j.Groups && len(j.Topics) == 0 }
@@ -39,60 +41,108 @@ type Source struct {
 	Attributes map[string]protocol.Attributes // by topic
 }
 
-func (s *Service) joiningFile() *statefile.File {
-	return statefile.New(filepath.Join(s.cfg.Dir, "joining-"+strings.ReplaceAll(s.env.Node(), "/", ".")+".json"), s.cfg.NoSync)
+// JoiningFile returns the file that exists in Config.Dir while a broker group has something to copy.
+func JoiningFile(dir, group string) string { return filepath.Join(dir, "joining-"+group+".json") }
+
+// loadJoining adds what the group's former masters, or a backup, have left to copy.
+func (s *Service) loadJoining() {
+	s.joiningSaved = nil
+	for _, dir := range slices.Compact([]string{s.cfg.RestoredDir, s.cfg.Dir}) {
+		var j joining
+		data, found, err := statefile.New(JoiningFile(dir, s.env.Name), s.cfg.NoSync).Load()
+		if found {
+			s.joiningSaved, err = data, json.Unmarshal(data, &j)
+		}
+		if err != nil {
+			s.env.Log.Error("topics and consumer groups may lack the settings of other broker groups: compare them", "err", err)
+		}
+		s.addJoining(j)
+	}
 }
 
-func (s *Service) loadJoining() {
-	data, found, err := s.joiningFile().Load()
-	if found {
-		err = json.Unmarshal(data, &s.joining)
+func (s *Service) addJoining(j joining) {
+	if !j.isDone() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		topics := union(s.joining.Topics, j.Topics)
+		s.joining, s.copiedFrom = joining{s.joining.Groups || j.Groups, topics, union(s.joining.From, j.From)}, nil
 	}
-	if err != nil {
-		s.env.Log.Error("topics and consumer groups may lack the settings of other broker groups: compare them", "err", err)
+}
+
+func union(a, b []string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
+}
+
+// encode returns nil if there is nothing to copy.
+func (j joining) encode() (data []byte) {
+	if !j.isDone() {
+		data, _ = json.Marshal(j) // plain data
 	}
-	s.joiningSaved, s.joining.Groups = data, s.joining.Groups || s.cfg.IsNew
+	return data
 }
 
 // saveJoining keeps a file while there is something to copy.
 func (s *Service) saveJoining(j joining) {
-	var data []byte
-	if !j.isDone() {
-		data, _ = json.Marshal(j) // plain data
-	}
+	data, path := j.encode(), JoiningFile(s.cfg.Dir, s.env.Name)
 	if slices.Equal(data, s.joiningSaved) {
 		return
 	}
 	var err error
-	if file := s.joiningFile(); j.isDone() {
-		err = errors.Join(vfs.RemoveAll(file.Path()+".bak"), vfs.RemoveAll(file.Path()))
+	if j.isDone() {
+		err = errors.Join(vfs.RemoveAll(path+".bak"), vfs.RemoveAll(path), vfs.RemoveAll(JoiningFile(s.cfg.RestoredDir, s.env.Name)))
 	} else {
-		err = file.Save(data)
+		err = statefile.New(path, s.cfg.NoSync).Save(data)
 	}
 	if s.joiningSaved = data; err != nil {
 		s.env.Log.Warn("a restart may not copy the settings of other broker groups", "err", err)
 	}
 }
 
+// BackupFiles returns, by name, what a backup of the broker needs in Config.RestoredDir.
+func (s *Service) BackupFiles() map[string][]byte {
+	s.mu.Lock()
+	j := s.joining
+	s.mu.Unlock()
+	if j.isDone() {
+		return nil
+	}
+	j.From = union(j.From, s.uncopied())
+	return map[string][]byte{JoiningFile("", s.env.Name): statefile.Seal(j.encode())}
+}
+
+// GroupsNotCopied lists the broker groups whose settings of consumer groups the master lacks, separated by ";".
+func (s *Service) GroupsNotCopied() string {
+	s.mu.Lock()
+	pending := s.joining.Groups
+	s.mu.Unlock()
+	if !pending {
+		return ""
+	}
+	return strings.Join(s.uncopied(), ";")
+}
+
 // join makes one attempt at the copy, and reports whether another one is due after a pause.
 func (s *Service) join(ctx context.Context) (again bool) {
 	master, _ := s.broker.Role()
-	s.mu.Lock()
-	if master {
-		if created := s.broker.Configured(); len(created) > 0 {
-			s.joining.Topics, s.copiedFrom = append(s.joining.Topics, created...), nil
-		}
+	if master && s.wasSlave {
+		s.loadJoining()
 	}
+	if s.wasSlave = !master; master {
+		s.addJoining(joining{Topics: s.broker.Configured()})
+	}
+	s.mu.Lock()
 	j, first, ready := s.joining, s.isNew, master && s.informed
 	s.mu.Unlock()
 	if j.isDone() || !ready {
 		s.saveJoining(j)
 		return false
 	}
+	list := s.List()
 	missing, err := s.copySettings(ctx, j)
-	if len(missing) == 0 {
+	if len(missing) == 0 && !slices.ContainsFunc(j.From, func(name string) bool { return list[name].Cluster == "" }) {
 		j = joining{}
-	} else if ctx.Err() == nil && (first && err != nil || time.Since(s.began) > reportPatience) && !s.warnedOfJoining {
+	}
+	if len(missing) > 0 && ctx.Err() == nil && (first && err != nil || time.Since(s.began) > reportPatience) && !s.warnedOfJoining {
 		s.warnedOfJoining = true
 		s.env.Log.Warn("topics and consumer groups may have default settings until every other broker group responds", "brokers", missing, "err", err)
 	}
@@ -104,7 +154,14 @@ func (s *Service) join(ctx context.Context) (again bool) {
 		s.update(func() { s.isNew = false })
 		s.notify(ctx, func(key string) bool { return s.isElsewhere(key) && s.List()[key].CatchesUp })
 	}
-	return !j.isDone()
+	return len(missing) > 0
+}
+
+// refreshSources reads the list again if a group to copy from has deferred changes, which it may have applied.
+func (s *Service) refreshSources(ctx context.Context) {
+	if slices.ContainsFunc(s.uncopied(), func(name string) bool { return len(s.List()[name].Changes) > 0 }) {
+		_ = s.Refresh(ctx) // the next attempt repeats it
+	}
 }
 
 // isElsewhere reports whether an entry is a broker group of another process.
@@ -122,6 +179,7 @@ func (s *Service) uncopied() (names []string) {
 			names = append(names, key)
 		}
 	}
+	slices.Sort(names)
 	return names
 }
 
@@ -137,26 +195,37 @@ func (s *Service) copySettings(ctx context.Context, j joining) (missing []string
 
 	var groups []protocol.GroupConfig
 	attributes := make(map[string]protocol.Attributes)
+	var complete []string // a setting with a deferred change is read again after that
 	changedHere := s.recentGroups()
 	for _, src := range sources {
+		outdated := false
 		for _, c := range src.Groups {
-			if j.Groups && !changedHere[c.Name] && !src.Entry.Misses("", c.Name) {
+			switch {
+			case !j.Groups || changedHere[c.Name]:
+			case src.Entry.Misses("", c.Name):
+				outdated = true
+			default:
 				groups = append(groups, c)
 			}
 		}
 		for _, topic := range j.Topics {
-			if attributes[topic] == "" && !src.Entry.Misses(topic, "") {
+			switch {
+			case src.Attributes[topic] == "" || attributes[topic] != "":
+			case src.Entry.Misses(topic, ""):
+				outdated = true
+			default:
 				attributes[topic] = src.Attributes[topic]
 			}
+		}
+		if !outdated {
+			complete = append(complete, src.Name)
 		}
 	}
 	if err := s.broker.Inherit(ctx, groups, attributes); err != nil {
 		return missing, err
 	}
 	s.mu.Lock()
-	for _, src := range sources {
-		s.copiedFrom = append(s.copiedFrom, src.Name)
-	}
+	s.copiedFrom = append(s.copiedFrom, complete...)
 	s.mu.Unlock()
 	return s.uncopied(), err
 }

@@ -26,8 +26,9 @@ const reportPatience = 10 * time.Second
 
 // Config configures a Service.
 type Config struct {
-	Dir    string // for recent changes and the IDs of applied ones; the members of a group with failover share it
-	NoSync bool
+	Dir         string // for recent changes and the IDs of applied ones; the members of a group with failover share it
+	RestoredDir string // where a backup of the broker has its BackupFiles
+	NoSync      bool
 	// InCluster means that the name servers have the broker's own access rules, so changes need no signature.
 	InCluster bool
 	// IsNew makes a master copy the settings of consumer groups from the other broker groups.
@@ -72,8 +73,9 @@ type Service struct {
 	copied []int64        // what copyApplied has saved; only the task uses it
 	saved  []recentChange // likewise; from the files, while it applies changes
 
-	joiningSaved    []byte // likewise; the content of joiningFile
+	joiningSaved    []byte // likewise; the content of JoiningFile
 	warnedOfJoining bool   // likewise
+	wasSlave        bool   // likewise
 
 	current   atomic.Bool    // the broker has tried to register, and has nothing to apply
 	warned    atomic.Bool    // of a broker group that it has not heard from
@@ -106,6 +108,7 @@ func New(env node.Env, cfg Config) *Service {
 		wake: make(chan struct{}, 1), unsaved: make(chan struct{}, 1), deferring: slowlock.New(), changed: make(chan struct{}),
 	}
 	s.loadJoining()
+	s.addJoining(joining{Groups: cfg.IsNew})
 	s.isNew, s.configuredAt = s.joining.Groups, s.began
 	return s
 }

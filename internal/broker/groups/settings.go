@@ -5,11 +5,11 @@ import (
 	"encoding/json"
 	"log/slog"
 	"maps"
-	"reflect"
 	"slices"
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/apache"
+	"github.com/pocketmq/pocketmq/internal/brokerlist"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/message"
@@ -158,17 +158,18 @@ func (s *Settings) SetRequestMode(now time.Time, m protocol.GroupRequestMode) (c
 
 // Inherit gives groups with default settings the first other ones among configs, and returns the
 // changed groups. It unites the request modes, because only the brokers of a topic have its mode.
-func (s *Settings) Inherit(now time.Time, configs []protocol.GroupConfig) ([]protocol.GroupConfig, error) {
+// With all, it also creates the groups that have default settings.
+func (s *Settings) Inherit(now time.Time, configs []protocol.GroupConfig, all bool) ([]protocol.GroupConfig, error) {
 	diff, err := s.Update(now, func(tx *tx) error {
 		for _, c := range configs {
 			own, ok := tx.Get(c.Name)
-			if CheckConfig(c) != nil || hasDefaults(c) && len(c.RequestModes) == 0 {
+			if CheckConfig(c) != nil || brokerlist.HasDefaults(c) && len(c.RequestModes) == 0 && (ok || !all) {
 				continue
 			}
 			modes := make(map[string]protocol.RequestMode)
 			maps.Copy(modes, c.RequestModes)
 			maps.Copy(modes, own.RequestModes)
-			if ok && !hasDefaults(own) {
+			if ok && !brokerlist.HasDefaults(own) {
 				c = own
 			}
 			c.RequestModes, c.Subscribed, c.Records = modes, own.Subscribed, own.Records
@@ -177,11 +178,6 @@ func (s *Settings) Inherit(now time.Time, configs []protocol.GroupConfig) ([]pro
 		return nil
 	})
 	return diff.Put, err
-}
-
-func hasDefaults(c protocol.GroupConfig) bool {
-	c.RequestModes, c.Subscribed, c.Records = nil, protocol.LastSubscription{}, nil
-	return reflect.DeepEqual(c, protocol.DefaultGroupConfig(c.Name))
 }
 
 // SetSubscribed saves the last subscriptions of existing groups, by name.

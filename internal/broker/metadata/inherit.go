@@ -36,7 +36,7 @@ func (m *Metadata) Configured() []string { return *cmp.Or(m.configured.Swap(nil)
 
 // Inherit takes the settings of other broker groups that this one lacks.
 func (m *Metadata) Inherit(groups []protocol.GroupConfig, attributes map[string]protocol.Attributes) error {
-	changed, groupsErr := m.Groups.Inherit(time.Now(), groups)
+	changed, groupsErr := m.Groups.Inherit(time.Now(), groups, m.cfg.NoAutoGroups)
 	configs, topicsErr := m.Topics.Inherit(time.Now(), attributes)
 	for _, c := range configs {
 		m.hooks.TopicChanged(c.Name)
