@@ -340,3 +340,26 @@ func TestAnAddGroupThatFailsAfterAnElectionCanBeRepeated(t *testing.T) {
 		assert.NoError(t, c.AddGroup(t.Context(), added))
 	})
 }
+
+func TestASlaveDeletesAgainOnceItsMasterHasCopiedTheSettings(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		config := pocketmq.BrokerConfig{KeepUnconsumed: true, Retention: shortRetention, CommitLogFileSize: smallFile}
+		old, added := pocketmq.BrokerGroup{Name: "old", Config: config}, pocketmq.BrokerGroup{Name: "new", Slaves: 1, Config: config}
+		dir := t.TempDir()
+		start := func(groups ...pocketmq.BrokerGroup) *pocketmq.Cluster {
+			return run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups, Topics: map[string]int{"T": 1}})
+		}
+		stop(t, start(old))
+		c := start(added)
+		require.NoError(t, c.AddGroup(t.Context(), old))
+		time.Sleep(time.Minute)
+		p := producer(t, c, pocketmq.ProducerConfig{})
+		for range 20 {
+			require.NoError(t, second(p.SendTo(t.Context(), queue("T", "new", 0), &pocketmq.Message{Topic: "T", Body: make([]byte, 1000)})))
+		}
+		time.Sleep(2 * pastRetention)
+		first, err := dialMember(t, c, "new", 1).GetMinOffset(t.Context(), &protocol.GetMinOffsetRequest{Topic: "T"})
+		require.NoError(t, err)
+		assert.Positive(t, first.Offset)
+	})
+}

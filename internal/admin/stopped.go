@@ -113,7 +113,8 @@ func (a *Admin) requireCopied(ctx context.Context, m master) error {
 	}
 	for name := range strings.SplitSeq(resp.Settings[brokerlist.KeyNotCopied], ";") {
 		if slices.Contains(stopped, name) {
-			return protocol.Tagged("broker group "+name+" is stopped, and may have other settings than the new "+m.name+"; "+startOrRemove, protocol.ErrUnreachable)
+			return protocol.Tagged("broker group "+name+" is stopped, and may have other settings than the new "+m.name+"; "+startOrRemove,
+				protocol.ErrUnreachable)
 		}
 	}
 	return nil

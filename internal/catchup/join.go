@@ -44,11 +44,10 @@ type Source struct {
 // JoiningFile returns the file that exists in Config.Dir while a broker group has something to copy.
 func JoiningFile(dir, group string) string { return filepath.Join(dir, "joining-"+group+".json") }
 
-// loadJoining adds what the group's former masters, or a backup, have left to copy.
-func (s *Service) loadJoining() {
+// loadJoining returns what the group's masters, or a backup, have left to copy.
+func (s *Service) loadJoining() (j joining) {
 	s.joiningSaved = nil
-	for _, dir := range slices.Compact([]string{s.cfg.RestoredDir, s.cfg.Dir}) {
-		var j joining
+	for _, dir := range slices.Compact([]string{s.cfg.Dir, s.cfg.RestoredDir}) {
 		data, found, err := statefile.New(JoiningFile(dir, s.env.Name), s.cfg.NoSync).Load()
 		if found {
 			s.joiningSaved, err = data, json.Unmarshal(data, &j)
@@ -56,21 +55,42 @@ func (s *Service) loadJoining() {
 		if err != nil {
 			s.env.Log.Error("topics and consumer groups may lack the settings of other broker groups: compare them", "err", err)
 		}
-		s.addJoining(j)
+		if found {
+			break
+		}
 	}
+	return j
 }
 
 func (s *Service) addJoining(j joining) {
 	if !j.isDone() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		topics := union(s.joining.Topics, j.Topics)
-		s.joining, s.copiedFrom = joining{s.joining.Groups || j.Groups, topics, union(s.joining.From, j.From)}, nil
+		old := s.joining
+		s.joining, s.copiedFrom = joining{old.Groups || j.Groups, union(old.Topics, j.Topics), union(old.From, j.From)}, nil
 	}
 }
 
 func union(a, b []string) []string {
 	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(a, b))))
+}
+
+// followRole gives a new master what its predecessor has left to copy, and tells a slave when its master has finished.
+func (s *Service) followRole(master bool) {
+	switch {
+	case master && s.wasSlave:
+		s.addJoining(s.loadJoining())
+	case !master && s.joiningSaved != nil:
+		j := s.loadJoining()
+		s.mu.Lock()
+		isNew := s.isNew
+		s.joining = j
+		s.mu.Unlock()
+		if !j.Groups && isNew {
+			s.update(func() { s.isNew = false })
+		}
+	}
+	s.wasSlave = !master
 }
 
 // encode returns nil if there is nothing to copy.
@@ -124,10 +144,7 @@ func (s *Service) GroupsNotCopied() string {
 // join makes one attempt at the copy, and reports whether another one is due after a pause.
 func (s *Service) join(ctx context.Context) (again bool) {
 	master, _ := s.broker.Role()
-	if master && s.wasSlave {
-		s.loadJoining()
-	}
-	if s.wasSlave = !master; master {
+	if s.followRole(master); master {
 		s.addJoining(joining{Topics: s.broker.Configured()})
 	}
 	s.mu.Lock()

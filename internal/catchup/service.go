@@ -107,7 +107,7 @@ func New(env node.Env, cfg Config) *Service {
 		env: env, cfg: cfg, began: time.Now(),
 		wake: make(chan struct{}, 1), unsaved: make(chan struct{}, 1), deferring: slowlock.New(), changed: make(chan struct{}),
 	}
-	s.loadJoining()
+	s.addJoining(s.loadJoining())
 	s.addJoining(joining{Groups: cfg.IsNew})
 	s.isNew, s.configuredAt = s.joining.Groups, s.began
 	return s
