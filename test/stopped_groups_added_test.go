@@ -363,3 +363,42 @@ func TestASlaveDeletesAgainOnceItsMasterHasCopiedTheSettings(t *testing.T) {
 		assert.Positive(t, first.Offset)
 	})
 }
+
+func TestARestoredGroupListsThoseThatItHasYetToCopyFrom(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		dir, copied := t.TempDir(), t.TempDir()
+		stop(t, run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("old")}))
+		require.NoError(t, run(t, pocketmq.ClusterConfig{Dir: dir, Groups: groups("new")}).Backup(t.Context(), copied))
+		c := run(t, pocketmq.ClusterConfig{Dir: copied, Groups: groups("new")})
+		assert.Equal(t, []string{"old"}, stoppedBrokers(t, c))
+		require.NoError(t, c.Admin().RemoveBroker(t.Context(), "old"))
+		time.Sleep(time.Minute)
+		assert.Empty(t, stoppedBrokers(t, c))
+		assert.NoFileExists(t, filepath.Join(copied, "new-0", "config", "joining-new.json"))
+	})
+}
+
+func TestATopicThatASendCreatesTakesItsAttributesFromAGroupThatReturns(t *testing.T) {
+	bubble(t, func(t *testing.T) {
+		p := startProcesses(t, pocketmq.InMemory(), nil)
+		require.NoError(t, p.admin.CreateTopic(t.Context(), pocketmq.TopicConfig{Name: "U", Brokers: []string{"a"}, Retention: time.Hour}))
+		p.stop("a")
+		send := func(topic string) {
+			require.NoError(t, p.call(p.brokers["b"], acl.Credentials{}, &protocol.SendMessageRequest{
+				ProducerGroup: "p", Topic: topic, DefaultTopic: "TBW102", DefaultTopicQueues: 1, Body: []byte("x"), BornTime: time.Now(),
+			}))
+			time.Sleep(time.Minute)
+		}
+		joining := filepath.Join(p.dir, "b0", "config", "joining-b.json")
+		send("other")
+		assert.NoFileExists(t, joining, "the stopped group lacks that topic")
+		send("U")
+		assert.FileExists(t, joining)
+		p.start("a")
+		time.Sleep(time.Minute)
+		settings, err := p.admin.TopicSettings(t.Context(), "U")
+		require.NoError(t, err)
+		require.Len(t, settings, 2)
+		assert.Equal(t, time.Hour, settings[1].Retention)
+	})
+}

@@ -34,6 +34,7 @@ func (b *Broker) lookUpAttributes(names []string) (map[string]protocol.Attribute
 		}
 	}
 	if b.cfg.Siblings != nil && len(b.remotes.Sources()) == 0 {
+		b.catchUp.LookedUp(names, b.isSibling)
 		return found, nil
 	}
 	return found, b.catchUp.Attributes(b.env.Tasks.Context(), b.isSibling, names, found)

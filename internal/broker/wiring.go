@@ -147,6 +147,7 @@ func (b *Broker) wireCore() error {
 		},
 		Missed: func(group, topic string, messages int64) { b.retention.Missed(group, topic, messages) },
 		TopicChanged: func(topic string) {
+			b.catchUp.TopicChanged(topic)
 			if b.serving.Load() {
 				b.clients.TopicChanged(topic)
 			}

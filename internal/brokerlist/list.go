@@ -136,6 +136,12 @@ func (l List) Remove(match func(key string, e Entry) bool) List {
 	return removals
 }
 
+// MayHave reports whether a broker group had a topic when it left the routes, or its topics are unknown.
+func (e Entry) MayHave(topic string) bool {
+	_, found := slices.BinarySearch(e.Topics, topic)
+	return found || e.Topics == nil
+}
+
 // LastID returns the highest ID of the entry's changes, or 0.
 func (e Entry) LastID() (id int64) {
 	if len(e.Changes) > 0 {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pocketmq/pocketmq/internal/brokerlist"
+	"github.com/pocketmq/pocketmq/internal/node"
 	"github.com/pocketmq/pocketmq/internal/statefile"
 	"github.com/pocketmq/pocketmq/internal/vfs"
 	"github.com/pocketmq/pocketmq/protocol"
@@ -26,8 +27,8 @@ const maxJoinPause = 5 * time.Second
 // joining is what a master has yet to copy. Its JSON encoding is part of the storage format.
 type joining struct {
 	Groups bool     `json:"groups,omitempty"` // the settings of consumer groups, for a new broker group
-	Topics []string `json:"topics,omitempty"` // the attributes of the topics that its config has created
-	// From has the groups that a backup had yet to copy from. The restored list lacks them until they register.
+	Topics []string `json:"topics,omitempty"` // the attributes of these new topics
+	// From has the groups that a backup had yet to copy from. A backup holds no list, so the broker lists them.
 	From []string `json:"from,omitempty"`
 }
 
@@ -67,7 +68,7 @@ func (s *Service) addJoining(j joining) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		old := s.joining
-		s.joining, s.copiedFrom = joining{old.Groups || j.Groups, union(old.Topics, j.Topics), union(old.From, j.From)}, nil
+		s.joining, s.copiedFrom = joining{old.Groups || j.Groups, union(old.Topics, j.Topics), nil}, nil
 	}
 }
 
@@ -126,7 +127,7 @@ func (s *Service) BackupFiles() map[string][]byte {
 	if j.isDone() {
 		return nil
 	}
-	j.From = union(j.From, s.uncopied())
+	j.From = s.uncopied()
 	return map[string][]byte{JoiningFile("", s.env.Name): statefile.Seal(j.encode())}
 }
 
@@ -145,7 +146,11 @@ func (s *Service) GroupsNotCopied() string {
 func (s *Service) join(ctx context.Context) (again bool) {
 	master, _ := s.broker.Role()
 	if s.followRole(master); master {
-		s.addJoining(joining{Topics: s.broker.Configured()})
+		s.mu.Lock()
+		created := s.created
+		s.created = nil
+		s.mu.Unlock()
+		s.addJoining(joining{Topics: append(created, s.broker.Configured()...)})
 	}
 	s.mu.Lock()
 	j, first, ready := s.joining, s.isNew, master && s.informed
@@ -154,12 +159,10 @@ func (s *Service) join(ctx context.Context) (again bool) {
 		s.saveJoining(j)
 		return false
 	}
-	list := s.List()
 	missing, err := s.copySettings(ctx, j)
-	if len(missing) == 0 && !slices.ContainsFunc(j.From, func(name string) bool { return list[name].Cluster == "" }) {
+	if len(missing) == 0 {
 		j = joining{}
-	}
-	if len(missing) > 0 && ctx.Err() == nil && (first && err != nil || time.Since(s.began) > reportPatience) && !s.warnedOfJoining {
+	} else if ctx.Err() == nil && (first && err != nil || time.Since(s.began) > reportPatience) && !s.warnedOfJoining {
 		s.warnedOfJoining = true
 		s.env.Log.Warn("topics and consumer groups may have default settings until every other broker group responds", "brokers", missing, "err", err)
 	}
@@ -186,18 +189,48 @@ func (s *Service) isElsewhere(key string) bool {
 	return brokerlist.IsGroup(key) && key != s.env.Name && !(s.cfg.InCluster && s.List()[key].Embedded)
 }
 
-// uncopied returns the other broker groups whose settings the broker has not read.
+// isOther reports whether an entry is another broker group of the cluster.
+func (s *Service) isOther(key string, e brokerlist.Entry) bool {
+	return brokerlist.IsGroup(key) && key != s.env.Name && e.Cluster == s.env.Cluster && !e.Removed
+}
+
+// uncopied returns the other broker groups that may have settings which the broker has not read.
 func (s *Service) uncopied() (names []string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for key, e := range s.list {
-		other := brokerlist.IsGroup(key) && key != s.env.Name && e.Cluster == s.env.Cluster && !e.Removed
-		if other && !slices.Contains(s.copiedFrom, key) && !slices.Contains(s.cfg.NewGroups, key) {
+		relevant := s.isOther(key, e) && (s.joining.Groups || slices.ContainsFunc(s.joining.Topics, e.MayHave))
+		if relevant && !slices.Contains(s.copiedFrom, key) && !slices.Contains(s.cfg.NewGroups, key) {
 			names = append(names, key)
 		}
 	}
 	slices.Sort(names)
 	return names
+}
+
+// LookedUp follows the look-up of topics that are about to be created. Their attributes are copied
+// later if a group that may have them was not read.
+func (s *Service) LookedUp(topics []string, read func(group string) bool) {
+	for key, e := range s.List() {
+		if s.isOther(key, e) && e.CatchesUp && !read(key) {
+			s.mu.Lock()
+			for _, topic := range topics {
+				s.unread[topic] = s.unread[topic] || e.MayHave(topic)
+			}
+			s.mu.Unlock()
+		}
+	}
+}
+
+// TopicChanged follows a topic's creation, or another change. It does not block.
+func (s *Service) TopicChanged(topic string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.unread[topic] {
+		s.created = append(s.created, topic)
+		node.Signal(s.wake)
+	}
+	delete(s.unread, topic)
 }
 
 // copySettings copies from the groups that respond, and returns the remaining ones.

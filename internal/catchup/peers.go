@@ -96,11 +96,14 @@ func (s *Service) notify(ctx context.Context, match func(key string) bool) {
 func (s *Service) Attributes(ctx context.Context, skip func(group string) bool, names []string, found map[string]protocol.Attributes) error {
 	ctx, cancel := context.WithTimeout(ctx, peerTimeout)
 	defer cancel()
-	var mu sync.Mutex // guards found
-	return s.VisitMasters(ctx, skip, func(ctx context.Context, _ string, master protocol.Handler) error {
+	var mu sync.Mutex // guards found and read
+	read := make(map[string]bool)
+	defer s.LookedUp(names, func(group string) bool { return skip(group) || read[group] })
+	return s.VisitMasters(ctx, skip, func(ctx context.Context, group string, master protocol.Handler) error {
 		theirs, err := fetchAttributes(ctx, master, names)
 		mu.Lock()
 		defer mu.Unlock()
+		read[group] = err == nil
 		for _, name := range names {
 			if attributes, ok := theirs[name]; ok && found[name] == "" {
 				found[name] = attributes

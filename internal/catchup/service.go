@@ -97,17 +97,23 @@ type Service struct {
 	changed  chan struct{}  // closed and replaced by each update
 
 	joining      joining
-	copiedFrom   []string  // broker groups
-	configuredAt time.Time // the config counts as a change of this time
+	unread       map[string]bool // by topic; see LookedUp
+	created      []string        // of unread, until join takes them
+	copiedFrom   []string        // broker groups
+	configuredAt time.Time       // the config counts as a change of this time
 }
 
 // New returns a Service with an empty list.
 func New(env node.Env, cfg Config) *Service {
 	s := &Service{
-		env: env, cfg: cfg, began: time.Now(),
+		env: env, cfg: cfg, began: time.Now(), unread: make(map[string]bool),
 		wake: make(chan struct{}, 1), unsaved: make(chan struct{}, 1), deferring: slowlock.New(), changed: make(chan struct{}),
 	}
-	s.addJoining(s.loadJoining())
+	left := s.loadJoining()
+	for _, name := range left.From { // version 0, so that any other copy of the entry wins
+		s.list = s.list.Merge(brokerlist.List{name: {State: brokerlist.State{Cluster: env.Cluster, CatchesUp: true}}})
+	}
+	s.addJoining(left)
 	s.addJoining(joining{Groups: cfg.IsNew})
 	s.isNew, s.configuredAt = s.joining.Groups, s.began
 	return s
@@ -241,11 +247,10 @@ func (s *Service) HoldsRetention(forAge bool) bool {
 // topic, that the broker has never read.
 func (s *Service) Unheard() bool {
 	s.mu.Lock()
-	list, lacksTopics, copiedFrom := s.list, len(s.joining.Topics) > 0, s.copiedFrom
+	list, lacksTopics := s.list, len(s.joining.Topics) > 0
 	s.mu.Unlock()
 	for key, e := range list {
-		other := brokerlist.IsGroup(key) && key != s.env.Name && e.Cluster == s.env.Cluster && e.CatchesUp && !e.Removed
-		if other && (!s.broker.Heard(key) || lacksTopics && !slices.Contains(copiedFrom, key) && !slices.Contains(s.cfg.NewGroups, key)) {
+		if s.isOther(key, e) && e.CatchesUp && (!s.broker.Heard(key) || lacksTopics && slices.Contains(s.uncopied(), key)) {
 			return true
 		}
 	}
