@@ -12,6 +12,10 @@ type Tasks struct {
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	wg     sync.WaitGroup
+
+	mu       sync.Mutex // guards the fields below; leaf
+	running  int
+	stopping bool
 }
 
 // NewTasks returns an empty set whose context also ends with parent.
@@ -24,8 +28,25 @@ func NewTasks(parent context.Context) *Tasks {
 // Context returns the context of the tasks.
 func (t *Tasks) Context() context.Context { return t.ctx }
 
-// Go starts a task. Once Stop has been called, only a task may call it.
-func (t *Tasks) Go(f func(context.Context)) { t.wg.Go(func() { f(t.ctx) }) }
+// Go starts a task. If Stop has been called and no task is left, nothing joins it: it
+// must then return at once, as its context has ended.
+func (t *Tasks) Go(f func(context.Context)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.stopping && t.running == 0 { // wg must not leave zero during its Wait
+		go f(t.ctx)
+		return
+	}
+	t.running++
+	t.wg.Go(func() {
+		defer func() {
+			t.mu.Lock()
+			defer t.mu.Unlock()
+			t.running--
+		}()
+		f(t.ctx)
+	})
+}
 
 // Every starts a task that calls f at each multiple of d.
 func (t *Tasks) Every(d time.Duration, f func(ctx context.Context, now time.Time)) {
@@ -38,6 +59,9 @@ func (t *Tasks) Cancel(cause error) { t.cancel(cause) }
 // Stop cancels the tasks and waits for them. A nil set has none.
 func (t *Tasks) Stop(cause error) {
 	if t != nil {
+		t.mu.Lock()
+		t.stopping = true
+		t.mu.Unlock()
 		t.cancel(cause)
 		t.wg.Wait()
 	}
